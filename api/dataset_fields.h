@@ -105,9 +105,11 @@
 	X(HDFS_USER, "spec.sources[].hdfs.user", TEXT, NULL, 0, 0, "user", ACTED,                                                  \
 	  "User name for simple authentication.")                                                                                  \
 	X(HF, "spec.sources[].huggingFace", MAP, NULL, 0, 0, NULL, ACTED,                                                          \
-	  "A repository of the Hugging Face Hub.")                                                                                 \
-	X(HF_REPO, "spec.sources[].huggingFace.repo", TEXT, NULL, 0, 0, "repo", NEEDED,                                            \
-	  "OWNER/NAME of the repository.")                                                                                         \
+	  "Repositories of the Hugging Face Hub.")                                                                                 \
+	X(HF_REPO, "spec.sources[].huggingFace.repo", TEXT, NULL, 0, 0, "repo", ACTED,                                             \
+	  "OWNER/NAME of one repository.")                                                                                         \
+	X(HF_REPOS, "spec.sources[].huggingFace.repos", TEXTS, NULL, 1, 128, "repo_pattern", ACTED,                                \
+	  "Instead of repo: patterns like org/* or datasets/org/*. The Dataset is then a Hub cache directory, filled on demand.")  \
 	X(HF_TYPE, "spec.sources[].huggingFace.type", ENUM, "Model", 0, 2, "Model|Dataset|Space", ACTED,                           \
 	  "Type of the repository.")                                                                                               \
 	X(HF_REVISION, "spec.sources[].huggingFace.revision", TEXT, "main", 0, 0, "revision", ACTED,                               \
@@ -124,6 +126,8 @@
 	  "Name of a ReadWriteMany or ReadOnlyMany claim.")                                                                        \
 	X(PVC_PATH, "spec.sources[].pvc.path", TEXT, NULL, 0, 0, "directory", ACTED,                                               \
 	  "Directory of the volume (default: its root).")                                                                          \
+	X(PVC_READ_AS, "spec.sources[].pvc.readAs", TEXT, NULL, 0, 0, "identity", ACTED,                                           \
+	  "UID:GID[,GID...] that reads the files, among the chart's sources.pvcIdentities (default: 65532:65532).")                \
 	X(SECRET_REF, "spec.sources[].secretRef", MAP, NULL, 0, 0, NULL, ACTED,                                                    \
 	  "Secret that holds the credentials.")                                                                                    \
 	X(SECRET_NAME, "spec.sources[].secretRef.name", TEXT, NULL, 0, 0, "subdomain", NEEDED,                                     \

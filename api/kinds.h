@@ -105,6 +105,17 @@
 	  "sync.events needs exactly one source, of the kind s3, gcs or azure")                                        \
 	X(Dataset, "spec.sources[]", "!has(self.pvc) || !has(self.secretRef)",                                         \
 	  "a pvc source takes no secretRef")                                                                           \
+	X(Dataset, "spec.sources[].huggingFace", "has(self.repo) != has(self.repos)",                                  \
+	  "give exactly one of repo and repos")                                                                        \
+	X(Dataset, "spec.sources[]",                                                                                   \
+	  "!has(self.huggingFace) || !has(self.huggingFace.repos) || self.huggingFace.type == 'Model' && "             \
+	  "self.huggingFace.revision == 'main' && !has(self.huggingFace.prefix) && self.mountPath == '/' && "          \
+	  "!has(self.include) && !has(self.exclude)",                                                                  \
+	  "repos cannot be combined with type, revision, prefix, mountPath, include or exclude")                       \
+	X(Dataset, "spec",                                                                                             \
+	  "!has(self.sources) || !has(self.sources[0].huggingFace) || !has(self.sources[0].huggingFace.repos) || "     \
+	  "size(self.sources) == 1 && !has(self.write)",                                                               \
+	  "huggingFace.repos must be the only source of a read-only Dataset")                                          \
 	X(Dataset, "spec.write.encryption",                                                                            \
 	  "self == 'AES256' || self == 'aws:kms' || self == 'aws:kms:dsse'",                                           \
 	  "encryption must be AES256, aws:kms or aws:kms:dsse")                                                        \

@@ -121,6 +121,11 @@
 	X(DirectoryShared, 1,                                                                                        \
 	  "A claim of the same name in another namespace gets this claim's directory and files.",                    \
 	  "Use a StorageClass whose `subPath` has `${pv.name}` or `${pvc.namespace}`.")                              \
+	X(ReclaimFailed, 1, "The directory of a deleted volume could not be removed. Larder tries again.",           \
+	  "Fix the cause, or set the volume's reclaim policy to Retain.")                                            \
+	X(NestedMount, 1,                                                                                            \
+	  "The pod mounts a volume inside a Dataset. Linux detaches it when the name below it changes.",             \
+	  "Restart the pod if the mount is gone. `spec.version` or an `overlay` volume keeps it.")                   \
 	X(Warming, 0, "The pod's scheduling gate waits for what the message names.",                                 \
 	  "`kubectl get dataloads`")                                                                                 \
 	X(Warm, 0, "The pod's data is cached, and its scheduling gate is removed.", "")                              \

@@ -32,6 +32,8 @@
 #define VOLUME_SUB_PATH     "subPath"
 #define VOLUME_READ_ONLY    "readOnly"
 #define VOLUME_PROFILE      "profile"
+#define VOLUME_OVERLAY      "overlay"     /* the size of a writable layer for each pod */
+#define VOLUME_ON_DELETE    "onDelete"    /* "delete": the reclaim policy Delete removes the subPath */
 #define VOLUME_ENFORCE_SIZE "enforceSize" /* "true": the capacity is a limit */
 #define VOLUME_SIZE \
 	"size" /* in bytes; set by the driver where that limit is on a directory, and not a Scratch quota */

@@ -32,6 +32,7 @@ import models
 import partials
 import patterns
 import peers
+import platforms
 import pods
 import programs
 import read_costs
@@ -536,6 +537,7 @@ model_loads.register(row)
 read_costs.register(row)
 large_nodes.register(row)
 hosts.register(row)
+platforms.register(row)
 row("tls-small", "cold over TLS: 4,000 files of 100 KiB, shuffled, 64 readers", "s5cmd with 64 workers", 1.3, 2.5)(tls.small)
 row("tls-traced", "the same with 1% of reads traced", "tracing off", 0.97, 1)(tracing.overhead)
 row("tls-bypass", "cold over TLS: one file of 1 GiB through a cache of 512 MiB", "a cache that holds it", 0.7, 1.0)(tls.bypass)
@@ -971,22 +973,11 @@ def memory_serving(ctx):
 
 # ---- in Kubernetes; last, since an idle cluster takes a tenth of a processor ----
 
-
-@row("pod-seq", "hot, in a pod: sequential 1 MiB reads", "hostPath", 0.80, 0.97)
-def pod_seq(ctx):
-    return pods.hot(ctx, "seq", byte_rate, "GiB/s", GIB)
-
-
-@row("pod-rand4k", "hot, in a pod: random 4 KiB reads", "hostPath", 0.85, 0.97)
-def pod_rand4k(ctx):
-    return pods.small_reads(ctx)
-
-
-@row("pod-mmap", "in a pod, hot, complete: random pages of a map", "hostPath", 0.95, 1.0)
-def pod_mmap(ctx):
-    return pods.hot(ctx, "mmaprand", op_rate, "k pages/s", 1e3)
-
-
+row("pod-seq", "hot, in a pod: sequential 1 MiB reads", "hostPath", 0.80, 0.97)(
+    lambda ctx: pods.hot(ctx, "seq", byte_rate, "GiB/s", GIB))
+row("pod-rand4k", "hot, in a pod: random 4 KiB reads", "hostPath", 0.85, 0.97)(pods.small_reads)
+row("pod-mmap", "in a pod, hot, complete: random pages of a map", "hostPath", 0.95, 1.0)(
+    lambda ctx: pods.hot(ctx, "mmaprand", op_rate, "k pages/s", 1e3))
 row("pod-start", "added time from pod creation to first byte, warm node", "emptyDir", 1.0, 0.3, False, "s")(pods.starts)
 row("pod-publish", "NodePublishVolume of a session that is open: p50", "", 50, 15, False, "ms")(pods.publish)
 row("pod-crowd", f"{pods.CROWD} of them at once", "", 2, 0.5, False, "s")(pods.crowd)
@@ -998,3 +989,4 @@ row("idle-release", "memory of all pods but the masters, at rest", "release 6b83
 row("image-mounter", "the mounter's image, unpacked", "", 2, 1, False, "MB")(functools.partial(pods.image_size, ["mounter"]))
 row("image-others", "the largest of the others", "", 60, 40, False, "MB")(
     functools.partial(pods.image_size, ["node", "csi", "master", "operator"]))
+platforms.register_pods(row)

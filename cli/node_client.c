@@ -99,7 +99,7 @@ int node_ping(struct rpc_client *c, int64_t timeout_ns, struct err *err)
 }
 
 int node_publish(struct rpc_client *c, const char *dataset, const char *target, bool check_store,
-		 struct node_published *ret, struct err *err)
+		 const uint32_t *overlay_uid, struct node_published *ret, struct err *err)
 {
 	Larder__V1__PublishRequest q;
 	Larder__V1__DatasetName name;
@@ -119,6 +119,8 @@ int node_publish(struct rpc_client *c, const char *dataset, const char *target, 
 	q.target = path;
 	q.writable = true;
 	q.check_store = check_store;
+	q.overlay_mode = overlay_uid ? 0200 : 0;
+	q.overlay_uid = overlay_uid ? *overlay_uid : 0;
 	r = rpc_unary(c, "/larder.v1.Node/Publish", &q.base, &larder__v1__publish_reply__descriptor,
 		      NODE_CALL_NS, false, &reply, err);
 	if (r)

@@ -45,9 +45,10 @@ struct node_published {
 	char store_refusal[512]; /* why the store refuses writes or deletes; usually empty */
 };
 
-/* @dataset: "namespace/name". @check_store: tests writing if the mount is writable. */
+/* @dataset: "namespace/name". @check_store: tests writing if the mount is writable. @overlay_uid: NULL, or who is
+ * to write to an overlay on this mount. */
 MUST_CHECK int node_publish(struct rpc_client *c, const char *dataset, const char *target, bool check_store,
-			    struct node_published *ret, struct err *err);
+			    const uint32_t *overlay_uid, struct node_published *ret, struct err *err);
 MUST_CHECK int node_unpublish(struct rpc_client *c, const char *target, bool lazy, struct err *err);
 
 /* Writes the content of a file to @fd. 0, or -errno with a message. */

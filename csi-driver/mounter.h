@@ -86,6 +86,12 @@ enum mounter_op {
 	/* arg: a thread id from a FUSE request of the session. -> value: its process id in the low 32 bits, and the bits below.
 	 * Other requests are served meanwhile. ESRCH: the mounter sees no such thread. */
 	MOUNTER_THREAD = 21,
+	/* As BIND, but under a writable layer in memory (common/base/overlay.h) of `arg` bytes. UNBIND discards it, and BIND_AGAIN
+ * leaves it alone. */
+	MOUNTER_OVERLAY = 22,
+	/* path: as CLAIM_OPEN; path2: UID:GID[,GID...]. -> fds: a socket on which files of the claim are opened with that identity
+ * (common/base/open_as.h). EPERM: the command line does not allow it for the namespace. */
+	MOUNTER_CLAIM_OPENER = 23,
 };
 
 #define MOUNTER_THREAD_FATAL_SIGNAL (UINT64_C(1) << 32) /* a pending signal will end its process */

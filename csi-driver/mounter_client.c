@@ -350,11 +350,22 @@ int mounter_claim_open(struct mounter_client *c, const char *namespace_, const c
 	return at_path(c, MOUNTER_CLAIM_OPEN, 0, path, ret_dir_fd, err);
 }
 
-int mounter_bind(struct mounter_client *c, const uint8_t *session, const char *folder, const char *path,
-		 bool noexec, struct err *err)
+int mounter_claim_opener(struct mounter_client *c, const char *path, const char *identity, int *ret_fd,
+			 struct err *err)
 {
-	struct mounter_request *q = begin(c, MOUNTER_BIND, session);
+	struct mounter_request *q = begin(c, MOUNTER_CLAIM_OPENER, NULL);
 
+	(void)snprintf(q->path2, sizeof q->path2, "%s", identity);
+	int r = set_path(c, path, err);
+	return r ? r : finish(c, nothing, ret_fd, 1, err);
+}
+
+int mounter_bind(struct mounter_client *c, const uint8_t *session, const char *folder, const char *path,
+		 bool noexec, uint64_t overlay_bytes, struct err *err)
+{
+	struct mounter_request *q = begin(c, overlay_bytes ? MOUNTER_OVERLAY : MOUNTER_BIND, session);
+
+	q->arg = overlay_bytes;
 	q->flags = noexec ? MOUNTER_NOEXEC : 0;
 	CHECK(snprintf(q->path2, sizeof q->path2, "%s", folder) < (int)sizeof q->path2);
 	int r = set_path(c, path, err);

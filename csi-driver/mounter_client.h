@@ -90,7 +90,11 @@ MUST_CHECK int mounter_bind_again(struct mounter_client *c, const uint8_t *sessi
 
 /* Binds @folder (shorter than MOUNTER_PATH_MAX) of a session on @path, and undoes that, also while it is in use. */
 MUST_CHECK int mounter_bind(struct mounter_client *c, const uint8_t *session, const char *folder,
-			    const char *path, bool noexec, struct err *err);
+			    const char *path, bool noexec, uint64_t overlay_bytes, struct err *err);
+
+/* MOUNTER_CLAIM_OPENER. The caller closes *ret_fd. */
+MUST_CHECK int mounter_claim_opener(struct mounter_client *c, const char *path, const char *identity,
+				    int *ret_fd, struct err *err);
 MUST_CHECK int mounter_unbind(struct mounter_client *c, const char *path, struct err *err);
 
 /* Makes a folder; removes it, or a socket; makes a socket that listens. */

@@ -72,10 +72,12 @@ images: $(IMAGES)
 image-roots: build
 	$(Q)for name in $(notdir $(IMAGES:.tar=)); do python3 -B images/make.py --root $(B) $$name $(B)/images/roots || exit; done
 
-cluster-up: $(IMAGES) $(B)/bench/larder-origin
+cluster-up: $(IMAGES) $(B)/bench/larder-origin $(B)/bin/kubectl-larder $(B)/bin/kubectl_complete-larder
+	@e2e/cluster/build all
 	@e2e/cluster/up 3
-	@e2e/cluster/load-image $(IMAGES)
+	@e2e/cluster/load-image $(IMAGES) csi-provisioner
 	@e2e/cluster/sample-store $(B)/bench/larder-origin
+	@echo 'export PATH=$(abspath $(B))/bin:$$PATH PROVISIONER=localhost/csi-provisioner:1'
 cluster-down:
 	@e2e/cluster/down
 cluster-smoke: $(IMAGES) $(B)/bin/kubectl-larder $(B)/bench/larder-origin
@@ -89,7 +91,7 @@ cluster-spot: build $(IMAGES)
 cluster-durability: build $(IMAGES)
 	@sh mk/e2e.sh $(B) e2e/k8s/test_durability.py $(ARGS)
 cluster-tenants: build $(IMAGES)
-	@sh mk/e2e.sh $(B) e2e/k8s/test_tenants.py $(ARGS)
+	@sh mk/e2e.sh $(B) e2e/k8s/test_tenants.py e2e/k8s/test_claims_and_jobs.py $(ARGS)
 
 # One day of a platform with three tenants, in DURATION seconds. Every fault is injected once, even if that takes longer.
 DURATION ?= 3600

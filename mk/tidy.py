@@ -401,7 +401,7 @@ def is_flat_switch(path, first, last):
 
 def check_text(path, text, found):
     lines = text.split("\n")
-    if len(lines) - 1 > LINES_MAX:
+    if len(lines) - 1 > LINES_MAX and "/files/crds/" not in str(path):  # a generated CRD cannot be split
         found.add(path, LINES_MAX, f"{len(lines) - 1} lines", f"at most {LINES_MAX}; ask what the second thing is")
     if text and not text.endswith("\n"):
         found.add(path, len(lines), "no newline at the end", "end the last line")

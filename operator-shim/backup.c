@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "api/dataset_fields.h"
+#include "api/volume.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
@@ -20,6 +21,7 @@
 #include "common/master/certify.h"
 #include "common/message.h"
 #include "common/source/write.h"
+#include "operator-shim/cluster/reflector.h"
 
 #define WAIT_NS        (60 * NS_PER_S)
 #define NAME_MAX_BYTES 80
@@ -69,6 +71,32 @@ static int fetch(const struct operator_config *c, int fd, uint64_t *ret_cluster,
 		r = backup_file_fetch(group->members[i]->address, tls, fd, ret_bytes, err);
 	}
 	return r ? r : backup_file_check(fd, err);
+}
+
+static int keep_if_ours(void *list, cJSON *object)
+{
+	bool is_ours = json_is(object, "spec.csi.driver", VOLUME_DRIVER) ||
+		       strcmp(resource_annotation(object, "volume.kubernetes.io/storage-provisioner"),
+			      VOLUME_DRIVER) == 0;
+
+	return !is_ours || json_put(list, NULL, cJSON_Duplicate(object, true)) ? 0 : -ENOMEM;
+}
+
+static int add_claims(const struct operator_config *c, int fd, uint64_t *ret_bytes, struct err *err)
+{
+	static const enum kind kinds[] = {KIND_VOLUME, KIND_ANY_CLAIM};
+	CLEANUP(kube_json_free) cJSON *objects = cJSON_CreateArray();
+	CLEANUP(kube_free) struct kube *kube = NULL;
+	char version[32];
+	int r = kube_new(&c->kubernetes, &kube, err);
+
+	for (size_t i = 0; !r && i < LENGTH(kinds); i++)
+		r = reflector_list(kube, &(struct key){.kind = kinds[i]}, false, keep_if_ours, objects,
+				   version, err);
+	if (!r)
+		r = backup_file_add_claims(fd, objects, objects, err);
+	*ret_bytes = (uint64_t)lseek(fd, 0, SEEK_END);
+	return r;
 }
 
 /* ---- retention ---- */
@@ -196,6 +224,8 @@ int backup_run(const struct operator_config *c, const char *source, uint64_t kee
 		r = open_store(loop, source, &store, err);
 	if (!r)
 		r = fetch(c, fd, &cluster, &body.size, err);
+	if (!r && c->kubernetes.server)
+		r = add_claims(c, fd, &body.size, err);
 	if (r)
 		return r;
 	const struct source_writer writer = {.source = store};

@@ -126,12 +126,41 @@ static const char *explain(int code)
 	case ETIMEDOUT:
 		return "the volume does not respond";
 	case EACCES:
-		return "permission denied; Larder reads as uid 65532";
+		return "permission denied; Larder reads as uid 65532 unless pvc.readAs is set";
 	case EXDEV:
 		return "a symbolic link leads out of the volume";
 	default:
 		return err_text(code);
 	}
+}
+
+static int explain_unmounted(const char *namespace_, const char *claim, struct err *err)
+{
+	return err_set(
+		err, -ENOMEDIUM,
+		"claim %s is not mounted on this node yet; see kubectl -n %s describe daemonset %s, and its pods",
+		claim, namespace_, dataset_claim_holder(claim).text);
+}
+
+static int connect_opener(void *mounter, const char *volume, const char *identity)
+{
+	int fd = -1, r = mounter_claim_opener(mounter, volume, identity, &fd, NULL);
+
+	return r ? r : fd;
+}
+
+int claim_root_delegate(struct mounter_client *mounter, const char *namespace_,
+			const struct dataset_source *s, struct source_config *config, struct err *err)
+{
+	const char *claim = s->setting[SOURCE_CONTAINER];
+	CLEANUP(fd_close) int fd = -1;
+
+	config->file.connect = connect_opener;
+	config->file.connect_ctx = mounter;
+	(void)snprintf(config->file.volume, sizeof config->file.volume, "/%s/%s", namespace_,
+		       dataset_claim_holder(claim).text);
+	int r = mounter_claim_opener(mounter, config->file.volume, s->setting[SOURCE_ACCOUNT], &fd, err);
+	return r == -ENOMEDIUM ? explain_unmounted(namespace_, claim, err) : r;
 }
 
 int claim_root_open(struct mounter_client *mounter, const char *namespace_, const struct dataset_source *s,
@@ -145,10 +174,7 @@ int claim_root_open(struct mounter_client *mounter, const char *namespace_, cons
 
 	int r = key ? mounter_claim_open(mounter, namespace_, holder.text, &volume_fd, err) : -ENOMEM;
 	if (r == -ENOMEDIUM)
-		return err_set(
-			err, r,
-			"claim %s is not mounted on this node yet; see kubectl -n %s describe daemonset %s, and its pods",
-			claim, namespace_, holder.text);
+		return explain_unmounted(namespace_, claim, err);
 	if (r)
 		return r;
 	int fd = take_result(key, strlen(key) - strlen(path), &volume_fd);

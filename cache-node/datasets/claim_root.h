@@ -15,4 +15,9 @@
 MUST_CHECK int claim_root_open(struct mounter_client *mounter, const char *namespace_,
 			       const struct dataset_source *s, int *ret_fd, struct err *err);
 
+/* For a source with pvc.readAs: checks that the mounter allows it, and has @config open files there. Errors as above. */
+MUST_CHECK int claim_root_delegate(struct mounter_client *mounter, const char *namespace_,
+				   const struct dataset_source *s, struct source_config *config,
+				   struct err *err);
+
 #endif

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sys/prctl.h>
 
+#include "cache-node/datasets/hub_records.h"
 #include "cache-node/datasets/internal.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
@@ -118,6 +119,8 @@ static void finish(struct clearing *c)
 	if (r)
 		log_write(LOG_WARN, "cannot remove the manifests of a deleted dataset",
 			  LOG_STR("dataset", c->dataset->name), LOG_STR("error", err_words(&err, r)), NULL);
+	if (!atomic_load(&c->called_off))
+		hub_records_remove(c->dataset, "");
 	(void)datasets_unref(c->dataset);
 	(void)mem_free(c);
 }

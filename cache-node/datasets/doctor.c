@@ -3,6 +3,7 @@
 #include "cache-node/datasets/internal.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
+#include "common/base/quantity.h"
 #include "common/doctor/kernel.h"
 #include "common/doctor/steps.h"
 #include "common/kube/kube.h"
@@ -31,6 +32,20 @@ static const struct source_set *current_set(struct node_dataset *d)
 	return d->set;
 }
 
+static void add_zones(struct run *run, const struct dataset *spec)
+{
+	uint64_t bytes = peers_cross_zone_bytes(run->dataset->all->config.peers, run->dataset->number);
+	char text[16];
+
+	if (!bytes)
+		return;
+	bytes_format(bytes, text);
+	(void)doctor_add(&run->report, DOCTOR_ZONES, DOCTOR_WARNING,
+			 spec->write.enabled ? "run the pods that share files in one zone"
+					     : "set cache.placement: Zone, and run a cache node in each zone",
+			 "this node has read %s from other zones, which clouds bill", text);
+}
+
 static void try_source(struct run *run, const struct source_set *set, size_t i)
 {
 	const struct dataset *spec = set->spec;
@@ -55,6 +70,8 @@ static void try_source(struct run *run, const struct source_set *set, size_t i)
 				 err_words(&err, r));
 	else
 		doctor_try_source(source, queue, &target, report);
+	if (i == 0)
+		add_zones(run, spec);
 	if (i == 0 && !doctor_failed(report))
 		doctor_add_kernel(report);
 }

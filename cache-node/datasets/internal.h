@@ -105,6 +105,10 @@ struct node_dataset {
 	uint64_t
 		builder_of; /* guarded by datasets.lock: datasets.member_changes when is_builder was computed */
 	bool is_builder;
+	_Atomic int64_t
+		hub_retry_ns; /* the Hub has failed; until then (CLOCK_MONOTONIC), saved answers come first */
+	_Atomic int64_t
+		hub_expired_ns;     /* refs that were checked before then (since 1970) are checked again */
 	struct scheduled_task task; /* its thread */
 	struct dataset_health health;
 

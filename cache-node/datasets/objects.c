@@ -6,10 +6,11 @@
 #include <string.h>
 
 #include "cache-node/datasets/internal.h"
-#include "common/base/lock.h"
 #include "cache-node/datasets/writable.h"
 #include "common/base/clock.h"
+#include "common/base/lock.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "common/source/empty.h"
 #include "common/source/web/retry.h"
 
@@ -40,9 +41,18 @@ static struct peer_request describe(uint64_t config, const struct manifest_found
 				     .size = entry->e.size};
 }
 
+/* The commits of a Hub repository share files with the same hash, so only the repository's part of such a key counts. */
 static struct hash256 file_id(const struct source_set *set, const struct peer_request *f)
 {
-	return cache_object_id(set->domains[f->source], f->key, strlen(f->key), &f->validator, f->size);
+	size_t len = dataset_hub_patterns(set->spec) ? strcspn(f->key, "/") : strlen(f->key);
+
+	return cache_object_id(set->domains[f->source], f->key, len, &f->validator, f->size);
+}
+
+/* Its content needs no request. */
+static bool is_hub_ref(const struct source_set *set, const struct peer_request *f)
+{
+	return dataset_hub_patterns(set->spec) && text_after(strchrnul(f->key, '/'), "/refs/");
 }
 
 /* The checksum from a list file, which is the key's fragment, can be verified only by a node that fetches the whole file. */
@@ -58,7 +68,7 @@ static bool is_shared(struct node_dataset *d, const struct source_set *set, cons
 	const struct dataset *spec = d->set->spec;
 
 	ASSERT_LOCKED(&d->lock);
-	return d->all->config.peers && f->validator.kind != VALIDATOR_NONE &&
+	return d->all->config.peers && f->validator.kind != VALIDATOR_NONE && !is_hub_ref(set, f) &&
 	       spec->cache.placement != LARDER__V1__CACHE_POLICY__PLACEMENT__LOCAL &&
 	       !needs_whole_fetch(&set->spec->sources[f->source], f) &&
 	       (spec->cache.share_node_sources ||

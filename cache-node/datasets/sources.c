@@ -54,6 +54,8 @@ static int configure_source(struct node_dataset *d, const struct dataset *spec, 
 	c->credential = *credential;
 	c->write_scope = spec->write.enabled;
 	c->without_hedging = d->all->config.without_hedging;
+	if (s->kind == SOURCE_PVC && s->setting[SOURCE_ACCOUNT])
+		return claim_root_delegate(d->all->config.mounter, spec->namespace_, s, c, err);
 	if (s->kind == SOURCE_PVC) {
 		int r = claim_root_open(d->all->config.mounter, spec->namespace_, s, root_fd, err);
 		c->file.root_fd = *root_fd;

@@ -545,6 +545,9 @@ void node_dataset_note_open(struct node_dataset *d, const struct manifest_entry 
 	table_roots_note(d->set->spec->freshness.tables, e->path, strlen(e->path));
 	bool shuffled = has_listing(d) ? shuffle_note(&d->shuffle, e->ordinal, e->path, cold, now_ns)
 				       : shuffle_note_key(&d->shuffle, e->source, e->path, cold, now_ns);
+	if (dataset_hub_patterns(
+		    d->set->spec)) /* clients pick a few files of each repository, in any order */
+		shuffled = false;
 	(void)pthread_mutex_unlock(&d->lock);
 	if (shuffled && cold)
 		start_if_due(d, NULL, NULL);

@@ -67,7 +67,8 @@ bool backing_is_worth_it(const struct session *s, const struct open_file *f)
 
 bool backing_is_wanted(struct session *s, struct shm_node *node, struct open_file *f)
 {
-	bool superseded = node->flags & SHM_NODE_DETACHED && atomic_load(&node->opens_cached);
+	bool superseded = (node->flags & SHM_NODE_DETACHED || s->shm.h->features & SHM_PINNED) &&
+			  atomic_load(&node->opens_cached);
 
 	return backing_is_worth_it(s, f) && !superseded && atomic_load(&node->backing_id) <= 0 &&
 	       may_ask_for(node) && !is_paused(s) && cache_object_state(f->object) == CACHE_COMPLETE;

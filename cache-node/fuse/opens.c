@@ -167,6 +167,16 @@ static void renew(struct session *s, struct shm_node *node)
 	notify_entry(s, node->parent, name, strlen(name));
 }
 
+static bool needs_renewal(const struct session *s, const struct shm_node *node, const struct open_file *f,
+			  bool spoiled)
+{
+	/* overlayfs answers ESTALE for a name whose lower inode has changed. Only a damaged backing file is worth that. */
+	if (s->shm.h->features & SHM_PINNED)
+		return spoiled && atomic_load(&node->opens_passthrough) &&
+		       cache_object_state(f->object) != CACHE_COMPLETE;
+	return spoiled || (backing_is_worth_it(s, f) && atomic_load(&node->opens_cached));
+}
+
 /* Renews the nodes of an object that is open, all of them or those open in cached mode; to the latter its rest is given. */
 static void renew_object(struct session *s, const struct hash256 *object, bool all)
 {
@@ -179,7 +189,7 @@ static void renew_object(struct session *s, const struct hash256 *object, bool a
 		struct shm_node *node = nodes_get(s->nodes, f->node_id);
 		if (!node)
 			continue;
-		if (all || (backing_is_worth_it(s, f) && atomic_load(&node->opens_cached)))
+		if (needs_renewal(s, node, f, all))
 			renew(s, node);
 		if (all)
 			store_anew(s, node, f);

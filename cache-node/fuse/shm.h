@@ -68,7 +68,8 @@ enum shm_features {
 	SHM_NOEXEC = 32, /* its files cannot be run as programs */
 	SHM_STORE = 16, /* the kernel is given the rest of files that were opened before they were complete */
 	SHM_WRITABLE_PASSTHROUGH =
-		1 << 12, /* requested; without it, a read-write mount does not use SHM_PASSTHROUGH */
+		1 << 12,      /* requested; without it, a read-write mount does not use SHM_PASSTHROUGH */
+	SHM_PINNED = 1 << 15, /* below an overlay: it keeps its version, and names keep their nodes */
 	/* Kernel features that are used wherever they exist, unless --without names them. */
 	SHM_WITHOUT_DIRECT_MMAP = 1 << 16,
 	SHM_WITHOUT_EXPIRE_ONLY = 1 << 17,

@@ -121,6 +121,7 @@ static void free_exchange(struct work_item *work)
 	login_release(x);
 	download_release(x);
 	mutation_release(x);
+	hub_release(x);
 	buffer_release(x);
 	bucket_release(x->gateway, &x->bucket);
 	identity_release(x);
@@ -178,10 +179,23 @@ static enum MHD_Result continue_request(struct exchange *x, const char *body, si
 		return login_continue(x, body, len);
 	if (x->is_webhook)
 		return webhook_continue(x, body, len);
+	if (x->hub && !x->status && !x->download)
+		return hub_continue(x, body, len);
 	if (x->mutation && !x->status)
 		return mutation_continue(x, body, len, ret_left);
 	x->holds_response = false;
 	return x->status ? respond(x, x->status, TAKE(x->response)) : download_continue(x);
+}
+
+static enum MHD_Result start_hub_request(struct exchange *x)
+{
+	enum s3_code code = hub_open(x);
+
+	x->holds_response = !x->begun && x->key; /* an error waits for the end of the body */
+	if (code)
+		return respond_error(x, code);
+	set_idle(x, false);
+	return x->begun ? hub_continue(x, NULL, 0) : MHD_YES;
 }
 
 /* A response to the first call closes the connection without reading the body, which is right only if there is one. */
@@ -219,6 +233,8 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *connection, 
 	cors_note_origin(x);
 	if (!code && anonymous_is_wanted(x))
 		return anonymous_respond(x);
+	if (!code && hub_is_wanted(&x->request))
+		return start_hub_request(x);
 	bool is_parsed = !code;
 	if (!code && is_form_upload(&x->request))
 		code = S3_FAIL(&x->err, S3_NotImplemented,

@@ -100,7 +100,8 @@ struct exchange {
 	uint8_t *buffer; /* owned, with room for a NUL after its size */
 	size_t buffer_size;
 	struct signature_chain chain;
-	struct login *login; /* private to login.c */
+	struct login *login;      /* private to login.c */
+	struct hub_exchange *hub; /* private to hub.c; NULL in an S3 request */
 	bool is_webhook;
 	char *event; /* owned: its body so far */
 	const struct access_key *key;
@@ -230,6 +231,15 @@ void identity_release(struct exchange *x);
 
 /* The same for a request that carries ID:SECRET itself, by the Bearer or the Basic scheme. */
 enum s3_code identity_authenticate_plain(struct exchange *x);
+
+/* hub.c: serves clients of the Hugging Face Hub. hub_open() authenticates and finds the dataset. hub_continue() gets the body, and
+ * then a @len of 0 until there is a response or a download. */
+bool hub_is_wanted(const struct request *r);
+enum s3_code hub_open(struct exchange *x);
+enum MHD_Result hub_continue(struct exchange *x, const char *body, size_t len);
+enum MHD_Result hub_respond_error(struct exchange *x, unsigned status);
+void hub_add_headers(const struct exchange *x, struct MHD_Response *response);
+void hub_release(struct exchange *x);
 
 /* webhook.c: takes change events. webhook_continue() gets the body, and then a @len of 0. */
 bool webhook_is_wanted(const struct request *r);

@@ -50,6 +50,8 @@ enum MHD_Result respond(struct exchange *x, unsigned status, struct MHD_Response
 	}
 	(void)MHD_add_response_header(response, "x-amz-request-id", x->id);
 	cors_add_headers(x, response);
+	if (x->hub)
+		hub_add_headers(x, response);
 	enum MHD_Result result = MHD_queue_response(x->connection, status, response);
 	MHD_destroy_response(response);
 	return result;
@@ -84,6 +86,8 @@ enum MHD_Result respond_error(struct exchange *x, enum s3_code code)
 	struct markup out = {0};
 
 	x->error_code = errors[code].name;
+	if (x->hub)
+		return hub_respond_error(x, errors[code].status);
 	markup_text(&out, x->login ? XML_HEAD "<ErrorResponse" STS_NAMESPACE "><Error>" : XML_HEAD "<Error>");
 	markup_error(&out, code, &x->err);
 	markup_element(&out, "BucketName",

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "cache-node/tree/hub.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 #include "common/dataset/glob.h"
@@ -25,6 +26,26 @@ static bool is_selected(const Larder__V1__JobSpec *spec, const struct vfs_attr *
 	return !spec->n_globs || !e->path_len;
 }
 
+/* All nodes must select the same files for a load, whatever each has used. So what only some list must be spelled out. */
+static bool is_left_out(const struct selection *s, const struct vfs_attr *e)
+{
+	const Larder__V1__JobSpec *spec = s->spec;
+
+	if (e->type != VFS_DIR || spec->kind != LARDER__V1__JOB_SPEC__KIND__LOAD ||
+	    !tree_hub_is_incidental(s->tree, e->path))
+		return false;
+	for (size_t i = 0; i < spec->n_globs; i++) {
+		const char *found = strstr(spec->globs[i], e->path);
+		if (found && strchr("/", found[e->path_len]))
+			return false;
+	}
+	for (size_t i = 0; i < spec->n_paths; i++)
+		if (spec->paths[i].len == e->path_len &&
+		    memcmp(spec->paths[i].data, e->path, e->path_len) == 0)
+			return false;
+	return true;
+}
+
 static int select_entry(void *ctx, const struct tree_attr *a)
 {
 	const struct selector *s = ctx;
@@ -32,7 +53,7 @@ static int select_entry(void *ctx, const struct tree_attr *a)
 
 	if (!s->selection->proceeds(s->selection->ctx))
 		return -ECANCELED;
-	if (!is_selected(s->selection->spec, &a->e))
+	if (!is_selected(s->selection->spec, &a->e) || is_left_out(s->selection, &a->e))
 		return 0;
 	if (a->e.type != VFS_FILE || a->is_special)
 		return TREE_DESCEND;
@@ -73,7 +94,12 @@ static int select_listed(struct selector *s, ProtobufCBinaryData bytes, struct e
 static int walk_tree(const struct selection *selection, selection_visit_fn *visit, void *ctx, struct err *err)
 {
 	struct selector s = {selection, visit, ctx};
-	int r = selection->spec->n_paths ? 0 : tree_walk(selection->tree, "", select_entry, &s, err);
+	int r = 0;
+
+	for (size_t i = 0; !r && i < selection->spec->n_globs; i++)
+		r = tree_hub_discover(selection->tree, selection->spec->globs[i], err);
+	if (!r && !selection->spec->n_paths)
+		r = tree_walk(selection->tree, "", select_entry, &s, err);
 
 	for (size_t i = 0; !r && i < selection->spec->n_paths; i++)
 		r = select_listed(&s, selection->spec->paths[i], err);

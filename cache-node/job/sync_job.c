@@ -2,6 +2,7 @@
 
 #include <errno.h>
 
+#include "cache-node/tree/change.h"
 #include "cache-node/tree/tree.h"
 
 struct sync_watch {
@@ -28,6 +29,15 @@ static bool proceeds(void *watch)
 	return on_progress(watch, &(struct node_sync){0});
 }
 
+static int remove_directory(struct node_dataset *d, struct volumes *volumes, const char *path,
+			    struct sync_watch *w, struct err *err)
+{
+	CLEANUP(tree_close) struct file_tree *tree = NULL;
+	int r = tree_open(volumes, d, 0, 0, &tree, err);
+
+	return r ? r : tree_remove_directory(tree, path, proceeds, w, err);
+}
+
 int sync_job_run(struct node_dataset *d, struct volumes *volumes, const Larder__V1__JobSpec *spec,
 		 job_progress_fn progress, void *ctx, struct err *err)
 {
@@ -35,10 +45,13 @@ int sync_job_run(struct node_dataset *d, struct volumes *volumes, const Larder__
 	Larder__V1__JobProgress p = LARDER__V1__JOB_PROGRESS__INIT;
 	struct node_sync_request request = {
 		.globs = spec->globs, .count = spec->n_globs, .progress = on_progress, .ctx = &w};
-	struct node_sync done;
+	bool removes = spec->cluster && *spec->remove_directory;
+	struct node_sync done = {
+		.changed = removes}; /* which tells it from the sync that an older node would run */
 
-	int r = tree_refresh(volumes, d, spec->lists_only, proceeds, &w, err);
-	if (!r)
+	int r = removes ? remove_directory(d, volumes, spec->remove_directory, &w, err)
+			: tree_refresh(volumes, d, spec->lists_only, proceeds, &w, err);
+	if (!r && !removes)
 		r = node_dataset_sync(d, &request, &done, err);
 	if (r)
 		return r;

@@ -166,8 +166,7 @@ static int finish_once(struct query *q, const _Atomic bool *stop, struct query *
 	(void)pthread_mutex_unlock(&q->answer.lock);
 	if (!done)
 		return err_set(err, canceled ? -ECANCELED : -ETIMEDOUT, "the source did not respond in time");
-	int r = q->answer.status ? err_set(err, q->answer.status, "%s", err_words(&q->err, q->answer.status))
-				 : q->found;
+	int r = q->answer.status ? err_copy(err, q->answer.status, &q->err) : q->found;
 	query_free(q);
 	return r;
 }
@@ -180,7 +179,7 @@ int query_finish(struct query *q, const _Atomic bool *stop, struct err *err)
 		struct err why = {0};
 		int r = finish_once(q, stop, repeats < REPEATS_MAX ? &repeated : NULL, &why);
 		if (!repeated)
-			return r < 0 ? err_set(err, r, "%s", why.text) : r;
+			return r < 0 ? err_copy(err, r, &why) : r;
 		q = repeated;
 	}
 }

@@ -96,6 +96,11 @@ MUST_CHECK int tree_set_tags(struct file_tree *t, const struct tree_attr *a, NsH
 /* In WriteThrough, waits until the store has @a. */
 MUST_CHECK int tree_await_stored(struct file_tree *t, const struct tree_attr *a);
 
+/* Deletes the directory @path, which is not the root, and all that is in it. One that does not exist is no error. @proceeds is
+ * asked before each entry; false gives -ECANCELED. */
+MUST_CHECK int tree_remove_directory(struct file_tree *t, const char *path, bool (*proceeds)(void *ctx),
+				     void *ctx, struct err *err);
+
 /* ---- multipart uploads: each is a directory outside the tree, whose path is its id, with a file for each part ---- */
 
 /* Starts the upload @id, whose object will get @headers. */

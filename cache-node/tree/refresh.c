@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "cache-node/datasets/channel.h"
+#include "cache-node/datasets/hub_index.h"
 #include "cache-node/datasets/writable.h"
 #include "cache-node/sync/changed_keys.h"
 #include "cache-node/tree/backend.h"
@@ -46,6 +47,7 @@ int tree_refresh(struct volumes *volumes, struct node_dataset *d, bool lists_onl
 {
 	struct err why = {0};
 
+	hub_index_expire(d);
 	vfs_live_forget(d);
 	if (!node_dataset_channel(d))
 		return 0;

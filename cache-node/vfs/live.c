@@ -8,6 +8,7 @@
 
 #include "cache-node/datasets/writable.h"
 #include "cache-node/sync/scope.h"
+#include "cache-node/vfs/hub_layout.h"
 #include "cache-node/vfs/live_listing.h"
 #include "common/base/mem.h"
 #include "common/dataset/freshness.h"
@@ -256,6 +257,21 @@ static int from_stores(const struct search *s, struct vfs_record **ret, int64_t 
 	return 0;
 }
 
+static int from_hub(const struct search *s, struct vfs_record **ret, int64_t *ret_expires_ns, struct err *err)
+{
+	const struct discovery how = live_discovery(s->live, s->q);
+	struct directory found = {0};
+	int r = hub_layout_entry(&how, s->q->path, &found, err);
+
+	if (!r)
+		r = copy_record(found.count ? found.items->record : NULL, ret);
+	directory_done(&found);
+	*ret_expires_ns = clock_mono_ns() + (!*ret                     ? miss_lifetime(s)
+					     : hub_layout_is_ref(*ret) ? 0
+								       : LIVE_TTL_NS);
+	return r == -EWOULDBLOCK ? -EIO : r;
+}
+
 /* -ENOENT if the manifest does not decide. */
 static int from_manifest(const struct search *s, bool is_frozen, struct vfs_record **ret)
 {
@@ -281,6 +297,8 @@ int vfs_live_lookup(struct vfs_live *live, const struct live_request *q, struct 
 	*ret_expires_ns = q->asked_ns + (*ret ? LIVE_TTL_NS : LIVE_MISS_TTL_NS);
 	if (r != -ENOENT || is_frozen)
 		return r == -ENOENT ? 0 : r;
+	if (hub_layout_applies(live->dataset, q->version.config))
+		return q->tree ? -EWOULDBLOCK : from_hub(&s, ret, ret_expires_ns, err);
 	r = from_cache(&s, ret, ret_expires_ns);
 	if (r != -EWOULDBLOCK || q->tree)
 		return r;

@@ -42,6 +42,7 @@ struct live_item {
 	struct directory entries; /* of a name: none or one */
 	char *last;               /* owned. NULL: the listing is complete; else it continues after this */
 	const struct freshness *freshness; /* of the spec at that time */
+	bool is_of_hub;                    /* see hub_layout.h */
 	bool is_fallback;                  /* the store failed, and these are the manifest's entries */
 
 	const struct vfs_record **_Atomic ordered; /* owned; see live_item_order() */

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cache-node/vfs/hub_layout.h"
 #include "cache-node/vfs/keys.h"
 #include "common/base/bytes.h"
 #include "common/base/log.h"
@@ -115,6 +116,9 @@ static int load_directory(void *ctx, struct live_item *item, struct err *err)
 	enum sync_mode mode = node_dataset_sync_mode(w->live->dataset, how.config);
 
 	item->freshness = live_freshness(w->live->dataset);
+	item->is_of_hub = hub_layout_applies(how.dataset, how.config);
+	if (item->is_of_hub)
+		return hub_layout_children(&how, item->key.path, &item->entries, err);
 	if (mode != SYNC_ON_DEMAND)
 		return load_with_manifest(w, item, mode == SYNC_LOOKUP, err);
 	if (item->key.whole || !discover_can_seek(how.dataset, how.config))
@@ -195,7 +199,9 @@ static int get_next(struct wanted *w, struct live_item **item, struct err *err)
 static struct wanted wanted_directory(struct vfs_live *live, const struct live_request *q)
 {
 	size_t len = strlen(q->path);
-	int64_t ns = freshness_of(live_freshness(live->dataset), LIFETIME_LISTING, q->path, len);
+	int64_t ns = hub_layout_applies(live->dataset, q->version.config)
+			     ? 0
+			     : freshness_of(live_freshness(live->dataset), LIFETIME_LISTING, q->path, len);
 
 	return (struct wanted){live,
 			       q,
@@ -382,7 +388,8 @@ const struct vfs_record *live_cursor_next(struct live_cursor *c, uint64_t *ret_c
 	*ret_cookie = c->streams ? stream_cookie(directory_cookie(record->text, record->path_len))
 				 : item->entries.items[c->next].cookie;
 	*ret_expires_ns =
-		item->began_ns + (item->is_fallback ? 0 : live_record_lifetime(item->freshness, record));
+		item->began_ns +
+		(item->is_fallback || item->is_of_hub ? 0 : live_record_lifetime(item->freshness, record));
 	c->next++;
 	return record;
 }

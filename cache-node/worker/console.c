@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cache-node/datasets/hub_records.h"
 #include "cache-node/datasets/writable.h"
 #include "cache-node/gateway/gateway.h"
 #include "cache-node/worker/browse.h"
@@ -54,6 +55,10 @@ static ProtobufCMessage *make_report(const struct console *c, const Larder__V1__
 	if (!report)
 		return NULL;
 	larder__v1__peer_report__init(report);
+	if (*q->hub_record) {
+		hub_records_answer_peer(c->parts->datasets, q, report);
+		return &report->base;
+	}
 	if (q->profile || q->n_changed_keys) {
 		(q->profile ? profiling_answer_peer : expiry_answer_peer)(c, q, report);
 		return &report->base;

@@ -45,6 +45,8 @@ struct mount_point {
 	Larder__V1__Volume__Profile profile; /* as the publish that makes it wishes, and the next */
 	uint32_t gid;
 	bool force_gid;
+	uint32_t overlay_mode, overlay_uid;
+	bool is_pinned;
 	bool busy;   /* being made or ended */
 	bool served; /* its session is told what changes, also while it is busy: an unmount may fail */
 	bool ended;  /* its mount is gone */
@@ -276,9 +278,10 @@ static const struct shm_access *access_of(struct mount_point *p, struct shm_head
 	if (atomic_load(&h->access.is_set))
 		return &h->access;
 	node_dataset_access_get(p->dataset, &now);
-	h->access.uid = now.uid;
+	h->access.uid = now.uid ? now.uid : p->overlay_uid;
 	h->access.gid = p->gid ? p->gid : now.gid;
 	h->access.mode = now.mode | (p->gid && p->writable ? S_ISGID : 0); /* new files get the gid */
+	h->access.mode |= p->overlay_mode & (now.mode & 0444u) >> 1;
 	if (p->force_gid && h->access.mode & S_ISGID)
 		h->access.mode |= S_ISVTX; /* and all files show it */
 	h->access.open_wait_ns = now.open_wait_ns;
@@ -324,6 +327,7 @@ static int start_session(struct mount_point *p, int dev_fd, int memory_fd, struc
 	if (h->features & SHM_LIVE)
 		c.view.live = p->live = vfs_live_new(c.view.fs, p->dataset);
 	p->writable = h->features & SHM_WRITABLE;
+	p->is_pinned = h->features & SHM_PINNED;
 	int r = h->features & SHM_VOLUME ? volumes_get(p->all->volumes, p->dataset, &p->volume, err)
 					 : session_new(&c, &p->session, err);
 	if (p->volume)
@@ -569,13 +573,14 @@ static uint32_t features_of(const struct mounts *m, const struct mount_point *p,
 
 	if (vfs_dataset_tree(d, head->version, &shown, NULL) == 0) /* else the session says why not */
 		vfs_statfs(shown, &tree);
-	bool live = node_dataset_sync_mode(d, head->config) != SYNC_SNAPSHOT;
+	bool live = !p->overlay_mode && node_dataset_sync_mode(d, head->config) != SYNC_SNAPSHOT;
 	bool small = !live && wants_small_files(p, profile_is_small(&tree));
 	node_dataset_access_get(d, &access);
 	if (node_dataset_channel(d))
 		return SHM_VOLUME | volume_features(p, &access) | (access.noexec ? SHM_NOEXEC : 0u);
 	return (m->config.features & ~(uint32_t)(small ? SHM_PASSTHROUGH : SHM_NO_OPEN)) |
-	       (access.noexec ? SHM_NOEXEC : 0u) | (live ? SHM_LIVE : 0u);
+	       (access.noexec ? SHM_NOEXEC : 0u) | (live ? SHM_LIVE : 0u) |
+	       (p->overlay_mode ? SHM_PINNED : 0u);
 }
 
 static int make_mount(struct mounts *m, struct mount_point *p, const struct catalog_head *head,
@@ -649,6 +654,8 @@ int mounts_publish(struct mounts *m, struct node_dataset *d, const char *target,
 	p->profile = permit->profile;
 	p->gid = permit->gid;
 	p->force_gid = permit->force_gid;
+	p->overlay_mode = permit->overlay_mode;
+	p->overlay_uid = permit->overlay_uid;
 	p->writable = permit->writable;
 	r = reserve(m, p, &version, err);
 	if (r)
@@ -779,7 +786,7 @@ static void show(struct mounts *m, const struct node_dataset *d, const struct ca
 	list_for_each (l, &m->list) {
 		struct mount_point *p = LIST_ENTRY(l, struct mount_point, link);
 		struct err err = {0};
-		if (!p->served || p->dataset != d || p->volume)
+		if (!p->served || p->dataset != d || p->volume || p->is_pinned)
 			continue;
 		int r = p->live ? 0 : node_dataset_need_listing(p->dataset, head->config, &err);
 		if (!r)

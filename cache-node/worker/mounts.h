@@ -54,8 +54,9 @@ struct mounts_permit {
 	/* Of a session that is opened for it; AUTO, 0: as the dataset says. */
 	Larder__V1__Volume__Profile profile;
 	uint32_t gid;
-	bool writable;  /* if the dataset is */
-	bool force_gid; /* all files show the gid */
+	bool writable;                      /* if the dataset is */
+	bool force_gid;                     /* all files show the gid */
+	uint32_t overlay_mode, overlay_uid; /* as in PublishRequest */
 };
 
 /* Mounts a dataset at @target. Mounting what is mounted there already is no error. 0 with the version shown; -EBUSY when

@@ -11,6 +11,7 @@
 #include "cache-node/datasets/doctor.h"
 #include "cache-node/datasets/pending.h"
 #include "cache-node/datasets/placement.h"
+#include "cache-node/datasets/sync_mode.h"
 #include "cache-node/datasets/writable.h"
 #include "cache-node/fuse/nodes.h"
 #include "cache-node/worker/console.h"
@@ -179,6 +180,9 @@ static void reply_admitted(const struct service *s, struct rpc_call *call, struc
 	volume.noexec = now.noexec;
 	reply.capability = capability;
 	reply.writable = node_dataset_channel(d) && may_write(s, capability);
+	struct catalog_head head;
+	if (node_dataset_head(d, &head, NULL) == 0 && node_dataset_need_listing(d, head.config, NULL) == 0)
+		reply.listed_version = head.version;
 	reply.access = &access;
 	reply.volume = &volume;
 	rpc_reply(call, &reply.base);
@@ -287,14 +291,19 @@ static void run_publish(struct rpc_task *t)
 		: q->wait_ready ? node_dataset_wait(d, clock_mono_ns() + PUBLISH_WAIT_NS, call_is_gone,
 						    t->call, &head, &err)
 				: node_dataset_head(d, &head, &err);
+	if (!r && q->overlay_mode && node_dataset_need_listing(d, head.config, NULL) != 0)
+		r = err_set(
+			&err, -EINVAL,
+			"an overlay needs a version to pin, and %s has none because it is writable or OnDemand",
+			full);
 	/* Nothing is published that was not read through first: the root and its statistics at least. */
 	if (!r)
 		r = node_dataset_open(d, &head.root, &m, &err);
 	if (!r)
-		r = mounts_publish(
-			service_of(t)->config.parts.mounts, d, q->target, &head,
-			&(struct mounts_permit){admit, t, q->profile, q->gid, q->writable, q->force_gid},
-			&err);
+		r = mounts_publish(service_of(t)->config.parts.mounts, d, q->target, &head,
+				   &(struct mounts_permit){admit, t, q->profile, q->gid, q->writable,
+							   q->force_gid, q->overlay_mode, q->overlay_uid},
+				   &err);
 	if (!r && q->directory[0] && q->writable && node_dataset_channel(d) &&
 	    may_write(service_of(t), q->capability))
 		r = volumes_make_directories(service_of(t)->config.parts.volumes, d, q->directory, &err);

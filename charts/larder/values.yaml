@@ -54,6 +54,9 @@ sources:
   identityEndpoints: []
   # ConfigMap in Larder's namespace with a krb5.conf, for HDFS with Kerberos. Without it, KDCs are found by DNS.
   krb5ConfigMap: ""
+  # The ids that each namespace may name in `pvc.readAs`, like {"research": {"users": ["1000-1999"], "groups": ["100", "2000-2999"]}}.
+  # = {"additionalProperties": {"type": "object", "required": ["users", "groups"], "maxProperties": 2, "additionalProperties": {"type": "array", "items": {"type": "string", "pattern": "^[1-9][0-9]{0,9}(-[1-9][0-9]{0,9})?$"}}}}
+  pvcIdentities: {}
 
 node:
   # Cache directories on each node (ext4 or XFS), with the maximum size of each. With `create: false`, Larder waits until the directory
@@ -229,8 +232,8 @@ csi:
   # Image of the Kubernetes external-provisioner. Required only for `storageClasses`.
   provisionerImage: ""
   # StorageClasses by name, each with `dataset` or `datasetSpec`, and optionally `subPath`, `readOnly`, `profile`,
-  # `reclaimPolicy` and `enforceSize`.
-  # = {"additionalProperties": {"oneOf": [{"required": ["dataset"]}, {"required": ["datasetSpec"]}], "properties": {"datasetSpec": {"type": "object"}, "enforceSize": {"type": "boolean"}, "reclaimPolicy": {"enum": ["Delete", "Retain"]}}, "propertyNames": {"enum": ["dataset", "datasetSpec", "subPath", "readOnly", "profile", "reclaimPolicy", "enforceSize"]}, "additionalProperties": {"type": "string"}}}
+  # `overlay`, `onDelete`, `reclaimPolicy` and `enforceSize`.
+  # = {"additionalProperties": {"oneOf": [{"required": ["dataset"]}, {"required": ["datasetSpec"]}], "properties": {"datasetSpec": {"type": "object"}, "enforceSize": {"type": "boolean"}, "reclaimPolicy": {"enum": ["Delete", "Retain"]}}, "propertyNames": {"enum": ["dataset", "datasetSpec", "subPath", "readOnly", "profile", "overlay", "onDelete", "reclaimPolicy", "enforceSize"]}, "additionalProperties": {"type": "string"}}}
   storageClasses: {}
   # Resource requests and limits of each CSI container.
   resources: {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": {"memory": "256Mi"}}

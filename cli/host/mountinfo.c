@@ -129,5 +129,10 @@ bool mount_is_of(const struct mount_entry *m, const char *run)
 {
 	const char *socket = strchr(m->source, '/');
 
-	return mount_is_larder(m) && socket && lies_in(socket, run);
+	return (mount_is_larder(m) || mount_is_overlay(m)) && socket && lies_in(socket, run);
+}
+
+bool mount_is_overlay(const struct mount_entry *m)
+{
+	return strncmp(m->source, OVERLAY_MARK, strlen(OVERLAY_MARK)) == 0;
 }

@@ -38,4 +38,10 @@ bool mount_is_larder(const struct mount_entry *m);
 /* Whether the mounter of the instance with that run folder made it: its mark names the socket there. */
 bool mount_is_of(const struct mount_entry *m, const char *run);
 
+/* Starts the source of the mounts of `larder up --overlay`; the run directory follows. */
+#define OVERLAY_MARK "larder-overlay:"
+
+/* Whether it is such a mount. */
+bool mount_is_overlay(const struct mount_entry *m);
+
 #endif

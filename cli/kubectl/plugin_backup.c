@@ -116,6 +116,28 @@ static int fetch(const struct installation *in, int fd, struct err *err)
 	return r ? r : backup_file_check(fd, err);
 }
 
+static int list_claims(const struct installation *in, cJSON **ret, struct err *err)
+{
+	return kubectl_json(
+		in->words,
+		&(struct kubectl_call){.namespace_ = KUBECTL_ALL,
+				       .args = {"get", "persistentvolumes,persistentvolumeclaims"}},
+		ret, err);
+}
+
+static int add_claims(const struct installation *in, int fd, struct err *err)
+{
+	CLEANUP(cJSON_Delete) cJSON *list = NULL;
+	int r = list_claims(in, &list, err);
+
+	if (r != -EACCES)
+		return r ? r
+			 : backup_file_add_claims(fd, json_at(list, "items"), json_at(list, "items"), err);
+	term_line(stderr, "%s",
+		  "warning: the backup has no claims, because you may not list all volumes and claims");
+	return 0;
+}
+
 /* An older file of that name stays until the new one is complete. */
 static int save(const struct installation *in, const char *path, struct err *err)
 {
@@ -125,6 +147,8 @@ static int save(const struct installation *in, const char *path, struct err *err
 	if (!part || fd < 0)
 		return err_set(err, -errno, "%s: %s", path, err_text(errno));
 	int r = fetch(in, fd, err);
+	if (!r)
+		r = add_claims(in, fd, err);
 	if (!r)
 		r = fsync(fd) != 0 ? err_set(err, -errno, "%s: %s", path, err_text(errno))
 				   : backup_file_replace(part, path, err);
@@ -273,6 +297,78 @@ static int restore(const struct installation *in, int fd, struct err *err)
 		   err);
 }
 
+static const cJSON *find_same(const cJSON *list, const cJSON *object)
+{
+	json_for_each (item, json_at(list, "items"))
+		if (json_is(item, "metadata.name", json_text(object, "metadata.name")) &&
+		    strcmp(json_text(item, "metadata.namespace"), json_text(object, "metadata.namespace")) ==
+			    0)
+			return item;
+	return NULL;
+}
+
+static int create(const struct installation *in, const char *namespace_, const cJSON *object, struct err *err)
+{
+	CLEANUP(free_str) char *output = NULL;
+	char *text = cJSON_PrintUnformatted(object);
+	int r = text ? kubectl_text(in->words,
+				    &(struct kubectl_call){.namespace_ = namespace_,
+							   .args = {"create", "--filename=-"},
+							   .input = text,
+							   .quiet = true},
+				    &output, err)
+		     : -ENOMEM;
+
+	cJSON_free(text);
+	return r;
+}
+
+/* Only creates what is missing. A volume that was released since stays as it is. */
+static int restore_claim(const struct installation *in, const cJSON *present, const cJSON *saved,
+			 struct err *err)
+{
+	const cJSON *volume = json_at(saved, "volume"), *claim = json_at(saved, "claim");
+	const cJSON *volume_now = find_same(present, volume), *claim_now = find_same(present, claim);
+	const char *home = json_text(claim, "metadata.namespace"),
+		   *bound = json_text(claim_now, "spec.volumeName");
+	CLEANUP(cJSON_Delete)
+	cJSON *namespace_ =
+		json_make("{'apiVersion': 'v1', 'kind': 'Namespace', 'metadata': {'name': $s}}", home);
+
+	if (json_at(volume_now, "spec.claimRef.uid"))
+		return 0;
+	int r = volume_now ? 0 : create(in, home, volume, err);
+	if (!r && *bound && !json_is(volume, "metadata.name", bound))
+		return err_set(err, -EEXIST,
+			       "it has a new volume; delete it and create it again to get the former one");
+	if (r || claim_now)
+		return r;
+	(void)create(in, home, namespace_, &(struct err){0}); /* it usually exists */
+	return create(in, home, claim, err);
+}
+
+static int restore_claims(const struct installation *in, int fd, struct err *err)
+{
+	CLEANUP(cJSON_Delete) cJSON *saved = NULL;
+	CLEANUP(cJSON_Delete) cJSON *present = NULL;
+	int r = backup_file_claims(fd, &saved, err);
+
+	if (!r && saved) {
+		say(in, "creating the missing claims");
+		r = list_claims(in, &present, err);
+	}
+	json_for_each (one, present ? saved : NULL) {
+		struct err why = {0};
+		int failure = restore_claim(in, present, one, &why);
+		if (!failure)
+			continue;
+		term_line(stderr, "claim %s/%s: %s", json_text(one, "claim.metadata.namespace"),
+			  json_text(one, "claim.metadata.name"), err_words(&why, failure));
+		r = err_set(err, failure, "see above");
+	}
+	return r ? err_wrap(err, r, "the masters are restored, but not all claims") : 0;
+}
+
 int plugin_restore(const struct words *w)
 {
 	CLEANUP(fd_close) int fd = open(w->file, O_RDONLY | O_CLOEXEC);
@@ -283,6 +379,8 @@ int plugin_restore(const struct words *w)
 	r = r ? err_wrap(&err, r, "%s", w->file) : installation_find(w, &in, &err);
 	if (!r)
 		r = restore(&in, fd, &err);
+	if (!r)
+		r = restore_claims(&in, fd, &err);
 	if (!r)
 		say(&in, "restored; check the result with kubectl larder doctor -A");
 	installation_done(&in);

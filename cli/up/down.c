@@ -245,7 +245,7 @@ int down_recover(int proc_fd, const char *name, const char *mount, struct err *e
 	record_done(&d.record);
 	/* A service manager or a container runtime may have removed the run directory. The mounts still name it. */
 	while (!r && run_fd < 0 && *mount && mount_made_by(proc_fd, d.run, mount, &m) == 0 &&
-	       check_mount_point(proc_fd, m.point, NULL) == -ENOTCONN) {
+	       (mount_is_overlay(&m) || check_mount_point(proc_fd, m.point, NULL) == -ENOTCONN)) {
 		term_line(stderr, "larder: removing the stale mount at %s", m.point);
 		r = unmount_here(proc_fd, d.run, m.point, true);
 		if (r)

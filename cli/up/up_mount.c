@@ -7,15 +7,17 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "cli/host/proc.h"
+#include "cli/node_client.h"
+#include "cli/up/up.h"
 #include "common/base/fd.h"
 #include "common/base/fusermount.h"
 #include "common/base/human.h"
-#include "cli/node_client.h"
-#include "cli/host/proc.h"
-#include "cli/up/up.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/base/overlay.h"
 #include "common/base/quantity.h"
+#include "common/base/text.h"
 
 #define TOLD_NS (30 * NS_PER_S) /* a node hears from the masters within a second, or after an election */
 #define REFRESH_NS \
@@ -28,10 +30,23 @@
 
 /* ---- unmounting ---- */
 
+/* An overlay lies on top of the mount that is its lower layer. */
+static int remove_overlay(int proc_fd, const char *run, const char *target, bool lazy)
+{
+	struct mount_entry m;
+
+	if (mount_at(proc_fd, target, &m) != 0 || !mount_is_overlay(&m) || !mount_is_of(&m, run))
+		return 0;
+	return umount2(target, UMOUNT_NOFOLLOW | (lazy ? MNT_DETACH : 0)) < 0 ? -errno : 0;
+}
+
 int unmount_here(int proc_fd, const char *run, const char *target, bool lazy)
 {
 	struct mount_entry m;
-	int r = mount_at(proc_fd, target, &m);
+	int r = remove_overlay(proc_fd, run, target, lazy);
+
+	if (!r)
+		r = mount_at(proc_fd, target, &m);
 
 	if (r)
 		return r == -ENOENT ? 0 : r;
@@ -77,8 +92,11 @@ static int unmount_one(struct up *u, const char *target, bool lazy)
 {
 	struct err err = {0};
 
+	int r = remove_overlay(u->proc_fd, u->run, target, lazy);
+	if (r)
+		return r;
 	if (u->node && node_runs(u)) {
-		int r = node_unpublish(u->node, target, lazy, &err);
+		r = node_unpublish(u->node, target, lazy, &err);
 		if (r == 0)
 			return 0;
 	}
@@ -237,9 +255,45 @@ static int wait_version(struct up *u, const char *name, struct err *err)
 	}
 }
 
+/* Whether the node says that it does not serve @target. */
+static bool is_lost(struct up *u, const char *target)
+{
+	Larder__V1__StatusReply *status;
+	bool is_served = false;
+
+	if (node_status(u->node, NULL, (struct node_status_more){.objects = false}, NODE_CALL_NS, &status,
+			NULL) != 0)
+		return false;
+	for (size_t i = 0; i < status->n_mounts; i++)
+		is_served |= strcmp(status->mounts[i]->target, target) == 0;
+	larder__v1__status_reply__free_unpacked(status, NULL);
+	return !is_served;
+}
+
+/* What is mounted already stays. An overlay whose lower mount has died is replaced with it. */
+static int publish(struct up *u, const struct record_target *t, bool check_store, struct node_published *ret,
+		   struct err *err)
+{
+	const uint32_t uid = sudo_caller_uid(), *overlay_uid = u->o->overlay_bytes ? &uid : NULL;
+	char source[sizeof OVERLAY_MARK + sizeof u->run];
+	struct mount_entry m;
+	int r = node_publish(u->node, t->dataset, t->target, check_store, overlay_uid, ret, err);
+
+	if (r == -EBUSY && overlay_uid && is_lost(u, t->target) &&
+	    remove_overlay(u->proc_fd, u->run, t->target, true) == 0)
+		r = node_publish(u->node, t->dataset, t->target, check_store, overlay_uid, ret, err);
+	if (r || !overlay_uid || (mount_at(u->proc_fd, t->target, &m) == 0 && !mount_is_larder(&m)))
+		return r;
+	(void)snprintf(source, sizeof source, OVERLAY_MARK "%s", u->run);
+	CLEANUP(fd_close) int fd = open(t->target, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	r = fd < 0 ? -errno : overlay_mount(&(struct overlay){fd, fd, u->o->overlay_bytes, source, false});
+	return r ? err_set(err, r, "cannot mount overlayfs: %s", err_text(r)) : 0;
+}
+
 static int mount_one(struct up *u, size_t i, struct err *err)
 {
 	const struct record_target *t = &u->record.targets[i];
+	const char *url = u->o->url.url;
 	struct node_published p;
 	char files[HUMAN_COUNT_MAX], bytes[16];
 
@@ -250,7 +304,7 @@ static int mount_one(struct up *u, size_t i, struct err *err)
 	if (r)
 		return r;
 	u->published[i] = true; /* also when the answer gets lost */
-	r = node_publish(u->node, t->dataset, t->target, true, &p, err);
+	r = publish(u, t, true, &p, err);
 	if (r)
 		return err_wrap(err, r, "mounting %s at %s", t->dataset, t->target);
 	bytes_format(p.bytes, bytes);
@@ -259,9 +313,16 @@ static int mount_one(struct up *u, size_t i, struct err *err)
 		term_line(stderr, "larder: warning: %s: %s", t->dataset, p.store_refusal);
 	if (p.writable)
 		(void)printf("%s: writable at %s\n", t->dataset, t->target);
+	else if (url && text_after(url, "hf://") && strpbrk(url, "*?"))
+		(void)printf("%s: repositories are fetched on demand; set HF_HUB_CACHE=%s\n", t->dataset,
+			     t->target);
 	else
 		(void)printf("%s: version %llu, %s files, %s at %s\n", t->dataset,
 			     (unsigned long long)p.version, human_count(p.files, files), bytes, t->target);
+	bytes_format(u->o->overlay_bytes, bytes);
+	if (u->o->overlay_bytes)
+		(void)printf("%s: up to %s of writes stay in memory, and are discarded at the end\n",
+			     t->dataset, bytes);
 	(void)fflush(stdout);
 	r = p.writable ? fd_write_file(u->run_fd, UP_WRITABLE, "", 0, 0644) : 0;
 	return r ? err_set(err, r, "writing to %s: %s", u->run, err_text(r)) : 0;
@@ -325,7 +386,7 @@ bool up_restore_mounts(struct up *u)
 		struct mount_entry before = {.id = -1}, after = {.id = -1};
 		(void)!mount_at(u->proc_fd, t->target, &before); /* none: -1 */
 		/* What is mounted already stays as it is. */
-		if (node_publish(u->node, t->dataset, t->target, false, &p, &err)) {
+		if (publish(u, t, false, &p, &err)) {
 			all = false;
 			continue;
 		}

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "cli/doctor/checks.h"
 #include "cli/host/instance.h"
@@ -53,6 +54,8 @@ enum {
 	UP_ENDPOINT,
 	UP_ANONYMOUS,
 	UP_WRITE,
+	UP_OVERLAY,
+	UP_OVERLAY_SIZE,
 	UP_DISCARD,
 	UP_HOLD_FORMAT,
 	UP_DAEMON,
@@ -72,6 +75,10 @@ const struct option_spec up_option_specs[] = {
 	{UP_ANONYMOUS, 0, "no-sign-request", NULL, "with a URL: read a public bucket without credentials"},
 	{UP_WRITE, 0, "write", "MODE",
 	 "mount writable: WriteThrough or WriteBack with a URL, Scratch without"},
+	{UP_OVERLAY, 0, "overlay", NULL,
+	 "pin the version, and accept writes into a layer in memory that is discarded at the end"},
+	{UP_OVERLAY_SIZE, 0, "overlay-size", "SIZE",
+	 "the same, with this limit for each mount (default: a quarter of the memory)"},
 	{UP_DISCARD, 0, "discard-pending", NULL,
 	 "drop the Datasets of earlier runs even if they have Scratch files or pending writes"},
 	{UP_HOLD_FORMAT, 0, "hold-format", NULL,
@@ -411,6 +418,12 @@ static int take(struct up_options *o, int id, const char *value, struct err *err
 		return 0;
 	case UP_WRITE:
 		return set_write(o, value, err);
+	case UP_OVERLAY:
+		if (!o->overlay_bytes)
+			o->overlay_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) / 4 * (uint64_t)getpagesize();
+		return 0;
+	case UP_OVERLAY_SIZE:
+		return set_size("overlay-size", value, MEMORY_LEAST, &o->overlay_bytes, err);
 	case UP_DISCARD:
 		o->discard_pending = true;
 		return 0;
@@ -438,6 +451,9 @@ static int take(struct up_options *o, int id, const char *value, struct err *err
 	default:
 		if (cache_option_name(id))
 			return add_cache_option(o, id, value, err);
+		if (o->overlay_bytes && bytes_parse(value, &bytes) == 0 && access(value, F_OK) != 0)
+			return err_set(err, -EINVAL, "--overlay takes no value; write --overlay-size %.40s",
+				       value);
 		if (o->url.url)
 			return err_set(err, -EINVAL,
 				       "up takes one URL or path; for several, write Datasets and use -f");
@@ -491,6 +507,9 @@ static int complete(struct up_options *o, struct err *err)
 	if (o->help)
 		return 0;
 	bool scratch = o->url.write && strcmp(o->url.write, write_mode_name(WRITE_SCRATCH)) == 0;
+	if (o->overlay_bytes && (o->url.write || !o->mount[0] || geteuid() != 0))
+		return err_set(err, -EINVAL,
+			       "--overlay needs root and --mount, and cannot be combined with --write");
 	if (o->url.write && o->file_count)
 		return err_set(err, -EINVAL,
 			       "--write cannot be combined with -f; set spec.write in the Dataset");

@@ -76,6 +76,7 @@ struct up_options {
 	const char *group; /* that may inspect and load; NULL: none */
 	gid_t group_id;
 	bool has_default_state;
+	uint64_t overlay_bytes; /* 0: no overlay */
 	bool discard_pending, hold_format, json_log, daemon, help;
 	size_t disk_count;      /* 0 without DRAM: a tier below the state folder */
 	struct up_disk disks[]; /* room for one a word of the command line, its first too */

@@ -275,7 +275,7 @@ static int describe_hdfs(struct document *d, const char *location, struct err *e
 
 /* [models/|datasets/|spaces/]OWNER/NAME[@REVISION][/PREFIX], with %2F for a slash in the revision.
  * refs/pr/N and refs/convert/NAME need none, as in huggingface_hub. */
-static int describe_hub(struct document *d, const char *location, struct err *err)
+static int describe_repository(struct document *d, cJSON *hub, const char *location)
 {
 	const char *type = text_after(location, "datasets/") ? "Dataset"
 			   : text_after(location, "spaces/") ? "Space"
@@ -283,8 +283,6 @@ static int describe_hub(struct document *d, const char *location, struct err *er
 							     : NULL;
 	const char *start = type ? location + strcspn(location, "/") + 1 : location,
 		   *end = start + strcspn(start, "@/");
-	cJSON *hub = add_map(d, d->source, "huggingFace");
-	CLEANUP(text_wipe) char *saved = NULL;
 
 	if (*end == '/' && end[1])
 		end += 1 + strcspn(end + 1, "@/");
@@ -301,6 +299,23 @@ static int describe_hub(struct document *d, const char *location, struct err *er
 	add_text(d, hub, "type", type);
 	add_text(d, hub, "revision", *revision ? revision + 1 : NULL);
 	add_text(d, hub, "prefix", *prefix ? prefix + 1 : NULL);
+	return 0;
+}
+
+/* One repository, or patterns that are separated by commas. */
+static int describe_hub(struct document *d, const char *location, struct err *err)
+{
+	cJSON *hub = add_map(d, d->source, "huggingFace");
+	CLEANUP(text_wipe) char *saved = NULL;
+
+	if (strpbrk(location, "*?")) {
+		cJSON *patterns = add(d, hub, "repos", cJSON_CreateArray());
+		while (*(location = add_until(d, patterns, NULL, location, ",")))
+			location++;
+		set_name(d, "hub", strlen("hub"));
+	} else if (describe_repository(d, hub, location) != 0) {
+		return -ENOMEM;
+	}
 	add_text(d, hub, "endpoint",
 		 d->options->endpoint ? d->options->endpoint : oauth_env("HF_ENDPOINT", NULL));
 	int r = read_login(d, "HF_TOKEN_PATH", ".cache/huggingface/token", &saved, err);

@@ -6,11 +6,13 @@
 #include "api/text_forms.h"
 #include "common/base/label.h"
 #include "common/base/mem.h"
+#include "common/base/open_as.h"
 #include "common/dataset/glob.h"
 #include "common/dataset/stores.h"
 #include "common/dataset/writable.h"
-#include "common/source/events/queue.h"
 #include "common/manifest/key.h"
+#include "common/source/events/queue.h"
+#include "common/source/hf/hub_names.h"
 #include "common/source/web/http_url.h"
 
 enum { TEXT_MAX = 4095 };
@@ -148,6 +150,23 @@ static bool repo_valid(const char *text)
 
 	return is_word(text, 200, "-_./") && !strchr("-./", *text) && !strchr("-.", *name) &&
 	       !strchr(name, '/');
+}
+
+static bool repo_pattern_valid(const char *text)
+{
+	const char *id = text;
+
+	(void)hub_take_type(&id);
+	const char *slash = strchr(id, '/');
+	return is_word(text, HUB_ID_MAX, "-_./*?") && *id && slash != id &&
+	       (!slash || (slash[1] && !strchr(slash + 1, '/')));
+}
+
+static bool identity_valid(const char *text)
+{
+	struct file_identity identity;
+
+	return file_identity_parse(text, &identity);
 }
 
 static bool revision_valid(const char *text)
@@ -695,6 +714,27 @@ static int check_settings(const struct dataset_source *s, size_t index, struct e
 	return 0;
 }
 
+static int check_hub(const struct dataset *d, size_t i, struct err *err)
+{
+	const struct dataset_source *s = &d->sources[i];
+
+	if (!s->setting[SOURCE_PATTERNS])
+		return s->setting[SOURCE_CONTAINER]
+			       ? 0
+			       : err_set(err, -EINVAL, "spec.sources[%zu].huggingFace.repo is missing", i);
+	if (s->setting[SOURCE_CONTAINER] || s->setting[SOURCE_PREFIX] ||
+	    strcmp(s->setting[SOURCE_REPO_TYPE], "Model") != 0 ||
+	    strcmp(s->setting[SOURCE_REVISION], HUB_DEFAULT_REVISION) != 0 || s->mount_path[1] ||
+	    s->include.count || s->exclude.count)
+		return err_set(
+			err, -EINVAL,
+			"huggingFace.repos cannot be combined with repo, type, revision, prefix, mountPath, include or exclude");
+	if (d->source_count > 1 || d->write.enabled)
+		return err_set(err, -EINVAL,
+			       "huggingFace.repos must be the only source of a read-only Dataset");
+	return 0;
+}
+
 static int check_store(const struct dataset *d, size_t i, struct err *err)
 {
 	const struct dataset_source *s = &d->sources[i];
@@ -714,6 +754,8 @@ static int check_store(const struct dataset *d, size_t i, struct err *err)
 		return 0;
 	case SOURCE_HTTP:
 		return check_http(s, i, err);
+	case SOURCE_HF:
+		return check_hub(d, i, err);
 	case SOURCE_FILE:
 		return s->file.path ? 0 : err_set(err, -EINVAL, "spec.sources[%zu].file.path is missing", i);
 	default:
@@ -740,7 +782,8 @@ static int check_source(const struct dataset *d, size_t i, struct err *err)
 	int r = check_store(d, i, err);
 	if (r != 0)
 		return r;
-	if (d->sync.mode != SYNC_SNAPSHOT && dataset_store_of(s->kind)->snapshot_only)
+	if (d->sync.mode != SYNC_SNAPSHOT && dataset_store_of(s->kind)->snapshot_only &&
+	    !s->setting[SOURCE_PATTERNS])
 		return err_set(err, -EINVAL, "spec.sources[%zu].%s needs spec.sync.mode: Snapshot", i,
 			       dataset_store_of(s->kind)->name);
 	if (s->secret && s->kind == SOURCE_PVC)
@@ -775,6 +818,8 @@ int dataset_check(struct dataset *d, size_t *ret_source, struct err *err)
 		return err_set(err, -EINVAL, "metadata.name is missing");
 	if (d->source_count == 0 && d->write.mode != WRITE_SCRATCH)
 		return err_set(err, -EINVAL, "spec.sources is missing; a Dataset needs at least one source");
+	if (dataset_hub_patterns(d))
+		d->sync.mode = SYNC_ON_DEMAND;
 	if (d->sync.mode == SYNC_ON_DEMAND && d->version)
 		return err_set(err, -EINVAL,
 			       "spec.version needs a listing, which spec.sync.mode: OnDemand does not make");

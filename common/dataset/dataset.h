@@ -183,6 +183,12 @@ MUST_CHECK char *dataset_trust_domain(const struct dataset *d, size_t source);
 /* Hash of all that a manifest depends on: stores, mount paths, include and exclude. A changed one needs a new sync. */
 uint64_t dataset_config_hash(const struct dataset *d);
 
+/* huggingFace.repos, separated by spaces and borrowed from @d; NULL if it has none, or @d is NULL. */
+static inline const char *dataset_hub_patterns(const struct dataset *d)
+{
+	return d && d->source_count == 1 ? d->sources->setting[SOURCE_PATTERNS] : NULL;
+}
+
 /* Whether change events keep its versions fresh. */
 bool dataset_follows_events(const struct dataset *d);
 

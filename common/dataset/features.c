@@ -18,6 +18,8 @@ size_t dataset_features(const char *ret[DATASET_FEATURES_MAX])
 	ret[count++] = "sync.events";
 	ret[count++] = "s3.roleArn";
 	ret[count++] = "azure.namespace";
+	ret[count++] = "huggingFace.repos";
+	ret[count++] = "pvc.readAs";
 	ret[count++] = "freshness";
 	ret[count++] = "gateway";
 	ret[count++] = "preload.unlisted"; /* of OnDemand and writable datasets */
@@ -40,10 +42,10 @@ static bool lacks(char *const *features, size_t count, const char *name)
 	return !dataset_has_feature(features, count, name);
 }
 
-static bool sets_namespace(const Larder__V1__Source *s)
+static bool has_setting(const Larder__V1__Source *s, const char *start)
 {
 	for (size_t i = 0; s->store_case == LARDER__V1__SOURCE__STORE_OTHER && i < s->other->n_settings; i++)
-		if (text_after(s->other->settings[i], "namespace="))
+		if (text_after(s->other->settings[i], start))
 			return true;
 	return false;
 }
@@ -75,7 +77,11 @@ const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const
 		if (s->store_case == LARDER__V1__SOURCE__STORE_OTHER &&
 		    lacks(features, count, s->other->kind))
 			return s->other->kind;
-		if (sets_namespace(s) && lacks(features, count, "azure.namespace"))
+		if (has_setting(s, "repos=") && lacks(features, count, "huggingFace.repos"))
+			return "huggingFace.repos";
+		if (has_setting(s, "readAs=") && lacks(features, count, "pvc.readAs"))
+			return "pvc.readAs";
+		if (has_setting(s, "namespace=") && lacks(features, count, "azure.namespace"))
 			return "azure.namespace";
 	}
 	return spec->sync && spec->sync->mode && lacks(features, count, "sync.mode") ? "sync.mode" : NULL;

@@ -107,6 +107,8 @@ static int settings_text(const struct dataset_source *s, char *out, size_t len)
 {
 	const char *scheme = dataset_store_of(s->kind)->scheme, *prefix = or_empty(s->setting[SOURCE_PREFIX]);
 
+	if (s->setting[SOURCE_PATTERNS])
+		return snprintf(out, len, "%s://%s", scheme, s->setting[SOURCE_PATTERNS]);
 	if (s->setting[SOURCE_CONTAINER])
 		return snprintf(out, len, "%s://%s/%s", scheme, s->setting[SOURCE_CONTAINER], prefix);
 	const char *host = strchrnul(s->setting[SOURCE_ENDPOINT], ':');
@@ -116,7 +118,7 @@ static int settings_text(const struct dataset_source *s, char *out, size_t len)
 static void settings_hash(const struct dataset_source *s, struct hash256 *h)
 {
 	for (size_t i = 0; i < SOURCE_SETTINGS; i++) {
-		if (!s->setting[i] || !*s->setting[i] || i == SOURCE_NAMESPACE)
+		if (!s->setting[i] || !*s->setting[i] || i == SOURCE_NAMESPACE || i == SOURCE_PATTERNS)
 			continue;
 		hash_more(h, &(uint8_t){(uint8_t)i}, 1);
 		hash_text(h, s->setting[i]);
@@ -199,12 +201,15 @@ static const struct dataset_store stores[] = {
 				    [SOURCE_CONTAINER] = F_HF_REPO,
 				    [SOURCE_PREFIX] = F_HF_PREFIX,
 				    [SOURCE_REVISION] = F_HF_REVISION,
-				    [SOURCE_REPO_TYPE] = F_HF_TYPE},
+				    [SOURCE_REPO_TYPE] = F_HF_TYPE,
+				    [SOURCE_PATTERNS] = F_HF_REPOS},
 		       BY_SETTINGS},
 	[SOURCE_PVC] = {.name = "pvc",
 			.scheme = "pvc",
 			.field = F_PVC,
-			.settings = {[SOURCE_CONTAINER] = F_PVC_CLAIM, [SOURCE_PREFIX] = F_PVC_PATH},
+			.settings = {[SOURCE_ACCOUNT] = F_PVC_READ_AS,
+				     [SOURCE_CONTAINER] = F_PVC_CLAIM,
+				     [SOURCE_PREFIX] = F_PVC_PATH},
 			.any_encoding = true,
 			BY_SETTINGS},
 };

@@ -51,6 +51,7 @@ static const char *const step_names[] = {
 	[DOCTOR_CLEANUP] = "cleanup",
 	[DOCTOR_EVENTS] = "events",
 	[DOCTOR_RENEWAL] = "renewal",
+	[DOCTOR_ZONES] = "zones",
 	[DOCTOR_KERNEL] = "kernel",
 };
 static const char *const finding_names[] = {[DOCTOR_OK] = "ok",

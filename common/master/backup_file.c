@@ -14,6 +14,8 @@
 #include "common/base/fd.h"
 #include "common/base/hash.h"
 #include "common/base/mem.h"
+#include "common/kube/kube.h"
+#include "common/kube/saved_claims.h"
 #include "common/rpc/rpc.h"
 
 #define FETCH_NS (3600 * NS_PER_S) /* as long as a connection lives */
@@ -80,6 +82,75 @@ int backup_file_check(int fd, struct err *err)
 		       ? 0
 		       : err_set(err, -ERR_CORRUPT,
 				 "the backup is truncated or damaged: its checksum does not match");
+}
+
+enum {
+	FIRST_BLOCK_AT = 16,
+	BLOCK_HEAD_BYTES = 8,
+	KIND_END = 3,
+	KIND_CLAIMS = 5,
+	CLAIMS_BYTES_MAX = 256 << 20
+};
+
+static int write_block_head(int fd, uint32_t kind, size_t len, uint64_t *at)
+{
+	uint8_t head[BLOCK_HEAD_BYTES];
+
+	put_le32(head, kind);
+	put_le32(head + 4, (uint32_t)len);
+	*at += sizeof head;
+	return fd_pwrite_full(fd, head, sizeof head, *at - sizeof head);
+}
+
+/* Writes @text in place of the last block, and a new checksum after it. */
+static int append_claims(int fd, const char *text)
+{
+	struct hash256 sum;
+	struct stat st;
+	size_t len = strlen(text);
+
+	if (fstat(fd, &st) != 0)
+		return -errno;
+	uint64_t at = (uint64_t)st.st_size - HASH256_BYTES - BLOCK_HEAD_BYTES;
+	int r = len > CLAIMS_BYTES_MAX ? -EFBIG : write_block_head(fd, KIND_CLAIMS, len, &at);
+	if (!r)
+		r = fd_pwrite_full(fd, text, len, at);
+	at += len;
+	if (!r)
+		r = write_block_head(fd, KIND_END, sizeof sum, &at);
+	if (!r)
+		r = hash_file(fd, at, &sum);
+	return r ? r : fd_pwrite_full(fd, &sum, sizeof sum, at);
+}
+
+int backup_file_add_claims(int fd, const cJSON *volumes, const cJSON *claims, struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *saved = saved_claims_make(volumes, claims);
+	char *text = saved ? cJSON_PrintUnformatted(saved) : NULL;
+	int r = !text ? -ENOMEM : json_first(saved) ? append_claims(fd, text) : 0;
+
+	cJSON_free(text);
+	return r ? err_set(err, r, "adding the claims to the backup: %s", err_text(r)) : 0;
+}
+
+int backup_file_claims(int fd, cJSON **ret, struct err *err)
+{
+	uint8_t head[BLOCK_HEAD_BYTES] = {0};
+	uint64_t at = FIRST_BLOCK_AT;
+	int r = 0;
+
+	*ret = NULL;
+	for (; !r && get_le32(head) != KIND_CLAIMS; at += sizeof head) {
+		if (get_le32(head) == KIND_END)
+			return 0;
+		at += get_le32(head + 4);
+		r = fd_pread_full(fd, head, sizeof head, at);
+	}
+	size_t len = get_le32(head + 4);
+	CLEANUP(free_str) char *text = r || len > CLAIMS_BYTES_MAX ? NULL : mem_alloc(len + 1);
+	if (text && fd_pread_full(fd, text, len, at) == 0)
+		*ret = cJSON_ParseWithLength(text, len);
+	return *ret ? 0 : err_set(err, -ERR_CORRUPT, "cannot read the claims in the backup");
 }
 
 /* *ret is 0 if there is no backup at @path. */

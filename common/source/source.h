@@ -65,6 +65,7 @@ enum source_setting {
 	SOURCE_REVISION,
 	SOURCE_REPO_TYPE,
 	SOURCE_NAMESPACE, /* "Flat" or "Hierarchical"; no part of the trust domain */
+	SOURCE_PATTERNS,  /* of repositories, separated by spaces; no part of the trust domain */
 	SOURCE_SETTINGS
 };
 
@@ -170,6 +171,10 @@ struct source_config {
 		int root_fd; /* a directory; duplicated. Opens resolve beneath it, never through it */
 		enum source_symlinks symlinks;
 		bool writable; /* the administrator allows writes below it */
+		/* Instead of root_fd, to open files as setting[SOURCE_ACCOUNT]; see file/opener.h. May be NULL. */
+		int (*connect)(void *ctx, const char *volume, const char *identity);
+		void *connect_ctx;
+		char volume[128];
 	} file;
 	const char *setting[SOURCE_SETTINGS];
 	bool node_identity; /* with those settings: use the credentials that this machine has */

@@ -200,7 +200,7 @@ static int reply_volume(struct rpc_call *call, const struct terms *t, uint64_t n
 {
 	Csi__V1__CreateReply made = CSI__V1__CREATE_REPLY__INIT;
 	Csi__V1__Volume volume = CSI__V1__VOLUME__INIT;
-	char id[128], dataset[DATASET_FULL_MAX], size[24] = "";
+	char id[128], dataset[DATASET_FULL_MAX], size[24] = "", overlay[24] = "";
 	const char *const attributes[][2] = {
 		{VOLUME_DATASET, dataset},
 		{VOLUME_SUB_PATH, t->folder},
@@ -208,11 +208,15 @@ static int reply_volume(struct rpc_call *call, const struct terms *t, uint64_t n
 		{VOLUME_SPEC, t->spec},
 		{VOLUME_ENFORCE_SIZE, t->enforces_size ? "true" : ""},
 		{VOLUME_SIZE, size},
+		{VOLUME_OVERLAY, overlay},
+		{VOLUME_ON_DELETE, t->deletes_directory ? "delete" : ""},
 		{VOLUME_PROFILE, t->profile ? terms_profile_name(t->profile) : ""}};
 	Csi__V1__Pair pairs[LENGTH(attributes)], *list[LENGTH(attributes)];
 
 	(void)snprintf(dataset, sizeof dataset, "%s%s%s", t->namespace_, t->namespace_[0] ? "/" : "",
 		       t->name);
+	if (t->overlay_bytes)
+		(void)snprintf(overlay, sizeof overlay, "%" PRIu64, t->overlay_bytes);
 	if (terms_limit_directory(t))
 		(void)snprintf(size, sizeof size, "%" PRId64, bytes);
 	(void)snprintf(id, sizeof id, "%.110s/%016" PRIx64, dataset, name);

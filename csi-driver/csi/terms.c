@@ -7,6 +7,7 @@
 #include "api/volume.h"
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
+#include "common/base/overlay.h"
 #include "common/base/quantity.h"
 #include "common/base/text.h"
 #include "common/dataset/fields.h"
@@ -103,10 +104,10 @@ static int take_spec(const char *text, struct terms *t, struct err *err)
 
 static int take_attribute(const char *key, const char *value, struct terms *t, struct err *err)
 {
-	enum { DATASET, SUB_PATH, READ_ONLY, PROFILE, SPEC, ENFORCE_SIZE, SIZE };
+	enum { DATASET, SUB_PATH, READ_ONLY, PROFILE, SPEC, ENFORCE_SIZE, SIZE, OVERLAY, ON_DELETE };
 	static const char *const keys[] = {VOLUME_DATASET, VOLUME_SUB_PATH, VOLUME_READ_ONLY,
 					   VOLUME_PROFILE, VOLUME_SPEC,     VOLUME_ENFORCE_SIZE,
-					   VOLUME_SIZE};
+					   VOLUME_SIZE,    VOLUME_OVERLAY,  VOLUME_ON_DELETE};
 	int r = choose("attribute", key, keys, LENGTH(keys), err);
 
 	switch (r) {
@@ -129,6 +130,17 @@ static int take_attribute(const char *key, const char *value, struct terms *t, s
 			       ? err_set(err, -EINVAL,
 					 VOLUME_SIZE " \"%.40s\" is not a positive number of bytes", value)
 			       : 0;
+	case OVERLAY:
+		return bytes_parse(value, &t->overlay_bytes) != 0 || t->overlay_bytes < OVERLAY_BYTES_MIN
+			       ? err_set(err, -EINVAL,
+					 VOLUME_OVERLAY " \"%.40s\" must be a size of at least 1Mi, like 8Gi",
+					 value)
+			       : 0;
+	case ON_DELETE:
+		r = choose("value of " VOLUME_ON_DELETE, value, (const char *const[]){"retain", "delete"}, 2,
+			   err);
+		t->deletes_directory = r == 1;
+		return MIN(r, 0);
 	case SPEC:
 		return take_spec(value, t, err);
 	case PROFILE:
@@ -177,6 +189,10 @@ static int complete(struct terms *t, const char *home, struct err *err)
 		return err_set(err, -EINVAL,
 			       "the volume names no dataset; set the attribute \"" VOLUME_DATASET
 			       ": [NAMESPACE/]NAME\"");
+	if (t->overlay_bytes && (t->read_only || t->enforces_size || t->deletes_directory))
+		return err_set(err, -EINVAL,
+			       VOLUME_OVERLAY " cannot be combined with ReadOnlyMany, ro, " VOLUME_READ_ONLY
+					      ", " VOLUME_ENFORCE_SIZE " or " VOLUME_ON_DELETE);
 	if (!t->namespace_[0] && home && dataset_label_valid(home))
 		(void)snprintf(t->namespace_, sizeof t->namespace_, "%s", home);
 	return 0;
@@ -195,6 +211,8 @@ int terms_of_volume(struct pairs attributes, struct terms *ret, struct err *err)
 		return err_set(err, -EINVAL,
 			       VOLUME_ENFORCE_SIZE " and " VOLUME_SIZE
 						   " are for the volumes of a StorageClass");
+	if (!r && ret->is_inline && ret->deletes_directory)
+		return err_set(err, -EINVAL, VOLUME_ON_DELETE " is for the volumes of a StorageClass");
 	if (!r && ret->is_inline && ret->spec[0])
 		return err_set(err, -EINVAL,
 			       "an inline volume cannot have a " VOLUME_SPEC "; use an ephemeral claim");
@@ -257,8 +275,13 @@ int terms_of_class(struct pairs parameters, struct terms *ret, struct err *err)
 			       "a StorageClass has " VOLUME_DATASET " or " VOLUME_SPEC ", not both");
 	if (!r && ret->spec[0] && (r = expand(parameters, "${pv.name}", value, err)) == 0)
 		r = take_dataset(value, ret, err);
+	const char *sub_path = pairs_get(parameters, VOLUME_SUB_PATH);
+	if (!r && ret->deletes_directory && (ret->spec[0] || !sub_path || !strstr(sub_path, "${pv.name}")))
+		return err_set(err, -EINVAL,
+			       VOLUME_ON_DELETE ": delete needs " VOLUME_DATASET ", and a " VOLUME_SUB_PATH
+						" with ${pv.name}");
 	if (!r)
-		r = check_class_size(ret, pairs_get(parameters, VOLUME_SUB_PATH), err);
+		r = check_class_size(ret, sub_path, err);
 	return r ? r : complete(ret, pairs_get(parameters, OF_CSI "pvc/namespace"), err);
 }
 
@@ -316,7 +339,8 @@ int terms_of_use(const Csi__V1__Use *use, struct terms *ret, struct err *err)
 
 uint64_t terms_hash(const struct terms *t, uint64_t salt)
 {
-	const uint64_t rest[] = {(uint64_t)t->profile, t->noexec, t->exclusive, salt};
+	const uint64_t rest[] = {(uint64_t)t->profile + (t->overlay_bytes << 2), t->noexec, t->exclusive,
+				 salt};
 	const struct hash_part parts[] = {{t->namespace_, strlen(t->namespace_)},
 					  {t->name, strlen(t->name)},
 					  {t->folder, strlen(t->folder)},

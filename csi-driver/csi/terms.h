@@ -31,11 +31,13 @@ struct terms {
 	bool needs_write;                    /* ReadWriteMany: a read-only mount would be a surprise */
 	char spec[TERMS_FOLDER_MAX];         /* of the Dataset that the operator creates for it; "": none */
 	bool noexec;
-	bool exclusive;     /* for one pod alone */
-	bool single_node;   /* writable on one node at a time */
-	bool enforces_size; /* the volume's capacity is a limit */
-	uint64_t size;      /* that capacity when it was provisioned, if it limits a directory; else 0 */
-	uint32_t gid;       /* the pod's fsGroup; 0: none */
+	bool exclusive;         /* for one pod alone */
+	bool single_node;       /* writable on one node at a time */
+	bool enforces_size;     /* the volume's capacity is a limit */
+	uint64_t size;          /* that capacity when it was provisioned, if it limits a directory; else 0 */
+	uint64_t overlay_bytes; /* of each pod's writable layer; 0: it has none */
+	bool deletes_directory; /* the operator removes the directory with the volume */
+	uint32_t gid;           /* the pod's fsGroup; 0: none */
 };
 
 /* Reads the attributes of a volume into a *ret that was all zero. */

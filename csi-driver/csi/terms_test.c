@@ -50,6 +50,9 @@ static void a_volume_names_a_folder_inside_a_dataset(UNUSED void **state)
 		{"dataset a datasetSpec {\"write\":{}}", "spec.sources is missing"},
 		{"dataset a enforceSize true", "for the volumes of a StorageClass"},
 		{"dataset a size 1Gi", "not a positive number"},
+		{"dataset a overlay 1Ki", "at least 1Mi"},
+		{"dataset a overlay 1Gi readOnly true", "cannot be combined"},
+		{"dataset a onDelete delete " OF_CSI "ephemeral true", "for the volumes of a StorageClass"},
 		{"dataset a profile smallfiles", "did you mean \"SmallFiles\""},
 		{"dataset other/a " OF_CSI "ephemeral true", "its pod's namespace"},
 	};
@@ -89,6 +92,8 @@ static void a_class_has_the_names_of_its_claim_put_in(UNUSED void **state)
 				    "dataset a subPath ${pv.name} enforceSize true " OF_CSI "pv/name pvc-1"),
 			 0);
 	assert_true(terms_limit_directory(&terms));
+	assert_refused(read_terms(terms_of_class, "dataset a subPath same onDelete delete"),
+		       "with ${pv.name}");
 	memset(text + strlen(text), 'x', TERMS_FOLDER_MAX + 9);
 	assert_refused(read_terms(terms_of_class, text), "more than 1023 bytes");
 }

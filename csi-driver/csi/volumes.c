@@ -229,7 +229,8 @@ static void name_session(const struct terms *t, const Larder__V1__AdmitReply *ad
 					    (forces_group(t, admitted) ? S_ISVTX : 0),
 				    (uint64_t)(t->profile ? t->profile : admitted->volume->profile),
 				    (uint64_t)admitted->volume->open_wait_ns,
-				    admitted->volume->noexec != 0};
+				    (admitted->volume->noexec != 0) |
+					    (t->overlay_bytes ? admitted->listed_version << 1 : 0)};
 
 	(void)snprintf(out, LEDGER_SESSION_MAX, "%s%s.%s.%016" PRIx64,
 		       admitted->writable ? WRITABLE_PREFIX : "", t->namespace_, t->name,
@@ -268,6 +269,7 @@ static int open_session(struct volumes *v, const struct record *p, const struct 
 	q.capability = admitted->capability;
 	q.writable = text_after(p->session, WRITABLE_PREFIX) != NULL;
 	q.profile = t->profile;
+	q.overlay_mode = t->overlay_bytes ? 0222 : 0;
 	q.gid = group_of(t, admitted);
 	q.force_gid = forces_group(t, admitted);
 	q.directory = (char *)(uintptr_t)t->folder; /* only read */
@@ -428,7 +430,7 @@ static int bind_target(struct volumes *v, const struct record *p, const struct t
 
 	if (r)
 		return of_mounter(r, err);
-	r = mounter_bind(v->c.mounter, id, t->folder, p->path, t->noexec, err);
+	r = mounter_bind(v->c.mounter, id, t->folder, p->path, t->noexec, t->overlay_bytes, err);
 	if (t->folder[0] && (r == -ENOENT || r == -ENOTDIR || r == -ELOOP))
 		return err_set(
 			err, -ENOENT,
@@ -515,7 +517,12 @@ static int publish(struct volumes *v, struct record *p, const struct volume_wish
 	Larder__V1__AdmitReply *admitted = (void *)reply;
 	if (!admitted->access || !admitted->volume)
 		return err_set(err, -EPROTO, "larder-node returned no mount options for %s", p->dataset);
-	if (w->read_only || w->terms->read_only)
+	if (w->terms->overlay_bytes && !admitted->listed_version)
+		return err_set(
+			err, -EINVAL,
+			"an overlay needs a version to pin, and %s has none because it is writable or OnDemand",
+			p->dataset);
+	if (w->read_only || w->terms->read_only || w->terms->overlay_bytes)
 		admitted->writable = false;
 	else if (w->terms->needs_write && !admitted->writable)
 		return err_set(

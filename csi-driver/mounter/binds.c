@@ -11,7 +11,10 @@
 #include <sys/mount.h>
 #include <unistd.h>
 
+#include "common/base/list.h"
+#include "common/base/lock.h"
 #include "common/base/log.h"
+#include "common/base/overlay.h"
 #include "csi-driver/mounter/state.h"
 
 #define BINDS_MAX   1024 /* of one session */
@@ -31,9 +34,40 @@ struct binding {
 	struct mounter_reply reply;
 	size_t count;
 	struct bind *binds;
+	uint64_t overlay_bytes;      /* 0: plain binds */
+	char mark[MOUNTER_MARK_MAX]; /* of an overlay */
 };
 
 /* ---- in a thread of its own ---- */
+
+/* A request that timed out may be repeated while its thread still waits for the client, so only one at a time gets to mount. */
+static int overlay_one(const struct binding *b, const struct bind *one, int lower)
+{
+	static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+	static struct list busy = {&busy, &busy};
+	struct target {
+		struct list link;
+		const char *path;
+	} own = {.path = one->path};
+	const struct place *p = &one->place;
+	int r = 0;
+
+	(void)pthread_mutex_lock(&lock);
+	list_for_each (at, &busy)
+		r = strcmp(LIST_ENTRY(at, struct target, link)->path, one->path) == 0 ? -EBUSY : r;
+	list_push_back(&busy, &own.link);
+	(void)pthread_mutex_unlock(&lock);
+	if (!r && one->instead_of >= 0)
+		r = detach(p->parent, p->name, one->instead_of, MNT_DETACH);
+	CLEANUP(fd_close) int target = r ? r : open_beneath(p->parent, p->name);
+	if (target >= 0 && mounted_at(target, "") == NOTHING_MOUNTED)
+		r = overlay_mount(&(struct overlay){lower, target, b->overlay_bytes, b->mark, one->noexec});
+	else
+		r = target < 0 ? target : -EBUSY;
+	LOCK_GUARD(&lock);
+	list_remove(&own.link);
+	return r;
+}
 
 static int bind_one(const struct binding *b, const struct bind *one)
 {
@@ -41,6 +75,8 @@ static int bind_one(const struct binding *b, const struct bind *one)
 	CLEANUP(fd_close) int folder = open_beneath(b->root, one->folder);
 	if (folder < 0)
 		return folder;
+	if (b->overlay_bytes)
+		return overlay_one(b, one, folder);
 	CLEANUP(fd_close)
 	int tree = open_tree(folder, "", AT_EMPTY_PATH | OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
 	if (tree < 0 || (one->noexec && mount_setattr(tree, "", AT_EMPTY_PATH, &noexec, sizeof noexec) < 0))
@@ -137,7 +173,8 @@ static int add(const struct mounter *m, struct exchange *x, struct binding *b, c
 struct at_path {
 	const char *path, *socket;
 	int64_t device; /* -1: nothing */
-	uint8_t session[MOUNTER_SESSION_BYTES];
+	bool is_overlay;
+	uint8_t session[MOUNTER_SESSION_BYTES]; /* zero for an unfinished overlay, which is replaced */
 	char folder[MOUNTER_PATH_MAX];
 };
 
@@ -148,7 +185,10 @@ static void look_at_path(void *ctx, const struct marked_mount *mark)
 	if (strcmp(mark->path, a->path) != 0 || strcmp(mark->socket, a->socket) != 0)
 		return;
 	a->device = mark->minor; /* the last one lies on top */
+	a->is_overlay = mark->kind != MARK_SESSION;
 	memcpy(a->session, mark->session, sizeof a->session);
+	if (mark->kind == MARK_UNFINISHED_OVERLAY)
+		memset(a->session, 0, sizeof a->session);
 	(void)snprintf(a->folder, sizeof a->folder, "%s", mark->root + 1);
 }
 
@@ -168,9 +208,12 @@ int bind_folder(struct mounter *m, struct exchange *x)
 	(void)snprintf(folder, sizeof folder, "/%s", q->path2);
 	if (!path_is_clean(folder, sizeof folder))
 		return refuse(x, -EINVAL, "the directory must be a relative path without . or ..");
+	bool is_overlay = q->op == MOUNTER_OVERLAY;
+	if (is_overlay && q->arg < OVERLAY_BYTES_MIN)
+		return refuse(x, -EINVAL, "an overlay needs a size of at least 1 MiB");
 	struct at_path there = find_at(m, x);
-	if (memcmp(there.session, q->session, sizeof there.session) == 0 &&
-	    strcmp(there.folder, q->path2) == 0 && strcmp(q->path, x->session->path) != 0)
+	if (memcmp(there.session, q->session, sizeof there.session) == 0 && there.is_overlay == is_overlay &&
+	    (is_overlay || strcmp(there.folder, q->path2) == 0) && strcmp(q->path, x->session->path) != 0)
 		return 0; /* it is bound there already */
 	if (there.device >= 0 && session_find(m, x->client, there.session))
 		return refuse(x, -EBUSY, "another directory is bind-mounted there");
@@ -179,7 +222,10 @@ int bind_folder(struct mounter *m, struct exchange *x)
 	if (r)
 		return r;
 	b->binds[0].noexec = q->flags & MOUNTER_NOEXEC;
-	r = add(m, x, b, q->path, q->path2, there.device);
+	b->overlay_bytes = is_overlay ? q->arg : 0;
+	r = mark_format(q->session, b->client->socket, b->mark)
+		    ? -ENAMETOOLONG
+		    : add(m, x, b, q->path, q->path2, there.device);
 	if (!r && there.device < 0 && mounted_at(b->binds[0].place.target, "") != NOTHING_MOUNTED)
 		r = refuse(x, -EBUSY, "it is a mount point already");
 	if (!r)
@@ -218,7 +264,8 @@ static void look_for_binds(void *ctx, const struct marked_mount *mark)
 
 	for (size_t i = 0; i < MOUNTER_FORMERS_MAX && memcmp(s->formers[i], none, sizeof none) != 0; i++)
 		is_former |= memcmp(mark->session, s->formers[i], sizeof none) == 0;
-	if (!is_former || strcmp(mark->socket, r->b->client->socket) != 0 || r->b->count == BINDS_MAX)
+	if (!is_former || mark->kind != MARK_SESSION || strcmp(mark->socket, r->b->client->socket) != 0 ||
+	    r->b->count == BINDS_MAX)
 		return;
 	r->b->binds[r->b->count].noexec = mark->noexec;
 	if (add(r->m, r->x, r->b, mark->path, mark->root + 1, mark->minor))

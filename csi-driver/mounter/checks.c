@@ -1,4 +1,5 @@
 #include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "csi-driver/mounter/state.h"
@@ -43,4 +44,17 @@ const char *path_below(const char *root, const char *path)
 	if (strncmp(root, path, n) != 0)
 		return NULL;
 	return path[n] == '/' ? path + n + 1 : path[n] ? NULL : path + n;
+}
+
+bool ids_allow(const char *list, const char *name, size_t len, uint32_t id)
+{
+	for (; list && *list; list += strcspn(list, ","), list += *list == ',') {
+		char *end;
+		if (strncmp(list, name, len) != 0 || list[len] != '=')
+			continue;
+		unsigned long long first = strtoull(list + len + 1, &end, 10);
+		if (first <= id && id <= (*end == '-' ? strtoull(end + 1, NULL, 10) : first))
+			return true;
+	}
+	return false;
 }

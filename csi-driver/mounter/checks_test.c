@@ -157,6 +157,16 @@ static void a_session_is_found_by_its_owner_alone(void **state)
 	assert_null(session_find(&m, ANY_CLIENT, id));
 }
 
+static void a_namespace_has_only_its_own_ids(UNUSED void **state)
+{
+	const char *list = "team=10-19,team-b=30,team=40";
+
+	for (uint32_t id = 0; id < 50; id++) {
+		assert_int_equal(ids_allow(list, "team", 4, id), id / 10 == 1 || id == 40);
+		assert_false(ids_allow(list, "team", 3, id) || ids_allow(NULL, "team", 4, id));
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -165,6 +175,7 @@ int main(void)
 		cmocka_unit_test(paths_with_dots_or_without_end_are_not_clean),
 		cmocka_unit_test(a_path_is_below_its_root_only_at_a_component),
 		cmocka_unit_test(a_mark_tells_whose_a_mount_is),
+		cmocka_unit_test(a_namespace_has_only_its_own_ids),
 		cmocka_unit_test(what_only_looks_like_a_mark_is_nobodys),
 		cmocka_unit_test(a_session_is_found_by_its_owner_alone),
 	};

@@ -51,7 +51,7 @@ static int open_of_pod(const struct mounter *m, const char *uid)
 	return fd;
 }
 
-int open_claim(struct mounter *m, struct exchange *x)
+int find_claim(const struct mounter *m, struct exchange *x)
 {
 	const char *path = x->request->path, *slash = path[0] == '/' ? strchr(path + 1, '/') : NULL;
 	char prefix[MOUNTER_PATH_MAX + 2];
@@ -70,5 +70,10 @@ int open_claim(struct mounter *m, struct exchange *x)
 		if (strncmp(e->d_name, prefix, len) == 0)
 			fd = open_of_pod(m, strrchr(e->d_name, '_') + 1);
 	(void)closedir(logs);
-	return hand_out(x, fd);
+	return fd;
+}
+
+int open_claim(struct mounter *m, struct exchange *x)
+{
+	return hand_out(x, find_claim(m, x));
 }

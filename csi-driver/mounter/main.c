@@ -34,6 +34,8 @@ static const char usage[] =
 	"  --file-root DIR            allow file sources at or below DIR (repeatable)\n"
 	"  --pods DIR                 the kubelet's directory of pods; with --pod-logs, allows pvc sources\n"
 	"  --pod-logs DIR             the kubelet's directory of pod logs\n"
+	"  --claim-users LIST         users that pvc.readAs may name: NAMESPACE=FIRST[-LAST],...\n"
+	"  --claim-groups LIST        the same for groups\n"
 	"  --wipe UID DIR...          unmount Larder's mounts in each DIR, and empty it if UID owns it\n"
 	"  --force-wipe UID DIR...    --wipe, even if DIR has writes that are not uploaded\n"
 	"  --idle                     wait for SIGTERM, because a DaemonSet's containers must not exit\n"
@@ -103,13 +105,14 @@ static int make_folder(const struct mounter *m, const char *path)
 static int parse(struct mounter *m, int argc, char **argv, bool *json, enum log_level *level)
 {
 	static const struct option options[] = {
-		{"client", required_argument, NULL, 'c'},    {"mount-root", required_argument, NULL, 'm'},
-		{"tier", required_argument, NULL, 't'},      {"dram", required_argument, NULL, 'd'},
-		{"file-root", required_argument, NULL, 'f'}, {"log-format", required_argument, NULL, 'l'},
-		{"log-level", required_argument, NULL, 'L'}, {"help", no_argument, NULL, 'h'},
-		{"place", required_argument, NULL, 'b'},     {"folder", required_argument, NULL, 'F'},
-		{"pods", required_argument, NULL, 'p'},      {"pod-logs", required_argument, NULL, 'P'},
-		{"version", no_argument, NULL, 'v'},         {0}};
+		{"client", required_argument, NULL, 'c'},      {"mount-root", required_argument, NULL, 'm'},
+		{"tier", required_argument, NULL, 't'},        {"dram", required_argument, NULL, 'd'},
+		{"file-root", required_argument, NULL, 'f'},   {"log-format", required_argument, NULL, 'l'},
+		{"log-level", required_argument, NULL, 'L'},   {"help", no_argument, NULL, 'h'},
+		{"place", required_argument, NULL, 'b'},       {"folder", required_argument, NULL, 'F'},
+		{"pods", required_argument, NULL, 'p'},        {"pod-logs", required_argument, NULL, 'P'},
+		{"claim-users", required_argument, NULL, 'u'}, {"claim-groups", required_argument, NULL, 'g'},
+		{"version", no_argument, NULL, 'v'},           {0}};
 	int r = 0;
 
 	for (int c; !r && (c = getopt_long(argc, argv, "", options, NULL)) != -1;) {
@@ -125,6 +128,8 @@ static int parse(struct mounter *m, int argc, char **argv, bool *json, enum log_
 			r = add_tier(m, optarg, c == 'd');
 		else if (c == 'p' || c == 'P')
 			*(c == 'p' ? &m->pods : &m->pod_logs) = optarg;
+		else if (c == 'u' || c == 'g')
+			*(c == 'u' ? &m->claim_users : &m->claim_groups) = optarg;
 		else if (c == 'l')
 			*json = strcmp(optarg, "json") == 0;
 		else if (c == 'L')

@@ -61,16 +61,23 @@ static void unescape(char *text)
  * is nobody's. */
 bool mark_read(char *line, uid_t owner, struct marked_mount *ret)
 {
-	static const char type[] = " - fuse.larder ";
-	char *source = strstr(line, type), *options = source ? strchr(source + sizeof type - 1, ' ') : NULL;
+	static const char *const types[] = {[MARK_SESSION] = " - fuse.larder ",
+					    [MARK_OVERLAY] = " - overlay ",
+					    [MARK_UNFINISHED_OVERLAY] = " - tmpfs "};
+
+	for (ret->kind = MARK_SESSION;
+	     ret->kind < MARK_UNFINISHED_OVERLAY && !strstr(line, types[ret->kind]);)
+		ret->kind++;
+	const char *type = types[ret->kind];
+	char *source = strstr(line, type), *options = source ? strchr(source + strlen(type), ' ') : NULL;
 	char *fields[6], *rest = line, *end, user[32];
 
 	(void)snprintf(user, sizeof user, ",user_id=%u,", owner);
 	/* A setuid helper lets anybody mount a FUSE file system of any source, but only as what they are. */
-	if (!options || !strstr(options, user))
+	if (!options || (ret->kind == MARK_SESSION && !strstr(options, user)))
 		return false;
 	*source = *options = 0;
-	source += sizeof type - 1;
+	source += strlen(type);
 	for (size_t i = 0; i < LENGTH(fields); i++) {
 		fields[i] = strsep(&rest, " ");
 		if (!fields[i])

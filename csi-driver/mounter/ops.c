@@ -100,6 +100,8 @@ static const struct operation {
 	[MOUNTER_BIND_AGAIN] = {bind_again, OWN_SESSION, 0},
 	[MOUNTER_CLAIM_OPEN] = {open_claim, NO_SESSION, 0},
 	[MOUNTER_THREAD] = {describe_thread, OWN_SESSION, 0},
+	[MOUNTER_OVERLAY] = {bind_folder, OWN_SESSION, 0},
+	[MOUNTER_CLAIM_OPENER] = {start_opener, NO_SESSION, 0},
 };
 
 static int run(struct mounter *m, struct exchange *x)

@@ -83,7 +83,7 @@ static bool serve_peer(struct server *s, int peer, size_t client)
 	exchange_run(s->m, x);
 	/* Nothing is kept when a client first starts, and a new mounter is asked until it has been refilled.
 	 * A claim is asked for until its pod has started. */
-	if (x->reply.status && !(request->op == MOUNTER_CLAIM_OPEN && x->reply.status == -ENOMEDIUM) &&
+	if (x->reply.status && x->reply.status != -ENOMEDIUM &&
 	    !(request->op == MOUNTER_FETCH && (x->reply.status == -ENOENT || x->reply.status == -ENODATA)))
 		log_write(LOG_WARN, "request refused", LOG_INT("client", x->client),
 			  LOG_INT("op", request->op), LOG_INT("status", x->reply.status),
@@ -127,7 +127,7 @@ static int loop(struct server *s)
 }
 
 /* What mounting, looking at descriptors and the few threads take. No program is started, nothing connected to, no process
- * touched, no identity changed. */
+ * touched. */
 static const int calls[] = {
 #ifdef SYS_poll
 	SYS_poll, SYS_unlink,
@@ -137,11 +137,13 @@ static const int calls[] = {
 	/* sockets */
 	SYS_socket, SYS_bind, SYS_listen, SYS_accept4, SYS_getsockopt, SYS_recvmsg, SYS_sendmsg,
 	/* names */
-	SYS_statx, SYS_newfstatat, SYS_fstat, SYS_statfs, SYS_mkdirat, SYS_unlinkat, SYS_fchown, SYS_fchmodat,
-	SYS_getdents64,
+	SYS_statx, SYS_newfstatat, SYS_fstat, SYS_statfs, SYS_mkdirat, SYS_unlinkat, SYS_fchown, SYS_fchownat,
+	SYS_fchmodat, SYS_getdents64,
 	/* mounts */
 	SYS_fsopen, SYS_fsconfig, SYS_fsmount, SYS_move_mount, SYS_open_tree, SYS_mount_setattr, SYS_mount,
 	SYS_umount2,
+	/* openers.c */
+	SYS_socketpair, SYS_setfsuid, SYS_setfsgid, SYS_setgroups,
 	/* memory and threads */
 	SYS_mmap, SYS_munmap, SYS_mprotect, SYS_madvise, SYS_brk, SYS_futex, SYS_clone, SYS_clone3,
 	SYS_set_robust_list, SYS_rseq, SYS_rt_sigprocmask, SYS_sched_getaffinity, SYS_exit, SYS_exit_group,

@@ -159,8 +159,9 @@ static void adopt(void *ctx, const struct marked_mount *mark)
 	while (client < m->client_count && strcmp(m->clients[client].socket, mark->socket) != 0)
 		client++;
 	/* The first line of a session is its mount; others are copies that somebody made of it. */
-	if (!may_hold_session(m, mark->path) || strcmp(mark->root, "/") != 0 || client == m->client_count ||
-	    !s || session_find(m, ANY_CLIENT, mark->session) || !path_is_clean(mark->path, MOUNTER_PATH_MAX))
+	if (mark->kind != MARK_SESSION || !may_hold_session(m, mark->path) || strcmp(mark->root, "/") != 0 ||
+	    client == m->client_count || !s || session_find(m, ANY_CLIENT, mark->session) ||
+	    !path_is_clean(mark->path, MOUNTER_PATH_MAX))
 		return;
 	*s = (struct session){
 		.used = true, .client = client, .dev_fd = -1, .memory_fd = -1, .minor = mark->minor};

@@ -9,6 +9,7 @@
  *   mounts.c   mount, unmount, abort
  *   binds.c    folders of sessions bound on other places
  *   claims.c   the claims of pvc sources
+ *   openers.c  their files, opened as the user of pvc.readAs
  *   threads.c  the callers of FUSE requests, from /proc
  *   tiers.c    tier directories
  *   wipe.c     what is left on a node when Larder is uninstalled
@@ -86,7 +87,8 @@ struct mounter {
 	struct tier *tiers;         /* room for one a word of the command line */
 	size_t tier_count;
 	const char *pods, *pod_logs; /* the kubelet's directories; NULL: there are no pvc sources */
-	struct session *sessions;    /* MOUNTER_SESSIONS_MAX */
+	const char *claim_users, *claim_groups; /* for ids_allow(); may be NULL */
+	struct session *sessions;               /* MOUNTER_SESSIONS_MAX */
 };
 
 /* A request being answered: who asks, what came, what goes back. */
@@ -140,6 +142,9 @@ const char *path_below(const char *root, const char *path);
 /* Whether @path (of at most @size bytes, NUL included) is absolute, ended, and without ".", ".." or empty components. */
 bool path_is_clean(const char *path, size_t size);
 
+/* Whether @list, "NAMESPACE=FIRST[-LAST],..." or NULL, gives @id to the namespace whose name is the @len bytes at @name. */
+bool ids_allow(const char *list, const char *name, size_t len, uint32_t id);
+
 /* ---- marks.c: pure ---- */
 
 /* The source of a session's mount. 0, or -1 when the socket's path is too long. */
@@ -149,6 +154,7 @@ struct marked_mount {
 	uint8_t session[MOUNTER_SESSION_BYTES];
 	uint32_t minor;
 	bool noexec;
+	enum { MARK_SESSION, MARK_OVERLAY, MARK_UNFINISHED_OVERLAY } kind;
 	const char *path, *socket, *root; /* into the line; root: the folder that is mounted, "/" for all */
 };
 
@@ -237,6 +243,14 @@ MUST_CHECK int dram_unmount(const char *path);
 
 /* The operation CLAIM_OPEN. */
 int open_claim(struct mounter *m, struct exchange *x);
+
+/* The descriptor that it hands out, owned by the caller, or -errno. */
+int find_claim(const struct mounter *m, struct exchange *x);
+
+/* ---- openers.c ---- */
+
+/* The operation CLAIM_OPENER. */
+int start_opener(struct mounter *m, struct exchange *x);
 
 /* ---- threads.c ---- */
 

@@ -152,6 +152,7 @@ def test_with_zone_placement_each_zone_fills_from_the_store(start):
     assert c.store_bytes() == 2 * c.size
     assert [node.status()["cross_zone_bytes"] for node in (first, second, alone)] == [0, 0, 0]
     assert outside.status()["cross_zone_bytes"] >= c.size
+    assert "a cache node in each zone" in outside.cli("doctor", "data") and "other zones" not in first.cli("doctor", "data")
 
 
 def test_a_drained_node_hands_its_stripes_over_and_gets_them_back(start):

@@ -44,6 +44,8 @@ class Self(dict):
 
     def __getattr__(self, name):
         value = self[name]
+        if isinstance(value, list):
+            return [Self(item) if isinstance(item, dict) else item for item in value]
         return Self(value) if isinstance(value, dict) else value
 
 
@@ -220,6 +222,9 @@ MISTAKES = [
     (SOURCE + "{file: {path: /a}}\n  sync: {events: {webhook: true}}", "sync.events needs exactly one source"),
     (SOURCE + "{s3: {bucket: data}}\n  write: {encryption: rot13}", "encryption must be"),
     (SOURCE + "{s3: {bucket: data}}\n  write: {acl: everyone}", "acl must be"),
+    (SOURCE + "{huggingFace: {repo: a/b, repos: [a/b]}}", "exactly one of repo and repos"),
+    (SOURCE + "{huggingFace: {repos: [a/b], revision: v1}}", "repos cannot be combined"),
+    (SOURCE + "{huggingFace: {repos: [a/b]}}\n  - {file: {path: /b}, mountPath: /b}", "the only source"),
     (SOURCE + "{hf: {}}", "unknown field hf"),
     (QUOTA + "{namespaces: [a]}", "a floor or a limit"),
     (QUOTA + "{namespaces: [a], floor: 1001, limit: 1k}", "the floor must not exceed"),

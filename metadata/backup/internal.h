@@ -12,7 +12,7 @@
 #define BACKUP_HEAD_BYTES 16u
 #define BLOCK_HEAD_BYTES  8u
 
-enum block { BLOCK_STATE = 1, BLOCK_CHUNK = 2, BLOCK_END = 3, BLOCK_GROUP = 4 };
+enum block { BLOCK_STATE = 1, BLOCK_CHUNK = 2, BLOCK_END = 3, BLOCK_GROUP = 4, BLOCK_CLAIMS = 5 };
 
 /* All zero: empty. */
 struct names {

@@ -149,10 +149,10 @@ static int read_block(struct input *in, struct err *err)
 	if (r)
 		return r;
 	uint32_t kind = get_le32(head), len = get_le32(head + 4);
-	bool fits = kind == BLOCK_STATE   ? !in->state && len <= BACKUP_PIECE_MAX
-		    : kind == BLOCK_GROUP ? len <= BACKUP_PIECE_MAX
-		    : kind == BLOCK_CHUNK ? len <= CHUNK_BYTES_MAX
-					  : kind == BLOCK_END && len == HASH256_BYTES;
+	bool fits = kind == BLOCK_STATE                           ? !in->state && len <= BACKUP_PIECE_MAX
+		    : kind == BLOCK_GROUP                         ? len <= BACKUP_PIECE_MAX
+		    : kind == BLOCK_CHUNK || kind == BLOCK_CLAIMS ? len <= CHUNK_BYTES_MAX
+								  : kind == BLOCK_END && len == HASH256_BYTES;
 	if (!fits || !len)
 		return err_set(err, -ERR_CORRUPT, "it is damaged at byte %llu",
 			       (unsigned long long)(in->at - sizeof head));
@@ -163,7 +163,7 @@ static int read_block(struct input *in, struct err *err)
 		return r ? r : 1;
 	CLEANUP(mem_free) void *bytes = mem_alloc(len);
 	r = bytes ? get_summed(in, bytes, len, err) : err_set(err, -ENOMEM, "out of memory");
-	if (r)
+	if (r || kind == BLOCK_CLAIMS) /* the kubectl plugin restores those */
 		return r;
 	if (kind == BLOCK_GROUP)
 		return load_group(in, bytes, len, err);

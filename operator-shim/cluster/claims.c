@@ -49,8 +49,8 @@ static struct key claim_of(const cJSON *volume)
 
 struct search {
 	const char *dataset;
-	cJSON *claims; /* by namespace: a list of names */
-	int (*visit)(void *ctx, const cJSON *pod);
+	cJSON *claims; /* by namespace and name: the attributes of the volume */
+	int (*visit)(void *ctx, const cJSON *pod, const cJSON *volumes);
 	void *ctx;
 };
 
@@ -62,10 +62,10 @@ static int note_claim(void *ctx, const cJSON *volume)
 	/* One that was released still names its claim, and a later claim of that name may show anything. */
 	if (!k.name[0] || !json_is(volume, "status.phase", "Bound"))
 		return 0;
-	if (!json_member(s->claims, k.namespace_) && !json_put(s->claims, k.namespace_, cJSON_CreateArray()))
+	if (!json_member(s->claims, k.namespace_) && !json_put(s->claims, k.namespace_, cJSON_CreateObject()))
 		return -ENOMEM;
-	return json_put(cJSON_GetObjectItemCaseSensitive(s->claims, k.namespace_), NULL,
-			json_make("$s", k.name))
+	return json_put(cJSON_GetObjectItemCaseSensitive(s->claims, k.namespace_), k.name,
+			cJSON_Duplicate(json_at(volume, "spec.csi.volumeAttributes"), true))
 		       ? 0
 		       : -ENOMEM;
 }
@@ -77,7 +77,8 @@ static bool has_mounts(const cJSON *pod)
 	       condition_holds(json_at(pod, "status"), "PodReadyToStartContainers");
 }
 
-static bool shows_dataset(const struct search *s, const struct key *pod, const cJSON *volume)
+/* The attributes of a pod's @volume, or NULL if it does not show the dataset. */
+static const cJSON *attributes_of(const struct search *s, const struct key *pod, const cJSON *volume)
 {
 	const cJSON *claims = json_member(s->claims, pod->namespace_);
 	char name[2 * (KUBE_NAME_MAX + 1)];
@@ -85,30 +86,36 @@ static bool shows_dataset(const struct search *s, const struct key *pod, const c
 	if (json_is(volume, "csi.driver", VOLUME_DRIVER)) {
 		(void)snprintf(name, sizeof name, "%s/%s", pod->namespace_,
 			       json_text(volume, "csi.volumeAttributes." VOLUME_DATASET));
-		return strcmp(name, s->dataset) == 0;
+		return strcmp(name, s->dataset) == 0 ? json_at(volume, "csi.volumeAttributes") : NULL;
 	}
 	(void)snprintf(name, sizeof name, "%s-%s", pod->name, json_text(volume, "name"));
-	return json_lists(claims, json_at(volume, "ephemeral")
-					  ? name
-					  : json_text(volume, "persistentVolumeClaim.claimName"));
+	return json_member(claims, json_at(volume, "ephemeral")
+					   ? name
+					   : json_text(volume, "persistentVolumeClaim.claimName"));
 }
 
 static int visit_pod(void *ctx, cJSON *pod)
 {
 	const struct search *s = ctx;
 	const struct key k = key_of_object(KIND_POD, pod);
+	CLEANUP(kube_json_free) cJSON *names = cJSON_CreateArray();
+	bool is_user = false;
 
-	json_for_each (volume, json_at(pod, "spec.volumes"))
-		if (shows_dataset(s, &k, volume))
-			return s->visit(s->ctx, pod);
-	return 0;
+	json_for_each (volume, json_at(pod, "spec.volumes")) {
+		const cJSON *attributes = attributes_of(s, &k, volume);
+		is_user |= attributes != NULL;
+		if (attributes && !json_member(attributes, VOLUME_OVERLAY) &&
+		    !json_put(names, NULL, json_make("$s", json_text(volume, "name"))))
+			return -ENOMEM;
+	}
+	return is_user ? s->visit(s->ctx, pod, names) : 0;
 }
 
 int users_each(struct kube *kube, struct store *store, const char *dataset, const cJSON *namespaces,
-	       int (*visit)(void *ctx, const cJSON *pod), void *ctx, struct err *err)
+	       int (*visit)(void *ctx, const cJSON *pod, const cJSON *volumes), void *ctx, struct err *err)
 {
 	CLEANUP(kube_json_free)
-	cJSON *claims = json_make("{$s: []}", key_of_dataset(dataset).namespace_); /* for inline volumes */
+	cJSON *claims = json_make("{$s: {}}", key_of_dataset(dataset).namespace_); /* for inline volumes */
 	struct search s = {.dataset = dataset, .claims = claims, .visit = visit, .ctx = ctx};
 	char version[32];
 	int r = claims ? store_each(store, KIND_VOLUME, dataset, note_claim, &s) : -ENOMEM;
@@ -121,7 +128,7 @@ int users_each(struct kube *kube, struct store *store, const char *dataset, cons
 	return r;
 }
 
-static int note_user(void *ctx, const cJSON *pod)
+static int note_user(void *ctx, const cJSON *pod, UNUSED const cJSON *volumes)
 {
 	struct users *u = ctx;
 	const struct key k = key_of_object(KIND_POD, pod);
@@ -497,6 +504,8 @@ int reconcile_volume(struct controller *c, struct work *w, struct err *err)
 		return 0;
 	if (!*owner_of(w->object)) {
 		int r = writable_provision(c, w, err);
+		if (!r)
+			r = reclaim_reconcile(c, w, err);
 		return r ? r : capacity_reconcile(c, w, err);
 	}
 	if (json_is(w->object, "status.phase", "Released"))

@@ -230,7 +230,7 @@ static void want_others(struct controller *c, const struct work *w)
 		store_want(c->store, KIND_DATASET, w->dataset);
 	if (is_volume || (kind == KIND_DATASET && (!w->object || !w->memo->read)))
 		store_want(c->store, KIND_GRANT, w->dataset);
-	if (kind == KIND_DATASET && !w->object)
+	if (kind == KIND_DATASET && (!w->object || !json_at(w->object, "status")))
 		store_want(c->store, KIND_VOLUME, w->dataset);
 	c->nodes_are_due = c->nodes_are_due || kind == KIND_VOLUME || kind == KIND_NODE ||
 			   (!w->object && kind != KIND_COMPLAINT && kind != KIND_GATED_POD);

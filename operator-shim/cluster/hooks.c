@@ -108,7 +108,9 @@ static int delete_one(void *ctx, const cJSON *object)
 static int check_gone(void *ctx, const cJSON *object)
 {
 	const struct sweep *s = ctx;
-	bool stays = s->kind == KIND_DATASET || s->kind == KIND_GRANT;
+	bool stays =
+		s->kind == KIND_DATASET || s->kind == KIND_GRANT ||
+		(s->kind == KIND_VOLUME && json_lists(json_at(object, "metadata.finalizers"), FINALIZER));
 
 	json_for_each (label, json_at(object, "metadata.labels"))
 		stays = stays || strstr(label->string, LABEL_HOME) ||

@@ -17,6 +17,7 @@
  *   writable.c     status and deletion of writable Datasets, and those of dynamic volumes
  *   source_claims.c  the pods that mount the claims of pvc sources
  *   capacity.c     the size of a claim as a quota, and its expansion
+ *   reclaim.c      deletion of a claim's directory
  *   retention.c    written data and credentials that outlive their objects; metadata that the masters have lost
  *   drain.c        the pods that make kubectl drain wait for written data
  *   hooks.c        the jobs of the chart: before an installation, and around its end
@@ -232,6 +233,11 @@ MUST_CHECK int writable_release(struct controller *c, struct work *w, struct err
 /* Creates the Dataset that the PersistentVolume of @w describes, if it does, and applies its reclaim policy. */
 MUST_CHECK int writable_provision(struct controller *c, const struct work *w, struct err *err);
 
+/* ---- reclaim.c ---- */
+
+/* Deletes the directory of the PersistentVolume of @w with it, if its class and policy say so. */
+MUST_CHECK int reclaim_reconcile(struct controller *c, struct work *w, struct err *err);
+
 /* ---- source_claims.c ---- */
 
 /* Has the claims of the pvc sources of @w mounted on all cache nodes, releases former ones, and says in @s what prevents that. */
@@ -280,9 +286,10 @@ struct users {
 };
 
 /* Calls @visit with each pod of @namespaces (an object with members of these names; NULL: of all) that names @dataset and has not
- * ended, until that answers other than 0. */
+ * ended, until that answers other than 0. @volumes has the names of those of its volumes that show it without an overlay. */
 MUST_CHECK int users_each(struct kube *kube, struct store *store, const char *dataset,
-			  const cJSON *namespaces, int (*visit)(void *ctx, const cJSON *pod), void *ctx,
+			  const cJSON *namespaces,
+			  int (*visit)(void *ctx, const cJSON *pod, const cJSON *volumes), void *ctx,
 			  struct err *err);
 
 /* Those of them that have it mounted, as Kubernetes knows it. */

@@ -10,9 +10,11 @@
 #define COMPLAINT_NS (180 * NS_PER_S) /* a kubelet that still waits has said so again by then */
 #define STARTED_NS   (60 * NS_PER_S)  /* since a pod got its volumes, while that is news */
 #define PAUSE_NS     (5 * NS_PER_S)   /* between two lists of the pods of one dataset */
-#define CALL_NS      (10 * NS_PER_S)
-#define SCHEDULE_NS  (10 * NS_PER_S)
-#define TOLD_MAX     50 /* pods that are told at a time: nothing else is done meanwhile */
+#define NESTED_NS \
+	(600 * NS_PER_S) /* between two looks for nested mounts in a dataset that changes without versions */
+#define CALL_NS     (10 * NS_PER_S)
+#define SCHEDULE_NS (10 * NS_PER_S)
+#define TOLD_MAX    50 /* pods that are told at a time: nothing else is done meanwhile */
 
 /* The larder-csi pods on @node, as a list owned by the caller. */
 static int list_drivers(struct controller *c, const char *node, cJSON **ret, struct err *err)
@@ -81,7 +83,7 @@ static void tell(struct telling *t, const cJSON *pod, const char *reason, const 
 				     &(struct event){&k, json_text(pod, "metadata.uid"), reason, note, true});
 }
 
-static int tell_pod(void *ctx, const cJSON *pod)
+static int tell_pod(void *ctx, const cJSON *pod, UNUSED const cJSON *volumes)
 {
 	struct telling *t = ctx;
 	const struct fleet_node *n = fleet_find(&t->c->fleet, json_text(pod, "spec.nodeName"));
@@ -109,10 +111,71 @@ static int tell_pod(void *ctx, const cJSON *pod)
 	return 0;
 }
 
+/* The path of a mount of @container that lies inside one of @volumes, or NULL. */
+static const char *find_nested_mount(const cJSON *container, const cJSON *volumes)
+{
+	const cJSON *mounts = json_at(container, "volumeMounts");
+
+	json_for_each (outer, mounts) {
+		const char *top = json_text(outer, "mountPath");
+		size_t len = strlen(top);
+		len -= len && top[len - 1] == '/';
+		json_for_each (inner, json_lists(volumes, json_text(outer, "name")) ? mounts : NULL) {
+			const char *path = json_text(inner, "mountPath");
+			if (inner != outer && strncmp(path, top, len) == 0 && path[len] == '/')
+				return path;
+		}
+	}
+	return NULL;
+}
+
+static int warn_of_nested_mount(void *ctx, const cJSON *pod, const cJSON *volumes)
+{
+	struct telling *t = ctx;
+	char note[700];
+
+	json_for_each (container, json_at(pod, "spec.containers")) {
+		const char *path = find_nested_mount(container, volumes);
+		if (!path)
+			continue;
+		(void)snprintf(
+			note, sizeof note,
+			"%.300s is mounted inside dataset %s, now at version %llu; a change of that name in the dataset "
+			"detaches the mount until the container restarts",
+			path, t->w->dataset, (unsigned long long)json_number(t->w->object, "status.version"));
+		tell(t, pod, "NestedMount", note);
+	}
+	return 0;
+}
+
+/* The kernel detaches what is mounted on a name that it must forget, and tells nobody. Without versions that can be at any time. */
+static void check_nested_mounts(struct controller *c, struct work *w)
+{
+	uint64_t version = json_number(w->object, "status.version");
+	bool is_live = json_at(w->object, "spec.write") || json_is(w->object, "spec.sync.mode", "Lookup") ||
+		       json_is(w->object, "spec.sync.mode", "OnDemand");
+	bool has_changed = version > 1 && version != w->memo->pods_version;
+	int64_t now_ns = clock_mono_ns();
+
+	if (!w->memo->pods_checked_ns)
+		w->memo->pods_checked_ns = now_ns;
+	if (!has_changed && !is_live)
+		return;
+	int64_t wait_ns = w->memo->pods_checked_ns + (has_changed ? PAUSE_NS : NESTED_NS) - now_ns;
+	work_again(w, wait_ns > 0 ? wait_ns : PAUSE_NS);
+	if (wait_ns > 0)
+		return;
+	w->memo->pods_checked_ns = now_ns;
+	if (users_each(c->kube, c->store, w->dataset, NULL, warn_of_nested_mount, &(struct telling){c, w, 0},
+		       NULL) == 0)
+		w->memo->pods_version = version;
+}
+
 void pods_tell(struct controller *c, struct work *w)
 {
 	int64_t wait_ns = w->memo->pods_told_ns + PAUSE_NS - clock_mono_ns();
 
+	check_nested_mounts(c, w);
 	if (!w->memo->has_pods_to_tell)
 		return;
 	if (wait_ns <= 0) {

@@ -32,7 +32,9 @@ struct memo {
 	char *homes; /* owned: the names of those nodes, each ended by a line break; NULL: not known yet */
 	int64_t pods_told_ns; /* of a dataset: when its pods were last looked at for the next */
 	bool has_pods_to_tell; /* a node has published it since without passthrough, or without a way to its store */
-	bool flushed;          /* see sync_before_deletion() */
+	uint64_t pods_version; /* of a dataset: the one whose pods were checked for nested mounts */
+	int64_t pods_checked_ns;
+	bool flushed; /* see sync_before_deletion() */
 	bool ready;
 	uint64_t waits_for;         /* of a gated pod: a hash of its last event */
 	uint64_t claims_generation; /* of a dataset: the one whose pvc sources were last found in order, */

@@ -9,8 +9,9 @@
 #include "operator-shim/cluster/internal.h"
 #include "operator-shim/deletion.h"
 
-#define CALL_NS            (3 * NS_PER_S)
-#define ANNOTATION_CREATED "larder.dev/dataset-created" /* a deleted Dataset must not come back empty */
+#define CALL_NS (3 * NS_PER_S)
+/* A deleted Dataset must not come back empty. The value is the volume's uid, which a restore changes; it used to be "true". */
+#define ANNOTATION_CREATED "larder.dev/dataset-created"
 
 /* Every node reports the numbers of the whole cluster, a few seconds apart. Takes the report with the most pending changes. */
 static const Larder__V1__WriteStatus *find_status(const struct fleet *fleet, const struct key *dataset)
@@ -214,6 +215,9 @@ static int note_holder(void *ctx, const cJSON *volume)
 
 	if (*resource_label(volume, LABEL_OWNER)) /* the operator's own, which ends with the Dataset */
 		return 0;
+	/* A restored volume waits for its claim. */
+	bound = bound || (*resource_annotation(volume, "pv.kubernetes.io/provisioned-by") &&
+			  json_at(volume, "spec.claimRef") && !json_at(volume, "spec.claimRef.uid"));
 	/* A volume with a Dataset of its own hands its policy to that Dataset, and then no longer owns it. */
 	if (*json_text(volume, "spec.csi.volumeAttributes." VOLUME_SPEC)) {
 		retains = retains && is_owned_by(h->dataset, volume);
@@ -279,6 +283,16 @@ static cJSON *ownership(const struct work *w)
 		w->key.name, json_text(w->object, "metadata.uid"));
 }
 
+static int mark_created(struct controller *c, const struct work *w, struct err *err)
+{
+	const char *uid = json_text(w->object, "metadata.uid");
+
+	return api_merge(c, &w->key,
+			 json_make("{'metadata': {'uid': $s, 'annotations': {'" ANNOTATION_CREATED "': $s}}}",
+				   uid, uid),
+			 err);
+}
+
 static int create_dataset(struct controller *c, const struct work *w, const char *text, struct err *err)
 {
 	const struct key dataset = key_of_dataset(w->dataset);
@@ -298,12 +312,9 @@ static int create_dataset(struct controller *c, const struct work *w, const char
 		return -ENOMEM;
 	if (!store_has(c->store, &dataset))
 		r = api_apply(c, &dataset, json_make("{'metadata': $j, 'spec': $j}", metadata, spec), err);
-	return r ? r
-		 : api_apply(c, &w->key,
-			     json_make("{'metadata': {'uid': $s, 'annotations': {'" ANNOTATION_CREATED
-				       "': 'true'}}}",
-				       json_text(w->object, "metadata.uid")),
-			     err);
+	else if (strcmp(dataset.name, w->key.name) == 0) /* restored with the volume */
+		r = api_merge(c, &dataset, json_make("{'metadata': $j}", metadata), err);
+	return r ? r : mark_created(c, w, err);
 }
 
 /* The policy of a volume can change at any time. A Dataset that the user created to get retained data back is left alone. */
@@ -356,7 +367,10 @@ int writable_provision(struct controller *c, const struct work *w, struct err *e
 		warn_of_shared_directory(c, w);
 		return 0;
 	}
-	if (*resource_annotation(w->object, ANNOTATION_CREATED))
+	const char *created = resource_annotation(w->object, ANNOTATION_CREATED);
+	if (strcmp(created, "true") == 0)
+		return mark_created(c, w, err);
+	if (json_is(w->object, "metadata.uid", created))
 		return follow_policy(c, w, err);
 	return resource_is_leaving(w->object) ? 0 : create_dataset(c, w, text, err);
 }

@@ -21,7 +21,6 @@ spec:
           {{- include "larder.pod" (list . "operator" (omit $operator "priorityClassName")) | nindent 10 }}
           {{- include "larder.affinity" (list . (pick ($operator.affinity | default dict) "nodeAffinity") list) | nindent 10 }}
           {{- include "larder.securityContext" (list dict $operator.podSecurityContext) | nindent 10 }}
-          automountServiceAccountToken: false
           restartPolicy: Never
           containers:
             - name: backup
@@ -29,6 +28,7 @@ spec:
               {{- include "larder.unprivileged" $operator | nindent 14 }}
               args:
                 - {{ dict "s3" $backup.s3 | toJson | print "--backup=" | quote }}
+                - --kubernetes=pod
                 - --keep={{ $backup.keep | default 48 | int }}
                 {{- include "larder.identityArgs" . | nindent 16 }}
                 {{- include "larder.logArgs" . | nindent 16 }}

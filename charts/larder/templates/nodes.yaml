@@ -46,6 +46,15 @@ kind: DaemonSet
             - --place={{ $kubelet }}/plugins_registry/csi.larder.dev-reg.sock
             - --pods={{ $kubelet }}/pods
             - --pod-logs=/var/log/pods
+            {{- range $kind := list "users" "groups" }}
+            {{- $allowed := list }}
+            {{- range $namespace, $ids := ($.Values.sources).pvcIdentities }}
+            {{- range get $ids $kind }}{{ $allowed = append $allowed (print $namespace "=" .) }}{{ end }}
+            {{- end }}
+            {{- with $allowed }}
+            - --claim-{{ $kind }}={{ join "," . }}
+            {{- end }}
+            {{- end }}
             - --dram={{ $run }}/dram
             {{- range $node.disks }}
             - {{ print "--tier=" .path | quote }}

@@ -46,6 +46,11 @@ static int root_of(const struct file_op *op)
 	return ((struct file_source *)(void *)op->base.source)->root_fd;
 }
 
+static struct file_opener *opener_of(const struct file_op *op)
+{
+	return ((struct file_source *)(void *)op->base.source)->opener;
+}
+
 static enum source_symlinks symlinks_of(const struct file_op *op)
 {
 	return ((struct file_source *)(void *)op->base.source)->symlinks;
@@ -54,6 +59,8 @@ static enum source_symlinks symlinks_of(const struct file_op *op)
 /* As the listing resolved it. */
 static int open_key(const struct file_op *op, int flags)
 {
+	if (opener_of(op))
+		return file_opener_open(opener_of(op), op->key, flags);
 	return file_open(root_of(op), op->key, flags, symlinks_of(op) == SOURCE_SYMLINKS_FOLLOW);
 }
 
@@ -115,6 +122,7 @@ static void run_list(struct file_op *op)
 {
 	struct err why = {0};
 	const struct file_walk walk = {.root_fd = root_of(op),
+				       .opener = opener_of(op),
 				       .prefix = op->key,
 				       .symlinks = symlinks_of(op),
 				       .temporaries = op->want.list.temporaries,
@@ -339,6 +347,7 @@ static void file_done(struct source *base)
 	struct file_source *s = (struct file_source *)(void *)base;
 
 	s->root_fd = fd_close(s->root_fd);
+	s->opener = file_opener_free(s->opener);
 }
 
 static const struct source_kind_ops file_ops = {
@@ -356,7 +365,8 @@ int source_file_new(struct source_loop *loop, const struct source_config *config
 	struct stat st;
 
 	(void)loop;
-	if (config->file.root_fd < 0 || fstat(config->file.root_fd, &st) < 0 || !S_ISDIR(st.st_mode))
+	if (!config->file.connect &&
+	    (config->file.root_fd < 0 || fstat(config->file.root_fd, &st) < 0 || !S_ISDIR(st.st_mode)))
 		return err_set(err, -EINVAL, "%s: the path is not a directory", config->label);
 	struct file_source *s = mem_calloc(1, sizeof *s);
 	if (!s)
@@ -364,8 +374,9 @@ int source_file_new(struct source_loop *loop, const struct source_config *config
 	s->base.kind = &file_ops;
 	s->base.writes = config->file.writable ? &file_writes : NULL;
 	s->symlinks = config->file.symlinks;
-	s->root_fd = fcntl(config->file.root_fd, F_DUPFD_CLOEXEC, 0);
-	if (s->root_fd < 0) {
+	s->opener = config->file.connect ? file_opener_new(config) : NULL;
+	s->root_fd = config->file.connect ? -1 : fcntl(config->file.root_fd, F_DUPFD_CLOEXEC, 0);
+	if (s->root_fd < 0 && !s->opener) {
 		mem_free(s);
 		return -ENOMEM; /* no descriptor left */
 	}

@@ -11,17 +11,16 @@
 
 #include "common/base/attr.h"
 #include "common/base/err.h"
+#include "common/base/open_as.h"
+#include "common/source/file/opener.h"
 #include "common/source/kind.h"
 
 struct file_source {
 	struct source base;
 	int root_fd;
+	struct file_opener *opener; /* owned; in place of root_fd, or NULL */
 	enum source_symlinks symlinks;
 };
-
-/* Opens @path below @root_fd for reading; "" is the root. @flags: O_DIRECTORY, O_PATH or 0. @follow: also through a symbolic
- * link at its end, if that leads to a place below the root. A descriptor owned by the caller, or -errno. */
-MUST_CHECK int file_open(int root_fd, const char *path, int flags, bool follow);
 
 /* Weak: inode, size, mtime and ctime, as four little-endian 64-bit numbers. */
 struct validator file_validator(const struct stat *st);
@@ -35,6 +34,7 @@ int file_code(int rc, int gone);
 /* What a walk asks and tells; all on the thread that walks. */
 struct file_walk {
 	int root_fd;
+	struct file_opener *opener; /* in place of root_fd, or NULL */
 	const char *prefix;
 	enum source_symlinks symlinks;
 	bool temporaries; /* as in struct source_list_request */

@@ -3,9 +3,8 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/openat2.h>
+#include <stdio.h>
 #include <string.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "common/base/bytes.h"
@@ -14,23 +13,6 @@
 #include "common/base/mem.h"
 
 enum { BATCH_MAX = 1000, BATCH_TEXT_BYTES = 1 << 20, FOLDERS_WAITING_MAX = 4 << 20 };
-
-int file_open(int root_fd, const char *path, int flags, bool follow)
-{
-	/* O_NONBLOCK: a fifo that took the place of a file must not hold us. O_PATH takes no such flag. */
-	int more = flags & O_PATH ? 0 : O_NONBLOCK | O_NOCTTY;
-	struct open_how how = {
-		.flags = (unsigned)(O_RDONLY | O_CLOEXEC | (follow ? 0 : O_NOFOLLOW) | more | flags),
-		.resolve = RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS,
-	};
-	long fd;
-
-	do
-		fd = syscall(SYS_openat2, root_fd, *path ? path : ".", &how, sizeof how);
-	while (fd < 0 &&
-	       (errno == EINTR || errno == EAGAIN)); /* EAGAIN: a rename raced with the resolution */
-	return fd < 0 ? -errno : (int)fd;
-}
 
 static int64_t time_ns(struct timespec t)
 {
@@ -99,6 +81,12 @@ struct walker {
 	char *text; /* BATCH_TEXT_BYTES for the strings of the batch */
 	size_t text_len;
 };
+
+static int open_path(const struct walker *k, const char *path, int flags)
+{
+	return k->w->opener ? file_opener_open(k->w->opener, path, flags)
+			    : file_open(k->w->root_fd, path, flags, k->w->symlinks == SOURCE_SYMLINKS_FOLLOW);
+}
 
 static int push_folder(struct walker *k, const char *path, size_t len)
 {
@@ -211,24 +199,41 @@ static int take_link(struct walker *k, int dir_fd, const char *name, struct sour
 }
 
 /* Every ext4 volume has one that only root may read. Unless the user excluded it, it counts as a special file. */
-static bool is_lost_and_found(const struct walker *k, int dir_fd, const char *name)
+static bool is_lost_and_found(const struct walker *k, const char *name)
 {
-	return strcmp(name, "lost+found") == 0 && faccessat(dir_fd, name, R_OK, 0) < 0 &&
-	       !k->w->skips(k->w->ctx, name, strlen(name));
+	if (strcmp(name, "lost+found") != 0)
+		return false;
+	CLEANUP(fd_close) int fd = open_path(k, name, 0);
+	return fd == -EACCES && !k->w->skips(k->w->ctx, name, strlen(name));
+}
+
+/* With an opener, this process may not search the directory, so *ret_fd gets a descriptor of the entry. 0 or -errno. */
+static int examine_entry(const struct walker *k, int dir_fd, const char *folder, const char *name,
+			 struct stat *ret, int *ret_fd)
+{
+	char path[SOURCE_KEY_MAX + NAME_MAX + 2];
+
+	if (!k->w->opener)
+		return fstatat(dir_fd, name, ret, AT_SYMLINK_NOFOLLOW) < 0 ? -errno : 0;
+	(void)snprintf(path, sizeof path, "%s%s%s", folder, *folder ? "/" : "", name);
+	*ret_fd = open_path(k, path, O_PATH);
+	return *ret_fd < 0 ? *ret_fd : fstat(*ret_fd, ret) < 0 ? -errno : 0;
 }
 
 static int visit(struct walker *k, int dir_fd, const char *folder, const char *name)
 {
 	struct source_entry *e = &k->batch[k->batch_count];
-	struct stat st;
+	struct stat st = {0};
 	int rc = 1;
 
 	if (!k->w->temporaries && source_is_temporary(name, strlen(name)))
 		return 0;
-	if (fstatat(dir_fd, name, &st, AT_SYMLINK_NOFOLLOW) < 0)
-		return errno == ENOENT ? 0 : -errno; /* it went meanwhile */
+	CLEANUP(fd_close) int entry_fd = -1;
+	int examined = examine_entry(k, dir_fd, folder, name, &st, &entry_fd);
+	if (examined)
+		return examined == -ENOENT ? 0 : examined; /* it went meanwhile */
 	*e = (struct source_entry){0};
-	bool odd = !file_entry(&st, e) || (!*folder && is_lost_and_found(k, dir_fd, name));
+	bool odd = !file_entry(&st, e) || (!*folder && is_lost_and_found(k, name));
 	if (odd || strlen(folder) + 1 + strlen(name) > SOURCE_KEY_MAX) {
 		++*(odd ? &k->left_out.odd : &k->left_out.too_long);
 		return 0;
@@ -236,7 +241,7 @@ static int visit(struct walker *k, int dir_fd, const char *folder, const char *n
 	size_t mark = k->text_len;
 	e->key = add_key(k, folder, name, &e->key_len);
 	if (e->type == SOURCE_TYPE_SYMLINK)
-		rc = take_link(k, dir_fd, name, e);
+		rc = entry_fd < 0 ? take_link(k, dir_fd, name, e) : keep_link(k, entry_fd, "", e);
 	if (rc <= 0) {
 		k->text_len = mark;
 		return rc;
@@ -270,7 +275,7 @@ static int read_folder(struct walker *k, DIR *d, const char *folder)
 
 static int walk_folder(struct walker *k, const char *folder, bool first)
 {
-	int fd = file_open(k->w->root_fd, folder, O_DIRECTORY, k->w->symlinks == SOURCE_SYMLINKS_FOLLOW);
+	int fd = open_path(k, folder, O_DIRECTORY);
 
 	if (fd == -ENOENT && !first)
 		return 0; /* it went meanwhile */

@@ -12,9 +12,11 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/hash.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/kube/kube.h"
+#include "common/source/hf/hub_names.h"
 #include "common/source/rest/rest.h"
 #include "common/source/web/http_url.h"
 
@@ -52,6 +54,17 @@ static bool is_commit(const char *text)
 	size_t len = strspn(text, "0123456789abcdef");
 
 	return len >= COMMIT_MIN && !text[len];
+}
+
+static bool has_patterns(const struct rest_source *s)
+{
+	return *s->setting[SOURCE_PATTERNS] != '\0';
+}
+
+/* With patterns, the key of a read names its repository and commit. */
+static bool parse_key(const struct web_op *op, struct hub_path *ret)
+{
+	return has_patterns(rest_of(web_source_of(op))) && hub_path_parse(op->key, ret);
 }
 
 static const char *collection(const struct rest_source *s, const char *of_models)
@@ -100,12 +113,16 @@ static struct validator content_validator(struct validator etag)
 	return s3_version_validator((const char *)etag.bytes, etag.len);
 }
 
+struct validator hf_validator(const char *hash)
+{
+	return content_validator(etag_validator(hash, strlen(hash)));
+}
+
 static int add_entry(struct rest_page *page, const cJSON *item, struct err *err)
 {
 	const char *hash = json_text(item, *json_text(item, "lfs.oid") ? "lfs.oid" : "oid");
-	struct source_entry e = {.type = SOURCE_TYPE_FILE,
-				 .mtime_ns = page->mtime_ns,
-				 .validator = content_validator(etag_validator(hash, strlen(hash)))};
+	struct source_entry e = {
+		.type = SOURCE_TYPE_FILE, .mtime_ns = page->mtime_ns, .validator = hf_validator(hash)};
 
 	if (json_is(item, "type", "directory"))
 		return 0; /* Git has no empty ones */
@@ -155,6 +172,69 @@ struct hf_commit hf_listed_commit(struct source *s)
 	return hf_of(CONTAINER_OF(s, struct web_source, base))->listed;
 }
 
+/* ---- calls of the API, for a source with patterns ---- */
+
+static char *api_url(struct rest_source *s, const struct rest_query *q)
+{
+	return *q->token ? mem_printf("%s/%.*s?%s", s->web.origin, (int)strcspn(q->prefix, "?"), q->prefix,
+				      q->token)
+			 : mem_printf("%s/%s", s->web.origin, q->prefix);
+}
+
+/* The entry is named after the text, so that the guard against endless listings recognizes a repeated page. */
+static int pass_page(struct rest_page *page, struct err *err)
+{
+	const struct source_entry e = {
+		.type = SOURCE_TYPE_FILE, .target = page->text, .target_len = page->len};
+	char name[16];
+
+	(void)snprintf(name, sizeof name, "#%08x", crc32c(0, page->text, page->len));
+	int rc = rest_page_add(page, page->prefix, name, &e, err);
+	return rc ? rc : follow_link(page, err);
+}
+
+/* The root is empty, so that a Dataset becomes ready while the Hub is down. */
+static void start_api_call(struct web_op *op)
+{
+	if (op->kind == WEB_LIST && *op->key)
+		rest_list_start(op);
+	else
+		web_op_end(op, op->kind == WEB_LIST ? 0 : -ENOENT, NULL, NULL);
+}
+
+/* ---- refs: their content is in their validator ---- */
+
+static void deliver_ref(struct web_op *op)
+{
+	const struct source_read_request *r = &op->want.read;
+	size_t len = 0, used;
+	const char *commit = s3_version_of(&r->validator, &len);
+	bool is_valid = commit && len == r->object_size;
+
+	if (is_valid)
+		web_read_push(op, (const uint8_t *)commit + r->offset + op->delivered,
+			      r->length - op->delivered, &used);
+	if (!is_valid || op->delivered == r->length)
+		web_op_end(op, is_valid ? 0 : -ESTALE, NULL, NULL);
+}
+
+static bool serve_ref(struct web_op *op)
+{
+	struct hub_path path;
+
+	if (parse_key(op, &path) && path.area == HUB_SNAPSHOTS)
+		return false;
+	op->data = op; /* so that resume() is called */
+	deliver_ref(op);
+	return true;
+}
+
+static void stop_api_call(struct web_op *op)
+{
+	if (op->kind != WEB_READ)
+		rest_list_stop(op);
+}
+
 /* ---- reading ---- */
 
 void hf_set_commit_finder(struct source *s, hf_commit_finder *find, void *ctx)
@@ -190,13 +270,19 @@ static void remember_target(struct web_op *op, const struct web_fetch *f)
 static char *resolve_url(const struct web_op *op, const char *revision)
 {
 	const struct rest_source *s = rest_of(web_source_of(op));
-	CLEANUP(free_str) char *name = rest_object_name(op, true);
+	struct hub_path path;
+	bool by_key = parse_key(op, &path);
+	CLEANUP(free_str)
+	char *name = by_key ? http_url_below("", path.rest, "") : rest_object_name(op, true);
 	CLEANUP(free_str) char *escaped = http_url_escape(revision);
 
 	if (!name || !escaped)
 		return NULL;
+	if (by_key && strcmp(path.repo.type, "models") != 0)
+		return mem_printf("%s/%s/%s/resolve/%s/%s", s->web.origin, path.repo.type, path.repo.id,
+				  escaped, name);
 	return mem_printf("%s/%s%s/resolve/%s/%s", s->web.origin, collection(s, ""),
-			  s->setting[SOURCE_CONTAINER], escaped, name);
+			  by_key ? path.repo.id : s->setting[SOURCE_CONTAINER], escaped, name);
 }
 
 static char *commits_url(const struct rest_source *s)
@@ -239,7 +325,13 @@ static struct search *begin_search(struct web_fetch *f)
 	const struct hf_source *hf = hf_of(f->source);
 	struct search *s = f->data = mem_calloc(1, sizeof *s);
 
-	if (s && is_commit(hf->rest.setting[SOURCE_REVISION])) {
+	struct hub_path path;
+
+	if (s && parse_key(web_op_of(f), &path)) {
+		add_revision(s, path.commit);
+		add_revision(s, "");
+		s->has_branch = s->has_history = true;
+	} else if (s && is_commit(hf->rest.setting[SOURCE_REVISION])) {
 		add_revision(s, "");
 		s->has_branch = s->has_history = true;
 	} else if (s && *hf->found_at.id) {
@@ -429,8 +521,32 @@ static const struct rest_kind hub = {
 	.lookup = lookup,
 };
 
+static const struct rest_kind hub_with_patterns = {
+	.web = {.request = read_request,
+		.sign = rest_sign_bearer,
+		.read_head = read_head,
+		.fetch_done = forget_search,
+		.learn = remember_target,
+		.refused = read_refused,
+		.join = serve_ref,
+		.resume = deliver_ref,
+		.list = start_api_call,
+		.stop = stop_api_call,
+		.done = done,
+		.limits_by_route = true,
+		.whole_ok = true},
+	.size = sizeof(struct hf_source),
+	.layout = REST_FLAT,
+	.page_url = api_url,
+	.parse_page = pass_page,
+	.parse_error = parse_error,
+	.remedies = remedies,
+	.lookup = lookup,
+};
+
 int source_hf_new(struct source_loop *loop, const struct source_config *config, struct source **ret,
 		  struct err *err)
 {
-	return rest_source_new(&hub, "https://huggingface.co", loop, config, ret, err);
+	return rest_source_new(config->setting[SOURCE_PATTERNS] ? &hub_with_patterns : &hub,
+			       "https://huggingface.co", loop, config, ret, err);
 }

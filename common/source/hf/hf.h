@@ -1,5 +1,8 @@
 /*
  * hf - pins the reads of a Hugging Face source to the commit that was listed. @s must be of the kind SOURCE_HF.
+ *
+ * A source with SOURCE_PATTERNS reads the paths of hub_names.h. It has no listing of files. Instead, a listing whose prefix is a
+ * path of the Hub's API, with its query, has one entry for each page of the response, and the page's text as its `target`.
  */
 #ifndef COMMON_SOURCE_HF_HF_H
 #define COMMON_SOURCE_HF_HF_H
@@ -22,5 +25,8 @@ void hf_set_commit_finder(struct source *s, hf_commit_finder *find, void *ctx);
 
 /* The commit of the latest listing or stat. Any thread. */
 struct hf_commit hf_listed_commit(struct source *s);
+
+/* The validator of a file with that hash, or of a ref to that commit. */
+struct validator hf_validator(const char *hash);
 
 #endif

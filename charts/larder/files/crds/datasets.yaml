@@ -300,16 +300,24 @@ spec:
                             maxLength: 255
                             pattern: "^[-_.@$A-Za-z0-9]+$"
                       huggingFace:
-                        description: A repository of the Hugging Face Hub.
+                        description: Repositories of the Hugging Face Hub.
                         type: object
-                        required:
-                          - repo
                         properties:
                           repo:
-                            description: "OWNER/NAME of the repository. It is a repository like openai-community/gpt2, without hf://."
+                            description: "OWNER/NAME of one repository. It is a repository like openai-community/gpt2, without hf://; patterns go into repos."
                             type: string
                             maxLength: 200
                             pattern: "^[_A-Za-z0-9][-_.A-Za-z0-9]*(/[_A-Za-z0-9][-_.A-Za-z0-9]*)?$"
+                          repos:
+                            description: "Instead of repo: patterns like org/* or datasets/org/*. The Dataset is then a Hub cache directory, filled on demand. Each is a pattern like org/* or datasets/org/name-*, without hf://."
+                            type: array
+                            maxItems: 128
+                            minItems: 1
+                            items:
+                              type: string
+                              maxLength: 200
+                              pattern: "^((models|datasets|spaces)/)?[-_.*?A-Za-z0-9]+(/[-_.*?A-Za-z0-9]+)?$"
+                            x-kubernetes-list-type: atomic
                           type:
                             description: Type of the repository.
                             type: string
@@ -334,6 +342,9 @@ spec:
                             type: string
                             maxLength: 300
                             pattern: "^https?://([-.:_A-Za-z0-9]|\\[|\\])+(/[-._~%/A-Za-z0-9]*)?$"
+                        x-kubernetes-validations:
+                          - rule: "has(self.repo) != has(self.repos)"
+                            message: give exactly one of repo and repos
                       pvc:
                         description: A PersistentVolumeClaim in the Dataset's namespace, read-only. Only in Kubernetes.
                         type: object
@@ -350,6 +361,11 @@ spec:
                             type: string
                             maxLength: 1024
                             pattern: "^/?(([^/.]|[.][^/.]|[.][.][^/])[^/]*/)*(([^/.]|[.][^/.]|[.][.][^/])[^/]*)?$"
+                          readAs:
+                            description: "UID:GID[,GID...] that reads the files, among the chart's sources.pvcIdentities (default: 65532:65532). It is a user and up to 16 groups by number, none of them 0, like 1000:1000,2000."
+                            type: string
+                            maxLength: 200
+                            pattern: "^[1-9][0-9]{0,9}:[1-9][0-9]{0,9}(,[1-9][0-9]{0,9}){0,15}$"
                       secretRef:
                         description: Secret that holds the credentials.
                         type: object
@@ -404,6 +420,8 @@ spec:
                         message: "s3.roleArn cannot be combined with anonymous: true"
                       - rule: "!has(self.pvc) || !has(self.secretRef)"
                         message: a pvc source takes no secretRef
+                      - rule: "!has(self.huggingFace) || !has(self.huggingFace.repos) || self.huggingFace.type == 'Model' && self.huggingFace.revision == 'main' && !has(self.huggingFace.prefix) && self.mountPath == '/' && !has(self.include) && !has(self.exclude)"
+                        message: repos cannot be combined with type, revision, prefix, mountPath, include or exclude
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys:
                     - mountPath
@@ -793,6 +811,8 @@ spec:
                   message: pvc sources are read-only
                 - rule: "!has(self.sync) || !has(self.sync.events) || has(self.sources) && size(self.sources) == 1 && (has(self.sources[0].s3) || has(self.sources[0].gcs) || has(self.sources[0].azure))"
                   message: sync.events needs exactly one source, of the kind s3, gcs or azure
+                - rule: "!has(self.sources) || !has(self.sources[0].huggingFace) || !has(self.sources[0].huggingFace.repos) || size(self.sources) == 1 && !has(self.write)"
+                  message: huggingFace.repos must be the only source of a read-only Dataset
             status:
               description: Status, as reported by Larder.
               type: object

@@ -1,0 +1,25 @@
+/*
+ * overlay - a throw-away writable layer: overlayfs with its upper directory on a tmpfs that only the overlay refers to.
+ * The kernel frees the layer with the last mount of it, so no process has to clean up.
+ */
+#ifndef COMMON_BASE_OVERLAY_H
+#define COMMON_BASE_OVERLAY_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/base/attr.h"
+
+#define OVERLAY_BYTES_MIN (UINT64_C(1) << 20)
+
+struct overlay {
+	int lower, target; /* directories, which may be the same; borrowed */
+	uint64_t bytes;
+	const char *source; /* for the mount table */
+	bool noexec;
+};
+
+/* Mounts it on the target. If the process dies meanwhile, a tmpfs with that source may stay there. 0 or -errno. */
+MUST_CHECK int overlay_mount(const struct overlay *o);
+
+#endif

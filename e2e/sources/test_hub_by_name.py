@@ -1,0 +1,153 @@
+"""A Dataset with huggingFace.repos, through its mount and the gateway, against a stand-in for the Hub."""
+
+import http.client
+import json
+import os
+import re
+
+import pytest
+
+from fake_clouds import document
+from fake_hub import FakeHub
+from harness import NAMES, build_dir, random_bytes, wait_for
+
+import peer_cluster
+
+FILES = {"config.json": b"{}", "empty": b"", "sub dir/a+b.txt": b"nested", "model.safetensors": random_bytes(3 << 20, 1)}
+SIZE = sum(map(len, FILES.values()))
+
+
+@pytest.fixture
+def hub():
+    with FakeHub(token="hf_of_the_dataset") as server:
+        server.first = server.commit("org/model", FILES)
+        server.commit("datasets/org/rows", {"train.csv": b"a\n1\n"})
+        server.commit("other/model", FILES)
+        yield server
+
+
+def dataset(hub, **spec):
+    return document({**hub.source("org/*", "datasets/org/*"), "timeout": "1s"}, **spec)
+
+
+def snapshot(mount, repo="models--org--model", ref="main"):
+    return mount / repo / "snapshots" / (mount / repo / "refs" / ref).read_text()
+
+
+def contents(top):
+    return {str(path.relative_to(top)): path.read_bytes() for path in top.rglob("*") if path.is_file()}
+
+
+def test_the_mount_is_laid_out_as_the_cache_of_the_client(instance, hub):
+    mount = instance.start(dataset(hub)).mount
+    for name in "models--other--model", "spaces--org--model", ".locks/models--other--model", "models--org--a--b":
+        assert not (mount / name).exists()
+    (mount / ".locks/models--org--model").mkdir(parents=True, exist_ok=True)
+    assert not os.listdir(mount) and not hub.log
+    assert snapshot(mount).name == hub.first
+    assert (snapshot(mount) / "config.json").read_bytes() == b"{}" and sum(hub.sent) < 100
+    assert contents(snapshot(mount)) == FILES
+    assert contents(snapshot(mount, "datasets--org--rows")) == {"train.csv": b"a\n1\n"}
+    absent = mount / "models--org--model/.no_exist" / hub.first
+    assert (absent / "adapter_config.json").is_file() and not (absent / "config.json").exists()
+    for name in "models--org--missing", "models--org--model/refs/missing", f"models--org--model/snapshots/{'0' * 40}":
+        assert not (mount / name).exists()
+    wait_for("the used repositories", lambda: sorted(os.listdir(mount)) == ["datasets--org--rows", "models--org--model"], 10)
+
+
+def test_revisions_are_pinned_and_share_their_files(instance, hub):
+    mount = instance.start(dataset(hub)).mount
+    old, changed = snapshot(mount), FILES | {"config.json": b"{ }"}
+    assert contents(old) == FILES
+    second = hub.commit("org/model", changed)
+    hub.commit("org/model", {"moved": FILES["model.safetensors"]}, "refs/pr/1")
+    instance.cli("sync", "data", check=0)
+    wait_for("the new commit", lambda: snapshot(mount).name == second, 10)
+    assert contents(snapshot(mount)) == changed and contents(old) == FILES
+    assert contents(snapshot(mount, ref="refs/pr/1")) == {"moved": FILES["model.safetensors"]}
+    assert sum(hub.sent) == SIZE + 3
+
+    assert snapshot(mount).name == second
+    third = hub.commit("org/model", {"a": b"a"})  # as a client that has asked the Hub itself
+    assert (old.parent / third / "a").exists()
+    assert snapshot(mount).name == third
+
+
+def test_cached_models_outlast_an_outage_and_restarts(instance, hub):
+    spec = dataset(hub, freshness={"attributes": "1s"})
+    mount = instance.start(spec).mount
+    instance.cli("load", "data:/models--org--model/snapshots/*/*.safetensors", check=0)
+    assert sum(hub.sent) == 3 << 20
+    instance.cli("load", "data:/models--org--model", check=0)
+    assert sum(hub.sent) == SIZE
+    hub.is_down = True
+    with open(snapshot(mount) / "model.safetensors", "rb") as held:
+        instance.kill_worker()
+        assert held.read() == FILES["model.safetensors"]
+    instance.interrupt()
+    instance.log.close()
+    instance.start(spec)
+    assert contents(snapshot(mount)) == FILES
+    with pytest.raises(OSError) as failure:
+        snapshot(mount, "datasets--org--rows")
+    assert not isinstance(failure.value, FileNotFoundError), "an outage must not look like a missing repository"
+
+
+def test_a_url_with_a_pattern(instance, hub):
+    done = instance.daemon("hf://org/*", env=os.environ | {"HF_ENDPOINT": hub.url, "HF_TOKEN": hub.token})
+    assert done.returncode == 0 and f"HF_HUB_CACHE={instance.mount}" in done.stdout, done
+    assert contents(snapshot(instance.mount)) == FILES
+
+
+def test_the_gateway_answers_as_the_hub_does(instance, hub, port):
+    (instance.folder / "keys").write_text("AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=client-secret\n")
+    instance.start(dataset(hub), ["--s3", f"127.0.0.1:{port}", "--s3-keys", instance.folder / "keys"])
+
+    def ask(path, method="GET", body=None, token="id:client-secret", **headers):
+        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=30)
+        connection.request(method, path, body, {"Authorization": f"Bearer {token}", **headers})
+        reply = connection.getresponse()
+        reply.body = reply.read()
+        connection.close()
+        text = str(reply.headers) + ("" if "/resolve/" in path else reply.body.decode())
+        assert hub.token not in text and "xet" not in text.lower()
+        return reply
+
+    assert ask("/api/models/org/model", token="id:wrong").status == 401
+    for path in "/api/models/other/model", "/_hub/data/other/model/resolve/main/config.json":
+        assert ask(path).headers["X-Error-Code"] == "RepoNotFound"
+    assert ask("/api/models/org/model/commit/main", "POST", "{}").status == 501 and not hub.log
+
+    info = json.loads(ask("/_hub/data/api/models/org/model").body)
+    assert info["sha"] == hub.first and {one["rfilename"] for one in info["siblings"]} == set(FILES)
+    assert [one["type"] for one in json.loads(ask("/api/models/org/model/tree/main").body)] == ["file"] * 3 + ["directory"]
+    form = {"Content-Type": "application/x-www-form-urlencoded"}
+    found = ask("/api/models/org/model/paths-info/main", "POST", "paths=sub+dir%2Fa%2Bb.txt&paths=none", **form)
+    assert [one["size"] for one in json.loads(found.body)] == [6]
+    for name, data in FILES.items():
+        path = f"/org/model/resolve/main/{name.replace(' ', '%20')}"
+        head = ask(path, "HEAD").headers
+        assert (head["X-Repo-Commit"], int(head["Content-Length"])) == (hub.first, len(data))
+        assert head["X-Linked-Etag"].strip('"') == hub.commits[hub.first][name] and ask(path).body == data
+    assert contents(snapshot(instance.mount)) == FILES and sum(hub.sent) == SIZE
+    assert ask("/datasets/org/rows/resolve/main/train.csv", Range="bytes=2-").body == b"1\n"
+    for path, code in {"none/resolve/main/a": "Repo", "model/resolve/none/a": "Revision", "model/resolve/main/a": "Entry"}.items():
+        reply = ask(f"/org/{path}")
+        assert (reply.status, reply.headers["X-Error-Code"]) == (404, f"{code}NotFound")
+
+    hub.commit("org/many", {f"{n:04}": b"x" for n in range(1200)})
+    first = ask("/api/models/org/many/tree/main?recursive=true")
+    second = ask(re.match(r"<http://[^/]+(.*)>", first.headers["Link"])[1])
+    assert [int(one["path"]) for page in (first, second) for one in json.loads(page.body)] == list(range(1200))
+
+
+def test_a_cluster_fetches_once_and_a_new_node_needs_no_hub(folder):
+    with peer_cluster.cluster(build_dir(), folder, f"{NAMES}hub", 3, "256Mi", sync={"mode": "OnDemand"}) as c, FakeHub(c.host) as hub:
+        hub.commit("org/model", FILES)
+        c.put_file("000.yaml", document({**hub.source("org/model"), "timeout": "1s"}))
+        wait_for("the new source", lambda: all(os.listdir(node.mount) for node in c.nodes))
+        wait_for("the nodes to agree", lambda: len({node.status()["placement"] for node in c.nodes}) == 1)
+        for node in c.nodes:
+            hub.is_down = node is c.nodes[-1]
+            assert contents(snapshot(node.mount)) == FILES
+        assert sum(hub.sent) == SIZE

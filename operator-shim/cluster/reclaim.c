@@ -1,0 +1,99 @@
+/*
+ * Deletes the directory of a provisioned volume with onDelete: delete. The provisioner deletes the PersistentVolume once its claim
+ * is gone, and a finalizer keeps it until a node has removed the files.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "api/volume.h"
+#include "common/base/text.h"
+#include "common/message.h"
+#include "operator-shim/cluster/internal.h"
+
+#define RETRY_NS (30 * NS_PER_S)
+
+static const char *directory_of(const cJSON *volume)
+{
+	const char *path = json_text(volume, "spec.csi.volumeAttributes." VOLUME_SUB_PATH);
+
+	return path + strspn(path, "/");
+}
+
+/* A directory that is named after the volume is nobody else's. */
+static bool asks_for_deletion(const struct work *w)
+{
+	return json_is(w->object, "spec.csi.volumeAttributes." VOLUME_ON_DELETE, "delete") &&
+	       json_is(w->object, "spec.persistentVolumeReclaimPolicy", "Delete") &&
+	       strcmp(resource_annotation(w->object, "pv.kubernetes.io/provisioned-by"), VOLUME_DRIVER) ==
+		       0 &&
+	       strstr(directory_of(w->object), w->key.name);
+}
+
+static bool has_writable_dataset(const struct controller *c, const struct work *w)
+{
+	const struct key key = key_of_dataset(w->dataset);
+	CLEANUP(kube_json_free) cJSON *dataset = NULL;
+
+	return store_get(c->store, &key, &dataset) == 0 && json_at(dataset, "spec.write");
+}
+
+/* An administrator may have made another volume for these files. */
+static int uses_directory(void *work, const cJSON *volume)
+{
+	const struct work *w = work;
+	const char *rest = text_after(directory_of(volume), directory_of(w->object));
+
+	return rest && (!*rest || *rest == '/') && !json_is(volume, "metadata.name", w->key.name);
+}
+
+static int start_job(struct controller *c, struct work *w, char *owner, struct err *err)
+{
+	Larder__V1__AddJobRequest q = LARDER__V1__ADD_JOB_REQUEST__INIT;
+	Larder__V1__JobSpec spec = LARDER__V1__JOB_SPEC__INIT;
+	struct key dataset = key_of_dataset(w->dataset);
+
+	spec.kind = LARDER__V1__JOB_SPEC__KIND__SYNC;
+	spec.namespace_ = dataset.namespace_;
+	spec.dataset = dataset.name;
+	spec.owner = owner;
+	spec.remove_directory = (char *)(uintptr_t)directory_of(w->object); /* only read */
+	q.spec = &spec;
+	return ask_masters(c, "AddJob", &q.base, &larder__v1__add_job_reply__descriptor, NULL, err);
+}
+
+static int follow_job(struct controller *c, struct work *w, struct err *err)
+{
+	CLEANUP(message_free) ProtobufCMessage *found = NULL;
+	const char *uid = json_text(w->object, "metadata.uid");
+	char owner[64];
+
+	(void)snprintf(owner, sizeof owner, "reclaim-%.40s", uid);
+	int r = operations_find_job(c, w, owner, &found, err);
+	const Larder__V1__ClusterJob *job = (const void *)found;
+	work_again(w, job && job->ended_ns ? RETRY_NS : NS_PER_S);
+	if (!job || !job->ended_ns)
+		return r || job ? r : start_job(c, w, owner, err);
+	if (job->state == LARDER__V1__JOB_PROGRESS__STATE__COMPLETE && job->result && job->result->changed)
+		return api_finalizer(c, w, false, err);
+	const char *why = job->result && *job->result->message ? job->result->message
+							       : "the job did not delete the directory";
+	(void)api_event(c, &(struct event){&w->key, uid, "ReclaimFailed", why, false});
+	w->memo->job = job->job + 1; /* the next search finds none */
+	return 0;
+}
+
+int reclaim_reconcile(struct controller *c, struct work *w, struct err *err)
+{
+	bool applies = asks_for_deletion(w) && has_writable_dataset(c, w);
+
+	if (!applies || !resource_is_leaving(w->object))
+		return api_finalizer(c, w, applies, err);
+	if (json_is(w->object, "status.phase", "Bound") ||
+	    !json_lists(json_at(w->object, "metadata.finalizers"), FINALIZER))
+		return 0;
+	if (!json_is(w->object, "status.phase", "Released") ||
+	    store_each(c->store, KIND_VOLUME, w->dataset, uses_directory, w) != 0)
+		return api_finalizer(c, w, false, err);
+	return follow_job(c, w, err);
+}
