@@ -820,6 +820,9 @@ int dataset_check(struct dataset *d, size_t *ret_source, struct err *err)
 		return err_set(err, -EINVAL, "spec.sources is missing; a Dataset needs at least one source");
 	if (dataset_hub_patterns(d))
 		d->sync.mode = SYNC_ON_DEMAND;
+	/* Mapped weights that are only partly touched would never be complete, and so never be passed through. */
+	if (dataset_hub_patterns(d) && !d->volume.open_wait_ns)
+		d->volume.open_wait_ns = FIELD_H / 6;
 	if (d->sync.mode == SYNC_ON_DEMAND && d->version)
 		return err_set(err, -EINVAL,
 			       "spec.version needs a listing, which spec.sync.mode: OnDemand does not make");

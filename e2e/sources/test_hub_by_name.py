@@ -9,7 +9,7 @@ import pytest
 
 from fake_clouds import document
 from fake_hub import FakeHub
-from harness import NAMES, build_dir, random_bytes, wait_for
+from harness import NAMES, WITHOUT, build_dir, random_bytes, wait_for
 
 import peer_cluster
 
@@ -46,6 +46,8 @@ def test_the_mount_is_laid_out_as_the_cache_of_the_client(instance, hub):
     assert not os.listdir(mount) and not hub.log
     assert snapshot(mount).name == hub.first
     assert (snapshot(mount) / "config.json").read_bytes() == b"{}" and sum(hub.sent) < 100
+    with open(snapshot(mount) / "model.safetensors", "rb"):
+        assert sum(hub.sent) >= 3 << 20 or "passthrough" in WITHOUT, "an open fetches the whole file"
     assert contents(snapshot(mount)) == FILES
     assert contents(snapshot(mount, "datasets--org--rows")) == {"train.csv": b"a\n1\n"}
     absent = mount / "models--org--model/.no_exist" / hub.first
