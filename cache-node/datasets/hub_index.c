@@ -66,7 +66,7 @@ struct lookup {
 };
 
 /* Other credentials or another endpoint get another index. */
-static struct record_key key_of(const struct hub_index *index, const struct hub_repo *repo, const char *kind,
+static struct record_key key_of(const struct hub_index *index, const char *directory, const char *kind,
 				const char *revision)
 {
 	struct record_key key = {.dataset = index->dataset->serial};
@@ -75,14 +75,13 @@ static struct record_key key_of(const struct hub_index *index, const struct hub_
 	LOCK_GUARD(&index->dataset->lock);
 	const char *domain = sources_of_config(index->dataset, index->config)->domains[0];
 	hex_encode(hash256_of(domain, strlen(domain)).bytes, 16, hex);
-	(void)snprintf(key.name, sizeof key.name, "%.32s/%s%.16s%.200s", hex, repo ? repo->directory : "",
-		       repo ? kind : "", revision);
+	(void)snprintf(key.name, sizeof key.name, "%.32s/%.250s%.16s%.200s", hex, directory, kind, revision);
 	return key;
 }
 
 static bool has_saved_commits(const struct hub_index *index, const struct hub_repo *repo)
 {
-	const struct record_key key = key_of(index, repo, "/commits", "");
+	const struct record_key key = key_of(index, repo->directory, "/commits", "");
 
 	return hub_records_exist(index->dataset, key.name);
 }
@@ -345,7 +344,7 @@ static int get_commit(const struct lookup *of_repo, const char *id, const struct
 			   id,
 			   info,
 			   fetch_commit,
-			   key_of(of_repo->index, of_repo->repo, "/commits/", id)};
+			   key_of(of_repo->index, of_repo->repo->directory, "/commits/", id)};
 	int r = acquire(&l, err);
 	if (r)
 		return r;
@@ -388,13 +387,9 @@ int hub_index_resolve(const struct hub_index *index, const struct hub_repo *repo
 		return r;
 	if (!*revision || strlen(escaped) > REVISION_MAX || !manifest_path_valid(revision, strlen(revision)))
 		return err_set(err, -ENOENT, "\"%.80s\" is not a valid revision", revision);
-	struct lookup l = {index,
-			   node_dataset_spec_of(index->dataset, index->config),
-			   repo,
-			   escaped,
-			   NULL,
-			   fetch_ref,
-			   key_of(index, repo, "/refs/", escaped)};
+	struct lookup l = {
+		index,     node_dataset_spec_of(index->dataset, index->config), repo, escaped, NULL,
+		fetch_ref, key_of(index, repo->directory, "/refs/", escaped)};
 	if (hub_is_commit(revision))
 		return get_commit(&l, revision, NULL, ret, err);
 	r = acquire(&l, err);
@@ -418,7 +413,7 @@ int hub_index_find(const struct hub_index *index, const struct hub_repo *repo, s
 int hub_index_each(const struct hub_index *index, const struct hub_repo *repo,
 		   int (*visit)(void *ctx, const char *name), void *ctx)
 {
-	const struct record_key key = key_of(index, repo, "/commits", "");
+	const struct record_key key = key_of(index, repo ? repo->directory : "", repo ? "/commits" : "", "");
 
 	return hub_records_each(index->dataset, key.name, visit, ctx);
 }
