@@ -8,7 +8,8 @@
 
 #include "common/base/attr.h"
 
-struct list {
+/* Without may_alias, GCC 12 moves the load of head->next out of a counted loop that removes the first node in each round. */
+struct __attribute__((may_alias)) list {
 	struct list *prev, *next;
 };
 
