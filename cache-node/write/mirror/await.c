@@ -15,10 +15,12 @@ void volume_upload_ended(struct volume *v, const char *path)
 	wait_signal(v, wait_event_of_path(path));
 }
 
-/* The change that a pending reply is waiting for, if that has failed. */
+/* The change that a pending reply is waiting for, if that has failed. An upload that was canceled has not. */
 static const NsChange *failure_in(const NsReply *reply)
 {
-	return reply && reply->pending && reply->n_changes ? reply->changes[0] : NULL;
+	return reply && reply->pending && reply->n_changes && reply->changes[0]->error != ECANCELED
+		       ? reply->changes[0]
+		       : NULL;
 }
 
 int volume_await(struct volume *v, NsRequest q, NsReply **ret, int64_t *ret_asked_ns, struct err *err)
