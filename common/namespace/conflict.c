@@ -122,8 +122,9 @@ static void keep_written_ranges(struct txn *t, NsInode *n)
 	inode_save(t, n);
 }
 
-/* Lets @n borrow from another of its names. They are tried in the order of their ids, so this ends if all were replaced. */
-static bool borrow_from_next_name(struct txn *t, NsInode *n)
+/* Lets @n borrow from another of its names. They are tried in the order of their ids, so this ends if all were replaced.
+ * Puts @c off while that name is busy. */
+static bool borrow_from_next_name(struct txn *t, NsChange *c, NsInode *n)
 {
 	const NsInode *lender = NULL;
 
@@ -132,11 +133,15 @@ static bool borrow_from_next_name(struct txn *t, NsInode *n)
 			continue;
 		if (same_object(name->object, n->object))
 			lender = NULL;
-		else if (!lender && name->version == n->version && borrow_is_possible(t, name))
+		else if (!lender && name->version == n->version && name->whole)
 			lender = name;
 	}
 	if (!lender)
 		return false;
+	if (!borrow_is_possible(t, lender)) {
+		c->due_ns = t->now + NS_SECOND;
+		return true;
+	}
 	borrow_begin(t, n, lender->object);
 	inode_save(t, n);
 	return true;
@@ -175,7 +180,7 @@ bool conflict_at_source(struct txn *t, NsChange *c)
 	}
 	if (is_own && fails_rename(t, c, n, ESTALE, "someone else changed the object that was to be renamed"))
 		return true;
-	if (ns_is_borrowing(n) && borrow_from_next_name(t, n))
+	if (ns_is_borrowing(n) && borrow_from_next_name(t, c, n))
 		return true;
 	const struct extents e = content_get(t, n);
 	bool is_unedited_copy = ns_is_borrowed_copy(n) && e.count == 1 && !e.items->blob.lease;
