@@ -84,6 +84,12 @@ static void on_start(struct loop_task *task)
 
 void peers_exchange(struct peers *p, struct peer_exchange *all, size_t count)
 {
+	peers_exchange_during(p, all, count, NULL, NULL);
+}
+
+void peers_exchange_during(struct peers *p, struct peer_exchange *all, size_t count,
+			   void (*meanwhile)(void *ctx), void *ctx)
+{
 	struct peer_loop *l =
 		&p->loops[count && all->into ? atomic_fetch_add(&p->turn, 1) % p->loop_count : 0];
 	struct batch b = {.transport = l->network, .all = all, .count = count, .pending = 1};
@@ -91,6 +97,8 @@ void peers_exchange(struct peers *p, struct peer_exchange *all, size_t count)
 	(void)sem_init(&b.finished, 0, 0);
 	loop_task_init(&b.start, on_start);
 	loop_post(l->loop, &b.start);
+	if (meanwhile)
+		meanwhile(ctx);
 	while (sem_wait(&b.finished) != 0)
 		; /* interrupted by a signal */
 	(void)sem_destroy(&b.finished);

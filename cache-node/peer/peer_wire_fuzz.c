@@ -17,6 +17,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (peer_request_decode(data, size, &q) != 0)
 		return 0;
 	CHECK(q.offset + q.length <= q.size && q.length <= CACHE_STRIPE_BYTES);
+	size -= q.kind == PEER_LOG_APPEND ? q.query_len : 0;
 	CHECK(peer_request_encode(&q, again) == size && memcmp(again, data, size) == 0);
 	return 0;
 }

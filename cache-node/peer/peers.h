@@ -87,6 +87,10 @@ struct peer_exchange {
 /* Sends the requests at once, and blocks until all have ended. */
 void peers_exchange(struct peers *p, struct peer_exchange *all, size_t count);
 
+/* The same, and calls @meanwhile once they are under way. */
+void peers_exchange_during(struct peers *p, struct peer_exchange *all, size_t count,
+			   void (*meanwhile)(void *ctx), void *ctx);
+
 /* Counters since the worker started; 0 if @p is NULL. */
 uint64_t peers_received_bytes(struct peers *p, uint32_t number);   /* of a dataset, from other nodes */
 uint64_t peers_cross_zone_bytes(struct peers *p, uint32_t number); /* of those, from other zones */

@@ -121,8 +121,10 @@ static bool send_call(struct peer_receiver *r, struct peer_call *call)
 		len = peer_offer_encode(&offer, body);
 	}
 	len += peer_request_encode(&call->request, body + len);
+	size_t records_len = call->request.kind == PEER_LOG_APPEND ? call->request.query_len : 0;
 	call->number = ++r->calls;
-	if (!peer_tcp_send(r->link, landing ? PEER_OFFER : PEER_REQUEST, call->number, body, len)) {
+	if (!peer_tcp_send_two(r->link, landing ? PEER_OFFER : PEER_REQUEST, call->number, body, len,
+			       call->request.query, records_len)) {
 		if (landing)
 			peer_landing_release(landing);
 		return false;

@@ -237,6 +237,8 @@ static void start_step(struct reply *r)
 		result = open_object(r);
 	if (result != PEER_OK) {
 		finish_step(r, true, result);
+	} else if (r->request.kind == PEER_LOG_APPEND) {
+		copy_blob(&r->work);
 	} else if (!r->request.key) {
 		answer_in_one_piece(r);
 	} else if (r->request.kind == PEER_BLOB_READ) {
@@ -338,7 +340,10 @@ static void dispatch(struct peer_channel *ch)
 		r->events = 0;
 		r->reserved = MAX(peer_chunk_cost(r->request.length), STEP_COST_LEAST);
 		ch->reading_bytes += r->reserved;
-		workqueue_add(&ch->replier->workers, &r->work);
+		if (r->request.kind == PEER_LOG_APPEND) /* it waits for the disk */
+			blocking_pool_add(&r->service->copiers, &r->work);
+		else
+			workqueue_add(&ch->replier->workers, &r->work);
 	}
 }
 

@@ -56,19 +56,27 @@ struct peer_tcp_server {
 void peer_tcp_server_adopt(struct peer_tcp_server *s, int fd);
 
 /* Queues a frame whose body is @number and then @len bytes. False if the link's queue is full. */
-static inline bool peer_tcp_send(struct link *l, enum peer_frame type, uint64_t number, const void *bytes,
-				 size_t len)
+static inline bool peer_tcp_send_two(struct link *l, enum peer_frame type, uint64_t number, const void *bytes,
+				     size_t len, const void *more, size_t more_len)
 {
-	uint8_t *out = link_reserve(l, FRAME_HEADER_BYTES + PEER_CALL_BYTES + len);
+	uint8_t *out = link_reserve(l, FRAME_HEADER_BYTES + PEER_CALL_BYTES + len + more_len);
 
 	if (!out)
 		return false;
 	put_le64(out + FRAME_HEADER_BYTES, number);
 	if (len)
 		memcpy(out + FRAME_HEADER_BYTES + PEER_CALL_BYTES, bytes, len);
-	frame_encode((uint8_t)type, (uint32_t)(PEER_CALL_BYTES + len), out);
+	if (more_len)
+		memcpy(out + FRAME_HEADER_BYTES + PEER_CALL_BYTES + len, more, more_len);
+	frame_encode((uint8_t)type, (uint32_t)(PEER_CALL_BYTES + len + more_len), out);
 	link_commit(l);
 	return true;
+}
+
+static inline bool peer_tcp_send(struct link *l, enum peer_frame type, uint64_t number, const void *bytes,
+				 size_t len)
+{
+	return peer_tcp_send_two(l, type, number, bytes, len, NULL, 0);
 }
 
 /* The flags of a greeting that this node can agree to. */

@@ -396,7 +396,7 @@ struct peer_transport *peer_tcp_client_new(struct loop *loop, const struct peer_
 	*c = (struct client){
 		.transport = {client_start, client_cancel}, .loop = loop, .config = config, .rdma = rdma};
 	c->limits = (struct link_limits){.body_max = PEER_CALL_BYTES + PEER_CHUNK_BYTES,
-					 .queue_bytes_max = 64u << 10,
+					 .queue_bytes_max = 2 * (PEER_REQUEST_MAX + PEER_RECORDS_MAX),
 					 .greet_ns = 2 * config->timeout_ns,
 					 .frame_ns = 10 * config->timeout_ns,
 					 .silence_ns = config->timeout_ns,

@@ -18,11 +18,11 @@
 #define STALL_MAX_NS \
 	(5 * NS_PER_S) /* of an RDMA write: the fallback must come before the client's call times out */
 
-#define LIMITS(ping)                                                                               \
-	{                                                                                          \
-		.body_max = PEER_CALL_BYTES + PEER_OFFER_MAX + PEER_REQUEST_MAX,                   \
-		.queue_bytes_max = 64u << 10, .greet_ns = 5 * NS_PER_S, .frame_ns = 10 * NS_PER_S, \
-		.silence_ns = PEER_QUIET_SILENCE_NS, .bulk = true, .ping_ns = (ping)               \
+#define LIMITS(ping)                                                                                \
+	{                                                                                           \
+		.body_max = PEER_CALL_BYTES + PEER_OFFER_MAX + PEER_REQUEST_MAX + PEER_RECORDS_MAX, \
+		.queue_bytes_max = 64u << 10, .greet_ns = 5 * NS_PER_S, .frame_ns = 10 * NS_PER_S,  \
+		.silence_ns = PEER_QUIET_SILENCE_NS, .bulk = true, .ping_ns = (ping)                \
 	}
 
 static const struct link_limits limits = LIMITS(150 * NS_PER_MS), quiet_limits = LIMITS(PEER_QUIET_PING_NS);
@@ -128,7 +128,7 @@ static int on_request(struct connection *c, const struct frame *f, struct err *e
 
 	if (f->type == PEER_OFFER && peer_offer_decode(body, len, &offer, &offer_len) != 0)
 		return err_set(err, -EPROTO, "the peer sent an invalid RDMA offer");
-	if (len - offer_len > PEER_REQUEST_MAX)
+	if (len - offer_len > PEER_REQUEST_MAX && body[offer_len] != PEER_LOG_APPEND)
 		return err_set(err, -EMSGSIZE, "the peer sent a request longer than %u bytes",
 			       PEER_REQUEST_MAX);
 	int r = peer_sender_start(&c->sender, get_le64(f->body), offer_len ? &offer : NULL, body + offer_len,

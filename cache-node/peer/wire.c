@@ -24,10 +24,12 @@ size_t peer_request_encode(const struct peer_request *q, uint8_t out[PEER_REQUES
 		memcpy(out + 1, q->query, q->query_len);
 		return 1 + q->query_len;
 	}
-	size_t name_len = strlen(q->dataset), key_len = strlen(q->key);
+	size_t name_len = strlen(q->dataset), key_len = q->key ? strlen(q->key) : 0;
 	if (name_len > PEER_DATASET_MAX || key_len > SOURCE_KEY_MAX)
 		return 0;
 	put_le64(out + 1, q->config);
+	if (!q->key)
+		return (size_t)((uint8_t *)mempcpy(out + 9, q->dataset, name_len + 1) - out);
 	put_le64(out + 9, q->size);
 	put_le64(out + 17, q->offset);
 	put_le64(out + 25, q->node);
@@ -71,6 +73,15 @@ static bool range_is_valid(const struct peer_request *q)
 	       q->offset % CACHE_STRIPE_BYTES + q->length <= CACHE_STRIPE_BYTES;
 }
 
+static int decode_log_append(const uint8_t *bytes, size_t len, struct peer_request *ret)
+{
+	*ret = (struct peer_request){
+		.kind = PEER_LOG_APPEND, .config = get_le64(bytes + 1), .query = bytes + 9};
+	ret->dataset = take_string(&ret->query, bytes + len, PEER_DATASET_MAX);
+	ret->query_len = (size_t)(bytes + len - ret->query);
+	return ret->dataset && ret->query_len <= PEER_RECORDS_MAX ? 0 : -EBADMSG;
+}
+
 int peer_request_decode(const uint8_t *bytes, size_t len, struct peer_request *ret)
 {
 	*ret = (struct peer_request){.kind = len == 1 && bytes[0] == PEER_PROBE ? PEER_PROBE : PEER_USAGE};
@@ -80,6 +91,8 @@ int peer_request_decode(const uint8_t *bytes, size_t len, struct peer_request *r
 		*ret = (struct peer_request){.kind = PEER_QUERY, .query = bytes + 1, .query_len = len - 1};
 		return 0;
 	}
+	if (len > 9 && bytes[0] == PEER_LOG_APPEND)
+		return decode_log_append(bytes, len, ret);
 	if (len < FIXED_BYTES || bytes[0] < PEER_READ || bytes[0] == PEER_USAGE || bytes[0] == PEER_QUERY ||
 	    bytes[0] > PEER_READ_COPY)
 		return -EBADMSG;

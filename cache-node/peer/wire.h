@@ -21,6 +21,7 @@
 #define PEER_BLOB_PIECE_BYTES (64u << 10)  /* the most data of a blob in one frame */
 #define PEER_ERROR_MAX        200u         /* bytes of the text after PEER_RDMA_FAILED */
 #define PEER_DATASET_MAX      320u         /* bytes of a dataset's name */
+#define PEER_RECORDS_MAX      (76u << 10)  /* bytes that follow a PEER_LOG_APPEND */
 #define PEER_REQUEST_MAX      4672u        /* bytes of an encoded request */
 
 enum peer_frame {
@@ -45,7 +46,8 @@ enum peer_kind {
 	PEER_PULL_RANGE, /* cache the range alone; `node` has it. Only PEER_PRESENT confirms that it reached a tier */
 	PEER_READ_TO_COPY, /* as PEER_READ, by `node`, which keeps a copy of the file and follows PEER_REDIRECT */
 	PEER_READ_COPY, /* send a range from this node's copy of the file, fetching it if necessary */
-	PEER_PROBE      /* send some bytes, to show that RDMA works */
+	PEER_PROBE,     /* send some bytes, to show that RDMA works */
+	PEER_LOG_APPEND /* sync the records in `query` to the write-ahead log of `dataset`, whose namespace is `config` */
 };
 
 /* Whether the answer is the requested range. */
@@ -62,7 +64,7 @@ static inline bool peer_kind_is_pull(unsigned kind)
 
 static inline bool peer_kind_is_for_blobs(unsigned kind)
 {
-	return kind == PEER_BLOB_READ || kind == PEER_BLOB_COPY;
+	return kind == PEER_BLOB_READ || kind == PEER_BLOB_COPY || kind == PEER_LOG_APPEND;
 }
 
 enum peer_result {
@@ -96,7 +98,7 @@ struct peer_request {
 	size_t query_len;
 };
 
-/* Returns the length; 0 if a name is too long. */
+/* Returns the length; 0 if a name is too long. The caller adds the records of a PEER_LOG_APPEND. */
 size_t peer_request_encode(const struct peer_request *q, uint8_t out[PEER_REQUEST_MAX]);
 
 /* 0, and *ret borrows from @bytes; -EBADMSG. */
