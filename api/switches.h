@@ -23,7 +23,8 @@
 	  "getcwd fails in a directory renamed elsewhere until its new name is used")                   \
 	X(NO_FLUSH, "no-flush", "closing a file that was only read is a request to the daemon")         \
 	X(TMPFILE, "tmpfile", "O_TMPFILE fails with EOPNOTSUPP")                                        \
-	X(IDMAP, "idmap", "pods in user namespaces cannot use the mount")
+	X(IDMAP, "idmap", "pods in user namespaces cannot use the mount")                               \
+	X(DELEGATION, "delegation", "creating a small file waits for the masters twice")
 
 /* Names as the elements of an array. */
 #define SWITCH_NAME(id, name, cost) name,

@@ -41,7 +41,7 @@ NODE_LAYERS = ("worker/", "cluster/", "benchmark/", "job/", "gateway/", "fuse/",
                "storage/", "profile/")
 
 # The parts of cache-node/write, highest first. Each shows only PART/PART.h, and only to higher parts and to the files beside them.
-WRITE_PARTS = ("upload", "file", "mirror", "staging", "client", "base")
+WRITE_PARTS = ("upload", "file", "mirror", "delegation", "staging", "client", "base")
 
 # These see a dataset's files only through cache-node/tree, so that a feature works for every kind of Dataset.
 TREE_USERS = ("cache-node/gateway/", "cache-node/job/", "cache-node/benchmark/", "cache-node/worker/listing", "cache-node/worker/directory_page",
@@ -147,7 +147,7 @@ TESTED_ELSEWHERE = {
     "bench/emptyfs": "the row write-open-steady checks every read: it is a mount",
     "bench/through": "e2e/tooling/test_bench.py: it is a mount",
     "cache-node": "e2e: it puts the modules together",
-    **{f"cache-node/write/{part}": "cache-node/write/simulation_test.c" for part in ("base", "client", "mirror", "upload")},
+    **{f"cache-node/write/{part}": "cache-node/write/simulation_test.c" for part in ("base", "client", "delegation", "mirror", "upload")},
     "cli/commands": "e2e: they talk to a running node",
     "cli/doctor": "e2e: it inspects a real machine",
     "cli/launcher": "e2e/packaging",

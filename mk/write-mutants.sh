@@ -49,6 +49,19 @@ mutant progress-loss-blocks 'later_work*' common/namespace/loss.c 's/c->lost = t
 mutant progress-loss-commits 'later_work*' common/namespace/loss.c 's/s->n_losses = count - merged;//'
 mutant progress-no-fence 'a_fenced*' common/namespace/fences.c 's/!t->q->boot/t->q->boot/'
 
+simulation=$build/cache-node/write/delegation_test.o
+masters=common/namespace/delegations.c
+node=cache-node/write/delegation
+mutant delegation-no-recall 'another_node*' $masters 's/= is_exempt ? NULL/= is_exempt || q ? NULL/'
+mutant delegation-absent-names-stay 'another_node*' $masters '/NS_ITEM(ABSENCES)/d'
+mutant delegation-no-fence 'the_replica*' $node/recovery.c 's/return -ESTALE;/return 0;/'
+mutant delegation-no-takeover 'the_replica*' $node/recovery.c 's/= send_from_log(/= d->role == ROLE_REPLICA ? 0 : send_from_log(/'
+mutant delegation-no-order 'commit_files*' $masters '/c->closed_ns = c->first_closed_ns/d'
+mutant delegation-late-closes 'commit_files*' common/namespace/order.c 's/t->delegation->granted_ns/t->now/'
+mutant delegation-blobs-collected 'the_replica*' $masters 's/lease & NS_DELEGATION_BITS/lease/'
+mutant delegation-no-flush 'closed_files*' cache-node/write/staging/log.c 's/fdatasync(l->fd)/fsync(l->fd)/'
+mutant delegation-no-checkpoint 'closed_files*' cache-node/write/staging/log.c 's/syncfs(fd)/fsync(fd)/'
+
 simulation="$build/cache-node/fuse/writable/requests_test.o $fuse_wraps"
 fuse=cache-node/fuse/writable
 mutant fuse-no-o-sync 'only_its*' $fuse/files.c 's/!(in->flags & O_DSYNC)/in->size/'

@@ -223,6 +223,8 @@ static int start_volumes(struct worker *w)
 				   .peers = w->peers,
 				   .masters_wait_ns = n->cache.masters_wait_ns,
 				   .scrub_ns = (int64_t)n->scrub_days * 24 * 3600 * NS_PER_S,
+				   .burst_files = VOLUME_BURST_FILES,
+				   .without_delegation = (n->without & WITHOUT_DELEGATION) != 0,
 				   .has_tenants = n->capabilities};
 
 	staging_places_find(&(struct staging_search){n, w->start->tier_fds, w->state_fd, w->mounter}, &c,

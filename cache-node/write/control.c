@@ -96,8 +96,11 @@ int volumes_flush(struct volumes *all, struct node_dataset *d, const char *path,
 	bool starts = !reply->started_ns;
 
 	reply->obstacle = NULL;
+	if (starts && volumes_get(all, d, &v, NULL) == 0 && !client_is_cut_off(v))
+		(void)!delegation_return_own(
+			v); /* the flush would recall it too, but put off its files meanwhile */
 	int r = pending_flush(d, path, reply, err);
-	if (r || (r = volumes_get(all, d, &v, err)) != 0)
+	if (r || (!v && (r = volumes_get(all, d, &v, err)) != 0))
 		return r;
 	if (volume_has_lost_predecessor(v) || ((starts || reply->finished) && orphans_have_name_of(v))) {
 		reply->finished = reply->active = false;

@@ -49,6 +49,38 @@ static int check_file(void *search, const char *prefix, const NsInode *listed)
 	return path ? s->visit(s->ctx, path, n->size, s->remove) : -ENOMEM;
 }
 
+static bool has_running_log(struct volume *v, const NsDelegation *d)
+{
+	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
+
+	for (size_t i = 0; i < d->n_logs; i++)
+		if (!members || member_named(members, d->logs[i]))
+			return true;
+	return false;
+}
+
+/* The directories whose newest files are in no log that could be sent. */
+static int check_delegations(const struct search *s)
+{
+	CLEANUP(ns_reply_free) NsReply *poll = NULL;
+	int r = volume_send(s->volume, NULL, (NsRequest){NS_REQUEST(POLL), .directory = true}, &poll);
+
+	for (size_t i = 0; !r && i < poll->n_delegations; i++) {
+		CLEANUP(ns_reply_free) NsReply *reply = NULL;
+		const NsDelegation *d = poll->delegations[i];
+		if (has_running_log(s->volume, d))
+			return -EHOSTUNREACH;
+		if (s->remove)
+			r = volume_send(
+				s->volume, NULL,
+				(NsRequest){NS_REQUEST(RETURN), .delegation = d->id, .exclusive = true},
+				&reply);
+		for (size_t k = 0; !r && k < d->n_paths; k++)
+			r = s->visit(s->ctx, d->paths[k], 0, s->remove);
+	}
+	return r;
+}
+
 int volume_each_lost(struct volume *v, bool remove, lost_visit_fn *visit, void *ctx, struct err *err)
 {
 	struct search s = {.volume = v, .remove = remove, .visit = visit, .ctx = ctx};
@@ -58,7 +90,9 @@ int volume_each_lost(struct volume *v, bool remove, lost_visit_fn *visit, void *
 			err, -EINVAL,
 			"--remove works only in a Scratch dataset, because it would also delete older versions from the "
 			"store; rewrite or delete the files through a mount");
-	int r = mirror_each_file(v, NS_ROOT, check_file, &s);
+	int r = check_delegations(&s);
+	if (!r)
+		r = mirror_each_file(v, NS_ROOT, check_file, &s);
 
 	if (r == -EHOSTUNREACH)
 		return err_set(err, -EAGAIN, "a node that has written data does not respond; try again");

@@ -45,6 +45,11 @@ int volume_is_shareable(struct volume *v)
 	return v->format != 1;
 }
 
+int volume_sync_names(struct volume *v)
+{
+	return delegation_sync(v, 0);
+}
+
 /* A rename that publishes an open file should publish its data. */
 static int commit_before_rename(struct volume *v, const NsRequest *q)
 {

@@ -66,8 +66,13 @@ static void notice_changes(struct scheduler *s, const NsReply *poll)
 	if (members != s->members ||
 	    (members && poll->count && members->list->nodes[PEER_SELF]->info->draining))
 		repair_request(v);
-	if (v->format >= 2 && files_note_flush(v, poll->totals->flushed_ns))
+	if (v->format >= 2 && files_note_flush(v, poll->totals->flushed_ns)) {
+		delegation_recall_own(v, 0);
 		volume_poll_soon(v, 0); /* commits the open files */
+	}
+	if (write_log_has_segments(v))
+		job_request(v, JOB_CHECKPOINT);
+	delegations_tend(v, poll);
 	s->garbage = poll->totals->garbage;
 	(void)peer_members_unref(s->members);
 	s->members = members;
@@ -90,7 +95,7 @@ static void poll_namespace(struct scheduler *s)
 	if (lease_count) /* recalls come through the session */
 		watch_use(v);
 	else
-		journals_drop_spares(v);
+		journals_close_shared(v);
 	if (locks_are_held(v))
 		volume_poll_soon(v, RENEW_NS / 2);
 	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(POLL)}, &reply);

@@ -795,6 +795,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(back_pressure_outlasts_a_failing_store),
 	};
 
+	world.mixes_in_delegations = true;
 	if (argc > 1)
 		cmocka_set_test_filter(argv[1]);
 	return cmocka_run_group_tests(tests, NULL, NULL);

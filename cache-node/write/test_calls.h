@@ -30,11 +30,27 @@ static int change(struct volume *v, NsRequest q)
 	return volume_change(v, NULL, q, &reply);
 }
 
+/* Only requests for single names can be delegated, so it then walks the path as the kernel does. */
+static struct volume_name name_at(struct volume *v, const char *path)
+{
+	struct volume_name name = {path ? NS_ROOT : 0, path};
+
+	for (const char *slash; path && world.delegates && (slash = strchr(name.path, '/'));) {
+		CLEANUP(ns_reply_free) NsReply *dir = NULL;
+		if (volume_lookup(v, name.dir, text_of("%.*s", (int)(slash - name.path), name.path).s,
+				  &dir) != 0)
+			break;
+		name = (struct volume_name){dir->inode->id, slash + 1};
+	}
+	return name;
+}
+
 static int find(struct volume *v, const char *path, NsInode *ret)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	int r = volume_lookup(v, NS_ROOT, path, &reply);
+	const struct volume_name name = name_at(v, path);
+	int r = volume_lookup(v, name.dir, name.path, &reply);
 	*ret = (NsInode){0};
 	if (!r)
 		*ret = (NsInode){.id = ns_file_id(reply->inode),
@@ -46,8 +62,10 @@ static int find(struct volume *v, const char *path, NsInode *ret)
 
 UNUSED static int make_directory(struct volume *v, const char *path)
 {
+	const struct volume_name name = name_at(v, path);
+
 	return traced(
-		change(v, (NsRequest){NS_REQUEST(CREATE), .inode = NS_ROOT, .path = ns_text(path),
+		change(v, (NsRequest){NS_REQUEST(CREATE), .inode = name.dir, .path = ns_text(name.path),
 				      .attributes = &(NsInode){NS_INIT(inode), .mode = S_IFDIR | 0755}}),
 		"mkdir", path, "");
 }
@@ -65,14 +83,16 @@ UNUSED static int remove_path(struct volume *v, const char *path, bool directory
 
 UNUSED static int rename_path(struct volume *v, const char *from, const char *to)
 {
+	const struct volume_name old = name_at(v, from), next = name_at(v, to);
 	NsInode n;
 
 	(void)find(v, to, &n);
 	int r = find(v, from, &n);
-	return traced(r ? r
-			: change(v, (NsRequest){NS_REQUEST(RENAME), .inode = NS_ROOT, .path = ns_text(from),
-						.to_inode = NS_ROOT, .to_path = ns_text(to)}),
-		      "rename", from, to);
+	return traced(
+		r ? r
+		  : change(v, (NsRequest){NS_REQUEST(RENAME), .inode = old.dir, .path = ns_text(old.path),
+					  .to_inode = next.dir, .to_path = ns_text(next.path)}),
+		"rename", from, to);
 }
 
 /* A NULL @path makes a temporary file. */
@@ -80,7 +100,7 @@ static int create_file(struct volume *v, const char *path, struct volume_file **
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	return volume_create_file(v, NULL, (struct volume_name){path ? NS_ROOT : 0, path},
+	return volume_create_file(v, NULL, name_at(v, path),
 				  &(NsInode){NS_INIT(inode), .mode = S_IFREG | 0644}, &reply, ret);
 }
 
@@ -92,7 +112,7 @@ static int append(struct volume_file *f, const char *text)
 }
 
 /* The writer is sometimes slow enough for its unfinished file to be committed. */
-static int write_file(struct volume *v, const char *path, const char *text, bool truncates)
+UNUSED static int write_file(struct volume *v, const char *path, const char *text, bool truncates)
 {
 	struct volume_file *f = NULL;
 	NsInode n;

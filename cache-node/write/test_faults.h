@@ -64,7 +64,7 @@ static bool is_hidden_by_prefix(const char *key)
 }
 
 /* Once the store works, every change ends, and the tree and the store agree. */
-static void heal_and_converge(struct fiber *faults)
+UNUSED static void heal_and_converge(struct fiber *faults)
 {
 	int64_t deadline_ns = fibers.now_ns + CONVERGENCE_NS;
 	struct text read;

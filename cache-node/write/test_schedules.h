@@ -60,6 +60,8 @@ static void *run_scenario(void *schedule)
 	const struct schedule *s = schedule;
 
 	world_start(s->directory, s->seed % 3 ? WRITE_BACK : WRITE_THROUGH);
+	if (world.mixes_in_delegations && s->seed % 4 == 0)
+		world_use_delegations();
 	s->scenario();
 	(void)fflush(stdout);
 	_exit(0);

@@ -44,8 +44,11 @@ struct node {
 	char name[8];
 	int dir_fd;
 	struct volume *volume;
-	bool is_away;    /* its blobs cannot be read */
-	int64_t gone_ns; /* when it was removed from the cluster; 0: it is a member */
+	bool is_down; /* its worker is starting */
+	uint32_t reboots;
+	int64_t cut_off_until_ns; /* from the masters */
+	bool is_away;             /* its blobs cannot be read */
+	int64_t gone_ns;          /* when it was removed from the cluster; 0: it is a member */
 };
 
 static struct {
@@ -64,9 +67,11 @@ static struct {
 	unsigned refused_verbs;
 	const char *refused_prefix; /* of keys; NULL: none */
 	int64_t upload_ns_per_byte;
-	uint64_t one_fault_in;               /* requests to the store; 0: there are none */
-	uint64_t one_lost_reply_in, queries; /* of the masters */
-	bool verbose;
+	uint64_t one_fault_in;                      /* requests to the store; 0: there are none */
+	uint64_t one_lost_reply_in, queries, calls; /* of the masters */
+	bool verbose, delegates, is_starting;
+	bool mixes_in_delegations; /* every fourth schedule uses them */
+	void (*on_sync)(int fd);
 	/* Called after each change that Larder makes to the store, with the object that was there or NULL. */
 	void (*check)(const struct object *former);
 } world;
@@ -248,8 +253,16 @@ static void serve_request(bool mutation, struct slice request, struct namespace_
 
 /* A mutation sometimes arrives twice, as after a lost reply. */
 static int call_namespace(UNUSED struct namespace_channel *channel, bool mutation, struct slice request,
-			  UNUSED unsigned timeout_ms, struct namespace_reply *ret, UNUSED struct err *err)
+			  unsigned timeout_ms, struct namespace_reply *ret, UNUSED struct err *err)
 {
+	unsigned node = fibers.current->group - 1;
+	int64_t outage_ns = node < NODES ? world.nodes[node].cut_off_until_ns - fibers.now_ns : 0;
+
+	if (outage_ns > 0)
+		fiber_sleep(MIN(outage_ns, timeout_ms * NS_PER_MS));
+	if (outage_ns > timeout_ms * NS_PER_MS)
+		return -ETIMEDOUT;
+	world.calls++;
 	for (bool lost = mutation && below(world.one_lost_reply_in) == 0;; lost = false) {
 		struct sessions_wait wait;
 		fiber_sleep((int64_t)below(2 * NS_PER_MS));
@@ -299,12 +312,16 @@ WRAP(discover_children);
 WRAP(discover_entry);
 WRAP(replicas_read);
 WRAP(replicas_probe);
+WRAP(replicas_choose);
+WRAP(replicas_push);
+WRAP(replicas_spread);
 WRAP(replicas_absence);
 WRAP(datasets_node_is_gone);
 WRAP(datasets_next_removed_node);
 WRAP(volume_repair);
 WRAP(source_clean_uploads);
 WRAP(fsync);
+WRAP(syncfs);
 WRAP(fdatasync);
 
 struct node_dataset *__wrap_datasets_find(struct datasets *all, UNUSED const char *name)
@@ -452,6 +469,8 @@ int __wrap_replicas_read(struct volume *v, UNUSED _Atomic uint64_t *holder, cons
 	NsBlob *wanted = &(NsBlob){NS_INIT(blob), .lease = x->blob.lease, .sequence = x->blob.sequence};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
+	if (blob_read(volume_blobs(v), x->blob, x->blob_offset, buffer, x->length, false) == 0)
+		return 0;
 	for (size_t i = 0; i < NODES; i++) {
 		int r;
 		ELSEWHERE(r = blob_read(volume_blobs(world.nodes[i].volume), x->blob, x->blob_offset, buffer,
@@ -464,6 +483,81 @@ int __wrap_replicas_read(struct volume *v, UNUSED _Atomic uint64_t *holder, cons
 	CHECK(volume_send(v, NULL, (NsRequest){NS_REQUEST(LOCATE), .blobs = &wanted, .n_blobs = 1}, &reply) ==
 	      0);
 	return reply->n_blobs ? -ENODATA : -ESTALE;
+}
+
+static struct node *other_node(const struct volume *v)
+{
+	return &world.nodes[volume_node(v)[1] == '0'];
+}
+
+/* Stays allocated, since its caller may give up first. */
+struct remote_call {
+	struct volume *volume;
+	struct blob_id blob; /* to copy; if 0, the bytes are records for the log */
+	struct slice bytes;
+	int result;
+};
+
+static void *serve_remote_call(void *call)
+{
+	struct remote_call *c = call;
+	struct staging *blobs = volume_blobs(c->volume);
+
+	fiber_sleep((int64_t)below(NS_PER_MS / 2));
+	if (!c->blob.lease) {
+		c->result = delegations_receive(c->volume, c->bytes);
+		return NULL;
+	}
+	CHECK(blob_put(blobs, c->blob, c->bytes.p, (uint32_t)c->bytes.len, false) == 0);
+	collect_watch(c->volume, c->blob);
+	c->result = blob_sync(blobs, c->blob);
+	return NULL;
+}
+
+static int call_other_node(struct volume *v, struct blob_id blob, struct slice bytes,
+			   void (*meanwhile)(void *ctx), void *ctx)
+{
+	const struct node *n = other_node(v);
+
+	fiber_sleep((int64_t)below(NS_PER_MS / 2));
+	struct remote_call *c = n->is_away || n->is_down ? NULL : mem_alloc(sizeof *c);
+	if (!c)
+		return -EHOSTUNREACH;
+	*c = (struct remote_call){n->volume, blob, {mem_dup(bytes.p, bytes.len), bytes.len}, -EHOSTUNREACH};
+	const struct fiber *server = fiber_start(1 + (unsigned)(n - world.nodes), serve_remote_call, c);
+	if (meanwhile)
+		meanwhile(ctx);
+	if (server->alive)
+		fiber_wait(server, fibers.now_ns + NS_DELEGATION_NS);
+	return c->result ? -EHOSTUNREACH : 0;
+}
+
+int __wrap_replicas_choose(struct volume *v, UNUSED uint64_t lease, struct holders *ret)
+{
+	CHECK(holders_add(ret, volume_node(v)) == 0);
+	return world.spec.write.replicas > 1 ? holders_add(ret, other_node(v)->name) : 0;
+}
+
+int __wrap_replicas_push(struct volume *v, UNUSED const struct holders *logs, struct slice batch,
+			 void (*meanwhile)(void *ctx), void *ctx)
+{
+	return call_other_node(v, (struct blob_id){0}, batch, meanwhile, ctx);
+}
+
+/* Only the tests of delegations have second copies. */
+int __wrap_replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, enum spread how,
+			   struct holders *h)
+{
+	const struct blob_id id = {blob->lease, blob->sequence};
+	uint8_t bytes[TEXT_BYTES];
+
+	if (!world.on_sync || h->count != 1 || wanted != NODES)
+		return __real_replicas_spread(v, blob, wanted, how, h);
+	CHECK(blob->size <= sizeof bytes);
+	int r = blob_read(volume_blobs(v), id, 0, bytes, blob->size, false);
+	if (!r)
+		r = call_other_node(v, id, (struct slice){bytes, blob->size}, NULL, NULL);
+	return r ? -EHOSTUNREACH : holders_add(h, other_node(v)->name);
 }
 
 int __wrap_replicas_probe(struct volume *v, const struct extent *x)
@@ -511,14 +605,20 @@ int __wrap_source_clean_uploads(UNUSED const struct source_writer *w, UNUSED int
 	return 0;
 }
 
-/* No power is cut here. */
+int __wrap_syncfs(int fd)
+{
+	return __wrap_fdatasync(fd);
+}
+
 int __wrap_fsync(UNUSED int fd)
 {
 	return 0;
 }
 
-int __wrap_fdatasync(UNUSED int fd)
+int __wrap_fdatasync(int fd)
 {
+	if (world.on_sync)
+		world.on_sync(fd);
 	return 0;
 }
 /* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
@@ -530,6 +630,7 @@ static void node_restart(unsigned index)
 	const struct volumes_config config = {.datasets = (void *)n,
 					      .disk_fd = n->dir_fd,
 					      .bytes_max = UINT64_C(1) << 30,
+					      .burst_files = world.delegates ? 0 : VOLUME_BURST_FILES,
 					      .masters_wait_ns = 600 * NS_PER_S};
 	unsigned own_group = fibers.current->group;
 	struct volumes *all;
@@ -537,10 +638,22 @@ static void node_restart(unsigned index)
 
 	fibers_kill(index + 1);
 	fibers.current->group = index + 1;
-	CHECK(volumes_new(&config, &all) == 0 && volumes_get(all, (void *)n, &v, NULL) == 0);
+	n->is_down = world.is_starting = true;
+	CHECK(volumes_new(&config, &all) == 0);
+	all->boot += n->reboots;
+	CHECK(volumes_get(all, (void *)n, &v, NULL) == 0);
 	n->volume = v;
+	n->is_down = world.is_starting = false;
 	all->started = true;
 	fibers.current->group = own_group;
+}
+
+/* From now on, even a single file is delegated and logged. */
+UNUSED static void world_use_delegations(void)
+{
+	world.delegates = true;
+	for (unsigned i = 0; i < NODES; i++)
+		world.nodes[i].volume->all->config.burst_files = 0;
 }
 
 static void world_start(const char *directory, enum write_mode mode)

@@ -19,6 +19,7 @@
 #define VOLUME_IO_MAX       (UINT32_C(1) << 20) /* bytes of one read or write */
 #define VOLUME_APPEND       UINT64_MAX          /* as an offset: at the end of the file */
 #define VOLUME_CURSOR_BYTES (NS_PATH_MAX + 8)
+#define VOLUME_BURST_FILES  16u
 #define VOLUME_IMPORTED_MAX 50000u /* entries; a larger directory is listed without importing it */
 
 struct volumes;
@@ -35,7 +36,10 @@ struct volumes_config {
 		replaced_disk; /* a path that has another file system than it once had, or NULL; borrowed for good */
 	int64_t masters_wait_ns; /* see volume_set_waiter() */
 	int64_t scrub_ns;        /* all staged data is verified once in this time; 0: never */
-	bool has_tenants;        /* the namespaces of datasets must not crowd each other out */
+	unsigned
+		burst_files; /* after so many small files in quick succession, the log and delegations are used */
+	bool without_delegation;
+	bool has_tenants; /* the namespaces of datasets must not crowd each other out */
 };
 
 /* The volumes of a worker, which live as long as the process. */
@@ -180,6 +184,9 @@ int volume_is_shareable(struct volume *v);
 
 /* Waits until the store has all that was written at or below @inode, as `larder flush` does. -EOPNOTSUPP without a store. */
 MUST_CHECK int volume_flush(struct volume *v, uint64_t inode);
+
+/* Makes the names of all files that this node has created durable, also of those that are still open. */
+MUST_CHECK int volume_sync_names(struct volume *v);
 
 /* Has the namespace learn the mode and the owner of the root from the store, if it does not know them. Unless @required, it
  * gives up soon. */

@@ -24,9 +24,14 @@ static const struct volume_hooks hooks = {
 		 [JOB_REPAIR] = volume_repair,
 		 [JOB_SCRUB] = volume_scrub_some,
 		 [JOB_TIDY] = volume_tidy,
-		 [JOB_REPORT_HOLDS] = holds_report},
+		 [JOB_REPORT_HOLDS] = holds_report,
+		 [JOB_CHECKPOINT] = write_log_checkpoint,
+		 [JOB_TAKE_OVER] = delegations_take_over},
 	.format_raised = staging_note_format,
 	.recall = file_recall,
+	.answer = delegation_answer,
+	.lease_end = delegation_lease_end,
+	.recall_delegation = delegation_recall_own,
 	.needs_blob = warm_needs_blob,
 	.note_write = stream_note_write,
 	.free_stream = stream_free,
@@ -34,10 +39,12 @@ static const struct volume_hooks hooks = {
 
 static void volume_free(struct volume *v)
 {
+	v->stopping = true;
 	base_drain(v);
 	files_close(v);
 	uploader_close(v);
 	(void)mem_free(v->mirror);
+	delegations_close(v);
 	volume_staging_close(v);
 	client_close(v);
 	(void)mem_free(v->base);
@@ -47,9 +54,9 @@ static void volume_free(struct volume *v)
 
 static int start_parts(struct volume *v)
 {
-	static int (*const steps[])(struct volume *
-				    v) = {base_open,  client_open,   volume_staging_open, mirror_open,
-					  files_open, uploader_open, volume_start_thread};
+	static int (*const steps[])(struct volume * v) = {
+		base_open,  client_open,   volume_staging_open, mirror_open,
+		files_open, uploader_open, delegations_open,    volume_start_thread};
 	int r = 0;
 
 	for (size_t i = 0; !r && i < LENGTH(steps); i++)
@@ -126,9 +133,12 @@ static enum peer_result serve_peer(void *all, const struct peer_request *q, uint
 {
 	CLEANUP(volume_unref) struct volume *v = NULL;
 
-	return get_named(all, q->dataset, &v, NULL) == 0 && v->channel->dataset == q->config
-		       ? replicas_serve(v, q, out, checksums)
-		       : PEER_REFUSED;
+	if (get_named(all, q->dataset, &v, NULL) != 0 || v->channel->dataset != q->config)
+		return PEER_REFUSED;
+	if (q->kind == PEER_LOG_APPEND)
+		return delegations_receive(v, (struct slice){q->query, q->query_len}) == 0 ? PEER_OK
+											   : PEER_FAILED;
+	return replicas_serve(v, q, out, checksums);
 }
 
 /* ---- following the datasets ---- */

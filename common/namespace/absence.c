@@ -225,7 +225,7 @@ void ns_op_gone(struct txn *t)
 			return;
 		}
 		const NsLease *lease = txn_decode(t, NS_TYPE(lease), s.value);
-		if (is_gone(t, lease->node))
+		if (is_gone(t, lease->node) && !delegation_covers(t, links_get(t, lease->inode)))
 			lease_end(t, lease);
 	}
 	scan_suspend(t, &s);

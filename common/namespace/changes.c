@@ -80,15 +80,25 @@ bool change_exists_below(struct txn *t, const char *prefix)
 	return change_next(t, &s, prefix) != NULL;
 }
 
-/* Adds @c to the indexes and totals, or with a @sign of -1 takes it out. Accepts NULL. */
-static void index_change(struct txn *t, const NsChange *c, int64_t sign)
+static uint64_t queue_of(const NsChange *c)
+{
+	return key_hash(c->node) ^ ns_scope_bits(c);
+}
+
+/* Adds @c to the indexes and totals, or with a @sign of -1 takes it out. Entries that its @other version has too are left alone.
+ * Each may be NULL. */
+static void index_change(struct txn *t, const NsChange *c, const NsChange *other, int64_t sign)
 {
 	if (!c)
 		return;
-	struct key queue = key_id(t, TABLE_QUEUE, key_hash(c->node) ^ ns_scope_bits(c));
-	key_add_number(&queue, (uint64_t)c->due_ns);
-	txn_put_number(t, key_with_path(queue, c->path), sign > 0);
-	txn_put_number(t, key_with_path(key_id(t, TABLE_AGE, (uint64_t)c->since_ns), c->path), sign > 0);
+	if (!other || other->due_ns != c->due_ns || queue_of(other) != queue_of(c)) {
+		struct key queue = key_id(t, TABLE_QUEUE, queue_of(c));
+		key_add_number(&queue, (uint64_t)c->due_ns);
+		txn_put_number(t, key_with_path(queue, c->path), sign > 0);
+	}
+	if (!other || other->since_ns != c->since_ns)
+		txn_put_number(t, key_with_path(key_id(t, TABLE_AGE, (uint64_t)c->since_ns), c->path),
+			       sign > 0);
 	t->totals->changes += (uint64_t)sign;
 	t->totals->change_bytes += (uint64_t)sign * (c->bytes + (c->sealed ? c->sealed->bytes : 0));
 	t->totals->failing += c->error ? (uint64_t)sign : 0;
@@ -101,8 +111,8 @@ static void replace_change(struct txn *t, const char *path, const NsChange *afte
 {
 	const NsChange *before = change_find(t, path);
 
-	index_change(t, before, -1);
-	index_change(t, after, 1);
+	index_change(t, before, t->format >= 3 ? after : NULL, -1);
+	index_change(t, after, t->format >= 3 ? before : NULL, 1);
 	scopes_count(t, before, after);
 	cut_collect(t, before, after);
 }
@@ -110,6 +120,8 @@ static void replace_change(struct txn *t, const char *path, const NsChange *afte
 void change_save(struct txn *t, const NsChange *c)
 {
 	replace_change(t, c->path, c);
+	if (c->delegation && change_is_urgent(c))
+		delegation_recall(t, c->delegation);
 	txn_put(t, key_with_path(key_table(t, TABLE_CHANGE), c->path), &c->base);
 	if (!t->reply.due_ns || c->due_ns < t->reply.due_ns)
 		t->reply.due_ns = c->due_ns;
@@ -124,6 +136,8 @@ void change_drop(struct txn *t, const char *path)
 /* A file is often renamed or deleted right after it was closed, which is free before the upload. */
 int64_t change_delay(const struct txn *t)
 {
+	if (is_delegated_request(t))
+		return MAX(t->delegation->granted_ns + NS_DELEGATION_NS - t->now, NS_SECOND);
 	return t->q->urgent ? 0 : NS_SECOND;
 }
 
@@ -283,6 +297,8 @@ static void record(struct txn *t, char *path, const NsInode *before, const NsIno
 	if (t->format >= 2)
 		note_modification(t, c, before, has_data);
 	scope_assign(t, c, path, NULL);
+	if (is_delegated_request(t))
+		since_ns = t->delegation->granted_ns;
 	if (!since_ns)
 		since_ns = t->rename_ns;
 	if (since_ns) {
@@ -471,6 +487,7 @@ void ns_op_poll(struct txn *t)
 	t->reply.oldest_ns = scan_next(t, &s) ? (int64_t)key_number(&s.at, 0) : 0;
 	t->reply.due_ns = change_next_due(t, &s);
 	t->reply.count = txn_get_number(t, key_id(t, TABLE_HOLDER, key_hash(t->q->node)));
+	delegations_report(t);
 }
 
 /* A writer lacks room. Gives up the versions of @c that no upload is going to free, and returns whether one will. */

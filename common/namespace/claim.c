@@ -200,6 +200,8 @@ static void hand_out(struct txn *t, NsChange *c)
 
 static void consider(struct txn *t, NsChange *c)
 {
+	if (delegation_postpones(t, c))
+		return;
 	if (change_is_reserved(c)) {
 		reserve_expire(t, c);
 		return;

@@ -222,7 +222,7 @@ static bool begin_write(struct txn *t)
 	if (t->q->sequence <= lease->sequence)
 		return false;
 	lease->sequence = t->q->sequence;
-	lease->renewed_ns = t->now;
+	lease->renewed_ns = MAX(lease->renewed_ns, MIN(shown_time(t), t->now));
 	txn_put(t, key_id(t, TABLE_LEASE, lease->id), &lease->base);
 	return true;
 }
@@ -247,12 +247,12 @@ static void end_write(struct txn *t, NsInode *n, const struct extents *e, uint64
 
 	content_set(t, n, e, size);
 	n->must_keep |= t->q->write_back; /* the mode may change before the upload */
-	n->few_copies |= t->q->few_copies;
+	n->few_copies = t->q->few_copies || (n->few_copies && t->q->path_max);
 	n->rights_unknown &= !n->archived_ns;
 	n->archived_ns = 0;
 	n->version = t->q->lease + t->q->sequence;
 	n->mtime = t->q->attributes->mtime;
-	n->ctime = t->now;
+	n->ctime = shown_time(t);
 	if (n->headers) {
 		n->headers->etag = NULL;
 		n->headers->n_other = t->format >= 2 ? keep_headers_of_edit(n->headers) : 0;
@@ -386,7 +386,8 @@ void ns_op_locate(struct txn *t)
 		const NsLease *lease = b ? NULL : lease_find(t, asked->lease);
 		if (!b && !lease)
 			lease = absence_find(t, asked->lease);
-		if (b || (lease && asked->sequence > lease->sequence))
+		if (b || (lease && asked->sequence > lease->sequence) ||
+		    (!lease && delegation_keeps_blobs(t, asked->lease)))
 			t->reply.blobs[t->reply.n_blobs++] = b ? b : asked;
 	}
 }

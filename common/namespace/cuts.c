@@ -249,14 +249,17 @@ void cut_preserve(struct txn *t, const char *path, const NsInode *n, enum modifi
 	if (!c->closed_ns || (is_write && c->kept))
 		return;
 	int64_t cut_ns = c->synchronous ? 0 : note_modification(t, c, how);
-	NsVersion *v =
-		c->closed_ns <= cut_ns && !c->sealed && may_seal(t, c, how) ? version_of(t, c, n) : NULL;
+	/* A delegated file counts as closed at the grant, with the content and the name that the delegation leaves it. */
+	bool is_backdated = n->delegation && !n->edited && !c->object && !c->commit;
+	bool is_in_cut =
+		(is_backdated && !is_delegated_request(t) ? c->first_closed_ns : c->closed_ns) <= cut_ns;
+	NsVersion *v = is_in_cut && !c->sealed && may_seal(t, c, how) ? version_of(t, c, n) : NULL;
 	if (v && v->inode) {
 		seal_version(t, c, v, cut_ns);
 		change_save(t, c);
 		return;
 	}
-	if (c->first_closed_ns <= cut_ns && how != MODIFY_EDIT)
+	if (c->first_closed_ns <= cut_ns && how != MODIFY_EDIT && (is_in_cut || !is_delegated_request(t)))
 		cut_dissolve(t, scope_path(c));
 	if (how == MODIFY_MOVE || (how == MODIFY_UNLINK && t->q->op == NS_OP(REMOVE)))
 		marker_note_drop(t, c);

@@ -97,5 +97,6 @@ int64_t failure_delay(struct txn *t, NsChange *c)
 
 void failure_admit_write(struct txn *t)
 {
-	txn_require(t, !t->totals->refusal || !t->q->write_back, -t->totals->refusal);
+	txn_require(t, !t->totals->refusal || !t->q->write_back || is_delegated_request(t),
+		    -t->totals->refusal);
 }

@@ -138,6 +138,7 @@ void ns_op_import(struct txn *t)
 	const char *path = inode_path(t, dir);
 
 	txn_require(t, S_ISDIR(dir->mode) && path && strcmp(path, t->q->path) == 0, -ESTALE);
+	delegation_check(t, dir);
 	reserve_check(t, path);
 	t->reply.omitted_directories = txn_alloc(t, (t->q->n_entries + 1) * sizeof(NsInode *));
 	for (size_t i = 0; i < t->q->n_entries; i++)

@@ -48,12 +48,19 @@ NsInode *inode_new(struct txn *t, uint32_t mode)
 	NsInode *n = txn_new(t, NS_TYPE(inode));
 
 	txn_require(t, t->format >= 2 || kv_bytes(t->view) < NAMESPACE_FORMAT_1_BYTES_MAX, -ENOSPC);
-	/* Starting from the clock keeps the ids that mounts know from being used again after a restore from a backup. */
-	n->id = t->totals->last_inode = MAX(t->totals->last_inode, (uint64_t)t->now / 1000 + NS_UPLOADS) + 1;
+	if (t->delegation && t->q->op == NS_OP(CREATE) && !t->reply.inode) {
+		n->id = t->q->attributes->id;
+		n->delegation = t->delegation->id;
+		txn_require(t, n->id - t->delegation->first_inode < t->delegation->inodes, -EINVAL);
+	} else {
+		/* Starting from the clock keeps the ids that mounts know from being used again after a restore from a backup. */
+		n->id = t->totals->last_inode =
+			MAX(t->totals->last_inode, (uint64_t)t->now / 1000 + NS_UPLOADS) + 1;
+	}
 	n->mode = mode;
 	n->described = t->format >= 3;
 	n->defaults = ALL_DEFAULTS;
-	n->atime = n->mtime = n->ctime = t->now;
+	n->atime = n->mtime = n->ctime = shown_time(t);
 	if (S_ISDIR(mode))
 		n->listed_ns = n->removed_ns = t->now;
 	t->totals->files += S_ISREG(mode);
@@ -62,6 +69,7 @@ NsInode *inode_new(struct txn *t, uint32_t mode)
 
 static void note_change(struct txn *t, const NsInode *n, bool deleted)
 {
+	delegation_check(t, n);
 	NsCacheItem *item = txn_note(t, NS_ITEM(INODE), n->id, "", true);
 
 	if (item) {
@@ -202,7 +210,7 @@ static NsInode *count_entry(struct txn *t, const NsInode *n, int64_t delta)
 	dir->entries += (uint64_t)delta;
 	dir->subdirectories += S_ISDIR(n->mode) ? (uint64_t)delta : 0;
 	if (t->q->op != NS_OP(IMPORT) && t->q->op != NS_OP(SWEEP) && t->q->op != NS_OP(DESCRIBE))
-		dir->mtime = dir->ctime = t->now;
+		dir->mtime = dir->ctime = shown_time(t);
 	inode_save(t, dir);
 	return dir;
 }
@@ -211,7 +219,7 @@ void entry_add(struct txn *t, uint64_t dir, char *name, NsInode *n)
 {
 	n->parent = dir;
 	n->name = name;
-	n->ctime = t->now;
+	n->ctime = shown_time(t);
 	txn_put_number(t, entry_key(t, dir, name, S_ISDIR(n->mode)), n->id);
 	inode_save(t, n);
 	(void)count_entry(t, n, 1);

@@ -158,6 +158,8 @@ int64_t listing_removed_ns(struct txn *t, const char *path);
 /* Notes the names on the way to @name and its inode, for the observer. */
 void items_note_name(struct txn *t, uint64_t dir, const char *name, const NsInode *found);
 
+/* The CRC32C of each of the dir->entries names in @dir. */
+uint32_t *items_hash_names(struct txn *t, const NsInode *dir, size_t *ret_count);
 /* Fills in the current value and the lifetime of @item. */
 void items_describe(struct txn *t, NsCacheItem *item);
 
@@ -191,6 +193,46 @@ bool absence_resume_commit(struct txn *t, struct extents *top);
 void absence_forget(struct txn *t, uint64_t id);
 void absence_forget_node(struct txn *t, const char *node, uint64_t file);
 void absence_forget_before(struct txn *t, int64_t time_ns);
+
+/* ---- delegations.c ---- */
+
+/* Whether the request was answered under a delegation that is still active, so that it must not be refused. */
+static inline bool is_delegated_request(const struct txn *t)
+{
+	return t->delegation && t->delegation->state == NS_DELEGATION(ACTIVE);
+}
+
+/* The time that files show for the request. */
+static inline int64_t shown_time(const struct txn *t)
+{
+	return t->q->stamp_ns ? t->q->stamp_ns : t->now;
+}
+
+/* Whether the holder of a delegation may know more about @n. Accepts NULL. */
+bool delegation_covers(struct txn *t, const NsInode *n);
+/* If so, recalls it and fails with -EINPROGRESS. The second does so for the directories at or below @dir. */
+void delegation_check(struct txn *t, const NsInode *n);
+void delegation_check_below(struct txn *t, const NsInode *dir);
+/* The same for a lookup that has found @n. An overdue one does not keep callers from the older files below its directories. */
+void delegation_check_found(struct txn *t, const NsInode *n);
+/* Asks the holder to return the active delegation @id. */
+void delegation_recall(struct txn *t, uint64_t id);
+/* Sets t->delegation for a record. False if it has answered the request. */
+bool delegation_begin_record(struct txn *t);
+void delegation_end_record(struct txn *t);
+/* Whether a record may still commit blobs of @lease that the sender has. */
+bool delegation_keeps_blobs(struct txn *t, uint64_t lease);
+/* Puts @c off if it has to wait for the end of a delegation. Returns whether it did. */
+bool delegation_postpones(struct txn *t, NsChange *c);
+/* The placeholder of a delegated directory above @path, or NULL. */
+NsChange *delegation_placeholder_above(struct txn *t, const char *path);
+/* The request has taken @path, which may be NULL, out of the directory @dir. */
+void delegation_note_removal(struct txn *t, uint64_t dir, const char *path);
+/* Ends the delegation @id without its log. -EBUSY unless it is overdue. */
+void delegation_abandon(struct txn *t, uint64_t id);
+/* Their parts of a POLL and of a SWEEP. */
+void delegations_report(struct txn *t);
+void delegations_sweep(struct txn *t);
 
 /* ---- fences.c ---- */
 
@@ -645,11 +687,12 @@ ns_op ns_op_poll, ns_op_lookup, ns_op_list, ns_op_content, ns_op_locate, ns_op_h
 	ns_op_import, ns_op_sweep, ns_op_expire, ns_op_pending, ns_op_conflicts, ns_op_flushed, ns_op_reserve,
 	ns_op_settle, ns_op_undo, ns_op_discard, ns_op_retry, ns_op_test_lock, ns_op_watch, ns_op_session,
 	ns_op_lock, ns_op_link, ns_op_xattr, ns_op_describe, ns_op_spill, ns_op_deleted, ns_op_hold,
-	ns_op_set_scope, ns_op_prepare_move, ns_op_move, ns_op_unfence, ns_op_gone;
+	ns_op_set_scope, ns_op_prepare_move, ns_op_move, ns_op_unfence, ns_op_gone, ns_op_delegate,
+	ns_op_return;
 
 /* One page of a step of namespace_upgrade() and namespace_restore(). */
-ns_op order_adopt_changes, limits_estimate_usage, restore_moves, restore_markers, restore_changes,
-	restore_leases, restore_readers, restore_totals;
+ns_op order_adopt_changes, limits_estimate_usage, restore_delegations, restore_moves, restore_markers,
+	restore_changes, restore_leases, restore_readers, restore_totals;
 
 /* ---- tree.c and rename.c ---- */
 

@@ -24,7 +24,7 @@ static void describe_inode(struct txn *t, NsCacheItem *item)
 {
 	NsInode *n = item->inode = links_find(t, item->id);
 
-	if (!n)
+	if (!n || delegation_covers(t, n))
 		return;
 	item->lifetime_ns = INT64_MAX;
 	if (!S_ISREG(n->mode) || txn_get_bytes(t, key_id(t, TABLE_EXTENTS, n->id)).len >
@@ -41,24 +41,34 @@ static void describe_name(struct txn *t, const NsInode *dir, NsCacheItem *item)
 
 	if (found && found->hidden)
 		found = NULL;
+	if (delegation_covers(t, found ? found : dir))
+		return;
 	item->file = found ? found->id : 0;
 	item->lifetime_ns = listing_lifetime(t, dir, item->name, found);
+}
+
+uint32_t *items_hash_names(struct txn *t, const NsInode *dir, size_t *ret_count)
+{
+	uint32_t *hashes = txn_alloc(t, dir->entries * sizeof *hashes);
+
+	*ret_count = 0;
+	for (struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, dir->id));
+	     *ret_count < dir->entries && scan_next(t, &s);)
+		hashes[(*ret_count)++] = crc32c(0, s.at.bytes + s.prefix_len,
+						s.at.len - s.prefix_len - (s.at.bytes[s.at.len - 1] == '/'));
+	return hashes;
 }
 
 static void describe_names(struct txn *t, const NsInode *dir, NsCacheItem *item)
 {
 	bool renews_names = t->q->format >= 3 && t->q->with_items;
 
+	if (delegation_covers(t, dir))
+		return;
 	item->omits_names = dir->entries > PAGE_RECORDS;
 	item->lifetime_ns = !item->omits_names || renews_names ? listing_lifetime(t, dir, NULL, NULL) : 0;
-	if (item->omits_names || !item->lifetime_ns)
-		return;
-	item->name_hashes = txn_alloc(t, dir->entries * sizeof *item->name_hashes);
-	for (struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, dir->id));
-	     item->n_name_hashes < dir->entries && scan_next(t, &s);)
-		item->name_hashes[item->n_name_hashes++] =
-			crc32c(0, s.at.bytes + s.prefix_len,
-			       s.at.len - s.prefix_len - (s.at.bytes[s.at.len - 1] == '/'));
+	if (!item->omits_names && item->lifetime_ns)
+		item->name_hashes = items_hash_names(t, dir, &item->n_name_hashes);
 }
 
 void items_describe(struct txn *t, NsCacheItem *item)
@@ -69,7 +79,7 @@ void items_describe(struct txn *t, NsCacheItem *item)
 		describe_inode(t, item);
 	else if (dir && item->kind == NS_ITEM(NAME))
 		describe_name(t, dir, item);
-	else if (dir)
+	else if (dir && item->kind == NS_ITEM(NAMES))
 		describe_names(t, dir, item);
 }
 

@@ -22,9 +22,10 @@ bool lease_is_live(struct txn *t, uint64_t id)
 
 void lease_grant(struct txn *t, NsInode *n)
 {
+	int64_t time_ns = MIN(shown_time(t), t->now);
 	const NsLease lease = {NS_INIT(lease),         .id = t->q->lease,
 			       .inode = ns_file_id(n), .node = t->q->node,
-			       .renewed_ns = t->now,   .flushed_ns = t->format >= 2 ? t->now : 0};
+			       .renewed_ns = time_ns,  .flushed_ns = t->format >= 2 ? time_ns : 0};
 
 	txn_require(t, S_ISREG(n->mode) && lease.id && !lease_find(t, lease.id), -EINVAL);
 	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
@@ -45,7 +46,7 @@ void lease_note_write(struct txn *t, NsLease *lease)
 		inode_begin_writing(t, n);
 		inode_save(t, n);
 	}
-	lease->linked_unsynced &= !t->q->synced;
+	lease->linked_unsynced &= !t->q->synced || t->q->error;
 }
 
 int lease_write_error(struct txn *t, const NsInode *n)

@@ -27,6 +27,11 @@ uint64_t ns_derived_id(uint64_t dir, const char *name, const NsObject *object)
 	return ns_item_key(NS_ITEM(NAME), dir ^ content << 32, name) % range;
 }
 
+uint32_t ns_maker(const char *node)
+{
+	return crc32c(0, node, strlen(node)) | 1u;
+}
+
 uint32_t ns_scope_bits(const NsChange *c)
 {
 	return c->n_scopes ? crc32c(0, c->scopes[0], strlen(c->scopes[0])) & NS_SCOPE_BITS : 0;

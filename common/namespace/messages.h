@@ -16,6 +16,7 @@ typedef Larder__Ns__CacheItem NsCacheItem;
 typedef Larder__Ns__Change NsChange;
 typedef Larder__Ns__Client NsClient;
 typedef Larder__Ns__Conflict NsConflict;
+typedef Larder__Ns__Delegation NsDelegation;
 typedef Larder__Ns__Headers NsHeaders;
 typedef Larder__Ns__HoldReport NsHoldReport;
 typedef Larder__Ns__Inode NsInode;
@@ -23,6 +24,7 @@ typedef Larder__Ns__Lease NsLease;
 typedef Larder__Ns__Lifetime NsLifetime;
 typedef Larder__Ns__Lock NsLock;
 typedef Larder__Ns__Locks NsLocks;
+typedef Larder__Ns__LogRecord NsLogRecord;
 typedef Larder__Ns__Marker NsMarker;
 typedef Larder__Ns__Object NsObject;
 typedef Larder__Ns__Reader NsReader;
@@ -38,14 +40,15 @@ typedef Larder__Ns__Xattr NsXattr;
 #define NS_TYPE(type) (&larder__ns__##type##__descriptor)
 #define NS_INIT(type) \
 	.base.descriptor = NS_TYPE(type) /* starts an initializer; strings that stay NULL are sent as "" */
-#define NS_OP(name)      LARDER__NS__REQUEST__OP__##name
-#define NS_REQUEST(name) NS_INIT(request), .op = NS_OP(name)
-#define NS_OUTCOME(name) LARDER__NS__REQUEST__OUTCOME__##name
-#define NS_ACTION(name)  LARDER__NS__CHANGE__ACTION__##name
-#define NS_ITEM(name)    LARDER__NS__CACHE_ITEM__KIND__##name
-#define NS_REPORT(name)  LARDER__NS__HOLD_REPORT__KIND__##name
-#define NS_LOCK(name)    LARDER__NS__LOCK__TYPE__##name
-#define NS_ATTR(name)    ((uint32_t)LARDER__NS__ATTRIBUTE__##name)
+#define NS_OP(name)         LARDER__NS__REQUEST__OP__##name
+#define NS_REQUEST(name)    NS_INIT(request), .op = NS_OP(name)
+#define NS_OUTCOME(name)    LARDER__NS__REQUEST__OUTCOME__##name
+#define NS_ACTION(name)     LARDER__NS__CHANGE__ACTION__##name
+#define NS_ITEM(name)       LARDER__NS__CACHE_ITEM__KIND__##name
+#define NS_REPORT(name)     LARDER__NS__HOLD_REPORT__KIND__##name
+#define NS_LOCK(name)       LARDER__NS__LOCK__TYPE__##name
+#define NS_DELEGATION(name) LARDER__NS__DELEGATION__STATE__##name
+#define NS_ATTR(name)       ((uint32_t)LARDER__NS__ATTRIBUTE__##name)
 
 #define NS_ROOT        1u
 #define NS_UPLOADS     2u /* a second root, for multipart uploads; nothing below it goes to the store */
@@ -65,6 +68,10 @@ typedef Larder__Ns__Xattr NsXattr;
 #define NS_SCOPE_BITS       0xffffffu
 #define NS_LINKS_MAX        1000u
 #define NS_XATTR_BYTES      (16u << 10) /* of all names and values of a file */
+
+#define NS_DELEGATION_NS       (4 * NS_SECOND) /* its holder uses a delegation for at most so long after asking */
+#define NS_DELEGATION_BITS     ((UINT64_C(1) << 48) - 1)
+#define NS_DELEGATED_NAMES_MAX 65536u /* a larger directory is not delegated */
 
 /* Flags of an XATTR request, as those of setxattr(2). */
 enum { NS_XATTR_CREATE = 1, NS_XATTR_REPLACE = 2 };
@@ -98,6 +105,9 @@ uint64_t ns_item_key(Larder__Ns__CacheItem__Kind kind, uint64_t id, const char *
 /* The id that @name in the directory @dir gets when it is imported with @object. Without one, it is only some number. */
 uint64_t ns_derived_id(uint64_t dir, const char *name, const NsObject *object);
 
+/* The Inode.maker of the directories that @node makes. */
+uint32_t ns_maker(const char *node);
+
 /* Tells the scopes of changes apart, within NS_SCOPE_BITS; 0 for the root's. */
 uint32_t ns_scope_bits(const NsChange *c);
 
@@ -117,6 +127,9 @@ bool ns_is_rewritten(const NsObject *known, const NsObject *listed);
 /* Accepts NULL; returns NULL. */
 NsReply *ns_reply_free(NsReply *reply);
 DEFINE_CLEANUP(NsReply *, ns_reply_free)
+
+/* A deep copy, which the caller frees; NULL: out of memory. */
+MUST_CHECK NsReply *ns_reply_copy(const NsReply *reply);
 
 /* Sends a request. Returns the channel's error, or the reply's; in the second case too the caller frees *ret. */
 MUST_CHECK int ns_call(struct namespace_channel *channel, const NsRequest *q, unsigned timeout_ms,

@@ -82,6 +82,8 @@ static ns_op *const operations[] = {
 	[NS_OP(MOVE)] = ns_op_move,
 	[NS_OP(UNFENCE)] = ns_op_unfence,
 	[NS_OP(GONE)] = ns_op_gone,
+	[NS_OP(DELEGATE)] = ns_op_delegate,
+	[NS_OP(RETURN)] = ns_op_return,
 };
 
 /* A master that knows only format 1 refuses what came later, so a replica of that format must do the same. */
@@ -99,7 +101,8 @@ static bool is_format_2(const NsRequest *q)
 {
 	return q->op != NS_OP(GARBAGE) && q->op != NS_OP(LAST_RESTORE) && q->op < NS_OP(HOLD) &&
 	       !q->n_scopes && !q->n_commit_directories && !q->n_running && !q->few_copies && !q->appends &&
-	       !q->boot && !q->holds && !q->stores_mtime && !q->can_move;
+	       !q->boot && !q->holds && !q->stores_mtime && !q->can_move && !q->delegation &&
+	       !q->delegation_sequence && !q->stamp_ns && !q->n_logs && !q->ignores_delegations;
 }
 
 static void load_totals(struct txn *t)
@@ -127,13 +130,24 @@ static void decode_request(struct txn *t)
 	t->q = q;
 }
 
+/* A record of a delegation may follow later requests of its client. If it is refused, its holder sends it again as a request. */
+static bool remembers_reply(struct txn *t)
+{
+	if (!t->q->client || !t->q->delegation_sequence)
+		return t->q->client != 0;
+	const NsClient *last = txn_get(t, key_id(t, TABLE_CLIENT, t->q->client), NS_TYPE(client));
+	return !t->reply.error && (!last || last->sequence < t->q->client_sequence);
+}
+
 static void save(struct txn *t)
 {
 	const NsClient client = {NS_INIT(client), .sequence = t->q->client_sequence, .time_ns = t->now,
 				 .reply = &t->reply};
 
-	if (t->q->client)
+	if (remembers_reply(t))
 		txn_put(t, key_id(t, TABLE_CLIENT, t->q->client), &client.base);
+	if (t->delegation)
+		delegation_end_record(t);
 	if (!t->totals->failing)
 		t->totals->refusal = 0;
 	t->totals->clock_ns = t->now;
@@ -144,15 +158,18 @@ static void execute(struct txn *t)
 {
 	load_totals(t);
 	decode_request(t);
-	const NsClient *last =
-		t->kv ? txn_get(t, key_id(t, TABLE_CLIENT, t->q->client), NS_TYPE(client)) : NULL;
+	if (t->q->delegation_sequence && !delegation_begin_record(t))
+		return;
+	const NsClient *last = t->kv && !t->delegation
+				       ? txn_get(t, key_id(t, TABLE_CLIENT, t->q->client), NS_TYPE(client))
+				       : NULL;
 	if (last && last->sequence >= t->q->client_sequence) {
 		txn_require(t, last->sequence == t->q->client_sequence, -EALREADY);
 		t->reply = *last->reply;
 		t->replayed = true;
 		return;
 	}
-	if (t->kv) {
+	if (t->kv && !is_delegated_request(t)) {
 		scopes_note_patterns(t);
 		fence_check(t);
 	}
@@ -167,7 +184,8 @@ static void refuse(struct txn *t)
 	int error = t->reply.error;
 
 	load_totals(t);
-	if (t->kv && t->q && error != EAGAIN && error != EBUSY && error != EALREADY && error != EINPROGRESS)
+	if (t->delegation ||
+	    (t->kv && t->q && error != EAGAIN && error != EBUSY && error != EALREADY && error != EINPROGRESS))
 		save(t);
 }
 
@@ -185,6 +203,8 @@ static int run(struct txn *t)
 				     .n_imports = t->reply.n_imports,
 				     .imports = t->reply.imports,
 				     .stale = t->reply.stale,
+				     .n_delegations = t->reply.n_delegations,
+				     .delegations = t->reply.delegations,
 				     .import_name = t->reply.import_name,
 				     .import_entries = t->reply.import_entries};
 		r = txn_run(t, refuse);
@@ -321,8 +341,8 @@ int namespace_upgrade(struct kv *kv, uint64_t dataset)
 
 int namespace_restore(struct kv *kv, uint64_t dataset, int64_t now_ns)
 {
-	ns_op *const steps[] = {restore_moves,  restore_markers, restore_changes,
-				restore_leases, restore_readers, restore_totals};
+	ns_op *const steps[] = {restore_delegations, restore_moves,   restore_markers, restore_changes,
+				restore_leases,      restore_readers, restore_totals};
 	int r = 0;
 
 	for (size_t i = 0; !r && i < LENGTH(steps); i++)

@@ -198,7 +198,7 @@ void order_note_close(struct txn *t, NsChange *c, const NsInode *n, int64_t firs
 	bool edited_in_place = n->edited && !n->whole && same_object(n->object, c->object);
 
 	if (!first_ns)
-		first_ns = event_time(t);
+		first_ns = is_delegated_request(t) ? t->delegation->granted_ns : event_time(t);
 	c->first_closed_ns =
 		c->first_closed_ns && !edited_in_place ? MIN(c->first_closed_ns, first_ns) : first_ns;
 	c->next_closed_ns = c->next_closed_ns ? MIN(c->next_closed_ns, first_ns) : first_ns;

@@ -162,7 +162,12 @@ NsChange *plan_last_awaited(struct txn *t, NsChange *c)
 {
 	NsChange *end = *c->waits_for ? follow(t, "", (struct dependency){c, FOR_ORDER}).end : NULL;
 
-	return end ? end : c;
+	end = end ? end : c;
+	const NsInode *n = t->totals->delegations ? change_target(t, end) : NULL;
+	NsChange *placeholder = delegation_covers(t, n) && !S_ISDIR(n->mode)
+					? delegation_placeholder_above(t, end->path)
+					: NULL;
+	return placeholder ? placeholder : end;
 }
 
 /* A change that makes a temporary object for the file @inode, and deletes it once that file no longer needs it. */

@@ -155,6 +155,9 @@ void ns_op_flushed(struct txn *t)
 	NsChange *marker = *t->q->path ? marker_after(t, t->q->path) : NULL;
 
 	report_flushed_changes(t);
+	NsChange *delegated = t->reply.pending ? NULL : delegation_placeholder_above(t, t->q->path);
+	if (delegated && delegated->since_ns <= t->q->time_ns)
+		report_flushed_change(t, delegated);
 	if (!t->reply.pending && marker && marker->since_ns <= t->q->time_ns)
 		report_flushed_change(t, marker);
 	if (!t->reply.pending)

@@ -95,6 +95,7 @@ void tree_record_move(struct txn *t, char *from, char *to, NsInode *n)
 		return;
 	n->rights_pending = needs_marker(t, n);
 	n->removed_ns = t->now;
+	n->maker = 0;
 	inode_save(t, n);
 	marker_note_removal(t, from, n, to);
 }
@@ -140,6 +141,8 @@ struct rename tree_check_rename(struct txn *t)
 	txn_require(t, n && !n->unlinked_ns, -ENOENT);
 	txn_require(t, n->parent || S_ISREG(n->mode), -EINVAL);
 	tree_check_expected(t, to.found);
+	if (S_ISDIR(n->mode))
+		delegation_check_below(t, n);
 	if (to.found && ns_file_id(to.found) == ns_file_id(n))
 		return (struct rename){n, to};
 	for (uint64_t id = to.dir->id; id && S_ISDIR(n->mode); id = inode_get(t, id)->parent)
@@ -218,6 +221,7 @@ void ns_op_rename(struct txn *t)
 	change_note_unlinked(t, m.to, r.to.found);
 	tree_note_replaceable(t, m.to, r.inode);
 	change_note_sync(t, r.inode);
+	delegation_note_removal(t, from_dir, m.from);
 	if (from_dir)
 		tree_after_removal(t, from_dir);
 }

@@ -30,8 +30,8 @@ bool reserve_covers(struct txn *t, const char *path)
 void reserve_check(struct txn *t, const char *path)
 {
 	txn_require(t,
-		    t->q->op == NS_OP(FINISH) || t->rename_ns || t->q->op == NS_OP(CLAIM) ||
-			    !reserve_covers(t, path),
+		    t->q->op == NS_OP(FINISH) || t->rename_ns || is_delegated_request(t) ||
+			    t->q->op == NS_OP(CLAIM) || !reserve_covers(t, path),
 		    -EINPROGRESS);
 }
 

@@ -76,7 +76,8 @@ struct observation {
 /* The other notices only ask the node to do something, and no reply waits for them. */
 static bool revokes(const NsCacheItem *item)
 {
-	return item->kind != NS_ITEM(RECALL) && item->kind != NS_ITEM(SURVEY);
+	return item->kind != NS_ITEM(RECALL) && item->kind != NS_ITEM(SURVEY) &&
+	       item->kind != NS_ITEM(RETURN);
 }
 
 static void drop_notices(struct session *n, uint64_t last)
@@ -324,6 +325,16 @@ static bool add_key(struct sessions *s, struct session *n, uint64_t key)
 	return added;
 }
 
+/* Leases on absent names share a further key, so that a delegation of their directory can revoke them all. */
+static bool add_keys(const struct observation *o, const struct txn_item *i)
+{
+	bool shows_absence =
+		i->item.kind == NS_ITEM(NAMES) || (i->item.kind == NS_ITEM(NAME) && !i->item.file);
+
+	return add_key(o->all, o->own, i->key) &&
+	       (!shows_absence || add_key(o->all, o->own, ns_item_key(NS_ITEM(ABSENCES), i->item.id, "")));
+}
+
 /* The sender learns of its own changes from the reply. The names of a directory stay leased to it, because each name that it has
  * changed is an item of its own. */
 static void grant(struct txn *t)
@@ -335,9 +346,13 @@ static void grant(struct txn *t)
 		NsCacheItem *item = &i->item;
 		if (!revokes(item) || (item->kind == NS_ITEM(NAMES) && item->changed))
 			continue;
+		if (t->q->delegation) /* the holder's kernel may cache it beyond the end of the delegation */
+			txn_require(t, add_key(o->all, o->own, i->key), -ENOMEM);
+		if (t->delegation)
+			continue;
 		if (!is_contended(o->all, i->key))
 			items_describe(t, item);
-		if (item->lifetime_ns && !add_key(o->all, o->own, i->key))
+		if (item->lifetime_ns && !add_keys(o, i))
 			item->lifetime_ns = 0;
 		if (item->lifetime_ns || item->changed)
 			t->reply.items[t->reply.n_items++] = item;
@@ -422,7 +437,8 @@ static void observe(struct txn *t)
 		t->reply.error = ENOMEM;
 	if (!shows_the_tree(t) && !(t->replayed && t->q->op == NS_OP(CLAIM)))
 		return;
-	if (sender && sender->id == t->q->session && (!t->kv || t->item_count <= OWN_ITEMS_MAX))
+	if (sender && sender->id == t->q->session &&
+	    (t->delegation ? is_delegated_request(t) : !t->kv || t->item_count <= OWN_ITEMS_MAX))
 		o->own = sender;
 	bool changed = notify_others(t, o);
 	/* The first reply, which had the sender's own changes, may have been lost. */

@@ -34,7 +34,7 @@ static void sweep_lease(struct txn *t, const struct scan *s)
 {
 	const NsLease *lease = txn_decode(t, NS_TYPE(lease), s->value);
 
-	if (t->now - lease->renewed_ns <= ABANDONED_NS)
+	if (t->now - lease->renewed_ns <= ABANDONED_NS || delegation_covers(t, links_get(t, lease->inode)))
 		return;
 	(void)absence_suspend(t, links_get(t, lease->inode));
 	if (lease_find(t, lease->id))
@@ -129,6 +129,7 @@ void ns_op_sweep(struct txn *t)
 	if (t->totals->unlinked) /* finds readers that have died with such a file open */
 		holds_start_survey(t);
 	sweep_sessions(t);
+	delegations_sweep(t);
 	absence_forget_before(t, t->now - MULTIPART_NS);
 	limits_evict(t);
 	uint64_t limit = t->format >= 2 ? namespace_limit(t->view) : NAMESPACE_FORMAT_1_BYTES_MAX;

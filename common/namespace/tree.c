@@ -48,7 +48,12 @@ struct place tree_resolve(struct txn *t, uint64_t start, const char *path, bool 
 	for (;; p.dir = p.found) {
 		p.name = strsep(&rest, "/");
 		p.found = find_visible(t, p.dir->id, p.name);
-		if (!p.found || !S_ISDIR(p.found->mode))
+		if (p.found)
+			delegation_check_found(t, p.found);
+		else
+			delegation_check(t, p.dir);
+		if ((!p.found || !S_ISDIR(p.found->mode)) && !is_delegated_request(t) &&
+		    !delegation_covers(t, p.dir))
 			listing_need_name(t, p.dir, p.name, p.found);
 		items_note_name(t, p.dir->id, p.name, p.found);
 		if (!rest)
@@ -68,6 +73,7 @@ void ns_op_lookup(struct txn *t)
 	t->reply.inode = *t->q->path ? tree_resolve(t, t->q->inode, t->q->path, false).found
 				     : links_get(t, t->q->inode);
 	txn_require(t, t->reply.inode, -ENOENT);
+	delegation_check_found(t, t->reply.inode);
 	if (!*t->q->path)
 		(void)txn_note(t, NS_ITEM(INODE), t->q->inode, "", false);
 }
@@ -78,6 +84,7 @@ void ns_op_list(struct txn *t)
 	size_t limit = t->q->count ? MIN(t->q->count, PAGE_RECORDS) : PAGE_RECORDS, bytes = 0;
 
 	t->reply.inode = directory_get(t, t->q->inode);
+	delegation_check(t, t->reply.inode);
 	t->reply.path = inode_path(t, t->reply.inode);
 	if (!t->q->importing)
 		listing_need(t, t->reply.inode);
@@ -115,7 +122,7 @@ void tree_set_attributes(struct txn *t, NsInode *n, uint32_t mask)
 		n->headers = a->headers;
 	n->defaults &= ~mask;
 	limits_keep(t, n);
-	n->ctime = t->now;
+	n->ctime = shown_time(t);
 }
 
 void tree_check_expected(struct txn *t, const NsInode *found)
@@ -197,6 +204,17 @@ static void mark_directory(struct txn *t, NsInode *dir)
 		change_record(t, path, dir, dir);
 }
 
+/* A new file in a delegated directory must not replace an object whose deletion is pending. */
+static uint32_t maker_of(struct txn *t, const struct place *p)
+{
+	if (t->format < 3 || t->q->prefixes || !t->q->write_back)
+		return 0;
+	const char *parent = inode_path(t, p->dir);
+	return parent && change_exists_below(t, txn_printf(t, "%s%s/", parent, p->name))
+		       ? 0
+		       : ns_maker(t->q->node);
+}
+
 void ns_op_create(struct txn *t)
 {
 	const NsInode *a = t->q->attributes;
@@ -229,6 +247,7 @@ void ns_op_create(struct txn *t)
 	txn_require(t, !p.found, -EEXIST);
 	tree_check_expected(t, NULL);
 	inherit_group(p.dir, n);
+	n->maker = S_ISDIR(n->mode) ? maker_of(t, &p) : 0;
 	n->rights_pending = needs_marker(t, n);
 	entry_add(t, p.dir->id, p.name, n);
 	if (S_ISDIR(n->mode))
@@ -294,6 +313,7 @@ void tree_after_removal(struct txn *t, uint64_t id)
 			return;
 		}
 		id = dir->parent;
+		delegation_note_removal(t, id, inode_path(t, dir));
 		if (follows_markers(t)) {
 			(void)entry_remove(t, dir);
 			inode_destroy(t, dir);
@@ -384,6 +404,7 @@ void ns_op_remove(struct txn *t)
 		record_marker_deletion(t, t->reply.path);
 	change_note_unlinked(t, t->reply.path, p.found);
 	tree_note_replaceable(t, t->reply.path, NULL);
+	delegation_note_removal(t, p.dir->id, t->reply.path);
 	tree_after_removal(t, p.dir->id);
 }
 

@@ -41,7 +41,10 @@ enum table {
 	TABLE_BORROWER = 'Y',
 	TABLE_REMOVAL = 'Z',
 	TABLE_USAGE = 'u',
+	TABLE_DELEGATION = 'd',
+	TABLE_ENDED_DELEGATION = 'e',
 	TABLE_FENCE = 'f',
+	TABLE_GRANT = 'g',
 	TABLE_HIDDEN = 'h',
 };
 
@@ -64,7 +67,8 @@ struct txn {
 	uint64_t dataset;
 	uint32_t format; /* of the data group; it selects the behavior */
 	int64_t now;
-	int64_t rename_ns; /* not 0: changes are being recorded for the rename of this time */
+	int64_t rename_ns;        /* not 0: changes are being recorded for the rename of this time */
+	NsDelegation *delegation; /* of which the request is the next record; else NULL */
 	struct slice request;
 	const NsRequest *q;
 	void (*own_step)(struct txn *t); /* runs in place of the request's operation */

@@ -210,6 +210,10 @@ static NsInode *clone_staged(struct txn *t, const NsInode *n)
 /* Whether no name of @n has an earlier version or an upload under way. */
 static bool is_new_file(struct txn *t, const NsInode *n)
 {
+	const NsLease *lease = lease_find(t, n->lease);
+
+	if (n->link_id && !(lease && lease->linked_unsynced)) /* it was complete once */
+		return false;
 	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
 		const NsChange *c = change_find(t, inode_path(t, name));
 		if (!c || has_stored_version(name) || c->object || (c->commit && !n->link_id) ||
@@ -305,6 +309,10 @@ void ns_op_discard(struct txn *t)
 	txn_require(t, !c->claimed_ns, -EBUSY);
 	txn_require(t, target || !user || !user->parent, -EXDEV);
 	txn_require(t, !tree_move_covering(t, c->path), -EINPROGRESS);
+	if (c->delegation) {
+		delegation_abandon(t, c->delegation);
+		return;
+	}
 	if (*c->marks) {
 		marker_discard(t, c);
 		return;
@@ -468,6 +476,5 @@ void restore_leases(struct txn *t)
 void restore_totals(struct txn *t)
 {
 	t->totals->restored_ns = t->totals->expired_ns = t->now;
-	t->totals->restore_lost_files = false;
 	absence_forget_before(t, INT64_MAX);
 }

@@ -143,6 +143,7 @@ static enum request_class class_of(const struct rw_session *s, const struct fuse
 			       ? CLASS_UPLOAD
 			       : CLASS_QUERY;
 	case FUSE_FSYNC:
+	case FUSE_FSYNCDIR:
 		return CLASS_SYNC;
 	case FUSE_FLUSH:
 	case FUSE_RELEASE:

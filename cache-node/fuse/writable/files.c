@@ -326,6 +326,8 @@ static int flush(struct rw_request *r)
 
 int rw_sync(struct rw_request *r)
 {
+	if (r->in.opcode == FUSE_FSYNCDIR)
+		return volume_sync_names(r->session->volume);
 	if (r->in.opcode == FUSE_FSYNC)
 		return r->session->writable ? sync_handle(r) : 0;
 	int result = rw_handle_of(r->session, r->open)->flags & RW_HANDLE_WRITE ? flush(r) : 0;

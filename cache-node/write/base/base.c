@@ -8,6 +8,8 @@
 #include "cache-node/write/base/private.h"
 #include "common/base/mem.h"
 
+#define BURST_GAP_NS (NS_PER_S / 4)
+
 int base_open(struct volume *v)
 {
 	struct workqueue *fallback = &v->all->fallback;
@@ -21,6 +23,7 @@ int base_open(struct volume *v)
 	blocking_pool_init(&v->blob_syncs, 8, fallback);
 	blocking_pool_init(&v->parts, 16, fallback);
 	blocking_pool_init(&v->transfers, 64, fallback);
+	blocking_pool_init(&v->sender, 1, fallback);
 	if (!b)
 		return -ENOMEM;
 	(void)pthread_mutex_init(&b->lock, NULL);
@@ -35,8 +38,8 @@ int base_open(struct volume *v)
 
 void base_drain(struct volume *v)
 {
-	struct blocking_pool *pools[] = {&v->watcher, &v->refreshes,  &v->jobs,  &v->uploads,
-					 &v->tasks,   &v->blob_syncs, &v->parts, &v->transfers};
+	struct blocking_pool *pools[] = {&v->watcher,    &v->refreshes, &v->jobs,      &v->uploads, &v->tasks,
+					 &v->blob_syncs, &v->parts,     &v->transfers, &v->sender};
 
 	for (size_t i = 0; i < LENGTH(pools); i++)
 		blocking_pool_done(pools[i]);
@@ -49,6 +52,15 @@ uint64_t random_id(void)
 	while (getrandom(&id, sizeof id, 0) != sizeof id || !id)
 		;
 	return id;
+}
+
+unsigned write_burst_add(struct write_burst *b)
+{
+	int64_t now_ns = clock_mono_ns();
+
+	if (now_ns - atomic_exchange(&b->last_ns, now_ns) > BURST_GAP_NS)
+		b->count = 0;
+	return ++b->count;
 }
 
 int volume_fail(struct volume *v, const char *message, const char *cause)

@@ -1,8 +1,9 @@
 /*
  * base - what all parts of the write path share: the identity of a volume, its threads, and the way to wait.
  *
- * The parts are, from the lowest: base, client, staging, mirror, file and upload. Each keeps its state to itself, and calls
- * a higher one only through struct volume_hooks. No part's lock is held while waiting for a disk or the network.
+ * The parts are, from the lowest: base, client, staging, delegation, mirror, file and upload. Each keeps its state to itself,
+ * and calls a higher one only through struct volume_hooks. A lock is held while waiting for a disk or the network only where its
+ * declaration says so.
  */
 #ifndef CACHE_NODE_WRITE_BASE_BASE_H
 #define CACHE_NODE_WRITE_BASE_BASE_H
@@ -25,13 +26,27 @@
 struct stream;
 
 /* Background work. Each job runs every ten minutes, soon after it has failed, and on request; never twice at once. */
-enum volume_job { JOB_COLLECT, JOB_REPAIR, JOB_SCRUB, JOB_TIDY, JOB_REPORT_HOLDS, JOB_COUNT };
+enum volume_job {
+	JOB_COLLECT,
+	JOB_REPAIR,
+	JOB_SCRUB,
+	JOB_TIDY,
+	JOB_REPORT_HOLDS,
+	JOB_CHECKPOINT,
+	JOB_TAKE_OVER,
+	JOB_COUNT
+};
 
 struct volume_hooks {
 	int (*jobs[JOB_COUNT])(struct volume *v);
 	void (*format_raised)(struct volume *v);
 	/* Another node wants to write the file @id. */
 	void (*recall)(struct volume *v, uint64_t id);
+	/* Answers @q under a delegation. If it returns 0 without a reply, the masters are to answer. */
+	int (*answer)(struct volume *v, const NsRequest *q, bool is_repeated, NsReply **ret);
+	/* As volume_lease_end(), for such a reply. */
+	int64_t (*lease_end)(struct volume *v, uint64_t id, const NsReply *reply);
+	void (*recall_delegation)(struct volume *v, uint64_t id);
 	/* Whether a blob that no file refers to is still being read. */
 	bool (*needs_blob)(struct blob_id id);
 	/* As stream_note_write() and stream_free(). */
@@ -45,6 +60,7 @@ struct volumes {
 	struct staging_space *space;     /* owned */
 	uint32_t boot;                   /* a hash of the boot id */
 	_Atomic uint64_t unpruned_bytes; /* still reported while a stopped volume is pruned */
+	atomic_uint delegation_count;    /* that the volumes hold */
 	atomic_bool started;             /* the mounts of a former worker have adopted their files */
 
 	pthread_mutex_t lock;      /* guards the rest */
@@ -69,12 +85,13 @@ struct volume {
 	_Atomic int64_t half_moved_ns; /* and when */
 	pthread_t thread;
 	/* Work waits only for work in later pools. */
-	struct blocking_pool watcher, refreshes, jobs, uploads, tasks, blob_syncs, parts, transfers;
+	struct blocking_pool watcher, refreshes, jobs, uploads, tasks, blob_syncs, parts, transfers, sender;
 
 	/* The state of each part; owned. */
 	struct volume_base *base;
 	struct volume_client *client;
 	struct volume_staging *staging;
+	struct volume_delegations *delegations;
 	struct volume_mirror *mirror;
 	struct volume_files *files;
 	struct volume_uploader *uploader;
@@ -102,10 +119,27 @@ int volume_fail(struct volume *v, const char *message, const char *cause);
 const char *volume_node(const struct volume *v);
 uint64_t random_id(void); /* not 0 */
 
+/* Events in quick succession. All zero at first. */
+struct write_burst {
+	_Atomic int64_t last_ns;
+	atomic_uint count;
+};
+
+/* Adds one, and returns their number. */
+unsigned write_burst_add(struct write_burst *b);
+
 /* ---- wait.c ---- */
 
 /* What ends a wait early. Without an event it polls, less often as it goes on. */
-enum wait_event { EVENT_NONE, EVENT_ROOM, EVENT_IMPORT, EVENT_NAME, EVENT_HOLDS, EVENT_FIRST_PATH };
+enum wait_event {
+	EVENT_NONE,
+	EVENT_ROOM,
+	EVENT_IMPORT,
+	EVENT_NAME,
+	EVENT_HOLDS,
+	EVENT_DELEGATION,
+	EVENT_FIRST_PATH
+};
 
 /* One caller's wait for a condition, which it tests before each wait_next(). It may change `event` and `deadline_ns`. */
 struct wait {

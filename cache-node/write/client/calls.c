@@ -11,12 +11,13 @@
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/namespace/batch.h"
 
 #define CLAIM_PAUSE_NS (50 * NS_PER_MS) /* lets the files of a steady writer be claimed together */
 #define REPLACED_MS    1000u            /* the timeout once the masters no longer list the namespace */
 #define ATTEMPT_MS     5000u            /* of a request that has a waiter; then it is sent again */
 
-static _Atomic uint64_t request_counts[NS_OP(MEASURE) + 1];
+static _Atomic uint64_t request_counts[NS_OP(RETURN) + 1];
 
 void volumes_count_requests(volumes_count_fn *visit, void *ctx)
 {
@@ -128,7 +129,8 @@ static void note_reply(struct volume *v, const NsRequest *q, const NsReply *repl
 static struct namespace_channel *channel_for(struct volume *v, const NsRequest *q)
 {
 	if (!q->format || q->op == NS_OP(WATCH) || q->op == NS_OP(SESSION) || q->op == NS_OP(LIST) ||
-	    q->op == NS_OP(DELETED) || q->op == NS_OP(POLL) || q->op == NS_OP(RENEW))
+	    q->op == NS_OP(DELETED) || q->op == NS_OP(DELEGATE) || q->op == NS_OP(POLL) ||
+	    q->op == NS_OP(RENEW))
 		return v->channel;
 	bool is_lazy =
 		q->write_back && (q->op == NS_OP(FINISH) || (q->op == NS_OP(RELEASE) && !q->still_open));
@@ -186,12 +188,18 @@ static int send_once(struct volume *v, const struct volume_once *once, NsRequest
 	q.client_sequence = client.sequence;
 	q.node = ns_text(volume_node(v));
 	volume_fit_request(v, &q);
+	int r = v->hooks->answer(v, &q, once && once->repeated, ret);
+	if (r || *ret) {
+		if (pooled)
+			return_sender(v, client);
+		return r;
+	}
 	CHECK((size_t)q.op < LENGTH(request_counts));
 	request_counts[q.op]++;
 	if (q.op != NS_OP(WATCH))
 		q.session = lease_cache_session(&v->client->cache);
 	int64_t asked_ns = clock_boot_ns();
-	int r = call_patiently(v, &q, ret, &err);
+	r = call_patiently(v, &q, ret, &err);
 	watch_note_reply(v, &q, *ret, asked_ns);
 	if (pooled)
 		return_sender(v, client);
@@ -207,6 +215,56 @@ static int send_once(struct volume *v, const struct volume_once *once, NsRequest
 	return r;
 }
 
+int volume_send_batch(struct volume *v, struct slice batch, int (*visit)(void *ctx, const NsReply *reply),
+		      void *ctx)
+{
+	struct namespace_reply replies = {0};
+	struct err err = {0};
+
+	request_counts[NS_OP(DELEGATE)]++;
+	int r = v->channel->call(v->channel, true, batch, STALL_TIMEOUT_NS / NS_PER_MS, &replies, &err);
+	if (r)
+		return volume_fail(v, "a metadata request failed", err_words(&err, r));
+
+	struct slice rest = {replies.bytes, replies.len}, part;
+	for (r = batch_is(rest) ? 0 : -EBADMSG; !r && batch_next(&rest, &part);) {
+		CLEANUP(ns_reply_free) NsReply *reply = larder__ns__reply__unpack(NULL, part.len, part.p);
+		if (reply && reply->totals)
+			note_reply(v, &(NsRequest){.write_back = true}, reply);
+		r = reply && reply->totals ? visit(ctx, reply) : -EBADMSG;
+	}
+	(void)mem_free(replies.bytes);
+	volume_poll_soon(v, NS_PER_S);
+	return r;
+}
+
+static int fail_for_delegation(struct volume *v, const NsDelegation *d)
+{
+	struct err err = {0};
+
+	(void)err_set(&err, -EIO, "its newest files are only on node %s; see larder lost", d->node);
+	return volume_fail(v, "a directory is unavailable", err.text);
+}
+
+/* Waits before the request is sent again to which @reply says EINPROGRESS. */
+static int await_turn(struct volume *v, struct wait *w, const NsReply *reply)
+{
+	const NsDelegation *d = reply && reply->n_delegations ? reply->delegations[0] : NULL;
+
+	if (d) {
+		v->hooks->recall_delegation(v, d->id);
+		w->deadline_ns =
+			w->began_ns +
+			MAX(STALL_TIMEOUT_NS, volume_current_waiter() ? v->all->config.masters_wait_ns : 0);
+	}
+	int r = wait_next(w);
+	if (r != -ETIMEDOUT)
+		return r;
+	return d ? fail_for_delegation(v, d)
+		 : volume_fail(v, "a metadata request timed out",
+			       "another operation is still changing that path in the store");
+}
+
 /* A reservation ends with its operation, or expires with its node. */
 int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
 {
@@ -214,15 +272,11 @@ int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, N
 		(void)volume_format(v);
 	int r = send_once(v, once, q, ret);
 	for (struct wait w = wait_begin(v, EVENT_NONE, OUTAGE_TIMEOUT_NS); r == -EINPROGRESS;) {
+		r = await_turn(v, &w, *ret);
 		*ret = ns_reply_free(*ret);
-		r = wait_next(&w);
-		if (r)
-			return r == -EINTR
-				       ? r
-				       : volume_fail(
-						 v, "a metadata request timed out",
-						 "another operation is still changing that path in the store");
-		r = send_once(v, once, q, ret);
+		if (!r)
+			r = send_once(v, once, q, ret);
 	}
-	return r;
+	return r == -EIO && *ret && (*ret)->n_delegations ? fail_for_delegation(v, (*ret)->delegations[0])
+							  : r;
 }

@@ -21,6 +21,9 @@ MUST_CHECK int client_open(struct volume *v);
 void client_close(struct volume *v);
 /* Sends a request. */
 MUST_CHECK int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret);
+/* Sends encoded mutations once. @visit gets their replies in order, until it fails. */
+MUST_CHECK int volume_send_batch(struct volume *v, struct slice batch,
+				 int (*visit)(void *ctx, const NsReply *reply), void *ctx);
 struct volume_totals volume_totals(const struct volume *v);
 /* For how long the masters have answered without a long wait. */
 int64_t client_contact_ns(const struct volume *v);
@@ -56,6 +59,8 @@ void volume_note_confirmed(struct volume *v, const NsReply *found);
 
 /* Keeps the session in which this node holds read leases alive for a while, or starts one. */
 void watch_use(struct volume *v);
+/* Drops the items of a reply that this node has made itself from the kernel of its other mounts, and waits for that. */
+void watch_note_own_change(struct volume *v, const NsReply *reply);
 /* What it holds them on. Borrowed. */
 struct lease_cache *volume_cache(struct volume *v);
 

@@ -57,6 +57,12 @@ uint64_t lease_cache_session(struct lease_cache *c)
 	return c->session;
 }
 
+int64_t lease_cache_session_end(struct lease_cache *c)
+{
+	LOCK_GUARD(&c->lock);
+	return c->valid_until_ns;
+}
+
 bool lease_cache_renew(struct lease_cache *c, uint64_t named, uint64_t session, int64_t valid_until_ns)
 {
 	LOCK_GUARD(&c->lock);
@@ -229,19 +235,30 @@ bool lease_cache_has_expired(struct lease_cache *c, uint64_t dir, const char *na
 	return e && e->until_ns && e->until_ns <= clock_boot_ns();
 }
 
+/* Whether names that @e shows as absent from @dir may have been created without a notice of their own. */
+static bool predates_delegation(const struct lease_cache *c, uint64_t dir, const struct cached_item *e)
+{
+	const struct cached_item *revoked = find(c, NS_ITEM(ABSENCES), dir, "");
+
+	return revoked && revoked->clock_ns >= e->clock_ns;
+}
+
 int64_t lease_cache_name(struct lease_cache *c, uint64_t dir, const char *name, uint64_t *ret)
 {
 	LOCK_GUARD(&c->lock);
 	const struct cached_item *e = find(c, NS_ITEM(NAME), dir, name);
-	int64_t end_ns = end_of(c, lifetime_of(c, dir, e));
+	int64_t end_ns =
+		e && !e->value && predates_delegation(c, dir, e) ? 0 : end_of(c, lifetime_of(c, dir, e));
 
 	*ret = end_ns ? e->value : 0;
 	if (end_ns)
 		return end_ns;
 	const struct cached_item *names = find(c, NS_ITEM(NAMES), dir, "");
 	/* What this node itself has changed since the names were read is an item of its own. */
-	return names && (!e || e->clock_ns <= names->clock_ns) && !may_have(names, name) ? end_of(c, names)
-											 : 0;
+	return names && (!e || e->clock_ns <= names->clock_ns) && !may_have(names, name) &&
+			       !predates_delegation(c, dir, names)
+		       ? end_of(c, names)
+		       : 0;
 }
 
 bool lease_cache_expires_soon(struct lease_cache *c, uint64_t dir, const char *name)

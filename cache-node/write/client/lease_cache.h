@@ -32,6 +32,9 @@ void lease_cache_done(struct lease_cache *c);
 /* The session that requests should name, or 0. */
 uint64_t lease_cache_session(struct lease_cache *c);
 
+/* Until when that lasts. */
+int64_t lease_cache_session_end(struct lease_cache *c);
+
 /* Follows the reply to a WATCH that named the session @named: it is @session now, and lasts until @valid_until_ns. If those differ,
  * the cache is emptied. False if it has left @named meanwhile. */
 bool lease_cache_renew(struct lease_cache *c, uint64_t named, uint64_t session, int64_t valid_until_ns);

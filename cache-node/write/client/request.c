@@ -84,6 +84,7 @@ void volume_fit_request(struct volume *v, NsRequest *q)
 	q->stores_mtime &= v->format >= 3;
 	q->can_move = q->op == NS_OP(CLAIM) && v->format >= 3 && spec->source_count &&
 		      spec->sources->kind == SOURCE_GCS;
+	q->ignores_delegations &= v->format >= 3;
 	q->appends &= v->format >= 3;
 	if (v->format >= 3 && ns_is_mutation(q))
 		add_format_3(v, spec, q);
@@ -96,7 +97,8 @@ void volume_fit_request(struct volume *v, NsRequest *q)
 	}
 	q->format = v->format;
 	volume_add_lifetimes(v, q);
-	q->metadata_quota = q->op == NS_OP(CREATE) || q->op == NS_OP(LINK) || q->op == NS_OP(XATTR)
+	q->metadata_quota = q->op == NS_OP(CREATE) || q->op == NS_OP(LINK) || q->op == NS_OP(XATTR) ||
+					    q->op == NS_OP(DELEGATE)
 				    ? v->client->metadata_quota
 				    : 0;
 	q->stores_rights = volume_stores_rights(v);

@@ -60,6 +60,8 @@ static int64_t await_listeners(struct volume *v, int64_t until_ns, const struct 
 
 int64_t volume_lease_end(struct volume *v, uint64_t dir, const char *name, uint64_t id, const NsReply *reply)
 {
+	if (reply->answered_by)
+		return v->hooks->lease_end(v, id, reply);
 	uint64_t found = id;
 	int64_t name_ns = name ? lease_cache_name(&v->client->cache, dir, name, &found) : INT64_MAX;
 	int64_t inode_ns = lease_cache_inode_end(&v->client->cache, id, reply->totals->clock_ns);
@@ -98,6 +100,16 @@ void watch_note_reply(struct volume *v, const NsRequest *q, const NsReply *reply
 	}
 	if (any && (is_what_was_asked(q, reply) || q->op == NS_OP(SETTLE) || q->op == NS_OP(XATTR)))
 		(void)await_listeners(v, await_listeners(v, 0, origin), origin);
+}
+
+void watch_note_own_change(struct volume *v, const NsReply *reply)
+{
+	const struct volume_waiter *waiter = volume_current_waiter();
+	const struct volume_listener *origin = waiter ? waiter->listener : NULL;
+
+	for (size_t i = 0; i < reply->n_items; i++)
+		invalidate(v, reply->items[i], origin);
+	(void)await_listeners(v, await_listeners(v, 0, origin), origin);
 }
 
 /* ---- the thread ---- */
@@ -149,6 +161,10 @@ static int watch_once(struct watcher *w)
 	for (size_t i = 0; i < reply->n_items; i++) {
 		if (reply->items[i]->kind == NS_ITEM(RECALL)) {
 			v->hooks->recall(v, reply->items[i]->id);
+			continue;
+		}
+		if (reply->items[i]->kind == NS_ITEM(RETURN)) {
+			v->hooks->recall_delegation(v, reply->items[i]->id);
 			continue;
 		}
 		if (reply->items[i]->kind == NS_ITEM(SURVEY)) {

@@ -12,6 +12,8 @@
 #include "common/base/list.h"
 #include "common/base/mem.h"
 
+#define CACHED_BYTES_MAX (UINT64_C(64) << 20)
+
 /* ---- blobs ---- */
 
 static void run_sync(struct work_item *work)
@@ -20,6 +22,9 @@ static void run_sync(struct work_item *work)
 	struct volume_file *f = b->file;
 
 	b->result = staged_make_durable(b);
+	/* A large file then cycles through the same memory, and does not push what others read out of the page cache. */
+	if (!b->result && !volume_writes_through(f->volume) && file_size(f) > CACHED_BYTES_MAX)
+		blob_drop_pages(volume_blobs(f->volume), b->writer.header.id);
 	LOCK_GUARD(&f->lock);
 	f->syncing--;
 	(void)pthread_cond_broadcast(&f->idle);
@@ -45,10 +50,11 @@ static int sync_blobs(struct volume_file *f, NsRequest *q)
 {
 	CLEANUP(mem_free) void *used = mem_calloc(f->overlay.count + 1, sizeof(struct blob_id));
 
+	struct staged *last = TAKE(f->active);
+
 	if (!used)
 		return -ENOMEM;
 	size_t used_count = extents_blobs(&f->overlay, used);
-	struct staged *last = TAKE(f->active);
 	if (last && used_count && (last->result = staged_make_durable(last)) != 0)
 		return last->result;
 	file_await_blobs(f, 0);
@@ -122,6 +128,25 @@ static void finish_commit(struct volume_file *f, enum commit_reason reason)
 		job_run_now(f->volume, JOB_COLLECT);
 }
 
+/* Under a delegation, a small file's data and its COMMIT share one log record. False if that does not apply. If the logs fail,
+ * there is no reply, and repeating the COMMIT tells what has become of it. */
+static bool commit_to_log(struct volume_file *f, NsRequest q, NsReply **ret)
+{
+	struct staged *b = f->active;
+	bool recorded;
+
+	if (!b || f->blob_count != 1 || !f->overlay.count || b->writer.header.size > BLOB_BLOCK_BYTES ||
+	    file_state(f).data != DATA_DIRTY || staged_seal(b) != 0)
+		return false;
+	q.blobs[q.n_blobs++] = &b->message;
+	*ret = delegation_commit(f->volume, q, &recorded);
+	if (recorded)
+		f->active = NULL;
+	if (recorded && !*ret)
+		file_apply(f, FILE_COMMIT_UNANSWERED);
+	return recorded;
+}
+
 static int commit_writes(struct volume_file *f, enum commit_reason reason, NsRequest *progress)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -145,10 +170,11 @@ static int commit_writes(struct volume_file *f, enum commit_reason reason, NsReq
 		       .attributes = &(NsInode){NS_INIT(inode), .size = f->size, .mtime = f->mtime,
 						.mode = f->attributes.mode, .uid = f->attributes.uid,
 						.gid = f->attributes.gid, .atime = f->attributes.atime}};
-	int r = blobs ? sync_blobs(f, &q) : -ENOMEM;
+	int r = !blobs ? -ENOMEM : commit_to_log(f, q, &reply) ? 0 : sync_blobs(f, &q);
 	if (r)
 		return r;
-	r = volume_send(f->volume, NULL, q, &reply);
+	if (!reply)
+		r = volume_send(f->volume, NULL, q, &reply);
 	/* The lease has ended, but a sync has acknowledged every write. */
 	if (r == -ESTALE && !f->dirty_ns && f->reported >= COMMIT_SYNC && !progress) {
 		file_apply(f, FILE_COMMITTED);
@@ -214,6 +240,21 @@ int file_commit(struct volume_file *f, NsRequest *progress)
 	return commit(f, COMMIT_PERIODIC, progress);
 }
 
+/* A new file that stays empty needs no COMMIT, but its name may be only in this node's memory, or was lost to another node. */
+static int sync_name(struct volume_file *f)
+{
+	CLEANUP(content_unref) struct content *c = file_content(f);
+
+	if (!c || !c->reply->answered_by)
+		return 0;
+	int r = delegation_sync(f->volume, f->id);
+	if (!r)
+		r = file_refresh(f);
+	return r == -ESTALE ? volume_fail(f->volume, "cannot create a file",
+					  "another node took its name while this one was away")
+			    : r;
+}
+
 /* Commits, and fills in @progress if there is an upload to wait for. -EAGAIN while an unlink may still be undone. */
 static int commit_for_sync(struct volume_file *f, enum commit_reason reason, bool hands_over,
 			   NsRequest *progress)
@@ -231,6 +272,8 @@ static int commit_for_sync(struct volume_file *f, enum commit_reason reason, boo
 	ASSERT_LOCKED(&f->op);
 	if (step == FILE_COMMIT)
 		return commit(f, reason, NULL);
+	if (step == FILE_PROCEED && f->lease && !f->committed)
+		return sync_name(f);
 	if (step != FILE_UPLOAD)
 		return step == FILE_PROCEED ? 0 : step == FILE_AWAIT_NAME ? -EAGAIN : -EIO;
 	int r = file_state(f).lease == LEASE_HELD ? 0 : file_prepare_write(f);
@@ -267,14 +310,18 @@ static int sync_locked(struct volume_file *f, enum commit_reason reason, bool ha
 	return r;
 }
 
-/* WriteBack acknowledges data with too few copies once it is uploaded. */
+/* WriteBack acknowledges data with too few copies once it is uploaded. Scratch cannot. */
 static int await_upload_if_needed(struct volume_file *f)
 {
 	CLEANUP(content_unref) struct content *c = file_content(f);
 
-	return c && c->reply->inode->few_copies && f->writers
-		       ? volume_await_stored(f->volume, c->reply->inode)
-		       : 0;
+	if (!c || !c->reply->inode->few_copies || !f->writers)
+		return 0;
+	if (volume_spec(f->volume)->source_count)
+		return volume_await_stored(f->volume, c->reply->inode);
+	return f->lease ? volume_fail(f->volume, "cannot replicate written data",
+				      "fewer nodes are reachable than spec.write.replicas asks for")
+			: 0;
 }
 
 static int sync_file(struct volume_file *f, enum commit_reason reason)

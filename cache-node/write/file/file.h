@@ -66,8 +66,8 @@ int holds_report(struct volume *v);
 MUST_CHECK int files_recover(struct volume *v);
 
 /* ---- journal.c ---- */
-/* Deletes the empty journals that were kept for the next files. */
-void journals_drop_spares(struct volume *v);
+/* Deletes the journal that files share, unless one of them uses it. */
+void journals_close_shared(struct volume *v);
 
 /* ---- locks.c ---- */
 /* Renews the locks of all open files, and learns which were lost. */

@@ -2,7 +2,7 @@
  * The log of a file's uncommitted writes, from which the next worker restores them. It is never synced: after a reboot no process
  * has the file open, and nothing was promised for them.
  *
- * Emptied journals are renamed and used again, which costs much less than a new inode for every small file.
+ * A journal starts as a page of a file that all share, and moves to a file of its own if it outgrows that.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -16,15 +16,16 @@
 #include "common/base/text.h"
 
 #define PREFIX       "journal-"
-#define SPARE_PREFIX "copy-journal-" /* which the next worker deletes, like an incomplete replica */
+#define SHARED_NAME  "journals"
+#define SLOT_ENTRIES 63u
 #define NAME_BYTES   32
 
 _Static_assert(sizeof(struct journal_entry) == 64,
 	       "an entry never crosses a page, so kill -9 cannot tear it");
 
-static const char *name_of(const struct volume_file *f, char ret[NAME_BYTES])
+static const char *name_of(uint64_t inode, char ret[NAME_BYTES])
 {
-	(void)snprintf(ret, NAME_BYTES, PREFIX "%" PRIx64, f->id);
+	(void)snprintf(ret, NAME_BYTES, PREFIX "%" PRIx64, inode);
 	return ret;
 }
 
@@ -46,105 +47,173 @@ static int open_journal(struct volume_file *f, int flags)
 
 	if (f->journal_fd < 0)
 		f->journal_fd =
-			openat(f->volume->records_fd, name_of(f, name), O_RDWR | O_CLOEXEC | flags, 0600);
+			openat(f->volume->records_fd, name_of(f->id, name), O_RDWR | O_CLOEXEC | flags, 0600);
 	return f->journal_fd < 0 ? -errno : 0;
 }
 
-/* ---- spare journals ---- */
+/* ---- the shared journal ---- */
 
-static const char *spare_name(int spare, char ret[NAME_BYTES])
+/* It is free if `inode` is 0. */
+struct slot {
+	uint64_t inode, unused[7];
+	struct journal_entry entries[SLOT_ENTRIES];
+};
+
+static uint64_t offset_of_slot(const struct volume_file *f)
 {
-	(void)snprintf(ret, NAME_BYTES, SPARE_PREFIX "%d", spare);
-	return ret;
+	return (f->journal_slot - 1) * sizeof(struct slot);
 }
 
-static bool take_spare(struct volume *v, int *ret)
+/* As volume_file.journal_slot. */
+static unsigned find_slot(const struct shared_journal *j, uint64_t inode)
 {
-	LOCK_GUARD(&v->files->lock);
-	if (!v->files->spare_count)
-		return false;
-	*ret = v->files->spare_journals[--v->files->spare_count];
-	return true;
+	for (unsigned i = 0; j->fd >= 0 && i < JOURNAL_SLOTS; i++)
+		if (j->inodes[i] == inode)
+			return i + 1;
+	return 0;
 }
 
-static bool add_spare(struct volume *v, int spare)
+static void take_slot(struct volume_file *f)
 {
-	LOCK_GUARD(&v->files->lock);
-	if (v->files->spare_count == LENGTH(v->files->spare_journals))
-		return false;
-	v->files->spare_journals[v->files->spare_count++] = spare;
-	return true;
+	struct shared_journal *j = &f->volume->files->shared_journal;
+
+	LOCK_GUARD(&j->lock);
+	if (j->fd < 0)
+		j->fd = openat(f->volume->records_fd, SHARED_NAME, O_RDWR | O_CLOEXEC | O_CREAT | O_TRUNC,
+			       0600);
+	f->journal_slot = find_slot(j, 0);
+	if (f->journal_slot)
+		j->inodes[f->journal_slot - 1] = f->id;
 }
 
-static void delete_spare(struct volume *v, int spare)
+static void adopt_slot(struct volume_file *f)
 {
-	char name[NAME_BYTES];
-
-	(void)staging_delete(v->records_fd, spare_name(spare, name),
-			     (struct deletion){.reason = DELETE_JOURNAL});
-	(void)fd_close(spare);
+	LOCK_GUARD(&f->volume->files->shared_journal.lock);
+	f->journal_slot = find_slot(&f->volume->files->shared_journal, f->id);
 }
 
-void journals_drop_spares(struct volume *v)
+static int add_to_slot(struct volume_file *f, const struct journal_entry *e)
 {
-	for (int spare; take_spare(v, &spare);)
-		delete_spare(v, spare);
+	int fd = f->volume->files->shared_journal.fd;
+
+	if (!f->journal_bytes)
+		return fd_pwrite_full(fd, &(struct slot){.inode = f->id, .entries = {*e}},
+				      sizeof(struct slot), offset_of_slot(f));
+	return fd_pwrite_full(fd, e, sizeof *e,
+			      offset_of_slot(f) + offsetof(struct slot, entries) + f->journal_bytes);
 }
 
-static void reuse_spare(struct volume_file *f)
+static int clear_slot(const struct volume_file *f)
 {
-	struct volume *v = f->volume;
-	char from[NAME_BYTES], to[NAME_BYTES];
-	int spare;
-
-	if (f->journal_fd >= 0 || !take_spare(v, &spare))
-		return;
-	if (renameat2(v->records_fd, spare_name(spare, from), v->records_fd, name_of(f, to),
-		      RENAME_NOREPLACE) == 0)
-		f->journal_fd = spare;
-	else
-		delete_spare(v, spare);
+	return fd_pwrite_full(f->volume->files->shared_journal.fd, &(uint64_t){0}, sizeof(uint64_t),
+			      offset_of_slot(f));
 }
 
-/* Takes the journal from @f, unless it cannot be renamed. */
-static void keep_as_spare(struct volume_file *f)
+static void free_slot(struct volume_file *f)
 {
-	struct volume *v = f->volume;
-	int spare = f->journal_fd;
-	char from[NAME_BYTES], to[NAME_BYTES];
+	struct shared_journal *j = &f->volume->files->shared_journal;
 
-	if (spare < 0 || renameat(v->records_fd, name_of(f, from), v->records_fd, spare_name(spare, to)) != 0)
-		return;
-	f->journal_fd = -1;
-	if (ftruncate(spare, 0) != 0 || !add_spare(v, spare))
-		delete_spare(v, spare);
+	LOCK_GUARD(&j->lock);
+	j->inodes[f->journal_slot - 1] = 0;
+	f->journal_slot = 0;
+}
+
+/* The slot takes precedence until it is cleared. */
+static int leave_slot(struct volume_file *f)
+{
+	struct slot s;
+	int r = fd_pread_full(f->volume->files->shared_journal.fd, &s, sizeof s, offset_of_slot(f));
+
+	if (!r)
+		r = open_journal(f, O_CREAT);
+	if (!r)
+		r = fd_pwrite_full(f->journal_fd, s.entries, sizeof s.entries, 0);
+	if (!r)
+		r = clear_slot(f);
+	if (!r)
+		free_slot(f);
+	return r;
+}
+
+int journals_open(struct volume *v)
+{
+	struct shared_journal *j = &v->files->shared_journal;
+	struct slot s;
+
+	(void)pthread_mutex_init(&j->lock, NULL);
+	j->fd = openat(v->records_fd, SHARED_NAME, O_RDWR | O_CLOEXEC);
+	int r = j->fd < 0 ? -errno : 0;
+	for (size_t i = 0;
+	     !r && i < JOURNAL_SLOTS && (r = fd_pread_full(j->fd, &s, sizeof s, i * sizeof s)) == 0; i++)
+		j->inodes[i] = s.entries->boot == v->all->boot ? s.inode : 0;
+	if (!r || r == -ENOENT || r == -ENODATA)
+		return 0;
+	j->fd = fd_close(j->fd);
+	return r;
+}
+
+uint64_t journals_slot_inode(struct volume *v, unsigned index)
+{
+	LOCK_GUARD(&v->files->shared_journal.lock);
+	return v->files->shared_journal.inodes[index];
+}
+
+void journals_close_shared(struct volume *v)
+{
+	struct shared_journal *j = &v->files->shared_journal;
+
+	LOCK_GUARD(&j->lock);
+	for (size_t i = 0; i < JOURNAL_SLOTS; i++)
+		if (j->fd < 0 || j->inodes[i])
+			return;
+	(void)staging_delete(v->records_fd, SHARED_NAME, (struct deletion){.reason = DELETE_JOURNAL});
+	j->fd = fd_close(j->fd);
 }
 
 /* ---- entries ---- */
 
 int file_journal_add(struct volume_file *f, struct journal_entry *e)
 {
-	reuse_spare(f);
-	int r = open_journal(f, O_CREAT | O_EXCL);
+	if (f->journal_fd < 0 && !f->journal_slot &&
+	    f->volume->format >= 3) /* older releases would not look there */
+		take_slot(f);
+	int r = !f->journal_slot                               ? open_journal(f, O_CREAT | O_EXCL)
+		: f->journal_bytes == SLOT_ENTRIES * sizeof *e ? leave_slot(f)
+							       : 0;
 
 	e->boot = f->volume->all->boot;
 	e->checksum = checksum_of(e);
 	if (!r)
-		r = fd_pwrite_full(f->journal_fd, e, sizeof *e, f->journal_bytes);
+		r = f->journal_slot ? add_to_slot(f, e)
+				    : fd_pwrite_full(f->journal_fd, e, sizeof *e, f->journal_bytes);
 	if (!r)
 		f->journal_bytes += sizeof *e;
 	return r;
 }
 
+/* -ENODATA at the end. */
+static int read_next_entry(const struct volume_file *f, struct journal_entry *ret)
+{
+	if (!f->journal_slot)
+		return fd_pread_full(f->journal_fd, ret, sizeof *ret, f->journal_bytes);
+	if (f->journal_bytes == SLOT_ENTRIES * sizeof *ret)
+		return -ENODATA;
+	int r = fd_pread_full(f->volume->files->shared_journal.fd, ret, sizeof *ret,
+			      offset_of_slot(f) + offsetof(struct slot, entries) + f->journal_bytes);
+	return r || ret->sequence ? r : -ENODATA;
+}
+
 int file_journal_replay(struct volume_file *f)
 {
 	struct journal_entry e;
-	int r = open_journal(f, 0);
 
-	if (r)
+	if (f->volume->files->has_no_former_journals)
+		return 0;
+	adopt_slot(f);
+	int r = open_journal(f, 0);
+	if (r && (r != -ENOENT || !f->journal_slot))
 		return r == -ENOENT ? 0 : r;
-	for (; (r = fd_pread_full(f->journal_fd, &e, sizeof e, f->journal_bytes)) == 0;
-	     f->journal_bytes += sizeof e) {
+	for (; (r = read_next_entry(f, &e)) == 0; f->journal_bytes += sizeof e) {
 		if (!f->journal_bytes && e.boot != f->volume->all->boot)
 			break;
 		if (e.checksum != checksum_of(&e) || (e.length > VOLUME_IO_MAX && e.length < JOURNAL_HOLE) ||
@@ -166,9 +235,14 @@ void file_journal_delete(struct volume_file *f)
 {
 	char name[NAME_BYTES];
 
-	keep_as_spare(f);
+	if (!file_is_loaded(f))
+		adopt_slot(f);
+	if (f->journal_slot) {
+		(void)clear_slot(f); /* its next user overwrites it */
+		free_slot(f);
+	}
 	if (f->journal_fd >= 0 || !file_is_loaded(f) || file_has_failed(f))
-		(void)staging_delete(f->volume->records_fd, name_of(f, name),
+		(void)staging_delete(f->volume->records_fd, name_of(f->id, name),
 				     (struct deletion){.reason = DELETE_JOURNAL});
 	f->journal_fd = fd_close(f->journal_fd);
 	f->journal_bytes = 0;

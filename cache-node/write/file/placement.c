@@ -6,25 +6,32 @@
 
 #include "cache-node/write/file/private.h"
 
-#define REPLICA_WAIT_NS   (15 * NS_PER_S)     /* for a node that restarts */
-#define TRANSIT_BYTES_MAX (UINT64_C(1) << 30) /* stay free for the blobs that a full node passes on */
-
 /* A write-through is acknowledged by its upload, so its blobs need not reach the disk. */
-static int hold_locally(struct staged *b)
+static int sync_locally(struct staged *b)
 {
 	struct volume *v = b->file->volume;
-
-	if (b->is_local)
-		return 0;
 	int r = !volume_writes_through(v) || b->file->durable
 			? blob_sync(volume_blobs(v), b->writer.header.id)
 			: 0;
+
 	if (r) /* the kernel has dropped the pages, so a second fsync would lie */
 		file_apply(b->file, FILE_WRITES_LOST);
-	else
-		r = holders_add(&b->holders, volume_node(v));
-	b->is_local = !r;
 	return !r || r == -ENOSPC ? r : volume_fail(v, "cannot sync written data", err_text(r));
+}
+
+static int count_own_copy(struct staged *b)
+{
+	int r = holders_add(&b->holders, volume_node(b->file->volume));
+
+	b->is_local = !r;
+	return r;
+}
+
+static int hold_locally(struct staged *b)
+{
+	int r = b->is_local ? 0 : sync_locally(b);
+
+	return r || b->is_local ? r : count_own_copy(b);
 }
 
 /* Whether an upload can stand in for missing copies. */
@@ -55,22 +62,53 @@ static int replicate(struct staged *b, size_t wanted)
 			   "fewer nodes are reachable than spec.write.replicas asks for");
 }
 
-static bool is_nearly_full(struct volume *v)
+/* The other nodes get the blob from the page cache while the disk is writing it. */
+static int hold_and_replicate(struct staged *b, size_t wanted)
 {
-	return staging_room(volume_blobs(v)) < MIN(staging_reserve(volume_blobs(v)), TRANSIT_BYTES_MAX);
+	int r = count_own_copy(b);
+
+	if (r)
+		return r;
+	blob_start_sync(volume_blobs(b->file->volume), b->writer.header.id);
+	r = replicate(b, wanted);
+	int synced = sync_locally(b);
+	return synced ? synced : r;
+}
+
+/* The log pays only for a series of small blobs, since its segment has to be made first. */
+static bool hold_in_logs(struct staged *b)
+{
+	struct volume *v = b->file->volume;
+
+	if (v->format < 3 || b->holders.count || b->message.size > BLOB_BLOCK_BYTES ||
+	    write_burst_add(&v->files->small_blobs) <= v->all->config.burst_files)
+		return false;
+	b->is_local = write_log_blob(v, &b->message, &b->holders) == 0;
+	return b->is_local;
+}
+
+int staged_seal(struct staged *b)
+{
+	struct volume *v = b->file->volume;
+	const struct blob_header *h = &b->writer.header;
+
+	b->message =
+		(NsBlob){NS_INIT(blob), .lease = h->id.lease, .sequence = h->id.sequence, .size = h->size};
+	int r = b->writer.fd >= 0 ? blob_seal(&b->writer) : 0;
+	return !r || r == -ENOSPC ? r : volume_fail(v, "cannot sync written data", err_text(r));
 }
 
 int staged_make_durable(struct staged *b)
 {
 	struct volume *v = b->file->volume;
-	const struct blob_header *h = &b->writer.header;
 	size_t wanted = volume_spec(v)->write.replicas;
+	int r = staged_seal(b);
 
-	b->message =
-		(NsBlob){NS_INIT(blob), .lease = h->id.lease, .sequence = h->id.sequence, .size = h->size};
-	int r = b->writer.fd >= 0 ? blob_seal(&b->writer) : 0;
+	/* Other nodes keep a blob only if the masters will hear of its lease, whatever happens to this node. */
+	if (!r && wanted > 1)
+		r = delegation_sync(v, b->file->id);
 	if (r)
-		return r == -ENOSPC ? r : volume_fail(v, "cannot sync written data", err_text(r));
+		return r;
 	if (volume_writes_through(v)) {
 		r = hold_locally(b);
 		if (!r && b->file->durable)
@@ -79,11 +117,13 @@ int staged_make_durable(struct staged *b)
 		return r;
 	}
 	const struct pool pool = replicas_pool(v);
-	if (pool.has_self && pool.others >= wanted && is_nearly_full(v) &&
+	if (pool.has_self && pool.others >= wanted && volume_is_nearly_full(v) &&
 	    replicas_spread(v, &b->message, wanted, SPREAD_COPIES, &b->holders) == 0)
 		return 0;
-	r = pool.has_self || (pool.others < wanted && !can_wait_for_upload(v)) ? hold_locally(b) : 0;
-	return r ? r : replicate(b, wanted);
+	if (pool.has_self && hold_in_logs(b))
+		return 0;
+	bool stays = pool.has_self || (pool.others < wanted && !can_wait_for_upload(v));
+	return stays && !b->is_local ? hold_and_replicate(b, wanted) : replicate(b, wanted);
 }
 
 bool staged_needs_holders(struct staged *b)

@@ -42,9 +42,19 @@ struct holds {
 	size_t count;
 };
 
+#define JOURNAL_SLOTS 256u
+
+/* One file with a page for each short journal. */
+struct shared_journal {
+	pthread_mutex_t lock;           /* a leaf, held while the file is made or deleted; guards the rest */
+	int fd;                         /* -1: there is none. It stays the same while a slot is used */
+	uint64_t inodes[JOURNAL_SLOTS]; /* 0: the slot is free */
+};
+
 struct volume_files {
+	struct shared_journal shared_journal;
 	int64_t started_ns;
-	bool journals_are_found; /* those of the former worker; only for files_recover() */
+	atomic_bool has_no_former_journals;
 	_Atomic uint64_t written_bytes;
 	_Atomic uint64_t commits;   /* by this node */
 	atomic_uint locked_files;   /* on which a handle may hold a lock */
@@ -53,6 +63,7 @@ struct volume_files {
 	struct size_limits *_Atomic size_limits; /* owned; NULL until a directory is known to have one */
 	_Atomic int64_t unlimited_until_ns;      /* when to look for such a directory again */
 	struct holds holds;
+	struct write_burst small_blobs;
 
 	pthread_mutex_t lock; /* guards the rest */
 	struct file_bucket {
@@ -60,8 +71,6 @@ struct volume_files {
 		_Atomic int64_t commit_ns; /* of the last commit of any of them */
 	} buckets[FILE_BUCKETS];
 	size_t file_count;
-	int spare_journals[64]; /* owned descriptors */
-	size_t spare_count;
 };
 
 struct volume_file {
@@ -105,6 +114,7 @@ struct volume_file {
 	enum commit_reason reported; /* the strongest that the namespace has heard of for `committed` */
 	uint64_t last_call;          /* the volume_once of the last replayed write */
 	int journal_fd;
+	unsigned journal_slot; /* its index in the shared journal plus 1; 0: none */
 	uint64_t journal_bytes;
 	struct list blobs;
 	uint64_t blob_count, uncommitted_bytes;
@@ -224,10 +234,15 @@ void file_reset(struct volume_file *f);
 MUST_CHECK int file_journal_add(struct volume_file *f, struct journal_entry *e);
 MUST_CHECK int file_journal_replay(struct volume_file *f);
 void file_journal_delete(struct volume_file *f);
+/* These two need no lock: find the slots that a former worker has used; the file of one, or 0. */
+MUST_CHECK int journals_open(struct volume *v);
+uint64_t journals_slot_inode(struct volume *v, unsigned index);
 uint64_t file_journal_inode(const char *name); /* 0 if that is no journal's name */
 
 /* ---- placement.c ---- */
 
+/* Ends the appends to @b, and sets its message. */
+MUST_CHECK int staged_seal(struct staged *b);
 /* Seals @b, and has it synced on as many nodes as the dataset asks for, or as there are. */
 MUST_CHECK int staged_make_durable(struct staged *b);
 

@@ -34,17 +34,41 @@ static int settle_leases(struct volume *v)
 	return 0;
 }
 
-static int settle_journal(void *volume, const char *name)
+struct journal_search {
+	struct volume *volume;
+	bool has_found;
+};
+
+static void settle_journaled(struct journal_search *s, uint64_t inode)
 {
-	if (file_journal_inode(name))
-		settle(volume, file_journal_inode(name));
+	CLEANUP(file_put) struct volume_file *f = inode ? file_get(s->volume, inode, false) : NULL;
+
+	if (!inode || (f && file_is_loaded(f)))
+		return;
+	s->has_found = true;
+	settle(s->volume, inode);
+}
+
+static int settle_journal(void *search, const char *name)
+{
+	settle_journaled(search, file_journal_inode(name));
 	return 0;
+}
+
+static int settle_journals(struct volume *v)
+{
+	struct journal_search s = {.volume = v};
+
+	for (unsigned i = 0; i < JOURNAL_SLOTS; i++)
+		settle_journaled(&s, journals_slot_inode(v, i));
+	int r = staging_each_name(v->records_fd, settle_journal, &s);
+	v->files->has_no_former_journals = !r && !s.has_found;
+	return r;
 }
 
 int files_recover(struct volume *v)
 {
-	int r = v->files->journals_are_found ? 0 : staging_each_name(v->records_fd, settle_journal, v);
+	int r = v->files->has_no_former_journals ? 0 : settle_journals(v);
 
-	v->files->journals_are_found = !r;
 	return r ? r : settle_leases(v);
 }

@@ -96,7 +96,7 @@ static uint64_t find_limited(struct volume *v, uint64_t inode)
 	limited = 0;
 	for (size_t depth = 0; at && !limited && depth < DEPTH_MAX; depth++) {
 		CLEANUP(ns_reply_free) NsReply *reply = NULL;
-		if (get_inode(v, at, &reply) != 0)
+		if (mirror_lookup(v, NULL, at, "", &reply) != 0)
 			return 0;
 		limited = limit_of(reply->inode) ? at : 0;
 		at = reply->inode->parent;

@@ -11,7 +11,6 @@
 #include "common/base/fd.h"
 #include "common/base/list.h"
 #include "common/base/mem.h"
-#include "common/message.h"
 
 #define COMMIT_INTERVAL_NS (5 * NS_PER_S)
 
@@ -86,7 +85,7 @@ int files_open(struct volume *v)
 	for (size_t i = 0; i < FILE_BUCKETS; i++)
 		list_init(&v->files->buckets[i].files);
 	v->files->started_ns = clock_mono_ns();
-	return 0;
+	return journals_open(v);
 }
 
 void files_close(struct volume *v)
@@ -96,7 +95,8 @@ void files_close(struct volume *v)
 	for (size_t i = 0; i < FILE_BUCKETS; i++)
 		list_for_each_safe (l, next, &v->files->buckets[i].files)
 			file_free(LIST_ENTRY(l, struct volume_file, link));
-	journals_drop_spares(v);
+	journals_close_shared(v);
+	(void)fd_close(v->files->shared_journal.fd);
 	(void)mem_free(v->files->size_limits);
 	(void)mem_free(v->files->holds.ids);
 	v->files = mem_free(v->files);
@@ -369,7 +369,7 @@ int volume_open_unlinked(struct volume *v, uint64_t inode, bool write, struct vo
 static int open_created(struct volume *v, const NsReply *created, struct volume_file **ret)
 {
 	struct volume_file *f = volume_adopt(v, created->inode->id, true);
-	NsReply *copy = f ? message_copy(&created->base) : NULL;
+	NsReply *copy = f ? ns_reply_copy(created) : NULL;
 	struct content *empty = copy ? content_new(v, copy, (struct extents){0}) : NULL;
 
 	if (!f)
@@ -400,8 +400,9 @@ int volume_create_file(struct volume *v, struct volume_once *once, struct volume
 	*ret = NULL;
 	if (r || (r = holds_register(v)) != 0 || (r = volume_call(v, once, q, ret)) != 0)
 		return r;
-	return (*ret)->inode->lease == q.lease ? open_created(v, *ret, ret_file)
-					       : volume_open(v, (*ret)->inode->id, true, ret_file);
+	return (*ret)->answered_by || (*ret)->inode->lease == q.lease
+		       ? open_created(v, *ret, ret_file)
+		       : volume_open(v, (*ret)->inode->id, true, ret_file);
 }
 
 void volume_file_make_durable(struct volume_file *f)

@@ -17,7 +17,7 @@
 #define OVERWRITTEN_BYTES_MIN \
 	(UINT64_C(4) << 20) /* and this bounds dead data; see volume_file.compact_at_bytes */
 
-#define SYNCING_MAX 16u /* blobs of a file; then its writer waits */
+#define SYNCING_MAX 8u /* blobs of a file; then its writer waits */
 
 static int reserve_overlay(struct volume_file *f)
 {

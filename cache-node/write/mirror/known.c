@@ -15,7 +15,8 @@ int each_known_entry(struct volume *v, uint64_t dir, int (*visit)(void *ctx, con
 		CLEANUP(ns_reply_free) NsReply *page = NULL;
 
 		r = volume_send(v, NULL,
-				(NsRequest){NS_REQUEST(LIST), .inode = dir, .path = from, .importing = true},
+				(NsRequest){NS_REQUEST(LIST), .inode = dir, .path = from, .importing = true,
+					    .ignores_delegations = true},
 				&page);
 		for (size_t i = 0; !r && i < page->n_entries; i++) {
 			volume_list_after(page->entries[i], from);

@@ -6,8 +6,8 @@
 #ifndef CACHE_NODE_WRITE_MIRROR_MIRROR_H
 #define CACHE_NODE_WRITE_MIRROR_MIRROR_H
 
+#include "cache-node/write/delegation/delegation.h"
 #include "cache-node/write/direct.h"
-#include "cache-node/write/staging/staging.h"
 #include "common/source/write.h"
 
 /* ---- records.c ---- */

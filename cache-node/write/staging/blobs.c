@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include "cache-node/write/staging/disks.h"
@@ -475,7 +476,12 @@ int blob_append(struct blob_writer *w, const uint8_t *bytes, uint32_t len)
 int blob_append_summed(struct blob_writer *w, const uint8_t *bytes, uint32_t len, const uint32_t *checksums)
 {
 	CHECK(w->header.size % BLOB_BLOCK_BYTES == 0);
+	bool is_direct = len % BLOB_BLOCK_BYTES == 0 && (uintptr_t)bytes % DATA_AT == 0 &&
+			 fcntl(w->fd, F_SETFL, O_DIRECT) == 0;
 	int r = write_at_end(w, bytes, len);
+
+	if (is_direct && fcntl(w->fd, F_SETFL, 0) == 0 && r == -EINVAL) /* the disk has larger sectors */
+		r = write_at_end(w, bytes, len);
 	if (r)
 		return r;
 	memcpy(&w->header.blocks[w->header.size / BLOB_BLOCK_BYTES], checksums,
@@ -526,6 +532,54 @@ int blob_sync(struct staging *s, struct blob_id id)
 	return fdatasync(fd) != 0 || fsync(staging_place_fd(s, place)) != 0
 		       ? staging_note_result(s, place, -errno)
 		       : 0;
+}
+
+void blob_start_sync(const struct staging *s, struct blob_id id)
+{
+	CLEANUP(fd_close) int fd = open_blob(s, id);
+
+	(void)sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE); /* blob_sync() reports errors */
+}
+
+void blob_drop_pages(const struct staging *s, struct blob_id id)
+{
+	CLEANUP(fd_close) int fd = open_blob(s, id);
+
+	(void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+}
+
+static int write_whole(struct blob_writer *w, const uint8_t *bytes)
+{
+	uint8_t first[BLOB_DATA_OFFSET] = {0};
+
+	memcpy(first, &w->header, sizeof w->header);
+	ssize_t n = writev(
+		w->fd, (struct iovec[]){{first, sizeof first}, {(void *)(uintptr_t)bytes, w->header.size}},
+		2);
+	int r = n < 0 ? -errno : (uint64_t)n < DATA_AT + w->header.size ? -ENOSPC : 0;
+	staging_charge(w->staging, w->place, n < 0 ? 0 : disk_bytes((uint64_t)n));
+	w->fd = fd_close(w->fd);
+	return staging_note_result(w->staging, w->place, r);
+}
+
+/* An existing file is overwritten in place: whatever is intact in it gets the same bytes, so it stays as durable as it was. */
+int blob_put(struct staging *s, struct blob_id id, const uint8_t *bytes, uint32_t len, bool replaces)
+{
+	struct blob_writer w;
+
+	init_writer(&w, s, id);
+	add_checksums(&w.header, bytes, len);
+	w.header.checksum = checksum_of(&w.header);
+	int r = s->other_count && blob_exists(s, id) ? -EEXIST : create_in(&w, staging_choose_place(s));
+	if (r != -EEXIST)
+		return r ? r : write_whole(&w, bytes);
+	if (!replaces && blob_is_present(s, id, len, true))
+		return 0;
+	w.fd = open_anywhere(s, w.name, O_WRONLY | O_CLOEXEC, &w.place);
+	if (w.fd < 0)
+		return -errno;
+	staging_charge(s, w.place, -disk_bytes_of(staging_place_fd(s, w.place), w.name));
+	return write_whole(&w, bytes);
 }
 
 void blob_abandon(struct blob_writer *w)

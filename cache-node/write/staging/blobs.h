@@ -88,12 +88,21 @@ MUST_CHECK int blob_create(struct blob_writer *w, struct staging *s, struct blob
 MUST_CHECK int blob_resume(struct blob_writer *w, struct staging *s, struct blob_id id);
 /* All or nothing; -ENOSPC if the staging area or its disk is full. */
 MUST_CHECK int blob_append(struct blob_writer *w, const uint8_t *bytes, uint32_t len);
-/* The same at the start of a block, with the CRC32C of each block of @bytes. */
+/* The same at the start of a block, with the CRC32C of each block of @bytes. Whole blocks at an address that is a multiple of
+ * BLOB_DATA_OFFSET bypass the page cache where they can. */
 MUST_CHECK int blob_append_summed(struct blob_writer *w, const uint8_t *bytes, uint32_t len,
 				  const uint32_t *checksums);
 MUST_CHECK int blob_seal(struct blob_writer *w);
 /* Makes a sealed blob survive a power cut. */
 MUST_CHECK int blob_sync(struct staging *s, struct blob_id id);
+/* Start to write it to the disk; take it out of the page cache after its sync. */
+void blob_start_sync(const struct staging *s, struct blob_id id);
+void blob_drop_pages(const struct staging *s, struct blob_id id);
+
+/* Writes a sealed blob of one block, which a log makes durable, whatever room there is. An intact one stays unless @replaces. */
+MUST_CHECK int blob_put(struct staging *s, struct blob_id id, const uint8_t *bytes, uint32_t len,
+			bool replaces);
+
 /* Deletes a blob that is not sealed. */
 void blob_abandon(struct blob_writer *w);
 

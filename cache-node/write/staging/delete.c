@@ -10,6 +10,7 @@
 #include "cache-node/write/report.h"
 #include "cache-node/write/staging/blobs.h"
 #include "common/base/fd.h"
+#include "common/base/text.h"
 
 #define SORTED_MARKER "complete"
 
@@ -81,6 +82,8 @@ static int check_evidence(int dir_fd, const char *name, const struct deletion *w
 	switch (why->reason) {
 	case DELETE_JOURNAL:
 		return blob_parse_name(name, &id) ? -EPERM : 0;
+	case DELETE_CHECKPOINTED:
+		return text_after(name, STAGING_LOG_PREFIX) ? 0 : -EPERM;
 	case DELETE_MOVED:
 		return staging_is_same_place(dir_fd, why->copy_fd) ||
 				       faccessat(why->copy_fd, name, F_OK, 0) != 0
@@ -110,7 +113,7 @@ void volumes_count_deletions(volumes_count_fn *visit, void *ctx)
 {
 	static const char *const names[DELETION_REASONS] = {"unacknowledged", "journal",         "moved",
 							    "unreferenced",   "dataset_deleted", "discarded",
-							    "forwarded"};
+							    "forwarded",      "checkpointed"};
 
 	for (size_t i = 0; i < DELETION_REASONS; i++)
 		visit(ctx, names[i], counts[i]);

@@ -16,6 +16,7 @@ struct blob_queue {
 
 struct volume_staging {
 	struct staging blobs;
+	struct write_log *log; /* owned */
 	_Atomic uint64_t uncommitted_bytes;
 	_Atomic uint64_t tenant_limit,
 		tenant_others; /* of its CacheQuota (0: none), and what other datasets stage under it */
@@ -51,6 +52,10 @@ MUST_CHECK int replicas_pull(struct volume *v, const char *from, struct blob_id 
 MUST_CHECK int orphans_each_directory(struct volume *v, int (*visit)(void *ctx, size_t place, int dir_fd),
 				      void *ctx);
 MUST_CHECK int orphans_note_sorted_out(struct volume *v, int64_t restored_ns);
+
+/* Set up v->staging->log, and restore the blobs that a power cut has torn; free it, or NULL. */
+MUST_CHECK int write_log_open(struct volume *v);
+void write_log_free(struct write_log *l);
 
 /* See collect_begin_transit(). */
 bool collect_is_in_transit(struct volume *v, struct blob_id id);

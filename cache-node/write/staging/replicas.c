@@ -68,7 +68,7 @@ static enum peer_result ask(struct volume *v, const Larder__V1__ClusterNode *nod
 
 struct spreading {
 	struct volume *volume;
-	struct extent whole;
+	struct extent whole; /* empty: the nodes are only chosen */
 	struct holders *holders;
 	size_t wanted;
 	int error;
@@ -83,7 +83,7 @@ static void try_node(struct spreading *s, const Larder__V1__ClusterNode *node)
 	for (size_t i = 0; i < s->holders->count; i++)
 		if (strcmp(s->holders->names[i], node->name) == 0)
 			return;
-	enum peer_result result = ask(s->volume, node, &s->whole, NULL);
+	enum peer_result result = s->whole.length ? ask(s->volume, node, &s->whole, NULL) : PEER_OK;
 	if (result == PEER_OK && holders_add(s->holders, node->name) != 0)
 		s->error = -ENOMEM;
 	if (result == PEER_BUSY)
@@ -155,6 +155,45 @@ int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, enum sp
 	return h->count >= wanted ? 0 : s.error;
 }
 
+int replicas_choose(struct volume *v, uint64_t lease, struct holders *ret)
+{
+	struct spreading s = {.volume = v, .holders = ret, .wanted = volume_spec(v)->write.replicas};
+	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(v->dataset);
+
+	if ((ring && is_draining(ring->members->list->nodes[PEER_SELF])) ||
+	    holders_add(ret, volume_node(v)) != 0)
+		return -EHOSTUNREACH;
+	if (ring && s.wanted > 1)
+		try_ring(&s, ring, &(NsBlob){.lease = lease});
+	return ret->count >= s.wanted ? 0 : -EHOSTUNREACH;
+}
+
+int replicas_push(struct volume *v, const struct holders *logs, struct slice batch,
+		  void (*meanwhile)(void *ctx), void *ctx)
+{
+	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
+	const struct peer_request request = {.kind = PEER_LOG_APPEND,
+					     .dataset = node_dataset_name(v->dataset),
+					     .config = v->channel->dataset,
+					     .query = batch.p,
+					     .query_len = batch.len};
+	struct peer_exchange all[NS_HOLDERS_MAX];
+	int r = 0;
+
+	for (size_t i = 1; i < logs->count; i++) {
+		all[i] = (struct peer_exchange){.node = member_named(members, logs->names[i]),
+						.call = {.request = request, .timeout_ns = NS_DELEGATION_NS}};
+		if (!all[i].node)
+			return -EHOSTUNREACH;
+	}
+	peers_exchange_during(v->all->config.peers, all + 1, logs->count - 1, meanwhile, ctx);
+	for (size_t i = 1; i < logs->count; i++) {
+		(void)mem_free(all[i].reply);
+		r = all[i].result == PEER_OK ? r : -EHOSTUNREACH;
+	}
+	return r;
+}
+
 /* Appends the range of @x from @node, by way of @buffer. */
 static int pull_extent(struct volume *v, const Larder__V1__ClusterNode *node, const struct extent *x,
 		       uint8_t *buffer, struct blob_writer *w)
@@ -171,7 +210,7 @@ static int pull_extent(struct volume *v, const Larder__V1__ClusterNode *node, co
 int replicas_pull(struct volume *v, const char *from, struct blob_id id, uint32_t size)
 {
 	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
-	CLEANUP(mem_free) void *buffer = mem_alloc(MIN(size, VOLUME_IO_MAX));
+	CLEANUP(mem_free) void *buffer = mem_alloc(MIN(size, VOLUME_IO_MAX) + BLOB_DATA_OFFSET);
 	const Larder__V1__ClusterNode *node = member_named(members, from);
 	struct blob_writer w;
 
@@ -185,7 +224,7 @@ int replicas_pull(struct volume *v, const char *from, struct blob_id id, uint32_
 		const struct extent x = {.length = MIN(size - w.header.size, VOLUME_IO_MAX),
 					 .blob = id,
 					 .blob_offset = w.header.size};
-		r = pull_extent(v, node, &x, buffer, &w);
+		r = pull_extent(v, node, &x, (uint8_t *)buffer + -(uintptr_t)buffer % BLOB_DATA_OFFSET, &w);
 	}
 	if (!r)
 		r = blob_seal(&w);

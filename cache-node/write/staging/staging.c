@@ -39,7 +39,7 @@ int volume_staging_open(struct volume *v)
 	v->staging = s;
 	v->records_fd = s->blobs.dir_fd;
 	orphans_label(v);
-	return 0;
+	return write_log_open(v);
 }
 
 void volume_staging_close(struct volume *v)
@@ -48,6 +48,7 @@ void volume_staging_close(struct volume *v)
 
 	if (!s)
 		return;
+	write_log_free(s->log);
 	staging_close(&s->blobs);
 	(void)ns_reply_free(s->garbage);
 	(void)mem_free(s->watched.ids);

@@ -7,6 +7,8 @@
 #include "cache-node/write/client/client.h"
 #include "cache-node/write/staging/blobs.h"
 
+#define REPLICA_WAIT_NS (15 * NS_PER_S) /* for a node that restarts */
+
 /* ---- staging.c ---- */
 
 /* What the volumes of a node share. The caller frees it with mem_free(); NULL: out of memory. */
@@ -43,6 +45,9 @@ struct room_wait {
 	bool has_uploads;    /* which will make room */
 };
 
+/* Whether so little room is left that new blobs should go to other nodes. */
+bool volume_is_nearly_full(struct volume *v);
+
 /* As wait_begin(). */
 struct room_wait room_wait_begin(struct volume *v);
 /* After -ENOSPC: hurries uploads, and waits as wait_next() does. -ENOSPC once no room is to be expected. Hold no lock. */
@@ -72,6 +77,14 @@ enum spread {
 MUST_CHECK int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, enum spread how,
 			       struct holders *h);
 
+/* Fills the empty @ret with this node and those that replicas_spread() would try first for @lease, spec.write.replicas in all.
+ * -EHOSTUNREACH if there are too few, or this node is draining. */
+MUST_CHECK int replicas_choose(struct volume *v, uint64_t lease, struct holders *ret);
+
+/* Has all @logs but the first sync a batch of records, and calls @meanwhile. 0 or -EHOSTUNREACH. */
+MUST_CHECK int replicas_push(struct volume *v, const struct holders *logs, struct slice batch,
+			     void (*meanwhile)(void *ctx), void *ctx);
+
 /* The running nodes that have a tier and match the dataset's selector. If there are none, that is this node. */
 struct pool {
 	size_t others;
@@ -100,6 +113,50 @@ MUST_CHECK int replicas_probe(struct volume *v, const struct extent *x);
 enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, uint8_t *out,
 				uint32_t *checksums);
 const Larder__V1__ClusterNode *member_named(const struct peer_members *members, const char *name);
+
+/* ---- log.c: the write-ahead log ---- */
+
+/* Where some records lie. All zero at first. */
+struct log_range {
+	uint64_t start, end;
+};
+
+/* Keeps all later records from being deleted. */
+struct log_pin {
+	struct list link;
+	uint64_t segment;
+};
+
+/* Appends an encoded record, which then survives the worker, and extends @range. Its blob has a file already.
+ * -ENOSPC if the log is full. */
+MUST_CHECK int write_log_append(struct volume *v, struct slice record, struct log_range *range);
+/* Makes those records survive a power cut. */
+MUST_CHECK int write_log_sync(struct volume *v, struct log_range range);
+/* @pin is borrowed until the second call. @from_start is only for the time before the first checkpoint. */
+void write_log_pin(struct volume *v, struct log_pin *pin, bool from_start);
+void write_log_unpin(struct volume *v, struct log_pin *pin);
+
+/* Borrows a record and its encoding. Returns 0 to go on, or -errno. */
+typedef int log_visit_fn(void *ctx, const NsLogRecord *record, struct slice bytes);
+/* Visit one encoded record; all intact ones that @from keeps. -ERR_CORRUPT: a segment cannot be read. */
+MUST_CHECK int write_log_decode(struct slice bytes, log_visit_fn *visit, void *ctx);
+MUST_CHECK int write_log_each(struct volume *v, const struct log_pin *from, log_visit_fn *visit, void *ctx);
+/* Writes the file for the blob of another node's record. */
+MUST_CHECK int write_log_put_blob(struct volume *v, const NsLogRecord *record);
+/* JOB_CHECKPOINT, which is wanted while it has segments. */
+int write_log_checkpoint(struct volume *v);
+bool write_log_has_segments(const struct volume *v);
+
+/* ---- log_copies.c ---- */
+
+/* Encodes @record, and adds it to @batch and to this node's log. Either of @batch and @range may be NULL. */
+MUST_CHECK int write_log_add(struct volume *v, const NsLogRecord *record, struct namespace_reply *batch,
+			     struct log_range *range);
+/* Syncs @range here while the other @logs sync @batch. */
+MUST_CHECK int write_log_replicate(struct volume *v, const struct holders *logs, struct slice batch,
+				   struct log_range range);
+/* Makes a sealed local blob of one block durable in that way, and fills the empty @ret. */
+MUST_CHECK int write_log_blob(struct volume *v, NsBlob *blob, struct holders *ret);
 
 /* ---- collect.c ---- */
 

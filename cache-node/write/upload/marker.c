@@ -33,7 +33,10 @@ int marker_store(struct volume *v, const struct source_writer *w, const char *ke
 
 	if (c->action == NS_ACTION(UNMARK))
 		return source_delete(w, key, &any, err);
-	int r = c->inode ? volume_send(v, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = c->inode}, &root)
+	int r = c->inode       ? volume_send(v, NULL,
+					     (NsRequest){NS_REQUEST(LOOKUP), .inode = c->inode,
+							 .ignores_delegations = true},
+					     &root)
 		: c->uncertain ? 0
 			       : test_deleting(v, w, err);
 	if (r)

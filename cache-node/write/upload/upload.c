@@ -327,8 +327,10 @@ static int make_directory(struct upload *u)
 	struct send_attributes a = {.attributes.metadata = a.metadata};
 	bool is_real = source_capabilities(u->writer.source) & SOURCE_HAS_DIRECTORIES;
 
-	int r = volume_send(u->volume, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = u->change->inode},
-			    &dir);
+	int r = volume_send(
+		u->volume, NULL,
+		(NsRequest){NS_REQUEST(LOOKUP), .inode = u->change->inode, .ignores_delegations = true},
+		&dir);
 	if (r && r != -ESTALE)
 		return r;
 	if (!r && is_real && !(dir->inode->defaults & NS_ATTR(MODE)))

@@ -1,0 +1,41 @@
+/*
+ * delegation - lets a node answer the requests for new files in its own directories (docs/design/delegation.md).
+ */
+#ifndef CACHE_NODE_WRITE_DELEGATION_DELEGATION_H
+#define CACHE_NODE_WRITE_DELEGATION_DELEGATION_H
+
+#include "cache-node/write/staging/staging.h"
+
+/* ---- holder.c ---- */
+
+/* Set up and free v->delegations. 0 or -errno. */
+MUST_CHECK int delegations_open(struct volume *v);
+void delegations_close(struct volume *v);
+
+/* As in struct volume_hooks. The @id 0 recalls any. */
+MUST_CHECK int delegation_answer(struct volume *v, const NsRequest *q, bool is_repeated, NsReply **ret);
+void delegation_recall_own(struct volume *v, uint64_t id);
+int64_t delegation_lease_end(struct volume *v, uint64_t id, const NsReply *reply);
+
+/* Answers a COMMIT with one small, sealed blob that has no holders yet, and makes both durable with one flush. Without a reply,
+ * *ret_recorded says whether the masters will get it all the same, with the copies that could be made. */
+MUST_CHECK NsReply *delegation_commit(struct volume *v, NsRequest q, bool *ret_recorded);
+
+/* Waits until the creation and the attributes of the file @id are durable, or with 0 those of all files. */
+MUST_CHECK int delegation_sync(struct volume *v, uint64_t id);
+
+/* Waits until the masters have all that this node has answered itself. */
+MUST_CHECK int delegation_return_own(struct volume *v);
+
+/* ---- recovery.c ---- */
+
+/* Serves a PEER_LOG_APPEND. */
+MUST_CHECK int delegations_receive(struct volume *v, struct slice batch);
+
+/* After a @poll: requests the next job if that is due. */
+void delegations_tend(struct volume *v, const NsReply *poll);
+
+/* JOB_TAKE_OVER: sends the records that holders have left, and reports logs that are gone. */
+int delegations_take_over(struct volume *v);
+
+#endif

@@ -1,0 +1,158 @@
+/*
+ * Decides when a delegation pays, and asks for it. Nothing here can fail a request, which then goes to the masters.
+ */
+#include <errno.h>
+
+#include "cache-node/write/delegation/private.h"
+#include "common/base/mem.h"
+
+#define HELD_MAX        4u /* by all volumes of a worker, each with up to 12 MiB of memory */
+#define DIRECTORIES_MAX 128u
+#define MISSES_MAX      6u /* each doubles the burst that the next delegation needs */
+
+static void note_miss(struct volume_delegations *all)
+{
+	all->misses = MIN(all->misses + 1, MISSES_MAX);
+	all->creates.count = 0;
+}
+
+void delegation_note_end(struct delegation *d)
+{
+	struct volume *v = d->volume;
+
+	ASSERT_LOCKED(&v->delegations->lock);
+	if (d->creates < v->all->config.burst_files)
+		note_miss(v->delegations);
+	else
+		v->delegations->misses = 0;
+	d->state = DELEGATION_ENDED;
+	v->delegations->current = NULL;
+	v->all->delegation_count--;
+}
+
+static bool is_wanted(struct volume *v, uint64_t dir)
+{
+	struct volume_delegations *all = v->delegations;
+
+	LOCK_GUARD(&all->lock);
+	const struct delegation *d = all->current;
+	if (clock_mono_ns() - all->creates.last_ns > NS_PER_S)
+		all->misses = 0;
+	bool is_burst = write_burst_add(&all->creates) > v->all->config.burst_files << all->misses;
+	if (!d)
+		return is_burst;
+	return d->state == DELEGATION_OPEN && !delegated_tree_has(d->tree, dir) &&
+	       d->refused[dir % REFUSALS_MAX] != dir;
+}
+
+/* The kernel has just looked the directory up, so it is cached unless other nodes keep changing it. */
+static bool may_be_granted(struct volume *v, uint64_t dir)
+{
+	CLEANUP(ns_reply_free) NsReply *known = lease_cache_inode(volume_cache(v), dir, false);
+
+	return !known || (known->inode->maker == ns_maker(volume_node(v)) &&
+			  known->inode->entries <= NS_DELEGATED_NAMES_MAX);
+}
+
+/* It has one reference, for its sender. */
+static struct delegation *delegation_new(struct volume *v)
+{
+	struct delegation *d = v->all->delegation_count++ < HELD_MAX ? mem_alloc(sizeof *d) : NULL;
+	struct delegated_tree *tree = d ? delegated_tree_new() : NULL;
+
+	if (!d || !tree) {
+		v->all->delegation_count--;
+		return mem_free(d);
+	}
+	*d = (struct delegation){.sender.run = delegation_run_sender,
+				 .volume = v,
+				 .id = (random_id() & NS_DELEGATION_BITS) | 1,
+				 .session = lease_cache_session(volume_cache(v)),
+				 .restored_ns = volume_totals(v).restored_ns,
+				 .refs = 1,
+				 .tree = tree,
+				 .until_ns = clock_boot_ns() + NS_DELEGATION_NS,
+				 .used_ns = clock_boot_ns(),
+				 .clock_offset_ns = INT64_MIN};
+	list_init(&d->queue);
+	return d;
+}
+
+/* A reference to the delegation that is to get a directory, or NULL. */
+static struct delegation *join_or_make(struct volume *v, bool *ret_is_new)
+{
+	struct volume_delegations *all = v->delegations;
+
+	LOCK_GUARD(&all->lock);
+	*ret_is_new = !all->current;
+	struct delegation *d = all->current = all->current ? all->current : delegation_new(v);
+	if (d && ++d->directories > DIRECTORIES_MAX)
+		delegation_stop(d);
+	if (!d || (!*ret_is_new && d->state != DELEGATION_OPEN))
+		return NULL;
+	d->refs++;
+	return d;
+}
+
+/* All logs learn of it before the masters do, so a log that lacks it has been lost. */
+static int begin_logs(struct delegation *d)
+{
+	struct volume *v = d->volume;
+	NsLogRecord begin = {NS_INIT(log_record), .delegation = d->id};
+	struct namespace_reply batch = {0};
+	struct log_range range = {0};
+	int r = replicas_choose(v, d->id, &d->logs);
+
+	if (!r)
+		r = write_log_add(v, &begin, &batch, NULL);
+	begin.is_holder = true;
+	begin.boot = v->all->boot;
+	if (!r)
+		r = write_log_add(v, &begin, NULL, &range);
+	if (!r)
+		r = write_log_replicate(v, &d->logs, (struct slice){batch.bytes, batch.len}, range);
+	(void)mem_free(batch.bytes);
+	return r;
+}
+
+static void ask_for(struct delegation *d, uint64_t dir)
+{
+	CLEANUP(ns_reply_free) NsReply *grant = NULL;
+	int64_t asked_ns = clock_boot_ns();
+	int r = volume_send(d->volume, &(struct volume_once){0},
+			    (NsRequest){NS_REQUEST(DELEGATE), .delegation = d->id, .inode = dir,
+					.logs = d->logs.names, .n_logs = d->logs.count},
+			    &grant);
+
+	LOCK_GUARD(&d->volume->delegations->lock);
+	if (r && grant && d->state == DELEGATION_OPEN) {
+		d->refused[dir % REFUSALS_MAX] = dir;
+	} else if (r || delegated_tree_add(d->tree, grant) != 0) {
+		delegation_stop(d);
+	} else if (d->state < DELEGATION_ENDING) {
+		d->state = DELEGATION_OPEN;
+		d->until_ns = MIN(d->until_ns, asked_ns + grant->lifetime_ns);
+		d->clock_offset_ns = MAX(d->clock_offset_ns, grant->now_ns - clock_boot_ns());
+	}
+}
+
+void delegation_consider(struct volume *v, uint64_t dir)
+{
+	bool is_new;
+
+	if (v->all->config.without_delegation || v->format < 3 || volume_writes_through(v) ||
+	    !is_wanted(v, dir) || !lease_cache_session(volume_cache(v)) || !may_be_granted(v, dir) ||
+	    !replicas_pool(v).has_self || volume_is_nearly_full(v))
+		return;
+	CLEANUP(delegation_unref) struct delegation *d = join_or_make(v, &is_new);
+	if (!d)
+		return;
+	if (is_new)
+		write_log_pin(v, &d->pin, false);
+	if (!is_new || begin_logs(d) == 0)
+		ask_for(d, dir);
+	else
+		delegation_recall_own(v, d->id);
+	if (is_new)
+		blocking_pool_add(&v->sender, &d->sender);
+}

@@ -1,0 +1,297 @@
+/*
+ * The delegations that this node has only in its log: as a replica, or from a former worker. Once their holder must have stopped
+ * using them, it refuses further records, and sends those that the masters lack.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "cache-node/datasets/removed_nodes.h"
+#include "cache-node/write/delegation/private.h"
+#include "common/base/mem.h"
+
+#define TAKE_OVER_NS            \
+	(NS_DELEGATION_NS * 3 / \
+	 2) /* clocks differ in their rates, and the holder needs a moment to return it */
+
+struct logged {
+	struct list link;
+	uint64_t id;
+	enum { ROLE_REPLICA, ROLE_HOLDER, ROLE_HOLDER_BEFORE_REBOOT } role;
+	bool is_fenced; /* it takes no more records. All that a worker finds at its start are, so this needs no record */
+	int64_t take_over_ns;
+	uint64_t sequence; /* of the last record that this worker has taken */
+	struct log_range range;
+	struct log_pin pin;
+};
+
+static struct logged *find(struct volume_delegations *all, uint64_t id)
+{
+	list_for_each (l, &all->logged)
+		if (LIST_ENTRY(l, struct logged, link)->id == id)
+			return LIST_ENTRY(l, struct logged, link);
+	return NULL;
+}
+
+static void note_first(struct volume_delegations *all)
+{
+	int64_t first_ns = INT64_MAX;
+
+	list_for_each (l, &all->logged)
+		first_ns = MIN(first_ns, LIST_ENTRY(l, struct logged, link)->take_over_ns);
+	all->take_over_ns = list_empty(&all->logged) ? 0 : first_ns;
+}
+
+static struct logged *add(struct volume *v, uint64_t id, bool is_found)
+{
+	struct logged *d = mem_alloc(sizeof *d);
+
+	if (!d)
+		return NULL;
+	*d = (struct logged){.id = id, .is_fenced = is_found, .take_over_ns = clock_mono_ns() + TAKE_OVER_NS};
+	write_log_pin(v, &d->pin, is_found);
+	list_push_back(&v->delegations->logged, &d->link);
+	note_first(v->delegations);
+	return d;
+}
+
+static void forget(struct volume *v, struct logged *d)
+{
+	LOCK_GUARD(&v->delegations->intake);
+	write_log_unpin(v, &d->pin);
+	list_remove(&d->link);
+	(void)mem_free(d);
+	note_first(v->delegations);
+}
+
+void delegations_free_logged(struct volume *v)
+{
+	list_for_each_safe (l, next, &v->delegations->logged)
+		forget(v, LIST_ENTRY(l, struct logged, link));
+}
+
+/* ---- as a replica ---- */
+
+struct intake {
+	struct volume *volume;
+	struct log_range range;
+};
+
+/* A push is repeated after a reconnect. */
+static int take_request(struct intake *in, const NsLogRecord *record, struct slice bytes)
+{
+	struct volume *v = in->volume;
+
+	LOCK_GUARD(&v->delegations->intake);
+	struct logged *d = find(v->delegations, record->delegation);
+	if (!d && !record->sequence)
+		d = add(v, record->delegation, false);
+	if (!d || d->is_fenced || record->sequence > d->sequence + 1)
+		return -ESTALE;
+	int r = !d->range.end || record->sequence > d->sequence ? write_log_append(v, bytes, &d->range) : 0;
+	if (!r)
+		d->sequence = MAX(d->sequence, record->sequence);
+	in->range = d->range;
+	return r;
+}
+
+/* The blob's file comes first, so that the checkpoint of its record includes it. */
+static int take_record(void *intake, const NsLogRecord *record, struct slice bytes)
+{
+	struct intake *in = intake;
+	int r = record->blob ? write_log_put_blob(in->volume, record) : 0;
+
+	if (r)
+		return r;
+	return record->delegation ? take_request(in, record, bytes)
+				  : write_log_append(in->volume, bytes, &in->range);
+}
+
+int delegations_receive(struct volume *v, struct slice batch)
+{
+	struct intake in = {.volume = v};
+	int r = 0;
+
+	volume_poll_soon(v, NS_PER_S);
+	for (struct slice record; !r && batch_next(&batch, &record);)
+		r = write_log_decode(record, take_record, &in);
+	return r ? r : batch.len ? -EBADMSG : write_log_sync(v, in.range);
+}
+
+/* ---- sending what is left ---- */
+
+struct reading {
+	uint64_t id, sequence; /* up to which the masters or `records` have all */
+	uint64_t acknowledged;
+	struct list records;
+};
+
+static int collect_record(void *reading, const NsLogRecord *record, UNUSED struct slice bytes)
+{
+	struct reading *s = reading;
+
+	if (record->delegation != s->id)
+		return 0;
+	s->acknowledged = MAX(s->acknowledged, record->acknowledged);
+	if (record->sequence != s->sequence + 1 || !record->request.len)
+		return 0;
+	struct record *r = record_new(record->request.len);
+	if (!r)
+		return -ENOMEM;
+	memcpy(r->request, record->request.data, r->len);
+	r->sequence = ++s->sequence;
+	r->has_blob = record->blob != NULL;
+	list_push_back(&s->records, &r->link);
+	return 0;
+}
+
+/* -ERR_CORRUPT if this log lacks a record that may have been acknowledged. */
+static int send_from_log(struct volume *v, const struct logged *d, uint64_t applied)
+{
+	struct reading s = {.id = d->id, .sequence = applied, .acknowledged = d->sequence};
+
+	list_init(&s.records);
+	(void)!write_log_sync(v, d->range); /* if that fails, its last records were not acknowledged */
+	int r = write_log_each(v, &d->pin, collect_record, &s);
+	if (!r)
+		r = records_send(v, &s.records, d->role == ROLE_HOLDER ? s.acknowledged : UINT64_MAX);
+	list_for_each_safe (l, next, &s.records)
+		record_free(v, LIST_ENTRY(l, struct record, link));
+	repair_request(v);
+	return !r && s.acknowledged > s.sequence ? -ERR_CORRUPT : r;
+}
+
+/* After a takeover, the further records of the holder matter only to the processes that still wait for them. */
+static int settle(struct volume *v, struct logged *d)
+{
+	CLEANUP(ns_reply_free) NsReply *poll = NULL;
+	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(POLL), .delegation = d->id}, &poll);
+	const NsDelegation *known = !r && poll->n_delegations ? poll->delegations[0] : NULL;
+	bool lacks_records = known && known->state != NS_DELEGATION(RETURNED) &&
+			     (known->state != NS_DELEGATION(TAKEN_OVER) || d->role == ROLE_HOLDER);
+
+	if (lacks_records)
+		r = send_from_log(v, d, known->sequence);
+	if (!r && (lacks_records || d->role != ROLE_REPLICA))
+		r = delegation_send_return(v, d->id, d->sequence);
+	if (r == -ERR_CORRUPT)
+		(void)volume_fail(v, "the log of staged data is damaged",
+				  "another node has to send its copy");
+	else if (r)
+		return r;
+	forget(v, d);
+	return 0;
+}
+
+/* The next one that is due: for the job, or for the recovery that requests wait for. Only the caller removes it. */
+static struct logged *fence_next(struct volume *v, bool for_job)
+{
+	LOCK_GUARD(&v->delegations->intake);
+	list_for_each (l, &v->delegations->logged) {
+		struct logged *d = LIST_ENTRY(l, struct logged, link);
+		if ((d->role != ROLE_HOLDER) != for_job || (for_job && clock_mono_ns() < d->take_over_ns))
+			continue;
+		d->is_fenced = true;
+		return d;
+	}
+	return NULL;
+}
+
+static bool has_log_of(struct volume_delegations *all, uint64_t id)
+{
+	(void)pthread_mutex_lock(&all->intake);
+	bool is_logged = find(all, id) != NULL;
+	(void)pthread_mutex_unlock(&all->intake);
+
+	LOCK_GUARD(&all->lock);
+	return is_logged || (all->current && all->current->id == id);
+}
+
+static int report_missing_logs(struct volume *v, const NsDelegation *d)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	char *gone[NS_HOLDERS_MAX];
+	NsRequest q = {NS_REQUEST(RETURN), .delegation = d->id, .gone = gone};
+
+	for (size_t i = 0; i < MIN(d->n_logs, NS_HOLDERS_MAX); i++) {
+		int64_t age_ns;
+		if (strcmp(d->logs[i], volume_node(v)) == 0
+			    ? !has_log_of(v->delegations, d->id)
+			    : datasets_node_is_gone(v->all->config.datasets, d->logs[i], &age_ns) == 1)
+			gone[q.n_gone++] = d->logs[i];
+	}
+	return q.n_gone ? volume_send(v, NULL, q, &reply) : 0;
+}
+
+int delegations_take_over(struct volume *v)
+{
+	CLEANUP(ns_reply_free) NsReply *poll = NULL;
+	int r = 0;
+
+	for (struct logged *d; !r && (d = fence_next(v, true));)
+		r = settle(v, d);
+	if (!r)
+		r = volume_send(v, NULL, (NsRequest){NS_REQUEST(POLL)}, &poll);
+	for (size_t i = 0; !r && i < poll->n_delegations; i++)
+		r = report_missing_logs(v, poll->delegations[i]);
+	return r;
+}
+
+void delegations_tend(struct volume *v, const NsReply *poll)
+{
+	int64_t due_ns = v->delegations->take_over_ns;
+
+	if (poll->n_delegations || (due_ns && clock_mono_ns() >= due_ns))
+		job_request(v, JOB_TAKE_OVER);
+}
+
+/* ---- at the start of a worker ---- */
+
+static void run_recovery(struct work_item *work)
+{
+	struct volume *v = CONTAINER_OF(work, struct volume_delegations, recovery)->volume;
+	struct wait w = wait_begin(v, EVENT_NONE, INT64_MAX / 2);
+
+	for (struct logged *d; (d = fence_next(v, false));)
+		if (settle(v, d) != 0 && wait_next(&w) != 0)
+			return;
+	v->delegations->is_recovering = false;
+	wait_signal(v, EVENT_DELEGATION);
+}
+
+static int note_found(void *volume, const NsLogRecord *record, UNUSED struct slice bytes)
+{
+	struct volume *v = volume;
+	struct logged *d = find(v->delegations, record->delegation);
+
+	if (d && record->returned)
+		forget(v, d);
+	if (!record->delegation || record->sequence || record->returned || d)
+		return 0;
+	d = add(v, record->delegation, true);
+	if (d && record->is_holder)
+		d->role = record->boot == v->all->boot ? ROLE_HOLDER : ROLE_HOLDER_BEFORE_REBOOT;
+	/* After a power cut, a damaged last record looks like an unsynced one, so a replica gets the first turn. */
+	if (d && d->role == ROLE_HOLDER_BEFORE_REBOOT)
+		d->take_over_ns += volume_spec(v)->write.replicas > 1 ? NS_DELEGATION_NS : -TAKE_OVER_NS;
+	note_first(v->delegations);
+	return d ? 0 : -ENOMEM;
+}
+
+int delegations_recover(struct volume *v)
+{
+	struct volume_delegations *all = v->delegations;
+	struct log_pin start;
+
+	write_log_pin(v, &start, true);
+	int r = write_log_each(v, &start, note_found, v);
+	write_log_unpin(v, &start);
+	if (r == -ERR_CORRUPT) { /* the masters learn that this node lacks those logs */
+		delegations_free_logged(v);
+		return 0;
+	}
+	all->is_recovering = !r && fence_next(v, false);
+	all->recovery.run = run_recovery;
+	if (all->is_recovering)
+		blocking_pool_add(&v->sender, &all->recovery);
+	return r;
+}

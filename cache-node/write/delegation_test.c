@@ -1,0 +1,416 @@
+/*
+ * Delegations and the write-ahead log in the simulated world: node 0 writes small files without pause, and node 1 is its replica.
+ */
+#include "cache-node/write/lost.h"
+#include "cache-node/write/test_faults.h"
+#include "cache-node/write/test_power.h"
+
+#define FILES_MAX           120u
+#define FILES_PER_DIRECTORY 25u
+
+static struct {
+	bool acknowledged[FILES_MAX];
+	unsigned begun, ended, limit;
+	bool must_succeed;
+	struct fiber *writer;
+} job;
+
+static struct text directory_of(unsigned file)
+{
+	return file < FILES_PER_DIRECTORY ? text_of("out") : text_of("out/d%u", file / FILES_PER_DIRECTORY);
+}
+
+static struct text path_of(unsigned file)
+{
+	return text_of("%s/f%u", directory_of(file).s, file);
+}
+
+static struct text content_of(unsigned file)
+{
+	return file % 7 == 6 ? (struct text){""} : text_of("content %u", file);
+}
+
+static int write_new(struct volume *v, const char *path, const char *text)
+{
+	struct volume_file *f = NULL;
+	int r = create_file(v, path, &f);
+
+	if (r)
+		return traced(r, "create", path, "");
+	r = append(f, text);
+	fiber_sleep((int64_t)below(NS_PER_MS));
+	if (!r)
+		r = volume_sync_closed(f);
+	volume_close(f, true);
+	return traced(r, "write", path, text);
+}
+
+/* Every third file is written as rsync does it. */
+static void *write_files(UNUSED void *arg)
+{
+	struct volume *v = enter(0);
+	NsInode dir;
+
+	while (job.begun < job.limit) {
+		unsigned i = job.begun++;
+		const struct text path = path_of(i), first = i % 3 ? path : text_of("%s.new", path.s);
+		int r = find(v, directory_of(i).s, &dir) == -ENOENT ? make_directory(v, directory_of(i).s)
+								    : 0;
+		if (!r)
+			r = write_new(v, first.s, content_of(i).s);
+		if (!r && i % 3 == 0)
+			r = rename_path(v, first.s, path.s);
+		require(!r || !job.must_succeed, "writing %s failed: %s", path.s, err_text(r));
+		job.acknowledged[i] = !r;
+		job.ended = i + 1;
+	}
+	return NULL;
+}
+
+/* Returns somewhere within the next few files. */
+static void keep_writing(void)
+{
+	fibers.current->group = 0;
+	job.limit = MIN(job.begun + 20, FILES_MAX);
+	if (!job.writer || !job.writer->alive)
+		job.writer = fiber_start(1, write_files, NULL);
+	for (unsigned until = job.begun + 3 + (unsigned)below(8); job.writer->alive && job.begun < until;)
+		fiber_sleep((int64_t)below(world.nodes[0].cut_off_until_ns > fibers.now_ns ? NS_PER_S
+											   : 5 * NS_PER_MS));
+}
+
+static void start(uint32_t replicas)
+{
+	NsInode n;
+
+	world.spec.write.mode = WRITE_BACK;
+	world.spec.write.replicas = replicas;
+	world.one_lost_reply_in = 200;
+	world.on_sync = power_note_sync;
+	world_use_delegations();
+	for (unsigned i = 0; i < NODES; i++)
+		(void)find(enter(i), "out", &n);
+	fiber_sleep(NS_PER_S); /* both have a session by then */
+	require(make_directory(enter(0), "out") == 0, "mkdir failed");
+}
+
+static void require_file(unsigned node, unsigned file)
+{
+	struct text read = {""};
+
+	if (!job.acknowledged[file])
+		return;
+	int r = read_file(enter(node), path_of(file).s, &read);
+	require(!r && strcmp(read.s, content_of(file).s) == 0,
+		"node %u reads the closed file %s as \"%s\": %s", node, path_of(file).s, read.s, err_text(r));
+}
+
+static void require_stored(unsigned count)
+{
+	for (unsigned i = 0; i < count; i++) {
+		const struct object *o = object_at(path_of(i).s);
+		require(!job.acknowledged[i] || (o && strcmp(o->text, content_of(i).s) == 0),
+			"the store lacks the closed file %s", path_of(i).s);
+	}
+}
+
+static NsReply *ask_replica(NsRequest q)
+{
+	NsReply *reply = NULL;
+
+	require(volume_send(enter(1), NULL, q, &reply) == 0, "a request failed");
+	return reply;
+}
+
+/* A flush on the other node covers all files that were closed before it began. */
+static void flush_and_verify(void)
+{
+	unsigned closed = job.ended;
+	CLEANUP(ns_reply_free) NsReply *begun = ask_replica((NsRequest){NS_REQUEST(FLUSH)});
+
+	for (bool pending = true; pending; fiber_sleep(NS_PER_S / 2)) {
+		CLEANUP(ns_reply_free)
+		NsReply *now = ask_replica((NsRequest){NS_REQUEST(FLUSHED), .time_ns = begun->now_ns});
+		pending = now->pending;
+		require(fibers.now_ns - begun->now_ns < 300 * NS_PER_S, "the flush never ends: %s",
+			now->n_changes ? now->changes[0]->message : "");
+	}
+	require_stored(closed);
+}
+
+static void finish(void)
+{
+	fibers.current->group = 0;
+	fiber_join(job.writer);
+	flush_and_verify();
+	for (unsigned i = 0; i < job.ended; i++)
+		require_file(world.nodes[0].is_away ? 1 : i % NODES, i);
+}
+
+/* ---- scenarios ---- */
+
+static void undisturbed_burst(void)
+{
+	start(1 + (uint32_t)below(2));
+	world.one_lost_reply_in = UINT64_MAX;
+	job.must_succeed = true;
+	job.limit = 1;
+	(void)write_files(NULL);
+	uint64_t calls = world.calls, flushes = power.flushes;
+	job.limit = FILES_MAX;
+	fiber_join(job.writer = fiber_start(1, write_files, NULL));
+	calls = world.calls - calls;
+	flushes = (power.flushes - flushes) / world.spec.write.replicas;
+	require(calls <= FILES_MAX / 5, "%" PRIu64 " calls to the masters", calls);
+	require(flushes <= FILES_MAX * 6 / 5 + FILES_MAX / 3, "%" PRIu64 " flushes for each copy", flushes);
+	require(!count_objects(NULL), "an upload has not yielded to the burst");
+	finish();
+	fiber_sleep(20 * NS_PER_S);
+	require(!volume_local_bytes(enter(0)) && !volume_local_bytes(enter(1)), "blobs or logs are left");
+}
+
+static void second_node_looks(void)
+{
+	struct volume_file *f;
+	NsInode n;
+
+	start(2);
+	job.must_succeed = true;
+	for (unsigned round = 0; round < 6; round++) {
+		unsigned awaited = MIN(job.begun + 4, FILES_MAX - 1);
+		(void)find(enter(1), path_of(awaited).s, &n); /* it may cache that this is absent */
+		keep_writing();
+		if (below(4) == 0)
+			elect_leader();
+		unsigned last = job.ended - 1;
+		if (below(2))
+			require(create_file(enter(1), path_of(last).s, &f) == -EEXIST, "%s was created twice",
+				path_of(last).s);
+		require_file(1, awaited);
+		require_file(1, last);
+	}
+	finish();
+}
+
+static void cause_fault(void)
+{
+	unsigned node = below(3) == 0;
+
+	switch (below(6)) {
+	case 0:
+		node_restart(node);
+		break;
+	case 1:
+		power_cut(1u << node);
+		break;
+	case 2:
+		power_cut(3);
+		break;
+	case 3:
+		fibers.frozen_until_ns[1 + node] = fibers.now_ns + (int64_t)below(20 * NS_PER_S);
+		break;
+	case 4:
+		world.nodes[0].cut_off_until_ns = fibers.now_ns + (int64_t)below(20 * NS_PER_S);
+		break;
+	default:
+		elect_leader();
+	}
+}
+
+static void faults_during_burst(void)
+{
+	start(1 + (below(3) != 0));
+	for (unsigned round = 0; round < 5; round++) {
+		keep_writing();
+		cause_fault();
+		fiber_sleep((int64_t)below(below(2) ? 20 * NS_PER_MS : 10 * NS_PER_S));
+		if (below(2))
+			require_file(1, job.ended - 1);
+	}
+	finish();
+}
+
+static void lose_holder(void)
+{
+	fibers_kill(1);
+	world.nodes[0].is_away = true;
+}
+
+/* It may first stall, and come back after the takeover, with only its replica in reach. */
+static void holder_never_returns(void)
+{
+	start(2);
+	keep_writing();
+	if (below(2)) {
+		world.nodes[0].cut_off_until_ns = INT64_MAX;
+		fibers.frozen_until_ns[1] = fibers.now_ns + 5 * NS_PER_S + (int64_t)below(10 * NS_PER_S);
+		fiber_sleep(16 * NS_PER_S);
+	}
+	lose_holder();
+	require_file(1, job.ended - 1);
+	finish();
+}
+
+static void holder_stalls(void)
+{
+	start(2);
+	job.must_succeed = true;
+	keep_writing();
+	fibers.frozen_until_ns[1] = fibers.now_ns + 20 * NS_PER_S;
+	require_file(1, job.ended - 1);
+	require(fibers.now_ns < fibers.frozen_until_ns[1], "the replica has not taken over");
+	finish();
+}
+
+static void check_commit_file(UNUSED const struct object *former)
+{
+	const struct object *o = object_at("_SUCCESS");
+
+	require_stored(o ? (unsigned)strtoul(o->text, NULL, 10) : 0);
+}
+
+static void commit_by_second_node(void)
+{
+	start(2);
+	world.check = check_commit_file;
+	keep_writing();
+	world.nodes[0].cut_off_until_ns = fibers.now_ns + (int64_t)below(20 * NS_PER_S);
+	fiber_sleep(10 * NS_PER_MS);
+	if (below(4) == 0)
+		flush_and_verify();
+	require(write_new(enter(1), "_SUCCESS", text_of("%u", job.ended).s) == 0, "the commit failed");
+	finish();
+	require(object_at("_SUCCESS"), "the commit file is not stored");
+}
+
+static int note_lost(void *found, const char *path, UNUSED uint64_t size, UNUSED bool removed)
+{
+	*(bool *)found |= strcmp(path, "out/.") == 0;
+	return 0;
+}
+
+static void only_log_is_lost(void)
+{
+	bool is_named = false;
+	struct text old;
+	NsInode n;
+
+	start(1);
+	world.one_lost_reply_in = UINT64_MAX;
+	require(write_new(enter(1), "out/old", "old") == 0, "the first job failed");
+	keep_writing();
+	lose_holder();
+	require(write_new(enter(1), "_SUCCESS", "done") == 0, "the commit failed");
+	require(find(enter(1), "out/absent", &n) == -EIO, "the directory looks complete");
+	world.nodes[0].gone_ns = fibers.now_ns;
+	fiber_sleep(60 * NS_PER_S);
+	require(find(enter(1), "out/absent", &n) == -EIO && !object_at("_SUCCESS"), "the job looks complete");
+	require(read_file(enter(1), "out/old", &old) == 0, "an older file is unavailable");
+	require(volume_each_lost(enter(1), false, note_lost, &is_named, NULL) == 0 && is_named,
+		"the directory is not listed as lost");
+
+	require(make_directory(enter(1), "next") == 0 && write_new(enter(1), "next/_SUCCESS", "done") == 0,
+		"the next job failed");
+	fiber_sleep(60 * NS_PER_S);
+	require(object_at("next/_SUCCESS"), "the bucket does not advance");
+	(void)ns_reply_free(ask_replica((NsRequest){NS_REQUEST(DISCARD), .path = ns_text("out/.")}));
+	require(find(enter(1), "out/absent", &n) == -ENOENT, "the directory stays unavailable");
+}
+
+static void restore_during_burst(void)
+{
+	start(2);
+	keep_writing();
+	struct kv *backup = copy_of_records();
+	keep_writing();
+	CHECK(namespace_restore(backup, NAMESPACE, fibers.now_ns) == 0);
+	world.kv = backup;
+	elect_leader();
+	fiber_join(job.writer);
+	fiber_sleep(60 * NS_PER_S);
+
+	for (unsigned i = 0; i < job.ended; i++) {
+		const struct text content = content_of(i);
+		require(!job.acknowledged[i] || !*content.s || count_objects(content.s) ||
+				has_orphan(content.s),
+			"%s is neither stored nor an orphan", path_of(i).s);
+		job.acknowledged[i] = false;
+	}
+	job.must_succeed = true;
+	keep_writing();
+	finish();
+}
+
+static void burst_beyond_quota(void)
+{
+	const uint64_t quota = 8u << 10;
+
+	start(1);
+	client_set_metadata_quota(enter(0), quota);
+	for (unsigned i = 0; i < 40; i++) {
+		struct volume_file *f;
+		if (create_file(enter(0), text_of("out/%u", i).s, &f) == 0)
+			volume_close(f, true);
+	}
+	fiber_sleep(NS_DELEGATION_NS);
+	require(volume_totals(enter(0)).files < 20, "the metadata quota was exceeded");
+}
+
+/* The name of an open file is lost in a takeover, and then a copy cannot be made. */
+static void scratch_reports_failures(void)
+{
+	struct volume_file *first, *second;
+
+	world.spec.source_count = 0;
+	start(2);
+	world.spec.write.mode = WRITE_SCRATCH;
+	require(create_file(enter(0), "out/lock", &first) == 0, "the first create failed");
+	fibers.frozen_until_ns[1] = fibers.now_ns + 20 * NS_PER_S;
+	int other = create_file(enter(1), "out/lock", &second);
+	(void)enter(0);
+	fiber_sleep(NS_PER_S);
+	require(!volume_sync_closed(first) != !other, "the lock file has not exactly one owner");
+
+	fiber_sleep(NS_DELEGATION_NS);
+	require(create_file(enter(0), "out/data", &first) == 0 && append(first, "data") == 0,
+		"the write failed");
+	world.nodes[1].is_down = true;
+	require(volume_sync_closed(first) == -EIO, "close succeeded with one copy");
+}
+
+#define SCENARIO(name, scenario, count)              \
+	static void name(UNUSED void **state)        \
+	{                                            \
+		run_some_schedules(scenario, count); \
+	}
+
+SCENARIO(a_burst_needs_few_calls_and_flushes, undisturbed_burst, SCHEDULES / 15)
+SCENARIO(another_node_sees_each_closed_file, second_node_looks, SCHEDULES / 7)
+SCENARIO(closed_files_survive_kills_power_cuts_and_partitions, faults_during_burst, SCHEDULES / 3)
+SCENARIO(the_replica_takes_over_from_a_lost_holder, holder_never_returns, SCHEDULES / 4)
+SCENARIO(a_stalled_holder_goes_on_after_a_takeover, holder_stalls, SCHEDULES / 7)
+SCENARIO(commit_files_and_flushes_wait_for_queued_files, commit_by_second_node, SCHEDULES / 7)
+SCENARIO(a_directory_without_a_log_never_looks_complete, only_log_is_lost, SCHEDULES / 15)
+SCENARIO(quotas_hold_in_a_burst, burst_beyond_quota, 1)
+SCENARIO(close_fails_without_the_name_or_the_copies, scratch_reports_failures, SCHEDULES / 15)
+SCENARIO(a_restore_ends_delegations_and_keeps_their_data, restore_during_burst, SCHEDULES / 15)
+
+int main(int argc, char **argv)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(a_burst_needs_few_calls_and_flushes),
+		cmocka_unit_test(another_node_sees_each_closed_file),
+		cmocka_unit_test(closed_files_survive_kills_power_cuts_and_partitions),
+		cmocka_unit_test(the_replica_takes_over_from_a_lost_holder),
+		cmocka_unit_test(a_stalled_holder_goes_on_after_a_takeover),
+		cmocka_unit_test(commit_files_and_flushes_wait_for_queued_files),
+		cmocka_unit_test(a_directory_without_a_log_never_looks_complete),
+		cmocka_unit_test(quotas_hold_in_a_burst),
+		cmocka_unit_test(close_fails_without_the_name_or_the_copies),
+		cmocka_unit_test(a_restore_ends_delegations_and_keeps_their_data),
+	};
+
+	if (argc > 1)
+		cmocka_set_test_filter(argv[1]);
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
