@@ -492,6 +492,7 @@ row("write-first-open", "first open and read among 10 M keys of a directory", "1
 for _workload in "stat", "open", "tar", "small":
     row(f"write-{_workload}-copies", f"as write-{_workload}, with two copies", "one copy", None, None, by_name=True)(
         functools.partial(metadata.compared, _workload, "two", "one"))
+for _workload in "stat", "open", "small":
     row(f"write-{_workload}-moosefs", f"as write-{_workload}", "MooseFS with its defaults", None, None, unit="x", by_name=True)(
         functools.partial(metadata.compared, _workload, "one", "moosefs"))
 

@@ -10,8 +10,8 @@ import time
 from typing import Any
 
 import back_pressure
+import fast_writes
 import machine
-import metadata
 import progress
 import writes
 from context import Context
@@ -85,10 +85,10 @@ def master_cpu(ctx: Context) -> Figure:
 
 def register(row: Any) -> None:
     progress.register(row)
+    fast_writes.register(row)
     row("write-waiting", "time of a cached read while 200 writers wait for room", "on the idle mount", 3, 1.2, False, "x")(
         back_pressure.read_beside_writers)
-    for workload, compare in (("back", writes.write_back_of_release), ("checkpoint", writes.checkpoint_of_release),
-                              ("small", writes.small_of_release), ("tar", metadata.tar_of_release)):
+    for workload, compare in (("back", writes.write_back_of_release), ("checkpoint", writes.checkpoint_of_release)):
         row(f"write-{workload}-previous", f"as write-{workload}", "release 88e1644", 0.95, 1.0, by_name=True)(
             functools.partial(compare, release="88e1644"))
     row("write-overwrite", "most staged bytes while a Scratch file is overwritten in place", "its size", 2, 1.3, False, "x", by_name=True)(
