@@ -81,7 +81,7 @@ def folders_above(path):
 
 
 def tree_of_rule(listing):
-    """(files as {path: key}, folders) of {key: size}, by docs/guides/sources.md and nothing of ours. All are bytes."""
+    """(files as {path: key}, folders) of {key: size}, by docs/formats/names.md and nothing of ours. All are bytes."""
     keys = {os.fsencode(key): size for key, size in listing.items()}
     folders = {path_of_rule(key[:-1]) for key, size in keys.items() if key.endswith(b"/") and not size}
     files = {path_of_rule(key): key for key, size in keys.items() if size or not key.endswith(b"/")}

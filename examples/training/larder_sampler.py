@@ -1,4 +1,7 @@
-"""A PyTorch sampler that tells a Larder mount what the job will read next. See docs/guides/read-order.md."""
+"""A PyTorch sampler that tells a Larder mount what the job will read next. See docs/guides/read-order.md.
+
+The ioctl is described in docs/formats/read-order.md.
+"""
 import errno
 import fcntl
 import os
