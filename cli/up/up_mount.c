@@ -277,6 +277,8 @@ static int publish(struct up *u, const struct record_target *t, bool check_store
 	const uint32_t uid = sudo_caller_uid(), *overlay_uid = u->o->overlay_bytes ? &uid : NULL;
 	char source[sizeof OVERLAY_MARK + sizeof u->run];
 	struct mount_entry m;
+
+	CHECK(t);
 	int r = node_publish(u->node, t->dataset, t->target, check_store, overlay_uid, ret, err);
 
 	if (r == -EBUSY && overlay_uid && is_lost(u, t->target) &&
