@@ -484,8 +484,10 @@ void ns_op_poll(struct txn *t)
 {
 	struct scan s = scan_prefix(key_table(t, TABLE_AGE));
 
-	t->reply.oldest_ns = scan_next(t, &s) ? (int64_t)key_number(&s.at, 0) : 0;
-	t->reply.due_ns = change_next_due(t, &s);
+	if (t->totals->changes) { /* even a search that finds nothing visits each level of the database */
+		t->reply.oldest_ns = scan_next(t, &s) ? (int64_t)key_number(&s.at, 0) : 0;
+		t->reply.due_ns = change_next_due(t, &s);
+	}
 	t->reply.count = txn_get_number(t, key_id(t, TABLE_HOLDER, key_hash(t->q->node)));
 	delegations_report(t);
 }
