@@ -27,7 +27,7 @@ static struct text path_of(unsigned file)
 
 static struct text content_of(unsigned file)
 {
-	return file % 7 == 6 ? (struct text){""} : text_of("content %u", file);
+	return file % 7 == 6 ? text_of("%s", "") : text_of("content %u", file);
 }
 
 static int write_new(struct volume *v, const char *path, const char *text)

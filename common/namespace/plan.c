@@ -164,7 +164,7 @@ NsChange *plan_last_awaited(struct txn *t, NsChange *c)
 
 	end = end ? end : c;
 	const NsInode *n = t->totals->delegations ? change_target(t, end) : NULL;
-	NsChange *placeholder = delegation_covers(t, n) && !S_ISDIR(n->mode)
+	NsChange *placeholder = n && delegation_covers(t, n) && !S_ISDIR(n->mode)
 					? delegation_placeholder_above(t, end->path)
 					: NULL;
 	return placeholder ? placeholder : end;

@@ -280,10 +280,10 @@ static bool send_rest(struct delegation *d, struct list *records)
 		repair_request(v);
 	else if (durable)
 		repair_check_holders(v, &d->logs);
+	const NsLogRecord returned = {NS_INIT(log_record), .delegation = d->id, .returned = true};
+	struct log_range unsynced = {0};
 	if (durable) /* this only spares the next worker a request */
-		(void)!write_log_add(
-			v, &(NsLogRecord){NS_INIT(log_record), .delegation = d->id, .returned = true}, NULL,
-			&(struct log_range){0});
+		(void)!write_log_add(v, &returned, NULL, &unsynced);
 	return true;
 }
 
