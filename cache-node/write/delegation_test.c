@@ -303,6 +303,9 @@ static void only_log_is_lost(void)
 	require(write_new(enter(1), "_SUCCESS", "done") == 0, "the commit failed");
 	require(find(enter(1), "out/absent", &n) == -EIO, "the directory looks complete");
 	world.nodes[0].gone_ns = fibers.now_ns;
+	require(find(enter(1), "out/other", &n) == -EIO &&
+			fibers.now_ns - world.nodes[0].gone_ns < 10 * NS_PER_S,
+		"the waits add up");
 	fiber_sleep(60 * NS_PER_S);
 	require(find(enter(1), "out/absent", &n) == -EIO && !object_at("_SUCCESS"), "the job looks complete");
 	require(read_file(enter(1), "out/old", &old) == 0, "an older file is unavailable");

@@ -253,8 +253,10 @@ static int await_turn(struct volume *v, struct wait *w, const NsReply *reply)
 
 	if (d) {
 		v->hooks->recall_delegation(v, d->id);
+		/* All calls share one wait for a silent holder. Time without the masters does not count. */
+		int64_t silent_ns = MIN(reply->now_ns - d->granted_ns, client_contact_ns(v));
 		w->deadline_ns =
-			w->began_ns +
+			clock_mono_ns() - silent_ns +
 			MAX(STALL_TIMEOUT_NS, volume_current_waiter() ? v->all->config.masters_wait_ns : 0);
 	}
 	int r = wait_next(w);
