@@ -82,7 +82,8 @@ static int keep_if_ours(void *list, cJSON *object)
 	return !is_ours || json_put(list, NULL, cJSON_Duplicate(object, true)) ? 0 : -ENOMEM;
 }
 
-static int add_claims(const struct operator_config *c, int fd, uint64_t *ret_bytes, struct err *err)
+/* Hands the caller one list of Larder's volumes and claims. */
+static int list_claims(const struct operator_config *c, cJSON **ret, struct err *err)
 {
 	static const enum kind kinds[] = {KIND_VOLUME, KIND_ANY_CLAIM};
 	CLEANUP(kube_json_free) cJSON *objects = cJSON_CreateArray();
@@ -94,8 +95,7 @@ static int add_claims(const struct operator_config *c, int fd, uint64_t *ret_byt
 		r = reflector_list(kube, &(struct key){.kind = kinds[i]}, false, keep_if_ours, objects,
 				   version, err);
 	if (!r)
-		r = backup_file_add_claims(fd, objects, objects, err);
-	*ret_bytes = (uint64_t)lseek(fd, 0, SEEK_END);
+		*ret = TAKE(objects);
 	return r;
 }
 
@@ -215,6 +215,8 @@ int backup_run(const struct operator_config *c, const char *source, uint64_t kee
 	CLEANUP(source_free) struct source *store = NULL;
 	struct source_body body = {.read = read_body, .ctx = &fd};
 	struct source_object stored;
+	CLEANUP(kube_json_free) cJSON *claims = NULL;
+	struct err why = {0};
 	uint64_t cluster = 0;
 
 	if (fd < 0 || unlink(path) != 0)
@@ -224,8 +226,11 @@ int backup_run(const struct operator_config *c, const char *source, uint64_t kee
 		r = open_store(loop, source, &store, err);
 	if (!r)
 		r = fetch(c, fd, &cluster, &body.size, err);
-	if (!r && c->kubernetes.server)
-		r = add_claims(c, fd, &body.size, err);
+	int list_error = !r && c->kubernetes.server ? list_claims(c, &claims, &why) : 0;
+	if (claims) {
+		r = backup_file_add_claims(fd, claims, claims, err);
+		body.size = (uint64_t)lseek(fd, 0, SEEK_END);
+	}
 	if (r)
 		return r;
 	const struct source_writer writer = {.source = store};
@@ -234,5 +239,8 @@ int backup_run(const struct operator_config *c, const char *source, uint64_t kee
 	if (r)
 		return r;
 	log_write(LOG_INFO, "stored a backup", LOG_STR("name", &name[0]), LOG_INT("bytes", body.size), NULL);
+	if (list_error) /* the older backups have the claims, so they stay */
+		return err_set(err, list_error, "%s is stored, but without claims: %s", name,
+			       err_words(&why, list_error));
 	return delete_old(&writer, name, keep, err);
 }

@@ -12,6 +12,7 @@
 #include "cli/output/terminal.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/kube/saved_claims.h"
 #include "common/master/backup_file.h"
 
 #define MASTERS      "statefulset/larder-master"
@@ -337,7 +338,14 @@ static int restore_claim(const struct installation *in, const cJSON *present, co
 
 	if (json_at(volume_now, "spec.claimRef.uid"))
 		return 0;
+	if (volume_now && !json_is(volume_now, "spec.csi.driver", VOLUME_DRIVER))
+		return err_set(err, -EEXIST, "a volume of other storage has the name of its volume");
 	int r = volume_now ? 0 : create(in, home, volume, err);
+	if (!r && !volume_now && json_is(volume, "spec.csi.volumeAttributes." VOLUME_ON_DELETE, "delete"))
+		term_line(
+			stderr,
+			"volume %s has the reclaim policy Retain; set Delete only if no other cluster uses its files",
+			json_text(volume, "metadata.name"));
 	if (!r && *bound && !json_is(volume, "metadata.name", bound))
 		return err_set(err, -EEXIST,
 			       "it has a new volume; delete it and create it again to get the former one");
@@ -359,7 +367,10 @@ static int restore_claims(const struct installation *in, int fd, struct err *err
 	}
 	json_for_each (one, present ? saved : NULL) {
 		struct err why = {0};
-		int failure = restore_claim(in, present, one, &why);
+		CLEANUP(cJSON_Delete) cJSON *checked = NULL;
+		int failure = saved_claims_rebuild(one, &checked, &why);
+		if (!failure)
+			failure = restore_claim(in, present, checked, &why);
 		if (!failure)
 			continue;
 		term_line(stderr, "claim %s/%s: %s", json_text(one, "claim.metadata.namespace"),

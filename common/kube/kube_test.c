@@ -8,6 +8,7 @@
 
 #include "common/base/clock.h"
 #include "common/kube/objects.h"
+#include "common/kube/saved_claims.h"
 #include "common/kube/test_silent.h"
 
 #define TOKEN "eyJhbGciOiJSUzI1NiJ9.eyJhdWQiOlsibGFyZGVyIl19.c2lnbmF0dXJlLW9mLXRoZS10b2tlbg"
@@ -105,12 +106,49 @@ static void silence_ends_with_the_deadline_and_waiting_calls_are_bounded(void **
 	test_silent_done(&silent);
 }
 
+static int rebuild(const char *driver, const char *home, const char *on_delete, cJSON **ret)
+{
+	CLEANUP(kube_json_free)
+	cJSON *saved = json_make(
+		"{'volume': {'kind': 'List', 'items': [], 'metadata': {'name': 'v'}, 'spec': {'hostPath': {},"
+		" 'persistentVolumeReclaimPolicy': 'Delete', 'claimRef': {'namespace': 'team', 'name': 'c'},"
+		" 'csi': {'driver': $s, 'volumeAttributes': {'onDelete': $s}}}},"
+		" 'claim': {'kind': 'Pod', 'metadata': {'namespace': $s, 'name': 'c'}, 'spec': {'volumeName': 'v'}}}",
+		driver, on_delete, home);
+
+	return saved_claims_rebuild(saved, ret, &why);
+}
+
+static void a_restore_creates_only_larder_volumes_and_claims(UNUSED void **state)
+{
+	CLEANUP(kube_json_free) cJSON *pair = NULL;
+
+	assert_int_equal(rebuild("other", "team", "retain", &pair), -EINVAL);
+	assert_int_equal(rebuild("csi.larder.dev", "other", "retain", &pair), -EINVAL);
+	assert_int_equal(rebuild("csi.larder.dev", "team", "retain", &pair), 0);
+	assert_string_equal(json_text(pair, "volume.kind"), "PersistentVolume");
+	assert_string_equal(json_text(pair, "claim.kind"), "PersistentVolumeClaim");
+	assert_string_equal(json_text(pair, "volume.spec.persistentVolumeReclaimPolicy"), "Delete");
+	assert_null(json_at(pair, "volume.items"));
+	assert_null(json_at(pair, "volume.spec.hostPath"));
+}
+
+static void a_restored_volume_retains_its_directory(UNUSED void **state)
+{
+	CLEANUP(kube_json_free) cJSON *pair = NULL;
+
+	assert_int_equal(rebuild("csi.larder.dev", "team", "delete", &pair), 0);
+	assert_string_equal(json_text(pair, "volume.spec.persistentVolumeReclaimPolicy"), "Retain");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(only_a_pod_with_a_token_for_us_is_somebody),
 		cmocka_unit_test(a_server_and_an_account_that_cannot_be_are_told_at_the_start),
 		cmocka_unit_test(silence_ends_with_the_deadline_and_waiting_calls_are_bounded),
+		cmocka_unit_test(a_restore_creates_only_larder_volumes_and_claims),
+		cmocka_unit_test(a_restored_volume_retains_its_directory),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

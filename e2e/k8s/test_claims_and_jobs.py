@@ -193,3 +193,5 @@ def test_a_restore_brings_dynamic_claims_back(cluster, folder):
     start(space, larder("Dataset", "shared", **SCRATCH), *pods)
     for name in "own", "homes":
         assert space.sh(name, "cat /data/f") == name
+    volume = space.get(f"pv/{space.get('pvc/homes')['spec']['volumeName']}")
+    assert volume["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
