@@ -181,7 +181,7 @@ static void reply_admitted(const struct service *s, struct rpc_call *call, struc
 	reply.capability = capability;
 	reply.writable = node_dataset_channel(d) && may_write(s, capability);
 	struct catalog_head head;
-	if (node_dataset_head(d, &head, NULL) == 0 && node_dataset_need_listing(d, head.config, NULL) == 0)
+	if (node_dataset_head(d, &head, NULL) == 0 && node_dataset_sync_mode(d, head.config) == SYNC_SNAPSHOT)
 		reply.listed_version = head.version;
 	reply.access = &access;
 	reply.volume = &volume;
@@ -291,10 +291,10 @@ static void run_publish(struct rpc_task *t)
 		: q->wait_ready ? node_dataset_wait(d, clock_mono_ns() + PUBLISH_WAIT_NS, call_is_gone,
 						    t->call, &head, &err)
 				: node_dataset_head(d, &head, &err);
-	if (!r && q->overlay_mode && node_dataset_need_listing(d, head.config, NULL) != 0)
+	if (!r && q->overlay_mode && node_dataset_sync_mode(d, head.config) != SYNC_SNAPSHOT)
 		r = err_set(
 			&err, -EINVAL,
-			"an overlay needs a version to pin, and %s has none because it is writable or OnDemand",
+			"an overlay needs a version to pin, and %s has none because it is writable, Lookup or OnDemand",
 			full);
 	/* Nothing is published that was not read through first: the root and its statistics at least. */
 	if (!r)

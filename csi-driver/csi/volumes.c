@@ -520,7 +520,7 @@ static int publish(struct volumes *v, struct record *p, const struct volume_wish
 	if (w->terms->overlay_bytes && !admitted->listed_version)
 		return err_set(
 			err, -EINVAL,
-			"an overlay needs a version to pin, and %s has none because it is writable or OnDemand",
+			"an overlay needs a version to pin, and %s has none because it is writable, Lookup or OnDemand",
 			p->dataset);
 	if (w->read_only || w->terms->read_only || w->terms->overlay_bytes)
 		admitted->writable = false;

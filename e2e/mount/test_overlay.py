@@ -61,7 +61,7 @@ def test_a_file_that_was_read_cold_is_passed_through_later(instance, origin):
     wait_for("passthrough", bypasses_the_worker, 10)
 
 
-@pytest.mark.parametrize("extra", ["  write: {}\n", "  sync: {mode: OnDemand}\n"])
+@pytest.mark.parametrize("extra", ["  write: {}\n", "  sync: {mode: OnDemand}\n", "  sync: {mode: Lookup}\n"])
 def test_a_dataset_without_versions_is_refused(instance, origin, extra):
     origin.put("a", b"a")
     done = instance.try_up(s3_dataset(origin.endpoint, extra=extra), ["--overlay"])
