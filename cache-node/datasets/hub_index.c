@@ -24,6 +24,7 @@
 enum {
 	NAME_BYTES = 512,
 	REVISION_MAX = 200,
+	STALLED_MAX = 8, /* threads that may wait for a failing Hub, and again as many behind them */
 	MEMORY_BYTES = 32 << 20,
 	CHARGE_MIN = 64 << 10 /* keeps the list short */
 };
@@ -33,6 +34,7 @@ struct record_key {
 	struct list link;
 	uint64_t dataset; /* its serial */
 	char name[NAME_BYTES];
+	bool is_probing; /* its thread waits for a failing Hub; guarded by memory.lock */
 };
 
 struct loaded_commit {
@@ -48,10 +50,13 @@ static struct {
 	struct list busy;    /* records that a thread is loading */
 	struct list commits; /* the least recently used first */
 	size_t bytes;
+	unsigned probes, followers; /* threads that wait for a failing Hub, and for those threads */
 } memory = {PTHREAD_MUTEX_INITIALIZER,
 	    PTHREAD_COND_INITIALIZER,
 	    {&memory.busy, &memory.busy},
 	    {&memory.commits, &memory.commits},
+	    0,
+	    0,
 	    0};
 
 /* The search for one record. */
@@ -106,15 +111,37 @@ static struct record_key *find_key(struct list *list, const struct record_key *k
 	return NULL;
 }
 
-static bool try_acquire(struct record_key *key)
+/* The threads are shared with lookups of cached repositories, so an outage may occupy only a few. */
+static int refuse_to_wait(const struct lookup *l, struct err *err)
+{
+	return err_set(err, -ERR_UNREACHABLE, "the Hub does not answer, and %s is not cached", l->repo->id);
+}
+
+/* -EBUSY: try again. */
+static int try_acquire(struct lookup *l, struct err *err)
 {
 	LOCK_GUARD(&memory.lock);
-	if (find_key(&memory.busy, key)) {
-		clock_cond_wait(&memory.released, &memory.lock, POLL_NS);
-		return false;
+	const struct record_key *holder = find_key(&memory.busy, &l->key);
+	if (!holder) {
+		list_push_back(&memory.busy, &l->key.link);
+		return 0;
 	}
-	list_push_back(&memory.busy, &key->link);
-	return true;
+	bool follows = holder->is_probing;
+	if (follows && memory.followers == STALLED_MAX)
+		return refuse_to_wait(l, err);
+	memory.followers += follows;
+	clock_cond_wait(&memory.released, &memory.lock, POLL_NS);
+	memory.followers -= follows;
+	return -EBUSY;
+}
+
+/* Counts @l as a probe until release(). False: there are too many. */
+static bool start_probe(struct lookup *l)
+{
+	LOCK_GUARD(&memory.lock);
+	l->key.is_probing = memory.probes < STALLED_MAX;
+	memory.probes += l->key.is_probing;
+	return l->key.is_probing;
 }
 
 /* One thread at a time loads a record, so that concurrent lookups share its requests. */
@@ -122,20 +149,22 @@ static int acquire(struct lookup *l, struct err *err)
 {
 	int64_t until_ns = clock_mono_ns() + 2 * l->spec->sources->timeout_ns;
 	const struct source_caller *caller = l->index->caller;
+	int r;
 
-	while (!try_acquire(&l->key)) {
+	while ((r = try_acquire(l, err)) == -EBUSY) {
 		if (*l->index->stop || (caller && caller->has_given_up(caller->ctx)))
 			return -ECANCELED;
 		if (clock_mono_ns() > until_ns)
 			return err_set(err, -ETIMEDOUT, "timed out behind another request for %s",
 				       l->repo->id);
 	}
-	return 0;
+	return r;
 }
 
 static void release(struct lookup *l)
 {
 	LOCK_GUARD(&memory.lock);
+	memory.probes -= l->key.is_probing;
 	list_remove(&l->key.link);
 	(void)pthread_cond_broadcast(&memory.released);
 }
@@ -251,7 +280,7 @@ static int fetch_commit(const struct lookup *l, int64_t timeout_ns, struct hub_b
 
 static bool is_outage(int r)
 {
-	return r == -ERR_UNREACHABLE || r == -ETIMEDOUT || r == -ERR_CORRUPT;
+	return r == -ERR_UNREACHABLE || r == -ETIMEDOUT;
 }
 
 /* Replaces *ret if it succeeds. */
@@ -285,7 +314,30 @@ static bool is_current(const struct lookup *l, int64_t checked_ns)
 	       checked_ns > l->index->dataset->hub_expired_ns && checked_ns > *commit_fetched_ns(l->repo);
 }
 
-static int load_record(const struct lookup *l, struct hub_bytes *ret, struct err *err)
+/* A proxy or mirror may answer a plain 404 while the Hub is down. */
+static bool is_deleted(const struct err *why)
+{
+	return strcmp(why->store_code, "RepoNotFound") == 0 ||
+	       strcmp(why->store_code, "RevisionNotFound") == 0;
+}
+
+/* For a record that is not saved here, after the Hub has failed with @r. */
+static int load_unsaved(struct lookup *l, int r, const struct err *why, struct hub_bytes *ret,
+			struct err *err)
+{
+	struct node_dataset *d = l->index->dataset;
+	int64_t checked_ns = 0;
+
+	if ((is_outage(r) || r == -ERR_CORRUPT) && hub_record_from_peers(d, l->key.name, ret, &checked_ns))
+		return hub_record_write(d, l->key.name, ret, checked_ns, err);
+	if (!is_outage(r))
+		return err_copy(err, r, why);
+	if (!l->info && !start_probe(l)) /* with info, the Hub has just answered */
+		return refuse_to_wait(l, err);
+	return fetch_and_save(l, l->spec->sources->timeout_ns, ret, err);
+}
+
+static int load_record(struct lookup *l, struct hub_bytes *ret, struct err *err)
 {
 	const struct dataset_source *source = l->spec->sources;
 	struct node_dataset *d = l->index->dataset;
@@ -299,14 +351,14 @@ static int load_record(const struct lookup *l, struct hub_bytes *ret, struct err
 			? -ERR_UNREACHABLE
 			: fetch_and_save(l, source->has_timeout ? source->timeout_ns : FIRST_TRY_NS, ret,
 					 &why);
-	if (r == -ENOENT && is_saved)
-		hub_records_remove(d, l->key.name);
-	if (!r || r == -ENOENT || r == -ECANCELED || (!is_saved && !is_outage(r)))
+	if (!r || r == -ECANCELED)
 		return r ? err_copy(err, r, &why) : 0;
 	if (!is_saved)
-		return hub_record_from_peers(d, l->key.name, ret, &checked_ns)
-			       ? hub_record_write(d, l->key.name, ret, checked_ns, err)
-			       : fetch_and_save(l, source->timeout_ns, ret, err);
+		return load_unsaved(l, r, &why, ret, err);
+	if (r == -ENOENT && is_deleted(&why)) {
+		hub_records_remove(d, l->key.name);
+		return err_copy(err, r, &why);
+	}
 	if (why.code)
 		log_write(LOG_WARN, "cannot check a revision with the Hub; using its last known commit",
 			  LOG_STR("repository", l->repo->id), LOG_STR("error", why.text), NULL);
@@ -315,7 +367,7 @@ static int load_record(const struct lookup *l, struct hub_bytes *ret, struct err
 	return 0;
 }
 
-static int load_commit(const struct lookup *l, struct hub_commit **ret, struct err *err)
+static int load_commit(struct lookup *l, struct hub_commit **ret, struct err *err)
 {
 	struct loaded_commit *c = mem_calloc(1, sizeof *c);
 

@@ -23,12 +23,12 @@
 #define FORM_BYTES_MAX (256u << 10)
 
 struct hub_exchange {
-	struct hub_url url;          /* borrows from `path` */
-	struct hub_commit *commit;   /* a reference, or NULL */
-	const struct hub_file *file; /* of the commit: the one to send, or NULL */
-	char *key;                   /* owned: its key in the Dataset */
-	const char *not_found;       /* the Hub's name for what is missing; static, or NULL */
-	struct markup form;          /* the body of a POST */
+	struct hub_url url;              /* borrows from `path` */
+	char commit[HUB_COMMIT_LEN + 1]; /* its id, or "" */
+	char etag[80];                   /* of the file to send */
+	char *key;                       /* owned: that file's key in the Dataset, or NULL */
+	const char *not_found;           /* the Hub's name for what is missing; static, or NULL */
+	struct markup form;              /* the body of a POST */
 	char path[];
 };
 
@@ -62,15 +62,11 @@ static struct MHD_Response *json_response(struct markup *out)
 void hub_add_headers(const struct exchange *x, struct MHD_Response *response)
 {
 	const struct hub_exchange *h = x->hub;
-	char text[80];
 
-	response_add(response, "X-Repo-Commit", h->commit ? h->commit->id : NULL);
+	response_add(response, "X-Repo-Commit", *h->commit ? h->commit : NULL);
 	response_add(response, "X-Error-Code", h->not_found);
 	response_add(response, "X-Error-Message", x->error_code ? x->err.text : NULL);
-	if (!h->file)
-		return;
-	(void)snprintf(text, sizeof text, "\"%s\"", hub_file_hash(h->file));
-	response_add(response, "X-Linked-Etag", text);
+	response_add(response, "X-Linked-Etag", h->key ? h->etag : NULL);
 }
 
 enum MHD_Result hub_respond_error(struct exchange *x, unsigned status)
@@ -103,10 +99,10 @@ static char *next_link(const struct exchange *x, uint64_t cursor)
 	if (!scheme)
 		scheme = x->gateway->config.tls_cert ? "https" : "http";
 	return mem_printf("<%s://%s%s?recursive=%d&commit=%s&cursor=%" PRIu64 ">; rel=\"next\"", scheme,
-			  host ? host : "", r->raw_path, is_true(r, "recursive"), x->hub->commit->id, cursor);
+			  host ? host : "", r->raw_path, is_true(r, "recursive"), x->hub->commit, cursor);
 }
 
-static enum s3_code respond_metadata(struct exchange *x)
+static enum s3_code respond_metadata(struct exchange *x, const struct hub_commit *commit)
 {
 	struct hub_exchange *h = x->hub;
 	const char *cursor = request_query(&x->request, "cursor");
@@ -117,10 +113,10 @@ static enum s3_code respond_metadata(struct exchange *x)
 	if (cursor && number_parse(cursor, INT64_MAX, &skip) != 0)
 		return S3_FAIL(&x->err, S3_InvalidArgument, "The cursor is not valid.");
 	if (h->url.call == HUB_INFO) {
-		hub_json_info(&out, h->commit, is_true(&x->request, "blobs"));
+		hub_json_info(&out, commit, is_true(&x->request, "blobs"));
 	} else if (h->url.call == HUB_PATHS_INFO) {
-		hub_json_paths(&out, h->commit, h->form.text);
-	} else if (hub_json_tree(&out, h->commit, h->url.path, is_true(&x->request, "recursive"), skip)) {
+		hub_json_paths(&out, commit, h->form.text);
+	} else if (hub_json_tree(&out, commit, h->url.path, is_true(&x->request, "recursive"), skip)) {
 		link = next_link(x, skip + HUB_PAGE_ENTRIES);
 		out.failed |= !link;
 	}
@@ -138,8 +134,10 @@ static enum s3_code look_up(struct exchange *x)
 	const char *pinned = request_query(&x->request, "commit");
 	struct hub_exchange *h = x->hub;
 	const struct hub_url *url = &h->url;
+	/* A slow download must not keep the commit in memory. */
+	CLEANUP(hub_commit_unref) struct hub_commit *commit = NULL;
 
-	int r = hub_index_resolve(&index, &url->repo, pinned ? pinned : url->revision, &h->commit, &x->err);
+	int r = hub_index_resolve(&index, &url->repo, pinned ? pinned : url->revision, &commit, &x->err);
 	if (r == -ENOENT && strcmp(url->revision, HUB_DEFAULT_REVISION) != 0 &&
 	    hub_index_find(&index, &url->repo, NULL) == 0)
 		return not_found(x, "RevisionNotFound", "The repository has no revision", url->revision);
@@ -147,17 +145,17 @@ static enum s3_code look_up(struct exchange *x)
 		return not_found(x, "RepoNotFound", "The Dataset has no repository", url->repo.id);
 	if (r)
 		return exchange_error(x, r);
-	const struct hub_file *f = hub_commit_find(h->commit, url->path);
+	(void)snprintf(h->commit, sizeof h->commit, "%s", commit->id);
+	const struct hub_file *f = hub_commit_find(commit, url->path);
 	bool is_directory = !*url->path || (f && f->path[strlen(url->path)]);
 	if (url->call != HUB_RESOLVE)
 		return is_directory
-			       ? respond_metadata(x)
+			       ? respond_metadata(x, commit)
 			       : not_found(x, "EntryNotFound", "The revision has no directory", url->path);
 	if (!f || is_directory)
 		return not_found(x, "EntryNotFound", "The revision has no file", url->path);
-	h->file = f;
-	x->bucket.key = h->key =
-		mem_printf("%s/snapshots/%s/%s", url->repo.directory, h->commit->id, f->path);
+	(void)snprintf(h->etag, sizeof h->etag, "\"%s\"", hub_file_hash(f));
+	x->bucket.key = h->key = mem_printf("%s/snapshots/%s/%s", url->repo.directory, commit->id, f->path);
 	return exchange_error(x, h->key ? 0 : -ENOMEM);
 }
 
@@ -244,14 +242,13 @@ enum MHD_Result hub_continue(struct exchange *x, const char *body, size_t len)
 		return MHD_YES;
 	}
 	x->holds_response = false;
-	return x->hub->file ? download_start(x) : exchange_defer(x, look_up);
+	return x->hub->key ? download_start(x) : exchange_defer(x, look_up);
 }
 
 void hub_release(struct exchange *x)
 {
 	if (!x->hub)
 		return;
-	(void)hub_commit_unref(x->hub->commit);
 	(void)mem_free(x->hub->key);
 	(void)mem_free(x->hub->form.text);
 	x->hub = mem_free(x->hub);

@@ -1,9 +1,11 @@
 """A Dataset with huggingFace.repos, through its mount and the gateway, against a stand-in for the Hub."""
 
+import contextlib
 import http.client
 import json
 import os
 import re
+import select
 
 import pytest
 
@@ -93,6 +95,39 @@ def test_cached_models_outlast_an_outage_and_restarts(instance, hub):
     with pytest.raises(OSError) as failure:
         snapshot(mount, "datasets--org--rows")
     assert not isinstance(failure.value, FileNotFoundError), "an outage must not look like a missing repository"
+
+
+@pytest.mark.parametrize("status", [404, 422])
+def test_a_failing_repository_keeps_its_ref_and_affects_no_other(instance, hub, status):
+    mount = instance.start(dataset(hub)).mount
+    assert snapshot(mount).name == hub.first and snapshot(mount, "datasets--org--rows").exists()
+    hub.failures["org/model"] = status
+    second = hub.commit("datasets/org/rows", {"a": b"a"})
+    instance.cli("sync", "data", check=0)
+    wait_for("the other repository's commit",
+             lambda: (snapshot(mount).name, snapshot(mount, "datasets--org--rows").name) == (hub.first, second), 10)
+    del hub.failures["org/model"], hub.refs["org/model"]["main"]
+    instance.cli("sync", "data", check=0)
+    wait_for("the deleted ref to go", lambda: not (mount / "models--org--model/refs/main").exists(), 10)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("models", [1, 70])
+def test_uncached_models_do_not_stall_cached_ones_in_an_outage(instance, hub, port, models):
+    (instance.folder / "keys").write_text("AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=client-secret\n")
+    instance.start(document(hub.source("org/*")), ["--s3", f"127.0.0.1:{port}", "--s3-keys", instance.folder / "keys"])
+    with contextlib.ExitStack() as stack:
+        def ask(name):
+            connection = stack.enter_context(contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=20)))
+            connection.request("GET", f"/api/models/org/{name}", headers={"Authorization": "Bearer id:client-secret"})
+            return connection
+
+        assert ask("model").getresponse().status == 200
+        hub.is_down = True
+        waiting = [ask(f"new{n % models}").sock for n in range(70)]
+        wait_for("most to be refused", lambda: len(select.select(waiting, [], [], 0)[0]) >= 70 - 16, 20)
+        assert ask("model").getresponse().status == 200
+        hub.is_down = False
 
 
 def test_a_url_with_a_pattern(instance, hub):

@@ -36,6 +36,7 @@ class FakeHub(FakeStore):
         self.token, self.is_down = token, False
         self.refs: dict[str, dict[str, str]] = {}  # by repository and revision
         self.commits: dict[str, dict[str, str]] = {}  # the hash of each path
+        self.failures: dict[str, int] = {}  # by repository: a status to send without an error code
         self.sent: list[int] = []  # the sizes of the responses with file contents
 
     def commit(self, repo: str, files: dict[str, bytes], ref: str = "main") -> str:
@@ -70,6 +71,8 @@ class FakeHub(FakeStore):
             return self.send_blob(r, self.objects[path.removeprefix("/blobs/")])
         found = re.fullmatch(r"/(?:api/(?:models/)?)?(.+?)/(revision|tree|resolve)/([^/]+)/?(.*)", path)
         repo, call, revision, name = map(urllib.parse.unquote, found.groups() if found else [""] * 4)
+        if repo in self.failures:
+            return r.reply(self.failures[repo])
         if repo not in self.refs or (self.token and r.headers["Authorization"] != f"Bearer {self.token}"):
             return r.reply(401, x_error_code="RepoNotFound")
         if not (commit := self.refs[repo].get(revision)):
