@@ -782,12 +782,113 @@ def test_a_restored_claim_is_replaced_unless_it_points_at_other_storage(plane, s
 
 def test_a_claim_is_warned_if_other_namespaces_get_its_directory(plane, start):
     space = plane.namespace()
-    for name, path in ("apart", f"{space}/apart"), ("data", "data"):
+    for name, path in ("apart", f"{space}/apart"), ("data", "data"), ("joined", f"{space}-joined"):
         plane.kube.ask("POST", "/api/v1/persistentvolumes", {
             "metadata": {"name": f"pvc-{name}", "annotations": {"pv.kubernetes.io/provisioned-by": "csi.larder.dev"}},
             "spec": {"accessModes": ["ReadWriteMany"], "capacity": {"storage": "1Gi"}, "claimRef": {"namespace": space, "name": name},
                      "csi": {"driver": "csi.larder.dev", "volumeHandle": name, "volumeAttributes": {"dataset": "all/homes", "subPath": path}}}})
         plane.kube.ask("PATCH", f"/api/v1/persistentvolumes/pvc-{name}/status", {"status": {"phase": "Bound"}})
     start()
-    (event,) = slowly("the warning", lambda: plane.all(f"/apis/events.k8s.io/v1/namespaces/{space}/events"))
-    assert (event["regarding"]["name"], event["reason"]) == ("data", "DirectoryShared")
+    events = slowly("the warnings", lambda: plane.all(f"/apis/events.k8s.io/v1/namespaces/{space}/events"), lambda found: len(found) > 1)
+    assert {one["regarding"]["name"]: one["reason"] for one in events} == dict.fromkeys(["data", "joined"], "DirectoryShared")
+
+
+def test_a_class_must_keep_namespaces_apart_unless_it_is_shared(plane):
+    classes = {"common": {"dataset": "a/b", "subPath": "${pvc.name}", "shared": True}}
+    rendered = plane.kube.command("helm", "template", "larder", "charts/larder", "-n", "larder", "--set=csi.provisionerImage=a",
+                                  f"--set-json=csi.storageClasses={json.dumps(classes)}",
+                                  "--api-versions=admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy")
+    objects = list(filter(None, yaml.load_all(rendered, yaml.CSafeLoader)))
+    plane.kube.kubectl("create", "-f-", text=yaml.dump_all(one for one in objects if one["metadata"]["name"] == "larder-storage-classes"))
+    (shared,) = (one for one in objects if one["kind"] == "StorageClass")
+
+    def create(path, check):
+        one = shared | {"metadata": {"name": "a"}, "parameters": {"dataset": "a/b", "subPath": path}}
+        return plane.kube.kubectl("create", "--dry-run=server", "-f-", text=json.dumps(one), check=check)
+
+    slowly("the policy", lambda: "created" not in create("${pvc.name}", None))
+    for path in "${pvc.namespace}-${pvc.name}", "a/${pvc.name}-in-${pvc.namespace}/b":
+        assert "would share" in create(path, False)
+    for path in "ns-${pvc.namespace}/${pvc.name}", "${pvc.name}_${pvc.namespace}", "${pvc.name}-${pv.name}":
+        assert "created" in create(path, True)
+    assert "created" in plane.kube.kubectl("create", "--dry-run=server", "-f-", text=json.dumps(shared))
+
+
+@contextlib.contextmanager
+def paused_worker(plane):
+    pid = plane.supervisor.pid
+    (worker,) = map(int, pathlib.Path(f"/proc/{pid}/task/{pid}/children").read_text(encoding="utf-8").split())
+    os.kill(worker, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(worker, signal.SIGCONT)
+
+
+@pytest.mark.parametrize("rescue", ["Retain", "static volume"])
+def test_the_deletion_of_a_directory_can_be_stopped(plane, start, rescue):
+    operator = start()
+    kube, space, volumes = plane.kube, plane.namespace(), "/api/v1/persistentvolumes"
+    plane.until(plane.make(space, "Dataset", "homes", write={"mode": "Scratch"}, volume={"create": False}), "Ready")
+
+    def spec(**attributes):
+        return {"accessModes": ["ReadWriteMany"], "capacity": {"storage": "1Gi"},
+                "csi": {"driver": "csi.larder.dev", "volumeHandle": space, "volumeAttributes": {"dataset": "homes", **attributes}}}
+
+    def is_held():
+        return "larder.dev/volumes" in kube.ask("GET", f"{volumes}/{space}")["metadata"]["finalizers"]
+
+    def jobs():
+        return plane.operator.ask("ListJobs", plane.api[0].ListJobsRequest(dataset=f"{space}/homes")).jobs
+
+    kube.ask("POST", volumes, {"metadata": {"name": space, "annotations": {"pv.kubernetes.io/provisioned-by": "csi.larder.dev"}},
+                               "spec": {**spec(subPath=f"homes/{space}", onDelete="delete"), "persistentVolumeReclaimPolicy": "Delete",
+                                        "claimRef": {"namespace": space, "name": "alice"}}})
+    kube.ask("PATCH", f"{volumes}/{space}/status", {"status": {"phase": "Released"}})
+    slowly("the finalizer", is_held)
+    with paused_worker(plane):
+        kube.ask("DELETE", f"{volumes}/{space}")
+        slowly("the job", jobs)
+        operator.replace()
+        if rescue == "Retain":
+            kube.ask("PATCH", f"{volumes}/{space}", {"spec": {"persistentVolumeReclaimPolicy": "Retain"}})
+        else:
+            kube.ask("POST", volumes, {"metadata": {"name": f"{space}-static"}, "spec": spec(subPath=f"homes//{space}/")})
+        slowly("the finalizer to go", lambda: not is_held())
+        (job,) = jobs()
+        assert job.state == job.result.CANCELLED
+    if rescue != "Retain":
+        kube.ask("DELETE", f"{volumes}/{space}-static")
+
+
+def test_datasets_share_the_list_of_pods_with_nested_mounts(plane, start):
+    operator, space, names = start(), plane.namespace(), ["a", "b", "c"]
+    pods, source = f"/api/v1/namespaces/{space}/pods", plane.folder / space
+    write(source / "first", b"1")
+    plane.kube.make(f"/api/v1/namespaces/{space}/serviceaccounts", "reader")
+    for name in names:
+        plane.until(plane.make(space, "Dataset", name, sources=[{"file": {"path": str(source)}}]), "Ready")
+        one = pod(name, {"csi": {"driver": "csi.larder.dev", "volumeAttributes": {"dataset": name}}}, serviceAccountName="reader")
+        one["spec"]["volumes"].append({"name": "own", "emptyDir": {}})
+        one["spec"]["containers"][0]["volumeMounts"].append({"name": "own", "mountPath": "/data/own"})
+        plane.kube.ask("POST", pods, one)
+    write(source / "second", b"2")
+    plane.kube.kubectl("-n", space, "annotate", "datasets", "--all", "larder.dev/sync-request=1")
+    slowly("the warnings", lambda: plane.all(f"/apis/events.k8s.io/v1/namespaces/{space}/events"),
+           lambda events: {one["regarding"]["name"] for one in events if one["reason"] == "NestedMount"} == set(names))
+    assert 0 < sum(one.path == pods for one in operator.proxy.requests) < len(names)
+
+
+def test_a_backup_is_stored_although_the_claims_cannot_be_listed(plane, folder):
+    plane.kube.make("/api/v1/namespaces/larder/serviceaccounts", "without-rights")
+    plane.kube.account_folder(folder / "account", "larder", "without-rights")
+    store = start_store("moto", folder)
+    try:
+        said = plane.kube.command(build_dir() / "libexec/larder/larder-operator", "--masters", plane.masters,
+                                  "--backup", json.dumps({"s3": {"bucket": "bucket", "endpoint": store.endpoint}}),
+                                  "--identity", plane.group.authority.identity("operator", "backup"),
+                                  "--kubernetes", plane.kube.url, "--account", folder / "account",
+                                  check=False, AWS_ACCESS_KEY_ID="id", AWS_SECRET_ACCESS_KEY="secret")
+    finally:
+        store.stop()
+    assert "is stored, but without claims" in said, said

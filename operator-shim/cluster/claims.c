@@ -128,6 +128,22 @@ int users_each(struct kube *kube, struct store *store, const char *dataset, cons
 	return r;
 }
 
+int users_each_listed(struct controller *c, const char *dataset, pod_list_fn *list,
+		      int (*visit)(void *ctx, const cJSON *pod, const cJSON *volumes), void *ctx)
+{
+	CLEANUP(kube_json_free) cJSON *claims = json_make("{$s: {}}", key_of_dataset(dataset).namespace_);
+	struct search s = {.dataset = dataset, .claims = claims, .visit = visit, .ctx = ctx};
+	int r = claims ? store_each(c->store, KIND_VOLUME, dataset, note_claim, &s) : -ENOMEM;
+
+	json_for_each (of_namespace, claims) {
+		const cJSON *pods = NULL;
+		r = r ? r : list(c, of_namespace->string, &pods);
+		for (cJSON *pod = pods ? pods->child : NULL; pod && !r; pod = pod->next)
+			r = visit_pod(&s, pod);
+	}
+	return r;
+}
+
 static int note_user(void *ctx, const cJSON *pod, UNUSED const cJSON *volumes)
 {
 	struct users *u = ctx;
@@ -502,6 +518,8 @@ int reconcile_volume(struct controller *c, struct work *w, struct err *err)
 {
 	if (!w->object)
 		return 0;
+	if (w->dataset[0] == '/') /* it has no Dataset until it is bound */
+		return api_finalizer(c, w, false, err);
 	if (!*owner_of(w->object)) {
 		int r = writable_provision(c, w, err);
 		if (!r)

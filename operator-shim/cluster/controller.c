@@ -442,6 +442,7 @@ static void stop(struct controller *c)
 	fleet_done(&c->fleet);
 	(void)kube_json_free(c->retained);
 	(void)kube_json_free(c->closed_nodes);
+	(void)kube_json_free(c->nested_pods);
 	(void)reconcile_free(c->reconcile);
 	(void)store_free(c->store);
 	(void)kube_free(c->kube);

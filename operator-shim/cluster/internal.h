@@ -70,6 +70,8 @@ struct controller {
 	cJSON *retained;           /* owned: writable datasets without an object, as members; may be NULL */
 	uint64_t retained_cluster; /* whose masters have them */
 	cJSON *closed_nodes;       /* owned: those that get no locality labels, as members; may be NULL */
+	cJSON *nested_pods;     /* owned: lists of the pods with nested mounts, by namespace; may be NULL */
+	int64_t nested_pods_ns; /* when they expire */
 	bool has_no_guards;
 	bool has_sized_volumes; /* a volume has had enforceSize */
 	int64_t homes_ns;       /* until when labels wait for the homes of all datasets to be known */
@@ -291,6 +293,11 @@ MUST_CHECK int users_each(struct kube *kube, struct store *store, const char *da
 			  const cJSON *namespaces,
 			  int (*visit)(void *ctx, const cJSON *pod, const cJSON *volumes), void *ctx,
 			  struct err *err);
+
+/* As users_each(), among the pods that @list lends for each namespace. */
+typedef int pod_list_fn(struct controller *c, const char *namespace_, const cJSON **ret);
+MUST_CHECK int users_each_listed(struct controller *c, const char *dataset, pod_list_fn *list,
+				 int (*visit)(void *ctx, const cJSON *pod, const cJSON *volumes), void *ctx);
 
 /* Those of them that have it mounted, as Kubernetes knows it. */
 MUST_CHECK int users_find(struct kube *kube, struct store *store, const char *dataset,

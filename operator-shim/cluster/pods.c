@@ -12,6 +12,7 @@
 #define PAUSE_NS     (5 * NS_PER_S)   /* between two lists of the pods of one dataset */
 #define NESTED_NS \
 	(600 * NS_PER_S) /* between two looks for nested mounts in a dataset that changes without versions */
+#define SHARED_NS   (20 * NS_PER_S) /* for which all datasets share a list of pods with nested mounts */
 #define CALL_NS     (10 * NS_PER_S)
 #define SCHEDULE_NS (10 * NS_PER_S)
 #define TOLD_MAX    50 /* pods that are told at a time: nothing else is done meanwhile */
@@ -111,7 +112,7 @@ static int tell_pod(void *ctx, const cJSON *pod, UNUSED const cJSON *volumes)
 	return 0;
 }
 
-/* The path of a mount of @container that lies inside one of @volumes, or NULL. */
+/* The path of a mount of @container that lies inside one of @volumes (NULL: any), or NULL. */
 static const char *find_nested_mount(const cJSON *container, const cJSON *volumes)
 {
 	const cJSON *mounts = json_at(container, "volumeMounts");
@@ -120,7 +121,8 @@ static const char *find_nested_mount(const cJSON *container, const cJSON *volume
 		const char *top = json_text(outer, "mountPath");
 		size_t len = strlen(top);
 		len -= len && top[len - 1] == '/';
-		json_for_each (inner, json_lists(volumes, json_text(outer, "name")) ? mounts : NULL) {
+		json_for_each (inner,
+			       !volumes || json_lists(volumes, json_text(outer, "name")) ? mounts : NULL) {
 			const char *path = json_text(inner, "mountPath");
 			if (inner != outer && strncmp(path, top, len) == 0 && path[len] == '/')
 				return path;
@@ -148,6 +150,45 @@ static int warn_of_nested_mount(void *ctx, const cJSON *pod, const cJSON *volume
 	return 0;
 }
 
+static int keep_if_nested(void *list, cJSON *pod)
+{
+	CLEANUP(kube_json_free) cJSON *containers = cJSON_CreateArray();
+
+	json_for_each (container, json_at(pod, "spec.containers"))
+		if (find_nested_mount(container, NULL) &&
+		    !json_put(containers, NULL,
+			      json_make("{'volumeMounts': $j}", json_at(container, "volumeMounts"))))
+			return -ENOMEM;
+	if (!json_first(containers))
+		return 0;
+	cJSON *trimmed = json_make("{'metadata': {'namespace': $s, 'name': $s, 'uid': $s},"
+				   " 'spec': {'volumes': $j, 'containers': $j}}",
+				   json_text(pod, "metadata.namespace"), json_text(pod, "metadata.name"),
+				   json_text(pod, "metadata.uid"), json_at(pod, "spec.volumes"), containers);
+	return json_put(list, NULL, trimmed) ? 0 : -ENOMEM;
+}
+
+static int list_nested_pods(struct controller *c, const char *namespace_, const cJSON **ret)
+{
+	const struct key all = key_of(KIND_POD, namespace_, "");
+	char version[32];
+
+	if (clock_mono_ns() >= c->nested_pods_ns) {
+		(void)kube_json_free(c->nested_pods);
+		c->nested_pods = cJSON_CreateObject();
+		c->nested_pods_ns = clock_mono_ns() + SHARED_NS;
+	}
+	*ret = json_member(c->nested_pods, namespace_);
+	if (*ret)
+		return 0;
+	CLEANUP(kube_json_free) cJSON *pods = cJSON_CreateArray();
+	int r = reflector_list(c->kube, &all, false, keep_if_nested, pods, version, NULL);
+	if (!r && !json_put(c->nested_pods, namespace_, TAKE(pods)))
+		r = -ENOMEM;
+	*ret = json_member(c->nested_pods, namespace_);
+	return r;
+}
+
 /* The kernel detaches what is mounted on a name that it must forget, and tells nobody. Without versions that can be at any time. */
 static void check_nested_mounts(struct controller *c, struct work *w)
 {
@@ -157,17 +198,19 @@ static void check_nested_mounts(struct controller *c, struct work *w)
 	bool has_changed = version > 1 && version != w->memo->pods_version;
 	int64_t now_ns = clock_mono_ns();
 
-	if (!w->memo->pods_checked_ns)
-		w->memo->pods_checked_ns = now_ns;
 	if (!has_changed && !is_live)
 		return;
-	int64_t wait_ns = w->memo->pods_checked_ns + (has_changed ? PAUSE_NS : NESTED_NS) - now_ns;
+	/* By then, every list from before the change has expired. */
+	int64_t due_ns = now_ns + (has_changed ? SHARED_NS : NESTED_NS);
+	if (!w->memo->pods_due_ns || due_ns < w->memo->pods_due_ns)
+		w->memo->pods_due_ns = due_ns;
+	int64_t wait_ns = w->memo->pods_due_ns - now_ns;
 	work_again(w, wait_ns > 0 ? wait_ns : PAUSE_NS);
 	if (wait_ns > 0)
 		return;
-	w->memo->pods_checked_ns = now_ns;
-	if (users_each(c->kube, c->store, w->dataset, NULL, warn_of_nested_mount, &(struct telling){c, w, 0},
-		       NULL) == 0)
+	w->memo->pods_due_ns = 0;
+	if (users_each_listed(c, w->dataset, list_nested_pods, warn_of_nested_mount,
+			      &(struct telling){c, w, 0}) == 0)
 		w->memo->pods_version = version;
 }
 

@@ -7,11 +7,11 @@
 #include <string.h>
 
 #include "api/volume.h"
-#include "common/base/text.h"
 #include "common/message.h"
 #include "operator-shim/cluster/internal.h"
 
-#define RETRY_NS (30 * NS_PER_S)
+#define RETRY_NS    (30 * NS_PER_S)
+#define OWNER_BYTES 64
 
 static const char *directory_of(const cJSON *volume)
 {
@@ -38,13 +38,39 @@ static bool has_writable_dataset(const struct controller *c, const struct work *
 	return store_get(c->store, &key, &dataset) == 0 && json_at(dataset, "spec.write");
 }
 
-/* An administrator may have made another volume for these files. */
+/* Compares by components, because the driver ignores repeated slashes. */
+static bool is_within(const char *path, const char *directory)
+{
+	for (;;) {
+		path += strspn(path, "/");
+		directory += strspn(directory, "/");
+		size_t len = strcspn(directory, "/");
+		if (!len || strcspn(path, "/") != len || memcmp(path, directory, len) != 0)
+			return !len;
+		path += len;
+		directory += len;
+	}
+}
+
 static int uses_directory(void *work, const cJSON *volume)
 {
 	const struct work *w = work;
-	const char *rest = text_after(directory_of(volume), directory_of(w->object));
 
-	return rest && (!*rest || *rest == '/') && !json_is(volume, "metadata.name", w->key.name);
+	return is_within(directory_of(volume), directory_of(w->object)) &&
+	       !json_is(volume, "metadata.name", w->key.name);
+}
+
+/* 1 if another volume shows these files, or may once it is bound; 0; -ENOMEM. */
+static int find_other_volume(const struct controller *c, struct work *w)
+{
+	int r = store_each(c->store, KIND_VOLUME, w->dataset, uses_directory, w);
+
+	return r ? r : store_each(c->store, KIND_VOLUME, strchr(w->dataset, '/'), uses_directory, w);
+}
+
+static void name_owner(const struct work *w, char out[OWNER_BYTES])
+{
+	(void)snprintf(out, OWNER_BYTES, "reclaim-%.40s", json_text(w->object, "metadata.uid"));
 }
 
 static int start_job(struct controller *c, struct work *w, char *owner, struct err *err)
@@ -66,9 +92,9 @@ static int follow_job(struct controller *c, struct work *w, struct err *err)
 {
 	CLEANUP(message_free) ProtobufCMessage *found = NULL;
 	const char *uid = json_text(w->object, "metadata.uid");
-	char owner[64];
+	char owner[OWNER_BYTES];
 
-	(void)snprintf(owner, sizeof owner, "reclaim-%.40s", uid);
+	name_owner(w, owner);
 	int r = operations_find_job(c, w, owner, &found, err);
 	const Larder__V1__ClusterJob *job = (const void *)found;
 	work_again(w, job && job->ended_ns ? RETRY_NS : NS_PER_S);
@@ -83,17 +109,47 @@ static int follow_job(struct controller *c, struct work *w, struct err *err)
 	return 0;
 }
 
+/* Searches by owner, past failed attempts, because an earlier operator may have started the job. */
+static int cancel_deletion(struct controller *c, struct work *w, struct err *err)
+{
+	char owner[OWNER_BYTES];
+
+	name_owner(w, owner);
+	for (;;) {
+		CLEANUP(message_free) ProtobufCMessage *found = NULL;
+		int r = operations_find_job(c, w, owner, &found, err);
+		const Larder__V1__ClusterJob *job = (const void *)found;
+		if (!job)
+			return r == -ENOENT ? 0 : r;
+		w->memo->job = job->job;
+		if (!job->ended_ns)
+			return operations_cancel_job(c, w, err);
+		w->memo->job++;
+	}
+}
+
+static int keep_directory(struct controller *c, struct work *w, struct err *err)
+{
+	int r = cancel_deletion(c, w, err);
+
+	return r ? r : api_finalizer(c, w, false, err);
+}
+
 int reclaim_reconcile(struct controller *c, struct work *w, struct err *err)
 {
-	bool applies = asks_for_deletion(w) && has_writable_dataset(c, w);
+	bool has_dataset = has_writable_dataset(c, w);
+	bool applies = has_dataset && asks_for_deletion(w);
 
-	if (!applies || !resource_is_leaving(w->object))
+	if (!has_dataset || !resource_is_leaving(w->object))
 		return api_finalizer(c, w, applies, err);
-	if (json_is(w->object, "status.phase", "Bound") ||
-	    !json_lists(json_at(w->object, "metadata.finalizers"), FINALIZER))
+	if (!json_lists(json_at(w->object, "metadata.finalizers"), FINALIZER))
 		return 0;
-	if (!json_is(w->object, "status.phase", "Released") ||
-	    store_each(c->store, KIND_VOLUME, w->dataset, uses_directory, w) != 0)
-		return api_finalizer(c, w, false, err);
+	if (applies && json_is(w->object, "status.phase", "Bound"))
+		return cancel_deletion(c, w, err);
+	if (!applies || !json_is(w->object, "status.phase", "Released"))
+		return keep_directory(c, w, err);
+	int r = find_other_volume(c, w);
+	if (r)
+		return r < 0 ? r : keep_directory(c, w, err);
 	return follow_job(c, w, err);
 }

@@ -115,6 +115,14 @@ static bool name_dataset(const char *home, const char *name, char out[DATASET_FU
 	       dataset_label_valid(k.name);
 }
 
+static bool name_dataset_of_volume(const cJSON *volume, char out[DATASET_FULL_MAX])
+{
+	const char *home = json_text(volume, "spec.claimRef.namespace");
+	const char *name = json_text(volume, "spec.csi.volumeAttributes." VOLUME_DATASET);
+
+	return name_dataset(home, name, out) || (!*home && dataset_label_valid(name));
+}
+
 static bool tell_dataset(enum kind kind, const cJSON *object, char out[DATASET_FULL_MAX])
 {
 	const char *home = json_text(object, "metadata.namespace");
@@ -129,8 +137,7 @@ static bool tell_dataset(enum kind kind, const cJSON *object, char out[DATASET_F
 		return name_dataset(home, json_text(object, "spec.dataset"), out);
 	case KIND_VOLUME:
 		return json_is(object, "spec.csi.driver", VOLUME_DRIVER) &&
-		       name_dataset(json_text(object, "spec.claimRef.namespace"),
-				    json_text(object, "spec.csi.volumeAttributes." VOLUME_DATASET), out);
+		       name_dataset_of_volume(object, out);
 	case KIND_CLAIM:
 		return name_dataset(
 			home,

@@ -33,8 +33,8 @@ struct memo {
 	int64_t pods_told_ns; /* of a dataset: when its pods were last looked at for the next */
 	bool has_pods_to_tell; /* a node has published it since without passthrough, or without a way to its store */
 	uint64_t pods_version; /* of a dataset: the one whose pods were checked for nested mounts */
-	int64_t pods_checked_ns;
-	bool flushed; /* see sync_before_deletion() */
+	int64_t pods_due_ns;   /* the next such check; 0: none is planned */
+	bool flushed;          /* see sync_before_deletion() */
 	bool ready;
 	uint64_t waits_for;         /* of a gated pod: a hash of its last event */
 	uint64_t claims_generation; /* of a dataset: the one whose pvc sources were last found in order, */

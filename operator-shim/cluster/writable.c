@@ -338,6 +338,26 @@ static int follow_policy(struct controller *c, const struct work *w, struct err 
 	return api_merge(c, &key, good ? json_make("{'metadata': $j}", metadata) : NULL, err);
 }
 
+/* Whether the text from @from to @to could be part of a namespace's name. */
+static bool joins_names(const char *from, const char *to)
+{
+	return from <= to && from + strspn(from, "abcdefghijklmnopqrstuvwxyz0123456789-") >= to;
+}
+
+/* "team-a-data" does not: it is the directory of both team/a-data and team-a/data. */
+static bool identifies_namespace(const char *path, const struct key *claim)
+{
+	for (const char *home = path; *home && (home = strstr(home, claim->namespace_)); home++) {
+		bool is_joined = false;
+		for (const char *name = path; *name && (name = strstr(name, claim->name)); name++)
+			is_joined |= joins_names(home + strlen(claim->namespace_), name) ||
+				     joins_names(name + strlen(claim->name), home);
+		if (!is_joined)
+			return true;
+	}
+	return false;
+}
+
 /* Only a warning, because existing classes keep their meaning. */
 static void warn_of_shared_directory(struct controller *c, const struct work *w)
 {
@@ -350,10 +370,10 @@ static void warn_of_shared_directory(struct controller *c, const struct work *w)
 	    !json_is(w->object, "status.phase", "Bound") ||
 	    json_lists(json_at(w->object, "spec.accessModes"), "ReadOnlyMany") ||
 	    strcmp(claim.namespace_, key_of_dataset(w->dataset).namespace_) == 0 ||
-	    !strstr(path, claim.name) || strstr(path, claim.namespace_) || strstr(path, w->key.name))
+	    !strstr(path, claim.name) || identifies_namespace(path, &claim) || strstr(path, w->key.name))
 		return;
 	(void)snprintf(note, sizeof note,
-		       "claims of this name in other namespaces also get the directory %.200s of %s; "
+		       "claims in other namespaces can also get the directory %.200s of %s; "
 		       "use a StorageClass with ${pv.name} in its subPath",
 		       path, w->dataset);
 	(void)api_event(c, &(struct event){&claim, json_text(ref, "uid"), "DirectoryShared", note, true});

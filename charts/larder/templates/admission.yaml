@@ -33,13 +33,14 @@ spec: {policyName: {{ index . 1 }}, validationActions: [Deny]}
     [object.parameters].all(p, p.?onDelete.orValue('retain') == 'retain' ||
     p.onDelete == 'delete' && has(p.dataset) && p.?subPath.orValue('').contains('${pv.name}'))
 - message: >-
-    claims of the same name in different namespaces would share their files; use ${pv.name} or ${pvc.namespace},
-    or annotate the StorageClass with larder.dev/shared=true
+    claims in different namespaces would share their files; use ${pv.name} or ${pvc.namespace}/${pvc.name},
+    or annotate the StorageClass with larder.dev/shared=true (shared: true in the chart)
   expression: >-
     [object.parameters].all(p, !has(p.datasetSpec) && !p.?dataset.orValue('').contains('/') ||
     has(p.datasetSpec) && !(p.datasetSpec.contains('"write"') && p.datasetSpec.contains('"sources"')) ||
     p.?readOnly.orValue('') == 'true' || has(p.overlay) || !p.exists(k, p[k].contains('${pvc.name}')) ||
-    p.exists(k, p[k].contains('${pv.name}') || p[k].contains('${pvc.namespace}'))) ||
+    p.exists(k, p[k].contains('${pv.name}') ||
+    p[k].matches('(^|[^-a-z0-9}])[-a-z0-9]*[$][{]pvc[.]namespace[}][-a-z0-9]*($|[^-a-z0-9$])'))) ||
     object.metadata.?annotations[?'larder.dev/shared'].orValue('') == 'true'
 `)) }}
 {{- include "larder.requestPolicy" (list . "larder-static-volumes"

@@ -25,6 +25,9 @@ spec:
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata: {{- include "larder.meta" (list $ "csi" $name) | nindent 2 }}
+  {{- if $parameters.shared }}
+  annotations: {larder.dev/shared: "true"}
+  {{- end }}
 provisioner: csi.larder.dev
 {{- if $parameters.enforceSize }}
 allowVolumeExpansion: true
@@ -33,7 +36,7 @@ allowVolumeExpansion: true
 reclaimPolicy: {{ . }}
 {{- end }}
 parameters:
-  {{- range $key, $value := omit $parameters "reclaimPolicy" }}
+  {{- range $key, $value := omit $parameters "reclaimPolicy" "shared" }}
   {{ $key }}: {{ kindIs "map" $value | ternary (toJson $value) $value | quote }}
   {{- end }}
 {{- end }}
