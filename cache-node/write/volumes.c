@@ -26,6 +26,7 @@ static const struct volume_hooks hooks = {
 		 [JOB_TIDY] = volume_tidy,
 		 [JOB_REPORT_HOLDS] = holds_report,
 		 [JOB_CHECKPOINT] = write_log_checkpoint,
+		 [JOB_MAKE_SPARES] = write_log_make_spares,
 		 [JOB_TAKE_OVER] = delegations_take_over},
 	.format_raised = staging_note_format,
 	.recall = file_recall,

@@ -268,6 +268,7 @@ int staging_open(struct staging *s, int parent_fd, uint64_t dataset, struct stag
 
 void staging_close(struct staging *s)
 {
+	spares_drop(s);
 	for (size_t place = 0; place <= s->other_count; place++)
 		staging_charge(s, place, -s->place_bytes[place]);
 	s->dir_fd = fd_close(s->dir_fd);
@@ -372,8 +373,10 @@ bool staging_has_files(int parent_fd)
 static int create_in(struct blob_writer *w, size_t place)
 {
 	w->place = place;
-	w->fd = openat(staging_place_fd(w->staging, place), w->name, O_RDWR | O_CLOEXEC | O_CREAT | O_EXCL,
-		       0600);
+	w->fd = spares_use(w->staging, place, w->name);
+	if (w->fd < 0)
+		w->fd = openat(staging_place_fd(w->staging, place), w->name,
+			       O_RDWR | O_CLOEXEC | O_CREAT | O_EXCL, 0600);
 	return w->fd < 0 ? staging_note_result(w->staging, place, -errno) : 0;
 }
 

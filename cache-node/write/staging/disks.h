@@ -23,6 +23,8 @@ struct staging_space {
 	} places[STAGING_PLACES_MAX];
 };
 
+#define STAGING_SPARES 32u
+
 struct staging {
 	int dir_fd;                        /* in the main place */
 	int other_fds[STAGING_OTHERS_MAX]; /* its directories in the other places, or -1; owned */
@@ -34,6 +36,9 @@ struct staging {
 	_Atomic uint64_t
 		guaranteed_bytes;       /* beyond so many it leaves the reserve alone; at first UINT64_MAX */
 	_Atomic uint64_t sibling_bytes; /* of the other datasets of its namespace on this node */
+	atomic_int spares
+		[STAGING_SPARES]; /* owned descriptors plus 1, on the writable places in turn; 0: none */
+	atomic_bool lacks_tmpfile;
 };
 
 /* The directory of @s in @place; -1 if it has none. */
@@ -62,5 +67,14 @@ size_t staging_choose_place(const struct staging *s);
 
 /* Notes the @result of a write to @place, and returns it. */
 int staging_note_result(struct staging *s, size_t place, int result);
+
+/* ---- spares.c ---- */
+
+/* Gives a spare file of @place the new @name, and returns its descriptor; -1 if there is none, or that fails. */
+int spares_use(struct staging *s, size_t place, const char *name);
+/* Whether more should be made; make them; close all. */
+bool spares_are_low(const struct staging *s);
+void spares_fill(struct staging *s);
+void spares_drop(struct staging *s);
 
 #endif

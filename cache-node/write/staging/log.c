@@ -157,6 +157,8 @@ int write_log_append(struct volume *v, struct slice record, struct log_range *ra
 	int r = 0;
 
 	CHECK(len <= LOG_SEGMENT_BYTES);
+	if (spares_are_low(volume_blobs(v)))
+		job_run_now(v, JOB_MAKE_SPARES);
 	LOCK_GUARD(&l->lock);
 	while (!r && l->end + len > end_of_segments(l)) {
 		if (l->synced < l->end)
@@ -361,12 +363,21 @@ int write_log_checkpoint(struct volume *v)
 		r = sync_blobs(v);
 	while (!r && count-- && !v->stopping) /* a volume that stops gives up its pins */
 		r = delete_oldest(v);
+	if (!l->has_segments)
+		spares_drop(volume_blobs(v));
 	return r ? volume_fail(v, "cannot sync staged data, so its log is kept", err_text(r)) : 0;
 }
 
 bool write_log_has_segments(const struct volume *v)
 {
 	return v->staging->log->has_segments;
+}
+
+int write_log_make_spares(struct volume *v)
+{
+	if (write_log_has_segments(v))
+		spares_fill(volume_blobs(v));
+	return 0;
 }
 
 /* ---- opening ---- */

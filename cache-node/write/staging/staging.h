@@ -146,6 +146,8 @@ MUST_CHECK int write_log_put_blob(struct volume *v, const NsLogRecord *record);
 /* JOB_CHECKPOINT, which is wanted while it has segments. */
 int write_log_checkpoint(struct volume *v);
 bool write_log_has_segments(const struct volume *v);
+/* JOB_MAKE_SPARES: keeps files ready for the next blobs while it has segments. */
+int write_log_make_spares(struct volume *v);
 
 /* ---- log_copies.c ---- */
 
