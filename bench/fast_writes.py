@@ -52,17 +52,16 @@ def one_copy(side: Context, sources: pathlib.Path) -> Results:
         return {"tar": seconds, "flush": seconds + time.monotonic() - began, "memory": machine.peak_memory(larder.worker())}
 
 
-def two_copies(side: Context, sources: pathlib.Path) -> Results:
-    results: Results = {}
+def two_copies(name: str, side: Context, sources: pathlib.Path) -> Results:
+    commands = {"tar": ["tar", "-xf", f"{sources}/tree.tar", "-C"], "git": [*GIT, "clone", "-q", f"file://{sources}"],
+                "rsync": ["rsync", "-a", f"{sources}/tree"]}
     with writes.two_nodes(side, "--first-byte-ms", "20") as c:
         node = c.nodes[0]
-        (node.mount / "tar").mkdir()
-        for name, command in (("tar", ["tar", "-xf", f"{sources}/tree.tar", "-C"]), ("git", [*GIT, "clone", "-q", f"file://{sources}"]),
-                              ("rsync", ["rsync", "-a", f"{sources}/tree"])):
-            results[name] = timed(*command, node.mount / name)
-            node.cli("flush", "data", check=0, timeout=300)
-            check_tree(c.bucket / name)
-        return results | {"memory": machine.peak_memory(node.worker_pid())}
+        (node.mount / name).mkdir()
+        seconds = timed(*commands[name], node.mount / name)
+        node.cli("flush", "data", check=0, timeout=300)
+        check_tree(c.bucket / name)
+        return {name: seconds, "memory": machine.peak_memory(node.worker_pid())}
 
 
 def shared_directory(side: Context, _: pathlib.Path) -> Results:
@@ -144,9 +143,9 @@ def register(row: Any) -> None:
     for name, what, floor, target, one_pass, workload, files in (
             ("tar", "tar x of 2,000 files of 4 KiB, one copy", 5, 10, one_copy, "tar", FILES),
             ("tar-flush", "the same and larder flush", 1.7, 2.4, one_copy, "flush", FILES),
-            ("tar-copies", "tar x of those files, two copies", 5, 12, two_copies, "tar", FILES),
-            ("git", "git clone of those files, two copies", 3, 8, two_copies, "git", FILES),
-            ("rsync", "rsync -a of those files, two copies", 3, 8, two_copies, "rsync", FILES),
+            ("tar-copies", "tar x of those files, two copies", 5, 12, functools.partial(two_copies, "tar"), "tar", FILES),
+            ("git", "git clone of those files, two copies", 3, 8, functools.partial(two_copies, "git"), "git", FILES),
+            ("rsync", "rsync -a of those files, two copies", 3, 8, functools.partial(two_copies, "rsync"), "rsync", FILES),
             ("shared", "creates by three nodes in one directory, two copies", 1, 2, shared_directory, "shared", SHARED_FILES)):
         row(f"write-{name}-previous", what, baseline, floor, target, unit="x", by_name=True)(
             functools.partial(of_release, one_pass, workload, files))

@@ -16,6 +16,7 @@ static struct {
 		size_t len;
 	} files[SYNCED_MAX];
 	uint64_t flushes;
+	ino_t synced_inode; /* 0: all */
 	const char *wanted; /* by has_orphan() */
 } power;
 
@@ -50,13 +51,27 @@ static int keep_content(const char *path, const struct stat *st, int type, UNUSE
 	return 0;
 }
 
+static int keep_if_synced(const char *path, const struct stat *st, int type, struct FTW *position)
+{
+	return !power.synced_inode || st->st_ino == power.synced_inode
+		       ? keep_content(path, st, type, position)
+		       : 0;
+}
+
 /* Of one file, or of all in a directory. A node takes no time for it while it starts. */
 static void power_note_sync(int fd)
 {
 	power.flushes++;
 	if (!world.is_starting)
 		fiber_sleep((int64_t)below(NS_PER_MS));
-	(void)nftw(path_of_fd(fd).s, keep_content, 4, FTW_PHYS); /* it may have been deleted */
+	struct text path = path_of_fd(fd);
+	struct stat st;
+
+	CHECK(fstat(fd, &st) == 0);
+	power.synced_inode = S_ISDIR(st.st_mode) ? 0 : st.st_ino;
+	if (power.synced_inode) /* the descriptor does not show a name that was given later */
+		*strrchr(path.s, '/') = '\0';
+	CHECK(nftw(path.s, keep_if_synced, 4, FTW_PHYS) == 0);
 }
 
 static int tear(const char *path, const struct stat *st, int type, struct FTW *position)

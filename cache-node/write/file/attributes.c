@@ -188,16 +188,25 @@ int file_publish_if_open(struct volume *v, uint64_t id)
 	return r;
 }
 
+/* True also if that is unknown. */
+static bool is_overridden(struct volume_file *f)
+{
+	CLEANUP(content_unref) struct content *c = file_content(f);
+	CLEANUP(ns_reply_free) NsReply *now = NULL;
+
+	if (volume_lease_end(f->volume, 0, NULL, f->id, c->reply))
+		return c->reply->inode->overridden != 0;
+	return mirror_lookup(f->volume, NULL, f->id, "", &now) != 0 || now->inode->overridden;
+}
+
 /* The commit leaves out what another node has set meanwhile, so nothing later than that may go with it. */
 bool file_defer_attributes(struct volume *v, uint64_t id, const NsInode *wanted, uint32_t mask)
 {
 	CLEANUP(file_put) struct volume_file *f = file_get(v, id, false);
-	CLEANUP(ns_reply_free) NsReply *now = NULL;
 
 	if (!f || v->format < 2 || (mask & NS_ATTR(MODE) && volume_setid_bits(wanted->mode)))
 		return false;
 	LOCK_GUARD(&f->op);
-	return file_state(f).data == DATA_DIRTY && !volume_setid_bits(known_mode(f)) &&
-	       mirror_lookup(v, NULL, id, "", &now) == 0 && !now->inode->overridden &&
+	return file_state(f).data == DATA_DIRTY && !volume_setid_bits(known_mode(f)) && !is_overridden(f) &&
 	       file_append_attributes(f, wanted, mask) == 0;
 }

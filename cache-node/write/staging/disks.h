@@ -72,6 +72,8 @@ int staging_note_result(struct staging *s, size_t place, int result);
 
 /* Gives a spare file of @place the new @name, and returns its descriptor; -1 if there is none, or that fails. */
 int spares_use(struct staging *s, size_t place, const char *name);
+/* The same for any file @fd that was made with O_TMPFILE, which it takes. Accepts -1. */
+int spares_link(int fd, int dir_fd, const char *name);
 /* Whether more should be made; make them; close all. */
 bool spares_are_low(const struct staging *s);
 void spares_fill(struct staging *s);

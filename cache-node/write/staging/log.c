@@ -31,6 +31,7 @@ struct segment {
 /* A position is LOG_SEGMENT_BYTES times the number of a segment, plus an offset. */
 struct write_log {
 	atomic_bool has_segments;
+	atomic_int spare_fd;  /* the next segment, which has no name yet; or -1 */
 	pthread_mutex_t lock; /* a leaf, held while appending; guards the rest */
 	pthread_cond_t sync_ended;
 	struct segment *segments; /* owned; the oldest first */
@@ -111,14 +112,14 @@ static void advance_sync(struct volume *v)
 }
 
 /* With its blocks written once, a later sync has no metadata to flush. Small writes keep the kernel's pages small. */
-static int fill_with_zeros(int dir_fd, int fd)
+static int fill_with_zeros(int fd)
 {
 	static const uint8_t zeros[LOG_BLOCK_BYTES];
 	int r = 0;
 
 	for (uint32_t at = 0; !r && at < LOG_SEGMENT_BYTES; at += sizeof zeros)
 		r = fd_pwrite_full(fd, zeros, sizeof zeros, at);
-	return r ? r : fdatasync(fd) != 0 || fsync(dir_fd) != 0 ? -errno : 0;
+	return r ? r : fdatasync(fd) != 0 ? -errno : 0;
 }
 
 static int begin_segment(struct volume *v)
@@ -131,13 +132,17 @@ static int begin_segment(struct volume *v)
 	if (l->count >= SEGMENTS_MAX || staging_room(volume_blobs(v)) < ROOM_MIN ||
 	    staging_room_on_disk(volume_blobs(v), 0) < ROOM_MIN)
 		return -ENOSPC;
-	CLEANUP(fd_close)
-	int fd = openat(v->records_fd, name.text, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	CLEANUP(fd_close) int fd = spares_link(atomic_exchange(&l->spare_fd, -1), v->records_fd, name.text);
+	bool is_filled = fd >= 0;
+	if (!is_filled)
+		fd = openat(v->records_fd, name.text, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (fd < 0)
 		return -errno;
-	if (l->fd >= 0) /* the new segment can use its memory */
+	if (l->fd >= 0) /* the next segment can use its memory */
 		(void)posix_fadvise(l->fd, 0, 0, POSIX_FADV_DONTNEED);
-	int r = fill_with_zeros(v->records_fd, fd);
+	int r = is_filled ? 0 : fill_with_zeros(fd);
+	if (!r && (fsync(fd) != 0 || fsync(v->records_fd) != 0))
+		r = -errno;
 	if (r || (r = add_segment(v, (struct segment){.generation = generation})) != 0) {
 		(void)staging_delete(v->records_fd, name.text,
 				     (struct deletion){.reason = DELETE_UNACKNOWLEDGED});
@@ -363,8 +368,10 @@ int write_log_checkpoint(struct volume *v)
 		r = sync_blobs(v);
 	while (!r && count-- && !v->stopping) /* a volume that stops gives up its pins */
 		r = delete_oldest(v);
-	if (!l->has_segments)
+	if (!l->has_segments) {
 		spares_drop(volume_blobs(v));
+		(void)fd_close(atomic_exchange(&l->spare_fd, -1));
+	}
 	return r ? volume_fail(v, "cannot sync staged data, so its log is kept", err_text(r)) : 0;
 }
 
@@ -375,8 +382,15 @@ bool write_log_has_segments(const struct volume *v)
 
 int write_log_make_spares(struct volume *v)
 {
-	if (write_log_has_segments(v))
-		spares_fill(volume_blobs(v));
+	struct write_log *l = v->staging->log;
+
+	if (!l->has_segments)
+		return 0;
+	spares_fill(volume_blobs(v));
+	CLEANUP(fd_close)
+	int fd = l->spare_fd < 0 ? openat(v->records_fd, ".", O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600) : -1;
+	if (fd >= 0 && fill_with_zeros(fd) == 0)
+		l->spare_fd = fd_take(&fd);
 	return 0;
 }
 
@@ -405,6 +419,7 @@ int write_log_open(struct volume *v)
 	*l = (struct write_log){.lock = PTHREAD_MUTEX_INITIALIZER,
 				.sync_ended = PTHREAD_COND_INITIALIZER,
 				.first = 1,
+				.spare_fd = -1,
 				.fd = -1};
 	list_init(&l->pins);
 	int r = staging_each_name(v->records_fd, adopt_segment, v);
@@ -417,6 +432,7 @@ void write_log_free(struct write_log *l)
 	if (!l)
 		return;
 	(void)fd_close(l->fd);
+	(void)fd_close(l->spare_fd);
 	(void)mem_free(l->segments);
 	(void)mem_free(l);
 }

@@ -20,16 +20,19 @@ static int take(struct staging *s, size_t place)
 	return -1;
 }
 
-int spares_use(struct staging *s, size_t place, const char *name)
+int spares_link(int fd, int dir_fd, const char *name)
 {
-	CLEANUP(fd_close) int fd = take(s, place);
 	char path[32];
 
 	if (fd < 0)
 		return -1;
 	(void)snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
-	return linkat(AT_FDCWD, path, staging_place_fd(s, place), name, AT_SYMLINK_FOLLOW) == 0 ? fd_take(&fd)
-												: -1;
+	return linkat(AT_FDCWD, path, dir_fd, name, AT_SYMLINK_FOLLOW) == 0 ? fd : fd_close(fd);
+}
+
+int spares_use(struct staging *s, size_t place, const char *name)
+{
+	return spares_link(take(s, place), staging_place_fd(s, place), name);
 }
 
 bool spares_are_low(const struct staging *s)
