@@ -247,7 +247,7 @@ static void end_write(struct txn *t, NsInode *n, const struct extents *e, uint64
 
 	content_set(t, n, e, size);
 	n->must_keep |= t->q->write_back; /* the mode may change before the upload */
-	n->few_copies = t->q->few_copies || (n->few_copies && t->q->path_max);
+	n->few_copies = t->q->few_copies || (n->few_copies && (t->q->path_max || t->q->keep_bytes));
 	n->rights_unknown &= !n->archived_ns;
 	n->archived_ns = 0;
 	n->version = t->q->lease + t->q->sequence;

@@ -278,6 +278,19 @@ void ns_op_delegate(struct txn *t)
 
 /* ---- records ---- */
 
+/* A replica has sent this COMMIT without knowing whether all its holders have the blob. The writer's node does know. */
+static void correct_copies(struct txn *t)
+{
+	const NsLease *lease = lease_find(t, t->q->lease);
+	NsInode *n = lease && t->q->few_copies ? links_get(t, lease->inode) : NULL;
+
+	ns_op_move_blobs(t);
+	if (!n || n->whole)
+		return;
+	n->few_copies = true;
+	inode_save(t, n);
+}
+
 /* After a takeover the holder may still have records that it has not acknowledged. They are checked like any request. */
 bool delegation_begin_record(struct txn *t)
 {
@@ -293,6 +306,8 @@ bool delegation_begin_record(struct txn *t)
 		t->delegation = d;
 	else if (d)
 		t->reply.sequence = d->sequence;
+	if (!t->delegation && d && !t->reply.lost && op == NS_OP(COMMIT))
+		correct_copies(t);
 	return t->delegation != NULL;
 }
 

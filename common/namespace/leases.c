@@ -33,6 +33,7 @@ void lease_grant(struct txn *t, NsInode *n)
 	n->lease = lease.id;
 	n->overridden = 0;
 	n->suspended_lease = 0;
+	n->few_copies &= t->q->path_max != 0; /* without a store, it concerns only the writer that was told */
 	limits_keep(t, n);
 }
 

@@ -136,7 +136,7 @@ static bool remembers_reply(struct txn *t)
 	if (!t->q->client || !t->q->delegation_sequence)
 		return t->q->client != 0;
 	const NsClient *last = txn_get(t, key_id(t, TABLE_CLIENT, t->q->client), NS_TYPE(client));
-	return !t->reply.error && (!last || last->sequence < t->q->client_sequence);
+	return t->delegation && !t->reply.error && (!last || last->sequence < t->q->client_sequence);
 }
 
 static void save(struct txn *t)
@@ -158,8 +158,10 @@ static void execute(struct txn *t)
 {
 	load_totals(t);
 	decode_request(t);
-	if (t->q->delegation_sequence && !delegation_begin_record(t))
+	if (t->q->delegation_sequence && !delegation_begin_record(t)) {
+		save(t);
 		return;
+	}
 	const NsClient *last = t->kv && !t->delegation
 				       ? txn_get(t, key_id(t, TABLE_CLIENT, t->q->client), NS_TYPE(client))
 				       : NULL;

@@ -438,7 +438,7 @@ static void observe(struct txn *t)
 	if (!shows_the_tree(t) && !(t->replayed && t->q->op == NS_OP(CLAIM)))
 		return;
 	if (sender && sender->id == t->q->session &&
-	    (t->delegation ? is_delegated_request(t) : !t->kv || t->item_count <= OWN_ITEMS_MAX))
+	    (t->q->delegation_sequence ? is_delegated_request(t) : !t->kv || t->item_count <= OWN_ITEMS_MAX))
 		o->own = sender;
 	bool changed = notify_others(t, o);
 	/* The first reply, which had the sender's own changes, may have been lost. */

@@ -122,6 +122,7 @@ int delegations_receive(struct volume *v, struct slice batch)
 struct reading {
 	uint64_t id, sequence; /* up to which the masters or `records` have all */
 	uint64_t acknowledged;
+	bool has_begun, is_damaged;
 	struct list records;
 };
 
@@ -129,8 +130,10 @@ static int collect_record(void *reading, const NsLogRecord *record, UNUSED struc
 {
 	struct reading *s = reading;
 
-	if (record->delegation != s->id)
+	s->is_damaged |= !record && s->has_begun;
+	if (!record || record->delegation != s->id)
 		return 0;
+	s->has_begun = true;
 	s->acknowledged = MAX(s->acknowledged, record->acknowledged);
 	if (record->sequence != s->sequence + 1 || !record->request.len)
 		return 0;
@@ -153,21 +156,21 @@ static int send_from_log(struct volume *v, const struct logged *d, uint64_t appl
 	(void)!write_log_sync(v, d->range); /* if that fails, its last records were not acknowledged */
 	int r = write_log_each(v, &d->pin, collect_record, &s);
 	if (!r)
-		r = records_send(v, &s.records, d->role == ROLE_HOLDER ? s.acknowledged : UINT64_MAX);
+		r = records_send(v, &s.records, d->role != ROLE_REPLICA ? s.acknowledged : UINT64_MAX);
 	list_for_each_safe (l, next, &s.records)
 		record_free(v, LIST_ENTRY(l, struct record, link));
 	repair_request(v);
-	return !r && s.acknowledged > s.sequence ? -ERR_CORRUPT : r;
+	return !r && (!s.has_begun || s.is_damaged || s.acknowledged > s.sequence) ? -ERR_CORRUPT : r;
 }
 
-/* After a takeover, the further records of the holder matter only to the processes that still wait for them. */
+/* A holder sends its further records also after a takeover: callers may wait for them, or the replica's last one was damaged. */
 static int settle(struct volume *v, struct logged *d)
 {
 	CLEANUP(ns_reply_free) NsReply *poll = NULL;
 	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(POLL), .delegation = d->id}, &poll);
 	const NsDelegation *known = !r && poll->n_delegations ? poll->delegations[0] : NULL;
 	bool lacks_records = known && known->state != NS_DELEGATION(RETURNED) &&
-			     (known->state != NS_DELEGATION(TAKEN_OVER) || d->role == ROLE_HOLDER);
+			     (known->state != NS_DELEGATION(TAKEN_OVER) || d->role != ROLE_REPLICA);
 
 	if (lacks_records)
 		r = send_from_log(v, d, known->sequence);
@@ -261,8 +264,10 @@ static void run_recovery(struct work_item *work)
 static int note_found(void *volume, const NsLogRecord *record, UNUSED struct slice bytes)
 {
 	struct volume *v = volume;
-	struct logged *d = find(v->delegations, record->delegation);
 
+	if (!record)
+		return 0;
+	struct logged *d = find(v->delegations, record->delegation);
 	if (d && record->returned)
 		forget(v, d);
 	if (!record->delegation || record->sequence || record->returned || d)
@@ -285,10 +290,6 @@ int delegations_recover(struct volume *v)
 	write_log_pin(v, &start, true);
 	int r = write_log_each(v, &start, note_found, v);
 	write_log_unpin(v, &start);
-	if (r == -ERR_CORRUPT) { /* the masters learn that this node lacks those logs */
-		delegations_free_logged(v);
-		return 0;
-	}
 	all->is_recovering = !r && fence_next(v, false);
 	all->recovery.run = run_recovery;
 	if (all->is_recovering)

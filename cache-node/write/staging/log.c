@@ -243,7 +243,7 @@ static int read_segment(struct volume *v, const struct segment *s, log_visit_fn 
 
 	if (r == -EIO || r == -EFBIG || r == -ENOENT || r == -EUCLEAN) {
 		(void)volume_fail(v, "cannot read the log of staged data", err_text(r));
-		return -ERR_CORRUPT;
+		return visit(ctx, NULL, (struct slice){0});
 	}
 	for (size_t offset = 0;
 	     !r && log_next_record(s->generation, (struct slice){bytes, len}, &offset, &record);)
@@ -263,7 +263,7 @@ int write_log_each(struct volume *v, const struct log_pin *from, log_visit_fn *v
 
 static int put_blob(struct volume *v, const NsLogRecord *record, bool replaces)
 {
-	if (!record->blob)
+	if (!record || !record->blob) /* repair and scrubbing find the blobs of an unreadable segment */
 		return 0;
 	const struct blob_id id = {record->blob->lease, record->blob->sequence};
 	int r = blob_put(volume_blobs(v), id, record->data.data, record->blob->size, replaces);
@@ -360,10 +360,8 @@ int write_log_checkpoint(struct volume *v)
 	struct segment s;
 	int r = 0;
 
-	for (size_t i = 0; !r && i < count && get_segment(l, l->first + i, &s); i++) {
+	for (size_t i = 0; !r && i < count && get_segment(l, l->first + i, &s); i++)
 		r = s.is_suspect ? read_segment(v, &s, rewrite_blob, v) : 0;
-		r = r == -ERR_CORRUPT ? 0 : r; /* repair and scrubbing find the blobs that needed it */
-	}
 	if (!r && count)
 		r = sync_blobs(v);
 	while (!r && count-- && !v->stopping) /* a volume that stops gives up its pins */
@@ -407,7 +405,7 @@ static int adopt_segment(void *volume, const char *name)
 		return 0;
 	CLEANUP(fd_close) int fd = openat(v->records_fd, name, O_RDONLY | O_CLOEXEC);
 	int r = fd < 0 || fdatasync(fd) != 0 ? -errno : read_segment(v, &s, restore_blob, v);
-	return r && r != -ERR_CORRUPT ? r : add_segment(v, s);
+	return r ? r : add_segment(v, s);
 }
 
 int write_log_open(struct volume *v)

@@ -138,7 +138,7 @@ void write_log_unpin(struct volume *v, struct log_pin *pin);
 
 /* Borrows a record and its encoding. Returns 0 to go on, or -errno. */
 typedef int log_visit_fn(void *ctx, const NsLogRecord *record, struct slice bytes);
-/* Visit one encoded record; all intact ones that @from keeps. -ERR_CORRUPT: a segment cannot be read. */
+/* Visit one encoded record; all intact ones that @from keeps, and NULL for each unreadable segment. */
 MUST_CHECK int write_log_decode(struct slice bytes, log_visit_fn *visit, void *ctx);
 MUST_CHECK int write_log_each(struct volume *v, const struct log_pin *from, log_visit_fn *visit, void *ctx);
 /* Writes the file for the blob of another node's record. */
