@@ -30,12 +30,14 @@ static bool asks_for_deletion(const struct work *w)
 	       strstr(directory_of(w->object), w->key.name);
 }
 
-static bool has_writable_dataset(const struct controller *c, const struct work *w)
+/* 1, 0 or -errno. */
+static int has_writable_dataset(const struct controller *c, const struct work *w)
 {
 	const struct key key = key_of_dataset(w->dataset);
 	CLEANUP(kube_json_free) cJSON *dataset = NULL;
+	int r = store_get(c->store, &key, &dataset);
 
-	return store_get(c->store, &key, &dataset) == 0 && json_at(dataset, "spec.write");
+	return r == -ENOENT ? 0 : r ? r : json_at(dataset, "spec.write") != NULL;
 }
 
 /* Compares by components, because the driver ignores repeated slashes. */
@@ -137,9 +139,11 @@ static int keep_directory(struct controller *c, struct work *w, struct err *err)
 
 int reclaim_reconcile(struct controller *c, struct work *w, struct err *err)
 {
-	bool has_dataset = has_writable_dataset(c, w);
+	int has_dataset = has_writable_dataset(c, w);
 	bool applies = has_dataset && asks_for_deletion(w);
 
+	if (has_dataset < 0)
+		return has_dataset;
 	if (!has_dataset || !resource_is_leaving(w->object))
 		return api_finalizer(c, w, applies, err);
 	if (!json_lists(json_at(w->object, "metadata.finalizers"), FINALIZER))
