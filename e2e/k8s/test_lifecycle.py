@@ -137,8 +137,9 @@ class TestUpgradeUnderWriters:
         yes $i | head -c 100000 | dd of=$i.tmp conv=fsync status=none && mv $i.tmp $i && echo $i >&3 && echo $i || echo failed; sleep 0.3
         done 2>&1; exec 3>&-; echo stopped; sleep 86400"""
     MODES = {"through": "WriteThrough", "back": "WriteBack", "scratch": "Scratch"}
+    RELEASE = "6b83615"
 
-    def test_no_write_fails_or_is_lost_from_6b83615_and_back(self, cluster, store, folder):
+    def test_no_write_fails_or_is_lost_from_the_release_and_back(self, cluster, store, folder):
         def written(name):
             lines = space.kubectl("logs", name).removesuffix("stopped\n").splitlines()
             assert lines == [str(number + 1) for number in range(len(lines))], name
@@ -152,7 +153,7 @@ class TestUpgradeUnderWriters:
             before = pod_uids(cluster)
             helm(cluster, *arguments, *WAIT)
             cluster.settle()
-            if arguments == ("rollback",):  # as docs/releases.md says
+            if arguments == ("rollback",) and self.RELEASE == "6b83615":  # as docs/releases.md says
                 guards = [one["metadata"]["name"] for one in cluster.home.all("pods") if "drain-guard" in one["metadata"]["name"]]
                 cluster.home.kubectl("delete", "pods", *guards, "--grace-period=1", "--ignore-not-found")
             wait_for("the last pod of the former version", lambda: not before & pod_uids(cluster), LONG)
@@ -173,7 +174,7 @@ class TestUpgradeUnderWriters:
             assert read.split()[0] == hashlib.sha256(expected).hexdigest(), (generation, name)
             return names, expected
 
-        helm(cluster, "install", released_chart(cluster, folder, "6b83615"), "--create-namespace", "--set=image.tag=released", *WAIT)
+        helm(cluster, "install", released_chart(cluster, folder, self.RELEASE), "--create-namespace", "--set=image.tag=released", *WAIT)
         space = cluster.space("writers")
         (store.root / "bucket").mkdir()
         for (name, mode), node in zip(self.MODES.items(), cluster.nodes, strict=True):
@@ -210,6 +211,10 @@ class TestUpgradeUnderWriters:
                 cluster.kubectl("larder", "flush", f"{space.name}/{name}")
                 assert b"".join((store.root / "bucket" / name / key).read_bytes() for key in names) == expected
             print(f"\n{mode}: {len(names)} files")
+
+
+class TestUpgradeUnderWritersFrom88e1644(TestUpgradeUnderWriters):
+    RELEASE = "88e1644"
 
 
 class TestOtherInstallers:

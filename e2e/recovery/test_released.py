@@ -12,7 +12,7 @@ from loads import fill, run_load
 from masters import Group
 from test_upgrade import programs_of, upgrade
 
-pytestmark = pytest.mark.parametrize("released", ["f15f34a", "6b83615"], indirect=True)
+pytestmark = pytest.mark.parametrize("released", ["f15f34a", "6b83615", pytest.param("88e1644", marks=pytest.mark.slow)], indirect=True)
 # Small files are stored in packs, large ones in files of their own.
 FILES = {"large": random_bytes((6 << 20) + 17, 1), "empty": b"", **{f"small/{i}": random_bytes(900 + i, i) for i in range(20)}}
 
@@ -63,7 +63,7 @@ def test_read_only_datasets_roll_back_to_the_release(released, origin, instance,
 
 
 @pytest.mark.parametrize("with_index", [True, False])
-def test_packs_of_the_release_are_read_and_evicted(released, origin, instance, monkeypatch, with_index):
+def test_packs_of_the_release_are_read_and_evicted(released, origin, instance, monkeypatch, request, with_index):
     files = {name: data for name, data in FILES.items() if name.startswith("small/")}
     for name, data in files.items():
         origin.put(name, data)
@@ -73,16 +73,19 @@ def test_packs_of_the_release_are_read_and_evicted(released, origin, instance, m
         instance.start(s3_dataset(origin.endpoint))
         assert contents(instance) == files
         instance.cli("load", "data", check=0)
+        cached_bytes = instance.json("status")["datasets"][0]["cached_bytes"]
         instance.down()
         instance.up_process.wait(60)
     packs = list(instance.folder.rglob("objects/packs/*"))
-    assert sum(pack.stat().st_blocks * 512 for pack in packs) >= len(files) * 8192
+    if request.node.callspec.params["released"] != "88e1644":  # which packs small objects densely
+        assert cached_bytes == len(files) * 8192
+    assert sum(pack.stat().st_blocks * 512 for pack in packs) >= cached_bytes > sum(map(len, files.values()))
     if not with_index:
         (packs[0].parents[2] / "index").unlink()
     origin.reset()
 
     instance.start(s3_dataset(origin.endpoint))
-    wait_for("the packs to be found", lambda: instance.json("status")["datasets"][0]["cached_bytes"] == len(files) * 8192)
+    wait_for("the packs to be found", lambda: instance.json("status")["datasets"][0]["cached_bytes"] == cached_bytes)
     assert contents(instance) == files and origin.stats()["bytes"] == 0
     wait_for("the eviction", lambda: instance.cli("evict", "data") and not any(pack.exists() for pack in packs))
     instance.cli("load", "data", check=0)
