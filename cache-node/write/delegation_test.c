@@ -381,6 +381,104 @@ static void scratch_reports_failures(void)
 	require(volume_sync_closed(first) == -EIO, "close succeeded with one copy");
 }
 
+static int damage_segment(const char *path, UNUSED const struct stat *st, UNUSED int type,
+			  struct FTW *position)
+{
+	CLEANUP(fd_close)
+	int fd =
+		text_after(path + position->base, STAGING_LOG_PREFIX) ? open(path, O_WRONLY | O_CLOEXEC) : -1;
+
+	return fd < 0 ? 0 : fd_pwrite_full(fd, "damage", 6, below(job.ended + 1) * DISK_BLOCK_BYTES);
+}
+
+static void one_log_is_damaged(void)
+{
+	unsigned node = (unsigned)below(NODES);
+
+	start(2);
+	keep_writing();
+	fibers_kill(1);
+	fibers_kill(2);
+	CHECK(nftw(path_of_fd(world.nodes[node].dir_fd).s, damage_segment, 4, FTW_PHYS) == 0);
+	CHECK(nftw(path_of_fd(world.nodes[node].dir_fd).s, keep_content, 4, FTW_PHYS) == 0);
+	power_cut(3);
+	fiber_sleep(30 * NS_PER_S);
+	finish();
+}
+
+static void names_in_a_burst(void)
+{
+	struct volume_file *f;
+	struct text read = {""};
+
+	start(2);
+	job.must_succeed = true;
+	require(write_new(enter(1), "out/older", "old") == 0, "the first job failed");
+	keep_writing();
+	require(create_file(enter(0), "out/older", &f) == -EEXIST, "an older name was created again");
+	keep_writing();
+	require(write_new(enter(0), "out/newer", "new") == 0 &&
+			rename_path(enter(0), "out/newer", "out/older") == 0 &&
+			read_file(enter(1), "out/older", &read) == 0 && strcmp(read.s, "new") == 0,
+		"an older file was not replaced");
+	finish();
+}
+
+static void write_burst_and_stop(void)
+{
+	job.must_succeed = true;
+	job.limit = 5 + (unsigned)below(10);
+	fibers.current->group = 0;
+	fiber_join(job.writer = fiber_start(1, write_files, NULL));
+}
+
+static void parent_is_renamed(void)
+{
+	NsInode n;
+
+	start(2);
+	write_burst_and_stop();
+	require(rename_path(enter((unsigned)below(NODES)), "out", "done") == 0, "the rename failed");
+	require(find(enter(0), "out", &n) == -ENOENT, "the holder still shows the old name");
+	memset(job.acknowledged, 0, sizeof job.acknowledged);
+	flush_and_verify();
+	for (unsigned i = 0; i < job.ended; i++)
+		require(object_at(text_of("done/f%u", i).s) && !object_at(path_of(i).s),
+			"file %u was left behind", i);
+}
+
+static void check_deletion(UNUSED const struct object *former)
+{
+	require_stored(object_at("old") ? 0 : job.ended);
+}
+
+static void old_checkpoint_is_deleted(void)
+{
+	start(2);
+	require(write_new(enter(1), "old", "old") == 0, "the first job failed");
+	flush_and_verify();
+	world.check = check_deletion;
+	write_burst_and_stop();
+	world.nodes[0].cut_off_until_ns = fibers.now_ns + (int64_t)below(20 * NS_PER_S);
+	require(remove_path(enter(1), "old", false) == 0, "the deletion failed");
+	finish();
+	require(!object_at("old"), "the old checkpoint stays");
+}
+
+static void neighbor_of_silent_holder(void)
+{
+	start(1);
+	world.one_lost_reply_in = UINT64_MAX;
+	keep_writing();
+	lose_holder();
+	int64_t began_ns = fibers.now_ns;
+	require(make_directory(enter(1), "other") == 0 && write_new(enter(1), "other/f", "data") == 0 &&
+			fibers.now_ns - began_ns < 25 * NS_PER_S,
+		"another job was held up");
+	fiber_sleep(60 * NS_PER_S);
+	require(object_at("other/f"), "another job's file is not stored");
+}
+
 #define SCENARIO(name, scenario, count)              \
 	static void name(UNUSED void **state)        \
 	{                                            \
@@ -394,6 +492,11 @@ SCENARIO(the_replica_takes_over_from_a_lost_holder, holder_never_returns, SCHEDU
 SCENARIO(a_stalled_holder_goes_on_after_a_takeover, holder_stalls, SCHEDULES / 7)
 SCENARIO(commit_files_and_flushes_wait_for_queued_files, commit_by_second_node, SCHEDULES / 7)
 SCENARIO(a_directory_without_a_log_never_looks_complete, only_log_is_lost, SCHEDULES / 15)
+SCENARIO(a_damaged_log_is_made_up_for_by_the_other, one_log_is_damaged, SCHEDULES / 15)
+SCENARIO(the_holder_checks_names_as_the_masters_do, names_in_a_burst, SCHEDULES / 15)
+SCENARIO(a_renamed_parent_takes_the_queued_files_along, parent_is_renamed, SCHEDULES / 15)
+SCENARIO(a_deletion_waits_for_queued_files, old_checkpoint_is_deleted, SCHEDULES / 15)
+SCENARIO(a_silent_holder_delays_no_other_directory, neighbor_of_silent_holder, SCHEDULES / 15)
 SCENARIO(quotas_hold_in_a_burst, burst_beyond_quota, 1)
 SCENARIO(close_fails_without_the_name_or_the_copies, scratch_reports_failures, SCHEDULES / 15)
 SCENARIO(a_restore_ends_delegations_and_keeps_their_data, restore_during_burst, SCHEDULES / 15)
@@ -408,6 +511,11 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_stalled_holder_goes_on_after_a_takeover),
 		cmocka_unit_test(commit_files_and_flushes_wait_for_queued_files),
 		cmocka_unit_test(a_directory_without_a_log_never_looks_complete),
+		cmocka_unit_test(a_damaged_log_is_made_up_for_by_the_other),
+		cmocka_unit_test(the_holder_checks_names_as_the_masters_do),
+		cmocka_unit_test(a_renamed_parent_takes_the_queued_files_along),
+		cmocka_unit_test(a_deletion_waits_for_queued_files),
+		cmocka_unit_test(a_silent_holder_delays_no_other_directory),
 		cmocka_unit_test(quotas_hold_in_a_burst),
 		cmocka_unit_test(close_fails_without_the_name_or_the_copies),
 		cmocka_unit_test(a_restore_ends_delegations_and_keeps_their_data),

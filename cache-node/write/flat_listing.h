@@ -45,6 +45,12 @@ bool flat_listing_has_marker(const struct flat_listing *l, const char *path);
 /* What names in the directory @path must start with to have the listing's prefix. */
 const char *flat_listing_name_prefix(const struct flat_listing *l, const char *path);
 
+/* Fetches the keys from the directory that the LIST reply @dir describes on, and visits each directory that has files and lies
+ * within them, until @visit returns false. Returns the number of pages that the keys fill. */
+typedef bool flat_directory_fn(void *ctx, const char *path, const struct directory *children);
+size_t flat_listing_each_directory(struct flat_listing *l, const NsReply *dir, flat_directory_fn *visit,
+				   void *ctx);
+
 /*
  * The functions below fill the empty @ret for the directory that the LIST reply @dir describes. They set *ret_began_ns to the
  * masters' clock from before the request that gave the keys. False: the caller must ask the store itself.

@@ -72,7 +72,7 @@ static void notice_changes(struct scheduler *s, const NsReply *poll)
 	}
 	if (write_log_has_segments(v))
 		job_request(v, JOB_CHECKPOINT);
-	delegations_tend(v, poll);
+	delegations_schedule_takeover(v, poll);
 	s->garbage = poll->totals->garbage;
 	(void)peer_members_unref(s->members);
 	s->members = members;

@@ -688,7 +688,7 @@ ns_op ns_op_poll, ns_op_lookup, ns_op_list, ns_op_content, ns_op_locate, ns_op_h
 	ns_op_settle, ns_op_undo, ns_op_discard, ns_op_retry, ns_op_test_lock, ns_op_watch, ns_op_session,
 	ns_op_lock, ns_op_link, ns_op_xattr, ns_op_describe, ns_op_spill, ns_op_deleted, ns_op_hold,
 	ns_op_set_scope, ns_op_prepare_move, ns_op_move, ns_op_unfence, ns_op_gone, ns_op_delegate,
-	ns_op_return;
+	ns_op_return, ns_op_revalidate;
 
 /* One page of a step of namespace_upgrade() and namespace_restore(). */
 ns_op order_adopt_changes, limits_estimate_usage, restore_delegations, restore_moves, restore_markers,

@@ -79,13 +79,6 @@ bool ns_is_rewritten(const NsObject *known, const NsObject *listed)
 	       ns_same_validator(known, listed);
 }
 
-NsReply *ns_reply_free(NsReply *reply)
-{
-	if (reply)
-		larder__ns__reply__free_unpacked(reply, NULL);
-	return NULL;
-}
-
 int ns_call(struct namespace_channel *channel, const NsRequest *q, unsigned timeout_ms, NsReply **ret,
 	    struct err *err)
 {

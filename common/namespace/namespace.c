@@ -84,6 +84,7 @@ static ns_op *const operations[] = {
 	[NS_OP(GONE)] = ns_op_gone,
 	[NS_OP(DELEGATE)] = ns_op_delegate,
 	[NS_OP(RETURN)] = ns_op_return,
+	[NS_OP(REVALIDATE)] = ns_op_revalidate,
 };
 
 /* A master that knows only format 1 refuses what came later, so a replica of that format must do the same. */
@@ -102,7 +103,8 @@ static bool is_format_2(const NsRequest *q)
 	return q->op != NS_OP(GARBAGE) && q->op != NS_OP(LAST_RESTORE) && q->op < NS_OP(HOLD) &&
 	       !q->n_scopes && !q->n_commit_directories && !q->n_running && !q->few_copies && !q->appends &&
 	       !q->boot && !q->holds && !q->stores_mtime && !q->can_move && !q->delegation &&
-	       !q->delegation_sequence && !q->stamp_ns && !q->n_logs && !q->ignores_delegations;
+	       !q->delegation_sequence && !q->stamp_ns && !q->n_logs && !q->n_listings &&
+	       !q->ignores_delegations;
 }
 
 static void load_totals(struct txn *t)

@@ -12,7 +12,7 @@
 
 #include "common/base/rng.h"
 #include "common/namespace/keyset.h"
-#include "common/namespace/messages.h"
+#include "common/namespace/revalidate.h"
 
 #define BYTES      12u
 #define OWNERS     3u
@@ -314,6 +314,46 @@ static void a_large_directory_is_renamed_in_bounded_steps(void **state)
 	assert_int_equal(ask_with_store(removal)->error, 0);
 }
 
+/* Whether the root's listing is renewed if the store has only that entry. */
+static bool is_renewed_by(const char *name, const NsObject *object, int64_t began_ns)
+{
+	NsListingDigest digest = {NS_INIT(listing_digest)};
+
+	if (name)
+		listing_digest_add(&digest, (struct slice){name, strlen(name)}, object);
+	return ask_with_store((NsRequest){NS_REQUEST(REVALIDATE), .time_ns = began_ns,
+					  .listings = &(NsListingDigest *){&digest}, .n_listings = 1})
+		       ->count == 1;
+}
+
+static void only_an_unchanged_listing_is_renewed(void **state)
+{
+	const NsRequest lookup = {NS_REQUEST(LOOKUP), .inode = NS_ROOT, .path = ns_text("f")};
+	NsObject stored = {NS_INIT(object), .size = 1, .validator = {2, (uint8_t[]){1, 'a'}},
+			   .written_ns = w.now};
+	NsObject changed[] = {stored, stored, stored};
+	NsInode *entry = INODE(.mode = S_IFREG, .name = lookup.path, .object = &stored);
+
+	assert_false(is_renewed_by(NULL, NULL, w.now)); /* it was never listed */
+	(void)ask_with_store((NsRequest){NS_REQUEST(IMPORT), .inode = NS_ROOT, .time_ns = w.now,
+					 .entries = &entry, .n_entries = 1});
+	w.now += 60 * NS_SECOND;
+	changed[0].size++;
+	changed[1].validator.data = (uint8_t[]){1, 'b'};
+	changed[2].written_ns += NS_SECOND;
+	for (size_t i = 0; i < LENGTH(changed); i++)
+		assert_false(is_renewed_by("f", &changed[i], w.now));
+	assert_false(is_renewed_by("g", &stored, w.now));
+	assert_false(is_renewed_by("f", NULL, w.now));
+	assert_false(is_renewed_by(NULL, NULL, w.now));
+
+	int64_t synced_ns = ask_with_store((NsRequest){NS_REQUEST(EXPIRE)})->now_ns;
+	assert_false(is_renewed_by("f", &stored, synced_ns - 1));
+	assert_int_equal(ask_with_store(lookup)->n_imports, 1);
+	assert_true(is_renewed_by("f", &stored, synced_ns));
+	assert_int_equal(ask_with_store(lookup)->n_imports, 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -323,6 +363,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(
 			a_silent_holder_is_fenced_only_by_a_node_that_has_reached_the_masters, set_up,
 			tear_down),
+		cmocka_unit_test_setup_teardown(only_an_unchanged_listing_is_renewed, set_up, tear_down),
 		cmocka_unit_test(a_key_set_agrees_with_an_array),
 		cmocka_unit_test_setup_teardown(a_quota_stops_one_dataset_until_it_deletes_something, set_up,
 						tear_down),

@@ -60,14 +60,21 @@ void *txn_alloc(struct txn *t, size_t size)
 
 char *txn_printf(struct txn *t, const char *format, ...)
 {
-	char text[2 * NS_PATH_MAX];
+	char text[256];
 	va_list args;
 
 	va_start(args, format);
 	int len = vsnprintf(text, sizeof text, format, args);
 	va_end(args);
-	txn_require(t, len >= 0 && (size_t)len < sizeof text, -ENAMETOOLONG);
-	return memcpy(txn_alloc(t, (size_t)len + 1), text, (size_t)len);
+	txn_require(t, len >= 0 && (size_t)len < (size_t)2 * NS_PATH_MAX, -ENAMETOOLONG);
+	char *result = txn_alloc(t, (size_t)len + 1);
+	if ((size_t)len < sizeof text)
+		return memcpy(result, text, (size_t)len);
+
+	va_start(args, format);
+	(void)vsnprintf(result, (size_t)len + 1, format, args);
+	va_end(args);
+	return result;
 }
 
 void *txn_new(struct txn *t, const ProtobufCMessageDescriptor *type)

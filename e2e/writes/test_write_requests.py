@@ -67,6 +67,25 @@ def test_each_operation_keeps_its_budget(instance, name):
     assert all(cost <= budget for cost, budget in zip(least, BUDGETS[name], strict=True)), str(least)
 
 
+def test_one_page_of_keys_renews_the_unchanged_directories(instance, origin):
+    expected = {f"tree/{i:02}/{name}": b"old" for i in range(50) for name in "ab"}
+    for key, data in expected.items():
+        origin.put(key, data)
+    root = instance.start(writable(origin)).mount
+    assert files_of(root) == expected
+    changed = {"tree/10/a": b"new", "tree/20/c": b"added", "tree/30/below/a": b"added", "tree/40/c": b"old"}
+    for key, data in changed.items():
+        origin.put(key, data)
+    for key in "tree/40/b", "tree/45/b":
+        (origin.root / "bucket" / key).unlink()
+        del expected[key]
+    instance.cli("sync", "data", check=0)
+    before = requests(instance)
+    assert all((root / key).is_file() for key in expected)
+    assert requests(instance) - before < 25
+    assert files_of(root) == expected | changed
+
+
 def test_links_and_renames_need_no_store_in_write_back(instance, origin):
     origin.put("original", b"stored")
     root = instance.start(writable(origin)).mount

@@ -149,8 +149,7 @@ struct rw_open *rw_handle_get(struct rw_session *s, uint64_t fh)
 	if (!o->refs || !h->unique || fh_of(s, index) != fh)
 		return NULL;
 	if (o->knows_version) { /* the open has returned, so the kernel has dropped older pages */
-		rw_bucket_of(s, h->inode)->nodeid = o->node->nodeid;
-		rw_bucket_of(s, h->inode)->version = o->version;
+		*rw_cached_version_of(s, h->inode) = (struct rw_cached_version){o->node->nodeid, o->version};
 		o->knows_version = false;
 	}
 	o->refs++;
@@ -243,7 +242,6 @@ static int add_handle(struct rw_request *r, uint64_t nodeid, struct volume_file 
 		      uint32_t open_flags)
 {
 	struct rw_session *s = r->session;
-	struct rw_inode *bucket = rw_bucket_of(s, nodeid);
 	uint64_t version = file ? volume_file_version(file) : 0;
 	bool replaces = write && volume_file_awaits_content(file), flushes = wants_flush(s, file, write);
 	bool served = file && !r->backing.id;
@@ -260,7 +258,8 @@ static int add_handle(struct rw_request *r, uint64_t nodeid, struct volume_file 
 	if (served && !node)
 		return -ENOMEM;
 	bool direct = served && wants_direct_io(r, node, open_flags, replaces);
-	bool unchanged = served && bucket->nodeid == nodeid && bucket->version == version;
+	struct rw_cached_version *cached = rw_cached_version_of(s, nodeid);
+	bool unchanged = served && cached->nodeid == nodeid && cached->version == version;
 	struct rw_handle *h = &s->memory->handles[index];
 	s->opens[index] = (struct rw_open){.refs = 1,
 					   .file = file,
@@ -275,7 +274,7 @@ static int add_handle(struct rw_request *r, uint64_t nodeid, struct volume_file 
 					     .writers = {.opener = r->in.pid, .complete = true},
 					     .rewrites = replaces && open_flags & O_TRUNC};
 	if (write) /* its pages may hold writes that are never committed */
-		bucket->nodeid = 0;
+		cached->nodeid = 0;
 	s->memory->handles_high = MAX(s->memory->handles_high, index + 1);
 	h->inode = nodeid & RW_INODE_MASK;
 	h->backing = r->backing;

@@ -21,7 +21,8 @@
 
 #define RW_INODE_MASK      ((UINT64_C(1) << 52) - 1) /* the part of a node id that is the inode id */
 #define RW_PASSTHROUGH_BIT (RW_INODE_MASK + 1)       /* in the node id of a file */
-#define RW_INODE_BUCKETS   65521u
+#define RW_INODE_BUCKETS   32749u
+#define RW_BUCKET_VERSIONS 4u
 #define RW_SPARE_REPLIES   8u
 
 /* The bytes of a write. */
@@ -96,10 +97,12 @@ struct rw_session {
 	uint32_t open_count, first_free;
 	int write_handles;
 	struct rw_open opens[RW_HANDLES];
-	/* By inode id. A collision only costs cached pages. */
+	/* By inode id. An overflow only costs cached pages. */
 	struct rw_inode {
-		uint64_t nodeid, version; /* the kernel has no older pages of that node */
-		struct rw_node *nodes;    /* owned */
+		struct rw_cached_version {
+			uint64_t nodeid, version; /* the kernel has no older pages of that node */
+		} versions[RW_BUCKET_VERSIONS];
+		struct rw_node *nodes; /* owned */
 	} inodes[RW_INODE_BUCKETS];
 };
 
@@ -227,6 +230,9 @@ static inline struct rw_inode *rw_bucket_of(struct rw_session *s, uint64_t nodei
 {
 	return &s->inodes[(nodeid & RW_INODE_MASK) % RW_INODE_BUCKETS];
 }
+
+/* The record of the file of @nodeid, or the one that it would replace. Under `lock`. */
+struct rw_cached_version *rw_cached_version_of(struct rw_session *s, uint64_t nodeid);
 
 /* passthrough.c */
 uint64_t rw_file_nodeid(struct rw_session *s, const NsInode *n, uint32_t asked_at);

@@ -6,6 +6,20 @@
 
 #include "cache-node/fuse/writable/internal.h"
 
+/* A full bucket always gives up its last record, so that the others last through an epoch over more files than fit. */
+struct rw_cached_version *rw_cached_version_of(struct rw_session *s, uint64_t nodeid)
+{
+	struct rw_cached_version *all = rw_bucket_of(s, nodeid)->versions,
+				 *spare = &all[RW_BUCKET_VERSIONS - 1];
+
+	for (size_t i = RW_BUCKET_VERSIONS; i--;) {
+		if (!((all[i].nodeid ^ nodeid) & RW_INODE_MASK))
+			return &all[i];
+		spare = all[i].nodeid ? spare : &all[i];
+	}
+	return spare;
+}
+
 /* The open node of the request's file with the lowest id above @after, or 0. */
 static uint64_t next_other_node(struct rw_request *r, uint64_t after, bool *ret_has_writers)
 {
@@ -56,7 +70,7 @@ static void set_direct_write(struct rw_request *r, const struct rw_write *w)
 static bool outdate_pages(struct rw_request *r)
 {
 	LOCK_GUARD(&r->session->lock);
-	rw_bucket_of(r->session, r->inode)->nodeid = 0;
+	rw_cached_version_of(r->session, r->inode)->nodeid = 0;
 	return r->open->node->cached_opens || r->open->node->is_mapped;
 }
 

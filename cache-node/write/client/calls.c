@@ -17,7 +17,7 @@
 #define REPLACED_MS    1000u            /* the timeout once the masters no longer list the namespace */
 #define ATTEMPT_MS     5000u            /* of a request that has a waiter; then it is sent again */
 
-static _Atomic uint64_t request_counts[NS_OP(RETURN) + 1];
+static _Atomic uint64_t request_counts[NS_OP(REVALIDATE) + 1];
 
 void volumes_count_requests(volumes_count_fn *visit, void *ctx)
 {
@@ -130,7 +130,7 @@ static struct namespace_channel *channel_for(struct volume *v, const NsRequest *
 {
 	if (!q->format || q->op == NS_OP(WATCH) || q->op == NS_OP(SESSION) || q->op == NS_OP(LIST) ||
 	    q->op == NS_OP(DELETED) || q->op == NS_OP(DELEGATE) || q->op == NS_OP(POLL) ||
-	    q->op == NS_OP(RENEW))
+	    q->op == NS_OP(RENEW) || q->op == NS_OP(REVALIDATE))
 		return v->channel;
 	bool is_lazy =
 		q->write_back && (q->op == NS_OP(FINISH) || (q->op == NS_OP(RELEASE) && !q->still_open));

@@ -21,8 +21,8 @@ struct cached_item {
 	uint64_t value;    /* of a name: its inode. Of an inode: a hash of what stat(2) shows */
 	uint16_t ahead_ms; /* so long before until_ns, it expires soon */
 	bool has_extents, omits_names;
-	uint32_t len;
-	_Alignas(4) uint8_t bytes[]; /* an encoded reply, or the hashes of names */
+	uint32_t len, extents_len;
+	_Alignas(4) uint8_t bytes[]; /* extents and the encoded inode, or the hashes of names */
 };
 
 static _Atomic size_t process_bytes;
@@ -130,10 +130,7 @@ static uint64_t hash_of_attributes(const NsInode *n)
 static struct cached_item *item_new(const NsCacheItem *item, uint64_t key, int64_t asked_ns)
 {
 	bool is_inode = item->lifetime_ns && item->inode;
-	const NsReply reply = {NS_INIT(reply), .inode = item->inode, .extents = item->extents,
-			       .now_ns = item->clock_ns,
-			       .totals = &(NsTotals){NS_INIT(totals), .clock_ns = item->clock_ns}};
-	size_t len = is_inode ? larder__ns__reply__get_packed_size(&reply)
+	size_t len = is_inode ? item->extents.len + larder__ns__inode__get_packed_size(item->inode)
 			      : item->n_name_hashes * sizeof(uint32_t);
 	struct cached_item *e = mem_alloc(sizeof *e + len);
 
@@ -147,9 +144,12 @@ static struct cached_item *item_new(const NsCacheItem *item, uint64_t key, int64
 		.ahead_ms = (uint16_t)(MIN(item->lifetime_ns / 3, LEASE_CACHE_AHEAD_NS) / NS_PER_MS),
 		.has_extents = item->has_extents,
 		.omits_names = item->omits_names,
+		.extents_len = is_inode ? (uint32_t)item->extents.len : 0,
 		.len = (uint32_t)len};
+	if (e->extents_len)
+		memcpy(e->bytes, item->extents.data, e->extents_len);
 	if (is_inode)
-		(void)larder__ns__reply__pack(&reply, e->bytes);
+		(void)larder__ns__inode__pack(item->inode, e->bytes + e->extents_len);
 	else if (len)
 		memcpy(e->bytes, item->name_hashes, len);
 	return e;
@@ -272,14 +272,34 @@ bool lease_cache_expires_soon(struct lease_cache *c, uint64_t dir, const char *n
 	return e && e->until_ns - now_ns < e->ahead_ms * NS_PER_MS;
 }
 
+bool lease_cache_has_fresh_listing(struct lease_cache *c, uint64_t dir, int64_t clock_ns)
+{
+	LOCK_GUARD(&c->lock);
+	const struct cached_item *e = find(c, NS_ITEM(NAMES), dir, "");
+
+	return end_of(c, e) && e->clock_ns >= clock_ns &&
+	       e->until_ns - clock_boot_ns() >= e->ahead_ms * NS_PER_MS;
+}
+
+static NsReply *reply_of(const struct cached_item *e)
+{
+	NsReply *reply =
+		ns_reply_copy(&(NsReply){NS_INIT(reply), .now_ns = e->clock_ns,
+					 .extents = {e->extents_len, (uint8_t *)(uintptr_t)e->bytes},
+					 .totals = &(NsTotals){NS_INIT(totals), .clock_ns = e->clock_ns}});
+
+	if (!reply)
+		return NULL;
+	reply->inode = larder__ns__inode__unpack(NULL, e->len - e->extents_len, e->bytes + e->extents_len);
+	return reply->inode ? reply : ns_reply_free(reply);
+}
+
 NsReply *lease_cache_inode(struct lease_cache *c, uint64_t id, bool with_extents)
 {
 	LOCK_GUARD(&c->lock);
 	const struct cached_item *e = find(c, NS_ITEM(INODE), id, "");
 
-	return end_of(c, e) && (e->has_extents || !with_extents)
-		       ? larder__ns__reply__unpack(NULL, e->len, e->bytes)
-		       : NULL;
+	return end_of(c, e) && (e->has_extents || !with_extents) ? reply_of(e) : NULL;
 }
 
 int64_t lease_cache_inode_end(struct lease_cache *c, uint64_t id, int64_t clock_ns)

@@ -58,4 +58,7 @@ NsReply *lease_cache_inode(struct lease_cache *c, uint64_t id, bool with_extents
 /* Until when the inode @id is known to be as it was at @clock_ns, unless revoked; else 0. */
 int64_t lease_cache_inode_end(struct lease_cache *c, uint64_t id, int64_t clock_ns);
 
+/* Whether it has the names of @dir, as of the masters' @clock_ns or later, and they do not expire soon. */
+bool lease_cache_has_fresh_listing(struct lease_cache *c, uint64_t dir, int64_t clock_ns);
+
 #endif

@@ -17,9 +17,12 @@ MUST_CHECK int delegation_answer(struct volume *v, const NsRequest *q, bool is_r
 void delegation_recall_own(struct volume *v, uint64_t id);
 int64_t delegation_lease_end(struct volume *v, uint64_t id, const NsReply *reply);
 
-/* Answers a COMMIT with one small, sealed blob that has no holders yet, and makes both durable with one flush. Without a reply,
- * *ret_recorded says whether the masters will get it all the same, with the copies that could be made. */
-MUST_CHECK NsReply *delegation_commit(struct volume *v, NsRequest q, bool *ret_recorded);
+/* Whether the current delegation has issued @lease. */
+bool delegation_has_lease(struct volume *v, uint64_t lease);
+
+/* Answers a COMMIT with one small, sealed blob of @data that has no holders yet, and makes both durable with one flush.
+ * Without a reply, *ret_recorded says whether the masters will get it all the same, with the copies that could be made. */
+MUST_CHECK NsReply *delegation_commit(struct volume *v, NsRequest q, void *data, bool *ret_recorded);
 
 /* Waits until the creation and the attributes of the file @id are durable, or with 0 those of all files. */
 MUST_CHECK int delegation_sync(struct volume *v, uint64_t id);
@@ -33,7 +36,7 @@ MUST_CHECK int delegation_return_own(struct volume *v);
 MUST_CHECK int delegations_receive(struct volume *v, struct slice batch);
 
 /* After a @poll: requests the next job if that is due. */
-void delegations_tend(struct volume *v, const NsReply *poll);
+void delegations_schedule_takeover(struct volume *v, const NsReply *poll);
 
 /* JOB_TAKE_OVER: sends the records that holders have left, and reports logs that are gone. */
 int delegations_take_over(struct volume *v);

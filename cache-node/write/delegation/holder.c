@@ -89,6 +89,8 @@ static bool is_open(struct delegation *d)
 /* Waits for the sender as a request waits for the masters. */
 static int await(struct volume *v, bool (*holds)(void *ctx), void *ctx)
 {
+	if (holds(ctx))
+		return 0;
 	int64_t timeout_ns = v->replaced               ? NS_PER_S
 			     : volume_current_waiter() ? v->all->config.masters_wait_ns
 						       : STALL_TIMEOUT_NS;
@@ -226,17 +228,20 @@ static NsReply *mutate(struct delegation *d, const NsRequest *q, NsLogRecord ent
 	return is_safe ? reply : ns_reply_free(reply);
 }
 
-NsReply *delegation_commit(struct volume *v, NsRequest q, bool *ret_recorded)
+bool delegation_has_lease(struct volume *v, uint64_t lease)
+{
+	LOCK_GUARD(&v->delegations->lock);
+	return v->delegations->current && owns_lease(v->delegations->current, lease);
+}
+
+NsReply *delegation_commit(struct volume *v, NsRequest q, void *data, bool *ret_recorded)
 {
 	CLEANUP(delegation_unref) struct delegation *d = current_of(v);
 	NsBlob held = *q.blobs[0];
-	CLEANUP(mem_free) void *data = d && owns_lease(d, q.lease) ? mem_alloc(held.size) : NULL;
 	const NsLogRecord entry = {NS_INIT(log_record), .blob = q.blobs[0], .data = {held.size, data}};
 
 	*ret_recorded = false;
-	if (!d || !data || d->logs.count < volume_spec(v)->write.replicas ||
-	    blob_read(volume_blobs(v), (struct blob_id){held.lease, held.sequence}, 0, data, held.size,
-		      false) != 0)
+	if (!d || !owns_lease(d, q.lease) || d->logs.count < volume_spec(v)->write.replicas)
 		return NULL;
 	held.holders = d->logs.names;
 	held.n_holders = d->logs.count;

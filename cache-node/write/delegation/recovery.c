@@ -185,8 +185,9 @@ static int settle(struct volume *v, struct logged *d)
 	return 0;
 }
 
-/* The next one that is due: for the job, or for the recovery that requests wait for. Only the caller removes it. */
-static struct logged *fence_next(struct volume *v, bool for_job)
+/* The next one that is due: for the job, or for the recovery that requests wait for. It passes over the first
+ * @skipped. Only the caller removes it. */
+static struct logged *fence_next(struct volume *v, bool for_job, unsigned skipped)
 {
 	LOCK_GUARD(&v->delegations->intake);
 	list_for_each (l, &v->delegations->logged) {
@@ -194,9 +195,25 @@ static struct logged *fence_next(struct volume *v, bool for_job)
 		if ((d->role != ROLE_HOLDER) != for_job || (for_job && clock_mono_ns() < d->take_over_ns))
 			continue;
 		d->is_fenced = true;
-		return d;
+		if (!skipped--)
+			return d;
 	}
 	return NULL;
+}
+
+/* One that fails does not hold up the others. Returns the last error. */
+static int settle_due(struct volume *v, bool for_job)
+{
+	unsigned failures = 0;
+	int error = 0;
+
+	for (struct logged *d; !v->stopping && (d = fence_next(v, for_job, failures));) {
+		int r = settle(v, d);
+
+		failures += r != 0;
+		error = r ? r : error;
+	}
+	return v->stopping ? -ECANCELED : error;
 }
 
 static bool has_log_of(struct volume_delegations *all, uint64_t id)
@@ -228,18 +245,15 @@ static int report_missing_logs(struct volume *v, const NsDelegation *d)
 int delegations_take_over(struct volume *v)
 {
 	CLEANUP(ns_reply_free) NsReply *poll = NULL;
-	int r = 0;
+	int settled = settle_due(v, true);
+	int r = v->stopping ? -ECANCELED : volume_send(v, NULL, (NsRequest){NS_REQUEST(POLL)}, &poll);
 
-	for (struct logged *d; !r && (d = fence_next(v, true));)
-		r = settle(v, d);
-	if (!r)
-		r = volume_send(v, NULL, (NsRequest){NS_REQUEST(POLL)}, &poll);
 	for (size_t i = 0; !r && i < poll->n_delegations; i++)
 		r = report_missing_logs(v, poll->delegations[i]);
-	return r;
+	return r ? r : settled;
 }
 
-void delegations_tend(struct volume *v, const NsReply *poll)
+void delegations_schedule_takeover(struct volume *v, const NsReply *poll)
 {
 	int64_t due_ns = v->delegations->take_over_ns;
 
@@ -249,13 +263,14 @@ void delegations_tend(struct volume *v, const NsReply *poll)
 
 /* ---- at the start of a worker ---- */
 
+/* The records are acknowledged writes, so this never gives up. Each request that waits for it has its own deadline. */
 static void run_recovery(struct work_item *work)
 {
 	struct volume *v = CONTAINER_OF(work, struct volume_delegations, recovery)->volume;
 	struct wait w = wait_begin(v, EVENT_NONE, INT64_MAX / 2);
 
-	for (struct logged *d; (d = fence_next(v, false));)
-		if (settle(v, d) != 0 && wait_next(&w) != 0)
+	while (settle_due(v, false) != 0)
+		if (wait_next(&w) != 0)
 			return;
 	v->delegations->is_recovering = false;
 	wait_signal(v, EVENT_DELEGATION);
@@ -290,7 +305,7 @@ int delegations_recover(struct volume *v)
 	write_log_pin(v, &start, true);
 	int r = write_log_each(v, &start, note_found, v);
 	write_log_unpin(v, &start);
-	all->is_recovering = !r && fence_next(v, false);
+	all->is_recovering = !r && fence_next(v, false, 0);
 	all->recovery.run = run_recovery;
 	if (all->is_recovering)
 		blocking_pool_add(&v->sender, &all->recovery);

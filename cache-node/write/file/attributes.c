@@ -95,6 +95,18 @@ static int lookup_vanished(struct volume *v, uint64_t inode, NsReply **ret)
 	return 0;
 }
 
+/* An open file that was made under the current delegation has its own record, until that changes. */
+static NsReply *lookup_delegated(struct volume *v, uint64_t inode)
+{
+	CLEANUP(file_put) struct volume_file *f = file_get(v, inode, false);
+	CLEANUP(content_unref) struct content *c = f ? file_content(f) : NULL;
+
+	if (!c || !c->reply->answered_by || !volume_lease_end(v, 0, NULL, inode, c->reply))
+		return NULL;
+	return ns_reply_copy(&(NsReply){NS_INIT(reply), .inode = c->reply->inode, .totals = c->reply->totals,
+					.now_ns = c->reply->now_ns, .answered_by = c->reply->answered_by});
+}
+
 int volume_lookup(struct volume *v, uint64_t inode, const char *path, NsReply **ret)
 {
 	return volume_lookup_flat(v, NULL, inode, path, ret);
@@ -106,7 +118,9 @@ int volume_lookup_flat(struct volume *v, struct flat_listing *flat, uint64_t ino
 	*ret = NULL;
 	for (int attempts = 3;; *ret = ns_reply_free(*ret)) {
 		uint64_t commits = v->files->commits;
-		int r = mirror_lookup(v, flat, inode, path, ret);
+		int r = !*path && (*ret = lookup_delegated(v, inode))
+				? 0
+				: mirror_lookup(v, flat, inode, path, ret);
 
 		if (!r)
 			r = add_local_writes(v, *ret, commits);

@@ -1,5 +1,6 @@
 #include "cache-node/write/flat_listing.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "cache-node/write/mirror/private.h"
@@ -217,6 +218,58 @@ bool flat_listing_children(struct flat_listing *l, const NsReply *dir, bool requ
 	}
 	*ret_began_ns = l->began_ns;
 	return true;
+}
+
+static int compare_paths(const void *left, const void *right)
+{
+	const struct slice *a = left, *b = right;
+	int order = memcmp(a->p, b->p, MIN(a->len, b->len));
+
+	return order ? order : (a->len > b->len) - (a->len < b->len);
+}
+
+/* The directory of each key, with its slash, sorted. The caller frees the array. NULL: out of memory. */
+static struct slice *parents_of(const struct directory *keys)
+{
+	struct slice *parents = mem_calloc(keys->count, sizeof *parents);
+
+	if (!parents)
+		return NULL;
+	for (size_t i = 0; i < keys->count; i++) {
+		const struct vfs_record *r = keys->items[i].record;
+		const char *slash = memrchr(r->text, '/', r->path_len);
+
+		parents[i] = (struct slice){r->text, slash ? (size_t)(slash + 1 - r->text) : 0};
+	}
+	qsort(parents, keys->count, sizeof *parents, compare_paths);
+	return parents;
+}
+
+size_t flat_listing_each_directory(struct flat_listing *l, const NsReply *dir, flat_directory_fn *visit,
+				   void *ctx)
+{
+	const struct discovery how = import_discovery(l->volume, false);
+	struct err ignored = {0};
+
+	if (!can_serve(l, dir->path))
+		return 0;
+	fetch(l, &how, dir, "");
+	struct slice *parents = parents_of(&l->keys);
+	bool goes_on = parents != NULL;
+
+	for (size_t i = 0; goes_on && i < l->keys.count; i++) {
+		if (i && compare_paths(&parents[i - 1], &parents[i]) == 0)
+			continue;
+		CLEANUP(free_str) char *path = mem_strndup(parents[i].p, parents[i].len);
+		struct directory children = {0};
+
+		if (path && covers(l, path) && can_serve(l, path) &&
+		    discover_children_in(&how, &l->keys, path, &children, &ignored) == 0)
+			goes_on = visit(ctx, path, &children);
+		directory_done(&children);
+	}
+	(void)mem_free(parents);
+	return (l->keys.count + PAGE_KEYS - 1) / PAGE_KEYS;
 }
 
 /* Whether the keys at hand begin no later than @start, and reach beyond it and the marker of the directory @path. */

@@ -20,7 +20,6 @@
 
 #define BATCH_MAX          512u
 #define REFRESH_TIMEOUT_NS (3 * NS_PER_S)
-#define JOIN_NS            NS_PER_S
 #define NAMES_BEFORE_LIST  2u    /* of a directory that are asked for singly, before it is listed */
 #define ENTRIES_PER_NAME   2000u /* of a listing that cost as many requests as asking for one name */
 #define LISTED_UNASKED_MAX \
@@ -603,7 +602,7 @@ static bool is_about_to_come(struct volume *v, const NsReply *asked, int64_t ask
 	list_for_each (l, &v->mirror->imports) {
 		const struct import *m = LIST_ENTRY(l, struct import, link);
 		if (m->q.dir == asked->imports[0] && m->started_ns <= asked_ns &&
-		    m->started_ns > asked_ns - JOIN_NS &&
+		    m->started_ns > asked_ns - IMPORT_JOIN_NS &&
 		    (!m->name || strcmp(m->name, asked->import_name) == 0))
 			return true;
 	}
@@ -612,7 +611,7 @@ static bool is_about_to_come(struct volume *v, const NsReply *asked, int64_t ask
 
 bool volume_join_import(struct volume *v, const NsReply *asked)
 {
-	struct wait w = wait_begin(v, EVENT_IMPORT, JOIN_NS);
+	struct wait w = wait_begin(v, EVENT_IMPORT, IMPORT_JOIN_NS);
 	bool has_waited = false;
 
 	while (is_about_to_come(v, asked, w.began_ns) && wait_next(&w) == 0)
@@ -641,6 +640,9 @@ int volume_import_name(struct volume *v, struct flat_listing *flat, const NsRequ
 {
 	uint64_t dir = asked->imports[0], found;
 	bool required = asked->error == EAGAIN;
+
+	if (!required && !flat && asked->import_entries <= REVALIDATED_ENTRIES_MAX && revalidate_from(v, dir))
+		return 0;
 	size_t limit = flat_listing_merges(flat) ? 0 : affordable_entries(v, asked, ns_is_mutation(q));
 	const struct import_request whole = {.flat = flat,
 					     .dir = dir,

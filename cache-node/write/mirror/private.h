@@ -6,7 +6,9 @@
 
 #include "cache-node/write/mirror/mirror.h"
 
-#define DIRECTORY_RECORDS 509u
+#define DIRECTORY_RECORDS       509u
+#define IMPORT_JOIN_NS          NS_PER_S /* that a lookup waits for another thread's import */
+#define REVALIDATED_ENTRIES_MAX 400u     /* a page of keys has room for more than one such directory */
 
 /* Events since `first_ns`. */
 struct burst {
@@ -25,6 +27,13 @@ struct directory_record {
 	int64_t large_until_ns; /* a listing does not try to import it */
 };
 
+struct revalidation {
+	bool is_running;
+	struct burst expired; /* listings */
+	unsigned misses;      /* attempts in a row that saved no request */
+	unsigned skipped;     /* directories since the last attempt */
+};
+
 struct volume_mirror {
 	atomic_bool knows_root; /* its rights */
 	_Atomic int64_t failing_until_ns;
@@ -34,6 +43,7 @@ struct volume_mirror {
 
 	pthread_mutex_t lock; /* a leaf; guards the rest */
 	struct list imports;
+	struct revalidation revalidation;
 	struct directory_record records[DIRECTORY_RECORDS];
 };
 
@@ -87,6 +97,10 @@ void volume_list_after(const NsInode *last, char ret[NS_NAME_MAX + 3]);
 /* ---- refresh.c ---- */
 /* The cache has answered for @name in @dir. */
 void refresh_note_lookup(struct volume *v, uint64_t dir, const char *name);
+
+/* ---- revalidate.c ---- */
+/* Before the expiring listing of @dir is imported again. True if it has been renewed instead, with those that follow it. */
+bool revalidate_from(struct volume *v, uint64_t dir);
 
 /* ---- known.c ---- */
 

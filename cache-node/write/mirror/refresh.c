@@ -20,11 +20,14 @@ static void refresh_directory(struct volume *v, uint64_t dir)
 	CLEANUP(ns_reply_free) NsReply *found = NULL;
 	CLEANUP(ns_reply_free) NsReply *page = NULL;
 
-	if (v->stopping || volume_send(v, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = dir}, &found) != 0 ||
+	if (v->stopping || lease_cache_has_fresh_listing(volume_cache(v), dir, 0) ||
+	    volume_send(v, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = dir}, &found) != 0 ||
 	    !found->inode->listed_ns || found->inode->entries > ENTRIES_MAX)
 		return;
 	bool was_just_listed = found->now_ns - found->inode->listed_ns < LEASE_CACHE_AHEAD_NS &&
 			       !freshness_is_set(&volume_spec(v)->freshness); /* by another node */
+	if (!was_just_listed && found->inode->entries <= REVALIDATED_ENTRIES_MAX && revalidate_from(v, dir))
+		return;
 	if (was_just_listed || volume_import_small(v, dir, false, ENTRIES_MAX) == 0)
 		(void)!volume_send(
 			v, NULL,

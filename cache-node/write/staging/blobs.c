@@ -654,6 +654,15 @@ int blob_read(const struct staging *s, struct blob_id id, uint64_t offset, uint8
 	return read_range(s, id, offset, buffer, len, growing, NULL);
 }
 
+int blob_read_back(const struct blob_writer *w, uint8_t *buffer)
+{
+	if (w->fd < 0)
+		return blob_read(w->staging, w->header.id, 0, buffer, w->header.size, false);
+	int r = fd_pread_full(w->fd, buffer, w->header.size, DATA_AT);
+
+	return r || crc32c(0, buffer, w->header.size) == w->header.blocks[0] ? r : -ERR_CORRUPT;
+}
+
 int blob_read_summed(const struct staging *s, struct blob_id id, uint64_t offset, uint8_t *buffer, size_t len,
 		     uint32_t *ret_checksums)
 {

@@ -92,6 +92,8 @@ MUST_CHECK int blob_append(struct blob_writer *w, const uint8_t *bytes, uint32_t
  * BLOB_DATA_OFFSET bypass the page cache where they can. */
 MUST_CHECK int blob_append_summed(struct blob_writer *w, const uint8_t *bytes, uint32_t len,
 				  const uint32_t *checksums);
+/* Reads and verifies all of a blob of one block. */
+MUST_CHECK int blob_read_back(const struct blob_writer *w, uint8_t *buffer);
 MUST_CHECK int blob_seal(struct blob_writer *w);
 /* Makes a sealed blob survive a power cut. */
 MUST_CHECK int blob_sync(struct staging *s, struct blob_id id);

@@ -26,6 +26,8 @@ int spares_link(int fd, int dir_fd, const char *name)
 
 	if (fd < 0)
 		return -1;
+	if (linkat(fd, "", dir_fd, name, AT_EMPTY_PATH) == 0) /* it needs a capability before Linux 6.10 */
+		return fd;
 	(void)snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
 	return linkat(AT_FDCWD, path, dir_fd, name, AT_SYMLINK_FOLLOW) == 0 ? fd : fd_close(fd);
 }
@@ -48,6 +50,8 @@ void spares_fill(struct staging *s)
 		int fd = openat(staging_place_fd(s, i % staging_writable_places(s)), ".",
 				O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
 		s->lacks_tmpfile = fd < 0 && errno == EOPNOTSUPP;
+		if (fd < 0)
+			return;
 		(void)fd_close(atomic_exchange(&s->spares[i], fd + 1) - 1);
 	}
 }
