@@ -13,15 +13,19 @@ ROWS = {
     "hot-rand4k": ("Cached random 4 KiB reads", "local ext4"),
     "hot-files100k": ("Cached small files", "local ext4"),
     "large-files100k": ("The same in a Lookup or OnDemand mount", "local ext4"),
-    "hot-peers": ("Cached small files", "rclone or s3fs"),
+    "mounts-seq-daemon": ("Cached reads before Linux 6.9", "the best mount"),
+    "mounts-epoch-cold": ("First training epoch", "the best mount"),
+    "mounts-epoch": ("Later epochs", "the best mount"),
+    "mounts-model-cold": ("Cold model load", "the best mount"),
     "tls-large": ("Cold large file over TLS", "s5cmd"),
     "tls-small": ("Cold small files over TLS", "s5cmd"),
     "peer-unshaped": ("Reads from a peer over TLS", "curl from nginx"),
     "s3-4k": ("Cached 4 KiB GETs by S3", "MinIO"),
     "sql-delta": ("Delta query through the gateway", "the store 20 ms away"),
     "write-checkpoint": ("Checkpoint to a slow store", "s5cmd"),
-    "write-copies": ("Write-back, two copies on one disk", "local ext4"),
+    "write-copies-direct": ("Checkpoint with two copies", "two direct writers"),
     "write-tar-moosefs": ("Extracting small files, one copy", "MooseFS"),
+    "write-open-moosefs": ("Opening written files", "MooseFS"),
 }
 WIDTH, LEFT, RIGHT, TOP, STEP = 860, 400, 790, 50, 28
 GREY = 'fill="#5f6b7c"'

@@ -8,6 +8,7 @@ BEGIN, END = "<!-- make bench writes from here -->", "<!-- make bench writes up 
 COLUMNS = ["Row", "Workload", "Compared with", "Better", "Median (range)", "Larder", "Baseline"]
 # Each question with shell patterns for its rows. A row belongs to the first question that matches.
 QUESTIONS = {
+    "How does it compare with Alluxio, rclone and s3fs?": "mounts-*",
     "How fast are cached reads?": "hot-* daemon-* dram-* large-* larger-* partial-* model-again* rclone-* s3fs-* alluxio-hot alluxio-kept "
                                   "dataloader pod-seq pod-rand4k pod-mmap ls-* names-* stat-* find demand-warm",
     "How fast is the first read from a store?": "tls-* cold-[!l]* model-cold* single-flight gcs-* azure-* hdfs-* alluxio-cold "
@@ -16,6 +17,7 @@ QUESTIONS = {
     "What do nodes gain from each other?": "peer-* epoch-* policy-hits",
     "How fast are writes?": "write-*",
     "How fast are the S3 gateway and query engines?": "s3-* sql-*",
+    "What does the store bill?": "bill-*",
     "How soon do mounts show what is in the store?": "cold-listing list-* event-* lookup-* demand-first",
     "How long do readers wait for a restart or a new pod?": "restart sigstop master-fail* master-restart pod-*",
     "How much memory and disk does it need?": "memory-* idle-* demand-memory disk-* image-* master-empty master-full",
@@ -31,6 +33,7 @@ WORKLOADS = {
     "write-tar-moosefs": "`tar x` of 2,000 files of 4 KiB, WriteBack, one copy",
     "write-stat-moosefs": "warm `stat` of 2,000 written files",
     "write-open-moosefs": "warm open, read and close of written files of 4 KiB",
+    "write-small-moosefs": "4 KiB files by 32 writers, WriteBack, one copy",
     "tls-traced": "cold over TLS: 4,000 files of 100 KiB, with 1% of reads traced",
 }
 

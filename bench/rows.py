@@ -29,6 +29,7 @@ import machine
 import metadata
 import model_loads
 import models
+import mounts
 import partials
 import patterns
 import peers
@@ -535,6 +536,7 @@ row("dataloader", "warm PyTorch DataLoader epoch: 2,000 JPEG files decoded by 2 
 
 first_reads.register(row)
 model_loads.register(row)
+mounts.register(row)
 read_costs.register(row)
 large_nodes.register(row)
 hosts.register(row)

@@ -23,18 +23,13 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent
 
 # What `make bench` runs without ROW=: the questions that users ask. Shell patterns.
 DEFAULT_ROWS = [
-    "hot-seq", "hot-rand4k", "hot-files100k", "large-files100k", "hot-peers",
-    "daemon-*", "hot-model", "load-model*", "peer-model", "shuffle-rows", "cold-shards*", "cold-100ms*",
-    "tls-large*", "tls-small", "gcs-*", "azure-*", "hdfs-*",
-    "store-cpu*", "peer-cpu*", "peer-fabric*", "in-flight*", "thread-share*",
-    "peer-once", "peer-unshaped", "peer-small",
-    "write-copies", "write-checkpoint", "write-small-copies", "write-tar-copies", "write-tar-moosefs", "write-stat-moosefs", "write-open-moosefs",
-    "s3-large", "s3-4k", "sql-delta",
-    "list-tree", "list-flat", "event-time", "event-requests", "lookup-import",
-    "restart", "memory-serving",
+    "mounts-*", "hot-seq", "hot-rand4k", "hot-files100k", "large-files100k", "hot-model", "load-model", "peer-model",
+    "tls-large", "tls-small", "gcs-large", "azure-large", "hdfs-large", "peer-once", "peer-unshaped",
+    "write-checkpoint", "write-copies-direct", "write-*-moosefs", "write-tar-copies", "write-open-steady", "write-open-pause",
+    "s3-large", "s3-4k", "sql-delta", "bill-parquet-*", "bill-iceberg-*", "bill-lightning-*", "memory-serving",
 ]
 # Long rows that count bytes or requests, or that a fixed delay dominates. The default run gives them one round.
-ONE_ROUND = {"peer-once", "list-tree", "list-flat", "lookup-import"}
+ONE_ROUND = {"peer-once"}
 
 
 def is_selected(row, names):
@@ -81,6 +76,8 @@ def say(done):
 
 def record(run, done):
     """Writes the page after each row, so that an interrupted run keeps what it has measured."""
+    if done.row.against.startswith("release "):  # the page compares with peers and limits only
+        return
     path, titles = ROOT / "docs/benchmarks.md", {row.name: row.title for row in rows.ROWS}
     run.rows[done.row.name] = report.page_cells(done, titles)
     path.write_text(page.update(path.read_text(encoding="utf-8"), run, list(titles)), encoding="utf-8")
