@@ -136,9 +136,9 @@ static bool undo(struct up *u, bool lazy)
 	if (u->node && u->stops == 1 && !lazy && faccessat(u->run_fd, UP_WRITABLE, F_OK, 0) == 0)
 		complete = flush_before_stop(u->node, stop_is_forced, u);
 	up_stop_members(u, lazy);
+	u->node = rpc_client_free(u->node); /* a stopping node waits for open connections */
 	up_stop(u);
 	up_net_done(u);
-	u->node = rpc_client_free(u->node);
 	if (u->has_rpc)
 		rpc_done();
 	for (size_t i = 0; i < u->record.target_count; i++)
