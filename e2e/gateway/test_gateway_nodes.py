@@ -4,9 +4,8 @@ import contextlib
 import http.client
 import json
 
-from harness import wait_for
 from network import Network
-from test_gateway import KEY_FILE, client, error_of, get
+from test_gateway import KEY_FILE, client, get
 from test_gateway_writes import DATA, begin, keys_of, part, put
 from writable import MIB, Cluster
 
@@ -40,6 +39,6 @@ def test_nodes_share_objects_and_parts_outlive_their_node(folder):
         upload = begin(a, "joined")
         parts = [part(a, upload, 1, DATA[:9 * MIB]), part(b, upload, 2, DATA[9 * MIB:])]
         cluster.crash(cluster.nodes[0], lose_disk=True)
-        wait_for("the completion", lambda: error_of(b.complete_multipart_upload, **upload, MultipartUpload={"Parts": parts}) is None)
+        b.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
         right = get(b, "joined") == (cluster.bucket / "joined").read_bytes() == DATA
         assert right

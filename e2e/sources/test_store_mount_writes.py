@@ -38,7 +38,7 @@ def test_the_store_equals_the_tree(stores, name, mode, instance):
             f.write(b"ours")
     except OSError:
         assert mode == "WriteThrough"
-    instance.cli("flush", "data")
+    assert "conflict" in instance.cli("flush", "data", check=1).stderr
     [conflict] = root.glob(".contested.conflict-*")
     expected |= {"file/large": expected.pop("large"), "log": b"log+", "new/a": b"old/a", "contested": b"theirs", conflict.name: b"ours"}
     assert files_of(root) == expected

@@ -62,8 +62,9 @@ def test_another_node_uploads_what_a_lost_one_acknowledged(cluster):
     (lost.mount / "f.tmp").write_bytes(DATA)
     c.crash(lost, lose_disk=True)
     assert (survivor.mount / "f.tmp").read_bytes() == DATA
-    # The kernel releases a file after close() has returned. If the crash came first, a flush fails until the lease has expired.
-    wait_for("a flush", lambda: survivor.cli("flush", "data").returncode == 0, 120)
+    # The kernel releases a file after close() has returned. If the crash came first, the file counts as open until its lease expires.
+    done = wait_for("the lease to end", lambda: survivor.cli("flush", "data"), 120, lambda done: "open on node n11" not in done.stderr)
+    assert done.returncode == 0, done.stderr
     assert (c.bucket / "f.tmp").read_bytes() == DATA
 
 

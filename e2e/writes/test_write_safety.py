@@ -295,7 +295,7 @@ def test_after_a_restore_the_store_wins_and_newer_staged_data_is_kept(instance, 
     origin.heal()
     for name, data in (("result", b"first"), ("previous", b"second"), ("log", b"12")):
         (root / name).write_bytes(data)
-    wait_for("the uploads", lambda: instance.cli("flush", "data").returncode == 0, 120)
+    flush(instance)
     wait_for("the staged data to be freed", lambda: not list(instance.tier.glob("larder/staging/*/????????????????-*")))
     stored = files_of(bucket)
     origin.fault(match="PUT ", status=503)

@@ -96,7 +96,7 @@ def test_what_someone_else_wrote_is_kept_beside_ours(instance, origin, mode, exi
         os.close(fd)
     assert "conflict" in instance.cli("flush", "data", check=1).stderr
     assert [(name[:12], data) for name, data in sorted(files_of(root).items())] == [(".f.conflict-", b"ours"), ("f", b"theirs")]
-    wait_for("the store to have both", lambda: not differences(root, origin.root / "bucket"))
+    assert not differences(root, origin.root / "bucket")
     wait_for("the status", lambda: pending(instance)["conflicts"] == 1)
 
 
