@@ -23,10 +23,13 @@ def ago(seconds):
 
 def wait_for(what, condition, timeout=30.0, holds=bool):
     """Polls until holds(condition()); that value is returned, or told when the time is over."""
-    deadline = time.monotonic() + timeout
+    started = time.monotonic()
     while True:
+        polled = time.monotonic()
         value = condition()
         if holds(value):
             return value
-        assert time.monotonic() < deadline, f"waited {timeout} s for {what}; last seen: {value!r}"
-        time.sleep(0.01)
+        now = time.monotonic()
+        assert now < started + timeout, f"waited {timeout} s for {what}; last seen: {value!r}"
+        # A condition that starts a program would keep a CPU busy, so long waits poll costly conditions less often.
+        time.sleep(max(0.01, min(3 * (now - polled), (now - started) / 10, 0.25)))

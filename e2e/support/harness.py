@@ -6,7 +6,6 @@ import http.client
 import json
 import os
 import pathlib
-import random
 import shutil
 import signal
 import subprocess
@@ -57,7 +56,7 @@ def sha256(path):
 
 
 def random_bytes(size, seed):
-    return random.Random(seed).randbytes(size)
+    return hashlib.shake_128(str(seed).encode()).digest(size)  # faster than random.randbytes()
 
 
 class Origin:
