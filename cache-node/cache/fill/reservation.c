@@ -182,6 +182,11 @@ bool reservation_lost(struct cache_object *o, int code)
 
 void reservation_leave(struct cache_object *o)
 {
+	struct reservation *b = &o->reservation;
+
 	release(o);
-	o->reservation = (struct reservation){.tier = 0};
+	/* Field by field: disk writers read b->tier without the object's lock. */
+	b->failing_ns = b->refused_ns = 0;
+	b->failures = b->losses = 0;
+	b->lacks = b->asked = b->alone = b->hopeless = false;
 }
