@@ -1,5 +1,6 @@
 """Fixtures of the end-to-end tests: real programs, real mounts, everything taken away afterwards."""
 
+import gc
 import os
 import pathlib
 import shutil
@@ -31,6 +32,15 @@ def mark_slow(items):
         matching = [rule for rule in rules if item.nodeid.startswith("e2e/" + rule.removeprefix("!"))]
         if matching and not matching[-1].startswith("!"):
             item.add_marker(pytest.mark.slow)
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_collection():
+    """The imported modules live until the end, so the garbage collector need not scan them again and again."""
+    gc.disable()
+    yield
+    gc.freeze()
+    gc.enable()
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m selects
@@ -91,7 +101,8 @@ def instance(folder, request):
 @pytest.fixture
 def released(folder, request):
     """A copy of a release's programs, which cannot start from a private home directory. The parameter is its commit."""
-    done = subprocess.run(["sh", ROOT / "mk/released.sh", getattr(request, "param", "")], capture_output=True, text=True, check=False)
+    done = subprocess.run(["sh", ROOT / "mk/released.sh", "--quick", getattr(request, "param", "")],
+                          capture_output=True, text=True, check=False)
     if done.returncode == 3:
         pytest.skip(done.stderr.strip())
     assert done.returncode == 0, done.stderr

@@ -4,7 +4,7 @@ BUILD_PACKAGES := gcc make pkg-config libgrpc-dev libprotobuf-c-dev protobuf-c-c
 	libnghttp2-dev libkrb5-dev libgnutls28-dev libldap-dev librocksdb-dev libfabric-dev
 RUN_PACKAGES := python3 python3-venv iproute2 fuse3
 TEST_PACKAGES := libcmocka-dev fio curl git e2fsprogs xfsprogs nginx-light openssl rsync iproute2 nftables libfaketime \
-	libltdl7 libwrap0 util-linux-extra
+	libltdl7 libwrap0 util-linux-extra mold
 # Lint, and the parts of `make test-all`.
 DEVELOPER_PACKAGES := ccache clang clang-tidy clang-format cppcheck shellcheck codespell universal-ctags libclang-rt-dev debootstrap \
 	python3-pytest python3-boto3 buildah

@@ -92,9 +92,11 @@ TEST_SRCS := $(wildcard common/*/*/*_test.c cache-node/*/*/*_test.c \
 	cli/*/*_test.c bench/*/*_test.c metadata/*/*_test.c)
 TESTS := $(TEST_SRCS:%.c=$(B)/%)
 part_of = $(B)/$(firstword $(subst /, ,$(patsubst $(B)/%,%,$(1)))).a
+# mold links the many test programs three times as fast as GNU ld. The shipped programs keep the default linker.
+TEST_LINKER := $(and $(filter gcc,$(CC)),$(shell command -v ld.mold),-fuse-ld=mold)
 .SECONDEXPANSION:
 $(TESTS): $(B)/%: $(B)/%.o $$(call part_of,$$@) $(B)/common.a
-	$(call link,$(WRAPS) -lcmocka -lm)
+	$(call link,$(TEST_LINKER) $(WRAPS) -lcmocka -lm)
 # The simulation of the write path replaces each call that its headers name in a WRAP().
 WRITE_SIM_WRAPS := $(shell sed -n 's/^WRAP(\(.*\));$$/\1/p' cache-node/write/test_*.h)
 $(B)/cache-node/write/delegation_test $(B)/cache-node/write/outcomes_test $(B)/cache-node/write/progress_test $(B)/cache-node/write/simulation_test: private WRAPS := $(WRITE_SIM_WRAPS:%=-Xlinker --wrap=%)
@@ -145,7 +147,7 @@ FUZZ_SRCS := $(wildcard common/*/*/*_fuzz.c cache-node/*/*/*_fuzz.c cli/*/*_fuzz
 	common/*/*_fuzz.c cache-node/*/*_fuzz.c csi-driver/*/*_fuzz.c metadata/*/*_fuzz.c operator-shim/*/*_fuzz.c)
 FUZZ_REPLAYS := $(FUZZ_SRCS:%.c=$(B)/%)
 $(FUZZ_REPLAYS): $(B)/%: $(B)/%.o $(if $(FUZZER),,$(B)/mk/fuzz_main.o) $$(call part_of,$$@) $(B)/common.a
-	$(call link)
+	$(call link,$(TEST_LINKER))
 # The S3 source is tested against our own origin, which the test starts.
 $(B)/common/source/write/write_test \
 $(B)/common/source/s3/s3_test $(B)/common/source/s3/s3_listing_test $(B)/common/source/s3/shards_test $(B)/bench/files/objects_test: | $(B)/bench/larder-origin

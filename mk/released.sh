@@ -1,10 +1,21 @@
 #!/bin/sh
-# released.sh [COMMIT] - prints the directory that holds the source of a release, with its programs in build/. The compatibility
-# tests start from it. It is built from the git history on first use. Exits with 3 if this clone lacks the commit.
+# released.sh [--quick] [COMMIT] - prints the directory that holds the source of a release, with its programs in build/. The
+# compatibility tests start from it. It is built from the git history on first use. Exits with 3 if this clone lacks the commit.
+# --quick also accepts an unoptimized build, which takes less than half the time. Benchmarks must not use it.
 set -eu
+quick=false
+if [ "${1:-}" = --quick ]; then
+	quick=true
+	shift
+fi
 commit=${1:-f15f34a}
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/larder
 tree=$cache/released-$commit
+set -- build
+if $quick && [ ! -e "$tree/built" ]; then
+	tree=$tree-quick
+	set -- build 'CFLAGS=-O0 -w' CCACHE_DISABLE=1
+fi
 cd "$(dirname "$0")/.."
 mkdir -p "$tree"
 exec 9>"$tree.lock"
@@ -16,7 +27,7 @@ if [ ! -e "$tree/built" ]; then
 	fi
 	git archive "$commit" | tar -x -C "$tree"
 	# A clean environment: the calling make exports B, CC and SANITIZE.
-	env -i HOME="$HOME" PATH="/usr/lib/ccache:$PATH" CCACHE_NOHASHDIR=1 make -s -C "$tree" -j "$(nproc)" build >&2
+	env -i HOME="$HOME" PATH="/usr/lib/ccache:$PATH" CCACHE_NOHASHDIR=1 make -s -C "$tree" -j "$(nproc)" "$@" >&2
 	touch "$tree/built"
 fi
 echo "$tree"

@@ -36,7 +36,7 @@ sim-quick: $(SIM_PROGRAM)
 	@sh mk/sim.sh $(SIM_PROGRAM) 10 $(SEED) $(PROFILE)
 
 # Most end-to-end tests wait more than they compute, so more of them run at once than there are CPUs.
-E2E_JOBS ?= 4
+E2E_JOBS ?= 6
 ARGS ?=
 e2e-quick: build $(B)/common/source/write/write_test
 	@sh mk/e2e.sh $(B) -n $(E2E_JOBS) --dist worksteal -m 'not (slow or cluster or heavy)' $(ARGS)
