@@ -53,6 +53,30 @@ static void a_pending_link_is_stored_or_reported(void **state)
 	run_some_schedules(replace_original_of_link, SCHEDULES / 5);
 }
 
+static void replace_original_of_rename(void)
+{
+	bool moves_directory = below(2), has_target = !moves_directory && below(2), is_deleted = below(2);
+	const char *target = moves_directory ? "e/a" : "b";
+
+	world.spec.write.mode = WRITE_BACK;
+	store_set(target, has_target ? "replaced" : NULL, NULL, true);
+	must(make_directory(enter(0), "d"));
+	save(enter(0), "d/a", "old");
+	converge();
+	must(moves_directory ? rename_path(enter(0), "d", "e") : rename_path(enter(0), "d/a", target));
+	store_set("d/a", is_deleted ? NULL : "theirs", NULL, true);
+	converge();
+	require(has_conflict(target), "a flush would not report the lost rename");
+	require((is_deleted || is_stored("d/a", "theirs")) &&
+			(has_target ? is_stored(target, "replaced") : !object_at(target)),
+		"the lost rename has changed an object");
+}
+
+static void a_lost_rename_is_reported(void **state)
+{
+	run_some_schedules(replace_original_of_rename, SCHEDULES / 5);
+}
+
 static void flush_after_failed_write(void)
 {
 	enum { PLAIN, LINKED, SPILLED, KINDS } kind = below(KINDS);
@@ -291,6 +315,7 @@ int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_pending_link_is_stored_or_reported),
+		cmocka_unit_test(a_lost_rename_is_reported),
 		cmocka_unit_test(a_flush_stores_no_fragment),
 		cmocka_unit_test(small_open_files_can_exceed_the_staging_area),
 		cmocka_unit_test(a_canceled_upload_is_awaited),

@@ -147,18 +147,20 @@ static bool borrow_from_next_name(struct txn *t, NsChange *c, NsInode *n)
 	return true;
 }
 
-/* A link or copy was acknowledged, so its loss leaves an empty conflict copy, on which a flush fails. */
-static void give_up_borrower(struct txn *t, const NsChange *c, NsInode *n)
+/* A rename, link or copy was acknowledged, so its loss leaves an empty conflict copy, on which a flush fails. */
+static void give_up_with_notice(struct txn *t, const NsChange *c, NsInode *n)
 {
+	const char *why =
+		ns_is_borrowing(n)
+			? "this link or copy has lost its data, because someone else changed the original before it was copied"
+			: "this renamed file has lost its data, because someone else changed the original before it was copied";
 	NsInode empty = *n;
 
 	empty.size = 0;
 	empty.headers = NULL;
 	conflict_give_up(t, c, n);
 	NsInode *copy = content_clone(t, &empty, &(struct extents){0});
-	name_as_copy(
-		t, c->path, empty.parent, copy,
-		"this link or copy has lost its data, because someone else changed the original before the store copied it");
+	name_as_copy(t, c->path, empty.parent, copy, why);
 	change_record_move(t, NULL, inode_path(t, copy), copy);
 }
 
@@ -185,7 +187,8 @@ bool conflict_at_source(struct txn *t, NsChange *c)
 	const struct extents e = content_get(t, n);
 	bool is_unedited_copy = ns_is_borrowed_copy(n) && e.count == 1 && !e.items->blob.lease;
 	if (n->whole || is_unedited_copy || n->links > 1) { /* its other names have the data */
-		(ns_is_borrowing(n) ? give_up_borrower : conflict_give_up)(t, own, n);
+		bool was_renamed = t->format >= 3 && !own->synchronous && strcmp(n->object->path, path) != 0;
+		(ns_is_borrowing(n) || was_renamed ? give_up_with_notice : conflict_give_up)(t, own, n);
 		return !is_own;
 	}
 	keep_written_ranges(t, n);

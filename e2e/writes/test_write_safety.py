@@ -242,13 +242,14 @@ def test_edits_and_renames_of_objects_that_others_replace_end(instance, origin):
         (bucket / "incoming").write_bytes(b"theirs")
         (bucket / "incoming").rename(bucket / name)
     origin.heal()
-    wait_for("two conflicts", lambda: [item["state"] for item in pending(instance).values()] == ["conflict"] * 2, 120)
+    wait_for("three conflicts", lambda: [item["state"] for item in pending(instance).values()] == ["conflict"] * 3, 120)
     copies = {item["source"]: path for path, item in pending(instance).items()}
     assert files_of(bucket) == files_of(root) == {
-        "blocker": b"", "small": b"theirs", "large": b"theirs", "moved": b"theirs",
+        "blocker": b"", "small": b"theirs", "large": b"theirs", "moved": b"theirs", copies["target"]: b"",
         copies["small"]: b"head\nours\n", copies["large"]: bytes(len(large)) + b"ours\n"}
     assert "conflict" in instance.cli("flush", "data", check=1).stderr
     (root / copies["small"]).rename(root / "small")
+    (root / copies["target"]).unlink()
     instance.cli("pending", f"data:/{copies['large']}", "--discard", check=0)
     flush(instance)
     assert sorted(files_of(bucket)) == ["blocker", "large", "moved", "small"]
