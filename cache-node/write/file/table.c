@@ -329,6 +329,15 @@ static int check_name(struct volume_file *f, unsigned flags)
 	return r ? r : file_refresh(f);
 }
 
+/* A failure ends with the last close of the earlier writers, which may be under way. */
+static bool stays_failed(struct volume_file *f)
+{
+	if (!file_has_failed(f))
+		return false;
+	LOCK_GUARD(&f->op);
+	return file_has_failed(f);
+}
+
 static int open_file(struct volume *v, uint64_t inode, bool write, unsigned flags, struct volume_file **ret)
 {
 	bool shared = write && flags & OPEN_SHARED && volume_format(v) >= 2;
@@ -343,7 +352,7 @@ static int open_file(struct volume *v, uint64_t inode, bool write, unsigned flag
 	if (!r)
 		r = open_adopted(f, write && !shared);
 	if (!r)
-		r = write && file_has_failed(f) ? -EIO : check_name(f, flags);
+		r = write && stays_failed(f) ? -EIO : check_name(f, flags);
 	if (r)
 		volume_close(f, write);
 	else
