@@ -9,7 +9,7 @@ import boto3
 import pytest
 
 import real_stores
-from harness import s3_dataset
+from harness import s3_dataset, wait_for
 from writable import flush, writable
 
 
@@ -80,11 +80,28 @@ def test_removed_names_in_a_versioned_bucket_of_minio(instance, folder):
         shutil.rmtree(root / "old")
         assert os.listdir(as_new_cluster(instance, document)) == ["new"]
         (root / "new/model").unlink()
-        (root / "new/model/empty").mkdir(parents=True)
+        with pytest.raises(PermissionError):
+            (root / "new/model").mkdir()
+        assert os.listdir(root / "new") == []
+
+        (root / "new/hidden/empty").mkdir(parents=True)
         for name in ("kept", "deleted"):
-            (root / "new/model" / name).write_bytes(b"y")
+            (root / "new/hidden" / name).write_bytes(b"y")
         flush(instance)
-        s3.delete_object(Bucket="bucket", Key="new/model/deleted")
+        s3.put_object(Bucket="bucket", Key="new/hidden", Body=b"x")
+        for key in "new/hidden", "new/hidden/deleted":
+            s3.delete_object(Bucket="bucket", Key=key)
         instance.kill_worker()
         instance.cli("sync", "data", check=0)
-        assert sorted(os.listdir(root / "new/model")) == ["empty", "kept"] and (root / "new/model/kept").read_bytes() == b"y"
+        assert sorted(os.listdir(root / "new/hidden")) == ["empty", "kept"] and (root / "new/hidden/kept").read_bytes() == b"y"
+
+        as_new_cluster(instance, s3_dataset(endpoint) + "  write: {mode: WriteBack, replicas: 1}\n")
+        with pytest.raises(OSError, match=os.strerror(errno.EIO)):
+            os.listdir(root / "new/hidden")
+        assert (root / "new/hidden/kept").read_bytes() == b"y"
+        (root / "new/model").mkdir()
+        (root / "new/model/f").write_bytes(b"z")
+        assert "name of a deleted object" in instance.cli("flush", "data", check=1).stderr
+        (root / "new/model").rename(root / "new/other")
+        wait_for("the rename", lambda: instance.cli("pending", check=0).stdout.startswith("no pending"))
+        assert os.listdir(as_new_cluster(instance, document) / "new/other") == ["f"]

@@ -207,10 +207,8 @@ static int check_hiding(struct import *m)
 		return volume_fail(v, "cannot list a directory of the store", err_words(&err, r));
 	m->hiding = r ? HIDES_KEYS : HIDES_NOTHING;
 	if (r)
-		log_write(LOG_WARN,
-			  "MinIO does not list a directory that has the name of a deleted object; "
-			  "delete that object's versions, or rename the directory",
-			  LOG_STR("dataset", node_dataset_name(v->dataset)), LOG_STR("path", m->path), NULL);
+		log_write(LOG_WARN, HIDDEN_KEYS_ADVICE, LOG_STR("dataset", node_dataset_name(v->dataset)),
+			  LOG_STR("path", m->path), NULL);
 	return 0;
 }
 
@@ -353,6 +351,18 @@ static int begin(struct import *m, const char *from, NsReply **ret)
 	return 0;
 }
 
+/* A directory whose keys are hidden must not pass for an empty one. Its files can still be opened by name. */
+static int check_first_listing(struct import *m)
+{
+	int r = store_lists_empty_prefixes(m->volume) ? check_hiding(m) : 0;
+
+	if (r || m->hiding != HIDES_KEYS)
+		return r;
+	return m->q.has_fallback
+		       ? -EOVERFLOW
+		       : volume_fail(m->volume, "cannot list a directory of the store", HIDDEN_KEYS_ADVICE);
+}
+
 static int run_import(struct import *m)
 {
 	CLEANUP(ns_reply_free) NsReply *start = NULL;
@@ -364,6 +374,8 @@ static int run_import(struct import *m)
 					     &m->listed, &m->began_ns);
 	m->may_have_phantoms &= !is_flat; /* keys have no phantom directories */
 	r = is_flat ? 0 : list_store(m);
+	if (!r && !start->inode->listed_ns)
+		r = check_first_listing(m);
 	if (!r && (r = send_differences(m)) == 0)
 		flat_listing_note_import(m->q.flat, m->q.dir, m->path);
 	return r;

@@ -94,4 +94,12 @@ void rights_to_attributes(const NsInode *n, struct send_attributes *a);
  * looks again, since the name may have changed or gone. -ENOENT: its object is gone. */
 MUST_CHECK int rights_describe(struct volume *v, const NsInode *n);
 
+/* Whether the store is known to list directories whose keys have all been deleted. */
+bool store_lists_empty_prefixes(struct volume *v);
+
+/* See source_hides_keys(). */
+#define HIDDEN_KEYS_ADVICE                                                        \
+	"MinIO does not list a directory that has the name of a deleted object; " \
+	"delete that object's versions, or use another name"
+
 #endif

@@ -56,9 +56,6 @@ unsigned burst_add(struct burst *b, int64_t window_ns);
 
 /* ---- store.c ---- */
 
-/* Whether the store is known to list directories whose keys have all been deleted. */
-bool store_lists_empty_prefixes(struct volume *v);
-
 /* ---- lookup.c ---- */
 
 /* volume_call() for a LIST or LOOKUP that imports from the keys of @flat where it can. @flat may be NULL. */

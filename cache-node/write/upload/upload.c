@@ -321,6 +321,14 @@ static int detach(struct upload *u)
 	return r ? r : volume_sync(u->copy);
 }
 
+/* Nobody could list the files of such a directory, so it is refused. */
+static int check_listable(struct upload *u)
+{
+	int r = store_lists_empty_prefixes(u->volume) ? source_hides_keys(&u->writer, u->key, &u->err) : 0;
+
+	return r <= 0 ? r : err_set(&u->err, -EPERM, HIDDEN_KEYS_ADVICE);
+}
+
 static int make_directory(struct upload *u)
 {
 	CLEANUP(ns_reply_free) NsReply *dir = NULL;
@@ -339,7 +347,8 @@ static int make_directory(struct upload *u)
 		rights_to_attributes(dir->inode, &a);
 	if (store_key_of(u->change->like, a.like, NULL) == 0)
 		a.attributes.like = a.like;
-	return source_mkdir(&u->writer, u->key, &a.attributes, &u->err);
+	r = check_listable(u);
+	return r ? r : source_mkdir(&u->writer, u->key, &a.attributes, &u->err);
 }
 
 /* The clock_boot_ns() after which a marker can only be someone else's. An rmdir waits for the changes below the directory, and on
