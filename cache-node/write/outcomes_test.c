@@ -118,6 +118,45 @@ static void a_flush_stores_no_fragment(void **state)
 	run_some_schedules(flush_after_failed_write, SCHEDULES / 3);
 }
 
+static void read_after_restore(void)
+{
+	bool is_uploaded = below(4);
+	struct text read = {""};
+
+	world.spec.write.mode = WRITE_BACK;
+	store_set("f", below(2) ? "old" : NULL, NULL, true);
+	save(enter(0), "f", "pending");
+	struct kv *backup = copy_of_records();
+	if (is_uploaded) {
+		must(below(2) ? write_file(enter(0), "f", "+", false) : 0);
+		converge();
+	} else {
+		store_set("f", "theirs", NULL, true);
+	}
+	fibers.current->group = 0;
+	fibers_kill(1);
+	fibers_kill(2);
+	world.kv = backup;
+	elect_leader();
+	must(namespace_restore(backup, NAMESPACE, fibers.now_ns));
+	for (unsigned node = 0; node < NODES; node++)
+		node_restart(node);
+	struct volume *v = enter((unsigned)below(NODES));
+	int r = read_file(v, "f", &read);
+	must(r == -ESTALE ? read_file(v, "f", &read) : r); /* the kernel repeats an open once */
+	require(!is_uploaded || is_stored("f", read.s), "the first read gives %s", read.s);
+	converge();
+	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
+	require(poll->totals->conflicts == !is_uploaded && has_conflict("f") != is_uploaded,
+		"the wrong conflicts are reported");
+	require(is_uploaded || count_objects("pending") == 1, "a pending write is lost");
+}
+
+static void an_upload_after_the_backup_is_no_conflict(void **state)
+{
+	run_some_schedules(read_after_restore, SCHEDULES / 5);
+}
+
 static void fill_staging_with_open_files(void)
 {
 	struct volume_file *files[6];
@@ -317,6 +356,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_pending_link_is_stored_or_reported),
 		cmocka_unit_test(a_lost_rename_is_reported),
 		cmocka_unit_test(a_flush_stores_no_fragment),
+		cmocka_unit_test(an_upload_after_the_backup_is_no_conflict),
 		cmocka_unit_test(small_open_files_can_exceed_the_staging_area),
 		cmocka_unit_test(a_canceled_upload_is_awaited),
 		cmocka_unit_test(one_reply_renews_an_unchanged_directory),

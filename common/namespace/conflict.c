@@ -90,6 +90,35 @@ static bool fails_rename(struct txn *t, NsChange *c, const NsInode *ours, int er
 	return true;
 }
 
+/* Whether @ours comes from a backup and has no data left, as after an upload that followed the backup. */
+static bool is_superseded_since_backup(const struct txn *t, const NsChange *c, const NsInode *ours)
+{
+	const NsInode *a = t->q->attributes;
+
+	return t->format >= 3 && ours && S_ISREG(ours->mode) && change_is_restored(t, c) &&
+	       (ours->size ? t->q->error == ENODATA && a->id == ours->id && a->version == ours->version
+			   : ours->ctime <= t->totals->restored_ns);
+}
+
+/* Imports @object, which may be NULL, at once: a listing that is under way has skipped it, and would leave the name missing. */
+static void replace_with_object(struct txn *t, NsInode *ours, char *path, NsObject *object)
+{
+	char *name = ours->name;
+	uint64_t dir = entry_remove(t, ours)->id;
+
+	inode_destroy(t, ours);
+	if (!object)
+		return;
+	NsInode *n = inode_new(t, S_IFREG | (t->q->stores_rights ? 0 : ours->mode & 0111));
+	object->path = path;
+	object->seen_ns = t->now;
+	n->atime = n->mtime = object->written_ns ? object->written_ns : ours->mtime;
+	n->rights_unknown = t->q->stores_rights;
+	limits_note_import(t, n, path);
+	content_set_object(t, n, object);
+	entry_add(t, dir, name, n);
+}
+
 bool conflict_at_target(struct txn *t, NsChange *c, NsInode *ours)
 {
 	static const char why[] = "someone else wrote this object in the store";
@@ -102,6 +131,11 @@ bool conflict_at_target(struct txn *t, NsChange *c, NsInode *ours)
 		c->replaceable = NULL;
 		c->uncertain = false;
 		return true;
+	}
+	if (is_superseded_since_backup(t, c, ours)) {
+		replace_with_object(t, ours, c->path, theirs);
+		change_yield(t, c);
+		return false;
 	}
 	if (change_is_unmodified(c, ours) || (!ours && !c->object))
 		change_yield(t, c);

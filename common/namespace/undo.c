@@ -437,7 +437,7 @@ static void restore_change(struct txn *t, NsChange *c)
 		c->claimed_ns = 0;
 		c->replaceable = NULL;
 		c->uncertain = true;
-		c->due_ns = t->now;
+		c->due_ns = c->urgent_ns = t->now; /* an open may have to wait for the outcome */
 		change_save(t, c);
 		return;
 	}

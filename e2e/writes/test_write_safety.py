@@ -308,8 +308,10 @@ def test_after_a_restore_the_store_wins_and_newer_staged_data_is_kept(instance, 
 
     instance.log.close()
     instance.start(document)
+    assert (root / "log").read_bytes() == b"12"
     flush(instance)
     assert files_of(bucket) == files_of(root) == stored
+    assert not instance.json("status")["datasets"][0]["write"]["conflicts"]
     wait_for("the warning", lambda: "staged data belong to no file" in instance.cli("status", check=0).stdout)
     orphan, = pending(instance)
     assert instance.cli("pending", "--orphan", orphan, "--save", "-", check=0).stdout == "written after the backup"

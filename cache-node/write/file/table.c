@@ -338,6 +338,20 @@ static bool stays_failed(struct volume_file *f)
 	return file_has_failed(f);
 }
 
+/* Waits until the attempt to upload a file from a backup has given its name to what the store has. With -ESTALE, the caller then
+ * looks that name up again. */
+static int await_restored(struct volume_file *f)
+{
+	for (struct wait w = wait_begin(f->volume, EVENT_NONE, STALL_TIMEOUT_NS);;) {
+		CLEANUP(content_unref) struct content *c = file_content(f);
+		if (f->dirty_ns || c->reply->lost || !content_is_outdated_by_restore(c))
+			return 0;
+		int r = wait_next(&w);
+		if (r || (r = file_refresh(f)) != 0)
+			return r == -ETIMEDOUT ? 0 : r;
+	}
+}
+
 static int open_file(struct volume *v, uint64_t inode, bool write, unsigned flags, struct volume_file **ret)
 {
 	bool shared = write && flags & OPEN_SHARED && volume_format(v) >= 2;
@@ -351,6 +365,8 @@ static int open_file(struct volume *v, uint64_t inode, bool write, unsigned flag
 
 	if (!r)
 		r = open_adopted(f, write && !shared);
+	if (!r)
+		r = await_restored(f);
 	if (!r)
 		r = write && stays_failed(f) ? -EIO : check_name(f, flags);
 	if (r)

@@ -556,6 +556,26 @@ static void describe_failure(struct upload *u, int result, NsRequest *q)
 	}
 }
 
+/* Tells the namespace if the conflict is only that the store has moved on since a backup, so that there is nothing to keep. */
+static void describe_conflict(struct upload *u, NsRequest *q)
+{
+	if (u->change->since_ns >= u->restored_ns || !u->change->inode ||
+	    (!u->content && content_fetch(u->volume, u->change->inode, &u->content) != 0) ||
+	    !content_is_outdated_by_restore(u->content))
+		return;
+	const NsInode *n = u->content->reply->inode;
+	const struct extent *x = u->content->extents.items;
+	while (!x->blob.lease)
+		x++;
+	/* Unlike a probe, a read outlasts a blob's move. */
+	if (content_read(u->content, 0, x->offset, &(uint8_t){0}, 1, &u->err) != -ENODATA ||
+	    find_absence(u).state != HOLDER_PRESENT)
+		return;
+	q->error = ENODATA;
+	u->uploaded.id = n->id;
+	u->uploaded.version = n->version;
+}
+
 static void report(struct upload *u, int result)
 {
 	char message[sizeof u->err.text];
@@ -574,8 +594,10 @@ static void report(struct upload *u, int result)
 			(void)volume_fail(u->volume, "an upload failed", message);
 		q.message = message;
 	}
+	if (q.outcome == NS_OUTCOME(CONFLICT))
+		describe_conflict(u, &q);
 	if (q.outcome == NS_OUTCOME(STALE_SOURCE) ||
-	    (q.outcome == NS_OUTCOME(CONFLICT) && !u->change->replaceable))
+	    (q.outcome == NS_OUTCOME(CONFLICT) && !u->change->replaceable && !q.error))
 		log_write(LOG_WARN, "someone else changed an object in the store; it is left as it is",
 			  LOG_STR("dataset", node_dataset_name(u->volume->dataset)),
 			  LOG_STR("path", u->change->path), NULL);
