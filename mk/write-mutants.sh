@@ -43,6 +43,7 @@ mutant core-outage-gives-enospc 'back_pressure*' cache-node/write/staging/room.c
 simulation=$build/cache-node/write/progress_test.o
 mutant progress-no-cuts 'the_bucket*' common/namespace/cuts.c 's/if (needs_cut && !s->seal_ns)/if (needs_cut \&\& false)/'
 mutant progress-no-markers 'the_bucket*' common/namespace/markers.c 's/if (strlen(path) <= t->q->path_max/if (false/'
+mutant progress-no-rounds 'replaced*' common/namespace/plan.c 's/marker_begin_round(t, c);//'
 mutant progress-no-scopes 'a_stuck*' common/namespace/scopes.c 's/t->q->n_scopes, path/0, path/'
 mutant progress-silence-rolls-back 'silence*' common/namespace/finish.c 's/t->format < 3 && outcome/outcome/'
 mutant progress-loss-blocks 'later_work*' common/namespace/loss.c 's/c->lost = true;//'

@@ -122,6 +122,131 @@ static void rotate_under_faults(void)
 	rotate(false);
 }
 
+/* ---- directories that replace others of the same name ---- */
+
+static unsigned slots; /* the names that the job uses in turn */
+static bool is_renamed, has_own_file, must_show_one;
+
+static struct text slot_file(const char *dir, unsigned step, unsigned i)
+{
+	static const char *const files[] = {"config", "model", "_SUCCESS"};
+
+	return i ? text_of("%s/%s", dir, files[i - 1]) : text_of("%s/state-%u", dir, has_own_file ? step : 0);
+}
+
+#define SLOT_FILES 4u
+
+/* The step that a new cluster would find complete under that name, or 0. */
+static unsigned shown_step(unsigned slot)
+{
+	unsigned step = 0, count = 0;
+
+	if (object_at(text_of(NS_MARKER_PREFIX "slot%u", slot).s))
+		return 0;
+	for (const struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++) {
+		if (!text_after(o->key, text_of("slot%u/", slot).s) || !*o->text)
+			continue;
+		unsigned found = (unsigned)strtoul(o->text, NULL, 10);
+		require(!count++ || found == step, "slot%u shows a mixture of two steps", slot);
+		step = found;
+	}
+	return count == SLOT_FILES ? step : 0;
+}
+
+static void check_slots(UNUSED const struct object *former)
+{
+	unsigned step = MAX(shown_step(0), shown_step(1));
+
+	require(step || !must_show_one, "no checkpoint is shown");
+	newest_stored = MAX(newest_stored, step);
+}
+
+static void remove_slot(const char *dir, unsigned step, struct volume *(*client)(void))
+{
+	for (unsigned i = SLOT_FILES; i--;)
+		must(remove_path(client(), slot_file(dir, step, i).s, false));
+	must(remove_path(client(), dir, true));
+}
+
+static void write_slot(const char *dir, unsigned step, struct volume *(*client)(void))
+{
+	must(make_directory(client(), dir));
+	for (unsigned i = 0; i < SLOT_FILES; i++)
+		save(client(), slot_file(dir, step, i).s, (i == 2 ? shard(step) : text_of("%u", step)).s);
+}
+
+static void replace_slot(unsigned step, bool moves_aside, struct volume *(*client)(void))
+{
+	const struct text final = text_of("slot%u", step % slots);
+	const char *dir = is_renamed ? "next.tmp" : final.s;
+
+	if (!is_renamed)
+		remove_slot(dir, step - slots, client);
+	write_slot(dir, step, client);
+	if (!is_renamed)
+		return;
+	if (moves_aside)
+		must(rename_path(client(), final.s, "old"));
+	else
+		remove_slot(final.s, step - slots, client);
+	must(rename_path(client(), dir, final.s));
+	if (moves_aside)
+		remove_slot("old", step - slots, client);
+}
+
+static void replace_directories(void)
+{
+	static char pattern[] = "slot*", *patterns[] = {pattern};
+	bool is_healthy = below(2), moves_aside = below(3) == 0;
+	struct fiber none = {0};
+
+	world.spec.write.mode = WRITE_BACK;
+	world.spec.write.commit_directories = (struct dataset_list){.items = patterns, .count = below(2)};
+	world.upload_ns_per_byte = (int64_t)below(2 * SAVE_NS) / SHARD_BYTES;
+	slots = 1 + (unsigned)below(2);
+	is_renamed = below(2);
+	has_own_file = below(2);
+	must_show_one = is_healthy && slots == 2 && !has_own_file;
+	for (unsigned step = 1; step <= slots; step++)
+		write_slot(text_of("slot%u", step % slots).s, step, any_client);
+	converge();
+	world.check = check_slots;
+	struct fiber *faults = is_healthy ? &none : start_faults(false);
+	for (unsigned step = slots + 1; step <= STEPS; step++) {
+		replace_slot(step, moves_aside, is_healthy ? any_client : next_client);
+		fiber_sleep(is_healthy ? SAVE_NS : (int64_t)below(SAVE_NS));
+	}
+	require(!is_healthy || !is_renamed || newest_stored > STEPS / 3, "the bucket is still at step %u",
+		newest_stored);
+	faults->alive = false;
+	converge();
+	require(shown_step(STEPS % slots) == STEPS && count_objects(NULL) == (size_t)slots * SLOT_FILES,
+		"the last checkpoints are not all that is left");
+}
+
+static void log_into_replaced_directory(void)
+{
+	struct volume_file *log = NULL;
+
+	world.spec.write.mode = WRITE_BACK;
+	for (unsigned i = 0; i < SLOT_FILES; i++)
+		store_set(slot_file("slot0", 1, i).s, "1", NULL, true);
+	world.check = check_slots;
+	remove_slot("slot0", 1, any_client);
+	must(make_directory(enter(0), "slot0"));
+	must(create_file(enter(0), "slot0/config", &log));
+	must(append(log, "2"));
+	save(any_client(), "slot0/model", "2");
+	save(any_client(), "latest", "2");
+	fiber_sleep(60 * NS_PER_S);
+	require(count_objects("2") == 2 && count_objects(NULL) == 2, "an open log holds back other files");
+	(void)enter(0);
+	must(volume_sync_closed(log));
+	volume_close(log, true);
+	converge();
+	require(is_stored("slot0/config", "2"), "the log is not stored");
+}
+
 /* ---- any modifications, while cuts come and go ---- */
 
 static void modify_at_random(void)
@@ -310,6 +435,12 @@ static void cuts_and_markers_keep_a_whole_checkpoint_under_faults(void **state)
 	run_some_schedules(rotate_under_faults, SCHEDULES / 5);
 }
 
+static void replaced_directories_show_no_mixture(void **state)
+{
+	run_some_schedules(log_into_replaced_directory, 4);
+	run_some_schedules(replace_directories, SCHEDULES / 7);
+}
+
 static void every_change_ends_with_the_last_content(void **state)
 {
 	run_some_schedules(modify_at_random, SCHEDULES / 3);
@@ -340,6 +471,7 @@ int main(int argc, char **argv)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(the_bucket_advances_when_saves_come_too_fast),
 		cmocka_unit_test(cuts_and_markers_keep_a_whole_checkpoint_under_faults),
+		cmocka_unit_test(replaced_directories_show_no_mixture),
 		cmocka_unit_test(every_change_ends_with_the_last_content),
 		cmocka_unit_test(a_stuck_scope_delays_only_what_it_must),
 		cmocka_unit_test(silence_destroys_nothing),

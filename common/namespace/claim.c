@@ -40,7 +40,10 @@ NsInode *change_next_target(struct txn *t, const NsChange *c)
 {
 	NsInode *sealed = cut_content(t, c->sealed);
 
-	return sealed ? sealed : change_target(t, c);
+	if (sealed)
+		return sealed;
+	NsInode *target = change_target(t, c);
+	return marker_needs_deletion(t, c, target) ? NULL : target;
 }
 
 Larder__Ns__Change__Action change_action(const NsChange *c, const NsInode *target)
@@ -219,6 +222,8 @@ static void consider(struct txn *t, NsChange *c)
 		c->marker_put_ns = t->now;
 	int64_t wait_ns = t->format >= 2 ? plan_change(t, c) : plan_change_format1(t, c);
 	if (c->action == NS_ACTION(NOTHING)) {
+		if (*c->marks)
+			marker_note_no_action(t, c);
 		change_drop(t, c->path);
 		return;
 	}

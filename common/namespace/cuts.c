@@ -235,6 +235,20 @@ static int64_t note_modification(struct txn *t, const NsChange *c, enum modifica
 	return s->cut_ns;
 }
 
+/* A directory that is half replaced in the store is useless until the rest has arrived, so that rest is not dropped. */
+static void seal_for_replacement(struct txn *t, const NsChange *c)
+{
+	int64_t round_ns = c->sealed || marker_needs_round(t, c) ? 0 : marker_round_of(t, c);
+	NsScope *s = round_ns ? scope_get(t, scope_path(c)) : NULL;
+
+	if (!s || s->modified_ns == t->now || (s->cut_ns && order_first_file(t, s->path, s->cut_ns)))
+		return;
+	/* A renamed directory was complete at once, so the cut can leave out its successor under the temporary name. */
+	s->modified_ns = c->closed_ns > round_ns ? t->now - 1 : MAX(s->modified_ns, round_ns);
+	seal(s);
+	scope_save(t, s);
+}
+
 void cut_preserve(struct txn *t, const char *path, const NsInode *n, enum modification how)
 {
 	NsChange *c = path && t->format >= 3 && !S_ISDIR(n->mode) ? change_find(t, path) : NULL;
@@ -245,6 +259,8 @@ void cut_preserve(struct txn *t, const char *path, const NsInode *n, enum modifi
 	if (!c->n_scopes)
 		scope_assign(t, c, path, NULL);
 	cut_advance(t, scope_path(c));
+	if (how == MODIFY_UNLINK || how == MODIFY_MOVE)
+		seal_for_replacement(t, c);
 	update_versions(t, c);
 	if (!c->closed_ns || (is_write && c->kept))
 		return;

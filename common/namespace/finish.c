@@ -112,7 +112,11 @@ static void adopt_spilled(struct txn *t, NsChange *c, const NsInode *uploaded)
 static void record_store_state(struct txn *t, NsChange *c, const NsInode *target)
 {
 	const NsInode *a = t->q->attributes;
+	/* See marker_needs_deletion(). The file is as pending as before, but nothing waits for it any more. */
+	bool made_way = t->format >= 3 && c->action == NS_ACTION(DELETE) && c->unfinished;
 
+	if (made_way)
+		c->urgent_ns = t->totals->flushed_ns;
 	if (a->object && c->spills)
 		adopt_spilled(t, c, a);
 	else if (a->object && c->parks)
@@ -129,7 +133,7 @@ static void record_store_state(struct txn *t, NsChange *c, const NsInode *target
 	bool is_of_cut = c->sealed != NULL;
 	if (a->object)
 		cut_note_upload(t, c, a);
-	if (is_of_cut)
+	if (is_of_cut || made_way)
 		failure_clear(c);
 	else if (t->q->outcome == NS_OUTCOME(DONE)) {
 		if (c->action != NS_ACTION(PARK))

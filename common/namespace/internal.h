@@ -323,9 +323,9 @@ NsChange *cut_going_first(struct txn *t, const NsChange *c);
 
 /* ---- markers.c ---- */
 
-/* The directory @path was just made, or is about to get several files by a rename. */
+/* The directory @path was just made, or is about to get files by a rename. */
 void marker_note_mkdir(struct txn *t, char *path);
-void marker_note_rename(struct txn *t, char *path);
+void marker_note_rename(struct txn *t, char *path, bool has_several_files);
 
 /* The directory @n has left @path, for @to or with NULL for good. */
 void marker_note_removal(struct txn *t, char *path, const NsInode *n, char *to);
@@ -351,6 +351,21 @@ NsChange *marker_before(struct txn *t, const char *path);
 
 /* The change that removes the marker of @path or of a directory above it, or NULL. */
 NsChange *marker_after(struct txn *t, const char *path);
+
+/* Whether the next upload of @c would be the first to disturb a directory that the store has under a name that was used again. */
+bool marker_needs_round(struct txn *t, const NsChange *c);
+/* Has such directories marked, now that nothing else makes @c wait. */
+void marker_begin_round(struct txn *t, const NsChange *c);
+/* The time of the running round that waits for @c, or 0. */
+int64_t marker_round_of(struct txn *t, const NsChange *c);
+/* Moves the markers of replaced directories that wait for @c behind it in the order. */
+void marker_follow(struct txn *t, const NsChange *c);
+/* Whether the object of @c is left from a replaced directory, and would keep that hidden until the writer of @target finishes. */
+bool marker_needs_deletion(struct txn *t, const NsChange *c, const NsInode *target);
+/* Whether @c is the change of a replaced directory's marker. */
+bool marker_is_of_replacement(struct txn *t, const NsChange *c);
+/* The change @c of a marker needs no action, and is about to be dropped. */
+void marker_note_no_action(struct txn *t, const NsChange *c);
 
 /* These take the change of a marker. The first skips a page of the changes that it does not wait for, and says whether there
  * are more. */
@@ -518,7 +533,7 @@ Larder__Ns__Change__Action change_action(const NsChange *c, const NsInode *targe
 /* Whether the upload is delayed because @target is open or has a temporary name. */
 bool change_is_held(struct txn *t, const NsChange *c, const NsInode *target);
 
-/* The sealed version of @c, or else change_target(). */
+/* The sealed version of @c, or else change_target(); NULL if its object is to be deleted first. */
 NsInode *change_next_target(struct txn *t, const NsChange *c);
 
 /* Whether the file of @c is open for writing. */
@@ -576,6 +591,12 @@ NsChange *order_blocker(struct txn *t, const NsChange *c);
 
 /* The same for a commit file at @path that was closed at @time_ns. */
 NsChange *order_commit_blocker(struct txn *t, char *path, int64_t time_ns);
+
+/* Any file or marker that comes before the next upload of @c, or NULL. */
+NsChange *order_predecessor(struct txn *t, const NsChange *c);
+
+/* The earliest time of close for which the next step of @c does not wait, if it is that of a commit file. */
+int64_t order_time_after(struct txn *t, const NsChange *c);
 
 /* A file of @scope that was closed until @time_ns and is not stored yet, or NULL. */
 NsChange *order_first_file(struct txn *t, const char *scope, int64_t time_ns);

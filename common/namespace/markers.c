@@ -3,6 +3,9 @@
  *
  * A marker has a record for as long as it exists, and a change only while it is to be put or removed. Both requests can be
  * repeated, so they have no conditions.
+ *
+ * A directory that replaces another is marked in rounds. Each begins just before the first upload that disturbs what the store has,
+ * and ends when the store has one version of the directory: that of a cut, or the present one.
  */
 #include <errno.h>
 
@@ -65,6 +68,23 @@ static bool awaits_commit(const NsMarker *m)
 	return !m->published_ns && !m->abandoned;
 }
 
+/* Whether no upload has disturbed the directory that the store has under this name. */
+static bool is_between_rounds(const NsMarker *m)
+{
+	return m->replaced_ns && !m->round_ns;
+}
+
+/* Whether it is up for the present directory, which is the one that `published_ns` and `lacks_files` describe. */
+static bool covers_present(const NsMarker *m)
+{
+	return m->round_ns >= m->replaced_ns;
+}
+
+static bool stays_for_commit(const NsMarker *m)
+{
+	return covers_present(m) && awaits_commit(m);
+}
+
 /* The caller saves it. */
 static NsChange *touch_change(struct txn *t, char *path, char *marks)
 {
@@ -89,49 +109,94 @@ static void update(struct txn *t, NsMarker *m)
 	bool exists;
 
 	(void)inode_nearest(t, m->directory, &exists);
-	m->abandoned |= !exists && (m->lacks_files || !m->published_ns);
+	m->abandoned |= !exists && covers_present(m) && (m->lacks_files || !m->published_ns);
 	m->cursor = NULL;
 	marker_save(t, m);
-	c->closed_ns = m->abandoned ? 0 : m->published_ns;
-	c->first_closed_ns = c->first_closed_ns ? MIN(c->first_closed_ns, c->closed_ns) : c->closed_ns;
+	if (m->abandoned || stays_for_commit(m) || is_between_rounds(m))
+		c->closed_ns = 0;
+	else if (m->replaced_ns)
+		c->closed_ns = MAX(c->closed_ns, covers_present(m) ? m->published_ns : m->round_ns);
+	else
+		c->closed_ns = m->published_ns;
+	c->first_closed_ns =
+		c->first_closed_ns && !m->replaced_ns ? MIN(c->first_closed_ns, c->closed_ns) : c->closed_ns;
 	/* The rest of the directory is probably about to be deleted too. */
-	c->not_before_ns = m->lacks_files && !m->abandoned ? t->now + change_delay(t) : 0;
+	c->not_before_ns =
+		m->lacks_files && !m->abandoned && covers_present(m) ? t->now + change_delay(t) : 0;
 	scope_assign(t, c, m->directory, NULL);
 	change_save(t, c);
 }
 
-/* ---- events ---- */
-
-static void mark(struct txn *t, char *directory, int64_t published_ns)
+static void begin_round(struct txn *t, NsMarker *m, int64_t round_ns)
 {
-	const char *path = object_path(t, directory);
-
-	if (strlen(path) <= t->q->path_max && strlen(path) - strlen(path_parent(t, path)) <= NS_NAME_MAX)
-		update(t, &(NsMarker){NS_INIT(marker), .directory = directory, .published_ns = published_ns});
+	m->round_ns = round_ns;
+	m->began_ns = t->now;
+	update(t, m);
 }
 
-/* A marker on a name that is used again would hide the complete directory that the store may still have there. */
-static bool is_new_name(struct txn *t, const char *directory)
+/* ---- events ---- */
+
+static void mark(struct txn *t, NsMarker m)
 {
-	const NsMarker *m = marker_find(t, directory);
+	const char *path = object_path(t, m.directory);
+
+	if (strlen(path) <= t->q->path_max && strlen(path) - strlen(path_parent(t, path)) <= NS_NAME_MAX)
+		update(t, &m);
+}
+
+/* Whether a directory above @directory was replaced after the change @c began. */
+static bool is_replaced_with_parent(struct txn *t, const char *directory, const NsChange *c)
+{
+	const NsMarker *m = marker_above(t, directory);
+
+	while (m && m->replaced_ns < c->since_ns)
+		m = marker_above(t, m->directory);
+	return m != NULL;
+}
+
+/* The name @directory has got a new directory. Unless that @appears_whole, it is marked only while older objects are left. */
+static void note_new_directory(struct txn *t, char *directory, int64_t published_ns, bool appears_whole)
+{
+	NsMarker m = {NS_INIT(marker), .directory = directory, .published_ns = published_ns};
+	const NsMarker *former = marker_find(t, directory);
 	struct scan below = change_scan(t, directory);
 
 	below.after = true;
-	return t->format >= 3 && (m ? m->abandoned : !change_next(t, &below, directory));
+	const NsChange *left = change_next(t, &below, directory);
+	if (!t->q->write_back || (!former && !left)) {
+		if (appears_whole && (former ? former->abandoned : !left))
+			mark(t, m);
+		return;
+	}
+	/* A directory of one file is replaced by one request, and S3 clients expect nothing of directories. */
+	if (!former && !appears_whole &&
+	    ((t->q->op == NS_OP(RENAME) && !change_next(t, &below, directory)) || t->q->prefixes ||
+	     path_is_temporary(directory) || is_replaced_with_parent(t, directory, left)))
+		return;
+	m.replaced_ns = t->now;
+	if (former) {
+		m.stored = former->stored;
+		m.began_ns = former->abandoned ? t->now : former->began_ns;
+		m.round_ns = !covers_present(former)                      ? former->round_ns
+			     : former->abandoned || !former->published_ns ? t->now
+									  : former->published_ns;
+	}
+	mark(t, m);
 }
 
 void marker_note_mkdir(struct txn *t, char *path)
 {
-	if (path &&
-	    path_matches(t->q->commit_directories, t->q->n_commit_directories, path, strlen(path) - 1) &&
-	    is_new_name(t, path))
-		mark(t, path, 0);
+	if (!path || t->format < 3)
+		return;
+	bool has_commit =
+		path_matches(t->q->commit_directories, t->q->n_commit_directories, path, strlen(path) - 1);
+	note_new_directory(t, path, has_commit ? 0 : t->now, has_commit);
 }
 
-void marker_note_rename(struct txn *t, char *path)
+void marker_note_rename(struct txn *t, char *path, bool has_several_files)
 {
-	if (t->q->op == NS_OP(RENAME) && !path_is_temporary(path) && is_new_name(t, path))
-		mark(t, path, t->now);
+	if (t->format >= 3 && t->q->op == NS_OP(RENAME))
+		note_new_directory(t, path, t->now, has_several_files && !path_is_temporary(path));
 }
 
 /* Makes the marker of another cluster this one's, to be removed. */
@@ -146,7 +211,7 @@ void marker_note_removal(struct txn *t, char *path, const NsInode *n, char *to)
 	bool moves_with_parent = to && n != t->reply.inode;
 
 	if (moves_with_parent && (n->hidden || (m && awaits_commit(m))))
-		mark(t, to, 0);
+		mark(t, (NsMarker){NS_INIT(marker), .directory = to});
 	if (m)
 		update(t, m);
 	else if (n->hidden)
@@ -171,6 +236,9 @@ void marker_note_close(struct txn *t, const NsChange *c)
 void marker_note_drop(struct txn *t, const NsChange *c)
 {
 	for (NsMarker *m = marker_above(t, c->path); m; m = marker_above(t, m->directory)) {
+		/* The version that this round was to store can no longer be completed. */
+		if (m->round_ns && !covers_present(m) && c->closed_ns < m->replaced_ns)
+			begin_round(t, m, m->replaced_ns);
 		if (m->abandoned || !m->published_ns || c->first_closed_ns > m->published_ns)
 			continue;
 		m->lacks_files = true;
@@ -236,7 +304,7 @@ NsChange *marker_before(struct txn *t, const char *path)
 {
 	const NsMarker *m = marker_around(t, path);
 
-	while (m && m->stored)
+	while (m && (m->stored || is_between_rounds(m)))
 		m = marker_above(t, m->directory);
 	return m ? change_find(t, object_path(t, m->directory)) : NULL;
 }
@@ -245,9 +313,14 @@ NsChange *marker_after(struct txn *t, const char *path)
 {
 	const NsMarker *m = marker_around(t, path_ends_with(path, "/") ? path : txn_printf(t, "%s/", path));
 
-	while (m && awaits_commit(m))
+	while (m && (stays_for_commit(m) || is_between_rounds(m)))
 		m = marker_above(t, m->directory);
 	return m ? change_find(t, object_path(t, m->directory)) : NULL;
+}
+
+static bool is_file_change(const NsChange *c)
+{
+	return !*c->marks && !path_ends_with(c->path, "/");
 }
 
 static bool is_awaited(const NsMarker *m, const NsChange *c)
@@ -256,7 +329,17 @@ static bool is_awaited(const NsMarker *m, const NsChange *c)
 
 	if (m->abandoned)
 		return c->removed || c->sealed || *c->moves_to;
-	return step.first_closed_ns && step.first_closed_ns <= m->published_ns;
+	bool may_have_object = is_file_change(c) && (c->object || c->claimed_ns || c->uncertain);
+	bool is_of_cut = m->round_ns && !covers_present(m);
+	/* A renamed file brings its age along, so that does not tell whether this round has stored the path. */
+	bool is_stored =
+		is_of_cut && !c->removed && c->object && c->settled_ns > MAX(m->began_ns, m->round_ns);
+	if (m->replaced_ns && may_have_object && !is_stored &&
+	    c->since_ns <= (m->round_ns ? m->round_ns : m->replaced_ns))
+		return true;
+	if (is_of_cut)
+		return c->sealed && step.closed_ns < m->replaced_ns;
+	return step.first_closed_ns && step.first_closed_ns <= MAX(m->published_ns, m->replaced_ns);
 }
 
 /* The first change that @m waits for, or the last of a page of others; NULL if there is none. */
@@ -275,7 +358,7 @@ static NsChange *search(struct txn *t, const NsMarker *m)
 bool marker_skip(struct txn *t, const NsChange *c)
 {
 	NsMarker *m = marker_find(t, c->marks);
-	const NsChange *found = m && !awaits_commit(m) ? search(t, m) : NULL;
+	const NsChange *found = m && !stays_for_commit(m) ? search(t, m) : NULL;
 
 	if (!found)
 		return false;
@@ -287,12 +370,13 @@ bool marker_skip(struct txn *t, const NsChange *c)
 NsChange *marker_awaited(struct txn *t, const NsChange *c)
 {
 	const NsMarker *m = marker_find(t, c->marks);
-	NsChange *found = m && m->stored && !awaits_commit(m) ? search(t, m) : NULL;
+	NsChange *found =
+		m && (m->stored || is_between_rounds(m)) && !stays_for_commit(m) ? search(t, m) : NULL;
 
 	if (found && is_awaited(m, found))
 		return found;
 	/* If it is being deleted, however slowly, it is not shown before the checkpoint that takes its place. */
-	return m && m->stored && m->lacks_files && c->closed_ns
+	return m && m->stored && m->lacks_files && covers_present(m) && c->closed_ns
 		       ? order_commit_blocker(t, txn_printf(t, "%s.", m->directory), c->closed_ns)
 		       : NULL;
 }
@@ -301,9 +385,23 @@ Larder__Ns__Change__Action marker_action(struct txn *t, const NsChange *c)
 {
 	const NsMarker *m = marker_find(t, c->marks);
 
-	if (!m || (!m->stored && (awaits_commit(m) || search(t, m))))
+	if (m && is_between_rounds(m))
+		return search(t, m) ? NS_ACTION(UNMARK) : NS_ACTION(NOTHING);
+	if (!m || (!m->stored && (stays_for_commit(m) || search(t, m))))
 		return NS_ACTION(MARK);
-	return awaits_commit(m) ? NS_ACTION(NOTHING) : NS_ACTION(UNMARK);
+	return stays_for_commit(m) ? NS_ACTION(NOTHING) : NS_ACTION(UNMARK);
+}
+
+void marker_note_no_action(struct txn *t, const NsChange *c)
+{
+	const NsMarker *m = marker_find(t, c->marks);
+	bool exists;
+
+	if (!m || !is_between_rounds(m))
+		return;
+	(void)inode_nearest(t, m->directory, &exists);
+	if (m->published_ns || !exists)
+		marker_forget(t, m);
 }
 
 void marker_note_claim(struct txn *t, NsChange *c)
@@ -323,7 +421,7 @@ static void wake_below(struct txn *t, const char *directory)
 	const NsChange *c;
 
 	for (unsigned i = 0; i < PAGE_RECORDS && (c = change_next(t, &s, directory)); i++)
-		if (*c->waits_for && !c->error)
+		if ((*c->waits_for || c->unfinished) && !c->error)
 			change_wake(t, c->path, t->now);
 }
 
@@ -353,8 +451,15 @@ void marker_finish(struct txn *t, NsChange *c)
 	}
 	m->stored = is_done && puts;
 	marker_save(t, m);
-	if (is_unusable || (is_done && !puts && is_current))
+	bool is_removed = is_done && !puts && is_current;
+	if (is_removed && !covers_present(m)) {
+		c->since_ns = m->round_ns + 1;
+		change_save(t, c);
+		m->round_ns = 0;
+		update(t, m);
+	} else if (is_removed || is_unusable) {
 		marker_forget(t, m);
+	}
 	if (is_done || is_unusable)
 		wake_below(t, m->directory);
 }
@@ -367,6 +472,82 @@ void marker_discard(struct txn *t, const NsChange *c)
 		marker_forget(t, m);
 	else
 		change_drop(t, c->path);
+}
+
+/* ---- directories that replace others ---- */
+
+/* A time at which the name had the directory that the next upload of @c belongs to. */
+static int64_t round_of(const NsMarker *m, const NsChange *c)
+{
+	return c->sealed ? MIN(c->sealed->closed_ns, m->replaced_ns) : m->replaced_ns;
+}
+
+static bool needs_round(const NsMarker *m, const NsChange *c)
+{
+	return is_file_change(c) && !covers_present(m) && (!m->round_ns || round_of(m, c) == m->replaced_ns);
+}
+
+bool marker_needs_round(struct txn *t, const NsChange *c)
+{
+	const NsMarker *m = marker_above(t, c->path);
+
+	while (m && !needs_round(m, c))
+		m = marker_above(t, m->directory);
+	return m != NULL;
+}
+
+void marker_begin_round(struct txn *t, const NsChange *c)
+{
+	for (NsMarker *m = marker_above(t, c->path); m; m = marker_above(t, m->directory)) {
+		if (!needs_round(m, c))
+			continue;
+		begin_round(t, m, round_of(m, c));
+	}
+}
+
+int64_t marker_round_of(struct txn *t, const NsChange *c)
+{
+	const NsMarker *m = marker_above(t, c->path);
+
+	while (m && (!m->round_ns || m->abandoned || !is_awaited(m, c)))
+		m = marker_above(t, m->directory);
+	return m ? m->round_ns : 0;
+}
+
+void marker_follow(struct txn *t, const NsChange *c)
+{
+	for (NsMarker *m = marker_above(t, c->path); m; m = marker_above(t, m->directory)) {
+		if (!m->round_ns || !is_awaited(m, c))
+			continue;
+		if (!needs_round(m, c) && c->sealed && round_of(m, c) > m->round_ns) {
+			m->round_ns = round_of(m, c);
+			update(t, m);
+		}
+		NsChange *own = change_find(t, object_path(t, m->directory));
+		int64_t after_ns = order_time_after(t, c);
+		if (!own || !own->closed_ns || own->closed_ns >= after_ns)
+			continue;
+		own->closed_ns = own->first_closed_ns = after_ns;
+		change_save(t, own);
+	}
+}
+
+bool marker_needs_deletion(struct txn *t, const NsChange *c, const NsInode *target)
+{
+	if (!target || !target->unfinished || has_stored_version(target) || !c->object || c->closed_ns ||
+	    c->sealed)
+		return false;
+	const NsMarker *m = marker_above(t, c->path);
+	while (m && !(m->stored && covers_present(m) && c->since_ns < m->replaced_ns))
+		m = marker_above(t, m->directory);
+	return m != NULL;
+}
+
+bool marker_is_of_replacement(struct txn *t, const NsChange *c)
+{
+	const NsMarker *m = *c->marks ? marker_find(t, c->marks) : NULL;
+
+	return m && m->replaced_ns;
 }
 
 /* ---- directories with the marker of another cluster ---- */
@@ -427,7 +608,7 @@ void restore_markers(struct txn *t)
 		bool exists;
 		NsInode *dir = inode_nearest(t, m->directory, &exists);
 		marker_forget(t, m);
-		if (exists)
+		if (exists && !is_between_rounds(m))
 			marker_hide(t, dir, true);
 	}
 	t->reply.more = t->totals->markers != 0;

@@ -34,6 +34,7 @@ static const wait_rule commit_waits = {[CLASS_NEW] = UNLESS_NEWER,
 				       [CLASS_OVERWRITE] = UNLESS_NEWER,
 				       [CLASS_NEW_COMMIT] = IF_OLDER,
 				       [CLASS_COMMIT_OVERWRITE] = IF_OLDER};
+static const wait_rule all_older = {NEVER, IF_OLDER, IF_OLDER, IF_OLDER, IF_OLDER};
 static const wait_rule lost_waits = {[CLASS_LOST] = UNLESS_NEWER};
 static const wait_rule commit_delete_waits = {NEVER,        UNLESS_NEWER, UNLESS_NEWER,
 					      UNLESS_NEWER, UNLESS_NEWER, UNLESS_NEWER};
@@ -311,6 +312,9 @@ int64_t order_time(struct txn *t, const NsChange *c)
 
 	if (!c->removed || c->synchronous)
 		return time_ns;
+	int64_t round_ns = marker_round_of(t, c); /* a replaced directory stays hidden until this is done */
+	if (round_ns >= time_ns)
+		return round_ns;
 	const NsScope *s = scope_get(t, scope_path(c));
 	return MAX(time_ns >= s->sealed_from_ns ? MAX(time_ns, s->sealed_until_ns) : time_ns,
 		   time_ns >= s->dropped_from_ns ? s->dropped_until_ns : 0);
@@ -352,6 +356,22 @@ NsChange *order_commit_blocker(struct txn *t, char *path, int64_t time_ns)
 
 	scope_assign(t, &waiter, path, NULL);
 	return order_blocker(t, &waiter);
+}
+
+NsChange *order_predecessor(struct txn *t, const NsChange *c)
+{
+	NsChange step = cut_next_step(c);
+
+	if (class_of(&step) == CLASS_NEW)
+		step.closed_ns = MIN(step.closed_ns, step.first_closed_ns);
+	return c->forced ? NULL : first_in_reach(t, &step, all_older);
+}
+
+int64_t order_time_after(struct txn *t, const NsChange *c)
+{
+	const NsChange step = cut_next_step(c);
+
+	return order_time(t, &step) + (step.removed != 0);
 }
 
 void order_hurry(struct txn *t, const NsChange *waiter)

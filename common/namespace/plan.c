@@ -106,6 +106,11 @@ static NsChange *change_inside(struct txn *t, const NsChange *c)
 	return inner;
 }
 
+static bool makes_way(struct txn *t, const NsChange *c)
+{
+	return t->totals->markers && !c->removed && marker_needs_deletion(t, c, change_target(t, c));
+}
+
 static struct dependency dependency_of(struct txn *t, const NsChange *c, const NsInode *target)
 {
 	if (*c->marks) {
@@ -120,8 +125,12 @@ static struct dependency dependency_of(struct txn *t, const NsChange *c, const N
 	on = target ? plan_change_in_the_way(t, c->path) : change_inside(t, c);
 	if (!on && target)
 		on = marker_before(t, c->path);
-	return on ? (struct dependency){on, FOR_STRUCTURE}
-		  : (struct dependency){order_blocker(t, c), FOR_ORDER};
+	if (on || (!target && makes_way(t, c)))
+		return (struct dependency){on, FOR_STRUCTURE};
+	on = order_blocker(t, c);
+	if (!on && target && marker_needs_round(t, c))
+		on = order_predecessor(t, c);
+	return (struct dependency){on, FOR_ORDER};
 }
 
 static bool needs_no_turn(Larder__Ns__Change__Action action)
@@ -133,7 +142,7 @@ struct chain {
 	NsChange *end; /* which waits for no other change; NULL if there is none within reach */
 	bool is_cycle; /* it leads back to its start */
 	unsigned user_waits, deletions;
-	bool has_sealed;
+	bool has_sealed, has_replacement;
 };
 
 static struct chain follow(struct txn *t, const char *start, struct dependency next)
@@ -145,6 +154,7 @@ static struct chain follow(struct txn *t, const char *start, struct dependency n
 		chain.user_waits += next.reason == FOR_USER;
 		chain.deletions += c->removed != 0;
 		chain.has_sealed |= c->sealed != NULL;
+		chain.has_replacement |= marker_is_of_replacement(t, c);
 		chain.is_cycle = strcmp(c->path, start) == 0 || chain.user_waits == CHAIN_MAX;
 		if (chain.is_cycle)
 			break;
@@ -241,6 +251,17 @@ static bool waits(struct txn *t, NsChange *c, const NsInode *target)
 	if (!d.on)
 		return c->bytes > SMALL_FILE_BYTES && target && !target->whole && yields_to_cut(t, c);
 	const struct chain chain = follow(t, c->path, d);
+	/* The marker of a replaced directory never goes first. It breaks a cycle by moving back in the order. */
+	bool marker_gives_way = chain.is_cycle && !chain.user_waits && chain.has_replacement;
+	bool is_replacement = marker_is_of_replacement(t, c);
+	if (marker_gives_way && is_replacement && c->closed_ns) {
+		int64_t after_ns = order_time_after(t, d.on);
+		c->closed_ns = c->first_closed_ns = after_ns > c->closed_ns ? after_ns : t->now;
+	}
+	if (marker_gives_way || (is_replacement && !c->closed_ns)) {
+		c->waits_for = d.on->path;
+		return true;
+	}
 	if (goes_first(c, &d, &chain))
 		return false;
 	if (chain.is_cycle && !chain.user_waits && c->sealed)
@@ -313,7 +334,7 @@ int64_t plan_change(struct txn *t, NsChange *c)
 	return_to_former_object(t, c, target);
 	c->action = plan_action(t, c, target);
 	c->waits_for = ns_text("");
-	c->unfinished = target && target->unfinished;
+	c->unfinished = target ? target->unfinished : makes_way(t, c);
 	if (!c->parks || c->object)
 		c->inode = target ? target->id : 0;
 	if (needs_no_turn(c->action))
@@ -323,8 +344,14 @@ int64_t plan_change(struct txn *t, NsChange *c)
 	int64_t delay_ns = MAX(c->sealed ? 0 : c->not_before_ns - t->now, delay_for_cost(t, c, target));
 	if (delay_ns)
 		return delay_ns;
+	marker_follow(t, c);
 	if (waits(t, c, target))
 		return retry_ns;
+	if (target && marker_needs_round(t, c)) {
+		marker_begin_round(t, c);
+		if (waits(t, c, target))
+			return retry_ns;
+	}
 	const NsInode *orphan = change_reader(t, c, target);
 	if (!orphan)
 		return 0;

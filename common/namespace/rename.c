@@ -110,8 +110,8 @@ void tree_record_moves(struct txn *t, char *from, char *to, NsInode *n)
 		tree_require_copyable(t, m->inode);
 		files += !S_ISDIR(m->inode->mode);
 	}
-	if (files > 1 && n == t->reply.inode)
-		marker_note_rename(t, to);
+	if (S_ISDIR(n->mode) && n == t->reply.inode)
+		marker_note_rename(t, to, files > 1);
 	for (const struct move *m = &first; m; m = m->next) {
 		cut_preserve(t, m->from, m->inode, MODIFY_MOVE);
 		tree_record_move(t, m->from, m->to, m->inode);

@@ -117,7 +117,7 @@ void tree_move_begin(struct txn *t, char *from, char *to, NsInode *n)
 {
 	txn_require(t, from && to && moves_forbid_eviction(t), -EXDEV);
 	require_no_reservation(t, from);
-	marker_note_rename(t, to);
+	marker_note_rename(t, to, true);
 	marker_note_drop(t, &(NsChange){.path = txn_printf(t, "%s.", from)});
 	tree_record_move(t, from, to, n);
 	cut_dissolve(t, scope_path(change_find(t, from)));
