@@ -46,7 +46,7 @@ count() { # DIR FILE
 
 one() { # TARGET
 	source=${1#"$build"/}.c
-	dir=$build/coverage/$(basename "$1" _fuzz)
+	dir=$build/coverage/${source%.c}
 	corpus=$(dirname "$source")/corpus/$(basename "$1" _fuzz)
 	rm -rf "$dir"
 	mkdir -p "$dir"

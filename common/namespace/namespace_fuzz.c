@@ -54,6 +54,7 @@ static void run(uint32_t format, const uint8_t *data, size_t size)
 	}
 	struct namespace_usage usage;
 	CHECK(namespace_upgrade(a, 1) != -ENOMEM && namespace_restore(a, 1, now_ns) != -ENOMEM);
+	CHECK(namespace_keep_last_restore(a, 1) == 0);
 	CHECK(namespace_drop(a, 1, UINT32_MAX) == 0);
 	namespace_usage(kv_now(a), 1, &usage);
 	CHECK(!usage.files && !usage.pending_changes);

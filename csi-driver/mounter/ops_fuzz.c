@@ -85,6 +85,15 @@ static void read_request(const uint8_t *data, size_t size)
 		memcpy(request.path2, split + 1, MIN(second, sizeof request.path2));
 }
 
+/* A namespace gets only the ids that are listed for it. */
+static void check_id_list(const char *name, size_t len, uint32_t id)
+{
+	bool listed = len == 4 && memcmp(name, "team", len) == 0 && (id / 10 == 1 || id == 40);
+
+	if (!memchr(name, '=', len) && ids_allow("team=10-19,team=40", name, len, id) != listed)
+		abort();
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct stat st = {0};
@@ -99,6 +108,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		return 0;
 	set_up(st.st_dev);
 	read_request(data, size);
+	check_id_list(request.path, strnlen(request.path, sizeof request.path), (uint32_t)request.arg);
 	x = (struct exchange){
 		.client = data[1] % 2, .peer = -1, .request = &request, .fds = fds, .fd_count = count};
 	exchange_run(&mounter, &x);

@@ -32,6 +32,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		description_add_header(&d, name, value ? value : "");
 	}
 	description_copy(&copy, &d.attributes);
-	CHECK(!copy.overflows && copy.attributes.metadata_count == d.attributes.metadata_count);
+	CHECK(!copy.overflows && attributes_equal(&copy.attributes, &d.attributes));
+	for (size_t i = 0; i < d.attributes.metadata_count; i++)
+		CHECK(attributes_metadata(&copy.attributes, d.metadata[i].name));
 	return 0;
 }
