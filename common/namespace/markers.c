@@ -332,8 +332,8 @@ static bool is_awaited(const NsMarker *m, const NsChange *c)
 	bool may_have_object = is_file_change(c) && (c->object || c->claimed_ns || c->uncertain);
 	bool is_of_cut = m->round_ns && !covers_present(m);
 	/* A renamed file brings its age along, so that does not tell whether this round has stored the path. */
-	bool is_stored =
-		is_of_cut && !c->removed && c->object && c->settled_ns > MAX(m->began_ns, m->round_ns);
+	bool is_stored = is_of_cut && (!c->removed || c->closed_ns > m->round_ns) && c->object &&
+			 c->settled_ns > MAX(m->began_ns, m->round_ns);
 	if (m->replaced_ns && may_have_object && !is_stored &&
 	    c->since_ns <= (m->round_ns ? m->round_ns : m->replaced_ns))
 		return true;
