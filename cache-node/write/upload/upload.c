@@ -565,10 +565,11 @@ static void describe_conflict(struct upload *u, NsRequest *q)
 		return;
 	const NsInode *n = u->content->reply->inode;
 	const struct extent *x = u->content->extents.items;
+	uint8_t byte;
 	while (!x->blob.lease)
 		x++;
 	/* Unlike a probe, a read outlasts a blob's move. */
-	if (content_read(u->content, 0, x->offset, &(uint8_t){0}, 1, &u->err) != -ENODATA ||
+	if (content_read(u->content, 0, x->offset, &byte, 1, &u->err) != -ENODATA ||
 	    find_absence(u).state != HOLDER_PRESENT)
 		return;
 	q->error = ENODATA;
