@@ -1,4 +1,4 @@
-"""platform_tenants.py training|serving|tables SEED: the workloads of `make soak-platform`, each of which runs in a pod.
+"""platform_tenants.py training|tuning|serving|tables SEED: the workloads of `make soak-platform`, each of which runs in a pod.
 
 A workload appends events to /journal/ROLE.jsonl, a directory of the host that outlives pods and nodes:
 "ack" for an acknowledged write, "progress" for a verified cycle, "error" for a failed call, and "wrong" for wrong or missing data.
@@ -7,6 +7,7 @@ All file contents derive from the seed and the file's name, so the test can veri
 
 import concurrent.futures
 import contextlib
+import io
 import itertools
 import json
 import os
@@ -14,7 +15,9 @@ import pathlib
 import random
 import shutil
 import signal
+import subprocess
 import sys
+import tarfile
 import threading
 import time
 from collections.abc import Iterator
@@ -25,21 +28,28 @@ MODELS = ["small.safetensors", "large.safetensors"]
 MODEL_BYTES = dict(zip(MODELS, (5 << 20, 36 << 20), strict=True))  # the large one has three stripes
 SHARDS = ["shard-0.pt", "shard-1.pt"]
 SHARD_BYTES = 2 << 20
+SOURCES = [f"code/{number // 20}/{number}.py" for number in range(80)]  # enough for a directory delegation
+JOBS = ["training", "tuning"]  # each has a directory in one Dataset
 KEPT_CHECKPOINTS = 3
 CYCLES_PER_TABLE = 12
 
 
 def content(seed: int, name: str) -> bytes:
-    """The bytes of a sample, a model, a shard or a metrics file."""
+    """The bytes of a sample, a model, a shard or a small file."""
     rng = random.Random(f"{seed}/{name}")
     if name.endswith(".pt"):
         return rng.randbytes(SHARD_BYTES)
     return rng.randbytes(MODEL_BYTES.get(name) or rng.randrange(1, 256 << 10 if name.endswith(".bin") else 2000))
 
 
+def checkpoint_files(job: str, step: int) -> list[str]:
+    """Every third checkpoint also has a tree of small files."""
+    return [f"{job}/step-{step}/{name}" for name in SHARDS + SOURCES * (step % 3 == 0)]
+
+
 class Journal:
     def __init__(self, directory: pathlib.Path, role: str) -> None:
-        self.directory, self.path = directory, directory / f"{role}.jsonl"
+        self.role, self.directory, self.path = role, directory, directory / f"{role}.jsonl"
         self.terminated = threading.Event()
 
     def add(self, event: str, **fields: object) -> None:
@@ -83,11 +93,28 @@ def write_synced(path: pathlib.Path, data: bytes, mode: str = "wb") -> None:
         os.fsync(file.fileno())
 
 
+def untar(seed: int, root: pathlib.Path, names: list[str]) -> None:
+    """tar syncs nothing, so only close protects these files."""
+    archive = io.BytesIO()
+    with tarfile.open(fileobj=archive, mode="w") as tar:
+        for name in names:
+            member, data = tarfile.TarInfo(name), content(seed, name)
+            member.size = len(data)
+            tar.addfile(member, io.BytesIO(data))
+    done = subprocess.run(["tar", "xo", "-C", root], input=archive.getvalue(), stderr=subprocess.PIPE, check=False)
+    if done.returncode:
+        raise OSError(done.stderr.decode())
+
+
 def save_checkpoint(journal: Journal, seed: int, out: pathlib.Path, step: int) -> None:
-    (out / f"step-{step}").mkdir()
+    (out / f"step-{step}").mkdir(parents=True)
     (out / "metrics").mkdir(exist_ok=True)
-    for name in [*(f"step-{step}/{shard}" for shard in SHARDS), f"metrics/{step}.json"]:
-        write_synced(out / name, content(seed, name))
+    names = checkpoint_files(out.name, step)
+    for name in [*names[:len(SHARDS)], f"{out.name}/metrics/{step}.json"]:
+        write_synced(out.parent / name, content(seed, name))
+    if sources := names[len(SHARDS):]:
+        journal.add("untar")
+        untar(seed, out.parent, sources)
     write_synced(out / "latest.tmp", str(step).encode())
     (out / "latest.tmp").rename(out / "latest")
     write_synced(out / "log", f"{step}\n".encode(), "ab")
@@ -104,8 +131,8 @@ def verify_checkpoints(journal: Journal, seed: int, out: pathlib.Path) -> None:
     if not steps:
         return
     try:
-        for name in (f"step-{step}/{shard}" for step in steps[-KEPT_CHECKPOINTS:] for shard in SHARDS):
-            journal.expect(read_uncached(out / name) == content(seed, name), f"the bytes of {name}")
+        for name in (name for step in steps[-KEPT_CHECKPOINTS:] for name in checkpoint_files(out.name, step)):
+            journal.expect(read_uncached(out.parent / name) == content(seed, name), f"the bytes of {name}")
         journal.expect(int((out / "latest").read_text()) >= steps[-1], f"latest is older than step {steps[-1]}")
         journal.expect(set((out / "log").read_text().split()) >= set(map(str, steps)), "the log lacks a step")
     except (FileNotFoundError, ValueError) as error:
@@ -113,8 +140,8 @@ def verify_checkpoints(journal: Journal, seed: int, out: pathlib.Path) -> None:
 
 
 def training(journal: Journal, seed: int) -> None:
-    """Shuffled epochs over /samples, and a checkpoint in /checkpoints after every 50 samples."""
-    out = pathlib.Path("/checkpoints")
+    """Shuffled epochs over /samples, and a checkpoint in /checkpoints/ROLE after every 50 samples."""
+    out = pathlib.Path("/checkpoints", journal.role)
     first = max((entry["step"] for entry in journal.events("begin")), default=0) + 1
     epochs = (random.Random(f"{seed}/{epoch}").sample(SAMPLES, len(SAMPLES)) for epoch in itertools.count(first))
     order = itertools.chain.from_iterable(epochs)
@@ -213,7 +240,7 @@ def main() -> None:
     role, seed = sys.argv[1:]
     journal = Journal(pathlib.Path(os.environ.get("JOURNAL", "/journal")), role.removeprefix("audit-"))
     signal.signal(signal.SIGTERM, lambda *_: journal.terminated.set())
-    {"training": training, "serving": serving, "tables": tables, "audit-tables": audit_tables}[role](journal, int(seed))
+    {"training": training, "tuning": training, "serving": serving, "tables": tables, "audit-tables": audit_tables}[role](journal, int(seed))
     os._exit(0)  # the threads of deltalake can abort the interpreter's shutdown
 
 

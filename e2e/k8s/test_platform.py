@@ -1,7 +1,8 @@
 """One day of a platform in an hour (make soak-platform): three tenants work while Larder is upgraded and faults are injected.
 
-The run starts on release 6b83615. Each fault must show in status and then clear, and excuses only the errors that it names.
+The run starts on release 88e1644. Each fault must show in status and then clear, and excuses only the errors that it names.
 No fault excuses a wrong byte or a lost write. The last third has no restarts, so that leaks can show.
+n2 and n3 are spot nodes, and n3 has only the FUSE features of Linux 5.15 after the upgrade.
 """
 
 import contextlib
@@ -20,20 +21,24 @@ import urllib.request
 
 import pytest
 
-from harness import ROOT, build_dir
+import harness
+from harness import LINUX_5_15, ROOT, build_dir
 from installed import HERE, LONG, claim, condition, larder, pod, released_chart, wait_for
 from levels import Levels, staged_bytes
 from lifecycle import CHART, WAIT, helm, own_cluster, pod_uids
-from platform_tenants import KEPT_CHECKPOINTS, MODEL_BYTES, MODELS, SAMPLES, SHARDS, Journal, content
+from platform_tenants import JOBS, KEPT_CHECKPOINTS, MODEL_BYTES, MODELS, SAMPLES, Journal, checkpoint_files, content
 from relay import Relay
 from volumes import Minio, binding, secret
 
 pytestmark = [pytest.mark.cluster, pytest.mark.heavy]
 SECONDS = int(os.environ.get("LARDER_SOAK_SECONDS", "3600"))
 SEED = int(os.environ.get("SEED", "1"))
-REPLICAS = {"training": 1, "serving": 3, "tables": 1}
-VALUES = {"image": {"tag": "released"}, "node": {"disks": [{"path": "/var/lib/larder/cache", "size": "256Mi"}]},
-          "s3": {"enabled": True, "namespaces": ["tables"]}}
+RELEASE = "88e1644"
+HOSTNAME = "kubernetes.io/hostname"
+REPLICAS = {"training": 1, "tuning": 1, "serving": 3, "tables": 1}
+VALUES = {"image": {"tag": "released"}, "s3": {"enabled": True, "namespaces": ["tables"]},
+          "node": {"disks": [{"path": "/var/lib/larder/cache", "size": "256Mi"}], "poolLabel": HOSTNAME,
+                   "pools": {"old": {"values": ["n3"]}}}}
 # A gateway's connections end with its pod, and it answers 503 while it cannot reach the masters or the store.
 GATEWAY = {("tables", "gateway"), ("tables", "query")}
 
@@ -59,6 +64,14 @@ def workload(role, journal, claims, **spec):
                      "template": {"metadata": {"labels": labels}, "spec": template}}}
 
 
+def on_spot_nodes(preferred):
+    """n1 is never replaced, so its processes run from the upgrade to the end."""
+    def among(*nodes):
+        return {"matchExpressions": [{"key": HOSTNAME, "operator": "In", "values": nodes}]}
+    return {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [among("n2", "n3")]},
+                             "preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 100, "preference": among(preferred)}]}}
+
+
 def metric(found, name, label=""):
     """The sum of that metric's series in a pod of Larder, of those whose labels contain @label."""
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -72,13 +85,11 @@ class Platform:
         self.cluster, self.folder, self.rng = cluster, folder, random.Random(SEED)
         self.store = Minio(folder, stack)
         self.relay = stack.enter_context(Relay(self.store.endpoint, host=HERE))
-        self.spaces = {role: cluster.space(role) for role in REPLICAS}
-        self.journals = {role: Journal(folder / "journal", role) for role in REPLICAS}
+        self.spaces = {role: cluster.space(role) for role in REPLICAS if role != "tuning"}
+        self.journals = {}  # of the workloads that have been started
         (folder / "journal").mkdir()
-        for journal in self.journals.values():
-            journal.path.touch()
-            journal.path.chmod(0o666)
         self.excuses = []  # (start, end, the pairs of role and operation that may fail in between)
+        self.stored_steps = {}  # by job, as last seen
         self.levels = Levels(cluster)
         self.started = time.time()
 
@@ -89,6 +100,12 @@ class Platform:
         source = {"s3": {"bucket": "bucket", "prefix": f"{name if role != 'tables' else role}/", "endpoint": self.relay.url},
                   "secretRef": {"name": "keys"}}
         self.spaces[role].apply(larder("Dataset", name, sources=[source], **spec))
+
+    def start(self, tenant, role, claims, **spec):
+        journal = self.journals[role] = Journal(self.folder / "journal", role)
+        journal.path.touch()
+        journal.path.chmod(0o666)
+        self.spaces[tenant].apply(workload(role, journal.directory, claims, **spec))
 
     def give_keys(self):
         for space in self.spaces.values():
@@ -103,7 +120,7 @@ class Platform:
             for name in names:
                 self.store.s3.put_object(Bucket="bucket", Key=f"{prefix}/{name}", Body=content(SEED, name))
         (self.folder / "released").mkdir()
-        chart = released_chart(self.cluster, self.folder / "released", "6b83615")
+        chart = released_chart(self.cluster, self.folder / "released", RELEASE)
         helm(self.cluster, "install", chart, "--create-namespace", *(f"--set-json={k}={json.dumps(v)}" for k, v in VALUES.items()), *WAIT)
         self.give_keys()
         for space in self.spaces.values():
@@ -111,19 +128,16 @@ class Platform:
         self.dataset("training", "samples", cache={"quota": "30Mi"})  # less than the samples, so that every epoch needs the store
         self.dataset("training", "checkpoints", write={"mode": "WriteBack"})
         self.dataset("serving", "models")
-        self.dataset("tables", "lake", write={"mode": "WriteThrough"})
+        self.dataset("tables", "lake", write={"mode": "WriteThrough"}, freshness={"preset": "Tables"})
+        self.let_the_direct_writer_in()
         for space in self.spaces.values():
             space.wait("datasets", "Ready", "--all")
-        # The trainer's node is the one that gets replaced. n1 never is, so its processes run from the upgrade to the end.
-        not_n1 = {"nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "NotIn", "values": ["n1"]}]}]}
-        spread = [{"maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "DoNotSchedule",
+        spread = [{"maxSkew": 1, "topologyKey": HOSTNAME, "whenUnsatisfiable": "DoNotSchedule",
                    "labelSelector": {"matchLabels": {"role": "serving"}}}]
-        journal = self.folder / "journal"
-        self.spaces["training"].apply(workload("training", journal, ["samples", "checkpoints"],
-                                                 affinity={"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": not_n1}}))
-        self.spaces["serving"].apply(workload("serving", journal, ["models"], topologySpreadConstraints=spread))
-        self.spaces["tables"].apply(workload("tables", journal, []))
-        with self.fault("start on 6b83615", GATEWAY):  # the gateway's key takes a while to reach the nodes
+        self.start("training", "training", ["samples", "checkpoints"], affinity=on_spot_nodes("n2"))
+        self.start("serving", "serving", ["models"], topologySpreadConstraints=spread)
+        self.start("tables", "tables", [])
+        with self.fault(f"start on {RELEASE}", GATEWAY):  # the gateway's key takes a while to reach the nodes
             pass
         fetched = sum(metric(one, "dataset_source_bytes_total", "models") for one in self.cluster.own("node"))
         assert 1 <= fetched / sum(MODEL_BYTES.values()) < 1.5, "three servers share one copy of the models"
@@ -146,13 +160,18 @@ class Platform:
                 found += [f"{one['metadata']['name']} {each.get('reason')}: {each.get('message')}" for each in bad]
         return found
 
+    def explain_failure(self, kind, *_):
+        """An exit callback, which runs while the store is still up."""
+        if kind:
+            print(*self.problems(), self.cluster.kubectl("larder", "pending", "training/checkpoints", check=None), sep="\n")
+
     def await_problem(self, pattern):
         found = wait_for(f"status to show {pattern}", self.problems, LONG, lambda lines: any(re.match(pattern, line) for line in lines))
         self.say(f"  status: {next(line for line in found if re.match(pattern, line))[:200]}")
 
     @contextlib.contextmanager
     def fault(self, name, excused=frozenset()):
-        """The body injects a fault and ends it. Afterwards status must be clear, and every pod must make progress."""
+        """The body injects a fault and ends it. Afterwards status must be clear, and every pod and the bucket must advance."""
         self.say(name)
         self.fault_started = time.time()
         yield
@@ -163,6 +182,7 @@ class Platform:
         wait_for("status to clear", self.problems, 2 * LONG, lambda lines: seen.extend(lines) or not lines)
         assert len(self.cluster.home.all("cachenodes")) == len(self.cluster.nodes)
         self.await_progress()
+        self.await_the_bucket(self.jobs(), ended)
         self.excuses.append((self.fault_started, time.time(), excused))
         self.say(f"  cleared after {time.time() - ended:.0f} s" + "".join(f"; last: {line[:200]}" for line in seen[-1:]))
         self.check_journals()
@@ -184,18 +204,33 @@ class Platform:
         except self.store.s3.exceptions.NoSuchKey:
             return None
 
+    def jobs(self):
+        return [job for job in JOBS if job in self.journals]
+
+    def stored_step(self, job):
+        return int(self.stored(f"{job}/latest") or 0)
+
+    def await_the_bucket(self, jobs, since):
+        """Until the store has a checkpoint of each job that was begun after @since."""
+        for job in jobs:
+            last = max((entry["step"] for entry in self.journals[job].events("begin") if entry["time"] <= since), default=0)
+            wait_for(f"the bucket to pass step {last} of {job}", lambda job=job, last=last: self.stored_step(job) > last, LONG)
+        self.check_that_the_bucket_can_resume()
+
     def check_that_the_bucket_can_resume(self):
-        """At any moment, `latest` in the store names a checkpoint that is whole there."""
-        latest = self.stored("latest")
-        names = [f"step-{int(latest)}/{shard}" for shard in SHARDS]
-        whole = all(self.stored(name) == content(SEED, name) for name in names)
-        assert whole or self.stored("latest") != latest, f"the store's latest is {latest}, which is not whole"
+        """At any moment, `latest` in the store names a checkpoint that is whole there, and never goes back."""
+        for job in self.jobs():
+            latest = self.stored_step(job)
+            assert latest >= self.stored_steps.get(job, 1), job
+            self.stored_steps[job] = latest
+            wrong = [name for name in checkpoint_files(job, latest) if self.stored(name) != content(SEED, name)]
+            assert not wrong or self.stored_step(job) != latest, f"the store's latest checkpoint lacks {wrong}"
 
     def rest(self, seconds):
         end = time.time() + seconds
         while True:
             self.check_journals()
-            self.check_that_the_bucket_can_resume()
+            self.await_the_bucket(self.jobs(), time.time() - 30)
             if time.time() >= end:
                 return
             time.sleep(min(10, max(0, end - time.time())))
@@ -203,23 +238,29 @@ class Platform:
     def upgrade(self):
         with self.fault("upgrade", GATEWAY):
             before = pod_uids(self.cluster)
-            helm(self.cluster, "upgrade", CHART, "--reuse-values", "--set=image.tag=", *WAIT)
+            missing = LINUX_5_15.removeprefix("--without=")
+            helm(self.cluster, "upgrade", CHART, "--reuse-values", f"--set=image.tag=,node.pools.old.without={{{missing}}}", *WAIT)
             self.cluster.settle()
             wait_for("the last pod of the release", lambda: not before & pod_uids(self.cluster), LONG)
             operators = [one for one in self.cluster.own("operator") if "deletionTimestamp" not in one["metadata"]]
             assert len({one["spec"]["nodeName"] for one in operators}) == 2, "the operators share a node"
-            # The release has no spec.freshness, without which the gateway does not see a direct writer's commit at once.
-            self.dataset("tables", "lake", write={"mode": "WriteThrough"}, freshness={"preset": "Tables"})
-            self.spaces["tables"].until("dataset/lake", lambda one: one["status"]["observedGeneration"] == one["metadata"]["generation"])
-        self.let_the_direct_writer_in()
+            self.cluster.home.until("cachenode/n3", lambda one: set(one["status"].get("without", ())) >= set(missing.split(",")))
+            self.dataset("training", "checkpoints", write={"mode": "WriteBack", "scopes": ["*"]})  # the release has no scopes
+            self.spaces["training"].until("dataset/checkpoints",
+                                          lambda one: one["status"]["observedGeneration"] == one["metadata"]["generation"])
+            self.start("training", "tuning", ["samples", "checkpoints"], affinity=on_spot_nodes("n3"))
+        assert [self.node_of(job) for job in JOBS] == ["n2", "n3"]
+        nodes = self.cluster.own("node")
+        wait_for("tar to get a delegation", lambda: any(metric(one, "namespace_requests_total", '"DELEGATE"') for one in nodes), LONG)
 
-    def trainer_node(self):
-        return self.spaces["training"].get("pod/training-0")["spec"]["nodeName"]
+    def node_of(self, job):
+        return self.spaces["training"].get(f"pod/{job}-0")["spec"]["nodeName"]
 
     def power_off(self, node):
         """The cluster's script aborts the node's mounts just before it kills its processes, which a real power cut does not do.
         The tenants are stopped first, so that they cannot record that as an error."""
-        for one in [one for space in self.spaces.values() for one in space.all("pods", f"--field-selector=spec.nodeName={node}")]:
+        pods = self.cluster.ask("GET", f"/api/v1/pods?fieldSelector=spec.nodeName={node}")["items"]
+        for one in [one for one in pods if one["metadata"]["namespace"] in self.spaces]:
             for pid in self.cluster.pids(one):
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGSTOP)
@@ -229,8 +270,14 @@ class Platform:
         """Cuts the node's power, and once status shows that, brings a machine of the same name with empty disks."""
         self.power_off(node)
         self.await_problem(f"{node} Lost")
+        self.delete_node(node)
+        self.add_node(node)
+
+    def delete_node(self, node):
         self.cluster.kubectl("delete", "node", node)
         self.cluster.kubectl("delete", "pods", "-A", f"--field-selector=spec.nodeName={node}", "--force", "--wait=false")
+
+    def add_node(self, node):
         disk = self.cluster.run / "nodes" / node
         for path in [disk / "var/lib/larder", disk / "var/lib/kubelet", *disk.glob("mnt/disk-*/*")]:
             shutil.rmtree(path) if path.is_dir() else path.unlink()
@@ -238,7 +285,7 @@ class Platform:
         wait_for("the new node", lambda: self.cluster.kubectl("get", "node", node, "--ignore-not-found"), LONG)
 
     def drain_a_node(self):
-        node = self.trainer_node()
+        node = self.node_of("training")
         with self.fault(f"drain and replace {node}", GATEWAY):
             self.cluster.kubectl("drain", node, "--ignore-daemonsets", "--delete-emptydir-data", f"--timeout={LONG}s")
             self.cluster.home.reason(f"cachenode/{node}", "Drained", "Drained")
@@ -246,7 +293,7 @@ class Platform:
 
     def lose_a_node(self):
         """Uploads are held back first, so the node takes acknowledged data with it that the store lacks."""
-        node = self.trainer_node()
+        node = self.node_of("training")
         with self.fault(f"lose {node} with its disks", GATEWAY):
             self.relay.throttles = lambda request: request.startswith("PUT /bucket/checkpoints/")
             acknowledged = len(self.journals["training"].events("ack"))
@@ -256,6 +303,17 @@ class Platform:
             self.power_off(node)
             self.relay.throttles = None
             self.replace(node)
+
+    def reclaim_a_spot_node(self):
+        """The node vanishes during a job's tar, and is deleted at once. The jobs and their uploads must go on without a replacement."""
+        node, journal = self.node_of("tuning"), self.journals["tuning"]
+        with self.fault(f"reclaim the spot node {node}", GATEWAY):
+            bursts = len(journal.events("untar"))
+            harness.wait_for("a run of tar", lambda: len(journal.events("untar")) > bursts, LONG)
+            self.power_off(node)
+            self.delete_node(node)
+            self.await_the_bucket(JOBS, time.time())
+            self.add_node(node)
 
     def kill(self, masters):
         for pid in [pid for one in masters for pid in self.cluster.pids(one)]:
@@ -300,29 +358,48 @@ class Platform:
             self.check_that_the_bucket_can_resume()
             self.relay.throttles = None
 
+    def refuse_a_prefix(self):
+        """Neither job may see an error, and the other job's checkpoints must keep arriving."""
+        refused, other = self.rng.sample(JOBS, 2)
+        with self.fault(f"refuse the uploads of {refused}"):
+            self.relay.denied = (f"PUT /bucket/checkpoints/{refused}/",)
+            self.await_problem(f"checkpoints UploadFailed.*{refused}/.*403")
+            self.await_the_bucket([other], time.time())
+            self.relay.denied = ()
+
     def rotate_credentials(self):
         """The store revokes the old keys before the Secrets have the new ones, so whatever needs the store may fail."""
-        excused = GATEWAY | {("tables", "direct"), ("serving", "read"), *(("training", what) for what in ("read", "restore", "checkpoint"))}
+        excused = GATEWAY | {("tables", "direct"), ("serving", "read")}
+        excused |= {(job, what) for job in JOBS for what in ("read", "restore", "checkpoint")}
         with self.fault("rotate the store's credentials", excused):
             self.store.rotate(f"secret-{self.rng.getrandbits(64):x}")
             self.let_the_direct_writer_in()
             self.await_problem("checkpoints (UploadFailed|SourceDenied|ReadFailed).*403")
             self.give_keys()
 
+    def audit_job(self, job):
+        """Returns the number of its checkpoints."""
+        steps = [entry["step"] for entry in self.journals[job].events("ack")]
+        kept = [name for step in steps[-KEPT_CHECKPOINTS:] for name in checkpoint_files(job, step)]
+        for name in kept + [f"{job}/metrics/{step}.json" for step in steps]:
+            assert self.stored(name) == content(SEED, name), name
+        markers = {f"{parent}/" for name in kept for parent in pathlib.PurePath(name).parents[:-2]}
+        assert {key.removeprefix("checkpoints/") for key in self.store.keys(f"checkpoints/{job}/step-")} == {*kept, *markers}
+        assert self.stored_step(job) == steps[-1]
+        logged = [int(line) for line in self.stored(f"{job}/log").split()]
+        assert logged == sorted(set(logged)) and set(logged) >= set(steps)
+        return len(steps)
+
     def audit(self):
         """Stops the tenants. The store must then hold every acknowledged write, and the nodes no staged data."""
-        for role, space in self.spaces.items():
-            space.kubectl("delete", f"statefulset/{role}", "--cascade=foreground")
+        for job in JOBS:  # until the rotation has removed the checkpoints that the last fault interrupted
+            wait_for(f"checkpoints of {job}", lambda job=job: self.journals[job].events("ack")[-KEPT_CHECKPOINTS:], LONG,
+                     lambda last: last[-1]["step"] - last[0]["step"] == KEPT_CHECKPOINTS - 1)
+        for space in self.spaces.values():
+            space.kubectl("delete", "statefulsets", "--all", "--cascade=foreground")
         for name in "training/checkpoints", "tables/lake":
             self.cluster.kubectl("larder", "flush", name)
-        steps = [entry["step"] for entry in self.journals["training"].events("ack")]
-        kept = [f"step-{step}/{shard}" for step in steps[-KEPT_CHECKPOINTS:] for shard in SHARDS]
-        for name in kept + [f"metrics/{step}.json" for step in steps]:
-            assert self.stored(name) == content(SEED, name), name
-        assert sorted(self.store.keys("checkpoints/step-")) == sorted(f"checkpoints/{name}" for name in kept)
-        assert int(self.stored("latest")) == steps[-1]
-        logged = [int(line) for line in self.stored("log").split()]
-        assert logged == sorted(set(logged)) and set(logged) >= set(steps)
+        checkpoints = sum(map(self.audit_job, JOBS))
         assert not [key for key in self.store.keys("") if "/." in key]  # conflict copies and temporary objects
         subprocess.run([build_dir() / "tables/bin/python", "-B", ROOT / "e2e/k8s/platform_tenants.py", "audit-tables", str(SEED)],
                        env={"JOURNAL": str(self.folder / "journal")}, check=True)
@@ -332,7 +409,7 @@ class Platform:
         wait_for("staging to be empty", lambda: {node: staged_bytes(self.cluster, node) for node in self.cluster.nodes}, LONG,
                  lambda staged: not any(staged.values()))
         errors = {role: len(journal.events("error")) for role, journal in self.journals.items()}
-        self.say(f"verified {len(steps)} checkpoints and {len(rows)} commits; excused errors: {errors}")
+        self.say(f"verified {checkpoints} checkpoints and {len(rows)} commits; excused errors: {errors}")
 
     @contextlib.contextmanager
     def sampling(self):
@@ -380,12 +457,13 @@ def test_a_day_of_a_platform(folder, cluster):  # in this order, so that the pod
     with contextlib.ExitStack() as stack:
         platform = Platform(cluster, folder, stack)
         stack.callback(shutil.copytree, folder / "journal", build_dir() / "soak-platform-journal", dirs_exist_ok=True)
+        stack.push(platform.explain_failure)
         platform.install_the_release()
         time.sleep(SECONDS / 30)
         platform.upgrade()
-        of_the_store = [platform.throttle_the_store, platform.rotate_credentials]
+        of_the_store = [platform.throttle_the_store, platform.refuse_a_prefix, platform.rotate_credentials]
         restarts = [platform.drain_a_node, platform.lose_a_node, platform.kill_the_leader, platform.kill_the_quorum,
-                    platform.kill_the_operator]
+                    platform.kill_the_operator, platform.reclaim_a_spot_node]
         with platform.sampling():
             platform.inject(restarts + of_the_store * (SECONDS >= 1200), platform.started + SECONDS * 2 / 3, SECONDS / 120)
             calm_since = time.time() + 10

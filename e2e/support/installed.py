@@ -247,9 +247,12 @@ class Cluster(Tools):
 
     def settle(self):
         """Until all of Larder runs as its present templates say."""
-        for what in "statefulset/larder-master", "deployment/larder-operator", "daemonset/larder-node", "daemonset/larder-csi":
+        sets = self.home.kubectl("get", "daemonsets", "-oname", "-lapp.kubernetes.io/name in (larder-node,larder-csi)").split()
+        for what in "statefulset/larder-master", "deployment/larder-operator", *sets:
             self.home.kubectl("rollout", "status", what, f"--timeout={LONG}s")
-        self.home.until("daemonset/larder-mounter", lambda found: found["status"]["numberReady"] == found["status"].get("updatedNumberScheduled") == len(self.nodes))
+        wait_for("the mounters of all pools", lambda: self.home.all("daemonsets", "-lapp.kubernetes.io/name=larder-mounter"), LONG,
+                 lambda found: all(sum(one["status"].get(count, 0) for one in found) == len(self.nodes)
+                                   for count in ("numberReady", "updatedNumberScheduled")))
 
     def requests(self):
         """What service accounts have asked of the API server."""

@@ -1,4 +1,4 @@
-"""A TCP relay in front of a real store, which counts HTTP requests and can delay or throttle them."""
+"""A TCP relay in front of a real store, which counts HTTP requests and can delay, throttle or deny them."""
 import contextlib
 import re
 import socket
@@ -11,6 +11,8 @@ from collections.abc import Callable
 REQUEST_LINE = re.compile(rb"(GET|HEAD|PUT|POST|PATCH|DELETE) \S+ HTTP/1\.1\r\n")
 SLOW_DOWN = (b"HTTP/1.1 503 Slow Down\r\nConnection: close\r\nContent-Type: application/xml\r\n\r\n"
              b"<Error><Code>SlowDown</Code><Message>Please reduce your request rate.</Message></Error>")
+DENIED = (b"HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Type: application/xml\r\n\r\n"
+          b"<Error><Code>AccessDenied</Code><Message>Access Denied.</Message></Error>")
 
 
 class Connection(socketserver.BaseRequestHandler):
@@ -32,7 +34,10 @@ class Connection(socketserver.BaseRequestHandler):
                     request, throttles = data.partition(b" HTTP/")[0].decode(), self.server.throttles
                     self.server.log.append(request)
                     if throttles and throttles(request):
-                        self.refuse()
+                        self.refuse(SLOW_DOWN)
+                        break
+                    if request.startswith(self.server.denied):
+                        self.refuse(DENIED)
                         break
                     time.sleep(self.server.delay)
                 if source is not self.request:
@@ -44,9 +49,9 @@ class Connection(socketserver.BaseRequestHandler):
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_RDWR)
 
-    def refuse(self) -> None:
+    def refuse(self, response: bytes) -> None:
         """Discards the rest of the request, since closing with unread data would reset the connection."""
-        self.request.sendall(SLOW_DOWN)
+        self.request.sendall(response)
         self.request.shutdown(socket.SHUT_WR)
         while self.request.recv(1 << 20):
             pass
@@ -66,6 +71,7 @@ class Relay(socketserver.ThreadingTCPServer):
         self.upload_rate = 0.0  # bytes a second on each connection; 0: no limit
         self.response_bytes, self.lock = 0, threading.Lock()
         self.throttles: Callable[[str], bool] | None = None  # which requests, given as "METHOD PATH", get 503 SlowDown
+        self.denied: tuple[str, ...] = ()  # requests that start with one of these get 403 AccessDenied
         self.url = f"http://{host}:{self.server_address[1]}"
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
