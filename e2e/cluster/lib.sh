@@ -83,3 +83,11 @@ node_list() { ls "$nodes" 2>/dev/null || true; }
 inside() { nsenter -t "$(ours "nodes/$1/init")" -m -n -p -u -i env "PATH=$debian/usr/bin:$debian/usr/sbin:$PATH" "${@:2}"; }
 sysctls() { for name in "${watched[@]}"; do grep -Hs '' "/proc/sys/${name//.//}" || true; done; }
 kubectl() { timeout 120 "$bin/kubectl" --kubeconfig "$run/admin.kubeconfig" --cache-dir "$run/cache" "$@"; }
+
+# The bridge, the nodes' links and their cgroups have fixed names. They belong to the cluster whose $run is the bridge's alias.
+# The lock, on descriptor 9, is held while that owner changes. It is that of the network namespace, so it needs no file.
+lock_network() {
+	exec 9</proc/self/ns/net
+	flock -w 300 9 || die "another up or down has not finished in 5 minutes"
+}
+bridge_owner() { ip link show kbr0 2>/dev/null | sed -n 's/^ *alias //p' || true; }
