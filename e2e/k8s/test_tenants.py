@@ -41,7 +41,7 @@ def space(cluster, store, request):
     made = len(cluster.spaces)
     yield cluster.space(request.node.name.replace("_", "-")[5:25].strip("-"))
     for name in cluster.spaces[made:]:
-        cluster.kubectl("delete", "datasets,pods,cachequotas", "--all", "-n", name, f"--timeout={LONG}s")
+        cluster.kubectl("delete", "datasets,pods,pvc,cachequotas", "--all", "-n", name, f"--timeout={LONG}s")
 
 
 def share(cluster, space, name, files, mode="ReadWriteMany"):

@@ -3,13 +3,11 @@
 import concurrent.futures
 import json
 import re
-import shutil
-import subprocess
 
 import pytest
 
 from basics import ROOT
-from installed import CACHE, LONG, REGISTRY, claim, larder, need_cluster_tools, pod, wait_for
+from installed import LONG, REGISTRY, claim, larder, need_cluster_tools, pod, pytorch_environment, wait_for
 from lifecycle import CHART, WAIT, dataset, helm, own_cluster, own_store, uninstall
 
 pytestmark = pytest.mark.cluster
@@ -130,12 +128,7 @@ def test_storage_classes_give_each_claim_a_dataset(store, space):
 
 
 def test_a_distributed_checkpoint_is_restored(cluster, store, space):
-    python = CACHE / "torch"
-    if not (python / "bin/python").exists():
-        if not shutil.which("micromamba"):
-            pytest.skip("PyTorch 2 is installed with micromamba")
-        subprocess.run(["micromamba", "create", "-qy", "-p", python, "--override-channels", "-c", "conda-forge", "pytorch-cpu=2.14.1",
-                        "numpy"], check=True)
+    python = pytorch_environment()
     pods = [pod(node, claim("out"), node) for node in cluster.nodes]
     for one in pods:
         one["spec"]["volumes"].append({"name": "stored", **claim("stored")})

@@ -9,6 +9,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 import sys
 import time
@@ -50,6 +51,16 @@ def need_cluster_tools(nodes=False, csi=False):
     if why:
         raise (AssertionError if os.environ.get("CI") == "true" else unittest.SkipTest)(why)
     subprocess.run([ROOT / "e2e/cluster/build", "all" if csi else "nodes" if nodes else "helm"], check=True)
+
+
+def pytorch_environment():
+    prefix = CACHE / "training"
+    if not (prefix / "bin/python").exists():
+        if not shutil.which("micromamba"):
+            raise unittest.SkipTest("PyTorch 2 is installed with micromamba")
+        subprocess.run(["micromamba", "create", "-qy", "-p", prefix, "--override-channels", "-c", "conda-forge", "pytorch-cpu=2.14.1",
+                        "transformers", "accelerate"], check=True)
+    return prefix
 
 
 def readme_blocks():

@@ -13,7 +13,7 @@ import pytest
 
 import real_stores
 from harness import ROOT, Instance, own_folder, pids_of, s3_dataset
-from installed import CACHE, HERE, LONG, claim, pod, wait_for
+from installed import HERE, LONG, claim, pod, pytorch_environment, wait_for
 from lifecycle import CHART, WAIT, dataset, helm, own_cluster
 from network import Network
 from relay import Relay
@@ -39,13 +39,7 @@ for line in sys.stdin:
 @pytest.fixture(scope="module")
 def environment():
     real_stores.programs.minio()  # while the network can still be reached
-    prefix = CACHE / "training"
-    if not (prefix / "bin/python").exists():
-        if not shutil.which("micromamba"):
-            pytest.skip("PyTorch 2 is installed with micromamba")
-        subprocess.run(["micromamba", "create", "-qy", "-p", prefix, "--override-channels", "-c", "conda-forge", "pytorch-cpu=2.14.1",
-                        "transformers", "accelerate"], check=True)
-    return prefix
+    return pytorch_environment()
 
 
 @contextlib.contextmanager
