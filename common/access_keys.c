@@ -184,6 +184,54 @@ int access_keys_parse(char *text, struct access_key **ret, size_t *ret_count, st
 	return 0;
 }
 
+/* As strsep(), at the line break before the next [section]. */
+static char *next_section(char **text)
+{
+	char *start = *text, *end = strchr(start, '\n');
+
+	while (end && end[1 + strspn(end + 1, " \t")] != '[')
+		end = strchr(end + 1, '\n');
+	if (end)
+		*end++ = 0;
+	*text = end;
+	return start;
+}
+
+static bool is_same(const char *a, const char *b)
+{
+	return a && b ? strcmp(a, b) == 0 : a == b;
+}
+
+int access_keys_parse_unchanged(char *text, const struct access_key *known, size_t known_count,
+				struct access_key **ret, size_t *ret_count)
+{
+	struct access_key *kept = mem_calloc(known_count + 1, sizeof *kept); /* in the order of @known */
+
+	if (!kept)
+		return -ENOMEM;
+	while (text) {
+		struct access_key *keys = NULL;
+		size_t count = 0;
+		if (access_keys_parse(next_section(&text), &keys, &count, NULL) != 0)
+			continue;
+		for (size_t i = 0; keys && i < count; i++) {
+			const struct access_key *old =
+				bsearch(&keys[i], known, known_count, sizeof *known, access_key_compare);
+			if (old && is_same(old->secret, keys[i].secret) &&
+			    is_same(old->namespace_, keys[i].namespace_) &&
+			    is_same(old->datasets, keys[i].datasets))
+				kept[old - known] = keys[i];
+		}
+		(void)mem_free(keys);
+	}
+	*ret_count = 0;
+	for (size_t i = 0; i < known_count; i++)
+		if (kept[i].id)
+			kept[(*ret_count)++] = kept[i];
+	*ret = kept;
+	return 0;
+}
+
 static bool allows(const struct access_key *key, const char *dataset, bool write)
 {
 	size_t len = strcspn(dataset, "/");

@@ -28,6 +28,11 @@ struct access_key {
  * 0 and the caller frees *ret; -ENOMEM; -EINVAL with a message that names the line and holds no secret. */
 MUST_CHECK int access_keys_parse(char *text, struct access_key **ret, size_t *ret_count, struct err *err);
 
+/* For a @text that access_keys_parse() refuses: those of the sorted keys @known that a valid [section] still has unchanged.
+ * Nothing new is accepted, because the mistake may be a restriction in the wrong section. Otherwise as above; 0 or -ENOMEM. */
+MUST_CHECK int access_keys_parse_unchanged(char *text, const struct access_key *known, size_t known_count,
+					   struct access_key **ret, size_t *ret_count);
+
 /* Whether @key may read the dataset "namespace/name". A key with neither a namespace nor datasets may read all. */
 bool access_key_allows(const struct access_key *key, const char *dataset);
 

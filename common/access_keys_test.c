@@ -70,9 +70,28 @@ static void clear_restrictions_belong_to_their_key(void **state)
 	}
 }
 
+static void a_mistake_keeps_only_unchanged_keys(void **state)
+{
+	static const struct access_key known[] = {
+		{"a", "s", NULL, NULL},         {"broken", "s", NULL, NULL},    {"revoked", "s", NULL, NULL},
+		{"rotated", "old", NULL, NULL}, {"widened", "s", "team", NULL}, {"z", "s", "team", NULL}};
+	char text[] = "[1]\n" KEY("z") NAMESPACE "[2]\n" KEY("broken") "LARDER_DATASET=a/b\n [3]\n" KEY("a")
+		KEY("new") KEY("rotated") KEY("widened");
+	struct access_key *keys = NULL;
+	size_t count = 0;
+
+	assert_int_equal(access_keys_parse_unchanged(text, known, LENGTH(known), &keys, &count), 0);
+	assert_int_equal(count, 2);
+	assert_string_equal(keys[0].id, "a");
+	assert_string_equal(keys[1].id, "z");
+	assert_string_equal(keys[1].namespace_, "team");
+	mem_free(keys);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {cmocka_unit_test(ambiguous_and_malformed_restrictions_are_refused),
+					   cmocka_unit_test(a_mistake_keeps_only_unchanged_keys),
 					   cmocka_unit_test(clear_restrictions_belong_to_their_key)};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -5,6 +5,24 @@
 #include <string.h>
 
 #include "cache-node/gateway/internal.h"
+#include "cache-node/gateway/listing.h"
+
+/* The gateway cannot vouch for the account that owns a Dataset's store. */
+static enum s3_code check_owner(struct exchange *x)
+{
+	static const char *const headers[] = {"x-amz-expected-bucket-owner",
+					      "x-amz-source-expected-bucket-owner"};
+
+	for (size_t i = 0; i < LENGTH(headers); i++) {
+		const char *owner = request_header(&x->request, headers[i]);
+		if (owner && strcmp(owner, OWNER_ID) != 0)
+			return S3_FAIL(&x->err, S3_AccessDenied,
+				       "The owner of the gateway's buckets is " OWNER_ID
+				       "; change or remove %s.",
+				       headers[i]);
+	}
+	return S3_OK;
+}
 
 static enum s3_code authorize_write(struct exchange *x)
 {
@@ -64,6 +82,8 @@ enum MHD_Result dispatch_request(struct exchange *x)
 	if (code == S3_NoSuchBucket && !r->key[0] && !sub && strcmp(r->method, "PUT") == 0)
 		code = S3_FAIL(&x->err, S3_AccessDenied,
 			       "A bucket is a Dataset, and cannot be created by the S3 API.");
+	if (!code)
+		code = check_owner(x);
 	if (!code && !read)
 		code = authorize_write(x);
 	if (!code && (!read || !r->key[0]))

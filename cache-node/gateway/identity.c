@@ -24,6 +24,7 @@ struct key_set {
 	size_t text_len;
 	struct access_key *keys; /* sorted by id */
 	size_t count;
+	struct err mistake; /* in the file, which has cost it some keys */
 };
 
 static struct key_set *key_set_unref(struct key_set *s)
@@ -38,6 +39,28 @@ static struct key_set *key_set_unref(struct key_set *s)
 }
 DEFINE_CLEANUP(struct key_set *, key_set_unref)
 
+/* Fills @s from its text. After a mistake it has what remains of @before, which may be NULL. */
+static void parse_keys(struct key_set *s, const struct key_set *before)
+{
+	CLEANUP(text_wipe) char *original = mem_strdup(s->text);
+	int r = access_keys_parse(s->text, &s->keys, &s->count, &s->mistake);
+
+	if (!r)
+		return;
+	s->count = 0;
+	if (r == -EINVAL && before && original) {
+		memcpy(s->text, original, strlen(original) + 1);
+		(void)!access_keys_parse_unchanged(s->text, before->keys, before->count, &s->keys, &s->count);
+	}
+}
+
+static int report_mistake(const struct gateway *g, const struct key_set *s, struct err *err)
+{
+	return s->mistake.code
+		       ? err_set(err, s->mistake.code, "S3 key file %s: %s", g->config.keys, s->mistake.text)
+		       : 0;
+}
+
 int identity_reload(struct gateway *g, struct err *err)
 {
 	CLEANUP(key_set_unref) struct key_set *s = mem_calloc(1, sizeof *s);
@@ -47,17 +70,18 @@ int identity_reload(struct gateway *g, struct err *err)
 	atomic_init(&s->refs, 1);
 	int r = text_file_read(g->config.keys, ACCESS_KEYS_FILE_MAX, &s->text, &s->text_len);
 	if (r) {
-		(void)err_set(err, r, "%s", err_text(r));
+		(void)err_set(&s->mistake, r, "%s", err_text(r));
 	} else {
 		s->hash = hash256_of(s->text, s->text_len);
 		if (g->keys && hash256_compare(&s->hash, &g->keys->hash) == 0)
-			return 0;
-		r = access_keys_parse(s->text, &s->keys, &s->count, err);
+			return report_mistake(g, g->keys, err);
+		parse_keys(s, g->keys);
 	}
+	r = report_mistake(g, s, err);
 	LOCK_GUARD(&g->lock);
 	(void)key_set_unref(g->keys);
-	g->keys = r ? NULL : TAKE(s);
-	return r ? err_wrap(err, r, "S3 key file %s", g->config.keys) : 0;
+	g->keys = r && !s->count ? NULL : TAKE(s);
+	return r;
 }
 
 /* Sets exchange.key if the request has a session token that belongs to the access key. */

@@ -10,7 +10,8 @@
 
 #define KEY_BYTES  TREE_KEY_BYTES
 #define ETAG_BYTES TREE_ETAG_BYTES
-#define XML_OWNER  "<Owner><ID>larder</ID><DisplayName>larder</DisplayName></Owner>"
+#define OWNER_ID   "larder"
+#define XML_OWNER  "<Owner><ID>" OWNER_ID "</ID><DisplayName>larder</DisplayName></Owner>"
 
 struct object_facts {
 	char etag[ETAG_BYTES]; /* without quotes */

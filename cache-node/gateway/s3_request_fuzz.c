@@ -145,6 +145,12 @@ static void read_keys(const char *text)
 		CHECK(access_key_allows(&keys[i], "a/b") || keys[i].namespace_ || keys[i].datasets);
 		CHECK(!access_key_allows_write(&keys[i], "a/b") || access_key_allows(&keys[i], "a/b"));
 	}
+	CLEANUP(free_str) char *broken = mem_printf("%s\n[section]\nmistake", text);
+	struct access_key *kept = NULL;
+	size_t kept_count = 0;
+	if (broken && access_keys_parse_unchanged(broken, keys, count, &kept, &kept_count) == 0)
+		CHECK(kept_count == count);
+	(void)mem_free(kept);
 	(void)mem_free(keys);
 }
 

@@ -93,6 +93,23 @@ def test_a_broken_key_file_is_a_problem_and_fails_the_health_check(instance):
     wait_for("the problem to go", lambda: not problems(instance))
 
 
+def test_a_mistake_in_one_section_leaves_the_other_keys(instance):
+    s3 = serve(instance, SCRATCH)
+    instance.keys.write_text(KEY_FILE + "[new]\nAWS_ACCESS_KEY_ID=new\nAWS_SECRET_ACCESS_KEY=s\nLARDER_DATASET=a/b\n")
+    wait_for("the problem", lambda: "line 6: unknown name" in problems(instance))
+    assert error_of(s3.list_buckets) is None and requests.get(f"{instance.endpoint}/healthz").status_code == 200
+    assert error_of(client(instance.endpoint, ("new", "s")).list_buckets) == "InvalidAccessKeyId"
+
+
+def test_another_expected_owner_is_denied(instance):
+    s3, where, account = serve(instance, SCRATCH), {"Bucket": "data", "Key": "k"}, "111122223333"
+    s3.put_object(**where, Body=b"kept", ExpectedBucketOwner=s3.list_buckets()["Owner"]["ID"])
+    for call in s3.get_object, s3.put_object, s3.delete_object:
+        assert error_of(call, **where, ExpectedBucketOwner=account) == "AccessDenied"
+    assert error_of(s3.copy_object, Bucket="data", Key="copy", CopySource=where, ExpectedSourceBucketOwner=account) == "AccessDenied"
+    assert get(s3, "k") == b"kept"
+
+
 def test_up_refuses_a_mistake_in_the_ldap_settings(instance, folder):
     (folder / "ldap.yaml").write_text("url: ldaps://localhost\ncaCert: /etc/ca.pem\n")
     done = instance.try_up(SCRATCH, ["--s3", f"127.0.0.1:{free_port()}", "--s3-ldap", folder / "ldap.yaml"])
