@@ -282,6 +282,8 @@ static const struct shm_access *access_of(struct mount_point *p, struct shm_head
 	h->access.gid = p->gid ? p->gid : now.gid;
 	h->access.mode = now.mode | (p->gid && p->writable ? S_ISGID : 0); /* new files get the gid */
 	h->access.mode |= p->overlay_mode & (now.mode & 0444u) >> 1;
+	if (p->overlay_mode && now.mode == 0444) /* the default, as in a writable dataset */
+		h->access.mode |= 0222;
 	if (p->force_gid && h->access.mode & S_ISGID)
 		h->access.mode |= S_ISVTX; /* and all files show it */
 	h->access.open_wait_ns = now.open_wait_ns;

@@ -66,3 +66,12 @@ def test_a_dataset_without_versions_is_refused(instance, origin, extra):
     origin.put("a", b"a")
     done = instance.try_up(s3_dataset(origin.endpoint, extra=extra), ["--overlay"])
     assert done.returncode and "overlay" in done.stderr, done
+
+
+@pytest.mark.parametrize(("extra", "allowed"), [("", True), ('  access: {mode: "0644"}\n', False)])
+def test_other_users_write_unless_the_mode_forbids_it(instance, origin, extra, allowed):
+    origin.put("dir/a", b"a")
+    mount = instance.start(s3_dataset(origin.endpoint, extra=extra), ["--overlay"]).mount
+    for name in "new", "dir/new", "dir/a":
+        done = subprocess.run(["sh", "-c", f"cat dir/a && echo >>{name}"], cwd=mount, user=1234, group=1234, capture_output=True)
+        assert done.stdout == b"a" and (done.returncode == 0) == allowed, done
