@@ -70,34 +70,53 @@ static bool lies_in(const char *path, const char *point)
 	return strncmp(path, point, len) == 0 && (path[len] == '/' || !path[len]);
 }
 
-/* Later lines lie above earlier ones of the same point. */
-static int search(int proc_fd, const char *path, bool exact, const char *run, struct mount_entry *ret)
+int mount_each(int proc_fd, void (*visit)(void *ctx, const struct mount_entry *m), void *ctx)
 {
 	char *text;
-	size_t len, best = 0;
+	size_t len;
 	int r = fd_read_file(proc_fd, "self/mountinfo", TABLE_MAX, &text, &len);
 	struct mount_entry m;
 
 	if (r)
 		return r;
-	r = -ENOENT;
 	for (char *line = text, *end; *line; line = end) {
 		end = line + strcspn(line, "\n");
 		if (*end)
 			*end++ = 0;
-		if (mount_entry_parse(line, &m))
-			continue;
-		bool fits = run     ? mount_is_of(&m, run) && lies_in(m.point, path)
-			    : exact ? strcmp(m.point, path) == 0
-				    : lies_in(path, m.point) && strlen(m.point) >= best;
-		if (!fits)
-			continue;
-		*ret = m;
-		best = strlen(m.point);
-		r = 0;
+		if (mount_entry_parse(line, &m) == 0)
+			visit(ctx, &m);
 	}
 	(void)mem_free(text);
-	return r;
+	return 0;
+}
+
+struct search {
+	const char *path, *run;
+	bool exact;
+	size_t best; /* the length of the mount point in *found; 0: none yet */
+	struct mount_entry *found;
+};
+
+/* Later lines lie above earlier ones of the same point. */
+static void consider(void *ctx, const struct mount_entry *m)
+{
+	struct search *s = ctx;
+	bool fits = s->run     ? mount_is_of(m, s->run) && lies_in(m->point, s->path)
+		    : s->exact ? strcmp(m->point, s->path) == 0
+			       : lies_in(s->path, m->point) && strlen(m->point) >= s->best;
+
+	if (!fits)
+		return;
+	*s->found = *m;
+	s->best = strlen(m->point);
+}
+
+static int search(int proc_fd, const char *path, bool exact, const char *run, struct mount_entry *ret)
+{
+	struct search s = {.path = path, .run = run, .exact = exact, .found = ret};
+	int r = mount_each(proc_fd, consider, &s);
+
+	return r || s.best ? r : -ENOENT;
 }
 
 int mount_at(int proc_fd, const char *path, struct mount_entry *ret)

@@ -23,6 +23,9 @@ struct mount_entry {
 /* Reads one line of mountinfo. 0 or -EINVAL. */
 MUST_CHECK int mount_entry_parse(const char *line, struct mount_entry *ret);
 
+/* Visits each mount in the table at @proc_fd's self/mountinfo, lower ones first. 0; -errno, and none was visited. */
+MUST_CHECK int mount_each(int proc_fd, void (*visit)(void *ctx, const struct mount_entry *m), void *ctx);
+
 /* The topmost mount exactly at @path (absolute, clean) in the table at @proc_fd's self/mountinfo. 0; -ENOENT: none; -errno. */
 MUST_CHECK int mount_at(int proc_fd, const char *path, struct mount_entry *ret);
 

@@ -118,10 +118,29 @@ static int begin(struct up *u, struct err *err)
 	return r ? r : up_listen(u, err);
 }
 
+/* As sd_notify(3), with the @flags of send(2). */
+static void notify_service_manager(const char *message, int flags)
+{
+	struct sockaddr_un to = {.sun_family = AF_UNIX};
+	const char *path = getenv("NOTIFY_SOCKET");
+
+	if (!path || strlen(path) >= sizeof to.sun_path)
+		return;
+	memcpy(to.sun_path, path, strlen(path) + 1);
+	if (path[0] == '@')
+		to.sun_path[0] = 0;
+	CLEANUP(fd_close) int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+	if (fd >= 0)
+		(void)sendto(fd, message, strlen(message), flags, (struct sockaddr *)&to,
+			     (socklen_t)(offsetof(struct sockaddr_un, sun_path) + strlen(path)));
+}
+
+/* Called as long as the uploads make progress, for which systemd would otherwise wait only 90 seconds. */
 static bool stop_is_forced(void *up)
 {
 	struct up *u = up;
 
+	notify_service_manager("EXTEND_TIMEOUT_USEC=90000000", MSG_DONTWAIT);
 	(void)!up_turn(u, 0, NULL); /* it counts signals in u->stops */
 	return u->stops > 1;
 }
@@ -129,11 +148,15 @@ static bool stop_is_forced(void *up)
 /* False if writes were left that are not in the store. */
 static bool undo(struct up *u, bool lazy)
 {
-	bool complete = true;
+	bool complete = true, flushes = u->node && !lazy && faccessat(u->run_fd, UP_WRITABLE, F_OK, 0) == 0;
 
 	up_ui_stop(u);
-	up_unmount_all(u, lazy);
-	if (u->node && u->stops == 1 && !lazy && faccessat(u->run_fd, UP_WRITABLE, F_OK, 0) == 0)
+	/* systemd ends the wait for a busy mount by a kill, and the flush below would never run. */
+	if (flushes && getenv("NOTIFY_SOCKET") &&
+	    find_holders(u->proc_fd, u->record.targets, u->record.target_count, false))
+		(void)!flush_before_stop(u->node, stop_is_forced, u);
+	up_unmount_all(u, lazy || u->stops > 1);
+	if (flushes && u->node && u->stops == 1)
 		complete = flush_before_stop(u->node, stop_is_forced, u);
 	up_stop_members(u, lazy);
 	u->node = rpc_client_free(u->node); /* a stopping node waits for open connections */
@@ -156,8 +179,9 @@ static void done(struct up *u)
 	record_done(&u->record);
 	(void)mem_free(u->published);
 	(void)mem_free(u->unmounted);
+	(void)up_nested_free(u->nested);
 	const int fds[] = {u->lock_fd,   u->run_fd,    u->root_fd, u->proc_fd,
-			   u->signal_fd, u->listen_fd, u->log_fd};
+			   u->signal_fd, u->listen_fd, u->log_fd,  u->mounts_fd};
 	for (size_t i = 0; i < LENGTH(fds); i++)
 		(void)fd_close(fds[i]);
 }
@@ -189,30 +213,13 @@ static void leave_terminal(const struct up *u, int ready_fd)
 	(void)!write(ready_fd, "", 1); /* a parent that was killed needs no word */
 }
 
-/* Tells systemd that the mounts are ready, as sd_notify(3) does. */
-static void notify_service_manager(void)
-{
-	static const char message[] = "READY=1";
-	struct sockaddr_un to = {.sun_family = AF_UNIX};
-	const char *path = getenv("NOTIFY_SOCKET");
-
-	if (!path || strlen(path) >= sizeof to.sun_path)
-		return;
-	memcpy(to.sun_path, path, strlen(path) + 1);
-	if (path[0] == '@')
-		to.sun_path[0] = 0;
-	CLEANUP(fd_close) int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-	if (fd >= 0)
-		(void)sendto(fd, message, strlen(message), 0, (struct sockaddr *)&to,
-			     (socklen_t)(offsetof(struct sockaddr_un, sun_path) + strlen(path)));
-}
-
 static void supervise(struct up *u, int ready_fd)
 {
 	const char *ends = *u->o->mount ? "unmounts" : "stops it";
 
 	u->starting = u->restore = false;
-	notify_service_manager();
+	up_nested_watch(u);
+	notify_service_manager("READY=1", 0);
 	if (ready_fd >= 0) {
 		(void)printf("ready; larder down%s%s %s\n",
 			     strcmp(u->o->name, INSTANCE_DEFAULT) != 0 ? " " : "",
@@ -251,6 +258,7 @@ static int run(struct up_options *o, int ready_fd)
 		       .proc_fd = -1,
 		       .signal_fd = -1,
 		       .listen_fd = -1,
+		       .mounts_fd = -1,
 		       .log_fd = -1};
 	struct err err = {0};
 

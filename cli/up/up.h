@@ -97,6 +97,8 @@ struct up {
 	size_t unmounted_count;
 	int stops; /* signals that asked for the end so far; from the second on mounts are detached although busy */
 	struct progress_line line;
+	int mounts_fd;            /* polled for changes of the mount table; -1: not open */
+	struct up_nested *nested; /* owned: the mounts inside Datasets */
 };
 
 /* ---- up_setup.c ---- */
@@ -118,6 +120,15 @@ void up_refresh_secrets(struct up *u);
 
 /* Removes the run folder. */
 void up_clean(struct up *u);
+
+/* ---- up_nested.c ---- */
+
+/* Opens up.mounts_fd, unless no mount can be detached. */
+void up_nested_watch(struct up *u);
+/* Logs the mounts inside Datasets that have appeared or gone since the last call. */
+void up_nested_scan(struct up *u);
+/* Returns NULL. */
+struct up_nested *up_nested_free(struct up_nested *list);
 
 /* ---- down.c ---- */
 

@@ -291,11 +291,12 @@ static int next_timeout(const struct up *u, int timeout_ms)
 int up_turn(struct up *u, int timeout_ms, struct err *err)
 {
 	struct pollfd p[] = {{.fd = u->signal_fd, .events = POLLIN},
-			     {.fd = u->renewing || u->starting ? -1 : u->listen_fd, .events = POLLIN}};
+			     {.fd = u->renewing || u->starting ? -1 : u->listen_fd, .events = POLLIN},
+			     {.fd = u->stops ? -1 : u->mounts_fd, .events = POLLPRI}};
 	struct signalfd_siginfo info;
 	int r = 0;
 
-	(void)poll(p, 2,
+	(void)poll(p, LENGTH(p),
 		   next_timeout(u, timeout_ms)); /* an error shows as no signal; the next turn polls again */
 	while (p[0].revents && read(u->signal_fd, &info, sizeof info) == (ssize_t)sizeof info) {
 		if (info.ssi_signo == SIGCHLD)
@@ -305,6 +306,8 @@ int up_turn(struct up *u, int timeout_ms, struct err *err)
 		else
 			u->stops++;
 	}
+	if (p[2].revents)
+		up_nested_scan(u);
 	restart_due(u);
 	return r ? r : u->starting && u->stops ? err_set(err, -ECANCELED, "interrupted") : 0;
 }
