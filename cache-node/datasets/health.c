@@ -123,7 +123,7 @@ static void on_request(void *ctx, UNUSED uint32_t source, enum source_request_ki
 
 struct source_observer dataset_health_observer(struct node_dataset *d, size_t source, bool for_listing)
 {
-	return (struct source_observer){.read_ended = on_read_ended,
+	return (struct source_observer){.read_ended = for_listing ? NULL : on_read_ended,
 					.retrying = for_listing ? on_list_retry : on_read_retry,
 					.recovered = on_recovered,
 					.requested = on_request,

@@ -110,6 +110,7 @@ struct node_dataset {
 	_Atomic int64_t
 		hub_expired_ns;     /* refs that were checked before then (since 1970) are checked again */
 	struct scheduled_task task; /* its thread */
+	int64_t recheck_ns;         /* when to try objects again whose reads failed; 0: never */
 	struct dataset_health health;
 
 	pthread_mutex_t lock; /* guards all below */
@@ -394,6 +395,13 @@ struct source_observer dataset_health_observer(struct node_dataset *d, size_t so
 void dataset_health_report(struct node_dataset *d, Larder__V1__DatasetStatus *s);
 /* Stops reporting the reads of @source that were denied so far as failing. */
 void dataset_health_new_credentials(struct node_dataset *d, size_t source);
+
+/* ---- recheck.c; node_dataset.lock is held ---- */
+
+/* Called whenever the status reports failing reads. */
+void recheck_schedule(struct node_dataset *d);
+/* Gives up the lock meanwhile. */
+void recheck_run(struct node_dataset *d);
 
 /* ---- status.c ---- */
 

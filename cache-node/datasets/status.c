@@ -97,6 +97,10 @@ static char *denial_text(const struct dataset_source *source, size_t number)
 		return mem_printf("reads of %s are denied: make the files readable by uid 65532, or choose "
 				  "another user with --run-as",
 				  source->file.path);
+	if (source->kind == SOURCE_HF) /* the Hub does not reveal whether a repository exists */
+		return mem_printf("the Hub denied a request of source %zu: check the repository's name; "
+				  "a private or gated one needs an HF_TOKEN with access",
+				  number);
 	return mem_printf("requests to source %zu are denied: check its Secret", number);
 }
 
@@ -291,6 +295,8 @@ int node_dataset_status(struct node_dataset *d, bool named, Larder__V1__DatasetS
 	add_warnings(d, s);
 	dataset_each_ineffective(d->set->spec, warn_ineffective, s);
 	dataset_health_report(d, s);
+	if (s->n_failing)
+		recheck_schedule(d);
 	warn_denials(d, s);
 	events_report(d, s);
 	add_store_profile(d, s);

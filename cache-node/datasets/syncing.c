@@ -329,6 +329,7 @@ static int64_t next_event(const struct node_dataset *d)
 {
 	int64_t at = d->sources_ready ? sync_due(d) : d->source_retry_ns;
 
+	at = earlier(at, d->recheck_ns);
 	return earlier(earlier(earlier(at, follow_due(d)), d->reach.due_ns), d->events.check_ns);
 }
 
@@ -353,6 +354,8 @@ static bool step(struct node_dataset *d)
 		events_expire(d);
 	else if (sync_due(d) && now >= sync_due(d))
 		sync_in_turn(d);
+	else if (d->recheck_ns && now >= d->recheck_ns)
+		recheck_run(d);
 	else
 		return false;
 	return true;

@@ -128,3 +128,30 @@ def test_control_characters_of_keys_do_not_reach_the_terminal(folder, instance):
     doctor = subprocess.run([build_dir() / "bin/larder", "doctor", "-f", folder / "dataset.yaml"], capture_output=True, text=True)
     for text in (cat.stderr, doctor.stdout, instance.cli("status").stdout):
         assert "a?[31m" in text and "\x1b" not in text
+
+
+@pytest.mark.slow
+def test_a_read_error_clears_without_another_reader(origin, instance):
+    for key in "a/healed", "b/denied":
+        origin.put(key, b"12")
+    instance.start(s3_dataset(origin.endpoint))
+    origin.fault(status=403, code="AccessDenied")
+    assert read(instance.mount / "a/healed") == read(instance.mount / "b/denied") == errno.EACCES
+    origin.heal()
+    origin.fault(match="GET bucket/b/denied", status=403, code="AccessDenied")
+    before = status(instance)["read_errors"]
+    wait_for("one error to clear", lambda: [one["key"] for one in status(instance)["failing"]] == ["b/denied"], 90)
+    assert status(instance)["read_errors"] == before
+
+
+def test_a_nested_mount_is_reported_when_the_kernel_detaches_it(origin, instance, folder):
+    origin.put("config", b"stored")
+    (folder / "own").write_bytes(b"own")
+    path = instance.start(s3_dataset(origin.endpoint)).mount / "config"
+    subprocess.run(["mount", "--bind", folder / "own", path], check=True)
+    wait_for("the warning", lambda: "pin spec.version" in instance.output())
+    assert "is gone" not in instance.output()
+    origin.put("config", b"changed")
+    instance.cli("sync", "data", check=0)
+    wait_for("the new file", lambda: read(path) == b"changed")
+    wait_for("the report", lambda: re.search(f"inside a Dataset is gone.*{path}", instance.output()))

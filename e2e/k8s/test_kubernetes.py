@@ -270,7 +270,7 @@ def test_ready_means_that_the_claim_is_usable(store, space):
 
 
 def test_store_changes_and_read_errors_reach_the_tenant(cluster, store, space):
-    # With the peer cache, a third node may try the file for the reader, and then reports the failure for 15 minutes.
+    # With the peer cache, a third node may try the file for the reader, and then reports the failure too.
     space.apply(dataset(store, space, {"a/changed": b"old", "b/denied": b"b"}, volume={"profile": "LargeFiles"},
                         cache={"placement": "Local"}),
                 dataset(store, space, {}, "typo"), pod("user", claim("data")), pod("sub", claim("data"), mount={"subPath": "a"}))

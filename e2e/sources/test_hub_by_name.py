@@ -59,6 +59,12 @@ def test_the_mount_is_laid_out_as_the_cache_of_the_client(instance, hub):
     wait_for("the used repositories", lambda: sorted(os.listdir(mount)) == ["datasets--org--rows", "models--org--model"], 10)
 
 
+def test_a_mistyped_model_gets_a_hint_about_its_name(instance, hub):
+    assert not (instance.start(dataset(hub)).mount / "models--org--typo").exists()
+    status = instance.cli("status").stdout
+    assert "check the repository's name" in status and "Secret" not in status
+
+
 def test_revisions_are_pinned_and_share_their_files(instance, hub):
     mount = instance.start(dataset(hub)).mount
     old, changed = snapshot(mount), FILES | {"config.json": b"{ }"}
