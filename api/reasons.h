@@ -25,7 +25,7 @@
 	  "the operator, or was rejected by STS.",                                                                   \
 	  "Run the command in the message.")                                                                         \
 	X(SourceDenied, 1, "A store rejects the credentials, or the node's clock is wrong.",                         \
-	  "Check the Secret and its permissions in the store.")                                                      \
+	  "Check the Secret and its permissions. The Hub also denies a mistyped repository.")                        \
 	X(SourceNotFound, 1, "The bucket, directory or file does not exist in the store.",                           \
 	  "Check the name and the endpoint.")                                                                        \
 	X(SourceUnreachable, 1, "A store does not respond to one or all nodes.",                                     \
@@ -121,6 +121,8 @@
 	X(DirectoryShared, 1,                                                                                        \
 	  "A claim of the same name in another namespace gets this claim's directory and files.",                    \
 	  "Use a StorageClass whose `subPath` has `${pv.name}` or `${pvc.namespace}`.")                              \
+	X(DirectoryKept, 1, "The directory of a deleted volume stays, because another volume uses it.",              \
+	  "Delete the files through that volume when you no longer need them.")                                      \
 	X(ReclaimFailed, 1, "The directory of a deleted volume could not be removed. Larder tries again.",           \
 	  "Fix the cause, or set the volume's reclaim policy to Retain.")                                            \
 	X(NestedMount, 1,                                                                                            \

@@ -262,6 +262,24 @@ def test_retain_counts_before_the_operator_has_seen_it(cluster, space):
     assert space.sh("a", "cat /data/f") == "a\n"
 
 
+def test_a_volume_can_be_deleted_right_after_retain_is_set(cluster, space):
+    start(space, pvc("a", "scratch"), pod("a", claim("a"), "n1"))
+    name = space.get("pvc/a")["spec"]["volumeName"]
+    space.sh("a", "echo a >/data/f")
+    cluster.home.kubectl("scale", "deployment/larder-operator", "--replicas=0")
+    try:
+        wait_for("the operators to stop", lambda: not cluster.own("operator"), LONG)
+        cluster.kubectl("patch", "pv", name, '-p{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}')
+        space.kubectl("delete", "pod/a", "pvc/a", f"pv/{name}", "--wait=false")
+        space.until(f"pv/{name}", lambda found: found["metadata"]["finalizers"] == ["larder.dev/volumes"])
+    finally:
+        cluster.home.kubectl("scale", "deployment/larder-operator", "--replicas=2")
+    cluster.kubectl("wait", "--for=delete", f"pv/{name}", f"--timeout={LONG}s")
+    space.kubectl("delete", f"dataset/{name}")
+    start(space, larder("Dataset", name, **SCRATCH), pod("a", claim(name), "n2"))
+    assert space.sh("a", "cat /data/f") == "a\n"
+
+
 def test_a_bound_claim_keeps_its_scratch_files(cluster, space):
     start(space, pvc("a", "scratch"), pvc("b", "scratch"), pod("a", claim("a"), "n1"), pod("b", claim("b"), "n1"))
     kept, deleted = (space.get(f"pvc/{one}")["spec"]["volumeName"] for one in "ab")
@@ -503,5 +521,16 @@ def test_lost_masters_are_noticed_and_restored(cluster, store, space, folder):
     assert_unstored_files(again)
     store.release()
     assert store.text(f"{space.name}/a") == "out\n"
+
+    # Larder's namespace goes by itself, although its drain guards have finalizers.
+    again.kubectl("delete", "pods", "--all")
+    running_guard(cluster, "n3")
+    cluster.kubectl("larder", "backup", folder / "second")
+    cluster.kubectl("annotate", "namespace", "larder", "larder.dev/discard-pending=true")
+    cluster.kubectl("delete", "namespace", "larder", f"--timeout={2 * LONG}s")
+    install(cluster)
+    cluster.kubectl("larder", "restore", folder / "second", "--discard-newer")
+    start(again, pod("tmp", claim("tmp"), "n2"), pod("out", claim("out"), "n2"))
+    assert_unstored_files(again)
     again.kubectl("delete", "pods,datasets", "--all")
     uninstall(cluster)

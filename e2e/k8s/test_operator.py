@@ -858,6 +858,8 @@ def test_the_deletion_of_a_directory_can_be_stopped(plane, start, rescue):
         (job,) = jobs()
         assert job.state == job.result.CANCELLED
     if rescue != "Retain":
+        (note,) = [one["note"] for one in plane.all("/apis/events.k8s.io/v1/events") if one["reason"] == "DirectoryKept"]
+        assert f"PersistentVolume {space}-static uses it" in note
         kube.ask("DELETE", f"{volumes}/{space}-static")
 
 

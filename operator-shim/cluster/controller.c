@@ -429,8 +429,12 @@ static int start(struct controller *c, struct err *err)
 /* The Lease is given up when nothing is told any more, and while the API server can still be asked. */
 static void stop(struct controller *c)
 {
+	struct err err = {0};
+
 	(void)teller_free(c->teller);
 	c->lease = lease_free(c->lease);
+	if (c->reflectors && drain_guards_finish(c, &err) != 0)
+		log_write(LOG_WARN, "cannot release the drain guards", LOG_STR("error", err.text), NULL);
 	if (c->reflectors)
 		rollout_finish_rollback(c);
 	if (c->kube)

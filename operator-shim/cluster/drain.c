@@ -96,6 +96,33 @@ static int visit_guard(void *ctx, cJSON *pod)
 	return r ? r : api_delete_within(g->c, KIND_GUARD, pod, 0, g->err);
 }
 
+/* The patch has no precondition, because the namespace controller changes the pod at the same time. */
+static int remove_guard(void *ctx, cJSON *pod)
+{
+	const struct guards *g = ctx;
+	const struct key key = key_of_object(KIND_GUARD, pod);
+	int r = api_delete_within(g->c, KIND_GUARD, pod, 0, g->err);
+
+	if (!r)
+		r = api_merge(g->c, &key, json_make("{'metadata': {'finalizers': []}}"), g->err);
+	return r == -ENOENT ? 0 : r;
+}
+
+int drain_guards_finish(struct controller *c, struct err *err)
+{
+	const struct key all = key_of(KIND_GUARD, key_of_dataset(c->config->lease).namespace_, "");
+	CLEANUP(kube_json_free) cJSON *home = NULL;
+	struct guards g = {.c = c, .err = err};
+	char version[32];
+
+	if (!c->config->drain_guard || c->has_no_guards)
+		return 0;
+	int r = api_get_namespace(c, all.namespace_, &home, err);
+	return r || !resource_is_leaving(home)
+		       ? r
+		       : reflector_list(c->kube, &all, false, remove_guard, &g, version, err);
+}
+
 /* kubectl drain refuses pods without a controller, so the CacheNode owns it. */
 static int create_guard(struct controller *c, const char *node, struct err *err)
 {

@@ -207,6 +207,9 @@ MUST_CHECK int nodes_tend(struct controller *c, bool labels, struct err *err);
 /* Creates the missing drain guards, and releases those that are no longer needed. */
 MUST_CHECK int drain_guards_reconcile(struct controller *c, struct err *err);
 
+/* For a leader that stops: releases all guards if its namespace is being deleted, since no operator will follow it. */
+MUST_CHECK int drain_guards_finish(struct controller *c, struct err *err);
+
 /* ---- writable.c ---- */
 
 /* Sets status.write, and Degraded if writes are failing. Does nothing for a read-only Dataset. */
@@ -231,6 +234,10 @@ bool writable_has_bound_claim(const struct controller *c, const cJSON *dataset);
 /* Deletes the data of the Dataset of @w, unless it is retained. 0 once the object can go without losing writes; else
  * -errno with a message. */
 MUST_CHECK int writable_release(struct controller *c, struct work *w, struct err *err);
+
+/* 1 if the PersistentVolume of @w must stay, because its Scratch Dataset would go with it although the policy is Retain or can
+ * still become so; 0; -errno. */
+MUST_CHECK int writable_needs_volume(const struct controller *c, const struct work *w);
 
 /* Creates the Dataset that the PersistentVolume of @w describes, if it does, and applies its reclaim policy. */
 MUST_CHECK int writable_provision(struct controller *c, const struct work *w, struct err *err);

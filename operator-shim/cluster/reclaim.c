@@ -1,6 +1,7 @@
 /*
  * Deletes the directory of a provisioned volume with onDelete: delete. The provisioner deletes the PersistentVolume once its claim
- * is gone, and a finalizer keeps it until a node has removed the files.
+ * is gone, and a finalizer keeps it until a node has removed the files. The same finalizer keeps a volume that owns a
+ * Scratch Dataset until its last reclaim policy has been applied.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -54,20 +55,33 @@ static bool is_within(const char *path, const char *directory)
 	}
 }
 
-static int uses_directory(void *work, const cJSON *volume)
-{
-	const struct work *w = work;
+struct other_volume {
+	const struct work *of;
+	char note[600];
+};
 
-	return is_within(directory_of(volume), directory_of(w->object)) &&
-	       !json_is(volume, "metadata.name", w->key.name);
+static int uses_directory(void *ctx, const cJSON *volume)
+{
+	struct other_volume *other = ctx;
+	const struct work *w = other->of;
+
+	if (!is_within(directory_of(volume), directory_of(w->object)) ||
+	    json_is(volume, "metadata.name", w->key.name))
+		return 0;
+	(void)snprintf(
+		other->note, sizeof other->note,
+		"the directory %.200s of %.127s is not deleted, because PersistentVolume %.200s uses it",
+		directory_of(w->object), w->dataset, json_text(volume, "metadata.name"));
+	return 1;
 }
 
 /* 1 if another volume shows these files, or may once it is bound; 0; -ENOMEM. */
-static int find_other_volume(const struct controller *c, struct work *w)
+static int find_other_volume(const struct controller *c, struct other_volume *other)
 {
-	int r = store_each(c->store, KIND_VOLUME, w->dataset, uses_directory, w);
+	const struct work *w = other->of;
+	int r = store_each(c->store, KIND_VOLUME, w->dataset, uses_directory, other);
 
-	return r ? r : store_each(c->store, KIND_VOLUME, strchr(w->dataset, '/'), uses_directory, w);
+	return r ? r : store_each(c->store, KIND_VOLUME, strchr(w->dataset, '/'), uses_directory, other);
 }
 
 static void name_owner(const struct work *w, char out[OWNER_BYTES])
@@ -144,6 +158,13 @@ int reclaim_reconcile(struct controller *c, struct work *w, struct err *err)
 
 	if (has_dataset < 0)
 		return has_dataset;
+	int is_needed = writable_needs_volume(c, w);
+	if (is_needed < 0)
+		return is_needed;
+	if (is_needed && !resource_is_leaving(w->object))
+		return api_finalizer(c, w, true, err);
+	if (is_needed && !applies)
+		return 0;
 	if (!has_dataset || !resource_is_leaving(w->object))
 		return api_finalizer(c, w, applies, err);
 	if (!json_lists(json_at(w->object, "metadata.finalizers"), FINALIZER))
@@ -152,7 +173,11 @@ int reclaim_reconcile(struct controller *c, struct work *w, struct err *err)
 		return cancel_deletion(c, w, err);
 	if (!applies || !json_is(w->object, "status.phase", "Released"))
 		return keep_directory(c, w, err);
-	int r = find_other_volume(c, w);
+	struct other_volume other = {.of = w};
+	int r = find_other_volume(c, &other);
+	if (r > 0)
+		(void)api_event(c, &(struct event){&w->key, json_text(w->object, "metadata.uid"),
+						   "DirectoryKept", other.note, true});
 	if (r)
 		return r < 0 ? r : keep_directory(c, w, err);
 	return follow_job(c, w, err);

@@ -338,6 +338,19 @@ static int follow_policy(struct controller *c, const struct work *w, struct err 
 	return api_merge(c, &key, good ? json_make("{'metadata': $j}", metadata) : NULL, err);
 }
 
+int writable_needs_volume(const struct controller *c, const struct work *w)
+{
+	const struct key key = key_of_dataset(w->dataset);
+	CLEANUP(kube_json_free) cJSON *dataset = NULL;
+	int r = store_get(c->store, &key, &dataset);
+
+	if (r)
+		return r == -ENOENT ? 0 : r;
+	return json_is(dataset, "spec.write.mode", "Scratch") && is_owned_by(dataset, w->object) &&
+	       (!resource_is_leaving(w->object) || volume_retains(w->object) ||
+		json_is(w->object, "status.phase", "Bound"));
+}
+
 /* Whether the text from @from to @to could be part of a namespace's name. */
 static bool joins_names(const char *from, const char *to)
 {
