@@ -522,12 +522,15 @@ def test_lost_masters_are_noticed_and_restored(cluster, store, space, folder):
     store.release()
     assert store.text(f"{space.name}/a") == "out\n"
 
-    # Larder's namespace goes by itself, although its drain guards have finalizers.
+    # When Larder's namespace is deleted, the drain guards go in spite of their finalizers.
     again.kubectl("delete", "pods", "--all")
     running_guard(cluster, "n3")
     cluster.kubectl("larder", "backup", folder / "second")
     cluster.kubectl("annotate", "namespace", "larder", "larder.dev/discard-pending=true")
-    cluster.kubectl("delete", "namespace", "larder", f"--timeout={2 * LONG}s")
+    cluster.kubectl("delete", "namespace", "larder", "--wait=false")
+    wait_for("all pods to go", lambda: not cluster.home.all("pods"), LONG)
+    cluster.kubectl("annotate", "namespace", "larder", "retry=now", check=None)  # or Kubernetes waits for half a grace period
+    wait_for("the namespace to go", lambda: not cluster.kubectl("get", "namespace/larder", "--ignore-not-found"), LONG)
     install(cluster)
     cluster.kubectl("larder", "restore", folder / "second", "--discard-newer")
     start(again, pod("tmp", claim("tmp"), "n2"), pod("out", claim("out"), "n2"))
