@@ -189,6 +189,21 @@ static int await_pruning(struct sweep *s)
 	return r;
 }
 
+static int reports_orphans(UNUSED void *ctx, const cJSON *cache_node)
+{
+	return json_number(cache_node, "status.orphanedBytes") != 0;
+}
+
+/* A status can be older than the restore, discard or deletion that has ended its orphans. */
+static void await_current_orphans(const struct controller *c)
+{
+	int64_t until_ns = clock_mono_ns() + REPORT_AGE_NS;
+
+	while (store_each(c->store, KIND_CACHE_NODE, NULL, reports_orphans, NULL) > 0 &&
+	       clock_mono_ns() < until_ns)
+		(void)poll(NULL, 0, LOOK_MS);
+}
+
 static int clear(struct controller *c, struct err *err)
 {
 	static const enum kind kinds[] = {KIND_DATASET, KIND_GRANT, KIND_VOLUME, KIND_NODE};
@@ -200,6 +215,7 @@ static int clear(struct controller *c, struct err *err)
 			return err_set(err, -ETIMEDOUT, "timed out listing Larder's objects");
 		(void)poll(NULL, 0, LOOK_MS);
 	}
+	await_current_orphans(c);
 	int r = visit_all(&s, kinds, 1, check_unused);
 	if (!r && s.is_used)
 		return err_set(
