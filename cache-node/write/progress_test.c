@@ -414,7 +414,7 @@ static void take_over_a_volume(void)
 		fiber_sleep(2 * AWAY_NS);
 	must(volume_attach(enter(0), "pv", "claim", NULL));
 	world.nodes[1].gone_ns = 0;
-	volume_set_waiter(&mount);
+	ELSEWHERE(volume_set_waiter(&mount)); /* fibers share thread-local variables */
 	require(remove_path(enter(1), "claim/log", false) == -EROFS &&
 			(append(f, "late") != 0 || volume_sync(f) != 0),
 		"a fenced mount has changed the volume");

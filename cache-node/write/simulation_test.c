@@ -713,7 +713,7 @@ static void fill_staging_during_outage(void)
 	world.spec.write.mode = WRITE_BACK;
 	world.spec.cache.quota_bytes = 15;
 	world.one_fault_in = 1;
-	volume_set_waiter(&mount);
+	ELSEWHERE(volume_set_waiter(&mount)); /* fibers share thread-local variables */
 	struct fiber *outage = fiber_start(0, heal_after_ten_minutes, NULL);
 
 	require(write_file(enter(0), "a", "0123456789", true) == 0 &&

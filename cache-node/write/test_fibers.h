@@ -47,6 +47,8 @@ const char *__tsan_default_options(void)
 #else
 #define __tsan_ignore_thread_begin() ((void)0)
 #define __tsan_ignore_thread_end()   ((void)0)
+#define __tsan_acquire(object)       ((void)0)
+#define __tsan_release(object)       ((void)0)
 #endif
 
 #define FIBERS_MAX      4096u

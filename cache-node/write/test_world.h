@@ -501,6 +501,8 @@ struct remote_call {
 static void *serve_remote_call(void *call)
 {
 	struct remote_call *c = call;
+
+	__tsan_acquire(c->volume); /* a real server finds the volume under a lock */
 	struct staging *blobs = volume_blobs(c->volume);
 
 	fiber_sleep((int64_t)below(NS_PER_MS / 2));
@@ -642,6 +644,7 @@ static void node_restart(unsigned index)
 	CHECK(volumes_new(&config, &all) == 0);
 	all->boot += n->reboots;
 	CHECK(volumes_get(all, (void *)n, &v, NULL) == 0);
+	__tsan_release(v);
 	n->volume = v;
 	n->is_down = world.is_starting = false;
 	all->started = true;
