@@ -302,10 +302,6 @@ MUST_CHECK int volume_concat(struct volume_file *f, NsInode **parts, size_t coun
  * -EOWNERDEAD says that the writer was killed. */
 void volume_note_write(struct volume_file *f, uint64_t offset, uint32_t len, int result);
 
-/* One of several processes that may share a descriptor was killed. If nobody writes or syncs the file before its last close,
- * that counts as -EOWNERDEAD. */
-MUST_CHECK int volume_note_killed_writer(struct volume_file *f);
-
 /* Makes all writes durable as the dataset's mode promises, and visible on all nodes. If the store refuses a write-through, or an
  * earlier write of a file that replaces a stored one has failed, the file goes back to what the store has and this fails. */
 MUST_CHECK int volume_sync(struct volume_file *f);

@@ -243,23 +243,12 @@ static void set_fragment_aside(struct txn *t, NsInode *n)
 	}
 }
 
-/* Whether @n was open for so long that an earlier part of it has replaced the object. Going back would only lose its end. */
-static bool is_uploaded_log(struct txn *t, const NsInode *n)
-{
-	const struct extents e = content_get(t, n);
-
-	return has_stored_version(n) && n->object->seen_ns - n->unfinished_ns >= HOLD_NS &&
-	       (n->size <= OPEN_UPLOAD_BYTES_MAX || !extents_are_staged(&e, n->size));
-}
-
 bool undo_failed_write(struct txn *t, NsInode *n, int error)
 {
 	char *path = t->format >= 3 && n->unfinished ? inode_path(t, n) : NULL;
 	bool was_killed = error == EOWNERDEAD;
 	uint64_t dir = n->parent;
 
-	if (path && was_killed && is_uploaded_log(t, n))
-		return false;
 	/* What a killed job has logged to a new file is stored, as on a local disk. */
 	if (path && !was_killed && is_new_file(t, n)) {
 		set_fragment_aside(t, n);

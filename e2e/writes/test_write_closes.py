@@ -92,6 +92,7 @@ def test_a_killed_rewrite_keeps_the_stored_object(instance, origin, options):
         (f"f = open(p, 'r+b', 0); f.truncate(0); f.write(b'half'); {kill}", GOOD),
         (f"f = open(p, 'wb', 0); f.write(b'synced'); os.fsync(f); {kill}", b"synced"),
         (f"f = open(p, 'ab', 0); f.write(b'+'); {kill}", GOOD + b"+"),
+        (f"f = open(p, 'wb', 0); os.dup2(f.fileno(), 1); f.close(); os.write(1, b'log'); {kill}", b"log"),
         ("f = open(p, 'wb', 0); f.write(b'all'); os._exit(3)", b"all"),
     ]):
         (root / str(n)).write_bytes(GOOD)
@@ -99,20 +100,6 @@ def test_a_killed_rewrite_keeps_the_stored_object(instance, origin, options):
         assert subprocess.run([sys.executable, "-Sc", prelude + program], cwd=root, check=False).returncode in (-9, -15, 3)
         wait_for(f"the result of: {program}", lambda n=n, stored=stored: (origin.root / f"bucket/{n}").read_bytes() == stored)
         assert (root / str(n)).read_bytes() == stored, program
-
-
-def test_a_killed_redirection_keeps_the_stored_object(instance, origin):
-    root, bucket = instance.start(writable(origin, "WriteThrough")).mount, origin.root / "bucket"
-    killed = "sh -c 'printf half; kill -9 $$'"
-    for shell in "sh", "bash":
-        (root / shell).write_bytes(GOOD)
-        subprocess.run([shell, "-c", f"{killed} > {shell}; true"], cwd=root, check=True)
-        copy, = wait_for("the conflict copy", lambda shell=shell: list(bucket.glob(f".{shell}.conflict-*")))
-        assert copy.read_bytes() == b"half" and (bucket / shell).read_bytes() == (root / shell).read_bytes() == GOOD
-        subprocess.run([shell, "-c", f"({killed}; printf more) > {shell}"], cwd=root, check=True)
-        assert (bucket / shell).read_bytes() == b"halfmore"
-        subprocess.run([shell, "-c", f"{killed} > {shell} || printf again > {shell}"], cwd=root, check=True)
-        assert (bucket / shell).read_bytes() == b"again"
 
 
 def test_open_files_that_fill_the_staging_area_together_all_finish(instance, origin):

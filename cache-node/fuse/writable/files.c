@@ -307,23 +307,19 @@ static enum rw_closer closer_of(struct rw_request *r)
 static int flush(struct rw_request *r)
 {
 	struct volume_file *file = r->open->file;
-	struct rw_handle_extension *handle = rw_extension_of(r->session, r->open);
+	atomic_bool *rewrites = &rw_extension_of(r->session, r->open)->rewrites;
 	enum rw_closer closer = closer_of(r);
 
 	if (closer == RW_CLOSER_HEIR) /* it may be the parent of a writer whose exit has hidden an error */
 		return volume_sync_result(file);
-	if (handle->rewrites && rw_thread_state(r->session, r->in.pid).was_killed) {
-		if (handle->is_redirected) /* the shell may go on with its next command */
-			return volume_note_killed_writer(file);
+	if (*rewrites && rw_thread_state(r->session, r->in.pid).was_killed) {
 		volume_note_write(file, 0, 0, -EOWNERDEAD);
 		return volume_sync_closed(file);
 	}
+	*rewrites = false;
 	/* A shell closes its first descriptor of a redirection before anything is written. */
-	if (closer == RW_CLOSER_OPENER && volume_file_awaits_content(file)) {
-		handle->is_redirected = true;
+	if (closer == RW_CLOSER_OPENER && volume_file_awaits_content(file))
 		return volume_publish(file);
-	}
-	handle->rewrites = false;
 	int result = volume_sync_closed(file);
 	return result ? result : volume_await_copy(file);
 }

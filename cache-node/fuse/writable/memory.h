@@ -73,8 +73,6 @@ struct rw_handle_extension {
 	struct rw_writers writers;
 	atomic_bool is_mapped; /* the kernel has read pages through it in spite of direct I/O */
 	atomic_bool rewrites;  /* it emptied a stored file, and was neither synced nor closed since */
-	atomic_bool
-		is_redirected; /* its opener closed a duplicate before any write, which does not end the rewrite */
 };
 
 enum rw_mount_flags {

@@ -115,43 +115,6 @@ static void rewrite_checkpoint(void)
 	require_synced("model", written);
 }
 
-/* As in `command > model`, with the command as the shell's child. */
-static void kill_redirected_command(void)
-{
-	enum {
-		ENDS,
-		GOES_ON,
-		IS_LOG,
-		KINDS
-	} kind = below(world.spec.write.mode == WRITE_BACK ? KINDS : IS_LOG);
-	struct kernel *k = &kernels[0];
-
-	store_set("model", GOOD, NULL, true);
-	mount_nodes();
-	k->hides_threads = false;
-	world.check = kind == ENDS ? require_good_object : NULL;
-	const struct descriptor d = must_open(k, WRITER, "model", O_WRONLY | O_TRUNC);
-	require(sys_close_copy(&d, WRITER) == 0 && sys_write(&d, CHILD, 0, "ha") == 0,
-		"the redirection fails");
-	fiber_sleep(kind == IS_LOG ? 700 * NS_PER_S : (int64_t)below(8 * NS_PER_S));
-	require(sys_write(&d, CHILD, 2, "lf") == 0, "a write fails");
-	killed_process = CHILD / THREADS_PER_PROCESS;
-	(void)sys_close_copy(&d, CHILD);
-	require(kind != GOES_ON || sys_write(&d, WRITER, 4, "!") == 0, "the next command cannot write");
-	require(sys_close(&d, WRITER) == 0, "the shell's close fails");
-	fiber_sleep(60 * NS_PER_S);
-	require_synced("model", kind == ENDS ? GOOD : kind == GOES_ON ? "half!" : "half");
-	bool has_output = false;
-	for (const struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++)
-		has_output |= text_after(o->text, "half") != NULL;
-	require(has_output, "the command's output is lost");
-}
-
-static void a_killed_redirection_replaces_no_object(void **state)
-{
-	run_some_schedules(kill_redirected_command, SCHEDULES / 2);
-}
-
 /* ---- two nodes append beside readers ---- */
 
 static void *append_lines(void *kernel)
@@ -278,7 +241,6 @@ static void races_for_names_end_as_on_one_node(void **state)
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(a_killed_redirection_replaces_no_object),
 		cmocka_unit_test(only_its_writer_publishes_a_rewrite),
 		cmocka_unit_test(appends_stay_whole),
 		cmocka_unit_test(waiting_writers_hold_up_nobody),

@@ -383,25 +383,6 @@ int volume_publish(struct volume_file *f)
 	return sync_file(f, COMMIT_PERIODIC);
 }
 
-int volume_note_killed_writer(struct volume_file *f)
-{
-	int r = volume_publish(f);
-
-	f->killed_version = volume_file_version(f);
-	return r;
-}
-
-void file_revert_if_killed(struct volume_file *f)
-{
-	uint64_t version = atomic_exchange(&f->killed_version, 0);
-
-	if (!version || version != volume_file_version(f) || f->write_error ||
-	    file_state(f).lease != LEASE_HELD || file_has_failed(f))
-		return;
-	f->write_error = EOWNERDEAD;
-	(void)!commit(f, COMMIT_CLOSE, NULL); /* if it fails, the end of the lease keeps the object too */
-}
-
 int volume_concat(struct volume_file *f, NsInode **parts, size_t count)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;

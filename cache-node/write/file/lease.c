@@ -167,7 +167,6 @@ void file_release_if_closed(struct volume_file *f)
 	ASSERT_LOCKED(&f->op);
 	if (f->writers || file_load_locked(f) == -EIO || !commit_closed(f))
 		return;
-	file_revert_if_killed(f);
 	if (f->dirty_ns || file_has_failed(f) || f->write_error)
 		f->closed = false;
 	f->write_error = f->sync_result = 0;

@@ -85,12 +85,11 @@ struct volume_file {
 	_Atomic uint64_t remote_changes;
 	_Atomic uint64_t orphan_lease; /* that came with an unlink */
 
-	atomic_bool awaits_content;      /* a commit file that this node has created with O_TRUNC */
-	atomic_int sync_result;          /* of the last sync, until the last writer closes */
-	atomic_int write_error;          /* the errno of a write that failed and was not made good */
-	_Atomic uint64_t failed_offset;  /* of that write */
-	_Atomic uint64_t killed_version; /* that a killed writer has left; 0: none */
-	_Atomic int64_t flushed_ns;      /* the last flush for which its writes were committed */
+	atomic_bool awaits_content;     /* a commit file that this node has created with O_TRUNC */
+	atomic_int sync_result;         /* of the last sync, until the last writer closes */
+	atomic_int write_error;         /* the errno of a write that failed and was not made good */
+	_Atomic uint64_t failed_offset; /* of that write */
+	_Atomic int64_t flushed_ns;     /* the last flush for which its writes were committed */
 	atomic_bool closed; /* its last writer has closed it, rather than vanished with the machine */
 
 	atomic_bool shared;   /* its lease is taken at the first write, and handed over on request */
@@ -261,8 +260,6 @@ MUST_CHECK int file_commit(struct volume_file *f, NsRequest *progress);
 
 /* Makes all writes as durable as a sync does, so that nothing that the next writer does can undo them. */
 MUST_CHECK int file_sync_for_handover(struct volume_file *f);
-/* At the last close, under `op`: gives up a rewrite that is still as a killed writer has left it. */
-void file_revert_if_killed(struct volume_file *f);
 
 /* ---- rewrite.c, under `op` ---- */
 
