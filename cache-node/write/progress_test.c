@@ -247,6 +247,90 @@ static void log_into_replaced_directory(void)
 	require(is_stored("slot0/config", "2"), "the log is not stored");
 }
 
+static void keep_replaced_directory_busy(void)
+{
+	enum { APPENDS, REWRITES, RENAMES, ROTATES, KINDS } kind = below(KINDS);
+	int64_t pause_ns = NS_PER_S / 2 + (int64_t)below(3 * NS_PER_S);
+
+	world.spec.write.mode = WRITE_BACK;
+	world.upload_ns_per_byte = (int64_t)below(kind == APPENDS ? NS_PER_S / 4 : 6 * NS_PER_S);
+	for (unsigned i = 0; i < SLOT_FILES; i++)
+		store_set(slot_file("out", 1, i).s, "1", NULL, true);
+	remove_slot("out", 1, any_client);
+	must(make_directory(enter(0), "out"));
+	save(enter(0), "out/config", "2");
+	for (unsigned i = 0; i < 60; i++) {
+		const struct text next = text_of("out/state-%u", i);
+		must(write_file(enter(0), kind >= RENAMES ? next.s : "out/model", "2", kind != APPENDS));
+		if (kind == RENAMES)
+			must(rename_path(enter(0), next.s, "out/model"));
+		if (kind == ROTATES && i)
+			must(remove_path(enter(0), text_of("out/state-%u", i - 1).s, false));
+		fiber_sleep(pause_ns);
+	}
+	require(!object_at(NS_MARKER_PREFIX "out"), "job %d keeps its directory hidden", (int)kind);
+	converge();
+}
+
+static void require_any_model(UNUSED const struct object *former)
+{
+	bool found = false;
+
+	for (const struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++)
+		found |= strstr(o->key, "/model-") != NULL;
+	require(found, "the only stored checkpoint was deleted");
+}
+
+/* Nothing overwrites the old model, so only the order of its deletion protects it. */
+static void replace_numbered_files(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	world.upload_ns_per_byte = (int64_t)below(4 * SAVE_NS) / SHARD_BYTES;
+	store_set("last/config", "0", NULL, true);
+	store_set("last/model-0", "0", NULL, true);
+	world.check = require_any_model;
+	for (unsigned step = 1; step <= STEPS / 2; step++) {
+		must(make_directory(any_client(), "next.tmp"));
+		save(any_client(), "next.tmp/config", text_of("%u", step).s);
+		save(any_client(), text_of("next.tmp/model-%u", step).s, shard(step).s);
+		must(remove_path(any_client(), text_of("last/model-%u", step - 1).s, false));
+		fiber_sleep((int64_t)below(2) * 3 * NS_PER_S);
+		must(remove_path(any_client(), "last/config", false));
+		must(remove_path(any_client(), "last", true));
+		must(rename_path(any_client(), "next.tmp", "last"));
+		fiber_sleep((int64_t)below(below(3) ? SAVE_NS : NS_PER_S));
+	}
+	converge();
+}
+
+/* Many of these calls fail, which does not matter. */
+static void reuse_names_at_random(void)
+{
+	static const char *const dirs[] = {"a", "b", "a/c", "b/c"}, *const files[] = {"x", "y", "latest"};
+
+	world.spec.write.mode = WRITE_BACK;
+	world.upload_ns_per_byte = (int64_t)below(2 * NS_PER_S);
+	for (unsigned number = 0; number < 50; number++) {
+		const char *dir = dirs[below(LENGTH(dirs))];
+		uint64_t dice = below(5);
+		if (dice < 2)
+			(void)!make_directory(any_client(), dir);
+		for (size_t i = 0; i < LENGTH(files); i++) {
+			const struct text path = text_of("%s/%s", dir, files[i]);
+			if (dice >= 2)
+				(void)!remove_path(any_client(), path.s, false);
+			else if (below(4))
+				(void)!write_file(any_client(), path.s, text_of("%u", number).s, true);
+		}
+		if (dice >= 2)
+			(void)!remove_path(any_client(), dir, true);
+		if (dice >= 3)
+			(void)!rename_path(any_client(), dirs[below(LENGTH(dirs))], dir);
+		fiber_sleep(below(2) ? 0 : (int64_t)below(6 * NS_PER_S));
+	}
+	converge();
+}
+
 /* ---- any modifications, while cuts come and go ---- */
 
 static void modify_at_random(void)
@@ -441,6 +525,21 @@ static void replaced_directories_show_no_mixture(void **state)
 	run_some_schedules(replace_directories, SCHEDULES / 7);
 }
 
+static void a_busy_replaced_directory_is_shown(void **state)
+{
+	run_some_schedules(keep_replaced_directory_busy, 4);
+}
+
+static void a_replaced_checkpoint_waits_for_its_successor(void **state)
+{
+	run_some_schedules(replace_numbered_files, 16);
+}
+
+static void reused_names_cause_no_deadlock(void **state)
+{
+	run_some_schedules(reuse_names_at_random, 6);
+}
+
 static void every_change_ends_with_the_last_content(void **state)
 {
 	run_some_schedules(modify_at_random, SCHEDULES / 3);
@@ -472,6 +571,9 @@ int main(int argc, char **argv)
 		cmocka_unit_test(the_bucket_advances_when_saves_come_too_fast),
 		cmocka_unit_test(cuts_and_markers_keep_a_whole_checkpoint_under_faults),
 		cmocka_unit_test(replaced_directories_show_no_mixture),
+		cmocka_unit_test(a_busy_replaced_directory_is_shown),
+		cmocka_unit_test(a_replaced_checkpoint_waits_for_its_successor),
+		cmocka_unit_test(reused_names_cause_no_deadlock),
 		cmocka_unit_test(every_change_ends_with_the_last_content),
 		cmocka_unit_test(a_stuck_scope_delays_only_what_it_must),
 		cmocka_unit_test(silence_destroys_nothing),

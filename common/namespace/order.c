@@ -312,9 +312,7 @@ int64_t order_time(struct txn *t, const NsChange *c)
 
 	if (!c->removed || c->synchronous)
 		return time_ns;
-	int64_t round_ns = marker_round_of(t, c); /* a replaced directory stays hidden until this is done */
-	if (round_ns >= time_ns)
-		return round_ns;
+	time_ns = MAX(time_ns, marker_round_of(t, c)); /* it waits for the directory that replaces its own */
 	const NsScope *s = scope_get(t, scope_path(c));
 	return MAX(time_ns >= s->sealed_from_ns ? MAX(time_ns, s->sealed_until_ns) : time_ns,
 		   time_ns >= s->dropped_from_ns ? s->dropped_until_ns : 0);
