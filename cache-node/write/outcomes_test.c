@@ -120,7 +120,7 @@ static void a_flush_stores_no_fragment(void **state)
 
 static void read_after_restore(void)
 {
-	bool is_uploaded = below(4);
+	bool is_uploaded = below(4), is_foreign = !is_uploaded || below(3) == 0;
 	struct text read = {""};
 
 	world.spec.write.mode = WRITE_BACK;
@@ -130,9 +130,9 @@ static void read_after_restore(void)
 	if (is_uploaded) {
 		must(below(2) ? write_file(enter(0), "f", "+", false) : 0);
 		converge();
-	} else {
-		store_set("f", "theirs", NULL, true);
 	}
+	if (is_foreign)
+		store_set("f", "theirs", NULL, true);
 	fibers.current->group = 0;
 	fibers_kill(1);
 	fibers_kill(2);
@@ -147,7 +147,7 @@ static void read_after_restore(void)
 	require(!is_uploaded || is_stored("f", read.s), "the first read gives %s", read.s);
 	converge();
 	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
-	require(poll->totals->conflicts == !is_uploaded && has_conflict("f") != is_uploaded,
+	require(poll->totals->conflicts == is_foreign && has_conflict("f") != is_uploaded,
 		"the wrong conflicts are reported");
 	require(is_uploaded || count_objects("pending") == 1, "a pending write is lost");
 }

@@ -94,9 +94,10 @@ static bool fails_rename(struct txn *t, NsChange *c, const NsInode *ours, int er
 static bool is_superseded_since_backup(const struct txn *t, const NsChange *c, const NsInode *ours)
 {
 	const NsInode *a = t->q->attributes;
+	bool has_no_data = t->q->error == EALREADY || t->q->error == ENODATA;
 
 	return t->format >= 3 && ours && S_ISREG(ours->mode) && change_is_restored(t, c) &&
-	       (ours->size ? t->q->error == ENODATA && a->id == ours->id && a->version == ours->version
+	       (ours->size ? has_no_data && a->id == ours->id && a->version == ours->version
 			   : ours->ctime <= t->totals->restored_ns);
 }
 
@@ -133,6 +134,8 @@ bool conflict_at_target(struct txn *t, NsChange *c, NsInode *ours)
 		return true;
 	}
 	if (is_superseded_since_backup(t, c, ours)) {
+		if (t->q->error == ENODATA) /* nothing shows that its data ever reached the store */
+			conflict_count(t, c->path);
 		replace_with_object(t, ours, c->path, theirs);
 		change_yield(t, c);
 		return false;

@@ -45,6 +45,7 @@ struct upload {
 	struct volume_object object;
 	int64_t restored_ns; /* as of the claim, like the next */
 	bool store_is_probed;
+	bool found_own_object; /* its tag names this file, or this dataset and path before any restore */
 };
 
 /* The others would be taken for statements about the file system, such as that the file does not exist. */
@@ -97,6 +98,15 @@ static bool is_unrecorded_upload(struct upload *u, const struct source_object *o
 	       (int64_t)began_ns >= u->change->settled_ns;
 }
 
+static bool has_own_tag(const struct upload *u, const struct source_object *o)
+{
+	uint64_t scope, inode, version, began_ns;
+
+	return sscanf(o->tag, TAG_FORMAT, &scope, &inode, &version, &began_ns) == 4 &&
+	       (inode == u->change->inode || scope == tag_scope(u->volume, u->change->path, 0)) &&
+	       (int64_t)began_ns >= u->change->since_ns;
+}
+
 /* Looks at what the store has, after an interrupted attempt or a failed condition. */
 static int inspect(struct upload *u, bool refused)
 {
@@ -112,6 +122,7 @@ static int inspect(struct upload *u, bool refused)
 	if (expected && refused)
 		return err_set(&u->err, -EAGAIN, "the store refused a condition that holds");
 	u->finish.outcome = NS_OUTCOME(FOUND);
+	u->found_own_object = !absent && has_own_tag(u, &found);
 	if (!absent)
 		report_object(u, &found);
 	if (absent ? expected : !is_unrecorded_upload(u, &found))
@@ -556,7 +567,7 @@ static void describe_failure(struct upload *u, int result, NsRequest *q)
 	}
 }
 
-/* Tells the namespace if the conflict is only that the store has moved on since a backup, so that there is nothing to keep. */
+/* Tells the namespace if a file from a backup has no data to keep: EALREADY if it was uploaded since, ENODATA if it may be lost. */
 static void describe_conflict(struct upload *u, NsRequest *q)
 {
 	if (u->change->since_ns >= u->restored_ns || !u->change->inode ||
@@ -572,7 +583,7 @@ static void describe_conflict(struct upload *u, NsRequest *q)
 	if (content_read(u->content, 0, x->offset, &byte, 1, &u->err) != -ENODATA ||
 	    find_absence(u).state != HOLDER_PRESENT)
 		return;
-	q->error = ENODATA;
+	q->error = u->found_own_object ? EALREADY : ENODATA;
 	u->uploaded.id = n->id;
 	u->uploaded.version = n->version;
 }
@@ -598,7 +609,7 @@ static void report(struct upload *u, int result)
 	if (q.outcome == NS_OUTCOME(CONFLICT))
 		describe_conflict(u, &q);
 	if (q.outcome == NS_OUTCOME(STALE_SOURCE) ||
-	    (q.outcome == NS_OUTCOME(CONFLICT) && !u->change->replaceable && !q.error))
+	    (q.outcome == NS_OUTCOME(CONFLICT) && !u->change->replaceable && q.error != EALREADY))
 		log_write(LOG_WARN, "someone else changed an object in the store; it is left as it is",
 			  LOG_STR("dataset", node_dataset_name(u->volume->dataset)),
 			  LOG_STR("path", u->change->path), NULL);
