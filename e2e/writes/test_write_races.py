@@ -102,6 +102,23 @@ def test_a_working_directory_that_is_renamed_moved_and_removed(roots):
         os.chdir("..")
 
 
+def test_threads_follow_their_renamed_working_directories_independently(roots):
+    a, b = roots
+
+    def follow(name):
+        (a / name).mkdir()
+        with contextlib.chdir(b / name):
+            (a / name).rename(a / f"{name}.new")
+            assert os.listdir(b / f"{name}.new") == [] and os.getcwd() == str(b / f"{name}.new")
+    with concurrent.futures.ThreadPoolExecutor(1) as first:
+        while True:  # until the ids of two threads collide in a hash table of the size that the worker has for them
+            with concurrent.futures.ThreadPoolExecutor(1) as second:
+                if len({pool.submit(threading.get_native_id).result() % 1021 for pool in (first, second)}) == 1:
+                    first.submit(follow, "first").result()
+                    second.submit(follow, "second").result()
+                    break
+
+
 def test_a_lock_is_free_when_its_close_has_returned(roots):
     path, whole = roots[0] / "locked", struct.pack("hhqqi4x", fcntl.F_WRLCK, 0, 0, 0, 0)
     path.touch()

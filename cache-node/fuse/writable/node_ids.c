@@ -111,13 +111,17 @@ enum verdict { KEEP_ID, REFUSE, CHANGE_ID };
  * for the new one again is not renaming. */
 static enum verdict judge_renamed_directory(struct rw_request *r, uint64_t name_key)
 {
-	struct refusal *last = &r->session->node_ids->refusals[r->in.pid % REFUSALS];
+	struct refusal *all = r->session->node_ids->refusals, *unused = NULL;
 
-	if (!r->in.pid)
+	for (struct refusal *e = all; e < all + REFUSALS; e++) {
+		if (!e->thread || r->began > e->at + IN_USE_SECONDS)
+			unused = e;
+		else if (e->thread == r->in.pid)
+			return e->name_key == name_key ? KEEP_ID : CHANGE_ID;
+	}
+	if (!r->in.pid || !unused)
 		return CHANGE_ID;
-	if (last->thread && r->began <= last->at + IN_USE_SECONDS)
-		return last->thread == r->in.pid && last->name_key == name_key ? KEEP_ID : CHANGE_ID;
-	*last = (struct refusal){name_key, r->in.pid, shm_now_s()};
+	*unused = (struct refusal){name_key, r->in.pid, shm_now_s()};
 	return REFUSE;
 }
 
