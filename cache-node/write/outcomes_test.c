@@ -120,12 +120,12 @@ static void a_flush_stores_no_fragment(void **state)
 
 static void read_after_restore(void)
 {
-	bool is_uploaded = below(4), is_foreign = !is_uploaded || below(3) == 0;
+	bool is_uploaded = below(4), is_foreign = !is_uploaded || below(3) == 0, is_empty = below(3) == 0;
 	struct text read = {""};
 
 	world.spec.write.mode = WRITE_BACK;
-	store_set("f", below(2) ? "old" : NULL, NULL, true);
-	save(enter(0), "f", "pending");
+	store_set("f", !is_empty && below(2) ? "old" : NULL, NULL, true);
+	save(enter(0), "f", is_empty ? "" : "pending");
 	struct kv *backup = copy_of_records();
 	if (is_uploaded) {
 		must(below(2) ? write_file(enter(0), "f", "+", false) : 0);
@@ -144,12 +144,12 @@ static void read_after_restore(void)
 	struct volume *v = enter((unsigned)below(NODES));
 	int r = read_file(v, "f", &read);
 	must(r == -ESTALE ? read_file(v, "f", &read) : r); /* the kernel repeats an open once */
-	require(!is_uploaded || is_stored("f", read.s), "the first read gives %s", read.s);
+	require(!is_uploaded || is_empty || is_stored("f", read.s), "the first read gives %s", read.s);
 	converge();
 	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
-	require(poll->totals->conflicts == is_foreign && has_conflict("f") != is_uploaded,
+	require(poll->totals->conflicts == is_foreign && has_conflict("f") == (!is_uploaded && !is_empty),
 		"the wrong conflicts are reported");
-	require(is_uploaded || count_objects("pending") == 1, "a pending write is lost");
+	require(is_uploaded || is_empty || count_objects("pending") == 1, "a pending write is lost");
 }
 
 static void an_upload_after_the_backup_is_no_conflict(void **state)

@@ -134,7 +134,7 @@ bool conflict_at_target(struct txn *t, NsChange *c, NsInode *ours)
 		return true;
 	}
 	if (is_superseded_since_backup(t, c, ours)) {
-		if (t->q->error == ENODATA) /* nothing shows that its data ever reached the store */
+		if (t->q->error != EALREADY) /* nothing shows that its data ever reached the store */
 			conflict_count(t, c->path);
 		replace_with_object(t, ours, c->path, theirs);
 		change_yield(t, c);

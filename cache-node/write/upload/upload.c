@@ -571,10 +571,13 @@ static void describe_failure(struct upload *u, int result, NsRequest *q)
 static void describe_conflict(struct upload *u, NsRequest *q)
 {
 	if (u->change->since_ns >= u->restored_ns || !u->change->inode ||
-	    (!u->content && content_fetch(u->volume, u->change->inode, &u->content) != 0) ||
-	    !content_is_outdated_by_restore(u->content))
+	    (!u->content && content_fetch(u->volume, u->change->inode, &u->content) != 0))
 		return;
 	const NsInode *n = u->content->reply->inode;
+	if (!n->size && u->found_own_object)
+		q->error = EALREADY;
+	if (!content_is_outdated_by_restore(u->content))
+		return;
 	const struct extent *x = u->content->extents.items;
 	uint8_t byte;
 	while (!x->blob.lease)
