@@ -1,7 +1,9 @@
 """Directories that are too large to import, files on several disks, and waits that a signal ends."""
+import ctypes
 import errno
 import os
 import signal
+import struct
 import subprocess
 import sys
 import time
@@ -13,6 +15,7 @@ from test_gateway import serve
 from writable import MIB, blobs, flush, writable
 
 KEYS = 52_000
+DT_UNKNOWN, DT_DIR, DT_REG = 0, 4, 8
 FSYNC = """import ctypes, os, signal, sys
 signal.signal(signal.SIGUSR1, lambda *_: None)
 fd, libc = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT), ctypes.CDLL(None, use_errno=True)
@@ -29,6 +32,36 @@ def large(folder):
     origin = Origin(folder / "large", "--delimiter", "--synthetic", f"bucket/d/x:10x{KEYS}")
     yield origin
     origin.stop()
+
+
+def listed_types(directory):
+    """{name: d_type}. os.scandir would hide DT_UNKNOWN by calling lstat."""
+    types, buffer, fd = {}, ctypes.create_string_buffer(MIB), os.open(directory, os.O_RDONLY)
+    while size := ctypes.CDLL(None).getdents64(fd, buffer, MIB):
+        assert size > 0
+        data, at = buffer.raw, 0
+        while at < size:
+            length, kind = struct.unpack_from("HB", data, at + 16)
+            types[data[at + 19:data.index(0, at + 19)].decode()] = kind
+            at += length
+    os.close(fd)
+    return types
+
+
+def test_a_large_directory_lists_no_wrong_type(instance, large):
+    document = writable(large)
+    large.put("d/big", bytes(5000))
+    large.put("d/sub/file", b"x")
+    mount = instance.start(document + "---\n" + document.replace("name: data", "name: later")).mount
+    for name in ("link", "replaced"):
+        (mount / "data/d" / name).symlink_to("big")
+    flush(instance)
+    assert (mount / "later/d/replaced").is_symlink()
+    large.put("d/replaced", b"a file")
+    types = listed_types(mount / "later/d")
+    assert len(types) > KEYS
+    assert [types[name] for name in ("link", "replaced", "big", "sub")] == [DT_UNKNOWN, DT_UNKNOWN, DT_REG, DT_DIR]
+    assert os.readlink(mount / "later/d/link") == "big"
 
 
 def test_a_large_directory_streams_with_its_pending_changes(instance, large):

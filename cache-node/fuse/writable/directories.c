@@ -58,7 +58,7 @@ static bool add_entry(struct rw_listing *l, const char *name, uint64_t inode, ui
 /* A small object may turn out to be a symbolic link at its lookup. Programs trust a type, and call lstat if there is none. */
 static uint32_t listed_mode(const NsInode *n)
 {
-	return n->rights_unknown && S_ISREG(n->mode) && n->size && n->size <= NS_PATH_MAX ? 0 : n->mode;
+	return n->rights_unknown && !S_ISDIR(n->mode) && n->size && n->size <= NS_PATH_MAX ? 0 : n->mode;
 }
 
 static int add_page(struct rw_session *s, struct rw_listing *l, const NsReply *page)

@@ -189,6 +189,7 @@ static bool describe_stored(struct merge *m, const struct vfs_attr *e, struct ro
 				.mtime = mtime,
 				.object = is_file ? &row->object : NULL,
 				.whole = is_file,
+				.rights_unknown = volume_stores_rights(m->volume),
 				.implicit = !is_file};
 	row->shown = &row->stored;
 	row->is_only_stored = true;
@@ -259,6 +260,10 @@ static void choose_between_sources(struct merge *m)
 				   !ns_same_validator(own->shown->object, next->stored.object);
 		bool is_rewritten = is_mirror && next->stored.object && own->shown->object &&
 				    ns_is_rewritten(own->shown->object, next->stored.object);
+		/* Only a lookup tells what has replaced a link. */
+		if (S_ISLNK(own->shown->mode) && own->shown->object && next->stored.object &&
+		    !ns_same_validator(own->shown->object, next->stored.object))
+			own->shown->rights_unknown = true;
 		if (is_rewritten)
 			own->shown->mtime = next->stored.mtime;
 		if ((is_outdated || is_rewritten) && is_trusted)
