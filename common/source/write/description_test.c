@@ -69,6 +69,8 @@ static void an_edit_drops_what_would_make_the_object_unusable(void **state)
 	description_add_header(&d, "x-amz-storage-class", "GLACIER");
 	description_add_header(&d, "x-amz-meta-md5chksum", "of the old content");
 	description_add_header(&d, "x-amz-meta-lardertag", "of the old upload");
+	description_add_header(&d, "x-amz-meta-mtime", "1.5");
+	description_add_header(&d, "x-amz-meta-mode", "41471"); /* a symbolic link */
 	description_add_header(&d, "x-amz-meta-owner", "me");
 	description_add_header(&d, "content-type", "binary/octet-stream");
 	const struct source_attributes a =

@@ -1,8 +1,10 @@
 /*
  * What a new object takes from its original, from the Dataset's defaults and from its name. Pure.
  */
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/stat.h>
 
 #include "common/base/text.h"
 #include "common/source/write/description.h"
@@ -75,14 +77,22 @@ bool storage_class_is_offline(const char *name)
 	       strcmp(name, "Archive") == 0;
 }
 
-/* rclone and s3cmd keep the MD5 of the content in metadata, and would take an edited object for damaged. */
-static void drop_content_hashes(struct source_description *d)
+/* Whether @m holds only for the bytes that the object has now. rclone and s3cmd keep their MD5, and would take an edited object
+ * for damaged. With the mode of a symbolic link, the new bytes would be read as its target. */
+static bool describes_content(const struct source_metadata *m)
+{
+	if (strcmp(m->name, "mode") == 0)
+		return S_ISLNK(strtoul(m->value, NULL, 0));
+	return strcmp(m->name, "md5chksum") == 0 || strcmp(m->name, "s3cmd-attrs") == 0 ||
+	       strcmp(m->name, "mtime") == 0;
+}
+
+static void drop_content_metadata(struct source_description *d)
 {
 	size_t count = 0;
 
 	for (size_t i = 0; i < d->attributes.metadata_count; i++)
-		if (strcmp(d->metadata[i].name, "md5chksum") != 0 &&
-		    strcmp(d->metadata[i].name, "s3cmd-attrs") != 0)
+		if (!describes_content(&d->metadata[i]))
 			d->metadata[count++] = d->metadata[i];
 	d->attributes.metadata_count = count;
 }
@@ -176,7 +186,7 @@ void attributes_inherit(struct source_attributes *a, const char *key, struct sou
 
 	defaults = defaults ? defaults : &no_defaults;
 	if (original && edited)
-		drop_content_hashes(original);
+		drop_content_metadata(original);
 	if (original && a->adds_metadata && !a->replaces_headers)
 		merge_metadata(a, original);
 	if (!a->replaces_headers)
