@@ -229,6 +229,9 @@
 	  "Keep written data in the cache after its upload.")                                                                      \
 	X(WRITE_EXCLUSIVE, "spec.write.exclusive", BOOL, NULL, 0, 1, NULL, ACTED,                                                  \
 	  "Declares that nobody else writes to the source, so listings do not expire and Larder decides conditional writes.")      \
+	X(WRITE_READ_POSIX_METADATA, "spec.write.readPosixMetadata", BOOL, NULL, 0, 1, NULL, ACTED,                                \
+	  "Read the mode, owner and link type of each file in an object store, at one HEAD request (default: true). "              \
+	  "If false, such files are regular files with the mode and owner of spec.access.")                                        \
 	X(WRITE_METADATA_LIMIT, "spec.write.metadataLimit", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,                       \
 	  "Maximum bytes of metadata on the masters; a file takes about 600. It can only lower the built-in limit.")               \
 	X(WRITE_COMMIT_FILES, "spec.write.commitFiles", TEXTS, NULL, 0, 256, "glob", ACTED,                                        \
@@ -249,7 +252,8 @@
 	X(UID, "spec.access.uid", NUMBER, "0", 0, UINT32_MAX - 1, NULL, ACTED, "Owner.")                                           \
 	X(GID, "spec.access.gid", NUMBER, "0", 0, UINT32_MAX - 1, NULL, ACTED, "Group.")                                           \
 	X(MODE, "spec.access.mode", MODE, "0444", 1, 07777, NULL, ACTED,                                                           \
-	  "Permissions in octal. Directories also get x wherever r is set. In a writable dataset, 0444 means 0666.")               \
+	  "Permissions in octal. Directories also get x wherever r is set. "                                                       \
+	  "In a writable dataset or an overlay, 0444 lets every user write, as 0666 does.")                                        \
 	X(VOLUME, "spec.volume", MAP, NULL, 0, 0, NULL, ACTED, "Volume and mount options.")                                        \
 	X(CREATE, "spec.volume.create", BOOL, "true", 0, 1, NULL, ACTED,                                                           \
 	  "In Kubernetes, create a PersistentVolumeClaim of the same name.")                                                       \

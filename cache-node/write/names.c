@@ -190,6 +190,9 @@ int volume_set_attributes(struct volume *v, struct volume_once *once, uint64_t i
 {
 	if (file_defer_attributes(v, inode, wanted, mask))
 		return 0;
+	int r = mask & NS_ATTR(MODE) ? rights_check_chmod(v, inode) : 0;
+	if (r)
+		return r;
 	return change(v, once,
 		      (NsRequest){NS_REQUEST(SETATTR), .inode = inode, .attributes = wanted, .mask = mask,
 				  .stores_mtime = (mask & NS_ATTR(MTIME)) != 0});

@@ -108,6 +108,9 @@ MUST_CHECK int volume_lookup(struct volume *v, uint64_t inode, const char *path,
 /* The same for one name, with the mode, the owner and the symbolic link that the store keeps in the metadata of an object. */
 MUST_CHECK int volume_lookup_with_rights(struct volume *v, uint64_t dir, const char *name, NsReply **ret);
 
+/* Whether volume_lookup_with_rights() would ask the store about @n. */
+bool volume_needs_rights(const struct volume *v, const NsInode *n);
+
 /* The path of @inode, for messages. That of an unlinked file is its last name. */
 MUST_CHECK int volume_path(struct volume *v, uint64_t inode, char ret[NS_PATH_MAX + 1]);
 /* Lists about @count entries (0: a page) in the order of S3 keys, from the name @from on. A directory sorts as "name/".

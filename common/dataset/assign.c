@@ -427,6 +427,9 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 	case F_WRITE_EXCLUSIVE:
 		d->write.exclusive = v != 0;
 		break;
+	case F_WRITE_READ_POSIX_METADATA:
+		d->write.skips_posix_metadata = v == 0;
+		break;
 	case F_WRITE_CACHE:
 		d->write.cache = v != 0;
 		break;

@@ -143,6 +143,7 @@ struct dataset {
 		bool default_replicas; /* the spec gives no number */
 		bool cache;
 		bool exclusive;                                 /* nobody else writes to the source */
+		bool skips_posix_metadata;                      /* readPosixMetadata: false */
 		struct dataset_list commit_files;               /* globs; none: the default list */
 		struct dataset_list commit_directories, scopes; /* globs */
 		struct source_defaults defaults;                /* owned strings */

@@ -14,6 +14,7 @@
 #include "common/base/rng.h"
 #include "common/dataset/dataset.h"
 #include "common/dataset/assign.h"
+#include "common/dataset/features.h"
 #include "common/dataset/fields.h"
 #include "common/dataset/glob.h"
 
@@ -709,6 +710,26 @@ static void how_a_bucket_is_reached_survives_the_way_through_a_message(void **st
 	(void)dataset_file_free(f);
 }
 
+static void not_reading_posix_metadata_needs_nodes_that_know_the_field(void **state)
+{
+	struct dataset_file *f = parsed(SPEC "  write: {readPosixMetadata: false}\n");
+	static char write[] = "write", mode[] = "sync.mode", field[] = "write.readPosixMetadata";
+	char *const features[] = {write, mode, field};
+	Larder__V1__Dataset *m = NULL;
+	struct dataset *d = NULL;
+
+	assert_int_equal(dataset_to_message(f->datasets[0], &m), 0);
+	assert_int_equal(dataset_from_message(m, &d, NULL), 0);
+	assert_true(d->write.skips_posix_metadata);
+	assert_string_equal(dataset_missing_feature(m, features, 2), field);
+	assert_null(dataset_missing_feature(m, features, 3));
+	m->write->skips_posix_metadata = false;
+	assert_null(dataset_missing_feature(m, features, 2));
+	larder__v1__dataset__free_unpacked(m, NULL);
+	(void)dataset_free(d);
+	(void)dataset_file_free(f);
+}
+
 static void a_secret_survives_the_way_through_a_message(void **state)
 {
 	struct dataset_file *f = parsed(
@@ -852,6 +873,7 @@ int main(void)
 		cmocka_unit_test(a_source_without_a_store_is_refused_in_a_message_too),
 		cmocka_unit_test(how_a_bucket_is_reached_survives_the_way_through_a_message),
 		cmocka_unit_test(an_http_source_survives_the_way_through_a_message),
+		cmocka_unit_test(not_reading_posix_metadata_needs_nodes_that_know_the_field),
 		cmocka_unit_test(a_secret_survives_the_way_through_a_message),
 		cmocka_unit_test(
 			quotas_survive_the_way_through_a_message_that_is_trusted_no_more_than_a_file),

@@ -41,6 +41,8 @@ void dataset_each_ineffective(const struct dataset *d,
 					: reason_if(!live, "in sync.mode Snapshot; use Lookup or OnDemand");
 	const char *local = reason_if(d->cache.placement == LARDER__V1__CACHE_POLICY__PLACEMENT__LOCAL,
 				      "with cache.placement Local");
+	bool is_file_system =
+		d->source_count && (d->sources->kind == SOURCE_FILE || d->sources->kind == SOURCE_HDFS);
 	const struct ineffective fields[] = {
 		{"sync.interval", d->sync.interval_ns != 0, unlisted},
 		{"sync.paths", d->sync.paths.count != 0,
@@ -59,6 +61,8 @@ void dataset_each_ineffective(const struct dataset *d,
 		{"preload", d->preload.enabled, scratch},
 		{"write.cache", !d->write.cache, scratch},
 		{"write.exclusive", d->write.exclusive, scratch},
+		{"write.readPosixMetadata", d->write.skips_posix_metadata,
+		 scratch ? scratch : reason_if(is_file_system, "with a source that is not an object store")},
 		{"write.commitFiles", d->write.commit_files.count != 0, scratch},
 		{"write.commitDirectories", d->write.commit_directories.count != 0, scratch},
 		{"write.scopes", d->write.scopes.count != 0, scratch},

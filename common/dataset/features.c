@@ -25,6 +25,7 @@ size_t dataset_features(const char *ret[DATASET_FEATURES_MAX])
 	ret[count++] = "preload.unlisted"; /* of OnDemand and writable datasets */
 	ret[count++] = "write";
 	ret[count++] = "write.encryption"; /* with encryptionKey, storageClass and acl */
+	ret[count++] = "write.readPosixMetadata";
 	ret[count++] = FEATURE_WRITE_FORMAT_2;
 	ret[count++] = FEATURE_WRITE_FORMAT_3;
 	return count;
@@ -69,6 +70,8 @@ const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const
 	if (w && (*w->encryption || *w->encryption_key || *w->storage_class || *w->acl) &&
 	    lacks(features, count, "write.encryption"))
 		return "write.encryption";
+	if (w && w->skips_posix_metadata && lacks(features, count, "write.readPosixMetadata"))
+		return "write.readPosixMetadata";
 	for (size_t i = 0; i < spec->n_sources; i++) {
 		const Larder__V1__Source *s = spec->sources[i];
 		if (s->store_case == LARDER__V1__SOURCE__STORE_S3 && *s->s3->role_arn &&

@@ -296,6 +296,7 @@ static int put_write(Larder__V1__Dataset *m, const struct dataset *d)
 	m->write->drop_uploaded = !d->write.cache;
 	m->write->namespace_id = d->write.namespace_id;
 	m->write->exclusive = d->write.exclusive;
+	m->write->skips_posix_metadata = d->write.skips_posix_metadata;
 	m->write->metadata_limit = d->write.metadata_limit;
 	m->write->quota_metadata_limit = d->write.quota_metadata_limit;
 	int r = put_text(&m->write->encryption, d->write.defaults.encryption);
@@ -582,6 +583,7 @@ static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 		take_number(t, F_WRITE_REPLICAS, m->write->replicas);
 		t->d->write.cache = !m->write->drop_uploaded;
 		t->d->write.exclusive = m->write->exclusive;
+		t->d->write.skips_posix_metadata = m->write->skips_posix_metadata;
 		take_list(t, F_WRITE_COMMIT_FILES, m->write->n_commit_files, m->write->commit_files);
 		take_list(t, F_WRITE_COMMIT_DIRECTORIES, m->write->n_commit_directories,
 			  m->write->commit_directories);

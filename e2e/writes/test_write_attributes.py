@@ -41,6 +41,67 @@ def test_a_new_cluster_shows_owners_modes_and_times(instance, origin):
     assert {name: attributes_of(root / name) for name in before} == before
 
 
+def without_metadata(document):
+    return document.replace("write: {", "write: {readPosixMetadata: false, ")
+
+
+@pytest.mark.parametrize("reads", [True, False])
+def test_the_head_request_for_each_file_can_be_turned_off(instance, origin, reads):
+    names, directories = [f"file-{i:02}" for i in range(40)], [f"dir-{i}" for i in range(8)]
+    for name in names + [f"{directory}/file" for directory in directories]:
+        origin.put(name, b"data")
+    root = instance.start(writable(origin) if reads else without_metadata(writable(origin))).mount
+    assert len(os.listdir(root)) == len(directories) + len(names)  # or each lookup asks whether the name exists
+
+    def heads():
+        return instance.metric("larder_dataset_store_requests_total", kind="head")
+    assert (root / directories[0]).is_dir()
+    before = heads()
+    assert all((root / name).is_dir() for name in directories)  # these lookups also ask ahead, for the names after them
+    for name in names:
+        assert (root / name).stat().st_size == 4 and (root / name).read_bytes() == b"data"
+    assert heads() - before == len(directories) - 1 + (len(names) if reads else 0)
+
+
+@pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
+def test_metadata_that_is_not_read_is_not_lost(instance, origin, mode):
+    document = writable(origin, mode)
+    root = instance.start(document).mount
+    for name in ("untouched", "edited", "renamed", "changed"):
+        (root / name).write_bytes(b"old")
+        (root / name).chmod(0o640)
+        os.chown(root / name, 12, 34)
+        os.utime(root / name, (0, 1000))
+    for name in ("link", "moved-link", "overwritten-link"):
+        (root / name).symlink_to("edited")
+
+    root = as_new_cluster(instance, without_metadata(document))
+    assert {attributes_of(path)[:3] for path in root.iterdir()} == {(stat.S_IFREG | 0o666, 0, 0)}
+    assert (root / "link").read_text() == "edited"
+    with pytest.raises(OSError, match="not supported"):
+        (root / "link").chmod(0o600)
+    (root / "edited").write_bytes(b"new")
+    (root / "overwritten-link").write_bytes(b"data")
+    (root / "renamed").rename(root / "renamed-2")
+    (root / "moved-link").rename(root / "moved-link-2")
+    (root / "changed").chmod(0o755)
+    (root / "new-link").symlink_to("changed")
+    flush(instance)
+    assert (root / "new-link").is_symlink() and (root / "changed").stat().st_mode == stat.S_IFREG | 0o755
+
+    instance.down()
+    root = instance.start(document).mount  # the same cluster, with the field removed
+    assert (root / "link").is_symlink() and attributes_of(root / "untouched")[:3] == (stat.S_IFREG | 0o640, 12, 34)
+    (root / "moved-link-2").rename(root / "moved-link-3")
+
+    root = as_new_cluster(instance, document)
+    assert [os.readlink(root / name) for name in ("link", "moved-link-3", "new-link")] == ["edited", "edited", "changed"]
+    assert not (root / "overwritten-link").is_symlink() and (root / "overwritten-link").read_bytes() == b"data"
+    assert attributes_of(root / "renamed-2") == (stat.S_IFREG | 0o640, 12, 34, 1000 * 10**9)
+    assert attributes_of(root / "edited")[:3] == (stat.S_IFREG | 0o640, 12, 34) and (root / "edited").stat().st_mtime > 1000
+    assert attributes_of(root / "changed")[:3] == (stat.S_IFREG | 0o755, 12, 34)
+
+
 def test_directories_without_markers_sort_as_their_contents_do(instance, origin):
     for step in (500, 1500):
         origin.put(f"checkpoint-{step}/rank-0/model", b"x")

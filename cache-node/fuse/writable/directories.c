@@ -56,9 +56,10 @@ static bool add_entry(struct rw_listing *l, const char *name, uint64_t inode, ui
 }
 
 /* A small object may turn out to be a symbolic link at its lookup. Programs trust a type, and call lstat if there is none. */
-static uint32_t listed_mode(const NsInode *n)
+static uint32_t listed_mode(const struct volume *v, const NsInode *n)
 {
-	return n->rights_unknown && !S_ISDIR(n->mode) && n->size && n->size <= NS_PATH_MAX ? 0 : n->mode;
+	return volume_needs_rights(v, n) && !S_ISDIR(n->mode) && n->size && n->size <= NS_PATH_MAX ? 0
+												   : n->mode;
 }
 
 static int add_page(struct rw_session *s, struct rw_listing *l, const NsReply *page)
@@ -76,7 +77,7 @@ static int add_page(struct rw_session *s, struct rw_listing *l, const NsReply *p
 		uint64_t hash = siphash24(s->shm.h->session, n->name, strlen(n->name));
 		ok = add_entry(l, n->name,
 			       n->id ? ns_file_id(n) : ns_derived_id(n->parent, n->name, n->object),
-			       listed_mode(n),
+			       listed_mode(s->volume, n),
 			       l->streams ? FIRST_STREAMED + (hash >> 3) : FIRST_HASHED + (hash >> 2));
 	}
 	l->more = volume_list_next(page, l->cursor);

@@ -138,7 +138,7 @@ int volume_lookup_with_rights(struct volume *v, uint64_t dir, const char *name, 
 	for (unsigned i = 0; i < DESCRIBE_ATTEMPTS && (!described || described == -ENOENT); i++) {
 		int r = volume_lookup(v, dir, name, ret);
 
-		if (r || !(*ret)->inode->rights_unknown)
+		if (r || !volume_needs_rights(v, (*ret)->inode))
 			return r;
 		described = rights_describe(v, (*ret)->inode);
 		*ret = ns_reply_free(*ret);

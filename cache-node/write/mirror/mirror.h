@@ -93,6 +93,8 @@ void rights_to_attributes(const NsInode *n, struct send_attributes *a);
 /* Has the namespace learn those of @n, and of the entries that are likely to be looked up next. After a success the caller
  * looks again, since the name may have changed or gone. -ENOENT: its object is gone. */
 MUST_CHECK int rights_describe(struct volume *v, const NsInode *n);
+/* -EOPNOTSUPP if @inode is shown as a file but stored as a symbolic link, which a new mode would destroy. May ask the store. */
+MUST_CHECK int rights_check_chmod(struct volume *v, uint64_t inode);
 
 /* Whether the store is known to list directories whose keys have all been deleted. */
 bool store_lists_empty_prefixes(struct volume *v);

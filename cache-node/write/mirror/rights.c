@@ -1,7 +1,7 @@
 /*
  * Keeps modes, owners, times and symbolic links in the metadata of objects, as s3fs does: `mode`, `uid`, `gid` and `mtime`
  * in decimal, and a link as an object with its target. Listings lack metadata, so a mount asks for it at the first lookup
- * of a name from the store.
+ * of a name from the store. With write.readPosixMetadata: false it does so only for directories, and files stay rights_unknown.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -57,6 +57,16 @@ void rights_to_attributes(const NsInode *n, struct send_attributes *a)
 }
 
 /* ---- from the store ---- */
+
+bool volume_needs_rights(const struct volume *v, const NsInode *n)
+{
+	return n->rights_unknown && !(S_ISREG(n->mode) && volume_spec(v)->write.skips_posix_metadata);
+}
+
+static bool may_be_link(const NsInode *n)
+{
+	return S_ISREG(n->mode) && n->whole && n->size && n->size <= NS_PATH_MAX;
+}
 
 struct batch {
 	struct volume *volume;
@@ -202,9 +212,12 @@ static int ask_store(struct question *q, struct source_description *d)
 	const char *class = d->attributes.field[SOURCE_STORAGE_CLASS];
 	q->answer.archived_ns = class && storage_class_is_offline(class) && n->whole && n->size &&
 				read_start(q, 1) == -EACCES;
-	return S_ISLNK(q->answer.mode) && S_ISREG(n->mode) && n->whole && n->size && n->size <= NS_PATH_MAX
-		       ? read_target(q)
-		       : 0;
+	if (!S_ISLNK(q->answer.mode))
+		return 0;
+	/* An entry that was changed as a file stays one. If it took the link's mode, its next rename would store it as a file. */
+	if (!n->imported_bytes)
+		q->answer.defaults |= NS_ATTR(MODE);
+	return may_be_link(n) ? read_target(q) : 0;
 }
 
 static void answer(struct question *q)
@@ -250,8 +263,8 @@ static void answer_ahead(struct work_item *work)
 	(void)pthread_cond_signal(&q->batch->done);
 }
 
-/* Asks for the entries of @page that need it, all at once. Returns their number. */
-static size_t ask_all(struct volume *v, const NsReply *page, struct question *questions)
+/* Asks for the inode @wanted and the other entries of @page that need it, all at once. Returns their number. */
+static size_t ask_all(struct volume *v, const NsReply *page, uint64_t wanted, struct question *questions)
 {
 	struct batch b = {.volume = v,
 			  .dir_path = page->path,
@@ -261,7 +274,8 @@ static size_t ask_all(struct volume *v, const NsReply *page, struct question *qu
 	size_t count = 0;
 
 	for (size_t i = 0; i < MIN(page->n_entries, (size_t)BATCH_MAX); i++)
-		if (page->entries[i]->rights_unknown)
+		if (page->entries[i]->id == wanted ? page->entries[i]->rights_unknown
+						   : volume_needs_rights(v, page->entries[i]))
 			questions[count++] = (struct question){.work.run = answer_ahead,
 							       .batch = &b,
 							       .caller = &ahead,
@@ -324,7 +338,7 @@ static int describe(struct volume *v, const NsInode *n, uint32_t count)
 			    (NsRequest){NS_REQUEST(LIST), .inode = n->parent, .path = from, .count = count,
 					.importing = true},
 			    &page);
-	size_t asked = r ? 0 : ask_all(v, page, questions);
+	size_t asked = r ? 0 : ask_all(v, page, n->id, questions);
 
 	for (size_t i = 0; i < asked; i++)
 		if (!questions[i].result)
@@ -349,6 +363,32 @@ int rights_describe_directory(struct volume *v, uint64_t dir)
 int rights_describe(struct volume *v, const NsInode *n)
 {
 	return describe(v, n, batch_size(v, n));
+}
+
+static int check_chmod_once(struct volume *v, uint64_t inode)
+{
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+
+	int r = mirror_lookup(v, NULL, inode, "", &found);
+	if (r || !found->inode->rights_unknown || !may_be_link(found->inode) ||
+	    !(found->inode->defaults & NS_ATTR(MODE)))
+		return r;
+	struct batch b = {.volume = v, .dir_path = ""};
+	struct question q = {.batch = &b, .entry = found->inode};
+
+	PROFILE_WAIT(WAIT_NAMES);
+	answer_caller(&q);
+	if (q.result)
+		return q.result == -ENOENT ? -ENOENT : report_failure(v, &q);
+	return S_ISLNK(q.answer.mode) ? -EOPNOTSUPP : 0;
+}
+
+int rights_check_chmod(struct volume *v, uint64_t inode)
+{
+	int r = volume_spec(v)->write.skips_posix_metadata ? check_chmod_once(v, inode) : 0;
+
+	return r == -ENOENT ? check_chmod_once(v, inode)
+			    : r; /* a pending rename may just have moved the object */
 }
 
 static int fetch_root(struct volume *v, bool required, NsInode *root)

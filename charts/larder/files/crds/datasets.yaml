@@ -685,6 +685,9 @@ spec:
                     exclusive:
                       description: Declares that nobody else writes to the source, so listings do not expire and Larder decides conditional writes.
                       type: boolean
+                    readPosixMetadata:
+                      description: "Read the mode, owner and link type of each file in an object store, at one HEAD request (default: true). If false, such files are regular files with the mode and owner of spec.access."
+                      type: boolean
                     metadataLimit:
                       description: Maximum bytes of metadata on the masters; a file takes about 600. It can only lower the built-in limit. It is an amount of bytes like 500Gi or 2G.
                       x-kubernetes-int-or-string: true
@@ -765,7 +768,7 @@ spec:
                       maximum: 4294967294
                       default: 0
                     mode:
-                      description: "Permissions in octal. Directories also get x wherever r is set. In a writable dataset, 0444 means 0666. It is an octal mode like \"0444\"."
+                      description: "Permissions in octal. Directories also get x wherever r is set. In a writable dataset or an overlay, 0444 lets every user write, as 0666 does. It is an octal mode like \"0444\"."
                       type: string
                       pattern: "^0*[1-7][0-7]{0,3}$"
                       maxLength: 5

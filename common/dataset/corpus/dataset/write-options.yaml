@@ -8,6 +8,7 @@ spec:
   write:
     mode: WriteBack
     exclusive: true
+    readPosixMetadata: false
     metadataLimit: 1Gi
     commitFiles: [_SUCCESS]
     encryption: aws:kms
