@@ -44,6 +44,23 @@ static const char **slot_of(struct access_key *key, const char *name)
 	return strcasecmp(name, "LARDER_DATASETS") == 0 ? &key->datasets : NULL;
 }
 
+/* Splits NAME=VALUE in place, and returns the name; NULL without an equals sign. */
+static const char *split_line(char *line, const char **ret_value)
+{
+	char *name = strsep(&line, "=");
+
+	if (!line)
+		return NULL;
+	*ret_value = trim(without_comment(line));
+	return trim(strncmp(name, "export ", 7) == 0 ? name + 7 : name);
+}
+
+/* For a name that is not ours: whether it is a setting of AWS clients. */
+static bool is_ignored(const char *name)
+{
+	return strncasecmp(name, "AWS_", 4) == 0 || strcmp(name, "region") == 0;
+}
+
 static bool is_started(const struct access_key *key)
 {
 	return key->id || key->secret || key->namespace_ || key->datasets;
@@ -114,14 +131,12 @@ static const char *parse_line(char *line, unsigned *number, struct access_key **
 	}
 	if (!line[0] || strchr("#;[", line[0]))
 		return NULL;
-	char *name = strsep(&line, "=");
-	if (!line)
+	const char *value = NULL, *name = split_line(line, &value);
+	if (!name)
 		return "expected NAME=VALUE";
-	name = trim(strncmp(name, "export ", 7) == 0 ? name + 7 : name);
-	const char *value = trim(without_comment(line)), **slot = slot_of(*key, name);
+	const char **slot = slot_of(*key, name);
 	if (!slot) /* a misspelt restriction must not give access to everything */
-		return strncasecmp(name, "AWS_", 4) == 0 || strcmp(name, "region") == 0 ? NULL
-											: "unknown name";
+		return is_ignored(name) ? NULL : "unknown name";
 	bool is_id = slot == &(*key)->id;
 	if ((is_id || slot == &(*key)->secret) && (!value[0] || strlen(value) > ACCESS_KEY_MAX))
 		return "the value must have 1 to 128 characters";
@@ -229,6 +244,90 @@ int access_keys_parse_unchanged(char *text, const struct access_key *known, size
 		if (kept[i].id)
 			kept[(*ret_count)++] = kept[i];
 	*ret = kept;
+	return 0;
+}
+
+/* The keys of an invalid file. An entry without a secret is an id that a skipped section mentions. */
+struct salvage {
+	struct access_key *keys;
+	size_t count;
+	bool has_stray_line; /* that may have been meant to restrict a key of another section */
+};
+
+/* Notes the ids of a skipped section, also under a misspelt name. Returns whether it has a possible restriction above its
+ * id, or more of them than one key needs. */
+static bool survey_section(struct salvage *s, char *section)
+{
+	unsigned namespaces = 0, datasets = 0, unknown = 0;
+	bool has_id = false, is_above_id = false;
+	struct access_key key = {0};
+
+	while (section) {
+		char *line = trim(strsep(&section, "\n"));
+		if (!line[0] || strchr("#;[", line[0]))
+			continue;
+		const char *value = NULL, *name = split_line(line, &value);
+		const char **slot = name ? slot_of(&key, name) : NULL;
+		if (name && (!slot || slot == &key.id))
+			s->keys[s->count++] = (struct access_key){.id = value};
+		has_id |= slot == &key.id;
+		namespaces += slot == &key.namespace_;
+		datasets += slot == &key.datasets;
+		unknown += !slot && !(name && is_ignored(name));
+		is_above_id |= !has_id && namespaces + datasets + unknown;
+	}
+	return is_above_id || MAX(namespaces, datasets) + unknown > 1;
+}
+
+/* @scratch has room for a copy of @section, since parsing destroys it. */
+static int salvage_section(struct salvage *s, char *section, char *scratch)
+{
+	struct access_key *keys = NULL;
+	size_t count = 0, size = strlen(section) + 1;
+
+	memcpy(scratch, section, size);
+	int r = access_keys_parse(section, &keys, &count, NULL);
+	if (r == -EINVAL) {
+		memcpy(section, scratch, size);
+		s->has_stray_line |= survey_section(s, section);
+		return 0;
+	}
+	/* If a [section] line was lost, the upper key may have got a grant of the lower one. */
+	for (size_t i = 0; keys && i < count; i++)
+		s->keys[s->count++] = count == 1 ? keys[i] : (struct access_key){.id = keys[i].id};
+	(void)mem_free(keys);
+	return r;
+}
+
+int access_keys_parse_intact(char *text, struct access_key **ret, size_t *ret_count)
+{
+	size_t size = strlen(text) + 1, assignments = 0;
+
+	for (const char *p = text; *p; p++)
+		assignments += *p == '=';
+	CLEANUP(mem_free) void *memory = mem_calloc(assignments + 1, sizeof **ret);
+	CLEANUP(free_str) char *scratch = mem_alloc(size);
+	struct salvage s = {.keys = memory};
+	int r = 0;
+
+	if (!memory || !scratch)
+		return -ENOMEM;
+	while (!r && text)
+		r = salvage_section(&s, next_section(&text), scratch);
+	explicit_bzero(scratch, size);
+	if (r)
+		return r;
+	qsort(s.keys, s.count, sizeof *s.keys, access_key_compare);
+	*ret_count = 0;
+	for (size_t i = 0, end; i < s.count; i = end) {
+		const struct access_key key = s.keys[i];
+		for (end = i + 1; end < s.count && access_key_compare(&key, &s.keys[end]) == 0;)
+			end++;
+		/* A key with one restriction only loses rights if it misses the other. */
+		if (end == i + 1 && key.secret && (key.namespace_ || key.datasets || !s.has_stray_line))
+			s.keys[(*ret_count)++] = key;
+	}
+	*ret = TAKE(memory);
 	return 0;
 }
 

@@ -33,6 +33,10 @@ MUST_CHECK int access_keys_parse(char *text, struct access_key **ret, size_t *re
 MUST_CHECK int access_keys_parse_unchanged(char *text, const struct access_key *known, size_t known_count,
 					   struct access_key **ret, size_t *ret_count);
 
+/* The same if no keys are known: those that are alone in a valid [section], and whose id no other section has. Unrestricted keys
+ * are left out if an invalid section has a line that may be their restriction. */
+MUST_CHECK int access_keys_parse_intact(char *text, struct access_key **ret, size_t *ret_count);
+
 /* Whether @key may read the dataset "namespace/name". A key with neither a namespace nor datasets may read all. */
 bool access_key_allows(const struct access_key *key, const char *dataset);
 

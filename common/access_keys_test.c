@@ -88,10 +88,63 @@ static void a_mistake_keeps_only_unchanged_keys(void **state)
 	mem_free(keys);
 }
 
+#define ADMIN "[a]\n" KEY("a")
+#define TEAM  "[t]\n" KEY("t") NAMESPACE
+#define TYPO  "LARDER_DATASET=default/data\n"
+
+static void a_mistake_at_startup_widens_no_rights(void **state)
+{
+	/* The file, and the ids that work. */
+	static const char *const files[][2] = {
+		/* Mistakes that stay within their section */
+		{ADMIN TEAM "[b]\n" KEY("b") TYPO, "at"},
+		{"[b]\n" KEY("b") TYPO TEAM ADMIN, "at"},
+		{KEY("a") "[b]\n" KEY("b") "LARDER_DATASETS default/data\n", "a"},
+		{ADMIN "[b]\n" KEY("b") NAMESPACE "region=x\nLARDER_DATASETS=data\n" TEAM, "at"},
+		{ADMIN "[b]\nAWS_ACCESS_KEY_ID=b\n" TEAM, "at"},
+		{KEY("a") KEY("b") TYPO, ""},
+		/* Lost and damaged section lines */
+		{ADMIN DATASETS KEY("b") TEAM, "t"},
+		{ADMIN "b]\n" KEY("b") DATASETS TEAM, "t"},
+		{TEAM DATASETS KEY("c") NAMESPACE ADMIN "[b]\n" KEY("b") TYPO, "a"},
+		/* A restriction in the wrong section */
+		{ADMIN "[b]\n" DATASETS TEAM, "t"},
+		{ADMIN "[b]\n" TYPO KEY("b") TEAM, "t"},
+		{ADMIN "[b]\n" DATASETS KEY("b") DATASETS TEAM, "t"},
+		{"[b]\n" KEY("b") DATASETS DATASETS ADMIN TEAM, "t"},
+		{"[b]\n" KEY("b") DATASETS TYPO ADMIN TEAM, "t"},
+		{DATASETS ADMIN TEAM, "t"},
+		/* An id in several sections */
+		{ADMIN ADMIN NAMESPACE TEAM, "t"},
+		{ADMIN ADMIN ADMIN TEAM, "t"},
+		{ADMIN TEAM ADMIN TYPO, "t"},
+		{ADMIN TEAM "[b]\n" KEY("b") KEY("t"), "a"},
+		{TEAM "[t]\nexport AWS_ACCES_KEY_ID = 't' # new\nAWS_SECRET_ACCESS_KEY=s\n" ADMIN, "a"},
+	};
+
+	for (size_t i = 0; i < LENGTH(files); i++) {
+		CLEANUP(free_str) char *whole = mem_strdup(files[i][0]);
+		CLEANUP(free_str) char *text = mem_strdup(files[i][0]);
+		struct access_key *keys = NULL;
+		char ids[8] = "";
+		size_t count = 0;
+		assert_int_equal(access_keys_parse(whole, &keys, &count, NULL), -EINVAL);
+		assert_int_equal(access_keys_parse_intact(text, &keys, &count), 0);
+		for (size_t k = 0; k < count; k++) {
+			ids[k] = keys[k].id[0];
+			assert_int_equal(access_key_allows(&keys[k], "default/data"), ids[k] == 'a');
+		}
+		if (strcmp(ids, files[i][1]) != 0)
+			fail_msg("the keys \"%s\" work in:\n%s", ids, files[i][0]);
+		mem_free(keys);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {cmocka_unit_test(ambiguous_and_malformed_restrictions_are_refused),
 					   cmocka_unit_test(a_mistake_keeps_only_unchanged_keys),
+					   cmocka_unit_test(a_mistake_at_startup_widens_no_rights),
 					   cmocka_unit_test(clear_restrictions_belong_to_their_key)};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -39,8 +39,8 @@ static struct key_set *key_set_unref(struct key_set *s)
 }
 DEFINE_CLEANUP(struct key_set *, key_set_unref)
 
-/* Fills @s from its text. After a mistake it has what remains of @before, which may be NULL. */
-static void parse_keys(struct key_set *s, const struct key_set *before)
+/* Fills @s from its text. After a mistake it has what remains of the gateway's keys, or at startup the intact sections. */
+static void parse_keys(struct key_set *s, const struct gateway *g)
 {
 	CLEANUP(text_wipe) char *original = mem_strdup(s->text);
 	int r = access_keys_parse(s->text, &s->keys, &s->count, &s->mistake);
@@ -48,17 +48,23 @@ static void parse_keys(struct key_set *s, const struct key_set *before)
 	if (!r)
 		return;
 	s->count = 0;
-	if (r == -EINVAL && before && original) {
-		memcpy(s->text, original, strlen(original) + 1);
-		(void)!access_keys_parse_unchanged(s->text, before->keys, before->count, &s->keys, &s->count);
-	}
+	if (r != -EINVAL || !original)
+		return;
+	memcpy(s->text, original, strlen(original) + 1);
+	if (g->keys)
+		(void)!access_keys_parse_unchanged(s->text, g->keys->keys, g->keys->count, &s->keys,
+						   &s->count);
+	else if (!g->has_had_keys)
+		(void)!access_keys_parse_intact(s->text, &s->keys, &s->count);
 }
 
 static int report_mistake(const struct gateway *g, const struct key_set *s, struct err *err)
 {
-	return s->mistake.code
-		       ? err_set(err, s->mistake.code, "S3 key file %s: %s", g->config.keys, s->mistake.text)
-		       : 0;
+	if (!s->mistake.code)
+		return 0;
+	return err_set(err, s->mistake.code,
+		       "S3 key file %s: %s; until that is fixed, the gateway accepts %s%zu of its keys",
+		       g->config.keys, s->mistake.text, s->count ? "only " : "", s->count);
 }
 
 int identity_reload(struct gateway *g, struct err *err)
@@ -75,12 +81,13 @@ int identity_reload(struct gateway *g, struct err *err)
 		s->hash = hash256_of(s->text, s->text_len);
 		if (g->keys && hash256_compare(&s->hash, &g->keys->hash) == 0)
 			return report_mistake(g, g->keys, err);
-		parse_keys(s, g->keys);
+		parse_keys(s, g);
 	}
 	r = report_mistake(g, s, err);
 	LOCK_GUARD(&g->lock);
 	(void)key_set_unref(g->keys);
 	g->keys = r && !s->count ? NULL : TAKE(s);
+	g->has_had_keys |= g->keys != NULL;
 	return r;
 }
 

@@ -37,6 +37,7 @@ struct gateway {
 
 	pthread_mutex_t lock; /* guards the fields below; a leaf */
 	struct key_set *keys;
+	bool has_had_keys;          /* since it started */
 	struct hash256 signing_key; /* of temporary keys */
 	bool has_signing_key;
 	struct list threads; /* of datasets that had a request lately */
@@ -222,7 +223,7 @@ enum s3_code attributes_get(struct exchange *x, const struct object *o);
 enum s3_code multipart_list_parts(struct exchange *x);
 enum s3_code multipart_list_uploads(struct exchange *x);
 
-/* identity.c: reads the key file if it changed. After an error no key is valid. 0 or -errno with a message.  */
+/* identity.c: reads the key file if it changed. 0, or -errno with a message; some keys may still be valid. */
 MUST_CHECK int identity_reload(struct gateway *g, struct err *err);
 
 /* Verifies the signature and sets exchange.key; identity_release() follows in either case. */

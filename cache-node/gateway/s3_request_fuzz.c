@@ -133,12 +133,26 @@ static void read_body(const struct request *r, char *body)
 	payload_done(&p);
 }
 
+static void read_intact_keys(const char *text)
+{
+	CLEANUP(free_str) char *copy = mem_strdup(text);
+	struct access_key *keys = NULL;
+	size_t count = 0;
+
+	if (!copy || access_keys_parse_intact(copy, &keys, &count) != 0)
+		return;
+	for (size_t i = 0; i < count; i++)
+		CHECK(keys[i].secret && (!i || access_key_compare(&keys[i - 1], &keys[i]) < 0));
+	(void)mem_free(keys);
+}
+
 static void read_keys(const char *text)
 {
 	CLEANUP(free_str) char *copy = mem_strdup(text);
 	struct access_key *keys = NULL;
 	size_t count = 0;
 
+	read_intact_keys(text);
 	if (!copy || access_keys_parse(copy, &keys, &count, NULL) != 0)
 		return;
 	for (size_t i = 0; i < count; i++) {

@@ -101,6 +101,28 @@ def test_a_mistake_in_one_section_leaves_the_other_keys(instance):
     assert error_of(client(instance.endpoint, ("new", "s")).list_buckets) == "InvalidAccessKeyId"
 
 
+def test_a_worker_that_starts_with_a_mistake_accepts_the_intact_sections(instance):
+    s3 = serve(instance, SCRATCH)
+    section = "[{0}]\nAWS_ACCESS_KEY_ID={0}\nAWS_SECRET_ACCESS_KEY=s\n{1}=a/b\n".format
+    intact = KEY_FILE + section("team", "LARDER_DATASETS")
+    instance.keys.write_text(intact + section("new", "LARDER_DATASET"))
+    wait_for("the problem", lambda: "accepts only 1 of its keys" in problems(instance))
+    instance.kill_worker()
+    wait_for("the log message", lambda: "line 10: unknown name; until that is fixed, the gateway accepts only 2" in instance.output())
+    team, new = (client(instance.endpoint, (name, "s")) for name in ("team", "new"))
+    wait_for("the list of Datasets", lambda: error_of(s3.list_buckets) is None)
+    assert s3.list_buckets()["Buckets"] and not team.list_buckets()["Buckets"]
+    assert error_of(new.list_buckets) == "InvalidAccessKeyId"
+    instance.keys.write_text(intact + section("new", "LARDER_DATASETS"))
+    wait_for("the corrected key", lambda: error_of(new.list_buckets) is None)
+
+
+def test_up_refuses_a_mistake_in_one_section(instance, folder):
+    (folder / "keys").write_text(KEY_FILE + "[new]\nLARDER_DATASET=a/b\n")
+    done = instance.try_up(SCRATCH, ["--s3", f"127.0.0.1:{free_port()}", "--s3-keys", folder / "keys"])
+    assert done.returncode != 0 and "line 4: unknown name" in done.stderr
+
+
 def test_another_expected_owner_is_denied(instance):
     s3, where, account = serve(instance, SCRATCH), {"Bucket": "data", "Key": "k"}, "111122223333"
     s3.put_object(**where, Body=b"kept", ExpectedBucketOwner=s3.list_buckets()["Owner"]["ID"])
