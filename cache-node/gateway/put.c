@@ -42,9 +42,9 @@ enum s3_code put_open(struct exchange *x)
 
 	if (m->draft.file)
 		return S3_OK;
-	return writes_marker(x)
-		       ? marker_has_data(x)
-		       : exchange_error(x, tree_draft_open(x->bucket.tree, put_is_part(m), &m->draft));
+	return writes_marker(x) ? marker_has_data(x)
+				: exchange_error(x, tree_draft_open(x->bucket.tree, x->bucket.key,
+								    put_is_part(m), &m->draft));
 }
 
 enum s3_code put_append(struct exchange *x, size_t len)

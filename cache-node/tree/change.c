@@ -42,7 +42,7 @@ bool tree_is_stored(const struct tree_attr *a)
 
 /* ---- drafts ---- */
 
-int tree_draft_open(struct file_tree *t, bool is_part, struct tree_draft *ret)
+int tree_draft_open(struct file_tree *t, const char *key, bool is_part, struct tree_draft *ret)
 {
 	NsInode attributes = {NS_INIT(inode), .mode = S_IFREG, .defaults = DEFAULT_OWNER_AND_MODE};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -51,6 +51,7 @@ int tree_draft_open(struct file_tree *t, bool is_part, struct tree_draft *ret)
 	if (r)
 		return r;
 	ret->inode = reply->inode->id;
+	volume_file_note_path(ret->file, key);
 	if (is_part)
 		volume_file_make_durable(ret->file);
 	return 0;

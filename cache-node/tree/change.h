@@ -27,8 +27,8 @@ struct tree_draft {
 	uint64_t inode;
 };
 
-/* Creates an empty draft. One that @is_part of a multipart upload gets synced copies in every write mode. */
-MUST_CHECK int tree_draft_open(struct file_tree *t, bool is_part, struct tree_draft *ret);
+/* Creates an empty draft for @key. One that @is_part of a multipart upload gets synced copies in every write mode. */
+MUST_CHECK int tree_draft_open(struct file_tree *t, const char *key, bool is_part, struct tree_draft *ret);
 
 /* Writes at most VFS_READ_MAX bytes. */
 MUST_CHECK int tree_draft_write(struct tree_draft *d, uint64_t offset, const uint8_t *bytes, uint32_t len);

@@ -162,6 +162,8 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 		r = file_note_mode(v, (*ret)->inode);
 	if (r)
 		return r;
+	if (q.op == NS_OP(RENAME))
+		file_note_rename(v, *ret);
 	bool awaits_store = q.urgent && !in_store, undone = false;
 	struct volume_file *unlinked = file_note_unlink(v, (*ret)->lease, awaits_store);
 

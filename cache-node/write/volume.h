@@ -256,6 +256,9 @@ MUST_CHECK struct volume_file *volume_adopt(struct volume *v, uint64_t inode, bo
 /* The last writer commits what is left and returns the lease; only volume_sync() reports errors. */
 void volume_close(struct volume_file *f, bool write);
 
+/* Sets the path under which the file's later writes are listed if they become orphans. */
+void volume_file_note_path(struct volume_file *f, const char *path);
+
 /* Before the first write: the file is acknowledged without an upload, so it gets synced copies even in WriteThrough. */
 void volume_file_make_durable(struct volume_file *f);
 

@@ -76,6 +76,7 @@ static void print_orphan(struct pending *p, const Larder__V1__Orphan *orphan)
 {
 	print_row(p, "orphaned", "-", orphan->bytes, orphan->written_ns);
 	term_line(stdout, "--orphan %s", orphan->id);
+	print_path("    written as ", orphan->written_as, "\n");
 }
 
 static void print_page(struct pending *p, const Larder__V1__PendingReply *page)

@@ -8,7 +8,7 @@ import requests
 
 from harness import free_port, s3_dataset, wait_for
 from test_gateway import KEY_FILE, client, error_of, get, serve
-from writable import writable
+from writable import blobs, writable
 
 SCRATCH = json.dumps({"apiVersion": "larder.dev/v1alpha1", "kind": "Dataset", "metadata": {"name": "data"},
                       "spec": {"write": {"mode": "Scratch", "replicas": 1}}})
@@ -121,6 +121,12 @@ def test_up_refuses_a_mistake_in_one_section(instance, folder):
     (folder / "keys").write_text(KEY_FILE + "[new]\nLARDER_DATASET=a/b\n")
     done = instance.try_up(SCRATCH, ["--s3", f"127.0.0.1:{free_port()}", "--s3-keys", folder / "keys"])
     assert done.returncode != 0 and "line 4: unknown name" in done.stderr
+
+
+def test_staged_data_is_labeled_with_its_key(instance):
+    serve(instance, SCRATCH).put_object(Bucket="data", Key="a/b", Body=b"data")
+    blob, = blobs(instance)
+    assert b"default/data:/a/b\0" in blob.read_bytes()
 
 
 def test_another_expected_owner_is_denied(instance):

@@ -10,7 +10,7 @@ import zipfile
 import pytest
 
 from harness import wait_for
-from writable import Cluster, differences, files_of, flush, writable
+from writable import Cluster, blobs, differences, files_of, flush, writable
 
 SEED = int(os.environ.get("SEED", "63"))
 GIT = ["git", "-c", "user.name=test", "-c", "user.email=test@example.invalid", "-c", "safe.directory=*"]
@@ -87,6 +87,16 @@ def test_tar_git_and_rsync_are_seen_at_once_and_stored(make_cluster, folder):
     flush(reader)
     for name in commands:
         assert differences(source / "package", c.bucket / name / "package") == ["link"]  # an object there
+
+
+def test_the_log_gives_replicas_the_paths_of_small_files(make_cluster):
+    c = make_cluster()
+    c.origin.fault(match="PUT ", status=503)
+    with start_writer(c.nodes[0].mount) as writer:
+        await_files(writer, 100)
+        writer.communicate()
+    assert any(b"default/data:/1/" in blob.read_bytes() for blob in blobs(c.nodes[1]))
+    c.origin.heal()
 
 
 @pytest.mark.slow

@@ -319,6 +319,44 @@ def test_after_a_restore_the_store_wins_and_newer_staged_data_is_kept(instance, 
     assert not pending(instance)
 
 
+@pytest.mark.parametrize("mode", ["WriteBack", "Scratch"])
+def test_orphans_show_the_paths_that_were_written(instance, origin, folder, mode):
+    document = writable(origin) if mode == "WriteBack" else SCRATCH + "  write: {mode: Scratch, replicas: 1}\n"
+    root = instance.start(document).mount
+    (root / "a/b").mkdir(parents=True)
+    (root / "a/b/edited").write_bytes(b"old")
+    if mode == "WriteBack":
+        flush(instance)
+        wait_for("the staged data to be freed", lambda: not blobs(instance))
+    instance.cli("master", "backup", folder / "backup", check=0)
+    origin.fault(match="PUT ", status=503)
+    names = ["top", "a/b/new", "a/b/edited", "a/\x1b[2J\n", *(f"burst/d/{i}" for i in range(60))]
+    for name in names:
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(name)
+    deep = "/".join(["d" * 200] * 12) if mode == "Scratch" else "d"
+    (root / deep).mkdir(parents=True)
+    (root / deep / "file").write_text("deep")
+    with open(root / "a/first", "wb", buffering=0) as f:
+        f.write(b"a/")
+        (root / "a/first").rename(root / "a/renamed")
+        f.write(b"renamed")
+    instance.down("--force")
+    instance.up_process.wait(60)
+    restore_masters(instance, folder / "backup")
+    origin.heal()
+    instance.log.close()
+    instance.start(document)
+
+    orphans = wait_for("the orphans", lambda: pending(instance), 60, lambda found: len(found) == len(names) + 2)
+    found = {orphan["written_as"]: name for name, orphan in orphans.items()}
+    shortened = "..." + f"{deep}/file"[-2030:] if mode == "Scratch" else "d/file"
+    assert set(found) == {f"default/data:/{name}" for name in [*names, "a/renamed", shortened]}
+    assert instance.cli("pending", "--orphan", found["default/data:/a/b/new"], "--save", "-", check=0).stdout == "a/b/new"
+    text = instance.cli("pending", check=0).stdout
+    assert f"--orphan {found['default/data:/top']}\n    written as default/data:/top\n" in text and "\x1b" not in text
+
+
 def test_written_data_follows_a_change_of_the_disk(instance, folder):
     data, scratch = random_bytes(MIB, 1), SCRATCH + "  write: {mode: Scratch, replicas: 1}\n"
     (instance.start(scratch).mount / "only").write_bytes(data)

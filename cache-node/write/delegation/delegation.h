@@ -20,9 +20,13 @@ int64_t delegation_lease_end(struct volume *v, uint64_t id, const NsReply *reply
 /* Whether the current delegation has issued @lease. */
 bool delegation_has_lease(struct volume *v, uint64_t lease);
 
+/* A reply with the inode @id from the current delegation, which may be outdated; else NULL. The caller frees it. */
+MUST_CHECK NsReply *delegation_inode(struct volume *v, uint64_t id);
+
 /* Answers a COMMIT with one small, sealed blob of @data that has no holders yet, and makes both durable with one flush.
  * Without a reply, *ret_recorded says whether the masters will get it all the same, with the copies that could be made. */
-MUST_CHECK NsReply *delegation_commit(struct volume *v, NsRequest q, void *data, bool *ret_recorded);
+MUST_CHECK NsReply *delegation_commit(struct volume *v, NsRequest q, void *data, const char *label,
+				      bool *ret_recorded);
 
 /* Waits until the creation and the attributes of the file @id are durable, or with 0 those of all files. */
 MUST_CHECK int delegation_sync(struct volume *v, uint64_t id);

@@ -234,11 +234,12 @@ bool delegation_has_lease(struct volume *v, uint64_t lease)
 	return v->delegations->current && owns_lease(v->delegations->current, lease);
 }
 
-NsReply *delegation_commit(struct volume *v, NsRequest q, void *data, bool *ret_recorded)
+NsReply *delegation_commit(struct volume *v, NsRequest q, void *data, const char *label, bool *ret_recorded)
 {
 	CLEANUP(delegation_unref) struct delegation *d = current_of(v);
 	NsBlob held = *q.blobs[0];
-	const NsLogRecord entry = {NS_INIT(log_record), .blob = q.blobs[0], .data = {held.size, data}};
+	const NsLogRecord entry = {NS_INIT(log_record), .blob = q.blobs[0], .data = {held.size, data},
+				   .label = ns_text(label)};
 
 	*ret_recorded = false;
 	if (!d || !owns_lease(d, q.lease) || d->logs.count < volume_spec(v)->write.replicas)
@@ -284,6 +285,16 @@ static NsReply *query(struct delegation *d, const NsRequest *q)
 {
 	LOCK_GUARD(&d->volume->delegations->lock);
 	return is_open(d) ? delegated_tree_query(d->tree, q) : NULL;
+}
+
+NsReply *delegation_inode(struct volume *v, uint64_t id)
+{
+	const NsRequest q = {NS_REQUEST(LOOKUP), .inode = id};
+
+	LOCK_GUARD(&v->delegations->lock);
+	struct delegation *d = v->delegations->current;
+
+	return d && d->tree && delegated_tree_has(d->tree, id) ? delegated_tree_query(d->tree, &q) : NULL;
 }
 
 static bool may_apply(struct delegation *d, const NsRequest *q)

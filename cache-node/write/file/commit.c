@@ -133,16 +133,17 @@ static void finish_commit(struct volume_file *f, enum commit_reason reason)
 static bool commit_to_log(struct volume_file *f, NsRequest q, NsReply **ret)
 {
 	struct staged *b = f->active;
+	struct blob_label label;
 	bool recorded;
 
 	if (!b || f->blob_count != 1 || !f->overlay.count || b->writer.header.size > BLOB_BLOCK_BYTES ||
 	    file_state(f).data != DATA_DIRTY || !delegation_has_lease(f->volume, f->lease))
 		return false;
 	CLEANUP(mem_free) void *data = mem_alloc(b->writer.header.size);
-	if (!data || blob_read_back(&b->writer, data) != 0 || staged_seal(b) != 0)
+	if (!data || blob_read_back(&b->writer, data) != 0 || staged_seal(b, &label) != 0)
 		return false;
 	q.blobs[q.n_blobs++] = &b->message;
-	*ret = delegation_commit(f->volume, q, data, &recorded);
+	*ret = delegation_commit(f->volume, q, data, label.text, &recorded);
 	if (recorded)
 		f->active = NULL;
 	if (recorded && !*ret)

@@ -42,6 +42,11 @@ void file_finish_unlink(struct volume_file *f, bool was_undone);
 /* The temporary file has got a name. */
 MUST_CHECK int file_note_link(struct volume_file *f);
 
+/* ---- label.c ---- */
+
+/* Follows the reply to a RENAME, if it is about a file that is being written here. */
+void file_note_rename(struct volume *v, const NsReply *reply);
+
 /* ---- attributes.c ---- */
 
 /* Commits the writes of the file @id, if it is open here. */

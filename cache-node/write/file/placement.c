@@ -76,25 +76,26 @@ static int hold_and_replicate(struct staged *b, size_t wanted)
 }
 
 /* The log pays only for a series of small blobs, since its segment has to be made first. */
-static bool hold_in_logs(struct staged *b)
+static bool hold_in_logs(struct staged *b, const struct blob_label *label)
 {
 	struct volume *v = b->file->volume;
 
 	if (v->format < 3 || b->holders.count || b->message.size > BLOB_BLOCK_BYTES ||
 	    write_burst_add(&v->files->small_blobs) <= v->all->config.burst_files)
 		return false;
-	b->is_local = write_log_blob(v, &b->message, &b->holders) == 0;
+	b->is_local = write_log_blob(v, &b->message, label->text, &b->holders) == 0;
 	return b->is_local;
 }
 
-int staged_seal(struct staged *b)
+int staged_seal(struct staged *b, struct blob_label *ret_label)
 {
 	struct volume *v = b->file->volume;
 	const struct blob_header *h = &b->writer.header;
 
 	b->message =
 		(NsBlob){NS_INIT(blob), .lease = h->id.lease, .sequence = h->id.sequence, .size = h->size};
-	int r = b->writer.fd >= 0 ? blob_seal(&b->writer) : 0;
+	file_label(b->file, ret_label);
+	int r = b->writer.fd >= 0 ? blob_seal_labeled(&b->writer, ret_label->text) : 0;
 	return !r || r == -ENOSPC ? r : volume_fail(v, "cannot sync written data", err_text(r));
 }
 
@@ -102,7 +103,8 @@ int staged_make_durable(struct staged *b)
 {
 	struct volume *v = b->file->volume;
 	size_t wanted = volume_spec(v)->write.replicas;
-	int r = staged_seal(b);
+	struct blob_label label;
+	int r = staged_seal(b, &label);
 
 	/* Other nodes keep a blob only if the masters will hear of its lease, whatever happens to this node. */
 	if (!r && wanted > 1)
@@ -120,7 +122,7 @@ int staged_make_durable(struct staged *b)
 	if (pool.has_self && pool.others >= wanted && volume_is_nearly_full(v) &&
 	    replicas_spread(v, &b->message, wanted, SPREAD_COPIES, &b->holders) == 0)
 		return 0;
-	if (pool.has_self && hold_in_logs(b))
+	if (pool.has_self && hold_in_logs(b, &label))
 		return 0;
 	bool stays = pool.has_self || (pool.others < wanted && !can_wait_for_upload(v));
 	return stays && !b->is_local ? hold_and_replicate(b, wanted) : replicate(b, wanted);

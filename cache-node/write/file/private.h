@@ -133,6 +133,7 @@ struct volume_file {
 	pthread_mutex_t lock; /* guards the rest; those after `content` are changed under both locks */
 	pthread_cond_t idle;
 	unsigned syncing; /* blobs */
+	char *path;       /* owned; only for the labels of blobs. NULL: not known */
 	struct content *content;
 	struct extents overlay;
 	size_t overlay_capacity;
@@ -239,10 +240,15 @@ MUST_CHECK int journals_open(struct volume *v);
 uint64_t journals_slot_inode(struct volume *v, unsigned index);
 uint64_t file_journal_inode(const char *name); /* 0 if that is no journal's name */
 
+/* ---- label.c ---- */
+
+/* "NAMESPACE/NAME:/PATH", from what this node has in memory. It sends no request. Takes `lock`. */
+void file_label(struct volume_file *f, struct blob_label *ret);
+
 /* ---- placement.c ---- */
 
-/* Ends the appends to @b, and sets its message. */
-MUST_CHECK int staged_seal(struct staged *b);
+/* Ends the appends to @b, and sets its message and label. */
+MUST_CHECK int staged_seal(struct staged *b, struct blob_label *ret_label);
 /* Seals @b, and has it synced on as many nodes as the dataset asks for, or as there are. */
 MUST_CHECK int staged_make_durable(struct staged *b);
 

@@ -16,6 +16,8 @@ struct content *file_content(struct volume_file *f)
 
 void file_set_content(struct volume_file *f, struct content *c)
 {
+	if (f->writers && *c->reply->path)
+		volume_file_note_path(f, c->reply->path);
 	(void)pthread_mutex_lock(&f->lock);
 	struct content *old = f->content;
 	if (old && old->reply->totals->clock_ns > c->reply->totals->clock_ns)

@@ -55,6 +55,7 @@ static void file_free(struct volume_file *f)
 	(void)mem_free(f->overlay.items);
 	(void)mem_free(f->holders);
 	(void)mem_free(f->usage);
+	(void)mem_free(f->path);
 	(void)mem_free(f);
 }
 

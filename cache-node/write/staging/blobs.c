@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdatomic.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -426,6 +427,33 @@ static bool read_header(int fd, struct blob_id id, struct blob_header *h)
 	       h->size <= BLOB_BYTES_MAX;
 }
 
+/* The start of a blob's file. */
+struct labeled_header {
+	struct blob_header header;
+	uint32_t checksum, len;
+	char label[BLOB_DATA_OFFSET - sizeof(struct blob_header) - 2 * sizeof(uint32_t)];
+};
+_Static_assert(sizeof(struct labeled_header) == BLOB_DATA_OFFSET, "the data follows it");
+
+/* It continues the header's checksum, so that a label is valid only for its own blob. */
+static uint32_t label_checksum(const struct labeled_header *h)
+{
+	return crc32c(h->header.checksum, (const uint8_t *)h + offsetof(struct labeled_header, len),
+		      sizeof h->len + h->len);
+}
+
+/* Returns how many bytes of @ret are in use. It sets no others. */
+static size_t encode_header(const struct blob_header *header, const char *label, struct labeled_header *ret)
+{
+	ret->header = *header;
+	if (!*label)
+		return sizeof *header;
+	ret->len = (uint32_t)strnlen(label, BLOB_LABEL_MAX);
+	memcpy(ret->label, label, ret->len);
+	ret->checksum = label_checksum(ret);
+	return offsetof(struct labeled_header, label) + ret->len;
+}
+
 int blob_resume(struct blob_writer *w, struct staging *s, struct blob_id id)
 {
 	uint8_t block[BLOB_BLOCK_BYTES];
@@ -495,12 +523,18 @@ int blob_append_summed(struct blob_writer *w, const uint8_t *bytes, uint32_t len
 
 int blob_seal(struct blob_writer *w)
 {
+	return blob_seal_labeled(w, "");
+}
+
+int blob_seal_labeled(struct blob_writer *w, const char *label)
+{
+	struct labeled_header first;
 	const struct blob_name name = blob_name_of(w->header.id);
 	struct staging *s = w->staging;
 	int dir_fd = staging_place_fd(s, w->place);
 
 	w->header.checksum = checksum_of(&w->header);
-	int r = fd_pwrite_full(w->fd, &w->header, sizeof w->header, 0);
+	int r = fd_pwrite_full(w->fd, &first, encode_header(&w->header, label, &first), 0);
 	if (r)
 		return r;
 	if (strcmp(w->name, name.text) != 0) {
@@ -551,13 +585,13 @@ void blob_drop_pages(const struct staging *s, struct blob_id id)
 	(void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
 }
 
-static int write_whole(struct blob_writer *w, const uint8_t *bytes)
+static int write_whole(struct blob_writer *w, const uint8_t *bytes, const char *label)
 {
-	uint8_t first[BLOB_DATA_OFFSET] = {0};
+	struct labeled_header first = {0};
 
-	memcpy(first, &w->header, sizeof w->header);
+	(void)encode_header(&w->header, label, &first);
 	ssize_t n = writev(
-		w->fd, (struct iovec[]){{first, sizeof first}, {(void *)(uintptr_t)bytes, w->header.size}},
+		w->fd, (struct iovec[]){{&first, sizeof first}, {(void *)(uintptr_t)bytes, w->header.size}},
 		2);
 	int r = n < 0 ? -errno : (uint64_t)n < DATA_AT + w->header.size ? -ENOSPC : 0;
 	staging_charge(w->staging, w->place, n < 0 ? 0 : disk_bytes((uint64_t)n));
@@ -566,7 +600,8 @@ static int write_whole(struct blob_writer *w, const uint8_t *bytes)
 }
 
 /* An existing file is overwritten in place: whatever is intact in it gets the same bytes, so it stays as durable as it was. */
-int blob_put(struct staging *s, struct blob_id id, const uint8_t *bytes, uint32_t len, bool replaces)
+int blob_put(struct staging *s, struct blob_id id, const uint8_t *bytes, uint32_t len, const char *label,
+	     bool replaces)
 {
 	struct blob_writer w;
 
@@ -575,14 +610,14 @@ int blob_put(struct staging *s, struct blob_id id, const uint8_t *bytes, uint32_
 	w.header.checksum = checksum_of(&w.header);
 	int r = s->other_count && blob_exists(s, id) ? -EEXIST : create_in(&w, staging_choose_place(s));
 	if (r != -EEXIST)
-		return r ? r : write_whole(&w, bytes);
+		return r ? r : write_whole(&w, bytes, label);
 	if (!replaces && blob_is_present(s, id, len, true))
 		return 0;
 	w.fd = open_anywhere(s, w.name, O_WRONLY | O_CLOEXEC, &w.place);
 	if (w.fd < 0)
 		return -errno;
 	staging_charge(s, w.place, -disk_bytes_of(staging_place_fd(s, w.place), w.name));
-	return write_whole(&w, bytes);
+	return write_whole(&w, bytes, label);
 }
 
 void blob_abandon(struct blob_writer *w)
@@ -667,6 +702,19 @@ int blob_read_summed(const struct staging *s, struct blob_id id, uint64_t offset
 		     uint32_t *ret_checksums)
 {
 	return read_range(s, id, offset, buffer, len, false, ret_checksums);
+}
+
+bool blob_read_label(const struct staging *s, struct blob_id id, struct blob_label *ret)
+{
+	CLEANUP(fd_close) int fd = open_blob(s, id);
+	struct labeled_header h;
+
+	if (fd < 0 || fd_pread_full(fd, &h, sizeof h, 0) != 0 || !h.len || h.len > BLOB_LABEL_MAX ||
+	    h.checksum != label_checksum(&h))
+		return false;
+	memcpy(ret->text, h.label, h.len);
+	ret->text[h.len] = '\0';
+	return true;
 }
 
 bool blob_is_present(const struct staging *s, struct blob_id id, uint32_t size, bool verify)

@@ -17,6 +17,7 @@
 
 #define BLOB_BLOCK_BYTES (UINT32_C(64) << 10)
 #define BLOB_DATA_OFFSET 4096
+#define BLOB_LABEL_MAX   2047u
 
 struct staging;
 struct staging_space;
@@ -27,6 +28,11 @@ struct blob_header {
 	struct blob_id id;
 	uint32_t size, reserved;
 	uint32_t blocks[BLOB_BYTES_MAX / BLOB_BLOCK_BYTES]; /* CRC32C */
+};
+
+/* The file that a blob was written to, for the user who finds it as an orphan. Nothing else may depend on it. */
+struct blob_label {
+	char text[BLOB_LABEL_MAX + 1];
 };
 
 struct blob_writer {
@@ -95,6 +101,8 @@ MUST_CHECK int blob_append_summed(struct blob_writer *w, const uint8_t *bytes, u
 /* Reads and verifies all of a blob of one block. */
 MUST_CHECK int blob_read_back(const struct blob_writer *w, uint8_t *buffer);
 MUST_CHECK int blob_seal(struct blob_writer *w);
+/* The same, and stores @label with the same write. */
+MUST_CHECK int blob_seal_labeled(struct blob_writer *w, const char *label);
 /* Makes a sealed blob survive a power cut. */
 MUST_CHECK int blob_sync(struct staging *s, struct blob_id id);
 /* Start to write it to the disk; take it out of the page cache after its sync. */
@@ -103,7 +111,7 @@ void blob_drop_pages(const struct staging *s, struct blob_id id);
 
 /* Writes a sealed blob of one block, which a log makes durable, whatever room there is. An intact one stays unless @replaces. */
 MUST_CHECK int blob_put(struct staging *s, struct blob_id id, const uint8_t *bytes, uint32_t len,
-			bool replaces);
+			const char *label, bool replaces);
 
 /* Deletes a blob that is not sealed. */
 void blob_abandon(struct blob_writer *w);
@@ -114,6 +122,8 @@ MUST_CHECK int blob_read(const struct staging *s, struct blob_id id, uint64_t of
 /* The same for a sealed blob. @ret_checksums, which may be NULL, gets the CRC32C of the range's part of each block. */
 MUST_CHECK int blob_read_summed(const struct staging *s, struct blob_id id, uint64_t offset, uint8_t *buffer,
 				size_t len, uint32_t *ret_checksums);
+/* False if the blob has no intact label; @ret is then unchanged. */
+bool blob_read_label(const struct staging *s, struct blob_id id, struct blob_label *ret);
 /* Whether the blob is here and has @size bytes, all of them intact if @verify. */
 bool blob_is_present(const struct staging *s, struct blob_id id, uint32_t size, bool verify);
 /* Whether a file of that name is here, in any state. */

@@ -99,6 +99,41 @@ static void flip(int fd, off_t at)
 	assert_int_equal(pwrite(fd, &byte, 1, at), 1);
 }
 
+static void a_damaged_label_is_dropped_and_costs_no_data(void **state)
+{
+	static const char text[] = "default/data:/a/b";
+	const off_t start = sizeof writer.header, end = start + 8 + (off_t)strlen(text);
+	CLEANUP(fd_close) int fd = dup(writer.fd);
+	struct blob_label label;
+
+	assert_false(blob_read_label(&staging, id, &label));
+	assert_int_equal(blob_seal_labeled(&writer, text), 0);
+	for (off_t at = start; at < end; at++) {
+		flip(fd, at);
+		assert_false(blob_read_label(&staging, id, &label));
+		assert_true(blob_is_present(&staging, id, SIZE, true));
+		flip(fd, at);
+	}
+	assert_true(blob_read_label(&staging, id, &label));
+	assert_string_equal(label.text, text);
+}
+
+static void a_blob_from_the_log_has_its_label(void **state)
+{
+	const struct blob_id other = {0xabc, 8};
+	char text[BLOB_DATA_OFFSET + 1] = "";
+	struct blob_label label;
+
+	assert_int_equal(blob_seal(&writer), 0);
+	assert_false(blob_read_label(&staging, id, &label));
+	memset(text, 'x', BLOB_DATA_OFFSET);
+	assert_int_equal(blob_put(&staging, other, data, 100, text, false), 0);
+	assert_true(blob_read_label(&staging, other, &label));
+	assert_int_equal(strlen(label.text), BLOB_LABEL_MAX);
+	assert_true(blob_is_present(&staging, other, 100, true));
+	assert_int_equal(blob_delete(&staging, other, (struct deletion){.reason = DELETE_DISCARDED}), 0);
+}
+
 static void any_flipped_bit_is_noticed(void **state)
 {
 	int fd = dup(writer.fd);
@@ -312,6 +347,9 @@ int main(void)
 		cmocka_unit_test_setup_teardown(blobs_go_to_the_disk_with_most_room, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(a_copy_from_passed_checksums_equals_the_original, set_up,
 						tear_down),
+		cmocka_unit_test_setup_teardown(a_damaged_label_is_dropped_and_costs_no_data, set_up,
+						tear_down),
+		cmocka_unit_test_setup_teardown(a_blob_from_the_log_has_its_label, set_up, tear_down),
 		cmocka_unit_test(an_orphan_keeps_its_disk_in_use),
 		cmocka_unit_test_setup_teardown(any_flipped_bit_is_noticed, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(each_tenant_leaves_room_for_the_next, set_up, tear_down),

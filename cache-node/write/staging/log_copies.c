@@ -43,10 +43,11 @@ int write_log_add(struct volume *v, const NsLogRecord *record, struct namespace_
 	return r || !range ? r : write_log_append(v, encoded, range);
 }
 
-int write_log_blob(struct volume *v, NsBlob *blob, struct holders *ret)
+int write_log_blob(struct volume *v, NsBlob *blob, const char *label, struct holders *ret)
 {
 	CLEANUP(mem_free) void *data = mem_alloc(blob->size);
-	const NsLogRecord record = {NS_INIT(log_record), .blob = blob, .data = {blob->size, data}};
+	const NsLogRecord record = {NS_INIT(log_record), .blob = blob, .data = {blob->size, data},
+				    .label = ns_text(label)};
 	struct namespace_reply batch = {0};
 	struct log_range range = {0};
 	int r = data ? replicas_choose(v, blob->lease, ret) : -ENOMEM;

@@ -321,6 +321,7 @@ static Larder__V1__PendingReply *list(const struct search *s, const Larder__V1__
 	struct page {
 		Larder__V1__Orphan orphans[LISTED_MAX], *pointers[LISTED_MAX];
 		char ids[LISTED_MAX][ID_SIZE];
+		struct blob_label labels[LISTED_MAX];
 	};
 	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct page));
 	Larder__V1__PendingReply reply = LARDER__V1__PENDING_REPLY__INIT;
@@ -348,6 +349,10 @@ static Larder__V1__PendingReply *list(const struct search *s, const Larder__V1__
 		(void)snprintf(o->id = page->ids[i], ID_SIZE, "%016" PRIx64, b->id.lease);
 		o->bytes += b->bytes;
 		o->written_ns = MAX(o->written_ns, b->written_ns);
+		if (blob_read_label(&(struct staging){.dir_fd = b->dir_fd}, b->id,
+				    &page->labels[i])) /* the last one counts */
+			o->written_as = (ProtobufCBinaryData){strlen(page->labels[i].text),
+							      (uint8_t *)page->labels[i].text};
 	}
 	return message_copy(&reply.base);
 }
