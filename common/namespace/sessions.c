@@ -417,6 +417,12 @@ static void list_garbage(struct txn *t)
 	garbage_log_answer(&o->dataset->garbage, t);
 }
 
+/* The items are the purpose of a REVALIDATE, which has limits of its own and is not batched. */
+static bool fits_reply(const struct txn *t)
+{
+	return !t->kv || t->q->op == NS_OP(REVALIDATE) || t->item_count <= OWN_ITEMS_MAX;
+}
+
 static void observe(struct txn *t)
 {
 	struct observation *o = t->observer;
@@ -438,7 +444,7 @@ static void observe(struct txn *t)
 	if (!shows_the_tree(t) && !(t->replayed && t->q->op == NS_OP(CLAIM)))
 		return;
 	if (sender && sender->id == t->q->session &&
-	    (t->q->delegation_sequence ? is_delegated_request(t) : !t->kv || t->item_count <= OWN_ITEMS_MAX))
+	    (t->q->delegation_sequence ? is_delegated_request(t) : fits_reply(t)))
 		o->own = sender;
 	bool changed = notify_others(t, o);
 	/* The first reply, which had the sender's own changes, may have been lost. */

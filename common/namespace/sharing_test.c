@@ -13,6 +13,7 @@
 #include "common/base/rng.h"
 #include "common/namespace/keyset.h"
 #include "common/namespace/revalidate.h"
+#include "common/namespace/sessions.h"
 
 #define BYTES      12u
 #define OWNERS     3u
@@ -24,11 +25,21 @@ static struct {
 	int64_t now;
 	uint64_t dataset;
 	NsReply *reply;
+	struct sessions *sessions; /* NULL: no leases are granted */
 } w;
 
 static int deliver(struct namespace_channel *c, bool mutation, struct slice q, unsigned ms,
 		   struct namespace_reply *ret, struct err *err)
 {
+	struct sessions_wait wait;
+
+	if (w.sessions) {
+		int r = mutation ? sessions_apply(w.sessions, w.kv, NAMESPACE_FORMAT, c->dataset, w.now, q,
+						  ret, &wait)
+				 : sessions_query(w.sessions, kv_now(w.kv), NAMESPACE_FORMAT, c->dataset,
+						  w.now, q, ret, &wait);
+		return r ? r : MIN(sessions_release(w.sessions, &wait, ret), 0);
+	}
 	return mutation ? namespace_apply(w.kv, NAMESPACE_FORMAT, c->dataset, w.now, q, ret)
 			: namespace_query(kv_now(w.kv), NAMESPACE_FORMAT, c->dataset, w.now, q, ret);
 }
@@ -55,6 +66,7 @@ static int tear_down(void **state)
 {
 	w.reply = ns_reply_free(w.reply);
 	w.kv = kv_free(w.kv);
+	w.sessions = sessions_free(w.sessions);
 	return 0;
 }
 
@@ -354,6 +366,42 @@ static void only_an_unchanged_listing_is_renewed(void **state)
 	assert_int_equal(ask_with_store(lookup)->n_imports, 0);
 }
 
+static void the_reply_leases_all_renewed_listings(void **state)
+{
+	enum { COUNT = NS_REVALIDATED_MAX };
+	NsListingDigest digests[COUNT], *listings[COUNT];
+	NsInode directories[COUNT], *entries[COUNT];
+	char names[COUNT][8], paths[COUNT][8];
+	size_t leased = 0;
+
+	for (unsigned i = 0; i < COUNT; i++) {
+		(void)snprintf(names[i], sizeof *names, "%03u", i);
+		(void)snprintf(paths[i], sizeof *paths, "%03u/", i);
+		*(entries[i] = &directories[i]) = *INODE(.mode = S_IFDIR, .name = names[i]);
+		*(listings[i] = &digests[i]) = (NsListingDigest){NS_INIT(listing_digest), .path = paths[i]};
+	}
+	(void)ask_with_store((NsRequest){NS_REQUEST(IMPORT), .inode = NS_ROOT, .time_ns = w.now,
+					 .entries = entries, .n_entries = COUNT});
+	for (unsigned i = 0; i < COUNT; i++) {
+		uint64_t id =
+			ask_with_store((NsRequest){NS_REQUEST(LOOKUP), .inode = NS_ROOT, .path = names[i]})
+				->inode->id;
+		(void)ask_with_store(
+			(NsRequest){NS_REQUEST(IMPORT), .inode = id, .path = paths[i], .time_ns = w.now});
+	}
+	w.now += 60 * NS_SECOND;
+	w.sessions = sessions_new(0);
+	(void)ask((NsRequest){NS_REQUEST(SESSION)});
+	uint64_t session = ask((NsRequest){NS_REQUEST(WATCH)})->session;
+	const NsReply *reply =
+		ask_with_store((NsRequest){NS_REQUEST(REVALIDATE), .session = session, .with_items = true,
+					   .time_ns = w.now, .listings = listings, .n_listings = COUNT});
+	for (size_t i = 0; i < reply->n_items; i++)
+		leased += reply->items[i]->kind == NS_ITEM(NAMES) && reply->items[i]->lifetime_ns;
+	assert_int_equal(reply->count, COUNT);
+	assert_int_equal(leased, COUNT);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -364,6 +412,7 @@ int main(void)
 			a_silent_holder_is_fenced_only_by_a_node_that_has_reached_the_masters, set_up,
 			tear_down),
 		cmocka_unit_test_setup_teardown(only_an_unchanged_listing_is_renewed, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(the_reply_leases_all_renewed_listings, set_up, tear_down),
 		cmocka_unit_test(a_key_set_agrees_with_an_array),
 		cmocka_unit_test_setup_teardown(a_quota_stops_one_dataset_until_it_deletes_something, set_up,
 						tear_down),
