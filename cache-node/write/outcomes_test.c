@@ -269,6 +269,34 @@ static void one_reply_renews_an_unchanged_directory(void **state)
 	run_some_schedules(look_up_after_pause, 6);
 }
 
+static void walk_after_session_has_ended(void)
+{
+	enum { DIRECTORIES = 4, FILES = 8 };
+	NsInode n;
+
+	world.one_lost_reply_in = UINT32_MAX;
+	world.spec.write.exclusive = true;
+	for (unsigned i = 0; i < DIRECTORIES * FILES; i++)
+		store_set(text_of("d%u/f%u", i / FILES, i % FILES).s, "old", NULL, true);
+	for (unsigned i = 0; i < DIRECTORIES * FILES; i++)
+		must(find(enter(0), text_of("d%u/f%u", i / FILES, i % FILES).s, &n));
+	fiber_sleep(100 * NS_PER_S);
+	must(find(enter(0), "d0", &n));
+	fiber_sleep(2 * NS_PER_S); /* for the new session */
+	uint64_t before = requests("LOOKUP") + requests("LIST");
+	for (unsigned i = 0; i < DIRECTORIES * FILES; i++)
+		must(find(enter(0), text_of("d%u/f%u", i / FILES, i % FILES).s, &n));
+	uint64_t count = requests("LOOKUP") + requests("LIST") - before;
+	require(count <= 3 * DIRECTORIES, "the walk took %u requests", (unsigned)count);
+	must(remove_path(enter(1), "d3/f7", false));
+	require(find(enter(0), "d3/f7", &n) == -ENOENT, "a sibling's lease was not revoked");
+}
+
+static void a_walk_leases_each_directory_with_one_request(void **state)
+{
+	run_some_schedules(walk_after_session_has_ended, 6);
+}
+
 static void flush_small_files(void)
 {
 	world.spec.write.mode = WRITE_BACK;
@@ -360,6 +388,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(small_open_files_can_exceed_the_staging_area),
 		cmocka_unit_test(a_canceled_upload_is_awaited),
 		cmocka_unit_test(one_reply_renews_an_unchanged_directory),
+		cmocka_unit_test(a_walk_leases_each_directory_with_one_request),
 		cmocka_unit_test(small_files_are_claimed_in_batches),
 		cmocka_unit_test(the_masters_keep_the_size_of_a_claim),
 	};

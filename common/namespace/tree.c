@@ -68,14 +68,34 @@ struct place tree_resolve(struct txn *t, uint64_t start, const char *path, bool 
 	}
 }
 
+static void lease_entries(struct txn *t, uint64_t dir)
+{
+	size_t bytes = 0;
+
+	for (struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, dir));
+	     bytes < LIST_BYTES_MAX / 2 && scan_next(t, &s);) {
+		const NsInode *n = inode_get(t, get_le64(s.value.p));
+		if (n->hidden)
+			continue;
+		bytes += larder__ns__inode__get_packed_size(n);
+		(void)txn_note(t, NS_ITEM(NAME), dir, n->name, false);
+		(void)txn_note(t, NS_ITEM(INODE), n->id, "", false);
+	}
+}
+
 void ns_op_lookup(struct txn *t)
 {
-	t->reply.inode = *t->q->path ? tree_resolve(t, t->q->inode, t->q->path, false).found
-				     : links_get(t, t->q->inode);
-	txn_require(t, t->reply.inode, -ENOENT);
-	delegation_check_found(t, t->reply.inode);
-	if (!*t->q->path)
+	const struct place p = *t->q->path ? tree_resolve(t, t->q->inode, t->q->path, false)
+					   : (struct place){.found = links_get(t, t->q->inode)};
+
+	t->reply.inode = p.found;
+	txn_require(t, p.found, -ENOENT);
+	delegation_check_found(t, p.found);
+	if (!p.dir)
 		(void)txn_note(t, NS_ITEM(INODE), t->q->inode, "", false);
+	else if (t->q->session && !t->reply.n_imports && p.dir->entries > 1 &&
+		 p.dir->entries <= MIN(t->q->count, PAGE_RECORDS))
+		lease_entries(t, p.dir->id);
 }
 
 void ns_op_list(struct txn *t)

@@ -130,7 +130,7 @@ static struct namespace_channel *channel_for(struct volume *v, const NsRequest *
 {
 	if (!q->format || q->op == NS_OP(WATCH) || q->op == NS_OP(SESSION) || q->op == NS_OP(LIST) ||
 	    q->op == NS_OP(DELETED) || q->op == NS_OP(DELEGATE) || q->op == NS_OP(POLL) ||
-	    q->op == NS_OP(RENEW) || q->op == NS_OP(REVALIDATE))
+	    q->op == NS_OP(RENEW) || q->op == NS_OP(REVALIDATE) || (q->op == NS_OP(LOOKUP) && q->count))
 		return v->channel;
 	bool is_lazy =
 		q->write_back && (q->op == NS_OP(FINISH) || (q->op == NS_OP(RELEASE) && !q->still_open));

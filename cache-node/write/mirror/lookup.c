@@ -94,8 +94,8 @@ int volume_call_flat(struct volume *v, struct flat_listing *flat, NsRequest q, N
 
 enum { UNCACHED = 1, EXPIRED };
 
-/* One of those if the cache cannot answer. */
-static int lookup_cached(struct volume *v, uint64_t inode, const char *path, NsReply **ret)
+/* One of those if the cache cannot answer. If it lacks only the last name, @ret_dir gets the directory of that. */
+static int lookup_cached(struct volume *v, uint64_t inode, const char *path, NsReply **ret, uint64_t *ret_dir)
 {
 	char name[NS_NAME_MAX + 1];
 
@@ -108,8 +108,12 @@ static int lookup_cached(struct volume *v, uint64_t inode, const char *path, NsR
 		path += len;
 		more = *path;
 		uint64_t dir = inode;
-		if (!lease_cache_name(volume_cache(v), dir, name, &inode))
+		if (!lease_cache_name(volume_cache(v), dir, name, &inode)) {
+			*ret_dir = more ? 0 : dir;
 			return lease_cache_has_expired(volume_cache(v), dir, name) ? EXPIRED : UNCACHED;
+		}
+		if (dir == v->mirror->walked_dir && inode && !more)
+			v->mirror->walked_hits++;
 		refresh_note_lookup(v, dir, name);
 		if (!inode)
 			return -ENOENT;
@@ -118,44 +122,34 @@ static int lookup_cached(struct volume *v, uint64_t inode, const char *path, NsR
 	return *ret ? 0 : UNCACHED;
 }
 
-/* Whether so many names of @dir have just been looked up that the others will be too. */
+/* Whether the other names of @dir are likely to be looked up too: several just were, or were in the directory before it. */
 static bool is_being_walked(struct volume *v, uint64_t dir)
 {
-	LOCK_GUARD(&v->mirror->lock);
-	return burst_add(&record_of(v, dir)->uncached, WALK_NS) == WALK_LOOKUPS;
-}
+	struct volume_mirror *m = v->mirror;
 
-/* Caches all entries of a small directory with one request. */
-static void cache_siblings(struct volume *v, const NsInode *found)
-{
-	CLEANUP(ns_reply_free)
-	NsReply *dir = is_being_walked(v, found->parent)
-			       ? lease_cache_inode(volume_cache(v), found->parent, false)
-			       : NULL;
-	CLEANUP(ns_reply_free) NsReply *page = NULL;
-
-	if (dir && dir->inode->entries > WALK_LOOKUPS && dir->inode->entries <= WALKED_ENTRIES_MAX)
-		(void)!volume_send(v, NULL,
-				   (NsRequest){NS_REQUEST(LIST), .inode = found->parent, .importing = true,
-					       .with_items = true},
-				   &page);
+	LOCK_GUARD(&m->lock);
+	if (burst_add(&record_of(v, dir)->uncached, WALK_NS) != WALK_LOOKUPS &&
+	    (dir == m->walked_dir || m->walked_hits < WALK_LOOKUPS))
+		return false;
+	m->walked_dir = dir;
+	m->walked_hits = 0;
+	return true;
 }
 
 int mirror_lookup(struct volume *v, struct flat_listing *flat, uint64_t inode, const char *path,
 		  NsReply **ret)
 {
-	int r = lookup_cached(v, inode, path, ret);
+	uint64_t dir = 0;
+	int r = lookup_cached(v, inode, path, ret, &dir);
 
 	if (r <= 0)
 		return r;
-	r = volume_call_flat(v, flat,
-			     (NsRequest){NS_REQUEST(LOOKUP), .inode = inode, .path = ns_text(path),
-					 .with_items = r == EXPIRED},
-			     ret);
-
-	if (!r && *path)
-		cache_siblings(v, (*ret)->inode);
-	return r;
+	bool wants_siblings = dir && r == UNCACHED && is_being_walked(v, dir);
+	return volume_call_flat(v, flat,
+				(NsRequest){NS_REQUEST(LOOKUP), .inode = inode, .path = ns_text(path),
+					    .with_items = r == EXPIRED,
+					    .count = wants_siblings ? WALKED_ENTRIES_MAX : 0},
+				ret);
 }
 
 int volume_path(struct volume *v, uint64_t inode, char ret[NS_PATH_MAX + 1])
