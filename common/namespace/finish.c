@@ -34,11 +34,17 @@ static bool has_attributes_of(const NsInode *n, const NsInode *uploaded)
 static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, const NsInode *a)
 {
 	NsInode *n = inode_find(t, a->id);
+	int64_t began_ns =
+		t->q->outcome == NS_OUTCOME(DONE) && !c->claimed_version ? c->claimed_ns : c->since_ns;
 
 	a->object->path = c->path;
 	a->object->seen_ns = t->now;
 	a->object->version = n && n->link_id ? a->version : 0;
 	a->object->of_edit = t->format >= 3 && n && n->edited;
+	a->object->unfinished_ns =
+		t->format >= 3 && n && n->unfinished && n->unfinished_ns <= began_ns && !c->claimed_version
+			? n->unfinished_ns
+			: 0;
 	c->user = a->id;
 	if (n && is_stored_link(n) && target && target->id == n->id) {
 		n->object = a->object;
@@ -55,8 +61,6 @@ static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, cons
 		return; /* the upload may be of what it had before it borrowed */
 	const NsObject *former = n->object;
 	bool overwritten = same_object(former, c->object), is_here = target && target->id == n->id;
-	int64_t began_ns =
-		t->q->outcome == NS_OUTCOME(DONE) && !c->claimed_version ? c->claimed_ns : c->since_ns;
 	if ((overwritten || is_here) && n->version == a->version && n->size == a->object->size)
 		content_set_object(t, n, a->object);
 	else if (!n->whole && (overwritten || (is_here && (!former || former->seen_ns < began_ns))))

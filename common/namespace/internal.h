@@ -488,14 +488,20 @@ static inline bool has_stored_version(const NsInode *n)
 	return n->object && !n->object->spilled;
 }
 
-/* Whether @n is a directory whose mode and owner go into a marker. Format 2 has one only if the mode keeps someone from reading. */
+/* Whether its mode keeps someone from reading. */
+static inline bool is_private_directory(const NsInode *dir)
+{
+	return !(dir->defaults & NS_ATTR(MODE)) && (dir->mode & 01555) != 0555;
+}
+
+/* Whether @n is a directory whose mode and owner go into a marker. Format 2 has one only if it is private. */
 static inline bool needs_marker(const struct txn *t, const NsInode *n)
 {
 	if (!t->q->stores_rights || !S_ISDIR(n->mode))
 		return false;
 	if (t->format >= 3)
 		return n->defaults != ALL_DEFAULTS || n->has_mtime;
-	return !(n->defaults & NS_ATTR(MODE)) && (n->mode & 01555) != 0555;
+	return is_private_directory(n);
 }
 
 /* A symbolic link that belongs in the store. Until it is there, its object is that of its former path, or has no path. */

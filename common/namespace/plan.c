@@ -44,10 +44,19 @@ Larder__Ns__Change__Action plan_action(struct txn *t, const NsChange *c, const N
 	return change_action(c, target);
 }
 
+/* What a flush has stored of an open file is no version to protect from the rest of that file. */
+static bool replaces_stored_version(const NsChange *c, const NsInode *unfinished)
+{
+	bool continues = c->object && c->object->unfinished_ns &&
+			 c->object->unfinished_ns == unfinished->unfinished_ns;
+
+	return (c->object || unfinished->object) && !continues;
+}
+
 bool plan_awaits_writer(const NsChange *c, const NsInode *target)
 {
 	return target && target->unfinished && target->lease &&
-	       (c->object || target->object || c->closed_ns || c->commit || c->sealed);
+	       (replaces_stored_version(c, target) || c->closed_ns || c->commit || c->sealed);
 }
 
 static bool is_held(struct txn *t, const NsChange *c, const NsInode *target)
@@ -94,6 +103,22 @@ NsChange *plan_change_in_the_way(struct txn *t, const char *path)
 	return change_next(t, &s, as_directory);
 }
 
+/* The change that stores the mode of a private directory above @c. Without it, a new cluster would let everybody in. Later
+ * changes do not count, or a directory that is touched all the time would hold its files back. */
+static NsChange *private_directory_above(struct txn *t, const NsChange *c)
+{
+	for (const char *dir = c->path; t->format >= 3 && *(dir = path_parent(t, dir));) {
+		NsChange *above = change_find(t, dir);
+		const NsInode *n = above && !above->refused && above->since_ns <= c->touched_ns
+					   ? change_target(t, above)
+					   : NULL;
+
+		if (n && n->rights_pending && is_private_directory(n))
+			return above;
+	}
+	return NULL;
+}
+
 /* File systems remove only empty directories. */
 static NsChange *change_inside(struct txn *t, const NsChange *c)
 {
@@ -125,6 +150,8 @@ static struct dependency dependency_of(struct txn *t, const NsChange *c, const N
 	on = target ? plan_change_in_the_way(t, c->path) : change_inside(t, c);
 	if (!on && target)
 		on = marker_before(t, c->path);
+	if (!on && target)
+		on = private_directory_above(t, c);
 	if (on || (!target && makes_way(t, c)))
 		return (struct dependency){on, FOR_STRUCTURE};
 	on = order_blocker(t, c);

@@ -206,11 +206,26 @@ def test_child_processes_do_not_publish_an_unfinished_file(instance, origin, fla
 @pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
 def test_flush_includes_an_open_log(instance, origin, mode):
     root = instance.start(writable(origin, mode)).mount
-    writer = "import sys; f = open(sys.argv[1], 'wb', 0); f.write(b'step 1'); print(flush=True); sys.stdin.read()"
-    with subprocess.Popen([sys.executable, "-c", writer, root / "log"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as log:
-        log.stdout.readline()
-        flush(instance)
-        assert (origin.root / "bucket/log").read_bytes() == b"step 1"
+    writer = "import sys\nf = open(sys.argv[1], 'wb', 0)\nfor line in sys.stdin.buffer: f.write(line); print(flush=True)"
+    with subprocess.Popen([sys.executable, "-c", writer, root / "log"], bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as log:
+        for steps in range(1, 4):
+            log.stdin.write(b"step\n")
+            log.stdout.readline()
+            flush(instance)
+            assert (origin.root / "bucket/log").read_bytes() == b"step\n" * steps
+
+
+def test_files_wait_for_the_mode_of_a_private_directory(instance, origin):
+    root = instance.start(writable(origin)).mount
+    origin.fault(match="PUT bucket/private/", delay_ms=1000, times=1)
+    (root / "private").mkdir(0o700)
+    await_states(instance, **{"private/": "running"})
+    (root / "private/secret").write_bytes(b"secret")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        flushed = pool.submit(flush, instance)
+        wait_for("the file", (origin.root / "bucket/private/secret").exists)
+        assert "private/" not in pending(instance)
+        flushed.result()
 
 
 def test_the_upload_of_a_deleted_file_stops(instance, origin):
