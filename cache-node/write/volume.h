@@ -269,7 +269,8 @@ uint64_t volume_file_remote_changes(struct volume_file *f);
 
 /* Whether it is empty now, and the store has an object with data for it or it is a new commit file. */
 bool volume_file_awaits_content(struct volume_file *f);
-void volume_file_note_truncating_create(struct volume_file *f, const char *path);
+/* Returns whether the new file at @path is a commit file. */
+bool volume_file_note_create(struct volume_file *f, const char *path, bool truncates);
 
 /* A read-only descriptor of the cache file that has exactly its content, which the caller closes; else -errno. */
 MUST_CHECK int volume_cache_file(struct volume_file *f, uint64_t *ret_version, uint64_t *ret_size);

@@ -102,6 +102,15 @@ def test_a_killed_rewrite_keeps_the_stored_object(instance, origin, options):
         assert (root / str(n)).read_bytes() == stored, program
 
 
+def test_a_killed_writer_publishes_no_commit_file(instance, origin):
+    root = instance.start(writable(origin, "WriteThrough")).mount
+    for name, mode in ("latest", "ab"), (".metadata", "xb"), ("_SUCCESS", "wb"):
+        program = f"import os; f = open('{name}', '{mode}', 0); f.write(b'half'); os.kill(os.getpid(), 9)"
+        assert subprocess.run([sys.executable, "-Sc", program], cwd=root, check=False).returncode == -9
+        wait_for("the conflict copy", lambda name=name: list((origin.root / "bucket").glob(f".*{name.lstrip('.')}.conflict-*")))
+        assert not (origin.root / "bucket" / name).exists() and not (root / name).exists()
+
+
 def test_open_files_that_fill_the_staging_area_together_all_finish(instance, origin):
     root = instance.start(writable(origin, extra="  cache: {quota: 16Mi}\n")).mount
     with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor(6) as pool:

@@ -27,8 +27,7 @@ static int create_new(struct rw_request *r, const char *name)
 					    &file);
 	if (result)
 		return result;
-	if (in->flags & O_TRUNC && *reply->path)
-		volume_file_note_truncating_create(file, reply->path);
+	r->creates_commit_file = volume_file_note_create(file, reply->path, in->flags & O_TRUNC);
 	if (r->session->shared)
 		volume_file_share(file);
 	return rw_handle_open(r, rw_reply_entry(r, name, reply), file, true, in->flags);

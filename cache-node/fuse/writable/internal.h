@@ -116,7 +116,8 @@ struct rw_request {
 	size_t rest_len;
 	struct rw_open *open;      /* of its file handle; a reference */
 	struct rw_backing backing; /* for the handle that it opens */
-	uint32_t began;            /* shm_now_s() */
+	bool creates_commit_file;
+	uint32_t began; /* shm_now_s() */
 	struct volume_waiter waiter;
 	const atomic_bool *interrupted;
 	struct rw_signal_poll {

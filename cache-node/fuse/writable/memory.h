@@ -72,7 +72,8 @@ struct rw_handle_extension {
 	uint64_t nodeid;
 	struct rw_writers writers;
 	atomic_bool is_mapped; /* the kernel has read pages through it in spite of direct I/O */
-	atomic_bool rewrites;  /* it emptied a stored file, and was neither synced nor closed since */
+	atomic_bool
+		rewrites; /* it emptied a stored file or created a commit file, and was neither synced nor closed since */
 };
 
 enum rw_mount_flags {

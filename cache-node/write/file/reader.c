@@ -113,13 +113,15 @@ bool volume_file_awaits_content(struct volume_file *f)
 	       !file_size(f);
 }
 
-void volume_file_note_truncating_create(struct volume_file *f, const char *path)
+bool volume_file_note_create(struct volume_file *f, const char *path, bool truncates)
 {
 	const char *slash = strrchr(path, '/');
+	bool is_commit_file = *path && volume_is_commit_file(f->volume, path);
 
 	f->awaits_content =
-		strcmp(slash ? slash + 1 : path, "_SUCCESS") != 0 && /* which is meant to be empty */
-		volume_is_commit_file(f->volume, path);
+		is_commit_file && truncates &&
+		strcmp(slash ? slash + 1 : path, "_SUCCESS") != 0; /* which is meant to be empty */
+	return is_commit_file;
 }
 
 int volume_cache_file(struct volume_file *f, uint64_t *ret_version, uint64_t *ret_size)
