@@ -99,7 +99,7 @@ def test_metadata_that_is_not_read_is_not_lost(instance, origin, mode):
     assert not (root / "overwritten-link").is_symlink() and (root / "overwritten-link").read_bytes() == b"data"
     assert attributes_of(root / "renamed-2") == (stat.S_IFREG | 0o640, 12, 34, 1000 * 10**9)
     assert attributes_of(root / "edited")[:3] == (stat.S_IFREG | 0o640, 12, 34) and (root / "edited").stat().st_mtime > 1000
-    assert attributes_of(root / "changed")[:3] == (stat.S_IFREG | 0o755, 12, 34)
+    assert attributes_of(root / "changed") == (stat.S_IFREG | 0o755, 12, 34, 1000 * 10**9)
 
 
 def test_directories_without_markers_sort_as_their_contents_do(instance, origin):

@@ -49,7 +49,8 @@ void rights_to_attributes(const NsInode *n, struct send_attributes *a)
 		(void)snprintf(a->rights[i], sizeof a->rights[i], "%u", values[i]);
 		set_metadata(a, names[i], a->rights[i]);
 	}
-	if (unset & NS_ATTR(MODE) && !n->has_mtime)
+	/* An object whose metadata was not read keeps the time that it has there. */
+	if (!n->has_mtime && (unset & NS_ATTR(MODE) || (n->rights_unknown && n->whole)))
 		return;
 	(void)snprintf(mtime, sizeof *a->rights, "%s%jd.%09jd", n->mtime < 0 ? "-" : "",
 		       imaxabs(n->mtime / NS_PER_S), imaxabs(n->mtime % NS_PER_S));
