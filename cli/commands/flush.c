@@ -139,12 +139,13 @@ static void print_outcome(const struct flush *f, bool json)
 	}
 	term_line(stdout, "%s/%s%s%s: %s", f->name.namespace_, f->name.name, *f->path ? ":/" : "", f->path,
 		  strcmp(s->mode, "Scratch") == 0 ? "a Scratch dataset has nothing to upload"
-		  : s->conflicts
-			  ? "nothing is left to upload, but changes that met a conflict may have been dropped"
-			  : "all earlier writes are in the store");
+		  : s->conflicts                  ? "nothing is left to upload"
+						  : "all earlier writes are in the store");
 	if (s->conflicts)
 		term_line(stderr,
-			  "larder: warning: %" PRIu64 " conflicts or unfinished writes so far; the last: %s",
+			  "larder: warning: %" PRIu64
+			  " conflicts or unfinished writes so far in the whole dataset, "
+			  "whose changes may have been dropped; the last: %s",
 			  s->conflicts, s->last_conflict);
 }
 
