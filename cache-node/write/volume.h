@@ -269,6 +269,8 @@ uint64_t volume_file_remote_changes(struct volume_file *f);
 
 /* Whether it is empty now, and the store has an object with data for it or it is a new commit file. */
 bool volume_file_awaits_content(struct volume_file *f);
+/* It has been opened for appending, and not to write it anew. */
+void volume_file_note_appender(struct volume_file *f);
 /* Returns whether the new file at @path is a commit file. */
 bool volume_file_note_create(struct volume_file *f, const char *path, bool truncates);
 

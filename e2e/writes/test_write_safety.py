@@ -215,6 +215,33 @@ def test_flush_includes_an_open_log(instance, origin, mode):
             assert (origin.root / "bucket/log").read_bytes() == b"step\n" * steps
 
 
+@pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
+def test_flush_includes_a_rotated_log_but_no_unfinished_rewrite(instance, origin, mode):
+    origin.put("model", b"good")
+    root, bucket = instance.start(writable(origin, mode)).mount, origin.root / "bucket"
+    writer = "import os, sys\nfor line in sys.stdin: exec(line); print(flush=True)"
+    with subprocess.Popen([sys.executable, "-c", writer], cwd=root, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as job:
+        def run(statement):
+            job.stdin.write(statement.encode() + b"\n")
+            job.stdout.readline()
+        for statement, stored in [
+            ("f = open('log', 'ab', 0); f.write(b'first')", b"first"),
+            ("f.close(); os.rename('log', 'log.1'); f = open('log', 'ab', 0); f.write(b'second')", b"second"),
+            ("g = open('log', 'r+b', 0); g.truncate(0); g.close(); f.write(b'third')", b"third"),
+        ]:
+            run(statement)
+            flush(instance)
+            assert (bucket / "log").read_bytes() == stored
+        run("m = open('model', 'wb', 0); m.write(b'half')")
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            flushed = pool.submit(flush, instance)
+            wait_for("the reason", lambda: "still open for writing" in str(pending(instance).get("model")))
+            assert (bucket / "model").read_bytes() == b"good"
+            run("m.write(b' and half'); m.close()")
+            flushed.result()
+    assert (bucket / "model").read_bytes() == b"half and half" and (bucket / "log.1").read_bytes() == b"first"
+
+
 def test_files_wait_for_the_mode_of_a_private_directory(instance, origin):
     root = instance.start(writable(origin)).mount
     origin.fault(match="PUT bucket/private/", delay_ms=1000, times=1)

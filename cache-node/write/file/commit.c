@@ -244,6 +244,16 @@ int file_commit(struct volume_file *f, NsRequest *progress)
 	return commit(f, COMMIT_PERIODIC, progress);
 }
 
+int file_commit_for_flush(struct volume_file *f)
+{
+	bool syncs = f->is_log && !f->write_error && f->volume->format >= 3 &&
+		     (f->dirty_ns || f->reported < COMMIT_SYNC);
+
+	if (!file_is_linked(f) || file_has_failed(f) || (!f->dirty_ns && !syncs))
+		return 0;
+	return commit(f, syncs ? COMMIT_SYNC : COMMIT_PERIODIC, NULL);
+}
+
 /* A new file that stays empty needs no COMMIT, but its name may be only in this node's memory, or was lost to another node. */
 static int sync_name(struct volume_file *f)
 {

@@ -85,9 +85,10 @@ struct volume_file {
 	_Atomic uint64_t remote_changes;
 	_Atomic uint64_t orphan_lease; /* that came with an unlink */
 
-	atomic_bool awaits_content;     /* a commit file that this node has created with O_TRUNC */
-	atomic_int sync_result;         /* of the last sync, until the last writer closes */
-	atomic_int write_error;         /* the errno of a write that failed and was not made good */
+	atomic_bool awaits_content; /* a commit file that this node has created with O_TRUNC */
+	atomic_bool is_log;     /* it was opened for appending, and since then only appended to or emptied */
+	atomic_int sync_result; /* of the last sync, until the last writer closes */
+	atomic_int write_error; /* the errno of a write that failed and was not made good */
 	_Atomic uint64_t failed_offset; /* of that write */
 	_Atomic int64_t flushed_ns;     /* the last flush for which its writes were committed */
 	atomic_bool closed; /* its last writer has closed it, rather than vanished with the machine */
@@ -263,6 +264,8 @@ void file_sync_blob(struct staged *b);
 void file_await_blobs(struct volume_file *f, unsigned at_most);
 /* With @progress the upload is urgent; it gets the time to wait for, and the path, for which it has NS_PATH_MAX + 1 bytes. */
 MUST_CHECK int file_commit(struct volume_file *f, NsRequest *progress);
+/* Commits what a flush has to store. A log is complete at every moment, so it counts as synced and can replace an older object. */
+MUST_CHECK int file_commit_for_flush(struct volume_file *f);
 
 /* Makes all writes as durable as a sync does, so that nothing that the next writer does can undo them. */
 MUST_CHECK int file_sync_for_handover(struct volume_file *f);

@@ -203,9 +203,8 @@ static void confirm_flush(struct volume_file *f)
 	uint64_t lease = f->lease;
 	const NsRequest q = {NS_REQUEST(RENEW), .leases = &lease, .n_leases = 1,
 			     .time_ns = f->volume->files->flushed_ns, .error = f->write_error};
-	bool needs_commit = f->dirty_ns && file_is_linked(f) && !file_has_failed(f);
 
-	if ((!needs_commit || file_commit(f, NULL) == 0) && volume_send(f->volume, NULL, q, &reply) == 0)
+	if (file_commit_for_flush(f) == 0 && volume_send(f->volume, NULL, q, &reply) == 0)
 		f->flushed_ns = q.time_ns;
 }
 
@@ -300,6 +299,11 @@ void volume_close(struct volume_file *f, bool write)
 void volume_file_share(struct volume_file *f)
 {
 	f->shared = true;
+}
+
+void volume_file_note_appender(struct volume_file *f)
+{
+	f->is_log = true;
 }
 
 static int open_adopted(struct volume_file *f, bool takes_lease)
