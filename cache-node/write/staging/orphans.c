@@ -204,9 +204,14 @@ static int search_below(struct search *s, int place_fd, bool in_staging)
 	return if_transient(fd < 0 ? -errno : staging_each_name(fd, add_directory, s));
 }
 
+/* By number, which blob_id_compare() is not: the listing's cursor is a lease, and sequences give the order of the writes. */
 static int compare_blobs(const void *a, const void *b)
 {
-	return blob_id_compare(&((const struct orphan_blob *)a)->id, &((const struct orphan_blob *)b)->id);
+	const struct blob_id x = ((const struct orphan_blob *)a)->id, y = ((const struct orphan_blob *)b)->id;
+
+	if (x.lease != y.lease)
+		return x.lease < y.lease ? -1 : 1;
+	return (x.sequence > y.sequence) - (x.sequence < y.sequence);
 }
 
 static int search_all(struct search *s)
