@@ -510,7 +510,7 @@ static void *serve_remote_call(void *call)
 		c->result = delegations_receive(c->volume, c->bytes);
 		return NULL;
 	}
-	CHECK(blob_put(blobs, c->blob, c->bytes.p, (uint32_t)c->bytes.len, "", false) == 0);
+	CHECK(blob_put(blobs, c->blob, c->bytes.p, (uint32_t)c->bytes.len, NULL, false) == 0);
 	collect_watch(c->volume, c->blob);
 	c->result = blob_sync(blobs, c->blob);
 	return NULL;

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "cli/commands.h"
@@ -18,7 +19,8 @@
 #include "common/base/quantity.h"
 #include "common/message.h"
 
-#define ACTION(name) LARDER__V1__PENDING_REQUEST__ACTION__##name
+#define ACTION(name)    LARDER__V1__PENDING_REQUEST__ACTION__##name
+#define QUIET_ZEROS_MAX (UINT64_C(1) << 30) /* that are written out without a warning */
 
 struct pending {
 	const struct common_options *options;
@@ -72,11 +74,38 @@ static void print_item(struct pending *p, const Larder__V1__PendingItem *item)
 		term_line(stdout, "    %s", item->reason);
 }
 
+/* Says how the saved orphan differs from the file that was written. Each line starts with @prefix. */
+static void print_defects(FILE *out, const char *prefix, const Larder__V1__Orphan *o)
+{
+	uint64_t listed = 0;
+
+	if (o->missing_bytes) {
+		(void)fprintf(out, "%s%" PRIu64 " of %" PRIu64 " bytes are missing and are saved as zeros:",
+			      prefix, o->missing_bytes, o->file_bytes);
+		for (size_t i = 0; i < o->n_missing; listed += o->missing[i++]->length)
+			(void)fprintf(out, "%s %" PRIu64 "-%" PRIu64, i ? "," : "", o->missing[i]->offset,
+				      o->missing[i]->offset + o->missing[i]->length - 1);
+		(void)fprintf(out, "%s; look for them in the store, in other orphans and on other nodes\n",
+			      listed < o->missing_bytes ? ", ..." : "");
+	}
+	if (o->unplaced_bytes)
+		(void)fprintf(out,
+			      "%sthe last %" PRIu64 " of %" PRIu64
+			      " bytes have no recorded positions and are saved in "
+			      "write order; they may be misplaced, repeated or incomplete\n",
+			      prefix, o->unplaced_bytes, o->file_bytes);
+	if (!o->exact && !o->missing_bytes && !o->unplaced_bytes)
+		(void)fprintf(
+			out, "%sthis node may lack some writes to the file, so parts of it may be outdated\n",
+			prefix);
+}
+
 static void print_orphan(struct pending *p, const Larder__V1__Orphan *orphan)
 {
 	print_row(p, "orphaned", "-", orphan->bytes, orphan->written_ns);
 	term_line(stdout, "--orphan %s", orphan->id);
 	print_path("    written as ", orphan->written_as, "\n");
+	print_defects(stdout, "    ", orphan);
 }
 
 static void print_page(struct pending *p, const Larder__V1__PendingReply *page)
@@ -143,17 +172,64 @@ static int write_data(int fd, ProtobufCBinaryData data, struct err *err)
 	return r ? err_set(err, r, "cannot write the file: %s", err_text(r)) : 0;
 }
 
+/* Whether seeking in @fd leaves zeros behind. */
+static bool can_have_holes(int fd)
+{
+	struct stat st;
+
+	return fstat(fd, &st) == 0 && S_ISREG(st.st_mode) && !(fcntl(fd, F_GETFL) & O_APPEND) &&
+	       lseek(fd, 0, SEEK_CUR) >= st.st_size;
+}
+
+static int write_zeros(int fd, uint64_t count, struct err *err)
+{
+	static uint8_t zeros[64 << 10];
+	int r = 0;
+
+	if (count && can_have_holes(fd) && lseek(fd, (off_t)count, SEEK_CUR) >= 0)
+		return 0;
+	for (; !r && count; count -= MIN(count, sizeof zeros))
+		r = write_data(fd, (ProtobufCBinaryData){MIN(count, sizeof zeros), zeros}, err);
+	return r;
+}
+
+static int warn_of_orphan(struct pending *p, int fd, struct err *err)
+{
+	CLEANUP(message_free) ProtobufCMessage *message = NULL;
+	int r = ask(p, &message, err);
+	const Larder__V1__PendingReply *reply = (const void *)message;
+	char size[16];
+
+	if (r || reply->n_orphans != 1)
+		return r;
+	const Larder__V1__Orphan *o = reply->orphans[0];
+
+	print_defects(stderr, "warning: ", o);
+	bytes_format(o->file_bytes, size);
+	if (o->file_bytes > o->bytes + QUIET_ZEROS_MAX && !can_have_holes(fd))
+		(void)fprintf(
+			stderr,
+			"warning: writing %s, including the zeros of a sparse file; --save FILE skips them\n",
+			size);
+	return 0;
+}
+
 static int copy_orphan(struct pending *p, int fd, struct err *err)
 {
+	int r = warn_of_orphan(p, fd, err);
+
 	p->request.action = ACTION(READ);
-	for (;;) {
+	p->request.skip_zeros = true;
+	while (!r) {
 		CLEANUP(message_free) ProtobufCMessage *message = NULL;
-		int r = ask(p, &message, err);
+		r = ask(p, &message, err);
 		const Larder__V1__PendingReply *reply = (const void *)message;
-		if (r || !reply->data.len || (r = write_data(fd, reply->data, err)) != 0)
+		if (r || !reply->data.len || (r = write_zeros(fd, reply->zeros, err)) != 0)
 			return r;
-		p->request.offset += reply->data.len;
+		r = write_data(fd, reply->data, err);
+		p->request.offset += reply->zeros + reply->data.len;
 	}
+	return r;
 }
 
 static int save(struct pending *p, const char *file, struct err *err)

@@ -1,8 +1,10 @@
 """What larder pending lists and saves of staged data that the masters do not know."""
+import os
 import subprocess
 
-from test_write_safety import pending
-from writable import SCRATCH
+from harness import random_bytes, wait_for
+from test_write_safety import pending, restore_masters
+from writable import MIB, SCRATCH, blobs, writable
 
 DOCUMENT = SCRATCH + "  write: {mode: Scratch, replicas: 1}\n"
 
@@ -29,3 +31,88 @@ def test_blobs_without_positions_are_saved_in_write_order(instance):
     orphan, = pending(instance)
     done = instance.cli("pending", "--orphan", orphan, "--save", "-", check=0)
     assert done.stdout == "".join(f"{i}\n" for i in range(1, 601))
+    assert "the last 2292 of 2292 bytes have no recorded positions" in done.stderr
+    assert not pending(instance)[orphan]["exact"]
+
+
+def orphans_of(instance, origin, folder, write):
+    """Calls write(mount) after a backup and restores that. Returns the orphans by file name."""
+    document = writable(origin)
+    root = instance.start(document).mount
+    os.listdir(root)
+    instance.cli("master", "backup", folder / "backup", check=0)
+    origin.fault(match="PUT ", status=503)
+    origin.fault(match="POST ", status=503)
+    write(root)
+    instance.down("--force")
+    instance.up_process.wait(60)
+    restore_masters(instance, folder / "backup")
+    origin.heal()
+    instance.log.close()
+    instance.start(document)
+    wait_for("the orphans", lambda: not blobs(instance), 60)
+    return {orphan["written_as"].split(":/")[1]: orphan for orphan in pending(instance).values()}
+
+
+def save(instance, orphan, target):
+    return instance.cli("pending", "--orphan", orphan["id"], "--save", target, check=0)
+
+
+def edit(root):
+    with open(root / "records.tmp", "wb", buffering=0) as f:  # enough for compaction
+        for i in range(600):
+            f.write(b"%06d....................\n" % i)
+            os.fsync(f.fileno())
+    with open(root / "small", "ab") as f:
+        f.write(b"line2\n")
+    with open(root / "truncated.tmp", "wb", buffering=0) as f:
+        f.write(b"a" * 5000)
+        os.fsync(f.fileno())
+        f.truncate(10)
+        os.pwrite(f.fileno(), b"b", 3000)
+        os.pwrite(f.fileno(), b"c", 2)
+        f.truncate(2 * MIB)
+    with open(root / "large.tmp", "wb", buffering=0) as f:
+        f.write(random_bytes(35 * MIB, 1))
+        os.pwrite(f.fileno(), b"header", 0)
+
+
+def test_a_saved_orphan_is_the_file_that_was_written(instance, origin, folder):
+    expected = folder / "expected"
+    expected.mkdir()
+    (expected / "small").write_bytes(b"line1\n")
+    origin.put("small", b"line1\n")
+    edit(expected)
+    orphans = orphans_of(instance, origin, folder, edit)
+    assert sorted(orphans) == sorted(os.listdir(expected))
+    for name, orphan in orphans.items():
+        data = (expected / name).read_bytes()
+        assert not save(instance, orphan, folder / name).stderr, name
+        assert (folder / name).read_bytes() == data, name
+        assert (orphan["exact"], orphan["file_bytes"], orphan["missing"]) == (True, len(data), [])
+    assert save(instance, orphans["truncated.tmp"], "-").stdout == (expected / "truncated.tmp").read_text()
+
+
+def test_missing_ranges_are_reported_and_holes_are_not_written(instance, origin, folder):
+    def write(root):
+        with open(root / "log", "ab") as f:
+            f.write(b"appended")
+        with open(root / "sparse.tmp", "wb", buffering=0) as f:
+            os.pwrite(f.fileno(), b"far", 1 << 36)
+
+    origin.put("log", b"x" * 2 * MIB)
+    orphans = orphans_of(instance, origin, folder, write)
+    log, sparse = orphans["log"], orphans["sparse.tmp"]
+    assert (log["exact"], log["missing_bytes"], log["missing"]) == (False, 2 * MIB, [{"offset": 0, "length": 2 * MIB}])
+    done = save(instance, log, "-")
+    assert done.stdout == "\0" * 2 * MIB + "appended"
+    assert "2097152 of 2097160 bytes are missing and are saved as zeros: 0-2097151;" in done.stderr
+
+    command = instance.command_of("pending", "--orphan", sparse["id"], "--save", "-")
+    with open(folder / "sparse", "w+b") as f:
+        subprocess.run(command, stdout=f, check=True)
+        assert os.pread(f.fileno(), 9, (1 << 36) - 1) == b"\0far" and os.fstat(f.fileno()).st_blocks < 4096
+    (folder / "sparse").unlink()
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as piped:
+        assert b"including the zeros of a sparse file" in piped.stderr.readline()
+        piped.kill()

@@ -25,7 +25,7 @@ MUST_CHECK NsReply *delegation_inode(struct volume *v, uint64_t id);
 
 /* Answers a COMMIT with one small, sealed blob of @data that has no holders yet, and makes both durable with one flush.
  * Without a reply, *ret_recorded says whether the masters will get it all the same, with the copies that could be made. */
-MUST_CHECK NsReply *delegation_commit(struct volume *v, NsRequest q, void *data, const char *label,
+MUST_CHECK NsReply *delegation_commit(struct volume *v, NsRequest q, void *data, struct blob_label *label,
 				      bool *ret_recorded);
 
 /* Waits until the creation and the attributes of the file @id are durable, or with 0 those of all files. */

@@ -234,12 +234,13 @@ bool delegation_has_lease(struct volume *v, uint64_t lease)
 	return v->delegations->current && owns_lease(v->delegations->current, lease);
 }
 
-NsReply *delegation_commit(struct volume *v, NsRequest q, void *data, const char *label, bool *ret_recorded)
+NsReply *delegation_commit(struct volume *v, NsRequest q, void *data, struct blob_label *label,
+			   bool *ret_recorded)
 {
 	CLEANUP(delegation_unref) struct delegation *d = current_of(v);
 	NsBlob held = *q.blobs[0];
 	const NsLogRecord entry = {NS_INIT(log_record), .blob = q.blobs[0], .data = {held.size, data},
-				   .label = ns_text(label)};
+				   .label = {label->len, label->bytes}};
 
 	*ret_recorded = false;
 	if (!d || !owns_lease(d, q.lease) || d->logs.count < volume_spec(v)->write.replicas)

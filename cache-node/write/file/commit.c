@@ -143,7 +143,7 @@ static bool commit_to_log(struct volume_file *f, NsRequest q, NsReply **ret)
 	if (!data || blob_read_back(&b->writer, data) != 0 || staged_seal(b, &label) != 0)
 		return false;
 	q.blobs[q.n_blobs++] = &b->message;
-	*ret = delegation_commit(f->volume, q, data, label.text, &recorded);
+	*ret = delegation_commit(f->volume, q, data, &label, &recorded);
 	if (recorded)
 		f->active = NULL;
 	if (recorded && !*ret)

@@ -1,6 +1,7 @@
 /*
- * Keeps track of the path of a file that is being written, for the labels of its blobs. The masters send no paths for Scratch,
- * nor with a read lease, so the path is then put together from the directories that this node has in memory.
+ * Makes the labels of blobs, and keeps track of the path of a file that is being written for them.
+ * The masters send no paths for Scratch, nor with a read lease, so the path is then put together from the directories that
+ * this node has in memory.
  */
 #include <stdio.h>
 #include <string.h>
@@ -64,10 +65,10 @@ static struct content *content_without_path(struct volume_file *f)
 	return f->path || !f->content ? NULL : content_ref(f->content);
 }
 
-void file_label(struct volume_file *f, struct blob_label *ret)
+void file_label(struct volume_file *f, struct blob_id id, struct blob_label *ret)
 {
 	CLEANUP(content_unref) struct content *c = content_without_path(f);
-	char buffer[NS_PATH_MAX + 1];
+	char buffer[NS_PATH_MAX + 1], text[LABEL_PATH_MAX + 1];
 	const char *guess = c ? guess_path(f->volume, c->reply->inode, buffer) : UNKNOWN;
 	const char *dataset = node_dataset_name(f->volume->dataset);
 
@@ -75,8 +76,12 @@ void file_label(struct volume_file *f, struct blob_label *ret)
 	if (!f->path && strncmp(guess, UNKNOWN, strlen(UNKNOWN)) != 0)
 		f->path = mem_strdup(guess); /* the directories may leave the cache while it is written */
 	const char *path = f->path ? f->path : guess;
-	size_t len = strlen(path), room = BLOB_LABEL_MAX - strlen(dataset) - strlen(":/");
+	size_t len = strlen(path), room = LABEL_PATH_MAX - strlen(dataset) - strlen(":/");
 	size_t cut = len > room ? len - room + strlen(UNKNOWN) : 0;
 
-	(void)snprintf(ret->text, sizeof ret->text, "%s:/%s%s", dataset, cut ? UNKNOWN : "", path + cut);
+	(void)snprintf(text, sizeof text, "%s:/%s%s", dataset, cut ? UNKNOWN : "", path + cut);
+	const struct extents e = f->content ? file_merged_extents(f, f->content) : (struct extents){0};
+
+	label_encode(&(struct labeled_file){text, f->size, f->sequence, e.items ? &e : NULL}, id, ret);
+	(void)mem_free(e.items);
 }

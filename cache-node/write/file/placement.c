@@ -76,14 +76,14 @@ static int hold_and_replicate(struct staged *b, size_t wanted)
 }
 
 /* The log pays only for a series of small blobs, since its segment has to be made first. */
-static bool hold_in_logs(struct staged *b, const struct blob_label *label)
+static bool hold_in_logs(struct staged *b, struct blob_label *label)
 {
 	struct volume *v = b->file->volume;
 
 	if (v->format < 3 || b->holders.count || b->message.size > BLOB_BLOCK_BYTES ||
 	    write_burst_add(&v->files->small_blobs) <= v->all->config.burst_files)
 		return false;
-	b->is_local = write_log_blob(v, &b->message, label->text, &b->holders) == 0;
+	b->is_local = write_log_blob(v, &b->message, label, &b->holders) == 0;
 	return b->is_local;
 }
 
@@ -94,8 +94,8 @@ int staged_seal(struct staged *b, struct blob_label *ret_label)
 
 	b->message =
 		(NsBlob){NS_INIT(blob), .lease = h->id.lease, .sequence = h->id.sequence, .size = h->size};
-	file_label(b->file, ret_label);
-	int r = b->writer.fd >= 0 ? blob_seal_labeled(&b->writer, ret_label->text) : 0;
+	file_label(b->file, h->id, ret_label);
+	int r = b->writer.fd >= 0 ? blob_seal_labeled(&b->writer, ret_label) : 0;
 	return !r || r == -ENOSPC ? r : volume_fail(v, "cannot sync written data", err_text(r));
 }
 

@@ -243,8 +243,8 @@ uint64_t file_journal_inode(const char *name); /* 0 if that is no journal's name
 
 /* ---- label.c ---- */
 
-/* "NAMESPACE/NAME:/PATH", from what this node has in memory. It sends no request. Takes `lock`. */
-void file_label(struct volume_file *f, struct blob_label *ret);
+/* The label of its blob @id, from what this node has in memory. It sends no request. Takes `lock`. */
+void file_label(struct volume_file *f, struct blob_id id, struct blob_label *ret);
 
 /* ---- placement.c ---- */
 
@@ -272,7 +272,8 @@ MUST_CHECK int file_sync_for_handover(struct volume_file *f);
 
 /* ---- rewrite.c, under `op` ---- */
 
-/* The extents that the file has after a commit; the caller frees the items, which are NULL if memory is exhausted. */
+/* The extents that the file has after a commit; the caller frees the items, which are NULL if memory is exhausted.
+ * Holding `lock` instead of `op` is enough. */
 struct extents file_merged_extents(struct volume_file *f, const struct content *c);
 /* These two write bytes of the file again, as far as they can. The first is for a file with uncommitted writes. */
 void file_stage_small_object(struct volume_file *f);

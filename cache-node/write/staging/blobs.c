@@ -431,7 +431,7 @@ static bool read_header(int fd, struct blob_id id, struct blob_header *h)
 struct labeled_header {
 	struct blob_header header;
 	uint32_t checksum, len;
-	char label[BLOB_DATA_OFFSET - sizeof(struct blob_header) - 2 * sizeof(uint32_t)];
+	uint8_t label[BLOB_LABEL_MAX];
 };
 _Static_assert(sizeof(struct labeled_header) == BLOB_DATA_OFFSET, "the data follows it");
 
@@ -443,13 +443,14 @@ static uint32_t label_checksum(const struct labeled_header *h)
 }
 
 /* Returns how many bytes of @ret are in use. It sets no others. */
-static size_t encode_header(const struct blob_header *header, const char *label, struct labeled_header *ret)
+static size_t encode_header(const struct blob_header *header, const struct blob_label *label,
+			    struct labeled_header *ret)
 {
 	ret->header = *header;
-	if (!*label)
+	if (!label || !label->len)
 		return sizeof *header;
-	ret->len = (uint32_t)strnlen(label, BLOB_LABEL_MAX);
-	memcpy(ret->label, label, ret->len);
+	ret->len = label->len;
+	memcpy(ret->label, label->bytes, ret->len);
 	ret->checksum = label_checksum(ret);
 	return offsetof(struct labeled_header, label) + ret->len;
 }
@@ -523,10 +524,10 @@ int blob_append_summed(struct blob_writer *w, const uint8_t *bytes, uint32_t len
 
 int blob_seal(struct blob_writer *w)
 {
-	return blob_seal_labeled(w, "");
+	return blob_seal_labeled(w, NULL);
 }
 
-int blob_seal_labeled(struct blob_writer *w, const char *label)
+int blob_seal_labeled(struct blob_writer *w, const struct blob_label *label)
 {
 	struct labeled_header first;
 	const struct blob_name name = blob_name_of(w->header.id);
@@ -585,7 +586,7 @@ void blob_drop_pages(const struct staging *s, struct blob_id id)
 	(void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
 }
 
-static int write_whole(struct blob_writer *w, const uint8_t *bytes, const char *label)
+static int write_whole(struct blob_writer *w, const uint8_t *bytes, const struct blob_label *label)
 {
 	struct labeled_header first = {0};
 
@@ -600,8 +601,8 @@ static int write_whole(struct blob_writer *w, const uint8_t *bytes, const char *
 }
 
 /* An existing file is overwritten in place: whatever is intact in it gets the same bytes, so it stays as durable as it was. */
-int blob_put(struct staging *s, struct blob_id id, const uint8_t *bytes, uint32_t len, const char *label,
-	     bool replaces)
+int blob_put(struct staging *s, struct blob_id id, const uint8_t *bytes, uint32_t len,
+	     const struct blob_label *label, bool replaces)
 {
 	struct blob_writer w;
 
@@ -712,8 +713,8 @@ bool blob_read_label(const struct staging *s, struct blob_id id, struct blob_lab
 	if (fd < 0 || fd_pread_full(fd, &h, sizeof h, 0) != 0 || !h.len || h.len > BLOB_LABEL_MAX ||
 	    h.checksum != label_checksum(&h))
 		return false;
-	memcpy(ret->text, h.label, h.len);
-	ret->text[h.len] = '\0';
+	memcpy(ret->bytes, h.label, h.len);
+	ret->len = h.len;
 	return true;
 }
 

@@ -12,12 +12,12 @@
 
 #include "cache-node/write/layout.h"
 #include "cache-node/write/staging/delete.h"
+#include "cache-node/write/staging/label_format.h"
 #include "common/base/attr.h"
 #include "common/namespace/extents.h"
 
 #define BLOB_BLOCK_BYTES (UINT32_C(64) << 10)
 #define BLOB_DATA_OFFSET 4096
-#define BLOB_LABEL_MAX   2047u
 
 struct staging;
 struct staging_space;
@@ -28,11 +28,6 @@ struct blob_header {
 	struct blob_id id;
 	uint32_t size, reserved;
 	uint32_t blocks[BLOB_BYTES_MAX / BLOB_BLOCK_BYTES]; /* CRC32C */
-};
-
-/* The file that a blob was written to, for the user who finds it as an orphan. Nothing else may depend on it. */
-struct blob_label {
-	char text[BLOB_LABEL_MAX + 1];
 };
 
 struct blob_writer {
@@ -101,8 +96,8 @@ MUST_CHECK int blob_append_summed(struct blob_writer *w, const uint8_t *bytes, u
 /* Reads and verifies all of a blob of one block. */
 MUST_CHECK int blob_read_back(const struct blob_writer *w, uint8_t *buffer);
 MUST_CHECK int blob_seal(struct blob_writer *w);
-/* The same, and stores @label with the same write. */
-MUST_CHECK int blob_seal_labeled(struct blob_writer *w, const char *label);
+/* The same, and stores @label, which may be NULL, with the same write. */
+MUST_CHECK int blob_seal_labeled(struct blob_writer *w, const struct blob_label *label);
 /* Makes a sealed blob survive a power cut. */
 MUST_CHECK int blob_sync(struct staging *s, struct blob_id id);
 /* Start to write it to the disk; take it out of the page cache after its sync. */
@@ -111,7 +106,7 @@ void blob_drop_pages(const struct staging *s, struct blob_id id);
 
 /* Writes a sealed blob of one block, which a log makes durable, whatever room there is. An intact one stays unless @replaces. */
 MUST_CHECK int blob_put(struct staging *s, struct blob_id id, const uint8_t *bytes, uint32_t len,
-			const char *label, bool replaces);
+			const struct blob_label *label, bool replaces);
 
 /* Deletes a blob that is not sealed. */
 void blob_abandon(struct blob_writer *w);

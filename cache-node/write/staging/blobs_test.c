@@ -101,13 +101,13 @@ static void flip(int fd, off_t at)
 
 static void a_damaged_label_is_dropped_and_costs_no_data(void **state)
 {
-	static const char text[] = "default/data:/a/b";
-	const off_t start = sizeof writer.header, end = start + 8 + (off_t)strlen(text);
+	static const struct blob_label text = {5, "a\0b/c"};
+	const off_t start = sizeof writer.header, end = start + 8 + (off_t)text.len;
 	CLEANUP(fd_close) int fd = dup(writer.fd);
 	struct blob_label label;
 
 	assert_false(blob_read_label(&staging, id, &label));
-	assert_int_equal(blob_seal_labeled(&writer, text), 0);
+	assert_int_equal(blob_seal_labeled(&writer, &text), 0);
 	for (off_t at = start; at < end; at++) {
 		flip(fd, at);
 		assert_false(blob_read_label(&staging, id, &label));
@@ -115,21 +115,22 @@ static void a_damaged_label_is_dropped_and_costs_no_data(void **state)
 		flip(fd, at);
 	}
 	assert_true(blob_read_label(&staging, id, &label));
-	assert_string_equal(label.text, text);
+	assert_int_equal(label.len, text.len);
+	assert_memory_equal(label.bytes, text.bytes, text.len);
 }
 
 static void a_blob_from_the_log_has_its_label(void **state)
 {
 	const struct blob_id other = {0xabc, 8};
-	char text[BLOB_DATA_OFFSET + 1] = "";
+	struct blob_label text = {.len = BLOB_LABEL_MAX};
 	struct blob_label label;
 
 	assert_int_equal(blob_seal(&writer), 0);
 	assert_false(blob_read_label(&staging, id, &label));
-	memset(text, 'x', BLOB_DATA_OFFSET);
-	assert_int_equal(blob_put(&staging, other, data, 100, text, false), 0);
+	memset(text.bytes, 'x', BLOB_LABEL_MAX);
+	assert_int_equal(blob_put(&staging, other, data, 100, &text, false), 0);
 	assert_true(blob_read_label(&staging, other, &label));
-	assert_int_equal(strlen(label.text), BLOB_LABEL_MAX);
+	assert_memory_equal(&label, &text, sizeof text);
 	assert_true(blob_is_present(&staging, other, 100, true));
 	assert_int_equal(blob_delete(&staging, other, (struct deletion){.reason = DELETE_DISCARDED}), 0);
 }

@@ -266,7 +266,12 @@ static int put_blob(struct volume *v, const NsLogRecord *record, bool replaces)
 	if (!record || !record->blob) /* repair and scrubbing find the blobs of an unreadable segment */
 		return 0;
 	const struct blob_id id = {record->blob->lease, record->blob->sequence};
-	int r = blob_put(volume_blobs(v), id, record->data.data, record->blob->size, record->label, replaces);
+	struct blob_label label;
+
+	label.len = record->label.len <= BLOB_LABEL_MAX ? (uint32_t)record->label.len : 0;
+	if (label.len)
+		memcpy(label.bytes, record->label.data, label.len);
+	int r = blob_put(volume_blobs(v), id, record->data.data, record->blob->size, &label, replaces);
 
 	collect_watch(v, id);
 	job_request(v, JOB_COLLECT);

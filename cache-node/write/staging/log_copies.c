@@ -43,11 +43,11 @@ int write_log_add(struct volume *v, const NsLogRecord *record, struct namespace_
 	return r || !range ? r : write_log_append(v, encoded, range);
 }
 
-int write_log_blob(struct volume *v, NsBlob *blob, const char *label, struct holders *ret)
+int write_log_blob(struct volume *v, NsBlob *blob, struct blob_label *label, struct holders *ret)
 {
 	CLEANUP(mem_free) void *data = mem_alloc(blob->size);
 	const NsLogRecord record = {NS_INIT(log_record), .blob = blob, .data = {blob->size, data},
-				    .label = ns_text(label)};
+				    .label = {label->len, label->bytes}};
 	struct namespace_reply batch = {0};
 	struct log_range range = {0};
 	int r = data ? replicas_choose(v, blob->lease, ret) : -ENOMEM;

@@ -11,6 +11,7 @@
 
 #include "cache-node/datasets/catch_up.h"
 #include "cache-node/datasets/channel.h"
+#include "cache-node/write/staging/assembly.h"
 #include "cache-node/write/staging/private.h"
 #include "cache-node/write/staging/disks.h"
 #include "common/base/fd.h"
@@ -20,6 +21,7 @@
 #define NAME_XATTR     "user.larder.dataset" /* of a staging directory */
 #define LOST_CHECK_MS  3000u
 #define LISTED_MAX     ((size_t)1000)
+#define MISSING_MAX    8u /* listed ranges of one orphan */
 #define ID_SIZE        17
 #define OPEN_DIRECTORY (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
 #define ACTION(name)   LARDER__V1__PENDING_REQUEST__ACTION__##name
@@ -321,62 +323,171 @@ static bool belongs_to(const struct orphan_blob *b, const char *id)
 	return strcmp(own, id) == 0;
 }
 
+/* The blob after the last one of the orphan that starts at @first. */
+static const struct orphan_blob *end_of_orphan(const struct search *s, const struct orphan_blob *first)
+{
+	const struct orphan_blob *b = first;
+
+	while (b < s->blobs + s->count && b->id.lease == first->id.lease)
+		b++;
+	return b;
+}
+
+static const struct orphan_blob *find_orphan(const struct search *s, const char *id)
+{
+	for (size_t i = 0; i < s->count; i++)
+		if (belongs_to(&s->blobs[i], id))
+			return &s->blobs[i];
+	return NULL;
+}
+
+/* @ret_path, which may be NULL, gets the path in the last label, if there is one. */
+static int assemble(const struct orphan_blob *first, const struct orphan_blob *end, struct assembly *a,
+		    char *ret_path)
+{
+	struct blob_label stored;
+	struct label label;
+
+	for (const struct orphan_blob *b = first; b < end; b++) {
+		if (b > first && compare_blobs(b, b - 1) == 0)
+			continue;
+		bool has_label = blob_read_label(&(struct staging){.dir_fd = b->dir_fd}, b->id, &stored) &&
+				 label_decode(&stored, b->id, b->bytes, &label);
+		int r = assembly_add(a, b->id, b->bytes, has_label ? &label : NULL);
+
+		if (r)
+			return r;
+		if (has_label && ret_path)
+			memcpy(ret_path, label.path, strlen(label.path) + 1);
+	}
+	return assembly_finish(a);
+}
+
+/* A message with all that it points to. */
+struct listed_orphan {
+	Larder__V1__Orphan message;
+	Larder__V1__OrphanRange missing[MISSING_MAX], *pointers[MISSING_MAX];
+	char id[ID_SIZE], path[LABEL_PATH_MAX + 1];
+};
+
+static void note_missing(struct listed_orphan *l, uint64_t from, uint64_t to)
+{
+	Larder__V1__Orphan *o = &l->message;
+
+	o->missing_bytes += to - from;
+	if (from == to || o->n_missing == MISSING_MAX)
+		return;
+	Larder__V1__OrphanRange *range = l->pointers[o->n_missing] = &l->missing[o->n_missing];
+
+	larder__v1__orphan_range__init(range);
+	range->offset = from;
+	range->length = to - from;
+	o->missing = l->pointers;
+	o->n_missing++;
+}
+
+static int describe(const struct orphan_blob *first, const struct orphan_blob *end, struct listed_orphan *l)
+{
+	CLEANUP(assembly) struct assembly a = {0};
+	Larder__V1__Orphan *o = &l->message;
+	uint64_t at = 0;
+
+	*l->path = '\0';
+	int r = assemble(first, end, &a, l->path);
+	if (r)
+		return r;
+	larder__v1__orphan__init(o);
+	(void)snprintf(o->id = l->id, ID_SIZE, "%016" PRIx64, first->id.lease);
+	for (const struct orphan_blob *b = first; b < end; b++) {
+		o->bytes += b->bytes;
+		o->written_ns = MAX(o->written_ns, b->written_ns);
+	}
+	o->written_as = (ProtobufCBinaryData){strlen(l->path), (uint8_t *)l->path};
+	o->file_bytes = a.size;
+	o->exact = a.is_exact;
+	o->unplaced_bytes = a.unplaced_bytes;
+	if (a.is_exact) /* its gaps are holes, even those that the label has no room for */
+		return 0;
+	for (size_t i = 0; i < a.map.count; at = extent_end(&a.map.items[i++]))
+		note_missing(l, at, a.map.items[i].offset);
+	note_missing(l, at, a.size);
+	return 0;
+}
+
 static Larder__V1__PendingReply *list(const struct search *s, const Larder__V1__PendingRequest *q)
 {
 	struct page {
-		Larder__V1__Orphan orphans[LISTED_MAX], *pointers[LISTED_MAX];
-		char ids[LISTED_MAX][ID_SIZE];
-		struct blob_label labels[LISTED_MAX];
+		struct listed_orphan orphans[LISTED_MAX];
+		Larder__V1__Orphan *pointers[LISTED_MAX];
 	};
 	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct page));
 	Larder__V1__PendingReply reply = LARDER__V1__PENDING_REPLY__INIT;
 	struct page *page = memory;
-	uint64_t from = 0, next = 0;
+	uint64_t from = 0, next;
 
 	if (!page)
 		return NULL;
 	if (q->cursor.len == sizeof from)
 		memcpy(&from, q->cursor.data, sizeof from);
 	reply.orphans = page->pointers;
-	for (const struct orphan_blob *b = s->blobs; b < s->blobs + s->count && !next; b++) {
-		bool is_first = !reply.n_orphans || b->id.lease != b[-1].id.lease;
+	for (const struct orphan_blob *b = s->blobs, *end; b < s->blobs + s->count; b = end) {
+		end = end_of_orphan(s, b);
 		if (b->id.lease < from || (*q->orphan && !belongs_to(b, q->orphan)))
 			continue;
-		if (is_first && reply.n_orphans == LISTED_MAX) {
+		if (reply.n_orphans == LISTED_MAX) {
 			next = b->id.lease;
 			reply.cursor = (ProtobufCBinaryData){sizeof next, (uint8_t *)&next};
-			continue;
+			break;
 		}
-		size_t i = is_first ? reply.n_orphans++ : reply.n_orphans - 1;
-		Larder__V1__Orphan *o = page->pointers[i] = &page->orphans[i];
-		if (is_first)
-			larder__v1__orphan__init(o);
-		(void)snprintf(o->id = page->ids[i], ID_SIZE, "%016" PRIx64, b->id.lease);
-		o->bytes += b->bytes;
-		o->written_ns = MAX(o->written_ns, b->written_ns);
-		if (blob_read_label(&(struct staging){.dir_fd = b->dir_fd}, b->id,
-				    &page->labels[i])) /* the last one counts */
-			o->written_as = (ProtobufCBinaryData){strlen(page->labels[i].text),
-							      (uint8_t *)page->labels[i].text};
+		struct listed_orphan *l = &page->orphans[reply.n_orphans];
+
+		if (describe(b, end, l) != 0)
+			return NULL;
+		page->pointers[reply.n_orphans++] = &l->message;
 	}
 	return message_copy(&reply.base);
 }
 
-static int read_at(const struct search *s, const Larder__V1__PendingRequest *q, ProtobufCBinaryData *data)
+static int read_extent(const struct search *s, struct extent x, uint8_t *buffer)
 {
-	uint64_t offset = q->offset;
+	const struct orphan_blob *b =
+		bsearch(&(struct orphan_blob){.id = x.blob}, s->blobs, s->count, sizeof *b, compare_blobs);
 
-	for (const struct orphan_blob *b = s->blobs; b < s->blobs + s->count; b++) {
-		if (!belongs_to(b, q->orphan) || (b > s->blobs && compare_blobs(b, b - 1) == 0))
-			continue;
-		if (offset < b->bytes) {
-			data->len = MIN(b->bytes - offset, VOLUME_IO_MAX);
-			return blob_read(&(struct staging){.dir_fd = b->dir_fd}, b->id, offset, data->data,
-					 data->len, true);
-		}
-		offset -= b->bytes;
+	if (!b)
+		return -ENOENT;
+	while (b > s->blobs && compare_blobs(b, b - 1) == 0) /* the copy that assemble() has used */
+		b--;
+	return blob_read(&(struct staging){.dir_fd = b->dir_fd}, b->id, x.blob_offset, buffer, x.length,
+			 true);
+}
+
+/* The data of @reply has room for VOLUME_IO_MAX bytes. */
+static int read_at(const struct search *s, const struct orphan_blob *first,
+		   const Larder__V1__PendingRequest *q, Larder__V1__PendingReply *reply)
+{
+	CLEANUP(assembly) struct assembly a = {0};
+	int r = assemble(first, end_of_orphan(s, first), &a, NULL);
+
+	if (r || q->offset >= a.size)
+		return r;
+	size_t i = extents_find(&a.map, q->offset);
+
+	while (i < a.map.count && !a.map.items[i].blob.lease)
+		i++;
+	/* The last byte is always sent, so that a client that seeks over zeros gets the right size. */
+	uint64_t next = i < a.map.count ? a.map.items[i].offset : a.size - 1;
+	uint64_t from = q->skip_zeros ? MAX(q->offset, next) : q->offset,
+		 to = MIN(from + VOLUME_IO_MAX, a.size);
+
+	reply->zeros = from - q->offset;
+	reply->data.len = to - from;
+	memset(reply->data.data, 0, reply->data.len);
+	for (; !r && i < a.map.count && a.map.items[i].offset < to; i++) {
+		const struct extent x = extent_clip(a.map.items[i], from, to);
+
+		r = x.blob.lease ? read_extent(s, x, reply->data.data + (x.offset - from)) : 0;
 	}
-	return 0;
+	return r;
 }
 
 static int discard(const struct search *s, const char *id)
@@ -393,14 +504,6 @@ static int discard(const struct search *s, const char *id)
 	return 0;
 }
 
-static bool has_orphan(const struct search *s, const char *id)
-{
-	for (size_t i = 0; i < s->count; i++)
-		if (belongs_to(&s->blobs[i], id))
-			return true;
-	return false;
-}
-
 int orphans_handle(struct volumes *all, const Larder__V1__PendingRequest *q, Larder__V1__PendingReply **ret,
 		   struct err *err)
 {
@@ -412,12 +515,13 @@ int orphans_handle(struct volumes *all, const Larder__V1__PendingRequest *q, Lar
 				 : q->action != ACTION(DISCARD) || strcmp(q->orphan, "all") != 0;
 
 	int r = buffer ? search_all(&s) : -ENOMEM;
-	if (!r && names_one && !has_orphan(&s, q->orphan))
+	const struct orphan_blob *first = r ? NULL : find_orphan(&s, q->orphan);
+	if (!r && names_one && !first)
 		return err_set(err, -ENOENT, "this node has no orphan \"%.40s\"; larder pending lists them",
 			       q->orphan);
 	reply.data.data = buffer;
-	if (!r && q->action == ACTION(READ))
-		r = read_at(&s, q, &reply.data);
+	if (first && q->action == ACTION(READ))
+		r = read_at(&s, first, q, &reply);
 	else if (!r && q->action == ACTION(DISCARD))
 		r = discard(&s, q->orphan);
 	else if (!r && q->action != ACTION(LIST))

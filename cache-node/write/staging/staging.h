@@ -158,7 +158,7 @@ MUST_CHECK int write_log_add(struct volume *v, const NsLogRecord *record, struct
 MUST_CHECK int write_log_replicate(struct volume *v, const struct holders *logs, struct slice batch,
 				   struct log_range range);
 /* Makes a sealed local blob of one block durable in that way, and fills the empty @ret. */
-MUST_CHECK int write_log_blob(struct volume *v, NsBlob *blob, const char *label, struct holders *ret);
+MUST_CHECK int write_log_blob(struct volume *v, NsBlob *blob, struct blob_label *label, struct holders *ret);
 
 /* ---- collect.c ---- */
 
