@@ -193,7 +193,7 @@ static int write_zeros(int fd, uint64_t count, struct err *err)
 	return r;
 }
 
-static int warn_of_orphan(struct pending *p, int fd, struct err *err)
+static int warn_of_orphan(struct pending *p, int fd, uint64_t *ret_layout, struct err *err)
 {
 	CLEANUP(message_free) ProtobufCMessage *message = NULL;
 	int r = ask(p, &message, err);
@@ -204,6 +204,7 @@ static int warn_of_orphan(struct pending *p, int fd, struct err *err)
 		return r;
 	const Larder__V1__Orphan *o = reply->orphans[0];
 
+	*ret_layout = reply->layout;
 	print_defects(stderr, "warning: ", o);
 	bytes_format(o->file_bytes, size);
 	if (o->file_bytes > o->bytes + QUIET_ZEROS_MAX && !can_have_holes(fd))
@@ -216,7 +217,8 @@ static int warn_of_orphan(struct pending *p, int fd, struct err *err)
 
 static int copy_orphan(struct pending *p, int fd, struct err *err)
 {
-	int r = warn_of_orphan(p, fd, err);
+	uint64_t layout = 0;
+	int r = warn_of_orphan(p, fd, &layout, err);
 
 	p->request.action = ACTION(READ);
 	p->request.skip_zeros = true;
@@ -224,6 +226,9 @@ static int copy_orphan(struct pending *p, int fd, struct err *err)
 		CLEANUP(message_free) ProtobufCMessage *message = NULL;
 		r = ask(p, &message, err);
 		const Larder__V1__PendingReply *reply = (const void *)message;
+		if (!r && reply->layout != layout)
+			return err_set(err, -ESTALE,
+				       "the orphan changed while it was being saved; save it again");
 		if (r || !reply->data.len || (r = write_zeros(fd, reply->zeros, err)) != 0)
 			return r;
 		r = write_data(fd, reply->data, err);

@@ -35,6 +35,17 @@ def test_blobs_without_positions_are_saved_in_write_order(instance):
     assert not pending(instance)[orphan]["exact"]
 
 
+def test_a_save_fails_and_discards_nothing_if_the_orphan_changes(instance):
+    plant(instance.start(DOCUMENT), {(7, i): b"x" * MIB for i in (1, 2, 3)})
+    orphan, = pending(instance)
+    command = instance.command_of("pending", "--orphan", orphan, "--save", "-", "--discard")
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as saving:
+        saving.stdout.read(1)
+        next(instance.tier.glob("larder/orphans/*/*7-1")).unlink()
+        assert b"the orphan changed" in saving.communicate()[1]
+    assert saving.returncode == 1 and pending(instance)[orphan]["bytes"] == 2 * MIB
+
+
 def orphans_of(instance, origin, folder, write):
     """Calls write(mount) after a backup and restores that. Returns the orphans by file name."""
     document = writable(origin)

@@ -51,12 +51,11 @@ int assembly_add(struct assembly *a, struct blob_id id, uint64_t bytes, const st
 int assembly_finish(struct assembly *a)
 {
 	int r = a->has_unplaced ? 0 : apply_newest(a);
-	uint64_t fingerprint = 0;
 
 	for (size_t i = 0; i < a->map.count; i++)
-		fingerprint += a->map.items[i].blob.lease ? label_fingerprint(&a->map.items[i]) : 0;
+		a->fingerprint += a->map.items[i].blob.lease ? label_fingerprint(&a->map.items[i]) : 0;
 	a->size = a->has_unplaced ? end_of(&a->map) : a->newest.size;
-	a->is_exact = !a->has_unplaced && fingerprint == a->newest.fingerprint;
+	a->is_exact = !a->has_unplaced && a->fingerprint == a->newest.fingerprint;
 	return r;
 }
 

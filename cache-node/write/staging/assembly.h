@@ -17,7 +17,8 @@ struct assembly {
 	struct label newest; /* of those whose positions were used */
 	bool has_unplaced;
 	uint64_t unplaced_bytes; /* at the end of the file */
-	uint64_t size;           /* this and the next: after assembly_finish() */
+	uint64_t size;           /* this and the rest: after assembly_finish() */
+	uint64_t fingerprint;    /* of the map */
 	bool is_exact;           /* the map is that of the file when the newest label was made */
 };
 

@@ -367,6 +367,7 @@ static int assemble(const struct orphan_blob *first, const struct orphan_blob *e
 struct listed_orphan {
 	Larder__V1__Orphan message;
 	Larder__V1__OrphanRange missing[MISSING_MAX], *pointers[MISSING_MAX];
+	uint64_t layout;
 	char id[ID_SIZE], path[LABEL_PATH_MAX + 1];
 };
 
@@ -403,6 +404,7 @@ static int describe(const struct orphan_blob *first, const struct orphan_blob *e
 		o->written_ns = MAX(o->written_ns, b->written_ns);
 	}
 	o->written_as = (ProtobufCBinaryData){strlen(l->path), (uint8_t *)l->path};
+	l->layout = a.fingerprint + a.size;
 	o->file_bytes = a.size;
 	o->exact = a.is_exact;
 	o->unplaced_bytes = a.unplaced_bytes;
@@ -444,6 +446,7 @@ static Larder__V1__PendingReply *list(const struct search *s, const Larder__V1__
 		if (describe(b, end, l) != 0)
 			return NULL;
 		page->pointers[reply.n_orphans++] = &l->message;
+		reply.layout = *q->orphan ? l->layout : 0;
 	}
 	return message_copy(&reply.base);
 }
@@ -468,6 +471,7 @@ static int read_at(const struct search *s, const struct orphan_blob *first,
 	CLEANUP(assembly) struct assembly a = {0};
 	int r = assemble(first, end_of_orphan(s, first), &a, NULL);
 
+	reply->layout = a.fingerprint + a.size;
 	if (r || q->offset >= a.size)
 		return r;
 	size_t i = extents_find(&a.map, q->offset);
