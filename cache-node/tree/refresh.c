@@ -53,7 +53,7 @@ int tree_refresh(struct volumes *volumes, struct node_dataset *d, bool lists_onl
 		return 0;
 	int flushed = flush(volumes, d, lists_only ? 0 : FLUSH_FAILING_NS, proceeds, ctx, &why);
 	int r = flushed && flushed != -EIO ? 0
-					   : namespace_expire_listings(node_dataset_channel(d),
+					   : namespace_expire_listings(node_dataset_channel(d), true,
 								       FLUSH_FAILING_NS / NS_PER_MS, err);
 	return r || !flushed || (lists_only && flushed == -EIO) ? r : err_set(err, flushed, "%s", why.text);
 }
@@ -95,7 +95,7 @@ int tree_expire(struct node_dataset *d, const struct changed_keys *keys, struct 
 	if (channel)
 		return by_key && expire_written(channel, keys, err) == 0
 			       ? 0
-			       : namespace_expire_listings(channel, EXPIRE_TIMEOUT_MS, err);
+			       : namespace_expire_listings(channel, false, EXPIRE_TIMEOUT_MS, err);
 	for (size_t i = 0; by_key && i < keys->count; i++)
 		vfs_live_expire(d, keys->items[i].key);
 	if (!by_key)

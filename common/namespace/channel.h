@@ -29,9 +29,9 @@ MUST_CHECK int namespace_get_usage(struct namespace_channel *channel, unsigned t
 MUST_CHECK int namespace_start_flush(struct namespace_channel *channel, const char *path, unsigned timeout_ms,
 				     int64_t *ret_ns, struct err *err);
 
-/* Has each directory listed in the store again at its next use. */
-MUST_CHECK int namespace_expire_listings(struct namespace_channel *channel, unsigned timeout_ms,
-					 struct err *err);
+/* Has each directory listed in the store again at its next use. @with_rights does the same for modes and owners. */
+MUST_CHECK int namespace_expire_listings(struct namespace_channel *channel, bool with_rights,
+					 unsigned timeout_ms, struct err *err);
 
 /* Whether @node holds staged data of the dataset. A draining node hands it to others, and is done when it holds none. */
 MUST_CHECK int namespace_node_holds_data(struct namespace_channel *channel, const char *node,

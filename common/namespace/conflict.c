@@ -114,7 +114,7 @@ static void replace_with_object(struct txn *t, NsInode *ours, char *path, NsObje
 	object->path = path;
 	object->seen_ns = t->now;
 	n->atime = n->mtime = object->written_ns ? object->written_ns : ours->mtime;
-	n->rights_unknown = t->q->stores_rights;
+	inode_await_rights(t, n);
 	limits_note_import(t, n, path);
 	content_set_object(t, n, object);
 	entry_add(t, dir, name, n);

@@ -54,7 +54,7 @@ static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, cons
 	if (!n || !S_ISREG(n->mode))
 		return;
 	if (n->rights_pending && target && target->id == n->id && has_attributes_of(n, a)) {
-		n->rights_pending = false;
+		inode_note_rights_stored(t, n);
 		inode_save(t, n);
 	}
 	if (ns_is_borrowing(n) && n->version != a->version && !same_object(n->object, c->object))
@@ -287,7 +287,7 @@ static void save_or_drop(struct txn *t, NsChange *c)
 
 	c->claimed_ns = 0;
 	if (directory_done && target && target->rights_pending) {
-		target->rights_pending = false;
+		inode_note_rights_stored(t, target);
 		inode_save(t, target);
 	}
 	if (next == NS_ACTION(NOTHING) || directory_done)

@@ -36,7 +36,7 @@ static NsInode *add(struct txn *t, const NsInode *dir, const NsInode *listed, ch
 			limits_note_import(t, n, path);
 		}
 		n->implicit = true;
-		n->rights_unknown = t->q->stores_rights;
+		inode_await_rights(t, n);
 	} else {
 		txn_require(t, listed->object && strlen(listed->target) <= NS_PATH_MAX, -EINVAL);
 		n->object = listed->object;
@@ -46,7 +46,7 @@ static NsInode *add(struct txn *t, const NsInode *dir, const NsInode *listed, ch
 		if (S_ISREG(n->mode) && t->format >= 2) {
 			derive_id(t, dir, n, listed->name);
 			limits_note_import(t, n, path);
-			n->rights_unknown = t->q->stores_rights;
+			inode_await_rights(t, n);
 		}
 		if (S_ISREG(n->mode))
 			content_set_object(t, n, n->object);
@@ -91,6 +91,11 @@ static void follow_rewrite(struct txn *t, NsInode *known, const NsInode *listed)
 	known->object->written_ns = listed->object->written_ns;
 	known->mtime = listed->mtime;
 	known->ctime = t->now;
+	if (t->format >= 3 && t->q->stores_rights && ns_follows_stored_rights(known)) {
+		known->rights_unknown = true;
+		known->rights_ns = known->rights_ns ? t->now : 0;
+		(void)txn_note(t, NS_ITEM(NAME), known->parent, known->name, true); /* only a lookup asks */
+	}
 	inode_save(t, known);
 }
 
@@ -176,6 +181,24 @@ void ns_op_deleted(struct txn *t)
 	}
 }
 
+/* Takes what someone else has changed in the store. A value that the object lacks stays, as it may be known only here. */
+static void follow_rights(NsInode *n, const NsInode *stored)
+{
+	uint32_t given = ~n->defaults & ~stored->defaults;
+	const NsInode before = *n;
+
+	if (given & NS_ATTR(MODE))
+		n->mode = (n->mode & S_IFMT) | (stored->mode & 07777);
+	if (given & NS_ATTR(UID))
+		n->uid = stored->uid;
+	if (given & NS_ATTR(GID))
+		n->gid = stored->gid;
+	if (ns_same_rights(&before, n))
+		return;
+	n->mode &= S_IFMT | (S_ISDIR(n->mode) ? 03777u : 0777u);
+	inode_drop_header_rights(n);
+}
+
 static void describe(struct txn *t, NsInode *n, const NsInode *stored)
 {
 	/* A change to the entries of a directory sets both of its times. */
@@ -197,6 +220,9 @@ static void describe(struct txn *t, NsInode *n, const NsInode *stored)
 		n->atime = n->mtime = stored->mtime;
 		n->has_mtime = stored->has_mtime;
 	}
+	if (t->format >= 3 && ns_follows_stored_rights(n))
+		follow_rights(n, stored);
+	n->rights_ns = t->format >= 3 ? MAX(n->rights_ns, t->q->time_ns) : 0;
 	uint32_t given = n->defaults & ~stored->defaults;
 	if (given & NS_ATTR(MODE)) /* never setuid or setgid */
 		n->mode = (n->mode & S_IFMT) | (stored->mode & (S_ISDIR(n->mode) ? 03777u : 0777u));
@@ -213,7 +239,9 @@ void ns_op_describe(struct txn *t)
 {
 	for (size_t i = 0; i < t->q->n_entries; i++) {
 		NsInode *n = inode_find(t, t->q->entries[i]->id);
-		if (n && n->rights_unknown)
+		/* The store was asked before a later upload or rewrite of it. */
+		bool is_outdated = n && t->format >= 3 && t->q->time_ns && n->rights_ns > t->q->time_ns;
+		if (n && n->rights_unknown && !is_outdated)
 			describe(t, n, t->q->entries[i]);
 	}
 }
@@ -237,6 +265,8 @@ void ns_op_expire(struct txn *t)
 {
 	if (t->format < 3 || !t->q->n_entries)
 		t->totals->expired_ns = t->now;
+	if (t->format >= 3 && t->q->mask)
+		t->totals->rights_expired_ns = t->now;
 	for (size_t i = 0; t->format >= 3 && i < t->q->n_entries; i++)
 		expire_path(t, t->q->entries[i]->name);
 }

@@ -16,11 +16,46 @@ static bool has_doubtful_rights(const struct txn *t, const NsInode *n)
 	       n->parent && !n->headers && (n->whole || n->implicit);
 }
 
+/* Whether a sync or a restore came after the mode and owner of @n were last known to be those in the store. */
+static bool has_expired_rights(const struct txn *t, const NsInode *n)
+{
+	return t->format >= 3 && t->q->stores_rights && !t->delegation &&
+	       n->rights_ns < t->totals->rights_expired_ns && ns_follows_stored_rights(n) &&
+	       (n->whole || S_ISDIR(n->mode));
+}
+
+void inode_note_rights_stored(const struct txn *t, NsInode *n)
+{
+	n->rights_pending = false;
+	n->rights_ns = t->format >= 3 ? t->now : 0;
+}
+
+void inode_drop_header_rights(NsInode *n)
+{
+	NsHeaders *h = n->headers;
+	size_t kept = 0;
+
+	if (!h)
+		return;
+	for (size_t i = 0; i + 1 < h->n_metadata; i += 2) {
+		const char *name = h->metadata[i];
+		uint32_t bit = strcmp(name, "mode") == 0  ? NS_ATTR(MODE)
+			       : strcmp(name, "uid") == 0 ? NS_ATTR(UID)
+			       : strcmp(name, "gid") == 0 ? NS_ATTR(GID)
+							  : 0;
+		if (bit & ~n->defaults)
+			continue;
+		h->metadata[kept++] = h->metadata[i];
+		h->metadata[kept++] = h->metadata[i + 1];
+	}
+	h->n_metadata = kept;
+}
+
 NsInode *inode_find(struct txn *t, uint64_t id)
 {
 	NsInode *n = txn_get(t, key_id(t, TABLE_INODE, id), NS_TYPE(inode));
 
-	if (n && (has_doubtful_rights(t, n) ||
+	if (n && (has_doubtful_rights(t, n) || has_expired_rights(t, n) ||
 		  (n->archived_ns && t->now - n->archived_ns > NS_LEASE_NS))) /* it may have been restored */
 		n->rights_unknown = true;
 	if (n || (id != NS_ROOT && id != NS_UPLOADS))
@@ -59,6 +94,7 @@ NsInode *inode_new(struct txn *t, uint32_t mode)
 	}
 	n->mode = mode;
 	n->described = t->format >= 3;
+	n->rights_ns = t->format >= 3 && t->q->stores_rights ? t->now : 0;
 	n->defaults = ALL_DEFAULTS;
 	n->atime = n->mtime = n->ctime = shown_time(t);
 	if (S_ISDIR(mode))

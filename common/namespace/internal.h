@@ -504,6 +504,13 @@ static inline bool needs_marker(const struct txn *t, const NsInode *n)
 	return is_private_directory(n);
 }
 
+/* Has the first lookup of the new inode @n ask the store for its mode and owner. */
+static inline void inode_await_rights(const struct txn *t, NsInode *n)
+{
+	n->rights_unknown = t->q->stores_rights;
+	n->rights_ns = 0;
+}
+
 /* A symbolic link that belongs in the store. Until it is there, its object is that of its former path, or has no path. */
 static inline bool is_stored_link(const NsInode *n)
 {
@@ -746,6 +753,10 @@ void tree_require_copyable(struct txn *t, const NsInode *n);
 /* Asks the caller to import @dir, unless a rename can rely on its entries. */
 void tree_need_for_rename(struct txn *t, const NsInode *dir);
 
+/* inodes.c: the store has the mode and owner of @n now. The caller saves @n. */
+void inode_note_rights_stored(const struct txn *t, NsInode *n);
+/* inodes.c: after a change of its mode or owner, removes the former ones from the metadata that an S3 client gave @n. */
+void inode_drop_header_rights(NsInode *n);
 /* Applies the request's attributes that are in @mask. The caller saves @n. */
 void tree_set_attributes(struct txn *t, NsInode *n, uint32_t mask);
 

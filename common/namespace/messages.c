@@ -181,9 +181,11 @@ int namespace_node_holds_data(struct namespace_channel *channel, const char *nod
 	return r;
 }
 
-int namespace_expire_listings(struct namespace_channel *channel, unsigned timeout_ms, struct err *err)
+int namespace_expire_listings(struct namespace_channel *channel, bool with_rights, unsigned timeout_ms,
+			      struct err *err)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	uint32_t mask = with_rights ? NS_ATTR(MODE) | NS_ATTR(UID) | NS_ATTR(GID) : 0;
 
-	return ns_call(channel, &(NsRequest){NS_REQUEST(EXPIRE)}, timeout_ms, &reply, err);
+	return ns_call(channel, &(NsRequest){NS_REQUEST(EXPIRE), .mask = mask}, timeout_ms, &reply, err);
 }

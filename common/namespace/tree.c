@@ -141,6 +141,8 @@ void tree_set_attributes(struct txn *t, NsInode *n, uint32_t mask)
 	if (mask & NS_ATTR(HEADERS))
 		n->headers = a->headers;
 	n->defaults &= ~mask;
+	if (t->format >= 3 && mask & ALL_DEFAULTS && !(mask & NS_ATTR(HEADERS)))
+		inode_drop_header_rights(n);
 	limits_keep(t, n);
 	n->ctime = shown_time(t);
 }
@@ -469,6 +471,8 @@ void tree_set_key(struct txn *t, char *path, NsInode *n, NsObject *object)
 	struct place p = tree_resolve(t, NS_ROOT, path, true);
 	if (!n)
 		n = inode_new(t, S_IFREG);
+	if (t->format >= 3 && t->q->outcome == NS_OUTCOME(FOUND))
+		inode_await_rights(t, n);
 	tree_set_attributes(t, n, t->q->mask);
 	content_set_object(t, n, object);
 	n->unfinished = false;

@@ -476,5 +476,6 @@ void restore_leases(struct txn *t)
 void restore_totals(struct txn *t)
 {
 	t->totals->restored_ns = t->totals->expired_ns = t->now;
+	t->totals->rights_expired_ns = t->format >= 3 ? t->now : 0;
 	absence_forget_before(t, INT64_MAX);
 }

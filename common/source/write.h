@@ -109,6 +109,9 @@ struct source_attributes {
 		mode; /* permission bits, where the store has them; 0: those of like, else the store's default */
 	/* The key of an object or directory that gives what is not set here, and its group and ACL. It need not exist. */
 	const char *like;
+	/* Names in `metadata` whose values count only if like has no such name. */
+	const char *const *kept_names;
+	size_t kept_count;
 	bool adds_metadata;    /* like also gives the metadata that has other names */
 	bool replaces_headers; /* like gives only encryption, storage class and access rights */
 	bool is_new;           /* without like, a file system does not keep the rights of the replaced file */

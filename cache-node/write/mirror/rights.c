@@ -57,6 +57,14 @@ void rights_to_attributes(const NsInode *n, struct send_attributes *a)
 	set_metadata(a, MTIME_NAME, mtime);
 }
 
+void rights_yield_to_original(const NsInode *n, struct send_attributes *a)
+{
+	if (!S_ISREG(n->mode) || !ns_follows_stored_rights(n))
+		return;
+	a->attributes.kept_names = names;
+	a->attributes.kept_count = LENGTH(names);
+}
+
 /* ---- from the store ---- */
 
 bool volume_needs_rights(const struct volume *v, const NsInode *n)
@@ -203,12 +211,17 @@ static int ask_store(struct question *q, struct source_description *d)
 		return -EIO;
 	store_writer_serve(&writer, q->caller);
 	r = (S_ISDIR(n->mode) ? source_describe_marker : source_describe)(&writer, key, d, &q->err);
+	/* No import would remove a file that is being changed here, so its lookups would fail. */
+	if (r == -ENOENT && n->rights_ns && !n->imported_bytes)
+		return 0;
 	if (!r)
 		take_metadata(&d->attributes, &q->answer);
 	else if (r != -ENOENT || !S_ISDIR(n->mode))
 		return r;
 	if (S_ISDIR(n->mode))
-		return q->answer.has_mtime || v->format < 3 ? 0 : date_by_contents(q, key, !r);
+		return q->answer.has_mtime || v->format < 3 || !n->imported_bytes
+			       ? 0
+			       : date_by_contents(q, key, !r);
 	/* An object keeps its class while a restored copy of it exists. */
 	const char *class = d->attributes.field[SOURCE_STORAGE_CLASS];
 	q->answer.archived_ns = class && storage_class_is_offline(class) && n->whole && n->size &&
@@ -344,6 +357,7 @@ static int describe(struct volume *v, const NsInode *n, uint32_t count)
 	for (size_t i = 0; i < asked; i++)
 		if (!questions[i].result)
 			answers[q.n_entries++] = &questions[i].answer;
+	q.time_ns = asked && v->format >= 3 ? page->totals->clock_ns : 0;
 	if (q.n_entries)
 		r = volume_send(v, NULL, q, &reply);
 	return !r && asked && questions->entry->id == n->id && questions->result

@@ -42,6 +42,8 @@ void send_attributes_init(struct send_attributes *a, const struct send_request *
 		rights_to_attributes(n, a);
 	if (is_put)
 		return;
+	if (n && !q->headers && !(q->change && q->change->sealed) && volume_format(q->content->volume) >= 3)
+		rights_yield_to_original(n, a);
 	if (n && !q->copy_of && ns_is_borrowed_copy(n))
 		original = q->change && q->change->user == n->id ? q->change->object : NULL;
 	if (original && store_key_of(original->path, a->like, NULL) == 0)

@@ -44,6 +44,9 @@ bool attributes_equal(const struct source_attributes *a, const struct source_att
 void attributes_inherit(struct source_attributes *a, const char *key, struct source_description *original,
 			bool edited, const struct source_defaults *defaults);
 
+/* Whether @name is one of a->kept_names. */
+bool attributes_keep(const struct source_attributes *a, const char *name);
+
 /* Whether objects of this class of S3 or Azure must be restored before they can be read. */
 bool storage_class_is_offline(const char *name);
 

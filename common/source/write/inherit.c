@@ -97,6 +97,24 @@ static void drop_content_metadata(struct source_description *d)
 	d->attributes.metadata_count = count;
 }
 
+bool attributes_keep(const struct source_attributes *a, const char *name)
+{
+	for (size_t i = 0; i < a->kept_count; i++)
+		if (strcmp(a->kept_names[i], name) == 0)
+			return true;
+	return false;
+}
+
+static void drop_unkept_metadata(const struct source_attributes *a, struct source_description *d)
+{
+	size_t count = 0;
+
+	for (size_t i = 0; i < d->attributes.metadata_count; i++)
+		if (attributes_keep(a, d->metadata[i].name))
+			d->metadata[count++] = d->metadata[i];
+	d->attributes.metadata_count = count;
+}
+
 /* Sets the pairs of @a in @d, if there is room, and lets @a have the result. */
 static void merge_metadata(struct source_attributes *a, struct source_description *d)
 {
@@ -110,7 +128,8 @@ static void merge_metadata(struct source_attributes *a, struct source_descriptio
 			at++;
 		if (at == *count && (at == LENGTH(d->metadata) || bytes > MERGED_BYTES_MAX))
 			continue;
-		d->metadata[at] = *own;
+		if (at == *count || !attributes_keep(a, own->name))
+			d->metadata[at] = *own;
 		*count += at == *count;
 	}
 	a->metadata = d->metadata;
@@ -187,6 +206,10 @@ void attributes_inherit(struct source_attributes *a, const char *key, struct sou
 	defaults = defaults ? defaults : &no_defaults;
 	if (original && edited)
 		drop_content_metadata(original);
+	if (original && a->kept_count && a->metadata_count && !a->adds_metadata && !a->replaces_headers) {
+		drop_unkept_metadata(a, original);
+		merge_metadata(a, original);
+	}
 	if (original && a->adds_metadata && !a->replaces_headers)
 		merge_metadata(a, original);
 	if (!a->replaces_headers)

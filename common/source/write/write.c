@@ -297,7 +297,8 @@ static enum metadata_change change_of(const struct source_attributes *own,
 
 	for (size_t i = 0; i < own->metadata_count; i++) {
 		const char *value = attributes_metadata(stored, own->metadata[i].name);
-		if (value && strcmp(value, own->metadata[i].value) == 0)
+		if (value && (strcmp(value, own->metadata[i].value) == 0 ||
+			      attributes_keep(own, own->metadata[i].name)))
 			continue;
 		if (!value || strcmp(own->metadata[i].name, "mtime") != 0)
 			return CHANGES_METADATA;
