@@ -14,7 +14,14 @@ struct copy {
 	struct s3_bucket bucket;
 	struct object object;
 	uint64_t from, to;
+	struct tree_rights rights; /* of the original; the copy's metadata borrows them */
 };
+
+static bool is_onto_itself(const struct exchange *x, const struct copy *c)
+{
+	return c->bucket.key && c->bucket.dataset == x->bucket.dataset &&
+	       strcmp(c->bucket.key, x->bucket.key) == 0;
+}
 
 static enum s3_code open_source(struct exchange *x, struct copy *c)
 {
@@ -80,13 +87,36 @@ static enum s3_code choose_metadata(struct exchange *x, const struct copy *c)
 	if (directive && strcmp(directive, "COPY") != 0)
 		return S3_FAIL(&x->err, S3_InvalidArgument,
 			       "x-amz-metadata-directive must be COPY or REPLACE.");
-	if (c->bucket.key && c->bucket.dataset == x->bucket.dataset &&
-	    strcmp(c->bucket.key, x->bucket.key) == 0 && !algorithm &&
-	    !request_header(&x->request, "x-amz-storage-class") &&
+	if (is_onto_itself(x, c) && !algorithm && !request_header(&x->request, "x-amz-storage-class") &&
 	    !request_header(&x->request, "x-amz-server-side-encryption"))
 		return S3_FAIL(&x->err, S3_InvalidRequest,
 			       "An object can be copied to itself only to replace its metadata.");
 	metadata_inherit(&m->metadata, c->object.headers);
+	return S3_OK;
+}
+
+/* The original's headers lack a mode and owner that the store does not have yet. A client that only wants to change some other
+ * header of an object sends back what it was shown, and must not make a private file public. */
+static enum s3_code choose_rights(struct exchange *x, struct copy *c)
+{
+	const char *directive = request_header(&x->request, "x-amz-metadata-directive");
+	struct metadata *m = &x->mutation->metadata;
+
+	if (directive && strcmp(directive, "REPLACE") == 0 && !is_onto_itself(x, c))
+		return S3_OK;
+	tree_rights_of(&c->object.entry.a, &c->rights);
+	for (size_t i = 0; i < LENGTH(c->rights.items); i++) {
+		const char *name = c->rights.items[i].name, *own = c->rights.items[i].value;
+		const char *shown = metadata_get_user(c->object.headers, name);
+		const char *given = metadata_get_user(&m->headers, name);
+		const char *value = *own && (!shown || c->rights.is_pending) ? own : shown;
+
+		if (value && (!given || (shown && strcmp(given, shown) == 0)) &&
+		    !metadata_set_user(m, name, value))
+			return S3_FAIL(&x->err, S3_MetadataTooLarge,
+				       "User metadata can have %d names, including mode, uid and gid.",
+				       SOURCE_METADATA_MAX);
+	}
 	return S3_OK;
 }
 
@@ -179,6 +209,8 @@ static enum s3_code run_copy(struct exchange *x, struct copy *c)
 		code = choose_range(x, c);
 	if (!code && !put_is_part(m))
 		code = choose_metadata(x, c);
+	if (!code && !put_is_part(m))
+		code = choose_rights(x, c);
 	if (!code && !put_is_part(m))
 		code = choose_tags(x, c);
 	if (code)

@@ -76,6 +76,32 @@ void metadata_set(struct metadata *m, const char *name, const char *value)
 	m->other[m->headers.n_other++] = ns_text(value);
 }
 
+const char *metadata_get_user(const NsHeaders *h, const char *name)
+{
+	for (size_t i = 0; h && i + 1 < h->n_metadata; i += 2)
+		if (strcmp(h->metadata[i], name) == 0)
+			return h->metadata[i + 1];
+	return NULL;
+}
+
+bool metadata_set_user(struct metadata *m, const char *name, const char *value)
+{
+	NsHeaders *h = &m->headers;
+	size_t at = 0;
+
+	while (at < h->n_metadata && strcmp(h->metadata[at], name) != 0)
+		at += 2;
+	if (MAX(h->n_metadata, at + 2) > LENGTH(m->user))
+		return false;
+	for (size_t i = 0; i < h->n_metadata; i++) /* they may be borrowed */
+		m->user[i] = h->metadata[i];
+	h->metadata = m->user;
+	h->n_metadata = MAX(h->n_metadata, at + 2);
+	m->user[at] = ns_text(name);
+	m->user[at + 1] = ns_text(value);
+	return true;
+}
+
 void metadata_set_checksum(struct metadata *m, enum digest_kind kind, const char *value, bool composite)
 {
 	if (!kind)

@@ -46,6 +46,12 @@ void metadata_inherit(struct metadata *m, const NsHeaders *from);
 /* Takes the storage class and the encryption of @from, unless @m has its own. Accepts NULL. */
 void metadata_inherit_storage(struct metadata *m, const NsHeaders *from);
 
+/* The value of the user metadata @name in @h, or NULL. Accepts NULL. */
+const char *metadata_get_user(const NsHeaders *h, const char *name);
+
+/* Sets user metadata, borrowing the strings. False if there is no room for another name. */
+MUST_CHECK bool metadata_set_user(struct metadata *m, const char *name, const char *value);
+
 /* Add to Headers.other, borrowing the strings. They do nothing for a NULL value or DIGEST_NONE. */
 void metadata_set(struct metadata *m, const char *name, const char *value);
 void metadata_set_checksum(struct metadata *m, enum digest_kind kind, const char *value, bool composite);

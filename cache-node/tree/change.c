@@ -4,6 +4,7 @@
 #include "cache-node/tree/change.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "cache-node/tree/backend.h"
@@ -38,6 +39,22 @@ bool tree_can_hold_key(const char *key, size_t len)
 bool tree_is_stored(const struct tree_attr *a)
 {
 	return a->record && a->record->whole;
+}
+
+void tree_rights_of(const struct tree_attr *a, struct tree_rights *ret)
+{
+	static const uint32_t bits[] = {NS_ATTR(MODE), NS_ATTR(UID), NS_ATTR(GID)};
+	const NsInode *n = a->record;
+
+	*ret = (struct tree_rights){.items = {{.name = "mode"}, {.name = "uid"}, {.name = "gid"}}};
+	if (!n || !S_ISREG(n->mode))
+		return;
+	const uint32_t values[] = {n->mode, n->uid, n->gid};
+
+	ret->is_pending = n->rights_pending;
+	for (size_t i = 0; i < LENGTH(bits); i++)
+		if (!(n->defaults & bits[i]))
+			(void)snprintf(ret->items[i].value, sizeof ret->items[i].value, "%u", values[i]);
 }
 
 /* ---- drafts ---- */

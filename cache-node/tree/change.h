@@ -70,6 +70,18 @@ struct tree_change {
 /* Whether the content of @a is exactly its object in the store. */
 bool tree_is_stored(const struct tree_attr *a);
 
+/* The mode and owner of a file, as the metadata of its object has them. */
+struct tree_rights {
+	struct {
+		const char *name;
+		char value[12]; /* empty: it is that of the mount */
+	} items[3];
+	bool is_pending; /* the store still has earlier ones */
+};
+
+/* Accepts an entry of any tree. */
+void tree_rights_of(const struct tree_attr *a, struct tree_rights *ret);
+
 /* Makes the object durable as the write mode promises, and then visible. -EEXIST, -ECANCELED or -ENOENT: a condition does not hold.
  * -EOPNOTSUPP or -ESTALE: copy_of cannot be copied, or has changed. -EBADMSG: the store found the request invalid. */
 MUST_CHECK int tree_put(struct file_tree *t, const struct tree_change *q, int64_t *ret_mtime_ns,

@@ -268,7 +268,7 @@ int volume_change_key(struct volume *v, const struct key_change *c, NsReply **re
 		q.to_inode = q.inode;
 		q.to_path = TAKE(q.path);
 		q.inode = c->file;
-		q.mask = NS_ATTR(HEADERS);
+		q.mask = NS_ATTR(HEADERS) | rights_from_headers(v, c->headers, &attributes);
 	} else if (c->kind == KEY_PUT_MARKER) {
 		q.op = NS_OP(CREATE);
 		attributes.mode = S_IFDIR;

@@ -36,10 +36,56 @@ static void set_metadata(struct send_attributes *a, const char *name, const char
 	a->attributes.metadata_count += at == a->attributes.metadata_count;
 }
 
+/* rclone writes modes in octal. Read so, they are files or directories, which the decimal ones of s3fs never are. */
+static bool parse_value(size_t index, const char *text, uint32_t *ret)
+{
+	size_t len = strspn(text, "0123456789");
+
+	if (!len || len > 10 || text[len])
+		return false;
+	unsigned long long value = strtoull(text, NULL, 10), octal = strtoull(text, NULL, 8);
+	bool is_octal = *text == '0' || (len == 6 && S_ISREG(octal)) || (value < S_IFLNK && S_ISDIR(octal));
+	*ret = (uint32_t)(bits[index] == NS_ATTR(MODE) && is_octal ? octal : value);
+	return value < UINT32_MAX;
+}
+
+/* Sets the mode and owner of @n that the metadata in @h names, and returns their bits. */
+static uint32_t parse_headers(const NsHeaders *h, NsInode *n)
+{
+	uint32_t *const values[] = {&n->mode, &n->uid, &n->gid};
+	uint32_t mask = 0;
+
+	for (size_t k = 0; h && k + 1 < h->n_metadata; k += 2)
+		for (size_t i = 0; i < LENGTH(names); i++)
+			if (strcmp(h->metadata[k], names[i]) == 0 &&
+			    parse_value(i, h->metadata[k + 1], values[i]))
+				mask |= bits[i];
+	if (S_ISLNK(n->mode))
+		mask &= ~(uint32_t)NS_ATTR(MODE);
+	n->mode = S_IFREG | (n->mode & 0777); /* never setuid or setgid */
+	return mask;
+}
+
+uint32_t rights_from_headers(struct volume *v, const NsHeaders *h, NsInode *n)
+{
+	return volume_format(v) < 3 || volume_spec(v)->write.skips_posix_metadata ? 0 : parse_headers(h, n);
+}
+
+/* The bits of the mode and owner of @n that are in the metadata of the S3 client which wrote it, and go to the store as they are. */
+static uint32_t given_by_client(const NsInode *n)
+{
+	NsInode given = {NS_INIT(inode)};
+	uint32_t mask = n->headers && *n->headers->etag ? parse_headers(n->headers, &given) : 0;
+
+	return mask & ((given.mode == n->mode ? bits[0] : 0) | (given.uid == n->uid ? bits[1] : 0) |
+		       (given.gid == n->gid ? bits[2] : 0));
+}
+
 void rights_to_attributes(const NsInode *n, struct send_attributes *a)
 {
 	const uint32_t values[] = {S_ISLNK(n->mode) ? S_IFLNK | 0777 : n->mode, n->uid, n->gid};
-	uint32_t unset = n->defaults & ~(S_ISLNK(n->mode) ? (uint32_t)NS_ATTR(MODE) : 0);
+	uint32_t unset =
+		(n->defaults & ~(S_ISLNK(n->mode) ? (uint32_t)NS_ATTR(MODE) : 0)) | given_by_client(n);
 	char *mtime = a->rights[LENGTH(names)];
 
 	a->attributes.adds_metadata = !a->attributes.metadata_count;
@@ -97,19 +143,6 @@ struct question {
 	struct err err;
 	char target[NS_PATH_MAX + 1];
 };
-
-/* rclone writes modes in octal. Read so, they are files or directories, which the decimal ones of s3fs never are. */
-static bool parse_value(size_t index, const char *text, uint32_t *ret)
-{
-	size_t len = strspn(text, "0123456789");
-
-	if (!len || len > 10 || text[len])
-		return false;
-	unsigned long long value = strtoull(text, NULL, 10), octal = strtoull(text, NULL, 8);
-	bool is_octal = *text == '0' || (len == 6 && S_ISREG(octal)) || (value < S_IFLNK && S_ISDIR(octal));
-	*ret = (uint32_t)(bits[index] == NS_ATTR(MODE) && is_octal ? octal : value);
-	return value < UINT32_MAX;
-}
 
 /* Seconds since 1970, with an optional sign and fraction. */
 static bool parse_time(const char *text, int64_t *ret)

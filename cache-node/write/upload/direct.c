@@ -262,7 +262,7 @@ static int put_reserved(struct operation *o, const struct direct_request *q, str
 		return r;
 	note_result(o, NS_OUTCOME(DONE), &stored);
 	o->result.headers = q->headers;
-	o->settle.mask = NS_ATTR(HEADERS);
+	o->settle.mask = NS_ATTR(HEADERS) | rights_from_headers(o->volume, q->headers, &o->result);
 	o->settle.inode = content ? content->reply->inode->id : 0;
 	if (content)
 		warm_in_background(content, o->result.object);
