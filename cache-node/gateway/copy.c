@@ -8,6 +8,9 @@
 #include "cache-node/gateway/mutation.h"
 #include "common/base/mem.h"
 
+#define SELF_COPY_ATTEMPTS \
+	4u /* a commit or the end of an upload may come between the lookup and the change */
+
 struct copy {
 	struct request source; /* a GET of the original */
 	char *scratch;         /* owned */
@@ -15,6 +18,7 @@ struct copy {
 	struct object object;
 	uint64_t from, to;
 	struct tree_rights rights; /* of the original; the copy's metadata borrows them */
+	bool is_outdated;          /* a copy onto itself has to look at the file again */
 };
 
 static bool is_onto_itself(const struct exchange *x, const struct copy *c)
@@ -173,6 +177,7 @@ static int copy_in_store(struct exchange *x, struct copy *c)
 	return 1;
 }
 
+/* For a copy onto itself, it only computes the digests. */
 static enum s3_code copy_bytes(struct exchange *x, struct copy *c)
 {
 	struct mutation *m = x->mutation;
@@ -184,7 +189,10 @@ static enum s3_code copy_bytes(struct exchange *x, struct copy *c)
 	for (uint64_t at = c->from; !code && at < c->to; at += x->buffer_size) {
 		uint32_t len = (uint32_t)MIN(x->buffer_size, c->to - at);
 		int r = object_read(&c->object, at, x->buffer, len, &x->err);
-		code = r ? exchange_error(x, r) : put_append(x, len);
+		size_t hashed = len;
+		code = r                   ? exchange_error(x, r)
+		       : m->is_onto_itself ? payload_decode(&m->payload, x->buffer, &hashed, &x->err)
+					   : put_append(x, len);
 	}
 	m->metadata.headers.etag = m->payload.etag;
 	metadata_set_checksum(&m->metadata, kind, m->payload.checksum_text, false);
@@ -197,6 +205,44 @@ static enum s3_code copy_through_node(struct exchange *x, struct copy *c)
 
 	tree_file_close(&c->object.file); /* an open original would delay the upload of a copy onto itself */
 	return code ? code : put_publish(x);
+}
+
+/* The file stays, so whoever has it open goes on writing to it. */
+static enum s3_code copy_onto_itself(struct exchange *x, struct copy *c)
+{
+	struct mutation *m = x->mutation;
+	const NsHeaders *h = c->object.headers;
+	enum s3_code code = S3_OK;
+
+	m->is_onto_itself = true;
+	if (m->payload.checksum.kind != metadata_algorithm(h) || metadata_is_composite(h)) {
+		code = copy_bytes(x, c);
+	} else {
+		m->metadata.headers.etag = c->object.facts.etag;
+		metadata_set_checksum(&m->metadata, metadata_algorithm(h), metadata_get(h, FIELD_CHECKSUM),
+				      false);
+	}
+	tree_file_close(&c->object.file);
+	if (code)
+		return code;
+	int r = put_object(x, &c->object.entry.a, true);
+	c->is_outdated = r == -ESTALE;
+	return store_error(x, r);
+}
+
+static enum s3_code copy_content(struct exchange *x, struct copy *c)
+{
+	int r = !put_is_part(x->mutation) && is_onto_itself(x, c)
+			? tree_can_copy_onto_itself(x->bucket.tree, &c->object.entry.a)
+			: 0;
+
+	if (r < 0)
+		return S3_FAIL(&x->err, S3_ServiceUnavailable,
+			       "The object is open for writing on a mount; try again when it is closed.");
+	if (r)
+		return copy_onto_itself(x, c);
+	r = copy_in_store(x, c);
+	return r > 0 ? copy_through_node(x, c) : store_error(x, r);
 }
 
 static enum s3_code run_copy(struct exchange *x, struct copy *c)
@@ -213,10 +259,8 @@ static enum s3_code run_copy(struct exchange *x, struct copy *c)
 		code = choose_rights(x, c);
 	if (!code && !put_is_part(m))
 		code = choose_tags(x, c);
-	if (code)
-		return code;
-	int r = copy_in_store(x, c);
-	code = r > 0 ? copy_through_node(x, c) : store_error(x, r);
+	if (!code)
+		code = copy_content(x, c);
 	if (code)
 		return code;
 	markup_text(&out, put_is_part(m) ? XML_HEAD "<CopyPartResult" XML_NAMESPACE ">"
@@ -230,11 +274,22 @@ static enum s3_code run_copy(struct exchange *x, struct copy *c)
 
 enum s3_code copy_finish(struct exchange *x)
 {
-	struct copy c = {.source = {.method = "GET", .key = ""}};
-	enum s3_code code = run_copy(x, &c);
+	for (unsigned attempt = 1;; attempt++) {
+		struct copy c = {.source = {.method = "GET", .key = ""}};
+		enum s3_code code = run_copy(x, &c);
 
-	object_close(&c.object);
-	bucket_release(x->gateway, &c.bucket);
-	(void)mem_free(c.scratch);
-	return code;
+		object_close(&c.object);
+		bucket_release(x->gateway, &c.bucket);
+		(void)mem_free(c.scratch);
+		if (!c.is_outdated || attempt == SELF_COPY_ATTEMPTS)
+			return code;
+		x->err = (struct err){0};
+		x->mutation->is_onto_itself = false;
+		payload_done(&x->mutation->payload);
+		x->mutation->payload = (struct payload){0};
+		buffer_release(x);
+		code = put_prepare(x);
+		if (code)
+			return code;
+	}
 }

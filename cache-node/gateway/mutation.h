@@ -22,6 +22,7 @@ struct mutation {
 	int64_t mtime_s;          /* once it is published */
 	struct tree_entry upload; /* the multipart upload, if one was found */
 	char part_name[12];       /* "": an object is written */
+	bool is_onto_itself;      /* a copy that changes only the headers of a file */
 };
 
 /* A step of an operation. The last one responds unless it fails, and finds an XML body as a string in exchange.buffer. */

@@ -106,6 +106,7 @@ int put_object(struct exchange *x, const struct tree_attr *copy_of, bool replace
 		.copy_of = copy_of,
 		.headers = &m->metadata.headers,
 		.replaces_headers = replaces_headers,
+		.is_onto_itself = m->is_onto_itself,
 		.request_id = upload ? upload : request_header(&x->request, "amz-sdk-invocation-id")};
 	int64_t mtime_ns = 0;
 

@@ -207,6 +207,13 @@ static int put_draft(struct file_tree *t, const struct tree_change *q, NsReply *
 
 /* ---- objects ---- */
 
+int tree_can_copy_onto_itself(struct file_tree *t, const struct tree_attr *a)
+{
+	if (!a->record || !S_ISREG(a->record->mode))
+		return 0;
+	return volume_can_copy_onto_itself(t->volume) ? 1 : a->record->lease ? -ESTALE : 0;
+}
+
 int tree_put(struct file_tree *t, const struct tree_change *q, int64_t *ret_mtime_ns, struct err *err)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -216,7 +223,9 @@ int tree_put(struct file_tree *t, const struct tree_change *q, int64_t *ret_mtim
 	int r = q->draft ? volume_sync(q->draft->file) : 0;
 	if (r)
 		return r;
-	if (q->copy_of || (q->draft && volume_store_decides(t->volume, q->if_absent || q->matches)))
+	if (q->copy_of && q->is_onto_itself)
+		r = volume_copy_onto_itself(t->volume, &direct, q->copy_of->record, &reply, err);
+	else if (q->copy_of || (q->draft && volume_store_decides(t->volume, q->if_absent || q->matches)))
 		r = volume_put_direct(t->volume, &direct, &reply, err);
 	else
 		r = q->draft ? put_draft(t, q, &reply) : put_marker(t, q, &reply);

@@ -63,12 +63,17 @@ struct tree_change {
 	const struct tree_attr
 		*copy_of; /* an object for which tree_is_stored() holds, and which the store copies */
 	NsHeaders *headers;
-	bool replaces_headers;  /* of copy_of */
+	bool replaces_headers; /* of copy_of */
+	bool is_onto_itself; /* copy_of is the file at the key, stored or not, and only its headers change */
 	const char *request_id; /* that the client repeats in its retries; may be NULL */
 };
 
 /* Whether the content of @a is exactly its object in the store. */
 bool tree_is_stored(const struct tree_attr *a);
+
+/* 1 if a copy of @a onto itself can keep the file, with is_onto_itself. 0 if it has to replace the file. -ESTALE if that would lose
+ * the writes of someone who has it open. */
+MUST_CHECK int tree_can_copy_onto_itself(struct file_tree *t, const struct tree_attr *a);
 
 /* The mode and owner of a file, as the metadata of its object has them. */
 struct tree_rights {

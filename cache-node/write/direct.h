@@ -41,7 +41,15 @@ MUST_CHECK int volume_check_new_path(struct volume *v, const char *path);
 MUST_CHECK int volume_put_direct(struct volume *v, const struct direct_request *q, NsReply **ret,
 				 struct err *err);
 
-/* The same for a deletion. */
+/* Replaces the headers of the file at q->key, which the caller saw as @seen, and keeps its inode. Needs format 3. A stored file is
+ * copied in the store; otherwise the headers go with its upload. -ESTALE: it has changed, so look again. Else as above. */
+MUST_CHECK int volume_copy_onto_itself(struct volume *v, const struct direct_request *q, const NsInode *seen,
+				       NsReply **ret, struct err *err);
+
+/* Whether the format of the namespace allows that. */
+bool volume_can_copy_onto_itself(struct volume *v);
+
+/* As volume_put_direct(), for a deletion. */
 MUST_CHECK int volume_delete_direct(struct volume *v, const struct direct_request *q, struct err *err);
 
 /* Unconditional deletions that share one request; see tree_delete_begin(). */

@@ -241,6 +241,14 @@ static size_t keep_headers_of_edit(NsHeaders *h)
 	return kept;
 }
 
+void content_outdate_headers(const struct txn *t, NsInode *n)
+{
+	if (!n->headers)
+		return;
+	n->headers->etag = NULL;
+	n->headers->n_other = t->format >= 2 ? keep_headers_of_edit(n->headers) : 0;
+}
+
 static void end_write(struct txn *t, NsInode *n, const struct extents *e, uint64_t size)
 {
 	int64_t flushed_ns = t->format >= 2 ? lease_find(t, t->q->lease)->flushed_ns : INT64_MAX;
@@ -253,10 +261,7 @@ static void end_write(struct txn *t, NsInode *n, const struct extents *e, uint64
 	n->version = t->q->lease + t->q->sequence;
 	n->mtime = t->q->attributes->mtime;
 	n->ctime = shown_time(t);
-	if (n->headers) {
-		n->headers->etag = NULL;
-		n->headers->n_other = t->format >= 2 ? keep_headers_of_edit(n->headers) : 0;
-	}
+	content_outdate_headers(t, n);
 	inode_save(t, n);
 	/* A flush that began since the node last confirmed one waits for these writes too. */
 	change_record_write(

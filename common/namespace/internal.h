@@ -753,6 +753,11 @@ void tree_require_copyable(struct txn *t, const NsInode *n);
 /* Asks the caller to import @dir, unless a rename can rely on its entries. */
 void tree_need_for_rename(struct txn *t, const NsInode *dir);
 
+/* self_copy.c: a SETATTR for a file whose upload is pending; a SETTLE after the store has copied the object at @path. */
+void self_copy_record(struct txn *t);
+void self_copy_settle(struct txn *t, char *path);
+/* content.c: removes from the headers of @n what describes its former bytes. */
+void content_outdate_headers(const struct txn *t, NsInode *n);
 /* inodes.c: the store has the mode and owner of @n now. The caller saves @n. */
 void inode_note_rights_stored(const struct txn *t, NsInode *n);
 /* inodes.c: after a change of its mode or owner, removes the former ones from the metadata that an S3 client gave @n. */

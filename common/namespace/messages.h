@@ -5,6 +5,7 @@
 #define COMMON_NAMESPACE_MESSAGES_H
 
 #include <errno.h>
+#include <string.h>
 #include <sys/stat.h>
 
 #include "api/larder/v1/namespace.pb-c.h"
@@ -107,6 +108,12 @@ static inline bool ns_follows_stored_rights(const NsInode *n)
 		return false;
 	return S_ISDIR(n->mode) ||
 	       (S_ISREG(n->mode) && n->object && !n->object->spilled && !n->link_id && !*n->borrowed_from);
+}
+
+/* Whether the content of @n is exactly the object at @path. */
+static inline bool ns_is_stored_at(const NsInode *n, const char *path)
+{
+	return n->whole && strcmp(n->object->path, path) == 0;
 }
 
 /* Identifies a cache item; not 0. @name is "" unless it is a NAME. */

@@ -208,6 +208,10 @@ void ns_op_settle(struct txn *t)
 	}
 	txn_require(t, t->q->n_changes == 1, -EINVAL);
 	char *path = reserve_end(t, 0)->path;
+	if (t->format >= 3 && outcome == NS_OUTCOME(DONE) && t->q->expected) {
+		self_copy_settle(t, path);
+		return;
+	}
 	tree_set_key(t, path, t->q->inode ? inode_get(t, t->q->inode) : NULL, t->q->attributes->object);
 	change_drop(t, path);
 	if (!t->q->attributes->object)

@@ -170,6 +170,10 @@ static bool is_private(const NsInode *n)
 
 void ns_op_setattr(struct txn *t)
 {
+	if (t->format >= 3 && t->q->prefixes) {
+		self_copy_record(t);
+		return;
+	}
 	NsInode *n = t->reply.inode = links_get(t, t->q->inode);
 	const NsInode before = *n;
 	const NsLease *lease = t->format >= 3 ? lease_find(t, n->lease) : NULL;

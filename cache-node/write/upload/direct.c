@@ -297,6 +297,75 @@ int volume_put_direct(struct volume *v, const struct direct_request *q, NsReply 
 	return r;
 }
 
+bool volume_can_copy_onto_itself(struct volume *v)
+{
+	return volume_format(v) >= 3;
+}
+
+/* The reserved file is stored, and its commits wait. */
+static int copy_reserved(struct operation *o, const struct direct_request *q)
+{
+	const NsInode *n = o->reserved->inode;
+	CLEANUP(content_unref) struct content *content = NULL;
+	struct direct_request copy = *q;
+	struct source_object found = {0};
+
+	copy.copy_of = n->object;
+	int r = n->size ? put_reserved(o, &copy, NULL) : -EOPNOTSUPP;
+	if (r == -EOPNOTSUPP && (r = content_fetch(o->volume, n->id, &content)) == 0) {
+		copy.copy_of = NULL;
+		o->condition = store_condition(n->object);
+		r = put_reserved(o, &copy, content);
+	}
+	if (r == -ESTALE)
+		(void)look(o, &found);
+	return !q->matches && (r == -ECANCELED || r == -EEXIST) ? -ESTALE : r;
+}
+
+static int copy_with_upload(struct volume *v, const struct direct_request *q, NsInode *expected,
+			    NsReply **ret)
+{
+	NsInode attributes = {NS_INIT(inode), .headers = q->headers};
+	uint32_t mask = rights_from_headers(v, q->headers, &attributes);
+
+	return volume_call(v, NULL,
+			   (NsRequest){NS_REQUEST(SETATTR), .inode = expected->id, .prefixes = true,
+				       .commit = q->matches != NULL, .expected = expected,
+				       .attributes = &attributes, .mask = mask},
+			   ret);
+}
+
+int volume_copy_onto_itself(struct volume *v, const struct direct_request *q, const NsInode *seen,
+			    NsReply **ret, struct err *err)
+{
+	CLEANUP(operation) struct operation o = {.volume = v, .err = err};
+	NsInode expected = {NS_INIT(inode),   .id = seen->id,   .version = seen->version,  .mode = seen->mode,
+			    .uid = seen->uid, .gid = seen->gid, .defaults = seen->defaults};
+	bool store_decides = q->matches && volume_store_decides(v, true);
+
+	*ret = NULL;
+	if (q->if_absent)
+		return -EEXIST;
+	if (!store_decides && q->matches && !q->matches(q->ctx, seen))
+		return -ECANCELED;
+	int r = file_publish_if_open(
+		v, ns_file_id(seen)); /* @seen shows this node's uncommitted mode and owner */
+	if (r)
+		return r;
+	if (!store_decides && !ns_is_stored_at(seen, q->key))
+		return copy_with_upload(v, q, &expected, ret);
+	r = reserve_key(&o, q, true);
+	if (r)
+		return r;
+	const NsInode *n = o.reserved->inode;
+	bool is_same = n && n->id == seen->id && ns_is_stored_at(n, q->key) && ns_same_rights(n, seen);
+
+	r = is_same ? copy_reserved(&o, q) : 0;
+	o.settle.expected = &expected;
+	(void)settle(&o, r, ret);
+	return is_same ? r : -ESTALE;
+}
+
 /* Whether the name that was reserved is the result of the former worker's attempt. */
 static bool is_own_link(const struct operation *o, const struct volume_once *once, uint64_t file)
 {

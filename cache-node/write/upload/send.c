@@ -38,7 +38,7 @@ void send_attributes_init(struct send_attributes *a, const struct send_request *
 		headers_to_attributes(h, a);
 	if (n && !(n->defaults & NS_ATTR(MODE)))
 		a->attributes.mode = (n->mode & 0777) | S_IRUSR;
-	if (n && !q->copy_of && volume_stores_rights(q->content->volume))
+	if (n && !q->copy_of && !q->headers && volume_stores_rights(q->content->volume))
 		rights_to_attributes(n, a);
 	if (is_put)
 		return;
