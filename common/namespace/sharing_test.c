@@ -402,6 +402,52 @@ static void the_reply_leases_all_renewed_listings(void **state)
 	assert_int_equal(leased, COUNT);
 }
 
+static const NsInode *look_up_rights(void)
+{
+	return ask_with_store((NsRequest){NS_REQUEST(LOOKUP), .inode = NS_ROOT, .path = ns_text("f"),
+					  .stores_rights = true})
+		->inode;
+}
+
+static void describe_mode(uint64_t id, uint32_t mode, int64_t asked_ns)
+{
+	NsInode *answer = INODE(.id = id, .mode = mode,
+				.defaults = NS_ATTR(UID) | NS_ATTR(GID) | (mode ? 0 : NS_ATTR(MODE)));
+
+	(void)ask_with_store((NsRequest){NS_REQUEST(DESCRIBE), .entries = &answer, .n_entries = 1,
+					 .time_ns = asked_ns, .stores_rights = true});
+}
+
+static void rights_are_read_again_after_a_sync_or_a_restore(void **state)
+{
+	NsObject stored = {NS_INIT(object), .size = 1, .validator = {2, (uint8_t[]){1, 'a'}}};
+	NsInode *entry = INODE(.mode = S_IFREG, .name = ns_text("f"), .object = &stored);
+
+	(void)ask_with_store((NsRequest){NS_REQUEST(IMPORT), .inode = NS_ROOT, .time_ns = w.now,
+					 .entries = &entry, .n_entries = 1, .stores_rights = true});
+	uint64_t id = look_up_rights()->id;
+	describe_mode(id, 0644, w.reply->totals->clock_ns);
+	(void)ask_with_store((NsRequest){NS_REQUEST(EXPIRE)}); /* as for change events */
+	assert_false(look_up_rights()->rights_unknown);
+
+	assert_int_equal(namespace_restore(w.kv, w.dataset, w.now += NS_SECOND), 0);
+	assert_true(look_up_rights()->rights_unknown);
+	int64_t early_ns = w.reply->totals->clock_ns;
+	describe_mode(id, 0600, early_ns);
+	assert_int_equal(look_up_rights()->mode, S_IFREG | 0600);
+	assert_false(w.reply->inode->rights_unknown);
+
+	(void)ask_with_store((NsRequest){NS_REQUEST(EXPIRE), .mask = NS_ATTR(MODE)});
+	describe_mode(id, 0, early_ns); /* an object without a mode, and an answer from before the sync */
+	assert_int_equal(look_up_rights()->mode, S_IFREG | 0600);
+	assert_true(w.reply->inode->rights_unknown);
+
+	(void)ask_with_store((NsRequest){NS_REQUEST(SETATTR), .inode = id, .mask = NS_ATTR(MODE),
+					 .attributes = INODE(.mode = 0400), .stores_rights = true});
+	describe_mode(id, 0600, w.reply->totals->clock_ns);
+	assert_int_equal(look_up_rights()->mode, S_IFREG | 0400);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -413,6 +459,8 @@ int main(void)
 			tear_down),
 		cmocka_unit_test_setup_teardown(only_an_unchanged_listing_is_renewed, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(the_reply_leases_all_renewed_listings, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(rights_are_read_again_after_a_sync_or_a_restore, set_up,
+						tear_down),
 		cmocka_unit_test(a_key_set_agrees_with_an_array),
 		cmocka_unit_test_setup_teardown(a_quota_stops_one_dataset_until_it_deletes_something, set_up,
 						tear_down),

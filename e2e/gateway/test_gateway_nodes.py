@@ -3,6 +3,9 @@ import concurrent.futures
 import contextlib
 import http.client
 import json
+import os
+
+import pytest
 
 from network import Network
 from test_gateway import KEY_FILE, client, get
@@ -42,3 +45,19 @@ def test_nodes_share_objects_and_parts_outlive_their_node(folder):
         b.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
         right = get(b, "joined") == (cluster.bucket / "joined").read_bytes() == DATA
         assert right
+
+
+@pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
+def test_a_copy_onto_itself_keeps_the_writes_of_another_node(folder, mode):
+    with contextlib.ExitStack() as stack:
+        cluster = GatewayCluster(folder, stack, mode=mode)
+        writer, other = cluster.nodes
+        put(other.s3, "log", b"0")
+        with open(writer.mount / "log", "ab", buffering=0) as log:
+            for number in range(1, 7):
+                log.write(b"%d" % number)
+                if number % 2 == 0:
+                    os.fsync(log.fileno())
+                other.s3.copy_object(Bucket="data", Key="log", CopySource="data/log", MetadataDirective="REPLACE", Metadata={"v": str(number)})
+                assert os.fstat(log.fileno()).st_nlink == 1
+        assert get(other.s3, "log") == b"0123456" and other.s3.head_object(Bucket="data", Key="log")["Metadata"]["v"] == "6"
