@@ -100,8 +100,8 @@ static inline bool ns_same_rights(const NsInode *a, const NsInode *b)
 	return a->mode == b->mode && a->uid == b->uid && a->gid == b->gid && a->defaults == b->defaults;
 }
 
-/* Whether the store decides the mode and owner of @n: it has an object or marker for @n, and no change to them is pending. The names
- * of a file with hard links have several objects, which may disagree. */
+/* Whether the store decides the mode and owner of @n: it has an object or marker for @n, and no change to them is pending.
+ * The names of a file with hard links have several objects, which may disagree. */
 static inline bool ns_follows_stored_rights(const NsInode *n)
 {
 	if (n->rights_pending || !n->parent)

@@ -58,6 +58,7 @@ def test_a_copy_onto_itself_keeps_the_writes_of_another_node(folder, mode):
                 log.write(b"%d" % number)
                 if number % 2 == 0:
                     os.fsync(log.fileno())
-                other.s3.copy_object(Bucket="data", Key="log", CopySource="data/log", MetadataDirective="REPLACE", Metadata={"v": str(number)})
+                other.s3.copy_object(Bucket="data", Key="log", CopySource="data/log",
+                                     MetadataDirective="REPLACE", Metadata={"v": str(number)})
                 assert os.fstat(log.fileno()).st_nlink == 1
         assert get(other.s3, "log") == b"0123456" and other.s3.head_object(Bucket="data", Key="log")["Metadata"]["v"] == "6"

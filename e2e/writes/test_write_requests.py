@@ -80,9 +80,13 @@ def test_one_page_of_keys_renews_the_unchanged_directories(instance, origin):
         (origin.root / "bucket" / key).unlink()
         del expected[key]
     instance.cli("sync", "data", check=0)
-    before = requests(instance)
+
+    def heads():
+        return instance.metric("larder_dataset_store_requests_total", kind="head")
+    before, heads_before = requests(instance), heads()
     assert all((root / key).is_file() for key in expected)
-    assert requests(instance) - before < 25
+    asked = heads() - heads_before  # a sync has the mode and owner of each file and directory read again
+    assert requests(instance) - before - asked < 25 and asked < len(expected) + 50 + 25
     assert files_of(root) == expected | changed
 
 

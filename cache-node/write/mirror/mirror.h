@@ -90,7 +90,7 @@ uint64_t headers_part_bytes(const NsHeaders *h, uint64_t size);
 
 /* Adds those of @n to the metadata of @a. */
 void rights_to_attributes(const NsInode *n, struct send_attributes *a);
-/* Gives the file @n the mode and owner that a lookup would read from an object with the headers @h. Returns their bits. Accepts NULL. */
+/* Gives the file @n the mode and owner that a lookup would read from the headers @h, which may be NULL. Returns their bits. */
 uint32_t rights_from_headers(struct volume *v, const NsHeaders *h, NsInode *n);
 /* Lets the mode and owner that the object of @n has now win over those in @a, unless they were changed here. */
 void rights_yield_to_original(const NsInode *n, struct send_attributes *a);

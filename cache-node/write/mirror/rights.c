@@ -71,7 +71,7 @@ uint32_t rights_from_headers(struct volume *v, const NsHeaders *h, NsInode *n)
 	return volume_format(v) < 3 || volume_spec(v)->write.skips_posix_metadata ? 0 : parse_headers(h, n);
 }
 
-/* The bits of the mode and owner of @n that are in the metadata of the S3 client which wrote it, and go to the store as they are. */
+/* The bits of the mode and owner of @n that its S3 client gave as metadata. That text goes to the store unchanged. */
 static uint32_t given_by_client(const NsInode *n)
 {
 	NsInode given = {NS_INIT(inode)};
@@ -252,9 +252,8 @@ static int ask_store(struct question *q, struct source_description *d)
 	else if (r != -ENOENT || !S_ISDIR(n->mode))
 		return r;
 	if (S_ISDIR(n->mode))
-		return q->answer.has_mtime || v->format < 3 || !n->imported_bytes
-			       ? 0
-			       : date_by_contents(q, key, !r);
+		return q->answer.has_mtime || v->format < 3 || n->rights_ns ? 0
+									    : date_by_contents(q, key, !r);
 	/* An object keeps its class while a restored copy of it exists. */
 	const char *class = d->attributes.field[SOURCE_STORAGE_CLASS];
 	q->answer.archived_ns = class && storage_class_is_offline(class) && n->whole && n->size &&
