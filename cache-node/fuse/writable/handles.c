@@ -246,7 +246,7 @@ static int add_handle(struct rw_request *r, uint64_t nodeid, struct volume_file 
 	bool replaces = write && volume_file_awaits_content(file), flushes = wants_flush(s, file, write);
 	bool served = file && !r->backing.id;
 
-	if (write && (open_flags & (O_APPEND | O_TRUNC)) == O_APPEND && !r->creates_commit_file)
+	if (write && (open_flags & (O_APPEND | O_TRUNC)) == O_APPEND)
 		volume_file_note_appender(file);
 	if (write && !r->in.pid)
 		s->extension->flags |= RW_MOUNT_HIDDEN_WRITERS;

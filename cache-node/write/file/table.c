@@ -303,7 +303,7 @@ void volume_file_share(struct volume_file *f)
 
 void volume_file_note_appender(struct volume_file *f)
 {
-	f->is_log = true;
+	f->has_appender = true;
 }
 
 static int open_adopted(struct volume_file *f, bool takes_lease)

@@ -323,7 +323,7 @@ static int try_modify(struct volume_file *f, struct modification *m)
 	v->files->written_bytes += data_bytes(e);
 	f->only_appends &= m->appends;
 	if (!m->appends && (e->length || e->offset))
-		f->is_log = false;
+		f->has_other_writes = true;
 	v->hooks->note_write(&f->stream, f, e->offset, end_of(e),
 			     f->uncommitted_bytes >= SOURCE_PART_BYTES && file_is_linked(f) &&
 				     volume_writes_through(v));
