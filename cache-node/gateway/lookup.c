@@ -58,8 +58,11 @@ static bool may_have_new_headers(const struct dataset *spec, const struct tree_a
 static bool needs_stored_headers(const struct s3_bucket *b, unsigned flags, const struct object *o)
 {
 	const struct dataset *spec = node_dataset_current_spec(b->dataset, NULL);
+	struct tree_rights rights = {0};
 
-	if (has_own_headers(o) && !may_have_new_headers(spec, &o->entry.a))
+	if (!(flags & OBJECT_ANY_HEADERS))
+		tree_rights_of(&o->entry.a, &rights);
+	if (has_own_headers(o) && !may_have_new_headers(spec, &o->entry.a) && !rights.is_expired)
 		return false;
 	return !spec->gateway.hides_headers || (!(flags & OBJECT_ANY_HEADERS) && tree_is_writable(b->tree));
 }

@@ -52,6 +52,7 @@ void tree_rights_of(const struct tree_attr *a, struct tree_rights *ret)
 	const uint32_t values[] = {n->mode, n->uid, n->gid};
 
 	ret->is_pending = n->rights_pending;
+	ret->is_expired = n->rights_unknown && n->whole;
 	for (size_t i = 0; i < LENGTH(bits); i++)
 		if (!(n->defaults & bits[i]))
 			(void)snprintf(ret->items[i].value, sizeof ret->items[i].value, "%u", values[i]);

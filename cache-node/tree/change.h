@@ -82,6 +82,7 @@ struct tree_rights {
 		char value[12]; /* empty: it is that of the mount */
 	} items[3];
 	bool is_pending; /* the store still has earlier ones */
+	bool is_expired; /* the store may have later ones */
 };
 
 /* Accepts an entry of any tree. */

@@ -573,6 +573,9 @@ bool plan_awaits_writer(const NsChange *c, const NsInode *target);
 /* A change that a file system needs to be done before it can hold @path, or NULL. */
 NsChange *plan_change_in_the_way(struct txn *t, const char *path);
 
+/* The change that stores the mode of a private directory above @c, or NULL. Without it, a new cluster would let everybody in. */
+NsChange *plan_private_directory_above(struct txn *t, const NsChange *c);
+
 /* The change that @c is waiting for in the end, or @c itself. */
 NsChange *plan_last_awaited(struct txn *t, NsChange *c);
 

@@ -103,9 +103,8 @@ NsChange *plan_change_in_the_way(struct txn *t, const char *path)
 	return change_next(t, &s, as_directory);
 }
 
-/* The change that stores the mode of a private directory above @c. Without it, a new cluster would let everybody in. Later
- * changes do not count, or a directory that is touched all the time would hold its files back. */
-static NsChange *private_directory_above(struct txn *t, const NsChange *c)
+/* Later changes do not count, or a directory that is touched all the time would hold its files back. */
+NsChange *plan_private_directory_above(struct txn *t, const NsChange *c)
 {
 	for (const char *dir = c->path; t->format >= 3 && *(dir = path_parent(t, dir));) {
 		NsChange *above = change_find(t, dir);
@@ -151,7 +150,7 @@ static struct dependency dependency_of(struct txn *t, const NsChange *c, const N
 	if (!on && target)
 		on = marker_before(t, c->path);
 	if (!on && target)
-		on = private_directory_above(t, c);
+		on = plan_private_directory_above(t, c);
 	if (on || (!target && makes_way(t, c)))
 		return (struct dependency){on, FOR_STRUCTURE};
 	on = order_blocker(t, c);

@@ -83,6 +83,8 @@ static void reserve_key(struct txn *t, int64_t since_ns)
 		c = borrow_pending(t, path, n);
 	if (!c)
 		c = marker_before(t, path);
+	if (!c)
+		c = plan_private_directory_above(t, &waiter);
 	bool is_ordered = t->q->commit || (t->q->write_back && (n || order_is_commit_file(t, path)));
 	if (!c && is_ordered && (c = order_commit_blocker(t, path, since_ns))) {
 		scope_assign(t, &waiter, path, NULL);

@@ -189,7 +189,12 @@ bool undo_unfinished(struct txn *t, NsInode *n)
 	if (!c || (!has_stored_version(n) && ((!c->object && !c->commit) || c->claimed_ns)))
 		return false;
 	if (has_stored_version(n)) {
+		bool keeps_chmod = t->format >= 3 && n->rights_pending;
 		undo_edits(t, n);
+		if (keeps_chmod) {
+			n->rights_pending = true;
+			inode_save(t, n);
+		}
 		change_record(t, path, n, n);
 		return true;
 	}

@@ -73,9 +73,9 @@ class Origin:
         self.root, self.host = root, host
         self.endpoint = f"http://{host}:{self.port}"
 
-    def request(self, method, path, body=None):
+    def request(self, method, path, body=None, headers=None):
         connection = http.client.HTTPConnection(self.host, self.port, timeout=30)
-        connection.request(method, path, body)
+        connection.request(method, path, body, headers or {})
         response = connection.getresponse()
         text = response.read()
         connection.close()

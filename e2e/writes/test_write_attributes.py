@@ -4,6 +4,8 @@ import json
 import os
 import shutil
 import stat
+import subprocess
+import sys
 
 import boto3
 import pytest
@@ -166,3 +168,32 @@ def test_removed_names_in_a_versioned_bucket_of_minio(instance, folder):
         (root / "new/model").rename(root / "new/other")
         wait_for("the rename", lambda: instance.cli("pending", check=0).stdout.startswith("no pending"))
         assert os.listdir(as_new_cluster(instance, document) / "new/other") == ["f"]
+
+
+def test_known_rights_outlast_a_sync_while_the_store_is_down(instance, origin):
+    root = instance.start(writable(origin)).mount
+    (root / "dir").mkdir(0o750)
+    flush(instance)
+    instance.cli("sync", "data", check=0)
+    origin.fault(match="HEAD bucket/dir/", status=503)
+    assert stat.S_IMODE((root / "dir").stat().st_mode) == 0o750
+    origin.heal()
+
+
+def test_a_conflict_copy_and_a_killed_rewrite_keep_a_private_mode(instance, origin):
+    document = writable(origin)
+    root = instance.start(document).mount
+    for name in "contested", "killed":
+        (root / name).write_bytes(b"old")
+    (root / "contested").chmod(0o600)
+    flush(instance)
+    with open(root / "contested", "wb") as f:
+        origin.request("PUT", "/bucket/contested", b"theirs", {"x-amz-meta-mode": str(0o100644)})
+        f.write(b"secret")
+    program = "import os; os.chmod('killed', 0o600); f = open('killed', 'wb', 0); os.kill(os.getpid(), 9)"
+    subprocess.run([sys.executable, "-Sc", program], cwd=root, check=False)
+    copy, = wait_for("the conflict copy", lambda: list((origin.root / "bucket").glob(".contested.conflict-*")))
+    wait_for("the old content", lambda: (root / "killed").read_bytes() == b"old")
+    (root / copy.name).rename(root / "copy")
+    root = as_new_cluster(instance, document)
+    assert [stat.S_IMODE((root / name).stat().st_mode) for name in ("copy", "killed")] == [0o600, 0o600]

@@ -18,10 +18,9 @@
 #include "common/manifest/name.h"
 #include "cache-node/vfs/live.h"
 
-#define BATCH_MAX          512u
-#define REFRESH_TIMEOUT_NS (3 * NS_PER_S)
-#define NAMES_BEFORE_LIST  2u    /* of a directory that are asked for singly, before it is listed */
-#define ENTRIES_PER_NAME   2000u /* of a listing that cost as many requests as asking for one name */
+#define BATCH_MAX         512u
+#define NAMES_BEFORE_LIST 2u    /* of a directory that are asked for singly, before it is listed */
+#define ENTRIES_PER_NAME  2000u /* of a listing that cost as many requests as asking for one name */
 #define LISTED_UNASKED_MAX \
 	200000u /* a larger directory is imported only where the store cannot list a part */
 #define LARGE_NS  (600 * NS_PER_S) /* until a directory that was too large is tried again */

@@ -17,6 +17,8 @@ struct burst {
 };
 
 /* How a directory was used lately. It only decides how the store is asked, so it may be forgotten at any time. */
+#define REFRESH_TIMEOUT_NS (3 * NS_PER_S) /* that a caller waits for the store if it has an expired answer */
+
 struct directory_record {
 	uint64_t dir;
 	size_t names;           /* that the store was asked for singly */

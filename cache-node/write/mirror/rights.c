@@ -282,10 +282,33 @@ static bool has_batch_failed(void *batch)
 	return ((struct batch *)batch)->has_failed;
 }
 
+static bool has_passed(void *deadline_ns)
+{
+	return clock_mono_ns() >= *(const int64_t *)deadline_ns;
+}
+
+static void answer_again(struct question *q)
+{
+	int64_t deadline_ns = clock_mono_ns() + REFRESH_TIMEOUT_NS;
+
+	q->caller = &(struct source_caller){has_passed, &deadline_ns, 0};
+	answer(q);
+	q->caller = NULL;
+	q->batch->has_failed = q->result == -EINTR;
+	if (q->batch->has_failed) {
+		store_note_failure(q->batch->volume);
+		q->result = err_set(&q->err, -ERR_UNREACHABLE, "the store did not respond in time");
+	}
+}
+
 static void answer_caller(struct question *q)
 {
 	struct outage outage;
 
+	if (q->entry->rights_ns) {
+		answer_again(q);
+		return;
+	}
 	outage_begin(&outage, q->batch->volume);
 	q->caller = outage.caller;
 	do

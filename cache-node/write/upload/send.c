@@ -22,6 +22,15 @@ static const NsInode *inode_of(const struct send_request *q)
 	return q->content ? q->content->reply->inode : NULL;
 }
 
+/* Otherwise someone else may have replaced the object of @n by now, and has no say in the rights of our data. */
+static bool is_conditional_on_original(const struct send_request *q, const NsInode *n)
+{
+	if (!q->change)
+		return !n->conflict_ns;
+	return !q->change->sealed &&
+	       (q->copy_of || (n->object && strcmp(n->object->path, q->change->path) == 0));
+}
+
 void send_attributes_init(struct send_attributes *a, const struct send_request *q)
 {
 	const NsInode *n = inode_of(q);
@@ -42,7 +51,7 @@ void send_attributes_init(struct send_attributes *a, const struct send_request *
 		rights_to_attributes(n, a);
 	if (is_put)
 		return;
-	if (n && !q->headers && !(q->change && q->change->sealed) && volume_format(q->content->volume) >= 3)
+	if (n && !q->headers && is_conditional_on_original(q, n) && volume_format(q->content->volume) >= 3)
 		rights_yield_to_original(n, a);
 	if (n && !q->copy_of && ns_is_borrowed_copy(n))
 		original = q->change && q->change->user == n->id ? q->change->object : NULL;
