@@ -99,6 +99,14 @@ def test_a_file_larger_than_any_node_is_cached_loaded_and_evicted(start):
     assert sum(held(c.nodes)) == 0 and " 0% cached" in first.cli("status")
 
 
+@pytest.mark.slow
+def test_an_eviction_names_a_node_that_is_away(start):
+    c = start(SHARDS, nodes=2)
+    c.nodes[0].cli("load", "data", "--cluster")
+    with frozen(c.nodes[1].worker()):
+        assert "is away and keeps its cached data" in c.nodes[0].cli("evict", "data", "--cluster", status=3)
+
+
 def test_a_load_that_the_cluster_cannot_hold_is_not_complete(start):
     c = start(SHARDS, nodes=2, disk="16Mi")
     assert "evicted" in c.nodes[0].cli("load", "data", "--cluster", status=3)

@@ -1,6 +1,7 @@
 /* Heartbeats: soft state of the master that leads. What all masters must agree on of it, that a node is lost and that a job is
  * over, it puts into the log itself. */
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "common/base/clock.h"
@@ -274,16 +275,47 @@ static bool is_done(const struct service *s, const struct state_view *v, uint64_
 	return true;
 }
 
-static void end_one(struct service *s, const struct tally_job *j, bool same_files)
+/* A node that is away keeps its cache, so its part of an eviction has failed. 0 or -ENOMEM. */
+static int fail_absent_nodes(struct service *s, const struct state_view *v, const struct tally_job *j)
+{
+	struct record m = {.kind = RECORD_MEMBER};
+	Larder__V1__JobProgress part = LARDER__V1__JOB_PROGRESS__INIT;
+	Larder__V1__Failure failure = LARDER__V1__FAILURE__INIT;
+	char message[400];
+	int r = 0;
+
+	part.state = LARDER__V1__JOB_PROGRESS__STATE__FAILED;
+	part.failures = &(Larder__V1__Failure *){&failure};
+	part.n_failures = 1;
+	part.message = failure.message = message;
+	failure.code = -EHOSTDOWN;
+	for (bool first = true; !r && query_next(v, RECORD_ALL, first, &m); first = false) {
+		if (tally_has_ended(s->tally, j->job, m.name))
+			continue;
+		(void)snprintf(
+			message, sizeof message,
+			"node %.*s is away and keeps its cached data; evict again when it is back, or remove it",
+			(int)m.name.len, (const char *)m.name.p);
+		r = tally_hear(s->tally, j->job, j->dataset, m.name, &part);
+	}
+	return r;
+}
+
+static void end_one(struct service *s, const struct state_view *v, struct tally_job j, bool evicts)
 {
 	struct command c = {.kind = COMMAND_JOB_END};
-	Larder__V1__JobProgress *sum = tally_sum(s->tally, j->job, same_files, NULL);
+	uint8_t dataset[KV_KEY_MAX];
+
+	j.dataset.p = memcpy(dataset, j.dataset.p, j.dataset.len); /* a change to the tally frees it */
+	if (evicts && fail_absent_nodes(s, v, &j) != 0)
+		return;
+	Larder__V1__JobProgress *sum = tally_sum(s->tally, j.job, evicts, NULL);
 	size_t len = sum ? protobuf_c_message_get_packed_size(&sum->base) : 0;
 	CLEANUP(mem_free) void *report = len ? mem_alloc(len) : NULL;
 
 	if (report && sum->state >= LARDER__V1__JOB_PROGRESS__STATE__COMPLETE) {
-		c.job_end.dataset = j->dataset;
-		c.job_end.job = j->job;
+		c.job_end.dataset = j.dataset;
+		c.job_end.job = j.job;
 		c.job_end.phase = (uint64_t)sum->state; /* the same numbers */
 		c.job_end.report = (struct slice){report, protobuf_c_message_pack(&sum->base, report)};
 		propose_own(s, &c);
@@ -302,7 +334,7 @@ static void end_jobs(struct service *s, const struct state_view *v, uint32_t liv
 		if (!query_get(v, &r) || r.job.phase != JOB_RUNS)
 			tally_forget(s->tally, j.job);
 		else if (r.job.kind != JOB_SYNC && live && j.ended >= live && is_done(s, v, j.job))
-			end_one(s, &j, r.job.kind == JOB_EVICT);
+			end_one(s, v, j, r.job.kind == JOB_EVICT);
 	}
 }
 
