@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "cache-node/job/selection.h"
+#include "cache-node/sync/changed_keys.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/lock.h"
@@ -49,6 +50,7 @@ struct job {
 	uint64_t held;                         /* of bytes_done: were here before */
 	Larder__V1__Failure failures[JOB_FAILURES_MAX];
 	size_t failure_count;
+	struct changed_keys replaced; /* the store no longer has the objects that the tree names */
 };
 
 /* An object being loaded. */
@@ -159,6 +161,8 @@ static void on_loaded(struct cache_load *l, int status, const struct err *err)
 		j->held += load->held;
 	} else if (!j->cancelled) {
 		note_failure(j, load->path, load->key, status, err);
+		if (status == -ESTALE && !tree_is_immutable(j->tree))
+			changed_keys_add(&j->replaced, load->path, strlen(load->path), false);
 	}
 	(void)cache_put(load->object); /* before `running` says that nobody needs the source any more */
 	j->running--;
@@ -460,6 +464,8 @@ static int run(struct job *j, struct err *err)
 	if (!r)
 		r = walk(j, work_on_one, err);
 	finish_loads(j);
+	if (changed_keys_any(&j->replaced)) /* so that the next load gets their successors */
+		(void)!tree_expire(j->dataset, &j->replaced, NULL);
 	if (!r && j->spec->kind == LARDER__V1__JOB_SPEC__KIND__LOAD)
 		r = verify_load(j, err);
 	(void)pthread_mutex_lock(&j->lock);
@@ -480,6 +486,7 @@ static void job_done(struct job *j)
 		(void)mem_free(j->failures[i].key);
 		(void)mem_free(j->failures[i].message);
 	}
+	changed_keys_done(&j->replaced);
 	selection_done(&j->selection);
 	(void)tree_close(j->tree);
 	part_done(&j->part);

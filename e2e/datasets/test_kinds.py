@@ -53,6 +53,20 @@ def test_the_feature_table(origin, instance):
         assert sorted(os.listdir(instance.mount / kind / "a")) == ["deep", "new", "one"], kind
 
 
+def test_a_load_that_meets_a_replaced_object_succeeds_when_it_is_repeated(origin, instance):
+    specs = {"demand": {"sync": {"mode": "OnDemand"}}, "writable": {"write": {}}}
+    for kind in specs:
+        origin.put(f"{kind}/file", b"old")
+    instance.start(datasets({kind: on(origin, kind, freshness={"listings": "1h", "attributes": "1h"}, **spec)
+                             for kind, spec in specs.items()}))
+    for kind in specs:
+        assert instance.cli("ls", f"{kind}:/", check=0).stdout.split() == ["file"]
+        origin.put(f"{kind}/file", b"newer")
+        instance.cli("load", kind, check=1)
+        instance.cli("load", kind, check=0)
+        assert instance.json("stat", f"{kind}:/file")["size"] == len(b"newer")
+
+
 def test_the_next_files_are_prefetched(origin, instance):
     for kind in KINDS:
         for i in range(60):
