@@ -76,7 +76,8 @@ def test_a_corrupt_copy_is_repaired_and_a_drain_hands_copies_over(cluster):
     intact = blob.read_bytes()
     blob.write_bytes(intact[:MIB] + b"bit rot" + intact[MIB + 7:])
     assert (first.mount / "f").read_bytes() == DATA
-    wait_for("the repair", lambda: blob.read_bytes() == intact)
+    header, data = slice(1056), slice(4096, None)  # a pulled copy lacks the label between them
+    wait_for("the repair", blob.read_bytes, 30, lambda found: (found[header], found[data]) == (intact[header], intact[data]))
     first.cli("drain", check=0)
     for node in (first, others[0]):
         c.crash(node, lose_disk=True)
