@@ -34,6 +34,8 @@ WORKLOADS = {
     "write-stat-moosefs": "warm `stat` of 2,000 written files",
     "write-open-moosefs": "warm open, read and close of written files of 4 KiB",
     "write-small-moosefs": "4 KiB files by 32 writers, WriteBack, one copy",
+    "bill-parquet-warm": "store requests of DuckDB on plain Parquet files through the gateway, warm",
+    "bill-parquet-writable": "store requests of DuckDB on plain Parquet files through the gateway, warm and writable",
     "tls-traced": "cold over TLS: 4,000 files of 100 KiB, with 1% of reads traced",
 }
 
