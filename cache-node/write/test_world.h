@@ -217,8 +217,8 @@ static int64_t leader_clock_ns(void)
 /* The new leader knows no lease, and the replies that the old one was holding back are never sent. */
 static void elect_leader(void)
 {
-	(void)sessions_free(world.sessions);
-	world.sessions = sessions_new(leader_clock_ns());
+	ELSEWHERE((void)sessions_free(world.sessions));
+	ELSEWHERE(world.sessions = sessions_new(leader_clock_ns()));
 	CHECK(world.sessions);
 	world.term++;
 	fibers_wake(&world.sessions);
