@@ -161,7 +161,7 @@ static void undisturbed_burst(void)
 	fiber_join(job.writer = fiber_start(1, write_files, NULL));
 	calls = world.calls - calls;
 	flushes = (power.flushes - flushes) / world.spec.write.replicas;
-	require(calls <= FILES_MAX / 5, "%" PRIu64 " calls to the masters", calls);
+	require(calls <= FILES_MAX / 10, "%" PRIu64 " calls to the masters", calls);
 	require(flushes <= FILES_MAX * 6 / 5 + FILES_MAX / 3, "%" PRIu64 " flushes for each copy", flushes);
 	require(!count_objects(NULL), "an upload has not yielded to the burst");
 	finish();
