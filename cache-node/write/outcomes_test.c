@@ -118,6 +118,32 @@ static void a_flush_stores_no_fragment(void **state)
 	run_some_schedules(flush_after_failed_write, SCHEDULES / 3);
 }
 
+static void kill_writer_of_uploaded_log(void)
+{
+	const int errors[] = {EOWNERDEAD, ECONNABORTED, ENOSPC}, error = errors[below(LENGTH(errors))];
+	struct volume_file *f = NULL;
+
+	world.spec.write.mode = WRITE_BACK;
+	must(create_file(enter(0), "log", &f));
+	must(append(f, "head"));
+	fiber_sleep(11 * 60 * NS_PER_S);
+	require(is_stored("log", "head"), "an open log is not uploaded");
+	must(append(f, " tail"));
+	volume_note_write(f, 9, 1, -error);
+	if (error != ECONNABORTED)
+		require(volume_sync_closed(f) == (error == ENOSPC ? -ENOSPC : 0),
+			"close has the wrong result");
+	volume_close(f, true);
+	converge();
+	require(is_stored("log", error == ENOSPC ? "head" : "head tail"), "the log has the wrong content");
+	require(!has_conflict("log"), "the log has a conflict copy");
+}
+
+static void a_killed_writer_keeps_the_end_of_an_uploaded_log(void **state)
+{
+	run_some_schedules(kill_writer_of_uploaded_log, SCHEDULES / 10);
+}
+
 static void read_after_restore(void)
 {
 	bool is_uploaded = below(4), is_foreign = !is_uploaded || below(3) == 0, is_empty = below(3) == 0;
@@ -384,6 +410,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_pending_link_is_stored_or_reported),
 		cmocka_unit_test(a_lost_rename_is_reported),
 		cmocka_unit_test(a_flush_stores_no_fragment),
+		cmocka_unit_test(a_killed_writer_keeps_the_end_of_an_uploaded_log),
 		cmocka_unit_test(an_upload_after_the_backup_is_no_conflict),
 		cmocka_unit_test(small_open_files_can_exceed_the_staging_area),
 		cmocka_unit_test(a_canceled_upload_is_awaited),

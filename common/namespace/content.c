@@ -275,7 +275,7 @@ static void note_sync(struct txn *t)
 
 	if (t->format < 2 || (!t->q->synced && t->q->format >= 2))
 		return;
-	t->reply.reverted = t->q->error && undo_failed_write(t, n, t->q->error);
+	t->reply.reverted = t->q->error && undo_unclosed(t, n, t->q->error);
 	if (t->reply.reverted ||
 	    (t->q->error && n->unlinked_ns)) /* it stays unfinished, in case its name comes back */
 		return;

@@ -488,6 +488,12 @@ static inline bool has_stored_version(const NsInode *n)
 	return n->object && !n->object->spilled;
 }
 
+/* Whether @object, which may be NULL, was uploaded while the present writer of @unfinished had it open. */
+static inline bool object_is_beginning_of(const NsObject *object, const NsInode *unfinished)
+{
+	return object && object->unfinished_ns && object->unfinished_ns == unfinished->unfinished_ns;
+}
+
 /* Whether its mode keeps someone from reading. */
 static inline bool is_private_directory(const NsInode *dir)
 {
@@ -680,8 +686,8 @@ void change_note_unlinked(struct txn *t, const char *path, const NsInode *n);
 /* Whether undo_unfinished() would leave @n in place, with its earlier content. */
 bool undo_keeps_file(struct txn *t, const NsInode *n);
 
-/* As undo_unfinished(), after a write has failed with @error or its writer was killed. It may keep a conflict copy. */
-bool undo_failed_write(struct txn *t, NsInode *n, int error);
+/* As undo_unfinished(), when a writer ends without a clean close. With its @error it may keep a conflict copy. */
+bool undo_unclosed(struct txn *t, NsInode *n, int error);
 /* Makes @n its object again, ends its lease and saves it. */
 void undo_edits(struct txn *t, NsInode *n);
 

@@ -74,8 +74,7 @@ void lease_end(struct txn *t, const NsLease *lease)
 		return;
 	}
 	bool closed = t->q->closed || (t->q->op == NS_OP(RELEASE) && t->q->format < 2);
-	if (!closed &&
-	    (lease->write_error ? undo_failed_write(t, n, lease->write_error) : undo_unfinished(t, n)))
+	if (!closed && undo_unclosed(t, n, lease->write_error))
 		return;
 	txn_delete(t, key_id(t, TABLE_LEASE, lease->id));
 	n->lease = 0;

@@ -248,7 +248,7 @@ static void set_fragment_aside(struct txn *t, NsInode *n)
 	}
 }
 
-bool undo_failed_write(struct txn *t, NsInode *n, int error)
+static bool undo_failed_write(struct txn *t, NsInode *n, int error)
 {
 	char *path = t->format >= 3 && n->unfinished ? inode_path(t, n) : NULL;
 	bool was_killed = error == EOWNERDEAD;
@@ -267,6 +267,24 @@ bool undo_failed_write(struct txn *t, NsInode *n, int error)
 	else if (copy)
 		inode_destroy(t, copy);
 	return is_undone;
+}
+
+/* Whether undoing @n would only return to a shorter part of the same writer's output. */
+static bool is_uploaded_log(struct txn *t, const NsInode *n)
+{
+	const char *path = n->unfinished && has_stored_version(n) ? inode_path(t, n) : NULL;
+	const NsChange *c = path ? change_find(t, path) : NULL;
+
+	return c && object_is_beginning_of(n->object, n) && !last_closed(t, c, n);
+}
+
+bool undo_unclosed(struct txn *t, NsInode *n, int error)
+{
+	bool has_failed_write = error && error != EOWNERDEAD && error != ECONNABORTED;
+
+	if (!has_failed_write && is_uploaded_log(t, n))
+		return false;
+	return error ? undo_failed_write(t, n, error) : undo_unfinished(t, n);
 }
 
 /* The source of a rename gets its file back, unless another file has taken its name. */
