@@ -47,10 +47,7 @@ Larder__Ns__Change__Action plan_action(struct txn *t, const NsChange *c, const N
 /* What a flush has stored of an open file is no version to protect from the rest of that file. */
 static bool replaces_stored_version(const NsChange *c, const NsInode *unfinished)
 {
-	bool continues = c->object && c->object->unfinished_ns &&
-			 c->object->unfinished_ns == unfinished->unfinished_ns;
-
-	return (c->object || unfinished->object) && !continues;
+	return (c->object || unfinished->object) && !object_is_beginning_of(c->object, unfinished);
 }
 
 bool plan_awaits_writer(const NsChange *c, const NsInode *target)
@@ -106,7 +103,7 @@ NsChange *plan_change_in_the_way(struct txn *t, const char *path)
 /* Later changes do not count, or a directory that is touched all the time would hold its files back. */
 NsChange *plan_private_directory_above(struct txn *t, const NsChange *c)
 {
-	for (const char *dir = c->path; t->format >= 3 && *(dir = path_parent(t, dir));) {
+	for (const char *dir = c->path; t->format >= 3 && !c->forced && *(dir = path_parent(t, dir));) {
 		NsChange *above = change_find(t, dir);
 		const NsInode *n = above && !above->refused && above->since_ns <= c->touched_ns
 					   ? change_target(t, above)

@@ -126,6 +126,9 @@ static void reserve_rename(struct txn *t, int64_t since_ns)
 	txn_require(t, !c || (!t->q->write_back && !change_awaits_close(t, c)), -EXDEV);
 	if (!c && !(c = first_change_within(t, to)))
 		c = plan_change_in_the_way(t, to);
+	if (!c)
+		c = plan_private_directory_above(
+			t, &(NsChange){NS_INIT(change), .path = to, .touched_ns = since_ns});
 	/* A write-back waits only for a new directory above the target, which waits for nothing else. */
 	txn_require(t,
 		    !c || !t->q->write_back || (path_ends_with(c->path, "/") && path_is_within(dir, c->path)),

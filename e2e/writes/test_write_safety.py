@@ -255,6 +255,19 @@ def test_files_wait_for_the_mode_of_a_private_directory(instance, origin):
         flushed.result()
 
 
+def test_a_file_can_be_forced_past_a_private_directory_whose_marker_keeps_failing(instance, origin):
+    root = instance.start(writable(origin)).mount
+    origin.fault(match="PUT bucket/private/", status=503)
+    (root / "private").mkdir(0o700)
+    (root / "private/secret").write_bytes(b"secret")
+    assert await_states(instance, **{"private/secret": "waiting"})["private/secret"]["waits_for"] == "private/"
+    instance.cli("pending", "data:/private/secret", "--retry", "--force", check=0)
+    wait_for("an attempt", lambda: pending(instance)["private/secret"]["state"] in ("running", "failed", "retrying"))
+    origin.heal()
+    flush(instance)
+    assert (origin.root / "bucket/private/secret").read_bytes() == b"secret"
+
+
 def test_the_upload_of_a_deleted_file_stops(instance, origin):
     root = instance.start(writable(origin)).mount
     origin.fault(match="PUT bucket/sparse", delay_ms=500)
