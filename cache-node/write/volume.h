@@ -271,6 +271,8 @@ uint64_t volume_file_remote_changes(struct volume_file *f);
 bool volume_file_awaits_content(struct volume_file *f);
 /* It has been opened for appending, and not to write it anew. */
 void volume_file_note_appender(struct volume_file *f);
+/* It may have had writes that were no appends, so a flush must not take it for a log. */
+void volume_file_note_other_writes(struct volume_file *f);
 /* Returns whether the new file at @path is a commit file. */
 bool volume_file_note_create(struct volume_file *f, const char *path, bool truncates);
 

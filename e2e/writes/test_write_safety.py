@@ -232,6 +232,11 @@ def test_flush_includes_a_rotated_log_but_no_unfinished_rewrite(instance, origin
             run(statement)
             flush(instance)
             assert (bucket / "log").read_bytes() == stored
+        run("g = open('log', 'r+b', 0); g.truncate(0); g.close(); f.write(b'fourth')")
+        instance.kill_worker()
+        run("f.write(b' and fifth')")
+        flush(instance)
+        assert (bucket / "log").read_bytes() == b"fourth and fifth"
         run("m = open('model', 'wb', 0); m.write(b'half')")
         with concurrent.futures.ThreadPoolExecutor() as pool:
             flushed = pool.submit(flush, instance)

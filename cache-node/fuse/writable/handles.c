@@ -113,6 +113,10 @@ int rw_handles_adopt(struct rw_session *s)
 		if (adopt_node(s, &s->opens[i]) != 0)
 			return -ENOMEM;
 		count_handle(s, &s->opens[i], 1);
+		if (h->flags & RW_HANDLE_APPENDS)
+			volume_file_note_appender(s->opens[i].file);
+		else if (h->flags & RW_HANDLE_WRITE)
+			volume_file_note_other_writes(s->opens[i].file);
 		if (s->shared && h->flags & RW_HANDLE_WRITE)
 			volume_file_share(s->opens[i].file);
 		if (h->flags & RW_HANDLE_LOCKS &&
@@ -245,8 +249,9 @@ static int add_handle(struct rw_request *r, uint64_t nodeid, struct volume_file 
 	uint64_t version = file ? volume_file_version(file) : 0;
 	bool replaces = write && volume_file_awaits_content(file), flushes = wants_flush(s, file, write);
 	bool served = file && !r->backing.id;
+	bool appends = write && (open_flags & (O_APPEND | O_TRUNC)) == O_APPEND;
 
-	if (write && (open_flags & (O_APPEND | O_TRUNC)) == O_APPEND)
+	if (appends)
 		volume_file_note_appender(file);
 	if (write && !r->in.pid)
 		s->extension->flags |= RW_MOUNT_HIDDEN_WRITERS;
@@ -281,7 +286,7 @@ static int add_handle(struct rw_request *r, uint64_t nodeid, struct volume_file 
 	h->inode = nodeid & RW_INODE_MASK;
 	h->backing = r->backing;
 	h->flags = (file ? 0u : RW_HANDLE_DIRECTORY) | (write ? RW_HANDLE_WRITE : 0u) |
-		   (direct ? RW_HANDLE_DIRECT : 0u);
+		   (direct ? RW_HANDLE_DIRECT : 0u) | (appends ? RW_HANDLE_APPENDS : 0u);
 	h->unique = r->in.unique;
 	s->opens[index].lock_handle = fh_of(s, index) ^ s->mount_id;
 	count_handle(s, &s->opens[index], 1);

@@ -38,7 +38,8 @@ enum rw_handle_flags {
 	RW_HANDLE_DIRECTORY = 1,
 	RW_HANDLE_WRITE = 2,
 	RW_HANDLE_DIRECT = 4,
-	RW_HANDLE_LOCKS = 8 /* it may hold some */
+	RW_HANDLE_LOCKS = 8,   /* it may hold some */
+	RW_HANDLE_APPENDS = 16 /* opened with O_APPEND, and without O_TRUNC */
 };
 
 /* The cache file that the kernel reads for a node id, and the version and size of its content. */

@@ -306,6 +306,11 @@ void volume_file_note_appender(struct volume_file *f)
 	f->has_appender = true;
 }
 
+void volume_file_note_other_writes(struct volume_file *f)
+{
+	f->has_other_writes = true;
+}
+
 static int open_adopted(struct volume_file *f, bool takes_lease)
 {
 	if (takes_lease) {
