@@ -83,6 +83,20 @@ static void inherit_metadata(const NsHeaders *from)
 	CHECK(kept && strcmp(kept, "OWN") == 0);
 }
 
+/* Setting a name twice adds it at most once, and leaves the headers that the copy borrows as they were. */
+static void set_user_metadata(const NsHeaders *from, const char *value)
+{
+	const char *before = metadata_get_user(from, "mode");
+	struct metadata copy;
+
+	metadata_init(&copy, from);
+	if (!metadata_set_user(&copy, "mode", "first"))
+		return;
+	CHECK(metadata_set_user(&copy, "mode", value) && metadata_get_user(&copy.headers, "mode") == value);
+	CHECK(copy.headers.n_metadata == from->n_metadata + (before ? 0 : 2));
+	CHECK(metadata_get_user(from, "mode") == before);
+}
+
 /* The checksum of a part is the text at its place in the list. There is no part 0. */
 static void read_part_checksums(const char *sums)
 {
@@ -123,6 +137,7 @@ static void read_body(const struct request *r, char *body)
 	if (metadata_parse(&m, r, true, NULL) == S3_OK) {
 		CHECK(larder__ns__headers__get_packed_size(&m.headers) < 8192 + strlen(m.tags));
 		inherit_metadata(&m.headers);
+		set_user_metadata(&m.headers, body);
 		copy_metadata(&m, body);
 	}
 	read_part_checksums(body);
