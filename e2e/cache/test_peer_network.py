@@ -9,7 +9,7 @@ import pytest
 
 from harness import build_dir, random_bytes, wait_for
 from test_peer_cache import MIB, MODEL, SMALL, read_all, read_everywhere, start  # noqa: F401 (a fixture)
-from writable import Cluster, blobs, files_of
+from writable import Cluster, blobs, files_of, without_label
 
 OWNER = ["--label", "2:pool=cache"]
 POOL = {"nodeSelector": {"pool": "cache"}, "quota": "200Mi"}  # with a quota, the first node keeps no copy
@@ -166,7 +166,7 @@ def test_replicas_between_the_last_release_and_this_one_are_identical(folder, re
                     f.write(random_bytes(size, size))
                     f.flush()
                     os.fsync(f.fileno())
-        old, new = ({blob.name: blob.read_bytes() for blob in blobs(node)} for node in c.nodes)
+        old, new = ({blob.name: without_label(blob) for blob in blobs(node)} for node in c.nodes)
         identical = old == new
         assert identical and sum(map(len, new.values())) >= 2 * sum(sizes)
 

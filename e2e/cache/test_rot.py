@@ -187,18 +187,19 @@ def test_a_bit_that_flipped_while_a_file_was_partial_is_not_passed_through(origi
     assert instance.metric("larder_fetched_bytes_total") == size + MIB // 2
 
 
-@pytest.mark.parametrize("size", [200 * KIB, 8 * MIB], ids=["small", "large"])
-def test_a_read_of_one_page_gets_no_flipped_bit(origin, instance, size):
+@pytest.mark.parametrize(("size", "at", "length"), [(200 * KIB, 5 * PAGE, PAGE), (8 * MIB, 0, BLOCK)], ids=["small", "large"])
+def test_a_direct_read_gets_no_flipped_bit(origin, instance, size, at, length):
+    """Parts of a block of a larger sealed file are trusted, as with passthrough: docs/design/fuse.md."""
     want = random_bytes(size, 1)
     origin.put("a", want)
     instance.start(s3_dataset(origin.endpoint), options=["--without=passthrough"])
     instance.cli("load", "data", check=0)
     [data] = files_of(instance.tier, ".data")
     flip_a_bit(data, 5 * PAGE + 1)
-    fd, page = os.open(instance.mount / "a", os.O_RDONLY | os.O_DIRECT), mmap.mmap(-1, PAGE)
-    os.preadv(fd, [page], 5 * PAGE)
+    fd, page = os.open(instance.mount / "a", os.O_RDONLY | os.O_DIRECT), mmap.mmap(-1, length)
+    os.preadv(fd, [page], at)
     os.close(fd)
-    assert page[:] == want[5 * PAGE:6 * PAGE]
+    assert page[:] == want[at:at + length]
     assert instance.metric("larder_corrupt_blocks_total") == 1
 
 

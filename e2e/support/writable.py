@@ -44,6 +44,12 @@ def blobs(node):
     return list(node.tier.glob("larder/staging/*/????????????????-*"))
 
 
+def without_label(blob):
+    """A blob's header and data. A pulled copy lacks the label between them."""
+    content = blob.read_bytes()
+    return content[:1056] + content[4096:]
+
+
 class Cluster:
     """Masters and nodes on hosts of their own. With @disks, each of them has a disk that loses unsynced data in a power cut."""
 

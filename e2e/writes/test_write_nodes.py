@@ -8,7 +8,7 @@ import os
 import pytest
 
 from harness import random_bytes, wait_for
-from writable import GIVE_UP_SOON, MIB, Cluster, blobs, files_of, flush
+from writable import GIVE_UP_SOON, MIB, Cluster, blobs, files_of, flush, without_label
 
 DATA = random_bytes(20 * MIB, 1)
 
@@ -73,11 +73,10 @@ def test_a_corrupt_copy_is_repaired_and_a_drain_hands_copies_over(cluster):
     first, *others = c.nodes
     (first.mount / "f").write_bytes(DATA)
     blob = blobs(first)[0]
-    intact = blob.read_bytes()
+    intact, expected = blob.read_bytes(), without_label(blob)
     blob.write_bytes(intact[:MIB] + b"bit rot" + intact[MIB + 7:])
     assert (first.mount / "f").read_bytes() == DATA
-    header, data = slice(1056), slice(4096, None)  # a pulled copy lacks the label between them
-    wait_for("the repair", blob.read_bytes, 30, lambda found: (found[header], found[data]) == (intact[header], intact[data]))
+    wait_for("the repair", lambda: without_label(blob) == expected)
     first.cli("drain", check=0)
     for node in (first, others[0]):
         c.crash(node, lose_disk=True)
