@@ -144,6 +144,100 @@ static void a_killed_writer_keeps_the_end_of_an_uploaded_log(void **state)
 	run_some_schedules(kill_writer_of_uploaded_log, SCHEDULES / 10);
 }
 
+static struct volume_file *open_for_appending(const char *path)
+{
+	struct volume_file *f = NULL;
+	NsInode n;
+
+	must(find(enter(0), path, &n));
+	must(volume_open(enter(0), n.id, true, &f));
+	volume_file_note_appender(f);
+	return f;
+}
+
+/* Whether a flush that begins now has nothing left to wait for after a while. */
+static bool flush_ends(void)
+{
+	CLEANUP(ns_reply_free) NsReply *began = ask((NsRequest){NS_REQUEST(FLUSH)});
+
+	fiber_sleep(40 * NS_PER_S);
+	CLEANUP(ns_reply_free)
+	NsReply *flush = ask((NsRequest){NS_REQUEST(FLUSHED), .time_ns = began->now_ns});
+	return !flush->pending;
+}
+
+static void flush_with_appender_and_rewriter(void)
+{
+	struct volume_file *rewriter = NULL, *appender = NULL;
+	bool is_emptied_again = below(2);
+	NsInode n;
+
+	store_set("f", "good", NULL, true);
+	if (below(2))
+		appender = open_for_appending("f");
+	must(find(enter(0), "f", &n));
+	must(volume_open(enter(0), n.id, true, &rewriter));
+	must(volume_truncate(rewriter, NULL, 0, false));
+	must(volume_write(rewriter, NULL, &(uint64_t){0}, (const uint8_t *)"half", 4));
+	appender = appender ? appender : open_for_appending("f");
+	require(!flush_ends() && is_stored("f", "good"), "a flush has stored an unfinished rewrite");
+	must(volume_sync_closed(rewriter));
+	volume_close(rewriter, true);
+	must(is_emptied_again ? volume_truncate(appender, NULL, 0, false) : 0);
+	must(append(appender, "line"));
+	require(flush_ends() && is_stored("f", is_emptied_again ? "line" : "halfline"),
+		"a flush has not stored the log");
+}
+
+static void a_flush_stores_a_log_but_not_while_it_is_rewritten(void **state)
+{
+	run_some_schedules(flush_with_appender_and_rewriter, SCHEDULES / 5);
+}
+
+static void flush_appended_commit_file(void)
+{
+	struct volume_file *f = NULL;
+
+	must(create_file(enter(0), "_SUCCESS", &f));
+	volume_file_note_appender(f);
+	must(append(f, "half"));
+	require(!flush_ends() && !object_at("_SUCCESS"), "a flush has stored an open commit file");
+}
+
+static void a_commit_file_is_no_log(void **state)
+{
+	run_some_schedules(flush_appended_commit_file, 3);
+}
+
+static int put_marker_slowly(struct write_job *job, const struct source_body *body)
+{
+	if (strcmp(job->key, "private/") == 0)
+		fiber_sleep(5 * NS_PER_S);
+	return model_put(job, body);
+}
+
+static void put_into_private_directory(void)
+{
+	static struct write_driver driver;
+	const char *key = below(2) ? "private/secret" : "private/below/secret";
+
+	driver = model_driver;
+	driver.put = put_marker_slowly;
+	world.source.writes = &driver;
+	world.spec.write.mode = WRITE_BACK;
+	must(change(enter(0), (NsRequest){NS_REQUEST(CREATE), .inode = NS_ROOT, .path = ns_text("private"),
+					  .attributes = &(NsInode){NS_INIT(inode), .mode = S_IFDIR | 0700}}));
+	must(put_object(enter((unsigned)below(NODES)), key, "secret", true));
+	require(is_stored(key, "secret") && object_at("private/") &&
+			object_at("private/")->written_ns <= object_at(key)->written_ns,
+		"the object was stored before the mode of its directory");
+}
+
+static void a_reserved_write_waits_for_a_private_directory(void **state)
+{
+	run_some_schedules(put_into_private_directory, SCHEDULES / 10);
+}
+
 static void read_after_restore(void)
 {
 	bool is_uploaded = below(4), is_foreign = !is_uploaded || below(3) == 0, is_empty = below(3) == 0;
@@ -411,6 +505,9 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_lost_rename_is_reported),
 		cmocka_unit_test(a_flush_stores_no_fragment),
 		cmocka_unit_test(a_killed_writer_keeps_the_end_of_an_uploaded_log),
+		cmocka_unit_test(a_flush_stores_a_log_but_not_while_it_is_rewritten),
+		cmocka_unit_test(a_commit_file_is_no_log),
+		cmocka_unit_test(a_reserved_write_waits_for_a_private_directory),
 		cmocka_unit_test(an_upload_after_the_backup_is_no_conflict),
 		cmocka_unit_test(small_open_files_can_exceed_the_staging_area),
 		cmocka_unit_test(a_canceled_upload_is_awaited),

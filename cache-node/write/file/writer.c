@@ -322,8 +322,8 @@ static int try_modify(struct volume_file *f, struct modification *m)
 		m->once->applied = true;
 	v->files->written_bytes += data_bytes(e);
 	f->only_appends &= m->appends;
-	if (!m->appends && (e->length || e->offset))
-		f->has_other_writes = true;
+	if (!m->appends)
+		f->has_other_writes = e->length || e->offset;
 	v->hooks->note_write(&f->stream, f, e->offset, end_of(e),
 			     f->uncommitted_bytes >= SOURCE_PART_BYTES && file_is_linked(f) &&
 				     volume_writes_through(v));
