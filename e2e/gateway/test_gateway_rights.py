@@ -127,6 +127,24 @@ def test_a_sync_has_rights_read_again_once(store, instance, reads):
     assert (root / "file").stat().st_mode == int(metadata_of(store, "file")["mode"]) == 0o100640
 
 
+def test_a_copy_onto_itself_after_a_sync_keeps_the_rights_in_the_store(store, instance):
+    ours = start_writable(instance, store, exclusive=True)
+    names, public = ["changed", "looked-up", "dropped"], PRIVATE | {"mode": str(0o100644)}
+    for name in names:
+        ours.put_object(Bucket=BUCKET, Key=name, Body=b"1", Metadata=PRIVATE if name == "dropped" else public)
+    flush(instance)
+    for name in names:
+        replace_metadata(store, name, {"v": "1"} if name == "dropped" else PRIVATE)
+    instance.cli("sync", "data", check=0)
+    assert rights_of(instance.mount / "looked-up") == PRIVATE
+    for name in names:
+        replace_metadata(ours, name, {"v": "2"})
+    flush(instance)
+    for name in names:
+        assert metadata_of(store, name, [*PRIVATE, "v"]) == PRIVATE | {"v": "2"}, name
+        assert rights_of(instance.mount / name) == PRIVATE, name
+
+
 def test_a_listing_that_shows_a_rewrite_has_rights_read_again(store, instance):
     start_writable(instance, store, spec={"freshness": {"listings": "1s"}})
     (instance.mount / "file").write_bytes(b"1")
