@@ -180,6 +180,16 @@ def test_known_rights_outlast_a_sync_while_the_store_is_down(instance, origin):
     origin.heal()
 
 
+def test_the_rename_of_a_directory_waits_for_its_expired_rights(instance, origin):
+    root = instance.start(writable(origin)).mount
+    (root / "top/dir").mkdir(0o750, parents=True)
+    flush(instance)
+    instance.cli("sync", "data", check=0)
+    origin.fault(match="HEAD bucket/top/dir/", delay_ms=4000, times=1)
+    (root / "top").rename(root / "moved")
+    assert stat.S_IMODE((root / "moved/dir").stat().st_mode) == 0o750
+
+
 def test_a_conflict_copy_and_a_killed_rewrite_keep_a_private_mode(instance, origin):
     document = writable(origin)
     root = instance.start(document).mount

@@ -129,6 +129,7 @@ struct batch {
 	pthread_mutex_t lock;
 	pthread_cond_t done;
 	unsigned running;
+	bool has_fallback;      /* the caller can go on with expired rights, so it waits only briefly */
 	atomic_bool has_failed; /* the caller's own question, so the others are canceled */
 };
 
@@ -287,7 +288,7 @@ static bool has_passed(void *deadline_ns)
 	return clock_mono_ns() >= *(const int64_t *)deadline_ns;
 }
 
-static void answer_again(struct question *q)
+static void answer_briefly(struct question *q)
 {
 	int64_t deadline_ns = clock_mono_ns() + REFRESH_TIMEOUT_NS;
 
@@ -305,8 +306,8 @@ static void answer_caller(struct question *q)
 {
 	struct outage outage;
 
-	if (q->entry->rights_ns) {
-		answer_again(q);
+	if (q->batch->has_fallback) {
+		answer_briefly(q);
 		return;
 	}
 	outage_begin(&outage, q->batch->volume);
@@ -333,10 +334,12 @@ static void answer_ahead(struct work_item *work)
 }
 
 /* Asks for the inode @wanted and the other entries of @page that need it, all at once. Returns their number. */
-static size_t ask_all(struct volume *v, const NsReply *page, uint64_t wanted, struct question *questions)
+static size_t ask_all(struct volume *v, const NsReply *page, uint64_t wanted, bool has_fallback,
+		      struct question *questions)
 {
 	struct batch b = {.volume = v,
 			  .dir_path = page->path,
+			  .has_fallback = has_fallback,
 			  .lock = PTHREAD_MUTEX_INITIALIZER,
 			  .done = PTHREAD_COND_INITIALIZER};
 	const struct source_caller ahead = {has_batch_failed, &b, 0};
@@ -390,7 +393,7 @@ static int report_failure(struct volume *v, const struct question *q)
 }
 
 /* Has the namespace learn the rights of @n, and as far as possible those of up to @count - 1 entries after it. */
-static int describe(struct volume *v, const NsInode *n, uint32_t count)
+static int describe(struct volume *v, const NsInode *n, uint32_t count, bool has_fallback)
 {
 	CLEANUP(ns_reply_free) NsReply *page = NULL;
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -407,7 +410,7 @@ static int describe(struct volume *v, const NsInode *n, uint32_t count)
 			    (NsRequest){NS_REQUEST(LIST), .inode = n->parent, .path = from, .count = count,
 					.importing = true},
 			    &page);
-	size_t asked = r ? 0 : ask_all(v, page, n->id, questions);
+	size_t asked = r ? 0 : ask_all(v, page, n->id, has_fallback, questions);
 
 	for (size_t i = 0; i < asked; i++)
 		if (!questions[i].result)
@@ -426,13 +429,13 @@ int rights_describe_directory(struct volume *v, uint64_t dir)
 	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = dir}, &reply);
 
 	if (!r && reply->inode->rights_unknown)
-		r = describe(v, reply->inode, 1);
+		r = describe(v, reply->inode, 1, false);
 	return r == -ESTALE ? 0 : r;
 }
 
 int rights_describe(struct volume *v, const NsInode *n)
 {
-	return describe(v, n, batch_size(v, n));
+	return describe(v, n, batch_size(v, n), n->rights_ns != 0);
 }
 
 static int check_chmod_once(struct volume *v, uint64_t inode)
