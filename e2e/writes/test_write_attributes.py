@@ -180,6 +180,30 @@ def test_known_rights_outlast_a_sync_while_the_store_is_down(instance, origin):
     origin.heal()
 
 
+@pytest.mark.parametrize("were_known", [False, True])
+def test_a_refused_request_for_rights_fails_the_lookup(instance, origin, were_known):
+    paths = [instance.mount / f"dir/{i:02}" for i in range(20)]
+    for path in paths:
+        origin.request("PUT", f"/bucket/dir/{path.name}", b"x", {"x-amz-meta-mode": str(0o100640)})
+    root = instance.start(writable(origin, extra="  freshness: {listings: 1h, attributes: 1h}\n")).mount
+    if were_known:
+        assert all(path.is_file() for path in paths)
+        instance.cli("sync", "data", check=0)
+    assert len(os.listdir(root / "dir")) == len(paths)
+
+    def heads():
+        return instance.metric("larder_dataset_store_requests_total", kind="head")
+    origin.fault(match="HEAD bucket/dir/", status=403)
+    for number, path in enumerate(paths):
+        with pytest.raises(PermissionError):
+            path.stat()
+        if not number:  # until then, lookups also ask for the names after theirs
+            before = heads()
+    assert heads() - before == len(paths) - 1
+    origin.heal()
+    assert {path.stat().st_mode for path in paths} == {0o100640}
+
+
 def test_the_rename_of_a_directory_waits_for_its_expired_rights(instance, origin):
     root = instance.start(writable(origin)).mount
     (root / "top/dir").mkdir(0o750, parents=True)

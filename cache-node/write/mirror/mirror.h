@@ -95,7 +95,7 @@ uint32_t rights_from_headers(struct volume *v, const NsHeaders *h, NsInode *n);
 /* Lets the mode and owner that the object of @n has now win over those in @a, unless they were changed here. */
 void rights_yield_to_original(const NsInode *n, struct send_attributes *a);
 /* Has the namespace learn those of @n, and of the entries that are likely to be looked up next. After a success the caller
- * looks again, since the name may have changed or gone. -ENOENT: its object is gone. */
+ * looks again, since the name may have changed or gone. -ENOENT: its object is gone. -EACCES: the store refuses. */
 MUST_CHECK int rights_describe(struct volume *v, const NsInode *n);
 /* -EOPNOTSUPP if @inode is shown as a file but stored as a symbolic link, which a new mode would destroy. May ask the store. */
 MUST_CHECK int rights_check_chmod(struct volume *v, uint64_t inode);

@@ -292,7 +292,7 @@ static void answer_briefly(struct question *q)
 {
 	int64_t deadline_ns = clock_mono_ns() + REFRESH_TIMEOUT_NS;
 
-	q->caller = &(struct source_caller){has_passed, &deadline_ns, 0};
+	q->caller = &(struct source_caller){has_passed, &deadline_ns, deadline_ns};
 	answer(q);
 	q->caller = NULL;
 	q->batch->has_failed = q->result == -EINTR;
@@ -378,6 +378,13 @@ static uint32_t batch_size(struct volume *v, const NsInode *n)
 	return (uint32_t)MIN((described + 1) / 2, BATCH_MAX);
 }
 
+/* After a failure, the entries that follow would probably fail too, and be asked for again with each lookup. */
+static void reset_batch_size(struct volume *v, const NsInode *n)
+{
+	LOCK_GUARD(&v->mirror->lock);
+	record_of(v, n->parent)->described = 0;
+}
+
 /* What the caller is told of a question that has failed. */
 static int report_failure(struct volume *v, const struct question *q)
 {
@@ -388,6 +395,7 @@ static int report_failure(struct volume *v, const struct question *q)
 	}
 	if (q->result == -EINTR)
 		return -EINTR;
+	reset_batch_size(v, q->entry);
 	(void)volume_fail(v, "cannot read the mode and owner of an object", err_words(&q->err, q->result));
 	return q->result == -EACCES ? -EACCES : -EIO;
 }
