@@ -7,8 +7,9 @@
 #include "cache-node/write/mirror/mirror.h"
 
 #define DIRECTORY_RECORDS       509u
-#define IMPORT_JOIN_NS          NS_PER_S /* that a lookup waits for another thread's import */
-#define REVALIDATED_ENTRIES_MAX 400u     /* a page of keys has room for more than one such directory */
+#define IMPORT_JOIN_NS          NS_PER_S       /* that a lookup waits for another thread's import */
+#define REFRESH_TIMEOUT_NS      (3 * NS_PER_S) /* that a caller with an expired answer waits */
+#define REVALIDATED_ENTRIES_MAX 400u           /* a page of keys has room for more than one such directory */
 
 /* Events since `first_ns`. */
 struct burst {
@@ -17,8 +18,6 @@ struct burst {
 };
 
 /* How a directory was used lately. It only decides how the store is asked, so it may be forgotten at any time. */
-#define REFRESH_TIMEOUT_NS (3 * NS_PER_S) /* that a caller waits for the store if it has an expired answer */
-
 struct directory_record {
 	uint64_t dir;
 	size_t names;           /* that the store was asked for singly */

@@ -252,9 +252,11 @@ static int ask_store(struct question *q, struct source_description *d)
 		take_metadata(&d->attributes, &q->answer);
 	else if (r != -ENOENT || !S_ISDIR(n->mode))
 		return r;
-	if (S_ISDIR(n->mode))
-		return q->answer.has_mtime || v->format < 3 || n->rights_ns ? 0
-									    : date_by_contents(q, key, !r);
+	if (S_ISDIR(n->mode)) {
+		bool has_time = q->answer.has_mtime || n->rights_ns || !n->imported_bytes;
+
+		return has_time || v->format < 3 ? 0 : date_by_contents(q, key, !r);
+	}
 	/* An object keeps its class while a restored copy of it exists. */
 	const char *class = d->attributes.field[SOURCE_STORAGE_CLASS];
 	q->answer.archived_ns = class && storage_class_is_offline(class) && n->whole && n->size &&
