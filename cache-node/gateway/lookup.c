@@ -58,11 +58,9 @@ static bool may_have_new_headers(const struct dataset *spec, const struct tree_a
 static bool needs_stored_headers(const struct s3_bucket *b, unsigned flags, const struct object *o)
 {
 	const struct dataset *spec = node_dataset_current_spec(b->dataset, NULL);
-	struct tree_rights rights = {0};
+	bool needs_rights = !(flags & OBJECT_ANY_HEADERS) && tree_has_expired_rights(&o->entry.a);
 
-	if (!(flags & OBJECT_ANY_HEADERS))
-		tree_rights_of(&o->entry.a, &rights);
-	if (has_own_headers(o) && !may_have_new_headers(spec, &o->entry.a) && !rights.is_expired)
+	if (has_own_headers(o) && !may_have_new_headers(spec, &o->entry.a) && !needs_rights)
 		return false;
 	return !spec->gateway.hides_headers || (!(flags & OBJECT_ANY_HEADERS) && tree_is_writable(b->tree));
 }

@@ -41,20 +41,25 @@ bool tree_is_stored(const struct tree_attr *a)
 	return a->record && a->record->whole;
 }
 
+bool tree_has_expired_rights(const struct tree_attr *a)
+{
+	return tree_is_stored(a) && a->record->rights_unknown;
+}
+
 void tree_rights_of(const struct tree_attr *a, struct tree_rights *ret)
 {
-	static const uint32_t bits[] = {NS_ATTR(MODE), NS_ATTR(UID), NS_ATTR(GID)};
 	const NsInode *n = a->record;
 
-	*ret = (struct tree_rights){.items = {{.name = "mode"}, {.name = "uid"}, {.name = "gid"}}};
+	*ret = (struct tree_rights){0};
+	for (size_t i = 0; i < NS_RIGHTS; i++)
+		ret->items[i].name = ns_right_names[i];
 	if (!n || !S_ISREG(n->mode))
 		return;
 	const uint32_t values[] = {n->mode, n->uid, n->gid};
 
 	ret->is_pending = n->rights_pending;
-	ret->is_expired = n->rights_unknown && n->whole;
-	for (size_t i = 0; i < LENGTH(bits); i++)
-		if (!(n->defaults & bits[i]))
+	for (size_t i = 0; i < NS_RIGHTS; i++)
+		if (!(n->defaults & ns_right_bits[i]))
 			(void)snprintf(ret->items[i].value, sizeof ret->items[i].value, "%u", values[i]);
 }
 

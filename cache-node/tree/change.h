@@ -80,10 +80,12 @@ struct tree_rights {
 	struct {
 		const char *name;
 		char value[12]; /* empty: it is that of the mount */
-	} items[3];
+	} items[NS_RIGHTS];
 	bool is_pending; /* the store still has earlier ones */
-	bool is_expired; /* the store may have later ones */
 };
+
+/* Whether the store may have another mode or owner for @a than the tree. */
+bool tree_has_expired_rights(const struct tree_attr *a);
 
 /* Accepts an entry of any tree. */
 void tree_rights_of(const struct tree_attr *a, struct tree_rights *ret);

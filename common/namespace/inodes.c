@@ -38,11 +38,9 @@ void inode_drop_header_rights(NsInode *n)
 	if (!h)
 		return;
 	for (size_t i = 0; i + 1 < h->n_metadata; i += 2) {
-		const char *name = h->metadata[i];
-		uint32_t bit = strcmp(name, "mode") == 0  ? NS_ATTR(MODE)
-			       : strcmp(name, "uid") == 0 ? NS_ATTR(UID)
-			       : strcmp(name, "gid") == 0 ? NS_ATTR(GID)
-							  : 0;
+		uint32_t bit = 0;
+		for (size_t k = 0; k < NS_RIGHTS; k++)
+			bit |= strcmp(h->metadata[i], ns_right_names[k]) == 0 ? ns_right_bits[k] : 0;
 		if (bit & ~n->defaults)
 			continue;
 		h->metadata[kept++] = h->metadata[i];

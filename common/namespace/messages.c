@@ -9,6 +9,9 @@
 #include "common/base/mem.h"
 #include "common/base/text.h"
 
+const char *const ns_right_names[NS_RIGHTS] = {"mode", "uid", "gid"};
+const uint32_t ns_right_bits[NS_RIGHTS] = {NS_ATTR(MODE), NS_ATTR(UID), NS_ATTR(GID)};
+
 uint64_t ns_item_key(Larder__Ns__CacheItem__Kind kind, uint64_t id, const char *name)
 {
 	uint8_t seed[16];

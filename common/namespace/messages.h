@@ -94,6 +94,11 @@ static inline uint64_t ns_file_id(const NsInode *n)
 	return n->link_id ? n->link_id : n->id;
 }
 
+/* The metadata names of an object's mode, owner and group, and their bits in masks and in Inode.defaults. */
+#define NS_RIGHTS 3u
+extern const char *const ns_right_names[NS_RIGHTS];
+extern const uint32_t ns_right_bits[NS_RIGHTS];
+
 /* Whether two inodes have the same mode and owner. */
 static inline bool ns_same_rights(const NsInode *a, const NsInode *b)
 {

@@ -20,9 +20,6 @@
 #define ROOT_TIMEOUT_NS NS_PER_S
 #define MTIME_NAME      "mtime"
 
-static const char *const names[] = {"mode", "uid", "gid"};
-static const uint32_t bits[] = {NS_ATTR(MODE), NS_ATTR(UID), NS_ATTR(GID)};
-
 /* Borrows @name and @value. */
 static void set_metadata(struct send_attributes *a, const char *name, const char *value)
 {
@@ -45,7 +42,7 @@ static bool parse_value(size_t index, const char *text, uint32_t *ret)
 		return false;
 	unsigned long long value = strtoull(text, NULL, 10), octal = strtoull(text, NULL, 8);
 	bool is_octal = *text == '0' || (len == 6 && S_ISREG(octal)) || (value < S_IFLNK && S_ISDIR(octal));
-	*ret = (uint32_t)(bits[index] == NS_ATTR(MODE) && is_octal ? octal : value);
+	*ret = (uint32_t)(ns_right_bits[index] == NS_ATTR(MODE) && is_octal ? octal : value);
 	return value < UINT32_MAX;
 }
 
@@ -56,10 +53,10 @@ static uint32_t parse_headers(const NsHeaders *h, NsInode *n)
 	uint32_t mask = 0;
 
 	for (size_t k = 0; h && k + 1 < h->n_metadata; k += 2)
-		for (size_t i = 0; i < LENGTH(names); i++)
-			if (strcmp(h->metadata[k], names[i]) == 0 &&
+		for (size_t i = 0; i < NS_RIGHTS; i++)
+			if (strcmp(h->metadata[k], ns_right_names[i]) == 0 &&
 			    parse_value(i, h->metadata[k + 1], values[i]))
-				mask |= bits[i];
+				mask |= ns_right_bits[i];
 	if (S_ISLNK(n->mode))
 		mask &= ~(uint32_t)NS_ATTR(MODE);
 	n->mode = S_IFREG | (n->mode & 0777); /* never setuid or setgid */
@@ -77,8 +74,8 @@ static uint32_t given_by_client(const NsInode *n)
 	NsInode given = {NS_INIT(inode)};
 	uint32_t mask = n->headers && *n->headers->etag ? parse_headers(n->headers, &given) : 0;
 
-	return mask & ((given.mode == n->mode ? bits[0] : 0) | (given.uid == n->uid ? bits[1] : 0) |
-		       (given.gid == n->gid ? bits[2] : 0));
+	return mask & ((given.mode == n->mode ? NS_ATTR(MODE) : 0) |
+		       (given.uid == n->uid ? NS_ATTR(UID) : 0) | (given.gid == n->gid ? NS_ATTR(GID) : 0));
 }
 
 void rights_to_attributes(const NsInode *n, struct send_attributes *a)
@@ -86,14 +83,14 @@ void rights_to_attributes(const NsInode *n, struct send_attributes *a)
 	const uint32_t values[] = {S_ISLNK(n->mode) ? S_IFLNK | 0777 : n->mode, n->uid, n->gid};
 	uint32_t unset =
 		(n->defaults & ~(S_ISLNK(n->mode) ? (uint32_t)NS_ATTR(MODE) : 0)) | given_by_client(n);
-	char *mtime = a->rights[LENGTH(names)];
+	char *mtime = a->rights[NS_RIGHTS];
 
 	a->attributes.adds_metadata = !a->attributes.metadata_count;
-	for (size_t i = 0; i < LENGTH(names); i++) {
-		if (unset & bits[i])
+	for (size_t i = 0; i < NS_RIGHTS; i++) {
+		if (unset & ns_right_bits[i])
 			continue;
 		(void)snprintf(a->rights[i], sizeof a->rights[i], "%u", values[i]);
-		set_metadata(a, names[i], a->rights[i]);
+		set_metadata(a, ns_right_names[i], a->rights[i]);
 	}
 	/* An object whose metadata was not read keeps the time that it has there. */
 	if (!n->has_mtime && (unset & NS_ATTR(MODE) || (n->rights_unknown && n->whole)))
@@ -107,8 +104,8 @@ void rights_yield_to_original(const NsInode *n, struct send_attributes *a)
 {
 	if (!S_ISREG(n->mode) || !ns_follows_stored_rights(n))
 		return;
-	a->attributes.kept_names = names;
-	a->attributes.kept_count = LENGTH(names);
+	a->attributes.kept_names = ns_right_names;
+	a->attributes.kept_count = NS_RIGHTS;
 }
 
 /* ---- from the store ---- */
@@ -170,9 +167,9 @@ static void take_metadata(const struct source_attributes *a, NsInode *n)
 	for (size_t k = 0; k < a->metadata_count; k++) {
 		const struct source_metadata *m = &a->metadata[k];
 
-		for (size_t i = 0; i < LENGTH(names); i++)
-			if (strcmp(m->name, names[i]) == 0 && parse_value(i, m->value, values[i]))
-				n->defaults &= ~bits[i];
+		for (size_t i = 0; i < NS_RIGHTS; i++)
+			if (strcmp(m->name, ns_right_names[i]) == 0 && parse_value(i, m->value, values[i]))
+				n->defaults &= ~ns_right_bits[i];
 		if (strcmp(m->name, MTIME_NAME) == 0)
 			n->has_mtime = parse_time(m->value, &n->mtime);
 	}
