@@ -273,6 +273,8 @@ bool volume_file_awaits_content(struct volume_file *f);
 void volume_file_note_appender(struct volume_file *f);
 /* It may have had writes that were no appends, so a flush must not take it for a log. */
 void volume_file_note_other_writes(struct volume_file *f);
+/* Counts @delta more open handles that have emptied it to write it anew. */
+void volume_file_count_rewriter(struct volume_file *f, int delta);
 /* Returns whether the new file at @path is a commit file. */
 bool volume_file_note_create(struct volume_file *f, const char *path, bool truncates);
 

@@ -247,6 +247,31 @@ def test_flush_includes_a_rotated_log_but_no_unfinished_rewrite(instance, origin
     assert (bucket / "model").read_bytes() == b"half and half" and (bucket / "log.1").read_bytes() == b"first"
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+def test_an_appender_does_not_let_a_flush_store_an_open_rewrite(instance, origin, restarts):
+    origin.put("model", b"good")
+    root, bucket = instance.start(writable(origin)).mount, origin.root / "bucket"
+    writer = "import os, sys\nfor line in sys.stdin: exec(line); print(flush=True)"
+    with subprocess.Popen([sys.executable, "-c", writer], cwd=root, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as job:
+        def run(statement):
+            job.stdin.write(statement.encode() + b"\n")
+            job.stdout.readline()
+        run("m = open('model', 'wb', 0)")
+        if restarts:
+            run("m.write(b'half')")
+            instance.kill_worker()
+        run("a = open('model', 'ab', 0)")
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            flushed = pool.submit(flush, instance)
+            wait_for("the flush", lambda: flushed.done() or "still open for writing" in str(pending(instance).get("model")))
+            with pytest.raises(TimeoutError):
+                flushed.result(3)
+            assert (bucket / "model").read_bytes() == b"good"
+            run("m.seek(0); m.write(b'whole'); m.close(); a.close()")
+            flushed.result()
+    assert (bucket / "model").read_bytes() == b"whole"
+
+
 def test_files_wait_for_the_mode_of_a_private_directory(instance, origin):
     root = instance.start(writable(origin)).mount
     origin.fault(match="PUT bucket/private/", delay_ms=1000, times=1)

@@ -65,6 +65,10 @@ static void count_handle(struct rw_session *s, struct rw_open *o, int delta)
 	s->open_count += (uint32_t)delta;
 	s->write_handles += write ? delta : 0;
 	(void)atomic_fetch_add(&write_handles, write ? delta : 0);
+	if (delta > 0)
+		o->is_rewriter = write && rw_extension_of(s, o)->rewrites;
+	if (o->is_rewriter)
+		volume_file_count_rewriter(o->file, delta);
 	if (!n)
 		return;
 	n->opens += (uint32_t)delta;

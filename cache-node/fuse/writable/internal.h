@@ -48,6 +48,7 @@ struct rw_open {
 	struct rw_listing *_Atomic listing;
 	uint64_t version; /* of the file when it was opened */
 	bool knows_version;
+	bool is_rewriter;                /* its file counts it as one */
 	uint64_t lock_handle;            /* its id in the whole cluster */
 	_Atomic uint64_t pages_version;  /* of the file when it was opened or last locked */
 	_Atomic uint64_t remote_changes; /* volume_file_remote_changes() at that time */

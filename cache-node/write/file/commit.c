@@ -248,7 +248,7 @@ static bool is_log(struct volume_file *f)
 {
 	char path[NS_PATH_MAX + 1];
 
-	return f->has_appender && !f->has_other_writes && !f->write_error &&
+	return f->has_appender && !f->has_other_writes && !f->rewriters && !f->write_error &&
 	       volume_path(f->volume, f->id, path) == 0 && !volume_is_commit_file(f->volume, path);
 }
 

@@ -88,6 +88,7 @@ struct volume_file {
 	atomic_bool awaits_content;     /* a commit file that this node has created with O_TRUNC */
 	atomic_bool has_appender;       /* it was opened for appending */
 	atomic_bool has_other_writes;   /* than appends, since it was last emptied */
+	atomic_int rewriters;           /* open handles that have emptied it */
 	atomic_int sync_result;         /* of the last sync, until the last writer closes */
 	atomic_int write_error;         /* the errno of a write that failed and was not made good */
 	_Atomic uint64_t failed_offset; /* of that write */

@@ -311,6 +311,11 @@ void volume_file_note_other_writes(struct volume_file *f)
 	f->has_other_writes = true;
 }
 
+void volume_file_count_rewriter(struct volume_file *f, int delta)
+{
+	f->rewriters += delta;
+}
+
 static int open_adopted(struct volume_file *f, bool takes_lease)
 {
 	if (takes_lease) {
