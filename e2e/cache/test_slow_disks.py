@@ -68,7 +68,7 @@ def test_a_fill_is_not_held_to_the_pace_of_the_disk(disk, origin, instance):
 
 
 def test_what_is_cached_is_read_while_a_fill_waits_for_the_disk(disk, origin, instance):
-    files = Files(origin.root / "bucket", 1, (8 * MIB, 9 * MIB), 5)
+    files = Files(origin.root / "bucket", 1, (2 * MIB, 3 * MIB), 5)  # larger ones are read from the slow disk, with O_DIRECT
     origin.put("large", bytes(256 * MIB))
     instance.start(s3_dataset(origin.endpoint), options=["--disk", f"{disk}:400Mi", "--without=passthrough"], disk=None)
     instance.cli("load", f"data:/{files.names[0]}", check=0)
