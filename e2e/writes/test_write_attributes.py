@@ -204,6 +204,18 @@ def test_a_refused_request_for_rights_fails_the_lookup(instance, origin, were_kn
     assert {path.stat().st_mode for path in paths} == {0o100640}
 
 
+def test_staged_files_stay_within_reach_when_the_store_refuses_their_directory(instance, origin):
+    root = instance.start(writable(origin, extra="  freshness: {listings: 1h, attributes: 1h}\n")).mount
+    (root / "dir").mkdir(0o750)
+    flush(instance)
+    origin.fault(match="PUT bucket/dir/", status=403)
+    (root / "dir/staged").write_bytes(b"staged")
+    instance.cli("sync", "data", check=0)
+    origin.fault(match="HEAD bucket/dir/", status=403)
+    assert (root / "dir/staged").read_bytes() == b"staged" and (root / "dir").stat().st_mode == 0o40750
+    origin.heal()
+
+
 def test_the_rename_of_a_directory_waits_for_its_expired_rights(instance, origin):
     root = instance.start(writable(origin)).mount
     (root / "top/dir").mkdir(0o750, parents=True)
