@@ -350,7 +350,8 @@ def test_one_tenant_cannot_take_the_room_for_uploads(cluster, store, space):
     other = cluster.space("uploader")
     start(space, larder("Dataset", "tmp", **SCRATCH), pod("filler", claim("tmp"), "n3"))
     start(other, store.dataset(other, "out", "WriteThrough"), pod("writer", claim("out"), "n3"))
-    assert "No space left" in space.sh("filler", "dd if=/dev/zero of=/data/fill bs=1M count=300", check=False)
+    # Its data also goes to the other nodes, until they are full too.
+    assert "No space left" in space.sh("filler", "dd if=/dev/zero of=/data/fill bs=1M count=800", check=False)
     other.sh("writer", "dd if=/dev/zero of=/data/a bs=1M count=20 conv=fsync")
     assert "n3" in space.reason("dataset/tmp", "Degraded", "StagingFull")["message"]
     cluster.home.until("cachenode/n3", lambda found: found["status"]["stagedBytes"] > 150 << 20)

@@ -279,8 +279,9 @@ def test_faults_a_read_error_stops_the_replica_and_is_no_absence(single, api, fa
         reads.write_text("-5")
     else:
         with max(stored(master, "*/*.sst"), key=lambda path: path.stat().st_size).open("r+b") as table:
-            table.seek(4 << 20)
-            table.write(bytes(512 << 10))
+            quarter = table.seek(0, os.SEEK_END) // 4
+            table.seek(quarter)
+            table.write(bytes(2 * quarter))
     with pytest.raises(grpc.RpcError, match="data group 1"):
         for name in made[::101]:
             assert out.has(name, timeout=2)
