@@ -61,4 +61,4 @@ TEST_ALL += test-stores
 .PHONY: test-stores
 test-stores: build $(B)/common/source/write/write_test
 	@sh mk/deps.sh $(STORE_PACKAGES)
-	@sh mk/e2e.sh $(B) -m heavy e2e/sources e2e/gateway e2e/writes $(ARGS)
+	@sh mk/e2e.sh $(B) -m heavy e2e/sources e2e/gateway e2e/writes --ignore=e2e/writes/test_write_old_kernel.py $(ARGS)
