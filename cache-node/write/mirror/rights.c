@@ -123,6 +123,7 @@ static bool may_be_link(const NsInode *n)
 struct batch {
 	struct volume *volume;
 	const char *dir_path;
+	struct source_caller ahead; /* of the questions that nobody waits for yet */
 	pthread_mutex_t lock;
 	pthread_cond_t done;
 	unsigned running;
@@ -333,38 +334,28 @@ static void answer_ahead(struct work_item *work)
 }
 
 /* Asks for the inode @wanted and the other entries of @page that need it, all at once. Returns their number. */
-static size_t ask_all(struct volume *v, const NsReply *page, uint64_t wanted, bool has_fallback,
-		      struct question *questions)
+static size_t ask_all(struct batch *b, const NsReply *page, uint64_t wanted, struct question *questions)
 {
-	struct batch b = {.volume = v,
-			  .dir_path = page->path,
-			  .has_fallback = has_fallback,
-			  .lock = PTHREAD_MUTEX_INITIALIZER,
-			  .done = PTHREAD_COND_INITIALIZER};
-	const struct source_caller ahead = {has_batch_failed, &b, 0};
 	size_t count = 0;
 
+	b->dir_path = page->path;
 	for (size_t i = 0; i < MIN(page->n_entries, (size_t)BATCH_MAX); i++)
 		if (page->entries[i]->id == wanted ? page->entries[i]->rights_unknown
-						   : volume_needs_rights(v, page->entries[i]))
+						   : volume_needs_rights(b->volume, page->entries[i]))
 			questions[count++] = (struct question){.work.run = answer_ahead,
-							       .batch = &b,
-							       .caller = &ahead,
+							       .batch = b,
+							       .caller = &b->ahead,
 							       .entry = page->entries[i]};
 	if (!count)
 		return 0;
-	b.running = (unsigned)count - 1;
+	b->running = (unsigned)count - 1;
 	for (size_t i = 1; i < count; i++)
-		blocking_pool_add(&v->parts, &questions[i].work);
+		blocking_pool_add(&b->volume->parts, &questions[i].work);
 	PROFILE_WAIT(WAIT_NAMES);
 	answer_caller(questions);
-	LOCK_GUARD(&b.lock);
-	while (b.running)
-		(void)pthread_cond_wait(&b.done, &b.lock);
-	for (size_t i = 0; i < count; i++) {
-		questions[i].batch = NULL;
-		questions[i].caller = NULL;
-	}
+	LOCK_GUARD(&b->lock);
+	while (b->running)
+		(void)pthread_cond_wait(&b->done, &b->lock);
 	return count;
 }
 
@@ -408,6 +399,11 @@ static int describe(struct volume *v, const NsInode *n, uint32_t count, bool has
 	struct question *questions = memory;
 	NsInode *answers[BATCH_MAX];
 	NsRequest q = {NS_REQUEST(DESCRIBE), .entries = answers};
+	struct batch b = {.volume = v,
+			  .ahead = {has_batch_failed, &b, 0},
+			  .has_fallback = has_fallback,
+			  .lock = PTHREAD_MUTEX_INITIALIZER,
+			  .done = PTHREAD_COND_INITIALIZER};
 	char from[NS_NAME_MAX + 2];
 
 	if (!questions)
@@ -417,7 +413,7 @@ static int describe(struct volume *v, const NsInode *n, uint32_t count, bool has
 			    (NsRequest){NS_REQUEST(LIST), .inode = n->parent, .path = from, .count = count,
 					.importing = true},
 			    &page);
-	size_t asked = r ? 0 : ask_all(v, page, n->id, has_fallback, questions);
+	size_t asked = r ? 0 : ask_all(&b, page, n->id, questions);
 
 	for (size_t i = 0; i < asked; i++)
 		if (!questions[i].result)
