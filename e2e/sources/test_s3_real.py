@@ -116,3 +116,16 @@ def test_wrong_credentials_or_bucket_end_up_with_one_sentence(store, instance, c
     for phrase in phrases:
         assert phrase in done.stderr, done.stderr
     assert KEYS["AWS_SECRET_ACCESS_KEY"] not in done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
+def test_files_in_new_directories_reach_a_store_that_turns_markers_into_files(instance, store, mode):
+    bucket, endpoint = store
+    instance.start(dataset(endpoint) + f"  write: {{mode: {mode}}}\n" + secret())
+    (instance.mount / "private").mkdir(0o700)
+    (instance.mount / "private/below").mkdir()
+    instance.cli("flush", "data", check=0)
+    (instance.mount / "private/below/file").write_bytes(b"data")
+    instance.cli("flush", "data", check=0)
+    assert {str(path.relative_to(bucket)): path.read_bytes() for path in bucket.rglob("*") if path.is_file()} == {"private/below/file": b"data"}
+    assert instance.output().count("turns directory markers into files") == 1

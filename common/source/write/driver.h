@@ -24,6 +24,8 @@ enum condition_support { CONDITIONS_UNKNOWN, CONDITIONS_ENFORCED, CONDITIONS_IGN
 
 enum delete_support { DELETES_UNKNOWN, DELETES_ALLOWED, DELETES_REFUSED };
 
+enum marker_support { MARKERS_UNKNOWN, MARKERS_KEPT, MARKERS_BECOME_FILES };
+
 struct web_call;
 struct web_fetch;
 
@@ -244,6 +246,9 @@ bool write_copy_is_conditional(const struct write_job *job);
 
 /* Whether the store lets us delete what we create. Until it is known, it sends a put and a delete. */
 MUST_CHECK int write_allows_deletes(const struct write_job *job, bool *ret);
+
+/* Whether the store keeps the key "d/" apart from the file "d". Until it is known, it may send a put, a head and a delete. */
+MUST_CHECK int write_keeps_markers(const struct write_job *job, bool *ret);
 
 /* Runs a listing with the prefix, hints and entries() of @request, and waits for its end. */
 MUST_CHECK int write_list(const struct write_job *job, const struct source_list_request *request);

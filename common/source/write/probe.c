@@ -3,6 +3,7 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "common/base/log.h"
 #include "common/base/mem.h"
@@ -206,6 +207,50 @@ int source_probe_conditions(const struct source_writer *w, uint64_t id, bool *re
 void source_trust_conditions(struct source *s)
 {
 	atomic_store(&s->conditions, CONDITIONS_ENFORCED);
+}
+
+/* ---- directory markers ---- */
+
+static int probe_markers(const struct write_job *job)
+{
+	const struct write_driver *d = write_driver_of(job);
+	struct source *s = job->writer->source;
+	struct probe p;
+
+	probe_init(&p, job->writer, job->err);
+	char *slash = p.name + strlen(p.name);
+
+	memcpy(slash, "/", 2);
+	int rc = noted(&p, d->put(&p.job, &(struct source_body){0}));
+	if (rc == 0) {
+		*slash = '\0';
+		rc = d->head(&(struct write_job){.writer = job->writer, .key = p.name, .err = job->err});
+		*slash = rc ? '/' : '\0';
+		(void)remove_all(&p, NULL);
+	}
+	if (rc && rc != -ENOENT && !source_is_refusal(rc))
+		return rc;
+	if (job->err)
+		*job->err = (struct err){0};
+	if (atomic_exchange(&s->markers, rc ? MARKERS_KEPT : MARKERS_BECOME_FILES) == MARKERS_UNKNOWN && !rc)
+		log_write(LOG_WARN,
+			  "the store turns directory markers into files, so empty directories and the modes "
+			  "of directories are not stored",
+			  LOG_STR("source", s->label), NULL);
+	return 0;
+}
+
+/* A store that enforces conditions is spared the requests: none of those is known to have this defect. */
+int write_keeps_markers(const struct write_job *job, bool *ret)
+{
+	struct source *s = job->writer->source;
+	bool is_in_doubt = atomic_load(&s->markers) == MARKERS_UNKNOWN &&
+			   s->writes->conditions == CONDITIONS_UNKNOWN &&
+			   atomic_load(&s->conditions) != CONDITIONS_ENFORCED;
+	int rc = is_in_doubt ? probe_markers(job) : 0;
+
+	*ret = atomic_load(&s->markers) != MARKERS_BECOME_FILES;
+	return rc;
 }
 
 /* ---- permissions ---- */

@@ -530,8 +530,12 @@ static int delete_marker(struct write_job *marker, int64_t asked_ns)
 static int put_marker(struct write_job *marker)
 {
 	struct write_job there = write_job_for(marker, marker->key);
-	int rc = marker->attributes.metadata_count ? write_driver_of(marker)->head(&there) : -ENOENT;
+	bool is_kept;
+	int rc = write_keeps_markers(marker, &is_kept);
 
+	if (rc || !is_kept) /* a file of that name would keep out everything below it */
+		return rc;
+	rc = marker->attributes.metadata_count ? write_driver_of(marker)->head(&there) : -ENOENT;
 	if (rc == 0 && there.result.size)
 		return write_fail(marker, -ERR_CONFLICT, HAS_DATA);
 	return rc && rc != -ENOENT && !source_is_refusal(rc)
