@@ -38,6 +38,7 @@ HOSTNAME = "kubernetes.io/hostname"
 REPLICAS = {"training": 1, "tuning": 1, "serving": 3, "tables": 1}
 VALUES = {"image": {"tag": "released"}, "s3": {"enabled": True, "namespaces": ["tables"]},
           "node": {"disks": [{"path": "/var/lib/larder/cache", "size": "256Mi"}], "poolLabel": HOSTNAME,
+                   "keepFree": 1,  # the nodes share this machine's disk, however full that is
                    "pools": {"old": {"values": ["n3"]}}}}
 # A gateway's connections end with its pod, and it answers 503 while it cannot reach the masters or the store.
 GATEWAY = {("tables", "gateway"), ("tables", "query")}
