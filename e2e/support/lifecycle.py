@@ -37,6 +37,8 @@ def own_store():
 
 
 def helm(cluster, command, *arguments, program="helm", **options):
+    if (command, *arguments[:1]) == ("install", CHART):
+        arguments += ("--set=node.keepFree=1",)  # the nodes share this machine's disk, however full that is
     return cluster.command(program, command, "larder", *arguments, "-n", "larder", **options)
 
 
