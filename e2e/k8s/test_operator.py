@@ -567,6 +567,7 @@ def test_kstatus_and_kubectl_get_say_how_each_kind_is(plane, start):
 
     def change(changes):
         assert kstatus(*(kube.ask("PATCH", path, {"spec": spec}) for path, spec in changes.items())) == ["InProgress"] * len(changes)
+    assert kstatus() == []  # its first call compiles it, for longer than a node that has left is remembered
     left = Patient(plane.group, plane.api, "node", "left")
     left.ask("Leave", asks.LeaveRequest(incarnation=left.ask("RegisterNode", asks.RegisterRequest(instance=1, clock_ns=time.time_ns())).incarnation))
     kube.make(f"{OURS}/cachenodes", "left", apiVersion="larder.dev/v1alpha1", kind="CacheNode")
