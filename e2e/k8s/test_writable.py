@@ -170,7 +170,8 @@ def test_drain_waits_until_another_node_has_the_data(cluster, space):
     start(space, larder("Dataset", "tmp", write={"mode": "Scratch"}), pod("writer", claim("tmp"), "n3"))
     checksum = space.sh("writer", "head -c 20000000 /dev/urandom | tee /data/a | sha256sum")
     space.kubectl("delete", "pod/writer")
-    wait_for("the guards", lambda: len(cluster.own("drain-guard")) == 3, LONG)
+    # Those of the previous test may still be terminating.
+    wait_for("the guards", lambda: sum("deletionTimestamp" not in one["metadata"] for one in cluster.own("drain-guard")) == 3, LONG)
     drain = "drain", "n3", "--ignore-daemonsets", "--pod-selector=app.kubernetes.io/name=larder-drain-guard"
     try:
         cluster.kubectl("cordon", "n1", "n2")
