@@ -251,6 +251,10 @@ int check_user_mounts(struct err *err)
 		return err_set(err, -ENOENT,
 			       "fusermount3 needs a passwd entry for uid %u; or use --s3 without --mount",
 			       getuid());
+	if (access("/etc/mtab", F_OK) < 0)
+		return err_set(
+			err, -ENOENT,
+			"fusermount3 cannot unmount without /etc/mtab; link it to /proc/self/mounts, or use --s3 without --mount");
 	return 0;
 }
 

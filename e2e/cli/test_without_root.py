@@ -90,3 +90,8 @@ def test_a_group_may_inspect_and_load_and_nothing_more(host, origin, instance):
         assert "with sudo" in host.sh(BOB, f"larder {command} --instance {instance.name}", 1, groups="users")
     assert "belongs to root" in host.sh(BOB, f"larder status --instance {instance.name}", 1)
     assert instance.json("stat", "data:/a")["cached_bytes"] == len(b"stored")
+
+
+def test_a_mount_that_could_not_be_unmounted_is_refused(host, origin):
+    host.sh(0, "mkdir /tmp/upper /tmp/work; mount -t overlay overlay -o lowerdir=/etc,upperdir=/tmp/upper,workdir=/tmp/work /etc; rm /etc/mtab")
+    assert "cannot unmount without /etc/mtab" in host.sh(ALICE, up(origin), 1)
