@@ -93,5 +93,5 @@ def test_a_group_may_inspect_and_load_and_nothing_more(host, origin, instance):
 
 
 def test_a_mount_that_could_not_be_unmounted_is_refused(host, origin):
-    host.sh(0, "mkdir /tmp/upper /tmp/work; mount -t overlay overlay -o lowerdir=/etc,upperdir=/tmp/upper,workdir=/tmp/work /etc; rm /etc/mtab")
+    host.sh(0, "cd /tmp; mkdir upper work; mount -t overlay overlay -o lowerdir=/etc,upperdir=upper,workdir=work /etc; rm /etc/mtab")
     assert "cannot unmount without /etc/mtab" in host.sh(ALICE, up(origin), 1)
