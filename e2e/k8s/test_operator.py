@@ -567,7 +567,7 @@ def test_kstatus_and_kubectl_get_say_how_each_kind_is(plane, start):
 
     def change(changes):
         assert kstatus(*(kube.ask("PATCH", path, {"spec": spec}) for path, spec in changes.items())) == ["InProgress"] * len(changes)
-    assert kstatus() == []  # its first call compiles it, for longer than a node that has left is remembered
+    kube.make("/api/v1/nodes", "left")  # without its Node, the operator has the masters forget it
     left = Patient(plane.group, plane.api, "node", "left")
     left.ask("Leave", asks.LeaveRequest(incarnation=left.ask("RegisterNode", asks.RegisterRequest(instance=1, clock_ns=time.time_ns())).incarnation))
     kube.make(f"{OURS}/cachenodes", "left", apiVersion="larder.dev/v1alpha1", kind="CacheNode")
@@ -584,6 +584,8 @@ def test_kstatus_and_kubectl_get_say_how_each_kind_is(plane, start):
     slowly("the CacheNode", lambda: [one for one in plane.all(f"{OURS}/cachenodes") if one["metadata"]["name"] == "n1"])
     become("Current", nightly, quota, other, f"{OURS}/cachenodes/n1")
     become("InProgress", dataset, load, evict, grant, lost)
+    kube.ask("DELETE", "/api/v1/nodes/left")  # the jobs below would wait for it
+    every = tuple(path for path in every if path != lost)
     many = [f"{'a.' * 120}{number}" for number in range(256)]
     change({dataset: {"sources": [{**source, "include": ["[a"]}]}, load: {"paths": ["[a"]}, evict: {"paths": ["[a"]},
             grant: {"to": [{"namespace": name, "serviceAccounts": many} for name in (home, guest)]}, quota: {"namespaces": [guest]}})
