@@ -346,6 +346,19 @@ def test_cordons_fail_no_write_and_the_guard_runs_until_the_handover(cluster, st
     running_guard(cluster, "n3")
 
 
+def test_a_deleted_guard_stays_until_it_has_a_replacement(cluster, space):
+    start(space, larder("Dataset", "tmp", **SCRATCH))
+    old = running_guard(cluster, "n3")["metadata"]
+    cluster.home.kubectl("delete", "pod", old["name"], "--wait=false")
+    seen = []
+
+    def guards():
+        seen.append({one["metadata"]["uid"] for one in cluster.own("drain-guard", "n3")})
+        return seen[-1]
+    new = wait_for("the old guard to go", guards, LONG, lambda found: old["uid"] not in found)
+    assert len(new) == 1 and {old["uid"], *new} in seen and all(seen)
+
+
 def test_one_tenant_cannot_take_the_room_for_uploads(cluster, store, space):
     other = cluster.space("uploader")
     start(space, larder("Dataset", "tmp", **SCRATCH), pod("filler", claim("tmp"), "n3"))

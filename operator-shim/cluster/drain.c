@@ -4,6 +4,8 @@
  *
  * Karpenter ignores finalizers, and waits only for pods that still run. So the pod also ignores SIGTERM and has a
  * long grace period, which its release cuts short.
+ *
+ * A drain waits only for the pods that it listed at its start, so a guard is replaced by creating the new one first.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -20,7 +22,8 @@ struct guards {
 	struct controller *c;
 	bool wanted;
 	uint64_t grace_s; /* of the template */
-	cJSON *nodes;     /* that have one, as members */
+	cJSON *nodes;     /* that have one that is not outdated, as members */
+	cJSON *outdated;  /* copies of the pods that wait for a replacement, by node */
 	struct err *err;
 };
 
@@ -54,7 +57,14 @@ static int64_t deleted_at_ns(const cJSON *pod)
 	       (int64_t)json_number(pod, "metadata.deletionGracePeriodSeconds") * NS_PER_S;
 }
 
-static bool can_release(const struct guards *g, const cJSON *pod)
+enum verdict { KEEP, REPLACE, RELEASE };
+
+static enum verdict release_if(bool is_unneeded)
+{
+	return is_unneeded ? RELEASE : KEEP;
+}
+
+static enum verdict judge_guard(const struct guards *g, const cJSON *pod)
 {
 	const struct key key = key_of(KIND_NODE, "", json_text(pod, "spec.nodeName"));
 	const struct fleet_node *n = fleet_find(&g->c->fleet, key.name);
@@ -62,38 +72,59 @@ static bool can_release(const struct guards *g, const cJSON *pod)
 
 	int r = g->c->config->drain_guard ? store_get(g->c->store, &key, &node) : -ENOENT;
 	if (r)
-		return r == -ENOENT;
+		return release_if(r == -ENOENT);
 	/* A node that has just restarted has not counted its orphans yet. */
 	if (!g->wanted)
-		return !n || !status_of(n) || status_of(n)->writes_drained || !kube_node_is_leaving(node);
+		return release_if(!n || !status_of(n) || status_of(n)->writes_drained ||
+				  !kube_node_is_leaving(node));
 	if (!n)
-		return g->c->fleet.is_known;
+		return release_if(g->c->fleet.is_known);
 	const Larder__V1__NodeStatus *status = status_of(n);
 	if (!status || g->c->masters_away.code)
-		return false;
+		return KEEP;
 	int64_t evicted_for_ns = resource_is_leaving(pod) ? clock_wall_ns() - deleted_at_ns(pod) : 0;
 	/* A report from before the eviction may be about an earlier cordon. */
 	if (status->draining || kube_node_is_leaving(node))
-		return status->writes_drained && evicted_for_ns > REPORT_AGE_NS;
-	/* Made from an older template, or deleted without a drain, it is replaced. */
+		return release_if(status->writes_drained && evicted_for_ns > REPORT_AGE_NS);
+	/* It was made from an older template, or deleted without a drain. */
 	return json_number(pod, "spec.terminationGracePeriodSeconds") != g->grace_s ||
-	       evicted_for_ns > NOTICE_NS;
+			       evicted_for_ns > NOTICE_NS
+		       ? REPLACE
+		       : KEEP;
 }
 
-static int visit_guard(void *ctx, cJSON *pod)
+static int release_guard(const struct guards *g, cJSON *pod)
 {
-	const struct guards *g = ctx;
 	const struct work w = {.key = key_of_object(KIND_GUARD, pod), .object = pod};
 
-	if (!json_put(g->nodes, json_text(pod, "spec.nodeName"), cJSON_CreateTrue()))
-		return -ENOMEM;
-	if (!can_release(g, pod))
-		return 0;
 	/* Deleted first, so that no live guard lacks its finalizer. */
 	if (!resource_is_leaving(pod))
 		return api_delete_within(g->c, KIND_GUARD, pod, 1, g->err);
 	int r = api_finalizer(g->c, &w, false, g->err);
 	return r ? r : api_delete_within(g->c, KIND_GUARD, pod, 0, g->err);
+}
+
+static int visit_guard(void *ctx, cJSON *pod)
+{
+	const struct guards *g = ctx;
+	const char *node = json_text(pod, "spec.nodeName");
+	const enum verdict verdict = judge_guard(g, pod);
+
+	if (verdict == REPLACE)
+		return json_put(g->outdated, node, cJSON_Duplicate(pod, true)) ? 0 : -ENOMEM;
+	if (!json_put(g->nodes, node, cJSON_CreateTrue()))
+		return -ENOMEM;
+	return verdict == RELEASE ? release_guard(g, pod) : 0;
+}
+
+/* The replacement is from an earlier round, so the cordon of a drain that has not listed it is known by now. */
+static int release_replaced(const struct guards *g)
+{
+	int r = 0;
+
+	for (cJSON *pod = g->outdated->child; !r && pod; pod = pod->next)
+		r = json_member(g->nodes, pod->string) ? release_guard(g, pod) : 0;
+	return r;
 }
 
 /* The patch has no precondition, because the namespace controller changes the pod at the same time. */
@@ -123,11 +154,12 @@ int drain_guards_finish(struct controller *c, struct err *err)
 		       : reflector_list(c->kube, &all, false, remove_guard, &g, version, err);
 }
 
-/* kubectl drain refuses pods without a controller, so the CacheNode owns it. */
-static int create_guard(struct controller *c, const char *node, struct err *err)
+/* kubectl drain refuses pods without a controller, so the CacheNode owns it. @salt gives a replacement a name of its own. */
+static int create_guard(struct controller *c, const char *node, const char *salt, struct err *err)
 {
 	const struct key owner_key = key_of(KIND_CACHE_NODE, "", node);
-	const struct hash256 hash = hash256_of(node, strlen(node));
+	const struct hash_part parts[] = {{node, strlen(node)}, {salt, strlen(salt)}};
+	const struct hash256 hash = hash256_of_parts(parts, LENGTH(parts));
 	struct key key = key_of(KIND_GUARD, key_of_dataset(c->config->lease).namespace_, "");
 	CLEANUP(kube_json_free) cJSON *owner = NULL;
 	CLEANUP(kube_json_free) cJSON *pod = cJSON_Parse(c->config->drain_guard);
@@ -163,6 +195,7 @@ int drain_guards_reconcile(struct controller *c, struct err *err)
 {
 	const struct key all = key_of(KIND_GUARD, key_of_dataset(c->config->lease).namespace_, "");
 	CLEANUP(kube_json_free) cJSON *nodes = cJSON_CreateObject();
+	CLEANUP(kube_json_free) cJSON *outdated = cJSON_CreateObject();
 	CLEANUP(kube_json_free)
 	cJSON *template = c->config->drain_guard ? cJSON_Parse(c->config->drain_guard) : NULL;
 	struct guards g = {.c = c,
@@ -171,19 +204,24 @@ int drain_guards_reconcile(struct controller *c, struct err *err)
 					      ? json_number(template, "spec.terminationGracePeriodSeconds")
 					      : DEFAULT_GRACE_S,
 			   .nodes = nodes,
+			   .outdated = outdated,
 			   .err = err};
 	char version[32];
 
 	if (!g.wanted && c->has_no_guards)
 		return 0;
-	int r = nodes ? reflector_list(c->kube, &all, false, visit_guard, &g, version, err) : -ENOMEM;
+	int r = nodes && outdated ? reflector_list(c->kube, &all, false, visit_guard, &g, version, err)
+				  : -ENOMEM;
+	if (!r)
+		r = release_replaced(&g);
 	c->has_no_guards = !r && !g.wanted && !json_first(nodes);
 	for (size_t i = 0, created = 0; !r && g.wanted && i < c->fleet.count && created < CREATE_MAX; i++) {
 		const struct fleet_node *n = &c->fleet.nodes[i];
 		const Larder__V1__NodeStatus *status = status_of(n);
 		if (!status || json_member(nodes, n->member->name) || is_drained(c, n->member->name, status))
 			continue;
-		r = create_guard(c, n->member->name, err);
+		r = create_guard(c, n->member->name, json_member(outdated, n->member->name) ? version : "",
+				 err);
 		created++;
 	}
 	return r;
