@@ -72,6 +72,7 @@ struct source {
 	_Atomic int64_t probe_after_ns, discover_after_ns; /* after a probe or a discovery without a result */
 	atomic_int deletes;                                /* enum delete_support */
 	atomic_int markers;                                /* enum marker_support */
+	_Atomic int64_t markers_after_ns;                  /* after a refused probe of that */
 	atomic_uint discovered; /* capabilities that the store reported; with SOURCE_CAN_WRITE they are all */
 	struct blocking_pool blocking;
 	struct source_observer observer;

@@ -129,3 +129,5 @@ def test_files_in_new_directories_reach_a_store_that_turns_markers_into_files(in
     instance.cli("flush", "data", check=0)
     assert {str(path.relative_to(bucket)): path.read_bytes() for path in bucket.rglob("*") if path.is_file()} == {"private/below/file": b"data"}
     assert instance.output().count("turns directory markers into files") == 1
+    instance.cli("sync", "data", check=0)
+    assert (instance.mount / "private").stat().st_mode & 0o777 == 0o700

@@ -232,6 +232,10 @@ static int probe_markers(const struct write_job *job)
 		return rc;
 	if (job->err)
 		*job->err = (struct err){0};
+	if (source_is_refusal(rc)) { /* the user's own marker may be allowed */
+		atomic_store(&s->markers_after_ns, clock_mono_ns() + PROBE_RETRY_NS);
+		return 0;
+	}
 	if (atomic_exchange(&s->markers, rc ? MARKERS_KEPT : MARKERS_BECOME_FILES) == MARKERS_UNKNOWN && !rc)
 		log_write(LOG_WARN,
 			  "the store turns directory markers into files, so empty directories and the modes "
@@ -247,7 +251,7 @@ int write_keeps_markers(const struct write_job *job, bool *ret)
 	bool is_in_doubt = atomic_load(&s->markers) == MARKERS_UNKNOWN &&
 			   s->writes->conditions == CONDITIONS_UNKNOWN &&
 			   atomic_load(&s->conditions) != CONDITIONS_ENFORCED;
-	int rc = is_in_doubt ? probe_markers(job) : 0;
+	int rc = is_in_doubt && clock_mono_ns() >= atomic_load(&s->markers_after_ns) ? probe_markers(job) : 0;
 
 	*ret = atomic_load(&s->markers) != MARKERS_BECOME_FILES;
 	return rc;
