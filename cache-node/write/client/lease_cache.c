@@ -302,6 +302,14 @@ NsReply *lease_cache_inode(struct lease_cache *c, uint64_t id, bool with_extents
 	return end_of(c, e) && (e->has_extents || !with_extents) ? reply_of(e) : NULL;
 }
 
+NsReply *lease_cache_last_inode(struct lease_cache *c, uint64_t id)
+{
+	LOCK_GUARD(&c->lock);
+	const struct cached_item *e = find(c, NS_ITEM(INODE), id, "");
+
+	return e && e->until_ns ? reply_of(e) : NULL;
+}
+
 int64_t lease_cache_inode_end(struct lease_cache *c, uint64_t id, int64_t clock_ns)
 {
 	LOCK_GUARD(&c->lock);

@@ -55,6 +55,9 @@ bool lease_cache_expires_soon(struct lease_cache *c, uint64_t dir, const char *n
 /* A reply with the inode @id and the clock, and if wanted its extents, which the caller frees; NULL if they are unknown. */
 NsReply *lease_cache_inode(struct lease_cache *c, uint64_t id, bool with_extents);
 
+/* The same without extents, even if its lease has expired: only good for a guess. */
+NsReply *lease_cache_last_inode(struct lease_cache *c, uint64_t id);
+
 /* Until when the inode @id is known to be as it was at @clock_ns, unless revoked; else 0. */
 int64_t lease_cache_inode_end(struct lease_cache *c, uint64_t id, int64_t clock_ns);
 

@@ -13,9 +13,11 @@
 
 static NsReply *find_in_memory(struct volume *v, uint64_t dir)
 {
-	NsReply *cached = lease_cache_inode(volume_cache(v), dir, false);
+	NsReply *found = lease_cache_inode(volume_cache(v), dir, false);
 
-	return cached ? cached : delegation_inode(v, dir);
+	if (!found)
+		found = delegation_inode(v, dir);
+	return found ? found : lease_cache_last_inode(volume_cache(v), dir);
 }
 
 /* Returns the path of @n, which lies at the end of @buffer. */
