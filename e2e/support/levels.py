@@ -53,11 +53,12 @@ class Levels:
             if samples[0][0] > calm_since or samples[-1][0] < self.last:
                 continue
             values = [value for _, value in samples]
-            third, fourth = (statistics.median(values[len(values) * n // 4:len(values) * (n + 1) // 4]) for n in (2, 3))
-            line = f"{name}: {kind} {third:.0f} -> {fourth:.0f}, at most {max(values):.0f}, over {samples[-1][0] - samples[0][0]:.0f} s"
+            medians = [statistics.median(values[len(values) * n // 4:len(values) * (n + 1) // 4]) for n in range(4)]
+            trend = " -> ".join(f"{median:.0f}" for median in medians)
+            line = f"{name}: {kind} {trend}, at most {max(values):.0f}, over {samples[-1][0] - samples[0][0]:.0f} s"
             print(line)
             checked.add(name.split(",")[0])
-            if fourth > third * 1.1 + SLACK[kind]:
+            if medians[3] > medians[2] * 1.1 + SLACK[kind]:
                 rising.append(line)
         assert not rising
         for component in "node", "master", "operator", "csi", "mounter":
