@@ -222,21 +222,23 @@ static int probe_markers(const struct write_job *job)
 
 	memcpy(slash, "/", 2);
 	int rc = noted(&p, d->put(&p.job, &(struct source_body){0}));
+	bool is_kept = false;
 	if (rc == 0) {
 		*slash = '\0';
 		rc = d->head(&(struct write_job){.writer = job->writer, .key = p.name, .err = job->err});
+		is_kept = rc == -ENOENT;
 		*slash = rc ? '/' : '\0';
 		(void)remove_all(&p, NULL);
 	}
-	if (rc && rc != -ENOENT && !source_is_refusal(rc))
+	if (rc && !source_is_refusal(rc))
 		return rc;
 	if (job->err)
 		*job->err = (struct err){0};
-	if (source_is_refusal(rc)) { /* the user's own marker may be allowed */
+	if (is_kept)
+		atomic_store(&s->markers, MARKERS_KEPT);
+	else if (rc) /* the user's own marker may be allowed */
 		atomic_store(&s->markers_after_ns, clock_mono_ns() + PROBE_RETRY_NS);
-		return 0;
-	}
-	if (atomic_exchange(&s->markers, rc ? MARKERS_KEPT : MARKERS_BECOME_FILES) == MARKERS_UNKNOWN && !rc)
+	else if (atomic_exchange(&s->markers, MARKERS_BECOME_FILES) == MARKERS_UNKNOWN)
 		log_write(LOG_WARN,
 			  "the store turns directory markers into files, so empty directories and the modes "
 			  "of directories are not stored",
