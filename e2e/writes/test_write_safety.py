@@ -215,15 +215,22 @@ def test_flush_includes_an_open_log(instance, origin, mode):
             assert (origin.root / "bucket/log").read_bytes() == b"step\n" * steps
 
 
+@contextlib.contextmanager
+def python_in(directory):
+    """Runs statements in another process. Files that this one held open would be closed by each of its children."""
+    writer = "import os, sys\nfor line in sys.stdin: exec(line); print(flush=True)"
+    with subprocess.Popen([sys.executable, "-c", writer], cwd=directory, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as job:
+        def run(statement):
+            job.stdin.write(statement.encode() + b"\n")
+            assert job.stdout.readline(), statement
+        yield run
+
+
 @pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
 def test_flush_includes_a_rotated_log_but_no_unfinished_rewrite(instance, origin, mode):
     origin.put("model", b"good")
     root, bucket = instance.start(writable(origin, mode)).mount, origin.root / "bucket"
-    writer = "import os, sys\nfor line in sys.stdin: exec(line); print(flush=True)"
-    with subprocess.Popen([sys.executable, "-c", writer], cwd=root, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as job:
-        def run(statement):
-            job.stdin.write(statement.encode() + b"\n")
-            job.stdout.readline()
+    with python_in(root) as run:
         for statement, stored in [
             ("f = open('log', 'ab', 0); f.write(b'first')", b"first"),
             ("f.close(); os.rename('log', 'log.1'); f = open('log', 'ab', 0); f.write(b'second')", b"second"),
@@ -237,6 +244,11 @@ def test_flush_includes_a_rotated_log_but_no_unfinished_rewrite(instance, origin
         run("f.write(b' and fifth')")
         flush(instance)
         assert (bucket / "log").read_bytes() == b"fourth and fifth"
+        run("f.truncate(0); f.write(b'sixth')")
+        instance.kill_worker()
+        run("f.write(b' and seventh')")
+        flush(instance)
+        assert (bucket / "log").read_bytes() == b"sixth and seventh"
         run("m = open('model', 'wb', 0); m.write(b'half')")
         with concurrent.futures.ThreadPoolExecutor() as pool:
             flushed = pool.submit(flush, instance)
@@ -247,16 +259,13 @@ def test_flush_includes_a_rotated_log_but_no_unfinished_rewrite(instance, origin
     assert (bucket / "model").read_bytes() == b"half and half" and (bucket / "log.1").read_bytes() == b"first"
 
 
-@pytest.mark.parametrize("restarts", [False, True])
-def test_an_appender_does_not_let_a_flush_store_an_open_rewrite(instance, origin, restarts):
+@pytest.mark.parametrize("empties, restarts", [("m = open('model', 'wb', 0)", False), ("m = open('model', 'wb', 0)", True),
+                                               ("m = open('model', 'r+b', 0); m.truncate(0)", False)], ids=["open", "restart", "ftruncate"])
+def test_an_appender_does_not_let_a_flush_store_an_open_rewrite(instance, origin, empties, restarts):
     origin.put("model", b"good")
     root, bucket = instance.start(writable(origin)).mount, origin.root / "bucket"
-    writer = "import os, sys\nfor line in sys.stdin: exec(line); print(flush=True)"
-    with subprocess.Popen([sys.executable, "-c", writer], cwd=root, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as job:
-        def run(statement):
-            job.stdin.write(statement.encode() + b"\n")
-            job.stdout.readline()
-        run("m = open('model', 'wb', 0)")
+    with python_in(root) as run:
+        run(empties)
         if restarts:
             run("m.write(b'half')")
             instance.kill_worker()

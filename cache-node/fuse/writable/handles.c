@@ -56,6 +56,23 @@ static uint64_t fh_of(const struct rw_session *s, uint32_t index)
 	return s->memory->handles[index].unique * RW_HANDLES + index;
 }
 
+/* A logger that empties its own file still writes a log. */
+static void count_as_rewriter(struct rw_session *s, struct rw_open *o)
+{
+	if (o->is_rewriter ||
+	    (rw_handle_of(s, o)->flags & (RW_HANDLE_WRITE | RW_HANDLE_APPENDS)) != RW_HANDLE_WRITE)
+		return;
+	o->is_rewriter = true;
+	volume_file_count_rewriter(o->file, 1);
+}
+
+void rw_handle_note_rewrite(struct rw_session *s, struct rw_open *o)
+{
+	LOCK_GUARD(&s->lock);
+	rw_extension_of(s, o)->rewrites = true;
+	count_as_rewriter(s, o);
+}
+
 static void count_handle(struct rw_session *s, struct rw_open *o, int delta)
 {
 	bool direct = rw_handle_of(s, o)->flags & RW_HANDLE_DIRECT,
@@ -65,10 +82,10 @@ static void count_handle(struct rw_session *s, struct rw_open *o, int delta)
 	s->open_count += (uint32_t)delta;
 	s->write_handles += write ? delta : 0;
 	(void)atomic_fetch_add(&write_handles, write ? delta : 0);
-	if (delta > 0)
-		o->is_rewriter = write && rw_extension_of(s, o)->rewrites;
-	if (o->is_rewriter)
-		volume_file_count_rewriter(o->file, delta);
+	if (delta > 0 && rw_extension_of(s, o)->rewrites)
+		count_as_rewriter(s, o);
+	else if (delta < 0 && o->is_rewriter)
+		volume_file_count_rewriter(o->file, -1);
 	if (!n)
 		return;
 	n->opens += (uint32_t)delta;

@@ -217,6 +217,8 @@ void rw_handle_drop_unanswered(struct rw_request *r);
 bool rw_has_cached_opens(struct rw_session *s, uint64_t inode);
 bool rw_find_backing(struct rw_session *s, uint64_t nodeid, struct rw_backing *ret);
 void rw_handle_put(struct rw_session *s, struct rw_open *o);
+/* @o has emptied a stored file. */
+void rw_handle_note_rewrite(struct rw_session *s, struct rw_open *o);
 
 static inline struct rw_handle *rw_handle_of(struct rw_session *s, const struct rw_open *o)
 {

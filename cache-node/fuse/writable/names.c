@@ -157,7 +157,7 @@ static int set_size(struct rw_request *r, const struct fuse_setattr_in *in)
 			 ? -EIO
 			 : volume_truncate(file, &r->slot->once, in->size, false);
 	if (by && !result && volume_file_awaits_content(file))
-		rw_extension_of(r->session, by)->rewrites = true;
+		rw_handle_note_rewrite(r->session, by);
 	if (!result)
 		rw_drop_other_nodes(r, in->size, 0);
 	if (by)
