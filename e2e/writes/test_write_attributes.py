@@ -216,6 +216,20 @@ def test_staged_files_stay_within_reach_when_the_store_refuses_their_directory(i
     origin.heal()
 
 
+def test_a_staged_edit_stays_within_reach_when_the_store_refuses_its_object(instance, origin):
+    root = instance.start(writable(origin, extra="  freshness: {listings: 1h, attributes: 1h}\n")).mount
+    (root / "file").write_bytes(b"stored")
+    (root / "file").chmod(0o640)
+    flush(instance)
+    origin.fault(match="PUT bucket/file", status=403)
+    with open(root / "file", "ab", buffering=0) as f:
+        instance.cli("sync", "data", check=0)
+        origin.fault(match="HEAD bucket/file", status=403)
+        f.write(b" and staged")
+    assert (root / "file").read_bytes() == b"stored and staged" and (root / "file").stat().st_mode == 0o100640
+    origin.heal()
+
+
 def test_the_rename_of_a_directory_waits_for_its_expired_rights(instance, origin):
     root = instance.start(writable(origin)).mount
     (root / "top/dir").mkdir(0o750, parents=True)

@@ -140,12 +140,12 @@ int volume_lookup_with_rights(struct volume *v, uint64_t dir, const char *name, 
 
 		if (r || !volume_needs_rights(v, (*ret)->inode))
 			return r;
-		/* Like an expired listing, expired rights still count while the store does not answer. Those of a directory also
-		 * outlast a refusal, or revoked credentials would lock users out of the staged files below it. */
+		/* Like an expired listing, expired rights still count while the store does not answer. Those of a directory or an
+		 * edited file also outlast a refusal, or revoked credentials would lock users out of staged data. */
 		bool were_known = (*ret)->inode->rights_ns != 0;
 		described = were_known && store_is_failing(v) ? -EIO : rights_describe(v, (*ret)->inode);
 		if (were_known && described && described != -ENOENT && described != -EINTR &&
-		    (described != -EACCES || S_ISDIR((*ret)->inode->mode)))
+		    (described != -EACCES || !(*ret)->inode->whole))
 			return 0;
 		*ret = ns_reply_free(*ret);
 	}
