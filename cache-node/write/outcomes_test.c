@@ -130,6 +130,8 @@ static void kill_writer_of_uploaded_log(void)
 	require(is_stored("log", "head"), "an open log is not uploaded");
 	must(append(f, " tail"));
 	volume_note_write(f, 9, 1, -error);
+	if (error == ENOSPC && below(2))
+		volume_note_write(f, 0, 0, -EOWNERDEAD);
 	if (error != ECONNABORTED)
 		require(volume_sync_closed(f) == (error == ENOSPC ? -ENOSPC : 0),
 			"close has the wrong result");
