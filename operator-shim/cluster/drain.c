@@ -104,6 +104,19 @@ static int release_guard(const struct guards *g, cJSON *pod)
 	return r ? r : api_delete_within(g->c, KIND_GUARD, pod, 0, g->err);
 }
 
+/* Only the newest of a node waits for a replacement, or guards would pile up where a webhook changes each one. */
+static int note_outdated(const struct guards *g, const char *node, cJSON *pod)
+{
+	cJSON *other = cJSON_GetObjectItemCaseSensitive(g->outdated, node);
+
+	if (other &&
+	    json_time(other, "metadata.creationTimestamp") >= json_time(pod, "metadata.creationTimestamp"))
+		return release_guard(g, pod);
+	int r = other ? release_guard(g, other) : 0;
+
+	return r || json_put(g->outdated, node, cJSON_Duplicate(pod, true)) ? r : -ENOMEM;
+}
+
 static int visit_guard(void *ctx, cJSON *pod)
 {
 	const struct guards *g = ctx;
@@ -111,7 +124,7 @@ static int visit_guard(void *ctx, cJSON *pod)
 	const enum verdict verdict = judge_guard(g, pod);
 
 	if (verdict == REPLACE)
-		return json_put(g->outdated, node, cJSON_Duplicate(pod, true)) ? 0 : -ENOMEM;
+		return note_outdated(g, node, pod);
 	if (!json_put(g->nodes, node, cJSON_CreateTrue()))
 		return -ENOMEM;
 	return verdict == RELEASE ? release_guard(g, pod) : 0;
