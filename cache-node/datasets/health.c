@@ -8,6 +8,7 @@
 #include "cache-node/datasets/internal.h"
 #include "cache-node/profile/profile.h"
 #include "common/base/escape.h"
+#include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/source/denial.h"
 
@@ -79,6 +80,12 @@ static uint64_t request_resync(struct node_dataset *d)
 	return version;
 }
 
+static bool is_writable(struct node_dataset *d)
+{
+	LOCK_GUARD(&d->lock);
+	return d->set->spec->write.enabled;
+}
+
 static void on_read_ended(void *ctx, uint32_t source, const char *key, int status, const struct err *err)
 {
 	struct node_dataset *d = ctx;
@@ -90,6 +97,9 @@ static void on_read_ended(void *ctx, uint32_t source, const char *key, int statu
 	if (status == -ECANCELED || (!status && !atomic_load(&h->has_errors)))
 		return;
 	uint64_t version = status == -ESTALE ? request_resync(d) : 0;
+	/* Its own uploads and deletes overtake reads all the time, and a reader then looks for the data's new place. */
+	if (status == -ESTALE && is_writable(d))
+		return;
 	(void)pthread_mutex_lock(&h->lock);
 	if (status) {
 		const char *cause = err_words(err, status);
@@ -155,6 +165,8 @@ static void add_read_error(const struct node_dataset *d, const struct read_error
 
 	if (stale && !pinned && d->head.version > e->version) {
 		outcome = " (it had changed in the store; a newer version is shown now)";
+	} else if (stale && d->set->spec->sync.mode == SYNC_ON_DEMAND) { /* it has no versions */
+		outcome = " (it had changed in the store)";
 	} else if (e->recovered) {
 		outcome = " (a later read succeeded)";
 	} else if (e->superseded) {

@@ -155,3 +155,14 @@ def test_a_nested_mount_is_reported_when_the_kernel_detaches_it(origin, instance
     instance.cli("sync", "data", check=0)
     wait_for("the new file", lambda: read(path) == b"changed")
     wait_for("the report", lambda: re.search(f"inside a Dataset is gone.*{path}", instance.output()))
+
+
+@pytest.mark.parametrize("extra, is_counted", [("  sync: {mode: OnDemand}\n", True), ("  write: {mode: WriteBack}\n", False)])
+def test_a_read_of_a_deleted_object_does_not_degrade_a_dataset_without_versions(origin, instance, extra, is_counted):
+    origin.put("gone", b"1")
+    path = instance.start(s3_dataset(origin.endpoint, extra=extra + "  freshness: {listings: 1h, attributes: 1h}\n")).mount / "gone"
+    assert path.stat().st_size == 1
+    origin.delete("gone")
+    assert read(path) in (errno.ESTALE, errno.ENOENT)
+    assert not status(instance)["failing"] and bool(status(instance)["read_errors"]) == is_counted
+    wait_for("the file to go", lambda: not path.exists())
