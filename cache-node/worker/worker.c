@@ -41,9 +41,9 @@
 #define GRACE_NS \
 	(300 * NS_PER_MS) /* an idle client closes its connection late; calls that matter are short */
 
-#define TRIM_S           30                /* between returning freed memory to the kernel */
-#define NOTIFICATIONS_NS (8 * NS_PER_S)    /* within the time that the supervisor allows for stopping */
-#define LEAVE_NS         (400 * NS_PER_MS) /* for masters that may be gone */
+#define TRIM_S           30             /* between returning freed memory to the kernel */
+#define NOTIFICATIONS_NS (8 * NS_PER_S) /* within the time that the supervisor allows for stopping */
+#define LEAVE_NS         (3 * NS_PER_S) /* for two commits on a busy disk, by masters that may be gone */
 
 struct worker {
 	const struct worker_start *start;
