@@ -392,7 +392,7 @@ class Platform:
         return len(steps)
 
     def audit(self):
-        """Stops the tenants. The store must then hold every acknowledged write, and the nodes no staged data."""
+        """Stops the tenants. The store must then hold every acknowledged write, and the nodes no staged data or fetch buffers."""
         for job in JOBS:  # until the rotation has removed the checkpoints that the last fault interrupted
             wait_for(f"checkpoints of {job}", lambda job=job: self.journals[job].events("ack")[-KEPT_CHECKPOINTS:], LONG,
                      lambda last: last[-1]["step"] - last[0]["step"] == KEPT_CHECKPOINTS - 1)
@@ -409,6 +409,8 @@ class Platform:
         assert {row.split("-")[0] for row in rows} == {"gateway", "direct"}
         wait_for("staging to be empty", lambda: {node: staged_bytes(self.cluster, node) for node in self.cluster.nodes}, LONG,
                  lambda staged: not any(staged.values()))
+        wait_for("the fetch buffers to be free", lambda: [metric(one, "fetch_buffer_used_bytes") for one in self.cluster.own("node")], LONG,
+                 lambda used: not any(used))
         errors = {role: len(journal.events("error")) for role, journal in self.journals.items()}
         self.say(f"verified {checkpoints} checkpoints and {len(rows)} commits; excused errors: {errors}")
 
@@ -469,5 +471,5 @@ def test_a_day_of_a_platform(folder, cluster):  # in this order, so that the pod
             platform.inject(restarts + of_the_store * (SECONDS >= 1200), platform.started + SECONDS * 2 / 3, SECONDS / 120)
             calm_since = time.time() + 10
             platform.inject(of_the_store, platform.started + SECONDS, SECONDS / 30)
-        platform.levels.check(calm_since)
         platform.audit()
+        platform.levels.check(calm_since)
