@@ -185,7 +185,8 @@ def test_the_gateway_answers_as_the_hub_does(instance, hub, port):
 
 
 def test_a_cluster_fetches_once_and_a_new_node_needs_no_hub(folder):
-    with peer_cluster.cluster(build_dir(), folder, f"{NAMES}hub", 3, "256Mi", sync={"mode": "OnDemand"}) as c, FakeHub(c.host) as hub:
+    with peer_cluster.cluster(build_dir(), folder, f"{NAMES}hub", 3, "256Mi", ["--peer-timeout=20"],
+                              sync={"mode": "OnDemand"}) as c, FakeHub(c.host) as hub:
         hub.commit("org/model", FILES)
         c.put_file("000.yaml", document({**hub.source("org/model"), "timeout": "1s"}))
         wait_for("the new source", lambda: all(os.listdir(node.mount) for node in c.nodes))
