@@ -347,7 +347,7 @@ def test_cordons_fail_no_write_and_the_guard_runs_until_the_handover(cluster, st
 
 
 def test_a_deleted_guard_stays_until_it_has_a_replacement(cluster, space):
-    start(space, larder("Dataset", "tmp", **SCRATCH))
+    space.apply(larder("Dataset", "tmp", **SCRATCH))
     old = running_guard(cluster, "n3")["metadata"]
     cluster.home.kubectl("delete", "pod", old["name"], "--wait=false")
     seen = []
