@@ -135,7 +135,7 @@ def test_killing_the_worker_fails_no_call(instance, origin):
 
 
 def test_delegation_can_be_turned_off(instance, origin):
-    make_tree(instance.start(writable(origin), ["--without", "delegation"], "256Mi").mount, 40)
+    make_tree(instance.start(writable(origin), ["--without=delegation"], "256Mi").mount, 40)
     assert requests(instance, "DELEGATE") == 0
 
 

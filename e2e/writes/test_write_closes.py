@@ -11,7 +11,7 @@ import sys
 
 import pytest
 
-from harness import LINUX_5_15, Instance, Origin, own_folder, wait_for
+from harness import LINUX_5_15, WITHOUT, Instance, Origin, own_folder, wait_for
 from writable import MIB, writable
 
 GOOD = b"the last good checkpoint"
@@ -23,7 +23,7 @@ def host(request):
         (folder / "s3").mkdir()
         node = Instance(folder)
         node.origin, node.bucket = Origin(folder / "s3"), folder / "s3/bucket"
-        node.is_old, node.is_hidden = "5.15" in request.param, "hidden" in request.param
+        node.is_old, node.is_hidden = "5.15" in request.param or bool(WITHOUT), "hidden" in request.param
         node.pid_namespaces += ["larder-mounter"] * node.is_hidden
         try:
             yield node.start(writable(node.origin, "WriteThrough"), [LINUX_5_15] * node.is_old)
