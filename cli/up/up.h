@@ -5,6 +5,7 @@
  *   up_setup.c    folders, Secrets, the operator's check of the files
  *   up_stack.c    the programs: command lines, readiness, death and restart
  *   up_masters.c  certificates, the masters, the operator
+ *   up_pins.c     the pins that a crashed run left with the masters
  *   up_cluster.c  --nodes: a `larder up --join` for each
  *   up_net.c      their network
  *   up_mount.c    waiting for datasets, publishing, unmounting
@@ -24,6 +25,7 @@
 #include "cli/up/record.h"
 #include "cli/up/up_options.h"
 #include "common/base/hash.h"
+#include "common/master/masters.h"
 #include "common/rpc/rpc.h"
 
 /* Those without a name are not of this instance: a cluster has members in the place of the first three, and a member only those. */
@@ -181,6 +183,16 @@ MUST_CHECK int up_wait_told(struct up *u, struct err *err);
 
 /* Whether master @which takes connections. */
 bool up_master_listens(const struct up *u, size_t which);
+
+/* A client of the masters with the certificate in the directory @identity. The caller frees *ret and then *ret_tls, also after an
+ * error. */
+MUST_CHECK int up_connect_masters(const struct up *u, const char *identity, struct tls **ret_tls,
+				  struct masters **ret, struct err *err);
+
+/* ---- up_pins.c ---- */
+
+/* Releases all pins of the instance's own nodes, which must not be running. */
+MUST_CHECK int up_release_pins(struct up *u, struct err *err);
 
 /* ---- up_cluster.c ---- */
 

@@ -174,20 +174,28 @@ static int change(struct up *u, struct masters *m, Larder__V1__ChangeMemberReque
 	}
 }
 
+int up_connect_masters(const struct up *u, const char *identity, struct tls **ret_tls, struct masters **ret,
+		       struct err *err)
+{
+	char list[sizeof u->masters];
+	const char *addresses[MASTERS_KNOWN_MAX + 1];
+
+	memcpy(list, u->masters, sizeof list);
+	int r = masters_split(list, addresses);
+	if (!r)
+		r = tls_open(identity, ret_tls, err);
+	return r ? r
+		 : masters_new(&(struct masters_config){.addresses = addresses, .tls = *ret_tls}, ret, err);
+}
+
 static int make_group(struct up *u, struct err *err)
 {
 	CLEANUP(tls_free) struct tls *tls = NULL;
 	CLEANUP(masters_free) struct masters *m = NULL;
-	char path[INSTANCE_PATH_MAX], list[sizeof u->masters], raft[UP_ADDRESS_MAX];
-	const char *addresses[MASTERS_KNOWN_MAX + 1];
+	char path[INSTANCE_PATH_MAX], raft[UP_ADDRESS_MAX];
 
 	instance_path(u->o->name, INSTANCE_OPERATOR, path);
-	memcpy(list, u->masters, sizeof list);
-	int r = masters_split(list, addresses);
-	if (!r)
-		r = tls_open(path, &tls, err);
-	if (!r)
-		r = masters_new(&(struct masters_config){.addresses = addresses, .tls = tls}, &m, err);
+	int r = up_connect_masters(u, path, &tls, &m, err);
 	for (uint32_t i = 1; !r && i < count_of(u); i++) {
 		Larder__V1__ChangeMemberRequest q = LARDER__V1__CHANGE_MEMBER_REQUEST__INIT;
 		address_of(u, UP_MASTER + i, false, raft);
@@ -230,6 +238,8 @@ int up_start_operator(struct up *u, struct err *err)
 		r = up_wait(u, UP_MASTER + i, up_holder_answers, "answer", err);
 	if (!r && count_of(u) > 1)
 		r = make_group(u, err);
+	if (!r)
+		r = up_release_pins(u, err);
 	return r ? r : up_start_child(u, UP_OPERATOR, err);
 }
 
