@@ -43,6 +43,18 @@ static int clear_setid(struct rw_request *r, struct volume_file *file)
 	return MIN(result, 0);
 }
 
+/* A flush must not take the file for a log before the handle exists. After success, rw_handle_open() must follow. */
+static int empty_before_open(struct rw_request *r, struct volume_file *file)
+{
+	volume_file_count_rewriter(file, 1);
+	int result = volume_truncate(file, &r->slot->once, 0, false);
+
+	r->is_rewriter = result == 0;
+	if (result)
+		volume_file_count_rewriter(file, -1);
+	return result;
+}
+
 /* Unless the kernel says when, also for root: on a mount that allows id mapping, it does not say who opens a file. */
 static int truncate_on_open(struct rw_request *r, struct volume_file *file)
 {
@@ -51,7 +63,7 @@ static int truncate_on_open(struct rw_request *r, struct volume_file *file)
 			     ? clear_setid(r, file)
 			     : 0;
 
-	if (!result && (result = volume_truncate(file, &r->slot->once, 0, false)) == 0)
+	if (!result && (result = empty_before_open(r, file)) == 0)
 		rw_drop_other_nodes(r, 0, 0);
 	return result;
 }
@@ -92,7 +104,7 @@ static int open_existing(struct rw_request *r, const char *name)
 	result = volume_open_shared(r->session->volume, ns_file_id(reply->inode), write, &file);
 	if (!result && in->flags & O_TRUNC) {
 		reply->inode->size = 0;
-		result = volume_truncate(file, &r->slot->once, 0, false);
+		result = empty_before_open(r, file);
 		if (result)
 			volume_close(file, write);
 	}

@@ -347,6 +347,9 @@ int rw_handle_open(struct rw_request *r, uint64_t nodeid, struct volume_file *fi
 {
 	rw_handle_drop_unanswered(r);
 	int result = add_handle(r, nodeid, file, write, open_flags);
+	if (r->is_rewriter)
+		volume_file_count_rewriter(file, -1);
+	r->is_rewriter = false;
 	if (result && file)
 		volume_close(file, write);
 	return result;

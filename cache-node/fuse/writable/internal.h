@@ -118,7 +118,8 @@ struct rw_request {
 	struct rw_open *open;      /* of its file handle; a reference */
 	struct rw_backing backing; /* for the handle that it opens */
 	bool creates_commit_file;
-	uint32_t began; /* shm_now_s() */
+	bool is_rewriter; /* the file counts it as one until it has a handle */
+	uint32_t began;   /* shm_now_s() */
 	struct volume_waiter waiter;
 	const atomic_bool *interrupted;
 	struct rw_signal_poll {

@@ -153,11 +153,18 @@ static int set_size(struct rw_request *r, const struct fuse_setattr_in *in)
 	if (result)
 		return result;
 	struct rw_open *by = in->valid & FATTR_FH ? rw_handle_get(r->session, in->fh) : NULL;
+	/* A flush must not take the file for a log before the handle is counted. */
+	bool may_rewrite = by && !in->size && !(rw_handle_of(r->session, by)->flags & RW_HANDLE_APPENDS);
+
+	if (may_rewrite)
+		volume_file_count_rewriter(file, 1);
 	result = by && volume_lock_is_lost(file, by->lock_handle)
 			 ? -EIO
 			 : volume_truncate(file, &r->slot->once, in->size, false);
 	if (by && !result && volume_file_awaits_content(file))
 		rw_handle_note_rewrite(r->session, by);
+	if (may_rewrite)
+		volume_file_count_rewriter(file, -1);
 	if (!result)
 		rw_drop_other_nodes(r, in->size, 0);
 	if (by)
