@@ -346,10 +346,13 @@ def test_cordons_fail_no_write_and_the_guard_runs_until_the_handover(cluster, st
     running_guard(cluster, "n3")
 
 
-def test_a_deleted_guard_stays_until_it_has_a_replacement(cluster, space):
+@pytest.mark.parametrize("change", [("delete", "--wait=false"), ("annotate", "--overwrite", "larder.dev/grace-seconds=60")],
+                         ids=["deleted", "outdated"])
+def test_a_guard_stays_until_it_has_a_replacement(cluster, space, change):
     space.apply(larder("Dataset", "tmp", **SCRATCH))
     old = running_guard(cluster, "n3")["metadata"]
-    cluster.home.kubectl("delete", "pod", old["name"], "--wait=false")
+    assert old["annotations"]["larder.dev/grace-seconds"] == "86400"
+    cluster.home.kubectl(change[0], "pod", old["name"], *change[1:])
     seen = []
 
     def guards():

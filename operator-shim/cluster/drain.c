@@ -8,6 +8,7 @@
  * A drain waits only for the pods that it listed at its start, so a guard is replaced by creating the new one first.
  */
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -16,14 +17,15 @@
 
 #define NOTICE_NS       (30 * NS_PER_S) /* for a cordon to arrive after the eviction */
 #define CREATE_MAX      20              /* in one round, so that other work goes on */
-#define DEFAULT_GRACE_S 30              /* of Kubernetes */
+#define NUMBER_SIZE     24
+#define DEFAULT_GRACE_S 30 /* of Kubernetes */
 
 struct guards {
 	struct controller *c;
 	bool wanted;
-	uint64_t grace_s; /* of the template */
-	cJSON *nodes;     /* that have one that is not outdated, as members */
-	cJSON *outdated;  /* copies of the pods that wait for a replacement, by node */
+	char grace_s[NUMBER_SIZE]; /* of the template */
+	cJSON *nodes;              /* that have one that is not outdated, as members */
+	cJSON *outdated;           /* copies of the pods that wait for a replacement, by node */
 	struct err *err;
 };
 
@@ -57,6 +59,24 @@ static int64_t deleted_at_ns(const cJSON *pod)
 	       (int64_t)json_number(pod, "metadata.deletionGracePeriodSeconds") * NS_PER_S;
 }
 
+static void format_grace(const cJSON *pod, char ret[NUMBER_SIZE])
+{
+	const char *path = "spec.terminationGracePeriodSeconds";
+
+	(void)snprintf(ret, NUMBER_SIZE, "%" PRIu64,
+		       json_at(pod, path) ? json_number(pod, path) : DEFAULT_GRACE_S);
+}
+
+/* A webhook may have changed the spec, and would change that of a replacement too. Guards of 0.2 have no annotation. */
+static bool is_of_template(const struct guards *g, const cJSON *pod)
+{
+	const char *asked = resource_annotation(pod, ANNOTATION_GRACE);
+	char grace_s[NUMBER_SIZE];
+
+	format_grace(pod, grace_s);
+	return strcmp(*asked ? asked : grace_s, g->grace_s) == 0;
+}
+
 enum verdict { KEEP, REPLACE, RELEASE };
 
 static enum verdict release_if(bool is_unneeded)
@@ -87,10 +107,7 @@ static enum verdict judge_guard(const struct guards *g, const cJSON *pod)
 	if (status->draining || kube_node_is_leaving(node))
 		return release_if(status->writes_drained && evicted_for_ns > REPORT_AGE_NS);
 	/* It was made from an older template, or deleted without a drain. */
-	return json_number(pod, "spec.terminationGracePeriodSeconds") != g->grace_s ||
-			       evicted_for_ns > NOTICE_NS
-		       ? REPLACE
-		       : KEEP;
+	return !is_of_template(g, pod) || evicted_for_ns > NOTICE_NS ? REPLACE : KEEP;
 }
 
 static int release_guard(const struct guards *g, cJSON *pod)
@@ -104,7 +121,7 @@ static int release_guard(const struct guards *g, cJSON *pod)
 	return r ? r : api_delete_within(g->c, KIND_GUARD, pod, 0, g->err);
 }
 
-/* Only the newest of a node waits for a replacement, or guards would pile up where a webhook changes each one. */
+/* Only the newest of a node waits for a replacement, so that guards cannot pile up. */
 static int note_outdated(const struct guards *g, const char *node, cJSON *pod)
 {
 	cJSON *other = cJSON_GetObjectItemCaseSensitive(g->outdated, node);
@@ -167,6 +184,18 @@ int drain_guards_finish(struct controller *c, struct err *err)
 		       : reflector_list(c->kube, &all, false, remove_guard, &g, version, err);
 }
 
+static bool annotate_grace(cJSON *pod)
+{
+	cJSON *metadata = cJSON_GetObjectItemCaseSensitive(pod, "metadata");
+	char grace_s[NUMBER_SIZE];
+
+	format_grace(pod, grace_s);
+	return (json_member(metadata, "annotations") ||
+		json_put(metadata, "annotations", cJSON_CreateObject())) &&
+	       json_put(cJSON_GetObjectItemCaseSensitive(metadata, "annotations"), ANNOTATION_GRACE,
+			cJSON_CreateString(grace_s));
+}
+
 /* kubectl drain refuses pods without a controller, so the CacheNode owns it. @salt gives a replacement a name of its own. */
 static int create_guard(struct controller *c, const char *node, const char *salt, struct err *err)
 {
@@ -184,7 +213,7 @@ static int create_guard(struct controller *c, const char *node, const char *salt
 	hex_encode(hash.bytes, 6, hex);
 	(void)snprintf(key.name, sizeof key.name, DRAIN_GUARD "-%s", hex);
 	if (!json_put(cJSON_GetObjectItemCaseSensitive(pod, "spec"), "nodeName", json_make("$s", node)) ||
-	    !json_put(metadata, "finalizers", json_make("['" FINALIZER "']")) ||
+	    !annotate_grace(pod) || !json_put(metadata, "finalizers", json_make("['" FINALIZER "']")) ||
 	    !json_put(
 		    metadata, "ownerReferences",
 		    json_make(
@@ -213,9 +242,6 @@ int drain_guards_reconcile(struct controller *c, struct err *err)
 	cJSON *template = c->config->drain_guard ? cJSON_Parse(c->config->drain_guard) : NULL;
 	struct guards g = {.c = c,
 			   .wanted = c->config->drain_guard && may_have_written_data(c),
-			   .grace_s = json_at(template, "spec.terminationGracePeriodSeconds")
-					      ? json_number(template, "spec.terminationGracePeriodSeconds")
-					      : DEFAULT_GRACE_S,
 			   .nodes = nodes,
 			   .outdated = outdated,
 			   .err = err};
@@ -223,6 +249,7 @@ int drain_guards_reconcile(struct controller *c, struct err *err)
 
 	if (!g.wanted && c->has_no_guards)
 		return 0;
+	format_grace(template, g.grace_s);
 	int r = nodes && outdated ? reflector_list(c->kube, &all, false, visit_guard, &g, version, err)
 				  : -ENOMEM;
 	if (!r)

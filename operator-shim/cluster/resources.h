@@ -13,6 +13,7 @@
 #define LABEL_OWNER       "larder.dev/owner"         /* the uid of its Dataset or DatasetGrant */
 #define ANNOTATION_OWNER  "larder.dev/owner"         /* "Kind/name" of that, in the dataset's namespace */
 #define ANNOTATION_SHOWS  "larder.dev/dataset"       /* "namespace/name" */
+#define ANNOTATION_GRACE  "larder.dev/grace-seconds" /* of a drain guard, as in its template */
 #define LABEL_ACCEPTS     "larder.dev/accept-claims" /* of a namespace: grants may make claims in it */
 #define LABEL_COMPONENT   "app.kubernetes.io/name"
 #define SCHEDULING_GATE   "larder.dev/warm"
