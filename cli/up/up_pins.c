@@ -10,7 +10,7 @@
 #include "common/dataset/dataset.h"
 #include "common/message.h"
 
-#define ASK_NS NS_PER_S
+#define ASK_NS (5 * NS_PER_S)
 
 static int release_dataset(struct masters *node, char *dataset)
 {
