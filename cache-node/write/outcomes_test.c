@@ -129,8 +129,6 @@ static void kill_writer_of_uploaded_log(void)
 	fiber_sleep(11 * 60 * NS_PER_S);
 	require(is_stored("log", "head"), "an open log is not uploaded");
 	must(append(f, " tail"));
-	if (error != ENOSPC && below(2))
-		volume_note_write(f, 9, 1, -EINTR);
 	volume_note_write(f, 9, 1, -error);
 	if (error == ENOSPC && below(2))
 		volume_note_write(f, 0, 0, -EOWNERDEAD);

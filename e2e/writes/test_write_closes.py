@@ -102,6 +102,25 @@ def test_a_killed_rewrite_keeps_the_stored_object(instance, origin, options):
         assert (root / str(n)).read_bytes() == stored, program
 
 
+@pytest.mark.parametrize("mode, kept", [("wb", b""), ("ab", GOOD)], ids=["rewrite", "append"])
+def test_a_writer_that_is_killed_in_a_blocked_write_loses_nothing(instance, origin, mode, kept):
+    origin.put("f", GOOD)
+    root, bucket = instance.start(writable(origin, extra="  cache: {quota: 16Mi}\n")).mount, origin.root / "bucket"
+    origin.fault(match="PUT ", status=503)
+    (root / "filler").write_bytes(bytes(12 * MIB))
+    program = f"f = open('f', '{mode}', 0); f.write(b'half'); print(flush=True)\nwhile True: f.write(bytes(1 << 20))"
+    with subprocess.Popen([sys.executable, "-Sc", program], cwd=root, stdout=subprocess.PIPE) as writer:
+        try:
+            writer.stdout.readline()
+            wait_for("the staging area to be full", lambda: instance.metric("larder_write_free_bytes") < 1024)
+        finally:
+            writer.kill()
+    origin.heal()
+    wait_for("the written data in the bucket", lambda: kept + b"half" in [
+        path.read_bytes().rstrip(b"\0") for path in (bucket / "f", *bucket.glob(".f.conflict-*"))])
+    assert (bucket / "f").read_bytes().startswith(GOOD)
+
+
 def test_a_killed_writer_publishes_no_commit_file(instance, origin):
     root = instance.start(writable(origin, "WriteThrough")).mount
     for name, mode in ("latest", "ab"), (".metadata", "xb"), ("_SUCCESS", "wb"):

@@ -468,10 +468,8 @@ static void report_failed_write(struct volume_file *f)
 void volume_note_write(struct volume_file *f, uint64_t offset, uint32_t len, int result)
 {
 	if (result == -EOWNERDEAD || result == -ECONNABORTED) {
-		/* The end of a writer must not hide the gap that a failed write has left.
-		 * A write that its kill has interrupted leaves none. */
-		if (atomic_compare_exchange_strong(&f->write_error, &(int){0}, -result) ||
-		    atomic_compare_exchange_strong(&f->write_error, &(int){EINTR}, -result))
+		/* The end of a writer must not hide the gap that a failed write has left. */
+		if (atomic_compare_exchange_strong(&f->write_error, &(int){0}, -result))
 			f->failed_offset = offset;
 	} else if (result) {
 		f->failed_offset = offset;
