@@ -108,11 +108,11 @@ def test_a_writer_that_is_killed_in_a_blocked_write_loses_nothing(instance, orig
     root, bucket = instance.start(writable(origin, extra="  cache: {quota: 16Mi}\n")).mount, origin.root / "bucket"
     origin.fault(match="PUT ", status=503)
     (root / "filler").write_bytes(bytes(12 * MIB))
-    program = f"f = open('f', '{mode}', 0); f.write(b'half'); print(flush=True)\nwhile True: f.write(bytes(1 << 20))"
+    program = f"f = open('f', '{mode}', 0); f.write(b'half'); print(flush=True)\nwhile True: f.write(bytes(8192))"
     with subprocess.Popen([sys.executable, "-Sc", program], cwd=root, stdout=subprocess.PIPE) as writer:
         try:
             writer.stdout.readline()
-            wait_for("the staging area to be full", lambda: instance.metric("larder_write_free_bytes") < 1024)
+            wait_for("a full staging area", lambda: instance.metric("larder_write_free_bytes"), holds=lambda free: free < 16384)
         finally:
             writer.kill()
     origin.heal()
