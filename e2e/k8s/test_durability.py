@@ -346,20 +346,19 @@ def test_cordons_fail_no_write_and_the_guard_runs_until_the_handover(cluster, st
     running_guard(cluster, "n3")
 
 
-@pytest.mark.parametrize("change", [("delete", "--wait=false"), ("annotate", "--overwrite", "larder.dev/grace-seconds=60")],
-                         ids=["deleted", "outdated"])
-def test_a_guard_stays_until_it_has_a_replacement(cluster, space, change):
+def test_a_deleted_or_outdated_guard_stays_until_it_has_a_replacement(cluster, space):
     space.apply(larder("Dataset", "tmp", **SCRATCH))
-    old = running_guard(cluster, "n3")["metadata"]
-    assert old["annotations"]["larder.dev/grace-seconds"] == "86400"
-    cluster.home.kubectl(change[0], "pod", old["name"], *change[1:])
     seen = []
 
     def guards():
         seen.append({one["metadata"]["uid"] for one in cluster.own("drain-guard", "n3")})
         return seen[-1]
-    new = wait_for("the old guard to go", guards, LONG, lambda found: old["uid"] not in found)
-    assert len(new) == 1 and {old["uid"], *new} in seen and all(seen)
+    for verb, *options in ("delete", "--wait=false"), ("annotate", "--overwrite", "larder.dev/grace-seconds=60"):
+        old = running_guard(cluster, "n3")["metadata"]
+        assert old["annotations"]["larder.dev/grace-seconds"] == "86400"
+        cluster.home.kubectl(verb, "pod", old["name"], *options)
+        new = wait_for("the old guard to go", guards, LONG, lambda found, old=old: old["uid"] not in found)
+        assert len(new) == 1 and {old["uid"], *new} in seen and all(seen)
 
 
 def test_one_tenant_cannot_take_the_room_for_uploads(cluster, store, space):
