@@ -1,14 +1,11 @@
 """Writes that are not uploaded yet: status, larder flush, and what larder down and up do with them."""
 
-import contextlib
-import os
 import shutil
-import signal
 import subprocess
 
 import pytest
 
-from harness import build_dir, pids_of, wait_for
+from harness import build_dir, kill_processes, wait_for
 from test_url import environment
 
 
@@ -44,30 +41,18 @@ def test_pending_writes_outlive_down_and_block_another_spec(up, origin, instance
     assert "read-only" in instance.cli("flush", "out", check=1).stderr
 
 
-def crash(instance):
-    """Ends all programs as a power cut does: none sees another one die."""
-    def kill_all():
-        pids = pids_of(instance)
-        for number in (signal.SIGSTOP, signal.SIGKILL):
-            for pid in pids:
-                with contextlib.suppress(ProcessLookupError):
-                    os.kill(pid, number)
-        return not pids
-    wait_for("all programs to end", kill_all)
-
-
 def test_after_a_crash_only_pending_writes_block_another_spec(up, origin, instance):
     up("--write", "WriteBack")
     origin.fault(match="PUT ", status=503)
     (instance.mount / "a").write_bytes(b"12345")
     assert instance.cli("flush", "out", "--timeout", "1s").returncode != 0
-    crash(instance)
+    kill_processes(instance, stop_first=True)
     assert "--discard-pending" in up(status=1)
 
     origin.heal()
     up("--write", "WriteBack")
     instance.cli("flush", "out", check=0)
-    crash(instance)
+    kill_processes(instance, stop_first=True)
     up()
     assert (instance.mount / "a").read_bytes() == (origin.root / "bucket/out/a").read_bytes() == b"12345"
     assert "read-only" in instance.cli("flush", "out", check=1).stderr

@@ -289,6 +289,18 @@ def pids_of(instance):
     return found
 
 
+def kill_processes(instance: Instance, stop_first: bool = False) -> None:
+    """Kills all processes of an instance. With @stop_first, none can react to the death of another."""
+    def kill_all() -> bool:
+        found = pids_of(instance)
+        for number in [signal.SIGSTOP] * stop_first + [signal.SIGKILL]:
+            for pid in found:
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, number)
+        return not found
+    wait_for("its processes to be gone", kill_all)
+
+
 def leftovers(instance):
     """What an instance left behind: processes, mounts, its run folder."""
     found = [f"process {pid}: {words[:200]}" for pid, words in pids_of(instance).items()]

@@ -1,5 +1,4 @@
 """Writable Datasets for tests: on one node, or on a cluster whose nodes, disks, network and masters can fail."""
-import contextlib
 import os
 import pathlib
 import shutil
@@ -7,7 +6,7 @@ import signal
 import subprocess
 
 import power
-from harness import Instance, Origin, build_dir, pids_of, s3_dataset, wait_for
+from harness import Instance, Origin, build_dir, kill_processes, s3_dataset, wait_for
 from masters import Group, Master
 from network import Network
 
@@ -146,14 +145,7 @@ class Cluster:
         """Cuts its power. No file of its mount may be open."""
         if self.disks:
             power.shut_down(node.tier)
-
-        def kill_all():
-            found = pids_of(node)
-            for pid in found:
-                with contextlib.suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGKILL)
-            return not found
-        wait_for("its processes to be gone", kill_all)
+        kill_processes(node)
         node.up_process.wait()
         subprocess.run(["umount", "-l", node.mount], check=True)
         shutil.rmtree(node.run)

@@ -1,5 +1,4 @@
 """A training job rotates checkpoints in WriteBack on MinIO, and its whole cluster is destroyed at a random moment."""
-import contextlib
 import os
 import random
 import shutil
@@ -11,7 +10,7 @@ import time
 import pytest
 
 import real_stores
-from harness import Instance, pids_of, s3_dataset, wait_for
+from harness import Instance, kill_processes, s3_dataset
 from test_gateway import KEY_FILE, KEYS, client, get
 
 SEED = int(os.environ.get("SEED", "20261230"))
@@ -35,13 +34,7 @@ for step in itertools.count(int(pathlib.Path("latest").read_text()) + 1):
 
 
 def destroy(instance):
-    def kill_all():
-        found = pids_of(instance)
-        for pid in found:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
-        return not found
-    wait_for("its processes to be gone", kill_all)
+    kill_processes(instance)
     instance.up_process.wait()
     subprocess.run(["umount", "-l", instance.mount], check=True)
     shutil.rmtree(instance.run)
