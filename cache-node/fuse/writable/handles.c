@@ -268,7 +268,10 @@ static int add_handle(struct rw_request *r, uint64_t nodeid, struct volume_file 
 {
 	struct rw_session *s = r->session;
 	uint64_t version = file ? volume_file_version(file) : 0;
-	bool replaces = write && volume_file_awaits_content(file), flushes = wants_flush(s, file, write);
+	/* The size says nothing here: another handle may have appended since the truncation. */
+	bool rewrites = write && open_flags & O_TRUNC && volume_file_expects_data(file);
+	bool replaces = rewrites || (write && volume_file_awaits_content(file));
+	bool flushes = wants_flush(s, file, write);
 	bool served = file && !r->backing.id;
 	bool appends = write && (open_flags & (O_APPEND | O_TRUNC)) == O_APPEND;
 
@@ -300,7 +303,7 @@ static int add_handle(struct rw_request *r, uint64_t nodeid, struct volume_file 
 		.unique = r->in.unique,
 		.nodeid = nodeid,
 		.writers = {.opener = r->in.pid, .complete = true},
-		.rewrites = (replaces && open_flags & O_TRUNC) || r->creates_commit_file};
+		.rewrites = rewrites || r->creates_commit_file};
 	if (write) /* its pages may hold writes that are never committed */
 		cached->nodeid = 0;
 	s->memory->handles_high = MAX(s->memory->handles_high, index + 1);

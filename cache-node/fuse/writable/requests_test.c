@@ -115,6 +115,43 @@ static void rewrite_checkpoint(void)
 	require_synced("model", written);
 }
 
+/* ---- an append lands while another handle empties the file ---- */
+
+static bool is_emptied;
+
+static void *append_until_emptied(void *descriptor)
+{
+	for (unsigned i = 0; i < 2 * LINES && !is_emptied; i++)
+		require(send_write(descriptor, READER, 0, (struct slice){"+", 1}, false) == 0, "an append fails");
+	return NULL;
+}
+
+static void empty_beside_appender(void)
+{
+	struct kernel *k = &kernels[0];
+	const struct fiber *appenders[3];
+	bool at_open = below(2);
+
+	store_set("model", GOOD, NULL, true);
+	mount_nodes();
+	k->hides_threads = false;
+	world.check = require_good_object;
+	struct descriptor log = must_open(k, READER, "model", O_WRONLY | O_APPEND);
+	for (size_t i = 0; i < LENGTH(appenders); i++)
+		appenders[i] = fiber_start(0, append_until_emptied, &log);
+	const struct descriptor d = must_open(k, WRITER, "model", O_WRONLY | (at_open ? O_TRUNC : 0));
+	struct call empty = {ARG(fuse_setattr_in, .valid = FATTR_SIZE | FATTR_FH, .fh = d.handle.fh)};
+	require(at_open || send_call(k, WRITER, FUSE_SETATTR, d.nodeid, &empty) == 0, "ftruncate fails");
+	is_emptied = true;
+	for (size_t i = 0; i < LENGTH(appenders); i++)
+		fiber_join(appenders[i]);
+	killed_process = WRITER / THREADS_PER_PROCESS;
+	(void)sys_close(&d, WRITER);
+	(void)sys_close(&log, READER);
+	fiber_sleep(60 * NS_PER_S);
+	require_synced("model", GOOD);
+}
+
 /* ---- two nodes append beside readers ---- */
 
 static void *append_lines(void *kernel)
@@ -223,6 +260,11 @@ static void only_its_writer_publishes_a_rewrite(void **state)
 	run_some_schedules(rewrite_checkpoint, SCHEDULES);
 }
 
+static void an_append_does_not_hide_a_rewrite(void **state)
+{
+	run_some_schedules(empty_beside_appender, SCHEDULES);
+}
+
 static void appends_stay_whole(void **state)
 {
 	run_some_schedules(share_log, SCHEDULES);
@@ -242,6 +284,7 @@ int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(only_its_writer_publishes_a_rewrite),
+		cmocka_unit_test(an_append_does_not_hide_a_rewrite),
 		cmocka_unit_test(appends_stay_whole),
 		cmocka_unit_test(waiting_writers_hold_up_nobody),
 		cmocka_unit_test(races_for_names_end_as_on_one_node),

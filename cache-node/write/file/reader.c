@@ -105,12 +105,16 @@ uint64_t volume_file_remote_changes(struct volume_file *f)
 	return f->remote_changes;
 }
 
-bool volume_file_awaits_content(struct volume_file *f)
+bool volume_file_expects_data(struct volume_file *f)
 {
 	CLEANUP(content_unref) struct content *c = file_content(f);
 
-	return c && (f->awaits_content || (c->reply->inode->object && c->reply->inode->object->size)) &&
-	       !file_size(f);
+	return c && (f->awaits_content || (c->reply->inode->object && c->reply->inode->object->size));
+}
+
+bool volume_file_awaits_content(struct volume_file *f)
+{
+	return volume_file_expects_data(f) && !file_size(f);
 }
 
 bool volume_file_note_create(struct volume_file *f, const char *path, bool truncates)
