@@ -100,7 +100,10 @@ static inline void fake_bytes(const char *key, uint64_t offset, uint8_t *buf, si
 	while (len) {
 		uint64_t w = fake_word(k, offset / 8);
 		size_t skip = offset % 8, n = MIN(8 - skip, len);
-		memcpy(buf, (const uint8_t *)&w + skip, n);
+		if (n == sizeof w) /* a constant size compiles to one store */
+			memcpy(buf, &w, sizeof w);
+		else
+			memcpy(buf, (const uint8_t *)&w + skip, n);
 		buf += n;
 		offset += n;
 		len -= n;
@@ -110,11 +113,11 @@ static inline void fake_bytes(const char *key, uint64_t offset, uint8_t *buf, si
 /* Whether @buf holds the bytes of object @key from @offset on. */
 static inline bool fake_matches(const char *key, uint64_t offset, const uint8_t *buf, size_t len)
 {
-	uint64_t k = fake_key(key);
+	uint8_t expected[4096];
 	while (len) {
-		uint64_t w = fake_word(k, offset / 8);
-		size_t skip = offset % 8, n = MIN(8 - skip, len);
-		if (memcmp(buf, (const uint8_t *)&w + skip, n) != 0)
+		size_t n = MIN(sizeof expected, len);
+		fake_bytes(key, offset, expected, n);
+		if (memcmp(buf, expected, n) != 0)
 			return false;
 		buf += n;
 		offset += n;
