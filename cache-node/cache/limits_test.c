@@ -240,6 +240,56 @@ static void who_is_over_its_quota_with_open_objects_alone_keeps_nobody_busy(void
 	cache_put(open);
 }
 
+/* ---- read orders ---- */
+
+#define CROWD_MAX 64
+
+/* Open objects fill the dataset's space, so eviction lags until they are closed. */
+static void assert_read_order_waits_for_eviction(struct rig *rig)
+{
+	const struct cache_load ordered = {.guess = true, .certain = true};
+	struct cache_object *crowd[CROWD_MAX];
+	struct test_load waiting, overtaken;
+	size_t count = 0;
+
+	for (; !rig_stats(rig).passed_by_bytes; count++) {
+		assert_true(count < CROWD_MAX);
+		crowd[count] = get_of(rig, VICTIM, rig_name("open", count));
+		cache_open(crowd[count]);
+		(void)use(rig, VICTIM, rig_name("open", count));
+	}
+	struct cache_object *next = get_of(rig, VICTIM, "next"), *later = get_of(rig, VICTIM, "later");
+	cache_hold(later);
+	test_load_begin(&overtaken, next, ordered);
+	test_load_begin(&waiting, later, ordered);
+	wait_for_writes(later);
+	assert_false(use(rig, VICTIM, "next"));
+	assert_int_not_equal(test_load_wait(&overtaken), 0);
+	for (size_t i = 0; i < count; i++) {
+		cache_close(crowd[i]);
+		cache_put(crowd[i]);
+	}
+	assert_int_equal(test_load_wait(&waiting), 0);
+	assert_true(use(rig, VICTIM, "later"));
+	assert_int_equal(rig_stats(rig).passed_by_bytes, 2 * SIZE); /* the last of the crowd, and "next" */
+	cache_close(later);
+	cache_put(later);
+	cache_put(next);
+}
+
+static void a_read_order_waits_for_room_on_a_full_tier(void **state)
+{
+	rig_resize(*state, 2 * MB);
+	tell(*state, VICTIM, "a/ordered", 0, 0, 0);
+	assert_read_order_waits_for_eviction(*state);
+}
+
+static void a_read_order_waits_for_room_in_a_full_quota(void **state)
+{
+	tell(*state, VICTIM, "a/ordered", 0, 2 * MB, 0);
+	assert_read_order_waits_for_eviction(*state);
+}
+
 /* ---- what several datasets read ---- */
 
 static void assert_charged(struct rig *rig, uint32_t dataset, uint64_t halves)
@@ -412,6 +462,8 @@ int main(void)
 		T(what_is_pinned_makes_no_room_for_others_whatever_they_need),
 		T(what_is_not_used_for_its_ttl_goes),
 		T(who_is_over_its_quota_with_open_objects_alone_keeps_nobody_busy),
+		T(a_read_order_waits_for_room_on_a_full_tier),
+		T(a_read_order_waits_for_room_in_a_full_quota),
 		T(objects_that_two_datasets_read_are_charged_to_each_in_equal_parts_also_after_a_restart),
 		T(who_reads_while_it_is_fetched_is_charged_when_it_is_complete_and_who_looks_is_not),
 		T(a_quota_takes_of_what_others_read_only_when_nothing_else_is_left),

@@ -665,3 +665,14 @@ enum share_over share_over(struct shares *s, uint16_t number)
 	(void)pthread_mutex_unlock(&s->lock);
 	return own ? SHARE_OVER_QUOTA : all ? SHARE_OVER_GROUP : SHARE_WITHIN;
 }
+
+bool share_is_high(struct shares *s, uint16_t number)
+{
+	(void)pthread_mutex_lock(&s->lock);
+	const struct share *share = &s->items[number];
+	const struct share_group *group = &s->groups[share->limits.group];
+	bool is_high = (share->limits.quota && share->used > watermark_high(share->limits.quota)) ||
+		       (group->limit && group->used > watermark_high(group->limit));
+	(void)pthread_mutex_unlock(&s->lock);
+	return is_high;
+}

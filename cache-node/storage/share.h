@@ -132,6 +132,8 @@ enum share_over { SHARE_WITHIN = 0, SHARE_OVER_QUOTA, SHARE_OVER_GROUP };
 /* Whether it, or an owner, should give bytes up for the sake of its own quota or its group's limit: from above the high
  * watermark on, or when somebody found no room, down to the low one. */
 enum share_over share_over(struct shares *s, uint16_t number);
+/* Whether a dataset's share is above the high watermark of its quota or of its group's limit. */
+bool share_is_high(struct shares *s, uint16_t number);
 
 /* Between the watermarks of a room of so many bytes, eviction begins and ends. What is on its way must find room while eviction
  * makes more, so a small room keeps a tenth free. */

@@ -39,12 +39,6 @@ def fetched_once(origin, instance, request_size):
     return sent - request_size * sum(metrics[f"larder_{name}_total"] for name in ("dataset_hedges", "dataset_retries", "fetches_cancelled"))
 
 
-def is_below_high_watermark(instance):
-    """A small tier has room for only a few more files above it, and what finds no room is fetched again."""
-    metrics = {key.split("{")[0]: value for key, value in instance.metrics().items()}
-    return metrics["larder_tier_used_bytes"] <= metrics["larder_tier_high_bytes"]
-
-
 @pytest.mark.parametrize(("kind", "profile"), [("Snapshot", "LargeFiles"), ("Snapshot", "SmallFiles"), ("writable", None)])
 def test_the_window_stays_ahead_of_a_job_whose_data_exceeds_the_cache(origin, instance, kind, profile):
     instance.profile = profile
@@ -54,7 +48,6 @@ def test_the_window_stays_ahead_of_a_job_whose_data_exceeds_the_cache(origin, in
     origin.reset()
     for done, index in enumerate(LarderSampler(range(len(names)), str(instance.mount), names.__getitem__)):
         wait_for("the next files to be fetched", lambda done=done: fetched(origin) >= min(done + 5, len(names)) * size)
-        wait_for("eviction", lambda: is_below_high_watermark(instance))
         bound = (done + 16) * size
         assert fetched(origin) <= bound or fetched_once(origin, instance, size) <= bound
         assert (instance.mount / names[index]).read_bytes() == files[names[index]]

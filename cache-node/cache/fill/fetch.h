@@ -195,6 +195,8 @@ void loads_end(struct cache_object *o, int status, const struct err *err);
 uint64_t loads_may_take(struct cache_object *o);
 /* Whether all who want the whole of @o are jobs: nobody is expected to read it soon. Under object.lock. */
 bool loads_are_of_jobs(const struct cache_object *o);
+/* Whether all loads of @o come from jobs or read orders. Under object.lock. */
+bool loads_may_wait_for_room(const struct cache_object *o);
 /* A fetch ended: lets loads that wait for the load window fetch, as far as it has room. Under no lock. */
 void loads_resume(struct cache *c);
 /* It takes @bytes. Under object.lock. */

@@ -51,6 +51,16 @@ bool loads_are_of_jobs(const struct cache_object *o)
 	return !list_empty(&o->loads);
 }
 
+bool loads_may_wait_for_room(const struct cache_object *o)
+{
+	list_for_each (l, &o->loads) {
+		const struct cache_load *load = LIST_ENTRY(l, struct load, link)->load;
+		if (load->guess && !load->certain)
+			return false;
+	}
+	return !list_empty(&o->loads);
+}
+
 uint64_t loads_may_take(struct cache_object *o)
 {
 	struct cache *c = o->cache;

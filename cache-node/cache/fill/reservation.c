@@ -106,17 +106,21 @@ static struct tier *find(struct cache_object *o, uint8_t kind, uint64_t bytes, s
 	return NULL;
 }
 
-/* Whether eviction is still making room in a quota that refused it. */
-static bool waits_for_quota(struct cache_object *o)
+/* Whether eviction is still making room in its quota. A job waits once it was refused, a read order before it fetches. */
+static bool waits_for_quota(struct cache_object *o, bool is_job)
 {
 	struct cache *c = o->cache;
 	struct reservation *b = &o->reservation;
-	if (!b->refused_ns || b->hopeless)
+	uint16_t share = atomic_load(&c->share_of[o->dataset]);
+	if ((is_job && !b->refused_ns) || b->hopeless)
 		return false;
-	if (share_over(&c->storage.shares, atomic_load(&c->share_of[o->dataset])) == SHARE_WITHIN) {
+	if (is_job ? share_over(&c->storage.shares, share) == SHARE_WITHIN
+		   : !share_is_high(&c->storage.shares, share)) {
 		b->refused_ns = 0;
 		return false;
 	}
+	if (!b->refused_ns)
+		b->refused_ns = clock_mono_ns();
 	b->hopeless = clock_mono_ns() - b->refused_ns >= FAILURES_NS;
 	evictor_wake(c);
 	return !b->hopeless;
@@ -146,10 +150,12 @@ bool reservation_take(struct cache_object *o)
 {
 	struct reservation *b = &o->reservation;
 	struct tier *crowded = NULL, *t = NULL;
-	bool large = !o->body && o->size > SEGMENT_BYTES;
-	if (waits_for_look(o) || (loads_are_of_jobs(o) && waits_for_quota(o)))
+	bool is_job = loads_are_of_jobs(o), may_wait = loads_may_wait_for_room(o);
+	/* A job can fetch a small object again. A read order cannot, because its reader may have passed by then. */
+	bool reserves = !o->body && (o->size > SEGMENT_BYTES || !is_job);
+	if (waits_for_look(o) || (may_wait && waits_for_quota(o, is_job)))
 		return false;
-	if (b->tier || b->hopeless || !(large || b->lacks) || !loads_are_of_jobs(o))
+	if (b->tier || b->hopeless || !(reserves || b->lacks) || !may_wait)
 		return true;
 	refit_shrunk_tiers(&o->cache->storage);
 	if (o->body)

@@ -4,6 +4,7 @@
  * Objects that are being filled cannot be evicted. Loads that together need more than a tier holds would fill it with halves, and
  * none would end. So a load of a large object waits until all of it has room, and that room is made meanwhile; one that found none
  * all the same, since others were faster, waits again. Who reads does not wait: what finds no room passes by.
+ * The loads of a read order reserve room whatever their size, and end at a write that finds none.
  *
  * Threads: the object's lock.
  */

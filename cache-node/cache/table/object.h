@@ -24,7 +24,7 @@ struct reservation {
 	bool alone;            /* ... while no other load ran on that tier */
 	uint32_t failures;     /* consecutive requests that freed nothing ... */
 	int64_t failing_ns;    /* ... since this time; CLOCK_MONOTONIC */
-	int64_t refused_ns;    /* when a quota refused a write; CLOCK_MONOTONIC; 0: it did not */
+	int64_t refused_ns;    /* since when it waits for a quota; CLOCK_MONOTONIC; 0: it does not */
 	bool hopeless;         /* the space cannot be freed */
 };
 
