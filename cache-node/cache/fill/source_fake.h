@@ -100,10 +100,11 @@ static inline void fake_bytes(const char *key, uint64_t offset, uint8_t *buf, si
 	while (len) {
 		uint64_t w = fake_word(k, offset / 8);
 		size_t skip = offset % 8, n = MIN(8 - skip, len);
-		if (n == sizeof w) /* a constant size compiles to one store */
-			memcpy(buf, &w, sizeof w);
-		else
-			memcpy(buf, (const uint8_t *)&w + skip, n);
+		memcpy(buf, (const uint8_t *)&w + skip, n);
+		for (; n + sizeof w <= len; n += sizeof w) { /* a constant size compiles to one store */
+			uint64_t next = fake_word(k, (offset + n) / 8);
+			memcpy(buf + n, &next, sizeof next);
+		}
 		buf += n;
 		offset += n;
 		len -= n;
