@@ -191,6 +191,24 @@ static void flush_with_appender_and_rewriter(void)
 		"a flush has not stored the log");
 }
 
+static void append_after_kill(void)
+{
+	store_set("f", "good", NULL, true);
+	struct volume_file *f = open_for_appending("f");
+
+	must(volume_truncate(f, NULL, 0, false));
+	volume_note_write(f, 0, 0, -EOWNERDEAD);
+	volume_note_write(f, 0, 4, append(f, "line"));
+	require(volume_sync_closed(f) == -EOWNERDEAD, "the close of a killed rewriter succeeds");
+	volume_close(f, true);
+	require(flush_ends() && is_stored("f", "good"), "a killed rewrite has replaced the object");
+}
+
+static void an_append_does_not_hide_the_kill_of_a_rewriter(void **state)
+{
+	run_some_schedules(append_after_kill, SCHEDULES / 5);
+}
+
 static void a_flush_stores_a_log_but_not_while_it_is_rewritten(void **state)
 {
 	run_some_schedules(flush_with_appender_and_rewriter, SCHEDULES / 5);
@@ -507,6 +525,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_lost_rename_is_reported),
 		cmocka_unit_test(a_flush_stores_no_fragment),
 		cmocka_unit_test(a_killed_writer_keeps_the_end_of_an_uploaded_log),
+		cmocka_unit_test(an_append_does_not_hide_the_kill_of_a_rewriter),
 		cmocka_unit_test(a_flush_stores_a_log_but_not_while_it_is_rewritten),
 		cmocka_unit_test(a_commit_file_is_no_log),
 		cmocka_unit_test(a_reserved_write_waits_for_a_private_directory),

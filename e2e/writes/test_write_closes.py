@@ -102,8 +102,10 @@ def test_a_killed_rewrite_keeps_the_stored_object(instance, origin, options):
         assert (root / str(n)).read_bytes() == stored, program
 
 
-@pytest.mark.parametrize("mode, kept", [("wb", b""), ("ab", GOOD)], ids=["rewrite", "append"])
-def test_a_writer_that_is_killed_in_a_blocked_write_loses_nothing(instance, origin, mode, kept):
+@pytest.mark.parametrize("mode, kept, blocked_seconds", [
+    pytest.param("wb", b"", 1, id="rewrite"), pytest.param("ab", GOOD, 1, id="append"), pytest.param("r+b", b"", 1, id="edit"),
+    pytest.param("wb", b"", 33, id="late", marks=pytest.mark.slow)])  # after 30 s, any signal ends the wait
+def test_a_writer_that_is_killed_in_a_blocked_write_loses_nothing(instance, origin, mode, kept, blocked_seconds):
     origin.put("f", GOOD)
     root, bucket = instance.start(writable(origin, extra="  cache: {quota: 16Mi}\n")).mount, origin.root / "bucket"
     origin.fault(match="PUT ", status=503)
@@ -113,12 +115,14 @@ def test_a_writer_that_is_killed_in_a_blocked_write_loses_nothing(instance, orig
         try:
             writer.stdout.readline()
             wait_for("a full staging area", lambda: instance.metric("larder_write_free_bytes"), holds=lambda free: free < 16384)
+            with pytest.raises(subprocess.TimeoutExpired):
+                writer.wait(blocked_seconds)
         finally:
             writer.kill()
     origin.heal()
     wait_for("the written data in the bucket", lambda: kept + b"half" in [
         path.read_bytes().rstrip(b"\0") for path in (bucket / "f", *bucket.glob(".f.conflict-*"))])
-    assert (bucket / "f").read_bytes().startswith(GOOD)
+    assert (bucket / "f").read_bytes().startswith(b"half" if mode == "r+b" else GOOD)
 
 
 def test_a_killed_writer_publishes_no_commit_file(instance, origin):

@@ -232,10 +232,12 @@ int rw_write(struct rw_request *r)
 		result = clear_setid(r, r->open->file);
 	if (!result)
 		result = rw_write_coherently(r, &w);
-	bool was_killed = result == -EINTR && r->signal_poll->is_fatal; /* so it cannot go on beyond a gap */
-
-	volume_note_write(r->open->file, w.offset == VOLUME_APPEND ? in->offset : w.offset, in->size,
-			  was_killed ? -EOWNERDEAD : result);
+	/* A killed writer cannot go on beyond a gap, so its kill counts as it would between two writes. */
+	if (result != -EINTR || !r->waiter.is_killed(r))
+		volume_note_write(r->open->file, w.offset == VOLUME_APPEND ? in->offset : w.offset, in->size,
+				  result);
+	else if (rw_extension_of(r->session, r->open)->rewrites)
+		volume_note_write(r->open->file, 0, 0, -EOWNERDEAD);
 	rw_reply_add(r, &(struct fuse_write_out){.size = in->size}, sizeof(struct fuse_write_out));
 	return result ? result : sync_if_asked(r, in);
 }

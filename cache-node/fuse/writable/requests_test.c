@@ -122,7 +122,8 @@ static bool is_emptied;
 static void *append_until_emptied(void *descriptor)
 {
 	for (unsigned i = 0; i < 2 * LINES && !is_emptied; i++)
-		require(send_write(descriptor, READER, 0, (struct slice){"+", 1}, false) == 0, "an append fails");
+		require(send_write(descriptor, READER, 0, (struct slice){"+", 1}, false) == 0,
+			"an append fails");
 	return NULL;
 }
 

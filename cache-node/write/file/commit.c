@@ -184,6 +184,8 @@ static int commit_writes(struct volume_file *f, enum commit_reason reason, NsReq
 		file_apply(f, FILE_COMMITTED);
 		return 0;
 	}
+	if (!r && q.synced && q.error)
+		f->has_unreported_kill = false;
 	if (!r && reply->reverted) {
 		note_reverted(f);
 		return q.error == EINTR || !q.error

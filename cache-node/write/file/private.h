@@ -92,7 +92,9 @@ struct volume_file {
 	atomic_int sync_result;         /* of the last sync, until the last writer closes */
 	atomic_int write_error;         /* the errno of a write that failed and was not made good */
 	_Atomic uint64_t failed_offset; /* of that write */
-	_Atomic int64_t flushed_ns;     /* the last flush for which its writes were committed */
+	atomic_bool
+		has_unreported_kill; /* no write clears write_error until a sync has sent it to the masters */
+	_Atomic int64_t flushed_ns;  /* the last flush for which its writes were committed */
 	atomic_bool closed; /* its last writer has closed it, rather than vanished with the machine */
 
 	atomic_bool shared;   /* its lease is taken at the first write, and handed over on request */
