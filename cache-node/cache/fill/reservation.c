@@ -112,7 +112,7 @@ static bool waits_for_quota(struct cache_object *o, bool is_job)
 	struct cache *c = o->cache;
 	struct reservation *b = &o->reservation;
 	uint16_t share = atomic_load(&c->share_of[o->dataset]);
-	if ((is_job && !b->refused_ns) || b->hopeless)
+	if (b->hopeless || (is_job ? !b->refused_ns : b->tier || o->body))
 		return false;
 	if (is_job ? share_over(&c->storage.shares, share) == SHARE_WITHIN
 		   : !share_is_high(&c->storage.shares, share)) {
@@ -157,14 +157,15 @@ bool reservation_take(struct cache_object *o)
 		return false;
 	if (b->tier || b->hopeless || !(reserves || b->lacks) || !may_wait)
 		return true;
-	refit_shrunk_tiers(&o->cache->storage);
+	if (is_job)
+		refit_shrunk_tiers(&o->cache->storage);
 	if (o->body)
 		return take_rest(o);
 	uint64_t bytes = storage_object_bytes(&o->cache->storage, o->size);
 	const uint8_t *kinds = object_tier_kinds(o);
 	for (size_t i = 0; kinds[i] && !t; i++)
 		t = find(o, kinds[i], bytes, &crowded);
-	if (!t)
+	if (!t && (is_job || !crowded)) /* like a read, a read order evicts from the preferred tiers */
 		t = find(o, 0, bytes, &crowded);
 	if (t)
 		settle(o, t, bytes);

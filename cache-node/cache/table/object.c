@@ -386,7 +386,8 @@ bool object_reserve(struct cache_object *o, struct body_spec *ret, struct tier *
 	if (has_files || tier >= c->storage.tier_count || !share_fits(&c->storage.shares, spec.share, bytes))
 		return false;
 	struct tier *t = &c->storage.tiers[tier];
-	if (!tier_takes(t, o, CACHE_TIER_DISK, true) || atomic_load(&t->without_packs) ||
+	bool is_reserved = atomic_load(&o->reservation.tier) == tier + 1;
+	if (!tier_takes(t, o, CACHE_TIER_DISK, !is_reserved) || atomic_load(&t->without_packs) ||
 	    tier_take(t, spec.share, bytes) != 0)
 		return false;
 	tier_trust(t, spec.boot);
