@@ -16,12 +16,13 @@
 #include "common/base/fd.h"
 #include "common/base/log.h"
 
-#define READY_NS      (30 * NS_PER_S)
-#define EXPLAIN_NS    (5 * NS_PER_S)
-#define STOP_MS       10000
-#define PING_NS       (500 * NS_PER_MS)
-#define READY_POLL_MS 2
-#define ANSWER_S      1 /* for a program to take or answer a request */
+#define READY_NS          (30 * NS_PER_S)
+#define EXPLAIN_NS        (5 * NS_PER_S)
+#define STOP_MS           10000
+#define PING_NS           (500 * NS_PER_MS)
+#define READY_POLL_MS     2
+#define READY_POLL_MAX_MS 50
+#define ANSWER_S          1 /* for a program to take or answer a request */
 
 /* ---- command lines ---- */
 
@@ -145,8 +146,9 @@ int up_wait(struct up *u, size_t which, bool (*is)(struct up *u, size_t which), 
 {
 	int64_t deadline = clock_mono_ns() + READY_NS, explain_ns = clock_mono_ns() + EXPLAIN_NS;
 
-	while (!is(u, which)) {
-		int r = up_turn(u, READY_POLL_MS, err);
+	/* On a busy machine, frequent polls would take CPU time from the program that is starting. */
+	for (int polls = 0; !is(u, which); polls++) {
+		int r = up_turn(u, MIN(READY_POLL_MS + polls, READY_POLL_MAX_MS), err);
 		if (r)
 			return r;
 		if (clock_mono_ns() > explain_ns) {
