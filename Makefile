@@ -37,7 +37,8 @@ ifneq ($(filter-out $(PLAIN),$(or $(MAKECMDGOALS),build)),)
 endif
 
 CPPFLAGS += -D_GNU_SOURCE -I. -isystem $(B)/gen
-CFLAGS ?= -O2 -g
+# -g1 is enough for backtraces and profiles, and compiles a fifth faster than -g. The machine code is the same.
+CFLAGS ?= -O2 -g1
 BASE_CFLAGS = -std=c17 -pthread -fPIE -fno-common -ffile-prefix-map=$(CURDIR)=. $(HARDEN_CC)
 # Developers export WERROR=1. For everyone else, a new compiler's warning must not stop the build.
 WERROR ?= $(filter true,$(CI))

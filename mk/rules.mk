@@ -11,10 +11,11 @@ $(B)/flags: FORCE
 	@echo '$(subst ','\'',$(FLAGS_NOW))' | cmp -s - $@ || echo '$(subst ','\'',$(FLAGS_NOW))' >$@
 FORCE:
 
+# Optimizing a test's own code fully takes longer than it saves.
 $(B)/%_test.o: %_test.c $(B)/flags | $(PB_HEADERS)
 	@mkdir -p $(@D)
 	$(call say,CC,$<)
-	$(Q)$(CC) $(CPPFLAGS) $(PKG_CFLAGS) $(CFLAGS) $(BASE_CFLAGS) $(TEST_WARNINGS) -MD -MP -c -o $@ $<
+	$(Q)$(CC) $(CPPFLAGS) $(PKG_CFLAGS) $(CFLAGS:-O2=-O1) $(BASE_CFLAGS) $(TEST_WARNINGS) -MD -MP -c -o $@ $<
 
 $(B)/%.o: %.c $(B)/flags | $(PB_HEADERS)
 	@mkdir -p $(@D)
