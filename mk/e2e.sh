@@ -10,8 +10,9 @@ if [ "$(id -u)" != 0 ] && sudo -n true 2>/dev/null; then
 fi
 status=0
 report=$build/${LARDER_PART:-e2e}.xml # several may run at once
+# Python caches bytecode, except under sudo, which would leave files that belong to root.
 # shellcheck disable=SC2086 # two words
-$as_root env LARDER_BUILD="$PWD/$build" PYTHONDONTWRITEBYTECODE=1 "$build/venv/bin/python" -m pytest -p no:cacheprovider -q \
+$as_root env LARDER_BUILD="$PWD/$build" PYTHONDONTWRITEBYTECODE="${as_root:+1}" "$build/venv/bin/python" -m pytest -p no:cacheprovider -q \
 	--junit-xml="$report" "$@" || status=$?
 python3 - "$report" <<'END'
 import collections

@@ -5,19 +5,27 @@ set -eu
 name=${2:-venv}
 requirements=${3:-e2e/requirements.txt}
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/larder
-venv=$cache/$name-$(python3 -c 'import platform; print(platform.python_version())')
+# Debian's Python is preferred if it has python3-venv, because it is optimized. One from pyenv usually is not.
+python=python3
+if [ -d /usr/share/python-wheels ]; then
+	python=/usr/bin/python3
+fi
+venv=$cache/$name-$("$python" -c 'import platform; print(platform.python_version())')
+
+# uv is much faster, if the requirements list it. It fails where only pip is configured for a mirror.
+install_with_uv() {
+	uv=$(grep '^uv==' "$requirements") &&
+		"$venv/bin/pip" -q install --disable-pip-version-check "$uv" &&
+		"$venv/bin/uv" -q pip install --python "$venv/bin/python" -r "$requirements"
+}
+
 mkdir -p "$1" "$cache"
 exec 9>"$venv.lock"
 flock 9
 if ! cmp -s "$requirements" "$venv/requirements.txt"; then
 	echo "larder: installing $requirements into $venv"
-	[ -x "$venv/bin/pip" ] || python3 -m venv "$venv"
-	if uv=$(grep '^uv==' "$requirements"); then # for large sets of packages, on which pip backtracks for a long time
-		"$venv/bin/pip" -q install --disable-pip-version-check "$uv"
-		"$venv/bin/uv" -q pip install --python "$venv/bin/python" -r "$requirements"
-	else
-		"$venv/bin/pip" -q install --disable-pip-version-check -r "$requirements"
-	fi
+	[ -x "$venv/bin/pip" ] || "$python" -m venv "$venv"
+	install_with_uv || "$venv/bin/pip" -q install --disable-pip-version-check -r "$requirements"
 	cp "$requirements" "$venv/requirements.txt"
 fi
 if [ "$(readlink "$1/$name")" != "$venv" ]; then

@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import subprocess
 import sys
 import time
 
@@ -14,6 +15,12 @@ FAKETIME = f"LD_PRELOAD={next(pathlib.Path('/usr/lib').glob('*/faketime/libfaket
 
 def build_dir():
     return pathlib.Path(os.environ.get("LARDER_BUILD", ROOT / "build"))
+
+
+def openssl(folder, *words, before=()):
+    """Runs openssl in @folder. It does not parse the system's CA bundle, which takes longer than signing a certificate."""
+    subprocess.run([*before, "openssl", *words], cwd=folder, check=True, capture_output=True,
+                   env=os.environ | {"SSL_CERT_FILE": os.devnull})
 
 
 def ago(seconds):
@@ -31,5 +38,5 @@ def wait_for(what, condition, timeout=30.0, holds=bool):
             return value
         now = time.monotonic()
         assert now < started + timeout, f"waited {timeout} s for {what}; last seen: {value!r}"
-        # A condition that starts a program would keep a CPU busy, so long waits poll costly conditions less often.
-        time.sleep(max(0.01, min(3 * (now - polled), (now - started) / 10, 0.25)))
+        # Polling takes CPU time from the tests that run beside this one, so long waits and costly conditions poll less often.
+        time.sleep(max(0.01, min(max(8 * (now - polled), 0.05), (now - started) / 5, 0.5)))

@@ -4,6 +4,7 @@ Each store is a hook for FakeStore with the bucket, container, directory or repo
 """
 
 import base64
+import functools
 import hashlib
 import json
 import time
@@ -16,7 +17,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 
-from fake_store import FakeStore, Request, etag
+from fake_store import FakeStore, Request, digest, etag
 
 PAGE = 5
 
@@ -47,7 +48,7 @@ def is_prefix(r: Request, key: str) -> bool:
 
 def gcs_resource(key: str, data: bytes) -> dict[str, str]:
     return {"name": key, "size": str(len(data)), "generation": str(zlib.crc32(data) + 1),
-            "md5Hash": base64.b64encode(hashlib.md5(data).digest()).decode(), "updated": "2024-01-02T03:04:05.678Z"}
+            "md5Hash": base64.b64encode(digest("md5", data)).decode(), "updated": "2024-01-02T03:04:05.678Z"}
 
 
 def gcs(r: Request) -> bool:
@@ -113,7 +114,7 @@ def hdfs(r: Request) -> bool:
 def hub(r: Request, cdn: str = "") -> bool:
     """Files over 1,000 bytes are in LFS, and come from @cdn."""
     objects, path = r.server.objects, path_of(r)
-    ids = {k: hashlib.new("sha256" if len(data) > 1000 else "sha1", data).hexdigest() for k, data in objects.items()}
+    ids = {k: digest("sha256" if len(data) > 1000 else "sha1", data).hex() for k, data in objects.items()}
     commit = hashlib.sha1(repr(ids).encode()).hexdigest()
     if path == "/api/models/org/bucket/revision/main":
         return answer(r, {"sha": commit, "createdAt": "2022-03-02T23:29:05.000Z"})
@@ -168,12 +169,15 @@ class TokenService(FakeStore):
 
     def __init__(self) -> None:
         super().__init__({}, self.respond)
-        self.key = rsa.generate_private_key(65537, 2048)
         self.life = 3600
         self.scopes: set[str] = set()
         self.expiry: dict[str, float] = {}
         self.env = {"LARDER_GOOGLE_AUTH_ENDPOINT": self.url, "GCE_METADATA_HOST": self.url.removeprefix("http://"),
                     "AZURE_AUTHORITY_HOST": self.url, "AZURE_POD_IDENTITY_AUTHORITY_HOST": self.url}
+
+    @functools.cached_property
+    def key(self) -> rsa.RSAPrivateKey:
+        return rsa.generate_private_key(65537, 2048)
 
     def key_json(self) -> str:
         pem = self.key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())

@@ -1,5 +1,6 @@
 """A scriptable S3 and web server on loopback, for behaviour of services that cannot run here."""
 
+import functools
 import hashlib
 import http.server
 import json
@@ -11,8 +12,14 @@ from collections.abc import Callable
 from typing import Any
 
 
+@functools.lru_cache(maxsize=1024)
+def digest(algorithm: str, data: bytes) -> bytes:
+    """Cached, because each ranged request needs the digest of its whole object."""
+    return hashlib.new(algorithm, data).digest()
+
+
 def etag(data: bytes) -> str:
-    return f'"{hashlib.md5(data).hexdigest()}"'
+    return f'"{digest("md5", bytes(data)).hex()}"'
 
 
 class Request(http.server.BaseHTTPRequestHandler):
@@ -111,7 +118,7 @@ class FakeStore(http.server.ThreadingHTTPServer):
         self.url = f"{'https' if tls else 'http'}://{address[0]}:{self.server_port}"
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
-        threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
+        threading.Thread(target=self.serve_forever, args=(0.1,), daemon=True).start()
 
     def handle_error(self, request: Any, client_address: Any) -> None:
         if not isinstance(sys.exc_info()[1], OSError):  # clients may hang up
@@ -120,3 +127,4 @@ class FakeStore(http.server.ThreadingHTTPServer):
     def __exit__(self, *_: object) -> None:
         self.shutdown()
         self.server_close()
+        digest.cache_clear()

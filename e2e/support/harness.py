@@ -56,7 +56,10 @@ def sha256(path):
 
 
 def random_bytes(size, seed):
-    return hashlib.shake_128(str(seed).encode()).digest(size)  # faster than random.randbytes()
+    """An AES key stream, which is ten times faster than a hash or random.randbytes()."""
+    from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes  # the benchmarks import this module without it
+    key = hashlib.shake_128(str(seed).encode()).digest(16)
+    return Cipher(algorithms.AES(key), modes.CTR(bytes(16))).encryptor().update(bytes(size))
 
 
 class Origin:
@@ -265,8 +268,17 @@ class Instance:
         self.up_process.send_signal(signal.SIGINT)
         return self.up_process.wait(timeout)
 
+    def is_own_child(self):
+        """Whether the process that start() made runs the instance."""
+        with contextlib.suppress(OSError, ValueError):
+            return self.up_process and self.up_process.poll() is None and int((self.run / "up.pid").read_text()) == self.up_process.pid
+        return False
+
     def end(self):
-        if self.run.exists():
+        if self.is_own_child():
+            self.up_process.send_signal(signal.SIGUSR1)  # as `larder down --force` does, without starting it
+            self.up_process.wait(60)
+        elif self.run.exists():
             subprocess.run([build_dir() / "bin/larder", "down", self.name, "--force"], capture_output=True, timeout=60,
                            check=False)
         if self.up_process and self.up_process.poll() is None:
@@ -279,13 +291,12 @@ class Instance:
 def pids_of(instance):
     """{pid: its words} of all processes of an instance."""
     found = {}
-    for entry in pathlib.Path("/proc").iterdir():
-        if entry.name.isdigit():
-            with contextlib.suppress(OSError):
-                words = (entry / "cmdline").read_bytes().decode(errors="replace").split("\0")
-                # A path of the instance as a whole word's part; not this test's own process.
-                if int(entry.name) != os.getpid() and any(f"/{instance.name}/" in w or w == instance.name for w in words):
-                    found[int(entry.name)] = " ".join(words)
+    for pid in filter(str.isdigit, os.listdir("/proc")):
+        with contextlib.suppress(OSError), open(f"/proc/{pid}/cmdline", "rb", buffering=0) as file:
+            line = file.read().decode(errors="replace")
+            # A path of the instance as a whole word's part; not this test's own process.
+            if (f"/{instance.name}/" in line or f"\0{instance.name}\0" in line) and int(pid) != os.getpid():
+                found[int(pid)] = line.replace("\0", " ")
     return found
 
 

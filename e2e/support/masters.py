@@ -8,7 +8,7 @@ import re
 import signal
 import subprocess
 
-from basics import build_dir, free_port, wait_for
+from basics import build_dir, free_port, openssl, wait_for
 
 DOMAIN = "larder.example"
 
@@ -24,7 +24,7 @@ class Authority:
                       "-subj", "/CN=authority", "-keyout", "ca.key", "-out", "ca.crt")
 
     def _openssl(self, *words):
-        subprocess.run([*self.before, "openssl", *words], cwd=self.folder, check=True, capture_output=True)
+        openssl(self.folder, *words, before=self.before)
 
     def words(self, number):
         """What master @number is told about the authority."""

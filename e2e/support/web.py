@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 
+from basics import openssl
 from harness import free_port, wait_for
 
 CONF = """
@@ -60,10 +61,6 @@ def nginx():
 
 
 KEY = ["ec", "-pkeyopt", "ec_paramgen_curve:P-256"]  # an RSA key takes up to a second to make
-
-
-def openssl(folder, *words):
-    subprocess.run(["openssl", *words], cwd=folder, check=True, capture_output=True)
 
 
 def make_certificates(folder, names="IP:127.0.0.1,DNS:localhost"):
