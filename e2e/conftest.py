@@ -25,13 +25,13 @@ def why_not():
     return None
 
 
-def mark_slow(items):
-    """Applies slow.txt."""
-    rules = [line for line in (ROOT / "e2e/slow.txt").read_text().splitlines() if line and not line.startswith("#")]
+def mark_listed(items, marker):
+    """Applies slow.txt or long.txt."""
+    rules = [line for line in (ROOT / f"e2e/{marker}.txt").read_text().splitlines() if line and not line.startswith("#")]
     for item in items:
         matching = [rule for rule in rules if item.nodeid.startswith("e2e/" + rule.removeprefix("!"))]
         if matching and not matching[-1].startswith("!"):
-            item.add_marker(pytest.mark.slow)
+            item.add_marker(marker)
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -45,7 +45,11 @@ def pytest_collection():
 
 @pytest.hookimpl(tryfirst=True)  # before -m selects
 def pytest_collection_modifyitems(items):
-    mark_slow(items)
+    mark_listed(items, "slow")
+    mark_listed(items, "long")
+    for item in items:
+        if "released" in item.fixturenames:
+            item.add_marker("long")
     items[:] = [item for item in items if not any(mark.args[0] in WITHOUT for mark in item.iter_markers("needs"))]
     reason = why_not()
     if reason and os.environ.get("CI") == "true":

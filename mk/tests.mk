@@ -1,10 +1,10 @@
 # The test commands and their parts: docs/testing.md. Each part is a target that can run alone.
-TEST_QUICK += check sim-quick e2e-quick
-TEST_CI += check-asan tidy cluster-smoke
-TEST_ALL += check-asan tidy check-tsan check-clang coverage planted-asan sim mutants write-mutants referee branches e2e-slow e2e-mixed e2e-cluster
+TEST_QUICK += test-setup check sim-quick e2e-quick
+TEST_CI += e2e-long check-asan tidy cluster-smoke
+TEST_ALL += e2e-long check-asan tidy check-tsan check-clang coverage planted-asan sim mutants write-mutants referee branches e2e-slow e2e-mixed e2e-cluster
 
 .PHONY: test ci ci-checks test-all checkable check check-asan check-tsan check-clang planted-asan sim-quick e2e e2e-quick e2e-slow e2e-mixed \
-	e2e-cluster tidy tidy-changed
+	e2e-long e2e-cluster tidy tidy-changed
 
 test:
 	@sh mk/deps.sh $(BUILD_PACKAGES) $(RUN_PACKAGES) $(TEST_PACKAGES)
@@ -22,9 +22,11 @@ THREADED := common/frame/% common/kube/% common/rpc/% common/http/% common/sourc
 CHECKED := $(if $(filter thread,$(SANITIZE)),$(filter-out %/ring_test,$(filter $(THREADED:%=$(B)/%),$(TESTS))),$(TESTS))
 REPLAYED := $(if $(filter thread,$(SANITIZE)),,$(FUZZ_REPLAYS))
 checkable: build $(CHECKED) $(REPLAYED)
+# The long programs start first, so that none runs alone at the end.
+LONG_TESTS := $(addprefix $(B)/,cache-node/write/% metadata/node/% metadata/master/% metadata/ca/% common/source/s3/% common/manifest/%)
 check:
 	@$(MAKE) $(PARALLEL) checkable
-	@sh mk/run-tests.sh $(B) $(CHECKED) -- $(REPLAYED)
+	@sh mk/run-tests.sh $(B) $(filter $(LONG_TESTS),$(CHECKED)) $(filter-out $(LONG_TESTS),$(CHECKED)) -- $(REPLAYED)
 check-asan planted-asan: %-asan:
 	@$(MAKE) $(PARALLEL) $* B=$(B)/asan SANITIZE=address
 check-tsan:
@@ -35,11 +37,22 @@ check-clang:
 sim-quick: $(SIM_PROGRAM)
 	@sh mk/sim.sh $(SIM_PROGRAM) 10 $(SEED) $(PROFILE)
 
+# One target, so that the Python set-up runs beside the compiler.
+.PHONY: test-setup e2e-venv e2e-bytecode
+test-setup: e2e-bytecode checkable $(SIM_PROGRAM)
+e2e-venv:
+	@sh mk/venv.sh $(B)
+# Otherwise each pytest worker compiles all modules. The real run reports any error.
+e2e-bytecode: e2e-venv build
+	@LARDER_BUILD=$(abspath $(B)) PYTHONDONTWRITEBYTECODE= $(B)/venv/bin/python -m pytest -p no:cacheprovider --collect-only >/dev/null 2>&1 || true
+
 # Most end-to-end tests wait more than they compute, so more of them run at once than there are CPUs.
 E2E_JOBS ?= 6
 ARGS ?=
 e2e-quick: build $(B)/common/source/write/write_test
-	@sh mk/e2e.sh $(B) -n $(E2E_JOBS) --dist worksteal -m 'not (slow or cluster or heavy)' $(ARGS)
+	@sh mk/e2e.sh $(B) -n $(E2E_JOBS) --dist worksteal -m 'not (slow or cluster or heavy or long)' $(ARGS)
+e2e-long: build
+	@LARDER_PART=long sh mk/e2e.sh $(B) -n $(E2E_JOBS) --dist worksteal -m 'long and not (slow or cluster or heavy)' $(ARGS)
 e2e-slow: build $(LIVE_TOOLS)
 	@sh mk/e2e.sh $(B) -m 'slow and not (cluster or heavy)' --ignore=e2e/cache/test_mixed_load.py $(ARGS)
 e2e-mixed: build
