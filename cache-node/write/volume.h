@@ -267,7 +267,7 @@ uint64_t volume_file_version(struct volume_file *f);
 /* How often this node has learned, since it opened the file, of content that it has not written itself. */
 uint64_t volume_file_remote_changes(struct volume_file *f);
 
-/* Whether the store has an object with data for it, or it is a new commit file. */
+/* Whether a stored or closed version of it has data, or it is a new commit file. */
 bool volume_file_expects_data(struct volume_file *f);
 /* Whether it expects data and is empty now. */
 bool volume_file_awaits_content(struct volume_file *f);

@@ -125,6 +125,20 @@ def test_a_writer_that_is_killed_in_a_blocked_write_loses_nothing(instance, orig
     assert (bucket / "f").read_bytes().startswith(b"half" if mode == "r+b" else GOOD)
 
 
+@pytest.mark.parametrize("empty", ["f = open('f', 'wb', 0)", "f = open('f', 'r+b', 0); f.truncate(0)"], ids=["open", "ftruncate"])
+def test_a_killed_rewrite_keeps_a_version_that_is_not_uploaded_yet(instance, origin, empty):
+    root = instance.start(writable(origin)).mount
+    origin.fault(match="PUT ", status=503)
+    (root / "f").write_bytes(GOOD)
+    program = f"import os; {empty}; f.write(b'half'); os.kill(os.getpid(), 9)"
+    assert subprocess.run([sys.executable, "-Sc", program], cwd=root).returncode == -9
+    assert (root / "f").read_bytes() == GOOD
+    origin.heal()
+    assert "conflict" in instance.cli("flush", "data", check=1).stderr
+    assert (origin.root / "bucket/f").read_bytes() == GOOD
+    assert [path.read_bytes() for path in root.glob(".f.conflict-*")] == [b"half"]
+
+
 def test_a_killed_writer_publishes_no_commit_file(instance, origin):
     root = instance.start(writable(origin, "WriteThrough")).mount
     for name, mode in ("latest", "ab"), (".metadata", "xb"), ("_SUCCESS", "wb"):

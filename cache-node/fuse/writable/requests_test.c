@@ -115,6 +115,57 @@ static void rewrite_checkpoint(void)
 	require_synced("model", written);
 }
 
+static void write_model(struct kernel *k, const char *text)
+{
+	const struct descriptor d = must_open(k, CHILD, "model", O_WRONLY | O_CREAT | O_TRUNC);
+
+	require(sys_write(&d, CHILD, 0, text) == 0 && sys_close(&d, CHILD) == 0, "cannot write \"%s\"", text);
+}
+
+static struct descriptor begin_rewrite(struct kernel *k)
+{
+	k->hides_threads = false;
+	const struct descriptor d = must_open(k, WRITER, "model", O_WRONLY | O_TRUNC);
+
+	require(sys_write(&d, WRITER, 0, "half") == 0, "a write fails");
+	return d;
+}
+
+static void kill_writer(const struct descriptor *d)
+{
+	killed_process = WRITER / THREADS_PER_PROCESS;
+	(void)sys_close(d, WRITER);
+}
+
+static void kill_rewriter_before_upload(void)
+{
+	mount_nodes();
+	write_model(&kernels[0], GOOD);
+	const struct descriptor d = begin_rewrite(&kernels[below(NODES)]);
+
+	kill_writer(&d);
+	fiber_sleep(60 * NS_PER_S);
+	require_synced("model", GOOD);
+	require_good_object(NULL);
+}
+
+/* Another handle's close has committed everything, so the kill finds nothing to undo. */
+static void rewrite_after_kill(void)
+{
+	struct kernel *k = &kernels[0];
+
+	store_set("model", GOOD, NULL, true);
+	mount_nodes();
+	const struct descriptor d = begin_rewrite(k);
+	const struct descriptor log = must_open(k, READER, "model", O_WRONLY | O_APPEND);
+
+	require(sys_write(&log, READER, 4, "++") == 0 && sys_close_copy(&log, READER) == 0,
+		"an append fails");
+	kill_writer(&d);
+	write_model(k, "better");
+	require_synced("model", "better");
+}
+
 /* ---- an append lands while another handle empties the file ---- */
 
 static bool is_emptied;
@@ -146,8 +197,7 @@ static void empty_beside_appender(void)
 	is_emptied = true;
 	for (size_t i = 0; i < LENGTH(appenders); i++)
 		fiber_join(appenders[i]);
-	killed_process = WRITER / THREADS_PER_PROCESS;
-	(void)sys_close(&d, WRITER);
+	kill_writer(&d);
 	(void)sys_close(&log, READER);
 	fiber_sleep(60 * NS_PER_S);
 	require_synced("model", GOOD);
@@ -261,6 +311,16 @@ static void only_its_writer_publishes_a_rewrite(void **state)
 	run_some_schedules(rewrite_checkpoint, SCHEDULES);
 }
 
+static void a_killed_rewrite_keeps_a_pending_version(void **state)
+{
+	run_some_schedules(kill_rewriter_before_upload, SCHEDULES / 2);
+}
+
+static void a_kill_does_not_fail_the_next_rewrite(void **state)
+{
+	run_some_schedules(rewrite_after_kill, SCHEDULES / 2);
+}
+
 static void an_append_does_not_hide_a_rewrite(void **state)
 {
 	run_some_schedules(empty_beside_appender, SCHEDULES);
@@ -285,6 +345,8 @@ int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(only_its_writer_publishes_a_rewrite),
+		cmocka_unit_test(a_killed_rewrite_keeps_a_pending_version),
+		cmocka_unit_test(a_kill_does_not_fail_the_next_rewrite),
 		cmocka_unit_test(an_append_does_not_hide_a_rewrite),
 		cmocka_unit_test(appends_stay_whole),
 		cmocka_unit_test(waiting_writers_hold_up_nobody),

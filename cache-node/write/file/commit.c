@@ -184,8 +184,6 @@ static int commit_writes(struct volume_file *f, enum commit_reason reason, NsReq
 		file_apply(f, FILE_COMMITTED);
 		return 0;
 	}
-	if (!r && q.synced && q.error)
-		f->has_unreported_kill = false;
 	if (!r && reply->reverted) {
 		note_reverted(f);
 		return q.error == EINTR || !q.error
@@ -313,9 +311,12 @@ static int sync_locked(struct volume_file *f, enum commit_reason reason, bool ha
 {
 	char path[NS_PATH_MAX + 1] = "";
 	NsRequest progress = {NS_REQUEST(PROGRESS), .inode = f->id, .path = path};
+	bool reports_error = f->write_error && reason >= COMMIT_SYNC;
 	bool undone;
 
 	int r = commit_for_sync(f, reason, hands_over, &progress);
+	if (!r && reports_error)
+		f->has_unreported_kill = false;
 	if (r || !progress.time_ns)
 		return r;
 	f->awaited_uploads++;
