@@ -22,6 +22,7 @@ mkdir -p "$dist" "$root/etc/larder"
 cp -a "$build/portable" "$work/$name"
 rm -r "$work/$name/bench" "$work/$name"/lib/larder/*/larder-origin
 cp -R examples "$work/$name/share/doc/larder/"
+find "$work/$name" -name __pycache__ -prune -exec rm -r {} +
 ln -s ../libexec/larder/larder-master "$work/$name/bin/larder-master"
 archive --file "$dist/$name.tar.gz" --directory "$work" "$name"
 
@@ -52,7 +53,7 @@ mkdir "$sources"
 if [ -e .git ]; then
 	git ls-files -z
 else
-	find . \( -samefile "$build" -o -samefile "$dist/.." -a ! -name . \) -prune -o ! -type d -printf '%P\0' | sort -z
+	find . \( -name __pycache__ -o -samefile "$build" -o -samefile "$dist/.." -a ! -name . \) -prune -o ! -type d -printf '%P\0' | sort -z
 fi | xargs -0 cp --parents --no-dereference --preserve=mode --target-directory "$sources"
 # Programs that are built from the archive print its commit, as they do after `git archive`.
 [ ! -e .git ] || sed -i "s/[$]Format:%H[$]/$(git rev-parse HEAD)/" "$sources/mk/commit.sh"
