@@ -23,7 +23,7 @@ CHECKED := $(if $(filter thread,$(SANITIZE)),$(filter-out %/ring_test,$(filter $
 REPLAYED := $(if $(filter thread,$(SANITIZE)),,$(FUZZ_REPLAYS))
 checkable: build $(CHECKED) $(REPLAYED)
 # The long programs start first, so that none runs alone at the end.
-LONG_TESTS := $(addprefix $(B)/,cache-node/write/% metadata/node/% metadata/master/% metadata/ca/% common/source/s3/% common/manifest/%)
+LONG_TESTS := $(addprefix $(B)/,cache-node/write/% metadata/% common/source/s3/% common/manifest/%)
 check:
 	@$(MAKE) $(PARALLEL) checkable
 	@sh mk/run-tests.sh $(B) $(filter $(LONG_TESTS),$(CHECKED)) $(filter-out $(LONG_TESTS),$(CHECKED)) -- $(REPLAYED)
@@ -47,12 +47,13 @@ e2e-bytecode: e2e-venv build
 	@LARDER_BUILD=$(abspath $(B)) PYTHONDONTWRITEBYTECODE= $(B)/venv/bin/python -m pytest -p no:cacheprovider --collect-only >/dev/null 2>&1 || true
 
 # Most end-to-end tests wait more than they compute, so more of them run at once than there are CPUs.
-E2E_JOBS ?= 6
+E2E_JOBS ?= 7
 ARGS ?=
 e2e-quick: build $(B)/common/source/write/write_test
 	@sh mk/e2e.sh $(B) -n $(E2E_JOBS) --dist worksteal -m 'not (slow or cluster or heavy or long)' $(ARGS)
+# These compute more, and start several nodes each.
 e2e-long: build
-	@LARDER_PART=long sh mk/e2e.sh $(B) -n $(E2E_JOBS) --dist worksteal -m 'long and not (slow or cluster or heavy)' $(ARGS)
+	@LARDER_PART=long sh mk/e2e.sh $(B) -n 4 --dist worksteal -m 'long and not (slow or cluster or heavy)' $(ARGS)
 e2e-slow: build $(LIVE_TOOLS)
 	@sh mk/e2e.sh $(B) -m 'slow and not (cluster or heavy)' --ignore=e2e/cache/test_mixed_load.py $(ARGS)
 e2e-mixed: build
