@@ -267,9 +267,9 @@ uint64_t volume_file_version(struct volume_file *f);
 /* How often this node has learned, since it opened the file, of content that it has not written itself. */
 uint64_t volume_file_remote_changes(struct volume_file *f);
 
-/* Whether a stored or closed version of it has data, or it is a new commit file. */
-bool volume_file_expects_data(struct volume_file *f);
-/* Whether it expects data and is empty now. */
+/* Once it has been emptied: whether a stored or closed version has data, or it is a new commit file. */
+bool volume_file_can_undo_rewrite(struct volume_file *f);
+/* Whether it is empty now, and the store has an object with data for it or it is a new commit file. */
 bool volume_file_awaits_content(struct volume_file *f);
 /* It has been opened for appending, and not to write it anew. */
 void volume_file_note_appender(struct volume_file *f);
@@ -314,7 +314,7 @@ MUST_CHECK int volume_seek(struct volume_file *f, uint64_t *offset, bool to_data
 MUST_CHECK int volume_concat(struct volume_file *f, NsInode **parts, size_t count);
 
 /* Notes the result of a program's write. Until one that failed is repeated, the file is not stored under its name.
- * -EOWNERDEAD says that the writer was killed. */
+ * -EOWNERDEAD says that the writer was killed, and holds until the next sync. */
 void volume_note_write(struct volume_file *f, uint64_t offset, uint32_t len, int result);
 
 /* Makes all writes durable as the dataset's mode promises, and visible on all nodes. If the store refuses a write-through, or an

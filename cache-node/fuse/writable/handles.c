@@ -269,7 +269,7 @@ static int add_handle(struct rw_request *r, uint64_t nodeid, struct volume_file 
 	struct rw_session *s = r->session;
 	uint64_t version = file ? volume_file_version(file) : 0;
 	/* The size says nothing here: another handle may have appended since the truncation. */
-	bool rewrites = write && open_flags & O_TRUNC && volume_file_expects_data(file);
+	bool rewrites = write && open_flags & O_TRUNC && volume_file_can_undo_rewrite(file);
 	bool replaces = rewrites || (write && volume_file_awaits_content(file));
 	bool flushes = wants_flush(s, file, write);
 	bool served = file && !r->backing.id;

@@ -161,7 +161,7 @@ static int set_size(struct rw_request *r, const struct fuse_setattr_in *in)
 	result = by && volume_lock_is_lost(file, by->lock_handle)
 			 ? -EIO
 			 : volume_truncate(file, &r->slot->once, in->size, false);
-	if (by && !result && !in->size && volume_file_expects_data(file))
+	if (by && !result && !in->size && volume_file_can_undo_rewrite(file))
 		rw_handle_note_rewrite(r->session, by);
 	if (may_rewrite)
 		volume_file_count_rewriter(file, -1);

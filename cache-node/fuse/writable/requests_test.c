@@ -149,6 +149,22 @@ static void kill_rewriter_before_upload(void)
 	require_good_object(NULL);
 }
 
+static void kill_rewriter_after_sync(void)
+{
+	mount_nodes();
+	write_model(&kernels[0], GOOD);
+	const struct descriptor d = begin_rewrite(&kernels[0]);
+	struct call sync = {ARG(fuse_fsync_in, .fh = d.handle.fh)};
+	struct call empty = {ARG(fuse_setattr_in, .valid = FATTR_SIZE | FATTR_FH, .fh = d.handle.fh)};
+	bool is_pending = !object_at("model");
+
+	require(send_call(d.kernel, WRITER, FUSE_FSYNC, d.nodeid, &sync) == 0 &&
+			send_call(d.kernel, WRITER, FUSE_SETATTR, d.nodeid, &empty) == 0,
+		"fsync or ftruncate fails");
+	kill_writer(&d);
+	require_synced("model", is_pending ? "" : "half");
+}
+
 /* Another handle's close has committed everything, so the kill finds nothing to undo. */
 static void rewrite_after_kill(void)
 {
@@ -316,6 +332,11 @@ static void a_killed_rewrite_keeps_a_pending_version(void **state)
 	run_some_schedules(kill_rewriter_before_upload, SCHEDULES / 2);
 }
 
+static void a_kill_does_not_bring_back_a_version_from_before_a_sync(void **state)
+{
+	run_some_schedules(kill_rewriter_after_sync, SCHEDULES / 2);
+}
+
 static void a_kill_does_not_fail_the_next_rewrite(void **state)
 {
 	run_some_schedules(rewrite_after_kill, SCHEDULES / 2);
@@ -346,6 +367,7 @@ int main(int argc, char **argv)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(only_its_writer_publishes_a_rewrite),
 		cmocka_unit_test(a_killed_rewrite_keeps_a_pending_version),
+		cmocka_unit_test(a_kill_does_not_bring_back_a_version_from_before_a_sync),
 		cmocka_unit_test(a_kill_does_not_fail_the_next_rewrite),
 		cmocka_unit_test(an_append_does_not_hide_a_rewrite),
 		cmocka_unit_test(appends_stay_whole),

@@ -311,12 +311,12 @@ static int sync_locked(struct volume_file *f, enum commit_reason reason, bool ha
 {
 	char path[NS_PATH_MAX + 1] = "";
 	NsRequest progress = {NS_REQUEST(PROGRESS), .inode = f->id, .path = path};
-	bool reports_error = f->write_error && reason >= COMMIT_SYNC;
+	bool reports_kill = f->write_error == EOWNERDEAD && reason >= COMMIT_SYNC;
 	bool undone;
 
 	int r = commit_for_sync(f, reason, hands_over, &progress);
-	if (!r && reports_error)
-		f->has_unreported_kill = false;
+	if (!r && reports_kill && file_is_linked(f)) /* there was nothing to undo */
+		(void)atomic_compare_exchange_strong(&f->write_error, &(int){EOWNERDEAD}, 0);
 	if (r || !progress.time_ns)
 		return r;
 	f->awaited_uploads++;

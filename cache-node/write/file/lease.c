@@ -170,7 +170,7 @@ void file_release_if_closed(struct volume_file *f)
 	if (f->dirty_ns || file_has_failed(f) || f->write_error)
 		f->closed = false;
 	f->write_error = f->sync_result = 0;
-	f->awaits_content = f->has_appender = f->has_other_writes = f->has_unreported_kill = false;
+	f->awaits_content = f->has_emptied_version = f->has_appender = f->has_other_writes = false;
 	file_drop_stream(f);
 	file_reset(f);
 	file_journal_delete(f);

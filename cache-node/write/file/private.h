@@ -85,14 +85,14 @@ struct volume_file {
 	_Atomic uint64_t remote_changes;
 	_Atomic uint64_t orphan_lease; /* that came with an unlink */
 
-	atomic_bool awaits_content;      /* this node has emptied it, or created it as a commit file */
+	atomic_bool awaits_content;      /* a commit file that this node has created with O_TRUNC */
+	atomic_bool has_emptied_version; /* it held a closed version when it was last emptied */
 	atomic_bool has_appender;        /* it was opened for appending */
 	atomic_bool has_other_writes;    /* than appends, since it was last emptied */
 	atomic_int rewriters;            /* open handles that have emptied it */
 	atomic_int sync_result;          /* of the last sync, until the last writer closes */
 	atomic_int write_error;          /* the errno of a write that failed and was not made good */
 	_Atomic uint64_t failed_offset;  /* of that write */
-	atomic_bool has_unreported_kill; /* no write clears write_error before the next sync */
 	_Atomic int64_t flushed_ns;      /* the last flush for which its writes were committed */
 	atomic_bool closed; /* its last writer has closed it, rather than vanished with the machine */
 

@@ -105,7 +105,7 @@ uint64_t volume_file_remote_changes(struct volume_file *f)
 	return f->remote_changes;
 }
 
-bool volume_file_expects_data(struct volume_file *f)
+static bool expects_data(struct volume_file *f)
 {
 	CLEANUP(content_unref) struct content *c = file_content(f);
 
@@ -114,7 +114,12 @@ bool volume_file_expects_data(struct volume_file *f)
 
 bool volume_file_awaits_content(struct volume_file *f)
 {
-	return volume_file_expects_data(f) && !file_size(f);
+	return expects_data(f) && !file_size(f);
+}
+
+bool volume_file_can_undo_rewrite(struct volume_file *f)
+{
+	return f->has_emptied_version || expects_data(f);
 }
 
 bool volume_file_note_create(struct volume_file *f, const char *path, bool truncates)

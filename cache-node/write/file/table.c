@@ -468,8 +468,6 @@ static void report_failed_write(struct volume_file *f)
 void volume_note_write(struct volume_file *f, uint64_t offset, uint32_t len, int result)
 {
 	if (result == -EOWNERDEAD || result == -ECONNABORTED) {
-		if (result == -EOWNERDEAD)
-			f->has_unreported_kill = true;
 		/* The end of a writer must not hide the gap that a failed write has left. */
 		if (atomic_compare_exchange_strong(&f->write_error, &(int){0}, -result))
 			f->failed_offset = offset;
@@ -477,7 +475,7 @@ void volume_note_write(struct volume_file *f, uint64_t offset, uint32_t len, int
 		f->failed_offset = offset;
 		if (!atomic_exchange(&f->write_error, err_to_errno(result)))
 			report_failed_write(f);
-	} else if (f->write_error && !f->has_unreported_kill && offset <= f->failed_offset &&
+	} else if (f->write_error && f->write_error != EOWNERDEAD && offset <= f->failed_offset &&
 		   f->failed_offset - offset < len) {
 		f->write_error = 0;
 	}

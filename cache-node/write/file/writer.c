@@ -296,10 +296,13 @@ static bool resolve(struct modification *m, uint64_t size)
 	return e->blob != 0;
 }
 
-/* Such a version is protected like a stored object, also while its upload is pending. */
-static bool empties_closed_version(struct volume_file *f, const struct journal_entry *e)
+/* Whether the masters keep the present content during a rewrite. Going back to it would fail an appender, so logs do not count. */
+static bool is_restorable_version(struct volume_file *f)
 {
-	return !e->length && !e->offset && !f->dirty_ns && f->reported == COMMIT_CLOSE && file_size(f) &&
+	CLEANUP(content_unref) struct content *c = file_content(f);
+
+	return c && !c->reply->inode->link_id && !f->dirty_ns && f->reported == COMMIT_CLOSE &&
+	       file_size(f) && !f->has_appender && f->volume->format >= 3 &&
 	       volume_spec(f->volume)->source_count;
 }
 
@@ -318,8 +321,8 @@ static int try_modify(struct volume_file *f, struct modification *m)
 		return r == -ENOSPC && f->dirty_ns ? -EAGAIN : r;
 	if (e->offset > FILE_BYTES_MAX - data_bytes(e))
 		return -EFBIG;
-	if (empties_closed_version(f, e))
-		f->awaits_content = true;
+	if (!e->length && !e->offset)
+		f->has_emptied_version = is_restorable_version(f);
 	r = append_within_quota(f, e, m->bytes);
 	if (r == -ENOSPC) {
 		r = f->dirty_ns ? file_commit(f, NULL) : 0; /* frees what was overwritten */
