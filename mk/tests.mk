@@ -1,7 +1,7 @@
 # The test commands and their parts: docs/testing.md. Each part is a target that can run alone.
 TEST_QUICK += test-setup check sim-quick e2e-quick
-TEST_CI += e2e-long check-asan tidy cluster-smoke
-TEST_ALL += e2e-long check-asan tidy check-tsan check-clang coverage planted-asan sim mutants write-mutants referee branches e2e-slow e2e-mixed e2e-cluster
+TEST_CI += write-sim e2e-long check-asan tidy cluster-smoke
+TEST_ALL += write-sim e2e-long check-asan tidy check-tsan check-clang coverage planted-asan sim mutants write-mutants referee branches e2e-slow e2e-mixed e2e-cluster
 
 .PHONY: test ci ci-checks test-all checkable check check-asan check-tsan check-clang planted-asan sim-quick e2e e2e-quick e2e-slow e2e-mixed \
 	e2e-long e2e-cluster tidy tidy-changed
@@ -26,13 +26,19 @@ checkable: build $(CHECKED) $(REPLAYED)
 LONG_TESTS := $(addprefix $(B)/,cache-node/write/% metadata/% common/source/s3/% common/manifest/%)
 check:
 	@$(MAKE) $(PARALLEL) checkable
-	@sh mk/run-tests.sh $(B) $(filter $(LONG_TESTS),$(CHECKED)) $(filter-out $(LONG_TESTS),$(CHECKED)) -- $(REPLAYED)
+	@$(if $(SANITIZE),,LARDER_FEW_SEEDS=1) sh mk/run-tests.sh $(B) $(filter $(LONG_TESTS),$(CHECKED)) $(filter-out $(LONG_TESTS),$(CHECKED)) -- $(REPLAYED)
 check-asan planted-asan: %-asan:
 	@$(MAKE) $(PARALLEL) $* B=$(B)/asan SANITIZE=address
 check-tsan:
 	@$(MAKE) $(PARALLEL) check B=$(B)/tsan SANITIZE=thread
 check-clang:
 	@$(MAKE) $(PARALLEL) check B=$(B)/clang CC=clang
+
+# `check` runs only a quarter of the seeds of these simulations.
+WRITE_SIMS := $(patsubst %,$(B)/cache-node/%_test,write/simulation write/progress write/delegation write/outcomes fuse/writable/requests)
+.PHONY: write-sim
+write-sim: $(WRITE_SIMS)
+	@sh mk/run-tests.sh $(B) $^
 
 sim-quick: $(SIM_PROGRAM)
 	@sh mk/sim.sh $(SIM_PROGRAM) 10 $(SEED) $(PROFILE)

@@ -96,7 +96,8 @@ static void run_some_schedules(void (*scenario)(void), unsigned usual_count)
 {
 	const char *given = getenv("SEED"), *count = getenv("LARDER_HISTORIES");
 	uint64_t first = given ? strtoull(given, NULL, 10) : 1;
-	uint64_t end = first + (count ? strtoull(count, NULL, 10) : given ? 1 : usual_count);
+	unsigned usual = getenv("LARDER_FEW_SEEDS") ? (usual_count + 3) / 4 : usual_count;
+	uint64_t end = first + (count ? strtoull(count, NULL, 10) : given ? 1 : usual);
 
 	world.verbose = given && !count;
 	print_message("seeds %" PRIu64 " to %" PRIu64 "\n", first, end - 1);
