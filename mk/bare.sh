@@ -6,6 +6,7 @@
 set -eu
 commands=${BARE_COMMANDS:-"make run RUN_ONCE=1
 make test
+make e2e-long
 make mount-suite WITHOUT=all"}
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/larder-bare
 
