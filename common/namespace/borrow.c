@@ -1,6 +1,6 @@
 /*
  * Lets a file read the object of another until its own upload, which is then a copy inside the store. Meanwhile that object is
- * neither replaced nor deleted, as if the file had been renamed from there. Like a spilled one, it is no version to go back to.
+ * neither replaced nor deleted, as if the file had been renamed from there. Only a hard link can go back to it after a rewrite.
  */
 #include "common/namespace/borrow.h"
 
@@ -44,6 +44,8 @@ void borrow_begin(struct txn *t, NsInode *n, const NsObject *object)
 		change_wake(t, n->object->path, t->now);
 	n->object = memcpy(txn_alloc(t, sizeof *object), object, sizeof *object);
 	n->object->spilled = true;
+	n->object->of_link = n->link_id && n->whole;
+	n->object->version = n->version;
 	n->borrowed_from = object->path;
 	n->rights_pending = true; /* so it is uploaded even if it is renamed to that path */
 	txn_put_number(t, borrower_key(t, n), n->id);

@@ -298,6 +298,15 @@ static bool may_be_lost_by_restore(struct txn *t, const NsInode *n)
 	return c && change_is_restored(t, c);
 }
 
+/* For all names at once, because a write to the first marks the others as unfinished too. */
+static void preserve_versions(struct txn *t, const NsInode *n)
+{
+	enum modification how = t->q->keep_bytes || !n->size ? MODIFY_EDIT : MODIFY_REWRITE;
+
+	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));)
+		cut_preserve(t, inode_path(t, name), name, how);
+}
+
 /* The names of a file have the same bytes, so each takes the writes over its own extents. */
 static void overlay_writes(struct txn *t, NsInode *n, const struct extents *top, uint32_t mask)
 {
@@ -306,9 +315,6 @@ static void overlay_writes(struct txn *t, NsInode *n, const struct extents *top,
 	struct extents e = extents_with_room(t, bottom.count + 2 * top->count);
 
 	txn_require(t, !t->q->keep_bytes || !may_be_lost_by_restore(t, n), -ENODATA);
-	if (t->format >= 3 && (n->size || !n->unfinished))
-		cut_preserve(t, inode_path(t, n), n,
-			     t->q->keep_bytes || !n->size ? MODIFY_EDIT : MODIFY_REWRITE);
 	n->edited &= t->q->keep_bytes != 0;
 	if (!t->q->keep_bytes && n->size)
 		inode_begin_writing(t, n);
@@ -344,6 +350,8 @@ void ns_op_commit(struct txn *t)
 	uint32_t mask = t->q->mask & ~t->reply.inode->overridden;
 
 	txn_require(t, (t->format >= 3 ? extents_are_valid : extents_are_staged)(&top, size), -EINVAL);
+	if (t->format >= 3 && (t->reply.inode->size || !t->reply.inode->unfinished))
+		preserve_versions(t, t->reply.inode);
 	overlay_writes(t, t->reply.inode, &top, mask);
 	for (NsInode *name = NULL; (name = links_next(t, t->reply.inode, name ? name->id : 0));)
 		if (name->id != t->reply.inode->id)

@@ -43,10 +43,14 @@ NsChange cut_next_step(const NsChange *c)
 }
 
 /* A version can rely only on the object that it is going to replace. */
-static bool can_keep(const NsChange *c, const NsInode *n)
+static bool can_keep(struct txn *t, const NsChange *c, const NsInode *n)
 {
-	return is_stored_link(n) || (S_ISREG(n->mode) && !n->unfinished && !n->whole && !ns_is_borrowing(n) &&
-				     (!n->object || same_object(n->object, c->object)));
+	if (!S_ISREG(n->mode) || n->unfinished || n->whole)
+		return is_stored_link(n);
+	if (!ns_is_borrowing(n))
+		return !n->object || same_object(n->object, c->object);
+	const struct extents e = content_get(t, n);
+	return n->object->of_link && extents_are_staged(&e, n->size);
 }
 
 static NsVersion *version_of(struct txn *t, const NsChange *c, const NsInode *n)
@@ -57,7 +61,7 @@ static NsVersion *version_of(struct txn *t, const NsChange *c, const NsInode *n)
 			 .closed_ns = c->closed_ns, .first_closed_ns = c->first_closed_ns,
 			 .commit = c->commit,       .bytes = n->size,
 			 .scope = scope_path(c)};
-	if (!can_keep(c, n))
+	if (!can_keep(t, c, n))
 		return v;
 	const struct extents e = content_get(t, n);
 	NsInode *clone = content_clone(t, n, &e);

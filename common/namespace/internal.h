@@ -73,8 +73,11 @@ void links_remove(struct txn *t, NsInode *n);
 /* Whether all names of @n have objects with the same content. */
 bool links_have_one_version(struct txn *t, const NsInode *n);
 
-/* Makes @n a file of its own, and counts that as a conflict. The caller saves @n. */
-void links_split(struct txn *t, NsInode *n);
+/* Makes @n a file of its own, and returns one of the other names. The caller saves @n. */
+NsInode *links_split(struct txn *t, NsInode *n);
+/* Makes each name of @n a file of its own, and returns their n->links ids. Like links_split(), it counts a conflict and deletes
+ * the lease, to which the names still refer. */
+const uint64_t *links_dissolve(struct txn *t, const NsInode *n);
 
 /* ---- locks.c ---- */
 
@@ -172,6 +175,8 @@ void lease_note_write(struct txn *t, NsLease *lease);
 /* The errno of the failed write that has left @n, which may be NULL, incomplete; else 0. */
 int lease_write_error(struct txn *t, const NsInode *n);
 void lease_end(struct txn *t, const NsLease *lease);
+/* Rolls back or finishes @n, whose lease was deleted while it was open. @error is from lease_write_error(). */
+void lease_abandon(struct txn *t, NsInode *n, int error);
 bool lease_waits_for_turn(struct txn *t, const NsInode *n, const NsLease *held);
 
 /* ---- absence.c ---- */
@@ -683,13 +688,20 @@ void change_give_back(struct txn *t, const NsChange *c);
 void change_undo(struct txn *t, const NsChange *c, int64_t time_ns);
 /* Lets change_undo() find @n, which the request has unlinked from @path. Accepts NULL for both. */
 void change_note_unlinked(struct txn *t, const char *path, const NsInode *n);
+/* Makes @n its object again, ends its lease and saves it. */
+void undo_edits(struct txn *t, NsInode *n);
+/* The same for one name, which gets @version. */
+void undo_to_object(struct txn *t, NsInode *n, uint64_t version);
+/* Gives up the closed versions that the change at @path has kept. @path may be NULL. */
+void undo_release_versions(struct txn *t, const char *path);
+
+/* ---- rollback.c ---- */
+
 /* Whether undo_unfinished() would leave @n in place, with its earlier content. */
 bool undo_keeps_file(struct txn *t, const NsInode *n);
 
 /* As undo_unfinished(), when a writer ends without a clean close. With its @error it may keep a conflict copy. */
 bool undo_unclosed(struct txn *t, NsInode *n, int error);
-/* Makes @n its object again, ends its lease and saves it. */
-void undo_edits(struct txn *t, NsInode *n);
 
 /* Gives up @n if it is unfinished and is a commit file or would replace a stored one. If this returns true, its lease has ended. */
 bool undo_unfinished(struct txn *t, NsInode *n);

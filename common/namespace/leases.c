@@ -46,6 +46,9 @@ void lease_note_write(struct txn *t, NsLease *lease)
 		NsInode *n = links_get(t, lease->inode);
 		inode_begin_writing(t, n);
 		inode_save(t, n);
+		/* The link has made parts of this writer's output count as closed versions. */
+		for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));)
+			undo_release_versions(t, inode_path(t, name));
 	}
 	lease->linked_unsynced &= !t->q->synced || t->q->error;
 }
@@ -55,6 +58,22 @@ int lease_write_error(struct txn *t, const NsInode *n)
 	const NsLease *lease = n && n->unfinished ? lease_find(t, n->lease) : NULL;
 
 	return lease ? lease->write_error : 0;
+}
+
+static void finish_file(struct txn *t, NsInode *n)
+{
+	n->lease = 0;
+	n->unfinished = false;
+	inode_save(t, n);
+	if (t->q->write_back)
+		change_record_close(t, n);
+	change_wake_file(t, n);
+}
+
+void lease_abandon(struct txn *t, NsInode *n, int error)
+{
+	if (!undo_unclosed(t, n, error))
+		finish_file(t, n);
 }
 
 void lease_end(struct txn *t, const NsLease *lease)
@@ -77,12 +96,7 @@ void lease_end(struct txn *t, const NsLease *lease)
 	if (!closed && undo_unclosed(t, n, lease->write_error))
 		return;
 	txn_delete(t, key_id(t, TABLE_LEASE, lease->id));
-	n->lease = 0;
-	n->unfinished = false;
-	inode_save(t, n);
-	if (t->q->write_back)
-		change_record_close(t, n);
-	change_wake_file(t, n);
+	finish_file(t, n);
 }
 
 /* Whether the requesting node has to wait. The first that waits is next, or a busy writer would take the file back at once. */

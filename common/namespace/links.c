@@ -116,17 +116,48 @@ static void renumber(struct txn *t, uint64_t file)
 	}
 }
 
-void links_split(struct txn *t, NsInode *n)
+static void begin_split(struct txn *t, const NsInode *n)
 {
 	const char *path = inode_path(t, n);
 
 	conflict_count(t, path ? path : n->name);
 	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
+}
+
+NsInode *links_split(struct txn *t, NsInode *n)
+{
+	const NsInode *first = member_after(t, n->link_id, 0);
+	uint64_t other = (first->id == n->id ? member_after(t, n->link_id, n->id) : first)->id;
+
+	begin_split(t, n);
 	links_remove(t, n);
 	if (n->id == n->link_id)
 		renumber(t, n->link_id);
 	n->link_id = n->links = 0;
 	(void)txn_note(t, NS_ITEM(NAME), n->parent, n->name, true);
+	return inode_get(t, other);
+}
+
+const uint64_t *links_dissolve(struct txn *t, const NsInode *n)
+{
+	uint64_t *ids = txn_alloc(t, n->links * sizeof *ids);
+
+	begin_split(t, n);
+	for (uint32_t i = 0; i < n->links; i++) {
+		NsInode *name = member_after(t, n->link_id, i ? ids[i - 1] : 0);
+		txn_require(t, name, -EIO);
+		ids[i] = name->id;
+		if (!i && !inode_find(t, n->link_id)) { /* open handles need the file's id */
+			name->links = 1;
+		} else {
+			txn_delete(t, member_key(t, n->link_id, name->id));
+			name->link_id = name->links = 0;
+		}
+		name->ctime = t->now;
+		inode_save_one(t, name);
+		(void)txn_note(t, NS_ITEM(NAME), name->parent, name->name, true);
+	}
+	return ids;
 }
 
 /* A link publishes an open file, unless a write fails before that is synced. */
@@ -178,6 +209,7 @@ static void link_staged(struct txn *t, NsInode *source, const struct place *to)
 	failure_admit_write(t);
 	NsInode *n = t->reply.inode = add_member(t, source);
 	if (borrows) {
+		n->whole = true;
 		borrow_begin(t, n, source->object);
 		content_set_object(t, n, n->object);
 	} else if (S_ISREG(n->mode)) {

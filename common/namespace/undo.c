@@ -111,7 +111,7 @@ void change_undo(struct txn *t, const NsChange *c, int64_t time_ns)
 	change_record(t, c->path, n, n);
 }
 
-static void release_versions(struct txn *t, const char *path)
+void undo_release_versions(struct txn *t, const char *path)
 {
 	NsChange *c = path ? change_find(t, path) : NULL;
 
@@ -121,13 +121,13 @@ static void release_versions(struct txn *t, const char *path)
 	change_save(t, c);
 }
 
-static void return_to_object(struct txn *t, NsInode *n)
+void undo_to_object(struct txn *t, NsInode *n, uint64_t version)
 {
-	release_versions(t, inode_path(t, n)); /* they would replace that object */
+	undo_release_versions(t, inode_path(t, n)); /* they would replace that object */
 	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
 	n->lease = 0;
 	n->unfinished = n->rights_pending = false;
-	n->version = (uint64_t)t->now;
+	n->version = version;
 	const char *path = ns_is_borrowing(n) ? inode_path(t, n) : NULL;
 	if (path && strcmp(path, n->object->path) == 0)
 		n->object->spilled = false; /* it has taken its lender's place */
@@ -137,154 +137,19 @@ static void return_to_object(struct txn *t, NsInode *n)
 
 void undo_edits(struct txn *t, NsInode *n)
 {
-	if (n->links > 1 && !links_have_one_version(t, n))
-		links_split(t, n);
-	return_to_object(t, n);
+	if (n->links > 1 && !links_have_one_version(t, n)) {
+		int error = lease_write_error(t, n);
+		NsInode *rest = links_split(t, n);
+		if (t->format >= 3 && rest->lease)
+			lease_abandon(t, rest, error);
+	}
+	undo_to_object(t, n, (uint64_t)t->now);
 	for (NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
 		if (name->id == n->id)
 			continue;
-		return_to_object(t, name);
+		undo_to_object(t, name, (uint64_t)t->now);
 		change_wake(t, inode_path(t, name), t->now);
 	}
-}
-
-/* The last closed version of @n, which is being rewritten, if @c has kept it. */
-static const NsInode *last_closed(struct txn *t, const NsChange *c, const NsInode *n)
-{
-	const NsVersion *v = c->closed_ns ? c->kept : c->sealed;
-
-	return v && v->origin == n->id && !n->link_id ? inode_find(t, v->inode) : NULL;
-}
-
-bool undo_keeps_file(struct txn *t, const NsInode *n)
-{
-	return has_stored_version(n) || last_closed(t, change_find(t, inode_path(t, n)), n);
-}
-
-static void return_to_version(struct txn *t, NsChange *c, NsInode *n, const NsInode *closed)
-{
-	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
-	n->lease = 0;
-	n->unfinished = false;
-	content_restore(t, n, closed);
-	if (n->object && n->object->spilled)
-		change_wake(t, n->object->path, t->now);
-	n->object = closed->object;
-	inode_save(t, n);
-	c->kept = NULL;
-	change_save(t, c);
-	change_record(t, c->path, n, n);
-}
-
-bool undo_unfinished(struct txn *t, NsInode *n)
-{
-	char *path = n->unfinished ? inode_path(t, n) : NULL;
-	NsChange *c = path ? change_find(t, path) : NULL;
-	const NsInode *closed = c ? last_closed(t, c, n) : NULL;
-
-	if (closed) {
-		return_to_version(t, c, n, closed);
-		return true;
-	}
-	if (!c || (!has_stored_version(n) && ((!c->object && !c->commit) || c->claimed_ns)))
-		return false;
-	if (has_stored_version(n)) {
-		bool keeps_chmod = t->format >= 3 && n->rights_pending;
-		undo_edits(t, n);
-		if (keeps_chmod) {
-			n->rights_pending = true;
-			inode_save(t, n);
-		}
-		change_record(t, path, n, n);
-		return true;
-	}
-	(void)entry_remove(t, n);
-	inode_destroy(t, n);
-	change_give_back(t, c);
-	return true;
-}
-
-/* A new inode without a name that shares the blobs of @n; NULL if @n has no data, or has some in an object. */
-static NsInode *clone_staged(struct txn *t, const NsInode *n)
-{
-	const struct extents e = content_get(t, n);
-
-	return e.count && extents_are_staged(&e, n->size) ? content_clone(t, n, &e) : NULL;
-}
-
-/* Whether no name of @n has an earlier version or an upload under way. */
-static bool is_new_file(struct txn *t, const NsInode *n)
-{
-	const NsLease *lease = lease_find(t, n->lease);
-
-	if (n->link_id && !(lease && lease->linked_unsynced)) /* it was complete once */
-		return false;
-	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
-		const NsChange *c = change_find(t, inode_path(t, name));
-		if (!c || has_stored_version(name) || c->object || (c->commit && !n->link_id) ||
-		    c->claimed_ns || c->uncertain || last_closed(t, c, name))
-			return false;
-	}
-	return true;
-}
-
-/* Turns each name of the new file @n into a conflict copy, or removes it if there is no data. */
-static void set_fragment_aside(struct txn *t, NsInode *n)
-{
-	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
-	t->totals->garbage++;
-	n->lease = 0;
-	n->unfinished = false;
-	inode_save(t, n);
-	for (NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
-		const NsChange *c = change_find(t, inode_path(t, name));
-		if (content_get(t, name).count) {
-			conflict_keep_both(t, c, name, "it is incomplete because a write failed");
-			continue;
-		}
-		(void)entry_remove(t, name);
-		inode_destroy(t, name);
-		change_give_back(t, c);
-	}
-}
-
-static bool undo_failed_write(struct txn *t, NsInode *n, int error)
-{
-	char *path = t->format >= 3 && n->unfinished ? inode_path(t, n) : NULL;
-	bool was_killed = error == EOWNERDEAD;
-	uint64_t dir = n->parent;
-
-	/* What a killed job has logged to a new file is stored, as on a local disk. */
-	if (path && !was_killed && is_new_file(t, n)) {
-		set_fragment_aside(t, n);
-		return true;
-	}
-	NsInode *copy = path && was_killed ? clone_staged(t, n) : NULL;
-	bool is_undone = undo_unfinished(t, n);
-
-	if (copy && is_undone)
-		conflict_add_copy(t, path, dir, copy, "its writer was killed before it had finished");
-	else if (copy)
-		inode_destroy(t, copy);
-	return is_undone;
-}
-
-/* Whether undoing @n would only return to a shorter part of the same writer's output. */
-static bool is_uploaded_log(struct txn *t, const NsInode *n)
-{
-	const char *path = n->unfinished && has_stored_version(n) ? inode_path(t, n) : NULL;
-	const NsChange *c = path ? change_find(t, path) : NULL;
-
-	return c && object_is_beginning_of(n->object, n) && !last_closed(t, c, n);
-}
-
-bool undo_unclosed(struct txn *t, NsInode *n, int error)
-{
-	bool has_failed_write = error && error != EOWNERDEAD && error != ECONNABORTED;
-
-	if (!has_failed_write && is_uploaded_log(t, n))
-		return false;
-	return error ? undo_failed_write(t, n, error) : undo_unfinished(t, n);
 }
 
 /* The source of a rename gets its file back, unless another file has taken its name. */
@@ -340,7 +205,7 @@ void ns_op_discard(struct txn *t)
 		marker_discard(t, c);
 		return;
 	}
-	release_versions(t, c->path);
+	undo_release_versions(t, c->path);
 	cut_dissolve(t, scope_path(c));
 	marker_note_drop(t, c);
 	order_note_drop(t, c->path);

@@ -139,6 +139,24 @@ def test_a_killed_rewrite_keeps_a_version_that_is_not_uploaded_yet(instance, ori
     assert [path.read_bytes() for path in root.glob(".f.conflict-*")] == [b"half"]
 
 
+@pytest.mark.parametrize("is_stored", [True, False], ids=["stored", "pending"])
+def test_a_killed_rewrite_keeps_a_hard_link_that_is_not_uploaded_yet(instance, origin, is_stored):
+    origin.put("f", GOOD if is_stored else b"older")
+    root = instance.start(writable(origin)).mount
+    origin.fault(match="PUT ", status=503)
+    if not is_stored:
+        (root / "f").write_bytes(GOOD)
+    os.link(root / "f", root / "link")
+    program = "import os; f = open('f', 'wb', 0); f.write(b'half'); os.kill(os.getpid(), 9)"
+    assert subprocess.run([sys.executable, "-Sc", program], cwd=root).returncode == -9
+    assert (root / "f").read_bytes() == (root / "link").read_bytes() == GOOD
+    assert (root / "f").samefile(root / "link")
+    origin.heal()
+    assert "conflict" in instance.cli("flush", "data", check=1).stderr
+    assert (origin.root / "bucket/f").read_bytes() == (origin.root / "bucket/link").read_bytes() == GOOD
+    assert [path.read_bytes() for path in root.glob(".f.conflict-*")] == [b"half"]
+
+
 def test_a_killed_writer_publishes_no_commit_file(instance, origin):
     root = instance.start(writable(origin, "WriteThrough")).mount
     for name, mode in ("latest", "ab"), (".metadata", "xb"), ("_SUCCESS", "wb"):

@@ -299,11 +299,8 @@ static bool resolve(struct modification *m, uint64_t size)
 /* Whether the masters keep the present content during a rewrite. Going back to it would fail an appender, so logs do not count. */
 static bool is_restorable_version(struct volume_file *f)
 {
-	CLEANUP(content_unref) struct content *c = file_content(f);
-
-	return c && !c->reply->inode->link_id && !f->dirty_ns && f->reported == COMMIT_CLOSE &&
-	       file_size(f) && !f->has_appender && f->volume->format >= 3 &&
-	       volume_spec(f->volume)->source_count;
+	return !f->dirty_ns && f->reported == COMMIT_CLOSE && file_size(f) && !f->has_appender &&
+	       f->volume->format >= 3 && volume_spec(f->volume)->source_count;
 }
 
 /* -EAGAIN if there is no room for it. */

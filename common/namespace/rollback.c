@@ -1,0 +1,273 @@
+/*
+ * Rolls back a file whose writer ended without closing it, to its last closed version or to the store's object.
+ */
+#include <errno.h>
+
+#include "common/namespace/borrow.h"
+#include "common/namespace/internal.h"
+
+#define NO_VERSION UINT64_MAX
+
+/* ---- one name ---- */
+
+static NsChange *change_of(struct txn *t, const NsInode *n)
+{
+	const char *path = inode_path(t, n);
+
+	return path ? change_find(t, path) : NULL;
+}
+
+/* The last closed version of @n, which is being rewritten, if @c has kept it. */
+static const NsInode *last_closed(struct txn *t, const NsChange *c, const NsInode *n)
+{
+	const NsVersion *v = !c ? NULL : c->closed_ns ? c->kept : c->sealed;
+
+	return v && v->origin == n->id ? inode_find(t, v->inode) : NULL;
+}
+
+/* Whether the object of @n has content that @n once had. A link borrows such an object; a copy may have used only a part. */
+static bool has_earlier_object(const NsInode *n)
+{
+	return has_stored_version(n) || (ns_is_borrowing(n) && n->object->of_link);
+}
+
+static bool has_earlier_content(struct txn *t, const NsChange *c, const NsInode *n)
+{
+	return has_earlier_object(n) || last_closed(t, c, n);
+}
+
+/* Whether a file without earlier content has to go, so that it replaces no object and publishes no commit file. */
+static bool must_be_removed(const NsChange *c)
+{
+	return (c->object || c->commit) && !c->claimed_ns;
+}
+
+bool undo_keeps_file(struct txn *t, const NsInode *n)
+{
+	return has_earlier_content(t, change_of(t, n), n);
+}
+
+static void return_to_version(struct txn *t, NsChange *c, NsInode *n, const NsInode *closed)
+{
+	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
+	n->lease = 0;
+	n->unfinished = false;
+	content_restore(t, n, closed);
+	if (n->object && n->object->spilled)
+		change_wake(t, n->object->path, t->now);
+	n->object = closed->object;
+	inode_save(t, n);
+	c->kept = NULL;
+	change_save(t, c);
+	change_record(t, c->path, n, n);
+}
+
+/* @version becomes the version of @n if it returns to its object. */
+static void return_to_earlier_content(struct txn *t, NsChange *c, NsInode *n, uint64_t version)
+{
+	const NsInode *closed = last_closed(t, c, n);
+	bool keeps_chmod = t->format >= 3 && n->rights_pending;
+
+	if (closed) {
+		return_to_version(t, c, n, closed);
+		return;
+	}
+	if (t->format >= 3)
+		undo_to_object(t, n, version);
+	else
+		undo_edits(t, n);
+	if (keeps_chmod) {
+		n->rights_pending = true;
+		inode_save(t, n);
+	}
+	change_record(t, c->path, n, n);
+}
+
+/* ---- hard links ---- */
+
+/* The version that the name @n can return to by itself. Imported files have version 0. */
+static uint64_t earlier_version(struct txn *t, const NsChange *c, const NsInode *n)
+{
+	const NsInode *closed = last_closed(t, c, n);
+
+	return closed ? closed->version : has_earlier_object(n) ? n->object->version : NO_VERSION;
+}
+
+/* What the names of an unfinished file can return to. */
+struct rollback_plan {
+	const NsInode
+		*staged;  /* a closed version that needs no object, so that any name can take it; or NULL */
+	uint64_t version; /* that all of them can have, or NO_VERSION */
+	bool is_needed;
+};
+
+static struct rollback_plan plan_rollback(struct txn *t, const NsInode *n)
+{
+	struct rollback_plan plan = {.version = earlier_version(t, change_of(t, n), n)};
+
+	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+		const NsChange *c = change_of(t, name);
+		if (!c) /* the store has the present content already */
+			return (struct rollback_plan){0};
+		const NsInode *closed = plan.staged ? NULL : last_closed(t, c, name);
+		const struct extents e = closed ? content_get(t, closed) : (struct extents){0};
+		if (closed && extents_are_staged(&e, closed->size))
+			plan.staged = closed;
+		if (earlier_version(t, c, name) != plan.version)
+			plan.version = NO_VERSION;
+		plan.is_needed |= has_earlier_content(t, c, name) || must_be_removed(c);
+	}
+	plan.version = plan.staged ? plan.staged->version : plan.version;
+	return plan;
+}
+
+static void return_together(struct txn *t, const NsInode *n, const struct rollback_plan *plan)
+{
+	uint64_t *own = txn_alloc(t, n->links * sizeof *own);
+	size_t count = 0;
+
+	/* The names that have the version go last, because returning to a closed version deletes its record. */
+	for (NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+		NsChange *c = change_of(t, name);
+		if (!plan->staged || earlier_version(t, c, name) == plan->version) {
+			own[count++] = name->id;
+			continue;
+		}
+		NsInode closed = *plan->staged;
+		closed.object = name->object;
+		return_to_version(t, c, name, &closed);
+	}
+	for (size_t i = 0; i < count; i++) {
+		NsInode *name = inode_get(t, own[i]);
+		return_to_earlier_content(t, change_of(t, name), name, plan->version);
+	}
+}
+
+/* If the names cannot all get the same content, they become separate files. */
+static bool undo_linked(struct txn *t, NsInode *n)
+{
+	const struct rollback_plan plan = plan_rollback(t, n);
+	int error = lease_write_error(t, n);
+	uint32_t count = n->links;
+
+	if (!plan.is_needed)
+		return false;
+	if (plan.version != NO_VERSION) {
+		return_together(t, n, &plan);
+	} else {
+		const uint64_t *ids = links_dissolve(t, n);
+		for (uint32_t i = 0; i < count; i++)
+			lease_abandon(t, inode_get(t, ids[i]), error);
+	}
+	const NsInode *saved = inode_find(t, n->id);
+	if (saved)
+		*n = *saved;
+	return true;
+}
+
+/* ---- whole files ---- */
+
+bool undo_unfinished(struct txn *t, NsInode *n)
+{
+	NsChange *c = n->unfinished ? change_of(t, n) : NULL;
+
+	if (!c)
+		return false;
+	if (t->format >= 3 && n->links > 1)
+		return undo_linked(t, n);
+	if (has_earlier_content(t, c, n)) {
+		return_to_earlier_content(t, c, n, (uint64_t)t->now);
+		return true;
+	}
+	if (!must_be_removed(c))
+		return false;
+	(void)entry_remove(t, n);
+	inode_destroy(t, n);
+	change_give_back(t, c);
+	return true;
+}
+
+/* A new inode without a name that shares the blobs of @n; NULL if @n has no data, or has some in an object. */
+static NsInode *clone_staged(struct txn *t, const NsInode *n)
+{
+	const struct extents e = content_get(t, n);
+
+	return e.count && extents_are_staged(&e, n->size) ? content_clone(t, n, &e) : NULL;
+}
+
+/* Whether no name of @n has an earlier version or an upload under way. */
+static bool is_new_file(struct txn *t, const NsInode *n)
+{
+	const NsLease *lease = lease_find(t, n->lease);
+
+	if (n->link_id && !(lease && lease->linked_unsynced)) /* it was complete once */
+		return false;
+	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+		const NsChange *c = change_of(t, name);
+		if (!c || has_earlier_content(t, c, name) || c->object || (c->commit && !n->link_id) ||
+		    c->claimed_ns || c->uncertain)
+			return false;
+	}
+	return true;
+}
+
+/* Turns each name of the new file @n into a conflict copy, or removes it if there is no data. */
+static void set_fragment_aside(struct txn *t, NsInode *n)
+{
+	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
+	t->totals->garbage++;
+	n->lease = 0;
+	n->unfinished = false;
+	inode_save(t, n);
+	for (NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+		const NsChange *c = change_of(t, name);
+		if (content_get(t, name).count) {
+			conflict_keep_both(t, c, name, "it is incomplete because a write failed");
+			continue;
+		}
+		(void)entry_remove(t, name);
+		inode_destroy(t, name);
+		change_give_back(t, c);
+	}
+}
+
+static bool undo_failed_write(struct txn *t, NsInode *n, int error)
+{
+	char *path = t->format >= 3 && n->unfinished ? inode_path(t, n) : NULL;
+	bool was_killed = error == EOWNERDEAD;
+	uint64_t dir = n->parent;
+
+	/* What a killed job has logged to a new file is stored, as on a local disk. */
+	if (path && !was_killed && is_new_file(t, n)) {
+		set_fragment_aside(t, n);
+		return true;
+	}
+	NsInode *copy = path && was_killed ? clone_staged(t, n) : NULL;
+	bool is_undone = undo_unfinished(t, n);
+
+	if (copy && is_undone)
+		conflict_add_copy(t, path, dir, copy, "its writer was killed before it had finished");
+	else if (copy)
+		inode_destroy(t, copy);
+	return is_undone;
+}
+
+/* Whether undoing @n would only return to a shorter part of the same writer's output. */
+static bool is_uploaded_log(struct txn *t, const NsInode *n)
+{
+	for (const NsInode *name = NULL; n->unfinished && (name = links_next(t, n, name ? name->id : 0));) {
+		const NsChange *c = has_stored_version(name) ? change_of(t, name) : NULL;
+		if (c && object_is_beginning_of(name->object, name) && !last_closed(t, c, name))
+			return true;
+	}
+	return false;
+}
+
+bool undo_unclosed(struct txn *t, NsInode *n, int error)
+{
+	bool has_failed_write = error && error != EOWNERDEAD && error != ECONNABORTED;
+
+	if (!has_failed_write && is_uploaded_log(t, n))
+		return false;
+	return error ? undo_failed_write(t, n, error) : undo_unfinished(t, n);
+}
