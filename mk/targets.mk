@@ -179,7 +179,7 @@ mutants: $(SIM_PROGRAM)
 	@sh mk/mutants.sh $(B) $(MUTANT_STEPS) $(call quoted,$(CC) $(CPPFLAGS) $(PKG_CFLAGS) $(CFLAGS) $(BASE_CFLAGS) $(WARNINGS)) \
 		$(call quoted,$(CC) $(CFLAGS) $(BASE_CFLAGS) $(BASE_LDFLAGS) $(LDFLAGS))  $(call quoted,$(LIBS))
 
-write-mutants: $(B)/cache-node/write/delegation_test $(B)/cache-node/write/progress_test $(B)/cache-node/write/simulation_test $(B)/cache-node/fuse/writable/requests_test
+write-mutants: $(patsubst %,$(B)/cache-node/%_test,write/delegation write/progress write/rollback write/simulation fuse/writable/requests)
 	@sh mk/write-mutants.sh $(B) $(call quoted,$(CC) $(CPPFLAGS) $(PKG_CFLAGS) $(CFLAGS) $(BASE_CFLAGS)) \
 		$(call quoted,$(CC) $(CFLAGS) $(BASE_CFLAGS) $(BASE_LDFLAGS) $(LDFLAGS) $(WRITE_SIM_WRAPS:%=-Xlinker --wrap=%)) \
 		$(call quoted,$(B)/cache-node.a $(B)/common.a $(LIBS) -lcmocka) $(call quoted,$(FUSE_SIM_WRAPS:%=-Xlinker --wrap=%))

@@ -50,6 +50,10 @@ mutant progress-loss-blocks 'later_work*' common/namespace/loss.c 's/c->lost = t
 mutant progress-loss-commits 'later_work*' common/namespace/loss.c 's/s->n_losses = count - merged;//'
 mutant progress-no-fence 'a_fenced*' common/namespace/fences.c 's/!t->q->boot/t->q->boot/'
 
+simulation=$build/cache-node/write/rollback_test.o
+mutant links-split-stays-open 'names_that*' common/namespace/undo.c 's/ && rest->lease)/ \&\& !rest)/'
+mutant links-never-return-together 'all_names*' common/namespace/rollback.c 's/stay_linked = version != NO_VERSION/stay_linked = false/'
+
 simulation=$build/cache-node/write/delegation_test.o
 masters=common/namespace/delegations.c
 node=cache-node/write/delegation

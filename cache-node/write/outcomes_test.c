@@ -6,29 +6,6 @@
 #include "cache-node/write/report.h"
 #include "cache-node/write/size_limit.h"
 
-static void converge(void)
-{
-	heal_and_converge(&(struct fiber){0});
-}
-
-static void make_link(const char *from, const char *to)
-{
-	CLEANUP(ns_reply_free) NsReply *reply = NULL;
-	NsInode n;
-
-	must(find(enter(0), from, &n));
-	must(volume_link(enter(0), NULL, n.id, NS_ROOT, to, &reply));
-}
-
-/* A flush fails while this is so. */
-static bool has_conflict(const char *path)
-{
-	CLEANUP(ns_reply_free)
-	NsReply *reply = ask((NsRequest){NS_REQUEST(CONFLICTS), .path = ns_text(path)});
-
-	return reply->n_conflicts != 0;
-}
-
 static void replace_original_of_link(void)
 {
 	bool has_second_object = below(2), is_lost = !has_second_object || below(2);
@@ -144,126 +121,6 @@ static void kill_writer_of_uploaded_log(void)
 static void a_killed_writer_keeps_the_end_of_an_uploaded_log(void **state)
 {
 	run_some_schedules(kill_writer_of_uploaded_log, SCHEDULES / 10);
-}
-
-/* ---- the rewrite of a file with hard links is interrupted ---- */
-
-struct linked_file {
-	struct text names[8], text;
-	unsigned first, count; /* the names before `first` are removed */
-};
-
-static void pause_for_uploads(void)
-{
-	fiber_sleep((int64_t)below(below(3) ? 20 * NS_PER_MS : 3 * NS_PER_S));
-}
-
-/* Its names end up stored, pending, or waiting for a copy in the store, in any mixture. */
-static struct linked_file make_linked_file(bool with_edits)
-{
-	struct linked_file file = {.names = {{"f0"}}, .text = {"v0"}, .count = 1};
-
-	if (below(2))
-		store_set("f0", "v0", NULL, true);
-	else
-		save(enter(0), "f0", "v0");
-	for (unsigned step = 1, steps = 2 + (unsigned)below(5); step < steps || file.count == 1; step++) {
-		const char *name = file.names[file.first].s;
-
-		pause_for_uploads();
-		if (step + 1 >= steps ? file.count == 1 : below(2)) {
-			file.names[file.count] = text_of("f%u", file.count);
-			make_link(name, file.names[file.count++].s);
-		} else if (file.count - file.first > 1 && below(4) == 0) {
-			must(remove_path(enter(0), file.names[file.first++].s, false));
-		} else if (with_edits && below(2)) {
-			must(write_file(enter(0), name, "+", false));
-			file.text = text_of("%s+", file.text.s);
-		} else if (below(2)) {
-			file.text = text_of("v%u", step);
-			save(enter(0), name, file.text.s);
-		}
-	}
-	return file;
-}
-
-static struct volume_file *begin_rewrite(const char *path)
-{
-	struct volume *v = enter((unsigned)below(NODES));
-	struct volume_file *f = NULL;
-	NsInode n;
-
-	pause_for_uploads();
-	must(find(v, path, &n));
-	must(volume_open(v, n.id, true, &f));
-	must(volume_truncate(f, NULL, 0, false));
-	must(append(f, "half"));
-	must(below(2) ? volume_publish(f) : 0);
-	pause_for_uploads();
-	return f;
-}
-
-static void interrupt_rewrite_of_linked_file(void)
-{
-	const int errors[] = {EOWNERDEAD, ECONNABORTED, ENOSPC}, error = errors[below(LENGTH(errors))];
-	const struct linked_file file = make_linked_file(below(3) == 0);
-	struct volume_file *f = begin_rewrite(file.names[file.count - 1].s);
-	NsInode n;
-
-	volume_note_write(f, 4, 1, -error);
-	if (error != ECONNABORTED)
-		require(volume_sync_closed(f) != 0, "close succeeds");
-	volume_close(f, true);
-	converge();
-	for (unsigned i = file.first; i < file.count; i++) {
-		const char *name = file.names[i].s;
-
-		require(is_stored(name, file.text.s), "%s is not stored as %s", name, file.text.s);
-		must(find(enter(1), name, &n));
-		require(MAX(n.links, 1u) == file.count - file.first, "%s has %u links", name, n.links);
-	}
-	require(count_objects("half") == (error == EOWNERDEAD), "only a kill leaves a conflict copy");
-	save(enter(1), file.names[file.first].s, "next");
-	converge();
-	require(count_objects("next") == file.count - file.first, "a later write misses a name");
-}
-
-static void all_names_return_to_the_last_closed_version(void **state)
-{
-	run_some_schedules(interrupt_rewrite_of_linked_file, SCHEDULES);
-}
-
-/* The names cannot stay one file then. */
-static void take_content_from_one_name(void)
-{
-	world.spec.write.mode = WRITE_BACK;
-	store_set("a", "old", NULL, true);
-	make_link("a", "b");
-	converge();
-	save(enter(0), "a", "new");
-	make_link("a", "c");
-	struct volume_file *f = begin_rewrite("a");
-
-	must(volume_publish(f));
-	if (below(2)) {
-		(void)change(enter(0),
-			     (NsRequest){NS_REQUEST(DISCARD), .path = ns_text(below(2) ? "a" : "b")});
-	} else { /* a writer that lacks room makes the masters drop the closed versions */
-		(void)ns_reply_free(ask((NsRequest){NS_REQUEST(FLUSH), .closed_only = true}));
-		if (below(2))
-			must(remove_path(enter(0), "a", false));
-	}
-	volume_note_write(f, 4, 1, -EOWNERDEAD);
-	(void)!volume_sync_closed(f);
-	volume_close(f, true);
-	converge();
-	require(is_stored("b", "old") || is_stored("b", "new"), "a fragment has replaced an object");
-	require(object_at("c"), "a name is lost");
-}
-
-static void names_that_are_split_during_a_rewrite_are_uploaded(void **state)
-{
-	run_some_schedules(take_content_from_one_name, SCHEDULES / 3);
 }
 
 static struct volume_file *open_for_appending(const char *path)
@@ -645,8 +502,6 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_lost_rename_is_reported),
 		cmocka_unit_test(a_flush_stores_no_fragment),
 		cmocka_unit_test(a_killed_writer_keeps_the_end_of_an_uploaded_log),
-		cmocka_unit_test(all_names_return_to_the_last_closed_version),
-		cmocka_unit_test(names_that_are_split_during_a_rewrite_are_uploaded),
 		cmocka_unit_test(an_append_does_not_hide_the_kill_of_a_rewriter),
 		cmocka_unit_test(a_flush_stores_a_log_but_not_while_it_is_rewritten),
 		cmocka_unit_test(a_commit_file_is_no_log),

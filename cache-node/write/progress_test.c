@@ -6,15 +6,6 @@
 
 #include "cache-node/write/attach.h"
 
-static void converge(void)
-{
-	heal_and_converge(&(struct fiber){0});
-	fiber_sleep(STALL_TIMEOUT_NS);
-	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
-	require(!poll->totals->staged_bytes && !poll->totals->markers,
-		"a version or a marker was left behind");
-}
-
 /* ---- checkpoints that come faster than they upload ---- */
 
 #define STEPS       18u

@@ -90,6 +90,33 @@ UNUSED static void heal_and_converge(struct fiber *faults)
 				"%s does not read as it is stored", o->key);
 }
 
+UNUSED static void converge(void)
+{
+	heal_and_converge(&(struct fiber){0});
+	fiber_sleep(STALL_TIMEOUT_NS);
+	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
+	require(!poll->totals->staged_bytes && !poll->totals->markers,
+		"a version or a marker was left behind");
+}
+
+UNUSED static void make_link(const char *from, const char *to)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	NsInode n;
+
+	must(find(enter(0), from, &n));
+	must(volume_link(enter(0), NULL, n.id, NS_ROOT, to, &reply));
+}
+
+/* A flush fails while this is so. */
+UNUSED static bool has_conflict(const char *path)
+{
+	CLEANUP(ns_reply_free)
+	NsReply *reply = ask((NsRequest){NS_REQUEST(CONFLICTS), .path = ns_text(path)});
+
+	return reply->n_conflicts != 0;
+}
+
 static size_t count_objects(const char *text)
 {
 	size_t count = 0;

@@ -51,6 +51,23 @@ void borrow_begin(struct txn *t, NsInode *n, const NsObject *object)
 	txn_put_number(t, borrower_key(t, n), n->id);
 }
 
+void borrow_parked(struct txn *t, NsInode *n, const NsObject *copy)
+{
+	const NsObject *original = n->object;
+
+	borrow_begin(t, n, copy);
+	n->object->of_link = original->of_link || (n->link_id && !original->spilled);
+	n->object->version = original->version;
+}
+
+bool borrow_is_unused(struct txn *t, const NsInode *n)
+{
+	if (!ns_is_borrowing(n) || !n->object->of_link)
+		return false;
+	const struct extents e = content_get(t, n);
+	return extents_are_staged(&e, n->size);
+}
+
 NsInode *borrow_first(struct txn *t, const char *path, const NsObject *object, const NsInode *except)
 {
 	for (struct scan s = scan_prefix(lender_key(t, path)); t->format >= 3 && scan_next(t, &s);) {

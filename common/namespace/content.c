@@ -298,7 +298,7 @@ static bool may_be_lost_by_restore(struct txn *t, const NsInode *n)
 	return c && change_is_restored(t, c);
 }
 
-/* For all names at once, because a write to the first marks the others as unfinished too. */
+/* This precedes the writes, because a write to the first name marks the others as unfinished too. */
 static void preserve_versions(struct txn *t, const NsInode *n)
 {
 	enum modification how = t->q->keep_bytes || !n->size ? MODIFY_EDIT : MODIFY_REWRITE;

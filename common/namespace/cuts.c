@@ -47,10 +47,10 @@ static bool can_keep(struct txn *t, const NsChange *c, const NsInode *n)
 {
 	if (!S_ISREG(n->mode) || n->unfinished || n->whole)
 		return is_stored_link(n);
-	if (!ns_is_borrowing(n))
-		return !n->object || same_object(n->object, c->object);
-	const struct extents e = content_get(t, n);
-	return n->object->of_link && extents_are_staged(&e, n->size);
+	const NsLease *lease = lease_find(t, n->lease);
+	if (lease && lease->linked_unsynced) /* only a link has published it, and a write may still fail */
+		return false;
+	return ns_is_borrowing(n) ? borrow_is_unused(t, n) : !n->object || same_object(n->object, c->object);
 }
 
 static NsVersion *version_of(struct txn *t, const NsChange *c, const NsInode *n)

@@ -57,8 +57,8 @@ static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, cons
 		inode_note_rights_stored(t, n);
 		inode_save(t, n);
 	}
-	if (ns_is_borrowing(n) && !n->object->of_link && n->version != a->version &&
-	    !same_object(n->object, c->object))
+	if (ns_is_borrowing(n) && n->version != a->version && !same_object(n->object, c->object) &&
+	    !borrow_is_unused(t, n))
 		return; /* the upload may be of what it had before it borrowed */
 	const NsObject *former = n->object;
 	bool overwritten = same_object(former, c->object), is_here = target && target->id == n->id;
@@ -87,7 +87,7 @@ static void adopt_parked(struct txn *t, NsChange *c, NsObject *copy)
 	if (n && same_object(n->object, c->parks) && (t->format < 2 || t->q->attributes->id == n->id)) {
 		c->user = n->id;
 		if (ns_is_borrowing(n))
-			borrow_begin(t, n, copy);
+			borrow_parked(t, n, copy);
 		else
 			n->object = copy;
 		inode_save(t, n);

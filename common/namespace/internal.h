@@ -75,8 +75,8 @@ bool links_have_one_version(struct txn *t, const NsInode *n);
 
 /* Makes @n a file of its own, and returns one of the other names. The caller saves @n. */
 NsInode *links_split(struct txn *t, NsInode *n);
-/* Makes each name of @n a file of its own, and returns their n->links ids. Like links_split(), it counts a conflict and deletes
- * the lease, to which the names still refer. */
+/* Makes each name of @n a file of its own, and returns an array of n->links inode ids. Like links_split(), it counts a conflict and
+ * deletes the lease, to which the names still refer. */
 const uint64_t *links_dissolve(struct txn *t, const NsInode *n);
 
 /* ---- locks.c ---- */
@@ -538,6 +538,10 @@ static inline bool change_is_unmodified(const NsChange *c, const NsInode *target
 bool borrow_is_possible(struct txn *t, const NsInode *lender);
 void borrow_begin(struct txn *t, NsInode *n, const NsObject *object);
 void borrow_end(struct txn *t, NsInode *n);
+/* borrow.c: lets @n read @copy, a temporary copy of its object. The caller saves @n. */
+void borrow_parked(struct txn *t, NsInode *n, const NsObject *copy);
+/* borrow.c: whether @n is a hard link that borrows an object, but has all of its present content in blobs. */
+bool borrow_is_unused(struct txn *t, const NsInode *n);
 /* borrow.c: lets @n borrow what a CONCAT asks for, and returns its new extents. */
 struct extents borrow_for_copy(struct txn *t, NsInode *n);
 /* borrow.c: a file that borrows @object from @path, or with NULL one with a name that borrows from at or below it; its change. */
@@ -688,12 +692,11 @@ void change_give_back(struct txn *t, const NsChange *c);
 void change_undo(struct txn *t, const NsChange *c, int64_t time_ns);
 /* Lets change_undo() find @n, which the request has unlinked from @path. Accepts NULL for both. */
 void change_note_unlinked(struct txn *t, const char *path, const NsInode *n);
-/* Makes @n its object again, ends its lease and saves it. */
+/* Makes @n its object again, ends its lease and saves it. Its hard links follow if their objects have the same content; otherwise
+ * @n leaves them, and their open write is rolled back or finished. */
 void undo_edits(struct txn *t, NsInode *n);
-/* The same for one name, which gets @version. */
+/* Makes the one name @n its object again, with @version. It ends the lease and saves @n. */
 void undo_to_object(struct txn *t, NsInode *n, uint64_t version);
-/* Gives up the closed versions that the change at @path has kept. @path may be NULL. */
-void undo_release_versions(struct txn *t, const char *path);
 
 /* ---- rollback.c ---- */
 

@@ -46,9 +46,6 @@ void lease_note_write(struct txn *t, NsLease *lease)
 		NsInode *n = links_get(t, lease->inode);
 		inode_begin_writing(t, n);
 		inode_save(t, n);
-		/* The link has made parts of this writer's output count as closed versions. */
-		for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));)
-			undo_release_versions(t, inode_path(t, name));
 	}
 	lease->linked_unsynced &= !t->q->synced || t->q->error;
 }

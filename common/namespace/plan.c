@@ -224,7 +224,7 @@ static void park(struct txn *t, const NsChange *c, NsInode *reader)
 	if (!made) {
 		change_save(t, &parking);
 	} else if (t->format >= 3 && made->object && made->user && !made->claimed_ns && !made->uncertain) {
-		borrow_begin(t, reader, made->object); /* it was parked for another reader */
+		borrow_parked(t, reader, made->object); /* it was parked for another reader */
 		inode_save(t, reader);
 	}
 }
@@ -299,7 +299,9 @@ static bool waits(struct txn *t, NsChange *c, const NsInode *target)
 	if (chain.end)
 		change_hurry(t, change_find(t, chain.end->path), c->urgent_ns);
 	change_hurry(t, change_find(t, d.on->path), c->urgent_ns);
-	if (d.reason == FOR_USER && (chain.is_cycle || d.on->lost || d.on->writer_missing_ns))
+	/* A temporary object can stay as long as its reader needs. */
+	bool is_stalled = t->format >= 3 && !c->parks && (d.on->lost || d.on->writer_missing_ns);
+	if (d.reason == FOR_USER && (chain.is_cycle || is_stalled))
 		park(t, c, change_reader(t, c, target));
 	return true;
 }

@@ -17,10 +17,15 @@ static NsChange *change_of(struct txn *t, const NsInode *n)
 	return path ? change_find(t, path) : NULL;
 }
 
+static const NsVersion *last_version(const NsChange *c)
+{
+	return c->closed_ns ? c->kept : c->sealed;
+}
+
 /* The last closed version of @n, which is being rewritten, if @c has kept it. */
 static const NsInode *last_closed(struct txn *t, const NsChange *c, const NsInode *n)
 {
-	const NsVersion *v = !c ? NULL : c->closed_ns ? c->kept : c->sealed;
+	const NsVersion *v = c ? last_version(c) : NULL;
 
 	return v && v->origin == n->id ? inode_find(t, v->inode) : NULL;
 }
@@ -93,70 +98,78 @@ static uint64_t earlier_version(struct txn *t, const NsChange *c, const NsInode 
 	return closed ? closed->version : has_earlier_object(n) ? n->object->version : NO_VERSION;
 }
 
-/* What the names of an unfinished file can return to. */
-struct rollback_plan {
-	const NsInode
-		*staged;  /* a closed version that needs no object, so that any name can take it; or NULL */
-	uint64_t version; /* that all of them can have, or NO_VERSION */
-	bool is_needed;
-};
-
-static struct rollback_plan plan_rollback(struct txn *t, const NsInode *n)
+/* The most recent closed version that any name of @n has kept, or NULL. */
+static const NsInode *latest_closed(struct txn *t, const NsInode *n)
 {
-	struct rollback_plan plan = {.version = earlier_version(t, change_of(t, n), n)};
+	const NsInode *latest = NULL;
+	int64_t latest_ns = 0;
 
 	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
 		const NsChange *c = change_of(t, name);
-		if (!c) /* the store has the present content already */
-			return (struct rollback_plan){0};
-		const NsInode *closed = plan.staged ? NULL : last_closed(t, c, name);
-		const struct extents e = closed ? content_get(t, closed) : (struct extents){0};
-		if (closed && extents_are_staged(&e, closed->size))
-			plan.staged = closed;
-		if (earlier_version(t, c, name) != plan.version)
-			plan.version = NO_VERSION;
-		plan.is_needed |= has_earlier_content(t, c, name) || must_be_removed(c);
+		const NsInode *closed = last_closed(t, c, name);
+		if (closed && (!latest || last_version(c)->closed_ns > latest_ns)) {
+			latest = closed;
+			latest_ns = last_version(c)->closed_ns;
+		}
 	}
-	plan.version = plan.staged ? plan.staged->version : plan.version;
-	return plan;
+	return latest;
 }
 
-static void return_together(struct txn *t, const NsInode *n, const struct rollback_plan *plan)
+/* Whether the name @n can return to @closed, which another name has kept. An object that is its last closed version may be newer. */
+static bool can_adopt(struct txn *t, const NsChange *c, const NsInode *n, const NsInode *closed)
 {
-	uint64_t *own = txn_alloc(t, n->links * sizeof *own);
+	if (!closed || (!c->closed_ns && has_earlier_content(t, c, n)))
+		return false;
+	const struct extents e = content_get(t, closed);
+	return extents_are_staged(&e, closed->size) || same_object(n->object, closed->object);
+}
+
+/* Gives all names of @n the content that has @version. That is @closed, if one of them has kept it. */
+static void return_together(struct txn *t, const NsInode *n, const NsInode *closed, uint64_t version)
+{
+	uint64_t *ids_with_version = txn_alloc(t, n->links * sizeof *ids_with_version);
 	size_t count = 0;
+	NsInode *name = links_next(t, n, 0);
 
 	/* The names that have the version go last, because returning to a closed version deletes its record. */
-	for (NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+	for (; name; name = links_next(t, n, name->id)) {
 		NsChange *c = change_of(t, name);
-		if (!plan->staged || earlier_version(t, c, name) == plan->version) {
-			own[count++] = name->id;
+		if (!closed || earlier_version(t, c, name) == version) {
+			ids_with_version[count++] = name->id;
 			continue;
 		}
-		NsInode closed = *plan->staged;
-		closed.object = name->object;
-		return_to_version(t, c, name, &closed);
+		NsInode adopted = *closed;
+		adopted.object = name->object;
+		return_to_version(t, c, name, &adopted);
 	}
 	for (size_t i = 0; i < count; i++) {
-		NsInode *name = inode_get(t, own[i]);
-		return_to_earlier_content(t, change_of(t, name), name, plan->version);
+		name = inode_get(t, ids_with_version[i]);
+		return_to_earlier_content(t, change_of(t, name), name, version);
 	}
 }
 
 /* If the names cannot all get the same content, they become separate files. */
 static bool undo_linked(struct txn *t, NsInode *n)
 {
-	const struct rollback_plan plan = plan_rollback(t, n);
+	const NsInode *closed = latest_closed(t, n);
+	uint64_t version = closed ? closed->version : earlier_version(t, change_of(t, n), n);
+	bool can_undo = false, stay_linked = version != NO_VERSION;
 	int error = lease_write_error(t, n);
-	uint32_t count = n->links;
 
-	if (!plan.is_needed)
+	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+		const NsChange *c = change_of(t, name);
+		if (!c) /* the store has the present content already */
+			return false;
+		can_undo |= has_earlier_content(t, c, name) || must_be_removed(c);
+		stay_linked &= earlier_version(t, c, name) == version || can_adopt(t, c, name, closed);
+	}
+	if (!can_undo)
 		return false;
-	if (plan.version != NO_VERSION) {
-		return_together(t, n, &plan);
+	if (stay_linked) {
+		return_together(t, n, closed, version);
 	} else {
 		const uint64_t *ids = links_dissolve(t, n);
-		for (uint32_t i = 0; i < count; i++)
+		for (uint32_t i = 0; i < n->links; i++)
 			lease_abandon(t, inode_get(t, ids[i]), error);
 	}
 	const NsInode *saved = inode_find(t, n->id);
@@ -198,10 +211,6 @@ static NsInode *clone_staged(struct txn *t, const NsInode *n)
 /* Whether no name of @n has an earlier version or an upload under way. */
 static bool is_new_file(struct txn *t, const NsInode *n)
 {
-	const NsLease *lease = lease_find(t, n->lease);
-
-	if (n->link_id && !(lease && lease->linked_unsynced)) /* it was complete once */
-		return false;
 	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
 		const NsChange *c = change_of(t, name);
 		if (!c || has_earlier_content(t, c, name) || c->object || (c->commit && !n->link_id) ||

@@ -111,7 +111,7 @@ void change_undo(struct txn *t, const NsChange *c, int64_t time_ns)
 	change_record(t, c->path, n, n);
 }
 
-void undo_release_versions(struct txn *t, const char *path)
+static void release_versions(struct txn *t, const char *path)
 {
 	NsChange *c = path ? change_find(t, path) : NULL;
 
@@ -123,7 +123,7 @@ void undo_release_versions(struct txn *t, const char *path)
 
 void undo_to_object(struct txn *t, NsInode *n, uint64_t version)
 {
-	undo_release_versions(t, inode_path(t, n)); /* they would replace that object */
+	release_versions(t, inode_path(t, n)); /* they would replace that object */
 	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
 	n->lease = 0;
 	n->unfinished = n->rights_pending = false;
@@ -135,14 +135,14 @@ void undo_to_object(struct txn *t, NsInode *n, uint64_t version)
 	inode_save(t, n);
 }
 
-void undo_edits(struct txn *t, NsInode *n)
+/* Returns one of the other names if @n has to leave them; else NULL. */
+static NsInode *split_for_undo(struct txn *t, NsInode *n)
 {
-	if (n->links > 1 && !links_have_one_version(t, n)) {
-		int error = lease_write_error(t, n);
-		NsInode *rest = links_split(t, n);
-		if (t->format >= 3 && rest->lease)
-			lease_abandon(t, rest, error);
-	}
+	return n->links > 1 && !links_have_one_version(t, n) ? links_split(t, n) : NULL;
+}
+
+static void undo_all_names(struct txn *t, NsInode *n)
+{
 	undo_to_object(t, n, (uint64_t)t->now);
 	for (NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
 		if (name->id == n->id)
@@ -150,6 +150,16 @@ void undo_edits(struct txn *t, NsInode *n)
 		undo_to_object(t, name, (uint64_t)t->now);
 		change_wake(t, inode_path(t, name), t->now);
 	}
+}
+
+void undo_edits(struct txn *t, NsInode *n)
+{
+	int error = lease_write_error(t, n);
+	NsInode *rest = split_for_undo(t, n);
+
+	if (t->format >= 3 && rest && rest->lease)
+		lease_abandon(t, rest, error);
+	undo_all_names(t, n);
 }
 
 /* The source of a rename gets its file back, unless another file has taken its name. */
@@ -205,7 +215,7 @@ void ns_op_discard(struct txn *t)
 		marker_discard(t, c);
 		return;
 	}
-	undo_release_versions(t, c->path);
+	release_versions(t, c->path);
 	cut_dissolve(t, scope_path(c));
 	marker_note_drop(t, c);
 	order_note_drop(t, c->path);
@@ -304,6 +314,19 @@ static bool is_worth_uploading(const NsChange *c, const NsInode *n)
 	return n->size ? n->must_keep : !n->lease && !c->object;
 }
 
+/* After a split, the other names keep the lease until restore_leases(), because is_worth_uploading() depends on it. */
+static void undo_restored_edits(struct txn *t, NsInode *n)
+{
+	NsLease *lease = t->format >= 3 ? lease_find(t, n->lease) : NULL;
+	const NsInode *rest = split_for_undo(t, n);
+
+	if (rest && lease) {
+		lease->inode = ns_file_id(rest);
+		txn_put(t, key_id(t, TABLE_LEASE, lease->id), &lease->base);
+	}
+	undo_all_names(t, n);
+}
+
 static void restore_change(struct txn *t, NsChange *c)
 {
 	NsInode *n = change_target(t, c);
@@ -319,7 +342,7 @@ static void restore_change(struct txn *t, NsChange *c)
 		return;
 	}
 	if (n && S_ISREG(n->mode) && same_object(n->object, c->object)) {
-		undo_edits(t, n);
+		undo_restored_edits(t, n);
 	} else if (n && !S_ISDIR(n->mode)) {
 		(void)entry_remove(t, n);
 		inode_destroy(t, n);

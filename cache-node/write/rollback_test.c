@@ -1,0 +1,264 @@
+/*
+ * In the world of simulation_test.c, the rewrite of a file with hard links is interrupted.
+ */
+#include "cache-node/write/test_faults.h"
+
+struct linked_file {
+	struct text names[8], text;
+	unsigned first, count; /* the names before `first` are removed */
+};
+
+static void pause_for_uploads(void)
+{
+	fiber_sleep((int64_t)below(below(3) ? 20 * NS_PER_MS : 3 * NS_PER_S));
+}
+
+/* Its names end up stored, pending, or waiting for a copy in the store, in any mixture. */
+static struct linked_file make_linked_file(bool with_edits)
+{
+	struct linked_file file = {.names = {{"f0"}}, .text = {"v0"}, .count = 1};
+
+	if (below(2))
+		store_set("f0", "v0", NULL, true);
+	else
+		save(enter(0), "f0", "v0");
+	for (unsigned step = 1, steps = 2 + (unsigned)below(5); step < steps || file.count == 1; step++) {
+		const char *name = file.names[file.first].s;
+
+		pause_for_uploads();
+		if (step + 1 >= steps ? file.count == 1 : below(2)) {
+			file.names[file.count] = text_of("f%u", file.count);
+			make_link(name, file.names[file.count++].s);
+		} else if (file.count - file.first > 1 && below(4) == 0) {
+			must(remove_path(enter(0), file.names[file.first++].s, false));
+		} else if (with_edits && below(2)) {
+			must(write_file(enter(0), name, "+", false));
+			file.text = text_of("%s+", file.text.s);
+		} else if (below(2)) {
+			file.text = text_of("v%u", step);
+			save(enter(0), name, file.text.s);
+		}
+	}
+	return file;
+}
+
+static struct volume_file *write_fragment(unsigned node, const char *path)
+{
+	struct volume_file *f = NULL;
+	NsInode n;
+
+	must(find(enter(node), path, &n));
+	must(volume_open(enter(node), n.id, true, &f));
+	must(volume_truncate(f, NULL, 0, false));
+	must(append(f, "half"));
+	return f;
+}
+
+static struct volume_file *publish_fragment(unsigned node, const char *path)
+{
+	struct volume_file *f = write_fragment(node, path);
+
+	must(volume_publish(f));
+	return f;
+}
+
+static struct volume_file *begin_rewrite(const char *path)
+{
+	pause_for_uploads();
+	struct volume_file *f = write_fragment((unsigned)below(NODES), path);
+
+	must(below(2) ? volume_publish(f) : 0);
+	pause_for_uploads();
+	return f;
+}
+
+static void end_rewrite(struct volume_file *f, int error)
+{
+	volume_note_write(f, 4, 1, -error);
+	(void)!volume_sync_closed(f);
+	volume_close(f, true);
+	converge();
+}
+
+static void interrupt_rewrite_of_linked_file(void)
+{
+	const int errors[] = {EOWNERDEAD, ECONNABORTED, ENOSPC}, error = errors[below(LENGTH(errors))];
+	const struct linked_file file = make_linked_file(below(3) == 0);
+	struct volume_file *f = begin_rewrite(file.names[file.count - 1].s);
+	NsInode n;
+
+	volume_note_write(f, 4, 1, -error);
+	if (error != ECONNABORTED)
+		require(volume_sync_closed(f) != 0, "close succeeds");
+	volume_close(f, true);
+	converge();
+	for (unsigned i = file.first; i < file.count; i++) {
+		const char *name = file.names[i].s;
+
+		require(is_stored(name, file.text.s), "%s is not stored as %s", name, file.text.s);
+		must(find(enter(1), name, &n));
+		require(MAX(n.links, 1u) == file.count - file.first, "%s has %u links", name, n.links);
+	}
+	require(count_objects("half") == (error == EOWNERDEAD), "only a kill leaves a conflict copy");
+	save(enter(1), file.names[file.first].s, "next");
+	converge();
+	require(count_objects("next") == file.count - file.first, "a later write misses a name");
+}
+
+static void all_names_return_to_the_last_closed_version(void **state)
+{
+	run_some_schedules(interrupt_rewrite_of_linked_file, SCHEDULES);
+}
+
+/* The names cannot stay one file then. */
+static void take_content_from_one_name(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	store_set("a", "old", NULL, true);
+	make_link("a", "b");
+	converge();
+	save(enter(0), "a", "new");
+	make_link("a", "c");
+	struct volume_file *f = begin_rewrite("a");
+
+	must(volume_publish(f));
+	if (below(2)) {
+		(void)change(enter(0),
+			     (NsRequest){NS_REQUEST(DISCARD), .path = ns_text(below(2) ? "a" : "b")});
+	} else { /* a writer that lacks room makes the masters drop the closed versions */
+		(void)ns_reply_free(ask((NsRequest){NS_REQUEST(FLUSH), .closed_only = true}));
+		if (below(2))
+			must(remove_path(enter(0), "a", false));
+	}
+	end_rewrite(f, EOWNERDEAD);
+	require(is_stored("b", "old") || is_stored("b", "new"), "a fragment has replaced an object");
+	require(object_at("c"), "a name is lost");
+}
+
+static void names_that_are_split_during_a_rewrite_are_uploaded(void **state)
+{
+	run_some_schedules(take_content_from_one_name, SCHEDULES / 3);
+}
+
+static void fail_write_after_link(void)
+{
+	enum { PLAIN, UNLINKED, DISCARDED, KINDS } kind = below(KINDS);
+
+	world.spec.write.mode = WRITE_BACK;
+	if (kind == DISCARDED)
+		store_set("a", "old", NULL, true);
+	else
+		save(enter(0), "a", "old");
+	struct volume_file *f = publish_fragment(0, "a");
+
+	make_link("a", "b");
+	if (kind == UNLINKED)
+		must(remove_path(enter(0), "b", false));
+	if (kind == DISCARDED) {
+		volume_note_write(f, 4, 1, -ENOSPC);
+		fiber_sleep(20 * NS_PER_S);
+		must(change(enter(0), (NsRequest){NS_REQUEST(DISCARD), .path = ns_text("a")}));
+	}
+	end_rewrite(f, ENOSPC);
+	require(is_stored("a", "old"), "the closed version is lost");
+	require(kind == PLAIN ? is_stored("b", "old") : !object_at("b"), "the link has the wrong object");
+	require(has_conflict("b") == (kind == DISCARDED), "a flush would report the wrong result");
+}
+
+static void a_link_does_not_publish_a_failed_rewrite(void **state)
+{
+	run_some_schedules(fail_write_after_link, SCHEDULES / 5);
+}
+
+static unsigned store_changes;
+
+static void count_store_change(UNUSED const struct object *former)
+{
+	store_changes++;
+}
+
+/* While the link's writer is away, the object of the deleted original is copied to a temporary one. */
+static void remove_original_while_writer_is_away(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	store_set("a", "old", NULL, true);
+	make_link("a", "b");
+	struct volume_file *f = publish_fragment(1, "b");
+
+	must(remove_path(enter(0), "a", false));
+	world.check = count_store_change;
+	fibers.current->group = 0;
+	fibers.frozen_until_ns[2] = fibers.now_ns + 200 * NS_PER_S;
+	fiber_sleep(210 * NS_PER_S);
+	require(store_changes == 1, "the store was changed %u times", store_changes);
+	(void)enter(1);
+	end_rewrite(f, EOWNERDEAD);
+	require(is_stored("b", "old") && count_objects("old") == 1, "the link is not the only copy");
+}
+
+static void a_link_returns_to_the_one_copy_of_its_deleted_original(void **state)
+{
+	run_some_schedules(remove_original_while_writer_is_away, SCHEDULES / 15);
+}
+
+/* An exclusive Dataset does not stage an edited object whole, just as other Datasets do not stage a large one. */
+static void kill_rewriter_of_edited_file(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	world.spec.write.exclusive = true;
+	store_set("a", "old", NULL, true);
+	make_link("a", "b");
+	must(write_file(enter(0), "a", "+", false));
+	end_rewrite(publish_fragment(0, "a"), EOWNERDEAD);
+	require(is_stored("a", "old+") && is_stored("b", "old+"), "the edit is lost");
+}
+
+static void a_pending_link_keeps_a_closed_edit(void **state)
+{
+	run_some_schedules(kill_rewriter_of_edited_file, SCHEDULES / 10);
+}
+
+static void restore_during_rewrite(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	store_set("a", "old", NULL, true);
+	make_link("a", "b");
+	converge();
+	make_link("a", "c");
+	struct volume_file *f = publish_fragment(0, "a");
+
+	must(below(2) ? volume_sync(f) : 0);
+	make_link("a", "d");
+	struct kv *backup = copy_of_records();
+	fibers.current->group = 0;
+	for (unsigned node = 0; node < NODES; node++)
+		fibers_kill(node + 1);
+	world.kv = backup;
+	elect_leader();
+	must(namespace_restore(backup, NAMESPACE, fibers.now_ns));
+	for (unsigned node = 0; node < NODES; node++)
+		node_restart(node);
+	converge();
+	require(is_stored("a", "old") && is_stored("b", "old"), "an open file has replaced an object");
+}
+
+static void a_restore_replaces_no_object_with_an_open_file(void **state)
+{
+	run_some_schedules(restore_during_rewrite, SCHEDULES / 10);
+}
+
+int main(int argc, char **argv)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(all_names_return_to_the_last_closed_version),
+		cmocka_unit_test(names_that_are_split_during_a_rewrite_are_uploaded),
+		cmocka_unit_test(a_link_does_not_publish_a_failed_rewrite),
+		cmocka_unit_test(a_link_returns_to_the_one_copy_of_its_deleted_original),
+		cmocka_unit_test(a_pending_link_keeps_a_closed_edit),
+		cmocka_unit_test(a_restore_replaces_no_object_with_an_open_file),
+	};
+
+	if (argc > 1)
+		cmocka_set_test_filter(argv[1]);
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
