@@ -56,7 +56,7 @@ def sha256(path):
 
 
 def random_bytes(size, seed):
-    """An AES key stream, which is ten times faster than a hash or random.randbytes()."""
+    """An AES key stream, which the CPU computes in hardware."""
     from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes  # the benchmarks import this module without it
     key = hashlib.shake_128(str(seed).encode()).digest(16)
     return Cipher(algorithms.AES(key), modes.CTR(bytes(16))).encryptor().update(bytes(size))
