@@ -352,6 +352,8 @@ NsChange *order_commit_blocker(struct txn *t, char *path, int64_t time_ns)
 {
 	NsChange waiter = {NS_INIT(change), .path = path, .touched_ns = time_ns, .commit = true};
 
+	if (t->format < 3) /* format 2 also orders a path that ends with a slash */
+		return first_blocker(t, "", commit_waits, time_ns, false);
 	scope_assign(t, &waiter, path, NULL);
 	return order_blocker(t, &waiter);
 }
