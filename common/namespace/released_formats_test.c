@@ -1,9 +1,12 @@
 /*
- * Replays mutations that the masters of release 6b83615 have applied. At format 1 this code must give the same replies and records,
- * or replicas would diverge during an upgrade.
+ * Replays mutations that the masters of earlier releases have applied: format1.log is from 6b83615, and format2.log from 88e1644.
+ * At those formats this code must give the same replies and records, or replicas would diverge during an upgrade.
  *
- * format1.log has several histories. An entry is the time (8 bytes), the request's length (2), the request, and the CRC32C of its
+ * A log has several histories. An entry is the time (8 bytes), the request's length (2), the request, and the CRC32C of its
  * reply (4). One without a request ends a history, and has the CRC32C of all keys and values instead.
+ *
+ * The requests in format2.log are from that release's simulation_test.c. Its last two histories end with altered requests: in one
+ * a deletion waits for a renamed file whose writer is missing, and the other reserves a path that ends with a slash.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -30,7 +33,7 @@ static uint32_t checksum_of_records(const struct kv *kv)
 }
 
 /* Applies the next history of @log to the empty @kv. False if there is none. */
-static bool replay(FILE *log, struct kv *kv)
+static bool replay(FILE *log, uint32_t format, struct kv *kv)
 {
 	uint8_t head[10], request[UINT16_MAX], expected[4];
 
@@ -43,7 +46,7 @@ static bool replay(FILE *log, struct kv *kv)
 			assert_int_equal(checksum_of_records(kv), get_le32(expected));
 			return true;
 		}
-		assert_int_equal(namespace_apply(kv, 1, DATASET, (int64_t)get_le64(head),
+		assert_int_equal(namespace_apply(kv, format, DATASET, (int64_t)get_le64(head),
 						 (struct slice){request, len}, &reply),
 				 0);
 		assert_int_equal(crc32c(0, reply.bytes, reply.len), get_le32(expected));
@@ -62,7 +65,7 @@ static void a_released_log_gives_the_released_state_which_upgrades(void **state)
 		CLEANUP(kv_free) struct kv *kv = NULL;
 		struct namespace_usage before, after;
 		assert_int_equal(kv_new(&kv), 0);
-		more = replay(log, kv);
+		more = replay(log, 1, kv);
 		namespace_usage(kv_now(kv), DATASET, &before);
 		assert_int_equal(namespace_upgrade(kv, DATASET), 0);
 		namespace_usage(kv_now(kv), DATASET, &after);
@@ -70,6 +73,21 @@ static void a_released_log_gives_the_released_state_which_upgrades(void **state)
 			    after.pending_bytes == before.pending_bytes);
 	}
 	assert_true(histories >= 2);
+	assert_int_equal(fclose(log), 0);
+}
+
+static void a_log_of_format_2_gives_the_released_state(void **state)
+{
+	FILE *log = fopen("common/namespace/format2.log", "rbe");
+	unsigned histories = 0;
+
+	assert_non_null(log);
+	for (bool more = true; more; histories += more) {
+		CLEANUP(kv_free) struct kv *kv = NULL;
+		assert_int_equal(kv_new(&kv), 0);
+		more = replay(log, 2, kv);
+	}
+	assert_int_equal(histories, 14);
 	assert_int_equal(fclose(log), 0);
 }
 
@@ -103,6 +121,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_released_log_gives_the_released_state_which_upgrades),
+		cmocka_unit_test(a_log_of_format_2_gives_the_released_state),
 		cmocka_unit_test(format_1_refuses_what_came_later),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
