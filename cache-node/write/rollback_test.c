@@ -218,6 +218,36 @@ static void a_pending_link_keeps_a_closed_edit(void **state)
 	run_some_schedules(kill_rewriter_of_edited_file, SCHEDULES / 10);
 }
 
+/* The closed version is dropped while its upload under one name is running. */
+static void finish_upload_after_rollback(void)
+{
+	struct text a, b;
+	NsInode file_a, file_b;
+
+	world.spec.write.mode = WRITE_BACK;
+	store_set("a", "old", NULL, true);
+	make_link("a", "b");
+	converge();
+	save(enter(0), "a", "new");
+	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(FLUSH), .path = ns_text(below(2) ? "a" : "b")}));
+	fiber_sleep((int64_t)below(60 * NS_PER_MS));
+	struct volume_file *f = publish_fragment(0, "a");
+
+	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(FLUSH), .closed_only = true}));
+	end_rewrite(f, below(2) ? EOWNERDEAD : ENOSPC);
+	must(find(enter(1), "a", &file_a));
+	must(find(enter(1), "b", &file_b));
+	must(read_file(enter(1), "a", &a));
+	must(read_file(enter(1), "b", &b));
+	require(is_stored("a", a.s) && is_stored("b", b.s), "a name does not read as it is stored");
+	require(file_a.id != file_b.id || strcmp(a.s, b.s) == 0, "the names of one file differ");
+}
+
+static void a_late_upload_splits_its_name_off(void **state)
+{
+	run_some_schedules(finish_upload_after_rollback, SCHEDULES / 5);
+}
+
 static void restore_during_rewrite(void)
 {
 	world.spec.write.mode = WRITE_BACK;
@@ -255,6 +285,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_link_does_not_publish_a_failed_rewrite),
 		cmocka_unit_test(a_link_returns_to_the_one_copy_of_its_deleted_original),
 		cmocka_unit_test(a_pending_link_keeps_a_closed_edit),
+		cmocka_unit_test(a_late_upload_splits_its_name_off),
 		cmocka_unit_test(a_restore_replaces_no_object_with_an_open_file),
 	};
 

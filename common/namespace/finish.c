@@ -29,6 +29,14 @@ static bool has_attributes_of(const NsInode *n, const NsInode *uploaded)
 	return ns_same_rights(n, uploaded) && (!n->has_mtime || n->mtime == uploaded->mtime);
 }
 
+static void leave_other_names(struct txn *t, NsInode *n)
+{
+	NsInode *rest = links_split(t, n);
+
+	if (rest->lease)
+		lease_abandon(t, rest, 0);
+}
+
 /* The store has an upload of inode a->id. If the file was written since, it still has every byte that the file took from its
  * former object, at the same offset, so it can stand in for that object. */
 static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, const NsInode *a)
@@ -69,6 +77,8 @@ static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, cons
 	else if (overwritten &&
 		 t->format >= 3) /* it had gone back to the object that this upload has replaced */
 	{
+		if (n->links > 1 && n->version != a->version) /* its other names keep the older content */
+			leave_other_names(t, n);
 		n->version = a->version;
 		content_set_object(t, n, a->object);
 	} else
