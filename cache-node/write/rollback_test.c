@@ -248,6 +248,45 @@ static void a_late_upload_splits_its_name_off(void **state)
 	run_some_schedules(finish_upload_after_rollback, SCHEDULES / 5);
 }
 
+/* Sends the requests that a node sends for a large directory, except for MOVE. */
+static void begin_large_rename(const char *from, const char *to)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	NsRequest q = {NS_REQUEST(PREPARE_MOVE), .inode = NS_ROOT, .path = ns_text(from), .to_inode = NS_ROOT,
+		       .to_path = ns_text(to)};
+
+	must(volume_call(enter(0), NULL, q, &page));
+	q.op = NS_OP(RENAME);
+	q.more = true;
+	page = ns_reply_free(page);
+	must(volume_call(enter(0), NULL, q, &page));
+}
+
+static void end_rewrite_during_large_rename(void)
+{
+	NsInode directory = {NS_INIT(inode), .mode = S_IFDIR | 0755};
+	bool has_link = below(2);
+
+	world.spec.write.mode = WRITE_BACK;
+	must(change(enter(0), (NsRequest){NS_REQUEST(CREATE), .inode = NS_ROOT, .path = ns_text("d"),
+					  .attributes = &directory}));
+	save(enter(0), "d/a", "old");
+	if (has_link)
+		make_link("d/a", "b");
+	converge();
+	struct volume_file *f = publish_fragment(0, "d/a");
+
+	begin_large_rename("d", "e");
+	end_rewrite(f, below(2) ? EOWNERDEAD : ENOSPC);
+	require(is_stored("e/a", "old") && (!has_link || is_stored("b", "old")),
+		"a fragment has replaced an object");
+}
+
+static void a_rollback_waits_for_the_rename_of_a_large_directory(void **state)
+{
+	run_some_schedules(end_rewrite_during_large_rename, SCHEDULES / 5);
+}
+
 static void restore_during_rewrite(void)
 {
 	world.spec.write.mode = WRITE_BACK;
@@ -286,6 +325,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_link_returns_to_the_one_copy_of_its_deleted_original),
 		cmocka_unit_test(a_pending_link_keeps_a_closed_edit),
 		cmocka_unit_test(a_late_upload_splits_its_name_off),
+		cmocka_unit_test(a_rollback_waits_for_the_rename_of_a_large_directory),
 		cmocka_unit_test(a_restore_replaces_no_object_with_an_open_file),
 	};
 

@@ -180,10 +180,22 @@ static bool undo_linked(struct txn *t, NsInode *n)
 
 /* ---- whole files ---- */
 
+/* While the rename of a large directory is being recorded, the change of a name below it may still be at the old path. */
+static void require_recorded_names(struct txn *t, const NsInode *n)
+{
+	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+		const char *path = inode_path(t, name);
+		if (path)
+			reserve_check(t, path);
+	}
+}
+
 bool undo_unfinished(struct txn *t, NsInode *n)
 {
 	NsChange *c = n->unfinished ? change_of(t, n) : NULL;
 
+	if (n->unfinished && t->totals->moves)
+		require_recorded_names(t, n);
 	if (!c)
 		return false;
 	if (t->format >= 3 && n->links > 1)
