@@ -1,5 +1,5 @@
 /*
- * In the world of simulation_test.c, the rewrite of a file with hard links is interrupted.
+ * In the world of simulation_test.c, a rewrite is interrupted while the file has hard links or its directory is renamed.
  */
 #include "cache-node/write/test_faults.h"
 
@@ -287,6 +287,29 @@ static void a_rollback_waits_for_the_rename_of_a_large_directory(void **state)
 	run_some_schedules(end_rewrite_during_large_rename, SCHEDULES / 5);
 }
 
+static void take_lease_of_silent_writer_during_large_rename(void)
+{
+	NsInode n;
+
+	world.spec.write.mode = WRITE_BACK;
+	must(make_directory(enter(0), "d"));
+	save(enter(0), "d/a", "old");
+	converge();
+	(void)publish_fragment(1, "d/a");
+	must(find(enter(0), "d/a", &n));
+	fibers.frozen_until_ns[2] = fibers.now_ns + 3600 * NS_PER_S;
+	fiber_sleep(NS_LEASE_NS + NS_PER_S);
+	begin_large_rename("d", "e");
+	CLEANUP(ns_reply_free)
+	NsReply *acquired = ask((NsRequest){NS_REQUEST(ACQUIRE), .inode = n.id, .lease = 77});
+	require(acquired->inode->size == strlen("old"), "the next writer has got the fragment");
+}
+
+static void the_next_writer_inherits_no_fragment_during_that_rename(void **state)
+{
+	run_some_schedules(take_lease_of_silent_writer_during_large_rename, SCHEDULES / 10);
+}
+
 static void restore_during_rewrite(void)
 {
 	world.spec.write.mode = WRITE_BACK;
@@ -326,6 +349,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_pending_link_keeps_a_closed_edit),
 		cmocka_unit_test(a_late_upload_splits_its_name_off),
 		cmocka_unit_test(a_rollback_waits_for_the_rename_of_a_large_directory),
+		cmocka_unit_test(the_next_writer_inherits_no_fragment_during_that_rename),
 		cmocka_unit_test(a_restore_replaces_no_object_with_an_open_file),
 	};
 

@@ -30,6 +30,7 @@ bool absence_suspend(struct txn *t, NsInode *n)
 
 	if (t->format < 3 || !s.lease || !n->parent)
 		return false;
+	undo_require_recorded_names(t, n);
 	if (c && plan_awaits_writer(c, n)) {
 		const struct extents e = content_get(t, n);
 		if (n->link_id || !extents_are_staged(&e, n->size) || !undo_keeps_file(t, n))

@@ -700,6 +700,9 @@ void undo_to_object(struct txn *t, NsInode *n, uint64_t version);
 
 /* ---- rollback.c ---- */
 
+/* Fails with -EINPROGRESS if @n is unfinished and the rename of a large directory may not have moved its changes yet. */
+void undo_require_recorded_names(struct txn *t, const NsInode *n);
+
 /* Whether undo_unfinished() would leave @n in place, with its earlier content. */
 bool undo_keeps_file(struct txn *t, const NsInode *n);
 

@@ -115,7 +115,7 @@ static const NsInode *latest_closed(struct txn *t, const NsInode *n)
 	return latest;
 }
 
-/* Whether the name @n can return to @closed, which another name has kept. An object that is its last closed version may be newer. */
+/* Whether the name @n can return to @closed, which another name has kept. Its own last closed version may be newer. */
 static bool can_adopt(struct txn *t, const NsChange *c, const NsInode *n, const NsInode *closed)
 {
 	if (!closed || (!c->closed_ns && has_earlier_content(t, c, n)))
@@ -180,9 +180,10 @@ static bool undo_linked(struct txn *t, NsInode *n)
 
 /* ---- whole files ---- */
 
-/* While the rename of a large directory is being recorded, the change of a name below it may still be at the old path. */
-static void require_recorded_names(struct txn *t, const NsInode *n)
+void undo_require_recorded_names(struct txn *t, const NsInode *n)
 {
+	if (!n->unfinished || !t->totals->moves)
+		return;
 	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
 		const char *path = inode_path(t, name);
 		if (path)
@@ -194,8 +195,7 @@ bool undo_unfinished(struct txn *t, NsInode *n)
 {
 	NsChange *c = n->unfinished ? change_of(t, n) : NULL;
 
-	if (n->unfinished && t->totals->moves)
-		require_recorded_names(t, n);
+	undo_require_recorded_names(t, n);
 	if (!c)
 		return false;
 	if (t->format >= 3 && n->links > 1)
