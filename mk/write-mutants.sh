@@ -52,6 +52,10 @@ mutant progress-no-fence 'a_fenced*' common/namespace/fences.c 's/!t->q->boot/t-
 
 simulation=$build/cache-node/write/rollback_test.o
 mutant links-split-stays-open 'names_that*' common/namespace/undo.c 's/ && rest->lease)/ \&\& !rest)/'
+mutant links-differ-after-upload 'a_late*' common/namespace/finish.c 's/n->links > 1 && n->version/n->links > 9 \&\& n->version/'
+mutant links-stay-held 'an_open*' common/namespace/changes.c 's/n->links < 2/n->links < 9/'
+mutant links-version-dropped-for-room 'a_closed*' common/namespace/cuts.c 's/s->seal_ns > t->now/s->seal_ns < 0/'
+mutant links-gap-is-copied 'a_link_that*' cache-node/write/upload/direct.c 's/lease->write_error)/lease->write_error < 0)/'
 mutant links-never-return-together 'all_names*' common/namespace/rollback.c 's/stay_linked = version != NO_VERSION/stay_linked = false/'
 
 simulation=$build/cache-node/write/delegation_test.o

@@ -72,6 +72,12 @@ static struct volume_file *begin_rewrite(const char *path)
 	return f;
 }
 
+/* What a writer sends when the staging area is full. */
+static void lack_room(void)
+{
+	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(FLUSH), .closed_only = true}));
+}
+
 static void end_rewrite(struct volume_file *f, int error)
 {
 	volume_note_write(f, 4, 1, -error);
@@ -89,7 +95,8 @@ static void interrupt_rewrite_of_linked_file(void)
 
 	volume_note_write(f, 4, 1, -error);
 	if (error != ECONNABORTED)
-		require(volume_sync_closed(f) != 0, "close succeeds");
+		require(volume_sync_closed(f) == (error == ENOSPC ? -ENOSPC : -EIO),
+			"close has the wrong result");
 	volume_close(f, true);
 	converge();
 	for (unsigned i = file.first; i < file.count; i++) {
@@ -125,8 +132,11 @@ static void take_content_from_one_name(void)
 	if (below(2)) {
 		(void)change(enter(0),
 			     (NsRequest){NS_REQUEST(DISCARD), .path = ns_text(below(2) ? "a" : "b")});
-	} else { /* a writer that lacks room makes the masters drop the closed versions */
-		(void)ns_reply_free(ask((NsRequest){NS_REQUEST(FLUSH), .closed_only = true}));
+	} else { /* closed versions that the store refuses are dropped for room */
+		world.refused_verbs = VERB_PUT | VERB_COPY;
+		lack_room();
+		fiber_sleep(3 * NS_PER_S);
+		lack_room();
 		if (below(2))
 			must(remove_path(enter(0), "a", false));
 	}
@@ -168,6 +178,71 @@ static void fail_write_after_link(void)
 static void a_link_does_not_publish_a_failed_rewrite(void **state)
 {
 	run_some_schedules(fail_write_after_link, SCHEDULES / 5);
+}
+
+static void link_after_failed_write(void)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	save(enter(0), "a", "old");
+	converge();
+	struct volume_file *f = publish_fragment(0, "a");
+
+	volume_note_write(f, 4, 1, -ENOSPC);
+	fiber_sleep(NS_PER_S);
+	require(volume_link(enter((unsigned)below(NODES)), NULL, file_id(f), NS_ROOT, "b", &reply) == -EIO,
+		"link has the wrong result");
+	end_rewrite(f, ENOSPC);
+	require(is_stored("a", "old") && !object_at("b"), "the failed link has made an object");
+}
+
+static void a_link_that_fails_makes_no_object(void **state)
+{
+	run_some_schedules(link_after_failed_write, SCHEDULES / 10);
+}
+
+/* The writes are committed before the call that has to store them. */
+static void write_through_to_linked_file(void)
+{
+	bool is_renamed = below(2);
+
+	world.spec.write.mode = WRITE_THROUGH;
+	save(enter(0), "a", "old");
+	make_link("a", "b");
+	struct volume_file *f = publish_fragment(0, "a");
+
+	must(is_renamed ? rename_path(enter(0), "a", "c") : volume_sync(f));
+	require(is_stored(is_renamed ? "c" : "a", "half") && is_stored("b", "half"), "a name is not stored");
+	must(volume_sync_closed(f));
+	volume_close(f, true);
+	converge();
+}
+
+static void an_open_file_does_not_delay_the_uploads_that_a_call_awaits(void **state)
+{
+	run_some_schedules(write_through_to_linked_file, SCHEDULES / 10);
+}
+
+static void lack_room_during_rewrite(void)
+{
+	bool has_link = below(2);
+
+	world.spec.write.mode = WRITE_BACK;
+	store_set("a", below(2) ? "old" : NULL, NULL, true);
+	save(enter(0), "a", "new");
+	if (has_link)
+		make_link("a", "b");
+	struct volume_file *f = publish_fragment(0, "a");
+
+	lack_room();
+	fiber_sleep((int64_t)below(NS_PER_S));
+	end_rewrite(f, below(2) ? EOWNERDEAD : ENOSPC);
+	require(is_stored("a", "new") && (!has_link || is_stored("b", "new")), "the closed version is lost");
+}
+
+static void a_closed_version_is_uploaded_to_make_room(void **state)
+{
+	run_some_schedules(lack_room_during_rewrite, SCHEDULES / 5);
 }
 
 static unsigned store_changes;
@@ -218,28 +293,31 @@ static void a_pending_link_keeps_a_closed_edit(void **state)
 	run_some_schedules(kill_rewriter_of_edited_file, SCHEDULES / 10);
 }
 
-/* The closed version is dropped while its upload under one name is running. */
+/* The closed version was refused once, so it is dropped for room while its second upload under one name is running. */
 static void finish_upload_after_rollback(void)
 {
 	struct text a, b;
 	NsInode file_a, file_b;
 
 	world.spec.write.mode = WRITE_BACK;
-	store_set("a", "old", NULL, true);
-	make_link("a", "b");
+	store_set("fa", "old", NULL, true);
+	make_link("fa", "fb");
 	converge();
-	save(enter(0), "a", "new");
-	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(FLUSH), .path = ns_text(below(2) ? "a" : "b")}));
+	world.refused_prefix = "f";
+	save(enter(0), "fa", "new");
+	fiber_sleep(3 * NS_PER_S);
+	world.refused_prefix = NULL;
+	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(FLUSH), .path = ns_text(below(2) ? "fa" : "fb")}));
 	fiber_sleep((int64_t)below(60 * NS_PER_MS));
-	struct volume_file *f = publish_fragment(0, "a");
+	struct volume_file *f = publish_fragment(0, "fa");
 
-	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(FLUSH), .closed_only = true}));
+	lack_room();
 	end_rewrite(f, below(2) ? EOWNERDEAD : ENOSPC);
-	must(find(enter(1), "a", &file_a));
-	must(find(enter(1), "b", &file_b));
-	must(read_file(enter(1), "a", &a));
-	must(read_file(enter(1), "b", &b));
-	require(is_stored("a", a.s) && is_stored("b", b.s), "a name does not read as it is stored");
+	must(find(enter(1), "fa", &file_a));
+	must(find(enter(1), "fb", &file_b));
+	must(read_file(enter(1), "fa", &a));
+	must(read_file(enter(1), "fb", &b));
+	require(is_stored("fa", a.s) && is_stored("fb", b.s), "a name does not read as it is stored");
 	require(file_a.id != file_b.id || strcmp(a.s, b.s) == 0, "the names of one file differ");
 }
 
@@ -345,6 +423,9 @@ int main(int argc, char **argv)
 		cmocka_unit_test(all_names_return_to_the_last_closed_version),
 		cmocka_unit_test(names_that_are_split_during_a_rewrite_are_uploaded),
 		cmocka_unit_test(a_link_does_not_publish_a_failed_rewrite),
+		cmocka_unit_test(a_link_that_fails_makes_no_object),
+		cmocka_unit_test(an_open_file_does_not_delay_the_uploads_that_a_call_awaits),
+		cmocka_unit_test(a_closed_version_is_uploaded_to_make_room),
 		cmocka_unit_test(a_link_returns_to_the_one_copy_of_its_deleted_original),
 		cmocka_unit_test(a_pending_link_keeps_a_closed_edit),
 		cmocka_unit_test(a_late_upload_splits_its_name_off),

@@ -175,6 +175,18 @@ void change_hurry(struct txn *t, NsChange *c, int64_t asked_ns)
 	change_save(t, c);
 }
 
+void change_hurry_other_names(struct txn *t, const NsInode *n)
+{
+	if (t->format < 3 || !t->q->urgent || n->links < 2)
+		return;
+	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+		const char *path = name->id != n->id ? inode_path(t, name) : NULL;
+		NsChange *c = path ? change_find(t, path) : NULL;
+		if (c)
+			change_hurry(t, c, t->now);
+	}
+}
+
 static NsInode *directory_of(struct txn *t, const char *path)
 {
 	bool exact;
@@ -497,6 +509,8 @@ static bool versions_make_room(struct txn *t, NsChange *c)
 {
 	if (!c->sealed && !(c->kept && c->kept->inode))
 		return false;
+	if (!c->sealed)
+		cut_hurry(t, c);
 	if (c->sealed && !plan_last_awaited(t, c)->error)
 		return true;
 	cut_release(t, c);

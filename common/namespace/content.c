@@ -344,6 +344,7 @@ void ns_op_commit(struct txn *t)
 	if (!is_new) {
 		if (path && change_find(t, path))
 			change_record(t, path, t->reply.inode, t->reply.inode);
+		change_hurry_other_names(t, t->reply.inode);
 		note_sync(t);
 		return;
 	}

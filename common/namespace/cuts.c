@@ -208,6 +208,19 @@ void cut_update(struct txn *t, NsChange *c)
 	update_versions(t, c);
 }
 
+void cut_hurry(struct txn *t, NsChange *c)
+{
+	NsScope *s = scope_get(t, scope_path(c));
+
+	if (s->seal_ns > t->now) {
+		s->seal_ns = t->now;
+		scope_save(t, s);
+	}
+	cut_advance(t, s->path);
+	*c = *change_find(t, c->path); /* that may have woken it */
+	update_versions(t, c);
+}
+
 /* ---- modifications ---- */
 
 /* A commit file must not outlive files that it may describe: those that were just deleted, and those of other scopes. */

@@ -304,6 +304,8 @@ void cut_dissolve(struct txn *t, char *scope);
 
 /* Before @c is planned: brings its versions up to date with the cut, and saves it if they change. */
 void cut_update(struct txn *t, NsChange *c);
+/* Makes the cut that is planned for the scope of @c now, so that the version that @c has kept can be uploaded. */
+void cut_hurry(struct txn *t, NsChange *c);
 
 /* Takes the versions out of @c, which the caller saves. That dissolves the cut. */
 void cut_release(struct txn *t, NsChange *c);
@@ -450,6 +452,8 @@ void change_wake_file(struct txn *t, const NsInode *n);
 
 /* Ends the delays of @c and saves it. One that has failed is tried again only if that was before @asked_ns. */
 void change_hurry(struct txn *t, NsChange *c, int64_t asked_ns);
+/* The sender of an urgent request waits for the uploads of all hard links of @n, so an open file must not delay them. */
+void change_hurry_other_names(struct txn *t, const NsInode *n);
 
 /* Has the directory of @path listed in the store at its next use. */
 void change_expire_listing(struct txn *t, const char *path);

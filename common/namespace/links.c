@@ -226,7 +226,8 @@ static void link_stored(struct txn *t, NsInode *source, const struct place *to, 
 	NsObject *object = t->q->attributes->object;
 
 	txn_require(t, object && t->q->expected && S_ISREG(source->mode), -EINVAL);
-	bool same = source->version == t->q->expected->version && source->size == object->size;
+	bool same = source->version == t->q->expected->version && source->size == object->size &&
+		    !lease_write_error(t, source);
 	NsInode *n = t->reply.inode = same ? add_member(t, source) : inode_new(t, S_IFREG);
 	if (!same)
 		conflict_count(t, path);

@@ -221,6 +221,7 @@ void ns_op_rename(struct txn *t)
 	change_note_unlinked(t, m.to, r.to.found);
 	tree_note_replaceable(t, m.to, r.inode);
 	change_note_sync(t, r.inode);
+	change_hurry_other_names(t, r.inode);
 	delegation_note_removal(t, from_dir, m.from);
 	if (from_dir)
 		tree_after_removal(t, from_dir);

@@ -109,6 +109,14 @@ static void note_reverted(struct volume_file *f)
 	(void)!file_refresh(f); /* it is gone if it was a new file */
 }
 
+/* Programs take EINTR from close(2) for success, and the codes for a writer's end are internal. */
+static int error_for_close(int write_error)
+{
+	bool is_internal = write_error == EOWNERDEAD || write_error == ECONNABORTED;
+
+	return !write_error || write_error == EINTR || is_internal ? -EIO : -write_error;
+}
+
 static void finish_commit(struct volume_file *f, enum commit_reason reason)
 {
 	bool frees_much = f->overwritten_bytes >= VOLUME_IO_MAX;
@@ -186,9 +194,7 @@ static int commit_writes(struct volume_file *f, enum commit_reason reason, NsReq
 	}
 	if (!r && reply->reverted) {
 		note_reverted(f);
-		return q.error == EINTR || !q.error
-			       ? -EIO
-			       : -q.error; /* programs take EINTR from close(2) for success */
+		return error_for_close(q.error);
 	}
 	if (r && reply) {
 		file_apply(f, FILE_WRITES_LOST);

@@ -393,6 +393,11 @@ int volume_link_direct(struct volume_file *f, struct volume_once *once, NsReques
 							 : -EEXIST;
 	}
 	r = content_fetch(v, file_id(f), &content);
+	if (!r && content->reply->inode->unfinished && content->reply->lease &&
+	    content->reply->lease->write_error) { /* it has a gap */
+		(void)settle(&o, 0, &released);
+		return -EIO;
+	}
 	if (r || (r = put_reserved(&o, &put, content)) != 0) {
 		(void)settle(&o, r, &released);
 		return r == -EBADMSG ? -EINVAL : r;
