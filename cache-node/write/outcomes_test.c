@@ -176,7 +176,7 @@ static void append_after_kill(void)
 	must(volume_truncate(f, NULL, 0, false));
 	volume_note_write(f, 0, 0, -EOWNERDEAD);
 	volume_note_write(f, 0, 4, append(f, "line"));
-	require(volume_sync_closed(f) == -EOWNERDEAD, "the close of a killed rewriter succeeds");
+	require(volume_sync_closed(f) == -EIO, "the close of a killed rewriter succeeds");
 	volume_close(f, true);
 	require(flush_ends() && is_stored("f", "good"), "a killed rewrite has replaced the object");
 }

@@ -72,10 +72,12 @@ static struct volume_file *begin_rewrite(const char *path)
 	return f;
 }
 
-/* What a writer sends when the staging area is full. */
-static void lack_room(void)
+/* What a writer sends when the staging area is full. Returns whether it should wait for uploads. */
+static bool lack_room(void)
 {
-	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(FLUSH), .closed_only = true}));
+	CLEANUP(ns_reply_free) NsReply *reply = ask((NsRequest){NS_REQUEST(FLUSH), .closed_only = true});
+
+	return reply->count != 0;
 }
 
 static void end_rewrite(struct volume_file *f, int error)
@@ -134,9 +136,9 @@ static void take_content_from_one_name(void)
 			     (NsRequest){NS_REQUEST(DISCARD), .path = ns_text(below(2) ? "a" : "b")});
 	} else { /* closed versions that the store refuses are dropped for room */
 		world.refused_verbs = VERB_PUT | VERB_COPY;
-		lack_room();
+		(void)lack_room();
 		fiber_sleep(3 * NS_PER_S);
-		lack_room();
+		(void)lack_room();
 		if (below(2))
 			must(remove_path(enter(0), "a", false));
 	}
@@ -234,7 +236,7 @@ static void lack_room_during_rewrite(void)
 		make_link("a", "b");
 	struct volume_file *f = publish_fragment(0, "a");
 
-	lack_room();
+	(void)lack_room();
 	fiber_sleep((int64_t)below(NS_PER_S));
 	end_rewrite(f, below(2) ? EOWNERDEAD : ENOSPC);
 	require(is_stored("a", "new") && (!has_link || is_stored("b", "new")), "the closed version is lost");
@@ -243,6 +245,26 @@ static void lack_room_during_rewrite(void)
 static void a_closed_version_is_uploaded_to_make_room(void **state)
 {
 	run_some_schedules(lack_room_during_rewrite, SCHEDULES / 5);
+}
+
+/* The upload of the second version has to follow that of the first file, which is still being rewritten. */
+static void lack_room_behind_open_file(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	store_set("a", "old", NULL, true);
+	save(enter(0), "first.tmp", "closed");
+	(void)publish_fragment(0, "first.tmp");
+	(void)lack_room();
+	save(enter(0), "a", "new");
+	(void)publish_fragment(0, "a");
+	(void)lack_room();
+	fiber_sleep(3 * NS_PER_S);
+	require(!lack_room(), "a writer waits for an upload that waits for an open file");
+}
+
+static void no_writer_waits_for_room_that_an_open_file_holds_back(void **state)
+{
+	run_some_schedules(lack_room_behind_open_file, SCHEDULES / 15);
 }
 
 static unsigned store_changes;
@@ -311,7 +333,7 @@ static void finish_upload_after_rollback(void)
 	fiber_sleep((int64_t)below(60 * NS_PER_MS));
 	struct volume_file *f = publish_fragment(0, "fa");
 
-	lack_room();
+	(void)lack_room();
 	end_rewrite(f, below(2) ? EOWNERDEAD : ENOSPC);
 	must(find(enter(1), "fa", &file_a));
 	must(find(enter(1), "fb", &file_b));
@@ -327,17 +349,17 @@ static void a_late_upload_splits_its_name_off(void **state)
 }
 
 /* Sends the requests that a node sends for a large directory, except for MOVE. */
-static void begin_large_rename(const char *from, const char *to)
+static void begin_large_rename(unsigned node, const char *from, const char *to)
 {
 	CLEANUP(ns_reply_free) NsReply *page = NULL;
 	NsRequest q = {NS_REQUEST(PREPARE_MOVE), .inode = NS_ROOT, .path = ns_text(from), .to_inode = NS_ROOT,
 		       .to_path = ns_text(to)};
 
-	must(volume_call(enter(0), NULL, q, &page));
+	must(volume_call(enter(node), NULL, q, &page));
 	q.op = NS_OP(RENAME);
 	q.more = true;
 	page = ns_reply_free(page);
-	must(volume_call(enter(0), NULL, q, &page));
+	must(volume_call(enter(node), NULL, q, &page));
 }
 
 static void end_rewrite_during_large_rename(void)
@@ -354,7 +376,7 @@ static void end_rewrite_during_large_rename(void)
 	converge();
 	struct volume_file *f = publish_fragment(0, "d/a");
 
-	begin_large_rename("d", "e");
+	begin_large_rename(0, "d", "e");
 	end_rewrite(f, below(2) ? EOWNERDEAD : ENOSPC);
 	require(is_stored("e/a", "old") && (!has_link || is_stored("b", "old")),
 		"a fragment has replaced an object");
@@ -377,7 +399,7 @@ static void take_lease_of_silent_writer_during_large_rename(void)
 	must(find(enter(0), "d/a", &n));
 	fibers.frozen_until_ns[2] = fibers.now_ns + 3600 * NS_PER_S;
 	fiber_sleep(NS_LEASE_NS + NS_PER_S);
-	begin_large_rename("d", "e");
+	begin_large_rename(0, "d", "e");
 	CLEANUP(ns_reply_free)
 	NsReply *acquired = ask((NsRequest){NS_REQUEST(ACQUIRE), .inode = n.id, .lease = 77});
 	require(acquired->inode->size == strlen("old"), "the next writer has got the fragment");
@@ -386,6 +408,32 @@ static void take_lease_of_silent_writer_during_large_rename(void)
 static void the_next_writer_inherits_no_fragment_during_that_rename(void **state)
 {
 	run_some_schedules(take_lease_of_silent_writer_during_large_rename, SCHEDULES / 10);
+}
+
+static void remove_node_during_its_large_rename(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	must(make_directory(enter(0), "d"));
+	save(enter(0), "d/a", "old");
+	converge();
+	(void)publish_fragment(1, "d/a");
+	begin_large_rename(1, "d", "e");
+	fibers.current->group = 0;
+	fibers.frozen_until_ns[2] = fibers.now_ns + 3600 * NS_PER_S;
+	fiber_sleep(2 * NS_PER_S);
+	world.nodes[1].gone_ns = fibers.now_ns;
+	save(enter(0), "first", "1");
+	fiber_sleep(5 * NS_PER_S);
+	save(enter(0), "second", "2");
+	fiber_sleep(10 * NS_PER_S);
+	require(is_stored("second", "2"), "the removal holds up other uploads");
+	fiber_sleep(4 * NS_LEASE_NS);
+	require(is_stored("e/a", "old"), "the renamed file is not stored as it was");
+}
+
+static void a_removed_node_holds_up_no_upload_during_that_rename(void **state)
+{
+	run_some_schedules(remove_node_during_its_large_rename, SCHEDULES / 15);
 }
 
 static void restore_during_rewrite(void)
@@ -426,11 +474,13 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_link_that_fails_makes_no_object),
 		cmocka_unit_test(an_open_file_does_not_delay_the_uploads_that_a_call_awaits),
 		cmocka_unit_test(a_closed_version_is_uploaded_to_make_room),
+		cmocka_unit_test(no_writer_waits_for_room_that_an_open_file_holds_back),
 		cmocka_unit_test(a_link_returns_to_the_one_copy_of_its_deleted_original),
 		cmocka_unit_test(a_pending_link_keeps_a_closed_edit),
 		cmocka_unit_test(a_late_upload_splits_its_name_off),
 		cmocka_unit_test(a_rollback_waits_for_the_rename_of_a_large_directory),
 		cmocka_unit_test(the_next_writer_inherits_no_fragment_during_that_rename),
+		cmocka_unit_test(a_removed_node_holds_up_no_upload_during_that_rename),
 		cmocka_unit_test(a_restore_replaces_no_object_with_an_open_file),
 	};
 

@@ -226,7 +226,9 @@ void ns_op_gone(struct txn *t)
 			return;
 		}
 		const NsLease *lease = txn_decode(t, NS_TYPE(lease), s.value);
-		if (is_gone(t, lease->node) && !delegation_covers(t, links_get(t, lease->inode)))
+		const NsInode *n = is_gone(t, lease->node) ? links_get(t, lease->inode) : NULL;
+		/* The sender has to finish a rename that such a node began, so it cannot wait. The lease expires instead. */
+		if (n && !delegation_covers(t, n) && !undo_moving_path(t, n))
 			lease_end(t, lease);
 	}
 	scan_suspend(t, &s);

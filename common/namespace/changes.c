@@ -511,7 +511,9 @@ static bool versions_make_room(struct txn *t, NsChange *c)
 		return false;
 	if (!c->sealed)
 		cut_hurry(t, c);
-	if (c->sealed && !plan_last_awaited(t, c)->error)
+	const NsChange *last = c->sealed ? plan_last_awaited(t, c) : NULL;
+	if (last && !last->error &&
+	    (last->claimed_ns || !plan_awaits_writer(last, change_next_target(t, last))))
 		return true;
 	cut_release(t, c);
 	change_save(t, c);

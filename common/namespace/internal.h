@@ -704,7 +704,9 @@ void undo_to_object(struct txn *t, NsInode *n, uint64_t version);
 
 /* ---- rollback.c ---- */
 
-/* Fails with -EINPROGRESS if @n is unfinished and the rename of a large directory may not have moved its changes yet. */
+/* A path of the unfinished file @n whose change the rename of a large directory may not have moved yet; else NULL. */
+const char *undo_moving_path(struct txn *t, const NsInode *n);
+/* Fails with -EINPROGRESS if there is such a path. */
 void undo_require_recorded_names(struct txn *t, const NsInode *n);
 
 /* Whether undo_unfinished() would leave @n in place, with its earlier content. */

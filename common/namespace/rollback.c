@@ -180,15 +180,24 @@ static bool undo_linked(struct txn *t, NsInode *n)
 
 /* ---- whole files ---- */
 
-void undo_require_recorded_names(struct txn *t, const NsInode *n)
+const char *undo_moving_path(struct txn *t, const NsInode *n)
 {
 	if (!n->unfinished || !t->totals->moves)
-		return;
+		return NULL;
 	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
 		const char *path = inode_path(t, name);
-		if (path)
-			reserve_check(t, path);
+		if (path && tree_move_covering(t, path))
+			return path;
 	}
+	return NULL;
+}
+
+void undo_require_recorded_names(struct txn *t, const NsInode *n)
+{
+	const char *path = undo_moving_path(t, n);
+
+	if (path)
+		reserve_check(t, path);
 }
 
 bool undo_unfinished(struct txn *t, NsInode *n)

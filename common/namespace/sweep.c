@@ -34,9 +34,12 @@ static void sweep_lease(struct txn *t, const struct scan *s)
 {
 	const NsLease *lease = txn_decode(t, NS_TYPE(lease), s->value);
 
-	if (t->now - lease->renewed_ns <= ABANDONED_NS || delegation_covers(t, links_get(t, lease->inode)))
+	if (t->now - lease->renewed_ns <= ABANDONED_NS)
 		return;
-	(void)absence_suspend(t, links_get(t, lease->inode));
+	NsInode *n = links_get(t, lease->inode);
+	if (delegation_covers(t, n) || undo_moving_path(t, n))
+		return;
+	(void)absence_suspend(t, n);
 	if (lease_find(t, lease->id))
 		lease_end(t, lease);
 }
