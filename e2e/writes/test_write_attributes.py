@@ -194,12 +194,17 @@ def test_a_refused_request_for_rights_fails_the_lookup(instance, origin, were_kn
     def heads():
         return instance.metric("larder_dataset_store_requests_total", kind="head")
     origin.fault(match="HEAD bucket/dir/", status=403)
-    for number, path in enumerate(paths):
-        with pytest.raises(PermissionError):
-            path.stat()
-        if not number:  # until then, lookups also ask for the names after theirs
-            before = heads()
-    assert heads() - before == len(paths) - 1
+
+    def cost_of_failed_lookups(some):
+        before = heads()
+        for path in some:
+            with pytest.raises(PermissionError):
+                path.stat()
+        return heads() - before
+    cost_of_failed_lookups(paths[:1])  # until then, lookups also ask for the names after theirs
+    # If the kernel still has a name, it drops it after the failed revalidation and looks it up once more.
+    assert cost_of_failed_lookups(paths[1:]) <= (2 if were_known else 1) * (len(paths) - 1)
+    assert cost_of_failed_lookups(paths) == len(paths)
     origin.heal()
     assert {path.stat().st_mode for path in paths} == {0o100640}
 
