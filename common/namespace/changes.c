@@ -179,7 +179,7 @@ void change_hurry_other_names(struct txn *t, const NsInode *n)
 {
 	if (t->format < 3 || !t->q->urgent || n->links < 2)
 		return;
-	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+	for (const NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
 		const char *path = name->id != n->id ? inode_path(t, name) : NULL;
 		NsChange *c = path ? change_find(t, path) : NULL;
 		if (c)

@@ -104,7 +104,7 @@ static const NsInode *latest_closed(struct txn *t, const NsInode *n)
 	const NsInode *latest = NULL;
 	int64_t latest_ns = 0;
 
-	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+	for (const NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
 		const NsChange *c = change_of(t, name);
 		const NsInode *closed = last_closed(t, c, name);
 		if (closed && (!latest || last_version(c)->closed_ns > latest_ns)) {
@@ -129,10 +129,9 @@ static void return_together(struct txn *t, const NsInode *n, const NsInode *clos
 {
 	uint64_t *ids_with_version = txn_alloc(t, n->links * sizeof *ids_with_version);
 	size_t count = 0;
-	NsInode *name = links_next(t, n, 0);
 
 	/* The names that have the version go last, because returning to a closed version deletes its record. */
-	for (; name; name = links_next(t, n, name->id)) {
+	for (NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
 		NsChange *c = change_of(t, name);
 		if (!closed || earlier_version(t, c, name) == version) {
 			ids_with_version[count++] = name->id;
@@ -143,7 +142,7 @@ static void return_together(struct txn *t, const NsInode *n, const NsInode *clos
 		return_to_version(t, c, name, &adopted);
 	}
 	for (size_t i = 0; i < count; i++) {
-		name = inode_get(t, ids_with_version[i]);
+		NsInode *name = inode_get(t, ids_with_version[i]);
 		return_to_earlier_content(t, change_of(t, name), name, version);
 	}
 }
@@ -156,7 +155,7 @@ static bool undo_linked(struct txn *t, NsInode *n)
 	bool can_undo = false, stay_linked = version != NO_VERSION;
 	int error = lease_write_error(t, n);
 
-	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+	for (const NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
 		const NsChange *c = change_of(t, name);
 		if (!c) /* the store has the present content already */
 			return false;
@@ -184,7 +183,7 @@ const char *undo_moving_path(struct txn *t, const NsInode *n)
 {
 	if (!n->unfinished || !t->totals->moves)
 		return NULL;
-	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+	for (const NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
 		const char *path = inode_path(t, name);
 		if (path && tree_move_covering(t, path))
 			return path;
@@ -232,7 +231,7 @@ static NsInode *clone_staged(struct txn *t, const NsInode *n)
 /* Whether no name of @n has an earlier version or an upload under way. */
 static bool is_new_file(struct txn *t, const NsInode *n)
 {
-	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+	for (const NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
 		const NsChange *c = change_of(t, name);
 		if (!c || has_earlier_content(t, c, name) || c->object || (c->commit && !n->link_id) ||
 		    c->claimed_ns || c->uncertain)
@@ -249,7 +248,7 @@ static void set_fragment_aside(struct txn *t, NsInode *n)
 	n->lease = 0;
 	n->unfinished = false;
 	inode_save(t, n);
-	for (NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+	for (NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
 		const NsChange *c = change_of(t, name);
 		if (content_get(t, name).count) {
 			conflict_keep_both(t, c, name, "it is incomplete because a write failed");
@@ -285,7 +284,9 @@ static bool undo_failed_write(struct txn *t, NsInode *n, int error)
 /* Whether undoing @n would only return to a shorter part of the same writer's output. */
 static bool is_uploaded_log(struct txn *t, const NsInode *n)
 {
-	for (const NsInode *name = NULL; n->unfinished && (name = links_next(t, n, name ? name->id : 0));) {
+	if (!n->unfinished)
+		return false;
+	for (const NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
 		const NsChange *c = has_stored_version(name) ? change_of(t, name) : NULL;
 		if (c && object_is_beginning_of(name->object, name) && !last_closed(t, c, name))
 			return true;
