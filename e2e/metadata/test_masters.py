@@ -74,7 +74,9 @@ class Client:
 
     @staticmethod
     def may_pass(error):
-        return error.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.ABORTED)
+        """Larder's own clients retry after these too. A master that stops its server cancels the running calls."""
+        return error.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.ABORTED,
+                                grpc.StatusCode.CANCELLED)
 
     def ask(self, method, request, timeout=None):
         """With a @timeout of 0 it asks once. When the time is over it raises what the last one said, whoever that was."""

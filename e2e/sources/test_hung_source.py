@@ -100,7 +100,7 @@ def hung_store(origin, instance):
 
 
 @contextlib.contextmanager
-def hung_folder(origin, instance, timeout="10m", more=""):
+def hung_folder(origin, instance, timeout="10m", more="", after_resuming=lambda: None):
     """The same of a folder on a file system whose server does not answer: another instance, stopped."""
     folder = instance.folder / "server"
     folder.mkdir()
@@ -114,6 +114,7 @@ def hung_folder(origin, instance, timeout="10m", more=""):
         yield instance
         for pid in pids:
             os.kill(pid, signal.SIGCONT)
+        after_resuming()
     finally:
         server.end()
     assert leftovers(server) == []
@@ -198,8 +199,11 @@ def test_a_directory_that_hangs_delays_no_other_source(origin, instance, folder)
         origin.put(name, b"x" * 4096)
     (folder / "good").mkdir()
     (folder / "good/a").write_bytes(b"a")
-    with hung_folder(origin, instance, more=f"    - {{mountPath: /good, file: {{path: {folder}/good}}}}\n"):
+
+    def assert_reads_succeed():
+        assert [reader.wait(60) for reader in readers] == [0] * len(readers)
+    with hung_folder(origin, instance, more=f"    - {{mountPath: /good, file: {{path: {folder}/good}}}}\n",
+                     after_resuming=assert_reads_succeed):
         readers = [start_reader(instance.mount / name, "os.read(fd, 1)") for name in names]
         wait_for("the reads to arrive", lambda: instance.metric("larder_fuse_reads_total") >= len(readers))
         assert start_reader(instance.mount / "good/a", "os.read(fd, 1)").wait(60) == 0
-    assert [reader.wait(60) for reader in readers] == [0] * len(readers)
