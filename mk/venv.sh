@@ -16,7 +16,7 @@ venv=$cache/$name-$("$python" -c 'import platform; print(platform.python_version
 install_with_uv() {
 	uv=$(grep '^uv==' "$requirements") &&
 		"$venv/bin/pip" -q install --disable-pip-version-check "$uv" &&
-		"$venv/bin/uv" -q pip install --python "$venv/bin/python" -r "$requirements"
+		"$venv/bin/uv" -q --system-certs pip install --python "$venv/bin/python" -r "$requirements"
 }
 
 mkdir -p "$1" "$cache"
