@@ -75,7 +75,7 @@ static void tag(struct tagged *t, struct slice key)
 /* The C API reports a status only as text. */
 static int code_of(const char *status)
 {
-	if (strstr(status, "Result incomplete") == status)
+	if (strstr(status, "Result incomplete") == status || strstr(status, "Operation timed out") == status)
 		return -EINPROGRESS;
 	if (strstr(status, "No space left on device") || strstr(status, "Disk quota exceeded"))
 		return -ENOSPC;
@@ -392,6 +392,8 @@ struct db_cursor *db_cursor_new(struct db_snapshot *s, enum db_access access)
 	rocksdb_readoptions_set_fill_cache(c->options, access != DB_BULK);
 	if (access == DB_CACHED) {
 		rocksdb_readoptions_set_read_tier(c->options, 1); /* kBlockCacheTier */
+		/* RocksDB reads index partitions whatever the tier, but it starts no disk read after the deadline. */
+		rocksdb_readoptions_set_deadline(c->options, 1);
 		rocksdb_readoptions_set_max_skippable_internal_keys(c->options, SKIPPED_MAX);
 	}
 	return c;
