@@ -67,7 +67,7 @@ ONLY_IN = [
     (r"fuse_lowlevel\.h|fuse3?/|fuse_common\.h", ("cache-node/fuse/*", "bench/memory/*", "bench/emptyfs/*")),  # what to compare with
     (r"linux/fuse\.h", ("cache-node/fuse/*", "cache-node/worker/listing.c", "csi-driver/mounter/*", "common/fuse_kernel.h", "cli/doctor*",
                         "common/doctor/*")),
-    (r"rocksdb/", ("metadata/store/database.c",)),
+    (r"rocksdb/", ("metadata/store/database.c", "metadata/store/store_test.c")),
     (r"yaml\.h", ("common/dataset/*",)),
     (r"expat\.h", ("common/source/*",)),
     (r"microhttpd\.h", ("common/monitor/*", "cli/console/server.c", "cache-node/gateway/*", "operator-shim/browser.c",

@@ -7,6 +7,7 @@
 
 #include <glob.h>
 #include <inttypes.h>
+#include <rocksdb/c.h>
 
 #include "common/base/bytes.h"
 #include "common/base/rng.h"
@@ -347,6 +348,87 @@ static void a_damaged_table_fails_the_store_and_hides_no_record(void **state)
 	assert_int_equal(kv_commit(kv), -ERR_CORRUPT);
 }
 
+/* ---- cold reads ---- */
+
+static rocksdb_cache_t *block_cache;
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
+rocksdb_cache_t *__real_rocksdb_cache_create_lru(size_t bytes);
+rocksdb_cache_t *__wrap_rocksdb_cache_create_lru(size_t bytes);
+
+rocksdb_cache_t *__wrap_rocksdb_cache_create_lru(size_t bytes)
+{
+	block_cache = __real_rocksdb_cache_create_lru(bytes);
+	return block_cache;
+}
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
+/* It belongs to the process, so it outlasts crash(). */
+static void empty_block_cache(void)
+{
+	size_t bytes = rocksdb_cache_get_capacity(block_cache);
+
+	rocksdb_cache_set_capacity(block_cache, 0);
+	rocksdb_cache_set_capacity(block_cache, bytes);
+}
+
+/* The read system calls of this thread before this one. */
+static unsigned long count_reads(void)
+{
+	char text[256] = "";
+	int fd = open("/proc/thread-self/io", O_RDONLY | O_CLOEXEC);
+
+	assert_true(read(fd, text, sizeof text - 1) > 0);
+	(void)close(fd);
+	const char *count = strstr(text, "syscr:");
+	return count ? strtoul(count + strlen("syscr:"), NULL, 10) : 0;
+}
+
+/* Only even keys exist. Returns whether the block cache was enough for the seek. */
+static bool read_cached(struct db_cursor *cached, uint32_t number)
+{
+	uint8_t key[4], next[4];
+	struct kv_record found;
+	unsigned long before = count_reads();
+
+	int r = db_get(cached, numbered_key(number, key), &found);
+	assert_true(r == -EINPROGRESS || r == (number % 2 ? -ENOENT : 0));
+	r = db_seek(cached, numbered_key(number, key), (struct slice){"\xff", 1}, &found);
+	assert_int_equal(count_reads(), before + 1);
+	assert_true(!r || r == -EINPROGRESS);
+	if (!r)
+		assert_same(found.key, numbered_key(number + number % 2, next));
+	return !r;
+}
+
+/* Each record fills a block, so the index has several partitions. */
+static void a_cached_cursor_reads_no_disk_and_skips_no_record(void **state)
+{
+	static const uint8_t value[8192];
+	const uint32_t last = 4000;
+	struct kv_record found;
+	uint8_t key[4];
+
+	for (uint32_t i = 0; i <= last; i += 2)
+		assert_int_equal(
+			kv_put(store_kv(w.store), numbered_key(i, key), (struct slice){value, sizeof value}),
+			0);
+	assert_int_equal(kv_commit(store_kv(w.store)), 0);
+	begin_checkpoint();
+	write_checkpoint();
+	crash();
+	empty_block_cache();
+	CLEANUP(db_cursor_free) struct db_cursor *cached = db_cursor_new(store_base(w.store), DB_CACHED);
+	CLEANUP(db_cursor_free) struct db_cursor *blocking = db_cursor_new(store_base(w.store), DB_BLOCKING);
+	for (uint32_t i = 0; i < last; i += 2) {
+		assert_false(read_cached(cached, i));
+		assert_int_equal(db_get(blocking, numbered_key(i, key), &found), 0);
+		assert_true(read_cached(cached, i));
+		assert_false(read_cached(cached, i + 1));
+	}
+	assert_int_equal(store_failure(w.store, NULL), 0);
+}
+
 static void a_missing_table_or_directory_is_corruption(void **state)
 {
 	struct db_snapshot *base = NULL;
@@ -391,6 +473,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(a_damaged_table_fails_the_store_and_hides_no_record, set_up,
 						tear_down),
 		cmocka_unit_test_setup_teardown(a_scrub_finds_damage_that_no_request_reads, set_up,
+						tear_down),
+		cmocka_unit_test_setup_teardown(a_cached_cursor_reads_no_disk_and_skips_no_record, set_up,
 						tear_down),
 		cmocka_unit_test_setup_teardown(a_missing_table_or_directory_is_corruption, set_up,
 						tear_down),
