@@ -63,7 +63,8 @@ void order_back(struct order *o, uint64_t ordinal)
 {
 	for (unsigned i = 0; i < ORDER_STREAMS; i++) {
 		struct order_stream *s = &o->streams[i];
-		if (ordinal >= s->next && ordinal < s->ahead)
+		/* Other threads may have handled the next opens meanwhile. */
+		if (ordinal + ORDER_EARLY >= s->next && ordinal < s->ahead)
 			s->ahead = ordinal;
 	}
 }

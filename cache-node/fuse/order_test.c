@@ -110,6 +110,21 @@ static void what_was_not_taken_comes_again(void **state)
 	assert_int_equal(from, second);
 }
 
+static void entries_come_again_although_another_thread_has_opened_the_first(void **state)
+{
+	struct order o = {0};
+	uint64_t refused = 0, from, to;
+
+	for (uint64_t i = 0; i < 20; i++)
+		if (order_opened(&o, i, &refused, &to) && i < 19)
+			order_back(&o, refused);
+	assert_int_equal(refused, 20);
+	(void)order_opened(&o, 20, &from, &to);
+	order_back(&o, refused);
+	assert_true(order_opened(&o, 21, &from, &to));
+	assert_int_equal(from, 22);
+}
+
 static void a_shuffle_of_few_files_is_not_taken_for_an_order(void **state)
 {
 	for (uint64_t files = 500; files <= 8000; files *= 4) {
@@ -131,6 +146,7 @@ int main(void)
 		cmocka_unit_test(two_readers_in_two_places_do_not_disturb_each_other),
 		cmocka_unit_test(who_jumps_about_has_little_fetched_in_vain),
 		cmocka_unit_test(what_was_not_taken_comes_again),
+		cmocka_unit_test(entries_come_again_although_another_thread_has_opened_the_first),
 		cmocka_unit_test(a_shuffle_of_few_files_is_not_taken_for_an_order),
 	};
 	return cmocka_run_group_tests_name("order", tests, NULL, NULL);
