@@ -192,7 +192,9 @@ static void a_mount_taken_away_from_outside_is_given_up(void **state)
 	struct fixture *f = *state;
 
 	assert_int_equal(publish(f, "/mnt/a", NULL), 0);
+	pthread_mutex_lock(&f->supervisor->lock);
 	(void)shutdown(f->supervisor->mounts[0].kernel, SHUT_RDWR);
+	pthread_mutex_unlock(&f->supervisor->lock);
 	while (count_mounts(f))
 		(void)usleep(1000);
 }
