@@ -371,11 +371,14 @@ void op_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t off, struct fuse_
 	uint64_t len = MIN(MIN((uint64_t)size, left), (uint64_t)s->shm.h->max_read);
 	uint64_t ordinal = f->ordinal;
 	uint16_t version = f->version;
-	prefetch_note(s, f->object, (uint64_t)off, len);
+	/* The window protects the object from eviction until the read has started, which may free @f. */
+	CLEANUP(cache_put) struct cache_object *object = prefetch_is_active(s) ? cache_ref(f->object) : NULL;
 	next_shard_note_read(s, f, (uint64_t)off, len);
-	if (s->no_open && off == 0)
-		prefetch_note(s, f->object, 0, 0);
 	read_start(s, req, f, (uint64_t)off, (uint32_t)len, fi);
+	if (object)
+		prefetch_note(s, object, (uint64_t)off, len);
+	if (object && s->no_open && off == 0)
+		prefetch_note(s, object, 0, 0);
 	if (s->no_open && off == 0)
 		ahead_opened(s, version, ordinal);
 }

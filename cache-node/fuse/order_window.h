@@ -33,7 +33,8 @@ struct order_directory {
 MUST_CHECK int order_window_take(struct prefetch *_Atomic *slot, const struct order_directory *dir,
 				 const uint8_t *in);
 
-/* A reader reads a range of the file @key, or with @length 0 has opened or closed it. */
+/* A reader reads a range of the file @key, or with @length 0 has opened or closed it. The file can be evicted from here on, so
+ * call this after the read has started or the open holds the file. */
 void order_window_note(struct prefetch *_Atomic *slot, uint64_t key, uint64_t offset, uint64_t length);
 
 /* Whether files are being fetched along an order. */

@@ -134,9 +134,6 @@ int rw_open(struct rw_request *r)
 	bool write = (in->flags & O_ACCMODE) != O_RDONLY || in->flags & O_TRUNC;
 	struct volume_file *file = NULL;
 
-	/* Without passthrough the cache object is opened only at the first read. The window holds it until then, or the release. */
-	if (r->in.nodeid & RW_PASSTHROUGH_BIT)
-		order_window_note(&r->session->prefetch, r->inode, 0, 0);
 	if (!write && !order_window_is_active(&r->session->prefetch))
 		next_files_opened(r->session->next_files, r->inode);
 	if (r->in.nodeid & RW_PASSTHROUGH_BIT)

@@ -234,7 +234,7 @@ void rw_handle_put(struct rw_session *s, struct rw_open *o)
 /* The file is closed after the reply, when the request drops its own reference. */
 int rw_release(struct rw_request *r)
 {
-	if (r->open->node) /* see rw_open() */
+	if (r->open->node) /* see rw_open_passthrough() */
 		order_window_note(&r->session->prefetch, r->inode, 0, 0);
 	rw_unlock_handle(r->session, r->open);
 	rw_handle_of(r->session, r->open)->unique = 0;

@@ -80,5 +80,8 @@ int rw_open_passthrough(struct rw_request *r, bool write)
 
 	if (result == -ESTALE)
 		*bar_of(r->session, r->inode) = shm_now_s() + BAR_SECONDS;
+	/* Without passthrough the cache object is opened only at the first read. The window holds it until then, or the release. */
+	if (!result)
+		order_window_note(&r->session->prefetch, r->inode, 0, 0);
 	return result;
 }
