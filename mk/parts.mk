@@ -97,8 +97,8 @@ TEST_LINKER := $(and $(filter gcc,$(CC)),$(shell command -v ld.mold),-fuse-ld=mo
 .SECONDEXPANSION:
 $(TESTS): $(B)/%: $(B)/%.o $$(call part_of,$$@) $(B)/common.a
 	$(call link,$(TEST_LINKER) $(WRAPS) -lcmocka -lm)
-# The simulation of the write path replaces each call that its headers name in a WRAP().
 $(B)/metadata/store/store_test: private WRAPS := -Xlinker --wrap=rocksdb_cache_create_lru
+# The simulation of the write path replaces each call that its headers name in a WRAP().
 WRITE_SIM_WRAPS := $(shell sed -n 's/^WRAP(\(.*\));$$/\1/p' cache-node/write/test_*.h)
 $(B)/cache-node/write/delegation_test $(B)/cache-node/write/outcomes_test $(B)/cache-node/write/progress_test $(B)/cache-node/write/rollback_test $(B)/cache-node/write/simulation_test: private WRAPS := $(WRITE_SIM_WRAPS:%=-Xlinker --wrap=%)
 FUSE_SIM_WRAPS := $(shell sed -n 's/^WRAP(\(.*\));$$/\1/p' cache-node/fuse/writable/test_*.h)

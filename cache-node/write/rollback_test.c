@@ -267,6 +267,37 @@ static void no_writer_waits_for_room_that_an_open_file_holds_back(void **state)
 	run_some_schedules(lack_room_behind_open_file, SCHEDULES / 15);
 }
 
+/* The older change waits for the younger, whose node is too busy to claim it. */
+static void lack_room_during_two_rewrites(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	store_set("a", "old", NULL, true);
+	struct volume_file *a = publish_fragment(0, "a");
+
+	save(enter(1), "b", "new");
+	(void)enter(0);
+	must(volume_truncate(a, NULL, 0, false));
+	must(append(a, "new"));
+	must(volume_sync_closed(a));
+	volume_close(a, true);
+	struct volume_file *b = publish_fragment(1, "b");
+	a = publish_fragment(0, "a");
+	fibers.frozen_until_ns[2] = fibers.now_ns + 6 * NS_PER_S;
+	fiber_sleep((int64_t)below(5 * NS_PER_S));
+	(void)lack_room();
+	volume_note_write(a, 4, 1, -ENOSPC);
+	(void)!volume_sync_closed(a);
+	volume_close(a, true);
+	(void)enter(1);
+	end_rewrite(b, ENOSPC);
+	require(is_stored("a", "new") && is_stored("b", "new"), "a closed version is lost");
+}
+
+static void a_version_that_waits_for_another_is_uploaded_to_make_room(void **state)
+{
+	run_some_schedules(lack_room_during_two_rewrites, SCHEDULES / 10);
+}
+
 static unsigned store_changes;
 
 static void count_store_change(UNUSED const struct object *former)
@@ -412,9 +443,13 @@ static void the_next_writer_inherits_no_fragment_during_that_rename(void **state
 
 static void remove_node_during_its_large_rename(void)
 {
+	bool has_link = below(2); /* then the lease cannot be suspended, and the next sweep ends it */
+
 	world.spec.write.mode = WRITE_BACK;
 	must(make_directory(enter(0), "d"));
 	save(enter(0), "d/a", "old");
+	if (has_link)
+		make_link("d/a", "b");
 	converge();
 	(void)publish_fragment(1, "d/a");
 	begin_large_rename(1, "d", "e");
@@ -427,8 +462,9 @@ static void remove_node_during_its_large_rename(void)
 	save(enter(0), "second", "2");
 	fiber_sleep(10 * NS_PER_S);
 	require(is_stored("second", "2"), "the removal holds up other uploads");
-	fiber_sleep(4 * NS_LEASE_NS);
-	require(is_stored("e/a", "old"), "the renamed file is not stored as it was");
+	fiber_sleep(has_link ? 3 * NS_SWEEP_NS : 4 * NS_LEASE_NS);
+	require(is_stored("e/a", "old") && (!has_link || is_stored("b", "old")),
+		"the renamed file is not stored as it was");
 }
 
 static void a_removed_node_holds_up_no_upload_during_that_rename(void **state)
@@ -474,6 +510,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_link_that_fails_makes_no_object),
 		cmocka_unit_test(an_open_file_does_not_delay_the_uploads_that_a_call_awaits),
 		cmocka_unit_test(a_closed_version_is_uploaded_to_make_room),
+		cmocka_unit_test(a_version_that_waits_for_another_is_uploaded_to_make_room),
 		cmocka_unit_test(no_writer_waits_for_room_that_an_open_file_holds_back),
 		cmocka_unit_test(a_link_returns_to_the_one_copy_of_its_deleted_original),
 		cmocka_unit_test(a_pending_link_keeps_a_closed_edit),

@@ -214,6 +214,22 @@ static void retry_failed(struct txn *t)
 	}
 }
 
+/* A file cannot be rolled back during the rename of its directory. The request cannot wait for that either, because its sender may
+ * have to finish the rename. So such a lease is marked as abandoned, and the first sweep after the rename ends it. */
+static void end_lease_of_gone_node(struct txn *t, NsLease *lease)
+{
+	const NsInode *n = links_get(t, lease->inode);
+
+	if (delegation_covers(t, n))
+		return;
+	if (!undo_moving_path(t, n)) {
+		lease_end(t, lease);
+		return;
+	}
+	lease->renewed_ns = 1;
+	txn_put(t, key_id(t, TABLE_LEASE, lease->id), &lease->base);
+}
+
 void ns_op_gone(struct txn *t)
 {
 	struct scan s = scan_resume(t, TABLE_LEASE);
@@ -225,11 +241,9 @@ void ns_op_gone(struct txn *t)
 			retry_failed(t);
 			return;
 		}
-		const NsLease *lease = txn_decode(t, NS_TYPE(lease), s.value);
-		const NsInode *n = is_gone(t, lease->node) ? links_get(t, lease->inode) : NULL;
-		/* The sender has to finish a rename that such a node began, so it cannot wait. The lease expires instead. */
-		if (n && !delegation_covers(t, n) && !undo_moving_path(t, n))
-			lease_end(t, lease);
+		NsLease *lease = txn_decode(t, NS_TYPE(lease), s.value);
+		if (is_gone(t, lease->node))
+			end_lease_of_gone_node(t, lease);
 	}
 	scan_suspend(t, &s);
 }

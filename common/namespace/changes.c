@@ -504,16 +504,26 @@ void ns_op_poll(struct txn *t)
 	delegations_report(t);
 }
 
+static bool has_kept_version(const NsChange *c)
+{
+	return c->kept && c->kept->inode;
+}
+
+/* A kept version counts although it is not sealed yet, because the same flush seals it or gives it up. */
+static bool can_upload(struct txn *t, const NsChange *c)
+{
+	return !c->error &&
+	       (c->claimed_ns || has_kept_version(c) || !plan_awaits_writer(c, change_next_target(t, c)));
+}
+
 /* A writer lacks room. Gives up the versions of @c that no upload is going to free, and returns whether one will. */
 static bool versions_make_room(struct txn *t, NsChange *c)
 {
-	if (!c->sealed && !(c->kept && c->kept->inode))
+	if (!c->sealed && !has_kept_version(c))
 		return false;
 	if (!c->sealed)
 		cut_hurry(t, c);
-	const NsChange *last = c->sealed ? plan_last_awaited(t, c) : NULL;
-	if (last && !last->error &&
-	    (last->claimed_ns || !plan_awaits_writer(last, change_next_target(t, last))))
+	if (c->sealed && can_upload(t, plan_last_awaited(t, c)))
 		return true;
 	cut_release(t, c);
 	change_save(t, c);
