@@ -17,9 +17,10 @@
 #include "csi-driver/csi/services.h"
 #include "csi-driver/keeper.h"
 
-#define CALLS_MAX  256 /* more than a node has pods */
-#define GRACE_NS   NS_PER_S
-#define MOUNTER_MS 100
+#define CALLS_MAX   256 /* more than a node has pods */
+#define GRACE_NS    NS_PER_S
+#define MOUNTER_MS  100
+#define REGISTER_NS (30 * NS_PER_S) /* between attempts to register */
 
 enum { END, ENDPOINT, REGISTRATION, POLLS };
 
@@ -111,11 +112,36 @@ static int start(struct driver *d, struct err *err)
 	return r || !d->mounter ? r : listen_at(d, REGISTRATION, d->c->registration, err);
 }
 
+/* Older kubelets do not repeat a registration that has failed or whose result was lost, unless they see a new socket. */
+static void register_again(struct driver *d)
+{
+	int former = d->polls[REGISTRATION].fd;
+	struct err err = {0};
+
+	log_write(LOG_WARN, "the kubelet has not registered the driver; trying again", NULL);
+	int r = listen_at(d, REGISTRATION, d->c->registration, &err);
+	if (r) {
+		d->polls[REGISTRATION].fd = former;
+		log_write(LOG_WARN, "cannot create the registration socket",
+			  LOG_STR("why", err_words(&err, r)), NULL);
+		return;
+	}
+	(void)fd_close(former);
+}
+
 static int serve(struct driver *d, struct err *err)
 {
+	int64_t register_ns = clock_mono_ns() + REGISTER_NS;
+
 	log_write(LOG_INFO, "serves", LOG_STR("endpoint", d->c->endpoint), NULL);
 	while (!d->polls[END].revents) {
-		if (poll(d->polls, POLLS, -1) < 0 && errno != EINTR)
+		if (clock_mono_ns() >= register_ns) {
+			if (unready(&d->services))
+				register_again(d);
+			register_ns = clock_mono_ns() + REGISTER_NS;
+		}
+		int wait_ms = (int)(MAX(register_ns - clock_mono_ns(), 0) / NS_PER_MS) + 1;
+		if (poll(d->polls, POLLS, wait_ms) < 0 && errno != EINTR)
 			return err_set(err, -errno, "poll: %s", err_text(errno));
 		for (size_t i = ENDPOINT; i < POLLS; i++) {
 			int fd = d->polls[i].revents

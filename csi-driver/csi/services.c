@@ -153,7 +153,6 @@ static int plugin(struct services *s, struct rpc_call *call, UNUSED const void *
 	return reply(call, &p.base);
 }
 
-/* A kubelet that has refused tries again by itself. */
 static int registered(struct services *s, struct rpc_call *call, const void *request, UNUSED struct err *err)
 {
 	const Pluginregistration__Outcome *q = request;

@@ -62,6 +62,24 @@ class TestChanges:
         assert not before & pod_uids(cluster)
         readers.check()
 
+    def test_a_failed_registration_of_the_driver_is_repeated(self, cluster, readers):
+        common = {"apiVersion": "admissionregistration.k8s.io/v1", "metadata": {"name": "no-drivers"}}
+        rule = {"apiGroups": ["storage.k8s.io"], "apiVersions": ["*"], "operations": ["UPDATE"], "resources": ["csinodes"]}
+        refusal = {"expression": "!has(object.spec.drivers) || object.spec.drivers == null || size(object.spec.drivers) == 0",
+                   "message": "no drivers"}
+        cluster.home.apply(
+            {**common, "kind": "ValidatingAdmissionPolicy", "spec": {"matchConstraints": {"resourceRules": [rule]}, "validations": [refusal]}},
+            {**common, "kind": "ValidatingAdmissionPolicyBinding", "spec": {"policyName": "no-drivers", "validationActions": ["Deny"]}})
+        wait_for("the policy", lambda: "no drivers" in cluster.kubectl("label", "csinode/n1", "a=b", "--dry-run=server", check=None), LONG)
+        cluster.home.kubectl("delete", "pod", cluster.own("csi", "n1")[0]["metadata"]["name"])
+        name = wait_for("the next driver", lambda: cluster.own("csi", "n1"), LONG)[0]["metadata"]["name"]
+        wait_for("the refusal", lambda: "refused to register" in cluster.home.kubectl("logs", name, check=None), LONG)
+        cluster.kubectl("delete", "validatingadmissionpolicybinding/no-drivers", "validatingadmissionpolicy/no-drivers")
+        cluster.home.wait(f"pod/{name}")
+        assert cluster.home.get(f"pod/{name}")["status"]["containerStatuses"][0]["restartCount"] == 0
+        assert [one["name"] for one in cluster.home.get("csinode/n1")["spec"]["drivers"]] == ["csi.larder.dev"]
+        readers.check()
+
     def test_disks_are_moved_added_and_retired(self, cluster, readers):
         notes = self.change(cluster, disks=disks("a"))
         assert "/var/lib/larder/cache is no longer a cache disk" in notes
