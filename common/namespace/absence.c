@@ -215,7 +215,7 @@ static void retry_failed(struct txn *t)
 }
 
 /* A file cannot be rolled back during the rename of its directory. The request cannot wait for that either, because its sender may
- * have to finish the rename. So such a lease is marked as abandoned, and the first sweep after the rename ends it. */
+ * have to finish the rename. So such a lease is marked as abandoned, and the sweep ends it after the rename. */
 static void end_lease_of_gone_node(struct txn *t, NsLease *lease)
 {
 	const NsInode *n = links_get(t, lease->inode);

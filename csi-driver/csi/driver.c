@@ -113,7 +113,7 @@ static int start(struct driver *d, struct err *err)
 }
 
 /* Older kubelets do not repeat a registration that has failed or whose result was lost, unless they see a new socket. */
-static void register_again(struct driver *d)
+static int register_again(struct driver *d)
 {
 	int former = d->polls[REGISTRATION].fd;
 	struct err err = {0};
@@ -124,20 +124,22 @@ static void register_again(struct driver *d)
 		d->polls[REGISTRATION].fd = former;
 		log_write(LOG_WARN, "cannot create the registration socket",
 			  LOG_STR("why", err_words(&err, r)), NULL);
-		return;
+		return r;
 	}
 	(void)fd_close(former);
+	return 0;
 }
 
 static int serve(struct driver *d, struct err *err)
 {
 	int64_t register_ns = clock_mono_ns() + REGISTER_NS;
+	bool socket_is_lost = false; /* a mounter that did not answer may still have replaced it */
 
 	log_write(LOG_INFO, "serves", LOG_STR("endpoint", d->c->endpoint), NULL);
 	while (!d->polls[END].revents) {
 		if (clock_mono_ns() >= register_ns) {
-			if (unready(&d->services))
-				register_again(d);
+			if (socket_is_lost || unready(&d->services))
+				socket_is_lost = register_again(d) != 0;
 			register_ns = clock_mono_ns() + REGISTER_NS;
 		}
 		int wait_ms = (int)(MAX(register_ns - clock_mono_ns(), 0) / NS_PER_MS) + 1;

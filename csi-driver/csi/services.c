@@ -145,6 +145,7 @@ static int plugin(struct services *s, struct rpc_call *call, UNUSED const void *
 	Pluginregistration__Plugin p = PLUGINREGISTRATION__PLUGIN__INIT;
 	char *versions[] = {TEXT("1.0.0")};
 
+	s->registered = false; /* each attempt begins here, also that of a restarted kubelet */
 	p.type = TEXT("CSIPlugin");
 	p.name = TEXT(VOLUME_DRIVER);
 	p.endpoint = TEXT(s->config->endpoint);

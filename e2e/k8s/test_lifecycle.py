@@ -67,8 +67,9 @@ class TestChanges:
         rule = {"apiGroups": ["storage.k8s.io"], "apiVersions": ["*"], "operations": ["UPDATE"], "resources": ["csinodes"]}
         refusal = {"expression": "!has(object.spec.drivers) || object.spec.drivers == null || size(object.spec.drivers) == 0",
                    "message": "no drivers"}
+        policy = {"matchConstraints": {"resourceRules": [rule]}, "validations": [refusal]}
         cluster.home.apply(
-            {**common, "kind": "ValidatingAdmissionPolicy", "spec": {"matchConstraints": {"resourceRules": [rule]}, "validations": [refusal]}},
+            {**common, "kind": "ValidatingAdmissionPolicy", "spec": policy},
             {**common, "kind": "ValidatingAdmissionPolicyBinding", "spec": {"policyName": "no-drivers", "validationActions": ["Deny"]}})
         wait_for("the policy", lambda: "no drivers" in cluster.kubectl("label", "csinode/n1", "a=b", "--dry-run=server", check=None), LONG)
         cluster.home.kubectl("delete", "pod", cluster.own("csi", "n1")[0]["metadata"]["name"])
