@@ -70,7 +70,7 @@ def test_a_large_directory_streams_with_its_pending_changes(instance, large):
         large.put(key, b"old")
     s3 = serve(instance, document)
     d = instance.mount / "d"
-    large.fault(match="PUT ", status=403, code="AccessDenied")
+    large.fault(match="PUT ", status=503)  # after a refusal, new files would be refused too
     (d / "replaced").write_bytes(b"longer")
     (d / "x-0040000.new").write_bytes(b"new")
     (d / "z").mkdir()
