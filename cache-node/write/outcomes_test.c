@@ -235,10 +235,28 @@ static void a_reserved_write_waits_for_a_private_directory(void **state)
 	run_some_schedules(put_into_private_directory, SCHEDULES / 10);
 }
 
+/* The kernel repeats an open once after ESTALE, but no read. */
+static struct text read_as_the_kernel_does(struct volume *v, const char *path)
+{
+	struct volume_file *f = NULL;
+	struct text text = {""};
+	uint32_t len = TEXT_BYTES - 1;
+	int r = -ESTALE;
+	NsInode n;
+
+	for (unsigned attempt = 0; r == -ESTALE && attempt < 2; attempt++) {
+		must(find(v, path, &n));
+		r = volume_open(v, n.id, false, &f);
+	}
+	must(r);
+	must(volume_read(f, 0, 0, (uint8_t *)text.s, &len));
+	volume_close(f, false);
+	return text;
+}
+
 static void read_after_restore(void)
 {
 	bool is_uploaded = below(4), is_foreign = !is_uploaded || below(3) == 0, is_empty = below(3) == 0;
-	struct text read = {""};
 
 	world.spec.write.mode = WRITE_BACK;
 	store_set("f", !is_empty && below(2) ? "old" : NULL, NULL, true);
@@ -258,9 +276,7 @@ static void read_after_restore(void)
 	must(namespace_restore(backup, NAMESPACE, fibers.now_ns));
 	for (unsigned node = 0; node < NODES; node++)
 		node_restart(node);
-	struct volume *v = enter((unsigned)below(NODES));
-	int r = read_file(v, "f", &read);
-	must(r == -ESTALE ? read_file(v, "f", &read) : r); /* the kernel repeats an open once */
+	const struct text read = read_as_the_kernel_does(enter((unsigned)below(NODES)), "f");
 	require(!is_uploaded || is_empty || is_stored("f", read.s), "the first read gives %s", read.s);
 	converge();
 	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
@@ -271,7 +287,7 @@ static void read_after_restore(void)
 
 static void an_upload_after_the_backup_is_no_conflict(void **state)
 {
-	run_some_schedules(read_after_restore, SCHEDULES / 5);
+	run_some_schedules(read_after_restore, SCHEDULES);
 }
 
 static void fill_staging_with_open_files(void)

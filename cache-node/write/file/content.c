@@ -181,16 +181,16 @@ bool content_is_at_hand(struct content *c)
 	return true;
 }
 
-bool content_is_outdated_by_restore(struct content *c)
+int content_probe_restored(struct content *c)
 {
 	if (c->volume->format < 3 || is_scratch(c->volume) || c->reply->inode->whole ||
 	    c->reply->inode->ctime > volume_totals(c->volume).restored_ns)
-		return false;
+		return 0;
 	/* An upload frees all blobs of a file, so the first tells. */
 	for (const struct extent *x = c->extents.items; x && x < c->extents.items + c->extents.count; x++)
 		if (x->blob.lease)
-			return replicas_probe(c->volume, x) == -ENODATA;
-	return false;
+			return replicas_probe(c->volume, x);
+	return 0;
 }
 
 bool volume_is_cached(struct volume *v, const NsInode *n)

@@ -105,8 +105,9 @@ MUST_CHECK int content_read(struct content *c, uint64_t stream, uint64_t offset,
 			    uint32_t len, struct err *err);
 /* Whether reading it needs nothing from the store. */
 bool content_is_at_hand(struct content *c);
-/* Whether the file is as a backup has it, and some of its staged data was deleted since. Asks the holders. */
-bool content_is_outdated_by_restore(struct content *c);
+/* If the file is as a backup has it, asks the holders for its staged data and returns as replicas_probe() does: -ENODATA if that
+ * was deleted since the backup, -ESTALE if @c is outdated. Otherwise 0. */
+MUST_CHECK int content_probe_restored(struct content *c);
 
 MUST_CHECK int content_cache_file(struct content *c); /* as volume_cache_file() */
 

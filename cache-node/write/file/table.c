@@ -359,9 +359,10 @@ static int await_restored(struct volume_file *f)
 {
 	for (struct wait w = wait_begin(f->volume, EVENT_NONE, STALL_TIMEOUT_NS);;) {
 		CLEANUP(content_unref) struct content *c = file_content(f);
-		if (f->dirty_ns || c->reply->lost || !content_is_outdated_by_restore(c))
+		int r = f->dirty_ns || c->reply->lost ? 0 : content_probe_restored(c);
+		if (r != -ENODATA && r != -ESTALE)
 			return 0;
-		int r = wait_next(&w);
+		r = wait_next(&w);
 		if (r || (r = file_refresh(f)) != 0)
 			return r == -ETIMEDOUT ? 0 : r;
 	}

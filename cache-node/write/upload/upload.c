@@ -576,7 +576,7 @@ static void describe_conflict(struct upload *u, NsRequest *q)
 	const NsInode *n = u->content->reply->inode;
 	if (!n->size && u->found_own_object)
 		q->error = EALREADY;
-	if (!content_is_outdated_by_restore(u->content))
+	if (content_probe_restored(u->content) != -ENODATA)
 		return;
 	const struct extent *x = u->content->extents.items;
 	uint8_t byte;
