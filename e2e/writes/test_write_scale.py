@@ -87,10 +87,13 @@ def test_a_large_directory_streams_with_its_pending_changes(instance, large):
     assert sorted(names) == sorted(expected)
     assert instance.json("status")["datasets"][0]["write"]["files"] < 10
 
-    before = large.stats()["requests"]
+    def listings():  # the store's own count includes the retries of the uploads
+        return instance.metric("larder_dataset_store_requests_total", kind="list")
+
+    before = listings()
     page = s3.list_objects_v2(Bucket="data", Prefix="d/", StartAfter="d/x-0039999", MaxKeys=3)["Contents"]
     assert [(o["Key"], o["Size"]) for o in page] == [("d/x-0040000", 10), ("d/x-0040000.new", 3), ("d/x-0040001", 10)]
-    assert large.stats()["requests"] - before < 10
+    assert 0 < before <= listings() < before + 10
     page = s3.list_objects_v2(Bucket="data", Prefix="d/", MaxKeys=2)["Contents"]
     assert [(o["Key"], o["Size"]) for o in page] == [("d/replaced", 6), ("d/sub/file", 3)]
 
