@@ -83,11 +83,11 @@ def place():
 
 
 @pytest.fixture
-def origin(folder):
-    """bench/origin: our own S3-like server with faults, serving folder/s3."""
+def origin(folder, request):
+    """bench/origin: our own S3-like server with faults, serving folder/s3. An indirect parameter gives its options."""
     root = folder / "s3"
     root.mkdir()
-    server = Origin(root)
+    server = Origin(root, *getattr(request, "param", ()))
     yield server
     server.stop()
 

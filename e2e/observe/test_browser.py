@@ -145,6 +145,8 @@ def test_a_directory_of_a_million_entries_pages_in_little_memory(folder, instanc
     assert_little_memory(instance, before)
 
 
+# Each Dataset keeps an idle connection, and the origin does not answer those beyond its limit.
+@pytest.mark.parametrize("origin", [("--max-connections", "2048")], indirect=True, ids=["2048-connections"])
 def test_a_thousand_datasets_take_little_memory(origin, instance, browser):
     origin.put("f", b"x")
     instance.start(s3_dataset(origin.endpoint), UI)
