@@ -333,6 +333,20 @@ void object_account(struct cache_object *o, struct body *b)
 	(void)pthread_mutex_unlock(&o->cache->table->lock);
 }
 
+/* Gives @o its first body, which may be sealed already. The eviction policy learns of it in the same step: otherwise a load that
+ * finds it sealed could record its use before the policy knows the object, and the use would be lost. Under file_lock. */
+static void attach_body(struct cache_object *o, struct body *b)
+{
+	(void)pthread_mutex_lock(&o->cache->table->lock);
+	o->share = b->share;
+	ledger_put(o, b->tier, body_charged(b));
+	(void)pthread_mutex_lock(&o->lock);
+	o->body = body_ref(b);
+	(void)pthread_mutex_unlock(&o->lock);
+	(void)pthread_mutex_unlock(&o->cache->table->lock);
+	object_charge_users(o);
+}
+
 /* A doubt is over in a moment, and must cost no file that is half there. */
 static bool takes_no_more(const struct tier *t)
 {
@@ -353,13 +367,8 @@ int object_body_to_fill(struct cache_object *o, const struct body_whole *whole, 
 	}
 	if (!o->body) { /* only changed under file_lock, too */
 		b = make_body(o, whole, &r);
-		if (b) {
-			(void)pthread_mutex_lock(&o->lock);
-			o->body = body_ref(b);
-			(void)pthread_mutex_unlock(&o->lock);
-			object_account(o, b);
-			object_charge_users(o); /* of a sealed one */
-		}
+		if (b)
+			attach_body(o, b);
 	} else if (!atomic_load(&o->body->sealed)) {
 		b = body_ref(o->body);
 		object_account(o, b);
@@ -410,13 +419,8 @@ int object_take_record(struct cache_object *o, struct tier *t, const struct body
 		 pack_is_own(t, pack_number(spec->place));
 	if (wanted) /* the body only changes under file_lock */
 		r = body_new_packed(t, spec, record, ret);
-	if (r == 0) {
-		(void)pthread_mutex_lock(&o->lock);
-		o->body = body_ref(*ret);
-		(void)pthread_mutex_unlock(&o->lock);
-		object_account(o, *ret);
-		object_charge_users(o);
-	}
+	if (r == 0)
+		attach_body(o, *ret);
 	(void)pthread_mutex_unlock(&o->file_lock);
 	if (r) {
 		pack_release(t, spec->place, body_record_bytes(spec));
