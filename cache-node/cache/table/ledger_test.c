@@ -77,6 +77,32 @@ static void what_is_loaded_takes_the_place_of_what_was_never_used(void **state)
 	assert_int_equal(here_of(rig, "loaded", 30), 30);
 }
 
+/* Otherwise the use of a load that finds the file complete would be lost. */
+static void the_policy_knows_a_file_as_soon_as_it_is_complete(void **state)
+{
+	struct rig *rig = *state;
+	for (int i = 0; i < 100; i++) {
+		const char *key = rig_name("small", i);
+		struct cache_object *o = rig_get(rig, key, 4 * KB);
+		struct test_read request;
+		bool sealed = false, listed = false;
+		test_read_start(&request, o, key, 0, 4 * KB, 1);
+		while (!sealed) {
+			sched_yield();
+			(void)pthread_mutex_lock(&rig->cache->table->lock);
+			sched_yield(); /* lets the writer run up to this lock */
+			(void)pthread_mutex_lock(&o->lock);
+			sealed = object_is_sealed(o);
+			listed = o->listed != 0;
+			(void)pthread_mutex_unlock(&o->lock);
+			(void)pthread_mutex_unlock(&rig->cache->table->lock);
+		}
+		assert_int_equal(test_read_wait(&request), 0);
+		cache_put(o);
+		assert_true(listed);
+	}
+}
+
 static void reads_of_an_open_file_beyond_the_first_pass_are_uses(void **state)
 {
 	struct rig *rig = *state;
@@ -335,6 +361,7 @@ int main(void)
 #define T(f) cmocka_unit_test_setup_teardown(f, rig_setup, rig_teardown)
 		T(what_is_opened_again_stays_through_a_scan),
 		T(what_is_loaded_takes_the_place_of_what_was_never_used),
+		T(the_policy_knows_a_file_as_soon_as_it_is_complete),
 		T(reads_of_an_open_file_beyond_the_first_pass_are_uses),
 		T(after_a_restart_the_oldest_go_first),
 		T(after_a_restart_those_not_used_for_longest_go_first_whatever_their_files_say),
