@@ -86,8 +86,12 @@ static void the_policy_knows_a_file_as_soon_as_it_is_complete(void **state)
 		struct cache_object *o = rig_get(rig, key, 4 * KB);
 		struct test_read request;
 		bool sealed = false, listed = false;
+		if (i % 2)
+			cache_share_files(o); /* into a pack, not a file of its own */
 		test_read_start(&request, o, key, 0, 4 * KB, 1);
 		while (!sealed) {
+			assert_int_equal(rig_stats(rig).passed_by_bytes, 0);
+			assert_false(test_read_is_done(&request) && request.status != 0);
 			sched_yield();
 			(void)pthread_mutex_lock(&rig->cache->table->lock);
 			sched_yield(); /* lets the writer run up to this lock */
