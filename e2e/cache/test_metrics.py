@@ -105,18 +105,21 @@ def test_hits_and_misses(origin, instance):
 
 
 def test_loads_share_the_buffers_by_the_weights_of_their_datasets(origin, instance):
-    weights = {"light": 1, "heavy": 7}
+    """Weights apply only while both loads wait for buffers, so each asks for several times what the buffers hold."""
+    weights, files = {"light": 1, "heavy": 7}, 48
     for name in weights:
-        for i in range(8):
+        for i in range(files):
             origin.put(f"{name}/f{i}", bytes(8 * MIB))
     instance.start("---\n".join(s3_dataset(origin.endpoint, name=name, bucket=f"bucket, prefix: {name}", extra=f"  cache: {{weight: {weight}}}\n",
                                            source="      timeout: 10m\n") for name, weight in weights.items()))
-    origin.fault(match="/f", delay_ms=200)
+    origin.fault(match="/f", delay_ms=1000)
     for name in weights:
-        instance.cli("load", name, "--detach", check=0)
+        instance.cli("load", name, "--detach", "--concurrency", str(files), check=0)
 
     def share():
         light, heavy = (instance.metric("larder_dataset_loading_bytes", dataset=name) for name in weights)
         print(light / MIB, heavy / MIB)
         return light and heavy >= 3 * light
     wait_for("the heavy one to have the most", share)
+    fetched = instance.metric("larder_dataset_source_bytes_total", dataset="light")
+    assert fetched < 0.75 * files * 8 * MIB, "the light one has few buffers only because its load is ending"
