@@ -56,7 +56,8 @@ def with_checkpoint(space):
 
 
 def has_large_table(master):
-    return any(path.stat().st_size > 1 << 20 for path in stored(master, "*/*.sst"))
+    """RocksDB links a checkpoint's file into the store, commits it, and only then removes its first name."""
+    return any(one.st_size > 1 << 20 and one.st_nlink == 1 for one in map(os.stat, stored(master, "*/*.sst")))
 
 
 def file_name(number):
