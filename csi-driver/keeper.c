@@ -224,14 +224,15 @@ static int loop(struct keeper *k)
 
 /* ---- life ---- */
 
-/* All that the loop above takes. */
 static const int calls[] = {
 #ifdef SYS_poll
 	SYS_poll,
 #endif
-	SYS_ppoll, SYS_accept4, SYS_getsockopt, SYS_recvmsg,       SYS_sendmsg,         SYS_statx,
-	SYS_fcntl, SYS_close,   SYS_write,      SYS_clock_gettime, SYS_restart_syscall, SYS_exit_group,
-};
+	/* the loop above */
+	SYS_ppoll, SYS_accept4, SYS_getsockopt, SYS_recvmsg, SYS_sendmsg, SYS_statx, SYS_fcntl, SYS_close,
+	SYS_write, SYS_clock_gettime, SYS_restart_syscall, SYS_exit_group,
+	/* As a thread of the CSI driver it shares the C library's locks, such as that of gmtime_r(), and can end alone. */
+	SYS_futex, SYS_exit};
 
 int keeper_run(const char *socket, uid_t uid, gid_t gid)
 {
