@@ -1,4 +1,7 @@
-"""Logins at Samba as an Active Directory domain controller. It needs Debian's samba, samba-ad-provision and samba-dsdb-modules."""
+"""Logins at Samba as an Active Directory domain controller.
+
+It needs Debian's samba, samba-ad-provision, samba-dsdb-modules and samba-vfs-modules.
+"""
 import json
 import os
 import shutil
