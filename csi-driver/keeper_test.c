@@ -4,6 +4,7 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/futex.h>
 #include <setjmp.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -16,6 +17,7 @@
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/un.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -65,6 +67,13 @@ static int setup(void **state)
 	return 0;
 }
 
+static void fixture_free(struct fixture *f)
+{
+	unlink(f->socket);
+	rmdir(f->folder);
+	free(f);
+}
+
 static int teardown(void **state)
 {
 	struct fixture *f = *state;
@@ -74,9 +83,7 @@ static int teardown(void **state)
 	assert_int_equal(waitpid(f->pid, &status, WNOHANG), 0); /* whatever was asked, it lives */
 	assert_int_equal(kill(f->pid, SIGKILL), 0);
 	assert_int_equal(waitpid(f->pid, &status, 0), f->pid);
-	unlink(f->socket);
-	rmdir(f->folder);
-	free(f);
+	fixture_free(f);
 	return 0;
 }
 
@@ -163,6 +170,31 @@ static void what_is_the_mounters_is_refused_and_nonsense_ends_the_connection(voi
 	assert_int_equal(ask(f, MOUNTER_HELLO, 0, NULL, 0), 0);
 }
 
+/* What a thread does when it releases a lock that another one waits for. */
+static void wake_a_waiter(int signal_number)
+{
+	static uint32_t lock;
+
+	/* NOLINTNEXTLINE(bugprone-signal-handler,cert-sig30-c): a bare system call, and the process ends */
+	_exit(syscall(SYS_futex, &lock, FUTEX_WAKE_PRIVATE, 1) < 0 ? errno : 0);
+}
+
+/* In the CSI driver, both the keeper and the main thread log at startup. A refused wake-up would hang the driver. */
+static void the_seccomp_filter_lets_the_keeper_wake_other_threads(void **state)
+{
+	int status;
+
+	assert_true(signal(SIGUSR1, wake_a_waiter) != SIG_ERR); /* inherited by the keeper */
+	assert_int_equal(setup(state), 0);
+	struct fixture *f = *state;
+	assert_int_equal(ask(f, MOUNTER_HELLO, 0, NULL, 0), 0); /* the filter is in place */
+	assert_int_equal(kill(f->pid, SIGUSR1), 0);
+	assert_int_equal(waitpid(f->pid, &status, 0), f->pid);
+	fd_close(f->fd);
+	fixture_free(f);
+	assert_int_equal(status, 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -171,6 +203,7 @@ int main(void)
 		T(what_is_no_mount_is_not_kept),
 		T(what_is_the_mounters_is_refused_and_nonsense_ends_the_connection),
 #undef T
+		cmocka_unit_test(the_seccomp_filter_lets_the_keeper_wake_other_threads),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
