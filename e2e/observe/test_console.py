@@ -186,6 +186,7 @@ def test_without_keys_it_is_local_read_only_and_unprivileged(origin, instance):
     instance.kill_worker()
     wait_for("the console to recover", lambda: request(url + "api/overview")[0] == 200)
     instance.up_process.kill()
+    instance.up_process.wait()
     wait_for("the console to end with larder up", lambda: request(url)[0] == 0)
 
 
