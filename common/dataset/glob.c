@@ -414,6 +414,58 @@ char *glob_escape(const char *path)
 	return pattern;
 }
 
+/* ---- single alternatives ---- */
+
+struct visitor {
+	struct expansion expansion;
+	bool (*visit)(void *ctx, const char *alternative);
+	void *ctx;
+};
+
+static bool visit_for_caller(struct expansion *x, const char *pattern)
+{
+	const struct visitor *v = CONTAINER_OF(x, struct visitor, expansion);
+
+	return v->visit(v->ctx, pattern);
+}
+
+bool glob_each_alternative(const char *pattern, bool (*visit)(void *ctx, const char *alternative), void *ctx)
+{
+	struct visitor v = {{.visit = visit_for_caller}, visit, ctx};
+
+	return expand(&v.expansion, pattern);
+}
+
+/* Most paths differ in their last component, and testing that first saves the retries of "**". */
+bool glob_match_alternative(const char *alternative, const char *path, size_t len)
+{
+	const struct text p = trimmed(alternative), last = last_component(p);
+	const struct text name = last_component((struct text){path, path + len - (path[len - 1] == '/')});
+
+	return (is_any_depth(last) || component_matches(last, name)) &&
+	       path_matches(p, (struct text){path, path + len}, PATH_ITSELF);
+}
+
+struct glob_filter glob_filter_of(const char *alternative)
+{
+	struct text p = trimmed(alternative), low, high;
+	struct glob_filter f = {.literal = p.p, .suffix = p.p};
+
+	while (p.p < p.end) {
+		bool has_range = is_range(p.p, p.end, &low, &high);
+		bool is_literal = !has_range && !strchr("*?[\\/", *p.p);
+
+		p.p = has_range ? high.end + 1 : next_element(p.p, p.end);
+		f.suffix_len = is_literal ? f.suffix_len + 1 : 0;
+		f.suffix = p.p - f.suffix_len;
+		if (f.suffix_len > f.literal_len) {
+			f.literal = f.suffix;
+			f.literal_len = f.suffix_len;
+		}
+	}
+	return f;
+}
+
 /* ---- errors ---- */
 
 static const char *syntax_error(const char *pattern)

@@ -36,6 +36,18 @@ bool glob_selects(const char *pattern, const char *path, size_t len);
 bool glob_selects_all_below(const char *pattern, const char *path, size_t len);
 bool glob_may_select_below(const char *pattern, const char *path, size_t len);
 
+/* Visits each pattern that the braces of @pattern stand for, or else @pattern itself. Returns true as soon as a visit does. */
+bool glob_each_alternative(const char *pattern, bool (*visit)(void *ctx, const char *alternative), void *ctx);
+/* Whether one such alternative matches all of @path, which is not empty. */
+bool glob_match_alternative(const char *alternative, const char *path, size_t len);
+
+/* Text that all paths have which an alternative matches. It points into the alternative, and may be empty. */
+struct glob_filter {
+	const char *literal, *suffix; /* anywhere; at the end, apart from a final slash */
+	unsigned literal_len, suffix_len;
+};
+struct glob_filter glob_filter_of(const char *alternative);
+
 /* The part of @path without "/" and "./" at its start and slashes at its end; its length replaces *len. "." becomes empty. */
 const char *glob_trim(const char *path, size_t *len);
 

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "common/base/mem.h"
-#include "common/dataset/glob.h"
+#include "common/dataset/glob_set.h"
 
 #include <stdint.h>
 
@@ -22,7 +22,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	char *pattern = mem_strndup((const char *)data, len), *path = mem_dup(line + 1, size - len - 1);
 	if (pattern && path && !glob_error(pattern)) {
 		size_t path_len = size - len - 1;
-		(void)glob_match(pattern, path, path_len);
+		struct glob_cache cache = {0};
+		CHECK(glob_match(pattern, path, path_len) ==
+		      glob_cache_match(&cache, &pattern, 1, path, path_len));
+		glob_cache_done(&cache);
 		(void)glob_selects(pattern, path, path_len);
 		(void)glob_selects_all_below(pattern, path, path_len);
 		(void)glob_may_select_below(pattern, path, path_len);
