@@ -18,7 +18,7 @@ static const struct {
 	[SOURCE_NOTICE_VANISHED] = {"directories", "disappeared during the listing and may be incomplete"},
 	[SOURCE_NOTICE_UNCHECKED_LINKS] =
 		{"objects",
-		 "may be symbolic links, but are shown as files because one listing has too many such objects"},
+		 "may be symbolic links, but are shown as files because they could not be read, or a listing has too many"},
 	[SOURCE_NOTICE_HTML] = {"files", "are served as text/html and may be web pages instead of data"},
 	[SOURCE_NOTICE_ARCHIVED] =
 		{"objects",

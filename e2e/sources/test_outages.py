@@ -110,3 +110,20 @@ def test_a_waiting_lookup_can_be_killed(origin, instance, spec):
         assert reader.wait(20) == -signal.SIGTERM
     finally:
         origin.heal()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("spec", [WRITABLE, ON_DEMAND], ids=["writable", "on-demand"])
+def test_a_head_that_gets_400_is_not_taken_for_an_expired_token(instance, spec):
+    def respond(r):
+        if r.key == "sse-c" or "\ufffd" in r.key or (r.key == "no-head" and r.command == "HEAD"):
+            return r.error(400, "InvalidRequest")
+        return False
+
+    with FakeStore({"sse-c": b"1", "no-head": b"1"}, respond) as store:
+        instance.start(fake_clouds.document({**fake_clouds.source("s3", store.url), "secret": SESSION}, **spec))
+        for name in store.objects:
+            subprocess.run(["stat", instance.mount / name], timeout=60, check=False)
+            assert 1 <= sum(path.endswith("/" + name) for path, _ in store.log) <= 6
+        with pytest.raises(FileNotFoundError):
+            os.stat(bytes(instance.mount) + b"/caf\xe9")

@@ -239,3 +239,40 @@ def test_a_missing_key_is_missing_although_head_is_refused(serve, instance):
         (instance.mount / "b/missing").stat()
     with pytest.raises(PermissionError):
         (instance.mount / "a/secret").read_bytes()
+
+
+def one_part_store(objects, links, **headers):
+    """A hook for a store whose objects were all uploaded as one part."""
+    def hook(r):
+        tag = '"' + "a" * 32 + '-1"'
+        if "list-type" in r.query:
+            rows = "".join(f"<Contents><Key>{k}</Key><Size>{len(v)}</Size><ETag>{tag}</ETag></Contents>"
+                           for k, v in sorted(objects.items()))
+            return r.reply(200, f"<ListBucketResult><IsTruncated>false</IsTruncated>{rows}</ListBucketResult>")
+        mode = 41471 if r.key in links else None
+        return r.key in objects and r.reply(200, objects[r.key], etag=tag, x_amz_meta_mode=mode, **headers)
+    return hook
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", [None, "FULL_OBJECT"], ids=["garage", "corrupt"])
+def test_a_link_whose_checksum_differs_fails_no_listing(serve, instance, kind):
+    hook = one_part_store({"latest": b"m.pt"}, {"latest"}, x_amz_checksum_crc32c="t2+CbA==", x_amz_checksum_type=kind)
+    instance.start(s3_dataset(serve({}, hook).url))
+    if kind:
+        assert "could not be read" in instance.cli("status").stdout
+        with pytest.raises(OSError, match="Input/output"):
+            (instance.mount / "latest").read_bytes()
+    else:
+        assert str((instance.mount / "latest").readlink()) == "m.pt"
+
+
+@pytest.mark.long
+def test_files_of_one_part_are_sampled_and_links_among_them_found(serve, instance):
+    links = dict.fromkeys(["labels/latest.json", "day=7/part-1.parquet", *(f"mixed/{i}" for i in range(5, 25))], b"x")
+    files = {f"labels/{i}.json": bytes(50) for i in range(400)} | {f"day={i}/part-0.parquet": bytes(900) for i in range(400)}
+    objects = files | {f"mixed/{i}": bytes(9) for i in range(40)} | links
+    store = serve({}, one_part_store(objects, links))
+    instance.start(s3_dataset(store.url))
+    assert {key for key in objects if (instance.mount / key).is_symlink()} == set(links)
+    assert sum("mixed" not in path for path, _ in store.log) <= 12

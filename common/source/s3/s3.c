@@ -9,6 +9,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/base/utf8.h"
 #include "common/kube/json.h"
 #include "common/kube/kube.h"
 #include "common/source/s3/aws_chain.h"
@@ -19,7 +20,10 @@
 #include "common/source/web/refresher.h"
 #include "common/source/write/driver.h"
 
-enum { MOVES_MAX = 4 };
+enum { MOVES_MAX = 4, KEY_BYTES_MAX = 1024 };
+
+/* The steps of a HEAD; see repeats_head(). */
+enum { HEAD_FIRST, HEAD_AS_GET, HEAD_LAST };
 
 struct s3_source *s3_of(const struct web_op *op)
 {
@@ -98,9 +102,7 @@ static int sign_request(struct web_op *op, struct web_fetch *f, const char *path
 			       ? web_fetch_header(f, mem_strdup("x-amz-checksum-mode: ENABLED"))
 			       : 0;
 	const struct s3_to_sign in = {
-		.method = f->method      ? f->method
-			  : f->head_only ? "HEAD"
-					 : "GET",
+		.method = web_fetch_method(f),
 		.path = path,
 		.query = query,
 		.headers = headers,
@@ -142,6 +144,9 @@ static int fill_redirected(struct web_op *op, struct web_fetch *f, const char *q
 int s3_fill_request(struct web_op *op, struct web_fetch *f, const char *path, const char *query)
 {
 	if (!path || !query)
+		return -ENOMEM;
+	f->probing = f->head_as_get = f->head_only && f->step == HEAD_AS_GET;
+	if (f->head_as_get && web_fetch_header(f, mem_strdup("range: bytes=0-0")) != 0)
 		return -ENOMEM;
 	if (f->redirect)
 		return fill_redirected(op, f, query);
@@ -200,11 +205,30 @@ static bool asks_too_much(struct web_op *op, const struct web_fetch *f)
 	return true;
 }
 
-/* Amazon answers an expired token with 400, and the response to a HEAD has no body to say so. */
-static bool has_expired(const struct web_fetch *f, const struct s3_error *e)
+/* Amazon answers 400 for an expired token, but also for an object with SSE-C or a malformed key, and the response to a HEAD has no
+ * body to tell them apart. So a GET of one byte follows. If that finds the object, the token was renewed in between. */
+static bool repeats_head(struct web_fetch *f)
 {
-	if (f->head_only && !*e->code)
-		return f->head.status == 400 && f->credential->session_token;
+	if (f->head_only && f->step == HEAD_FIRST && f->head.status == 400 && f->credential->session_token)
+		f->next_step = HEAD_AS_GET;
+	else if (f->head_as_get && (web_fetch_succeeded(f) || f->head.status == 416))
+		f->next_step = HEAD_LAST;
+	return f->next_step != HEAD_FIRST;
+}
+
+/* By Amazon's rules. Some other stores accept more, so such a key is still asked for. */
+static bool is_valid_key(const struct web_op *op)
+{
+	size_t len = strlen(op->key);
+
+	for (size_t at = 0, n; at < len; at += n)
+		if ((n = utf8_length((const uint8_t *)op->key + at, len - at)) == 0)
+			return false;
+	return strlen(s3_of(op)->prefix) + len <= KEY_BYTES_MAX;
+}
+
+static bool has_expired(const struct s3_error *e)
+{
 	return s3_error_is_of_expiry(e->code) && strcmp(e->code, "InvalidToken") != 0;
 }
 
@@ -213,7 +237,7 @@ static bool keys_are_old(struct web_op *op, struct web_fetch *f, const struct s3
 {
 	struct refresher *keys = web_source_of(op)->refresher;
 
-	return keys && (s3_error_is_of_keys(e->code) || has_expired(f, e)) &&
+	return keys && (s3_error_is_of_keys(e->code) || has_expired(e)) &&
 	       refresher_refused(keys, f, s3_error_is_of_expiry(e->code));
 }
 
@@ -239,6 +263,10 @@ int s3_refused_as(struct web_op *op, struct web_fetch *f, enum s3_request_kind k
 		parse_queue_error(f, &e);
 	else if (f->error_body)
 		s3_error_parse(f->error_body, f->error_len, &e);
+	if (repeats_head(f)) {
+		*ret = WEB_AGAIN;
+		return -ERR_UNREACHABLE;
+	}
 	if (web_fetch_succeeded(
 		    f)) { /* a store may find out late and send <Error> under the 200 of a listing */
 		if (!e.code[0])
@@ -256,8 +284,11 @@ int s3_refused_as(struct web_op *op, struct web_fetch *f, enum s3_request_kind k
 		source_notice_add(op->base.source, SOURCE_NOTICE_ARCHIVED_READ, 1, op->key, strlen(op->key));
 	}
 	int code = s3_error_code(kind, f->head.status, e.code, &retry);
+	if (f->head_only && f->head.status == 400 && !s3_error_is_of_keys(e.code) && !retry &&
+	    !is_valid_key(op))
+		code = -ENOENT;
 	(void)s3_error_words(&f->err, code, web_label_of(op), f->subject, &f->head, &e);
-	f->outlasts_refusal = web_awaits_credentials(op, f) && has_expired(f, &e);
+	f->outlasts_refusal = web_awaits_credentials(op, f) && has_expired(&e);
 	if (keys_are_old(op, f, &e)) {
 		*ret = WEB_AGAIN;
 		return -ERR_UNREACHABLE;

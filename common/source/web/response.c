@@ -9,6 +9,7 @@
 
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
+#include "common/base/etag.h"
 #include "common/base/hash.h"
 #include "common/base/planted.h"
 
@@ -252,6 +253,8 @@ void response_header(struct response *r, int64_t wall_ns, const char *name, size
 		r->date_ns = response_date_ns(value, value_len);
 	} else if (named(name, name_len, "x-amz-version-id")) {
 		response_copy_clean(r->version, sizeof r->version, value, value_len);
+	} else if (named(name, name_len, "x-amz-checksum-type")) {
+		r->is_full_checksum = named(value, value_len, "FULL_OBJECT");
 	} else if (name_len > 15 && strncasecmp(name, "x-amz-checksum-", 15) == 0) {
 		take_checksum(r, name + 15, name_len - 15, value, value_len);
 	} else if (named(name, name_len, "location")) {
@@ -274,6 +277,13 @@ void response_header(struct response *r, int64_t wall_ns, const char *name, size
 	} else {
 		take_vendor_header(r, name, name_len, value, value_len);
 	}
+}
+
+bool response_has_content_checksum(const struct response *r)
+{
+	const struct etag etag = etag_parse(r->validator.bytes, r->validator.len);
+
+	return *r->checksum && (r->is_full_checksum || (!etag.parts[0] && !etag.parts[1]));
 }
 
 struct validator etag_validator(const char *etag, size_t len)

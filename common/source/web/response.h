@@ -32,12 +32,16 @@ struct response {
 	struct validator linked; /* of x-linked-etag */
 	char checksum
 		[80]; /* of the whole object, if the store offers one: "crc32c:" and hex digits, for checksum.h */
-	char location[4096]; /* as sent; "" when it is longer */
+	bool is_full_checksum; /* x-amz-checksum-type is FULL_OBJECT */
+	char location[4096];   /* as sent; "" when it is longer */
 };
 
 /* Takes one header into @r. @wall_ns: now, for a Retry-After that is a date. */
 void response_header(struct response *r, int64_t wall_ns, const char *name, size_t name_len,
 		     const char *value, size_t value_len);
+
+/* Whether r->checksum is known to cover the content. Garage sends a checksum of the parts' checksums without marking it. */
+bool response_has_content_checksum(const struct response *r);
 
 /* An HTTP date in nanoseconds since 1970; 0 if it is none. */
 int64_t response_date_ns(const char *value, size_t len);

@@ -311,6 +311,11 @@ static void checksums_that_a_store_offers_are_kept_the_cheapest_first(void **sta
 	header(&composed, "x-amz-checksum-type", "COMPOSITE");
 	header(&composed, "x-amz-checksum-crc32c", "????????");
 	assert_string_equal(composed.checksum, "");
+	assert_true(response_has_content_checksum(&r));
+	header(&r, "etag", "\"0123456789abcdef0123456789abcdef-1\"");
+	assert_false(response_has_content_checksum(&r));
+	header(&r, "x-amz-checksum-type", "FULL_OBJECT");
+	assert_true(response_has_content_checksum(&r));
 }
 
 int main(void)

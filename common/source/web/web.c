@@ -260,7 +260,7 @@ static int on_request(struct web_fetch *f)
 /* Only a whole object can be held against a checksum. */
 static int start_sum(struct web_op *op, const struct response *r)
 {
-	if (op->sum.kind == CHECKSUM_NONE && !r->has_range && *r->checksum &&
+	if (op->sum.kind == CHECKSUM_NONE && !r->has_range && response_has_content_checksum(r) &&
 	    !checksum_parse(&op->sum, r->checksum))
 		CHECK(false); /* response.c wrote it */
 	if (op->want.read.length != op->want.read.object_size)

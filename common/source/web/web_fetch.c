@@ -60,9 +60,16 @@ struct credential *web_credential_now(struct web_source *s)
 	return c;
 }
 
+const char *web_fetch_method(const struct web_fetch *f)
+{
+	if (f->head_only)
+		return f->head_as_get ? "GET" : "HEAD";
+	return f->method ? f->method : "GET";
+}
+
 static enum source_request_kind request_kind(const struct web_fetch *f)
 {
-	const char *method = f->head_only ? "HEAD" : f->method ? f->method : "GET";
+	const char *method = web_fetch_method(f);
 
 	if (strcmp(method, "GET") == 0)
 		return f->is_listing ? SOURCE_REQUEST_LIST : SOURCE_REQUEST_GET;
@@ -99,8 +106,8 @@ static int on_request(struct http_transfer *t, struct http_request *ret)
 		count_request(f);
 	f->redirects = f->redirect ? f->redirects + 1 : 0;
 	f->redirect = mem_free(f->redirect);
-	ret->head = f->head_only;
-	ret->method = f->method;
+	ret->head = f->head_only && !f->head_as_get;
+	ret->method = f->method ? web_fetch_method(f) : NULL;
 	ret->upload = f->method &&
 		      (f->upload_bytes || strcmp(f->method, "PUT") == 0 || strcmp(f->method, "POST") == 0);
 	ret->upload_bytes = f->upload_bytes;

@@ -78,6 +78,7 @@ struct web_fetch {
 	void *data;          /* its owner's */
 	const char *subject; /* what errors name; borrowed until done() */
 	bool head_only;      /* HEAD */
+	bool head_as_get;    /* set by request(): this try of a HEAD is a GET, so that an error has a body */
 	bool is_listing;
 	const char *key;       /* of its operation, for the observer; may be NULL */
 	bool outlasts_refusal; /* set by refused(): it is repeated even if no new credentials are found */
@@ -120,6 +121,9 @@ struct web_fetch {
 
 /* Makes @f, idle. @ops must outlive it. */
 void web_fetch_init(struct web_fetch *f, struct web_source *s, const struct web_fetch_ops *ops, void *owner);
+
+/* The HTTP method of the current try. */
+const char *web_fetch_method(const struct web_fetch *f);
 
 /* Whether it was started and has not ended. */
 bool web_fetch_runs(const struct web_fetch *f);
