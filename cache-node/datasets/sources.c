@@ -15,6 +15,7 @@
 #include "common/base/mem.h"
 #include "common/cache_options.h"
 #include "common/dataset/table_roots.h"
+#include "common/dataset/write_patterns.h"
 #include "common/message.h"
 #include "common/source/events/queue.h"
 
@@ -228,7 +229,7 @@ int sources_make_private(struct node_dataset *d, const struct source_set *set, s
 
 int source_set_new(struct dataset *spec, Larder__V1__Dataset *message, struct source_set **ret)
 {
-	struct source_set *set = mem_calloc(1, sizeof *set);
+	struct source_set *set = write_patterns_resolve(spec) == 0 ? mem_calloc(1, sizeof *set) : NULL;
 
 	if (!set)
 		return -ENOMEM;

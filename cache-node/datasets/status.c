@@ -9,6 +9,7 @@
 #include "common/base/escape.h"
 #include "common/base/mem.h"
 #include "common/dataset/effect.h"
+#include "common/dataset/write_patterns.h"
 #include "common/source/denial.h"
 #include "common/source/store_profile.h"
 
@@ -294,6 +295,7 @@ int node_dataset_status(struct node_dataset *d, bool named, Larder__V1__DatasetS
 		dataset_status_warn(s, mem_strdup("the dataset is empty; check its prefixes and patterns"));
 	add_warnings(d, s);
 	dataset_each_ineffective(d->set->spec, warn_ineffective, s);
+	dataset_status_recount(s, write_patterns_warning(d->set->spec));
 	dataset_health_report(d, s);
 	if (s->n_failing)
 		recheck_schedule(d);

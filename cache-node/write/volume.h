@@ -271,7 +271,10 @@ uint64_t volume_file_remote_changes(struct volume_file *f);
 bool volume_file_can_undo_rewrite(struct volume_file *f);
 /* Whether it is empty now, and the store has an object with data for it or it is a new commit file. */
 bool volume_file_awaits_content(struct volume_file *f);
-/* It has been opened for appending, and not to write it anew. */
+/* Whether it is a stream, which keeps what was written however its writer ends, and which a flush stores while it is open.
+ * It may ask the masters for the file's path. */
+bool volume_file_is_stream(struct volume_file *f);
+/* It has been opened for appending. */
 void volume_file_note_appender(struct volume_file *f);
 /* It may have had writes that were no appends, so a flush must not take it for a log. */
 void volume_file_note_other_writes(struct volume_file *f);

@@ -48,6 +48,7 @@ struct dataset *dataset_free(struct dataset *d)
 	dataset_list_done(&d->preload.paths);
 	dataset_list_done(&d->write.commit_files);
 	dataset_list_done(&d->write.commit_directories);
+	dataset_list_done(&d->write.stream_files);
 	dataset_list_done(&d->write.scopes);
 	(void)mem_free(d->write.defaults.encryption);
 	(void)mem_free(d->write.defaults.encryption_key);

@@ -144,7 +144,7 @@ struct dataset {
 		bool cache;
 		bool exclusive;                                 /* nobody else writes to the source */
 		bool skips_posix_metadata;                      /* readPosixMetadata: false */
-		struct dataset_list commit_files;               /* globs; none: the default list */
+		struct dataset_list commit_files, stream_files; /* globs; none: the default list */
 		struct dataset_list commit_directories, scopes; /* globs */
 		struct source_defaults defaults;                /* owned strings */
 		uint64_t metadata_limit;                        /* bytes; 0: the built-in limit */

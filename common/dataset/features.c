@@ -4,6 +4,7 @@
 
 #include "common/base/text.h"
 #include "common/dataset/stores.h"
+#include "common/dataset/write_patterns.h"
 
 size_t dataset_features(const char *ret[DATASET_FEATURES_MAX])
 {
@@ -25,6 +26,8 @@ size_t dataset_features(const char *ret[DATASET_FEATURES_MAX])
 	ret[count++] = "preload.unlisted"; /* of OnDemand and writable datasets */
 	ret[count++] = "write";
 	ret[count++] = "write.encryption"; /* with encryptionKey, storageClass and acl */
+	ret[count++] = "write.streamFiles";
+	ret[count++] = "write.commitFiles.defaults";
 	ret[count++] = "write.readPosixMetadata";
 	ret[count++] = FEATURE_WRITE_FORMAT_2;
 	ret[count++] = FEATURE_WRITE_FORMAT_3;
@@ -51,6 +54,20 @@ static bool has_setting(const Larder__V1__Source *s, const char *start)
 	return false;
 }
 
+static const char *missing_write_feature(const Larder__V1__WritePolicy *w, char *const *features,
+					 size_t count)
+{
+	if ((*w->encryption || *w->encryption_key || *w->storage_class || *w->acl) &&
+	    lacks(features, count, "write.encryption"))
+		return "write.encryption";
+	if (w->skips_posix_metadata && lacks(features, count, "write.readPosixMetadata"))
+		return "write.readPosixMetadata";
+	if (!lacks(w->commit_files, w->n_commit_files, PATTERNS_DEFAULTS) &&
+	    lacks(features, count, "write.commitFiles.defaults"))
+		return "write.commitFiles.defaults";
+	return w->n_stream_files && lacks(features, count, "write.streamFiles") ? "write.streamFiles" : NULL;
+}
+
 const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const *features, size_t count)
 {
 	if (spec->write && lacks(features, count, "write"))
@@ -66,12 +83,9 @@ const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const
 	    spec->sync->mode == LARDER__V1__SYNC__MODE__ON_DEMAND &&
 	    lacks(features, count, "preload.unlisted"))
 		return "preload.unlisted";
-	const Larder__V1__WritePolicy *w = spec->write;
-	if (w && (*w->encryption || *w->encryption_key || *w->storage_class || *w->acl) &&
-	    lacks(features, count, "write.encryption"))
-		return "write.encryption";
-	if (w && w->skips_posix_metadata && lacks(features, count, "write.readPosixMetadata"))
-		return "write.readPosixMetadata";
+	const char *for_writes = spec->write ? missing_write_feature(spec->write, features, count) : NULL;
+	if (for_writes)
+		return for_writes;
 	for (size_t i = 0; i < spec->n_sources; i++) {
 		const Larder__V1__Source *s = spec->sources[i];
 		if (s->store_case == LARDER__V1__SOURCE__STORE_S3 && *s->s3->role_arn &&

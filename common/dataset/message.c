@@ -309,6 +309,8 @@ static int put_write(Larder__V1__Dataset *m, const struct dataset *d)
 	if (r == 0)
 		r = put_text(&m->write->acl, d->write.defaults.acl);
 	if (r == 0)
+		r = put_list(&m->write->n_stream_files, &m->write->stream_files, &d->write.stream_files);
+	if (r == 0)
 		r = put_list(&m->write->n_scopes, &m->write->scopes, &d->write.scopes);
 	if (r == 0)
 		r = put_list(&m->write->n_commit_directories, &m->write->commit_directories,
@@ -587,6 +589,7 @@ static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 		take_list(t, F_WRITE_COMMIT_FILES, m->write->n_commit_files, m->write->commit_files);
 		take_list(t, F_WRITE_COMMIT_DIRECTORIES, m->write->n_commit_directories,
 			  m->write->commit_directories);
+		take_list(t, F_WRITE_STREAM_FILES, m->write->n_stream_files, m->write->stream_files);
 		take_list(t, F_WRITE_SCOPES, m->write->n_scopes, m->write->scopes);
 		take_text(t, F_WRITE_ENCRYPTION, m->write->encryption);
 		take_text(t, F_WRITE_ENCRYPTION_KEY, m->write->encryption_key);

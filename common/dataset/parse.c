@@ -12,6 +12,7 @@
 #include "common/dataset/quota.h"
 #include "common/dataset/secret.h"
 #include "common/dataset/stores.h"
+#include "common/dataset/write_patterns.h"
 #include "common/dataset/yaml.h"
 
 struct parse {
@@ -331,7 +332,7 @@ static int read_dataset(struct parse *p, const struct node *doc, struct dataset 
 {
 	CLEANUP(dataset_free) struct dataset *d = dataset_new();
 	struct err why = {0};
-	size_t source;
+	size_t source = SIZE_MAX;
 
 	if (!d)
 		return fail(p, doc, -ENOMEM, "out of memory");
@@ -341,7 +342,9 @@ static int read_dataset(struct parse *p, const struct node *doc, struct dataset 
 	int r = read_map(p, doc, "");
 	if (r != 0)
 		return r;
-	r = dataset_check(d, &source, &why);
+	r = dataset_check_pattern_limits(d, &why);
+	if (r == 0)
+		r = dataset_check(d, &source, &why);
 	if (r != 0) {
 		bool known = source < d->source_count;
 		return err_set(p->err, r, "%s:%zu:%zu: %s", p->file,

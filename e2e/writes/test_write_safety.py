@@ -71,6 +71,40 @@ def test_commit_files_can_be_named(instance, origin):
     flush(instance)
 
 
+@pytest.mark.long
+def test_patterns_add_to_the_defaults_and_mistakes_are_reported(instance, origin):
+    origin.put("runs/1/old", b"x")
+    policy = "commitFiles: [+defaults, '**/_log/', '**/_meta'], scopes: ['runs/**', 'a/*, b/*']"
+    root = instance.start(writable(origin).replace("cache: true", policy)).mount
+    origin.fault(match="PUT bucket/runs/2/data", **DENIED)
+    for name in ("runs/2/data", "runs/_log/0", "runs/_SUCCESS", "runs/_meta/0"):
+        (root / name).parent.mkdir(exist_ok=True)
+        (root / name).write_bytes(b"x")
+    (root / "runs/1/old").unlink()
+    await_states(instance, **dict.fromkeys(("runs/_log/0", "runs/_SUCCESS", "runs/1/old"), "waiting"))
+    status = " ".join(instance.cli("status").stdout.split())
+    assert "commitFiles matches the directory runs/_meta" in status and "a/*, b/*" in status
+    origin.heal()
+    flush(instance)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("mode", ["WriteBack", "WriteThrough"])
+def test_the_log_of_a_second_run_is_flushed_while_open_and_survives_a_kill(instance, origin, mode):
+    origin.put("train.log", b"first run")
+    root, bucket = instance.start(writable(origin, mode)).mount, origin.root / "bucket"
+    with subprocess.Popen(["tee", "train.log", "new.log"], cwd=root, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, bufsize=0) as tee:
+        tee.stdin.write(b"1")
+        wait_for("the first line", lambda: files_of(root).get("new.log") == b"1")
+        flush(instance)
+        assert files_of(bucket) == {"train.log": b"1", "new.log": b"1"}
+        tee.stdin.write(b"2")
+        wait_for("the second line", lambda: (root / "new.log").read_bytes() == b"12")
+        tee.kill()
+    flush(instance)
+    assert files_of(root) == files_of(bucket) == {"train.log": b"12", "new.log": b"12"}
+
+
 def test_a_full_bucket_refuses_new_files_early_and_can_be_emptied(instance, origin):
     origin.put("old", b"large")
     root, bucket = instance.start(writable(origin)).mount, origin.root / "bucket"

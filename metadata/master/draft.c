@@ -9,6 +9,7 @@
 #include "common/base/mem.h"
 #include "common/dataset/dataset.h"
 #include "common/dataset/writable.h"
+#include "common/dataset/write_patterns.h"
 #include "common/namespace/id.h"
 #include "metadata/node/member.h"
 #include "metadata/state/fields.h"
@@ -101,7 +102,7 @@ int draft_put_dataset(struct draft *d, struct err *err)
 	if (!q->dataset)
 		return err_set(err, -EINVAL, "the request has no dataset");
 	int r = dataset_from_message(q->dataset, &spec, err);
-	if (r)
+	if (r || (r = dataset_check_pattern_limits(spec, err)) != 0)
 		return r;
 	d->second = mem_calloc(1, DATASET_FULL_MAX);
 	if (!d->second)

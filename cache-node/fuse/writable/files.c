@@ -233,7 +233,7 @@ int rw_write(struct rw_request *r)
 	if (result != -EINTR || !r->waiter.is_killed(r))
 		volume_note_write(r->open->file, w.offset == VOLUME_APPEND ? in->offset : w.offset, in->size,
 				  result);
-	else if (rw_extension_of(r->session, r->open)->rewrites)
+	else if (rw_extension_of(r->session, r->open)->rewrites && !volume_file_is_stream(r->open->file))
 		volume_note_write(r->open->file, 0, 0, -EOWNERDEAD);
 	rw_reply_add(r, &(struct fuse_write_out){.size = in->size}, sizeof(struct fuse_write_out));
 	return result ? result : sync_if_asked(r, in);
@@ -325,7 +325,7 @@ static int flush(struct rw_request *r)
 
 	if (closer == RW_CLOSER_HEIR) /* it may be the parent of a writer whose exit has hidden an error */
 		return volume_sync_result(file);
-	if (*rewrites && rw_thread_state(r->session, r->in.pid).was_killed) {
+	if (*rewrites && rw_thread_state(r->session, r->in.pid).was_killed && !volume_file_is_stream(file)) {
 		volume_note_write(file, 0, 0, -EOWNERDEAD);
 		return volume_sync_closed(file);
 	}

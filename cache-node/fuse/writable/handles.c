@@ -157,7 +157,8 @@ void rw_handles_close(struct rw_session *s)
 	for (uint32_t i = 0; i < handles_used(s); i++) {
 		if (!s->opens[i].refs)
 			continue;
-		if (rw_handle_of(s, &s->opens[i])->flags & RW_HANDLE_WRITE) /* its writer was cut off */
+		if (rw_handle_of(s, &s->opens[i])->flags & RW_HANDLE_WRITE &&
+		    !volume_file_is_stream(s->opens[i].file)) /* its writer was cut off */
 			volume_note_write(s->opens[i].file, 0, 0, -ECONNABORTED);
 		rw_unlock_handle(s, &s->opens[i]);
 		rw_handle_put(s, &s->opens[i]);
@@ -273,7 +274,7 @@ static int add_handle(struct rw_request *r, uint64_t nodeid, struct volume_file 
 	bool replaces = rewrites || (write && volume_file_awaits_content(file));
 	bool flushes = wants_flush(s, file, write);
 	bool served = file && !r->backing.id;
-	bool appends = write && (open_flags & (O_APPEND | O_TRUNC)) == O_APPEND;
+	bool appends = write && open_flags & O_APPEND;
 
 	if (appends)
 		volume_file_note_appender(file);

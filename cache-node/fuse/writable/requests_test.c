@@ -103,7 +103,7 @@ static void rewrite_checkpoint(void)
 			kill_worker(k);
 		fiber_sleep((int64_t)below(4 * NS_PER_S));
 	}
-	if (world.check && !k->hides_threads && below(2)) {
+	if (world.check && !k->hides_threads && !(flags & O_APPEND) && below(2)) {
 		killed_process = WRITER / THREADS_PER_PROCESS;
 		(void)sys_close(&d, WRITER + 50);
 		fiber_sleep(60 * NS_PER_S);
@@ -180,6 +180,36 @@ static void rewrite_after_kill(void)
 	kill_writer(&d);
 	write_model(k, "better");
 	require_synced("model", "better");
+}
+
+/* ---- a log is written for the second time ---- */
+
+static void stop_second_run(void)
+{
+	static const struct {
+		const char *name;
+		uint32_t flags;
+		const char *expected;
+	} rows[] = {{"train.log", 0, "run 2"},
+		    {"progress", O_APPEND, "run 2"},
+		    {"table.csv", 0, GOOD},
+		    {"latest", O_APPEND, GOOD}};
+	size_t i = below(LENGTH(rows));
+	struct kernel *k = &kernels[0];
+
+	store_set(rows[i].name, GOOD, NULL, true);
+	mount_nodes();
+	k->hides_threads = false;
+	const struct descriptor d = must_open(k, WRITER, rows[i].name, O_WRONLY | O_TRUNC | rows[i].flags);
+	require(sys_write(&d, WRITER, 0, "run 2") == 0, "a write fails");
+	fiber_sleep((int64_t)below(10 * NS_PER_S));
+	if (below(3) == 0)
+		kill_worker(k);
+	kill_writer(&d);
+	fiber_sleep(60 * NS_PER_S);
+	require_content(&kernels[1], rows[i].name, rows[i].expected);
+	require(strcmp(object_at(rows[i].name)->text, rows[i].expected) == 0,
+		"the store differs from the mount");
 }
 
 /* ---- an append lands while another handle empties the file ---- */
@@ -347,6 +377,11 @@ static void an_append_does_not_hide_a_rewrite(void **state)
 	run_some_schedules(empty_beside_appender, SCHEDULES);
 }
 
+static void only_streams_keep_the_output_of_a_killed_writer(void **state)
+{
+	run_some_schedules(stop_second_run, SCHEDULES);
+}
+
 static void appends_stay_whole(void **state)
 {
 	run_some_schedules(share_log, SCHEDULES);
@@ -370,6 +405,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_kill_does_not_bring_back_a_version_from_before_a_sync),
 		cmocka_unit_test(a_kill_does_not_fail_the_next_rewrite),
 		cmocka_unit_test(an_append_does_not_hide_a_rewrite),
+		cmocka_unit_test(only_streams_keep_the_output_of_a_killed_writer),
 		cmocka_unit_test(appends_stay_whole),
 		cmocka_unit_test(waiting_writers_hold_up_nobody),
 		cmocka_unit_test(races_for_names_end_as_on_one_node),

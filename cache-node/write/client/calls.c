@@ -41,6 +41,7 @@ int client_open(struct volume *v)
 	list_init(&c->listeners);
 	(void)pthread_rwlock_init(&c->listeners_lock, NULL);
 	(void)pthread_mutex_init(&c->lock, NULL);
+	(void)pthread_mutex_init(&c->patterns.lock, NULL);
 	return 0;
 }
 
@@ -49,6 +50,8 @@ void client_close(struct volume *v)
 	if (!v->client)
 		return;
 	volume_free_lifetimes(v);
+	glob_cache_done(&v->client->patterns.cache);
+	(void)mem_free(v->client->patterns.warning);
 	lease_cache_done(&v->client->cache);
 	v->client = mem_free(v->client);
 }

@@ -38,6 +38,12 @@ uint32_t volume_format(struct volume *v);
 void volume_note_format(struct volume *v, const NsReply *reply);
 /* Whether @path is a commit file by its name. */
 bool volume_is_commit_file(struct volume *v, const char *path);
+/* Whether the file at @path is a stream: it is no commit file, and its writer @appends or it matches write.streamFiles. */
+bool volume_is_stream(struct volume *v, const char *path, bool appends);
+/* Looks for a mistake in the patterns that the new file at @path reveals. */
+void volume_check_patterns(struct volume *v, const char *path);
+/* The first such mistake in the present spec, which the caller frees; or NULL. */
+MUST_CHECK char *volume_pattern_warning(struct volume *v);
 /* Adds the dataset's policy to @q, and removes what the format does not have. */
 void volume_fit_request(struct volume *v, NsRequest *q);
 

@@ -6,13 +6,22 @@
 
 #include "cache-node/write/client/batcher.h"
 #include "cache-node/write/client/client.h"
+#include "common/dataset/glob_set.h"
 
 #define SENDERS_MAX 256u
+
+struct client_patterns {
+	pthread_mutex_t lock; /* a leaf; guards the rest */
+	struct glob_cache cache;
+	char *warning; /* owned; may be NULL */
+	const struct dataset *warned_spec;
+};
 
 struct volume_client {
 	struct volume *volume;
 	struct batcher batcher;
 	struct lease_cache cache;
+	struct client_patterns patterns;
 	struct lifetimes *_Atomic lifetimes;
 	_Atomic uint64_t metadata_quota;
 

@@ -53,13 +53,6 @@ static uint32_t path_max_of(const struct dataset *spec)
 	return (uint32_t)(OBJECT_KEY_MAX - (prefix ? strnlen(prefix, OBJECT_KEY_MAX - 1) : 0));
 }
 
-bool volume_is_commit_file(struct volume *v, const char *path)
-{
-	const struct dataset_list *patterns = &volume_spec(v)->write.commit_files;
-
-	return namespace_is_commit_file(patterns->items, patterns->count, path);
-}
-
 static bool classifies_files(const NsRequest *q)
 {
 	return q->op == NS_OP(CREATE) || q->op == NS_OP(REMOVE) || q->op == NS_OP(RENAME) ||

@@ -250,17 +250,10 @@ int file_commit(struct volume_file *f, NsRequest *progress)
 	return commit(f, COMMIT_PERIODIC, progress);
 }
 
-static bool is_log(struct volume_file *f)
-{
-	char path[NS_PATH_MAX + 1];
-
-	return f->has_appender && !f->has_other_writes && !f->rewriters && !f->write_error &&
-	       volume_path(f->volume, f->id, path) == 0 && !volume_is_commit_file(f->volume, path);
-}
-
 int file_commit_for_flush(struct volume_file *f)
 {
-	bool syncs = f->volume->format >= 3 && (f->dirty_ns || f->reported < COMMIT_SYNC) && is_log(f);
+	bool syncs = f->volume->format >= 3 && (f->dirty_ns || f->reported < COMMIT_SYNC) &&
+		     !f->write_error && volume_file_is_stream(f);
 
 	if (!file_is_linked(f) || file_has_failed(f) || (!f->dirty_ns && !syncs))
 		return 0;

@@ -137,7 +137,7 @@ struct volume_file {
 	pthread_mutex_t lock; /* guards the rest; those after `content` are changed under both locks */
 	pthread_cond_t idle;
 	unsigned syncing; /* blobs */
-	char *path;       /* owned; only for the labels of blobs. NULL: not known */
+	char *path;       /* owned; as last seen, so perhaps from before a rename. NULL: not known */
 	struct content *content;
 	struct extents overlay;
 	size_t overlay_capacity;
@@ -182,6 +182,11 @@ static inline bool file_has_failed(const struct volume_file *f)
 static inline bool file_is_linked(const struct volume_file *f)
 {
 	return file_state(f).name == NAME_LINKED;
+}
+
+static inline bool file_has_only_appenders(const struct volume_file *f)
+{
+	return f->has_appender && !f->has_other_writes && !f->rewriters;
 }
 
 static inline void file_drop_stream(struct volume_file *f)
@@ -267,7 +272,7 @@ void file_sync_blob(struct staged *b);
 void file_await_blobs(struct volume_file *f, unsigned at_most);
 /* With @progress the upload is urgent; it gets the time to wait for, and the path, for which it has NS_PATH_MAX + 1 bytes. */
 MUST_CHECK int file_commit(struct volume_file *f, NsRequest *progress);
-/* Commits what a flush has to store. A log is complete at every moment, so it counts as synced and can replace an older object. */
+/* Commits what a flush has to store. A stream is complete at every moment, so it counts as synced and can replace an older object. */
 MUST_CHECK int file_commit_for_flush(struct volume_file *f);
 
 /* Makes all writes as durable as a sync does, so that nothing that the next writer does can undo them. */

@@ -3,6 +3,7 @@
  */
 #include <errno.h>
 #include <pthread.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "cache-node/write/file/private.h"
@@ -122,11 +123,23 @@ bool volume_file_can_undo_rewrite(struct volume_file *f)
 	return f->has_emptied_version || expects_data(f);
 }
 
+bool volume_file_is_stream(struct volume_file *f)
+{
+	char path[NS_PATH_MAX + 1];
+
+	if (client_is_cut_off(f->volume) || volume_path(f->volume, f->id, path) != 0) {
+		LOCK_GUARD(&f->lock);
+		(void)snprintf(path, sizeof path, "%s", f->path ? f->path : "");
+	}
+	return *path && volume_is_stream(f->volume, path, file_has_only_appenders(f));
+}
+
 bool volume_file_note_create(struct volume_file *f, const char *path, bool truncates)
 {
 	const char *slash = strrchr(path, '/');
 	bool is_commit_file = *path && volume_is_commit_file(f->volume, path);
 
+	volume_check_patterns(f->volume, path);
 	f->awaits_content =
 		is_commit_file && truncates &&
 		strcmp(slash ? slash + 1 : path, "_SUCCESS") != 0; /* which is meant to be empty */

@@ -705,6 +705,15 @@ spec:
                         maxLength: 4095
                         pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
                       x-kubernetes-list-type: atomic
+                    streamFiles:
+                      description: "Glob patterns of files that keep a killed writer's output (default: common logs; the item +defaults keeps those). Each is a pattern of paths like train or **/*.{jpg,png}."
+                      type: array
+                      maxItems: 256
+                      items:
+                        type: string
+                        maxLength: 4095
+                        pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
+                      x-kubernetes-list-type: atomic
                     commitDirectories:
                       description: "Glob patterns of directories that a new cluster hides until their first commit file is stored. Each is a pattern of paths like train or **/*.{jpg,png}."
                       type: array
