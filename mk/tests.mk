@@ -40,6 +40,14 @@ WRITE_SIMS := $(patsubst %,$(B)/cache-node/%_test,write/simulation write/progres
 write-sim: $(WRITE_SIMS)
 	@sh mk/run-tests.sh $(B) $^
 
+# Fresh simulated histories give the same replies and records here as in each release.
+REPLAY_HISTORIES ?= 3
+TEST_CI += replay
+TEST_ALL += replay
+.PHONY: replay
+replay: $(WRITE_SIMS)
+	@sh mk/replay.sh $(B) $(SEED) $(REPLAY_HISTORIES) $^
+
 sim-quick: $(SIM_PROGRAM)
 	@sh mk/sim.sh $(SIM_PROGRAM) 10 $(SEED) $(PROFILE)
 

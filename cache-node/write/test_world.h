@@ -17,6 +17,7 @@
 #include "cache-node/vfs/discover.h"
 #include "cache-node/vfs/vfs.h"
 #include "cache-node/write/test_fibers.h"
+#include "cache-node/write/test_history.h"
 #include "cache-node/write/volumes.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
@@ -53,6 +54,7 @@ struct node {
 
 static struct {
 	struct kv *kv;
+	uint32_t format; /* the newest, unless LARDER_FORMAT names another */
 	struct sessions *sessions;
 	uint64_t term;
 	struct dataset spec;
@@ -243,10 +245,12 @@ static void serve_request(bool mutation, struct slice request, struct namespace_
 {
 	sessions_advance(world.sessions, leader_clock_ns());
 	uint64_t progress = sessions_progress(world.sessions);
-	CHECK((mutation ? sessions_apply(world.sessions, world.kv, NAMESPACE_FORMAT, NAMESPACE, fibers.now_ns,
+	history_before_request(kv_now(world.kv), mutation, fibers.now_ns, request);
+	CHECK((mutation ? sessions_apply(world.sessions, world.kv, world.format, NAMESPACE, fibers.now_ns,
 					 request, ret, ret_wait)
-			: sessions_query(world.sessions, kv_now(world.kv), NAMESPACE_FORMAT, NAMESPACE,
+			: sessions_query(world.sessions, kv_now(world.kv), world.format, NAMESPACE,
 					 fibers.now_ns, request, ret, ret_wait)) == 0);
+	history_after_request(kv_now(world.kv));
 	if (progress != sessions_progress(world.sessions))
 		fibers_wake(&world.sessions);
 }
@@ -662,8 +666,11 @@ UNUSED static void world_use_delegations(void)
 static void world_start(const char *directory, enum write_mode mode)
 {
 	static char label[] = "model";
+	const char *format = getenv("LARDER_FORMAT");
 	char path[PATH_MAX];
 
+	world.format = format ? (uint32_t)strtoul(format, NULL, 10) : NAMESPACE_FORMAT;
+	history_open();
 	CHECK(kv_new(&world.kv) == 0);
 	elect_leader();
 	world.one_lost_reply_in = below(2) ? 8 : 200;

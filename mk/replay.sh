@@ -1,0 +1,56 @@
+#!/bin/sh
+# replay.sh BUILD SEED COUNT SIMULATION... - records COUNT histories of each scenario at each released format, and replays them
+# through this build and through the release that defined the format. Replies and records must be equal after every request.
+set -eu
+build=$1 seed=$2 count=$3
+shift 3
+dir=$build/replay
+passed=0 failed=0
+rm -rf "$dir"
+mkdir -p "$dir"
+
+compile() { # SOURCE-TREE BUILD PROGRAM
+	gcc -O1 -D_GNU_SOURCE -I"$1" -o "$3" mk/replay_main.c "$2/common.a" -lprotobuf-c -lcrypto -lz -pthread
+}
+
+record() { # FORMAT SIMULATION...
+	recorded=$1
+	shift
+	for simulation; do
+		# A scenario may fail at an old format. Its requests until then are a history all the same.
+		SEED=$seed LARDER_HISTORIES=$count LARDER_FORMAT=$recorded LARDER_RECORD=$dir/histories-$recorded \
+			timeout 300 "$simulation" >>"$dir/simulations.log" 2>&1 || true
+	done
+}
+
+compare() { # RELEASE FORMAT FORMAT-OF-HISTORIES SKIP
+	out=$dir/$1-$3-$4
+	"$dir/$1" "$2" "$4" <"$dir/histories-$3" >"$out.released"
+	"$dir/current" "$2" "$4" <"$dir/histories-$3" >"$out.current"
+	if [ -s "$out.current" ] && cmp -s "$out.released" "$out.current"; then
+		passed=$((passed + 1))
+		echo "  ok      $1: $(wc -l <"$out.current") requests of format $3 at format $2, skip $4"
+		rm "$out.released" "$out.current"
+	else
+		failed=$((failed + 1))
+		echo "  FAILED  $1: requests of format $3 at format $2, skip $4 (repeat: make replay SEED=$seed)"
+		diff "$out.released" "$out.current" | head -n 4
+	fi
+}
+
+echo "seed $seed"
+compile . "$build" "$dir/current"
+format=1
+record $format "$@"
+for release in 6b83615 88e1644 97ca6ad1; do
+	tree=$(sh mk/released.sh --quick $release)
+	compile "$tree" "$tree/build" "$dir/$release"
+	record $((format + 1)) "$@"
+	compare $release $format $format 0
+	compare $release $format $format 40
+	# What the release refuses as unknown, this build has to refuse too.
+	compare $release $format $((format + 1)) 0
+	format=$((format + 1))
+done
+echo "replay: $passed passed, $failed failed, 0 skipped"
+[ "$failed" -eq 0 ]
