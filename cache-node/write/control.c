@@ -109,7 +109,7 @@ int volumes_flush(struct volumes *all, struct node_dataset *d, const char *path,
 	}
 	if (starts)
 		volume_poll_soon(v, 0);
-	if (volume_format(v) >= 2 && volume_spec(v)->source_count)
+	if (ns_format_has(volume_format(v), NS_FLUSH_PROGRESS) && volume_spec(v)->source_count)
 		return report_progress(v, path, reply, err);
 	reply->active = !reply->finished && !reply->status->last_error[0];
 	return reply->finished || reply->active ? 0

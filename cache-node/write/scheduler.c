@@ -59,14 +59,15 @@ static void notice_changes(struct scheduler *s, const NsReply *poll)
 	struct peer_members *members = peers_members(v->all->config.peers);
 
 	for (char name[REMOVED_NAME_BYTES];
-	     v->format >= 3 && datasets_next_removed_node(v->all->config.datasets, &s->removals, name);)
+	     ns_format_has(v->format, NS_ABSENT_NODES) &&
+	     datasets_next_removed_node(v->all->config.datasets, &s->removals, name);)
 		report_gone(v, name);
 	if (poll->totals->garbage != s->garbage)
 		job_request(v, JOB_COLLECT);
 	if (members != s->members ||
 	    (members && poll->count && members->list->nodes[PEER_SELF]->info->draining))
 		repair_request(v);
-	if (v->format >= 2 && files_note_flush(v, poll->totals->flushed_ns)) {
+	if (ns_format_has(v->format, NS_FLUSH_PROGRESS) && files_note_flush(v, poll->totals->flushed_ns)) {
 		delegation_recall_own(v, 0);
 		volume_poll_soon(v, 0); /* commits the open files */
 	}

@@ -41,6 +41,14 @@ bool dataset_has_feature(char *const *features, size_t count, const char *name)
 	return count != 0;
 }
 
+bool dataset_has_write_format(char *const *features, size_t count, uint32_t format)
+{
+	static const char *const names[] = {[2] = FEATURE_WRITE_FORMAT_2, FEATURE_WRITE_FORMAT_3};
+
+	return format < LENGTH(names) &&
+	       (!names[format] || dataset_has_feature(features, count, names[format]));
+}
+
 static bool lacks(char *const *features, size_t count, const char *name)
 {
 	return !dataset_has_feature(features, count, name);

@@ -21,4 +21,7 @@ bool dataset_has_feature(char *const *features, size_t count, const char *name);
 /* A feature that @spec needs and that is not among @features, borrowed from @spec or static; NULL if there is none. */
 const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const *features, size_t count);
 
+/* Whether a node with these @features can use a data group of @format. */
+bool dataset_has_write_format(char *const *features, size_t count, uint32_t format);
+
 #endif

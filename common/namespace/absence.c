@@ -10,7 +10,9 @@
 
 static NsSuspendedLease *find(struct txn *t, uint64_t id)
 {
-	return t->format >= 3 ? txn_get(t, key_id(t, TABLE_SUSPENDED, id), NS_TYPE(suspended_lease)) : NULL;
+	return txn_has(t, NS_ABSENT_NODES)
+		       ? txn_get(t, key_id(t, TABLE_SUSPENDED, id), NS_TYPE(suspended_lease))
+		       : NULL;
 }
 
 const NsLease *absence_find(struct txn *t, uint64_t id)
@@ -28,7 +30,7 @@ bool absence_suspend(struct txn *t, NsInode *n)
 	const char *path = n->unfinished ? inode_path(t, n) : NULL;
 	const NsChange *c = path ? change_find(t, path) : NULL;
 
-	if (t->format < 3 || !s.lease || !n->parent)
+	if (!txn_has(t, NS_ABSENT_NODES) || !s.lease || !n->parent)
 		return false;
 	undo_require_recorded_names(t, n);
 	if (c && plan_awaits_writer(c, n)) {
@@ -159,7 +161,7 @@ static void move_to_end(struct txn *t, struct extents *top, uint64_t end)
 
 bool absence_resume_commit(struct txn *t, struct extents *top)
 {
-	if (t->q->format < 3 || lease_find(t, t->q->lease))
+	if (!sender_has(t, NS_ABSENT_NODES) || lease_find(t, t->q->lease))
 		return true;
 	absence_resume(t, t->q->lease);
 	t->reply.stale = true;

@@ -70,7 +70,8 @@ bool borrow_is_unused(struct txn *t, const NsInode *n)
 
 NsInode *borrow_first(struct txn *t, const char *path, const NsObject *object, const NsInode *except)
 {
-	for (struct scan s = scan_prefix(lender_key(t, path)); t->format >= 3 && scan_next(t, &s);) {
+	for (struct scan s = scan_prefix(lender_key(t, path));
+	     txn_has(t, NS_BORROWING) && scan_next(t, &s);) {
 		NsInode *n = inode_find(t, txn_get_number(t, s.at));
 		if (n && ns_is_borrowing(n) && (!except || n->id != except->id) &&
 		    (object ? same_object(n->object, object)
@@ -105,7 +106,7 @@ static bool is_in_flux(struct txn *t, const char *path)
 
 bool borrow_is_possible(struct txn *t, const NsInode *lender)
 {
-	const char *path = t->format >= 3 && lender->whole ? inode_path(t, lender) : NULL;
+	const char *path = txn_has(t, NS_BORROWING) && lender->whole ? inode_path(t, lender) : NULL;
 
 	return path && (has_stored_version(lender) || ns_is_borrowing(lender)) && !reserve_covers(t, path) &&
 	       !is_in_flux(t, lender->object->path);

@@ -111,8 +111,8 @@ static void replace_change(struct txn *t, const char *path, const NsChange *afte
 {
 	const NsChange *before = change_find(t, path);
 
-	index_change(t, before, t->format >= 3 ? after : NULL, -1);
-	index_change(t, after, t->format >= 3 ? before : NULL, 1);
+	index_change(t, before, txn_has(t, NS_INDEX_DELTAS) ? after : NULL, -1);
+	index_change(t, after, txn_has(t, NS_INDEX_DELTAS) ? before : NULL, 1);
 	scopes_count(t, before, after);
 	cut_collect(t, before, after);
 }
@@ -177,7 +177,7 @@ void change_hurry(struct txn *t, NsChange *c, int64_t asked_ns)
 
 void change_hurry_other_names(struct txn *t, const NsInode *n)
 {
-	if (t->format < 3 || !t->q->urgent || n->links < 2)
+	if (!txn_has(t, NS_LINKED_ROLLBACK) || !t->q->urgent || n->links < 2)
 		return;
 	for (const NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
 		const char *path = name->id != n->id ? inode_path(t, name) : NULL;
@@ -203,7 +203,7 @@ void change_note_removal(struct txn *t, const char *path)
 	inode_save(t, dir);
 	listing_note_removal(t, path);
 	/* The store may have lost the prefixes too that the tree no longer has. */
-	const char *known = t->format >= 2 ? inode_path(t, dir) : NULL;
+	const char *known = txn_has(t, NS_NAME_IMPORTS) ? inode_path(t, dir) : NULL;
 	for (const char *slash = known ? path + strlen(known) : ""; (slash = strchr(slash, '/')); slash++)
 		listing_note_removal(t, txn_printf(t, "%.*s", (int)(slash - path), path));
 }
@@ -224,7 +224,7 @@ void change_expire_listing(struct txn *t, const char *path)
 {
 	NsInode *dir = directory_of(t, path);
 
-	if (t->format >= 2)
+	if (txn_has(t, NS_NAME_IMPORTS))
 		expire_file(t, path);
 	dir->listed_ns = MIN(dir->listed_ns, LISTING_STALE);
 	inode_save(t, dir);
@@ -275,14 +275,15 @@ static void note_modification(struct txn *t, NsChange *c, const NsInode *before,
 	c->abandoned = c->deletes_marker = false;
 	c->not_before_ns = 0;
 	if (t->q->urgent ||
-	    ((c->refused || (t->format >= 3 && c->error == EFBIG)) && !has_data && c->bytes) || c->lost)
+	    ((c->refused || (txn_has(t, NS_UPLOAD_COSTS) && c->error == EFBIG)) && !has_data && c->bytes) ||
+	    c->lost)
 		failure_clear(c);
 }
 
 /* The node that has the data uploads it. */
 static char *uploader_of(const struct txn *t)
 {
-	const NsBlob *b = t->format >= 3 && t->q->n_blobs ? t->q->blobs[0] : NULL;
+	const NsBlob *b = txn_has(t, NS_PLACEMENT) && t->q->n_blobs ? t->q->blobs[0] : NULL;
 
 	return b && b->n_holders ? b->holders[0] : t->q->node;
 }
@@ -293,8 +294,8 @@ static void record(struct txn *t, char *path, const NsInode *before, const NsIno
 		return;
 	size_t len = strlen(path);
 	/* These requests must not fail, so it is left to the store to refuse the name. */
-	bool is_background =
-		t->rename_ns || (t->format >= 3 && (t->q->op == NS_OP(CLAIM) || t->q->op == NS_OP(FINISH)));
+	bool is_background = t->rename_ns || (txn_has(t, NS_BACKGROUND_COPIES) &&
+					      (t->q->op == NS_OP(CLAIM) || t->q->op == NS_OP(FINISH)));
 	txn_require(t, before || is_background || len <= t->q->path_max, -ENAMETOOLONG);
 	reserve_check(t, path);
 	NsChange *c = change_find(t, path);
@@ -306,7 +307,7 @@ static void record(struct txn *t, char *path, const NsInode *before, const NsIno
 		change_drop(t, path);
 		return;
 	}
-	if (t->format >= 2)
+	if (txn_has(t, NS_UPLOAD_ORDER))
 		note_modification(t, c, before, has_data);
 	scope_assign(t, c, path, NULL);
 	if (is_delegated_request(t))
@@ -345,8 +346,8 @@ void change_record_write(struct txn *t, const NsInode *n, int64_t since_ns)
 void change_record_rights(struct txn *t, const NsInode *n)
 {
 	for (NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
-		bool has_object =
-			S_ISREG(n->mode) || S_ISDIR(n->mode) || (t->format >= 3 && is_stored_link(n));
+		bool has_object = S_ISREG(n->mode) || S_ISDIR(n->mode) ||
+				  (txn_has(t, NS_STORED_ATTRIBUTES) && is_stored_link(n));
 		char *path = name->parent && has_object ? inode_path(t, name) : NULL;
 		if (!path)
 			continue;
@@ -370,7 +371,7 @@ void change_record_link(struct txn *t, NsInode *n)
 
 static void record_close(struct txn *t, const char *path, const NsInode *n, const NsChange *moved)
 {
-	NsChange *c = path && t->format >= 2 ? change_find(t, path) : NULL;
+	NsChange *c = path && txn_has(t, NS_UPLOAD_ORDER) ? change_find(t, path) : NULL;
 
 	if (!c || c->removed)
 		return;
@@ -384,7 +385,7 @@ void change_record_close(struct txn *t, const NsInode *n)
 {
 	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
 		const char *path = inode_path(t, name);
-		const NsChange *c = path && t->format >= 2 ? change_find(t, path) : NULL;
+		const NsChange *c = path && txn_has(t, NS_UPLOAD_ORDER) ? change_find(t, path) : NULL;
 		if (!c || c->closed_ns >= c->touched_ns)
 			continue;
 		if (c->closed_ns)
@@ -404,7 +405,7 @@ void change_note_sync(struct txn *t, const NsInode *n)
 
 static void record_directory_move(struct txn *t, char *from, const char *to, const NsChange *old)
 {
-	NsChange *c = to && t->format >= 2 ? change_find(t, to) : NULL;
+	NsChange *c = to && txn_has(t, NS_UPLOAD_ORDER) ? change_find(t, to) : NULL;
 
 	if (!c)
 		return;
@@ -441,7 +442,7 @@ static size_t claims_in_scope(const struct txn *t, uint64_t bits)
  * ends. */
 static bool has_its_share(struct txn *t, size_t claims)
 {
-	bool has = t->format >= 3 && t->q->op == NS_OP(CLAIM) && claims &&
+	bool has = txn_has(t, NS_SCOPES) && t->q->op == NS_OP(CLAIM) && claims &&
 		   claims >= SCOPE_SHARE * (t->q->count - t->reply.n_changes);
 
 	t->reply.more |= has;
@@ -546,17 +547,18 @@ void ns_op_flush(struct txn *t)
 		const NsInode *n = t->q->closed_only ? change_target(t, c) : NULL;
 		t->reply.count += t->q->closed_only && versions_make_room(t, c);
 		/* It is not hurried, but it makes room once the store is back. */
-		t->reply.count +=
-			t->format >= 3 && n && !n->lease && c->error && c->error != EFBIG && !c->refused;
+		t->reply.count += txn_has(t, NS_UPLOAD_COSTS) && n && !n->lease && c->error &&
+				  c->error != EFBIG && !c->refused;
 		if ((t->q->closed_only && (!n || n->lease || c->error)) ||
-		    (t->format >= 2 && !path_is_within(c->path, t->q->path)))
+		    (txn_has(t, NS_FLUSH_PROGRESS) && !path_is_within(c->path, t->q->path)))
 			continue;
 		c->urgent_ns = t->now;
-		c->requested |= t->format >= 3 && !t->q->closed_only;
+		c->requested |= txn_has(t, NS_UPLOAD_COSTS) && !t->q->closed_only;
 		if (!c->claimed_ns)
 			c->due_ns = MIN(c->due_ns, t->now);
 		change_save(t, c);
-		t->reply.count += t->format < 3 || !t->q->closed_only || !plan_last_awaited(t, c)->refused;
+		t->reply.count += !txn_has(t, NS_UPLOAD_COSTS) || !t->q->closed_only ||
+				  !plan_last_awaited(t, c)->refused;
 	}
 	scan_suspend(t, &s);
 }

@@ -157,14 +157,14 @@ static bool gives_up_on_writer(struct txn *t, NsChange *c)
 	else if (!c->writer_missing_ns)
 		c->writer_missing_ns = t->now;
 	return c->writer_missing_ns && t->now - c->writer_missing_ns >= NS_LEASE_NS &&
-	       (t->format >= 3 ? absence_suspend : undo_unfinished)(t, n);
+	       (txn_has(t, NS_ABSENT_NODES) ? absence_suspend : undo_unfinished)(t, n);
 }
 
 /* Saves the node a CONTENT request for a small file. */
 static void add_content(struct txn *t, const NsChange *c)
 {
-	if (t->q->format < 3 || t->format < 3 || c->action != NS_ACTION(PUT) || c->sealed || c->probe ||
-	    c->bytes > SMALL_FILE_BYTES)
+	if (!sender_has(t, NS_CLAIM_CONTENTS) || !txn_has(t, NS_CLAIM_CONTENTS) ||
+	    c->action != NS_ACTION(PUT) || c->sealed || c->probe || c->bytes > SMALL_FILE_BYTES)
 		return;
 	NsInode *n = inode_get(t, c->inode);
 	const struct extents e = content_get(t, n);
@@ -218,9 +218,10 @@ static void consider(struct txn *t, NsChange *c)
 		return;
 	c->uncertain |= c->claimed_ns != 0;
 	c->claimed_ns = 0;
-	if (t->format >= 2 && c->action == NS_ACTION(MKDIR)) /* that of the last attempt, which has ended */
+	if (txn_has(t, NS_PREFIX_MARKERS) &&
+	    c->action == NS_ACTION(MKDIR)) /* that of the last attempt, which has ended */
 		c->marker_put_ns = t->now;
-	int64_t wait_ns = t->format >= 2 ? plan_change(t, c) : plan_change_format1(t, c);
+	int64_t wait_ns = txn_has(t, NS_UPLOAD_ORDER) ? plan_change(t, c) : plan_change_format1(t, c);
 	if (c->action == NS_ACTION(NOTHING)) {
 		if (*c->marks)
 			marker_note_no_action(t, c);
@@ -244,7 +245,7 @@ void ns_op_claim(struct txn *t)
 	struct scan s;
 
 	txn_require(t, t->q->count <= CLAIMS_MAX && t->q->path_max, -EINVAL);
-	txn_require(t, t->format < 2 || t->q->format >= 2,
+	txn_require(t, !txn_has(t, NS_UPLOAD_ORDER) || sender_has(t, NS_UPLOAD_ORDER),
 		    -EOPNOTSUPP); /* it would mistake the new actions */
 	if (t->q->restarted)
 		expire_own_claims(t);

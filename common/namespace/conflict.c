@@ -17,10 +17,10 @@ void conflict_count(struct txn *t, const char *path)
 /* From format 2 on, a leading dot makes Hadoop, Spark, Arrow and their kin skip the copy when they read a table. */
 char *conflict_name(struct txn *t, const char *path, const NsInode *ours)
 {
-	const char *prefix = t->format >= 2 ? "." : "";
-	const char *suffix =
-		txn_printf(t, ".conflict-%" PRIx64,
-			   (uint64_t)t->now / 1000 + (t->format >= 3 ? t->totals->conflicts : 0));
+	const char *prefix = txn_has(t, NS_CONFLICT_RECORDS) ? "." : "";
+	const char *suffix = txn_printf(
+		t, ".conflict-%" PRIx64,
+		(uint64_t)t->now / 1000 + (txn_has(t, NS_BACKGROUND_COPIES) ? t->totals->conflicts : 0));
 	size_t dir_len = strlen(path) - strlen(ours->name);
 	size_t room = t->q->path_max ? MIN(NS_NAME_MAX, t->q->path_max - MIN(dir_len, t->q->path_max))
 				     : NS_NAME_MAX;
@@ -38,7 +38,7 @@ static void name_as_copy(struct txn *t, char *path, uint64_t dir, NsInode *copy,
 	txn_require(t, !entry_find(t, dir, name), -EEXIST);
 	copy->conflict_ns = t->now;
 	entry_add(t, dir, name, copy);
-	if (t->format >= 2) {
+	if (txn_has(t, NS_CONFLICT_RECORDS)) {
 		txn_put(t, key_id(t, TABLE_CONFLICT, copy->id), &record.base);
 		t->totals->open_conflicts++;
 	}
@@ -96,7 +96,7 @@ static bool is_superseded_since_backup(const struct txn *t, const NsChange *c, c
 	const NsInode *a = t->q->attributes;
 	bool has_no_data = t->q->error == EALREADY || t->q->error == ENODATA;
 
-	return t->format >= 3 && ours && S_ISREG(ours->mode) && change_is_restored(t, c) &&
+	return txn_has(t, NS_RESTORE_CHECKS) && ours && S_ISREG(ours->mode) && change_is_restored(t, c) &&
 	       (ours->size ? has_no_data && a->id == ours->id && a->version == ours->version
 			   : ours->ctime <= t->totals->restored_ns);
 }
@@ -224,7 +224,8 @@ bool conflict_at_source(struct txn *t, NsChange *c)
 	const struct extents e = content_get(t, n);
 	bool is_unedited_copy = ns_is_borrowed_copy(n) && e.count == 1 && !e.items->blob.lease;
 	if (n->whole || is_unedited_copy || n->links > 1) { /* its other names have the data */
-		bool was_renamed = t->format >= 3 && !own->synchronous && strcmp(n->object->path, path) != 0;
+		bool was_renamed =
+			txn_has(t, NS_BORROWING) && !own->synchronous && strcmp(n->object->path, path) != 0;
 		(ns_is_borrowing(n) || was_renamed ? give_up_with_notice : conflict_give_up)(t, own, n);
 		return !is_own;
 	}

@@ -116,7 +116,7 @@ void content_set(struct txn *t, NsInode *n, const struct extents *e, uint64_t si
 	t->totals->garbage++;
 	n->size = size;
 	n->whole = false;
-	n->hole_bytes = t->format >= 3 ? size - MIN(size, extents_bytes(e)) : 0;
+	n->hole_bytes = txn_has(t, NS_HOLES) ? size - MIN(size, extents_bytes(e)) : 0;
 }
 
 void content_set_object(struct txn *t, NsInode *n, NsObject *object)
@@ -199,7 +199,7 @@ void ns_op_content(struct txn *t)
 	const NsChange *c = n->object ? change_find(t, n->object->path) : NULL;
 	t->reply.pending =
 		c && (c->claimed_ns || c->uncertain); /* the object may have been replaced by an upload */
-	if (t->format < 2)
+	if (!txn_has(t, NS_UPLOAD_ORDER))
 		return;
 	const NsChange *own = t->reply.path ? change_find(t, t->reply.path) : NULL;
 	t->reply.closed_ns = own ? own->closed_ns : 0;
@@ -246,12 +246,13 @@ void content_outdate_headers(const struct txn *t, NsInode *n)
 	if (!n->headers)
 		return;
 	n->headers->etag = NULL;
-	n->headers->n_other = t->format >= 2 ? keep_headers_of_edit(n->headers) : 0;
+	n->headers->n_other = txn_has(t, NS_OBJECT_METADATA) ? keep_headers_of_edit(n->headers) : 0;
 }
 
 static void end_write(struct txn *t, NsInode *n, const struct extents *e, uint64_t size)
 {
-	int64_t flushed_ns = t->format >= 2 ? lease_find(t, t->q->lease)->flushed_ns : INT64_MAX;
+	int64_t flushed_ns =
+		txn_has(t, NS_FLUSH_PROGRESS) ? lease_find(t, t->q->lease)->flushed_ns : INT64_MAX;
 
 	content_set(t, n, e, size);
 	n->must_keep |= t->q->write_back; /* the mode may change before the upload */
@@ -273,7 +274,7 @@ static void note_sync(struct txn *t)
 {
 	NsInode *n = t->reply.inode;
 
-	if (t->format < 2 || (!t->q->synced && t->q->format >= 2))
+	if (!txn_has(t, NS_UNFINISHED_FILES) || (!t->q->synced && sender_has(t, NS_UNFINISHED_FILES)))
 		return;
 	t->reply.reverted = t->q->error && undo_unclosed(t, n, t->q->error);
 	if (t->reply.reverted ||
@@ -318,8 +319,8 @@ static void overlay_writes(struct txn *t, NsInode *n, const struct extents *top,
 	n->edited &= t->q->keep_bytes != 0;
 	if (!t->q->keep_bytes && n->size)
 		inode_begin_writing(t, n);
-	if (t->format >= 2 && mask) {
-		bool sets_mtime = t->format >= 3 && mask & NS_ATTR(MTIME);
+	if (txn_has(t, NS_OBJECT_METADATA) && mask) {
+		bool sets_mtime = txn_has(t, NS_STORED_ATTRIBUTES) && mask & NS_ATTR(MTIME);
 
 		tree_set_attributes(t, n, mask & (ALL_DEFAULTS | NS_ATTR(ATIME)));
 		n->has_mtime |= sets_mtime;
@@ -350,8 +351,8 @@ void ns_op_commit(struct txn *t)
 	}
 	uint32_t mask = t->q->mask & ~t->reply.inode->overridden;
 
-	txn_require(t, (t->format >= 3 ? extents_are_valid : extents_are_staged)(&top, size), -EINVAL);
-	if (t->format >= 3 && (t->reply.inode->size || !t->reply.inode->unfinished))
+	txn_require(t, (txn_has(t, NS_HOLES) ? extents_are_valid : extents_are_staged)(&top, size), -EINVAL);
+	if (txn_has(t, NS_CUTS) && (t->reply.inode->size || !t->reply.inode->unfinished))
 		preserve_versions(t, t->reply.inode);
 	overlay_writes(t, t->reply.inode, &top, mask);
 	for (NsInode *name = NULL; (name = links_next(t, t->reply.inode, name ? name->id : 0));)
@@ -367,7 +368,7 @@ void ns_op_concat(struct txn *t)
 
 	if (!begin_write(t))
 		return;
-	if (t->format >= 3 && t->q->keep_bytes) {
+	if (txn_has(t, NS_BORROWING) && t->q->keep_bytes) {
 		e = borrow_for_copy(t, t->reply.inode);
 		end_write(t, t->reply.inode, &e, t->q->keep_bytes);
 		return;

@@ -268,7 +268,7 @@ static void seal_for_replacement(struct txn *t, const NsChange *c)
 
 void cut_preserve(struct txn *t, const char *path, const NsInode *n, enum modification how)
 {
-	NsChange *c = path && t->format >= 3 && !S_ISDIR(n->mode) ? change_find(t, path) : NULL;
+	NsChange *c = path && txn_has(t, NS_CUTS) && !S_ISDIR(n->mode) ? change_find(t, path) : NULL;
 	bool is_write = how == MODIFY_EDIT || how == MODIFY_REWRITE;
 
 	if (!c || c->removed || (!c->closed_ns && !c->sealed))

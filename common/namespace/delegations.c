@@ -118,7 +118,7 @@ void delegation_check_below(struct txn *t, const NsInode *dir)
 
 bool delegation_keeps_blobs(struct txn *t, uint64_t lease)
 {
-	const NsDelegation *d = t->format >= 3 ? find(t, lease & NS_DELEGATION_BITS) : NULL;
+	const NsDelegation *d = txn_has(t, NS_DELEGATIONS) ? find(t, lease & NS_DELEGATION_BITS) : NULL;
 
 	return d && d->state != NS_DELEGATION(RETURNED) &&
 	       (d->state != NS_DELEGATION(TAKEN_OVER) || strcmp(d->node, t->q->node) == 0);
@@ -180,7 +180,7 @@ bool delegation_postpones(struct txn *t, NsChange *c)
 /* A new file at a path whose deletion is pending is an overwrite, which is ordered by the exact time of its close. */
 void delegation_note_removal(struct txn *t, uint64_t dir, const char *path)
 {
-	NsInode *n = t->format >= 3 && path ? inode_find(t, dir) : NULL;
+	NsInode *n = txn_has(t, NS_DELEGATIONS) && path ? inode_find(t, dir) : NULL;
 
 	if (!n || !n->maker)
 		return;

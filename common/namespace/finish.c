@@ -48,11 +48,11 @@ static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, cons
 	a->object->path = c->path;
 	a->object->seen_ns = t->now;
 	a->object->version = n && n->link_id ? a->version : 0;
-	a->object->of_edit = t->format >= 3 && n && n->edited;
-	a->object->unfinished_ns =
-		t->format >= 3 && n && n->unfinished && n->unfinished_ns <= began_ns && !c->claimed_version
-			? n->unfinished_ns
-			: 0;
+	a->object->of_edit = txn_has(t, NS_UPLOAD_COSTS) && n && n->edited;
+	a->object->unfinished_ns = txn_has(t, NS_FAILED_WRITES) && n && n->unfinished &&
+						   n->unfinished_ns <= began_ns && !c->claimed_version
+					   ? n->unfinished_ns
+					   : 0;
 	c->user = a->id;
 	if (n && is_stored_link(n) && target && target->id == n->id) {
 		n->object = a->object;
@@ -75,7 +75,8 @@ static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, cons
 	else if (!n->whole && (overwritten || (is_here && (!former || former->seen_ns < began_ns))))
 		n->object = a->object;
 	else if (overwritten &&
-		 t->format >= 3) /* it had gone back to the object that this upload has replaced */
+		 txn_has(t,
+			 NS_FAILED_WRITES)) /* it had gone back to the object that this upload has replaced */
 	{
 		if (n->links > 1 && n->version != a->version) /* its other names keep the older content */
 			leave_other_names(t, n);
@@ -94,7 +95,8 @@ static void adopt_parked(struct txn *t, NsChange *c, NsObject *copy)
 
 	copy->path = c->path;
 	copy->seen_ns = t->now;
-	if (n && same_object(n->object, c->parks) && (t->format < 2 || t->q->attributes->id == n->id)) {
+	if (n && same_object(n->object, c->parks) &&
+	    (!txn_has(t, NS_PARKING) || t->q->attributes->id == n->id)) {
 		c->user = n->id;
 		if (ns_is_borrowing(n))
 			borrow_parked(t, n, copy);
@@ -128,7 +130,7 @@ static void record_store_state(struct txn *t, NsChange *c, const NsInode *target
 {
 	const NsInode *a = t->q->attributes;
 	/* See marker_needs_deletion(). The file is as pending as before, but nothing waits for it any more. */
-	bool made_way = t->format >= 3 && c->action == NS_ACTION(DELETE) && c->unfinished;
+	bool made_way = txn_has(t, NS_INCOMPLETE_MARKERS) && c->action == NS_ACTION(DELETE) && c->unfinished;
 
 	if (made_way)
 		c->urgent_ns = t->totals->flushed_ns;
@@ -187,12 +189,12 @@ static bool is_lost_by_restore(const struct txn *t, const NsChange *c)
 
 static void give_up_reader(struct txn *t, NsChange *c)
 {
-	NsInode *borrower = t->format >= 3 && c->inode != c->user ? inode_find(t, c->inode) : NULL;
+	NsInode *borrower = txn_has(t, NS_BORROWING) && c->inode != c->user ? inode_find(t, c->inode) : NULL;
 
 	if (borrower) {
 		borrow_end(t, borrower);
 		inode_save_one(t, borrower);
-	} else if (t->format < 3 || c->inode == c->user) {
+	} else if (!txn_has(t, NS_BORROWING) || c->inode == c->user) {
 		c->user = 0;
 	}
 }
@@ -200,7 +202,7 @@ static void give_up_reader(struct txn *t, NsChange *c)
 /* The writer's node was away during the attempt, and has written since. */
 static bool hand_back_to_writer(struct txn *t, NsChange *c, const NsInode *target)
 {
-	const NsLease *lease = t->format >= 3 && target && c->touched_ns > c->claimed_ns
+	const NsLease *lease = txn_has(t, NS_ABSENT_NODES) && target && c->touched_ns > c->claimed_ns
 				       ? lease_find(t, target->lease)
 				       : NULL;
 
@@ -255,11 +257,11 @@ static bool apply_outcome(struct txn *t, NsChange *c, NsInode *target)
 {
 	const NsInode *a = t->q->attributes;
 	Larder__Ns__Request__Outcome outcome = t->q->outcome;
-	bool current = t->format >= 2;
-	bool is_gone = t->format >= 3 && outcome == NS_OUTCOME(HOLDERS_GONE);
+	bool current = txn_has(t, NS_REFUSALS);
+	bool is_gone = txn_has(t, NS_ABSENT_NODES) && outcome == NS_OUTCOME(HOLDERS_GONE);
 	bool is_of_target =
 		c->action == NS_ACTION(PUT) && target && target->id == a->id && target->version == a->version;
-	bool lost = is_gone || (t->format < 3 && outcome == NS_OUTCOME(LOST)) ||
+	bool lost = is_gone || (!txn_has(t, NS_ABSENT_NODES) && outcome == NS_OUTCOME(LOST)) ||
 		    (current && outcome == NS_OUTCOME(REFUSED) && t->q->error == ENODATA);
 
 	if (outcome == NS_OUTCOME(CONFLICT) && !current) {
@@ -338,6 +340,6 @@ void ns_op_finish(struct txn *t)
 	if (t->q->attributes->object && t->q->outcome == NS_OUTCOME(DONE))
 		marker_note_upload(t, c->path);
 	cut_advance(t, scope);
-	if (t->format >= 2)
+	if (txn_has(t, NS_UPLOAD_ORDER))
 		order_wake_next(t, scope);
 }

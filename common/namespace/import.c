@@ -30,7 +30,7 @@ static NsInode *add(struct txn *t, const NsInode *dir, const NsInode *listed, ch
 	n->atime = n->mtime = listed->mtime ? listed->mtime : dir->mtime;
 	if (S_ISDIR(n->mode)) {
 		n->listed_ns = 0;
-		if (t->format >= 2) {
+		if (txn_has(t, NS_METADATA_LIMITS)) {
 			/* After removals, each subdirectory costs an importer a request. */
 			n->removed_ns = dir->removed_ns;
 			limits_note_import(t, n, path);
@@ -43,7 +43,7 @@ static NsInode *add(struct txn *t, const NsInode *dir, const NsInode *listed, ch
 		n->object->path = path;
 		n->object->seen_ns = t->now;
 		n->target = listed->target;
-		if (S_ISREG(n->mode) && t->format >= 2) {
+		if (S_ISREG(n->mode) && txn_has(t, NS_METADATA_LIMITS)) {
 			derive_id(t, dir, n, listed->name);
 			limits_note_import(t, n, path);
 			inode_await_rights(t, n);
@@ -54,7 +54,7 @@ static NsInode *add(struct txn *t, const NsInode *dir, const NsInode *listed, ch
 			n->size = strlen(n->target);
 	}
 	entry_add(t, dir->id, listed->name, n);
-	if (t->format >= 3 && S_ISDIR(n->mode) && listed->hidden)
+	if (txn_has(t, NS_INCOMPLETE_MARKERS) && S_ISDIR(n->mode) && listed->hidden)
 		marker_hide(t, n, true);
 	return n;
 }
@@ -68,7 +68,7 @@ static bool has_changes(struct txn *t, const char *path)
  * deleted since. A directory that a mount has removed or renamed stays hidden until the store has followed. */
 static bool may_be_deleted_prefix(struct txn *t, const NsInode *listed, const char *path)
 {
-	if (t->format < 2 || !S_ISDIR(listed->mode) || change_find(t, path))
+	if (!txn_has(t, NS_PREFIX_MARKERS) || !S_ISDIR(listed->mode) || change_find(t, path))
 		return false;
 	const NsChange *own = change_find(t, txn_printf(t, "%s/", path));
 	return own ? own->deletes_marker
@@ -78,7 +78,7 @@ static bool may_be_deleted_prefix(struct txn *t, const NsInode *listed, const ch
 /* Whether @listed is the object of the file @known, perhaps written again with the same bytes. */
 static bool has_same_bytes(const struct txn *t, const NsInode *known, const NsInode *listed)
 {
-	return t->format >= 2 && known->whole && S_ISREG(listed->mode) && listed->object &&
+	return txn_has(t, NS_OBJECT_METADATA) && known->whole && S_ISREG(listed->mode) && listed->object &&
 	       listed->object->written_ns && listed->object->size == known->object->size &&
 	       ns_same_validator(known->object, listed->object);
 }
@@ -91,7 +91,7 @@ static void follow_rewrite(struct txn *t, NsInode *known, const NsInode *listed)
 	known->object->written_ns = listed->object->written_ns;
 	known->mtime = listed->mtime;
 	known->ctime = t->now;
-	if (t->format >= 3 && t->q->stores_rights && ns_follows_stored_rights(known)) {
+	if (txn_has(t, NS_STORED_ATTRIBUTES) && t->q->stores_rights && ns_follows_stored_rights(known)) {
 		known->rights_unknown = true;
 		known->rights_ns = known->rights_ns ? t->now : 0;
 		(void)txn_note(t, NS_ITEM(NAME), known->parent, known->name, true); /* only a lookup asks */
@@ -124,7 +124,7 @@ static void import_entry(struct txn *t, const NsInode *dir, NsInode *listed)
 	}
 	/* A deletion, or the marker of an empty directory, reached the store during the listing. */
 	bool was_removed = (t->q->one_name || dir->removed_ns > t->q->time_ns) &&
-			   (t->format < 2 || listing_removed_ns(t, path) > t->q->time_ns);
+			   (!txn_has(t, NS_NAME_IMPORTS) || listing_removed_ns(t, path) > t->q->time_ns);
 	if (was_removed && (known ? S_ISDIR(known->mode) : listed->mode != 0)) {
 		t->reply.stale = t->q->one_name;
 		return;
@@ -148,10 +148,10 @@ void ns_op_import(struct txn *t)
 	t->reply.omitted_directories = txn_alloc(t, (t->q->n_entries + 1) * sizeof(NsInode *));
 	for (size_t i = 0; i < t->q->n_entries; i++)
 		import_entry(t, dir, t->q->entries[i]);
-	if (t->format >= 2 && t->q->n_entries)
+	if (txn_has(t, NS_METADATA_LIMITS) && t->q->n_entries)
 		limits_after_import(t, dir->id);
 	dir = inode_get(t, dir->id);
-	if (t->format >= 3 &&
+	if (txn_has(t, NS_LISTING_RENEWAL) &&
 	    MAX(dir->changed_ns, t->totals->expired_ns) > t->q->time_ns) { /* it expired on its way */
 		dir->changed_ns = t->now;
 		inode_save(t, dir);
@@ -205,24 +205,24 @@ static void describe(struct txn *t, NsInode *n, const NsInode *stored)
 	bool is_unmodified = n->imported_bytes && (!S_ISDIR(n->mode) || n->mtime != n->ctime);
 
 	n->rights_unknown = false;
-	n->described = t->format >= 3;
-	n->archived_ns = t->format >= 3 && stored->archived_ns ? t->now : 0;
+	n->described = txn_has(t, NS_STORED_ATTRIBUTES);
+	n->archived_ns = txn_has(t, NS_STORED_ATTRIBUTES) && stored->archived_ns ? t->now : 0;
 	if (*stored->target && n->imported_bytes && S_ISREG(n->mode)) {
 		const NsInode link = {NS_INIT(inode),    .mode = S_IFLNK,     .name = n->name,
 				      .mtime = n->mtime, .object = n->object, .target = stored->target};
 		const NsInode *dir = entry_remove(t, n);
 		inode_destroy(t, n);
 		n = add(t, dir, &link, n->object->path);
-		if (t->format < 3)
+		if (!txn_has(t, NS_STORED_ATTRIBUTES))
 			return;
 	}
-	if (t->format >= 3 && is_unmodified && (stored->mtime || stored->has_mtime)) {
+	if (txn_has(t, NS_STORED_ATTRIBUTES) && is_unmodified && (stored->mtime || stored->has_mtime)) {
 		n->atime = n->mtime = stored->mtime;
 		n->has_mtime = stored->has_mtime;
 	}
-	if (t->format >= 3 && ns_follows_stored_rights(n))
+	if (txn_has(t, NS_STORED_ATTRIBUTES) && ns_follows_stored_rights(n))
 		follow_rights(n, stored);
-	n->rights_ns = t->format >= 3 ? MAX(n->rights_ns, t->q->time_ns) : 0;
+	n->rights_ns = txn_has(t, NS_STORED_ATTRIBUTES) ? MAX(n->rights_ns, t->q->time_ns) : 0;
 	uint32_t given = n->defaults & ~stored->defaults;
 	if (given & NS_ATTR(MODE)) /* never setuid or setgid */
 		n->mode = (n->mode & S_IFMT) | (stored->mode & (S_ISDIR(n->mode) ? 03777u : 0777u));
@@ -231,7 +231,8 @@ static void describe(struct txn *t, NsInode *n, const NsInode *stored)
 	if (given & NS_ATTR(GID))
 		n->gid = stored->gid;
 	n->defaults &= ~given;
-	t->totals->stores_root |= n->id == NS_ROOT && t->format >= 3 && !(stored->defaults & NS_ATTR(MODE));
+	t->totals->stores_root |=
+		n->id == NS_ROOT && txn_has(t, NS_STORED_ATTRIBUTES) && !(stored->defaults & NS_ATTR(MODE));
 	inode_save(t, n);
 }
 
@@ -240,7 +241,8 @@ void ns_op_describe(struct txn *t)
 	for (size_t i = 0; i < t->q->n_entries; i++) {
 		NsInode *n = inode_find(t, t->q->entries[i]->id);
 		/* The store was asked before a later upload or rewrite of it. */
-		bool is_outdated = n && t->format >= 3 && t->q->time_ns && n->rights_ns > t->q->time_ns;
+		bool is_outdated = n && txn_has(t, NS_STORED_ATTRIBUTES) && t->q->time_ns &&
+				   n->rights_ns > t->q->time_ns;
 		if (n && n->rights_unknown && !is_outdated)
 			describe(t, n, t->q->entries[i]);
 	}
@@ -263,10 +265,10 @@ static void expire_path(struct txn *t, const char *path)
 
 void ns_op_expire(struct txn *t)
 {
-	if (t->format < 3 || !t->q->n_entries)
+	if (!txn_has(t, NS_LISTING_RENEWAL) || !t->q->n_entries)
 		t->totals->expired_ns = t->now;
-	if (t->format >= 3 && t->q->mask)
+	if (txn_has(t, NS_STORED_ATTRIBUTES) && t->q->mask)
 		t->totals->rights_expired_ns = t->now;
-	for (size_t i = 0; t->format >= 3 && i < t->q->n_entries; i++)
+	for (size_t i = 0; txn_has(t, NS_LISTING_RENEWAL) && i < t->q->n_entries; i++)
 		expire_path(t, t->q->entries[i]->name);
 }

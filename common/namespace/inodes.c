@@ -12,14 +12,14 @@
 /* Whether @n came from the store, and format 2 may have taken a failed request to mean that its object has no mode. */
 static bool has_doubtful_rights(const struct txn *t, const NsInode *n)
 {
-	return t->format >= 3 && t->q->stores_rights && !n->described && n->defaults & NS_ATTR(MODE) &&
-	       n->parent && !n->headers && (n->whole || n->implicit);
+	return txn_has(t, NS_STORED_ATTRIBUTES) && t->q->stores_rights && !n->described &&
+	       n->defaults & NS_ATTR(MODE) && n->parent && !n->headers && (n->whole || n->implicit);
 }
 
 /* Whether a sync or a restore came after the mode and owner of @n were last known to be those in the store. */
 static bool has_expired_rights(const struct txn *t, const NsInode *n)
 {
-	return t->format >= 3 && t->q->stores_rights && !t->delegation &&
+	return txn_has(t, NS_STORED_ATTRIBUTES) && t->q->stores_rights && !t->delegation &&
 	       n->rights_ns < t->totals->rights_expired_ns && ns_follows_stored_rights(n) &&
 	       (n->whole || S_ISDIR(n->mode));
 }
@@ -27,7 +27,7 @@ static bool has_expired_rights(const struct txn *t, const NsInode *n)
 void inode_note_rights_stored(const struct txn *t, NsInode *n)
 {
 	n->rights_pending = false;
-	n->rights_ns = t->format >= 3 ? t->now : 0;
+	n->rights_ns = txn_has(t, NS_STORED_ATTRIBUTES) ? t->now : 0;
 }
 
 void inode_drop_header_rights(NsInode *n)
@@ -63,7 +63,7 @@ NsInode *inode_find(struct txn *t, uint64_t id)
 	n->mode = S_IFDIR;
 	n->defaults = ALL_DEFAULTS;
 	n->atime = n->mtime = n->ctime = YEAR_2000_NS;
-	n->rights_unknown = id == NS_ROOT && t->format >= 3;
+	n->rights_unknown = id == NS_ROOT && txn_has(t, NS_STORED_ATTRIBUTES);
 	n->listed_ns = id == NS_UPLOADS ? LISTING_STALE : 0;
 	return n;
 }
@@ -80,7 +80,8 @@ NsInode *inode_new(struct txn *t, uint32_t mode)
 {
 	NsInode *n = txn_new(t, NS_TYPE(inode));
 
-	txn_require(t, t->format >= 2 || kv_bytes(t->view) < NAMESPACE_FORMAT_1_BYTES_MAX, -ENOSPC);
+	txn_require(t, txn_has(t, NS_METADATA_LIMITS) || kv_bytes(t->view) < NAMESPACE_FORMAT_1_BYTES_MAX,
+		    -ENOSPC);
 	if (t->delegation && t->q->op == NS_OP(CREATE) && !t->reply.inode) {
 		n->id = t->q->attributes->id;
 		n->delegation = t->delegation->id;
@@ -91,8 +92,8 @@ NsInode *inode_new(struct txn *t, uint32_t mode)
 			MAX(t->totals->last_inode, (uint64_t)t->now / 1000 + NS_UPLOADS) + 1;
 	}
 	n->mode = mode;
-	n->described = t->format >= 3;
-	n->rights_ns = t->format >= 3 && t->q->stores_rights ? t->now : 0;
+	n->described = txn_has(t, NS_STORED_ATTRIBUTES);
+	n->rights_ns = txn_has(t, NS_STORED_ATTRIBUTES) && t->q->stores_rights ? t->now : 0;
 	n->defaults = ALL_DEFAULTS;
 	n->atime = n->mtime = n->ctime = shown_time(t);
 	if (S_ISDIR(mode))
@@ -134,7 +135,7 @@ void inode_save(struct txn *t, const NsInode *n)
 
 void inode_begin_writing(const struct txn *t, NsInode *n)
 {
-	n->unfinished = t->format >= 2;
+	n->unfinished = txn_has(t, NS_UNFINISHED_FILES);
 	n->unfinished_ns = n->unfinished ? t->now : 0;
 }
 

@@ -514,7 +514,7 @@ static inline bool needs_marker(const struct txn *t, const NsInode *n)
 {
 	if (!t->q->stores_rights || !S_ISDIR(n->mode))
 		return false;
-	if (t->format >= 3)
+	if (txn_has(t, NS_STORED_ATTRIBUTES))
 		return n->defaults != ALL_DEFAULTS || n->has_mtime;
 	return is_private_directory(n);
 }

@@ -61,7 +61,7 @@ uint32_t *items_hash_names(struct txn *t, const NsInode *dir, size_t *ret_count)
 
 static void describe_names(struct txn *t, const NsInode *dir, NsCacheItem *item)
 {
-	bool renews_names = t->q->format >= 3 && t->q->with_items;
+	bool renews_names = sender_has(t, NS_LISTING_RENEWAL) && t->q->with_items;
 
 	if (delegation_covers(t, dir))
 		return;

@@ -23,9 +23,10 @@ bool lease_is_live(struct txn *t, uint64_t id)
 void lease_grant(struct txn *t, NsInode *n)
 {
 	int64_t time_ns = MIN(shown_time(t), t->now);
-	const NsLease lease = {NS_INIT(lease),         .id = t->q->lease,
-			       .inode = ns_file_id(n), .node = t->q->node,
-			       .renewed_ns = time_ns,  .flushed_ns = t->format >= 2 ? time_ns : 0};
+	const NsLease lease = {
+		NS_INIT(lease),         .id = t->q->lease,
+		.inode = ns_file_id(n), .node = t->q->node,
+		.renewed_ns = time_ns,  .flushed_ns = txn_has(t, NS_FLUSH_PROGRESS) ? time_ns : 0};
 
 	txn_require(t, S_ISREG(n->mode) && lease.id && !lease_find(t, lease.id), -EINVAL);
 	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
@@ -39,7 +40,7 @@ void lease_grant(struct txn *t, NsInode *n)
 
 void lease_note_write(struct txn *t, NsLease *lease)
 {
-	if (t->format < 3)
+	if (!txn_has(t, NS_FAILED_WRITES))
 		return;
 	lease->write_error = t->q->error == EOWNERDEAD || t->q->error == ECONNABORTED ? 0 : t->q->error;
 	if (lease->write_error && lease->linked_unsynced) {
@@ -89,7 +90,7 @@ void lease_end(struct txn *t, const NsLease *lease)
 		inode_destroy(t, n);
 		return;
 	}
-	bool closed = t->q->closed || (t->q->op == NS_OP(RELEASE) && t->q->format < 2);
+	bool closed = t->q->closed || (t->q->op == NS_OP(RELEASE) && !sender_has(t, NS_UNFINISHED_FILES));
 	if (!closed && undo_unclosed(t, n, lease->write_error))
 		return;
 	txn_delete(t, key_id(t, TABLE_LEASE, lease->id));
@@ -123,7 +124,8 @@ void ns_op_acquire(struct txn *t)
 	NsLease *held = lease_find(t, n->lease);
 
 	locks_check_fence(t, t->q->inode);
-	if (t->format >= 2 && (n->parent || n->unlinked_ns) && lease_waits_for_turn(t, n, held)) {
+	if (txn_has(t, NS_SHARED_FILES) && (n->parent || n->unlinked_ns) &&
+	    lease_waits_for_turn(t, n, held)) {
 		t->reply.lease = held;
 		t->reply.error = EBUSY; /* without failing, which would forget who is next */
 		return;
@@ -170,14 +172,14 @@ static void renew_claim(struct txn *t, NsChange *claim)
 
 	if (holds && (c->sealed || c->kept))
 		cut_update(t, c);
-	if (t->format >= 2 && (!holds || is_obsolete(t, c)))
+	if (txn_has(t, NS_REFUSALS) && (!holds || is_obsolete(t, c)))
 		t->reply.changes[t->reply.n_changes++] = claim;
 	if (!holds)
 		return;
-	if (t->format >= 2 && claim->moving_ns)
+	if (txn_has(t, NS_REFUSALS) && claim->moving_ns)
 		c->moving_ns = t->now;
 	c->due_ns = t->now + NS_LEASE_NS;
-	if (t->format >= 3)
+	if (txn_has(t, NS_ABSENT_NODES))
 		claim->due_ns = c->due_ns;
 	change_save(t, c);
 }
@@ -194,7 +196,7 @@ void ns_op_renew(struct txn *t)
 		lease->renewed_ns = t->now;
 		if (t->q->error)
 			lease_note_write(t, lease);
-		if (t->format >= 2)
+		if (txn_has(t, NS_FLUSH_PROGRESS))
 			lease->flushed_ns = MAX(lease->flushed_ns, t->q->time_ns);
 		txn_put(t, key_id(t, TABLE_LEASE, lease->id), &lease->base);
 	}

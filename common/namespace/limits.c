@@ -52,7 +52,7 @@ uint64_t limits_of_dataset(const struct txn *t)
 
 void limits_admit(struct txn *t)
 {
-	if (t->format < 2 || is_delegated_request(t))
+	if (!txn_has(t, NS_METADATA_LIMITS) || is_delegated_request(t))
 		return;
 	t->totals->metadata_quota = t->q->metadata_quota;
 	txn_require(t, t->totals->metadata_bytes < t->totals->imported_bytes + limits_of_dataset(t), -ENOSPC);

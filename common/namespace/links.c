@@ -163,7 +163,7 @@ const uint64_t *links_dissolve(struct txn *t, const NsInode *n)
 /* A link publishes an open file, unless a write fails before that is synced. */
 static void finish_by_link(struct txn *t, NsInode *n)
 {
-	NsLease *lease = t->format >= 3 && n->unfinished ? lease_find(t, n->lease) : NULL;
+	NsLease *lease = txn_has(t, NS_FAILED_WRITES) && n->unfinished ? lease_find(t, n->lease) : NULL;
 
 	n->unfinished = false;
 	if (!lease)

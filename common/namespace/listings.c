@@ -79,7 +79,7 @@ int64_t listing_lifetime(struct txn *t, const NsInode *dir, const char *name, co
 
 void listing_need_name(struct txn *t, const NsInode *dir, const char *name, const NsInode *found)
 {
-	if (t->q->format < 2) {
+	if (!sender_has(t, NS_NAME_IMPORTS)) {
 		listing_need(t, dir);
 		return;
 	}
@@ -108,7 +108,7 @@ static struct key removal_key(struct txn *t, const char *path)
 
 void listing_note_removal(struct txn *t, const char *path)
 {
-	if (t->format >= 2)
+	if (txn_has(t, NS_NAME_IMPORTS))
 		txn_put_number(t, removal_key(t, path), (uint64_t)t->now);
 }
 

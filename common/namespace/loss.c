@@ -117,8 +117,8 @@ bool loss_ends_dependent(struct txn *t, const NsChange *c)
 	bool is_ordered =
 		c->action == NS_ACTION(DELETE) || (c->action == NS_ACTION(PUT) && (c->commit || c->object));
 
-	if (t->format < 3 || !is_ordered || (!c->closed_ns && !c->sealed) || c->forced || c->lost ||
-	    c->synchronous)
+	if (!txn_has(t, NS_ABSENT_NODES) || !is_ordered || (!c->closed_ns && !c->sealed) || c->forced ||
+	    c->lost || c->synchronous)
 		return false;
 	const NsChange step = cut_next_step(c);
 	if (!depends_on_loss(t, &step))

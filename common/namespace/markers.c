@@ -186,7 +186,7 @@ static void note_new_directory(struct txn *t, char *directory, int64_t published
 
 void marker_note_mkdir(struct txn *t, char *path)
 {
-	if (!path || t->format < 3)
+	if (!path || !txn_has(t, NS_INCOMPLETE_MARKERS))
 		return;
 	bool has_commit =
 		path_matches(t->q->commit_directories, t->q->n_commit_directories, path, strlen(path) - 1);
@@ -195,7 +195,7 @@ void marker_note_mkdir(struct txn *t, char *path)
 
 void marker_note_rename(struct txn *t, char *path, bool has_several_files)
 {
-	if (t->format >= 3 && t->q->op == NS_OP(RENAME))
+	if (txn_has(t, NS_INCOMPLETE_MARKERS) && t->q->op == NS_OP(RENAME))
 		note_new_directory(t, path, t->now, has_several_files && !path_is_temporary(path));
 }
 

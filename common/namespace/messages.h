@@ -88,6 +88,9 @@ static inline bool ns_is_mutation(const NsRequest *q)
 	return q->op >= NS_OP(CREATE);
 }
 
+/* Whether @q has only operations and fields that the masters of @format know. */
+bool ns_format_accepts(uint32_t format, const NsRequest *q);
+
 /* The id that a mount shows for @n, which all its hard links share. */
 static inline uint64_t ns_file_id(const NsInode *n)
 {

@@ -87,26 +87,6 @@ static ns_op *const operations[] = {
 	[NS_OP(REVALIDATE)] = ns_op_revalidate,
 };
 
-/* A master that knows only format 1 refuses what came later, so a replica of that format must do the same. */
-static bool is_format_1(const NsRequest *q)
-{
-	return (q->op <= NS_OP(PROGRESS) || (q->op >= NS_OP(CREATE) && q->op <= NS_OP(EXPIRE))) &&
-	       !q->format && !q->synced && !q->closed && !q->commit && !q->n_commit_files &&
-	       !q->replaceable && !q->refuses_all && !q->only_writer && !q->session && !q->settled &&
-	       !q->n_locks && !q->n_checked && !q->n_lifetimes && !q->metadata_quota && !q->with_items &&
-	       !q->one_name && !q->stores_links && !q->stores_rights && !q->has_markers && !q->only_marker &&
-	       !q->has_other_keys;
-}
-
-static bool is_format_2(const NsRequest *q)
-{
-	return q->op != NS_OP(GARBAGE) && q->op != NS_OP(LAST_RESTORE) && q->op < NS_OP(HOLD) &&
-	       !q->n_scopes && !q->n_commit_directories && !q->n_running && !q->few_copies && !q->appends &&
-	       !q->boot && !q->holds && !q->stores_mtime && !q->can_move && !q->delegation &&
-	       !q->delegation_sequence && !q->stamp_ns && !q->n_logs && !q->n_listings &&
-	       !q->ignores_delegations;
-}
-
 static void load_totals(struct txn *t)
 {
 	t->totals = txn_get(t, key_table(t, TABLE_TOTALS), NS_TYPE(totals));
@@ -121,8 +101,7 @@ static void decode_request(struct txn *t)
 	NsRequest *q = txn_decode(t, NS_TYPE(request), t->request);
 	txn_require(t, (size_t)q->op < LENGTH(operations) && operations[q->op] && !q->base.n_unknown_fields,
 		    -EOPNOTSUPP);
-	txn_require(t, t->format >= 2 || is_format_1(q), -EOPNOTSUPP);
-	txn_require(t, t->format >= 3 || is_format_2(q), -EOPNOTSUPP);
+	txn_require(t, ns_format_accepts(t->format, q), -EOPNOTSUPP);
 	txn_require(t,
 		    ns_is_mutation(q) == (t->kv != NULL) && strlen(q->node) <= NS_NAME_MAX &&
 			    q->path_max <= NS_PATH_MAX,
@@ -214,8 +193,9 @@ static int run(struct txn *t)
 		r = txn_run(t, refuse);
 	}
 	t->reply.totals = t->totals;
-	t->reply.format = t->format >= 2 ? t->format : 0;
-	t->reply.metadata_limit = r || t->format == 1 ? 0 : limits_of_dataset(t);
+	t->reply.format = txn_has(t, NS_FORMAT_FIELD) ? t->format : 0;
+	t->reply.metadata_limit =
+		r || (t->format && !txn_has(t, NS_METADATA_LIMITS)) ? 0 : limits_of_dataset(t);
 	return r;
 }
 
@@ -270,7 +250,8 @@ int txn_answer(struct txn *t, struct namespace_reply *ret)
 {
 	struct slice rest = t->request, first;
 
-	return t->format >= 2 && batch_next(&rest, &first) ? answer_batch(t, ret) : answer_and_commit(t, ret);
+	return txn_has(t, NS_BATCHES) && batch_next(&rest, &first) ? answer_batch(t, ret)
+								   : answer_and_commit(t, ret);
 }
 
 int namespace_apply(struct kv *kv, uint32_t format, uint64_t dataset, int64_t now_ns, struct slice request,
@@ -338,9 +319,9 @@ static int run_pages(struct kv *kv, uint32_t format, uint64_t dataset, int64_t n
 
 int namespace_upgrade(struct kv *kv, uint64_t dataset)
 {
-	int r = run_pages(kv, 2, dataset, 0, order_adopt_changes);
+	int r = run_pages(kv, ns_format_of(NS_UPLOAD_ORDER), dataset, 0, order_adopt_changes);
 
-	return r ? r : run_pages(kv, 2, dataset, 0, limits_estimate_usage);
+	return r ? r : run_pages(kv, ns_format_of(NS_METADATA_LIMITS), dataset, 0, limits_estimate_usage);
 }
 
 int namespace_restore(struct kv *kv, uint64_t dataset, int64_t now_ns)

@@ -13,8 +13,8 @@
 #define COMMON_NAMESPACE_NAMESPACE_H
 
 #include "common/kv/kv.h"
+#include "common/namespace/format.h"
 
-#define NAMESPACE_FORMAT             3u /* the newest; the host says which one applies */
 #define NAMESPACE_REQUEST_MAX        (512u << 10)
 #define NAMESPACE_REPLY_MAX          (3u << 20)
 #define NAMESPACE_BYTES_MAX          (UINT64_C(8) << 30) /* the default of namespace_limit() */

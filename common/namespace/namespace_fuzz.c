@@ -21,7 +21,7 @@ static void apply_singly(struct kv *kv, uint32_t format, int64_t now_ns, struct 
 	struct slice rest = request, part;
 
 	*ret = (struct namespace_reply){0};
-	while (format >= 2 && batch_next(&rest, &part)) {
+	while (ns_format_has(format, NS_BATCHES) && batch_next(&rest, &part)) {
 		struct namespace_reply reply;
 		/* Batches do not nest: an inner one is refused like any request that starts with a zero. */
 		CHECK(namespace_apply(kv, format, 1, now_ns, batch_is(part) ? (struct slice){"", 1} : part,

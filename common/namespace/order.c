@@ -256,7 +256,7 @@ static void postpone_commits(struct txn *t, const char *scope, const NsChange *d
 		struct scan s = scan_class(t, scope, class, deleted->first_closed_ns);
 		NsChange *c;
 		for (unsigned i = 0; i < COMMITS_POSTPONED_MAX && (c = next_until(t, &s, INT64_MAX)); i++) {
-			bool is_beside = t->format >= 3 && strcmp(deleted->path, c->path) != 0 &&
+			bool is_beside = txn_has(t, NS_CUTS) && strcmp(deleted->path, c->path) != 0 &&
 					 path_is_within(deleted->path, path_parent(t, c->path));
 			if (*c->marks || (is_sealed && (!is_beside || t->now - c->doubted_ns >= NS_SECOND)))
 				continue;
@@ -289,7 +289,7 @@ static void note_drop_in(struct txn *t, char *scope, const NsChange *c)
 
 void order_note_drop(struct txn *t, const char *path)
 {
-	NsChange *c = path && t->format >= 2 ? change_find(t, path) : NULL;
+	NsChange *c = path && txn_has(t, NS_UPLOAD_ORDER) ? change_find(t, path) : NULL;
 
 	if (c && c->sealed && !c->first_closed_ns) {
 		const NsChange sealed = cut_next_step(c);
@@ -338,7 +338,7 @@ NsChange *order_blocker(struct txn *t, const NsChange *c)
 		return first_in_reach(t, &step, step.commit ? commit_delete_waits : delete_waits);
 	NsChange *found = first_in_reach(t, &step, step.commit ? commit_waits : overwrite_waits);
 	int64_t time_ns = order_time(t, &step);
-	if (found || t->format < 3)
+	if (found || !txn_has(t, NS_CUTS))
 		return found;
 	if (step.commit)
 		return c->lost ? NULL : first_blocker(t, path_parent(t, c->path), lost_waits, time_ns, false);
@@ -352,7 +352,7 @@ NsChange *order_commit_blocker(struct txn *t, char *path, int64_t time_ns)
 {
 	NsChange waiter = {NS_INIT(change), .path = path, .touched_ns = time_ns, .commit = true};
 
-	if (t->format < 3) /* format 2 also orders a path that ends with a slash */
+	if (!txn_has(t, NS_SCOPES)) /* format 2 also orders a path that ends with a slash */
 		return first_blocker(t, "", commit_waits, time_ns, false);
 	scope_assign(t, &waiter, path, NULL);
 	return order_blocker(t, &waiter);

@@ -39,7 +39,7 @@ Larder__Ns__Change__Action plan_action(struct txn *t, const NsChange *c, const N
 		       : same_object(user->object, c->parks)))
 		return NS_ACTION(PARK);
 	/* A directory that came into being with its first file would not have its mode. */
-	if (t->format >= 2 && target && S_ISDIR(target->mode) && has_real_directories(t))
+	if (txn_has(t, NS_UPLOAD_ORDER) && target && S_ISDIR(target->mode) && has_real_directories(t))
 		return NS_ACTION(MKDIR);
 	return change_action(c, target);
 }
@@ -103,7 +103,8 @@ NsChange *plan_change_in_the_way(struct txn *t, const char *path)
 /* Later changes do not count, or a directory that is touched all the time would hold its files back. */
 NsChange *plan_private_directory_above(struct txn *t, const NsChange *c)
 {
-	for (const char *dir = c->path; t->format >= 3 && !c->forced && *(dir = path_parent(t, dir));) {
+	for (const char *dir = c->path;
+	     txn_has(t, NS_STORED_ATTRIBUTES) && !c->forced && *(dir = path_parent(t, dir));) {
 		NsChange *above = change_find(t, dir);
 		const NsInode *n = above && !above->refused && above->since_ns <= c->touched_ns
 					   ? change_target(t, above)
@@ -223,7 +224,8 @@ static void park(struct txn *t, const NsChange *c, NsInode *reader)
 
 	if (!made) {
 		change_save(t, &parking);
-	} else if (t->format >= 3 && made->object && made->user && !made->claimed_ns && !made->uncertain) {
+	} else if (txn_has(t, NS_BORROWING) && made->object && made->user && !made->claimed_ns &&
+		   !made->uncertain) {
 		borrow_parked(t, reader, made->object); /* it was parked for another reader */
 		inode_save(t, reader);
 	}
@@ -300,7 +302,7 @@ static bool waits(struct txn *t, NsChange *c, const NsInode *target)
 		change_hurry(t, change_find(t, chain.end->path), c->urgent_ns);
 	change_hurry(t, change_find(t, d.on->path), c->urgent_ns);
 	/* A temporary object can stay as long as its reader needs. */
-	bool is_stalled = t->format >= 3 && !c->parks && (d.on->lost || d.on->writer_missing_ns);
+	bool is_stalled = txn_has(t, NS_ABSENT_NODES) && !c->parks && (d.on->lost || d.on->writer_missing_ns);
 	if (d.reason == FOR_USER && (chain.is_cycle || is_stalled))
 		park(t, c, change_reader(t, c, target));
 	return true;
@@ -323,7 +325,7 @@ static void return_to_former_object(struct txn *t, NsChange *c, NsInode *target)
 /* How much longer the upload of @target is put off because of what it would cost; 0 if it is not. */
 static int64_t delay_for_cost(struct txn *t, NsChange *c, const NsInode *target)
 {
-	if (t->format < 3 || !t->q->write_back || c->action != NS_ACTION(PUT))
+	if (!txn_has(t, NS_UPLOAD_COSTS) || !t->q->write_back || c->action != NS_ACTION(PUT))
 		return 0;
 	if (target->hole_bytes > HOLES_UNASKED_MAX && !c->requested) {
 		c->error = EFBIG;
@@ -381,9 +383,9 @@ int64_t plan_change(struct txn *t, NsChange *c)
 	if (!orphan)
 		return 0;
 	/* Each write changes ctime, so a file that is still being written would delay the deletion without end. */
-	bool is_recent =
-		t->now - (t->format >= 3 && c->unlinked == orphan->id ? c->unlinked_ns : orphan->ctime) <
-		ORPHAN_GRACE_NS;
+	bool is_recent = t->now - (txn_has(t, NS_HOLDS) && c->unlinked == orphan->id ? c->unlinked_ns
+										     : orphan->ctime) <
+			 ORPHAN_GRACE_NS;
 
 	c->action = NS_ACTION(DETACH);
 	c->inode = orphan->id;

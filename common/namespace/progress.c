@@ -29,7 +29,7 @@ static void report_stuck(struct txn *t, NsChange *c)
 
 void progress_report(struct txn *t, NsChange *c, int64_t since_ns)
 {
-	if (t->format < 2)
+	if (!txn_has(t, NS_UPLOAD_ORDER))
 		txn_require(t, !c->error, c->error == ENOSPC ? -ENOSPC : -EIO);
 	else
 		c = plan_last_awaited(t, c);
@@ -49,7 +49,7 @@ static void report_if_awaited(struct txn *t, NsChange *c)
 /* A file that is being rewritten in a renamed directory gets its new name in the store when its writer has finished. */
 static bool waits_for_writer(struct txn *t, NsChange *c)
 {
-	c = t->format >= 2 ? plan_last_awaited(t, c) : NULL;
+	c = txn_has(t, NS_UNFINISHED_FILES) ? plan_last_awaited(t, c) : NULL;
 	const NsInode *n = c ? change_target(t, c) : NULL;
 
 	return plan_awaits_writer(c, n) || lease_write_error(t, n);

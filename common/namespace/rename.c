@@ -18,7 +18,7 @@ struct move {
 /* The request's time is that of its first attempt, so that listings do not expire again while others are refreshed. */
 static bool needs_refresh(struct txn *t, const NsInode *dir)
 {
-	return t->q->format >= 2 && !t->q->importing && !t->q->only_writer &&
+	return sender_has(t, NS_NAME_IMPORTS) && !t->q->importing && !t->q->only_writer &&
 	       listing_is_old(t, dir, t->q->time_ns ? t->q->time_ns : t->now);
 }
 
@@ -191,7 +191,7 @@ bool tree_move_back(struct txn *t, NsInode *n, const char *path)
 
 void ns_op_rename(struct txn *t)
 {
-	bool in_store = t->format >= 2 && t->q->n_changes;
+	bool in_store = txn_has(t, NS_RESERVATIONS) && t->q->n_changes;
 	const char *reserved_from = in_store ? reserve_end(t, 0)->path : NULL;
 	const char *reserved_to = in_store ? reserve_end(t, 1)->path : NULL;
 	const struct rename r = tree_check_rename(t);
@@ -212,7 +212,7 @@ void ns_op_rename(struct txn *t)
 				    strcmp(m.to, reserved_to) == 0,
 			    -ESTALE);
 		follow_moves(t, &m);
-	} else if (t->format >= 3 && t->q->more && S_ISDIR(r.inode->mode)) {
+	} else if (txn_has(t, NS_LARGE_RENAMES) && t->q->more && S_ISDIR(r.inode->mode)) {
 		tree_move_begin(t, m.from, m.to, m.inode);
 	} else if (m.from || m.to) {
 		tree_record_moves(t, m.from, m.to, m.inode);

@@ -213,7 +213,7 @@ void ns_op_settle(struct txn *t)
 	}
 	txn_require(t, t->q->n_changes == 1, -EINVAL);
 	char *path = reserve_end(t, 0)->path;
-	if (t->format >= 3 && outcome == NS_OUTCOME(DONE) && t->q->expected) {
+	if (txn_has(t, NS_SELF_COPY) && outcome == NS_OUTCOME(DONE) && t->q->expected) {
 		self_copy_settle(t, path);
 		return;
 	}

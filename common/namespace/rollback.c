@@ -71,13 +71,13 @@ static void return_to_version(struct txn *t, NsChange *c, NsInode *n, const NsIn
 static void return_to_earlier_content(struct txn *t, NsChange *c, NsInode *n, uint64_t version)
 {
 	const NsInode *closed = last_closed(t, c, n);
-	bool keeps_chmod = t->format >= 3 && n->rights_pending;
+	bool keeps_chmod = txn_has(t, NS_LINKED_ROLLBACK) && n->rights_pending;
 
 	if (closed) {
 		return_to_version(t, c, n, closed);
 		return;
 	}
-	if (t->format >= 3)
+	if (txn_has(t, NS_LINKED_ROLLBACK))
 		undo_to_object(t, n, version);
 	else
 		undo_edits(t, n);
@@ -206,7 +206,7 @@ bool undo_unfinished(struct txn *t, NsInode *n)
 	undo_require_recorded_names(t, n);
 	if (!c)
 		return false;
-	if (t->format >= 3 && n->links > 1)
+	if (txn_has(t, NS_LINKED_ROLLBACK) && n->links > 1)
 		return undo_linked(t, n);
 	if (has_earlier_content(t, c, n)) {
 		return_to_earlier_content(t, c, n, (uint64_t)t->now);
@@ -262,7 +262,7 @@ static void set_fragment_aside(struct txn *t, NsInode *n)
 
 static bool undo_failed_write(struct txn *t, NsInode *n, int error)
 {
-	char *path = t->format >= 3 && n->unfinished ? inode_path(t, n) : NULL;
+	char *path = txn_has(t, NS_FAILED_WRITES) && n->unfinished ? inode_path(t, n) : NULL;
 	bool was_killed = error == EOWNERDEAD;
 	uint64_t dir = n->parent;
 

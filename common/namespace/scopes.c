@@ -17,7 +17,7 @@ static struct key scope_key(struct txn *t, const char *path)
 /* The drops of the root's scope stay in the totals, where format 2 has them. */
 NsScope *scope_get(struct txn *t, char *path)
 {
-	NsScope *s = t->format >= 3 ? txn_get(t, scope_key(t, path), NS_TYPE(scope)) : NULL;
+	NsScope *s = txn_has(t, NS_SCOPES) ? txn_get(t, scope_key(t, path), NS_TYPE(scope)) : NULL;
 
 	if (!s)
 		s = txn_new(t, NS_TYPE(scope));
@@ -35,7 +35,7 @@ void scope_save(struct txn *t, const NsScope *s)
 		t->totals->dropped_from_ns = s->dropped_from_ns;
 		t->totals->dropped_until_ns = s->dropped_until_ns;
 	}
-	if (t->format < 3)
+	if (!txn_has(t, NS_SCOPES))
 		return;
 	if (*s->path ? s->changes : t->totals->changes)
 		txn_put(t, scope_key(t, s->path), &s->base);
@@ -51,7 +51,7 @@ void scopes_note_patterns(struct txn *t)
 
 	for (size_t i = 0; i < t->q->n_scopes; i++)
 		hash += key_hash(t->q->scopes[i]);
-	if (t->q->format < 3 || hash == t->totals->scope_patterns)
+	if (!sender_has(t, NS_SCOPES) || hash == t->totals->scope_patterns)
 		return;
 	t->totals->scope_patterns = hash;
 	t->totals->scopes_ns = t->now;
@@ -107,7 +107,7 @@ void scope_assign(struct txn *t, NsChange *c, const char *path, const NsChange *
 {
 	const NsChange before = *c;
 
-	if (t->format < 3)
+	if (!txn_has(t, NS_SCOPES))
 		return;
 	c->scopes = txn_alloc(t, SCOPES_PER_CHANGE_MAX * sizeof *c->scopes);
 	c->scopes[0] = scope_of(t, path);

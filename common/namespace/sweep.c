@@ -135,7 +135,8 @@ void ns_op_sweep(struct txn *t)
 	delegations_sweep(t);
 	absence_forget_before(t, t->now - MULTIPART_NS);
 	limits_evict(t);
-	uint64_t limit = t->format >= 2 ? namespace_limit(t->view) : NAMESPACE_FORMAT_1_BYTES_MAX;
+	uint64_t limit =
+		txn_has(t, NS_METADATA_LIMITS) ? namespace_limit(t->view) : NAMESPACE_FORMAT_1_BYTES_MAX;
 	bool is_full = kv_bytes(t->view) > limit / 4 * 3 ||
 		       t->totals->metadata_bytes > t->totals->imported_bytes + limits_of_dataset(t) / 4 * 3;
 	if (t->q->path_max && !moves_forbid_eviction(t) && (is_full || limits_has_too_many_directories(t))) {

@@ -141,7 +141,7 @@ void tree_set_attributes(struct txn *t, NsInode *n, uint32_t mask)
 	if (mask & NS_ATTR(HEADERS))
 		n->headers = a->headers;
 	n->defaults &= ~mask;
-	if (t->format >= 3 && mask & ALL_DEFAULTS && !(mask & NS_ATTR(HEADERS)))
+	if (txn_has(t, NS_STORED_ATTRIBUTES) && mask & ALL_DEFAULTS && !(mask & NS_ATTR(HEADERS)))
 		inode_drop_header_rights(n);
 	limits_keep(t, n);
 	n->ctime = shown_time(t);
@@ -170,13 +170,13 @@ static bool is_private(const NsInode *n)
 
 void ns_op_setattr(struct txn *t)
 {
-	if (t->format >= 3 && t->q->prefixes) {
+	if (txn_has(t, NS_SELF_COPY) && t->q->prefixes) {
 		self_copy_record(t);
 		return;
 	}
 	NsInode *n = t->reply.inode = links_get(t, t->q->inode);
 	const NsInode before = *n;
-	const NsLease *lease = t->format >= 3 ? lease_find(t, n->lease) : NULL;
+	const NsLease *lease = txn_has(t, NS_STORED_ATTRIBUTES) ? lease_find(t, n->lease) : NULL;
 
 	if (t->q->expected)
 		tree_check_expected(t, n);
@@ -192,8 +192,8 @@ void ns_op_setattr(struct txn *t)
 	if (t->q->stores_rights && (has_new_mtime || !ns_same_rights(&before, n)) &&
 	    (!S_ISDIR(n->mode) || needs_marker(t, &before) || needs_marker(t, n)))
 		change_record_rights(t, n);
-	if (t->format >= 3 && t->q->stores_rights && n->id == NS_ROOT && !ns_same_rights(&before, n) &&
-	    (t->totals->stores_root || is_private(&before) || is_private(n)))
+	if (txn_has(t, NS_STORED_ATTRIBUTES) && t->q->stores_rights && n->id == NS_ROOT &&
+	    !ns_same_rights(&before, n) && (t->totals->stores_root || is_private(&before) || is_private(n)))
 		marker_record_root(t);
 }
 
@@ -209,7 +209,7 @@ static void inherit_group(const NsInode *dir, NsInode *n)
 /* Such headers hold a claim's size limit, and do not belong to the directory's marker. */
 static bool has_own_headers(const struct txn *t, const NsInode *dir)
 {
-	for (size_t i = 0; t->format >= 2 && dir->headers && i < dir->headers->n_other; i += 2)
+	for (size_t i = 0; txn_has(t, NS_PREFIX_MARKERS) && dir->headers && i < dir->headers->n_other; i += 2)
 		if (strncmp(dir->headers->other[i], "larder-", strlen("larder-")) == 0)
 			return true;
 	return false;
@@ -224,7 +224,7 @@ static void mark_directory(struct txn *t, NsInode *dir)
 	tree_check_expected(t, dir->implicit && dir->entries ? NULL : dir);
 	tree_set_attributes(t, dir, NS_ATTR(IMPLICIT) | (has_own_headers(t, dir) ? 0u : NS_ATTR(HEADERS)));
 	inode_save(t, t->reply.inode = dir);
-	char *path = t->format >= 2 ? inode_path(t, dir) : NULL;
+	char *path = txn_has(t, NS_PREFIX_MARKERS) ? inode_path(t, dir) : NULL;
 	const NsChange *c = path ? change_find(t, path) : NULL;
 	if (c && c->deletes_marker)
 		change_record(t, path, dir, dir);
@@ -233,7 +233,7 @@ static void mark_directory(struct txn *t, NsInode *dir)
 /* A new file in a delegated directory must not replace an object whose deletion is pending. */
 static uint32_t maker_of(struct txn *t, const struct place *p)
 {
-	if (t->format < 3 || t->q->prefixes || !t->q->write_back)
+	if (!txn_has(t, NS_DELEGATIONS) || t->q->prefixes || !t->q->write_back)
 		return 0;
 	const char *parent = inode_path(t, p->dir);
 	return parent && change_exists_below(t, txn_printf(t, "%s%s/", parent, p->name))
@@ -304,7 +304,7 @@ void tree_unlink(struct txn *t, NsInode *n, bool directory)
 		inode_destroy(t, n);
 		return;
 	}
-	n->unlinked_ns = t->format >= 3 ? t->now : 0;
+	n->unlinked_ns = txn_has(t, NS_HOLDS) ? t->now : 0;
 	const NsLease *lease = lease_find(t, n->lease);
 	if (!lease || (!lease_is_live(t, n->lease) && strcmp(lease->node, t->q->node) != 0))
 		lease_grant(t, n);
@@ -408,7 +408,7 @@ void ns_op_remove(struct txn *t)
 	txn_require(t, p.found, -ENOENT);
 	tree_check_expected(t, p.found);
 	if (p.dir->id == NS_UPLOADS) {
-		if (t->format >= 3 && t->q->to_inode)
+		if (txn_has(t, NS_FENCES) && t->q->to_inode)
 			fence_raise(t, p.found, t->q->to_inode);
 		multipart_destroy(t, p.found);
 		return;
@@ -475,7 +475,7 @@ void tree_set_key(struct txn *t, char *path, NsInode *n, NsObject *object)
 	struct place p = tree_resolve(t, NS_ROOT, path, true);
 	if (!n)
 		n = inode_new(t, S_IFREG);
-	if (t->format >= 3 && t->q->outcome == NS_OUTCOME(FOUND))
+	if (txn_has(t, NS_STORED_ATTRIBUTES) && t->q->outcome == NS_OUTCOME(FOUND))
 		inode_await_rights(t, n);
 	tree_set_attributes(t, n, t->q->mask);
 	content_set_object(t, n, object);

@@ -190,7 +190,7 @@ void txn_put_bytes(struct txn *t, struct key k, struct slice value)
 	int r = value.len ? kv_put(t->kv, key, value) : kv_delete(t->kv, key);
 
 	txn_require(t, !r || r == -ENOENT, r);
-	if (t->format >= 2 && table != TABLE_CLIENT && table != TABLE_TOTALS) {
+	if (txn_has(t, NS_METADATA_LIMITS) && table != TABLE_CLIENT && table != TABLE_TOTALS) {
 		uint64_t sum = t->totals->metadata_bytes + kv_bytes(t->view);
 		t->totals->metadata_bytes = sum - MIN(sum, before);
 	}

@@ -100,6 +100,17 @@ struct scan {
 	struct slice value;
 };
 
+/* Whether the data group has @behavior; whether the sender of the request knows that. */
+static inline bool txn_has(const struct txn *t, enum ns_behavior behavior)
+{
+	return ns_format_has(t->format, behavior);
+}
+
+static inline bool sender_has(const struct txn *t, enum ns_behavior behavior)
+{
+	return ns_format_has(t->q->format, behavior);
+}
+
 /* Runs @step. 0, or the code that it passed to txn_fail(). */
 MUST_CHECK int txn_run(struct txn *t, void (*step)(struct txn *t));
 NORETURN void txn_fail(struct txn *t, int code);

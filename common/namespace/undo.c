@@ -157,7 +157,7 @@ void undo_edits(struct txn *t, NsInode *n)
 	int error = lease_write_error(t, n);
 	NsInode *rest = split_for_undo(t, n);
 
-	if (t->format >= 3 && rest && rest->lease)
+	if (txn_has(t, NS_LINKED_ROLLBACK) && rest && rest->lease)
 		lease_abandon(t, rest, error);
 	undo_all_names(t, n);
 }
@@ -241,7 +241,7 @@ void ns_op_retry(struct txn *t)
 		inode_save(t, n);
 	}
 	c->forced |= t->q->exclusive;
-	c->requested = t->format >= 3;
+	c->requested = txn_has(t, NS_UPLOAD_COSTS);
 	t->totals->refusal_retry_ns = 0;
 	c->urgent_ns = t->now;
 	c->due_ns = c->claimed_ns ? c->due_ns : t->now;
@@ -317,7 +317,7 @@ static bool is_worth_uploading(const NsChange *c, const NsInode *n)
 /* After a split, the other names keep the lease until restore_leases(), because is_worth_uploading() depends on it. */
 static void undo_restored_edits(struct txn *t, NsInode *n)
 {
-	NsLease *lease = t->format >= 3 ? lease_find(t, n->lease) : NULL;
+	NsLease *lease = txn_has(t, NS_LINKED_ROLLBACK) ? lease_find(t, n->lease) : NULL;
 	const NsInode *rest = split_for_undo(t, n);
 
 	if (rest && lease) {
@@ -387,6 +387,6 @@ void restore_leases(struct txn *t)
 void restore_totals(struct txn *t)
 {
 	t->totals->restored_ns = t->totals->expired_ns = t->now;
-	t->totals->rights_expired_ns = t->format >= 3 ? t->now : 0;
+	t->totals->rights_expired_ns = txn_has(t, NS_STORED_ATTRIBUTES) ? t->now : 0;
 	absence_forget_before(t, INT64_MAX);
 }

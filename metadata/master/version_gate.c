@@ -51,9 +51,7 @@ int version_gate_node(const struct ask *a, struct err *err)
 		return 0;
 	uint32_t format = shards_newest_format(a->service->c.shards);
 
-	if (format >= 2 &&
-	    !dataset_has_feature(info->features, info->n_features,
-				 format == 2 ? FEATURE_WRITE_FORMAT_2 : FEATURE_WRITE_FORMAT_3))
+	if (!dataset_has_write_format(info->features, info->n_features, format))
 		return err_set(
 			err, -ERR_UNSUPPORTED,
 			"the metadata of writable Datasets has a format that node %s (version %.40s) does not support; "

@@ -111,7 +111,7 @@ static int drop(struct shard_state *s, uint64_t id)
 {
 	int r = set_mark(s, MARK_SEALED, id, true);
 
-	if (!r && s->format >= 3)
+	if (!r && ns_format_has(s->format, NS_RESTORE_CHECKS))
 		r = namespace_keep_last_restore(s->kv, id);
 	if (!r)
 		r = namespace_drop(s->kv, id, DROP_RECORDS);
@@ -120,10 +120,11 @@ static int drop(struct shard_state *s, uint64_t id)
 
 static int raise_format(struct shard_state *s, uint32_t format)
 {
+	/* Later formats read the records of format 2 as they are. */
+	bool converts = !ns_format_has(s->format, NS_UPLOAD_ORDER) && ns_format_has(format, NS_UPLOAD_ORDER);
 	int r = 0;
 
-	/* Format 3 reads the records of format 2 as they are. */
-	for (uint64_t id = 0; !r && s->format < MIN(format, 2u) && (id = shard_next_namespace(s, id)) != 0;)
+	for (uint64_t id = 0; !r && converts && (id = shard_next_namespace(s, id)) != 0;)
 		r = has_mark(s, MARK_SEALED, id) ? 0 : namespace_upgrade(s->kv, id);
 	if (!r)
 		s->format = MAX(s->format, format);
@@ -157,7 +158,8 @@ static int run(struct shard_state *s, const uint8_t *entry, size_t len)
 	case SHARD_RAISE:
 		return raise_format(s, entry[0]);
 	case SHARD_LIMIT:
-		return s->format >= 2 ? namespace_set_limit(s->kv, id) : -ERR_UNSUPPORTED;
+		return ns_format_has(s->format, NS_METADATA_LIMITS) ? namespace_set_limit(s->kv, id)
+								    : -ERR_UNSUPPORTED;
 	default:
 		return -ERR_UNSUPPORTED;
 	}
@@ -257,7 +259,7 @@ static uint64_t hash(const void *state)
 	const struct kv_view *v = kv_now(s->kv);
 
 	return (kv_count(v) << 32) ^ kv_bytes(v) ^ (uint64_t)s->time_ns ^
-	       (s->format >= 2 ? kv_checksum(v) : 0);
+	       (ns_format_has(s->format, NS_RECORD_CHECKSUMS) ? kv_checksum(v) : 0);
 }
 
 const struct machine shard_machine = {

@@ -214,7 +214,7 @@ static uint32_t format_of(const struct shard *g)
 static bool knows_newest_format(struct slice packed_info)
 {
 	Larder__V1__NodeInfo *info = larder__v1__node_info__unpack(NULL, packed_info.len, packed_info.p);
-	bool knows = info && dataset_has_feature(info->features, info->n_features, FEATURE_WRITE_FORMAT_3);
+	bool knows = info && dataset_has_write_format(info->features, info->n_features, SHARD_FORMAT);
 
 	larder__v1__node_info__free_unpacked(info, NULL);
 	return knows;
@@ -316,8 +316,8 @@ static bool limit_is_outdated(const struct shard *g)
 {
 	const struct kv_view *records = shard_records(node_state(g->node));
 
-	return format_of(g) >= 2 && namespace_limit(records) != g->all->policy.metadata_limit &&
-	       !kv_error(records);
+	return ns_format_has(format_of(g), NS_METADATA_LIMITS) &&
+	       namespace_limit(records) != g->all->policy.metadata_limit && !kv_error(records);
 }
 
 static void on_limit_set(struct node_request *r, int status, const struct machine_answer *answer)
@@ -506,8 +506,9 @@ struct shards_health shards_health(const struct shards *all)
 		if (kv_bytes(kv_now(state->kv)) < h.largest_bytes)
 			continue;
 		h.largest_bytes = kv_bytes(kv_now(state->kv));
-		h.limit_bytes =
-			state->format >= 2 ? all->policy.metadata_limit : NAMESPACE_FORMAT_1_BYTES_MAX;
+		h.limit_bytes = ns_format_has(state->format, NS_METADATA_LIMITS)
+					? all->policy.metadata_limit
+					: NAMESPACE_FORMAT_1_BYTES_MAX;
 	}
 	return h;
 }

@@ -25,7 +25,8 @@ void volume_note_format(struct volume *v, const NsReply *reply)
 	for (uint32_t known = v->format; known < format;) {
 		if (!atomic_compare_exchange_weak(&v->format, &known, format))
 			continue;
-		if (known >= 2) /* the new format may read the same records differently */
+		if (ns_format_has(known,
+				  NS_SHARED_FILES)) /* the new format may read the same records differently */
 			lease_cache_done(&v->client->cache);
 		v->hooks->format_raised(v);
 		return;
@@ -74,15 +75,15 @@ void volume_fit_request(struct volume *v, NsRequest *q)
 	const struct dataset *spec = volume_spec(v);
 
 	q->path_max = path_max_of(spec);
-	q->stores_mtime &= v->format >= 3;
-	q->can_move = q->op == NS_OP(CLAIM) && v->format >= 3 && spec->source_count &&
-		      spec->sources->kind == SOURCE_GCS;
-	q->ignores_delegations &= v->format >= 3;
-	q->appends &= v->format >= 3;
-	if (v->format >= 3 && ns_is_mutation(q))
+	q->stores_mtime &= ns_format_has(v->format, NS_STORED_ATTRIBUTES);
+	q->can_move = q->op == NS_OP(CLAIM) && ns_format_has(v->format, NS_STORE_MOVES) &&
+		      spec->source_count && spec->sources->kind == SOURCE_GCS;
+	q->ignores_delegations &= ns_format_has(v->format, NS_DELEGATIONS);
+	q->appends &= ns_format_has(v->format, NS_ABSENT_NODES);
+	if (ns_format_has(v->format, NS_SCOPES) && ns_is_mutation(q))
 		add_format_3(v, spec, q);
 	q->write_back = spec->write.mode != WRITE_THROUGH;
-	if (v->format < 2) {
+	if (!ns_format_has(v->format, NS_FORMAT_FIELD)) {
 		q->synced = q->closed = q->commit = q->refuses_all = false;
 		q->with_items = q->one_name = q->has_markers = q->only_marker = q->has_other_keys = false;
 		q->replaceable = NULL;
@@ -98,7 +99,7 @@ void volume_fit_request(struct volume *v, NsRequest *q)
 	q->stores_links = q->stores_rights || (spec->source_count && spec->sources->kind == SOURCE_FILE &&
 					       spec->sources->file.symlinks == SOURCE_SYMLINKS_KEEP);
 	q->only_writer = spec->write.exclusive && (q->op == NS_OP(RENAME) || q->op == NS_OP(PREPARE_MOVE));
-	if (classifies_files(q) || (v->format >= 3 && ns_is_mutation(q))) {
+	if (classifies_files(q) || (ns_format_has(v->format, NS_SCOPES) && ns_is_mutation(q))) {
 		q->commit_files = spec->write.commit_files.items;
 		q->n_commit_files = spec->write.commit_files.count;
 	}
@@ -108,6 +109,6 @@ bool volume_stores_rights(const struct volume *v)
 {
 	const struct dataset *spec = volume_spec(v);
 
-	return v->format >= 2 && spec->source_count && spec->sources->kind != SOURCE_FILE &&
-	       spec->sources->kind != SOURCE_HDFS;
+	return ns_format_has(v->format, NS_OBJECT_METADATA) && spec->source_count &&
+	       spec->sources->kind != SOURCE_FILE && spec->sources->kind != SOURCE_HDFS;
 }

@@ -140,9 +140,9 @@ void delegation_consider(struct volume *v, uint64_t dir)
 {
 	bool is_new;
 
-	if (v->all->config.without_delegation || v->format < 3 || volume_writes_through(v) ||
-	    !is_wanted(v, dir) || !lease_cache_session(volume_cache(v)) || !may_be_granted(v, dir) ||
-	    !replicas_pool(v).has_self || volume_is_nearly_full(v))
+	if (v->all->config.without_delegation || !ns_format_has(v->format, NS_DELEGATIONS) ||
+	    volume_writes_through(v) || !is_wanted(v, dir) || !lease_cache_session(volume_cache(v)) ||
+	    !may_be_granted(v, dir) || !replicas_pool(v).has_self || volume_is_nearly_full(v))
 		return;
 	CLEANUP(delegation_unref) struct delegation *d = join_or_make(v, &is_new);
 	if (!d)

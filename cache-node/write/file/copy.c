@@ -38,8 +38,8 @@ int volume_copy_range(struct volume_file *from, struct volume_file *to, uint64_t
 	/* In WriteThrough, a call that changes the original would have to wait until the copy is closed. */
 	if (volume_spec(v)->write.mode == WRITE_THROUGH)
 		return -EOPNOTSUPP;
-	if (v->format < 3 || !volume_has_flat_keys(v) || store_is_failing(v) || file_load(from) != 0 ||
-	    file_load(to) != 0)
+	if (!ns_format_has(v->format, NS_BORROWING) || !volume_has_flat_keys(v) || store_is_failing(v) ||
+	    file_load(from) != 0 || file_load(to) != 0)
 		return -EOPNOTSUPP;
 	CLEANUP(content_unref) struct content *c = file_content(from);
 	const NsInode *n = c->reply->inode;

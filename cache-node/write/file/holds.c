@@ -186,7 +186,7 @@ static int take_turn(struct volume *v, int (*work)(struct volume *v))
 	struct wait w = wait_begin(v, EVENT_HOLDS, OUTAGE_TIMEOUT_NS);
 	int r = 0;
 
-	if (v->format < 3)
+	if (!ns_format_has(v->format, NS_HOLDS))
 		return 0;
 	while (!r && (!v->all->started || atomic_exchange(&h->is_reporting, true)))
 		r = wait_next(&w);
@@ -220,7 +220,7 @@ void holds_tend(struct volume *v)
 {
 	const struct holds *h = &v->files->holds;
 	const struct volume_totals totals = volume_totals(v);
-	bool is_reader = v->format >= 3 && h->used_ns;
+	bool is_reader = ns_format_has(v->format, NS_HOLDS) && h->used_ns;
 
 	if (is_reader) {
 		watch_use(v); /* surveys come through the session */

@@ -181,8 +181,8 @@ void file_release_if_closed(struct volume_file *f)
 /* A file that has failed gives up its lease too, but keeps its error for its writers. */
 void file_hand_over(struct volume_file *f)
 {
-	bool outlives_lease =
-		file_is_linked(f) || (file_state(f).name == NAME_REMOVED && f->volume->format >= 3);
+	bool outlives_lease = file_is_linked(f) || (file_state(f).name == NAME_REMOVED &&
+						    ns_format_has(f->volume->format, NS_HOLDS));
 
 	ASSERT_LOCKED(&f->op);
 	if (!f->shared || !outlives_lease || f->awaited_uploads ||

@@ -37,7 +37,7 @@ static int hold_locally(struct staged *b)
 /* Whether an upload can stand in for missing copies. */
 static bool can_wait_for_upload(const struct volume *v)
 {
-	return v->format >= 3 && volume_spec(v)->source_count;
+	return ns_format_has(v->format, NS_PLACEMENT) && volume_spec(v)->source_count;
 }
 
 /* It does not wait for room on the other nodes: the writer does, without its locks. */
@@ -80,7 +80,8 @@ static bool hold_in_logs(struct staged *b, struct blob_label *label)
 {
 	struct volume *v = b->file->volume;
 
-	if (v->format < 3 || b->holders.count || b->message.size > BLOB_BLOCK_BYTES ||
+	if (!ns_format_has(v->format, NS_DELEGATIONS) || b->holders.count ||
+	    b->message.size > BLOB_BLOCK_BYTES ||
 	    write_burst_add(&v->files->small_blobs) <= v->all->config.burst_files)
 		return false;
 	b->is_local = write_log_blob(v, &b->message, label, &b->holders) == 0;

@@ -164,7 +164,7 @@ static int add_up(struct volume *v, uint64_t dir, uint64_t *ret_limit, uint64_t 
 	CLEANUP(ns_reply_free) NsReply *top = NULL;
 	struct walk w = {.volume = v};
 
-	bool masters_count = v->format >= 3;
+	bool masters_count = ns_format_has(v->format, NS_USAGE);
 	int r = masters_count ? ask_masters(v, dir, &top, &w.bytes) : get_inode(v, dir, &top);
 	if (!r && !masters_count)
 		r = mirror_each_file(v, dir, add_file, &w);

@@ -22,8 +22,8 @@ static uint64_t staged_bytes(struct volume_file *f)
 
 static bool can_spill(const struct volume_file *f)
 {
-	return volume_spec(f->volume)->source_count && f->volume->format >= 2 && file_is_linked(f) &&
-	       file_step_for_write(file_state(f)) == FILE_PROCEED;
+	return volume_spec(f->volume)->source_count && ns_format_has(f->volume->format, NS_PARKING) &&
+	       file_is_linked(f) && file_step_for_write(file_state(f)) == FILE_PROCEED;
 }
 
 /* The nodes with its copies may have a little less room, and a write that they refuse cannot even be committed. */

@@ -214,7 +214,7 @@ static void run_scheduled(struct work_item *work)
 
 	(void)pthread_mutex_lock(&f->op);
 	if (f->writers && file_load_locked(f) == 0 && commit_is_due(f) &&
-	    (!volume_writes_through(f->volume) || f->volume->format >= 2))
+	    (!volume_writes_through(f->volume) || ns_format_has(f->volume->format, NS_UNFINISHED_FILES)))
 		(void)!file_commit(f, NULL); /* the next fsync or close reports an error that lasts */
 	if (f->writers && file_is_loaded(f) && flush_is_due(f))
 		confirm_flush(f);
@@ -370,7 +370,7 @@ static int await_restored(struct volume_file *f)
 
 static int open_file(struct volume *v, uint64_t inode, bool write, unsigned flags, struct volume_file **ret)
 {
-	bool shared = write && flags & OPEN_SHARED && volume_format(v) >= 2;
+	bool shared = write && flags & OPEN_SHARED && ns_format_has(volume_format(v), NS_SHARED_FILES);
 	struct volume_file *f = volume_adopt(v, inode, write);
 
 	if (!f)
@@ -459,7 +459,7 @@ static void report_failed_write(struct volume_file *f)
 
 	LOCK_GUARD(&f->op);
 	uint64_t lease = f->lease;
-	if (lease && f->volume->format >= 3 && !client_is_cut_off(f->volume))
+	if (lease && ns_format_has(f->volume->format, NS_FAILED_WRITES) && !client_is_cut_off(f->volume))
 		(void)!volume_send(f->volume, NULL,
 				   (NsRequest){NS_REQUEST(RENEW), .leases = &lease, .n_leases = 1,
 					       .error = f->write_error},

@@ -81,8 +81,11 @@ int file_append_attributes(struct volume_file *f, const NsInode *wanted, uint32_
 		.mtime = mask & NS_ATTR(MTIME) ? wanted->mtime : f->mtime,
 		.offset = (uint64_t)(mask & NS_ATTR(ATIME) ? wanted->atime : a->atime),
 		.blob = uid | gid << 32,
-		.blob_offset = (mask & NS_ATTR(MODE) ? wanted->mode & 07777 : a->mode) |
-			       ((a->mask | mask) & ~(f->volume->format >= 3 ? 0 : NS_ATTR(MTIME))) << 16,
+		.blob_offset =
+			(mask & NS_ATTR(MODE) ? wanted->mode & 07777 : a->mode) |
+			((a->mask | mask) &
+			 ~(ns_format_has(f->volume->format, NS_STORED_ATTRIBUTES) ? 0 : NS_ATTR(MTIME)))
+				<< 16,
 		.length = JOURNAL_ATTRIBUTES};
 
 	ASSERT_LOCKED(&f->op);
@@ -300,7 +303,7 @@ static bool resolve(struct modification *m, uint64_t size)
 static bool is_restorable_version(struct volume_file *f)
 {
 	return !f->dirty_ns && f->reported == COMMIT_CLOSE && file_size(f) && !f->has_appender &&
-	       f->volume->format >= 3 && volume_spec(f->volume)->source_count;
+	       ns_format_has(f->volume->format, NS_FAILED_WRITES) && volume_spec(f->volume)->source_count;
 }
 
 /* -EAGAIN if there is no room for it. */
@@ -437,7 +440,7 @@ int volume_truncate(struct volume_file *f, struct volume_once *once, uint64_t si
 
 int volume_punch_hole(struct volume_file *f, struct volume_once *once, uint64_t offset, uint64_t len)
 {
-	if (volume_format(f->volume) < 3)
+	if (!ns_format_has(volume_format(f->volume), NS_HOLES))
 		return f->volume->format ? -EOPNOTSUPP : -EIO;
 	if (was_applied(f, once))
 		return 0;

@@ -106,8 +106,8 @@ static int has_marker(struct import *m, const char *name)
 
 	if (!path)
 		return -ENOMEM;
-	if (m->volume->format < 3 || strlen(path) - m->path_len > NS_NAME_MAX ||
-	    store_key_of(path, key, NULL) != 0)
+	if (!ns_format_has(m->volume->format, NS_INCOMPLETE_MARKERS) ||
+	    strlen(path) - m->path_len > NS_NAME_MAX || store_key_of(path, key, NULL) != 0)
 		return 0;
 	if (!m->one_name)
 		return directory_find(&m->listed, path, strlen(path)) != NULL;
@@ -493,7 +493,8 @@ int volume_import_for_listing(struct volume *v, struct flat_listing *flat, const
 
 	if (!required && flat_listing_has_imported(flat, dir))
 		return 0;
-	if (v->format < 2 || !dataset_store_of(volume_spec(v)->sources[0].kind)->seekable)
+	if (!ns_format_has(v->format, NS_NAME_IMPORTS) ||
+	    !dataset_store_of(volume_spec(v)->sources[0].kind)->seekable)
 		return volume_import(v, dir, required);
 	if (was_too_large(v, dir) || (asked->inode && asked->inode->entries > limit))
 		return -EOVERFLOW;

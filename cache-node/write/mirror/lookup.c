@@ -20,7 +20,7 @@
 static int import_directories(struct volume *v, NsRequest *q, const NsReply *reply)
 {
 	bool required = reply->error == EAGAIN && !reply->stale;
-	size_t limit = v->format < 2                                ? 0
+	size_t limit = !ns_format_has(v->format, NS_NAME_IMPORTS)   ? 0
 		       : q->op == NS_OP(REMOVE)                     ? REMOVE_LISTED_MAX
 		       : q->to_path && q->op != NS_OP(PREPARE_MOVE) ? RENAME_LISTED_MAX
 								    : 0;
@@ -34,8 +34,8 @@ static int import_directories(struct volume *v, NsRequest *q, const NsReply *rep
 		q->importing |= r && reply->stale;
 		if (r && r != -ENOTDIR && !reply->stale) /* of a file, only the description is wanted */
 			return r;
-		if (v->format >= 2 && ns_is_mutation(q) && q->op != NS_OP(REMOVE) &&
-		    reply->imports[i] != NS_ROOT &&
+		if (ns_format_has(v->format, NS_OBJECT_METADATA) && ns_is_mutation(q) &&
+		    q->op != NS_OP(REMOVE) && reply->imports[i] != NS_ROOT &&
 		    (r = rights_describe_directory(v, reply->imports[i])) != 0)
 			return r;
 	}

@@ -94,8 +94,8 @@ bool revalidate_from(struct volume *v, uint64_t dir)
 	int64_t asked_ns = volume_totals(v).clock_ns;
 	struct flat_listing *keys = NULL;
 
-	if (v->format < 3 || !lease_cache_session(volume_cache(v)) || store_is_failing(v) ||
-	    flat_listing_prepare(&keys, v, "") != 0 || !keys)
+	if (!ns_format_has(v->format, NS_LISTING_RENEWAL) || !lease_cache_session(volume_cache(v)) ||
+	    store_is_failing(v) || flat_listing_prepare(&keys, v, "") != 0 || !keys)
 		return false;
 	int r = flat_listing_merges(keys) ? -EAGAIN : begin(v->mirror);
 	while (r == -EBUSY && wait_next(&w) == 0 &&

@@ -152,7 +152,7 @@ static int follow_garbage_log(struct volume *v)
 {
 	struct volume_staging *s = v->staging;
 
-	if (volume_format(v) < 3)
+	if (!ns_format_has(volume_format(v), NS_GARBAGE_LOG))
 		return 1;
 	do {
 		CLEANUP(ns_reply_free) NsReply *page = NULL;

@@ -59,7 +59,7 @@ void volume_staging_close(struct volume *v)
 
 void staging_note_format(struct volume *v)
 {
-	if (v->format >= 2)
+	if (ns_format_has(v->format, NS_STAGING_DISKS))
 		v->staging->blobs.spreads = true;
 }
 

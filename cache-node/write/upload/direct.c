@@ -55,7 +55,7 @@ static int store_can(struct volume *v, unsigned bit)
 	struct source_writer writer;
 	struct err err = {0};
 
-	if (!volume_spec(v)->source_count || volume_format(v) < 2)
+	if (!volume_spec(v)->source_count || !ns_format_has(volume_format(v), NS_RESERVATIONS))
 		return 0;
 	int r = store_writer(v, &writer, &err);
 
@@ -76,7 +76,9 @@ bool volume_has_flat_keys(struct volume *v)
 
 int store_has_markers(struct volume *v)
 {
-	int r = volume_has_flat_keys(v) && volume_format(v) >= 2 ? store_can(v, SOURCE_HAS_DIRECTORIES) : 1;
+	int r = volume_has_flat_keys(v) && ns_format_has(volume_format(v), NS_PREFIX_MARKERS)
+			? store_can(v, SOURCE_HAS_DIRECTORIES)
+			: 1;
 
 	return r < 0 ? r : !r;
 }
@@ -273,7 +275,7 @@ bool volume_store_decides(struct volume *v, bool conditional)
 {
 	const struct dataset *spec = volume_spec(v);
 
-	return spec->source_count && volume_format(v) >= 2 &&
+	return spec->source_count && ns_format_has(volume_format(v), NS_RESERVATIONS) &&
 	       (spec->write.mode == WRITE_THROUGH || (conditional && !spec->write.exclusive));
 }
 
@@ -284,7 +286,7 @@ int volume_put_direct(struct volume *v, const struct direct_request *q, NsReply 
 
 	*ret = NULL;
 	int r = volume_check_new_path(v, q->key);
-	if (!r && q->copy_of && volume_format(v) < 2)
+	if (!r && q->copy_of && !ns_format_has(volume_format(v), NS_RESERVATIONS))
 		r = -EOPNOTSUPP;
 	if (!r && q->file)
 		r = content_fetch(v, file_id(q->file), &content);
@@ -299,7 +301,7 @@ int volume_put_direct(struct volume *v, const struct direct_request *q, NsReply 
 
 bool volume_can_copy_onto_itself(struct volume *v)
 {
-	return volume_format(v) >= 3;
+	return ns_format_has(volume_format(v), NS_SELF_COPY);
 }
 
 /* The reserved file is stored, and its commits wait. */
@@ -516,7 +518,8 @@ NsObject *volume_observe(struct volume *v, const char *path, struct volume_objec
 	char key[NS_PATH_MAX + 1];
 	struct err err = {0};
 
-	if (!spec->source_count || spec->write.exclusive || volume_format(v) < 2 || store_is_failing(v) ||
+	if (!spec->source_count || spec->write.exclusive ||
+	    !ns_format_has(volume_format(v), NS_RESERVATIONS) || store_is_failing(v) ||
 	    store_writer(v, &writer, &err) != 0 || store_key_of(path, key, &err) != 0)
 		return NULL;
 	writer.timeout_ns = OBSERVE_TIMEOUT_NS;

@@ -126,8 +126,10 @@ static int inspect(struct upload *u, bool refused)
 	if (!absent)
 		report_object(u, &found);
 	if (absent ? expected : !is_unrecorded_upload(u, &found))
-		u->finish.outcome = refused || (!expected && u->volume->format >= 2) ? NS_OUTCOME(CONFLICT)
-										     : NS_OUTCOME(UNCHANGED);
+		u->finish.outcome =
+			refused || (!expected && ns_format_has(u->volume->format, NS_CONFLICT_RECORDS))
+				? NS_OUTCOME(CONFLICT)
+				: NS_OUTCOME(UNCHANGED);
 	if (!absent && found.incomplete) /* no file may adopt it, so the next attempt replaces it */
 		u->uploaded.id = 0;
 	return 0;
@@ -415,8 +417,8 @@ static int inspect_source(struct upload *u)
 	char key[NS_PATH_MAX + 1];
 	struct err err = {0};
 
-	if (!source || u->volume->format < 2 || u->change->action == NS_ACTION(DETACH) ||
-	    store_key_of(source->path, key, NULL) != 0)
+	if (!source || !ns_format_has(u->volume->format, NS_CONFLICT_RECORDS) ||
+	    u->change->action == NS_ACTION(DETACH) || store_key_of(source->path, key, NULL) != 0)
 		return -ESTALE;
 	const struct validator known = ns_validator(source);
 	int r = source_head(&u->writer, key, &found, &err);
@@ -502,7 +504,8 @@ static int perform(struct upload *u)
 		u->finish.store = 0;
 	/* A retry starts with a check, which revoked credentials fail too. */
 	bool may_upload = adds_object(c) || c->action == NS_ACTION(CHECK);
-	if (!source_is_refusal(r) || !may_upload || u->volume->format < 2 || test_store(u, &err) != -EIO)
+	if (!source_is_refusal(r) || !may_upload || !ns_format_has(u->volume->format, NS_REFUSALS) ||
+	    test_store(u, &err) != -EIO)
 		return r;
 	/* The masters take a refusal without refuses_all to mean that the test object was accepted. */
 	return err_wrap(&u->err, -EIO, "%.200s", err.text);
@@ -546,10 +549,12 @@ static void describe_absence(struct upload *u, int result, NsRequest *q)
 			      "its data is on node %s, which is away; if that is gone for "
 			      "good, delete its Node or run larder master remove-node",
 			      a.node);
-	} else if (result == -ENODATA && a.state == HOLDERS_GONE && u->volume->format >= 3) {
+	} else if (result == -ENODATA && a.state == HOLDERS_GONE &&
+		   ns_format_has(u->volume->format, NS_ABSENT_NODES)) {
 		q->outcome = NS_OUTCOME(HOLDERS_GONE);
 		q->time_ns = a.gone_for_ns;
-	} else if (result == -ENODATA && a.state == HOLDER_PRESENT && u->volume->format >= 2) {
+	} else if (result == -ENODATA && a.state == HOLDER_PRESENT &&
+		   ns_format_has(u->volume->format, NS_REFUSALS)) {
 		q->outcome = NS_OUTCOME(REFUSED);
 		q->error = ENODATA;
 	}
@@ -561,7 +566,7 @@ static void describe_failure(struct upload *u, int result, NsRequest *q)
 	q->error = err_to_errno(result);
 	if (result == -ENODATA || result == -EHOSTDOWN) {
 		describe_absence(u, result, q);
-	} else if (u->volume->format >= 2 && source_is_refusal(result)) {
+	} else if (ns_format_has(u->volume->format, NS_REFUSALS) && source_is_refusal(result)) {
 		q->outcome = NS_OUTCOME(REFUSED);
 		q->error = -upload_refusal_code(result);
 	}
@@ -679,7 +684,7 @@ int uploads_claim(struct volume *v, bool restarted)
 		       .restarted = restarted};
 	uint32_t scopes[UPLOADS_MAX];
 	q.running = scopes;
-	q.n_running = v->format >= 3 ? claims_list_scopes(v, scopes) : 0;
+	q.n_running = ns_format_has(v->format, NS_SCOPES) ? claims_list_scopes(v, scopes) : 0;
 	(void)node_dataset_current_spec(v->dataset, &q.store);
 	int r = volume_send(v, NULL, q, &reply);
 	v->uploader->has_backlog = !r && reply->more;

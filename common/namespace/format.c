@@ -1,0 +1,29 @@
+/*
+ * Which requests each format takes.
+ */
+#include "common/namespace/messages.h"
+
+/* A master that knows only format 1 refuses what came later, so a replica of that format must do the same. */
+static bool is_format_1(const NsRequest *q)
+{
+	return (q->op <= NS_OP(PROGRESS) || (q->op >= NS_OP(CREATE) && q->op <= NS_OP(EXPIRE))) &&
+	       !q->format && !q->synced && !q->closed && !q->commit && !q->n_commit_files &&
+	       !q->replaceable && !q->refuses_all && !q->only_writer && !q->session && !q->settled &&
+	       !q->n_locks && !q->n_checked && !q->n_lifetimes && !q->metadata_quota && !q->with_items &&
+	       !q->one_name && !q->stores_links && !q->stores_rights && !q->has_markers && !q->only_marker &&
+	       !q->has_other_keys;
+}
+
+static bool is_format_2(const NsRequest *q)
+{
+	return q->op != NS_OP(GARBAGE) && q->op != NS_OP(LAST_RESTORE) && q->op < NS_OP(HOLD) &&
+	       !q->n_scopes && !q->n_commit_directories && !q->n_running && !q->few_copies && !q->appends &&
+	       !q->boot && !q->holds && !q->stores_mtime && !q->can_move && !q->delegation &&
+	       !q->delegation_sequence && !q->stamp_ns && !q->n_logs && !q->n_listings &&
+	       !q->ignores_delegations;
+}
+
+bool ns_format_accepts(uint32_t format, const NsRequest *q)
+{
+	return (format >= 2 || is_format_1(q)) && (format >= 3 || is_format_2(q));
+}

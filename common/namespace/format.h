@@ -1,0 +1,75 @@
+/*
+ * format - what each format of a data group does (docs/formats/namespace.md).
+ *
+ * Every replica executes each logged request, so a released format must give the same records and replies for ever. A change to
+ * either needs a new behavior in the unreleased format. Code asks for a behavior, and never compares a format's number.
+ */
+#ifndef COMMON_NAMESPACE_FORMAT_H
+#define COMMON_NAMESPACE_FORMAT_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define NAMESPACE_FORMAT 3u /* the newest; the host says which one applies */
+
+#define FIRST_OF_FORMAT(format) ((format) << 8)
+
+enum ns_behavior {
+	/* Format 2 */
+	NS_FORMAT_FIELD = FIRST_OF_FORMAT(2), /* Requests and replies carry a format number */
+	NS_BATCHES,                           /* A log entry can hold several requests */
+	NS_RECORD_CHECKSUMS,                  /* The state hash covers the content of the records */
+	NS_UPLOAD_ORDER,     /* Overwrites, commit files and deletions wait for earlier files */
+	NS_UNFINISHED_FILES, /* A file replaces no object until it is synced or closed */
+	NS_FLUSH_PROGRESS,   /* A flush can name a path, and includes open files */
+	NS_REFUSALS,         /* A refusal by the store differs from a failure, and claims can be canceled */
+	NS_CONFLICT_RECORDS, /* Conflict copies are hidden and listed */
+	NS_RESERVATIONS,     /* A node can reserve a path and change the store directly */
+	NS_PARKING,          /* Temporary objects hold data that is in the way or too large for staging */
+	NS_STAGING_DISKS,    /* Nodes stage data on all of their disks */
+	NS_SHARED_FILES,     /* Read leases, locks, hard links, and write leases that pass between nodes */
+	NS_OBJECT_METADATA,  /* Objects keep modes, owners and headers */
+	NS_PREFIX_MARKERS,   /* S3 clients see prefixes and directory markers as S3 has them */
+	NS_NAME_IMPORTS,     /* Single names can be imported, and removals are remembered by path */
+	NS_METADATA_LIMITS,  /* Each dataset has a limit, and imported files are evicted */
+
+	/* Format 3 */
+	NS_SCOPES = FIRST_OF_FORMAT(3), /* Changes are ordered and queued by scope */
+	NS_CUTS,                        /* Closed versions are kept for upload when their path changes */
+	NS_INCOMPLETE_MARKERS,          /* A directory is hidden from other clusters until it is stored */
+	NS_UPLOAD_COSTS,   /* Expensive uploads are delayed, and a writer without room waits for the others */
+	NS_CLAIM_CONTENTS, /* A claim includes the extents of small files */
+	NS_STORE_MOVES,    /* The store may move an object in place of a copy */
+	NS_INDEX_DELTAS,   /* Only the index entries that differ are rewritten */
+	NS_HOLDS,          /* An unlinked file lives while any node has it open */
+	NS_ABSENT_NODES,   /* A silent node is away, and only a removed one is gone */
+	NS_FENCES,         /* A node that has lost a volume cannot modify it */
+	NS_PLACEMENT,      /* Blobs may be on other nodes only, or have too few copies */
+	NS_BORROWING,      /* A link or copy reads the object of its original */
+	NS_FAILED_WRITES,  /* Failed writes, kills and open logs are told apart */
+	NS_LINKED_ROLLBACK,   /* All names of a file are rolled back and uploaded together */
+	NS_BACKGROUND_COPIES, /* Conflict copies get unique names, and their length fails no request */
+	NS_HOLES,             /* A commit can punch holes */
+	NS_LARGE_RENAMES,     /* A large directory is renamed in pages */
+	NS_DELEGATIONS,       /* A node can answer requests from its write-ahead log */
+	NS_STORED_ATTRIBUTES, /* Times and the modes of directories are stored, and follow the store */
+	NS_SELF_COPY,         /* An object that is copied onto itself keeps its inode */
+	NS_LISTING_RENEWAL,   /* Listings expire by path, and are renewed by digest */
+	NS_USAGE,             /* The masters sum up the bytes below a claim */
+	NS_GARBAGE_LOG,       /* The leader lists dead blobs */
+	NS_RESTORE_CHECKS,    /* Files from a backup are checked against later uploads */
+};
+
+/* The first format that has @behavior. */
+static inline uint32_t ns_format_of(enum ns_behavior behavior)
+{
+	return (uint32_t)behavior / FIRST_OF_FORMAT(1);
+}
+
+/* The unknown format, 0, has none. */
+static inline bool ns_format_has(uint32_t format, enum ns_behavior behavior)
+{
+	return format >= ns_format_of(behavior);
+}
+
+#endif
