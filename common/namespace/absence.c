@@ -61,7 +61,7 @@ void absence_forget(struct txn *t, uint64_t id)
 		inode_save(t, n);
 	}
 	if (s->saved)
-		inode_destroy(t, inode_get(t, s->saved));
+		(void)inode_release(t, inode_get(t, s->saved), RELEASE_VERSION);
 	txn_delete(t, key_id(t, TABLE_SUSPENDED, id));
 	t->totals->garbage++;
 }

@@ -75,8 +75,7 @@ void conflict_give_up(struct txn *t, const NsChange *c, NsInode *ours)
 {
 	if (!ours->conflict_ns)
 		conflict_count(t, c->path);
-	(void)entry_remove(t, ours);
-	inode_destroy(t, ours);
+	(void)inode_release(t, ours, RELEASE_DATA_GONE);
 	change_give_back(t, c);
 }
 
@@ -105,9 +104,8 @@ static bool is_superseded_since_backup(const struct txn *t, const NsChange *c, c
 static void replace_with_object(struct txn *t, NsInode *ours, char *path, NsObject *object)
 {
 	char *name = ours->name;
-	uint64_t dir = entry_remove(t, ours)->id;
+	uint64_t dir = inode_release(t, ours, RELEASE_DATA_GONE)->id;
 
-	inode_destroy(t, ours);
 	if (!object)
 		return;
 	NsInode *n = inode_new(t, S_IFREG | (t->q->stores_rights ? 0 : ours->mode & 0111));

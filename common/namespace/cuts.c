@@ -78,7 +78,7 @@ static void destroy_version(struct txn *t, const NsVersion *v)
 	if (!clone)
 		return;
 	clone->object = NULL;
-	inode_destroy(t, clone);
+	(void)inode_release(t, clone, RELEASE_VERSION);
 }
 
 static bool has_version(const NsChange *c, const NsVersion *v)

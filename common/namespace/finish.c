@@ -164,8 +164,7 @@ static void record_store_state(struct txn *t, NsChange *c, const NsInode *target
 static bool roll_back(struct txn *t, const NsChange *c, NsInode *n)
 {
 	if (!has_stored_version(n)) {
-		(void)entry_remove(t, n);
-		inode_destroy(t, n);
+		(void)inode_release(t, n, RELEASE_UNACKNOWLEDGED);
 		change_yield(t, c);
 		return false;
 	}

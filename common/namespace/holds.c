@@ -75,7 +75,7 @@ void holds_retain(struct txn *t, NsInode *n, const NsLease *ended)
 		t->q->op == NS_OP(RELEASE) && !t->q->still_open && ended->renewed_ns == n->unlinked_ns;
 
 	if (sender_has_closed && !holds_have_other_readers(t) && !is_held(t, n)) {
-		inode_destroy(t, n);
+		(void)inode_release(t, n, RELEASE_UNUSED);
 		return;
 	}
 	t->totals->unlinked += !txn_get_number(t, k);
@@ -111,7 +111,7 @@ static void destroy_unused(struct txn *t)
 		NsInode *n = inode_get(t, key_number(&s.at, 0));
 
 		if (!n->lease && n->unlinked_ns <= t->totals->surveyed_ns && !is_held(t, n))
-			inode_destroy(t, n);
+			(void)inode_release(t, n, RELEASE_UNUSED);
 	}
 	scan_suspend(t, &s);
 }

@@ -129,10 +129,8 @@ static void import_entry(struct txn *t, const NsInode *dir, NsInode *listed)
 		t->reply.stale = t->q->one_name;
 		return;
 	}
-	if (known) {
-		(void)entry_remove(t, known);
-		inode_destroy(t, known);
-	}
+	if (known)
+		(void)inode_release(t, known, RELEASE_STORED);
 	if (listed->mode)
 		(void)add(t, dir, listed, path);
 }
@@ -210,8 +208,8 @@ static void describe(struct txn *t, NsInode *n, const NsInode *stored)
 	if (*stored->target && n->imported_bytes && S_ISREG(n->mode)) {
 		const NsInode link = {NS_INIT(inode),    .mode = S_IFLNK,     .name = n->name,
 				      .mtime = n->mtime, .object = n->object, .target = stored->target};
-		const NsInode *dir = entry_remove(t, n);
-		inode_destroy(t, n);
+		const NsInode *dir = inode_release(t, n, RELEASE_STORED);
+
 		n = add(t, dir, &link, n->object->path);
 		if (!txn_has(t, NS_STORED_ATTRIBUTES))
 			return;

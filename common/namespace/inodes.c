@@ -139,7 +139,7 @@ void inode_begin_writing(const struct txn *t, NsInode *n)
 	n->unfinished_ns = n->unfinished ? t->now : 0;
 }
 
-void inode_destroy(struct txn *t, NsInode *n)
+void inode_clear(struct txn *t, NsInode *n)
 {
 	if (n->hidden)
 		marker_hide(t, n, false);
@@ -160,8 +160,10 @@ void inode_destroy(struct txn *t, NsInode *n)
 		t->totals->files--;
 		txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
 	}
-	if (n->object)
-		change_wake(t, n->object->path, t->now + change_delay(t));
+}
+
+void inode_delete(struct txn *t, const NsInode *n)
+{
 	usage_update(t, n->id, NULL);
 	txn_delete(t, key_id(t, TABLE_INODE, n->id));
 }

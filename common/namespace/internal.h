@@ -25,7 +25,27 @@ NsInode *inode_new(struct txn *t, uint32_t mode);
 void inode_save(struct txn *t, const NsInode *n);     /* its hard links get the same attributes and lease */
 void inode_save_one(struct txn *t, const NsInode *n); /* they stay as they are */
 void inode_begin_writing(const struct txn *t, NsInode *n); /* marks it as unfinished; the caller saves it */
-void inode_destroy(struct txn *t, NsInode *n);
+/* Only for inode_release(): frees the content, lease and index entries of @n. */
+void inode_clear(struct txn *t, NsInode *n);
+/* Only for inode_release(): deletes the record of @n. */
+void inode_delete(struct txn *t, const NsInode *n);
+
+enum release_reason {
+	RELEASE_REMOVED,        /* a user has removed a name that has no data of its own */
+	RELEASE_UNUSED,         /* a temporary or unlinked file that nobody has open */
+	RELEASE_VERSION,        /* an earlier version or a suspended write that nothing refers to */
+	RELEASE_STORED,         /* it only mirrors the store */
+	RELEASE_UNACKNOWLEDGED, /* its writer was never told that the data is safe */
+	RELEASE_DATA_GONE,      /* its data no longer exists, or its other names have it */
+	RELEASE_DISCARDED,      /* by a user's command, or with a call that fails */
+	RELEASE_RESTORED,       /* it comes from a backup, and the store takes precedence */
+	RELEASE_MULTIPART,      /* a multipart upload, or one of its parts */
+};
+
+/* The only way to destroy an inode or an earlier version. Checks the evidence for @reason, takes @n out of its directory and frees
+ * its data. Returns that directory, or NULL. */
+NsInode *inode_release(struct txn *t, NsInode *n, enum release_reason reason);
+
 char *inode_path(struct txn *t, const NsInode *n); /* as in a Change; NULL if it does not belong in a store */
 NsInode *inode_nearest(struct txn *t, const char *path,
 		       bool *ret_exact); /* at such a path, else the deepest directory on it */

@@ -87,7 +87,7 @@ void lease_end(struct txn *t, const NsLease *lease)
 		return;
 	}
 	if (!n->parent) {
-		inode_destroy(t, n);
+		(void)inode_release(t, n, RELEASE_UNUSED);
 		return;
 	}
 	bool closed = t->q->closed || (t->q->op == NS_OP(RELEASE) && !sender_has(t, NS_UNFINISHED_FILES));

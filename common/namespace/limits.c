@@ -108,8 +108,7 @@ static bool evict_file(struct txn *t, NsInode *n)
 	if (!path || t->now - n->object->seen_ns < SETTLE_NS || locks_exist(t, n->id) ||
 	    change_find(t, path) || change_find(t, n->object->path) || borrow_first(t, path, NULL, NULL))
 		return false;
-	(void)entry_remove(t, n);
-	inode_destroy(t, n);
+	(void)inode_release(t, n, RELEASE_STORED);
 	return true;
 }
 

@@ -31,6 +31,9 @@ struct namespace_reply {
 MUST_CHECK int namespace_apply(struct kv *kv, uint32_t format, uint64_t dataset, int64_t now_ns,
 			       struct slice request, struct namespace_reply *ret);
 
+/* Is told when a request breaks an invariant. A host may set it before its first request; it does not change any result. */
+extern void (*namespace_defect_handler)(uint64_t dataset, const char *defect);
+
 /* Answers a query in bounded time. 0 or -ENOMEM. */
 MUST_CHECK int namespace_query(const struct kv_view *view, uint32_t format, uint64_t dataset, int64_t now_ns,
 			       struct slice request, struct namespace_reply *ret);

@@ -214,8 +214,7 @@ bool undo_unfinished(struct txn *t, NsInode *n)
 	}
 	if (!must_be_removed(c))
 		return false;
-	(void)entry_remove(t, n);
-	inode_destroy(t, n);
+	(void)inode_release(t, n, RELEASE_UNACKNOWLEDGED);
 	change_give_back(t, c);
 	return true;
 }
@@ -254,8 +253,7 @@ static void set_fragment_aside(struct txn *t, NsInode *n)
 			conflict_keep_both(t, c, name, "it is incomplete because a write failed");
 			continue;
 		}
-		(void)entry_remove(t, name);
-		inode_destroy(t, name);
+		(void)inode_release(t, name, RELEASE_UNACKNOWLEDGED);
 		change_give_back(t, c);
 	}
 }
@@ -277,7 +275,7 @@ static bool undo_failed_write(struct txn *t, NsInode *n, int error)
 	if (copy && is_undone)
 		conflict_add_copy(t, path, dir, copy, "its writer was killed before it had finished");
 	else if (copy)
-		inode_destroy(t, copy);
+		(void)inode_release(t, copy, RELEASE_VERSION);
 	return is_undone;
 }
 

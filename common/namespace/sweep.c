@@ -69,9 +69,8 @@ static void sweep_link(struct txn *t, const struct scan *s)
 /* Removes @n, which the store has, so that the next use imports it again. */
 static void forget(struct txn *t, NsInode *n)
 {
-	NsInode *dir = entry_remove(t, n);
+	NsInode *dir = inode_release(t, n, RELEASE_STORED);
 
-	inode_destroy(t, n);
 	dir->listed_ns = 0;
 	dir->removed_ns = t->now;
 	inode_save(t, dir);

@@ -301,7 +301,7 @@ void tree_unlink(struct txn *t, NsInode *n, bool directory)
 	if (directory)
 		marker_note_removal(t, path, n, NULL);
 	if (!S_ISREG(n->mode) || n->links > 1) {
-		inode_destroy(t, n);
+		(void)inode_release(t, n, RELEASE_REMOVED);
 		return;
 	}
 	n->unlinked_ns = txn_has(t, NS_HOLDS) ? t->now : 0;
@@ -340,23 +340,20 @@ void tree_after_removal(struct txn *t, uint64_t id)
 		}
 		id = dir->parent;
 		delegation_note_removal(t, id, inode_path(t, dir));
-		if (follows_markers(t)) {
-			(void)entry_remove(t, dir);
-			inode_destroy(t, dir);
-		} else {
+		if (follows_markers(t))
+			(void)inode_release(t, dir, RELEASE_REMOVED);
+		else
 			tree_unlink(t, dir, true);
-		}
 	}
 }
 
 void multipart_destroy(struct txn *t, NsInode *upload)
 {
 	for (struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, upload->id)); scan_next(t, &s);) {
-		inode_destroy(t, inode_get(t, get_le64(s.value.p)));
+		(void)inode_release(t, inode_get(t, get_le64(s.value.p)), RELEASE_MULTIPART);
 		txn_delete(t, s.at);
 	}
-	(void)entry_remove(t, upload);
-	inode_destroy(t, upload);
+	(void)inode_release(t, upload, RELEASE_MULTIPART);
 }
 
 void tree_note_replaceable(struct txn *t, char *path, const NsInode *n)

@@ -35,6 +35,15 @@ void txn_fail(struct txn *t, int code)
 	longjmp(t->unwind, 1);
 }
 
+void (*namespace_defect_handler)(uint64_t dataset, const char *defect);
+
+bool txn_expect(const struct txn *t, bool condition, const char *defect)
+{
+	if (!condition && namespace_defect_handler)
+		namespace_defect_handler(t->dataset, defect);
+	return condition;
+}
+
 void txn_done(struct txn *t)
 {
 	while (t->arena) {

@@ -121,6 +121,10 @@ static inline void txn_require(struct txn *t, bool condition, int code)
 		txn_fail(t, code);
 }
 
+/* States what only a bug can break. An abort would stop every replica at the same entry, so it only tells the host's
+ * namespace_defect_handler. Returns @condition. */
+bool txn_expect(const struct txn *t, bool condition, const char *defect);
+
 /* Tells the observer of a cache item. Returns it, or NULL if there is no observer. */
 NsCacheItem *txn_note(struct txn *t, Larder__Ns__CacheItem__Kind kind, uint64_t id, const char *name,
 		      bool changed);

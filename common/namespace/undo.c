@@ -169,8 +169,7 @@ static void discard_target(struct txn *t, NsInode *n)
 
 	txn_require(t, !n->entries, -ENOTEMPTY);
 	txn_require(t, !source || (!source->claimed_ns && !change_target(t, source)), -EXDEV);
-	(void)entry_remove(t, n);
-	inode_destroy(t, n);
+	(void)inode_release(t, n, RELEASE_DISCARDED);
 	if (source)
 		change_give_back(t, source);
 }
@@ -344,8 +343,7 @@ static void restore_change(struct txn *t, NsChange *c)
 	if (n && S_ISREG(n->mode) && same_object(n->object, c->object)) {
 		undo_restored_edits(t, n);
 	} else if (n && !S_ISDIR(n->mode)) {
-		(void)entry_remove(t, n);
-		inode_destroy(t, n);
+		(void)inode_release(t, n, RELEASE_RESTORED);
 	}
 	restore_former(t, c);
 	change_yield(t, c);
@@ -379,7 +377,7 @@ void restore_leases(struct txn *t)
 		if (n->parent)
 			inode_save(t, n);
 		else
-			inode_destroy(t, n);
+			(void)inode_release(t, n, RELEASE_RESTORED);
 	}
 	scan_suspend(t, &s);
 }
