@@ -11,6 +11,7 @@
 #include "common/base/mem.h"
 #include "common/dataset/glob.h"
 #include "common/message.h"
+#include "common/namespace/change_status.h"
 
 #define CALL_MS       5000u
 #define OPEN_FILE_NS  (10 * NS_PER_S) /* that a flush waits for a writer to finish a file */
@@ -170,24 +171,13 @@ static const char *action_of(const NsChange *c)
 	}
 }
 
-static const char *state_of(const NsChange *c)
-{
-	if (c->lost || (c->error == EFBIG && !c->refused))
-		return c->lost ? "lost" : "held";
-	if (c->error)
-		return c->claimed_ns ? "retrying" : c->refused ? "refused" : "failed";
-	if (c->claimed_ns)
-		return "running";
-	return *c->waits_for ? "waiting" : *c->message || c->unfinished ? "open" : "queued";
-}
-
 static Larder__V1__PendingItem item_of_change(NsChange *c)
 {
 	Larder__V1__PendingItem item = LARDER__V1__PENDING_ITEM__INIT;
 
 	item.path = bytes_of(c->path);
 	item.action = ns_text(action_of(c));
-	item.state = ns_text(state_of(c));
+	item.state = ns_text(change_state_name(change_status(c).state));
 	item.reason = escape_printable(c->message);
 	item.waits_for = bytes_of(c->claimed_ns ? ns_text("") : c->waits_for);
 	item.source = bytes_of(c->like);

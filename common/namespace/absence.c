@@ -73,7 +73,7 @@ static const NsLease *next_suspended(struct txn *t, struct scan *s)
 
 void absence_forget_node(struct txn *t, const char *node, uint64_t file)
 {
-	struct scan s = scan_prefix(key_table(t, TABLE_SUSPENDED));
+	struct scan s = scan_table(t, TABLE_SUSPENDED);
 
 	for (const NsLease *lease; (lease = next_suspended(t, &s));)
 		if (strcmp(lease->node, node) == 0 && (!file || lease->inode == file))
@@ -82,7 +82,7 @@ void absence_forget_node(struct txn *t, const char *node, uint64_t file)
 
 void absence_forget_before(struct txn *t, int64_t time_ns)
 {
-	struct scan s = scan_prefix(key_table(t, TABLE_SUSPENDED));
+	struct scan s = scan_table(t, TABLE_SUSPENDED);
 
 	for (const NsLease *lease; (lease = next_suspended(t, &s));)
 		if (lease->renewed_ns < time_ns)
@@ -94,8 +94,8 @@ void absence_forget_before(struct txn *t, int64_t time_ns)
 static void grant_again(struct txn *t, const NsSuspendedLease *s, NsInode *n)
 {
 	s->lease->renewed_ns = t->now;
-	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
-	txn_put(t, key_id(t, TABLE_LEASE, s->lease->id), &s->lease->base);
+	lease_delete(t, n->lease);
+	lease_save(t, s->lease);
 	n->lease = s->lease->id;
 	n->suspended_lease = 0;
 	inode_save(t, n);
@@ -110,7 +110,7 @@ void absence_resume(struct txn *t, uint64_t id)
 
 	if (!path || reserve_covers(t, path) || fence_covers(t, n->id))
 		return;
-	cut_preserve(t, path, n, MODIFY_REWRITE);
+	change_prepare(t, path, n, MODIFY_REWRITE);
 	content_restore(t, n, inode_get(t, s->saved));
 	inode_begin_writing(t, n);
 	grant_again(t, s, n);
@@ -193,22 +193,15 @@ bool absence_resume_commit(struct txn *t, struct extents *top)
 
 /* ---- gone ---- */
 
-static bool is_gone(const struct txn *t, const char *node)
-{
-	for (size_t i = 0; i < t->q->n_gone; i++)
-		if (strcmp(t->q->gone[i], node) == 0)
-			return true;
-	return false;
-}
-
 /* The oldest uploads that have failed may have waited for those nodes. The others find out at their next attempt. */
-static void retry_failed(struct txn *t)
+void failure_retry_after_removal(struct txn *t)
 {
-	struct scan s = scan_prefix(key_table(t, TABLE_AGE));
+	struct scan s = change_scan_by_age(t);
 
 	for (unsigned i = 0; i < PAGE_RECORDS && scan_next(t, &s); i++) {
 		NsChange *c = change_of_index(t, &s);
-		if (!is_gone(t, c->node) && (!c->error || c->refused || c->claimed_ns))
+		if (!names_contain(t->q->gone, t->q->n_gone, c->node) &&
+		    (!c->error || c->refused || c->claimed_ns))
 			continue;
 		c->node = t->q->node;
 		c->due_ns = c->claimed_ns ? c->due_ns : t->now;
@@ -229,22 +222,22 @@ static void end_lease_of_gone_node(struct txn *t, NsLease *lease)
 		return;
 	}
 	lease->renewed_ns = 1;
-	txn_put(t, key_id(t, TABLE_LEASE, lease->id), &lease->base);
+	lease_save(t, lease);
 }
 
 void ns_op_gone(struct txn *t)
 {
-	struct scan s = scan_resume(t, TABLE_LEASE);
+	struct scan s = scan_resume(t, lease_scan(t));
 
 	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
 		if (!scan_next(t, &s)) {
 			for (size_t k = 0; k < t->q->n_gone; k++)
 				absence_forget_node(t, t->q->gone[k], 0);
-			retry_failed(t);
+			failure_retry_after_removal(t);
 			return;
 		}
 		NsLease *lease = txn_decode(t, NS_TYPE(lease), s.value);
-		if (is_gone(t, lease->node))
+		if (names_contain(t->q->gone, t->q->n_gone, lease->node))
 			end_lease_of_gone_node(t, lease);
 	}
 	scan_suspend(t, &s);

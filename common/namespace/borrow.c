@@ -48,7 +48,7 @@ void borrow_begin(struct txn *t, NsInode *n, const NsObject *object)
 	n->object->version = n->version;
 	n->borrowed_from = object->path;
 	n->rights_pending = true; /* so it is uploaded even if it is renamed to that path */
-	txn_put_number(t, borrower_key(t, n), n->id);
+	borrow_register(t, n);
 }
 
 void borrow_parked(struct txn *t, NsInode *n, const NsObject *copy)
@@ -93,7 +93,7 @@ NsChange *borrow_pending(struct txn *t, const char *path, const NsInode *except)
 	const NsInode *n = borrow_first(t, path, NULL, except);
 	const char *own = n ? inode_path(t, n) : NULL;
 
-	return own ? change_or_tree_move(t, own) : NULL;
+	return own ? change_or_large_rename(t, own) : NULL;
 }
 
 /* Whether the store may be changing the object at @path. */
@@ -134,4 +134,9 @@ struct extents borrow_for_copy(struct txn *t, NsInode *n)
 	e.items[0] = (struct extent){.length = t->q->keep_bytes};
 	e.count = 1;
 	return e;
+}
+
+void borrow_register(struct txn *t, const NsInode *n)
+{
+	txn_put_number(t, borrower_key(t, n), n->id);
 }

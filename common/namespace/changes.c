@@ -119,6 +119,9 @@ static void replace_change(struct txn *t, const char *path, const NsChange *afte
 
 void change_save(struct txn *t, const NsChange *c)
 {
+	const char *defect = change_defect(c);
+
+	(void)txn_expect(t, !defect, defect);
 	replace_change(t, c->path, c);
 	if (c->delegation && change_is_urgent(c))
 		delegation_recall(t, c->delegation);
@@ -271,7 +274,7 @@ static void note_modification(struct txn *t, NsChange *c, const NsInode *before,
 		c->closed_ns = 0;
 	}
 	if (has_data && t->q->op == NS_OP(CREATE))
-		c->commit = order_is_commit_file(t, c->path);
+		c->commit = policy_is_commit_file(t, c->path);
 	c->abandoned = c->deletes_marker = false;
 	c->not_before_ns = 0;
 	if (t->q->urgent ||
@@ -389,7 +392,7 @@ void change_record_close(struct txn *t, const NsInode *n)
 		if (!c || c->closed_ns >= c->touched_ns)
 			continue;
 		if (c->closed_ns)
-			cut_preserve(t, path, name, MODIFY_CLOSE);
+			change_prepare(t, path, name, MODIFY_CLOSE);
 		record_close(t, path, name, NULL);
 	}
 }
@@ -478,7 +481,7 @@ static int64_t next_own_due(struct txn *t, struct scan *ret)
 /* When the requesting node may next claim a change, or 0; *ret is at that change. Its own come first. */
 int64_t change_next_due(struct txn *t, struct scan *ret)
 {
-	struct scan others = scan_prefix(key_table(t, TABLE_QUEUE));
+	struct scan others = scan_table(t, TABLE_QUEUE);
 	int64_t due = next_own_due(t, ret);
 
 	if (has_its_share(t, t->q->n_running + t->reply.n_changes))
@@ -495,13 +498,13 @@ int64_t change_next_due(struct txn *t, struct scan *ret)
 
 void ns_op_poll(struct txn *t)
 {
-	struct scan s = scan_prefix(key_table(t, TABLE_AGE));
+	struct scan s = change_scan_by_age(t);
 
 	if (t->totals->changes) { /* even a search that finds nothing visits each level of the database */
 		t->reply.oldest_ns = scan_next(t, &s) ? (int64_t)key_number(&s.at, 0) : 0;
 		t->reply.due_ns = change_next_due(t, &s);
 	}
-	t->reply.count = txn_get_number(t, key_id(t, TABLE_HOLDER, key_hash(t->q->node)));
+	t->reply.count = blobs_held_by(t, t->q->node);
 	delegations_report(t);
 }
 
@@ -533,7 +536,7 @@ static bool versions_make_room(struct txn *t, NsChange *c)
 
 void ns_op_flush(struct txn *t)
 {
-	struct scan s = scan_resume(t, TABLE_AGE);
+	struct scan s = scan_resume(t, change_scan_by_age(t));
 	int64_t until = t->q->time_ns ? t->q->time_ns : t->now;
 
 	if (!t->q->closed_only)
@@ -561,4 +564,36 @@ void ns_op_flush(struct txn *t)
 				  !plan_last_awaited(t, c)->refused;
 	}
 	scan_suspend(t, &s);
+}
+
+struct scan change_scan_by_age(const struct txn *t)
+{
+	return scan_table(t, TABLE_AGE);
+}
+
+void change_record_create(struct txn *t, char *path, NsInode *n)
+{
+	change_record(t, path, NULL, n);
+	if (S_ISDIR(n->mode))
+		marker_note_mkdir(t, path);
+	if (S_ISLNK(n->mode) && t->q->stores_links)
+		change_record_link(t, n);
+	if (S_ISREG(n->mode) && !n->lease && t->q->write_back)
+		change_record_close(t, n);
+}
+
+void change_record_unlink(struct txn *t, NsInode *n)
+{
+	char *path = inode_path(t, n);
+
+	change_record(t, path, n, NULL);
+	(void)entry_remove(t, n);
+	if (S_ISDIR(n->mode))
+		marker_note_removal(t, path, n, NULL);
+}
+
+void change_prepare_removal(struct txn *t, const char *path, const NsInode *n)
+{
+	change_prepare(t, path, n, MODIFY_UNLINK);
+	order_note_drop(t, path);
 }

@@ -89,7 +89,7 @@ NsInode *change_other_user(struct txn *t, const NsChange *c, const NsInode *targ
 }
 
 /* The claims of a worker that died need not expire first. */
-static void expire_own_claims(struct txn *t)
+void change_expire_own_claims(struct txn *t)
 {
 	struct scan s = change_scan_own_queues(t);
 
@@ -134,9 +134,7 @@ static bool ends_as_incomplete(struct txn *t, const NsChange *c)
 	    !change_is_restored(t, c))
 		return false;
 	if (c->sealed) {
-		NsChange rest = *c;
-		cut_release(t, &rest);
-		change_save(t, &rest);
+		change_release_versions(t, c);
 		return true;
 	}
 	NsInode *n = change_target(t, c);
@@ -147,17 +145,11 @@ static bool ends_as_incomplete(struct txn *t, const NsChange *c)
 	return true;
 }
 
-/* After an outage of the masters every lease has expired, so a writer gets as long again to come back. */
 static bool gives_up_on_writer(struct txn *t, NsChange *c)
 {
-	NsInode *n = c->unfinished ? change_target(t, c) : NULL;
+	NsInode *n = change_note_missing_writer(t, c);
 
-	if (!n || !plan_awaits_writer(c, n) || lease_is_live(t, n->lease))
-		c->writer_missing_ns = 0;
-	else if (!c->writer_missing_ns)
-		c->writer_missing_ns = t->now;
-	return c->writer_missing_ns && t->now - c->writer_missing_ns >= NS_LEASE_NS &&
-	       (txn_has(t, NS_ABSENT_NODES) ? absence_suspend : undo_unfinished)(t, n);
+	return n && (txn_has(t, NS_ABSENT_NODES) ? absence_suspend : undo_unfinished)(t, n);
 }
 
 /* Saves the node a CONTENT request for a small file. */
@@ -181,8 +173,11 @@ static void add_content(struct txn *t, const NsChange *c)
 		t->reply.contents[t->reply.n_contents++] = content;
 }
 
-static void hand_out(struct txn *t, NsChange *c)
+void change_claim(struct txn *t, NsChange *c)
 {
+	(void)txn_expect(t, !c->claimed_ns, "a change is claimed twice");
+	c->node = t->q->node;
+	c->due_ns = t->now + NS_LEASE_NS;
 	c->claimed_ns = t->now;
 	c->claimed_version = c->sealed ? c->sealed->inode : 0;
 	if (!c->sealed) {
@@ -199,6 +194,7 @@ static void hand_out(struct txn *t, NsChange *c)
 		move_plan(t, c);
 	t->reply.changes[t->reply.n_changes++] = c;
 	add_content(t, c);
+	change_save(t, c);
 }
 
 static void consider(struct txn *t, NsChange *c)
@@ -210,22 +206,16 @@ static void consider(struct txn *t, NsChange *c)
 		return;
 	}
 	if (change_leads_move(c)) {
-		(void)tree_move_step(t, c);
+		(void)large_rename_step(t, c);
 		return;
 	}
 	cut_update(t, c);
 	if (!c->claimed_ns && gives_up_on_writer(t, c))
 		return;
-	c->uncertain |= c->claimed_ns != 0;
-	c->claimed_ns = 0;
-	if (txn_has(t, NS_PREFIX_MARKERS) &&
-	    c->action == NS_ACTION(MKDIR)) /* that of the last attempt, which has ended */
-		c->marker_put_ns = t->now;
+	change_expire_claim(t, c);
 	int64_t wait_ns = txn_has(t, NS_UPLOAD_ORDER) ? plan_change(t, c) : plan_change_format1(t, c);
 	if (c->action == NS_ACTION(NOTHING)) {
-		if (*c->marks)
-			marker_note_no_action(t, c);
-		change_drop(t, c->path);
+		change_end_without_action(t, c);
 		return;
 	}
 	if ((!wait_ns && ends_as_incomplete(t, c)) ||
@@ -233,11 +223,10 @@ static void consider(struct txn *t, NsChange *c)
 		return;
 	if (!wait_ns)
 		wait_ns = failure_delay(t, c);
-	c->node = t->q->node;
-	c->due_ns = t->now + (wait_ns ? wait_ns : NS_LEASE_NS);
-	if (!wait_ns)
-		hand_out(t, c);
-	change_save(t, c);
+	if (wait_ns)
+		change_wait(t, c, wait_ns);
+	else
+		change_claim(t, c);
 }
 
 void ns_op_claim(struct txn *t)
@@ -248,7 +237,7 @@ void ns_op_claim(struct txn *t)
 	txn_require(t, !txn_has(t, NS_UPLOAD_ORDER) || sender_has(t, NS_UPLOAD_ORDER),
 		    -EOPNOTSUPP); /* it would mistake the new actions */
 	if (t->q->restarted)
-		expire_own_claims(t);
+		change_expire_own_claims(t);
 	t->reply.changes = txn_alloc(t, t->q->count * sizeof(NsChange *));
 	t->reply.contents = txn_alloc(t, t->q->count * sizeof(NsReply *));
 	for (unsigned i = 0;; i++) {
@@ -258,4 +247,43 @@ void ns_op_claim(struct txn *t)
 			return;
 		consider(t, change_of_index(t, &s));
 	}
+}
+
+NsInode *change_note_missing_writer(struct txn *t, NsChange *c)
+{
+	NsInode *n = c->unfinished ? change_target(t, c) : NULL;
+
+	if (!n || !plan_awaits_writer(c, n) || lease_is_live(t, n->lease))
+		c->writer_missing_ns = 0;
+	else if (!c->writer_missing_ns)
+		c->writer_missing_ns = t->now;
+	/* After an outage of the masters every lease has expired, so a writer gets as long again to come back. */
+	return c->writer_missing_ns && t->now - c->writer_missing_ns >= NS_LEASE_NS ? n : NULL;
+}
+
+void change_expire_claim(const struct txn *t, NsChange *c)
+{
+	(void)txn_expect(t, c->due_ns <= t->now, "a change is planned before it is due");
+	c->uncertain |= c->claimed_ns != 0;
+	c->claimed_ns = 0;
+	if (txn_has(t, NS_PREFIX_MARKERS) &&
+	    c->action == NS_ACTION(MKDIR)) /* that of the last attempt, which has ended */
+		c->marker_put_ns = t->now;
+}
+
+void change_end_without_action(struct txn *t, const NsChange *c)
+{
+	(void)txn_expect(t, c->action == NS_ACTION(NOTHING) && !c->sealed, "a change ends before it is done");
+	if (*c->marks)
+		marker_note_no_action(t, c);
+	change_drop(t, c->path);
+}
+
+void change_wait(struct txn *t, NsChange *c, int64_t wait_ns)
+{
+	(void)txn_expect(t, !c->claimed_ns && wait_ns > 0,
+			 "a change waits while it is claimed, or for no time");
+	c->node = t->q->node;
+	c->due_ns = t->now + wait_ns;
+	change_save(t, c);
 }

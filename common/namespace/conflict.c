@@ -38,10 +38,8 @@ static void name_as_copy(struct txn *t, char *path, uint64_t dir, NsInode *copy,
 	txn_require(t, !entry_find(t, dir, name), -EEXIST);
 	copy->conflict_ns = t->now;
 	entry_add(t, dir, name, copy);
-	if (txn_has(t, NS_CONFLICT_RECORDS)) {
-		txn_put(t, key_id(t, TABLE_CONFLICT, copy->id), &record.base);
-		t->totals->open_conflicts++;
-	}
+	if (txn_has(t, NS_CONFLICT_RECORDS))
+		conflict_open(t, &record);
 }
 
 void conflict_add_copy(struct txn *t, char *path, uint64_t dir, NsInode *copy, const char *why)
@@ -76,7 +74,7 @@ void conflict_give_up(struct txn *t, const NsChange *c, NsInode *ours)
 	if (!ours->conflict_ns)
 		conflict_count(t, c->path);
 	(void)inode_release(t, ours, RELEASE_DATA_GONE);
-	change_give_back(t, c);
+	undo_deletion(t, c);
 }
 
 /* A rename that nobody has been told of yet fails instead, and its caller undoes it. If there is none, the next attempt ends it. */
@@ -124,11 +122,7 @@ bool conflict_at_target(struct txn *t, NsChange *c, NsInode *ours)
 	NsObject *theirs = t->q->attributes->object;
 
 	if (theirs && c->replaceable && ns_same_validator(theirs, c->replaceable)) {
-		theirs->path = c->path;
-		theirs->seen_ns = c->settled_ns = t->now;
-		c->object = theirs;
-		c->replaceable = NULL;
-		c->uncertain = false;
+		attempt_found_replaceable(t, c, theirs);
 		return true;
 	}
 	if (is_superseded_since_backup(t, c, ours)) {
@@ -174,7 +168,7 @@ static bool borrow_from_next_name(struct txn *t, NsChange *c, NsInode *n)
 	if (!lender)
 		return false;
 	if (!borrow_is_possible(t, lender)) {
-		c->due_ns = t->now + NS_SECOND;
+		attempt_repeat_later(t, c);
 		return true;
 	}
 	borrow_begin(t, n, lender->object);
@@ -212,7 +206,7 @@ bool conflict_at_source(struct txn *t, NsChange *c)
 	/* An upload of ours that is not recorded yet may be what has replaced the object. */
 	if (!own || !same_object(n->object, t->q->attributes->object) || (!is_own && own->claimed_ns) ||
 	    (source && strcmp(source->path, c->path) != 0 && (source->claimed_ns || source->uncertain))) {
-		c->due_ns = t->now + NS_SECOND;
+		attempt_repeat_later(t, c);
 		return true;
 	}
 	if (is_own && fails_rename(t, c, n, ESTALE, "someone else changed the object that was to be renamed"))
@@ -228,22 +222,18 @@ bool conflict_at_source(struct txn *t, NsChange *c)
 		return !is_own;
 	}
 	keep_written_ranges(t, n);
-	NsConflict *known = txn_get(t, key_id(t, TABLE_CONFLICT, n->id), NS_TYPE(conflict));
-	if (!known) {
-		conflict_keep_both(t, own, n, why);
-		return !is_own;
-	}
-	known->message = ns_text(why);
-	txn_put(t, key_id(t, TABLE_CONFLICT, n->id), &known->base);
-	return true;
+	if (conflict_update(t, n, why))
+		return true;
+	conflict_keep_both(t, own, n, why);
+	return !is_own;
 }
 
 void ns_op_conflicts(struct txn *t)
 {
-	struct scan s = scan_resume(t, TABLE_CONFLICT);
+	struct scan s = scan_resume(t, scan_table(t, TABLE_CONFLICT));
 
 	if (t->q->directory) {
-		marker_list_hidden(t);
+		inode_list_hidden(t);
 		return;
 	}
 
@@ -259,4 +249,21 @@ void ns_op_conflicts(struct txn *t)
 			t->reply.conflicts[t->reply.n_conflicts++] = k;
 	}
 	scan_suspend(t, &s);
+}
+
+void conflict_open(struct txn *t, const NsConflict *k)
+{
+	txn_put(t, key_id(t, TABLE_CONFLICT, k->inode), &k->base);
+	t->totals->open_conflicts++;
+}
+
+bool conflict_update(struct txn *t, const NsInode *copy, const char *why)
+{
+	NsConflict *k = txn_get(t, key_id(t, TABLE_CONFLICT, copy->id), NS_TYPE(conflict));
+
+	if (!k)
+		return false;
+	k->message = ns_text(why);
+	txn_put(t, key_id(t, TABLE_CONFLICT, copy->id), &k->base);
+	return true;
 }

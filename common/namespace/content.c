@@ -47,7 +47,7 @@ static NsBlob *new_blob(struct txn *t, struct blob_id id)
 
 static void blob_ref(struct txn *t, struct blob_id id)
 {
-	NsBlob *b = txn_get(t, blob_key(t, id), NS_TYPE(blob));
+	NsBlob *b = blob_find(t, id);
 
 	if (!b)
 		b = new_blob(t, id);
@@ -57,7 +57,7 @@ static void blob_ref(struct txn *t, struct blob_id id)
 
 static void blob_unref(struct txn *t, struct blob_id id)
 {
-	NsBlob *b = txn_get(t, blob_key(t, id), NS_TYPE(blob));
+	NsBlob *b = blob_find(t, id);
 
 	txn_require(t, b, -EIO);
 	if (--b->references) {
@@ -72,12 +72,12 @@ static void blob_unref(struct txn *t, struct blob_id id)
 	txn_delete(t, blob_key(t, id));
 }
 
-static struct extents extents_with_room(struct txn *t, size_t count)
+struct extents extents_with_room(struct txn *t, size_t count)
 {
 	return (struct extents){txn_alloc(t, count * sizeof(struct extent)), 0};
 }
 
-static struct extents extents_decode(struct txn *t, struct slice bytes)
+struct extents extents_decode(struct txn *t, struct slice bytes)
 {
 	struct extents e = {txn_alloc(t, bytes.len + sizeof(struct extent)),
 			    bytes.len / sizeof(struct extent)};
@@ -216,14 +216,14 @@ static bool begin_write(struct txn *t)
 	txn_require(t, lease, -ESTALE);
 	if (t->q->error || lease->write_error || lease->linked_unsynced) {
 		lease_note_write(t, lease);
-		txn_put(t, key_id(t, TABLE_LEASE, lease->id), &lease->base);
+		lease_save(t, lease);
 	}
 	t->reply.inode = links_get(t, lease->inode);
 	if (t->q->sequence <= lease->sequence)
 		return false;
 	lease->sequence = t->q->sequence;
 	lease->renewed_ns = MAX(lease->renewed_ns, MIN(shown_time(t), t->now));
-	txn_put(t, key_id(t, TABLE_LEASE, lease->id), &lease->base);
+	lease_save(t, lease);
 	return true;
 }
 
@@ -305,7 +305,7 @@ static void preserve_versions(struct txn *t, const NsInode *n)
 	enum modification how = t->q->keep_bytes || !n->size ? MODIFY_EDIT : MODIFY_REWRITE;
 
 	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));)
-		cut_preserve(t, inode_path(t, name), name, how);
+		change_prepare(t, inode_path(t, name), name, how);
 }
 
 /* The names of a file have the same bytes, so each takes the writes over its own extents. */
@@ -322,7 +322,7 @@ static void overlay_writes(struct txn *t, NsInode *n, const struct extents *top,
 	if (txn_has(t, NS_OBJECT_METADATA) && mask) {
 		bool sets_mtime = txn_has(t, NS_STORED_ATTRIBUTES) && mask & NS_ATTR(MTIME);
 
-		tree_set_attributes(t, n, mask & (ALL_DEFAULTS | NS_ATTR(ATIME)));
+		inode_set_attributes(t, n, mask & (ALL_DEFAULTS | NS_ATTR(ATIME)));
 		n->has_mtime |= sets_mtime;
 		/* An upload may have begun. */
 		n->rights_pending |= t->q->stores_rights && (mask & ALL_DEFAULTS || sets_mtime);
@@ -397,7 +397,8 @@ void ns_op_locate(struct txn *t)
 	txn_require(t, t->q->n_blobs <= PAGE_RECORDS, -E2BIG);
 	t->reply.blobs = txn_alloc(t, t->q->n_blobs * sizeof(NsBlob *));
 	for (size_t i = 0; i < t->q->n_blobs; i++) {
-		NsBlob *asked = t->q->blobs[i], *b = txn_get(t, key_of(t, asked), NS_TYPE(blob));
+		NsBlob *asked = t->q->blobs[i],
+		       *b = blob_find(t, (struct blob_id){asked->lease, asked->sequence});
 		const NsLease *lease = b ? NULL : lease_find(t, asked->lease);
 		if (!b && !lease)
 			lease = absence_find(t, asked->lease);
@@ -407,7 +408,7 @@ void ns_op_locate(struct txn *t)
 	}
 }
 
-static bool contains(char *const *names, size_t count, const char *name)
+bool names_contain(char *const *names, size_t count, const char *name)
 {
 	for (size_t i = 0; i < count; i++)
 		if (strcmp(names[i], name) == 0)
@@ -417,7 +418,7 @@ static bool contains(char *const *names, size_t count, const char *name)
 
 void ns_op_held(struct txn *t)
 {
-	struct scan s = scan_resume(t, TABLE_BLOB);
+	struct scan s = scan_resume(t, scan_table(t, TABLE_BLOB));
 
 	t->reply.blobs = txn_alloc(t, PAGE_RECORDS * sizeof(NsBlob *));
 	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
@@ -426,8 +427,8 @@ void ns_op_held(struct txn *t)
 		NsBlob *b = txn_decode(t, NS_TYPE(blob), s.value);
 		bool is_listed = false; /* q->gone names the running nodes, if it is given */
 		for (size_t k = 0; k < b->n_holders; k++)
-			is_listed |= contains(t->q->gone, t->q->n_gone, b->holders[k]);
-		if (t->q->n_gone ? !is_listed : contains(b->holders, b->n_holders, t->q->node))
+			is_listed |= names_contain(t->q->gone, t->q->n_gone, b->holders[k]);
+		if (t->q->n_gone ? !is_listed : names_contain(b->holders, b->n_holders, t->q->node))
 			t->reply.blobs[t->reply.n_blobs++] = b;
 	}
 	scan_suspend(t, &s);
@@ -441,8 +442,8 @@ static void move_blob(struct txn *t, NsBlob *b, const NsBlob *added)
 	for (size_t i = 0; i < added->n_holders + b->n_holders && count < NS_HOLDERS_MAX; i++) {
 		char *name = i < added->n_holders ? added->holders[i] : b->holders[i - added->n_holders];
 		/* A node that was taken for gone may have come back and confirmed its copy. */
-		if (!contains(holders, count, name) &&
-		    (i < added->n_holders || !contains(t->q->gone, t->q->n_gone, name)))
+		if (!names_contain(holders, count, name) &&
+		    (i < added->n_holders || !names_contain(t->q->gone, t->q->n_gone, name)))
 			holders[count++] = name;
 	}
 	count_blob(t, b, -1);
@@ -460,4 +461,19 @@ void ns_op_move_blobs(struct txn *t)
 			move_blob(t, b, t->q->blobs[i]);
 	}
 	t->totals->garbage++;
+}
+
+size_t content_extent_count(struct txn *t, const NsInode *n)
+{
+	return txn_get_bytes(t, key_id(t, TABLE_EXTENTS, n->id)).len / sizeof(struct extent);
+}
+
+uint64_t blobs_held_by(struct txn *t, const char *node)
+{
+	return txn_get_number(t, key_id(t, TABLE_HOLDER, key_hash(node)));
+}
+
+NsBlob *blob_find(struct txn *t, struct blob_id id)
+{
+	return txn_get(t, blob_key(t, id), NS_TYPE(blob));
 }

@@ -266,7 +266,7 @@ static void seal_for_replacement(struct txn *t, const NsChange *c)
 	scope_save(t, s);
 }
 
-void cut_preserve(struct txn *t, const char *path, const NsInode *n, enum modification how)
+void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modification how)
 {
 	NsChange *c = path && txn_has(t, NS_CUTS) && !S_ISDIR(n->mode) ? change_find(t, path) : NULL;
 	bool is_write = how == MODIFY_EDIT || how == MODIFY_REWRITE;
@@ -353,4 +353,12 @@ NsChange *cut_going_first(struct txn *t, const NsChange *c)
 		return NULL;
 	NsChange *first = order_first_file(t, scope_path(c), cut_ns);
 	return first && !first->error && (first->claimed_ns || first->due_ns <= t->now) ? first : NULL;
+}
+
+bool cut_has_versions_in(struct txn *t, const char *path)
+{
+	NsChange c = {NS_INIT(change)};
+
+	scope_assign(t, &c, path, NULL);
+	return scope_get(t, scope_path(&c))->sealed_cost != 0;
 }

@@ -180,7 +180,7 @@ static char *check_new_path(struct txn *t, const NsInode *n)
 	bool is_special = S_ISDIR(n->mode) ? path_matches(q->scopes, q->n_scopes, path, len - 1) ||
 						     path_matches(q->commit_directories,
 								  q->n_commit_directories, path, len - 1)
-					   : order_is_commit_file(t, path);
+					   : policy_is_commit_file(t, path);
 	txn_require(t,
 		    !is_special && strcmp(n->name, ".") > 0 &&
 			    len <= CONTAINER_OF(t, struct local_txn, txn)->asked->path_max,

@@ -11,25 +11,25 @@
 #define INODES_MIN 64u
 #define INODE_BYTES \
 	(16u << 10) /* of free metadata for each, since paths can be long and other nodes write too */
-#define OVERDUE_NS         (3 * NS_DELEGATION_NS) /* a replica would have taken it over by then */
-#define REPORTED_MAX       16u
-#define RETURNED_KEPT_NS   (3600 * NS_SECOND)
-#define UNRETURNED_KEPT_NS (RETURNED_KEPT_NS * 24 * 7)
+#define DELEGATION_OVERDUE_NS (3 * NS_DELEGATION_NS) /* a replica would have taken it over by then */
+#define REPORTED_MAX          16u
+#define RETURNED_KEPT_NS      (3600 * NS_SECOND)
+#define UNRETURNED_KEPT_NS    (RETURNED_KEPT_NS * 24 * 7)
 
-static NsDelegation *find_active(struct txn *t, uint64_t id)
+NsDelegation *delegation_find_active(struct txn *t, uint64_t id)
 {
 	return id && t->totals->delegations ? txn_get(t, key_id(t, TABLE_DELEGATION, id), NS_TYPE(delegation))
 					    : NULL;
 }
 
-static NsDelegation *find(struct txn *t, uint64_t id)
+NsDelegation *delegation_find(struct txn *t, uint64_t id)
 {
-	NsDelegation *d = find_active(t, id);
+	NsDelegation *d = delegation_find_active(t, id);
 
 	return d ? d : txn_get(t, key_id(t, TABLE_ENDED_DELEGATION, id), NS_TYPE(delegation));
 }
 
-static void save(struct txn *t, const NsDelegation *d)
+void delegation_save(struct txn *t, const NsDelegation *d)
 {
 	txn_put(t,
 		key_id(t, d->state == NS_DELEGATION(ACTIVE) ? TABLE_DELEGATION : TABLE_ENDED_DELEGATION,
@@ -37,27 +37,19 @@ static void save(struct txn *t, const NsDelegation *d)
 		&d->base);
 }
 
-static void add_to_reply(struct txn *t, NsDelegation *d)
+void delegation_add_to_reply(struct txn *t, NsDelegation *d)
 {
 	if (!t->reply.n_delegations)
 		t->reply.delegations = txn_alloc(t, REPORTED_MAX * sizeof(NsDelegation *));
 	t->reply.delegations[t->reply.n_delegations++] = d;
 }
 
-static bool is_overdue(const struct txn *t, const NsDelegation *d)
+bool delegation_is_overdue(const struct txn *t, const NsDelegation *d)
 {
-	return t->now - d->granted_ns >= OVERDUE_NS;
+	return t->now - d->granted_ns >= DELEGATION_OVERDUE_NS;
 }
 
-static bool contains(char *const *names, size_t count, const char *name)
-{
-	while (count && strcmp(names[count - 1], name) != 0)
-		count--;
-	return count != 0;
-}
-
-/* The path of the placeholder for the grant at @s. */
-static char *placeholder_path(struct txn *t, const struct scan *s)
+char *grant_placeholder_path(struct txn *t, const struct scan *s)
 {
 	return txn_printf(t, "%.*s.", (int)s->value.len, (const char *)s->value.p);
 }
@@ -66,12 +58,12 @@ static char *placeholder_path(struct txn *t, const struct scan *s)
 
 bool delegation_covers(struct txn *t, const NsInode *n)
 {
-	return n && find_active(t, n->delegation);
+	return n && delegation_find_active(t, n->delegation);
 }
 
 void delegation_recall(struct txn *t, uint64_t id)
 {
-	const NsDelegation *d = find_active(t, id);
+	const NsDelegation *d = delegation_find_active(t, id);
 
 	if (d)
 		(void)txn_note(t, NS_ITEM(RETURN), id, d->node, false);
@@ -91,34 +83,34 @@ void delegation_check(struct txn *t, const NsInode *n)
 	/* An import may also evict older files from other directories. */
 	bool is_exempt = n->delegation == q->delegation || is_delegated_request(t) || is_background(q) ||
 			 (q->ignores_delegations && !t->kv) || (q->op == NS_OP(IMPORT) && n->id != q->inode);
-	NsDelegation *d = is_exempt ? NULL : find_active(t, n->delegation);
+	NsDelegation *d = is_exempt ? NULL : delegation_find_active(t, n->delegation);
 
 	if (!d)
 		return;
 	delegation_recall(t, d->id);
-	add_to_reply(t, d);
+	delegation_add_to_reply(t, d);
 	txn_fail(t, d->n_logs ? -EINPROGRESS : -EIO);
 }
 
 void delegation_check_found(struct txn *t, const NsInode *n)
 {
-	const NsDelegation *d = S_ISDIR(n->mode) ? find_active(t, n->delegation) : NULL;
+	const NsDelegation *d = S_ISDIR(n->mode) ? delegation_find_active(t, n->delegation) : NULL;
 
-	if (!d || !is_overdue(t, d))
+	if (!d || !delegation_is_overdue(t, d))
 		delegation_check(t, n);
 }
 
 void delegation_check_below(struct txn *t, const NsInode *dir)
 {
-	for (struct scan s = scan_prefix(key_table(t, TABLE_GRANT));
-	     t->totals->delegations && scan_next(t, &s);)
-		if (tree_is_within(t, key_number(&s.at, 1), dir->id))
+	for (struct scan s = scan_table(t, TABLE_GRANT); t->totals->delegations && scan_next(t, &s);)
+		if (inode_is_within(t, key_number(&s.at, 1), dir->id))
 			delegation_check(t, inode_get(t, key_number(&s.at, 1)));
 }
 
 bool delegation_keeps_blobs(struct txn *t, uint64_t lease)
 {
-	const NsDelegation *d = txn_has(t, NS_DELEGATIONS) ? find(t, lease & NS_DELEGATION_BITS) : NULL;
+	const NsDelegation *d =
+		txn_has(t, NS_DELEGATIONS) ? delegation_find(t, lease & NS_DELEGATION_BITS) : NULL;
 
 	return d && d->state != NS_DELEGATION(RETURNED) &&
 	       (d->state != NS_DELEGATION(TAKEN_OVER) || strcmp(d->node, t->q->node) == 0);
@@ -127,7 +119,7 @@ bool delegation_keeps_blobs(struct txn *t, uint64_t lease)
 /* ---- uploads ---- */
 
 /* It counts as a new file that was closed at the grant, so all that waits for earlier files waits for the delegation too. */
-static void add_placeholder(struct txn *t, const NsDelegation *d, const char *directory)
+void change_add_placeholder(struct txn *t, const NsDelegation *d, const char *directory)
 {
 	NsChange *c = change_new(t, txn_printf(t, "%s.", directory), NULL);
 
@@ -136,7 +128,7 @@ static void add_placeholder(struct txn *t, const NsDelegation *d, const char *di
 	c->node = d->node;
 	c->since_ns = c->touched_ns = d->granted_ns;
 	c->closed_ns = c->first_closed_ns = d->granted_ns;
-	c->due_ns = d->granted_ns + OVERDUE_NS;
+	c->due_ns = d->granted_ns + DELEGATION_OVERDUE_NS;
 	change_save(t, c);
 }
 
@@ -157,7 +149,8 @@ bool delegation_postpones(struct txn *t, NsChange *c)
 	const NsInode *n = t->totals->delegations && !c->claimed_ns ? change_target(t, c) : NULL;
 	if (t->totals->delegations && !c->claimed_ns && c->sealed && !delegation_covers(t, n))
 		n = inode_find(t, c->sealed->origin);
-	const NsDelegation *d = find_active(t, n && !S_ISDIR(n->mode) ? n->delegation : c->delegation);
+	const NsDelegation *d =
+		delegation_find_active(t, n && !S_ISDIR(n->mode) ? n->delegation : c->delegation);
 
 	/* Without any log, the files that did arrive are uploaded or found to be lost, so that their scope advances. */
 	if (!d || (!d->n_logs && !c->delegation))
@@ -165,12 +158,12 @@ bool delegation_postpones(struct txn *t, NsChange *c)
 	int64_t expected_ns = change_is_urgent(c) ? c->urgent_ns : d->granted_ns + NS_DELEGATION_NS;
 	if (change_is_urgent(c))
 		delegation_recall(t, d->id);
-	if (is_overdue(t, d) && c->delegation && !c->lost)
+	if (delegation_is_overdue(t, d) && c->delegation && !c->lost)
 		c->message = txn_printf(
 			t, "new files in this directory are only in the log of node %s, which is away",
 			d->node);
 	c->failed_ns = c->lost ? t->now : c->failed_ns;
-	c->node = is_overdue(t, d) ? t->q->node : c->node;
+	c->node = delegation_is_overdue(t, d) ? t->q->node : c->node;
 	c->due_ns =
 		MAX(expected_ns, t->now + MIN(MAX((t->now - expected_ns) / 2, NS_SECOND / 10), NS_LEASE_NS));
 	change_save(t, c);
@@ -219,7 +212,7 @@ static NsDelegation *begin(struct txn *t)
 	d->first_inode = MAX(t->totals->last_inode, (uint64_t)t->now / 1000 + NS_UPLOADS) + 1;
 	t->totals->last_inode = d->first_inode + d->inodes;
 	t->totals->delegations++;
-	save(t, d);
+	delegation_save(t, d);
 	return d;
 }
 
@@ -247,10 +240,9 @@ static int64_t lifetime_of_grant(struct txn *t, const NsInode *dir)
 void ns_op_delegate(struct txn *t)
 {
 	NsInode *dir = t->reply.inode = inode_get(t, t->q->inode);
-	NsDelegation *d = find(t, t->q->delegation);
-	struct key grant = key_id(t, TABLE_GRANT, t->q->delegation);
+	NsDelegation *d = delegation_find(t, t->q->delegation);
 
-	txn_require(t, !d || (d->state == NS_DELEGATION(ACTIVE) && !is_overdue(t, d)), -ESTALE);
+	txn_require(t, !d || (d->state == NS_DELEGATION(ACTIVE) && !delegation_is_overdue(t, d)), -ESTALE);
 	txn_require(t,
 		    dir->maker == ns_maker(t->q->node) && t->q->write_back && !dir->implicit &&
 			    !dir->rights_unknown && dir->entries <= NS_DELEGATED_NAMES_MAX &&
@@ -263,13 +255,12 @@ void ns_op_delegate(struct txn *t)
 		    -EBUSY);
 	failure_admit_write(t);
 
-	add_to_reply(t, d = d ? d : begin(t));
+	delegation_add_to_reply(t, d = d ? d : begin(t));
 	t->reply.path = path_of(t, dir);
 	t->reply.name_hashes = items_hash_names(t, dir, &t->reply.n_name_hashes);
-	key_add_number(&grant, dir->id);
-	txn_put_bytes(t, grant, (struct slice){t->reply.path, strlen(t->reply.path)});
+	grant_add(t, d->id, dir->id, t->reply.path);
 	if (t->q->path_max)
-		add_placeholder(t, d, t->reply.path);
+		change_add_placeholder(t, d, t->reply.path);
 	dir->delegation = d->id;
 	inode_save(t, dir);
 	items_note_name(t, dir->parent, dir->name, dir);
@@ -294,7 +285,7 @@ static void correct_copies(struct txn *t)
 /* After a takeover the holder may still have records that it has not acknowledged. They are checked like any request. */
 bool delegation_begin_record(struct txn *t)
 {
-	NsDelegation *d = find(t, t->q->delegation);
+	NsDelegation *d = delegation_find(t, t->q->delegation);
 	Larder__Ns__Request__Op op = t->q->op;
 
 	txn_require(t,
@@ -314,7 +305,7 @@ bool delegation_begin_record(struct txn *t)
 void delegation_end_record(struct txn *t)
 {
 	t->delegation->sequence = t->q->delegation_sequence;
-	save(t, t->delegation);
+	delegation_save(t, t->delegation);
 	t->reply = (NsReply){NS_INIT(reply), .error = t->reply.error, .now_ns = t->now,
 			     .due_ns = t->reply.due_ns, .sequence = t->delegation->sequence};
 }
@@ -323,48 +314,40 @@ void delegation_end_record(struct txn *t)
 
 static void remove_grants(struct txn *t, uint64_t id)
 {
-	for (struct scan s = scan_prefix(key_id(t, TABLE_GRANT, id)); scan_next(t, &s);) {
-		const NsChange *c = change_find(t, placeholder_path(t, &s));
+	for (struct scan s = grant_scan(t, id); scan_next(t, &s);) {
+		const NsChange *c = change_find(t, grant_placeholder_path(t, &s));
 		txn_delete(t, s.at);
-		if (!c)
-			continue;
-		change_drop(t, c->path);
-		order_wake_next(t, scope_path(c));
+		if (c)
+			change_end_placeholder(t, c);
 	}
-	txn_delete(t, key_id(t, TABLE_DELEGATION, id));
-	t->totals->delegations--;
+	delegation_deactivate(t, id);
 }
 
 static void end(struct txn *t, NsDelegation *d, Larder__Ns__Delegation__State state)
 {
-	if (find_active(t, d->id))
+	if (delegation_find_active(t, d->id))
 		remove_grants(t, d->id);
 	d->state = state;
 	t->totals->garbage++;
-	save(t, d);
+	delegation_save(t, d);
 }
 
 void delegation_abandon(struct txn *t, uint64_t id)
 {
-	NsDelegation *d = find_active(t, id);
+	NsDelegation *d = delegation_find_active(t, id);
 
 	txn_require(t, d, -ENOENT);
-	txn_require(t, is_overdue(t, d), -EBUSY);
+	txn_require(t, delegation_is_overdue(t, d), -EBUSY);
 	end(t, d, NS_DELEGATION(ABANDONED));
 }
 
 /* It stays active, so that its directories do not look complete, and so that a log that comes back can still be sent. */
 static void record_loss(struct txn *t, const NsDelegation *d)
 {
-	for (struct scan s = scan_prefix(key_id(t, TABLE_GRANT, d->id)); scan_next(t, &s);) {
-		NsChange *c = change_find(t, placeholder_path(t, &s));
-		if (!c || !loss_record(t, c, inode_get(t, key_number(&s.at, 1))))
-			continue;
-		t->totals->last_error = c->message = txn_printf(
-			t,
-			"%.100s: its newest files may be lost with their nodes; larder pending --discard accepts that",
-			c->path);
-		change_save(t, c);
+	for (struct scan s = grant_scan(t, d->id); scan_next(t, &s);) {
+		NsChange *c = change_find(t, grant_placeholder_path(t, &s));
+		if (c && loss_record(t, c, inode_get(t, key_number(&s.at, 1))))
+			change_lose_placeholder(t, c);
 	}
 }
 
@@ -374,9 +357,9 @@ static void remove_logs(struct txn *t, NsDelegation *d)
 
 	d->n_logs = 0;
 	for (size_t i = 0; i < before; i++)
-		if (!contains(t->q->gone, t->q->n_gone, d->logs[i]))
+		if (!names_contain(t->q->gone, t->q->n_gone, d->logs[i]))
 			d->logs[d->n_logs++] = d->logs[i];
-	save(t, d);
+	delegation_save(t, d);
 	if (before && !d->n_logs)
 		record_loss(t, d);
 }
@@ -384,7 +367,7 @@ static void remove_logs(struct txn *t, NsDelegation *d)
 /* Returning an unknown one keeps a DELEGATE that is still on its way from beginning it. */
 void ns_op_return(struct txn *t)
 {
-	NsDelegation *d = find(t, t->q->delegation);
+	NsDelegation *d = delegation_find(t, t->q->delegation);
 
 	txn_require(t, !d || d->state == NS_DELEGATION(RETURNED) || d->sequence >= t->q->sequence, -ENODATA);
 	if (t->q->exclusive)
@@ -400,34 +383,33 @@ void ns_op_return(struct txn *t)
 static void add_paths(struct txn *t, NsDelegation *d)
 {
 	d->paths = txn_alloc(t, LISTED_MAX * sizeof *d->paths);
-	for (struct scan s = scan_prefix(key_id(t, TABLE_GRANT, d->id));
-	     d->n_paths < LISTED_MAX && scan_next(t, &s);)
-		d->paths[d->n_paths++] = placeholder_path(t, &s);
+	for (struct scan s = grant_scan(t, d->id); d->n_paths < LISTED_MAX && scan_next(t, &s);)
+		d->paths[d->n_paths++] = grant_placeholder_path(t, &s);
 }
 
 /* A drain waits for the logs of its node as it does for blobs. Lost delegations are reported only with their directories. */
 void delegations_report(struct txn *t)
 {
-	NsDelegation *d = t->q->delegation ? find(t, t->q->delegation) : NULL;
+	NsDelegation *d = t->q->delegation ? delegation_find(t, t->q->delegation) : NULL;
 
 	if (d)
-		add_to_reply(t, d);
-	for (struct scan s = scan_prefix(key_table(t, TABLE_DELEGATION));
+		delegation_add_to_reply(t, d);
+	for (struct scan s = delegation_scan(t);
 	     t->totals->delegations && !t->q->delegation && scan_next(t, &s);) {
 		d = txn_decode(t, NS_TYPE(delegation), s.value);
-		t->reply.count += contains(d->logs, d->n_logs, t->q->node);
-		if (!is_overdue(t, d) || t->reply.n_delegations == REPORTED_MAX ||
+		t->reply.count += names_contain(d->logs, d->n_logs, t->q->node);
+		if (!delegation_is_overdue(t, d) || t->reply.n_delegations == REPORTED_MAX ||
 		    (!d->n_logs && !t->q->directory))
 			continue;
 		if (t->q->directory)
 			add_paths(t, d);
-		add_to_reply(t, d);
+		delegation_add_to_reply(t, d);
 	}
 }
 
 void delegations_sweep(struct txn *t)
 {
-	struct scan s = scan_prefix(key_table(t, TABLE_ENDED_DELEGATION));
+	struct scan s = delegation_scan_ended(t);
 
 	for (unsigned i = 0; i < 64 * PAGE_RECORDS && scan_next(t, &s); i++) {
 		const NsDelegation *d = txn_decode(t, NS_TYPE(delegation), s.value);
@@ -441,8 +423,52 @@ void delegations_sweep(struct txn *t)
 void restore_delegations(struct txn *t)
 {
 	t->totals->restore_lost_files = t->totals->delegations != 0;
-	for (struct scan s = scan_prefix(key_table(t, TABLE_DELEGATION)); scan_next(t, &s);)
+	for (struct scan s = delegation_scan(t); scan_next(t, &s);)
 		remove_grants(t, key_number(&s.at, 0));
-	for (struct scan s = scan_prefix(key_table(t, TABLE_ENDED_DELEGATION)); scan_next(t, &s);)
+	for (struct scan s = delegation_scan_ended(t); scan_next(t, &s);)
 		txn_delete(t, s.at);
+}
+
+struct scan delegation_scan(const struct txn *t)
+{
+	return scan_table(t, TABLE_DELEGATION);
+}
+
+struct scan delegation_scan_ended(const struct txn *t)
+{
+	return scan_table(t, TABLE_ENDED_DELEGATION);
+}
+
+struct scan grant_scan(const struct txn *t, uint64_t id)
+{
+	return scan_prefix(key_id(t, TABLE_GRANT, id));
+}
+
+void grant_add(struct txn *t, uint64_t id, uint64_t dir, const char *path)
+{
+	struct key k = key_id(t, TABLE_GRANT, id);
+
+	key_add_number(&k, dir);
+	txn_put_bytes(t, k, (struct slice){path, strlen(path)});
+}
+
+void delegation_deactivate(struct txn *t, uint64_t id)
+{
+	txn_delete(t, key_id(t, TABLE_DELEGATION, id));
+	t->totals->delegations--;
+}
+
+void change_end_placeholder(struct txn *t, const NsChange *c)
+{
+	change_drop(t, c->path);
+	order_wake_next(t, scope_path(c));
+}
+
+void change_lose_placeholder(struct txn *t, NsChange *c)
+{
+	t->totals->last_error = c->message = txn_printf(
+		t,
+		"%.100s: its newest files may be lost with their nodes; larder pending --discard accepts that",
+		c->path);
+	change_save(t, c);
 }

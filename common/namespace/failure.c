@@ -66,7 +66,7 @@ void failure_note_store_test(struct txn *t, NsChange *c)
 
 void failure_note_store_accepts(struct txn *t)
 {
-	struct scan s = scan_prefix(key_table(t, TABLE_AGE));
+	struct scan s = change_scan_by_age(t);
 
 	for (unsigned i = 0; t->totals->refusal && i < WOKEN_MAX && scan_next(t, &s); i++) {
 		const NsChange *c = change_of_index(t, &s);

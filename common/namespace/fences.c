@@ -73,7 +73,7 @@ bool fence_covers(struct txn *t, uint64_t id)
 	for (struct scan s = scan_prefix(key_id(t, TABLE_FENCE, key_hash(t->q->node))); scan_next(t, &s);) {
 		const NsInode *fence = txn_decode(t, NS_TYPE(inode), s.value);
 		/* An older release has recorded no boot. */
-		if ((!fence->device || fence->device == t->q->boot) && tree_is_within(t, id, fence->id))
+		if ((!fence->device || fence->device == t->q->boot) && inode_is_within(t, id, fence->id))
 			return true;
 	}
 	return false;

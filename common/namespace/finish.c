@@ -39,7 +39,7 @@ static void leave_other_names(struct txn *t, NsInode *n)
 
 /* The store has an upload of inode a->id. If the file was written since, it still has every byte that the file took from its
  * former object, at the same offset, so it can stand in for that object. */
-static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, const NsInode *a)
+static void adopt_upload(struct txn *t, const NsChange *c, const NsInode *target, const NsInode *a)
 {
 	NsInode *n = inode_find(t, a->id);
 	int64_t began_ns =
@@ -53,7 +53,6 @@ static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, cons
 						   n->unfinished_ns <= began_ns && !c->claimed_version
 					   ? n->unfinished_ns
 					   : 0;
-	c->user = a->id;
 	if (n && is_stored_link(n) && target && target->id == n->id) {
 		n->object = a->object;
 		n->rights_pending &= !has_attributes_of(n, a);
@@ -126,7 +125,7 @@ static void adopt_spilled(struct txn *t, NsChange *c, const NsInode *uploaded)
 	inode_save(t, n);
 }
 
-static void record_store_state(struct txn *t, NsChange *c, const NsInode *target)
+void attempt_found_object(struct txn *t, NsChange *c)
 {
 	const NsInode *a = t->q->attributes;
 	/* See marker_needs_deletion(). The file is as pending as before, but nothing waits for it any more. */
@@ -139,7 +138,7 @@ static void record_store_state(struct txn *t, NsChange *c, const NsInode *target
 	else if (a->object && c->parks)
 		adopt_parked(t, c, a->object);
 	else if (a->object)
-		adopt_upload(t, c, target, a);
+		c->user = a->id;
 	else
 		change_note_removal(t, c->path);
 	c->object = a->object;
@@ -172,7 +171,7 @@ static bool roll_back(struct txn *t, const NsChange *c, NsInode *n)
 	return true;
 }
 
-static void record_failure_format1(struct txn *t, NsChange *c)
+void attempt_failed_format1(struct txn *t, NsChange *c)
 {
 	c->error = t->q->error ? t->q->error : EIO;
 	c->uncertain |= c->action != NS_ACTION(DETACH);
@@ -186,7 +185,7 @@ static bool is_lost_by_restore(const struct txn *t, const NsChange *c)
 	return t->q->outcome == NS_OUTCOME(REFUSED) && t->q->error == ENODATA && change_is_restored(t, c);
 }
 
-static void give_up_reader(struct txn *t, NsChange *c)
+void attempt_failed_to_detach(struct txn *t, NsChange *c)
 {
 	NsInode *borrower = txn_has(t, NS_BORROWING) && c->inode != c->user ? inode_find(t, c->inode) : NULL;
 
@@ -199,7 +198,7 @@ static void give_up_reader(struct txn *t, NsChange *c)
 }
 
 /* The writer's node was away during the attempt, and has written since. */
-static bool hand_back_to_writer(struct txn *t, NsChange *c, const NsInode *target)
+bool attempt_hand_back(struct txn *t, NsChange *c, const NsInode *target)
 {
 	const NsLease *lease = txn_has(t, NS_ABSENT_NODES) && target && c->touched_ns > c->claimed_ns
 				       ? lease_find(t, target->lease)
@@ -218,17 +217,15 @@ static bool record_failure(struct txn *t, NsChange *c, NsInode *target)
 
 	/* A reader of a deleted file does not stop the deletion for good. */
 	if (c->action == NS_ACTION(DETACH) && (refused || t->q->error == ESTALE)) {
-		give_up_reader(t, c);
-	} else if (c->spills &&
-		   c->action == NS_ACTION(PARK)) { /* its writer is told, and asks again if it wants to */
-		failure_record(t, c, t->q->error, refused, t->q->message);
-		c->inode = 0;
+		attempt_failed_to_detach(t, c);
+	} else if (c->spills && c->action == NS_ACTION(PARK)) {
+		attempt_failed_to_spill(t, c, refused);
 	} else if (c->abandoned) {
-		change_undo(t, c, c->touched_ns);
+		undo_refused(t, c, c->touched_ns);
 		return false;
 	} else if (c->action == NS_ACTION(PUT) && !c->sealed &&
-		   (!target || target->id != c->inode || hand_back_to_writer(t, c, target))) {
-		c->uncertain = true;
+		   (!target || target->id != c->inode || attempt_hand_back(t, c, target))) {
+		attempt_changed_nothing(c);
 	} else if (c->action == NS_ACTION(PUT) && target && is_lost_by_restore(t, c)) {
 		t->totals->restore_lost_files |= !target->conflict_ns;
 		conflict_give_up(t, c, target);
@@ -277,26 +274,30 @@ static bool apply_outcome(struct txn *t, NsChange *c, NsInode *target)
 		return roll_back(t, c, target);
 	if (is_gone && is_of_target)
 		return loss_record(t, c, target);
-	if (outcome == NS_OUTCOME(DONE) || outcome == NS_OUTCOME(FOUND))
-		record_store_state(t, c, target);
+	bool knows_store = outcome == NS_OUTCOME(DONE) || outcome == NS_OUTCOME(FOUND);
+	if (knows_store && a->object && !c->parks)
+		adopt_upload(t, c, target, a);
+	if (knows_store)
+		attempt_found_object(t, c);
 	else if (outcome == NS_OUTCOME(DETACHED))
 		record_detach(t, c);
 	else if (outcome == NS_OUTCOME(UNCHANGED))
-		c->uncertain = c->action == NS_ACTION(PUT);
+		attempt_changed_nothing(c);
 	else if (current)
 		return record_failure(t, c, target);
 	else
-		record_failure_format1(t, c);
+		attempt_failed_format1(t, c);
 	return true;
 }
 
-static void save_or_drop(struct txn *t, NsChange *c)
+void attempt_end(struct txn *t, NsChange *c)
 {
 	NsInode *target = change_next_target(t, c);
 	Larder__Ns__Change__Action next = plan_action(t, c, target);
 	bool directory_done = t->q->outcome == NS_OUTCOME(DONE) && c->touched_ns < c->claimed_ns &&
 			      (next == NS_ACTION(MKDIR) || next == NS_ACTION(RMDIR));
 
+	(void)txn_expect(t, c->claimed_ns, "an attempt ends without a claim");
 	c->claimed_ns = 0;
 	if (directory_done && target && target->rights_pending) {
 		inode_note_rights_stored(t, target);
@@ -308,8 +309,8 @@ static void save_or_drop(struct txn *t, NsChange *c)
 		change_save(t, c);
 }
 
-/* A sealed version gets no second chance, and leaves no conflict copy. Returns whether the outcome concerns only that version. */
-static bool give_up_version(struct txn *t, NsChange *c)
+/* A sealed version gets no second chance, and leaves no conflict copy. */
+bool attempt_gave_up_version(struct txn *t, NsChange *c)
 {
 	Larder__Ns__Request__Outcome outcome = t->q->outcome;
 
@@ -323,6 +324,43 @@ static bool give_up_version(struct txn *t, NsChange *c)
 
 void ns_op_finish(struct txn *t)
 {
+	NsChange *c = attempt_of_request(t);
+	char *scope = c->sealed ? c->sealed->scope : scope_path(c);
+
+	if (*c->marks)
+		marker_finish(t, c);
+	else if (attempt_gave_up_version(t, c) || apply_outcome(t, c, change_target(t, c)))
+		attempt_end(t, c);
+	attempt_wake_successors(t, c, scope);
+}
+
+void attempt_repeat_later(const struct txn *t, NsChange *c)
+{
+	c->due_ns = t->now + NS_SECOND;
+}
+
+void attempt_found_replaceable(const struct txn *t, NsChange *c, NsObject *theirs)
+{
+	theirs->path = c->path;
+	theirs->seen_ns = c->settled_ns = t->now;
+	c->object = theirs;
+	c->replaceable = NULL;
+	c->uncertain = false;
+}
+
+void attempt_changed_nothing(NsChange *c)
+{
+	c->uncertain = c->action == NS_ACTION(PUT);
+}
+
+void attempt_failed_to_spill(struct txn *t, NsChange *c, bool refused)
+{
+	failure_record(t, c, t->q->error, refused, t->q->message);
+	c->inode = 0;
+}
+
+NsChange *attempt_of_request(struct txn *t)
+{
 	txn_require(t, t->q->n_changes == 1 && t->q->path_max, -EINVAL);
 	NsChange *c = change_find(t, t->q->changes[0]->path);
 	txn_require(t, c && c->claimed_ns && c->claimed_ns == t->q->changes[0]->claimed_ns, -ESTALE);
@@ -331,11 +369,11 @@ void ns_op_finish(struct txn *t)
 	move_finish(t, c);
 	if (c->action == NS_ACTION(PUT) && t->q->outcome == NS_OUTCOME(DONE))
 		failure_note_store_accepts(t);
-	char *scope = c->sealed ? c->sealed->scope : scope_path(c);
-	if (*c->marks)
-		marker_finish(t, c);
-	else if (give_up_version(t, c) || apply_outcome(t, c, change_target(t, c)))
-		save_or_drop(t, c);
+	return c;
+}
+
+void attempt_wake_successors(struct txn *t, const NsChange *c, char *scope)
+{
 	if (t->q->attributes->object && t->q->outcome == NS_OUTCOME(DONE))
 		marker_note_upload(t, c->path);
 	cut_advance(t, scope);

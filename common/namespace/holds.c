@@ -69,7 +69,6 @@ void holds_start_survey(struct txn *t)
 
 void holds_retain(struct txn *t, NsInode *n, const NsLease *ended)
 {
-	const struct key k = key_id(t, TABLE_UNLINKED, n->id);
 	/* Only the RELEASE of a lease that came with the unlink is sure to have been sent after the file's last open. */
 	bool sender_has_closed =
 		t->q->op == NS_OP(RELEASE) && !t->q->still_open && ended->renewed_ns == n->unlinked_ns;
@@ -78,14 +77,11 @@ void holds_retain(struct txn *t, NsInode *n, const NsLease *ended)
 		(void)inode_release(t, n, RELEASE_UNUSED);
 		return;
 	}
-	t->totals->unlinked += !txn_get_number(t, k);
-	txn_put_number(t, k, 1);
-	n->unlinked_ns = t->now;
-	inode_save(t, n);
+	unlinked_add(t, n);
 	holds_start_survey(t);
 }
 
-void holds_forget(struct txn *t, NsInode *n)
+void unlinked_remove(struct txn *t, NsInode *n)
 {
 	const struct key k = key_id(t, TABLE_UNLINKED, n->id);
 
@@ -103,7 +99,7 @@ bool holds_are_undecided(struct txn *t, const NsInode *n)
 
 static void destroy_unused(struct txn *t)
 {
-	struct scan s = scan_resume(t, TABLE_UNLINKED);
+	struct scan s = scan_resume(t, unlinked_scan(t));
 
 	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
 		if (!scan_next(t, &s))
@@ -154,7 +150,7 @@ static void advance_survey(struct txn *t, const NsHoldReport *report)
 {
 	int64_t surveyed_ns = t->totals->survey_ns;
 
-	for (struct scan s = scan_prefix(key_table(t, TABLE_READER)); scan_next(t, &s);) {
+	for (struct scan s = scan_table(t, TABLE_READER); scan_next(t, &s);) {
 		NsReader *reader = txn_decode(t, NS_TYPE(reader), s.value);
 
 		if (reader->reported_ns >= t->totals->survey_ns)
@@ -191,7 +187,27 @@ void ns_op_hold(struct txn *t)
 /* The backup lacks the later reports, so each reader has to send a full one. */
 void restore_readers(struct txn *t)
 {
-	for (struct scan s = scan_prefix(key_table(t, TABLE_READER)); scan_next(t, &s);)
+	for (struct scan s = scan_table(t, TABLE_READER); scan_next(t, &s);)
 		reader_remove(t, key_number(&s.at, 0));
 	holds_start_survey(t);
+}
+
+struct scan holds_scan(const struct txn *t)
+{
+	return scan_table(t, TABLE_HOLD);
+}
+
+struct scan unlinked_scan(const struct txn *t)
+{
+	return scan_table(t, TABLE_UNLINKED);
+}
+
+void unlinked_add(struct txn *t, NsInode *n)
+{
+	const struct key k = key_id(t, TABLE_UNLINKED, n->id);
+
+	t->totals->unlinked += !txn_get_number(t, k);
+	txn_put_number(t, k, 1);
+	n->unlinked_ns = t->now;
+	inode_save(t, n);
 }

@@ -55,7 +55,7 @@ static NsInode *add(struct txn *t, const NsInode *dir, const NsInode *listed, ch
 	}
 	entry_add(t, dir->id, listed->name, n);
 	if (txn_has(t, NS_INCOMPLETE_MARKERS) && S_ISDIR(n->mode) && listed->hidden)
-		marker_hide(t, n, true);
+		inode_hide(t, n, true);
 	return n;
 }
 
@@ -107,7 +107,7 @@ static void import_entry(struct txn *t, const NsInode *dir, NsInode *listed)
 	if (strlen(path) >= NS_PATH_MAX)
 		return;
 	if (known && known->hidden && !listed->hidden && known->ctime <= t->q->time_ns)
-		marker_hide(t, known, false);
+		inode_hide(t, known, false);
 	if (!known && may_be_deleted_prefix(t, listed, path)) {
 		if (t->q->has_other_keys) {
 			(void)add(t, dir, listed, path);
@@ -146,8 +146,10 @@ void ns_op_import(struct txn *t)
 	t->reply.omitted_directories = txn_alloc(t, (t->q->n_entries + 1) * sizeof(NsInode *));
 	for (size_t i = 0; i < t->q->n_entries; i++)
 		import_entry(t, dir, t->q->entries[i]);
-	if (txn_has(t, NS_METADATA_LIMITS) && t->q->n_entries)
-		limits_after_import(t, dir->id);
+	if (txn_has(t, NS_METADATA_LIMITS) && t->q->n_entries) {
+		limits_note_listing(t, dir->id);
+		limits_evict(t);
+	}
 	dir = inode_get(t, dir->id);
 	if (txn_has(t, NS_LISTING_RENEWAL) &&
 	    MAX(dir->changed_ns, t->totals->expired_ns) > t->q->time_ns) { /* it expired on its way */

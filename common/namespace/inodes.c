@@ -142,10 +142,10 @@ void inode_begin_writing(const struct txn *t, NsInode *n)
 void inode_clear(struct txn *t, NsInode *n)
 {
 	if (n->hidden)
-		marker_hide(t, n, false);
+		inode_hide(t, n, false);
 	note_change(t, n, true);
 	borrow_end(t, n);
-	holds_forget(t, n);
+	unlinked_remove(t, n);
 	limits_keep(t, n);
 	if (n->link_id)
 		links_remove(t, n);
@@ -158,7 +158,7 @@ void inode_clear(struct txn *t, NsInode *n)
 		txn_delete(t, key_id(t, TABLE_NEXT_WRITER, n->id));
 		content_set(t, n, &(struct extents){0}, 0);
 		t->totals->files--;
-		txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
+		lease_delete(t, n->lease);
 	}
 }
 
@@ -277,4 +277,14 @@ NsInode *entry_remove(struct txn *t, NsInode *n)
 	n->parent = 0;
 	n->ctime = t->now;
 	return dir;
+}
+
+struct scan inode_scan(const struct txn *t)
+{
+	return scan_table(t, TABLE_INODE);
+}
+
+struct scan entry_scan(const struct txn *t, uint64_t dir)
+{
+	return scan_prefix(key_id(t, TABLE_ENTRY, dir));
 }

@@ -4,6 +4,7 @@
 #ifndef COMMON_NAMESPACE_INTERNAL_H
 #define COMMON_NAMESPACE_INTERNAL_H
 
+#include "common/namespace/change_status.h"
 #include "common/namespace/extents.h"
 #include "common/namespace/txn.h"
 
@@ -118,7 +119,7 @@ void locks_sweep(struct txn *t, const struct scan *s, int64_t before_ns);
 /* The lease of the unlinked file @n has ended. Destroys it, or saves it until no node has it open. */
 void holds_retain(struct txn *t, NsInode *n, const NsLease *ended);
 /* @n is being destroyed or gets its name back. The caller saves it. */
-void holds_forget(struct txn *t, NsInode *n);
+void unlinked_remove(struct txn *t, NsInode *n);
 /* Whether it is still unknown if a node needs the unlinked file @n. */
 bool holds_are_undecided(struct txn *t, const NsInode *n);
 /* Whether a node other than the sender may have files open. */
@@ -145,8 +146,10 @@ void limits_keep(struct txn *t, NsInode *n);
 /* Whether the directories that were only read take more than their share. */
 bool limits_has_too_many_directories(const struct txn *t);
 
-/* Puts the directory @id into the order of eviction, and evicts some files if there are too many. */
-void limits_after_import(struct txn *t, uint64_t id);
+/* Puts the directory @id into the order of eviction. */
+void limits_note_listing(struct txn *t, uint64_t id);
+
+/* Evicts some imported files if there are too many. */
 void limits_evict(struct txn *t);
 
 /* ---- usage.c ---- */
@@ -314,7 +317,7 @@ const struct reach *scopes_reached_by(struct txn *t, const NsChange *c);
 enum modification { MODIFY_EDIT, MODIFY_REWRITE, MODIFY_CLOSE, MODIFY_MOVE, MODIFY_UNLINK };
 
 /* Call it before the file @n at @path, which may be NULL, is modified. Keeps its closed version if a cut needs that. */
-void cut_preserve(struct txn *t, const char *path, const NsInode *n, enum modification how);
+void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modification how);
 
 /* Ends the cut of @scope if it is done, and seals the next if that is due. */
 void cut_advance(struct txn *t, char *scope);
@@ -352,7 +355,7 @@ NsChange *cut_going_first(struct txn *t, const NsChange *c);
 
 /* The directory @path was just made, or is about to get files by a rename. */
 void marker_note_mkdir(struct txn *t, char *path);
-void marker_note_rename(struct txn *t, char *path, bool has_several_files);
+void change_prepare_directory_move(struct txn *t, char *path, bool has_several_files);
 
 /* The directory @n has left @path, for @to or with NULL for good. */
 void marker_note_removal(struct txn *t, char *path, const NsInode *n, char *to);
@@ -371,7 +374,7 @@ void marker_note_upload(struct txn *t, const char *path);
 bool marker_publish(struct txn *t, const char *directory);
 
 /* Has the rights of the root stored. */
-void marker_record_root(struct txn *t);
+void change_record_root_rights(struct txn *t);
 
 /* The change of a marker that the store needs before it gets @path, or NULL. */
 NsChange *marker_before(struct txn *t, const char *path);
@@ -404,29 +407,29 @@ void marker_finish(struct txn *t, NsChange *c);
 void marker_discard(struct txn *t, const NsChange *c);
 
 /* Hides or shows the directory @n, and saves it. */
-void marker_hide(struct txn *t, NsInode *n, bool hidden);
+void inode_hide(struct txn *t, NsInode *n, bool hidden);
 
 /* Shows the hidden directory @n, and has its marker removed. */
 void marker_reveal(struct txn *t, NsInode *n);
 
 /* Gives the hidden directory @n a conflict name. */
-void marker_set_aside(struct txn *t, NsInode *n);
+void tree_set_hidden_aside(struct txn *t, NsInode *n);
 
 /* Answers a CONFLICTS request for the hidden directories. */
-void marker_list_hidden(struct txn *t);
+void inode_list_hidden(struct txn *t);
 
 /* ---- tree_move.c ---- */
 
 /* Starts recording the changes of the large directory @n, which was renamed. */
-void tree_move_begin(struct txn *t, char *from, char *to, NsInode *n);
+void large_rename_begin(struct txn *t, char *from, char *to, NsInode *n);
 
 /* Records a page of them for @c, the change of the new name. Returns whether more follow. */
-bool tree_move_step(struct txn *t, const NsChange *c);
+bool large_rename_step(struct txn *t, const NsChange *c);
 
 /* The change of the old or new name of such a directory that @path is within, or NULL. */
-NsChange *tree_move_covering(struct txn *t, const char *path);
+NsChange *large_rename_covering(struct txn *t, const char *path);
 /* The change at @path, or else the large rename that has yet to record it. */
-NsChange *change_or_tree_move(struct txn *t, const char *path);
+NsChange *change_or_large_rename(struct txn *t, const char *path);
 
 /* Whether a rename relies on all imported files staying in the tree. */
 bool moves_forbid_eviction(const struct txn *t);
@@ -486,13 +489,13 @@ void change_yield(struct txn *t, const NsChange *c);
 
 static inline bool change_is_reserved(const NsChange *c)
 {
-	return c->claimed_ns && c->action == NS_ACTION(RESERVED);
+	return change_status(c).kind == CHANGE_OF_RESERVATION;
 }
 
 /* Whether @c is the new name of a large directory whose changes are still being recorded. */
 static inline bool change_leads_move(const NsChange *c)
 {
-	return *c->moves_to && strcmp(c->path, c->moves_to) == 0;
+	return change_status(c).kind == CHANGE_OF_LARGE_RENAME;
 }
 
 /* Whether @c comes from a backup. */
@@ -623,7 +626,7 @@ char *plan_parking_path(struct txn *t, const NsObject *object);
 
 /* ---- order.c. The order_note_*() that take a change leave it to the caller to save it. ---- */
 bool path_ends_with(const char *path, const char *end);
-bool order_is_commit_file(const struct txn *t, const char *path);
+bool policy_is_commit_file(const struct txn *t, const char *path);
 bool path_is_temporary(const char *path);
 bool path_matches(char *const *patterns, size_t count, const char *path, size_t len);
 
@@ -710,11 +713,11 @@ bool conflict_at_source(struct txn *t, NsChange *c);
 /* ---- undo.c ---- */
 
 /* Ends @c, whose path has no file, and puts the file back that was there. */
-void change_give_back(struct txn *t, const NsChange *c);
+void undo_deletion(struct txn *t, const NsChange *c);
 
 /* The same after the store has refused the request of @time_ns. A file that it has unlinked returns as the same inode. */
-void change_undo(struct txn *t, const NsChange *c, int64_t time_ns);
-/* Lets change_undo() find @n, which the request has unlinked from @path. Accepts NULL for both. */
+void undo_refused(struct txn *t, const NsChange *c, int64_t time_ns);
+/* Lets undo_refused() find @n, which the request has unlinked from @path. Accepts NULL for both. */
 void change_note_unlinked(struct txn *t, const char *path, const NsInode *n);
 /* Makes @n its object again, ends its lease and saves it. Its hard links follow if their objects have the same content; otherwise
  * @n leaves them, and their open write is rolled back or finished. */
@@ -794,10 +797,10 @@ struct place {
 struct place tree_resolve(struct txn *t, uint64_t start, const char *path, bool make_parents);
 
 /* Whether the inode @id is the directory @top, or lies below it. */
-bool tree_is_within(struct txn *t, uint64_t id, uint64_t top);
+bool inode_is_within(struct txn *t, uint64_t id, uint64_t top);
 
 /* Records that @n, which was at @from, is now at @to. The second also does so for all that is below it. */
-void tree_record_move(struct txn *t, char *from, char *to, NsInode *n);
+void change_record_rename(struct txn *t, char *from, char *to, NsInode *n);
 void tree_record_moves(struct txn *t, char *from, char *to, NsInode *n);
 
 /* Fails a request for which the store would have to copy @n, if that is archived. */
@@ -816,7 +819,7 @@ void inode_note_rights_stored(const struct txn *t, NsInode *n);
 /* inodes.c: after a change of its mode or owner, removes the former ones from the metadata that an S3 client gave @n. */
 void inode_drop_header_rights(NsInode *n);
 /* Applies the request's attributes that are in @mask. The caller saves @n. */
-void tree_set_attributes(struct txn *t, NsInode *n, uint32_t mask);
+void inode_set_attributes(struct txn *t, NsInode *n, uint32_t mask);
 
 /* Checks the request's conditions against the file that it would replace or remove, which may be NULL. */
 void tree_check_expected(struct txn *t, const NsInode *found);
@@ -828,7 +831,7 @@ void tree_unlink(struct txn *t, NsInode *n, bool directory);
 void tree_after_removal(struct txn *t, uint64_t id);
 
 /* Lets the change at @path, which holds @n or nothing, replace or delete the request's `replaceable` object. */
-void tree_note_replaceable(struct txn *t, char *path, const NsInode *n);
+void change_note_replaceable(struct txn *t, char *path, const NsInode *n);
 
 /* The file at @path below the root, or NULL. Fails if no file can be there. */
 NsInode *tree_find_key(struct txn *t, const char *path);
@@ -852,5 +855,251 @@ bool tree_move_back(struct txn *t, NsInode *n, const char *path);
 
 /* Removes a directory below NS_UPLOADS with its parts. */
 void multipart_destroy(struct txn *t, NsInode *upload);
+
+/* Scans all leases. */
+struct scan lease_scan(const struct txn *t);
+
+/* Scans all changes, the oldest first. */
+struct scan change_scan_by_age(const struct txn *t);
+
+/* Scans all inode records. */
+struct scan inode_scan(const struct txn *t);
+
+/* Scans the locks of all files. */
+struct scan locks_scan(const struct txn *t);
+
+/* Scans all holds. */
+struct scan holds_scan(const struct txn *t);
+
+/* Scans the unlinked files that wait for their last close. */
+struct scan unlinked_scan(const struct txn *t);
+
+/* Scans the directories with imported files, in the order of eviction. */
+struct scan limits_scan_imports(const struct txn *t);
+
+/* Scans the active delegations. */
+struct scan delegation_scan(const struct txn *t);
+
+/* Scans the delegations that have ended. */
+struct scan delegation_scan_ended(const struct txn *t);
+
+/* Stores @lease. */
+void lease_save(struct txn *t, const NsLease *lease);
+
+/* Deletes only the record; the caller updates the inode. */
+void lease_delete(struct txn *t, uint64_t id);
+
+/* Scans the entries of @dir by name. Each value is an inode number. */
+struct scan entry_scan(const struct txn *t, uint64_t dir);
+
+/* The length of the stored extent list of @n. */
+size_t content_extent_count(struct txn *t, const NsInode *n);
+
+/* How many blobs list @node as a holder. */
+uint64_t blobs_held_by(struct txn *t, const char *node);
+
+/* NULL if no file refers to that blob. */
+NsBlob *blob_find(struct txn *t, struct blob_id id);
+
+/* Whether @name is among the @names. */
+bool names_contain(char *const *names, size_t count, const char *name);
+
+/* Lists @n among the unlinked files that wait for their last close, and saves it. */
+void unlinked_add(struct txn *t, NsInode *n);
+
+/* Lists a new conflict copy. */
+void conflict_open(struct txn *t, const NsConflict *k);
+
+/* Gives the conflict of @copy another reason. False if it has none. */
+bool conflict_update(struct txn *t, const NsInode *copy, const char *why);
+
+/* Whether @directory or one below it has a marker. */
+bool marker_exists_within(struct txn *t, const char *directory);
+
+/* Whether the scope of @path has a cut with sealed versions. */
+bool cut_has_versions_in(struct txn *t, const char *path);
+
+/* NULL unless the delegation @id is active. */
+NsDelegation *delegation_find_active(struct txn *t, uint64_t id);
+
+/* An active or ended one, or NULL. */
+NsDelegation *delegation_find(struct txn *t, uint64_t id);
+
+/* Stores @d in the table of its state. */
+void delegation_save(struct txn *t, const NsDelegation *d);
+
+/* Tells the sender of @d. */
+void delegation_add_to_reply(struct txn *t, NsDelegation *d);
+
+/* Whether @d should have been returned or taken over by now. */
+bool delegation_is_overdue(const struct txn *t, const NsDelegation *d);
+
+/* The path of the placeholder for the grant at @s. */
+char *grant_placeholder_path(struct txn *t, const struct scan *s);
+
+/* Makes a change that stands for the unsent files of @d in @directory. */
+void change_add_placeholder(struct txn *t, const NsDelegation *d, const char *directory);
+
+/* Scans the directories of the delegation @id. The second number of each key is the inode. */
+struct scan grant_scan(const struct txn *t, uint64_t id);
+
+/* Adds the directory @dir at @path to the delegation @id. */
+void grant_add(struct txn *t, uint64_t id, uint64_t dir, const char *path);
+
+/* Takes the delegation @id out of the active ones. */
+void delegation_deactivate(struct txn *t, uint64_t id);
+
+/* Drops the placeholder @c, and wakes what has waited for it. */
+void change_end_placeholder(struct txn *t, const NsChange *c);
+
+/* Saves the placeholder @c after loss_record(). */
+void change_lose_placeholder(struct txn *t, NsChange *c);
+
+/* The bytes of metadata that the other datasets of the group leave. */
+uint64_t limits_room_beside_others(const struct txn *t);
+
+/* Lists @n under the path that it borrows from. */
+void borrow_register(struct txn *t, const NsInode *n);
+
+/* Another record of the file @source, without a name or content. */
+NsInode *links_add(struct txn *t, NsInode *source);
+
+/* The path below @top that follows @path, depth first; NULL after the last. */
+char *entry_next_path(struct txn *t, const char *top, const char *path, NsInode **ret);
+
+/* Nodes were removed. Has the sender try their changes, and those that have failed. */
+void failure_retry_after_removal(struct txn *t);
+
+/* Extends @claim, or tells the sender to cancel it. */
+void change_renew_claim(struct txn *t, NsChange *claim);
+
+/* A rename has replaced the file of @superseded, which may be NULL. */
+void change_inherit_age(struct txn *t, const NsChange *superseded);
+
+/* Has the marker at @path deleted, even if its directory exists by then. */
+void change_record_marker_deletion(struct txn *t, const char *path);
+
+/* Whether the request comes from an S3 client, and the store's directories are only prefixes and markers. */
+bool request_follows_markers(const struct txn *t);
+
+/* Reserves @path, which holds @n or nothing, for the sender, and adds the claim to the reply. */
+void reserve_begin(struct txn *t, char *path, const NsInode *n);
+
+/* Follows reserve_end() if the operation has failed. */
+void reserve_cancel(struct txn *t, NsChange *c, bool uncertain);
+
+/* Makes the claims of the sender due. */
+void change_expire_own_claims(struct txn *t);
+
+/* Records the new @n at @path, which may be NULL. */
+void change_record_create(struct txn *t, char *path, NsInode *n);
+
+/* Takes @n out of its directory, and records that. The caller saves or releases @n. */
+void change_record_unlink(struct txn *t, NsInode *n);
+
+/* As change_prepare(), before @n is deleted and not replaced. */
+void change_prepare_removal(struct txn *t, const char *path, const NsInode *n);
+
+/* Gives up the earlier versions of the file at @path, which may be NULL. */
+void change_release_versions_at(struct txn *t, const char *path);
+
+/* Gives up the earlier versions of @c, which dissolves their cut. */
+void change_release_versions(struct txn *t, const NsChange *c);
+
+/* Notes whether the writer that @c waits for is silent. Returns its file once that has lasted too long, else NULL. */
+NsInode *change_note_missing_writer(struct txn *t, NsChange *c);
+
+/* To RUNNING: gives the planned @c to the sender, and saves it. */
+void change_claim(struct txn *t, NsChange *c);
+
+/* Before a due change is planned: ends its claim, if it has one. The outcome of that attempt is unknown. */
+void change_expire_claim(const struct txn *t, NsChange *c);
+
+/* Drops the planned @c, because tree and store agree. */
+void change_end_without_action(struct txn *t, const NsChange *c);
+
+/* Saves the planned @c, to be planned again by the sender after @wait_ns. */
+void change_wait(struct txn *t, NsChange *c, int64_t wait_ns);
+
+/* The outcome cannot be judged yet. */
+void attempt_repeat_later(const struct txn *t, NsChange *c);
+
+/* The store has @theirs, which @c is allowed to replace. */
+void attempt_found_replaceable(const struct txn *t, NsChange *c, NsObject *theirs);
+
+/* The store has the object of the request, or nothing. A file has adopted its own upload already. */
+void attempt_found_object(struct txn *t, NsChange *c);
+
+/* The attempt has no result, and counts as no failure. An upload is checked before it is repeated. */
+void attempt_changed_nothing(NsChange *c);
+
+/* The writer is told, and asks again if it wants to. */
+void attempt_failed_to_spill(struct txn *t, NsChange *c, bool refused);
+
+/* The reader of a deleted file loses its data. */
+void attempt_failed_to_detach(struct txn *t, NsChange *c);
+
+/* Leaves the next attempt to the writer of @target if that has returned. Returns whether it did. */
+bool attempt_hand_back(struct txn *t, NsChange *c, const NsInode *target);
+
+/* A failure in format 1, which knows no refusals. */
+void attempt_failed_format1(struct txn *t, NsChange *c);
+
+/* Ends the claim, and drops @c or saves it for its next step. */
+void attempt_end(struct txn *t, NsChange *c);
+
+/* Whether the outcome concerns only a sealed version, which it then gives up. */
+bool attempt_gave_up_version(struct txn *t, NsChange *c);
+
+/* The claimed change that a FINISH reports on. The other attempt_*() update it, and attempt_end() saves it. */
+NsChange *attempt_of_request(struct txn *t);
+
+/* Advances the markers, the cut and the order of @scope, in which the attempt ran. */
+void attempt_wake_successors(struct txn *t, const NsChange *c, char *scope);
+
+/* To LOST. The caller saves @c. */
+void change_lose(struct txn *t, NsChange *c, const NsInode *n);
+
+/* Notes in the scopes of @c which changes may have waited for its lost file. */
+void loss_note_period(struct txn *t, const NsChange *c);
+
+/* Whether @c was made in such a period. */
+bool loss_period_covers(struct txn *t, const NsChange *c);
+
+/* The rewrite of @n was rolled back, so its kept version is its content again. */
+void change_return_to_version(struct txn *t, NsChange *c, const NsInode *n);
+
+/* To QUEUED: the path has no file, and its object is deleted once no other file needs it. */
+void change_become_deletion(struct txn *t, const NsChange *c);
+
+/* To QUEUED: the deletion was refused, and the modified file @n has its name back. */
+void change_become_upload(struct txn *t, const NsChange *c, const NsInode *n);
+
+/* A user asks for an attempt now; if @forces, ahead of the earlier files. */
+void change_retry(struct txn *t, NsChange *c, bool forces);
+
+/* Its caller was told of a refusal. True if it can be undone now; a running one is undone if it fails. */
+bool change_abandon(struct txn *t, NsChange *c);
+
+/* To QUEUED: an upload from a backup, which first looks at the store. */
+void change_resume_restored(struct txn *t, NsChange *c);
+
+/* Tells the cut, the markers and the order that @c will never be stored. Returns its new record. */
+NsChange *change_prepare_discard(struct txn *t, const NsChange *c);
+
+/* Puts the unedited file back that had the object of @c, if that is known and its name is free. */
+void undo_restore_former(struct txn *t, const NsChange *c);
+
+/* As undo_edits(), for a file from a backup. */
+void undo_restored_edits(struct txn *t, NsInode *n);
+
+/* An empty list with room for @count extents. */
+struct extents extents_with_room(struct txn *t, size_t count);
+
+/* A copy of an encoded list, with room for one more. */
+struct extents extents_decode(struct txn *t, struct slice bytes);
+
+/* Makes @n, whose lease was deleted, count as closed. */
+void lease_finish_file(struct txn *t, NsInode *n);
 
 #endif

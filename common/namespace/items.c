@@ -27,8 +27,7 @@ static void describe_inode(struct txn *t, NsCacheItem *item)
 	if (!n || delegation_covers(t, n))
 		return;
 	item->lifetime_ns = INT64_MAX;
-	if (!S_ISREG(n->mode) || txn_get_bytes(t, key_id(t, TABLE_EXTENTS, n->id)).len >
-					 CACHED_EXTENTS_MAX * sizeof(struct extent))
+	if (!S_ISREG(n->mode) || content_extent_count(t, n) > CACHED_EXTENTS_MAX)
 		return;
 	const struct extents e = content_get(t, n);
 	item->extents = (ProtobufCBinaryData){e.count * sizeof *e.items, (uint8_t *)e.items};
@@ -52,8 +51,7 @@ uint32_t *items_hash_names(struct txn *t, const NsInode *dir, size_t *ret_count)
 	uint32_t *hashes = txn_alloc(t, dir->entries * sizeof *hashes);
 
 	*ret_count = 0;
-	for (struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, dir->id));
-	     *ret_count < dir->entries && scan_next(t, &s);)
+	for (struct scan s = entry_scan(t, dir->id); *ret_count < dir->entries && scan_next(t, &s);)
 		hashes[(*ret_count)++] = crc32c(0, s.at.bytes + s.prefix_len,
 						s.at.len - s.prefix_len - (s.at.bytes[s.at.len - 1] == '/'));
 	return hashes;

@@ -29,8 +29,8 @@ void lease_grant(struct txn *t, NsInode *n)
 		.renewed_ns = time_ns,  .flushed_ns = txn_has(t, NS_FLUSH_PROGRESS) ? time_ns : 0};
 
 	txn_require(t, S_ISREG(n->mode) && lease.id && !lease_find(t, lease.id), -EINVAL);
-	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
-	txn_put(t, key_id(t, TABLE_LEASE, lease.id), &lease.base);
+	lease_delete(t, n->lease);
+	lease_save(t, &lease);
 	n->lease = lease.id;
 	n->overridden = 0;
 	n->suspended_lease = 0;
@@ -58,7 +58,7 @@ int lease_write_error(struct txn *t, const NsInode *n)
 	return lease ? lease->write_error : 0;
 }
 
-static void finish_file(struct txn *t, NsInode *n)
+void lease_finish_file(struct txn *t, NsInode *n)
 {
 	n->lease = 0;
 	n->unfinished = false;
@@ -71,7 +71,7 @@ static void finish_file(struct txn *t, NsInode *n)
 void lease_abandon(struct txn *t, NsInode *n, int error)
 {
 	if (!undo_unclosed(t, n, error))
-		finish_file(t, n);
+		lease_finish_file(t, n);
 }
 
 void lease_end(struct txn *t, const NsLease *lease)
@@ -80,7 +80,7 @@ void lease_end(struct txn *t, const NsLease *lease)
 
 	t->totals->garbage++;
 	if (n->unlinked_ns) {
-		txn_delete(t, key_id(t, TABLE_LEASE, lease->id));
+		lease_delete(t, lease->id);
 		n->lease = 0;
 		n->unfinished &= !t->q->closed;
 		holds_retain(t, n, lease);
@@ -93,8 +93,8 @@ void lease_end(struct txn *t, const NsLease *lease)
 	bool closed = t->q->closed || (t->q->op == NS_OP(RELEASE) && !sender_has(t, NS_UNFINISHED_FILES));
 	if (!closed && undo_unclosed(t, n, lease->write_error))
 		return;
-	txn_delete(t, key_id(t, TABLE_LEASE, lease->id));
-	finish_file(t, n);
+	lease_delete(t, lease->id);
+	lease_finish_file(t, n);
 }
 
 /* Whether the requesting node has to wait. The first that waits is next, or a busy writer would take the file back at once. */
@@ -165,7 +165,7 @@ static bool is_obsolete(struct txn *t, const NsChange *c)
 	return c->action == NS_ACTION(PUT) && !c->sealed && (!n || (!n->parent && c->removed));
 }
 
-static void renew_claim(struct txn *t, NsChange *claim)
+void change_renew_claim(struct txn *t, NsChange *claim)
 {
 	NsChange *c = change_find(t, claim->path);
 	bool holds = c && c->claimed_ns && c->claimed_ns == claim->claimed_ns;
@@ -198,16 +198,16 @@ void ns_op_renew(struct txn *t)
 			lease_note_write(t, lease);
 		if (txn_has(t, NS_FLUSH_PROGRESS))
 			lease->flushed_ns = MAX(lease->flushed_ns, t->q->time_ns);
-		txn_put(t, key_id(t, TABLE_LEASE, lease->id), &lease->base);
+		lease_save(t, lease);
 	}
 	for (size_t i = 0; i < t->q->n_changes; i++)
-		renew_claim(t, t->q->changes[i]);
+		change_renew_claim(t, t->q->changes[i]);
 	locks_renew(t);
 }
 
 void ns_op_leases(struct txn *t)
 {
-	struct scan s = scan_resume(t, TABLE_LEASE);
+	struct scan s = scan_resume(t, lease_scan(t));
 
 	t->reply.leases = txn_alloc(t, PAGE_RECORDS * sizeof(NsLease *));
 	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
@@ -218,4 +218,19 @@ void ns_op_leases(struct txn *t)
 			t->reply.leases[t->reply.n_leases++] = lease;
 	}
 	scan_suspend(t, &s);
+}
+
+struct scan lease_scan(const struct txn *t)
+{
+	return scan_table(t, TABLE_LEASE);
+}
+
+void lease_save(struct txn *t, const NsLease *lease)
+{
+	txn_put(t, key_id(t, TABLE_LEASE, lease->id), &lease->base);
+}
+
+void lease_delete(struct txn *t, uint64_t id)
+{
+	txn_delete(t, key_id(t, TABLE_LEASE, id));
 }

@@ -9,13 +9,13 @@
 #include "common/base/bytes.h"
 #include "common/namespace/internal.h"
 
-#define LIMIT_KEY          ((struct slice){"L", 1})
-#define IMPORTED_BYTES_MAX (UINT64_C(160) << 20)
-#define IMPORTED_BYTES_MIN (UINT64_C(8) << 20)
-#define RECORDS_BYTES      350u               /* of an imported file, besides its path and its name */
-#define DIRECTORY_BYTES    300u               /* the same for a directory */
-#define EVICTED_MAX        (2 * PAGE_RECORDS) /* entries that one request looks at */
-#define SETTLE_NS          (10 * NS_SECOND) /* since the last import; its caller has yet to read the entries */
+#define LIMIT_KEY           ((struct slice){"L", 1})
+#define IMPORTED_BYTES_MAX  (UINT64_C(160) << 20)
+#define IMPORTED_BYTES_MIN  (UINT64_C(8) << 20)
+#define IMPORTED_FILE_BYTES 350u               /* of an imported file, besides its path and its name */
+#define DIRECTORY_BYTES     300u               /* the same for a directory */
+#define EVICTED_MAX         (2 * PAGE_RECORDS) /* entries that one request looks at */
+#define SETTLE_NS           (10 * NS_SECOND) /* since the last import; its caller has yet to read the entries */
 
 uint64_t namespace_limit(const struct kv_view *view)
 {
@@ -35,7 +35,7 @@ int namespace_set_limit(struct kv *kv, uint64_t bytes)
 }
 
 /* A dataset may take four fifths of what the others leave, so there is always room for one more. */
-static uint64_t room_beside_others(const struct txn *t)
+uint64_t limits_room_beside_others(const struct txn *t)
 {
 	uint64_t all = kv_bytes(t->view), others = all - MIN(all, t->totals->metadata_bytes);
 	uint64_t limit = namespace_limit(t->view) / 4 * 5;
@@ -45,7 +45,7 @@ static uint64_t room_beside_others(const struct txn *t)
 
 uint64_t limits_of_dataset(const struct txn *t)
 {
-	uint64_t share = room_beside_others(t) / 5 * 4, quota = t->totals->metadata_quota;
+	uint64_t share = limits_room_beside_others(t) / 5 * 4, quota = t->totals->metadata_quota;
 
 	return quota ? MIN(quota, share) : share;
 }
@@ -61,7 +61,7 @@ void limits_admit(struct txn *t)
 /* Measuring would stall all replicas for seconds. */
 void limits_estimate_usage(struct txn *t)
 {
-	t->totals->metadata_bytes = MAX(t->totals->metadata_bytes, t->totals->files * RECORDS_BYTES);
+	t->totals->metadata_bytes = MAX(t->totals->metadata_bytes, t->totals->files * IMPORTED_FILE_BYTES);
 	t->totals->swept_ns = 0;
 	t->totals->sweep_link = NS_ROOT; /* format 1 has uploaded none */
 }
@@ -73,15 +73,15 @@ void limits_note_import(struct txn *t, NsInode *n, const char *path)
 	const char *slash = strrchr(path, '/');
 	size_t names = 2 * strlen(slash ? slash : path);
 
-	n->imported_bytes =
-		(uint32_t)(S_ISDIR(n->mode) ? DIRECTORY_BYTES + names : RECORDS_BYTES + strlen(path) + names);
+	n->imported_bytes = (uint32_t)(S_ISDIR(n->mode) ? DIRECTORY_BYTES + names
+							: IMPORTED_FILE_BYTES + strlen(path) + names);
 	t->totals->imported_bytes += n->imported_bytes;
 	t->totals->directory_bytes += S_ISDIR(n->mode) ? n->imported_bytes : 0;
 }
 
 bool limits_has_too_many_directories(const struct txn *t)
 {
-	return t->totals->directory_bytes > room_beside_others(t) / 8;
+	return t->totals->directory_bytes > limits_room_beside_others(t) / 8;
 }
 
 void limits_keep(struct txn *t, NsInode *n)
@@ -116,7 +116,7 @@ static bool evict_file(struct txn *t, NsInode *n)
 static void evict_directory(struct txn *t, const struct scan *order, unsigned *budget)
 {
 	uint64_t id = key_number(&order->at, 1);
-	struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, id));
+	struct scan s = entry_scan(t, id);
 	bool evicted = false, more;
 
 	key_add(&s.at, (const char *)order->value.p + 1, order->value.len - 1);
@@ -136,10 +136,10 @@ static void evict_directory(struct txn *t, const struct scan *order, unsigned *b
 
 void limits_evict(struct txn *t)
 {
-	uint64_t share = room_beside_others(t) / 8,
+	uint64_t share = limits_room_beside_others(t) / 8,
 		 allowed =
 			 MAX(MIN(share, IMPORTED_BYTES_MAX), IMPORTED_BYTES_MIN) + t->totals->directory_bytes;
-	struct scan s = scan_prefix(key_table(t, TABLE_CACHED));
+	struct scan s = limits_scan_imports(t);
 
 	for (unsigned budget = EVICTED_MAX; budget && t->totals->imported_bytes > allowed &&
 					    !moves_forbid_eviction(t) && scan_next(t, &s) &&
@@ -149,7 +149,7 @@ void limits_evict(struct txn *t)
 	}
 }
 
-void limits_after_import(struct txn *t, uint64_t id)
+void limits_note_listing(struct txn *t, uint64_t id)
 {
 	NsInode *dir = inode_get(t, id);
 
@@ -159,5 +159,9 @@ void limits_after_import(struct txn *t, uint64_t id)
 		txn_put_bytes(t, order_key(t, dir), (struct slice){"/", 1});
 		inode_save(t, dir);
 	}
-	limits_evict(t);
+}
+
+struct scan limits_scan_imports(const struct txn *t)
+{
+	return scan_table(t, TABLE_CACHED);
 }

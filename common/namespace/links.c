@@ -121,7 +121,7 @@ static void begin_split(struct txn *t, const NsInode *n)
 	const char *path = inode_path(t, n);
 
 	conflict_count(t, path ? path : n->name);
-	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
+	lease_delete(t, n->lease);
 }
 
 NsInode *links_split(struct txn *t, NsInode *n)
@@ -170,11 +170,10 @@ static void finish_by_link(struct txn *t, NsInode *n)
 		return;
 	txn_require(t, !lease->write_error, -EIO);
 	lease->linked_unsynced = true;
-	txn_put(t, key_id(t, TABLE_LEASE, lease->id), &lease->base);
+	lease_save(t, lease);
 }
 
-/* Another record of the file @source, without a name or content. */
-static NsInode *add_member(struct txn *t, NsInode *source)
+NsInode *links_add(struct txn *t, NsInode *source)
 {
 	NsInode *n = inode_new(t, source->mode);
 	uint64_t id = n->id;
@@ -207,7 +206,7 @@ static void link_staged(struct txn *t, NsInode *source, const struct place *to)
 
 	txn_require(t, !borrows || borrow_is_possible(t, source), -EXDEV);
 	failure_admit_write(t);
-	NsInode *n = t->reply.inode = add_member(t, source);
+	NsInode *n = t->reply.inode = links_add(t, source);
 	if (borrows) {
 		n->whole = true;
 		borrow_begin(t, n, source->object);
@@ -228,7 +227,7 @@ static void link_stored(struct txn *t, NsInode *source, const struct place *to, 
 	txn_require(t, object && t->q->expected && S_ISREG(source->mode), -EINVAL);
 	bool same = source->version == t->q->expected->version && source->size == object->size &&
 		    !lease_write_error(t, source);
-	NsInode *n = t->reply.inode = same ? add_member(t, source) : inode_new(t, S_IFREG);
+	NsInode *n = t->reply.inode = same ? links_add(t, source) : inode_new(t, S_IFREG);
 	if (!same)
 		conflict_count(t, path);
 	object->path = path;

@@ -211,3 +211,8 @@ void locks_sweep(struct txn *t, const struct scan *s, int64_t before_ns)
 			all->locks[i]->type = NS_LOCK(UNLOCKED);
 	store(t, id, all);
 }
+
+struct scan locks_scan(const struct txn *t)
+{
+	return scan_table(t, TABLE_LOCKS);
+}

@@ -52,7 +52,7 @@ static void set_aside(struct txn *t, const NsChange *c, NsInode *n, const char *
 static void cancel_deletion(struct txn *t, const NsChange *c)
 {
 	marker_note_cancel(t, c);
-	change_give_back(t, c);
+	undo_deletion(t, c);
 	if (change_find(t, c->path))
 		return;
 	for (const char *path = path_parent(t, c->path); *path; path = path_parent(t, path)) {
@@ -65,7 +65,7 @@ static void cancel_deletion(struct txn *t, const NsChange *c)
 /* A job that resumes from the stored pointer needs the files behind it at once. Beyond a page, they return when they are due. */
 static void cancel_waiting_deletions(struct txn *t)
 {
-	struct scan s = scan_prefix(key_table(t, TABLE_AGE));
+	struct scan s = change_scan_by_age(t);
 
 	for (unsigned i = 0; !t->totals->moves && i < PAGE_RECORDS && scan_next(t, &s); i++) {
 		const NsChange *c = change_of_index(t, &s);
@@ -77,13 +77,8 @@ static void cancel_waiting_deletions(struct txn *t)
 
 bool loss_record(struct txn *t, NsChange *c, NsInode *n)
 {
-	int64_t gone_ns = MAX(t->now - MAX(t->q->time_ns, 0), c->closed_ns);
-
 	if (!c->lost && !n->conflict_ns && c->first_closed_ns) {
-		for (size_t i = 0; i < MAX(c->n_scopes, (size_t)1); i++)
-			add_period(t, i ? c->scopes[i] : scope_path(c), c->first_closed_ns, gone_ns);
-		cut_dissolve(t, scope_path(c));
-		marker_note_loss(t, c);
+		loss_note_period(t, c);
 		cancel_waiting_deletions(t);
 	}
 	if (c->object && !change_reader(t, c, n)) {
@@ -91,16 +86,11 @@ bool loss_record(struct txn *t, NsChange *c, NsInode *n)
 			  "its new content was lost with its nodes, so the path shows the stored version");
 		return false;
 	}
-	failure_record(t, c, ENODATA, true,
-		       txn_printf(t, "%.100s: its data was lost with its nodes; delete or rewrite the file",
-				  c->path));
-	c->lost = true;
-	if (n->conflict_ns) /* no commit file refers to it */
-		c->first_closed_ns = 0;
+	change_lose(t, c, n);
 	return true;
 }
 
-static bool depends_on_loss(struct txn *t, const NsChange *c)
+bool loss_period_covers(struct txn *t, const NsChange *c)
 {
 	for (const struct reach *r = scopes_reached_by(t, c); r; r = r->next) {
 		const NsScope *s = scope_get(t, r->scope);
@@ -121,15 +111,13 @@ bool loss_ends_dependent(struct txn *t, const NsChange *c)
 	    c->lost || c->synchronous)
 		return false;
 	const NsChange step = cut_next_step(c);
-	if (!depends_on_loss(t, &step))
+	if (!loss_period_covers(t, &step))
 		return false;
 	NsInode *n = change_target(t, c);
 	if (!c->sealed && c->object && borrow_first(t, c->path, c->object, n))
 		return false;
 	if (c->sealed) {
-		NsChange rest = *c;
-		cut_release(t, &rest);
-		change_save(t, &rest);
+		change_release_versions(t, c);
 	} else if (!n) {
 		cancel_deletion(t, c);
 	} else if (n->conflict_ns || change_reader(t, c, n) || (n->edited && !c->commit)) {
@@ -138,4 +126,24 @@ bool loss_ends_dependent(struct txn *t, const NsChange *c)
 		set_aside(t, c, n, "it may refer to a file that was lost with its nodes");
 	}
 	return true;
+}
+
+void change_lose(struct txn *t, NsChange *c, const NsInode *n)
+{
+	failure_record(t, c, ENODATA, true,
+		       txn_printf(t, "%.100s: its data was lost with its nodes; delete or rewrite the file",
+				  c->path));
+	c->lost = true;
+	if (n->conflict_ns) /* no commit file refers to it */
+		c->first_closed_ns = 0;
+}
+
+void loss_note_period(struct txn *t, const NsChange *c)
+{
+	int64_t gone_ns = MAX(t->now - MAX(t->q->time_ns, 0), c->closed_ns);
+
+	for (size_t i = 0; i < MAX(c->n_scopes, (size_t)1); i++)
+		add_period(t, i ? c->scopes[i] : scope_path(c), c->first_closed_ns, gone_ns);
+	cut_dissolve(t, scope_path(c));
+	marker_note_loss(t, c);
 }

@@ -193,7 +193,7 @@ void marker_note_mkdir(struct txn *t, char *path)
 	note_new_directory(t, path, has_commit ? 0 : t->now, has_commit);
 }
 
-void marker_note_rename(struct txn *t, char *path, bool has_several_files)
+void change_prepare_directory_move(struct txn *t, char *path, bool has_several_files)
 {
 	if (txn_has(t, NS_INCOMPLETE_MARKERS) && t->q->op == NS_OP(RENAME))
 		note_new_directory(t, path, t->now, has_several_files && !path_is_temporary(path));
@@ -292,7 +292,7 @@ void marker_note_cancel(struct txn *t, const NsChange *c)
 			marker_forget(t, m);
 }
 
-void marker_record_root(struct txn *t)
+void change_record_root_rights(struct txn *t)
 {
 	t->totals->stores_root = true;
 	change_save(t, touch_change(t, ns_text(NS_ROOT_RIGHTS), ns_text(ROOT_MARK)));
@@ -552,7 +552,7 @@ bool marker_is_of_replacement(struct txn *t, const NsChange *c)
 
 /* ---- directories with the marker of another cluster ---- */
 
-void marker_hide(struct txn *t, NsInode *n, bool hidden)
+void inode_hide(struct txn *t, NsInode *n, bool hidden)
 {
 	t->totals->hidden += (uint64_t)(hidden - n->hidden);
 	txn_put_number(t, key_id(t, TABLE_HIDDEN, n->id), hidden);
@@ -564,11 +564,11 @@ void marker_hide(struct txn *t, NsInode *n, bool hidden)
 
 void marker_reveal(struct txn *t, NsInode *n)
 {
-	marker_hide(t, n, false);
+	inode_hide(t, n, false);
 	take_over(t, inode_path(t, n));
 }
 
-void marker_set_aside(struct txn *t, NsInode *n)
+void tree_set_hidden_aside(struct txn *t, NsInode *n)
 {
 	char *from = inode_path(t, n), *name = conflict_name(t, from, n);
 
@@ -578,9 +578,9 @@ void marker_set_aside(struct txn *t, NsInode *n)
 	tree_record_moves(t, from, inode_path(t, n), n);
 }
 
-void marker_list_hidden(struct txn *t)
+void inode_list_hidden(struct txn *t)
 {
-	struct scan s = scan_resume(t, TABLE_HIDDEN);
+	struct scan s = scan_resume(t, scan_table(t, TABLE_HIDDEN));
 
 	t->reply.conflicts = txn_alloc(t, LISTED_MAX * sizeof(NsConflict *));
 	for (unsigned i = 0; i < LISTED_MAX; i++) {
@@ -601,7 +601,7 @@ void marker_list_hidden(struct txn *t)
 /* The next listing shows a directory again if the store has no marker for it. */
 void restore_markers(struct txn *t)
 {
-	struct scan s = scan_prefix(key_table(t, TABLE_MARKER));
+	struct scan s = scan_table(t, TABLE_MARKER);
 
 	for (unsigned i = 0; i < PAGE_RECORDS && scan_next(t, &s); i++) {
 		const NsMarker *m = txn_decode(t, NS_TYPE(marker), s.value);
@@ -609,7 +609,14 @@ void restore_markers(struct txn *t)
 		NsInode *dir = inode_nearest(t, m->directory, &exists);
 		marker_forget(t, m);
 		if (exists && !is_between_rounds(m))
-			marker_hide(t, dir, true);
+			inode_hide(t, dir, true);
 	}
 	t->reply.more = t->totals->markers != 0;
+}
+
+bool marker_exists_within(struct txn *t, const char *directory)
+{
+	struct scan s = scan_paths(t, TABLE_MARKER, directory);
+
+	return scan_next(t, &s);
 }

@@ -23,7 +23,7 @@ enum order_class {
 	CLASS_LOST,          /* by its directory in place of a scope */
 	CLASS_COUNT,
 };
-#define SYNCHRONOUS 0x100u /* added to the class of a change that is not acknowledged yet */
+#define CLASS_SYNCHRONOUS 0x100u /* added to the class of a change that is not acknowledged yet */
 
 /* For each class: whether its entries are waited for if they are older, or also if they have the same time. */
 enum wait { NEVER, IF_OLDER, UNLESS_NEWER };
@@ -112,7 +112,7 @@ bool namespace_is_commit_file(char *const *patterns, size_t count, const char *p
 	return count ? path_matches(patterns, count, path, strlen(path)) : has_default_commit_name(path);
 }
 
-bool order_is_commit_file(const struct txn *t, const char *path)
+bool policy_is_commit_file(const struct txn *t, const char *path)
 {
 	return namespace_is_commit_file(t->q->commit_files, t->q->n_commit_files, path);
 }
@@ -151,10 +151,11 @@ static void index_in(struct txn *t, const char *scope, const NsChange *c, bool p
 	if (!class)
 		return;
 	int64_t time_ns = superseded && class == CLASS_NEW ? c->first_closed_ns : c->closed_ns;
-	txn_put_number(t,
-		       key_with_path(entry_key(t, scope, class | (c->synchronous ? SYNCHRONOUS : 0), time_ns),
-				     c->path),
-		       present);
+	txn_put_number(
+		t,
+		key_with_path(entry_key(t, scope, class | (c->synchronous ? CLASS_SYNCHRONOUS : 0), time_ns),
+			      c->path),
+		present);
 	if (superseded && class != CLASS_NEW)
 		txn_put_number(
 			t, key_with_path(entry_key(t, scope, CLASS_SUPERSEDED, c->first_closed_ns), c->path),
@@ -206,7 +207,7 @@ void order_note_close(struct txn *t, NsChange *c, const NsInode *n, int64_t firs
 	c->closed_ns = event_time(t);
 	c->kept = NULL;
 	c->lost = false;
-	c->commit = t->q->commit || order_is_commit_file(t, c->path);
+	c->commit = t->q->commit || policy_is_commit_file(t, c->path);
 	c->synchronous = !t->q->write_back;
 	c->forced = false;
 }
@@ -218,7 +219,7 @@ void order_note_removal(struct txn *t, NsChange *c)
 	c->kept = NULL;
 	c->lost = false;
 	c->first_closed_ns = c->next_closed_ns = 0;
-	c->commit = order_is_commit_file(t, c->path);
+	c->commit = policy_is_commit_file(t, c->path);
 	c->synchronous = !t->q->write_back;
 	c->forced = false;
 }
@@ -240,7 +241,7 @@ static NsChange *first_blocker(struct txn *t, const char *scope, const wait_rule
 		if (rule[class] == NEVER)
 			continue;
 		struct scan acknowledged = scan_class(t, scope, class, 0),
-			    same_request = scan_class(t, scope, class | SYNCHRONOUS, time_ns);
+			    same_request = scan_class(t, scope, class | CLASS_SYNCHRONOUS, time_ns);
 		NsChange *c = next_until(t, &acknowledged, until_ns);
 		if (c || (synchronous && (c = next_until(t, &same_request, until_ns))))
 			return c;
@@ -414,7 +415,7 @@ void order_wake_next(struct txn *t, const char *scope)
 
 void order_adopt_changes(struct txn *t)
 {
-	struct scan s = scan_resume(t, TABLE_CHANGE);
+	struct scan s = scan_resume(t, change_scan(t, ""));
 
 	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
 		if (!scan_next(t, &s))
@@ -426,7 +427,7 @@ void order_adopt_changes(struct txn *t)
 		c->removed = !n;
 		c->closed_ns = c->touched_ns;
 		c->first_closed_ns = c->next_closed_ns = n ? MIN(c->since_ns, c->touched_ns) : 0;
-		c->commit = order_is_commit_file(t, c->path);
+		c->commit = policy_is_commit_file(t, c->path);
 		change_save(t, c);
 	}
 	scan_suspend(t, &s);

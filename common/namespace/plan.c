@@ -81,7 +81,7 @@ static NsChange *change_of_user(struct txn *t, const NsChange *c, const NsInode 
 	if (!path)
 		return NULL;
 	NsChange *parking = change_find(t, plan_parking_path(t, c->object));
-	return parking ? parking : change_or_tree_move(t, path);
+	return parking ? parking : change_or_large_rename(t, path);
 }
 
 NsChange *plan_change_in_the_way(struct txn *t, const char *path)
@@ -348,7 +348,7 @@ static int64_t delay_for_cost(struct txn *t, NsChange *c, const NsInode *target)
 int64_t plan_change(struct txn *t, NsChange *c)
 {
 	NsInode *target = change_next_target(t, c);
-	const NsChange *move = tree_move_covering(t, c->path);
+	const NsChange *move = large_rename_covering(t, c->path);
 	int64_t longest_ns = MAX(RETRY_MAX_NS, (int64_t)t->totals->changes * RETRY_PER_CHANGE_NS);
 	int64_t retry_ns = MIN(MAX((t->now - c->touched_ns) / 8, RETRY_MIN_NS), longest_ns);
 

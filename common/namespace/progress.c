@@ -117,7 +117,7 @@ static void report_flushed_change(struct txn *t, NsChange *c)
 static void report_flushed_changes(struct txn *t)
 {
 	const char *top = t->q->path;
-	struct scan s = *top ? change_scan(t, top) : scan_prefix(key_table(t, TABLE_AGE));
+	struct scan s = *top ? change_scan(t, top) : change_scan_by_age(t);
 
 	for (unsigned i = 0; !t->reply.count && (!t->reply.pending || i < PAGE_RECORDS) && scan_next(t, &s);
 	     i++) {
@@ -132,7 +132,7 @@ static void report_flushed_changes(struct txn *t)
 /* Writes that only their node knows become changes when it commits them, which it confirms for each lease. */
 static void report_open_files(struct txn *t)
 {
-	for (struct scan s = scan_prefix(key_table(t, TABLE_LEASE)); scan_next(t, &s);) {
+	for (struct scan s = lease_scan(t); scan_next(t, &s);) {
 		const NsLease *lease = txn_decode(t, NS_TYPE(lease), s.value);
 		if (lease->flushed_ns >= t->q->time_ns || !lease_is_live(t, lease->id))
 			continue;
@@ -190,7 +190,7 @@ void ns_op_pending(struct txn *t)
 	const size_t prefix_len = s.prefix_len;
 
 	if (t->q->cursor.len) {
-		s = scan_resume(t, TABLE_CHANGE);
+		s = scan_resume(t, change_scan(t, ""));
 		txn_require(t, s.at.len >= prefix_len, -EINVAL);
 		s.prefix_len = prefix_len;
 	}

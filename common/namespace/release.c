@@ -29,7 +29,7 @@ static bool has_evidence(struct txn *t, const NsInode *n, enum release_reason re
 	case RELEASE_RESTORED:
 		return t->own_step != NULL;
 	case RELEASE_MULTIPART:
-		return tree_is_within(t, n->parent, NS_UPLOADS);
+		return inode_is_within(t, n->parent, NS_UPLOADS);
 	}
 	return false;
 }

@@ -45,7 +45,7 @@ static void list_subtree(struct txn *t, struct move *first, bool complete)
 		unlisted |= !m->inode->listed_ns;
 		if (complete)
 			tree_need_for_rename(t, m->inode);
-		for (struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, m->inode->id)); scan_next(t, &s);) {
+		for (struct scan s = entry_scan(t, m->inode->id); scan_next(t, &s);) {
 			last = last->next = txn_alloc(t, sizeof *last);
 			last->inode = inode_get(t, get_le64(s.value.p));
 			const char *slash = S_ISDIR(last->inode->mode) ? "/" : "";
@@ -88,7 +88,7 @@ static void follow_moves(struct txn *t, struct move *first)
 	change_note_removal(t, first->from);
 }
 
-void tree_record_move(struct txn *t, char *from, char *to, NsInode *n)
+void change_record_rename(struct txn *t, char *from, char *to, NsInode *n)
 {
 	change_record_move(t, from, to, n);
 	if (!S_ISDIR(n->mode))
@@ -111,15 +111,15 @@ void tree_record_moves(struct txn *t, char *from, char *to, NsInode *n)
 		files += !S_ISDIR(m->inode->mode);
 	}
 	if (S_ISDIR(n->mode) && n == t->reply.inode)
-		marker_note_rename(t, to, files > 1);
+		change_prepare_directory_move(t, to, files > 1);
 	for (const struct move *m = &first; m; m = m->next) {
-		cut_preserve(t, m->from, m->inode, MODIFY_MOVE);
-		tree_record_move(t, m->from, m->to, m->inode);
+		change_prepare(t, m->from, m->inode, MODIFY_MOVE);
+		change_record_rename(t, m->from, m->to, m->inode);
 	}
 }
 
-/* Whoever waits for the upload of an overwritten object now waits for its successor. Accepts NULL. */
-static void inherit_age(struct txn *t, const NsChange *superseded)
+/* Whoever waits for the upload of an overwritten object now waits for its successor. */
+void change_inherit_age(struct txn *t, const NsChange *superseded)
 {
 	NsChange *c = superseded ? change_find(t, superseded->path) : NULL;
 
@@ -158,7 +158,7 @@ static struct move move_entry(struct txn *t, NsInode *n, const struct place *to)
 	t->reply.path = inode_path(t, n);
 	if (n->parent)
 		(void)entry_remove(t, n);
-	tree_set_attributes(t, n, t->q->mask);
+	inode_set_attributes(t, n, t->q->mask);
 	n->moves += S_ISDIR(n->mode);
 	n->unfinished = false;
 	entry_add(t, to->dir->id, to->name, n);
@@ -201,7 +201,7 @@ void ns_op_rename(struct txn *t)
 	if (r.to.found && ns_file_id(r.to.found) == ns_file_id(r.inode))
 		return;
 	const char *replaced = r.to.found ? inode_path(t, r.to.found) : NULL;
-	cut_preserve(t, replaced, r.to.found, MODIFY_UNLINK);
+	change_prepare(t, replaced, r.to.found, MODIFY_UNLINK);
 	const NsChange *superseded = replaced ? change_find(t, replaced) : NULL;
 	if (r.to.found)
 		tree_unlink(t, r.to.found, S_ISDIR(r.inode->mode));
@@ -213,13 +213,13 @@ void ns_op_rename(struct txn *t)
 			    -ESTALE);
 		follow_moves(t, &m);
 	} else if (txn_has(t, NS_LARGE_RENAMES) && t->q->more && S_ISDIR(r.inode->mode)) {
-		tree_move_begin(t, m.from, m.to, m.inode);
+		large_rename_begin(t, m.from, m.to, m.inode);
 	} else if (m.from || m.to) {
 		tree_record_moves(t, m.from, m.to, m.inode);
 	}
-	inherit_age(t, superseded);
+	change_inherit_age(t, superseded);
 	change_note_unlinked(t, m.to, r.to.found);
-	tree_note_replaceable(t, m.to, r.inode);
+	change_note_replaceable(t, m.to, r.inode);
 	change_note_sync(t, r.inode);
 	change_hurry_other_names(t, r.inode);
 	delegation_note_removal(t, from_dir, m.from);

@@ -24,7 +24,7 @@ bool reserve_covers(struct txn *t, const char *path)
 		    is_reserved(t, path, (size_t)(at - path), "/"))
 			return true;
 	}
-	return tree_move_covering(t, path) != NULL;
+	return large_rename_covering(t, path) != NULL;
 }
 
 void reserve_check(struct txn *t, const char *path)
@@ -41,7 +41,7 @@ static void await(struct txn *t, NsChange *c, int64_t since_ns)
 	progress_report(t, c, since_ns);
 }
 
-static void claim(struct txn *t, char *path, const NsInode *n)
+void reserve_begin(struct txn *t, char *path, const NsInode *n)
 {
 	NsChange *c = change_find(t, path);
 
@@ -51,7 +51,7 @@ static void claim(struct txn *t, char *path, const NsInode *n)
 		c->touched_ns = t->now;
 		c->removed = !n;
 	}
-	txn_require(t, !tree_move_covering(t, path), -EINPROGRESS);
+	txn_require(t, !large_rename_covering(t, path), -EINPROGRESS);
 	cut_release(t, c);
 	c->action = NS_ACTION(RESERVED);
 	c->claimed_ns = c->next_since_ns = t->now;
@@ -85,7 +85,7 @@ static void reserve_key(struct txn *t, int64_t since_ns)
 		c = marker_before(t, path);
 	if (!c)
 		c = plan_private_directory_above(t, &waiter);
-	bool is_ordered = t->q->commit || (t->q->write_back && (n || order_is_commit_file(t, path)));
+	bool is_ordered = t->q->commit || (t->q->write_back && (n || policy_is_commit_file(t, path)));
 	if (!c && is_ordered && (c = order_commit_blocker(t, path, since_ns))) {
 		scope_assign(t, &waiter, path, NULL);
 		order_hurry(t, &waiter);
@@ -96,7 +96,7 @@ static void reserve_key(struct txn *t, int64_t since_ns)
 		return;
 	}
 	t->reply.changes = txn_alloc(t, sizeof(NsChange *));
-	claim(t, path, t->reply.inode = n);
+	reserve_begin(t, path, t->reply.inode = n);
 }
 
 static NsChange *first_change_within(struct txn *t, const char *path)
@@ -134,16 +134,13 @@ static void reserve_rename(struct txn *t, int64_t since_ns)
 		    !c || !t->q->write_back || (path_ends_with(c->path, "/") && path_is_within(dir, c->path)),
 		    -EXDEV);
 	txn_require(t,
-		    (!r.to.found && !order_is_commit_file(t, to)) ||
+		    (!r.to.found && !policy_is_commit_file(t, to)) ||
 			    !order_commit_blocker(t, txn_printf(t, "%s%s", dir, r.to.name), t->now),
 		    -EXDEV);
 	/* A cut or a marker may rely on the old name. */
-	NsChange old_name = {NS_INIT(change)};
-	scope_assign(t, &old_name, from, NULL);
-	struct scan markers = scan_paths(t, TABLE_MARKER, from);
 	txn_require(t,
-		    !scope_get(t, scope_path(&old_name))->sealed_cost &&
-			    !(directory && scan_next(t, &markers)) && !marker_before(t, to),
+		    !cut_has_versions_in(t, from) && !(directory && marker_exists_within(t, from)) &&
+			    !marker_before(t, to),
 		    -EXDEV);
 	if (c) {
 		await(t, c, since_ns);
@@ -152,8 +149,8 @@ static void reserve_rename(struct txn *t, int64_t since_ns)
 	tree_check_subtree(t, r.inode, from, to);
 	t->reply.inode = r.to.found;
 	t->reply.changes = txn_alloc(t, 2 * sizeof(NsChange *));
-	claim(t, from, r.inode);
-	claim(t, to, r.to.found);
+	reserve_begin(t, from, r.inode);
+	reserve_begin(t, to, r.to.found);
 }
 
 void ns_op_reserve(struct txn *t)
@@ -176,7 +173,7 @@ NsChange *reserve_end(struct txn *t, size_t index)
 }
 
 /* The store may or may not have changed. What was pending before the reservation is pending again. */
-static void release(struct txn *t, NsChange *c, bool uncertain)
+void reserve_cancel(struct txn *t, NsChange *c, bool uncertain)
 {
 	const NsInode *target = change_target(t, c);
 	bool was_pending =
@@ -198,7 +195,7 @@ void reserve_expire(struct txn *t, NsChange *c)
 	change_drop(t, c->path);
 	c->claimed_ns = 0;
 	c->action = NS_ACTION(NOTHING);
-	release(t, c, true);
+	reserve_cancel(t, c, true);
 }
 
 void ns_op_settle(struct txn *t)
@@ -208,7 +205,7 @@ void ns_op_settle(struct txn *t)
 	claim_note_probe(t);
 	if (outcome != NS_OUTCOME(DONE) && outcome != NS_OUTCOME(FOUND)) {
 		for (size_t i = 0; i < t->q->n_changes; i++)
-			release(t, reserve_end(t, i), outcome != NS_OUTCOME(UNCHANGED));
+			reserve_cancel(t, reserve_end(t, i), outcome != NS_OUTCOME(UNCHANGED));
 		return;
 	}
 	txn_require(t, t->q->n_changes == 1, -EINVAL);
@@ -224,5 +221,5 @@ void ns_op_settle(struct txn *t)
 	if (outcome == NS_OUTCOME(FOUND))
 		change_expire_listing(t, path);
 	else if (t->q->attributes->object)
-		marker_note_close(t, &(NsChange){.path = path, .commit = order_is_commit_file(t, path)});
+		marker_note_close(t, &(NsChange){.path = path, .commit = policy_is_commit_file(t, path)});
 }

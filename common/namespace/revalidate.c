@@ -43,7 +43,7 @@ static bool matches(struct txn *t, const NsInode *dir, const NsListingDigest *li
 	NsListingDigest known = {0};
 	bool needs_times = false;
 
-	for (struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, dir->id)); scan_next(t, &s);) {
+	for (struct scan s = entry_scan(t, dir->id); scan_next(t, &s);) {
 		const NsInode *n = inode_get(t, get_le64(s.value.p));
 		const NsObject *object = S_ISDIR(n->mode) ? NULL : n->object;
 

@@ -54,7 +54,7 @@ bool undo_keeps_file(struct txn *t, const NsInode *n)
 
 static void return_to_version(struct txn *t, NsChange *c, NsInode *n, const NsInode *closed)
 {
-	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
+	lease_delete(t, n->lease);
 	n->lease = 0;
 	n->unfinished = false;
 	content_restore(t, n, closed);
@@ -62,9 +62,7 @@ static void return_to_version(struct txn *t, NsChange *c, NsInode *n, const NsIn
 		change_wake(t, n->object->path, t->now);
 	n->object = closed->object;
 	inode_save(t, n);
-	c->kept = NULL;
-	change_save(t, c);
-	change_record(t, c->path, n, n);
+	change_return_to_version(t, c, n);
 }
 
 /* @version becomes the version of @n if it returns to its object. */
@@ -185,7 +183,7 @@ const char *undo_moving_path(struct txn *t, const NsInode *n)
 		return NULL;
 	for (const NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
 		const char *path = inode_path(t, name);
-		if (path && tree_move_covering(t, path))
+		if (path && large_rename_covering(t, path))
 			return path;
 	}
 	return NULL;
@@ -215,7 +213,7 @@ bool undo_unfinished(struct txn *t, NsInode *n)
 	if (!must_be_removed(c))
 		return false;
 	(void)inode_release(t, n, RELEASE_UNACKNOWLEDGED);
-	change_give_back(t, c);
+	undo_deletion(t, c);
 	return true;
 }
 
@@ -242,7 +240,7 @@ static bool is_new_file(struct txn *t, const NsInode *n)
 /* Turns each name of the new file @n into a conflict copy, or removes it if there is no data. */
 static void set_fragment_aside(struct txn *t, NsInode *n)
 {
-	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
+	lease_delete(t, n->lease);
 	t->totals->garbage++;
 	n->lease = 0;
 	n->unfinished = false;
@@ -254,7 +252,7 @@ static void set_fragment_aside(struct txn *t, NsInode *n)
 			continue;
 		}
 		(void)inode_release(t, name, RELEASE_UNACKNOWLEDGED);
-		change_give_back(t, c);
+		undo_deletion(t, c);
 	}
 }
 

@@ -187,7 +187,7 @@ static void reach_below(struct txn *t, struct reach *own, const char *dir, int64
 const struct reach *scopes_reached_by(struct txn *t, const NsChange *c)
 {
 	struct reach *own = txn_alloc(t, sizeof *own);
-	struct scan oldest = scan_prefix(key_table(t, TABLE_AGE));
+	struct scan oldest = change_scan_by_age(t);
 	int64_t edit_ns = t->totals->scopes_ns;
 
 	*own = (struct reach){.scope = scope_path(c), .until_ns = INT64_MAX};

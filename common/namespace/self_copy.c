@@ -13,7 +13,7 @@ static void replace_headers(struct txn *t, NsInode *n, uint32_t mask)
 	const NsInode before = *n;
 
 	txn_require(t, t->q->attributes->headers, -EINVAL);
-	tree_set_attributes(t, n, mask | NS_ATTR(HEADERS));
+	inode_set_attributes(t, n, mask | NS_ATTR(HEADERS));
 	if (n->version != t->q->expected->version)
 		content_outdate_headers(t, n);
 	n->mtime = n->ctime;

@@ -12,10 +12,8 @@
 typedef void sweep_fn(struct txn *t, const struct scan *s);
 
 /* Visits a page of a table from *@position on, and leaves there where to go on. */
-static void sweep_table(struct txn *t, enum table table, uint64_t *position, sweep_fn *visit)
+static void sweep_table(struct txn *t, struct scan s, uint64_t *position, sweep_fn *visit)
 {
-	struct scan s = scan_prefix(key_table(t, table));
-
 	key_add_number(&s.at, *position);
 	for (unsigned i = 0; i < SWEEP_RECORDS && scan_next(t, &s); i++)
 		visit(t, &s);
@@ -52,7 +50,7 @@ static void sweep_locks(struct txn *t, const struct scan *s)
 /* A node that still uses its session records it again much sooner. */
 static void sweep_sessions(struct txn *t)
 {
-	for (struct scan s = scan_prefix(key_table(t, TABLE_SESSION)); scan_next(t, &s);)
+	for (struct scan s = scan_table(t, TABLE_SESSION); scan_next(t, &s);)
 		if (t->now - (int64_t)get_le64(s.value.p) > IDLE_NS)
 			txn_delete(t, s.at);
 }
@@ -110,7 +108,7 @@ static void sweep_inode(struct txn *t, const struct scan *s)
 /* Their names sort by age. */
 static void sweep_multipart_uploads(struct txn *t)
 {
-	struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, NS_UPLOADS));
+	struct scan s = entry_scan(t, NS_UPLOADS);
 
 	for (unsigned records = 0; records < SWEEP_RECORDS && scan_next(t, &s); records++) {
 		NsInode *upload = inode_get(t, get_le64(s.value.p));
@@ -124,10 +122,10 @@ static void sweep_multipart_uploads(struct txn *t)
 void ns_op_sweep(struct txn *t)
 {
 	sweep_multipart_uploads(t);
-	sweep_table(t, TABLE_CLIENT, &t->totals->sweep_client, sweep_client);
-	sweep_table(t, TABLE_LEASE, &t->totals->sweep_lease, sweep_lease);
-	sweep_table(t, TABLE_LOCKS, &t->totals->sweep_lock, sweep_locks);
-	sweep_table(t, TABLE_HOLD, &t->totals->sweep_hold, holds_sweep);
+	sweep_table(t, scan_table(t, TABLE_CLIENT), &t->totals->sweep_client, sweep_client);
+	sweep_table(t, lease_scan(t), &t->totals->sweep_lease, sweep_lease);
+	sweep_table(t, locks_scan(t), &t->totals->sweep_lock, sweep_locks);
+	sweep_table(t, holds_scan(t), &t->totals->sweep_hold, holds_sweep);
 	if (t->totals->unlinked) /* finds readers that have died with such a file open */
 		holds_start_survey(t);
 	sweep_sessions(t);
@@ -139,11 +137,12 @@ void ns_op_sweep(struct txn *t)
 	bool is_full = kv_bytes(t->view) > limit / 4 * 3 ||
 		       t->totals->metadata_bytes > t->totals->imported_bytes + limits_of_dataset(t) / 4 * 3;
 	if (t->q->path_max && !moves_forbid_eviction(t) && (is_full || limits_has_too_many_directories(t))) {
-		sweep_table(t, TABLE_INODE, &t->totals->sweep_inode, is_full ? sweep_inode : sweep_directory);
+		sweep_table(t, inode_scan(t), &t->totals->sweep_inode,
+			    is_full ? sweep_inode : sweep_directory);
 		t->reply.more = t->totals->sweep_inode != 0;
 	}
 	if (t->totals->sweep_link && t->q->stores_links) {
-		sweep_table(t, TABLE_INODE, &t->totals->sweep_link, sweep_link);
+		sweep_table(t, inode_scan(t), &t->totals->sweep_link, sweep_link);
 		t->reply.more |= t->totals->sweep_link != 0;
 	}
 	if (!t->reply.more)

@@ -19,7 +19,7 @@ static NsInode *directory_get(struct txn *t, uint64_t id)
 	return dir;
 }
 
-bool tree_is_within(struct txn *t, uint64_t id, uint64_t top)
+bool inode_is_within(struct txn *t, uint64_t id, uint64_t top)
 {
 	const NsInode *n = id ? links_find(t, id) : NULL;
 
@@ -36,7 +36,7 @@ static NsInode *find_visible(struct txn *t, uint64_t dir, const char *name)
 	if (!n || !n->hidden)
 		return n;
 	if (t->kv && t->q->op != NS_OP(REMOVE))
-		marker_set_aside(t, n);
+		tree_set_hidden_aside(t, n);
 	return NULL;
 }
 
@@ -72,8 +72,7 @@ static void lease_entries(struct txn *t, uint64_t dir)
 {
 	size_t bytes = 0;
 
-	for (struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, dir));
-	     bytes < LIST_BYTES_MAX / 2 && scan_next(t, &s);) {
+	for (struct scan s = entry_scan(t, dir); bytes < LIST_BYTES_MAX / 2 && scan_next(t, &s);) {
 		const NsInode *n = inode_get(t, get_le64(s.value.p));
 		if (n->hidden)
 			continue;
@@ -100,7 +99,7 @@ void ns_op_lookup(struct txn *t)
 
 void ns_op_list(struct txn *t)
 {
-	struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, t->q->inode));
+	struct scan s = entry_scan(t, t->q->inode);
 	size_t limit = t->q->count ? MIN(t->q->count, PAGE_RECORDS) : PAGE_RECORDS, bytes = 0;
 
 	t->reply.inode = directory_get(t, t->q->inode);
@@ -121,7 +120,7 @@ void ns_op_list(struct txn *t)
 	}
 }
 
-void tree_set_attributes(struct txn *t, NsInode *n, uint32_t mask)
+void inode_set_attributes(struct txn *t, NsInode *n, uint32_t mask)
 {
 	const NsInode *a = t->q->attributes;
 
@@ -180,7 +179,7 @@ void ns_op_setattr(struct txn *t)
 
 	if (t->q->expected)
 		tree_check_expected(t, n);
-	tree_set_attributes(t, n, t->q->mask);
+	inode_set_attributes(t, n, t->q->mask);
 	bool has_new_mtime = t->q->stores_mtime && n->mtime != before.mtime;
 
 	if (has_new_mtime || !ns_same_rights(&before, n))
@@ -194,7 +193,7 @@ void ns_op_setattr(struct txn *t)
 		change_record_rights(t, n);
 	if (txn_has(t, NS_STORED_ATTRIBUTES) && t->q->stores_rights && n->id == NS_ROOT &&
 	    !ns_same_rights(&before, n) && (t->totals->stores_root || is_private(&before) || is_private(n)))
-		marker_record_root(t);
+		change_record_root_rights(t);
 }
 
 static void inherit_group(const NsInode *dir, NsInode *n)
@@ -222,7 +221,7 @@ static void mark_directory(struct txn *t, NsInode *dir)
 	if (t->q->exclusive)
 		listing_need(t, dir);
 	tree_check_expected(t, dir->implicit && dir->entries ? NULL : dir);
-	tree_set_attributes(t, dir, NS_ATTR(IMPLICIT) | (has_own_headers(t, dir) ? 0u : NS_ATTR(HEADERS)));
+	inode_set_attributes(t, dir, NS_ATTR(IMPLICIT) | (has_own_headers(t, dir) ? 0u : NS_ATTR(HEADERS)));
 	inode_save(t, t->reply.inode = dir);
 	char *path = txn_has(t, NS_PREFIX_MARKERS) ? inode_path(t, dir) : NULL;
 	const NsChange *c = path ? change_find(t, path) : NULL;
@@ -248,7 +247,7 @@ void ns_op_create(struct txn *t)
 
 	txn_require(t, n->mode && (t->q->inode || t->q->lease), -EINVAL);
 	limits_admit(t);
-	tree_set_attributes(t, n, (ALL_DEFAULTS & ~a->defaults) | NS_ATTR(HEADERS));
+	inode_set_attributes(t, n, (ALL_DEFAULTS & ~a->defaults) | NS_ATTR(HEADERS));
 	n->device = a->device;
 	if (S_ISLNK(n->mode)) {
 		n->target = a->target;
@@ -278,13 +277,7 @@ void ns_op_create(struct txn *t)
 	entry_add(t, p.dir->id, p.name, n);
 	if (S_ISDIR(n->mode))
 		(void)txn_note(t, NS_ITEM(NAMES), n->id, "", false);
-	change_record(t, t->reply.path = inode_path(t, n), NULL, n);
-	if (S_ISDIR(n->mode))
-		marker_note_mkdir(t, t->reply.path);
-	if (S_ISLNK(n->mode) && t->q->stores_links)
-		change_record_link(t, n);
-	if (S_ISREG(n->mode) && !n->lease && t->q->write_back)
-		change_record_close(t, n);
+	change_record_create(t, t->reply.path = inode_path(t, n), n);
 }
 
 /* A regular file may be open, so it stays as an orphan until its writer, or else the caller, releases it. */
@@ -295,11 +288,7 @@ void tree_unlink(struct txn *t, NsInode *n, bool directory)
 		txn_require(t, !n->entries, -ENOTEMPTY);
 		listing_need(t, n);
 	}
-	char *path = inode_path(t, n);
-	change_record(t, path, n, NULL);
-	(void)entry_remove(t, n);
-	if (directory)
-		marker_note_removal(t, path, n, NULL);
+	change_record_unlink(t, n);
 	if (!S_ISREG(n->mode) || n->links > 1) {
 		(void)inode_release(t, n, RELEASE_REMOVED);
 		return;
@@ -312,16 +301,14 @@ void tree_unlink(struct txn *t, NsInode *n, bool directory)
 	t->reply.lease = lease_find(t, n->lease);
 }
 
-/* Whether the request comes from an S3 client, and the store's directories are only prefixes and markers. */
-static bool follows_markers(const struct txn *t)
+bool request_follows_markers(const struct txn *t)
 {
 	return t->q->prefixes && t->q->has_markers;
 }
 
-/* Has the marker at @path deleted, even if its directory exists by then. */
-static void record_marker_deletion(struct txn *t, const char *path)
+void change_record_marker_deletion(struct txn *t, const char *path)
 {
-	NsChange *c = follows_markers(t) && path ? change_find(t, path) : NULL;
+	NsChange *c = request_follows_markers(t) && path ? change_find(t, path) : NULL;
 
 	if (!c)
 		return;
@@ -340,7 +327,7 @@ void tree_after_removal(struct txn *t, uint64_t id)
 		}
 		id = dir->parent;
 		delegation_note_removal(t, id, inode_path(t, dir));
-		if (follows_markers(t))
+		if (request_follows_markers(t))
 			(void)inode_release(t, dir, RELEASE_REMOVED);
 		else
 			tree_unlink(t, dir, true);
@@ -349,14 +336,14 @@ void tree_after_removal(struct txn *t, uint64_t id)
 
 void multipart_destroy(struct txn *t, NsInode *upload)
 {
-	for (struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, upload->id)); scan_next(t, &s);) {
+	for (struct scan s = entry_scan(t, upload->id); scan_next(t, &s);) {
 		(void)inode_release(t, inode_get(t, get_le64(s.value.p)), RELEASE_MULTIPART);
 		txn_delete(t, s.at);
 	}
 	(void)inode_release(t, upload, RELEASE_MULTIPART);
 }
 
-void tree_note_replaceable(struct txn *t, char *path, const NsInode *n)
+void change_note_replaceable(struct txn *t, char *path, const NsInode *n)
 {
 	NsChange *c = path ? change_find(t, path) : NULL;
 
@@ -389,15 +376,15 @@ static bool is_missing(struct txn *t, const char *path)
 void ns_op_remove(struct txn *t)
 {
 	/* The directory may have been dropped with its last key, while the store still has its marker. */
-	if (follows_markers(t) && t->q->directory && t->q->inode == NS_ROOT && t->q->path_max &&
+	if (request_follows_markers(t) && t->q->directory && t->q->inode == NS_ROOT && t->q->path_max &&
 	    !t->q->expected && is_missing(t, t->q->path)) {
 		change_record(t, t->reply.path = txn_printf(t, "%s/", t->q->path), NULL, NULL);
-		record_marker_deletion(t, t->reply.path);
+		change_record_marker_deletion(t, t->reply.path);
 		return;
 	}
 	if (t->q->replaceable && !tree_find_key(t, t->q->path)) {
 		reserve_check(t, t->q->path);
-		tree_note_replaceable(t, t->reply.path = t->q->path, NULL);
+		change_note_replaceable(t, t->reply.path = t->q->path, NULL);
 		return;
 	}
 	struct place p = tree_resolve(t, t->q->inode, t->q->path, false);
@@ -414,19 +401,18 @@ void ns_op_remove(struct txn *t)
 		p.found->implicit = true;
 		p.found->headers = has_own_headers(t, p.found) ? p.found->headers : NULL;
 		inode_save(t, p.found);
-		if (follows_markers(t))
+		if (request_follows_markers(t))
 			change_record(t, t->reply.path = inode_path(t, p.found), p.found, p.found);
-		record_marker_deletion(t, t->reply.path);
+		change_record_marker_deletion(t, t->reply.path);
 		return;
 	}
 	t->reply.path = inode_path(t, p.found);
-	cut_preserve(t, t->reply.path, p.found, MODIFY_UNLINK);
-	order_note_drop(t, t->reply.path);
+	change_prepare_removal(t, t->reply.path, p.found);
 	tree_unlink(t, p.found, t->q->directory);
 	if (t->q->directory)
-		record_marker_deletion(t, t->reply.path);
+		change_record_marker_deletion(t, t->reply.path);
 	change_note_unlinked(t, t->reply.path, p.found);
-	tree_note_replaceable(t, t->reply.path, NULL);
+	change_note_replaceable(t, t->reply.path, NULL);
 	delegation_note_removal(t, p.dir->id, t->reply.path);
 	tree_after_removal(t, p.dir->id);
 }
@@ -474,7 +460,7 @@ void tree_set_key(struct txn *t, char *path, NsInode *n, NsObject *object)
 		n = inode_new(t, S_IFREG);
 	if (txn_has(t, NS_STORED_ATTRIBUTES) && t->q->outcome == NS_OUTCOME(FOUND))
 		inode_await_rights(t, n);
-	tree_set_attributes(t, n, t->q->mask);
+	inode_set_attributes(t, n, t->q->mask);
 	content_set_object(t, n, object);
 	n->unfinished = false;
 	entry_add(t, p.dir->id, p.name, t->reply.inode = n);

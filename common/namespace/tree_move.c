@@ -11,7 +11,7 @@
 static char *entry_after(struct txn *t, const char *dir, const char *after, NsInode **ret)
 {
 	bool exists;
-	struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, inode_nearest(t, dir, &exists)->id));
+	struct scan s = entry_scan(t, inode_nearest(t, dir, &exists)->id);
 	const char *name = after + strlen(dir);
 
 	key_add(&s.at, name, strnlen(name, NS_NAME_MAX + 1));
@@ -22,8 +22,7 @@ static char *entry_after(struct txn *t, const char *dir, const char *after, NsIn
 	return txn_printf(t, "%s%s%s", dir, (*ret)->name, S_ISDIR((*ret)->mode) ? "/" : "");
 }
 
-/* The path below @top that follows @path, depth first; NULL after the last. */
-static char *next_path(struct txn *t, const char *top, const char *path, NsInode **ret)
+char *entry_next_path(struct txn *t, const char *top, const char *path, NsInode **ret)
 {
 	char *next = path_ends_with(path, "/") ? entry_after(t, path, path, ret) : NULL;
 
@@ -51,7 +50,7 @@ void ns_op_prepare_move(struct txn *t)
 		return;
 	char *path = t->q->message;
 	NsInode *n = inode_nearest(t, path, &exists);
-	for (unsigned i = 0; path && i < PAGE_RECORDS; i++, path = next_path(t, top, path, &n)) {
+	for (unsigned i = 0; path && i < PAGE_RECORDS; i++, path = entry_next_path(t, top, path, &n)) {
 		txn_require(t,
 			    strlen(to_dir) + strlen(r.to.name) + 1 + strlen(path) - strlen(top) <=
 				    t->q->path_max,
@@ -66,7 +65,7 @@ void ns_op_prepare_move(struct txn *t)
 	t->reply.more = path != NULL;
 }
 
-NsChange *tree_move_covering(struct txn *t, const char *path)
+NsChange *large_rename_covering(struct txn *t, const char *path)
 {
 	if (!t->totals->moves)
 		return NULL;
@@ -79,11 +78,11 @@ NsChange *tree_move_covering(struct txn *t, const char *path)
 	return NULL;
 }
 
-NsChange *change_or_tree_move(struct txn *t, const char *path)
+NsChange *change_or_large_rename(struct txn *t, const char *path)
 {
 	NsChange *c = change_find(t, path);
 
-	return c ? c : tree_move_covering(t, path);
+	return c ? c : large_rename_covering(t, path);
 }
 
 /* Waits for the operations below @top that change the store directly, and for other large renames. */
@@ -113,27 +112,28 @@ static void set_move(struct txn *t, const char *path, char *from, char *to)
 	change_save(t, c);
 }
 
-void tree_move_begin(struct txn *t, char *from, char *to, NsInode *n)
+void large_rename_begin(struct txn *t, char *from, char *to, NsInode *n)
 {
 	txn_require(t, from && to && moves_forbid_eviction(t), -EXDEV);
 	require_no_reservation(t, from);
-	marker_note_rename(t, to, true);
+	change_prepare_directory_move(t, to, true);
 	marker_note_drop(t, &(NsChange){.path = txn_printf(t, "%s.", from)});
-	tree_record_move(t, from, to, n);
+	change_record_rename(t, from, to, n);
 	cut_dissolve(t, scope_path(change_find(t, from)));
 	set_move(t, from, from, to);
 	set_move(t, to, from, to);
 	t->totals->moves++;
 }
 
-bool tree_move_step(struct txn *t, const NsChange *c)
+bool large_rename_step(struct txn *t, const NsChange *c)
 {
 	char *path = c->moved;
 	NsInode *n = NULL;
 
 	t->rename_ns = c->closed_ns;
-	for (unsigned i = 0; i < PAGE_RECORDS && (path = next_path(t, c->path, path, &n)); i++)
-		tree_record_move(t, txn_printf(t, "%s%s", c->moves_from, path + strlen(c->path)), path, n);
+	for (unsigned i = 0; i < PAGE_RECORDS && (path = entry_next_path(t, c->path, path, &n)); i++)
+		change_record_rename(t, txn_printf(t, "%s%s", c->moves_from, path + strlen(c->path)), path,
+				     n);
 	t->rename_ns = 0;
 	if (!path) {
 		set_move(t, c->moves_from, ns_text(""), ns_text(""));
@@ -153,20 +153,20 @@ void ns_op_move(struct txn *t)
 {
 	const NsChange *c = change_find(t, t->q->path);
 
-	t->reply.more = c && t->q->path_max && change_leads_move(c) && tree_move_step(t, c);
+	t->reply.more = c && t->q->path_max && change_leads_move(c) && large_rename_step(t, c);
 }
 
 /* What follows can then treat such a rename like any other. */
 void restore_moves(struct txn *t)
 {
-	struct scan s = scan_resume(t, TABLE_CHANGE);
+	struct scan s = scan_resume(t, change_scan(t, ""));
 
 	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
 		const struct scan before = s;
 		if (!t->totals->moves || !scan_next(t, &s))
 			return;
 		const NsChange *c = txn_decode(t, NS_TYPE(change), s.value);
-		if (change_leads_move(c) && tree_move_step(t, c)) {
+		if (change_leads_move(c) && large_rename_step(t, c)) {
 			s = before;
 			break;
 		}

@@ -260,10 +260,13 @@ bool scan_next(struct txn *t, struct scan *s)
 	return true;
 }
 
-struct scan scan_resume(struct txn *t, enum table table)
+struct scan scan_table(const struct txn *t, enum table table)
 {
-	struct scan s = scan_prefix(key_table(t, table));
+	return scan_prefix(key_table(t, table));
+}
 
+struct scan scan_resume(struct txn *t, struct scan s)
+{
 	txn_require(t, t->q->cursor.len <= KV_KEY_MAX - s.prefix_len, -EINVAL);
 	key_add(&s.at, t->q->cursor.data, t->q->cursor.len);
 	s.after = true;

@@ -111,6 +111,9 @@ static inline bool sender_has(const struct txn *t, enum ns_behavior behavior)
 	return ns_format_has(t->q->format, behavior);
 }
 
+/* A step of a transaction. There is one for each Request.Op. */
+typedef void ns_op(struct txn *t);
+
 /* Runs @step. 0, or the code that it passed to txn_fail(). */
 MUST_CHECK int txn_run(struct txn *t, void (*step)(struct txn *t));
 NORETURN void txn_fail(struct txn *t, int code);
@@ -157,10 +160,11 @@ void txn_delete(struct txn *t, struct key k);
 
 /* scan_next() returns false at the end. A read error fails the step; outside txn_run(), the caller checks kv_error(). */
 struct scan scan_prefix(struct key prefix);
+struct scan scan_table(const struct txn *t, enum table table);
 bool scan_next(struct txn *t, struct scan *s);
 
 /* Paging: start after the request's cursor; put the position into the reply. */
-struct scan scan_resume(struct txn *t, enum table table);
+struct scan scan_resume(struct txn *t, struct scan s);
 void scan_suspend(struct txn *t, const struct scan *s);
 
 #endif

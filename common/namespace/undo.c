@@ -30,7 +30,7 @@ static bool knows_former(const NsChange *c)
 	return c->former && same_object(c->former->object, c->object);
 }
 
-static void restore_former(struct txn *t, const NsChange *c)
+void undo_restore_former(struct txn *t, const NsChange *c)
 {
 	const struct place p = knows_former(c) ? free_place(t, c->path) : (struct place){0};
 
@@ -47,22 +47,17 @@ static void restore_former(struct txn *t, const NsChange *c)
 	put_back(t, &p, &n);
 }
 
-void change_give_back(struct txn *t, const NsChange *c)
+void undo_deletion(struct txn *t, const NsChange *c)
 {
 	const NsInode *user = change_other_user(t, c, NULL);
 
 	if (!c->spills && (!user || !user->parent)) {
-		restore_former(t, c);
+		undo_restore_former(t, c);
 		change_yield(t, c);
 		return;
 	}
-	NsChange rest = *c; /* a temporary object, or that of a renamed file, which still has to copy it */
-	order_note_removal(t, &rest);
-	failure_clear(&rest);
-	rest.bytes = 0;
-	rest.claimed_ns = 0;
-	rest.due_ns = t->now;
-	change_save(t, &rest);
+	/* A temporary object, or that of a renamed file, which still has to copy it. */
+	change_become_deletion(t, c);
 }
 
 void change_note_unlinked(struct txn *t, const char *path, const NsInode *n)
@@ -84,47 +79,39 @@ static NsInode *unlinked_by(struct txn *t, const NsChange *c, int64_t time_ns)
 	return n && n->unlinked_ns && (n->lease || !n->unfinished) ? n : NULL;
 }
 
-void change_undo(struct txn *t, const NsChange *c, int64_t time_ns)
+void undo_refused(struct txn *t, const NsChange *c, int64_t time_ns)
 {
 	NsInode *n = unlinked_by(t, c, time_ns);
 	const struct place p = n ? free_place(t, c->path) : (struct place){0};
-	NsChange rest = *c;
-
 	if (!p.dir) {
-		change_give_back(t, c);
+		undo_deletion(t, c);
 		return;
 	}
 	bool is_unmodified = knows_former(c) && c->former->id == n->id && c->former->version == n->version;
 
 	if (is_unmodified) /* its bytes may have been copied into blobs for its readers */
 		content_set_object(t, n, c->object);
-	holds_forget(t, n);
+	unlinked_remove(t, n);
 	put_back(t, &p, n);
 	if (is_unmodified) {
 		change_yield(t, c);
 		return;
 	}
-	failure_clear(&rest);
-	rest.claimed_ns = 0;
-	rest.uncertain = true;
-	change_save(t, &rest);
-	change_record(t, c->path, n, n);
+	change_become_upload(t, c, n);
 }
 
-static void release_versions(struct txn *t, const char *path)
+void change_release_versions_at(struct txn *t, const char *path)
 {
-	NsChange *c = path ? change_find(t, path) : NULL;
+	const NsChange *c = path ? change_find(t, path) : NULL;
 
-	if (!c || (!c->sealed && !c->kept))
-		return;
-	cut_release(t, c);
-	change_save(t, c);
+	if (c && (c->sealed || c->kept))
+		change_release_versions(t, c);
 }
 
 void undo_to_object(struct txn *t, NsInode *n, uint64_t version)
 {
-	release_versions(t, inode_path(t, n)); /* they would replace that object */
-	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
+	change_release_versions_at(t, inode_path(t, n)); /* they would replace that object */
+	lease_delete(t, n->lease);
 	n->lease = 0;
 	n->unfinished = n->rights_pending = false;
 	n->version = version;
@@ -171,7 +158,7 @@ static void discard_target(struct txn *t, NsInode *n)
 	txn_require(t, !source || (!source->claimed_ns && !change_target(t, source)), -EXDEV);
 	(void)inode_release(t, n, RELEASE_DISCARDED);
 	if (source)
-		change_give_back(t, source);
+		undo_deletion(t, source);
 }
 
 static void discard(struct txn *t, const NsChange *c)
@@ -185,7 +172,7 @@ static void discard(struct txn *t, const NsChange *c)
 	}
 	if (n)
 		discard_target(t, n);
-	change_give_back(t, c);
+	undo_deletion(t, c);
 }
 
 static NsChange *change_named(struct txn *t)
@@ -205,7 +192,7 @@ void ns_op_discard(struct txn *t)
 
 	txn_require(t, !c->claimed_ns, -EBUSY);
 	txn_require(t, target || !user || !user->parent, -EXDEV);
-	txn_require(t, !tree_move_covering(t, c->path), -EINPROGRESS);
+	txn_require(t, !large_rename_covering(t, c->path), -EINPROGRESS);
 	if (c->delegation) {
 		delegation_abandon(t, c->delegation);
 		return;
@@ -214,11 +201,7 @@ void ns_op_discard(struct txn *t)
 		marker_discard(t, c);
 		return;
 	}
-	release_versions(t, c->path);
-	cut_dissolve(t, scope_path(c));
-	marker_note_drop(t, c);
-	order_note_drop(t, c->path);
-	discard(t, change_find(t, c->path));
+	discard(t, change_prepare_discard(t, c));
 }
 
 void ns_op_retry(struct txn *t)
@@ -239,12 +222,7 @@ void ns_op_retry(struct txn *t)
 		n->unfinished = false;
 		inode_save(t, n);
 	}
-	c->forced |= t->q->exclusive;
-	c->requested = txn_has(t, NS_UPLOAD_COSTS);
-	t->totals->refusal_retry_ns = 0;
-	c->urgent_ns = t->now;
-	c->due_ns = c->claimed_ns ? c->due_ns : t->now;
-	change_save(t, c);
+	change_retry(t, c, t->q->exclusive);
 }
 
 /* ---- refusals ---- */
@@ -258,11 +236,8 @@ static void undo_deletions(struct txn *t, const char *path)
 		if (!path_is_within(c->path, path) || c->touched_ns != t->q->time_ns || *c->marks ||
 		    *c->moves_to || change_target(t, c))
 			continue;
-		c->abandoned = true;
-		if (c->claimed_ns)
-			change_save(t, c);
-		else
-			change_undo(t, c, t->q->time_ns);
+		if (change_abandon(t, c))
+			undo_refused(t, c, t->q->time_ns);
 	}
 }
 
@@ -277,7 +252,7 @@ static void undo_rename(struct txn *t, NsInode *n)
 	if (S_ISDIR(n->mode) || !at_target || at_target->claimed_ns)
 		return;
 	const NsChange *c = change_find(t, t->q->to_path);
-	change_undo(t, c ? c : at_target, t->q->time_ns);
+	undo_refused(t, c ? c : at_target, t->q->time_ns);
 	change_expire_listing(t, t->q->path);
 }
 
@@ -314,14 +289,14 @@ static bool is_worth_uploading(const NsChange *c, const NsInode *n)
 }
 
 /* After a split, the other names keep the lease until restore_leases(), because is_worth_uploading() depends on it. */
-static void undo_restored_edits(struct txn *t, NsInode *n)
+void undo_restored_edits(struct txn *t, NsInode *n)
 {
 	NsLease *lease = txn_has(t, NS_LINKED_ROLLBACK) ? lease_find(t, n->lease) : NULL;
 	const NsInode *rest = split_for_undo(t, n);
 
 	if (rest && lease) {
 		lease->inode = ns_file_id(rest);
-		txn_put(t, key_id(t, TABLE_LEASE, lease->id), &lease->base);
+		lease_save(t, lease);
 	}
 	undo_all_names(t, n);
 }
@@ -332,12 +307,7 @@ static void restore_change(struct txn *t, NsChange *c)
 
 	cut_release(t, c);
 	if (is_worth_uploading(c, n) && !(n->object && n->object->spilled)) {
-		failure_clear(c);
-		c->claimed_ns = 0;
-		c->replaceable = NULL;
-		c->uncertain = true;
-		c->due_ns = c->urgent_ns = t->now; /* an open may have to wait for the outcome */
-		change_save(t, c);
+		change_resume_restored(t, c);
 		return;
 	}
 	if (n && S_ISREG(n->mode) && same_object(n->object, c->object)) {
@@ -345,13 +315,13 @@ static void restore_change(struct txn *t, NsChange *c)
 	} else if (n && !S_ISDIR(n->mode)) {
 		(void)inode_release(t, n, RELEASE_RESTORED);
 	}
-	restore_former(t, c);
+	undo_restore_former(t, c);
 	change_yield(t, c);
 }
 
 void restore_changes(struct txn *t)
 {
-	struct scan s = scan_resume(t, TABLE_CHANGE);
+	struct scan s = scan_resume(t, change_scan(t, ""));
 
 	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
 		if (!scan_next(t, &s))
@@ -364,7 +334,7 @@ void restore_changes(struct txn *t)
 /* A writer that is still running has made commits that the backup lacks. Its next one would leave a hole in the file. */
 void restore_leases(struct txn *t)
 {
-	struct scan s = scan_resume(t, TABLE_LEASE);
+	struct scan s = scan_resume(t, lease_scan(t));
 
 	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
 		if (!scan_next(t, &s))

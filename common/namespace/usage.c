@@ -88,7 +88,7 @@ void usage_update(struct txn *t, uint64_t id, const NsInode *after)
 /* Counts up to *@budget more entries of @dir. Returns a subdirectory that has to be counted first, or NULL. */
 static const NsInode *count_page(struct txn *t, uint64_t dir, unsigned *budget)
 {
-	struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, dir));
+	struct scan s = entry_scan(t, dir);
 	NsUsage *u = usage_find(t, dir);
 	const NsInode *uncounted = NULL;
 	uint64_t bytes;
