@@ -43,6 +43,17 @@ NODE_LAYERS = ("worker/", "cluster/", "benchmark/", "job/", "gateway/", "fuse/",
 # The parts of cache-node/write, highest first. Each shows only PART/PART.h, and only to higher parts and to the files beside them.
 WRITE_PARTS = ("upload", "file", "mirror", "delegation", "staging", "client", "base")
 
+# The parts of common/namespace, highest first, under the same rule. They may include the headers of NAMESPACE_BASE, but not those
+# of the other files beside them. retired/ has the old algorithms of changes/, and shares its private header.
+NAMESPACE = "common/namespace/"
+NAMESPACE_PARTS = ("upload", "tree", "mirror", "sharing", "undo", "retired", "changes", "records")
+NAMESPACE_BASE = ("borrow", "change_status", "extents", "format", "messages", "paths", "policy", "reasons", "revalidate", "txn")
+# The first reads all tables, and the second has records of its own.
+NAMESPACE_ANY_TABLE = (NAMESPACE + "check.c", NAMESPACE + "delegated_tree.c", NAMESPACE + "txn.h")
+
+# These ask common/namespace/format.h what a data group's format does.
+FORMAT_USERS = (NAMESPACE, "cache-node/write/", "cache-node/fuse/writable/", "metadata/shard/", "metadata/master/version_gate.c")
+
 # These see a dataset's files only through cache-node/tree, so that a feature works for every kind of Dataset.
 TREE_USERS = ("cache-node/gateway/", "cache-node/job/", "cache-node/benchmark/", "cache-node/worker/listing", "cache-node/worker/directory_page",
               "cache-node/worker/browse", "cache-node/worker/console", "cache-node/worker/overview")
@@ -148,6 +159,7 @@ TESTED_ELSEWHERE = {
     "bench/through": "e2e/tooling/test_bench.py: it is a mount",
     "cache-node": "e2e: it puts the modules together",
     **{f"cache-node/write/{part}": "cache-node/write/simulation_test.c" for part in ("base", "client", "delegation", "mirror", "upload")},
+    **{NAMESPACE + part: "common/namespace/*_test.c, and the simulations of cache-node/write" for part in NAMESPACE_PARTS},
     "cli/commands": "e2e: they talk to a running node",
     "cli/doctor": "e2e: it inspects a real machine",
     "cli/launcher": "e2e/packaging",
@@ -274,6 +286,49 @@ def check_write_part(path, line, what, found):
         found.add(path, line, f"includes the private header {what}", f"include {other}/{other}.h")
 
 
+def namespace_part(path: str) -> str:
+    """The part that a file belongs to; "" for all other files."""
+    return os.path.dirname(path.removeprefix(NAMESPACE)) if path.startswith(NAMESPACE) else ""
+
+
+def check_namespace_include(path: str, line: int, what: str, found: Findings) -> None:
+    own, other = namespace_part(path), namespace_part(what)
+    if not what.startswith(NAMESPACE) or is_test(path) or own == other or (own, other) == ("retired", "changes"):
+        return
+
+    def height(name: str) -> int:
+        if part := namespace_part(name):
+            return -NAMESPACE_PARTS.index(part)
+        return -len(NAMESPACE_PARTS) if name.removeprefix(NAMESPACE)[:-2] in NAMESPACE_BASE else 1
+
+    if height(what) > height(path):
+        found.add(path, line, f"includes {what}", "include only lower parts of the namespace")
+    elif other and (what != f"{NAMESPACE}{other}/{other}.h" or not path.startswith((NAMESPACE, "bench/seed/"))):
+        found.add(path, line, f"includes the private header {what}", f"include namespace.h, or from another part {other}/{other}.h")
+
+
+def check_namespace_code(path: str, code: str, found: Findings) -> None:
+    def forbid(pattern: str, wrong: str, right: str) -> None:
+        for m in re.finditer(pattern, code):
+            found.add(path, line_of(code, m.start()), wrong, right)
+
+    part = namespace_part(path)
+    if path.startswith(FORMAT_USERS) and not path.startswith(NAMESPACE + "format."):
+        forbid(r"\b(format|(volume_format|format_of)\([^()]*\))\s*([<>]=?|[=!]=)\s*\d", "compares the number of a format",
+               "ask for a behavior of format.h")
+    if not path.startswith(NAMESPACE):
+        return
+    if part not in ("changes", "retired") and path != NAMESPACE + "reasons.c":
+        for name in set(re.findall(r"\bNsChange \*?(\w+)", code)):
+            forbid(rf"(?<![\w>.]){name}(->|\.)\w+(->\w+)* ?([-+|&]?= |\+\+|--)", "modifies a Change", "call a transition of changes.h")
+    if part != "records" and path != NAMESPACE + "changes/release.c":
+        forbid(r"\binode_(clear|delete)\(", "destroys an inode", "call inode_release()")
+    if path not in NAMESPACE_ANY_TABLE and "TABLE_" in code:
+        for owner, tables in re.findall(r"/\* Owned by (?:(\w+)/)?[^*]*\*/([^/}]*)", read(NAMESPACE + "txn.h")):
+            if owner != part:
+                forbid(r"\b(" + "|".join(re.findall(r"TABLE_\w+", tables)) + r")\b", "names a table of another part", "call that part")
+
+
 def check_node_layer(path, line, what, found):
     own, other = node_layer(path), node_layer(what)
     if own is None or is_test(path):
@@ -291,6 +346,7 @@ def check_node_layer(path, line, what, found):
 
 def check_layer(path, top, line, what, found):
     check_node_layer(path, line, what, found)
+    check_namespace_include(path, line, what, found)
     if "/" not in what:
         found.add(path, line, f'includes "{what}"', "name the path from the top of the tree")
         return
@@ -305,6 +361,8 @@ def check_layer(path, top, line, what, found):
 
 
 def check_calls(path, code, found):
+    if not is_test(path):
+        check_namespace_code(path, code, found)
     for m in BEHIND_TREE.finditer(code) if path.startswith(TREE_USERS) and not is_test(path) else ():
         found.add(path, line_of(code, m.start()), f"uses {m.group(1)}, which serves one kind of Dataset", "use cache-node/tree/tree.h")
     if matches(path, CORES) and not is_test(path):

@@ -52,6 +52,11 @@ MISTAKES = [
     ("docs/b.md", "# A b\n[good](#a-b) [bad](b.md#c)\n", "has no heading #c"),
     ("mk/b.sh", "# See docs/c.md.\n", "broken link to docs/c.md"),
     ("common/base/b_fuzz.c", "int x;\n", "no corpus"),
+    ("common/namespace/records/b.c", '#include "common/namespace/tree/tree.h"\n', "only lower parts of the namespace"),
+    ("common/namespace/tree/b.c", '#include "common/namespace/changes/private.h"\n', "includes the private header"),
+    ("common/namespace/tree/b.c", "void f(NsChange *c)\n{\n\tc->lost = true;\n}\n", "modifies a Change"),
+    ("common/namespace/tree/b.c", "void f(void)\n{\n\tinode_delete(t, n);\n}\n", "call inode_release()"),
+    ("common/namespace/tree/b.c", "bool x = t->format >= 3;\n", "compares the number of a format"),
 ]
 
 

@@ -12,7 +12,7 @@
 #include "common/base/clock.h"
 #include "common/base/quantity.h"
 #include "common/base/rng.h"
-#include "common/namespace/internal.h"
+#include "common/namespace/records/records.h"
 #include "metadata/store/store.h"
 
 enum { WRITERS = 32, FILE_BYTES = 4096, BATCH_RECORDS = 500000, LABEL_BYTES = 320, VALUE_BYTES = 256 };

@@ -12,7 +12,10 @@
 #include "common/base/bytes.h"
 #include "common/base/hash.h"
 #include "common/base/mem.h"
-#include "common/namespace/internal.h"
+#include "common/namespace/policy.h"
+#include "common/namespace/records/records.h"
+#include "common/namespace/sharing/sharing.h"
+#include "common/namespace/tree/tree.h"
 
 #define BYTES_MAX         (UINT64_C(6) << 20)
 #define CHANGE_SLOTS      1024u

@@ -2,23 +2,12 @@
  * What nodes may cache under a read lease: the values of cache items, and the log's record of which nodes have sessions.
  */
 #include <errno.h>
-#include <string.h>
 
-#include "common/base/hash.h"
-#include "common/namespace/internal.h"
+#include "common/namespace/items.h"
+#include "common/namespace/mirror/mirror.h"
+#include "common/namespace/records/records.h"
 
 #define CACHED_EXTENTS_MAX 8u
-
-void items_note_name(struct txn *t, uint64_t dir, const char *name, const NsInode *found)
-{
-	if (!t->q->session)
-		return;
-	(void)txn_note(t, NS_ITEM(NAME), dir, name, false);
-	if (found)
-		(void)txn_note(t, NS_ITEM(INODE), found->id, "", false);
-	if (!t->kv && (!found || (t->q->op == NS_OP(LOOKUP) && t->q->with_items && !S_ISDIR(found->mode))))
-		(void)txn_note(t, NS_ITEM(NAMES), dir, "", false);
-}
 
 static void describe_inode(struct txn *t, NsCacheItem *item)
 {
@@ -44,17 +33,6 @@ static void describe_name(struct txn *t, const NsInode *dir, NsCacheItem *item)
 		return;
 	item->file = found ? found->id : 0;
 	item->lifetime_ns = listing_lifetime(t, dir, item->name, found);
-}
-
-uint32_t *items_hash_names(struct txn *t, const NsInode *dir, size_t *ret_count)
-{
-	uint32_t *hashes = txn_alloc(t, dir->entries * sizeof *hashes);
-
-	*ret_count = 0;
-	for (struct scan s = entry_scan(t, dir->id); *ret_count < dir->entries && scan_next(t, &s);)
-		hashes[(*ret_count)++] = crc32c(0, s.at.bytes + s.prefix_len,
-						s.at.len - s.prefix_len - (s.at.bytes[s.at.len - 1] == '/'));
-	return hashes;
 }
 
 static void describe_names(struct txn *t, const NsInode *dir, NsCacheItem *item)

@@ -9,7 +9,16 @@
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
 #include "common/namespace/batch.h"
-#include "common/namespace/internal.h"
+#include "common/namespace/changes/changes.h"
+#include "common/namespace/execute.h"
+#include "common/namespace/items.h"
+#include "common/namespace/mirror/mirror.h"
+#include "common/namespace/records/records.h"
+#include "common/namespace/retired/retired.h"
+#include "common/namespace/sharing/sharing.h"
+#include "common/namespace/sweep.h"
+#include "common/namespace/tree/tree.h"
+#include "common/namespace/upload/upload.h"
 
 /* The leader's observer replaces this answer. */
 static void ns_op_garbage(struct txn *t)

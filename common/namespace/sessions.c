@@ -9,8 +9,10 @@
 
 #include "common/base/list.h"
 #include "common/base/mem.h"
+#include "common/namespace/execute.h"
 #include "common/namespace/garbage_log.h"
-#include "common/namespace/internal.h"
+#include "common/namespace/items.h"
+#include "common/namespace/records/records.h"
 #include "common/namespace/keyset.h"
 
 #define EXPIRY_NS        (NS_SESSION_NS + NS_SESSION_NS / 10) /* clocks differ in their rates */

@@ -2,7 +2,13 @@
  * Removes the records that nobody needs any more, a bounded number at a time.
  */
 #include "common/base/bytes.h"
-#include "common/namespace/internal.h"
+#include "common/namespace/changes/changes.h"
+#include "common/namespace/mirror/mirror.h"
+#include "common/namespace/records/records.h"
+#include "common/namespace/sharing/sharing.h"
+#include "common/namespace/sweep.h"
+#include "common/namespace/tree/tree.h"
+#include "common/namespace/undo/undo.h"
 
 #define IDLE_NS       (3600 * NS_SECOND)
 #define ABANDONED_NS  (24 * IDLE_NS)

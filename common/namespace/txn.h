@@ -12,40 +12,47 @@
 #include "common/namespace/extents.h"
 #include "common/namespace/messages.h"
 
-/* docs/formats/namespace.md has the keys and values. */
+/* docs/formats/namespace.md has the keys and values. Only the part that owns a table names it (mk/tidy.py). */
 enum table {
-	TABLE_AGE = 'A',
-	TABLE_BLOB = 'B',
-	TABLE_CHANGE = 'C',
-	TABLE_ENTRY = 'D',
-	TABLE_EXTENTS = 'E',
-	TABLE_LOCKS = 'F',
-	TABLE_LINKS = 'G',
-	TABLE_HOLDER = 'H',
-	TABLE_INODE = 'I',
-	TABLE_SUSPENDED = 'J',
-	TABLE_CONFLICT = 'K',
-	TABLE_LEASE = 'L',
-	TABLE_MARKER = 'M',
-	TABLE_READER = 'N',
-	TABLE_ORDER = 'O',
-	TABLE_HOLD = 'P',
-	TABLE_QUEUE = 'Q',
+	/* Owned by the files beside this one */
 	TABLE_CLIENT = 'R',
 	TABLE_SESSION = 'S',
 	TABLE_TOTALS = 'T',
-	TABLE_CACHED = 'U',
-	TABLE_UNLINKED = 'V',
-	TABLE_NEXT_WRITER = 'W',
-	TABLE_SCOPE = 'X',
+
+	/* Owned by records/ */
+	TABLE_INODE = 'I',
+	TABLE_ENTRY = 'D',
+	TABLE_EXTENTS = 'E',
+	TABLE_BLOB = 'B',
+	TABLE_HOLDER = 'H',
+	TABLE_LINKS = 'G',
 	TABLE_BORROWER = 'Y',
-	TABLE_REMOVAL = 'Z',
 	TABLE_USAGE = 'u',
+	TABLE_LEASE = 'L',
+	TABLE_NEXT_WRITER = 'W',
+	TABLE_READER = 'N',
+	TABLE_HOLD = 'P',
+	TABLE_UNLINKED = 'V',
+	TABLE_CONFLICT = 'K',
+	TABLE_HIDDEN = 'h',
+	TABLE_CACHED = 'U',
+	TABLE_REMOVAL = 'Z',
 	TABLE_DELEGATION = 'd',
 	TABLE_ENDED_DELEGATION = 'e',
-	TABLE_FENCE = 'f',
 	TABLE_GRANT = 'g',
-	TABLE_HIDDEN = 'h',
+
+	/* Owned by changes/ */
+	TABLE_CHANGE = 'C',
+	TABLE_AGE = 'A',
+	TABLE_QUEUE = 'Q',
+	TABLE_ORDER = 'O',
+	TABLE_SCOPE = 'X',
+	TABLE_MARKER = 'M',
+
+	/* Owned by sharing/ */
+	TABLE_SUSPENDED = 'J',
+	TABLE_LOCKS = 'F',
+	TABLE_FENCE = 'f',
 };
 
 /* A cache item that the request has read or changed. */

@@ -1,0 +1,184 @@
+/*
+ * The transitions of a claimed change, by the outcome of its attempt.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "common/namespace/borrow.h"
+#include "common/namespace/changes/private.h"
+#include "common/namespace/records/records.h"
+
+static void adopt_parked(struct txn *t, NsChange *c, NsObject *copy)
+{
+	NsInode *n = inode_find(t, c->inode);
+
+	copy->path = c->path;
+	copy->seen_ns = t->now;
+	if (n && same_object(n->object, c->parks) &&
+	    (!txn_has(t, NS_PARKING) || t->q->attributes->id == n->id)) {
+		c->user = n->id;
+		if (ns_is_borrowing(n))
+			borrow_parked(t, n, copy);
+		else
+			n->object = copy;
+		inode_save(t, n);
+	}
+	change_wake(t, c->parks->path, t->now);
+}
+
+static void adopt_spilled(struct txn *t, NsChange *c, const NsInode *uploaded)
+{
+	NsInode *n = inode_find(t, c->inode);
+	NsObject *object = uploaded->object;
+
+	object->path = c->path;
+	object->seen_ns = t->now;
+	object->spilled = true;
+	c->since_ns = t->now; /* its writer goes on */
+	if (!n || n->id != uploaded->id || n->whole || n->link_id || n->version != uploaded->version ||
+	    n->size != object->size)
+		return;
+	if (n->object)
+		change_wake(t, n->object->path, t->now);
+	c->user = n->id;
+	content_set_object(t, n, object);
+	inode_save(t, n);
+}
+
+void attempt_found_object(struct txn *t, NsChange *c)
+{
+	const NsInode *a = t->q->attributes;
+	/* See marker_needs_deletion(). The file is as pending as before, but nothing waits for it any more. */
+	bool made_way = txn_has(t, NS_INCOMPLETE_MARKERS) && c->action == NS_ACTION(DELETE) && c->unfinished;
+
+	if (made_way)
+		c->urgent_ns = t->totals->flushed_ns;
+	if (a->object && c->spills)
+		adopt_spilled(t, c, a);
+	else if (a->object && c->parks)
+		adopt_parked(t, c, a->object);
+	else if (a->object)
+		c->user = a->id;
+	else
+		change_note_removal(t, c->path);
+	c->object = a->object;
+	c->settled_ns = t->now;
+	c->uncertain = false;
+	if (a->object && !t->q->write_back && !c->unfinished) /* WriteThrough records no close */
+		marker_note_close(t, c);
+	bool is_of_cut = c->sealed != NULL;
+	if (a->object)
+		cut_note_upload(t, c, a);
+	if (is_of_cut || made_way)
+		failure_clear(c);
+	else if (t->q->outcome == NS_OUTCOME(DONE)) {
+		if (c->action != NS_ACTION(PARK))
+			c->since_ns = c->next_since_ns;
+		failure_clear(c);
+		order_note_upload(c);
+	}
+}
+
+void attempt_failed_to_detach(struct txn *t, NsChange *c)
+{
+	NsInode *borrower = txn_has(t, NS_BORROWING) && c->inode != c->user ? inode_find(t, c->inode) : NULL;
+
+	if (borrower) {
+		borrow_end(t, borrower);
+		inode_save_one(t, borrower);
+	} else if (!txn_has(t, NS_BORROWING) || c->inode == c->user) {
+		c->user = 0;
+	}
+}
+
+/* The writer's node was away during the attempt, and has written since. */
+bool attempt_hand_back(struct txn *t, NsChange *c, const NsInode *target)
+{
+	const NsLease *lease = txn_has(t, NS_ABSENT_NODES) && target && c->touched_ns > c->claimed_ns
+				       ? lease_find(t, target->lease)
+				       : NULL;
+
+	if (!lease || strcmp(lease->node, t->q->node) == 0)
+		return false;
+	c->node = lease->node;
+	return true;
+}
+
+void attempt_end(struct txn *t, NsChange *c)
+{
+	NsInode *target = change_next_target(t, c);
+	Larder__Ns__Change__Action next = plan_action(t, c, target);
+	bool directory_done = t->q->outcome == NS_OUTCOME(DONE) && c->touched_ns < c->claimed_ns &&
+			      (next == NS_ACTION(MKDIR) || next == NS_ACTION(RMDIR));
+
+	(void)txn_expect(t, c->claimed_ns, "an attempt ends without a claim");
+	c->claimed_ns = 0;
+	if (directory_done && target && target->rights_pending) {
+		inode_note_rights_stored(t, target);
+		inode_save(t, target);
+	}
+	if (next == NS_ACTION(NOTHING) || directory_done)
+		change_drop(t, c->path);
+	else
+		change_save(t, c);
+}
+
+/* A sealed version gets no second chance, and leaves no conflict copy. */
+bool attempt_gave_up_version(struct txn *t, NsChange *c)
+{
+	Larder__Ns__Request__Outcome outcome = t->q->outcome;
+
+	if (!c->sealed || outcome <= NS_OUTCOME(FOUND) || outcome == NS_OUTCOME(FAILED) ||
+	    outcome == NS_OUTCOME(DETACHED))
+		return false;
+	cut_release(t, c);
+	c->uncertain = true;
+	return true;
+}
+
+void attempt_repeat_later(const struct txn *t, NsChange *c)
+{
+	c->due_ns = t->now + NS_SECOND;
+}
+
+void attempt_found_replaceable(const struct txn *t, NsChange *c, NsObject *theirs)
+{
+	theirs->path = c->path;
+	theirs->seen_ns = c->settled_ns = t->now;
+	c->object = theirs;
+	c->replaceable = NULL;
+	c->uncertain = false;
+}
+
+void attempt_changed_nothing(NsChange *c)
+{
+	c->uncertain = c->action == NS_ACTION(PUT);
+}
+
+void attempt_failed_to_spill(struct txn *t, NsChange *c, bool refused)
+{
+	failure_record(t, c, t->q->error, refused, t->q->message);
+	c->inode = 0;
+}
+
+NsChange *attempt_of_request(struct txn *t)
+{
+	txn_require(t, t->q->n_changes == 1 && t->q->path_max, -EINVAL);
+	NsChange *c = change_find(t, t->q->changes[0]->path);
+	txn_require(t, c && c->claimed_ns && c->claimed_ns == t->q->changes[0]->claimed_ns, -ESTALE);
+	c->due_ns = t->now;
+	claim_note_probe(t);
+	move_finish(t, c);
+	if (c->action == NS_ACTION(PUT) && t->q->outcome == NS_OUTCOME(DONE))
+		failure_note_store_accepts(t);
+	return c;
+}
+
+void attempt_wake_successors(struct txn *t, const NsChange *c, char *scope)
+{
+	if (t->q->attributes->object && t->q->outcome == NS_OUTCOME(DONE))
+		marker_note_upload(t, c->path);
+	cut_advance(t, scope);
+	if (txn_has(t, NS_UPLOAD_ORDER))
+		order_wake_next(t, scope);
+}

@@ -1,0 +1,288 @@
+/*
+ * Cuts let the store advance when files are deleted or replaced faster than they upload (docs/design/upload-order.md).
+ *
+ * A cut is one time in a scope. The first later modification of a file that was closed until then leaves that version in the path's
+ * change, as an inode without a name, and it is uploaded before the path's present content.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "common/namespace/borrow.h"
+#include "common/namespace/changes/private.h"
+#include "common/namespace/records/records.h"
+
+/* A version can rely only on the object that it is going to replace. */
+static bool can_keep(struct txn *t, const NsChange *c, const NsInode *n)
+{
+	if (!S_ISREG(n->mode) || n->unfinished || n->whole)
+		return is_stored_link(n);
+	const NsLease *lease = lease_find(t, n->lease);
+	if (lease && lease->linked_unsynced) /* only a link has published it, and a write may still fail */
+		return false;
+	return ns_is_borrowing(n) ? borrow_is_unused(t, n) : !n->object || same_object(n->object, c->object);
+}
+
+static NsVersion *version_of(struct txn *t, const NsChange *c, const NsInode *n)
+{
+	NsVersion *v = txn_alloc(t, sizeof *v);
+
+	*v = (NsVersion){NS_INIT(version),          .origin = n->id,
+			 .closed_ns = c->closed_ns, .first_closed_ns = c->first_closed_ns,
+			 .commit = c->commit,       .bytes = n->size,
+			 .scope = scope_path(c)};
+	if (!can_keep(t, c, n))
+		return v;
+	const struct extents e = content_get(t, n);
+	NsInode *clone = content_clone(t, n, &e);
+	clone->object = S_ISREG(n->mode) ? n->object : txn_new(t, NS_TYPE(object));
+	inode_save(t, clone);
+	v->inode = clone->id;
+	return v;
+}
+
+/* From here on, the change describes only what happens to the path afterwards. */
+static void seal_version(const struct txn *t, NsChange *c, NsVersion *v, int64_t cut_ns)
+{
+	c->sealed = v;
+	v->cut_ns = cut_ns;
+	c->next_since_ns = c->kept ? v->closed_ns + 1 : t->now;
+	c->kept = NULL;
+	c->closed_ns = c->first_closed_ns = c->next_closed_ns = 0;
+}
+
+/* The present file takes the place of the sealed version in the order. */
+static void unseal(struct txn *t, NsChange *c)
+{
+	const NsChange step = cut_next_step(c);
+	const NsVersion *v = TAKE(c->sealed);
+
+	/* An upload of an earlier version may be running, and must not count as this one. */
+	c->next_since_ns = c->since_ns;
+	if (c->removed) {
+		marker_note_drop(t, &step);
+		return;
+	}
+	c->first_closed_ns =
+		c->first_closed_ns ? MIN(c->first_closed_ns, v->first_closed_ns) : v->first_closed_ns;
+	c->next_closed_ns = c->first_closed_ns;
+	if (!c->closed_ns) {
+		c->closed_ns = v->closed_ns;
+		c->kept = memcpy(txn_alloc(t, sizeof *v), v, sizeof *v);
+	}
+	if (c->kept)
+		c->kept->first_closed_ns = c->first_closed_ns;
+}
+
+void cut_release(struct txn *t, NsChange *c)
+{
+	if (c->sealed)
+		unseal(t, c);
+	if (c->kept)
+		c->kept->inode = 0;
+}
+
+/* No closed version has changed since the last modification, so the cut can lie there. It then leaves out the first files of a
+ * checkpoint that is still being written. */
+static void seal(NsScope *s)
+{
+	s->cut_ns = s->modified_ns;
+	s->seal_ns = 0;
+	s->sealed_from_ns = s->dropped_from_ns;
+	s->sealed_until_ns = s->dropped_until_ns;
+	s->dropped_from_ns = s->dropped_until_ns = 0;
+}
+
+/* Never in the middle of a request, of which a cut has all or nothing. */
+void cut_advance(struct txn *t, char *scope)
+{
+	NsScope *s = scope_get(t, scope);
+
+	if (s->modified_ns == t->now)
+		return;
+	bool ends = s->cut_ns && !order_first_file(t, scope, s->cut_ns);
+	bool seals = (ends || !s->cut_ns) && s->seal_ns && t->now >= s->seal_ns;
+	if (!ends && !seals)
+		return;
+	s->cut_ns = 0;
+	if (seals)
+		seal(s);
+	scope_save(t, s);
+	order_wake_files(t, scope, seals ? s->cut_ns : t->now);
+}
+
+static void update_versions(struct txn *t, NsChange *c)
+{
+	bool is_void = c->sealed && !cut_holds(t, c);
+
+	if (is_void)
+		unseal(t, c);
+	int64_t cut_ns = c->kept && !c->sealed && !c->refused && cut_content(t, c->kept)
+				 ? scope_get(t, c->kept->scope)->cut_ns
+				 : 0;
+	bool joins = cut_ns && c->kept->closed_ns <= cut_ns;
+	if (joins)
+		seal_version(t, c, c->kept, cut_ns);
+	if (is_void || joins)
+		change_save(t, c);
+}
+
+void cut_update(struct txn *t, NsChange *c)
+{
+	const NsScope *s = c->sealed ? scope_get(t, c->sealed->scope) : NULL;
+
+	if (s && s->sealed_cost / 2 > s->live_cost)
+		cut_dissolve(t, s->path);
+	cut_advance(t, scope_path(c));
+	update_versions(t, c);
+}
+
+void cut_hurry(struct txn *t, NsChange *c)
+{
+	NsScope *s = scope_get(t, scope_path(c));
+
+	if (s->seal_ns > t->now) {
+		s->seal_ns = t->now;
+		scope_save(t, s);
+	}
+	cut_advance(t, s->path);
+	*c = *change_find(t, c->path); /* that may have woken it */
+	update_versions(t, c);
+}
+
+/* A commit file must not outlive files that it may describe: those that were just deleted, and those of other scopes. */
+static bool may_seal(struct txn *t, const NsChange *c, enum modification how)
+{
+	if (c->kept || c->error == EFBIG || c->refused ||
+	    (how == MODIFY_UNLINK && t->q->op == NS_OP(REMOVE) && t->now - c->doubted_ns < NS_SECOND))
+		return false;
+	for (const struct reach *r = c->commit ? scopes_reached_by(t, c)->next : NULL; r; r = r->next)
+		if (order_first_file(t, r->scope, MIN(c->closed_ns, r->until_ns)))
+			return false;
+	return true;
+}
+
+/* Returns the scope's cut. */
+static int64_t note_modification(struct txn *t, const NsChange *c, enum modification how)
+{
+	NsScope *s = scope_get(t, scope_path(c));
+	bool loses_version = how == MODIFY_UNLINK || how == MODIFY_REWRITE ||
+			     (how == MODIFY_CLOSE && (c->kept || *c->waits_for));
+	bool needs_cut = loses_version && (c->bytes || c->commit) &&
+			 (change_is_urgent(c) || !path_is_temporary(c->path));
+
+	if (needs_cut && !s->seal_ns)
+		s->seal_ns = t->now + NS_SECOND;
+	s->modified_ns = t->now;
+	if (s->seal_ns || s->cut_ns)
+		scope_save(t, s);
+	return s->cut_ns;
+}
+
+/* A directory that is half replaced in the store is useless until the rest has arrived, so that rest is not dropped. */
+static void seal_for_replacement(struct txn *t, const NsChange *c)
+{
+	int64_t round_ns = c->sealed || marker_needs_round(t, c) ? 0 : marker_round_of(t, c);
+	NsScope *s = round_ns ? scope_get(t, scope_path(c)) : NULL;
+
+	if (!s || s->modified_ns == t->now || (s->cut_ns && order_first_file(t, s->path, s->cut_ns)))
+		return;
+	/* A renamed directory was complete at once, so the cut can leave out its successor under the temporary name. */
+	s->modified_ns = c->closed_ns > round_ns ? t->now - 1 : MAX(s->modified_ns, round_ns);
+	seal(s);
+	scope_save(t, s);
+}
+
+void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modification how)
+{
+	NsChange *c = path && txn_has(t, NS_CUTS) && !S_ISDIR(n->mode) ? change_find(t, path) : NULL;
+	bool is_write = how == MODIFY_EDIT || how == MODIFY_REWRITE;
+
+	if (!c || c->removed || (!c->closed_ns && !c->sealed))
+		return;
+	if (!c->n_scopes)
+		scope_assign(t, c, path, NULL);
+	cut_advance(t, scope_path(c));
+	if (how == MODIFY_UNLINK || how == MODIFY_MOVE)
+		seal_for_replacement(t, c);
+	update_versions(t, c);
+	if (!c->closed_ns || (is_write && c->kept))
+		return;
+	int64_t cut_ns = c->synchronous ? 0 : note_modification(t, c, how);
+	/* A delegated file counts as closed at the grant, with the content and the name that the delegation leaves it. */
+	bool is_backdated = n->delegation && !n->edited && !c->object && !c->commit;
+	bool is_in_cut =
+		(is_backdated && !is_delegated_request(t) ? c->first_closed_ns : c->closed_ns) <= cut_ns;
+	NsVersion *v = is_in_cut && !c->sealed && may_seal(t, c, how) ? version_of(t, c, n) : NULL;
+	if (v && v->inode) {
+		seal_version(t, c, v, cut_ns);
+		change_save(t, c);
+		return;
+	}
+	if (c->first_closed_ns <= cut_ns && how != MODIFY_EDIT && (is_in_cut || !is_delegated_request(t)))
+		cut_dissolve(t, scope_path(c));
+	if (how == MODIFY_MOVE || (how == MODIFY_UNLINK && t->q->op == NS_OP(REMOVE)))
+		marker_note_drop(t, c);
+	if (!c->kept && (how != MODIFY_REWRITE || c->synchronous))
+		return;
+	c->kept = how == MODIFY_REWRITE ? version_of(t, c, n) : NULL;
+	change_save(t, c);
+}
+
+/* Whether @uploaded is @v. If it is an earlier state of the same file, it has the bytes that @v takes from the replaced object. */
+static bool follow_upload(struct txn *t, const NsVersion *v, const NsInode *uploaded)
+{
+	NsInode *clone = v && v->origin == uploaded->id ? inode_find(t, v->inode) : NULL;
+
+	if (!clone)
+		return false;
+	if (S_ISLNK(clone->mode) ||
+	    (clone->version == uploaded->version && clone->size == uploaded->object->size))
+		return true;
+	clone->object = uploaded->object;
+	inode_save(t, clone);
+	return false;
+}
+
+/* A file that was only renamed since is copied inside the store, and not sent again. */
+static void share_object(struct txn *t, const NsInode *uploaded)
+{
+	NsInode *n = inode_find(t, uploaded->id);
+	const char *path = n && S_ISREG(n->mode) && !n->object && n->version == uploaded->version
+				   ? inode_path(t, n)
+				   : NULL;
+	const NsChange *own = path ? change_find(t, path) : NULL;
+
+	if (!own || own->claimed_ns || own->uncertain || own->sealed)
+		return;
+	content_set_object(t, n, uploaded->object);
+	inode_save(t, n);
+}
+
+void cut_note_upload(struct txn *t, NsChange *c, const NsInode *uploaded)
+{
+	if (follow_upload(t, c->kept, uploaded))
+		c->kept->inode = 0;
+	if (!follow_upload(t, c->sealed, uploaded))
+		return;
+	version_release(t, TAKE(c->sealed));
+	c->since_ns = c->next_since_ns;
+	share_object(t, uploaded);
+}
+
+NsChange *cut_going_first(struct txn *t, const NsChange *c)
+{
+	int64_t cut_ns = c->sealed || change_is_urgent(c) ? 0 : scope_get(t, scope_path(c))->cut_ns;
+
+	if (!cut_ns || (c->first_closed_ns ? c->first_closed_ns : order_time(t, c)) <= cut_ns)
+		return NULL;
+	NsChange *first = order_first_file(t, scope_path(c), cut_ns);
+	return first && !first->error && (first->claimed_ns || first->due_ns <= t->now) ? first : NULL;
+}
+
+bool cut_has_versions_in(struct txn *t, const char *path)
+{
+	NsChange c = {NS_INIT(change)};
+
+	scope_assign(t, &c, path, NULL);
+	return scope_get(t, scope_path(&c))->sealed_cost != 0;
+}

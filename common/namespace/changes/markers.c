@@ -1,0 +1,509 @@
+/*
+ * Markers keep a new cluster from showing a directory whose upload never ended (docs/design/upload-order.md).
+ *
+ * A marker has a record for as long as it exists, and a change only while it is to be put or removed. Both requests can be
+ * repeated, so they have no conditions.
+ *
+ * A directory that replaces another is marked in rounds. Each begins just before the first upload that disturbs what the store has,
+ * and ends when the store has one version of the directory: that of a cut, or the present one.
+ */
+#include <string.h>
+
+#include "common/namespace/changes/private.h"
+#include "common/namespace/records/records.h"
+
+#define ROOT_MARK "/"
+
+static NsMarker *marker_around(struct txn *t, const char *path)
+{
+	NsMarker *m = marker_find(t, path);
+
+	return m ? m : marker_above(t, path);
+}
+
+static char *object_path(struct txn *t, const char *directory)
+{
+	const char *parent = path_parent(t, directory), *name = directory + strlen(parent);
+
+	return txn_printf(t, "%s" NS_MARKER_PREFIX "%.*s", parent, (int)strlen(name) - 1, name);
+}
+
+static void marker_save(struct txn *t, const NsMarker *m)
+{
+	t->totals->markers += !marker_find(t, m->directory);
+	txn_put(t, marker_key(t, m->directory), &m->base);
+}
+
+/* If the store has the object, it counts as another cluster's from now on. */
+static void marker_forget(struct txn *t, const NsMarker *m)
+{
+	txn_delete(t, marker_key(t, m->directory));
+	t->totals->markers--;
+	change_drop(t, object_path(t, m->directory));
+}
+
+static bool awaits_commit(const NsMarker *m)
+{
+	return !m->published_ns && !m->abandoned;
+}
+
+/* Whether no upload has disturbed the directory that the store has under this name. */
+static bool is_between_rounds(const NsMarker *m)
+{
+	return m->replaced_ns && !m->round_ns;
+}
+
+static bool stays_for_commit(const NsMarker *m)
+{
+	return marker_covers_present(m) && awaits_commit(m);
+}
+
+/* The caller saves it. */
+static NsChange *touch_change(struct txn *t, char *path, char *marks)
+{
+	NsChange *c = change_find(t, path);
+
+	if (!c)
+		c = change_new(t, path, NULL);
+	c->marks = marks;
+	c->touched_ns = t->now;
+	c->synchronous = !t->q->write_back;
+	if (!c->claimed_ns) {
+		c->node = t->q->node;
+		c->due_ns = t->now + change_delay(t);
+	}
+	return c;
+}
+
+/* Saves @m, and has the store brought in line with it. Its removal is ordered like a new commit file. */
+static void update(struct txn *t, NsMarker *m)
+{
+	NsChange *c = touch_change(t, object_path(t, m->directory), m->directory);
+	bool exists;
+
+	(void)inode_nearest(t, m->directory, &exists);
+	m->abandoned |= !exists && marker_covers_present(m) && (m->lacks_files || !m->published_ns);
+	m->cursor = NULL;
+	marker_save(t, m);
+	if (m->abandoned || stays_for_commit(m) || is_between_rounds(m))
+		c->closed_ns = 0;
+	else if (m->replaced_ns)
+		c->closed_ns = MAX(c->closed_ns, marker_covers_present(m) ? m->published_ns : m->round_ns);
+	else
+		c->closed_ns = m->published_ns;
+	c->first_closed_ns =
+		c->first_closed_ns && !m->replaced_ns ? MIN(c->first_closed_ns, c->closed_ns) : c->closed_ns;
+	/* The rest of the directory is probably about to be deleted too. */
+	c->not_before_ns =
+		m->lacks_files && !m->abandoned && marker_covers_present(m) ? t->now + change_delay(t) : 0;
+	scope_assign(t, c, m->directory, NULL);
+	change_save(t, c);
+}
+
+static void begin_round(struct txn *t, NsMarker *m, int64_t round_ns)
+{
+	m->round_ns = round_ns;
+	m->began_ns = t->now;
+	update(t, m);
+}
+
+static void mark(struct txn *t, NsMarker m)
+{
+	const char *path = object_path(t, m.directory);
+
+	if (strlen(path) <= t->q->path_max && strlen(path) - strlen(path_parent(t, path)) <= NS_NAME_MAX)
+		update(t, &m);
+}
+
+/* Whether a directory above @directory was replaced after the change @c began. */
+static bool is_replaced_with_parent(struct txn *t, const char *directory, const NsChange *c)
+{
+	const NsMarker *m = marker_above(t, directory);
+
+	while (m && m->replaced_ns < c->since_ns)
+		m = marker_above(t, m->directory);
+	return m != NULL;
+}
+
+/* The name @directory has got a new directory. Unless that @appears_whole, it is marked only while older objects are left. */
+static void note_new_directory(struct txn *t, char *directory, int64_t published_ns, bool appears_whole)
+{
+	NsMarker m = {NS_INIT(marker), .directory = directory, .published_ns = published_ns};
+	const NsMarker *former = marker_find(t, directory);
+	struct scan below = change_scan(t, directory);
+
+	below.after = true;
+	const NsChange *left = change_next(t, &below, directory);
+	if (!t->q->write_back || (!former && !left)) {
+		if (appears_whole && (former ? former->abandoned : !left))
+			mark(t, m);
+		return;
+	}
+	/* A directory of one file is replaced by one request, and S3 clients expect nothing of directories. */
+	if (!former && !appears_whole &&
+	    ((t->q->op == NS_OP(RENAME) && !change_next(t, &below, directory)) || t->q->prefixes ||
+	     path_is_temporary(directory) || is_replaced_with_parent(t, directory, left)))
+		return;
+	m.replaced_ns = t->now;
+	if (former) {
+		m.stored = former->stored;
+		m.began_ns = former->abandoned ? t->now : former->began_ns;
+		m.round_ns = !marker_covers_present(former)               ? former->round_ns
+			     : former->abandoned || !former->published_ns ? t->now
+									  : former->published_ns;
+	}
+	mark(t, m);
+}
+
+void marker_note_mkdir(struct txn *t, char *path)
+{
+	if (!path || !txn_has(t, NS_INCOMPLETE_MARKERS))
+		return;
+	bool has_commit =
+		path_matches(t->q->commit_directories, t->q->n_commit_directories, path, strlen(path) - 1);
+	note_new_directory(t, path, has_commit ? 0 : t->now, has_commit);
+}
+
+void change_prepare_directory_move(struct txn *t, char *path, bool has_several_files)
+{
+	if (txn_has(t, NS_INCOMPLETE_MARKERS) && t->q->op == NS_OP(RENAME))
+		note_new_directory(t, path, t->now, has_several_files && !path_is_temporary(path));
+}
+
+/* Makes the marker of another cluster this one's, to be removed. */
+static void take_over(struct txn *t, char *directory)
+{
+	update(t, &(NsMarker){NS_INIT(marker), .directory = directory, .stored = true, .abandoned = true});
+}
+
+void marker_note_removal(struct txn *t, char *path, const NsInode *n, char *to)
+{
+	NsMarker *m = marker_find(t, path);
+	bool moves_with_parent = to && n != t->reply.inode;
+
+	if (moves_with_parent && (n->hidden || (m && awaits_commit(m))))
+		mark(t, (NsMarker){NS_INIT(marker), .directory = to});
+	if (m)
+		update(t, m);
+	else if (n->hidden)
+		take_over(t, path);
+}
+
+void marker_note_close(struct txn *t, const NsChange *c)
+{
+	/* Transformers writes the index of the weights before the optimizer's state. */
+	bool commits = c->commit && (t->q->n_commit_files || !path_ends_with(c->path, ".index.json"));
+	for (NsMarker *m = marker_above(t, c->path); m; m = marker_above(t, m->directory)) {
+		/* A file that it waits for must not come to wait for the marker. */
+		bool is_awaited = (c->commit || c->object) && c->first_closed_ns <= m->published_ns &&
+				  c->closed_ns > m->published_ns;
+		if (m->abandoned || !(awaits_commit(m) ? commits : is_awaited))
+			continue;
+		m->published_ns = t->now;
+		update(t, m);
+	}
+}
+
+void marker_note_drop(struct txn *t, const NsChange *c)
+{
+	for (NsMarker *m = marker_above(t, c->path); m; m = marker_above(t, m->directory)) {
+		/* The version that this round was to store can no longer be completed. */
+		if (m->round_ns && !marker_covers_present(m) && c->closed_ns < m->replaced_ns)
+			begin_round(t, m, m->replaced_ns);
+		if (m->abandoned || !m->published_ns || c->first_closed_ns > m->published_ns)
+			continue;
+		m->lacks_files = true;
+		m->published_ns = t->now;
+		update(t, m);
+	}
+}
+
+void marker_note_loss(struct txn *t, const NsChange *c)
+{
+	for (NsMarker *m = marker_above(t, c->path); m; m = marker_above(t, m->directory)) {
+		if (m->abandoned || !c->first_closed_ns || c->first_closed_ns > m->published_ns)
+			continue;
+		m->published_ns = 0;
+		m->had_loss = true;
+		update(t, m);
+	}
+}
+
+void marker_note_set_aside(struct txn *t, const NsChange *c)
+{
+	marker_note_loss(t, c);
+	for (NsMarker *m = marker_above(t, c->path); m; m = marker_above(t, m->directory)) {
+		m->had_loss = false; /* the return of the lost files no longer completes it */
+		marker_save(t, m);
+	}
+}
+
+bool marker_publish(struct txn *t, const char *directory)
+{
+	NsMarker *m = marker_find(t, directory);
+
+	if (!m || !awaits_commit(m))
+		return false;
+	m->published_ns = t->now;
+	update(t, m);
+	return true;
+}
+
+void marker_note_upload(struct txn *t, const char *path)
+{
+	for (const NsMarker *m = marker_above(t, path); m; m = marker_above(t, m->directory))
+		if (m->had_loss && !change_exists_below(t, m->directory))
+			(void)marker_publish(t, m->directory);
+}
+
+void marker_note_cancel(struct txn *t, const NsChange *c)
+{
+	for (const NsMarker *m = marker_above(t, c->path); m; m = marker_above(t, m->directory))
+		if (m->abandoned)
+			marker_forget(t, m);
+}
+
+void change_record_root_rights(struct txn *t)
+{
+	t->totals->stores_root = true;
+	change_save(t, touch_change(t, ns_text(NS_ROOT_RIGHTS), ns_text(ROOT_MARK)));
+}
+
+NsChange *marker_before(struct txn *t, const char *path)
+{
+	const NsMarker *m = marker_around(t, path);
+
+	while (m && (m->stored || is_between_rounds(m)))
+		m = marker_above(t, m->directory);
+	return m ? change_find(t, object_path(t, m->directory)) : NULL;
+}
+
+NsChange *marker_after(struct txn *t, const char *path)
+{
+	const NsMarker *m = marker_around(t, path_ends_with(path, "/") ? path : txn_printf(t, "%s/", path));
+
+	while (m && (stays_for_commit(m) || is_between_rounds(m)))
+		m = marker_above(t, m->directory);
+	return m ? change_find(t, object_path(t, m->directory)) : NULL;
+}
+
+/* The first change that @m waits for, or the last of a page of others; NULL if there is none. */
+static NsChange *search(struct txn *t, const NsMarker *m)
+{
+	struct scan s = change_scan(t, m->directory);
+	NsChange *c = NULL;
+
+	if (*m->cursor)
+		s.at = key_with_path(key_table(t, TABLE_CHANGE), m->cursor);
+	for (unsigned i = 0;
+	     i < PAGE_RECORDS && (c = change_next(t, &s, m->directory)) && !marker_waits_for(m, c);)
+		i++;
+	return c;
+}
+
+bool marker_skip(struct txn *t, const NsChange *c)
+{
+	NsMarker *m = marker_find(t, c->marks);
+	const NsChange *found = m && !stays_for_commit(m) ? search(t, m) : NULL;
+
+	if (!found)
+		return false;
+	m->cursor = found->path;
+	marker_save(t, m);
+	return !marker_waits_for(m, found);
+}
+
+NsChange *marker_awaited(struct txn *t, const NsChange *c)
+{
+	const NsMarker *m = marker_find(t, c->marks);
+	NsChange *found =
+		m && (m->stored || is_between_rounds(m)) && !stays_for_commit(m) ? search(t, m) : NULL;
+
+	if (found && marker_waits_for(m, found))
+		return found;
+	/* If it is being deleted, however slowly, it is not shown before the checkpoint that takes its place. */
+	return m && m->stored && m->lacks_files && marker_covers_present(m) && c->closed_ns
+		       ? order_commit_blocker(t, txn_printf(t, "%s.", m->directory), c->closed_ns)
+		       : NULL;
+}
+
+Larder__Ns__Change__Action marker_action(struct txn *t, const NsChange *c)
+{
+	const NsMarker *m = marker_find(t, c->marks);
+
+	if (m && is_between_rounds(m))
+		return search(t, m) ? NS_ACTION(UNMARK) : NS_ACTION(NOTHING);
+	if (!m || (!m->stored && (stays_for_commit(m) || search(t, m))))
+		return NS_ACTION(MARK);
+	return stays_for_commit(m) ? NS_ACTION(NOTHING) : NS_ACTION(UNMARK);
+}
+
+void marker_note_no_action(struct txn *t, const NsChange *c)
+{
+	const NsMarker *m = marker_find(t, c->marks);
+	bool exists;
+
+	if (!m || !is_between_rounds(m))
+		return;
+	(void)inode_nearest(t, m->directory, &exists);
+	if (m->published_ns || !exists)
+		marker_forget(t, m);
+}
+
+void marker_note_claim(struct txn *t, NsChange *c)
+{
+	NsMarker *m = marker_find(t, c->marks);
+
+	c->inode = m ? 0 : NS_ROOT;
+	if (!m)
+		return;
+	m->stored = false;
+	marker_save(t, m);
+}
+
+static void wake_below(struct txn *t, const char *directory)
+{
+	struct scan s = change_scan(t, directory);
+	const NsChange *c;
+
+	for (unsigned i = 0; i < PAGE_RECORDS && (c = change_next(t, &s, directory)); i++)
+		if ((*c->waits_for || c->unfinished) && !c->error)
+			change_wake(t, c->path, t->now);
+}
+
+void marker_finish(struct txn *t, NsChange *c)
+{
+	NsMarker *m = marker_find(t, c->marks);
+	Larder__Ns__Request__Outcome outcome = t->q->outcome;
+	bool is_done = outcome == NS_OUTCOME(DONE), is_current = c->touched_ns < c->claimed_ns,
+	     puts = c->action == NS_ACTION(MARK);
+	/* Credentials may be limited to the directory itself, or may not delete. */
+	bool is_unusable = puts && (outcome == NS_OUTCOME(UNCHANGED) ||
+				    (outcome == NS_OUTCOME(REFUSED) && !t->q->refuses_all && !c->uncertain));
+
+	c->claimed_ns = 0;
+	c->urgent_ns = 0;
+	if (is_done)
+		failure_clear(c);
+	else
+		failure_record(t, c, t->q->error, outcome == NS_OUTCOME(REFUSED), t->q->message);
+	if (!is_done && t->q->write_back)
+		failure_note_store_test(t, c);
+	change_save(t, c);
+	if (!m) {
+		if (is_done && is_current)
+			change_drop(t, c->path);
+		return;
+	}
+	m->stored = is_done && puts;
+	marker_save(t, m);
+	bool is_removed = is_done && !puts && is_current;
+	if (is_removed && !marker_covers_present(m)) {
+		c->since_ns = m->round_ns + 1;
+		change_save(t, c);
+		m->round_ns = 0;
+		update(t, m);
+	} else if (is_removed || is_unusable) {
+		marker_forget(t, m);
+	}
+	if (is_done || is_unusable)
+		wake_below(t, m->directory);
+}
+
+void marker_discard(struct txn *t, const NsChange *c)
+{
+	const NsMarker *m = marker_find(t, c->marks);
+
+	if (m)
+		marker_forget(t, m);
+	else
+		change_drop(t, c->path);
+}
+
+/* A time at which the name had the directory that the next upload of @c belongs to. */
+static int64_t round_of(const NsMarker *m, const NsChange *c)
+{
+	return c->sealed ? MIN(c->sealed->closed_ns, m->replaced_ns) : m->replaced_ns;
+}
+
+static bool needs_round(const NsMarker *m, const NsChange *c)
+{
+	return change_is_of_object(c) && !marker_covers_present(m) &&
+	       (!m->round_ns || round_of(m, c) == m->replaced_ns);
+}
+
+bool marker_needs_round(struct txn *t, const NsChange *c)
+{
+	const NsMarker *m = marker_above(t, c->path);
+
+	while (m && !needs_round(m, c))
+		m = marker_above(t, m->directory);
+	return m != NULL;
+}
+
+void marker_begin_round(struct txn *t, const NsChange *c)
+{
+	for (NsMarker *m = marker_above(t, c->path); m; m = marker_above(t, m->directory)) {
+		if (!needs_round(m, c))
+			continue;
+		begin_round(t, m, round_of(m, c));
+	}
+}
+
+void marker_follow(struct txn *t, const NsChange *c)
+{
+	for (NsMarker *m = marker_above(t, c->path); m; m = marker_above(t, m->directory)) {
+		if (!m->round_ns || !marker_waits_for(m, c))
+			continue;
+		if (!needs_round(m, c) && c->sealed && round_of(m, c) > m->round_ns) {
+			m->round_ns = round_of(m, c);
+			update(t, m);
+		}
+		NsChange *own = change_find(t, object_path(t, m->directory));
+		int64_t after_ns = order_time_after(t, c);
+		if (!own || !own->closed_ns || own->closed_ns >= after_ns)
+			continue;
+		own->closed_ns = own->first_closed_ns = after_ns;
+		change_save(t, own);
+	}
+}
+
+bool marker_needs_deletion(struct txn *t, const NsChange *c, const NsInode *target)
+{
+	if (!target || !target->unfinished || has_stored_version(target) || !c->object || c->closed_ns ||
+	    c->sealed)
+		return false;
+	const NsMarker *m = marker_above(t, c->path);
+	while (m && !(m->stored && marker_covers_present(m) && c->since_ns < m->replaced_ns))
+		m = marker_above(t, m->directory);
+	return m != NULL;
+}
+
+bool marker_is_of_replacement(struct txn *t, const NsChange *c)
+{
+	const NsMarker *m = *c->marks ? marker_find(t, c->marks) : NULL;
+
+	return m && m->replaced_ns;
+}
+
+void marker_reveal(struct txn *t, NsInode *n)
+{
+	inode_hide(t, n, false);
+	take_over(t, inode_path(t, n));
+}
+
+/* The next listing shows a directory again if the store has no marker for it. */
+void restore_markers(struct txn *t)
+{
+	struct scan s = scan_table(t, TABLE_MARKER);
+
+	for (unsigned i = 0; i < PAGE_RECORDS && scan_next(t, &s); i++) {
+		const NsMarker *m = txn_decode(t, NS_TYPE(marker), s.value);
+		bool exists;
+		NsInode *dir = inode_nearest(t, m->directory, &exists);
+		marker_forget(t, m);
+		if (exists && !is_between_rounds(m))
+			inode_hide(t, dir, true);
+	}
+	t->reply.more = t->totals->markers != 0;
+}

@@ -1,0 +1,71 @@
+/*
+ * Indexes the closed files that are not uploaded yet by scope, class and time.
+ */
+#include "common/namespace/changes/private.h"
+
+enum order_class order_class_of(const NsChange *c)
+{
+	bool replaces = c->object || c->sealed;
+
+	if (!c->closed_ns || (c->lost && !c->first_closed_ns))
+		return CLASS_NONE;
+	if (c->lost)
+		return CLASS_LOST;
+	if (c->removed) /* an upload whose result is unknown may have created the object */
+		return c->commit && (replaces || c->uncertain || c->claimed_ns) ? CLASS_COMMIT_DELETE
+										: CLASS_NONE;
+	if (c->commit || *c->marks)
+		return replaces ? CLASS_COMMIT_OVERWRITE : CLASS_NEW_COMMIT;
+	return replaces ? CLASS_OVERWRITE : CLASS_NEW;
+}
+
+static struct key entry_key(struct txn *t, const char *scope, unsigned class, int64_t time_ns)
+{
+	struct key k = key_id(t, TABLE_ORDER, (*scope ? key_hash(scope) << 9 : 0) | class);
+
+	key_add_number(&k, (uint64_t)time_ns);
+	return k;
+}
+
+static void index_in(struct txn *t, const char *scope, const NsChange *c, bool present)
+{
+	enum order_class class = order_class_of(c);
+	bool superseded = !c->synchronous && !c->removed && !c->lost && c->first_closed_ns < c->closed_ns;
+
+	if (!class)
+		return;
+	int64_t time_ns = superseded && class == CLASS_NEW ? c->first_closed_ns : c->closed_ns;
+	txn_put_number(
+		t,
+		key_with_path(entry_key(t, scope, class | (c->synchronous ? CLASS_SYNCHRONOUS : 0), time_ns),
+			      c->path),
+		present);
+	if (superseded && class != CLASS_NEW)
+		txn_put_number(
+			t, key_with_path(entry_key(t, scope, CLASS_SUPERSEDED, c->first_closed_ns), c->path),
+			present);
+}
+
+void order_index(struct txn *t, const NsChange *c, bool present)
+{
+	index_in(t, c->lost ? path_parent(t, c->path) : scope_path(c), c, present);
+	for (size_t i = 1; !c->lost && i < c->n_scopes; i++)
+		index_in(t, c->scopes[i], c, present);
+	if (!c->sealed)
+		return;
+	const NsChange sealed = cut_next_step(c);
+	index_in(t, scope_path(&sealed), &sealed, present);
+}
+
+struct scan order_scan(struct txn *t, const char *scope, unsigned class, int64_t from_ns)
+{
+	struct scan s = scan_prefix(entry_key(t, scope, class, from_ns));
+
+	s.prefix_len -= sizeof from_ns;
+	return s;
+}
+
+NsChange *order_next(struct txn *t, struct scan *s, int64_t until_ns)
+{
+	return scan_next(t, s) && (int64_t)key_number(&s->at, 1) <= until_ns ? change_of_index(t, s) : NULL;
+}

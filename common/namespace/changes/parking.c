@@ -1,0 +1,56 @@
+/*
+ * Temporary objects: copies of objects that are in the way, and data that does not fit into the staging area.
+ */
+#include <errno.h>
+#include <inttypes.h>
+
+#include "common/namespace/changes/private.h"
+#include "common/namespace/records/records.h"
+
+char *plan_parking_path(struct txn *t, const NsObject *object)
+{
+	return txn_printf(t, NS_TEMPORARY_PREFIX "%" PRIx64 "-%" PRIx64, (uint64_t)object->seen_ns,
+			  key_hash(object->path));
+}
+
+/* A change that makes a temporary object for the file @inode, and deletes it once that file no longer needs it. */
+static NsChange temporary_change(struct txn *t, NsObject *parks, uint64_t inode, int64_t since_ns)
+{
+	return (NsChange){NS_INIT(change),      .path = plan_parking_path(t, parks),
+			  .parks = parks,       .marks = ns_text(""),
+			  .inode = inode,       .removed = true,
+			  .forced = true,       .since_ns = since_ns,
+			  .settled_ns = t->now, .touched_ns = t->now,
+			  .urgent_ns = t->now,  .due_ns = t->now,
+			  .node = t->q->node};
+}
+
+void parking_begin(struct txn *t, const NsChange *c, NsInode *reader)
+{
+	const NsChange parking = temporary_change(t, c->object, reader->id, c->since_ns);
+	const NsChange *made = change_find(t, parking.path);
+
+	if (!made) {
+		change_save(t, &parking);
+	} else if (txn_has(t, NS_BORROWING) && made->object && made->user && !made->claimed_ns &&
+		   !made->uncertain) {
+		borrow_parked(t, reader, made->object); /* it was parked for another reader */
+		inode_save(t, reader);
+	}
+}
+
+void ns_op_spill(struct txn *t)
+{
+	const NsLease *lease = lease_find(t, t->q->lease);
+
+	txn_require(t, lease, -ESTALE);
+	const NsInode *n = links_get(t, lease->inode);
+	char *path = inode_path(t, n);
+	txn_require(t, path && !n->link_id && !n->whole, -ENOSPC);
+	failure_admit_write(t);
+	NsObject content = {NS_INIT(object), .path = path, .seen_ns = t->now, .version = n->version};
+	NsChange spilling = temporary_change(t, &content, n->id, t->now);
+	spilling.spills = true;
+	change_save(t, &spilling);
+	t->reply.path = spilling.path;
+}

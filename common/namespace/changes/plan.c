@@ -1,0 +1,382 @@
+/*
+ * Decides what the store needs next for a pending change, and which other change that has to wait for.
+ *
+ * A change waits for three reasons: a renamed file still reads from its object, a file system cannot hold both paths at once, or
+ * order.c says so. Together these can form a cycle, which is found by following the waits, and broken by one of its members.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+
+#include "common/namespace/changes/private.h"
+#include "common/namespace/records/records.h"
+
+#define CHAIN_MAX           32u /* waits that are followed; a longer chain of renames is treated as a cycle */
+#define RETRY_MIN_NS        (NS_SECOND / 50)
+#define RETRY_MAX_NS        (5 * NS_SECOND)
+#define RETRY_PER_CHANGE_NS (NS_SECOND / 2000)   /* bounds the masters' work for many waiting changes */
+#define SMALL_FILE_BYTES    (UINT64_C(1) << 20)  /* takes no bandwidth from a cut */
+#define HOLES_UNASKED_MAX   (UINT64_C(64) << 30) /* bytes of zeros that WriteBack sends for one file */
+
+struct dependency {
+	NsChange *on; /* NULL: none */
+	enum { FOR_USER = 1, FOR_STRUCTURE, FOR_ORDER, FOR_MARKED } reason;
+};
+
+struct chain {
+	NsChange *end; /* which waits for no other change; NULL if there is none within reach */
+	bool is_cycle; /* it leads back to its start */
+	unsigned user_waits, deletions;
+	bool has_sealed, has_replacement;
+};
+
+static bool has_real_directories(const struct txn *t)
+{
+	return t->q->path_max == NS_PATH_MAX;
+}
+
+Larder__Ns__Change__Action plan_action(struct txn *t, const NsChange *c, const NsInode *target)
+{
+	const NsInode *user = c->parks && !c->object && !c->uncertain ? inode_find(t, c->inode) : NULL;
+
+	if (*c->marks)
+		return marker_action(t, c);
+	if (user && user->parent &&
+	    (c->spills ? !user->whole && user->version == c->parks->version
+		       : same_object(user->object, c->parks)))
+		return NS_ACTION(PARK);
+	/* A directory that came into being with its first file would not have its mode. */
+	if (txn_has(t, NS_UPLOAD_ORDER) && target && S_ISDIR(target->mode) && has_real_directories(t))
+		return NS_ACTION(MKDIR);
+	return change_action(c, target);
+}
+
+/* What a flush has stored of an open file is no version to protect from the rest of that file. */
+static bool replaces_stored_version(const NsChange *c, const NsInode *unfinished)
+{
+	return (c->object || unfinished->object) && !object_is_beginning_of(c->object, unfinished);
+}
+
+bool plan_awaits_writer(const NsChange *c, const NsInode *target)
+{
+	return target && target->unfinished && target->lease &&
+	       (replaces_stored_version(c, target) || c->closed_ns || c->commit || c->sealed);
+}
+
+static bool is_held(struct txn *t, const NsChange *c, const NsInode *target)
+{
+	if (lease_write_error(t, target))
+		return true;
+	if (!plan_awaits_writer(c, target))
+		return change_is_held(t, c, target);
+	/* What is still open after so long is a log rather than a checkpoint. */
+	return !t->q->write_back || !lease_is_live(t, target->lease) ||
+	       t->now - target->unfinished_ns < HOLD_NS || target->size > OPEN_UPLOAD_BYTES_MAX;
+}
+
+static NsChange *change_of_user(struct txn *t, const NsChange *c, const NsInode *target)
+{
+	const NsInode *user = change_reader(t, c, target);
+	const char *path = user ? inode_path(t, user) : NULL;
+
+	if (!path)
+		return NULL;
+	NsChange *parking = change_find(t, plan_parking_path(t, c->object));
+	return parking ? parking : change_or_large_rename(t, path);
+}
+
+NsChange *plan_change_in_the_way(struct txn *t, const char *path)
+{
+	for (const char *slash = path; (slash = strchr(slash, '/')); slash++) {
+		NsChange *c = change_find(t, txn_printf(t, "%.*s", (int)(slash - path), path));
+		if (!c && slash[1] && has_real_directories(t))
+			c = change_find(t, txn_printf(t, "%.*s", (int)(slash + 1 - path), path));
+		if (c && (!path_ends_with(c->path, "/") || change_target(t, c)))
+			return c;
+	}
+	if (path_ends_with(path, "/"))
+		return NULL;
+	const char *as_directory = txn_printf(t, "%s/", path);
+	struct scan s = change_scan(t, as_directory);
+	return change_next(t, &s, as_directory);
+}
+
+/* Later changes do not count, or a directory that is touched all the time would hold its files back. */
+NsChange *plan_private_directory_above(struct txn *t, const NsChange *c)
+{
+	for (const char *dir = c->path;
+	     txn_has(t, NS_STORED_ATTRIBUTES) && !c->forced && *(dir = path_parent(t, dir));) {
+		NsChange *above = change_find(t, dir);
+		const NsInode *n = above && !above->refused && above->since_ns <= c->touched_ns
+					   ? change_target(t, above)
+					   : NULL;
+
+		if (n && n->rights_pending && is_private_directory(n))
+			return above;
+	}
+	return NULL;
+}
+
+/* File systems remove only empty directories. */
+static NsChange *change_inside(struct txn *t, const NsChange *c)
+{
+	struct scan s = change_scan(t, c->path);
+	NsChange *inner = NULL;
+
+	while (path_ends_with(c->path, "/") && !c->deletes_marker && (inner = change_next(t, &s, c->path)) &&
+	       strcmp(inner->path, c->path) == 0)
+		;
+	return inner;
+}
+
+static bool makes_way(struct txn *t, const NsChange *c)
+{
+	return t->totals->markers && !c->removed && marker_needs_deletion(t, c, change_target(t, c));
+}
+
+static struct dependency dependency_of(struct txn *t, const NsChange *c, const NsInode *target)
+{
+	if (*c->marks) {
+		NsChange *outer = marker_action(t, c) == NS_ACTION(MARK) ? marker_before(t, c->path) : NULL;
+		return outer ? (struct dependency){outer, FOR_STRUCTURE}
+			     : (struct dependency){marker_awaited(t, c), FOR_MARKED};
+	}
+	NsChange *on = change_of_user(t, c, target);
+
+	if (on)
+		return (struct dependency){on, FOR_USER};
+	on = target ? plan_change_in_the_way(t, c->path) : change_inside(t, c);
+	if (!on && target)
+		on = marker_before(t, c->path);
+	if (!on && target)
+		on = plan_private_directory_above(t, c);
+	if (on || (!target && makes_way(t, c)))
+		return (struct dependency){on, FOR_STRUCTURE};
+	on = order_blocker(t, c);
+	if (!on && target && marker_needs_round(t, c))
+		on = order_predecessor(t, c);
+	return (struct dependency){on, FOR_ORDER};
+}
+
+static bool needs_no_turn(Larder__Ns__Change__Action action)
+{
+	return action == NS_ACTION(NOTHING) || action == NS_ACTION(CHECK) || action == NS_ACTION(PARK);
+}
+
+static struct chain follow(struct txn *t, const char *start, struct dependency next)
+{
+	struct chain chain = {0};
+
+	for (unsigned i = 0; i < CHAIN_MAX; i++) {
+		NsChange *c = next.on;
+		chain.user_waits += next.reason == FOR_USER;
+		chain.deletions += c->removed != 0;
+		chain.has_sealed |= c->sealed != NULL;
+		chain.has_replacement |= marker_is_of_replacement(t, c);
+		chain.is_cycle = strcmp(c->path, start) == 0 || chain.user_waits == CHAIN_MAX;
+		if (chain.is_cycle)
+			break;
+		const NsInode *target = change_next_target(t, c);
+		if (c->claimed_ns || *c->moves_to || needs_no_turn(plan_action(t, c, target)) ||
+		    is_held(t, c, target) || !(next = dependency_of(t, c, target)).on) {
+			chain.end = c;
+			break;
+		}
+	}
+	return chain;
+}
+
+NsChange *plan_last_awaited(struct txn *t, NsChange *c)
+{
+	NsChange *end = *c->waits_for ? follow(t, "", (struct dependency){c, FOR_ORDER}).end : NULL;
+
+	end = end ? end : c;
+	const NsInode *n = t->totals->delegations ? change_target(t, end) : NULL;
+	NsChange *placeholder = n && delegation_covers(t, n) && !S_ISDIR(n->mode)
+					? delegation_placeholder_above(t, end->path)
+					: NULL;
+	return placeholder ? placeholder : end;
+}
+
+/* A deletion goes first if the files that it waits for cannot be stored without it. */
+static bool goes_first(const NsChange *c, const struct dependency *d, const struct chain *chain)
+{
+	bool is_deadlock = chain->is_cycle && !chain->user_waits && !chain->has_sealed;
+
+	if (d->reason == FOR_MARKED)
+		return is_deadlock && !chain->deletions;
+	return d->reason == FOR_ORDER && c->removed && !c->sealed &&
+	       (is_deadlock || (chain->end && chain->end->error == ENOSPC));
+}
+
+/* Whether @c leaves the bandwidth to a cut. It then hurries nothing either. */
+static bool yields_to_cut(struct txn *t, NsChange *c)
+{
+	const NsChange *first = cut_going_first(t, c);
+
+	if (first)
+		c->waits_for = first->path;
+	return first != NULL;
+}
+
+/* Whether @c has to wait, after doing what it can to shorten that. */
+static bool waits(struct txn *t, NsChange *c, const NsInode *target)
+{
+	const struct dependency d = dependency_of(t, c, target);
+
+	if (!d.on)
+		return c->bytes > SMALL_FILE_BYTES && target && !target->whole && yields_to_cut(t, c);
+	const struct chain chain = follow(t, c->path, d);
+	/* The marker of a replaced directory never goes first. It breaks a cycle by moving back in the order. */
+	bool marker_gives_way = chain.is_cycle && !chain.user_waits && chain.has_replacement;
+	bool is_replacement = marker_is_of_replacement(t, c);
+	if (marker_gives_way && is_replacement && c->closed_ns) {
+		int64_t after_ns = order_time_after(t, d.on);
+		c->closed_ns = c->first_closed_ns = after_ns > c->closed_ns ? after_ns : t->now;
+	}
+	if (marker_gives_way || (is_replacement && !c->closed_ns)) {
+		c->waits_for = d.on->path;
+		return true;
+	}
+	if (goes_first(c, &d, &chain))
+		return false;
+	if (chain.is_cycle && !chain.user_waits && c->sealed)
+		cut_release(t, c);
+	if (d.reason != FOR_USER && yields_to_cut(t, c))
+		return true;
+	c->waits_for = d.on->path;
+	if (c->spills && c->object) /* the file is still being written */
+		return true;
+	if (d.reason == FOR_ORDER)
+		order_hurry(t, c);
+	if (chain.end)
+		change_hurry(t, change_find(t, chain.end->path), c->urgent_ns);
+	change_hurry(t, change_find(t, d.on->path), c->urgent_ns);
+	/* A temporary object can stay as long as its reader needs. */
+	bool is_stalled = txn_has(t, NS_ABSENT_NODES) && !c->parks && (d.on->lost || d.on->writer_missing_ns);
+	if (d.reason == FOR_USER && (chain.is_cycle || is_stalled))
+		parking_begin(t, c, change_reader(t, c, target));
+	return true;
+}
+
+/* A file that was renamed and renamed back needs no copy if its first object is still there. */
+static void return_to_former_object(struct txn *t, NsChange *c, NsInode *target)
+{
+	const NsInode *former = c->former;
+
+	if (!former || !target || !target->whole || c->uncertain || former->id != target->id ||
+	    former->version != target->version || !same_object(former->object, c->object) ||
+	    same_object(target->object, c->object))
+		return;
+	change_wake(t, target->object->path, t->now);
+	target->object = c->object;
+	inode_save(t, target);
+}
+
+/* How much longer the upload of @target is put off because of what it would cost; 0 if it is not. */
+static int64_t delay_for_cost(struct txn *t, NsChange *c, const NsInode *target)
+{
+	if (!txn_has(t, NS_UPLOAD_COSTS) || !t->q->write_back || c->action != NS_ACTION(PUT))
+		return 0;
+	if (target->hole_bytes > HOLES_UNASKED_MAX && !c->requested) {
+		c->error = EFBIG;
+		c->failed_ns = t->now;
+		t->totals->last_error = c->message = txn_printf(
+			t,
+			"%.100s: not uploaded, because it has %" PRIu64
+			" GiB of holes; larder pending --retry or larder flush sends them as zeros",
+			c->path, target->hole_bytes >> 30);
+		return HOLD_NS;
+	}
+	if (c->error == EFBIG && !c->refused)
+		failure_clear(c);
+	if (change_is_urgent(c) || !target->edited || target->whole ||
+	    !same_object(target->object, c->object) || !c->object->of_edit)
+		return 0;
+	return MAX(c->object->seen_ns + MIN((int64_t)(target->size >> 20) * NS_SECOND, HOLD_NS) - t->now, 0);
+}
+
+int64_t plan_change(struct txn *t, NsChange *c)
+{
+	NsInode *target = change_next_target(t, c);
+	const NsChange *move = large_rename_covering(t, c->path);
+	int64_t longest_ns = MAX(RETRY_MAX_NS, (int64_t)t->totals->changes * RETRY_PER_CHANGE_NS);
+	int64_t retry_ns = MIN(MAX((t->now - c->touched_ns) / 8, RETRY_MIN_NS), longest_ns);
+
+	/* Until the rename of a large directory is recorded, it is not known yet which objects are still needed. */
+	if ((move && (!change_leads_move(move) || strcmp(c->path, move->moved) > 0)) ||
+	    (*c->marks && marker_skip(t, c))) {
+		c->action = NS_ACTION(CHECK);
+		return move ? longest_ns : 1;
+	}
+	return_to_former_object(t, c, target);
+	c->action = plan_action(t, c, target);
+	c->waits_for = ns_text("");
+	c->unfinished = target ? target->unfinished : makes_way(t, c);
+	if (!c->parks || c->object)
+		c->inode = target ? target->id : 0;
+	if (needs_no_turn(c->action))
+		return 0;
+	if (is_held(t, c, target))
+		return NS_LEASE_NS;
+	int64_t delay_ns = MAX(c->sealed ? 0 : c->not_before_ns - t->now, delay_for_cost(t, c, target));
+	if (delay_ns)
+		return delay_ns;
+	marker_follow(t, c);
+	if (waits(t, c, target))
+		return retry_ns;
+	if (target && marker_needs_round(t, c)) {
+		marker_begin_round(t, c);
+		if (waits(t, c, target))
+			return retry_ns;
+	}
+	const NsInode *orphan = change_reader(t, c, target);
+	if (!orphan)
+		return 0;
+	/* Each write changes ctime, so a file that is still being written would delay the deletion without end. */
+	bool is_recent = t->now - (txn_has(t, NS_HOLDS) && c->unlinked == orphan->id ? c->unlinked_ns
+										     : orphan->ctime) <
+			 ORPHAN_GRACE_NS;
+
+	c->action = NS_ACTION(DETACH);
+	c->inode = orphan->id;
+	return is_recent || holds_are_undecided(t, orphan) ? retry_ns : 0;
+}
+
+NsInode *change_next_target(struct txn *t, const NsChange *c)
+{
+	NsInode *sealed = cut_content(t, c->sealed);
+
+	if (sealed)
+		return sealed;
+	NsInode *target = change_target(t, c);
+	return marker_needs_deletion(t, c, target) ? NULL : target;
+}
+
+Larder__Ns__Change__Action change_action(const NsChange *c, const NsInode *target)
+{
+	if (path_ends_with(c->path, "/"))
+		return !target                                      ? NS_ACTION(RMDIR)
+		       : target->entries && !target->rights_pending ? NS_ACTION(NOTHING)
+								    : NS_ACTION(MKDIR);
+	if (c->uncertain)
+		return NS_ACTION(CHECK);
+	if (!target)
+		return c->object ? NS_ACTION(DELETE) : NS_ACTION(NOTHING);
+	return change_is_unmodified(c, target) && !target->rights_pending ? NS_ACTION(NOTHING)
+									  : NS_ACTION(PUT);
+}
+
+bool change_is_held(struct txn *t, const NsChange *c, const NsInode *target)
+{
+	bool young = t->now - c->since_ns < HOLD_NS;
+
+	if (!target || c->sealed || change_is_urgent(c))
+		return false;
+	/* While a renamed object is held, its old key would be deleted and leave the only copy in the staging area. */
+	if (has_stored_version(target) && strcmp(target->object->path, c->path) != 0)
+		return false;
+	if (lease_is_live(t, target->lease))
+		return young || !t->q->write_back || target->size > OPEN_UPLOAD_BYTES_MAX;
+	return young && t->q->write_back && path_is_temporary(c->path);
+}

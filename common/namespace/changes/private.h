@@ -1,0 +1,252 @@
+/*
+ * private - what only the files of changes/ share.
+ */
+#ifndef COMMON_NAMESPACE_CHANGES_PRIVATE_H
+#define COMMON_NAMESPACE_CHANGES_PRIVATE_H
+
+#include "common/namespace/changes/changes.h"
+
+#define HOLD_NS               (600 * NS_SECOND)   /* the longest delay for open, busy and temporary files */
+#define OPEN_UPLOAD_BYTES_MAX (UINT64_C(1) << 30) /* a larger file waits until it is closed */
+#define ORPHAN_GRACE_NS       NS_SECOND           /* an orphan that nobody has open is released sooner */
+#define CLASS_SYNCHRONOUS     0x100u /* added to the class of a change that is not acknowledged yet */
+
+/* A scope whose files, if they were closed until some time, a change may wait for. */
+struct reach {
+	char *scope;
+	int64_t until_ns;
+	struct reach *next;
+};
+
+enum order_class {
+	CLASS_NONE,
+	CLASS_NEW,       /* by its first close */
+	CLASS_OVERWRITE, /* this class and the next two: by the last close */
+	CLASS_NEW_COMMIT,
+	CLASS_COMMIT_OVERWRITE,
+	CLASS_SUPERSEDED, /* a second entry for those three, by the first close, if that was an earlier one */
+	CLASS_COMMIT_DELETE, /* by the time of the deletion */
+	CLASS_LOST,          /* by its directory in place of a scope */
+	CLASS_COUNT,
+};
+
+static inline bool change_is_urgent(const NsChange *c)
+{
+	return c->urgent_ns >= c->since_ns;
+}
+
+/* ---- table.c ---- */
+
+/* The placeholder of a delegated directory above @path, or NULL. */
+NsChange *delegation_placeholder_above(struct txn *t, const char *path);
+
+/* The content of @v, which may be NULL, under the id of its file; NULL if there is none. Do not save it. */
+NsInode *cut_content(struct txn *t, const NsVersion *v);
+
+/* The change at @path, or else the large rename that has yet to record it. */
+NsChange *change_or_large_rename(struct txn *t, const char *path);
+
+/* For @path, which held @before or nothing. */
+NsChange *change_new(struct txn *t, char *path, const NsInode *before); /* not saved yet */
+
+/* ---- store.c ---- */
+
+/* Stores @c, and updates all that is derived from it. */
+void change_save(struct txn *t, const NsChange *c);
+
+/* How long after a modification its upload is due. */
+int64_t change_delay(const struct txn *t);
+
+/* Makes @c due at @due_ns, or now if it may not be delayed. The caller saves it. */
+void change_schedule(const struct txn *t, NsChange *c, int64_t due_ns);
+
+/* Frees the content of @v, if it has any. */
+void version_release(struct txn *t, const NsVersion *v);
+
+/* ---- scopes.c ---- */
+
+/* One without ordered changes is empty, and is not saved. */
+NsScope *scope_get(struct txn *t, char *path);
+void scope_save(struct txn *t, const NsScope *s);
+
+/* Updates the counts of scopes for a change that was @before and is @after. Each may be NULL. */
+void scopes_count(struct txn *t, const NsChange *before, const NsChange *after);
+
+/* Those of @c, its own first. */
+const struct reach *scopes_reached_by(struct txn *t, const NsChange *c);
+
+/* Gives up the cut of @scope, whose versions then count as deleted before their upload. */
+void cut_dissolve(struct txn *t, char *scope);
+
+/* Whether @c has a sealed version that is still to be uploaded. */
+bool cut_holds(struct txn *t, const NsChange *c);
+
+/* ---- order_index.c ---- */
+
+/* Adds @c to the index of closed files, or takes it out. */
+void order_index(struct txn *t, const NsChange *c, bool present);
+
+/* The class under which @c is indexed. */
+enum order_class order_class_of(const NsChange *c);
+
+/* Scans one class of @scope, from @from_ns on. */
+struct scan order_scan(struct txn *t, const char *scope, unsigned class, int64_t from_ns);
+
+/* The next change of a scan, unless it is later than @until_ns. */
+NsChange *order_next(struct txn *t, struct scan *s, int64_t until_ns);
+
+/* ---- order.c ---- */
+
+/* @first_ns: when the file was first closed under another name, or 0. */
+void order_note_close(struct txn *t, NsChange *c, const NsInode *n, int64_t first_ns);
+void order_note_removal(struct txn *t, NsChange *c);
+void order_note_upload(NsChange *c);
+
+/* The file at @path, which may be NULL, is about to be deleted and not replaced. */
+void order_note_drop(struct txn *t, const char *path);
+
+/* A change that has to reach the store before @c, or NULL. */
+NsChange *order_blocker(struct txn *t, const NsChange *c);
+
+/* Any file or marker that comes before the next upload of @c, or NULL. */
+NsChange *order_predecessor(struct txn *t, const NsChange *c);
+
+/* The earliest time of close for which the next step of @c does not wait, if it is that of a commit file. */
+int64_t order_time_after(struct txn *t, const NsChange *c);
+
+/* A file of @scope that was closed until @time_ns and is not stored yet, or NULL. */
+NsChange *order_first_file(struct txn *t, const char *scope, int64_t time_ns);
+
+/* Files that were closed until this time go before @c. */
+int64_t order_time(struct txn *t, const NsChange *c);
+
+/* Has the files of @scope that were closed until @time_ns planned again. */
+void order_wake_files(struct txn *t, const char *scope, int64_t time_ns);
+
+/* Makes the oldest overwrite and commit file of @scope due if they wait no longer. */
+void order_wake_next(struct txn *t, const char *scope);
+
+/* ---- cuts.c ---- */
+
+/* Ends the cut of @scope if it is done, and seals the next if that is due. */
+void cut_advance(struct txn *t, char *scope);
+
+/* Makes the cut that is planned for the scope of @c now, so that the version that @c has kept can be uploaded. */
+void cut_hurry(struct txn *t, NsChange *c);
+
+/* The store has @uploaded at the path of @c, which the caller saves. */
+void cut_note_upload(struct txn *t, NsChange *c, const NsInode *uploaded);
+
+/* A running upload of a cut that is to have the bandwidth before @c, or NULL. */
+NsChange *cut_going_first(struct txn *t, const NsChange *c);
+
+/* ---- marker_table.c ---- */
+
+/* The time of the running round that waits for @c, or 0. */
+int64_t marker_round_of(struct txn *t, const NsChange *c);
+
+/* The key of the record of @directory. */
+struct key marker_key(struct txn *t, const char *directory);
+
+/* NULL if @directory is NULL or has no marker. */
+NsMarker *marker_find(struct txn *t, const char *directory);
+
+/* The marker of the nearest directory above @path that has one. */
+NsMarker *marker_above(struct txn *t, const char *path);
+
+/* Whether it is up for the present directory, which is the one that `published_ns` and `lacks_files` describe. */
+bool marker_covers_present(const NsMarker *m);
+
+/* Whether @c is neither of a directory nor of a marker. */
+bool change_is_of_object(const NsChange *c);
+
+/* Whether @m stays in the store until @c has ended. */
+bool marker_waits_for(const NsMarker *m, const NsChange *c);
+
+/* ---- markers.c ---- */
+
+/* The directory @path was just made. */
+void marker_note_mkdir(struct txn *t, char *path);
+
+/* The directory @n has left @path, for @to or with NULL for good. */
+void marker_note_removal(struct txn *t, char *path, const NsInode *n, char *to);
+
+/* The file of @c has left its path before its upload. */
+void marker_note_drop(struct txn *t, const NsChange *c);
+
+/* The data of @c is lost. */
+void marker_note_loss(struct txn *t, const NsChange *c);
+
+/* The file at @path was uploaded, which may make up for a loss. */
+void marker_note_upload(struct txn *t, const char *path);
+
+/* The change that removes the marker of @path or of a directory above it, or NULL. */
+NsChange *marker_after(struct txn *t, const char *path);
+
+/* Whether the next upload of @c would be the first to disturb a directory that the store has under a name that was used again. */
+bool marker_needs_round(struct txn *t, const NsChange *c);
+
+/* Has such directories marked, now that nothing else makes @c wait. */
+void marker_begin_round(struct txn *t, const NsChange *c);
+
+/* Moves the markers of replaced directories that wait for @c behind it in the order. */
+void marker_follow(struct txn *t, const NsChange *c);
+
+/* Whether the object of @c is left from a replaced directory, and would keep that hidden until the writer of @target finishes. */
+bool marker_needs_deletion(struct txn *t, const NsChange *c, const NsInode *target);
+
+/* Whether @c is the change of a replaced directory's marker. */
+bool marker_is_of_replacement(struct txn *t, const NsChange *c);
+
+/* The change @c of a marker needs no action, and is about to be dropped. */
+void marker_note_no_action(struct txn *t, const NsChange *c);
+
+/* These take the change of a marker. The first skips a page of the changes that it does not wait for, and says whether there
+ * are more. */
+bool marker_skip(struct txn *t, const NsChange *c);
+Larder__Ns__Change__Action marker_action(struct txn *t, const NsChange *c);
+NsChange *marker_awaited(struct txn *t, const NsChange *c);
+void marker_note_claim(struct txn *t, NsChange *c);
+
+/* ---- borrow.c ---- */
+
+/* Lets @n read @copy, a temporary copy of its object. The caller saves @n. */
+void borrow_parked(struct txn *t, NsInode *n, const NsObject *copy);
+
+/* ---- failure.c ---- */
+
+/* Forgets the failures of @c, which the caller saves. */
+void failure_clear(NsChange *c);
+
+/* Ends the refusal of all writes. */
+void failure_note_store_accepts(struct txn *t);
+
+/* ---- plan.c ---- */
+
+/* What makes the store have @target, which may be NULL. */
+Larder__Ns__Change__Action change_action(const NsChange *c, const NsInode *target);
+
+/* Whether the upload is delayed because @target is open or has a temporary name. */
+bool change_is_held(struct txn *t, const NsChange *c, const NsInode *target);
+
+/* The sealed version of @c, or else change_target(); NULL if its object is to be deleted first. */
+NsInode *change_next_target(struct txn *t, const NsChange *c);
+
+/* The action that @c needs, once nothing makes it wait. */
+Larder__Ns__Change__Action plan_action(struct txn *t, const NsChange *c, const NsInode *target);
+
+/* The change that @c is waiting for in the end, or @c itself. */
+NsChange *plan_last_awaited(struct txn *t, NsChange *c);
+
+/* ---- parking.c ---- */
+
+/* Has the object copied out of the way inside the store, so that its bytes are there at every instant. */
+void parking_begin(struct txn *t, const NsChange *c, NsInode *reader);
+
+/* ---- store_moves.c ---- */
+
+/* Sets c->moves if that is allowed, just before the claim @c is saved; clears it once a FINISH has settled it. */
+void move_plan(struct txn *t, NsChange *c);
+void move_finish(struct txn *t, NsChange *c);
+
+#endif

@@ -1,0 +1,129 @@
+/*
+ * Blob records: how many inodes refer to each blob, and which nodes hold it.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "common/namespace/records/private.h"
+
+static struct key blob_key(struct txn *t, struct blob_id id)
+{
+	struct key k = key_id(t, TABLE_BLOB, id.lease);
+
+	key_add_number(&k, id.sequence);
+	return k;
+}
+
+static struct key key_of(struct txn *t, const NsBlob *b)
+{
+	return blob_key(t, (struct blob_id){b->lease, b->sequence});
+}
+
+/* Adds @b to the totals and the counts of its holders, or with a @sign of -1 takes it out. */
+static void count_blob(struct txn *t, const NsBlob *b, int64_t sign)
+{
+	txn_require(t, b->n_holders && b->n_holders <= NS_HOLDERS_MAX && b->size <= BLOB_BYTES_MAX, -EINVAL);
+	t->totals->staged_bytes += (uint64_t)(sign * b->size);
+	for (size_t i = 0; i < b->n_holders; i++) {
+		const struct key k = key_id(t, TABLE_HOLDER, key_hash(b->holders[i]));
+		txn_require(t, strlen(b->holders[i]) <= NS_NAME_MAX, -EINVAL);
+		txn_put_number(t, k, txn_get_number(t, k) + (uint64_t)sign);
+	}
+}
+
+static NsBlob *new_blob(struct txn *t, struct blob_id id)
+{
+	size_t i = 0;
+
+	while (i < t->q->n_blobs &&
+	       (t->q->blobs[i]->lease != id.lease || t->q->blobs[i]->sequence != id.sequence))
+		i++;
+	txn_require(t, i < t->q->n_blobs, -EINVAL);
+	t->q->blobs[i]->references = 0;
+	count_blob(t, t->q->blobs[i], 1);
+	return t->q->blobs[i];
+}
+
+void blob_ref(struct txn *t, struct blob_id id)
+{
+	NsBlob *b = blob_find(t, id);
+
+	if (!b)
+		b = new_blob(t, id);
+	b->references++;
+	txn_put(t, blob_key(t, id), &b->base);
+}
+
+void blob_unref(struct txn *t, struct blob_id id)
+{
+	NsBlob *b = blob_find(t, id);
+
+	txn_require(t, b, -EIO);
+	if (--b->references) {
+		txn_put(t, blob_key(t, id), &b->base);
+		return;
+	}
+	struct txn_garbage *garbage = txn_alloc(t, sizeof *garbage);
+
+	*garbage = (struct txn_garbage){t->garbage, id};
+	t->garbage = garbage;
+	count_blob(t, b, -1);
+	txn_delete(t, blob_key(t, id));
+}
+
+void ns_op_held(struct txn *t)
+{
+	struct scan s = scan_resume(t, scan_table(t, TABLE_BLOB));
+
+	t->reply.blobs = txn_alloc(t, PAGE_RECORDS * sizeof(NsBlob *));
+	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
+		if (!scan_next(t, &s))
+			return;
+		NsBlob *b = txn_decode(t, NS_TYPE(blob), s.value);
+		bool is_listed = false; /* q->gone names the running nodes, if it is given */
+		for (size_t k = 0; k < b->n_holders; k++)
+			is_listed |= names_contain(t->q->gone, t->q->n_gone, b->holders[k]);
+		if (t->q->n_gone ? !is_listed : names_contain(b->holders, b->n_holders, t->q->node))
+			t->reply.blobs[t->reply.n_blobs++] = b;
+	}
+	scan_suspend(t, &s);
+}
+
+static void move_blob(struct txn *t, NsBlob *b, const NsBlob *added)
+{
+	char **holders = txn_alloc(t, NS_HOLDERS_MAX * sizeof *holders);
+	size_t count = 0;
+
+	for (size_t i = 0; i < added->n_holders + b->n_holders && count < NS_HOLDERS_MAX; i++) {
+		char *name = i < added->n_holders ? added->holders[i] : b->holders[i - added->n_holders];
+		/* A node that was taken for gone may have come back and confirmed its copy. */
+		if (!names_contain(holders, count, name) &&
+		    (i < added->n_holders || !names_contain(t->q->gone, t->q->n_gone, name)))
+			holders[count++] = name;
+	}
+	count_blob(t, b, -1);
+	b->holders = holders;
+	b->n_holders = count;
+	count_blob(t, b, 1);
+	txn_put(t, key_of(t, b), &b->base);
+}
+
+void ns_op_move_blobs(struct txn *t)
+{
+	for (size_t i = 0; i < t->q->n_blobs; i++) {
+		NsBlob *b = txn_get(t, key_of(t, t->q->blobs[i]), NS_TYPE(blob));
+		if (b)
+			move_blob(t, b, t->q->blobs[i]);
+	}
+	t->totals->garbage++;
+}
+
+uint64_t blobs_held_by(struct txn *t, const char *node)
+{
+	return txn_get_number(t, key_id(t, TABLE_HOLDER, key_hash(node)));
+}
+
+NsBlob *blob_find(struct txn *t, struct blob_id id)
+{
+	return txn_get(t, blob_key(t, id), NS_TYPE(blob));
+}

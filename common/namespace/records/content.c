@@ -1,0 +1,127 @@
+/*
+ * The extents of files.
+ */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/namespace/records/private.h"
+
+struct extents extents_with_room(struct txn *t, size_t count)
+{
+	return (struct extents){txn_alloc(t, count * sizeof(struct extent)), 0};
+}
+
+struct extents extents_decode(struct txn *t, struct slice bytes)
+{
+	struct extents e = {txn_alloc(t, bytes.len + sizeof(struct extent)),
+			    bytes.len / sizeof(struct extent)};
+
+	if (bytes.len)
+		memcpy(e.items, bytes.p, bytes.len);
+	return e;
+}
+
+struct extents content_get(struct txn *t, const NsInode *n)
+{
+	struct extents e = extents_decode(t, txn_get_bytes(t, key_id(t, TABLE_EXTENTS, n->id)));
+
+	if (n->whole && n->size)
+		e.items[e.count++] = (struct extent){.length = n->size};
+	return e;
+}
+
+void content_set(struct txn *t, NsInode *n, const struct extents *e, uint64_t size)
+{
+	const struct extents old = content_get(t, n);
+	struct blob_id *before = txn_alloc(t, old.count * sizeof *before),
+		       *after = txn_alloc(t, e->count * sizeof *after);
+	size_t before_count = extents_blobs(&old, before), after_count = extents_blobs(e, after);
+
+	txn_require(t, e->count <= EXTENTS_MAX, -EFBIG);
+	for (size_t i = 0; i < after_count; i++)
+		if (!bsearch(&after[i], before, before_count, sizeof *before, blob_id_compare))
+			blob_ref(t, after[i]);
+	for (size_t i = 0; i < before_count; i++)
+		if (!bsearch(&before[i], after, after_count, sizeof *after, blob_id_compare))
+			blob_unref(t, before[i]);
+	txn_put_bytes(t, key_id(t, TABLE_EXTENTS, n->id),
+		      (struct slice){e->items, e->count * sizeof *e->items});
+	t->totals->bytes += size - n->size;
+	t->totals->garbage++;
+	n->size = size;
+	n->whole = false;
+	n->hole_bytes = txn_has(t, NS_HOLES) ? size - MIN(size, extents_bytes(e)) : 0;
+}
+
+void content_set_object(struct txn *t, NsInode *n, NsObject *object)
+{
+	content_set(t, n, &(struct extents){0}, object->size);
+	n->object = object;
+	object->version = n->link_id ? n->version : 0;
+	n->whole = true;
+	n->hole_bytes = 0;
+	n->must_keep = n->few_copies = false;
+}
+
+void content_detach(struct txn *t, NsInode *n, const NsInode *copy)
+{
+	const struct extents old = content_get(t, n), staged = content_get(t, copy);
+	struct extents e = extents_with_room(t, old.count + staged.count);
+
+	txn_require(t, extents_are_staged(&staged, copy->size), -EINVAL);
+	for (const struct extent *x = old.items; x < old.items + old.count; x++)
+		extents_append_range(&e, x->blob.lease ? &old : &staged, x->offset, extent_end(x));
+	content_set(t, n, &e, n->size);
+	n->object = NULL;
+	n->must_keep = true;
+}
+
+struct extents content_written(struct txn *t, const NsInode *n)
+{
+	struct extents e = content_get(t, n);
+	size_t kept = 0;
+
+	for (size_t i = 0; i < e.count; i++)
+		if (e.items[i].blob.lease)
+			e.items[kept++] = e.items[i];
+	e.count = kept;
+	return e;
+}
+
+NsInode *content_clone(struct txn *t, const NsInode *n, const struct extents *e)
+{
+	NsInode *copy = inode_new(t, n->mode);
+
+	copy->name = n->name;
+	copy->uid = n->uid;
+	copy->gid = n->gid;
+	copy->defaults = n->defaults;
+	copy->mtime = n->mtime;
+	copy->has_mtime = n->has_mtime;
+	copy->headers = n->headers;
+	copy->target = n->target;
+	copy->version = n->version;
+	copy->must_keep = n->must_keep;
+	copy->few_copies = n->few_copies;
+	if (S_ISREG(n->mode))
+		content_set(t, copy, e, n->size);
+	return copy;
+}
+
+void content_restore(struct txn *t, NsInode *n, const NsInode *from)
+{
+	const struct extents e = content_get(t, from);
+
+	content_set(t, n, &e, from->size);
+	n->version = from->version;
+	n->must_keep = from->must_keep;
+	n->few_copies = from->few_copies;
+	n->mtime = from->mtime;
+	n->ctime = t->now;
+}
+
+size_t content_extent_count(struct txn *t, const NsInode *n)
+{
+	return txn_get_bytes(t, key_id(t, TABLE_EXTENTS, n->id)).len / sizeof(struct extent);
+}

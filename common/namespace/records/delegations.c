@@ -1,0 +1,177 @@
+/*
+ * The records of delegations, and the check that keeps other nodes out of a delegated directory.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "common/namespace/records/records.h"
+
+#define REPORTED_MAX       16u
+#define RETURNED_KEPT_NS   (3600 * NS_SECOND)
+#define UNRETURNED_KEPT_NS (RETURNED_KEPT_NS * 24 * 7)
+
+NsDelegation *delegation_find_active(struct txn *t, uint64_t id)
+{
+	return id && t->totals->delegations ? txn_get(t, key_id(t, TABLE_DELEGATION, id), NS_TYPE(delegation))
+					    : NULL;
+}
+
+NsDelegation *delegation_find(struct txn *t, uint64_t id)
+{
+	NsDelegation *d = delegation_find_active(t, id);
+
+	return d ? d : txn_get(t, key_id(t, TABLE_ENDED_DELEGATION, id), NS_TYPE(delegation));
+}
+
+void delegation_save(struct txn *t, const NsDelegation *d)
+{
+	txn_put(t,
+		key_id(t, d->state == NS_DELEGATION(ACTIVE) ? TABLE_DELEGATION : TABLE_ENDED_DELEGATION,
+		       d->id),
+		&d->base);
+}
+
+void delegation_add_to_reply(struct txn *t, NsDelegation *d)
+{
+	if (!t->reply.n_delegations)
+		t->reply.delegations = txn_alloc(t, REPORTED_MAX * sizeof(NsDelegation *));
+	t->reply.delegations[t->reply.n_delegations++] = d;
+}
+
+bool delegation_is_overdue(const struct txn *t, const NsDelegation *d)
+{
+	return t->now - d->granted_ns >= DELEGATION_OVERDUE_NS;
+}
+
+char *grant_placeholder_path(struct txn *t, const struct scan *s)
+{
+	return txn_printf(t, "%.*s.", (int)s->value.len, (const char *)s->value.p);
+}
+
+bool delegation_covers(struct txn *t, const NsInode *n)
+{
+	return n && delegation_find_active(t, n->delegation);
+}
+
+void delegation_recall(struct txn *t, uint64_t id)
+{
+	const NsDelegation *d = delegation_find_active(t, id);
+
+	if (d)
+		(void)txn_note(t, NS_ITEM(RETURN), id, d->node, false);
+}
+
+/* These serve all jobs, so they wait for no holder. They leave delegated files alone, and add only conflict names. */
+static bool is_background(const NsRequest *q)
+{
+	return q->op == NS_OP(CLAIM) || q->op == NS_OP(FINISH) || q->op == NS_OP(HOLD) ||
+	       q->op == NS_OP(SWEEP) || q->op == NS_OP(GONE) || q->op == NS_OP(FLUSH) ||
+	       q->op == NS_OP(RENEW) || q->op == NS_OP(EXPIRE) || q->op == NS_OP(RETURN);
+}
+
+void delegation_check(struct txn *t, const NsInode *n)
+{
+	const NsRequest *q = t->q;
+	/* An import may also evict older files from other directories. */
+	bool is_exempt = n->delegation == q->delegation || is_delegated_request(t) || is_background(q) ||
+			 (q->ignores_delegations && !t->kv) || (q->op == NS_OP(IMPORT) && n->id != q->inode);
+	NsDelegation *d = is_exempt ? NULL : delegation_find_active(t, n->delegation);
+
+	if (!d)
+		return;
+	delegation_recall(t, d->id);
+	delegation_add_to_reply(t, d);
+	txn_fail(t, d->n_logs ? -EINPROGRESS : -EIO);
+}
+
+void delegation_check_found(struct txn *t, const NsInode *n)
+{
+	const NsDelegation *d = S_ISDIR(n->mode) ? delegation_find_active(t, n->delegation) : NULL;
+
+	if (!d || !delegation_is_overdue(t, d))
+		delegation_check(t, n);
+}
+
+void delegation_check_below(struct txn *t, const NsInode *dir)
+{
+	for (struct scan s = scan_table(t, TABLE_GRANT); t->totals->delegations && scan_next(t, &s);)
+		if (inode_is_within(t, key_number(&s.at, 1), dir->id))
+			delegation_check(t, inode_get(t, key_number(&s.at, 1)));
+}
+
+bool delegation_keeps_blobs(struct txn *t, uint64_t lease)
+{
+	const NsDelegation *d =
+		txn_has(t, NS_DELEGATIONS) ? delegation_find(t, lease & NS_DELEGATION_BITS) : NULL;
+
+	return d && d->state != NS_DELEGATION(RETURNED) &&
+	       (d->state != NS_DELEGATION(TAKEN_OVER) || strcmp(d->node, t->q->node) == 0);
+}
+
+static void add_paths(struct txn *t, NsDelegation *d)
+{
+	d->paths = txn_alloc(t, LISTED_MAX * sizeof *d->paths);
+	for (struct scan s = grant_scan(t, d->id); d->n_paths < LISTED_MAX && scan_next(t, &s);)
+		d->paths[d->n_paths++] = grant_placeholder_path(t, &s);
+}
+
+/* A drain waits for the logs of its node as it does for blobs. Lost delegations are reported only with their directories. */
+void delegations_report(struct txn *t)
+{
+	NsDelegation *d = t->q->delegation ? delegation_find(t, t->q->delegation) : NULL;
+
+	if (d)
+		delegation_add_to_reply(t, d);
+	for (struct scan s = delegation_scan(t);
+	     t->totals->delegations && !t->q->delegation && scan_next(t, &s);) {
+		d = txn_decode(t, NS_TYPE(delegation), s.value);
+		t->reply.count += names_contain(d->logs, d->n_logs, t->q->node);
+		if (!delegation_is_overdue(t, d) || t->reply.n_delegations == REPORTED_MAX ||
+		    (!d->n_logs && !t->q->directory))
+			continue;
+		if (t->q->directory)
+			add_paths(t, d);
+		delegation_add_to_reply(t, d);
+	}
+}
+
+void delegations_sweep(struct txn *t)
+{
+	struct scan s = delegation_scan_ended(t);
+
+	for (unsigned i = 0; i < 64 * PAGE_RECORDS && scan_next(t, &s); i++) {
+		const NsDelegation *d = txn_decode(t, NS_TYPE(delegation), s.value);
+		if (t->now - d->granted_ns >
+		    (d->state == NS_DELEGATION(RETURNED) ? RETURNED_KEPT_NS : UNRETURNED_KEPT_NS))
+			txn_delete(t, s.at);
+	}
+}
+
+struct scan delegation_scan(const struct txn *t)
+{
+	return scan_table(t, TABLE_DELEGATION);
+}
+
+struct scan delegation_scan_ended(const struct txn *t)
+{
+	return scan_table(t, TABLE_ENDED_DELEGATION);
+}
+
+struct scan grant_scan(const struct txn *t, uint64_t id)
+{
+	return scan_prefix(key_id(t, TABLE_GRANT, id));
+}
+
+void grant_add(struct txn *t, uint64_t id, uint64_t dir, const char *path)
+{
+	struct key k = key_id(t, TABLE_GRANT, id);
+
+	key_add_number(&k, dir);
+	txn_put_bytes(t, k, (struct slice){path, strlen(path)});
+}
+
+void delegation_deactivate(struct txn *t, uint64_t id)
+{
+	txn_delete(t, key_id(t, TABLE_DELEGATION, id));
+	t->totals->delegations--;
+}

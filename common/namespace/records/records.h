@@ -1,0 +1,372 @@
+/*
+ * records - inodes, entries, extents, blobs, leases and their indexes. Nothing here records a change for the store.
+ *
+ * A *_find() returns NULL where a *_get() fails the request.
+ */
+#ifndef COMMON_NAMESPACE_RECORDS_RECORDS_H
+#define COMMON_NAMESPACE_RECORDS_RECORDS_H
+
+#include <string.h>
+
+#include "common/namespace/paths.h"
+#include "common/namespace/policy.h"
+
+#define PAGE_RECORDS          1024u /* that one request scans */
+#define LISTING_STALE         1     /* as listed_ns: complete, but to be refreshed at the next use */
+#define ALL_DEFAULTS          (NS_ATTR(MODE) | NS_ATTR(UID) | NS_ATTR(GID))
+#define LISTED_MAX            128u                   /* changes or conflicts in one reply */
+#define DELEGATION_OVERDUE_NS (3 * NS_DELEGATION_NS) /* a replica would have taken it over by then */
+#define IMPORTED_FILE_BYTES   350u                   /* of an imported file, besides its path and its name */
+
+/* Whether the request was answered under a delegation that is still active, so that it must not be refused. */
+static inline bool is_delegated_request(const struct txn *t)
+{
+	return t->delegation && t->delegation->state == NS_DELEGATION(ACTIVE);
+}
+
+/* The time that files show for the request. */
+static inline int64_t shown_time(const struct txn *t)
+{
+	return t->q->stamp_ns ? t->q->stamp_ns : t->now;
+}
+
+static inline bool same_object(const NsObject *a, const NsObject *b)
+{
+	return a && b && a->seen_ns == b->seen_ns && strcmp(a->path, b->path) == 0;
+}
+
+/* Whether the store has @n as it was at some time, rather than nothing or a temporary object. */
+static inline bool has_stored_version(const NsInode *n)
+{
+	return n->object && !n->object->spilled;
+}
+
+/* A symbolic link that belongs in the store. Until it is there, its object is that of its former path, or has no path. */
+static inline bool is_stored_link(const NsInode *n)
+{
+	return S_ISLNK(n->mode) && n->object;
+}
+
+/* ---- inodes.c ---- */
+
+/* Read or make an inode. The caller saves a new one. */
+NsInode *inode_find(struct txn *t, uint64_t id);
+NsInode *inode_get(struct txn *t, uint64_t id);
+NsInode *inode_new(struct txn *t, uint32_t mode);
+
+/* Between inodes and paths. */
+char *inode_path(struct txn *t, const NsInode *n); /* as in a Change; NULL if it does not belong in a store */
+NsInode *inode_nearest(struct txn *t, const char *path,
+		       bool *ret_exact); /* at such a path, else the deepest directory on it */
+
+/* The inode with that id, or else another name of the file that has it. */
+NsInode *links_find(struct txn *t, uint64_t id);
+NsInode *links_get(struct txn *t, uint64_t id);
+
+/* The name of the file @n that follows the one with the id @after (0: the first), read afresh; NULL after the last. */
+NsInode *links_next(struct txn *t, const NsInode *n, uint64_t after);
+
+/* Whether the inode @id is the directory @top, or lies below it. */
+bool inode_is_within(struct txn *t, uint64_t id, uint64_t top);
+
+/* Scans all inode records. */
+struct scan inode_scan(const struct txn *t);
+
+/* Scans the entries of @dir by name. Each value is an inode number. */
+struct scan entry_scan(const struct txn *t, uint64_t dir);
+
+/* ---- inode_store.c ---- */
+
+/* Store @n. */
+void inode_save(struct txn *t, const NsInode *n);     /* its hard links get the same attributes and lease */
+void inode_save_one(struct txn *t, const NsInode *n); /* they stay as they are */
+
+/* ---- inode_delete.c ---- */
+
+/* Only for inode_release(): frees the content, lease and index entries of @n. */
+void inode_clear(struct txn *t, NsInode *n);
+
+/* Only for inode_release(): deletes the record of @n. */
+void inode_delete(struct txn *t, const NsInode *n);
+
+/* ---- entries.c ---- */
+
+/* The last component of a path. */
+struct place {
+	NsInode *dir;
+	char *name;
+	NsInode *found; /* NULL: the name is free */
+};
+
+/* Fails the transaction unless an entry can have the name @name. */
+void inode_check_name(struct txn *t, const char *name);
+
+/* NULL if there is none. */
+NsInode *entry_find(struct txn *t, uint64_t dir, const char *name);
+uint64_t entry_id(struct txn *t, uint64_t dir, const char *name);    /* 0 if there is none */
+void entry_add(struct txn *t, uint64_t dir, char *name, NsInode *n); /* saves both */
+NsInode *entry_remove(struct txn *t,
+		      NsInode *n); /* saves and returns the directory; the caller saves or destroys @n */
+
+/* Notes the names on the way to @name and its inode, for the observer. */
+void items_note_name(struct txn *t, uint64_t dir, const char *name, const NsInode *found);
+
+/* The CRC32C of each of the dir->entries names in @dir. */
+uint32_t *items_hash_names(struct txn *t, const NsInode *dir, size_t *ret_count);
+
+/* The path below @top that follows @path, depth first; NULL after the last. */
+char *entry_next_path(struct txn *t, const char *top, const char *path, NsInode **ret);
+
+/* ---- attributes.c ---- */
+
+/* @n was created or truncated. */
+void inode_begin_writing(const struct txn *t, NsInode *n); /* marks it as unfinished; the caller saves it */
+
+/* Removes from the headers of @n what describes its former bytes. */
+void content_outdate_headers(const struct txn *t, NsInode *n);
+
+/* The store has the mode and owner of @n now. The caller saves @n. */
+void inode_note_rights_stored(const struct txn *t, NsInode *n);
+
+/* After a change of its mode or owner, removes the former ones from the metadata that an S3 client gave @n. */
+void inode_drop_header_rights(NsInode *n);
+
+/* Applies the request's attributes that are in @mask. The caller saves @n. */
+void inode_set_attributes(struct txn *t, NsInode *n, uint32_t mask);
+
+/* ---- content.c ---- */
+
+/* The setters leave it to the caller to save @n. */
+struct extents content_get(struct txn *t, const NsInode *n);
+void content_set(struct txn *t, NsInode *n, const struct extents *e, uint64_t size);
+void content_set_object(struct txn *t, NsInode *n, NsObject *object);
+void content_detach(struct txn *t, NsInode *n, const NsInode *copy);
+
+/* A new inode with the rights of @n and the extents @e, which is in no directory. The caller saves it. */
+NsInode *content_clone(struct txn *t, const NsInode *n, const struct extents *e);
+
+/* The extents of @n that are in blobs. */
+struct extents content_written(struct txn *t, const NsInode *n);
+
+/* Gives @n the content of its clone @from. */
+void content_restore(struct txn *t, NsInode *n, const NsInode *from);
+
+/* The length of the stored extent list of @n. */
+size_t content_extent_count(struct txn *t, const NsInode *n);
+
+/* An empty list with room for @count extents. */
+struct extents extents_with_room(struct txn *t, size_t count);
+
+/* A copy of an encoded list, with room for one more. */
+struct extents extents_decode(struct txn *t, struct slice bytes);
+
+/* ---- blobs.c ---- */
+
+/* How many blobs list @node as a holder. */
+uint64_t blobs_held_by(struct txn *t, const char *node);
+
+/* NULL if no file refers to that blob. */
+NsBlob *blob_find(struct txn *t, struct blob_id id);
+
+/* ---- links.c ---- */
+
+/* Whether all names of @n have objects with the same content. */
+bool links_have_one_version(struct txn *t, const NsInode *n);
+
+/* Makes @n a file of its own, and returns one of the other names. The caller saves @n. */
+NsInode *links_split(struct txn *t, NsInode *n);
+
+/* Makes each name of @n a file of its own, and returns an array of n->links inode ids. Like links_split(), it counts a conflict and
+ * deletes the lease, to which the names still refer. */
+const uint64_t *links_dissolve(struct txn *t, const NsInode *n);
+
+/* Another record of the file @source, without a name or content. */
+NsInode *links_add(struct txn *t, NsInode *source);
+
+/* ---- leases.c ---- */
+
+/* NULL if @id is 0 or has ended. */
+NsLease *lease_find(struct txn *t, uint64_t id);
+bool lease_is_live(struct txn *t, uint64_t id);
+void lease_grant(struct txn *t, NsInode *n); /* the request's, in place of any other; the caller saves @n */
+
+/* Records the request's `error`, which may be 0, as that of the last write. The caller saves @lease. */
+void lease_note_write(struct txn *t, NsLease *lease);
+
+/* The errno of the failed write that has left @n, which may be NULL, incomplete; else 0. */
+int lease_write_error(struct txn *t, const NsInode *n);
+
+/* Whether the sender has to wait for @n, whose lease is @held or NULL. */
+bool lease_waits_for_turn(struct txn *t, const NsInode *n, const NsLease *held);
+
+/* Scans all leases. */
+struct scan lease_scan(const struct txn *t);
+
+/* Stores @lease. */
+void lease_save(struct txn *t, const NsLease *lease);
+
+/* Deletes only the record; the caller updates the inode. */
+void lease_delete(struct txn *t, uint64_t id);
+
+/* ---- borrowers.c ---- */
+
+/* Takes @n out of the index. The caller saves it. */
+void borrow_end(struct txn *t, NsInode *n);
+
+/* Whether @n is a hard link that borrows an object, but has all of its present content in blobs. */
+bool borrow_is_unused(struct txn *t, const NsInode *n);
+
+/* A file that borrows @object from @path, or with NULL one with a name that borrows from at or below it. */
+NsInode *borrow_first(struct txn *t, const char *path, const NsObject *object, const NsInode *except);
+
+/* Lists @n under the path that it borrows from. */
+void borrow_register(struct txn *t, const NsInode *n);
+
+/* ---- conflicts.c ---- */
+
+/* Counts a conflict at @path for the status. */
+void conflict_count(struct txn *t, const char *path);
+
+/* Lists a new conflict copy. */
+void conflict_open(struct txn *t, const NsConflict *k);
+
+/* Gives the conflict of @copy another reason. False if it has none. */
+bool conflict_update(struct txn *t, const NsInode *copy, const char *why);
+
+/* ---- hidden.c ---- */
+
+/* Hides or shows the directory @n, and saves it. */
+void inode_hide(struct txn *t, NsInode *n, bool hidden);
+
+/* ---- unlinked.c ---- */
+
+/* @n is being destroyed or gets its name back. The caller saves it. */
+void unlinked_remove(struct txn *t, NsInode *n);
+
+/* Scans the unlinked files that wait for their last close. */
+struct scan unlinked_scan(const struct txn *t);
+
+/* Lists @n among the unlinked files that wait for their last close, and saves it. */
+void unlinked_add(struct txn *t, NsInode *n);
+
+/* ---- holds.c ---- */
+
+/* Whether it is still unknown if a node needs the unlinked file @n. */
+bool holds_are_undecided(struct txn *t, const NsInode *n);
+
+/* Whether a node other than the sender may have files open. */
+bool holds_have_other_readers(struct txn *t);
+
+/* Drops the hold at @s if it is void. */
+void holds_sweep(struct txn *t, const struct scan *s);
+
+/* Asks all readers for a report. */
+void holds_start_survey(struct txn *t);
+
+/* Scans all holds. */
+struct scan holds_scan(const struct txn *t);
+
+/* Whether a node has reported @n as open. */
+bool holds_exist(struct txn *t, const NsInode *n);
+
+/* Records which files the sender has open. */
+void holds_apply_report(struct txn *t, const NsHoldReport *report);
+
+/* Advances Totals.surveyed_ns as far as the readers have reported. */
+void holds_advance_survey(struct txn *t, const NsHoldReport *report);
+
+/* ---- limits.c ---- */
+
+/* The bytes of metadata that what the dataset has written may take. */
+uint64_t limits_of_dataset(const struct txn *t);
+
+/* Fails with -ENOSPC if they are used up. */
+void limits_admit(struct txn *t);
+
+/* Counts the new @n at @path as a file or directory that was only read. */
+void limits_note_import(struct txn *t, NsInode *n, const char *path);
+
+/* Ends that, because it is being modified or destroyed. The caller saves @n. */
+void limits_keep(struct txn *t, NsInode *n);
+
+/* Whether the directories that were only read take more than their share. */
+bool limits_has_too_many_directories(const struct txn *t);
+
+/* Puts the directory @id into the order of eviction. */
+void limits_note_listing(struct txn *t, uint64_t id);
+
+/* Scans the directories with imported files, in the order of eviction. */
+struct scan limits_scan_imports(const struct txn *t);
+
+/* The bytes of metadata that the other datasets of the group leave. */
+uint64_t limits_room_beside_others(const struct txn *t);
+
+/* ---- removals.c ---- */
+
+/* Records when the store has last lost @path, or returns that time or a later one. */
+void listing_note_removal(struct txn *t, const char *path);
+int64_t listing_removed_ns(struct txn *t, const char *path);
+
+/* ---- delegations.c ---- */
+
+/* Whether the holder of a delegation may know more about @n. Accepts NULL. */
+bool delegation_covers(struct txn *t, const NsInode *n);
+
+/* If so, recalls it and fails with -EINPROGRESS. The second does so for the directories at or below @dir. */
+void delegation_check(struct txn *t, const NsInode *n);
+void delegation_check_below(struct txn *t, const NsInode *dir);
+
+/* The same for a lookup that has found @n. An overdue one does not keep callers from the older files below its directories. */
+void delegation_check_found(struct txn *t, const NsInode *n);
+
+/* Asks the holder to return the active delegation @id. */
+void delegation_recall(struct txn *t, uint64_t id);
+
+/* Whether a record may still commit blobs of @lease that the sender has. */
+bool delegation_keeps_blobs(struct txn *t, uint64_t lease);
+
+/* Their parts of a POLL and of a SWEEP. */
+void delegations_report(struct txn *t);
+void delegations_sweep(struct txn *t);
+
+/* Scans the active delegations. */
+struct scan delegation_scan(const struct txn *t);
+
+/* Scans the delegations that have ended. */
+struct scan delegation_scan_ended(const struct txn *t);
+
+/* NULL unless the delegation @id is active. */
+NsDelegation *delegation_find_active(struct txn *t, uint64_t id);
+
+/* An active or ended one, or NULL. */
+NsDelegation *delegation_find(struct txn *t, uint64_t id);
+
+/* Stores @d in the table of its state. */
+void delegation_save(struct txn *t, const NsDelegation *d);
+
+/* Tells the sender of @d. */
+void delegation_add_to_reply(struct txn *t, NsDelegation *d);
+
+/* Whether @d should have been returned or taken over by now. */
+bool delegation_is_overdue(const struct txn *t, const NsDelegation *d);
+
+/* The path of the placeholder for the grant at @s. */
+char *grant_placeholder_path(struct txn *t, const struct scan *s);
+
+/* Scans the directories of the delegation @id. The second number of each key is the inode. */
+struct scan grant_scan(const struct txn *t, uint64_t id);
+
+/* Adds the directory @dir at @path to the delegation @id. */
+void grant_add(struct txn *t, uint64_t id, uint64_t dir, const char *path);
+
+/* Takes the delegation @id out of the active ones. */
+void delegation_deactivate(struct txn *t, uint64_t id);
+
+/* ---- operations; namespace.proto describes each ---- */
+
+ns_op ns_op_held, ns_op_move_blobs, ns_op_measure, ns_op_conflicts;
+
+/* One page of a step of namespace_restore(). */
+ns_op restore_readers;
+
+#endif

@@ -1,0 +1,217 @@
+/*
+ * The masters' side of delegations (docs/design/delegation.md). While one is active, only its records change the names in its
+ * directories and the inodes that it has made, so they apply here as they did on the holder.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "common/namespace/changes/changes.h"
+#include "common/namespace/mirror/mirror.h"
+#include "common/namespace/records/records.h"
+#include "common/namespace/sharing/sharing.h"
+#include "common/namespace/tree/tree.h"
+#include "common/namespace/undo/undo.h"
+
+#define INODES_MAX 8192u
+#define INODES_MIN 64u
+#define INODE_BYTES \
+	(16u << 10) /* of free metadata for each, since paths can be long and other nodes write too */
+
+static NsDelegation *new_delegation(struct txn *t)
+{
+	NsDelegation *d = txn_new(t, NS_TYPE(delegation));
+
+	txn_require(t, t->q->delegation && t->q->delegation <= NS_DELEGATION_BITS, -EINVAL);
+	d->id = t->q->delegation;
+	d->node = t->q->node;
+	d->granted_ns = t->now;
+	return d;
+}
+
+static NsDelegation *begin(struct txn *t)
+{
+	NsDelegation *d = new_delegation(t);
+
+	limits_admit(t);
+	uint64_t room = t->totals->imported_bytes + limits_of_dataset(t) - t->totals->metadata_bytes;
+	d->inodes = (uint32_t)MIN(room / INODE_BYTES, INODES_MAX);
+	txn_require(t, d->inodes >= INODES_MIN, -ENOSPC);
+	txn_require(t, t->q->n_logs && t->q->n_logs <= NS_HOLDERS_MAX, -EINVAL);
+	d->logs = t->q->logs;
+	d->n_logs = t->q->n_logs;
+	d->first_inode = MAX(t->totals->last_inode, (uint64_t)t->now / 1000 + NS_UPLOADS) + 1;
+	t->totals->last_inode = d->first_inode + d->inodes;
+	t->totals->delegations++;
+	delegation_save(t, d);
+	return d;
+}
+
+/* As inode_path(), but also in a dataset without a store. */
+static char *path_of(struct txn *t, const NsInode *dir)
+{
+	char *path = ns_text("");
+
+	for (; dir->parent; dir = inode_get(t, dir->parent))
+		path = txn_printf(t, "%s/%s", dir->name, path);
+	txn_require(t, dir->id == NS_ROOT && strlen(path) < NS_PATH_MAX / 4, -EPERM);
+	return path;
+}
+
+/* For how long the holder may deny names, here and in new directories below, without a look at the store. */
+static int64_t lifetime_of_grant(struct txn *t, const NsInode *dir)
+{
+	int64_t ns = MIN(listing_lifetime(t, dir, NULL, NULL), NS_DELEGATION_NS);
+
+	for (size_t i = 0; i < t->q->n_lifetimes; i++)
+		ns = MIN(ns, t->q->lifetimes[i]->ns);
+	return ns;
+}
+
+void ns_op_delegate(struct txn *t)
+{
+	NsInode *dir = t->reply.inode = inode_get(t, t->q->inode);
+	NsDelegation *d = delegation_find(t, t->q->delegation);
+
+	txn_require(t, !d || (d->state == NS_DELEGATION(ACTIVE) && !delegation_is_overdue(t, d)), -ESTALE);
+	txn_require(t,
+		    dir->maker == ns_maker(t->q->node) && t->q->write_back && !dir->implicit &&
+			    !dir->rights_unknown && dir->entries <= NS_DELEGATED_NAMES_MAX &&
+			    !fence_covers(t, dir->id),
+		    -EPERM);
+	t->reply.lifetime_ns = lifetime_of_grant(t, dir);
+	txn_require(t,
+		    t->reply.lifetime_ns >= NS_SECOND && !t->totals->reservations && !t->totals->moves &&
+			    (dir->delegation == t->q->delegation || !delegation_covers(t, dir)),
+		    -EBUSY);
+	failure_admit_write(t);
+
+	delegation_add_to_reply(t, d = d ? d : begin(t));
+	t->reply.path = path_of(t, dir);
+	t->reply.name_hashes = items_hash_names(t, dir, &t->reply.n_name_hashes);
+	grant_add(t, d->id, dir->id, t->reply.path);
+	if (t->q->path_max)
+		change_add_placeholder(t, d, t->reply.path);
+	dir->delegation = d->id;
+	inode_save(t, dir);
+	items_note_name(t, dir->parent, dir->name, dir);
+	(void)txn_note(t, NS_ITEM(ABSENCES), dir->id, "", true);
+}
+
+/* A replica has sent this COMMIT without knowing whether all its holders have the blob. The writer's node does know. */
+static void correct_copies(struct txn *t)
+{
+	const NsLease *lease = lease_find(t, t->q->lease);
+	NsInode *n = lease && t->q->few_copies ? links_get(t, lease->inode) : NULL;
+
+	ns_op_move_blobs(t);
+	if (!n || n->whole)
+		return;
+	n->few_copies = true;
+	inode_save(t, n);
+}
+
+/* After a takeover the holder may still have records that it has not acknowledged. They are checked like any request. */
+bool delegation_begin_record(struct txn *t)
+{
+	NsDelegation *d = delegation_find(t, t->q->delegation);
+	Larder__Ns__Request__Op op = t->q->op;
+
+	txn_require(t,
+		    op == NS_OP(CREATE) || op == NS_OP(COMMIT) || op == NS_OP(RELEASE) ||
+			    op == NS_OP(SETATTR) || op == NS_OP(RENAME),
+		    -EINVAL);
+	t->reply.lost = !d || d->state == NS_DELEGATION(RETURNED);
+	if (d && !t->reply.lost && t->q->delegation_sequence == d->sequence + 1)
+		t->delegation = d;
+	else if (d)
+		t->reply.sequence = d->sequence;
+	if (!t->delegation && d && !t->reply.lost && op == NS_OP(COMMIT))
+		correct_copies(t);
+	return t->delegation != NULL;
+}
+
+void delegation_end_record(struct txn *t)
+{
+	t->delegation->sequence = t->q->delegation_sequence;
+	delegation_save(t, t->delegation);
+	t->reply = (NsReply){NS_INIT(reply), .error = t->reply.error, .now_ns = t->now,
+			     .due_ns = t->reply.due_ns, .sequence = t->delegation->sequence};
+}
+
+static void remove_grants(struct txn *t, uint64_t id)
+{
+	for (struct scan s = grant_scan(t, id); scan_next(t, &s);) {
+		const NsChange *c = change_find(t, grant_placeholder_path(t, &s));
+		txn_delete(t, s.at);
+		if (c)
+			change_end_placeholder(t, c);
+	}
+	delegation_deactivate(t, id);
+}
+
+static void end(struct txn *t, NsDelegation *d, Larder__Ns__Delegation__State state)
+{
+	if (delegation_find_active(t, d->id))
+		remove_grants(t, d->id);
+	d->state = state;
+	t->totals->garbage++;
+	delegation_save(t, d);
+}
+
+void delegation_abandon(struct txn *t, uint64_t id)
+{
+	NsDelegation *d = delegation_find_active(t, id);
+
+	txn_require(t, d, -ENOENT);
+	txn_require(t, delegation_is_overdue(t, d), -EBUSY);
+	end(t, d, NS_DELEGATION(ABANDONED));
+}
+
+/* It stays active, so that its directories do not look complete, and so that a log that comes back can still be sent. */
+static void record_loss(struct txn *t, const NsDelegation *d)
+{
+	for (struct scan s = grant_scan(t, d->id); scan_next(t, &s);) {
+		NsChange *c = change_find(t, grant_placeholder_path(t, &s));
+		if (c && loss_record(t, c, inode_get(t, key_number(&s.at, 1))))
+			change_lose_placeholder(t, c);
+	}
+}
+
+static void remove_logs(struct txn *t, NsDelegation *d)
+{
+	size_t before = d->n_logs;
+
+	d->n_logs = 0;
+	for (size_t i = 0; i < before; i++)
+		if (!names_contain(t->q->gone, t->q->n_gone, d->logs[i]))
+			d->logs[d->n_logs++] = d->logs[i];
+	delegation_save(t, d);
+	if (before && !d->n_logs)
+		record_loss(t, d);
+}
+
+/* Returning an unknown one keeps a DELEGATE that is still on its way from beginning it. */
+void ns_op_return(struct txn *t)
+{
+	NsDelegation *d = delegation_find(t, t->q->delegation);
+
+	txn_require(t, !d || d->state == NS_DELEGATION(RETURNED) || d->sequence >= t->q->sequence, -ENODATA);
+	if (t->q->exclusive)
+		delegation_abandon(t, t->q->delegation);
+	else if (t->q->n_gone && d)
+		remove_logs(t, d);
+	else if (!d || strcmp(d->node, t->q->node) == 0)
+		end(t, d ? d : new_delegation(t), NS_DELEGATION(RETURNED));
+	else if (d->state != NS_DELEGATION(RETURNED))
+		end(t, d, NS_DELEGATION(TAKEN_OVER));
+}
+
+/* The backup lacks their last files, as it does all later writes. A pending commit file may refer to those. */
+void restore_delegations(struct txn *t)
+{
+	t->totals->restore_lost_files = t->totals->delegations != 0;
+	for (struct scan s = delegation_scan(t); scan_next(t, &s);)
+		remove_grants(t, key_number(&s.at, 0));
+	for (struct scan s = delegation_scan_ended(t); scan_next(t, &s);)
+		txn_delete(t, s.at);
+}

@@ -1,0 +1,44 @@
+/*
+ * Extended attributes. They are part of the inode record, so whoever has cached that has them too.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "common/namespace/records/records.h"
+#include "common/namespace/tree/tree.h"
+
+#define XATTR_OVERHEAD_BYTES 8u /* so that many empty ones count too */
+
+static size_t bytes_of(const NsXattr *x)
+{
+	return strlen(x->name) + x->value.len + XATTR_OVERHEAD_BYTES;
+}
+
+void ns_op_xattr(struct txn *t)
+{
+	txn_require(t, t->q->attributes->n_xattrs == 1, -EINVAL);
+	NsInode *n = t->reply.inode = links_get(t, t->q->inode);
+	NsXattr *wanted = t->q->attributes->xattrs[0],
+		**kept = txn_alloc(t, (n->n_xattrs + 1) * sizeof(NsXattr *));
+	size_t count = 0, bytes = bytes_of(wanted);
+
+	for (size_t i = 0; i < n->n_xattrs; i++) {
+		if (strcmp(n->xattrs[i]->name, wanted->name) == 0)
+			continue;
+		kept[count++] = n->xattrs[i];
+		bytes += bytes_of(n->xattrs[i]);
+	}
+	bool existed = count < n->n_xattrs;
+	txn_require(t, existed || !(t->q->closed || t->q->count & NS_XATTR_REPLACE), -ENODATA);
+	txn_require(t, !existed || !(t->q->count & NS_XATTR_CREATE), -EEXIST);
+	if (!t->q->closed) {
+		txn_require(t, bytes <= NS_XATTR_BYTES, -ENOSPC);
+		limits_admit(t);
+		kept[count++] = wanted;
+	}
+	n->xattrs = kept;
+	n->n_xattrs = count;
+	n->ctime = t->now;
+	limits_keep(t, n);
+	inode_save(t, n);
+}

@@ -1,0 +1,368 @@
+/*
+ * Rolls back a file whose writer ended without closing it, to its last closed version or to the store's object.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "common/namespace/borrow.h"
+#include "common/namespace/changes/changes.h"
+#include "common/namespace/records/records.h"
+#include "common/namespace/undo/undo.h"
+
+#define NO_VERSION UINT64_MAX
+
+static NsChange *change_of(struct txn *t, const NsInode *n)
+{
+	const char *path = inode_path(t, n);
+
+	return path ? change_find(t, path) : NULL;
+}
+
+static const NsVersion *last_version(const NsChange *c)
+{
+	return c->closed_ns ? c->kept : c->sealed;
+}
+
+/* The last closed version of @n, which is being rewritten, if @c has kept it. */
+static const NsInode *last_closed(struct txn *t, const NsChange *c, const NsInode *n)
+{
+	const NsVersion *v = c ? last_version(c) : NULL;
+
+	return v && v->origin == n->id ? inode_find(t, v->inode) : NULL;
+}
+
+/* Whether the object of @n has content that @n once had. A link borrows such an object; a copy may have used only a part. */
+static bool has_earlier_object(const NsInode *n)
+{
+	return has_stored_version(n) || (ns_is_borrowing(n) && n->object->of_link);
+}
+
+static bool has_earlier_content(struct txn *t, const NsChange *c, const NsInode *n)
+{
+	return has_earlier_object(n) || last_closed(t, c, n);
+}
+
+/* Whether a file without earlier content has to go, so that it replaces no object and publishes no commit file. */
+static bool must_be_removed(const NsChange *c)
+{
+	return (c->object || c->commit) && !c->claimed_ns;
+}
+
+bool undo_keeps_file(struct txn *t, const NsInode *n)
+{
+	return has_earlier_content(t, change_of(t, n), n);
+}
+
+static void return_to_version(struct txn *t, NsChange *c, NsInode *n, const NsInode *closed)
+{
+	lease_delete(t, n->lease);
+	n->lease = 0;
+	n->unfinished = false;
+	content_restore(t, n, closed);
+	if (n->object && n->object->spilled)
+		change_wake(t, n->object->path, t->now);
+	n->object = closed->object;
+	inode_save(t, n);
+	change_return_to_version(t, c, n);
+}
+
+/* Makes the one name @n its object again, with @version. It ends the lease and saves @n. */
+static void undo_to_object(struct txn *t, NsInode *n, uint64_t version)
+{
+	change_release_versions_at(t, inode_path(t, n)); /* they would replace that object */
+	lease_delete(t, n->lease);
+	n->lease = 0;
+	n->unfinished = n->rights_pending = false;
+	n->version = version;
+	const char *path = ns_is_borrowing(n) ? inode_path(t, n) : NULL;
+	if (path && strcmp(path, n->object->path) == 0)
+		n->object->spilled = false; /* it has taken its lender's place */
+	content_set_object(t, n, n->object);
+	inode_save(t, n);
+}
+
+/* @version becomes the version of @n if it returns to its object. */
+static void return_to_earlier_content(struct txn *t, NsChange *c, NsInode *n, uint64_t version)
+{
+	const NsInode *closed = last_closed(t, c, n);
+	bool keeps_chmod = txn_has(t, NS_LINKED_ROLLBACK) && n->rights_pending;
+
+	if (closed) {
+		return_to_version(t, c, n, closed);
+		return;
+	}
+	if (txn_has(t, NS_LINKED_ROLLBACK))
+		undo_to_object(t, n, version);
+	else
+		undo_edits(t, n);
+	if (keeps_chmod) {
+		n->rights_pending = true;
+		inode_save(t, n);
+	}
+	change_record(t, c->path, n, n);
+}
+
+/* The version that the name @n can return to by itself. Imported files have version 0. */
+static uint64_t earlier_version(struct txn *t, const NsChange *c, const NsInode *n)
+{
+	const NsInode *closed = last_closed(t, c, n);
+
+	return closed ? closed->version : has_earlier_object(n) ? n->object->version : NO_VERSION;
+}
+
+/* The most recent closed version that any name of @n has kept, or NULL. */
+static const NsInode *latest_closed(struct txn *t, const NsInode *n)
+{
+	const NsInode *latest = NULL;
+	int64_t latest_ns = 0;
+
+	for (const NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
+		const NsChange *c = change_of(t, name);
+		const NsInode *closed = last_closed(t, c, name);
+		if (closed && (!latest || last_version(c)->closed_ns > latest_ns)) {
+			latest = closed;
+			latest_ns = last_version(c)->closed_ns;
+		}
+	}
+	return latest;
+}
+
+/* Whether the name @n can return to @closed, which another name has kept. Its own last closed version may be newer. */
+static bool can_adopt(struct txn *t, const NsChange *c, const NsInode *n, const NsInode *closed)
+{
+	if (!closed || (!c->closed_ns && has_earlier_content(t, c, n)))
+		return false;
+	const struct extents e = content_get(t, closed);
+	return extents_are_staged(&e, closed->size) || same_object(n->object, closed->object);
+}
+
+/* Gives all names of @n the content that has @version. That is @closed, if one of them has kept it. */
+static void return_together(struct txn *t, const NsInode *n, const NsInode *closed, uint64_t version)
+{
+	uint64_t *ids_with_version = txn_alloc(t, n->links * sizeof *ids_with_version);
+	size_t count = 0;
+
+	/* The names that have the version go last, because returning to a closed version deletes its record. */
+	for (NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
+		NsChange *c = change_of(t, name);
+		if (!closed || earlier_version(t, c, name) == version) {
+			ids_with_version[count++] = name->id;
+			continue;
+		}
+		NsInode adopted = *closed;
+		adopted.object = name->object;
+		return_to_version(t, c, name, &adopted);
+	}
+	for (size_t i = 0; i < count; i++) {
+		NsInode *name = inode_get(t, ids_with_version[i]);
+		return_to_earlier_content(t, change_of(t, name), name, version);
+	}
+}
+
+/* If the names cannot all get the same content, they become separate files. */
+static bool undo_linked(struct txn *t, NsInode *n)
+{
+	const NsInode *closed = latest_closed(t, n);
+	uint64_t version = closed ? closed->version : earlier_version(t, change_of(t, n), n);
+	bool can_undo = false, stay_linked = version != NO_VERSION;
+	int error = lease_write_error(t, n);
+
+	for (const NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
+		const NsChange *c = change_of(t, name);
+		if (!c) /* the store has the present content already */
+			return false;
+		can_undo |= has_earlier_content(t, c, name) || must_be_removed(c);
+		stay_linked &= earlier_version(t, c, name) == version || can_adopt(t, c, name, closed);
+	}
+	if (!can_undo)
+		return false;
+	if (stay_linked) {
+		return_together(t, n, closed, version);
+	} else {
+		const uint64_t *ids = links_dissolve(t, n);
+		for (uint32_t i = 0; i < n->links; i++)
+			lease_abandon(t, inode_get(t, ids[i]), error);
+	}
+	const NsInode *saved = inode_find(t, n->id);
+	if (saved)
+		*n = *saved;
+	return true;
+}
+
+const char *undo_moving_path(struct txn *t, const NsInode *n)
+{
+	if (!n->unfinished || !t->totals->moves)
+		return NULL;
+	for (const NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
+		const char *path = inode_path(t, name);
+		if (path && large_rename_covering(t, path))
+			return path;
+	}
+	return NULL;
+}
+
+void undo_require_recorded_names(struct txn *t, const NsInode *n)
+{
+	const char *path = undo_moving_path(t, n);
+
+	if (path)
+		reserve_check(t, path);
+}
+
+bool undo_unfinished(struct txn *t, NsInode *n)
+{
+	NsChange *c = n->unfinished ? change_of(t, n) : NULL;
+
+	undo_require_recorded_names(t, n);
+	if (!c)
+		return false;
+	if (txn_has(t, NS_LINKED_ROLLBACK) && n->links > 1)
+		return undo_linked(t, n);
+	if (has_earlier_content(t, c, n)) {
+		return_to_earlier_content(t, c, n, (uint64_t)t->now);
+		return true;
+	}
+	if (!must_be_removed(c))
+		return false;
+	(void)inode_release(t, n, RELEASE_UNACKNOWLEDGED);
+	undo_deletion(t, c);
+	return true;
+}
+
+/* A new inode without a name that shares the blobs of @n; NULL if @n has no data, or has some in an object. */
+static NsInode *clone_staged(struct txn *t, const NsInode *n)
+{
+	const struct extents e = content_get(t, n);
+
+	return e.count && extents_are_staged(&e, n->size) ? content_clone(t, n, &e) : NULL;
+}
+
+/* Whether no name of @n has an earlier version or an upload under way. */
+static bool is_new_file(struct txn *t, const NsInode *n)
+{
+	for (const NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
+		const NsChange *c = change_of(t, name);
+		if (!c || has_earlier_content(t, c, name) || c->object || (c->commit && !n->link_id) ||
+		    c->claimed_ns || c->uncertain)
+			return false;
+	}
+	return true;
+}
+
+/* Turns each name of the new file @n into a conflict copy, or removes it if there is no data. */
+static void set_fragment_aside(struct txn *t, NsInode *n)
+{
+	lease_delete(t, n->lease);
+	t->totals->garbage++;
+	n->lease = 0;
+	n->unfinished = false;
+	inode_save(t, n);
+	for (NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
+		const NsChange *c = change_of(t, name);
+		if (content_get(t, name).count) {
+			conflict_keep_both(t, c, name, "it is incomplete because a write failed");
+			continue;
+		}
+		(void)inode_release(t, name, RELEASE_UNACKNOWLEDGED);
+		undo_deletion(t, c);
+	}
+}
+
+static bool undo_failed_write(struct txn *t, NsInode *n, int error)
+{
+	char *path = txn_has(t, NS_FAILED_WRITES) && n->unfinished ? inode_path(t, n) : NULL;
+	bool was_killed = error == EOWNERDEAD;
+	uint64_t dir = n->parent;
+
+	/* What a killed job has logged to a new file is stored, as on a local disk. */
+	if (path && !was_killed && is_new_file(t, n)) {
+		set_fragment_aside(t, n);
+		return true;
+	}
+	NsInode *copy = path && was_killed ? clone_staged(t, n) : NULL;
+	bool is_undone = undo_unfinished(t, n);
+
+	if (copy && is_undone)
+		conflict_add_copy(t, path, dir, copy, "its writer was killed before it had finished");
+	else if (copy)
+		(void)inode_release(t, copy, RELEASE_VERSION);
+	return is_undone;
+}
+
+/* Whether undoing @n would only return to a shorter part of the same writer's output. */
+static bool is_uploaded_log(struct txn *t, const NsInode *n)
+{
+	if (!n->unfinished)
+		return false;
+	for (const NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
+		const NsChange *c = has_stored_version(name) ? change_of(t, name) : NULL;
+		if (c && object_is_beginning_of(name->object, name) && !last_closed(t, c, name))
+			return true;
+	}
+	return false;
+}
+
+bool undo_unclosed(struct txn *t, NsInode *n, int error)
+{
+	bool has_failed_write = error && error != EOWNERDEAD && error != ECONNABORTED;
+
+	if (!has_failed_write && is_uploaded_log(t, n))
+		return false;
+	return error ? undo_failed_write(t, n, error) : undo_unfinished(t, n);
+}
+
+void lease_finish_file(struct txn *t, NsInode *n)
+{
+	n->lease = 0;
+	n->unfinished = false;
+	inode_save(t, n);
+	if (t->q->write_back)
+		change_record_close(t, n);
+	change_wake_file(t, n);
+}
+
+void lease_abandon(struct txn *t, NsInode *n, int error)
+{
+	if (!undo_unclosed(t, n, error))
+		lease_finish_file(t, n);
+}
+
+/* Returns one of the other names if @n has to leave them; else NULL. */
+static NsInode *split_for_undo(struct txn *t, NsInode *n)
+{
+	return n->links > 1 && !links_have_one_version(t, n) ? links_split(t, n) : NULL;
+}
+
+static void undo_all_names(struct txn *t, NsInode *n)
+{
+	undo_to_object(t, n, (uint64_t)t->now);
+	for (NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
+		if (name->id == n->id)
+			continue;
+		undo_to_object(t, name, (uint64_t)t->now);
+		change_wake(t, inode_path(t, name), t->now);
+	}
+}
+
+void undo_edits(struct txn *t, NsInode *n)
+{
+	int error = lease_write_error(t, n);
+	NsInode *rest = split_for_undo(t, n);
+
+	if (txn_has(t, NS_LINKED_ROLLBACK) && rest && rest->lease)
+		lease_abandon(t, rest, error);
+	undo_all_names(t, n);
+}
+
+/* After a split, the other names keep the lease until restore_leases(), because is_worth_uploading() depends on it. */
+void undo_restored_edits(struct txn *t, NsInode *n)
+{
+	NsLease *lease = txn_has(t, NS_LINKED_ROLLBACK) ? lease_find(t, n->lease) : NULL;
+	const NsInode *rest = split_for_undo(t, n);
+
+	if (rest && lease) {
+		lease->inode = ns_file_id(rest);
+		lease_save(t, lease);
+	}
+	undo_all_names(t, n);
+}

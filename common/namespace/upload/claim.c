@@ -1,0 +1,90 @@
+/*
+ * Hands the pending changes that are due, and have nothing to wait for, to a node.
+ */
+#include <errno.h>
+
+#include "common/namespace/changes/changes.h"
+#include "common/namespace/records/records.h"
+#include "common/namespace/retired/retired.h"
+#include "common/namespace/sharing/sharing.h"
+#include "common/namespace/undo/undo.h"
+#include "common/namespace/upload/upload.h"
+
+#define CLAIMS_MAX 64u
+
+/* A commit file from a backup would announce files that were lost. */
+static bool ends_as_incomplete(struct txn *t, const NsChange *c)
+{
+	if (c->action != NS_ACTION(PUT) || !cut_next_step(c).commit || !t->totals->restore_lost_files ||
+	    !change_is_restored(t, c))
+		return false;
+	if (c->sealed) {
+		change_release_versions(t, c);
+		return true;
+	}
+	NsInode *n = change_target(t, c);
+	if (n->size)
+		conflict_keep_both(t, c, n, "a commit file from a backup, some of whose files were lost");
+	else
+		conflict_give_up(t, c, n);
+	return true;
+}
+
+static bool gives_up_on_writer(struct txn *t, NsChange *c)
+{
+	NsInode *n = change_note_missing_writer(t, c);
+
+	return n && (txn_has(t, NS_ABSENT_NODES) ? absence_suspend : undo_unfinished)(t, n);
+}
+
+static void consider(struct txn *t, NsChange *c)
+{
+	if (delegation_postpones(t, c))
+		return;
+	if (change_is_reserved(c)) {
+		reserve_expire(t, c);
+		return;
+	}
+	if (change_leads_move(c)) {
+		(void)large_rename_step(t, c);
+		return;
+	}
+	cut_update(t, c);
+	if (!c->claimed_ns && gives_up_on_writer(t, c))
+		return;
+	change_expire_claim(t, c);
+	int64_t wait_ns = txn_has(t, NS_UPLOAD_ORDER) ? plan_change(t, c) : plan_change_format1(t, c);
+	if (c->action == NS_ACTION(NOTHING)) {
+		change_end_without_action(t, c);
+		return;
+	}
+	if ((!wait_ns && ends_as_incomplete(t, c)) ||
+	    ((!wait_ns || *c->waits_for) && loss_ends_dependent(t, c)))
+		return;
+	if (!wait_ns)
+		wait_ns = failure_delay(t, c);
+	if (wait_ns)
+		change_wait(t, c, wait_ns);
+	else
+		change_claim(t, c);
+}
+
+void ns_op_claim(struct txn *t)
+{
+	struct scan s;
+
+	txn_require(t, t->q->count <= CLAIMS_MAX && t->q->path_max, -EINVAL);
+	txn_require(t, !txn_has(t, NS_UPLOAD_ORDER) || sender_has(t, NS_UPLOAD_ORDER),
+		    -EOPNOTSUPP); /* it would mistake the new actions */
+	if (t->q->restarted)
+		change_expire_own_claims(t);
+	t->reply.changes = txn_alloc(t, t->q->count * sizeof(NsChange *));
+	t->reply.contents = txn_alloc(t, t->q->count * sizeof(NsReply *));
+	for (unsigned i = 0;; i++) {
+		t->reply.due_ns = change_next_due(t, &s);
+		if (!t->reply.due_ns || t->reply.due_ns > t->now || t->reply.n_changes == t->q->count ||
+		    i == PAGE_RECORDS)
+			return;
+		consider(t, change_of_index(t, &s));
+	}
+}
