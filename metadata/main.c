@@ -6,11 +6,25 @@
 
 #include "common/base/fd.h"
 #include "common/base/process.h"
+#include "common/namespace/namespace.h"
 #include "common/rpc/rpc.h"
 #include "metadata/backup/command.h"
 #include "metadata/backup/volume.h"
 #include "metadata/ca/command.h"
 #include "metadata/master/master.h"
+
+/* A defect tends to recur with every request, so the log gets fewer and fewer of them. */
+static void log_defect(uint64_t dataset, const char *defect)
+{
+	static _Atomic uint64_t total;
+	uint64_t count = ++total;
+
+	if (!(count & (count - 1)))
+		log_write(LOG_ERROR,
+			  "the metadata of a writable Dataset is inconsistent; please report this bug",
+			  LOG_INT("namespace_id", dataset), LOG_STR("defect", defect),
+			  LOG_INT("count", count), NULL);
+}
 
 int main(int argc, char **argv)
 {
@@ -29,6 +43,7 @@ int main(int argc, char **argv)
 	if (r)
 		return r == 1 ? 0 : 2;
 	log_setup("larder-master", config.level, config.json);
+	namespace_defect_handler = log_defect;
 	CLEANUP(fd_close) int end = process_become_server();
 	rpc_init_serving();
 	r = master_run(&config, end, &err);

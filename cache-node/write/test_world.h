@@ -18,6 +18,7 @@
 #include "cache-node/vfs/vfs.h"
 #include "cache-node/write/test_fibers.h"
 #include "cache-node/write/test_history.h"
+#include "cache-node/write/test_invariants.h"
 #include "cache-node/write/volumes.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
@@ -251,6 +252,8 @@ static void serve_request(bool mutation, struct slice request, struct namespace_
 			: sessions_query(world.sessions, kv_now(world.kv), world.format, NAMESPACE,
 					 fibers.now_ns, request, ret, ret_wait)) == 0);
 	history_after_request(kv_now(world.kv));
+	if (mutation)
+		check_invariants(world.kv, NAMESPACE);
 	if (progress != sessions_progress(world.sessions))
 		fibers_wake(&world.sessions);
 }
@@ -671,6 +674,7 @@ static void world_start(const char *directory, enum write_mode mode)
 
 	world.format = format ? (uint32_t)strtoul(format, NULL, 10) : NAMESPACE_FORMAT;
 	history_open();
+	namespace_defect_handler = fail_on_defect;
 	CHECK(kv_new(&world.kv) == 0);
 	elect_leader();
 	world.one_lost_reply_in = below(2) ? 8 : 200;

@@ -88,7 +88,7 @@ int master_backup_fetch(const Larder__V1__GroupReply *g, struct tls *tls, const 
 		CLEANUP(free_str) char *said = NULL;
 		r = fetch(g->members[i % g->n_members]->address, tls, part, err);
 		if (!r)
-			r = run_master("verify", part, o, &said, err);
+			r = run_master("summarize", part, o, &said, err);
 		int named = r == EXIT_GOOD || r == EXIT_PARTLY
 				    ? backup_file_replace(part, r ? lesser : o->operand, err)
 				    : 1;

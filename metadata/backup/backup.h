@@ -14,6 +14,7 @@
 #include "common/base/err.h"
 #include "common/dataset/dataset.h"
 #include "common/namespace/id.h"
+#include "metadata/shard/verify.h"
 #include "metadata/state/state.h"
 
 #define BACKUP_PIECE_MAX (1u << 20) /* bytes that a sink is given at once */
@@ -38,6 +39,7 @@ MUST_CHECK int backup_write(struct state_view *v, struct backup_groups *groups, 
 			    int chunks_fd, backup_sink *sink, void *arg, struct err *err);
 
 struct backup_summary {
+	struct shard_defect defect; /* only if the groups were not asked for */
 	uint64_t cluster;
 	struct state_status state;
 	uint64_t versions, chunks, chunk_bytes;

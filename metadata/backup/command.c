@@ -26,6 +26,7 @@
 static const char usage[] =
 	"usage: larder-master backup FILE --state DIR      back up a stopped master into a new FILE\n"
 	"       larder-master verify FILE                  verify a backup and summarize its contents\n"
+	"       larder-master summarize FILE               the same, but inconsistent metadata is only a warning\n"
 	"       larder-master restore FILE N --state DIR   restore into the empty DIR as master N of a new group\n"
 	"  --output text|json output format (default: text)\n";
 
@@ -168,7 +169,11 @@ static const struct action {
 	int (*run)(const struct words *w, struct backup_summary *ret, struct err *err);
 	int operands;
 	bool has_state;
-} actions[] = {{"backup", backup, 1, true}, {"verify", verify, 1, false}, {"restore", restore, 2, true}};
+	bool fails_on_defect; /* inconsistent metadata is still worth a backup */
+} actions[] = {{"backup", backup, 1, true, false},
+	       {"verify", verify, 1, false, true},
+	       {"summarize", verify, 1, false, false},
+	       {"restore", restore, 2, true, false}};
 
 /* ---- words ---- */
 
@@ -264,5 +269,11 @@ int backup_command(int argc, char **argv)
 		return 1;
 	}
 	print(&w, &s);
-	return s.incomplete ? 3 : 0;
+	if (s.defect.text)
+		(void)fprintf(stderr,
+			      "larder-master: the metadata of a writable Dataset (namespace id %" PRIu64
+			      ") is inconsistent: %s; "
+			      "keep this backup and report the bug\n",
+			      s.defect.namespace_id, s.defect.text);
+	return s.incomplete || (s.defect.text && a->fails_on_defect) ? 3 : 0;
 }

@@ -125,6 +125,8 @@ static int end_groups(struct input *in, struct err *err)
 	for (uint32_t i = 0; !r && i < query_group_count(in->view); i++)
 		r = in->group_loaders[i] ? shard_loader_end(in->group_loaders[i], &in->groups.states[i], err)
 					 : err_set(err, -ERR_CORRUPT, "data group %u is missing", i + 1);
+	for (uint32_t i = 0; !r && !in->is.defect.text && i < query_group_count(in->view); i++)
+		in->is.defect = shard_checker_defect(in->group_loaders[i]);
 	return r;
 }
 

@@ -58,6 +58,13 @@ int shard_phase_of(const struct shard_state *s, uint64_t id)
 	return kv_error(records) ? kv_error(records) : SHARD_UNUSED;
 }
 
+uint64_t shard_sealed_by_key(struct slice key)
+{
+	const uint8_t *bytes = key.p;
+
+	return key.len == MARK_BYTES && *bytes == MARK_SEALED ? __builtin_bswap64(get_le64(bytes + 1)) : 0;
+}
+
 uint64_t shard_next_namespace(const struct shard_state *s, uint64_t after)
 {
 	uint8_t from[MARK_BYTES];

@@ -64,4 +64,7 @@ MUST_CHECK int shard_phase_of(const struct shard_state *s, uint64_t id);
 /* The lowest id above @after of a namespace that has records; 0 if there is none, or on a read error. */
 uint64_t shard_next_namespace(const struct shard_state *s, uint64_t after);
 
+/* The namespace that a record with @key seals, or 0. */
+uint64_t shard_sealed_by_key(struct slice key);
+
 #endif

@@ -116,8 +116,9 @@ int shard_saver_error(const void *saver)
 struct loader {
 	struct shard_state *state;
 	bool discards;
-	int dir_fd;               /* for a new store; -1: the records stay in memory */
-	struct db_snapshot *base; /* of that store */
+	int dir_fd;                     /* for a new store; -1: the records stay in memory */
+	struct db_snapshot *base;       /* of that store */
+	struct shard_verifier verifier; /* of the records that it discards */
 	struct db_batch *batch;
 	struct kv_totals totals; /* of the records so far */
 	struct bound next;       /* the lowest key that may follow */
@@ -167,6 +168,11 @@ int shard_checker_new(void **ret)
 	if (!r)
 		((struct loader *)*ret)->discards = true;
 	return r;
+}
+
+struct shard_defect shard_checker_defect(void *loader)
+{
+	return shard_verifier_end(&((struct loader *)loader)->verifier);
 }
 
 void *shard_loader_free(void *loader)
@@ -230,6 +236,8 @@ static int load_record(struct loader *l, struct err *err)
 		return corrupt(err);
 	bound_set(&l->next, record.key, true);
 	kv_totals_add(&l->totals, &record);
+	if (l->discards)
+		shard_verifier_add(&l->verifier, &record);
 	if (!l->base)
 		return l->discards ? 0 : kv_put(l->state->kv, record.key, record.value);
 	int r = l->batch ? 0 : db_batch_new(l->base, &l->batch, err);

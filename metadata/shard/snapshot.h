@@ -5,6 +5,7 @@
 #define METADATA_SHARD_SNAPSHOT_H
 
 #include "metadata/shard/machine.h"
+#include "metadata/shard/verify.h"
 
 /* The members of struct machine with these names. */
 MUST_CHECK int shard_view(void *state, void **ret);
@@ -20,6 +21,8 @@ void *shard_loader_free(void *loader);
 
 /* As shard_loader_new(), for a stream that is only checked: the state that it makes has no records. */
 MUST_CHECK int shard_checker_new(void **ret);
+/* After shard_loader_end(): the first namespace whose tables disagree. Other loaders find none. */
+struct shard_defect shard_checker_defect(void *loader);
 
 /* How a data group is kept on disk. */
 extern const struct machine_store shard_store;

@@ -206,6 +206,14 @@ void scopes_note_patterns(struct txn *t);
 /* Gives @c the scope of @path. It also counts in those of the pending file @former, which may be NULL. */
 void scope_assign(struct txn *t, NsChange *c, const char *path, const NsChange *former);
 
+/* ---- order_index.c ---- */
+
+#define SCOPES_PER_CHANGE_MAX 8u
+#define ORDER_KEYS_MAX        (2 * SCOPES_PER_CHANGE_MAX + 2)
+
+/* Lists the entries that @c has in the order, and returns the end of that list. */
+struct key *order_keys(struct txn *t, const NsChange *c, struct key keys[ORDER_KEYS_MAX]);
+
 /* ---- order.c ---- */
 
 /* A change that has to reach the store before a commit file at @path that was closed at @time_ns, or NULL. */

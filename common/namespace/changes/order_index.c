@@ -1,6 +1,8 @@
 /*
  * Indexes the closed files that are not uploaded yet by scope, class and time.
  */
+#include <errno.h>
+
 #include "common/namespace/changes/private.h"
 
 enum order_class order_class_of(const NsChange *c)
@@ -27,34 +29,40 @@ static struct key entry_key(struct txn *t, const char *scope, unsigned class, in
 	return k;
 }
 
-static void index_in(struct txn *t, const char *scope, const NsChange *c, bool present)
+/* These append to @keys, and return the new end. */
+static struct key *add_keys_in(struct txn *t, const char *scope, const NsChange *c, struct key *keys)
 {
 	enum order_class class = order_class_of(c);
 	bool superseded = !c->synchronous && !c->removed && !c->lost && c->first_closed_ns < c->closed_ns;
 
 	if (!class)
-		return;
+		return keys;
 	int64_t time_ns = superseded && class == CLASS_NEW ? c->first_closed_ns : c->closed_ns;
-	txn_put_number(
-		t,
-		key_with_path(entry_key(t, scope, class | (c->synchronous ? CLASS_SYNCHRONOUS : 0), time_ns),
-			      c->path),
-		present);
+	*keys++ = key_with_path(
+		entry_key(t, scope, class | (c->synchronous ? CLASS_SYNCHRONOUS : 0), time_ns), c->path);
 	if (superseded && class != CLASS_NEW)
-		txn_put_number(
-			t, key_with_path(entry_key(t, scope, CLASS_SUPERSEDED, c->first_closed_ns), c->path),
-			present);
+		*keys++ = key_with_path(entry_key(t, scope, CLASS_SUPERSEDED, c->first_closed_ns), c->path);
+	return keys;
+}
+
+struct key *order_keys(struct txn *t, const NsChange *c, struct key keys[ORDER_KEYS_MAX])
+{
+	txn_require(t, c->n_scopes <= SCOPES_PER_CHANGE_MAX, -EIO);
+	keys = add_keys_in(t, c->lost ? path_parent(t, c->path) : scope_path(c), c, keys);
+	for (size_t i = 1; !c->lost && i < c->n_scopes; i++)
+		keys = add_keys_in(t, c->scopes[i], c, keys);
+	if (!c->sealed)
+		return keys;
+	const NsChange sealed = cut_next_step(c);
+	return add_keys_in(t, scope_path(&sealed), &sealed, keys);
 }
 
 void order_index(struct txn *t, const NsChange *c, bool present)
 {
-	index_in(t, c->lost ? path_parent(t, c->path) : scope_path(c), c, present);
-	for (size_t i = 1; !c->lost && i < c->n_scopes; i++)
-		index_in(t, c->scopes[i], c, present);
-	if (!c->sealed)
-		return;
-	const NsChange sealed = cut_next_step(c);
-	index_in(t, scope_path(&sealed), &sealed, present);
+	struct key keys[ORDER_KEYS_MAX];
+
+	for (const struct key *end = order_keys(t, c, keys), *k = keys; k < end; k++)
+		txn_put_number(t, *k, present);
 }
 
 struct scan order_scan(struct txn *t, const char *scope, unsigned class, int64_t from_ns)

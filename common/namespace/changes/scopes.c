@@ -8,8 +8,7 @@
 #include "common/namespace/changes/private.h"
 #include "common/namespace/records/records.h"
 
-#define SCOPES_PER_CHANGE_MAX 8u
-#define REQUEST_COST          (UINT64_C(1) << 20) /* a request takes about as long as sending so many bytes */
+#define REQUEST_COST (UINT64_C(1) << 20) /* a request takes about as long as sending so many bytes */
 
 static struct key scope_key(struct txn *t, const char *path)
 {
