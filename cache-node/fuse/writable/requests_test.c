@@ -151,6 +151,8 @@ static void kill_rewriter_before_upload(void)
 
 static void kill_rewriter_after_sync(void)
 {
+	world.upload_ns_per_byte =
+		2 * NS_PER_S; /* so that the first version is stored or pending throughout */
 	mount_nodes();
 	write_model(&kernels[0], GOOD);
 	const struct descriptor d = begin_rewrite(&kernels[0]);
@@ -279,6 +281,41 @@ static void share_log(void)
 			log);
 }
 
+/* ---- a worker is down for longer than its leases last ---- */
+
+static bool has_conflict_copy(const char *text)
+{
+	for (const struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++)
+		if (strstr(o->key, "conflict") && strcmp(o->text, text) == 0)
+			return true;
+	return false;
+}
+
+static void restart_slowly(void)
+{
+	bool appends = below(3), other_stays_open = appends && below(2);
+
+	store_set("f", "0", NULL, true);
+	mount_nodes();
+	const struct descriptor away =
+		must_open(&kernels[1], WRITER, "f", O_WRONLY | (appends ? O_APPEND : O_TRUNC));
+	require(sys_write(&away, WRITER, 0, "b1") == 0 && sys_write(&away, WRITER, 2, "b2") == 0,
+		"a write fails");
+	fibers_kill(2);
+	const struct descriptor other = must_open(&kernels[0], WRITER, "f", O_WRONLY | O_APPEND);
+	require(sys_write(&other, WRITER, 0, "aaaaaa") == 0 &&
+			(other_stays_open || sys_close(&other, WRITER) == 0),
+		"the other node gets no turn");
+	kill_worker(&kernels[1]);
+	fiber_sleep((int64_t)below(2) * 10 * NS_PER_S);
+	int r = sys_write(&away, WRITER, 4, "b3");
+	require(r == (appends ? 0 : -EIO) && sys_close(&away, WRITER) == r, "the returning writer gets %d",
+		r);
+	require_synced("f", appends ? "0aaaaaab1b2b3" : "0aaaaaa");
+	fiber_sleep(60 * NS_PER_S);
+	require(appends || has_conflict_copy("b1b2"), "the writes before the restart are lost");
+}
+
 /* ---- writers wait for the leases of a stalled node ---- */
 
 static void *append_large(void *descriptor)
@@ -382,6 +419,11 @@ static void only_streams_keep_the_output_of_a_killed_writer(void **state)
 	run_some_schedules(stop_second_run, SCHEDULES);
 }
 
+static void a_restarted_worker_returns_as_a_paused_one_does(void **state)
+{
+	run_some_schedules(restart_slowly, SCHEDULES);
+}
+
 static void appends_stay_whole(void **state)
 {
 	run_some_schedules(share_log, SCHEDULES);
@@ -406,6 +448,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_kill_does_not_fail_the_next_rewrite),
 		cmocka_unit_test(an_append_does_not_hide_a_rewrite),
 		cmocka_unit_test(only_streams_keep_the_output_of_a_killed_writer),
+		cmocka_unit_test(a_restarted_worker_returns_as_a_paused_one_does),
 		cmocka_unit_test(appends_stay_whole),
 		cmocka_unit_test(waiting_writers_hold_up_nobody),
 		cmocka_unit_test(races_for_names_end_as_on_one_node),

@@ -203,8 +203,74 @@ static int read_next_entry(const struct volume_file *f, struct journal_entry *re
 	return r || ret->sequence ? r : -ENODATA;
 }
 
+/* ---- replay ---- */
+
+/* What the replayed entries tell about the file on which they were made. */
+struct replay {
+	bool is_suspended;  /* the file no longer has their lease */
+	bool has_calls;     /* others only stage old bytes again */
+	bool is_sequential; /* all calls are writes, which cover start to end in order */
+	uint64_t start, end;
+	uint64_t size, keep_bytes; /* as far as the entries show them */
+};
+
+static void note_entry(struct replay *p, const struct journal_entry *e)
+{
+	bool is_write = e->length && e->length < JOURNAL_HOLE;
+
+	if (!e->length) {
+		p->size = e->offset;
+		p->keep_bytes = MIN(p->keep_bytes, e->offset);
+	} else if (e->length != JOURNAL_ATTRIBUTES) {
+		p->size = MAX(p->size, e->offset + (is_write ? e->length : e->blob));
+	}
+	if (e->length == JOURNAL_ATTRIBUTES || (is_write && !e->call))
+		return;
+	if (!p->has_calls)
+		p->start = p->end = e->offset;
+	p->has_calls = true;
+	p->is_sequential &= is_write && e->offset == p->end;
+	p->end += e->length;
+}
+
+/* A writer that has outlived the former worker goes on under that worker's lease. If another node has taken the file meanwhile,
+ * the masters have only suspended the lease, and the next commit decides what becomes of the writes. */
+static int replay_entry(struct volume_file *f, struct replay *p, const struct journal_entry *e)
+{
+	if (!f->lease && (f->has_appender || f->has_other_writes)) {
+		p->is_suspended = true;
+		f->lease = e->lease;
+		f->sequence = f->committed = e->sequence - 1;
+		file_apply(f, FILE_LEASE_UNUSABLE);
+	}
+	if (e->lease != f->lease)
+		return -ESTALE;
+	if (e->sequence <= f->committed)
+		return 0;
+	note_entry(p, e);
+	return file_replay(f, e);
+}
+
+static void finish_replay(struct volume_file *f, const struct replay *p)
+{
+	f->only_appends = p->has_calls && p->is_sequential && file_has_only_appenders(f) &&
+			  (p->is_suspended ? p->end == p->size : p->start == f->keep_bytes);
+	if (p->is_suspended && !p->has_calls) {
+		file_reset(f);
+		f->lease = 0;
+		file_apply(f, FILE_LEASE_RELEASED);
+	} else if (p->is_suspended) { /* the file's present size is the work of another node */
+		LOCK_GUARD(&f->lock);
+		f->size = p->size;
+		f->keep_bytes = f->only_appends ? p->start : MIN(p->keep_bytes, p->size);
+	}
+	if (!f->dirty_ns)
+		file_journal_delete(f);
+}
+
 int file_journal_replay(struct volume_file *f)
 {
+	struct replay replay = {.is_sequential = true, .keep_bytes = UINT64_MAX};
 	struct journal_entry e;
 
 	if (f->volume->files->has_no_former_journals)
@@ -220,14 +286,13 @@ int file_journal_replay(struct volume_file *f)
 		    e.blob_offset >= BLOB_BYTES_MAX)
 			return -ERR_CORRUPT;
 		f->last_call = e.call ? e.call : f->last_call;
-		r = e.lease != f->lease ? -ESTALE : e.sequence > f->committed ? file_replay(f, &e) : 0;
+		r = replay_entry(f, &replay, &e);
 		if (r)
 			return r;
 	}
 	if (r && r != -ENODATA)
 		return r;
-	if (!f->dirty_ns)
-		file_journal_delete(f);
+	finish_replay(f, &replay);
 	return 0;
 }
 
