@@ -80,7 +80,7 @@ mutant fuse-stale-pages 'only_its*' $fuse/pages.c 's/if (outdate_pages(r))/if (o
 mutant fuse-torn-appends 'appends*' $fuse/handles.c 's/== O_WRONLY)$/== O_WRONLY \&\& !n->cached_opens)/'
 mutant fuse-no-spool 'waiting*' $fuse/dispatch.c 's/>= KEPT_BUFFERS_MAX/> RW_BUFFERS/'
 mutant fuse-file-won-twice 'races*' $fuse/node_ids.c 's/+= NEXT_FILE_ID/+= 0/'
-mutant fuse-directory-won-twice 'races*' $fuse/node_ids.c 's/return REFUSE;/return KEEP_ID;/'
+mutant fuse-directory-won-twice 'races*' $fuse/node_ids.c 's/== held_id ||/== held_id + 1 ||/'
 
 echo "write-mutants: $passed passed, $failed failed, 0 skipped"
 [ "$failed" -eq 0 ]

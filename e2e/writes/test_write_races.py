@@ -102,21 +102,27 @@ def test_a_working_directory_that_is_renamed_moved_and_removed(roots):
         os.chdir("..")
 
 
-def test_threads_follow_their_renamed_working_directories_independently(roots):
+@pytest.mark.parametrize("kind", ["mkdir", "touch"])
+def test_a_name_that_another_node_has_just_renamed_to_is_taken(roots, kind):
     a, b = roots
+    (b / "file").touch()
+    calls = [os.mkdir, os.mkfifo, lambda path: path.symlink_to("x"), lambda path: path.hardlink_to(b / "file"),
+             lambda path: path.touch(exist_ok=False)]
+    for n, call in enumerate(calls):
+        getattr(a / f"old{n}", kind)()
+        (b / f"old{n}").stat()
+        (a / f"old{n}").rename(a / f"new{n}")
+        with concurrent.futures.ThreadPoolExecutor(1) as thread, pytest.raises(FileExistsError):
+            thread.submit(call, b / f"new{n}").result()
 
-    def follow(name):
+
+def test_a_thread_follows_one_renamed_working_directory_after_another(roots):
+    a, b = roots
+    for name in "first", "second":
         (a / name).mkdir()
         with contextlib.chdir(b / name):
             (a / name).rename(a / f"{name}.new")
             assert os.listdir(b / f"{name}.new") == [] and os.getcwd() == str(b / f"{name}.new")
-    with concurrent.futures.ThreadPoolExecutor(1) as first:
-        while True:  # until the ids of two threads collide in a hash table of the size that the worker has for them
-            with concurrent.futures.ThreadPoolExecutor(1) as second:
-                if len({pool.submit(threading.get_native_id).result() % 1021 for pool in (first, second)}) == 1:
-                    first.submit(follow, "first").result()
-                    second.submit(follow, "second").result()
-                    break
 
 
 def test_a_lock_is_free_when_its_close_has_returned(roots):

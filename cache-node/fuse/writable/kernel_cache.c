@@ -30,6 +30,9 @@ struct grant {
 	uint64_t key;    /* of the cache item */
 	uint64_t nodeid; /* of the inode, or of the name's directory */
 	int64_t until_ns;
+	uint64_t
+		revoked_by : 63; /* the number of a notification; 0 if none was queued since the kernel last got the name */
+	bool was_fresh : 1; /* the kernel may have taken in that reply only after the notification */
 };
 
 struct notification {
@@ -253,6 +256,25 @@ static uint64_t key_of(const struct kernel_entry *e)
 	return ns_item_key(NS_ITEM(NAME), e->dir, e->name);
 }
 
+/* The kernel gets @entry, with or without a grant. */
+static void note_shown(struct kernel_cache *k, const struct kernel_entry *entry, int64_t now_ns)
+{
+	struct grant *g = entry ? find_grant(k, key_of(entry), now_ns) : NULL;
+
+	if (g)
+		g->revoked_by = 0;
+}
+
+bool kernel_cache_has_revoked(struct kernel_cache *k, uint64_t dir_nodeid, uint64_t name_key,
+			      bool was_revalidated)
+{
+	LOCK_GUARD(&k->lock);
+	const struct grant *g = find_grant(k, name_key, clock_boot_ns());
+
+	return g && g->nodeid == dir_nodeid && g->revoked_by && g->revoked_by <= k->sent &&
+	       !(was_revalidated && g->was_fresh);
+}
+
 static int64_t lease_end(const struct kernel_cache *k, const struct kernel_entry *e, uint64_t id,
 			 const NsReply *reply)
 {
@@ -268,9 +290,15 @@ struct kernel_timeouts kernel_cache_grant(struct kernel_cache *k, const struct k
 	uint64_t key = ns_item_key(NS_ITEM(INODE), ns_file_id(reply->inode), "");
 
 	(void)pthread_mutex_lock(&k->lock);
+	note_shown(k, entry, now_ns);
 	bool granted =
-		timeout_ns > 0 && add_grant(k, (struct grant){key, nodeid, until_ns}, now_ns) &&
-		(!entry || add_grant(k, (struct grant){key_of(entry), entry->dir_nodeid, until_ns}, now_ns));
+		timeout_ns > 0 &&
+		add_grant(k, (struct grant){.key = key, .nodeid = nodeid, .until_ns = until_ns}, now_ns) &&
+		(!entry ||
+		 add_grant(k,
+			   (struct grant){
+				   .key = key_of(entry), .nodeid = entry->dir_nodeid, .until_ns = until_ns},
+			   now_ns));
 	const struct grant *g = find_grant(k, key, now_ns);
 	bool has_cached_name = (g && now_ns < g->until_ns) || now_ns < k->blind_until_ns;
 	(void)pthread_mutex_unlock(&k->lock);
@@ -287,9 +315,14 @@ void kernel_cache_rename(struct kernel_cache *k, const struct kernel_entry *from
 	int64_t now_ns = clock_boot_ns();
 
 	(void)pthread_mutex_lock(&k->lock);
+	note_shown(k, to, now_ns);
 	const struct grant *old = find_grant(k, key_of(from), now_ns);
 	int64_t until_ns = old ? old->until_ns : 0;
-	bool granted = old && add_grant(k, (struct grant){key_of(to), to->dir_nodeid, until_ns}, now_ns);
+	bool granted =
+		old &&
+		add_grant(k,
+			  (struct grant){.key = key_of(to), .nodeid = to->dir_nodeid, .until_ns = until_ns},
+			  now_ns);
 	(void)pthread_mutex_unlock(&k->lock);
 	if (!until_ns || (granted && lease_end(k, to, reply->inode->id, reply)))
 		return;
@@ -314,6 +347,15 @@ static void revoke_inode(struct kernel_cache *k, const NsCacheItem *item)
 	k->blind_until_ns = MAX(k->blind_until_ns, g.until_ns);
 }
 
+static void revoke_name(struct kernel_cache *k, struct grant *g, const char *name)
+{
+	uint64_t before = k->queued;
+
+	enqueue(k, g->nodeid, name, g->until_ns);
+	g->revoked_by = (k->queued > before ? k->queued : 0) & INT64_MAX;
+	g->was_fresh = g->until_ns - clock_boot_ns() > TIMEOUT_NS;
+}
+
 static void invalidate(struct volume_listener *listener, const NsCacheItem *item)
 {
 	struct kernel_cache *k = CONTAINER_OF(listener, struct kernel_cache, listener);
@@ -323,10 +365,10 @@ static void invalidate(struct volume_listener *listener, const NsCacheItem *item
 		return;
 	}
 	LOCK_GUARD(&k->lock);
-	const struct grant *g =
+	struct grant *g =
 		item ? find_grant(k, ns_item_key(item->kind, item->id, item->name), clock_boot_ns()) : NULL;
 	if (g)
-		enqueue(k, g->nodeid, item->name, g->until_ns);
+		revoke_name(k, g, item->name);
 	else if (!item)
 		k->blind_until_ns = MAX(k->blind_until_ns, k->granted_until_ns);
 }

@@ -38,6 +38,11 @@ struct volume_listener *kernel_cache_listener(struct kernel_cache *k);
 struct kernel_timeouts kernel_cache_grant(struct kernel_cache *k, const struct kernel_entry *entry,
 					  uint64_t nodeid, uint64_t id, const NsReply *reply);
 
+/* Whether the kernel has surely dropped the name with the ns_item_key() @name_key since it last got it. That takes the lock of its
+ * directory, so no rename still holds it. A lookup by which a name @was_revalidated runs without that lock. */
+bool kernel_cache_has_revoked(struct kernel_cache *k, uint64_t dir_nodeid, uint64_t name_key,
+			      bool was_revalidated);
+
 /* A request has changed @entry. If the kernel caches that name under another node id of its directory, waits until it is gone. */
 void kernel_cache_drop_twin(struct kernel_cache *k, const struct kernel_entry *entry);
 

@@ -74,8 +74,6 @@ uint64_t rw_reply_entry(struct rw_request *r, const char *name, const NsReply *r
 	const struct kernel_entry entry = {r->in.nodeid, r->inode, name};
 	struct kernel_timeouts valid = {.attributes_ns = NS_PER_S};
 
-	if (!out.nodeid)
-		return 0;
 	if (r->in.opcode == FUSE_LOOKUP && S_ISREG(n->mode) && out.nodeid == ns_file_id(n))
 		out.nodeid = rw_file_nodeid(r->session, n, r->began);
 	if (!name)
@@ -96,7 +94,8 @@ int rw_lookup(struct rw_request *r)
 	int result = r->inode == NS_ROOT ? volume_describe_root(r->session->volume, true) : 0;
 	if (result || (result = volume_lookup_with_rights(r->session->volume, r->inode, name, &reply)) != 0)
 		return result;
-	return rw_reply_entry(r, name, reply) ? 0 : -ESTALE;
+	(void)rw_reply_entry(r, name, reply);
+	return 0;
 }
 
 /* The kernel checks the permissions of a removed directory before it lets a process leave it. */

@@ -11,7 +11,6 @@
 
 #define SETS           8191u
 #define WAYS           4u
-#define REFUSALS       1021u
 #define IN_USE_SECONDS 3u /* for which a caller may hold a name that the kernel got */
 #define NEXT_FILE_ID   (RW_PASSTHROUGH_BIT << 1)
 
@@ -20,16 +19,14 @@ struct shown {
 	uint64_t nodeid;
 	uint64_t name_key; /* 0 if it has no name, or several */
 	uint32_t at;       /* shm_now_s() */
-	uint32_t mode, uid, gid;
+	uint32_t uid, gid;
+	uint16_t mode;
+	bool was_revalidated; /* the kernel had it under that name before */
 };
 
 /* Guarded by rw_session.lock. */
 struct rw_node_ids {
 	struct shown files[SETS][WAYS], directories[SETS][WAYS];
-	struct refusal {
-		uint64_t name_key;
-		uint32_t thread, at;
-	} refusals[REFUSALS];
 };
 
 struct rw_node_ids *rw_node_ids_new(void)
@@ -105,41 +102,24 @@ static uint64_t id_at(const struct rw_session *s, uint64_t place, uint64_t id)
 	return id | ((own->place == place ? own->nodeid : place) & ~RW_INODE_MASK);
 }
 
-enum verdict { KEEP_ID, REFUSE, CHANGE_ID };
-
-/* On ESTALE the kernel repeats a call once, without its cached names. A rename then ends at the old name, so a thread that asks
- * for the new one again is not renaming. */
-static enum verdict judge_renamed_directory(struct rw_request *r, uint64_t name_key)
+/* A directory keeps its id where that is safe, so that getcwd(2) follows it. */
+static bool may_be_held(const struct rw_request *r, const struct shown *last)
 {
-	struct refusal *all = r->session->node_ids->refusals, *unused = NULL;
-
-	for (struct refusal *e = all; e < all + REFUSALS; e++) {
-		if (!e->thread || r->began > e->at + IN_USE_SECONDS)
-			unused = e;
-		else if (e->thread == r->in.pid)
-			return e->name_key == name_key ? KEEP_ID : CHANGE_ID;
-	}
-	if (!r->in.pid || !unused)
-		return CHANGE_ID;
-	*unused = (struct refusal){name_key, r->in.pid, shm_now_s()};
-	return REFUSE;
+	return !kernel_cache_has_revoked(r->session->kernel_cache, r->in.nodeid, last->name_key,
+					 last->was_revalidated);
 }
 
 /* @held_id: what a caller may hold under another name, or 0. */
-static uint64_t directory_id(struct rw_request *r, const NsInode *n, uint64_t name_key, uint64_t held_id)
+static uint64_t directory_id(struct rw_request *r, const NsInode *n, uint64_t held_id)
 {
 	struct rw_session *s = r->session;
 	struct rw_rename *own = &s->memory->renames[n->id % RW_RENAMES];
 	uint64_t place = place_of(s, r->in.nodeid, n->id, n->moves);
-	enum verdict verdict =
-		id_at(s, place, n->id) == held_id ? judge_renamed_directory(r, name_key) : KEEP_ID;
 	/* This mount may have taken the usual id of this place to another. */
 	bool may_be_taken =
 		has_stable_directories(s) && (own->nodeid & RW_INODE_MASK) == n->id && own->place != place;
 
-	if (verdict == REFUSE)
-		return 0;
-	if (verdict == CHANGE_ID || may_be_taken)
+	if (id_at(s, place, n->id) == held_id || may_be_taken)
 		*own = (struct rw_rename){
 			place, n->id | (hash_of(s, r->in.nodeid, n->id, n->moves) & ~RW_INODE_MASK)};
 	return id_at(s, place, n->id);
@@ -168,15 +148,14 @@ uint64_t rw_node_id(struct rw_request *r, const char *name, const NsInode *n)
 			      last->name_key != name_key && r->began <= last->at + IN_USE_SECONDS;
 	uint64_t nodeid = last->nodeid;
 	if (S_ISDIR(n->mode))
-		nodeid = directory_id(r, n, name_key, has_just_moved ? last->nodeid : 0);
+		nodeid = directory_id(r, n, has_just_moved && may_be_held(r, last) ? last->nodeid : 0);
 	else if (has_just_moved &&
 		 (S_ISREG(n->mode) || S_ISLNK(n->mode))) /* a pipe or a socket is its kernel inode */
 		nodeid += NEXT_FILE_ID;
-	if (nodeid) {
-		last->nodeid = nodeid;
-		last->name_key = name_key;
-		last->at = shm_now_s();
-	}
+	last->nodeid = nodeid;
+	last->was_revalidated = last->name_key == name_key;
+	last->name_key = name_key;
+	last->at = shm_now_s();
 	return nodeid;
 }
 
@@ -196,7 +175,7 @@ void rw_node_note_rights(struct rw_session *s, const struct fuse_attr *attr)
 {
 	LOCK_GUARD(&s->lock);
 	struct shown *last = find_or_add(s, attr->ino, attr->mode);
-	last->mode = attr->mode;
+	last->mode = (uint16_t)attr->mode;
 	last->uid = attr->uid;
 	last->gid = attr->gid;
 }

@@ -36,6 +36,7 @@ struct call {
 static struct kernel {
 	unsigned node;
 	bool is_old, hides_threads;
+	bool is_renaming; /* which locks the directory */
 	int dev_fd, memory_fd;
 	ino_t device;
 	uint64_t unique;
@@ -67,6 +68,8 @@ static ssize_t take_message(struct kernel *k, const struct fuse_out_header *out,
 {
 	const struct fuse_notify_inval_inode_out *range = body;
 
+	while (!out->unique && out->error == FUSE_NOTIFY_INVAL_ENTRY && k->is_renaming)
+		fiber_sleep(NS_PER_MS);
 	if (!out->unique && out->error == FUSE_NOTIFY_INVAL_INODE && range->ino == k->cached_nodeid &&
 	    range->off >= 0)
 		k->cached_nodeid = 0;
@@ -360,9 +363,11 @@ static int try_rename(struct kernel *k, uint32_t thread, const char *from, const
 
 static int sys_rename(struct kernel *k, uint32_t thread, const char *from, const char *to)
 {
+	k->is_renaming = true;
 	int r = try_rename(k, thread, from, to);
 
-	return r == -ESTALE ? try_rename(k, thread, from, to) : r;
+	k->is_renaming = false;
+	return r;
 }
 
 #endif
