@@ -181,6 +181,7 @@ struct datasets {
 	pthread_cond_t returned; /* a reference came back */
 	struct list list, secrets;
 	uint32_t count, next_number;
+	atomic_bool number_is_used[CACHE_DATASETS_MAX]; /* cleared without the lock */
 	struct quota
 		*quotas[QUOTAS_MAX + 1]; /* of namespaces, by the number of their group; the first is none */
 	uint64_t quotas_generation;

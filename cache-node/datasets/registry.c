@@ -70,6 +70,7 @@ static void destroy(struct node_dataset *d)
 	(void)pthread_mutex_destroy(&d->health.lock);
 	(void)pthread_mutex_destroy(&d->lock);
 	(void)pthread_cond_destroy(&d->changed);
+	d->all->number_is_used[d->number] = false;
 	(void)mem_free(d);
 }
 
@@ -111,6 +112,17 @@ struct node_dataset *datasets_find(struct datasets *all, const char *full_name)
 	return d;
 }
 
+/* A deleted dataset keeps its number until its last user is gone. datasets.lock is held. */
+static bool take_number(struct datasets *all, uint32_t *ret)
+{
+	for (uint32_t i = 0; i < CACHE_DATASETS_MAX; i++) {
+		*ret = all->next_number++ % CACHE_DATASETS_MAX;
+		if (!atomic_exchange(&all->number_is_used[*ret], true))
+			return true;
+	}
+	return false;
+}
+
 /* Success takes @set. datasets.lock is held. */
 static int add(struct datasets *all, struct source_set *set, struct err *err)
 {
@@ -121,7 +133,10 @@ static int add(struct datasets *all, struct source_set *set, struct err *err)
 		return err_set(err, -ENOMEM, "out of memory");
 	d->all = all;
 	dataset_full_name(set->spec, d->name);
-	d->number = all->next_number++ % CACHE_DATASETS_MAX;
+	if (!take_number(all, &d->number)) {
+		(void)mem_free(d);
+		return err_set(err, -EAGAIN, "too many deleted datasets are still being removed; try again");
+	}
 	d->serial = ++changes;
 	d->set = set;
 	clearings_call_off(all, d); /* they would take what this one fetches */

@@ -1,6 +1,7 @@
 /* Datasets as they are told, found, deleted and remembered. */
 #include <errno.h>
 
+#include "cache-node/datasets/internal.h"
 #include "cache-node/worker/test_node.h"
 
 static int setup(void **state)
@@ -44,6 +45,20 @@ static void what_was_told_is_found_by_name_and_listed_in_order(void **state)
 	datasets_unref(d);
 	datasets_each(t->datasets, add_name, names);
 	assert_string_equal(names, "default/b default/a ");
+}
+
+static void a_number_is_not_given_out_twice_when_the_counter_wraps(void **state)
+{
+	struct test_node *t = *state;
+
+	test_put_folder(t, "old", "data", 1);
+	struct node_dataset *old = test_find(t, "default/old");
+	t->datasets->next_number = node_dataset_number(old) + CACHE_DATASETS_MAX;
+	test_put_folder(t, "young", "other", 1);
+	struct node_dataset *young = test_find(t, "default/young");
+	assert_int_not_equal(node_dataset_number(young), node_dataset_number(old));
+	datasets_unref(young);
+	datasets_unref(old);
 }
 
 static void an_older_generation_undoes_nothing(void **state)
@@ -270,6 +285,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 		T(what_was_told_is_found_by_name_and_listed_in_order),
+		T(a_number_is_not_given_out_twice_when_the_counter_wraps),
 		T(an_older_generation_undoes_nothing),
 		T(a_wrong_message_is_refused_with_words),
 		T(a_deleted_dataset_is_gone_with_its_head_and_its_cached_bytes),
