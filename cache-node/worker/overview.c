@@ -6,6 +6,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/master/differing.h"
 
 #define UPLOADS_BEHIND_NS (1800 * NS_PER_S) /* as in the chart's alert */
 #define PROBLEMS_MAX      100
@@ -450,6 +451,9 @@ void overview_add_member(struct overview *o, const Larder__V1__ClusterNode *memb
 
 void overview_add_masters(struct overview *o, const Larder__V1__GroupReply *group)
 {
+	if (master_differs(group))
+		add_problem(o, (struct origin){"", ""}, 0, MASTERS_DIFFER,
+			    "Run larder master status, and replace the master that differs from all others.");
 	for (size_t i = 0; i < group->n_members; i++) {
 		const Larder__V1__Member *m = group->members[i];
 		const char *role = m->id == group->leader ? "LEADER" : m->learner ? "LEARNER" : "FOLLOWER";

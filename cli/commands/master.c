@@ -21,6 +21,7 @@
 #include "common/base/mem.h"
 #include "common/base/nearest.h"
 #include "common/base/quantity.h"
+#include "common/master/differing.h"
 #include "common/master/masters.h"
 #include "common/master/way_back.h"
 #include "common/rpc/rpc.h"
@@ -83,6 +84,9 @@ static void print_data_group(const Larder__V1__DataGroup *g, uint64_t self)
 		term_line(stdout, "  data group %u: %s, %zu voters, entry %s, %s", g->number,
 			  g->leader ? role : "no known leader", g->n_voters, human_count(g->applied, entries),
 			  bytes);
+	if (g->differs_from)
+		term_line(stdout, "  data group %u: ITS STATE DIFFERS from that of master %llu", g->number,
+			  (unsigned long long)g->differs_from);
 }
 
 static void print_master(const Larder__V1__Member *m, const Larder__V1__GroupReply *g, const struct err *err)
@@ -131,6 +135,7 @@ static int status(struct work *w, struct err *err)
 	char way[WAY_BACK_MAX] = "";
 	struct way_best best = {.any = false};
 	size_t whole = 0;
+	bool differ = false;
 	int r = look(w, &any, err);
 
 	if (r)
@@ -143,6 +148,7 @@ static int status(struct work *w, struct err *err)
 		struct err why = {0};
 		Larder__V1__GroupReply *g = look_at(w, m->address, &why);
 		silent.self = m->id;
+		differ |= g && master_differs(g);
 		whole += g && !g->repairing;
 		if (g && way_back_is_better(g, &best))
 			way_back(g, way);
@@ -163,7 +169,10 @@ static int status(struct work *w, struct err *err)
 	if (!w->o->json && any->revoked)
 		print_revoked(any->revoked);
 	larder__v1__group_reply__free_unpacked(any, NULL);
-	return 0;
+	return differ ? err_set(err, -ERR_CORRUPT,
+				MASTERS_DIFFER
+				"; empty the state directory of the one that differs from all others")
+		      : 0;
 }
 
 /* Who leads knows how far the others are. */

@@ -8,6 +8,7 @@
 #include "cli/kubectl/pods.h"
 #include "cli/kubectl/report.h"
 #include "cli/output/terminal.h"
+#include "common/master/differing.h"
 
 #define NAMES_SHOWN 6
 #define TEXT_MAX    1400
@@ -353,6 +354,13 @@ void findings_machine(struct findings *f, const char *node, const cJSON *rows)
 	}
 	if (is_good)
 		add(f, "ok", "machines", node, "larder doctor found no problems", "");
+}
+
+void findings_masters(struct findings *f, const cJSON *overview)
+{
+	json_for_each (problem, json_at(overview, "problems"))
+		if (json_is(problem, "message", MASTERS_DIFFER))
+			add(f, "failed", "masters", NULL, MASTERS_DIFFER, json_text(problem, "remedy"));
 }
 
 void findings_no_machine(struct findings *f, const char *node)

@@ -44,6 +44,9 @@ void findings_daemon_sets(struct findings *f, const cJSON *sets);
 /* @rows: what `larder doctor --output json` says in the pod of larder-node on @node. */
 void findings_machine(struct findings *f, const char *node, const cJSON *rows);
 
+/* @overview: what `larder top --raw` prints in a pod of larder-node. */
+void findings_masters(struct findings *f, const cJSON *overview);
+
 /* There is no pod to run that in: on the @node that was asked for, or with NULL anywhere. */
 void findings_no_machine(struct findings *f, const char *node);
 

@@ -97,6 +97,14 @@ static void of_two_machines(struct findings *f, const cJSON *rows)
 	findings_machine(f, "b", rows);
 }
 
+static void masters_that_differ_are_a_failure(void **state)
+{
+	assert_has(
+		judged(findings_masters,
+		       "{'problems': [{'message': 'other'}, {'message': 'the state differs between masters'}]}"),
+		"failed   masters");
+}
+
 static void what_a_pod_need_not_have_is_not_held_against_its_machine(void **state)
 {
 	assert_string_equal(
@@ -134,6 +142,7 @@ int main(void)
 		cmocka_unit_test(pods_that_are_missing_or_not_ready_say_why),
 		cmocka_unit_test(a_node_without_the_driver_is_a_warning_while_another_has_it),
 		cmocka_unit_test(conditions_bring_the_remedy_of_their_reason),
+		cmocka_unit_test(masters_that_differ_are_a_failure),
 		cmocka_unit_test(what_a_pod_need_not_have_is_not_held_against_its_machine),
 		cmocka_unit_test(a_ready_pod_on_a_home_is_chosen),
 	};

@@ -115,6 +115,22 @@ static void look_at_machines(const struct words *w, struct findings *f, const cJ
 	}
 }
 
+/* If @pod cannot be asked, the check of its machine reports that. */
+static void look_at_masters(const struct words *w, struct findings *f, const cJSON *pod)
+{
+	static const char *const args[] = {"top", "--raw", NULL};
+	struct kubectl_call call = plugin_exec(f->home, pod, args);
+	CLEANUP(free_str) char *text = NULL;
+	struct err err = {0};
+
+	call.quiet = true;
+	call.timeout_ns = MACHINE_NS;
+	if (kubectl_text(w, &call, &text, &err) != 0)
+		return;
+	CLEANUP(cJSON_Delete) cJSON *overview = cJSON_Parse(text);
+	findings_masters(f, overview);
+}
+
 /* ---- all of it ---- */
 
 static int look(const struct words *w, struct findings *f, struct err *err)
@@ -141,10 +157,13 @@ static int look(const struct words *w, struct findings *f, struct err *err)
 		cJSON_Delete(look_at_list(w, f, "rollout", "daemonsets.apps", f->home, PODS_OF_LARDER,
 					  findings_daemon_sets));
 	look_at_mounts(w, f);
-	if (pods_choose(pods, NULL, w->given[WORD_NODE]))
+	const cJSON *pod = pods_choose(pods, NULL, w->given[WORD_NODE]);
+	if (pod) {
+		look_at_masters(w, f, pod);
 		look_at_machines(w, f, pods);
-	else
+	} else {
 		findings_no_machine(f, pods ? w->given[WORD_NODE] : NULL);
+	}
 	f->home = NULL;
 	return f->lacks_memory ? err_set(err, -ENOMEM, "out of memory") : 0;
 }

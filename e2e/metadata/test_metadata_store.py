@@ -116,6 +116,37 @@ def old_group(folder, released, request):
     masters.end()
 
 
+@pytest.mark.long
+def test_replicas_that_differ_are_reported_and_keep_their_format(group, api):  # noqa: F811
+    """One master runs a program that names conflict copies differently, as if a release had changed a rule."""
+    out, odd = Namespace(group, api, "out"), group.masters[3]
+    out.mkdir("first")
+    wait_until_equal(group)
+    changed = group.folder / "changed/libexec/larder/larder-master"
+    changed.parent.mkdir(parents=True)
+    changed.write_bytes(odd.program.read_bytes().replace(b".conflict-", b".CONFLICT-"))
+    changed.chmod(0o755)
+    restart(odd, program=group.folder / "changed")
+    with_store = {"path_max": 1024, "write_back": True, "urgent": True}
+    assert out.call(True, op="IMPORT", **with_store).error == 0
+    assert out.call(True, op="CREATE", path="f", attributes={"mode": stat.S_IFREG | 0o644}, **with_store).error == 0
+    claims = wait_for("a claim", lambda: list(out.call(True, op="CLAIM", count=1, **with_store).changes))
+    assert out.call(True, op="FINISH", changes=claims, outcome="CONFLICT", attributes={}, **with_store).totals.conflicts == 1
+    done = wait_for("the report", lambda: group.run("status", check=False), 60,
+                    lambda done: done.stdout.count("data group 1: ITS STATE DIFFERS from that of master 3") == 2)
+    assert done.returncode == 1 and "differs" in done.stderr
+    announce_node(group, api)
+    wait_for("the reason", lambda: "state differs" in str(out.operator.ask("Writes", api[0].DatasetsRequest())))
+    out.mkdir("second")
+    assert out.call(False, op="POLL").format < 2
+    odd.end()
+    shutil.rmtree(odd.state)
+    odd.program = group.masters[1].program
+    odd.start("--join", group.masters[1].address)
+    wait_for("the raise", lambda: out.call(False, op="POLL").format > 2, 90)
+    group.run("status")
+
+
 def test_a_restart_needs_only_the_store_and_the_log(single, api):  # noqa: F811
     announce_node(single, api)
     out, master = Namespace(single, api, "out"), single.masters[1]

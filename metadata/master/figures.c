@@ -71,8 +71,10 @@ static void fill(void *ctx, struct page *p)
 	page_single(p, "master_applied_index", "gauge", "Index of the last applied entry.", is.applied);
 	page_single(p, "master_disk_full", "gauge", "1 if the disk is nearly too full for new entries.",
 		    is.disk_full);
-	page_single(p, "master_state_differs", "gauge",
-		    "1 if another master's state differed at the same entry.", is.differs_from != 0);
+	page_single(
+		p, "master_state_differs", "gauge",
+		"1 if another master's state differed at the same entry, in the registry or a data group.",
+		is.differs_from || shards.differing);
 	page_single(p, "master_data_groups", "gauge", "Raft groups for writable datasets.", shards.groups);
 	page_single(p, "master_data_groups_unavailable", "gauge",
 		    "Data groups whose replica here has stopped or has no leader.",

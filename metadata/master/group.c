@@ -419,7 +419,7 @@ static uint64_t furthest(const struct service *s, const struct node_status *is)
 uint64_t service_hand_over(struct service *s)
 {
 	const struct node_status is = node_status(s->c.node);
-	uint64_t to = is.raft.role == RAFT_LEADER ? furthest(s, &is) : 0;
+	uint64_t to = is.raft.role == RAFT_LEADER && !is.differs_from ? furthest(s, &is) : 0;
 
 	return to && node_transfer(s->c.node, to) == 0 ? member_number(to) : 0;
 }

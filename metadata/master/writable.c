@@ -169,6 +169,7 @@ static bool describe_replica(const struct node *replica, Larder__V1__DataGroup *
 
 	m->leader = member_number(status.raft.leader);
 	m->applied = status.applied;
+	m->differs_from = member_number(status.differs_from);
 	m->state_bytes = kv_bytes(kv_now(state->kv));
 	m->hash = shard_machine.hash(state);
 	m->voters = mem_calloc(status.members.count, sizeof *m->voters);

@@ -167,7 +167,8 @@ static void compare_with(struct node *n, uint64_t id, struct wire_mark theirs)
 		log_write(
 			LOG_ERROR,
 			"state differs between masters at the same entry: replace the master that differs from all others",
-			LOG_INT("master", member_number(id)), LOG_INT("entry", own.index), NULL);
+			LOG_INT("master", member_number(id)), LOG_INT("group", n->c.group),
+			LOG_INT("entry", own.index), NULL);
 	}
 }
 
@@ -298,6 +299,6 @@ void node_on_condition(struct loop_timer *t)
 	transport_look_for(n->transport, &all);
 	n->condition.most_are_full = all.count && most_are_full(n, &all);
 	give_up_if_all_are_damaged(n, &all);
-	if (n->leads)
+	if (n->leads && !n->condition.differs_from)
 		hand_over_if_unfit(n, &all);
 }

@@ -182,7 +182,9 @@ static bool step_down(struct shard *g)
 	const struct node_status status = node_status(g->node), registry = node_status(g->all->registry);
 	bool started = status.raft.transferee != RAFT_NOBODY;
 
-	if (status.raft.role != RAFT_LEADER)
+	/* Clients would see another state. A master that is being removed has to go all the same. */
+	if (status.raft.role != RAFT_LEADER ||
+	    (status.differs_from && membership_find(&registry.members, status.raft.id)))
 		return false;
 	for (uint32_t i = 0; !started && i < registry.members.count; i++)
 		started = transfer(g, &status, registry.members.m[i].id);
@@ -197,7 +199,7 @@ static void rebalance(struct shard *g, const struct node_status *status)
 
 	if (!membership_find(&registry.members, status->raft.id))
 		(void)step_down(g);
-	else if (now_ns(g->all) >= g->rebalance_ns && disk && !disk->full &&
+	else if (now_ns(g->all) >= g->rebalance_ns && !status->differs_from && disk && !disk->full &&
 		 disk->sync_ns <= status->sync_ns + SLOW_SYNC_NS && transfer(g, status, to))
 		g->rebalance_ns = now_ns(g->all) + REBALANCE_NS;
 }
@@ -248,6 +250,10 @@ const char *shards_format_obstacle(struct shards *all, uint32_t number)
 	if (all->policy.hold_format)
 		return "the masters run with --hold-format";
 	bool any_is_raised = shards_newest_format(all) == SHARD_FORMAT;
+	/* The first group that is raised ends the way back for all. */
+	if (node_status(g->node).differs_from ||
+	    (!any_is_raised && (node_status(all->registry).differs_from || shards_health(all).differing)))
+		return "the state differs between masters; see larder master status";
 	uint32_t masters_format = node_common_format(g->node);
 	if (!masters_format && any_is_raised) /* the silent master was upgraded already */
 		return "";
@@ -500,6 +506,7 @@ struct shards_health shards_health(const struct shards *all)
 			continue;
 		const struct node_status s = node_status(g->node);
 		const struct shard_state *state = node_state(g->node);
+		h.differing += s.differs_from != 0;
 		h.leaderless += !s.raft.leader;
 		h.joining +=
 			s.raft.leader && (s.raft.repairing || !membership_has_voter(&s.members, s.raft.id));

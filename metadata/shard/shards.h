@@ -58,6 +58,7 @@ bool shards_agree(const struct shards *all, uint64_t master_number, bool votes);
 
 struct shards_health {
 	uint32_t groups, stopped, leaderless;
+	uint32_t differing;     /* from the replica of another master */
 	uint32_t joining;       /* replicas that have a leader, but no vote yet or an incomplete log */
 	uint64_t largest_bytes; /* of a group's state */
 	uint64_t limit_bytes;   /* of one dataset in that group */

@@ -20,7 +20,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Two masters had different states after the same entry.
-          description: larder master verify says which; replace the volume of the one that is alone.
+          description: larder master status says which; replace the volume of the one that is alone.
       - alert: LarderCertificateEnds
         expr: larder_certificate_end_timestamp_seconds - time() < 3600
         for: 5m
