@@ -118,6 +118,8 @@ static void poll_namespace(struct scheduler *s)
 		s->has_claimed = !reply->totals->changes || uploads_claim(v, true) == 0;
 	notice_changes(s, reply);
 	holds_tend(v);
+	if (!reply->totals->changes)
+		uploads_note_drained(v);
 	if (jobs_start_due(v))
 		volume_poll_soon(v, BUSY_POLL_NS);
 }
@@ -167,6 +169,6 @@ int volume_tidy(struct volume *v)
 
 	if (!r)
 		r = sweep_namespace(v);
-	uploads_tidy(v);
-	return r;
+	int cleaned = uploads_tidy(v);
+	return r ? r : cleaned;
 }

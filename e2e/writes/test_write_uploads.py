@@ -135,3 +135,24 @@ def test_a_copy_that_someone_else_made_of_our_upload_is_a_conflict(instance, ori
     with pytest.raises(OSError, match=os.strerror(errno.ESTALE)):
         os.close(fd)
     assert (origin.root / "bucket/latest").read_bytes() == b"theirs"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kills", [False, True])
+def test_the_parts_of_a_deleted_file_are_aborted_once_the_store_is_back(instance, origin, kills):
+    def is_open():
+        with urlopen(f"{origin.endpoint}/bucket?uploads=") as reply:
+            return b"<Upload>" in reply.read()
+    root = instance.start(writable(origin, source=GIVE_UP_SOON)).mount
+    (root / "small").write_bytes(b"x")
+    flush(instance)
+    origin.fault(match="bucket/large?uploadId", status=503)
+    (root / "large").write_bytes(bytes(33 * MIB))
+    wait_for("a failed upload", lambda: pending(instance).get("last_error"), 60)
+    assert is_open()
+    (root / "large").unlink()
+    if kills:
+        instance.kill_worker()
+    flush(instance)
+    origin.heal()
+    wait_for("the abort", lambda: not is_open(), 90)

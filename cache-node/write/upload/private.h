@@ -8,6 +8,7 @@
 
 struct volume_uploader {
 	atomic_bool has_uploaded;
+	atomic_bool has_failed;   /* an upload has, since no change was last pending */
 	atomic_bool can_delete;   /* as a test object has shown */
 	atomic_bool has_backlog;  /* the last CLAIM has left changes that it could not take yet */
 	atomic_bool check_claims; /* see claims_note_deletion() */

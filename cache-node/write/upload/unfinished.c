@@ -1,6 +1,8 @@
 /*
  * Uploads that have failed, whose parts the next attempt need not send again, and those that dead workers have left in the store.
  */
+#include <errno.h>
+
 #include "cache-node/write/upload/private.h"
 
 #define STORE_TIDY_NS       (6 * 3600 * NS_PER_S)
@@ -58,16 +60,56 @@ void unfinished_drop(struct volume *v, int64_t before_ns)
 	}
 }
 
+static struct unfinished peek(struct volume *v, size_t index)
+{
+	LOCK_GUARD(&v->uploader->lock);
+	return v->uploader->unfinished[index];
+}
+
+/* Whether its file was deleted, changed, or uploaded by another node. */
+static bool is_obsolete(struct volume *v, const struct unfinished *u)
+{
+	CLEANUP(content_unref) struct content *c = NULL;
+	int r = content_fetch(v, u->inode, &c);
+
+	if (r)
+		return r == -ESTALE;
+	const NsInode *n = c->reply->inode;
+	return n->version != u->version || n->unlinked_ns || (n->whole && !c->reply->pending);
+}
+
+static void abort_obsolete(struct volume *v)
+{
+	for (size_t i = 0; i < LENGTH(v->uploader->unfinished); i++) {
+		const struct unfinished seen = peek(v, i);
+		struct unfinished *u = &v->uploader->unfinished[i];
+
+		if (!seen.upload || !is_obsolete(v, &seen))
+			continue;
+		(void)pthread_mutex_lock(&v->uploader->lock);
+		struct source_upload *upload = u->kept_ns == seen.kept_ns ? TAKE(u->upload) : NULL;
+		(void)pthread_mutex_unlock(&v->uploader->lock);
+		(void)source_upload_free(upload);
+	}
+}
+
+void uploads_note_drained(struct volume *v)
+{
+	if (atomic_exchange(&v->uploader->has_failed, false))
+		job_request(v, JOB_TIDY);
+}
+
 /* Only a node that uploads lists temporary objects, so a dataset that is only read sends nothing for this. */
-void uploads_tidy(struct volume *v)
+int uploads_tidy(struct volume *v)
 {
 	struct source_writer writer;
 	struct err err = {0};
 	uint64_t count;
 
 	unfinished_drop(v, clock_mono_ns() - UNFINISHED_NS);
+	abort_obsolete(v);
 	if (store_writer(v, &writer, &err) != 0)
-		return;
+		return 0;
 	int r = source_clean_recorded(&writer, &count, &err);
 	if (!r && v->uploader->has_uploaded && clock_mono_ns() >= v->uploader->store_tidy_ns) {
 		v->uploader->store_tidy_ns = clock_mono_ns() + STORE_TIDY_NS;
@@ -75,4 +117,5 @@ void uploads_tidy(struct volume *v)
 	}
 	if (r)
 		(void)volume_fail(v, "cannot clean up abandoned uploads", err_words(&err, r));
+	return r == -ERR_UNREACHABLE ? r : 0;
 }

@@ -11,8 +11,10 @@ MUST_CHECK int uploader_open(struct volume *v);
 void uploader_close(struct volume *v);
 /* Claims the changes that are due and starts their uploads. */
 MUST_CHECK int uploads_claim(struct volume *v, bool restarted);
-/* Aborts the uploads that nobody will finish. */
-void uploads_tidy(struct volume *v);
+/* Aborts the uploads that nobody will finish. Fails if the store is unreachable, so that it is soon repeated. */
+MUST_CHECK int uploads_tidy(struct volume *v);
+/* No change is pending, so what failed uploads have left in the store can go. */
+void uploads_note_drained(struct volume *v);
 /* Renews the claims if that @is_due, or if one may have become obsolete. */
 void claims_renew(struct volume *v, bool is_due);
 /* A file was deleted, whose upload may be under way. */
