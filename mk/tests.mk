@@ -1,7 +1,7 @@
 # The test commands and their parts: docs/testing.md. Each part is a target that can run alone.
 TEST_QUICK += test-setup check sim-quick e2e-quick
 TEST_CI += write-sim e2e-long check-asan tidy cluster-smoke
-TEST_ALL += write-sim e2e-long check-asan tidy check-tsan check-clang coverage planted-asan sim mutants write-mutants referee branches e2e-slow e2e-mixed e2e-cluster
+TEST_ALL += write-sim write-sim-fresh e2e-long check-asan tidy check-tsan check-clang coverage planted-asan sim mutants write-mutants referee branches e2e-slow e2e-mixed e2e-cluster
 
 .PHONY: test ci ci-checks test-all checkable check check-asan check-tsan check-clang planted-asan sim-quick e2e e2e-quick e2e-slow e2e-mixed \
 	e2e-long e2e-cluster tidy tidy-changed
@@ -47,6 +47,14 @@ TEST_ALL += replay
 .PHONY: replay
 replay: $(WRITE_SIMS)
 	@sh mk/replay.sh $(B) $(SEED) $(REPLAY_HISTORIES) $^
+
+SEED_ROUNDS ?= 10
+.PHONY: write-sim-fresh
+write-sim-fresh: $(WRITE_SIMS)
+	@for round in $$(seq $(SEED_ROUNDS)); do \
+		seed=$$(shuf -i 1000-2000000000 -n 1); echo "round $$round: LARDER_FIRST_SEED=$$seed"; \
+		LARDER_FIRST_SEED=$$seed sh mk/run-tests.sh $(B) $^ || exit; \
+	done
 
 sim-quick: $(SIM_PROGRAM)
 	@sh mk/sim.sh $(SIM_PROGRAM) 10 $(SEED) $(PROFILE)

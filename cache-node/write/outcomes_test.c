@@ -254,7 +254,7 @@ static struct text read_as_the_kernel_does(struct volume *v, const char *path)
 	return text;
 }
 
-static void read_after_restore(void)
+static void restore_and_read(int64_t unreachable_ns)
 {
 	bool is_uploaded = below(4), is_foreign = !is_uploaded || below(3) == 0, is_empty = below(3) == 0;
 
@@ -276,6 +276,7 @@ static void read_after_restore(void)
 	must(namespace_restore(backup, NAMESPACE, fibers.now_ns));
 	for (unsigned node = 0; node < NODES; node++)
 		node_restart(node);
+	world.probes_fail_until_ns = fibers.now_ns + unreachable_ns;
 	const struct text read = read_as_the_kernel_does(enter((unsigned)below(NODES)), "f");
 	require(!is_uploaded || is_empty || is_stored("f", read.s), "the first read gives %s", read.s);
 	converge();
@@ -285,8 +286,24 @@ static void read_after_restore(void)
 	require(is_uploaded || is_empty || count_objects("pending") == 1, "a pending write is lost");
 }
 
+static void read_after_restore(void)
+{
+	restore_and_read(0);
+}
+
+static void read_before_nodes_meet(void)
+{
+	restore_and_read((int64_t)below(20 * NS_PER_S));
+}
+
+static void a_read_after_a_restore_waits_for_an_unreachable_holder(void **state)
+{
+	run_some_schedules(read_before_nodes_meet, SCHEDULES);
+}
+
 static void an_upload_after_the_backup_is_no_conflict(void **state)
 {
+	run_regression_seed(read_after_restore, 580);
 	run_some_schedules(read_after_restore, SCHEDULES);
 }
 
@@ -522,6 +539,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_flush_stores_a_log_but_not_while_it_is_rewritten),
 		cmocka_unit_test(a_commit_file_is_no_log),
 		cmocka_unit_test(a_reserved_write_waits_for_a_private_directory),
+		cmocka_unit_test(a_read_after_a_restore_waits_for_an_unreachable_holder),
 		cmocka_unit_test(an_upload_after_the_backup_is_no_conflict),
 		cmocka_unit_test(small_open_files_can_exceed_the_staging_area),
 		cmocka_unit_test(a_canceled_upload_is_awaited),

@@ -92,10 +92,18 @@ static bool passes(struct schedule *s)
 	return status == 0;
 }
 
+/* A seed that has failed once runs every time, unless SEED asks for another. */
+UNUSED static void run_regression_seed(void (*scenario)(void), uint64_t seed)
+{
+	if (!getenv("SEED") && !passes(&(struct schedule){.scenario = scenario, .seed = seed}))
+		fail_msg("SEED=%" PRIu64, seed);
+}
+
 static void run_some_schedules(void (*scenario)(void), unsigned usual_count)
 {
 	const char *given = getenv("SEED"), *count = getenv("LARDER_HISTORIES");
-	uint64_t first = given ? strtoull(given, NULL, 10) : 1;
+	const char *start = given ? given : getenv("LARDER_FIRST_SEED");
+	uint64_t first = start ? strtoull(start, NULL, 10) : 1;
 	unsigned usual = getenv("LARDER_FEW_SEEDS") ? (usual_count + 3) / 4 : usual_count;
 	uint64_t end = first + (count ? strtoull(count, NULL, 10) : given ? 1 : usual);
 

@@ -70,6 +70,7 @@ static struct {
 	unsigned refused_verbs;
 	const char *refused_prefix; /* of keys; NULL: none */
 	int64_t upload_ns_per_byte;
+	int64_t probes_fail_until_ns;               /* as if the nodes had not found each other yet */
 	uint64_t one_fault_in;                      /* requests to the store; 0: there are none */
 	uint64_t one_lost_reply_in, queries, calls; /* of the masters */
 	bool verbose, delegates, is_starting;
@@ -571,6 +572,8 @@ int __wrap_replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, 
 
 int __wrap_replicas_probe(struct volume *v, const struct extent *x)
 {
+	if (fibers.now_ns < world.probes_fail_until_ns)
+		return -EHOSTUNREACH;
 	return __wrap_replicas_read(v, NULL, &(struct extent){.length = 1, .blob = x->blob}, &(uint8_t){0});
 }
 

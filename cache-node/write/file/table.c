@@ -354,14 +354,24 @@ static bool stays_failed(struct volume_file *f)
 }
 
 /* Waits until the attempt to upload a file from a backup has given its name to what the store has. With -ESTALE, the caller then
- * looks that name up again. */
-static int await_restored(struct volume_file *f)
+ * looks that name up again. While a holder is unreachable, it is unknown whether the data still exists, so a reader waits as its
+ * read would. A writer may not need the data. */
+static int await_restored(struct volume_file *f, bool write)
 {
+	int64_t patience_ns =
+		MAX(STALL_TIMEOUT_NS, volume_current_waiter() ? f->volume->all->config.masters_wait_ns : 0);
+
 	for (struct wait w = wait_begin(f->volume, EVENT_NONE, STALL_TIMEOUT_NS);;) {
 		CLEANUP(content_unref) struct content *c = file_content(f);
 		int r = f->dirty_ns || c->reply->lost ? 0 : content_probe_restored(c);
-		if (r != -ENODATA && r != -ESTALE)
+		if (!write && (r == -EHOSTUNREACH || r == -EHOSTDOWN)) {
+			if (clock_mono_ns() - w.began_ns >= patience_ns)
+				return volume_fail(f->volume, "cannot open a restored file",
+						   "no node with its staged data is reachable");
+			w.deadline_ns = clock_mono_ns() + STALL_TIMEOUT_NS;
+		} else if (r != -ENODATA && r != -ESTALE) {
 			return 0;
+		}
 		r = wait_next(&w);
 		if (r || (r = file_refresh(f)) != 0)
 			return r == -ETIMEDOUT ? 0 : r;
@@ -382,7 +392,7 @@ static int open_file(struct volume *v, uint64_t inode, bool write, unsigned flag
 	if (!r)
 		r = open_adopted(f, write && !shared);
 	if (!r)
-		r = await_restored(f);
+		r = await_restored(f, write);
 	if (!r)
 		r = write && stays_failed(f) ? -EIO : check_name(f, flags);
 	if (r)

@@ -157,8 +157,9 @@ static bool is_unchanged(const struct volume *v, const NsInode *known, const str
 
 	if ((known->mode & S_IFMT) != type_bits(listed->type) && !is_link_object)
 		return false;
+	/* A new file may lose its name to the listed object before this import ends. */
 	if (listed->type == VFS_DIR || !known->object)
-		return true;
+		return listed->type != VFS_FILE;
 	if (listed->type == VFS_SYMLINK)
 		return known->size == listed->target_len &&
 		       memcmp(known->target, listed->target, listed->target_len) == 0;

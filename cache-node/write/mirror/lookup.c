@@ -42,10 +42,16 @@ static int import_directories(struct volume *v, NsRequest *q, const NsReply *rep
 	return 0;
 }
 
+static bool is_pending_file(const NsInode *n)
+{
+	return S_ISREG(n->mode) && !n->whole;
+}
+
 static int call_importing(struct volume *v, struct flat_listing *flat, const struct volume_once *once,
 			  NsRequest q, NsReply **ret)
 {
 	uint64_t refreshed = 0, checked[CHECKED_MAX];
+	bool was_pending = false;
 
 	watch_use(v);
 	q.checked = checked;
@@ -53,6 +59,14 @@ static int call_importing(struct volume *v, struct flat_listing *flat, const str
 		int r = volume_send(v, once, q, ret);
 		const NsReply *reply = *ret;
 		bool has_found = !r && q.op == NS_OP(LOOKUP);
+		/* An import skips a pending file. If that has lost its name in a conflict since, the store has another. */
+		if (was_pending && r == -ENOENT) {
+			was_pending = false;
+			refreshed = q.n_checked = checks = 0;
+			*ret = ns_reply_free(*ret);
+			continue;
+		}
+		was_pending = has_found && is_pending_file(reply->inode);
 		if (has_found && round)
 			volume_note_confirmed(v, reply);
 		if (has_found && *reply->import_name && volume_trusts_lookup(v, reply))

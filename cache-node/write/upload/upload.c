@@ -572,17 +572,21 @@ static void describe_failure(struct upload *u, int result, NsRequest *q)
 	}
 }
 
-/* Tells the namespace if a file from a backup has no data to keep: EALREADY if it was uploaded since, ENODATA if it may be lost. */
-static void describe_conflict(struct upload *u, NsRequest *q)
+/* Tells the namespace if a file from a backup has no data to keep: EALREADY if it was uploaded since, ENODATA if it may be lost.
+ * Fails while that cannot be known. */
+static int describe_conflict(struct upload *u, NsRequest *q)
 {
 	if (u->change->since_ns >= u->restored_ns || !u->change->inode ||
 	    (!u->content && content_fetch(u->volume, u->change->inode, &u->content) != 0))
-		return;
+		return 0;
 	const NsInode *n = u->content->reply->inode;
 	if (!n->size && u->found_own_object)
 		q->error = EALREADY;
-	if (content_probe_restored(u->content) != -ENODATA)
-		return;
+	int r = content_probe_restored(u->content);
+	if (r == -EHOSTUNREACH || r == -EHOSTDOWN)
+		return err_set(&u->err, r, "no node with its staged data is reachable");
+	if (r != -ENODATA)
+		return 0;
 	const struct extent *x = u->content->extents.items;
 	uint8_t byte;
 	while (!x->blob.lease)
@@ -590,10 +594,11 @@ static void describe_conflict(struct upload *u, NsRequest *q)
 	/* Unlike a probe, a read outlasts a blob's move. */
 	if (content_read(u->content, 0, x->offset, &byte, 1, &u->err) != -ENODATA ||
 	    find_absence(u).state != HOLDER_PRESENT)
-		return;
+		return 0;
 	q->error = u->found_own_object ? EALREADY : ENODATA;
 	u->uploaded.id = n->id;
 	u->uploaded.version = n->version;
+	return 0;
 }
 
 static void report(struct upload *u, int result)
@@ -606,6 +611,8 @@ static void report(struct upload *u, int result)
 	q.changes = &claim;
 	q.n_changes = 1;
 	q.attributes = &u->uploaded;
+	if (!result && q.outcome == NS_OUTCOME(CONFLICT))
+		result = describe_conflict(u, &q);
 	if (result) {
 		describe_failure(u, result, &q);
 		(void)snprintf(message, sizeof message, "%.200s: %.300s", u->change->path,
@@ -614,8 +621,6 @@ static void report(struct upload *u, int result)
 			(void)volume_fail(u->volume, "an upload failed", message);
 		q.message = message;
 	}
-	if (q.outcome == NS_OUTCOME(CONFLICT))
-		describe_conflict(u, &q);
 	if (q.outcome == NS_OUTCOME(STALE_SOURCE) ||
 	    (q.outcome == NS_OUTCOME(CONFLICT) && !u->change->replaceable && q.error != EALREADY))
 		log_write(LOG_WARN, "someone else changed an object in the store; it is left as it is",
@@ -650,6 +655,8 @@ static void run_claim(struct work_item *work)
 	bool warms = !r && u.content && !u.change->spills && !u.change->sealed &&
 		     u.finish.outcome == NS_OUTCOME(DONE) && u.uploaded.object &&
 		     warm_begin(&warming, u.content, u.uploaded.object);
+	if (r)
+		v->uploader->has_failed = true;
 	report(&u, r);
 	if (!r && !atomic_exchange(&v->uploader->has_uploaded, true))
 		job_request(v, JOB_TIDY);
