@@ -12,7 +12,8 @@ from loads import fill, run_load
 from masters import Group
 from test_upgrade import programs_of, upgrade
 
-pytestmark = pytest.mark.parametrize("released", ["f15f34a", "6b83615", pytest.param("88e1644", marks=pytest.mark.slow)], indirect=True)
+RELEASES = ["f15f34a", "6b83615", *(pytest.param(commit, marks=pytest.mark.slow) for commit in ("88e1644", "97ca6ad1"))]
+pytestmark = pytest.mark.parametrize("released", RELEASES, indirect=True)
 # Small files are stored in packs, large ones in files of their own.
 FILES = {"large": random_bytes((6 << 20) + 17, 1), "empty": b"", **{f"small/{i}": random_bytes(900 + i, i) for i in range(20)}}
 
@@ -77,7 +78,7 @@ def test_packs_of_the_release_are_read_and_evicted(released, origin, instance, m
         instance.down()
         instance.up_process.wait(60)
     packs = list(instance.folder.rglob("objects/packs/*"))
-    if request.node.callspec.params["released"] != "88e1644":  # which packs small objects densely
+    if request.node.callspec.params["released"] in ("f15f34a", "6b83615"):  # later ones pack small objects densely
         assert cached_bytes == len(files) * 8192
     assert sum(pack.stat().st_blocks * 512 for pack in packs) >= cached_bytes > sum(map(len, files.values()))
     if not with_index:

@@ -10,11 +10,13 @@ from harness import build_dir, random_bytes, wait_for
 from test_upgrade import upgrade
 from writable import GIVE_UP_SOON, MIB, files_of, flush, writable
 
-pytestmark = pytest.mark.parametrize("released", ["6b83615", pytest.param("88e1644", marks=pytest.mark.slow)], indirect=True)
+BEFORE_FORMAT_3 = ["6b83615", pytest.param("88e1644", marks=pytest.mark.slow)]
+each_release = pytest.mark.parametrize("released", [*BEFORE_FORMAT_3, "97ca6ad1"], indirect=True)
 DATA = random_bytes(MIB + 1, 1)
 
 
 @pytest.mark.parametrize("mode", ["WriteBack", "Scratch"])
+@each_release
 def test_an_upgrade_keeps_pending_writes_and_open_files(released, origin, instance, monkeypatch, mode):
     for name in ("deleted", "moved", "edited"):
         origin.put(name, b"stored")
@@ -55,6 +57,7 @@ def test_an_upgrade_keeps_pending_writes_and_open_files(released, origin, instan
 
 
 @pytest.mark.parametrize("mode", ["WriteBack", "Scratch"])
+@each_release
 def test_up_with_a_held_format_rolls_back_with_its_pending_writes(released, origin, instance, monkeypatch, mode):
     document, expected = writable(origin, mode, source=GIVE_UP_SOON), {}
     assert "pass it to the masters" in instance.try_up(document, ["--hold-format", "--join=localhost:1", "--identity=."]).stderr
@@ -75,6 +78,7 @@ def test_up_with_a_held_format_rolls_back_with_its_pending_writes(released, orig
     assert mode == "Scratch" or files_of(origin.root / "bucket") == expected
 
 
+@each_release
 def test_pending_writes_in_a_backup_are_uploaded(released, origin, instance, folder, monkeypatch):
     document, state = writable(origin, source=GIVE_UP_SOON), instance.state / "master"
     with monkeypatch.context() as old:
@@ -97,6 +101,7 @@ def test_pending_writes_in_a_backup_are_uploaded(released, origin, instance, fol
     assert instance.cli("pending", check=0).stdout == "no pending changes or conflicts\n"
 
 
+@pytest.mark.parametrize("released", BEFORE_FORMAT_3, indirect=True)
 def test_a_mode_that_a_failed_request_has_hidden_is_asked_for_again(released, origin, instance, monkeypatch):
     root = instance.start(writable(origin)).mount
     (root / "private").touch(0o600)
