@@ -1,6 +1,7 @@
 """Random operations on two nodes, with a local directory as the oracle, while workers, masters, disks, links and the store fail.
 
-Outages end well within the timeouts, so each operation must give the oracle's result. Between operations the store refuses
+Several actors work at once, each in a directory that starts with objects and without markers. Outages end well within the timeouts,
+so each operation must give the oracle's result. Between operations the store refuses
 changes, another client writes to it, and the masters are restored from a backup. LARDER_WRITE_FAULTS sets the number of faults."""
 import collections
 import concurrent.futures
@@ -9,7 +10,10 @@ import json
 import mmap
 import os
 import random
+import shutil
 import signal
+import subprocess
+import sys
 import threading
 import time
 import types
@@ -28,6 +32,16 @@ FAULTS = int(os.environ.get("LARDER_WRITE_FAULTS", "0"))
 OUTAGE_SECONDS = 1
 CLONE_FILES = 0x400
 MINIO_ADDRESS = "10.70.9.1"
+ACTORS = 2
+HAS_FORMAT_4 = os.environ.get("LARDER_FORMAT_4") == "1"  # keeps emptied directories, and lets nothing wait for an open file
+WRITER = """
+import os, sys
+fd = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
+for line in sys.stdin.buffer:
+    os.write(fd, line)
+    os.write(1, line)
+os.close(fd)
+"""
 
 
 def some_path(rng, names="xyz"):
@@ -68,6 +82,7 @@ OPERATIONS = {
     "mkdir": lambda root, rng: os.mkdir(root / some_path(rng, "ab")),
     "rmdir": lambda root, rng: os.rmdir(root / some_path(rng, "ab")),
     "rename": lambda root, rng: os.rename(root / some_path(rng), root / some_path(rng)),
+    "rmtree": lambda root, rng: shutil.rmtree(root / rng.choice("cd") / rng.choice("ab")),
     "move": lambda root, rng: os.rename(root / some_path(rng, "ab"), root / some_path(rng, "ab")),
 }
 
@@ -79,9 +94,77 @@ def outcome(name, root, seed):
         return os.strerror(error.errno)
 
 
+def directories_of(root):
+    return sorted(os.path.relpath(directory, root) for directory, _, _ in os.walk(root))
+
+
+class Actor:
+    """Makes one call at a time below its own directory, on any node."""
+
+    def __init__(self, model, number):
+        self.model, self.name, self.rng = model, f"actor{number}", random.Random(SEED + 1 + number)
+        self.oracle = model.oracle / self.name
+        self.turn = threading.Lock()
+        for path in ["c/a/x", "d/a/x", "d/b/a/x", "a/train.log", "model.pt", *(some_path(self.rng) for _ in range(5))]:
+            data = self.rng.randbytes(1 + self.rng.randrange(5000))
+            (self.oracle / path).parent.mkdir(parents=True, exist_ok=True)
+            (self.oracle / path).write_bytes(data)
+            model.c.put(f"{self.name}/{path}", data)
+
+    def some_root(self):
+        return self.rng.choice(self.model.c.nodes).mount / self.name
+
+    def call(self, names):
+        name, root, seed = self.rng.choice(names), self.some_root(), self.rng.getrandbits(64)
+        got, expected = outcome(name, root, seed), outcome(name, self.oracle, seed)
+        if got != expected:
+            pytest.fail(f"operation {self.model.done} ({name}) in {root}: {got!r:.80}, expected {expected!r:.80}")
+        self.model.done += 1
+
+    def run_job(self):
+        """A process keeps a file open during other calls, and may be killed. A log keeps its lines then; a checkpoint is as before."""
+        path = self.rng.choice(("model.pt", "train.log", "a/train.log", "b/train.log"))
+        root, kills = self.some_root(), self.rng.random() < 0.5
+        if not (self.oracle / path).parent.is_dir():
+            return
+        is_undone = kills and path == "model.pt"
+        with (open(os.devnull if is_undone else self.oracle / path, "wb", buffering=0) as expected,
+              subprocess.Popen([sys.executable, "-IS", "-c", WRITER, root / path], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                               bufsize=0) as job):
+            for _ in range(self.rng.randrange(1, 8)):
+                line = b"%d\n" % self.rng.getrandbits(64)
+                job.stdin.write(line)
+                assert job.stdout.readline() == line
+                expected.write(line)
+                self.call([name for name in OPERATIONS if HAS_FORMAT_4 or name != "move"])
+            if kills:
+                job.kill()
+                job.wait()
+        assert job.returncode == (-signal.SIGKILL if kills else 0)
+        for fragment in wait_for("the fragment", lambda: list(root.glob(".model.pt.conflict-*")), 120) if is_undone else ():
+            fragment.unlink()
+
+    def run(self):
+        # A command that inherits an open file syncs it on exec, and so could not end a partition.
+        checked(LIBC.unshare(CLONE_FILES))
+        self.model.started.wait(60)
+        while True:
+            with self.turn:
+                if self.model.stopped:
+                    return
+                if self.rng.random() < 0.08:
+                    self.run_job()
+                else:
+                    self.call(list(OPERATIONS))
+            time.sleep(0.001)  # lets a fault have the turn
+
+
 class OnStandIn(Cluster):
     def objects(self):
         return files_of(self.bucket)
+
+    def directories(self):
+        return directories_of(self.bucket)
 
     def put(self, key, data):
         self.origin.request("PUT", f"/bucket/{key}", data)
@@ -106,10 +189,15 @@ class OnMinio(Cluster):
         self.heal()
         return types.SimpleNamespace(root=folder, endpoint=local.replace("127.0.0.1", MINIO_ADDRESS))
 
-    def objects(self):
+    def all_keys(self):
         pages = self.s3.get_paginator("list_objects_v2").paginate(Bucket="bucket")
-        keys = [item["Key"] for page in pages for item in page.get("Contents", ()) if not item["Key"].endswith("/")]
-        return {key: self.s3.get_object(Bucket="bucket", Key=key)["Body"].read() for key in keys}
+        return [item["Key"] for page in pages for item in page.get("Contents", ())]
+
+    def objects(self):
+        return {key: self.s3.get_object(Bucket="bucket", Key=key)["Body"].read() for key in self.all_keys() if not key.endswith("/")}
+
+    def directories(self):
+        return sorted({".", *(key[:at] for key in self.all_keys() for at, character in enumerate(key) if character == "/")})
 
     def put(self, key, data):
         self.s3.put_object(Bucket="bucket", Key=key, Body=data)
@@ -131,21 +219,21 @@ class OnMinio(Cluster):
 class Model:
     def __init__(self, cluster, oracle, mode):
         self.c, self.oracle, self.mode = cluster, oracle, mode
-        self.turn = threading.Lock()  # a process dies with its machine, so the power is cut between operations
         self.stopped = False
         self.done = 0
+        self.started = threading.Barrier(ACTORS + 1)
+        self.actors = [Actor(self, number) for number in range(ACTORS)]
+        cluster.nodes[0].cli("sync", "data", check=0)
+        if not HAS_FORMAT_4:
+            directories_of(cluster.nodes[0].mount)
 
-    def operate(self, rng):
-        while not self.stopped:
-            name, node, seed = rng.choice(list(OPERATIONS)), rng.choice(self.c.nodes), rng.getrandbits(64)
-            with self.turn:
-                if self.stopped:
-                    return
-                got, expected = outcome(name, node.mount, seed), outcome(name, self.oracle, seed)
-            if got != expected:
-                pytest.fail(f"operation {self.done} ({name}) on {node.folder.name}: {got!r:.80}, expected {expected!r:.80}")
-            self.done += 1
-            time.sleep(0.001)  # lets a fault have the turn
+    @contextlib.contextmanager
+    def between_operations(self):
+        """A process dies with its machine, so the power is cut only while no file is open."""
+        with contextlib.ExitStack() as stack:
+            for actor in self.actors:
+                stack.enter_context(actor.turn)
+            yield
 
     def kill_worker(self, node):
         node.kill_worker()
@@ -177,7 +265,7 @@ class Model:
 
     def refusal(self, node):
         """WriteThrough undoes a refused change; WriteBack keeps it for later. Neither calls it stored."""
-        with self.turn:
+        with self.between_operations():
             for verb, change in ("PUT", lambda path: path.write_bytes(b"new")), ("DELETE", os.unlink):
                 self.write_both(node, "guarded", b"old")
                 flush(node)
@@ -196,7 +284,7 @@ class Model:
     def outside_writer(self, node):
         """Another client replaces the object of a file that is being rewritten. Both versions survive."""
         theirs = f"theirs {self.done}".encode()
-        with self.turn:
+        with self.between_operations():
             self.write_both(node, "shared", b"first")
             flush(node)
             with contextlib.suppress(OSError), open(node.mount / "shared", "wb", buffering=0) as f:
@@ -216,7 +304,7 @@ class Model:
         self.c.group.run("backup", backup)
         wait_for("more operations", lambda goal=self.done + 25: self.done > goal or self.stopped, 300)
         self.stopped = True
-        with self.turn:
+        with self.between_operations():
             self.check()
             for each in self.c.nodes:
                 self.c.crash(each)
@@ -227,6 +315,8 @@ class Model:
             node.cli("sync", "data", check=0, timeout=300)
             for name in files_of(node.mount).keys() - files_of(self.oracle).keys():
                 (node.mount / name).unlink()
+            for name in sorted(set(directories_of(node.mount)) - set(directories_of(self.oracle)), reverse=True):
+                (node.mount / name).rmdir()
             self.check()
             node.cli("pending", "--orphan", "all", "--discard")
 
@@ -234,14 +324,14 @@ class Model:
         self.c.crash_masters()
 
     def power_cut(self, _):
-        with self.turn:
+        with self.between_operations():
             for node in self.c.nodes:
                 self.c.crash(node)
             for node in self.c.nodes:
                 self.c.start(node)
 
     def lose_disk(self, node):
-        with self.turn:
+        with self.between_operations():
             self.c.crash(node, lose_disk=True)
             self.c.start(node)
             self.check()
@@ -249,9 +339,11 @@ class Model:
     def check(self):
         for node in self.c.nodes:
             assert differences(node.mount, self.oracle) == []
+            assert directories_of(node.mount) == directories_of(self.oracle)
         flush(self.c.nodes[0])
         stored, expected = self.c.objects(), files_of(self.oracle)
         assert sorted(name for name in stored.keys() | expected.keys() if stored.get(name) != expected.get(name)) == []
+        assert self.c.directories() == directories_of(self.oracle)
 
 
 @pytest.mark.parametrize("mode", ["WriteBack", "WriteThrough"])
@@ -260,25 +352,26 @@ def test_every_acknowledged_byte_survives(folder, cluster, mode):
     print("seed", SEED)
     rng = random.Random(SEED)
     (folder / "oracle").mkdir()
-    with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor(1) as pool:
+    with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor(ACTORS) as pool:
         m = Model(cluster(folder, stack, masters=3, disks=True, mode=mode, replicas=2), folder / "oracle", mode)
         kinds = [m.kill_worker, m.store_outage, m.partition, m.kill_leader, m.power_cut, m.lose_disk,
                  m.stall_worker, m.cut_masters_power, m.refusal, m.outside_writer]
         faults = kinds + rng.choices(kinds, (12, 2, 1, 1, 2, 2, 1, 1, 1, 1), k=max(FAULTS - len(kinds), 0)) + [m.restore_backup]
-        # A command that inherits an open file syncs it on exec, and so could not end a partition.
-        checked(pool.submit(LIBC.unshare, CLONE_FILES).result())
-        running = pool.submit(m.operate, random.Random(SEED + 1))
-        running.add_done_callback(lambda _: setattr(m, "stopped", True))
+        running = [pool.submit(actor.run) for actor in m.actors]
+        for each in running:
+            each.add_done_callback(lambda _: setattr(m, "stopped", True))
+        m.started.wait(60)
         try:
             for fault in faults:
-                wait_for("more operations", lambda goal=m.done + 25: m.done > goal or running.done(), 300)
-                if running.done():
+                wait_for("more operations", lambda goal=m.done + 25: m.done > goal or m.stopped, 300)
+                if m.stopped:
                     break
                 print(time.strftime("%T"), "after operation", m.done, fault.__name__)
                 fault(rng.choice(m.c.nodes))
         finally:
             m.stopped = True
-        running.result()
+            for each in running:
+                each.result()
         m.check()
         wait_for("the staged data to be freed", lambda: not any(map(blobs, m.c.nodes)), 90)
     print(f"{mode} passed: {m.done} operations, faults: {dict(collections.Counter(f.__name__ for f in faults))}")
