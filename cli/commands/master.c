@@ -169,10 +169,10 @@ static int status(struct work *w, struct err *err)
 	if (!w->o->json && any->revoked)
 		print_revoked(any->revoked);
 	larder__v1__group_reply__free_unpacked(any, NULL);
-	return differ ? err_set(err, -ERR_CORRUPT,
-				MASTERS_DIFFER
-				"; empty the state directory of the one that differs from all others")
-		      : 0;
+	if (differ && !w->o->json)
+		(void)puts(MASTERS_DIFFER
+			   "; empty the state directory of the one that differs from all others");
+	return differ ? EXIT_FAILED : 0;
 }
 
 /* Who leads knows how far the others are. */

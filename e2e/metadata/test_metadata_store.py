@@ -120,11 +120,12 @@ def old_group(folder, released, request):
 def test_replicas_that_differ_are_reported_and_keep_their_format(group, api):  # noqa: F811
     """One master runs a program that names conflict copies differently, as if a release had changed a rule."""
     out, odd = Namespace(group, api, "out"), group.masters[3]
+    out.node.ask("RegisterNode", api[0].RegisterRequest(instance=1, capacity_bytes=1, info={"features": ["write"]}))
     out.mkdir("first")
     wait_until_equal(group)
     changed = group.folder / "changed/libexec/larder/larder-master"
     changed.parent.mkdir(parents=True)
-    changed.write_bytes(odd.program.read_bytes().replace(b".conflict-", b".CONFLICT-"))
+    changed.write_bytes(odd.program.read_bytes().replace(b".conflict-%", b".conflict\0%"))  # format 1 hashes only sizes
     changed.chmod(0o755)
     restart(odd, program=group.folder / "changed")
     with_store = {"path_max": 1024, "write_back": True, "urgent": True}
@@ -134,16 +135,16 @@ def test_replicas_that_differ_are_reported_and_keep_their_format(group, api):  #
     assert out.call(True, op="FINISH", changes=claims, outcome="CONFLICT", attributes={}, **with_store).totals.conflicts == 1
     done = wait_for("the report", lambda: group.run("status", check=False), 60,
                     lambda done: done.stdout.count("data group 1: ITS STATE DIFFERS from that of master 3") == 2)
-    assert done.returncode == 1 and "differs" in done.stderr
+    assert done.returncode == 1
     announce_node(group, api)
-    wait_for("the reason", lambda: "state differs" in str(out.operator.ask("Writes", api[0].DatasetsRequest())))
+    wait_for("the reason", lambda: "state differs" in str(out.operator.ask("Writes", api[2].Empty())))
     out.mkdir("second")
     assert out.call(False, op="POLL").format < 2
     odd.end()
     shutil.rmtree(odd.state)
     odd.program = group.masters[1].program
     odd.start("--join", group.masters[1].address)
-    wait_for("the raise", lambda: out.call(False, op="POLL").format > 2, 90)
+    wait_for("the raise", lambda: announce_node(group, api) or out.call(False, op="POLL").format > 2, 90)
     group.run("status")
 
 
