@@ -29,9 +29,10 @@ enum { SMALL_BYTES = 4 << 20, RUNNING_MAX = 64, AHEAD_BYTES_MAX = 32 << 20, CAME
 struct ahead {
 	_Atomic uint32_t refs; /* the session's, and one a file on its way */
 	_Atomic uint32_t running;
-	_Atomic bool failed;   /* the source, or the room: it is left alone until readers get on */
-	_Atomic uint32_t here; /* files that were here already, one after the other */
-	pthread_mutex_t lock;  /* of the rest */
+	_Atomic bool shares_files; /* ahead_share_files() */
+	_Atomic bool failed;       /* the source, or the room: it is left alone until readers get on */
+	_Atomic uint32_t here;     /* files that were here already, one after the other */
+	pthread_mutex_t lock;      /* of the rest */
 	struct order order;
 	uint32_t passed; /* opens that looked at nothing */
 	/* What came last, with references: its readers are about to come. A ring. */
@@ -65,6 +66,11 @@ int ahead_new(struct ahead **ret)
 	(void)pthread_mutex_init(&a->lock, NULL);
 	*ret = a;
 	return 0;
+}
+
+void ahead_share_files(struct ahead *a)
+{
+	a->shares_files = true;
 }
 
 /* Nobody is waited for any more. NULL is fine. */
@@ -242,7 +248,7 @@ static bool follow(void *ctx, const struct vfs_record *record, uint64_t config)
 		return true;
 	int r = vfs_record_entry(record, config, &entry);
 	if (!r)
-		r = fetch(f->ahead, f->fs, false, &entry,
+		r = fetch(f->ahead, f->fs, f->ahead->shares_files, &entry,
 			  (f->place - f->opened) * record->size); /* as if all were alike */
 	bool enough = !r && atomic_load(&f->ahead->here) >= HERE_ENOUGH;
 	if (r || enough)

@@ -22,4 +22,7 @@ typedef void ahead_finder(void *ctx, size_t skip, size_t count, vfs_record_visit
 /* A file of @fs was opened. Files that follow each other have consecutive numbers as their @place. */
 void ahead_opened_at(struct ahead *a, struct vfs *fs, uint64_t place, ahead_finder *find, void *ctx);
 
+/* What ahead_opened_at() fetches is never passed through; see cache_share_files(). */
+void ahead_share_files(struct ahead *a);
+
 #endif

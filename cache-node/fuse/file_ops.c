@@ -379,6 +379,8 @@ void op_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t off, struct fuse_
 		prefetch_note(s, object, (uint64_t)off, len);
 	if (object && s->no_open && off == 0)
 		prefetch_note(s, object, 0, 0);
-	if (s->no_open && off == 0)
+	if (s->no_open && off == 0) {
 		ahead_opened(s, version, ordinal);
+		live_opened(s, id);
+	}
 }

@@ -127,9 +127,11 @@ void live_opened(struct session *s, uint64_t id)
 	for (int by_name = 0; by_name < 2; by_name++) {
 		struct live_cursor c = {0};
 		uint64_t place;
+		struct ahead *a = by_name ? s->live->by_name : s->ahead;
+		if (s->no_open)
+			ahead_share_files(a);
 		if (vfs_live_locate(s->view.live, &q, by_name, &c, &place))
-			ahead_opened_at(by_name ? s->live->by_name : s->ahead, s->view.fs, place,
-					visit_neighbours, &c);
+			ahead_opened_at(a, s->view.fs, place, visit_neighbours, &c);
 		live_cursor_done(&c);
 	}
 }

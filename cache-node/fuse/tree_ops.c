@@ -222,7 +222,7 @@ void op_opendir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 	struct session *s = session_of(req);
 	struct vfs_entry f;
 
-	if (s->no_open) { /* the kernel asks no more, and keeps listings by itself */
+	if (s->no_open && !s->live) { /* the kernel asks no more, and keeps listings by itself */
 		(void)fuse_reply_err(req, ENOSYS);
 		return;
 	}

@@ -101,7 +101,9 @@ static int finish(struct asking *a, struct query *q, struct err *err)
 {
 	const struct source_writer writer = writer_of(a);
 	int r = query_finish(q, a->how->stop, err);
-	int resolved = r < 0 ? r : link_candidates_resolve(&a->links, &writer, add_resolved, a, err);
+	int resolved = r < 0 || a->how->omits_links
+			       ? MIN(r, 0)
+			       : link_candidates_resolve(&a->links, &writer, add_resolved, a, err);
 
 	link_candidates_done(&a->links);
 	return resolved ? resolved : r;

@@ -10,6 +10,7 @@
 #include "cache-node/sync/scope.h"
 #include "cache-node/vfs/hub_layout.h"
 #include "cache-node/vfs/live_listing.h"
+#include "cache-node/vfs/live_pages.h"
 #include "common/base/mem.h"
 #include "common/dataset/freshness.h"
 #include "common/manifest/name.h"
@@ -120,6 +121,65 @@ static int copy_record(const struct vfs_record *record, struct vfs_record **ret)
 	return record && !*ret ? -ENOMEM : 0;
 }
 
+struct news {
+	const struct search *search;
+	const struct vfs_record *record; /* NULL: the name is absent */
+};
+
+static bool page_differs(const struct news *n, const struct live_item *page)
+{
+	struct vfs_attr known;
+
+	if (!packed_names_find(page->packed, n->search->q->path, n->search->len, &known) ||
+	    (n->search->wants_object && known.type != VFS_FILE))
+		return false;
+	const struct vfs_attr now = n->record ? vfs_record_attr(n->record) : (struct vfs_attr){0};
+	return now.type != known.type || !validator_equal(&now.validator, &known.validator);
+}
+
+static bool contradicts(const void *ctx, const struct live_item *c)
+{
+	const struct news *n = ctx;
+	const struct vfs_record *known = record_in(n->search, c);
+
+	if (c->key.kind == LIVE_PAGE)
+		return page_differs(n, c);
+	if (c->key.kind < LIVE_DIRECTORY || (n->search->wants_object && known && known->type != VFS_FILE))
+		return false;
+	if (!known)
+		return n->record && is_complete(c) && c->key.kind != LIVE_KEYS_BELOW;
+	return !n->record || vfs_record_identity(known) != vfs_record_identity(n->record);
+}
+
+static struct page_lookup page_lookup_of(const struct search *s)
+{
+	return (struct page_lookup){s->live, s->q, &s->parent};
+}
+
+/* -EWOULDBLOCK unless a page has the name, is newer than the other answers, which may be NULL, and has not expired. */
+static int from_page(const struct search *s, const struct live_item *own, struct live_item *listing,
+		     struct vfs_record **ret, int64_t *ret_expires_ns)
+{
+	const struct page_lookup l = page_lookup_of(s);
+	struct vfs_attr e;
+	CLEANUP(live_item_unref) struct live_item *page = s->wants_object ? NULL : live_pages_find(&l, &e);
+
+	if (!page || (own && own->began_ns >= page->began_ns) ||
+	    (listing && listing->began_ns >= page->began_ns))
+		return -EWOULDBLOCK;
+	CLEANUP(vfs_record_free) struct vfs_record *record = vfs_record_new(&e);
+	if (!record)
+		return -ENOMEM;
+	*ret_expires_ns = page->began_ns + live_record_lifetime(s->freshness, record);
+	if (*ret_expires_ns < s->q->asked_ns)
+		return -EWOULDBLOCK;
+	if (listing && contradicts(&(struct news){s, record}, listing))
+		listing->began_ns = LIVE_EXPIRED;
+	live_pages_note_hit(page);
+	*ret = TAKE(record);
+	return 0;
+}
+
 static int from_cache(const struct search *s, struct vfs_record **ret, int64_t *ret_expires_ns)
 {
 	CLEANUP(live_item_unref) struct live_item *own = live_cache_find(&s->own, is_about_name, s);
@@ -128,8 +188,9 @@ static int from_cache(const struct search *s, struct vfs_record **ret, int64_t *
 	bool by_listing = listing && !(s->wants_object && listed && listed->type != VFS_FILE) &&
 			  (!own || listing->began_ns > own->began_ns);
 
-	if (!by_listing && !own)
-		return -EWOULDBLOCK;
+	int r = from_page(s, own, listing, ret, ret_expires_ns);
+	if (r != -EWOULDBLOCK || (!by_listing && !own))
+		return r;
 	const struct vfs_record *record = by_listing ? listed : record_in(s, own);
 	int64_t expires_ns = (by_listing ? listing : own)->began_ns +
 			     (record ? live_record_lifetime(s->freshness, record) : miss_lifetime(s));
@@ -137,23 +198,6 @@ static int from_cache(const struct search *s, struct vfs_record **ret, int64_t *
 		return -EWOULDBLOCK;
 	*ret_expires_ns = expires_ns;
 	return copy_record(record, ret);
-}
-
-struct news {
-	const struct search *search;
-	const struct vfs_record *record; /* NULL: the name is absent */
-};
-
-static bool contradicts(const void *ctx, const struct live_item *c)
-{
-	const struct news *n = ctx;
-	const struct vfs_record *known = record_in(n->search, c);
-
-	if (c->key.kind < LIVE_DIRECTORY || (n->search->wants_object && known && known->type != VFS_FILE))
-		return false;
-	if (!known)
-		return n->record && is_complete(c) && c->key.kind != LIVE_KEYS_BELOW;
-	return !n->record || vfs_record_identity(known) != vfs_record_identity(n->record);
 }
 
 static void remember(const struct search *s, const struct vfs_record *record, int64_t began_ns)
@@ -257,6 +301,29 @@ static int from_stores(const struct search *s, struct vfs_record **ret, int64_t 
 	return 0;
 }
 
+/* Misses do not make a directory busy: a page cannot answer them. A name that was listed counts before its request, so that
+ * parallel readers do not all ask alone. */
+static int from_page_or_stores(const struct search *s, struct vfs_record **ret, int64_t *ret_expires_ns,
+			       struct err *err)
+{
+	const struct page_lookup l = page_lookup_of(s);
+	int64_t ns = lifetime_of(s->freshness, VFS_FILE, s->q->path, s->len),
+		lifetime_ns = ns == LIFETIME_UNSET ? LIVE_TTL_NS : ns;
+	struct live_item *listing = live_cache_find(&s->parent, lists_name, s);
+	bool was_listed = listing != NULL;
+
+	(void)live_item_unref(listing);
+	if (was_listed)
+		live_pages_note_request(&l, lifetime_ns);
+	int r = live_pages_load(&l, lifetime_ns) ? from_cache(s, ret, ret_expires_ns) : -EWOULDBLOCK;
+	if (r != -EWOULDBLOCK)
+		return r;
+	r = from_stores(s, ret, ret_expires_ns, err);
+	if (!r && *ret && !was_listed)
+		live_pages_note_request(&l, lifetime_ns);
+	return r;
+}
+
 static int from_hub(const struct search *s, struct vfs_record **ret, int64_t *ret_expires_ns, struct err *err)
 {
 	const struct discovery how = live_discovery(s->live, s->q);
@@ -303,7 +370,7 @@ int vfs_live_lookup(struct vfs_live *live, const struct live_request *q, struct 
 	if (r != -EWOULDBLOCK || q->tree)
 		return r;
 	r = from_new_listing(&s, ret, ret_expires_ns, err);
-	return r == -EWOULDBLOCK ? from_stores(&s, ret, ret_expires_ns, err) : r;
+	return r == -EWOULDBLOCK ? from_page_or_stores(&s, ret, ret_expires_ns, err) : r;
 }
 
 int vfs_live_find_object(struct vfs_live *live, const struct live_request *q, struct vfs_record **ret,

@@ -67,6 +67,7 @@ static void unref(struct live_item *c)
 	directory_done(&c->entries);
 	(void)mem_free((void *)c->ordered);
 	(void)mem_free(c->last);
+	(void)mem_free(c->packed);
 	(void)mem_free(c);
 }
 
@@ -128,6 +129,7 @@ static struct live_item *insert(const struct live_key *k, struct live_item *old,
 static void charge(struct live_item *c)
 {
 	c->bytes = sizeof *c + c->key.path_len + c->entries.bytes + c->entries.capacity * 2 * sizeof(void *);
+	c->bytes += c->packed ? c->packed->count * c->packed->stride : 0;
 	cache.bytes += c->bytes;
 	touch(c);
 }

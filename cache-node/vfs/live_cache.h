@@ -10,6 +10,7 @@
 #include <pthread.h>
 
 #include "cache-node/vfs/live.h"
+#include "cache-node/vfs/packed_names.h"
 #include "common/base/list.h"
 
 #define LIVE_NAME_BYTES (VFS_PATH_MAX + 3) /* of a name or key with a slash, one more byte and a NUL */
@@ -18,6 +19,7 @@ enum live_kind {
 	LIVE_NAME,       /* what there is at a path */
 	LIVE_OBJECT,     /* the object with a key, whether or not a directory has that name too */
 	LIVE_DIRECTORY,  /* children of a directory */
+	LIVE_PAGE,       /* some of them, for lookups alone; see live_pages.h */
 	LIVE_KEYS_LEVEL, /* keys with a prefix, grouped by directory */
 	LIVE_KEYS_BELOW, /* all keys with a prefix */
 };
@@ -39,12 +41,14 @@ struct live_item {
 	_Atomic int64_t began_ns; /* when the store was asked; LIVE_EXPIRED after an invalidation */
 
 	/* The answer. Only its loader touches it until it is loaded, and nobody changes it later. */
-	struct directory entries; /* of a name: none or one */
-	char *last;               /* owned. NULL: the listing is complete; else it continues after this */
+	struct directory entries;    /* of a name: none or one */
+	struct packed_names *packed; /* owned; a page has these in place of entries */
+	char *last;                  /* owned. NULL: the listing is complete; else it continues after this */
 	const struct freshness *freshness; /* of the spec at that time */
 	bool is_of_hub;                    /* see hub_layout.h */
 	bool is_fallback;                  /* the store failed, and these are the manifest's entries */
 
+	_Atomic uint32_t hits;                     /* of a page: lookups that it has answered */
 	const struct vfs_record **_Atomic ordered; /* owned; see live_item_order() */
 
 	/* The cache's lock guards the rest. */

@@ -43,8 +43,8 @@ struct live_key live_key_of(const struct vfs_live *live, const struct live_reque
 
 struct discovery live_discovery(struct vfs_live *live, const struct live_request *q)
 {
-	return (struct discovery){live->dataset, q->version.config, q->waited_ns, &live->stop, 0, q->caller,
-				  false};
+	return (struct discovery){
+		live->dataset, q->version.config, q->waited_ns, &live->stop, 0, q->caller, false, false};
 }
 
 /* ---- loading ---- */

@@ -576,7 +576,7 @@ static uint32_t features_of(const struct mounts *m, const struct mount_point *p,
 	if (vfs_dataset_tree(d, head->version, &shown, NULL) == 0) /* else the session says why not */
 		vfs_statfs(shown, &tree);
 	bool live = !p->overlay_mode && node_dataset_sync_mode(d, head->config) != SYNC_SNAPSHOT;
-	bool small = !live && wants_small_files(p, profile_is_small(&tree));
+	bool small = wants_small_files(p, profile_is_small(&tree));
 	node_dataset_access_get(d, &access);
 	if (node_dataset_channel(d))
 		return SHM_VOLUME | volume_features(p, &access) | (access.noexec ? SHM_NOEXEC : 0u);
@@ -847,8 +847,7 @@ void mounts_each(struct mounts *m, void (*visit)(void *ctx, const struct session
 		if (p->busy)
 			continue;
 		point_stats(p, &stats);
-		stats.small_files_anew =
-			!p->live && !p->volume && wants_small_files(p, stats.small_files_anew);
+		stats.small_files_anew = !p->volume && wants_small_files(p, stats.small_files_anew);
 		visit(ctx, &stats);
 	}
 	(void)pthread_rwlock_unlock(&m->lock);

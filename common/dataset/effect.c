@@ -67,10 +67,10 @@ void dataset_each_ineffective(const struct dataset *d,
 		{"write.commitDirectories", d->write.commit_directories.count != 0, scratch},
 		{"write.streamFiles", d->write.stream_files.count != 0, scratch},
 		{"write.scopes", d->write.scopes.count != 0, scratch},
-		{"volume.profile", d->volume.profile == LARDER__V1__VOLUME__PROFILE__SMALL_FILES, live},
+		{"volume.profile", d->volume.profile == LARDER__V1__VOLUME__PROFILE__SMALL_FILES, writable},
 		{"volume.directReads", d->volume.direct_reads,
 		 writable ? writable
-			  : reason_if(!live && d->volume.profile == LARDER__V1__VOLUME__PROFILE__SMALL_FILES,
+			  : reason_if(d->volume.profile == LARDER__V1__VOLUME__PROFILE__SMALL_FILES,
 				      "with volume.profile SmallFiles")},
 		{"volume.openWait", d->volume.open_wait_ns != 0, writable},
 	};

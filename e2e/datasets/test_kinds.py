@@ -118,5 +118,5 @@ def test_a_field_without_effect_gets_a_warning(origin, instance):
         "scratch": {"write": {"mode": "Scratch"}, "preload": {}, "volume": {"openWait": "1s"}},
         "plain": on(origin, "", sync={"interval": "1h", "paths": ["f"]}, retention={"versions": 3})}))
     found = {d["name"]: [w.split()[0] for w in d["warnings"] if "has no effect" in w] for d in instance.json("status")["datasets"]}
-    assert found == {"snapshot": ["spec.freshness", "spec.gateway.prefix"], "demand": ["spec.sync.interval", "spec.volume.profile"],
+    assert found == {"snapshot": ["spec.freshness", "spec.gateway.prefix"], "demand": ["spec.sync.interval"],
                      "scratch": ["spec.preload", "spec.volume.openWait"], "plain": []}
