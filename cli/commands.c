@@ -156,7 +156,7 @@ const struct option_spec load_option_specs[] = {
 	LIST_SPEC,
 	BANDWIDTH_SPEC,
 	{OPTION_CONCURRENCY, 0, "concurrency", "N",
-	 "files to process in parallel (default: 8; 64 under 128Ki)"},
+	 "files to process in parallel (default: 8 to 256, by size)"},
 	DETACH_SPEC,
 	CLUSTER_SPEC,
 	INSTANCE_SPEC,

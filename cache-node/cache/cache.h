@@ -76,6 +76,7 @@ struct cache_route {
 	struct cache_object *split; /* private to the cache: the file whose local stripes are read */
 	bool is_copy;               /* set by the cache: it keeps the file although other nodes own it */
 	bool is_stripe;             /* the object is one stripe of a larger file */
+	bool for_job;               /* set by the cache for one fetch: no reader is about to need the range */
 	uint64_t holder,
 		failed; /* ids of a node that has the bytes, and of one that does not respond; or 0 */
 };
@@ -197,6 +198,9 @@ struct cache_file_usage cache_file_usage(struct cache_object *o);
 /* Physical bytes that the tiers may hold of all its dataset: their limits, and its quota. */
 uint64_t cache_object_room(struct cache_object *o);
 
+/* How many requests its source may run at once. */
+uint32_t cache_object_connections(struct cache_object *o);
+
 /* Physical bytes of a complete object of @size bytes in files of its own. */
 uint64_t cache_bytes_needed(uint64_t size);
 
@@ -244,6 +248,8 @@ struct cache_read {
 	bool patient;  /* its program cannot retry, so it waits for the end of an outage */
 	bool for_peer; /* does not count as a read of the dataset on this node */
 	bool prefetch; /* the same, and nobody is blocked on it */
+	bool for_job;  /* with @for_peer: its fetches have a job's priority ... */
+	bool is_local; /* ... and that job runs on this node, where it has yielded to readers already */
 	bool lend; /* done() gives @iov to a system call and looks at no byte of it: what lies in memory is not copied before */
 	/* Exactly once, perhaps before cache_read_start() returns. status 0: all @length bytes stand in @iov, valid until
 	 * done() returns. Else -EACCES, -ESTALE, -EIO, -ETIMEDOUT, -ECANCELED and words. */
@@ -281,6 +287,9 @@ struct cache_load {
 	bool guess; /* somebody is expected to open it: that is the use that brought it, not a second one */
 	bool certain; /* with @guess: the reader said so, and a spare copy is kept even where reads would leave none */
 	bool by_opener; /* with @guess: that one has it open already, and opens it once more afterwards */
+	/* With @guess, for the load of a model (table/weights.h); else NULL. Bytes that all loads which share it may still fetch. */
+	_Atomic int64_t *credit;
+	bool stays_in_memory; /* it is written through the page cache, so that its reader needs no disk */
 };
 void cache_load_start(struct cache_object *o, struct cache_load *l);
 

@@ -17,6 +17,7 @@
 #define CACHE_NODE_CACHE_INTERNAL_H
 
 #include "cache-node/cache/cache.h"
+#include "cache-node/cache/table/weights.h"
 #include "cache-node/storage/storage.h"
 #include "common/base/clock.h"
 
@@ -58,6 +59,7 @@ struct cache {
 	struct scrubber *scrubber;
 	struct sampler *sampler;
 	struct shuffled_rows *shuffled_rows;
+	struct weights_observer weights_observer;
 	const struct cache_hooks *hooks;
 	struct cache_remote local_stripes; /* serves files that are split (fill/split.c) */
 	struct cache_config config;        /* without its tiers */

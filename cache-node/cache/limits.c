@@ -71,6 +71,7 @@ void cache_passed_through(struct cache_object *o)
 {
 	(void)atomic_fetch_add(&o->cache->datasets[o->dataset].passthrough_bytes, o->size);
 	cache_count_direct_read(o, 0, o->size);
+	weights_note_passthrough(o);
 }
 
 void cache_dataset_stats_get(struct cache *c, uint32_t dataset, struct cache_dataset_stats *ret)

@@ -178,11 +178,17 @@ MUST_CHECK int node_dataset_object(struct node_dataset *d, uint64_t config,
 				   const struct manifest_found *entry, struct cache_object **ret,
 				   struct err *err);
 
-/* Lists a dataset that has no manifest, for the background load. */
+/* The bytes that read-ahead and loads may have in flight on this node. */
+uint64_t node_dataset_read_ahead_bytes(const struct node_dataset *d);
+
+/* Lists a dataset of any kind, for the background loads. */
 struct dataset_walker {
 	/* Calls @visit for the stored object of each file below the directory @path, and with NULL for each other entry. Blocks. A
 	 * negative result of @visit ends the walk, which returns it. */
 	int (*walk)(void *ctx, struct node_dataset *d, const char *path,
+		    int (*visit)(void *ctx, const struct manifest_found *object), void *visit_ctx);
+	/* The same for the entries of one directory whose paths start with @prefix, in the order of their names. */
+	int (*list)(void *ctx, struct node_dataset *d, const char *prefix,
 		    int (*visit)(void *ctx, const struct manifest_found *object), void *visit_ctx);
 	void *ctx;
 };
@@ -190,8 +196,8 @@ struct dataset_walker {
 /* Call it before any reader comes. Without a walker, only datasets with a manifest get a background load. */
 void datasets_set_walker(struct datasets *all, struct dataset_walker walker);
 
-/* A reader opened @e, whose strings end in NUL; @cold: this node has none of it. Shuffled opens start a background load. */
-void node_dataset_note_open(struct node_dataset *d, const struct manifest_entry *e, bool cold);
+/* A reader opened @e, whose strings end in NUL, and got @o. Shuffled opens and reads of weights start a background load. */
+void node_dataset_note_open(struct node_dataset *d, const struct manifest_entry *e, struct cache_object *o);
 
 struct node_sync {
 	uint64_t objects, bytes; /* found so far; at the end: files and bytes of the version */

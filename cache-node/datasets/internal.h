@@ -129,7 +129,9 @@ struct node_dataset {
 	bool writes_available;
 	struct rebalance_state rebalance;
 	struct shuffle shuffle;
-	bool warming;               /* the background load of warming.c runs */
+	bool warming; /* the background load of warming.c runs */
+	const char
+		*loading_models[4]; /* a path of each model that model_load.c is loading, borrowed; or NULL */
 	int64_t warm_after_ns;      /* the next one does not start before */
 	int64_t warm_file_after_ns; /* the same for a load of a single file */
 	struct catalog_head head;   /* version 0: none */
@@ -449,6 +451,20 @@ void syncing_stop(struct node_dataset *d);
 void node_dataset_wait_until(struct node_dataset *d, int64_t mono_ns);
 
 /* ---- warming.c ---- */
+
+/* The dataset with that number in the cache: a reference, or NULL. */
+struct node_dataset *warming_find_dataset(struct datasets *all, uint32_t number);
+
+/* Whether files that take @needed bytes on a tier fit the nodes of @ring, or with NULL this node. */
+bool warming_fits(struct node_dataset *d, const struct ring *ring, uint64_t needed);
+
+/* Fills in a request that the owner of a stripe of @file cache it. *ret borrows from @ring and @file. False: that node is not
+ * healthy, and would hold up a batch. */
+bool warming_prepare_pull(struct node_dataset *d, const struct ring *ring,
+			  const struct cache_object_spec *file, uint64_t stripe, struct peer_exchange *ret);
+
+/* The report() of a weights_observer, whose context is the struct datasets. */
+void model_load_start(void *datasets, struct cache_object *o);
 
 /* A shuffled_rows_fn, whose context is the struct datasets. */
 void warming_note_rows(void *datasets, struct cache_object *o, const struct cache_object_spec *file);

@@ -19,6 +19,14 @@ struct ring *node_dataset_ring(struct node_dataset *d)
 	return peers_ring(d->all->config.peers, d->number);
 }
 
+uint64_t node_dataset_read_ahead_bytes(const struct node_dataset *d)
+{
+	struct cache_stats stats;
+
+	cache_stats_get(d->all->config.cache, &stats);
+	return stats.read_ahead_max;
+}
+
 struct peers *node_dataset_peers(const struct node_dataset *d)
 {
 	return d->all->config.peers;
@@ -272,8 +280,7 @@ int node_dataset_key_object(struct node_dataset *d, const struct peer_request *o
 	cache_share_files(*ret);
 	cache_use(*ret, d->number);
 	if (!filler && is_stored)
-		node_dataset_note_open(d, &(struct manifest_entry){.path = object->key},
-				       cache_object_state(*ret) == CACHE_ABSENT);
+		node_dataset_note_open(d, &(struct manifest_entry){.path = object->key}, *ret);
 	return 0;
 }
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cache-node/cache/table/shuffled_rows.h"
+#include "cache-node/cache/table/weights.h"
 #include "cache-node/datasets/internal.h"
 #include "cache-node/datasets/sync_mode.h"
 #include "common/base/clock.h"
@@ -381,6 +382,7 @@ int datasets_new(const struct datasets_config *config, struct datasets **ret, st
 		free_empty(all);
 		return r;
 	}
+	weights_observe(config->cache, (struct weights_observer){model_load_start, all});
 	shuffled_rows_observe(config->cache, warming_note_rows, all);
 	all->loading = true;
 	saved_read(all);
@@ -410,6 +412,7 @@ struct datasets *datasets_free(struct datasets *all)
 	if (!all)
 		return NULL;
 	CHECK(!all->config.peers);
+	weights_observe(all->config.cache, (struct weights_observer){0});
 	shuffled_rows_observe(all->config.cache, NULL, NULL);
 	usage_stop(&all->usage);
 	clearer_stop(all);

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "cache-node/cache/table/shuffled_rows.h"
+#include "cache-node/cache/table/weights.h"
 #include "cache-node/datasets/internal.h"
 #include "common/base/lock.h"
 #include "common/base/log.h"
@@ -169,35 +170,41 @@ static int load_here(struct warming *w, const struct manifest_found *f, const st
 	return 0;
 }
 
-static int load_on_owner(struct warming *w, const struct manifest_found *f, const struct hash256 *id,
-			 uint64_t stripe)
+bool warming_prepare_pull(struct node_dataset *d, const struct ring *ring,
+			  const struct cache_object_spec *file, uint64_t stripe, struct peer_exchange *ret)
 {
 	struct ring_order order;
-	size_t key_len;
 
-	ring_rank(w->ring, id, stripe, &order);
-	if (peers_health(w->dataset->all->config.peers, w->ring->members->weights[order.nodes[0]].id) !=
-	    HEALTH_GOOD)
-		return 0; /* it would hold up the batch */
-	int r = make_room(w, stripe_bytes(f->e.size, stripe));
+	ring_rank(ring, &file->id, stripe, &order);
+	*ret = (struct peer_exchange){
+		.node = ring->members->list->nodes[order.nodes[0]],
+		.call = {.request = {.kind = PEER_PULL,
+				     .dataset = ring->dataset,
+				     .key = file->key,
+				     .config = file->route.config,
+				     .source = file->route.source,
+				     .validator = file->validator,
+				     .file = file->id,
+				     .size = file->size,
+				     .offset = stripe * CACHE_STRIPE_BYTES,
+				     .length = (uint32_t)stripe_bytes(file->size, stripe)},
+			 .timeout_ns = PULL_TIMEOUT_NS}};
+	return peers_health(d->all->config.peers, ring->members->weights[order.nodes[0]].id) == HEALTH_GOOD;
+}
+
+static int load_on_owner(struct warming *w, const struct cache_object_spec *file, uint64_t stripe)
+{
+	struct peer_exchange pull;
+
+	if (!warming_prepare_pull(w->dataset, w->ring, file, stripe, &pull))
+		return 0;
+	int r = make_room(w, stripe_bytes(file->size, stripe));
 	if (r)
 		return r;
-	const char *key = w->keys[w->pull_count] = mem_strdup(manifest_key(f, &key_len));
-	if (!key)
+	pull.call.request.key = w->keys[w->pull_count] = mem_strdup(file->key);
+	if (!pull.call.request.key)
 		return -ENOMEM;
-	w->pulls[w->pull_count++] = (struct peer_exchange){
-		.node = w->ring->members->list->nodes[order.nodes[0]],
-		.call = {.request = {.kind = PEER_PULL,
-				     .dataset = w->ring->dataset,
-				     .key = key,
-				     .config = w->head.config,
-				     .source = f->e.source,
-				     .validator = f->e.validator,
-				     .file = *id,
-				     .size = f->e.size,
-				     .offset = stripe * CACHE_STRIPE_BYTES,
-				     .length = (uint32_t)stripe_bytes(f->e.size, stripe)},
-			 .timeout_ns = PULL_TIMEOUT_NS}};
+	w->pulls[w->pull_count++] = pull;
 	return 0;
 }
 
@@ -210,30 +217,34 @@ static int visit_file(void *ctx, const struct manifest_found *f)
 	if (f->e.type != MANIFEST_FILE || !f->e.size)
 		return 0;
 	int r = node_dataset_file_id(w->dataset, w->head.config, f, &id, &shared);
-	if (!r && !(shared && ring_is_striped(w->ring)))
+	if (r)
+		return r;
+	if (!(shared && ring_is_striped(w->ring)))
 		return load_here(w, f, &id);
+	const struct cache_object_spec file = {.id = id,
+					       .size = f->e.size,
+					       .key = manifest_key(f, &(size_t){0}),
+					       .validator = f->e.validator,
+					       .route = {.config = w->head.config, .source = f->e.source}};
 	for (uint64_t i = 0; !r && i < stripe_count(f->e.size); i++)
-		r = load_on_owner(w, f, &id, i);
+		r = load_on_owner(w, &file, i);
 	return r;
 }
 
-/* Whether files that take @needed bytes on a tier fit the nodes that would cache them. */
-static bool fits(struct warming *w, uint64_t needed)
+bool warming_fits(struct node_dataset *d, const struct ring *ring, uint64_t needed)
 {
-	struct node_dataset *d = w->dataset;
 	uint64_t room = node_dataset_room(d);
 
 	LOCK_GUARD(&d->lock);
 	const struct dataset *spec = d->set->spec;
-	bool shared = ring_is_striped(w->ring) &&
-		      spec->cache.placement != LARDER__V1__CACHE_POLICY__PLACEMENT__LOCAL;
+	bool shared =
+		ring_is_striped(ring) && spec->cache.placement != LARDER__V1__CACHE_POLICY__PLACEMENT__LOCAL;
 	for (size_t i = 0; i < spec->source_count; i++)
 		shared &=
 			spec->cache.share_node_sources || !dataset_source_depends_on_node(&spec->sources[i]);
 	if (shared) /* the nodes' shares are uneven */
-		room = MIN(w->ring->capacity,
-			   spec->cache.quota_bytes ? spec->cache.quota_bytes : UINT64_MAX) /
-		       w->ring->replicas / 4 * 3;
+		room = MIN(ring->capacity, spec->cache.quota_bytes ? spec->cache.quota_bytes : UINT64_MAX) /
+		       ring->replicas / 4 * 3;
 	return needed <= room;
 }
 
@@ -281,7 +292,7 @@ static int warm(struct warming *w)
 	r = keep_to_directory(m, shuffle.directory, &from, &end);
 	if (!r && from < end)
 		r = manifest_scan(m, from, end, add_needed, &needed);
-	if (r || !needed || !fits(w, needed))
+	if (r || !needed || !warming_fits(w->dataset, w->ring, needed))
 		return r == -ENOENT ? 0 : r; /* the readers may be at an older version */
 	log_write(LOG_INFO, "reads are shuffled; loading the files in the background",
 		  LOG_STR("dataset", d->name), LOG_INT("entries", end - from), NULL);
@@ -303,24 +314,18 @@ static int warm_file(struct warming *w)
 	bool on_owners = ring_is_striped(w->ring) && file->route.remote == peers_remote(peers);
 	uint64_t cached = on_owners ? w->before.cached_bytes * w->ring->count / w->ring->replicas
 				    : w->before.cached_bytes;
-	const struct manifest_found f = {.e = {.type = MANIFEST_FILE,
-					       .source = file->route.source,
-					       .size = file->size,
-					       .validator = file->validator,
-					       .key = file->key,
-					       .key_len = strlen(file->key)}};
 	int r = 0;
 
 	shuffled_rows_reset(w->object);
-	if (!fits(w, cached + cache_bytes_needed(file->size) - cache_object_cached_bytes(w->object)))
+	if (!warming_fits(w->dataset, w->ring,
+			  cached + cache_bytes_needed(file->size) - cache_object_cached_bytes(w->object)))
 		return 0;
 	log_write(LOG_DEBUG, "rows are read in random order; loading the file in the background",
 		  LOG_STR("dataset", w->dataset->name), LOG_STR("key", file->key), NULL);
-	w->head.config = file->route.config;
 	if (!on_owners)
 		start_load(w, cache_ref(w->object));
 	for (uint64_t i = 0; on_owners && !r && i < stripe_count(file->size); i++)
-		r = load_on_owner(w, &f, &file->id, i);
+		r = load_on_owner(w, file, i);
 	int last = finish_batch(w);
 	return r ? r : last ? last : w->cached_batches ? -EALREADY : 0;
 }
@@ -421,7 +426,7 @@ static int warm_unlisted(struct warming *w, struct found_files *files)
 		d->shuffle.needed = 2 * shuffle.evidence;
 		return -ECANCELED;
 	}
-	if (r || !files->first || !fits(w, files->needed))
+	if (r || !files->first || !warming_fits(w->dataset, w->ring, files->needed))
 		return r ? r : -ENOSPC; /* the longer pause, since listing costs requests */
 	log_write(LOG_INFO, "reads are shuffled; loading the files in the background",
 		  LOG_STR("dataset", d->name), LOG_INT("entries", files->count), NULL);
@@ -515,8 +520,7 @@ static void start_if_due(struct node_dataset *d, struct cache_object *o, const s
 	}
 }
 
-/* A reference, or NULL. */
-static struct node_dataset *find_by_number(struct datasets *all, uint32_t number)
+struct node_dataset *warming_find_dataset(struct datasets *all, uint32_t number)
 {
 	LOCK_GUARD(&all->lock);
 	list_for_each (l, &all->list) {
@@ -531,16 +535,18 @@ static struct node_dataset *find_by_number(struct datasets *all, uint32_t number
 
 void warming_note_rows(void *datasets, struct cache_object *o, const struct cache_object_spec *file)
 {
-	CLEANUP(datasets_unref) struct node_dataset *d = find_by_number(datasets, file->dataset);
+	CLEANUP(datasets_unref) struct node_dataset *d = warming_find_dataset(datasets, file->dataset);
 
 	if (d)
 		start_if_due(d, o, file);
 }
 
-void node_dataset_note_open(struct node_dataset *d, const struct manifest_entry *e, bool cold)
+void node_dataset_note_open(struct node_dataset *d, const struct manifest_entry *e, struct cache_object *o)
 {
+	bool cold = cache_object_state(o) == CACHE_ABSENT;
 	int64_t now_ns = clock_mono_ns();
 
+	weights_watch(o, e->path);
 	(void)pthread_mutex_lock(&d->lock);
 	table_roots_note(d->set->spec->freshness.tables, e->path, strlen(e->path));
 	bool shuffled = has_listing(d) ? shuffle_note(&d->shuffle, e->ordinal, e->path, cold, now_ns)

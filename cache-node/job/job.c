@@ -1,5 +1,5 @@
 /*
- * The calling thread walks the selection and starts loads, at most `concurrency` at once; their ends come on threads of the
+ * The calling thread walks the selection and starts loads, as many at once as admits() allows; their ends come on threads of the
  * cache. A walk before that counts what is wanted, and one after it checks what is still cached.
  */
 #include "cache-node/job/job.h"
@@ -29,7 +29,8 @@ struct job {
 	struct selection selection;
 	uint64_t config; /* of the file that a walk is at */
 	struct cache_pace pace;
-	uint64_t bytes_freed; /* by an eviction, which has only one thread */
+	uint64_t window_bytes; /* the read-ahead budget of the node */
+	uint64_t bytes_freed;  /* by an eviction, which has only one thread */
 	struct part part;
 	struct part_piece piece; /* of the file that a walk is at */
 	uint64_t matched;        /* files, also those of other nodes */
@@ -215,17 +216,26 @@ static void note_done(struct job *j, const struct manifest_found *f, int status,
 	(void)pthread_mutex_unlock(&j->lock);
 }
 
+/* Whether one more file of @size may start, where the source can use @limit at once. The lock is held. */
+static bool admits(const struct job *j, uint64_t size, uint32_t limit)
+{
+	if (j->spec->concurrency)
+		return j->running < j->spec->concurrency;
+	return j->running < JOB_CONCURRENCY ||
+	       (j->running < limit && j->running_bytes + size <= j->window_bytes);
+}
+
 /* Waits for a place among those that are loaded at once. False: the job was cancelled meanwhile. */
 static bool take_place(struct job *j, struct load *load)
 {
-	uint32_t limit = j->spec->concurrency                 ? j->spec->concurrency
-			 : load->size < CACHE_PASSTHROUGH_MIN ? JOB_CONCURRENCY_SMALL
-							      : JOB_CONCURRENCY;
+	uint32_t limit = MIN(JOB_FILES_PER_CONNECTION * cache_object_connections(load->object),
+			     (uint32_t)JOB_CONCURRENCY_MAX);
 	/* What is being filled cannot be evicted, so it must not take all of a quota. */
 	uint64_t most = cache_object_room(load->object) / 2;
 
 	(void)pthread_mutex_lock(&j->lock);
-	while ((j->running >= limit || (j->running && j->running_bytes + load->size > most)) && !j->cancelled)
+	while ((!admits(j, load->size, limit) || (j->running && j->running_bytes + load->size > most)) &&
+	       !j->cancelled)
 		wait_a_bit(j);
 	bool goes = !j->cancelled;
 	if (goes) {
@@ -506,6 +516,7 @@ int job_run(struct node_dataset *d, struct volumes *volumes, int temp_dir_fd, co
 		return err_set(err, -ENOMEM, "out of memory");
 	j->dataset = d;
 	j->spec = spec;
+	j->window_bytes = node_dataset_read_ahead_bytes(d);
 	j->progress = progress;
 	j->ctx = ctx;
 	j->started_ns = j->told_ns = clock_mono_ns();

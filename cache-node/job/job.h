@@ -14,8 +14,10 @@
 #include "common/base/attr.h"
 #include "common/base/err.h"
 
-#define JOB_CONCURRENCY       8  /* objects at once unless the spec says otherwise */
-#define JOB_CONCURRENCY_SMALL 64 /* the same for small files, whose time is mostly latency */
+/* Unless the spec sets a number, a load has so many files in flight, and more while they fit the node's read-ahead budget ... */
+#define JOB_CONCURRENCY 8
+#define JOB_FILES_PER_CONNECTION \
+	2 /* ... up to this many for each connection: one is fetched while another is stored */
 
 struct volumes;
 

@@ -38,6 +38,7 @@ struct fetch {
 	const struct source_sink *sink;
 	void *ctx;
 	bool background;
+	bool for_job;    /* as in cache_route */
 	bool copies;     /* it may be redirected to another reader */
 	bool cut_off;    /* this node cannot reach the store */
 	uint64_t holder; /* as in cache_route */
@@ -216,6 +217,7 @@ static void choose_kind(struct fetch *f)
 	struct peer_request *q = &f->call.request;
 
 	q->kind = s->kind;
+	q->for_job = f->for_job && f->background;
 	q->node = f->failed || !f->cut_off ? f->failed : id_of(f, PEER_SELF);
 	if (f->parent != PEER_SELF) {
 		q->kind = PEER_READ_COPY;
@@ -374,11 +376,13 @@ static void on_done(struct peer_call *call, enum peer_result result)
 	advance(f);
 }
 
-/* From now on the fetch has a reader's timeouts. */
+/* From now on the fetch has a reader's timeouts. A call that the owner may be holding back is sent again as a reader's. */
 static void leave_background(struct fetch *f)
 {
 	f->background = false;
 	f->progress_ns = loop_now_ns(f->loop->loop);
+	if (f->call.request.for_job && f->received == f->called_at)
+		stop_call(f);
 	if (f->transport) {
 		f->call.timeout_ns = MIN(f->call.timeout_ns, f->progress_ns - f->called_ns + READ_TIMEOUT_NS);
 		f->called_ns = f->progress_ns;
@@ -471,6 +475,7 @@ static int fetch_read(const struct cache_route *route, const struct source_read_
 			    .sink = q->sink,
 			    .ctx = q->ctx,
 			    .background = q->behind,
+			    .for_job = route->for_job,
 			    .copies = copies_along_tree(ring, route, q->object_size),
 			    .cut_off = peers_is_cut_off(p, route->dataset),
 			    .holder = route->holder,

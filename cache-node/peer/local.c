@@ -60,8 +60,9 @@ struct peer_transport *peer_local_transport_new(struct peer_replier *replier)
 
 	if (!l)
 		return NULL;
-	*l = (struct local){.transport = {local_start, local_cancel},
-			    .channel = {.replier = replier, .data = on_data, .end = on_end}};
+	*l = (struct local){
+		.transport = {local_start, local_cancel},
+		.channel = {.replier = replier, .data = on_data, .end = on_end, .is_local = true}};
 	peer_channel_init(&l->channel);
 	return &l->transport;
 }

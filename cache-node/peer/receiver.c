@@ -120,6 +120,7 @@ static bool send_call(struct peer_receiver *r, struct peer_call *call)
 		peer_landing_offer(landing, &offer);
 		len = peer_offer_encode(&offer, body);
 	}
+	call->request.for_job &= r->sends_priority;
 	len += peer_request_encode(&call->request, body + len);
 	size_t records_len = call->request.kind == PEER_LOG_APPEND ? call->request.query_len : 0;
 	call->number = ++r->calls;

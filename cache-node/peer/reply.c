@@ -30,6 +30,7 @@ struct reply {
 	unsigned events; /* of `issued` and `finished`, how many ran in this step */
 
 	struct work_item work;
+	bool is_local; /* as in its channel */
 	struct peer_service *service;
 	struct peer_replier *replier;
 	struct loop_task issued, finished, both;
@@ -256,6 +257,8 @@ static void start_step(struct reply *r)
 					    .stream = (uintptr_t)r,
 					    .until = r->end,
 					    .for_peer = true,
+					    .for_job = r->request.for_job,
+					    .is_local = r->is_local,
 					    .done = on_read,
 					    .buffer = r->request.kind == PEER_PULL_RANGE ? NULL : read_buffer,
 					    .ctx = r};
@@ -450,6 +453,7 @@ int peer_reply_start(struct peer_channel *ch, uint64_t call, const uint8_t *requ
 	r->service = ch->replier->service;
 	r->replier = ch->replier;
 	r->call = call;
+	r->is_local = ch->is_local;
 	r->work.run = run_step;
 	loop_task_init(&r->issued, on_issued);
 	loop_task_init(&r->finished, on_finished);

@@ -77,6 +77,7 @@ struct peer_channel {
 	bool (*end)(struct peer_channel *ch, uint64_t call, enum peer_result result, uint64_t redirect);
 	size_t sending_bytes; /* of chunks that the transport holds; it keeps this count, which is part of the window */
 	uint32_t reader; /* a hash of the name of the node at the other end; set before the first call */
+	bool is_local;   /* the other end is this node */
 	uint32_t count;  /* of the calls that are being answered; read-only */
 	/* Private from here. */
 	struct list all, runnable, ready;

@@ -82,8 +82,8 @@ static inline bool peer_tcp_send(struct link *l, enum peer_frame type, uint64_t 
 /* The flags of a greeting that this node can agree to. */
 static inline uint32_t peer_tcp_flags(const struct peer_tcp_config *config)
 {
-	return PEER_HELLO_QUIET | PEER_HELLO_PIECES | (config->plaintext ? PEER_HELLO_PLAINTEXT : 0) |
-	       (config->rdma ? PEER_HELLO_RDMA : 0);
+	return PEER_HELLO_QUIET | PEER_HELLO_PRIORITY | PEER_HELLO_PIECES |
+	       (config->plaintext ? PEER_HELLO_PLAINTEXT : 0) | (config->rdma ? PEER_HELLO_RDMA : 0);
 }
 
 /* Sends a greeting that ends with the @len bytes of @more. It is the first frame on a link, so there is room for it. */

@@ -187,6 +187,7 @@ static int on_hello(struct connection *c, const struct frame *f, struct err *err
 	if (!has_calls(c))
 		c->failing_ns = 0;
 	set_timer(c, TICK_NS);
+	c->receiver.sends_priority = c->flags & PEER_HELLO_PRIORITY;
 	peer_receiver_open(&c->receiver, c->link, c->flags & PEER_HELLO_RDMA);
 	for (size_t i = 0; i < others.count; i++)
 		if (!resolve_socket_path(others.items[i]))

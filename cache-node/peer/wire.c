@@ -8,6 +8,7 @@
 
 #define FIXED_BYTES 73u /* before the bytes of the validator */
 #define TRACE_BYTES 24u
+#define FOR_JOB     0x80u /* added to the kind */
 
 _Static_assert(FIXED_BYTES + VALIDATOR_BYTES_MAX + PEER_DATASET_MAX + SOURCE_KEY_MAX + 2 + TRACE_BYTES <=
 		       PEER_REQUEST_MAX,
@@ -30,6 +31,7 @@ size_t peer_request_encode(const struct peer_request *q, uint8_t out[PEER_REQUES
 	put_le64(out + 1, q->config);
 	if (!q->key)
 		return (size_t)((uint8_t *)mempcpy(out + 9, q->dataset, name_len + 1) - out);
+	out[0] |= q->for_job ? FOR_JOB : 0;
 	put_le64(out + 9, q->size);
 	put_le64(out + 17, q->offset);
 	put_le64(out + 25, q->node);
@@ -93,10 +95,11 @@ int peer_request_decode(const uint8_t *bytes, size_t len, struct peer_request *r
 	}
 	if (len > 9 && bytes[0] == PEER_LOG_APPEND)
 		return decode_log_append(bytes, len, ret);
-	if (len < FIXED_BYTES || bytes[0] < PEER_READ || bytes[0] == PEER_USAGE || bytes[0] == PEER_QUERY ||
-	    bytes[0] > PEER_READ_COPY)
+	unsigned kind = len < FIXED_BYTES ? 0 : bytes[0] & ~FOR_JOB;
+	if (kind < PEER_READ || kind == PEER_USAGE || kind == PEER_QUERY || kind > PEER_READ_COPY)
 		return -EBADMSG;
-	*ret = (struct peer_request){.kind = bytes[0],
+	*ret = (struct peer_request){.kind = kind,
+				     .for_job = bytes[0] & FOR_JOB,
 				     .config = get_le64(bytes + 1),
 				     .size = get_le64(bytes + 9),
 				     .offset = get_le64(bytes + 17),

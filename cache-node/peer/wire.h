@@ -15,8 +15,9 @@
 #define PEER_HELLO_QUIET     2u /* the client needs frequent pings only while it has calls */
 #define PEER_HELLO_PIECES \
 	4u /* data comes as PEER_PIECE, and the server's greeting lists its other addresses */
-#define PEER_HELLO_RDMA       8u /* requests may come as PEER_OFFER, and the link stays encrypted */
-#define PEER_CALL_BYTES       8u /* the call number, with which every frame but the greeting starts */
+#define PEER_HELLO_RDMA       8u  /* requests may come as PEER_OFFER, and the link stays encrypted */
+#define PEER_HELLO_PRIORITY   16u /* requests may have peer_request.for_job */
+#define PEER_CALL_BYTES       8u  /* the call number, with which every frame but the greeting starts */
 #define PEER_CHUNK_BYTES      (256u << 10) /* the most data in one frame */
 #define PEER_BLOB_PIECE_BYTES (64u << 10)  /* the most data of a blob in one frame */
 #define PEER_ERROR_MAX        200u         /* bytes of the text after PEER_RDMA_FAILED */
@@ -84,6 +85,7 @@ enum peer_result {
 /* PEER_USAGE and PEER_PROBE have only the kind, and PEER_QUERY only the query. */
 struct peer_request {
 	enum peer_kind kind;
+	bool for_job;              /* a read that no reader waits for; only with a key */
 	const char *dataset, *key; /* borrowed */
 	uint64_t config;
 	uint16_t source;

@@ -202,6 +202,7 @@ int tree_walk(struct file_tree *t, const char *path, tree_visit_fn *visit, void 
 struct object_visitor {
 	int (*visit)(void *ctx, const struct manifest_found *object);
 	void *ctx;
+	const char *prefix; /* of the paths that are wanted */
 };
 
 static int visit_object(void *ctx, const struct tree_attr *a)
@@ -221,7 +222,37 @@ int tree_walk_objects(void *volumes, struct node_dataset *d, const char *path,
 	struct err err = {0};
 
 	int r = tree_open(volumes, d, 0, 0, &t, &err);
-	return r ? r : tree_walk(t, path, visit_object, &(struct object_visitor){visit, ctx}, &err);
+	return r ? r : tree_walk(t, path, visit_object, &(struct object_visitor){visit, ctx, ""}, &err);
+}
+
+static int visit_with_prefix(void *ctx, const struct tree_attr *a)
+{
+	const struct object_visitor *v = ctx;
+	int order = strncmp(a->e.path, v->prefix, strlen(v->prefix));
+
+	return order ? order > 0 : MIN(visit_object(ctx, a), 0);
+}
+
+int tree_list_objects(void *volumes, struct node_dataset *d, const char *prefix,
+		      int (*visit)(void *ctx, const struct manifest_found *object), void *ctx)
+{
+	const char *slash = strrchr(prefix, '/');
+	CLEANUP(free_str) char *path = mem_strndup(prefix, slash ? (size_t)(slash - prefix) : 0);
+	CLEANUP(tree_close) struct file_tree *t = NULL;
+	struct tree_entry dir = {0};
+	struct err err = {0};
+
+	int r = path ? tree_open(volumes, d, 0, 0, &t, &err) : -ENOMEM;
+	if (!r)
+		r = tree_stat(t, path, &dir, &err);
+	if (!r && dir.a.e.type == VFS_DIR) /* a manifest seeks only to names that it has */
+		r = tree_list(t, &dir.a,
+			      tree_is_immutable(t) ? ""
+			      : slash              ? slash + 1
+						   : prefix,
+			      visit_with_prefix, &(struct object_visitor){visit, ctx, prefix}, &err);
+	tree_entry_done(&dir);
+	return MIN(r, 0);
 }
 
 /* ---- by key ---- */

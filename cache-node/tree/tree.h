@@ -115,6 +115,8 @@ MUST_CHECK int tree_walk(struct file_tree *t, const char *path, tree_visit_fn *v
 /* A dataset_walker, whose context is the node's struct volumes. Files with staged data count as other entries. */
 MUST_CHECK int tree_walk_objects(void *volumes, struct node_dataset *d, const char *path,
 				 int (*visit)(void *ctx, const struct manifest_found *object), void *ctx);
+MUST_CHECK int tree_list_objects(void *volumes, struct node_dataset *d, const char *prefix,
+				 int (*visit)(void *ctx, const struct manifest_found *object), void *ctx);
 
 /* The modification time that mounts show, which for a directory of an object store is derived from its content. */
 int64_t tree_mtime(struct file_tree *t, const struct tree_attr *a);

@@ -15,7 +15,7 @@ static int open_object(void *ctx, uint64_t config, const struct manifest_found *
 	if (!r && access != VFS_INSPECT)
 		cache_use(*ret, node_dataset_number(ctx));
 	if (!r && access == VFS_READ)
-		node_dataset_note_open(ctx, &entry->e, cache_object_state(*ret) == CACHE_ABSENT);
+		node_dataset_note_open(ctx, &entry->e, *ret);
 	return r;
 }
 

@@ -4,6 +4,7 @@
  * Life of an operation: begin (linked in source->ops) -> runs on threads of the loop -> done callback -> end (unlinked,
  * freed). Other threads only set bits in `wants` and poke; the kind looks at the bits on its own thread.
  */
+#include "common/source/connections.h"
 #include "common/source/kind.h"
 
 #include <errno.h>
@@ -335,6 +336,13 @@ uint32_t source_reads_beside(const struct source *s)
 	uint32_t reads =
 		s->connections ? MIN(s->connections, (uint32_t)MOST) * MAX(s->shard_count / 2, 1u) : MOST;
 	return MAX(reads >> atomic_load(&s->doublings), (uint32_t)LEAST);
+}
+
+uint32_t source_connections(const struct source *s)
+{
+	enum { NOMINAL = 32 };
+
+	return s->connections ? s->connections * s->shard_count : NOMINAL;
 }
 
 uint32_t source_long_requests(const struct source *s)

@@ -475,3 +475,13 @@ def test_shuffled_rows_make_the_owners_load_the_file(start):
     wait_for("the whole file", lambda: c.store_bytes() >= c.size)
     read_all(c, c.nodes[1])
     assert c.store_bytes() == c.size
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("disk", ["512Mi", "80Mi"], ids=["with-a-copy", "on-the-owners"])
+def test_reading_one_shard_fetches_the_model_once(start, disk):
+    c = start({f"model-{i}-of-3.safetensors": 24 * MIB for i in (1, 2, 3)}, disk=disk)
+    (c.nodes[0].mount / "model-2-of-3.safetensors").read_bytes()
+    wait_for("the other shards", lambda: c.store_bytes() >= c.size)
+    read_all(c, c.nodes[0])
+    assert c.store_bytes() == c.size

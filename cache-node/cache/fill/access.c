@@ -11,6 +11,8 @@
 #include "cache-node/cache/table/ledger.h"
 #include "cache-node/storage/uncached.h"
 #include "common/base/clock.h"
+#include "common/base/lock.h"
+#include "common/source/connections.h"
 
 #define VERIFY_INLINE (UINT64_C(16) << 20) /* larger objects are verified in the background */
 
@@ -182,4 +184,10 @@ int cache_evict(struct cache_object *o, bool force, uint64_t *ret_freed)
 	if (r == 0)
 		*ret_freed = freed;
 	return r;
+}
+
+uint32_t cache_object_connections(struct cache_object *o)
+{
+	LOCK_GUARD(&o->lock);
+	return o->source ? source_connections(o->source) : 0;
 }

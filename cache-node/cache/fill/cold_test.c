@@ -4,6 +4,7 @@
 #include "cache-node/cache/fill/fetch.h"
 #include "cache-node/cache/fill/seal.h"
 #include "cache-node/cache/fill/test_rig.h"
+#include "cache-node/cache/table/weights_name.h"
 
 #define SIZE (16 * MB)
 
@@ -182,6 +183,79 @@ static void a_slow_reader_keeps_its_window_in_memory(void **state)
 	cache_put(o);
 }
 
+static void read_for_job(struct test_read *t, struct cache_object *o, const char *key)
+{
+	*t = (struct test_read){
+		.key = key, .lock = PTHREAD_MUTEX_INITIALIZER, .wake = PTHREAD_COND_INITIALIZER};
+	t->r = (struct cache_read){.length = MB,
+				   .stream = 1,
+				   .until = MB,
+				   .for_peer = true,
+				   .for_job = true,
+				   .done = test_read_done,
+				   .ctx = t};
+	cache_read_start(o, &t->r);
+}
+
+static void reads_for_jobs_yield_to_readers_and_not_to_each_other(void **state)
+{
+	static const char *const keys[] = {"a", "b", "c", "d"};
+	struct rig *rig = *state;
+	struct cache_object *objects[LENGTH(keys)];
+	struct test_read jobs[LENGTH(keys)], reader;
+
+	fake_allow(rig->source, 0);
+	for (size_t i = 0; i < LENGTH(keys); i++) {
+		expect_readers_until(rig, i < 2 ? 0 : INT64_MAX);
+		objects[i] = rig_get(rig, keys[i], MB);
+		read_for_job(&jobs[i], objects[i], keys[i]);
+	}
+	assert_int_equal(rig_stats(rig).fetches, 2);
+	test_read_start(&reader, objects[3], keys[3], 0, MB, 2);
+	assert_int_equal(rig_stats(rig).fetches, 3);
+	fake_allow(rig->source, UINT64_MAX);
+	assert_int_equal(test_read_wait(&reader), 0);
+	for (size_t i = 0; i < LENGTH(keys); i++) {
+		assert_int_equal(test_read_wait(&jobs[i]), 0);
+		cache_put(objects[i]);
+	}
+	assert_int_equal(fake_count(rig->source, &rig->source->behind), 3);
+}
+
+static void a_load_with_credit_continues_after_the_reader_and_waits_for_more(void **state)
+{
+	struct rig *rig = *state;
+	CLEANUP(cache_put) struct cache_object *o = rig_get(rig, "weights", 2 * SIZE);
+	_Atomic int64_t credit = 1;
+	struct test_load load;
+
+	rig_read(o, "weights", SIZE, BLOCK);
+	test_load_begin(&load, o, (struct cache_load){.guess = true, .credit = &credit});
+	while (!cache_has_range(o, SIZE + BLOCK, BLOCK))
+		sched_yield();
+	assert_int_equal(rig_stats(rig).fetches, 2);
+	credit = 2 * SIZE;
+	assert_int_equal(test_load_wait(&load), 0);
+	assert_int_equal(rig_stats(rig).fetched_bytes, 2 * SIZE);
+}
+
+static void shards_of_one_model_differ_only_in_their_number(void **state)
+{
+	static const char *const first = "a-1-of-2/m-09-of-12.gguf";
+	static const char *const others[] = {"a-2-of-2/m-09-of-12.gguf", "a-1-of-2/n-09-of-12.gguf",
+					     "a-1-of-2/m-09-of-13.gguf", "a-1-of-2/m-10-of-12.q4.gguf",
+					     "a-1-of-2/m--of-12.gguf",   ""};
+	struct weights_name name;
+
+	(void)state;
+	assert_true(weights_name_same_model(first, "a-1-of-2/m-10-of-12.gguf"));
+	for (size_t i = 0; i < LENGTH(others); i++)
+		assert_false(weights_name_same_model(first, others[i]));
+	assert_false(weights_name_parse("pytorch_model/tokens.bin", &name));
+	assert_true(weights_name_parse("pytorch_model-1-of-99999999999999999999.bin", &name));
+	assert_int_equal(name.shards, 1);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -191,6 +265,9 @@ int main(void)
 		T(a_patient_read_outlasts_the_fetch_that_it_joined),
 		T(patience_outlasts_the_timeout_and_has_an_end),
 		T(a_slow_reader_keeps_its_window_in_memory),
+		T(reads_for_jobs_yield_to_readers_and_not_to_each_other),
+		T(a_load_with_credit_continues_after_the_reader_and_waits_for_more),
+		cmocka_unit_test(shards_of_one_model_differ_only_in_their_number),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

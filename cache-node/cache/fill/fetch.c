@@ -431,7 +431,7 @@ static const struct source_sink sink = {.space = op_space, .filled = op_filled, 
 /* Who wants @o read ahead or loaded: its readers, or jobs alone. Under object.lock. */
 static uint32_t party_of(const struct cache_object *o)
 {
-	return fair_party(o->dataset, !atomic_load(&o->openers) && loads_are_of_jobs(o));
+	return fair_party(o->dataset, o->read_for_job || (!atomic_load(&o->openers) && loads_are_of_jobs(o)));
 }
 
 struct span *fetch_trace(const struct cache_object *o, const char *name, enum span_kind kind,
@@ -464,6 +464,14 @@ static struct trace_context op_parent(const struct op *op)
 	return span_context(parent);
 }
 
+/* Whether only jobs want a range, on this node or on others. Under object.lock. */
+static bool is_for_job(const struct cache_object *o, const struct plan_span *span, uint64_t from, uint64_t to)
+{
+	if (span->kind == PLAN_LOAD && !list_empty(&o->loads))
+		return loads_are_of_jobs(o);
+	return o->read_for_job && !readers_lack(o, from, to);
+}
+
 static struct op *op_new(struct cache_object *o, const struct plan_span *span, uint64_t from, uint64_t to)
 {
 	struct cache *c = o->cache;
@@ -475,8 +483,8 @@ static struct op *op_new(struct cache_object *o, const struct plan_span *span, u
 	op->route = o->route;
 	op->reroutes = c->scheduler->reroutes;
 	op->span = *span;
-	op->behind = span->kind == PLAN_LOAD;
-	op->of_job = op->behind && loads_are_of_jobs(o);
+	op->of_job = op->route.for_job = is_for_job(o, span, from, to);
+	op->behind = span->kind == PLAN_LOAD || op->of_job;
 	op->party = op->behind ? party_of(o) : fair_party(o->dataset, false);
 	op->from = op->at = from;
 	op->end = to;
@@ -484,7 +492,7 @@ static struct op *op_new(struct cache_object *o, const struct plan_span *span, u
 	op->retry_until_ns = waits_patient_until(o, from, to);
 	op->delivered_before = o->delivered;
 	struct disk *disk = disk_next(o);
-	op->disk = op->behind ? disk : NULL;
+	op->disk = span->kind == PLAN_LOAD ? disk : NULL;
 	if (op->disk)
 		(void)atomic_fetch_add(&disk->loading, to - from);
 	atomic_store(&op->progress_ns, clock_mono_ns());
@@ -633,8 +641,10 @@ static void hurry_wanted(struct cache_object *o)
 	list_for_each (l, &o->ops) {
 		struct op *op = LIST_ENTRY(l, struct op, link);
 		uint64_t first = op->at / SIDECAR_BLOCK_BYTES, end = op->span.first + op->span.count;
-		if (op->span.kind != PLAN_LOAD ||
-		    (!waits_lack(o, op->at, op->end) && !plan_reads_soon(o->plan, first, end - first)))
+		if (op->span.kind != PLAN_LOAD && !op->of_job)
+			continue;
+		if (!readers_lack(o, op->at, op->end) &&
+		    (o->read_for_job || !plan_reads_soon(o->plan, first, end - first)))
 			continue;
 		(void)pthread_mutex_lock(&c->scheduler->lock);
 		if (op->behind && op->handle)
@@ -642,6 +652,16 @@ static void hurry_wanted(struct cache_object *o)
 		op->behind = false;
 		(void)pthread_mutex_unlock(&c->scheduler->lock);
 	}
+}
+
+static bool only_remote_jobs_wait(const struct cache_object *o)
+{
+	list_for_each (l, &o->waits) {
+		const struct cache_read *r = LIST_ENTRY(l, struct wait, link)->read;
+		if (!r->for_job || r->is_local)
+			return false;
+	}
+	return o->read_for_job && !list_empty(&o->waits) && list_empty(&o->loads);
 }
 
 void fetch_collect(struct cache_object *o, struct list *launch)
@@ -658,6 +678,8 @@ void fetch_collect(struct cache_object *o, struct list *launch)
 	plan_span_bytes(o->plan, source_round_trip_bytes(o->source), MIN(worth, most));
 	plan_window_limit(o->plan, scheduler_ahead_bytes(o->cache->scheduler));
 	hurry_wanted(o);
+	if (only_remote_jobs_wait(o) && loads_defer_peer(o))
+		return;
 	list_for_each (l, &o->waits) {
 		struct wait *w = LIST_ENTRY(l, struct wait, link);
 		uint64_t end = MAX(w->read->offset + w->read->length, w->read->until);

@@ -197,6 +197,12 @@ uint64_t loads_may_take(struct cache_object *o);
 bool loads_are_of_jobs(const struct cache_object *o);
 /* Whether all loads of @o come from jobs or read orders. Under object.lock. */
 bool loads_may_wait_for_room(const struct cache_object *o);
+/* Whether a fetch for another node's job has to wait for this node's readers; the timer then asks again. Under object.lock. */
+bool loads_defer_peer(struct cache_object *o);
+/* Whether a load of @o has stays_in_memory. Under object.lock. */
+bool loads_stay_in_memory(const struct cache_object *o);
+/* Ends only the loads that have a credit. Under object.lock. */
+void loads_end_speculative(struct cache_object *o, int status);
 /* A fetch ended: lets loads that wait for the load window fetch, as far as it has room. Under no lock. */
 void loads_resume(struct cache *c);
 /* It takes @bytes. Under object.lock. */
@@ -204,6 +210,8 @@ void loads_pay(struct cache_object *o, uint64_t bytes);
 /* Lets loads fetch again whose time has come by @now_ns. When the next one's does, or INT64_MAX. Under no lock. */
 int64_t loads_go_on(struct cache *c, int64_t now_ns);
 
+/* read.c: as waits_lack(), without the reads for jobs. Under object.lock. */
+bool readers_lack(const struct cache_object *o, uint64_t from, uint64_t to);
 /* read.c: bytes came into @s. Under object.lock. */
 void waits_arrived(struct cache_object *o, const struct segment *s);
 /* read.c: the bytes [@from, @to) will not come: ends the waits that lack some of them. Under object.lock. */

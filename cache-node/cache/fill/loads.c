@@ -9,6 +9,7 @@
 #include <stdatomic.h>
 
 #include "cache-node/cache/fill/fetch.h"
+#include "cache-node/cache/fill/op.h"
 #include "cache-node/cache/fill/reservation.h"
 #include "cache-node/cache/fill/seal.h"
 #include "cache-node/cache/table/ledger.h"
@@ -40,6 +41,9 @@ static uint64_t part_of(const struct cache_pace *p)
 static int64_t due_at(const struct load *l, int64_t now_ns)
 {
 	struct cache_pace *p = l->load->pace;
+
+	if (l->load->credit && atomic_load(l->load->credit) <= 0)
+		return now_ns + ROOM_NS;
 	return p ? bucket_take(&p->bucket, now_ns, 0) : now_ns;
 }
 
@@ -59,6 +63,65 @@ bool loads_may_wait_for_room(const struct cache_object *o)
 			return false;
 	}
 	return !list_empty(&o->loads);
+}
+
+bool loads_stay_in_memory(const struct cache_object *o)
+{
+	list_for_each (l, &o->loads)
+		if (LIST_ENTRY(l, struct load, link)->load->stays_in_memory)
+			return true;
+	return false;
+}
+
+/* After a change of object.loads. Under object.lock. */
+static void update_plan(struct cache_object *o)
+{
+	bool is_urgent = false;
+
+	list_for_each (l, &o->loads) {
+		const struct cache_load *load = LIST_ENTRY(l, struct load, link)->load;
+		is_urgent |= load->credit || load->by_opener;
+	}
+	plan_loads(o->plan, !list_empty(&o->loads));
+	plan_urgent_load(o->plan, is_urgent);
+}
+
+/* Under scheduler.lock. The caller sets the timer. */
+static void pace_until(struct cache_object *o, int64_t due_ns)
+{
+	o->paced_ns = due_ns;
+	if (list_empty(&o->paced)) {
+		list_push_back(&o->cache->scheduler->paced, &o->paced);
+		(void)cache_ref(o);
+	}
+}
+
+/* Fetches from peers do not count: two nodes that load from each other would wait for each other. Under scheduler.lock. */
+static bool job_is_at_store(const struct scheduler *s, const struct source *source)
+{
+	list_for_each (l, &s->running[1]) {
+		const struct op *op = LIST_ENTRY(l, struct op, running);
+		if (op->source == source && op->handle && !op->route.remote)
+			return true;
+	}
+	return false;
+}
+
+bool loads_defer_peer(struct cache_object *o)
+{
+	struct scheduler *s = o->cache->scheduler;
+	int64_t now = clock_mono_ns();
+
+	(void)pthread_mutex_lock(&s->lock);
+	bool waits = load_window_room(&s->load_window) < MIN(o->size, PLAN_WINDOW_MIN) &&
+		     fetch_crowd(o->cache, o->source, now).readers && job_is_at_store(s, o->source);
+	o->throttled = waits;
+	if (waits)
+		pace_until(o, now + READERS_NS);
+	(void)pthread_mutex_unlock(&s->lock);
+	if (waits)
+		timer_at(o->cache, now + READERS_NS);
+	return waits;
 }
 
 uint64_t loads_may_take(struct cache_object *o)
@@ -93,13 +156,8 @@ uint64_t loads_may_take(struct cache_object *o)
 	} else if (crowd.readers) {
 		most = MIN(most, MAX(room, PLAN_WINDOW_MIN));
 	}
-	if (!most) {
-		o->paced_ns = due;
-		if (list_empty(&o->paced)) {
-			list_push_back(&c->scheduler->paced, &o->paced);
-			(void)cache_ref(o);
-		}
-	}
+	if (!most)
+		pace_until(o, due);
 	(void)pthread_mutex_unlock(&c->scheduler->lock);
 	if (!most)
 		timer_at(c, due);
@@ -114,6 +172,8 @@ void loads_pay(struct cache_object *o, uint64_t bytes)
 		const struct load *l = LIST_ENTRY(at, struct load, link);
 		if (due_at(l, now) > now)
 			continue;
+		if (l->load->credit)
+			(void)atomic_fetch_sub(l->load->credit, (int64_t)bytes);
 		if (l->load->pace)
 			(void)bucket_take(&l->load->pace->bucket, now, bytes);
 		break; /* the bytes come once */
@@ -223,7 +283,18 @@ void loads_end(struct cache_object *o, int status, const struct err *err)
 	list_for_each_safe (at, next, &o->loads)
 		load_end(LIST_ENTRY(at, struct load, link), status, err);
 	if (o->plan)
-		plan_loads(o->plan, 0);
+		update_plan(o);
+}
+
+void loads_end_speculative(struct cache_object *o, int status)
+{
+	list_for_each_safe (at, next, &o->loads) {
+		struct load *l = LIST_ENTRY(at, struct load, link);
+		if (l->load->credit) {
+			load_end(l, status, NULL);
+			update_plan(o);
+		}
+	}
 }
 
 void cache_load_cancel(struct cache_object *o, struct cache_load *load)
@@ -234,7 +305,7 @@ void cache_load_cancel(struct cache_object *o, struct cache_load *load)
 		if (l->load != load)
 			continue;
 		load_end(l, -ECANCELED, NULL);
-		plan_loads(o->plan, !list_empty(&o->loads));
+		update_plan(o);
 		fetch_cancel_unwanted(o);
 		break;
 	}
@@ -266,10 +337,11 @@ void cache_load_start(struct cache_object *o, struct cache_load *load)
 		const char *name = load->by_opener ? "open" : load->guess ? "prefetch" : "load";
 		l->trace = fetch_trace(o, name, SPAN_INTERNAL, trace_current, 0, o->size);
 		list_push_back(&o->loads, &l->link);
-		plan_loads(plan, 1);
+		update_plan(o);
 		o->bypass = false; /* there may be room again; the first write tells */
 		fetch_collect(o, &launch);
 	}
+	bool loads_model = plan && load->by_opener && weights_note_wait(o);
 	(void)pthread_mutex_unlock(&o->lock);
 	if (sealed && !load->guess)
 		ledger_touch(o); /* who asks for it says that it will be read */
@@ -278,6 +350,8 @@ void cache_load_start(struct cache_object *o, struct cache_load *load)
 		load->done(load, sealed ? 0 : refused ? -ENOSPC : -ENOMEM, NULL);
 	}
 	fetch_launch(&launch); /* nothing without a plan */
+	if (loads_model)
+		weights_report(o);
 	seal_hurry(o);
 	if (full)
 		seal_when_right(o, full, false);

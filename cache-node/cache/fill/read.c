@@ -249,6 +249,16 @@ bool waits_lack(const struct cache_object *o, uint64_t from, uint64_t to)
 	return false;
 }
 
+bool readers_lack(const struct cache_object *o, uint64_t from, uint64_t to)
+{
+	list_for_each (l, &o->waits) {
+		const struct wait *w = LIST_ENTRY(l, struct wait, link);
+		if (!w->read->for_job && w->cursor < to && read_end(w->read) > from)
+			return true;
+	}
+	return false;
+}
+
 bool waits_touch(const struct cache_object *o, uint64_t from, uint64_t to)
 {
 	list_for_each (l, &o->waits) {
@@ -486,6 +496,7 @@ static void tell_plan(struct cache_object *o, const struct cache_read *r, bool w
 {
 	plan_in_memory(o->plan, o->bypass || object_is_streamed(o));
 	plan_suspend_windows(o->plan, wasteful);
+	o->read_for_job = r->for_job;
 	if (r->until) {
 		plan_read_until(o->plan, read_end(r), r->until, r->stream);
 		return;
@@ -509,6 +520,7 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 	bool expired = !hit && just_expired(o, now) && (o->expired_patient || !is_patient(r));
 	bool wasteful = is_for_reader(r) && partial_reads_note(o, r, hit);
 	bool is_filling = !expired && (!hit || !object_is_sealed(o));
+	bool loads_model = is_for_reader(r) && weights_note_read(o, r);
 	if (is_filling) {
 		struct plan *plan = object_plan(o);
 		if (plan)
@@ -534,6 +546,8 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 	fetch_launch(&launch);
 	if (is_filling && is_for_reader(&range))
 		shuffled_rows_note(o, &range, hit);
+	if (loads_model)
+		weights_report(o);
 	if (expired || failed) {
 		struct err err;
 		if (expired)

@@ -14,6 +14,7 @@
 
 #include "common/base/list.h"
 #include "common/base/rng.h"
+#include "common/source/connections.h"
 #include "common/source/long_requests.h"
 #include "common/source/source.h"
 
@@ -50,6 +51,11 @@ struct source_op {
 uint32_t source_reads_beside(const struct source *s)
 {
 	return atomic_load(&s->reads_beside);
+}
+
+uint32_t source_connections(const struct source *s)
+{
+	return source_reads_beside(s);
 }
 
 uint32_t source_long_requests(const struct source *s)

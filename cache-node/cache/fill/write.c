@@ -27,6 +27,8 @@ void segment_end(struct segment *s, int r)
 
 	(void)pthread_mutex_lock(&o->lock);
 	disk_unqueue(o, s->pool->bytes);
+	if (r) /* a full or slow disk would make them fetch the same bytes again */
+		loads_end_speculative(o, r);
 	bool postponed =
 		!list_empty(&o->loads) && (r == -EBUSY || reservation_lost(o, r)); /* a load has the time */
 	bool again = postponed || s->generation != o->generation;
@@ -91,13 +93,14 @@ void segment_write_alone(struct segment *s)
 	struct cache_object *o = s->object;
 	(void)pthread_mutex_lock(&o->lock);
 	bool stale = s->generation != o->generation, is_loaded = !list_empty(&o->loads);
+	bool stays_in_memory = loads_stay_in_memory(o);
 	(void)pthread_mutex_unlock(&o->lock);
 	const struct body_whole whole = {.bytes = s->data, .crcs = s->crcs};
 	int r = stale ? -ENOENT : object_body_to_fill(o, s->length == o->size ? &whole : NULL, &s->body);
 	s->sealed = s->body && atomic_load(&s->body->sealed);
 	/* A disk that does not keep up is helped by memory. For that the file's direct writes must have ended,
 	 * which they never have in a ring that is filled again as each one ends. */
-	bool direct = !should_copy(s, is_loaded);
+	bool direct = !stays_in_memory && !should_copy(s, is_loaded);
 	if (!direct && s->body && atomic_load(&s->body->writing))
 		io_drain(s->writer->io);
 	if (s->body && !s->sealed)
@@ -130,6 +133,7 @@ void segment_queue(struct segment *s)
 
 	if (disk_is_saturated(disk_next(o))) { /* a load fetches it again when the disk has caught up */
 		(void)atomic_fetch_add(&o->cache->counters.passed_by_bytes, s->length);
+		loads_end_speculative(o, -EBUSY);
 		o->bypass = list_empty(&o->loads);
 		segment_unref(s);
 		return;

@@ -69,9 +69,11 @@ struct cache_object {
 	struct source **spares; /* of others who got it; one takes over when that goes */
 	size_t spare_count;
 	struct cache_route route;
-	bool streamed;     /* reads leave nothing on a tier; loads of jobs still do */
-	struct body *body; /* counted; NULL: nothing on a tier */
-	struct plan *plan; /* NULL until somebody reads what is not sealed */
+	struct weights *weights; /* owned; NULL unless weights_watch() was called */
+	bool read_for_job;       /* the last read had cache_read.for_job */
+	bool streamed;           /* reads leave nothing on a tier; loads of jobs still do */
+	struct body *body;       /* counted; NULL: nothing on a tier */
+	struct plan *plan;       /* NULL until somebody reads what is not sealed */
 	struct list segments, waits, loads, ops;
 	struct list *
 		segment_buckets; /* the segments by their offsets; owned; NULL: segment_bucket has them all */

@@ -60,6 +60,9 @@ struct plan {
 	uint64_t size, blocks, span_bytes, worth_bytes;
 	uint32_t block_bytes, loads, load_spans;
 	uint64_t load_next; /* no block before it is absent, as far as a load knows */
+	uint64_t
+		after_miss; /* no block from the last miss up to this one is absent, as far as a load knows */
+	bool is_urgent;     /* plan_urgent_load() */
 	uint64_t load_most; /* bytes of its next fetch */
 	uint64_t spread_next,
 		spread_left; /* plan_spread(): the next piece, and how many were not looked at */
@@ -193,6 +196,11 @@ void plan_loads(struct plan *p, uint32_t loads)
 {
 	p->loads = loads;
 	p->load_next = 0;
+}
+
+void plan_urgent_load(struct plan *p, bool is_urgent)
+{
+	p->is_urgent = is_urgent;
 }
 
 void plan_load_most(struct plan *p, uint64_t bytes)
@@ -402,6 +410,8 @@ void plan_read(struct plan *p, uint64_t offset, uint64_t length, uint64_t stream
 	s->used = ++p->reads;
 	p->calm = false;
 	p->hit_bytes = hit ? p->hit_bytes + length : 0;
+	if (!hit)
+		p->after_miss = offset / p->block_bytes;
 	note_step(&s->steps, offset, length, fresh);
 	if (is_stepping(s) || !continues(s, offset) || (fresh && !begins_scan(p, offset, length))) {
 		note_jump(s, offset, length, hit);
@@ -638,18 +648,22 @@ bool plan_wants_rest(const struct plan *p)
 static bool next_load(struct plan *p, uint64_t room, struct plan_span *ret, bool *ret_short)
 {
 	uint64_t most = MIN(p->span_bytes, p->load_most);
+	uint64_t base = p->is_urgent ? MIN(PLAN_URGENT_BYTES, p->window_limit) : PLAN_LOAD_BYTES;
 	if (!plan_wants_rest(p) || !most ||
-	    p->load_spans >= MAX(PLAN_LOAD_SPANS, window_most(p, PLAN_LOAD_BYTES) / p->span_bytes))
+	    p->load_spans >= MAX(PLAN_LOAD_SPANS, window_most(p, base) / p->span_bytes))
 		return false;
 	while (p->load_next < p->blocks && !absent(p, p->load_next))
 		p->load_next++;
 	if (p->load_next == p->blocks)
 		return false;
-	if (room < MIN(most, (p->blocks - p->load_next) * p->block_bytes)) {
+	while (p->is_urgent && p->after_miss < p->blocks && !absent(p, p->after_miss))
+		p->after_miss++;
+	uint64_t first = p->is_urgent && p->after_miss < p->blocks ? p->after_miss : p->load_next;
+	if (room < MIN(most, (p->blocks - first) * p->block_bytes)) {
 		*ret_short = true;
 		return false;
 	}
-	take_run(p, p->load_next, p->load_next + MIN(room, most) / p->block_bytes, PLAN_LOAD, ret);
+	take_run(p, first, first + MIN(room, most) / p->block_bytes, PLAN_LOAD, ret);
 	return true;
 }
 
@@ -659,7 +673,7 @@ static bool next_spread(struct plan *p, uint64_t room, struct plan_span *ret)
 
 	for (unsigned i = 0; p->spread_left && i < p->stream_count; i++)
 		sequential |= p->streams[i].window >= SPREAD_WINDOW && !p->streams[i].until;
-	if (!sequential || p->loads || !p->load_most || room < SPREAD_PIECE ||
+	if (!sequential || (p->loads && !p->is_urgent) || !p->load_most || room < SPREAD_PIECE ||
 	    p->load_spans >= window_most(p, PLAN_LOAD_BYTES) / SPREAD_PIECE)
 		return false;
 	for (; p->spread_left; p->spread_left--) {

@@ -21,15 +21,16 @@
 
 #include "common/base/attr.h"
 
-#define PLAN_WINDOW_MIN  (UINT64_C(1) << 20)  /* bytes */
-#define PLAN_WINDOW_BASE (UINT64_C(64) << 20) /* bytes */
-#define PLAN_SPAN_MAX    (UINT64_C(16) << 20) /* bytes */
-#define PLAN_STEPS_MAX   32                   /* that are read ahead of a reader who goes by equal ones */
-#define PLAN_JUMP_PART   16                   /* a widened jump fetches the rest of such a part of a fetch */
-#define PLAN_STREAMS     16  /* readers told apart at first; the one that read longest ago is forgotten ... */
-#define PLAN_STREAMS_MAX 256 /* ... unless it has a handle and just read: then there are more, up to this */
-#define PLAN_LOAD_BYTES  (UINT64_C(32) << 20) /* what a load keeps in flight at least, ... */
-#define PLAN_LOAD_SPANS  2                    /* ... and so many fetches at least */
+#define PLAN_WINDOW_MIN   (UINT64_C(1) << 20)  /* bytes */
+#define PLAN_WINDOW_BASE  (UINT64_C(64) << 20) /* bytes */
+#define PLAN_SPAN_MAX     (UINT64_C(16) << 20) /* bytes */
+#define PLAN_STEPS_MAX    32                   /* that are read ahead of a reader who goes by equal ones */
+#define PLAN_JUMP_PART    16                   /* a widened jump fetches the rest of such a part of a fetch */
+#define PLAN_STREAMS      16 /* readers told apart at first; the one that read longest ago is forgotten ... */
+#define PLAN_STREAMS_MAX  256 /* ... unless it has a handle and just read: then there are more, up to this */
+#define PLAN_LOAD_BYTES   (UINT64_C(32) << 20)  /* what a load keeps in flight at least, ... */
+#define PLAN_LOAD_SPANS   2                     /* ... and so many fetches at least */
+#define PLAN_URGENT_BYTES (UINT64_C(192) << 20) /* what an urgent load keeps in flight at least */
 
 struct plan;
 
@@ -93,6 +94,9 @@ void plan_gave_up(struct plan *p, uint64_t offset, uint64_t stream);
 
 /* Loads that want the object; none at first. */
 void plan_loads(struct plan *p, uint32_t loads);
+
+/* Whether readers wait for the load. It then starts with a large window, and continues from their last miss. False at first. */
+void plan_urgent_load(struct plan *p, bool is_urgent);
 
 /* The next fetch of a load takes @bytes at most, a multiple of a block; 0: there is none for now. PLAN_SPAN_MAX at first. */
 void plan_load_most(struct plan *p, uint64_t bytes);

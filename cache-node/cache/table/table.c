@@ -207,6 +207,7 @@ static struct cache_object *object_free(struct cache_object *o)
 	(void)plan_free(o->plan);
 	(void)mem_free(o->segment_buckets);
 	(void)mem_free(o->spares);
+	(void)mem_free(o->weights);
 	(void)mem_free(o->key);
 	(void)pthread_mutex_destroy(&o->file_lock);
 	(void)pthread_mutex_destroy(&o->lock);

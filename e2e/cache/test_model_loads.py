@@ -1,0 +1,108 @@
+"""A program that begins to read tensors gets its model fetched ahead, within bounds."""
+import contextlib
+import mmap
+import os
+import pathlib
+import random
+
+import pytest
+from harness import random_bytes, s3_dataset, wait_for
+from test_prefetch import KINDS, MIB, NEVER, SEED, fetched
+
+pytestmark = pytest.mark.long
+SIZE = 32 * MIB
+SHARDS = [f"m/model-{i:05}-of-00003.safetensors" for i in (1, 2, 3)]
+OTHERS = ["m/model-00001-of-00002.safetensors", "m/model-00002-of-00003.fp16.safetensors"]
+
+
+@pytest.fixture(scope="module")
+def data():
+    print("seed", SEED)
+    return random_bytes(SIZE, SEED)
+
+
+def start(origin, instance, data, extra="", disk="4Gi"):
+    for name in SHARDS + OTHERS:
+        origin.put(name, data)
+    instance.profile = None
+    instance.start(s3_dataset(origin.endpoint, extra=extra), ["--without", "hedging"], disk=disk)
+    origin.reset()
+    return [instance.mount / name for name in SHARDS]
+
+
+def read_tensors(path, data, count):
+    with open(path, "rb", 0) as f:
+        os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
+        for at in random.Random(SEED).sample(range(2 * MIB, SIZE, MIB), count):
+            is_right = os.pread(f.fileno(), MIB, at) == data[at:at + MIB]
+            assert is_right, f"wrong bytes at {at} of {path}"
+
+
+def is_loading(instance):
+    for name in pathlib.Path(f"/proc/{instance.worker_pid()}/task").glob("*/comm"):
+        with contextlib.suppress(OSError):
+            if name.read_text() == "model-load\n":
+                return True
+    return False
+
+
+def fetched_in_the_end(origin, instance):
+    wait_for("the load to end", lambda: not is_loading(instance))
+    return fetched(origin)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_tensors_fetch_their_model_once_and_headers_do_not(origin, instance, data, kind):
+    paths = start(origin, instance, data, KINDS[kind])
+    for path in paths * 3:
+        with open(path, "rb") as f, mmap.mmap(f.fileno(), 0, access=mmap.ACCESS_COPY) as m:
+            os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            assert m[:30000] == data[:30000]
+    assert fetched_in_the_end(origin, instance) <= 3 * 4 * MIB
+    read_tensors(paths[1], data, 20)
+    wait_for("the other shards", lambda: fetched(origin) >= 3 * SIZE)
+    for path in paths:
+        read_tensors(path, data, 30)
+    assert fetched_in_the_end(origin, instance) < 3 * SIZE + MIB
+
+
+@pytest.mark.parametrize(("extra", "disk"), [(NEVER, "4Gi"), ("", "64Mi")], ids=["never", "larger-than-the-cache"])
+def test_no_other_shard_is_fetched(origin, instance, data, extra, disk):
+    read_tensors(start(origin, instance, data, extra, disk)[0], data, 20)
+    assert fetched_in_the_end(origin, instance) <= SIZE
+
+
+def test_one_tensor_costs_at_most_32_times_its_size(origin, instance):
+    origin.put("model.safetensors", b"")
+    with open(origin.root / "bucket/model.safetensors", "wb") as f:
+        f.truncate(400 * MIB)
+    instance.start(s3_dataset(origin.endpoint))
+    with open(instance.mount / "model.safetensors", "rb", 0) as f:
+        os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
+        os.pread(f.fileno(), 3 * MIB, 200 * MIB)
+        wait_for("the load", lambda: fetched(origin) >= 48 * MIB)
+        assert fetched_in_the_end(origin, instance) <= 32 * 3 * MIB
+
+
+def test_an_open_that_waits_fetches_all_shards(origin, instance, data):
+    start(origin, instance, data, "  volume: {openWait: 60s}\n")[2].open("rb").close()
+    if not instance.metric("larder_opens_total", mode="passthrough"):
+        pytest.skip("opens wait only for passthrough")
+    wait_for("the other shards", lambda: fetched(origin) >= 3 * SIZE)
+    assert fetched_in_the_end(origin, instance) == 3 * SIZE
+
+
+def test_a_refused_shard_a_full_cache_and_a_kill_fail_no_read(origin, instance, data):
+    origin.put("filler", data)
+    paths = start(origin, instance, data, disk="140Mi")
+    for name in [*OTHERS, "filler"]:
+        read_tensors(instance.mount / name, data, 30)
+    origin.fault(match=SHARDS[1], status=403, code="AccessDenied")
+    read_tensors(paths[0], data, 30)
+    wait_for("the refusal", lambda: "stopped fetching a model" in instance.output())
+    origin.heal()
+    with open(paths[1], "rb"):
+        read_tensors(paths[1], data, 4)
+        instance.kill_worker()
+        for path in paths:
+            read_tensors(path, data, 30)
