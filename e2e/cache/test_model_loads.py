@@ -99,7 +99,7 @@ def test_a_refused_shard_a_full_cache_and_a_kill_fail_no_read(origin, instance, 
         read_tensors(instance.mount / name, data, 30)
     origin.fault(match=SHARDS[1], status=403, code="AccessDenied")
     read_tensors(paths[0], data, 30)
-    wait_for("the refusal", lambda: "stopped fetching a model" in instance.output())
+    wait_for("the refusal", lambda: "403" in origin.stats()["by_status"])
     origin.heal()
     with open(paths[1], "rb"):
         read_tensors(paths[1], data, 4)

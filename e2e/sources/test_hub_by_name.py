@@ -195,3 +195,15 @@ def test_a_cluster_fetches_once_and_a_new_node_needs_no_hub(folder):
             hub.is_down = node is c.nodes[-1]
             assert contents(snapshot(node.mount)) == FILES
         assert sum(hub.sent) == SIZE
+
+
+@pytest.mark.long
+def test_reading_one_shard_fetches_the_others_and_no_other_format(instance, hub):
+    shards = {f"model-0000{i}-of-00002.safetensors": random_bytes(20 << 20, i) for i in (1, 2)}
+    hub.commit("org/model", shards | {"pytorch_model-00001-of-00002.bin": bytes(20 << 20)})
+    top = snapshot(instance.start(document(hub.source("org/*")), ["--without=hedging"]).mount)
+    for name, data in shards.items():
+        is_right = (top / name).read_bytes() == data
+        assert is_right
+        wait_for("both shards", lambda: sum(hub.sent) >= 40 << 20)
+    assert sum(hub.sent) < 41 << 20

@@ -20,7 +20,13 @@ def sizes(root, keys):
 
 
 @pytest.mark.parametrize("kind", ["s3", "gcs", "azure"])
-def test_an_epoch_costs_few_requests_and_shows_changes(instance, kind):
+def test_an_epoch_costs_few_requests_and_shows_changes(instance, kind, monkeypatch):
+    def whole_page(r, prefix, token, page=fake_clouds.page):
+        r.query.setdefault(token, "")
+        return page(r, prefix, token)
+
+    monkeypatch.setattr(fake_clouds, "PAGE", 1000)
+    monkeypatch.setattr(fake_clouds, "page", whole_page)
     print("seed", SEED)
     keys = [f"d/{i}" for i in random.Random(SEED).sample(range(400), 400)]
     with FakeStore(dict.fromkeys(keys, b"old"), fake_clouds.HOOKS.get(kind, lambda _: False)) as store:
@@ -48,6 +54,14 @@ def test_a_large_directory_is_listed_around_the_names(instance, folder):
         assert origin.stats()["requests"] <= 100
     finally:
         origin.stop()
+
+
+def test_a_store_that_ignores_the_start_is_not_listed_again_and_again(instance):
+    keys = [f"d/{i}" for i in range(60)]
+    with FakeStore(dict.fromkeys(keys, b"1"), fake_clouds.gcs) as store:
+        instance.start(fake_clouds.document(fake_clouds.source("gcs", store.url), sync={"mode": "OnDemand"}))
+        assert sizes(instance.mount, keys) == dict.fromkeys(keys, 1)
+        assert sum("maxResults=1000" in path for path, _ in store.log) == 1
 
 
 def test_a_refused_page_fails_no_lookup(origin, instance):
