@@ -26,6 +26,7 @@ static void usage(FILE *to)
 		    "  --synthetic B/KEY:SIZE   serve a made-up object (64M, 2G ...); SIZExCOUNT for many\n"
 		    "  --order bytes|folders    of listings; folders: as a walk of them (default bytes)\n"
 		    "  --delimiter              listings honor the delimiter /\n"
+		    "  --amazon                 listings have the Server header of Amazon S3\n"
 		    "  --first-byte-ms N        wait before every answer\n"
 		    "  --rate N                 body bytes a second in all\n"
 		    "  --connection-rate N      body bytes a second of each connection\n"
@@ -106,6 +107,9 @@ static int take_option(struct options *o, int c, const char *name, const char *v
 	case 'd':
 		o->server.groups = true;
 		break;
+	case 'A':
+		o->server.as_amazon = true;
+		break;
 	case 'a':
 		return take_auth(o, value);
 	default:
@@ -122,6 +126,7 @@ static int parse_options(int argc, char **argv, struct options *ret)
 		{"synthetic", required_argument, NULL, 's'},
 		{"order", required_argument, NULL, 'o'},
 		{"delimiter", no_argument, NULL, 'd'},
+		{"amazon", no_argument, NULL, 'A'},
 		{"first-byte-ms", required_argument, NULL, 'f'},
 		{"rate", required_argument, NULL, 'R'},
 		{"connection-rate", required_argument, NULL, 'C'},

@@ -547,7 +547,8 @@ static void send_listing(struct connection *c, const struct request *q, const ch
 	text_add(&p.t, "</ListBucketResult>");
 	c->dead |= p.t.failed;
 	if (!c->dead)
-		answer(c, q, 200, "", "application/xml", p.t.s, p.t.len);
+		answer(c, q, 200, c->server->config.as_amazon ? "Server: AmazonS3\r\n" : "",
+		       "application/xml", p.t.s, p.t.len);
 	count_status(c, 200);
 	mem_free(p.t.s);
 }

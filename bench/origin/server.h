@@ -11,6 +11,7 @@ struct server_config {
 	uint32_t first_byte_ms; /* before every answer about an object or a listing */
 	uint64_t rate,
 		connection_rate; /* body bytes a second of all and of each connection; 0: without limit */
+	bool as_amazon;          /* listings have the Server header of Amazon S3 */
 	bool groups; /* listings honor the delimiter "/"; otherwise they ignore it, as some stores do */
 	uint32_t connections_max;            /* more wait in the kernel's queue */
 	const char *access_key, *secret_key; /* both: requests must be signed with them; borrowed */

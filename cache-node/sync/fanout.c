@@ -1,15 +1,18 @@
 #include "cache-node/sync/fanout.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <pthread.h>
 #include <string.h>
 
+#include "cache-node/sync/key_range.h"
 #include "common/base/clock.h"
 #include "common/base/hash.h"
 #include "common/base/list.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/manifest/name.h"
+#include "common/source/key_order.h"
 
 #define WIDTH   32u /* listings at once */
 #define POLL_NS (100 * NS_PER_MS)
@@ -19,10 +22,16 @@
 #define DIRECTORIES_MAX      10000u /* in all, and one more for every 1,000 entries */
 #define FILES_MAX            32u    /* beside the directories; each costs a request too */
 
+/* Each guess of where a range could start costs a request too. */
+#define PAGES_BEFORE_RANGES 4u
+#define GUESSES_PER_PAGE    8u
+#define GUESSES_MAX         128u /* in all, and one more for every 4,000 entries */
+
 enum part_kind {
 	PART_TREE,  /* all keys with the prefix */
 	PART_KEY,   /* the one key */
 	PART_SCOUT, /* the names below the prefix of a PART_TREE that is running */
+	PART_PROBE, /* the first key after a guess, at which a PART_TREE with the same prefix is split */
 };
 
 /* Guarded by fanout.lock. */
@@ -36,6 +45,9 @@ struct part {
 	unsigned pages, names, files, directories;
 	uint32_t last_name; /* a hash */
 	struct list found;  /* of a scout: the parts that replace its tree */
+	struct key_range
+		*range; /* owned. Of a tree that may be split; of a probe, `last` is the guess; else NULL */
+	bool is_follow_up; /* a probe that another one has caused */
 	size_t len;
 	char prefix[];
 };
@@ -47,7 +59,9 @@ struct fanout {
 	struct list waiting, running;
 	unsigned running_count;
 	uint64_t entries, directories;
-	bool was_divided;
+	bool was_divided, was_split;
+	unsigned guesses;
+	uint32_t guessed[4096]; /* hashes; one may displace another */
 	int status;
 	struct err err;
 };
@@ -73,10 +87,16 @@ static struct part *add_part(struct fanout *f, struct list *to, enum part_kind k
 	return p;
 }
 
+static void free_part(struct part *p)
+{
+	(void)mem_free(p->range);
+	(void)mem_free(p);
+}
+
 static void free_parts(struct list *parts)
 {
 	list_for_each_safe (l, next, parts)
-		(void)mem_free(part_at(l));
+		free_part(part_at(l));
 	list_init(parts);
 }
 
@@ -116,9 +136,113 @@ static void note_scouted(struct part *p, const struct source_entry *e)
 			       is_directory ? "/" : "");
 }
 
-static void note_listed(struct part *p, const struct source_entry *entries, size_t count)
+/* ---- ranges; the lock is held ---- */
+
+/* Adds a waiting part with the prefix of @like and a zeroed range. NULL: out of memory. */
+static struct part *add_range(const struct part *like, enum part_kind kind)
+{
+	struct fanout *f = like->fanout;
+	struct key_range *range = mem_calloc(1, sizeof *range);
+	struct part *p = range ? add_part(f, &f->waiting, kind, like->prefix, like->len, "") : NULL;
+
+	if (!p)
+		return mem_free(range);
+	p->range = range;
+	(void)pthread_cond_signal(&f->changed);
+	return p;
+}
+
+/* The tree with the prefix of @like that has yet to list @key, and that no scout may replace; or NULL. */
+static struct part *find_tree(const struct part *like, const char *key)
+{
+	struct list *lists[] = {&like->fanout->running, &like->fanout->waiting};
+
+	for (size_t i = 0; i < LENGTH(lists); i++) {
+		list_for_each (l, lists[i]) {
+			struct part *p = part_at(l);
+			if (p->kind == PART_TREE && p->range && p->pages && !p->partner && !p->has_enough &&
+			    strcmp(p->prefix, like->prefix) == 0 && key_range_is_ahead(p->range, key))
+				return p;
+		}
+	}
+	return NULL;
+}
+
+/* False if the guess was made before, could split nothing, or is one too many. */
+static bool add_probe(const struct part *like, const char *guess)
+{
+	struct fanout *f = like->fanout;
+	uint32_t hash = crc32c(0, guess, strlen(guess)), *known = &f->guessed[hash % LENGTH(f->guessed)];
+
+	if (*known == hash || f->guesses >= GUESSES_MAX + f->entries / 4000 || !find_tree(like, guess))
+		return false;
+	struct part *p = add_range(like, PART_PROBE);
+	if (!p)
+		return false;
+	memcpy(p->range->last, guess, strlen(guess) + 1);
+	p->is_follow_up = like->kind == PART_PROBE;
+	*known = hash;
+	f->guesses++;
+	return true;
+}
+
+/* Guesses the next value of each place of the last key, from where a step is worth about ten pages to the front. */
+static void probe_ahead(const struct part *tree)
+{
+	char guess[KEY_RANGE_BYTES];
+	unsigned count = 0;
+
+	for (size_t len = tree->range->page_depth; len > tree->len + 1 && count < GUESSES_PER_PAGE; len--)
+		count += key_range_guess(tree->range->last, len - 1, guess) && add_probe(tree, guess);
+	if (tree->range->page_depth <= tree->len + 1 &&
+	    key_range_guess(tree->range->last, tree->len + 1, guess))
+		(void)add_probe(tree, guess);
+}
+
+/* If keys do vary at the guessed place, its remaining digits or letters are tried at once. */
+static void note_probed(struct part *probe, const struct source_entry *e)
+{
+	size_t len = strlen(probe->range->last);
+	char key[KEY_RANGE_BYTES];
+
+	if (probe->has_enough || !key_range_key_of(e, key) || !is_safe_prefix(e->key, e->key_len))
+		return;
+	probe->has_enough = true;
+	struct part *tree = find_tree(probe, key), *rest = tree ? add_range(tree, PART_TREE) : NULL;
+	if (rest) {
+		key_range_split(tree->range, key, rest->range);
+		rest->pages = tree->pages; /* so it gets no scout */
+		probe->fanout->was_divided = probe->fanout->was_split = true;
+	}
+	bool varies = !probe->is_follow_up && strncmp(key, probe->range->last, len - 1) == 0;
+	while (varies && strlen(key) >= len && isalnum((uint8_t)key[len - 1]) &&
+	       key_range_guess(key, len, key))
+		(void)add_probe(probe, key);
+}
+
+/* Whether a tree that ended well may have left out keys. */
+static bool is_in_doubt(const struct part *p)
+{
+	const struct key_range *r = p->range;
+
+	return r && p->fanout->was_split && (r->is_unordered || (*r->end && !r->is_finished));
+}
+
+/* ---- callbacks ---- */
+
+/* Returns how many of the entries belong to the part. */
+static size_t note_listed(struct part *p, const struct source_entry *entries, size_t count)
 {
 	LOCK_GUARD(&p->fanout->lock);
+	if (p->kind == PART_PROBE) {
+		if (count)
+			note_probed(p, entries);
+		return 0;
+	}
+	if (p->range) {
+		count = key_range_advance(p->range, entries, count);
+		p->has_enough |= p->range->is_finished;
+	}
 	p->fanout->entries += p->kind == PART_TREE ? count : 0;
 	for (size_t i = 0; i < count && (p->kind == PART_SCOUT || !p->pages); i++) {
 		size_t len = name_length(p, &entries[i]);
@@ -128,6 +252,7 @@ static void note_listed(struct part *p, const struct source_entry *entries, size
 		p->names += name != p->last_name;
 		p->last_name = name;
 	}
+	return count;
 }
 
 static int on_entries(void *ctx, const struct source_entry *entries, size_t count)
@@ -137,7 +262,7 @@ static int on_entries(void *ctx, const struct source_entry *entries, size_t coun
 	int r = 0;
 
 	if (p->kind != PART_KEY) {
-		note_listed(p, entries, count);
+		count = note_listed(p, entries, count);
 		return p->kind == PART_TREE ? list->entries(list->ctx, entries, count) : 0;
 	}
 	/* Some servers list the keys below a directory before the file of its name. */
@@ -172,7 +297,10 @@ static bool has_enough(void *ctx)
 		p->partner->partner = p;
 		(void)pthread_cond_signal(&f->changed);
 	}
-	return p->has_enough || (p->kind == PART_SCOUT && !p->partner);
+	if (p->kind == PART_TREE && p->range && p->pages >= PAGES_BEFORE_RANGES && list_empty(&f->waiting) &&
+	    f->running_count < WIDTH && source_keeps_key_order(f->request->source))
+		probe_ahead(p);
+	return p->has_enough || p->kind == PART_PROBE || (p->kind == PART_SCOUT && !p->partner);
 }
 
 static void divide(struct fanout *f, struct part *scout)
@@ -193,14 +321,16 @@ static void on_done(void *ctx, int status, const struct err *err)
 	LOCK_GUARD(&f->lock);
 	if (p->kind == PART_SCOUT && !status && p->partner && !p->has_enough && p->directories)
 		divide(f, p);
-	if (p->kind != PART_SCOUT && status && !f->status)
+	if (p->kind == PART_TREE && !status && !f->status && is_in_doubt(p))
+		f->status = err_set(&f->err, -ERR_CORRUPT, "the store did not list a range of keys in order");
+	if (p->kind != PART_SCOUT && p->kind != PART_PROBE && status && !f->status)
 		f->status = err_set(&f->err, status, "%s", err_words(err, status));
 	if (p->partner)
 		p->partner->partner = NULL;
 	list_remove(&p->link);
 	f->running_count--;
 	free_parts(&p->found);
-	(void)mem_free(p);
+	free_part(p);
 	(void)pthread_cond_signal(&f->changed);
 }
 
@@ -212,7 +342,12 @@ static void start(struct fanout *f, struct part *p)
 
 	list.prefix = p->prefix;
 	list.shallow = p->kind == PART_SCOUT;
-	list.pins_versions = true;
+	list.first_only = p->kind == PART_PROBE;
+	list.pins_versions = p->kind != PART_PROBE;
+	if (p->range)
+		list.start_after = p->range->last;
+	else if (p->kind == PART_TREE && f->request->may_divide) /* without memory it stays whole */
+		p->range = mem_calloc(1, sizeof *p->range);
 	list.continues = !p->is_root;
 	list.wanted = is_wanted;
 	list.skips = NULL;
@@ -282,7 +417,7 @@ static int list_once(const struct fanout_request *request, bool *ret_divided, st
 	return r ? err_set(err, r, "%s", f.err.text) : 0;
 }
 
-/* A store or a policy may refuse a prefix that it includes in a wider listing. */
+/* A store or a policy may refuse a prefix that it includes in a wider listing, and a range may not reach its end. */
 int fanout_list(const struct fanout_request *request, struct err *err)
 {
 	struct fanout_request undivided = *request;

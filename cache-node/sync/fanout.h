@@ -1,7 +1,8 @@
 /*
- * fanout - lists several prefixes or keys of a flat store at once, and divides a long listing at its directories.
+ * fanout - lists several prefixes or keys of a flat store at once, and divides a long listing at its directories or into ranges.
  *
- * Every part is paged by the store's own tokens. The directories come from a listing by delimiter, so no key is guessed.
+ * Every part is paged by the store's own tokens. The directories come from a listing by delimiter, and ranges start
+ * at keys that the store has returned (key_range.h).
  */
 #ifndef CACHE_NODE_SYNC_FANOUT_H
 #define CACHE_NODE_SYNC_FANOUT_H

@@ -173,12 +173,21 @@ static int page_request(struct web_fetch *f)
 		query = s3_place_versions_query(place, op->key, c->token);
 	else if (op->want.list.shallow)
 		query = s3_place_level_query(place, op->key, c->token, op->want.list.first_only ? 1 : 1000);
+	else if (op->want.list.first_only && !c->token)
+		query = s3_place_first_key_query(place, op->key);
 	else
 		query = s3_place_list_query(place, op->key, c->token);
 	if (op->start_after && !c->token && c == &listing_of(f)->objects)
 		query = s3_place_start_after(place, query, op->start_after);
 	s3_list_reset(c->parser);
 	return s3_fill_request(op, f, place->bucket_path, query);
+}
+
+static void page_header(struct web_fetch *f, const char *name, size_t name_len, const char *value, size_t len)
+{
+	if (name_len == strlen("server") && strncasecmp(name, "server", name_len) == 0)
+		s3_of(web_op_of(f))->is_listed_by_amazon =
+			len == strlen("AmazonS3") && memcmp(value, "AmazonS3", len) == 0;
 }
 
 static int any_head(struct web_fetch *f)
@@ -253,6 +262,7 @@ static void page_done(struct web_fetch *f, int status)
 
 static const struct web_fetch_ops page_ops = {
 	.request = page_request,
+	.header = page_header,
 	.head = any_head,
 	.body = page_body,
 	.refused = page_refused,
@@ -351,7 +361,9 @@ void s3_list_start(struct web_op *op)
 	op->data = l;
 	web_fetch_init(&op->fetch, web_source_of(op), &probe_ops, op);
 	op->fetch.subject = *op->key ? op->key : s3_of(op)->place.bucket;
-	if (!l || cursor_init(&l->objects, op) < 0 || cursor_init(&l->versions, op) < 0) {
+	if (!l || cursor_init(&l->objects, op) < 0 || cursor_init(&l->versions, op) < 0 ||
+	    (op->start_after &&
+	     !(l->versions.token = s3_place_versions_token(&s3_of(op)->place, op->start_after)))) {
 		web_op_end(op, -ENOMEM, NULL, NULL);
 		return;
 	}

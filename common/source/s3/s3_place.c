@@ -261,6 +261,18 @@ char *s3_place_level_query(const struct s3_place *place, const char *prefix, con
 	return list_query(place, prefix, token, "delimiter=%2F&", keys);
 }
 
+char *s3_place_first_key_query(const struct s3_place *place, const char *prefix)
+{
+	return list_query(place, prefix, NULL, "", 1);
+}
+
+char *s3_place_versions_token(const struct s3_place *place, const char *key)
+{
+	CLEANUP(free_str) char *value = encoded(place->prefix, key, 0);
+
+	return value ? mem_printf("key-marker=%s", value) : NULL;
+}
+
 char *s3_place_start_after(const struct s3_place *place, char *query, const char *key)
 {
 	CLEANUP(free_str) char *before = query;

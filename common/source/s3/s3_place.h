@@ -40,6 +40,10 @@ MUST_CHECK char *s3_place_versions_query(const struct s3_place *place, const cha
 /* The query of one page of a listing below @prefix (itself below the place's), parameters in order. @token NULL: the
  * first page. Owned by the caller, NULL when out of memory. */
 MUST_CHECK char *s3_place_list_query(const struct s3_place *place, const char *prefix, const char *token);
+/* The same for a first page of one key. */
+MUST_CHECK char *s3_place_first_key_query(const struct s3_place *place, const char *prefix);
+/* The token with which a listing of versions starts after @key. Owned by the caller, NULL when out of memory. */
+MUST_CHECK char *s3_place_versions_token(const struct s3_place *place, const char *key);
 /* Appends the parameter start-after with @key to @query, which it takes. Owned by the caller, NULL when out of memory. */
 MUST_CHECK char *s3_place_start_after(const struct s3_place *place, char *query, const char *key);
 /* The same as s3_place_list_query() for one level, with pages of @keys. */
