@@ -608,6 +608,8 @@ static int make_mount(struct mounts *m, struct mount_point *p, const struct cata
 		r = start_session(p, dev_fd, memory_fd, shm.h, head, err);
 		shm_unmap(&shm);
 	}
+	if (!r && p->writable)
+		volume_probe_store(p->volume);
 	if (r)
 		(void)!control_unmount(m->config.control, p->id, true,
 				       NULL); /* the first error is the one to report */

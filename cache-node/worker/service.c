@@ -670,7 +670,7 @@ static void run_flush(struct rpc_task *t)
 	reply.obstacle = NULL;
 	int r = d ? volumes_parse_path(q->path, path, &err) : err.code;
 	if (!r)
-		r = volumes_flush(service_of(t)->config.parts.volumes, d, path, &reply, &err);
+		r = volumes_await_flush(service_of(t)->config.parts.volumes, d, path, &reply, &err);
 	if (r)
 		rpc_finish(t->call, r, &err);
 	else

@@ -15,6 +15,7 @@
 
 #define CALL_MS       5000u
 #define OPEN_FILE_NS  (10 * NS_PER_S) /* that a flush waits for a writer to finish a file */
+#define FLUSH_WAIT_NS (NS_PER_S / 2)  /* between two reports of progress */
 #define CLAIM_WAIT_NS (10 * NS_PER_S)
 #define ACTION(name)  LARDER__V1__PENDING_REQUEST__ACTION__##name
 
@@ -115,6 +116,20 @@ int volumes_flush(struct volumes *all, struct node_dataset *d, const char *path,
 	reply->active = !reply->finished && !reply->status->last_error[0];
 	return reply->finished || reply->active ? 0
 						: set_obstacle(reply, "", reply->status->last_error, false);
+}
+
+int volumes_await_flush(struct volumes *all, struct node_dataset *d, const char *path,
+			Larder__V1__FlushReply *reply, struct err *err)
+{
+	CLEANUP(volume_unref) struct volume *v = NULL;
+
+	if (!reply->started_ns || volumes_get(all, d, &v, NULL) != 0)
+		return volumes_flush(all, d, path, reply, err);
+	for (struct wait w = wait_begin(v, EVENT_UPLOADS, FLUSH_WAIT_NS);; volumes_flush_reply_done(reply)) {
+		int r = volumes_flush(all, d, path, reply, err);
+		if (r || reply->finished || !reply->active || wait_next(&w) != 0)
+			return r;
+	}
 }
 
 int volume_flush(struct volume *v, uint64_t inode)

@@ -22,4 +22,8 @@ MUST_CHECK int volumes_pending(struct volumes *all, struct node_dataset *d,
 			       const Larder__V1__PendingRequest *q, Larder__V1__PendingReply **ret,
 			       struct err *err);
 
+/* As volumes_flush(). A call that continues a flush waits up to half a second for its uploads to end. */
+MUST_CHECK int volumes_await_flush(struct volumes *all, struct node_dataset *d, const char *path,
+				   Larder__V1__FlushReply *reply, struct err *err);
+
 #endif

@@ -354,4 +354,7 @@ bool volume_has_locks(struct volume_file *f);
 /* Whether another node has taken a lock from @handle, which must then neither read nor write. */
 bool volume_lock_is_lost(struct volume_file *f, uint64_t handle);
 
+/* A mount has started: tests the store in the background, unless the masters have the result already. */
+void volume_probe_store(struct volume *v);
+
 #endif

@@ -10,7 +10,8 @@
 #include "cli/output/terminal.h"
 #include "common/base/quantity.h"
 
-#define POLL_US         50000
+#define CALL_INTERVAL_NS \
+	(50 * NS_PER_MS)         /* at least, since a node does not always wait for the uploads itself */
 #define QUIET_NS        NS_PER_S /* before progress is shown */
 #define FAILING_NS      (60 * NS_PER_S)
 #define STOP_FAILING_NS (8 * NS_PER_S) /* a retry that sends data is noticed within 5 s */
@@ -69,7 +70,7 @@ static void show_progress(struct progress_line *line, const struct flush *f)
 static int wait_for_uploads(struct flush *f, struct err *err)
 {
 	struct progress_line line = progress_line_on(stderr);
-	int64_t began_ns = clock_mono_ns(), healthy_ns = began_ns;
+	int64_t began_ns = clock_mono_ns(), healthy_ns = began_ns, next_call_ns = began_ns;
 	uint64_t fewest = UINT64_MAX;
 	int r;
 
@@ -87,7 +88,9 @@ static int wait_for_uploads(struct flush *f, struct err *err)
 			break;
 		if (f->last && now_ns - began_ns > QUIET_NS)
 			show_progress(&line, f);
-		(void)usleep(POLL_US);
+		if (now_ns < next_call_ns)
+			(void)usleep((useconds_t)((next_call_ns - now_ns) / 1000));
+		next_call_ns = MAX(now_ns, next_call_ns) + CALL_INTERVAL_NS;
 	}
 	progress_line_clear(&line);
 	return MIN(r, 0);

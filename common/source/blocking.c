@@ -11,6 +11,8 @@ static struct work_item *next_job(struct blocking_pool *p)
 {
 	int64_t until_ns = clock_mono_ns() + IDLE_NS;
 
+	if (p->threads > p->threads_max)
+		return NULL;
 	while (list_empty(&p->jobs)) {
 		if (p->stopping || clock_mono_ns() >= until_ns)
 			return NULL;
@@ -45,6 +47,13 @@ void blocking_pool_init(struct blocking_pool *p, unsigned threads_max, struct wo
 	clock_cond_init(&p->work);
 	clock_cond_init(&p->exited);
 	list_init(&p->jobs);
+}
+
+void blocking_pool_resize(struct blocking_pool *p, unsigned threads_max)
+{
+	pthread_mutex_lock(&p->lock);
+	p->threads_max = threads_max;
+	pthread_mutex_unlock(&p->lock);
 }
 
 void blocking_pool_add(struct blocking_pool *p, struct work_item *job)

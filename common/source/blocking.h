@@ -23,6 +23,9 @@ struct blocking_pool {
 /* Starts no thread. @fallback must outlive the pool. */
 void blocking_pool_init(struct blocking_pool *p, unsigned threads_max, struct workqueue *fallback);
 
+/* Changes the limit, which is at least 1. Surplus threads exit after their current job. */
+void blocking_pool_resize(struct blocking_pool *p, unsigned threads_max);
+
 /* As workqueue_add(). */
 void blocking_pool_add(struct blocking_pool *p, struct work_item *job);
 

@@ -295,13 +295,14 @@ def test_large_objects_have_the_same_etag_in_the_store(store, instance, mode):
 
 
 def test_a_large_put_keeps_its_etag_while_the_store_is_still_being_probed(store, instance):
-    ours, probing, released = start_writable(instance, store, "WriteBack"), threading.Event(), threading.Event()
+    probing, released = threading.Event(), threading.Event()
 
     def hold_the_first_probe(request):
         if request.startswith(f"PUT /{BUCKET}/.") and not probing.is_set():
             probing.set()
             released.wait(60)
     store.relay.throttles = hold_the_first_probe
+    ours = start_writable(instance, store, "WriteBack")
     put(ours, "first")
     assert probing.wait(60)
     etag = put(ours, "whole", Body=random_bytes(17 * MIB, 1))["ETag"]

@@ -1,6 +1,7 @@
 """Starts and looks at the programs under test. No test here; no sleeping for luck: everything waits for an event."""
 
 import contextlib
+import glob
 import hashlib
 import http.client
 import json
@@ -209,7 +210,20 @@ class Instance:
                 assert self.up_process.poll() is None, self.output()
                 return "\nready; " in self.output()
             wait_for("larder up to say ready", ready, timeout)
+            if "write" in yaml:
+                self.await_store_probe()
         return self
+
+    def await_store_probe(self):
+        """A new writable mount tests its store, which must not meet a test's faults or counts. Some tests never let it end."""
+        def is_probing(comm):
+            with contextlib.suppress(OSError):
+                return comm.read_text() == "store-probe\n"
+
+        threads = [comm for pid in pids_of(self) for comm in glob.glob(f"/proc/{pid}/task/*/comm")]
+        deadline = time.monotonic() + 5
+        while (threads := [comm for comm in threads if is_probing(pathlib.Path(comm))]) and time.monotonic() < deadline:
+            time.sleep(0.01)
 
     def try_up(self, yaml, options=(), disk="4Gi", timeout=60):
         """For mistakes: an `up` that must end by itself. Returns the finished process."""

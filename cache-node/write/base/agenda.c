@@ -42,7 +42,8 @@ enum agenda_step agenda_next(struct volume *v, bool may_claim)
 	LOCK_GUARD(&b->lock);
 	while (!v->stopping) {
 		int64_t now_ns = clock_mono_ns();
-		int64_t claim_ns = may_claim && b->upload_count < UPLOADS_MAX ? b->claim_at_ns : INT64_MAX;
+		int64_t claim_ns =
+			may_claim && b->upload_count < v->upload_limit ? b->claim_at_ns : INT64_MAX;
 
 		if (now_ns >= b->poll_at_ns) {
 			b->poll_at_ns = now_ns + IDLE_POLL_NS;

@@ -7,6 +7,7 @@
 #include "cache-node/datasets/channel.h"
 #include "cache-node/write/base/private.h"
 #include "common/base/mem.h"
+#include "common/source/write/upload_window.h"
 
 #define BURST_GAP_NS (NS_PER_S / 4)
 
@@ -18,11 +19,12 @@ int base_open(struct volume *v)
 	blocking_pool_init(&v->watcher, 1, fallback);
 	blocking_pool_init(&v->refreshes, 8, fallback);
 	blocking_pool_init(&v->jobs, JOB_COUNT, fallback);
+	v->upload_limit = UPLOADS_MIN;
 	blocking_pool_init(&v->uploads, UPLOADS_MAX, fallback);
-	blocking_pool_init(&v->tasks, 16, fallback);
-	blocking_pool_init(&v->blob_syncs, 8, fallback);
-	blocking_pool_init(&v->parts, 16, fallback);
-	blocking_pool_init(&v->transfers, 64, fallback);
+	blocking_pool_init(&v->tasks, upload_scale(1, 16, 64), fallback);
+	blocking_pool_init(&v->blob_syncs, upload_scale(1, 8, 32), fallback);
+	blocking_pool_init(&v->parts, STREAMED_PARTS_MIN, fallback);
+	blocking_pool_init(&v->transfers, upload_scale(4, 64, 256), fallback);
 	blocking_pool_init(&v->sender, 1, fallback);
 	if (!b)
 		return -ENOMEM;

@@ -19,9 +19,11 @@
 #include "common/namespace/extents.h"
 #include "common/source/blocking.h"
 
-#define STALL_TIMEOUT_NS  (30 * NS_PER_S)  /* without progress */
-#define OUTAGE_TIMEOUT_NS (900 * NS_PER_S) /* the same where a caller is to outlast a failing store */
-#define UPLOADS_MAX       40u              /* of which one scope gets 32 */
+#define STALL_TIMEOUT_NS   (30 * NS_PER_S)  /* without progress */
+#define OUTAGE_TIMEOUT_NS  (900 * NS_PER_S) /* the same where a caller is to outlast a failing store */
+#define UPLOADS_MIN        40u  /* at once, of which one scope gets four fifths; on a large node ... */
+#define UPLOADS_MAX        320u /* ... that grows up to this */
+#define STREAMED_PARTS_MIN 16u  /* at once */
 
 struct stream;
 
@@ -79,6 +81,7 @@ struct volume {
 	int records_fd;          /* the directory for journals and upload records, which staging owns */
 	_Atomic uint32_t format; /* of its data group, as the client knows it; 0: not yet */
 	atomic_bool stopping;
+	_Atomic uint32_t upload_limit; /* from UPLOADS_MIN to UPLOADS_MAX */
 	atomic_bool
 		replaced; /* the masters list no dataset of its name with its namespace; only old mounts use it */
 	_Atomic uint64_t
@@ -139,6 +142,7 @@ enum wait_event {
 	EVENT_NAME,
 	EVENT_HOLDS,
 	EVENT_DELEGATION,
+	EVENT_UPLOADS, /* the last running upload, or the probe of the store, has ended */
 	EVENT_FIRST_PATH
 };
 
@@ -182,7 +186,7 @@ enum agenda_step { STEP_STOP, STEP_POLL, STEP_CLAIM };
 void volume_poll_soon(struct volume *v, int64_t ns);
 /* Has uploads claimed within @ns. */
 void volume_claim_soon(struct volume *v, int64_t ns);
-/* Counts @delta more running uploads, and returns their number. No more are claimed at UPLOADS_MAX. */
+/* Counts @delta more running uploads, and returns their number. No more are claimed at volume.upload_limit. */
 unsigned agenda_count_uploads(struct volume *v, int delta);
 /* Blocks the volume's thread until it has something to do. */
 enum agenda_step agenda_next(struct volume *v, bool may_claim);

@@ -19,6 +19,9 @@ int uploader_open(struct volume *v)
 		return -ENOMEM;
 	(void)pthread_mutex_init(&v->uploader->lock, NULL);
 	list_init(&v->uploader->claims);
+	v->uploader->window = (struct upload_window){.size = UPLOADS_MIN,
+						     .least = UPLOADS_MIN,
+						     .most = upload_scale(10, UPLOADS_MIN, UPLOADS_MAX)};
 	return 0;
 }
 

@@ -5,6 +5,7 @@
 #define CACHE_NODE_WRITE_UPLOAD_PRIVATE_H
 
 #include "cache-node/write/upload/upload.h"
+#include "common/source/write/upload_window.h"
 
 struct volume_uploader {
 	atomic_bool has_uploaded;
@@ -13,14 +14,17 @@ struct volume_uploader {
 	atomic_bool has_backlog;  /* the last CLAIM has left changes that it could not take yet */
 	atomic_bool check_claims; /* see claims_note_deletion() */
 	int64_t store_tidy_ns;    /* only for uploads_tidy() */
+	atomic_bool was_mounted;  /* this and the next: see volume_probe_store() */
+	atomic_bool is_probing;
 
 	pthread_mutex_t lock; /* a leaf; guards the rest */
 	struct list claims;
+	struct upload_window window; /* of small files; it sets volume.upload_limit */
 	struct unfinished {
 		struct source_upload *upload; /* owned; NULL: the slot is free */
 		uint64_t inode, version;
 		int64_t kept_ns;
-	} unfinished[2 * UPLOADS_MAX];
+	} unfinished[2 * UPLOADS_MIN];
 };
 
 /* ---- claims.c ---- */

@@ -14,6 +14,7 @@ struct stream {
 	struct volume_file *file;
 	struct content *start; /* owned; has the path */
 	struct source_upload *upload;
+	struct source *source;         /* of the upload */
 	struct content *_Atomic final; /* borrowed; once set, parts are read from it */
 	atomic_bool cancel;
 	uint32_t started; /* parts; this and the next: file.op */
@@ -73,6 +74,8 @@ static void start_part(struct stream *s, uint32_t index, uint64_t file_size)
 			   .stream = s,
 			   .index = index,
 			   .size = MIN(SOURCE_PART_BYTES, file_size - index * SOURCE_PART_BYTES)};
+	blocking_pool_resize(&file_volume(s->file)->parts,
+			     MAX(source_part_window(s->source), STREAMED_PARTS_MIN));
 	LOCK_GUARD(&s->lock);
 	s->running++;
 	blocking_pool_add(&file_volume(s->file)->parts, &p->work);
@@ -113,6 +116,7 @@ static int begin_upload(struct stream *s)
 	if (r)
 		return r;
 	writer.cancel = &s->cancel;
+	s->source = writer.source;
 	/* Stores take the metadata at the start, so the object gets the time of this write. */
 	s->start->reply->inode->mtime = clock_wall_ns();
 	upload_tag(v, s->start->reply, random_id(), tag);

@@ -17,9 +17,11 @@
 
 #define TAG_FORMAT "%" PRIx64 "-%" PRIx64 "-%" PRIx64 "-%" PRIx64 /* scope, inode, version, start time */
 
-#define RESENT_BYTES_MAX (UINT64_C(1) << 20)
-#define REFILL_UPLOADS   16u /* with a backlog, more are claimed when only so many are running, */
-#define REFILL_NS        (10 * NS_PER_MS) /* or so long after one has ended */
+#define RESENT_BYTES_MAX   (UINT64_C(1) << 20)
+#define SMALL_UPLOAD_BYTES (UINT64_C(1) << 20) /* up to which round trips decide the time */
+#define CLAIMED_MAX        64u                 /* that the masters hand out for one request */
+#define REFILL_UPLOADS     16u /* with a backlog, more are claimed when only so many are running, */
+#define REFILL_NS          (10 * NS_PER_MS) /* or so long after one has ended */
 
 struct queued_upload {
 	struct work_item work;
@@ -394,6 +396,9 @@ int upload_probe(struct volume *v, const struct source_writer *w, uint64_t id, N
 {
 	bool enforced = false;
 
+	for (struct wait early = wait_begin(v, EVENT_UPLOADS, STALL_TIMEOUT_NS);
+	     v->uploader->is_probing && wait_next(&early) == 0;)
+		;
 	int r = source_probe_conditions(w, id, &enforced, err);
 	if (r == -ERR_UNREACHABLE || r == -ECANCELED)
 		return r;
@@ -636,6 +641,21 @@ static void report(struct upload *u, int result)
 	volume_upload_ended(u->volume, u->change->path);
 }
 
+static void adapt_limit(const struct upload *u, int result, int64_t began_ns)
+{
+	struct volume *v = u->volume;
+	struct upload_window *w = &v->uploader->window;
+	unsigned running = agenda_count_uploads(v, 0);
+
+	LOCK_GUARD(&v->uploader->lock);
+	if (result == -ERR_UNREACHABLE)
+		upload_window_back_off(w, began_ns, clock_mono_ns());
+	else if (!result && u->change->bytes <= SMALL_UPLOAD_BYTES &&
+		 (v->uploader->has_backlog || 2 * running > w->size))
+		upload_window_note(w, began_ns, clock_mono_ns(), 1);
+	v->upload_limit = w->size;
+}
+
 static void run_claim(struct work_item *work)
 {
 	struct queued_upload *queued = CONTAINER_OF(work, struct queued_upload, work);
@@ -650,6 +670,7 @@ static void run_claim(struct work_item *work)
 			   .restored_ns = queued->restored_ns,
 			   .store_is_probed = queued->store_is_probed};
 	struct warming warming;
+	int64_t began_ns = clock_mono_ns();
 
 	int r = perform(&u);
 	bool warms = !r && u.content && !u.change->spills && !u.change->sealed &&
@@ -658,6 +679,7 @@ static void run_claim(struct work_item *work)
 	if (r)
 		v->uploader->has_failed = true;
 	report(&u, r);
+	adapt_limit(&u, r, began_ns);
 	if (!r && !atomic_exchange(&v->uploader->has_uploaded, true))
 		job_request(v, JOB_TIDY);
 	if (warms)
@@ -668,6 +690,8 @@ static void run_claim(struct work_item *work)
 	claim_end(&queued->claim);
 	(void)mem_free(queued);
 	unsigned running = agenda_count_uploads(v, -1);
+	if (!running)
+		wait_signal(v, EVENT_UPLOADS);
 	if (v->uploader->has_backlog)
 		volume_claim_soon(v, running <= REFILL_UPLOADS ? 0 : REFILL_NS);
 }
@@ -686,8 +710,9 @@ int uploads_claim(struct volume *v, bool restarted)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	int64_t asked_ns = clock_boot_ns();
+	uint32_t limit = v->upload_limit, running = agenda_count_uploads(v, 0);
 
-	NsRequest q = {NS_REQUEST(CLAIM), .count = UPLOADS_MAX - agenda_count_uploads(v, 0),
+	NsRequest q = {NS_REQUEST(CLAIM), .count = MIN(limit - MIN(running, limit), CLAIMED_MAX),
 		       .restarted = restarted};
 	uint32_t scopes[UPLOADS_MAX];
 	q.running = scopes;

@@ -22,6 +22,7 @@
 #include "common/source/limit.h"
 #include "common/source/web/response.h"
 #include "common/source/web/retry.h"
+#include "common/source/write/upload_window.h"
 
 #define WEB_HEADERS_MAX 128 /* a write repeats all metadata of an object */
 
@@ -39,7 +40,9 @@ struct web_source {
 	struct refresher *refresher; /* NULL: requests use the credential as it is */
 	struct http_guard guard;
 	void (*failed)(struct web_fetch *f); /* a try failed and will be repeated; may be NULL */
-	unsigned long_reads;                 /* so far; wraps */
+	struct upload_window parts; /* of the primary; guarded by base.lock; zero until its first use */
+	atomic_uint batch_calls;    /* of the primary: running calls of all batches */
+	unsigned long_reads;        /* so far; wraps */
 	struct source_refusal
 		refusal; /* the last one of any shard, kept in the primary; guarded by base.lock */
 };

@@ -19,7 +19,11 @@ enum {
 	SLOW_FACTOR = 10
 };
 /* A batch runs several calls only while the process has few, which bounds the memory of all rings. */
-enum { BATCH_SLOTS = 8, PROCESS_CALLS = 48 };
+#define PROCESS_CALLS upload_scale(6, 48, 384)
+/* Each batch may run so many, and more while all batches of the source stay within its window. */
+enum { BATCH_SLOTS = 8 };
+#define WINDOW_FIRST   upload_scale(2, BATCH_SLOTS, 64)
+#define WINDOW_MAX     upload_scale(4, 2 * BATCH_SLOTS, 256)
 #define CANCEL_POLL_NS (50 * NS_PER_MS)
 
 static atomic_uint calls_running;
@@ -43,6 +47,7 @@ struct slot {
 	uint64_t filled, sent;
 	unsigned rewinds;
 	bool starved;
+	bool was_retried;
 	bool is_canceled; /* nothing more is sent */
 	int status;
 	struct err err;
@@ -319,6 +324,7 @@ static void on_done(struct web_fetch *f, int status)
 	if (s->uncertain && (status == -EACCES || status == -ENOSPC)) /* so the refusal is not definite */
 		s->status = -ERR_UNREACHABLE;
 	s->err = f->err;
+	s->was_retried = f->retry.failures > 0;
 	s->op = NULL;
 	wake(w);
 	pthread_mutex_unlock(&w->lock);
@@ -496,14 +502,57 @@ int web_call_run(const struct write_job *job, struct web_call *call)
 	return rc;
 }
 
+/* ---- batches ---- */
+
+struct lane {
+	struct slot slot;
+	struct web_call call;
+	uint32_t index;
+	int64_t began_ns;
+};
+
+uint32_t source_part_window(struct source *source)
+{
+	struct web_source *s = web_source_cast(source);
+
+	if (!s)
+		return BATCH_SLOTS;
+	LOCK_GUARD(&source->lock);
+	if (!s->parts.size)
+		s->parts = (struct upload_window){
+			.size = WINDOW_FIRST, .least = BATCH_SLOTS, .most = WINDOW_MAX};
+	return s->parts.size;
+}
+
+static int lane_start(const struct write_job *job, const struct web_batch *batch, struct lane *l,
+		      struct waiter *waiter)
+{
+	web_call_done(&l->call);
+	l->began_ns = clock_mono_ns();
+	int rc = batch->prepare(batch->ctx, l->index, &l->call);
+	if (rc == 0)
+		rc = slot_start(job, &l->slot, waiter, &l->call);
+	web_source_cast(job->writer->source)->batch_calls += rc == 0;
+	return rc;
+}
+
+static void lane_ended(struct web_source *s, const struct lane *l)
+{
+	unsigned running = s->batch_calls--;
+
+	LOCK_GUARD(&s->base.lock);
+	if (l->slot.was_retried)
+		upload_window_back_off(&s->parts, l->began_ns, clock_mono_ns());
+	else if (!l->slot.status && l->call.length > RING_BYTES && 2 * running > s->parts.size)
+		upload_window_note(&s->parts, l->began_ns, clock_mono_ns(), l->call.length);
+}
+
+/* Preparing a call reads its body for the checksum, so the running calls are fed between any two starts. */
 int web_batch_run(const struct write_job *job, const struct web_batch *batch)
 {
-	uint32_t width = MIN(batch->count, (uint32_t)BATCH_SLOTS), next = 0, running = 0;
-	struct lane {
-		struct slot slot;
-		struct web_call call;
-		uint32_t index;
-	} *lanes = mem_calloc(MAX(width, 1u), sizeof *lanes);
+	struct web_source *s = web_source_cast(job->writer->source);
+	uint32_t width = MIN(batch->count, WINDOW_MAX), process_calls = PROCESS_CALLS, next = 0, running = 0;
+	struct lane *lanes = mem_calloc(MAX(width, 1u), sizeof *lanes);
 	struct waiter waiter;
 	int rc = 0;
 
@@ -511,24 +560,26 @@ int web_batch_run(const struct write_job *job, const struct web_batch *batch)
 		return write_fail(job, -ENOMEM, NULL);
 	waiter_init(&waiter);
 	while (running || (rc == 0 && next < batch->count)) {
+		uint32_t window = source_part_window(&s->base);
+		struct lane *idle = NULL;
 		for (struct lane *l = lanes; l < lanes + width; l++) {
 			if (l->slot.waiter && slot_step(job, &l->slot, &rc)) {
 				running--;
+				lane_ended(s, l);
 				if (rc == 0 && batch->succeeded)
 					rc = batch->succeeded(batch->ctx, l->index, &l->call);
 			}
-			if (l->slot.waiter || rc || next == batch->count ||
-			    (running && atomic_load(&calls_running) >= PROCESS_CALLS))
-				continue;
-			web_call_done(&l->call);
-			l->index = next++;
-			rc = batch->prepare(batch->ctx, l->index, &l->call);
-			if (rc == 0)
-				rc = slot_start(job, &l->slot, &waiter, &l->call);
-			running += rc == 0;
+			idle = l->slot.waiter ? idle : l;
 		}
-		if (running)
+		bool has_room = atomic_load(&calls_running) < process_calls &&
+				(running < BATCH_SLOTS || s->batch_calls < window);
+		if (idle && rc == 0 && next < batch->count && (!running || has_room)) {
+			idle->index = next++;
+			rc = lane_start(job, batch, idle, &waiter);
+			running += rc == 0;
+		} else if (running) {
 			waiter_wait(&waiter);
+		}
 	}
 	waiter_done(&waiter);
 	for (uint32_t i = 0; i < width; i++)

@@ -1,0 +1,39 @@
+"""Uploads grow with the node, and do not wait for the test of the store."""
+import pytest
+
+from harness import random_bytes, s3_dataset, wait_for
+
+pytestmark = pytest.mark.long
+MIB = 1 << 20
+MODES = {"WriteBack": "  write: {mode: WriteBack, replicas: 1}\n", "WriteThrough": "  write: {mode: WriteThrough}\n"}
+
+
+def start(origin, instance, mode, options=()):
+    """Returns once the probe has deleted its object."""
+    origin.put("old", b"")
+    instance.start(s3_dataset(origin.endpoint, extra=MODES[mode]), options)
+    wait_for("the probe", lambda: origin.stats()["by_status"].get("412") and not list(origin.root.glob("bucket/.larder-upload-*")))
+    origin.reset()
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_the_store_is_tested_before_the_first_upload(origin, instance, mode):
+    start(origin, instance, mode)
+    (instance.mount / "new").write_bytes(b"1")
+    instance.cli("flush", "data", check=0)
+    assert origin.request("GET", "/bucket/new") == b"1"
+    assert "412" not in origin.stats()["by_status"]
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_a_large_node_sends_more_parts_at_once(origin, instance, mode):
+    start(origin, instance, mode, ["--cpus", "32"])
+    origin.fault(match="partNumber", delay_ms=10000)
+    block, count = random_bytes(MIB + 1, 1), 18 * 16
+    with open(instance.mount / "large", "wb") as f:
+        for _ in range(count):
+            f.write(block)
+    instance.cli("flush", "data", check=0)
+    assert origin.stats()["inflight_max"] > 16
+    with open(origin.root / "bucket/large", "rb") as f:
+        assert [piece == block for piece in iter(lambda: f.read(len(block)), b"")] == [True] * count
