@@ -287,7 +287,7 @@ struct cache_load {
 	bool guess; /* somebody is expected to open it: that is the use that brought it, not a second one */
 	bool certain; /* with @guess: the reader said so, and a spare copy is kept even where reads would leave none */
 	bool by_opener; /* with @guess: that one has it open already, and opens it once more afterwards */
-	/* With @guess, for the load of a model (table/weights.h); else NULL. Bytes that all loads which share it may still fetch. */
+	/* With @guess, for the load of a model (table/weights.h); else NULL. Bytes that the loads sharing it may still fetch. */
 	_Atomic int64_t *credit;
 	bool stays_in_memory; /* it is written through the page cache, so that its reader needs no disk */
 };

@@ -17,7 +17,6 @@
 #define CACHE_NODE_CACHE_INTERNAL_H
 
 #include "cache-node/cache/cache.h"
-#include "cache-node/cache/table/weights.h"
 #include "cache-node/storage/storage.h"
 #include "common/base/clock.h"
 
@@ -59,7 +58,8 @@ struct cache {
 	struct scrubber *scrubber;
 	struct sampler *sampler;
 	struct shuffled_rows *shuffled_rows;
-	struct weights_observer weights_observer;
+	void (*report_weights)(void *ctx, struct cache_object *o); /* see weights_observe() */
+	void *report_weights_ctx;
 	const struct cache_hooks *hooks;
 	struct cache_remote local_stripes; /* serves files that are split (fill/split.c) */
 	struct cache_config config;        /* without its tiers */

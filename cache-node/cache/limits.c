@@ -10,6 +10,7 @@
 #include "cache-node/cache/fill/scheduler.h"
 #include "cache-node/cache/table/ledger.h"
 #include "cache-node/cache/table/sampler.h"
+#include "cache-node/cache/table/weights.h"
 
 int cache_dataset_tell(struct cache *c, uint32_t dataset, const char *name, const struct cache_limits *limits)
 {

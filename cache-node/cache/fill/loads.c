@@ -14,6 +14,7 @@
 #include "cache-node/cache/fill/seal.h"
 #include "cache-node/cache/table/ledger.h"
 #include "cache-node/cache/table/sampler.h"
+#include "cache-node/cache/table/weights.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/lock.h"

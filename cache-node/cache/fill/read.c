@@ -14,6 +14,7 @@
 #include "cache-node/cache/table/partial_reads.h"
 #include "cache-node/cache/table/sampler.h"
 #include "cache-node/cache/table/shuffled_rows.h"
+#include "cache-node/cache/table/weights.h"
 #include "cache-node/storage/uncached.h"
 #include "cache-node/storage/view.h"
 #include "common/base/clock.h"

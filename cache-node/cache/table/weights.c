@@ -20,7 +20,8 @@ struct weights {
 
 void weights_observe(struct cache *c, struct weights_observer observer)
 {
-	c->weights_observer = observer;
+	c->report_weights = observer.report;
+	c->report_weights_ctx = observer.ctx;
 }
 
 void weights_watch(struct cache_object *o, const char *path)
@@ -94,8 +95,6 @@ void weights_note_passthrough(struct cache_object *o)
 
 void weights_report(struct cache_object *o)
 {
-	const struct weights_observer *observer = &o->cache->weights_observer;
-
-	if (observer->report)
-		observer->report(observer->ctx, o);
+	if (o->cache->report_weights)
+		o->cache->report_weights(o->cache->report_weights_ctx, o);
 }
