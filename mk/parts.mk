@@ -100,11 +100,12 @@ $(TESTS): $(B)/%: $(B)/%.o $$(call part_of,$$@) $(B)/common.a
 $(B)/metadata/store/store_test: private WRAPS := -Xlinker --wrap=rocksdb_cache_create_lru
 # The simulation of the write path replaces each call that its headers name in a WRAP().
 WRITE_SIM_WRAPS := $(shell sed -n 's/^WRAP(\(.*\));$$/\1/p' cache-node/write/test_*.h)
-$(B)/cache-node/write/delegation_test $(B)/cache-node/write/outcomes_test $(B)/cache-node/write/progress_test $(B)/cache-node/write/rollback_test $(B)/cache-node/write/simulation_test: private WRAPS := $(WRITE_SIM_WRAPS:%=-Xlinker --wrap=%)
+VOLUME_SIMS := $(patsubst %,$(B)/cache-node/write/%_test,simulation progress delegation outcomes rollback jobs histories)
+$(VOLUME_SIMS): private WRAPS := $(WRITE_SIM_WRAPS:%=-Xlinker --wrap=%)
 FUSE_SIM_WRAPS := $(shell sed -n 's/^WRAP(\(.*\));$$/\1/p' cache-node/fuse/writable/test_*.h)
 $(B)/cache-node/fuse/writable/requests_test: private WRAPS := $(patsubst %,-Xlinker --wrap=%,$(WRITE_SIM_WRAPS) $(FUSE_SIM_WRAPS))
 ifeq ($(SANITIZE),thread)
-$(B)/cache-node/write/delegation_test.o $(B)/cache-node/write/outcomes_test.o $(B)/cache-node/write/progress_test.o $(B)/cache-node/write/rollback_test.o $(B)/cache-node/write/simulation_test.o $(B)/cache-node/fuse/writable/requests_test.o: private BASE_CFLAGS += -fno-sanitize=thread -DFIBERS_WITH_TSAN
+$(VOLUME_SIMS:=.o) $(B)/cache-node/fuse/writable/requests_test.o: private BASE_CFLAGS += -fno-sanitize=thread -DFIBERS_WITH_TSAN
 endif
 
 # Tests that kill processes have files with failpoints (common/base/failpoint.h) in the place of those in the archives.

@@ -35,7 +35,7 @@ check-clang:
 	@$(MAKE) $(PARALLEL) check B=$(B)/clang CC=clang
 
 # `check` runs only a quarter of the seeds of these simulations.
-WRITE_SIMS := $(patsubst %,$(B)/cache-node/%_test,write/simulation write/progress write/delegation write/outcomes write/rollback fuse/writable/requests)
+WRITE_SIMS := $(VOLUME_SIMS) $(B)/cache-node/fuse/writable/requests_test
 .PHONY: write-sim
 write-sim: $(WRITE_SIMS)
 	@sh mk/run-tests.sh $(B) $^

@@ -667,7 +667,7 @@ static void run_flush(struct rpc_task *t)
 	char path[NS_PATH_MAX + 1];
 
 	reply.started_ns = q->started_ns;
-	reply.obstacle = NULL;
+	reply.obstacle = reply.warning = NULL;
 	int r = d ? volumes_parse_path(q->path, path, &err) : err.code;
 	if (!r)
 		r = volumes_await_flush(service_of(t)->config.parts.volumes, d, path, &reply, &err);

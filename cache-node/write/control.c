@@ -19,7 +19,12 @@
 #define CLAIM_WAIT_NS (10 * NS_PER_S)
 #define ACTION(name)  LARDER__V1__PENDING_REQUEST__ACTION__##name
 
-enum { CURSOR_OF_CHANGES = 'C', CURSOR_OF_CONFLICTS = 'K', CURSOR_OF_HIDDEN = 'H' };
+enum {
+	CURSOR_OF_CHANGES = 'C',
+	CURSOR_OF_CONFLICTS = 'K',
+	CURSOR_OF_HIDDEN = 'H',
+	CURSOR_OF_UNCOMMITTED = 'U'
+};
 
 static int ask(struct volume *v, NsRequest q, NsReply **ret, struct err *err)
 {
@@ -30,6 +35,31 @@ static int ask(struct volume *v, NsRequest q, NsReply **ret, struct err *err)
 	if (r == -EOPNOTSUPP)
 		return err_set(err, r, "the upgrade of masters and nodes is not complete; see larder status");
 	return r;
+}
+
+/* Replaces *@page, which is NULL at first, by the next page of the reply to @q. */
+static int ask_next(struct volume *v, NsRequest q, NsReply **page, struct err *err)
+{
+	CLEANUP(ns_reply_free) NsReply *previous = TAKE(*page);
+
+	if (previous)
+		q.cursor = previous->cursor;
+	return ask(v, q, page, err);
+}
+
+/* Returns how many notices it has marked as reported or, with q.exclusive, deleted; or -errno. */
+static int acknowledge(struct volume *v, NsRequest q, struct err *err)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	int count = 0;
+
+	do {
+		int r = ask_next(v, q, &page, err);
+		if (r)
+			return r;
+		count += (int)page->count;
+	} while (page->more);
+	return count;
 }
 
 /* ---- flushing ---- */
@@ -46,28 +76,81 @@ static int set_obstacle(Larder__V1__FlushReply *reply, const char *path, const c
 	return 0;
 }
 
-/* A file that is in the store under another name is not what its writer asked for. */
+static int report_conflict(const NsConflict *k, int notices, Larder__V1__FlushReply *reply)
+{
+	CLEANUP(free_str)
+	char *text =
+		ns_conflict_is_notice(k)
+			? mem_printf("%s. Files lost in this way: %d; later flushes do not fail for them",
+				     k->message, MAX(notices, 1))
+		: k->bytes ? mem_printf("%s; ours is stored as %s. Rename or delete that copy", k->message,
+					k->copy)
+			   : mem_printf("%s; delete the empty conflict copy %s", k->message, k->copy);
+
+	return text ? set_obstacle(reply, k->path, text, true) : -ENOMEM;
+}
+
+/* A file that is in the store under another name, or not at all, is not what its writer asked for. */
 static int find_conflict(struct volume *v, const char *path, Larder__V1__FlushReply *reply, struct err *err)
 {
 	CLEANUP(ns_reply_free) NsReply *page = NULL;
 
 	do {
-		CLEANUP(ns_reply_free) NsReply *previous = TAKE(page);
-		int r = ask(v,
-			    (NsRequest){NS_REQUEST(CONFLICTS), .path = ns_text(path),
-					.cursor = previous ? previous->cursor : (ProtobufCBinaryData){0}},
-			    &page, err);
+		int r = ask_next(v, (NsRequest){NS_REQUEST(CONFLICTS), .path = ns_text(path)}, &page, err);
+		if (r)
+			return r;
+		for (size_t i = 0; i < page->n_conflicts; i++) {
+			const NsConflict *k = page->conflicts[i];
+			if (!ns_conflict_fails_flush(k, reply->started_ns))
+				continue;
+			if (ns_conflict_is_notice(k))
+				r = acknowledge(v,
+						(NsRequest){NS_REQUEST(ACKNOWLEDGE), .path = ns_text(path),
+							    .time_ns = page->now_ns},
+						err);
+			return r < 0 ? r : report_conflict(k, r, reply);
+		}
+	} while (page->more);
+	return 0;
+}
+
+/* A flush of a directory that other clusters cannot see fails. A wider one only warns, since a job may still be writing it. */
+static int find_uncommitted(struct volume *v, const char *path, Larder__V1__FlushReply *reply,
+			    struct err *err)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+
+	do {
+		int r = ask_next(v,
+				 (NsRequest){NS_REQUEST(PENDING), .path = ns_text(path), .directory = true},
+				 &page, err);
 		if (r)
 			return r;
 	} while (!page->n_conflicts && page->more);
 	if (!page->n_conflicts)
 		return 0;
 	const NsConflict *first = page->conflicts[0];
-	CLEANUP(free_str)
-	char *text = mem_printf("%s; %s %s", first->message,
-				first->bytes ? "ours is stored as" : "delete the empty conflict copy",
-				first->copy);
-	return text ? set_obstacle(reply, first->path, text, true) : -ENOMEM;
+	if (strlen(first->copy) == strlen(path) + 1) {
+		reply->finished = false;
+		return set_obstacle(reply, first->copy, first->message, true);
+	}
+	reply->warning =
+		mem_printf("%s is %s%s", first->copy, first->message,
+			   page->n_conflicts > 1 ? ". larder pending lists more such directories" : "");
+	if (!reply->warning)
+		return -ENOMEM;
+	(void)escape_printable(reply->warning);
+	return 0;
+}
+
+static int check_finished(struct volume *v, const char *path, const NsTotals *totals,
+			  Larder__V1__FlushReply *reply, struct err *err)
+{
+	int r = totals->open_conflicts || totals->quiet_conflicts ? find_conflict(v, path, reply, err) : 0;
+
+	if (r || reply->obstacle || !totals->markers || !ns_format_has(v->format, NS_HIDDEN_REPORTS))
+		return r;
+	return find_uncommitted(v, path, reply, err);
 }
 
 static int report_progress(struct volume *v, const char *path, Larder__V1__FlushReply *reply, struct err *err)
@@ -81,7 +164,7 @@ static int report_progress(struct volume *v, const char *path, Larder__V1__Flush
 	reply->finished = !now->pending;
 	reply->active = now->count != 0;
 	if (reply->finished)
-		return now->totals->open_conflicts ? find_conflict(v, path, reply, err) : 0;
+		return check_finished(v, path, now->totals, reply, err);
 	if (reply->active || !now->n_changes)
 		return 0;
 	const NsChange *stuck = now->changes[0];
@@ -97,7 +180,7 @@ int volumes_flush(struct volumes *all, struct node_dataset *d, const char *path,
 	CLEANUP(volume_unref) struct volume *v = NULL;
 	bool starts = !reply->started_ns;
 
-	reply->obstacle = NULL;
+	reply->obstacle = reply->warning = NULL;
 	if (starts && volumes_get(all, d, &v, NULL) == 0 && !client_is_cut_off(v))
 		(void)!delegation_return_own(
 			v); /* the flush would recall it too, but put off its files meanwhile */
@@ -138,7 +221,7 @@ int volume_flush(struct volume *v, uint64_t inode)
 	struct wait w = wait_begin(v, EVENT_NONE, OUTAGE_TIMEOUT_NS);
 	char path[NS_PATH_MAX + 1];
 
-	reply.obstacle = NULL;
+	reply.obstacle = reply.warning = NULL;
 	int r = volume_spec(v)->source_count ? volume_path(v, inode, path) : -EOPNOTSUPP;
 	for (bool finished = false; !r && !finished;) {
 		struct err err = {0};
@@ -159,6 +242,7 @@ void volumes_flush_reply_done(Larder__V1__FlushReply *reply)
 {
 	larder__v1__write_status__free_unpacked(TAKE(reply->status), NULL);
 	reply->obstacle = mem_free(reply->obstacle);
+	reply->warning = mem_free(reply->warning);
 	reply->active = reply->given_up = reply->metadata_lost = false;
 }
 
@@ -195,6 +279,8 @@ static Larder__V1__PendingItem item_of_change(NsChange *c)
 	item.state = ns_text(change_state_name(change_status(c).state));
 	item.reason = escape_printable(c->message);
 	item.waits_for = bytes_of(c->claimed_ns ? ns_text("") : c->waits_for);
+	item.wait_reason = ns_text(change_wait_text(change_status(c).wait));
+	item.scope = bytes_of(c->n_scopes ? c->scopes[0] : ns_text(""));
 	item.source = bytes_of(c->like);
 	item.bytes = c->bytes;
 	item.since_ns = c->since_ns;
@@ -206,14 +292,30 @@ static Larder__V1__PendingItem item_of_conflict(NsConflict *k)
 {
 	Larder__V1__PendingItem item = LARDER__V1__PENDING_ITEM__INIT;
 
-	item.path = bytes_of(k->copy);
+	item.path = bytes_of(ns_conflict_is_notice(k) ? k->path : k->copy);
 	item.action = ns_text("upload");
-	item.state = ns_text(*k->path ? "conflict" : "hidden");
+	item.state = ns_text(!*k->path                               ? "hidden"
+			     : ns_conflict_is_notice(k)              ? "vanished"
+			     : k->reason == NS_REASON(WRITER_KILLED) ? "fragment"
+								     : "conflict");
 	item.reason = k->message;
-	item.source = bytes_of(k->path);
+	item.source = bytes_of(ns_conflict_is_notice(k) ? ns_text("") : k->path);
 	item.bytes = k->bytes;
 	item.since_ns = k->time_ns;
 	return item;
+}
+
+/* What is listed after @kind, or 0. */
+static uint8_t next_kind(uint8_t kind, const NsReply *page)
+{
+	if (kind == CURSOR_OF_CHANGES)
+		return CURSOR_OF_CONFLICTS;
+	if (kind == CURSOR_OF_CONFLICTS && page->totals->hidden)
+		return CURSOR_OF_HIDDEN;
+	return kind != CURSOR_OF_UNCOMMITTED && page->totals->markers &&
+			       ns_format_has(page->format, NS_HIDDEN_REPORTS)
+		       ? CURSOR_OF_UNCOMMITTED
+		       : 0;
 }
 
 /* The changes come first, then the conflicts and the hidden directories. The first byte of the cursor says which it continues. */
@@ -221,9 +323,10 @@ static int list(struct volume *v, const Larder__V1__PendingRequest *q, char *pat
 		Larder__V1__PendingReply **ret, struct err *err)
 {
 	uint8_t kind = q->cursor.len ? q->cursor.data[0] : CURSOR_OF_CHANGES;
-	bool conflicts = kind != CURSOR_OF_CHANGES;
+	bool conflicts = kind != CURSOR_OF_CHANGES && kind != CURSOR_OF_UNCOMMITTED;
 	NsRequest request = {NS_INIT(request), .op = conflicts ? NS_OP(CONFLICTS) : NS_OP(PENDING),
-			     .path = path, .directory = kind == CURSOR_OF_HIDDEN};
+			     .path = path,
+			     .directory = kind == CURSOR_OF_HIDDEN || kind == CURSOR_OF_UNCOMMITTED};
 	Larder__V1__PendingReply reply = LARDER__V1__PENDING_REPLY__INIT;
 	CLEANUP(ns_reply_free) NsReply *page = NULL;
 	uint8_t cursor[1 + KV_KEY_MAX];
@@ -241,13 +344,13 @@ static int list(struct volume *v, const Larder__V1__PendingRequest *q, char *pat
 	reply.items = pointers;
 	for (size_t i = 0; i < reply.n_items; i++) {
 		reply.items[i] = (Larder__V1__PendingItem *)items + i;
-		*reply.items[i] =
-			conflicts ? item_of_conflict(page->conflicts[i]) : item_of_change(page->changes[i]);
+		*reply.items[i] = page->n_conflicts ? item_of_conflict(page->conflicts[i])
+						    : item_of_change(page->changes[i]);
 	}
-	cursor[0] = page->more ? kind : conflicts ? CURSOR_OF_HIDDEN : CURSOR_OF_CONFLICTS;
+	cursor[0] = page->more ? kind : next_kind(kind, page);
 	if (page->cursor.len)
 		memcpy(cursor + 1, page->cursor.data, page->cursor.len);
-	if (page->more || !conflicts || (kind == CURSOR_OF_CONFLICTS && page->totals->hidden))
+	if (cursor[0])
 		reply.cursor = (ProtobufCBinaryData){1 + page->cursor.len, cursor};
 	*ret = message_copy(&reply.base);
 	return *ret ? 0 : err_set(err, -ENOMEM, "out of memory");
@@ -305,7 +408,60 @@ static int act(struct volume *v, const Larder__V1__PendingRequest *q, char *path
 		CLEANUP(ns_reply_free) NsReply *reply = NULL;
 		r = volume_send(v, NULL, request, &reply);
 	} while (r == -EBUSY && wait_next(&w) == 0);
-	return r == -ENOENT && q->action == ACTION(DISCARD) ? delete_conflict_copy(v, path) : r;
+	return r;
+}
+
+static int discard(struct volume *v, const Larder__V1__PendingRequest *q, char *path, struct err *err)
+{
+	/* The notice goes first, or the command would discard a newer file of that name. */
+	int r = ns_format_has(volume_format(v), NS_QUIET_CONFLICTS)
+			? acknowledge(v,
+				      (NsRequest){NS_REQUEST(ACKNOWLEDGE), .path = path, .exclusive = true},
+				      err)
+			: 0;
+
+	if (r)
+		return MIN(r, 0);
+	r = act(v, q, path);
+	return r == -ENOENT ? delete_conflict_copy(v, path) : r;
+}
+
+/* Retries the blocked uploads, or the blocked @deletions, below the directory @path. If that was deleted, --force also covers its
+ * other deletions. Returns how many there were, or -errno. */
+static int retry_below(struct volume *v, const Larder__V1__PendingRequest *q, char *path, bool deletions,
+		       struct err *err)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	bool forces_all = false;
+	int count = 0;
+
+	do {
+		int r = ask_next(v, (NsRequest){NS_REQUEST(PENDING), .path = path}, &page, err);
+		for (size_t i = 0; !r && i < page->n_changes; i++) {
+			const NsChange *c = page->changes[i];
+			const char *below = c->path + strlen(path);
+			forces_all |= q->force && deletions && c->action == NS_ACTION(RMDIR) &&
+				      strcmp(below, "/") == 0;
+			if (!*below || c->removed != deletions || !(c->blocked || forces_all))
+				continue;
+			r = act(v, q, c->path);
+			r = r == -ENOENT ? 0 : r;
+			count++;
+		}
+		if (r)
+			return r;
+	} while (page->more);
+	return count;
+}
+
+/* The uploads return to the order first, so that the deletions wait for them. */
+static int retry(struct volume *v, const Larder__V1__PendingRequest *q, char *path, struct err *err)
+{
+	int uploads = retry_below(v, q, path, false, err);
+	int deletions = uploads < 0 ? uploads : retry_below(v, q, path, true, err);
+	int r = deletions < 0 ? deletions : act(v, q, path);
+
+	return r == -ENOENT && (uploads > 0 || deletions > 0) ? 0 : r;
 }
 
 int volumes_pending(struct volumes *all, struct node_dataset *d, const Larder__V1__PendingRequest *q,
@@ -322,7 +478,7 @@ int volumes_pending(struct volumes *all, struct node_dataset *d, const Larder__V
 		return list(v, q, path, ret, err);
 	if (!*path || (q->action != ACTION(RETRY) && q->action != ACTION(DISCARD)))
 		return err_set(err, -EINVAL, "name the path of one change to retry or discard");
-	r = explain(act(v, q, path), path, err);
+	r = explain((q->action == ACTION(RETRY) ? retry : discard)(v, q, path, err), path, err);
 	if (!r && !(*ret = message_copy(&empty.base)))
 		r = err_set(err, -ENOMEM, "out of memory");
 	return r;

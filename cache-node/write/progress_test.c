@@ -385,24 +385,6 @@ static void refuse_one_job(void)
 
 /* ---- nodes that are away or gone ---- */
 
-#define AWAY_NS (200 * NS_PER_S)
-
-static void leave(int64_t for_ns)
-{
-	(void)enter(0);
-	world.nodes[1].is_away = true;
-	fibers.frozen_until_ns[2] = fibers.now_ns + for_ns;
-}
-
-static struct volume *come_back(void)
-{
-	fiber_sleep(MAX(fibers.frozen_until_ns[2] - fibers.now_ns, 0));
-	world.nodes[1].is_away = false;
-	world.nodes[1].gone_ns = 0;
-	fiber_sleep((int64_t)below(2) * 10 * NS_PER_S);
-	return enter(1);
-}
-
 static void pause_a_writer(void)
 {
 	bool rewrites = below(2), is_contended = below(2);

@@ -57,6 +57,7 @@ void volumes_describe(struct volumes *all, Larder__V1__DatasetStatus *status)
 		return;
 	describe(v, status->write);
 	dataset_status_recount(status, volume_pattern_warning(v));
+	dataset_status_recount(status, volume_replacement_warning(v));
 	if (all->config.replaced_disk && status->write->missing_blobs > status->write->away_blobs)
 		dataset_status_warn(
 			status,

@@ -104,6 +104,16 @@ static int create_file(struct volume *v, const char *path, struct volume_file **
 				  &(NsInode){NS_INIT(inode), .mode = S_IFREG | 0644}, &reply, ret);
 }
 
+UNUSED static int open_path(struct volume *v, const char *path, bool write, struct volume_file **ret)
+{
+	NsInode n;
+	int r = find(v, path, &n);
+
+	return r == -ENOENT && write ? create_file(v, path, ret)
+	       : r                   ? r
+				     : volume_open_shared(v, n.id, write, ret);
+}
+
 static int append(struct volume_file *f, const char *text)
 {
 	uint64_t offset = VOLUME_APPEND;

@@ -95,7 +95,7 @@ UNUSED static void converge(void)
 	heal_and_converge(&(struct fiber){0});
 	fiber_sleep(STALL_TIMEOUT_NS);
 	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
-	require(!poll->totals->staged_bytes && !poll->totals->markers,
+	require(!poll->totals->staged_bytes && !poll->totals->markers && !poll->totals->retained,
 		"a version or a marker was left behind");
 }
 
@@ -117,7 +117,7 @@ UNUSED static bool has_conflict(const char *path)
 	return reply->n_conflicts != 0;
 }
 
-static size_t count_objects(const char *text)
+UNUSED static size_t count_objects(const char *text)
 {
 	size_t count = 0;
 
@@ -125,6 +125,26 @@ static size_t count_objects(const char *text)
 		count +=
 			*o->key && o->key[strlen(o->key) - 1] != '/' && (!text || strcmp(o->text, text) == 0);
 	return count;
+}
+
+/* ---- node 1 goes away, and comes back ---- */
+
+#define AWAY_NS (200 * NS_PER_S)
+
+UNUSED static void leave(int64_t for_ns)
+{
+	(void)enter(0);
+	world.nodes[1].is_away = true;
+	fibers.frozen_until_ns[2] = fibers.now_ns + for_ns;
+}
+
+UNUSED static struct volume *come_back(void)
+{
+	fiber_sleep(MAX(fibers.frozen_until_ns[2] - fibers.now_ns, 0));
+	world.nodes[1].is_away = false;
+	world.nodes[1].gone_ns = 0;
+	fiber_sleep((int64_t)below(2) * 10 * NS_PER_S);
+	return enter(1);
 }
 
 #endif

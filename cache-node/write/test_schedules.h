@@ -60,6 +60,8 @@ static void *run_scenario(void *schedule)
 	const struct schedule *s = schedule;
 
 	world_start(s->directory, s->seed % 3 ? WRITE_BACK : WRITE_THROUGH);
+	if (s->seed % 2) /* so that tiny files, too, are copied inside the store for their readers */
+		world.policy.staged_reader_bytes = 0;
 	if (world.mixes_in_delegations && s->seed % 4 == 0)
 		world_use_delegations();
 	s->scenario();

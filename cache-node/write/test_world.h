@@ -22,6 +22,7 @@
 #include "cache-node/write/volumes.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
+#include "common/namespace/policy.h"
 #include "common/namespace/sessions.h"
 #include "common/source/write/driver.h"
 
@@ -59,6 +60,7 @@ static struct {
 	struct sessions *sessions;
 	uint64_t term;
 	struct dataset spec;
+	NsPolicy policy;
 	struct dataset_source source_spec;
 	struct source source;
 	struct namespace_channel channel;
@@ -69,6 +71,7 @@ static struct {
 
 	unsigned refused_verbs;
 	const char *refused_prefix; /* of keys; NULL: none */
+	bool is_full;               /* the store refuses new objects with ENOSPC */
 	int64_t upload_ns_per_byte;
 	int64_t probes_fail_until_ns;               /* as if the nodes had not found each other yet */
 	uint64_t one_fault_in;                      /* requests to the store; 0: there are none */
@@ -128,6 +131,8 @@ static int send_request(struct write_job *job, unsigned verb)
 	fiber_sleep((int64_t)below(below(10) ? 50 * NS_PER_MS : 4 * NS_PER_S));
 	if (write_canceled(job->writer))
 		return write_fail(job, -ECANCELED, NULL);
+	if (world.is_full && verb & (VERB_PUT | VERB_COPY) && !strstr(job->key, SOURCE_TEMPORARY_PREFIX))
+		return write_fail(job, -ENOSPC, "QuotaExceeded");
 	if (world.refused_verbs & verb ||
 	    (verb && world.refused_prefix && text_after(job->key, world.refused_prefix)))
 		return write_fail(job, -EACCES, "AccessDenied");
@@ -209,6 +214,21 @@ static const struct write_driver model_driver = {.conditions = CONDITIONS_ENFORC
 						 .put = model_put,
 						 .copy = model_copy,
 						 .remove = model_remove};
+
+static int describe_object(struct write_job *job, UNUSED bool all, UNUSED struct source_description *ret)
+{
+	return model_head(job);
+}
+
+/* Mounts, and renames of imported directories, ask the store for modes and owners. */
+UNUSED static void world_store_metadata(void)
+{
+	static struct write_driver driver;
+
+	driver = model_driver;
+	driver.describe = describe_object;
+	world.source.writes = &driver;
+}
 
 /* ---- the masters ---- */
 
@@ -318,6 +338,7 @@ WRAP(vfs_read);
 WRAP(vfs_read_for);
 WRAP(discover_children);
 WRAP(discover_entry);
+WRAP(discover_keys);
 WRAP(replicas_read);
 WRAP(replicas_probe);
 WRAP(replicas_choose);
@@ -461,6 +482,13 @@ int __wrap_discover_children(UNUSED const struct discovery *how, const char *pat
 			     UNUSED struct err *err)
 {
 	return list_objects(path, strlen(path), ret);
+}
+
+/* Only the time of a directory depends on it. */
+int __wrap_discover_keys(UNUSED const struct discovery *how, UNUSED const struct discover_range *range,
+			 UNUSED struct directory *ret, UNUSED char **ret_last, UNUSED struct err *err)
+{
+	return 0;
 }
 
 int __wrap_discover_entry(UNUSED const struct discovery *how, const char *path, struct directory *ret,
@@ -641,6 +669,7 @@ static void node_restart(unsigned index)
 	struct node *n = &world.nodes[index];
 	const struct volumes_config config = {.datasets = (void *)n,
 					      .disk_fd = n->dir_fd,
+					      .policy = &world.policy,
 					      .bytes_max = UINT64_C(1) << 30,
 					      .burst_files = world.delegates ? 0 : VOLUME_BURST_FILES,
 					      .masters_wait_ns = 600 * NS_PER_S};
@@ -676,6 +705,7 @@ static void world_start(const char *directory, enum write_mode mode)
 	char path[PATH_MAX];
 
 	world.format = format ? (uint32_t)strtoul(format, NULL, 10) : NAMESPACE_FORMAT;
+	world.policy = ns_builtin_policy;
 	history_open();
 	namespace_defect_handler = fail_on_defect;
 	CHECK(kv_new(&world.kv) == 0);

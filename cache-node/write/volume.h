@@ -27,6 +27,7 @@ struct volume;
 struct volume_file;
 
 struct volumes_config {
+	const NsPolicy *policy; /* without its patterns; NULL: the built-in one */
 	struct datasets *datasets;
 	struct peers *peers; /* NULL: a single node */
 	int disk_fd;         /* the directory below which data is staged; borrowed for good */

@@ -46,8 +46,7 @@ static int poll_once(struct flush *f, struct err *err)
 	const char *why = now->obstacle[0] ? now->obstacle
 					   : now->status->last_error; /* the second from an older node */
 	if (now->finished && now->obstacle[0])
-		return err_set(err, -EEXIST, "conflict: %s. Rename or delete that copy; see larder pending",
-			       why);
+		return err_set(err, -EEXIST, "conflict: %s; see larder pending", why);
 	if (now->metadata_lost)
 		return err_set(err, -ECANCELED, "%s", why);
 	if (!now->finished && !now->active && why[0])
@@ -93,6 +92,8 @@ static int wait_for_uploads(struct flush *f, struct err *err)
 		next_call_ns = MAX(now_ns, next_call_ns) + CALL_INTERVAL_NS;
 	}
 	progress_line_clear(&line);
+	if (r > 0 && f->last->warning[0])
+		term_line(stderr, "larder: warning: %s", f->last->warning);
 	return MIN(r, 0);
 }
 

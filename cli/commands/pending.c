@@ -62,14 +62,18 @@ static void print_path(const char *before, ProtobufCBinaryData path, const char 
 
 static void print_item(struct pending *p, const Larder__V1__PendingItem *item)
 {
-	p->has_stuck |=
-		item->reason[0] && strcmp(item->state, "conflict") != 0 && strcmp(item->state, "hidden") != 0;
+	bool is_copy = strcmp(item->state, "conflict") == 0 || strcmp(item->state, "fragment") == 0;
+
+	p->has_stuck |= item->reason[0] && !is_copy && strcmp(item->state, "hidden") != 0 &&
+			strcmp(item->state, "vanished") != 0;
 	print_row(p, item->state, item->action, item->bytes, item->since_ns);
 	(void)printf("%s/%s:", p->name.namespace_, p->name.name);
 	print_path("/", item->path, "\n");
-	print_path(strcmp(item->state, "conflict") == 0 ? "    written as /" : "    renamed from /",
-		   item->source, "\n");
-	print_path("    waits for /", item->waits_for, "\n");
+	print_path(is_copy ? "    written as /" : "    renamed from /", item->source, "\n");
+	print_path("    waits for /", item->waits_for, item->wait_reason[0] ? "" : "\n");
+	if (item->wait_reason[0])
+		term_line(stdout, " (%s)", item->wait_reason);
+	print_path("    in the scope /", item->scope, "\n");
 	if (item->reason[0])
 		term_line(stdout, "    %s", item->reason);
 }

@@ -11,6 +11,7 @@
 #define DATASET_FEATURES_MAX   32
 #define FEATURE_WRITE_FORMAT_2 "write.format2" /* of no field: the node can use data groups of format 2 */
 #define FEATURE_WRITE_FORMAT_3 "write.format3"
+#define FEATURE_WRITE_FORMAT_4 "write.format4"
 
 /* The features of this build, as static strings. Returns how many. */
 size_t dataset_features(const char *ret[DATASET_FEATURES_MAX]);

@@ -7,85 +7,78 @@
 
 #define SET_BYTES_MAX ((size_t)128 << 10)
 
-struct alternative {
-	const char *pattern;
-	struct glob_filter filter;
+enum entry_kind {
+	ENTRY_SPELLING, /* a pattern as it was given; a path that equals its literal matches */
+	ENTRY_ALTERNATIVE,
+	ENTRY_PATTERN, /* with its braces */
 };
 
-struct original {
-	const char *pattern;
-	const char *trimmed; /* a path that is spelled like this matches */
-	size_t trimmed_len;  /* 0 if the pattern has an error */
+/* The text follows, with its NUL. The other fields are two ranges in it. docs/formats/namespace.md has the layout. */
+struct entry {
+	uint16_t kind, size;
+	uint16_t literal_at, literal_len, suffix_at, suffix_len;
 };
 
-/* One allocation: this, the two arrays, and the strings. */
-struct glob_set {
-	struct original *originals;
-	struct alternative *alternatives;
-	char *strings; /* NULL while the set is being measured */
-	size_t original_count, alternative_count, string_bytes;
+struct builder {
+	uint8_t *bytes; /* NULL while the set is being measured */
+	size_t len;
 };
 
-static size_t size_of(const struct glob_set *set)
+static void add_entry(struct builder *b, enum entry_kind kind, const char *text, struct glob_filter f)
 {
-	return sizeof *set + set->original_count * sizeof *set->originals +
-	       set->alternative_count * sizeof *set->alternatives + set->string_bytes;
+	size_t len = strnlen(text, GLOB_MAX + 1);
+	const struct entry e = {(uint16_t)kind,
+				(uint16_t)(len + 1),
+				(uint16_t)(f.literal_len ? f.literal - text : 0),
+				(uint16_t)f.literal_len,
+				(uint16_t)(f.suffix_len ? f.suffix - text : 0),
+				(uint16_t)f.suffix_len};
+
+	if (b->bytes)
+		memcpy(mempcpy(b->bytes + b->len, &e, sizeof e), text, len);
+	b->len += sizeof e + e.size;
 }
 
-static const char *add_string(struct glob_set *set, const char *text)
+static bool add_alternative(void *builder, const char *pattern)
 {
-	size_t at = set->string_bytes, size = strlen(text) + 1;
-
-	set->string_bytes += size;
-	return set->strings ? memcpy(set->strings + at, text, size) : NULL;
-}
-
-static bool add_alternative(void *ctx, const char *pattern)
-{
-	struct glob_set *set = ctx;
-	const char *copy = add_string(set, pattern);
-
-	if (copy)
-		set->alternatives[set->alternative_count] = (struct alternative){copy, glob_filter_of(copy)};
-	set->alternative_count++;
+	if (!glob_error(pattern))
+		add_entry(builder, ENTRY_ALTERNATIVE, pattern, glob_filter_of(pattern));
 	return false;
 }
 
-static void add_pattern(struct glob_set *set, const char *pattern)
+static void add_pattern(struct builder *b, const char *pattern, bool expands)
 {
 	bool is_valid = !glob_error(pattern);
-	struct original o = {.pattern = add_string(set, pattern),
-			     .trimmed_len = is_valid ? strlen(pattern) : 0};
+	size_t len = is_valid ? strlen(pattern) : 0;
+	const char *trimmed = glob_trim(pattern, &len);
 
-	if (o.pattern) {
-		o.trimmed = glob_trim(o.pattern, &o.trimmed_len);
-		set->originals[set->original_count] = o;
-	}
-	set->original_count++;
-	if (!is_valid)
+	add_entry(b, is_valid && !expands ? ENTRY_PATTERN : ENTRY_SPELLING, pattern,
+		  (struct glob_filter){.literal = trimmed, .literal_len = (unsigned)len});
+	if (!is_valid || !expands)
 		return;
-	(void)add_alternative(set, pattern); /* braces may also be ordinary characters */
+	(void)add_alternative(b, pattern); /* braces may also be ordinary characters */
 	if (strchr(pattern, '{'))
-		(void)glob_each_alternative(pattern, add_alternative, set);
+		(void)glob_each_alternative(pattern, add_alternative, b);
+}
+
+static size_t build(uint8_t *bytes, char *const *patterns, size_t count, bool expands)
+{
+	struct builder b = {bytes, 0};
+
+	for (size_t i = 0; i < count && (!expands || b.len <= SET_BYTES_MAX); i++)
+		add_pattern(&b, patterns[i], expands);
+	return b.len;
 }
 
 int glob_set_new(char *const *patterns, size_t count, struct glob_set **ret)
 {
-	struct glob_set measured = {0};
+	bool expands = build(NULL, patterns, count, true) <= SET_BYTES_MAX;
+	struct glob_set *set = mem_calloc(1, sizeof *set + build(NULL, patterns, count, expands));
 
-	for (size_t i = 0; i < count; i++) {
-		add_pattern(&measured, patterns[i]);
-		if (size_of(&measured) > SET_BYTES_MAX)
-			return -E2BIG;
-	}
-	struct glob_set *set = mem_calloc(1, size_of(&measured));
 	if (!set)
 		return -ENOMEM;
-	set->originals = (void *)(set + 1);
-	set->alternatives = (void *)(set->originals + count);
-	set->strings = (void *)(set->alternatives + measured.alternative_count);
-	for (size_t i = 0; i < count; i++)
-		add_pattern(set, patterns[i]);
+	set->bytes = (uint8_t *)(set + 1);
+	set->len = build(set->bytes, patterns, count, expands);
 	*ret = set;
 	return 0;
 }
@@ -95,25 +88,51 @@ struct glob_set *glob_set_free(struct glob_set *set)
 	return mem_free(set);
 }
 
-static bool may_match(const struct glob_filter *f, const char *path, size_t len)
+/* Reads the entry at *@at, and moves on. Returns its text, or NULL at the end. */
+static const char *next_entry(const struct glob_set *set, size_t *at, struct entry *ret)
 {
-	len -= path[len - 1] == '/';
-	return len >= f->suffix_len && memcmp(path + len - f->suffix_len, f->suffix, f->suffix_len) == 0 &&
-	       memmem(path, len, f->literal, f->literal_len);
+	if (*at + sizeof *ret > set->len)
+		return NULL;
+	memcpy(ret, set->bytes + *at, sizeof *ret);
+	*at += sizeof *ret + ret->size;
+	return (const char *)set->bytes + (*at - ret->size);
+}
+
+bool glob_set_is_valid(const struct glob_set *set)
+{
+	struct entry e;
+	size_t at = 0;
+
+	for (const char *text; (text = next_entry(set, &at, &e));)
+		if (at > set->len || e.kind > ENTRY_PATTERN || e.literal_at + e.literal_len >= e.size ||
+		    e.suffix_at + e.suffix_len >= e.size || text[e.size - 1] ||
+		    (e.kind != ENTRY_SPELLING && glob_error(text)))
+			return false;
+	return at == set->len;
+}
+
+static bool entry_matches(const struct entry *e, const char *text, const char *path, size_t len)
+{
+	size_t end = len - (path[len - 1] == '/');
+
+	if (e->kind == ENTRY_SPELLING)
+		return len == e->literal_len && memcmp(text + e->literal_at, path, len) == 0;
+	if (e->kind == ENTRY_PATTERN)
+		return glob_match(text, path, len);
+	return end >= e->suffix_len &&
+	       memcmp(path + end - e->suffix_len, text + e->suffix_at, e->suffix_len) == 0 &&
+	       memmem(path, end, text + e->literal_at, e->literal_len) &&
+	       glob_match_alternative(text, path, len);
 }
 
 bool glob_set_match(const struct glob_set *set, const char *path, size_t len)
 {
-	if (!len)
-		return false;
-	for (size_t i = 0; i < set->original_count; i++)
-		if (set->originals[i].trimmed_len == len && memcmp(set->originals[i].trimmed, path, len) == 0)
+	struct entry e;
+	size_t at = 0;
+
+	for (const char *text; len && (text = next_entry(set, &at, &e));)
+		if (entry_matches(&e, text, path, len))
 			return true;
-	for (size_t i = 0; i < set->alternative_count; i++) {
-		const struct alternative *a = &set->alternatives[i];
-		if (may_match(&a->filter, path, len) && glob_match_alternative(a->pattern, path, len))
-			return true;
-	}
 	return false;
 }
 
@@ -121,12 +140,13 @@ bool glob_set_match(const struct glob_set *set, const char *path, size_t len)
 
 static bool was_made_of(const struct glob_set *set, char *const *patterns, size_t count)
 {
-	if (!set || set->original_count != count)
-		return false;
-	for (size_t i = 0; i < count; i++)
-		if (strcmp(set->originals[i].pattern, patterns[i]) != 0)
+	struct entry e;
+	size_t at = 0, found = 0;
+
+	for (const char *text; set && (text = next_entry(set, &at, &e));)
+		if (e.kind != ENTRY_ALTERNATIVE && (found == count || strcmp(text, patterns[found++]) != 0))
 			return false;
-	return true;
+	return set && found == count;
 }
 
 static const struct glob_set *find_or_compile(struct glob_cache *cache, char *const *patterns, size_t count)

@@ -6,11 +6,21 @@
 #ifndef COMMON_DATASET_GLOB_SET_H
 #define COMMON_DATASET_GLOB_SET_H
 
+#include <stdint.h>
+
 #include "common/dataset/glob.h"
 
-struct glob_set;
+/* The bytes hold no pointer, so they can be sent and stored. */
+struct glob_set {
+	uint8_t *bytes;
+	size_t len;
+};
 
-/* Copies the patterns; the caller owns *@ret, which any thread may use. -ENOMEM, or -E2BIG if it would take over 128 KiB. */
+/* Whether bytes from elsewhere are a set. */
+bool glob_set_is_valid(const struct glob_set *set);
+
+/* Copies the patterns; the caller owns *@ret, which any thread may use. If their expansion would take over 128 KiB, they are
+ * expanded for each path instead. 0 or -ENOMEM. */
 MUST_CHECK int glob_set_new(char *const *patterns, size_t count, struct glob_set **ret);
 struct glob_set *glob_set_free(struct glob_set *set);
 bool glob_set_match(const struct glob_set *set, const char *path, size_t len);

@@ -59,7 +59,9 @@ static void a_list_that_is_too_large_to_compile_still_matches(void **state)
 
 	for (size_t i = 0; i < LENGTH(patterns); i++)
 		patterns[i] = i + 1 < LENGTH(patterns) ? many : last;
-	assert_int_equal(glob_set_new(patterns, LENGTH(patterns), &set), -E2BIG);
+	assert_int_equal(glob_set_new(patterns, LENGTH(patterns), &set), 0);
+	assert_true(glob_set_is_valid(set) && set->len < 128u << 10);
+	(void)glob_set_free(set);
 	assert_true(glob_cache_match(&cache, patterns, LENGTH(patterns), "a/x", 3));
 	assert_false(glob_cache_match(&cache, patterns, LENGTH(patterns), "a/y", 3));
 }

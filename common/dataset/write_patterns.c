@@ -155,6 +155,17 @@ bool write_patterns_match_stream(const struct dataset *d, struct glob_cache *cac
 		       strlen(path));
 }
 
+struct dataset_list write_patterns_commit_files(const struct dataset *d, bool *ret_has_defaults)
+{
+	static char *defaults[] = {default_commit_files};
+	const struct dataset_list list = d->write.commit_files.count
+						 ? d->write.commit_files
+						 : (struct dataset_list){.items = defaults, .count = 1};
+
+	*ret_has_defaults = strcmp(list.items[list.count - 1], default_commit_files) == 0;
+	return list;
+}
+
 /* ---- warnings ---- */
 
 static bool find_mistake(void *ret_advice, const char *alternative)

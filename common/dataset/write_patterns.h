@@ -21,6 +21,9 @@ MUST_CHECK int write_patterns_resolve(struct dataset *d);
 /* Whether @path matches write.streamFiles, or its default. */
 bool write_patterns_match_stream(const struct dataset *d, struct glob_cache *cache, const char *path);
 
+/* write.commitFiles, or its default; borrowed. */
+struct dataset_list write_patterns_commit_files(const struct dataset *d, bool *ret_has_defaults);
+
 /* A warning that the caller frees, or NULL: of a pattern that can match nothing, and of one that is likely to have been meant
  * differently, as the file at @path shows. */
 MUST_CHECK char *write_patterns_warning(const struct dataset *d);

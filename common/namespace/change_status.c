@@ -34,6 +34,10 @@ static enum change_state state_of(const NsChange *c)
 		return CHANGE_HELD;
 	if (c->claimed_ns)
 		return c->error ? CHANGE_RETRYING : CHANGE_RUNNING;
+	if (c->blocked)
+		return CHANGE_BLOCKED;
+	if (c->due_ns == CHANGE_NEVER_DUE)
+		return CHANGE_RETAINED;
 	if (c->error)
 		return c->refused ? CHANGE_REFUSED : CHANGE_FAILED;
 	if (is_set(c->waits_for))
@@ -43,18 +47,36 @@ static enum change_state state_of(const NsChange *c)
 
 struct change_status change_status(const NsChange *c)
 {
-	return (struct change_status){kind_of(c), state_of(c)};
+	enum change_state state = state_of(c);
+
+	return (struct change_status){kind_of(c), state,
+				      state == CHANGE_WAITING ? c->wait : NS_WAIT(NO_WAIT)};
 }
 
 const char *change_state_name(enum change_state state)
 {
 	static const char *const names[] = {
-		[CHANGE_QUEUED] = "queued", [CHANGE_OPEN] = "open",       [CHANGE_WAITING] = "waiting",
-		[CHANGE_HELD] = "held",     [CHANGE_RUNNING] = "running", [CHANGE_RETRYING] = "retrying",
-		[CHANGE_FAILED] = "failed", [CHANGE_REFUSED] = "refused", [CHANGE_LOST] = "lost",
+		[CHANGE_QUEUED] = "queued",   [CHANGE_OPEN] = "open",         [CHANGE_WAITING] = "waiting",
+		[CHANGE_HELD] = "held",       [CHANGE_RUNNING] = "running",   [CHANGE_RETRYING] = "retrying",
+		[CHANGE_FAILED] = "failed",   [CHANGE_REFUSED] = "refused",   [CHANGE_LOST] = "lost",
+		[CHANGE_BLOCKED] = "blocked", [CHANGE_RETAINED] = "retained",
 	};
 
 	return names[state];
+}
+
+const char *change_wait_text(NsWait wait)
+{
+	static const char *const texts[] = {
+		[NS_WAIT(NO_WAIT)] = "",
+		[NS_WAIT(FOR_READER)] = "that still needs this path's object",
+		[NS_WAIT(FOR_STRUCTURE)] = "the directory or name is not ready in the store",
+		[NS_WAIT(FOR_ORDER)] = "that was closed or deleted earlier",
+		[NS_WAIT(FOR_CONTENTS)] = "the directory is incomplete without that",
+		[NS_WAIT(FOR_BANDWIDTH)] = "an earlier checkpoint gets the bandwidth first",
+	};
+
+	return (size_t)wait < LENGTH(texts) ? texts[wait] : "";
 }
 
 const char *change_defect(const NsChange *c)
@@ -67,8 +89,10 @@ const char *change_defect(const NsChange *c)
 		return "a claimed change has no action";
 	if (c->claimed_ns && (kind == CHANGE_OF_DELEGATION || kind == CHANGE_OF_LARGE_RENAME))
 		return "a change that stands for others is claimed";
-	if ((c->refused || c->lost) && !c->error)
-		return "a refused or lost change has no error";
+	if ((c->refused || c->lost || c->blocked) && !c->error)
+		return "a refused, lost or blocked change has no error";
+	if (state_of(c) == CHANGE_RETAINED && (!c->parks || !c->object))
+		return "a retained change has no temporary object";
 	if (c->spills && !c->parks)
 		return "a spill has no content";
 	if (c->sealed && kind != CHANGE_OF_FILE && kind != CHANGE_OF_DELETION)

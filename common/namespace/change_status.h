@@ -28,19 +28,25 @@ enum change_state {
 	CHANGE_RETRYING, /* running, after a failure */
 	CHANGE_FAILED,
 	CHANGE_REFUSED,
-	CHANGE_LOST, /* all nodes with its data are gone */
+	CHANGE_LOST,     /* all nodes with its data are gone */
+	CHANGE_BLOCKED,  /* it has waited for a file that was lost */
+	CHANGE_RETAINED, /* a temporary object that stays until a deleted file is closed; it is never due */
 };
 
 struct change_status {
 	enum change_kind kind;
 	enum change_state state;
+	NsWait wait; /* if it is waiting; unknown before format 4 */
 };
+
+#define CHANGE_NEVER_DUE INT64_MAX
 
 /* Of a stored change, or of one in a reply. */
 struct change_status change_status(const NsChange *c);
 
-/* As `larder pending` shows it. */
+/* As `larder pending` shows them. */
 const char *change_state_name(enum change_state state);
+const char *change_wait_text(NsWait wait);
 
 /* The invariant that the stored change @c breaks, or NULL. */
 const char *change_defect(const NsChange *c);

@@ -32,6 +32,7 @@ enum sum {
 	SUM_FAILING,
 	SUM_RESERVATIONS,
 	SUM_RENAMES,
+	SUM_RETAINED,
 	SUM_RECORD_COUNTS,
 	SUM_COUNT,
 };
@@ -61,6 +62,7 @@ static const char *const mismatches[SUM_COUNT] = {
 	[SUM_FAILING] = "the count of failing changes is wrong",
 	[SUM_RESERVATIONS] = "the count of reservations is wrong",
 	[SUM_RENAMES] = "the count of large renames is wrong",
+	[SUM_RETAINED] = "the count of retained objects is wrong",
 	[SUM_RECORD_COUNTS] = "a table has another number of records than the totals say",
 };
 
@@ -196,6 +198,14 @@ static void visit_suspended_lease(struct visit *v)
 	needs_version(v, s->saved);
 }
 
+static void visit_conflict(struct visit *v)
+{
+	const NsConflict *k = txn_decode(&v->txn, NS_TYPE(conflict), v->value);
+
+	require(v, !v->txn.view || ns_conflict_is_notice(k) || inode_find(&v->txn, k->inode),
+		"a conflict has lost its copy");
+}
+
 /* ---- changes ---- */
 
 static void needs_scope(struct visit *v, const char *scope)
@@ -223,6 +233,12 @@ static void visit_change(struct visit *v)
 	const char *defect = change_defect(c);
 
 	require(v, !defect, defect);
+	if (change_status(c).state == CHANGE_RETAINED) {
+		needs(v, SUM_RETAINED, 1);
+		require(v, !v->txn.view || inode_find(&v->txn, c->inode),
+			"a temporary object is retained for no file");
+		return;
+	}
 	key_add_number(&queue, (uint64_t)c->due_ns);
 	needs(v, SUM_QUEUES, hash_key(key_with_path(queue, c->path), 1));
 	needs(v, SUM_AGES,
@@ -253,11 +269,13 @@ static void visit_scope(struct visit *v)
 static void visit_totals(struct visit *v)
 {
 	const NsTotals *totals = txn_decode(&v->txn, NS_TYPE(totals), v->value);
-	const uint64_t counts[][2] = {
-		{TABLE_CONFLICT, totals->open_conflicts}, {TABLE_READER, totals->readers},
-		{TABLE_UNLINKED, totals->unlinked},       {TABLE_MARKER, totals->markers},
-		{TABLE_HIDDEN, totals->hidden},           {TABLE_FENCE, totals->fences},
-		{TABLE_DELEGATION, totals->delegations}};
+	const uint64_t counts[][2] = {{TABLE_CONFLICT, totals->open_conflicts + totals->quiet_conflicts},
+				      {TABLE_READER, totals->readers},
+				      {TABLE_UNLINKED, totals->unlinked},
+				      {TABLE_MARKER, totals->markers},
+				      {TABLE_HIDDEN, totals->hidden},
+				      {TABLE_FENCE, totals->fences},
+				      {TABLE_DELEGATION, totals->delegations}};
 
 	for (size_t i = 0; i < LENGTH(counts); i++)
 		provides(v, SUM_RECORD_COUNTS, counts[i][1] * hash_pair(counts[i][0], 0));
@@ -270,6 +288,7 @@ static void visit_totals(struct visit *v)
 	provides(v, SUM_FAILING, totals->failing);
 	provides(v, SUM_RESERVATIONS, totals->reservations);
 	provides(v, SUM_RENAMES, totals->moves);
+	provides(v, SUM_RETAINED, totals->retained);
 }
 
 static void visit_index_entry(struct visit *v, enum table table)
@@ -312,7 +331,7 @@ static const struct {
 	[TABLE_USAGE] = {.is_keyed_by_inode = true},
 	[TABLE_NEXT_WRITER] = {.is_keyed_by_inode = true},
 	[TABLE_UNLINKED] = {.is_counted = true, .is_keyed_by_inode = true},
-	[TABLE_CONFLICT] = {.is_counted = true, .is_keyed_by_inode = true},
+	[TABLE_CONFLICT] = {.visit = visit_conflict, .is_counted = true},
 	[TABLE_HIDDEN] = {.is_counted = true},
 	[TABLE_READER] = {.is_counted = true},
 	[TABLE_MARKER] = {.is_counted = true},

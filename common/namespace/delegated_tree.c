@@ -25,6 +25,7 @@ struct delegated_tree {
 	struct kv *kv;           /* owned */
 	NsDelegation delegation; /* only its numbers */
 	NsTotals totals;         /* the same */
+	uint32_t format;         /* of the grant */
 	uint32_t made;           /* inodes */
 	uint64_t record_bytes;
 	int64_t changed_ns[CHANGE_SLOTS]; /* by inode */
@@ -53,7 +54,7 @@ struct delegated_tree *delegated_tree_free(struct delegated_tree *tree)
 static struct txn txn_of(struct delegated_tree *tree, const NsRequest *q, NsTotals *totals)
 {
 	return (struct txn){.view = kv_now(tree->kv),
-			    .format = NAMESPACE_FORMAT,
+			    .format = tree->format,
 			    .now = totals->clock_ns,
 			    .q = q,
 			    .totals = totals,
@@ -92,10 +93,12 @@ int delegated_tree_add(struct delegated_tree *tree, NsReply *grant)
 	if (delegated_tree_has(tree, grant->inode->id))
 		return 0;
 	if (!tree->delegation.id) {
+		tree->format = grant->format;
 		tree->delegation =
 			(NsDelegation){.id = d->id, .first_inode = d->first_inode, .inodes = d->inodes};
 		tree->totals = (NsTotals){NS_INIT(totals), .clock_ns = d->granted_ns,
-					  .restored_ns = grant->totals->restored_ns};
+					  .restored_ns = grant->totals->restored_ns,
+					  .policy = grant->totals->policy};
 	}
 	if (grant->n_name_hashes)
 		qsort(grant->name_hashes, grant->n_name_hashes, sizeof(uint32_t), compare_hashes);
@@ -174,15 +177,13 @@ static void require_absent(struct txn *t, uint64_t dir, const char *name)
  * after it. */
 static char *check_new_path(struct txn *t, const NsInode *n)
 {
-	const NsRequest *q = t->q;
 	char *path = path_of(t, n);
 
 	if (!path)
 		return NULL;
 	size_t len = strlen(path);
-	bool is_special = S_ISDIR(n->mode) ? path_matches(q->scopes, q->n_scopes, path, len - 1) ||
-						     path_matches(q->commit_directories,
-								  q->n_commit_directories, path, len - 1)
+	bool is_special = S_ISDIR(n->mode) ? policy_is_scope(t, path, len - 1) ||
+						     policy_is_commit_directory(t, path, len - 1)
 					   : policy_is_commit_file(t, path);
 	txn_require(t,
 		    !is_special && strcmp(n->name, ".") > 0 &&
@@ -282,7 +283,10 @@ NsReply *delegated_tree_apply(struct delegated_tree *tree, NsRequest q,
 {
 	NsInode attributes = q.attributes ? *q.attributes : (NsInode){NS_INIT(inode)};
 	NsTotals totals = tree->totals;
+	const NsPolicy *policy = TAKE(q.policy);
 
+	if (q.format != tree->format || q.policy_id != totals.policy) /* one has changed since the grant */
+		return NULL;
 	q.delegation = tree->delegation.id;
 	q.attributes = &attributes;
 	q.exclusive |= q.op == NS_OP(RENAME);
@@ -299,6 +303,7 @@ NsReply *delegated_tree_apply(struct delegated_tree *tree, NsRequest q,
 	totals.clock_ns++;
 	struct local_txn local = {.txn = txn_of(tree, NULL, &totals), .asked = &q};
 	struct txn *t = &local.txn;
+	t->policy = policy;
 	t->kv = tree->kv;
 	t->delegation = &tree->delegation;
 	t->observe = list_changed_items;

@@ -23,7 +23,13 @@ static bool is_format_2(const NsRequest *q)
 	       !q->ignores_delegations;
 }
 
+static bool is_format_3(const NsRequest *q)
+{
+	return q->op < NS_OP(ACKNOWLEDGE) && !q->policy_id && !q->policy && !q->stream;
+}
+
 bool ns_format_accepts(uint32_t format, const NsRequest *q)
 {
-	return (format >= 2 || is_format_1(q)) && (format >= 3 || is_format_2(q));
+	return (format >= 2 || is_format_1(q)) && (format >= 3 || is_format_2(q)) &&
+	       (format >= 4 || is_format_3(q));
 }

@@ -10,7 +10,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define NAMESPACE_FORMAT 3u /* the newest; the host says which one applies */
+#define NAMESPACE_FORMAT 4u /* the newest; the host says which one applies */
 
 #define FIRST_OF_FORMAT(format) ((format) << 8)
 
@@ -58,6 +58,20 @@ enum ns_behavior {
 	NS_USAGE,             /* The masters sum up the bytes below a claim */
 	NS_GARBAGE_LOG,       /* The leader lists dead blobs */
 	NS_RESTORE_CHECKS,    /* Files from a backup are checked against later uploads */
+
+	/* Format 4, which is not released yet */
+	NS_POLICY = FIRST_OF_FORMAT(4), /* Names, patterns and delays come from the nodes */
+	NS_REASON_CODES,                /* Records have codes in place of messages */
+	NS_RELEASE_EVIDENCE,            /* A request fails rather than release data without evidence */
+	NS_STREAMS, /* A log keeps what was written, and a new writer does not build on a silent node's unsynced data */
+	NS_QUIET_CONFLICTS, /* A killed writer's fragment fails no flush, and a vanished original only one */
+	NS_BLOCKED_CHANGES, /* Changes made long after a loss are held back, and not rolled back */
+	NS_ORDERED_SYNCS,   /* The first fsync of a file gives it its place in the order */
+	NS_PARKING_FOR_OPEN_FILES, /* An object that only an open file needs is copied aside inside the store */
+	NS_VERSIONS_FOLLOW_RENAMES, /* A rewrite keeps the last closed version also of a renamed file */
+	NS_DELETIONS_NEVER_FIRST,   /* Deletions keep their place in the order also when the store is full */
+	NS_EMPTIED_PARENTS,         /* A directory stays when its last subdirectory goes */
+	NS_HIDDEN_REPORTS,          /* Directories that other clusters cannot see are reported */
 };
 
 /* The first format that has @behavior. */

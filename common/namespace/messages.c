@@ -138,6 +138,7 @@ void ns_usage_of(const NsReply *poll, struct namespace_usage *ret)
 					.bytes = t->bytes,
 					.pending_changes = t->changes,
 					.pending_bytes = t->change_bytes,
+					.temporary_objects = t->retained,
 					.oldest_pending_ns = poll->oldest_ns,
 					.conflicts = t->conflicts,
 					.open_conflicts = t->open_conflicts,

@@ -12,6 +12,7 @@
 #include "common/namespace/channel.h"
 #include "common/validator.h"
 
+typedef Larder__Ns__Backoff NsBackoff;
 typedef Larder__Ns__Blob NsBlob;
 typedef Larder__Ns__CacheItem NsCacheItem;
 typedef Larder__Ns__Change NsChange;
@@ -26,16 +27,21 @@ typedef Larder__Ns__Lifetime NsLifetime;
 typedef Larder__Ns__Lock NsLock;
 typedef Larder__Ns__Locks NsLocks;
 typedef Larder__Ns__LogRecord NsLogRecord;
+typedef Larder__Ns__Loss NsLoss;
 typedef Larder__Ns__Marker NsMarker;
 typedef Larder__Ns__Object NsObject;
+typedef Larder__Ns__Policy NsPolicy;
 typedef Larder__Ns__Reader NsReader;
+typedef Larder__Ns__Reason NsReason;
 typedef Larder__Ns__Reply NsReply;
 typedef Larder__Ns__Request NsRequest;
 typedef Larder__Ns__Scope NsScope;
 typedef Larder__Ns__SuspendedLease NsSuspendedLease;
 typedef Larder__Ns__Totals NsTotals;
+typedef Larder__Ns__Unsynced NsUnsynced;
 typedef Larder__Ns__Usage NsUsage;
 typedef Larder__Ns__Version NsVersion;
+typedef Larder__Ns__Wait NsWait;
 typedef Larder__Ns__Xattr NsXattr;
 
 #define NS_TYPE(type) (&larder__ns__##type##__descriptor)
@@ -49,6 +55,8 @@ typedef Larder__Ns__Xattr NsXattr;
 #define NS_REPORT(name)     LARDER__NS__HOLD_REPORT__KIND__##name
 #define NS_LOCK(name)       LARDER__NS__LOCK__TYPE__##name
 #define NS_DELEGATION(name) LARDER__NS__DELEGATION__STATE__##name
+#define NS_REASON(name)     LARDER__NS__REASON__##name
+#define NS_WAIT(name)       LARDER__NS__WAIT__##name
 #define NS_ATTR(name)       ((uint32_t)LARDER__NS__ATTRIBUTE__##name)
 
 #define NS_ROOT        1u
@@ -122,6 +130,18 @@ static inline bool ns_follows_stored_rights(const NsInode *n)
 static inline bool ns_is_stored_at(const NsInode *n, const char *path)
 {
 	return n->whole && strcmp(n->object->path, path) == 0;
+}
+
+/* Whether @k is about a rename, link or copy that has lost all its data, so that there is no conflict copy. */
+static inline bool ns_conflict_is_notice(const NsConflict *k)
+{
+	return k->reason == NS_REASON(RENAME_VANISHED) || k->reason == NS_REASON(COPY_VANISHED);
+}
+
+/* Whether @k fails a flush that began at @time_ns. */
+static inline bool ns_conflict_fails_flush(const NsConflict *k, int64_t time_ns)
+{
+	return k->reason != NS_REASON(WRITER_KILLED) && (!k->reported_ns || k->reported_ns > time_ns);
 }
 
 /* Identifies a cache item; not 0. @name is "" unless it is a NAME. */

@@ -94,10 +94,12 @@ static ns_op *const operations[] = {
 	[NS_OP(DELEGATE)] = ns_op_delegate,
 	[NS_OP(RETURN)] = ns_op_return,
 	[NS_OP(REVALIDATE)] = ns_op_revalidate,
+	[NS_OP(ACKNOWLEDGE)] = ns_op_acknowledge,
 };
 
 static void load_totals(struct txn *t)
 {
+	t->policy = NULL;
 	t->totals = txn_get(t, key_table(t, TABLE_TOTALS), NS_TYPE(totals));
 	if (!t->totals)
 		t->totals = txn_new(t, NS_TYPE(totals));
@@ -162,8 +164,9 @@ static void execute(struct txn *t)
 		return;
 	}
 	if (t->kv && !is_delegated_request(t)) {
-		scopes_note_patterns(t);
+		policy_update(t);
 		fence_check(t);
+		blobs_note_contact(t);
 	}
 	operations[t->q->op](t);
 	if (t->kv)
@@ -176,8 +179,8 @@ static void refuse(struct txn *t)
 	int error = t->reply.error;
 
 	load_totals(t);
-	if (t->delegation ||
-	    (t->kv && t->q && error != EAGAIN && error != EBUSY && error != EALREADY && error != EINPROGRESS))
+	if (t->delegation || (t->kv && t->q && error != EAGAIN && error != EBUSY && error != EALREADY &&
+			      error != EINPROGRESS && error != ENOKEY))
 		save(t);
 }
 
@@ -201,6 +204,8 @@ static int run(struct txn *t)
 				     .import_entries = t->reply.import_entries};
 		r = txn_run(t, refuse);
 	}
+	if (!r)
+		r = txn_run(t, reasons_explain);
 	t->reply.totals = t->totals;
 	t->reply.format = txn_has(t, NS_FORMAT_FIELD) ? t->format : 0;
 	t->reply.metadata_limit =

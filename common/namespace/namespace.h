@@ -68,13 +68,14 @@ struct namespace_usage {
 	uint64_t
 		pending_changes; /* uploads, renames and deletions that the store still lacks; always 0 for Scratch */
 	uint64_t pending_bytes;
-	int64_t oldest_pending_ns; /* time of the oldest such change; 0: none */
-	uint64_t conflicts;        /* files that were renamed because someone else changed their object */
-	uint64_t open_conflicts;   /* their copies that still exist under that name */
-	uint64_t failed_changes;   /* pending ones whose last attempt failed */
-	bool refuses_writes;       /* the store refuses all uploads, so new writes fail */
-	uint64_t metadata_bytes;   /* of the records of what was written; 0 in format 1 */
-	uint64_t metadata_limit;   /* the least of its quota and its share of what other datasets leave */
+	uint64_t temporary_objects; /* that the store has for deleted files which are still open */
+	int64_t oldest_pending_ns;  /* time of the oldest such change; 0: none */
+	uint64_t conflicts;         /* files that were renamed because someone else changed their object */
+	uint64_t open_conflicts;    /* their copies that still exist under that name */
+	uint64_t failed_changes;    /* pending ones whose last attempt failed */
+	bool refuses_writes;        /* the store refuses all uploads, so new writes fail */
+	uint64_t metadata_bytes;    /* of the records of what was written; 0 in format 1 */
+	uint64_t metadata_limit;    /* the least of its quota and its share of what other datasets leave */
 	char last_conflict[256];
 	char last_error[256]; /* why uploads fail; "" if they do not */
 };

@@ -12,6 +12,7 @@
 
 #include "common/base/mem.h"
 #include "common/base/rng.h"
+#include "common/namespace/check.h"
 #include "common/namespace/extents.h"
 #include "common/namespace/messages.h"
 
@@ -339,17 +340,26 @@ static void flush_and_compare(void)
 	}
 	for (size_t i = 0; i < ITEMS_MAX; i++)
 		objects += *w.objects[i].path != 0;
-	assert_int_equal(files, objects);
+	assert_int_equal(files + SEND(POLL, .count = 0)->totals->retained, objects);
 	w.now += 8 * 24 * 3600 * NS_SECOND;
 	const NsTotals *t = ok(SEND(SWEEP, .count = 0))->totals;
 	if (t->unlinked)
 		t = ok(SEND(HOLD, .holds = &(NsHoldReport){NS_INIT(hold_report)}))->totals;
 	assert_int_equal(t->files, files);
-	assert_int_equal(t->staged_bytes | t->change_bytes | t->failing | SEND(POLL, .count = 0)->count, 0);
+	assert_int_equal(t->staged_bytes | t->change_bytes | t->failing | t->retained |
+				 SEND(POLL, .count = 0)->count,
+			 0);
+}
+
+static void fail_on_defect(uint64_t dataset, const char *defect)
+{
+	if (defect)
+		fail_msg("%s", defect);
 }
 
 static int set_up(void **state)
 {
+	namespace_defect_handler = fail_on_defect;
 	memset(&w, 0, sizeof w);
 	w.rng = rng_seeded(1);
 	w.now = 1000 * NS_SECOND;
@@ -409,6 +419,8 @@ static void files_stay_readable_and_the_store_converges(void **state)
 				w.format = NAMESPACE_FORMAT;
 			}
 			random_step();
+			if (i % 25 == 0)
+				fail_on_defect(7, namespace_check(kv_now(w.kv), 7));
 		}
 		flush_and_compare();
 		tear_down(state);

@@ -136,6 +136,8 @@ void ns_op_sweep(struct txn *t)
 		holds_start_survey(t);
 	sweep_sessions(t);
 	delegations_sweep(t);
+	conflicts_sweep(t);
+	blobs_sweep_contacts(t);
 	absence_forget_before(t, t->now - MULTIPART_NS);
 	limits_evict(t);
 	uint64_t limit =

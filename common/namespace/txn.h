@@ -16,6 +16,7 @@
 enum table {
 	/* Owned by the files beside this one */
 	TABLE_CLIENT = 'R',
+	TABLE_POLICY = 'p',
 	TABLE_SESSION = 'S',
 	TABLE_TOTALS = 'T',
 
@@ -25,6 +26,7 @@ enum table {
 	TABLE_EXTENTS = 'E',
 	TABLE_BLOB = 'B',
 	TABLE_HOLDER = 'H',
+	TABLE_CONTACT = 'c',
 	TABLE_LINKS = 'G',
 	TABLE_BORROWER = 'Y',
 	TABLE_USAGE = 'u',
@@ -88,6 +90,7 @@ struct txn {
 	bool replayed; /* the reply is that to an earlier delivery */
 	NsReply reply;
 	NsTotals *totals;
+	const NsPolicy *policy; /* NULL until policy_of() has read it */
 	struct arena_block *arena;
 	int failure;
 	bool running; /* inside txn_run() */

@@ -68,7 +68,8 @@ def single(folder):
 
 def announce_node(masters, api):  # noqa: F811
     """Registers a node that knows the newest format, so that data groups are raised to it and use a store."""
-    request = api[0].RegisterRequest(instance=1, capacity_bytes=1, info={"features": ["write", "write.format2", "write.format3"]})
+    features = ["write", "write.format2", "write.format3", "write.format4"]
+    request = api[0].RegisterRequest(instance=1, capacity_bytes=1, info={"features": features})
     Client(masters, api, "node", "n").ask("RegisterNode", request)
 
 

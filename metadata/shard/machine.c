@@ -111,7 +111,7 @@ static int seal(struct shard_state *s, uint64_t id)
 	struct namespace_usage usage;
 
 	namespace_usage(kv_now(s->kv), id, &usage);
-	return usage.pending_changes ? 0 : set_mark(s, MARK_SEALED, id, true);
+	return usage.pending_changes || usage.temporary_objects ? 0 : set_mark(s, MARK_SEALED, id, true);
 }
 
 static int drop(struct shard_state *s, uint64_t id)

@@ -16,19 +16,10 @@
 
 enum { WRITER = THREADS_PER_PROCESS, READER = 2 * THREADS_PER_PROCESS, CHILD = 3 * THREADS_PER_PROCESS };
 
-static int describe_object(struct write_job *job, UNUSED bool all, UNUSED struct source_description *ret)
-{
-	return model_head(job);
-}
-
 /* Mounts also ask the store for modes and owners. */
 static void mount_nodes(void)
 {
-	static struct write_driver driver;
-
-	driver = model_driver;
-	driver.describe = describe_object;
-	world.source.writes = &driver;
+	world_store_metadata();
 	for (unsigned i = 0; i < NODES; i++)
 		mount_node(i);
 }
@@ -151,20 +142,18 @@ static void kill_rewriter_before_upload(void)
 
 static void kill_rewriter_after_sync(void)
 {
-	world.upload_ns_per_byte =
-		2 * NS_PER_S; /* so that the first version is stored or pending throughout */
+	world.upload_ns_per_byte = (int64_t)below(2) * NS_PER_S;
 	mount_nodes();
 	write_model(&kernels[0], GOOD);
 	const struct descriptor d = begin_rewrite(&kernels[0]);
 	struct call sync = {ARG(fuse_fsync_in, .fh = d.handle.fh)};
 	struct call empty = {ARG(fuse_setattr_in, .valid = FATTR_SIZE | FATTR_FH, .fh = d.handle.fh)};
-	bool is_pending = !object_at("model");
 
 	require(send_call(d.kernel, WRITER, FUSE_FSYNC, d.nodeid, &sync) == 0 &&
 			send_call(d.kernel, WRITER, FUSE_SETATTR, d.nodeid, &empty) == 0,
 		"fsync or ftruncate fails");
 	kill_writer(&d);
-	require_synced("model", is_pending ? "" : "half");
+	require_synced("model", "half");
 }
 
 /* Another handle's close has committed everything, so the kill finds nothing to undo. */
@@ -301,6 +290,8 @@ static void restart_slowly(void)
 		must_open(&kernels[1], WRITER, "f", O_WRONLY | (appends ? O_APPEND : O_TRUNC));
 	require(sys_write(&away, WRITER, 0, "b1") == 0 && sys_write(&away, WRITER, 2, "b2") == 0,
 		"a write fails");
+	fiber_sleep((int64_t)below(2) * 10 *
+		    NS_PER_S); /* then they are committed, and the journal is empty */
 	fibers_kill(2);
 	const struct descriptor other = must_open(&kernels[0], WRITER, "f", O_WRONLY | O_APPEND);
 	require(sys_write(&other, WRITER, 0, "aaaaaa") == 0 &&

@@ -102,7 +102,6 @@ WRAP(write);
 WRAP(writev);
 WRAP(close_range);
 WRAP(mounter_thread);
-WRAP(discover_keys);
 WRAP(volume_set_waiter);
 
 ssize_t __wrap_read(int fd, void *buffer, size_t len)
@@ -146,13 +145,6 @@ int __wrap_mounter_thread(UNUSED struct mounter_client *c, UNUSED const uint8_t 
 	fiber_sleep((int64_t)below(NS_PER_MS));
 	*ret = (struct mounter_thread){.process = thread / THREADS_PER_PROCESS,
 				       .was_killed = thread / THREADS_PER_PROCESS == killed_process};
-	return 0;
-}
-
-/* Only the time of a directory depends on it. */
-int __wrap_discover_keys(UNUSED const struct discovery *how, UNUSED const struct discover_range *range,
-			 UNUSED struct directory *ret, UNUSED char **ret_last, UNUSED struct err *err)
-{
 	return 0;
 }
 

@@ -3,6 +3,7 @@
  */
 #include <errno.h>
 #include <pthread.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "cache-node/datasets/channel.h"
@@ -17,7 +18,9 @@
 #define REPLACED_MS    1000u            /* the timeout once the masters no longer list the namespace */
 #define ATTEMPT_MS     5000u            /* of a request that has a waiter; then it is sent again */
 
-static _Atomic uint64_t request_counts[NS_OP(REVALIDATE) + 1];
+#define REPLACEMENT_WARNING_NS (86400 * NS_PER_S)
+
+static _Atomic uint64_t request_counts[NS_OP(ACKNOWLEDGE) + 1];
 
 void volumes_count_requests(volumes_count_fn *visit, void *ctx)
 {
@@ -50,6 +53,7 @@ void client_close(struct volume *v)
 	if (!v->client)
 		return;
 	volume_free_lifetimes(v);
+	volume_free_policies(v);
 	glob_cache_done(&v->client->patterns.cache);
 	(void)mem_free(v->client->patterns.warning);
 	lease_cache_done(&v->client->cache);
@@ -77,6 +81,17 @@ struct volume_totals volume_totals(const struct volume *v)
 	return v->client->totals;
 }
 
+char *volume_replacement_warning(struct volume *v)
+{
+	LOCK_GUARD(&v->client->lock);
+	return *v->client->replaced_directory
+		       ? mem_printf(
+				 "the directory name %s was used again, so the store has no complete copy of it during "
+				 "its upload; give each checkpoint a new name",
+				 v->client->replaced_directory)
+		       : NULL;
+}
+
 static struct sender take_sender(struct volume *v)
 {
 	LOCK_GUARD(&v->client->lock);
@@ -102,7 +117,10 @@ static void note_totals(struct volume_client *c, const NsReply *reply)
 	LOCK_GUARD(&c->lock);
 	if (t->clock_ns < c->totals.clock_ns && t->restored_ns == c->totals.restored_ns)
 		return;
+	(void)snprintf(c->replaced_directory, sizeof c->replaced_directory, "%s",
+		       reply->now_ns - t->replaced_ns < REPLACEMENT_WARNING_NS ? t->replaced_directory : "");
 	c->totals = (struct volume_totals){
+		.policy = t->policy,
 		.staged_bytes = t->staged_bytes,
 		.bytes = t->bytes,
 		.files = t->files,
@@ -174,6 +192,19 @@ static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, s
 	}
 }
 
+/* The masters usually have the policy already. */
+static int call_with_policy(struct volume *v, NsRequest *q, NsReply **ret, struct err *err)
+{
+	NsPolicy *omitted = q->policy && q->policy_id == volume_totals(v).policy ? TAKE(q->policy) : NULL;
+	int r = call_patiently(v, q, ret, err);
+
+	if (r != -ENOKEY || !omitted)
+		return r;
+	*ret = ns_reply_free(*ret);
+	q->policy = omitted;
+	return call_patiently(v, q, ret, err);
+}
+
 static int send_once(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
 {
 	bool pooled = !once && ns_is_mutation(&q);
@@ -202,7 +233,7 @@ static int send_once(struct volume *v, const struct volume_once *once, NsRequest
 	if (q.op != NS_OP(WATCH))
 		q.session = lease_cache_session(&v->client->cache);
 	int64_t asked_ns = clock_boot_ns();
-	r = call_patiently(v, &q, ret, &err);
+	r = call_with_policy(v, &q, ret, &err);
 	watch_note_reply(v, &q, *ret, asked_ns);
 	if (pooled)
 		return_sender(v, client);

@@ -9,6 +9,7 @@
 
 /* From the Totals of the newest reply. */
 struct volume_totals {
+	uint64_t policy;
 	uint64_t staged_bytes, bytes, files, readers, unlinked, hidden, fences;
 	uint64_t metadata_bytes, metadata_share; /* what was written; the dataset's share of its group */
 	int64_t clock_ns, restored_ns, survey_ns, surveyed_ns;
@@ -44,6 +45,8 @@ bool volume_is_stream(struct volume *v, const char *path, bool appends);
 void volume_check_patterns(struct volume *v, const char *path);
 /* The first such mistake in the present spec, which the caller frees; or NULL. */
 MUST_CHECK char *volume_pattern_warning(struct volume *v);
+/* A warning that the caller frees, if a directory has lately been uploaded over its only stored version; else NULL. */
+MUST_CHECK char *volume_replacement_warning(struct volume *v);
 /* Adds the dataset's policy to @q, and removes what the format does not have. */
 void volume_fit_request(struct volume *v, NsRequest *q);
 

@@ -9,13 +9,11 @@
 
 bool volume_is_commit_file(struct volume *v, const char *path)
 {
-	const struct dataset_list *list = &volume_spec(v)->write.commit_files;
+	const struct dataset_list list = write_patterns_commit_files(volume_spec(v), &(bool){false});
 	struct client_patterns *p = &v->client->patterns;
 
-	if (!list->count)
-		return namespace_is_commit_file(NULL, 0, path);
 	LOCK_GUARD(&p->lock);
-	return glob_cache_match(&p->cache, list->items, list->count, path, strlen(path));
+	return glob_cache_match(&p->cache, list.items, list.count, path, strlen(path));
 }
 
 bool volume_is_stream(struct volume *v, const char *path, bool appends)

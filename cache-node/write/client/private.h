@@ -22,6 +22,7 @@ struct volume_client {
 	struct batcher batcher;
 	struct lease_cache cache;
 	struct client_patterns patterns;
+	struct client_policy *policy; /* owned; under patterns.lock */
 	struct lifetimes *_Atomic lifetimes;
 	_Atomic uint64_t metadata_quota;
 
@@ -36,7 +37,8 @@ struct volume_client {
 	_Atomic int64_t in_contact_since_ns;
 	_Atomic int64_t silent_since_ns; /* 0: the masters answer */
 
-	pthread_mutex_t lock; /* a leaf; guards the rest */
+	pthread_mutex_t lock;         /* a leaf; guards the rest */
+	char replaced_directory[256]; /* see Totals */
 	struct volume_totals totals;
 	struct sender {
 		uint64_t id, sequence;
@@ -49,5 +51,9 @@ void volume_add_lifetimes(struct volume *v, NsRequest *q);
 void volume_free_lifetimes(struct volume *v);
 /* Takes in the cache items of @reply, which is NULL if none came. It waits for the kernel of this node's other mounts. */
 void watch_note_reply(struct volume *v, const NsRequest *q, const NsReply *reply, int64_t asked_ns);
+
+/* policy.c: attaches the policy of the present spec to the mutation @q; frees all policies. */
+void volume_add_policy(struct volume *v, NsRequest *q);
+void volume_free_policies(struct volume *v);
 
 #endif

@@ -60,10 +60,17 @@ static bool classifies_files(const NsRequest *q)
 	       q->op == NS_OP(RESERVE) || q->op == NS_OP(LINK) || q->closed;
 }
 
-static void add_format_3(struct volume *v, const struct dataset *spec, NsRequest *q)
+/* Before format 4, each request carries the patterns that it may need. */
+static void add_patterns(const struct dataset *spec, NsRequest *q)
 {
-	q->boot =
-		volume_current_waiter() || q->op == NS_OP(COMMIT) || q->op == NS_OP(RENEW) ? v->all->boot : 0;
+	bool has_scopes = ns_format_has(q->format, NS_SCOPES) && ns_is_mutation(q);
+
+	if (has_scopes || classifies_files(q)) {
+		q->commit_files = spec->write.commit_files.items;
+		q->n_commit_files = spec->write.commit_files.count;
+	}
+	if (!has_scopes)
+		return;
 	q->scopes = spec->write.scopes.items;
 	q->n_scopes = spec->write.scopes.count;
 	q->commit_directories = spec->write.commit_directories.items;
@@ -80,8 +87,10 @@ void volume_fit_request(struct volume *v, NsRequest *q)
 		      spec->source_count && spec->sources->kind == SOURCE_GCS;
 	q->ignores_delegations &= ns_format_has(v->format, NS_DELEGATIONS);
 	q->appends &= ns_format_has(v->format, NS_ABSENT_NODES);
-	if (ns_format_has(v->format, NS_SCOPES) && ns_is_mutation(q))
-		add_format_3(v, spec, q);
+	if (ns_format_has(v->format, NS_FENCES) && ns_is_mutation(q))
+		q->boot = volume_current_waiter() || q->op == NS_OP(COMMIT) || q->op == NS_OP(RENEW)
+				  ? v->all->boot
+				  : 0;
 	q->write_back = spec->write.mode != WRITE_THROUGH;
 	if (!ns_format_has(v->format, NS_FORMAT_FIELD)) {
 		q->synced = q->closed = q->commit = q->refuses_all = false;
@@ -99,10 +108,10 @@ void volume_fit_request(struct volume *v, NsRequest *q)
 	q->stores_links = q->stores_rights || (spec->source_count && spec->sources->kind == SOURCE_FILE &&
 					       spec->sources->file.symlinks == SOURCE_SYMLINKS_KEEP);
 	q->only_writer = spec->write.exclusive && (q->op == NS_OP(RENAME) || q->op == NS_OP(PREPARE_MOVE));
-	if (classifies_files(q) || (ns_format_has(v->format, NS_SCOPES) && ns_is_mutation(q))) {
-		q->commit_files = spec->write.commit_files.items;
-		q->n_commit_files = spec->write.commit_files.count;
-	}
+	if (!ns_format_has(q->format, NS_POLICY))
+		add_patterns(spec, q);
+	else if (ns_is_mutation(q))
+		volume_add_policy(v, q);
 }
 
 bool volume_stores_rights(const struct volume *v)

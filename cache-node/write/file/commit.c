@@ -159,6 +159,15 @@ static bool commit_to_log(struct volume_file *f, NsRequest q, NsReply **ret)
 	return recorded;
 }
 
+/* After a close, it matters only for an append that waits for its upload. */
+static bool commits_stream(struct volume_file *f, enum commit_reason reason)
+{
+	return ns_format_has(f->volume->format, NS_STREAMS) && volume_spec(f->volume)->source_count &&
+	       file_is_linked(f) &&
+	       (reason != COMMIT_CLOSE || (f->has_appender && volume_writes_through(f->volume))) &&
+	       volume_file_is_stream(f);
+}
+
 static int commit_writes(struct volume_file *f, enum commit_reason reason, NsRequest *progress)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -177,6 +186,7 @@ static int commit_writes(struct volume_file *f, enum commit_reason reason, NsReq
 		       .error = f->write_error,
 		       .mask = f->attributes.mask,
 		       .appends = f->only_appends,
+		       .stream = commits_stream(f, reason),
 		       .expected = f->base_version ? &(NsInode){NS_INIT(inode), .version = f->base_version}
 						   : NULL,
 		       .attributes = &(NsInode){NS_INIT(inode), .size = f->size, .mtime = f->mtime,

@@ -9,6 +9,42 @@
 #define LEASE_WAIT_NS (5 * NS_PER_S)
 #define HOLD_MIN_NS   (20 * NS_PER_MS) /* before a handover, so that each turn gets something done */
 
+/* Without a journal, it is unknown which blob names the lease has used. */
+static void adopt_former_lease(struct volume_file *f)
+{
+	CLEANUP(content_unref) struct content *c = file_content(f);
+	const NsLease *lease = c->reply->lease;
+
+	if (!lease || strcmp(lease->node, volume_node(f->volume)) != 0)
+		return;
+	f->lease = lease->id;
+	f->sequence = f->committed = lease->sequence;
+	file_apply(f, FILE_LEASE_UNUSABLE);
+}
+
+/* A writer has outlived the former worker, and has no journal. What it had committed may be with a suspended lease, and an empty
+ * commit decides what becomes of that. -ESTALE: it is a conflict copy now. */
+static int resume_suspended_lease(struct volume_file *f)
+{
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+	CLEANUP(ns_reply_free) NsReply *resumed = NULL;
+	int r = volume_send(f->volume, NULL,
+			    (NsRequest){NS_REQUEST(LEASES), .inode = f->id, .boot = f->volume->all->boot},
+			    &found);
+
+	if (r || !found->lease)
+		return r;
+	r = volume_send(f->volume, NULL,
+			(NsRequest){NS_REQUEST(COMMIT), .lease = found->lease->id,
+				    .sequence = found->lease->sequence},
+			&resumed);
+	if (!r)
+		r = resumed->reverted ? -ESTALE : file_refresh(f);
+	if (!r)
+		adopt_former_lease(f);
+	return r;
+}
+
 int file_load_locked(struct volume_file *f)
 {
 	if (file_is_loaded(f))
@@ -17,16 +53,11 @@ int file_load_locked(struct volume_file *f)
 
 	if (r)
 		return r;
-	CLEANUP(content_unref) struct content *c = file_content(f);
-	const NsLease *lease = c->reply->lease;
-
-	/* Without a journal, it is unknown which blob names the lease has used. */
-	if (lease && strcmp(lease->node, volume_node(f->volume)) == 0) {
-		f->lease = lease->id;
-		f->sequence = f->committed = lease->sequence;
-		file_apply(f, FILE_LEASE_UNUSABLE);
-	}
+	adopt_former_lease(f);
 	r = file_journal_replay(f);
+	if (!r && !f->lease && (f->has_appender || f->has_other_writes) &&
+	    ns_format_has(f->volume->format, NS_STREAMS))
+		r = resume_suspended_lease(f);
 	if (r)
 		(void)volume_fail(f->volume, "cannot recover the unsynced writes of a file",
 				  r == -ESTALE ? "another node took it over" : err_text(r));

@@ -302,7 +302,10 @@ static bool resolve(struct modification *m, uint64_t size)
 /* Whether the masters keep the present content during a rewrite. Going back to it would fail an appender, so logs do not count. */
 static bool is_restorable_version(struct volume_file *f)
 {
-	return !f->dirty_ns && f->reported == COMMIT_CLOSE && file_size(f) && !f->has_appender &&
+	enum commit_reason needed =
+		ns_format_has(f->volume->format, NS_ORDERED_SYNCS) ? COMMIT_SYNC : COMMIT_CLOSE;
+
+	return !f->dirty_ns && f->reported >= needed && file_size(f) && !f->has_appender &&
 	       ns_format_has(f->volume->format, NS_FAILED_WRITES) && volume_spec(f->volume)->source_count;
 }
 

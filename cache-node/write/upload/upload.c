@@ -44,6 +44,7 @@ struct upload {
 
 	NsRequest finish;
 	NsInode uploaded;
+	NsBlob missing, *missing_list; /* a blob of the file that no node could give */
 	struct volume_object object;
 	int64_t restored_ns; /* as of the claim, like the next */
 	bool store_is_probed;
@@ -314,6 +315,17 @@ static int copy_extent(struct upload *u, const struct extent *x, uint8_t *buffer
 	return r;
 }
 
+/* A deleted file leaves at least half of the free room to writers. */
+static bool fits_spare_room(const struct content *c)
+{
+	uint64_t bytes = 0;
+
+	for (size_t i = 0; i < c->extents.count; i++)
+		bytes += c->extents.items[i].blob.lease ? 0 : c->extents.items[i].length;
+	return c->reply->inode->parent ||
+	       bytes <= MIN(staging_room(volume_blobs(c->volume)), volume_quota_room(c->volume)) / 2;
+}
+
 /* Copies the bytes that a file takes from the object into a temporary file, whose blobs the namespace then gives to that file. */
 static int detach(struct upload *u)
 {
@@ -323,6 +335,9 @@ static int detach(struct upload *u)
 	NsInode attributes = {NS_INIT(inode), .mode = S_IFREG};
 
 	int r = buffer ? content_fetch(u->volume, u->change->inode, &u->content) : -ENOMEM;
+	if (!r && !fits_spare_room(u->content))
+		r = err_set(&u->err, -ENOSPC,
+			    "the staging area has no room to keep this deleted file for its readers");
 	if (!r)
 		r = volume_create_file(u->volume, NULL, nameless, &attributes, &created, &u->copy);
 	if (r)
@@ -520,6 +535,7 @@ static int perform(struct upload *u)
 struct holder_search {
 	struct volume *volume;
 	struct absence found;
+	struct blob_id missing;
 };
 
 static int note_absence(void *search, struct blob_id id, const NsBlob *record, UNUSED const NsTotals *totals)
@@ -527,8 +543,11 @@ static int note_absence(void *search, struct blob_id id, const NsBlob *record, U
 	struct holder_search *s = search;
 	const struct absence a = record ? replicas_absence(s->volume, record) : s->found;
 
-	if (a.state > s->found.state && replicas_probe(s->volume, &(struct extent){.blob = id}) != 0)
+	if ((a.state > s->found.state || !s->missing.lease) &&
+	    replicas_probe(s->volume, &(struct extent){.blob = id}) != 0) {
 		s->found = a;
+		s->missing = id;
+	}
 	return 0;
 }
 
@@ -541,6 +560,7 @@ static struct absence find_absence(struct upload *u)
 
 	if (!ids || blobs_locate(u->volume, ids, extents_blobs(e, ids), note_absence, &s) != 0)
 		s.found.state = HOLDER_AWAY;
+	u->missing = (NsBlob){NS_INIT(blob), .lease = s.missing.lease, .sequence = s.missing.sequence};
 	return s.found;
 }
 
@@ -549,6 +569,9 @@ static void describe_absence(struct upload *u, int result, NsRequest *q)
 	const struct absence a = find_absence(u);
 
 	q->outcome = NS_OUTCOME(LOST);
+	u->missing_list = &u->missing;
+	q->blobs = &u->missing_list;
+	q->n_blobs = u->missing.lease && ns_format_has(u->volume->format, NS_BLOCKED_CHANGES);
 	if (a.state == HOLDER_AWAY && *a.node) {
 		(void)err_set(&u->err, result,
 			      "its data is on node %s, which is away; if that is gone for "

@@ -22,6 +22,7 @@ static void adopt_parked(struct txn *t, NsChange *c, NsObject *copy)
 		else
 			n->object = copy;
 		inode_save(t, n);
+		versions_follow_object(t, n, c->parks, 0);
 	}
 	change_wake(t, c->parks->path, t->now);
 }
@@ -51,6 +52,10 @@ void attempt_found_object(struct txn *t, NsChange *c)
 	/* See marker_needs_deletion(). The file is as pending as before, but nothing waits for it any more. */
 	bool made_way = txn_has(t, NS_INCOMPLETE_MARKERS) && c->action == NS_ACTION(DELETE) && c->unfinished;
 
+	const NsInode *returned = c->lost && a->object ? change_target(t, c) : NULL;
+
+	if (returned && returned->whole)
+		blocking_note_return(t, c);
 	if (made_way)
 		c->urgent_ns = t->totals->flushed_ns;
 	if (a->object && c->spills)
@@ -131,14 +136,18 @@ bool attempt_gave_up_version(struct txn *t, NsChange *c)
 	if (!c->sealed || outcome <= NS_OUTCOME(FOUND) || outcome == NS_OUTCOME(FAILED) ||
 	    outcome == NS_OUTCOME(DETACHED))
 		return false;
+	bool may_pass =
+		outcome == NS_OUTCOME(LOST) || (outcome == NS_OUTCOME(REFUSED) && t->q->error != ENODATA);
+	if (may_pass && !cut_can_release(t, c))
+		return false;
 	cut_release(t, c);
 	c->uncertain = true;
 	return true;
 }
 
-void attempt_repeat_later(const struct txn *t, NsChange *c)
+void attempt_repeat_later(struct txn *t, NsChange *c)
 {
-	c->due_ns = t->now + NS_SECOND;
+	c->due_ns = t->now + policy_of(t)->settle_ns;
 }
 
 void attempt_found_replaceable(const struct txn *t, NsChange *c, NsObject *theirs)
@@ -181,4 +190,18 @@ void attempt_wake_successors(struct txn *t, const NsChange *c, char *scope)
 	cut_advance(t, scope);
 	if (txn_has(t, NS_UPLOAD_ORDER))
 		order_wake_next(t, scope);
+}
+
+bool attempt_gave_up_parking(struct txn *t, NsChange *c)
+{
+	bool is_final = t->q->outcome == NS_OUTCOME(REFUSED) || t->q->outcome == NS_OUTCOME(STALE_SOURCE) ||
+			t->q->outcome == NS_OUTCOME(CONFLICT);
+	NsInode *n = is_final && c->action == NS_ACTION(PARK) && !c->spills ? inode_find(t, c->inode) : NULL;
+
+	if (!n || !parking_suits_unlinked(t, n))
+		return false;
+	n->copy_refused = true;
+	inode_save(t, n);
+	change_wake(t, c->parks->path, t->now);
+	return true;
 }

@@ -77,7 +77,7 @@ NsChange cut_next_step(const NsChange *c);
 NsChange *large_rename_covering(struct txn *t, const char *path);
 
 /* Whether a rename relies on all imported files staying in the tree. */
-bool moves_forbid_eviction(const struct txn *t);
+bool moves_forbid_eviction(struct txn *t);
 
 /* The change at @path, or NULL. */
 NsChange *change_find(struct txn *t, const char *path);
@@ -111,6 +111,12 @@ void reserve_check(struct txn *t, const char *path);
 /* Scans all changes, the oldest first. */
 struct scan change_scan_by_age(const struct txn *t);
 
+/* The most recent closed version that @c has kept, or NULL. */
+const NsVersion *change_last_version(const NsChange *c);
+
+/* Its content, if that is of @n, which is being rewritten. @c may be NULL. */
+const NsInode *change_last_closed(struct txn *t, const NsChange *c, const NsInode *n);
+
 /* ---- store.c ---- */
 
 /* Ends the change at @path, if there is one, and releases its versions. */
@@ -130,6 +136,9 @@ void change_hurry(struct txn *t, NsChange *c, int64_t asked_ns);
 
 /* The sender of an urgent request waits for the uploads of all hard links of @n, so an open file must not delay them. */
 void change_hurry_other_names(struct txn *t, const NsInode *n);
+
+/* The object of @n stands in for @former, also in its kept version and in a sealed one that was closed after @time_ns. */
+void versions_follow_object(struct txn *t, const NsInode *n, const NsObject *former, int64_t time_ns);
 
 /* ---- release.c ---- */
 
@@ -187,6 +196,9 @@ void change_record_unlink(struct txn *t, NsInode *n);
 /* As change_prepare(), before @n is deleted and not replaced. */
 void change_prepare_removal(struct txn *t, const char *path, const NsInode *n);
 
+/* Gives @n, which stays open, the place in the order that a close would. Its next upload ends that. */
+void change_record_first_sync(struct txn *t, const NsInode *n, bool is_new_version);
+
 /* ---- listings.c ---- */
 
 /* Has the directory of @path listed in the store at its next use. */
@@ -199,9 +211,6 @@ void change_note_removal(struct txn *t, const char *path);
 void change_yield(struct txn *t, const NsChange *c);
 
 /* ---- scopes.c ---- */
-
-/* Notes the patterns of a mutation. */
-void scopes_note_patterns(struct txn *t);
 
 /* Gives @c the scope of @path. It also counts in those of the pending file @former, which may be NULL. */
 void scope_assign(struct txn *t, NsChange *c, const char *path, const NsChange *former);
@@ -304,6 +313,9 @@ void failure_admit_write(struct txn *t);
 /* Nodes were removed. Has the sender try their changes, and those that have failed. */
 void failure_retry_after_removal(struct txn *t);
 
+/* To REFUSED, for a reason of the namespace's own. The caller saves @c. */
+void failure_refuse(struct txn *t, NsChange *c, int error, NsReason reason);
+
 /* ---- losses.c ---- */
 
 /* To LOST. The caller saves @c. */
@@ -360,7 +372,7 @@ void change_wait(struct txn *t, NsChange *c, int64_t wait_ns);
 /* ---- attempts.c ---- */
 
 /* The outcome cannot be judged yet. */
-void attempt_repeat_later(const struct txn *t, NsChange *c);
+void attempt_repeat_later(struct txn *t, NsChange *c);
 
 /* The store has @theirs, which @c is allowed to replace. */
 void attempt_found_replaceable(const struct txn *t, NsChange *c, NsObject *theirs);
@@ -391,6 +403,9 @@ NsChange *attempt_of_request(struct txn *t);
 
 /* Advances the markers, the cut and the order of @scope, in which the attempt ran. */
 void attempt_wake_successors(struct txn *t, const NsChange *c, char *scope);
+
+/* Whether the store could not copy the object of an unlinked file, which is then staged instead. */
+bool attempt_gave_up_parking(struct txn *t, NsChange *c);
 
 /* ---- transitions.c ---- */
 
@@ -462,6 +477,11 @@ void change_lose_placeholder(struct txn *t, NsChange *c);
 
 /* Tells the caller that @c is pending, and whether it has failed after @since_ns. */
 void progress_report(struct txn *t, NsChange *c, int64_t since_ns);
+
+/* ---- blocking.c ---- */
+
+/* To or from BLOCKED, before the due @c is planned. True if it is not to be planned, and has been saved. */
+bool change_block(struct txn *t, NsChange *c);
 
 /* ---- operations; namespace.proto describes each ---- */
 

@@ -11,18 +11,33 @@
 #include "common/namespace/changes/private.h"
 #include "common/namespace/records/records.h"
 
-/* A version can rely only on the object that it is going to replace. */
-static bool can_keep(struct txn *t, const NsChange *c, const NsInode *n)
+/* A version can rely on the object that it is going to replace. During a rewrite, its file keeps any other object alive for it. */
+static bool can_keep(struct txn *t, const NsChange *c, const NsInode *n, enum modification how)
 {
-	if (!S_ISREG(n->mode) || n->unfinished || n->whole)
+	bool file_keeps_object = how == MODIFY_REWRITE && txn_has(t, NS_VERSIONS_FOLLOW_RENAMES) &&
+				 !(n->link_id && (n->whole || ns_is_borrowing(n)));
+
+	if (!S_ISREG(n->mode) || n->unfinished || (n->whole && !file_keeps_object))
 		return is_stored_link(n);
 	const NsLease *lease = lease_find(t, n->lease);
 	if (lease && lease->linked_unsynced) /* only a link has published it, and a write may still fail */
 		return false;
+	if (file_keeps_object)
+		return true;
 	return ns_is_borrowing(n) ? borrow_is_unused(t, n) : !n->object || same_object(n->object, c->object);
 }
 
-static NsVersion *version_of(struct txn *t, const NsChange *c, const NsInode *n)
+static uint64_t clone_content(struct txn *t, const NsInode *n)
+{
+	const struct extents e = content_get(t, n);
+	NsInode *clone = content_clone(t, n, &e);
+
+	clone->object = S_ISREG(n->mode) ? n->object : txn_new(t, NS_TYPE(object));
+	inode_save(t, clone);
+	return clone->id;
+}
+
+static NsVersion *version_of(struct txn *t, const NsChange *c, const NsInode *n, enum modification how)
 {
 	NsVersion *v = txn_alloc(t, sizeof *v);
 
@@ -30,13 +45,7 @@ static NsVersion *version_of(struct txn *t, const NsChange *c, const NsInode *n)
 			 .closed_ns = c->closed_ns, .first_closed_ns = c->first_closed_ns,
 			 .commit = c->commit,       .bytes = n->size,
 			 .scope = scope_path(c)};
-	if (!can_keep(t, c, n))
-		return v;
-	const struct extents e = content_get(t, n);
-	NsInode *clone = content_clone(t, n, &e);
-	clone->object = S_ISREG(n->mode) ? n->object : txn_new(t, NS_TYPE(object));
-	inode_save(t, clone);
-	v->inode = clone->id;
+	v->inode = can_keep(t, c, n, how) ? clone_content(t, n) : 0;
 	return v;
 }
 
@@ -50,8 +59,7 @@ static void seal_version(const struct txn *t, NsChange *c, NsVersion *v, int64_t
 	c->closed_ns = c->first_closed_ns = c->next_closed_ns = 0;
 }
 
-/* The present file takes the place of the sealed version in the order. */
-static void unseal(struct txn *t, NsChange *c)
+void cut_unseal(struct txn *t, NsChange *c)
 {
 	const NsChange step = cut_next_step(c);
 	const NsVersion *v = TAKE(c->sealed);
@@ -76,7 +84,7 @@ static void unseal(struct txn *t, NsChange *c)
 void cut_release(struct txn *t, NsChange *c)
 {
 	if (c->sealed)
-		unseal(t, c);
+		cut_unseal(t, c);
 	if (c->kept)
 		c->kept->inode = 0;
 }
@@ -115,7 +123,7 @@ static void update_versions(struct txn *t, NsChange *c)
 	bool is_void = c->sealed && !cut_holds(t, c);
 
 	if (is_void)
-		unseal(t, c);
+		cut_unseal(t, c);
 	int64_t cut_ns = c->kept && !c->sealed && !c->refused && cut_content(t, c->kept)
 				 ? scope_get(t, c->kept->scope)->cut_ns
 				 : 0;
@@ -153,7 +161,8 @@ void cut_hurry(struct txn *t, NsChange *c)
 static bool may_seal(struct txn *t, const NsChange *c, enum modification how)
 {
 	if (c->kept || c->error == EFBIG || c->refused ||
-	    (how == MODIFY_UNLINK && t->q->op == NS_OP(REMOVE) && t->now - c->doubted_ns < NS_SECOND))
+	    (how == MODIFY_UNLINK && t->q->op == NS_OP(REMOVE) &&
+	     t->now - c->doubted_ns < policy_of(t)->settle_ns))
 		return false;
 	for (const struct reach *r = c->commit ? scopes_reached_by(t, c)->next : NULL; r; r = r->next)
 		if (order_first_file(t, r->scope, MIN(c->closed_ns, r->until_ns)))
@@ -168,10 +177,10 @@ static int64_t note_modification(struct txn *t, const NsChange *c, enum modifica
 	bool loses_version = how == MODIFY_UNLINK || how == MODIFY_REWRITE ||
 			     (how == MODIFY_CLOSE && (c->kept || *c->waits_for));
 	bool needs_cut = loses_version && (c->bytes || c->commit) &&
-			 (change_is_urgent(c) || !path_is_temporary(c->path));
+			 (change_is_urgent(c) || !policy_is_temporary(t, c->path));
 
 	if (needs_cut && !s->seal_ns)
-		s->seal_ns = t->now + NS_SECOND;
+		s->seal_ns = t->now + policy_of(t)->settle_ns;
 	s->modified_ns = t->now;
 	if (s->seal_ns || s->cut_ns)
 		scope_save(t, s);
@@ -212,7 +221,7 @@ void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modi
 	bool is_backdated = n->delegation && !n->edited && !c->object && !c->commit;
 	bool is_in_cut =
 		(is_backdated && !is_delegated_request(t) ? c->first_closed_ns : c->closed_ns) <= cut_ns;
-	NsVersion *v = is_in_cut && !c->sealed && may_seal(t, c, how) ? version_of(t, c, n) : NULL;
+	NsVersion *v = is_in_cut && !c->sealed && may_seal(t, c, how) ? version_of(t, c, n, how) : NULL;
 	if (v && v->inode) {
 		seal_version(t, c, v, cut_ns);
 		change_save(t, c);
@@ -224,7 +233,10 @@ void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modi
 		marker_note_drop(t, c);
 	if (!c->kept && (how != MODIFY_REWRITE || c->synchronous))
 		return;
-	c->kept = how == MODIFY_REWRITE ? version_of(t, c, n) : NULL;
+	if (how == MODIFY_MOVE && n->unfinished &&
+	    txn_has(t, NS_VERSIONS_FOLLOW_RENAMES)) /* it moves along */
+		return;
+	c->kept = how == MODIFY_REWRITE ? version_of(t, c, n, how) : NULL;
 	change_save(t, c);
 }
 
@@ -238,6 +250,9 @@ static bool follow_upload(struct txn *t, const NsVersion *v, const NsInode *uplo
 	if (S_ISLNK(clone->mode) ||
 	    (clone->version == uploaded->version && clone->size == uploaded->object->size))
 		return true;
+	if (clone->object && strcmp(clone->object->path, uploaded->object->path) != 0 &&
+	    txn_has(t, NS_VERSIONS_FOLLOW_RENAMES))
+		return false;
 	clone->object = uploaded->object;
 	inode_save(t, clone);
 	return false;
@@ -258,12 +273,30 @@ static void share_object(struct txn *t, const NsInode *uploaded)
 	inode_save(t, n);
 }
 
+/* The store has @v, so that is what a rewrite of its file returns to from now on. */
+static void rebase_rewrite(struct txn *t, const NsChange *c, const NsVersion *v)
+{
+	NsInode *n = txn_has(t, NS_VERSIONS_FOLLOW_RENAMES) ? change_target(t, c) : NULL;
+
+	if (!n || n->id != v->origin || !S_ISREG(n->mode) || n->whole ||
+	    !same_object(n->object, inode_get(t, v->inode)->object))
+		return;
+	const NsObject *former = n->object;
+	n->object = c->object;
+	inode_save(t, n);
+	versions_follow_object(t, n, former, 0);
+	change_wake(t, former->path, t->now);
+}
+
 void cut_note_upload(struct txn *t, NsChange *c, const NsInode *uploaded)
 {
-	if (follow_upload(t, c->kept, uploaded))
+	if (follow_upload(t, c->kept, uploaded)) {
+		rebase_rewrite(t, c, c->kept);
 		c->kept->inode = 0;
+	}
 	if (!follow_upload(t, c->sealed, uploaded))
 		return;
+	rebase_rewrite(t, c, c->sealed);
 	version_release(t, TAKE(c->sealed));
 	c->since_ns = c->next_since_ns;
 	share_object(t, uploaded);
@@ -285,4 +318,49 @@ bool cut_has_versions_in(struct txn *t, const char *path)
 
 	scope_assign(t, &c, path, NULL);
 	return scope_get(t, scope_path(&c))->sealed_cost != 0;
+}
+
+void cut_request(struct txn *t, const NsChange *c)
+{
+	NsScope *s = scope_get(t, c->kept->scope);
+
+	if (s->seal_ns || s->cut_ns >= c->kept->closed_ns)
+		return;
+	s->seal_ns = t->now + policy_of(t)->settle_ns;
+	s->modified_ns = t->now;
+	scope_save(t, s);
+}
+
+NsVersion *cut_copy_last_version(struct txn *t, const NsChange *c, const NsInode *n)
+{
+	const NsInode *closed =
+		n->unfinished && txn_has(t, NS_VERSIONS_FOLLOW_RENAMES) ? change_last_closed(t, c, n) : NULL;
+
+	if (!closed)
+		return NULL;
+	NsVersion *v = txn_new(t, NS_TYPE(version));
+	v->inode = clone_content(t, closed);
+	v->origin = n->id;
+	v->bytes = closed->size;
+	return v;
+}
+
+void cut_keep_version(struct txn *t, NsChange *c, NsVersion *v)
+{
+	v->closed_ns = c->closed_ns;
+	v->first_closed_ns = c->first_closed_ns;
+	v->commit = c->commit;
+	v->scope = scope_path(c);
+	c->kept = v;
+	change_save(t, c);
+	cut_request(t, c);
+}
+
+bool cut_can_release(struct txn *t, const NsChange *c)
+{
+	const NsInode *n = c->sealed && !c->closed_ns && txn_has(t, NS_VERSIONS_FOLLOW_RENAMES)
+				   ? change_target(t, c)
+				   : NULL;
+
+	return c->sealed && !(n && n->unfinished && !n->is_stream && n->id == c->sealed->origin);
 }

@@ -28,7 +28,7 @@ static void note_modification(struct txn *t, NsChange *c, const NsInode *before,
 	c->not_before_ns = 0;
 	if (t->q->urgent ||
 	    ((c->refused || (txn_has(t, NS_UPLOAD_COSTS) && c->error == EFBIG)) && !has_data && c->bytes) ||
-	    c->lost)
+	    c->lost || c->blocked)
 		failure_clear(c);
 }
 
@@ -138,7 +138,7 @@ void change_record_close(struct txn *t, const NsInode *n)
 	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
 		const char *path = inode_path(t, name);
 		const NsChange *c = path && txn_has(t, NS_UPLOAD_ORDER) ? change_find(t, path) : NULL;
-		if (!c || c->closed_ns >= c->touched_ns)
+		if (!c || (c->closed_ns >= c->touched_ns && !c->only_synced))
 			continue;
 		if (c->closed_ns)
 			change_prepare(t, path, name, MODIFY_CLOSE);
@@ -160,13 +160,16 @@ static void record_directory_move(struct txn *t, char *from, const char *to, con
 void change_record_move(struct txn *t, char *from, char *to, const NsInode *n)
 {
 	const NsChange *old = from ? change_find(t, from) : NULL;
+	NsVersion *last_closed = to ? cut_copy_last_version(t, old, n) : NULL;
 
 	record(t, from, n, NULL, 0);
 	record(t, to, NULL, n, old ? old->since_ns : 0);
 	if (S_ISDIR(n->mode))
 		record_directory_move(t, from, to, old);
-	else if (!n->unfinished || (old && old->closed_ns))
+	else if (!n->unfinished || (old && old->closed_ns) || last_closed)
 		record_close(t, to, n, old);
+	if (last_closed)
+		cut_keep_version(t, change_find(t, to), last_closed);
 }
 
 void change_record_create(struct txn *t, char *path, NsInode *n)
@@ -258,4 +261,22 @@ void change_note_unlinked(struct txn *t, const char *path, const NsInode *n)
 	c->unlinked = n->id;
 	c->unlinked_ns = t->now;
 	change_save(t, c);
+}
+
+void change_record_first_sync(struct txn *t, const NsInode *n, bool is_new_version)
+{
+	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+		const char *path = inode_path(t, name);
+		NsChange *c = path ? change_find(t, path) : NULL;
+		/* An earlier sync does not count if the file was still empty, as after a shell's redirection. */
+		if (!c || (!is_new_version && (c->closed_ns || c->sealed || has_stored_version(name))))
+			continue;
+		if (c->closed_ns) {
+			change_prepare(t, path, name, MODIFY_CLOSE);
+			c = change_find(t, path);
+		}
+		order_note_close(t, c, name, 0);
+		c->only_synced = true;
+		change_save(t, c);
+	}
 }

@@ -6,30 +6,28 @@
 #include "common/namespace/changes/private.h"
 #include "common/namespace/records/records.h"
 
-#define REFUSED_RETRY_MIN_NS (30 * NS_SECOND)
-#define REFUSED_RETRY_MAX_NS (1800 * NS_SECOND)
-#define PROBE_MIN_NS         (2 * NS_SECOND)
-#define PROBE_MAX_NS         (60 * NS_SECOND)
-#define WOKEN_MAX            (16 * PAGE_RECORDS) /* the others come due within PROBE_MAX_NS */
+#define WOKEN_MAX (16 * PAGE_RECORDS) /* the others come due with the next probe */
 
-static int64_t next_probe_ns(const struct txn *t)
+static int64_t next_probe_ns(struct txn *t)
 {
-	return t->now + MIN(MAX((t->now - t->totals->refusal_ns) / 4, PROBE_MIN_NS), PROBE_MAX_NS);
+	return t->now + backoff_clamp(policy_of(t)->between_probes, (t->now - t->totals->refusal_ns) / 4);
 }
 
 void failure_clear(NsChange *c)
 {
 	c->error = 0;
-	c->refused = c->lost = false;
+	c->refused = c->lost = c->blocked = false;
+	c->reason = NS_REASON(NO_REASON);
 	c->failures = 0;
 	c->message = ns_text("");
 }
 
 void failure_record(struct txn *t, NsChange *c, int error, bool refused, const char *message)
 {
-	int64_t pause_ns = refused ? MIN(REFUSED_RETRY_MIN_NS << MIN(c->refused ? c->failures : 0, 6u),
-					 REFUSED_RETRY_MAX_NS)
-				   : MIN(MAX((t->now - c->touched_ns) / 4, NS_SECOND), 30 * NS_SECOND);
+	const NsBackoff *backoff = refused ? policy_of(t)->after_refusal : policy_of(t)->after_failure;
+	int64_t pause_ns =
+		backoff_clamp(backoff, refused ? backoff->min_ns << MIN(c->refused ? c->failures : 0, 6u)
+					       : (t->now - c->touched_ns) / 4);
 
 	c->failures = c->refused == refused ? c->failures + 1 : 1;
 	c->error = error ? error : EIO;
@@ -37,7 +35,11 @@ void failure_record(struct txn *t, NsChange *c, int error, bool refused, const c
 	c->failed_ns = t->now;
 	c->uncertain = true;
 	c->due_ns = t->now + pause_ns;
-	t->totals->last_error = c->message = text_shortened(t, message);
+	c->message = text_shortened(t, message);
+	c->reason = txn_has(t, NS_DELETIONS_NEVER_FIRST) && t->q->write_back && error == ENOSPC && refused
+			    ? NS_REASON(STORE_FULL)
+			    : NS_REASON(NO_REASON);
+	failure_publish(t, c);
 }
 
 static bool uploads(const NsChange *c)
@@ -91,7 +93,7 @@ int64_t failure_delay(struct txn *t, NsChange *c)
 	if (!c->error) {
 		c->error = totals->refusal;
 		c->refused = true;
-		c->message = ns_text("not tried, because the store refuses all writes");
+		failure_explain(t, c, NS_REASON(STORE_REFUSES_ALL), ns_text(""));
 	}
 	return totals->refusal_retry_ns - t->now;
 }
@@ -116,4 +118,28 @@ void failure_retry_after_removal(struct txn *t)
 		c->due_ns = c->claimed_ns ? c->due_ns : t->now;
 		change_save(t, c);
 	}
+}
+
+void failure_explain(struct txn *t, NsChange *c, NsReason reason, char *detail)
+{
+	const struct stored_reason stored = reason_to_store(t, reason, c->path, detail);
+
+	c->reason = stored.code;
+	c->message = stored.message;
+}
+
+void failure_publish(struct txn *t, const NsChange *c)
+{
+	t->totals->last_error = c->message;
+	t->totals->last_reason = c->reason;
+	t->totals->last_error_path = c->reason ? text_shortened(t, c->path) : NULL;
+}
+
+void failure_refuse(struct txn *t, NsChange *c, int error, NsReason reason)
+{
+	const struct stored_reason stored = reason_to_store(t, reason, c->path, ns_text(""));
+
+	failure_record(t, c, error, true, stored.message);
+	c->reason = stored.code;
+	failure_publish(t, c);
 }

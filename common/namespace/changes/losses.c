@@ -46,20 +46,33 @@ bool loss_period_covers(struct txn *t, const NsChange *c)
 
 void change_lose(struct txn *t, NsChange *c, const NsInode *n)
 {
-	failure_record(t, c, ENODATA, true,
-		       txn_printf(t, "%.100s: its data was lost with its nodes; delete or rewrite the file",
-				  c->path));
+	failure_refuse(t, c, ENODATA, NS_REASON(DATA_LOST));
 	c->lost = true;
 	if (n->conflict_ns) /* no commit file refers to it */
 		c->first_closed_ns = 0;
+}
+
+/* A job that has lost a node ends soon afterwards. What is written later comes from a job that does not miss the file. */
+static int64_t end_of_rollback(struct txn *t, const NsChange *c)
+{
+	const NsBlob *lost = t->q->n_blobs ? t->q->blobs[0] : NULL;
+
+	if (!txn_has(t, NS_BLOCKED_CHANGES))
+		return INT64_MAX;
+	int64_t silent_ns = lost ? blob_last_contact(t, (struct blob_id){lost->lease, lost->sequence}) : 0;
+	return MAX(silent_ns, c->closed_ns) + policy_of(t)->rollback_ns;
 }
 
 void loss_note_period(struct txn *t, const NsChange *c)
 {
 	int64_t gone_ns = MAX(t->now - MAX(t->q->time_ns, 0), c->closed_ns);
 
-	for (size_t i = 0; i < MAX(c->n_scopes, (size_t)1); i++)
-		add_period(t, i ? c->scopes[i] : scope_path(c), c->first_closed_ns, gone_ns);
+	for (size_t i = 0; i < MAX(c->n_scopes, (size_t)1); i++) {
+		char *scope = i ? c->scopes[i] : scope_path(c);
+		add_period(t, scope, c->first_closed_ns, MIN(gone_ns, end_of_rollback(t, c)));
+		if (txn_has(t, NS_BLOCKED_CHANGES))
+			blocking_begin(t, scope, c->first_closed_ns, gone_ns);
+	}
 	cut_dissolve(t, scope_path(c));
 	marker_note_loss(t, c);
 }

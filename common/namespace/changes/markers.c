@@ -142,7 +142,7 @@ static void note_new_directory(struct txn *t, char *directory, int64_t published
 	/* A directory of one file is replaced by one request, and S3 clients expect nothing of directories. */
 	if (!former && !appears_whole &&
 	    ((t->q->op == NS_OP(RENAME) && !change_next(t, &below, directory)) || t->q->prefixes ||
-	     path_is_temporary(directory) || is_replaced_with_parent(t, directory, left)))
+	     policy_is_temporary(t, directory) || is_replaced_with_parent(t, directory, left)))
 		return;
 	m.replaced_ns = t->now;
 	if (former) {
@@ -159,15 +159,14 @@ void marker_note_mkdir(struct txn *t, char *path)
 {
 	if (!path || !txn_has(t, NS_INCOMPLETE_MARKERS))
 		return;
-	bool has_commit =
-		path_matches(t->q->commit_directories, t->q->n_commit_directories, path, strlen(path) - 1);
+	bool has_commit = policy_is_commit_directory(t, path, strlen(path) - 1);
 	note_new_directory(t, path, has_commit ? 0 : t->now, has_commit);
 }
 
 void change_prepare_directory_move(struct txn *t, char *path, bool has_several_files)
 {
 	if (txn_has(t, NS_INCOMPLETE_MARKERS) && t->q->op == NS_OP(RENAME))
-		note_new_directory(t, path, t->now, has_several_files && !path_is_temporary(path));
+		note_new_directory(t, path, t->now, has_several_files && !policy_is_temporary(t, path));
 }
 
 /* Makes the marker of another cluster this one's, to be removed. */
@@ -191,13 +190,12 @@ void marker_note_removal(struct txn *t, char *path, const NsInode *n, char *to)
 
 void marker_note_close(struct txn *t, const NsChange *c)
 {
-	/* Transformers writes the index of the weights before the optimizer's state. */
-	bool commits = c->commit && (t->q->n_commit_files || !path_ends_with(c->path, ".index.json"));
+	bool commits = c->commit && policy_completes_directory(t, c->path);
 	for (NsMarker *m = marker_above(t, c->path); m; m = marker_above(t, m->directory)) {
 		/* A file that it waits for must not come to wait for the marker. */
-		bool is_awaited = (c->commit || c->object) && c->first_closed_ns <= m->published_ns &&
-				  c->closed_ns > m->published_ns;
-		if (m->abandoned || !(awaits_commit(m) ? commits : is_awaited))
+		bool is_awaited_file = (c->commit || c->object) && c->first_closed_ns <= m->published_ns &&
+				       c->closed_ns > m->published_ns;
+		if (m->abandoned || !(awaits_commit(m) ? commits : is_awaited_file))
 			continue;
 		m->published_ns = t->now;
 		update(t, m);
@@ -287,6 +285,18 @@ NsChange *marker_after(struct txn *t, const char *path)
 	return m ? change_find(t, object_path(t, m->directory)) : NULL;
 }
 
+/* An object that the present file would return to is not left over from a replaced directory. */
+static bool is_awaited(struct txn *t, const NsMarker *m, const NsChange *c)
+{
+	if (!marker_waits_for(m, c))
+		return false;
+	const NsInode *n = txn_has(t, NS_VERSIONS_FOLLOW_RENAMES) && !c->closed_ns && !c->sealed &&
+					   !c->claimed_ns && !c->uncertain
+				   ? change_target(t, c)
+				   : NULL;
+	return !n || !n->unfinished || n->is_stream || !same_object(n->object, c->object);
+}
+
 /* The first change that @m waits for, or the last of a page of others; NULL if there is none. */
 static NsChange *search(struct txn *t, const NsMarker *m)
 {
@@ -296,7 +306,7 @@ static NsChange *search(struct txn *t, const NsMarker *m)
 	if (*m->cursor)
 		s.at = key_with_path(key_table(t, TABLE_CHANGE), m->cursor);
 	for (unsigned i = 0;
-	     i < PAGE_RECORDS && (c = change_next(t, &s, m->directory)) && !marker_waits_for(m, c);)
+	     i < PAGE_RECORDS && (c = change_next(t, &s, m->directory)) && !is_awaited(t, m, c);)
 		i++;
 	return c;
 }
@@ -310,7 +320,7 @@ bool marker_skip(struct txn *t, const NsChange *c)
 		return false;
 	m->cursor = found->path;
 	marker_save(t, m);
-	return !marker_waits_for(m, found);
+	return !is_awaited(t, m, found);
 }
 
 NsChange *marker_awaited(struct txn *t, const NsChange *c)
@@ -319,7 +329,7 @@ NsChange *marker_awaited(struct txn *t, const NsChange *c)
 	NsChange *found =
 		m && (m->stored || is_between_rounds(m)) && !stays_for_commit(m) ? search(t, m) : NULL;
 
-	if (found && marker_waits_for(m, found))
+	if (found && is_awaited(t, m, found))
 		return found;
 	/* If it is being deleted, however slowly, it is not shown before the checkpoint that takes its place. */
 	return m && m->stored && m->lacks_files && marker_covers_present(m) && c->closed_ns
@@ -367,7 +377,7 @@ static void wake_below(struct txn *t, const char *directory)
 	const NsChange *c;
 
 	for (unsigned i = 0; i < PAGE_RECORDS && (c = change_next(t, &s, directory)); i++)
-		if ((*c->waits_for || c->unfinished) && !c->error)
+		if (((*c->waits_for || c->unfinished) && !c->error) || c->blocked)
 			change_wake(t, c->path, t->now);
 }
 
@@ -447,6 +457,10 @@ void marker_begin_round(struct txn *t, const NsChange *c)
 		if (!needs_round(m, c))
 			continue;
 		begin_round(t, m, round_of(m, c));
+		if (txn_has(t, NS_HIDDEN_REPORTS)) {
+			t->totals->replaced_directory = text_shortened(t, m->directory);
+			t->totals->replaced_ns = t->now;
+		}
 	}
 }
 
@@ -470,8 +484,10 @@ void marker_follow(struct txn *t, const NsChange *c)
 
 bool marker_needs_deletion(struct txn *t, const NsChange *c, const NsInode *target)
 {
-	if (!target || !target->unfinished || has_stored_version(target) || !c->object || c->closed_ns ||
-	    c->sealed)
+	if (!target || !target->unfinished || !c->object || c->closed_ns || c->sealed)
+		return false;
+	if (txn_has(t, NS_VERSIONS_FOLLOW_RENAMES) ? same_object(target->object, c->object)
+						   : has_stored_version(target))
 		return false;
 	const NsMarker *m = marker_above(t, c->path);
 	while (m && !(m->stored && marker_covers_present(m) && c->since_ns < m->replaced_ns))
@@ -506,4 +522,30 @@ void restore_markers(struct txn *t)
 			inode_hide(t, dir, true);
 	}
 	t->reply.more = t->totals->markers != 0;
+}
+
+void marker_list_uncommitted(struct txn *t)
+{
+	const char *top = txn_printf(t, "%s%s", t->q->path, *t->q->path ? "/" : "");
+	struct scan s = scan_resume(t, scan_paths(t, TABLE_MARKER, top));
+
+	s.after = t->q->cursor.len != 0;
+	t->reply.conflicts = txn_alloc(t, LISTED_MAX * sizeof(NsConflict *));
+	for (unsigned i = 0; i < LISTED_MAX; i++) {
+		if (!scan_next(t, &s))
+			return;
+		const NsMarker *m = txn_decode(t, NS_TYPE(marker), s.value);
+		if (!m->stored || !stays_for_commit(m) || !path_is_within(m->directory, top))
+			continue;
+		NsConflict *k = t->reply.conflicts[t->reply.n_conflicts++] = txn_new(t, NS_TYPE(conflict));
+		k->copy = m->directory;
+		k->time_ns = inode_nearest(t, m->directory, &(bool){false})->ctime;
+		k->message = ns_text(
+			m->had_loss
+				? "hidden from other clusters, because one of its files was lost; "
+				  "larder pending --retry shows it as it is"
+				: "hidden from other clusters until it gets a commit file; add its last file to "
+				  "write.commitFiles, or show it with larder pending --retry");
+	}
+	scan_suspend(t, &s);
 }

@@ -54,7 +54,7 @@ void order_note_close(struct txn *t, NsChange *c, const NsInode *n, int64_t firs
 	c->lost = false;
 	c->commit = t->q->commit || policy_is_commit_file(t, c->path);
 	c->synchronous = !t->q->write_back;
-	c->forced = false;
+	c->forced = c->unblocked = c->only_synced = false;
 }
 
 void order_note_removal(struct txn *t, NsChange *c)
@@ -66,7 +66,7 @@ void order_note_removal(struct txn *t, NsChange *c)
 	c->first_closed_ns = c->next_closed_ns = 0;
 	c->commit = policy_is_commit_file(t, c->path);
 	c->synchronous = !t->q->write_back;
-	c->forced = false;
+	c->forced = c->unblocked = c->only_synced = false;
 }
 
 void order_note_upload(NsChange *c)
@@ -104,9 +104,10 @@ static void postpone_commits(struct txn *t, const char *scope, const NsChange *d
 		for (unsigned i = 0; i < COMMITS_POSTPONED_MAX && (c = order_next(t, &s, INT64_MAX)); i++) {
 			bool is_beside = txn_has(t, NS_CUTS) && strcmp(deleted->path, c->path) != 0 &&
 					 path_is_within(deleted->path, path_parent(t, c->path));
-			if (*c->marks || (is_sealed && (!is_beside || t->now - c->doubted_ns >= NS_SECOND)))
+			if (*c->marks ||
+			    (is_sealed && (!is_beside || t->now - c->doubted_ns >= policy_of(t)->settle_ns)))
 				continue;
-			c->not_before_ns = t->now + NS_SECOND;
+			c->not_before_ns = t->now + policy_of(t)->settle_ns;
 			c->doubted_ns = is_beside ? t->now : c->doubted_ns;
 			change_save(t, c);
 		}

@@ -5,13 +5,21 @@
 
 #include "common/namespace/changes/private.h"
 
+/* It holds back only the commit files of its own directory. */
+static bool is_out_of_order(const NsChange *c)
+{
+	return c->lost || c->blocked;
+}
+
 enum order_class order_class_of(const NsChange *c)
 {
 	bool replaces = c->object || c->sealed;
 
 	if (!c->closed_ns || (c->lost && !c->first_closed_ns))
 		return CLASS_NONE;
-	if (c->lost)
+	if (c->blocked && (c->removed || *c->marks))
+		return CLASS_NONE;
+	if (is_out_of_order(c))
 		return CLASS_LOST;
 	if (c->removed) /* an upload whose result is unknown may have created the object */
 		return c->commit && (replaces || c->uncertain || c->claimed_ns) ? CLASS_COMMIT_DELETE
@@ -33,7 +41,8 @@ static struct key entry_key(struct txn *t, const char *scope, unsigned class, in
 static struct key *add_keys_in(struct txn *t, const char *scope, const NsChange *c, struct key *keys)
 {
 	enum order_class class = order_class_of(c);
-	bool superseded = !c->synchronous && !c->removed && !c->lost && c->first_closed_ns < c->closed_ns;
+	bool superseded =
+		!c->synchronous && !c->removed && !is_out_of_order(c) && c->first_closed_ns < c->closed_ns;
 
 	if (!class)
 		return keys;
@@ -48,9 +57,11 @@ static struct key *add_keys_in(struct txn *t, const char *scope, const NsChange 
 struct key *order_keys(struct txn *t, const NsChange *c, struct key keys[ORDER_KEYS_MAX])
 {
 	txn_require(t, c->n_scopes <= SCOPES_PER_CHANGE_MAX, -EIO);
-	keys = add_keys_in(t, c->lost ? path_parent(t, c->path) : scope_path(c), c, keys);
-	for (size_t i = 1; !c->lost && i < c->n_scopes; i++)
+	keys = add_keys_in(t, is_out_of_order(c) ? path_parent(t, c->path) : scope_path(c), c, keys);
+	for (size_t i = 1; !is_out_of_order(c) && i < c->n_scopes; i++)
 		keys = add_keys_in(t, c->scopes[i], c, keys);
+	if (c->blocked && order_class_of(c))
+		*keys++ = key_with_path(entry_key(t, scope_path(c), CLASS_BLOCKED, c->closed_ns), c->path);
 	if (!c->sealed)
 		return keys;
 	const NsChange sealed = cut_next_step(c);

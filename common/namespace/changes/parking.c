@@ -30,12 +30,15 @@ void parking_begin(struct txn *t, const NsChange *c, NsInode *reader)
 	const NsChange parking = temporary_change(t, c->object, reader->id, c->since_ns);
 	const NsChange *made = change_find(t, parking.path);
 
+	if (!same_object(reader->object, c->object)) /* only a version of it needs the object */
+		return;
 	if (!made) {
 		change_save(t, &parking);
 	} else if (txn_has(t, NS_BORROWING) && made->object && made->user && !made->claimed_ns &&
 		   !made->uncertain) {
 		borrow_parked(t, reader, made->object); /* it was parked for another reader */
 		inode_save(t, reader);
+		versions_follow_object(t, reader, c->object, 0);
 	}
 }
 
@@ -53,4 +56,12 @@ void ns_op_spill(struct txn *t)
 	spilling.spills = true;
 	change_save(t, &spilling);
 	t->reply.path = spilling.path;
+}
+
+bool parking_suits_unlinked(struct txn *t, const NsInode *n)
+{
+	if (!txn_has(t, NS_PARKING_FOR_OPEN_FILES) || !n->unlinked_ns || n->copy_refused)
+		return false;
+	const struct extents all = content_get(t, n), staged = content_written(t, n);
+	return extents_bytes(&all) - extents_bytes(&staged) > policy_of(t)->staged_reader_bytes;
 }

@@ -33,9 +33,7 @@ bool delegation_postpones(struct txn *t, NsChange *c)
 	if (change_is_urgent(c))
 		delegation_recall(t, d->id);
 	if (delegation_is_overdue(t, d) && c->delegation && !c->lost)
-		c->message = txn_printf(
-			t, "new files in this directory are only in the log of node %s, which is away",
-			d->node);
+		failure_explain(t, c, NS_REASON(LOG_AWAY), d->node);
 	c->failed_ns = c->lost ? t->now : c->failed_ns;
 	c->node = delegation_is_overdue(t, d) ? t->q->node : c->node;
 	c->due_ns =
@@ -61,15 +59,15 @@ void delegation_note_removal(struct txn *t, uint64_t dir, const char *path)
 
 void change_end_placeholder(struct txn *t, const NsChange *c)
 {
+	if (c->lost && t->q->op == NS_OP(RETURN) && !t->q->exclusive)
+		blocking_note_return(t, c);
 	change_drop(t, c->path);
 	order_wake_next(t, scope_path(c));
 }
 
 void change_lose_placeholder(struct txn *t, NsChange *c)
 {
-	t->totals->last_error = c->message = txn_printf(
-		t,
-		"%.100s: its newest files may be lost with their nodes; larder pending --discard accepts that",
-		c->path);
+	failure_explain(t, c, NS_REASON(LOG_LOST), ns_text(""));
+	failure_publish(t, c);
 	change_save(t, c);
 }

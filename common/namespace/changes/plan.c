@@ -13,19 +13,17 @@
 
 #define CHAIN_MAX           32u /* waits that are followed; a longer chain of renames is treated as a cycle */
 #define RETRY_MIN_NS        (NS_SECOND / 50)
-#define RETRY_MAX_NS        (5 * NS_SECOND)
-#define RETRY_PER_CHANGE_NS (NS_SECOND / 2000)   /* bounds the masters' work for many waiting changes */
-#define SMALL_FILE_BYTES    (UINT64_C(1) << 20)  /* takes no bandwidth from a cut */
-#define HOLES_UNASKED_MAX   (UINT64_C(64) << 30) /* bytes of zeros that WriteBack sends for one file */
+#define RETRY_PER_CHANGE_NS (NS_SECOND / 2000) /* bounds the masters' work for many waiting changes */
 
 struct dependency {
 	NsChange *on; /* NULL: none */
-	enum { FOR_USER = 1, FOR_STRUCTURE, FOR_ORDER, FOR_MARKED } reason;
+	NsWait reason;
 };
 
 struct chain {
 	NsChange *end; /* which waits for no other change; NULL if there is none within reach */
-	bool is_cycle; /* it leads back to its start */
+	const NsChange *needed_by_end; /* its object is read by the file of `end`; may be NULL */
+	bool is_cycle;                 /* it leads back to its start */
 	unsigned user_waits, deletions;
 	bool has_sealed, has_replacement;
 };
@@ -41,7 +39,7 @@ Larder__Ns__Change__Action plan_action(struct txn *t, const NsChange *c, const N
 
 	if (*c->marks)
 		return marker_action(t, c);
-	if (user && user->parent &&
+	if (user && (user->parent || (!c->spills && parking_suits_unlinked(t, user))) &&
 	    (c->spills ? !user->whole && user->version == c->parks->version
 		       : same_object(user->object, c->parks)))
 		return NS_ACTION(PARK);
@@ -59,7 +57,7 @@ static bool replaces_stored_version(const NsChange *c, const NsInode *unfinished
 
 bool plan_awaits_writer(const NsChange *c, const NsInode *target)
 {
-	return target && target->unfinished && target->lease &&
+	return target && target->unfinished && target->lease && !target->is_stream &&
 	       (replaces_stored_version(c, target) || c->closed_ns || c->commit || c->sealed);
 }
 
@@ -71,7 +69,8 @@ static bool is_held(struct txn *t, const NsChange *c, const NsInode *target)
 		return change_is_held(t, c, target);
 	/* What is still open after so long is a log rather than a checkpoint. */
 	return !t->q->write_back || !lease_is_live(t, target->lease) ||
-	       t->now - target->unfinished_ns < HOLD_NS || target->size > OPEN_UPLOAD_BYTES_MAX;
+	       t->now - target->unfinished_ns < policy_of(t)->hold_ns ||
+	       target->size > policy_of(t)->open_upload_bytes;
 }
 
 static NsChange *change_of_user(struct txn *t, const NsChange *c, const NsInode *target)
@@ -79,9 +78,11 @@ static NsChange *change_of_user(struct txn *t, const NsChange *c, const NsInode 
 	const NsInode *user = change_reader(t, c, target);
 	const char *path = user ? inode_path(t, user) : NULL;
 
-	if (!path)
+	if (!path && !(user && parking_suits_unlinked(t, user)))
 		return NULL;
 	NsChange *parking = change_find(t, plan_parking_path(t, c->object));
+	if (!path)
+		return parking && !parking->object ? parking : NULL;
 	return parking ? parking : change_or_large_rename(t, path);
 }
 
@@ -138,24 +139,24 @@ static struct dependency dependency_of(struct txn *t, const NsChange *c, const N
 {
 	if (*c->marks) {
 		NsChange *outer = marker_action(t, c) == NS_ACTION(MARK) ? marker_before(t, c->path) : NULL;
-		return outer ? (struct dependency){outer, FOR_STRUCTURE}
-			     : (struct dependency){marker_awaited(t, c), FOR_MARKED};
+		return outer ? (struct dependency){outer, NS_WAIT(FOR_STRUCTURE)}
+			     : (struct dependency){marker_awaited(t, c), NS_WAIT(FOR_CONTENTS)};
 	}
 	NsChange *on = change_of_user(t, c, target);
 
 	if (on)
-		return (struct dependency){on, FOR_USER};
+		return (struct dependency){on, NS_WAIT(FOR_READER)};
 	on = target ? plan_change_in_the_way(t, c->path) : change_inside(t, c);
 	if (!on && target)
 		on = marker_before(t, c->path);
 	if (!on && target)
 		on = plan_private_directory_above(t, c);
 	if (on || (!target && makes_way(t, c)))
-		return (struct dependency){on, FOR_STRUCTURE};
+		return (struct dependency){on, NS_WAIT(FOR_STRUCTURE)};
 	on = order_blocker(t, c);
 	if (!on && target && marker_needs_round(t, c))
 		on = order_predecessor(t, c);
-	return (struct dependency){on, FOR_ORDER};
+	return (struct dependency){on, NS_WAIT(FOR_ORDER)};
 }
 
 static bool needs_no_turn(Larder__Ns__Change__Action action)
@@ -163,21 +164,25 @@ static bool needs_no_turn(Larder__Ns__Change__Action action)
 	return action == NS_ACTION(NOTHING) || action == NS_ACTION(CHECK) || action == NS_ACTION(PARK);
 }
 
-static struct chain follow(struct txn *t, const char *start, struct dependency next)
+static struct chain follow(struct txn *t, const NsChange *start, struct dependency next)
 {
+	const NsChange *previous = start;
 	struct chain chain = {0};
 
 	for (unsigned i = 0; i < CHAIN_MAX; i++) {
 		NsChange *c = next.on;
-		chain.user_waits += next.reason == FOR_USER;
+		chain.needed_by_end = next.reason == NS_WAIT(FOR_READER) ? previous : NULL;
+		previous = c;
+		chain.user_waits += next.reason == NS_WAIT(FOR_READER);
 		chain.deletions += c->removed != 0;
-		chain.has_sealed |= c->sealed != NULL;
+		chain.has_sealed |= cut_can_release(t, c);
 		chain.has_replacement |= marker_is_of_replacement(t, c);
-		chain.is_cycle = strcmp(c->path, start) == 0 || chain.user_waits == CHAIN_MAX;
+		chain.is_cycle =
+			strcmp(c->path, start ? start->path : "") == 0 || chain.user_waits == CHAIN_MAX;
 		if (chain.is_cycle)
 			break;
 		const NsInode *target = change_next_target(t, c);
-		if (c->claimed_ns || *c->moves_to || needs_no_turn(plan_action(t, c, target)) ||
+		if (c->claimed_ns || c->blocked || *c->moves_to || needs_no_turn(plan_action(t, c, target)) ||
 		    is_held(t, c, target) || !(next = dependency_of(t, c, target)).on) {
 			chain.end = c;
 			break;
@@ -188,7 +193,8 @@ static struct chain follow(struct txn *t, const char *start, struct dependency n
 
 NsChange *plan_last_awaited(struct txn *t, NsChange *c)
 {
-	NsChange *end = *c->waits_for ? follow(t, "", (struct dependency){c, FOR_ORDER}).end : NULL;
+	NsChange *end =
+		*c->waits_for ? follow(t, NULL, (struct dependency){c, NS_WAIT(FOR_ORDER)}).end : NULL;
 
 	end = end ? end : c;
 	const NsInode *n = t->totals->delegations ? change_target(t, end) : NULL;
@@ -198,15 +204,23 @@ NsChange *plan_last_awaited(struct txn *t, NsChange *c)
 	return placeholder ? placeholder : end;
 }
 
+static void wait_for(const struct txn *t, NsChange *c, char *path, NsWait reason)
+{
+	c->waits_for = path;
+	c->wait = txn_has(t, NS_REASON_CODES) ? reason : NS_WAIT(NO_WAIT);
+}
+
 /* A deletion goes first if the files that it waits for cannot be stored without it. */
-static bool goes_first(const NsChange *c, const struct dependency *d, const struct chain *chain)
+static bool goes_first(const struct txn *t, const NsChange *c, const struct dependency *d,
+		       const struct chain *chain)
 {
 	bool is_deadlock = chain->is_cycle && !chain->user_waits && !chain->has_sealed;
 
-	if (d->reason == FOR_MARKED)
+	if (d->reason == NS_WAIT(FOR_CONTENTS))
 		return is_deadlock && !chain->deletions;
-	return d->reason == FOR_ORDER && c->removed && !c->sealed &&
-	       (is_deadlock || (chain->end && chain->end->error == ENOSPC));
+	return d->reason == NS_WAIT(FOR_ORDER) && c->removed && !c->sealed &&
+	       (is_deadlock ||
+		(!txn_has(t, NS_DELETIONS_NEVER_FIRST) && chain->end && chain->end->error == ENOSPC));
 }
 
 /* Whether @c leaves the bandwidth to a cut. It then hurries nothing either. */
@@ -215,8 +229,25 @@ static bool yields_to_cut(struct txn *t, NsChange *c)
 	const NsChange *first = cut_going_first(t, c);
 
 	if (first)
-		c->waits_for = first->path;
+		wait_for(t, c, first->path, NS_WAIT(FOR_BANDWIDTH));
 	return first != NULL;
+}
+
+/* The waits of @c may end at a file that is being rewritten: at its last closed version, which is then uploaded, or at the object
+ * that it would return to, which is copied aside. The removal of its old name and directory can wait for its close. */
+static void stop_waiting_for_close(struct txn *t, const NsChange *c, const struct chain *chain)
+{
+	const NsInode *open = chain->end && txn_has(t, NS_PARKING_FOR_OPEN_FILES)
+				      ? change_next_target(t, chain->end)
+				      : NULL;
+	const NsChange *needed = chain->needed_by_end;
+
+	if (!plan_awaits_writer(chain->end, open) && !lease_write_error(t, open))
+		return;
+	if (cut_content(t, chain->end->kept))
+		cut_request(t, chain->end);
+	else if (needed && !needed->parks && c->action != NS_ACTION(RMDIR))
+		parking_begin(t, needed, change_reader(t, needed, change_next_target(t, needed)));
 }
 
 /* Whether @c has to wait, after doing what it can to shorten that. */
@@ -225,8 +256,9 @@ static bool waits(struct txn *t, NsChange *c, const NsInode *target)
 	const struct dependency d = dependency_of(t, c, target);
 
 	if (!d.on)
-		return c->bytes > SMALL_FILE_BYTES && target && !target->whole && yields_to_cut(t, c);
-	const struct chain chain = follow(t, c->path, d);
+		return c->bytes > policy_of(t)->small_file_bytes && target && !target->whole &&
+		       yields_to_cut(t, c);
+	const struct chain chain = follow(t, c, d);
 	/* The marker of a replaced directory never goes first. It breaks a cycle by moving back in the order. */
 	bool marker_gives_way = chain.is_cycle && !chain.user_waits && chain.has_replacement;
 	bool is_replacement = marker_is_of_replacement(t, c);
@@ -235,27 +267,30 @@ static bool waits(struct txn *t, NsChange *c, const NsInode *target)
 		c->closed_ns = c->first_closed_ns = after_ns > c->closed_ns ? after_ns : t->now;
 	}
 	if (marker_gives_way || (is_replacement && !c->closed_ns)) {
-		c->waits_for = d.on->path;
+		wait_for(t, c, d.on->path, d.reason);
 		return true;
 	}
-	if (goes_first(c, &d, &chain))
+	if (goes_first(t, c, &d, &chain))
 		return false;
-	if (chain.is_cycle && !chain.user_waits && c->sealed)
+	if (chain.is_cycle && !chain.user_waits && cut_can_release(t, c))
 		cut_release(t, c);
-	if (d.reason != FOR_USER && yields_to_cut(t, c))
+	if (d.reason != NS_WAIT(FOR_READER) && yields_to_cut(t, c))
 		return true;
-	c->waits_for = d.on->path;
+	wait_for(t, c, d.on->path, d.reason);
 	if (c->spills && c->object) /* the file is still being written */
 		return true;
-	if (d.reason == FOR_ORDER)
+	if (d.reason == NS_WAIT(FOR_ORDER))
 		order_hurry(t, c);
 	if (chain.end)
 		change_hurry(t, change_find(t, chain.end->path), c->urgent_ns);
 	change_hurry(t, change_find(t, d.on->path), c->urgent_ns);
 	/* A temporary object can stay as long as its reader needs. */
-	bool is_stalled = txn_has(t, NS_ABSENT_NODES) && !c->parks && (d.on->lost || d.on->writer_missing_ns);
-	if (d.reason == FOR_USER && (chain.is_cycle || is_stalled))
+	bool is_stalled = txn_has(t, NS_ABSENT_NODES) && !c->parks &&
+			  (d.on->lost || d.on->blocked || d.on->writer_missing_ns);
+	if (d.reason == NS_WAIT(FOR_READER) && (chain.is_cycle || is_stalled))
 		parking_begin(t, c, change_reader(t, c, target));
+	else if (target || d.reason != NS_WAIT(FOR_READER))
+		stop_waiting_for_close(t, c, &chain);
 	return true;
 }
 
@@ -278,29 +313,50 @@ static int64_t delay_for_cost(struct txn *t, NsChange *c, const NsInode *target)
 {
 	if (!txn_has(t, NS_UPLOAD_COSTS) || !t->q->write_back || c->action != NS_ACTION(PUT))
 		return 0;
-	if (target->hole_bytes > HOLES_UNASKED_MAX && !c->requested) {
+	if (target->hole_bytes > policy_of(t)->hole_bytes && !c->requested) {
 		c->error = EFBIG;
 		c->failed_ns = t->now;
-		t->totals->last_error = c->message = txn_printf(
-			t,
-			"%.100s: not uploaded, because it has %" PRIu64
-			" GiB of holes; larder pending --retry or larder flush sends them as zeros",
-			c->path, target->hole_bytes >> 30);
-		return HOLD_NS;
+		failure_explain(t, c, NS_REASON(TOO_MANY_HOLES),
+				txn_printf(t, "%" PRIu64, target->hole_bytes >> 30));
+		failure_publish(t, c);
+		return policy_of(t)->hold_ns;
 	}
 	if (c->error == EFBIG && !c->refused)
 		failure_clear(c);
 	if (change_is_urgent(c) || !target->edited || target->whole ||
 	    !same_object(target->object, c->object) || !c->object->of_edit)
 		return 0;
-	return MAX(c->object->seen_ns + MIN((int64_t)(target->size >> 20) * NS_SECOND, HOLD_NS) - t->now, 0);
+	return MAX(c->object->seen_ns +
+			   MIN((int64_t)(target->size >> 20) * NS_SECOND, policy_of(t)->hold_ns) - t->now,
+		   0);
+}
+
+/* Only the unlinked file @n still needs the object of @c. It gets a copy inside the store, or else in blobs. */
+static int64_t plan_for_unlinked(struct txn *t, NsChange *c, NsInode *n, int64_t retry_ns)
+{
+	/* Each write changes ctime, so a file that is still being written would delay the deletion without end. */
+	int64_t unlinked_ns = txn_has(t, NS_HOLDS) && c->unlinked == n->id ? c->unlinked_ns : n->ctime;
+
+	c->action = NS_ACTION(DETACH);
+	c->inode = n->id;
+	if (t->now - unlinked_ns < policy_of(t)->settle_ns || holds_are_undecided(t, n))
+		return retry_ns;
+	if (c->parks && c->removed && txn_has(t, NS_PARKING_FOR_OPEN_FILES)) {
+		failure_clear(c);
+		return CHANGE_NEVER_DUE - t->now; /* the release of the file wakes it */
+	}
+	if (!parking_suits_unlinked(t, n))
+		return 0;
+	parking_begin(t, c, n);
+	wait_for(t, c, plan_parking_path(t, c->object), NS_WAIT(FOR_READER));
+	return retry_ns;
 }
 
 int64_t plan_change(struct txn *t, NsChange *c)
 {
 	NsInode *target = change_next_target(t, c);
 	const NsChange *move = large_rename_covering(t, c->path);
-	int64_t longest_ns = MAX(RETRY_MAX_NS, (int64_t)t->totals->changes * RETRY_PER_CHANGE_NS);
+	int64_t longest_ns = MAX(policy_of(t)->replan_ns, (int64_t)t->totals->changes * RETRY_PER_CHANGE_NS);
 	int64_t retry_ns = MIN(MAX((t->now - c->touched_ns) / 8, RETRY_MIN_NS), longest_ns);
 
 	/* Until the rename of a large directory is recorded, it is not known yet which objects are still needed. */
@@ -311,7 +367,7 @@ int64_t plan_change(struct txn *t, NsChange *c)
 	}
 	return_to_former_object(t, c, target);
 	c->action = plan_action(t, c, target);
-	c->waits_for = ns_text("");
+	wait_for(t, c, ns_text(""), NS_WAIT(NO_WAIT));
 	c->unfinished = target ? target->unfinished : makes_way(t, c);
 	if (!c->parks || c->object)
 		c->inode = target ? target->id : 0;
@@ -330,17 +386,8 @@ int64_t plan_change(struct txn *t, NsChange *c)
 		if (waits(t, c, target))
 			return retry_ns;
 	}
-	const NsInode *orphan = change_reader(t, c, target);
-	if (!orphan)
-		return 0;
-	/* Each write changes ctime, so a file that is still being written would delay the deletion without end. */
-	bool is_recent = t->now - (txn_has(t, NS_HOLDS) && c->unlinked == orphan->id ? c->unlinked_ns
-										     : orphan->ctime) <
-			 ORPHAN_GRACE_NS;
-
-	c->action = NS_ACTION(DETACH);
-	c->inode = orphan->id;
-	return is_recent || holds_are_undecided(t, orphan) ? retry_ns : 0;
+	NsInode *unlinked = change_reader(t, c, target);
+	return unlinked ? plan_for_unlinked(t, c, unlinked, retry_ns) : 0;
 }
 
 NsInode *change_next_target(struct txn *t, const NsChange *c)
@@ -369,7 +416,7 @@ Larder__Ns__Change__Action change_action(const NsChange *c, const NsInode *targe
 
 bool change_is_held(struct txn *t, const NsChange *c, const NsInode *target)
 {
-	bool young = t->now - c->since_ns < HOLD_NS;
+	bool young = t->now - c->since_ns < policy_of(t)->hold_ns;
 
 	if (!target || c->sealed || change_is_urgent(c))
 		return false;
@@ -377,6 +424,6 @@ bool change_is_held(struct txn *t, const NsChange *c, const NsInode *target)
 	if (has_stored_version(target) && strcmp(target->object->path, c->path) != 0)
 		return false;
 	if (lease_is_live(t, target->lease))
-		return young || !t->q->write_back || target->size > OPEN_UPLOAD_BYTES_MAX;
-	return young && t->q->write_back && path_is_temporary(c->path);
+		return young || !t->q->write_back || target->size > policy_of(t)->open_upload_bytes;
+	return young && t->q->write_back && policy_is_temporary(t, c->path);
 }

@@ -6,10 +6,7 @@
 
 #include "common/namespace/changes/changes.h"
 
-#define HOLD_NS               (600 * NS_SECOND)   /* the longest delay for open, busy and temporary files */
-#define OPEN_UPLOAD_BYTES_MAX (UINT64_C(1) << 30) /* a larger file waits until it is closed */
-#define ORPHAN_GRACE_NS       NS_SECOND           /* an orphan that nobody has open is released sooner */
-#define CLASS_SYNCHRONOUS     0x100u /* added to the class of a change that is not acknowledged yet */
+#define CLASS_SYNCHRONOUS 0x100u /* added to the class of a change that is not acknowledged yet */
 
 /* A scope whose files, if they were closed until some time, a change may wait for. */
 struct reach {
@@ -27,6 +24,7 @@ enum order_class {
 	CLASS_SUPERSEDED, /* a second entry for those three, by the first close, if that was an earlier one */
 	CLASS_COMMIT_DELETE, /* by the time of the deletion */
 	CLASS_LOST,          /* by its directory in place of a scope */
+	CLASS_BLOCKED,       /* a second entry for a blocked upload, in its scope */
 	CLASS_COUNT,
 };
 
@@ -55,10 +53,10 @@ NsChange *change_new(struct txn *t, char *path, const NsInode *before); /* not s
 void change_save(struct txn *t, const NsChange *c);
 
 /* How long after a modification its upload is due. */
-int64_t change_delay(const struct txn *t);
+int64_t change_delay(struct txn *t);
 
 /* Makes @c due at @due_ns, or now if it may not be delayed. The caller saves it. */
-void change_schedule(const struct txn *t, NsChange *c, int64_t due_ns);
+void change_schedule(struct txn *t, NsChange *c, int64_t due_ns);
 
 /* Frees the content of @v, if it has any. */
 void version_release(struct txn *t, const NsVersion *v);
@@ -128,6 +126,9 @@ void order_wake_next(struct txn *t, const char *scope);
 
 /* ---- cuts.c ---- */
 
+/* The present file takes the place of the sealed version in the order. A rewrite keeps that version. The caller saves @c. */
+void cut_unseal(struct txn *t, NsChange *c);
+
 /* Ends the cut of @scope if it is done, and seals the next if that is due. */
 void cut_advance(struct txn *t, char *scope);
 
@@ -139,6 +140,18 @@ void cut_note_upload(struct txn *t, NsChange *c, const NsInode *uploaded);
 
 /* A running upload of a cut that is to have the bandwidth before @c, or NULL. */
 NsChange *cut_going_first(struct txn *t, const NsChange *c);
+
+/* Plans a cut, so that the version that @c has kept is uploaded during the rewrite. */
+void cut_request(struct txn *t, const NsChange *c);
+
+/* A copy of the last closed version of @n, which leaves the path of @c (may be NULL) during a rewrite; or NULL. */
+NsVersion *cut_copy_last_version(struct txn *t, const NsChange *c, const NsInode *n);
+
+/* Makes that copy the kept version of @c, whose close has just been recorded, and saves @c. */
+void cut_keep_version(struct txn *t, NsChange *c, NsVersion *v);
+
+/* Whether @c has a sealed version that may be given up. One that an unfinished rewrite would return to may not. */
+bool cut_can_release(struct txn *t, const NsChange *c);
 
 /* ---- marker_table.c ---- */
 
@@ -208,6 +221,9 @@ Larder__Ns__Change__Action marker_action(struct txn *t, const NsChange *c);
 NsChange *marker_awaited(struct txn *t, const NsChange *c);
 void marker_note_claim(struct txn *t, NsChange *c);
 
+/* Answers a PENDING request for the directories whose marker stays until they get a commit file. */
+void marker_list_uncommitted(struct txn *t);
+
 /* ---- borrow.c ---- */
 
 /* Lets @n read @copy, a temporary copy of its object. The caller saves @n. */
@@ -220,6 +236,12 @@ void failure_clear(NsChange *c);
 
 /* Ends the refusal of all writes. */
 void failure_note_store_accepts(struct txn *t);
+
+/* Says why @c cannot go ahead. */
+void failure_explain(struct txn *t, NsChange *c, NsReason reason, char *detail);
+
+/* Makes the message of @c the dataset's last error. */
+void failure_publish(struct txn *t, const NsChange *c);
 
 /* ---- plan.c ---- */
 
@@ -243,10 +265,21 @@ NsChange *plan_last_awaited(struct txn *t, NsChange *c);
 /* Has the object copied out of the way inside the store, so that its bytes are there at every instant. */
 void parking_begin(struct txn *t, const NsChange *c, NsInode *reader);
 
+/* Whether @n is an unlinked file whose object is better copied inside the store than staged. */
+bool parking_suits_unlinked(struct txn *t, const NsInode *n);
+
 /* ---- store_moves.c ---- */
 
 /* Sets c->moves if that is allowed, just before the claim @c is saved; clears it once a FINISH has settled it. */
 void move_plan(struct txn *t, NsChange *c);
 void move_finish(struct txn *t, NsChange *c);
+
+/* ---- blocking.c ---- */
+
+/* Blocks the changes of @scope in this period, for one more lost file. */
+void blocking_begin(struct txn *t, char *scope, int64_t from_ns, int64_t until_ns);
+
+/* The data of the lost @c has returned. With the last such file, its period ends. */
+void blocking_note_return(struct txn *t, const NsChange *c);
 
 #endif

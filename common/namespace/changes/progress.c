@@ -178,6 +178,10 @@ void ns_op_pending(struct txn *t)
 	struct scan s = change_scan(t, t->q->path);
 	const size_t prefix_len = s.prefix_len;
 
+	if (t->q->directory && txn_has(t, NS_HIDDEN_REPORTS)) {
+		marker_list_uncommitted(t);
+		return;
+	}
 	if (t->q->cursor.len) {
 		s = scan_resume(t, change_scan(t, ""));
 		txn_require(t, s.at.len >= prefix_len, -EINVAL);

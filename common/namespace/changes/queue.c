@@ -5,7 +5,6 @@
 #include "common/namespace/records/records.h"
 
 #define SCOPE_SHARE 4u /* a scope gets no claim while it has so many for each free one of the node */
-#define TAKEOVER_NS (10 * NS_SECOND) /* a change that is overdue by so much is any node's to claim */
 
 /* The queues of a node differ in their last three bytes, by scope. */
 static struct scan change_scan_own_queues(struct txn *t)
@@ -74,7 +73,7 @@ int64_t change_next_due(struct txn *t, struct scan *ret)
 	if (has_its_share(t, t->q->n_running + t->reply.n_changes))
 		return due;
 	for (; (!due || due > t->now) && scan_next(t, &others); skip_queue(t, &others)) {
-		int64_t overdue = (int64_t)key_number(&others.at, 1) + TAKEOVER_NS;
+		int64_t overdue = (int64_t)key_number(&others.at, 1) + policy_of(t)->takeover_ns;
 		if (!due || overdue < due) {
 			due = overdue;
 			*ret = others;

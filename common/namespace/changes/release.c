@@ -39,7 +39,8 @@ NsInode *inode_release(struct txn *t, NsInode *n, enum release_reason reason)
 {
 	bool goes_with_directory = reason == RELEASE_MULTIPART && n->parent != NS_UPLOADS;
 
-	(void)txn_expect(t, has_evidence(t, n, reason), "an inode is released without evidence");
+	if (!txn_expect(t, has_evidence(t, n, reason), "an inode is released without evidence"))
+		txn_require(t, !txn_has(t, NS_RELEASE_EVIDENCE), -EIO);
 	NsInode *dir = n->parent && !goes_with_directory ? entry_remove(t, n) : NULL;
 	inode_clear(t, n);
 	if (n->object)

@@ -44,18 +44,6 @@ void scope_save(struct txn *t, const NsScope *s)
 		txn_delete(t, scope_key(t, s->path));
 }
 
-void scopes_note_patterns(struct txn *t)
-{
-	uint64_t hash = 0;
-
-	for (size_t i = 0; i < t->q->n_scopes; i++)
-		hash += key_hash(t->q->scopes[i]);
-	if (!sender_has(t, NS_SCOPES) || hash == t->totals->scope_patterns)
-		return;
-	t->totals->scope_patterns = hash;
-	t->totals->scopes_ns = t->now;
-}
-
 void ns_op_set_scope(struct txn *t)
 {
 	NsInode *dir = inode_get(t, t->q->inode);
@@ -85,7 +73,7 @@ static char *scope_of(struct txn *t, const char *path)
 		len = strlen(inode_path(t, n));
 	}
 	for (const char *slash = path + len; (slash = strchr(slash, '/')); slash++)
-		if (path_matches(t->q->scopes, t->q->n_scopes, path, (size_t)(slash - path)))
+		if (policy_is_scope(t, path, (size_t)(slash - path)))
 			len = (size_t)(slash + 1 - path);
 	return txn_printf(t, "%.*s", (int)len, path);
 }

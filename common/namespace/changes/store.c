@@ -15,6 +15,12 @@ static void index_change(struct txn *t, const NsChange *c, const NsChange *other
 {
 	if (!c)
 		return;
+	if (change_status(c).state == CHANGE_RETAINED) { /* it is no pending write */
+		t->totals->retained += (uint64_t)sign;
+		return;
+	}
+	if (other && change_status(other).state == CHANGE_RETAINED)
+		other = NULL;
 	if (!other || other->due_ns != c->due_ns || queue_of(other) != queue_of(c)) {
 		struct key queue = key_id(t, TABLE_QUEUE, queue_of(c));
 		key_add_number(&queue, (uint64_t)c->due_ns);
@@ -67,7 +73,7 @@ void change_save(struct txn *t, const NsChange *c)
 	if (c->delegation && change_is_urgent(c))
 		delegation_recall(t, c->delegation);
 	txn_put(t, key_with_path(key_table(t, TABLE_CHANGE), c->path), &c->base);
-	if (!t->reply.due_ns || c->due_ns < t->reply.due_ns)
+	if (c->due_ns < (t->reply.due_ns ? t->reply.due_ns : CHANGE_NEVER_DUE))
 		t->reply.due_ns = c->due_ns;
 }
 
@@ -78,17 +84,19 @@ void change_drop(struct txn *t, const char *path)
 }
 
 /* A file is often renamed or deleted right after it was closed, which is free before the upload. */
-int64_t change_delay(const struct txn *t)
+int64_t change_delay(struct txn *t)
 {
 	if (is_delegated_request(t))
-		return MAX(t->delegation->granted_ns + NS_DELEGATION_NS - t->now, NS_SECOND);
-	return t->q->urgent ? 0 : NS_SECOND;
+		return MAX(t->delegation->granted_ns + NS_DELEGATION_NS - t->now, policy_of(t)->settle_ns);
+	return t->q->urgent ? 0 : policy_of(t)->settle_ns;
 }
 
 /* Each modification postpones the upload, but not forever. */
-void change_schedule(const struct txn *t, NsChange *c, int64_t due_ns)
+void change_schedule(struct txn *t, NsChange *c, int64_t due_ns)
 {
-	c->due_ns = change_is_urgent(c) || c->sealed || t->now - c->since_ns >= HOLD_NS ? t->now : due_ns;
+	c->due_ns = change_is_urgent(c) || c->sealed || t->now - c->since_ns >= policy_of(t)->hold_ns
+			    ? t->now
+			    : due_ns;
 }
 
 void change_wake(struct txn *t, const char *path, int64_t due_ns)
@@ -148,4 +156,21 @@ void version_release(struct txn *t, const NsVersion *v)
 		return;
 	clone->object = NULL;
 	(void)inode_release(t, clone, RELEASE_VERSION);
+}
+
+void versions_follow_object(struct txn *t, const NsInode *n, const NsObject *former, int64_t time_ns)
+{
+	const char *path = former && txn_has(t, NS_VERSIONS_FOLLOW_RENAMES) ? inode_path(t, n) : NULL;
+	const NsChange *c = path ? change_find(t, path) : NULL;
+
+	for (int i = 0; c && i < 2; i++) {
+		const NsVersion *v = i ? c->sealed : c->kept;
+		NsInode *clone = v && v->origin == n->id && (v == c->kept || v->closed_ns > time_ns)
+					 ? inode_find(t, v->inode)
+					 : NULL;
+		if (!clone || !same_object(clone->object, former))
+			continue;
+		clone->object = n->object;
+		inode_save(t, clone);
+	}
 }

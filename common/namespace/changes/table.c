@@ -9,9 +9,24 @@
 #include "common/namespace/changes/private.h"
 #include "common/namespace/records/records.h"
 
+/* After a spill, only the last closed version of a file may still refer to its former object. */
+static NsInode *user_by_version(struct txn *t, const NsChange *c, const NsInode *target)
+{
+	NsInode *n = txn_has(t, NS_VERSIONS_FOLLOW_RENAMES) && c->user && (!target || target->id != c->user)
+			     ? inode_find(t, c->user)
+			     : NULL;
+	const char *path = n && n->unfinished ? inode_path(t, n) : NULL;
+	const NsInode *closed =
+		path && strcmp(path, c->path) != 0 ? change_last_closed(t, change_find(t, path), n) : NULL;
+
+	return closed && same_object(closed->object, c->object) ? n : NULL;
+}
+
 NsInode *change_reader(struct txn *t, const NsChange *c, const NsInode *target)
 {
 	NsInode *user = change_other_user(t, c, target);
+
+	user = user ? user : user_by_version(t, c, target);
 
 	return user || !c->object ? user : borrow_first(t, c->path, c->object, target);
 }
@@ -161,9 +176,10 @@ void reserve_check(struct txn *t, const char *path)
 		    -EINPROGRESS);
 }
 
-bool moves_forbid_eviction(const struct txn *t)
+bool moves_forbid_eviction(struct txn *t)
 {
-	return t->totals->moves || (t->totals->prepared_ns && t->now - t->totals->prepared_ns < HOLD_NS);
+	return t->totals->moves ||
+	       (t->totals->prepared_ns && t->now - t->totals->prepared_ns < policy_of(t)->hold_ns);
 }
 
 NsChange *large_rename_covering(struct txn *t, const char *path)
@@ -184,4 +200,16 @@ NsChange *change_or_large_rename(struct txn *t, const char *path)
 	NsChange *c = change_find(t, path);
 
 	return c ? c : large_rename_covering(t, path);
+}
+
+const NsVersion *change_last_version(const NsChange *c)
+{
+	return c->closed_ns ? c->kept : c->sealed;
+}
+
+const NsInode *change_last_closed(struct txn *t, const NsChange *c, const NsInode *n)
+{
+	const NsVersion *v = c ? change_last_version(c) : NULL;
+
+	return v && v->origin == n->id ? inode_find(t, v->inode) : NULL;
 }

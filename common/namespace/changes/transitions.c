@@ -45,6 +45,9 @@ void change_become_upload(struct txn *t, const NsChange *c, const NsInode *n)
 
 void change_retry(struct txn *t, NsChange *c, bool forces)
 {
+	c->unblocked |= c->blocked;
+	if (c->blocked)
+		failure_clear(c);
 	c->forced |= forces;
 	c->requested = txn_has(t, NS_UPLOAD_COSTS);
 	t->totals->refusal_retry_ns = 0;

@@ -127,3 +127,30 @@ NsBlob *blob_find(struct txn *t, struct blob_id id)
 {
 	return txn_get(t, blob_key(t, id), NS_TYPE(blob));
 }
+
+void blobs_note_contact(struct txn *t)
+{
+	const struct key k = key_id(t, TABLE_CONTACT, key_hash(t->q->node));
+
+	if (txn_has(t, NS_BLOCKED_CHANGES) && t->q->path_max && !t->q->delegation_sequence &&
+	    t->totals->staged_bytes && t->now - (int64_t)txn_get_number(t, k) >= NS_SECOND)
+		txn_put_number(t, k, (uint64_t)t->now);
+}
+
+int64_t blob_last_contact(struct txn *t, struct blob_id id)
+{
+	const NsBlob *b = blob_find(t, id);
+	uint64_t latest_ns = 0;
+
+	for (size_t i = 0; b && i < b->n_holders; i++)
+		latest_ns =
+			MAX(latest_ns, txn_get_number(t, key_id(t, TABLE_CONTACT, key_hash(b->holders[i]))));
+	return (int64_t)latest_ns;
+}
+
+void blobs_sweep_contacts(struct txn *t)
+{
+	for (struct scan s = scan_table(t, TABLE_CONTACT); scan_next(t, &s);)
+		if (!txn_get_number(t, key_id(t, TABLE_HOLDER, key_number(&s.at, 0))))
+			txn_delete(t, s.at);
+}

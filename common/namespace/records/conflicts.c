@@ -1,7 +1,11 @@
 /*
- * The list of conflict copies.
+ * The list of conflicts. Most have a copy, and end when that is renamed or deleted. A notice has none.
  */
+#include <string.h>
+
 #include "common/namespace/records/private.h"
+
+#define NOTICE_KEPT_NS (7 * 86400 * NS_SECOND) /* after a flush has reported it */
 
 void conflict_count(struct txn *t, const char *path)
 {
@@ -9,14 +13,96 @@ void conflict_count(struct txn *t, const char *path)
 	t->totals->last_conflict = text_shortened(t, path);
 }
 
+static uint64_t *counter_of(const struct txn *t, const NsConflict *k)
+{
+	return ns_conflict_fails_flush(k, INT64_MAX) ? &t->totals->open_conflicts
+						     : &t->totals->quiet_conflicts;
+}
+
+static NsConflict *find(struct txn *t, uint64_t inode)
+{
+	return txn_get(t, key_id(t, TABLE_CONFLICT, inode), NS_TYPE(conflict));
+}
+
+/* A NULL @k deletes. */
+static void store(struct txn *t, uint64_t inode, const NsConflict *k)
+{
+	const NsConflict *before = find(t, inode);
+
+	if (before)
+		--*counter_of(t, before);
+	if (k) {
+		++*counter_of(t, k);
+		txn_put(t, key_id(t, TABLE_CONFLICT, inode), &k->base);
+	} else if (before) {
+		txn_delete(t, key_id(t, TABLE_CONFLICT, inode));
+	}
+}
+
+static void store_with_reason(struct txn *t, NsConflict *k, NsReason why)
+{
+	const struct stored_reason stored = reason_to_store(t, why, "", ns_text(""));
+
+	k->reason = stored.code;
+	k->message = stored.message;
+	store(t, k->inode, k);
+}
+
+void conflict_open(struct txn *t, uint64_t inode, char *path, NsReason why)
+{
+	store_with_reason(
+		t, &(NsConflict){NS_INIT(conflict), .inode = inode, .path = path, .time_ns = t->now}, why);
+}
+
+void conflict_add_notice(struct txn *t, char *path, NsReason why)
+{
+	conflict_open(t, ++t->totals->last_inode, path, why); /* under a number that no inode gets */
+}
+
+bool conflict_update(struct txn *t, const NsInode *copy, NsReason why)
+{
+	NsConflict *k = find(t, copy->id);
+
+	if (k)
+		store_with_reason(t, k, why);
+	return k != NULL;
+}
+
 void conflict_close(struct txn *t, const NsInode *copy)
 {
-	const struct key k = key_id(t, TABLE_CONFLICT, copy->id);
+	if (copy->conflict_ns)
+		store(t, copy->id, NULL);
+}
 
-	if (!copy->conflict_ns || !txn_get_bytes(t, k).len)
-		return;
-	txn_delete(t, k);
-	t->totals->open_conflicts--;
+void conflicts_sweep(struct txn *t)
+{
+	struct scan s = scan_table(t, TABLE_CONFLICT);
+
+	for (unsigned i = 0; t->totals->quiet_conflicts && i < 16 * PAGE_RECORDS && scan_next(t, &s); i++) {
+		const NsConflict *k = txn_decode(t, NS_TYPE(conflict), s.value);
+		if (k->reported_ns && t->now - k->reported_ns > NOTICE_KEPT_NS)
+			store(t, k->inode, NULL);
+	}
+}
+
+void ns_op_acknowledge(struct txn *t)
+{
+	struct scan s = scan_resume(t, scan_table(t, TABLE_CONFLICT));
+
+	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
+		if (!scan_next(t, &s))
+			return;
+		NsConflict *k = txn_decode(t, NS_TYPE(conflict), s.value);
+		bool is_meant = t->q->exclusive ? strcmp(k->path, t->q->path) == 0
+						: path_is_within(k->path, t->q->path) && !k->reported_ns &&
+							  k->time_ns <= t->q->time_ns;
+		if (!ns_conflict_is_notice(k) || !is_meant)
+			continue;
+		k->reported_ns = t->now;
+		store(t, k->inode, t->q->exclusive ? NULL : k);
+		t->reply.count++;
+	}
+	scan_suspend(t, &s);
 }
 
 void ns_op_conflicts(struct txn *t)
@@ -33,28 +119,11 @@ void ns_op_conflicts(struct txn *t)
 		if (!scan_next(t, &s))
 			return;
 		NsConflict *k = txn_decode(t, NS_TYPE(conflict), s.value);
-		const NsInode *copy = inode_get(t, k->inode);
-		k->copy = inode_path(t, copy);
-		k->bytes = copy->size;
+		const NsInode *copy = ns_conflict_is_notice(k) ? NULL : inode_get(t, k->inode);
+		k->copy = copy ? inode_path(t, copy) : NULL;
+		k->bytes = copy ? copy->size : 0;
 		if (path_is_within(k->path, t->q->path) || (k->copy && path_is_within(k->copy, t->q->path)))
 			t->reply.conflicts[t->reply.n_conflicts++] = k;
 	}
 	scan_suspend(t, &s);
-}
-
-void conflict_open(struct txn *t, const NsConflict *k)
-{
-	txn_put(t, key_id(t, TABLE_CONFLICT, k->inode), &k->base);
-	t->totals->open_conflicts++;
-}
-
-bool conflict_update(struct txn *t, const NsInode *copy, const char *why)
-{
-	NsConflict *k = txn_get(t, key_id(t, TABLE_CONFLICT, copy->id), NS_TYPE(conflict));
-
-	if (!k)
-		return false;
-	k->message = ns_text(why);
-	txn_put(t, key_id(t, TABLE_CONFLICT, copy->id), &k->base);
-	return true;
 }

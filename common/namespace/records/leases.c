@@ -38,6 +38,15 @@ void lease_grant(struct txn *t, NsInode *n)
 	limits_keep(t, n);
 }
 
+/* A stream with a gap is treated like any incomplete file. */
+static void end_stream(struct txn *t, const NsInode *n)
+{
+	for (NsInode *name = NULL; n->is_stream && (name = links_next(t, n, name ? name->id : 0));) {
+		name->is_stream = false;
+		inode_save_one(t, name);
+	}
+}
+
 void lease_note_write(struct txn *t, NsLease *lease)
 {
 	if (!txn_has(t, NS_FAILED_WRITES))
@@ -48,6 +57,8 @@ void lease_note_write(struct txn *t, NsLease *lease)
 		inode_begin_writing(t, n);
 		inode_save(t, n);
 	}
+	if (lease->write_error && txn_has(t, NS_STREAMS))
+		end_stream(t, links_get(t, lease->inode));
 	lease->linked_unsynced &= !t->q->synced || t->q->error;
 }
 
@@ -92,4 +103,14 @@ void lease_save(struct txn *t, const NsLease *lease)
 void lease_delete(struct txn *t, uint64_t id)
 {
 	txn_delete(t, key_id(t, TABLE_LEASE, id));
+}
+
+void lease_note_upload(struct txn *t, const NsInode *n, int64_t began_ns)
+{
+	NsLease *lease = n->is_stream ? lease_find(t, n->lease) : NULL;
+
+	if (!lease || !lease->unsynced || began_ns < lease->unsynced->since_ns)
+		return;
+	lease->unsynced->base_is_object = true;
+	lease_save(t, lease);
 }

@@ -10,6 +10,7 @@
 
 #include "common/namespace/paths.h"
 #include "common/namespace/policy.h"
+#include "common/namespace/reasons.h"
 
 #define PAGE_RECORDS          1024u /* that one request scans */
 #define LISTING_STALE         1     /* as listed_ns: complete, but to be refreshed at the next use */
@@ -168,6 +169,15 @@ uint64_t blobs_held_by(struct txn *t, const char *node);
 /* NULL if no file refers to that blob. */
 NsBlob *blob_find(struct txn *t, struct blob_id id);
 
+/* Notes that the sender is alive, while any data waits for its upload. */
+void blobs_note_contact(struct txn *t);
+
+/* When a holder of the blob @id last sent a mutation, to the second; 0 if that is unknown. */
+int64_t blob_last_contact(struct txn *t, struct blob_id id);
+
+/* Forgets that time for the nodes that hold nothing. */
+void blobs_sweep_contacts(struct txn *t);
+
 /* ---- links.c ---- */
 
 /* Whether all names of @n have objects with the same content. */
@@ -208,6 +218,9 @@ void lease_save(struct txn *t, const NsLease *lease);
 /* Deletes only the record; the caller updates the inode. */
 void lease_delete(struct txn *t, uint64_t id);
 
+/* @n has adopted the object of an upload that began at @began_ns. */
+void lease_note_upload(struct txn *t, const NsInode *n, int64_t began_ns);
+
 /* ---- borrowers.c ---- */
 
 /* Takes @n out of the index. The caller saves it. */
@@ -228,10 +241,16 @@ void borrow_register(struct txn *t, const NsInode *n);
 void conflict_count(struct txn *t, const char *path);
 
 /* Lists a new conflict copy. */
-void conflict_open(struct txn *t, const NsConflict *k);
+void conflict_open(struct txn *t, uint64_t inode, char *path, NsReason why);
+
+/* Lists a conflict that has left no data to keep. */
+void conflict_add_notice(struct txn *t, char *path, NsReason why);
+
+/* Deletes the notices that were reported long ago. */
+void conflicts_sweep(struct txn *t);
 
 /* Gives the conflict of @copy another reason. False if it has none. */
-bool conflict_update(struct txn *t, const NsInode *copy, const char *why);
+bool conflict_update(struct txn *t, const NsInode *copy, NsReason why);
 
 /* ---- hidden.c ---- */
 
@@ -364,7 +383,7 @@ void delegation_deactivate(struct txn *t, uint64_t id);
 
 /* ---- operations; namespace.proto describes each ---- */
 
-ns_op ns_op_held, ns_op_move_blobs, ns_op_measure, ns_op_conflicts;
+ns_op ns_op_held, ns_op_move_blobs, ns_op_measure, ns_op_conflicts, ns_op_acknowledge;
 
 /* One page of a step of namespace_restore(). */
 ns_op restore_readers;

@@ -57,8 +57,8 @@ static bool user_will_move(struct txn *t, const NsChange *c, const NsInode *user
 		const char *path = inode_path(t, user);
 		const NsChange *own = path ? change_find(t, path) : NULL;
 		if (!own)
-			return t->now - user->ctime < ORPHAN_GRACE_NS;
-		if (own->claimed_ns || t->now - c->touched_ns < ORPHAN_GRACE_NS)
+			return t->now - user->ctime < policy_of(t)->settle_ns;
+		if (own->claimed_ns || t->now - c->touched_ns < policy_of(t)->settle_ns)
 			return true;
 		if (strcmp(path, c->path) == 0 || change_is_held(t, own, user) ||
 		    waits_for_others(t, own, user))

@@ -46,6 +46,8 @@ bool absence_suspend(struct txn *t, NsInode *n)
 		s.saved = saved->id;
 		n->suspended_lease = n->lease;
 		(void)undo_unfinished(t, n);
+	} else if (t->q->op == NS_OP(ACQUIRE) || t->q->op == NS_OP(COMMIT)) {
+		stream_split_tail(t, n, &s);
 	}
 	txn_put(t, key_id(t, TABLE_SUSPENDED, s.lease->id), &s.base);
 	return true;
@@ -134,10 +136,8 @@ static void keep_as_conflict(struct txn *t, const NsSuspendedLease *s, const str
 	s->file->must_keep = true;
 	extents_overlay(&e, &bottom, has_writes ? MIN(t->q->keep_bytes, s->file->size) : s->file->size, top);
 	const char *dir_path = inode_path(t, dir);
-	conflict_add_copy(
-		t, txn_printf(t, "%s%s", dir_path ? dir_path : "", s->file->name), dir->id,
-		content_clone(t, s->file, &e),
-		"the file changed while its writer's node was away; the copy has what that node wrote");
+	conflict_add_copy(t, txn_printf(t, "%s%s", dir_path ? dir_path : "", s->file->name), dir->id,
+			  content_clone(t, s->file, &e), NS_REASON(CHANGED_WHILE_AWAY));
 	absence_forget(t, s->lease->id);
 }
 
@@ -159,6 +159,15 @@ static void move_to_end(struct txn *t, struct extents *top, uint64_t end)
 	t->q = q;
 }
 
+/* Whether the writes of the returning node still have a place in @n. */
+static bool can_continue(const struct txn *t, const NsSuspendedLease *s, const NsInode *n, bool has_writes)
+{
+	if (s->has_tail)
+		return !n->link_id && !s->lease->unsynced->has_overwrites && (!has_writes || t->q->appends);
+	return !s->saved &&
+	       (!has_writes || t->q->appends || (t->q->expected && t->q->expected->version == n->version));
+}
+
 bool absence_resume_commit(struct txn *t, struct extents *top)
 {
 	if (!sender_has(t, NS_ABSENT_NODES) || lease_find(t, t->q->lease))
@@ -170,9 +179,7 @@ bool absence_resume_commit(struct txn *t, struct extents *top)
 		return true;
 	NsInode *n = links_find(t, s->lease->inode);
 	bool has_writes = t->q->sequence > s->lease->sequence;
-	bool fits =
-		n && !s->saved &&
-		(!has_writes || t->q->appends || (t->q->expected && t->q->expected->version == n->version));
+	bool fits = n && can_continue(t, s, n, has_writes);
 	txn_require(t, extents_are_valid(top, t->q->attributes->size), -EINVAL);
 	txn_require(t, fits || has_writes || s->saved, -ESTALE);
 	if (!fits) {
@@ -185,6 +192,10 @@ bool absence_resume_commit(struct txn *t, struct extents *top)
 		return false;
 	}
 	txn_require(t, !n->lease || absence_suspend(t, n), -ESTALE);
+	if (s->has_tail)
+		stream_append_tail(t, n, s);
+	else /* others may have synced data after its own */
+		s->lease->unsynced = NULL;
 	grant_again(t, s, n);
 	if (has_writes && t->q->appends)
 		move_to_end(t, top, n->size);
@@ -223,4 +234,18 @@ void ns_op_gone(struct txn *t)
 			end_lease_of_gone_node(t, lease);
 	}
 	scan_suspend(t, &s);
+}
+
+NsLease *absence_find_own(struct txn *t, uint64_t file)
+{
+	NsLease *latest = NULL;
+
+	for (struct scan at = scan_table(t, TABLE_SUSPENDED); scan_next(t, &at);) {
+		const NsSuspendedLease *s = txn_decode(t, NS_TYPE(suspended_lease), at.value);
+		if (s->saved && s->lease->inode == file && s->lease->boot == t->q->boot &&
+		    strcmp(s->lease->node, t->q->node) == 0 &&
+		    (!latest || s->lease->renewed_ns > latest->renewed_ns))
+			latest = s->lease;
+	}
+	return latest;
 }

@@ -41,9 +41,13 @@ static bool begin_write(struct txn *t)
 		lease_save(t, lease);
 	}
 	t->reply.inode = links_get(t, lease->inode);
-	if (t->q->sequence <= lease->sequence)
+	bool is_new = t->q->sequence > lease->sequence;
+	if (stream_note_commit(t, lease, t->reply.inode, is_new) && !is_new)
+		lease_save(t, lease);
+	if (!is_new)
 		return false;
 	lease->sequence = t->q->sequence;
+	lease->boot = txn_has(t, NS_STREAMS) ? t->q->boot : 0;
 	lease->renewed_ns = MAX(lease->renewed_ns, MIN(shown_time(t), t->now));
 	lease_save(t, lease);
 	return true;
@@ -69,6 +73,12 @@ static void end_write(struct txn *t, NsInode *n, const struct extents *e, uint64
 		t, n, flushed_ns < t->totals->flushed_ns ? MAX(flushed_ns, t->totals->restored_ns) + 1 : 0);
 }
 
+static bool orders_syncs(const struct txn *t, const NsInode *n)
+{
+	return txn_has(t, NS_ORDERED_SYNCS) && sender_has(t, NS_ORDERED_SYNCS) && t->q->write_back &&
+	       !t->q->stream && n->size;
+}
+
 /* A file is finished once its writer has synced or closed it without an earlier error. */
 static void note_sync(struct txn *t)
 {
@@ -80,13 +90,16 @@ static void note_sync(struct txn *t)
 	if (t->reply.reverted ||
 	    (t->q->error && n->unlinked_ns)) /* it stays unfinished, in case its name comes back */
 		return;
-	if (n->unfinished) {
+	bool was_unfinished = n->unfinished;
+	if (was_unfinished) {
 		n->unfinished = false;
 		inode_save(t, n);
 		change_wake_file(t, n);
 	}
 	if (t->q->closed && t->q->write_back)
 		change_record_close(t, n);
+	else if (orders_syncs(t, n))
+		change_record_first_sync(t, n, was_unfinished);
 	change_note_sync(t, n);
 }
 
@@ -99,11 +112,25 @@ static bool may_be_lost_by_restore(struct txn *t, const NsInode *n)
 	return c && change_is_restored(t, c);
 }
 
+static bool is_sealed_as_it_is(struct txn *t, const NsChange *c, const NsInode *n)
+{
+	const NsInode *sealed = change_last_closed(t, c, n);
+
+	return sealed && sealed->version == n->version;
+}
+
 /* This precedes the writes, because a write to the first name marks the others as unfinished too. */
 static void preserve_versions(struct txn *t, const NsInode *n)
 {
 	enum modification how = t->q->keep_bytes || !n->size ? MODIFY_EDIT : MODIFY_REWRITE;
 
+	/* A rewrite has to return to synced edits too, and only what is in the order is kept. */
+	const char *path = how == MODIFY_REWRITE && !n->unfinished && !n->whole && orders_syncs(t, n)
+				   ? inode_path(t, n)
+				   : NULL;
+	const NsChange *c = path ? change_find(t, path) : NULL;
+	if (c && !c->closed_ns && !is_sealed_as_it_is(t, c, n))
+		change_record_first_sync(t, n, true);
 	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));)
 		change_prepare(t, inode_path(t, name), name, how);
 }
@@ -128,6 +155,7 @@ static void overlay_writes(struct txn *t, NsInode *n, const struct extents *top,
 		n->rights_pending |= t->q->stores_rights && (mask & ALL_DEFAULTS || sets_mtime);
 	}
 	n->overridden = 0;
+	n->is_stream = t->q->stream && !t->q->error;
 	extents_overlay(&e, &bottom, MIN(t->q->keep_bytes, size), top);
 	end_write(t, n, &e, size);
 }

@@ -73,6 +73,10 @@ void ns_op_leases(struct txn *t)
 {
 	struct scan s = scan_resume(t, lease_scan(t));
 
+	if (t->q->inode && txn_has(t, NS_STREAMS)) {
+		t->reply.lease = absence_find_own(t, t->q->inode);
+		return;
+	}
 	t->reply.leases = txn_alloc(t, PAGE_RECORDS * sizeof(NsLease *));
 	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
 		if (!scan_next(t, &s))

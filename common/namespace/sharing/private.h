@@ -23,6 +23,9 @@ void absence_forget(struct txn *t, uint64_t id);
 /* Forgets those of @node on @file (0: any). */
 void absence_forget_node(struct txn *t, const char *node, uint64_t file);
 
+/* The most recent suspended lease on @file that holds data from this boot of the sender, or NULL. */
+NsLease *absence_find_own(struct txn *t, uint64_t file);
+
 /* ---- locks.c ---- */
 
 /* Fails with -ENOLCK if one of the request's handles has lost a lock on the file @id. */
@@ -30,5 +33,16 @@ void locks_check_fence(struct txn *t, uint64_t id);
 
 /* Renews the locks of the request's handles, and puts those that have lost one into the reply. */
 void locks_renew(struct txn *t);
+
+/* ---- streams.c ---- */
+
+/* Before a commit to @n, which @has_writes or only syncs. Returns whether @lease, which the caller saves, may have changed. */
+bool stream_note_commit(struct txn *t, NsLease *lease, const NsInode *n, bool has_writes);
+
+/* Moves such data from @n, which it saves, into @s. */
+void stream_split_tail(struct txn *t, NsInode *n, NsSuspendedLease *s);
+
+/* Appends the data of @s to @n, which it saves. */
+void stream_append_tail(struct txn *t, NsInode *n, const NsSuspendedLease *s);
 
 #endif

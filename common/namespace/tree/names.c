@@ -224,6 +224,7 @@ void ns_op_remove(struct txn *t)
 		change_record_marker_deletion(t, t->reply.path);
 		return;
 	}
+	tree_need_for_removal(t, &p);
 	t->reply.path = inode_path(t, p.found);
 	change_prepare_removal(t, t->reply.path, p.found);
 	tree_unlink(t, p.found, t->q->directory);

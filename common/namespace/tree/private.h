@@ -20,6 +20,9 @@ struct place tree_resolve(struct txn *t, uint64_t start, const char *path, bool 
 /* Checks the request's conditions against the file that it would replace or remove, which may be NULL. */
 void tree_check_expected(struct txn *t, const NsInode *found);
 
+/* Before the entry at @p leaves its directory: has that listed if it may become empty, and so need a marker. */
+void tree_need_for_removal(struct txn *t, const struct place *p);
+
 /* ---- names.c ---- */
 
 /* Takes the name of @n away and records that. */

@@ -19,6 +19,8 @@ struct rename tree_check_rename(struct txn *t)
 	tree_check_expected(t, to.found);
 	if (S_ISDIR(n->mode))
 		delegation_check_below(t, n);
+	if (S_ISDIR(n->mode) && n->parent != to.dir->id)
+		tree_need_for_removal(t, &(struct place){inode_get(t, n->parent), n->name, n});
 	if (to.found && ns_file_id(to.found) == ns_file_id(n))
 		return (struct rename){n, to};
 	for (uint64_t id = to.dir->id; id && S_ISDIR(n->mode); id = inode_get(t, id)->parent)

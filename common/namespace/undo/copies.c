@@ -14,9 +14,11 @@
 char *conflict_name(struct txn *t, const char *path, const NsInode *ours)
 {
 	const char *prefix = txn_has(t, NS_CONFLICT_RECORDS) ? "." : "";
-	const char *suffix = txn_printf(
-		t, ".conflict-%" PRIx64,
-		(uint64_t)t->now / 1000 + (txn_has(t, NS_BACKGROUND_COPIES) ? t->totals->conflicts : 0));
+	const char *suffix = txn_printf(t, ".conflict-%" PRIx64,
+					(uint64_t)t->now / 1000 +
+						(txn_has(t, NS_BACKGROUND_COPIES)
+							 ? t->totals->conflicts + t->totals->quiet_conflicts
+							 : 0));
 	size_t dir_len = strlen(path) - strlen(ours->name);
 	size_t room = t->q->path_max ? MIN(NS_NAME_MAX, t->q->path_max - MIN(dir_len, t->q->path_max))
 				     : NS_NAME_MAX;
@@ -25,27 +27,26 @@ char *conflict_name(struct txn *t, const char *path, const NsInode *ours)
 	return txn_printf(t, "%s%.*s%s", prefix, text_prefix_len(ours->name, room), ours->name, suffix);
 }
 
-static void name_as_copy(struct txn *t, char *path, uint64_t dir, NsInode *copy, const char *why)
+static void name_as_copy(struct txn *t, char *path, uint64_t dir, NsInode *copy, NsReason why)
 {
-	const NsConflict record = {NS_INIT(conflict), .inode = copy->id, .path = path,
-				   .message = ns_text(why), .time_ns = t->now};
 	char *name = conflict_name(t, path, copy);
 
 	txn_require(t, !entry_find(t, dir, name), -EEXIST);
 	copy->conflict_ns = t->now;
 	entry_add(t, dir, name, copy);
 	if (txn_has(t, NS_CONFLICT_RECORDS))
-		conflict_open(t, &record);
+		conflict_open(t, copy->id, path, why);
 }
 
-void conflict_add_copy(struct txn *t, char *path, uint64_t dir, NsInode *copy, const char *why)
+void conflict_add_copy(struct txn *t, char *path, uint64_t dir, NsInode *copy, NsReason why)
 {
-	conflict_count(t, path);
+	if (why != NS_REASON(WRITER_KILLED) || !txn_has(t, NS_QUIET_CONFLICTS))
+		conflict_count(t, path);
 	name_as_copy(t, path, dir, copy, why);
 	change_record_move(t, NULL, inode_path(t, copy), copy);
 }
 
-void conflict_keep_both(struct txn *t, const NsChange *c, NsInode *ours, const char *why)
+void conflict_keep_both(struct txn *t, const NsChange *c, NsInode *ours, NsReason why)
 {
 	conflict_count(t, c->path);
 	if (ours && !S_ISDIR(ours->mode)) {
@@ -63,18 +64,19 @@ void conflict_give_up(struct txn *t, const NsChange *c, NsInode *ours)
 	undo_deletion(t, c);
 }
 
-/* A rename, link or copy was acknowledged, so its loss leaves an empty conflict copy, on which a flush fails. */
+/* A rename, link or copy was acknowledged, so a flush has to fail for its loss. Format 3 makes an empty copy for that. */
 void conflict_give_up_with_notice(struct txn *t, const NsChange *c, NsInode *n)
 {
-	const char *why =
-		ns_is_borrowing(n)
-			? "this link or copy has lost its data, because someone else changed the original before it was copied"
-			: "this renamed file has lost its data, because someone else changed the original before it was copied";
+	NsReason why = ns_is_borrowing(n) ? NS_REASON(COPY_VANISHED) : NS_REASON(RENAME_VANISHED);
 	NsInode empty = *n;
 
 	empty.size = 0;
 	empty.headers = NULL;
 	conflict_give_up(t, c, n);
+	if (txn_has(t, NS_QUIET_CONFLICTS)) {
+		conflict_add_notice(t, c->path, why);
+		return;
+	}
 	NsInode *copy = content_clone(t, &empty, &(struct extents){0});
 	name_as_copy(t, c->path, empty.parent, copy, why);
 	change_record_move(t, NULL, inode_path(t, copy), copy);

@@ -77,7 +77,9 @@ void undo_refused(struct txn *t, const NsChange *c, int64_t time_ns)
 	}
 	bool is_unmodified = knows_former(c) && c->former->id == n->id && c->former->version == n->version;
 
-	if (is_unmodified) /* its bytes may have been copied into blobs for its readers */
+	if (n->object && !same_object(n->object, c->object) && txn_has(t, NS_PARKING_FOR_OPEN_FILES))
+		change_wake(t, n->object->path, t->now);
+	if (is_unmodified) /* its bytes may have been copied for its readers */
 		content_set_object(t, n, c->object);
 	unlinked_remove(t, n);
 	put_back(t, &p, n);

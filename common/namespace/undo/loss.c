@@ -7,7 +7,7 @@
 #include "common/namespace/undo/undo.h"
 
 /* The path shows the store's object again. A rewritten file keeps its inode for that, so that its readers go on. */
-static void set_aside(struct txn *t, const NsChange *c, NsInode *n, const char *why)
+static void set_aside(struct txn *t, const NsChange *c, NsInode *n, NsReason why)
 {
 	marker_note_set_aside(t, c);
 	if (!S_ISREG(n->mode) || !same_object(n->object, c->object)) {
@@ -55,8 +55,7 @@ bool loss_record(struct txn *t, NsChange *c, NsInode *n)
 		cancel_waiting_deletions(t);
 	}
 	if (c->object && !change_reader(t, c, n)) {
-		set_aside(t, c, n,
-			  "its new content was lost with its nodes, so the path shows the stored version");
+		set_aside(t, c, n, NS_REASON(CONTENT_LOST));
 		return false;
 	}
 	change_lose(t, c, n);
@@ -84,7 +83,7 @@ bool loss_ends_dependent(struct txn *t, const NsChange *c)
 	} else if (n->conflict_ns || change_reader(t, c, n) || (n->edited && !c->commit)) {
 		return false;
 	} else {
-		set_aside(t, c, n, "it may refer to a file that was lost with its nodes");
+		set_aside(t, c, n, NS_REASON(REFERS_TO_LOST));
 	}
 	return true;
 }

@@ -18,19 +18,6 @@ static NsChange *change_of(struct txn *t, const NsInode *n)
 	return path ? change_find(t, path) : NULL;
 }
 
-static const NsVersion *last_version(const NsChange *c)
-{
-	return c->closed_ns ? c->kept : c->sealed;
-}
-
-/* The last closed version of @n, which is being rewritten, if @c has kept it. */
-static const NsInode *last_closed(struct txn *t, const NsChange *c, const NsInode *n)
-{
-	const NsVersion *v = c ? last_version(c) : NULL;
-
-	return v && v->origin == n->id ? inode_find(t, v->inode) : NULL;
-}
-
 /* Whether the object of @n has content that @n once had. A link borrows such an object; a copy may have used only a part. */
 static bool has_earlier_object(const NsInode *n)
 {
@@ -39,7 +26,7 @@ static bool has_earlier_object(const NsInode *n)
 
 static bool has_earlier_content(struct txn *t, const NsChange *c, const NsInode *n)
 {
-	return has_earlier_object(n) || last_closed(t, c, n);
+	return has_earlier_object(n) || change_last_closed(t, c, n);
 }
 
 /* Whether a file without earlier content has to go, so that it replaces no object and publishes no commit file. */
@@ -84,7 +71,7 @@ static void undo_to_object(struct txn *t, NsInode *n, uint64_t version)
 /* @version becomes the version of @n if it returns to its object. */
 static void return_to_earlier_content(struct txn *t, NsChange *c, NsInode *n, uint64_t version)
 {
-	const NsInode *closed = last_closed(t, c, n);
+	const NsInode *closed = change_last_closed(t, c, n);
 	bool keeps_chmod = txn_has(t, NS_LINKED_ROLLBACK) && n->rights_pending;
 
 	if (closed) {
@@ -105,7 +92,7 @@ static void return_to_earlier_content(struct txn *t, NsChange *c, NsInode *n, ui
 /* The version that the name @n can return to by itself. Imported files have version 0. */
 static uint64_t earlier_version(struct txn *t, const NsChange *c, const NsInode *n)
 {
-	const NsInode *closed = last_closed(t, c, n);
+	const NsInode *closed = change_last_closed(t, c, n);
 
 	return closed ? closed->version : has_earlier_object(n) ? n->object->version : NO_VERSION;
 }
@@ -118,10 +105,10 @@ static const NsInode *latest_closed(struct txn *t, const NsInode *n)
 
 	for (const NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
 		const NsChange *c = change_of(t, name);
-		const NsInode *closed = last_closed(t, c, name);
-		if (closed && (!latest || last_version(c)->closed_ns > latest_ns)) {
+		const NsInode *closed = change_last_closed(t, c, name);
+		if (closed && (!latest || change_last_version(c)->closed_ns > latest_ns)) {
 			latest = closed;
-			latest_ns = last_version(c)->closed_ns;
+			latest_ns = change_last_version(c)->closed_ns;
 		}
 	}
 	return latest;
@@ -211,7 +198,7 @@ void undo_require_recorded_names(struct txn *t, const NsInode *n)
 
 bool undo_unfinished(struct txn *t, NsInode *n)
 {
-	NsChange *c = n->unfinished ? change_of(t, n) : NULL;
+	NsChange *c = n->unfinished && !n->is_stream ? change_of(t, n) : NULL;
 
 	undo_require_recorded_names(t, n);
 	if (!c)
@@ -260,7 +247,7 @@ static void set_fragment_aside(struct txn *t, NsInode *n)
 	for (NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
 		const NsChange *c = change_of(t, name);
 		if (content_get(t, name).count) {
-			conflict_keep_both(t, c, name, "it is incomplete because a write failed");
+			conflict_keep_both(t, c, name, NS_REASON(WRITE_FAILED));
 			continue;
 		}
 		(void)inode_release(t, name, RELEASE_UNACKNOWLEDGED);
@@ -283,7 +270,7 @@ static bool undo_failed_write(struct txn *t, NsInode *n, int error)
 	bool is_undone = undo_unfinished(t, n);
 
 	if (copy && is_undone)
-		conflict_add_copy(t, path, dir, copy, "its writer was killed before it had finished");
+		conflict_add_copy(t, path, dir, copy, NS_REASON(WRITER_KILLED));
 	else if (copy)
 		(void)inode_release(t, copy, RELEASE_VERSION);
 	return is_undone;
@@ -296,7 +283,7 @@ static bool is_uploaded_log(struct txn *t, const NsInode *n)
 		return false;
 	for (const NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
 		const NsChange *c = has_stored_version(name) ? change_of(t, name) : NULL;
-		if (c && object_is_beginning_of(name->object, name) && !last_closed(t, c, name))
+		if (c && object_is_beginning_of(name->object, name) && !change_last_closed(t, c, name))
 			return true;
 	}
 	return false;

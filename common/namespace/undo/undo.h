@@ -20,10 +20,10 @@ void undo_restore_former(struct txn *t, const NsChange *c);
 /* ---- copies.c ---- */
 
 /* Gives @ours, which may be NULL, another name, and drops @c. */
-void conflict_keep_both(struct txn *t, const NsChange *c, NsInode *ours, const char *why);
+void conflict_keep_both(struct txn *t, const NsChange *c, NsInode *ours, NsReason why);
 
 /* Names @copy, which has no name, as a conflict copy of @path in the directory @dir. */
-void conflict_add_copy(struct txn *t, char *path, uint64_t dir, NsInode *copy, const char *why);
+void conflict_add_copy(struct txn *t, char *path, uint64_t dir, NsInode *copy, NsReason why);
 
 /* A free name for @ours, which is at @path. */
 char *conflict_name(struct txn *t, const char *path, const NsInode *ours);

@@ -24,7 +24,7 @@ static bool ends_as_incomplete(struct txn *t, const NsChange *c)
 	}
 	NsInode *n = change_target(t, c);
 	if (n->size)
-		conflict_keep_both(t, c, n, "a commit file from a backup, some of whose files were lost");
+		conflict_keep_both(t, c, n, NS_REASON(RESTORED_COMMIT));
 	else
 		conflict_give_up(t, c, n);
 	return true;
@@ -53,6 +53,8 @@ static void consider(struct txn *t, NsChange *c)
 	if (!c->claimed_ns && gives_up_on_writer(t, c))
 		return;
 	change_expire_claim(t, c);
+	if (change_block(t, c))
+		return;
 	int64_t wait_ns = txn_has(t, NS_UPLOAD_ORDER) ? plan_change(t, c) : plan_change_format1(t, c);
 	if (c->action == NS_ACTION(NOTHING)) {
 		change_end_without_action(t, c);

@@ -13,12 +13,12 @@
 #include "common/namespace/upload/private.h"
 
 /* A rename that nobody has been told of yet fails instead, and its caller undoes it. If there is none, the next attempt ends it. */
-static bool fails_rename(struct txn *t, NsChange *c, const NsInode *ours, int error, const char *why)
+static bool fails_rename(struct txn *t, NsChange *c, const NsInode *ours, int error, NsReason why)
 {
 	if (!c->synchronous || c->refused || !ours->whole || ours->conflict_ns ||
 	    strcmp(ours->object->path, c->path) == 0)
 		return false;
-	failure_record(t, c, error, true, txn_printf(t, "%s: %s", text_shortened(t, c->path), why));
+	failure_refuse(t, c, error, why);
 	return true;
 }
 
@@ -53,7 +53,7 @@ static void replace_with_object(struct txn *t, NsInode *ours, char *path, NsObje
 
 bool conflict_at_target(struct txn *t, NsChange *c, NsInode *ours)
 {
-	static const char why[] = "someone else wrote this object in the store";
+	const NsReason why = NS_REASON(FOREIGN_OBJECT);
 	NsObject *theirs = t->q->attributes->object;
 
 	if (theirs && c->replaceable && ns_same_validator(theirs, c->replaceable)) {
@@ -69,7 +69,7 @@ bool conflict_at_target(struct txn *t, NsChange *c, NsInode *ours)
 	}
 	if (change_is_unmodified(c, ours) || (!ours && !c->object))
 		change_yield(t, c);
-	else if (ours && fails_rename(t, c, ours, EEXIST, why))
+	else if (ours && fails_rename(t, c, ours, EEXIST, NS_REASON(RENAME_TARGET_TAKEN)))
 		return true;
 	else if (ours && S_ISREG(ours->mode) && !ours->size && change_is_restored(t, c))
 		conflict_give_up(t, c, ours);
@@ -113,8 +113,7 @@ static bool borrow_from_next_name(struct txn *t, NsChange *c, NsInode *n)
 
 bool conflict_at_source(struct txn *t, NsChange *c)
 {
-	static const char why[] =
-		"someone else changed the object during an edit; the copy has only the written ranges";
+	const NsReason why = NS_REASON(CHANGED_DURING_EDIT);
 	NsInode *n = inode_find(t, c->inode);
 	const NsChange *source = n && n->object ? change_find(t, n->object->path) : NULL;
 	const char *path = n ? inode_path(t, n) : NULL;
@@ -127,7 +126,7 @@ bool conflict_at_source(struct txn *t, NsChange *c)
 		attempt_repeat_later(t, c);
 		return true;
 	}
-	if (is_own && fails_rename(t, c, n, ESTALE, "someone else changed the object that was to be renamed"))
+	if (is_own && fails_rename(t, c, n, ESTALE, NS_REASON(RENAME_SOURCE_CHANGED)))
 		return true;
 	if (ns_is_borrowing(n) && borrow_from_next_name(t, c, n))
 		return true;

@@ -72,13 +72,35 @@ static void adopt_upload(struct txn *t, const NsChange *c, const NsInode *target
 	} else
 		return;
 	inode_save(t, n);
+	versions_follow_object(t, n, former, began_ns);
+	if (!c->claimed_version)
+		lease_note_upload(t, n, began_ns);
 	if (former)
 		change_wake(t, former->path, t->now);
+}
+
+/* Other writers may have added to @n. What they wrote becomes a conflict copy. */
+static void keep_readable_part(struct txn *t, const NsChange *c, const NsInode *n)
+{
+	struct extents e = content_written(t, n);
+	size_t kept = 0;
+
+	for (size_t i = 0; t->q->n_blobs && i < e.count; i++)
+		if (e.items[i].blob.lease != t->q->blobs[0]->lease)
+			e.items[kept++] = e.items[i];
+	bool is_partly_readable = kept && kept < e.count;
+	e.count = kept;
+	if (is_partly_readable)
+		conflict_add_copy(t, c->path, n->parent, content_clone(t, n, &e), NS_REASON(PARTLY_LOST));
+	else
+		conflict_count(t, c->path);
 }
 
 /* A write-through was never acknowledged and its data is gone, so the file goes back to its last upload. False if it had none. */
 static bool roll_back(struct txn *t, const NsChange *c, NsInode *n)
 {
+	if (txn_has(t, NS_STREAMS))
+		keep_readable_part(t, c, n);
 	if (!has_stored_version(n)) {
 		(void)inode_release(t, n, RELEASE_UNACKNOWLEDGED);
 		change_yield(t, c);
@@ -145,7 +167,7 @@ static bool apply_outcome(struct txn *t, NsChange *c, NsInode *target)
 		    (current && outcome == NS_OUTCOME(REFUSED) && t->q->error == ENODATA);
 
 	if (outcome == NS_OUTCOME(CONFLICT) && !current) {
-		conflict_keep_both(t, c, target, "");
+		conflict_keep_both(t, c, target, NS_REASON(FOREIGN_OBJECT));
 		return false;
 	}
 	/* If someone else has deleted an object that we have not modified, it stays deleted. */
@@ -181,7 +203,8 @@ void ns_op_finish(struct txn *t)
 
 	if (*c->marks)
 		marker_finish(t, c);
-	else if (attempt_gave_up_version(t, c) || apply_outcome(t, c, change_target(t, c)))
+	else if (attempt_gave_up_version(t, c) || attempt_gave_up_parking(t, c) ||
+		 apply_outcome(t, c, change_target(t, c)))
 		attempt_end(t, c);
 	attempt_wake_successors(t, c, scope);
 }
