@@ -170,8 +170,7 @@ static int status(struct work *w, struct err *err)
 		print_revoked(any->revoked);
 	larder__v1__group_reply__free_unpacked(any, NULL);
 	if (differ && !w->o->json)
-		(void)puts(MASTERS_DIFFER
-			   "; empty the state directory of the one that differs from all others");
+		(void)puts(MASTERS_DIFFER "; see \"Masters that differ\" in docs/guides/masters.md");
 	return differ ? EXIT_FAILED : 0;
 }
 
