@@ -1,6 +1,7 @@
-"""Small files and checkpoints in WriteBack, beside release 88e1644. Rows that come from the same passes share them."""
+"""Small files and checkpoints in WriteBack, beside earlier releases. Rows that come from the same passes share them."""
 import concurrent.futures
 import functools
+import json
 import mmap
 import os
 import pathlib
@@ -13,11 +14,13 @@ from typing import Any
 import machine
 import metadata
 import moosefs
+import programs
 import writes
 from context import GIB, Context
 from rounds import Figure
 
 RELEASE = "88e1644"
+LAST_RELEASE = "97ca6ad1"
 FILES = len(metadata.NAMES)
 SHARED_FILES = 900
 GIT = ("git", "-c", "user.name=bench", "-c", "user.email=bench@example.invalid", "-c", "safe.directory=*")
@@ -98,11 +101,17 @@ def checkpoint(side: Context, _: pathlib.Path) -> Results:
         return results | {"direct": time.monotonic() - began}
 
 
+def one_checkpoint(side: Context, _: pathlib.Path) -> Results:
+    with machine.BackedMemory(3 * GIB), writes.directory(side) as root, writes.store_at(side, root) as store:
+        seconds, memory = writes.write_back_pass(side, root, store, GIB)
+        return {"write": seconds, "memory": memory}
+
+
 @functools.cache
-def rounds_of(one_pass: Pass, ctx: Context) -> list[tuple[Results, Results]]:
+def rounds_of(one_pass: Pass, ctx: Context, release: str = RELEASE) -> list[tuple[Results, Results]]:
     """Of this build and of the release, which take turns at going first."""
     pairs = []
-    with writes.directory(ctx) as sources, writes.released_context(ctx, RELEASE) as released:
+    with writes.directory(ctx) as sources, writes.released_context(ctx, release) as released:
         make_sources(sources)
         for i in range(ctx.rounds):
             results = {side: one_pass(side, sources) for side in ((released, ctx) if i % 2 else (ctx, released))}
@@ -138,6 +147,34 @@ def checkpoint_cpu(ctx: Context) -> Figure:
     return Figure([ours / theirs for ours, theirs in pairs], [], *(f"{statistics.median(side):.1f} s" for side in zip(*pairs, strict=True)))
 
 
+def of_last_release(one_pass: Pass, workload: str, amount: float, unit: str, ctx: Context) -> Figure:
+    pairs = rounds_of(one_pass, ctx, LAST_RELEASE)
+    return writes.figure([(ours[workload], theirs[workload]) for ours, theirs in pairs], amount, unit,
+                         int(max(ours["memory"] for ours, _ in pairs)))
+
+
+def master_seconds(ctx: Context, archive: pathlib.Path, patterns: dict[str, list[str]]) -> float:
+    """The master's CPU time for each file, from its creation to its upload."""
+    spec = f"  write: {json.dumps({'mode': 'WriteBack', 'replicas': 1, **patterns})}\n"
+    with writes.directory(ctx) as root, writes.store_at(ctx, root) as store, programs.Larder(ctx, store, spec=spec) as larder:
+        masters = [pid for pid, name in machine.processes(larder.name).items() if name == "larder-master"]
+        before = machine.cpu_seconds(masters)
+        metadata.extract(archive, larder.mount)
+        writes.flush(larder)
+        return float(machine.cpu_seconds(masters) - before) / FILES
+
+
+def pattern_cost(ctx: Context) -> Figure:
+    """320 patterns of nearly 8 KiB, which are the limits. None has a fixed ending that would rule a path out at once."""
+    patterns = {field: [f"**/*-{{aa,bb}}-{i:03}-[0-9]*-part*" for i in range(count)]
+                for field, count in (("commitFiles", 128), ("scopes", 16), ("commitDirectories", 16))}
+    with writes.directory(ctx) as sources:
+        archive = metadata.make_archive(sources)
+        pairs = [(master_seconds(ctx, archive, patterns), master_seconds(ctx, archive, {})) for _ in range(ctx.rounds)]
+    return Figure([most / none for most, none in pairs], [],
+                  *(f"{statistics.median(side) * 1000:.2f} ms" for side in zip(*pairs, strict=True)))
+
+
 def register(row: Any) -> None:
     baseline = f"release {RELEASE}"
     for name, what, floor, target, one_pass, workload, files in (
@@ -155,3 +192,12 @@ def register(row: Any) -> None:
     row("write-copies-direct", "1 GiB and fsync, Scratch, two copies on one disk", "two direct writers", 0.62, 0.75, by_name=True)(
         checkpoint_rate)
     row("write-copies-cpu", "CPU time of both workers for that", baseline, 0.8, 0.6, False, by_name=True)(checkpoint_cpu)
+    for name, what, one_pass, workload, amount, unit in (
+            ("tar", "tar x of 2,000 files of 4 KiB, one copy", one_copy, "tar", FILES, "files/s"),
+            ("tar-flush", "the same and larder flush", one_copy, "flush", FILES, "files/s"),
+            ("copies", "1 GiB and fsync, Scratch, two copies on one disk", checkpoint, "write", GIB / 1e6, "MB/s"),
+            ("back", "1 GiB and fsync, WriteBack, one copy", one_checkpoint, "write", GIB / 1e6, "MB/s")):
+        row(f"write-{name}-last", what, f"release {LAST_RELEASE}", 0.9, 1, by_name=True)(
+            functools.partial(of_last_release, one_pass, workload, amount, unit))
+    row("write-patterns", "the master's CPU time for a small file, with the most patterns allowed", "no patterns", 2, 1.1, False,
+        by_name=True)(pattern_cost)
