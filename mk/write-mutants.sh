@@ -31,7 +31,7 @@ mutant() { # NAME TEST FILE SED-SCRIPT
 mutant tags-survive-a-restore 'newer_objects*' cache-node/write/upload/upload.c 's/ ^ (uint64_t)restored_ns;/;/'
 mutant no-order 'the_store_always*' \
 	common/namespace/changes/order.c 's/if (c->forced || path_ends_with(c->path, "\/") ||/if (true ||/'
-mutant delete-before-copy 'renames*' common/namespace/changes/plan.c 's/if (!d.on)$/if (!d.on || d.reason == FOR_USER)/; s/if (!orphan)$/if (true)/'
+mutant delete-before-copy 'renames*' common/namespace/changes/plan.c 's/if (!d.on)$/if (!d.on || d.reason == NS_WAIT(FOR_READER))/; s/if (!unlinked)$/if (true)/'
 mutant core-no-holds 'a_file*' common/namespace/records/holds.c 's/return reader && time_ns >= /return reader \&\& time_ns < /'
 mutant core-no-survey 'a_file*' common/namespace/sharing/lease_end.c 's/n->unlinked_ns <= t->totals->surveyed_ns/true/'
 mutant core-late-release 'a_file*' common/namespace/sharing/lease_end.c 's/ended->renewed_ns == /ended->renewed_ns <= /'

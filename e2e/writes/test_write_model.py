@@ -33,7 +33,6 @@ OUTAGE_SECONDS = 1
 CLONE_FILES = 0x400
 MINIO_ADDRESS = "10.70.9.1"
 ACTORS = 2
-HAS_FORMAT_4 = os.environ.get("LARDER_FORMAT_4") == "1"  # keeps emptied directories, and lets nothing wait for an open file
 WRITER = """
 import os, sys
 fd = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
@@ -136,7 +135,7 @@ class Actor:
                 job.stdin.write(line)
                 assert job.stdout.readline() == line
                 expected.write(line)
-                self.call([name for name in OPERATIONS if HAS_FORMAT_4 or name != "move"])
+                self.call(OPERATIONS)
             if kills:
                 job.kill()
                 job.wait()
@@ -224,8 +223,6 @@ class Model:
         self.started = threading.Barrier(ACTORS + 1)
         self.actors = [Actor(self, number) for number in range(ACTORS)]
         cluster.nodes[0].cli("sync", "data", check=0)
-        if not HAS_FORMAT_4:
-            directories_of(cluster.nodes[0].mount)
 
     @contextlib.contextmanager
     def between_operations(self):

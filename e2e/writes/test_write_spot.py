@@ -123,6 +123,38 @@ def job_pod(name, job, node, environment):
     return one
 
 
+@pytest.mark.cluster
+@pytest.mark.parametrize("mode", ["WriteBack", "WriteThrough"])
+def test_a_pod_that_is_deleted_while_it_saves_keeps_its_logs_and_checkpoint(environment, mode):
+    with own_cluster() as cluster, slow_minio(HERE, 1e9) as store:
+        helm(cluster, "install", CHART, "--create-namespace", *WAIT)
+        space, saved, interrupted = cluster.space("restarts"), 0, 0
+        space.apply(dataset(store, "out", "runs", write={"mode": mode}), pod("reader", claim("out"), "n1"))
+        space.wait("pod/reader")
+
+        def log():
+            return [line.split() for line in space.sh("reader", "cat /data/train.log || true").splitlines()]
+        for run in range(11):  # the last one shows that the tenth has left a checkpoint that loads
+            job = job_pod("job", "plain", f"n{2 + run % 2}", environment)
+            job["spec"]["terminationGracePeriodSeconds"] = 1
+            command = job["spec"]["containers"][0]["command"]
+            command[:] = ["sh", "-c", f"{{ echo run {run}; {' '.join(command[:-3])} /data 1000000 0; }} | tee /data/train.log"]
+            space.apply(job)
+            wait_for("a save", log, LONG, lambda lines, run=run: len(lines) > 3 and lines[0] == ["run", str(run)])
+            space.kubectl("delete", "pod/job")
+            lines = log()
+            resumed = int(lines[1][1])
+            assert lines[0] == ["run", str(run)] and resumed >= saved
+            assert space.sh("reader", "head -n 1 /data/metrics.csv").strip() == str(resumed + 1)
+            saved = max(int(line[1]) for line in lines if line[:1] == ["saved"])
+            interrupted += lines[-1][0] == "saving"
+        print("deleted during a save:", interrupted)
+        assert interrupted
+        cluster.kubectl("larder", "flush", f"{space.name}/out")
+        space.kubectl("wait", "dataset/out", '--for=jsonpath={.status.conditions[?(@.type=="Degraded")].reason}=Healthy', "--timeout=60s")
+        assert {"runs/last.pt", "runs/train.log", "runs/metrics.csv"} <= store.keys()
+
+
 def single_node_claim(space):
     spec = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
     csi = {"driver": "csi.larder.dev", "volumeHandle": "single", "volumeAttributes": {"dataset": f"{space.name}/out", "subPath": "single"}}

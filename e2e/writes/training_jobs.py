@@ -1,4 +1,4 @@
-"""Two ordinary training jobs that resume from their last checkpoint: training_jobs.py trainer|sharded DIRECTORY STEPS SECONDS_PER_STEP."""
+"""Ordinary training jobs that resume from their last checkpoint: training_jobs.py trainer|sharded|plain DIRECTORY STEPS SECONDS_PER_STEP."""
 import pathlib
 import shutil
 import sys
@@ -41,5 +41,21 @@ def sharded(directory, steps, seconds):
         shutil.rmtree(directory / str(step - 1), ignore_errors=True)
 
 
+def plain(directory, steps, seconds):
+    path = directory / "last.pt"
+    weights = torch.load(path) if path.exists() else torch.zeros(2 << 20)
+    done = int(weights[0])
+    assert weights.eq(done).all()
+    print("resumed", done, flush=True)
+    with open(directory / "metrics.csv", "w", buffering=1) as metrics:
+        for step in range(done + 1, steps + 1):
+            time.sleep(seconds)
+            weights += 1
+            print(step, file=metrics)
+            print("saving", step, flush=True)
+            torch.save(weights, path)
+            print("saved", step, flush=True)
+
+
 if __name__ == "__main__":
-    {"trainer": trainer, "sharded": sharded}[sys.argv[1]](pathlib.Path(sys.argv[2]), int(sys.argv[3]), float(sys.argv[4]))
+    {"trainer": trainer, "sharded": sharded, "plain": plain}[sys.argv[1]](pathlib.Path(sys.argv[2]), int(sys.argv[3]), float(sys.argv[4]))

@@ -1,0 +1,59 @@
+"""What flush, pending and status say about hidden directories, vanished originals and directory names that are used again."""
+import errno
+import os
+import shutil
+
+import pytest
+
+from test_write_safety import DENIED, await_states, error_of, pending
+from writable import files_of, flush, writable
+
+pytestmark = pytest.mark.long
+
+
+def save(directory, *names):
+    directory.mkdir(exist_ok=True)
+    for name in names:
+        (directory / name).write_bytes(os.urandom(8))
+
+
+def test_a_flush_of_a_directory_without_its_commit_file_fails(instance, origin):
+    root = instance.start(writable(origin).replace("cache: true", "commitDirectories: ['step-*']")).mount
+    save(root / "step-1", "model", "optimizer")
+    assert "step-1/ is hidden from other clusters" in instance.cli("flush", "data", check=0).stderr
+    assert "commit file" in instance.cli("flush", "data:/step-1", check=1).stderr
+    assert error_of(os.getxattr, root / "step-1", "user.larder.flush") == errno.EIO
+    os.getxattr(root / "step-1/model", "user.larder.flush")
+    assert pending(instance)["step-1/"]["state"] == "hidden"
+    save(root / "step-1", "_SUCCESS")
+    instance.cli("flush", "data:/step-1", check=0)
+    assert not pending(instance) and files_of(origin.root / "bucket") == files_of(root)
+
+
+def test_the_rename_of_an_object_that_vanishes_fails_one_flush(instance, origin):
+    origin.put("a", b"x")
+    root = instance.start(writable(origin)).mount
+    origin.fault(match="PUT bucket/b", **DENIED)
+    (root / "a").rename(root / "b")
+    await_states(instance, b="refused")
+    (origin.root / "bucket/a").unlink()
+    origin.heal()
+    assert "has lost its data" in instance.cli("flush", "data", check=1).stderr
+    flush(instance)
+    assert pending(instance)["b"]["state"] == "vanished" and not files_of(root) and not files_of(origin.root / "bucket")
+    instance.cli("pending", "data:/b", "--discard", check=0)
+    assert not pending(instance)
+
+
+def test_status_warns_of_a_directory_name_that_is_used_again(instance, origin):
+    root = instance.start(writable(origin)).mount
+    save(root / "last", "model", "optimizer")
+    flush(instance)
+    assert "used again" not in instance.cli("status").stdout
+    save(root / "last.tmp", "model", "optimizer")
+    origin.fault(match="DELETE bucket/last/", status=503)
+    shutil.rmtree(root / "last")
+    (root / "last.tmp").rename(root / "last")
+    origin.heal()
+    flush(instance)
+    assert "last/ was used again" in " ".join(instance.cli("status").stdout.split())
