@@ -31,7 +31,7 @@ mutant() { # NAME TEST FILE SED-SCRIPT
 mutant tags-survive-a-restore 'newer_objects*' cache-node/write/upload/upload.c 's/ ^ (uint64_t)restored_ns;/;/'
 mutant no-order 'the_store_always*' \
 	common/namespace/changes/order.c 's/if (c->forced || path_ends_with(c->path, "\/") ||/if (true ||/'
-mutant delete-before-copy 'renames*' common/namespace/changes/plan.c 's/if (!d.on)$/if (!d.on || d.reason == NS_WAIT(FOR_READER))/; s/if (!unlinked)$/if (true)/'
+mutant delete-before-copy 'renames*' common/namespace/changes/plan.c 's/if (!d.on)$/if (!d.on || d.reason == NS_WAIT(FOR_READER))/; s/return unlinked ? plan/return unlinked \&\& false ? plan/'
 mutant core-no-holds 'a_file*' common/namespace/records/holds.c 's/return reader && time_ns >= /return reader \&\& time_ns < /'
 mutant core-no-survey 'a_file*' common/namespace/sharing/lease_end.c 's/n->unlinked_ns <= t->totals->surveyed_ns/true/'
 mutant core-late-release 'a_file*' common/namespace/sharing/lease_end.c 's/ended->renewed_ns == /ended->renewed_ns <= /'
@@ -44,7 +44,7 @@ simulation=$build/cache-node/write/progress_test.o
 mutant progress-no-cuts 'the_bucket*' common/namespace/changes/cuts.c 's/if (needs_cut && !s->seal_ns)/if (needs_cut \&\& false)/'
 mutant progress-no-markers 'the_bucket*' common/namespace/changes/markers.c 's/if (strlen(path) <= t->q->path_max/if (false/'
 mutant progress-no-rounds 'replaced*' common/namespace/changes/plan.c 's/marker_begin_round(t, c);//'
-mutant progress-no-scopes 'a_stuck*' common/namespace/changes/scopes.c 's/t->q->n_scopes, path/0, path/'
+mutant progress-no-scopes 'a_stuck*' common/namespace/changes/scopes.c 's/if (policy_is_scope(/if (false \&\& policy_is_scope(/'
 mutant progress-silence-rolls-back 'silence*' common/namespace/upload/finish.c 's/!txn_has(t, NS_ABSENT_NODES) && outcome/outcome/'
 mutant progress-loss-blocks 'later_work*' common/namespace/changes/losses.c 's/c->lost = true;//'
 mutant progress-loss-commits 'later_work*' common/namespace/changes/losses.c 's/s->n_losses = count - merged;//'
