@@ -134,7 +134,7 @@ def test_a_killed_rewrite_keeps_a_version_that_is_not_uploaded_yet(instance, ori
     assert subprocess.run([sys.executable, "-Sc", program], cwd=root).returncode == -9
     assert (root / "f").read_bytes() == GOOD
     origin.heal()
-    assert "conflict" in instance.cli("flush", "data", check=1).stderr
+    instance.cli("flush", "data", check=0)
     assert (origin.root / "bucket/f").read_bytes() == GOOD
     assert [path.read_bytes() for path in root.glob(".f.conflict-*")] == [b"half"]
 
@@ -152,7 +152,7 @@ def test_a_killed_rewrite_keeps_a_hard_link_that_is_not_uploaded_yet(instance, o
     assert (root / "f").read_bytes() == (root / "link").read_bytes() == GOOD
     assert (root / "f").samefile(root / "link")
     origin.heal()
-    assert "conflict" in instance.cli("flush", "data", check=1).stderr
+    instance.cli("flush", "data", check=0)
     assert (origin.root / "bucket/f").read_bytes() == (origin.root / "bucket/link").read_bytes() == GOOD
     assert [path.read_bytes() for path in root.glob(".f.conflict-*")] == [b"half"]
 

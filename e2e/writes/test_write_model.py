@@ -135,7 +135,7 @@ class Actor:
                 job.stdin.write(line)
                 assert job.stdout.readline() == line
                 expected.write(line)
-                self.call(OPERATIONS)
+                self.call(list(OPERATIONS))
             if kills:
                 job.kill()
                 job.wait()

@@ -1,5 +1,4 @@
 """What flush, pending and status say about hidden directories, vanished originals and directory names that are used again."""
-import errno
 import os
 import shutil
 
@@ -22,7 +21,7 @@ def test_a_flush_of_a_directory_without_its_commit_file_fails(instance, origin):
     save(root / "step-1", "model", "optimizer")
     assert "step-1/ is hidden from other clusters" in instance.cli("flush", "data", check=0).stderr
     assert "commit file" in instance.cli("flush", "data:/step-1", check=1).stderr
-    assert error_of(os.getxattr, root / "step-1", "user.larder.flush") == errno.EIO
+    assert error_of(os.getxattr, root / "step-1", "user.larder.flush") == "EIO"
     os.getxattr(root / "step-1/model", "user.larder.flush")
     assert pending(instance)["step-1/"]["state"] == "hidden"
     save(root / "step-1", "_SUCCESS")

@@ -19,7 +19,8 @@ def cluster(folder):
 
 @pytest.mark.parametrize("mode", ["Scratch", "WriteThrough"])
 def test_a_file_outlives_its_name_on_another_node(cluster, mode):
-    nodes = cluster(mode=mode, cache="false").nodes
+    c = cluster(mode=mode, cache="false")
+    nodes = c.nodes
     a, b = (node.mount for node in nodes)
     data = os.urandom(2 * MIB)
     for name in ("replaced", "deleted", "unused"):
@@ -30,12 +31,14 @@ def test_a_file_outlives_its_name_on_another_node(cluster, mode):
         (a / "new").rename(a / "replaced")
         (a / "deleted").unlink()
         (a / "unused").unlink()
-        wait_for("only the open files to be staged", lambda: len({blob.name for node in nodes for blob in blobs(node)}) == 2)
+        wait_for("only the open files to be kept",
+                 lambda: (len({blob.name for node in nodes for blob in blobs(node)}), len(list(c.bucket.glob(".larder-moved-*"))))
+                 == ((2, 0) if mode == "Scratch" else (0, 2)))
         assert mapped[:] == data and os.fstat(reader.fileno()).st_nlink == 0
         appender.write(b"more")
         os.fsync(appender.fileno())
         assert os.pread(appender.fileno(), 3 * MIB, 0) == data + b"more"
-    wait_for("the last close to free them", lambda: not any(blobs(node) for node in nodes))
+    wait_for("the last close to free them", lambda: not any(blobs(node) for node in nodes) and not list(c.bucket.glob(".larder-moved-*")))
 
 
 def test_a_refused_unlink_leaves_the_writer_alone(instance, origin):
