@@ -381,6 +381,7 @@ def test_edits_and_renames_of_objects_that_others_replace_end(instance, origin):
     assert "conflict" in instance.cli("flush", "data", check=1).stderr
     (root / copies["small"]).rename(root / "small")
     instance.cli("pending", f"data:/{copies['large']}", "--discard", check=0)
+    assert "has lost its data" in instance.cli("flush", "data", check=1).stderr
     flush(instance)
     assert sorted(files_of(bucket)) == ["blocker", "large", "moved", "small"]
 

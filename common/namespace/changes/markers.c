@@ -470,6 +470,8 @@ void marker_follow(struct txn *t, const NsChange *c)
 		if (!m->round_ns || !marker_waits_for(m, c))
 			continue;
 		if (!needs_round(m, c) && c->sealed && round_of(m, c) > m->round_ns) {
+			/* What the round has stored so far may belong to an earlier version. */
+			m->began_ns = txn_has(t, NS_VERSIONS_FOLLOW_RENAMES) ? t->now : m->began_ns;
 			m->round_ns = round_of(m, c);
 			update(t, m);
 		}
