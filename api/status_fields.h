@@ -29,8 +29,12 @@
 	X(CacheNode, "Ready", "the node sends heartbeats")                                                   \
 	X(CacheNode, "Drained", "it is cordoned and has no written data left; absent unless it is cordoned") \
 	X(CacheNode, "Degraded", "a tier has failed or is read-only, or a removed disk has written data")    \
+	X(CacheNode, "Unguarded", "its drain guard pod cannot be created; absent otherwise")                 \
+	X(CacheNode, "OperatorBlocked",                                                                      \
+	  "the API server refuses a write of the operator; only on one CacheNode")                           \
 	X(DatasetGrant, "Ready", "the namespaces in spec.to may mount the dataset")                          \
 	X(DatasetGrant, "InUse", "pods in a revoked namespace still mount the dataset")                      \
+	X(DatasetGrant, "ExposesClaims", "it opens the claims of other namespaces; absent otherwise")        \
 	X(DatasetGrant, "Stalled", "the spec is invalid")                                                    \
 	X(CacheQuota, "Ready", "the quota is enforced on all nodes")                                         \
 	X(CacheQuota, "Stalled", "the spec is invalid")

@@ -18,6 +18,13 @@
 #define ANNOTATION_ACCEPT_LOSS \
 	"larder.dev/accept-loss" /* its status.metadataId: start again without that metadata */
 
+/* Of a claim: its Dataset as "namespace/name", and its directory there. A tenant can edit them, so they give no access. */
+#define ANNOTATION_SHOWS     "larder.dev/dataset"
+#define ANNOTATION_DIRECTORY "larder.dev/directory"
+
+/* Precedes a namespace in the masters' copy of a grant with the scope Claims. Masters that do not know it refuse such a grant. */
+#define GRANTEE_CLAIMS "claims:"
+
 /* In a pod's FailedMount event, followed by a time. `kubectl larder doctor` looks for it. */
 #define VOLUME_LOST_MARKER "was lost, and was mounted again at "
 
@@ -28,13 +35,15 @@
 #define MASTERS_MAX  5                      /* that the chart can run */
 
 /* Parameters of a StorageClass, and attributes of a volume. */
-#define VOLUME_DATASET      "dataset"
-#define VOLUME_SUB_PATH     "subPath"
-#define VOLUME_READ_ONLY    "readOnly"
-#define VOLUME_PROFILE      "profile"
-#define VOLUME_OVERLAY      "overlay"     /* the size of a writable layer for each pod */
-#define VOLUME_ON_DELETE    "onDelete"    /* "delete": the reclaim policy Delete removes the subPath */
-#define VOLUME_ENFORCE_SIZE "enforceSize" /* "true": the capacity is a limit */
+#define VOLUME_DATASET        "dataset"
+#define VOLUME_SUB_PATH       "subPath"
+#define VOLUME_READ_ONLY      "readOnly"
+#define VOLUME_PROFILE        "profile"
+#define VOLUME_OVERLAY        "overlay"       /* the size of a writable layer for each pod */
+#define VOLUME_OVERLAY_MEDIUM "overlayMedium" /* "Memory" or "Disk" */
+#define VOLUME_PROVISIONER    "storage.kubernetes.io/csiProvisionerIdentity" /* set by external-provisioner */
+#define VOLUME_ON_DELETE      "onDelete"    /* "delete": the reclaim policy Delete removes the subPath */
+#define VOLUME_ENFORCE_SIZE   "enforceSize" /* "true": the capacity is a limit */
 #define VOLUME_SIZE \
 	"size" /* in bytes; set by the driver where that limit is on a directory, and not a Scratch quota */
 #define VOLUME_SPEC "datasetSpec" /* JSON: the operator creates the Dataset, which ends with the volume */

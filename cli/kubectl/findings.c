@@ -304,8 +304,16 @@ static void look_at_object(struct findings *f, const char *check, const char *na
 
 void findings_cache_nodes(struct findings *f, const cJSON *cache_nodes)
 {
-	json_for_each (node, cache_nodes)
-		look_at_object(f, "CacheNodes", json_text(node, "metadata.name"), node);
+	json_for_each (node, cache_nodes) {
+		const char *name = json_text(node, "metadata.name");
+		const cJSON *status = json_at(node, "status");
+		look_at_object(f, "CacheNodes", name, node);
+		if (condition_holds(status, "Unguarded"))
+			add_condition(f, "failed", "guards", name, condition_find(status, "Unguarded"));
+		if (condition_holds(status, "OperatorBlocked"))
+			add_condition(f, "failed", "operator", NULL,
+				      condition_find(status, "OperatorBlocked"));
+	}
 	json_for_each (name, json_at(json_first(cache_nodes), "status.retainedDatasets"))
 		add(f, "warning", "retained", json_string(name), "the data is kept, but has no Dataset",
 		    "Create a writable Dataset of that name to use the data, and delete it to free the space.");
@@ -325,6 +333,21 @@ void findings_datasets(struct findings *f, const cJSON *datasets)
 	}
 	if (!json_first(datasets))
 		add(f, "ok", "Datasets", NULL, "none found", "");
+}
+
+void findings_grants(struct findings *f, const cJSON *grants)
+{
+	char name[320];
+
+	json_for_each (grant, grants) {
+		const cJSON *status = json_at(grant, "status"), *ready = condition_find(status, "Ready");
+		(void)snprintf(name, sizeof name, "%.63s/%.253s", json_text(grant, "metadata.namespace"),
+			       json_text(grant, "metadata.name"));
+		if (condition_holds(status, "ExposesClaims"))
+			add_condition(f, "warning", "grants", name, condition_find(status, "ExposesClaims"));
+		if (json_is(ready, "reason", "ClaimRejected"))
+			add_condition(f, "failed", "grants", name, ready);
+	}
 }
 
 /* ---- machines ---- */

@@ -32,6 +32,7 @@ void findings_driver(struct findings *f, const cJSON *driver);
 void findings_pods(struct findings *f, const cJSON *pods);
 void findings_csi_nodes(struct findings *f, const cJSON *csi_nodes);
 void findings_cache_nodes(struct findings *f, const cJSON *cache_nodes);
+void findings_grants(struct findings *f, const cJSON *grants);
 void findings_datasets(struct findings *f, const cJSON *datasets);
 
 /* Whether @event reports a lost mount; and a finding if a container of its @pod has not been restarted since. */

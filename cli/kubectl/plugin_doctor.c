@@ -153,6 +153,8 @@ static int look(const struct words *w, struct findings *f, struct err *err)
 		look_at_list(w, f, "CacheNodes", "cachenodes.larder.dev", NULL, NULL, findings_cache_nodes));
 	cJSON_Delete(look_at_list(w, f, "Datasets", "datasets.larder.dev", plugin_scope(w), NULL,
 				  findings_datasets));
+	cJSON_Delete(look_at_list(w, f, "grants", "datasetgrants.larder.dev", plugin_scope(w), NULL,
+				  findings_grants));
 	if (pods)
 		cJSON_Delete(look_at_list(w, f, "rollout", "daemonsets.apps", f->home, PODS_OF_LARDER,
 					  findings_daemon_sets));

@@ -228,6 +228,8 @@ static void on_done(struct http_transfer *t, int status, const char *words)
 	else if (status && !c->why.code)
 		(void)err_set(&c->why, status, "the API server at %s cannot be reached: %s", c->kube->server,
 			      words[0] ? words : err_text(status));
+	if (status == -EINVAL && c->request.explains_invalid)
+		kube_answer_explain(t->status, c->answer, c->len, &c->why);
 	finish(c, status, answer, &c->why);
 }
 

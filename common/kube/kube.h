@@ -52,7 +52,8 @@ struct kube_request {
 	int64_t timeout_ns; /* for all of it, also the wait for a connection */
 	size_t answer_max;  /* bytes; 0: KUBE_ANSWER_MAX */
 	enum kube_verb verb;
-	bool metadata_alone; /* of the objects of a list or a watch */
+	bool explains_invalid; /* errors have the whole message of a 400 or 422, which may quote the body */
+	bool metadata_alone;   /* of the objects of a list or a watch */
 	/* Of a watch: gets each line of the answer, whose whole is then none. 0, or a code that ends the call. NULL: it is no
 	 * watch. */
 	int (*event)(void *arg, cJSON *event);

@@ -80,6 +80,15 @@ int kube_answer_read(int status, const char *body, size_t len, cJSON **ret, stru
 	return 0;
 }
 
+void kube_answer_explain(int status, const char *body, size_t len, struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *json = cJSON_ParseWithLength(body, len);
+
+	if (*json_text(json, "message"))
+		(void)err_set(err, -EINVAL, "the API server answers %d: %s", status,
+			      json_text(json, "message"));
+}
+
 int kube_event_read(const char *line, size_t len, cJSON **ret, struct err *err)
 {
 	CLEANUP(kube_json_free) cJSON *json = cJSON_ParseWithLength(line, len);

@@ -12,6 +12,9 @@
 /* An answer of HTTP @status with @len bytes of body: as kube_done has it. 0 hands *ret to the caller. */
 MUST_CHECK int kube_answer_read(int status, const char *body, size_t len, cJSON **ret, struct err *err);
 
+/* Replaces the message of the -EINVAL that such an answer gave with the API server's own. */
+void kube_answer_explain(int status, const char *body, size_t len, struct err *err);
+
 /* A line of a watch. 0 and hands *ret to the caller: it has a "type" and an "object". One that tells an error is that. */
 MUST_CHECK int kube_event_read(const char *line, size_t len, cJSON **ret, struct err *err);
 

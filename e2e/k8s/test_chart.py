@@ -251,6 +251,8 @@ TROUBLES = {
     "LarderWrittenDataUnderReplicated": (15, [{"larder_write_underreplicated_blobs": "0x59 1x60"}]),
     "LarderStagingFull": (5, [{"larder_write_free_bytes": "9000000x59 0x60"}]),
     "LarderMetadataNearlyFull": (5, [{"larder_write_metadata_bytes": "80x59 95x60", "larder_write_metadata_limit_bytes": "100x120"}]),
+    "LarderDrainGuardMissing": (2, [{"larder_operator_nodes_unguarded": "0x59 1x60"}]),
+    "LarderOperatorBlocked": (10, [{"larder_operator_refused_writes": "0x59 1x60"}]),
     "LarderDrainWaiting": (30, [{"larder_operator_nodes_drain_waiting": "0x59 1x60"}]),
     "LarderBackupFailing": (50, [{"larder_backup_behind": "0x59 1x60"}]),
     "LarderWriteConflicts": (0, [{"larder_write_conflicts_total": "4x59 5x60"}]),

@@ -2,16 +2,11 @@
  * Volumes of a class with enforceSize grow with their claim's request. That needs no call to the driver's controller, so there is
  * no external-resizer. The capacity of a Scratch Dataset's own volume is that Dataset's quota. Any other limits a directory, and
  * the kubelet passes its new size to the driver.
- *
- * Claims are polled, because a watch would keep those of every other driver in memory too.
  */
 #include <errno.h>
 
-#include "common/base/log.h"
 #include "common/base/quantity.h"
 #include "operator-shim/cluster/internal.h"
-
-#define POLL_NS (10 * NS_PER_S) /* and longer, so that polling takes at most a fiftieth of the time */
 
 static uint64_t bytes_at(const cJSON *object, const char *path)
 {
@@ -30,30 +25,6 @@ const char *capacity_of(const cJSON *volume)
 	return enforces_size(volume) && !json_at(volume, "spec.csi.volumeAttributes." VOLUME_SIZE)
 		       ? json_text(volume, "spec.capacity.storage")
 		       : NULL;
-}
-
-static int note_request(void *store, cJSON *claim)
-{
-	const struct key volume = key_of(KIND_VOLUME, "", json_text(claim, "spec.volumeName"));
-
-	if (bytes_at(claim, "spec.resources.requests.storage") > bytes_at(claim, "status.capacity.storage") &&
-	    store_has(store, &volume))
-		store_want_one(store, &volume);
-	return 0;
-}
-
-int64_t capacity_find_requests(struct controller *c)
-{
-	const struct key all = key_of(KIND_ANY_CLAIM, "", "");
-	int64_t began_ns = clock_mono_ns();
-	struct err err = {0};
-	char version[32];
-
-	int r = reflector_list(c->kube, &all, false, note_request, c->store, version, &err);
-	if (r)
-		log_write(LOG_WARN, "cannot list claims to expand; will retry",
-			  LOG_STR("why", err_words(&err, r)), NULL);
-	return POLL_NS + MIN(50 * (clock_mono_ns() - began_ns), 5 * RESYNC_NS);
 }
 
 static int set_quota(struct controller *c, const struct work *w, const char *size, struct err *err)
@@ -95,10 +66,11 @@ int capacity_reconcile(struct controller *c, struct work *w, struct err *err)
 
 	if (!enforces_size(w->object) || !json_is(w->object, "status.phase", "Bound"))
 		return 0;
-	c->has_sized_volumes = true;
 	if (is_quota) /* a tenant can edit the Dataset */
 		work_again(w, RESYNC_NS / 2);
-	int r = api_get(c, &key, &claim, err);
+	int r = claims_get_provisioned(c, w->object, &claim);
+	if (r == -ENOENT) /* it was bound by hand */
+		r = api_get(c, &key, &claim, err);
 	if (r || !json_is(claim, "spec.volumeName", w->key.name))
 		return r == -ENOENT ? 0 : r;
 	if (bytes_at(claim, "spec.resources.requests.storage") >

@@ -394,14 +394,16 @@ static int make_pair(struct controller *c, const struct work *w, const struct ke
 				" 'volumeHandle': $s, 'volumeAttributes': {'" VOLUME_DATASET "': $s}}}",
 				mode, size, claim->namespace_, claim->name, &read_only, handle, w->dataset),
 			err);
+	if (r == -EACCES || r == -EINVAL)
+		return err_wrap(err, -EDQUOT, "cannot create the claim's volume");
 	if (r || has)
 		return r;
 	r = make(c, w, claim,
 		 json_make("{" SHARED ", 'resources': {'requests': {'storage': $s}}, 'volumeName': $s}", mode,
 			   size, volume.name),
 		 err);
-	/* Its namespace is not there, or has a quota. */
-	return r == -ENOENT || r == -EACCES
+	/* Its namespace is not there, or has a quota or a policy. */
+	return r == -ENOENT || r == -EACCES || r == -EINVAL
 		       ? err_wrap(err, -EDQUOT, "cannot create the claim in namespace %s", claim->namespace_)
 		       : r;
 }
@@ -513,6 +515,44 @@ static int is_orphan(struct controller *c, const struct work *w, struct err *err
 	return r == -ENOENT ? 1 : r ? r : !json_is(there, "metadata.uid", owner_of(w->object));
 }
 
+int claims_get_provisioned(const struct controller *c, const cJSON *volume, cJSON **ret)
+{
+	struct key key = claim_of(volume);
+
+	key.kind = KIND_PROVISIONED_CLAIM;
+	int r = store_get(c->store, &key, ret);
+	if (r || json_is(*ret, "spec.volumeName", json_text(volume, "metadata.name")))
+		return r;
+	*ret = kube_json_free(*ret);
+	return -ENOENT;
+}
+
+int reconcile_provisioned_claim(struct controller *c, struct work *w, UNUSED struct err *err)
+{
+	const struct key volume = key_of(KIND_VOLUME, "", json_text(w->object, "spec.volumeName"));
+
+	store_want_one(c->store, &volume);
+	return 0;
+}
+
+/* Tenants may not read PersistentVolumes. */
+static int annotate_claim(struct controller *c, const struct work *w, struct err *err)
+{
+	const char *directory = json_text(w->object, "spec.csi.volumeAttributes." VOLUME_SUB_PATH);
+	CLEANUP(kube_json_free) cJSON *claim = NULL;
+	int r = claims_get_provisioned(c, w->object, &claim);
+
+	if (r || (strcmp(resource_annotation(claim, ANNOTATION_SHOWS), w->dataset) == 0 &&
+		  strcmp(resource_annotation(claim, ANNOTATION_DIRECTORY), directory) == 0))
+		return r == -ENOENT ? 0 : r;
+	const struct key key = key_of_object(KIND_PROVISIONED_CLAIM, claim);
+	return api_merge(c, &key,
+			 json_make("{'metadata': {'resourceVersion': $s, 'annotations': {$s: $s, $s: $s}}}",
+				   json_text(claim, "metadata.resourceVersion"), ANNOTATION_SHOWS, w->dataset,
+				   ANNOTATION_DIRECTORY, directory),
+			 err);
+}
+
 /* A volume whose claim was deleted binds no other: it goes, and its owner makes both anew. */
 int reconcile_volume(struct controller *c, struct work *w, struct err *err)
 {
@@ -524,7 +564,9 @@ int reconcile_volume(struct controller *c, struct work *w, struct err *err)
 		int r = writable_provision(c, w, err);
 		if (!r)
 			r = reclaim_reconcile(c, w, err);
-		return r ? r : capacity_reconcile(c, w, err);
+		if (!r)
+			r = capacity_reconcile(c, w, err);
+		return r ? r : annotate_claim(c, w, err);
 	}
 	if (json_is(w->object, "status.phase", "Released"))
 		return api_delete(c, KIND_VOLUME, w->object, err);

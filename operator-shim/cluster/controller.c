@@ -239,18 +239,27 @@ static void want_others(struct controller *c, const struct work *w)
 static void work_on(struct controller *c, struct work *w)
 {
 	static int (*const reconcilers[KINDS])(struct controller *, struct work *, struct err *) = {
-		[KIND_DATASET] = reconcile_dataset,       [KIND_QUOTA] = reconcile_quota,
-		[KIND_GRANT] = reconcile_grant,           [KIND_LOAD] = reconcile_operation,
-		[KIND_EVICT] = reconcile_operation,       [KIND_CACHE_NODE] = reconcile_cache_node,
-		[KIND_VOLUME] = reconcile_volume,         [KIND_COMPLAINT] = reconcile_complaint,
-		[KIND_DAEMON_SET] = reconcile_daemon_set, [KIND_GATED_POD] = reconcile_gated_pod,
-		[KIND_NODE] = reconcile_startup_taint};
+		[KIND_DATASET] = reconcile_dataset,
+		[KIND_QUOTA] = reconcile_quota,
+		[KIND_GRANT] = reconcile_grant,
+		[KIND_LOAD] = reconcile_operation,
+		[KIND_EVICT] = reconcile_operation,
+		[KIND_CACHE_NODE] = reconcile_cache_node,
+		[KIND_VOLUME] = reconcile_volume,
+		[KIND_COMPLAINT] = reconcile_complaint,
+		[KIND_DAEMON_SET] = reconcile_daemon_set,
+		[KIND_GATED_POD] = reconcile_gated_pod,
+		[KIND_NODE] = reconcile_startup_taint,
+		[KIND_PROVISIONED_CLAIM] = reconcile_provisioned_claim};
+	char task[sizeof w->key + 16];
 	struct err err = {0};
 
 	if (w->object)
 		(void)memo_of(c, w->key.kind, w->object);
 	want_others(c, w);
 	int r = reconcilers[w->key.kind] ? reconcilers[w->key.kind](c, w, &err) : 0;
+	(void)snprintf(task, sizeof task, "%d/%s/%s", (int)w->key.kind, w->key.namespace_, w->key.name);
+	blocked_end_task(c, task);
 	c->figures.reconciles++;
 	c->figures.failures += r != 0;
 	/* These only say that its next event is on the way. */
@@ -269,6 +278,7 @@ static void tend_nodes(struct controller *c)
 	bool waits = clock_mono_ns() < c->homes_ns && store_count(c->store).homeless;
 	int r = nodes_tend(c, !waits, &err);
 
+	blocked_end_task(c, "nodes");
 	c->nodes_are_due = r || waits;
 	c->nodes_failures = r ? MIN(c->nodes_failures + 1, 5) : 0;
 	c->nodes_ns = clock_mono_ns() + MAX(c->nodes_failures, 1) * TICK_NS;
@@ -283,6 +293,7 @@ static void update_s3_keys(struct controller *c)
 	struct err err = {0};
 	int r = s3_keys_reconcile(c, &err);
 
+	blocked_end_task(c, "S3 keys");
 	c->s3_ns = clock_mono_ns() + 10 * NS_PER_S;
 	if (r)
 		log_write(LOG_WARN, "cannot update the S3 keys; will retry",
@@ -294,6 +305,7 @@ static void update_drain_guards(struct controller *c)
 	struct err err = {0};
 	int r = drain_guards_reconcile(c, &err);
 
+	blocked_end_task(c, "drain guards");
 	c->guards_ns = clock_mono_ns() + 4 * (TICK_NS + (int64_t)c->fleet.count * TICK_NODE_NS);
 	if (r && r != -ERR_CONFLICT)
 		log_write(LOG_WARN, "cannot update the drain guard pods; will retry",
@@ -334,8 +346,6 @@ static int64_t turn(struct controller *c)
 		update_drain_guards(c);
 	if (c->config->watches_backups && clock_mono_ns() >= c->backups_ns)
 		look_at_backups(c);
-	if (c->has_sized_volumes && clock_mono_ns() >= c->sizes_ns)
-		c->sizes_ns = capacity_find_requests(c) + clock_mono_ns();
 	if (store_take(c->store, clock_mono_ns(), &w, &next_ns)) {
 		work_on(c, &w);
 		return 0;
@@ -403,6 +413,11 @@ static void fill(void *ctx, struct page *p)
 	page_single(p, "operator_nodes_drain_waiting", "gauge",
 		    "Cordoned nodes that still mount or hold data of a writable Dataset.",
 		    c->figures.draining);
+	page_single(p, "operator_nodes_unguarded", "gauge", "Nodes whose drain guard pod cannot be created.",
+		    c->figures.unguarded);
+	page_single(p, "operator_refused_writes", "gauge",
+		    "Objects that the API server does not let the operator create or change.",
+		    c->figures.blocked);
 	if (!c->config->watches_backups)
 		return;
 	page_single(p, "backup_last_success_timestamp_seconds", "gauge",
@@ -445,6 +460,8 @@ static void stop(struct controller *c)
 	(void)tls_free(c->tls);
 	fleet_done(&c->fleet);
 	(void)kube_json_free(c->retained);
+	(void)kube_json_free(c->blocked);
+	(void)kube_json_free(c->unguarded);
 	(void)kube_json_free(c->closed_nodes);
 	(void)kube_json_free(c->nested_pods);
 	(void)reconcile_free(c->reconcile);

@@ -183,7 +183,8 @@ static int leave(struct controller *c, struct work *w, struct err *err)
 	if (r)
 		return r;
 	bool is_claimed = writable_has_bound_claim(c, w->object);
-	if (!users.count && !is_claimed && (r = writable_release(c, w, &pending)) == 0) {
+	int reclaiming = users.count || is_claimed ? 0 : reclaim_check_finished(c, w, &pending);
+	if (!users.count && !is_claimed && !reclaiming && (r = writable_release(c, w, &pending)) == 0) {
 		r = claims_delete_others(c, w, NULL, "", err);
 		return r ? r : api_finalizer(c, w, false, err);
 	}
@@ -195,6 +196,10 @@ static int leave(struct controller *c, struct work *w, struct err *err)
 			&s, "InUse", true, REASON_ClaimBound,
 			"its files belong to a Bound claim; delete that, or keep them with the annotation " ANNOTATION_RETAIN
 			"=true");
+		work_again(w, 2 * NS_PER_S);
+	} else if (reclaiming) {
+		status_condition(&s, "InUse", true, REASON_ReclaimPending, "%s",
+				 err_words(&pending, reclaiming));
 		work_again(w, 2 * NS_PER_S);
 	} else {
 		status_condition(

@@ -24,8 +24,10 @@ struct guards {
 	struct controller *c;
 	bool wanted;
 	char grace_s[NUMBER_SIZE]; /* of the template */
+	const char *account;       /* of the template */
 	cJSON *nodes;              /* that have one that is not outdated, as members */
 	cJSON *outdated;           /* copies of the pods that wait for a replacement, by node */
+	int failure;               /* of a release; it must not keep other nodes from getting their guards */
 	struct err *err;
 };
 
@@ -74,7 +76,8 @@ static bool is_of_template(const struct guards *g, const cJSON *pod)
 	char grace_s[NUMBER_SIZE];
 
 	format_grace(pod, grace_s);
-	return strcmp(*asked ? asked : grace_s, g->grace_s) == 0;
+	return strcmp(*asked ? asked : grace_s, g->grace_s) == 0 &&
+	       (!*g->account || json_is(pod, "spec.serviceAccountName", g->account));
 }
 
 enum verdict { KEEP, REPLACE, RELEASE };
@@ -136,15 +139,17 @@ static int note_outdated(const struct guards *g, const char *node, cJSON *pod)
 
 static int visit_guard(void *ctx, cJSON *pod)
 {
-	const struct guards *g = ctx;
+	struct guards *g = ctx;
 	const char *node = json_text(pod, "spec.nodeName");
 	const enum verdict verdict = judge_guard(g, pod);
 
-	if (verdict == REPLACE)
-		return note_outdated(g, node, pod);
-	if (!json_put(g->nodes, node, cJSON_CreateTrue()))
+	if (verdict != REPLACE && !json_put(g->nodes, node, cJSON_CreateTrue()))
 		return -ENOMEM;
-	return verdict == RELEASE ? release_guard(g, pod) : 0;
+	int r = verdict == REPLACE   ? note_outdated(g, node, pod)
+		: verdict == RELEASE ? release_guard(g, pod)
+				     : 0;
+	g->failure = r ? r : g->failure;
+	return 0;
 }
 
 /* The replacement is from an earlier round, so the cordon of a drain that has not listed it is known by now. */
@@ -233,6 +238,34 @@ static bool is_drained(struct controller *c, const char *name, const Larder__V1_
 	       (store_get(c->store, &key, &node) != 0 || kube_node_is_leaving(node));
 }
 
+/* After a failure, all nodes that still lack a guard are reported with its message. */
+static int create_missing(const struct guards *g, const char *salt)
+{
+	struct controller *c = g->c;
+	CLEANUP(kube_json_free) cJSON *unguarded = cJSON_CreateObject();
+	struct err why = {0};
+	size_t attempts = 0;
+
+	for (size_t i = 0; g->wanted && i < c->fleet.count; i++) {
+		const char *name = c->fleet.nodes[i].member->name;
+		const Larder__V1__NodeStatus *status = status_of(&c->fleet.nodes[i]);
+		if (!status || json_member(g->nodes, name) || is_drained(c, name, status))
+			continue;
+		bool may_try =
+			attempts++ < CREATE_MAX && why.code != -ERR_UNREACHABLE; /* that may be a timeout */
+		if (may_try && create_guard(c, name, json_member(g->outdated, name) ? salt : "", &why) == 0)
+			continue;
+		if (why.code && !json_put(unguarded, name, json_make("$s", why.text)))
+			return -ENOMEM;
+	}
+	if (!cJSON_Compare(unguarded, c->unguarded, true))
+		store_want(c->store, KIND_CACHE_NODE, NULL);
+	c->figures.unguarded = (uint64_t)cJSON_GetArraySize(unguarded);
+	(void)kube_json_free(c->unguarded);
+	c->unguarded = TAKE(unguarded);
+	return why.code ? err_set(g->err, why.code, "%s", why.text) : 0;
+}
+
 int drain_guards_reconcile(struct controller *c, struct err *err)
 {
 	const struct key all = key_of(KIND_GUARD, key_of_dataset(c->config->lease).namespace_, "");
@@ -242,6 +275,7 @@ int drain_guards_reconcile(struct controller *c, struct err *err)
 	cJSON *template = c->config->drain_guard ? cJSON_Parse(c->config->drain_guard) : NULL;
 	struct guards g = {.c = c,
 			   .wanted = c->config->drain_guard && may_have_written_data(c),
+			   .account = json_text(template, "spec.serviceAccountName"),
 			   .nodes = nodes,
 			   .outdated = outdated,
 			   .err = err};
@@ -252,17 +286,10 @@ int drain_guards_reconcile(struct controller *c, struct err *err)
 	format_grace(template, g.grace_s);
 	int r = nodes && outdated ? reflector_list(c->kube, &all, false, visit_guard, &g, version, err)
 				  : -ENOMEM;
+	bool is_listed = !r;
 	if (!r)
-		r = release_replaced(&g);
+		r = g.failure ? g.failure : release_replaced(&g);
 	c->has_no_guards = !r && !g.wanted && !json_first(nodes);
-	for (size_t i = 0, created = 0; !r && g.wanted && i < c->fleet.count && created < CREATE_MAX; i++) {
-		const struct fleet_node *n = &c->fleet.nodes[i];
-		const Larder__V1__NodeStatus *status = status_of(n);
-		if (!status || json_member(nodes, n->member->name) || is_drained(c, n->member->name, status))
-			continue;
-		r = create_guard(c, n->member->name, json_member(outdated, n->member->name) ? version : "",
-				 err);
-		created++;
-	}
-	return r;
+	int created = is_listed ? create_missing(&g, version) : 0;
+	return r ? r : created;
 }

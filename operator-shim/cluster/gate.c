@@ -38,14 +38,15 @@ int reconcile_startup_taint(struct controller *c, struct work *w, struct err *er
 	const struct key key = key_of(KIND_CSI_NODE, "", w->key.name);
 	CLEANUP(kube_json_free) cJSON *registered = NULL;
 
-	if (!resource_list_has(json_at(w->object, "spec.taints"), "key", STARTUP_TAINT))
+	if (!resource_has_startup_taint(w->object))
 		return 0;
 	work_again(w, NS_PER_S);
 	const struct fleet_node *n = fleet_find(&c->fleet, w->key.name);
 	int r = n && n->member->live ? api_get(c, &key, &registered, err) : 0;
 	if (!resource_list_has(json_at(registered, "spec.drivers"), "name", VOLUME_DRIVER))
 		return r == -ENOENT ? 0 : r;
-	return remove_from_spec(c, w, "taints", "key", STARTUP_TAINT, err);
+	bool has_own = resource_list_has(json_at(w->object, "spec.taints"), "key", STARTUP_TAINT);
+	return remove_from_spec(c, w, "taints", "key", has_own ? STARTUP_TAINT : AUTOSCALER_TAINT, err);
 }
 
 /* ---- pods ---- */

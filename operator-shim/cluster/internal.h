@@ -20,6 +20,7 @@
  *   reclaim.c      deletion of a claim's directory
  *   retention.c    written data and credentials that outlive their objects; metadata that the masters have lost
  *   drain.c        the pods that make kubectl drain wait for written data
+ *   blocked.c      writes that the API server refuses
  *   hooks.c        the jobs of the chart: before an installation, and around its end
  *
  * A reconciler makes the world as one object asks, from whatever state: 0, or an error with words after which it is called again.
@@ -65,24 +66,25 @@ struct controller {
 	struct err masters_away; /* why they did not answer when they were last asked; code 0: they did */
 	uint64_t cluster;        /* whose grants were looked at */
 	struct fleet fleet;
-	int64_t tell_ns, fleet_ns, group_ns, nodes_ns, s3_ns, guards_ns, backups_ns,
-		sizes_ns;          /* when each is due */
+	int64_t tell_ns, fleet_ns, group_ns, nodes_ns, s3_ns, guards_ns, backups_ns; /* when each is due */
 	cJSON *retained;           /* owned: writable datasets without an object, as members; may be NULL */
 	uint64_t retained_cluster; /* whose masters have them */
 	cJSON *closed_nodes;       /* owned: those that get no locality labels, as members; may be NULL */
 	cJSON *nested_pods;     /* owned: lists of the pods with nested mounts, by namespace; may be NULL */
 	int64_t nested_pods_ns; /* when they expire */
 	bool has_no_guards;
-	bool has_sized_volumes; /* a volume has had enforceSize */
-	int64_t homes_ns;       /* until when labels wait for the homes of all datasets to be known */
-	bool jobs_are_due;      /* one may run whose object is gone */
-	bool nodes_are_due;     /* labels or CacheNodes may have to change */
-	int nodes_failures;     /* in a row, to change them */
+	cJSON *unguarded;   /* owned: by node, why it has no drain guard; may be NULL */
+	cJSON *blocked;     /* owned: by task, the write that was refused; may be NULL */
+	struct err refusal; /* the first of the running task */
+	int64_t homes_ns;   /* until when labels wait for the homes of all datasets to be known */
+	bool jobs_are_due;  /* one may run whose object is gone */
+	bool nodes_are_due; /* labels or CacheNodes may have to change */
+	int nodes_failures; /* in a row, to change them */
 	struct told_event events[EVENTS_KEPT];
 	size_t event_count;
 	struct {
 		_Atomic uint64_t reconciles, failures, writes, datasets, unready, nodes, live, masters_answer,
-			draining, retained, backup_s, backup_is_behind;
+			draining, retained, backup_s, backup_is_behind, blocked, unguarded;
 	} figures;
 };
 
@@ -149,6 +151,17 @@ struct event {
 /* Whether the API server was asked. One that is lost is logged. */
 bool api_event(struct controller *c, const struct event *e);
 
+/* ---- blocked.c ---- */
+
+/* Records a failed write of the running task, if the API server has refused it. */
+void blocked_note(struct controller *c, const char *namespace_, int code, const struct err *why);
+
+/* Ends a run of @task, whose outcome replaces that of its last run. */
+void blocked_end_task(struct controller *c, const char *task);
+
+/* Sets or removes the condition OperatorBlocked of a CacheNode. */
+void blocked_report(const struct controller *c, const char *node, struct status *s);
+
 /* ---- reconcilers ---- */
 
 /* Each of its kind. */
@@ -158,6 +171,7 @@ MUST_CHECK int reconcile_grant(struct controller *c, struct work *w, struct err 
 MUST_CHECK int reconcile_operation(struct controller *c, struct work *w, struct err *err);
 MUST_CHECK int reconcile_cache_node(struct controller *c, struct work *w, struct err *err);
 MUST_CHECK int reconcile_volume(struct controller *c, struct work *w, struct err *err);
+MUST_CHECK int reconcile_provisioned_claim(struct controller *c, struct work *w, struct err *err);
 MUST_CHECK int reconcile_gated_pod(struct controller *c, struct work *w, struct err *err);
 MUST_CHECK int reconcile_startup_taint(struct controller *c, struct work *w, struct err *err);
 MUST_CHECK int reconcile_complaint(struct controller *c, struct work *w, struct err *err);
@@ -247,6 +261,9 @@ MUST_CHECK int writable_provision(struct controller *c, const struct work *w, st
 /* Deletes the directory of the PersistentVolume of @w with it, if its class and policy say so. */
 MUST_CHECK int reclaim_reconcile(struct controller *c, struct work *w, struct err *err);
 
+/* -EBUSY with a message while the deleted Dataset of @w must stay for such a deletion; 0; -errno. */
+MUST_CHECK int reclaim_check_finished(struct controller *c, const struct work *w, struct err *err);
+
 /* ---- source_claims.c ---- */
 
 /* Has the claims of the pvc sources of @w mounted on all cache nodes, releases former ones, and says in @s what prevents that. */
@@ -256,9 +273,6 @@ void source_claims_reconcile(struct controller *c, struct work *w, struct status
 
 /* The capacity of a PersistentVolume if that is the quota of its Dataset, borrowed; else NULL. */
 const char *capacity_of(const cJSON *volume);
-
-/* Makes the volumes due whose claims ask for more than they have. Returns the time until the next look. */
-int64_t capacity_find_requests(struct controller *c);
 
 /* Brings a volume with enforceSize, its limit and the status of its claim up to the claim's request. */
 MUST_CHECK int capacity_reconcile(struct controller *c, struct work *w, struct err *err);
@@ -317,6 +331,9 @@ void users_tell(struct controller *c, struct work *w, const struct users *u, str
  * (the name is taken), -EBUSY (by a terminating claim), -EDQUOT (admission rejects it), -EPERM (a namespace accepts no claims). */
 MUST_CHECK int claims_make(struct controller *c, const struct work *w, const cJSON *namespaces,
 			   const char *name, struct err *err);
+
+/* The provisioned claim that is bound to @volume, owned by the caller. 0; -ENOENT, -ENOMEM. */
+MUST_CHECK int claims_get_provisioned(const struct controller *c, const cJSON *volume, cJSON **ret);
 
 /* Whether @code, of claims_make(), is a lasting problem that belongs in a condition; and its reason there. */
 bool claims_need_user(int code);

@@ -106,6 +106,13 @@ int reconcile_cache_node(struct controller *c, struct work *w, struct err *err)
 		tell_tiers(&s, n->report);
 		tell_writes(&s, n->report->node);
 	}
+	const char *why_unguarded = json_string(json_member(c->unguarded, w->key.name));
+	if (*why_unguarded)
+		status_condition(&s, "Unguarded", true, REASON_DrainGuardMissing,
+				 "cannot create the drain guard: %s", why_unguarded);
+	else
+		status_no_condition(&s, "Unguarded");
+	blocked_report(c, w->key.name, &s);
 	retention_list(c, &s);
 	int r = api_status(c, w, &s, has_begun_staging(w->object, s.json) ? 0 : PACE_NS, err);
 	return MIN(r, 0);

@@ -22,13 +22,12 @@ static const char *directory_of(const cJSON *volume)
 }
 
 /* A directory that is named after the volume is nobody else's. */
-static bool asks_for_deletion(const struct work *w)
+static bool asks_for_deletion(const cJSON *volume)
 {
-	return json_is(w->object, "spec.csi.volumeAttributes." VOLUME_ON_DELETE, "delete") &&
-	       json_is(w->object, "spec.persistentVolumeReclaimPolicy", "Delete") &&
-	       strcmp(resource_annotation(w->object, "pv.kubernetes.io/provisioned-by"), VOLUME_DRIVER) ==
-		       0 &&
-	       strstr(directory_of(w->object), w->key.name);
+	return json_is(volume, "spec.csi.volumeAttributes." VOLUME_ON_DELETE, "delete") &&
+	       json_is(volume, "spec.persistentVolumeReclaimPolicy", "Delete") &&
+	       strcmp(resource_annotation(volume, "pv.kubernetes.io/provisioned-by"), VOLUME_DRIVER) == 0 &&
+	       strstr(directory_of(volume), json_text(volume, "metadata.name"));
 }
 
 /* 1, 0 or -errno. */
@@ -154,7 +153,7 @@ static int keep_directory(struct controller *c, struct work *w, struct err *err)
 int reclaim_reconcile(struct controller *c, struct work *w, struct err *err)
 {
 	int has_dataset = has_writable_dataset(c, w);
-	bool applies = has_dataset && asks_for_deletion(w);
+	bool applies = has_dataset && asks_for_deletion(w->object);
 
 	if (has_dataset < 0)
 		return has_dataset;
@@ -181,4 +180,48 @@ int reclaim_reconcile(struct controller *c, struct work *w, struct err *err)
 	if (r)
 		return r < 0 ? r : keep_directory(c, w, err);
 	return follow_job(c, w, err);
+}
+
+struct pending_search {
+	struct controller *c;
+	cJSON *active_namespaces; /* those that are known not to be terminating, as members */
+	struct err *err;
+};
+
+/* 1, 0 or -errno. The deletion of a namespace may reach its Dataset before its claims. */
+static int is_claim_ending(const struct pending_search *s, const cJSON *volume)
+{
+	const char *namespace_ = json_text(volume, "spec.claimRef.namespace");
+	CLEANUP(kube_json_free) cJSON *claim = NULL;
+	CLEANUP(kube_json_free) cJSON *home = NULL;
+	const struct key key = key_of(KIND_ANY_CLAIM, namespace_, json_text(volume, "spec.claimRef.name"));
+
+	int r = claims_get_provisioned(s->c, volume, &claim) == 0 ? 0 : api_get(s->c, &key, &claim, s->err);
+	if (!r && !json_member(s->active_namespaces, namespace_))
+		r = api_get_namespace(s->c, namespace_, &home, s->err);
+	if (r || resource_is_leaving(claim) || resource_is_leaving(home))
+		return r && r != -ENOENT ? r : 1;
+	return json_put(s->active_namespaces, namespace_, cJSON_CreateTrue()) ? 0 : -ENOMEM;
+}
+
+static int check_volume(void *ctx, const cJSON *volume)
+{
+	const struct pending_search *s = ctx;
+
+	if (!asks_for_deletion(volume) || !json_lists(json_at(volume, "metadata.finalizers"), FINALIZER))
+		return 0;
+	int r = json_is(volume, "status.phase", "Bound") ? is_claim_ending(s, volume)
+							 : json_is(volume, "status.phase", "Released");
+	return r <= 0 ? r
+		      : err_set(s->err, -EBUSY, "the directory of PersistentVolume %s is still to be deleted",
+				json_text(volume, "metadata.name"));
+}
+
+int reclaim_check_finished(struct controller *c, const struct work *w, struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *active = cJSON_CreateObject();
+
+	return writable_is_discarded(w->object) ? 0
+						: store_each(c->store, KIND_VOLUME, w->dataset, check_volume,
+							     &(struct pending_search){c, active, err});
 }

@@ -20,6 +20,7 @@ const struct resource resources[KINDS] = {
 	[KIND_VOLUME] = {"PersistentVolume", "v1", "persistentvolumes", "", false},
 	[KIND_CLAIM] = {"PersistentVolumeClaim", "v1", "persistentvolumeclaims",
 			"&labelSelector=" LABEL_OWNER, true},
+	[KIND_PROVISIONED_CLAIM] = {"PersistentVolumeClaim", "v1", "persistentvolumeclaims", "", false},
 	[KIND_POD] = {"Pod", "v1", "pods", "&fieldSelector=status.phase!%3DSucceeded,status.phase!%3DFailed",
 		      true},
 	[KIND_COMPLAINT] = {"Event", "v1", "events", "&fieldSelector=reason%3DFailedMount", false},
@@ -99,6 +100,14 @@ bool resource_list_has(const cJSON *list, const char *path, const char *value)
 	return false;
 }
 
+bool resource_has_startup_taint(const cJSON *node)
+{
+	const cJSON *taints = json_at(node, "spec.taints");
+
+	return resource_list_has(taints, "key", STARTUP_TAINT) ||
+	       resource_list_has(taints, "key", AUTOSCALER_TAINT);
+}
+
 bool resource_is_leaving(const cJSON *object)
 {
 	return json_text(object, "metadata.deletionTimestamp")[0];
@@ -143,6 +152,9 @@ static bool tell_dataset(enum kind kind, const cJSON *object, char out[DATASET_F
 			home,
 			json_string(json_member(json_at(object, "metadata.annotations"), ANNOTATION_SHOWS)),
 			out);
+	case KIND_PROVISIONED_CLAIM:
+		return strcmp(resource_annotation(object, "volume.kubernetes.io/storage-provisioner"),
+			      VOLUME_DRIVER) == 0;
 	case KIND_GATED_POD:
 		return resource_list_has(json_at(object, "spec.schedulingGates"), "name", SCHEDULING_GATE);
 	case KIND_COMPLAINT:
@@ -174,7 +186,7 @@ bool resource_trim(enum kind kind, cJSON *object, char ret_dataset[DATASET_FULL_
 	cJSON_DeleteItemFromObjectCaseSensitive(object, "kind");
 	cJSON_DeleteItemFromObjectCaseSensitive(metadata, "managedFields");
 	cJSON *annotations = cJSON_GetObjectItemCaseSensitive(metadata, "annotations");
-	bool has_requests = kind == KIND_DATASET || kind == KIND_GATED_POD;
+	bool has_requests = kind == KIND_DATASET || kind == KIND_GATED_POD || kind == KIND_PROVISIONED_CLAIM;
 	if (has_requests)
 		keep_requests(annotations);
 	if (kind == KIND_GATED_POD) {
@@ -185,7 +197,7 @@ bool resource_trim(enum kind kind, cJSON *object, char ret_dataset[DATASET_FULL_
 	if (has_requests ? !json_first(annotations) : kind != KIND_VOLUME)
 		cJSON_DeleteItemFromObjectCaseSensitive(metadata, "annotations");
 	if (kind == KIND_NODE) { /* their kubelets write all the time, and nothing that is kept changes */
-		if (!resource_list_has(json_at(object, "spec.taints"), "key", STARTUP_TAINT))
+		if (!resource_has_startup_taint(object))
 			cJSON_DeleteItemFromObjectCaseSensitive(metadata, "resourceVersion");
 		cJSON_DeleteItemFromObjectCaseSensitive(object, "status");
 	}

@@ -10,14 +10,15 @@
 #include "common/kube/objects.h"
 
 /* On what the operator makes. */
-#define LABEL_OWNER       "larder.dev/owner"         /* the uid of its Dataset or DatasetGrant */
-#define ANNOTATION_OWNER  "larder.dev/owner"         /* "Kind/name" of that, in the dataset's namespace */
-#define ANNOTATION_SHOWS  "larder.dev/dataset"       /* "namespace/name" */
-#define ANNOTATION_GRACE  "larder.dev/grace-seconds" /* of a drain guard, as in its template */
-#define LABEL_ACCEPTS     "larder.dev/accept-claims" /* of a namespace: grants may make claims in it */
-#define LABEL_COMPONENT   "app.kubernetes.io/name"
-#define SCHEDULING_GATE   "larder.dev/warm"
-#define STARTUP_TAINT     "larder.dev/not-ready"
+#define LABEL_OWNER      "larder.dev/owner"         /* the uid of its Dataset or DatasetGrant */
+#define ANNOTATION_OWNER "larder.dev/owner"         /* "Kind/name" of that, in the dataset's namespace */
+#define ANNOTATION_GRACE "larder.dev/grace-seconds" /* of a drain guard, as in its template */
+#define LABEL_ACCEPTS    "larder.dev/accept-claims" /* of a namespace: grants may make claims in it */
+#define LABEL_COMPONENT  "app.kubernetes.io/name"
+#define SCHEDULING_GATE  "larder.dev/warm"
+#define STARTUP_TAINT    "larder.dev/not-ready"
+/* Cluster Autoscaler ignores taints with this prefix when it plans a new node. */
+#define AUTOSCALER_TAINT  "startup-taint.cluster-autoscaler.kubernetes.io/larder-not-ready"
 #define FINALIZER         "larder.dev/volumes"
 #define DRAIN_GUARD       "larder-drain-guard"
 #define FIELD_MANAGER     "larder-operator"
@@ -33,10 +34,11 @@ enum kind {
 	KIND_NODE,
 	KIND_VOLUME,
 	KIND_CLAIM,
-	KIND_POD,        /* none is kept, and they are watched only while a deletion waits for some */
-	KIND_COMPLAINT,  /* events by which a kubelet says that it lacks the driver */
-	KIND_DAEMON_SET, /* Larder's own, watched in its namespace only */
-	KIND_GATED_POD,  /* see gate.c */
+	KIND_PROVISIONED_CLAIM, /* all claims are watched, but only those of Larder's StorageClasses are kept */
+	KIND_POD,               /* none is kept, and they are watched only while a deletion waits for some */
+	KIND_COMPLAINT,         /* events by which a kubelet says that it lacks the driver */
+	KIND_DAEMON_SET,        /* Larder's own, watched in its namespace only */
+	KIND_GATED_POD,         /* see gate.c */
 	KINDS_WATCHED,
 	/* Listed when needed, and never stored. */
 	KIND_REVISION = KINDS_WATCHED,
@@ -86,6 +88,9 @@ const char *resource_daemon_node(const cJSON *pod);
 
 /* Whether an item of @list has @value at @path. */
 bool resource_list_has(const cJSON *list, const char *path, const char *value);
+
+/* Whether a Node has one of Larder's startup taints. */
+bool resource_has_startup_taint(const cJSON *node);
 
 /* Whether its deletion was asked for. */
 bool resource_is_leaving(const cJSON *object);

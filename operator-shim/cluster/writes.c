@@ -7,9 +7,10 @@
 #include "common/base/log.h"
 #include "operator-shim/cluster/internal.h"
 
-#define CALL_NS   (10 * NS_PER_S)
-#define SERIES_NS (30 * 60 * NS_PER_S) /* the API server keeps an event for an hour */
-#define APPLY     "?fieldManager=" FIELD_MANAGER "&force=true"
+#define CALL_NS     (10 * NS_PER_S)
+#define SERIES_NS   (30 * 60 * NS_PER_S) /* the API server keeps an event for an hour */
+#define KEY_LEN_MIN 40
+#define APPLY       "?fieldManager=" FIELD_MANAGER "&force=true"
 
 /* Takes @body. */
 static int ask(struct controller *c, enum kube_verb verb, const char *path, cJSON *body, cJSON **ret,
@@ -24,11 +25,13 @@ static int ask(struct controller *c, enum kube_verb verb, const char *path, cJSO
 	if (!left_ns)
 		return err_set(err, -ERR_LEASE_LOST, "this operator may have lost the leader Lease");
 	c->figures.writes++;
-	int r = kube_ask(
-		c->kube,
-		&(struct kube_request){
-			.path = path, .body = sent, .timeout_ns = MIN(left_ns, CALL_NS), .verb = verb},
-		&answer, err);
+	int r = kube_ask(c->kube,
+			 &(struct kube_request){.path = path,
+						.body = sent,
+						.timeout_ns = MIN(left_ns, CALL_NS),
+						.verb = verb,
+						.explains_invalid = true},
+			 &answer, err);
 	if (!r && ret)
 		*ret = TAKE(answer);
 	return r;
@@ -74,6 +77,19 @@ int api_get_secret(struct controller *c, const char *namespace_, const char *nam
 	return kube_ask(c->kube, &(struct kube_request){.path = path, .timeout_ns = CALL_NS}, ret, err);
 }
 
+/* A webhook's message may quote the Secret. Cuts it before the first word that could be a key, in hex or base64. */
+static void cut_at_key(char *message)
+{
+	for (size_t len; *message; message += MAX(len, 1u)) {
+		len = strspn(message, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/");
+		if (len >= KEY_LEN_MIN ||
+		    (len && !message[len] && strpbrk(message, "0123456789") && len > 3)) {
+			*message = 0;
+			return;
+		}
+	}
+}
+
 int api_apply_secret(struct controller *c, const char *namespace_, const char *name, const cJSON *values,
 		     struct err *err)
 {
@@ -84,7 +100,13 @@ int api_apply_secret(struct controller *c, const char *namespace_, const char *n
 					   "'metadata': {'name': $s}, 'stringData': $j}",
 					   SECRET_TYPE_S3, name, values)
 			       : NULL;
-	return ask(c, KUBE_APPLY, path, secret, NULL, err);
+	struct err why = {0};
+	int r = ask(c, KUBE_APPLY, path, secret, NULL, &why);
+	if (!r)
+		return 0;
+	cut_at_key(why.text);
+	blocked_note(c, namespace_, err_wrap(&why, r, "Secret %s", name), &why);
+	return err_set(err, r, "%s", why.text);
 }
 
 /* NULL: out of memory, and @object is freed. */
@@ -100,7 +122,12 @@ static cJSON *named(const struct key *k, cJSON *object)
 
 int api_apply(struct controller *c, const struct key *k, cJSON *object, struct err *err)
 {
-	return change(c, KUBE_APPLY, k, APPLY, named(k, object), err);
+	struct err why = {0};
+	int r = change(c, KUBE_APPLY, k, APPLY, named(k, object), &why);
+
+	if (r && k->kind != KIND_GUARD) /* drain.c reports those for each node */
+		blocked_note(c, k->namespace_, r, &why);
+	return r ? err_set(err, r, "%s", why.text) : 0;
 }
 
 int api_delete(struct controller *c, enum kind kind, const cJSON *object, struct err *err)
@@ -131,7 +158,12 @@ int api_delete_within(struct controller *c, enum kind kind, const cJSON *object,
 
 int api_merge(struct controller *c, const struct key *k, cJSON *patch, struct err *err)
 {
-	return change(c, KUBE_MERGE, k, "?fieldManager=" FIELD_MANAGER, patch, err);
+	struct err why = {0};
+	int r = change(c, KUBE_MERGE, k, "?fieldManager=" FIELD_MANAGER, patch, &why);
+
+	if (r)
+		blocked_note(c, k->namespace_, r, &why);
+	return r ? err_set(err, r, "%s", why.text) : 0;
 }
 
 int api_merge_status(struct controller *c, const struct key *k, cJSON *patch, struct err *err)

@@ -124,6 +124,20 @@ groups:
         annotations:
           summary: A cordoned node still mounts or holds written data.
           description: The Drained condition of its CacheNode names the Dataset.
+      - alert: LarderDrainGuardMissing
+        expr: larder_operator_nodes_unguarded > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: A drain would not wait for a node's written data.
+          description: The Unguarded condition of its CacheNode has the API server's message.
+      - alert: LarderOperatorBlocked
+        expr: larder_operator_refused_writes > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The API server does not let the operator create or change an object.
+          description: kubectl larder doctor shows the API server's message.
       - alert: LarderWriteConflicts
         expr: delta(larder_write_conflicts_total[1h]) > 0
         labels: {severity: warning}

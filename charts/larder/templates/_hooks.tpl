@@ -38,8 +38,8 @@ spec:
   ttlSecondsAfterFinished: 3600
   template:
     metadata:
-      labels: {{ merge dict ($operator.podLabels | default dict) ($root.Values.commonLabels | default dict) | toJson }}
-      annotations: {{ $operator.podAnnotations | default dict | toJson }}
+      labels: {{ merge dict ($operator.podLabels | default dict) ($root.Values.commonLabels | default dict) (include "larder.noSidecars" . | fromYaml) | toJson }}
+      annotations: {{ merge dict ($operator.podAnnotations | default dict) (include "larder.noSidecars" . | fromYaml) | toJson }}
     spec:
       {{- /* No priority class: hooks run while the ResourceQuota for it does not exist. */}}
       {{- include "larder.pod" (list $root .name (omit $operator "priorityClassName")) | nindent 6 }}

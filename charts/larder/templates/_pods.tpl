@@ -148,13 +148,20 @@ The last entry has no name and covers all remaining nodes. */}}
 {{ if semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}true{{ end }}
 {{- end }}
 
+{{/* Labels and annotations that keep well-known injectors away. Their sidecars need privileges, or keep a Job from completing. */}}
+{{- define "larder.noSidecars" -}}
+sidecar.istio.io/inject: "false"
+linkerd.io/inject: disabled
+admission.datadoghq.com/enabled: "false"
+{{- end }}
+
 {{/* ROOT: the pod that makes kubectl drain wait. The operator adds name, node, owner and finalizer. */}}
 {{- define "larder.drainGuard" -}}
 metadata:
-  labels: {{ merge (dict "app.kubernetes.io/name" "larder-drain-guard") (.Values.commonLabels | default dict) | toJson }}
-  annotations: {cluster-autoscaler.kubernetes.io/safe-to-evict: "true"}
+  labels: {{ merge (dict "app.kubernetes.io/name" "larder-drain-guard") (.Values.commonLabels | default dict) (include "larder.noSidecars" . | fromYaml) | toJson }}
+  annotations: {{ set (include "larder.noSidecars" . | fromYaml) "cluster-autoscaler.kubernetes.io/safe-to-evict" "true" | toJson }}
 spec:
-  {{- include "larder.pod" (list . "operator" (dict "tolerations" (list (dict "operator" "Exists" "effect" "NoExecute")))) | nindent 2 }}
+  {{- include "larder.pod" (list . "drain-guard" (dict "tolerations" (list (dict "operator" "Exists" "effect" "NoExecute")))) | nindent 2 }}
   automountServiceAccountToken: false
   terminationGracePeriodSeconds: {{ .Values.node.drainSeconds | default 86400 | int }}
   containers:

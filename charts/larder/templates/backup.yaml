@@ -14,8 +14,8 @@ spec:
       activeDeadlineSeconds: 3000
       template:
         metadata:
-          labels: {{ merge (include "larder.selector" "backup" | fromYaml) ($operator.podLabels | default dict) (.Values.commonLabels | default dict) | toJson }}
-          annotations: {{ $operator.podAnnotations | default dict | toJson }}
+          labels: {{ merge (include "larder.selector" "backup" | fromYaml) ($operator.podLabels | default dict) (.Values.commonLabels | default dict) (include "larder.noSidecars" . | fromYaml) | toJson }}
+          annotations: {{ merge dict ($operator.podAnnotations | default dict) (include "larder.noSidecars" . | fromYaml) | toJson }}
         spec:
           {{- /* The masters give backups only to the operator's account. */}}
           {{- include "larder.pod" (list . "operator" (omit $operator "priorityClassName")) | nindent 10 }}

@@ -33,11 +33,17 @@ spec: {policyName: {{ index . 1 }}, validationActions: [Deny]}
 {{- include "larder.operatorPolicy" (list . "larder-claims" `
 - {apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE, DELETE], resources: [persistentvolumeclaims]}
 ` `
-- message: larder-operator may only manage the claims that it created for Larder's volumes
+- message: larder-operator may only manage the claims that it created for Larder's volumes, and annotate provisioned ones
   expression: >-
     (oldObject == null || 'larder.dev/owner' in oldObject.metadata.?labels.orValue({})) &&
     (object == null || ('larder.dev/owner' in object.metadata.?labels.orValue({}) &&
-    object.spec.?volumeName.orValue('').startsWith('larder-')))
+    object.spec.?volumeName.orValue('').startsWith('larder-'))) ||
+    request.operation == 'UPDATE' && object.spec == oldObject.spec &&
+    oldObject.metadata.?annotations[?'volume.kubernetes.io/storage-provisioner'].orValue('') == 'csi.larder.dev' &&
+    object.metadata.?labels == oldObject.metadata.?labels && object.metadata.?finalizers == oldObject.metadata.?finalizers &&
+    object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences &&
+    [object, oldObject].all(claim, claim.metadata.annotations.all(key, key in ['larder.dev/dataset', 'larder.dev/directory'] ||
+    object.metadata.annotations[?key] == oldObject.metadata.annotations[?key]))
 `) }}
 {{- include "larder.operatorPolicy" (list . "larder-claim-status" `
 - {apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [persistentvolumeclaims/status]}
@@ -48,10 +54,11 @@ spec: {policyName: {{ index . 1 }}, validationActions: [Deny]}
 {{- include "larder.operatorPolicy" (list . "larder-node-labels" `
 - {apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [nodes]}
 ` `
-- message: larder-operator may only change the *.home.larder.dev labels of nodes, and remove the taint larder.dev/not-ready
+- message: larder-operator may only change the *.home.larder.dev labels of nodes, and remove Larder's startup taints
   expression: >-
     (object.spec == oldObject.spec ||
-    (object.spec.?taints.orValue([]) == oldObject.spec.?taints.orValue([]).filter(taint, taint.key != 'larder.dev/not-ready') &&
+    (['larder.dev/not-ready', 'startup-taint.cluster-autoscaler.kubernetes.io/larder-not-ready'].exists(key,
+    object.spec.?taints.orValue([]) == oldObject.spec.?taints.orValue([]).filter(taint, taint.key != key)) &&
     [object, oldObject].all(node, dyn(node.spec).all(key, key == 'taints' || dyn(object.spec)[?key] == dyn(oldObject.spec)[?key])))) &&
     object.metadata.?annotations == oldObject.metadata.?annotations &&
     object.metadata.?finalizers == oldObject.metadata.?finalizers &&

@@ -1,5 +1,10 @@
 {{- if and (include "larder.enabled" .) (include "larder.guardsPossible" .) }}
 {{- /* Also with node.drainGuard off, because the operator then has to release the existing guards. */}}
+apiVersion: v1
+kind: ServiceAccount
+metadata: {{- include "larder.local" (list . "drain-guard") | nindent 2 }}
+automountServiceAccountToken: false
+---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {{- include "larder.local" (list . "operator" "larder-drain-guard") | nindent 2 }}
@@ -26,20 +31,28 @@ spec:
   matchConditions:
     - name: by-the-operator
       expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:larder-operator'
+  variables:
+    - {name: containers, expression: "dyn(object.spec.containers) + dyn(object.spec.?initContainers.orValue([]))"}
+  # Validation follows the mutating webhooks and cannot tell who added what. So it limits what a pod can reach, not what it runs.
   validations:
     - message: larder-operator may only manage unprivileged drain guard pods
       expression: >-
-        object.metadata.name.startsWith('larder-drain-guard-') && object.spec.serviceAccountName == 'larder-operator' &&
+        object.metadata.name.startsWith('larder-drain-guard-') &&
+        object.metadata.?labels[?'app.kubernetes.io/name'].orValue('') == 'larder-drain-guard' &&
+        (oldObject != null ? object.spec == oldObject.spec : object.spec.serviceAccountName == 'larder-drain-guard') &&
         !has(object.spec.hostPID) && !has(object.spec.hostIPC) && !has(object.spec.hostNetwork) &&
-        !has(object.spec.volumes) && !has(object.spec.initContainers) &&
-        object.spec.containers.all(c, !has(c.ports) && !has(c.envFrom) && (!has(c.env) || c.env.all(e, !has(e.valueFrom))) &&
-        c.securityContext.runAsNonRoot && !c.securityContext.allowPrivilegeEscalation && !has(c.securityContext.capabilities.add))
-    {{- $guard := first (include "larder.drainGuard" . | fromYaml).spec.containers }}
-    - message: larder-operator may only run the chart's image and command in drain guard pods
+        variables.containers.all(c, !c.?securityContext.?privileged.orValue(false) &&
+        !c.?securityContext.?capabilities.?add.hasValue() && c.?securityContext.?procMount.orValue('Default') == 'Default' &&
+        c.?ports.orValue([]).all(port, !has(port.hostPort))) &&
+        (variables.containers + [dyn(object.spec)]).all(one, !one.?securityContext.?seLinuxOptions.?type.hasValue() &&
+        !one.?securityContext.?sysctls.hasValue() && one.?securityContext.?seccompProfile.?type.orValue('') != 'Unconfined' &&
+        one.?securityContext.?appArmorProfile.?type.orValue('') != 'Unconfined')
+    - message: a drain guard pod may not use Secrets, claims or host paths; exclude it from the webhook that adds them
       expression: >-
-        oldObject != null ? object.spec.containers == oldObject.spec.containers :
-        object.spec.containers.all(c, c.image == {{ squote $guard.image }} && c.args == {{ toJson $guard.args }} && !has(c.command) &&
-        !has(c.lifecycle) && !has(c.livenessProbe) && !has(c.readinessProbe) && !has(c.startupProbe))
+        object.spec.?volumes.orValue([]).all(v, has(v.emptyDir) || has(v.configMap) || has(v.downwardAPI) ||
+        has(v.projected) && v.projected.sources.all(source, !has(source.secret))) &&
+        variables.containers.all(c, c.?envFrom.orValue([]).all(e, !has(e.secretRef)) &&
+        c.?env.orValue([]).all(e, !e.?valueFrom.?secretKeyRef.hasValue()))
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -12,7 +12,7 @@ spec:
       - {scopeName: PriorityClass, operator: In, values: [system-node-critical, system-cluster-critical]}
 {{- end }}
 {{- if include "larder.openshift" . }}
-{{- range $scc, $accounts := dict "privileged" (list "mounter" "node" "csi" "browser") "nonroot-v2" (list "master" "operator" "provisioner") }}
+{{- range $scc, $accounts := dict "privileged" (list "mounter" "node" "csi" "browser") "nonroot-v2" (list "master" "operator" "provisioner" "drain-guard") }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

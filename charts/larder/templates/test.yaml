@@ -15,7 +15,7 @@ apiVersion: v1
 kind: Pod
 metadata:
   {{- include "larder.local" (list . "test") | nindent 2 }}
-  annotations: {{ toJson $annotations }}
+  annotations: {{ merge (include "larder.noSidecars" . | fromYaml) $annotations | toJson }}
 spec:
   {{- include "larder.pod" (list . "csi" .Values.node) | nindent 2 }}
   {{- include "larder.hostAffinity" (list . dict list) | nindent 2 }}
