@@ -60,7 +60,7 @@ static size_t commands(struct command ret[COMMANDS_MAX])
 		{"bench", "[DATASET[:/PATH]]",
 		 "measure disks, peers, the store and reads, and name the bottleneck", bench_command,
 		 bench_option_specs, BENCH_OPTIONS},
-		{"profile", "[DATASET]",
+		{"profile", "[DATASET[:/DIR]]",
 		 "show what running jobs wait for, and which store requests they cause", profile_command,
 		 profile_option_specs, PROFILE_OPTIONS},
 		{"doctor", "[DATASET|-f FILE]", "check this machine, or the stores of a Dataset",

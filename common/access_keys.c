@@ -5,8 +5,10 @@
 #include <string.h>
 
 #include "common/base/mem.h"
+#include "common/base/text.h"
 
-#define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyz0123456789-."
+#define NAME_CHARACTERS      "abcdefghijklmnopqrstuvwxyz0123456789-."
+#define DIRECTORY_CHARACTERS NAME_CHARACTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZ_=+@/"
 
 static char *trim(char *s)
 {
@@ -97,8 +99,11 @@ bool access_grant_is_valid(const char *text, size_t len)
 {
 	len -= len > 3 && memcmp(text + len - 3, ":rw", 3) == 0 ? 3 : 0;
 	size_t first = strspn(text, NAME_CHARACTERS);
-	return first && first + 1 < len && text[first] == '/' &&
-	       first + 1 + strspn(text + first + 1, NAME_CHARACTERS) == len;
+	if (!first || first + 1 >= len || text[first] != '/' || text[first + 1] == '/')
+		return false;
+	size_t end = first + 1 + strspn(text + first + 1, NAME_CHARACTERS);
+	return end == len || (end + 2 < len && text[end] == '/' && text[len - 1] == '/' &&
+			      end + strspn(text + end, DIRECTORY_CHARACTERS) == len);
 }
 
 /* A restriction that matches nothing would lock its user out without a word. */
@@ -109,7 +114,7 @@ static const char *check_restriction(const struct access_key *key, const char *c
 	for (size_t len; slot == &key->datasets && *(value += strspn(value, ", ")); value += len) {
 		len = strcspn(value, ", ");
 		if (!access_grant_is_valid(value, len))
-			return "LARDER_DATASETS takes NAMESPACE/NAME or NAMESPACE/NAME:rw, separated by commas";
+			return "LARDER_DATASETS takes NAMESPACE/NAME or NAMESPACE/NAME:rw, separated by commas; /DIRECTORY/ may follow NAME";
 	}
 	return NULL;
 }
@@ -355,4 +360,36 @@ bool access_key_allows(const struct access_key *key, const char *dataset)
 bool access_key_allows_write(const struct access_key *key, const char *dataset)
 {
 	return allows(key, dataset, true);
+}
+
+bool access_path_is_plain(const char *path)
+{
+	for (size_t len; *path; path += len + (path[len] != 0)) {
+		len = strcspn(path, "/\\");
+		if (len <= 2 && strncmp(path, "..", len) == 0)
+			return false;
+	}
+	return true;
+}
+
+bool access_key_allows_path(const struct access_key *key, const char *dataset, const char *path, bool write)
+{
+	size_t len;
+
+	if (allows(key, dataset, write))
+		return true;
+	for (const char *p = key->datasets; p && *p; p += len + (p[len] != 0)) {
+		len = strcspn(p, ", ");
+		const char *rest = text_after(p, dataset);
+		if (!rest || rest >= p + len || *rest++ != '/')
+			continue;
+		size_t directory_len = strcspn(rest, ":, ");
+		if (write && rest[directory_len] != ':')
+			continue;
+		/* The directory's own marker holds the size limit of its claim. */
+		if (!path || (strncmp(path, rest, directory_len) == 0 && access_path_is_plain(path) &&
+			      (!write || path[directory_len])))
+			return true;
+	}
+	return false;
 }

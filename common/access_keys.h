@@ -43,10 +43,17 @@ bool access_key_allows(const struct access_key *key, const char *dataset);
 /* The same for writing: a listed dataset needs the suffix ":rw". */
 bool access_key_allows_write(const struct access_key *key, const char *dataset);
 
+/* An entry "namespace/name/DIRECTORY/" opens only that directory, and does not count for the two above. Whether @key may use the
+ * object, or list the prefix, @path of @dataset; with NULL, some path. */
+bool access_key_allows_path(const struct access_key *key, const char *dataset, const char *path, bool write);
+
+/* Whether @path has no component that a store may resolve to another directory, such as "..". */
+bool access_path_is_plain(const char *path);
+
 /* Orders keys by id, for bsearch(). */
 int access_key_compare(const void *a, const void *b);
 
-/* Whether the first @len bytes of the string @text are NAMESPACE/NAME or NAMESPACE/NAME:rw. */
+/* Whether the first @len bytes of the string @text are NAMESPACE/NAME[/DIRECTORY/][:rw]. */
 bool access_grant_is_valid(const char *text, size_t len);
 
 #endif

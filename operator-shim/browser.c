@@ -14,6 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "api/dataset_fields.h"
 #include "api/volume.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
@@ -29,7 +30,7 @@
 #define RUNS_MAX        8u /* at once */
 #define TENANT_RUNS_MAX 3u /* of those, for one namespace */
 #define RUN_NS          (60 * NS_PER_S)
-#define LONG_RUN_NS     (660 * NS_PER_S) /* for profile and doctor, which end by themselves */
+#define LONG_RUN_NS     (660 * NS_PER_S) /* for flush, profile and doctor, which end by themselves */
 #define REVIEW_NS       (10 * NS_PER_S)
 #define OUTPUT_MAX      (16u << 20)
 #define PEM_MAX         (64u << 10)
@@ -54,6 +55,28 @@ struct output {
 	size_t len, room;
 };
 
+static bool is_guest(const struct browser_request *q)
+{
+	return strcmp(q->tenant, q->namespace_) != 0;
+}
+
+static int authorize_guest(struct browser *b, const struct browser_request *q, const cJSON *review,
+			   struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *grants = NULL;
+	CLEANUP(kube_json_free) cJSON *volume = NULL;
+	char path[KUBE_NAME_MAX + 64];
+	const struct kube_request get = {.path = path, .timeout_ns = REVIEW_NS};
+
+	(void)snprintf(path, sizeof path, "/apis/" DATASET_API_VERSION "/namespaces/%s/datasetgrants",
+		       q->namespace_);
+	int r = kube_ask(b->kube, &get, &grants, err);
+	(void)snprintf(path, sizeof path, "/api/v1/persistentvolumes/%s", q->volume);
+	if (!r && *q->volume)
+		r = kube_ask(b->kube, &get, &volume, err);
+	return r && r != -ENOENT ? r : browser_check_guest(q, review, json_at(grants, "items"), volume, err);
+}
+
 static int authenticate(struct browser *b, const struct browser_request *q, struct err *err)
 {
 	CLEANUP(kube_json_free) cJSON *question = NULL;
@@ -69,7 +92,9 @@ static int authenticate(struct browser *b, const struct browser_request *q, stru
 				     .path = KUBE_REVIEWS, .body = question, .timeout_ns = REVIEW_NS},
 			     &review, err);
 	if (!r)
-		r = browser_check_review(review, q->namespace_, err);
+		r = browser_check_review(review, q->tenant, err);
+	if (!r && is_guest(q))
+		r = authorize_guest(b, q, review, err);
 	log_write(r ? LOG_WARN : LOG_INFO, r ? "request denied" : "request allowed",
 		  LOG_STR("command", q->argv[1]), LOG_STR("dataset", q->argv[2]),
 		  LOG_STR("user", json_text(review, "status.user.username")), NULL);
@@ -100,8 +125,11 @@ static int read_all(int fd, int64_t limit_ns, struct output *out, struct err *er
 	for (;;) {
 		int64_t left_ms = (deadline_ns - clock_mono_ns()) / NS_PER_MS;
 		if (left_ms <= 0 || poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, (int)left_ms) == 0)
-			return err_set(err, -ETIMEDOUT,
-				       "the command took more than a minute; name a smaller directory");
+			return err_set(
+				err, -ETIMEDOUT, "%s",
+				limit_ns == RUN_NS
+					? "the command took more than a minute; name a smaller directory"
+					: "the command has not finished after 11 minutes; run it again");
 		if (out->len == OUTPUT_MAX)
 			return err_set(err, -EFBIG,
 				       "the output is larger than %u MiB; name a smaller directory",
@@ -152,13 +180,21 @@ static int run_command(const struct browser *b, const struct browser_request *q,
 	(void)fd_close(ends[1]);
 	if (r)
 		return err_set(err, r, "cannot run larder: %s", err_text(r));
-	bool is_doctor = strcmp(q->argv[1], "doctor") == 0;
+	bool is_doctor = strcmp(q->argv[1], "doctor") == 0, is_flush = strcmp(q->argv[1], "flush") == 0;
 	size_t before = out->len;
-	r = read_all(from, is_doctor || strcmp(q->argv[1], "profile") == 0 ? LONG_RUN_NS : RUN_NS, out, err);
+	r = read_all(from, is_doctor || is_flush || strcmp(q->argv[1], "profile") == 0 ? LONG_RUN_NS : RUN_NS,
+		     out, err);
 	if (r)
 		(void)kill(pid, SIGKILL);
 	while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
 		;
+	if (!r && is_flush && is_guest(q)) { /* its output may name the files of other tenants */
+		out->len = before;
+		return status ? err_set(err, -EREMOTE,
+					"cannot confirm that all writes are in the store; the Dataset's owner can see why with kubectl larder pending %s",
+					q->dataset)
+			      : 0;
+	}
 	if (r || !status || (is_doctor && out->len > before)) /* its report says what has failed */
 		return r;
 	(void)!pread(errors, said, sizeof said - 1, 0);
@@ -175,7 +211,7 @@ static int serve(struct browser *b, const struct body *body, struct output *out,
 		r = authenticate(b, &q, err);
 	if (r)
 		return r;
-	char *slot = begin_run(b, q.namespace_);
+	char *slot = begin_run(b, q.tenant);
 	if (!slot)
 		return err_set(err, -EBUSY, "too many commands are running; try again");
 	r = run_command(b, &q, out, err);

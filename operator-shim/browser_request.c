@@ -5,8 +5,10 @@
 #include <string.h>
 
 #include "api/volume.h"
+#include "common/access_keys.h"
 #include "common/base/text.h"
-#include "common/kube/json.h"
+#include "common/dataset/glob.h"
+#include "common/kube/grant.h"
 
 static bool is_among(const char *word, const char *const *words)
 {
@@ -48,7 +50,8 @@ static bool is_allowed_option(const char *word)
 
 int browser_request_parse(const char *text, size_t len, struct browser_request *ret, struct err *err)
 {
-	static const char *const commands[] = {"ls", "where", "pending", "lost", "profile", "doctor", NULL};
+	static const char *const commands[] = {"ls",    "where",   "pending", "lost",
+					       "flush", "profile", "doctor",  NULL};
 	size_t count = 1;
 
 	*ret = (struct browser_request){.json = cJSON_ParseWithLength(text, len), .argv = {"larder"}};
@@ -65,7 +68,13 @@ int browser_request_parse(const char *text, size_t len, struct browser_request *
 	if (count < 3 || !is_among(ret->argv[1], commands) || !take_dataset(ret->argv[2], ret->namespace_))
 		return err_set(
 			err, -EINVAL,
-			"the request must name ls, where, pending, lost, profile or doctor, and NAMESPACE/NAME[:/PATH]");
+			"the request must name ls, where, pending, lost, flush, profile or doctor, and NAMESPACE/NAME[:/PATH]");
+	(void)snprintf(ret->dataset, sizeof ret->dataset, "%.*s", (int)strcspn(ret->argv[2], ":"),
+		       ret->argv[2]);
+	ret->tenant = *json_text(ret->json, "tenant") ? json_text(ret->json, "tenant") : ret->namespace_;
+	ret->volume = json_text(ret->json, "volume");
+	if (!dataset_label_valid(ret->tenant) || (*ret->volume && !dataset_subdomain_valid(ret->volume)))
+		return err_set(err, -EINVAL, "the request's tenant or volume is not a valid name");
 	return 0;
 }
 
@@ -82,4 +91,34 @@ int browser_check_review(const cJSON *review, const char *namespace_, struct err
 		err, -EACCES,
 		"the request needs a token of a service account in namespace %s, for the audience " BROWSER_NAME,
 		namespace_);
+}
+
+static bool is_in_own_claim(const struct browser_request *q, const cJSON *volume)
+{
+	const char *directory = grant_claim_directory(volume, q->tenant);
+	const char *path = text_after(q->argv[2] + strlen(q->dataset), ":/");
+	const char *rest = directory && path ? text_after(path, directory) : NULL;
+
+	return rest && (!*rest || *rest == '/') && access_path_is_plain(path) &&
+	       !strpbrk(directory, GLOB_SPECIAL) &&
+	       json_is(volume, "spec.csi.volumeAttributes." VOLUME_DATASET, q->dataset);
+}
+
+int browser_check_guest(const struct browser_request *q, const cJSON *review, const cJSON *grants,
+			const cJSON *volume, struct err *err)
+{
+	static const char *const commands[] = {"ls", "where", "flush", "profile", NULL};
+	const char *colon = strrchr(json_text(review, "status.user.username"), ':');
+
+	if (!is_among(q->argv[1], commands))
+		return err_set(err, -EACCES, "%s needs the edit role in namespace %s, which owns the Dataset",
+			       q->argv[1], q->namespace_);
+	json_for_each (grant, grants)
+		if (json_is(grant, "spec.dataset", q->dataset + strlen(q->namespace_) + 1) &&
+		    grant_names(grant, q->tenant, colon ? colon + 1 : NULL) &&
+		    (strcmp(q->argv[1], "flush") != 0 || json_is(grant, "spec.access", "ReadWrite")) &&
+		    (!grant_is_for_claims(grant) || is_in_own_claim(q, volume)))
+			return 0;
+	return err_set(err, -EACCES, "no DatasetGrant lets namespace %s run %s on that path of %s", q->tenant,
+		       q->argv[1], q->dataset);
 }

@@ -15,6 +15,9 @@ struct browser_request {
 	const char *token;
 	const char *argv[BROWSER_ARGS_MAX + 2]; /* of larder; ended by NULL */
 	char namespace_[DATASET_LABEL_MAX + 1]; /* of the one dataset that the command is about */
+	char dataset[DATASET_FULL_MAX];
+	const char *tenant; /* "tenant": the namespace of the token; by default that of the dataset */
+	const char *volume; /* "volume": the PersistentVolume of the tenant's claim, or "" */
 };
 
 /* 0, or -EINVAL with a message. */
@@ -23,5 +26,10 @@ MUST_CHECK int browser_request_parse(const char *text, size_t len, struct browse
 
 /* Whether the TokenReview @review shows a service account of @namespace_. 0, or -EACCES with a message. */
 MUST_CHECK int browser_check_review(const cJSON *review, const char *namespace_, struct err *err);
+
+/* Whether a tenant from another namespace, whose token has that @review, may run @q. @grants: the items of the dataset's
+ * namespace. @volume: the one that @q names, or NULL. 0, or -EACCES with a message. */
+MUST_CHECK int browser_check_guest(const struct browser_request *q, const cJSON *review, const cJSON *grants,
+				   const cJSON *volume, struct err *err);
 
 #endif

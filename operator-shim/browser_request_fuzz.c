@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/base/text.h"
+#include "common/kube/json.h"
 #include "operator-shim/browser_request.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -17,6 +18,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (browser_request_parse((const char *)data, size, &q, NULL) == 0) {
 		const char *rest = text_after(q.argv[2], q.namespace_);
 		CHECK(q.namespace_[0] && rest && *rest == '/' && !q.argv[BROWSER_ARGS_MAX + 1]);
+		CHECK(browser_check_guest(&q, q.json, NULL, q.json, NULL) != 0);
+		(void)!browser_check_guest(&q, q.json, json_at(q.json, "grants"), q.json, NULL);
 		for (size_t i = 3; q.argv[i]; i++)
 			CHECK(text_after(q.argv[i], "--") && !text_after(q.argv[i], "--save") &&
 			      !text_after(q.argv[i], "--instance"));

@@ -416,7 +416,8 @@ struct masters *member_masters(struct member *m)
 	return member_identity(m) ? m->masters : NULL;
 }
 
-int member_authorize(struct member *m, char *dataset, char *token, ProtobufCBinaryData *ret, struct err *err)
+int member_authorize(struct member *m, char *dataset, char *token, bool own_claim, ProtobufCBinaryData *ret,
+		     struct err *err)
 {
 	Larder__V1__AuthorizeRequest q = LARDER__V1__AUTHORIZE_REQUEST__INIT;
 	ProtobufCMessage *reply = NULL;
@@ -425,6 +426,7 @@ int member_authorize(struct member *m, char *dataset, char *token, ProtobufCBina
 		return err_set(err, -ERR_UNREACHABLE, "this node is not registered with the masters yet: %s",
 			       member_trouble(m).text);
 	q.dataset = dataset;
+	q.own_claim = own_claim;
 	q.token = token;
 	int r = masters_ask(m->masters, "Authorize", &q.base, &larder__v1__authorize_reply__descriptor,
 			    MASTERS_REVIEW_NS + ASK_NS, &reply, err);

@@ -66,8 +66,8 @@ MUST_CHECK int member_run(struct member *m, const Larder__V1__JobSpec *spec, job
 			  void *ctx, struct err *err);
 
 /* Asks the masters for a capability of the pod that has @token. 0 with ret->data owned by the caller; what they say, with words. */
-MUST_CHECK int member_authorize(struct member *m, char *dataset, char *token, ProtobufCBinaryData *ret,
-				struct err *err);
+MUST_CHECK int member_authorize(struct member *m, char *dataset, char *token, bool own_claim,
+				ProtobufCBinaryData *ret, struct err *err);
 
 /* Something has changed that the operator waits for: it is not left to the next heartbeat. */
 void member_has_news(struct member *m);

@@ -38,7 +38,8 @@ static void match_name(void *ctx, struct node_dataset *d)
 	struct search *s = ctx;
 	const char *full = node_dataset_name(d);
 
-	if (strcmp(strchr(full, '/') + 1, s->name) == 0 && access_key_allows(s->key, full) && s->count++ == 0)
+	if (strcmp(strchr(full, '/') + 1, s->name) == 0 &&
+	    access_key_allows_path(s->key, full, NULL, false) && s->count++ == 0)
 		(void)snprintf(s->found, sizeof s->found, "%s", full);
 }
 
@@ -59,7 +60,7 @@ static enum s3_code find_dataset(struct exchange *x, const char *bucket, struct 
 		(void)snprintf(full, sizeof full, "%.*s/%s", (int)(dot - bucket), bucket, dot + 1);
 	else
 		(void)snprintf(full, sizeof full, "%s/%s", home_namespace(x->key), bucket);
-	bool allowed = access_key_allows(x->key, full);
+	bool allowed = access_key_allows_path(x->key, full, NULL, false);
 	b->dataset = allowed ? datasets_find(all, full) : NULL;
 	if (!b->dataset && !dot && !x->key->namespace_) {
 		struct search s = {.key = x->key, .name = bucket};
@@ -163,7 +164,9 @@ static enum s3_code open_shared(struct exchange *x, const struct routes *routes,
 		       "No Dataset that this key may read covers that key of the bucket.");
 }
 
-enum s3_code bucket_open(struct exchange *x, const char *name, const char *key, struct s3_bucket *ret)
+/* @path: as for access_key_allows_path(). A shared bucket has only datasets that the key may read in full. */
+static enum s3_code open_for(struct exchange *x, const char *name, const char *key, const char *path,
+			     struct s3_bucket *ret)
 {
 	struct routes routes = {0};
 	uint64_t version = 0;
@@ -172,7 +175,12 @@ enum s3_code bucket_open(struct exchange *x, const char *name, const char *key, 
 	if (!code && !routes.at_home)
 		code = find_by_name(x, name, ret, &version);
 	ret->key = key;
-	if (ret->dataset) {
+	if (ret->dataset && !access_key_allows_path(x->key, node_dataset_name(ret->dataset), path, false)) {
+		code = S3_FAIL(
+			&x->err, S3_AccessDenied,
+			"This key may use only its own directories of Dataset %s; start the key or prefix with one.",
+			node_dataset_name(ret->dataset));
+	} else if (ret->dataset) {
 		code = open_tree(x, ret, version);
 	} else if (routes.count) {
 		x->err = (struct err){0};
@@ -182,13 +190,30 @@ enum s3_code bucket_open(struct exchange *x, const char *name, const char *key, 
 	return code;
 }
 
-enum s3_code bucket_authorize_write(struct exchange *x, const struct s3_bucket *b)
+enum s3_code bucket_open(struct exchange *x, const char *name, const char *key, struct s3_bucket *ret)
+{
+	return open_for(x, name, key, key, ret);
+}
+
+enum s3_code bucket_open_requested(struct exchange *x)
+{
+	const struct request *r = &x->request;
+	bool is_listing = strcmp(r->method, "GET") == 0 && !subresource_name(r);
+
+	return open_for(x, r->bucket, r->key,
+			r->key[0]    ? r->key
+			: is_listing ? request_query_or_empty(r, "prefix")
+				     : NULL,
+			&x->bucket);
+}
+
+enum s3_code bucket_authorize_write(struct exchange *x, const struct s3_bucket *b, const char *key)
 {
 	const char *name = node_dataset_name(b->dataset);
 
 	if (!tree_is_writable(b->tree))
 		return S3_FAIL(&x->err, S3_AccessDenied, "Dataset %s is read-only; set spec.write.", name);
-	return access_key_allows_write(x->key, name)
+	return access_key_allows_path(x->key, name, key, true)
 		       ? S3_OK
 		       : S3_FAIL(&x->err, S3_AccessDenied, "This key may not write to Dataset %s.", name);
 }
@@ -265,7 +290,7 @@ static void add_bucket(void *ctx, struct node_dataset *d)
 	const char *shared = node_dataset_current_spec(d, NULL)->gateway.bucket;
 	char name[DATASET_FULL_MAX];
 
-	if (!access_key_allows(list->key, node_dataset_name(d)))
+	if (!access_key_allows_path(list->key, node_dataset_name(d), NULL, false))
 		return;
 	(void)snprintf(name, sizeof name, "%s", node_dataset_name(d));
 	char *slash = name + strcspn(name, "/");
@@ -273,7 +298,7 @@ static void add_bucket(void *ctx, struct node_dataset *d)
 	bool at_home = strcmp(name, home_namespace(list->key)) == 0;
 	*slash = '.';
 	add_name(list, d, at_home ? slash + 1 : name);
-	if (shared)
+	if (shared && access_key_allows(list->key, node_dataset_name(d)))
 		add_name(list, d, shared);
 }
 

@@ -76,6 +76,14 @@ static int read_element(void *ctx, const char *name, const char *text)
 	return 0;
 }
 
+static void set_target(const struct exchange *x, struct deletion *d, const struct s3_bucket *to,
+		       enum s3_code code)
+{
+	d->tree = code || !d->inner_key ? NULL : to->tree;
+	d->result = !code ? 0 : code == S3_AccessDenied ? -EACCES : -EAGAIN;
+	d->reason = code ? mem_strdup(x->err.text) : NULL;
+}
+
 static void route_key(struct exchange *x, const struct routes *routes, struct batch *b, struct deletion *d)
 {
 	const struct route *route = routes_resolve(routes, d->key, &d->inner_key);
@@ -89,10 +97,8 @@ static void route_key(struct exchange *x, const struct routes *routes, struct ba
 		code = bucket_open_route(x, route, to);
 	}
 	if (!code)
-		code = bucket_authorize_write(x, to);
-	d->tree = code || !d->inner_key ? NULL : to->tree;
-	d->result = !code ? 0 : code == S3_AccessDenied ? -EACCES : -EAGAIN;
-	d->reason = code ? mem_strdup(x->err.text) : NULL;
+		code = bucket_authorize_write(x, to, d->inner_key);
+	set_target(x, d, to, code);
 }
 
 /* Finds the tree of each key. */
@@ -105,10 +111,11 @@ static enum s3_code route_keys(struct exchange *x, struct batch *b)
 		code = exchange_error(x, -ENOMEM);
 	b->dataset_count = code ? 0 : routes.count;
 	for (struct deletion *d = b->items; !code && d < b->items + b->count; d++) {
-		d->tree = x->bucket.tree;
 		d->inner_key = d->key;
 		if (x->bucket.is_shared)
 			route_key(x, &routes, b, d);
+		else
+			set_target(x, d, &x->bucket, bucket_authorize_write(x, &x->bucket, d->key));
 	}
 	routes_done(&routes);
 	return code;

@@ -31,7 +31,9 @@ static enum s3_code authorize_write(struct exchange *x)
 	if (strcmp(method, "PUT") != 0 && strcmp(method, "POST") != 0 && strcmp(method, "DELETE") != 0)
 		return S3_FAIL(&x->err, S3_MethodNotAllowed, "The method is not allowed.");
 	/* DeleteObjects checks each key, and no other operation on a bucket changes anything. */
-	return x->bucket.is_shared && !x->request.key[0] ? S3_OK : bucket_authorize_write(x, &x->bucket);
+	return x->bucket.is_shared && !x->request.key[0]
+		       ? S3_OK
+		       : bucket_authorize_write(x, &x->bucket, x->request.key[0] ? x->bucket.key : NULL);
 }
 
 /* Clients probe, create and delete the markers of a table's parent directories. These exist only by implication. */
@@ -78,7 +80,7 @@ enum MHD_Result dispatch_request(struct exchange *x)
 		return read ? buckets_list(x)
 			    : respond_error(x, S3_FAIL(&x->err, S3_MethodNotAllowed,
 						       "The request names no bucket."));
-	enum s3_code code = bucket_open(x, r->bucket, r->key, &x->bucket);
+	enum s3_code code = bucket_open_requested(x);
 	if (code == S3_NoSuchBucket && !r->key[0] && !sub && strcmp(r->method, "PUT") == 0)
 		code = S3_FAIL(&x->err, S3_AccessDenied,
 			       "A bucket is a Dataset, and cannot be created by the S3 API.");

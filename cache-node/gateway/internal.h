@@ -251,14 +251,17 @@ enum MHD_Result webhook_continue(struct exchange *x, const char *body, size_t le
  * access key may read it. *ret borrows @key; bucket_release() follows in either case. */
 enum s3_code bucket_open(struct exchange *x, const char *name, const char *key, struct s3_bucket *ret);
 
+/* The same for the request's own bucket. A key that is limited to directories may also probe the bucket, and list those. */
+enum s3_code bucket_open_requested(struct exchange *x);
+
 /* The same for one dataset of a shared bucket. */
 enum s3_code bucket_open_route(struct exchange *x, const struct route *route, struct s3_bucket *ret);
 
 /* The routes of the shared bucket @name that the access key may use; routes_done() follows in either case. */
 enum s3_code bucket_routes(struct exchange *x, const char *name, struct routes *ret);
 
-/* Refuses unless the access key may write to @b. */
-enum s3_code bucket_authorize_write(struct exchange *x, const struct s3_bucket *b);
+/* Refuses unless the access key may write @key of @b, or with NULL some key. */
+enum s3_code bucket_authorize_write(struct exchange *x, const struct s3_bucket *b, const char *key);
 
 /* Gives back what @b holds. */
 void bucket_release(struct gateway *g, struct s3_bucket *b);

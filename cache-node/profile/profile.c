@@ -11,6 +11,7 @@
 #include "common/base/list.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "common/dataset/dataset.h"
 #include "common/kube/kube.h"
 
@@ -37,7 +38,7 @@ struct row {
 struct recording {
 	uint64_t id;
 	int64_t until_ns;
-	char dataset[DATASET_FULL_MAX];
+	char dataset[DATASET_FULL_MAX], directory[NAME_BYTES]; /* "/a/b", or "" for all */
 	size_t count;
 	struct row *buckets[BUCKETS], *rows[ROWS_MAX];
 };
@@ -102,11 +103,19 @@ static bool covers(const struct recording *r, const char *dataset)
 	return r && (!*r->dataset || strcmp(r->dataset, dataset) == 0);
 }
 
+static bool is_within(const char *path, const char *directory)
+{
+	const char *rest = text_after(path, directory);
+
+	return rest && (!*rest || *rest == '/');
+}
+
 /* A path that ends in a slash is a directory. */
 static void record(struct recording *r, const struct profile_op *op)
 {
-	struct row *all =
-		covers(r, op->dataset) ? add_to_row(r, NULL, ROW_DATASET, op->dataset, &op->cost) : NULL;
+	struct row *all = covers(r, op->dataset) && is_within(op->path, r->directory)
+				  ? add_to_row(r, NULL, ROW_DATASET, op->dataset, &op->cost)
+				  : NULL;
 	const char *name = strrchr(op->path, '/') + 1;
 	char directory[NAME_BYTES];
 
@@ -229,8 +238,11 @@ void profile_note_request(const char *dataset, const char *key, enum source_requ
 int profile_start(uint64_t id, const char *dataset, uint32_t seconds, struct err *err)
 {
 	struct recording **slot = NULL;
-	size_t namespace_len = strcspn(dataset, "/") + 1, own = 0;
+	size_t namespace_len = strcspn(dataset, "/") + 1, own = 0, len = strcspn(dataset, ":");
+	const char *directory = dataset + len + (dataset[len] != 0);
 
+	if (strlen(directory) + 2 > NAME_BYTES)
+		return err_set(err, -EINVAL, "the directory's path is too long for a profile");
 	LOCK_GUARD(&lock);
 	expire();
 	for (size_t i = 0; i < RECORDINGS_MAX; i++) {
@@ -243,7 +255,8 @@ int profile_start(uint64_t id, const char *dataset, uint32_t seconds, struct err
 		return err_set(err, -ENOMEM, "out of memory");
 	(*slot)->id = id;
 	(*slot)->until_ns = clock_mono_ns() + MIN(seconds, PROFILE_SECONDS_MAX) * NS_PER_S + COLLECT_GRACE_NS;
-	(void)snprintf((*slot)->dataset, sizeof(*slot)->dataset, "%s", dataset);
+	(void)snprintf((*slot)->dataset, sizeof(*slot)->dataset, "%.*s", (int)len, dataset);
+	(void)snprintf((*slot)->directory, sizeof(*slot)->directory, "%s", directory);
 	profile_is_on = true;
 	return 0;
 }

@@ -58,7 +58,8 @@ static inline void profile_leave(struct profile_op *const *op)
 	__attribute__((cleanup(profile_leave), unused)) struct profile_op *const waiting_op = \
 		profile_current ? profile_wait(profile_current, cause) : NULL
 
-/* Records @dataset ("": all) under @id. It ends by itself soon after @seconds. 0, or -EBUSY or -ENOMEM with a message. */
+/* Records @dataset ("": all; "namespace/name:/a/b": only that directory) under @id. It ends by itself soon after @seconds.
+ * 0, or -errno with a message. */
 MUST_CHECK int profile_start(uint64_t id, const char *dataset, uint32_t seconds, struct err *err);
 
 /* Ends it, and returns the list "datasets" of docs/guides/profile.md, which the caller owns. NULL: no such id, or no memory. */

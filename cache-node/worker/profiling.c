@@ -94,7 +94,9 @@ static int add_advice(const struct console *c, cJSON *datasets, uint32_t seconds
 
 void profiling_answer(const struct console *c, struct rpc_call *call, const Larder__V1__ProfileRequest *q)
 {
-	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(c->parts->datasets, q->dataset);
+	CLEANUP(free_str) char *name = mem_strndup(q->dataset, strcspn(q->dataset, ":"));
+	CLEANUP(datasets_unref)
+	struct node_dataset *d = name ? datasets_find(c->parts->datasets, name) : NULL;
 	CLEANUP(kube_json_free) cJSON *datasets = NULL;
 	struct err err = {0};
 

@@ -227,7 +227,8 @@ static void run_admit(struct rpc_task *t)
 
 	int r = full_name(q->dataset, full, &err);
 	if (!r && q->token[0])
-		r = member_authorize(service_of(t)->config.member, full, q->token, &capability, &err);
+		r = member_authorize(service_of(t)->config.member, full, q->token, q->own_claim, &capability,
+				     &err);
 	else if (!r && service_of(t)->config.parts.node->capabilities)
 		r = err_set(
 			&err, -EKEYREJECTED,

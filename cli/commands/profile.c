@@ -1,14 +1,18 @@
 /*
  * larder profile.
  */
+#include <limits.h>
+#include <string.h>
+
 #include "cli/commands.h"
 #include "cli/commands/profile_report.h"
 #include "cli/node_client.h"
+#include "common/dataset/glob.h"
 
 int profile_command(const struct command *self, int argc, char **argv)
 {
 	Larder__V1__ProfileRequest q = LARDER__V1__PROFILE_REQUEST__INIT;
-	char dataset[2 * NAME_LABEL_MAX + 2] = "";
+	char dataset[2 * NAME_LABEL_MAX + PATH_MAX] = "";
 	struct common_options o;
 	struct dataset_ref ref;
 	struct err err = {0};
@@ -17,11 +21,15 @@ int profile_command(const struct command *self, int argc, char **argv)
 	int status = common_options_read(self, argc, argv, 0, 1, &o);
 	if (status >= 0)
 		return status;
-	int r = o.operand ? dataset_ref_parse_name(o.operand, &ref, &err) : 0;
+	int r = o.operand ? dataset_ref_parse(o.operand, &ref, &err) : 0;
 	if (r)
 		return command_fail(EXIT_USAGE, &err, r);
-	if (o.operand)
-		(void)snprintf(dataset, sizeof dataset, "%s/%s", ref.namespace_, ref.name);
+	if (o.operand) {
+		size_t len = strlen(ref.path);
+		const char *path = glob_trim(ref.path, &len);
+		(void)snprintf(dataset, sizeof dataset, "%s/%s%s%.*s", ref.namespace_, ref.name,
+			       len ? ":/" : "", (int)len, path);
+	}
 	if (o.node)
 		q.node = (char *)(uintptr_t)o.node; /* only read */
 	q.dataset = dataset;

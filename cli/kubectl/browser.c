@@ -13,11 +13,11 @@
 #define LONG_TIMEOUT_NS (690 * NS_PER_S)
 
 /* Whoever may create it could also run a pod that mounts the namespace's datasets. No other service accepts it. */
-static int create_token(const struct words *w, const char *namespace_, char **ret, struct err *err)
+static int create_token(const struct words *w, const struct target *t, char **ret, struct err *err)
 {
 	static const char audience[] = "--audience=" BROWSER_NAME;
-	const struct kubectl_call call = {.namespace_ = namespace_,
-					  .args = {"create", "token", "default", audience, "--duration=10m"}};
+	const struct kubectl_call call = {
+		.namespace_ = t->tenant, .args = {"create", "token", t->account, audience, "--duration=10m"}};
 	int r = kubectl_text(w, &call, ret, err);
 
 	if (!r)
@@ -26,9 +26,11 @@ static int create_token(const struct words *w, const char *namespace_, char **re
 }
 
 /* The caller wipes it; NULL: out of memory. Not by json_make(), which changes paths that are not UTF-8. */
-static char *format_request(const char *token, const char *const *args)
+static char *format_request(const struct target *t, const char *token, const char *const *args)
 {
-	CLEANUP(cJSON_Delete) cJSON *request = json_make("{'token': $s, 'args': []}", token);
+	CLEANUP(cJSON_Delete)
+	cJSON *request = json_make("{'token': $s, 'tenant': $s, 'volume': $s, 'args': []}", token, t->tenant,
+				   t->volume);
 
 	for (; *args; args++)
 		if (!json_put(cJSON_GetObjectItem(request, "args"), NULL, cJSON_CreateString(*args)))
@@ -38,22 +40,23 @@ static char *format_request(const char *token, const char *const *args)
 	return text;
 }
 
-int browser_ask(const struct words *w, const char *home, const char *namespace_, const char *const *args,
+int browser_ask(const struct words *w, const char *home, const struct target *t, const char *const *args,
 		char **ret, struct err *err)
 {
 	CLEANUP(text_wipe) char *token = NULL;
 	CLEANUP(free_str) char *response = NULL;
 
-	int r = create_token(w, namespace_, &token, err);
+	int r = create_token(w, t, &token, err);
 	if (r)
 		return r;
-	CLEANUP(text_wipe) char *request = format_request(token, args);
+	CLEANUP(text_wipe) char *request = format_request(t, token, args);
 	CLEANUP(free_str)
 	char *url = mem_printf("/api/v1/namespaces/%s/services/https:" BROWSER_NAME ":443/proxy/run", home);
 	const struct kubectl_call call = {.args = {"create", "--raw", url, "--filename=-"},
 					  .input = request,
 					  .lasts = true,
-					  .timeout_ns = w->verb == VERB_profile || w->verb == VERB_doctor
+					  .timeout_ns = w->verb == VERB_profile || w->verb == VERB_flush ||
+									w->verb == VERB_doctor
 								? LONG_TIMEOUT_NS
 								: TIMEOUT_NS};
 	r = request && url ? kubectl_text(w, &call, &response, err) : -ENOMEM;

@@ -165,6 +165,9 @@ void findings_pods(struct findings *f, const cJSON *pods)
 	static const char *const needed[] = {"larder-master", "larder-operator", "larder-node", "larder-csi",
 					     "larder-mounter"};
 
+	json_for_each (pod, pods)
+		json_for_each (container, json_at(pod, "spec.containers"))
+			f->uses_rdma |= json_lists(json_at(container, "args"), "--rdma");
 	for (size_t i = 0; i < LENGTH(needed); i++)
 		look_at_component(f, pods, needed[i], true);
 	look_at_component(f, pods, "larder-provisioner", false);
@@ -352,12 +355,11 @@ void findings_grants(struct findings *f, const cJSON *grants)
 
 /* ---- machines ---- */
 
-/* That pod has neither /dev/fuse nor the disks, which the mounter opens "
-"for it, and without root it can only guess at passthrough. */
-static bool says_nothing_in_a_pod(const cJSON *row)
+/* That pod has neither /dev/fuse nor the disks, which the mounter opens for it, and without root it can only guess at passthrough. */
+static bool says_nothing_in_a_pod(const cJSON *row, bool uses_rdma)
 {
-	return json_is(row, "name", "FUSE") || json_is(row, "name", "free disk") ||
-	       json_is(row, "name", "privileges") ||
+	return (!uses_rdma && json_is(row, "name", "RDMA")) || json_is(row, "name", "FUSE") ||
+	       json_is(row, "name", "free disk") || json_is(row, "name", "privileges") ||
 	       (json_is(row, "name", "FUSE passthrough") && json_is(row, "finding", "limited"));
 }
 
@@ -367,7 +369,7 @@ void findings_machine(struct findings *f, const char *node, const cJSON *rows)
 	bool is_good = true;
 
 	json_for_each (row, rows) {
-		if (json_is(row, "finding", "ok") || says_nothing_in_a_pod(row))
+		if (json_is(row, "finding", "ok") || says_nothing_in_a_pod(row, f->uses_rdma))
 			continue;
 		bool fails = cJSON_IsTrue(json_at(row, "required")) && json_is(row, "finding", "missing");
 		(void)snprintf(detail, sizeof detail, "%s: %s", json_text(row, "name"),

@@ -15,6 +15,7 @@
 struct findings {
 	cJSON *list;       /* they are added to it; borrowed */
 	bool lacks_memory; /* then some are missing */
+	bool uses_rdma;    /* set by findings_pods() */
 	const char *home;  /* the namespace of Larder; borrowed */
 };
 

@@ -97,6 +97,15 @@ int plugin_dataset(const struct words *w, cJSON **ret, struct err *err)
 	return r == -ENOENT ? no_dataset(w, err) : r;
 }
 
+bool plugin_claim(const struct words *w, const char *namespace_, const char *name, struct target *ret)
+{
+	const struct kubectl_call call = {.namespace_ = namespace_,
+					  .args = {"get", "persistentvolumeclaims", name}};
+	CLEANUP(cJSON_Delete) cJSON *claim = NULL;
+
+	return kubectl_json(w, &call, &claim, &(struct err){0}) == 0 && target_of_claim(claim, ret);
+}
+
 int plugin_driver(const struct words *w, cJSON **ret, struct err *err)
 {
 	const struct kubectl_call call = {.args = {"get", "csidrivers.storage.k8s.io", VOLUME_DRIVER}};

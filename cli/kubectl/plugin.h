@@ -6,6 +6,7 @@
 
 #include "cli/commands.h"
 #include "cli/kubectl/kubectl.h"
+#include "cli/kubectl/target.h"
 
 /* One for each row of table.h. The value is the exit status. */
 int plugin_status(const struct words *w);
@@ -45,6 +46,12 @@ const char *plugin_scope(const struct words *w);
 /* The Dataset that @w names, the caller's. Errors of kubectl_json(); the words of -ENOENT have the nearest name. */
 MUST_CHECK int plugin_dataset(const struct words *w, cJSON **ret, struct err *err);
 
+/* Whether @name is a claim of Larder in @namespace_ ("": that of the context). */
+bool plugin_claim(const struct words *w, const char *namespace_, const char *name, struct target *ret);
+
+/* Waits until the writes to a claim are in the store. Returns the exit status. */
+int plugin_flush_claim(const struct words *w, const struct target *t);
+
 /* The CSIDriver, the caller's. Errors of kubectl_json(). */
 MUST_CHECK int plugin_driver(const struct words *w, cJSON **ret, struct err *err);
 
@@ -55,9 +62,9 @@ const char *plugin_home(const struct words *w, const cJSON *driver);
 /* The call that runs `larder` with @args (NULL-ended, borrowed) in @pod, of which pod_can_run() holds. */
 struct kubectl_call plugin_exec(const char *home, const cJSON *pod, const char *const *args);
 
-/* Runs `larder` with @args about w->dataset where ls would run. 0 with the JSON that it printed, which the caller owns, even if
+/* Runs `larder` with @args about @t where ls would run. 0 with the JSON that it printed, which the caller owns, even if
  * its exit status is 1; or -errno with a message. */
-MUST_CHECK int plugin_ask_node(const struct words *w, const char *namespace_, const char *const *args,
+MUST_CHECK int plugin_ask_node(const struct words *w, const struct target *t, const char *const *args,
 			       cJSON **ret, struct err *err);
 
 #endif

@@ -18,6 +18,7 @@ struct cluster {
 	cJSON *pods; /* of larder-node; NULL: list them again */
 	size_t turn; /* which of them to ask; it moves on after a failure */
 	char home[NAME_LABEL_MAX + 1];
+	cJSON *claims; /* of a tenant, as of the last overview; may be NULL */
 	bool forbidden;
 };
 
@@ -86,14 +87,32 @@ static int cluster_overview(void *ctx, cJSON **ret, struct err *err)
 			NULL, &jobs, err);
 	if (r && r != -EACCES)
 		return r;
-	*ret = tenant_view(datasets, jobs, clock_wall_ns());
+	cJSON_Delete(TAKE(c->claims));
+	r = plugin_list(c->words, "persistentvolumeclaims", plugin_scope(c->words), NULL, NULL, &c->claims,
+			err);
+	if (r && r != -EACCES)
+		return r;
+	*ret = tenant_view(datasets, jobs, c->claims, clock_wall_ns());
 	return *ret ? 0 : err_set(err, -ENOMEM, "out of memory");
+}
+
+static struct target target_of(const struct cluster *c, const struct dataset_ref *where)
+{
+	struct target t;
+
+	json_for_each (claim, c->claims)
+		if (json_is(claim, "metadata.namespace", where->namespace_) &&
+		    json_is(claim, "metadata.name", where->name) && target_of_claim(claim, &t))
+			return t;
+	(void)target_of_name(where->namespace_, where->name, &t);
+	return t;
 }
 
 static int cluster_browse(void *ctx, const struct dataset_ref *where, const char *after, cJSON **ret,
 			  struct err *err)
 {
-	CLEANUP(free_str) char *path = mem_printf("%s/%s:/%s", where->namespace_, where->name, where->path);
+	const struct target t = target_of(ctx, where);
+	CLEANUP(free_str) char *path = target_path(&t, where->path);
 	CLEANUP(free_str) char *start = mem_printf("--after=%s", after);
 	const char *const args[] = {"where", path, start, "--output=json", NULL};
 
@@ -102,7 +121,7 @@ static int cluster_browse(void *ctx, const struct dataset_ref *where, const char
 	int r = !path || !start ? -ENOMEM : c->forbidden ? -EACCES : run_in_pod(c, args, ret, err);
 	if (r != -EACCES)
 		return r;
-	r = browser_ask(c->words, c->home, where->namespace_, args, &text, err);
+	r = browser_ask(c->words, c->home, &t, args, &text, err);
 	if (r)
 		return r == -EACCES
 			       ? err_wrap(
@@ -130,6 +149,7 @@ int plugin_top(const struct words *w)
 		return plugin_fail(EXIT_USAGE, &err, r);
 	r = top_run(&(struct console_source){cluster_overview, cluster_browse, &c}, &options, &err);
 	cJSON_Delete(c.pods);
+	cJSON_Delete(c.claims);
 	return r ? plugin_fail(EXIT_FAILED, &err, r) : EXIT_GOOD;
 }
 
@@ -152,5 +172,6 @@ int plugin_ui(const struct words *w)
 	int fd = r ? r : console_listen(&config, &err);
 	r = fd < 0 ? fd : console_serve(&config, fd, &err);
 	cJSON_Delete(c.pods);
+	cJSON_Delete(c.claims);
 	return plugin_fail(EXIT_FAILED, &err, r);
 }

@@ -180,7 +180,9 @@ static int check_store(const struct words *w)
 	int r = plugin_dataset(w, &dataset, &err);
 	const char *namespace_ = json_text(dataset, "metadata.namespace");
 	(void)snprintf(name, sizeof name, "%.63s/%s", namespace_, w->dataset);
-	if (r || (r = plugin_ask_node(w, namespace_, (const char *[]){"doctor", name, "--output=json", NULL},
+	struct target t;
+	(void)target_of_name(namespace_, w->dataset, &t);
+	if (r || (r = plugin_ask_node(w, &t, (const char *[]){"doctor", name, "--output=json", NULL},
 				      &reports, &err)) != 0)
 		return plugin_fail(EXIT_FAILED, &err, r);
 	int status = doctor_all_good(reports) ? EXIT_GOOD : EXIT_FAILED;

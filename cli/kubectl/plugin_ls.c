@@ -29,12 +29,12 @@ static int check_listed(const cJSON *dataset, struct err *err)
 }
 
 /* NULL where they cannot be known, as for most people: then any node does. */
-static cJSON *homes_of(const struct words *w, const char *namespace_)
+static cJSON *homes_of(const struct words *w, const struct target *t)
 {
 	char label[2 * NAME_LABEL_MAX + sizeof LABEL_HOME];
 	cJSON *homes = NULL;
 
-	(void)snprintf(label, sizeof label, "%.63s" LABEL_HOME "%.63s", namespace_, w->dataset);
+	(void)snprintf(label, sizeof label, "%.63s" LABEL_HOME "%.63s", t->namespace_, t->name);
 	return w->given[WORD_NODE] || plugin_list(w, "nodes", NULL, "--selector", label, &homes, NULL) != 0
 		       ? NULL
 		       : homes;
@@ -89,7 +89,7 @@ struct command_line {
 	char **output;      /* takes what it prints; NULL: that is shown */
 };
 
-static int command_line_init(struct command_line *c, const struct words *w, const char *namespace_)
+static int command_line_init(struct command_line *c, const struct words *w, const struct target *t)
 {
 	static const struct {
 		int word;
@@ -98,8 +98,8 @@ static int command_line_init(struct command_line *c, const struct words *w, cons
 		     {WORD_DISCARD, "--discard"}, {WORD_LONG, "--long"},   {WORD_RECURSIVE, "--recursive"}};
 	size_t n = 3;
 
-	c->what = mem_printf("%s/%s%s%s", namespace_, w->dataset, w->verb == VERB_lost ? "" : ":/",
-			     w->path_count ? w->paths[0] : "");
+	c->what = w->verb == VERB_lost ? mem_printf("%s/%s", t->namespace_, t->name)
+				       : target_path(t, w->path_count ? w->paths[0] : "");
 	c->after = mem_printf("--after=%s", w->given[WORD_AFTER] ? w->given[WORD_AFTER] : "");
 	c->args[0] = command_name(w);
 	c->args[1] = c->what;
@@ -150,7 +150,7 @@ static int run_in(const struct words *w, const char *home, const cJSON *pod, con
 	return r;
 }
 
-static int run_by_exec(const struct words *w, const char *home, const char *namespace_,
+static int run_by_exec(const struct words *w, const char *home, const struct target *t,
 		       const struct command_line *c, struct err *err)
 {
 	CLEANUP(cJSON_Delete) cJSON *pods = NULL;
@@ -158,21 +158,21 @@ static int run_by_exec(const struct words *w, const char *home, const char *name
 	int r = plugin_list(w, "pods", home, "--selector", PODS_OF_NODES, &pods, err);
 	if (r)
 		return r;
-	CLEANUP(cJSON_Delete) cJSON *homes = homes_of(w, namespace_);
+	CLEANUP(cJSON_Delete) cJSON *homes = homes_of(w, t);
 	const cJSON *pod = pods_choose(pods, homes, w->given[WORD_NODE]);
 	return pod ? run_in(w, home, pod, c, err) : no_pod(w, home, err);
 }
 
-static int run_by_browser(const struct words *w, const char *home, const char *namespace_,
+static int run_by_browser(const struct words *w, const char *home, const struct target *t,
 			  const struct command_line *c, struct err *err)
 {
 	CLEANUP(free_str) char *output = NULL;
 
 	if (c->output) {
 		*c->output = mem_free(*c->output);
-		return browser_ask(w, home, namespace_, c->args, c->output, err);
+		return browser_ask(w, home, t, c->args, c->output, err);
 	}
-	int r = browser_ask(w, home, namespace_, c->args, &output, err);
+	int r = browser_ask(w, home, t, c->args, &output, err);
 	for (size_t at = 0, len; !r && output[at]; at += len + (output[at + len] != 0)) {
 		len = strcspn(output + at, "\n");
 		print_line(w, output + at, len);
@@ -180,7 +180,7 @@ static int run_by_browser(const struct words *w, const char *home, const char *n
 	return r;
 }
 
-static int run(const struct words *w, const char *namespace_, const struct command_line *c, struct err *err)
+static int run(const struct words *w, const struct target *t, const struct command_line *c, struct err *err)
 {
 	CLEANUP(cJSON_Delete) cJSON *driver = NULL;
 	bool needs_exec = w->given[WORD_SAVE] || w->given[WORD_NODE] || w->verb == VERB_bench;
@@ -189,9 +189,9 @@ static int run(const struct words *w, const char *namespace_, const struct comma
 	if (r && r != -EACCES && r != -ENOENT)
 		return r;
 	const char *home = plugin_home(w, driver);
-	r = run_by_exec(w, home, namespace_, c, err);
+	r = run_by_exec(w, home, t, c, err);
 	if (r == -EACCES && !needs_exec)
-		r = run_by_browser(w, home, namespace_, c, err);
+		r = run_by_browser(w, home, t, c, err);
 	return r == -EACCES
 		       ? err_wrap(
 				 err, r,
@@ -201,19 +201,19 @@ static int run(const struct words *w, const char *namespace_, const struct comma
 		       : r;
 }
 
-static int list(const struct words *w, const char *namespace_, struct err *err)
+static int list(const struct words *w, const struct target *t, struct err *err)
 {
 	struct command_line c = {0};
 
-	int r = command_line_init(&c, w, namespace_);
+	int r = command_line_init(&c, w, t);
 	if (!r)
-		r = run(w, namespace_, &c, err);
+		r = run(w, t, &c, err);
 	(void)mem_free(c.what);
 	(void)mem_free(c.after);
 	return r;
 }
 
-int plugin_ask_node(const struct words *w, const char *namespace_, const char *const *args, cJSON **ret,
+int plugin_ask_node(const struct words *w, const struct target *t, const char *const *args, cJSON **ret,
 		    struct err *err)
 {
 	CLEANUP(free_str) char *output = NULL;
@@ -221,22 +221,49 @@ int plugin_ask_node(const struct words *w, const char *namespace_, const char *c
 
 	for (size_t i = 0; args[i] && i + 1 < LENGTH(c.args); i++)
 		c.args[i] = args[i];
-	int r = run(w, namespace_, &c, err);
+	int r = run(w, t, &c, err);
 	if ((*ret = cJSON_Parse(output)))
 		return 0;
 	return r ? r : err_set(err, -EPROTO, "larder %s did not print JSON", *args);
+}
+
+int plugin_flush_claim(const struct words *w, const struct target *t)
+{
+	CLEANUP(free_str) char *what = target_path(t, "");
+	CLEANUP(free_str) char *output = NULL;
+	struct err err = {0};
+
+	if (w->given[WORD_DETACH])
+		return plugin_fail(
+			EXIT_USAGE, &err,
+			err_set(&err, -EINVAL, "--detach needs a Dataset, and %s is a claim", w->dataset));
+	int r = what ? run(w, t, &(struct command_line){.args = {"flush", what}, .output = &output}, &err)
+		     : -ENOMEM;
+	if (r)
+		return plugin_fail(EXIT_FAILED, &err, r);
+	CLEANUP(cJSON_Delete) cJSON *result = json_make("{'claim': $s, 'finished': true}", w->dataset);
+	if (w->json)
+		return plugin_print_json(EXIT_GOOD, result);
+	term_line(stdout, "claim %s has nothing left to upload", w->dataset);
+	return EXIT_GOOD;
 }
 
 int plugin_ls(const struct words *w)
 {
 	CLEANUP(cJSON_Delete) cJSON *dataset = NULL;
 	struct err err = {0};
+	struct target t;
 	int r = plugin_dataset(w, &dataset, &err);
 
+	(void)target_of_name(json_text(dataset, "metadata.namespace"), w->dataset, &t);
 	if (!r)
 		r = check_listed(dataset, &err);
+	/* A tenant can edit a claim's annotations, so they must not steer an administrator's command that deletes. */
+	else if (r == -ENOENT && (w->verb == VERB_ls || w->verb == VERB_where) &&
+		 plugin_claim(w, w->namespace_, w->dataset, &t))
+		r = 0;
 	if (!r)
-		r = list(w, json_text(dataset, "metadata.namespace"), &err);
+		r = list(w, &t, &err);
 	return r ? plugin_fail(EXIT_FAILED, &err, r) : EXIT_GOOD;
 }
 

@@ -11,11 +11,11 @@
 #include "cli/output/terminal.h"
 #include "common/base/quantity.h"
 
-enum { DATASETS_MAX = 16, NAME_SIZE = 2 * NAME_LABEL_MAX + 2 };
+enum { VOLUMES_MAX = 16 };
 
 struct mounted {
-	struct dataset_ref refs[DATASETS_MAX];
-	size_t count;
+	struct target targets[VOLUMES_MAX];
+	size_t count, skipped;
 };
 
 /* NULL if it cannot be read. */
@@ -31,37 +31,59 @@ static cJSON *get(const struct words *w, const char *resource, const char *name)
 		       : NULL;
 }
 
-static void add(struct mounted *m, const cJSON *pod, const char *name)
+static void skip(struct mounted *m, const cJSON *volume, const char *why)
 {
-	struct dataset_ref *ref = &m->refs[m->count];
+	term_line(stderr, "kubectl larder: volume %s is left out: %s", json_text(volume, "name"), why);
+	m->skipped++;
+}
 
-	if (m->count == DATASETS_MAX || dataset_ref_parse_name(name, ref, NULL) != 0)
-		return;
-	if (!strchr(name, '/'))
-		(void)snprintf(ref->namespace_, sizeof ref->namespace_, "%s",
-			       json_text(pod, "metadata.namespace"));
-	for (const struct dataset_ref *other = m->refs; other < ref; other++)
-		if (strcmp(other->name, ref->name) == 0 && strcmp(other->namespace_, ref->namespace_) == 0)
+static void add(struct mounted *m, const cJSON *pod, const cJSON *volume, struct target *t)
+{
+	const char *account = json_text(pod, "spec.serviceAccountName");
+
+	for (const struct target *other = m->targets; other < m->targets + m->count; other++)
+		if (strcmp(other->name, t->name) == 0 && strcmp(other->namespace_, t->namespace_) == 0 &&
+		    strcmp(other->directory, t->directory) == 0)
 			return;
-	m->count++;
+	if (*account && strcmp(t->tenant, t->namespace_) != 0) /* the grant may name only that account */
+		(void)snprintf(t->account, sizeof t->account, "%s", account);
+	if (m->count == VOLUMES_MAX)
+		skip(m, volume, "a profile covers at most 16 volumes");
+	else
+		m->targets[m->count++] = *t;
 }
 
-static const char *dataset_of_csi(const cJSON *csi)
+static void add_csi(struct mounted *m, const cJSON *pod, const cJSON *volume, const cJSON *csi)
 {
-	return json_is(csi, "driver", VOLUME_DRIVER) ? json_text(csi, "volumeAttributes.dataset") : "";
+	struct target t;
+
+	if (json_is(csi, "driver", VOLUME_DRIVER) &&
+	    target_of_name(json_text(pod, "metadata.namespace"),
+			   json_text(csi, "volumeAttributes." VOLUME_DATASET), &t))
+		add(m, pod, volume, &t);
 }
 
-/* Tenants may not read volumes, but a StorageClass names the Dataset after the volume. */
-static void add_claim(const struct words *w, struct mounted *m, const cJSON *pod, const char *name)
+static void add_claim(const struct words *w, struct mounted *m, const cJSON *pod, const cJSON *volume,
+		      const char *name)
 {
 	CLEANUP(cJSON_Delete) cJSON *claim = get(w, "persistentvolumeclaims", name);
-	const char *shown =
-		json_string(json_member(json_at(claim, "metadata.annotations"), "larder.dev/dataset"));
-	const char *volume_name = *shown ? "" : json_text(claim, "spec.volumeName");
-	CLEANUP(cJSON_Delete) cJSON *volume = get(w, "persistentvolumes", volume_name);
-	CLEANUP(cJSON_Delete) cJSON *dataset = volume ? NULL : get(w, "datasets.larder.dev", volume_name);
+	const char *provisioner = json_string(json_member(json_at(claim, "metadata.annotations"),
+							  "volume.kubernetes.io/storage-provisioner"));
+	struct target t;
 
-	add(m, pod, *shown ? shown : dataset ? volume_name : dataset_of_csi(json_at(volume, "spec.csi")));
+	if (target_of_claim(claim, &t)) {
+		add(m, pod, volume, &t);
+		return;
+	}
+	if (!*name || (*provisioner && strcmp(provisioner, VOLUME_DRIVER) != 0))
+		return;
+	CLEANUP(cJSON_Delete) cJSON *bound = get(w, "persistentvolumes", json_text(claim, "spec.volumeName"));
+	if (bound)
+		add_csi(m, pod, volume, json_at(bound, "spec.csi"));
+	else
+		skip(m, volume,
+		     "its PersistentVolume cannot be read; if it is Larder's, annotate the claim with " ANNOTATION_SHOWS
+		     "=NAMESPACE/NAME");
 }
 
 static void find_datasets(const struct words *w, const cJSON *pod, struct mounted *m)
@@ -70,8 +92,8 @@ static void find_datasets(const struct words *w, const cJSON *pod, struct mounte
 
 	json_for_each (volume, json_at(pod, "spec.volumes")) {
 		(void)snprintf(claim, sizeof claim, "%s-%s", w->pod, json_text(volume, "name"));
-		add(m, pod, dataset_of_csi(json_at(volume, "csi")));
-		add_claim(w, m, pod,
+		add_csi(m, pod, volume, json_at(volume, "csi"));
+		add_claim(w, m, pod, volume,
 			  json_at(volume, "ephemeral")
 				  ? claim
 				  : json_text(volume, "persistentVolumeClaim.claimName"));
@@ -79,21 +101,19 @@ static void find_datasets(const struct words *w, const cJSON *pod, struct mounte
 }
 
 /* Appends to the datasets of @profile. */
-static int record(const struct words *w, const cJSON *pod, const struct dataset_ref *ref, cJSON *profile,
+static int record(const struct words *w, const cJSON *pod, const struct target *t, cJSON *profile,
 		  struct err *err)
 {
 	CLEANUP(cJSON_Delete) cJSON *part = NULL;
-	char name[NAME_SIZE], seconds[32], node[300];
-	struct words about = *w;
+	char name[sizeof *t], seconds[32], node[300];
 
-	memcpy(about.dataset, ref->name, sizeof about.dataset);
-	(void)snprintf(name, sizeof name, "%s/%s", ref->namespace_, ref->name);
+	(void)snprintf(name, sizeof name, "%s/%s%s%s", t->namespace_, t->name, *t->directory ? ":/" : "",
+		       t->directory);
 	(void)snprintf(seconds, sizeof seconds, "--seconds=%u", (unsigned)json_number(profile, "seconds"));
 	(void)snprintf(node, sizeof node, "--node=%s", json_text(pod, "spec.nodeName"));
 	if (!w->json)
 		term_line(stderr, "recording %s on node %s", name, json_text(pod, "spec.nodeName"));
-	int r = plugin_ask_node(&about, ref->namespace_,
-				(const char *[]){"profile", name, "--output=json", seconds, node, NULL},
+	int r = plugin_ask_node(w, t, (const char *[]){"profile", name, "--output=json", seconds, node, NULL},
 				&part, err);
 	json_for_each (dataset, json_at(part, "datasets"))
 		if (!json_put(cJSON_GetObjectItem(profile, "datasets"), NULL, cJSON_Duplicate(dataset, true)))
@@ -135,14 +155,14 @@ int plugin_profile(const struct words *w)
 	if (r)
 		return plugin_fail(EXIT_FAILED, &err, r);
 	for (size_t i = 0; i < m.count; i++) {
-		if ((r = record(w, pod, &m.refs[i], profile, &err)) == 0)
+		if ((r = record(w, pod, &m.targets[i], profile, &err)) == 0)
 			continue;
 		(void)plugin_fail(EXIT_FAILED, &err, r);
 		failures++;
 	}
 	if (failures == m.count)
 		return EXIT_FAILED;
-	int status = failures ? EXIT_PARTLY : EXIT_GOOD;
+	int status = failures || m.skipped ? EXIT_PARTLY : EXIT_GOOD;
 	if (w->json)
 		return plugin_print_json(status, profile);
 	profile_report_print(stdout, profile);

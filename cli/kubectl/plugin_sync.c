@@ -85,6 +85,9 @@ static int run(const struct words *w, bool flush)
 				   err_set(&err, -EINVAL, "%s the whole dataset and takes no path",
 					   flush ? "flush uploads" : "sync lists"));
 	int r = request_sync(w, flush, &dataset, &err);
+	struct target claim;
+	if (r == -ENOENT && flush && plugin_claim(w, w->namespace_, w->dataset, &claim))
+		return plugin_flush_claim(w, &claim);
 	if (!r && waits)
 		r = await_outcome(w, &dataset, &err);
 	if (!r && waits && flush && strstr(request_of(dataset), SYNC_LISTS_ONLY))

@@ -21,7 +21,8 @@
 	X(ls, "DATASET [PATH|GLOB]", 1, 2, "list the files of a dataset",                                        \
 	  "Runs larder ls in a larder-node pod, preferably on a node that caches the dataset. You need "         \
 	  "the edit role in the Dataset's namespace, or permission to get and list pods and to create "          \
-	  "pods/exec in Larder's namespace. --node and --save need the latter.")                                 \
+	  "pods/exec in Larder's namespace. --node and --save need the latter. "                                 \
+	  "The name of a claim can stand for DATASET; the edit role in its namespace is then enough.")           \
 	X(where, "DATASET [PATH]", 1, 2, "show which nodes cache each file",                                     \
 	  "Lists a directory or file with the percentage that is cached in the whole cluster and on each "       \
 	  "node. JSON output is one page of 100 entries. You need the same permissions as for ls.")              \
@@ -37,7 +38,8 @@
 	  "sources have changed, the sync creates a new version. You need permission to patch the Dataset.")     \
 	X(flush, "DATASET", 1, 1, "wait until all pending writes are in the store",                              \
 	  "Requests a sync, which for a writable Dataset uploads all earlier writes. It fails after a "          \
-	  "minute of errors; the uploads are still retried. You need permission to patch the Dataset.")          \
+	  "minute of errors; the uploads are still retried. You need permission to patch the Dataset. "          \
+	  "With the name of a claim, it waits for that claim's files, and needs the same permissions as ls.")    \
 	X(pending, "DATASET [PATH]", 1, 2, "list, retry, save or discard writes that are not in the store",      \
 	  "Runs larder pending in a larder-node pod. It lists pending changes and conflict copies with their "   \
 	  "reasons. You need the same permissions as for ls.")                                                   \

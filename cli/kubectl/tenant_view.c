@@ -1,8 +1,10 @@
 #include "cli/kubectl/tenant_view.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "cli/kubectl/report.h"
+#include "cli/kubectl/target.h"
 #include "common/base/clock.h"
 
 #define NOTE \
@@ -83,7 +85,22 @@ static bool add_job(cJSON *view, const cJSON *job)
 	return json_put(cJSON_GetObjectItem(view, "jobs"), NULL, j) && add_problems(view, dataset, s);
 }
 
-cJSON *tenant_view(const cJSON *datasets, const cJSON *jobs, int64_t now_ns)
+/* A claim of another namespace's Dataset appears under its own name, so that its files can be browsed. */
+static bool add_claim(cJSON *view, const cJSON *claim)
+{
+	struct target t;
+	char name[128];
+
+	if (!target_of_claim(claim, &t) || strcmp(t.tenant, t.namespace_) == 0 ||
+	    !name_label_valid(json_text(claim, "metadata.name")))
+		return true;
+	(void)snprintf(name, sizeof name, "%s/%s", t.tenant, json_text(claim, "metadata.name"));
+	return json_put(cJSON_GetObjectItem(view, "datasets"), NULL,
+			json_make("{'name':$s,'phase':$s}", name,
+				  json_is(claim, "status.phase", "Bound") ? "READY" : "PENDING"));
+}
+
+cJSON *tenant_view(const cJSON *datasets, const cJSON *jobs, const cJSON *claims, int64_t now_ns)
 {
 	cJSON *view = json_make("{'time_ms':$u,'note':$s,'datasets':[],'jobs':[],'problems':[]}",
 				(uint64_t)(now_ns / NS_PER_MS), NOTE);
@@ -91,6 +108,8 @@ cJSON *tenant_view(const cJSON *datasets, const cJSON *jobs, int64_t now_ns)
 
 	json_for_each (dataset, datasets)
 		good = good && add_dataset(view, dataset);
+	json_for_each (claim, claims)
+		good = good && add_claim(view, claim);
 	json_for_each (job, jobs)
 		good = good && add_job(view, job);
 	if (good)

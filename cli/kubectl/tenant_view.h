@@ -7,6 +7,6 @@
 #include "common/kube/json.h"
 
 /* @jobs: DataLoads and DataEvicts, or NULL. The caller frees the result; NULL: out of memory. */
-MUST_CHECK cJSON *tenant_view(const cJSON *datasets, const cJSON *jobs, int64_t now_ns);
+MUST_CHECK cJSON *tenant_view(const cJSON *datasets, const cJSON *jobs, const cJSON *claims, int64_t now_ns);
 
 #endif

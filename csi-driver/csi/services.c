@@ -351,6 +351,7 @@ static int publish(struct services *s, struct rpc_call *call, const void *reques
 			    t.name);
 	if (r)
 		return r;
+	terms_of_target((struct pairs){q->context, q->n_context}, q->target_path, &t);
 	CLEANUP(free_str) char *token = terms_token(q);
 	if (!token)
 		return -ENOMEM;

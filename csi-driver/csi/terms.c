@@ -11,6 +11,7 @@
 #include "common/base/quantity.h"
 #include "common/base/text.h"
 #include "common/dataset/fields.h"
+#include "common/kube/grant.h"
 #include "common/kube/json.h"
 #include "common/kube/objects.h"
 
@@ -221,6 +222,19 @@ int terms_of_volume(struct pairs attributes, struct terms *ret, struct err *err)
 			err, -EINVAL,
 			"an inline volume can only mount a dataset of its pod's namespace; leave out the namespace");
 	return r ? r : complete(ret, pairs_get(attributes, OF_CSI "pod.namespace"), err);
+}
+
+/* Only the path has the name of the PersistentVolume: .../kubernetes.io~csi/NAME/mount. */
+void terms_of_target(struct pairs attributes, const char *target, struct terms *t)
+{
+	static const char marker[] = "/kubernetes.io~csi/";
+	const char *namespace_ = pairs_get(attributes, OF_CSI "pod.namespace"), *at = strstr(target, marker);
+	char volume[KUBE_NAME_MAX + 1];
+
+	at = at ? at + strlen(marker) : "";
+	(void)snprintf(volume, sizeof volume, "%.*s", (int)strcspn(at, "/"), at);
+	t->is_own_claim = !t->is_inline && namespace_ && pairs_get(attributes, VOLUME_PROVISIONER) &&
+			  grant_directory_is_private(t->folder, volume, namespace_);
 }
 
 /* What stands for the variable at the start of @text, which has *ret_len bytes. */

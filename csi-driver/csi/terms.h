@@ -37,6 +37,7 @@ struct terms {
 	uint64_t size;          /* that capacity when it was provisioned, if it limits a directory; else 0 */
 	uint64_t overlay_bytes; /* of each pod's writable layer; 0: it has none */
 	bool deletes_directory; /* the operator removes the directory with the volume */
+	bool is_own_claim;      /* a grant with the scope Claims covers it */
 	uint32_t gid;           /* the pod's fsGroup; 0: none */
 };
 
@@ -48,6 +49,9 @@ MUST_CHECK int terms_of_class(struct pairs parameters, struct terms *ret, struct
 
 /* Whether the capacity is the limit of the volume's directory. That of a Scratch datasetSpec is the Dataset's quota instead. */
 bool terms_limit_directory(const struct terms *t);
+
+/* Sets is_own_claim, for a publish at the kubelet's path @target. */
+void terms_of_target(struct pairs attributes, const char *target, struct terms *t);
 
 /* Adds how the volume is used. */
 MUST_CHECK int terms_of_use(const Csi__V1__Use *use, struct terms *ret, struct err *err);

@@ -510,6 +510,7 @@ static int publish(struct volumes *v, struct record *p, const struct volume_wish
 
 	q.dataset = &name;
 	q.token = w->token;
+	q.own_claim = w->terms->is_own_claim;
 	q.wait_ns = READY_NS;
 	int r = ask_node(v, "Admit", &q.base, &larder__v1__admit_reply__descriptor, CALL_NS, &reply, err);
 	if (r)

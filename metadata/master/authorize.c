@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "api/volume.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/kube/objects.h"
@@ -38,8 +39,19 @@ static int decide(const struct ask *a, const struct state_view *v, struct capabi
 {
 	const Larder__V1__AuthorizeRequest *q = a->request;
 	struct record d = {.kind = RECORD_DATASET, .name = slice_of(q->dataset)};
+	const struct slice account = slice_of(a->pod->account);
+	char claimant[sizeof GRANTEE_CLAIMS + sizeof a->pod->namespace_];
 
-	if (!query_may_read(v, d.name, slice_of(a->pod->namespace_), slice_of(a->pod->account)))
+	(void)snprintf(claimant, sizeof claimant, GRANTEE_CLAIMS "%s", a->pod->namespace_);
+	bool reads_all = query_may_read(v, d.name, slice_of(a->pod->namespace_), account);
+	bool reads_claims = query_may_read(v, d.name, slice_of(claimant), account);
+	if (!reads_all && reads_claims && !q->own_claim)
+		return err_set(
+			err, -EACCES,
+			"namespace %s may mount only its own claims in %s; use a StorageClass whose subPath has "
+			"${pv.name}, or ${pvc.namespace} as a directory",
+			a->pod->namespace_, q->dataset);
+	if (!reads_all && !reads_claims)
 		return err_set(
 			err, -EACCES,
 			"pods of service account %s/%.200s may not read %s; create a DatasetGrant in the dataset's namespace",
@@ -50,7 +62,8 @@ static int decide(const struct ask *a, const struct state_view *v, struct capabi
 				   .last_version = d.dataset.version ? d.dataset.version : UINT64_MAX,
 				   .rights = CAPABILITY_READ,
 				   .expires_s = clock_wall_ns() / NS_PER_S + CAPABILITY_LIFE_S};
-	if (query_may_write(v, d.name, slice_of(a->pod->namespace_), slice_of(a->pod->account)))
+	if (query_may_write(v, d.name, slice_of(a->pod->namespace_), account) ||
+	    (q->own_claim && query_may_write(v, d.name, slice_of(claimant), account)))
 		ret->rights |= CAPABILITY_WRITE;
 	(void)snprintf(ret->dataset, sizeof ret->dataset, "%s", q->dataset);
 	(void)snprintf(ret->node, sizeof ret->node, "%s", rpc_peer(a->call)->name);

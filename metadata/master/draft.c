@@ -5,8 +5,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "api/volume.h"
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "common/dataset/dataset.h"
 #include "common/dataset/writable.h"
 #include "common/dataset/write_patterns.h"
@@ -225,8 +227,9 @@ static int check_grant_name(const char *namespace_, const char *name, struct err
 static bool is_grantee(const char *to)
 {
 	char namespace_[DATASET_LABEL_MAX + 1];
-	size_t len = strcspn(to, "/");
 
+	to = text_after(to, GRANTEE_CLAIMS) ? text_after(to, GRANTEE_CLAIMS) : to;
+	size_t len = strcspn(to, "/");
 	(void)snprintf(namespace_, sizeof namespace_, "%.*s", (int)len, to);
 	return len <= DATASET_LABEL_MAX && dataset_label_valid(namespace_) &&
 	       (!to[len] || dataset_subdomain_valid(to + len + 1));

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "common/base/mem.h"
+#include "common/kube/grant.h"
 #include "operator-shim/cluster/internal.h"
 
 #define AGAIN_NS       (5 * NS_PER_S)
@@ -41,14 +42,14 @@ int grants_sweep(struct controller *c, struct err *err)
 	return r;
 }
 
-static bool add_grantee(Larder__V1__Grant *g, const char *namespace_, const char *account)
+static bool add_grantee(Larder__V1__Grant *g, const char *scope, const char *namespace_, const char *account)
 {
 	char **more = mem_resize(g->to, g->n_to + 1, sizeof *more);
 
 	if (!more)
 		return false;
 	g->to = more;
-	more[g->n_to] = mem_printf("%s%s%s", namespace_, *account ? "/" : "", account);
+	more[g->n_to] = mem_printf("%s%s%s%s", scope, namespace_, *account ? "/" : "", account);
 	return more[g->n_to] && ++g->n_to;
 }
 
@@ -57,13 +58,16 @@ static int grant(struct controller *c, const struct work *w, struct err *err)
 	Larder__V1__PutGrantRequest q = LARDER__V1__PUT_GRANT_REQUEST__INIT;
 	Larder__V1__Grant g = LARDER__V1__GRANT__INIT;
 	struct key own = w->key, dataset = key_of_dataset(w->dataset);
+	const char *scope = grant_is_for_claims(w->object) ? GRANTEE_CLAIMS : "";
 	bool good = true;
 
 	json_for_each (to, json_at(w->object, "spec.to")) {
 		const cJSON *accounts = json_at(to, "serviceAccounts");
-		good = good && (json_first(accounts) || add_grantee(&g, json_text(to, "namespace"), ""));
+		good = good &&
+		       (json_first(accounts) || add_grantee(&g, scope, json_text(to, "namespace"), ""));
 		json_for_each (account, accounts)
-			good = good && add_grantee(&g, json_text(to, "namespace"), json_string(account));
+			good = good &&
+			       add_grantee(&g, scope, json_text(to, "namespace"), json_string(account));
 	}
 	g.namespace_ = own.namespace_;
 	g.name = own.name;
@@ -129,7 +133,8 @@ static int keep_claims(struct controller *c, struct work *w, bool has_dataset, s
 	const char *given = json_text(w->object, "spec.volume.name");
 	const char *name = *given ? given : json_text(w->object, "spec.dataset");
 	bool leaves = resource_is_leaving(w->object);
-	bool wants = has_dataset && !leaves && !cJSON_IsFalse(json_at(w->object, "spec.volume.create"));
+	bool wants = has_dataset && !leaves && !grant_is_for_claims(w->object) &&
+		     !cJSON_IsFalse(json_at(w->object, "spec.volume.create"));
 	CLEANUP(kube_json_free) cJSON *wanted = cJSON_CreateObject();
 	CLEANUP(kube_json_free) cJSON *others = cJSON_CreateObject();
 	int r = (wants && !add_namespaces(w, wanted)) || (leaves && !add_namespaces(w, others)) || !wanted
@@ -158,8 +163,33 @@ static void tell_ready(struct work *w, struct status *s, bool has_dataset, const
 	else if (of_claims->code)
 		status_condition(s, "Ready", false, claims_reason(of_claims->code), "%s", of_claims->text);
 	else
-		status_condition(s, "Ready", true, REASON_Granted, "the namespaces in spec.to may mount %s",
-				 w->dataset);
+		status_condition(s, "Ready", true, REASON_Granted, "the namespaces in spec.to may mount %s%s",
+				 grant_is_for_claims(w->object) ? "their own claims in " : "", w->dataset);
+}
+
+struct exposure {
+	const struct work *grant;
+	struct status *status;
+};
+
+/* 1 if the grant opens the private directory of @volume to another namespace. */
+static int report_exposed(void *ctx, const cJSON *volume)
+{
+	const struct exposure *e = ctx;
+	const char *owner = json_text(volume, "spec.claimRef.namespace");
+
+	json_for_each (to,
+		       grant_claim_directory(volume, owner) ? json_at(e->grant->object, "spec.to") : NULL) {
+		if (json_is(to, "namespace", owner) || json_is(to, "namespace", e->grant->key.namespace_))
+			continue;
+		status_condition(
+			e->status, "ExposesClaims", true, REASON_ClaimsExposed,
+			"namespace %s can %s the claims of namespace %s in %s", json_text(to, "namespace"),
+			json_is(e->grant->object, "spec.access", "ReadWrite") ? "read and delete" : "read",
+			owner, e->grant->dataset);
+		return 1;
+	}
+	return 0;
 }
 
 /* It goes without waiting for the masters: they are told when it is gone, as often as it takes. */
@@ -187,6 +217,9 @@ int reconcile_grant(struct controller *c, struct work *w, struct err *err)
 	if (is_told)
 		tell_ready(w, &s, has_dataset, &of_claims);
 	users_tell(c, w, &users, &s);
+	if (grant_is_for_claims(w->object) ||
+	    store_each(c->store, KIND_VOLUME, w->dataset, report_exposed, &(struct exposure){w, &s}) == 0)
+		status_no_condition(&s, "ExposesClaims");
 	w->memo->pause_ns = r == -EPERM ? MIN(MAX(2 * w->memo->pause_ns, PAUSE_FIRST_NS), PAUSE_LAST_NS) : 0;
 	work_again(w, r == -EPERM ? w->memo->pause_ns : r ? RESYNC_NS / 4 : RESYNC_NS);
 	r = api_status(c, w, &s, NS_PER_S, err);

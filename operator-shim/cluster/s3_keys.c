@@ -15,16 +15,20 @@
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/base/text_file.h"
+#include "common/kube/grant.h"
 #include "operator-shim/cluster/internal.h"
 
 #define TENANT_SECRET "larder-s3"
 #define NODES_SECRET  "larder-s3-keys"
 #define SECRET_BYTES  20
 
+/* A Secret holds 1 MiB, and one tenant's claims must not keep the keys of others from changing. */
+#define TENANT_DIRECTORY_BYTES (80u << 10)
+#define ALL_DIRECTORY_BYTES    (640u << 10)
+
 struct tenant {
 	const char *namespace_;
 	char id[DATASET_LABEL_MAX + 10], secret[2 * SECRET_BYTES + 1];
-	char *datasets; /* owned: those granted to it, with a comma after each; NULL: out of memory */
 };
 
 /* Owned by the caller; "" if it is missing; NULL if it cannot be decoded. */
@@ -84,24 +88,72 @@ static int ensure_tenant_secret(struct controller *c, struct tenant *t, struct e
 					  : api_apply_secret(c, t->namespace_, TENANT_SECRET, values, err);
 }
 
-/* A key stands for a whole namespace, so a grant to single service accounts does not count. */
+struct grant_survey {
+	struct controller *c;
+	cJSON *tenants; /* by namespace: its LARDER_DATASETS */
+	const cJSON *grant;
+	char dataset[DATASET_FULL_MAX];
+	size_t directory_bytes; /* of all tenants */
+};
+
+/* A key stands for a whole namespace, so a grant to single service accounts does not count. @directory may be NULL. */
+static int add_entry(struct grant_survey *s, const char *namespace_, const char *directory, bool writable)
+{
+	const cJSON *before = json_member(s->tenants, namespace_);
+
+	if (!before || !grant_names(s->grant, namespace_, NULL))
+		return 0;
+	const char *suffix = writable && json_is(s->grant, "spec.access", "ReadWrite") ? ":rw" : "";
+	CLEANUP(free_str)
+	char *entry = directory ? mem_printf("%s/%s/%s", s->dataset, directory, suffix)
+				: mem_printf("%s%s", s->dataset, suffix);
+	if (!entry)
+		return -ENOMEM;
+	if (!access_grant_is_valid(entry, strlen(entry)))
+		return 0;
+	if (directory && (strlen(json_string(before)) > TENANT_DIRECTORY_BYTES ||
+			  s->directory_bytes > ALL_DIRECTORY_BYTES)) {
+		struct err why = {0};
+		blocked_note(s->c, namespace_,
+			     err_set(&why, -EINVAL,
+				     "some claims get no S3 access, because Secret " NODES_SECRET
+				     " has no room for them"),
+			     &why);
+		return 0;
+	}
+	s->directory_bytes += directory ? strlen(entry) : 0;
+	CLEANUP(free_str) char *all = mem_printf("%s%s,", json_string(before), entry);
+	return all && json_put(s->tenants, namespace_, cJSON_CreateString(all)) ? 0 : -ENOMEM;
+}
+
+static int add_claim(void *survey, const cJSON *volume)
+{
+	const char *namespace_ = json_text(volume, "spec.claimRef.namespace"),
+		   *directory = grant_claim_directory(volume, namespace_);
+	const cJSON *attributes = json_at(volume, "spec.csi.volumeAttributes");
+
+	return directory ? add_entry(survey, namespace_, directory,
+				     !json_is(attributes, VOLUME_READ_ONLY, "true") &&
+					     !json_member(attributes, VOLUME_OVERLAY) &&
+					     !json_lists(json_at(volume, "spec.mountOptions"), "ro"))
+			 : 0;
+}
+
 static int add_grant(void *ctx, const cJSON *grant)
 {
-	const char *dataset = json_text(grant, "spec.dataset");
-	struct tenant *t = ctx;
+	struct grant_survey *s = ctx;
+	int r = 0;
 
-	if (resource_is_leaving(grant) || !*dataset ||
-	    dataset[strspn(dataset, "abcdefghijklmnopqrstuvwxyz0123456789.-")])
+	s->grant = grant;
+	(void)snprintf(s->dataset, sizeof s->dataset, "%s/%s", json_text(grant, "metadata.namespace"),
+		       json_text(grant, "spec.dataset"));
+	if (!dataset_label_valid(json_text(grant, "spec.dataset")))
 		return 0;
+	if (grant_is_for_claims(grant))
+		return store_each(s->c->store, KIND_VOLUME, s->dataset, add_claim, s);
 	json_for_each (to, json_at(grant, "spec.to"))
-		if (json_is(to, "namespace", t->namespace_) && !json_first(json_at(to, "serviceAccounts"))) {
-			CLEANUP(free_str) char *before = t->datasets;
-			t->datasets =
-				mem_printf("%s%s/%s%s,", before, json_text(grant, "metadata.namespace"),
-					   dataset, json_is(grant, "spec.access", "ReadWrite") ? ":rw" : "");
-			break;
-		}
-	return t->datasets ? 0 : -ENOMEM;
+		r = r ? r : add_entry(s, json_text(to, "namespace"), NULL, true);
+	return r;
 }
 
 /* Takes the tenant's key from the nodes' Secret. False if it has none there. */
@@ -124,8 +176,8 @@ static bool keep_key(struct tenant *t, const cJSON *nodes_secret)
 }
 
 /* An error affects only its namespace: a lasting one leaves it without a key, and any other with the key that it had. */
-static int add_tenant(struct controller *c, const char *namespace_, const cJSON *nodes_secret, char **file,
-		      struct err *err)
+static int add_tenant(struct controller *c, const char *namespace_, const char *datasets,
+		      const cJSON *nodes_secret, char **file, struct err *err)
 {
 	struct tenant t = {.namespace_ = namespace_};
 
@@ -141,14 +193,10 @@ static int add_tenant(struct controller *c, const char *namespace_, const cJSON 
 		if (!keep_key(&t, nodes_secret))
 			return 0;
 	}
-	t.datasets = mem_strdup("");
-	r = t.datasets ? store_each(c->store, KIND_GRANT, NULL, add_grant, &t) : -ENOMEM;
 	CLEANUP(text_wipe) char *before = *file;
-	*file = r ? NULL
-		  : mem_printf("%sAWS_ACCESS_KEY_ID=%s\nAWS_SECRET_ACCESS_KEY=%s\n"
-			       "LARDER_NAMESPACE=%s\nLARDER_DATASETS=%s\n",
-			       before, t.id, t.secret, namespace_, t.datasets);
-	(void)mem_free(t.datasets);
+	*file = mem_printf("%sAWS_ACCESS_KEY_ID=%s\nAWS_SECRET_ACCESS_KEY=%s\n"
+			   "LARDER_NAMESPACE=%s\nLARDER_DATASETS=%s\n",
+			   before, t.id, t.secret, namespace_, datasets);
 	return *file ? 0 : -ENOMEM;
 }
 
@@ -186,9 +234,12 @@ int s3_keys_reconcile(struct controller *c, struct err *err)
 
 	if (!r || r == -ENOENT)
 		r = find_tenants(c, namespaces, err);
+	if (!r)
+		r = store_each(c->store, KIND_GRANT, NULL, add_grant,
+			       &(struct grant_survey){.c = c, .tenants = namespaces});
 	json_for_each (one, namespaces)
 		if (!r)
-			r = add_tenant(c, one->string, secret, &file, err);
+			r = add_tenant(c, one->string, json_string(one), secret, &file, err);
 	if (r)
 		return r;
 	CLEANUP(kube_json_free) cJSON *values = json_make("{'keys': $s}", file);

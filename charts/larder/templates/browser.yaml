@@ -9,6 +9,8 @@ metadata: {{- include "larder.local" (list . "browser") | nindent 2 }}
 ---
 {{ include "larder.rights" (list . "browser" "ClusterRole" `
 - {apiGroups: [authentication.k8s.io], resources: [tokenreviews], verbs: [create]}
+- {apiGroups: [larder.dev], resources: [datasetgrants], verbs: [list]}
+- {apiGroups: [""], resources: [persistentvolumes], verbs: [get]}
 `) }}
 {{- /* Users find Larder's namespace in the CSIDriver, and reach the Service through the API server. */}}
 {{- range $kind, $rule := dict
