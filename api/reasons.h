@@ -140,7 +140,7 @@
 	  "`kubectl get dataloads`")                                                                                             \
 	X(Warm, 0, "The pod's data is cached, and its scheduling gate is removed.", "")                                          \
 	X(NotWarm, 1, "The pod's scheduling gate is removed, although its data is not cached.",                                  \
-	  "The message names the timeout, the failed load or the invalid annotation.")                                           \
+	  "The message names the timeout, the failed load, or what was not loaded.")                                             \
 	X(Granted, 0, "The namespaces in the grant may mount the dataset.", "")                                                  \
 	X(ClaimsExposed, 1,                                                                                                      \
 	  "The grant opens the whole Dataset, including the directory claims of other namespaces.",                              \

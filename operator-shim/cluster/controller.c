@@ -214,6 +214,7 @@ struct memo *memo_of(struct controller *c, enum kind kind, const cJSON *object)
 		if (m->uid[0] && (kind == KIND_LOAD || kind == KIND_EVICT))
 			c->jobs_are_due = true;
 		(void)mem_free(m->homes);
+		cJSON_Delete(m->loads);
 		*m = (struct memo){0};
 		(void)snprintf(m->uid, sizeof m->uid, "%s", json_text(object, "metadata.uid"));
 	}

@@ -166,14 +166,19 @@ static bool tell_dataset(enum kind kind, const cJSON *object, char out[DATASET_F
 	}
 }
 
-/* Leaves only Larder's own annotations. */
-static void keep_requests(cJSON *annotations)
+static void keep_members(cJSON *object, const char *prefix)
 {
-	for (cJSON *member = annotations ? annotations->child : NULL, *next; member; member = next) {
+	for (cJSON *member = object ? object->child : NULL, *next; member; member = next) {
 		next = member->next;
-		if (!member->string || !text_after(member->string, "larder.dev/"))
-			cJSON_Delete(cJSON_DetachItemViaPointer(annotations, member));
+		if (!member->string || !text_after(member->string, prefix))
+			cJSON_Delete(cJSON_DetachItemViaPointer(object, member));
 	}
+}
+
+static void keep_mounts(cJSON *containers)
+{
+	for (cJSON *one = containers ? containers->child : NULL; one; one = one->next)
+		keep_members(one, "volumeMounts");
 }
 
 bool resource_trim(enum kind kind, cJSON *object, char ret_dataset[DATASET_FULL_MAX])
@@ -188,11 +193,11 @@ bool resource_trim(enum kind kind, cJSON *object, char ret_dataset[DATASET_FULL_
 	cJSON *annotations = cJSON_GetObjectItemCaseSensitive(metadata, "annotations");
 	bool has_requests = kind == KIND_DATASET || kind == KIND_GATED_POD || kind == KIND_PROVISIONED_CLAIM;
 	if (has_requests)
-		keep_requests(annotations);
+		keep_members(annotations, "larder.dev/");
 	if (kind == KIND_GATED_POD) {
 		cJSON *spec = cJSON_GetObjectItemCaseSensitive(object, "spec");
-		cJSON_DeleteItemFromObjectCaseSensitive(spec, "containers");
-		cJSON_DeleteItemFromObjectCaseSensitive(spec, "initContainers");
+		keep_mounts(cJSON_GetObjectItemCaseSensitive(spec, "containers"));
+		keep_mounts(cJSON_GetObjectItemCaseSensitive(spec, "initContainers"));
 	}
 	if (has_requests ? !json_first(annotations) : kind != KIND_VOLUME)
 		cJSON_DeleteItemFromObjectCaseSensitive(metadata, "annotations");

@@ -71,6 +71,7 @@ static void entry_free(struct store *s, struct entry *e)
 	s->complaints -= e->key.kind == KIND_COMPLAINT;
 	cJSON_free(e->text);
 	(void)mem_free(e->memo.homes);
+	cJSON_Delete(e->memo.loads);
 	(void)mem_free(e);
 }
 

@@ -36,6 +36,7 @@ struct memo {
 	int64_t pods_due_ns;   /* the next such check; 0: none is planned */
 	bool flushed;          /* see sync_before_deletion() */
 	bool ready;
+	cJSON *loads; /* owned, may be NULL. Of a gated pod: the versions that it waits for, and the outcomes of its loads */
 	uint64_t waits_for;         /* of a gated pod: a hash of its last event */
 	uint64_t claims_generation; /* of a dataset: the one whose pvc sources were last found in order, */
 	int64_t claims_ns;          /* and until when that is believed */
