@@ -98,6 +98,30 @@ int node_ping(struct rpc_client *c, int64_t timeout_ns, struct err *err)
 	return r;
 }
 
+int node_make_overlay_room(struct rpc_client *c, const char *dataset, uint64_t bytes, char *ret_disk,
+			   uint64_t *ret_limit, struct err *err)
+{
+	Larder__V1__AdmitRequest q = LARDER__V1__ADMIT_REQUEST__INIT;
+	Larder__V1__DatasetName name = LARDER__V1__DATASET_NAME__INIT;
+	struct dataset_ref ref;
+	ProtobufCMessage *reply;
+
+	name.namespace_ = ref.namespace_;
+	name.name = ref.name;
+	q.dataset = &name;
+	q.overlay_bytes = bytes;
+	q.wait_ns = NODE_CALL_NS;
+	int r = dataset_ref_parse_name(dataset, &ref, err);
+	if (r || (r = rpc_unary(c, "/larder.v1.Node/Admit", &q.base, &larder__v1__admit_reply__descriptor,
+				2 * NODE_CALL_NS, false, &reply, err)) != 0)
+		return r;
+	const Larder__V1__AdmitReply *admitted = (const void *)reply;
+	(void)snprintf(ret_disk, PATH_MAX, "%s", admitted->overlay_disk);
+	*ret_limit = admitted->overlay_limit;
+	protobuf_c_message_free_unpacked(reply, NULL);
+	return 0;
+}
+
 int node_publish(struct rpc_client *c, const char *dataset, const char *target, bool check_store,
 		 const uint32_t *overlay_uid, struct node_published *ret, struct err *err)
 {

@@ -45,6 +45,10 @@ struct node_published {
 	char store_refusal[512]; /* why the store refuses writes or deletes; usually empty */
 };
 
+/* Has the node free @bytes for an overlay. @ret_disk, of PATH_MAX bytes, and *ret_limit are as in struct overlay_layer. */
+MUST_CHECK int node_make_overlay_room(struct rpc_client *c, const char *dataset, uint64_t bytes,
+				      char *ret_disk, uint64_t *ret_limit, struct err *err);
+
 /* @dataset: "namespace/name". @check_store: tests writing if the mount is writable. @overlay_uid: NULL, or who is
  * to write to an overlay on this mount. */
 MUST_CHECK int node_publish(struct rpc_client *c, const char *dataset, const char *target, bool check_store,

@@ -25,6 +25,7 @@ static const char usage[] =
 	"  --mounts DIR            directory of the FUSE mounts that are bind-mounted into pods\n"
 	"  --registration PATH     socket to create in the kubelet's plugins_registry\n"
 	"  --keeper SOCKET         also hold the mounts' file descriptors, like larder-keeper\n"
+	"  --inline allow|refuse   whether pods may have inline volumes (default: allow)\n"
 	"  --handover OWN OTHER    preStop hook: wait until the process at socket OTHER holds all mounts of OWN\n"
 	"  --metrics ADDR:PORT     serve /metrics, /healthz and /readyz\n"
 	"  --log-format text|json  log format (default: text)\n"
@@ -55,18 +56,18 @@ static int serve(const struct driver_config *c)
 int main(int argc, char **argv)
 {
 	struct driver_config c = {0};
-	const char *format = "text", *level_name = "info";
+	const char *format = "text", *level_name = "info", *inline_volumes = "allow";
 	const char **const values[] = {&c.endpoint, &c.node_name, &c.mounter,      &c.node,
 				       &c.state,    &c.mounts,    &c.registration, &c.keeper,
-				       &c.metrics,  &format,      &level_name};
+				       &c.metrics,  &format,      &level_name,     &inline_volumes};
 	static const struct option_spec options[] = {
 		{1, 0, "endpoint", "PATH", NULL},     {2, 0, "node-name", "NAME", NULL},
 		{3, 0, "mounter", "SOCKET", NULL},    {4, 0, "node", "ADDRESS", NULL},
 		{5, 0, "state", "DIR", NULL},         {6, 0, "mounts", "DIR", NULL},
 		{7, 0, "registration", "PATH", NULL}, {8, 0, "keeper", "SOCKET", NULL},
 		{9, 0, "metrics", "ADDR:PORT", NULL}, {10, 0, "log-format", "text|json", NULL},
-		{11, 0, "log-level", "LEVEL", NULL},  {'h', 0, "help", NULL, NULL},
-		{'v', 0, "version", NULL, NULL},
+		{11, 0, "log-level", "LEVEL", NULL},  {12, 0, "inline", "allow|refuse", NULL},
+		{'h', 0, "help", NULL, NULL},         {'v', 0, "version", NULL, NULL},
 	};
 	struct options args = options_over(options, LENGTH(options), argc, argv);
 	enum log_level level = LOG_INFO;
@@ -79,8 +80,10 @@ int main(int argc, char **argv)
 	if (o == 'h' || o == 'v')
 		return (o == 'h' ? fputs(usage, stdout) : version_print("larder-csi", false)) < 0;
 	bool json = strcmp(format, "json") == 0;
-	if (o != OPTIONS_END || args.operand_count || !is_whole(&c) ||
-	    log_level_parse(level_name, &level) != 0 || (!json && strcmp(format, "text") != 0)) {
+	c.refuses_inline = strcmp(inline_volumes, "refuse") == 0;
+	if (o != OPTIONS_END || (!c.refuses_inline && strcmp(inline_volumes, "allow") != 0) ||
+	    args.operand_count || !is_whole(&c) || log_level_parse(level_name, &level) != 0 ||
+	    (!json && strcmp(format, "text") != 0)) {
 		(void)fputs(usage, stderr);
 		return 2;
 	}

@@ -87,7 +87,8 @@ enum mounter_op {
 	 * Other requests are served meanwhile. ESRCH: the mounter sees no such thread. */
 	MOUNTER_THREAD = 21,
 	/* As BIND, but under a writable layer in memory (common/base/overlay.h) of `arg` bytes. UNBIND discards it, and BIND_AGAIN
- * leaves it alone. */
+	 * leaves it alone. MOUNTER_ON_DISK: the layer is on the tier whose path follows the NUL of `path2`; EDQUOT if the layers
+	 * there would exceed `arg2` bytes. */
 	MOUNTER_OVERLAY = 22,
 	/* path: as CLAIM_OPEN; path2: UID:GID[,GID...]. -> fds: a socket on which files of the claim are opened with that identity
  * (common/base/open_as.h). EPERM: the command line does not allow it for the namespace. */
@@ -105,6 +106,7 @@ enum mounter_flags {
 	MOUNTER_REPLACE = 16,
 	MOUNTER_TIER_PLAIN = 32, /* of a DRAM tier: no huge pages */
 	MOUNTER_ORPHAN = 64,     /* see MOUNT */
+	MOUNTER_ON_DISK = 128,   /* see OVERLAY */
 };
 
 struct mounter_request {

@@ -361,13 +361,15 @@ int mounter_claim_opener(struct mounter_client *c, const char *path, const char 
 }
 
 int mounter_bind(struct mounter_client *c, const uint8_t *session, const char *folder, const char *path,
-		 bool noexec, uint64_t overlay_bytes, struct err *err)
+		 bool noexec, struct overlay_layer layer, struct err *err)
 {
-	struct mounter_request *q = begin(c, overlay_bytes ? MOUNTER_OVERLAY : MOUNTER_BIND, session);
+	struct mounter_request *q = begin(c, layer.bytes ? MOUNTER_OVERLAY : MOUNTER_BIND, session);
 
-	q->arg = overlay_bytes;
-	q->flags = noexec ? MOUNTER_NOEXEC : 0;
-	CHECK(snprintf(q->path2, sizeof q->path2, "%s", folder) < (int)sizeof q->path2);
+	q->arg = layer.bytes;
+	q->arg2 = layer.disk_limit;
+	q->flags = (noexec ? MOUNTER_NOEXEC : 0u) | (layer.disk ? MOUNTER_ON_DISK : 0u);
+	CHECK(snprintf(q->path2, sizeof q->path2, "%s%c%.255s", folder, 0, layer.disk ? layer.disk : "") <
+	      (int)sizeof q->path2);
 	int r = set_path(c, path, err);
 	return r ? r : finish(c, nothing, NULL, 0, err);
 }

@@ -15,6 +15,7 @@
 
 #include "common/base/attr.h"
 #include "common/base/err.h"
+#include "common/base/overlay.h"
 #include "csi-driver/mounter.h"
 
 #define MOUNTER_CLIENT_TIMEOUT_MS  5000
@@ -90,7 +91,7 @@ MUST_CHECK int mounter_bind_again(struct mounter_client *c, const uint8_t *sessi
 
 /* Binds @folder (shorter than MOUNTER_PATH_MAX) of a session on @path, and undoes that, also while it is in use. */
 MUST_CHECK int mounter_bind(struct mounter_client *c, const uint8_t *session, const char *folder,
-			    const char *path, bool noexec, uint64_t overlay_bytes, struct err *err);
+			    const char *path, bool noexec, struct overlay_layer layer, struct err *err);
 
 /* MOUNTER_CLAIM_OPENER. The caller closes *ret_fd. */
 MUST_CHECK int mounter_claim_opener(struct mounter_client *c, const char *path, const char *identity,

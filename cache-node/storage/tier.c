@@ -19,6 +19,7 @@
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/base/overlay_disk.h"
 
 #define RECORDS_SLACK 65536
 #define MEANS_TRIES   200                     /* for a descriptor, in a second */
@@ -48,6 +49,7 @@ int tier_init(struct tier *t, const struct cache_tier_config *config, struct err
 	(void)pthread_mutex_init(&t->cells.lock, NULL);
 	(void)pthread_mutex_init(&t->space.lock, NULL);
 	(void)pthread_mutex_init(&t->open_packs.lock, NULL);
+	t->has_overlays = overlay_disk_bytes(config->dir_fd) != 0;
 	t->block_bytes = block_bytes_of(config->dir_fd);
 	t->space.unit = MAX(t->block_bytes, MIN((uint32_t)getpagesize(), TIER_UNIT_MAX));
 	/* A direct write must not share a page with a record that is being read. */
@@ -173,15 +175,16 @@ uint64_t tier_spare_bytes(const struct tier *t)
 	return free - MIN(free, reserve_bytes(&t->config, &fs));
 }
 
-void tier_fit_to_disk(struct tier *t)
+uint64_t tier_capacity(const struct tier *t)
 {
 	const struct cache_tier_config *c = &t->config;
 	uint64_t used = atomic_load(&t->used), objects = atomic_load(&t->objects);
+	uint64_t overlays = t->has_overlays ? overlay_disk_bytes(t->dir_fd) : 0;
+	uint64_t size = c->bytes_max - MIN(c->bytes_max, overlays);
 	struct statvfs fs;
 
-	if (!c->keep_free_percent || tier_state(t) != TIER_WORKS || fstatvfs(t->dir_fd, &fs) != 0 ||
-	    !fs.f_blocks)
-		return;
+	if (!c->keep_free_percent || fstatvfs(t->dir_fd, &fs) != 0 || !fs.f_blocks)
+		return size;
 	uint64_t limit = used + fs.f_bavail * fs.f_frsize;
 	limit -= MIN(limit, reserve_bytes(c, &fs));
 	uint64_t inodes = fs.f_files / 100 * c->keep_free_percent;
@@ -189,7 +192,15 @@ void tier_fit_to_disk(struct tier *t)
 		uint64_t excess = (inodes - fs.f_favail + 1) / 2;
 		limit = MIN(limit, excess < objects ? used / objects * (objects - excess) : 0);
 	}
-	t->bytes_max = MIN(limit, c->bytes_max);
+	return MIN(limit, size);
+}
+
+void tier_fit_to_disk(struct tier *t)
+{
+	if ((!t->config.keep_free_percent && !t->has_overlays) || tier_state(t) != TIER_WORKS)
+		return;
+	uint64_t capacity = tier_capacity(t), wanted = t->overlay_wanted;
+	t->bytes_max = capacity - MIN(capacity, wanted);
 }
 
 bool tier_is_slow(const struct tier *t)

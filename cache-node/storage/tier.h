@@ -50,8 +50,10 @@ struct tier {
 	struct descriptors *descriptors; /* borrowed; of all tiers. NULL: no limit */
 	struct cache_tier_config config; /* without name and descriptor */
 	_Atomic uint64_t bytes_max; /* config.bytes_max, or less while the file system is short of space */
-	atomic_uint_fast64_t used;  /* bytes charged: files and sidecars */
-	atomic_uint_fast64_t due;   /* that objects which are being filled will take, too */
+	atomic_bool has_overlays;   /* it has had some, so their size is polled */
+	_Atomic uint64_t overlay_wanted; /* room that is being made for new ones */
+	atomic_uint_fast64_t used;       /* bytes charged: files and sidecars */
+	atomic_uint_fast64_t due;        /* that objects which are being filled will take, too */
 	atomic_uint_fast64_t
 		wanted; /* room that a load waits for (reservation.h); 0: none does, or eviction just looked for it */
 	atomic_uint_fast64_t unwritten; /* bytes of buffers that are queued for it */
@@ -133,7 +135,10 @@ void tier_noted(struct tier *t);
 /* Whether its journal should be rewritten now. */
 bool tier_journal_is_due(struct tier *t);
 
-/* Sets bytes_max by the free space of the file system. Any thread. */
+/* The bytes that its size, its overlays and the free space of the file system leave to the cache. */
+uint64_t tier_capacity(const struct tier *t);
+
+/* Sets bytes_max by that. Any thread. */
 void tier_fit_to_disk(struct tier *t);
 
 /* The free bytes of its file system beyond those that it must leave free; 0 if they are unknown. */

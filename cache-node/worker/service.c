@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "cache-node/benchmark/benchmark.h"
+#include "cache-node/cache/overlay_room.h"
 #include "cache-node/datasets/channel.h"
 #include "cache-node/datasets/doctor.h"
 #include "cache-node/datasets/pending.h"
@@ -164,7 +165,7 @@ static bool may_write(const struct service *s, ProtobufCBinaryData capability)
 }
 
 static void reply_admitted(const struct service *s, struct rpc_call *call, struct node_dataset *d,
-			   ProtobufCBinaryData capability)
+			   ProtobufCBinaryData capability, const struct overlay_layer *layer)
 {
 	Larder__V1__AdmitReply reply = LARDER__V1__ADMIT_REPLY__INIT;
 	Larder__V1__Access access = LARDER__V1__ACCESS__INIT;
@@ -183,6 +184,8 @@ static void reply_admitted(const struct service *s, struct rpc_call *call, struc
 	struct catalog_head head;
 	if (node_dataset_head(d, &head, NULL) == 0 && node_dataset_sync_mode(d, head.config) == SYNC_SNAPSHOT)
 		reply.listed_version = head.version;
+	reply.overlay_disk = (char *)(uintptr_t)layer->disk; /* only read */
+	reply.overlay_limit = layer->disk_limit;
 	reply.access = &access;
 	reply.volume = &volume;
 	rpc_reply(call, &reply.base);
@@ -238,12 +241,15 @@ static void run_admit(struct rpc_task *t)
 	if (!r && ((r = wait_for_version(t, d, until_ns, &err)) != 0 ||
 		   (r = wait_for_claims(t, d, until_ns, &err)) != 0))
 		r = err_wrap(&err, r == -ETIMEDOUT ? -ERR_UNREACHABLE : r, "dataset %s is not ready", full);
+	struct overlay_layer layer = {.bytes = q->overlay_bytes};
+	if (!r && layer.bytes)
+		r = cache_make_overlay_room(service_of(t)->config.parts.cache, &layer, until_ns, &err);
 	(void)atomic_fetch_sub(&service_of(t)->admitting, 1);
 	if (r) {
 		rpc_finish(t->call, r, &err);
 	} else {
 		node_dataset_note_admit(d);
-		reply_admitted(service_of(t), t->call, d, capability);
+		reply_admitted(service_of(t), t->call, d, capability, &layer);
 	}
 	(void)mem_free(capability.data);
 }

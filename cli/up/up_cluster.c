@@ -91,7 +91,8 @@ static void describe(struct up *u, uint32_t number)
 	child_arg(c, "--peers=%s:" PEER_PORT, host);
 	up_pass_cache_options(c, u, number);
 	if (o->overlay_bytes)
-		child_arg(c, "--overlay-size=%llu", (unsigned long long)o->overlay_bytes);
+		child_arg(c, "--overlay-%s=%llu", o->overlay_on_disk ? "disk" : "size",
+			  (unsigned long long)o->overlay_bytes);
 	pass_on(c, "group", o->group);
 	pass_on(c, "memory", o->memory);
 	pass_on(c, "scrub-days", o->scrub_days);

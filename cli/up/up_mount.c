@@ -286,9 +286,15 @@ static int publish(struct up *u, const struct record_target *t, bool check_store
 		r = node_publish(u->node, t->dataset, t->target, check_store, overlay_uid, ret, err);
 	if (r || !overlay_uid || (mount_at(u->proc_fd, t->target, &m) == 0 && !mount_is_larder(&m)))
 		return r;
+	char disk[PATH_MAX];
+	struct overlay_layer layer = {.bytes = u->o->overlay_bytes,
+				      .disk = u->o->overlay_on_disk ? disk : NULL};
+	if (layer.disk &&
+	    (r = node_make_overlay_room(u->node, t->dataset, layer.bytes, disk, &layer.disk_limit, err)) != 0)
+		return r;
 	(void)snprintf(source, sizeof source, OVERLAY_MARK "%s", u->run);
 	CLEANUP(fd_close) int fd = open(t->target, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-	r = fd < 0 ? -errno : overlay_mount(&(struct overlay){fd, fd, u->o->overlay_bytes, source, false});
+	r = fd < 0 ? -errno : overlay_mount(&(struct overlay){fd, fd, layer, source, false});
 	return r ? err_set(err, r, "cannot mount overlayfs: %s", err_text(r)) : 0;
 }
 
@@ -323,8 +329,8 @@ static int mount_one(struct up *u, size_t i, struct err *err)
 			     (unsigned long long)p.version, human_count(p.files, files), bytes, t->target);
 	bytes_format(u->o->overlay_bytes, bytes);
 	if (u->o->overlay_bytes)
-		(void)printf("%s: up to %s of writes stay in memory, and are discarded at the end\n",
-			     t->dataset, bytes);
+		(void)printf("%s: up to %s of writes stay %s, and are discarded at the end\n", t->dataset,
+			     bytes, u->o->overlay_on_disk ? "on the cache disk" : "in memory");
 	(void)fflush(stdout);
 	r = p.writable ? fd_write_file(u->run_fd, UP_WRITABLE, "", 0, 0644) : 0;
 	return r ? err_set(err, r, "writing to %s: %s", u->run, err_text(r)) : 0;

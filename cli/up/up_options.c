@@ -56,6 +56,7 @@ enum {
 	UP_WRITE,
 	UP_OVERLAY,
 	UP_OVERLAY_SIZE,
+	UP_OVERLAY_DISK,
 	UP_DISCARD,
 	UP_HOLD_FORMAT,
 	UP_DAEMON,
@@ -79,6 +80,7 @@ const struct option_spec up_option_specs[] = {
 	 "pin the version, and accept writes into a layer in memory that is discarded at the end"},
 	{UP_OVERLAY_SIZE, 0, "overlay-size", "SIZE",
 	 "the same, with this limit for each mount (default: a quarter of the memory)"},
+	{UP_OVERLAY_DISK, 0, "overlay-disk", "SIZE", "the same, with a layer of this size on a cache disk"},
 	{UP_DISCARD, 0, "discard-pending", NULL,
 	 "drop the Datasets of earlier runs even if they have Scratch files or pending writes"},
 	{UP_HOLD_FORMAT, 0, "hold-format", NULL,
@@ -422,6 +424,9 @@ static int take(struct up_options *o, int id, const char *value, struct err *err
 		if (!o->overlay_bytes)
 			o->overlay_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) / 4 * (uint64_t)getpagesize();
 		return 0;
+	case UP_OVERLAY_DISK:
+		o->overlay_on_disk = true;
+		return set_size("overlay-disk", value, MEMORY_LEAST, &o->overlay_bytes, err);
 	case UP_OVERLAY_SIZE:
 		return set_size("overlay-size", value, MEMORY_LEAST, &o->overlay_bytes, err);
 	case UP_DISCARD:

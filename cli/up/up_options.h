@@ -76,6 +76,7 @@ struct up_options {
 	const char *group; /* that may inspect and load; NULL: none */
 	gid_t group_id;
 	bool has_default_state;
+	bool overlay_on_disk;
 	uint64_t overlay_bytes; /* 0: no overlay */
 	bool discard_pending, hold_format, json_log, daemon, help;
 	size_t disk_count;      /* 0 without DRAM: a tier below the state folder */

@@ -11,11 +11,12 @@
 #include <unistd.h>
 
 #include "common/base/fd.h"
+#include "common/base/overlay_disk.h"
 
 enum { TEXT_BYTES = 48, BYTES_PER_INODE = 1024 /* about what one takes of the kernel's memory */ };
 
 /* @options: names and values in turn, then NULL. A detached mount, or -errno. */
-static int make_mount(const char *type, const char *const *options, bool noexec)
+static int make_mount(const char *type, const char *const *options, unsigned attributes)
 {
 	CLEANUP(fd_close) int fs = fsopen(type, FSOPEN_CLOEXEC);
 
@@ -24,9 +25,7 @@ static int make_mount(const char *type, const char *const *options, bool noexec)
 			return -errno;
 	if (fsconfig(fs, FSCONFIG_CMD_CREATE, NULL, NULL, 0) < 0)
 		return -errno;
-	int fd = fsmount(fs, FSMOUNT_CLOEXEC,
-			 MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV | MOUNT_ATTR_NOATIME |
-				 (noexec ? MOUNT_ATTR_NOEXEC : 0u));
+	int fd = fsmount(fs, FSMOUNT_CLOEXEC, MOUNT_ATTR_NOSUID | MOUNT_ATTR_NOATIME | attributes);
 	return fd < 0 ? -errno : fd;
 }
 
@@ -46,20 +45,37 @@ static const char *path_of(int fd, const char *below, char ret[TEXT_BYTES])
 }
 
 /* The root of an overlay has the attributes of its upper directory. xino needs spare bits, which Larder's inode numbers lack. */
-static int make_overlay(const struct overlay *o, int tmpfs, const struct stat *root, bool noexec)
+static int make_overlay(const struct overlay *o, int layer, const struct stat *root, bool noexec)
 {
 	char lower[TEXT_BYTES], upper[TEXT_BYTES], work[TEXT_BYTES];
 
-	if (mkdirat(tmpfs, "upper", 0700) < 0 || mkdirat(tmpfs, "work", 0700) < 0 ||
-	    fchownat(tmpfs, "upper", root->st_uid, root->st_gid, 0) < 0 ||
-	    fchmodat(tmpfs, "upper", root->st_mode & 0777, 0) < 0)
+	if (mkdirat(layer, "upper", 0700) < 0 || mkdirat(layer, "work", 0700) < 0 ||
+	    fchownat(layer, "upper", root->st_uid, root->st_gid, 0) < 0 ||
+	    fchmodat(layer, "upper", root->st_mode & 0777, 0) < 0)
 		return -errno;
 	return make_mount("overlay",
 			  (const char *const[]){"source", o->source, "lowerdir", path_of(o->lower, "", lower),
-						"upperdir", path_of(tmpfs, "/upper", upper), "workdir",
-						path_of(tmpfs, "/work", work), "redirect_dir", "on", "index",
+						"upperdir", path_of(layer, "/upper", upper), "workdir",
+						path_of(layer, "/work", work), "redirect_dir", "on", "index",
 						"off", "xino", "off", NULL},
-			  noexec);
+			  MOUNT_ATTR_NODEV | (noexec ? MOUNT_ATTR_NOEXEC : 0u));
+}
+
+/* Mounts the layer below @tmpfs, so that both are detached together. It does not outlive a power cut, and needs no barriers. */
+static int mount_disk(const struct overlay *o, int tmpfs)
+{
+	CLEANUP(fd_close) int device = overlay_disk_create(&o->layer, tmpfs);
+	char path[TEXT_BYTES];
+
+	if (device < 0 || mkdirat(tmpfs, "disk", 0700) < 0)
+		return device < 0 ? device : -errno;
+	CLEANUP(fd_close) int target = openat(tmpfs, "disk", O_PATH | O_CLOEXEC);
+	CLEANUP(fd_close)
+	int disk = make_mount(
+		"ext4", (const char *const[]){"source", path_of(device, "", path), "barrier", "0", NULL},
+		MOUNT_ATTR_NODEV);
+	int r = attach(disk, target);
+	return r ? r : fd_take(&disk);
 }
 
 /* Most kernels accept only attached mounts as layers, so the tmpfs is on the target for a moment. */
@@ -71,16 +87,20 @@ int overlay_mount(const struct overlay *o)
 
 	if (fstat(o->lower, &root) < 0 || statfs(path_of(o->lower, "", path), &lower) < 0)
 		return -errno;
-	(void)snprintf(size, sizeof size, "%" PRIu64, o->bytes);
-	(void)snprintf(inodes, sizeof inodes, "%" PRIu64, o->bytes / BYTES_PER_INODE);
+	(void)snprintf(size, sizeof size, "%" PRIu64, o->layer.bytes);
+	(void)snprintf(inodes, sizeof inodes, "%" PRIu64, o->layer.bytes / BYTES_PER_INODE);
 	CLEANUP(fd_close)
 	int tmpfs = make_mount("tmpfs",
 			       (const char *const[]){"source", o->source, "size", size, "nr_inodes", inodes,
 						     "mode", "0700", NULL},
-			       false);
+			       o->layer.disk ? 0u : MOUNT_ATTR_NODEV);
 	int r = attach(tmpfs, o->target);
 	if (r)
 		return r;
-	CLEANUP(fd_close) int overlay = make_overlay(o, tmpfs, &root, o->noexec || lower.f_flags & ST_NOEXEC);
+	CLEANUP(fd_close) int disk = o->layer.disk ? mount_disk(o, tmpfs) : -1;
+	int layer = o->layer.disk ? disk : tmpfs;
+	CLEANUP(fd_close)
+	int overlay =
+		layer < 0 ? layer : make_overlay(o, layer, &root, o->noexec || lower.f_flags & ST_NOEXEC);
 	return umount2(path_of(tmpfs, "", path), MNT_DETACH) < 0 ? -errno : attach(overlay, o->target);
 }

@@ -1,6 +1,6 @@
 /*
- * overlay - a throw-away writable layer: overlayfs with its upper directory on a tmpfs that only the overlay refers to.
- * The kernel frees the layer with the last mount of it, so no process has to clean up.
+ * overlay - a throw-away writable layer: overlayfs with its upper directory on a tmpfs, or an ext4 on a cache disk, that only
+ * the overlay refers to. The kernel frees the layer with the last mount of it, so no process has to clean up.
  */
 #ifndef COMMON_BASE_OVERLAY_H
 #define COMMON_BASE_OVERLAY_H
@@ -12,9 +12,15 @@
 
 #define OVERLAY_BYTES_MIN (UINT64_C(1) << 20)
 
+struct overlay_layer {
+	uint64_t bytes;      /* 0: there is none */
+	const char *disk;    /* a cache directory; NULL: the layer is in memory */
+	uint64_t disk_limit; /* of all layers there */
+};
+
 struct overlay {
 	int lower, target; /* directories, which may be the same; borrowed */
-	uint64_t bytes;
+	struct overlay_layer layer;
 	const char *source; /* for the mount table */
 	bool noexec;
 };

@@ -4,6 +4,8 @@
 #ifndef CSI_DRIVER_CSI_DRIVER_H
 #define CSI_DRIVER_CSI_DRIVER_H
 
+#include <stdbool.h>
+
 #include "common/base/attr.h"
 #include "common/base/err.h"
 
@@ -17,6 +19,7 @@ struct driver_config {
 	const char *node;   /* gRPC address of larder-node */
 	const char *state;  /* folder of the ledger */
 	const char *mounts; /* where sessions are mounted */
+	bool refuses_inline;      /* volumes in a pod's own spec */
 	const char *registration; /* path of the socket that a kubelet finds; NULL: none */
 	const char *keeper; /* path of the socket at which it keeps descriptors for the node; NULL: none */
 };

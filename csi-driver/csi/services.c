@@ -209,6 +209,7 @@ static int reply_volume(struct rpc_call *call, const struct terms *t, uint64_t n
 		{VOLUME_ENFORCE_SIZE, t->enforces_size ? "true" : ""},
 		{VOLUME_SIZE, size},
 		{VOLUME_OVERLAY, overlay},
+		{VOLUME_OVERLAY_MEDIUM, t->overlay_on_disk ? "Disk" : ""},
 		{VOLUME_ON_DELETE, t->deletes_directory ? "delete" : ""},
 		{VOLUME_PROFILE, t->profile ? terms_profile_name(t->profile) : ""}};
 	Csi__V1__Pair pairs[LENGTH(attributes)], *list[LENGTH(attributes)];
@@ -346,6 +347,9 @@ static int publish(struct services *s, struct rpc_call *call, const void *reques
 		r = terms_of_use(q->use, &t, err);
 	if (!r)
 		r = terms_of_volume((struct pairs){q->context, q->n_context}, &t, err);
+	if (!r && t.is_inline && s->config->refuses_inline)
+		r = err_set(err, -EINVAL,
+			    "inline volumes are turned off; set csi.inlineVolumes in Larder's chart");
 	if (!r && !t.namespace_[0])
 		r = err_set(err, -EINVAL, "the namespace of dataset %s is unknown; write NAMESPACE/NAME",
 			    t.name);

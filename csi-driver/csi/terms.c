@@ -105,10 +105,22 @@ static int take_spec(const char *text, struct terms *t, struct err *err)
 
 static int take_attribute(const char *key, const char *value, struct terms *t, struct err *err)
 {
-	enum { DATASET, SUB_PATH, READ_ONLY, PROFILE, SPEC, ENFORCE_SIZE, SIZE, OVERLAY, ON_DELETE };
-	static const char *const keys[] = {VOLUME_DATASET, VOLUME_SUB_PATH, VOLUME_READ_ONLY,
-					   VOLUME_PROFILE, VOLUME_SPEC,     VOLUME_ENFORCE_SIZE,
-					   VOLUME_SIZE,    VOLUME_OVERLAY,  VOLUME_ON_DELETE};
+	enum {
+		DATASET,
+		SUB_PATH,
+		READ_ONLY,
+		PROFILE,
+		SPEC,
+		ENFORCE_SIZE,
+		SIZE,
+		OVERLAY,
+		ON_DELETE,
+		OVERLAY_MEDIUM
+	};
+	static const char *const keys[] = {VOLUME_DATASET,       VOLUME_SUB_PATH, VOLUME_READ_ONLY,
+					   VOLUME_PROFILE,       VOLUME_SPEC,     VOLUME_ENFORCE_SIZE,
+					   VOLUME_SIZE,          VOLUME_OVERLAY,  VOLUME_ON_DELETE,
+					   VOLUME_OVERLAY_MEDIUM};
 	int r = choose("attribute", key, keys, LENGTH(keys), err);
 
 	switch (r) {
@@ -141,6 +153,11 @@ static int take_attribute(const char *key, const char *value, struct terms *t, s
 		r = choose("value of " VOLUME_ON_DELETE, value, (const char *const[]){"retain", "delete"}, 2,
 			   err);
 		t->deletes_directory = r == 1;
+		return MIN(r, 0);
+	case OVERLAY_MEDIUM:
+		r = choose("value of " VOLUME_OVERLAY_MEDIUM, value, (const char *const[]){"Memory", "Disk"},
+			   2, err);
+		t->overlay_on_disk = r == 1;
 		return MIN(r, 0);
 	case SPEC:
 		return take_spec(value, t, err);
@@ -190,6 +207,8 @@ static int complete(struct terms *t, const char *home, struct err *err)
 		return err_set(err, -EINVAL,
 			       "the volume names no dataset; set the attribute \"" VOLUME_DATASET
 			       ": [NAMESPACE/]NAME\"");
+	if (t->overlay_on_disk && !t->overlay_bytes)
+		return err_set(err, -EINVAL, VOLUME_OVERLAY_MEDIUM " needs a size in " VOLUME_OVERLAY);
 	if (t->overlay_bytes && (t->read_only || t->enforces_size || t->deletes_directory))
 		return err_set(err, -EINVAL,
 			       VOLUME_OVERLAY " cannot be combined with ReadOnlyMany, ro, " VOLUME_READ_ONLY

@@ -36,6 +36,7 @@ struct terms {
 	bool enforces_size;     /* the volume's capacity is a limit */
 	uint64_t size;          /* that capacity when it was provisioned, if it limits a directory; else 0 */
 	uint64_t overlay_bytes; /* of each pod's writable layer; 0: it has none */
+	bool overlay_on_disk;   /* else in memory */
 	bool deletes_directory; /* the operator removes the directory with the volume */
 	bool is_own_claim;      /* a grant with the scope Claims covers it */
 	uint32_t gid;           /* the pod's fsGroup; 0: none */

@@ -423,14 +423,20 @@ static bool has_died(struct volumes *v, const struct record *p)
 	return true;
 }
 
+/* @admitted: NULL to confirm an existing bind. A layer on disk is then not created. */
 static int bind_target(struct volumes *v, const struct record *p, const struct terms *t, const uint8_t *id,
-		       struct err *err)
+		       const Larder__V1__AdmitReply *admitted, struct err *err)
 {
 	int r = mounter_stage(v->c.mounter, p->path, err);
 
 	if (r)
 		return of_mounter(r, err);
-	r = mounter_bind(v->c.mounter, id, t->folder, p->path, t->noexec, t->overlay_bytes, err);
+	struct overlay_layer layer = {.bytes = t->overlay_bytes};
+	if (t->overlay_on_disk) {
+		layer.disk = admitted ? admitted->overlay_disk : "";
+		layer.disk_limit = admitted ? admitted->overlay_limit : 0;
+	}
+	r = mounter_bind(v->c.mounter, id, t->folder, p->path, t->noexec, layer, err);
 	if (t->folder[0] && (r == -ENOENT || r == -ENOTDIR || r == -ELOOP))
 		return err_set(
 			err, -ENOENT,
@@ -451,7 +457,7 @@ static bool stays_bound(struct volumes *v, const struct record *p, const struct 
 	if (s)
 		memcpy(id, s->id, sizeof id);
 	unlock(v);
-	int r = bind_target(v, p, t, id, &err);
+	int r = bind_target(v, p, t, id, NULL, &err);
 	return r == 0 || r == -ERR_UNREACHABLE;
 }
 
@@ -511,6 +517,7 @@ static int publish(struct volumes *v, struct record *p, const struct volume_wish
 	q.dataset = &name;
 	q.token = w->token;
 	q.own_claim = w->terms->is_own_claim;
+	q.overlay_bytes = w->terms->overlay_on_disk ? w->terms->overlay_bytes : 0;
 	q.wait_ns = READY_NS;
 	int r = ask_node(v, "Admit", &q.base, &larder__v1__admit_reply__descriptor, CALL_NS, &reply, err);
 	if (r)
@@ -536,7 +543,7 @@ static int publish(struct volumes *v, struct record *p, const struct volume_wish
 		r = join_session(v, p, w->terms, admitted, id, err);
 	if (!r)
 		r = limit_size(v, p, w->terms, err);
-	return r ? r : bind_target(v, p, w->terms, id, err);
+	return r ? r : bind_target(v, p, w->terms, id, admitted, err);
 }
 
 /* Whatever lies at a path outside the mounter's folders is not ours. */

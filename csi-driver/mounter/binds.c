@@ -34,7 +34,7 @@ struct binding {
 	struct mounter_reply reply;
 	size_t count;
 	struct bind *binds;
-	uint64_t overlay_bytes;      /* 0: plain binds */
+	struct overlay_layer layer;  /* all zero: plain binds */
 	char mark[MOUNTER_MARK_MAX]; /* of an overlay */
 };
 
@@ -61,7 +61,7 @@ static int overlay_one(const struct binding *b, const struct bind *one, int lowe
 		r = detach(p->parent, p->name, one->instead_of, MNT_DETACH);
 	CLEANUP(fd_close) int target = r ? r : open_beneath(p->parent, p->name);
 	if (target >= 0 && mounted_at(target, "") == NOTHING_MOUNTED)
-		r = overlay_mount(&(struct overlay){lower, target, b->overlay_bytes, b->mark, one->noexec});
+		r = overlay_mount(&(struct overlay){lower, target, b->layer, b->mark, one->noexec});
 	else
 		r = target < 0 ? target : -EBUSY;
 	LOCK_GUARD(&lock);
@@ -75,7 +75,7 @@ static int bind_one(const struct binding *b, const struct bind *one)
 	CLEANUP(fd_close) int folder = open_beneath(b->root, one->folder);
 	if (folder < 0)
 		return folder;
-	if (b->overlay_bytes)
+	if (b->layer.bytes)
 		return overlay_one(b, one, folder);
 	CLEANUP(fd_close)
 	int tree = open_tree(folder, "", AT_EMPTY_PATH | OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
@@ -200,6 +200,18 @@ static struct at_path find_at(const struct mounter *m, const struct exchange *x)
 	return a;
 }
 
+/* The tier that an OVERLAY request names, or NULL. */
+static const char *find_disk(const struct mounter *m, const struct mounter_request *q)
+{
+	size_t at = strlen(q->path2) + 1;
+
+	for (const struct tier *t = m->tiers; t < m->tiers + m->tier_count; t++)
+		if (!t->dram && at + strlen(t->path) < sizeof q->path2 &&
+		    memcmp(q->path2 + at, t->path, strlen(t->path) + 1) == 0)
+			return t->path;
+	return NULL;
+}
+
 int bind_folder(struct mounter *m, struct exchange *x)
 {
 	const struct mounter_request *q = x->request;
@@ -217,12 +229,15 @@ int bind_folder(struct mounter *m, struct exchange *x)
 		return 0; /* it is bound there already */
 	if (there.device >= 0 && session_find(m, x->client, there.session))
 		return refuse(x, -EBUSY, "another directory is bind-mounted there");
+	const char *disk = q->flags & MOUNTER_ON_DISK ? find_disk(m, q) : NULL;
+	if (q->flags & MOUNTER_ON_DISK && !disk)
+		return refuse(x, -EPERM, "larder-mounter was started without the overlay's cache directory");
 	struct binding *b;
 	int r = binding_new(m, x, 1, &b);
 	if (r)
 		return r;
 	b->binds[0].noexec = q->flags & MOUNTER_NOEXEC;
-	b->overlay_bytes = is_overlay ? q->arg : 0;
+	b->layer = (struct overlay_layer){is_overlay ? q->arg : 0, disk, q->arg2};
 	r = mark_format(q->session, b->client->socket, b->mark)
 		    ? -ENAMETOOLONG
 		    : add(m, x, b, q->path, q->path2, there.device);
@@ -234,6 +249,12 @@ int bind_folder(struct mounter *m, struct exchange *x)
 	return r;
 }
 
+static void *release_main(void *fd)
+{
+	(void)close((int)(intptr_t)fd);
+	return NULL;
+}
+
 int unbind(struct mounter *m, struct exchange *x)
 {
 	struct at_path there = find_at(m, x);
@@ -242,9 +263,16 @@ int unbind(struct mounter *m, struct exchange *x)
 	if (there.device < 0 || session_at(m, x->client, there.path))
 		return refuse(x, -ENOENT, "there is no bind mount at this path");
 	CLEANUP(fd_close) int parent = open_below(m, &m->mounts, there.path, &name, x);
-	return parent < 0 ? parent
-			  : detach(parent, name, there.device,
-				   x->request->flags & MOUNTER_LAZY ? MNT_DETACH : 0);
+	bool is_lazy = x->request->flags & MOUNTER_LAZY;
+	if (parent < 0)
+		return parent;
+	/* Whoever drops the last reference to an overlay waits until its layer is written back and freed. */
+	CLEANUP(fd_close)
+	int held = there.is_overlay && is_lazy ? openat(parent, name, O_PATH | O_NOFOLLOW | O_CLOEXEC) : -1;
+	int r = detach(parent, name, there.device, is_lazy ? MNT_DETACH : 0);
+	if (held >= 0 && thread_start(release_main, (void *)(intptr_t)held) == 0)
+		held = -1;
+	return r;
 }
 
 /* ---- after a session took the place of dead ones ---- */

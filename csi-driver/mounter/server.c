@@ -142,6 +142,8 @@ static const int calls[] = {
 	/* mounts */
 	SYS_fsopen, SYS_fsconfig, SYS_fsmount, SYS_move_mount, SYS_open_tree, SYS_mount_setattr, SYS_mount,
 	SYS_umount2,
+	/* overlays on disk */
+	SYS_flock, SYS_fallocate, SYS_pwrite64, SYS_mknodat,
 	/* openers.c */
 	SYS_socketpair, SYS_setfsuid, SYS_setfsgid, SYS_setgroups,
 	/* memory and threads */

@@ -11,15 +11,16 @@ from harness import both_profiles, random_bytes, s3_dataset, wait_for
 LARGE = random_bytes(8 << 20, 1)
 
 
-def start(instance, origin):
+def start(instance, origin, option="--overlay-size"):
     for key, data in {"large": LARGE, "dir/a": b"a", "dir/b": b"b"}.items():
         origin.put(key, data)
-    return instance.start(s3_dataset(origin.endpoint), ["--overlay-size", "16Mi"]).mount
+    return instance.start(s3_dataset(origin.endpoint), [option, "16Mi"]).mount
 
 
 @both_profiles
-def test_writes_are_limited_and_end_with_the_mount(instance, origin):
-    mount = start(instance, origin)
+@pytest.mark.parametrize("option", ["--overlay-size", pytest.param("--overlay-disk", marks=pytest.mark.long)])
+def test_writes_are_limited_and_end_with_the_mount(instance, origin, option):
+    mount = start(instance, origin, option)
     subprocess.run("echo more >>dir/a && rm dir/b && mv dir moved && echo new >moved/c", shell=True, cwd=mount, check=True)
     with pytest.raises(OSError) as failure:
         (mount / "too-much").write_bytes(3 * LARGE)

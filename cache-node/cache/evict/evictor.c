@@ -252,7 +252,8 @@ void evictor_make_room(struct cache *c)
 static int64_t wake_ns(struct cache *c, int64_t look_ns)
 {
 	for (size_t i = 0; i < c->storage.tier_count; i++)
-		if (linger_is_any(&c->storage.tiers[i]) || c->storage.tiers[i].config.keep_free_percent)
+		if (linger_is_any(&c->storage.tiers[i]) || c->storage.tiers[i].config.keep_free_percent ||
+		    c->storage.tiers[i].has_overlays)
 			return MIN(look_ns, clock_mono_ns() + POLL_NS);
 	return look_ns;
 }
