@@ -227,13 +227,13 @@ csi:
   # The kubelet's podLogsDir. The names in it tell larder-mounter which pod has mounted the claim of a `pvc` source.
   # = {"pattern": "^(/[^/]+)+$"}
   podLogsDir: "/var/log/pods"
-  # Let pods mount a dataset of their namespace as an inline `csi` volume. This cannot be changed after installation.
+  # Let pods mount a dataset of their namespace as an inline `csi` volume.
   inlineVolumes: false
   # Image of the Kubernetes external-provisioner. Required only for `storageClasses`.
   provisionerImage: ""
   # StorageClasses by name, each with `dataset` or `datasetSpec`, and optionally `subPath`, `readOnly`, `profile`,
-  # `overlay`, `onDelete`, `reclaimPolicy`, `enforceSize` and `shared` (claims of different namespaces may get the same files).
-  # = {"additionalProperties": {"oneOf": [{"required": ["dataset"]}, {"required": ["datasetSpec"]}], "properties": {"datasetSpec": {"type": "object"}, "enforceSize": {"type": "boolean"}, "shared": {"type": "boolean"}, "reclaimPolicy": {"enum": ["Delete", "Retain"]}}, "propertyNames": {"enum": ["dataset", "datasetSpec", "subPath", "readOnly", "profile", "overlay", "onDelete", "reclaimPolicy", "enforceSize", "shared"]}, "additionalProperties": {"type": "string"}}}
+  # `overlay`, `overlayMedium`, `onDelete`, `reclaimPolicy`, `enforceSize` and `shared` (claims of different namespaces may get the same files).
+  # = {"additionalProperties": {"oneOf": [{"required": ["dataset"]}, {"required": ["datasetSpec"]}], "properties": {"datasetSpec": {"type": "object"}, "enforceSize": {"type": "boolean"}, "shared": {"type": "boolean"}, "overlayMedium": {"enum": ["Memory", "Disk"]}, "reclaimPolicy": {"enum": ["Delete", "Retain"]}}, "propertyNames": {"enum": ["dataset", "datasetSpec", "subPath", "readOnly", "profile", "overlay", "overlayMedium", "onDelete", "reclaimPolicy", "enforceSize", "shared"]}, "additionalProperties": {"type": "string"}}}
   storageClasses: {}
   # Resource requests and limits of each CSI container.
   resources: {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": {"memory": "256Mi"}}

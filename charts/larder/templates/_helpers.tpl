@@ -164,6 +164,23 @@ subjects:
 {{- end }}
 {{- end }}
 
+{{/* Whether the CSIDriver declares inline volumes. The field is immutable, so Helm declares them in every new one and the driver
+refuses them if they are off. Without a view of the cluster, an existing CSIDriver must be assumed to follow the values. */}}
+{{- define "larder.declaresInline" -}}
+{{- $driver := lookup "storage.k8s.io/v1" "CSIDriver" "" "csi.larder.dev" }}
+{{- if $driver }}{{ if has "Ephemeral" $driver.spec.volumeLifecycleModes }}true{{ end }}
+{{- else if or .Values.csi.inlineVolumes (include "larder.connected" .) }}true{{ end }}
+{{- end }}
+
+{{/* VALUES of a class: its parameters, as a JSON object of strings. */}}
+{{- define "larder.classParameters" -}}
+{{- $parameters := dict }}
+{{- range $key, $value := omit . "reclaimPolicy" "shared" }}
+{{- $_ := set $parameters $key (kindIs "map" $value | ternary (toJson $value) (toString $value)) }}
+{{- end }}
+{{- toJson $parameters }}
+{{- end }}
+
 {{/* (list ROOT NAMES): those namespaces as a JSON list. An upgrade leaves out the ones that have been deleted. */}}
 {{- define "larder.liveNamespaces" -}}
 {{- $root := index . 0 }}{{ $checks := and $root.Release.IsUpgrade (include "larder.connected" $root) }}{{ $live := list }}

@@ -16,7 +16,7 @@ spec:
   {{- if and (semverCompare ">=1.35.0-0" .Capabilities.KubeVersion.Version) (.Capabilities.APIVersions.Has "storage.k8s.io/v1/CSIDriver") }}
   serviceAccountTokenInSecrets: true
   {{- end }}
-  volumeLifecycleModes: [Persistent{{ if .Values.csi.inlineVolumes }}, Ephemeral{{ end }}]
+  volumeLifecycleModes: [Persistent{{ if include "larder.declaresInline" . }}, Ephemeral{{ end }}]
 {{- if and .Values.csi.storageClasses (not .Values.csi.provisionerImage) }}
 {{- fail "csi.storageClasses need csi.provisionerImage: the image of Kubernetes' external-provisioner" }}
 {{- end }}
@@ -35,10 +35,7 @@ allowVolumeExpansion: true
 {{- with $parameters.reclaimPolicy }}
 reclaimPolicy: {{ . }}
 {{- end }}
-parameters:
-  {{- range $key, $value := omit $parameters "reclaimPolicy" "shared" }}
-  {{ $key }}: {{ kindIs "map" $value | ternary (toJson $value) $value | quote }}
-  {{- end }}
+parameters: {{ include "larder.classParameters" $parameters }}
 {{- end }}
 {{- if .Values.csi.provisionerImage }}
 ---

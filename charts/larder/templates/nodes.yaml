@@ -267,6 +267,9 @@ kind: DaemonSet
             - --node=unix:{{ $run }}/node/node.sock
             - --state={{ $run }}/node/volumes
             - --mounts={{ $run }}/mounts
+            {{- if and (include "larder.declaresInline" .) (not $csi.inlineVolumes) }}
+            - --inline=refuse
+            {{- end }}
             - --metrics=[$(POD_IP)]:7079
             {{- include "larder.logArgs" . | nindent 12 }}
             {{- include "larder.items" (list $csi.extraArgs 12) }}

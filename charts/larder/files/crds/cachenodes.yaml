@@ -57,7 +57,7 @@ spec:
                   type: integer
                   format: int64
                 conditions:
-                  description: "Conditions, for kubectl wait. Ready: the node sends heartbeats; Drained: it is cordoned and has no written data left; absent unless it is cordoned; Degraded: a tier has failed or is read-only, or a removed disk has written data."
+                  description: "Conditions, for kubectl wait. Ready: the node sends heartbeats; Drained: it is cordoned and has no written data left; absent unless it is cordoned; Degraded: a tier has failed or is read-only, or a removed disk has written data; Unguarded: its drain guard pod cannot be created; absent otherwise; OperatorBlocked: the API server refuses a write of the operator; only on one CacheNode."
                   type: array
                   maxItems: 16
                   x-kubernetes-list-type: map

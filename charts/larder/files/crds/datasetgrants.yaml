@@ -91,6 +91,12 @@ spec:
                   enum:
                     - ReadOnly
                     - ReadWrite
+                scope:
+                  description: Dataset (the default) opens all files. Claims opens only the directories that a StorageClass has provisioned for each namespace's own claims, and creates no claim.
+                  type: string
+                  enum:
+                    - Dataset
+                    - Claims
                 volume:
                   description: The volume in those namespaces.
                   type: object
@@ -115,7 +121,7 @@ spec:
                   type: integer
                   format: int64
                 conditions:
-                  description: "Conditions, for kubectl wait. Ready: the namespaces in spec.to may mount the dataset; InUse: pods in a revoked namespace still mount the dataset; Stalled: the spec is invalid."
+                  description: "Conditions, for kubectl wait. Ready: the namespaces in spec.to may mount the dataset; InUse: pods in a revoked namespace still mount the dataset; ExposesClaims: it opens the claims of other namespaces; absent otherwise; Stalled: the spec is invalid."
                   type: array
                   maxItems: 16
                   x-kubernetes-list-type: map
