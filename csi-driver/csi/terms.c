@@ -252,6 +252,7 @@ void terms_of_target(struct pairs attributes, const char *target, struct terms *
 
 	at = at ? at + strlen(marker) : "";
 	(void)snprintf(volume, sizeof volume, "%.*s", (int)strcspn(at, "/"), at);
+	(void)snprintf(t->tenant, sizeof t->tenant, "%s", namespace_ ? namespace_ : "");
 	t->is_own_claim = !t->is_inline && namespace_ && pairs_get(attributes, VOLUME_PROVISIONER) &&
 			  grant_directory_is_private(t->folder, volume, namespace_);
 }

@@ -38,8 +38,9 @@ struct terms {
 	uint64_t overlay_bytes; /* of each pod's writable layer; 0: it has none */
 	bool overlay_on_disk;   /* else in memory */
 	bool deletes_directory; /* the operator removes the directory with the volume */
-	bool is_own_claim;      /* a grant with the scope Claims covers it */
-	uint32_t gid;           /* the pod's fsGroup; 0: none */
+	char tenant[DATASET_LABEL_MAX + 1]; /* the namespace of the pod, and so of its claim */
+	bool is_own_claim;                  /* a grant with the scope Claims covers it */
+	uint32_t gid;                       /* the pod's fsGroup; 0: none */
 };
 
 /* Reads the attributes of a volume into a *ret that was all zero. */
@@ -51,7 +52,7 @@ MUST_CHECK int terms_of_class(struct pairs parameters, struct terms *ret, struct
 /* Whether the capacity is the limit of the volume's directory. That of a Scratch datasetSpec is the Dataset's quota instead. */
 bool terms_limit_directory(const struct terms *t);
 
-/* Sets is_own_claim, for a publish at the kubelet's path @target. */
+/* Sets tenant and is_own_claim, for a publish at the kubelet's path @target. */
 void terms_of_target(struct pairs attributes, const char *target, struct terms *t);
 
 /* Adds how the volume is used. */

@@ -115,17 +115,18 @@ static int ask_attach(struct volumes *v, const char *dataset, const char *volume
 
 /* Sets the limit of a directory, or with 0 @bytes measures it. The caller frees the SizeReply. */
 static int ask_size(struct volumes *v, const char *dataset, const char *volume, const char *directory,
-		    uint64_t bytes, int64_t timeout_ns, ProtobufCMessage **ret, struct err *err)
+		    uint64_t bytes, const char *tenant, ProtobufCMessage **ret, struct err *err)
 {
 	Larder__V1__SizeRequest q = LARDER__V1__SIZE_REQUEST__INIT;
 	char room[DATASET_FULL_MAX];
 	Larder__V1__DatasetName name = name_of(dataset, room);
 
 	q.dataset = &name;
-	q.volume = (char *)(uintptr_t)volume; /* both only read */
+	q.volume = (char *)(uintptr_t)volume; /* all only read */
 	q.directory = (char *)(uintptr_t)directory;
+	q.tenant = (char *)(uintptr_t)tenant;
 	q.bytes = bytes;
-	return ask_node(v, "LimitSize", &q.base, &larder__v1__size_reply__descriptor, timeout_ns, ret, err);
+	return ask_node(v, "LimitSize", &q.base, &larder__v1__size_reply__descriptor, CALL_NS, ret, err);
 }
 
 static char *folder_of(const struct volumes *v, const char *session, char out[MOUNTER_PATH_MAX])
@@ -494,8 +495,9 @@ static int limit_size(struct volumes *v, const struct record *p, const struct te
 {
 	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
 
-	return has_limit(p, t) ? ask_size(v, p->dataset, p->volume, t->folder, t->size, CALL_NS, &reply, err)
-			       : 0;
+	return has_limit(p, t)
+		       ? ask_size(v, p->dataset, p->volume, t->folder, t->size, t->tenant, &reply, err)
+		       : 0;
 }
 
 /* The lock is held. */
@@ -503,7 +505,20 @@ static void note_limit(struct record *p, const struct terms *t)
 {
 	if (has_limit(p, t) && !p->limited)
 		p->limited = mem_strdup(t->folder);
+	memcpy(p->tenant, t->tenant, sizeof p->tenant);
 	p->knows_limit = p->limited || !has_limit(p, t);
+}
+
+/* The Dataset of a datasetSpec is created after its volume, so the pod may be first. */
+static int ask_admit(struct volumes *v, const Larder__V1__AdmitRequest *q, const struct terms *t,
+		     ProtobufCMessage **ret, struct err *err)
+{
+	for (int64_t until_ns = clock_mono_ns() + READY_NS;; (void)sleep(1)) {
+		int r = ask_node(v, "Admit", &q->base, &larder__v1__admit_reply__descriptor, CALL_NS, ret,
+				 err);
+		if (r != -ENOENT || !t->spec[0] || clock_mono_ns() >= until_ns)
+			return r;
+	}
 }
 
 static int publish(struct volumes *v, struct record *p, const struct volume_wish *w, struct err *err)
@@ -519,7 +534,7 @@ static int publish(struct volumes *v, struct record *p, const struct volume_wish
 	q.own_claim = w->terms->is_own_claim;
 	q.overlay_bytes = w->terms->overlay_on_disk ? w->terms->overlay_bytes : 0;
 	q.wait_ns = READY_NS;
-	int r = ask_node(v, "Admit", &q.base, &larder__v1__admit_reply__descriptor, CALL_NS, &reply, err);
+	int r = ask_admit(v, &q, w->terms, &reply, err);
 	if (r)
 		return r;
 	Larder__V1__AdmitReply *admitted = (void *)reply;
@@ -657,7 +672,7 @@ static void measure_writable(const Larder__V1__WriteStatus *w, struct volume_usa
 
 /* What a call needs of a record once the lock is given up. */
 struct published {
-	char dataset[DATASET_FULL_MAX], directory[TERMS_FOLDER_MAX];
+	char dataset[DATASET_FULL_MAX], directory[TERMS_FOLDER_MAX], tenant[DATASET_LABEL_MAX + 1];
 	bool knows_limit, has_limit;
 };
 
@@ -670,6 +685,7 @@ static int find_published(struct volumes *v, const char *volume, const char *pat
 	if (p && p->done && strcmp(p->volume, volume) == 0) {
 		memcpy(ret->dataset, p->dataset, sizeof ret->dataset);
 		(void)snprintf(ret->directory, sizeof ret->directory, "%s", p->limited ? p->limited : "");
+		memcpy(ret->tenant, p->tenant, sizeof ret->tenant);
 		ret->knows_limit = p->knows_limit;
 		ret->has_limit = p->limited != NULL;
 	}
@@ -697,7 +713,7 @@ int volumes_measure(struct volumes *v, const char *volume, const char *path, str
 	if (d && d->write)
 		measure_writable(d->write, ret);
 	if (p.has_limit && d && d->write && d->write->available)
-		r = ask_size(v, p.dataset, volume, p.directory, 0, CALL_NS, &measured, err);
+		r = ask_size(v, p.dataset, volume, p.directory, 0, p.tenant, &measured, err);
 	const Larder__V1__SizeReply *size = (const void *)measured;
 	if (size) {
 		ret->bytes = size->used_bytes;
@@ -716,7 +732,7 @@ int volumes_expand(struct volumes *v, const char *volume, const char *path, uint
 		return err_set(err, -EAGAIN, "larder-csi has just restarted; try again in a minute");
 	return r || !p.has_limit || !bytes
 		       ? r
-		       : ask_size(v, p.dataset, volume, p.directory, bytes, CALL_NS, &reply, err);
+		       : ask_size(v, p.dataset, volume, p.directory, bytes, p.tenant, &reply, err);
 }
 
 struct volume_counts volumes_count(struct volumes *v)

@@ -202,7 +202,8 @@ function trafficTiles(item, last) {
     last);
 }
 
-const contents = (d) => (d.files === undefined ? "Listed on demand" : `${count(d.files, "file")} · ${size(d.bytes)} · v${d.version}`);
+const contents = (d) => (d.mode === "Scratch" ? "Scratch files" : d.files === undefined ? "Listed on demand"
+  : `${count(d.files, "file")} · ${size(d.bytes)} · v${d.version}`);
 
 // ---- pages ----
 
