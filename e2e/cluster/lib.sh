@@ -79,6 +79,11 @@ end() {
 	rm -f "$run/$1.pid"
 }
 
+has_cgroup_v2() { [[ -f /sys/fs/cgroup/cgroup.controllers ]]; }
+
+# Makes all controllers of a cgroup v2 directory available to its children.
+delegate_controllers() { sed 's/[^ ]\+/+&/g' "$1/cgroup.controllers" >"$1/cgroup.subtree_control"; }
+
 node_list() { ls "$nodes" 2>/dev/null || true; }
 inside() { nsenter -t "$(ours "nodes/$1/init")" -m -n -p -u -i env "PATH=$debian/usr/bin:$debian/usr/sbin:$PATH" "${@:2}"; }
 sysctls() { for name in "${watched[@]}"; do grep -Hs '' "/proc/sys/${name//.//}" || true; done; }

@@ -28,6 +28,7 @@ HAS_LARDER = "tests/has-cache"  # the label of the nodes that get it
 LONG = 240  # seconds that anything may take on a machine that is busy
 CACHE = pathlib.Path(os.environ.get("KCACHE") or pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache") / "larder-e2e")
 BIN = CACHE / "bin"
+CGROUP_V2 = os.path.exists("/sys/fs/cgroup/cgroup.controllers")
 
 
 def wait_for(what, look, timeout, holds=bool):
@@ -40,8 +41,8 @@ def why_no_cluster(nodes):
     release = pathlib.Path("/etc/os-release").read_text(encoding="utf-8")
     if 'VERSION_ID="12"' not in release:
         return "the test cluster is made of packages of Debian 12; run this there"
-    if nodes and IS_OWN and not os.path.isdir("/sys/fs/cgroup/memory"):
-        return "the nodes of the test cluster need cgroups of version 1: boot with systemd.unified_cgroup_hierarchy=0"
+    if nodes and IS_OWN and not CGROUP_V2 and not os.path.isdir("/sys/fs/cgroup/memory"):
+        return "the nodes of the test cluster need cgroups with the memory controller"
     return None
 
 
@@ -248,7 +249,7 @@ class Cluster(Tools):
     def pids(self, found):
         """Of the processes of a pod, its sandbox apart, on this machine."""
         ids = [one["containerID"].split("//")[1] for one in found["status"].get("containerStatuses", []) if "containerID" in one]
-        top = pathlib.Path("/sys/fs/cgroup/pids") / f"k{found['spec']['nodeName']}"
+        top = pathlib.Path("/sys/fs/cgroup" if CGROUP_V2 else "/sys/fs/cgroup/pids") / f"k{found['spec']['nodeName']}"
         return sorted(int(pid) for one in ids for path in top.glob(f"**/{one}/cgroup.procs") for pid in path.read_text().split())
 
     def mounts(self, node):
