@@ -28,6 +28,8 @@ IMAGES = {
     "larder-master": (NOBODY, ["bin/larder"]),
     "larder-operator": (NOBODY, ["bin/larder", BUNDLE]),
 }
+# The sample store of deploy/try is not published.
+WITH_SAMPLE = IMAGES | {"larder-origin": (NOBODY, [])}
 
 
 def output(*command):
@@ -48,13 +50,14 @@ def rdma_files() -> dict[str, str]:
 
 def files_of(build, name, folder):
     files = {}
-    for path in [f"libexec/larder/{name}", *IMAGES[name][1]]:
+    for path in [f"libexec/larder/{name}", *WITH_SAMPLE[name][1]]:
         made = os.path.join(folder, os.path.basename(path))
         if path == BUNDLE:
             with open(made, "wb") as f:
                 f.writelines(map(oci.read, AUTHORITIES))
         else:
-            subprocess.run(["aarch64-linux-gnu-strip" if oci.SYSROOT else "strip", "-o", made, os.path.join(build, path)], check=True)
+            built = path if name in IMAGES else f"bench/{name}"
+            subprocess.run(["aarch64-linux-gnu-strip" if oci.SYSROOT else "strip", "-o", made, os.path.join(build, built)], check=True)
         files[path if path == BUNDLE else f"usr/{path}"] = made
     return (rdma_files() if name == "larder-node" else {}) | oci.with_libraries(files)
 
@@ -106,7 +109,7 @@ def bill(name, version, files, folder, digest):
 
 
 def main(build, version, name):
-    config = {"Entrypoint": [f"/usr/libexec/larder/{name}"], "User": IMAGES[name][0],
+    config = {"Entrypoint": [f"/usr/libexec/larder/{name}"], "User": WITH_SAMPLE[name][0],
               "Labels": {"org.opencontainers.image.title": name, "org.opencontainers.image.version": version}}
     os.makedirs(f"{build}/images", exist_ok=True)
     with tempfile.TemporaryDirectory() as folder:

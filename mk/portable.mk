@@ -1,6 +1,6 @@
 # Other architectures and kernels, and publishing: docs/guides/kubernetes-install.md, docs/testing.md.
 .PHONY: images-arm64 check-arm64 check-emulated old-kernel-test old-kernel-writes e2e-old-features rdma-test push push-test arm64-tools
-TEST_ALL += check-arm64 old-kernel-test old-kernel-writes e2e-old-features rdma-test push-test
+TEST_ALL += cluster-try cluster-cgroup2 check-arm64 old-kernel-test old-kernel-writes e2e-old-features rdma-test push-test
 
 HOST_ARCH := $(if $(filter aarch64,$(shell uname -m)),arm64,amd64)
 ARM64_ROOT := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/larder/sysroot-arm64

@@ -15,6 +15,7 @@ help:
 	@echo 'make image-roots                their files into $(B)/images/roots/, from which an engine builds images/Containerfile'
 	@echo 'make cluster-up cluster-down    a Kubernetes of three nodes on this machine (root), which has those images'
 	@echo 'make push       publish images for amd64 and arm64, and the chart: REGISTRY=HOST/PATH [TAG=] [ARCHES=]'
+	@echo 'make cluster-try cluster-cgroup2    deploy/try on such a cluster; such a cluster on cgroup v2, in QEMU'
 	@echo 'make cluster-writes    writable Datasets on such a cluster, with a PyTorch distributed checkpoint'
 	@echo 'make cluster-spot      training jobs on a slow MinIO, while nodes and whole clusters vanish'
 	@echo 'make cluster-durability    written data under drains, disk moves, deletions and restores, on such a cluster'
@@ -69,12 +70,25 @@ $(IMAGES): $(B)/images/%.tar: $(LIBEXEC)/% $(B)/bin/larder images/make.py images
 	$(Q)python3 -B images/make.py $(B) $(VERSION) $*
 images: $(IMAGES)
 	@cat $(IMAGES:.tar=.size)
-image-roots: build
-	$(Q)for name in $(notdir $(IMAGES:.tar=)); do python3 -B images/make.py --root $(B) $$name $(B)/images/roots || exit; done
+SAMPLE_IMAGE := $(B)/images/larder-origin.tar
+$(SAMPLE_IMAGE): $(B)/bench/larder-origin images/make.py images/oci.py
+	$(call say,IMAGE,$@)
+	$(Q)python3 -B images/make.py $(B) $(VERSION) larder-origin
+.PHONY: build-deps try-images cluster-try cluster-cgroup2
+build-deps:
+	@sh mk/deps.sh $(BUILD_PACKAGES) python3
+try-images: $(IMAGES) $(SAMPLE_IMAGE)
+cluster-try: try-images
+	@sh mk/e2e.sh $(B) e2e/k8s/test_try.py $(ARGS)
+cluster-cgroup2:
+	@sh mk/deps.sh qemu-system-x86 cpio e2fsprogs
+	@sh mk/e2e.sh $(B) -s e2e/k8s/test_cgroup2.py
+image-roots: $(PROGRAMS) $(B)/bench/larder-origin
+	$(Q)for name in $(notdir $(IMAGES:.tar=)) larder-origin; do python3 -B images/make.py --root $(B) $$name $(B)/images/roots || exit; done
 
 cluster-up: $(IMAGES) $(B)/bench/larder-origin $(B)/bin/kubectl-larder $(B)/bin/kubectl_complete-larder
-	@e2e/cluster/build all
 	@e2e/cluster/up 3
+	@e2e/cluster/build all
 	@e2e/cluster/load-image $(IMAGES) csi-provisioner
 	@e2e/cluster/sample-store $(B)/bench/larder-origin
 	@echo 'export PATH=$(abspath $(B))/bin:$$PATH PROVISIONER=localhost/csi-provisioner:1'

@@ -54,7 +54,7 @@ def cluster():
             one.up()
             began = time.monotonic()
             try:
-                one.command("bash", "-ec", readme_blocks()[0].rstrip() + ' "$@"', "-", *MORE, REGISTRY=REGISTRY)
+                one.command("bash", "-ec", readme_blocks()[1].rstrip() + ' "$@"', "-", *MORE, REGISTRY=REGISTRY)
             except AssertionError as error:
                 pytest.fail(f"{error}\n{one.logs()}")
             report(f"{json.loads(one.kubectl('version', '-o', 'json'))['serverVersion']['gitVersion']}, installed in {time.monotonic() - began:.1f} s")
@@ -133,7 +133,7 @@ def test_the_quick_start_of_the_readme(cluster, versity):
         (versity.folder / "bucket" / path).parent.mkdir(exist_ok=True)
         (versity.folder / "bucket" / path).write_bytes(data)
     default = Space(cluster, "default")
-    said = cluster.command("bash", "-ec", readme_blocks()[1], REGISTRY=REGISTRY, KEY=KEYS[0], SECRET=KEYS[1], BUCKET="bucket",
+    said = cluster.command("bash", "-ec", readme_blocks()[2], REGISTRY=REGISTRY, KEY=KEYS[0], SECRET=KEYS[1], BUCKET="bucket",
                            ENDPOINT=versity.endpoint)
     sums = "".join(f"{hashlib.sha256(files[path]).hexdigest()}  ./{path}\n" for path in sorted(files))
     assert said.endswith(f"{hashlib.sha256(sums.encode()).hexdigest()}  -\n"), said

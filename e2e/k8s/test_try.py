@@ -1,0 +1,77 @@
+"""deploy/try on the test cluster (make cluster-try). kind and minikube are stand-ins that import the archive with ctr."""
+
+import json
+import os
+import signal
+import subprocess
+import urllib.request
+
+import pytest
+
+from basics import ROOT, build_dir
+from harness import own_folder
+from installed import Cluster, need_cluster_tools, readme_blocks
+
+pytestmark = [pytest.mark.cluster, pytest.mark.heavy]
+# With buildah, the image docker.io/library/debian:12 must be available.
+TRY = ("deploy/try", "--context", "x", f"--engine={os.environ.get('LARDER_ENGINE', 'make')}")
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    Cluster.need_own()
+    need_cluster_tools(nodes=True)
+    with own_folder() as folder:
+        one = Cluster(folder)
+        for name in "kind", "minikube":
+            (folder / name).write_text(f'#!/bin/sh\necho "{name} $*"\n[ -z "$STOP" ] && exec {ROOT}/e2e/cluster/load-image "$3"\n')
+            (folder / name).chmod(0o755)
+        one.environment.update(PATH=f"{folder}:{one.environment['PATH']}", B=os.path.relpath(build_dir(), ROOT))
+        try:
+            one.script("up", "1")
+            yield one
+        finally:
+            one.script("down")
+
+
+def test_problems_are_found_before_the_build(cluster):
+    def refusal(*words):
+        said = cluster.command(*words, check=False)
+        assert "building" not in said
+        return said
+    assert "--context" in refusal("deploy/try")
+    assert "choose one of: x" in refusal("deploy/try", "--context=other")
+    assert "--registry" in refusal(*TRY)
+    assert "not found" in refusal(*TRY, "--storage-class=fast")
+    cluster.kubectl("create", "namespace", "larder")
+    assert "is not from a trial" in refusal(*TRY, "--remove")
+    cluster.kubectl("delete", "namespace", "larder")
+
+
+def test_a_trial_reads_writes_and_leaves_nothing(cluster):
+    cluster.kubectl("label", "node/n1", "minikube.k8s.io/name=mine")
+    assert "larder-mounter.tar --profile mine" in cluster.command(*TRY, check=False, STOP="1")
+    cluster.kubectl("patch", "node/n1", "-p", json.dumps({"spec": {"providerID": "kind://docker/laptop/n1"}}))
+    cluster.kubectl("config", "unset", "current-context")  # so that any call without the context fails
+    said = cluster.command(*TRY)
+    cluster.kubectl("config", "use-context", "x")
+    for words in "kind load image-archive", "--name laptop", "read and verified 101 files", "the same bytes in the bucket", "--remove":
+        assert words in said
+    for _ in range(2):
+        with subprocess.Popen([*TRY, "--console"], cwd=ROOT, env=cluster.environment, stdout=subprocess.PIPE, text=True,
+                              start_new_session=True) as console:
+            try:
+                url = console.stdout.readline().split()[1]
+                assert b"larder-try/samples" in urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"{url}api/overview").read()
+            finally:
+                os.killpg(console.pid, signal.SIGTERM)
+
+    example = readme_blocks()[-1]
+    manifests = example[example.index("kubectl apply"):example.index("\nEND") + 4].replace("apply", "apply --dry-run=server")
+    assert "first created" in cluster.command("bash", "-ec", manifests, BUCKET="on-amazon", ENDPOINT="")
+    cluster.command("bash", "-ec", example, KEY="a", SECRET="b", BUCKET="samples", ENDPOINT="http://store.larder-try.svc:9000")
+    assert "your own Datasets" in cluster.command(*TRY, "--remove", check=False)
+    cluster.kubectl("delete", "pod/reader", "dataset/first")
+    cluster.command(*TRY, "--remove")
+    assert "larder" not in cluster.kubectl("get", "namespaces,crds,csidrivers,clusterroles,pv", "-oname")
+    assert not cluster.inside("n1", "find", "/var/lib/larder", "-type", "f")
