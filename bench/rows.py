@@ -40,6 +40,7 @@ import read_costs
 import rounds
 import smalls
 import staging
+import tenants
 import tls
 import tracing
 import training
@@ -993,3 +994,4 @@ row("image-mounter", "the mounter's image, unpacked", "", 2, 1, False, "MB")(fun
 row("image-others", "the largest of the others", "", 60, 40, False, "MB")(
     functools.partial(pods.image_size, ["node", "csi", "master", "operator"]))
 platforms.register_pods(row)
+tenants.register(row)

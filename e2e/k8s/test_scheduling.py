@@ -74,12 +74,30 @@ def test_pods_wait_for_their_data(plane, kube, start):  # noqa: F811
     assert ["a"] in [one["spec"].get("list") for one in plane.all(f"{OURS}/namespaces/{home}/dataloads")]
 
 
+def test_a_pod_does_not_wait_for_later_versions(plane, kube, start):  # noqa: F811
+    start()
+    home = plane.namespace()
+    kube.account(home, "default")
+    dataset, pods = plane.dataset(home, "data"), f"/api/v1/namespaces/{home}/pods"
+    one = pod("job", {"persistentVolumeClaim": {"claimName": "data"}}, schedulingGates=GATES)
+    one["spec"]["volumes"].append({"name": "late", "persistentVolumeClaim": {"claimName": "late"}})
+    kube.ask("POST", pods, one)
+    (first,) = slowly("a load", lambda: plane.all(f"{OURS}/namespaces/{home}/dataloads"))
+    (plane.folder / "src/new").write_text("")
+    kube.ask("PATCH", dataset, {"metadata": {"annotations": {"larder.dev/sync-request": "1"}}})
+    slowly("the next version", lambda: kube.ask("GET", dataset)["status"]["version"] == 2)
+    plane.dataset(home, "late")
+    slowly("the gate to open", lambda: kube.ask("GET", f"{pods}/job")["spec"]["schedulingGates"] == GATES[1:])
+    assert {load["metadata"]["name"] for load in plane.all(f"{OURS}/namespaces/{home}/dataloads")} <= {first["metadata"]["name"]}
+
+
 def test_the_startup_taint_goes_when_cache_and_driver_run(plane, kube, start):  # noqa: F811
-    taints = [{"key": key, "effect": "NoSchedule"} for key in ("larder.dev/not-ready", "example.com/other")]
+    taints = [{"key": key, "effect": "NoSchedule"} for key in ("larder.dev/not-ready", "startup-taint.cluster-autoscaler.kubernetes.io/larder-not-ready",
+                                                              "example.com/other")]
     kube.ask("PATCH", "/api/v1/nodes/n1", {"spec": {"taints": taints}})
     operator = start()
     slowly("two looks for the driver", lambda: sum("/csinodes/" in one.path for one in operator.proxy.requests) > 1)
     assert kube.ask("GET", "/api/v1/nodes/n1")["spec"]["taints"] == taints
     assert is_refused(kube, {"spec": {"taints": None}}, "node/n1")
     kube.make("/apis/storage.k8s.io/v1/csinodes", "n1", spec={"drivers": [{"name": "csi.larder.dev", "nodeID": "n1"}]})
-    slowly("the taint to go", lambda: kube.ask("GET", "/api/v1/nodes/n1")["spec"]["taints"] == taints[1:])
+    slowly("the taint to go", lambda: kube.ask("GET", "/api/v1/nodes/n1")["spec"]["taints"] == taints[2:])

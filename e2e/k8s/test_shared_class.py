@@ -16,6 +16,7 @@ import botocore.config
 import botocore.exceptions
 import pytest
 
+from fake_hub import FakeHub, client_environment
 from harness import free_port, own_folder
 from installed import HERE, LONG, REGISTRY, claim, condition, larder, need_cluster_tools, pod, wait_for
 from lifecycle import CHART, WAIT, helm, own_cluster
@@ -27,7 +28,7 @@ pytestmark = pytest.mark.cluster
 OWN = {"subPath": "${pv.name}", "onDelete": "delete", "enforceSize": True}
 CLASSES = {"homes": {"dataset": "platform/homes", **OWN}, "local-homes": {"dataset": "homes", **OWN}, "own": {"datasetSpec": SCRATCH},
            "root": {"dataset": "platform/homes"}, "by-name": {"dataset": "platform/homes", "subPath": "${pvc.name}", "shared": True},
-           "scratch": {"dataset": "pool/scratch", **OWN}}
+           "scratch": {"dataset": "pool/scratch", **OWN}, "layered": {"dataset": "data", "overlay": "128Mi", "overlayMedium": "Disk"}}
 VALUES = {"csi": {"provisionerImage": f"{REGISTRY}/csi-provisioner:1", "storageClasses": CLASSES}, "s3": {"enabled": True},
           "node": {"disks": [{"path": "/var/lib/larder/cache", "size": "512Mi"}], "maxUnavailable": "100%"},
           "master": {"replicas": 1}, "operator": {"replicas": 1}}
@@ -234,6 +235,18 @@ def test_a_tenant_gets_its_claims_and_nothing_more(cluster, store):
         space.kubectl("delete", "pods", "--all", "--wait=false")
 
 
+def test_a_scratch_claim_stops_at_its_tenants_quota(cluster):
+    pool, a, b = map(cluster.space, ("pool", "small", "other"))
+    pool.apply(larder("Dataset", "scratch", **SCRATCH, cache={"quota": "40Mi"}), grant("scratch", "Claims", a, b),
+               larder("CacheQuota", "small", namespaces=[a.name], limit="8Mi"))
+    pool.wait("cachequota/small")
+    for space in b, a:
+        start(space, pvc("tmp", "scratch"), pod("p", claim("tmp"), "n3"))
+    assert "No space" in a.sh("p", "dd if=/dev/zero of=/data/f bs=1M count=45", check=False)
+    assert int(a.sh("p", "wc -c </data/f")) == 8 << 20
+    b.sh("p", "dd if=/dev/zero of=/data/f bs=1M count=16 conv=fsync")
+
+
 def test_deleting_a_namespace_frees_its_directories(cluster, store):
     space = cluster.space("leaving")
     start(space, store.dataset(space, "homes"), pvc("home", "local-homes"), pod("p", claim("home")))
@@ -272,3 +285,61 @@ def test_an_overlay_on_disk_holds_more_than_the_pods_memory(cluster, store):
     space.kubectl("delete", "pods", "--all")
     start(space, layered("two", overlayMedium="Disk"))
     assert space.sh("two", "cat /data/*") == "a"
+
+
+def gated(name, dataset, **annotations):
+    one = pod(name, claim(dataset), "n1", schedulingGates=[{"name": "larder.dev/warm"}])
+    one["metadata"]["annotations"] = {f"larder.dev/warm-{key}": value for key, value in annotations.items()}
+    return one
+
+
+def test_the_gate_tells_what_it_has_not_loaded(cluster, store):
+    space = cluster.space("named")
+    for key, value in ("path", "/data"), ("paths", "data/a"), ("models", "org/a@v1"), ("percent", "101"), ("timeout", "10"):
+        assert "larder.dev/warm-" in refusal(space, gated("wrong", "data", **{key: value}))
+    input_only = gated("input", "out")
+    input_only["spec"]["containers"][0]["volumeMounts"][0] |= {"readOnly": True, "subPath": "train"}
+    cases = [(gated("paths", "data", paths="/data/train/{a,b}.bin,\n/data/config"), "Warm", "100%"), (input_only, "Warm", ""),
+             (gated("typo", "data", paths="/data/config, /data/trian, /other"), "NotWarm", "given paths; /other is in none"),
+             (gated("output", "out"), "NotWarm", "volume data is writable"),
+             (gated("wildcard", "hub"), "NotWarm", "larder.dev/warm-models"),
+             (gated("model", "hub", models="org/a:*.safetensors"), "Warm", ""),
+             (gated("unknown", "hub", models="org/none,other/a"), "NotWarm", "other/a is in none")]
+    with FakeHub(HERE) as hub:
+        hub.commit("org/a", {"model.safetensors": b"w" * 1000, "model.onnx": b"o" * 5000})
+        for one, _, _ in cases:
+            one["spec"]["schedulingGates"].append({"name": "example.com/never"})
+        space.apply(read_only(store, space, {"train/a.bin": "a", "train/b.bin": "b", "config": "c", "unused": "u"}),
+                    store.dataset(space, "out"), larder("Dataset", "hub", sources=[hub.source("org/*")]), *(case[0] for case in cases))
+        for one, reason, words in cases:
+            selector = f"--field-selector=involvedObject.name={one['metadata']['name']},reason!=Warming"
+            (event,) = wait_for("the gate to open", lambda selector=selector: space.all("events", selector), LONG)
+            assert event["reason"] == reason and words in event["message"], event["message"]
+        assert sum(hub.sent) == 1000
+    space.until("dataset/data", lambda found: found["status"]["cachedBytes"] == 3)
+
+
+@pytest.mark.heavy
+def test_transformers_starts_warm_and_map_writes_to_disk(cluster, store, folder):
+    space, python = cluster.space("trainer"), client_environment()
+    cluster.command(python / "bin/python", "-c", f"""import datasets, transformers
+config = transformers.BertConfig(hidden_size=32, num_hidden_layers=1, num_attention_heads=1, intermediate_size=32)
+transformers.BertModel(config).save_pretrained("{folder}/model")
+datasets.Dataset.from_dict(dict(n=range(100))).save_to_disk("{folder}/rows")""")
+    model, rows = ({path.name: path.read_bytes() for path in (folder / name).iterdir()} for name in ("model", "rows"))
+    job = gated("job", "hub", models="org/bert")
+    mounts = {name: {"hostPath": {"path": str(path)}} for name, path in {"env": python, "lib": "/usr/lib", "lib64": "/usr/lib64"}.items()}
+    for name, volume in (mounts | {"rows": claim("rows")}).items():
+        job["spec"]["volumes"].append({"name": name, **volume})
+        job["spec"]["containers"][0]["volumeMounts"].append({"name": name, "mountPath": f"/{name}", "readOnly": name != "rows"})
+    with FakeHub(HERE) as hub:
+        hub.commit("org/bert", model)
+        start(space, larder("Dataset", "hub", sources=[hub.source("org/*")]), read_only(store, space, rows), pvc("rows", "layered"), job)
+        space.told("job", "all loads have reached 100%")
+        assert sum(hub.sent) == sum(map(len, model.values()))
+        assert space.sh("job", """USER=job HOME=/dev/shm TMPDIR=/dev/shm HF_HUB_CACHE=/data HF_HUB_OFFLINE=1 /env/bin/python -c '
+import datasets, torch, transformers
+print(transformers.AutoModel.from_pretrained("org/bert")(torch.tensor([[1, 2]])).pooler_output.shape[1])
+print(sum(datasets.load_from_disk("/rows").map(lambda row: dict(twice=2 * row["n"]))["twice"]))' && ls /rows | grep -c ^cache-
+""").split() == ["32", "9900", "1"]
+        assert sum(hub.sent) == sum(map(len, model.values()))

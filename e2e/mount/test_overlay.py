@@ -2,6 +2,7 @@
 
 import errno
 import os
+import pathlib
 import subprocess
 
 import pytest
@@ -33,6 +34,27 @@ def test_writes_are_limited_and_end_with_the_mount(instance, origin, option):
     instance.log.close()
     instance.start(s3_dataset(origin.endpoint), ["--overlay"])
     assert sorted(os.listdir(mount)) == ["dir", "large"] and (mount / "dir/a").read_text() == "a"
+
+
+@pytest.mark.long
+def test_a_layer_on_disk_takes_its_size_from_the_cache(instance, origin):
+    def cached():
+        return sum(path.stat().st_size for path in instance.tier.glob("larder/objects/*/*.data"))
+
+    def devices():
+        return [path for path in pathlib.Path("/sys/block").glob("loop*/loop/backing_file") if str(instance.tier) in path.read_text()]
+    for n in range(12):
+        origin.put(str(n), LARGE)
+    instance.start(s3_dataset(origin.endpoint), disk="128Mi").cli("load", "data", check=0)
+    assert instance.interrupt() == 0 and cached() > 64 << 20
+    instance.log.close()
+    assert "left for overlays" in instance.try_up(s3_dataset(origin.endpoint), ["--overlay-disk", "100Mi"], disk="128Mi").stderr
+    instance.start(s3_dataset(origin.endpoint), ["--overlay-disk", "90Mi"], disk="128Mi")
+    assert len(devices()) == 1
+    instance.kill_worker()
+    assert all((instance.mount / str(n)).read_bytes() == LARGE for n in range(12))
+    assert instance.interrupt() == 0 and cached() <= 38 << 20
+    wait_for("the layer to be freed", lambda: not devices())
 
 
 def test_the_version_below_is_pinned(instance, origin):
