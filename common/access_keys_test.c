@@ -140,9 +140,26 @@ static void a_mistake_at_startup_widens_no_rights(void **state)
 	}
 }
 
+static void a_directory_opens_nothing_else(UNUSED void **state)
+{
+	const struct access_key key = {.datasets = "p/homes/a/b/:rw,p/homes/shown/"};
+	static const char *const refused[] = {"",         "a/",        "a/b",   "a/bc/d",
+					      "a/b/../c", "a/b/..\\c", "a/b//", "a/b/."};
+
+	assert_false(access_key_allows(&key, "p/homes") ||
+		     access_key_allows_path(&key, "p/home", NULL, false));
+	for (size_t i = 0; i < LENGTH(refused); i++)
+		assert_false(access_key_allows_path(&key, "p/homes", refused[i], false));
+	assert_true(access_key_allows_path(&key, "p/homes", "a/b/..c/d/", true));
+	assert_true(access_key_allows_path(&key, "p/homes", "shown/", false));
+	assert_false(access_key_allows_path(&key, "p/homes", "shown/x", true));
+	assert_false(access_key_allows_path(&key, "p/homes", "a/b/", true));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {cmocka_unit_test(ambiguous_and_malformed_restrictions_are_refused),
+					   cmocka_unit_test(a_directory_opens_nothing_else),
 					   cmocka_unit_test(a_mistake_keeps_only_unchanged_keys),
 					   cmocka_unit_test(a_mistake_at_startup_widens_no_rights),
 					   cmocka_unit_test(clear_restrictions_belong_to_their_key)};

@@ -263,6 +263,12 @@ static void try_get(struct source *source, const struct doctor_target *t, struct
 {
 	struct source_refusal old;
 
+	if (!w->key && t->source->setting[SOURCE_PATTERNS]) {
+		(void)doctor_add(r, DOCTOR_GET, DOCTOR_WARNING,
+				 "add a repository without a wildcard to huggingFace.repos",
+				 "no repository was read, so neither the Hub nor the token was tested");
+		return;
+	}
 	if (!w->key) {
 		(void)doctor_add(r, DOCTOR_GET, DOCTOR_WARNING,
 				 "is the prefix, path, include or exclude right?",

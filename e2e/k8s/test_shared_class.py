@@ -8,6 +8,7 @@ import ssl
 import subprocess
 import threading
 import time
+import types
 import urllib.error
 import urllib.request
 
@@ -20,6 +21,7 @@ from fake_hub import FakeHub, client_environment
 from harness import free_port, own_folder
 from installed import HERE, LONG, REGISTRY, claim, condition, larder, need_cluster_tools, pod, wait_for
 from lifecycle import CHART, WAIT, helm, own_cluster
+from pods import Kubelet
 from test_claims_and_jobs import read_only, refusal
 from test_smoke import s3_secret
 from volumes import SCRATCH, Minio, binding, pvc, start
@@ -287,6 +289,18 @@ def test_an_overlay_on_disk_holds_more_than_the_pods_memory(cluster, store):
     assert space.sh("two", "cat /data/*") == "a"
 
 
+def test_the_driver_takes_a_token_from_the_secrets(cluster):
+    """The kubelet sends it there from Kubernetes 1.35 on. This makes the same call on any version."""
+    space = cluster.space("bench")
+    start(space, larder("Dataset", "data-0", **SCRATCH), pod("reader", claim("data-0"), "n1"))
+    kubelet = Kubelet(types.SimpleNamespace(cluster=cluster, space=space, disk=cluster.run / "nodes/n1", name=lambda: "by-hand"))
+    target, request = kubelet.wish()
+    with pytest.raises(RuntimeError, match="grpc-status: 16"):
+        kubelet.call("NodePublishVolume", request.replace(b'"larder"', b'"others"'))
+    kubelet.call("NodePublishVolume", request)
+    assert target in dict(cluster.mounts("n1"))
+
+
 def gated(name, dataset, **annotations):
     one = pod(name, claim(dataset), "n1", schedulingGates=[{"name": "larder.dev/warm"}])
     one["metadata"]["annotations"] = {f"larder.dev/warm-{key}": value for key, value in annotations.items()}
@@ -300,7 +314,8 @@ def test_the_gate_tells_what_it_has_not_loaded(cluster, store):
     input_only = gated("input", "out")
     input_only["spec"]["containers"][0]["volumeMounts"][0] |= {"readOnly": True, "subPath": "train"}
     cases = [(gated("paths", "data", paths="/data/train/{a,b}.bin,\n/data/config"), "Warm", "100%"), (input_only, "Warm", ""),
-             (gated("typo", "data", paths="/data/config, /data/trian, /other"), "NotWarm", "given paths; /other is in none"),
+             (gated("typo", "data", paths="/data/config, /data/trian", percent="80"), "NotWarm", "/trian failed"),
+             (gated("outside", "data", paths="/data/config,/other"), "NotWarm", "/other is in none"),
              (gated("output", "out"), "NotWarm", "volume data is writable"),
              (gated("wildcard", "hub"), "NotWarm", "larder.dev/warm-models"),
              (gated("model", "hub", models="org/a:*.safetensors"), "Warm", ""),

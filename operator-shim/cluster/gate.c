@@ -119,12 +119,13 @@ static uint64_t pin_version(const struct gate *g, const cJSON *dataset)
 static int read_outcome(const struct gate *g, const struct key *key, const cJSON *status, const char *glob,
 			struct err *err)
 {
-	if (condition_holds(status, "Failed") &&
-	    (!json_number(status, "objects") || json_number(status, "percent") < g->percent))
+	/* A load that has found nothing has a high percentage too. */
+	if (!g->percent || condition_holds(status, "Complete") ||
+	    (json_number(status, "bytes") && json_number(status, "percent") >= g->percent))
+		return 0;
+	if (condition_holds(status, "Failed"))
 		return err_set(err, -ECANCELED, "DataLoad %s/%s of /%.100s failed: %s", key->namespace_,
 			       key->name, glob, json_text(condition_find(status, "Failed"), "message"));
-	if (json_number(status, "percent") >= g->percent)
-		return 0;
 	return err_set(err, -EAGAIN, "DataLoad %s/%s has not reached %u%%", key->namespace_, key->name,
 		       (unsigned)g->percent);
 }

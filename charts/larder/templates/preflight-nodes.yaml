@@ -35,6 +35,11 @@
 {{- /* Creates nothing. Fails on values that would take a running node, or its disks, away from the written data that it holds. */}}
 {{- if and (include "larder.enabled" .) (lookup "apps/v1" "DaemonSet" .Release.Namespace "larder-csi") }}
 {{- $pools := include "larder.pools" . | fromJsonArray }}{{ $nodes := dict }}{{ $isWritable := false }}
+{{- range $pool := $pools }}
+{{- $mounter := lookup "apps/v1" "DaemonSet" $.Release.Namespace (list "larder-mounter" .name | compact | join "-") }}{{ $paths := list }}
+{{- range dig "spec" "template" "spec" "volumes" list $mounter }}{{ $paths = append $paths (dig "hostPath" "path" "" .) }}{{ end }}
+{{- $_ := set $pool "installedPaths" $paths }}
+{{- end }}
 {{- range (lookup "v1" "Node" "" "").items }}{{ $_ := set $nodes .metadata.name . }}{{ end }}
 {{- range (lookup "larder.dev/v1alpha1" "Dataset" "" "").items }}{{ $isWritable = or $isWritable (hasKey .spec "write") }}{{ end }}
 {{- range (lookup "larder.dev/v1alpha1" "CacheNode" "" "").items }}
@@ -49,6 +54,8 @@
 {{- end }}
 {{- $paths := $pool.retiredDisks | default list }}
 {{- range $pool.disks }}{{ $paths = append $paths .path }}{{ end }}
+{{- /* preflight.yaml checks the disks that the pool has had; this is for a node that changes pool. */}}
+{{- $paths = concat $paths $pool.installedPaths }}
 {{- range $status.tiers }}
 {{- if and (eq .kind "NVMe") (ne .state "Failed") (not (has .name $paths)) }}
 {{- fail (printf "%s on node %s may hold written data; add it to %s.retiredDisks, so that Larder moves that data"
