@@ -71,13 +71,15 @@ def idle_claims(ctx: Context) -> Figure:
     values = {"csi": {"provisionerImage": "localhost/csi-provisioner:1", "storageClasses": {"homes": homes}}}
     try:
         cluster.up()
-        cluster.command("helm", "install", "larder", "charts/larder", "-n", "larder", "--create-namespace", "--wait", "-f-", text=json.dumps(values))
+        cluster.command("helm", "install", "larder", "charts/larder", "-n", "larder", "--create-namespace", "--wait", "-f-",
+                        text=json.dumps(values))
         cluster.space("platform").apply(
             installed.larder("Dataset", "homes", write={"mode": "Scratch"}),
             installed.larder("DatasetGrant", "homes", dataset="homes", access="ReadWrite", scope="Claims", to=[{"namespace": "team"}]))
         team = cluster.space("team")
         few, many = requests_at_rest(cluster, team, 0, CLAIMS[0]), requests_at_rest(cluster, team, *CLAIMS)
-        peaks = {name: max(machine.peak_memory(pid) for one in cluster.own(name) for pid in cluster.pids(one)) for name in ("operator", "node")}
+        peaks = {name: max(machine.peak_memory(pid) for one in cluster.own(name) for pid in cluster.pids(one))
+                 for name in ("operator", "node")}
     finally:
         cluster.down()
     notes = [f"larder-{name} peaked at {peak / MIB:.0f} MiB" for name, peak in peaks.items()]

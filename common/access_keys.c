@@ -114,7 +114,8 @@ static const char *check_restriction(const struct access_key *key, const char *c
 	for (size_t len; slot == &key->datasets && *(value += strspn(value, ", ")); value += len) {
 		len = strcspn(value, ", ");
 		if (!access_grant_is_valid(value, len))
-			return "LARDER_DATASETS takes NAMESPACE/NAME or NAMESPACE/NAME:rw, separated by commas; /DIRECTORY/ may follow NAME";
+			return "LARDER_DATASETS takes NAMESPACE/NAME or NAMESPACE/NAME:rw, separated by commas; "
+			       "/DIRECTORY/ may follow NAME";
 	}
 	return NULL;
 }

@@ -191,7 +191,8 @@ static int run_command(const struct browser *b, const struct browser_request *q,
 	if (!r && is_flush && is_guest(q)) { /* its output may name the files of other tenants */
 		out->len = before;
 		return status ? err_set(err, -EREMOTE,
-					"cannot confirm that all writes are in the store; the Dataset's owner can see why with kubectl larder pending %s",
+					"cannot confirm that all writes are in the store; "
+					"the Dataset's owner can see why with kubectl larder pending %s",
 					q->dataset)
 			      : 0;
 	}

@@ -7,7 +7,7 @@
 #include "cli/kubectl/kubectl.h"
 #include "cli/kubectl/target.h"
 
-/* Runs @args (NULL-ended), which are about a dataset of the tenant of @t. @home is Larder's namespace. 0 with the output in *ret, which
+/* Runs @args (NULL-ended), which are about @t, as its tenant. @home is Larder's namespace. 0 with the output in *ret, which
  * the caller frees; -EREMOTE with the command's error; errors of kubectl_text(). */
 MUST_CHECK int browser_ask(const struct words *w, const char *home, const struct target *t,
 			   const char *const *args, char **ret, struct err *err);

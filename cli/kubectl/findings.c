@@ -355,7 +355,7 @@ void findings_grants(struct findings *f, const cJSON *grants)
 
 /* ---- machines ---- */
 
-/* That pod has neither /dev/fuse nor the disks, which the mounter opens for it, and without root it can only guess at passthrough. */
+/* That pod has neither /dev/fuse nor the disks, which the mounter opens for it, and without root it only guesses at passthrough. */
 static bool says_nothing_in_a_pod(const cJSON *row, bool uses_rdma)
 {
 	return (!uses_rdma && json_is(row, "name", "RDMA")) || json_is(row, "name", "FUSE") ||

@@ -12,7 +12,8 @@ pytestmark = pytest.mark.heavy
 MODULES = ("9p", "9pnet", "9pnet_virtio", "netfs", "fscache", "overlay", "bridge", "br_netfilter", "stp", "llc", "veth", "libcrc32c",
            "nfnetlink", "nf_tables", "nft_*", "nf_nat", "nf_conntrack", "nf_conntrack_netlink", "nf_defrag_*", "nf_reject_*")
 JOB = """
-export PATH={cache}/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/mnt KCACHE={cache} KETCD={etcd} KRUN=/mnt/run KUBECONFIG=/mnt/run/admin.kubeconfig
+export PATH={cache}/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/mnt KCACHE={cache} KETCD={etcd}
+export KRUN=/mnt/run KUBECONFIG=/mnt/run/admin.kubeconfig
 cd {root}/e2e/cluster
 ./up 1 && echo '{pod}' | kubectl create -f - &&
     kubectl wait pod/limited --for=condition=Ready --timeout=5m &&

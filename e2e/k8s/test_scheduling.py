@@ -92,8 +92,9 @@ def test_a_pod_does_not_wait_for_later_versions(plane, kube, start):  # noqa: F8
 
 
 def test_the_startup_taint_goes_when_cache_and_driver_run(plane, kube, start):  # noqa: F811
-    taints = [{"key": key, "effect": "NoSchedule"} for key in ("larder.dev/not-ready", "startup-taint.cluster-autoscaler.kubernetes.io/larder-not-ready",
-                                                              "example.com/other")]
+    taints = [{"key": key, "effect": "NoSchedule"}
+              for key in ("larder.dev/not-ready", "startup-taint.cluster-autoscaler.kubernetes.io/larder-not-ready",
+                          "example.com/other")]
     kube.ask("PATCH", "/api/v1/nodes/n1", {"spec": {"taints": taints}})
     operator = start()
     slowly("two looks for the driver", lambda: sum("/csinodes/" in one.path for one in operator.proxy.requests) > 1)

@@ -82,7 +82,8 @@ def webhook(cluster, folder, patch):
         server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, daemon=True).start()
         hook = {"name": "inject.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None",
-                "clientConfig": {"url": f"https://{HERE}:{server.server_port}/", "caBundle": base64.b64encode((folder / "crt").read_bytes()).decode()},
+                "clientConfig": {"url": f"https://{HERE}:{server.server_port}/",
+                                 "caBundle": base64.b64encode((folder / "crt").read_bytes()).decode()},
                 "matchConditions": [{"name": "operator", "expression": "request.userInfo.username.endsWith(':larder-operator')"}],
                 "rules": [{"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["CREATE"], "resources": ["pods", "datasets"]}]}
         cluster.home.apply({"apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingWebhookConfiguration",
@@ -108,7 +109,8 @@ def test_guards_pass_webhooks_and_refusals_are_reported(cluster, folder):
         assert found["guards"][0] == found["operator"][0] == "failed"
         assert "host paths" in found["guards"][1] and "a cost center is required" in found["operator"][1]
         assert "RDMA" not in str(found)
-        metrics = cluster.kubectl("get", "--raw", f"/api/v1/namespaces/larder/pods/{cluster.own('operator')[0]['metadata']['name']}:7079/proxy/metrics")
+        operator = cluster.own("operator")[0]["metadata"]["name"]
+        metrics = cluster.kubectl("get", "--raw", f"/api/v1/namespaces/larder/pods/{operator}:7079/proxy/metrics")
         assert 'unguarded{program="larder-operator"} 3' in metrics and 'refused_writes{program="larder-operator"} 1' in metrics
         volumes.pop()
         wait_for("running guards", lambda: [one["status"]["phase"] for one in cluster.own("drain-guard")] == ["Running"] * 3, LONG)
@@ -116,13 +118,15 @@ def test_guards_pass_webhooks_and_refusals_are_reported(cluster, folder):
 
     guard = cluster.own("drain-guard")[0]
     guard["metadata"] = {"name": "larder-drain-guard-x", "labels": guard["metadata"]["labels"]}
-    for change in ({"serviceAccountName": "larder-master"}, {"hostPID": True}, {"volumes": [{"name": "a", "secret": {"secretName": "larder-ca"}}]},
+    for change in ({"serviceAccountName": "larder-master"}, {"hostPID": True},
+                   {"volumes": [{"name": "a", "secret": {"secretName": "larder-ca"}}]},
                    {"volumes": [{"name": "a", "projected": {"sources": [{"secret": {"name": "larder-ca"}}]}}]},
                    {"volumes": [{"name": "a", **claim("state-larder-master-1")}]},
                    {"initContainers": [{"name": "a", **sidecar, "securityContext": {"privileged": True}}]},
                    {"containers": [{"name": "a", **sidecar, "envFrom": [{"secretRef": {"name": "larder-ca"}}]}]}):
-        assert "drain guard pod" in cluster.home.kubectl("create", "--as=system:serviceaccount:larder:larder-operator", "--dry-run=server", "-f-",
-                                                         text=json.dumps(guard | {"spec": guard["spec"] | change}), check=False)
+        assert "drain guard pod" in cluster.home.kubectl(
+            "create", "--as=system:serviceaccount:larder:larder-operator", "--dry-run=server", "-f-",
+            text=json.dumps(guard | {"spec": guard["spec"] | change}), check=False)
 
 
 def test_values_that_would_strand_data_or_fail_halfway_are_refused(cluster):
@@ -132,7 +136,8 @@ def test_values_that_would_strand_data_or_fail_halfway_are_refused(cluster):
     for values, words in (
             ({"node": {"nodeSelector": {"kubernetes.io/hostname": "n1"}}}, "node.nodeSelector would remove Larder from node n2"),
             ({"node": {"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": elsewhere}}}}, "from node n2"),
-            ({"node": {"poolLabel": "kubernetes.io/hostname", "pools": {"new": {"values": ["n3"], "disks": []}}}}, "node.pools.new.retiredDisks"),
+            ({"node": {"poolLabel": "kubernetes.io/hostname", "pools": {"new": {"values": ["n3"], "disks": []}}}},
+             "node.pools.new.retiredDisks"),
             ({"csi": {"storageClasses": {"by-name": {"subPath": "${pv.name}"}}}}, "StorageClass by-name cannot be changed"),
             ({"csi": {"storageClasses": {"new": {"dataset": "a/b", "subPath": "${pvc.name}"}}}}, "would share their files")):
         assert words in helm(cluster, "upgrade", CHART, "--reuse-values", "-f-", text=json.dumps(values), check=False)
@@ -190,8 +195,8 @@ def check_plugin(cluster, store, b, own, theirs):
     token = b.kubectl("create", "token", "default", "--audience=larder-browser").strip()
     for tenant, volume in (b.name, own), (b.name, theirs), ("team-a", theirs):  # as after an edit of the claim's annotations
         request = {"token": token, "tenant": tenant, "volume": volume, "args": ["ls", f"platform/homes:/{theirs}"]}
-        assert cluster.kubectl("create", "--as=bob", "--raw", "/api/v1/namespaces/larder/services/https:larder-browser:443/proxy/run", "-f-",
-                               text=json.dumps(request)).startswith("1\n")
+        assert cluster.kubectl("create", "--as=bob", "--raw", "/api/v1/namespaces/larder/services/https:larder-browser:443/proxy/run",
+                               "-f-", text=json.dumps(request)).startswith("1\n")
 
 
 def check_console(cluster, b, theirs):
@@ -218,7 +223,8 @@ def test_a_tenant_gets_its_claims_and_nothing_more(cluster, store):
     platform.apply(store.dataset(platform, "homes"), grant("homes", "Claims", a, b))
     for space, name in (a, "secret"), (b, "mine"):
         one = pod("p", claim("home"), "n1")
-        one["spec"]["containers"][0]["command"] = ["sh", "-c", f"echo -n kept >/data/{name}; while sleep 1; do chmod 600 /data/{name}; done"]
+        one["spec"]["containers"][0]["command"] = ["sh", "-c",
+                                                   f"echo -n kept >/data/{name}; while sleep 1; do chmod 600 /data/{name}; done"]
         start(space, binding("larder-s3"), pvc("home", "homes"), one)
     theirs, own = (space.get("pvc/home")["metadata"]["annotations"]["larder.dev/directory"] for space in (a, b))
     b.sh("p", f"ln -s ../{theirs} /data/link")
@@ -267,7 +273,8 @@ def test_an_overlay_on_disk_holds_more_than_the_pods_memory(cluster, store):
     space = cluster.space("mapped")
 
     def layered(name, **attributes):
-        one = pod(name, {"csi": {"driver": "csi.larder.dev", "volumeAttributes": {"dataset": "data", "overlay": "256Mi", **attributes}}}, "n2")
+        attributes |= {"dataset": "data", "overlay": "256Mi"}
+        one = pod(name, {"csi": {"driver": "csi.larder.dev", "volumeAttributes": attributes}}, "n2")
         one["spec"]["containers"][0]["resources"] = {"limits": {"memory": "48Mi"}}
         return one
     space.apply(read_only(store, space, {"a": "a"}))
@@ -314,7 +321,7 @@ def test_the_gate_tells_what_it_has_not_loaded(cluster, store):
     input_only = gated("input", "out")
     input_only["spec"]["containers"][0]["volumeMounts"][0] |= {"readOnly": True, "subPath": "train"}
     cases = [(gated("paths", "data", paths="/data/train/{a,b}.bin,\n/data/config"), "Warm", "100%"), (input_only, "Warm", ""),
-             (gated("typo", "data", paths="/data/config, /data/trian", percent="80"), "NotWarm", "/trian failed"),
+             (gated("typo", "data", paths="/data/config, /data/missing", percent="80"), "NotWarm", "/missing failed"),
              (gated("outside", "data", paths="/data/config,/other"), "NotWarm", "/other is in none"),
              (gated("output", "out"), "NotWarm", "volume data is writable"),
              (gated("wildcard", "hub"), "NotWarm", "larder.dev/warm-models"),

@@ -62,7 +62,8 @@ def test_a_trial_reads_writes_and_leaves_nothing(cluster):
                               start_new_session=True) as console:
             try:
                 url = console.stdout.readline().split()[1]
-                assert b"larder-try/samples" in urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"{url}api/overview").read()
+                direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+                assert b"larder-try/samples" in direct.open(f"{url}api/overview").read()
             finally:
                 os.killpg(console.pid, signal.SIGTERM)
 
