@@ -15,7 +15,7 @@ JOB = """
 export PATH={cache}/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/mnt KCACHE={cache} KETCD={etcd}
 export KRUN=/mnt/run KUBECONFIG=/mnt/run/admin.kubeconfig
 cd {root}/e2e/cluster
-./up 1 && echo '{pod}' | kubectl create -f - &&
+PS4='+$SECONDS ' bash -x ./up 1 && echo '{pod}' | kubectl create -f - &&
     kubectl wait pod/limited --for=condition=Ready --timeout=5m &&
     echo "limit: $(kubectl exec limited -- cat /sys/fs/cgroup/memory.max)" &&
     ./down && echo "nothing is left" || tail -n 25 /mnt/run/nodes/n1/*.log
@@ -29,8 +29,10 @@ def test_a_node_runs_pods_within_their_limits(folder):
     kernel = guest.unpack_debian(folder, root, "linux-image-amd64", MODULES)
     guest.install(ROOT / "e2e/k8s/cgroup2_init.sh", root / "init")
     (root / "job").write_text(JOB.format(cache=CACHE, etcd=programs.etcd(), root=ROOT, pod=json.dumps(limited)))
-    # With icount, the guest's clock follows its instructions, so emulation on a busy host causes no timeouts.
-    said = guest.boot(folder, root, kernel, "-m", "4G", "-icount", "shift=0", "-virtfs",
-                      "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap", timeout=3600)
+    # The guest is told of a 20 GHz TSC, so its clock runs about eight times slower, and emulation causes no timeouts.
+    guest.boot(folder, root, kernel, "-m", "4G", "-monitor", "none", "-serial", "file:console", "-virtfs",
+               "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap", timeout=3600,
+               parameters="tsc_early_khz=20000000 tsc=reliable clocksource=tsc no_timer_check mitigations=off")
+    said = (folder / "console").read_text(errors="replace")
     print(said)
     assert f"limit: {48 << 20}" in said and "nothing is left" in said

@@ -44,10 +44,10 @@ def install_programs(root: pathlib.Path, programs: Mapping[Any, str]) -> None:
             install(f"/{library}", root / library)
 
 
-def boot(folder: pathlib.Path, root: pathlib.Path, kernel: pathlib.Path, *options: str, timeout: int) -> str:
+def boot(folder: pathlib.Path, root: pathlib.Path, kernel: pathlib.Path, *options: str, timeout: int, parameters: str = "") -> str:
     """Runs root/init with an empty ext4 disk and no network. Returns what the console showed."""
     output("sh", "-c", "chmod -R a+rX . && find . | cpio -o -H newc --quiet >../initrd", cwd=root)
     output("mkfs.ext4", "-q", folder / "disk", "4G")
     machine = "-nic none -nographic -no-reboot -initrd initrd -drive file=disk,format=raw,if=virtio,cache=unsafe"
-    return output("qemu-system-x86_64", *options, *machine.split(), "-kernel", kernel, "-append", "console=ttyS0 quiet panic=-1",
-                  cwd=folder, stdin=subprocess.DEVNULL, timeout=timeout)
+    return output("qemu-system-x86_64", *options, *machine.split(), "-kernel", kernel,
+                  "-append", f"console=ttyS0 quiet panic=-1 {parameters}", cwd=folder, stdin=subprocess.DEVNULL, timeout=timeout)
