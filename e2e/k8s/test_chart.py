@@ -334,7 +334,7 @@ def test_buildah_makes_the_same_image_of_the_containerfile(folder, name):
     config, files = read_image(build_dir() / f"images/{image}.tar")
     assert run(sys.executable, "-B", ROOT / "images/make.py", "--root", build_dir(), image, folder / "roots", umask=0o077) == (0, "")
     status, said = run("buildah", "--root", folder / "storage", "--runroot", folder / "run", "--storage-driver=vfs", "build", "--isolation=chroot",
-                       "--pull-never", "--build-arg=ROOTS=prebuilt", "--identity-label=false", "-f", ROOT / "images/Containerfile", "--target", image,
+                       "--pull-never", f"--build-context=compiled={folder}", "--identity-label=false", "-f", ROOT / "images/Containerfile", "--target", image,
                        f"--build-arg=VERSION={config['Labels']['org.opencontainers.image.version']}", "-t", f"oci-archive:{folder}/image.tar",
                        folder / "roots")
     assert status == 0, said
