@@ -20,6 +20,7 @@ static char default_commit_files[] =
 /* Not *.csv or *.jsonl, because half a table still parses. */
 static char default_stream_files[] =
 	"**/{*.log,*.out,*.err,log,log.txt,logs.txt,stdout,stderr,stdout.txt,stderr.txt,"
+	"*.log.[0-9],log[_-]*.txt,*[_-]log.txt,{log,logs}/*.txt,"
 	"metrics.csv,metrics.jsonl,events.out.tfevents.*,*.wandb}";
 
 /* ---- limits ---- */
@@ -177,12 +178,21 @@ static bool find_mistake(void *ret_advice, const char *alternative)
 	if (strstr(p, ", ") || strstr(p, "*,") || *p == ' ')
 		*advice =
 			"matches only names with that comma or space; make each pattern an item of the list";
+	if (*alternative == '+' || *alternative == '!')
+		*advice =
+			"matches only names that begin with that character; there is no negation, and the only special item is " PATTERNS_DEFAULTS
+			" in a list of files";
 	for (size_t n; p < end; p += n + (p[n] != '\0')) {
 		n = strcspn(p, "/");
 		if (n <= 2 && strncmp(p, "..", n) == 0)
 			*advice = "matches nothing, because no path has . or .. in it";
 	}
 	return *advice != NULL;
+}
+
+static bool ends_in_any_depth(UNUSED void *ctx, const char *alternative)
+{
+	return scope_length(alternative) < strlen(alternative);
 }
 
 char *write_patterns_warning(const struct dataset *d)
@@ -201,6 +211,11 @@ char *write_patterns_warning(const struct dataset *d)
 			if (glob_each_alternative(fields[f].list.items[i], find_mistake, (void *)&advice))
 				return mem_printf("spec.write.%s: \"%.100s\" %s", fields[f].name,
 						  fields[f].list.items[i], advice);
+	for (size_t i = 0; i < d->write.commit_directories.count; i++)
+		if (glob_each_alternative(d->write.commit_directories.items[i], ends_in_any_depth, NULL))
+			return mem_printf(
+				"spec.write.commitDirectories: \"%.100s\" matches the directories inside a checkpoint, and not the checkpoint; leave out the final **",
+				d->write.commit_directories.items[i]);
 	return NULL;
 }
 
@@ -241,6 +256,30 @@ static char *warn_of_mount_point(char *scope, const char *path)
 	return NULL;
 }
 
+/* Warns if the commit file @path lies beside directories that are scopes whatever their names. */
+static char *warn_of_split_job(const struct dataset *d, struct glob_cache *cache, const char *path,
+			       const char *name)
+{
+	if (!d->write.scopes.count || !matches(cache, d->write.scopes, path, strlen(path)) ||
+	    !matches(cache, write_patterns_commit_files(d, &(bool){false}), path, strlen(path)))
+		return NULL;
+	return mem_printf(
+		"spec.write.scopes gives each directory in /%.*s a scope of its own, so one can be deleted while the stored "
+		"%s still names it; name the directory of the job instead",
+		(int)(name - path), path, name);
+}
+
+static char *warn_of_depth(struct glob_cache *cache, struct dataset_list streams, const char *path,
+			   const char *name)
+{
+	return streams.count && name != path && matches(cache, streams, name, strlen(name)) &&
+			       !matches(cache, streams, path, strlen(path))
+		       ? mem_printf(
+				 "spec.write.streamFiles matches %s, but not %s; to match in every directory, begin the pattern with **/",
+				 name, path)
+		       : NULL;
+}
+
 char *write_patterns_warning_for(const struct dataset *d, struct glob_cache *cache, const char *path)
 {
 	int scope_len = matching_directory(cache, d->write.scopes, path);
@@ -255,6 +294,9 @@ char *write_patterns_warning_for(const struct dataset *d, struct glob_cache *cac
 		warn_of_directory(cache, "commitFiles", d->write.commit_files, default_commit_files, path);
 	for (size_t i = 0; !text && !scope_len && i < d->write.scopes.count; i++)
 		text = warn_of_mount_point(d->write.scopes.items[i], path);
+	const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
+	text = text ? text : warn_of_split_job(d, cache, path, name);
+	text = text ? text : warn_of_depth(cache, d->write.stream_files, path, name);
 	return text ? text
 		    : warn_of_directory(cache, "streamFiles", d->write.stream_files, default_stream_files,
 					path);

@@ -68,6 +68,8 @@ static void patterns_are_resolved(void **state)
 		{"", "runs/1/train.log", "table.csv"},
 		{"streamFiles: [logs/]", "logs/a/b", "train.log"},
 		{"streamFiles: [x, +defaults]", "tb/events.out.tfevents.1.host", "model.pt"},
+		{"streamFiles: [+defaults]", "job/log_rank0.txt", "catalog.txt"},
+		{"streamFiles: [+defaults]", "job/logs/rank0.txt", "job/train.log.1.gz"},
 	};
 
 	for (size_t i = 0; i < LENGTH(rows); i++) {
@@ -92,6 +94,12 @@ static void mistakes_get_a_warning(void **state)
 		{"commitFiles: ['**/_log/']", "t/_log/a/0", NULL},
 		{"commitFiles: [+defaults, DONE]", "latest/f", NULL},
 		{"streamFiles: [logs]", "logs/a", "streamFiles matches"},
+		{"streamFiles: ['*.log']", "job/a.log", "begin the pattern with"},
+		{"streamFiles: ['**/*.log']", "job/a.log", NULL},
+		{"commitFiles: [+default]", NULL, "only special item"},
+		{"commitDirectories: ['step-*/**']", NULL, "inside a checkpoint"},
+		{"scopes: ['runs/*/*']", "runs/7/latest", "each directory in /runs/7/ "},
+		{"scopes: ['runs/*']", "runs/7/latest", NULL},
 	};
 
 	for (size_t i = 0; i < LENGTH(rows); i++) {
