@@ -426,13 +426,12 @@ static int discard(struct volume *v, const Larder__V1__PendingRequest *q, char *
 	return r == -ENOENT ? delete_conflict_copy(v, path) : r;
 }
 
-/* Retries the blocked uploads, or the blocked @deletions, below the directory @path. If that was deleted, --force also covers its
- * other deletions. Returns how many there were, or -errno. */
+/* Retries the blocked uploads, or the blocked @deletions, below the directory @path. Returns how many there were, or -errno.
+ * With *@forces_all it covers all deletions. A pending upload there clears that, since they may be of the checkpoint before it. */
 static int retry_below(struct volume *v, const Larder__V1__PendingRequest *q, char *path, bool deletions,
-		       struct err *err)
+		       bool *forces_all, struct err *err)
 {
 	CLEANUP(ns_reply_free) NsReply *page = NULL;
-	bool forces_all = false;
 	int count = 0;
 
 	do {
@@ -440,9 +439,11 @@ static int retry_below(struct volume *v, const Larder__V1__PendingRequest *q, ch
 		for (size_t i = 0; !r && i < page->n_changes; i++) {
 			const NsChange *c = page->changes[i];
 			const char *below = c->path + strlen(path);
-			forces_all |= q->force && deletions && c->action == NS_ACTION(RMDIR) &&
-				      strcmp(below, "/") == 0;
-			if (!*below || c->removed != deletions || !(c->blocked || forces_all))
+
+			if (!*below || c->removed != deletions)
+				continue;
+			*forces_all &= deletions || *c->marks || below[strlen(below) - 1] == '/';
+			if (!c->blocked && !(deletions && *forces_all))
 				continue;
 			r = act(v, q, c->path);
 			r = r == -ENOENT ? 0 : r;
@@ -457,8 +458,9 @@ static int retry_below(struct volume *v, const Larder__V1__PendingRequest *q, ch
 /* The uploads return to the order first, so that the deletions wait for them. */
 static int retry(struct volume *v, const Larder__V1__PendingRequest *q, char *path, struct err *err)
 {
-	int uploads = retry_below(v, q, path, false, err);
-	int deletions = uploads < 0 ? uploads : retry_below(v, q, path, true, err);
+	bool forces_all = q->force;
+	int uploads = retry_below(v, q, path, false, &forces_all, err);
+	int deletions = uploads < 0 ? uploads : retry_below(v, q, path, true, &forces_all, err);
 	int r = deletions < 0 ? deletions : act(v, q, path);
 
 	return r == -ENOENT && (uploads > 0 || deletions > 0) ? 0 : r;

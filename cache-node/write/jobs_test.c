@@ -136,6 +136,50 @@ static void lose_a_file_of_another_job(void)
 		"ending %d has the wrong effect on a deletion", (int)ending);
 }
 
+static void rotate(const char *job, unsigned step)
+{
+	save(enter(0), text_of("%s/model-%u", job, step).s, "m");
+	save(enter(0), text_of("%s/latest", job).s, text_of("%u", step).s);
+	must(step > 1 ? remove_path(enter(0), text_of("%s/model-%u", job, step - 1).s, false) : 0);
+	fiber_sleep((int64_t)below(10 * NS_PER_S));
+}
+
+static void require_the_named_model(UNUSED const struct object *former)
+{
+	require(object_at(text_of("a/model-%s", object_at("a/latest")->text).s),
+		"the stored pointer names a deleted model");
+}
+
+static void go_on_beside_a_blocked_file(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	must(make_directory(enter(0), "a"));
+	must(make_directory(enter(0), "b"));
+	save(enter(0), "a/best", "1");
+	rotate("a", 1);
+	converge();
+	world.check = require_the_named_model;
+	save(enter(1), "sample", "x");
+	leave(10 * AWAY_NS);
+	fiber_sleep(35 * NS_PER_S);
+	save(enter(0), "a/best", "2");
+	rotate("a", 2);
+	world.nodes[1].gone_ns = fibers.now_ns;
+	fiber_sleep(SETTLED_NS);
+	retry("a/model-1", false);
+	for (unsigned step = 1; step <= 3; step++) {
+		rotate("a", step + 2);
+		rotate("b", step);
+	}
+	fiber_sleep(SETTLED_NS);
+	require(is_stored("b/latest", "3") && !object_at("b/model-2"),
+		"a blocked file holds back another job");
+	retry(below(2) ? "a" : "a/best", false);
+	fiber_sleep(SETTLED_NS);
+	require(is_stored("a/latest", "5") && !object_at("a/model-1") && !object_at("a/model-4"),
+		"the job stays blocked");
+}
+
 /* The store was slow, so the file had been closed long before its node fell silent. */
 static void lose_a_file_late(void)
 {
@@ -386,7 +430,7 @@ static void fill_the_bucket(void)
 	world.is_full = true;
 	save(enter(0), "model", "2");
 	must(remove_path(enter(0), "1/model", false));
-	must(remove_path(enter(0), "1", true));
+	must(below(2) ? remove_path(enter(0), "1", true) : 0);
 	fiber_sleep(SETTLED_NS);
 	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
 	require(object_at("1/model") && strstr(poll->totals->last_error, "--retry --force"),
@@ -431,6 +475,7 @@ static void raise_the_format_under_a_delegation(void)
 static void a_loss_blocks_later_changes_and_undoes_none(void **state)
 {
 	run_some_schedules(lose_a_file_of_another_job, SCHEDULES / 5);
+	run_some_schedules(go_on_beside_a_blocked_file, SCHEDULES / 10);
 }
 
 static void the_job_that_lost_a_file_is_rolled_back(void **state)

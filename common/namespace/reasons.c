@@ -50,7 +50,7 @@ static const struct wording current[] = {
 				   0},
 	[NS_REASON(BLOCKED_BY_LOSS)] =
 		{"blocked, because an earlier file was lost with its nodes; "
-		 "if it does not depend on that file, run larder pending --retry on it or its directory",
+		 "if it does not depend on that file, run larder pending --retry on the directory of its job",
 		 "", 100},
 };
 

@@ -46,6 +46,75 @@ static bool waits_for_blocked(struct txn *t, const NsChange *c)
 	return awaited && awaited->blocked;
 }
 
+/* A lost or blocked file beside the commit file @step. A new commit file beside a lost one stays in the order instead, since it may
+ * complete the checkpoint that later deletions rely on. */
+static const NsChange *obstacle_of_commit(struct txn *t, const NsChange *step)
+{
+	struct scan s = order_scan(t, path_parent(t, step->path), CLASS_LOST, 0);
+	const NsChange *c;
+
+	for (unsigned i = 0; i < LISTED_MAX && (c = order_next(t, &s, step->closed_ns)); i++)
+		if (strcmp(c->path, step->path) != 0 && (c->blocked ? !*c->waits_for : step->object != NULL))
+			return c;
+	return NULL;
+}
+
+/* Whether the store may still need the object that @step deletes, because it lacks the blocked commit file @c. The stored version
+ * of @c may name anything below its directory. A new one completes a directory, which replaces one beside it. */
+static bool protects(struct txn *t, const NsChange *c, const NsChange *step)
+{
+	const char *dir = path_parent(t, c->path);
+
+	return c->blocked && c->commit && c->first_closed_ns <= order_time(t, step) &&
+	       (c->object ? path_is_within(step->path, dir)
+			  : step->unblocked && (!*dir || path_is_within(step->path, path_parent(t, dir))));
+}
+
+/* If there are too many to look at, any of them counts. */
+static const NsChange *find_protector(struct txn *t, struct scan s, const NsChange *step)
+{
+	const NsChange *c = NULL;
+
+	for (unsigned i = 0; i < LISTED_MAX && (c = order_next(t, &s, INT64_MAX)) && !protects(t, c, step);)
+		i++;
+	return c;
+}
+
+static const NsChange *obstacle_of_deletion(struct txn *t, const NsChange *step)
+{
+	struct scan in_scope = order_scan(t, scope_path(step), CLASS_BLOCKED, 0), any = in_scope;
+	const NsChange *c = NULL;
+
+	if (!order_next(t, &any, INT64_MAX))
+		return NULL;
+	if (step->unblocked)
+		return find_protector(t, in_scope, step);
+	for (const char *dir = step->path; !c && *dir;) {
+		dir = path_parent(t, dir);
+		c = find_protector(t, order_scan(t, dir, CLASS_LOST, 0), step);
+	}
+	return c;
+}
+
+/* The lost or blocked change that @c has to wait for, whenever it was made. It then leaves the order too, for the sake of other
+ * jobs. */
+static const NsChange *obstacle_of(struct txn *t, const NsChange *c)
+{
+	const NsChange step = cut_next_step(c);
+
+	if (!txn_has(t, NS_BLOCKED_CHANGES) || !t->totals->failing || !step.closed_ns || c->forced ||
+	    c->lost || c->synchronous || loss_period_covers(t, &step))
+		return NULL;
+	if (*c->marks)
+		return c->wait == NS_WAIT(FOR_CONTENTS) && waits_for_blocked(t, c)
+			       ? change_find(t, c->waits_for)
+			       : NULL;
+	const NsChange *found = step.removed  ? obstacle_of_deletion(t, &step)
+				: step.commit ? obstacle_of_commit(t, &step)
+					      : NULL;
+	return found && disturbs_store(t, c) ? found : NULL;
+}
+
 static void wake_blocked(struct txn *t)
 {
 	struct scan s = change_scan_by_age(t);
@@ -113,7 +182,8 @@ static bool release_earlier_uploads(struct txn *t, const NsChange *later)
 		NsChange *c = order_next(t, &s, time_ns);
 		if (!c)
 			return false;
-		if (strcmp(c->path, later->path) == 0 || c->claimed_ns || is_in_period(t, c))
+		if (strcmp(c->path, later->path) == 0 || c->claimed_ns || is_in_period(t, c) ||
+		    obstacle_of(t, c))
 			continue;
 		failure_clear(c);
 		c->due_ns = t->now;
@@ -130,14 +200,16 @@ bool change_block(struct txn *t, NsChange *c)
 			 !c->lost && !c->synchronous && is_in_period(t, &step) &&
 			 !loss_period_covers(t, &step);
 
-	if (c->blocked && !may_block && release_earlier_uploads(t, c)) {
+	const NsChange *obstacle = may_block ? NULL : obstacle_of(t, c);
+
+	if (c->blocked && !may_block && !obstacle && release_earlier_uploads(t, c)) {
 		change_wait(t, c, policy_of(t)->settle_ns);
 		return true;
 	}
 	if (c->blocked)
 		failure_clear(c);
 	bool is_direct = may_block && disturbs_store(t, c);
-	if (!is_direct && !(may_block && waits_for_blocked(t, c)))
+	if (!is_direct && !obstacle && !(may_block && waits_for_blocked(t, c)))
 		return false;
 	if (cut_can_release(t, c)) {
 		change_release_versions(t, c);
@@ -148,7 +220,7 @@ bool change_block(struct txn *t, NsChange *c)
 	c->blocked = c->refused = true;
 	c->error = ENODATA;
 	c->failed_ns = t->now;
-	c->waits_for = is_direct ? ns_text("") : c->waits_for;
+	c->waits_for = is_direct ? ns_text("") : obstacle ? obstacle->path : c->waits_for;
 	failure_explain(t, c, NS_REASON(BLOCKED_BY_LOSS), ns_text(""));
 	failure_publish(t, c);
 	change_wait(t, c, is_direct ? policy_of(t)->hold_ns : policy_of(t)->replan_ns);
