@@ -485,3 +485,10 @@ def test_reading_one_shard_fetches_the_model_once(start, disk):
     wait_for("the other shards", lambda: c.store_bytes() >= c.size)
     read_all(c, c.nodes[0])
     assert c.store_bytes() == c.size
+
+
+@pytest.mark.long
+def test_the_owners_fetch_for_a_load_as_for_a_job(start):
+    c = start(MODEL)
+    c.nodes[0].cli("load", "data")
+    assert sum(node.status()["load_bytes"] for node in c.nodes) == c.size
