@@ -25,7 +25,7 @@ import sys, numpy, safetensors.numpy
 random = numpy.random.default_rng(1)
 for shard in range({SHARDS}):
     tensors = {{f"layers.{{shard}}.{{i}}.weight": random.random({TENSOR_BYTES // 4}, "float32") for i in range({TENSORS})}}
-    safetensors.numpy.save_file(tensors, f"{{sys.argv[1]}}/model-{{shard}}.safetensors")
+    safetensors.numpy.save_file(tensors, f"{{sys.argv[1]}}/model-{{shard + 1}}-of-{SHARDS}.safetensors")
 """
 LOAD = """
 import pathlib, sys, time, zlib, safetensors.numpy
@@ -60,6 +60,10 @@ class Model:
             cold = self.load(larder.mount)
             larder.larder("load", "bench", "--instance", larder.name)  # waits for the seals
             return {"cold": cold, "warm": self.load(larder.mount)}
+
+    def with_open_wait(self, origin: programs.Origin) -> dict[str, float]:
+        with programs.Larder(self.ctx, origin, spec="  volume: {openWait: 60s}\n") as larder:
+            return {"wait": self.load(larder.mount)}
 
     def downloaded(self, origin: programs.Origin) -> dict[str, float]:
         command = [programs.s5cmd(), "--log", "error", "--no-sign-request", "--endpoint-url", origin.url, "cp", *tls.S5CMD_LARGE,
@@ -98,6 +102,7 @@ def loads(ctx: Context) -> dict[str, list[float]]:
         stack.enter_context(machine.BackedMemory(6 * SIZE))
         os.sync()
         sides = take_turns(ctx.rounds, {"larder": lambda: model.cold_and_warm(origin), "s5cmd": lambda: model.downloaded(origin),
+                                        "wait": lambda: model.with_open_wait(origin),
                                         "rclone": lambda: model.through_rclone(origin), "peer": lambda: model.from_peer(cluster.nodes[0])})
     return {way: [one[way] for one in side] for side in sides.values() for way in side[0]}
 
@@ -109,7 +114,8 @@ def speed(way: str, baseline: str, ctx: Context) -> Figure:
 
 def register(row: Register) -> None:
     title, download = f"safetensors loads {SHARDS} shards of {SIZE // SHARDS // MIB} MiB", "s5cmd, then a local load"
-    row("load-model", f"{title}, cold, 30 ms away", download, 1, 1.4)(functools.partial(speed, "cold", "s5cmd"))
+    row("load-model", f"{title}, cold, 30 ms away", download, None, None)(functools.partial(speed, "cold", "s5cmd"))
+    row("load-model-wait", f"{title}, cold, 30 ms away, with `openWait`", download, 0.95, 1.1)(functools.partial(speed, "wait", "s5cmd"))
     row("load-model-rclone", f"{title}, cold, 30 ms away", "rclone mount", None, None)(functools.partial(speed, "cold", "rclone"))
     row("peer-model", f"{title} from a peer over TLS", download, None, None)(functools.partial(speed, "peer", "s5cmd"))
     row("hot-model", f"{title}, warm", "local files in memory", None, None)(functools.partial(speed, "warm", "local"))

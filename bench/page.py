@@ -13,6 +13,7 @@ QUESTIONS = {
                                   "dataloader pod-seq pod-rand4k pod-mmap ls-* names-* stat-* find demand-warm",
     "How fast is the first read from a store?": "tls-* cold-[!l]* model-cold* single-flight gcs-* azure-* hdfs-* alluxio-cold "
                                                 "without-uring shuffle-* dlio-* load-*",
+    "How fast is it when the store is far away?": "far-*",
     "Will it keep up with a large node?": "store-cpu* peer-cpu* peer-fabric* in-flight* thread-share* scale-*",
     "What do nodes gain from each other?": "peer-* epoch-* policy-hits",
     "How fast are writes?": "write-*",

@@ -262,9 +262,9 @@ class Server:
 class Origin(Server):
     """larder-origin with made-up objects: {key: size as it takes it}."""
 
-    def __init__(self, ctx, objects, rate=0, connection_rate=0, first_byte_ms=0, host="127.0.0.1", root=None):
+    def __init__(self, ctx, objects, rate=0, connection_rate=0, first_byte_ms=0, host="127.0.0.1", root=None, options=()):
         super().__init__("origin", ctx.watch, ctx.work / "origin.log", host)
-        command = [str(ctx.build / "bench/larder-origin"), "--listen", self.address, "--max-connections", "2048", "--delimiter"]
+        command = [str(ctx.build / "bench/larder-origin"), "--listen", self.address, "--max-connections", "2048", "--delimiter", *options]
         for key, size in objects.items():
             command += ["--synthetic", f"{BUCKET}/{key}:{size}"]
         for option, value in ("rate", rate), ("connection-rate", connection_rate), ("first-byte-ms", first_byte_ms), ("root", root):

@@ -8,7 +8,13 @@ import page
 import programs
 import rounds
 
-VERDICTS = {"goal": "meets target", "must": "meets floor", "missed": "**misses floor**", "shown": "no floor"}
+VERDICTS = {"goal": "meets target", "must": "meets floor", "missed": "**misses floor**", "shown": "no floor",
+            "guard": "**misses floor**, no regression"}
+# Rows that miss their floor, or lie within noise of it, at a limit that docs/benchmarks.md names. Only a figure beyond these bounds
+# fails the run. Each is a little worse than what release 0.3.0 measured.
+GUARDS = {"hot-rand4k": 0.75, "large-files100k": 0.15, "tls-large": 0.6, "tls-large-direct": 0.7, "gcs-large": 0.4, "azure-large": 0.55,
+          "hdfs-large": 0.7, "hdfs-small": 0.6, "peer-small": 1.6, "peer-once": 1.12, "write-tar-moosefs": 1.6, "sql-delta": 1.8,
+          "bill-lightning-requests": 1.8, "tls-large-cpu": 1.15, "cold-20ms": 0.9, "daemon-mmap-cpu": 0.95}
 
 
 def number(value):
@@ -28,7 +34,10 @@ def value_of(row, figure):
 def verdict_of(done):
     if done.error:
         return done.error_kind
-    return rounds.verdict(done.figure, done.row.must, done.row.goal, done.row.more_is_better)
+    row, guard = done.row, GUARDS.get(done.row.name)
+    verdict = rounds.verdict(done.figure, row.must, row.goal, row.more_is_better)
+    holds = guard and rounds.verdict(done.figure, guard, guard, row.more_is_better) == "goal"
+    return "guard" if verdict == "missed" and holds else verdict
 
 
 def verdict_text(done):

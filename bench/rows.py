@@ -16,6 +16,7 @@ import clouds
 import colds
 import disks
 import engines
+import far
 import finds
 import first_reads
 import folders
@@ -537,6 +538,7 @@ row("dataloader", "warm PyTorch DataLoader epoch: 2,000 JPEG files decoded by 2 
 
 first_reads.register(row)
 model_loads.register(row)
+far.register(row)
 mounts.register(row)
 read_costs.register(row)
 large_nodes.register(row)

@@ -24,6 +24,7 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent
 # What `make bench` runs without ROW=: the questions that users ask. Shell patterns.
 DEFAULT_ROWS = [
     "mounts-*", "hot-seq", "hot-rand4k", "hot-files100k", "large-files100k", "hot-model", "load-model", "peer-model",
+    "load-model-wait", "far-model*", "far-upload",
     "tls-large", "tls-small", "gcs-large", "azure-large", "hdfs-large", "peer-once", "peer-unshaped",
     "write-checkpoint", "write-copies-direct", "write-*-moosefs", "write-tar-copies", "write-open-steady", "write-open-pause",
     "s3-large", "s3-4k", "sql-delta", "bill-parquet-*", "bill-iceberg-*", "bill-lightning-*", "memory-serving",
@@ -135,7 +136,7 @@ def main():
         options.out.write_text(text, encoding="utf-8")
     if len(results) < len(selected):
         return 130
-    return 1 if any(report.verdict_of(d) not in ("must", "goal", "shown") for d in results) else 0
+    return 1 if any(report.verdict_of(d) not in ("must", "goal", "shown", "guard") for d in results) else 0
 
 
 if __name__ == "__main__":

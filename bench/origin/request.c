@@ -60,7 +60,11 @@ static bool parse_line(struct request *q, char *line, char *path, size_t path_si
 	q->method = strtok_r(line, " ", &save);
 	q->target = strtok_r(NULL, " ", &save);
 	const char *version = strtok_r(NULL, " ", &save);
-	if (!version || strncmp(version, "HTTP/1.", 7) != 0 || q->target[0] != '/')
+	if (!version || strncmp(version, "HTTP/1.", 7) != 0)
+		return false;
+	if (strncmp(q->target, "http://", 7) == 0) /* the absolute form, which the AWS SDK for C++ sends */
+		q->target += 7 + strcspn(q->target + 7, "/");
+	if (q->target[0] != '/')
 		return false;
 	q->close = strcmp(version, "HTTP/1.1") != 0;
 	size_t path_len = strcspn(q->target, "?");
