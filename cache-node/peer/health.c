@@ -80,13 +80,18 @@ int64_t health_progress_credit(uint64_t bytes)
 	return (int64_t)(MIN(bytes, CREDIT_SECONDS_MAX * HEALTHY_RATE) * NS_PER_S / HEALTHY_RATE);
 }
 
+bool health_can_hedge(const struct peer_health *h)
+{
+	return h->debt <= (HEALTH_HEDGE_BURST - 1) * HEALTH_HEDGE_EVERY;
+}
+
 bool health_hedge(struct peer_health *h, uint64_t node, int64_t now_ns, bool *ret_hedged)
 {
 	size_t i = find_trouble(h, node);
 
 	if (i < HEALTH_TROUBLES && now_ns < h->troubles[i].avoided_until_ns)
 		return true;
-	if (h->debt > (HEALTH_HEDGE_BURST - 1) * HEALTH_HEDGE_EVERY)
+	if (!health_can_hedge(h))
 		return false;
 	h->debt += HEALTH_HEDGE_EVERY;
 	*ret_hedged = true;

@@ -70,6 +70,9 @@ int64_t health_progress_credit(uint64_t bytes);
 /* Whether a late read may leave @node. If so, and it costs a token, *ret_hedged is set. */
 bool health_hedge(struct peer_health *h, uint64_t node, int64_t now_ns, bool *ret_hedged);
 
+/* Whether the budget has a token. */
+bool health_can_hedge(const struct peer_health *h);
+
 /* Whether to pass @node over. When its time is up, one caller gets false, to try it. */
 bool health_avoids(struct peer_health *h, uint64_t node, int64_t now_ns);
 

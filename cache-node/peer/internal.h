@@ -65,6 +65,8 @@ struct peers {
 	_Atomic uint64_t received_from[4096]; /* bytes, by the low bits of the sender's id */
 	pthread_mutex_t health_lock;          /* a leaf */
 	struct peer_health health;
+	struct peer_health
+		write_health; /* apart, since a node with a hung disk still answers reads from memory */
 
 	pthread_mutex_t lock; /* guards the fields below; a leaf */
 	struct peer_members *members;

@@ -1,11 +1,14 @@
 #include "cache-node/write/report.h"
 
 #include "cache-node/datasets/warning.h"
+#include "cache-node/peer/write_health.h"
 #include "cache-node/write/volumes.h"
 #include "common/base/mem.h"
 
 /* Every write of another dataset changes the share of a group. Rounding keeps that from changing every Dataset's status. */
 #define SHARE_STEP_BYTES (UINT64_C(32) << 20)
+
+#define SICK_NODES_NAMED_MAX 3u
 
 static void describe_metadata(struct volume *v, Larder__V1__WriteStatus *status)
 {
@@ -35,6 +38,28 @@ static void describe(struct volume *v, Larder__V1__WriteStatus *status)
 	status->quota_full = volume_quota_room(v) < VOLUME_IO_MAX;
 }
 
+static void warn_of_sick_nodes(struct peers *peers, Larder__V1__DatasetStatus *status)
+{
+	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(peers);
+
+	for (size_t i = 0, named = 0; members && i < members->list->n_nodes && named < SICK_NODES_NAMED_MAX;
+	     i++) {
+		const Larder__V1__ClusterNode *node = members->list->nodes[i];
+		enum health_state state = write_health_of(peers, node->id);
+
+		if (state == HEALTH_GOOD)
+			continue;
+		named++;
+		dataset_status_warn(
+			status,
+			mem_printf(
+				"node %s %s", node->name,
+				state == HEALTH_SLOW
+					? "stores copies of written data slowly or not at all, so they go elsewhere; check its disks"
+					: "has failed uploads that then succeeded elsewhere; if that goes on, check its access to the store"));
+	}
+}
+
 static struct volume *find(struct volumes *all, uint64_t namespace_id)
 {
 	LOCK_GUARD(&all->lock);
@@ -56,6 +81,7 @@ void volumes_describe(struct volumes *all, Larder__V1__DatasetStatus *status)
 	if (!v)
 		return;
 	describe(v, status->write);
+	warn_of_sick_nodes(all->config.peers, status);
 	dataset_status_recount(status, volume_pattern_warning(v));
 	dataset_status_recount(status, volume_replacement_warning(v));
 	if (all->config.replaced_disk && status->write->missing_blobs > status->write->away_blobs)

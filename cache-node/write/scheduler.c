@@ -22,6 +22,7 @@ struct scheduler {
 	uint64_t removals;            /* of nodes, that it has passed on */
 	struct peer_members *members; /* as of the last repair */
 	int64_t collected_for_ns;     /* the last restore after which it has started a collection */
+	int64_t spill_wanted_ns;
 	bool has_claimed;
 };
 
@@ -74,6 +75,9 @@ static void notice_changes(struct scheduler *s, const NsReply *poll)
 	if (write_log_has_segments(v))
 		job_request(v, JOB_CHECKPOINT);
 	delegations_schedule_takeover(v, poll);
+	if (poll->totals->spill_wanted_ns != s->spill_wanted_ns)
+		job_run_now(v, JOB_SPILL);
+	s->spill_wanted_ns = poll->totals->spill_wanted_ns;
 	s->garbage = poll->totals->garbage;
 	(void)peer_members_unref(s->members);
 	s->members = members;

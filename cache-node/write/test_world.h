@@ -19,6 +19,7 @@
 #include "cache-node/write/test_fibers.h"
 #include "cache-node/write/test_history.h"
 #include "cache-node/write/test_invariants.h"
+#include "cache-node/write/upload/private.h"
 #include "cache-node/write/volumes.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
@@ -49,6 +50,7 @@ struct node {
 	struct volume *volume;
 	bool is_down; /* its worker is starting */
 	uint32_t reboots;
+	int store_error;          /* of all its writes; 0: none */
 	int64_t cut_off_until_ns; /* from the masters */
 	bool is_away;             /* its blobs cannot be read */
 	int64_t gone_ns;          /* when it was removed from the cluster; 0: it is a member */
@@ -131,6 +133,9 @@ static int send_request(struct write_job *job, unsigned verb)
 	fiber_sleep((int64_t)below(below(10) ? 50 * NS_PER_MS : 4 * NS_PER_S));
 	if (write_canceled(job->writer))
 		return write_fail(job, -ECANCELED, NULL);
+	unsigned node = fibers.current->group - 1;
+	if (node < NODES && world.nodes[node].store_error)
+		return write_fail(job, world.nodes[node].store_error, NULL);
 	if (world.is_full && verb & (VERB_PUT | VERB_COPY) && !strstr(job->key, SOURCE_TEMPORARY_PREFIX))
 		return write_fail(job, -ENOSPC, "QuotaExceeded");
 	if (world.refused_verbs & verb ||
@@ -339,6 +344,7 @@ WRAP(vfs_read_for);
 WRAP(discover_children);
 WRAP(discover_entry);
 WRAP(discover_keys);
+WRAP(failover_choose);
 WRAP(replicas_read);
 WRAP(replicas_probe);
 WRAP(replicas_choose);
@@ -570,10 +576,18 @@ static int call_other_node(struct volume *v, struct blob_id blob, struct slice b
 	return c->result ? -EHOSTUNREACH : 0;
 }
 
-int __wrap_replicas_choose(struct volume *v, UNUSED uint64_t lease, struct holders *ret)
+int __wrap_replicas_choose(struct volume *v, UNUSED uint64_t lease, size_t wanted, struct holders *ret)
 {
 	CHECK(holders_add(ret, volume_node(v)) == 0);
-	return world.spec.write.replicas > 1 ? holders_add(ret, other_node(v)->name) : 0;
+	return wanted > 1 ? holders_add(ret, other_node(v)->name) : 0;
+}
+
+void __wrap_failover_choose(struct volume *v, char ret[NS_NAME_MAX + 1])
+{
+	const struct node *n = other_node(v);
+
+	if (!n->is_away && !n->is_down)
+		memcpy(ret, n->name, sizeof n->name);
 }
 
 int __wrap_replicas_push(struct volume *v, UNUSED const struct holders *logs, struct slice batch,

@@ -25,7 +25,8 @@ static bool is_format_2(const NsRequest *q)
 
 static bool is_format_3(const NsRequest *q)
 {
-	return q->op < NS_OP(ACKNOWLEDGE) && !q->policy_id && !q->policy && !q->stream;
+	return q->op < NS_OP(ACKNOWLEDGE) && !q->policy_id && !q->policy && !q->stream && !*q->next_node &&
+	       !q->reclaims && !q->lacks_quota;
 }
 
 bool ns_format_accepts(uint32_t format, const NsRequest *q)

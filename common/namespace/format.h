@@ -72,6 +72,9 @@ enum ns_behavior {
 	NS_DELETIONS_NEVER_FIRST,   /* Deletions keep their place in the order also when the store is full */
 	NS_EMPTIED_PARENTS,         /* A directory stays when its last subdirectory goes */
 	NS_HIDDEN_REPORTS,          /* Directories that other clusters cannot see are reported */
+	NS_RETRIES_ELSEWHERE,       /* Another node repeats a failed upload, and confirms a refusal */
+	NS_SHORT_REFUSALS, /* A store that begins to refuse all uploads counts as unavailable at first */
+	NS_RECLAIM,        /* A writer without room has the open files of other nodes spilled */
 };
 
 /* The first format that has @behavior. */

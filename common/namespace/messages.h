@@ -187,4 +187,10 @@ MUST_CHECK int ns_flush(struct namespace_channel *channel, NsRequest *q, unsigne
 /* Converts for namespace_usage(). */
 void ns_usage_of(const NsReply *poll, struct namespace_usage *ret);
 
+/* Whether the store refuses all uploads, but for so short a time that writers are to wait as in an outage. */
+static inline bool ns_refusal_is_outage(const NsTotals *totals, int64_t now_ns)
+{
+	return totals->refusal && now_ns < totals->outage_until_ns;
+}
+
 #endif

@@ -53,10 +53,12 @@ const NsPolicy ns_builtin_policy = {
 	.after_refusal = &(NsBackoff){NS_INIT(backoff), .min_ns = 30 * NS_SECOND, .max_ns = 1800 * NS_SECOND},
 	.between_probes = &(NsBackoff){NS_INIT(backoff), .min_ns = 2 * NS_SECOND, .max_ns = 60 * NS_SECOND},
 	.rollback_ns = 30 * NS_SECOND,
+	.outage_ns = 900 * NS_SECOND,
 	.open_upload_bytes = UINT64_C(1) << 30,
 	.hole_bytes = UINT64_C(64) << 30,
 	.small_file_bytes = UINT64_C(1) << 20,
 	.staged_reader_bytes = UINT64_C(1) << 20,
+	.spill_bytes = UINT64_C(1) << 20,
 };
 
 static bool has_directory(const char *path, const char *directory)
@@ -120,8 +122,8 @@ static bool is_valid(const NsPolicy *p)
 	return !p->base.n_unknown_fields && are_patterns(p->commit_files) &&
 	       are_patterns(p->commit_directories) && are_patterns(p->scopes) && is_delay(p->settle_ns) &&
 	       is_delay(p->hold_ns) && is_delay(p->replan_ns) && is_delay(p->takeover_ns) &&
-	       is_delay(p->rollback_ns) && is_backoff(p->after_failure) && is_backoff(p->after_refusal) &&
-	       is_backoff(p->between_probes);
+	       is_delay(p->rollback_ns) && is_delay(p->outage_ns) && is_backoff(p->after_failure) &&
+	       is_backoff(p->after_refusal) && is_backoff(p->between_probes);
 }
 
 static void note_scopes(struct txn *t, uint64_t hash)

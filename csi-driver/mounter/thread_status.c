@@ -23,6 +23,13 @@ static uint64_t value_of(const char *line, const char *key, int base)
 void thread_status_add(struct thread_status *s, const char *line)
 {
 	s->process |= (uint32_t)value_of(line, "Tgid:", 10);
+	s->parent |= (uint32_t)value_of(line, "PPid:", 10);
+	s->is_zombie |= strncmp(line, "State:\tZ", strlen("State:\tZ")) == 0;
+	const char *innermost = value_of(line, "NStgid:", 10) ? strrchr(line, '\t') : NULL;
+	if (innermost) {
+		s->is_nested = innermost != strchr(line, '\t');
+		s->is_init = strtoul(innermost, NULL, 10) == 1;
+	}
 	s->has_memory |= value_of(line, "VmSize:", 10) != 0;
 	s->pending |= value_of(line, "SigPnd:", 16) | value_of(line, "ShdPnd:", 16);
 	s->handled |=

@@ -8,7 +8,10 @@
 #include <stdint.h>
 
 struct thread_status {
-	uint32_t process;
+	uint32_t process, parent;
+	bool is_nested; /* in a PID namespace below that of the reader */
+	bool is_init;   /* the first process of its PID namespace */
+	bool is_zombie;
 	bool has_memory;  /* an exiting thread gives that up before it closes its files */
 	uint64_t pending; /* a mask of signals */
 	uint64_t handled; /* blocked, ignored or caught */

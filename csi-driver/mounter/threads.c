@@ -11,7 +11,8 @@
 #include "csi-driver/mounter/state.h"
 #include "csi-driver/mounter/thread_status.h"
 
-#define QUERIES_MAX 64 /* of one client at once */
+#define ANCESTORS_MAX 64u
+#define QUERIES_MAX   64 /* of one client at once */
 
 struct query {
 	struct client *client;
@@ -28,29 +29,56 @@ static FILE *open_proc(uint32_t thread, const char *name)
 	return fopen(path, "re");
 }
 
-static int describe(uint32_t thread, uint64_t *ret)
+static int read_status(uint32_t thread, struct thread_status *ret)
 {
-	struct thread_status status = {0};
 	char text[2048];
 	FILE *file = open_proc(thread, "status");
 
+	*ret = (struct thread_status){0};
 	if (!file)
 		return errno == ENOENT ? -ESRCH : -errno;
 	while (fgets(text, sizeof text, file))
-		thread_status_add(&status, text);
+		thread_status_add(ret, text);
 	(void)fclose(file);
-	if (!status.process)
-		return -ESRCH;
-	*ret = status.process | (thread_status_is_fatal(&status) ? MOUNTER_THREAD_FATAL_SIGNAL : 0);
-	if (status.has_memory) /* it may be closing files in execve(2), under a lock that reading stat needs */
-		return 0;
-	file = open_proc(thread, "stat");
+	return ret->process ? 0 : -ESRCH;
+}
+
+/* 1, 0 or -errno. Only for a thread without memory: another may be in execve(2), under a lock that reading stat needs. */
+static int was_killed(uint32_t thread)
+{
+	char text[2048];
+	FILE *file = open_proc(thread, "stat");
+
 	if (!file)
 		return errno == ENOENT ? -ESRCH : -errno;
 	text[fread(text, 1, sizeof text - 1, file)] = '\0';
 	(void)fclose(file);
-	*ret |= thread_stat_is_killed(text) ? MOUNTER_THREAD_KILLED : 0;
-	return 0;
+	return thread_stat_is_killed(text);
+}
+
+/* Whether the first process of the container has ended. The kernel then kills all others, but drops that signal for one that
+ * is exiting already. A zombie may be a main thread that has left the others running. */
+static bool container_has_ended(struct thread_status s)
+{
+	for (unsigned i = 0; i < ANCESTORS_MAX && s.is_nested && !s.is_init; i++)
+		if (read_status(s.parent, &s) == 0 && s.is_nested && s.is_init)
+			return !s.has_memory && (!s.is_zombie || was_killed(s.process) == 1);
+	return false;
+}
+
+static int describe(uint32_t thread, uint64_t *ret)
+{
+	struct thread_status status;
+	int r = read_status(thread, &status);
+
+	if (r)
+		return r;
+	int killed = status.has_memory ? 0 : was_killed(thread);
+	bool is_fatal =
+		thread_status_is_fatal(&status) || (!status.has_memory && container_has_ended(status));
+	*ret = status.process | (is_fatal ? MOUNTER_THREAD_FATAL_SIGNAL : 0) |
+	       (killed > 0 ? MOUNTER_THREAD_KILLED : 0);
+	return MIN(killed, 0);
 }
 
 static void query_free(struct query *q)

@@ -188,8 +188,7 @@ static bool is_killed(const void *request)
 {
 	const struct rw_request *r = request;
 	struct rw_signal_poll *last = r->signal_poll;
-	bool may_be =
-		*r->interrupted || r->slot->once.repeated || (r->in.opcode == FUSE_FLUSH && !last->next_ns);
+	bool may_be = *r->interrupted || r->slot->once.repeated || r->in.opcode == FUSE_FLUSH;
 
 	rw_dispatcher_set_aside(r->session->dispatcher, r->interrupted); /* only a long wait asks */
 	if (may_be && !last->is_fatal && clock_mono_ns() >= last->next_ns) {

@@ -37,6 +37,7 @@ enum volume_job {
 	JOB_CHECKPOINT,
 	JOB_MAKE_SPARES,
 	JOB_TAKE_OVER,
+	JOB_SPILL,
 	JOB_COUNT
 };
 

@@ -127,6 +127,7 @@ static void note_totals(struct volume_client *c, const NsReply *reply)
 		.readers = t->readers,
 		.unlinked = t->unlinked,
 		.hidden = t->hidden,
+		.failing = t->failing,
 		.fences = t->fences,
 		.metadata_bytes = t->metadata_bytes - MIN(t->metadata_bytes, t->imported_bytes),
 		.metadata_share =

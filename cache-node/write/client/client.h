@@ -10,7 +10,7 @@
 /* From the Totals of the newest reply. */
 struct volume_totals {
 	uint64_t policy;
-	uint64_t staged_bytes, bytes, files, readers, unlinked, hidden, fences;
+	uint64_t staged_bytes, bytes, files, readers, unlinked, hidden, fences, failing;
 	uint64_t metadata_bytes, metadata_share; /* what was written; the dataset's share of its group */
 	int64_t clock_ns, restored_ns, survey_ns, surveyed_ns;
 };

@@ -101,7 +101,9 @@ static int begin_logs(struct delegation *d)
 	NsLogRecord begin = {NS_INIT(log_record), .delegation = d->id};
 	struct namespace_reply batch = {0};
 	struct log_range range = {0};
-	int r = replicas_choose(v, d->id, &d->logs);
+	/* With one log, its directories would be unusable while this node is away. */
+	size_t logs = MAX(volume_spec(v)->write.replicas, replicas_pool(v).others ? 2u : 1u);
+	int r = replicas_choose(v, d->id, logs, &d->logs);
 
 	if (!r)
 		r = write_log_add(v, &begin, &batch, NULL);

@@ -110,7 +110,7 @@ static bool make_copies(struct volume *v, const NsBlob *b, struct holders *h, st
 	if (blob_sync(volume_blobs(v), (struct blob_id){b->lease, b->sequence}) == 0 &&
 	    holders_add(h, volume_node(v)) != 0)
 		return false;
-	while (replicas_spread(v, b, b->n_holders, SPREAD_COPIES, h) != 0)
+	while (replicas_spread(v, b, b->n_holders, SPREAD_FOR_WRITER, h) != 0)
 		if ((volume_spec(v)->source_count && replicas_pool(v).others + 1 < b->n_holders) ||
 		    wait_next(w) != 0)
 			return false;

@@ -228,11 +228,24 @@ static int commit_writes(struct volume_file *f, enum commit_reason reason, NsReq
 	return 0;
 }
 
+/* Compaction replaces acknowledged data, so no upload may stand in for its copies. */
+static int sync_all_copies(struct volume_file *f)
+{
+	CLEANUP(mem_free) void *blobs = mem_calloc(f->blob_count + 1, sizeof(NsBlob *));
+	CLEANUP(content_unref) struct content *c = file_content(f);
+	NsRequest q = {.blobs = blobs};
+	int r = blobs ? sync_blobs(f, &q) : -ENOMEM;
+
+	return !r && q.few_copies && !c->reply->inode->few_copies ? -ENOSPC : r;
+}
+
 /* Compaction has a commit of its own, which is left empty if other nodes lack the room. That frees its blobs again. */
 static int compact(struct volume_file *f, enum commit_reason reason, bool has_dead_data)
 {
 	file_compact(f, has_dead_data);
-	int r = f->dirty_ns ? commit_writes(f, reason, NULL) : 0;
+	int r = f->dirty_ns ? sync_all_copies(f) : 0;
+	if (!r && f->dirty_ns)
+		r = commit_writes(f, reason, NULL);
 
 	if (!r || file_state(f).data != DATA_DIRTY)
 		return r;

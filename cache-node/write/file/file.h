@@ -132,4 +132,7 @@ void warm_in_background(struct content *c, const NsObject *object);
 struct content *warm_find(struct volume *v, const struct hash256 *id);
 bool warm_needs_blob(struct blob_id id);
 
+/* JOB_SPILL: spills the open files whose space a writer on any node waits for. */
+int spill_wanted_files(struct volume *v);
+
 #endif

@@ -40,16 +40,19 @@ static bool can_wait_for_upload(const struct volume *v)
 	return ns_format_has(v->format, NS_PLACEMENT) && volume_spec(v)->source_count;
 }
 
-/* It does not wait for room on the other nodes: the writer does, without its locks. */
+/* With a store, a full or slow node counts as a missing one, so that freeing space needs none. In Scratch the writer waits for
+ * room, without its locks. */
 static int replicate(struct staged *b, size_t wanted)
 {
 	struct volume *v = b->file->volume;
 	struct wait w = wait_begin(v, EVENT_NONE, REPLICA_WAIT_NS);
+	enum spread how = can_wait_for_upload(v) ? SPREAD_IF_TIMELY : SPREAD_FOR_WRITER;
 	int r;
 
-	while ((r = replicas_spread(v, &b->message, wanted, SPREAD_COPIES, &b->holders)) != 0 &&
-	       r != -ENOSPC) {
-		bool lacks_nodes = b->is_local + replicas_pool(v).others < wanted;
+	while ((r = replicas_spread(v, &b->message, wanted, how, &b->holders)) != 0 &&
+	       (r != -ENOSPC || can_wait_for_upload(v))) {
+		bool lacks_nodes =
+			r == -ENOSPC || r == -ETIMEDOUT || b->is_local + replicas_pool(v).others < wanted;
 		r = lacks_nodes && can_wait_for_upload(v) ? -ETIMEDOUT : wait_next(&w);
 		if (r)
 			break;
@@ -115,13 +118,13 @@ int staged_make_durable(struct staged *b)
 	if (volume_writes_through(v)) {
 		r = hold_locally(b);
 		if (!r && b->file->durable)
-			(void)!replicas_spread(v, &b->message, 2, SPREAD_COPIES,
+			(void)!replicas_spread(v, &b->message, 2, SPREAD_IF_TIMELY,
 					       &b->holders); /* where there is a second node */
 		return r;
 	}
 	const struct pool pool = replicas_pool(v);
 	if (pool.has_self && pool.others >= wanted && volume_is_nearly_full(v) &&
-	    replicas_spread(v, &b->message, wanted, SPREAD_COPIES, &b->holders) == 0)
+	    replicas_spread(v, &b->message, wanted, SPREAD_IF_TIMELY, &b->holders) == 0)
 		return 0;
 	if (pool.has_self && hold_in_logs(b, &label))
 		return 0;

@@ -26,7 +26,7 @@ static bool can_spill(const struct volume_file *f)
 	       file_is_linked(f) && file_step_for_write(file_state(f)) == FILE_PROCEED;
 }
 
-/* The nodes with its copies may have a little less room, and a write that they refuse cannot even be committed. */
+/* A file that goes to other nodes takes no room here. */
 bool spill_is_due(struct volume_file *f)
 {
 	uint64_t size = file_size(f);
@@ -34,11 +34,12 @@ bool spill_is_due(struct volume_file *f)
 	if (size / BLOB_BYTES_MAX == f->spill_checked_bytes / BLOB_BYTES_MAX || !can_spill(f))
 		return false;
 	f->spill_checked_bytes = size;
-	uint64_t room = MIN(staging_room(volume_blobs(f->volume)), volume_quota_room(f->volume));
-	return room < size / 8 && room < staged_bytes(f) / 8;
+	uint64_t disk = staging_room(volume_blobs(f->volume)), quota = volume_quota_room(f->volume);
+	uint64_t staged = MIN(disk, quota) < size / 8 ? MIN(size, staged_bytes(f)) : 0;
+	return quota < staged / 8 || (disk && disk < MIN(staged, volume_local_bytes(f->volume)) / 8);
 }
 
-static int spill(struct volume_file *f, uint64_t bytes_min)
+static int spill(struct volume_file *f, uint64_t bytes_min, bool only_if_wanted)
 {
 	struct volume *v = f->volume;
 	CLEANUP(ns_reply_free) NsReply *begun = NULL;
@@ -48,7 +49,9 @@ static int spill(struct volume_file *f, uint64_t bytes_min)
 
 	ASSERT_LOCKED(&f->op);
 	if (!can_spill(f) || staged_bytes(f) < bytes_min || (f->dirty_ns && file_commit(f, NULL) != 0) ||
-	    volume_send(v, NULL, (NsRequest){NS_REQUEST(SPILL), .lease = f->lease}, &begun) != 0)
+	    volume_send(v, NULL,
+			(NsRequest){NS_REQUEST(SPILL), .lease = f->lease, .reclaims = only_if_wanted},
+			&begun) != 0)
 		return -ENOSPC;
 	file_drop_stream(f);
 	file_apply(f, FILE_SPILL_BEGAN);
@@ -61,7 +64,9 @@ static int spill(struct volume_file *f, uint64_t bytes_min)
 	if (r) {
 		(void)volume_fail(v, "cannot move a large file from the staging area to the store",
 				  err_words(&err, r));
-		return ended && ended->n_changes && ended->changes[0]->refused ? -EIO : -EAGAIN;
+		bool is_refused = ended && ended->n_changes && ended->changes[0]->refused &&
+				  !ns_refusal_is_outage(ended->totals, ended->now_ns);
+		return is_refused ? -EIO : -EAGAIN;
 	}
 	job_run_now(v, JOB_COLLECT);
 	volume_poll_soon(v, 0);
@@ -70,23 +75,26 @@ static int spill(struct volume_file *f, uint64_t bytes_min)
 
 int spill_file(struct volume_file *f)
 {
-	return spill(f, SPILLED_BYTES_MIN);
+	return spill(f, SPILLED_BYTES_MIN, false);
 }
 
 /* The store copies the whole file, which is not worth it for a few staged bytes of a large one. */
-static int spill_if_idle(struct volume_file *f)
+static int spill_if_idle(struct volume_file *f, bool only_if_wanted)
 {
 	if (!f || pthread_mutex_trylock(&f->op) != 0)
 		return -ENOSPC;
 	int r = f->writers && can_spill(f) && !f->awaited_uploads
-			? spill(f, MIN(1 + file_size(f) / 64, SPILLED_BYTES_MIN))
+			? spill(f,
+				only_if_wanted ? SPILLED_BYTES_MIN
+					       : MIN(1 + file_size(f) / 64, SPILLED_BYTES_MIN),
+				only_if_wanted)
 			: -ENOSPC;
 
 	(void)pthread_mutex_unlock(&f->op);
 	return r;
 }
 
-int spill_open_files(struct volume *v)
+static int spill_some(struct volume *v, bool only_if_wanted)
 {
 	CLEANUP(mem_free) void *ids = files_list_written(v);
 	unsigned spilled = 0;
@@ -96,8 +104,20 @@ int spill_open_files(struct volume *v)
 	     id++) {
 		CLEANUP(file_put) struct volume_file *f = file_get(v, *id, false);
 
-		r = spill_if_idle(f);
+		r = spill_if_idle(f, only_if_wanted);
 		spilled += !r;
 	}
 	return spilled && r != -EINTR ? 0 : r;
+}
+
+int spill_open_files(struct volume *v)
+{
+	return spill_some(v, false);
+}
+
+int spill_wanted_files(struct volume *v)
+{
+	if (ns_format_has(v->format, NS_RECLAIM))
+		(void)spill_some(v, true); /* a writer that still waits asks again */
+	return 0;
 }

@@ -170,6 +170,9 @@ static int append_to_new_blob(struct volume_file *f, struct journal_entry *e, co
 	int r = b ? blob_create(&b->writer, volume_blobs(f->volume), (struct blob_id){e->lease, e->sequence},
 				false)
 		  : -ENOMEM;
+	if (r == -ENOSPC && volume_can_pass_on(f->volume))
+		r = blob_create_in_transit(&b->writer, volume_blobs(f->volume),
+					   (struct blob_id){e->lease, e->sequence});
 	if (r)
 		return r;
 	r = blob_append(&b->writer, bytes, len);
@@ -309,7 +312,7 @@ static bool is_restorable_version(struct volume_file *f)
 	       ns_format_has(f->volume->format, NS_FAILED_WRITES) && volume_spec(f->volume)->source_count;
 }
 
-/* -EAGAIN if there is no room for it. */
+/* -EAGAIN if there is no room for it; -ERESTART if there may be some now. */
 static int try_modify(struct volume_file *f, struct modification *m)
 {
 	const struct journal_entry *e = &m->entry;
@@ -327,12 +330,10 @@ static int try_modify(struct volume_file *f, struct modification *m)
 	if (!e->length && !e->offset)
 		f->has_emptied_version = is_restorable_version(f);
 	r = append_within_quota(f, e, m->bytes);
-	if (r == -ENOSPC) {
-		r = f->dirty_ns ? file_commit(f, NULL) : 0; /* frees what was overwritten */
-		return !r || r == -ENOSPC ? -EAGAIN : r;
-	}
+	if (r == -ENOSPC && f->dirty_ns && (r = file_commit(f, NULL)) == 0)
+		return -ERESTART; /* that has freed what was overwritten, or sent to other nodes */
 	if (r)
-		return r;
+		return r == -ENOSPC ? -EAGAIN : r;
 	if (m->once)
 		m->once->applied = true;
 	v->files->written_bytes += data_bytes(e);
@@ -351,28 +352,36 @@ static int try_spill(struct volume_file *f)
 	return spill_file(f);
 }
 
-/* If no upload makes room, the file itself moves to the store. After a failure of that, it waits out the other ways first. */
+/* If no upload makes room, the file itself moves to the store, then the other open files of this node, then those of other nodes
+ * and datasets. After a failed spill, it waits out the other ways first. */
 static int modify(struct volume_file *f, struct modification *m)
 {
-	struct room_wait w = room_wait_begin(f->volume);
+	struct volume *v = f->volume;
+	struct room_wait w = room_wait_begin(v);
 	int64_t deadline_ns = w.wait.began_ns + room_outage_timeout_ns();
 	int spilled = -ENOSPC, r;
 
-	while ((r = try_modify(f, m)) == -EAGAIN) {
+	for (bool reclaiming = false; (r = try_modify(f, m)) == -EAGAIN || r == -ERESTART;) {
+		if (r == -ERESTART)
+			continue;
 		r = room_wait_next(&w);
-		if (r == -ENOSPC ? spilled != -EIO : !r && !w.has_uploads && spilled == -ENOSPC) {
+		bool spills = r == -ENOSPC ? spilled != -EIO : !r && !w.expects_uploads && spilled == -ENOSPC;
+		if (spills)
 			spilled = try_spill(f);
-			if (r && spilled == -ENOSPC) /* the last resort */
-				spilled = spill_open_files(f->volume);
-			if (spilled == -EINTR)
-				return spilled;
-			if (!spilled ||
-			    (spilled == -EAGAIN && clock_mono_ns() < deadline_ns && !f->volume->stopping)) {
-				w = room_wait_begin(f->volume);
-				continue;
-			}
+		if (spills && r && spilled == -ENOSPC)
+			spilled = spill_open_files(v);
+		if (spilled == -EINTR)
+			return spilled;
+		bool has_time = clock_mono_ns() < deadline_ns && !v->stopping;
+		bool goes_on = spills && (!spilled || (spilled == -EAGAIN && has_time));
+		if (!goes_on && r == -ENOSPC && has_time) {
+			bool was_reclaiming = reclaiming; /* what that has freed may not be deleted yet */
+			reclaiming = volumes_reclaim_for(v);
+			goes_on = reclaiming || was_reclaiming;
 		}
-		if (r)
+		if (goes_on)
+			w = room_wait_begin(v);
+		else if (r)
 			break;
 	}
 	return r;

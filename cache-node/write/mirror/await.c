@@ -42,8 +42,12 @@ int volume_await(struct volume *v, NsRequest q, NsReply **ret, int64_t *ret_aske
 		const NsChange *failed = failure_in(reply);
 		if (r || !reply || !reply->pending)
 			return r;
-		if (failed &&
-		    (failed->refused || failed->error != EIO || clock_mono_ns() >= outage.wait.deadline_ns))
+		bool is_outage =
+			failed && (failed->refused ? ns_refusal_is_outage(reply->totals, reply->now_ns) &&
+							     failed->error == reply->totals->refusal &&
+							     !volume_writes_through(v)
+						   : failed->error == EIO);
+		if (failed && (!is_outage || clock_mono_ns() >= outage.wait.deadline_ns))
 			return err_set(err, failed->refused ? -failed->error : -EIO, "%s", failed->message);
 		q.time_ns = q.time_ns ? q.time_ns : reply->now_ns;
 		/* No upload could end while the masters did not answer. */

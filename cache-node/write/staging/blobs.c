@@ -390,10 +390,8 @@ static void init_writer(struct blob_writer *w, struct staging *s, struct blob_id
 }
 
 /* A file of that name is left over from a worker that died before it journaled the first write. */
-int blob_create(struct blob_writer *w, struct staging *s, struct blob_id id, bool copy)
+static int create(struct blob_writer *w, struct staging *s, struct blob_id id, bool copy)
 {
-	if (!staging_room(s))
-		return -ENOSPC;
 	init_writer(w, s, id);
 	size_t place = copy ? place_for_copy(s, w->name) : staging_choose_place(s);
 	if (copy)
@@ -404,6 +402,21 @@ int blob_create(struct blob_writer *w, struct staging *s, struct blob_id id, boo
 	(void)delete_file(s, w->name, unacknowledged);
 	r = create_in(w, place);
 	return r && !copy && staging_choose_place(s) != place ? create_in(w, staging_choose_place(s)) : r;
+}
+
+int blob_create(struct blob_writer *w, struct staging *s, struct blob_id id, bool copy)
+{
+	return staging_room(s) ? create(w, s, id, copy) : -ENOSPC;
+}
+
+int blob_create_in_transit(struct blob_writer *w, struct staging *s, struct blob_id id)
+{
+	size_t place = staging_choose_place(s);
+	int r = !staging_room_on_disk(s, place) && staging_room_in_transit(s, place) ? create(w, s, id, false)
+										     : -ENOSPC;
+
+	w->in_transit = true;
+	return r;
 }
 
 static void add_checksums(struct blob_header *h, const uint8_t *bytes, uint32_t len)
@@ -485,7 +498,8 @@ static int write_at_end(struct blob_writer *w, const uint8_t *bytes, uint32_t le
 	uint64_t more = disk_bytes(at + len) - disk_bytes(before);
 
 	CHECK(len && len <= BLOB_BYTES_MAX - w->header.size);
-	if (more > staging_room_by_limits(w->staging))
+	if (more > staging_room_by_limits(w->staging) ||
+	    (w->in_transit && more > staging_room_in_transit(w->staging, w->place)))
 		return -ENOSPC;
 	int r = fd_pwrite_full(w->fd, bytes, len, at);
 	if (r) {

@@ -34,6 +34,7 @@ struct blob_writer {
 	struct staging *staging;
 	int fd;
 	size_t place;
+	bool in_transit; /* it uses the allowance of a full disk */
 	char name[64];
 	struct blob_header header;
 };
@@ -85,6 +86,8 @@ bool blob_parse_name(const char *name, struct blob_id *ret);
 
 /* Starts a blob. A @copy of another node's is synced and named when it is sealed. These and the next return 0 or -errno. */
 MUST_CHECK int blob_create(struct blob_writer *w, struct staging *s, struct blob_id id, bool copy);
+/* The same on a disk that has no room, for a blob that is going to leave it; see staging_room_in_transit(). */
+MUST_CHECK int blob_create_in_transit(struct blob_writer *w, struct staging *s, struct blob_id id);
 /* Takes over the blob of a worker that died. */
 MUST_CHECK int blob_resume(struct blob_writer *w, struct staging *s, struct blob_id id);
 /* All or nothing; -ENOSPC if the staging area or its disk is full. */

@@ -7,7 +7,8 @@
 
 #define KEEP_FREE_MAX (UINT64_C(1) << 30) /* a master's log may lie on the same disk */
 #define RESERVE_MAX   (UINT64_C(16) << 30)
-#define AVOIDED_NS    (600 * NS_PER_S) /* after an I/O error */
+#define TRANSIT_MAX   (UINT64_C(256) << 20) /* of one dataset */
+#define AVOIDED_NS    (600 * NS_PER_S)      /* after an I/O error */
 
 void staging_charge(struct staging *s, size_t place, uint64_t delta)
 {
@@ -37,6 +38,20 @@ static uint64_t room_of_file_system(const struct staging *s, size_t place, uint6
 uint64_t staging_room_on_disk(const struct staging *s, size_t place)
 {
 	return room_of_file_system(s, place, &(uint64_t){0});
+}
+
+/* A quarter of keep_free_percent may be used. With the chart's 20%, that leaves the 15% below which a kubelet evicts pods. */
+uint64_t staging_room_in_transit(const struct staging *s, size_t place)
+{
+	uint64_t held = s->place_bytes[place];
+	struct statvfs fs;
+
+	if (fstatvfs(staging_place_fd(s, place), &fs) != 0)
+		return 0;
+	uint64_t size = fs.f_blocks * fs.f_frsize, available = fs.f_bavail * fs.f_frsize;
+	uint64_t margin =
+		MAX(MIN(size / 50, KEEP_FREE_MAX), size / 400 * 3 * s->space->layout.keep_free_percent);
+	return MIN(available - MIN(available, margin), TRANSIT_MAX - MIN(TRANSIT_MAX, held));
 }
 
 static uint64_t limit_of(const struct staging_space *space, size_t place)

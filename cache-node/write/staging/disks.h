@@ -59,6 +59,9 @@ void staging_charge(struct staging *s, size_t place, uint64_t delta);
 /* The bytes that the file system of @place can still take. */
 uint64_t staging_room_on_disk(const struct staging *s, size_t place);
 
+/* The same with the small part of the free margin that blobs in transit may use. */
+uint64_t staging_room_in_transit(const struct staging *s, size_t place);
+
 /* As staging_room(), but it does not ask the file systems. */
 uint64_t staging_room_by_limits(const struct staging *s);
 

@@ -7,6 +7,7 @@
 
 #include "cache-node/datasets/placement.h"
 #include "cache-node/datasets/removed_nodes.h"
+#include "cache-node/peer/write_health.h"
 #include "cache-node/write/staging/private.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
@@ -43,7 +44,8 @@ static enum peer_result exchange(struct volume *v, const struct extent *x, struc
 {
 	const uint8_t *buffer = e->into;
 
-	e->call.timeout_ns = buffer ? 10 * NS_PER_S : 4 * STALL_TIMEOUT_NS;
+	if (!e->call.timeout_ns)
+		e->call.timeout_ns = buffer ? 10 * NS_PER_S : 4 * STALL_TIMEOUT_NS;
 	e->call.request = (struct peer_request){.kind = buffer ? PEER_BLOB_READ : PEER_BLOB_COPY,
 						.dataset = node_dataset_name(v->dataset),
 						.config = v->channel->dataset,
@@ -64,6 +66,13 @@ static enum peer_result ask(struct volume *v, const Larder__V1__ClusterNode *nod
 	return exchange(v, x, &(struct peer_exchange){.node = node, .into = buffer});
 }
 
+bool replicas_wake(struct volume *v, const Larder__V1__ClusterNode *node)
+{
+	struct peer_exchange e = {.node = node, .into = &(uint8_t){0}, .call.timeout_ns = NS_DELEGATION_NS};
+
+	return exchange(v, &(struct extent){.length = 1}, &e) == PEER_MISS;
+}
+
 /* ---- making copies ---- */
 
 struct spreading {
@@ -73,7 +82,51 @@ struct spreading {
 	size_t wanted;
 	int error;
 	bool uses_draining;
+	size_t spare_nodes; /* of the pool, beyond those that it needs */
+	bool skips_slow, has_skipped;
+	unsigned late_count;
+	struct health_suspect late; /* the last one */
 };
+
+/* If several nodes are late, the cause is more likely this node or the load, and further copies would add to that. */
+#define LATE_NODES_MAX 2u
+
+static enum peer_result copy_if_timely(struct spreading *s, const Larder__V1__ClusterNode *node)
+{
+	struct peers *peers = s->volume->all->config.peers;
+	int64_t began_ns = clock_mono_ns();
+	int64_t patience_ns =
+		s->late_count < LATE_NODES_MAX ? write_health_patience(peers, node->id, s->whole.length) : 0;
+
+	if (patience_ns && (s->has_skipped || !s->spare_nodes))
+		patience_ns = WRITE_PATIENCE_MAX_NS;
+	struct peer_exchange e = {.node = node, .call.timeout_ns = patience_ns};
+	enum peer_result result = patience_ns ? exchange(s->volume, &s->whole, &e) : PEER_FAILED;
+	int64_t took_ns = clock_mono_ns() - began_ns;
+
+	if (result == PEER_OK) {
+		write_health_note_copy(peers, node->id, took_ns, &s->late);
+		s->late.node = 0;
+	}
+	if (result != PEER_FAILED || took_ns < patience_ns / 2)
+		return result;
+	s->has_skipped = true;
+	s->late_count += patience_ns != 0;
+	if (patience_ns == WRITE_PATIENCE_MAX_NS)
+		write_health_blame(peers, (struct health_suspect){.node = node->id, .waited_ns = took_ns});
+	else if (patience_ns)
+		s->late = write_health_note_late(peers, node->id, took_ns);
+	return result;
+}
+
+static enum peer_result copy_to(struct spreading *s, const Larder__V1__ClusterNode *node)
+{
+	if (!s->whole.length)
+		return write_health_of(s->volume->all->config.peers, node->id) == HEALTH_SLOW && s->skips_slow
+			       ? PEER_FAILED
+			       : PEER_OK;
+	return s->skips_slow ? copy_if_timely(s, node) : ask(s->volume, node, &s->whole, NULL);
+}
 
 static void try_node(struct spreading *s, const Larder__V1__ClusterNode *node)
 {
@@ -83,7 +136,7 @@ static void try_node(struct spreading *s, const Larder__V1__ClusterNode *node)
 	for (size_t i = 0; i < s->holders->count; i++)
 		if (strcmp(s->holders->names[i], node->name) == 0)
 			return;
-	enum peer_result result = s->whole.length ? ask(s->volume, node, &s->whole, NULL) : PEER_OK;
+	enum peer_result result = copy_to(s, node);
 	if (result == PEER_OK && holders_add(s->holders, node->name) != 0)
 		s->error = -ENOMEM;
 	if (result == PEER_BUSY)
@@ -142,7 +195,13 @@ int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, enum sp
 	if (!ring)
 		return h->count >= wanted ? 0 : s.error;
 	const Larder__V1__Changes *members = ring->members->list;
+	s.spare_nodes = ring->count - MIN(ring->count, wanted);
+	s.skips_slow = how == SPREAD_IF_TIMELY || (how == SPREAD_FOR_WRITER && s.spare_nodes);
 	try_ring(&s, ring, blob);
+	if (s.has_skipped && how == SPREAD_FOR_WRITER) {
+		s.skips_slow = s.has_skipped = false;
+		try_ring(&s, ring, blob);
+	}
 	bool lacks_nodes = ring_only_drains(ring) || ring->count < wanted;
 	for (size_t i = 0; hands_over && lacks_nodes && i < members->n_nodes; i++)
 		try_node(&s, members->nodes[(i + blob->lease) % members->n_nodes]);
@@ -152,12 +211,12 @@ int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, enum sp
 	for (size_t i = 0; s.uses_draining && i < ring->count + ring->draining; i++)
 		if (is_draining(members->nodes[ring->nodes[i].node]))
 			try_node(&s, members->nodes[ring->nodes[i].node]);
-	return h->count >= wanted ? 0 : s.error;
+	return h->count >= wanted ? 0 : s.has_skipped ? -ETIMEDOUT : s.error;
 }
 
-int replicas_choose(struct volume *v, uint64_t lease, struct holders *ret)
+int replicas_choose(struct volume *v, uint64_t lease, size_t wanted, struct holders *ret)
 {
-	struct spreading s = {.volume = v, .holders = ret, .wanted = volume_spec(v)->write.replicas};
+	struct spreading s = {.volume = v, .holders = ret, .wanted = wanted, .skips_slow = true};
 	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(v->dataset);
 
 	if ((ring && is_draining(ring->members->list->nodes[PEER_SELF])) ||
@@ -186,9 +245,14 @@ int replicas_push(struct volume *v, const struct holders *logs, struct slice bat
 		if (!all[i].node)
 			return -EHOSTUNREACH;
 	}
+	int64_t began_ns = clock_mono_ns();
 	peers_exchange_during(v->all->config.peers, all + 1, logs->count - 1, meanwhile, ctx);
 	for (size_t i = 1; i < logs->count; i++) {
 		(void)mem_free(all[i].reply);
+		if (all[i].result == PEER_FAILED && clock_mono_ns() - began_ns > NS_DELEGATION_NS / 2)
+			write_health_blame(v->all->config.peers,
+					   (struct health_suspect){.node = all[i].node->id,
+								   .waited_ns = NS_DELEGATION_NS});
 		r = all[i].result == PEER_OK ? r : -EHOSTUNREACH;
 	}
 	return r;
@@ -256,6 +320,10 @@ enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, 
 	struct extent x = {.length = q->length, .blob_offset = q->offset};
 
 	memcpy(&x.blob, q->file.bytes, sizeof x.blob);
+	if (!x.blob.lease) { /* from replicas_wake() */
+		volume_poll_soon(v, 0);
+		return PEER_MISS;
+	}
 	if (q->kind == PEER_BLOB_READ)
 		return read_local(v, &x, out, checksums);
 	if (collect_is_in_transit(v, x.blob))

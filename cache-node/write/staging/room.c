@@ -10,7 +10,12 @@
 
 bool volume_is_nearly_full(struct volume *v)
 {
-	return staging_room(volume_blobs(v)) < MIN(staging_reserve(volume_blobs(v)), TRANSIT_BYTES_MAX);
+	return staging_room(volume_blobs(v)) <= MIN(staging_reserve(volume_blobs(v)), TRANSIT_BYTES_MAX);
+}
+
+bool volume_can_pass_on(struct volume *v)
+{
+	return volume_spec(v)->source_count || replicas_pool(v).others >= volume_spec(v)->write.replicas;
 }
 
 uint64_t room_progress(const struct volume *v)
@@ -64,15 +69,18 @@ int room_wait_next(struct room_wait *w)
 		w->progress = progress;
 		w->progress_ns = clock_mono_ns();
 	}
-	w->has_uploads = v->staging->has_uploads;
+	bool has_uploads = v->staging->has_uploads;
 	const struct volume_totals totals = volume_totals(v);
-	int64_t patience_ns = w->has_uploads                          ? room_outage_timeout_ns()
+	int64_t patience_ns = has_uploads                             ? room_outage_timeout_ns()
 			      : totals.surveyed_ns < totals.survey_ns ? STALL_TIMEOUT_NS
 								      : COLLECTION_NS;
 
+	/* On a large cluster, some node always has uploads. */
+	w->expects_uploads = has_uploads && (totals.failing || agenda_count_uploads(v, 0) ||
+					     clock_mono_ns() - w->progress_ns < COLLECTION_NS);
 	/* Other writers may take all the room that is made. */
 	w->wait.deadline_ns = MIN(w->progress_ns + patience_ns,
-				  w->wait.began_ns + (w->has_uploads ? 4 : 1) * OUTAGE_TIMEOUT_NS);
+				  w->wait.began_ns + (has_uploads ? 4 : 1) * OUTAGE_TIMEOUT_NS);
 	int r = wait_next(&w->wait);
 
 	return r == -ETIMEDOUT ? -ENOSPC : r;

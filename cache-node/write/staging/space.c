@@ -8,6 +8,7 @@
  */
 #include "cache-node/write/space.h"
 
+#include <errno.h>
 #include <string.h>
 
 #include "cache-node/write/staging/private.h"
@@ -68,6 +69,13 @@ static struct shares take_shares(struct volumes *all)
 		s.items[s.count++] = (struct share){.volume = v, .staged_bytes = staged_by(v)};
 	}
 	return s;
+}
+
+static void shares_done(struct shares *s)
+{
+	for (size_t i = 0; i < s->count; i++)
+		(void)volume_unref(s->items[i].volume);
+	(void)mem_free(s->items);
 }
 
 static void apply_quota(void *shares, const struct quota *q, UNUSED const struct cache_group_stats *held)
@@ -153,7 +161,38 @@ void volumes_share_space(struct volumes *all)
 		one->volume->staging->blobs.guaranteed_bytes =
 			guarantee_for(&s, one, all->config.has_tenants);
 	}
-	for (size_t i = 0; i < s.count; i++)
-		(void)volume_unref(s.items[i].volume);
-	(void)mem_free(s.items);
+	shares_done(&s);
+}
+
+/* Until the masters have answered, there may be something to free. */
+static bool reclaim(struct volume *holder, bool lacks_quota)
+{
+	NsRequest q = {NS_REQUEST(FLUSH), .closed_only = true, .reclaims = true, .lacks_quota = lacks_quota};
+	uint64_t count;
+
+	if (!volume_spec(holder)->source_count || !ns_format_has(holder->format, NS_RECLAIM))
+		return false;
+	volume_fit_request(holder, &q);
+	int r = ns_flush(holder->channel, &q, STALL_TIMEOUT_NS / NS_PER_MS, &count, NULL);
+	job_run_now(holder, JOB_COLLECT);
+	volume_poll_soon(holder, 0);
+	return count || r == -ETIMEDOUT;
+}
+
+bool volumes_reclaim_for(struct volume *v)
+{
+	const struct dataset *spec = volume_spec(v);
+	struct shares s = spec->source_count ? take_shares(v->all) : (struct shares){0};
+	bool lacks_quota = volume_quota_room(v) < VOLUME_IO_MAX, can_free = false;
+
+	for (size_t i = 0; i < s.count; i++) {
+		struct volume *other = s.items[i].volume;
+		bool shares_quota =
+			other == v || (v->staging->tenant_limit &&
+				       strcmp(volume_spec(other)->namespace_, spec->namespace_) == 0);
+		if (lacks_quota ? shares_quota : volume_local_bytes(other) != 0)
+			can_free |= reclaim(other, lacks_quota);
+	}
+	shares_done(&s);
+	return can_free;
 }

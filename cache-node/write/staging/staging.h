@@ -41,12 +41,18 @@ uint64_t volume_count_uncommitted(struct volume *v, uint64_t delta);
 struct room_wait {
 	struct wait wait;
 	uint64_t progress;
-	int64_t progress_ns; /* when something last happened that makes room */
-	bool has_uploads;    /* which will make room */
+	int64_t progress_ns;  /* when something last happened that makes room */
+	bool expects_uploads; /* that make room on this node */
 };
 
 /* Whether so little room is left that new blobs should go to other nodes. */
 bool volume_is_nearly_full(struct volume *v);
+
+/* Whether a new blob can leave this node again, for the store or for other nodes. */
+bool volume_can_pass_on(struct volume *v);
+
+/* Asks all who hold space that a writer of @v lacks to free it, in any dataset and on any node. False if none of them can. */
+bool volumes_reclaim_for(struct volume *v);
 
 /* As wait_begin(). */
 struct room_wait room_wait_begin(struct volume *v);
@@ -70,16 +76,21 @@ void holders_done(struct holders *h);
 MUST_CHECK int holders_add(struct holders *h, const char *name);
 enum spread {
 	SPREAD_COPIES,
-	SPREAD_FOR_DRAIN, /* may go beyond the dataset's selector, but never to a draining node */
+	SPREAD_FOR_WRITER, /* asks slow nodes last */
+	SPREAD_IF_TIMELY,  /* gives -ETIMEDOUT rather than wait for them */
+	SPREAD_FOR_DRAIN,  /* may go beyond the dataset's selector, but never to a draining node */
 };
 
 /* Copies a local blob to other nodes, those in blob->holders first, until @h has @wanted. -ENOSPC, or -EHOSTUNREACH. */
 MUST_CHECK int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, enum spread how,
 			       struct holders *h);
 
-/* Fills the empty @ret with this node and those that replicas_spread() would try first for @lease, spec.write.replicas in all.
+/* Fills the empty @ret with this node and those that replicas_spread() would try first for @lease, @wanted in all.
  * -EHOSTUNREACH if there are too few, or this node is draining. */
-MUST_CHECK int replicas_choose(struct volume *v, uint64_t lease, struct holders *ret);
+MUST_CHECK int replicas_choose(struct volume *v, uint64_t lease, size_t wanted, struct holders *ret);
+
+/* Has @node look for pending changes. False unless it answers, and has the dataset open. */
+bool replicas_wake(struct volume *v, const Larder__V1__ClusterNode *node);
 
 /* Has all @logs but the first sync a batch of records, and calls @meanwhile. 0 or -EHOSTUNREACH. */
 MUST_CHECK int replicas_push(struct volume *v, const struct holders *logs, struct slice batch,

@@ -101,4 +101,12 @@ MUST_CHECK int stream_complete(struct content *c, const NsChange *change,
 			       const struct source_condition *condition, struct source_object *ret,
 			       struct err *err);
 
+/* ---- failover.c ---- */
+
+/* Names another node of the pool that answers, or leaves @ret as it is. */
+void failover_choose(struct volume *v, char ret[NS_NAME_MAX + 1]);
+
+/* This node has stored @c. If another one had just failed at that, it is reported. */
+void failover_note_success(struct volume *v, const NsChange *c);
+
 #endif

@@ -629,9 +629,21 @@ static int describe_conflict(struct upload *u, NsRequest *q)
 	return 0;
 }
 
+/* A large file gets a second attempt here, which can use the parts that were sent. */
+static bool may_succeed_elsewhere(const struct upload *u, const NsRequest *q)
+{
+	if (!ns_format_has(u->volume->format, NS_RETRIES_ELSEWHERE) || u->claim->cancel)
+		return false;
+	if (q->outcome == NS_OUTCOME(REFUSED))
+		return q->error == EACCES || q->error == EPERM || q->error == EROFS;
+	return q->outcome == NS_OUTCOME(FAILED) &&
+	       (u->change->bytes <= SOURCE_PART_BYTES || u->change->action != NS_ACTION(PUT) ||
+		u->change->failures);
+}
+
 static void report(struct upload *u, int result)
 {
-	char message[sizeof u->err.text];
+	char message[sizeof u->err.text], next_node[NS_NAME_MAX + 1] = "";
 	NsChange *claim =
 		&(NsChange){NS_INIT(change), .path = u->change->path, .claimed_ns = u->change->claimed_ns};
 	NsRequest q = u->finish;
@@ -648,6 +660,11 @@ static void report(struct upload *u, int result)
 		if (!u->claim->cancel)
 			(void)volume_fail(u->volume, "an upload failed", message);
 		q.message = message;
+		q.next_node = next_node;
+		if (may_succeed_elsewhere(u, &q))
+			failover_choose(u->volume, next_node);
+	} else if (q.outcome == NS_OUTCOME(DONE)) {
+		failover_note_success(u->volume, u->change);
 	}
 	if (q.outcome == NS_OUTCOME(STALE_SOURCE) ||
 	    (q.outcome == NS_OUTCOME(CONFLICT) && !u->change->replaceable && q.error != EALREADY))

@@ -166,8 +166,16 @@ void attempt_changed_nothing(NsChange *c)
 
 void attempt_failed_to_spill(struct txn *t, NsChange *c, bool refused)
 {
+	NsInode *n = refused && !t->q->refuses_all && txn_has(t, NS_RECLAIM) ? inode_find(t, c->inode) : NULL;
+
 	failure_record(t, c, t->q->error, refused, t->q->message);
 	c->inode = 0;
+	if (t->q->refuses_all && txn_has(t, NS_SHORT_REFUSALS))
+		failure_note_store_test(t, c);
+	if (!n)
+		return;
+	n->copy_refused = true;
+	inode_save(t, n);
 }
 
 NsChange *attempt_of_request(struct txn *t)

@@ -310,6 +310,9 @@ int64_t failure_delay(struct txn *t, NsChange *c);
 /* Fails a request that would begin a write that can be acknowledged but not uploaded. */
 void failure_admit_write(struct txn *t);
 
+/* Hands the claimed @c to another node if the request reports its first refusal, which may concern only the sender. */
+bool failure_awaits_confirmation(struct txn *t, NsChange *c);
+
 /* Nodes were removed. Has the sender try their changes, and those that have failed. */
 void failure_retry_after_removal(struct txn *t);
 

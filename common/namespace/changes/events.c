@@ -78,7 +78,7 @@ static void record(struct txn *t, char *path, const NsInode *before, const NsIno
 	}
 	c->urgent_ns = MAX(c->urgent_ns, t->totals->flushed_ns);
 	if (!c->claimed_ns && !c->refused && !(c->sealed && c->error)) {
-		c->node = uploader_of(t);
+		c->node = change_is_passed_on(c) ? c->node : uploader_of(t);
 		change_schedule(t, c, t->now + change_delay(t));
 	}
 	change_save(t, c);

@@ -2,6 +2,7 @@
  * Changes that the store does not take: their retries, and a store that refuses every upload.
  */
 #include <errno.h>
+#include <string.h>
 
 #include "common/namespace/changes/private.h"
 #include "common/namespace/records/records.h"
@@ -16,10 +17,35 @@ static int64_t next_probe_ns(struct txn *t)
 void failure_clear(NsChange *c)
 {
 	c->error = 0;
-	c->refused = c->lost = c->blocked = false;
+	c->refused = c->refused_once = c->lost = c->blocked = false;
+	c->returns_to = ns_text("");
 	c->reason = NS_REASON(NO_REASON);
 	c->failures = 0;
 	c->message = ns_text("");
+}
+
+/* Attempts alternate between the first node and others, since it may be the only one with the data or with credentials. */
+static void pass_on(const struct txn *t, NsChange *c)
+{
+	bool returns = change_is_passed_on(c) && strcmp(c->returns_to, t->q->node) != 0;
+
+	if (t->q->op != NS_OP(FINISH) || (!returns && !*t->q->next_node))
+		return;
+	c->node = returns ? c->returns_to : t->q->next_node;
+	c->returns_to = returns ? ns_text("") : t->q->node;
+}
+
+bool failure_awaits_confirmation(struct txn *t, NsChange *c)
+{
+	if (t->q->outcome != NS_OUTCOME(REFUSED) || !*t->q->next_node || c->refused || c->refused_once)
+		return false;
+	c->refused_once = true;
+	if (*c->marks) /* a refused marker is given up only if it cannot be in the store */
+		c->claimed_ns = 0;
+	change_expire_claim(t, c);
+	pass_on(t, c);
+	change_save(t, c);
+	return true;
 }
 
 void failure_record(struct txn *t, NsChange *c, int error, bool refused, const char *message)
@@ -35,6 +61,7 @@ void failure_record(struct txn *t, NsChange *c, int error, bool refused, const c
 	c->failed_ns = t->now;
 	c->uncertain = true;
 	c->due_ns = t->now + pause_ns;
+	pass_on(t, c);
 	c->message = text_shortened(t, message);
 	c->reason = txn_has(t, NS_DELETIONS_NEVER_FIRST) && t->q->write_back && error == ENOSPC && refused
 			    ? NS_REASON(STORE_FULL)
@@ -63,8 +90,15 @@ void failure_note_store_test(struct txn *t, NsChange *c)
 	}
 	if (!t->totals->refusal)
 		t->totals->refusal_ns = t->now;
+	if (t->totals->store_has_accepted && !t->totals->outage_until_ns)
+		t->totals->outage_until_ns = t->now + policy_of(t)->outage_ns;
 	t->totals->refusal = c->error;
 	t->totals->refusal_retry_ns = c->due_ns = next_probe_ns(t);
+}
+
+bool failure_is_outage(const struct txn *t, const NsChange *c)
+{
+	return ns_refusal_is_outage(t->totals, t->now) && c->error == t->totals->refusal;
 }
 
 void failure_note_store_accepts(struct txn *t)
@@ -72,11 +106,20 @@ void failure_note_store_accepts(struct txn *t)
 	struct scan s = change_scan_by_age(t);
 
 	for (unsigned i = 0; t->totals->refusal && i < WOKEN_MAX && scan_next(t, &s); i++) {
-		const NsChange *c = change_of_index(t, &s);
-		if (c->refused)
-			change_wake(t, c->path, t->now);
+		NsChange *c = change_of_index(t, &s);
+		if (!c->refused)
+			continue;
+		if (failure_is_outage(t,
+				      c)) { /* or those who wait for it would fail just as the outage ends */
+			c->refused = c->refused_once = false;
+			c->error = EIO;
+			change_save(t, c);
+		}
+		change_wake(t, c->path, t->now);
 	}
 	t->totals->refusal = 0;
+	t->totals->outage_until_ns = 0;
+	t->totals->store_has_accepted = txn_has(t, NS_SHORT_REFUSALS);
 }
 
 int64_t failure_delay(struct txn *t, NsChange *c)
@@ -100,7 +143,9 @@ int64_t failure_delay(struct txn *t, NsChange *c)
 
 void failure_admit_write(struct txn *t)
 {
-	txn_require(t, !t->totals->refusal || !t->q->write_back || is_delegated_request(t),
+	txn_require(t,
+		    !t->totals->refusal || !t->q->write_back || is_delegated_request(t) ||
+			    ns_refusal_is_outage(t->totals, t->now),
 		    -t->totals->refusal);
 }
 

@@ -32,6 +32,44 @@ static bool versions_make_room(struct txn *t, NsChange *c)
 	return false;
 }
 
+static bool is_refused_for_good(const struct txn *t, const NsChange *c)
+{
+	return c->refused && !failure_is_outage(t, c);
+}
+
+static bool sender_holds(struct txn *t, const struct extent *x)
+{
+	const NsBlob *b = blob_find(t, x->blob);
+
+	return b && names_contain(b->holders, b->n_holders, t->q->node);
+}
+
+/* Whether the space of the open file @n is going to be freed for the sender. Asks its writer to spill it if that is needed. */
+static bool open_file_makes_room(struct txn *t, NsChange *c, const NsInode *n)
+{
+	const struct extents e = content_written(t, n);
+
+	/* The blobs of a file stay together until a holder is full. */
+	if (!e.count || is_refused_for_good(t, c) ||
+	    !(t->q->lacks_quota || sender_holds(t, e.items) || sender_holds(t, e.items + e.count - 1)))
+		return false;
+	if (c->claimed_ns || c->error)
+		return true;
+	if (extents_bytes(&e) < policy_of(t)->spill_bytes || n->link_id || n->copy_refused ||
+	    !lease_is_live(t, n->lease) || (t->totals->refusal && !ns_refusal_is_outage(t->totals, t->now)))
+		return false;
+	c->spill_wanted = true;
+	change_save(t, c);
+	t->totals->spill_wanted_ns = t->now;
+	return true;
+}
+
+/* The blobs of a spill that has just ended may not be deleted yet. */
+static bool has_just_spilled(struct txn *t, const NsChange *c)
+{
+	return c->spills && c->object && t->now - c->object->seen_ns < policy_of(t)->replan_ns;
+}
+
 void ns_op_flush(struct txn *t)
 {
 	struct scan s = scan_resume(t, change_scan_by_age(t));
@@ -46,10 +84,14 @@ void ns_op_flush(struct txn *t)
 			return;
 		NsChange *c = change_of_index(t, &s);
 		const NsInode *n = t->q->closed_only ? change_target(t, c) : NULL;
-		t->reply.count += t->q->closed_only && versions_make_room(t, c);
+		if (t->q->reclaims)
+			t->reply.count +=
+				n && n->lease ? open_file_makes_room(t, c, n) : has_just_spilled(t, c);
+		else
+			t->reply.count += t->q->closed_only && versions_make_room(t, c);
 		/* It is not hurried, but it makes room once the store is back. */
 		t->reply.count += txn_has(t, NS_UPLOAD_COSTS) && n && !n->lease && c->error &&
-				  c->error != EFBIG && !c->refused;
+				  c->error != EFBIG && !is_refused_for_good(t, c);
 		if ((t->q->closed_only && (!n || n->lease || c->error)) ||
 		    (txn_has(t, NS_FLUSH_PROGRESS) && !path_is_within(c->path, t->q->path)))
 			continue;
@@ -59,7 +101,7 @@ void ns_op_flush(struct txn *t)
 			c->due_ns = MIN(c->due_ns, t->now);
 		change_save(t, c);
 		t->reply.count += !txn_has(t, NS_UPLOAD_COSTS) || !t->q->closed_only ||
-				  !plan_last_awaited(t, c)->refused;
+				  !is_refused_for_good(t, plan_last_awaited(t, c));
 	}
 	scan_suspend(t, &s);
 }

@@ -51,6 +51,12 @@ void ns_op_spill(struct txn *t)
 	char *path = inode_path(t, n);
 	txn_require(t, path && !n->link_id && !n->whole, -ENOSPC);
 	failure_admit_write(t);
+	NsChange *c = txn_has(t, NS_RECLAIM) ? change_find(t, path) : NULL;
+	txn_require(t, !t->q->reclaims || (c && c->spill_wanted), -ENOSPC);
+	if (c && c->spill_wanted) {
+		c->spill_wanted = false;
+		change_save(t, c);
+	}
 	NsObject content = {NS_INIT(object), .path = path, .seen_ns = t->now, .version = n->version};
 	NsChange spilling = temporary_change(t, &content, n->id, t->now);
 	spilling.spills = true;

@@ -234,6 +234,15 @@ void borrow_parked(struct txn *t, NsInode *n, const NsObject *copy);
 /* Forgets the failures of @c, which the caller saves. */
 void failure_clear(NsChange *c);
 
+/* Whether the refusal of @c is part of what still counts as an outage. */
+bool failure_is_outage(const struct txn *t, const NsChange *c);
+
+/* Whether another node is to repeat a failed attempt. */
+static inline bool change_is_passed_on(const NsChange *c)
+{
+	return c->returns_to && *c->returns_to;
+}
+
 /* Ends the refusal of all writes. */
 void failure_note_store_accepts(struct txn *t);
 

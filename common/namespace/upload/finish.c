@@ -201,6 +201,8 @@ void ns_op_finish(struct txn *t)
 	NsChange *c = attempt_of_request(t);
 	char *scope = c->sealed ? c->sealed->scope : scope_path(c);
 
+	if (failure_awaits_confirmation(t, c))
+		return;
 	if (*c->marks)
 		marker_finish(t, c);
 	else if (attempt_gave_up_version(t, c) || attempt_gave_up_parking(t, c) ||

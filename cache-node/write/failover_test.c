@@ -1,0 +1,68 @@
+/*
+ * Rule 14 of docs/design/writes.md, in the world of simulation_test.c: a store that fails for one node, or for a short time.
+ */
+#include "cache-node/write/test_faults.h"
+
+#define SETTLED_NS (60 * NS_PER_S)
+
+static void cut_one_node_off_from_the_store(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	world.nodes[1].store_error = below(2) ? -EACCES : -ERR_UNREACHABLE;
+	for (unsigned i = 0; i < 8; i++) {
+		save(enter(1), text_of("sick-%u", i % 3).s, text_of("%u", i).s);
+		fiber_sleep((int64_t)below(3 * NS_PER_S));
+		save(enter(0), text_of("healthy-%u", i).s, "h");
+	}
+	save(enter(0), "_SUCCESS", "s");
+	fiber_sleep(SETTLED_NS);
+	require(is_stored("sick-1", "7") && object_at("_SUCCESS"), "one node holds up the dataset");
+	world.nodes[1].store_error = 0;
+	converge();
+}
+
+static void refuse_for_a_while(void)
+{
+	bool has_worked = below(3);
+
+	world.spec.write.mode = WRITE_BACK;
+	world.nodes[1].is_away = below(2);
+	if (has_worked)
+		save(enter(0), "first", "1");
+	fiber_sleep(SETTLED_NS);
+	world.refused_verbs = VERB_PUT;
+	save(enter(0), "second", "2");
+	fiber_sleep(SETTLED_NS);
+	require(write_file(enter(0), "third", "3", true) == (has_worked ? 0 : -EACCES),
+		"a write has the wrong result");
+	fiber_sleep(world.policy.outage_ns);
+	require(write_file(enter(0), "fourth", "4", true) == -EACCES,
+		"a refusal counts as an outage for ever");
+	world.refused_verbs = 0;
+	fiber_sleep(3 * SETTLED_NS);
+	require(is_stored("second", "2") && is_stored("third", "3") == has_worked,
+		"the uploads did not resume");
+	save(enter(0), "fifth", "5");
+}
+
+static void another_node_uploads_for_one_that_cannot(void **state)
+{
+	run_some_schedules(cut_one_node_off_from_the_store, SCHEDULES / 5);
+}
+
+static void a_short_refusal_fails_no_write(void **state)
+{
+	run_some_schedules(refuse_for_a_while, 8);
+}
+
+int main(int argc, char **argv)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(another_node_uploads_for_one_that_cannot),
+		cmocka_unit_test(a_short_refusal_fails_no_write),
+	};
+
+	if (argc > 1)
+		cmocka_set_test_filter(argv[1]);
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
