@@ -59,6 +59,8 @@ bool part_next(const struct part *p, uint64_t config, const struct manifest_foun
 	}
 	while (*cursor < MAX(stripe_count(f->e.size), UINT64_C(1))) {
 		uint64_t i = (*cursor)++;
+		if (!ring_is_among(p->ring, &id, i, p->ring->replicas > 1 ? PLACEMENT_REPLICAS_MAX : 1))
+			continue;
 		ring_rank(p->ring, &id, i, &order);
 		*ret = (struct part_piece){i, stripe_bytes(f->e.size, i), i == 0 && ring_is_primary(&order)};
 		if (ring_owns(&order))
