@@ -40,6 +40,15 @@ static const char *zone_of(const Larder__V1__NodeInfo *info)
 	return "";
 }
 
+static bool has_departure(const Larder__V1__Changes *c)
+{
+	for (size_t i = 0; i < c->n_nodes; i++)
+		if (!c->nodes[i]->live || !c->nodes[i]->info || !c->nodes[i]->info->data_address[0] ||
+		    c->nodes[i]->info->draining)
+			return true;
+	return c->everything || c->n_nodes_gone;
+}
+
 struct peer_members *peer_members_apply(const struct peer_members *old, const Larder__V1__Changes *changes,
 					const char *self)
 {
@@ -57,6 +66,7 @@ struct peer_members *peer_members_apply(const struct peer_members *old, const La
 	for (size_t i = 0; i < changes->n_nodes; i++)
 		add(&list, changes->nodes[i], self);
 	atomic_init(&m->refs, 1);
+	m->departures = (old ? old->departures : 0) + has_departure(changes);
 	m->list = message_copy(&list.base);
 	m->weights = mem_calloc(list.n_nodes + 1, sizeof *m->weights);
 	m->zones = mem_calloc(list.n_nodes + 1, sizeof *m->zones);

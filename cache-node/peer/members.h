@@ -18,6 +18,7 @@ struct peer_members {
 	Larder__V1__Changes *list;      /* owned; has only `nodes`, each with its `info` */
 	struct placement_node *weights; /* by index */
 	const char **zones;             /* by index; "": unknown */
+	uint64_t departures;            /* advances whenever a node may have left, or begun to drain */
 	bool has_self;                  /* the masters know this node; else PEER_SELF is another node */
 };
 

@@ -144,6 +144,25 @@ static void a_model_spreads_evenly_over_a_thousand_nodes(void **state)
 	assert_true(least > 0 && most < 2 * stripes / NODES);
 }
 
+static void only_a_loss_or_a_drain_counts_as_a_departure(void **state)
+{
+	CLEANUP(ring_unref) struct ring *small = view_of(1, 3, 1, 0);
+	CLEANUP(ring_unref) struct ring *large = view_of(1, 4, 1, 0);
+	Larder__V1__ClusterNode *node = large->members->list->nodes[3];
+	Larder__V1__Changes changes = LARDER__V1__CHANGES__INIT;
+
+	changes.nodes = &node;
+	changes.n_nodes = 1;
+	enum { JOINS, DRAINS, IS_LOST };
+	for (int event = JOINS; event <= IS_LOST; event++) {
+		node->info->draining = event == DRAINS;
+		node->live = event != IS_LOST;
+		CLEANUP(peer_members_unref)
+		struct peer_members *next = peer_members_apply(small->members, &changes, "n1");
+		assert_int_equal(next->departures - small->members->departures, event != JOINS);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -151,6 +170,7 @@ int main(void)
 		cmocka_unit_test(replicas_lie_in_different_zones_and_a_reader_asks_its_own),
 		cmocka_unit_test(nodes_that_disagree_never_wait_in_a_cycle),
 		cmocka_unit_test(a_model_spreads_evenly_over_a_thousand_nodes),
+		cmocka_unit_test(only_a_loss_or_a_drain_counts_as_a_departure),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -54,6 +54,14 @@ static void report_gone(struct volume *v, char *name)
 	repair_request(v);
 }
 
+/* A node that joins takes no copy away, and a repair that has failed is repeated anyway. A client passes its blobs on. */
+static bool needs_repair(const struct scheduler *s, const struct peer_members *members)
+{
+	return members != s->members &&
+	       (!members || !s->members || members->departures != s->members->departures ||
+		!replicas_pool(s->volume).has_self);
+}
+
 static void notice_changes(struct scheduler *s, const NsReply *poll)
 {
 	struct volume *v = s->volume;
@@ -65,7 +73,7 @@ static void notice_changes(struct scheduler *s, const NsReply *poll)
 		report_gone(v, name);
 	if (poll->totals->garbage != s->garbage)
 		job_request(v, JOB_COLLECT);
-	if (members != s->members ||
+	if (needs_repair(s, members) ||
 	    (members && poll->count && members->list->nodes[PEER_SELF]->info->draining))
 		repair_request(v);
 	if (ns_format_has(v->format, NS_FLUSH_PROGRESS) && files_note_flush(v, poll->totals->flushed_ns)) {

@@ -368,6 +368,15 @@ struct absence replicas_absence(struct volume *v, const NsBlob *blob)
 	return a;
 }
 
+static size_t own_rank(const struct peer_members *members)
+{
+	size_t rank = 0;
+
+	for (size_t i = 0; members && i < members->list->n_nodes; i++)
+		rank += members->weights[i].id < members->weights[PEER_SELF].id;
+	return rank;
+}
+
 /* -EHOSTUNREACH: a holder that counts as live did not answer. */
 static int read_from_holders(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
 			     uint8_t *buffer)
@@ -380,8 +389,10 @@ static int read_from_holders(struct volume *v, _Atomic uint64_t *holder, const s
 	if (r || !reply->n_blobs)
 		return r ? r : -ESTALE;
 	r = v->all->config.peers && !members ? -EHOSTUNREACH : -ENODATA;
-	for (size_t i = 0; i < reply->blobs[0]->n_holders; i++) {
-		const char *name = reply->blobs[0]->holders[i];
+	size_t count = reply->blobs[0]->n_holders;
+	size_t first = own_rank(members); /* readers share the holders */
+	for (size_t i = 0; i < count; i++) {
+		const char *name = reply->blobs[0]->holders[(first + i) % count];
 		const Larder__V1__ClusterNode *node = member_named(members, name);
 		bool is_self = strcmp(name, volume_node(v)) == 0;
 		enum peer_result result = is_self ? read_local(v, x, buffer, NULL)
