@@ -21,6 +21,36 @@ static void cut_one_node_off_from_the_store(void)
 	converge();
 }
 
+static void spill_without_a_route_to_the_store(void)
+{
+	struct volume_file *f = NULL;
+
+	world.spec.write.mode = WRITE_BACK;
+	must(create_file(enter(0), "model", &f));
+	must(append(f, "data"));
+	must(volume_publish(f));
+	world.nodes[0].store_error = -ERR_UNREACHABLE;
+	CLEANUP(ns_reply_free) NsReply *file = ask((NsRequest){NS_REQUEST(CONTENT), .inode = file_id(f)});
+	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(SPILL), .lease = file->lease->id}));
+	fiber_sleep(SETTLED_NS);
+	require(count_objects("data") == 1, "no other node has made the spill");
+	volume_close(f, true);
+}
+
+static void meet_an_outage_beside_a_refused_node(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	world.nodes[0].store_error = -ERR_UNREACHABLE;
+	world.nodes[1].store_error = -EACCES;
+	for (unsigned i = 0; i < 12; i++) {
+		save(enter(0), text_of("%u", i).s, "x");
+		fiber_sleep(10 * NS_PER_S);
+	}
+	world.nodes[0].store_error = 0;
+	fiber_sleep(SETTLED_NS);
+	require(count_objects("x") == 12, "one node has confirmed its own refusal");
+}
+
 static void refuse_for_a_while(void)
 {
 	bool has_worked = below(3);
@@ -48,6 +78,8 @@ static void refuse_for_a_while(void)
 static void another_node_uploads_for_one_that_cannot(void **state)
 {
 	run_some_schedules(cut_one_node_off_from_the_store, SCHEDULES / 5);
+	run_some_schedules(spill_without_a_route_to_the_store, 4);
+	run_some_schedules(meet_an_outage_beside_a_refused_node, 4);
 }
 
 static void a_short_refusal_fails_no_write(void **state)

@@ -76,6 +76,19 @@ def test_copies_avoid_a_node_whose_disk_hangs(cluster, nodes):
     assert files_of(c.bucket) == written
 
 
+def test_a_burst_with_one_copy_outlives_the_node_with_its_second_log(cluster):
+    c = cluster(mode="Scratch")
+    out = c.nodes[0].mount / "out"
+    out.mkdir()
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        for i in range(400):
+            if i == 100:
+                crash = pool.submit(c.crash, c.nodes[1], lose_disk=True)
+            (out / str(i)).write_bytes(b"x")
+        crash.result()
+    assert list(files_of(out).values()) == [b"x"] * 400
+
+
 def test_another_node_uploads_for_one_without_a_route_to_the_store(cluster):
     c = cluster(source=GIVE_UP_SOON)
     sick, healthy = c.nodes

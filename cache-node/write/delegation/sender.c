@@ -130,6 +130,8 @@ static int add_with_copies(struct volume *v, const struct record *r, struct name
 	NsRequest q = *logged;
 	NsBlob blob = *q.blobs[0];
 	q.blobs = &(NsBlob *){&blob};
+	blob.n_holders =
+		MIN(blob.n_holders, (size_t)volume_spec(v)->write.replicas); /* there may be more logs */
 	if (make_copies(v, &blob, &h, w))
 		blob.holders = h.names;
 	else

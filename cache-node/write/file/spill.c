@@ -53,6 +53,7 @@ static int spill(struct volume_file *f, uint64_t bytes_min, bool only_if_wanted)
 			(NsRequest){NS_REQUEST(SPILL), .lease = f->lease, .reclaims = only_if_wanted},
 			&begun) != 0)
 		return -ENOSPC;
+	uint64_t before = staged_bytes(f);
 	file_drop_stream(f);
 	file_apply(f, FILE_SPILL_BEGAN);
 	int r = volume_await(v,
@@ -70,7 +71,8 @@ static int spill(struct volume_file *f, uint64_t bytes_min, bool only_if_wanted)
 	}
 	job_run_now(v, JOB_COLLECT);
 	volume_poll_soon(v, 0);
-	return file_refresh(f);
+	r = file_refresh(f);
+	return r || staged_bytes(f) < before ? r : -EAGAIN; /* it was given up after a failure */
 }
 
 int spill_file(struct volume_file *f)

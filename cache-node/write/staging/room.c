@@ -78,6 +78,10 @@ int room_wait_next(struct room_wait *w)
 	/* On a large cluster, some node always has uploads. */
 	w->expects_uploads = has_uploads && (totals.failing || agenda_count_uploads(v, 0) ||
 					     clock_mono_ns() - w->progress_ns < COLLECTION_NS);
+	if (has_uploads && !w->expects_uploads && clock_mono_ns() - w->reclaimed_ns >= COLLECTION_NS) {
+		(void)volumes_reclaim_for(v);
+		w->reclaimed_ns = clock_mono_ns();
+	}
 	/* Other writers may take all the room that is made. */
 	w->wait.deadline_ns = MIN(w->progress_ns + patience_ns,
 				  w->wait.began_ns + (has_uploads ? 4 : 1) * OUTAGE_TIMEOUT_NS);

@@ -41,7 +41,8 @@ uint64_t volume_count_uncommitted(struct volume *v, uint64_t delta);
 struct room_wait {
 	struct wait wait;
 	uint64_t progress;
-	int64_t progress_ns;  /* when something last happened that makes room */
+	int64_t progress_ns; /* when something last happened that makes room */
+	int64_t reclaimed_ns;
 	bool expects_uploads; /* that make room on this node */
 };
 

@@ -169,7 +169,8 @@ void attempt_failed_to_spill(struct txn *t, NsChange *c, bool refused)
 	NsInode *n = refused && !t->q->refuses_all && txn_has(t, NS_RECLAIM) ? inode_find(t, c->inode) : NULL;
 
 	failure_record(t, c, t->q->error, refused, t->q->message);
-	c->inode = 0;
+	if (refused || !change_is_passed_on(c))
+		c->inode = 0;
 	if (t->q->refuses_all && txn_has(t, NS_SHORT_REFUSALS))
 		failure_note_store_test(t, c);
 	if (!n)

@@ -61,6 +61,8 @@ void failure_record(struct txn *t, NsChange *c, int error, bool refused, const c
 	c->failed_ns = t->now;
 	c->uncertain = true;
 	c->due_ns = t->now + pause_ns;
+	if (!refused && !change_is_passed_on(c)) /* the first node does not confirm the refusal */
+		c->refused_once = false;
 	pass_on(t, c);
 	c->message = text_shortened(t, message);
 	c->reason = txn_has(t, NS_DELETIONS_NEVER_FIRST) && t->q->write_back && error == ENOSPC && refused
