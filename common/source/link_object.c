@@ -1,8 +1,6 @@
 #include "common/source/link_object.h"
 
-#include <ctype.h>
 #include <pthread.h>
-#include <stdlib.h>
 
 #include "common/base/bytes.h"
 #include "common/base/hash.h"
@@ -16,9 +14,7 @@ enum {
 	LINK_SLOTS = 1 << 15,
 	REMEMBERED_TARGET_MAX = 255,
 	HELPERS_MAX = 15,
-	ATTEMPTS = 3,
-	SAMPLED_GROUP_MIN = 32, /* all members of a smaller group are asked about */
-	USUAL_TARGET_MAX = 255
+	ATTEMPTS = 3
 };
 #define CANDIDATE_BYTES_MAX ((size_t)64 << 20) /* of one listing */
 
@@ -26,10 +22,7 @@ struct link_candidate {
 	struct link_candidate *next;
 	struct source_entry entry;
 	uint64_t id;
-	char *target;   /* owned; NULL: it is a file */
-	uint32_t group; /* see group_of() */
-	bool is_selected, was_asked;
-	bool is_file; /* the store has confirmed that */
+	char *target; /* owned; NULL: it is a file */
 	bool is_gone;
 	char key[];
 };
@@ -106,25 +99,6 @@ static bool has_one_part(const struct source_entry *e)
 	return etag.parts[0] == 1 && !etag.parts[1];
 }
 
-/* A hash that the output files of one job share: of the key without the words that contain digits, or of the extension alone if
- * the object is larger than a usual link. */
-static uint32_t group_of(const char *key, uint64_t size)
-{
-	const char *extension = strrchr(key, '.');
-	uint32_t hash = 0;
-
-	if (size > USUAL_TARGET_MAX && extension && !strchr(extension, '/'))
-		key = extension;
-	for (size_t len; *key; key += len) {
-		bool has_digit = false;
-		for (len = 0; isalnum((uint8_t)key[len]); len++)
-			has_digit |= isdigit((uint8_t)key[len]) != 0;
-		len = MAX(len, (size_t)1);
-		hash = has_digit ? crc32c(hash, "0", 1) : crc32c(hash, key, len);
-	}
-	return hash;
-}
-
 int link_candidates_offer(struct link_candidates *c, struct source *s, const struct source_entry *e)
 {
 	if (e->type != SOURCE_TYPE_FILE || !e->size || e->size > LINK_TARGET_MAX || e->archived ||
@@ -144,9 +118,8 @@ int link_candidates_offer(struct link_candidates *c, struct source *s, const str
 	*copy = (struct link_candidate){.next = c->first, .entry = *e, .id = id, .target = recall_target(id)};
 	copy->entry.key = memcpy(copy->key, e->key, e->key_len);
 	copy->key[e->key_len] = '\0';
-	copy->group = group_of(copy->key, e->size);
 	c->first = copy;
-	c->count++;
+	c->count += !copy->target;
 	return 1;
 }
 
@@ -193,7 +166,6 @@ static int ask(const struct source_writer *w, struct link_candidate *c, struct e
 	}
 	if (rc) /* status 400 is left for an expired token */
 		return source_is_refusal(rc) && err->http_status != 400 ? 0 : rc;
-	c->is_file = !e->has_link_mode;
 	if (e->has_link_mode && !memchr(target, '\0', e->size) && !(c->target = mem_strndup(target, e->size)))
 		return -ENOMEM;
 	if (validator_equal(&listed, &e->validator))
@@ -209,11 +181,6 @@ struct resolver {
 	struct err *err;
 };
 
-static bool is_due(const struct link_candidate *c)
-{
-	return c->is_selected && !c->was_asked && !c->target;
-}
-
 static void ask_remaining(struct resolver *r, const struct source_writer *w)
 {
 	LOCK_GUARD(&r->lock);
@@ -222,11 +189,8 @@ static void ask_remaining(struct resolver *r, const struct source_writer *w)
 		struct err why = {0};
 
 		r->next = c->next;
-		if (!is_due(c))
-			continue;
-		c->was_asked = true;
 		(void)pthread_mutex_unlock(&r->lock);
-		int rc = ask(w, c, &why);
+		int rc = c->target ? 0 : ask(w, c, &why);
 		(void)pthread_mutex_lock(&r->lock);
 		if (rc && !r->status)
 			r->status = err_copy(r->err, rc, &why);
@@ -241,80 +205,21 @@ static void *run_helper(void *resolver)
 	return NULL;
 }
 
-static int ask_selected(struct link_candidates *c, const struct source_writer *w, struct err *err)
+int link_candidates_resolve(struct link_candidates *c, const struct source_writer *w,
+			    int (*visit)(void *ctx, const struct source_entry *e), void *ctx, struct err *err)
 {
 	struct resolver r = {*w, PTHREAD_MUTEX_INITIALIZER, c->first, 0, err};
 	pthread_t helpers[HELPERS_MAX];
-	size_t count = 0, due = 0;
+	size_t count = 0;
 
-	for (const struct link_candidate *one = c->first; one; one = one->next)
-		due += is_due(one);
 	r.writer.caller = NULL;
-	while (count < MIN(due / 2, LENGTH(helpers)) &&
+	while (count < MIN(c->count / 2, LENGTH(helpers)) &&
 	       pthread_create(&helpers[count], NULL, run_helper, &r) == 0)
 		count++;
 	ask_remaining(&r, w);
 	while (count)
 		(void)pthread_join(helpers[--count], NULL);
-	return r.status;
-}
-
-/* Selects all members of a group, or only those most likely to be a link among files: the smallest, the oldest and the newest. */
-static void select_members(struct link_candidate **members, size_t count)
-{
-	struct link_candidate *smallest = *members, *oldest = *members, *newest = *members;
-	bool needs_all = count < SAMPLED_GROUP_MIN;
-
-	for (size_t i = 0; i < count; i++) {
-		struct link_candidate *c = members[i];
-		needs_all |= c->target || c->entry.has_link_mode || (c->was_asked && !c->is_file);
-		smallest = c->entry.size < smallest->entry.size ? c : smallest;
-		oldest = c->entry.mtime_ns < oldest->entry.mtime_ns ? c : oldest;
-		newest = c->entry.mtime_ns >= newest->entry.mtime_ns ? c : newest;
-	}
-	smallest->is_selected = oldest->is_selected = newest->is_selected = true;
-	for (size_t i = 0; needs_all && i < count; i++)
-		members[i]->is_selected = true;
-}
-
-static int by_group(const void *left, const void *right)
-{
-	const struct link_candidate *a = *(struct link_candidate *const *)left,
-				    *b = *(struct link_candidate *const *)right;
-
-	return a->group == b->group ? strcmp(a->key, b->key) : a->group < b->group ? -1 : 1;
-}
-
-/* The first round asks about the samples, and the second about the groups in which those were not all files. */
-static int ask_by_group(struct link_candidates *c, const struct source_writer *w, struct err *err)
-{
-	CLEANUP(mem_free) void *memory = mem_calloc(c->count, sizeof(struct link_candidate *));
-	struct link_candidate **all = (struct link_candidate **)memory;
-	size_t count = 0;
-	int rc = 0;
-
-	if (!all)
-		return -ENOMEM;
-	for (struct link_candidate *one = c->first; one; one = one->next)
-		all[count++] = one;
-	qsort(memory, count, sizeof(struct link_candidate *), by_group);
-	for (int round = 0; rc == 0 && round < 2; round++) {
-		for (size_t first = 0, end = 0; first < count; first = end) {
-			while (end < count && all[end]->group == all[first]->group)
-				end++;
-			select_members(all + first, end - first);
-		}
-		rc = ask_selected(c, w, err);
-	}
-	return rc;
-}
-
-int link_candidates_resolve(struct link_candidates *c, const struct source_writer *w,
-			    int (*visit)(void *ctx, const struct source_entry *e), void *ctx, struct err *err)
-{
-	int rc = c->first ? ask_by_group(c, w, err) : 0;
-
-	for (struct link_candidate *one = c->first; one && rc == 0; one = one->next) {
+	for (struct link_candidate *one = c->first; one && !r.status; one = one->next) {
 		struct source_entry e = one->entry;
 		if (one->target)
 			e = (struct source_entry){.type = SOURCE_TYPE_SYMLINK,
@@ -323,9 +228,9 @@ int link_candidates_resolve(struct link_candidates *c, const struct source_write
 						  .mtime_ns = e.mtime_ns,
 						  .target = one->target,
 						  .target_len = strlen(one->target)};
-		rc = one->is_gone ? 0 : visit(ctx, &e);
+		r.status = one->is_gone ? 0 : visit(ctx, &e);
 	}
-	return rc;
+	return r.status;
 }
 
 void link_candidates_done(struct link_candidates *c)

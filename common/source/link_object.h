@@ -2,8 +2,7 @@
  * link_object - symbolic links in object stores: an object with the target as its content, and a link's mode as metadata.
  *
  * Cloud Storage and Azure list metadata. S3 does not, so there a link is uploaded as one part, and its ETag ends in "-1". Only
- * small objects with such an ETag are asked for their mode. Some clients, such as pyarrow, upload every file that way, so of many
- * similar objects only a sample is asked, unless that contains a link. Answers are remembered for the whole process.
+ * small objects with such an ETag are asked for their mode. Answers are remembered for the whole process.
  */
 #ifndef COMMON_SOURCE_LINK_OBJECT_H
 #define COMMON_SOURCE_LINK_OBJECT_H
@@ -22,7 +21,7 @@ MUST_CHECK int link_object_put(const struct source_writer *w, const char *key, c
 /* Listed objects that may be links. Starts zeroed; one thread at a time. */
 struct link_candidates {
 	struct link_candidate *first;
-	size_t count;
+	size_t count; /* that the store must be asked about */
 	size_t bytes;
 };
 
@@ -30,7 +29,7 @@ struct link_candidates {
 MUST_CHECK int link_candidates_offer(struct link_candidates *c, struct source *s,
 				     const struct source_entry *e);
 
-/* Asks the store about them, several at once, and visits each as the link or file that it is. It leaves out those that are gone.
+/* Asks the store about all, several at once, and visits each as the link or file that it is. It leaves out those that are gone.
  * 0, the error of a request, or what @visit returned. */
 MUST_CHECK int link_candidates_resolve(struct link_candidates *c, const struct source_writer *w,
 				       int (*visit)(void *ctx, const struct source_entry *e), void *ctx,
