@@ -164,6 +164,17 @@ static bool may_write(const struct service *s, ProtobufCBinaryData capability)
 	       (c.rights & CAPABILITY_WRITE);
 }
 
+/* 0 unless the dataset is a snapshot, which an overlay needs. */
+static uint64_t listed_version(struct node_dataset *d)
+{
+	struct catalog_head head;
+
+	return node_dataset_head(d, &head, NULL) == 0 &&
+			       node_dataset_sync_mode(d, head.config) == SYNC_SNAPSHOT
+		       ? head.version
+		       : 0;
+}
+
 static void reply_admitted(const struct service *s, struct rpc_call *call, struct node_dataset *d,
 			   ProtobufCBinaryData capability, const struct overlay_layer *layer)
 {
@@ -181,9 +192,7 @@ static void reply_admitted(const struct service *s, struct rpc_call *call, struc
 	volume.noexec = now.noexec;
 	reply.capability = capability;
 	reply.writable = node_dataset_channel(d) && may_write(s, capability);
-	struct catalog_head head;
-	if (node_dataset_head(d, &head, NULL) == 0 && node_dataset_sync_mode(d, head.config) == SYNC_SNAPSHOT)
-		reply.listed_version = head.version;
+	reply.listed_version = listed_version(d);
 	reply.overlay_disk = (char *)(uintptr_t)layer->disk; /* only read */
 	reply.overlay_limit = layer->disk_limit;
 	reply.access = &access;
@@ -242,7 +251,7 @@ static void run_admit(struct rpc_task *t)
 		   (r = wait_for_claims(t, d, until_ns, &err)) != 0))
 		r = err_wrap(&err, r == -ETIMEDOUT ? -ERR_UNREACHABLE : r, "dataset %s is not ready", full);
 	struct overlay_layer layer = {.bytes = q->overlay_bytes};
-	if (!r && layer.bytes)
+	if (!r && layer.bytes && listed_version(d))
 		r = cache_make_overlay_room(service_of(t)->config.parts.cache, &layer, until_ns, &err);
 	(void)atomic_fetch_sub(&service_of(t)->admitting, 1);
 	if (r) {
