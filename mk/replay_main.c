@@ -50,7 +50,9 @@ static void replay(struct kv *kv, uint32_t format, bool is_mutation, int64_t tim
 			   : namespace_query(kv_now(kv), FORMAT_AND_DATASET, time_ns, request, &reply)) == 0);
 	kv_diff(before, kv_now(kv), (struct slice){"", 0}, add_difference, &records);
 	(void)printf("time %" PRId64 " op %d reply %08x records %08x\n", time_ns,
-		     request.len > 1 && *(const uint8_t *)request.p == 1 << 3 ? ((const uint8_t *)request.p)[1] : 0,
+		     request.len > 1 && *(const uint8_t *)request.p == 1 << 3
+			     ? ((const uint8_t *)request.p)[1]
+			     : 0,
 		     crc32c(0, reply.bytes, reply.len), records);
 	(void)mem_free(reply.bytes);
 }

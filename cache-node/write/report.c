@@ -51,12 +51,12 @@ static void warn_of_sick_nodes(struct peers *peers, Larder__V1__DatasetStatus *s
 			continue;
 		named++;
 		dataset_status_warn(
-			status,
-			mem_printf(
-				"node %s %s", node->name,
-				state == HEALTH_SLOW
-					? "stores copies of written data slowly or not at all, so they go elsewhere; check its disks"
-					: "has failed uploads that then succeeded elsewhere; if that goes on, check its access to the store"));
+			status, mem_printf("node %s %s", node->name,
+					   state == HEALTH_SLOW
+						   ? "stores copies of written data slowly or not at all, "
+						     "so they go elsewhere; check its disks"
+						   : "has failed uploads that then succeeded elsewhere; "
+						     "if that goes on, check its access to the store"));
 	}
 }
 

@@ -37,7 +37,8 @@ static void history_open(void)
 }
 
 /* If the scenario has replaced the records, as a restore does, a new history begins with them. */
-static void history_before_request(const struct kv_view *records, bool mutation, int64_t time_ns, struct slice request)
+static void history_before_request(const struct kv_view *records, bool mutation, int64_t time_ns,
+				   struct slice request)
 {
 	if (!history.file || history.requests == HISTORY_REQUESTS_MAX)
 		return;

@@ -179,9 +179,8 @@ static bool find_mistake(void *ret_advice, const char *alternative)
 		*advice =
 			"matches only names with that comma or space; make each pattern an item of the list";
 	if (*alternative == '+' || *alternative == '!')
-		*advice =
-			"matches only names that begin with that character; there is no negation, and the only special item is " PATTERNS_DEFAULTS
-			" in a list of files";
+		*advice = "matches only names that begin with that character; there is no negation, "
+			  "and the only special item is " PATTERNS_DEFAULTS " in a list of files";
 	for (size_t n; p < end; p += n + (p[n] != '\0')) {
 		n = strcspn(p, "/");
 		if (n <= 2 && strncmp(p, "..", n) == 0)
@@ -214,7 +213,8 @@ char *write_patterns_warning(const struct dataset *d)
 	for (size_t i = 0; i < d->write.commit_directories.count; i++)
 		if (glob_each_alternative(d->write.commit_directories.items[i], ends_in_any_depth, NULL))
 			return mem_printf(
-				"spec.write.commitDirectories: \"%.100s\" matches the directories inside a checkpoint, and not the checkpoint; leave out the final **",
+				"spec.write.commitDirectories: \"%.100s\" matches the directories inside a checkpoint, "
+				"and not the checkpoint; leave out the final **",
 				d->write.commit_directories.items[i]);
 	return NULL;
 }
@@ -274,9 +274,9 @@ static char *warn_of_depth(struct glob_cache *cache, struct dataset_list streams
 {
 	return streams.count && name != path && matches(cache, streams, name, strlen(name)) &&
 			       !matches(cache, streams, path, strlen(path))
-		       ? mem_printf(
-				 "spec.write.streamFiles matches %s, but not %s; to match in every directory, begin the pattern with **/",
-				 name, path)
+		       ? mem_printf("spec.write.streamFiles matches %s, but not %s; "
+				    "to match in every directory, begin the pattern with **/",
+				    name, path)
 		       : NULL;
 }
 

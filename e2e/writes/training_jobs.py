@@ -1,4 +1,4 @@
-"""Ordinary training jobs that resume from their last checkpoint: training_jobs.py trainer|sharded|plain DIRECTORY STEPS SECONDS_PER_STEP."""
+"""Training jobs that resume from their last checkpoint: training_jobs.py trainer|sharded|plain DIRECTORY STEPS SECONDS_PER_STEP."""
 import pathlib
 import shutil
 import sys

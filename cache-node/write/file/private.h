@@ -272,7 +272,7 @@ void file_sync_blob(struct staged *b);
 void file_await_blobs(struct volume_file *f, unsigned at_most);
 /* With @progress the upload is urgent; it gets the time to wait for, and the path, for which it has NS_PATH_MAX + 1 bytes. */
 MUST_CHECK int file_commit(struct volume_file *f, NsRequest *progress);
-/* Commits what a flush has to store. A stream is complete at every moment, so it counts as synced and can replace an older object. */
+/* Commits what a flush has to store. A stream is complete at every moment, so it counts as synced and can replace an object. */
 MUST_CHECK int file_commit_for_flush(struct volume_file *f);
 
 /* Makes all writes as durable as a sync does, so that nothing that the next writer does can undo them. */
