@@ -27,7 +27,10 @@
 
 static bool add_difference(void *checksum, const struct kv_record *before, const struct kv_record *after)
 {
-	const struct slice key = (after ? after : before)->key;
+	const struct kv_record *either = after ? after : before;
+
+	CHECK(either);
+	const struct slice key = either->key;
 	uint32_t *crc = checksum;
 
 	if (before && after && before->value.len == after->value.len &&

@@ -50,8 +50,9 @@ static void store_with_reason(struct txn *t, NsConflict *k, NsReason why)
 
 void conflict_open(struct txn *t, uint64_t inode, char *path, NsReason why)
 {
-	store_with_reason(
-		t, &(NsConflict){NS_INIT(conflict), .inode = inode, .path = path, .time_ns = t->now}, why);
+	NsConflict record = {NS_INIT(conflict), .inode = inode, .path = path, .time_ns = t->now};
+
+	store_with_reason(t, &record, why);
 }
 
 void conflict_add_notice(struct txn *t, char *path, NsReason why)

@@ -41,7 +41,8 @@ void lease_grant(struct txn *t, NsInode *n)
 /* A stream with a gap is treated like any incomplete file. */
 static void end_stream(struct txn *t, const NsInode *n)
 {
-	for (NsInode *name = NULL; n->is_stream && (name = links_next(t, n, name ? name->id : 0));) {
+	for (NsInode *name = n->is_stream ? links_next(t, n, 0) : NULL; name;
+	     name = links_next(t, n, name->id)) {
 		name->is_stream = false;
 		inode_save_one(t, name);
 	}
