@@ -24,7 +24,7 @@ METRIC_SOURCES = {
     "CSI driver": "csi-driver/csi/services.c",
 }
 # A name, an optional type and a help text: the arguments of a call whose first is the page, or a row of a table.
-DECLARATION = re.compile(r'(?:(?P<helper>\w+)\(&?p,[^;"]*|\{)"(?P<name>[a-z][a-z0-9_]*)",\s*(?:"(?P<type>counter|gauge|histogram)",\s*)?'
+DECLARATION = re.compile(r'(?:(?P<helper>\w+)\(\s*&?p,[^;"]*|\{)"(?P<name>[a-z][a-z0-9_]*)",\s*(?:"(?P<type>counter|gauge|histogram)",\s*)?'
                          r'"(?P<help>[^"]+\.)"')
 
 OPTIONS = """# Command-line options
