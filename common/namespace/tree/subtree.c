@@ -67,6 +67,7 @@ void tree_check_subtree(struct txn *t, NsInode *n, char *from, char *to)
 void tree_follow_moves(struct txn *t, struct move *first)
 {
 	const NsObject *renamed = t->q->attributes->object;
+	char *from = first->from, *to = first->to;
 
 	list_subtree(t, first, false);
 	for (const struct move *m = first; m; m = m->next) {
@@ -80,8 +81,8 @@ void tree_follow_moves(struct txn *t, struct move *first)
 		m->inode->uncertain_ns = 0;
 		inode_save(t, m->inode);
 	}
-	change_drop(t, first->to);
-	change_note_removal(t, first->from);
+	change_drop(t, to);
+	change_note_removal(t, from);
 }
 
 void tree_record_moves(struct txn *t, char *from, char *to, NsInode *n)
