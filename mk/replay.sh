@@ -5,6 +5,7 @@ set -eu
 build=$1 seed=$2 count=$3
 shift 3
 dir=$build/replay
+last=97ca6ad1
 passed=0 failed=0
 rm -rf "$dir"
 mkdir -p "$dir"
@@ -27,6 +28,8 @@ compare() { # RELEASE FORMAT FORMAT-OF-HISTORIES SKIP
 	out=$dir/$1-$3-$4
 	"$dir/$1" "$2" "$4" <"$dir/histories-$3" >"$out.released"
 	"$dir/current" "$2" "$4" <"$dir/histories-$3" >"$out.current"
+	# Queries are not logged, and releases answer some of them differently. Theirs are compared with the last release only.
+	[ "$1" = "$last" ] || sed -i '/^query/d' "$out.released" "$out.current"
 	if [ -s "$out.current" ] && cmp -s "$out.released" "$out.current"; then
 		passed=$((passed + 1))
 		echo "  ok      $1: $(wc -l <"$out.current") requests of format $3 at format $2, skip $4"
@@ -42,15 +45,17 @@ echo "seed $seed"
 compile . "$build" "$dir/current"
 format=1
 record $format "$@"
-for release in 6b83615 88e1644 97ca6ad1; do
-	tree=$(sh mk/released.sh --quick $release)
+for release in 6b83615 88e1644 $last; do
+	tree=$(sh mk/released.sh --quick "$release")
 	compile "$tree" "$tree/build" "$dir/$release"
 	record $((format + 1)) "$@"
-	compare $release $format $format 0
-	compare $release $format $format 40
+	compare "$release" $format $format 0
+	compare "$release" $format $format 40
 	# What the release refuses as unknown, this build has to refuse too.
-	compare $release $format $((format + 1)) 0
+	compare "$release" $format $((format + 1)) 0
 	format=$((format + 1))
 done
+compare $last 1 1 40
+compare $last 2 2 40
 echo "replay: $passed passed, $failed failed, 0 skipped"
 [ "$failed" -eq 0 ]

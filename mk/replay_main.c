@@ -52,7 +52,8 @@ static void replay(struct kv *kv, uint32_t format, bool is_mutation, int64_t tim
 	CHECK((is_mutation ? namespace_apply(kv, FORMAT_AND_DATASET, time_ns, request, &reply)
 			   : namespace_query(kv_now(kv), FORMAT_AND_DATASET, time_ns, request, &reply)) == 0);
 	kv_diff(before, kv_now(kv), (struct slice){"", 0}, add_difference, &records);
-	(void)printf("time %" PRId64 " op %d reply %08x records %08x\n", time_ns,
+	(void)printf("%s time %" PRId64 " op %d reply %08x records %08x\n",
+		     is_mutation ? "mutation" : "query", time_ns,
 		     request.len > 1 && *(const uint8_t *)request.p == 1 << 3
 			     ? ((const uint8_t *)request.p)[1]
 			     : 0,
