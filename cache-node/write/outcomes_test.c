@@ -303,6 +303,7 @@ static void a_read_after_a_restore_waits_for_an_unreachable_holder(void **state)
 
 static void an_upload_after_the_backup_is_no_conflict(void **state)
 {
+	run_regression_seed(read_after_restore, 98);
 	run_regression_seed(read_after_restore, 580);
 	run_some_schedules(read_after_restore, SCHEDULES);
 }

@@ -378,6 +378,16 @@ static int await_restored(struct volume_file *f, bool write)
 	}
 }
 
+/* The kernel looks the name up once more after ESTALE, which can be before the notice of the change has arrived. */
+static void forget_cached_inode(struct volume *v, uint64_t id)
+{
+	const NsCacheItem notice = {NS_INIT(cache_item), .kind = NS_ITEM(INODE), .id = id,
+				    .name = ns_text(""), .clock_ns = volume_totals(v).clock_ns};
+
+	(void)lease_cache_put(volume_cache(v), lease_cache_session(volume_cache(v)), &notice,
+			      clock_boot_ns());
+}
+
 static int open_file(struct volume *v, uint64_t inode, bool write, unsigned flags, struct volume_file **ret)
 {
 	bool shared = write && flags & OPEN_SHARED && ns_format_has(volume_format(v), NS_SHARED_FILES);
@@ -395,6 +405,8 @@ static int open_file(struct volume *v, uint64_t inode, bool write, unsigned flag
 		r = await_restored(f, write);
 	if (!r)
 		r = write && stays_failed(f) ? -EIO : check_name(f, flags);
+	if (r == -ESTALE)
+		forget_cached_inode(v, inode);
 	if (r)
 		volume_close(f, write);
 	else
