@@ -70,9 +70,10 @@ int room_wait_next(struct room_wait *w)
 		w->progress_ns = clock_mono_ns();
 	}
 	bool has_uploads = v->staging->has_uploads;
-if (w->had_uploads && !has_uploads) /* the last one may have ended on another node, and its blobs are still here */
-w->progress_ns = clock_mono_ns();
-w->had_uploads = has_uploads;
+	if (w->had_uploads &&
+	    !has_uploads) /* the last one may have ended on another node, and its blobs are still here */
+		w->progress_ns = clock_mono_ns();
+	w->had_uploads = has_uploads;
 	const struct volume_totals totals = volume_totals(v);
 	int64_t patience_ns = has_uploads                             ? room_outage_timeout_ns()
 			      : totals.surveyed_ns < totals.survey_ns ? STALL_TIMEOUT_NS

@@ -43,8 +43,8 @@ struct room_wait {
 	uint64_t progress;
 	int64_t progress_ns; /* when something last happened that makes room */
 	int64_t reclaimed_ns;
-	bool had_uploads; /* on any node, at the last look */
-bool expects_uploads; /* that make room on this node */
+	bool had_uploads;     /* on any node, at the last look */
+	bool expects_uploads; /* that make room on this node */
 };
 
 /* Whether so little room is left that new blobs should go to other nodes. */
