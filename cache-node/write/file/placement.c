@@ -118,7 +118,7 @@ int staged_make_durable(struct staged *b)
 	if (volume_writes_through(v)) {
 		r = hold_locally(b);
 		if (!r && b->file->durable)
-			(void)!replicas_spread(v, &b->message, 2, SPREAD_IF_TIMELY,
+			(void)!replicas_spread(v, &b->message, 2, SPREAD_FOR_WRITER,
 					       &b->holders); /* where there is a second node */
 		return r;
 	}
