@@ -2,11 +2,11 @@
 
 import errno
 import os
-import pathlib
 import subprocess
 
 import pytest
 
+import power
 from harness import both_profiles, random_bytes, s3_dataset, wait_for
 
 LARGE = random_bytes(8 << 20, 1)
@@ -36,13 +36,21 @@ def test_writes_are_limited_and_end_with_the_mount(instance, origin, option):
     assert sorted(os.listdir(mount)) == ["dir", "large"] and (mount / "dir/a").read_text() == "a"
 
 
+@pytest.fixture
+def own_mounts():
+    """A mount namespace that another test makes would get a copy of the layer's mount, and keep its device."""
+    with power.own_mounts():
+        yield
+
+
 @pytest.mark.long
-def test_a_layer_on_disk_takes_its_size_from_the_cache(instance, origin):
+def test_a_layer_on_disk_takes_its_size_from_the_cache(own_mounts, instance, origin):
     def cached():
         return sum(path.stat().st_size for path in instance.tier.glob("larder/objects/*/*.data"))
 
     def devices():
-        return [path for path in pathlib.Path("/sys/block").glob("loop*/loop/backing_file") if str(instance.tier) in path.read_text()]
+        listed = subprocess.run("cat /sys/block/loop*/loop/backing_file", shell=True, capture_output=True, text=True)  # some may go
+        return [path for path in listed.stdout.splitlines() if str(instance.tier) in path]
     for n in range(12):
         origin.put(str(n), LARGE)
     instance.start(s3_dataset(origin.endpoint), disk="128Mi").cli("load", "data", check=0)

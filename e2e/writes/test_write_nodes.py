@@ -100,8 +100,10 @@ def test_a_failed_write_through_that_is_lost_goes_back_to_the_acknowledged_state
         with pytest.raises(OSError, match=os.strerror(errno.EIO)):
             (lost.mount / name).write_bytes(b"refused")
     c.crash(lost, lose_disk=True)
+    c.start(lost)
+    # The survivor may still be repeating a request that has the data, so the store keeps refusing until that has ended.
+    wait_for("the rollback", lambda: lost.cli("flush", "data", timeout=300).returncode == 0, 180)
     c.origin.heal()
-    flush(c.start(lost))
     assert files_of(survivor.mount) == {"old": b"acknowledged"}
 
 
