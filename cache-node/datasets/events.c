@@ -80,7 +80,7 @@ static int collect_key(void *ctx, const struct notified_key *k)
 
 	if (k->is_directory && below && *below == '/') /* the source's whole prefix */
 		key = "";
-	else if (!key || !*key || source_is_temporary(key, strlen(key)) || strlen(key) > SOURCE_KEY_MAX)
+	else if (!key || !*key || source_is_hidden(key, strlen(key)) || strlen(key) > SOURCE_KEY_MAX)
 		return 0;
 	changed_keys_add(&c->batch->keys, key, strlen(key), k->is_directory);
 	if (k->time_ns && (!c->batch->oldest_ns || k->time_ns < c->batch->oldest_ns))

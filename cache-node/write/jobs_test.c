@@ -390,7 +390,7 @@ static void reuse_the_name_of_a_moved_open_file(void)
 	require(!poll->totals->open_conflicts && !poll->totals->conflicts, "a fragment counts as a conflict");
 }
 
-static struct volume_file *write_and_spill(const char *text)
+static struct volume_file *write_and_spill(const char *text, bool whole)
 {
 	struct volume_file *f = NULL;
 
@@ -399,7 +399,8 @@ static struct volume_file *write_and_spill(const char *text)
 	must(append(f, text));
 	must(volume_publish(f));
 	CLEANUP(ns_reply_free) NsReply *file = ask((NsRequest){NS_REQUEST(CONTENT), .inode = file_id(f)});
-	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(SPILL), .lease = file->lease->id}));
+	(void)ns_reply_free(
+		ask((NsRequest){NS_REQUEST(SPILL), .lease = file->lease->id, .exclusive = whole}));
 	fiber_sleep(SETTLED_NS);
 	require(count_objects(text) == 1, "%s was not spilled", text);
 	return f;
@@ -409,15 +410,16 @@ static void kill_the_second_of_two_spilled_saves(void)
 {
 	world.spec.write.mode = WRITE_BACK;
 	world.refused_prefix = "model";
-	close_file(write_and_spill("first"));
-	struct volume_file *f = write_and_spill("second");
+	close_file(write_and_spill("first", below(2)));
+	bool keeps_fragment = below(2);
+	struct volume_file *f = write_and_spill("second", !keeps_fragment);
 	volume_note_write(f, 0, 0, -EOWNERDEAD);
 	require(volume_sync_closed(f) == -EIO, "a killed rewrite was kept");
 	volume_close(f, true);
 	require_reads(1, "model", "first");
 	world.refused_prefix = NULL;
 	converge();
-	require(is_stored("model", "first") && count_objects(NULL) == 1,
+	require(is_stored("model", "first") && count_objects(NULL) == 1u + keeps_fragment,
 		"the closed version is not all that is stored");
 }
 

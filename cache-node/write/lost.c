@@ -20,7 +20,7 @@ static int probe(struct content *c)
 	for (size_t i = 0; !r && i < c->extents.count; i++) {
 		const struct extent *x = &c->extents.items[i];
 		if (x->blob.lease && (!i || blob_id_compare(&x->blob, &x[-1].blob) != 0))
-			r = replicas_probe(c->volume, x);
+			r = spilled_or_staged_probe(c->volume, x);
 	}
 	return r == -EHOSTDOWN ? -ENODATA : r;
 }

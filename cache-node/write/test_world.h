@@ -465,7 +465,8 @@ static int list_objects(const char *path, size_t len, struct directory *ret)
 
 	fiber_sleep((int64_t)below(20 * NS_PER_MS));
 	for (const struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++) {
-		if (strncmp(o->key, path, len) != 0 || (len && o->key[len] != '/') || !o->key[skipped])
+		if (strncmp(o->key, path, len) != 0 || (len && o->key[len] != '/') || !o->key[skipped] ||
+		    text_after(o->key, SOURCE_SPILL_PREFIX))
 			continue;
 		size_t path_len = skipped + strcspn(o->key + skipped, "/");
 		if (path[len] && (path_len != strlen(path) || strncmp(o->key, path, path_len) != 0))
@@ -524,7 +525,7 @@ int __wrap_replicas_read(struct volume *v, UNUSED _Atomic uint64_t *holder, cons
 	}
 	CHECK(volume_send(v, NULL, (NsRequest){NS_REQUEST(LOCATE), .blobs = &wanted, .n_blobs = 1}, &reply) ==
 	      0);
-	return reply->n_blobs ? -ENODATA : -ESTALE;
+	return !reply->n_blobs ? -ESTALE : reply->blobs[0]->spill ? -EREMOTE : -ENODATA;
 }
 
 static struct node *other_node(const struct volume *v)

@@ -292,7 +292,7 @@ static int check_ranges(const struct source_writer *reader, struct wait *w)
 	struct source_original file = {.key = w->key, .size = w->size, .validator = w->validator};
 	uint8_t bytes[256];
 	uint64_t known = MIN(w->size, sizeof bytes);
-	const struct source_range range = {known / 2, known - known / 2};
+	const struct source_range range = {.offset = known / 2, .length = known - known / 2};
 	const struct source_stat_request missing = {.key = DOCTOR_PREFIX "missing",
 						    .deadline_ns = clock_mono_ns() + PATIENCE_NS,
 						    .done = on_stat,

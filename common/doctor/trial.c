@@ -51,7 +51,8 @@ struct source_original trial_original(const struct trial *t, enum trial_name nam
 int trial_read(struct trial *t, struct source_original object, uint64_t offset)
 {
 	uint8_t bytes[4 * SMALL_BYTES];
-	const struct source_range range = {offset, MIN(object.size - offset, sizeof bytes)};
+	const struct source_range range = {.offset = offset,
+					   .length = MIN(object.size - offset, sizeof bytes)};
 
 	int rc = write_read(&t->writer, &object, range, bytes, &t->err);
 	for (size_t i = 0; !rc && i < range.length; i++)

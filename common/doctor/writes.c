@@ -114,7 +114,7 @@ static int check_abort(struct trial *t)
 
 static int check_append(struct trial *t)
 {
-	const struct source_range unchanged = {0, LARGE_BYTES};
+	const struct source_range unchanged = {.length = LARGE_BYTES};
 
 	if (!t->objects[LARGE].size)
 		return SKIPPED;
@@ -130,7 +130,7 @@ static int check_append(struct trial *t)
 /* A copied part, a larger one, and a last one. */
 static int check_parts(struct trial *t)
 {
-	const struct source_range unchanged = {0, t->objects[LARGE].size};
+	const struct source_range unchanged = {.length = t->objects[LARGE].size};
 
 	if (t->kind != SOURCE_S3 || unchanged.length <= LARGE_BYTES)
 		return SKIPPED;

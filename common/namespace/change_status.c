@@ -74,6 +74,7 @@ const char *change_wait_text(NsWait wait)
 		[NS_WAIT(FOR_ORDER)] = "that was closed or deleted earlier",
 		[NS_WAIT(FOR_CONTENTS)] = "the directory is incomplete without that",
 		[NS_WAIT(FOR_BANDWIDTH)] = "an earlier checkpoint gets the bandwidth first",
+		[NS_WAIT(FOR_SPILL)] = "a part of the file is already on its way to the store",
 	};
 
 	return (size_t)wait < LENGTH(texts) ? texts[wait] : "";

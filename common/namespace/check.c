@@ -22,6 +22,7 @@ enum sum {
 	SUM_VERSIONS,
 	SUM_REFERENCES,
 	SUM_HOLDERS,
+	SUM_SPILLS,
 	SUM_STAGED_BYTES,
 	SUM_QUEUES,
 	SUM_AGES,
@@ -52,6 +53,7 @@ static const char *const mismatches[SUM_COUNT] = {
 	[SUM_VERSIONS] = "an earlier version is missing, or nothing refers to it",
 	[SUM_REFERENCES] = "the reference counts of blobs and the extents differ",
 	[SUM_HOLDERS] = "a node has a wrong count of blobs",
+	[SUM_SPILLS] = "a temporary object has a wrong count of blobs",
 	[SUM_STAGED_BYTES] = "the sum of the staged bytes is wrong",
 	[SUM_QUEUES] = "the upload queues and the changes differ",
 	[SUM_AGES] = "the index of changes by age is wrong",
@@ -171,9 +173,12 @@ static void visit_blob(struct visit *v)
 {
 	const NsBlob *b = txn_decode(&v->txn, NS_TYPE(blob), v->value);
 
-	require(v, b->references && b->n_holders, "a blob has no reference or no holder");
+	require(v, b->references && !b->n_holders != !b->spill, "a blob has no reference or no holder");
 	provides(v, SUM_REFERENCES, b->references * hash_pair(b->lease, b->sequence));
-	needs(v, SUM_STAGED_BYTES, b->size);
+	if (b->spill)
+		needs(v, SUM_SPILLS, hash_pair((uint64_t)b->spill->seen_ns, 0));
+	else
+		needs(v, SUM_STAGED_BYTES, b->size);
 	for (size_t i = 0; i < b->n_holders; i++)
 		needs(v, SUM_HOLDERS, hash_pair(key_hash(b->holders[i]), 0));
 }
@@ -275,6 +280,7 @@ static void visit_totals(struct visit *v)
 				      {TABLE_MARKER, totals->markers},
 				      {TABLE_HIDDEN, totals->hidden},
 				      {TABLE_FENCE, totals->fences},
+				      {TABLE_SPILL, totals->spills},
 				      {TABLE_DELEGATION, totals->delegations}};
 
 	for (size_t i = 0; i < LENGTH(counts); i++)
@@ -306,6 +312,8 @@ static void visit_index_entry(struct visit *v, enum table table)
 		provides(v, SUM_ORDER, hash_key(v->key, number));
 	else if (table == TABLE_HOLDER)
 		provides(v, SUM_HOLDERS, number * hash_pair(first, 0));
+	else if (table == TABLE_SPILL)
+		provides(v, SUM_SPILLS, number * hash_pair(first, 0));
 	else if (table == TABLE_LINKS)
 		provides(v, SUM_LINKS, hash_pair(first, second));
 	else if (table == TABLE_BORROWER)
@@ -336,6 +344,7 @@ static const struct {
 	[TABLE_READER] = {.is_counted = true},
 	[TABLE_MARKER] = {.is_counted = true},
 	[TABLE_FENCE] = {.is_counted = true},
+	[TABLE_SPILL] = {.is_counted = true},
 	[TABLE_DELEGATION] = {.is_counted = true},
 };
 

@@ -75,6 +75,7 @@ enum ns_behavior {
 	NS_RETRIES_ELSEWHERE,       /* Another node repeats a failed upload, and confirms a refusal */
 	NS_SHORT_REFUSALS, /* A store that begins to refuse all uploads counts as unavailable at first */
 	NS_RECLAIM,        /* A writer without room has the open files of other nodes spilled */
+	NS_BLOB_SPILLS,    /* A spill moves only blobs, and leaves the file as it is */
 };
 
 /* The first format that has @behavior. */

@@ -67,9 +67,11 @@ typedef Larder__Ns__Xattr NsXattr;
 #define NS_SECOND      INT64_C(1000000000)
 #define NS_LEASE_NS \
 	(30 * NS_SECOND) /* after this long without renewal, others may take over a lease or a claim */
-#define NS_MOVES_APART_NS   (2 * NS_SECOND) /* directory moves within this time belong to one series */
-#define NS_SWEEP_NS         (600 * NS_SECOND)
-#define NS_SESSION_NS       (5 * NS_SECOND)       /* read leases last so long after a WATCH was sent */
+#define NS_MOVES_APART_NS (2 * NS_SECOND) /* directory moves within this time belong to one series */
+#define NS_SWEEP_NS       (600 * NS_SECOND)
+#define NS_SESSION_NS     (5 * NS_SECOND) /* read leases last so long after a WATCH was sent */
+#define NS_SPILL_PREFIX \
+	".larder-moved-spill-" /* of temporary objects that have blobs; equals SOURCE_SPILL_PREFIX */
 #define NS_TEMPORARY_PREFIX ".larder-moved-"      /* of the objects that a change with `parks` makes */
 #define NS_REPORTED_MAX     4096u                 /* files in one HoldReport */
 #define NS_MARKER_PREFIX    ".larder-incomplete-" /* followed by the name of a directory beside it */

@@ -169,6 +169,7 @@ static void execute(struct txn *t)
 		blobs_note_contact(t);
 	}
 	operations[t->q->op](t);
+	spills_delete_emptied(t);
 	if (t->kv)
 		save(t);
 }
@@ -295,6 +296,7 @@ static void run_own_step(struct txn *t)
 {
 	load_totals(t);
 	t->own_step(t);
+	spills_delete_emptied(t);
 	save(t);
 }
 

@@ -27,6 +27,7 @@ enum table {
 	TABLE_BLOB = 'B',
 	TABLE_HOLDER = 'H',
 	TABLE_CONTACT = 'c',
+	TABLE_SPILL = 's',
 	TABLE_LINKS = 'G',
 	TABLE_BORROWER = 'Y',
 	TABLE_USAGE = 'u',
@@ -64,10 +65,11 @@ struct txn_item {
 	uint64_t key;
 };
 
-/* A blob whose last reference the request has dropped. */
+/* A blob that nodes need no longer keep. */
 struct txn_garbage {
 	struct txn_garbage *next;
 	struct blob_id id;
+	NsObject *emptied; /* the temporary object whose last blob it was; may be NULL */
 };
 
 struct txn {

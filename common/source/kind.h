@@ -134,8 +134,14 @@ struct source *source_idle_shard(struct source *s);
 
 #define SOURCE_TEMPORARY_PREFIX ".larder-upload-"
 
-/* Whether the last component of @key starts with SOURCE_TEMPORARY_PREFIX. Listings hide such files. */
+/* Whether the last component of @key starts with SOURCE_TEMPORARY_PREFIX. */
 bool source_is_temporary(const char *key, size_t len);
+
+/* Of objects that hold written data until its file is uploaded. Only the masters know when one may be deleted. */
+#define SOURCE_SPILL_PREFIX ".larder-moved-spill-"
+
+/* Whether listings hide @key: it is temporary, or its last component starts with SOURCE_SPILL_PREFIX. */
+bool source_is_hidden(const char *key, size_t len);
 
 /* A new operation of @s is known from here on. */
 void source_op_begin(struct source *s, struct source_op *op);

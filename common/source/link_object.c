@@ -156,7 +156,7 @@ static int ask(const struct source_writer *w, struct link_candidate *c, struct e
 		rc = i || !e->has_link_mode ? describe(w, c, err) : 0;
 		if (rc == 0 && e->has_link_mode)
 			rc = write_read(w, &(struct source_original){c->key, e->size, e->validator, false},
-					(struct source_range){0, e->size}, target, err);
+					(struct source_range){.length = e->size}, target, err);
 	}
 	c->is_gone = rc == -ENOENT;
 	/* One unreadable object must not fail the listing. It is shown as a file, whose reads report the error. */

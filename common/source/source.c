@@ -175,13 +175,21 @@ struct source *source_free(struct source *s)
 	return NULL;
 }
 
-bool source_is_temporary(const char *key, size_t len)
+static bool name_starts_with(const char *key, size_t len, const char *prefix)
 {
 	const char *slash = memrchr(key, '/', len), *name = slash ? slash + 1 : key;
-	size_t prefix_len = strlen(SOURCE_TEMPORARY_PREFIX);
 
-	return (size_t)(key + len - name) >= prefix_len &&
-	       memcmp(name, SOURCE_TEMPORARY_PREFIX, prefix_len) == 0;
+	return (size_t)(key + len - name) >= strlen(prefix) && memcmp(name, prefix, strlen(prefix)) == 0;
+}
+
+bool source_is_temporary(const char *key, size_t len)
+{
+	return name_starts_with(key, len, SOURCE_TEMPORARY_PREFIX);
+}
+
+bool source_is_hidden(const char *key, size_t len)
+{
+	return source_is_temporary(key, len) || name_starts_with(key, len, SOURCE_SPILL_PREFIX);
 }
 
 struct source *source_idle_shard(struct source *s)

@@ -262,6 +262,9 @@ struct source_upload;
 
 struct source_range {
 	uint64_t offset, length;
+	const struct source_original
+		*from;        /* in source_reuse: has these bytes in place of its base; may be NULL */
+	uint64_t from_offset; /* where they start in that */
 };
 
 /* Bytes of a body that the store has already. */

@@ -58,6 +58,7 @@ struct content *content_unref(struct content *c)
 	if (c->object)
 		cache_close(c->object);
 	(void)cache_put(c->object);
+	spilled_blobs_free(c->spilled);
 	(void)ns_reply_free(c->reply);
 	(void)mem_free(c->extents.items);
 	return mem_free(c);
@@ -142,10 +143,13 @@ static int read_object(struct content *c, uint64_t stream, const struct extent *
 	}
 }
 
-static int read_blob(struct content *c, const struct extent *x, uint8_t *buffer, struct err *err)
+static int read_blob(struct content *c, uint64_t stream, const struct extent *x, uint8_t *buffer,
+		     struct err *err)
 {
-	int r = replicas_read(c->volume, &c->holder, x, buffer);
+	int r = spilled_is_known(c, x) ? -EREMOTE : replicas_read(c->volume, &c->holder, x, buffer);
 
+	if (r == -EREMOTE)
+		return spilled_read(c, stream, x, buffer, err);
 	if (r == -EHOSTUNREACH || r == -EHOSTDOWN || r == -ENODATA)
 		return err_set(err, r, "no reachable node has the staged data of %s", c->reply->inode->name);
 	return r;
@@ -161,7 +165,8 @@ int content_read(struct content *c, uint64_t stream, uint64_t offset, uint8_t *b
 		const struct extent x = extent_clip(c->extents.items[i], offset, end);
 		uint8_t *to = buffer + (x.offset - offset);
 		memset(buffer + (at - offset), 0, x.offset - at);
-		int r = x.blob.lease ? read_blob(c, &x, to, err) : read_object(c, stream, &x, to, err);
+		int r = x.blob.lease ? read_blob(c, stream, &x, to, err)
+				     : read_object(c, stream, &x, to, err);
 		if (r)
 			return r;
 		at = extent_end(&x);
@@ -189,7 +194,7 @@ int content_probe_restored(struct content *c)
 	/* An upload frees all blobs of a file, so the first tells. */
 	for (const struct extent *x = c->extents.items; x && x < c->extents.items + c->extents.count; x++)
 		if (x->blob.lease)
-			return replicas_probe(c->volume, x);
+			return spilled_or_staged_probe(c->volume, x);
 	return 0;
 }
 

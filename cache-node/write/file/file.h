@@ -88,8 +88,10 @@ struct content {
 	NsReply *reply;         /* owned; has the inode */
 	struct extents extents; /* owned */
 	bool sent_old_rights;   /* its upload had begun before its mode or owner changed */
+	bool has_spills;        /* its upload has found blobs in temporary objects */
 	struct cache_object *_Atomic object;
-	_Atomic uint64_t holder; /* id of the node that had the last remote blob */
+	_Atomic uint64_t holder;              /* id of the node that had the last remote blob */
+	struct spilled_blob *_Atomic spilled; /* owned; NULL until one has been read */
 };
 
 /* Takes @reply, and the memory of @extents, also if it returns NULL. */
@@ -113,6 +115,11 @@ MUST_CHECK int content_cache_file(struct content *c); /* as volume_cache_file() 
 
 /* The cache's name for a copy of the Scratch file @n. */
 void scratch_file_of(struct volume *v, const NsInode *n, struct store_file *ret);
+
+/* ---- spilled.c ---- */
+
+/* As replicas_probe(), and asks the store for a blob that has moved there. */
+MUST_CHECK int spilled_or_staged_probe(struct volume *v, const struct extent *x);
 
 /* ---- warm.c: fills the cache with an uploaded object from the data that was uploaded ---- */
 struct warming {

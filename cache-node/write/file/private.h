@@ -127,7 +127,8 @@ struct volume_file {
 	_Atomic int64_t
 		dirty_ns; /* since when it has uncommitted writes; 0: it has none. Changed under both locks */
 	unsigned awaited_uploads;     /* by syncs, which need the lease until they end */
-	uint64_t spill_checked_bytes; /* the size of the file when spill_is_due() last looked */
+	uint64_t spill_checked_bytes; /* the size of the file when spill_if_due() last looked */
+	uint64_t spilled_bytes;       /* of its blobs, that the last spill has found moved or moving */
 	int64_t leased_ns;            /* when it got the lease */
 	uint64_t overwritten_bytes;   /* staged bytes that the uncommitted writes have replaced or removed */
 	uint64_t compact_at_bytes;    /* so many of those cause a commit */
@@ -287,13 +288,24 @@ struct extents file_merged_extents(struct volume_file *f, const struct content *
 void file_stage_small_object(struct volume_file *f);
 void file_compact(struct volume_file *f, bool has_dead_data);
 
-/* ---- spill.c, under volume_file.op: moves the staged data of an open file into a temporary object ---- */
+/* ---- spilled.c: reads the blob of @x from its temporary object ---- */
 
-/* Whether the file should do that now, before the staging area is full. */
-bool spill_is_due(struct volume_file *f);
-/* -ENOSPC if that is impossible or would free too little; -EAGAIN if the store has failed; -EIO if it has refused. */
+/* Whether an earlier read has found it there. */
+bool spilled_is_known(struct content *c, const struct extent *x);
+/* Returns as content_read() does. */
+MUST_CHECK int spilled_read(struct content *c, uint64_t stream, const struct extent *x, uint8_t *buffer,
+			    struct err *err);
+/* Accepts NULL. */
+void spilled_blobs_free(struct spilled_blob *all);
+
+/* ---- spill.c: moves the staged data of an open file into a temporary object ---- */
+
+/* Starts that if the file is about to fill the staging area. Under `op`. */
+void spill_if_due(struct volume_file *f);
+/* Waits until a spill has ended. -ENOSPC if that is impossible or would free too little; -EAGAIN if the store has failed; -EIO if
+ * it has refused. The caller holds no file's lock. */
 MUST_CHECK int spill_file(struct volume_file *f);
-/* Does so for several open files, however small, and returns the best result. The caller holds no file's lock. */
+/* The same for several open files, however small. Returns the best result. */
 MUST_CHECK int spill_open_files(struct volume *v);
 
 #endif

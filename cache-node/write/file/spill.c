@@ -1,6 +1,6 @@
 /*
- * Lets a file be larger than the staging area. Its content so far becomes a temporary object, which the file then refers to as it
- * would to its own. The next such object, and at last the upload, copy those bytes inside the store.
+ * Lets a file be larger than the staging area. Its blobs move into temporary objects while it is being written, and its
+ * upload copies them inside the store.
  */
 #include <errno.h>
 
@@ -10,6 +10,7 @@
 #define SPILLED_BYTES_MIN VOLUME_IO_MAX /* less might not make room for the next write */
 #define SPILLED_FILES_MAX 64u           /* for one waiting write */
 
+/* Of the blobs that it has, wherever those are. */
 static uint64_t staged_bytes(struct volume_file *f)
 {
 	CLEANUP(content_unref) struct content *c = file_content(f);
@@ -26,40 +27,24 @@ static bool can_spill(const struct volume_file *f)
 	       file_is_linked(f) && file_step_for_write(file_state(f)) == FILE_PROCEED;
 }
 
-/* A file that goes to other nodes takes no room here. */
-bool spill_is_due(struct volume_file *f)
+/* The whole file then becomes one object, and must not change meanwhile. That also leaves it with a single extent. */
+static bool spills_whole(struct volume_file *f)
 {
-	uint64_t size = file_size(f);
+	CLEANUP(content_unref) struct content *c = file_content(f);
 
-	if (size / BLOB_BYTES_MAX == f->spill_checked_bytes / BLOB_BYTES_MAX || !can_spill(f))
-		return false;
-	f->spill_checked_bytes = size;
-	uint64_t disk = staging_room(volume_blobs(f->volume)), quota = volume_quota_room(f->volume);
-	uint64_t staged = MIN(disk, quota) < size / 8 ? MIN(size, staged_bytes(f)) : 0;
-	return quota < staged / 8 || (disk && disk < MIN(staged, volume_local_bytes(f->volume)) / 8);
+	return !ns_format_has(f->volume->format, NS_BLOB_SPILLS) ||
+	       (c->extents.count > EXTENTS_MAX / 2 && !c->reply->inode->link_id);
 }
 
-static int spill(struct volume_file *f, uint64_t bytes_min, bool only_if_wanted)
+static int await_spill(struct volume *v, const NsReply *begun)
 {
-	struct volume *v = f->volume;
-	CLEANUP(ns_reply_free) NsReply *begun = NULL;
 	CLEANUP(ns_reply_free) NsReply *ended = NULL;
 	struct err err = {0};
 	int64_t asked_ns;
-
-	ASSERT_LOCKED(&f->op);
-	if (!can_spill(f) || staged_bytes(f) < bytes_min || (f->dirty_ns && file_commit(f, NULL) != 0) ||
-	    volume_send(v, NULL,
-			(NsRequest){NS_REQUEST(SPILL), .lease = f->lease, .reclaims = only_if_wanted},
-			&begun) != 0)
-		return -ENOSPC;
-	uint64_t before = staged_bytes(f);
-	file_drop_stream(f);
-	file_apply(f, FILE_SPILL_BEGAN);
 	int r = volume_await(v,
 			     (NsRequest){NS_REQUEST(PROGRESS), .path = begun->path, .time_ns = begun->now_ns},
 			     &ended, &asked_ns, &err);
-	file_apply(f, FILE_SPILL_ENDED);
+
 	if (r == -EINTR)
 		return r;
 	if (r) {
@@ -71,29 +56,92 @@ static int spill(struct volume_file *f, uint64_t bytes_min, bool only_if_wanted)
 	}
 	job_run_now(v, JOB_COLLECT);
 	volume_poll_soon(v, 0);
-	r = file_refresh(f);
+	bool was_given_up =
+		ns_format_has(v->format, NS_BLOB_SPILLS) && ended->totals->spilled_ns < begun->now_ns;
+	return was_given_up ? -EAGAIN : 0;
+}
+
+/* Sets *@ret_running, which the caller frees, if the spill goes on after the call. */
+static int start_spill(struct volume_file *f, uint64_t bytes_min, bool only_if_wanted, NsReply **ret_running)
+{
+	struct volume *v = f->volume;
+	CLEANUP(ns_reply_free) NsReply *begun = NULL;
+
+	ASSERT_LOCKED(&f->op);
+	if (!can_spill(f) || staged_bytes(f) < bytes_min || (f->dirty_ns && file_commit(f, NULL) != 0))
+		return -ENOSPC;
+	bool is_whole = spills_whole(f);
+	uint64_t before = staged_bytes(f);
+	if (volume_send(v, NULL,
+			(NsRequest){NS_REQUEST(SPILL), .lease = f->lease, .reclaims = only_if_wanted,
+				    .exclusive = is_whole},
+			&begun) != 0)
+		return -ENOSPC;
+	file_drop_stream(f);
+	f->spilled_bytes = is_whole ? 0 : before - MIN(before, begun->count);
+	if (!is_whole) {
+		*ret_running = TAKE(begun);
+		return 0;
+	}
+	file_apply(f, FILE_SPILL_BEGAN);
+	int r = await_spill(v, begun);
+	file_apply(f, FILE_SPILL_ENDED);
+	if (!r)
+		r = file_refresh(f);
 	return r || staged_bytes(f) < before ? r : -EAGAIN; /* it was given up after a failure */
+}
+
+/* A file that goes to other nodes takes no room here. One that has spilled does so early, to keep the store busy. */
+static bool is_due(struct volume_file *f)
+{
+	uint64_t size = file_size(f);
+
+	if (size / BLOB_BYTES_MAX == f->spill_checked_bytes / BLOB_BYTES_MAX || !can_spill(f))
+		return false;
+	f->spill_checked_bytes = size;
+	uint64_t disk = staging_room(volume_blobs(f->volume)), quota = volume_quota_room(f->volume);
+	uint64_t staged = f->spilled_bytes || MIN(disk, quota) < size / 8 ? MIN(size, staged_bytes(f)) : 0;
+	if (staged < f->spilled_bytes) /* it was truncated or uploaded */
+		f->spilled_bytes = 0;
+	if (f->spilled_bytes)
+		return staged - f->spilled_bytes >= MAX(MIN(disk, quota) / 4, (uint64_t)BLOB_BYTES_MAX);
+	return quota < staged / 8 || (disk && disk < MIN(staged, volume_local_bytes(f->volume)) / 8);
+}
+
+void spill_if_due(struct volume_file *f)
+{
+	CLEANUP(ns_reply_free) NsReply *running = NULL;
+
+	if (is_due(f))
+		(void)start_spill(f, SPILLED_BYTES_MIN, false, &running); /* the write may still fit */
 }
 
 int spill_file(struct volume_file *f)
 {
-	return spill(f, SPILLED_BYTES_MIN, false);
+	CLEANUP(ns_reply_free) NsReply *running = NULL;
+
+	(void)pthread_mutex_lock(&f->op);
+	int r = start_spill(f, SPILLED_BYTES_MIN, false, &running);
+	(void)pthread_mutex_unlock(&f->op);
+	return running ? await_spill(f->volume, running) : r;
 }
 
-/* The store copies the whole file, which is not worth it for a few staged bytes of a large one. */
+/* A few staged bytes of a large file are not worth a spill. A writer that has asked for one waits by itself. */
 static int spill_if_idle(struct volume_file *f, bool only_if_wanted)
 {
+	CLEANUP(ns_reply_free) NsReply *running = NULL;
+
 	if (!f || pthread_mutex_trylock(&f->op) != 0)
 		return -ENOSPC;
 	int r = f->writers && can_spill(f) && !f->awaited_uploads
-			? spill(f,
-				only_if_wanted ? SPILLED_BYTES_MIN
-					       : MIN(1 + file_size(f) / 64, SPILLED_BYTES_MIN),
-				only_if_wanted)
+			? start_spill(f,
+				      only_if_wanted ? SPILLED_BYTES_MIN
+						     : MIN(1 + file_size(f) / 64, SPILLED_BYTES_MIN),
+				      only_if_wanted, &running)
 			: -ENOSPC;
 
 	(void)pthread_mutex_unlock(&f->op);
-	return r;
+	return running && !only_if_wanted ? await_spill(f->volume, running) : r;
 }
 
 static int spill_some(struct volume *v, bool only_if_wanted)

@@ -127,7 +127,7 @@ bool warm_begin(struct warming *w, struct content *c, const NsObject *object)
 	uint64_t size = object ? object->size : c->reply->inode->size;
 
 	*w = (struct warming){.content = c};
-	if (!size || (object && !volume_spec(v)->write.cache) ||
+	if (!size || c->has_spills || (object && !volume_spec(v)->write.cache) ||
 	    cache_bytes_needed(size) > node_dataset_room(v->dataset) || !content_is_at_hand(c) ||
 	    (object && store_file_of(v, object, &w->file, NULL) != 0))
 		return false;

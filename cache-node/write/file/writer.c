@@ -319,8 +319,8 @@ static int try_modify(struct volume_file *f, struct modification *m)
 	struct volume *v = f->volume;
 
 	LOCK_GUARD(&f->op);
-	if (data_bytes(e) && file_is_loaded(f) && spill_is_due(f))
-		(void)!spill_file(f); /* the write may still fit */
+	if (data_bytes(e) && file_is_loaded(f))
+		spill_if_due(f);
 	int r = file_prepare_write(f);
 
 	if (r || !resolve(m, file_size(f)))
@@ -346,12 +346,6 @@ static int try_modify(struct volume_file *f, struct modification *m)
 	return 0;
 }
 
-static int try_spill(struct volume_file *f)
-{
-	LOCK_GUARD(&f->op);
-	return spill_file(f);
-}
-
 /* If no upload makes room, the file itself moves to the store, then the other open files of this node, then those of other nodes
  * and datasets. After a failed spill, it waits out the other ways first. */
 static int modify(struct volume_file *f, struct modification *m)
@@ -367,7 +361,7 @@ static int modify(struct volume_file *f, struct modification *m)
 		r = room_wait_next(&w);
 		bool spills = r == -ENOSPC ? spilled != -EIO : !r && !w.expects_uploads && spilled == -ENOSPC;
 		if (spills)
-			spilled = try_spill(f);
+			spilled = spill_file(f);
 		if (spills && r && spilled == -ENOSPC)
 			spilled = spill_open_files(v);
 		if (spilled == -EINTR)

@@ -111,8 +111,10 @@ static int delete_if_dead(void *pass, struct blob_id id, const NsBlob *record, c
 {
 	struct volume *v = ((struct pass *)pass)->volume;
 
-	if (record || v->hooks->needs_blob(id)) {
-		if (!record || !record->references)
+	bool is_staged = record && !record->spill;
+
+	if (is_staged || v->hooks->needs_blob(id)) {
+		if (!is_staged || !record->references)
 			collect_watch(v, id);
 		return 0;
 	}
@@ -130,9 +132,9 @@ static int take_back(void *pass, struct blob_id id, const NsBlob *record, UNUSED
 {
 	const struct pass *p = pass;
 
-	return record ? staging_adopt(&p->volume->staging->blobs, p->place, p->orphans_fd,
-				      blob_name_of(id).text)
-		      : 0;
+	return record && !record->spill ? staging_adopt(&p->volume->staging->blobs, p->place, p->orphans_fd,
+							blob_name_of(id).text)
+					: 0;
 }
 
 /* A newer backup knows blobs that the restore of an older one has made orphans. */

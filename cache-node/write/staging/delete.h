@@ -14,7 +14,7 @@ enum deletion_reason {
 	DELETE_UNACKNOWLEDGED, /* an incomplete copy, or a blob whose first write has failed */
 	DELETE_JOURNAL,        /* its writes were committed, or reported as failed */
 	DELETE_MOVED,          /* needs `copy_fd` */
-	DELETE_UNREFERENCED, /* the masters say that no file can refer to it; needs `dataset` and `restored_ns` */
+	DELETE_UNREFERENCED, /* the masters say that no file can read it from here; needs `dataset` and `restored_ns` */
 	DELETE_DATASET,      /* they say that its dataset was deleted; needs the same */
 	DELETE_DISCARDED,    /* by an administrator */
 	DELETE_FORWARDED,    /* the masters have recorded other nodes as its holders; needs `other_copies` */

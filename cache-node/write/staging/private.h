@@ -14,7 +14,13 @@ struct blob_queue {
 	bool is_incomplete; /* any other blob may need it too */
 };
 
+struct reclaim {
+	_Atomic int64_t answered_ns; /* INT64_MAX: a request is under way */
+	atomic_bool can_free;
+};
+
 struct volume_staging {
+	struct reclaim reclaims[2]; /* of this node's disks, and of a quota */
 	struct staging blobs;
 	struct write_log *log; /* owned */
 	_Atomic uint64_t uncommitted_bytes;

@@ -74,7 +74,7 @@ static int each_held(struct volume *v, uint64_t first, uint64_t last,
 static int fail_if_needed(UNUSED void *ctx, UNUSED struct blob_id id, const NsBlob *record,
 			  UNUSED const NsTotals *totals)
 {
-	return record ? -ENODATA : 0;
+	return record && !record->spill ? -ENODATA : 0;
 }
 
 /* -ENODATA if this node's copy is damaged or missing, and has not just been collected. */

@@ -388,6 +388,8 @@ static int read_from_holders(struct volume *v, _Atomic uint64_t *holder, const s
 	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(LOCATE), .blobs = &wanted, .n_blobs = 1}, &reply);
 	if (r || !reply->n_blobs)
 		return r ? r : -ESTALE;
+	if (reply->blobs[0]->spill)
+		return -EREMOTE;
 	r = v->all->config.peers && !members ? -EHOSTUNREACH : -ENODATA;
 	size_t count = reply->blobs[0]->n_holders;
 	size_t first = own_rank(members); /* readers share the holders */

@@ -80,9 +80,9 @@ int room_wait_next(struct room_wait *w)
 								      : COLLECTION_NS;
 
 	/* On a large cluster, some node always has uploads. */
-	w->expects_uploads = has_uploads && (totals.failing || agenda_count_uploads(v, 0) ||
-					     clock_mono_ns() - w->progress_ns < COLLECTION_NS);
-	if (has_uploads && !w->expects_uploads && clock_mono_ns() - w->reclaimed_ns >= COLLECTION_NS) {
+	bool is_moving = agenda_count_uploads(v, 0) || clock_mono_ns() - w->progress_ns < COLLECTION_NS;
+	w->expects_uploads = has_uploads && (totals.failing || is_moving);
+	if (has_uploads && !is_moving && clock_mono_ns() - w->reclaimed_ns >= COLLECTION_NS) {
 		(void)volumes_reclaim_for(v);
 		w->reclaimed_ns = clock_mono_ns();
 	}

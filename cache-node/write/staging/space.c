@@ -164,7 +164,7 @@ void volumes_share_space(struct volumes *all)
 	shares_done(&s);
 }
 
-/* Until the masters have answered, there may be something to free. */
+/* The waiters of a node share an answer for a second. Until the masters have given one, there may be something to free. */
 static bool reclaim(struct volume *holder, bool lacks_quota)
 {
 	NsRequest q = {NS_REQUEST(FLUSH), .closed_only = true, .reclaims = true, .lacks_quota = lacks_quota};
@@ -172,11 +172,19 @@ static bool reclaim(struct volume *holder, bool lacks_quota)
 
 	if (!volume_spec(holder)->source_count || !ns_format_has(holder->format, NS_RECLAIM))
 		return false;
+	struct reclaim *last = &holder->staging->reclaims[lacks_quota];
+	int64_t answered_ns = last->answered_ns;
+	if (last->can_free && (clock_mono_ns() - answered_ns < NS_PER_S ||
+			       !atomic_compare_exchange_strong(&last->answered_ns, &answered_ns, INT64_MAX)))
+		return true;
 	volume_fit_request(holder, &q);
 	int r = ns_flush(holder->channel, &q, STALL_TIMEOUT_NS / NS_PER_MS, &count, NULL);
 	job_run_now(holder, JOB_COLLECT);
 	volume_poll_soon(holder, 0);
-	return count || r == -ETIMEDOUT;
+	bool can_free = count || r == -ETIMEDOUT;
+	last->can_free = can_free;
+	last->answered_ns = clock_mono_ns();
+	return can_free;
 }
 
 bool volumes_reclaim_for(struct volume *v)

@@ -79,6 +79,21 @@ MUST_CHECK int send_content(const struct send_request *q, struct source_object *
 /* @a then borrows from the request. */
 void send_attributes_init(struct send_attributes *a, const struct send_request *q);
 
+/* ---- stored_ranges.c: the bytes of a file that the store can copy from its object and its spills ---- */
+struct stored_ranges {
+	struct source_reuse reuse; /* points into the rest */
+	uint64_t bytes;
+	struct spill_original *originals; /* owned */
+	char base_key[NS_PATH_MAX + 1];
+	struct source_range ranges[];
+};
+
+/* Finds none for a file that is all in its object. The caller frees *@ret. */
+MUST_CHECK int stored_ranges_find(const struct content *c, struct stored_ranges **ret);
+/* Accepts NULL; returns NULL. */
+struct stored_ranges *stored_ranges_free(struct stored_ranges *s);
+DEFINE_CLEANUP(struct stored_ranges *, stored_ranges_free)
+
 /* ---- marker.c ---- */
 
 /* Carries out the MARK or UNMARK @c at @key. 1 if it has put no marker, because that could not be deleted; else 0 or -errno. */

@@ -91,25 +91,6 @@ static int copy_object(const struct send_request *q, const NsObject *object,
 						      err);
 }
 
-/* Fills @ranges, which has room for all extents, with the bytes that the file has in common with its object. Returns their sum. */
-static uint64_t find_unchanged(const struct content *c, struct source_range *ranges, size_t *count)
-{
-	const NsInode *n = c->reply->inode;
-	uint64_t bytes = 0;
-
-	*count = 0;
-	for (const struct extent *x = c->extents.items;
-	     n->object && x && x < c->extents.items + c->extents.count; x++) {
-		if (x->blob.lease || extent_end(x) > n->object->size)
-			continue;
-		if (!*count || ranges[*count - 1].offset + ranges[*count - 1].length != x->offset)
-			ranges[(*count)++] = (struct source_range){.offset = x->offset};
-		ranges[*count - 1].length += x->length;
-		bytes += x->length;
-	}
-	return bytes;
-}
-
 /* A proxy may drop a large request without a response, so an upload that keeps failing gives up the client's ETag. */
 static uint64_t part_bytes_of(const struct send_request *q, const NsInode *n)
 {
@@ -125,20 +106,13 @@ static int upload(const struct send_request *q, struct source_reuse *reuse,
 	struct volume *v = q->content->volume;
 	const NsInode *n = q->content->reply->inode;
 	struct sending s = {.request = q};
-	char base[NS_PATH_MAX + 1];
 
-	if (n->object && store_key_of(n->object->path, base, NULL) == 0)
-		reuse->base = (struct source_original){
-			.key = base, .size = n->object->size, .validator = ns_validator(n->object)};
-	else
-		reuse->range_count = 0;
-	if (!n->object && volume_spec(v)->sources->kind == SOURCE_S3)
+	if (!n->object && !reuse->range_count && volume_spec(v)->sources->kind == SOURCE_S3)
 		reuse->part_bytes = part_bytes_of(q, n);
 	reuse->upload = unfinished_take(v, n);
 	q->content->sent_old_rights = reuse->upload != NULL; /* they may have changed since */
 	int r = source_put_reusing(q->writer, q->key, &(struct source_body){n->size, read_body, &s}, reuse,
 				   q->condition, attributes, ret, err);
-	reuse->base.key = NULL;
 	if (r && r != -ERR_CONFLICT && r != -ECANCELED && q->change)
 		unfinished_keep(v, n, TAKE(reuse->upload));
 	reuse->upload = source_upload_free(reuse->upload);
@@ -158,17 +132,19 @@ static int transfer(const struct send_request *q, struct source_object *ret, str
 	if (q->copy_of)
 		return copy_object(q, q->copy_of, &a.attributes, ret, err);
 	CHECK(n);
-	CLEANUP(mem_free)
-	void *ranges = mem_calloc(q->content->extents.count + 1, sizeof(struct source_range));
-	struct source_reuse reuse = {.ranges = ranges};
-	if (!ranges)
-		return err_set(err, -ENOMEM, "out of memory");
+	CLEANUP(stored_ranges_free) struct stored_ranges *stored = NULL;
+	int found = stored_ranges_find(q->content, &stored);
+	if (found)
+		return err_set(err, found, "cannot find out which parts of the file the store has: %s",
+			       err_text(found));
+	q->content->has_spills = stored->originals != NULL;
 	if (n->whole && n->size)
 		r = copy_object(q, n->object, &a.attributes, ret, err);
-	else if (find_unchanged(q->content, ranges, &reuse.range_count) <= n->size / 2 && q->change)
+	else if (stored->bytes <= n->size / 2 && q->change)
 		r = stream_complete(q->content, q->change, q->condition, ret, err);
-	return r == -ENOENT || r == -EOPNOTSUPP || r == -ESTALE ? upload(q, &reuse, &a.attributes, ret, err)
-								: r;
+	return r == -ENOENT || r == -EOPNOTSUPP || r == -ESTALE
+		       ? upload(q, &stored->reuse, &a.attributes, ret, err)
+		       : r;
 }
 
 int send_content(const struct send_request *q, struct source_object *ret, struct err *err)

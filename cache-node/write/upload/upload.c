@@ -262,9 +262,34 @@ static int park(struct upload *u)
 	return u->content ? send_file(u) : -ENOMEM;
 }
 
+/* Sends the blobs of the change as a file of their own, with the attributes of the one that they come from. */
+static int spill_blobs(struct upload *u)
+{
+	const NsChange *c = u->change;
+	struct extent *items = mem_calloc(c->n_blobs, sizeof *items);
+	NsInode *n = u->content->reply->inode;
+
+	if (!items)
+		return -ENOMEM;
+	(void)mem_free(u->content->extents.items);
+	u->content->extents = (struct extents){items, c->n_blobs};
+	n->id = c->inode;
+	n->version = (uint64_t)c->parks->seen_ns;
+	n->whole = false;
+	n->size = 0;
+	for (size_t i = 0; i < c->n_blobs; n->size += c->blobs[i++]->size)
+		items[i] = (struct extent){.offset = n->size,
+					   .length = c->blobs[i]->size,
+					   .blob = {c->blobs[i]->lease, c->blobs[i]->sequence}};
+	return send_file(u);
+}
+
 static int spill(struct upload *u)
 {
 	int r = content_fetch(u->volume, u->change->inode, &u->content);
+
+	if (!r && u->change->n_blobs)
+		return spill_blobs(u);
 
 	if (!r && u->content->reply->inode->version == u->change->parks->version)
 		return send_file(u);
@@ -477,6 +502,24 @@ static int change_marker(struct upload *u)
 	return MIN(r, 0);
 }
 
+static int note_released(UNUSED void *ctx, UNUSED struct blob_id id, const NsBlob *record,
+			 UNUSED const NsTotals *totals)
+{
+	return !record;
+}
+
+/* After -ESTALE: a spill is no longer needed once one of its blobs was released. */
+static int check_spilled_blobs(struct upload *u)
+{
+	CLEANUP(mem_free) void *ids = mem_calloc(u->content->extents.count, sizeof(struct blob_id));
+
+	if (!ids ||
+	    blobs_locate(u->volume, ids, extents_blobs(&u->content->extents, ids), note_released, NULL) != 1)
+		return -ESTALE;
+	u->finish.outcome = NS_OUTCOME(UNCHANGED);
+	return 0;
+}
+
 static int act(struct upload *u)
 {
 	Larder__Ns__Change__Action action = u->change->action;
@@ -498,6 +541,8 @@ static int act(struct upload *u)
 		return inspect(u, true);
 	if (r != -ESTALE)
 		return r;
+	if (action == NS_ACTION(PARK) && u->change->n_blobs)
+		return check_spilled_blobs(u);
 	if (action == NS_ACTION(PARK) || !content_has_moved(u))
 		return inspect_source(u);
 	u->finish.outcome = NS_OUTCOME(UNCHANGED);
@@ -544,7 +589,7 @@ static int note_absence(void *search, struct blob_id id, const NsBlob *record, U
 	const struct absence a = record ? replicas_absence(s->volume, record) : s->found;
 
 	if ((a.state > s->found.state || !s->missing.lease) &&
-	    replicas_probe(s->volume, &(struct extent){.blob = id}) != 0) {
+	    spilled_or_staged_probe(s->volume, &(struct extent){.blob = id}) != 0) {
 		s->found = a;
 		s->missing = id;
 	}
@@ -719,6 +764,8 @@ static void run_claim(struct work_item *work)
 	if (r)
 		v->uploader->has_failed = true;
 	report(&u, r);
+	if (!r && u.change->n_blobs)
+		job_run_now(v, JOB_COLLECT);
 	adapt_limit(&u, r, began_ns);
 	if (!r && !atomic_exchange(&v->uploader->has_uploaded, true))
 		job_request(v, JOB_TIDY);

@@ -27,25 +27,6 @@ static void adopt_parked(struct txn *t, NsChange *c, NsObject *copy)
 	change_wake(t, c->parks->path, t->now);
 }
 
-static void adopt_spilled(struct txn *t, NsChange *c, const NsInode *uploaded)
-{
-	NsInode *n = inode_find(t, c->inode);
-	NsObject *object = uploaded->object;
-
-	object->path = c->path;
-	object->seen_ns = t->now;
-	object->spilled = true;
-	c->since_ns = t->now; /* its writer goes on */
-	if (!n || n->id != uploaded->id || n->whole || n->link_id || n->version != uploaded->version ||
-	    n->size != object->size)
-		return;
-	if (n->object)
-		change_wake(t, n->object->path, t->now);
-	c->user = n->id;
-	content_set_object(t, n, object);
-	inode_save(t, n);
-}
-
 void attempt_found_object(struct txn *t, NsChange *c)
 {
 	const NsInode *a = t->q->attributes;
@@ -58,15 +39,16 @@ void attempt_found_object(struct txn *t, NsChange *c)
 		blocking_note_return(t, c);
 	if (made_way)
 		c->urgent_ns = t->totals->flushed_ns;
+	bool has_blobs = false;
 	if (a->object && c->spills)
-		adopt_spilled(t, c, a);
+		has_blobs = spill_adopt(t, c, a);
 	else if (a->object && c->parks)
 		adopt_parked(t, c, a->object);
 	else if (a->object)
 		c->user = a->id;
 	else
 		change_note_removal(t, c->path);
-	c->object = a->object;
+	c->object = has_blobs ? NULL : a->object;
 	c->settled_ns = t->now;
 	c->uncertain = false;
 	if (a->object && !t->q->write_back && !c->unfinished) /* WriteThrough records no close */

@@ -349,6 +349,11 @@ NsChange *plan_private_directory_above(struct txn *t, const NsChange *c);
 /* Where @object is copied if it is in the way of a cycle of renames. */
 char *plan_parking_path(struct txn *t, const NsObject *object);
 
+/* ---- spills.c ---- */
+
+/* Records the deletion of the temporary objects whose last blob this request has released. */
+void spills_delete_emptied(struct txn *t);
+
 /* ---- claims.c ---- */
 
 /* Records the request's probe of the store, if it has one. */

@@ -6,6 +6,8 @@
 #include "common/namespace/changes/private.h"
 #include "common/namespace/records/records.h"
 
+#define SAMPLED_BLOBS 16u
+
 static bool has_kept_version(const NsChange *c)
 {
 	return c->kept && c->kept->inode;
@@ -18,7 +20,18 @@ static bool can_upload(struct txn *t, const NsChange *c)
 	       (c->claimed_ns || has_kept_version(c) || !plan_awaits_writer(c, change_next_target(t, c)));
 }
 
-/* A writer lacks room. Gives up the versions of @c that no upload is going to free, and returns whether one will. */
+static bool spill_version(struct txn *t, const NsChange *c, const NsVersion *v)
+{
+	const NsInode *n = v && v->inode ? inode_find(t, v->inode) : NULL;
+
+	if (!n || !S_ISREG(n->mode) || !spill_is_worthwhile(t, n))
+		return false;
+	(void)spill_blobs(t, n, c->path);
+	return true;
+}
+
+/* A writer lacks room. Returns whether the versions of @c will make some. Those that no upload is going to free are spilled;
+ * older formats give them up. */
 static bool versions_make_room(struct txn *t, NsChange *c)
 {
 	if (!c->sealed && !has_kept_version(c))
@@ -27,6 +40,10 @@ static bool versions_make_room(struct txn *t, NsChange *c)
 		cut_hurry(t, c);
 	if (c->sealed && can_upload(t, plan_last_awaited(t, c)))
 		return true;
+	if (txn_has(t, NS_BLOB_SPILLS)) {
+		bool spills_sealed = spill_version(t, c, c->sealed);
+		return spill_version(t, c, c->kept) || spills_sealed;
+	}
 	cut_release(t, c);
 	change_save(t, c);
 	return false;
@@ -37,11 +54,17 @@ static bool is_refused_for_good(const struct txn *t, const NsChange *c)
 	return c->refused && !failure_is_outage(t, c);
 }
 
-static bool sender_holds(struct txn *t, const struct extent *x)
+/* The blobs of a file stay together until a holder is full, so it looks at the last ones and at a sample of the others. */
+static bool sender_holds(struct txn *t, const struct extents *e)
 {
-	const NsBlob *b = blob_find(t, x->blob);
+	size_t step = e->count / SAMPLED_BLOBS + 1;
 
-	return b && names_contain(b->holders, b->n_holders, t->q->node);
+	for (size_t back = 0; back < e->count; back += back < SAMPLED_BLOBS ? 1 : step) {
+		const NsBlob *b = blob_find(t, e->items[e->count - 1 - back].blob);
+		if (b && names_contain(b->holders, b->n_holders, t->q->node))
+			return true;
+	}
+	return false;
 }
 
 /* Whether the space of the open file @n is going to be freed for the sender. Asks its writer to spill it if that is needed. */
@@ -49,25 +72,16 @@ static bool open_file_makes_room(struct txn *t, NsChange *c, const NsInode *n)
 {
 	const struct extents e = content_written(t, n);
 
-	/* The blobs of a file stay together until a holder is full. */
-	if (!e.count || is_refused_for_good(t, c) ||
-	    !(t->q->lacks_quota || sender_holds(t, e.items) || sender_holds(t, e.items + e.count - 1)))
+	if (!e.count || is_refused_for_good(t, c) || !(t->q->lacks_quota || sender_holds(t, &e)))
 		return false;
 	if (c->claimed_ns || c->error)
 		return true;
-	if (extents_bytes(&e) < policy_of(t)->spill_bytes || n->link_id || n->copy_refused ||
-	    !lease_is_live(t, n->lease) || (t->totals->refusal && !ns_refusal_is_outage(t->totals, t->now)))
+	if (!lease_is_live(t, n->lease) || !spill_is_worthwhile(t, n))
 		return false;
 	c->spill_wanted = true;
 	change_save(t, c);
 	t->totals->spill_wanted_ns = t->now;
 	return true;
-}
-
-/* The blobs of a spill that has just ended may not be deleted yet. */
-static bool has_just_spilled(struct txn *t, const NsChange *c)
-{
-	return c->spills && c->object && t->now - c->object->seen_ns < policy_of(t)->replan_ns;
 }
 
 void ns_op_flush(struct txn *t)
@@ -79,6 +93,8 @@ void ns_op_flush(struct txn *t)
 		t->totals->flushed_ns = MAX(t->totals->flushed_ns, MIN(until, t->now));
 	if (!t->q->closed_only && !t->q->cursor.len)
 		t->totals->refusal_retry_ns = 0;
+	/* The blobs of a spill that has just ended may not be deleted yet. */
+	t->reply.count = t->q->reclaims && t->now - t->totals->spilled_ns < policy_of(t)->replan_ns;
 	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
 		if (!scan_next(t, &s) || (int64_t)key_number(&s.at, 0) > until)
 			return;
@@ -86,7 +102,7 @@ void ns_op_flush(struct txn *t)
 		const NsInode *n = t->q->closed_only ? change_target(t, c) : NULL;
 		if (t->q->reclaims)
 			t->reply.count +=
-				n && n->lease ? open_file_makes_room(t, c, n) : has_just_spilled(t, c);
+				n && n->lease ? open_file_makes_room(t, c, n) : c->spills && c->inode;
 		else
 			t->reply.count += t->q->closed_only && versions_make_room(t, c);
 		/* It is not hurried, but it makes room once the store is back. */

@@ -1,7 +1,6 @@
 /*
- * Temporary objects: copies of objects that are in the way, and data that does not fit into the staging area.
+ * Temporary copies of objects that are in the way.
  */
-#include <errno.h>
 #include <inttypes.h>
 
 #include "common/namespace/changes/private.h"
@@ -13,8 +12,7 @@ char *plan_parking_path(struct txn *t, const NsObject *object)
 			  key_hash(object->path));
 }
 
-/* A change that makes a temporary object for the file @inode, and deletes it once that file no longer needs it. */
-static NsChange temporary_change(struct txn *t, NsObject *parks, uint64_t inode, int64_t since_ns)
+NsChange temporary_change(struct txn *t, NsObject *parks, uint64_t inode, int64_t since_ns)
 {
 	return (NsChange){NS_INIT(change),      .path = plan_parking_path(t, parks),
 			  .parks = parks,       .marks = ns_text(""),
@@ -40,28 +38,6 @@ void parking_begin(struct txn *t, const NsChange *c, NsInode *reader)
 		inode_save(t, reader);
 		versions_follow_object(t, reader, c->object, 0);
 	}
-}
-
-void ns_op_spill(struct txn *t)
-{
-	const NsLease *lease = lease_find(t, t->q->lease);
-
-	txn_require(t, lease, -ESTALE);
-	const NsInode *n = links_get(t, lease->inode);
-	char *path = inode_path(t, n);
-	txn_require(t, path && !n->link_id && !n->whole, -ENOSPC);
-	failure_admit_write(t);
-	NsChange *c = txn_has(t, NS_RECLAIM) ? change_find(t, path) : NULL;
-	txn_require(t, !t->q->reclaims || (c && c->spill_wanted), -ENOSPC);
-	if (c && c->spill_wanted) {
-		c->spill_wanted = false;
-		change_save(t, c);
-	}
-	NsObject content = {NS_INIT(object), .path = path, .seen_ns = t->now, .version = n->version};
-	NsChange spilling = temporary_change(t, &content, n->id, t->now);
-	spilling.spills = true;
-	change_save(t, &spilling);
-	t->reply.path = spilling.path;
 }
 
 bool parking_suits_unlinked(struct txn *t, const NsInode *n)

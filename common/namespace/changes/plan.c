@@ -39,9 +39,9 @@ Larder__Ns__Change__Action plan_action(struct txn *t, const NsChange *c, const N
 
 	if (*c->marks)
 		return marker_action(t, c);
-	if (user && (user->parent || (!c->spills && parking_suits_unlinked(t, user))) &&
-	    (c->spills ? !user->whole && user->version == c->parks->version
-		       : same_object(user->object, c->parks)))
+	if (user && (c->spills ? spill_is_needed(t, c, user)
+			       : (user->parent || parking_suits_unlinked(t, user)) &&
+					 same_object(user->object, c->parks)))
 		return NS_ACTION(PARK);
 	/* A directory that came into being with its first file would not have its mode. */
 	if (txn_has(t, NS_UPLOAD_ORDER) && target && S_ISDIR(target->mode) && has_real_directories(t))
@@ -135,6 +135,16 @@ static bool makes_way(struct txn *t, const NsChange *c)
 	return t->totals->markers && !c->removed && marker_needs_deletion(t, c, change_target(t, c));
 }
 
+/* The upload of @target would send the same bytes a second time. */
+static struct dependency dependency_on_spill(struct txn *t, const NsInode *target)
+{
+	bool may_have_one = txn_has(t, NS_BLOB_SPILLS) && target && !target->unfinished && !target->whole &&
+			    target->size >= policy_of(t)->spill_bytes;
+	NsChange *spill = may_have_one ? spill_running(t, target) : NULL;
+
+	return (struct dependency){spill && !spill->error ? spill : NULL, NS_WAIT(FOR_SPILL)};
+}
+
 static struct dependency dependency_of(struct txn *t, const NsChange *c, const NsInode *target)
 {
 	if (*c->marks) {
@@ -156,7 +166,7 @@ static struct dependency dependency_of(struct txn *t, const NsChange *c, const N
 	on = order_blocker(t, c);
 	if (!on && target && marker_needs_round(t, c))
 		on = order_predecessor(t, c);
-	return (struct dependency){on, NS_WAIT(FOR_ORDER)};
+	return on ? (struct dependency){on, NS_WAIT(FOR_ORDER)} : dependency_on_spill(t, target);
 }
 
 static bool needs_no_turn(Larder__Ns__Change__Action action)

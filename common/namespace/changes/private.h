@@ -277,6 +277,26 @@ void parking_begin(struct txn *t, const NsChange *c, NsInode *reader);
 /* Whether @n is an unlinked file whose object is better copied inside the store than staged. */
 bool parking_suits_unlinked(struct txn *t, const NsInode *n);
 
+/* A change that makes a temporary object for the file @inode, and deletes it once that file no longer needs it. */
+NsChange temporary_change(struct txn *t, NsObject *parks, uint64_t inode, int64_t since_ns);
+
+/* ---- spills.c ---- */
+
+/* Whether the spill @c of the file @n is still to be stored. */
+bool spill_is_needed(struct txn *t, const NsChange *c, const NsInode *n);
+
+/* The oldest spill of the blobs of @n that has neither ended nor failed; NULL if there is none. */
+NsChange *spill_running(struct txn *t, const NsInode *n);
+
+/* Whether nodes hold enough of @n to ask for a spill. */
+bool spill_is_worthwhile(struct txn *t, const NsInode *n);
+
+/* Starts a spill for the blobs of @n that have none. Returns the bytes that it has left for a later one. */
+uint64_t spill_blobs(struct txn *t, const NsInode *n, char *path);
+
+/* The store has the object of @c. Returns whether blobs have moved there: it is then no longer that change's to delete. */
+bool spill_adopt(struct txn *t, NsChange *c, const NsInode *uploaded);
+
 /* ---- store_moves.c ---- */
 
 /* Sets c->moves if that is allowed, just before the claim @c is saved; clears it once a FINISH has settled it. */

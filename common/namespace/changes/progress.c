@@ -166,6 +166,7 @@ static NsChange *describe(struct txn *t, NsChange *c)
 		c->action = plan_action(t, c, target);
 	}
 	c->former = NULL;
+	c->n_blobs = 0;
 	c->object = c->replaceable = NULL;
 	c->like = target && target->object && strcmp(target->object->path, c->path) != 0
 			  ? target->object->path

@@ -38,7 +38,7 @@ static NsBlob *new_blob(struct txn *t, struct blob_id id)
 	while (i < t->q->n_blobs &&
 	       (t->q->blobs[i]->lease != id.lease || t->q->blobs[i]->sequence != id.sequence))
 		i++;
-	txn_require(t, i < t->q->n_blobs, -EINVAL);
+	txn_require(t, i < t->q->n_blobs && !t->q->blobs[i]->spill, -EINVAL);
 	t->q->blobs[i]->references = 0;
 	count_blob(t, t->q->blobs[i], 1);
 	return t->q->blobs[i];
@@ -54,6 +54,42 @@ void blob_ref(struct txn *t, struct blob_id id)
 	txn_put(t, blob_key(t, id), &b->base);
 }
 
+static void add_garbage(struct txn *t, const NsBlob *b, NsObject *emptied)
+{
+	struct txn_garbage *garbage = txn_alloc(t, sizeof *garbage);
+
+	*garbage = (struct txn_garbage){t->garbage, {b->lease, b->sequence}, emptied};
+	t->garbage = garbage;
+}
+
+/* Changes the number of blobs in @spill by @sign, and returns it. */
+static uint64_t count_in_spill(struct txn *t, const NsObject *spill, int64_t sign)
+{
+	const struct key k = key_id(t, TABLE_SPILL, (uint64_t)spill->seen_ns);
+	uint64_t before = txn_get_number(t, k), after = before + (uint64_t)sign;
+
+	txn_put_number(t, k, after);
+	t->totals->spills += (uint64_t)(!before - !after);
+	return after;
+}
+
+bool blob_move_to_spill(struct txn *t, struct blob_id id, NsObject *spill, uint64_t offset)
+{
+	NsBlob *b = blob_find(t, id);
+
+	if (!b || b->spill)
+		return false;
+	count_blob(t, b, -1);
+	b->n_holders = 0;
+	b->spill = spill;
+	b->spill_offset = offset;
+	(void)count_in_spill(t, spill, 1);
+	txn_put(t, blob_key(t, id), &b->base);
+	add_garbage(t, b, NULL);
+	t->totals->garbage++;
+	return true;
+}
+
 void blob_unref(struct txn *t, struct blob_id id)
 {
 	NsBlob *b = blob_find(t, id);
@@ -63,11 +99,9 @@ void blob_unref(struct txn *t, struct blob_id id)
 		txn_put(t, blob_key(t, id), &b->base);
 		return;
 	}
-	struct txn_garbage *garbage = txn_alloc(t, sizeof *garbage);
-
-	*garbage = (struct txn_garbage){t->garbage, id};
-	t->garbage = garbage;
-	count_blob(t, b, -1);
+	add_garbage(t, b, b->spill && !count_in_spill(t, b->spill, -1) ? b->spill : NULL);
+	if (!b->spill)
+		count_blob(t, b, -1);
 	txn_delete(t, blob_key(t, id));
 }
 
@@ -80,7 +114,7 @@ void ns_op_held(struct txn *t)
 		if (!scan_next(t, &s))
 			return;
 		NsBlob *b = txn_decode(t, NS_TYPE(blob), s.value);
-		bool is_listed = false; /* q->gone names the running nodes, if it is given */
+		bool is_listed = b->spill != NULL; /* q->gone names the running nodes, if it is given */
 		for (size_t k = 0; k < b->n_holders; k++)
 			is_listed |= names_contain(t->q->gone, t->q->n_gone, b->holders[k]);
 		if (t->q->n_gone ? !is_listed : names_contain(b->holders, b->n_holders, t->q->node))
@@ -112,7 +146,7 @@ void ns_op_move_blobs(struct txn *t)
 {
 	for (size_t i = 0; i < t->q->n_blobs; i++) {
 		NsBlob *b = txn_get(t, key_of(t, t->q->blobs[i]), NS_TYPE(blob));
-		if (b)
+		if (b && !b->spill)
 			move_blob(t, b, t->q->blobs[i]);
 	}
 	t->totals->garbage++;

@@ -169,6 +169,9 @@ uint64_t blobs_held_by(struct txn *t, const char *node);
 /* NULL if no file refers to that blob. */
 NsBlob *blob_find(struct txn *t, struct blob_id id);
 
+/* The temporary object @spill has the blob at @offset, and replaces its holders. False if it is gone or has moved already. */
+bool blob_move_to_spill(struct txn *t, struct blob_id id, NsObject *spill, uint64_t offset);
+
 /* Notes that the sender is alive, while any data waits for its upload. */
 void blobs_note_contact(struct txn *t);
 

@@ -352,7 +352,8 @@ static int copy(struct write_job *job, const struct source_original *from)
 	if (from->size == 0)
 		return put(job, &(struct source_body){0});
 	int rc = upload_whole(
-		job, NULL, &(struct source_reuse){*from, &(struct source_range){0, from->size}, 1, NULL, 0});
+		job, NULL,
+		&(struct source_reuse){*from, &(struct source_range){.length = from->size}, 1, NULL, 0});
 	return job->at_once || (source_is_refusal(rc) && rc != -ENOSPC) ? -EOPNOTSUPP : rc;
 }
 
@@ -494,8 +495,8 @@ static void copy_range(struct source *s, const struct source_original *from, con
 	call->slow = true;
 	call->copy_of = from->key;
 	call->flags = COPIES_BLOCK;
-	call_printf(call, &call->headers, "x-ms-source-range: bytes=%" PRIu64 "-%" PRIu64 "\n", part->offset,
-		    part->offset + part->size - 1);
+	call_printf(call, &call->headers, "x-ms-source-range: bytes=%" PRIu64 "-%" PRIu64 "\n",
+		    part->from_offset, part->from_offset + part->size - 1);
 	if (web_can_match(&from->validator))
 		call_printf(call, &call->headers, "x-ms-source-if-match: \"%.*s\"\n", from->validator.len,
 			    (const char *)from->validator.bytes);

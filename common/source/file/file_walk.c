@@ -226,7 +226,7 @@ static int visit(struct walker *k, int dir_fd, const char *folder, const char *n
 	struct stat st = {0};
 	int rc = 1;
 
-	if (!k->w->temporaries && source_is_temporary(name, strlen(name)))
+	if (!k->w->temporaries && source_is_hidden(name, strlen(name)))
 		return 0;
 	CLEANUP(fd_close) int entry_fd = -1;
 	int examined = examine_entry(k, dir_fd, folder, name, &st, &entry_fd);

@@ -228,7 +228,7 @@ static int copy_part(struct write_job *job, struct source_upload *u, const struc
 		     const struct planned_part *part)
 {
 	CLEANUP(fd_close) int fd = file_open(root_of(job), from->key, 0, false);
-	off_t in = (off_t)part->offset, out = in, end = in + (off_t)part->size;
+	off_t in = (off_t)part->from_offset, out = (off_t)part->offset, end = in + (off_t)part->size;
 
 	while (in < end) {
 		if (write_canceled(job->writer))

@@ -419,20 +419,13 @@ static int part_call(struct write_job *job, struct source_upload *u, uint32_t in
 	return insert_call(job, call, piece_name(u, 0, index - u->has_copies, name), &attributes);
 }
 
-static int copy_part(struct write_job *job, struct source_upload *u, const struct source_original *from,
-		     const struct planned_part *part)
-{
-	(void)part;
-	mem_free(u->base_key);
-	u->base = from->validator;
-	return (u->base_key = mem_strdup(from->key)) ? 0 : write_fail(job, -ENOMEM, NULL);
-}
-
 /* One round of composing. */
 struct round {
 	struct write_job *job;
 	const struct source_upload *upload;
 	uint32_t count; /* of the pieces at upload->levels */
+	const char *base_key;
+	const struct validator *base;
 };
 
 static void add_source(struct web_call *call, const struct source_writer *w, const char *key)
@@ -457,8 +450,8 @@ static void compose_call(struct web_call *call, const struct round *r, const cha
 	add_key_and_acl(call, a, "kmsKeyName", "destinationPredefinedAcl");
 	call_printf(call, &call->headers, "Content-Type: application/json\n");
 	if (with_base) {
-		const char *generation = s3_version_of(&r->upload->base, &len);
-		add_source(call, w, r->upload->base_key);
+		const char *generation = s3_version_of(r->base, &len);
+		add_source(call, w, r->base_key);
 		call_printf(call, &call->text, ",\"generation\":\"%.*s\"}", (int)len,
 			    generation ? generation : "");
 	}
@@ -470,6 +463,25 @@ static void compose_call(struct web_call *call, const struct round *r, const cha
 		    "],%s\"destination\":", with_base ? "" : "\"deleteSourceObjects\":true,");
 	add_resource(call, a, NULL);
 	call_printf(call, &call->text, "}");
+}
+
+/* The first object is the base. Each later one gets a piece, since composing deletes the pieces. */
+static int copy_part(struct write_job *job, struct source_upload *u, const struct source_original *from,
+		     const struct planned_part *part)
+{
+	if (!part->index) {
+		mem_free(u->base_key);
+		u->base = from->validator;
+		return (u->base_key = mem_strdup(from->key)) ? 0 : write_fail(job, -ENOMEM, NULL);
+	}
+	WEB_CALL_CLEANUP struct web_call call = {0};
+	const struct source_attributes attributes = piece_attributes(&u->kept->attributes);
+	char name[PIECE_NAME_SIZE];
+
+	compose_call(&call, &(struct round){job, u, 0, from->key, &from->validator},
+		     piece_name(u, 0, part->index - 1, name), 0, true, &attributes);
+	int rc = web_call_run(job, &call);
+	return rc == -ENOENT ? write_fail(job, -ESTALE, "the object to copy was changed or deleted") : rc;
 }
 
 /* A compose that is repeated finds its sources deleted. If they were lost instead, the next round misses its result. */
@@ -488,7 +500,7 @@ static int prepare_compose(void *ctx, uint32_t i, struct web_call *call)
 static int complete(struct write_job *job, struct source_upload *u, uint32_t count)
 {
 	WEB_CALL_CLEANUP struct web_call call = {0};
-	struct round r = {job, u, count - u->has_copies};
+	struct round r = {job, u, count - u->has_copies, u->base_key, &u->base};
 
 	if (u->composed && u->composed != count)
 		return write_fail(job, -ESTALE, "the parts of the upload were merged already");

@@ -223,7 +223,7 @@ static int deliver(struct web_op *op, const struct rest_page *page)
 
 	for (size_t i = 0; rc == 0 && i < page->count; i++) {
 		struct source_entry e = page->entries[i];
-		if (!make_relative(s, &e) || (!r->temporaries && source_is_temporary(e.key, e.key_len)))
+		if (!make_relative(s, &e) || (!r->temporaries && source_is_hidden(e.key, e.key_len)))
 			continue;
 		rc = r->entries(r->ctx, &e, 1);
 		if (rc == 0 && e.type == SOURCE_TYPE_DIR && s->kind->layout == REST_DIRECTORIES &&

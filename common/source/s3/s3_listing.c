@@ -127,7 +127,7 @@ static int deliver_page(struct web_op *op, struct s3_list_page *page)
 				  strlen(s->place.prefix));
 	for (size_t i = 0; i < page->count; i++) {
 		const struct source_entry *e = &page->entries[i];
-		if (!r->temporaries && source_is_temporary(e->key, e->key_len))
+		if (!r->temporaries && source_is_hidden(e->key, e->key_len))
 			continue;
 		if (e->archived && (!r->wanted || r->wanted(r->ctx, e->key, e->key_len)))
 			source_notice_add(op->base.source,

@@ -232,7 +232,7 @@ static void copy_range(struct source *source, const struct source_original *from
 			    from->validator.len, (const char *)from->validator.bytes);
 	if (part && part->size < from->size) /* Amazon refuses any range of an object of up to 5 MB */
 		call_printf(call, &call->headers, "x-amz-copy-source-range: bytes=%" PRIu64 "-%" PRIu64 "\n",
-			    part->offset, part->offset + part->size - 1);
+			    part->from_offset, part->from_offset + part->size - 1);
 }
 
 static int copy_at_once(struct write_job *job, const struct source_original *from)
@@ -361,9 +361,9 @@ static int copy(struct write_job *job, const struct source_original *from)
 		if (!enforced && (strpbrk(s->prefix, "%?") || strpbrk(from->key, "%?")))
 			return write_fail(job, -EOPNOTSUPP,
 					  "the store may not copy a large object correctly from this name");
-		return upload_whole(
-			job, NULL,
-			&(struct source_reuse){*from, &(struct source_range){0, from->size}, 1, NULL, 0});
+		return upload_whole(job, NULL,
+				    &(struct source_reuse){
+					    *from, &(struct source_range){.length = from->size}, 1, NULL, 0});
 	}
 	int rc = copy_at_once(job, from);
 	if (drops_tags(job, rc, true))

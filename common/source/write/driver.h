@@ -132,7 +132,7 @@ struct write_driver {
 	/* The alternative to copy_range(): takes the range without such a call. */
 	int (*copy_part)(struct write_job *job, struct source_upload *u, const struct source_original *from,
 			 const struct planned_part *part);
-	bool copies_whole_objects; /* only all of an object can be a part, and only the first */
+	bool copies_whole_objects; /* only all of an object can be a part, and only before those that are sent */
 	bool omits_empty_parts;    /* complete() skips them, so they are not sent */
 	int (*complete)(struct write_job *job, struct source_upload *u, uint32_t count);
 	/* A step of @u has failed with @rc. Returns true if the driver will do a new upload differently. May be NULL. */

@@ -12,6 +12,8 @@ struct planned_part {
 	uint64_t offset, size;
 	uint32_t index;
 	bool copied;
+	const struct source_original *from; /* as in its range */
+	uint64_t from_offset;               /* where a copied part starts in its original */
 };
 
 /* Plans an object of @size whose sorted @ranges can be copied. @unsplit: a copied range is one part, however large. Returns the

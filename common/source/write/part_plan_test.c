@@ -27,10 +27,11 @@ static uint64_t sent_bytes(size_t count)
 
 static void small_edits_of_a_large_object_send_little(void **state)
 {
-	const struct source_range around[] = {{0, 500 * MIB}, {500 * MIB + 1, 524 * MIB - 1}};
+	const struct source_range around[] = {{.offset = 0, .length = 500 * MIB},
+					      {.offset = 500 * MIB + 1, .length = 524 * MIB - 1}};
 
-	assert_int_equal(sent_bytes(part_plan(1024 * MIB + 80, &(struct source_range){0, 1024 * MIB}, 1,
-					      false, parts)),
+	assert_int_equal(sent_bytes(part_plan(1024 * MIB + 80, &(struct source_range){.length = 1024 * MIB},
+					      1, false, parts)),
 			 80);
 	assert_int_equal(sent_bytes(part_plan(1024 * MIB, around, 2, false, parts)), PART_BYTES_MIN);
 	assert_int_equal(part_plan(0, NULL, 0, false, parts), 1);
@@ -56,7 +57,8 @@ static void parts_are_contiguous_large_enough_and_copy_only_unchanged_bytes(void
 		for (size_t i = 0; i < range_count; i++) {
 			size += rng_below(&rng, 2) * rng_below(&rng, 20 * MIB);
 			ranges[i] = (struct source_range){
-				size, 1 + rng_below(&rng, (rng_below(&rng, 2) ? 8 : 140) * MIB)};
+				.offset = size,
+				.length = 1 + rng_below(&rng, (rng_below(&rng, 2) ? 8 : 140) * MIB)};
 			size += ranges[i].length;
 		}
 		size += rng_below(&rng, 2) * rng_below(&rng, 40 * MIB);
@@ -73,7 +75,8 @@ static void parts_are_contiguous_large_enough_and_copy_only_unchanged_bytes(void
 
 static void equal_parts_are_copied_only_if_wholly_unchanged(void **state)
 {
-	const struct source_range ranges[] = {{0, 20 * MIB}, {32 * MIB, 40 * MIB}};
+	const struct source_range ranges[] = {{.offset = 0, .length = 20 * MIB},
+					      {.offset = 32 * MIB, .length = 40 * MIB}};
 	const bool copied[] = {true, false, true, true, false};
 	struct planned_part equal[LENGTH(copied)];
 

@@ -143,7 +143,7 @@ static int prepare_part(void *ctx, uint32_t i, struct web_call *call)
 	int rc = open_part(run, part);
 
 	if (part->copied) {
-		d->copy_range(run->job->writer->source, run->from, part, call);
+		d->copy_range(run->job->writer->source, part->from ? part->from : run->from, part, call);
 	} else {
 		call->body = run->body;
 		call->offset = part->offset - run->body_offset;
@@ -191,7 +191,7 @@ static int place_without_call(struct part_run *run, uint32_t i)
 	int rc = open_part(run, part);
 
 	if (rc == 0 && part->copied)
-		rc = d->copy_part(run->job, run->upload, run->from, part);
+		rc = d->copy_part(run->job, run->upload, part->from ? part->from : run->from, part);
 	else if (rc == 0 && part->size)
 		rc = d->write_part(run->job, run->upload, part->offset,
 				   &(struct source_body){part->size, read_slice, &slice});
@@ -260,6 +260,22 @@ int source_upload_complete(struct source_upload *u, uint32_t count, const struct
 
 /* ---- whole objects ---- */
 
+/* How many ranges are whole objects that follow each other from the start of the body, which has @size. */
+static size_t count_whole_objects(const struct source_reuse *reuse, uint64_t size)
+{
+	size_t count = 0;
+
+	for (uint64_t at = 0; count < reuse->range_count; at += reuse->ranges[count++].length) {
+		const struct source_range *r = &reuse->ranges[count];
+		bool is_whole = r->from ? r->length == r->from->size
+					: !at && r->length == reuse->base.size &&
+						  r->length >= MIN(PART_BYTES_MIN, size);
+		if (!is_whole || r->offset != at || at + r->length > size)
+			break;
+	}
+	return count;
+}
+
 /* Sets the parts of @run, which the caller frees. */
 static int plan(struct part_run *run, uint64_t size, const struct source_reuse *reuse)
 {
@@ -267,8 +283,7 @@ static int plan(struct part_run *run, uint64_t size, const struct source_reuse *
 	size_t ranges = reuse && (d->copy_range || d->copy_part) ? reuse->range_count : 0;
 
 	if (ranges && d->copies_whole_objects)
-		ranges = reuse->ranges->offset == 0 && reuse->ranges->length == reuse->base.size &&
-			 size >= reuse->base.size;
+		ranges = count_whole_objects(reuse, size);
 	const struct source_range *list = ranges ? reuse->ranges : NULL;
 	size_t equal_ranges = size && atomic_load(&run->job->writer->source->needs_equal_parts) ? ranges : 0;
 	if (equal_ranges || part_plan(size, list, ranges, d->copies_whole_objects, NULL) > SOURCE_PARTS_MAX)
@@ -343,15 +358,31 @@ static bool blames_copies(int rc, bool completing)
 	       (!completing && (source_is_refusal(rc) || rc == -ERR_CONFLICT || rc == -ERR_CORRUPT));
 }
 
+/* Not every store checks the original of a part. */
+static int check_originals(const struct write_job *job, const struct source_reuse *reuse)
+{
+	struct source_original original = reuse->base;
+	const struct source_original *checked = NULL;
+	int rc = original.key ? write_check_original(job, &original) : 0;
+
+	for (const struct source_range *r = reuse->ranges; rc == 0 && r < reuse->ranges + reuse->range_count;
+	     r++) {
+		if (!r->from || r->from == checked)
+			continue;
+		checked = r->from;
+		original = *checked;
+		rc = write_check_original(job, &original);
+	}
+	return rc;
+}
+
 static int send_and_complete(struct part_run *run, uint32_t total, struct source_reuse *reuse)
 {
 	struct write_job *job = run->job;
 	int rc = send_parts(run);
 
-	if (rc == 0 && run->upload->has_copies && reuse) { /* not every store checks the original of a part */
-		struct source_original original = reuse->base;
-		rc = write_check_original(job, &original);
-	}
+	if (rc == 0 && run->upload->has_copies && reuse)
+		rc = check_originals(job, reuse);
 	bool completing = rc == 0;
 	if (completing)
 		rc = complete(job, run->upload, total);

@@ -368,7 +368,7 @@ int source_put_reusing(const struct source_writer *w, const char *key, const str
 
 	if (rc == 0)
 		rc = write_resolve(&job, NULL, &inherited);
-	if (rc == 0 && reuse && upload_can_reuse(&job, body->size, reuse) &&
+	if (rc == 0 && reuse && reuse->base.key && upload_can_reuse(&job, body->size, reuse) &&
 	    !write_has_seen(&job, &reuse->base) &&
 	    (rc = write_check_original(&job, &reuse->base)) == -ESTALE) {
 		reuse->range_count = 0;

@@ -484,14 +484,46 @@ static void edits_send_only_what_has_changed(void **state)
 
 	OK(source_put(&w, "edit", BODY(size, 0), NULL, NULL, &o, &err));
 	outdated = o;
-	assert_int_equal(edit(&o, size + 9, &(struct source_range){0, size}, 1) <= 18, copies);
-	const struct source_range around[] = {{0, 6 * mib}, {6 * mib + 1, 6 * mib + 8}};
+	assert_int_equal(edit(&o, size + 9, &(struct source_range){.length = size}, 1) <= 18, copies);
+	const struct source_range around[] = {{.offset = 0, .length = 6 * mib},
+					      {.offset = 6 * mib + 1, .length = 6 * mib + 8}};
 	assert_true(edit(&o, size + 9, around, 2) >= 6 * mib);
-	const struct source_range behind[] = {{1, size + 8}};
+	const struct source_range behind[] = {{.offset = 1, .length = size + 8}};
 	assert_int_equal(edit(&o, size + 9, behind, 1) <= 2 * PART_BYTES_MIN,
 			 copies && config.kind != SOURCE_GCS);
 	OK(source_put(&w, "edit", BODY(size, 5), NULL, NULL, &o, &err));
-	assert_true(edit(&outdated, size + 9, &(struct source_range){0, size}, 1) > size);
+	assert_true(edit(&outdated, size + 9, &(struct source_range){.length = size}, 1) > size);
+	assert_int_equal(cleaned(-5), 0);
+}
+
+static int read_from(void *ctx, void *buffer, size_t len, uint64_t offset)
+{
+	return read_counted(&(struct counted){0}, buffer, len, *(uint64_t *)ctx + offset);
+}
+
+static void an_object_is_assembled_from_several_others(void **state)
+{
+	const uint64_t piece = PART_BYTES_MIN + 3, size = 2 * piece + 9;
+	struct source_original pieces[] = {{.key = "piece-0"}, {.key = "piece-1"}};
+	struct source_range ranges[LENGTH(pieces)];
+	struct counted counted = {0};
+	struct source_object o;
+
+	for (size_t i = 0; i < LENGTH(pieces); i++) {
+		uint64_t skipped = i && config.kind != SOURCE_GCS ? 7 : 0, start = i * piece - skipped;
+		OK(source_put(&w, pieces[i].key, &(struct source_body){piece + skipped, read_from, &start},
+			      NULL, NULL, &o, &err));
+		pieces[i].size = o.size;
+		pieces[i].validator = o.validator;
+		ranges[i] = (struct source_range){i * piece, piece, &pieces[i], skipped};
+	}
+	OK(source_put_reusing(&w, "assembled", &(struct source_body){size, read_counted, &counted},
+			      &(struct source_reuse){.ranges = ranges, .range_count = LENGTH(ranges)}, NULL,
+			      NULL, &o, &err));
+	check_object("assembled", &o, size, 0);
+	assert_int_equal(counted.bytes <= 18, config.kind != SOURCE_HDFS && !told("no-range-copies"));
+	for (size_t i = 0; i < LENGTH(pieces); i++)
+		OK(source_head(&w, pieces[i].key, &o, &err));
 	assert_int_equal(cleaned(-5), 0);
 }
 
@@ -882,6 +914,7 @@ static const struct CMUnitTest contract[] = {
 	T(only_abandoned_uploads_of_our_own_are_removed),
 	T(copies_and_edits_keep_attributes),
 	T(edits_send_only_what_has_changed),
+	T(an_object_is_assembled_from_several_others),
 	T(an_interrupted_write_changes_nothing),
 	T(bad_arguments_are_rejected),
 };
