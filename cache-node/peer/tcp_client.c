@@ -9,6 +9,7 @@
 #include "cache-node/peer/tcp.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
+#include "common/base/jitter.h"
 #include "common/base/list.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
@@ -20,6 +21,7 @@
 #define TICK_NS \
 	(500 * NS_PER_MS) /* between checks of timeouts, and between attempts to reach a node that is down */
 #define OTHER_ADDRESS_NS (3 * NS_PER_S) /* between attempts to reach another address of a node */
+#define BACKOFF_MAX_NS   (3 * NS_PER_S)
 #define IDLE_NS          (60 * NS_PER_S)
 
 struct client {
@@ -113,7 +115,10 @@ static void on_failure(struct connection *c, int why, const struct err *err)
 	if (!c->failing_ns || c->receiver.answered)
 		c->failing_ns = now_ns(c);
 	c->receiver.answered = false;
-	set_timer(c, is_first ? TICK_NS : OTHER_ADDRESS_NS);
+	/* A node that does not answer in time may be overloaded, and each handshake adds to that. */
+	int64_t backoff_ns =
+		why == -ETIMEDOUT ? with_jitter(MIN((now_ns(c) - c->failing_ns) / 2, BACKOFF_MAX_NS)) : 0;
+	set_timer(c, is_first ? TICK_NS + backoff_ns : OTHER_ADDRESS_NS);
 	if (c->down)
 		return;
 	if (is_first && why != -ETIMEDOUT && now_ns(c) - c->failing_ns < RESTART_NS) {

@@ -8,7 +8,9 @@
 #include <time.h>
 
 #include "common/base/clock.h"
+#include "common/base/jitter.h"
 #include "common/base/list.h"
+#include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/master/data_groups.h"
 #include "common/master/internal.h"
@@ -16,6 +18,7 @@
 
 #define PEERS_MAX       MASTERS_KNOWN_MAX
 #define TRY_NS          (2 * NS_PER_S) /* for one answer: a master that is cut off does not say so */
+#define TRY_MAX_NS      (8 * NS_PER_S)
 #define SNAPSHOT_NS     (60 * NS_PER_S)
 #define LEARN_NS        (30 * NS_PER_S)
 #define METHOD_PATH_MAX 64
@@ -26,11 +29,15 @@ struct channel {
 	uint32_t refs;
 };
 
+/* A master takes a limited number of calls on each connection. Heartbeats must not queue behind the calls of mounts. */
+enum lane { LANE_REGISTRY, LANE_DATA, LANE_COUNT };
+
 struct peer {
 	char *address;
-	struct channel *channel; /* NULL: none yet */
-	bool is_given;           /* by the owner: it stays for ever */
-	bool has_left;           /* the group, as was said last: the next new one gets its place */
+	struct channel *channels[LANE_COUNT]; /* NULL: none yet */
+	int64_t delay_ns; /* how long its data groups have lately taken to answer, or to stay silent */
+	bool is_given;    /* by the owner: it stays for ever */
+	bool has_left;    /* the group, as was said last: the next new one gets its place */
 };
 
 /* One request of a session is on its way at a time. */
@@ -93,30 +100,35 @@ static int channel_new(const struct masters *m, const char *address, struct chan
 	return r;
 }
 
-static int get_locked(const struct masters *m, struct peer *p, struct channel **ret, struct err *err)
+static int get_locked(const struct masters *m, struct peer *p, enum lane lane, struct channel **ret,
+		      struct err *err)
 {
+	struct channel **slot = &p->channels[lane];
 	int r = 0;
 
-	if (p->channel && p->channel->turn != tls_turn(m->tls)) { /* those who use it end in peace */
-		drop_locked(p->channel);
-		p->channel = NULL;
+	if (*slot && (*slot)->turn != tls_turn(m->tls)) { /* those who use it end in peace */
+		drop_locked(*slot);
+		*slot = NULL;
 	}
-	if (!p->channel)
-		r = channel_new(m, p->address, &p->channel, err);
+	if (!*slot)
+		r = channel_new(m, p->address, slot, err);
 	if (!r) {
-		CHECK(p->channel);
-		p->channel->refs++;
-		*ret = p->channel;
+		CHECK(*slot);
+		(*slot)->refs++;
+		*ret = *slot;
 	}
 	return r;
 }
 
+static int get_lane(struct masters *m, uint32_t i, enum lane lane, struct channel **ret, struct err *err)
+{
+	LOCK_GUARD(&m->lock);
+	return get_locked(m, &m->peers[i % m->peer_count], lane, ret, err);
+}
+
 int channel_get(struct masters *m, uint32_t i, struct channel **ret, struct err *err)
 {
-	(void)pthread_mutex_lock(&m->lock);
-	int r = get_locked(m, &m->peers[i % m->peer_count], ret, err);
-	(void)pthread_mutex_unlock(&m->lock);
-	return r;
+	return get_lane(m, i, LANE_REGISTRY, ret, err);
 }
 
 void channel_connect(struct masters *m, uint32_t i)
@@ -143,7 +155,8 @@ static struct peer *peer_at(struct masters *m, const char *address)
 	char *copy = place < m->peers + PEERS_MAX ? mem_strdup(address) : NULL;
 	if (!copy)
 		return NULL;
-	drop_locked(place->channel);
+	for (size_t lane = 0; lane < LANE_COUNT; lane++)
+		drop_locked(place->channels[lane]);
 	(void)mem_free(place->address);
 	*place = (struct peer){.address = copy};
 	m->peer_count += place == end;
@@ -183,7 +196,7 @@ int masters_ask_one(struct masters *m, const char *address, const char *method,
 
 	(void)pthread_mutex_lock(&m->lock);
 	struct peer *p = peer_at(m, address);
-	int r = p ? get_locked(m, p, &c, err) : err_set(err, -ENOMEM, "out of memory");
+	int r = p ? get_locked(m, p, LANE_REGISTRY, &c, err) : err_set(err, -ENOMEM, "out of memory");
 	(void)pthread_mutex_unlock(&m->lock);
 	return c ? ask_by(m, c, method, request, reply_type, timeout_ns, ret, err) : r;
 }
@@ -289,13 +302,14 @@ static void pass_by(struct masters *m, uint32_t i)
 
 /* ---- until it is answered ---- */
 
-/* Before the master that is thought to lead is asked again. */
-static void pause_for(struct masters *m, uint32_t leader, int64_t ns)
+/* Before the master that is thought to lead is asked again. The jitter keeps nodes from retrying in step. */
+static void pause_for(struct masters *m, uint32_t leader, enum lane lane, int64_t at_most_ns)
 {
+	int64_t ns = with_jitter(at_most_ns);
 	const struct timespec t = {.tv_sec = ns / NS_PER_S, .tv_nsec = ns % NS_PER_S};
 	struct channel *c;
 
-	if (channel_get(m, leader, &c, NULL) == 0) {
+	if (get_lane(m, leader, lane, &c, NULL) == 0) {
 		rpc_client_pause(c->client, ns);
 		channel_drop(m, c);
 	} else {
@@ -342,7 +356,7 @@ static int ask_until(struct masters *m, const char *method, const ProtobufCMessa
 			return r;
 		if (at_once)
 			continue;
-		pause_for(m, leader_of(m), pause_ns);
+		pause_for(m, leader_of(m), LANE_REGISTRY, pause_ns);
 		pause_ns = MIN(2 * pause_ns, PAUSE_MAX_NS);
 	}
 }
@@ -357,19 +371,49 @@ static uint32_t place_of(struct masters *m, const char *address, uint32_t fallba
 	return p ? (uint32_t)(p - m->peers) : fallback;
 }
 
+/* Sending a call again adds to the load of a master that is only slow, so such a master gets more time. */
+static int64_t patience_with(struct masters *m, uint32_t i)
+{
+	LOCK_GUARD(&m->lock);
+	return MIN(MAX(2 * m->peers[i % m->peer_count].delay_ns, TRY_NS), TRY_MAX_NS);
+}
+
+/* One silence does not raise the patience yet: that is how a leader is lost. */
+static void note_delay(struct masters *m, uint32_t i, int64_t took_ns, bool timed_out)
+{
+	LOCK_GUARD(&m->lock);
+	int64_t *delay_ns = &m->peers[i % m->peer_count].delay_ns;
+	*delay_ns = timed_out ? MAX(*delay_ns, (*delay_ns + took_ns) / 2) : (3 * *delay_ns + took_ns) / 4;
+}
+
+static int try_data_group(struct masters *m, uint32_t i, const char *method,
+			  const Larder__V1__DataGroupRequest *q, int64_t end_ns, ProtobufCMessage **ret,
+			  struct err *err)
+{
+	int64_t began_ns = clock_mono_ns(),
+		try_ns = MIN(MAX(end_ns - began_ns, NS_PER_MS), patience_with(m, i));
+	struct channel *c;
+	int r = get_lane(m, i, LANE_DATA, &c, err);
+
+	if (r)
+		return r;
+	r = ask_by(m, c, method, &q->base, &larder__v1__data_group_reply__descriptor, try_ns, ret, err);
+	note_delay(m, i, clock_mono_ns() - began_ns, r == -ETIMEDOUT);
+	return r;
+}
+
 int masters_ask_data_group(struct masters *m, const char *method, const Larder__V1__DataGroupRequest *q,
 			   int64_t timeout_ns, Larder__V1__DataGroupReply **ret, struct err *err)
 {
 	_Atomic uint32_t *leader = &m->group_leaders[namespace_group(q->namespace_id) - 1];
 	int64_t end_ns = clock_mono_ns() + timeout_ns;
 
-	for (int64_t pause_ns = 0;; pause_ns = MIN(pause_ns + PAUSE_MIN_NS / 2, PAUSE_MAX_NS / 2)) {
+	for (int64_t pause_ns = 0;;
+	     pause_ns = MIN(pause_ns + pause_ns / 4 + PAUSE_MIN_NS / 2, PAUSE_MAX_NS)) {
 		uint32_t i = atomic_load(leader), next = i + 1;
 		ProtobufCMessage *message = NULL;
 		struct err why = {0};
-		int64_t left_ns = MAX(end_ns - clock_mono_ns(), NS_PER_MS);
-		int r = ask_at(m, i, method, &q->base, &larder__v1__data_group_reply__descriptor,
-			       MIN(left_ns, TRY_NS), &message, &why);
+		int r = try_data_group(m, i, method, q, end_ns, &message, &why);
 		Larder__V1__DataGroupReply *reply = (void *)message;
 		if (reply && !reply->leader[0]) {
 			*ret = reply;
@@ -388,7 +432,7 @@ int masters_ask_data_group(struct masters *m, const char *method, const Larder__
 			return err_set(err, -ETIMEDOUT, "no response from the masters: %s",
 				       err_words(&why, r));
 		if (pause_ns)
-			pause_for(m, atomic_load(leader), pause_ns);
+			pause_for(m, atomic_load(leader), LANE_DATA, pause_ns);
 	}
 }
 
@@ -556,8 +600,10 @@ struct masters *masters_free(struct masters *m)
 	if (!m)
 		return NULL;
 	for (uint32_t i = 0; i < m->peer_count; i++) {
-		CHECK(!m->peers[i].channel || m->peers[i].channel->refs == 1);
-		drop_locked(m->peers[i].channel);
+		for (size_t lane = 0; lane < LANE_COUNT; lane++) {
+			CHECK(!m->peers[i].channels[lane] || m->peers[i].channels[lane]->refs == 1);
+			drop_locked(m->peers[i].channels[lane]);
+		}
 		(void)mem_free(m->peers[i].address);
 	}
 	forget_sessions(m);

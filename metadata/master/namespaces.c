@@ -273,6 +273,9 @@ static int start_call(struct ask *a, struct err *err)
 	if (q->request.len > NAMESPACE_REQUEST_MAX)
 		return err_set(err, -EINVAL, "a namespace request has at most %u bytes",
 			       NAMESPACE_REQUEST_MAX);
+	/* After a long wait in the queue, its sender may have given up and sent it again. */
+	if (clock_wall_ns() - a->came_ns > NS_PER_S && rpc_cancelled(a->call))
+		return -ECANCELED;
 	int r = redirect(a, err);
 	if (r)
 		return MIN(r, 0);

@@ -391,6 +391,7 @@ void nodes_second(struct service *s)
 {
 	CLEANUP(state_view_free) struct state_view *v = NULL;
 
+	roster_tick(s->roster, loop_now_ns(s->c.loop), HEARTBEAT_NS);
 	if (!leads(s) || !list_empty(&s->own) || state_view_new(node_state(s->c.node), &v) != 0)
 		return;
 	if (s->reports)

@@ -11,6 +11,7 @@
 struct roster {
 	struct kv *heard; /* by name: struct heard */
 	int64_t since_ns; /* silence before this does not count */
+	int64_t tick_ns;
 };
 
 int roster_new(struct roster **ret)
@@ -52,6 +53,13 @@ int roster_hear(struct roster *r, struct slice name, const struct heard *h)
 		r->since_ns = MIN(r->since_ns + ARRIVAL_NS, h->at_ns);
 	int rc = kv_put(r->heard, name, (struct slice){h, sizeof *h});
 	return rc ? rc : kv_commit(r->heard);
+}
+
+void roster_tick(struct roster *r, int64_t now_ns, int64_t gap_ns)
+{
+	if (r->tick_ns && now_ns - r->tick_ns >= gap_ns)
+		r->since_ns = now_ns;
+	r->tick_ns = now_ns;
 }
 
 bool roster_get(const struct roster *r, struct slice name, struct heard *ret)

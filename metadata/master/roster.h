@@ -35,6 +35,9 @@ MUST_CHECK int roster_begin(struct roster *r, int64_t now_ns);
 /* Node @name was heard. 0 or -ENOMEM. */
 MUST_CHECK int roster_hear(struct roster *r, struct slice name, const struct heard *h);
 
+/* Is called every second. After a gap of @gap_ns this master has not listened, so all silence begins anew. */
+void roster_tick(struct roster *r, int64_t now_ns, int64_t gap_ns);
+
 /* What it said last. False: nothing. */
 MUST_CHECK bool roster_get(const struct roster *r, struct slice name, struct heard *ret);
 

@@ -53,9 +53,23 @@ static void nodes_are_taken_for_lost_while_a_new_leader_lets_thousands_in(void *
 	assert_true(roster_is_lost(r, slice_of("dead"), 1, h.at_ns, LOST));
 }
 
+static void a_master_that_was_stalled_loses_nobody(void **state)
+{
+	CLEANUP(roster_free) struct roster *r = NULL;
+
+	assert_int_equal(roster_new(&r), 0);
+	assert_int_equal(roster_begin(r, S(100)), 0);
+	roster_tick(r, S(101), S(5));
+	for (int second = 130; second <= 150; second++) {
+		roster_tick(r, S(second), S(5));
+		assert_int_equal(roster_is_lost(r, slice_of("a"), 7, S(second), LOST), second == 150);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(a_master_that_was_stalled_loses_nobody),
 		cmocka_unit_test(who_is_silent_is_lost_unless_the_leader_is_new),
 		cmocka_unit_test(nodes_are_taken_for_lost_while_a_new_leader_lets_thousands_in),
 	};

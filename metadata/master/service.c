@@ -324,6 +324,11 @@ static int post(struct ask *a, struct err *err)
 	(void)pthread_mutex_lock(&s->lock);
 	if (s->closed) {
 		r = err_set(err, -ERR_NOT_LEADER, "this master is shutting down; try another");
+	} else if (
+		a->method ==
+		&heartbeat) { /* it is answered at once, and a node must not be lost to the load of others */
+		s->waiting++;
+		list_push_front(&s->mail, &a->node);
 	} else if (s->waiting >= WAITING_MAX + s->held_count || s->bytes + a->len > BYTES_MAX) {
 		r = err_set(err, -EAGAIN, "the masters are overloaded; try again");
 		s->refused++;

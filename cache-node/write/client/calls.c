@@ -166,10 +166,13 @@ static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, s
 	int64_t began_ns = clock_mono_ns();
 	PROFILE_WAIT(WAIT_MASTERS);
 
-	for (;;) {
-		unsigned timeout_ms = v->replaced ? REPLACED_MS
-				      : waiter    ? ATTEMPT_MS
-						  : STALL_TIMEOUT_NS / NS_PER_MS;
+	for (unsigned attempt = 0;; attempt++) {
+		/* The second attempt is longer, for an overloaded master. */
+		unsigned timeout_ms =
+			v->replaced ? REPLACED_MS
+			: waiter    ? ATTEMPT_MS << (attempt == 1 &&
+                                                  v->all->config.masters_wait_ns > STALL_TIMEOUT_NS)
+				    : STALL_TIMEOUT_NS / NS_PER_MS;
 		int r = ns_call(channel_for(v, q), q, timeout_ms, ret, err);
 		if (!*ret && r == -ENOENT)
 			v->client->deleted = true;
