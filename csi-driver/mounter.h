@@ -97,6 +97,8 @@ enum mounter_op {
 
 #define MOUNTER_THREAD_FATAL_SIGNAL (UINT64_C(1) << 32) /* a pending signal will end its process */
 #define MOUNTER_THREAD_KILLED       (UINT64_C(1) << 33) /* it is exiting because of a signal */
+#define MOUNTER_THREAD_UNKILLABLE \
+	(UINT64_C(1) << 34) /* it is exiting, and a kill of its container would not show */
 
 enum mounter_flags {
 	MOUNTER_RW = 1,

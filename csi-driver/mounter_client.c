@@ -301,7 +301,8 @@ int mounter_thread(struct mounter_client *c, const uint8_t *session, uint32_t th
 		*ret = (struct mounter_thread){.process = (uint32_t)c->reply.value,
 					       .has_fatal_signal =
 						       c->reply.value & MOUNTER_THREAD_FATAL_SIGNAL,
-					       .was_killed = c->reply.value & MOUNTER_THREAD_KILLED};
+					       .was_killed = c->reply.value & MOUNTER_THREAD_KILLED,
+					       .is_unkillable = c->reply.value & MOUNTER_THREAD_UNKILLABLE};
 	(void)pthread_mutex_unlock(&c->lock);
 	return r;
 }

@@ -95,6 +95,8 @@ struct volume_waiter {
 	int64_t patience_ns; /* any signal ends a longer wait for the store or for room; 0: only a fatal one does */
 	struct volume_listener
 		*listener; /* of its mount, whose kernel knows what the request changes; may be NULL */
+	/* Set by is_killed() for an exiting process that no kill would reach. That does not wait out an outage. May be NULL. */
+	const bool *is_unkillable;
 };
 
 /* Until it is called with NULL, this thread's calls wait out an outage of the masters for masters_wait_ns. If the outage has lasted

@@ -56,14 +56,22 @@ static int was_killed(uint32_t thread)
 	return thread_stat_is_killed(text);
 }
 
-/* Whether the first process of the container has ended. The kernel then kills all others, but drops that signal for one that
- * is exiting already. A zombie may be a main thread that has left the others running. */
-static bool container_has_ended(struct thread_status s)
+/* The flags of a thread that is exiting. Once the first process of a container has ended, the kernel kills all others, but drops that
+ * signal for one that is exiting already. A zombie may be a main thread that has left the others running. Nothing shows
+ * a kill to the first process itself, or to one that was started from outside. */
+static uint64_t flags_from_container(struct thread_status s)
 {
-	for (unsigned i = 0; i < ANCESTORS_MAX && s.is_nested && !s.is_init; i++)
-		if (read_status(s.parent, &s) == 0 && s.is_nested && s.is_init)
-			return !s.has_memory && (!s.is_zombie || was_killed(s.process) == 1);
-	return false;
+	if (!s.is_nested)
+		return 0;
+	for (unsigned i = 0; i < ANCESTORS_MAX && s.is_nested && !s.is_init; i++) {
+		if (read_status(s.parent, &s) != 0)
+			return 0; /* it is getting another parent */
+		if (s.is_nested && s.is_init)
+			return !s.has_memory && (!s.is_zombie || was_killed(s.process) == 1)
+				       ? MOUNTER_THREAD_FATAL_SIGNAL
+				       : 0;
+	}
+	return MOUNTER_THREAD_UNKILLABLE;
 }
 
 static int describe(uint32_t thread, uint64_t *ret)
@@ -74,9 +82,8 @@ static int describe(uint32_t thread, uint64_t *ret)
 	if (r)
 		return r;
 	int killed = status.has_memory ? 0 : was_killed(thread);
-	bool is_fatal =
-		thread_status_is_fatal(&status) || (!status.has_memory && container_has_ended(status));
-	*ret = status.process | (is_fatal ? MOUNTER_THREAD_FATAL_SIGNAL : 0) |
+	*ret = status.process | (thread_status_is_fatal(&status) ? MOUNTER_THREAD_FATAL_SIGNAL : 0) |
+	       (status.has_memory ? 0 : flags_from_container(status)) |
 	       (killed > 0 ? MOUNTER_THREAD_KILLED : 0);
 	return MIN(killed, 0);
 }

@@ -124,7 +124,7 @@ struct rw_request {
 	const atomic_bool *interrupted;
 	struct rw_signal_poll {
 		int64_t next_ns;
-		bool is_fatal;
+		bool is_fatal, is_unkillable;
 	} * signal_poll;
 	size_t reply_len;
 	uint8_t *large_reply; /* instead of the slot's */

@@ -194,7 +194,8 @@ static bool is_killed(const void *request)
 	if (may_be && !last->is_fatal && clock_mono_ns() >= last->next_ns) {
 		const struct mounter_thread state = rw_thread_state(r->session, r->in.pid);
 		*last = (struct rw_signal_poll){clock_mono_ns() + SIGNAL_POLL_NS,
-						state.has_fatal_signal || state.was_killed};
+						state.has_fatal_signal || state.was_killed,
+						state.is_unkillable};
 	}
 	return last->is_fatal;
 }
@@ -240,8 +241,12 @@ void rw_answer(struct rw_session *s, struct rw_slot *slot, uint8_t *request, con
 		interrupt(s, ((const struct fuse_interrupt_in *)r.arg)->unique);
 	if (r.in.opcode == FUSE_FORGET || r.in.opcode == FUSE_BATCH_FORGET || r.in.opcode == FUSE_INTERRUPT)
 		return;
-	r.waiter = (struct volume_waiter){is_interrupted, is_killed, &r, patience_of(r.in.opcode),
-					  kernel_cache_listener(s->kernel_cache)};
+	r.waiter = (struct volume_waiter){is_interrupted,
+					  is_killed,
+					  &r,
+					  patience_of(r.in.opcode),
+					  kernel_cache_listener(s->kernel_cache),
+					  &r.signal_poll->is_unkillable};
 	volume_set_waiter(&r.waiter);
 	if (profile_is_on && fuse_is_profiled(s->shm.h->dataset, &r.in))
 		begin_profile(&r, (const void *)request);

@@ -23,6 +23,13 @@ static const NsChange *failure_in(const NsReply *reply)
 		       : NULL;
 }
 
+static bool caller_is_unkillable(void)
+{
+	const struct volume_waiter *waiter = volume_current_waiter();
+
+	return waiter && waiter->is_unkillable && *waiter->is_unkillable;
+}
+
 int volume_await(struct volume *v, NsRequest q, NsReply **ret, int64_t *ret_asked_ns, struct err *err)
 {
 	uint64_t fewest = UINT64_MAX;
@@ -56,7 +63,7 @@ int volume_await(struct volume *v, NsRequest q, NsReply **ret, int64_t *ret_aske
 			w.deadline_ns = clock_mono_ns() + IDLE_TIMEOUT_NS;
 		fewest = MIN(fewest, reply->totals->changes);
 		w.event = wait_event_of_path(reply->path);
-		r = wait_next(&w);
+		r = failed && caller_is_unkillable() ? -EINTR : wait_next(&w);
 		if (r == -EINTR)
 			return err_set(err, r, "the caller was interrupted");
 		if (r)
