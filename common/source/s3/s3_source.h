@@ -69,6 +69,10 @@ struct web_call;
 /* Sends the document @xml with its MD5 as the body of @call. */
 MUST_CHECK int s3_send_document(const struct write_job *job, struct web_call *call, const char *xml);
 
+/* The upload @id was created within @took_ns, after @tries requests without a response. Aborts those that these have created, if it
+ * can tell them from the uploads of other clients. */
+void s3_abort_duplicates(const struct write_job *job, const char *id, unsigned tries, int64_t took_ns);
+
 /* For struct write_driver. */
 int s3_remove_batch(struct write_job *job, const char *const *keys, size_t count, bool *ret_deleted);
 int s3_set_tags(struct write_job *job, const char *xml);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "common/base/bytes.h"
+#include "common/base/clock.h"
 #include "common/base/hash.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
@@ -561,12 +562,15 @@ static int begin(struct write_job *job, struct source_upload *u)
 	call_printf(&call, &call.target, "uploads=");
 	if (u->uses_crc)
 		call_printf(&call, &call.headers, "x-amz-checksum-algorithm: CRC32C\n");
+	int64_t began_ns = clock_mono_ns();
 	add_attributes(&call, &job->attributes);
 	int rc = web_call_run(job, &call);
 	if (rc)
 		return rc;
 	if (!xml_field(call_string(&call.reply), "UploadId", id, sizeof id) || !*id)
 		return write_fail(job, -ERR_CORRUPT, "the response has no UploadId");
+	if (call.unanswered_tries)
+		s3_abort_duplicates(job, id, call.unanswered_tries, clock_mono_ns() - began_ns);
 	u->id = http_url_escape(id);
 	return u->id ? 0 : write_fail(job, -ENOMEM, NULL);
 }
