@@ -1,6 +1,7 @@
 #include "cache-node/datasets/doctor.h"
 
 #include "cache-node/datasets/internal.h"
+#include "cache-node/peer/sick_nodes.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
@@ -8,7 +9,8 @@
 #include "common/doctor/steps.h"
 #include "common/kube/kube.h"
 
-#define RUNS_MAX 4u
+#define RUNS_MAX             4u
+#define SICK_NODES_NAMED_MAX 3u
 
 struct run {
 	struct node_dataset *dataset;
@@ -46,6 +48,12 @@ static void add_zones(struct run *run, const struct dataset *spec)
 			 "this node has read %s from other zones, which clouds bill", text);
 }
 
+static void add_sick_node(void *report, const struct sick_node *node)
+{
+	(void)doctor_add(report, DOCTOR_PEERS, DOCTOR_WARNING, node->remedy, "node %s %s", node->name,
+			 node->symptom);
+}
+
 static void try_source(struct run *run, const struct source_set *set, size_t i)
 {
 	const struct dataset *spec = set->spec;
@@ -70,8 +78,11 @@ static void try_source(struct run *run, const struct source_set *set, size_t i)
 				 err_words(&err, r));
 	else
 		doctor_try_source(source, queue, &target, report);
-	if (i == 0)
+	if (i == 0) {
 		add_zones(run, spec);
+		sick_nodes_each(run->dataset->all->config.peers, SICK_FOR_READS | SICK_FOR_WRITES,
+				SICK_NODES_NAMED_MAX, add_sick_node, report);
+	}
 	if (i == 0 && !doctor_failed(report))
 		doctor_add_kernel(report);
 }

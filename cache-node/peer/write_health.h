@@ -21,6 +21,9 @@ struct health_suspect write_health_note_late(struct peers *p, uint64_t node, int
 void write_health_note_copy(struct peers *p, uint64_t node, int64_t took_ns,
 			    const struct health_suspect *late);
 
+/* @node was unreachable, or has failed a copy at once. That counts if it goes on while the node is live. */
+void write_health_note_failure(struct peers *p, uint64_t node);
+
 /* Counts a fault that needs no comparison with another node. */
 void write_health_blame(struct peers *p, struct health_suspect s);
 

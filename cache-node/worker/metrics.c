@@ -8,6 +8,7 @@
 #include "cache-node/datasets/pending.h"
 #include "cache-node/gateway/gateway.h"
 #include "cache-node/datasets/placement.h"
+#include "cache-node/peer/sick_nodes.h"
 #include "cache-node/write/report.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
@@ -555,6 +556,12 @@ static void put_staging(struct page *p, struct volumes *volumes)
 	volumes_count_requests(put_namespace_requests, p);
 }
 
+/* The name of a node is that of its certificate, which needs no escaping. */
+static void put_sick_node(void *page, const struct sick_node *node)
+{
+	page_put(page, "larder_peer_sick{" LABEL ",peer=\"%s\",work=\"%s\"} 1\n", node->name, node->work);
+}
+
 void metrics_fill(void *config, struct page *p)
 {
 	const struct metrics_config *c = config;
@@ -574,4 +581,7 @@ void metrics_fill(void *config, struct page *p)
 		    peers_sent_bytes(c->peers));
 	page_single(p, "peer_failovers_total", "counter", "Reads that an owner did not serve.",
 		    peers_failovers(c->peers));
+	page_head(p, "peer_sick", "gauge",
+		  "1 for each other node that fails or delays reads, copies or uploads.");
+	sick_nodes_each(c->peers, SICK_FOR_READS | SICK_FOR_WRITES, HEALTH_TROUBLES, put_sick_node, p);
 }

@@ -1,7 +1,7 @@
 #include "cache-node/write/report.h"
 
 #include "cache-node/datasets/warning.h"
-#include "cache-node/peer/write_health.h"
+#include "cache-node/peer/sick_nodes.h"
 #include "cache-node/write/volumes.h"
 #include "common/base/mem.h"
 
@@ -38,26 +38,9 @@ static void describe(struct volume *v, Larder__V1__WriteStatus *status)
 	status->quota_full = volume_quota_room(v) < VOLUME_IO_MAX;
 }
 
-static void warn_of_sick_nodes(struct peers *peers, Larder__V1__DatasetStatus *status)
+static void warn_of_sick_node(void *status, const struct sick_node *node)
 {
-	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(peers);
-
-	for (size_t i = 0, named = 0; members && i < members->list->n_nodes && named < SICK_NODES_NAMED_MAX;
-	     i++) {
-		const Larder__V1__ClusterNode *node = members->list->nodes[i];
-		enum health_state state = write_health_of(peers, node->id);
-
-		if (state == HEALTH_GOOD)
-			continue;
-		named++;
-		dataset_status_warn(
-			status, mem_printf("node %s %s", node->name,
-					   state == HEALTH_SLOW
-						   ? "stores copies of written data slowly or not at all, "
-						     "so they go elsewhere; check its disks"
-						   : "has failed uploads that then succeeded elsewhere; "
-						     "if that goes on, check its access to the store"));
-	}
+	dataset_status_warn(status, mem_printf("node %s %s; %s", node->name, node->symptom, node->remedy));
 }
 
 static struct volume *find(struct volumes *all, uint64_t namespace_id)
@@ -81,7 +64,7 @@ void volumes_describe(struct volumes *all, Larder__V1__DatasetStatus *status)
 	if (!v)
 		return;
 	describe(v, status->write);
-	warn_of_sick_nodes(all->config.peers, status);
+	sick_nodes_each(all->config.peers, SICK_FOR_WRITES, SICK_NODES_NAMED_MAX, warn_of_sick_node, status);
 	dataset_status_recount(status, volume_pattern_warning(v));
 	dataset_status_recount(status, volume_replacement_warning(v));
 	if (all->config.replaced_disk && status->write->missing_blobs > status->write->away_blobs)

@@ -51,6 +51,7 @@ enum doctor_step {
 	DOCTOR_EVENTS,
 	DOCTOR_RENEWAL,
 	DOCTOR_ZONES,
+	DOCTOR_PEERS,
 	DOCTOR_KERNEL
 };
 
@@ -60,7 +61,7 @@ struct doctor_row {
 	char detail[512], remedy[256]; /* remedy: "" when ok */
 };
 
-#define DOCTOR_ROWS_MAX 40
+#define DOCTOR_ROWS_MAX 48
 
 struct doctor_report {
 	char dataset[DATASET_FULL_MAX];

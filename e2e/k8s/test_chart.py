@@ -249,6 +249,7 @@ TROUBLES = {
     "LarderUploadsBehind": (5, [{"larder_write_oldest_pending_seconds": "600x59 1801x60"}]),
     "LarderWrittenDataLost": (5, [{"larder_write_missing_blobs": "0x59 1x60"}]),
     "LarderWrittenDataUnderReplicated": (15, [{"larder_write_underreplicated_blobs": "0x59 1x60"}]),
+    "LarderNodeSick": (10, [{"larder_peer_sick": "0x59 1x60"}]),
     "LarderStagingFull": (5, [{"larder_write_free_bytes": "9000000x59 0x60"}]),
     "LarderMetadataNearlyFull": (5, [{"larder_write_metadata_bytes": "80x59 95x60", "larder_write_metadata_limit_bytes": "100x120"}]),
     "LarderDrainGuardMissing": (2, [{"larder_operator_nodes_unguarded": "0x59 1x60"}]),

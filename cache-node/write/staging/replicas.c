@@ -108,7 +108,10 @@ static enum peer_result copy_if_timely(struct spreading *s, const Larder__V1__Cl
 		write_health_note_copy(peers, node->id, took_ns, &s->late);
 		s->late.node = 0;
 	}
-	if (result != PEER_FAILED || took_ns < patience_ns / 2)
+	bool is_late = result == PEER_FAILED && took_ns >= patience_ns / 2;
+	if (result == PEER_UNREACHABLE || (result == PEER_FAILED && !is_late))
+		write_health_note_failure(peers, node->id);
+	if (!is_late)
 		return result;
 	s->has_skipped = true;
 	s->late_count += patience_ns != 0;

@@ -172,6 +172,13 @@ groups:
         annotations:
           summary: Other nodes keep failing to serve this node's reads.
           description: Reads fall back to the store. Check port 7071 between the nodes, and their load.
+      - alert: LarderNodeSick
+        expr: max by (peer, work) (max_over_time(larder_peer_sick[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A node keeps failing or delaying a part of its work, which other nodes now do.
+          description: The labels peer and work name the node and what it cannot do. Check its disks, its network and its access to the store.
       - alert: LarderGatewayErrors
         expr: increase(larder_s3_requests_total{status="5xx"}[5m]) > 0
         for: 15m
