@@ -99,9 +99,12 @@ $(TESTS): $(B)/%: $(B)/%.o $$(call part_of,$$@) $(B)/common.a
 	$(call link,$(TEST_LINKER) $(WRAPS) -lcmocka -lm)
 $(B)/metadata/store/store_test: private WRAPS := -Xlinker --wrap=rocksdb_cache_create_lru
 # The simulation of the write path replaces each call that its headers name in a WRAP().
-WRITE_SIM_WRAPS := $(shell sed -n 's/^WRAP(\(.*\));$$/\1/p' cache-node/write/test_*.h)
-VOLUME_SIMS := $(patsubst %,$(B)/cache-node/write/%_test,simulation progress delegation outcomes rollback jobs histories failover)
+wraps_without = $(shell sed -n 's/^WRAP(\(.*\));$$/\1/p' $(filter-out %/$(1),$(wildcard cache-node/write/test_*.h)))
+WRITE_SIM_WRAPS := $(call wraps_without,test_network.h)
+FLEET_SIM_WRAPS := $(call wraps_without,test_pair.h)
+VOLUME_SIMS := $(patsubst %,$(B)/cache-node/write/%_test,simulation progress delegation outcomes rollback jobs histories failover fleet)
 $(VOLUME_SIMS): private WRAPS := $(WRITE_SIM_WRAPS:%=-Xlinker --wrap=%)
+$(B)/cache-node/write/fleet_test: private WRAPS := $(FLEET_SIM_WRAPS:%=-Xlinker --wrap=%)
 FUSE_SIM_WRAPS := $(shell sed -n 's/^WRAP(\(.*\));$$/\1/p' cache-node/fuse/writable/test_*.h)
 $(B)/cache-node/fuse/writable/requests_test: private WRAPS := $(patsubst %,-Xlinker --wrap=%,$(WRITE_SIM_WRAPS) $(FUSE_SIM_WRAPS))
 ifeq ($(SANITIZE),thread)

@@ -18,6 +18,7 @@ help:
 	@echo 'make cluster-try cluster-cgroup2    deploy/try on such a cluster; such a cluster on cgroup v2, in QEMU'
 	@echo 'make cluster-writes    writable Datasets on such a cluster, with a PyTorch distributed checkpoint'
 	@echo 'make cluster-spot      training jobs on a slow MinIO, while nodes and whole clusters vanish'
+	@echo 'make test-fleet        training jobs on five nodes and MinIO, beside sick nodes; an overloaded master'
 	@echo 'make cluster-durability    written data under drains, disk moves, deletions and restores, on such a cluster'
 	@echo 'make cluster-tenants       claims as sources, claim sizes, quotas and the plugin without exec, on such a cluster'
 	@echo 'make cluster-conformance   csi-sanity and the external storage suite of Kubernetes, on such a cluster'
@@ -193,10 +194,11 @@ mutants: $(SIM_PROGRAM)
 	@sh mk/mutants.sh $(B) $(MUTANT_STEPS) $(call quoted,$(CC) $(CPPFLAGS) $(PKG_CFLAGS) $(CFLAGS) $(BASE_CFLAGS) $(WARNINGS)) \
 		$(call quoted,$(CC) $(CFLAGS) $(BASE_CFLAGS) $(BASE_LDFLAGS) $(LDFLAGS))  $(call quoted,$(LIBS))
 
-write-mutants: $(patsubst %,$(B)/cache-node/%_test,write/delegation write/progress write/rollback write/simulation fuse/writable/requests)
+write-mutants: $(patsubst %,$(B)/cache-node/%_test,write/delegation write/fleet write/progress write/rollback write/simulation fuse/writable/requests)
 	@sh mk/write-mutants.sh $(B) $(call quoted,$(CC) $(CPPFLAGS) $(PKG_CFLAGS) $(CFLAGS) $(BASE_CFLAGS)) \
-		$(call quoted,$(CC) $(CFLAGS) $(BASE_CFLAGS) $(BASE_LDFLAGS) $(LDFLAGS) $(WRITE_SIM_WRAPS:%=-Xlinker --wrap=%)) \
-		$(call quoted,$(B)/cache-node.a $(B)/common.a $(LIBS) -lcmocka) $(call quoted,$(FUSE_SIM_WRAPS:%=-Xlinker --wrap=%))
+		$(call quoted,$(CC) $(CFLAGS) $(BASE_CFLAGS) $(BASE_LDFLAGS) $(LDFLAGS)) \
+		$(call quoted,$(B)/cache-node.a $(B)/common.a $(LIBS) -lcmocka) $(call quoted,$(FUSE_SIM_WRAPS:%=-Xlinker --wrap=%)) \
+		$(call quoted,$(WRITE_SIM_WRAPS:%=-Xlinker --wrap=%)) $(call quoted,$(FLEET_SIM_WRAPS:%=-Xlinker --wrap=%))
 
 # Histories of a million steps in groups that have members of etcd's raft too.
 REFEREE_SEEDS ?= 3

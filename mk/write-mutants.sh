@@ -1,8 +1,8 @@
 #!/bin/sh
-# write-mutants.sh BUILD COMPILE LINK LIBS FUSE-WRAPS - takes one safety rule at a time out of a copy of its source file, and expects the
-# simulation of the write path to fail. ONLY=PREFIX chooses mutants by name.
+# write-mutants.sh BUILD COMPILE LINK LIBS FUSE-WRAPS WRAPS FLEET-WRAPS - takes one safety rule at a time out of a copy of its
+# source file, and expects the simulation of the write path to fail. ONLY=PREFIX chooses mutants by name.
 set -eu
-build=$1 compile=$2 link=$3 libs=$4 fuse_wraps=$5
+build=$1 compile=$2 link=$3 libs=$4 fuse_wraps=$5 wraps=$6 fleet_wraps=$7
 simulation=$build/cache-node/write/simulation_test.o
 dir=$build/write-mutants
 passed=0 failed=0
@@ -16,7 +16,7 @@ mutant() { # NAME TEST FILE SED-SCRIPT
 		exit 1
 	fi
 	eval "$compile -c -o $dir/$1.o $dir/$1.c"
-	eval "$link -o $dir/$1 $simulation $dir/$1.o $libs"
+	eval "$link $wraps -o $dir/$1 $simulation $dir/$1.o $libs"
 	LARDER_HISTORIES=3000 "$dir/$1" "$2" >"$dir/$1.log" 2>&1 || true
 	violation=$(sed -n 's/; the store has:$//p' "$dir/$1.log")
 	if [ -z "$violation" ]; then
@@ -81,6 +81,12 @@ mutant fuse-torn-appends 'appends*' $fuse/handles.c 's/== O_WRONLY)$/== O_WRONLY
 mutant fuse-no-spool 'waiting*' $fuse/dispatch.c 's/>= KEPT_BUFFERS_MAX/> RW_BUFFERS/'
 mutant fuse-file-won-twice 'races*' $fuse/node_ids.c 's/+= NEXT_FILE_ID/+= 0/'
 mutant fuse-directory-won-twice 'races*' $fuse/node_ids.c 's/== held_id ||/== held_id + 1 ||/'
+
+simulation=$build/cache-node/write/fleet_test.o wraps=$fleet_wraps
+mutant fleet-full-peer-blocks 'a_checkpoint*' cache-node/write/file/placement.c 's/(r != -ENOSPC || can_wait_for_upload(v))/r != -ENOSPC/'
+mutant fleet-upload-stays 'a_sick*' cache-node/write/upload/failover.c 's/asked < ASKED_MAX/false/'
+mutant fleet-copy-waits 'a_sick*' cache-node/write/staging/replicas.c 's/return s->skips_slow ? copy_if/return false ? copy_if/'
+mutant fleet-version-dropped 'a_full*' common/namespace/changes/flush.c 's/if (txn_has(t, NS_BLOB_SPILLS))/if (false)/'
 
 echo "write-mutants: $passed passed, $failed failed, 0 skipped"
 [ "$failed" -eq 0 ]

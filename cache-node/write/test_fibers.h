@@ -52,7 +52,7 @@ const char *__tsan_default_options(void)
 #endif
 
 #define FIBERS_MAX      4096u
-#define GROUPS_MAX      4u
+#define GROUPS_MAX      8u
 #define FIBERS_START_NS (1800000000 * NS_PER_S)
 #define STACK_BYTES     ((size_t)1 << 20)
 

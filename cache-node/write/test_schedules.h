@@ -14,6 +14,11 @@
 #include <cmocka.h>
 
 #include "cache-node/write/test_world.h"
+#if NODES == 2
+#include "cache-node/write/test_pair.h"
+#else
+#include "cache-node/write/test_network.h"
+#endif
 
 PRINTF(2, 3) static void require(bool holds, const char *format, ...)
 {
@@ -59,6 +64,7 @@ static void *run_scenario(void *schedule)
 {
 	const struct schedule *s = schedule;
 
+	world.seed = s->seed;
 	world_start(s->directory, s->seed % 3 ? WRITE_BACK : WRITE_THROUGH);
 	if (s->seed % 2) /* so that tiny files, too, are copied inside the store for their readers */
 		world.policy.staged_reader_bytes = 0;

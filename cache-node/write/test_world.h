@@ -1,5 +1,5 @@
 /*
- * test_world - two real volumes and the real namespace, around a store in memory and stand-ins for the cache and the peers.
+ * test_world - real volumes and the real namespace, around a store in memory and a stand-in for the cache.
  *
  * The store is a write driver, so the code of common/source/write runs too. Its ETags depend only on the content, as those of S3
  * do. Nothing is cached, so each read of an uploaded file goes to the store.
@@ -27,7 +27,9 @@
 #include "common/namespace/sessions.h"
 #include "common/source/write/driver.h"
 
-#define NODES       2u
+#ifndef NODES
+#define NODES 2u /* connected by test_pair.h; more by test_network.h */
+#endif
 #define OBJECTS_MAX 256u
 #define TEXT_BYTES  200u /* of a key or of an object */
 #define NAMESPACE   7u
@@ -36,8 +38,10 @@
 enum verb { VERB_PUT = 1, VERB_COPY = 2, VERB_DELETE = 4 };
 
 struct object {
-	char key[TEXT_BYTES]; /* "": the slot is free */
-	char text[TEXT_BYTES];
+	char key[TEXT_BYTES];  /* "": the slot is free */
+	char text[TEXT_BYTES]; /* of a larger object: its size and checksum */
+	uint8_t *large;        /* the content of that; never freed */
+	uint64_t size;
 	char tag[SOURCE_TAG_MAX + 1];
 	int64_t written_ns;
 	bool foreign; /* someone else wrote it, or a cluster whose state has been lost since */
@@ -48,7 +52,9 @@ struct node {
 	char name[8];
 	int dir_fd;
 	struct volume *volume;
-	bool is_down; /* its worker is starting */
+	struct peers *peers;    /* NULL with test_pair.h */
+	uint64_t staging_bytes; /* 0: 1 GiB */
+	bool is_down;           /* its worker is starting */
 	uint32_t reboots;
 	int store_error;          /* of all its writes; 0: none */
 	int64_t cut_off_until_ns; /* from the masters */
@@ -60,7 +66,7 @@ static struct {
 	struct kv *kv;
 	uint32_t format; /* the newest, unless LARDER_FORMAT names another */
 	struct sessions *sessions;
-	uint64_t term;
+	uint64_t seed, term;
 	struct dataset spec;
 	NsPolicy policy;
 	struct dataset_source source_spec;
@@ -75,6 +81,7 @@ static struct {
 	const char *refused_prefix; /* of keys; NULL: none */
 	bool is_full;               /* the store refuses new objects with ENOSPC */
 	int64_t upload_ns_per_byte;
+	uint64_t stored_bytes;                      /* by puts and copies */
 	int64_t probes_fail_until_ns;               /* as if the nodes had not found each other yet */
 	uint64_t one_fault_in;                      /* requests to the store; 0: there are none */
 	uint64_t one_lost_reply_in, queries, calls; /* of the masters */
@@ -93,6 +100,11 @@ static struct object *object_at(const char *key)
 		if (strcmp(o->key, key) == 0)
 			return o;
 	return NULL;
+}
+
+static uint64_t size_of_object(const struct object *o)
+{
+	return o->large ? o->size : strlen(o->text);
 }
 
 static struct validator etag_of(const struct object *o)
@@ -149,7 +161,8 @@ static bool is_temporary(const char *key)
 	return strstr(key, SOURCE_TEMPORARY_PREFIX) != NULL;
 }
 
-static int change_object(struct write_job *job, const char *text)
+/* @content NULL deletes. */
+static int change_object(struct write_job *job, const struct object *content)
 {
 	const struct object *o = object_at(job->key);
 	const struct validator etag = o ? etag_of(o) : (struct validator){0};
@@ -161,9 +174,14 @@ static int change_object(struct write_job *job, const char *text)
 		return write_fail(job, -ERR_CONFLICT, NULL);
 	if (is_temporary(job->key))
 		return 0;
-	store_set(job->key, text, job->attributes.tag, false);
-	if (text)
-		job->result.validator = etag_of(object_at(job->key));
+	store_set(job->key, content ? content->text : NULL, job->attributes.tag, false);
+	if (content) {
+		struct object *stored = object_at(job->key);
+		stored->large = content->large;
+		stored->size = content->size;
+		job->result.validator = etag_of(stored);
+		world.stored_bytes += size_of_object(stored);
+	}
 	fiber_sleep((int64_t)below(50 * NS_PER_MS));
 	return fault_strikes() ? write_fail(job, -ERR_UNREACHABLE, "the reply was lost") : 0;
 }
@@ -176,23 +194,48 @@ static int model_head(struct write_job *job)
 	if (r || !o)
 		return r ? r : write_fail(job, -ENOENT, NULL);
 	job->result = (struct source_object){
-		.type = SOURCE_TYPE_FILE, .size = strlen(o->text), .validator = etag_of(o)};
+		.type = SOURCE_TYPE_FILE, .size = size_of_object(o), .validator = etag_of(o)};
 	memcpy(job->result.tag, o->tag, sizeof o->tag);
 	return 0;
 }
 
-static int model_put(struct write_job *job, const struct source_body *body)
+static int read_small_body(const struct source_body *body, struct object *o)
 {
-	char text[TEXT_BYTES] = "";
-
-	CHECK(body->size < sizeof text);
 	if (world.upload_ns_per_byte)
 		fiber_sleep((int64_t)body->size * world.upload_ns_per_byte);
-	int r = body->size ? body->read(body->ctx, text, body->size, 0) : 0;
+	int r = body->size ? body->read(body->ctx, o->text, body->size, 0) : 0;
 	for (uint64_t i = 0; i < body->size; i++)
-		if (!text[i])
-			text[i] = '_';
-	return r || (r = send_request(job, VERB_PUT)) != 0 ? r : change_object(job, text);
+		if (!o->text[i])
+			o->text[i] = '_';
+	return r;
+}
+
+static int read_large_body(const struct source_body *body, struct object *o)
+{
+	int r = 0;
+
+	o->size = body->size;
+	o->large = mem_calloc(1, o->size);
+	CHECK(o->large);
+	for (uint64_t at = 0; !r && at < o->size; at += VOLUME_IO_MAX) {
+		size_t len = MIN(o->size - at, VOLUME_IO_MAX);
+		fiber_sleep((int64_t)len * world.upload_ns_per_byte);
+		r = body->read(body->ctx, o->large + at, len, at);
+	}
+	(void)snprintf(o->text, sizeof o->text, "%zu bytes, %08x", (size_t)o->size,
+		       crc32c(0, o->large, o->size));
+	return r;
+}
+
+static int model_put(struct write_job *job, const struct source_body *body)
+{
+	struct object o = {0};
+	int r = body->size < sizeof o.text ? read_small_body(body, &o) : read_large_body(body, &o);
+
+	if (!r && (r = send_request(job, VERB_PUT)) == 0)
+		return change_object(job, &o);
+	(void)mem_free(o.large);
+	return r;
 }
 
 static int model_copy(struct write_job *job, const struct source_original *from)
@@ -204,7 +247,7 @@ static int model_copy(struct write_job *job, const struct source_original *from)
 
 	if (!r && (!o || !validator_equal(&etag, &from->validator)))
 		r = write_fail(job, -ERR_CONFLICT, NULL);
-	return r ? r : change_object(job, original.text);
+	return r ? r : change_object(job, &original);
 }
 
 static int model_remove(struct write_job *job)
@@ -344,16 +387,8 @@ WRAP(vfs_read_for);
 WRAP(discover_children);
 WRAP(discover_entry);
 WRAP(discover_keys);
-WRAP(failover_choose);
-WRAP(replicas_read);
-WRAP(replicas_probe);
-WRAP(replicas_choose);
-WRAP(replicas_push);
-WRAP(replicas_spread);
-WRAP(replicas_absence);
 WRAP(datasets_node_is_gone);
 WRAP(datasets_next_removed_node);
-WRAP(volume_repair);
 WRAP(source_clean_uploads);
 WRAP(fsync);
 WRAP(syncfs);
@@ -415,11 +450,6 @@ int __wrap_node_dataset_key_object(UNUSED struct node_dataset *d, const struct p
 	return 0;
 }
 
-struct ring *__wrap_node_dataset_ring(UNUSED struct node_dataset *d)
-{
-	return NULL;
-}
-
 void __wrap_cache_open(UNUSED struct cache_object *o)
 {
 }
@@ -454,7 +484,7 @@ int __wrap_vfs_read(struct cache_object *cached, UNUSED uint64_t stream, uint64_
 	const struct validator etag = o ? etag_of(o) : (struct validator){0};
 	if (!validator_equal(&etag, &wanted->validator))
 		return -ESTALE;
-	memcpy(buffer, o->text + offset, len);
+	memcpy(buffer, (o->large ? o->large : (const uint8_t *)o->text) + offset, len);
 	return 0;
 }
 
@@ -472,7 +502,7 @@ static int list_objects(const char *path, size_t len, struct directory *ret)
 		if (path[len] && (path_len != strlen(path) || strncmp(o->key, path, path_len) != 0))
 			continue;
 		const struct vfs_attr e = {.type = o->key[path_len] ? VFS_DIR : VFS_FILE,
-					   .size = o->key[path_len] ? 0 : strlen(o->text),
+					   .size = o->key[path_len] ? 0 : size_of_object(o),
 					   .validator = etag_of(o),
 					   .path = o->key,
 					   .key = o->key,
@@ -506,120 +536,6 @@ int __wrap_discover_entry(UNUSED const struct discovery *how, const char *path, 
 	return list_objects(path, slash ? (size_t)(slash - path) : 0, ret);
 }
 
-int __wrap_replicas_read(struct volume *v, UNUSED _Atomic uint64_t *holder, const struct extent *x,
-			 uint8_t *buffer)
-{
-	NsBlob *wanted = &(NsBlob){NS_INIT(blob), .lease = x->blob.lease, .sequence = x->blob.sequence};
-	CLEANUP(ns_reply_free) NsReply *reply = NULL;
-
-	if (blob_read(volume_blobs(v), x->blob, x->blob_offset, buffer, x->length, false) == 0)
-		return 0;
-	for (size_t i = 0; i < NODES; i++) {
-		int r;
-		ELSEWHERE(r = blob_read(volume_blobs(world.nodes[i].volume), x->blob, x->blob_offset, buffer,
-					x->length, false));
-		if (!r && world.nodes[i].is_away && world.nodes[i].volume != v)
-			return world.nodes[i].gone_ns ? -ENODATA : -EHOSTDOWN;
-		if (!r)
-			return 0;
-	}
-	CHECK(volume_send(v, NULL, (NsRequest){NS_REQUEST(LOCATE), .blobs = &wanted, .n_blobs = 1}, &reply) ==
-	      0);
-	return !reply->n_blobs ? -ESTALE : reply->blobs[0]->spill ? -EREMOTE : -ENODATA;
-}
-
-static struct node *other_node(const struct volume *v)
-{
-	return &world.nodes[volume_node(v)[1] == '0'];
-}
-
-/* Stays allocated, since its caller may give up first. */
-struct remote_call {
-	struct volume *volume;
-	struct blob_id blob; /* to copy; if 0, the bytes are records for the log */
-	struct slice bytes;
-	int result;
-};
-
-static void *serve_remote_call(void *call)
-{
-	struct remote_call *c = call;
-
-	__tsan_acquire(c->volume); /* a real server finds the volume under a lock */
-	struct staging *blobs = volume_blobs(c->volume);
-
-	fiber_sleep((int64_t)below(NS_PER_MS / 2));
-	if (!c->blob.lease) {
-		c->result = delegations_receive(c->volume, c->bytes);
-		return NULL;
-	}
-	CHECK(blob_put(blobs, c->blob, c->bytes.p, (uint32_t)c->bytes.len, NULL, false) == 0);
-	collect_watch(c->volume, c->blob);
-	c->result = blob_sync(blobs, c->blob);
-	return NULL;
-}
-
-static int call_other_node(struct volume *v, struct blob_id blob, struct slice bytes,
-			   void (*meanwhile)(void *ctx), void *ctx)
-{
-	const struct node *n = other_node(v);
-
-	fiber_sleep((int64_t)below(NS_PER_MS / 2));
-	struct remote_call *c = n->is_away || n->is_down ? NULL : mem_alloc(sizeof *c);
-	if (!c)
-		return -EHOSTUNREACH;
-	*c = (struct remote_call){n->volume, blob, {mem_dup(bytes.p, bytes.len), bytes.len}, -EHOSTUNREACH};
-	const struct fiber *server = fiber_start(1 + (unsigned)(n - world.nodes), serve_remote_call, c);
-	if (meanwhile)
-		meanwhile(ctx);
-	if (server->alive)
-		fiber_wait(server, fibers.now_ns + NS_DELEGATION_NS);
-	return c->result ? -EHOSTUNREACH : 0;
-}
-
-int __wrap_replicas_choose(struct volume *v, UNUSED uint64_t lease, size_t wanted, struct holders *ret)
-{
-	CHECK(holders_add(ret, volume_node(v)) == 0);
-	return wanted > 1 ? holders_add(ret, other_node(v)->name) : 0;
-}
-
-void __wrap_failover_choose(struct volume *v, char ret[NS_NAME_MAX + 1])
-{
-	const struct node *n = other_node(v);
-
-	if (!n->is_away && !n->is_down)
-		memcpy(ret, n->name, sizeof n->name);
-}
-
-int __wrap_replicas_push(struct volume *v, UNUSED const struct holders *logs, struct slice batch,
-			 void (*meanwhile)(void *ctx), void *ctx)
-{
-	return call_other_node(v, (struct blob_id){0}, batch, meanwhile, ctx);
-}
-
-/* Only the tests of delegations have second copies. */
-int __wrap_replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, enum spread how,
-			   struct holders *h)
-{
-	const struct blob_id id = {blob->lease, blob->sequence};
-	uint8_t bytes[TEXT_BYTES];
-
-	if (!world.on_sync || h->count != 1 || wanted != NODES)
-		return __real_replicas_spread(v, blob, wanted, how, h);
-	CHECK(blob->size <= sizeof bytes);
-	int r = blob_read(volume_blobs(v), id, 0, bytes, blob->size, false);
-	if (!r)
-		r = call_other_node(v, id, (struct slice){bytes, blob->size}, NULL, NULL);
-	return r ? -EHOSTUNREACH : holders_add(h, other_node(v)->name);
-}
-
-int __wrap_replicas_probe(struct volume *v, const struct extent *x)
-{
-	if (fibers.now_ns < world.probes_fail_until_ns)
-		return -EHOSTUNREACH;
-	return __wrap_replicas_read(v, NULL, &(struct extent){.length = 1, .blob = x->blob}, &(uint8_t){0});
-}
-
 int __wrap_datasets_node_is_gone(UNUSED struct datasets *all, const char *name, int64_t *ret_age_ns)
 {
 	*ret_age_ns = fibers.now_ns - world.nodes[name[1] - '0'].gone_ns;
@@ -636,21 +552,6 @@ bool __wrap_datasets_next_removed_node(UNUSED struct datasets *all, uint64_t *po
 		return ++*position;
 	}
 	return false;
-}
-
-struct absence __wrap_replicas_absence(UNUSED struct volume *v, const NsBlob *blob)
-{
-	const struct node *n = &world.nodes[blob->n_holders ? blob->holders[0][1] - '0' : 0];
-
-	return (struct absence){.state = n->gone_ns   ? HOLDERS_GONE
-					 : n->is_away ? HOLDER_AWAY
-						      : HOLDER_PRESENT,
-				.gone_for_ns = fibers.now_ns - n->gone_ns};
-}
-
-int __wrap_volume_repair(UNUSED struct volume *v)
-{
-	return 0;
 }
 
 int __wrap_source_clean_uploads(UNUSED const struct source_writer *w, UNUSED int64_t age_ns,
@@ -685,7 +586,9 @@ static void node_restart(unsigned index)
 	const struct volumes_config config = {.datasets = (void *)n,
 					      .disk_fd = n->dir_fd,
 					      .policy = &world.policy,
-					      .bytes_max = UINT64_C(1) << 30,
+					      .peers = n->peers,
+					      .bytes_max =
+						      n->staging_bytes ? n->staging_bytes : UINT64_C(1) << 30,
 					      .burst_files = world.delegates ? 0 : VOLUME_BURST_FILES,
 					      .masters_wait_ns = 600 * NS_PER_S};
 	unsigned own_group = fibers.current->group;

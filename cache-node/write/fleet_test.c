@@ -1,0 +1,246 @@
+/*
+ * Rules 13 and 14 of docs/design/writes.md: several ranks on each of three nodes write a checkpoint beside a sick fourth node.
+ */
+#define NODES 4u
+#include "cache-node/peer/write_health.h"
+#include "cache-node/write/test_faults.h"
+
+#define SICK           (NODES - 1)
+#define RANKS_PER_NODE 2u
+#define WRITE_BYTES    (UINT32_C(256) << 10)
+#define STAGING_BYTES  (UINT64_C(4) << 20)
+#define CLOSE_MAX_NS   (10 * NS_PER_S)
+#define STORED_NS      (300 * NS_PER_S)
+
+enum sickness { FULL, HUNG, SLOW, DEAF, MUTE, REFUSED, NO_ROUTE, SICKNESSES };
+
+struct rank {
+	struct text path;
+	unsigned node, writes;
+	uint32_t checksum;
+	int64_t close_ns;
+};
+
+static bool never(UNUSED const void *ctx)
+{
+	return false;
+}
+
+static void hang_on_sick_node(UNUSED int fd)
+{
+	while (world.on_sync && fibers.current->group == SICK + 1)
+		fiber_sleep(NS_PER_S);
+}
+
+/* The seeds take the sicknesses in turn. */
+static enum sickness start_fleet(uint64_t staging_bytes)
+{
+	static const struct volume_waiter mount = {.is_interrupted = never, .is_killed = never};
+	enum sickness sickness = world.seed % SICKNESSES;
+
+	world.spec.write.mode = WRITE_BACK;
+	world.spec.write.replicas = 2;
+	for (unsigned i = 0; i < NODES; i++)
+		world.nodes[i].staging_bytes = sickness == FULL && i == SICK ? 1 : staging_bytes;
+	network_start();
+	ELSEWHERE(volume_set_waiter(&mount)); /* fibers share thread-local variables */
+	save(enter(0), "config", "c");
+	fiber_sleep(STALL_TIMEOUT_NS);
+	world.on_sync = sickness == HUNG ? hang_on_sick_node : NULL;
+	network.delay_ns[SICK] = sickness == SLOW ? 5 * NS_PER_S : 0;
+	for (unsigned i = 0; i < SICK; i++) {
+		network.is_cut[i][SICK] = sickness == DEAF;
+		network.is_cut[SICK][i] = sickness == MUTE;
+	}
+	world.nodes[SICK].store_error = sickness == REFUSED    ? -EACCES
+					: sickness == NO_ROUTE ? -ERR_UNREACHABLE
+							       : 0;
+	return sickness;
+}
+
+static void heal(void)
+{
+	world.on_sync = NULL;
+	world.nodes[SICK].store_error = 0;
+	memset(&network, 0, sizeof network);
+}
+
+static void write_blocks(struct volume_file *f, struct rank *r)
+{
+	CLEANUP(mem_free) void *block = mem_alloc(WRITE_BYTES);
+
+	CHECK(block);
+	r->checksum = 0;
+	for (unsigned i = 0; i < r->writes; i++) {
+		memset(block, (int)below(256), WRITE_BYTES);
+		r->checksum = crc32c(r->checksum, block, WRITE_BYTES);
+		must(volume_write(f, NULL, &(uint64_t){(uint64_t)i * WRITE_BYTES}, block, WRITE_BYTES));
+		fiber_sleep((int64_t)below(below(20) ? 5 * NS_PER_MS : 3 * NS_PER_S));
+	}
+}
+
+static void *run_rank(void *rank)
+{
+	struct rank *r = rank;
+	struct volume_file *f = NULL;
+
+	must(create_file(enter(r->node), r->path.s, &f));
+	write_blocks(f, r);
+	int64_t began_ns = fibers.now_ns;
+	must(volume_sync_closed(f));
+	r->close_ns = fibers.now_ns - began_ns;
+	volume_close(f, true);
+	return NULL;
+}
+
+static void await_object(const char *key)
+{
+	for (int64_t end_ns = fibers.now_ns + STORED_NS; !object_at(key); fiber_sleep(NS_PER_S))
+		require(fibers.now_ns < end_ns, "%s was not stored", key);
+}
+
+static void require_stored(const struct rank *r)
+{
+	const struct object *o = object_at(r->path.s);
+
+	require(o && o->size == (uint64_t)r->writes * WRITE_BYTES &&
+			crc32c(0, o->large, o->size) == r->checksum,
+		"%s is not stored as it was written", r->path.s);
+}
+
+/* Writes one on the first @nodes, and waits until the store has it. Returns the longest close. */
+static int64_t checkpoint(unsigned step, unsigned nodes, unsigned writes)
+{
+	struct rank ranks[NODES * RANKS_PER_NODE];
+	struct fiber *running[LENGTH(ranks)];
+	const struct text marker = text_of("%u/_SUCCESS", step);
+	int64_t longest_ns = 0;
+
+	must(make_directory(enter(0), text_of("%u", step).s));
+	for (unsigned i = 0; i < nodes * RANKS_PER_NODE; i++) {
+		ranks[i] =
+			(struct rank){.path = text_of("%u/%u", step, i), .node = i % nodes, .writes = writes};
+		running[i] = fiber_start(0, run_rank, &ranks[i]);
+	}
+	for (unsigned i = 0; i < nodes * RANKS_PER_NODE; i++)
+		fiber_join(running[i]);
+	save(enter(0), marker.s, "s");
+	await_object(marker.s);
+	for (unsigned i = 0; i < nodes * RANKS_PER_NODE; i++) {
+		require_stored(&ranks[i]);
+		longest_ns = MAX(longest_ns, ranks[i].close_ns);
+	}
+	return longest_ns;
+}
+
+static void require_no_leftovers(void)
+{
+	heal();
+	fiber_sleep(STORED_NS);
+	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
+	require(!poll->totals->changes && !poll->totals->staged_bytes && !poll->totals->spills,
+		"the namespace has leftovers");
+	for (unsigned i = 0; i < NODES; i++)
+		require(!volume_local_bytes(enter(i)), "node %u keeps staged data", i);
+	for (const struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++)
+		require(!text_after(o->key, NS_TEMPORARY_PREFIX), "a temporary object stays");
+}
+
+/* A node that only lacks the store runs ranks too. */
+static unsigned nodes_with_ranks(enum sickness sickness)
+{
+	return sickness == REFUSED || sickness == NO_ROUTE ? NODES : SICK;
+}
+
+static void outgrow_the_staging_areas(void)
+{
+	unsigned writes = 3 * STAGING_BYTES / RANKS_PER_NODE / WRITE_BYTES,
+		 nodes = nodes_with_ranks(start_fleet(STAGING_BYTES));
+
+	world.upload_ns_per_byte = below(2) ? 1000 : 10;
+	(void)checkpoint(0, nodes, writes);
+	require(world.stored_bytes < (uint64_t)nodes * 3 * STAGING_BYTES / 10 * 21,
+		"spills have cost more than one copy");
+	require_no_leftovers();
+}
+
+static bool is_reported(void)
+{
+	bool any = false;
+
+	for (unsigned i = 0; i < SICK; i++)
+		any |= write_health_of(world.nodes[i].peers, SICK + 1) != HEALTH_GOOD;
+	return any;
+}
+
+static void write_beside_a_sick_node(void)
+{
+	enum sickness sickness = start_fleet(0);
+	bool was_reported = sickness == FULL; /* such a node reports itself */
+	unsigned step = 0;
+
+	for (; step < 3 || (!was_reported && step < 12); step++) {
+		require(checkpoint(step, nodes_with_ranks(sickness), 1) < CLOSE_MAX_NS,
+			"a close has waited for the sick node");
+		was_reported |= is_reported();
+		fiber_sleep(5 * NS_PER_S);
+	}
+	require(was_reported, "nobody names the sick node");
+	require_no_leftovers();
+	require(!is_reported(), "a node that has recovered is still reported");
+	for (unsigned i = 0; sickness != FULL && !volume_local_bytes(enter(SICK)); i++) {
+		require(i < 60, "a node that has recovered gets no copies");
+		save(enter(i % SICK), text_of("later-%u", i).s, "x");
+	}
+}
+
+static void rewrite_a_file_that_cannot_be_uploaded_yet(void)
+{
+	struct rank first = {.path = {"model"}, .writes = 12}, second = first;
+	struct volume_file *f = NULL;
+
+	(void)start_fleet(STAGING_BYTES);
+	heal();
+	world.spec.cache.quota_bytes = STAGING_BYTES;
+	world.refused_prefix = "model";
+	(void)run_rank(&first);
+	fiber_sleep(STALL_TIMEOUT_NS);
+	must(open_path(enter(0), "model", true, &f));
+	must(volume_truncate(f, NULL, 0, false));
+	write_blocks(f, &second);
+	volume_note_write(f, 0, 0, -EOWNERDEAD);
+	require(volume_sync_closed(f) == -EIO, "a killed rewrite was kept");
+	volume_close(f, true);
+	world.refused_prefix = NULL;
+	await_object("model");
+	require_stored(&first);
+	require_no_leftovers();
+}
+
+static void a_checkpoint_larger_than_the_staging_areas_goes_through(void **state)
+{
+	run_some_schedules(outgrow_the_staging_areas, SICKNESSES * (1 + SCHEDULES / 50));
+}
+
+static void a_sick_node_holds_up_no_writer(void **state)
+{
+	run_some_schedules(write_beside_a_sick_node, SICKNESSES * (1 + SCHEDULES / 50));
+}
+
+static void a_full_staging_area_keeps_the_last_closed_version(void **state)
+{
+	run_some_schedules(rewrite_a_file_that_cannot_be_uploaded_yet, 4);
+}
+
+int main(int argc, char **argv)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(a_checkpoint_larger_than_the_staging_areas_goes_through),
+		cmocka_unit_test(a_sick_node_holds_up_no_writer),
+		cmocka_unit_test(a_full_staging_area_keeps_the_last_closed_version),
+	};
+
+	if (argc > 1)
+		cmocka_set_test_filter(argv[1]);
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
