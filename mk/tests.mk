@@ -45,7 +45,7 @@ REPLAY_HISTORIES ?= 3
 TEST_CI += replay
 TEST_ALL += replay
 .PHONY: replay
-replay: $(WRITE_SIMS)
+replay: $(filter-out %/fleet_test,$(WRITE_SIMS))
 	@sh mk/replay.sh $(B) $(SEED) $(REPLAY_HISTORIES) $^
 
 SEED_ROUNDS ?= 10
@@ -84,6 +84,11 @@ e2e-cluster: build $(LIVE_TOOLS) $(IMAGES)
 	@sh mk/e2e.sh $(B) -s -m 'cluster and not heavy' $(ARGS)
 e2e: build $(LIVE_TOOLS) $(IMAGES)
 	@sh mk/e2e.sh $(B) -m 'not heavy' $(ARGS)
+
+TEST_ALL += test-fleet
+.PHONY: test-fleet
+test-fleet: build
+	@sh mk/e2e.sh $(B) -s e2e/writes/test_write_fleet.py $(ARGS)
 
 tidy: $(PB_HEADERS)
 	@python3 mk/tidy_test.py 2>$(B)/tidy_test.log || { cat $(B)/tidy_test.log; exit 1; }

@@ -17,6 +17,7 @@ DENIED = (b"HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Type: applica
 
 class Connection(socketserver.BaseRequestHandler):
     server: "Relay"
+    loses_response = False
 
     def handle(self) -> None:
         with contextlib.suppress(ConnectionRefusedError), socket.create_connection(self.server.target) as store:
@@ -36,10 +37,13 @@ class Connection(socketserver.BaseRequestHandler):
                     if throttles and throttles(request):
                         self.refuse(SLOW_DOWN)
                         break
-                    if request.startswith(self.server.denied):
+                    if request.startswith(self.server.denied) or self.client_address[0] == self.server.denied_host:
                         self.refuse(DENIED)
                         break
                     time.sleep(self.server.delay)
+                    self.loses_response = self.server.loses is not None and self.server.loses(request)
+                if source is not self.request and self.loses_response:
+                    break
                 if source is not self.request:
                     with self.server.lock:
                         self.server.response_bytes += len(data)
@@ -72,6 +76,8 @@ class Relay(socketserver.ThreadingTCPServer):
         self.response_bytes, self.lock = 0, threading.Lock()
         self.throttles: Callable[[str], bool] | None = None  # which requests, given as "METHOD PATH", get 503 SlowDown
         self.denied: tuple[str, ...] = ()  # requests that start with one of these get 403 AccessDenied
+        self.denied_host = ""  # so do all requests from this address
+        self.loses: Callable[[str], bool] | None = None  # which requests are carried out, but get no response
         self.url = f"http://{host}:{self.server_address[1]}"
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 

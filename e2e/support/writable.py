@@ -65,7 +65,7 @@ class Cluster:
         (folder / "store").mkdir()
         self.origin = self.start_store(folder / "store", store_options)
         self.bucket = folder / "store/bucket"
-        self.document = writable(self.origin, **spec)
+        self.document = self.dataset(**spec)
         (folder / "files").mkdir()
         (folder / "files/data.yaml").write_text(self.document)
         operator = stack.enter_context(subprocess.Popen(
@@ -74,6 +74,9 @@ class Cluster:
         stack.callback(operator.kill)
         self.nodes = [self._node(folder / f"n{host}", stack, host) for host in range(11, 11 + nodes)]
         self.await_agreement()
+
+    def dataset(self, **spec):
+        return writable(self.origin, **spec)
 
     def await_agreement(self):
         wait_for("the nodes to agree", lambda: len({n.json("status")["datasets"][0]["placement"] for n in self.nodes}) == 1)

@@ -92,6 +92,7 @@ def test_a_file_can_be_larger_than_the_staging_area(instance, origin, mode):
         assert os.pread(f.fileno(), 2 * MIB, 0) == data[:2 * MIB]
     flush(instance)
     assert files_of(origin.root / "bucket") == files_of(root) == {"archive": data}
+    assert origin.stats()["copied"] <= len(data)
 
 
 def test_a_name_is_found_without_listing_its_directory(instance, origin):

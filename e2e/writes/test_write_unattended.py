@@ -70,6 +70,7 @@ def test_copies_avoid_a_node_whose_disk_hangs(cluster, nodes):
     subprocess.run(["fsfreeze", "-f", hung.tier], check=True)
     try:
         wait_for("the warning", write_and_see_status, 100, lambda status: f"node n{hung.number} stores copies" in status)
+        assert f"node n{hung.number} stores copies" in writer.cli("doctor", "data").stdout
         flush(writer)
     finally:
         subprocess.run(["fsfreeze", "-u", hung.tier], check=True)
@@ -110,6 +111,20 @@ def test_a_container_ends_while_a_child_of_it_waits_for_the_store_in_its_exit(in
             with open(f"/proc/{pod.pid}/task/{pod.pid}/children") as children:
                 os.kill(int(children.read()), 9)
             pod.wait(30)
+        finally:
+            origin.heal()
+    wait_for("the upload", lambda: (origin.root / "bucket/log").exists(), 90)
+    assert (origin.root / "bucket/log").read_bytes() == b"line"
+
+
+@pytest.mark.slow
+def test_the_first_process_of_a_container_does_not_wait_out_an_outage_in_its_exit(instance, origin):
+    root = instance.start(writable(origin, mode="WriteThrough")).mount
+    origin.fault(match="PUT ", status=503)
+    program = "import os; os.write(os.open('log', os.O_WRONLY | os.O_CREAT), b'line'); os._exit(0)"
+    with subprocess.Popen(["unshare", "--pid", "--fork", sys.executable, "-IS", "-c", program], cwd=root) as pod:
+        try:
+            pod.wait(120)
         finally:
             origin.heal()
     wait_for("the upload", lambda: (origin.root / "bucket/log").exists(), 90)
