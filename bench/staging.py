@@ -13,6 +13,7 @@ import back_pressure
 import fast_writes
 import machine
 import progress
+import unattended
 import writes
 from context import Context
 from rounds import Figure
@@ -86,6 +87,7 @@ def master_cpu(ctx: Context) -> Figure:
 def register(row: Any) -> None:
     progress.register(row)
     fast_writes.register(row)
+    unattended.register(row)
     row("write-waiting", "time of a cached read while 200 writers wait for room", "on the idle mount", 3, 1.2, False, "x")(
         back_pressure.read_beside_writers)
     for workload, compare in (("back", writes.write_back_of_release), ("checkpoint", writes.checkpoint_of_release)):

@@ -55,12 +55,12 @@ def two_nodes(ctx: Context, *store_options: str) -> contextlib.AbstractContextMa
 
 @contextlib.contextmanager
 def writable_nodes(ctx: Context, count: int, *store_options: str, replicas: int = 2, extra: str = "",
-                   mode: str = "WriteBack") -> Iterator[Any]:
+                   mode: str = "WriteBack", tier: str = "8Gi", disks: bool = False) -> Iterator[Any]:
     """The cluster of the end-to-end tests, by default with two copies."""
     os.environ["LARDER_BUILD"] = str(ctx.build)
     sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "e2e/support"))
     with directory(ctx) as folder, contextlib.ExitStack() as stack:
-        yield importlib.import_module("writable").Cluster(folder, stack, count, replicas=replicas, extra=extra, tier="8Gi",
+        yield importlib.import_module("writable").Cluster(folder, stack, count, replicas=replicas, extra=extra, tier=tier, disks=disks,
                                                           store_options=store_options, quiet=True, mode=mode)
 
 

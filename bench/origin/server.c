@@ -51,7 +51,7 @@ struct server {
 	pthread_cond_t gone;  /* a connection ended */
 	struct list connections;
 	uint32_t count;
-	_Atomic uint64_t requests, bytes, uploaded, accepted, by_status[STATUS_MAX];
+	_Atomic uint64_t requests, bytes, uploaded, copied, accepted, by_status[STATUS_MAX];
 	_Atomic uint32_t inflight, inflight_max;
 	_Atomic uint64_t inflight_bytes,
 		inflight_bytes_max; /* that the Range headers of those requests ask for */
@@ -612,6 +612,7 @@ static void change(struct connection *c, const struct request *q, const struct f
 			reply = writes_serve(store, q, fd, temp, f->ignore_conditions);
 		store_drop_temp(store, temp);
 	}
+	atomic_fetch_add(&c->server->copied, reply.copied_bytes);
 	c->dead |= f->lose_reply;
 	if (reply.error) {
 		answer_error(c, q, reply.status, reply.error, "cannot store it", "");
@@ -640,6 +641,7 @@ static void send_stats(struct connection *c, const struct request *q)
 		}
 	}
 	text_add(&t, "}, \"inflight_bytes_max\": %" PRIu64, atomic_load(&s->inflight_bytes_max));
+	text_add(&t, ", \"copied\": %" PRIu64, atomic_load(&s->copied));
 	text_add(&t, ", \"uploaded\": %" PRIu64 ", \"connections\": %" PRIu64 "}\n",
 		 atomic_load(&s->uploaded), atomic_load(&s->accepted));
 	answer(c, q, 200, "", "application/json", t.s ? t.s : "", t.len);
@@ -651,6 +653,7 @@ static void reset_stats(struct server *s)
 	atomic_store(&s->requests, 0);
 	atomic_store(&s->bytes, 0);
 	atomic_store(&s->uploaded, 0);
+	atomic_store(&s->copied, 0);
 	atomic_store(&s->accepted, 0);
 	atomic_store(&s->inflight_max, 0);
 	atomic_store(&s->inflight_bytes_max, 0);

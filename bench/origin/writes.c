@@ -170,6 +170,7 @@ static int fill_from_source(struct change *c, const char *source)
 	long long first = 0, last = (long long)o.size - 1;
 	if (range && (sscanf(range, "bytes=%lld-%lld", &first, &last) != 2 || last >= (long long)o.size))
 		return refuse(c, 400, "InvalidArgument");
+	c->reply.copied_bytes = (uint64_t)(last + 1 - first);
 	return append(c, fd, first, last + 1);
 }
 

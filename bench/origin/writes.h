@@ -16,7 +16,8 @@ struct write_reply {
 	int status;
 	const char *error; /* S3's code, or NULL */
 	char headers[128];
-	char *body; /* owned by the caller; may be NULL */
+	char *body;            /* owned by the caller; may be NULL */
+	uint64_t copied_bytes; /* from another object */
 };
 
 /* Whether @q is for writes_serve(). */
