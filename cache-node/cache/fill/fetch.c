@@ -18,6 +18,7 @@
 	4 /* waiting objects that get new ops when one ends: each of these feeds others when it ends */
 #define FEWEST_READS         4u /* that share the budget while read-ahead keeps up */
 #define REMOTE_SPAN_BYTES    (UINT64_C(2) << 20)
+#define URGENT_SPAN_BYTES    (UINT64_C(4) << 20)
 #define WAITERS_COMPARED_MAX 1024 /* of them are compared; who is behind them moves up */
 
 /* These three need op.handle, and scheduler.lock. */
@@ -671,6 +672,9 @@ void fetch_collect(struct cache_object *o, struct list *launch)
 	if (!o->plan || is_over(o))
 		return;
 	uint64_t worth = source_request_bytes(o->source), most = span_most(o);
+	/* Its window fills the link, so connections look slow. Smaller requests would only make them slower. */
+	if (plan_is_urgent(o->plan))
+		worth = MAX(worth, URGENT_SPAN_BYTES);
 	if (o->route.remote) { /* powers of two, so that no span crosses a stripe */
 		worth = MAX(worth, REMOTE_SPAN_BYTES);
 		most = UINT64_C(1) << (63 - __builtin_clzll(most));

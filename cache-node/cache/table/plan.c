@@ -203,6 +203,11 @@ void plan_urgent_load(struct plan *p, bool is_urgent)
 	p->is_urgent = is_urgent;
 }
 
+bool plan_is_urgent(const struct plan *p)
+{
+	return p->is_urgent;
+}
+
 void plan_load_most(struct plan *p, uint64_t bytes)
 {
 	CHECK(bytes % p->block_bytes == 0);
@@ -645,12 +650,22 @@ bool plan_wants_rest(const struct plan *p)
 	return p->loads || (!p->calm && !forward && p->here_count >= p->blocks - p->blocks / 4);
 }
 
+/* The bytes that a load may have in flight. An urgent one takes a short rest along, which would cost a round trip of its own. */
+static uint64_t load_window(const struct plan *p)
+{
+	if (!p->is_urgent)
+		return window_most(p, PLAN_LOAD_BYTES);
+	uint64_t window = window_most(p, PLAN_URGENT_BYTES), stretched = window + window / 2;
+	bool is_near_end = (p->blocks - p->here_count) * p->block_bytes <= stretched;
+
+	return MIN(is_near_end ? stretched : window, p->window_limit);
+}
+
 static bool next_load(struct plan *p, uint64_t room, struct plan_span *ret, bool *ret_short)
 {
 	uint64_t most = MIN(p->span_bytes, p->load_most);
-	uint64_t base = p->is_urgent ? MIN(PLAN_URGENT_BYTES, p->window_limit) : PLAN_LOAD_BYTES;
 	if (!plan_wants_rest(p) || !most ||
-	    p->load_spans >= MAX(PLAN_LOAD_SPANS, window_most(p, base) / p->span_bytes))
+	    p->load_spans >= MAX(PLAN_LOAD_SPANS, load_window(p) / p->span_bytes))
 		return false;
 	while (p->load_next < p->blocks && !absent(p, p->load_next))
 		p->load_next++;

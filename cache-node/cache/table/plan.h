@@ -97,6 +97,7 @@ void plan_loads(struct plan *p, uint32_t loads);
 
 /* Whether readers wait for the load. It then starts with a large window, and continues from their last miss. False at first. */
 void plan_urgent_load(struct plan *p, bool is_urgent);
+bool plan_is_urgent(const struct plan *p);
 
 /* The next fetch of a load takes @bytes at most, a multiple of a block; 0: there is none for now. PLAN_SPAN_MAX at first. */
 void plan_load_most(struct plan *p, uint64_t bytes);
