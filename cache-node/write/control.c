@@ -495,3 +495,8 @@ int volumes_parse_path(ProtobufCBinaryData bytes, char ret[NS_PATH_MAX + 1], str
 	*(char *)mempcpy(ret, path, len) = '\0';
 	return 0;
 }
+
+uint32_t volume_known_format(const struct volume *v)
+{
+	return v->format;
+}

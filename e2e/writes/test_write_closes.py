@@ -191,9 +191,10 @@ def test_a_large_cached_file_is_coherent_on_one_mount(instance, origin):
         assert reader.read(3) == mapped[:3] == b"new"
 
 
-@pytest.mark.parametrize("count", [24, pytest.param(2000, marks=pytest.mark.slow)])
-def test_waiting_writers_hold_up_nobody_and_survive_a_worker_crash(instance, origin, count):
-    root = instance.start(writable(origin, extra="  cache: {quota: 16Mi}\n")).mount
+@pytest.mark.parametrize(("count", "cpus", "buffered"), [(24, 2, 13), pytest.param(40, 16, 26, marks=pytest.mark.long),
+                                                         pytest.param(2000, 2, 13, marks=pytest.mark.slow)])
+def test_waiting_writers_hold_up_nobody_and_survive_a_worker_crash(instance, origin, count, cpus, buffered):
+    root = instance.start(writable(origin, extra="  cache: {quota: 16Mi}\n"), ["--cpus", str(cpus)]).mount
     spool, size = instance.state / "waiting-writes", 16384 if count < 1000 else MIB // 4
     for name in "read", "removed":
         (root / name).write_bytes(GOOD)
@@ -213,11 +214,11 @@ def test_waiting_writers_hold_up_nobody_and_survive_a_worker_crash(instance, ori
     with concurrent.futures.ThreadPoolExecutor(count) as pool, victim:
         try:
             results = pool.map(save, range(count))
-            wait_for("the writers to wait", lambda: spooled() == count - 13)
+            wait_for("the writers to wait", lambda: spooled() == count - buffered)
             assert (root / "read").read_bytes() == GOOD
             (root / "removed").unlink()
             victim.stdin.write(bytes(32768))
-            wait_for("one more", lambda: spooled() == count - 12)
+            wait_for("one more", lambda: spooled() == count - buffered + 1)
             victim.kill()
             assert victim.wait(60) == -signal.SIGKILL
             with open(f"/proc/{instance.worker_pid()}/status") as status:
@@ -231,6 +232,14 @@ def test_waiting_writers_hold_up_nobody_and_survive_a_worker_crash(instance, ori
         assert list(results) == [size] * count
     assert [n for n in range(count) if (root / f"rank-{n}").read_bytes() != n.to_bytes(4) * (size // 4)] == []
     wait_for("the spool to be empty", lambda: not spooled())
+
+    def session_bytes():
+        for fd in pathlib.Path(f"/proc/{instance.worker_pid()}/map_files").iterdir():
+            with contextlib.suppress(OSError):
+                if "larder-session" in os.readlink(fd):
+                    return fd.stat().st_blocks * 512
+    if cpus > 2:  # 16 buffers stay, and those of up to 6 threads that wait for requests
+        wait_for("the further buffers to be freed", lambda: session_bytes() < 25 * MIB)
 
 
 @pytest.mark.slow

@@ -18,15 +18,17 @@
 #include "cache-node/fuse/time_slice.h"
 #include "cache-node/fuse/writable/internal.h"
 #include "cache-node/fuse/writable/spool.h"
+#include "cache-node/write/control.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/source/write/upload_window.h"
 
-#define READERS_MAX      3u /* the kernel wakes them in turn, so more would only touch more buffers */
-#define ALL_BUFFERS      ((1u << RW_BUFFERS) - 1)
-#define KEPT_BUFFERS_MAX (RW_BUFFERS - READERS_MAX)
-#define IDLE_THREADS_MAX 64u
-#define EARLY_INTERRUPTS 32u
-#define HEAD_BYTES       (sizeof(struct fuse_in_header) + sizeof(struct fuse_write_in))
+#define BUFFERS_PER_READER 5u /* the kernel wakes readers in turn, so more would only touch more buffers */
+#define ALL_BUFFERS_FORMAT 4u /* of the data group; workers that know only RW_BUFFERS cannot serve it */
+#define BUFFER_IDLE_NS     (2 * NS_PER_S) /* after which the memory of the further buffers is freed */
+#define IDLE_THREADS_MAX   64u
+#define EARLY_INTERRUPTS   32u
+#define HEAD_BYTES         (sizeof(struct fuse_in_header) + sizeof(struct fuse_write_in))
 
 #define SERIAL_STREAK    16u /* requests in a row from one caller, after which one thread serves the mount */
 #define SERIAL_BYTES_MAX (64u << 10)     /* larger reads and writes are worth running in parallel */
@@ -69,6 +71,7 @@ struct task {
 struct rw_dispatcher {
 	struct rw_session *session;
 	int state_fd;
+	unsigned buffers_max; /* by the size of the node */
 
 	pthread_mutex_t lock; /* a leaf; guards the rest */
 	pthread_cond_t work, finished, monitor_wake;
@@ -77,7 +80,8 @@ struct rw_dispatcher {
 	int64_t serial_began_ns;    /* when a request last began without another reader */
 	bool was_slow[CLASS_COUNT]; /* the last request of the class */
 	unsigned threads, reading, idle;
-	uint32_t busy_buffers, faulted_buffers; /* bits */
+	uint64_t busy_buffers, faulted_buffers; /* bits */
+	int64_t trim_ns;                        /* when trim_buffers() is due; INT64_MAX: never */
 	unsigned kept_buffers, used_slots;
 	uint64_t busy_slots[RW_ALL_SLOTS / 64]; /* bits */
 	uint64_t early_interrupts[EARLY_INTERRUPTS],
@@ -112,10 +116,54 @@ static struct spool_key spool_key_of(const struct rw_dispatcher *d, const struct
 	return (struct spool_key){d->state_fd, d->session->mount_id, index_of(d, t)};
 }
 
+static uint8_t *buffer_at(const struct rw_dispatcher *d, uint32_t i)
+{
+	return i < RW_BUFFERS ? d->session->memory->buffers[i]
+			      : d->session->extension->buffers[i - RW_BUFFERS];
+}
+
+/* How many may be in use at once. */
+static unsigned buffer_count(const struct rw_dispatcher *d)
+{
+	bool has_more =
+		d->buffers_max > RW_BUFFERS && volume_known_format(d->session->volume) >= ALL_BUFFERS_FORMAT;
+
+	return has_more ? d->buffers_max : RW_BUFFERS;
+}
+
+static unsigned readers_max(const struct rw_dispatcher *d)
+{
+	return buffer_count(d) / BUFFERS_PER_READER;
+}
+
+static void release_buffer(struct rw_dispatcher *d, uint32_t i)
+{
+	d->busy_buffers &= ~(UINT64_C(1) << i);
+	if (i < RW_BUFFERS)
+		return;
+	if (d->trim_ns == INT64_MAX)
+		(void)pthread_cond_signal(&d->monitor_wake);
+	d->trim_ns = clock_mono_ns() + BUFFER_IDLE_NS;
+}
+
+/* Frees the pages of the further buffers that are not in use. A page may be larger than their alignment. */
+static void trim_buffers(struct rw_dispatcher *d)
+{
+	size_t page = (size_t)sysconf(_SC_PAGESIZE);
+
+	for (uint32_t i = RW_BUFFERS; i < RW_ALL_BUFFERS; i++) {
+		if (d->busy_buffers >> i & 1)
+			continue;
+		size_t skip = -(uintptr_t)buffer_at(d, i) % page;
+		(void)madvise(buffer_at(d, i) + skip, (RW_BUFFER_BYTES - skip) / page * page, MADV_REMOVE);
+		d->faulted_buffers &= ~(UINT64_C(1) << i);
+	}
+	d->trim_ns = INT64_MAX;
+}
+
 static struct fuse_in_header *request_in(const struct rw_dispatcher *d, struct rw_slot *slot)
 {
-	return (void *)(slot->state == RW_IN_BUFFER ? d->session->memory->buffers[slot->buffer]
-						    : slot->request);
+	return (void *)(slot->state == RW_IN_BUFFER ? buffer_at(d, slot->buffer) : slot->request);
 }
 
 static size_t buffer_bytes(const struct rw_dispatcher *d)
@@ -190,7 +238,8 @@ static bool is_asynchronous(enum request_class class)
 
 static bool can_read(const struct rw_dispatcher *d)
 {
-	return !d->ended && d->reading < (is_serial(d) ? 1 : READERS_MAX) && d->busy_buffers != ALL_BUFFERS &&
+	return !d->ended && d->reading < (is_serial(d) ? 1 : readers_max(d)) &&
+	       (unsigned)__builtin_popcountll(d->busy_buffers) < buffer_count(d) &&
 	       d->used_slots < RW_ALL_SLOTS;
 }
 
@@ -237,7 +286,9 @@ static void *monitor(void *dispatcher)
 		d->monitor_is_idle = clock_mono_ns() >= due_ns;
 		if (d->monitor_is_idle)
 			ensure_thread(d);
-		clock_cond_wait_until(&d->monitor_wake, &d->lock, d->monitor_is_idle ? INT64_MAX : due_ns);
+		if (clock_mono_ns() >= d->trim_ns)
+			trim_buffers(d);
+		clock_cond_wait_until(&d->monitor_wake, &d->lock, d->monitor_is_idle ? d->trim_ns : due_ns);
 	}
 	end_thread(d);
 	return NULL;
@@ -289,7 +340,7 @@ static uint32_t first_free_slot(const struct rw_dispatcher *d)
 /* False when the mount is gone. */
 static bool read_device(const struct rw_dispatcher *d, struct rw_slot *slot, bool is_faulted)
 {
-	uint8_t *buffer = d->session->memory->buffers[slot->buffer];
+	uint8_t *buffer = buffer_at(d, slot->buffer);
 
 	while (!slot->once.client)
 		(void)!getrandom(&slot->once.client, sizeof slot->once.client, 0);
@@ -337,7 +388,7 @@ static void move_to_spool(struct rw_dispatcher *d, struct task *t)
 	((struct fuse_in_header *)(void *)slot->request)->len = HEAD_BYTES;
 	slot->state = RW_SPOOLED;
 	t->has_file = true;
-	d->busy_buffers &= ~(1u << slot->buffer);
+	release_buffer(d, slot->buffer);
 }
 
 static void enqueue(struct rw_dispatcher *d, struct task *t)
@@ -360,7 +411,7 @@ static void admit(struct rw_dispatcher *d, struct task *t)
 	for (size_t i = 0; i < MIN(d->early_count, EARLY_INTERRUPTS); i++)
 		if (d->early_interrupts[i] == t->unique)
 			t->interrupted = true;
-	if (slot->state == RW_IN_BUFFER && d->kept_buffers >= KEPT_BUFFERS_MAX)
+	if (slot->state == RW_IN_BUFFER && d->kept_buffers >= buffer_count(d) - readers_max(d))
 		move_to_spool(d, t);
 	t->keeps_buffer = slot->state == RW_IN_BUFFER;
 	d->kept_buffers += t->keeps_buffer;
@@ -372,8 +423,8 @@ static void read_request(struct rw_dispatcher *d)
 	struct task *t = use_slot(d, first_free_slot(d));
 	struct rw_slot *slot = slot_of(d, t);
 
-	slot->buffer = (uint32_t)__builtin_ctz(~d->busy_buffers);
-	uint32_t bit = 1u << slot->buffer;
+	slot->buffer = (uint32_t)__builtin_ctzll(~d->busy_buffers);
+	uint64_t bit = UINT64_C(1) << slot->buffer;
 	bool is_faulted = d->faulted_buffers & bit;
 	d->busy_buffers |= bit;
 	d->faulted_buffers |= bit;
@@ -383,7 +434,7 @@ static void read_request(struct rw_dispatcher *d)
 	(void)pthread_mutex_lock(&d->lock);
 	d->reading--;
 	if (slot->state != RW_IN_BUFFER)
-		d->busy_buffers &= ~bit;
+		release_buffer(d, slot->buffer);
 	if (slot->state == RW_FREE)
 		free_slot(d, t);
 	else
@@ -425,7 +476,7 @@ static void run(struct rw_dispatcher *d, struct task *t)
 	d->running[t->class]--;
 	d->was_slow[class] = clock_mono_ns() - began_ns > SLOW_NS;
 	if (t->keeps_buffer) {
-		d->busy_buffers &= ~(1u << slot_of(d, t)->buffer);
+		release_buffer(d, slot_of(d, t)->buffer);
 		if (--d->kept_buffers == 0)
 			d->session->spool_error = 0;
 	}
@@ -497,7 +548,7 @@ void rw_dispatcher_interrupt(struct rw_dispatcher *d, uint64_t unique)
 
 static bool holds_request(const struct rw_dispatcher *d, struct rw_slot *slot)
 {
-	bool in_buffer = slot->state == RW_IN_BUFFER && slot->buffer < RW_BUFFERS;
+	bool in_buffer = slot->state == RW_IN_BUFFER && slot->buffer < RW_ALL_BUFFERS;
 
 	if (!in_buffer && slot->state != RW_IN_SLOT && slot->state != RW_SPOOLED)
 		return slot->state == RW_ANSWERED;
@@ -516,7 +567,7 @@ static void recover_requests(struct rw_dispatcher *d)
 		}
 		struct task *t = use_slot(d, i);
 		t->has_file = slot->state != RW_IN_SLOT; /* or part of one */
-		d->busy_buffers |= slot->state == RW_IN_BUFFER ? 1u << slot->buffer : 0;
+		d->busy_buffers |= slot->state == RW_IN_BUFFER ? UINT64_C(1) << slot->buffer : 0;
 		slot->once.repeated = true;
 		d->session->recovered++;
 		list_push_back(&d->recovered, &t->link);
@@ -531,6 +582,7 @@ int rw_dispatcher_start(struct rw_session *s, int state_fd)
 		return -ENOMEM;
 	d->session = s;
 	d->state_fd = state_fd;
+	d->buffers_max = upload_scale(2, RW_BUFFERS, RW_ALL_BUFFERS);
 	(void)pthread_mutex_init(&d->lock, NULL);
 	(void)pthread_cond_init(&d->work, NULL);
 	(void)pthread_cond_init(&d->finished, NULL);

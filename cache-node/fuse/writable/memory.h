@@ -13,6 +13,7 @@
 #define RW_SLOTS        128u
 #define RW_ALL_SLOTS    16384u /* with those of struct rw_extension */
 #define RW_BUFFERS      16u
+#define RW_ALL_BUFFERS  64u /* with those of struct rw_extension */
 #define RW_BUFFER_BYTES (VOLUME_IO_MAX + 8192u)
 #define RW_RENAMES      16381u
 #define RW_BARS         1021u
@@ -100,6 +101,7 @@ struct rw_extension {
 	struct rw_incident incidents[RW_INCIDENT_KINDS];
 	_Alignas(4096) struct rw_slot slots[RW_ALL_SLOTS - RW_SLOTS];
 	struct rw_handle_extension handles[RW_HANDLES];
+	_Alignas(4096) uint8_t buffers[RW_ALL_BUFFERS - RW_BUFFERS][RW_BUFFER_BYTES];
 };
 
 #endif
