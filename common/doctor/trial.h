@@ -39,7 +39,7 @@ struct trial {
 	uint64_t id;
 	char root[KEY_BYTES / 2], keys[NAMES][KEY_BYTES];
 	struct source_object objects[FILES]; /* as last written; size 0: never */
-	uint64_t body_bytes;                 /* that the drivers have read */
+	_Atomic uint64_t body_bytes;         /* that the drivers have read */
 	const char *tags;                    /* of the next puts, or NULL */
 	const char *detail, *remedy;         /* static; a check may replace its usual texts */
 	struct event_watch watch;

@@ -37,3 +37,16 @@ def test_a_large_node_sends_more_parts_at_once(origin, instance, mode):
     assert origin.stats()["inflight_max"] > 16
     with open(origin.root / "bucket/large", "rb") as f:
         assert [piece == block for piece in iter(lambda: f.read(len(block)), b"")] == [True] * count
+
+
+def test_a_refused_part_fails_an_upload_of_several_threads_until_it_is_accepted(origin, instance):
+    start(origin, instance, "WriteBack", ["--cpus", "32"])
+    origin.fault(match="partNumber=2&", status=403, code="AccessDenied")
+    data = random_bytes(MIB + 1, 1) * 100
+    (instance.mount / "large").write_bytes(data)
+    wait_for("the store's message", lambda: "AccessDenied" in instance.cli("status").stdout, 60)
+    assert not (origin.root / "bucket/large").exists()
+    origin.heal()
+    wait_for("the upload", lambda: instance.cli("flush", "data").returncode == 0, 120)
+    is_right = (origin.root / "bucket/large").read_bytes() == data
+    assert is_right

@@ -14,7 +14,8 @@
 
 struct sending {
 	const struct send_request *request;
-	struct err read_err;
+	atomic_bool has_failed;
+	struct err read_err; /* of the first read that failed */
 };
 
 static const NsInode *inode_of(const struct send_request *q)
@@ -66,9 +67,11 @@ static int read_body(void *ctx, void *buffer, size_t len, uint64_t offset)
 {
 	struct sending *s = ctx;
 	const struct send_request *q = s->request;
+	struct err err = {0};
 
-	int r = content_read(q->content, 1 + offset / SOURCE_PART_BYTES, offset, buffer, (uint32_t)len,
-			     &s->read_err);
+	int r = content_read(q->content, 1 + offset / SOURCE_PART_BYTES, offset, buffer, (uint32_t)len, &err);
+	if (r && !atomic_exchange(&s->has_failed, true))
+		s->read_err = err;
 	if (!r && q->sent_bytes)
 		*q->sent_bytes += len;
 	if (!r && !(q->change && q->change->error))

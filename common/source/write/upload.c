@@ -8,6 +8,14 @@
 #include "common/base/mem.h"
 #include "common/source/write/description.h"
 #include "common/source/write/web_call.h"
+#include "common/source/write/upload_window.h"
+#include "common/trace/trace.h"
+
+/* Further threads that read and checksum parts: of one upload, and of the process. */
+enum { SENDERS_MAX = 7, PARTS_PER_SENDER = 2 };
+#define PROCESS_SENDERS (upload_scale(1, 2, 64) / 2 - 1)
+
+static atomic_uint senders_running;
 
 /* Parts to send or copy. */
 struct part_run {
@@ -18,6 +26,7 @@ struct part_run {
 	const struct source_original *from;
 	struct planned_part *parts;
 	uint32_t count;
+	bool reads_in_parallel; /* several threads may read the body */
 };
 
 /* Passes on @rc, or turns it into the request to start anew. */
@@ -198,6 +207,64 @@ static int place_without_call(struct part_run *run, uint32_t i)
 	return rc ? rc : part_sent(run, i, NULL);
 }
 
+/* A further thread of a run. It has its own copy of the job, for the error message. */
+struct sender {
+	pthread_t thread;
+	struct part_run run;
+	struct write_job job;
+	struct web_batch_progress *progress;
+	struct trace_context trace;
+	struct err err;
+	int rc;
+};
+
+static void *sender_main(void *arg)
+{
+	struct sender *s = arg;
+
+	(void)pthread_setname_np(pthread_self(), "upload-parts");
+	TRACE_SCOPE(s->trace);
+	s->rc = web_batch_join(&s->job, &(struct web_batch){s->run.count, prepare_part, part_sent, &s->run},
+			       s->progress);
+	senders_running--;
+	return NULL;
+}
+
+static bool sender_start(struct sender *s, const struct part_run *run, uint32_t calls,
+			 struct web_batch_progress *progress)
+{
+	*s = (struct sender){.run = *run, .job = *run->job, .progress = progress, .trace = trace_current};
+	s->run.job = &s->job;
+	s->run.count = calls;
+	s->job.err = &s->err;
+	if (senders_running++ < PROCESS_SENDERS && pthread_create(&s->thread, NULL, sender_main, s) == 0)
+		return true;
+	senders_running--;
+	return false;
+}
+
+/* Sends the first @calls parts. */
+static int run_calls(struct part_run *run, uint32_t calls)
+{
+	uint32_t wanted = run->reads_in_parallel ? MIN((calls - 1) / PARTS_PER_SENDER, (uint32_t)SENDERS_MAX)
+						 : 0,
+		 count = 0;
+	struct sender *senders = wanted ? mem_calloc(wanted, sizeof *senders) : NULL;
+	struct web_batch_progress progress = {0};
+
+	while (senders && count < wanted && sender_start(&senders[count], run, calls, &progress))
+		count++;
+	int rc =
+		web_batch_join(run->job, &(struct web_batch){calls, prepare_part, part_sent, run}, &progress);
+	for (uint32_t i = 0; i < count; i++) {
+		(void)pthread_join(senders[i].thread, NULL);
+		if (senders[i].rc)
+			rc = err_copy(run->job->err, senders[i].rc, &senders[i].err);
+	}
+	mem_free(senders);
+	return rc;
+}
+
 static int send_parts(struct part_run *run)
 {
 	uint32_t calls = 0;
@@ -210,7 +277,7 @@ static int send_parts(struct part_run *run)
 			rc = place_without_call(run, i);
 	}
 	if (rc == 0 && calls)
-		rc = web_batch_run(run->job, &(struct web_batch){calls, prepare_part, part_sent, run});
+		rc = run_calls(run, calls);
 	return adapted(run->job, run->upload, rc);
 }
 
@@ -397,7 +464,10 @@ static int send_and_complete(struct part_run *run, uint32_t total, struct source
 int upload_whole(struct write_job *job, const struct source_body *body, struct source_reuse *reuse)
 {
 	uint64_t size = body ? body->size : reuse ? reuse->base.size : 0;
-	struct part_run run = {.job = job, .body = body, .from = reuse ? &reuse->base : NULL};
+	struct part_run run = {.job = job,
+			       .body = body,
+			       .from = reuse ? &reuse->base : NULL,
+			       .reads_in_parallel = body && reuse && !job->writer->caller};
 	int rc = plan(&run, size, reuse);
 	CLEANUP(mem_free) void *parts = run.parts;
 	uint32_t total = run.count;

@@ -549,45 +549,65 @@ static void lane_ended(struct web_source *s, const struct lane *l)
 		upload_window_note(&s->parts, l->began_ns, clock_mono_ns(), l->call.length);
 }
 
+/* Whether a thread that runs @own calls of a batch may start another. */
+static bool has_room(struct web_source *s, const struct web_batch_progress *shared, uint32_t own,
+		     uint32_t process_calls)
+{
+	uint32_t window = source_part_window(&s->base);
+
+	return !own ||
+	       (calls_running < process_calls && (shared->running < BATCH_SLOTS || s->batch_calls < window));
+}
+
 /* Preparing a call reads its body for the checksum, so the running calls are fed between any two starts. */
-int web_batch_run(const struct write_job *job, const struct web_batch *batch)
+int web_batch_join(const struct write_job *job, const struct web_batch *batch,
+		   struct web_batch_progress *shared)
 {
 	struct web_source *s = web_source_cast(job->writer->source);
-	uint32_t width = MIN(batch->count, WINDOW_MAX), process_calls = PROCESS_CALLS, next = 0, running = 0;
+	uint32_t width = MIN(batch->count, WINDOW_MAX), process_calls = PROCESS_CALLS, running = 0;
 	struct lane *lanes = mem_calloc(MAX(width, 1u), sizeof *lanes);
 	struct waiter waiter;
+	bool failed_first = false;
 	int rc = 0;
 
 	if (!lanes)
-		return write_fail(job, -ENOMEM, NULL);
+		return atomic_exchange(&shared->has_failed, true) ? 0 : write_fail(job, -ENOMEM, NULL);
 	waiter_init(&waiter);
-	while (running || (rc == 0 && next < batch->count)) {
-		uint32_t window = source_part_window(&s->base);
+	while (running || (rc == 0 && shared->next < batch->count)) {
 		struct lane *idle = NULL;
+		if (rc == 0 && shared->has_failed)
+			rc = -ECANCELED;
 		for (struct lane *l = lanes; l < lanes + width; l++) {
 			if (l->slot.waiter && slot_step(job, &l->slot, &rc)) {
 				running--;
+				shared->running--;
 				lane_ended(s, l);
 				if (rc == 0 && batch->succeeded)
 					rc = batch->succeeded(batch->ctx, l->index, &l->call);
 			}
 			idle = l->slot.waiter ? idle : l;
 		}
-		bool has_room = atomic_load(&calls_running) < process_calls &&
-				(running < BATCH_SLOTS || s->batch_calls < window);
-		if (idle && rc == 0 && next < batch->count && (!running || has_room)) {
-			idle->index = next++;
-			rc = lane_start(job, batch, idle, &waiter);
-			running += rc == 0;
-		} else if (running) {
-			waiter_wait(&waiter);
+		bool starts = idle && rc == 0 && shared->next < batch->count &&
+			      has_room(s, shared, running, process_calls) &&
+			      (idle->index = shared->next++) < batch->count;
+		if (starts && (rc = lane_start(job, batch, idle, &waiter)) == 0) {
+			running++;
+			shared->running++;
 		}
+		failed_first |= rc && !atomic_exchange(&shared->has_failed, true);
+		if (!starts && running)
+			waiter_wait(&waiter);
 	}
 	waiter_done(&waiter);
 	for (uint32_t i = 0; i < width; i++)
 		web_call_done(&lanes[i].call);
 	mem_free(lanes);
-	return rc;
+	return failed_first ? rc : 0;
+}
+
+int web_batch_run(const struct write_job *job, const struct web_batch *batch)
+{
+	return web_batch_join(job, batch, &(struct web_batch_progress){0});
 }
 
 /* ---- responses ---- */

@@ -88,4 +88,14 @@ struct web_batch {
 /* The first failure cancels the other calls, and is returned. */
 MUST_CHECK int web_batch_run(const struct write_job *job, const struct web_batch *batch);
 
+/* What the threads that run one batch together have in common. Zeroed at first. */
+struct web_batch_progress {
+	atomic_uint next, running;
+	atomic_bool has_failed;
+};
+
+/* As web_batch_run(), for one of those threads, each with its own @job. Only the thread that fails first returns an error. */
+MUST_CHECK int web_batch_join(const struct write_job *job, const struct web_batch *batch,
+			      struct web_batch_progress *shared);
+
 #endif

@@ -452,7 +452,8 @@ static void copies_and_edits_keep_attributes(void **state)
 }
 
 struct counted {
-	uint64_t seed, bytes;
+	uint64_t seed;
+	_Atomic uint64_t bytes;
 };
 
 static int read_counted(void *ctx, void *buffer, size_t len, uint64_t offset)
