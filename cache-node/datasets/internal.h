@@ -13,6 +13,7 @@
 #include <errno.h>
 #include <pthread.h>
 
+#include "cache-node/cache/fill/prefetcher.h"
 #include "cache-node/datasets/channel.h"
 #include "cache-node/datasets/datasets.h"
 #include "cache-node/datasets/read_errors.h"
@@ -176,6 +177,7 @@ struct datasets {
 	struct removed_nodes removed;    /* guarded by `lock` */
 	struct task_scheduler scheduler;
 	struct usage_counter usage;
+	struct prefetch_observer prefetch_observer;
 	struct dataset_walker walker;
 	const struct dataset_expirer *_Atomic expirer;
 	struct rebalancer rebalancer;
@@ -452,22 +454,23 @@ void node_dataset_wait_until(struct node_dataset *d, int64_t mono_ns);
 
 /* ---- warming.c ---- */
 
-/* The dataset with that number in the cache: a reference, or NULL. */
-struct node_dataset *warming_find_dataset(struct datasets *all, uint32_t number);
+/* The dataset's cache space on the nodes of @ring, or with NULL on this node. */
+uint64_t warming_room(struct node_dataset *d, const struct ring *ring);
 
-/* Whether files that take @needed bytes on a tier fit the nodes of @ring, or with NULL this node. */
-bool warming_fits(struct node_dataset *d, const struct ring *ring, uint64_t needed);
+/* Whether the dataset may be loaded in the background. node_dataset.lock is held. */
+bool warming_is_allowed(struct node_dataset *d);
 
 /* Fills in a request that the owner of a stripe of @file cache it. *ret borrows from @ring and @file. False: that node is not
  * healthy, and would hold up a batch. */
 bool warming_prepare_pull(struct node_dataset *d, const struct ring *ring,
 			  const struct cache_object_spec *file, uint64_t stripe, struct peer_exchange *ret);
 
-/* The report() of a weights_observer, whose context is the struct datasets. */
-void model_load_start(void *datasets, struct cache_object *o);
+/* model_load.c: starts to load the model that @o is part of, unless that is running. Takes the reference of @d. */
+void model_load_start(struct node_dataset *d, struct cache_object *o);
 
-/* A shuffled_rows_fn, whose context is the struct datasets. */
-void warming_note_rows(void *datasets, struct cache_object *o, const struct cache_object_spec *file);
+/* The report() of datasets.prefetch_observer. */
+void warming_on_pattern(struct prefetch_observer *self, enum prefetch_kind kind, struct cache_object *o,
+			const struct cache_object_spec *file);
 
 /* events.c: applies the pending events of a dataset without a manifest. node_dataset.lock is held, and given up meanwhile. */
 void events_expire(struct node_dataset *d);

@@ -16,8 +16,6 @@
 #include "common/base/mem.h"
 #include "common/base/meminfo.h"
 
-/* Bytes to fetch for each byte read. The cache completes a file of which it has three quarters, which makes it 32 at most. */
-#define MULTIPLE             24
 #define SIBLINGS_AFTER_BYTES (UINT64_C(16) << 20) /* read, before other shards are fetched */
 #define PULLS_MAX            (PLAN_URGENT_BYTES / CACHE_STRIPE_BYTES)
 #define POLL_NS              (10 * NS_PER_MS)
@@ -43,31 +41,29 @@ struct model_load {
 	int64_t read_ns;
 	bool is_awaited; /* an open has waited for a shard, so all of the model is wanted */
 	bool is_listed;
-	_Atomic int64_t credit;
+	struct prefetcher prefetcher;
 	atomic_uint running; /* loads */
 	atomic_int error;
 	size_t count;
 	struct shard shards[]; /* name.shards of them, in the order of loading */
 };
 
-static bool is_allowed(struct node_dataset *d)
-{
-	ASSERT_LOCKED(&d->lock);
-	return !d->stop &&
-	       d->set->spec->cache.background_load == LARDER__V1__CACHE_POLICY__BACKGROUND_LOAD__ON;
-}
-
 static bool is_wanted(const struct model_load *m)
 {
 	LOCK_GUARD(&m->dataset->lock);
-	return is_allowed(m->dataset) && clock_mono_ns() - m->read_ns < SHUFFLE_IDLE_NS;
+	return warming_is_allowed(m->dataset) && clock_mono_ns() - m->read_ns < SHUFFLE_IDLE_NS;
 }
 
-/* The shards of a larger model would evict each other before they are read. */
-static bool fits(const struct model_load *m)
+/* The shards of a model that does not fit would evict each other before they are read. */
+static bool reserve(struct model_load *m)
 {
-	return warming_fits(m->dataset, m->shards->state.is_streamed ? m->ring : NULL,
-			    cache_bytes_needed(m->bytes));
+	struct node_dataset *d = m->dataset;
+	uint64_t room = warming_room(d, m->shards->state.is_streamed ? m->ring : NULL);
+	uint64_t wanted = m->is_listed ? m->bytes : m->shards->state.file.size;
+
+	return cache_bytes_needed(m->bytes) <= room &&
+	       prefetcher_reserve(&m->prefetcher, d->all->config.cache, d->number, cache_bytes_needed(wanted),
+				  room);
 }
 
 /* ---- finding the other shards ---- */
@@ -119,7 +115,7 @@ static void list_siblings(struct model_load *m)
 	}
 	for (size_t i = 0; i < s.count; i++)
 		(void)cache_put(s.objects[i]);
-	if (!fits(m))
+	if (!reserve(m))
 		m->error = -ENOSPC;
 }
 
@@ -147,15 +143,13 @@ static void start_shard(struct model_load *m, struct shard *s)
 	}
 	s->load = (struct cache_load){.done = on_loaded,
 				      .ctx = m,
-				      .guess = true,
-				      .credit = &m->credit,
 				      .stays_in_memory = m->is_awaited && m->bytes <= meminfo_left(true) / 4};
 	m->running++;
 	cache_use(s->object, m->dataset->number);
 	s->is_held = !s->is_read;
 	if (s->is_held)
 		cache_hold(s->object); /* a full cache evicts unread files first */
-	cache_load_start(s->object, &s->load);
+	prefetcher_load(&m->prefetcher, s->object, &s->load);
 }
 
 /* Has the owners cache the next stripes, and waits for that. */
@@ -165,10 +159,10 @@ static void pull_stripes(struct model_load *m)
 	size_t count = 0, failed = 0;
 
 	for (struct shard *s = m->shards; s < m->shards + m->count; s++) {
-		for (; s->stripes_left && count < PULLS_MAX && m->credit >= (int64_t)CACHE_STRIPE_BYTES;
+		for (; s->stripes_left && count < PULLS_MAX &&
+		       prefetcher_spend(&m->prefetcher, CACHE_STRIPE_BYTES);
 		     s->stripes_left--) {
 			uint64_t stripe = s->next_stripe++ % stripe_count(s->state.file.size);
-			m->credit -= (int64_t)CACHE_STRIPE_BYTES;
 			count += warming_prepare_pull(m->dataset, m->ring, &s->state.file, stripe,
 						      &pulls[count]);
 		}
@@ -205,7 +199,7 @@ static void follow_readers(struct model_load *m)
 		s->is_read = true;
 		m->is_awaited |= has_waited;
 		m->read_bytes += bytes;
-		m->credit += (int64_t)(MULTIPLE * (has_waited ? now.file.size : bytes));
+		prefetcher_earn(&m->prefetcher, has_waited ? now.file.size : bytes);
 		m->read_ns = clock_mono_ns();
 	}
 }
@@ -256,6 +250,7 @@ static void stop_loads(struct model_load *m)
 
 static void model_load_free(struct model_load *m)
 {
+	prefetcher_release(&m->prefetcher);
 	(void)pthread_mutex_lock(&m->dataset->lock);
 	*m->slot = NULL;
 	(void)pthread_mutex_unlock(&m->dataset->lock);
@@ -294,7 +289,7 @@ static const char **find_slot(struct node_dataset *d, const char *path)
 {
 	const char **slot = NULL;
 
-	for (size_t i = 0; is_allowed(d) && i < LENGTH(d->loading_models); i++) {
+	for (size_t i = 0; warming_is_allowed(d) && i < LENGTH(d->loading_models); i++) {
 		if (!d->loading_models[i])
 			slot = &d->loading_models[i];
 		else if (weights_name_same_model(d->loading_models[i], path))
@@ -316,6 +311,7 @@ static struct model_load *model_load_new(struct node_dataset *d, const char *pat
 	if (!m)
 		return NULL;
 	m->dataset = d;
+	m->prefetcher.kind = PREFETCH_MODEL;
 	m->slot = slot;
 	m->path = *slot = path;
 	m->name = name;
@@ -323,11 +319,10 @@ static struct model_load *model_load_new(struct node_dataset *d, const char *pat
 	return m;
 }
 
-void model_load_start(void *datasets, struct cache_object *o)
+void model_load_start(struct node_dataset *d, struct cache_object *o)
 {
 	struct weights_state state = weights_state_of(o);
-	struct node_dataset *d = warming_find_dataset(datasets, state.file.dataset);
-	struct model_load *m = d ? model_load_new(d, state.path) : NULL;
+	struct model_load *m = model_load_new(d, state.path);
 	pthread_t thread;
 
 	if (!m) {
@@ -340,7 +335,7 @@ void model_load_start(void *datasets, struct cache_object *o)
 	m->shards[m->count++] = (struct shard){.object = cache_ref(o), .state = state};
 	m->bytes = state.file.size * m->name.shards;
 	m->ring = node_dataset_ring(d);
-	if (fits(m) && pthread_create(&thread, NULL, run, m) == 0)
+	if (reserve(m) && pthread_create(&thread, NULL, run, m) == 0)
 		(void)pthread_detach(thread);
 	else
 		model_load_free(m);

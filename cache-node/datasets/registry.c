@@ -5,8 +5,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cache-node/cache/table/shuffled_rows.h"
-#include "cache-node/cache/table/weights.h"
 #include "cache-node/datasets/internal.h"
 #include "cache-node/datasets/sync_mode.h"
 #include "common/base/clock.h"
@@ -382,8 +380,8 @@ int datasets_new(const struct datasets_config *config, struct datasets **ret, st
 		free_empty(all);
 		return r;
 	}
-	weights_observe(config->cache, (struct weights_observer){model_load_start, all});
-	shuffled_rows_observe(config->cache, warming_note_rows, all);
+	all->prefetch_observer.report = warming_on_pattern;
+	prefetcher_observe(config->cache, &all->prefetch_observer);
 	all->loading = true;
 	saved_read(all);
 	all->loading = false;
@@ -412,8 +410,7 @@ struct datasets *datasets_free(struct datasets *all)
 	if (!all)
 		return NULL;
 	CHECK(!all->config.peers);
-	weights_observe(all->config.cache, (struct weights_observer){0});
-	shuffled_rows_observe(all->config.cache, NULL, NULL);
+	prefetcher_observe(all->config.cache, NULL);
 	usage_stop(&all->usage);
 	clearer_stop(all);
 	list_for_each (l, &all->list)

@@ -14,8 +14,7 @@
 #include "common/base/mem.h"
 #include "common/dataset/table_roots.h"
 
-#define MULTIPLE    32u  /* of the bytes that this node's readers got since it started, which it may fetch */
-#define BATCH       256u /* files or stripes at once ... */
+#define BATCH       256u                  /* files or stripes at once ... */
 #define BATCH_BYTES (UINT64_C(256) << 20) /* ... of at most about this size */
 #define CACHED_BATCHES \
 	4 /* in a row that the owners had already, after which another node is taken to be ahead */
@@ -34,7 +33,8 @@ struct warming {
 	struct catalog_head head;
 	struct ring *ring; /* a reference; may be NULL */
 	struct cache_dataset_stats before;
-	uint64_t spent; /* bytes */
+	struct prefetcher prefetcher;
+	uint64_t read_bytes; /* of the dataset, when they last earned credit */
 	unsigned cached_batches;
 	uint64_t batch_bytes;
 	size_t load_count, pull_count;
@@ -51,13 +51,19 @@ struct warming {
 	int error; /* the first */
 };
 
+bool warming_is_allowed(struct node_dataset *d)
+{
+	ASSERT_LOCKED(&d->lock);
+	return !d->stop &&
+	       d->set->spec->cache.background_load == LARDER__V1__CACHE_POLICY__BACKGROUND_LOAD__ON;
+}
+
 static bool is_wanted(const struct warming *w)
 {
 	struct node_dataset *d = w->dataset;
 
 	LOCK_GUARD(&d->lock);
-	return !d->stop &&
-	       d->set->spec->cache.background_load == LARDER__V1__CACHE_POLICY__BACKGROUND_LOAD__ON &&
+	return warming_is_allowed(d) &&
 	       clock_mono_ns() - (w->object ? shuffled_rows_read_ns(w->object) : d->shuffle.opened_ns) <
 		       SHUFFLE_IDLE_NS;
 }
@@ -120,24 +126,25 @@ static int finish_batch(struct warming *w)
 	return r ? r : w->error;
 }
 
-static bool can_afford(const struct warming *w, uint64_t bytes)
+static bool try_spend(struct warming *w, uint64_t bytes)
 {
 	struct cache_dataset_stats now;
 
 	cache_dataset_stats_get(w->dataset->all->config.cache, w->dataset->number, &now);
-	/* A single file is reported only when the blocks that its readers fetched have paid for it. */
-	return w->object || w->spent + bytes <= MULTIPLE * (now.read_bytes - w->before.read_bytes);
+	prefetcher_earn(&w->prefetcher, now.read_bytes - w->read_bytes);
+	w->read_bytes = now.read_bytes;
+	return prefetcher_spend(&w->prefetcher, bytes);
 }
 
 /* Waits until the batch and the budget have room for @bytes. 0, or why the load ends. */
 static int make_room(struct warming *w, uint64_t bytes)
 {
 	bool full = w->load_count + w->pull_count == BATCH || w->batch_bytes >= BATCH_BYTES;
-	int r = full || !can_afford(w, bytes) ? finish_batch(w) : 0;
+	bool is_paid = try_spend(w, bytes);
+	int r = full || !is_paid ? finish_batch(w) : 0;
 
-	while (!r && !can_afford(w, bytes) && is_wanted(w))
+	while (!r && !is_paid && !try_spend(w, bytes) && is_wanted(w))
 		(void)nanosleep(&(struct timespec){.tv_nsec = POLL_NS}, NULL);
-	w->spent += bytes;
 	w->batch_bytes += bytes;
 	return r || is_wanted(w) ? r : -ECANCELED;
 }
@@ -151,7 +158,7 @@ static void start_load(struct warming *w, struct cache_object *o)
 	(void)pthread_mutex_unlock(&w->lock);
 	w->loads[w->load_count].object = o;
 	w->loads[w->load_count].load = (struct cache_load){.done = on_loaded, .ctx = w};
-	cache_load_start(o, &w->loads[w->load_count++].load);
+	prefetcher_load(&w->prefetcher, o, &w->loads[w->load_count++].load);
 }
 
 static int load_here(struct warming *w, const struct manifest_found *f, const struct hash256 *id)
@@ -231,7 +238,7 @@ static int visit_file(void *ctx, const struct manifest_found *f)
 	return r;
 }
 
-bool warming_fits(struct node_dataset *d, const struct ring *ring, uint64_t needed)
+uint64_t warming_room(struct node_dataset *d, const struct ring *ring)
 {
 	uint64_t room = node_dataset_room(d);
 
@@ -245,7 +252,15 @@ bool warming_fits(struct node_dataset *d, const struct ring *ring, uint64_t need
 	if (shared) /* the nodes' shares are uneven */
 		room = MIN(ring->capacity, spec->cache.quota_bytes ? spec->cache.quota_bytes : UINT64_MAX) /
 		       ring->replicas / 4 * 3;
-	return needed <= room;
+	return room;
+}
+
+static bool reserve(struct warming *w, uint64_t bytes)
+{
+	struct node_dataset *d = w->dataset;
+
+	return prefetcher_reserve(&w->prefetcher, d->all->config.cache, d->number, bytes,
+				  warming_room(d, w->ring));
 }
 
 /* Adds what a file takes on a tier to the uint64_t at @sum. */
@@ -292,7 +307,7 @@ static int warm(struct warming *w)
 	r = keep_to_directory(m, shuffle.directory, &from, &end);
 	if (!r && from < end)
 		r = manifest_scan(m, from, end, add_needed, &needed);
-	if (r || !needed || !warming_fits(w->dataset, w->ring, needed))
+	if (r || !needed || !reserve(w, needed))
 		return r == -ENOENT ? 0 : r; /* the readers may be at an older version */
 	log_write(LOG_INFO, "reads are shuffled; loading the files in the background",
 		  LOG_STR("dataset", d->name), LOG_INT("entries", end - from), NULL);
@@ -317,8 +332,8 @@ static int warm_file(struct warming *w)
 	int r = 0;
 
 	shuffled_rows_reset(w->object);
-	if (!warming_fits(w->dataset, w->ring,
-			  cached + cache_bytes_needed(file->size) - cache_object_cached_bytes(w->object)))
+	uint64_t missing = cache_bytes_needed(file->size) - cache_object_cached_bytes(w->object);
+	if (cached + missing > warming_room(w->dataset, w->ring) || !reserve(w, missing))
 		return 0;
 	log_write(LOG_DEBUG, "rows are read in random order; loading the file in the background",
 		  LOG_STR("dataset", w->dataset->name), LOG_STR("key", file->key), NULL);
@@ -426,7 +441,7 @@ static int warm_unlisted(struct warming *w, struct found_files *files)
 		d->shuffle.needed = 2 * shuffle.evidence;
 		return -ECANCELED;
 	}
-	if (r || !files->first || !warming_fits(w->dataset, w->ring, files->needed))
+	if (r || !files->first || !reserve(w, files->needed))
 		return r ? r : -ENOSPC; /* the longer pause, since listing costs requests */
 	log_write(LOG_INFO, "reads are shuffled; loading the files in the background",
 		  LOG_STR("dataset", d->name), LOG_INT("entries", files->count), NULL);
@@ -456,6 +471,7 @@ static void *run(void *arg)
 		next = f->next;
 		(void)mem_free(f);
 	}
+	prefetcher_release(&w->prefetcher);
 	bool failed = r && r != -ECANCELED && r != -EALREADY;
 	if (failed)
 		log_write(LOG_INFO, "the background load stopped", LOG_STR("dataset", d->name),
@@ -495,6 +511,8 @@ static bool start_thread(struct node_dataset *d, struct cache_object *o, const s
 		w->file = *file;
 	}
 	cache_dataset_stats_get(d->all->config.cache, d->number, &w->before);
+	w->read_bytes = w->before.read_bytes;
+	w->prefetcher.kind = o ? PREFETCH_ROWS : PREFETCH_SHUFFLE;
 	if (pthread_create(&thread, NULL, run, w) != 0) {
 		(void)cache_put(w->object);
 		(void)mem_free(w);
@@ -511,7 +529,7 @@ static void start_if_due(struct node_dataset *d, struct cache_object *o, const s
 	/* A query opens the files that it needs in any order, which says nothing about the others. */
 	bool starts = !d->warming && (o || !d->set->spec->freshness.for_tables) &&
 		      clock_mono_ns() >= (o ? d->warm_file_after_ns : d->warm_after_ns) &&
-		      d->set->spec->cache.background_load == LARDER__V1__CACHE_POLICY__BACKGROUND_LOAD__ON;
+		      warming_is_allowed(d);
 	d->warming |= starts;
 	(void)pthread_mutex_unlock(&d->lock);
 	if (starts && !start_thread(d, o, file)) {
@@ -520,7 +538,8 @@ static void start_if_due(struct node_dataset *d, struct cache_object *o, const s
 	}
 }
 
-struct node_dataset *warming_find_dataset(struct datasets *all, uint32_t number)
+/* The dataset with that number in the cache: a reference, or NULL. */
+static struct node_dataset *find_dataset(struct datasets *all, uint32_t number)
 {
 	LOCK_GUARD(&all->lock);
 	list_for_each (l, &all->list) {
@@ -533,11 +552,15 @@ struct node_dataset *warming_find_dataset(struct datasets *all, uint32_t number)
 	return NULL;
 }
 
-void warming_note_rows(void *datasets, struct cache_object *o, const struct cache_object_spec *file)
+void warming_on_pattern(struct prefetch_observer *self, enum prefetch_kind kind, struct cache_object *o,
+			const struct cache_object_spec *file)
 {
-	CLEANUP(datasets_unref) struct node_dataset *d = warming_find_dataset(datasets, file->dataset);
+	struct datasets *all = CONTAINER_OF(self, struct datasets, prefetch_observer);
+	CLEANUP(datasets_unref) struct node_dataset *d = find_dataset(all, file->dataset);
 
-	if (d)
+	if (d && kind == PREFETCH_MODEL)
+		model_load_start(TAKE(d), o);
+	else if (d)
 		start_if_due(d, o, file);
 }
 

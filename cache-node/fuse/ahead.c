@@ -7,7 +7,7 @@
 
 #include <errno.h>
 
-#include "cache-node/cache/table/partial_reads.h"
+#include "cache-node/cache/fill/prefetcher.h"
 #include "cache-node/fuse/order.h"
 #include "cache-node/fuse/session_impl.h"
 #include "common/base/mem.h"
@@ -41,6 +41,7 @@ struct ahead {
 };
 
 struct ahead_load {
+	struct prefetcher prefetcher;
 	struct cache_load load;
 	struct ahead *ahead;
 	struct cache_object *object;
@@ -99,6 +100,7 @@ static void on_loaded(struct cache_load *load, int status, const struct err *err
 	(void)err; /* whoever opens the file will be told */
 	if (status)
 		atomic_store(&a->failed, true);
+	prefetcher_release(&l->prefetcher);
 	atomic_fetch_sub(&a->running, 1);
 	(void)pthread_mutex_lock(&a->lock);
 	struct cache_object **at = &a->came[a->came_at++ % CAME_MAX], *former = *at;
@@ -118,13 +120,14 @@ static int fetch(struct ahead *a, struct vfs *fs, bool shares_files, const struc
 
 	if (!l)
 		return -EBUSY;
+	l->prefetcher.kind = PREFETCH_NEXT_FILE;
 	int r = vfs_open(fs, entry, VFS_PREFETCH, &l->object, &err);
 	if (!r && shares_files)
 		cache_share_files(l->object);
 	if (!r && end > MIN(cache_object_room(l->object) / AHEAD_SHARE, (uint64_t)AHEAD_BYTES_MAX))
 		r = -EBUSY;
 	bool here = !r && cache_object_state(l->object) == CACHE_COMPLETE;
-	if (!r && !here && !partial_reads_allow_prefetch(l->object))
+	if (!r && !here && !prefetcher_admit(&l->prefetcher, l->object, entry->e.size))
 		r = -EBUSY;
 	atomic_store(&a->here, here ? atomic_load(&a->here) + 1 : 0);
 	if (r || here) {
@@ -133,11 +136,11 @@ static int fetch(struct ahead *a, struct vfs *fs, bool shares_files, const struc
 		return r;
 	}
 	l->ahead = a;
-	l->load = (struct cache_load){.done = on_loaded, .ctx = l, .guess = true};
+	l->load = (struct cache_load){.done = on_loaded, .ctx = l};
 	atomic_fetch_add(&a->refs, 1);
 	atomic_fetch_add(&a->running, 1);
 	cache_await(l->object, true);
-	cache_load_start(l->object, &l->load);
+	prefetcher_load(&l->prefetcher, l->object, &l->load);
 	return 0;
 }
 

@@ -1,11 +1,17 @@
 #include "cache-node/fuse/next_shard.h"
 
+#include "cache-node/cache/fill/prefetcher.h"
 #include "cache-node/fuse/session_impl.h"
 #include "common/base/mem.h"
 
 #define SHARD_BYTES_MIN  (UINT64_C(32) << 20)
 #define LEAD_BYTES       (UINT64_C(64) << 20) /* before a file's end, where read-ahead has asked for all of it */
 #define ENTRIES_SEARCHED 8                    /* shards may have indexes or checksums between them */
+
+struct shard_fetch {
+	struct prefetcher prefetcher;
+	struct cache_read read;
+};
 
 static void set_awaited(struct next_shard *n, struct cache_object *o)
 {
@@ -46,7 +52,10 @@ static uint64_t find_next(struct session *s, const struct open_file *f, struct v
 static void on_read(struct cache_read *r, UNUSED int status, UNUSED const struct iovec *iov,
 		    UNUSED int iov_count, UNUSED const struct err *err)
 {
-	(void)mem_free(r);
+	struct shard_fetch *f = r->ctx;
+
+	prefetcher_release(&f->prefetcher);
+	(void)mem_free(f);
 }
 
 static void fetch_start(struct session *s, const struct vfs_entry *entry, uint64_t bytes)
@@ -56,14 +65,18 @@ static void fetch_start(struct session *s, const struct vfs_entry *entry, uint64
 
 	if (vfs_open(s->view.fs, entry, VFS_PREFETCH, &o, &err) != 0 || cache_object_state(o) != CACHE_ABSENT)
 		return;
-	struct cache_read *r = mem_alloc(sizeof *r);
-	if (!r)
+	struct shard_fetch *f = mem_alloc(sizeof *f);
+	if (!f)
 		return;
-	*r = (struct cache_read){
-		.length = 1, .stream = (uintptr_t)s, .until = bytes, .prefetch = true, .done = on_read};
+	*f = (struct shard_fetch){.prefetcher.kind = PREFETCH_NEXT_FILE,
+				  .read = {.length = 1, .until = bytes, .done = on_read, .ctx = f}};
+	if (!prefetcher_admit(&f->prefetcher, o, bytes)) {
+		(void)mem_free(f);
+		return;
+	}
 	cache_await(o, true);
 	set_awaited(&s->next_shard, cache_ref(o));
-	cache_read_start(o, r);
+	prefetcher_read(&f->prefetcher, o, &f->read);
 }
 
 void next_shard_note_read(struct session *s, struct open_file *f, uint64_t offset, uint64_t length)

@@ -9,6 +9,7 @@
  */
 #include <errno.h>
 
+#include "cache-node/cache/fill/prefetcher.h"
 #include "cache-node/fuse/session_impl.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
@@ -18,6 +19,8 @@ enum { WAITERS_MAX = SHM_PARKED / 8 };
 #define SURE_NS NS_PER_S /* before that a rate says nothing: the first byte may take long */
 
 struct waiter {
+	struct prefetcher
+		prefetcher; /* reserves nothing: the file is open, and may be part of a model that has */
 	struct cache_load load;
 	struct open_waits *all;
 	fuse_req_t req;
@@ -185,7 +188,8 @@ bool open_waits(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_fi
 	(void)pthread_mutex_lock(&s->waits->lock);
 	struct waiter *w = take_place(s->waits);
 	if (w)
-		*w = (struct waiter){.load = {.done = on_loaded, .ctx = w, .guess = true, .by_opener = true},
+		*w = (struct waiter){.load = {.done = on_loaded, .ctx = w},
+				     .prefetcher.kind = PREFETCH_OPEN_WAIT,
 				     .all = s->waits,
 				     .req = req,
 				     .id = id,
@@ -200,7 +204,7 @@ bool open_waits(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_fi
 	w->holder = slots_park_held(s, w->holder);
 	cache_open(f->object);
 	fuse_req_interrupt_func(req, on_interrupt, w);
-	cache_load_start(f->object, &w->load);
+	prefetcher_load(&w->prefetcher, f->object, &w->load);
 	(void)pthread_mutex_lock(&s->waits->lock);
 	w->begun = true;
 	(void)pthread_cond_broadcast(&s->waits->change);

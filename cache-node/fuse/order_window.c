@@ -9,6 +9,7 @@
 #include <stdatomic.h>
 #include <string.h>
 
+#include "cache-node/cache/fill/prefetcher.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
@@ -57,6 +58,7 @@ struct item {
 	bool is_range, is_load;
 	uint64_t offset, at, end;
 	uint64_t born; /* prefetch.opens, or prefetch.reads for a range, when it was started */
+	struct prefetcher prefetcher;
 	struct cache_load load;
 	struct cache_read read;
 };
@@ -206,18 +208,16 @@ static void on_read(struct cache_read *read, int status, const struct iovec *iov
 static void fetch(struct item *i)
 {
 	if (i->is_load) {
-		i->load = (struct cache_load){.done = on_loaded, .ctx = i, .guess = true, .certain = true};
-		cache_load_start(i->object, &i->load);
+		i->load = (struct cache_load){.done = on_loaded, .ctx = i};
+		prefetcher_load(&i->prefetcher, i->object, &i->load);
 		return;
 	}
 	i->read = (struct cache_read){.offset = i->at,
 				      .length = (uint32_t)MIN(i->end - i->at, VFS_READ_MAX),
-				      .stream = (uintptr_t)i,
 				      .until = i->end,
-				      .prefetch = true,
 				      .done = on_read,
 				      .ctx = i};
-	cache_read_start(i->object, &i->read);
+	prefetcher_read(&i->prefetcher, i->object, &i->read);
 }
 
 /* Opens the file of a line, unless there is nothing to fetch. Under no lock. */
@@ -233,6 +233,7 @@ static bool prepare(struct prefetch *p, uint64_t dir, const char *path, const st
 	uint64_t size = file.size, room = cache_object_room(o);
 	*ret_window = room ? MIN(room / WINDOW_PART, WINDOW_MAX) : WINDOW_WITHOUT_TIER;
 	*ret = (struct item){.all = p,
+			     .prefetcher.kind = PREFETCH_ORDER,
 			     .key = file.key,
 			     .state = ITEM_RUNNING,
 			     .is_range = line->length > 0,
@@ -247,6 +248,7 @@ static bool prepare(struct prefetch *p, uint64_t dir, const char *path, const st
 		return false;
 	if (size < CACHE_PASSTHROUGH_MIN)
 		cache_share_files(o);
+	(void)prefetcher_admit(&ret->prefetcher, o, weight_of(ret));
 	cache_hold(o);
 	ret->object = TAKE(o);
 	return true;
@@ -318,6 +320,7 @@ static void tend(struct prefetch *p, struct item *i)
 	i->cancelled = cancels;
 	i->state = releases ? ITEM_FREE : ITEM_RUNNING;
 	if (releases) {
+		prefetcher_release(&i->prefetcher);
 		p->bytes -= weight_of(i);
 		(void)atomic_fetch_sub(&p->item_count, 1);
 		(void)atomic_fetch_sub(&node_items, 1);

@@ -6,11 +6,13 @@ import pathlib
 import random
 
 import pytest
+from cgroup import memory_group
 from harness import random_bytes, s3_dataset, wait_for
 from test_prefetch import KINDS, MIB, NEVER, SEED, fetched
 
 pytestmark = pytest.mark.long
 SIZE = 32 * MIB
+WAIT = "  volume: {openWait: 60s}\n"
 SHARDS = [f"m/model-{i:05}-of-00003.safetensors" for i in (1, 2, 3)]
 OTHERS = ["m/model-00001-of-00002.safetensors", "m/model-00002-of-00003.fp16.safetensors"]
 
@@ -72,6 +74,30 @@ def test_no_other_shard_is_fetched(origin, instance, data, extra, disk):
     assert fetched_in_the_end(origin, instance) <= SIZE
 
 
+@pytest.mark.parametrize("extra", ["", WAIT], ids=["default", "open-wait"])
+@pytest.mark.parametrize("disk", ["24Mi", "80Mi"], ids=["no-shard-fits", "two-shards-fit"])
+def test_a_model_larger_than_the_cache_is_not_fetched_twice(origin, instance, data, extra, disk):
+    for path in start(origin, instance, data, extra, disk):
+        read_tensors(path, data, 30)
+        assert not is_loading(instance)
+    assert fetched(origin) < 2 * 3 * SIZE
+
+
+def test_a_model_larger_than_the_memory_loads_without_a_kill(origin, instance, data):
+    names = [f"model-{i:05}-of-00010.safetensors" for i in range(1, 11)]
+    origin.put(names[0], data)
+    for name in names[1:]:
+        os.link(origin.root / "bucket" / names[0], origin.root / "bucket" / name)
+    with memory_group(256 * MIB) as group:
+        instance.before = group.words()
+        instance.start(s3_dataset(origin.endpoint, extra=WAIT), ["--without", "hedging"])
+        for name in names:
+            read_tensors(instance.mount / name, data, 30)
+        assert fetched_in_the_end(origin, instance) < 1.5 * len(names) * SIZE
+        assert group.oom_kills() == 0
+        instance.end()
+
+
 def test_one_tensor_costs_at_most_32_times_its_size(origin, instance):
     origin.put("model.safetensors", b"")
     with open(origin.root / "bucket/model.safetensors", "wb") as f:
@@ -85,7 +111,7 @@ def test_one_tensor_costs_at_most_32_times_its_size(origin, instance):
 
 
 def test_an_open_that_waits_fetches_all_shards(origin, instance, data):
-    start(origin, instance, data, "  volume: {openWait: 60s}\n")[2].open("rb").close()
+    start(origin, instance, data, WAIT)[2].open("rb").close()
     if not instance.metric("larder_opens_total", mode="passthrough"):
         pytest.skip("opens wait only for passthrough")
     wait_for("the other shards", lambda: fetched(origin) >= 3 * SIZE)
@@ -95,12 +121,12 @@ def test_an_open_that_waits_fetches_all_shards(origin, instance, data):
 def test_a_refused_shard_a_full_cache_and_a_kill_fail_no_read(origin, instance, data):
     origin.put("filler", data)
     paths = start(origin, instance, data, disk="140Mi")
-    for name in [*OTHERS, "filler"]:
-        read_tensors(instance.mount / name, data, 30)
     origin.fault(match=SHARDS[1], status=403, code="AccessDenied")
     read_tensors(paths[0], data, 30)
     wait_for("the refusal", lambda: "403" in origin.stats()["by_status"])
     origin.heal()
+    for name in [*OTHERS, "filler"]:
+        read_tensors(instance.mount / name, data, 30)
     with open(paths[1], "rb"):
         read_tensors(paths[1], data, 4)
         instance.kill_worker()

@@ -1,6 +1,7 @@
 /* First reads of large files: the inherited window, the deferred read-back, trust after a reboot, and outages. */
 #include <sched.h>
 
+#include "cache-node/cache/fill/prefetcher.h"
 #include "cache-node/cache/fill/fetch.h"
 #include "cache-node/cache/fill/seal.h"
 #include "cache-node/cache/fill/test_rig.h"
@@ -239,6 +240,26 @@ static void a_load_with_credit_continues_after_the_reader_and_waits_for_more(voi
 	assert_int_equal(rig_stats(rig).fetched_bytes, 2 * SIZE);
 }
 
+static void the_prefetchers_of_a_dataset_share_its_space(void **state)
+{
+	struct cache *c = ((struct rig *)*state)->cache;
+	struct prefetcher model = {.kind = PREFETCH_MODEL}, shuffle = {.kind = PREFETCH_SHUFFLE},
+			  order = {.kind = PREFETCH_ORDER};
+
+	assert_false(prefetcher_reserve(&model, c, 0, 101, 100));
+	assert_true(prefetcher_reserve(&model, c, 0, 70, 100));
+	assert_true(prefetcher_reserve(&model, c, 0, 60, 100));
+	assert_true(prefetcher_reserve(&shuffle, c, 1, 100, 100));
+	assert_false(prefetcher_reserve(&shuffle, c, 0, 410, 1000));
+	assert_true(prefetcher_reserve(&shuffle, c, 0, 400, 1000));
+	assert_true(prefetcher_reserve(&order, c, 0, 10, 100));
+	prefetcher_release(&shuffle);
+	assert_false(prefetcher_reserve(&model, c, 0, 91, 100));
+	prefetcher_release(&model);
+	prefetcher_release(&order);
+	assert_int_equal(c->datasets[0].prefetch_shares + c->datasets[1].prefetch_shares, 0);
+}
+
 static void shards_of_one_model_differ_only_in_their_number(void **state)
 {
 	static const char *const first = "a-1-of-2/m-09-of-12.gguf";
@@ -267,6 +288,7 @@ int main(void)
 		T(a_slow_reader_keeps_its_window_in_memory),
 		T(reads_for_jobs_yield_to_readers_and_not_to_each_other),
 		T(a_load_with_credit_continues_after_the_reader_and_waits_for_more),
+		T(the_prefetchers_of_a_dataset_share_its_space),
 		cmocka_unit_test(shards_of_one_model_differ_only_in_their_number),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -10,6 +10,7 @@
 
 #include "cache-node/cache/fill/fetch.h"
 #include "cache-node/cache/fill/op.h"
+#include "cache-node/cache/fill/prefetcher.h"
 #include "cache-node/cache/fill/reservation.h"
 #include "cache-node/cache/fill/seal.h"
 #include "cache-node/cache/table/ledger.h"
@@ -352,7 +353,7 @@ void cache_load_start(struct cache_object *o, struct cache_load *load)
 	}
 	fetch_launch(&launch); /* nothing without a plan */
 	if (loads_model)
-		weights_report(o);
+		prefetcher_report(PREFETCH_MODEL, o);
 	seal_hurry(o);
 	if (full)
 		seal_when_right(o, full, false);

@@ -10,6 +10,7 @@
 
 #include "cache-node/cache/fill/fetch.h"
 #include "cache-node/cache/fill/mount_stream.h"
+#include "cache-node/cache/fill/prefetcher.h"
 #include "cache-node/cache/table/ledger.h"
 #include "cache-node/cache/table/partial_reads.h"
 #include "cache-node/cache/table/sampler.h"
@@ -545,10 +546,10 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 		answered = answer_serve(o, r, &a, now);
 	}
 	fetch_launch(&launch);
-	if (is_filling && is_for_reader(&range))
-		shuffled_rows_note(o, &range, hit);
+	if (is_filling && is_for_reader(&range) && shuffled_rows_note(o, &range, hit))
+		prefetcher_report(PREFETCH_ROWS, o);
 	if (loads_model)
-		weights_report(o);
+		prefetcher_report(PREFETCH_MODEL, o);
 	if (expired || failed) {
 		struct err err;
 		if (expired)

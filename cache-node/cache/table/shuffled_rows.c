@@ -20,8 +20,6 @@ struct watched_file {
 };
 
 struct shuffled_rows {
-	shuffled_rows_fn *report;
-	void *ctx;
 	pthread_mutex_t locks[SETS]; /* leaves */
 	struct watched_file files[SETS][WAYS];
 };
@@ -32,12 +30,6 @@ int shuffled_rows_init(struct cache *c)
 	for (size_t i = 0; c->shuffled_rows && i < SETS; i++)
 		(void)pthread_mutex_init(&c->shuffled_rows->locks[i], NULL);
 	return c->shuffled_rows ? 0 : -ENOMEM;
-}
-
-void shuffled_rows_observe(struct cache *c, shuffled_rows_fn *report, void *ctx)
-{
-	c->shuffled_rows->report = report;
-	c->shuffled_rows->ctx = ctx;
 }
 
 /* The entry of @key, else the least recently read one of its set. The set's lock is held. */
@@ -77,23 +69,10 @@ static bool is_columnar(const char *key)
 	return suffix && (strcmp(suffix, ".parquet") == 0 || strcmp(suffix, ".orc") == 0);
 }
 
-void shuffled_rows_note(struct cache_object *o, const struct cache_read *r, bool hit)
+bool shuffled_rows_note(struct cache_object *o, const struct cache_read *r, bool hit)
 {
-	const struct shuffled_rows *rows = o->cache->shuffled_rows;
-
-	if (!rows->report || r->until || sidecar_blocks(o->size) <= JUMPS_MIN || !is_shuffled(o, r, hit) ||
-	    is_columnar(o->key))
-		return;
-	(void)pthread_mutex_lock(&o->lock);
-	const struct cache_object_spec file = {.id = o->id,
-					       .size = o->size,
-					       .key = o->key,
-					       .validator = o->validator,
-					       .dataset = o->dataset,
-					       .route = o->route};
-	(void)pthread_mutex_unlock(&o->lock);
-	if (!file.route.split) /* else it is larger than the cache */
-		rows->report(rows->ctx, o, &file);
+	return !r->until && sidecar_blocks(o->size) > JUMPS_MIN && is_shuffled(o, r, hit) &&
+	       !is_columnar(o->key);
 }
 
 int64_t shuffled_rows_read_ns(const struct cache_object *o)

@@ -1,5 +1,5 @@
 /*
- * shuffled_rows - watches the reads of large, incomplete files, and reports those whose rows are read in random order (jumps.h).
+ * shuffled_rows - watches the reads of large, incomplete files, and detects those whose rows are read in random order (jumps.h).
  * The evidence outlives the object, because some loaders open their file again for each batch.
  *
  * Threads: any.
@@ -9,18 +9,11 @@
 
 #include "cache-node/cache/cache.h"
 
-/* Called on a reader's thread, under no lock, now and then during a shuffle. @file has the id, size, key, validator, dataset and
- * route of @o. Both are borrowed. */
-typedef void shuffled_rows_fn(void *ctx, struct cache_object *o, const struct cache_object_spec *file);
-
 /* Sets cache.shuffled_rows, which mem_free() frees. 0 or -ENOMEM. */
 MUST_CHECK int shuffled_rows_init(struct cache *c);
 
-/* Sets whom to report to; NULL: nobody. No read may be running. */
-void shuffled_rows_observe(struct cache *c, shuffled_rows_fn *report, void *ctx);
-
-/* Notes a reader's read of an object that is not sealed. Under no lock. */
-void shuffled_rows_note(struct cache_object *o, const struct cache_read *r, bool hit);
+/* Notes a reader's read of an object that is not sealed. True now and then during a shuffle. Under no lock. */
+bool shuffled_rows_note(struct cache_object *o, const struct cache_read *r, bool hit);
 
 /* When such a read of @o was last noted (CLOCK_MONOTONIC); 0 if that is not known. */
 int64_t shuffled_rows_read_ns(const struct cache_object *o);

@@ -18,12 +18,6 @@ struct weights {
 	char path[];
 };
 
-void weights_observe(struct cache *c, struct weights_observer observer)
-{
-	c->report_weights = observer.report;
-	c->report_weights_ctx = observer.ctx;
-}
-
 void weights_watch(struct cache_object *o, const char *path)
 {
 	struct weights_name name;
@@ -74,7 +68,7 @@ bool weights_note_read(struct cache_object *o, const struct cache_read *r)
 	w->read_bytes += r->length;
 	w->offset = r->offset;
 	return before / WEIGHTS_START_BYTES != w->read_bytes / WEIGHTS_START_BYTES && !o->bypass &&
-	       !o->route.split && !object_is_sealed(o) && clock_mono_ns() >= w->muted_until_ns;
+	       !object_is_sealed(o) && clock_mono_ns() >= w->muted_until_ns;
 }
 
 bool weights_note_wait(struct cache_object *o)
@@ -91,10 +85,4 @@ void weights_note_passthrough(struct cache_object *o)
 	LOCK_GUARD(&o->lock);
 	if (o->weights)
 		o->weights->read_bytes += o->size;
-}
-
-void weights_report(struct cache_object *o)
-{
-	if (o->cache->report_weights)
-		o->cache->report_weights(o->cache->report_weights_ctx, o);
 }

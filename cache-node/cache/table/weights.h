@@ -1,5 +1,5 @@
 /*
- * weights - watches the reads of a model's files, and reports when a program has begun to load tensors. Loaders read them in any
+ * weights - watches the reads of a model's files, and detects when a program has begun to load tensors. Loaders read them in any
  * order, so read-ahead cannot follow; datasets/model_load.c fetches the model instead.
  *
  * Threads: any.
@@ -10,15 +10,6 @@
 #include "cache-node/cache/cache.h"
 
 #define WEIGHTS_START_BYTES (UINT64_C(2) << 20) /* of tensors, from which on a file is being loaded */
-
-struct weights_observer {
-	/* Called on a reader's thread, under no lock, now and then while @o is being loaded. @o is borrowed. May be NULL. */
-	void (*report)(void *ctx, struct cache_object *o);
-	void *ctx;
-};
-
-/* No read may be running. */
-void weights_observe(struct cache *c, struct weights_observer observer);
 
 /* Starts to watch @o if it is large and @path names a weights file. Under no lock. */
 void weights_watch(struct cache_object *o, const char *path);
@@ -41,10 +32,9 @@ struct weights_state weights_state_of(struct cache_object *o);
 void weights_mute(struct cache_object *o, int64_t until_ns);
 
 /* For the cache: note a reader's read, or an open that waits. Under object.lock. If they return true, the caller calls
- * weights_report() after unlocking. */
+ * prefetcher_report() after unlocking. */
 bool weights_note_read(struct cache_object *o, const struct cache_read *r);
 bool weights_note_wait(struct cache_object *o);
-void weights_report(struct cache_object *o);
 
 /* A reader was given the complete file. Under no lock. */
 void weights_note_passthrough(struct cache_object *o);
