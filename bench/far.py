@@ -14,10 +14,13 @@ import shutil
 import statistics
 import subprocess
 import time
+import urllib.request
 from collections.abc import Callable, Iterator
 
 import listings
+import machine
 import peer_cluster
+import pods  # noqa: F401  (puts e2e/support on the path)
 import programs
 import tls
 import writes
@@ -25,12 +28,17 @@ from context import GIB, Context
 from first_reads import MIB, Register, take_turns
 from rounds import Figure
 
+import fake_hub  # isort: skip
+import fake_store  # isort: skip
+
 DELAY_MS, CONNECTION_RATE, LINK_RATE, UPLOAD_LINK_RATE = 40, 80_000_000, 1_250_000_000, 3_125_000_000
 SLOWDOWN, UPLOAD_SLOWDOWN = 5, 10
+SLICE_MS = 2  # the steps in which the store keeps its rates are slowed too, or its wake-ups would fill the CPUs
 LARGE_NODE = ("--cpus", "32")
 CONDA_PACKAGES = ("pytorch-cpu=2.14.1", "transformers", "pip")
 PIP_PACKAGES = ("runai-model-streamer==0.18.0", "runai-model-streamer-s3==0.18.0", "awscrt==0.38.3")
 OPEN_WAIT = "  volume: {openWait: 60s}\n"
+WRITE_BACK, WRITE_THROUGH = "  write: {mode: WriteBack, replicas: 1}\n", "  write: {mode: WriteThrough}\n"
 Client = Callable[..., tuple[float, int]]
 
 
@@ -42,7 +50,7 @@ def store(ctx: Context, slowdown: int, objects: dict[str, str],
     with writes.directory(ctx) as root:
         (root / programs.BUCKET).mkdir(exist_ok=True)
         origin = programs.Origin(ctx, objects, link_rate // slowdown, CONNECTION_RATE // slowdown, DELAY_MS * slowdown, root=root,
-                                 options=["--amazon"])
+                                 options=["--amazon", "--slice-ms", str(SLICE_MS * slowdown)])
         try:
             yield origin, root / programs.BUCKET
         finally:
@@ -95,7 +103,44 @@ def speedup(ours: list[float], theirs: list[float]) -> Figure:
     return Figure([other / own for own, other in zip(ours, theirs, strict=True)], [], *medians)
 
 
+def most_in_flight(origin: programs.Origin, work: Callable[[], object]) -> Figure:
+    origin.control("reset", "POST")
+    work()
+    return Figure([json.loads(origin.control("stats", "GET"))["inflight_max"]])
+
+
 # ---- models ----
+
+class FarHub(fake_hub.FakeHub):
+    """As far away as the store, to which it redirects downloads."""
+
+    def publish(self, origin: programs.Origin, bucket: pathlib.Path) -> str:
+        """Makes the bucket's files the repository org/model, and returns a Dataset for it."""
+        commit = self.commit("org/model", {path.name: path.read_bytes() for path in bucket.iterdir()})
+        (bucket.parent / "blobs").mkdir()
+        for name, blob in self.commits[commit].items():
+            os.link(bucket / name, bucket.parent / "blobs" / blob)
+        spec = {"sources": [self.source("org/*")]}
+        self.url = origin.url
+        return json.dumps({"apiVersion": "larder.dev/v1alpha1", "kind": "Dataset", "metadata": {"name": "bench"}, "spec": spec})
+
+    def respond(self, r: fake_store.Request) -> bool:
+        time.sleep(DELAY_MS * SLOWDOWN / 1000)
+        return super().respond(r)
+
+
+def download(origin: programs.Origin, shards: list[pathlib.Path]) -> None:
+    """With 64 requests of 8 MiB at once, whose bytes are discarded."""
+    def get(part: tuple[str, int]) -> None:
+        headers = {"Range": f"bytes={part[1]}-{part[1] + 8 * MIB - 1}"}
+        with urllib.request.urlopen(urllib.request.Request(f"{origin.url}/{programs.BUCKET}/{part[0]}", headers=headers)) as body:
+            while body.readinto(sink):
+                pass
+
+    sink = bytearray(MIB)
+    with concurrent.futures.ThreadPoolExecutor(64) as pool:
+        list(pool.map(get, [(path.name, at) for path in shards for at in range(0, path.stat().st_size, 8 * MIB)]))
+
 
 @functools.cache
 def model_loads(ctx: Context, slowdown: int) -> dict[str, list[float]]:
@@ -110,21 +155,31 @@ def model_loads(ctx: Context, slowdown: int) -> dict[str, list[float]]:
         with programs.Larder(ctx, origin, *LARGE_NODE, spec=spec) as larder:
             return load(client, larder.mount)
 
+    def by_name() -> float:
+        larder = programs.Larder(ctx, origin, *LARGE_NODE)
+        larder.file.write_text(hub_dataset)
+        with larder:
+            return load("pretrained", "org/model", larder.mount)
+
     def downloaded() -> float:
         with writes.directory(ctx) as target:
             command = [programs.s5cmd(), "--log", "error", "--endpoint-url", origin.url, "cp", *tls.S5CMD_LARGE,
                        f"s3://{programs.BUCKET}/*", f"{target}/"]
             return seconds_of(lambda: subprocess.run(command, env=environment(origin), check=True)) + load("pretrained", target)
 
-    with store(ctx, slowdown, {}) as (origin, bucket), clients(origin) as run:
+    with store(ctx, slowdown, {}) as (origin, bucket), clients(origin) as run, FarHub() as hub:
         run("save", bucket)
         expected = {client: run(client, bucket)[1] for client in ("pretrained", "ranks")}
-        urls = [f"s3://{programs.BUCKET}/{path.name}" for path in sorted(bucket.glob("*.safetensors"))]
+        shards = sorted(bucket.glob("*.safetensors"))
+        urls = [f"s3://{programs.BUCKET}/{path.name}" for path in shards]
         sides = {"default": lambda: mounted("pretrained"), "wait": lambda: mounted("pretrained", OPEN_WAIT), "s5cmd": downloaded}
         if slowdown > 1:
-            sides |= {"ranks": lambda: mounted("ranks"), "streamer": lambda: load("streamer", *urls)}
+            hub_dataset = hub.publish(origin, bucket)
+            sides |= {"ranks": lambda: mounted("ranks"), "streamer": lambda: load("streamer", *urls), "hub": by_name,
+                      "download": lambda: seconds_of(download, origin, shards)}
         os.sync()
-        return take_turns(ctx.rounds, sides)
+        with machine.BackedMemory(3 * GIB):
+            return take_turns(ctx.rounds, sides)
 
 
 def model_speed(way: str, baseline: str, slowdown: int, ctx: Context) -> Figure:
@@ -132,6 +187,51 @@ def model_speed(way: str, baseline: str, slowdown: int, ctx: Context) -> Figure:
 
 
 # ---- uploads ----
+
+@contextlib.contextmanager
+def writable(ctx: Context, origin: programs.Origin, spec: str) -> Iterator[programs.Larder]:
+    """After a first upload, because the store is tested once for each Dataset."""
+    with programs.Larder(ctx, origin, *LARGE_NODE, spec=spec) as larder:
+        (larder.mount / larder.name).touch()
+        writes.flush(larder)
+        yield larder
+
+
+def write_files(directory: pathlib.Path, count: int, size: int) -> None:
+    content = bytes(size)
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        list(pool.map(lambda i: (directory / str(i)).write_bytes(content), range(count)))
+
+
+def check_stored(directory: pathlib.Path, count: int, size: int) -> None:
+    if [path.stat().st_size for path in directory.iterdir()] != [size] * count:
+        raise RuntimeError(f"the bucket lacks files of {directory.name}")
+
+
+def uploads_in_flight(spec: str, count: int, size: int, ctx: Context) -> Figure:
+    def work() -> None:
+        write_files(larder.mount / "out", count, size)
+        writes.flush(larder)
+        check_stored(bucket / "out", count, size)
+
+    with store(ctx, UPLOAD_SLOWDOWN, {}, UPLOAD_LINK_RATE) as (origin, bucket), writable(ctx, origin, spec) as larder, \
+            machine.BackedMemory(4 * count * size):
+        (larder.mount / "out").mkdir()
+        return most_in_flight(origin, work)
+
+
+def first_flush(ctx: Context) -> Figure:
+    def round_trips() -> float:
+        with store(ctx, SLOWDOWN, {}) as (origin, bucket), programs.Larder(ctx, origin, spec=WRITE_BACK) as larder:
+            time.sleep(3)
+            (larder.mount / "out").mkdir()
+            write_files(larder.mount / "out", 100, 4096)
+            seconds = seconds_of(writes.flush, larder)
+            check_stored(bucket / "out", 100, 4096)
+        return seconds * 1000 / (DELAY_MS * SLOWDOWN)
+
+    return Figure([round_trips() for _ in range(ctx.rounds)])
+
 
 def upload(ctx: Context) -> Figure:
     """Both sides start from a local file, and end when the bucket has it."""
@@ -141,24 +241,22 @@ def upload(ctx: Context) -> Figure:
         return seconds
 
     def mounted() -> float:
-        with programs.Larder(ctx, origin, *LARGE_NODE, spec="  write: {mode: WriteBack, replicas: 1}\n") as larder:
-            flush = functools.partial(larder.larder, "flush", "bench", "--instance", larder.name)
-            (larder.mount / larder.name).touch()
-            flush()  # the store is tested once for each Dataset
+        with writable(ctx, origin, WRITE_BACK) as larder:
             copy = ["dd", f"if={local}/large", f"of={larder.mount}/large", "bs=1M", "status=none"]
-            return stored(seconds_of(subprocess.check_call, copy) + seconds_of(flush))
+            return stored(seconds_of(subprocess.check_call, copy) + seconds_of(writes.flush, larder))
 
     with store(ctx, UPLOAD_SLOWDOWN, {}, UPLOAD_LINK_RATE) as (origin, bucket), clients(origin) as run, writes.directory(ctx) as local:
         (local / "large").write_bytes((os.urandom(MIB + 1) * 1024)[:GIB])
         os.sync()
         url = f"{origin.url}/{programs.BUCKET}/large"
-        sides = take_turns(ctx.rounds, {"larder": mounted, "crt": lambda: stored(run("upload", local / "large", url)[0])})
+        with machine.BackedMemory(4 * GIB):
+            sides = take_turns(ctx.rounds, {"larder": mounted, "crt": lambda: stored(run("upload", local / "large", url)[0])})
     return speedup(sides["larder"], sides["crt"])
 
 
 # ---- load jobs and names ----
 
-def load_job(ctx: Context) -> Figure:
+def load_job(slowdown: int, replicates: bool, ctx: Context) -> Figure:
     def fill(bucket: pathlib.Path) -> None:
         for i in range(3):
             (bucket / f"shard-{i}").write_bytes(os.urandom(MIB) * 232)
@@ -167,14 +265,25 @@ def load_job(ctx: Context) -> Figure:
         with writes.directory(ctx) as folder, peer_cluster.cluster(
                 ctx.build, folder, f"bench-{os.getpid()}-far", nodes, "4Gi", ["--cpus", "8", "--memory", "256Mi"]) as cluster:
             fill(cluster.bucket)
-            cluster.start_store("--first-byte-ms", str(DELAY_MS * SLOWDOWN), "--rate", str(LINK_RATE // SLOWDOWN),
-                                "--connection-rate", str(CONNECTION_RATE // SLOWDOWN))
-            cluster.serve()
+            cluster.start_store("--first-byte-ms", str(DELAY_MS * slowdown), "--rate", str(LINK_RATE // slowdown),
+                                "--connection-rate", str(CONNECTION_RATE // slowdown), "--slice-ms", str(SLICE_MS * slowdown))
             os.sync()
-            return seconds_of(cluster.nodes[0].cli, "load", "data")
+            if not replicates:
+                cluster.serve()
+                return seconds_of(cluster.nodes[0].cli, "load", "data")
+            began = time.monotonic()  # copies begin to load by themselves
+            cluster.serve(cache={"placement": "Replicate"})
+            cluster.nodes[0].cli("load", "data", "--cluster")
+            return time.monotonic() - began
 
-    sides = take_turns(ctx.rounds, {"three": lambda: seconds(3), "one": lambda: seconds(1)})
+    with machine.BackedMemory(4 * GIB):
+        sides = take_turns(ctx.rounds, {"three": lambda: seconds(3), "one": lambda: seconds(1)})
     return speedup(sides["three"], sides["one"])
+
+
+def files_in_flight(ctx: Context) -> Figure:
+    with store(ctx, SLOWDOWN, {"f": "256Kx500"}) as (origin, _), programs.Larder(ctx, origin, "--cpus", "8") as larder:
+        return most_in_flight(origin, lambda: larder.larder("load", "bench", "--instance", larder.name))
 
 
 def listing(ctx: Context) -> Figure:
@@ -206,10 +315,12 @@ def epoch_requests(ctx: Context) -> Figure:
 
 def register(row: Register) -> None:
     slowed, cold = f"far store slowed {SLOWDOWN} times", "cold `from_pretrained` of 700 MiB"
-    baselines = {"streamer": "Run:ai streamer from the store", "s5cmd": "s5cmd, then a local load"}
+    baselines = {"streamer": "Run:ai streamer from the store", "s5cmd": "s5cmd, then a local load", "download": "a bare download"}
     for name, title, way, baseline, slowdown, floor, target in (
             ("far-model", f"{cold}, {slowed}", "default", "streamer", SLOWDOWN, 0.55, 1),
             ("far-model-wait", f"{cold} with `openWait`, {slowed}", "wait", "streamer", SLOWDOWN, 0.85, 1.1),
+            ("far-model-hub", f"{cold} by its Hub name, {slowed}", "hub", "streamer", SLOWDOWN, 0.85, 1.1),
+            ("far-model-download", f"{cold}, {slowed}", "default", "download", SLOWDOWN, 0.5, 0.75),
             ("far-model-ranks", f"four tensor-parallel ranks load 700 MiB, {slowed}", "ranks", "streamer", SLOWDOWN, None, None),
             ("far-model-s5cmd", f"{cold}, {slowed}", "default", "s5cmd", SLOWDOWN, None, None),
             ("far-unslowed", f"{cold}, far store not slowed", "default", "s5cmd", 1, 0.55, 0.7),
@@ -217,6 +328,17 @@ def register(row: Register) -> None:
         row(name, title, baselines[baseline], floor, target)(functools.partial(model_speed, way, baseline, slowdown))
     row("far-upload", f"1 GiB into the bucket, WriteBack with one copy, far store slowed {UPLOAD_SLOWDOWN} times", "AWS CRT client",
         0.8, 1.1)(upload)
-    row("far-load", f"`larder load` of 700 MiB on one node of three, {slowed}", "a single node", 0.6, 0.9)(load_job)
+    for name, title, spec, count, size, least, most in (
+            ("far-parts", "parts in flight for a WriteBack file of 512 MiB", WRITE_BACK, 1, 512 * MIB, 24, 32),
+            ("far-parts-through", "parts in flight for four WriteThrough files of 128 MiB", WRITE_THROUGH, 4, 128 * MIB, 24, 32),
+            ("far-puts", "uploads in flight for 1,000 files of 4 KiB", WRITE_BACK, 1000, 4096, 96, 128)):
+        row(name, f"most {title}, far store slowed {UPLOAD_SLOWDOWN} times", "", least, most)(
+            functools.partial(uploads_in_flight, spec, count, size))
+    row("far-flush", f"round trips of the first flush of 100 files, 3 s after the mount, {slowed}", "", 10, 5, False)(first_flush)
+    row("far-load", f"`larder load` of 700 MiB on one node of three, {slowed}", "a single node", 0.6, 0.9)(
+        functools.partial(load_job, SLOWDOWN, False))
+    row("far-load-copies", "three nodes load 700 MiB with `Replicate`, far store slowed 12 times", "a single node", 0.55, 0.75)(
+        functools.partial(load_job, 12, True))
+    row("far-load-files", f"most requests in flight while files of 256 KiB are loaded, {slowed}", "", 32, 100)(files_in_flight)
     row("far-list", f"`larder up` on 2,000 directories of 100 files, {slowed}", "one paginator", 3, 8)(listing)
     row("far-epoch", "store requests for 1,000 cached OnDemand files whose names have expired", "", 100, 20, False)(epoch_requests)

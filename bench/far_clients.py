@@ -50,8 +50,8 @@ def copy_all(tensors: Iterable[Any]) -> int:
     return checksum
 
 
-def pretrained(directory: str) -> int:
-    return copy_all(LlamaModel.from_pretrained(directory, dtype=torch.bfloat16).state_dict().values())
+def pretrained(name: str, hub_cache: str | None = None) -> int:
+    return copy_all(LlamaModel.from_pretrained(name, cache_dir=hub_cache, dtype=torch.bfloat16).state_dict().values())
 
 
 def slices(directory: str, rank: int) -> Iterator[Any]:

@@ -182,6 +182,7 @@ def register(row: Register) -> None:
             ("small", "100 files of 4 KiB until the bucket has them; WriteBack and flush", "files/s"),
             ("small-requests", "store requests for those files", "requests")):
         sides = [("larder", "", "")] + [("daemon", "-daemon", ", without passthrough")] * (workload in ("seq", "rand4k", "epoch"))
+        floor, target = (0.8, 1.1) if workload == "small" else (None, None)
         for side, suffix, remark in sides:
-            row(f"mounts-{workload}{suffix}", title + remark, "the best peer", None, None, unit != "requests", by_name=True)(
+            row(f"mounts-{workload}{suffix}", title + remark, "the best peer", floor, target, unit != "requests", by_name=True)(
                 functools.partial(beside_best_peer, side, workload, unit))

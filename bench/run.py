@@ -64,7 +64,8 @@ def run_row(ctx, row, verbose):
     done.seconds = time.monotonic() - start
     done.cpu, done.load, done.steal = ctx.take_costs()
     done.peaks = ctx.watch.take_peaks()
-    ctx.peak_node = max(ctx.peak_node, done.peaks.get("larder-node", 0))
+    if not row.name.startswith("far-"):  # these have the buffers of a large node
+        ctx.peak_node = max(ctx.peak_node, done.peaks.get("larder-node", 0))
     return done
 
 

@@ -12,7 +12,7 @@ KEY = "hot-small/f"
 
 
 @contextlib.contextmanager
-def both(ctx, count, size, profile):
+def both(ctx, count, size, profile, spec):
     """(a mount, a folder with the same files), all of them read once and so in the page cache."""
     ctx.drop_hot()
     origin = programs.Origin(ctx, {KEY: f"{size}x{count}"})
@@ -20,7 +20,7 @@ def both(ctx, count, size, profile):
     native.mkdir()
     try:
         ctx.tool("larder-files", "--url", f"{origin.url}/{programs.BUCKET}/{KEY}", "--count", count, "--out", native)
-        with programs.Larder(ctx, origin, spec=f"  volume: {{profile: {profile}}}\n") as larder:
+        with programs.Larder(ctx, origin, spec=f"  volume: {{profile: {profile}}}\n{spec}") as larder:
             sums = {ctx.tool("larder-files", "--folder", folder, "--crc")["sum"] for folder in (native, larder.mount)}
             if len(sums) != 1:
                 raise RuntimeError("the mount shows other bytes than the folder")
@@ -37,8 +37,8 @@ def rate(result, count, size):
     return result["files"] / result["seconds"]
 
 
-def figure(ctx, count, size, profile="SmallFiles"):
-    with both(ctx, count, size, profile) as (mounted, native):
+def figure(ctx, count, size, profile="SmallFiles", spec=""):
+    with both(ctx, count, size, profile, spec) as (mounted, native):
 
         def ours(jobs):
             return rate(ctx.ours(lambda: ctx.tool("larder-files", "--folder", mounted, "--jobs", jobs)), count, size)

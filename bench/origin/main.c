@@ -30,6 +30,7 @@ static void usage(FILE *to)
 		    "  --first-byte-ms N        wait before every answer\n"
 		    "  --rate N                 body bytes a second in all\n"
 		    "  --connection-rate N      body bytes a second of each connection\n"
+		    "  --slice-ms N             rates are kept in steps of this length (default 2)\n"
 		    "  --max-connections N      (default 256)\n"
 		    "  --require-auth KEY:SECRET   refuse requests not signed with it\n"
 		    "control: PUT or DELETE /_control/fault, GET /_control/stats, POST /_control/reset,\n"
@@ -91,6 +92,10 @@ static int take_option(struct options *o, int c, const char *name, const char *v
 		rc = take_number(name, value, 60000, &n);
 		o->server.first_byte_ms = (uint32_t)n;
 		break;
+	case 'L':
+		rc = take_number(name, value, 1000, &n);
+		o->server.slice_ms = (uint32_t)n;
+		break;
 	case 'R':
 		rc = take_number(name, value, UINT64_C(1) << 40, &o->server.rate);
 		break;
@@ -128,6 +133,7 @@ static int parse_options(int argc, char **argv, struct options *ret)
 		{"delimiter", no_argument, NULL, 'd'},
 		{"amazon", no_argument, NULL, 'A'},
 		{"first-byte-ms", required_argument, NULL, 'f'},
+		{"slice-ms", required_argument, NULL, 'L'},
 		{"rate", required_argument, NULL, 'R'},
 		{"connection-rate", required_argument, NULL, 'C'},
 		{"max-connections", required_argument, NULL, 'm'},

@@ -8,10 +8,11 @@
 
 struct pace {
 	uint64_t rate;           /* bytes a second; 0: without limit */
+	uint32_t slice_ms;       /* 0: two */
 	_Atomic int64_t free_ns; /* CLOCK_MONOTONIC */
 };
 
-/* How many of @len bytes to send at once: about two milliseconds' worth, at least one. */
+/* How many of @len bytes to send at once: about @p->slice_ms milliseconds' worth, at least one. */
 size_t pace_slice(const struct pace *p, size_t len);
 
 /* Waits until @len more bytes may go. */

@@ -839,6 +839,7 @@ int server_new(const struct server_config *config, struct server **ret)
 		return -ENOMEM;
 	s->config = *config;
 	s->pace.rate = config->rate;
+	s->pace.slice_ms = config->slice_ms;
 	list_init(&s->connections);
 	(void)pthread_mutex_init(&s->lock, NULL);
 	(void)pthread_cond_init(&s->gone, NULL);
@@ -884,6 +885,7 @@ static void start_connection(struct server *s, int fd)
 	c->server = s;
 	c->reader.fd = fd;
 	c->pace.rate = s->config.connection_rate;
+	c->pace.slice_ms = s->config.slice_ms;
 	(void)pthread_attr_init(&attr);
 	(void)pthread_attr_setdetachstate(&attr, PTHREAD_CREATE_DETACHED);
 	(void)pthread_attr_setstacksize(&attr, THREAD_STACK);

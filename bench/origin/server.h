@@ -9,6 +9,7 @@
 
 struct server_config {
 	uint32_t first_byte_ms; /* before every answer about an object or a listing */
+	uint32_t slice_ms;      /* as in struct pace */
 	uint64_t rate,
 		connection_rate; /* body bytes a second of all and of each connection; 0: without limit */
 	bool as_amazon;          /* listings have the Server header of Amazon S3 */

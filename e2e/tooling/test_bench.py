@@ -20,6 +20,7 @@ import colds  # noqa: E402 # pylint: disable=wrong-import-position
 import machine  # noqa: E402 # pylint: disable=wrong-import-position
 import programs  # noqa: E402 # pylint: disable=wrong-import-position
 import page  # noqa: E402 # pylint: disable=wrong-import-position
+import report  # noqa: E402 # pylint: disable=wrong-import-position
 import rounds  # noqa: E402 # pylint: disable=wrong-import-position
 import s3  # noqa: E402 # pylint: disable=wrong-import-position
 import trees  # noqa: E402 # pylint: disable=wrong-import-position
@@ -51,6 +52,15 @@ def test_a_peer_between_two_passes_of_ours_is_so_many_times_slower():
     figure = rounds.Figure.beside(rounds.run(2, passes(100, 100, 100, 100), passes(50, 20)), "MB/s", 1, ["a note"])
     assert figure.values == pytest.approx([2, 5]) and figure.notes[0] == "a note"
     assert (figure.ours, figure.limit) == ("100 MB/s", "35 MB/s")
+
+
+@pytest.mark.parametrize(("name", "floor", "is_higher_better", "verdicts"), [
+    ("tls-large", 0.9, True, {0.95: "must", 0.74: "guard", 0.5: "missed"}),
+    ("peer-once", 1.05, False, {1.02: "must", 1.07: "guard", 1.2: "missed"}), ("hot-seq", 0.85, True, {0.84: "missed"})])
+def test_a_row_at_a_known_limit_fails_only_if_it_gets_worse(name, floor, is_higher_better, verdicts):
+    row = types.SimpleNamespace(name=name, must=floor, goal=1, more_is_better=is_higher_better)
+    for value, verdict in verdicts.items():
+        assert report.verdict_of(types.SimpleNamespace(row=row, error=None, figure=rounds.Figure([value]))) == verdict
 
 
 def test_a_ramp_ends_where_the_rate_is_held():
