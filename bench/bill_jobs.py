@@ -18,6 +18,14 @@ def write_parquet(endpoint: str) -> None:
                     f"TO 's3://{BUCKET}/data' (FORMAT parquet, PARTITION_BY day)")
 
 
+def write_small_files(endpoint: str) -> None:
+    from pyarrow import fs
+    store = fs.S3FileSystem(endpoint_override=endpoint, region="us-east-1")
+    for i in range(1000):
+        with store.open_output_stream(f"{BUCKET}/labels/{i}.json") as file:
+            file.write(b" " * 900)
+
+
 def query_parquet(endpoint: str) -> Any:
     session, files = duckdb_session(f"{endpoint}/{BUCKET}")
     return session.execute("SELECT shop, sum(amount) FROM read_parquet(?) GROUP BY shop ORDER BY shop", [files]).fetchall()

@@ -176,6 +176,23 @@ def exclusive(ctx: Context) -> Figure:
             return count_of(store.bill(epoch))
 
 
+def pyarrow_up(ctx: Context) -> Figure:
+    with Store(ctx) as store:
+        store.run("write_small_files", store.url)
+        bill = store.bill(lambda: store.enter_context(store.larder("")))
+        if len(os.listdir(bill.result.mount / "labels")) != 1000:
+            raise RuntimeError("the mount lacks files")
+        return count_of(bill)
+
+
+def on_stand_in(job: str, ctx: Context) -> Figure:
+    """The stand-ins need the packages of the tests."""
+    subprocess.run(["sh", ROOT / "mk/venv.sh", ctx.build], check=True)
+    command = [ctx.build / "venv/bin/python", ROOT / "e2e/support/store_bills.py", *job.split()]
+    output = subprocess.check_output(command, env={**os.environ, "LARDER_BUILD": str(ctx.build), "no_proxy": "*"}, text=True)
+    return Figure([float(output.splitlines()[-1])], ())
+
+
 def pick(figures: Callable[[Context], dict[str, Figure]], name: str, ctx: Context) -> Figure:
     return figures(ctx)[name]
 
@@ -195,3 +212,11 @@ def register(row: Any) -> None:
         row(f"bill-{name}", f"store requests for a {name} of a small stored file", "", floor, target, False, "requests", by_name=True)(
             functools.partial(pick, small, name))
     row("bill-exclusive", "store requests for a warm epoch on an exclusive Dataset", "", 0, 0, False, "requests", by_name=True)(exclusive)
+    row("bill-pyarrow-up", "store requests for `up` on 1,000 small files from pyarrow", "", 10, 2, False, "requests",
+        by_name=True)(pyarrow_up)
+    for name, job, what, floor, target, unit in (
+            ("ls-gcs", "long_listing gcs", "store requests for `ls -l` of 300 files, writable, on GCS", 15, 3, "requests"),
+            ("ls-azure", "long_listing azure", "store requests for `ls -l` of 300 files, writable, on Azure", 15, 3, "requests"),
+            ("own-events", "own_events", "listings that 15 of its own uploads cause, with change events", 2, 0, "requests"),
+            ("soft-delete", "soft_deleted", "copies that `mv`, `chmod` and `touch` leave soft-deleted on GCS", 0, 0, "copies")):
+        row(f"bill-{name}", what, "", floor, target, False, unit, by_name=True)(functools.partial(on_stand_in, job))

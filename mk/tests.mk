@@ -102,4 +102,5 @@ TEST_ALL += test-stores
 .PHONY: test-stores
 test-stores: build $(B)/common/source/write/write_test
 	@sh mk/deps.sh $(STORE_PACKAGES)
-	@sh mk/e2e.sh $(B) -m heavy e2e/sources e2e/gateway e2e/writes --ignore=e2e/writes/test_write_old_kernel.py $(ARGS)
+	@sh mk/e2e.sh $(B) -m heavy e2e/sources e2e/gateway e2e/writes e2e/cli/test_doctor_writes.py \
+		--ignore=e2e/writes/test_write_old_kernel.py $(ARGS)

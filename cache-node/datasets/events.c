@@ -80,9 +80,11 @@ static int collect_key(void *ctx, const struct notified_key *k)
 
 	if (k->is_directory && below && *below == '/') /* the source's whole prefix */
 		key = "";
-	else if (!key || !*key || source_is_hidden(key, strlen(key)) || strlen(key) > SOURCE_KEY_MAX)
+	else if (!key || !*key || source_is_hidden(key, strlen(key) - (key[strlen(key) - 1] == '/')) ||
+		 strlen(key) > SOURCE_KEY_MAX)
 		return 0;
 	changed_keys_add(&c->batch->keys, key, strlen(key), k->is_directory);
+	changed_keys_note_event(&c->batch->keys, k->state, k->time_ns);
 	if (k->time_ns && (!c->batch->oldest_ns || k->time_ns < c->batch->oldest_ns))
 		c->batch->oldest_ns = k->time_ns;
 	return 0;
@@ -196,7 +198,6 @@ void events_expire(struct node_dataset *d)
 
 	events_take(d);
 	(void)pthread_mutex_unlock(&d->lock);
-	changed_keys_sort(&d->events.taken);
 	int r = expirer ? expirer->expire(expirer->ctx, d, &d->events.taken, &err) : -EAGAIN;
 	if (r && expirer)
 		log_write(LOG_WARN, "cannot apply change events yet", LOG_STR("dataset", d->name),

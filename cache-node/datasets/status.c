@@ -11,6 +11,7 @@
 #include "common/dataset/effect.h"
 #include "common/dataset/write_patterns.h"
 #include "common/source/denial.h"
+#include "common/source/fallback.h"
 #include "common/source/store_profile.h"
 
 #define CONFLICT_SHOWN_MAX 1024 /* bytes of a path: four hundred of them go into one message */
@@ -75,6 +76,11 @@ static void add_store_profile(const struct node_dataset *d, Larder__V1__DatasetS
 #define X(name, text) s->store->name = mem_strdup(store_fact_text(p.name));
 	STORE_FACTS(X)
 #undef X
+	for (enum source_fallback kind = 0; kind < FALLBACK_KINDS; kind++) {
+		CLEANUP(free_str) char *text = source_fallback_text(d->set->read[0], kind);
+		if (text)
+			dataset_status_recount(s, mem_printf("%s; %s", text, source_fallback_remedy(kind)));
+	}
 }
 
 /* Whether @source denied its latest request, or the latest read of some object. @s has the failing reads. */

@@ -33,27 +33,41 @@ void changed_keys_add(struct changed_keys *c, const char *key, size_t len, bool 
 	if (len >= suffix && memcmp(&key[len - suffix], HADOOP_MARKER_SUFFIX, suffix) == 0)
 		len -= suffix;
 	len -= len && key[len - 1] == '/';
-	c->bytes += len + 2 * sizeof *c->items;
+	c->bytes += len + sizeof *c->items;
 	char *copy = !c->all && len && c->bytes <= CHANGED_BYTES_MAX && make_room(c) ? mem_strndup(key, len)
 										     : NULL;
 	if (copy) {
-		c->items[c->count++] = (struct changed_key){copy, is_directory || len < whole};
+		c->items[c->count++] =
+			(struct changed_key){.key = copy, .is_directory = is_directory || len < whole};
 		return;
 	}
 	changed_keys_done(c);
 	c->all = true;
 }
 
+void changed_keys_note_event(struct changed_keys *c, uint64_t state, int64_t time_ns)
+{
+	if (c->count) {
+		c->items[c->count - 1].state = state;
+		c->items[c->count - 1].time_ns = time_ns;
+	}
+}
+
+/* Its marker's suffix is gone, so a further one must stay. */
+void changed_keys_copy(struct changed_keys *to, const struct changed_key *k)
+{
+	CLEANUP(free_str) char *key = mem_printf("%s%s", k->key, k->is_directory ? "/" : "");
+
+	changed_keys_add(to, key ? key : "", key ? strlen(key) : 0, k->is_directory);
+	changed_keys_note_event(to, k->state, k->time_ns);
+}
+
 void changed_keys_merge(struct changed_keys *to, struct changed_keys *from)
 {
 	if (from->all)
 		changed_keys_add(to, "", 0, true);
-	for (size_t i = 0; i < from->count;
-	     i++) { /* its marker's suffix is gone, so a further one must stay */
-		const struct changed_key *k = &from->items[i];
-		CLEANUP(free_str) char *key = mem_printf("%s%s", k->key, k->is_directory ? "/" : "");
-		changed_keys_add(to, key ? key : "", key ? strlen(key) : 0, k->is_directory);
-	}
+	for (size_t i = 0; i < from->count; i++)
+		changed_keys_copy(to, &from->items[i]);
 	changed_keys_done(from);
 }
 

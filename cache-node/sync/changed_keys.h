@@ -6,6 +6,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 #include "common/base/attr.h"
 
@@ -17,6 +18,9 @@ struct changed_keys {
 	struct changed_key {
 		char *key;         /* owned; without a directory's slash */
 		bool is_directory; /* also its markers, and everything below it */
+		uint64_t
+			state; /* this and the next as in struct notified_key; meaningless once the keys are sorted */
+		int64_t time_ns;
 	} * items;
 	size_t count, capacity, bytes;
 	bool all; /* then there are no items */
@@ -24,6 +28,12 @@ struct changed_keys {
 
 /* Adds the first @len bytes of @key. A directory marker counts as its directory. If memory is short, everything has changed. */
 void changed_keys_add(struct changed_keys *c, const char *key, size_t len, bool is_directory);
+
+/* Adds a copy of @k, which is from another set. */
+void changed_keys_copy(struct changed_keys *to, const struct changed_key *k);
+
+/* Sets what the event says about the key that was just added. */
+void changed_keys_note_event(struct changed_keys *c, uint64_t state, int64_t time_ns);
 
 /* Moves the keys of @from into @to. */
 void changed_keys_merge(struct changed_keys *to, struct changed_keys *from);

@@ -32,6 +32,7 @@ enum part_kind {
 	PART_KEY,   /* the one key */
 	PART_SCOUT, /* the names below the prefix of a PART_TREE that is running */
 	PART_PROBE, /* the first key after a guess, at which a PART_TREE with the same prefix is split */
+	PART_END,   /* the first key after the last range, where there should be none */
 };
 
 /* Guarded by fanout.lock. */
@@ -41,7 +42,7 @@ struct part {
 	enum part_kind kind;
 	struct source_op *op;
 	struct part *partner; /* a tree's scout or a scout's tree, while both run */
-	bool is_root, has_enough;
+	bool is_root, is_split_off, has_enough;
 	unsigned pages, names, files, directories;
 	uint32_t last_name; /* a hash */
 	struct list found;  /* of a scout: the parts that replace its tree */
@@ -60,6 +61,7 @@ struct fanout {
 	unsigned running_count;
 	uint64_t entries, directories;
 	bool was_divided, was_split;
+	int64_t began_ns; /* since 1970 */
 	unsigned guesses;
 	uint32_t guessed[4096]; /* hashes; one may displace another */
 	int status;
@@ -211,6 +213,7 @@ static void note_probed(struct part *probe, const struct source_entry *e)
 	struct part *tree = find_tree(probe, key), *rest = tree ? add_range(tree, PART_TREE) : NULL;
 	if (rest) {
 		key_range_split(tree->range, key, rest->range);
+		rest->is_split_off = true;
 		rest->pages = tree->pages; /* so it gets no scout */
 		probe->fanout->was_divided = probe->fanout->was_split = true;
 	}
@@ -228,12 +231,42 @@ static bool is_in_doubt(const struct part *p)
 	return r && p->fanout->was_split && (r->is_unordered || (*r->end && !r->is_finished));
 }
 
+/* The last range has no next one that would show a short listing, so the store is asked once more. */
+static void check_end(const struct part *tree)
+{
+	struct fanout *f = tree->fanout;
+	struct part *end = add_range(tree, PART_END);
+
+	if (end)
+		*end->range = *tree->range;
+	else
+		f->status = err_set(&f->err, -ENOMEM, "out of memory");
+}
+
+/* Cloud Storage repeats the key that it starts at. A newer object may have come after the last page. */
+static void note_beyond_end(struct part *end, const struct source_entry *e)
+{
+	struct fanout *f = end->fanout;
+	char key[KEY_RANGE_BYTES];
+
+	if (key_range_key_of(e, key) && strcmp(key, end->range->last) == 0)
+		return;
+	end->has_enough = true;
+	if (!f->status && e->mtime_ns / NS_PER_S < f->began_ns / NS_PER_S)
+		f->status = err_set(&f->err, -ERR_CORRUPT, "the store ended a range of keys too early");
+}
+
 /* ---- callbacks ---- */
 
 /* Returns how many of the entries belong to the part. */
 static size_t note_listed(struct part *p, const struct source_entry *entries, size_t count)
 {
 	LOCK_GUARD(&p->fanout->lock);
+	if (p->kind == PART_END) {
+		for (size_t i = 0; i < count; i++)
+			note_beyond_end(p, &entries[i]);
+		return 0;
+	}
 	if (p->kind == PART_PROBE) {
 		if (count)
 			note_probed(p, entries);
@@ -297,8 +330,8 @@ static bool has_enough(void *ctx)
 		p->partner->partner = p;
 		(void)pthread_cond_signal(&f->changed);
 	}
-	if (p->kind == PART_TREE && p->range && p->pages >= PAGES_BEFORE_RANGES && list_empty(&f->waiting) &&
-	    f->running_count < WIDTH && source_keeps_key_order(f->request->source))
+	if (p->kind == PART_TREE && p->range && !p->range->is_unordered && p->pages >= PAGES_BEFORE_RANGES &&
+	    list_empty(&f->waiting) && f->running_count < WIDTH && source_keeps_key_order(f->request->source))
 		probe_ahead(p);
 	return p->has_enough || p->kind == PART_PROBE || (p->kind == PART_SCOUT && !p->partner);
 }
@@ -325,6 +358,8 @@ static void on_done(void *ctx, int status, const struct err *err)
 		f->status = err_set(&f->err, -ERR_CORRUPT, "the store did not list a range of keys in order");
 	if (p->kind != PART_SCOUT && p->kind != PART_PROBE && status && !f->status)
 		f->status = err_set(&f->err, status, "%s", err_words(err, status));
+	if (p->is_split_off && !f->status && !*p->range->end)
+		check_end(p);
 	if (p->partner)
 		p->partner->partner = NULL;
 	list_remove(&p->link);
@@ -342,8 +377,8 @@ static void start(struct fanout *f, struct part *p)
 
 	list.prefix = p->prefix;
 	list.shallow = p->kind == PART_SCOUT;
-	list.first_only = p->kind == PART_PROBE;
-	list.pins_versions = p->kind != PART_PROBE;
+	list.first_only = p->kind == PART_PROBE || p->kind == PART_END;
+	list.pins_versions = !list.first_only;
 	if (p->range)
 		list.start_after = p->range->last;
 	else if (p->kind == PART_TREE && f->request->may_divide) /* without memory it stays whole */
@@ -406,7 +441,8 @@ static int run(struct fanout *f)
 
 static int list_once(const struct fanout_request *request, bool *ret_divided, struct err *err)
 {
-	struct fanout f = {.request = request, .lock = PTHREAD_MUTEX_INITIALIZER};
+	struct fanout f = {
+		.request = request, .began_ns = clock_wall_ns(), .lock = PTHREAD_MUTEX_INITIALIZER};
 
 	clock_cond_init(&f.changed);
 	list_init(&f.waiting);

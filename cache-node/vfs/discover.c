@@ -60,6 +60,7 @@ static int add_resolved(void *ctx, const struct source_entry *from)
 		e.size = from->size;
 		e.validator = from->validator;
 		e.etag = from->etag;
+		e.posix = a->how->keeps_posix_metadata ? from->posix : e.posix;
 	}
 	if (dataset_store_of(a->filter.source->kind)
 		    ->flat) /* HEAD has whole seconds, a listing may have more */

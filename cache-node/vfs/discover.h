@@ -17,6 +17,7 @@ struct discovery {
 	size_t entries_max;                 /* with more, a listing ends with -EOVERFLOW; 0: no limit */
 	const struct source_caller *caller; /* as in struct query_request */
 	bool expects_directory; /* an object of that name is asked for only if there is no such directory */
+	bool keeps_posix_metadata;
 	bool omits_links; /* objects that may be symbolic links are left out, which saves their requests */
 };
 

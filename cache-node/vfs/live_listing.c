@@ -43,8 +43,11 @@ struct live_key live_key_of(const struct vfs_live *live, const struct live_reque
 
 struct discovery live_discovery(struct vfs_live *live, const struct live_request *q)
 {
-	return (struct discovery){
-		live->dataset, q->version.config, q->waited_ns, &live->stop, 0, q->caller, false, false};
+	return (struct discovery){.dataset = live->dataset,
+				  .config = q->version.config,
+				  .waited_ns = q->waited_ns,
+				  .stop = &live->stop,
+				  .caller = q->caller};
 }
 
 /* ---- loading ---- */

@@ -10,10 +10,15 @@ static size_t etag_len(const struct vfs_record *r)
 	return r->validator_kind & VFS_RECORD_HAS_ETAG ? sizeof(struct etag) : 0;
 }
 
+static size_t posix_len(const struct vfs_record *r)
+{
+	return r->validator_kind & VFS_RECORD_HAS_POSIX ? sizeof(struct posix_metadata) : 0;
+}
+
 size_t vfs_record_size(const struct vfs_record *r)
 {
 	return offsetof(struct vfs_record, text) + r->path_len + r->key_len + r->target_len +
-	       r->validator_len + etag_len(r);
+	       r->validator_len + etag_len(r) + posix_len(r);
 }
 
 static char *append(char *to, const void *from, size_t len)
@@ -33,7 +38,8 @@ struct vfs_record *vfs_record_new(const struct vfs_attr *e)
 		.mode = e->mode,
 		.type = (uint8_t)e->type,
 		.source = (uint8_t)e->source,
-		.validator_kind = e->validator.kind | (etag_is_known(&e->etag) ? VFS_RECORD_HAS_ETAG : 0),
+		.validator_kind = e->validator.kind | (etag_is_known(&e->etag) ? VFS_RECORD_HAS_ETAG : 0) |
+				  (e->posix.fields ? VFS_RECORD_HAS_POSIX : 0),
 		.validator_len = e->validator.len};
 	struct vfs_record *r = mem_alloc(MAX(vfs_record_size(&fixed), sizeof *r));
 
@@ -44,30 +50,32 @@ struct vfs_record *vfs_record_new(const struct vfs_attr *e)
 	at = append(at, e->key, own_key ? e->key_len : 0);
 	at = append(at, e->target, e->target_len);
 	at = append(at, e->validator.bytes, e->validator.len);
-	(void)append(at, &e->etag, etag_len(r));
+	at = append(at, &e->etag, etag_len(r));
+	(void)append(at, &e->posix, posix_len(r));
 	return r;
 }
 
 struct vfs_attr vfs_record_attr(const struct vfs_record *r)
 {
 	const char *key = r->text + r->path_len, *target = key + r->key_len;
-	struct vfs_attr e = {
-		.type = r->type,
-		.mode = r->mode,
-		.source = r->source,
-		.size = r->size,
-		.mtime_ns = r->mtime_ns,
-		.validator = {.kind = r->validator_kind & (VFS_RECORD_HAS_ETAG - 1), .len = r->validator_len},
-		.path = r->text,
-		.path_len = r->path_len,
-		.key = r->key_len ? key : r->text,
-		.key_len = r->key_len ? r->key_len : r->path_len,
-		.target = target,
-		.target_len = r->target_len};
+	struct vfs_attr e = {.type = r->type,
+			     .mode = r->mode,
+			     .source = r->source,
+			     .size = r->size,
+			     .mtime_ns = r->mtime_ns,
+			     .validator = {.kind = r->validator_kind & (VFS_RECORD_HAS_POSIX - 1),
+					   .len = r->validator_len},
+			     .path = r->text,
+			     .path_len = r->path_len,
+			     .key = r->key_len ? key : r->text,
+			     .key_len = r->key_len ? r->key_len : r->path_len,
+			     .target = target,
+			     .target_len = r->target_len};
 
 	memcpy(e.validator.bytes, target + r->target_len,
 	       MIN((size_t)r->validator_len, sizeof e.validator.bytes));
 	memcpy(&e.etag, target + r->target_len + r->validator_len, etag_len(r));
+	memcpy(&e.posix, target + r->target_len + r->validator_len + etag_len(r), posix_len(r));
 	return e;
 }
 

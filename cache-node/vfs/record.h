@@ -8,14 +8,15 @@
 
 #include "cache-node/vfs/vfs.h"
 
-#define VFS_RECORD_HAS_ETAG 0x80
+#define VFS_RECORD_HAS_ETAG  0x80
+#define VFS_RECORD_HAS_POSIX 0x40 /* a struct posix_metadata follows; never in session memory */
 
 struct vfs_record {
 	uint64_t size;
 	int64_t mtime_ns;
 	uint16_t path_len, key_len, target_len, mode; /* key_len 0: the key is the path */
 	uint8_t type, source;
-	uint8_t validator_kind; /* and VFS_RECORD_HAS_ETAG */
+	uint8_t validator_kind; /* and the bits above */
 	uint8_t validator_len;
 	char text[]; /* path, key, target, validator and ETag, without terminators */
 };

@@ -15,6 +15,7 @@
 #define CACHE_NODE_VFS_VFS_H
 
 #include "cache-node/cache/cache.h"
+#include "common/source/posix_metadata.h"
 #include "common/base/etag.h"
 
 #define VFS_NAME_MAX 255        /* bytes of one path component */
@@ -39,10 +40,11 @@ struct vfs_attr {
 	uint64_t size;
 	int64_t mtime_ns;
 	struct validator validator;
-	struct etag etag;         /* may be known if the validator is a version id */
-	uint64_t ref;             /* references ascend in depth-first order */
-	uint64_t end;             /* the first reference after this entry and everything below it */
-	uint64_t version, config; /* of its tree */
+	struct etag etag;            /* may be known if the validator is a version id */
+	struct posix_metadata posix; /* only in the listings that a writable dataset imports */
+	uint64_t ref;                /* references ascend in depth-first order */
+	uint64_t end;                /* the first reference after this entry and everything below it */
+	uint64_t version, config;    /* of its tree */
 	size_t path_len, key_len, target_len;
 	const char *path;   /* "a/b"; "" for the root */
 	const char *key;    /* object key in its source */

@@ -6,6 +6,7 @@
 #include "cache-node/datasets/writable.h"
 #include "cache-node/sync/changed_keys.h"
 #include "cache-node/tree/tree.h"
+#include "cache-node/write/events.h"
 #include "common/doctor/events.h"
 
 #define QUERY_KEYS_MAX 256u
@@ -47,12 +48,20 @@ static void add_key(struct announcement *a, const char *key)
 }
 
 /* The masters tell the nodes about a writable dataset. Only `larder doctor`, which may run on any of them, needs its key. */
-int expiry_apply(void *console, struct node_dataset *d, const struct changed_keys *keys, struct err *err)
+int expiry_apply(void *console, struct node_dataset *d, const struct changed_keys *events, struct err *err)
 {
 	struct announcement a = {.console = console, .query = LARDER__V1__PEER_QUERY__INIT, .err = err};
 	bool is_writable = node_dataset_current_spec(d, NULL)->write.enabled;
+	CLEANUP(volume_unref) struct volume *v = NULL;
+	struct changed_keys unknown = {0};
+
+	if (is_writable)
+		(void)!volumes_get(a.console->parts->volumes, d, &v, NULL);
+	volume_filter_events(v, events, &unknown);
+	changed_keys_sort(&unknown);
+	const struct changed_keys *keys = is_writable ? events : &unknown;
 	bool expires_all = !is_writable && (keys->all || keys->count > SENT_KEYS_MAX);
-	int r = tree_expire(d, keys, err);
+	int r = changed_keys_any(&unknown) ? tree_expire(d, &unknown, err) : 0;
 
 	a.query.dataset = ns_text(node_dataset_name(d));
 	a.query.changed_keys = a.keys;
@@ -64,6 +73,7 @@ int expiry_apply(void *console, struct node_dataset *d, const struct changed_key
 	if (expires_all)
 		add_key(&a, "");
 	send_keys(&a);
+	changed_keys_done(&unknown);
 	return r || is_writable ? r : a.status;
 }
 

@@ -19,6 +19,9 @@ static int ask(struct trial *t, struct web_call *call, const char *remedy)
 	const struct write_job job = {.writer = &t->writer, .key = "bucket settings", .err = &t->err};
 	int rc = web_call_run(&job, call);
 
+	if (rc == -EACCES) /* the store's message would advise the permissions for objects */
+		(void)err_set(&t->err, rc,
+			      "the credentials may not read this setting, which Larder does not need");
 	if (rc)
 		t->remedy = rc == -EACCES ? remedy : "look this setting up in the store";
 	return rc ? UNDECIDED : 0;
@@ -96,7 +99,7 @@ int check_abort_rule(struct trial *t)
 	WEB_CALL_CLEANUP struct web_call call = {0};
 
 	int rc = t->kind == SOURCE_S3 ? find_rule(t, "AbortIncompleteMultipartUpload", &call) : SKIPPED;
-	if (strcasecmp(call_header(&call, "server"), "MinIO") == 0) {
+	if (t->kind == SOURCE_S3 && s3_source_of(t->writer.source)->is_minio) {
 		t->detail = "MinIO removes unfinished uploads itself";
 		return 0;
 	}
@@ -117,6 +120,31 @@ static int gcs_setting(struct trial *t, const char *path, const char *finding)
 	return cJSON_IsTrue(json_at(bucket, path)) || strtoull(json_text(bucket, path), NULL, 10)
 		       ? costly(t, finding)
 		       : rc;
+}
+
+/* The roles for objects may not read the bucket, but they may list what the earlier checks have replaced. */
+static int gcs_soft_delete(struct trial *t)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "GET"};
+	char *const *setting = rest_of(web_source_cast(t->writer.source))->setting;
+	const char *remedy = t->remedy, *finding = "the bucket has soft delete";
+
+	int rc = gcs_setting(t, "softDeletePolicy.retentionDurationSeconds", finding);
+	if (rc != UNDECIDED)
+		return rc;
+	call_printf(&call, &call.target,
+		    "/storage/v1/b/%s/o?softDeleted=true&prefix=", setting[SOURCE_CONTAINER]);
+	call_escape(&call, &call.target, setting[SOURCE_PREFIX], false);
+	call_escape(&call, &call.target, t->keys[SMALL], false);
+	rc = web_call_run(&(struct write_job){.writer = &t->writer, .key = t->root}, &call);
+	CLEANUP(kube_json_free) cJSON *page = rc ? NULL : cJSON_Parse(call_string(&call.reply));
+	if (!*json_text(json_first(json_at(page, "items")), "softDeleteTime")) {
+		(void)err_wrap(&t->err, -EACCES,
+			       "soft delete is on by default, but no soft-deleted object was found");
+		return UNDECIDED;
+	}
+	t->remedy = remedy;
+	return costly(t, finding);
 }
 
 /* ---- Azure, whose account settings only show in responses ---- */
@@ -165,8 +193,7 @@ int check_versioning(struct trial *t)
 int check_soft_delete(struct trial *t)
 {
 	if (t->kind == SOURCE_GCS)
-		return gcs_setting(t, "softDeletePolicy.retentionDurationSeconds",
-				   "the bucket has soft delete");
+		return gcs_soft_delete(t);
 	return t->kind == SOURCE_AZURE ? azure_soft_delete(t) : SKIPPED;
 }
 

@@ -41,7 +41,11 @@ enum doctor_step {
 	DOCTOR_PARTS,
 	DOCTOR_RENAME,
 	DOCTOR_ATTRIBUTES,
+	DOCTOR_TIMES,
+	DOCTOR_LINKS,
+	DOCTOR_DATA_LAKE,
 	DOCTOR_DIRECTORIES,
+	DOCTOR_FALLBACK,
 	DOCTOR_VERSIONING,
 	DOCTOR_SOFT_DELETE,
 	DOCTOR_RETENTION,
@@ -61,7 +65,7 @@ struct doctor_row {
 	char detail[512], remedy[256]; /* remedy: "" when ok */
 };
 
-#define DOCTOR_ROWS_MAX 48
+#define DOCTOR_ROWS_MAX 60
 
 struct doctor_report {
 	char dataset[DATASET_FULL_MAX];

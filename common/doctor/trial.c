@@ -22,7 +22,7 @@ struct source_body trial_body(struct trial *t, uint64_t size)
 
 int trial_put(struct trial *t, enum trial_name name, uint64_t size, struct source_reuse *reuse)
 {
-	static const struct source_metadata metadata = {"purpose", "doctor"};
+	static const struct source_metadata metadata[] = {{"purpose", "doctor"}, {"mtime", "1"}};
 	struct source_object *object = &t->objects[name];
 	const struct source_condition condition = {object->size ? SOURCE_IF_MATCH : SOURCE_IF_ABSENT,
 						   object->validator};
@@ -32,8 +32,8 @@ int trial_put(struct trial *t, enum trial_name name, uint64_t size, struct sourc
 	write_temporary_name(tag);
 	const struct source_attributes attributes = {.tag = tag,
 						     .content_type = "text/x-larder",
-						     .metadata = &metadata,
-						     .metadata_count = 1,
+						     .metadata = metadata,
+						     .metadata_count = LENGTH(metadata),
 						     .field[SOURCE_TAGS] = t->tags};
 	int rc = source_put_reusing(&t->writer, t->keys[name], &body, reuse, &condition, &attributes, object,
 				    &t->err);

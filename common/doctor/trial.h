@@ -19,6 +19,9 @@ enum trial_name {
 	DAMAGED,
 	TAGGED,
 	MOVED,
+	DATED,
+	LINK,
+	FOREIGN,
 	CHILD,
 	FILES,
 	DIRECTORY = FILES,
@@ -28,7 +31,8 @@ enum trial_name {
 /* A check returns 0, -errno with a message, or one of these. */
 enum {
 	SKIPPED = 1, /* it does not apply to the store */
-	UNDECIDED    /* the store does not tell; with a message */
+	UNDECIDED,   /* the store does not tell; with a message */
+	LIMITED      /* it works, with a drawback that the message names */
 };
 
 struct trial {

@@ -9,6 +9,7 @@
 #include "common/base/mem.h"
 #include "common/doctor/paging.h"
 #include "common/doctor/trial.h"
+#include "common/source/link_object.h"
 #include "common/source/store_profile.h"
 #include "common/source/write/description.h"
 #include "common/source/write/driver.h"
@@ -172,6 +173,29 @@ static int compare_attributes(struct trial *t, enum trial_name name)
 	return 0;
 }
 
+/* Renames an object or changes its metadata as a node does, which uploads the bytes if the store will not copy them. */
+static int copy_or_put(struct trial *t, enum trial_name name, enum trial_name target,
+		       struct source_attributes attributes)
+{
+	const struct source_original from = trial_original(t, name);
+	const struct source_condition condition = {name == target ? SOURCE_IF_MATCH : SOURCE_IF_ABSENT,
+						   from.validator};
+	const struct source_body body = trial_body(t, from.size);
+
+	int rc = (target == MOVED ? source_move : source_copy)(&t->writer, t->keys[target], &from, &condition,
+							       &attributes, &t->objects[target], &t->err);
+	if (!source_refused_copy(rc))
+		return rc;
+	const struct err refusal = t->err;
+	attributes.like = from.key;
+	t->detail = "the store refused a copy, so the file was uploaded again, and kept its attributes";
+	rc = source_put(&t->writer, t->keys[target], &body, &condition, &attributes, &t->objects[target],
+			&t->err);
+	if (!rc)
+		source_note_fallback(t->writer.source, FALLBACK_COPY, from.size, &refusal);
+	return rc;
+}
+
 /* Small objects may be copied through memory, which needs fewer permissions. */
 static int check_rename(struct trial *t)
 {
@@ -187,9 +211,7 @@ static int check_rename(struct trial *t)
 		rc = source_rename(&t->writer, t->keys[RENAMED], &from, &absent, &t->objects[RENAMED],
 				   &t->err);
 	} else {
-		rc = source_copy(&t->writer, t->keys[RENAMED], &from, &absent,
-				 &(struct source_attributes){.tag = "renamed"}, &t->objects[RENAMED],
-				 &t->err);
+		rc = copy_or_put(t, name, RENAMED, (struct source_attributes){.tag = "renamed"});
 	}
 	if (!rc)
 		rc = trial_read(t, trial_original(t, RENAMED), from.size - SMALL_BYTES);
@@ -201,20 +223,14 @@ static int chmod_and_move(struct trial *t)
 	static const struct source_metadata mode = {"mode", "33152"};
 	struct source_attributes attributes = {
 		.tag = "changed", .metadata = &mode, .metadata_count = 1, .adds_metadata = true};
-	struct source_original from = trial_original(t, TAGGED);
 
-	int rc = source_copy(&t->writer, from.key, &from,
-			     &(struct source_condition){SOURCE_IF_MATCH, from.validator}, &attributes,
-			     &t->objects[TAGGED], &t->err);
+	int rc = copy_or_put(t, TAGGED, TAGGED, attributes);
 	if (rc || (rc = compare_attributes(t, TAGGED)) != 0)
 		return rc;
 	if (!same_text(attributes_metadata(&t->after.attributes, mode.name), mode.value))
 		return err_set(&t->err, -ERR_CORRUPT, "the store did not keep the new mode");
-	from = trial_original(t, TAGGED);
 	attributes.tag = "moved";
-	rc = source_move(&t->writer, t->keys[MOVED], &from,
-			 &(struct source_condition){.kind = SOURCE_IF_ABSENT}, &attributes,
-			 &t->objects[MOVED], &t->err);
+	rc = copy_or_put(t, TAGGED, MOVED, attributes);
 	return rc ? rc : compare_attributes(t, MOVED);
 }
 
@@ -235,8 +251,90 @@ static int check_attributes(struct trial *t)
 	return chmod_and_move(t);
 }
 
+static int check_times(struct trial *t)
+{
+	static const struct source_metadata mtime = {"mtime", "1577836800.000000000"};
+
+	int rc = trial_has_objects(t) ? trial_put(t, DATED, WRITE_SMALL_BYTES + 1, NULL) : SKIPPED;
+	if (!rc)
+		rc = copy_or_put(t, DATED, DATED,
+				 (struct source_attributes){.tag = "dated",
+							    .metadata = &mtime,
+							    .metadata_count = 1,
+							    .adds_metadata = true});
+	if (!rc)
+		rc = source_describe(&t->writer, t->keys[DATED], &t->after, &t->err);
+	return rc || same_text(attributes_metadata(&t->after.attributes, mtime.name), mtime.value)
+		       ? rc
+		       : err_set(&t->err, -ERR_CORRUPT, "the store does not show the new time");
+}
+
+struct link_search {
+	struct trial *trial;
+	struct link_candidates candidates;
+	bool found;
+};
+
+static int offer_links(void *search, const struct source_entry *entries, size_t count)
+{
+	struct link_search *s = search;
+	int rc = 0;
+
+	for (size_t i = 0; rc >= 0 && i < count; i++)
+		rc = link_candidates_offer(&s->candidates, s->trial->writer.source, &entries[i]);
+	return MIN(rc, 0);
+}
+
+static int note_link(void *search, const struct source_entry *e)
+{
+	((struct link_search *)search)->found |=
+		e->type == SOURCE_TYPE_SYMLINK && same_text(e->target, "small");
+	return 0;
+}
+
+/* Writes a link, and looks for it as a read-only Dataset does. */
+static int check_links(struct trial *t)
+{
+	static const struct source_metadata mode = {"mode", LINK_OBJECT_MODE};
+	const struct write_job job = write_job_of(&t->writer, t->root, NULL, NULL, &t->err);
+	struct link_search s = {.trial = t};
+	char prefix[KEY_BYTES];
+
+	if (!trial_has_objects(t))
+		return SKIPPED;
+	(void)snprintf(prefix, sizeof prefix, "%s/", t->root);
+	int rc = link_object_put(
+		&t->writer, t->keys[LINK], "small", NULL,
+		&(struct source_attributes){.tag = "link", .metadata = &mode, .metadata_count = 1},
+		&t->objects[LINK], &t->err);
+	if (!rc)
+		rc = write_list(
+			&job, &(struct source_list_request){
+				      .prefix = prefix, .shallow = true, .entries = offer_links, .ctx = &s});
+	if (!rc)
+		rc = link_candidates_resolve(&s.candidates, &t->writer, note_link, &s, &t->err);
+	link_candidates_done(&s.candidates);
+	return rc || s.found ? rc
+			     : err_set(&t->err, -ERR_CORRUPT,
+				       "a stored link cannot be told from a file in a listing");
+}
+
+static int check_data_lake(struct trial *t)
+{
+	struct write_job job = write_job_of(&t->writer, t->keys[FOREIGN], NULL, NULL, &t->err);
+	struct source_reuse reuse = {.part_bytes = PART_BYTES_MIN};
+	const struct source_body body = trial_body(t, SMALL_BYTES);
+
+	int rc = t->kind == SOURCE_AZURE && has(t, SOURCE_CAN_RENAME) ? azure_create_path(&job) : SKIPPED;
+	if (!rc)
+		rc = source_put_reusing(&t->writer, job.key, &body, &reuse, NULL, NULL, &t->objects[FOREIGN],
+					&t->err);
+	(void)source_upload_free(reuse.upload);
+	return rc ? rc : trial_read(t, trial_original(t, FOREIGN), 0);
+}
+
 /* Neither a chmod of the directory nor an rmdir may harm a file in it. */
-static int check_filled_directory(struct trial *t)
+static int check_filled_directory(struct trial *t, bool *ret_keeps_mode)
 {
 	static const struct source_metadata mode = {"mode", "16872"};
 	const struct source_attributes attributes = {.mode = 0750, .metadata = &mode, .metadata_count = 1};
@@ -246,8 +344,14 @@ static int check_filled_directory(struct trial *t)
 		rc = trial_put(t, CHILD, SMALL_BYTES, NULL);
 	if (!rc)
 		rc = source_mkdir(&t->writer, t->keys[DIRECTORY], &attributes, &t->err);
-	if (!rc)
-		rc = source_rmdir(&t->writer, t->keys[DIRECTORY], SOURCE_ANY_AGE, &t->err);
+	if (rc)
+		return rc;
+	rc = source_describe_marker(&t->writer, t->keys[DIRECTORY], &t->after, &t->err);
+	if (rc && rc != -ENOENT && rc != -EOPNOTSUPP)
+		return rc;
+	*ret_keeps_mode = !trial_has_objects(t) ||
+			  same_text(attributes_metadata(&t->after.attributes, mode.name), mode.value);
+	rc = source_rmdir(&t->writer, t->keys[DIRECTORY], SOURCE_ANY_AGE, &t->err);
 	if (!rc || rc == -ENOTEMPTY)
 		rc = trial_read(t, trial_original(t, CHILD), 0);
 	return rc ? rc : source_delete_temporary(&t->writer, t->keys[CHILD], NULL, &t->err);
@@ -255,7 +359,7 @@ static int check_filled_directory(struct trial *t)
 
 static int check_directories(struct trial *t)
 {
-	bool exists = false;
+	bool exists = false, keeps_mode = false;
 
 	int rc = source_mkdir(&t->writer, t->keys[DIRECTORY], NULL, &t->err);
 	if (!rc)
@@ -265,9 +369,16 @@ static int check_directories(struct trial *t)
 	if (has(t, SOURCE_HAS_DIRECTORIES))
 		t->detail = "hierarchical namespace; a directory was made, changed and removed";
 	if (!rc)
-		rc = check_filled_directory(t);
+		rc = check_filled_directory(t, &keeps_mode);
 	if (!rc)
 		rc = source_rmdir(&t->writer, t->keys[DIRECTORY], SOURCE_ANY_AGE, &t->err);
+	if (!rc && !keeps_mode) {
+		t->remedy = source_fallback_remedy(FALLBACK_MARKER_MODES);
+		(void)err_set(
+			&t->err, -ERR_CORRUPT,
+			"the store drops the mode of a directory, so a new cluster shows that of spec.access");
+		return LIMITED;
+	}
 	if (rc || store_profile_of(t->writer.source).directories != FACT_UNKNOWN)
 		return rc;
 	t->remedy = t->kind == SOURCE_AZURE
@@ -360,6 +471,14 @@ static const struct check {
 	 "chmod and rename kept tags, metadata, ACL and encryption",
 	 "mv, chmod and edits can lose attributes",
 	 "allow s3:GetObjectTagging and s3:PutObjectTagging, and with ACLs s3:GetObjectAcl and s3:PutObjectAcl"},
+	{DOCTOR_TIMES, DOCTOR_WARNING, check_times, "a new time was stored and read back",
+	 "a new cluster can show other times", "allow s3:GetObjectTagging"},
+	{DOCTOR_LINKS, DOCTOR_WARNING, check_links, "a symbolic link was stored and found in a listing",
+	 "links will fail, or be files in read-only Datasets",
+	 "use no symbolic links, or read them through a writable Dataset"},
+	{DOCTOR_DATA_LAKE, DOCTOR_FAILED, check_data_lake,
+	 "a file from the dfs endpoint was overwritten; writes to Data Lake Gen2 are experimental",
+	 "files from Spark cannot be changed", "write under new names"},
 	{DOCTOR_DIRECTORIES, DOCTOR_FAILED, check_directories,
 	 "flat namespace; a directory marker was made, changed and removed", "mkdir and rmdir will fail",
 	 "the store must accept keys that end in a slash"},
@@ -384,6 +503,8 @@ static const char *remedy_of(const struct trial *t, int rc)
 {
 	if (rc == -ERR_UNREACHABLE || rc == -ETIMEDOUT || rc == -ECANCELED)
 		return "the store failed or was too slow, so try again";
+	if (rc == -ERR_CONFLICT || rc == -EBUSY)
+		return "the store reports a conflict although there is no other writer; check its version, and any proxy";
 	if (t->kind == SOURCE_S3 || (rc != -EACCES && !strstr(t->remedy, "s3:")))
 		return t->remedy;
 	return t->kind == SOURCE_GCS     ? "grant roles/storage.objectUser"
@@ -400,8 +521,9 @@ static bool run_check(struct trial *t, const struct check *c, struct doctor_repo
 	t->detail = c->passed;
 	t->remedy = c->remedy;
 	int rc = c->run(t);
-	if (rc == UNDECIDED)
-		return doctor_add(r, c->step, DOCTOR_UNKNOWN, t->remedy, "%s", t->err.text);
+	if (rc == UNDECIDED || rc == LIMITED)
+		return doctor_add(r, c->step, rc == LIMITED ? DOCTOR_WARNING : DOCTOR_UNKNOWN, t->remedy,
+				  "%s", t->err.text);
 	if (rc >= 0)
 		return rc == SKIPPED || doctor_add(r, c->step, DOCTOR_OK, "", "%s", t->detail);
 	(void)snprintf(remedy, sizeof remedy, "%s; %s", c->consequence, remedy_of(t, rc));
@@ -410,12 +532,24 @@ static bool run_check(struct trial *t, const struct check *c, struct doctor_repo
 	return c->step != DOCTOR_READ_BACK && rc != -ECANCELED;
 }
 
+/* The step for directories has reported those of markers. */
+static void report_fallbacks(struct source *s, struct doctor_report *r)
+{
+	for (enum source_fallback kind = 0; kind < FALLBACK_MARKERS; kind++) {
+		CLEANUP(free_str) char *text = source_fallback_text(s, kind);
+		if (text)
+			(void)doctor_add(r, DOCTOR_FALLBACK, DOCTOR_WARNING, source_fallback_remedy(kind),
+					 "%s", text);
+	}
+}
+
 void doctor_try_writes(const struct source_writer *writer, const struct doctor_target *target,
 		       struct doctor_report *r)
 {
-	static const char *const names[NAMES] = {"small",   "a b+c%41&\xc3\xa9", "missing",  "large",
-						 "renamed", "guarded",           "damaged",  "tagged",
-						 "moved",   "directory/file",    "directory"};
+	static const char *const names[NAMES] = {
+		"small",   "a b+c%41&\xc3\xa9", "missing",        "large",    "renamed",
+		"guarded", "damaged",           "tagged",         "moved",    "dated",
+		"link",    "foreign",           "directory/file", "directory"};
 	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct trial));
 	struct trial *t = memory;
 	char root[sizeof t->root];
@@ -438,6 +572,7 @@ void doctor_try_writes(const struct source_writer *writer, const struct doctor_t
 	for (size_t i = 0; i < LENGTH(checks) && run_check(t, &checks[i], r); i++)
 		;
 	event_watch_end(&t->watch);
+	report_fallbacks(writer->source, r);
 	int rc = clean_up(t);
 	if (rc)
 		(void)doctor_add(r, DOCTOR_CLEANUP, DOCTOR_WARNING, "delete that directory from the store",

@@ -9,7 +9,7 @@
 struct source;
 
 /* Whether the store promises to list in byte order from any key: Cloud Storage, and Amazon S3 once it has answered a listing.
- * No test could show that, since other stores fail only for certain names. Any thread. */
+ * Other stores fail only for certain names, so a caller still has to check each range. Any thread. */
 bool source_keeps_key_order(struct source *s);
 
 #endif

@@ -20,6 +20,7 @@
 #include "common/base/workqueue.h"
 #include "common/http/http.h"
 #include "common/source/blocking.h"
+#include "common/source/fallback.h"
 #include "common/source/source.h"
 #include "common/source/pace.h"
 #include "common/source/limit.h"
@@ -73,6 +74,10 @@ struct source {
 	atomic_int deletes;                                /* enum delete_support */
 	atomic_int markers;                                /* enum marker_support */
 	_Atomic int64_t markers_after_ns;                  /* after a refused probe of that */
+	atomic_bool knows_marker_modes;                    /* whether markers keep their metadata */
+	atomic_bool has_versions;                          /* a read or a deletion has named a version */
+	_Atomic int64_t prefixes_after_ns; /* of source_probe_prefixes(); INT64_MAX once it has a result */
+	struct fallback_record fallbacks[FALLBACK_KINDS]; /* guarded by lock */
 	atomic_uint discovered; /* capabilities that the store reported; with SOURCE_CAN_WRITE they are all */
 	struct blocking_pool blocking;
 	struct source_observer observer;

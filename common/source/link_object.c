@@ -1,19 +1,24 @@
 #include "common/source/link_object.h"
 
 #include <pthread.h>
+#include <stdlib.h>
 
 #include "common/base/bytes.h"
 #include "common/base/hash.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
+#include "common/source/s3/s3_plain_files.h"
+#include "common/source/s3/s3_source.h"
 #include "common/source/write/description.h"
-#include "common/source/write/driver.h"
+#include "common/source/write/web_call.h"
 
 enum {
 	FILE_SLOTS = 1 << 18,
 	LINK_SLOTS = 1 << 15,
 	REMEMBERED_TARGET_MAX = 255,
 	HELPERS_MAX = 15,
+	HEADS_PER_PAGE = 13, /* Amazon bills as much for a listing */
 	ATTEMPTS = 3
 };
 #define CANDIDATE_BYTES_MAX ((size_t)64 << 20) /* of one listing */
@@ -24,6 +29,7 @@ struct link_candidate {
 	uint64_t id;
 	char *target; /* owned; NULL: it is a file */
 	bool is_gone;
+	bool is_plain; /* a listing has shown that it is no link */
 	char key[];
 };
 
@@ -91,10 +97,14 @@ int link_object_put(const struct source_writer *w, const char *key, const char *
 
 /* ---- reading ---- */
 
+static struct etag etag_of(const struct source_entry *e)
+{
+	return etag_is_known(&e->etag) ? e->etag : etag_parse(e->validator.bytes, e->validator.len);
+}
+
 static bool has_one_part(const struct source_entry *e)
 {
-	const struct etag etag =
-		etag_is_known(&e->etag) ? e->etag : etag_parse(e->validator.bytes, e->validator.len);
+	const struct etag etag = etag_of(e);
 
 	return etag.parts[0] == 1 && !etag.parts[1];
 }
@@ -173,6 +183,89 @@ static int ask(const struct source_writer *w, struct link_candidate *c, struct e
 	return 0;
 }
 
+/* ---- ruling out many at once ---- */
+
+struct sorted_candidates {
+	const char *prefix; /* of the source */
+	struct link_candidate **items;
+	size_t count, next; /* the pages so far have reached up to the one before `next` */
+	size_t ruled_out;   /* by the last page */
+};
+
+static int compare_with_key(const void *key, const void *item)
+{
+	return strcmp(key, (*(struct link_candidate *const *)item)->key);
+}
+
+static int compare_candidates(const void *a, const void *b)
+{
+	return compare_with_key((*(struct link_candidate *const *)a)->key, b);
+}
+
+static void note_plain(void *sorted, const char *full_key, const struct etag *etag)
+{
+	struct sorted_candidates *s = sorted;
+	const char *key = text_after(full_key, s->prefix);
+	struct link_candidate **found =
+		key ? bsearch(key, (void *)s->items, s->count, sizeof *s->items, compare_with_key) : NULL;
+
+	if (!found || (*found)->is_plain)
+		return;
+	const struct etag listed = etag_of(&(*found)->entry);
+	if (!etag_equal(&listed, etag))
+		return;
+	(*found)->is_plain = true;
+	remember(*found);
+	s->ruled_out++;
+	s->next = MAX(s->next, (size_t)(found - s->items) + 1);
+}
+
+/* Lists one page from just before the next candidate, in the directory that has all the remaining ones. */
+static int list_next(struct sorted_candidates *s, const struct source_writer *w)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "GET"};
+	const char *first = s->items[s->next]->key, *last = s->items[s->count - 1]->key;
+	size_t shared = 0, before = strlen(first);
+
+	for (size_t i = 0; first[i] && first[i] == last[i]; i++)
+		shared = first[i] == '/' ? i + 1 : shared;
+	while (before && ((uint8_t)first[--before] & 0xc0) == 0x80)
+		;
+	CLEANUP(free_str) char *prefix = mem_printf("%s%.*s", s->prefix, (int)shared, first);
+	CLEANUP(free_str) char *after = mem_printf("%s%.*s", s->prefix, (int)before, first);
+	if (!prefix || !after)
+		return -ENOMEM;
+	call_printf(&call, &call.target, "encoding-type=url&list-type=2%s&prefix=",
+		    s3_source_of(w->source)->is_listed_by_amazon ? "" : "&metadata=true");
+	call_escape(&call, &call.target, prefix, false);
+	call_printf(&call, &call.target, "&start-after=");
+	call_escape(&call, &call.target, after, false);
+	s->ruled_out = 0;
+	int rc = web_call_run(&(struct write_job){.writer = w, .key = first}, &call);
+	return rc ? rc : s3_plain_files(call_string(&call.reply), note_plain, s);
+}
+
+/* Goes on while the pages cost less than they save. Whatever they leave, also after a failure, is asked for singly. */
+static void rule_out_by_listing(struct link_candidates *c, const struct source_writer *w)
+{
+	CLEANUP(mem_free) void *items = mem_calloc(c->count, sizeof(struct link_candidate *));
+	struct sorted_candidates s = {.prefix = s3_source_of(w->source)->prefix, .items = items};
+	size_t saved = 0;
+
+	if (!items)
+		return;
+	for (struct link_candidate *one = c->first; one && s.count < c->count; one = one->next)
+		if (!one->target)
+			s.items[s.count++] = one;
+	qsort(items, s.count, sizeof *s.items, compare_candidates);
+	for (size_t pages = 0; saved >= pages * HEADS_PER_PAGE && s.next + HEADS_PER_PAGE <= s.count &&
+			       list_next(&s, w) == 0 && s.ruled_out;
+	     pages++)
+		saved += s.ruled_out;
+}
+
+/* ---- asking for the rest ---- */
+
 struct resolver {
 	struct source_writer writer; /* of the helpers */
 	pthread_mutex_t lock;        /* guards the rest */
@@ -190,7 +283,7 @@ static void ask_remaining(struct resolver *r, const struct source_writer *w)
 
 		r->next = c->next;
 		(void)pthread_mutex_unlock(&r->lock);
-		int rc = c->target ? 0 : ask(w, c, &why);
+		int rc = c->target || c->is_plain ? 0 : ask(w, c, &why);
 		(void)pthread_mutex_lock(&r->lock);
 		if (rc && !r->status)
 			r->status = err_copy(r->err, rc, &why);
@@ -212,6 +305,8 @@ int link_candidates_resolve(struct link_candidates *c, const struct source_write
 	pthread_t helpers[HELPERS_MAX];
 	size_t count = 0;
 
+	if (w->source->writes == &s3_writes && c->count >= HEADS_PER_PAGE)
+		rule_out_by_listing(c, w);
 	r.writer.caller = NULL;
 	while (count < MIN(c->count / 2, LENGTH(helpers)) &&
 	       pthread_create(&helpers[count], NULL, run_helper, &r) == 0)

@@ -2,7 +2,8 @@
  * link_object - symbolic links in object stores: an object with the target as its content, and a link's mode as metadata.
  *
  * Cloud Storage and Azure list metadata. S3 does not, so there a link is uploaded as one part, and its ETag ends in "-1". Only
- * small objects with such an ETag are asked for their mode. Answers are remembered for the whole process.
+ * small objects with such an ETag are asked for their mode, unless a more detailed listing rules them out.
+ * Answers are remembered for the whole process.
  */
 #ifndef COMMON_SOURCE_LINK_OBJECT_H
 #define COMMON_SOURCE_LINK_OBJECT_H

@@ -36,6 +36,7 @@
 
 #include "common/base/attr.h"
 #include "common/base/err.h"
+#include "common/source/posix_metadata.h"
 #include "common/validator.h"
 #include "common/base/etag.h"
 
@@ -273,10 +274,11 @@ struct source_entry {
 	const char *target; /* SYMLINK: where it points; else NULL */
 	size_t target_len;
 	uint64_t size;
-	int64_t mtime_ns;   /* since 1970 */
-	uint32_t mode;      /* permission bits of a file source; 0 where the store has none */
-	bool archived;      /* its storage class needs a restore before a read */
-	bool has_link_mode; /* its metadata, which S3 does not list, calls it a symbolic link */
+	int64_t mtime_ns;            /* since 1970 */
+	uint32_t mode;               /* permission bits of a file source; 0 where the store has none */
+	bool archived;               /* its storage class needs a restore before a read */
+	bool has_link_mode;          /* its metadata, which S3 does not list, calls it a symbolic link */
+	struct posix_metadata posix; /* from Cloud Storage and Azure */
 	struct validator validator;
 	struct etag etag; /* may be known if the validator is a version id */
 };

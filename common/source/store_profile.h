@@ -35,6 +35,14 @@ static inline enum store_fact store_fact_of(bool is_known, bool holds)
 /* "", "unknown", "yes" or "no". */
 const char *store_fact_text(enum store_fact fact);
 
+struct source_writer;
+
+/* Finds out, once, whether a versioned bucket has SOURCE_LISTS_EMPTY_PREFIXES, by writing and deleting a hidden object. */
+void source_probe_prefixes(const struct source_writer *w);
+
+/* -ERR_UNREACHABLE with advice if edits must wait, because the store's ACLs are behind an endpoint that does not respond. */
+MUST_CHECK int source_check_acl_endpoint(const struct source_writer *w, struct err *err);
+
 /* Sends nothing. Any thread. */
 struct store_profile store_profile_of(struct source *s);
 

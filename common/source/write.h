@@ -134,7 +134,7 @@ enum source_capability {
 	SOURCE_CAN_COPY = 4,             /* else source_copy() does */
 	SOURCE_HAS_DIRECTORIES = 8,      /* real ones, which outlive their last entry */
 	SOURCE_CAN_RENAME = 16,          /* else source_rename() gives -EOPNOTSUPP */
-	SOURCE_LISTS_EMPTY_PREFIXES = 32 /* a response has shown it to be a versioned bucket of MinIO */
+	SOURCE_LISTS_EMPTY_PREFIXES = 32 /* it lists directories that have only delete markers */
 };
 
 /* Bits of enum source_capability. Sends nothing, so Data Lake Gen2 has SOURCE_CAN_RENAME only after source_discover(). */

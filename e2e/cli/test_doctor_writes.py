@@ -14,8 +14,10 @@ from fake_store import FakeStore
 from harness import ROOT, s3_dataset
 from writable import files_of, writable
 
-LACKS = {"s3": {"checksum", "abort-rule"}, "file": set(), "minio": {"deletes"}, "azurite": set(), "hadoop": set(),
-         "ceph": {"conditions", "deletes", "attributes", "abort-rule"}, "fake-gcs-server": {"conditions", "deletes"}}
+LACKS = {"s3": {"checksum", "links", "abort-rule"}, "file": set(), "minio": {"deletes"}, "azurite": set(), "hadoop": set(),
+         "ceph": {"conditions", "deletes", "attributes", "abort-rule"}, "fake-gcs-server": {"conditions", "deletes"},
+         "minio-behind-nginx": {"deletes"}, "garage": {"conditions", "deletes", "retention", "abort-rule"},
+         "seaweedfs": {"directories", "fallback", "abort-rule"}}
 
 
 def problems(report, known=()):
@@ -83,5 +85,6 @@ def test_the_permissions_of_the_manual_are_enough(folder, with_optional):
         secret = {"AWS_ACCESS_KEY_ID": keys["AccessKeyId"], "AWS_SECRET_ACCESS_KEY": keys["SecretAccessKey"],
                   "AWS_SESSION_TOKEN": keys["SessionToken"]}
         [report] = doctor(folder, document(source(store, "data", secret=secret), write={}), code=0)
-        assert set(problems(report)) == {"deletes", "versioning", "retention", "renewal"}, report
+        assert ("fallback" in problems(report)) != with_optional
+        assert set(problems(report, {"fallback"})) == {"deletes", "versioning", "retention", "renewal"}, report
         assert not with_optional or not [v for v in store.call.list_object_versions(Bucket="bucket").get("Versions", []) if v["Size"]]

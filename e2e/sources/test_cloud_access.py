@@ -48,7 +48,7 @@ def test_tokens_from_secrets_are_renewed_after_they_expire(private, tokens, inst
     assert contents(instance) == {f"{i}/a": b"a" for i in range(3)}
 
 
-@pytest.mark.parametrize(("spec", "scope"), [({}, "read_only"), ({"write": {}}, "read_write")])
+@pytest.mark.parametrize(("spec", "scope"), [({}, "read_only"), ({"write": {}}, "full_control")])
 def test_only_a_writable_dataset_asks_google_for_the_write_scope(private, tokens, instance, spec, scope):
     instance.start(document({**source("gcs", private["gcs"].url), "secret": {"key.json": tokens.key_json()}}, **spec))
     assert contents(instance) == {"a": b"a"}

@@ -27,7 +27,9 @@ ODD = ["a b", "a+b", "50%", "%41", "q?x=1&y", "#1", "<&>'\"", "k=v;w", "grüße-
 TREE = {"empty": b"", "large": random_bytes(9 << 20, 1), "d/e/e/p": b"deep", **{f"many/{i:02}": bytes([i]) for i in range(23)},
         **{f"odd/{name}/{name}": name.encode() for name in ODD}}
 QUICK = ["s3", "http", "file", *fake_clouds.HOOKS]
-REAL = ["fake-gcs-server", "azurite", "hadoop", "hadoop-kerberos", "cephfs", "glusterfs"]
+REAL = ["fake-gcs-server", "azurite", "hadoop", "hadoop-kerberos", "cephfs", "glusterfs", "minio-behind-nginx", "garage",
+        "seaweedfs"]
+REAL_S3 = ["versitygw", "minio", "minio-behind-nginx", "ceph", "garage", "seaweedfs"]
 every_store = pytest.mark.parametrize("name", [*QUICK, *(pytest.param(name, marks=pytest.mark.heavy) for name in REAL)])
 
 
@@ -53,12 +55,13 @@ def start_store(stack, name):
         origin = Origin(folder / "root")
         stack.callback(origin.stop)
         return Store(name, origin.endpoint, lambda key, data: origin.put(urllib.parse.quote(key), data))
-    if name in ("versitygw", "minio", "ceph"):
-        url = enter(getattr(real_stores, name)(folder, ("key", "the-secret")))
-        client = boto3.client("s3", "us-east-1", endpoint_url=url, aws_access_key_id="key", aws_secret_access_key="the-secret")
+    if name in REAL_S3:
+        key, secret = real_stores.GARAGE_KEYS if name == "garage" else ("key", "the-secret")
+        url = enter(getattr(real_stores, name.replace("-", "_"))(folder, (key, secret)))
+        client = boto3.client("s3", "us-east-1", endpoint_url=url, aws_access_key_id=key, aws_secret_access_key=secret)
         client.create_bucket(Bucket="bucket")
         return Store("s3", url, lambda key, data: client.put_object(Bucket="bucket", Key=key, Body=data),
-                     {"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "the-secret"}, client)
+                     {"AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": secret}, client)
     if name == "http":
         server = enter(http.server.ThreadingHTTPServer(("127.0.0.1", 0), functools.partial(http.server.SimpleHTTPRequestHandler,
                                                                                            directory=folder)))
@@ -116,7 +119,7 @@ def test_listing_reading_and_changes(stores, name, instance):
 
 
 @pytest.mark.parametrize("name", ["s3", "file", "gcs", "azure", "hdfs",
-                                  *(pytest.param(name, marks=pytest.mark.heavy) for name in ["versitygw", *REAL[:3]])])
+                                  *(pytest.param(name, marks=pytest.mark.heavy) for name in [*REAL_S3, *REAL[:3]])])
 def test_names_are_found_on_demand(stores, name, instance):
     store, files = stores(name), {**TREE, "large": b"small"}
     store.put("demand/empty", b"")

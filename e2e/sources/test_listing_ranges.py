@@ -1,5 +1,7 @@
 """Long listings are split into ranges of keys where the store keeps their order, and lose no file."""
 import bisect
+import concurrent.futures
+import contextlib
 import json
 import os
 import random
@@ -10,6 +12,8 @@ import pytest
 
 from fake_clouds import document, source
 from fake_store import FakeStore
+from s3_front import S3Front
+from test_contract import REAL_S3, start_store
 
 pytestmark = pytest.mark.long
 SEED = int(os.environ.get("SEED") or random.randrange(1 << 30))
@@ -25,7 +29,7 @@ def random_keys():
 
 
 def lister(keys, kind):
-    """ListObjectsV2, ListObjectVersions and objects.list, with small pages. The kinds "short" and "deaf" mishandle start-after."""
+    """ListObjectsV2, ListObjectVersions and objects.list, with small pages. Three kinds mishandle start-after."""
     def hook(r):
         q = r.query
         if "versioning" in q:
@@ -37,6 +41,7 @@ def lister(keys, kind):
         first = max(bisect.bisect_right(keys, after), bisect.bisect_left(keys, q.get("startOffset", "")))
         first = int(q.get("continuation-token", q.get("pageToken", 0 if kind == "deaf" and most > 1 else first)))
         page, more = keys[first:first + most], first + most < len(keys) and not (kind == "short" and after)
+        more &= not (kind == "short-end" and after and most > 1 and first > len(keys) - 5 * PAGE - 1)
         if kind == "gcs":
             items = [{"name": k, "size": str(int(k[-1] != "/")), "generation": "1", "updated": "2024-01-01T00:00:00Z"} for k in page]
             token = {"nextPageToken": str(first + most)} if more else {}
@@ -51,7 +56,7 @@ def lister(keys, kind):
     return hook
 
 
-@pytest.mark.parametrize("kind", ["amazon", "versioned", "gcs", "unknown", "short", "deaf"])
+@pytest.mark.parametrize("kind", ["amazon", "versioned", "gcs", "unknown", "short", "short-end", "deaf"])
 def test_a_mount_has_every_key(instance, kind):
     keys = random_keys()
     with FakeStore({}, lister(keys, kind)) as store:
@@ -63,6 +68,24 @@ def test_a_mount_has_every_key(instance, kind):
         assert starts <= set(keys)
         assert bool(starts) == (kind != "unknown")
         if kind in ("amazon", "versioned", "gcs"):
-            assert len(queries) <= (2 if kind == "versioned" else 1) * (len(keys) / PAGE + 2 * len(starts) + 5) + 129
+            assert len(queries) <= (2 if kind == "versioned" else 1) * (len(keys) / PAGE + 2 * len(starts) + 5) + 131
         if kind == "versioned":  # the store serves only reads by version
             assert {(root / key).read_bytes() for key in found[::100]} == {b"x"}
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("name", REAL_S3)
+def test_ranges_equal_one_chain_on_a_real_server_that_claims_to_be_amazon(instance, name):
+    keys = [k for k in random_keys() if k[-1] != "/"] + [f"a{i:05}" for i in range(4100)]
+    with contextlib.ExitStack() as stack:
+        store = start_store(stack, name)
+        with concurrent.futures.ThreadPoolExecutor(4) as pool:
+            list(pool.map(lambda key: store.put(key, b""), keys))
+        front = stack.enter_context(S3Front(store.url))
+        front.server_header = "AmazonS3"
+        front.refuses = lambda r: "continuation-token" in r.query and time.sleep(1)  # lets the guesses overtake the chain
+        root = instance.start(document(*({**source("s3", url), "secret": store.secret, "mountPath": path}
+                                         for path, url in (("/chain", store.url), ("/ranges", front.url)))), timeout=120).mount
+        for top in root / "chain", root / "ranges":
+            assert {os.path.relpath(f"{at}/{name}", top) for at, _, names in os.walk(top) for name in names} == set(keys)
+        assert any("start-after" in path and "max-keys=1&" not in path for path, _ in front.log)

@@ -241,12 +241,12 @@ def test_a_missing_key_is_missing_although_head_is_refused(serve, instance):
         (instance.mount / "a/secret").read_bytes()
 
 
-def one_part_store(objects, links, **headers):
+def one_part_store(objects, links, extra=lambda _: "", **headers):
     """A hook for a store whose objects were all uploaded as one part."""
     def hook(r):
         tag = '"' + "a" * 32 + '-1"'
         if "list-type" in r.query:
-            rows = "".join(f"<Contents><Key>{k}</Key><Size>{len(v)}</Size><ETag>{tag}</ETag></Contents>"
+            rows = "".join(f"<Contents><Key>{k}</Key><Size>{len(v)}</Size><ETag>{tag}</ETag>{extra(k)}</Contents>"
                            for k, v in sorted(objects.items()))
             return r.reply(200, f"<ListBucketResult><IsTruncated>false</IsTruncated>{rows}</ListBucketResult>")
         mode = 41471 if r.key in links else None
@@ -273,3 +273,13 @@ def test_a_link_among_many_similar_files_of_one_part_is_found(serve, instance):
     objects = {f"labels/{i}.json": bytes(20) for i in range(100)} | links
     instance.start(s3_dataset(serve({}, one_part_store(objects, links)).url))
     assert {key for key in objects if (instance.mount / key).is_symlink()} == set(links)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("of_link", ["<ChecksumAlgorithm>CRC32C</ChecksumAlgorithm>", "<UserMetadata/>", ""])
+def test_amazons_listed_checksums_rule_out_links(serve, instance, of_link):
+    objects = {f"{i}.json": b"target" for i in range(100)}
+    other = "<ChecksumAlgorithm>CRC64NVME</ChecksumAlgorithm>"
+    store = serve({}, one_part_store(objects, {"17.json"}, lambda key: of_link if key == "17.json" else other))
+    instance.start(s3_dataset(store.url))
+    assert [key for key in objects if (instance.mount / key).is_symlink()] == ["17.json"] and len(store.log) <= 10

@@ -15,7 +15,7 @@ from test_contract import start_store
 # few-headers: drops some headers of an object. keeps-prefixes: lists the prefix of deleted objects.
 # directory-times: a marker has the time of the last change below it.
 QUIRKS = {"versitygw": "directory-times", "versitygw+versions": "keeps-prefixes directory-times", "minio": "",
-          "ceph": "unenforced missing-500",
+          "ceph": "unenforced missing-500", "minio-behind-nginx": "", "garage": "unenforced", "seaweedfs": "",
           "fake-gcs-server": "missing-500 few-headers", "azurite": "no-range-copies",
           "hadoop": "", "hadoop-kerberos": "", "cephfs": "", "glusterfs": ""}
 

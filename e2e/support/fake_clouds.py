@@ -171,6 +171,7 @@ class TokenService(FakeStore):
         super().__init__({}, self.respond)
         self.life = 3600
         self.scopes: set[str] = set()
+        self.scope_of: dict[str, str] = {}  # of the tokens for service account keys
         self.expiry: dict[str, float] = {}
         self.env = {"LARDER_GOOGLE_AUTH_ENDPOINT": self.url, "GCE_METADATA_HOST": self.url.removeprefix("http://"),
                     "AZURE_AUTHORITY_HOST": self.url, "AZURE_POD_IDENTITY_AUTHORITY_HOST": self.url}
@@ -229,6 +230,8 @@ class TokenService(FakeStore):
         token = ".".join(base64.urlsafe_b64encode(json.dumps(part).encode()).decode().rstrip("=")
                          for part in ({"alg": "HS256", "typ": "JWT"}, claims, ""))
         self.expiry[token] = now + self.life + 1
+        if assertion := dict(urllib.parse.parse_qsl(r.body.decode())).get("assertion"):
+            self.scope_of[token] = json.loads(base64.urlsafe_b64decode(assertion.split(".")[1] + "=="))["scope"]
         if r.path.endswith("generateAccessToken"):
             return answer(r, {"accessToken": token})
         return answer(r, {"access_token": token, "expires_in": str(self.life) if "/metadata/" in r.path else self.life})

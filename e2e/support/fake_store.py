@@ -32,6 +32,9 @@ class Request(http.server.BaseHTTPRequestHandler):
     def log_message(self, *_: Any) -> None:
         pass
 
+    def version_string(self) -> str:
+        return self.server.server_header
+
     def do_GET(self) -> None:
         path, _, query = self.path.partition("?")
         self.key = urllib.parse.unquote(path.partition("/bucket/")[2])
@@ -109,6 +112,7 @@ class FakeStore(http.server.ThreadingHTTPServer):
     """Serves @objects as the bucket "bucket". @hook sees each request first and returns true if it responded."""
 
     request_queue_size = 256
+    server_header = "stand-in"
 
     def __init__(self, objects: dict[str, bytes], hook: Callable[[Request], object] = lambda _: False,
                  address: tuple[str, int] = ("127.0.0.1", 0), tls: ssl.SSLContext | None = None) -> None:

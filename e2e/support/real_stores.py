@@ -1,15 +1,17 @@
-"""MinIO, versitygw, Ceph and GlusterFS on loopback. Each is a context manager that yields an endpoint or a mount point."""
+"""Real S3 servers and file systems on loopback. Each is a context manager that yields an endpoint or a mount point."""
 
 import contextlib
 import http.client
+import json
 import os
 import pathlib
+import shutil
 import subprocess
 import uuid
 from collections.abc import Iterator
 
 import programs
-from cloud_servers import daemon
+from cloud_servers import daemon, send
 from harness import free_port, wait_for
 
 CEPH_CONF = """[global]
@@ -36,6 +38,28 @@ rgw data = {folder}
 rgw frontends = beast endpoint=127.0.0.1:{port} tcp_nodelay=1
 rgw thread pool size = 16
 """
+GARAGE_CONF = """metadata_dir = "{folder}/meta"
+data_dir = "{folder}/data"
+db_engine = "sqlite"
+replication_factor = 1
+rpc_bind_addr = "127.0.0.1:{rpc}"
+rpc_public_addr = "127.0.0.1:{rpc}"
+rpc_secret = "{secret}"
+[s3_api]
+s3_region = "us-east-1"
+api_bind_addr = "127.0.0.1:{port}"
+"""
+NGINX_CONF = """daemon off; master_process off; pid {folder}/nginx.pid; events {{}}
+http {{
+    access_log off; client_body_temp_path {folder}/body; proxy_temp_path {folder}/proxy;
+    server {{
+        listen 127.0.0.1:{port};
+        ignore_invalid_headers off; client_max_body_size 0; proxy_buffering off; proxy_request_buffering off;
+        location / {{ proxy_set_header Host $http_host; proxy_http_version 1.1; proxy_pass {upstream}; {more} }}
+    }}
+}}
+"""
+GARAGE_KEYS = ("GK" + "1" * 24, "2" * 64)  # it accepts no other form
 MINIO_KMS_KEY = "test-key"
 Keys = tuple[str, str]
 
@@ -66,6 +90,61 @@ def versitygw(folder: pathlib.Path, keys: Keys) -> contextlib.AbstractContextMan
 
 def run(*command: str | pathlib.Path) -> None:
     subprocess.run(command, check=True, timeout=300)
+
+
+def nginx(folder: pathlib.Path, upstream: str, more: str = "") -> contextlib.AbstractContextManager[str]:
+    """A reverse proxy, which replaces the Server header. @more has further directives."""
+    port = free_port()
+    (folder / "nginx.conf").write_text(NGINX_CONF.format(folder=folder, port=port, upstream=upstream, more=more))
+    return daemon(folder, port, shutil.which("nginx") or "/usr/sbin/nginx", "-e", "stderr", "-c", folder / "nginx.conf")
+
+
+@contextlib.contextmanager
+def minio_behind_nginx(folder: pathlib.Path, keys: Keys) -> Iterator[str]:
+    with minio(folder, keys) as upstream, nginx(folder, upstream) as endpoint:
+        yield endpoint
+
+
+@contextlib.contextmanager
+def garage(folder: pathlib.Path, keys: Keys) -> Iterator[str]:
+    port, conf = free_port(), folder / "garage.toml"
+    conf.write_text(GARAGE_CONF.format(folder=folder, port=port, rpc=free_port(), secret=os.urandom(32).hex()))
+
+    def admin(*words: str) -> str:
+        return subprocess.check_output([programs.garage(), "-c", conf, *words], text=True, timeout=60)
+
+    with daemon(folder, port, programs.garage(), "-c", conf, "server") as endpoint:
+        admin("layout", "assign", "-z", "zone", "-c", "10G", admin("node", "id", "-q").partition("@")[0])
+        admin("layout", "apply", "--version", "1")
+        admin("key", "import", "--yes", "-n", "test", *keys)
+        admin("key", "allow", "--create-bucket", "test")
+        yield endpoint
+
+
+@contextlib.contextmanager
+def seaweedfs(folder: pathlib.Path, keys: Keys) -> Iterator[str]:
+    ports = {f"{part}.port{kind}": free_port() for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")}
+    identity = {"name": "test", "credentials": [{"accessKey": keys[0], "secretKey": keys[1]}], "actions": ["Admin"]}
+    (folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
+
+    def serves_data() -> bool:
+        url = f"http://127.0.0.1:{ports['filer.port']}/ready"
+        with contextlib.suppress(OSError):
+            return bool(send("PUT", url, bytes(1 << 16)) and send("GET", url))
+        return False
+
+    with daemon(folder, ports["s3.port"], programs.seaweedfs(), "-logtostderr", "server", "-s3", f"-dir={folder}",
+                "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.peers=none", "-master.telemetry=false", "-s3.port.iceberg=0",
+                "-volume.max=100", "-master.volumeSizeLimitMB=256", "-volume.minFreeSpace=0", f"-s3.config={folder}/s3.json",
+                *(f"-{part}.localSocket={folder}/{part}.sock" for part in ("filer", "s3")),
+                *(f"-{name}={port}" for name, port in ports.items()), HOME=str(folder)) as endpoint:
+        try:
+            wait_for("its volume server", serves_data, 120)
+            yield endpoint
+        finally:
+            for part in ("master", "volume", "filer", "s3"):
+                for kind in ("", ".grpc"):  # no option moves these
+                    pathlib.Path(f"/tmp/seaweedfs-{part}-grpc-{ports[f'{part}.port{kind}']}.sock").unlink(missing_ok=True)
 
 
 @contextlib.contextmanager

@@ -39,6 +39,14 @@ def flush(node):
     node.cli("flush", "data", check=0, timeout=300)
 
 
+def restart_empty(node: Instance, document: str) -> pathlib.Path:
+    """Replaces the instance by a new cluster, which knows only what the store has. Returns its mount."""
+    node.down()
+    node.end()
+    shutil.rmtree(node.state)
+    return pathlib.Path(node.start(document, disk=None).mount)
+
+
 def blobs(node):
     return list(node.tier.glob("larder/staging/*/????????????????-*"))
 

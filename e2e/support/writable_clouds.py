@@ -10,10 +10,10 @@ import re
 import threading
 import urllib.parse
 from typing import Any
+from xml.sax.saxutils import escape
 
-import fake_clouds
 from cloud_servers import azure_signature
-from fake_clouds import answer, path_of
+from fake_clouds import TokenService, answer, path_of
 from fake_store import FakeStore, Request, etag
 
 
@@ -22,6 +22,7 @@ class Blob:
     data: bytes = b""
     headers: dict[str, str] = dataclasses.field(default_factory=dict)
     acl: str = "user::rw-,group::r--,other::---"
+    by_dfs: bool = False  # made through the Data Lake endpoint, so it takes no blocks
 
     @property
     def is_directory(self) -> bool:
@@ -36,6 +37,7 @@ class DataLake(FakeStore):
         self.url = f"http://account.blob.localhost:{self.server_port}"
         self.blobs: dict[str, Blob] = {}
         self.blocks: dict[str, dict[str, bytes]] = {}
+        self.put_limit = 5000 << 20
         self.lock = threading.Lock()
 
     def add(self, key: str, blob: Blob) -> None:
@@ -48,8 +50,7 @@ class DataLake(FakeStore):
             if r.query.get("restype") == "account":
                 return r.reply(200, x_ms_is_hns_enabled="true")
             if r.query.get("comp") == "list":
-                self.objects = {k + "/" * b.is_directory: b.data for k, b in self.blobs.items()}
-                return fake_clouds.azure(r)
+                return self.list_blobs(r)
             if r.command == "DELETE" and r.key.endswith("/"):
                 return self.refuse(r, 400, "InvalidUri")
             key = r.key.rstrip("/")
@@ -66,7 +67,26 @@ class DataLake(FakeStore):
     def refuse(r: Request, status: int, code: str) -> bool:
         return r.reply(status, x_ms_error_code=code)
 
+    def list_blobs(self, r: Request) -> bool:
+        prefix, is_level = r.query.get("prefix", ""), "delimiter" in r.query
+        keys = sorted(k for k in self.blobs if k.startswith(prefix) and k >= r.query.get("marker", "") and
+                      not (is_level and "/" in k.removeprefix(prefix)))
+
+        def row(key: str, blob: Blob) -> str:
+            if is_level and blob.is_directory:
+                return f"<BlobPrefix><Name>{escape(key)}/</Name></BlobPrefix>"
+            pairs = "".join(f"<{k[10:]}>{escape(v)}</{k[10:]}>" for k, v in blob.headers.items() if k.startswith("x-ms-meta-"))
+            return (f"<Blob><Name>{escape(key)}</Name><Properties><Etag>{etag(blob.data)[1:-1]}</Etag>"
+                    f"<Content-Length>{len(blob.data)}</Content-Length></Properties><Metadata>{pairs}</Metadata></Blob>")
+
+        count = int(r.query["maxresults"])
+        rows, marker = "".join(row(k, self.blobs[k]) for k in keys[:count]), escape("".join(keys[count:count + 1]))
+        return r.reply(200, f"<EnumerationResults><Blobs>{rows}</Blobs><NextMarker>{marker}</NextMarker></EnumerationResults>")
+
     def on_path(self, r: Request, key: str) -> bool:
+        if r.query.get("resource") == "file":
+            self.add(key, Blob(by_dfs=True))
+            return r.reply(201)
         if r.query.get("action") == "getAccessControl":
             return r.reply(200, x_ms_acl=self.blobs[key].acl, x_ms_group="group")
         if r.query.get("action") == "setAccessControl":
@@ -94,7 +114,7 @@ class DataLake(FakeStore):
             return r.reply(202)
         if r.query.get("comp") == "metadata":
             blob = self.blobs[key]
-            blob.headers = {**{k: v for k, v in blob.headers.items() if "-meta-" not in k},
+            blob.headers = {**{k: v for k, v in blob.headers.items() if "-meta-" not in k or "hdi_isfolder" in k},
                             **{k.lower(): v for k, v in r.headers.items() if "-meta-" in k}}
             return r.reply(200, etag=etag(blob.data))
         has_data = r.query.get("comp") != "blocklist" and not r.headers["x-ms-copy-source"]
@@ -107,6 +127,8 @@ class DataLake(FakeStore):
         return urllib.parse.unquote(url.path).removeprefix("/bucket/"), dict(urllib.parse.parse_qsl(url.query))
 
     def put_block(self, r: Request, key: str) -> bool:
+        if self.blobs.get(key, Blob()).by_dfs:
+            return self.refuse(r, 409, "BlobOperationNotSupported")
         data, blocks = r.body, self.blocks.setdefault(key, {})
         if any(len(name) != len(r.query["blockid"]) for name in blocks):
             return self.refuse(r, 400, "InvalidBlobOrBlock")
@@ -121,6 +143,10 @@ class DataLake(FakeStore):
         return r.reply(201)
 
     def put_blob(self, r: Request, key: str) -> bool:
+        if any(k.startswith(key + "/") for k in self.blobs):
+            return self.refuse(r, 409, "DirectoryIsNotEmpty")
+        if len(r.body) > self.put_limit:
+            return self.refuse(r, 413, "RequestBodyTooLarge")
         headers = {k.lower(): v for k, v in r.headers.items() if k.lower().startswith(("x-ms-meta-", "x-ms-blob-c"))}
         data, blocks = r.body, self.blocks.pop(key, {})
         if r.query.get("comp") == "blocklist":
@@ -133,10 +159,15 @@ class DataLake(FakeStore):
 
 
 class CloudStorage(FakeStore):
-    """A bucket with a hierarchical namespace that keeps resources, but no data. Soft delete bills what is deleted or replaced."""
+    """A bucket with a hierarchical namespace. Soft delete bills what is deleted or replaced.
 
-    def __init__(self) -> None:
+    It enforces the permissions of roles/storage.objectUser, and with @tokens the scopes of the API's discovery document."""
+
+    def __init__(self, tokens: TokenService | None = None) -> None:
         super().__init__({}, self.respond)
+        self.tokens = tokens
+        self.permissions = {"create", "delete", "get", "list", "move", "update"}
+        self.replaced: list[dict[str, Any]] = []
         self.resources: dict[str, dict[str, Any]] = {}
         self.folders: set[str] = set()
         self.generations = itertools.count(100)
@@ -148,14 +179,27 @@ class CloudStorage(FakeStore):
     def refuse(r: Request, status: int, reason: str) -> bool:
         return answer(r, {"error": {"message": reason, "errors": [{"reason": reason}]}}, status)
 
-    def add(self, key: str, size: int, resource: dict[str, Any]) -> dict[str, Any]:
+    def add(self, key: str, data: bytes, resource: dict[str, Any]) -> dict[str, Any]:
+        self.objects[key] = data
+        if key in self.resources:
+            self.replaced.append({**self.resources[key], "softDeleteTime": "2024-01-02T03:04:05Z"})
         self.soft_deleted += int(self.resources.get(key, {"size": 0})["size"])
         self.folders.update(key[:i + 1] for i, c in enumerate(key) if c == "/")
-        self.resources[key] = {**resource, "name": key, "size": str(size), "generation": str(next(self.generations))}
+        self.resources[key] = {**resource, "name": key, "size": str(len(data)), "generation": str(next(self.generations))}
         return self.resources[key]
+
+    def allows(self, r: Request, kind: str, key: str) -> bool:
+        permission = {"GET": "get" if key else "list", "PATCH": "update", "DELETE": "delete",
+                      "POST": "move" if "/moveTo/" in key else "create"}.get(r.command)
+        scopes = "cloud-platform|full_control" + "|read_write" * (r.command != "PATCH") + "|read_only" * (r.command == "GET")
+        token = r.headers.get("Authorization", "").removeprefix("Bearer ")
+        in_scope = not self.tokens or re.search(scopes, self.tokens.scope_of.get(token, ""))
+        return bool(kind and in_scope and permission in self.permissions and r.query.get("projection") != "full")
 
     def respond(self, r: Request) -> bool:
         kind, _, key = path_of(r).partition("/b/bucket/")[2].partition("/")
+        if not self.allows(r, kind, key):
+            return self.refuse(r, 403, "forbidden")
         with self.lock:
             if kind == "storageLayout":
                 return answer(r, {"hierarchicalNamespace": {"enabled": True}})
@@ -174,36 +218,47 @@ class CloudStorage(FakeStore):
 
     def list_objects(self, r: Request) -> bool:
         prefix = r.query.get("prefix", "")
-        keys = [k for k in sorted(self.resources) if k.startswith(prefix)]
+        if "softDeleted" in r.query:
+            return answer(r, {"items": [one for one in self.replaced if one["name"].startswith(prefix)]})
+        keys = [k for k in sorted(self.resources) if k.startswith(prefix) and k >= r.query.get("startOffset", "")]
         level = [k for k in keys if "delimiter" not in r.query or "/" not in k.removeprefix(prefix)]
         folders = [f for f in sorted(self.folders) if "delimiter" in r.query and re.fullmatch(re.escape(prefix) + "[^/]+/", f) and
                    (r.query.get("includeFoldersAsPrefixes") == "true" or any(k.startswith(f) for k in keys))]
         return answer(r, {"kind": "storage#objects", "items": [self.resources[k] for k in level], "prefixes": folders})
 
     def on_object(self, r: Request, path: str) -> bool:
-        key = r.query.get("name") or path.removesuffix("/compose")
+        *originals, key = re.split("/moveTo/o/|/rewriteTo/b/bucket/o/", r.query.get("name") or path.removesuffix("/compose"))
         now = self.resources.get(key)
-        if not now and r.command != "POST":
+        is_missing = r.query.get("generation") not in (None, now["generation"]) if now else r.command != "POST"
+        if is_missing or not self.resources.keys() >= set(originals):
             return self.refuse(r, 404, "notFound")
         if r.query.get("ifGenerationMatch") not in (None, now["generation"] if now else "0"):
             return self.refuse(r, 412, "conditionNotMet")
         if r.command == "GET":
-            return answer(r, now)
+            generation = self.resources[key]["generation"]
+            return r.file(self.objects[key], x_goog_generation=generation) if "alt" in r.query else answer(r, now)
         if now and self.retains:
             return self.refuse(r, 403, "retentionPolicyNotMet")
         if r.command == "DELETE":
             self.soft_deleted += int(self.resources.pop(key)["size"])
             return r.reply(204)
-        return answer(r, self.create(r, key))
+        return answer(r, self.write(r, key, "".join(originals)))
 
-    def create(self, r: Request, key: str) -> dict[str, Any]:
+    def write(self, r: Request, key: str, original: str) -> dict[str, Any]:
+        if r.command == "PATCH":
+            self.resources[key].setdefault("metadata", {}).update(json.loads(r.body)["metadata"])
+            return self.resources[key]
+        if "/moveTo/" in r.path:
+            return self.add(key, self.objects[original], self.resources.pop(original))
+        if original:
+            return {"done": True, "resource": self.add(key, self.objects[original], json.loads(r.body))}
         if "uploadType" in r.query:
             pieces = r.body.split(b"--" + r.headers["Content-Type"].partition("boundary=")[2].encode())
             text, data = (piece.partition(b"\r\n\r\n")[2][:-2] for piece in pieces[1:3])
             assert "crc32c" in json.loads(text)
-            return self.add(key, len(data), {**json.loads(text), "kmsKeyName": r.query.get("kmsKeyName")})
+            return self.add(key, data, {**json.loads(text), "kmsKeyName": r.query.get("kmsKeyName")})
         body = json.loads(r.body)
         assert len(body["sourceObjects"]) <= 32
         take = self.resources.pop if body.get("deleteSourceObjects") else self.resources.__getitem__
-        size = sum(int(take(source["name"])["size"]) for source in body["sourceObjects"])
-        return self.add(key, size, {**body["destination"], "kmsKeyName": r.query.get("kmsKeyName")})
+        data = b"".join(self.objects[take(source["name"])["name"]] for source in body["sourceObjects"])
+        return self.add(key, data, {**body["destination"], "kmsKeyName": r.query.get("kmsKeyName")})

@@ -1,12 +1,10 @@
 """What each operation costs in requests, and which operations need no store at all."""
 import contextlib
-import json
 import os
-import re
 
 import pytest
 
-from fake_clouds import answer, document, path_of
+from fake_clouds import document
 from fake_clouds import source as fake_source
 from harness import random_bytes, wait_for
 from relay import Relay
@@ -158,19 +156,8 @@ def test_a_new_time_costs_two_requests_in_a_versioned_bucket_and_keeps_other_tag
 
 
 def test_cloud_storage_moves_and_patches_without_a_billed_copy(instance):
-    def respond(r):
-        key = path_of(r).partition("/o/")[2]
-        if moved := re.fullmatch("(.*)/moveTo/o/(.*)", key):
-            old = store.resources.pop(moved[1])
-            return answer(r, store.add(moved[2], int(old["size"]), old))
-        if r.command == "PATCH":
-            store.resources[key].setdefault("metadata", {}).update(json.loads(r.body)["metadata"])
-            return answer(r, store.resources[key])
-        return store.respond(r)
-
     with CloudStorage() as store:
-        store.hook = respond
-        store.add("a", 1 << 30, {})
+        store.add("a", bytes(MIB), {})
         root = instance.start(document(fake_source("gcs", store.url), write=EXCLUSIVE)).mount
         (root / "a").rename(root / "b")
         os.chown(root / "b", 1000, 1000)

@@ -33,6 +33,7 @@ struct import_request {
 	size_t entries_max;     /* 0: any number */
 	bool required;          /* it is no refresh, which gives up soon */
 	bool expects_directory; /* the one name is in the middle of a path */
+	bool is_object;         /* the one name is only looked for as an object */
 	bool has_fallback;      /* the caller needs only one name, and can ask for that instead */
 };
 
@@ -40,10 +41,12 @@ struct import {
 	struct list link; /* volume_mirror.imports */
 	struct volume *volume;
 	struct import_request q;
-	int64_t began_ns, started_ns;             /* by the masters' clock, and by the monotonic one */
-	bool one_name;                            /* only the name at the end of `path` is looked at */
-	const char *name;                         /* that one, for other threads */
-	bool may_have_phantoms;                   /* the listing may show directories without keys */
+	int64_t began_ns, started_ns; /* by the masters' clock, and by the monotonic one */
+	bool one_name;                /* only the name at the end of `path` is looked at */
+	const char *name;             /* that one, for other threads */
+	bool is_by_delimiter;         /* so the listing may show directories without keys */
+	bool has_new_rights;          /* the listing has modes and owners that the namespace lacks */
+	bool has_removals;            /* Larder has removed entries of the directory */
 	char path[NS_PATH_MAX + NS_NAME_MAX + 2]; /* the directory's, with room for a name */
 	size_t path_len;
 	struct directory listed;
@@ -121,6 +124,12 @@ static int has_marker(struct import *m, const char *name)
 		 : 1;
 }
 
+/* A link needs a request for its target anyway. */
+static bool shows_rights(const struct vfs_attr *listed)
+{
+	return listed->posix.fields & POSIX_COMPLETE && !S_ISLNK(listed->posix.mode);
+}
+
 /* @listed NULL: the name is gone from the store. */
 static int add_to_batch(struct import *m, const char *name, size_t len, const struct vfs_attr *listed)
 {
@@ -139,6 +148,7 @@ static int add_to_batch(struct import *m, const char *name, size_t len, const st
 		e->object = (NsObject){NS_INIT(object), .size = listed->size,
 				       .validator = ns_validator_encode(&listed->validator, e->validator),
 				       .written_ns = volume_written_ns(m->volume, listed->mtime_ns)};
+		m->has_new_rights |= shows_rights(listed);
 		e->inode.object = &e->object;
 		e->inode.mode = type_bits(listed->type) | (listed->mode & 0111u);
 		e->inode.mtime = listed->mtime_ns;
@@ -186,7 +196,8 @@ static bool empty_directory(struct import *m, const NsInode *dir)
 
 static bool is_phantom(struct import *m, const struct vfs_attr *listed)
 {
-	return m->may_have_phantoms && listed->type == VFS_DIR &&
+	return m->is_by_delimiter && listed->type == VFS_DIR &&
+	       (m->has_removals || store_probe_empty_prefixes(m->volume)) &&
 	       import_is_phantom(m->volume, listed->path, listed->path_len);
 }
 
@@ -240,6 +251,7 @@ static int compare_known(void *import, const NsInode *known)
 	    !flat_listing_merges(m->q.flat)) /* its marker may be gone */
 		return 0;
 	if (record && is_unchanged(m->volume, known, &listed)) {
+		m->has_new_rights |= known->rights_unknown && shows_rights(&listed);
 		record->source = UNCHANGED;
 		return 0;
 	}
@@ -261,6 +273,42 @@ bool import_is_phantom(struct volume *v, const char *path, size_t len)
 	       source_has_keys(&writer, key, &has_keys, &err) == 0 && !has_keys;
 }
 
+static int send_descriptions(struct import *m)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	const NsRequest q = {NS_REQUEST(DESCRIBE), .entries = m->batch, .n_entries = m->count,
+			     .time_ns = m->began_ns};
+
+	m->count = 0;
+	return q.n_entries ? volume_send(m->volume, NULL, q, &reply) : 0;
+}
+
+static int describe_known(void *import, const NsInode *known)
+{
+	struct import *m = import;
+	size_t len = strnlen(known->name, NS_NAME_MAX);
+
+	*(char *)mempcpy(m->path + m->path_len, known->name, len) = '\0';
+	if (!known->rights_unknown || !S_ISREG(known->mode) || !ns_is_stored_at(known, m->path))
+		return 0;
+	const struct vfs_record *record = directory_find(&m->listed, m->path, m->path_len + len);
+	const struct vfs_attr listed = record ? vfs_record_attr(record) : (struct vfs_attr){0};
+	if (!shows_rights(&listed) || !is_unchanged(m->volume, known, &listed))
+		return 0;
+	m->entries[m->count].inode = rights_description(known->id, &listed.posix);
+	m->batch[m->count] = &m->entries[m->count].inode;
+	return ++m->count == BATCH_MAX ? send_descriptions(m) : 0;
+}
+
+/* Passes on the modes, owners and times that the listing has brought. After a failure, lookups ask the store for them. */
+static void describe_listed(struct import *m)
+{
+	if (m->has_new_rights && each_known_entry(m->volume, m->q.dir, describe_known, m) == 0)
+		(void)send_descriptions(m);
+	m->count = 0;
+	m->path[m->path_len] = '\0';
+}
+
 static int send_differences(struct import *m)
 {
 	int r = each_known_entry(m->volume, m->q.dir, compare_known, m);
@@ -270,7 +318,9 @@ static int send_differences(struct import *m)
 		if (e.source != UNCHANGED && e.path_len > m->path_len && !is_phantom(m, &e))
 			r = add_to_batch(m, e.path + m->path_len, e.path_len - m->path_len, &e);
 	}
-	return r ? r : send_batch(m, false);
+	if (!r && (r = send_batch(m, false)) == 0)
+		describe_listed(m);
+	return r;
 }
 
 struct discovery import_discovery(struct volume *v, bool is_patient)
@@ -295,7 +345,9 @@ static int ask_store(struct import *m, struct discovery how, const char *path, s
 		outage.wait.deadline_ns = 0;
 	do {
 		directory_done(&m->listed);
-		r = (m->one_name ? discover_entry : discover_children)(&how, path, &m->listed, err);
+		r = (m->q.is_object ? discover_object
+		     : m->one_name  ? discover_entry
+				    : discover_children)(&how, path, &m->listed, err);
 		if ((r == -ERR_UNREACHABLE || r == -ETIMEDOUT) && outage.wait.deadline_ns)
 			store_note_failure(m->volume);
 	} while (outage_retries(&outage, &r));
@@ -313,6 +365,8 @@ static int list_store(struct import *m)
 
 	int64_t began_ns = clock_mono_ns();
 	how.entries_max = m->q.entries_max;
+	how.keeps_posix_metadata =
+		ns_format_has(v->format, NS_STORED_ATTRIBUTES) && !volume_spec(v)->write.skips_posix_metadata;
 	how.expects_directory = m->q.expects_directory;
 	int r = path ? ask_store(m, how, path, &err) : -ENOMEM;
 	if (r == -EINTR)
@@ -345,7 +399,8 @@ static int begin(struct import *m, const char *from, NsReply **ret)
 	if (r)
 		return r;
 	m->began_ns = (*ret)->totals->clock_ns;
-	m->may_have_phantoms = (*ret)->inode->removed_ns != 0 || store_lists_empty_prefixes(m->volume);
+	m->is_by_delimiter = true;
+	m->has_removals = (*ret)->inode->removed_ns != 0;
 	m->path_len = strnlen((*ret)->path, NS_PATH_MAX);
 	memcpy(m->path, (*ret)->path, m->path_len);
 	return 0;
@@ -372,7 +427,7 @@ static int run_import(struct import *m)
 		return r;
 	bool is_flat = flat_listing_children(m->q.flat, start, !is_optional(m->volume, m->q.required),
 					     &m->listed, &m->began_ns);
-	m->may_have_phantoms &= !is_flat; /* keys have no phantom directories */
+	m->is_by_delimiter = !is_flat;
 	r = is_flat ? 0 : list_store(m);
 	if (!r && !start->inode->listed_ns)
 		r = check_first_listing(m);
@@ -559,14 +614,17 @@ static int run_name_import(struct import *m, const char *name)
 	memcpy(m->path + m->path_len, name, len);
 	if (name_is_marked(m->path, m->path_len + len))
 		return -EOPNOTSUPP;
-	if (m->path_len + len >= NS_PATH_MAX)
+	const NsInode *known =
+		start->n_entries && strcmp(start->entries[0]->name, name) == 0 ? start->entries[0] : NULL;
+	if (m->path_len + len >= NS_PATH_MAX || (m->q.is_object && known && S_ISDIR(known->mode)))
 		return 0;
 	if (flat_listing_entry(m->q.flat, start, m->path, &m->listed, &m->began_ns))
-		m->may_have_phantoms = false;
-	else if ((r = list_store(m)) != 0 || (!m->listed.count && (r = add_empty_folder(m)) != 0))
+		m->is_by_delimiter = false;
+	else if ((r = list_store(m)) != 0 ||
+		 (!m->listed.count && (m->q.is_object || (r = add_empty_folder(m)) != 0)))
 		return r;
-	if (start->n_entries && strcmp(start->entries[0]->name, name) == 0)
-		r = compare_known(m, start->entries[0]);
+	if (known)
+		r = compare_known(m, known);
 	const struct vfs_record *record = r ? NULL : directory_find(&m->listed, m->path, m->path_len + len);
 	const struct vfs_attr found = record ? vfs_record_attr(record) : (struct vfs_attr){0};
 	if (record && found.source != UNCHANGED && !is_phantom(m, &found))
@@ -606,6 +664,12 @@ int volume_import_entry(struct volume *v, struct flat_listing *flat, uint64_t di
 			bool required)
 {
 	return import_entry(v, (struct import_request){.flat = flat, .dir = dir, .required = required}, name);
+}
+
+int volume_import_object(struct volume *v, uint64_t dir, const char *name)
+{
+	return import_entry(v, (struct import_request){.dir = dir, .is_object = true, .has_fallback = true},
+			    name);
 }
 
 /* An import that is slow holds up nobody else. */

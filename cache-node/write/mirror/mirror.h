@@ -10,6 +10,9 @@
 #include "cache-node/write/direct.h"
 #include "common/source/write.h"
 
+/* The tag of an upload starts with its scope and its inode. */
+#define UPLOAD_TAG_START "%" PRIx64 "-%" PRIx64
+
 /* ---- records.c ---- */
 
 /* Sets up v->mirror, which the caller frees with mem_free(). 0 or -ENOMEM. */

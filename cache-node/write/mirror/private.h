@@ -59,6 +59,9 @@ unsigned burst_add(struct burst *b, int64_t window_ns);
 
 /* ---- store.c ---- */
 
+/* As store_lists_empty_prefixes(), but first tests a versioned bucket that is not known yet. */
+bool store_probe_empty_prefixes(struct volume *v);
+
 /* ---- lookup.c ---- */
 
 /* volume_call() for a LIST or LOOKUP that imports from the keys of @flat where it can. @flat may be NULL. */
@@ -78,6 +81,8 @@ bool volume_join_import(struct volume *v, const NsReply *asked);
 /* Brings only the entry @name of @dir up to date, from the keys of @flat where it can. Returns as volume_import_name(). */
 MUST_CHECK int volume_import_entry(struct volume *v, struct flat_listing *flat, uint64_t dir,
 				   const char *name, bool required);
+/* The same by one request, for a name that can only be a file. It removes nothing. */
+MUST_CHECK int volume_import_object(struct volume *v, uint64_t dir, const char *name);
 /* How an import asks the store. Unless it @is_patient, it gives up after a few seconds. */
 struct discovery import_discovery(struct volume *v, bool is_patient);
 
@@ -109,6 +114,9 @@ MUST_CHECK int each_known_entry(struct volume *v, uint64_t dir, int (*visit)(voi
 				void *ctx);
 
 /* ---- rights.c ---- */
+
+/* The entry of a DESCRIBE request for @inode. */
+NsInode rights_description(uint64_t inode, const struct posix_metadata *m);
 
 /* Has the namespace learn the mode and owner of @dir from its marker, unless it knows them. */
 MUST_CHECK int rights_describe_directory(struct volume *v, uint64_t dir);

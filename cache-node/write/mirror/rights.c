@@ -1,6 +1,6 @@
 /*
  * Keeps modes, owners, times and symbolic links in the metadata of objects, as s3fs does: `mode`, `uid`, `gid` and `mtime`
- * in decimal, and a link as an object with its target. Listings lack metadata, so a mount asks for it at the first lookup
+ * in decimal, and a link as an object with its target. Where listings lack metadata, a mount asks for it at the first lookup
  * of a name from the store. With write.readPosixMetadata: false it does so only for directories, and files stay rights_unknown.
  */
 #include <errno.h>
@@ -33,30 +33,24 @@ static void set_metadata(struct send_attributes *a, const char *name, const char
 	a->attributes.metadata_count += at == a->attributes.metadata_count;
 }
 
-/* rclone writes modes in octal. Read so, they are files or directories, which the decimal ones of s3fs never are. */
-static bool parse_value(size_t index, const char *text, uint32_t *ret)
+/* Sets the mode and owner of @n that @m has, and returns their bits. */
+static uint32_t take_rights(const struct posix_metadata *m, NsInode *n)
 {
-	size_t len = strspn(text, "0123456789");
-
-	if (!len || len > 10 || text[len])
-		return false;
-	unsigned long long value = strtoull(text, NULL, 10), octal = strtoull(text, NULL, 8);
-	bool is_octal = *text == '0' || (len == 6 && S_ISREG(octal)) || (value < S_IFLNK && S_ISDIR(octal));
-	*ret = (uint32_t)(ns_right_bits[index] == NS_ATTR(MODE) && is_octal ? octal : value);
-	return value < UINT32_MAX;
+	n->mode = m->fields & POSIX_MODE ? m->mode : n->mode;
+	n->uid = m->fields & POSIX_UID ? m->uid : n->uid;
+	n->gid = m->fields & POSIX_GID ? m->gid : n->gid;
+	return (m->fields & POSIX_MODE ? NS_ATTR(MODE) : 0) | (m->fields & POSIX_UID ? NS_ATTR(UID) : 0) |
+	       (m->fields & POSIX_GID ? NS_ATTR(GID) : 0);
 }
 
 /* Sets the mode and owner of @n that the metadata in @h names, and returns their bits. */
 static uint32_t parse_headers(const NsHeaders *h, NsInode *n)
 {
-	uint32_t *const values[] = {&n->mode, &n->uid, &n->gid};
-	uint32_t mask = 0;
+	struct posix_metadata m = {0};
 
 	for (size_t k = 0; h && k + 1 < h->n_metadata; k += 2)
-		for (size_t i = 0; i < NS_RIGHTS; i++)
-			if (strcmp(h->metadata[k], ns_right_names[i]) == 0 &&
-			    parse_value(i, h->metadata[k + 1], values[i]))
-				mask |= ns_right_bits[i];
+		posix_metadata_add(&m, h->metadata[k], h->metadata[k + 1]);
+	uint32_t mask = take_rights(&m, n);
 	if (S_ISLNK(n->mode))
 		mask &= ~(uint32_t)NS_ATTR(MODE);
 	n->mode = S_IFREG | (n->mode & 0777); /* never setuid or setgid */
@@ -146,37 +140,23 @@ struct question {
 	char target[NS_PATH_MAX + 1];
 };
 
-/* Seconds since 1970, with an optional sign and fraction. */
-static bool parse_time(const char *text, int64_t *ret)
+NsInode rights_description(uint64_t inode, const struct posix_metadata *m)
 {
-	const char *digits = text + (*text == '-'), *end = digits + strspn(digits, "0123456789");
-	long long seconds = strtoll(digits, NULL, 10);
+	NsInode n = {NS_INIT(inode), .id = inode, .mtime = m->mtime_ns,
+		     .has_mtime = (m->fields & POSIX_MTIME) != 0};
+	uint32_t given = take_rights(m, &n);
 
-	if (end == digits || seconds >= INT64_MAX / NS_PER_S)
-		return false;
-	int64_t ns = seconds * NS_PER_S;
-
-	end += *end == '.';
-	for (int64_t unit = NS_PER_S / 10; *end >= '0' && *end <= '9'; unit /= 10)
-		ns += (*end++ - '0') * unit;
-	if (!*end)
-		*ret = *text == '-' ? -ns : ns;
-	return !*end;
+	n.defaults = (NS_ATTR(MODE) | NS_ATTR(UID) | NS_ATTR(GID)) & ~given;
+	return n;
 }
 
 static void take_metadata(const struct source_attributes *a, NsInode *n)
 {
-	uint32_t *const values[] = {&n->mode, &n->uid, &n->gid};
+	struct posix_metadata m = {0};
 
-	for (size_t k = 0; k < a->metadata_count; k++) {
-		const struct source_metadata *m = &a->metadata[k];
-
-		for (size_t i = 0; i < NS_RIGHTS; i++)
-			if (strcmp(m->name, ns_right_names[i]) == 0 && parse_value(i, m->value, values[i]))
-				n->defaults &= ~ns_right_bits[i];
-		if (strcmp(m->name, MTIME_NAME) == 0)
-			n->has_mtime = parse_time(m->value, &n->mtime);
-	}
+	for (size_t k = 0; k < a->metadata_count; k++)
+		posix_metadata_add(&m, a->metadata[k].name, a->metadata[k].value);
+	*n = rights_description(n->id, &m);
 }
 
 /* Reads the first @len bytes into q->target. */
@@ -223,7 +203,7 @@ static int date_by_contents(struct question *q, const char *key, bool has_marker
 		q->answer.mtime = MAX(q->answer.mtime, e.mtime_ns);
 	}
 	bool is_phantom = !r && !keys.count && !last && !has_marker && q->entry->imported_bytes &&
-			  !q->entry->entries && store_lists_empty_prefixes(q->batch->volume);
+			  !q->entry->entries && store_probe_empty_prefixes(q->batch->volume);
 
 	directory_done(&keys);
 	return is_phantom ? -ENOENT : r;

@@ -9,6 +9,7 @@
 #include "common/dataset/stores.h"
 #include "common/manifest/name.h"
 #include "common/source/kind.h"
+#include "common/source/store_profile.h"
 
 bool store_is_failing(const struct volume *v)
 {
@@ -121,4 +122,15 @@ bool store_lists_empty_prefixes(struct volume *v)
 
 	return store_writer(v, &writer, NULL) == 0 &&
 	       source_capabilities(writer.source) & SOURCE_LISTS_EMPTY_PREFIXES;
+}
+
+bool store_probe_empty_prefixes(struct volume *v)
+{
+	struct source_writer writer;
+
+	if (store_writer(v, &writer, NULL) != 0)
+		return false;
+	writer.timeout_ns = MIN(writer.timeout_ns, REFRESH_TIMEOUT_NS);
+	source_probe_prefixes(&writer);
+	return source_capabilities(writer.source) & SOURCE_LISTS_EMPTY_PREFIXES;
 }

@@ -7,6 +7,8 @@
 #include "cache-node/write/upload/private.h"
 #include "common/base/mem.h"
 #include "common/namespace/borrow.h"
+#include "common/source/fallback.h"
+#include "common/source/store_profile.h"
 #include "common/trace/trace.h"
 
 #define CHECK_TIMEOUT_NS           (3 * NS_PER_S)
@@ -125,6 +127,28 @@ static int upload(const struct send_request *q, struct source_reuse *reuse,
 	return err_set(err, source_is_refusal(r) && r != -EACCES ? -EIO : r, "%s", s.read_err.text);
 }
 
+/* The file is exactly its object. If the store will not copy that, the bytes are sent on the same condition. */
+static int copy_or_upload(const struct send_request *q, const struct source_attributes *attributes,
+			  struct source_object *ret, struct err *err)
+{
+	const NsInode *n = q->content->reply->inode;
+	struct err why = {0};
+
+	int copied = copy_object(q, n->object, attributes, ret, &why);
+	bool is_refused = copied == -EOPNOTSUPP || (source_refused_copy(copied) && why.http_status);
+	bool keeps_failing =
+		(copied == -ERR_CORRUPT || (copied == -ERR_UNREACHABLE && why.http_status == 500)) &&
+		q->change && q->change->failures;
+	if (!is_refused && !keeps_failing && copied != -ENOENT && copied != -ESTALE)
+		return copied ? err_copy(err, copied, &why) : 0;
+	int r = upload(q, &(struct source_reuse){0}, attributes, ret, err);
+	if (!r && (is_refused || keeps_failing) && source_capabilities(q->writer->source) & SOURCE_CAN_COPY)
+		source_note_fallback(q->writer->source, FALLBACK_COPY, n->size, &why);
+	if (keeps_failing && source_is_refusal(r)) /* the copy may have happened */
+		return err_copy(err, copied, &why);
+	return copied == -EACCES && r == -EACCES ? err_copy(err, copied, &why) : r;
+}
+
 static int transfer(const struct send_request *q, struct source_object *ret, struct err *err)
 {
 	const NsInode *n = inode_of(q);
@@ -142,8 +166,8 @@ static int transfer(const struct send_request *q, struct source_object *ret, str
 			       err_text(found));
 	q->content->has_spills = stored->originals != NULL;
 	if (n->whole && n->size)
-		r = copy_object(q, n->object, &a.attributes, ret, err);
-	else if (stored->bytes <= n->size / 2 && q->change)
+		return copy_or_upload(q, &a.attributes, ret, err);
+	if (stored->bytes <= n->size / 2 && q->change)
 		r = stream_complete(q->content, q->change, q->condition, ret, err);
 	return r == -ENOENT || r == -EOPNOTSUPP || r == -ESTALE
 		       ? upload(q, &stored->reuse, &a.attributes, ret, err)
@@ -174,6 +198,6 @@ void volume_check_store(struct volume *v, struct err *err)
 	int r = source_check_writable(&writer, v->channel->dataset, err);
 	if (source_is_refusal(err->code))
 		(void)err_wrap(err, err->code, "the store refuses %s", r ? "writes" : "deletes");
-	else
+	else if (r || source_check_acl_endpoint(&writer, err) != -ERR_UNREACHABLE)
 		*err = (struct err){0};
 }

@@ -15,10 +15,11 @@
 #include "common/message.h"
 #include "common/source/link_object.h"
 
-#define TAG_FORMAT "%" PRIx64 "-%" PRIx64 "-%" PRIx64 "-%" PRIx64 /* scope, inode, version, start time */
+#define TAG_FORMAT UPLOAD_TAG_START "-%" PRIx64 "-%" PRIx64 /* scope, inode, version, start time */
 
 #define RESENT_BYTES_MAX   (UINT64_C(1) << 20)
 #define SMALL_UPLOAD_BYTES (UINT64_C(1) << 20) /* up to which round trips decide the time */
+#define EQUAL_FAILURES_MAX 3u                  /* after which an unexplained response is a refusal */
 #define CLAIMED_MAX        64u                 /* that the masters hand out for one request */
 #define REFILL_UPLOADS     16u /* with a backlog, more are claimed when only so many are running, */
 #define REFILL_NS          (10 * NS_PER_MS) /* or so long after one has ended */
@@ -48,7 +49,8 @@ struct upload {
 	struct volume_object object;
 	int64_t restored_ns; /* as of the claim, like the next */
 	bool store_is_probed;
-	bool found_own_object; /* its tag names this file, or this dataset and path before any restore */
+	bool is_refused_wrongly; /* on a condition that holds */
+	bool found_own_object;   /* its tag names this file, or this dataset and path before any restore */
 };
 
 /* The others would be taken for statements about the file system, such as that the file does not exist. */
@@ -122,7 +124,8 @@ static int inspect(struct upload *u, bool refused)
 	bool expected =
 		absent ? !u->change->object
 		       : u->change->object && validator_equal(&found.validator, &u->condition.validator);
-	if (expected && refused)
+	u->is_refused_wrongly = expected && refused;
+	if (u->is_refused_wrongly)
 		return err_set(&u->err, -EAGAIN, "the store refused a condition that holds");
 	u->finish.outcome = NS_OUTCOME(FOUND);
 	u->found_own_object = !absent && has_own_tag(u, &found);
@@ -549,6 +552,20 @@ static int act(struct upload *u)
 	return 0;
 }
 
+/* Whether the store has again rejected the change with a response that usually passes, such as an unknown 409 or 412. */
+static bool is_rejected_again(const struct upload *u, int result)
+{
+	const NsChange *c = u->change;
+	bool is_rejected =
+		u->is_refused_wrongly ||
+		((u->err.http_status == 400 || u->err.http_status == 409 || u->err.http_status == 412) &&
+		 (result == -EBUSY || result == -ENOTEMPTY || result == -EMEDIUMTYPE ||
+		  result == -ERR_CONFLICT || (result == -ESTALE && u->err.http_status == 400)));
+
+	return is_rejected && (c->refused || (c->failures + 1 >= EQUAL_FAILURES_MAX &&
+					      (int)c->error == err_to_errno(result)));
+}
+
 static int perform(struct upload *u)
 {
 	const NsChange *c = u->change;
@@ -565,6 +582,8 @@ static int perform(struct upload *u)
 		     : 0;
 	if (!r)
 		r = act(u);
+	if (is_rejected_again(u, r))
+		r = err_wrap(&u->err, -EINVAL, "the store keeps refusing this change");
 	if (r && !u->finish.conditions_enforced) /* the probe may have failed for the same passing reason */
 		u->finish.store = 0;
 	/* A retry starts with a check, which revoked credentials fail too. */

@@ -27,7 +27,7 @@ struct parser {
 	int status;
 	char path[TEXT_MAX], text[TEXT_MAX], name[TEXT_MAX];
 	size_t text_len;
-	bool encoded, has_size, has_blobs;
+	bool encoded, has_size, has_blobs, is_archived;
 	struct source_entry blob;
 };
 
@@ -45,6 +45,8 @@ static void on_start(void *arg, const XML_Char *name, const XML_Char **attribute
 
 	if ((size_t)snprintf(p->path + used, sizeof p->path - used, "/%s", name) >= sizeof p->path - used)
 		fail(p, "the XML is nested too deeply");
+	if (!attributes[0] && strcmp(p->path, BLOB "/Metadata") == 0) /* else it is encrypted */
+		p->blob.posix.fields |= POSIX_COMPLETE;
 	p->text_len = 0;
 	p->encoded =
 		attributes[0] && strcmp(attributes[0], "Encoded") == 0 && strcmp(attributes[1], "true") == 0;
@@ -64,6 +66,11 @@ static void on_text(void *arg, const XML_Char *text, int len)
 
 static void end_field(struct parser *p, const char *field)
 {
+	const char *metadata = text_after(field, "Metadata/");
+
+	if (metadata)
+		posix_metadata_add(&p->blob.posix, metadata, p->text);
+	p->is_archived |= strcmp(field, "Properties/AccessTier") == 0 && strcmp(p->text, "Archive") == 0;
 	if (strcmp(field, "Name") == 0) {
 		size_t len = p->encoded ? http_url_decode(p->text, p->text_len) : p->text_len;
 		memcpy(p->name, p->text, len);
@@ -86,6 +93,8 @@ static void end_field(struct parser *p, const char *field)
 
 static void end_blob(struct parser *p)
 {
+	if (p->is_archived) /* a lookup has to find out whether it can be read */
+		p->blob.posix.fields &= ~(uint32_t)POSIX_COMPLETE;
 	if (p->blob.type != SOURCE_TYPE_DIR || p->blob.size)
 		p->blob.type = SOURCE_TYPE_FILE;
 	if (p->blob.type == SOURCE_TYPE_FILE && (!p->has_size || p->blob.validator.kind == VALIDATOR_NONE))
@@ -93,7 +102,7 @@ static void end_blob(struct parser *p)
 	else
 		p->status = rest_page_add(p->page, "", p->name, &p->blob, p->err);
 	p->blob = (struct source_entry){0};
-	p->has_size = false;
+	p->has_size = p->is_archived = false;
 	p->name[0] = '\0';
 }
 

@@ -177,12 +177,7 @@ static int read_access(const struct write_job *job, struct source_description *r
 
 	if (s->discovered & SOURCE_DATA_LAKE_IS_SILENT)
 		s->discover_after_ns = 0;
-	int rc = source_discover(job->writer, job->err);
-	if (rc == 0 && s->discovered & SOURCE_DATA_LAKE_IS_SILENT)
-		return write_fail(job, -ERR_UNREACHABLE,
-				  "cannot read its ACL, because the account's dfs endpoint does not "
-				  "respond; allow access to that, or set azure.namespace: Flat");
-
+	int rc = source_check_acl_endpoint(job->writer, job->err);
 	if (rc || !(source_capabilities(job->writer->source) & SOURCE_CAN_RENAME))
 		return rc;
 	call_printf(&call, &call.target, "action=getAccessControl");
@@ -305,7 +300,7 @@ static int add_checksum(const struct write_job *job, struct web_call *call)
 	return rc;
 }
 
-static int put(struct write_job *job, const struct source_body *body)
+static int put_blob(struct write_job *job, const struct source_body *body)
 {
 	WEB_CALL_CLEANUP struct web_call call = {
 		.method = "PUT", .key = job->key, .body = body, .length = body->size};
@@ -350,7 +345,7 @@ static int copy(struct write_job *job, const struct source_original *from)
 	if (!a->field[SOURCE_ENCRYPTION_KEY] && !a->replaces_headers && !retyped)
 		return restore_access(job, copy_blob(job, from));
 	if (from->size == 0)
-		return put(job, &(struct source_body){0});
+		return put_blob(job, &(struct source_body){0});
 	int rc = upload_whole(
 		job, NULL,
 		&(struct source_reuse){*from, &(struct source_range){.length = from->size}, 1, NULL, 0});
@@ -384,6 +379,68 @@ static int remove_blob(struct write_job *job)
 }
 
 /* ---- directories ---- */
+
+/* Sets the job's pairs in the metadata of a real directory. -ENOENT if there is none. */
+static int patch_directory(const struct write_job *job)
+{
+	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct write_original));
+	struct write_job own = write_job_for(job, job->key);
+	size_t count = 0;
+
+	if (!memory)
+		return write_fail(job, -ENOMEM, NULL);
+	own.original = memory;
+	struct source_description *d = &own.original->description;
+	description_init(d);
+	int rc = describe(&own, false, d);
+	if (rc || own.result.type != SOURCE_TYPE_DIR)
+		return rc ? rc : write_fail(job, -ERR_CONFLICT, "a file has the name of the directory");
+	if (!job->attributes.metadata_count)
+		return 0;
+	for (size_t i = 0; i < d->attributes.metadata_count; i++)
+		if (strcmp(d->metadata[i].name, "hdi_isfolder") != 0) /* only the service may set it */
+			d->metadata[count++] = d->metadata[i];
+	d->attributes.metadata_count = count;
+	own.condition = (struct source_condition){SOURCE_IF_MATCH, own.result.validator};
+	own.attributes = (struct source_attributes){.metadata = job->attributes.metadata,
+						    .metadata_count = job->attributes.metadata_count,
+						    .adds_metadata = true};
+	attributes_inherit(&own.attributes, own.key, d, false, NULL);
+	rc = patch(&own);
+	return rc == -ERR_CONFLICT ? -EBUSY : rc;
+}
+
+static int create_directory(const struct write_job *job)
+{
+	CLEANUP(free_str) char *key = mem_printf("%s/", job->key);
+	struct write_job marker = write_job_for(job, key);
+
+	if (!key)
+		return write_fail(job, -ENOMEM, NULL);
+	marker.condition.kind = SOURCE_IF_ABSENT;
+	marker.attributes.metadata = job->attributes.metadata;
+	marker.attributes.metadata_count = job->attributes.metadata_count;
+	attributes_inherit(&marker.attributes, key, NULL, false, job->writer->defaults);
+	return put_blob(&marker, &(struct source_body){0});
+}
+
+/* Put Blob cannot replace a real directory that has content, and would reset the ACL of an empty one. */
+static int mark_directory(struct write_job *job)
+{
+	int rc = source_discover(job->writer, job->err);
+
+	if (rc)
+		return rc;
+	bool is_real = source_capabilities(job->writer->source) & SOURCE_HAS_DIRECTORIES;
+	rc = is_real ? create_directory(job) : write_change_marker(job, true);
+	if (rc != -ENOTEMPTY && !(is_real && (rc == -ERR_CONFLICT || rc == -EBUSY || rc == -EMEDIUMTYPE ||
+					      source_is_refusal(rc))))
+		return rc;
+	const struct err refusal = write_last_error(job);
+	int patched = patch_directory(job);
+	return patched == -ENOENT ? err_copy(job->err, source_is_refusal(rc) ? rc : -EBUSY, &refusal)
+				  : patched;
+}
 
 /* A directory is a blob with hdi_isfolder, or the marker "dir/". A hierarchical namespace refuses a final slash. */
 static int remove_directory(struct write_job *job)
@@ -468,6 +525,56 @@ static int rename_path(struct write_job *job, const struct source_original *from
 	return rc ? rc : run_conditional(job, &call);
 }
 
+int azure_create_path(struct write_job *job)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "PUT", .key = job->key, .flags = TO_DATA_LAKE};
+
+	call_printf(&call, &call.target, "resource=file");
+	return run_conditional(job, &call);
+}
+
+/* Uploads blocks under a hidden name beside the target, and renames that on the job's condition. */
+static int put_by_rename(struct write_job *job, const struct source_body *body)
+{
+	const struct source_writer brief = write_cleanup_writer(job->writer);
+	const char *slash = strrchr(job->key, '/');
+	char name[WRITE_NAME_SIZE];
+
+	write_temporary_name(name);
+	CLEANUP(free_str)
+	char *key = mem_printf("%.*s%s", slash ? (int)(slash + 1 - job->key) : 0, job->key, name);
+	struct write_job temporary = write_job_of(job->writer, key, NULL, &job->attributes, job->err);
+	struct write_job target = write_job_of(job->writer, job->key, &job->condition, NULL, job->err);
+	if (!key)
+		return write_fail(job, -ENOMEM, NULL);
+	job->result.validator = (struct validator){0};
+	int rc = upload_whole(&temporary, body, NULL);
+	if (rc == 0)
+		rc = head(&temporary);
+	if (rc == 0)
+		rc = rename_path(&target, &(struct source_original){key, body->size,
+								    temporary.result.validator, false});
+	if (rc)
+		(void)remove_blob(&(struct write_job){.writer = &brief, .key = key});
+	return rc;
+}
+
+/* A file that was made through the Data Lake endpoint takes no blocks, however large its new content is. */
+static int put(struct write_job *job, const struct source_body *body)
+{
+	int rc = body->size > WRITE_REQUEST_BYTES_MAX
+			 ? write_fail(job, -EFBIG,
+				      "the blob takes no blocks, and the file is too large for one request")
+			 : put_blob(job, body);
+
+	if (!job->at_once || (rc != -EFBIG && rc != -EMEDIUMTYPE))
+		return rc;
+	return source_discover(job->writer, NULL) == 0 &&
+			       source_capabilities(job->writer->source) & SOURCE_CAN_RENAME
+		       ? put_by_rename(job, body)
+		       : rc;
+}
+
 /* ---- blocks ---- */
 
 /* 32 hexadecimal digits, which are valid base64 as they are. */
@@ -537,6 +644,7 @@ const struct write_driver azure_writes = {
 	.remove = remove_blob,
 	.rename = rename_path,
 	.discover = discover,
+	.mark_directory = mark_directory,
 	.rmdir = remove_directory,
 	.part_call = part_call,
 	.copy_range = copy_range,

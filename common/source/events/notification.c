@@ -3,17 +3,33 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/base/hash.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
 #include "common/kube/json.h"
 #include "common/kube/kube.h"
 #include "common/source/web/http_url.h"
+#include "common/source/web/response.h"
 
 struct parser {
 	const char *bucket;
 	notification_visit_fn *visit;
 	void *ctx;
 };
+
+uint64_t notification_state_of(const struct validator *v)
+{
+	static const uint8_t key[16] = "larder versions";
+
+	return v->len ? siphash24(key, v->bytes, v->len) | 2 : NOTIFIED_UNKNOWN;
+}
+
+static uint64_t state_of_etag(const char *text)
+{
+	const struct validator v = etag_validator(text, strlen(text));
+
+	return notification_state_of(&v);
+}
 
 /* Ceph calls a tenant's bucket TENANT:NAME, but only NAME in events. */
 static bool is_own_bucket(const struct parser *p, const char *name)
@@ -46,9 +62,37 @@ static int visit_encoded(const struct parser *p, struct notified_key k, bool is_
 
 /* ---- S3 ---- */
 
+/* Deleting one version can uncover another. */
+static uint64_t state_after_deletion(bool makes_marker, const char *version)
+{
+	return makes_marker || !*version ? NOTIFIED_ABSENT : NOTIFIED_UNKNOWN;
+}
+
+static uint64_t state_of_record(const cJSON *record)
+{
+	const char *name = json_text(record, "eventName");
+
+	if (strstr(name, "ObjectRemoved:"))
+		return state_after_deletion(strstr(name, "DeleteMarkerCreated"),
+					    json_text(record, "s3.object.versionId"));
+	return strstr(name, "ObjectCreated:") ? state_of_etag(json_text(record, "s3.object.eTag"))
+					      : NOTIFIED_UNKNOWN;
+}
+
+static uint64_t state_of_event_bridge(const cJSON *event)
+{
+	if (json_is(event, "detail-type", "Object Deleted"))
+		return state_after_deletion(json_is(event, "detail.deletion-type", "Delete Marker Created"),
+					    json_text(event, "detail.object.version-id"));
+	return json_is(event, "detail-type", "Object Created")
+		       ? state_of_etag(json_text(event, "detail.object.etag"))
+		       : NOTIFIED_UNKNOWN;
+}
+
 static int parse_record(const struct parser *p, const cJSON *record)
 {
 	const struct notified_key k = {.key = json_text(record, "s3.object.key"),
+				       .state = state_of_record(record),
 				       .time_ns = json_time(record, "eventTime")};
 
 	if (!*json_text(record, "s3.bucket.name"))
@@ -65,6 +109,7 @@ static int parse_record(const struct parser *p, const cJSON *record)
 static int parse_event_bridge(const struct parser *p, const cJSON *event)
 {
 	const struct notified_key k = {.key = json_text(event, "detail.object.key"),
+				       .state = state_of_event_bridge(event),
 				       .time_ns = json_time(event, "time")};
 
 	return is_own_bucket(p, json_text(event, "detail.bucket.name")) ? visit_encoded(p, k, true, true)
@@ -73,9 +118,21 @@ static int parse_event_bridge(const struct parser *p, const cJSON *event)
 
 /* ---- Cloud Storage ---- */
 
+static uint64_t state_of_pubsub(const cJSON *message)
+{
+	const char *type = json_text(message, "attributes.eventType");
+	bool is_gone = strcmp(type, "OBJECT_DELETE") == 0 || strcmp(type, "OBJECT_ARCHIVE") == 0;
+	const char *generation = json_text(message, is_gone ? "attributes.overwrittenByGeneration"
+							    : "attributes.objectGeneration");
+	const struct validator v = s3_version_validator(generation, strlen(generation));
+
+	return is_gone && !*generation ? NOTIFIED_ABSENT : notification_state_of(&v);
+}
+
 static int parse_pubsub(const struct parser *p, const cJSON *message)
 {
 	const struct notified_key k = {.key = json_text(message, "attributes.objectId"),
+				       .state = state_of_pubsub(message),
 				       .time_ns = json_time(message, "publishTime")};
 
 	return is_own_bucket(p, json_text(message, "attributes.bucketId")) ? visit_plain(p, k) : -EXDEV;
@@ -100,6 +157,9 @@ static int parse_event_grid(const struct parser *p, const cJSON *event, const ch
 	const char *source = *source_path ? after_container(p, source_path + 1, "/") : NULL;
 	struct notified_key k = {
 		.key = after_container(p, path, "/blobs/"),
+		.state = strstr(type, ".BlobDeleted")   ? NOTIFIED_ABSENT
+			 : strstr(type, ".BlobCreated") ? state_of_etag(json_text(event, "data.eTag"))
+							: NOTIFIED_UNKNOWN,
 		.is_directory = strstr(type, ".Directory") != NULL,
 		.time_ns = json_time(event, json_member(event, "eventTime") ? "eventTime" : "time")};
 

@@ -2,7 +2,7 @@
  * notification - finds the changed keys in a store's event message (docs/guides/events.md). Pure.
  *
  * It reads S3 notifications, also inside SNS or from EventBridge, Pub/Sub messages of Cloud Storage, and Event Grid events.
- * What happened to a key is not reported: messages may be late or out of order, so the caller asks the store.
+ * Messages may be late or out of order, so what they say about a key only serves to skip a change that is known already.
  */
 #ifndef COMMON_SOURCE_EVENTS_NOTIFICATION_H
 #define COMMON_SOURCE_EVENTS_NOTIFICATION_H
@@ -15,9 +15,18 @@
 
 #define NOTIFICATION_BYTES_MAX ((size_t)1 << 20)
 
+/* Any other state is a notification_state_of(). */
+enum { NOTIFIED_UNKNOWN, NOTIFIED_ABSENT };
+
+struct validator;
+
+/* A hash of the ETag or generation. */
+uint64_t notification_state_of(const struct validator *v);
+
 struct notified_key {
 	const char *key;   /* in the whole bucket */
 	bool is_directory; /* anything below it may have changed too */
+	uint64_t state;    /* of the one object, after the change */
 	int64_t time_ns;   /* since 1970; 0: not known */
 };
 

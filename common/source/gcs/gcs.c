@@ -58,6 +58,9 @@ static int add_object(struct rest_page *page, const cJSON *item, struct err *err
 
 	if (!rest_json_count(item, "size", &e.size) || e.validator.kind == VALIDATOR_NONE)
 		return err_set(err, -ERR_CORRUPT, "an object has no size or generation");
+	e.posix.fields = POSIX_COMPLETE;
+	json_for_each (pair, json_at(item, "metadata"))
+		posix_metadata_add(&e.posix, pair->string ? pair->string : "", json_string(pair));
 	return rest_page_add(page, "", json_text(item, "name"), &e, err);
 }
 

@@ -8,8 +8,9 @@
 
 #include "common/source/rest/oauth.h"
 
-#define GOOGLE_READ_SCOPE   "https://www.googleapis.com/auth/devstorage.read_only"
-#define GOOGLE_WRITE_SCOPE  "https://www.googleapis.com/auth/devstorage.read_write"
+#define GOOGLE_READ_SCOPE "https://www.googleapis.com/auth/devstorage.read_only"
+#define GOOGLE_WRITE_SCOPE \
+	"https://www.googleapis.com/auth/devstorage.full_control" /* objects.patch needs it */
 #define GOOGLE_PUBSUB_SCOPE "https://www.googleapis.com/auth/pubsub"
 
 /* From the JSON of a service account key or of `gcloud auth application-default login`. URLs and paths in it are ignored. */

@@ -128,6 +128,18 @@ static const struct {
 	{"ConditionalRequestConflict", -ERR_UNREACHABLE, true, NULL},
 	{"OperationAborted", -ERR_UNREACHABLE, true, NULL},
 	{"SlowDown", -ERR_UNREACHABLE, true, NULL},
+	{"Throttling", -ERR_UNREACHABLE, true, NULL},
+	{"ThrottlingException", -ERR_UNREACHABLE, true, NULL},
+	{"ThrottledException", -ERR_UNREACHABLE, true, NULL},
+	{"KMS.ThrottlingException", -ERR_UNREACHABLE, true, NULL},
+	{"RequestThrottled", -ERR_UNREACHABLE, true, NULL},
+	{"RequestThrottledException", -ERR_UNREACHABLE, true, NULL},
+	{"TooManyRequestsException", -ERR_UNREACHABLE, true, NULL},
+	{"RequestLimitExceeded", -ERR_UNREACHABLE, true, NULL},
+	{"BandwidthLimitExceeded", -ERR_UNREACHABLE, true, NULL},
+	{"LimitExceededException", -ERR_UNREACHABLE, true, NULL},
+	{"RequestTimeoutException", -ERR_UNREACHABLE, true, NULL},
+	{"PriorRequestNotComplete", -ERR_UNREACHABLE, true, NULL},
 	{"InternalError", -ERR_UNREACHABLE, true, NULL},
 };
 

@@ -33,6 +33,8 @@ struct s3_source {
 	atomic_bool is_minio;            /* although a proxy may hide its Server header */
 	atomic_bool may_read_tags;       /* without that permission, a HEAD counts none */
 	atomic_bool counts_tags;         /* in the response to a HEAD */
+	atomic_bool no_part_conditions;  /* it rejects a condition on the original of a copied part */
+	atomic_bool has_found_object;    /* a HEAD has found one that Larder wrote */
 	atomic_bool has_put, put_made_version, took_unequal_parts;
 	char *bucket, *prefix; /* those of the place, for other threads */
 	enum s3_versions {

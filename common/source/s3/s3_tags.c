@@ -50,7 +50,7 @@ static int tag_with_mtime(const struct write_job *job, const char *version_id)
 			return rc;
 		/* Amazon has one permission for the tags of a version, and another for the count. */
 		struct s3_source *s = s3_source_of(job->writer->source);
-		s->may_read_tags = strcmp(call_header(&call, "server"), "MinIO") == 0;
+		s->may_read_tags = s->is_minio;
 	}
 	(void)snprintf(xml, sizeof xml,
 		       "<Tagging><TagSet><Tag><Key>" MTIME_TAG

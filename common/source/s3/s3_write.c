@@ -228,7 +228,7 @@ static void copy_range(struct source *source, const struct source_original *from
 	call_escape(call, &call->headers, s->prefix, true);
 	call_escape(call, &call->headers, from->key, true);
 	call_printf(call, &call->headers, "\n");
-	if (web_can_match(&from->validator))
+	if (web_can_match(&from->validator) && !(part && s->no_part_conditions))
 		call_printf(call, &call->headers, "x-amz-copy-source-if-match: \"%.*s\"\n",
 			    from->validator.len, (const char *)from->validator.bytes);
 	if (part && part->size < from->size) /* Amazon refuses any range of an object of up to 5 MB */
@@ -432,8 +432,7 @@ static int head_object(struct write_job *job, struct web_call *call, struct sour
 	if (strcasecmp(call_header(call, "server"), "versitygw") == 0)
 		atomic_store(&s3_source_of(job->writer->source)->is_versitygw, true);
 	job->hides_keys = strcmp(call_header(call, "x-amz-delete-marker"), "true") == 0 &&
-			  (strcmp(call_header(call, "server"), "MinIO") == 0 ||
-			   *call_header(call, "x-minio-error-code"));
+			  s3_source_of(job->writer->source)->is_minio;
 	if (rc != -EACCES)
 		return rc;
 	const struct err denied = job->err ? *job->err : (struct err){0};
@@ -524,10 +523,9 @@ static int describe(struct write_job *job, bool all, struct source_description *
 		rc = head_object(job, &call, ret);
 	if (rc || (all && (rc = yield_to_bucket_key(job, ret)) != 0))
 		return rc;
-	bool is_minio =
-		s->is_minio || strcasecmp(call_header(&call, "server"), "MinIO") == 0; /* which has no ACLs */
+	bool is_minio = s->is_minio; /* which has no ACLs */
 	bool has_tags = strtoul(call_header(&call, "x-amz-tagging-count"), NULL, 10) != 0;
-	if (is_minio || strcmp(call_header(&call, "server"), "AmazonS3") == 0)
+	if (has_tags || is_minio || strcmp(call_header(&call, "server"), "AmazonS3") == 0)
 		s->counts_tags = true;
 	if (job->original)
 		job->original->is_untagged = !has_tags && s->counts_tags && s->may_read_tags;
@@ -538,11 +536,30 @@ static int describe(struct write_job *job, bool all, struct source_description *
 		       : read_subresource(job, "acl", &s->no_acls, description_add_grants, ret);
 }
 
+/* R2 and Garage give each write a version id, but keep no versions. Knowing MinIO only saves the probes for what it does. */
+static void observe(struct source *source, const struct web_call *call)
+{
+	struct s3_source *s = s3_source_of(source);
+	bool has_version = *call->head.version && strcmp(call->head.version, "null") != 0,
+	     is_head = strcmp(call->method, "HEAD") == 0;
+
+	if (*call_header(call, "x-minio-error-code") || strcasecmp(call_header(call, "server"), "MinIO") == 0)
+		s->is_minio = source->knows_marker_modes = true;
+	if (is_head && call->head.status == 200 && *call_header(call, "x-amz-meta-" WRITE_TAG_NAME))
+		s->has_found_object = true;
+	if ((*call->head.version && s->is_minio) ||
+	    (has_version && (is_head || strcmp(call->method, "DELETE") == 0)))
+		source->has_versions = true;
+	if (source->has_versions && s->is_minio)
+		atomic_fetch_or(&source->discovered, SOURCE_LISTS_EMPTY_PREFIXES);
+}
+
 static void profile(struct source *source, struct store_profile *p)
 {
 	const struct s3_source *s = s3_source_of(source);
 
-	p->versions = store_fact_of(s->has_put, s->put_made_version);
+	p->versions = store_fact_of(s->has_put && (!s->put_made_version || s->has_found_object),
+				    s->put_made_version && source->has_versions);
 	p->default_kms_key = store_fact_of(s->default_encryption != S3_DEFAULT_UNKNOWN,
 					   s->default_encryption == S3_DEFAULT_KMS);
 	p->crc32c = store_fact_of(s->put_sums != S3_SUMS_UNKNOWN, s->put_sums == S3_SUMS_CRC32C);
@@ -558,7 +575,8 @@ static int begin(struct write_job *job, struct source_upload *u)
 	struct s3_source *s = s3_source_of(job->writer->source);
 
 	/* MinIO gives copied parts no CRC, and then misses it. */
-	u->uses_crc = !u->has_copies && tries_crc(s, &s->part_sums) && tries_crc(s, &s->put_sums);
+	u->uses_crc = !u->has_copies && !job->without_crc && tries_crc(s, &s->part_sums) &&
+		      tries_crc(s, &s->put_sums);
 	call_printf(&call, &call.target, "uploads=");
 	if (u->uses_crc)
 		call_printf(&call, &call.headers, "x-amz-checksum-algorithm: CRC32C\n");
@@ -620,6 +638,8 @@ static int complete(struct write_job *job, struct source_upload *u, uint32_t cou
 	int rc = run_for_result(job, &call, "CompleteMultipartUploadResult");
 	if (rc == 0 && *u->parts->checksum)
 		atomic_store(&s3_source_of(job->writer->source)->part_sums, S3_SUMS_CRC32C);
+	if (rc == 0 && job->without_crc) /* only now is it certain that the checksum was the reason */
+		atomic_store(&s3_source_of(job->writer->source)->part_sums, S3_SUMS_MD5);
 	if (rc == 0 && count > 2 && u->parts[0].size != u->parts[1].size)
 		s3_source_of(job->writer->source)->took_unequal_parts = true;
 	if (rc && u->has_copies && strcmp(call.store_code, "InvalidPart") == 0)
@@ -635,9 +655,12 @@ static bool adapt(struct write_job *job, const struct source_upload *u, int rc)
 
 	if (!u->begun && drops_tags(job, rc, false))
 		return true;
+	/* R2 lacks that condition. The original is checked anyway before the upload is completed. */
+	if (u->begun && u->has_copies && rc == -EOPNOTSUPP)
+		return !atomic_exchange(&s3_source_of(job->writer->source)->no_part_conditions, true);
 	if (!u->uses_crc || (rc != -EINVAL && rc != -EOPNOTSUPP) || atomic_load(sums) == S3_SUMS_CRC32C)
 		return false;
-	atomic_store(sums, S3_SUMS_MD5);
+	job->without_crc = true;
 	return true;
 }
 
@@ -664,6 +687,7 @@ const struct write_driver s3_writes = {
 	.remove_batch = s3_remove_batch,
 	.patch = s3_patch,
 	.profile = profile,
+	.observe = observe,
 	.has_keys = has_keys,
 	.begin = begin,
 	.part_call = part_call,

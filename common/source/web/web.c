@@ -110,8 +110,6 @@ static int add_read_headers(struct web_op *op, struct web_fetch *f)
 	bool whole = web_source_of(op)->kind->whole_get && first == 0 && last + 1 == r->object_size;
 	int rc = whole ? 0 : web_fetch_header(f, mem_printf("Range: bytes=%llu-%llu", first, last));
 
-	if (rc == 0 && f->accept_gzip)
-		rc = web_fetch_header(f, mem_strdup("Accept-Encoding: gzip"));
 	if (rc == 0 && web_can_match(&r->validator))
 		rc = web_fetch_header(f, mem_printf("If-Match: \"%.*s\"", (int)r->validator.len,
 						    (const char *)r->validator.bytes));
@@ -254,6 +252,8 @@ static int on_request(struct web_fetch *f)
 
 	if (rc == 0 && op->kind == WEB_READ && !f->probing && !kind->range_in_url)
 		rc = add_read_headers(op, f);
+	if (rc == 0 && f->accept_gzip)
+		rc = web_fetch_header(f, mem_strdup("Accept-Encoding: gzip"));
 	return rc == 0 && kind->sign ? kind->sign(f) : rc;
 }
 
@@ -285,6 +285,10 @@ static int on_head(struct web_fetch *f)
 	struct web_op *op = web_op_of(f);
 	struct err why = {0};
 
+	if (op->kind == WEB_STAT && !f->accept_gzip && web_head_is_decompressed(f->source, &f->head)) {
+		f->accept_gzip = true;
+		return -EAGAIN;
+	}
 	if (op->kind != WEB_READ)
 		return f->source->kind->stat_head ? f->source->kind->stat_head(f) : 0;
 	const struct source_read_request *r = &op->want.read;

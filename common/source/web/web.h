@@ -123,4 +123,10 @@ void web_read_restart(struct web_op *op);
 /* Ends the operation: counts, calls back, frees. @err: words of a failure. @op is gone afterwards. */
 void web_op_end(struct web_op *op, int status, const struct source_entry *entry, const struct err *err);
 
+/* Whether the response to a HEAD describes decompressed content, so that it must be sent again with Accept-Encoding: gzip. */
+static inline bool web_head_is_decompressed(const struct web_source *s, const struct response *r)
+{
+	return s->kind->may_decompress && !r->gzip && !r->has_length;
+}
+
 #endif

@@ -29,13 +29,41 @@ static int copy_once(struct write_job *job, struct source_original *from)
 	return stale ? stale : rc;
 }
 
+/* -EOPNOTSUPP if the store keeps reporting a conflict although neither object has changed. */
+static int copy_with_retries(struct write_job *job, struct source_original from, struct source_object *ret)
+{
+	for (int attempt = 1;; attempt++) {
+		int rc = write_finish(job, copy_once(job, &from), from.size, ret);
+		bool is_unexplained = write_is_unexplained(job, rc);
+		if (rc == -EMEDIUMTYPE || (is_unexplained && attempt > 1))
+			return -EOPNOTSUPP;
+		if (!is_unexplained && (rc != -ESTALE || !job->again || attempt == WRITE_ATTEMPTS_MAX))
+			return rc;
+		job->original = NULL;
+	}
+}
+
+/* True if *ret_status is the result of the call. Otherwise a copy must follow, and @refusal has the store's response, if any. */
+static bool try_patch(struct write_job *job, uint64_t size, struct source_object *ret, int *ret_status,
+		      struct err *refusal)
+{
+	if (job->err)
+		*job->err = (struct err){0};
+	int rc = write_driver_of(job)->patch(job);
+	*refusal = write_last_error(job);
+	if (source_is_refusal(rc) || rc == -EMEDIUMTYPE)
+		return false;
+	*ret_status = write_finish(job, rc, size, ret);
+	return !write_is_unexplained(job, *ret_status);
+}
+
 int source_copy(const struct source_writer *w, const char *key, const struct source_original *from,
 		const struct source_condition *condition, const struct source_attributes *attributes,
 		struct source_object *ret, struct err *err)
 {
 	const struct write_driver *d = w->source->writes;
 	struct write_job job = write_job_of(w, key, condition, attributes, err);
-	struct source_original original = *from;
+	struct err refusal = {0};
 	CLEANUP(mem_free) void *inherited = NULL;
 
 	job.attributes.like = from->key;
@@ -45,20 +73,17 @@ int source_copy(const struct source_writer *w, const char *key, const struct sou
 	bool patches = d->patch && strcmp(key, from->key) == 0 && sets_only_metadata(&job.attributes) &&
 		       job.condition.kind == SOURCE_IF_MATCH &&
 		       validator_equal(&job.condition.validator, &from->validator);
-	if (patches && d->merges_patches && !source_is_refusal(rc = d->patch(&job)))
-		return write_finish(&job, rc, from->size, ret);
-	rc = write_resolve(&job, from, &inherited);
-	if (rc)
+	if (patches && d->merges_patches && try_patch(&job, from->size, ret, &rc, &refusal))
 		return rc;
-	if (patches && !d->merges_patches && write_has_seen(&job, from) &&
-	    !source_is_refusal(rc = d->patch(&job)))
-		return write_finish(&job, rc, from->size, ret);
-	for (int attempt = 1;; attempt++) {
-		rc = write_finish(&job, copy_once(&job, &original), from->size, ret);
-		if (rc != -ESTALE || !job.again || attempt == WRITE_ATTEMPTS_MAX)
-			return rc;
-		job.original = NULL;
-	}
+	rc = write_resolve(&job, from, &inherited);
+	if (rc || (patches && !d->merges_patches && write_has_seen(&job, from) &&
+		   try_patch(&job, from->size, ret, &rc, &refusal)))
+		return rc;
+	rc = copy_with_retries(&job, *from, ret);
+	if (rc == 0 && refusal.http_status)
+		source_note_fallback(w->source, d == &s3_writes ? FALLBACK_TIME_TAG : FALLBACK_PATCH,
+				     from->size, &refusal);
+	return rc;
 }
 
 /* A move keeps the metadata, so the original first gets the tag by which a lost reply is recognized. */
@@ -75,13 +100,20 @@ int source_move(const struct source_writer *w, const char *key, const struct sou
 	int rc = write_validate(&job);
 	if (rc || (rc = write_validate(&original)) != 0)
 		return rc;
-	rc = d->move && sets_only_metadata(&job.attributes) && !gains_type ? d->patch(&original)
-									   : -EOPNOTSUPP;
+	if (!d->move || !sets_only_metadata(&job.attributes) || gains_type)
+		return source_copy(w, key, from, condition, attributes, ret, err);
+	rc = d->patch(&original);
 	if (rc == 0)
 		rc = d->move(&job, from);
-	if (!source_is_refusal(rc) && rc != -ERR_CONFLICT)
+	if (!source_is_refusal(rc) && rc != -ERR_CONFLICT && rc != -EBUSY)
 		return write_finish(&job, rc, from->size, ret);
+	const struct err refusal = write_last_error(&job);
 	/* A copy also finds out which of the two objects has changed, or that the move has happened. */
 	int copied = source_copy(w, key, from, condition, attributes, ret, err);
-	return rc == -ENOENT || rc == -ERR_CONFLICT ? write_after_change(&job, copied) : copied;
+	original.err = NULL;
+	if ((rc == -ENOENT || rc == -ERR_CONFLICT) && write_check_condition(&original) != 0)
+		return write_after_change(&job, copied);
+	if (copied == 0)
+		source_note_fallback(w->source, FALLBACK_MOVE, from->size, &refusal);
+	return copied;
 }

@@ -16,6 +16,7 @@
 #define WRITE_TAG_XATTR "user.larder.tag"
 
 #define WRITE_SMALL_BYTES          (64u << 10)
+#define WRITE_REQUEST_BYTES_MAX    (UINT64_C(5000) << 20) /* of Put Blob; PutObject takes a little more */
 #define PROBE_RETRY_NS             (600 * NS_PER_S) /* until a probe that the store has refused is repeated */
 #define SOURCE_DATA_LAKE_IS_SILENT (1u << 16)       /* beside enum source_capability */
 
@@ -54,7 +55,9 @@ struct write_job {
 	char first_tag[SOURCE_TAG_MAX + 1]; /* of an upload that is continued */
 	bool again;                         /* the attempt failed in a way that a new upload may avoid */
 	bool hides_keys;                    /* set by head(); see source_hides_keys() */
-	bool at_once;                       /* the next attempt must not use parts */
+	bool is_refused_wrongly; /* set by write_finish(): the store has reported a conflict, but the condition holds */
+	bool without_crc; /* S3: the next attempt must not use CRC32C */
+	bool at_once;     /* the next attempt must not use parts */
 	int64_t age_ns; /* set by head(): how long ago the object was written, by the store's clock; 0: unknown */
 	int64_t asked_ns;                /* as in source_rmdir() */
 	struct write_original *original; /* borrowed; NULL unless it is as new as this attempt */
@@ -115,7 +118,9 @@ struct write_driver {
 			unsigned *ret_capabilities);       /* may be NULL. 1: there may be more */
 	int (*has_keys)(struct write_job *job, bool *ret); /* may be NULL; the key has no final slash */
 	int (*mkdir)(struct write_job *job);               /* NULL: directories are marker objects */
-	int (*rmdir)(struct write_job *job);               /* NULL: deletes the marker */
+	int (*mark_directory)(
+		struct write_job *job);      /* replaces write_change_marker() for a mkdir; may be NULL */
+	int (*rmdir)(struct write_job *job); /* NULL: deletes the marker */
 
 	/* Multipart uploads need complete(), and part_call() or write_part(). */
 	int (*begin)(struct write_job *job, struct source_upload *u);
@@ -141,6 +146,8 @@ struct write_driver {
 	int (*discard)(struct write_job *job, const char *name, const char *id);
 	bool discards_completed; /* even a completed upload may leave something */
 
+	void (*observe)(struct source *s,
+			const struct web_call *call); /* learns from a response; may be NULL */
 	/* Sets the URL and credentials of one try of a call. Loop thread. */
 	int (*address)(const struct web_call *call, struct web_fetch *f);
 };
@@ -199,6 +206,24 @@ MUST_CHECK int write_check_original(const struct write_job *job, struct source_o
 
 /* Turns the status @rc of writing @size bytes into the result of the call. */
 MUST_CHECK int write_finish(struct write_job *job, int rc, uint64_t size, struct source_object *ret);
+
+/* Whether the store has answered with a conflict that no other writer explains. @rc is from write_finish(). */
+static inline bool write_is_unexplained(const struct write_job *job, int rc)
+{
+	return rc == -EBUSY || (rc == -ERR_CONFLICT && job->is_refused_wrongly);
+}
+
+/* A copy of the job's error, which later steps overwrite. */
+static inline struct err write_last_error(const struct write_job *job)
+{
+	return job->err ? *job->err : (struct err){0};
+}
+
+/* Makes an empty file through the Data Lake endpoint of Azure, as Spark does. */
+MUST_CHECK int azure_create_path(struct write_job *job);
+
+/* After the put of a @marker: reads its mode back, until it is known whether the store keeps that. */
+void write_check_marker_mode(const struct write_job *marker);
 
 /* Puts or deletes the marker object of the job's directory. */
 MUST_CHECK int write_change_marker(struct write_job *job, bool create);

@@ -165,6 +165,7 @@ int write_lists_directory(const struct write_job *job, bool *ret)
 	int rc = write_list(job, &(struct source_list_request){.prefix = job->key,
 							       .start_after = after,
 							       .shallow = true,
+							       .temporaries = true,
 							       .has_enough = one_page_is_enough,
 							       .entries = find_directory,
 							       .ctx = &s});

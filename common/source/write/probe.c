@@ -13,7 +13,7 @@
 /* A temporary object, and the versions of it that a versioned bucket would keep and bill. */
 struct probe {
 	struct write_job job;
-	char name[WRITE_NAME_SIZE];
+	char name[2 * WRITE_NAME_SIZE];
 	struct validator versions[8];
 	size_t version_count;
 	bool has_unversioned; /* some write got no version id */
@@ -239,10 +239,7 @@ static int probe_markers(const struct write_job *job)
 	else if (rc) /* the user's own marker may be allowed */
 		atomic_store(&s->markers_after_ns, clock_mono_ns() + PROBE_RETRY_NS);
 	else if (atomic_exchange(&s->markers, MARKERS_BECOME_FILES) == MARKERS_UNKNOWN)
-		log_write(LOG_WARN,
-			  "the store turns directory markers into files, so empty directories and the modes "
-			  "of directories are not stored",
-			  LOG_STR("source", s->label), NULL);
+		source_note_fallback(s, FALLBACK_MARKERS, 0, NULL);
 	return 0;
 }
 
@@ -257,6 +254,59 @@ int write_keeps_markers(const struct write_job *job, bool *ret)
 
 	*ret = atomic_load(&s->markers) != MARKERS_BECOME_FILES;
 	return rc;
+}
+
+void write_check_marker_mode(const struct write_job *marker)
+{
+	struct source *s = marker->writer->source;
+
+	if (s->knows_marker_modes || s->writes != &s3_writes ||
+	    !attributes_metadata(&marker->attributes, "mode"))
+		return;
+	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct source_description));
+	struct source_description *d = memory;
+	if (!d)
+		return;
+	description_init(d);
+	int rc = s->writes->describe(&(struct write_job){.writer = marker->writer, .key = marker->key}, false,
+				     d);
+	if ((rc == 0 || source_is_refusal(rc)) && !atomic_exchange(&s->knows_marker_modes, true) && rc == 0 &&
+	    !attributes_metadata(&d->attributes, "mode"))
+		source_note_fallback(s, FALLBACK_MARKER_MODES, 0, NULL);
+}
+
+/* ---- directories of deleted objects ---- */
+
+static int probe_prefixes(const struct source_writer *w, bool *ret_listed)
+{
+	char directory[WRITE_NAME_SIZE];
+	struct probe p;
+
+	probe_init(&p, w, NULL);
+	write_temporary_name(directory);
+	(void)snprintf(p.name, sizeof p.name, "%s/" SOURCE_TEMPORARY_PREFIX "probe", directory);
+	int rc = put_one_byte(&p);
+	if (rc)
+		return rc;
+	rc = noted(&p, w->source->writes->remove(&p.job));
+	if (rc == 0)
+		rc = write_lists_directory(&(struct write_job){.writer = w, .key = directory}, ret_listed);
+	(void)remove_all(&p, NULL);
+	return rc;
+}
+
+void source_probe_prefixes(const struct source_writer *w)
+{
+	struct source *s = w->source;
+	bool is_listed = false;
+
+	if (!s->has_versions || s->discovered & SOURCE_LISTS_EMPTY_PREFIXES ||
+	    clock_mono_ns() < s->prefixes_after_ns)
+		return;
+	int rc = probe_prefixes(w, &is_listed);
+	if (is_listed)
+		atomic_fetch_or(&s->discovered, SOURCE_LISTS_EMPTY_PREFIXES);
+	s->prefixes_after_ns = rc ? clock_mono_ns() + PROBE_RETRY_NS : INT64_MAX;
 }
 
 /* ---- permissions ---- */

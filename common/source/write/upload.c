@@ -322,7 +322,8 @@ int source_upload_complete(struct source_upload *u, uint32_t count, const struct
 					  "the parts of the upload are incomplete or not contiguous");
 		size += u->parts[i].size;
 	}
-	return write_finish(&job, u->completed ? 0 : complete(&job, u, count), size, ret);
+	int rc = write_finish(&job, u->completed ? 0 : complete(&job, u, count), size, ret);
+	return write_is_unexplained(&job, rc) ? -ESTALE : rc; /* source_put() has other ways */
 }
 
 /* ---- whole objects ---- */
@@ -422,7 +423,8 @@ static bool is_worth_continuing(const struct write_job *job, const struct source
 static bool blames_copies(int rc, bool completing)
 {
 	return rc == -ESTALE || rc == -EOPNOTSUPP || rc == -EINVAL ||
-	       (!completing && (source_is_refusal(rc) || rc == -ERR_CONFLICT || rc == -ERR_CORRUPT));
+	       (!completing &&
+		(source_is_refusal(rc) || rc == -ERR_CONFLICT || rc == -EBUSY || rc == -ERR_CORRUPT));
 }
 
 /* Not every store checks the original of a part. */
@@ -453,7 +455,8 @@ static int send_and_complete(struct part_run *run, uint32_t total, struct source
 	bool completing = rc == 0;
 	if (completing)
 		rc = complete(job, run->upload, total);
-	if (run->body && run->upload->has_copies && reuse && blames_copies(rc, completing)) {
+	if (run->body && run->upload->has_copies && reuse && (completing || !job->again) &&
+	    blames_copies(rc, completing)) {
 		reuse->range_count = 0;
 		job->again = true;
 		return -ESTALE;

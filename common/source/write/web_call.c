@@ -143,7 +143,10 @@ static int on_request(struct web_fetch *f)
 	f->upload_bytes = call->body_after_redirect && !f->redirect ? 0 : s->size;
 	for (const char *p = call_string(&call->headers); rc == 0 && *p; p += strcspn(p, "\n") + 1)
 		rc = web_fetch_header(f, mem_strndup(p, strcspn(p, "\n")));
-	return rc ? rc : f->source->base.writes->address(call, f);
+	if (rc == 0)
+		rc = f->source->base.writes->address(call, f);
+	/* It is not signed, since proxies rewrite it. */
+	return rc || !call->accepts_gzip ? rc : web_fetch_header(f, mem_strdup("Accept-Encoding: gzip"));
 }
 
 static size_t on_send(struct web_fetch *f, uint8_t *buffer, size_t len)
@@ -233,6 +236,7 @@ static int write_error(const struct web_fetch *f)
 		{"PathAlreadyExists", ERR_CONFLICT},
 		{"PathConflict", ENOTDIR},
 		{"InvalidBlobOrBlock", EMEDIUMTYPE},
+		{"BlobOperationNotSupported", EMEDIUMTYPE},
 		{"InvalidBlobType", EMEDIUMTYPE},
 	};
 
@@ -499,8 +503,8 @@ int web_call_run(const struct write_job *job, struct web_call *call)
 	while (slot.waiter && !slot_step(job, &slot, &rc))
 		waiter_wait(&waiter);
 	waiter_done(&waiter);
-	if (*call->head.version && strcmp(call_header(call, "server"), "MinIO") == 0)
-		atomic_fetch_or(&job->writer->source->discovered, SOURCE_LISTS_EMPTY_PREFIXES);
+	if (write_driver_of(job)->observe)
+		write_driver_of(job)->observe(job->writer->source, call);
 	return rc;
 }
 
@@ -641,6 +645,10 @@ int web_call_head(struct write_job *job, struct web_call *call, struct source_de
 	*call = (struct web_call){.method = "HEAD", .key = job->key};
 	int rc = web_call_run(job, call);
 
+	call->accepts_gzip =
+		rc == 0 && web_head_is_decompressed(web_source_cast(job->writer->source), &call->head);
+	if (call->accepts_gzip)
+		rc = web_call_run(job, call);
 	return rc ? rc : web_call_describe(job, call, ret);
 }
 

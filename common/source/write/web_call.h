@@ -31,6 +31,7 @@ struct web_call {
 	bool slow;       /* the store may work for minutes, and then report an error under status 200 */
 	bool missing_ok; /* status 404 is a success */
 	bool completes;  /* a conflict with another write ends the multipart upload */
+	bool accepts_gzip;
 	bool out_of_memory;
 
 	struct response head;

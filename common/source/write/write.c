@@ -7,6 +7,7 @@
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/source/link_object.h"
 #include "common/source/web/web.h"
 #include "common/source/write/description.h"
 #include "common/source/write/driver.h"
@@ -179,6 +180,7 @@ int write_finish(struct write_job *job, int rc, uint64_t size, struct source_obj
 	struct err why = {0};
 	struct write_job now = {.writer = job->writer, .key = job->key, .err = &why};
 
+	job->is_refused_wrongly = false;
 	if (rc == 0 && job->result.validator.len) {
 		*ret = (struct source_object){.type = SOURCE_TYPE_FILE,
 					      .size = size,
@@ -203,7 +205,10 @@ int write_finish(struct write_job *job, int rc, uint64_t size, struct source_obj
 	if (rc == 0)
 		return write_fail(job, -ERR_CONFLICT,
 				  "the object was changed in the store right after it was written");
-	return compare(job, found ? NULL : &now) ? -ERR_CONFLICT : rc;
+	if (compare(job, found ? NULL : &now))
+		return -ERR_CONFLICT;
+	job->is_refused_wrongly = rc == -ERR_CONFLICT;
+	return rc;
 }
 
 /* ---- objects ---- */
@@ -247,6 +252,17 @@ int source_discover(const struct source_writer *w, struct err *err)
 	if (rc > 0)
 		w->source->discover_after_ns = clock_mono_ns() + PROBE_RETRY_NS;
 	return MIN(rc, 0);
+}
+
+int source_check_acl_endpoint(const struct source_writer *w, struct err *err)
+{
+	int rc = w->source->writes == &azure_writes ? source_discover(w, err) : 0;
+
+	if (rc || !(w->source->discovered & SOURCE_DATA_LAKE_IS_SILENT))
+		return rc;
+	return err_set(err, -ERR_UNREACHABLE,
+		       "overwrites and renames wait for ACLs, because the account's dfs endpoint does not "
+		       "respond; allow access to that, or set azure.namespace: Flat");
 }
 
 int source_head(const struct source_writer *w, const char *key, struct source_object *ret, struct err *err)
@@ -346,16 +362,66 @@ bool write_has_seen(const struct write_job *job, const struct source_original *o
 	       seen->size == object->size && validator_equal(&seen->validator, &object->validator);
 }
 
-static int put_once(struct write_job *job, const struct source_body *body, struct source_reuse *reuse)
+static bool uses_parts(const struct write_job *job, uint64_t size, const struct source_reuse *reuse)
+{
+	if (!write_driver_of(job)->complete || job->at_once)
+		return false;
+	return reuse && reuse->part_bytes ? reuse->part_bytes != SOURCE_ONE_REQUEST
+					  : size > SOURCE_PART_BYTES || upload_can_reuse(job, size, reuse);
+}
+
+/* A link must be a part to be recognized. If the store ignores conditions, only parts allow a check after the body was sent. */
+static bool may_send_at_once(const struct write_job *job, uint64_t size)
+{
+	return write_driver_of(job)->put && size > LINK_TARGET_MAX && size <= WRITE_REQUEST_BYTES_MAX &&
+	       (job->condition.kind == SOURCE_IF_ANY ||
+		job->writer->source->conditions != CONDITIONS_IGNORED);
+}
+
+/* An upload in parts has failed with @rc. Returns whether to try again, which may be in a plainer way. */
+static bool retries_parts(struct write_job *job, uint64_t size, struct source_reuse *reuse, int rc,
+			  int attempt)
+{
+	if (rc == -EFBIG && reuse && MIN(reuse->part_bytes, size) > SOURCE_PART_BYTES) {
+		reuse->part_bytes = 0; /* the store or a proxy limits the size of a request */
+	} else if (rc == -EOPNOTSUPP || rc == -EINVAL || write_is_unexplained(job, rc)) {
+		if (!may_send_at_once(job, size))
+			return false;
+		job->at_once = attempt > 1 || source_is_refusal(rc); /* one conflict may pass */
+	} else {
+		return false;
+	}
+	if (reuse)
+		reuse->upload = source_upload_free(reuse->upload);
+	return true;
+}
+
+static int put_with_fallbacks(struct write_job *job, const struct source_body *body,
+			      struct source_reuse *reuse, struct source_object *ret)
 {
 	const struct write_driver *d = write_driver_of(job);
-	bool in_parts = d->complete && !job->at_once &&
-			(reuse && reuse->part_bytes ? reuse->part_bytes != SOURCE_ONE_REQUEST
-						    : body->size > SOURCE_PART_BYTES ||
-							      upload_can_reuse(job, body->size, reuse));
+	const char *tag = job->attributes.tag;
+	bool copies = upload_can_reuse(job, body->size, reuse), retries = true;
+	struct err refusal = {0};
+	int rc = 0;
 
-	job->again = false;
-	return in_parts || !d->put ? upload_whole(job, body, reuse) : d->put(job, body);
+	for (int attempt = 1; retries; attempt++) {
+		bool in_parts = uses_parts(job, body->size, reuse);
+		job->attributes.tag = tag;
+		job->again = false;
+		rc = write_finish(job,
+				  in_parts || !d->put ? upload_whole(job, body, reuse) : d->put(job, body),
+				  body->size, ret);
+		job->original = NULL;
+		if (rc)
+			refusal = write_last_error(job);
+		retries = (rc == -ESTALE && job->again && attempt < WRITE_ATTEMPTS_MAX) ||
+			  ((in_parts || rc == -EFBIG) && retries_parts(job, body->size, reuse, rc, attempt));
+	}
+	if (rc == 0 && (job->at_once || (copies && reuse && !reuse->range_count)))
+		source_note_fallback(job->writer->source, job->at_once ? FALLBACK_PARTS : FALLBACK_PART_COPY,
+				     body->size, &refusal);
+	return rc == -EMEDIUMTYPE ? -EINVAL : rc; /* even in one request */
 }
 
 int source_put_reusing(const struct source_writer *w, const char *key, const struct source_body *body,
@@ -380,20 +446,7 @@ int source_put_reusing(const struct source_writer *w, const char *key, const str
 	if (reuse && reuse->part_bytes == SOURCE_ONE_REQUEST && job.condition.kind != SOURCE_IF_ANY &&
 	    atomic_load(&w->source->conditions) != CONDITIONS_ENFORCED)
 		reuse->part_bytes = 0;
-	for (int attempt = 1;; attempt++) {
-		job.attributes.tag = attributes ? attributes->tag : NULL;
-		rc = write_finish(&job, put_once(&job, body, reuse), body->size, ret);
-		job.original = NULL;
-		if (rc == -EMEDIUMTYPE) /* even in one request */
-			return -EINVAL;
-		if (rc == -EFBIG && reuse && MIN(reuse->part_bytes, body->size) > SOURCE_PART_BYTES) {
-			reuse->part_bytes = 0; /* the store or a proxy limits the size of a request */
-			reuse->upload = source_upload_free(reuse->upload);
-			continue;
-		}
-		if (rc != -ESTALE || !job.again || attempt >= WRITE_ATTEMPTS_MAX)
-			return rc;
-	}
+	return put_with_fallbacks(&job, body, reuse, ret);
 }
 
 int source_put(const struct source_writer *w, const char *key, const struct source_body *body,
@@ -523,6 +576,12 @@ static int delete_marker(struct write_job *marker, int64_t asked_ns)
 	if (marker->result.validator.len)
 		marker->condition = (struct source_condition){SOURCE_IF_MATCH, marker->result.validator};
 	rc = write_driver_of(marker)->remove(marker);
+	/* SeaweedFS refuses the ETag that it shows for a directory. */
+	if (rc == -ERR_CONFLICT && write_driver_of(marker)->conditions == CONDITIONS_UNKNOWN &&
+	    (rc = write_check_condition(marker)) == 0) {
+		marker->condition.kind = SOURCE_IF_ANY;
+		rc = write_driver_of(marker)->remove(marker);
+	}
 	return rc == -ENOTEMPTY ? 0 : rc; /* from a server that keeps objects as files */
 }
 
@@ -538,9 +597,12 @@ static int put_marker(struct write_job *marker)
 	rc = marker->attributes.metadata_count ? write_driver_of(marker)->head(&there) : -ENOENT;
 	if (rc == 0 && there.result.size)
 		return write_fail(marker, -ERR_CONFLICT, HAS_DATA);
-	return rc && rc != -ENOENT && !source_is_refusal(rc)
-		       ? rc
-		       : write_driver_of(marker)->put(marker, &(struct source_body){0});
+	if (rc && rc != -ENOENT && !source_is_refusal(rc))
+		return rc;
+	rc = write_driver_of(marker)->put(marker, &(struct source_body){0});
+	if (rc == 0)
+		write_check_marker_mode(marker);
+	return rc == -ERR_CONFLICT ? -EBUSY : rc; /* it had no condition */
 }
 
 int write_change_marker(struct write_job *job, bool create)
@@ -564,6 +626,8 @@ int source_mkdir(const struct source_writer *w, const char *key, const struct so
 
 	if (rc)
 		return rc;
+	if (w->source->writes->mark_directory)
+		return w->source->writes->mark_directory(&job);
 	return w->source->writes->mkdir ? w->source->writes->mkdir(&job) : write_change_marker(&job, true);
 }
 
