@@ -22,6 +22,7 @@ import machine
 import peer_cluster
 import pods  # noqa: F401  (puts e2e/support on the path)
 import programs
+import smalls
 import tls
 import writes
 from context import GIB, Context
@@ -342,3 +343,5 @@ def register(row: Register) -> None:
     row("far-load-files", f"most requests in flight while files of 256 KiB are loaded, {slowed}", "", 32, 100)(files_in_flight)
     row("far-list", f"`larder up` on 2,000 directories of 100 files, {slowed}", "one paginator", 3, 8)(listing)
     row("far-epoch", "store requests for 1,000 cached OnDemand files whose names have expired", "", 100, 20, False)(epoch_requests)
+    row("hot-files-demand", "hot: 2,000 files of 100 KiB in an OnDemand mount with `SmallFiles`", "native ext4", 0.7, 0.85)(
+        functools.partial(smalls.figure, count=2000, size=100 << 10, spec="  sync: {mode: OnDemand}\n"))

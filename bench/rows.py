@@ -159,11 +159,6 @@ def hot_files100k(ctx):
     return smalls.figure(ctx, 10_000, 100 << 10)
 
 
-@row("hot-files-demand", "hot: 2,000 files of 100 KiB in an OnDemand mount with `SmallFiles`", "native ext4", 0.7, 0.85)
-def hot_files_demand(ctx):
-    return smalls.figure(ctx, 2000, 100 << 10, spec="  sync: {mode: OnDemand}\n")
-
-
 @row("hot-files4k", "hot: 100,000 files of 4 KiB", "native ext4", 0.75, 0.95)
 def hot_files4k(ctx):
     return smalls.figure(ctx, 100_000, 4 << 10)

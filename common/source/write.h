@@ -60,7 +60,7 @@ struct source_writer {
 struct source_body {
 	uint64_t size;
 	/* Fills all @len bytes (at most 1 MiB) from @offset of this body. 0 or -errno. Runs on the caller's thread and may block.
-	 * Offsets come in any order, and may come again. With a source_reuse and no source_caller, several threads call it at once. */
+	 * Offsets come in any order, and may come again. With a source_reuse and no source_caller, other threads call it too. */
 	int (*read)(void *ctx, void *buffer, size_t len, uint64_t offset);
 	void *ctx;
 };

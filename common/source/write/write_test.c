@@ -497,11 +497,6 @@ static void edits_send_only_what_has_changed(void **state)
 	assert_int_equal(cleaned(-5), 0);
 }
 
-static int read_from(void *ctx, void *buffer, size_t len, uint64_t offset)
-{
-	return read_counted(&(struct counted){0}, buffer, len, *(uint64_t *)ctx + offset);
-}
-
 static void an_object_is_assembled_from_several_others(void **state)
 {
 	const uint64_t piece = PART_BYTES_MIN + 3, size = 2 * piece + 9;
@@ -512,7 +507,7 @@ static void an_object_is_assembled_from_several_others(void **state)
 
 	for (size_t i = 0; i < LENGTH(pieces); i++) {
 		uint64_t skipped = i && config.kind != SOURCE_GCS ? 7 : 0, start = i * piece - skipped;
-		OK(source_put(&w, pieces[i].key, &(struct source_body){piece + skipped, read_from, &start},
+		OK(source_put(&w, pieces[i].key, &(struct source_body){piece + skipped, read_pattern, &start},
 			      NULL, NULL, &o, &err));
 		pieces[i].size = o.size;
 		pieces[i].validator = o.validator;
