@@ -206,7 +206,8 @@
 	X(NODE_SELECTOR, "spec.cache.nodeSelector", FREE, NULL, 0, 0, NULL, ACTED,                                                 \
 	  "Labels of the nodes that cache the dataset for the cluster (default: all nodes that have a tier).")                     \
 	X(SHARE_NODE_SOURCES, "spec.cache.shareNodeSources", BOOL, NULL, 0, 1, NULL, ACTED,                                        \
-	  "Declares that file sources and node identities give the same data on every node, so that nodes may share it.")          \
+	  "Declares that file sources and node identities give the same data on every node, so that nodes may share it "           \
+	  "(default: true if the chart or larder up gives all nodes one identity, and no source is a file source).")               \
 	X(BACKGROUND_LOAD, "spec.cache.backgroundLoad", ENUM, NULL, 0, 1, "Auto|Never", ACTED,                                     \
 	  "Auto (default): shuffled reads of files that fit the cache start a load of the rest. Never: they do not.")              \
 	X(PIN, "spec.cache.pin", BOOL, "false", 0, 1, NULL, ACTED, "Never evict this dataset to make room.")                       \
@@ -251,11 +252,15 @@
 	X(WRITE_ACL, "spec.write.acl", TEXT, NULL, 0, 0, "option", ACTED,                                                          \
 	  "Canned ACL of new objects on S3 or Cloud Storage, like bucket-owner-full-control.")                                     \
 	X(ACCESS, "spec.access", MAP, NULL, 0, 0, NULL, ACTED, "Owner and mode of files in new mounts.")                           \
-	X(UID, "spec.access.uid", NUMBER, "0", 0, UINT32_MAX - 1, NULL, ACTED, "Owner.")                                           \
+	X(UID, "spec.access.uid", NUMBER, "0", 0, UINT32_MAX - 1, NULL, ACTED,                                                     \
+	  "Owner of entries that have none stored. With 0, in a writable mount, each user owns those that all may write.")         \
 	X(GID, "spec.access.gid", NUMBER, "0", 0, UINT32_MAX - 1, NULL, ACTED, "Group.")                                           \
 	X(MODE, "spec.access.mode", MODE, "0444", 1, 07777, NULL, ACTED,                                                           \
 	  "Permissions in octal. Directories also get x wherever r is set. "                                                       \
-	  "In a writable dataset or an overlay, 0444 lets every user write, as 0666 does.")                                        \
+	  "0444 also lets programs run from a read-only dataset, and every user write to a writable one or an overlay.")           \
+	X(READ_POSIX_METADATA, "spec.access.readPosixMetadata", BOOL, NULL, 0, 1, NULL, ACTED,                                     \
+	  "Show the modes and times that are stored with the files, at one HEAD request for each object "                          \
+	  "(default: true in a writable dataset, otherwise false).")                                                               \
 	X(VOLUME, "spec.volume", MAP, NULL, 0, 0, NULL, ACTED, "Volume and mount options.")                                        \
 	X(CREATE, "spec.volume.create", BOOL, "true", 0, 1, NULL, ACTED,                                                           \
 	  "In Kubernetes, create a PersistentVolumeClaim of the same name.")                                                       \

@@ -18,7 +18,7 @@ QUESTIONS = {
     "What do nodes gain from each other?": "peer-* epoch-* policy-hits",
     "How fast are writes?": "write-*",
     "How fast are the S3 gateway and query engines?": "s3-* sql-*",
-    "What does the store bill?": "bill-*",
+    "What does the store bill?": "bill-* hub-resolves",
     "How soon do mounts show what is in the store?": "cold-listing list-* event-* lookup-* demand-first",
     "How long do readers wait for a restart or a new pod?": "restart sigstop master-fail* master-restart pod-*",
     "How much memory and disk does it need?": "memory-* idle-* demand-memory disk-* image-* master-empty master-full",

@@ -76,6 +76,23 @@ def memory(ctx: Any) -> Figure:
             return Figure([machine.peak_memory(larder.worker())], ["each has 30 files, which are listed; two are read"])
 
 
+def resolves(ctx: Any) -> Figure:
+    def once(n: int) -> float:
+        hub.commit(f"org/m{n}", {name: f"{name} {n}".encode().ljust(64 * MIB) for name in ("read", "loaded")})
+        repo, before = larder.mount / f"models--org--m{n}", hub.calls.count("resolve")
+        snapshot = repo / "snapshots" / (repo / "refs/main").read_text()
+        (snapshot / "read").read_bytes()
+        subprocess.run([ctx.build / "bin/larder", "load", snapshot / "loaded"], check=True, capture_output=True)
+        return (hub.calls.count("resolve") - before) / 2
+
+    with fake_hub.FakeHub() as hub:
+        hub.resolve_seconds = 0.1
+        larder = programs.Larder(ctx, types.SimpleNamespace(url=hub.url, keys=None))
+        larder.file.write_text(json.dumps(installed.larder("Dataset", "hub", sources=[hub.source("org/*")])))
+        with larder:
+            return Figure([once(n) for n in range(ctx.rounds)], ["one file is read and one loaded; a resolve takes 100 ms"])
+
+
 def load_in_pods(there: Any, nodes: list[str], *names: str) -> Iterator[list[float]]:
     """Starts a pod on each of @nodes at once, and yields the seconds that its loads took."""
     made = [installed.pod(there.name(), installed.claim("hub"), node, restartPolicy="Never") for node in nodes]
@@ -123,6 +140,7 @@ def in_pods(ctx: Any) -> dict[str, Figure]:
 def register(row: Any) -> None:
     row("overlay-seq", "hot sequential reads through an overlay", "the mount below it", 0.9, 1)(overlay)
     row("zone-reads", "reads that cross zones with placement Zone: 6 nodes, 3 zones", "", 1, 0, False, "%")(zones)
+    row("hub-resolves", "resolves at the Hub for one file of 64 MiB", "", 2, 1, False, "requests")(resolves)
     row("hub-memory", "worker memory with 1,000 Hub repositories in use", "", 256, 128, False, "MiB")(memory)
 
 

@@ -24,7 +24,7 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent
 # What `make bench` runs without ROW=: the questions that users ask. Shell patterns.
 DEFAULT_ROWS = [
     "mounts-*", "hot-seq", "hot-rand4k", "hot-files100k", "large-files100k", "hot-model", "load-model", "peer-model",
-    "load-model-wait", "far-model*", "far-upload",
+    "load-model-wait", "far-model*", "far-upload", "hub-resolves",
     "tls-large", "tls-small", "gcs-large", "azure-large", "hdfs-large", "peer-once", "peer-unshaped",
     "write-checkpoint", "write-copies-direct", "write-*-moosefs", "write-tar-copies", "write-open-steady", "write-open-pause",
     "s3-large", "s3-4k", "sql-delta", "bill-parquet-*", "bill-iceberg-*", "bill-lightning-*", "memory-serving",

@@ -354,3 +354,11 @@ int common_options_read(const struct command *self, int argc, char **argv, int l
 			    self->name);
 	return r ? command_fail(EXIT_USAGE, &err, r) : -1;
 }
+
+int dataset_options_read(const struct command *self, int argc, char **argv, unsigned flags,
+			 struct common_options *ret)
+{
+	int status = common_options_read(self, argc, argv, 0, 1, ret);
+
+	return status >= 0 ? status : operand_resolve(&ret->instance, &ret->operand, flags);
+}

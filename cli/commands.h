@@ -8,6 +8,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "cli/operand.h"
 #include "common/base/attr.h"
 #include "common/base/options.h"
 #include "common/kube/json.h"
@@ -103,7 +104,7 @@ enum { BENCH_OPTIONS = 5 };
 extern const struct option_spec pending_option_specs[];
 enum { PENDING_OPTIONS = 8 };
 extern const struct option_spec doctor_option_specs[];
-enum { DOCTOR_OPTIONS = 6 };
+enum { DOCTOR_OPTIONS = 12 };
 extern const struct option_spec profile_option_specs[];
 enum { PROFILE_OPTIONS = 5 };
 
@@ -111,5 +112,9 @@ enum { PROFILE_OPTIONS = 5 };
  * @least, @most: how many operands are needed and allowed, 0 to COMMON_OPERANDS_MAX. */
 int common_options_read(const struct command *self, int argc, char **argv, int least, int most,
 			struct common_options *ret);
+
+/* The same for a command whose only operand names a Dataset, in any form that operand_resolve() takes with @flags. */
+int dataset_options_read(const struct command *self, int argc, char **argv, unsigned flags,
+			 struct common_options *ret);
 
 #endif

@@ -63,7 +63,7 @@ static size_t commands(struct command ret[COMMANDS_MAX])
 		{"profile", "[DATASET[:/DIR]]",
 		 "show what running jobs wait for, and which store requests they cause", profile_command,
 		 profile_option_specs, PROFILE_OPTIONS},
-		{"doctor", "[DATASET|-f FILE]", "check this machine, or the stores of a Dataset",
+		{"doctor", "[DATASET|URL|-f FILE]", "check this machine, or the stores of a Dataset",
 		 doctor_command, doctor_option_specs, DOCTOR_OPTIONS},
 		{"master", "ACTION [FILE] [N] ...",
 		 "manage the masters: status, members, transfer, add, remove, remove-node, snapshot, revoke, readmit, "
@@ -85,7 +85,8 @@ static int help(void)
 	for (size_t i = 0; i < count; i++)
 		(void)printf("  %-8s %-22s %s\n", all[i].name, all[i].operands, all[i].summary);
 	(void)puts(
-		"\nRun larder COMMAND --help for options. Name a dataset as [NAMESPACE/]NAME, and a path in it as NAME:/PATH.");
+		"\nRun larder COMMAND --help for options. Name a dataset as [NAMESPACE/]NAME, and a path in it as NAME:/PATH.\n"
+		"A path in a mount, a source's URL and a model's name work too. With one dataset, DATASET can be left out.");
 	return EXIT_GOOD;
 }
 

@@ -307,6 +307,24 @@ int mounter_thread(struct mounter_client *c, const uint8_t *session, uint32_t th
 	return r;
 }
 
+int mounter_thread_user(struct mounter_client *c, const uint8_t *session, uint32_t thread, uint32_t *ret)
+{
+	int fds[FD_PASS_MAX];
+	size_t count;
+
+	*ret = UINT32_MAX;
+	int r = begin_soon(c, MOUNTER_THREAD, session, NULL);
+	if (r)
+		return r;
+	c->request.arg = thread;
+	c->request.arg2 = MOUNTER_THREAD_USER;
+	r = exchange(c, nothing, fds, &count, NULL);
+	if (!r && c->reply.value & MOUNTER_THREAD_USER)
+		*ret = (uint32_t)c->reply.value;
+	(void)pthread_mutex_unlock(&c->lock);
+	return r;
+}
+
 int mounter_backing_close(struct mounter_client *c, const uint8_t *session, int32_t id, struct err *err)
 {
 	int r = begin_soon(c, MOUNTER_BACKING_CLOSE, session, err);

@@ -68,6 +68,10 @@ struct mounter_thread {
 MUST_CHECK int mounter_thread(struct mounter_client *c, const uint8_t *session, uint32_t thread,
 			      struct mounter_thread *ret);
 
+/* The same for its file system uid. *ret is UINT32_MAX if the mounter does not tell it. */
+MUST_CHECK int mounter_thread_user(struct mounter_client *c, const uint8_t *session, uint32_t thread,
+				   uint32_t *ret);
+
 /* @path NULL: the DRAM tier of @dram_bytes, in @huge pages where they fit. */
 MUST_CHECK int mounter_tier_open(struct mounter_client *c, const char *path, uint64_t dram_bytes, bool huge,
 				 int *ret_dir_fd, struct err *err);

@@ -31,6 +31,7 @@ static const char usage[] =
 	"  --files DIR          watch DIR for *.yaml, *.yml and *.json files with Datasets, Secrets and CacheQuotas\n"
 	"  --ready FILE         create FILE once the masters have the contents of --files\n"
 	"  --nodes N            with --files or --check: the number of nodes, which limits write.replicas\n"
+	"  --same-identity      all nodes have the same identity at the stores, so they share what they read with it\n"
 	"  --discard-pending    with --files: delete Datasets even if they have Scratch files or pending writes\n"
 	"  --masters LIST       comma-separated master addresses: HOST:PORT or unix:/path\n"
 	"  --identity DIR       directory with the operator's tls.crt, tls.key and ca.crt\n"
@@ -288,6 +289,9 @@ static int take(struct words *w, int c, char *value)
 	case 'W':
 		w->config.s3_namespaces = value;
 		break;
+	case 'Z':
+		w->config.same_identity = true;
+		break;
 	case 'I':
 		w->config.lends_identity = true;
 		break;
@@ -382,6 +386,7 @@ static const struct option_spec options[] = {
 	{'h', 0, "help", NULL, NULL},
 	{'V', 0, "version", NULL, NULL},
 	{'I', 0, "node-identity", NULL, NULL},
+	{'Z', 0, "same-identity", NULL, NULL},
 	{'N', 0, "unlabel", "NS", NULL},
 	{'G', 0, "if-uninstalling", "NS/RELEASE/JOB", NULL},
 	{'n', 0, "label", "NAME", NULL},

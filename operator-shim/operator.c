@@ -131,6 +131,7 @@ int operator_run(const struct operator_config *c, int end_fd, struct err *err)
 	r = reconcile_new(&reconcile);
 	if (r == 0) {
 		reconcile_set_nodes(reconcile, c->nodes);
+		reconcile_set_same_identity(reconcile, c->same_identity);
 		r = files_new(dir_fd, reconcile, &files);
 	}
 	if (r == 0)

@@ -36,6 +36,7 @@ struct operator_config {
 	bool watches_backups; /* the CronJob larder-backup exists */
 	bool adds_masters;    /* the n-th of .masters is made master n of the group */
 	bool lends_identity;  /* sources may go without a credential, and so by that of the nodes */
+	bool same_identity;   /* all nodes have the same one at the stores */
 };
 
 /* Until @end_fd becomes readable: 0; -errno with words. rpc_init() was called. */

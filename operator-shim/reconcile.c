@@ -40,6 +40,7 @@ struct reconcile {
 	size_t file_count;
 	struct quota_set quotas;
 	uint64_t nodes;
+	bool same_identity;
 };
 
 int reconcile_new(struct reconcile **ret)
@@ -49,6 +50,11 @@ int reconcile_new(struct reconcile **ret)
 		return -ENOMEM;
 	*ret = r;
 	return 0;
+}
+
+void reconcile_set_same_identity(struct reconcile *r, bool is_same)
+{
+	r->same_identity = is_same;
 }
 
 void reconcile_set_nodes(struct reconcile *r, uint64_t nodes)
@@ -278,6 +284,8 @@ static int prepare(struct reconcile *r, const struct dataset_file *content, stru
 		struct dataset *d = content->datasets[i];
 		const struct quota *q = quota_in(content, d->namespace_);
 		dataset_fit_replicas(d, r->nodes);
+		if (r->same_identity)
+			dataset_assume_same_identity(d);
 		(void)copy_quota(d, q ? q : reconcile_quota_of(r, d->namespace_));
 		s = need_item(r, false, d->namespace_, d->name) ? hash_dataset(d, hashes++) : -ENOMEM;
 	}

@@ -22,6 +22,9 @@ DEFINE_CLEANUP(struct reconcile *, reconcile_free)
 /* Datasets of later files are for a cluster of this size: see dataset_fit_replicas(). */
 void reconcile_set_nodes(struct reconcile *r, uint64_t nodes);
 
+/* The same for dataset_assume_same_identity(). */
+void reconcile_set_same_identity(struct reconcile *r, bool is_same);
+
 /* File @name now says @content (taken on success); NULL: the file is gone. Changed datasets and quotas get a generation above all
  * they had, and at least @now (any clock that rises across restarts). 0; -EEXIST with words when another file says
  * something of the same name, or has a quota of the same namespace (then nothing changed); -EFBIG, -ENOMEM. */

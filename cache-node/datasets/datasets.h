@@ -124,15 +124,22 @@ const char *node_dataset_name(const struct node_dataset *d);
 /* By which the cache's statistics know it. */
 uint32_t node_dataset_number(const struct node_dataset *d);
 
+/* Flags above the permission bits of an access mode. */
+#define ACCESS_EXECUTABLE   010000u /* readers may execute a file that has no stored mode */
+#define ACCESS_STORED_MODES 020000u /* a stored mode replaces the permission bits */
+
 struct node_dataset_access { /* of new mounts */
 	uint32_t uid, gid;
-	uint16_t mode;
+	uint16_t mode, mode_flags;
 	Larder__V1__Volume__Profile profile;
 	int64_t open_wait_ns;
 	bool noexec;
 };
 /* As of the latest message about the dataset. */
 void node_dataset_access_get(struct node_dataset *d, struct node_dataset_access *ret);
+
+/* If each node fetches @d for itself although its placement is shared: what to set, as static text. Otherwise NULL. */
+const char *node_dataset_sharing_advice(struct node_dataset *d);
 
 /* The version that mounts show: the newest, or the one that the spec pins; -ENOENT while there is none, with what is waited for
  * or wrong in @err. */

@@ -83,6 +83,10 @@ static void try_source(struct run *run, const struct source_set *set, size_t i)
 		sick_nodes_each(run->dataset->all->config.peers, SICK_FOR_READS | SICK_FOR_WRITES,
 				SICK_NODES_NAMED_MAX, add_sick_node, report);
 	}
+	const char *advice = node_dataset_sharing_advice(run->dataset);
+	if (advice && dataset_source_depends_on_node(target.source))
+		(void)doctor_add(report, DOCTOR_SHARING, DOCTOR_WARNING, advice,
+				 "each node fetches for itself");
 	if (i == 0 && !doctor_failed(report))
 		doctor_add_kernel(report);
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cache-node/datasets/hub_records.h"
+#include "cache-node/datasets/hub_refusals.h"
 #include "cache-node/datasets/internal.h"
 #include "cache-node/datasets/sync_mode.h"
 #include "cache-node/sync/query.h"
@@ -14,12 +15,17 @@
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/dataset/freshness.h"
+#include "common/kube/json.h"
+#include "common/kube/kube.h"
 #include "common/manifest/key.h"
+#include "common/source/hf/hf.h"
 #include "common/source/web/http_url.h"
 
 #define REF_LIFETIME_NS (60 * NS_PER_S)
 #define FIRST_TRY_NS    (3 * NS_PER_S) /* before saved answers are considered, unless the source has a timeout */
-#define POLL_NS         (100 * NS_PER_MS)
+#define DENIAL_LIFETIME_NS \
+	(10 * NS_PER_S) /* short, since a user who accepts a repository's terms tries again */
+#define POLL_NS (100 * NS_PER_MS)
 
 enum {
 	NAME_BYTES = 512,
@@ -248,6 +254,11 @@ static int call_api(const struct lookup *l, bool is_tree, int64_t timeout_ns, st
 	struct err why = {0};
 
 	int r = path ? node_dataset_source(l->index->dataset, l->index->config, 0, &q.source, &why) : -ENOMEM;
+	int64_t limited_ns = r ? 0 : hf_api_limit_end_ns(q.source) - clock_mono_ns();
+	if (limited_ns > timeout_ns)
+		return err_set(err, -ERR_UNREACHABLE,
+			       "the Hub's rate limit (HTTP 429) ends in %lld s; it is higher with HF_TOKEN",
+			       (long long)(limited_ns / NS_PER_S));
 	if (!r)
 		r = query_finish(query_start(&q), l->index->stop, &why);
 	if (r >= 0)
@@ -259,12 +270,43 @@ static int call_api(const struct lookup *l, bool is_tree, int64_t timeout_ns, st
 	return err_copy(err, r, call.err.code ? &call.err : &why);
 }
 
+static int refuse_by_patterns(const struct hub_index *index, const struct hub_repo *repo, const char *id,
+			      struct err *err)
+{
+	struct err why = {0};
+
+	(void)err_set(&why, -ENOENT, "%s is not among the huggingFace.repos of Dataset %s", id,
+		      index->dataset->name);
+	hub_refusals_set(index, repo, "", &why);
+	return err_copy(err, -ENOENT, &why);
+}
+
+/* A short name is covered if the full name is, which the Hub gives in the info of @commit. */
+static int check_full_name(const struct lookup *l, const struct hub_commit *commit, struct err *err)
+{
+	const char *patterns = dataset_hub_patterns(l->spec);
+	struct hub_repo full;
+
+	if (hub_repo_matches(l->repo, patterns))
+		return 0;
+	CLEANUP(kube_json_free) cJSON *info = cJSON_Parse(commit->info);
+	const char *id = json_text(info, "id");
+	if (!hub_repo_init(&full, l->repo->type, id, strlen(id)))
+		full = *l->repo;
+	return hub_repo_matches(&full, patterns) ? 0 : refuse_by_patterns(l->index, l->repo, full.id, err);
+}
+
 static int fetch_commit(const struct lookup *l, int64_t timeout_ns, struct hub_bytes *ret, struct err *err)
 {
 	struct hub_commit checked = {0};
 	int r = l->info ? hub_bytes_add(ret, l->info->data, l->info->len, err)
 			: call_api(l, false, timeout_ns, ret, err);
 
+	if (!r)
+		r = hub_commit_decode(ret, &checked, err);
+	checked.files = mem_free(checked.files);
+	if (!r)
+		r = check_full_name(l, &checked, err);
 	if (!r)
 		r = call_api(l, true, timeout_ns, ret, err);
 	if (!r)
@@ -296,9 +338,11 @@ static int fetch_and_save(const struct lookup *l, int64_t timeout_ns, struct hub
 	if (!r)
 		r = hub_record_write(d, l->key.name, &fetched, began_ns, err);
 	hub_bytes_done(r ? &fetched : ret);
-	if (!r)
-		*ret = fetched;
-	return r;
+	if (r)
+		return r;
+	*ret = fetched;
+	hub_refusals_set(l->index, l->repo, "", NULL);
+	return 0;
 }
 
 /* ---- records ---- */
@@ -330,11 +374,25 @@ static int load_unsaved(struct lookup *l, int r, const struct err *why, struct h
 
 	if ((is_outage(r) || r == -ERR_CORRUPT) && hub_record_from_peers(d, l->key.name, ret, &checked_ns))
 		return hub_record_write(d, l->key.name, ret, checked_ns, err);
+	if (r == -EACCES || (r == -ENOENT && !has_saved_commits(l->index, l->repo)))
+		hub_refusals_set(l->index, l->repo, r == -EACCES || !why->http_status ? l->key.name : "",
+				 why);
 	if (!is_outage(r))
 		return err_copy(err, r, why);
 	if (!l->info && !start_probe(l)) /* with info, the Hub has just answered */
 		return refuse_to_wait(l, err);
 	return fetch_and_save(l, l->spec->sources->timeout_ns, ret, err);
+}
+
+/* A client looks up many names of a repository, and each request would count against the Hub's rate limit. */
+static int repeat_denial(const struct lookup *l, struct err *err)
+{
+	struct err why = {0};
+	int64_t denied_ns = hub_refusals_get(l->index, l->repo, l->key.name, &why);
+
+	return is_current(l, denied_ns) && clock_wall_ns() - denied_ns < DENIAL_LIFETIME_NS
+		       ? err_copy(err, why.code, &why)
+		       : 0;
 }
 
 static int load_record(struct lookup *l, struct hub_bytes *ret, struct err *err)
@@ -347,6 +405,9 @@ static int load_record(struct lookup *l, struct hub_bytes *ret, struct err *err)
 
 	if (is_saved && (hub_is_commit(l->revision) || is_current(l, checked_ns)))
 		return 0;
+	int denied = is_saved ? 0 : repeat_denial(l, err);
+	if (denied)
+		return denied;
 	int r = clock_mono_ns() < d->hub_retry_ns
 			? -ERR_UNREACHABLE
 			: fetch_and_save(l, source->has_timeout ? source->timeout_ns : FIRST_TRY_NS, ret,
@@ -403,6 +464,8 @@ static int get_commit(const struct lookup *of_repo, const char *id, const struct
 	*ret = find_loaded(&l.key);
 	r = *ret ? 0 : load_commit(&l, ret, err);
 	release(&l);
+	if (!r && (r = check_full_name(&l, *ret, err)) != 0) /* the patterns may have changed */
+		*ret = hub_commit_unref(*ret);
 	return r;
 }
 
@@ -422,10 +485,9 @@ static int check_patterns(const struct hub_index *index, const struct hub_repo *
 {
 	const char *patterns = dataset_hub_patterns(node_dataset_spec_of(index->dataset, index->config));
 
-	return patterns && hub_repo_matches(repo, patterns)
+	return patterns && hub_repo_may_match(repo, patterns)
 		       ? 0
-		       : err_set(err, -ENOENT, "%s is not among the huggingFace.repos of Dataset %s",
-				 repo->id, index->dataset->name);
+		       : refuse_by_patterns(index, repo, repo->id, err);
 }
 
 int hub_index_resolve(const struct hub_index *index, const struct hub_repo *repo, const char *revision,

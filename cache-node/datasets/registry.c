@@ -338,12 +338,17 @@ void node_dataset_access_get(struct node_dataset *d, struct node_dataset_access 
 {
 	(void)pthread_mutex_lock(&d->lock);
 	const struct dataset *spec = d->set->spec;
-	*ret = (struct node_dataset_access){.uid = spec->access.uid,
-					    .gid = spec->access.gid,
-					    .mode = spec->access.mode,
-					    .profile = spec->volume.profile,
-					    .open_wait_ns = spec->volume.open_wait_ns,
-					    .noexec = spec->volume.noexec};
+	bool is_executable =
+		spec->access.mode == 0444 && !spec->volume.noexec; /* the default of a read-only dataset */
+	*ret = (struct node_dataset_access){
+		.uid = spec->access.uid,
+		.gid = spec->access.gid,
+		.mode = spec->access.mode,
+		.mode_flags = (uint16_t)((is_executable ? ACCESS_EXECUTABLE : 0) |
+					 (spec->access.stored_modes ? ACCESS_STORED_MODES : 0)),
+		.profile = spec->volume.profile,
+		.open_wait_ns = spec->volume.open_wait_ns,
+		.noexec = spec->volume.noexec};
 	(void)pthread_mutex_unlock(&d->lock);
 }
 

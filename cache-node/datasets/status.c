@@ -4,9 +4,11 @@
 #include <errno.h>
 #include <string.h>
 
+#include "cache-node/datasets/hub_refusals.h"
 #include "cache-node/datasets/internal.h"
 #include "cache-node/datasets/pending.h"
 #include "common/base/escape.h"
+#include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/dataset/effect.h"
 #include "common/dataset/write_patterns.h"
@@ -201,6 +203,39 @@ static void warn_placement(Larder__V1__DatasetStatus *s, struct node_dataset *d)
 	}
 }
 
+static const char *sharing_advice(struct node_dataset *d)
+{
+	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(d);
+	const struct dataset *spec = d->set->spec;
+	const char *advice = NULL;
+
+	if (!ring_is_striped(ring) || spec->cache.share_node_sources ||
+	    spec->cache.placement == LARDER__V1__CACHE_POLICY__PLACEMENT__LOCAL)
+		return NULL;
+	for (size_t i = 0; i < spec->source_count; i++) {
+		if (spec->sources[i].kind == SOURCE_FILE)
+			return "if all nodes see the same files in its file sources, set spec.cache.shareNodeSources: true";
+		if (dataset_source_depends_on_node(&spec->sources[i]))
+			advice =
+				"if all nodes have the same identity at the store, set spec.cache.shareNodeSources: true";
+	}
+	return advice;
+}
+
+const char *node_dataset_sharing_advice(struct node_dataset *d)
+{
+	LOCK_GUARD(&d->lock);
+	return sharing_advice(d);
+}
+
+static void warn_unshared(Larder__V1__DatasetStatus *s, struct node_dataset *d)
+{
+	const char *advice = sharing_advice(d);
+
+	if (advice)
+		dataset_status_recount(s, mem_printf("each node fetches for itself; %s", advice));
+}
+
 /* ---- conflicts ---- */
 
 static void add_conflict(Larder__V1__Conflicts *to, const struct conflict *from)
@@ -311,6 +346,8 @@ int node_dataset_status(struct node_dataset *d, bool named, Larder__V1__DatasetS
 	add_conflicts(d, named, s);
 	warn_floor(s, d, &c);
 	warn_placement(s, d);
+	warn_unshared(s, d);
+	hub_refusals_report(d, s);
 	s->write = pending_describe(d);
 	usage_describe(d, s);
 	(void)pthread_mutex_unlock(&d->lock);

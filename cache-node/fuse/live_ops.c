@@ -151,9 +151,11 @@ static struct fuse_entry_param describe(const struct call *c, const struct vfs_r
 {
 	struct session *s = c->s;
 	const struct vfs_attr e = vfs_record_attr(record);
+	/* A node keeps its first record, so a directory needs a new one to show another mode. */
+	uint64_t mode = e.type == VFS_DIR && s->view.mode & ACCESS_STORED_MODES ? e.mode : 0;
 	const struct nodes_key key = {.ino = nodes_ino(s->nodes, e.path, e.path_len),
 				      .parent = c->dir,
-				      .ordinal = SHM_HAS_RECORD | vfs_record_identity(record),
+				      .ordinal = SHM_HAS_RECORD | (vfs_record_identity(record) ^ mode),
 				      .version = (uint16_t)s->shm.h->current,
 				      .record = record,
 				      .attached = true};

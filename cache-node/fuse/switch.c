@@ -141,6 +141,8 @@ static void move_node(void *ctx, struct shm_node *node)
 		s->shm.h->move.version = m->to;
 		atomic_store(&s->shm.h->move.node, atomic_load(&node->id));
 		switch_finish_move(s);
+		if (is_dir && !r && m->old->e.mode != m->new_->e.mode)
+			notify_inode(s, atomic_load(&node->id));
 	} else if (!detached) {
 		nodes_detach(s->nodes, node);
 		tell_name_changed(s, node, m->old->e.path);

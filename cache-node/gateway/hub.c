@@ -73,6 +73,8 @@ enum MHD_Result hub_respond_error(struct exchange *x, unsigned status)
 {
 	struct markup out = {0};
 
+	if (x->error_code && strcmp(x->error_code, "MaxMessageLengthExceeded") == 0)
+		status = 413;
 	hub_json_error(&out, escape_printable(x->err.text));
 	return respond(x, status == 403 && !x->key ? 401 : status, json_response(&out));
 }
@@ -143,6 +145,10 @@ static enum s3_code look_up(struct exchange *x)
 		return not_found(x, "RevisionNotFound", "The repository has no revision", url->revision);
 	if (r == -ENOENT)
 		return not_found(x, "RepoNotFound", "The Dataset has no repository", url->repo.id);
+	if (r == -EOVERFLOW) /* a retry would not help */
+		return S3_FAIL(&x->err, S3_InvalidRequest,
+			       "%s has too many files; give it a Dataset with huggingFace.repo.",
+			       url->repo.id);
 	if (r)
 		return exchange_error(x, r);
 	(void)snprintf(h->commit, sizeof h->commit, "%s", commit->id);
@@ -164,8 +170,7 @@ static enum s3_code look_up(struct exchange *x)
 struct choice {
 	const struct exchange *x;
 	char name[DATASET_FULL_MAX];
-	bool is_at_home;
-	unsigned count;
+	unsigned rank, count;
 };
 
 static void consider(void *ctx, struct node_dataset *d)
@@ -177,11 +182,13 @@ static void consider(void *ctx, struct node_dataset *d)
 	const char *rest = text_after(name, key->namespace_ ? key->namespace_ : "default");
 	bool is_at_home = rest && *rest == '/';
 
-	if (!patterns || !access_key_allows(key, name) || !hub_repo_matches(&c->x->hub->url.repo, patterns) ||
-	    (c->is_at_home && !is_at_home))
+	if (!patterns || !access_key_allows(key, name) || !hub_repo_may_match(&c->x->hub->url.repo, patterns))
 		return;
-	c->count = is_at_home == c->is_at_home ? c->count + 1 : 1;
-	c->is_at_home = is_at_home;
+	unsigned rank = 2u * hub_repo_matches(&c->x->hub->url.repo, patterns) + is_at_home;
+	if (rank < c->rank)
+		return;
+	c->count = rank == c->rank ? c->count + 1 : 1;
+	c->rank = rank;
 	(void)snprintf(c->name, sizeof c->name, "%s", name);
 }
 
@@ -236,7 +243,8 @@ enum s3_code hub_open(struct exchange *x)
 enum MHD_Result hub_continue(struct exchange *x, const char *body, size_t len)
 {
 	if (len > FORM_BYTES_MAX - x->hub->form.len)
-		return MHD_NO;
+		return respond_error(x, S3_FAIL(&x->err, S3_MaxMessageLengthExceeded,
+						"The body is longer than 256 KiB; ask for fewer paths."));
 	if (len) {
 		markup_bytes(&x->hub->form, body, len);
 		return MHD_YES;

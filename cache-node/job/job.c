@@ -18,6 +18,7 @@
 #include "common/base/quantity.h"
 
 #define PROGRESS_NS  (500 * NS_PER_MS)
+#define REPEAT       1     /* as the result of a pass */
 #define LOOK_ENTRIES 4096u /* of a walk, between two looks at the clock */
 
 struct job {
@@ -38,6 +39,7 @@ struct job {
 	bool striped;            /* some piece is a stripe */
 	uint64_t walked;         /* entries */
 	int64_t started_ns, told_ns;
+	bool may_repeat; /* if objects turn out to be replaced */
 
 	pthread_mutex_t lock; /* guards all below */
 	pthread_cond_t changed;
@@ -474,8 +476,11 @@ static int run(struct job *j, struct err *err)
 	if (!r)
 		r = walk(j, work_on_one, err);
 	finish_loads(j);
-	if (changed_keys_any(&j->replaced)) /* so that the next load gets their successors */
+	if (changed_keys_any(&j->replaced)) /* so that the next pass or load gets their successors */
 		(void)!tree_expire(j->dataset, &j->replaced, NULL);
+	if (!r && changed_keys_any(&j->replaced) && j->may_repeat && !j->cancelled &&
+	    j->bytes_needed <= node_dataset_room(j->dataset))
+		return REPEAT; /* which finds the other files cached */
 	if (!r && j->spec->kind == LARDER__V1__JOB_SPEC__KIND__LOAD)
 		r = verify_load(j, err);
 	(void)pthread_mutex_lock(&j->lock);
@@ -505,27 +510,45 @@ static void job_done(struct job *j)
 	(void)mem_free(j);
 }
 
-int job_run(struct node_dataset *d, struct volumes *volumes, int temp_dir_fd, const Larder__V1__JobSpec *spec,
-	    job_progress_fn progress, void *ctx, struct err *err)
+struct pass {
+	const Larder__V1__JobSpec *spec;
+	job_progress_fn progress;
+	void *ctx;
+	bool may_repeat;
+};
+
+static int run_pass(struct node_dataset *d, struct volumes *volumes, int temp_dir_fd, const struct pass *pass,
+		    struct err *err)
 {
-	int r = job_spec_check(spec, err);
-	if (r)
-		return r;
 	struct job *j = mem_calloc(1, sizeof *j);
 	if (!j)
 		return err_set(err, -ENOMEM, "out of memory");
 	j->dataset = d;
-	j->spec = spec;
+	j->spec = pass->spec;
+	j->may_repeat = pass->may_repeat;
 	j->window_bytes = node_dataset_read_ahead_bytes(d);
-	j->progress = progress;
-	j->ctx = ctx;
+	j->progress = pass->progress;
+	j->ctx = pass->ctx;
 	j->started_ns = j->told_ns = clock_mono_ns();
 	list_init(&j->loads);
 	(void)pthread_mutex_init(&j->lock, NULL);
 	(void)pthread_cond_init(&j->changed, NULL);
-	r = select_files(j, volumes, temp_dir_fd, err);
+	int r = select_files(j, volumes, temp_dir_fd, err);
 	if (!r)
 		r = run(j, err);
 	job_done(j);
 	return r;
+}
+
+int job_run(struct node_dataset *d, struct volumes *volumes, int temp_dir_fd, const Larder__V1__JobSpec *spec,
+	    job_progress_fn progress, void *ctx, struct err *err)
+{
+	/* Where nodes divide the work, the new object may belong to one that has finished and would not load it. */
+	struct pass pass = {spec, progress, ctx, !spec->cluster && !spec->preload};
+	int r = job_spec_check(spec, err);
+
+	if (!r)
+		r = run_pass(d, volumes, temp_dir_fd, &pass, err);
+	pass.may_repeat = false;
+	return r == REPEAT ? run_pass(d, volumes, temp_dir_fd, &pass, err) : r;
 }

@@ -17,10 +17,12 @@ struct selector {
 	void *ctx;
 };
 
-static bool is_selected(const Larder__V1__JobSpec *spec, const struct vfs_attr *e)
+static bool is_selected(const struct selection *s, const struct vfs_attr *e)
 {
+	const Larder__V1__JobSpec *spec = s->spec;
+
 	for (size_t i = 0; i < spec->n_globs; i++)
-		if ((e->type == VFS_DIR ? glob_may_select_below : glob_selects)(spec->globs[i], e->path,
+		if ((e->type == VFS_DIR ? glob_may_select_below : glob_selects)(s->globs[i], e->path,
 										e->path_len))
 			return true;
 	return !spec->n_globs || !e->path_len;
@@ -35,7 +37,7 @@ static bool is_left_out(const struct selection *s, const struct vfs_attr *e)
 	    !tree_hub_is_incidental(s->tree, e->path))
 		return false;
 	for (size_t i = 0; i < spec->n_globs; i++) {
-		const char *found = strstr(spec->globs[i], e->path);
+		const char *found = strstr(s->globs[i], e->path);
 		if (found && strchr("/", found[e->path_len]))
 			return false;
 	}
@@ -53,7 +55,7 @@ static int select_entry(void *ctx, const struct tree_attr *a)
 
 	if (!s->selection->proceeds(s->selection->ctx))
 		return -ECANCELED;
-	if (!is_selected(s->selection->spec, &a->e) || is_left_out(s->selection, &a->e))
+	if (!is_selected(s->selection, &a->e) || is_left_out(s->selection, &a->e))
 		return 0;
 	if (a->e.type != VFS_FILE || a->is_special)
 		return TREE_DESCEND;
@@ -97,7 +99,7 @@ static int walk_tree(const struct selection *selection, selection_visit_fn *visi
 	int r = 0;
 
 	for (size_t i = 0; !r && i < selection->spec->n_globs; i++)
-		r = tree_hub_discover(selection->tree, selection->spec->globs[i], err);
+		r = tree_hub_discover(selection->tree, selection->globs[i], err);
 	if (!r && !selection->spec->n_paths)
 		r = tree_walk(selection->tree, "", select_entry, &s, err);
 
@@ -151,6 +153,10 @@ static int cannot_save(int r, struct err *err)
 
 int selection_prepare(struct selection *s, int temp_dir_fd, struct err *err)
 {
+	s->globs = mem_calloc(s->spec->n_globs + 1, sizeof *s->globs);
+	for (size_t i = 0; i < s->spec->n_globs; i++)
+		if (!s->globs || !(s->globs[i] = tree_hub_expand_name(s->tree, s->spec->globs[i])))
+			return err_set(err, -ENOMEM, "out of memory");
 	if (tree_is_immutable(s->tree))
 		return 0;
 	int fd = spool_file(temp_dir_fd);
@@ -165,6 +171,9 @@ int selection_prepare(struct selection *s, int temp_dir_fd, struct err *err)
 
 void selection_done(struct selection *s)
 {
+	for (char **glob = s->globs; glob && *glob; glob++)
+		(void)mem_free(*glob);
+	s->globs = mem_free(s->globs);
 	if (s->saved)
 		(void)fclose(TAKE(s->saved));
 }

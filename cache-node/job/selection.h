@@ -16,7 +16,8 @@ struct selection {
 	const Larder__V1__JobSpec *spec;
 	bool (*proceeds)(void *ctx); /* asked at each entry; false gives -ECANCELED */
 	void *ctx;
-	FILE *saved; /* private; NULL at first */
+	FILE *saved;  /* private; NULL at first */
+	char **globs; /* the same; those of the spec, with the names of repositories expanded */
 };
 
 /* Lists the files now if the tree can change. 0, or -errno with a message; selection_done() follows in either case. */

@@ -54,6 +54,7 @@ struct listing {
 	char *path;       /* where the entry at hand is shown: begins with the mount path */
 	size_t mount_len; /* its length, with the "/" at its end unless it is the root's */
 	struct link_candidates links;
+	char offered[MANIFEST_PATH_MAX + 1]; /* the directory whose mode was last asked for, with its slash */
 	struct answer answer;
 	struct err err; /* answer.lock */
 };
@@ -124,6 +125,14 @@ static int record_commit(const struct build *b, size_t index, struct err *err)
 	return listed_commit_add(b->builder, q->dataset, index, &commit, err);
 }
 
+/* The stored mode of a directory protects the files below it, also if only those match `include`. */
+static bool takes_entry(struct listing *l, const struct source_entry *e, const char *name, size_t len)
+{
+	return dataset_source_takes(l->source, name, len) ||
+	       (e->type == SOURCE_TYPE_DIR && l->build->request->dataset->access.stored_modes &&
+		!sync_filter_skips_directory(&l->filter, name, len));
+}
+
 static int add_entry(struct listing *l, const struct source_entry *e, struct err *err)
 {
 	static const enum manifest_type types[] = {[SOURCE_TYPE_FILE] = MANIFEST_FILE,
@@ -135,7 +144,7 @@ static int add_entry(struct listing *l, const struct source_entry *e, struct err
 
 	if (!has_name(l, e, name_len))
 		return 0;
-	if (e->type == SOURCE_TYPE_DIR ? !dataset_source_takes(l->source, name, name_len)
+	if (e->type == SOURCE_TYPE_DIR ? !takes_entry(l, e, name, name_len)
 				       : !sync_filter_takes_file(&l->filter, name, name_len))
 		return 0;
 	bool shown = place(l, name, name_len, &path, &len);
@@ -183,13 +192,36 @@ static int add_listed(struct listing *l, const struct source_entry *e, struct er
 	return directory.key_len ? add_entry(l, &directory, err) : 0;
 }
 
-/* What may be a link is added once the store has been asked about it. */
+/* A store on a file system lists only empty directories, although the others have metadata too. */
+static int offer_parents(struct listing *l, const struct source_entry *e)
+{
+	size_t len = MIN(e->key_len, sizeof l->offered - 2);
+	int r = 0;
+
+	for (size_t i = 1; r >= 0 && i <= len; i++) {
+		bool ends_directory = i < len ? e->key[i] == '/' : e->type == SOURCE_TYPE_DIR;
+		if (!ends_directory || (strncmp(l->offered, e->key, i) == 0 && l->offered[i] == '/'))
+			continue;
+		memcpy(mempcpy(l->offered, e->key, i), "/", 2);
+		if (i < len)
+			r = link_candidates_offer(
+				&l->links, l->build->request->sources[l->index],
+				&(struct source_entry){.type = SOURCE_TYPE_DIR, .key = e->key, .key_len = i});
+	}
+	return MIN(r, 0);
+}
+
+/* What may be a link, or have a stored mode, is added once the store has been asked about it. */
 static int add_or_defer(struct listing *l, const struct source_entry *e, struct err *err)
 {
-	int r = e->size <= LINK_TARGET_MAX && dataset_source_takes(l->source, e->key, e->key_len)
-			? link_candidates_offer(&l->links, l->build->request->sources[l->index], e)
-			: 0;
+	bool may_defer =
+		(e->size <= LINK_TARGET_MAX || l->links.wants_modes) && takes_entry(l, e, e->key, e->key_len);
+	int r = may_defer && l->links.wants_modes ? offer_parents(l, e) : 0;
 
+	if (!r && may_defer)
+		r = link_candidates_offer(&l->links, l->build->request->sources[l->index], e);
+	if (r == -E2BIG)
+		return err_set(err, r, TOO_MANY_MODES);
 	return r ? MIN(r, 0) : add_listed(l, e, err);
 }
 
@@ -197,7 +229,10 @@ static int add_resolved(void *listing, const struct source_entry *e)
 {
 	struct listing *l = listing;
 
-	return add_entry(l, e, &l->err);
+	if (e->type == SOURCE_TYPE_DIR && !e->mode &&
+	    !e->mtime_ns) /* a parent without a marker stays implied */
+		return 0;
+	return add_listed(l, e, &l->err);
 }
 
 static bool is_skipped(void *ctx, const char *path, size_t len)
@@ -279,6 +314,7 @@ static int list_prefix(const struct build *b, size_t index, const char *prefix, 
 	answer_init(&l.answer);
 	const struct dataset_store *store = dataset_store_of(l.source->kind);
 	struct err why = {0};
+	l.links.wants_modes = store->flat && q->dataset->access.stored_modes;
 	if (store->flat)
 		r = fanout_list(&(struct fanout_request){q->sources[index], &request, b->keys,
 							 store->seekable, &q->progress->stop},

@@ -50,3 +50,13 @@ bool tree_hub_is_incidental(struct file_tree *t, const char *path)
 			return false;
 	return at.area == HUB_REPO;
 }
+
+char *tree_hub_expand_name(struct file_tree *t, const char *glob)
+{
+	struct hub_repo repo;
+	const char *rest = hub_take_repo(glob + strspn(glob, "/"), &repo);
+
+	if (!rest || !dataset_hub_patterns(node_dataset_spec_of(t->dataset, t->config)))
+		return mem_strdup(glob);
+	return mem_printf("%s/snapshots/*/%s", repo.directory, *rest ? rest : "**");
+}

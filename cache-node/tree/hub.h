@@ -17,4 +17,7 @@ MUST_CHECK int tree_hub_discover(struct file_tree *t, const char *glob, struct e
  * other than that of the default branch. False in other trees. */
 bool tree_hub_is_incidental(struct file_tree *t, const char *path);
 
+/* A copy of @glob, owned by the caller. With huggingFace.repos, OWNER/NAME[/GLOB] becomes its files. NULL: no memory. */
+MUST_CHECK char *tree_hub_expand_name(struct file_tree *t, const char *glob);
+
 #endif

@@ -64,7 +64,7 @@ static int add_resolved(void *ctx, const struct source_entry *from)
 	}
 	if (dataset_store_of(a->filter.source->kind)
 		    ->flat) /* HEAD has whole seconds, a listing may have more */
-		e.mtime_ns -= e.mtime_ns % NS_PER_S;
+		e.mtime_ns -= e.mode ? 0 : e.mtime_ns % NS_PER_S; /* a stored time comes with a mode */
 	if (MAX(e.key_len, e.target_len) > VFS_PATH_MAX || !is_shown(a, &e))
 		return 0;
 	if (a->keeps_keys) {
@@ -107,12 +107,26 @@ static int finish(struct asking *a, struct query *q, struct err *err)
 			       : link_candidates_resolve(&a->links, &writer, add_resolved, a, err);
 
 	link_candidates_done(&a->links);
+	if (r == -E2BIG)
+		return err_set(err, r, TOO_MANY_MODES);
 	return resolved ? resolved : r;
 }
 
 static int add_directory(struct asking *a, const char *key, size_t len)
 {
 	return add_entry(a, &(struct source_entry){.type = SOURCE_TYPE_DIR, .key = key, .key_len = len});
+}
+
+/* Adds the directory that was looked up, which no query is left to do. */
+static int add_found_directory(struct asking *a, size_t len, struct err *err)
+{
+	const struct source_writer writer = writer_of(a);
+	int r = add_directory(a, a->key, len);
+
+	if (!r)
+		r = link_candidates_resolve(&a->links, &writer, add_resolved, a, err);
+	link_candidates_done(&a->links);
+	return r;
 }
 
 static int add_child(void *ctx, const struct source_entry *e)
@@ -175,7 +189,7 @@ static int find_directory_first(struct asking *a, struct err *err)
 	a->key[a->key_len = len] = '\0';
 	if (below <= 0)
 		return below;
-	int r = add_directory(a, a->key, len);
+	int r = add_found_directory(a, len, err);
 	return r ? r : 1;
 }
 
@@ -197,7 +211,7 @@ static int stat_source(struct asking *a, struct err *err)
 	int below = flat && !lists_first ? query_finish(start(a, QUERY_ANY, NULL), a->how->stop, &why) : 0;
 	int r = below ? finish(a, stat, err) : finish_stat(a, stat, len, err);
 	if (below > 0)
-		return add_directory(a, a->key, len);
+		return add_found_directory(a, len, err);
 	/* Azure's hierarchical namespace rejects a prefix that leads through a file. */
 	if (below < 0 && !(r > 0 && (below == -ERR_CORRUPT || below == -ENOENT)))
 		return err_set(err, below, "%s", why.text);
@@ -211,6 +225,8 @@ static int prepare_request(struct asking *a, struct err *err)
 					    .caller = a->how->caller,
 					    .ctx = a};
 	a->finds_links = !node_dataset_spec_of(a->how->dataset, a->how->config)->write.enabled;
+	a->links.wants_modes = dataset_store_of(a->filter.source->kind)->flat &&
+			       node_dataset_spec_of(a->how->dataset, a->how->config)->access.stored_modes;
 	if (a->request.timeout_ns <= 0)
 		return err_set(err, -ETIMEDOUT, "timed out behind other requests for names");
 	return node_dataset_source(a->how->dataset, a->how->config, a->index, &a->request.source, err);
@@ -462,7 +478,7 @@ static int rename_before_directory(struct ranging *g, size_t len, struct err *er
 	int r = query_finish(start(a, QUERY_ANY, NULL), a->how->stop, err);
 	if (r <= 0)
 		return r;
-	r = add_directory(a, a->key, len);
+	r = add_found_directory(a, len, err);
 	if (!r)
 		r = directory_merge(a->found);
 	directory_filter(a->found, is_other_directory, a->path);

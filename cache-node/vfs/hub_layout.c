@@ -115,7 +115,7 @@ static bool is_lock_directory(const struct layout *l, const char *path)
 	if (!rest)
 		return strcmp(path, ".locks") == 0;
 	return hub_path_parse(rest, &below) && below.area == HUB_REPO &&
-	       hub_repo_matches(&below.repo, l->patterns);
+	       hub_repo_may_match(&below.repo, l->patterns);
 }
 
 int hub_layout_entry(const struct discovery *how, const char *path, struct directory *ret, struct err *err)
@@ -136,7 +136,7 @@ static int add_repository(void *layout, const char *name)
 	const struct layout *l = layout;
 	struct hub_path path;
 
-	return hub_path_parse(name, &path) && hub_repo_matches(&path.repo, l->patterns)
+	return hub_path_parse(name, &path) && hub_repo_may_match(&path.repo, l->patterns)
 		       ? add(l, name, NULL, 0)
 		       : 0;
 }

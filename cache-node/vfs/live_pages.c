@@ -89,14 +89,14 @@ static bool is_busy(const struct page_lookup *l, int64_t lifetime_ns)
 }
 
 /* Other sources would be asked about each entry of a listing. */
-static bool has_only_object_stores(const struct page_lookup *l)
+static bool can_use_pages(const struct page_lookup *l)
 {
 	const struct dataset *spec = node_dataset_spec_of(l->live->dataset, l->q->version.config);
 
 	for (size_t i = 0; spec && i < spec->source_count; i++)
 		if (!dataset_store_of(spec->sources[i].kind)->flat)
 			return false;
-	return spec != NULL;
+	return spec && !spec->access.stored_modes; /* a page has no modes */
 }
 
 /* ---- finding ---- */
@@ -224,7 +224,7 @@ bool live_pages_load(const struct page_lookup *l, int64_t lifetime_ns)
 	struct gap gap = {.lookup = l, .since_ns = l->q->asked_ns - lifetime_ns}, *g = &gap;
 	const char *name = name_of(l);
 
-	if (!lifetime_ns || !*name || add_debt(l->parent, 0) >= DEBT_MAX || !has_only_object_stores(l) ||
+	if (!lifetime_ns || !*name || add_debt(l->parent, 0) >= DEBT_MAX || !can_use_pages(l) ||
 	    !is_busy(l, lifetime_ns))
 		return false;
 	(void)live_cache_find(l->parent, narrow_gap, (const void *)&g);

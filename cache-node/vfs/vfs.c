@@ -1,3 +1,4 @@
+#include "cache-node/datasets/datasets.h"
 #include "cache-node/profile/profile.h"
 #include "cache-node/vfs/vfs.h"
 #include "common/base/clock.h"
@@ -66,6 +67,12 @@ uint32_t vfs_mode(const struct vfs_attr *e, uint32_t access_mode)
 	mode_t bits = access_mode;
 	mode_t readers = (bits & 0444) >> 2; /* as x bits */
 
+	/* The root keeps the mode of the spec, which thus limits access to all below it. An overlay's readers may write. */
+	if (bits & ACCESS_STORED_MODES && e->mode && e->path_len && e->type != VFS_SYMLINK)
+		return (e->type == VFS_DIR ? S_IFDIR : S_IFREG) | (e->mode & 0777u) |
+		       (bits & (e->mode & 0444u) >> 1);
+	if (bits & ACCESS_EXECUTABLE && !e->mode)
+		bits |= readers;
 	switch (e->type) {
 	case VFS_DIR:
 

@@ -172,7 +172,7 @@ MUST_CHECK static inline int vfs_open(struct vfs *fs, const struct vfs_entry *fi
 	return fs->ops->open(fs, file, access, ret, err);
 }
 
-/* The type and permission bits to show for @e, in a dataset whose spec.access.mode is @access_mode. */
+/* The type and permission bits to show for @e, in a dataset whose spec.access.mode is @access_mode, with its ACCESS_* flags. */
 uint32_t vfs_mode(const struct vfs_attr *e, uint32_t access_mode);
 
 /* The modification time to show for @e. Object stores keep none for directories, and tools such as zip reject 1970. Such a

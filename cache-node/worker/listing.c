@@ -97,7 +97,7 @@ static Larder__V1__Entry *describe(struct view *v, const struct tree_attr *a)
 
 	listing_describe(&a->e, v->ino_key, &e);
 	e.inode = a->inode ? a->inode : e.inode;
-	e.mode = a->has_own_mode ? a->e.mode : vfs_mode(&a->e, v->access.mode) & 07777;
+	e.mode = a->has_own_mode ? a->e.mode : vfs_mode(&a->e, v->access.mode | v->access.mode_flags) & 07777;
 	e.mtime_ns = tree_mtime(v->tree, a);
 	if (a->is_special)
 		e.type = LARDER__V1__ENTRY__TYPE__UNKNOWN;

@@ -286,6 +286,7 @@ static const struct shm_access *access_of(struct mount_point *p, struct shm_head
 		h->access.mode |= 0222;
 	if (p->force_gid && h->access.mode & S_ISGID)
 		h->access.mode |= S_ISVTX; /* and all files show it */
+	h->access.mode |= now.mode_flags;
 	h->access.open_wait_ns = now.open_wait_ns;
 	atomic_store(&h->access.is_set, 1);
 	return &h->access;

@@ -8,6 +8,7 @@
 
 #include "cache-node/datasets/pending.h"
 #include "cache-node/datasets/placement.h"
+#include "cache-node/datasets/writable.h"
 #include "cache-node/gateway/gateway.h"
 #include "cache-node/peer/status.h"
 #include "cache-node/worker/tier_status.h"
@@ -22,6 +23,7 @@ struct status_work {
 	struct jobs *jobs;
 	const char *only; /* full name, or NULL */
 	bool named;       /* conflicts by name */
+	bool sources;
 	bool is_report;
 	int error;
 };
@@ -68,6 +70,24 @@ static void tell_shown(struct node_dataset *d, Larder__V1__DatasetStatus *s)
 	s->bytes = stats.bytes;
 }
 
+static int add_sources(const struct dataset *spec, Larder__V1__DatasetStatus *s)
+{
+	s->source_urls = mem_calloc(spec->source_count + 1, sizeof *s->source_urls);
+	s->source_paths = mem_calloc(spec->source_count + 1, sizeof *s->source_paths);
+	for (size_t i = 0; i < spec->source_count; i++) {
+		size_t size = dataset_source_text(&spec->sources[i], NULL, 0) + 1;
+		CLEANUP(free_str) char *url = mem_alloc(size);
+		CLEANUP(free_str) char *path = mem_strdup(spec->sources[i].mount_path);
+
+		if (!s->source_urls || !s->source_paths || !url || !path)
+			return -ENOMEM;
+		(void)dataset_source_text(&spec->sources[i], url, size);
+		s->source_urls[s->n_source_urls++] = TAKE(url);
+		s->source_paths[s->n_source_paths++] = TAKE(path);
+	}
+	return 0;
+}
+
 static void add_dataset(void *ctx, struct node_dataset *d)
 {
 	struct status_work *w = ctx;
@@ -79,7 +99,9 @@ static void add_dataset(void *ctx, struct node_dataset *d)
 	if (w->error)
 		return;
 	s->preload = jobs_preload_get(w->jobs, node_dataset_name(d));
-	w->error = grow(&w->reply.datasets, w->reply.n_datasets);
+	w->error = w->sources ? add_sources(node_dataset_current_spec(d, NULL), s) : 0;
+	if (!w->error)
+		w->error = grow(&w->reply.datasets, w->reply.n_datasets);
 	if (w->error)
 		larder__v1__dataset_status__free_unpacked(s, NULL);
 	else
@@ -242,8 +264,9 @@ static int make(const struct status_sources *c, struct member *member, struct st
 int node_status_make(const struct status_sources *c, struct member *member, const char *only,
 		     const Larder__V1__StatusRequest *q, Larder__V1__StatusReply **ret)
 {
-	return make(c, member, &(struct status_work){.only = only, .named = only && q->conflicts}, q->objects,
-		    ret);
+	return make(c, member,
+		    &(struct status_work){.only = only, .named = only && q->conflicts, .sources = q->sources},
+		    q->objects, ret);
 }
 
 int node_status_report(void *sources, struct member *member, Larder__V1__StatusReply **ret)

@@ -88,6 +88,12 @@ static int add_advice(const struct console *c, cJSON *datasets, uint32_t seconds
 		if (d && !json_put(one, "advice",
 				   profile_advice(one, node_dataset_current_spec(d, NULL), seconds)))
 			return -ENOMEM;
+		const char *advice = d ? node_dataset_sharing_advice(d) : NULL;
+		CLEANUP(free_str)
+		char *text = advice ? mem_printf("Each node fetches for itself: %s.", advice) : NULL;
+		if (text &&
+		    !json_put(cJSON_GetObjectItemCaseSensitive(one, "advice"), NULL, json_make("$s", text)))
+			return -ENOMEM;
 	}
 	return 0;
 }

@@ -30,6 +30,8 @@ static void describe(struct volume *v, Larder__V1__WriteStatus *status)
 	describe_metadata(v, status);
 	repair_describe(v, status);
 	status->hidden_directories = volume_totals(v).hidden;
+	status->quiet_conflicts = volume_totals(v).quiet_conflicts;
+	status->marked_directories = volume_totals(v).markers;
 	char *lost = !status->last_error[0] && volume_has_lost_predecessor(v) ? mem_strdup(VOLUME_LOST_TEXT)
 									      : NULL;
 	if (lost)

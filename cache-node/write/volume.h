@@ -114,6 +114,9 @@ MUST_CHECK int volume_lookup_with_rights(struct volume *v, uint64_t dir, const c
 /* Whether volume_lookup_with_rights() would ask the store about @n. */
 bool volume_needs_rights(const struct volume *v, const NsInode *n);
 
+/* Whether the store may have an owner for @n that has never been read. */
+bool volume_may_have_stored_owner(const struct volume *v, const NsInode *n);
+
 /* The path of @inode, for messages. That of an unlinked file is its last name. */
 MUST_CHECK int volume_path(struct volume *v, uint64_t inode, char ret[NS_PATH_MAX + 1]);
 /* Lists about @count entries (0: a page) in the order of S3 keys, from the name @from on. A directory sorts as "name/".

@@ -41,6 +41,8 @@ credentials:
   # Let a source without credentials use the identity of larder-node (its service account, instance profile or node.env).
   # Anyone who can create a Dataset can then read everything that this identity can, assume its roles and empty its queues.
   nodeIdentity: false
+  # With nodeIdentity: all nodes have the same identity, so they share what they read with it. Turn it off if instance roles differ.
+  sameIdentity: true
 
 sources:
   # Networks (CIDR) that sources may not connect to, also by redirect. Link-local and cloud metadata addresses are always denied.

@@ -116,7 +116,7 @@ int bench_command(const struct command *self, int argc, char **argv)
 	struct common_options o;
 	struct dataset_ref ref;
 	struct err err = {0};
-	int status = common_options_read(self, argc, argv, 0, 1, &o);
+	int status = dataset_options_read(self, argc, argv, 0, &o);
 
 	if (status >= 0)
 		return status;

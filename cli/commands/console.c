@@ -172,12 +172,7 @@ static int parse(const struct command *self, int argc, char **argv, struct invoc
 			return err_set(err, -EINVAL, "unexpected argument \"%.80s\"", words.value);
 		v->given[id == OPTIONS_OPERAND ? OPERAND : id] = words.value ? words.value : "";
 	}
-	if (self->operands[0] && !v->given[OPERAND] && !v->given[HELP])
-		return err_set(err, -EINVAL, "%s needs %s; see: larder %s --help", self->name, self->operands,
-			       self->name);
 	int r = v->given[OUTPUT] ? options_output(v->given[OUTPUT], &v->json, err) : 0;
-	if (!r && v->given[OPERAND])
-		r = dataset_ref_parse(v->given[OPERAND], &v->where, err);
 	v->top.json = v->json;
 	return r ? r : top_options_parse(v->given[INTERVAL], v->given[COUNT], &v->top, err);
 }
@@ -196,6 +191,12 @@ static int run(const struct command *self, int argc, char **argv)
 		command_help(self);
 		return EXIT_GOOD;
 	}
+	int status = operand_resolve(&v.given[INSTANCE], &v.given[OPERAND],
+				     self->operands[0] ? OPERAND_NEEDED : 0);
+	if (status >= 0)
+		return status;
+	if (v.given[OPERAND] && (r = dataset_ref_parse(v.given[OPERAND], &v.where, &err)) != 0)
+		return command_fail(EXIT_USAGE, &err, r);
 	if (v.given[LISTEN_FD])
 		(void)prctl(PR_SET_PDEATHSIG, SIGTERM);
 	rpc_init();

@@ -160,7 +160,7 @@ int flush_command(const struct command *self, int argc, char **argv)
 	struct common_options o;
 	struct dataset_ref ref;
 	struct err err = {0};
-	int status = common_options_read(self, argc, argv, 1, 1, &o);
+	int status = dataset_options_read(self, argc, argv, OPERAND_NEEDED | OPERAND_WRITABLE, &o);
 
 	if (status >= 0)
 		return status;

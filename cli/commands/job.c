@@ -35,14 +35,16 @@ static void print_end(const struct job_watch *w, const Larder__V1__JobProgress *
 			     human_count(p->objects_done, files), bytes, rate,
 			     (unsigned long long)p->objects_failed);
 	else if (w->kind == LARDER__V1__JOB_SPEC__KIND__SYNC)
-		(void)printf("%s %llu: %s files, %s\n",
+		(void)printf("%s %llu: %s %s, %s\n",
 			     p->changed ? "new version" : "nothing changed in version",
-			     (unsigned long long)p->version, human_count(p->objects_done, files), bytes);
+			     (unsigned long long)p->version, human_count(p->objects_done, files),
+			     files_word(p->objects_done), bytes);
 	else if (w->kind == LARDER__V1__JOB_SPEC__KIND__LOAD)
-		(void)printf(p->bytes_per_second ? "%s files, %s cached (%s/s)\n" : "%s files, %s cached\n",
-			     human_count(p->objects_done, files), bytes, rate);
+		(void)printf(p->bytes_per_second ? "%s %s, %s cached (%s/s)\n" : "%s %s, %s cached\n",
+			     human_count(p->objects_done, files), files_word(p->objects_done), bytes, rate);
 	else
-		(void)printf("%s files, %s evicted\n", human_count(p->objects_done, files), bytes);
+		(void)printf("%s %s, %s evicted\n", human_count(p->objects_done, files),
+			     files_word(p->objects_done), bytes);
 }
 
 /* What the last message means for the exit status. */
@@ -213,7 +215,7 @@ int job_command(const struct command *self, int argc, char **argv)
 	struct dataset_ref ref;
 	struct path_list list = {.count = 0};
 	struct err err = {0};
-	int status = common_options_read(self, argc, argv, 1, 1, &o);
+	int status = dataset_options_read(self, argc, argv, OPERAND_NEEDED, &o);
 
 	if (status >= 0)
 		return status;

@@ -313,7 +313,7 @@ int pending_command(const struct command *self, int argc, char **argv)
 	char instance[NAME_LABEL_MAX + 1];
 	struct dataset_ref ref = {.path = ""};
 	struct err err = {0};
-	int status = common_options_read(self, argc, argv, 0, 1, &o);
+	int status = dataset_options_read(self, argc, argv, 0, &o);
 
 	if (status >= 0)
 		return status;

@@ -18,7 +18,7 @@ int profile_command(const struct command *self, int argc, char **argv)
 	struct err err = {0};
 	cJSON *profile = NULL;
 
-	int status = common_options_read(self, argc, argv, 0, 1, &o);
+	int status = dataset_options_read(self, argc, argv, 0, &o);
 	if (status >= 0)
 		return status;
 	int r = o.operand ? dataset_ref_parse(o.operand, &ref, &err) : 0;

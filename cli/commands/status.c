@@ -10,6 +10,7 @@
 #include "cli/output/terminal.h"
 #include "common/base/human.h"
 #include "common/base/quantity.h"
+#include "common/base/text.h"
 #include "common/base/version.h"
 #include "common/source/store_profile.h"
 
@@ -114,7 +115,7 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 		(void)printf("data group %u of the masters is unavailable; see larder master status\n",
 			     w->group);
 	else if (scratch)
-		(void)printf("%s files, %s\n", human_count(w->files, count), bytes);
+		(void)printf("%s %s, %s\n", human_count(w->files, count), files_word(w->files), bytes);
 	else if (w->pending_changes)
 		(void)printf("%s changes (%s) not uploaded yet, the oldest for %s\n",
 			     human_count(w->pending_changes, count), bytes,
@@ -139,6 +140,14 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 			" %s hidden, because another cluster has not finished the upload; see larder pending\n",
 			w->hidden_directories,
 			w->hidden_directories == 1 ? "directory is" : "directories are");
+	if (w->marked_directories)
+		(void)printf("  directories that other clusters do not see until they are complete: %" PRIu64
+			     "; see larder pending\n",
+			     w->marked_directories);
+	if (w->quiet_conflicts)
+		(void)printf("  fragments of killed rewrites, and reported losses: %" PRIu64
+			     "; see larder pending\n",
+			     w->quiet_conflicts);
 	if (w->failed_changes && w->pending_changes > w->failed_changes)
 		(void)puts("  later commit files and deletions wait for a failed change "
 			   "in their scope; write.scopes gives each job its own");
@@ -157,6 +166,19 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 	}
 }
 
+/* A listing that finds no change makes no version, and only the node that made it knows its time. */
+static void print_listing_age(const Larder__V1__DatasetStatus *d)
+{
+	int64_t listed_ns = MAX(d->synced_ns, d->committed_ns);
+	char age[16];
+
+	if (!d->version || d->on_demand || !listed_ns)
+		return;
+	(void)printf("  listed %s%s ago%s\n", d->synced_ns ? "" : "at most ",
+		     human_seconds((uint64_t)MAX((clock_wall_ns() - listed_ns) / NS_PER_S, 0), age),
+		     d->follows_events ? "" : "; larder sync picks up later changes");
+}
+
 static void print_dataset(const Larder__V1__DatasetStatus *d, bool named)
 {
 	char files[HUMAN_COUNT_MAX], bytes[16], cached[16], charged[16], source[16];
@@ -171,14 +193,16 @@ static void print_dataset(const Larder__V1__DatasetStatus *d, bool named)
 	if (d->version && d->on_demand)
 		(void)printf(", listed on demand, %s cached, %s from the source", charged, source);
 	else if (d->version)
-		(void)printf(", version %llu, %s files, %s, %u%% cached (%s%s%s), %s from the source",
-			     (unsigned long long)d->version, human_count(d->files, files), bytes,
+		(void)printf(", version %llu, %s %s, %s, %u%% cached (%s%s%s), %s from the source",
+			     (unsigned long long)d->version, human_count(d->files, files),
+			     files_word(d->files), bytes,
 			     d->shown_version ? d->cached_percent : human_percent(available, d->bytes),
 			     cached, d->charged_bytes < d->cached_bytes ? ", shared: counts as " : "",
 			     d->charged_bytes < d->cached_bytes ? charged : "", source);
 	else if (d->sync_objects)
 		(void)printf(", %s objects found", human_count(d->sync_objects, files));
 	(void)fputc('\n', stdout);
+	print_listing_age(d);
 	if (d->write)
 		print_writes(d->write);
 	if (d->store) {
@@ -355,13 +379,25 @@ static void print_node(const Larder__V1__NodeStatus *n)
 	(void)fputc('\n', stdout);
 }
 
-static void print_mount(const Larder__V1__Mount *m)
+static bool has_versions(const Larder__V1__StatusReply *s, const char *dataset)
 {
-	(void)printf("mount %s: %s, version %llu, %s", m->target, m->dataset, (unsigned long long)m->version,
-		     m->profile);
+	for (size_t i = 0; i < s->n_datasets; i++) {
+		const char *rest = text_after(dataset, s->datasets[i]->namespace_);
+		if (rest && *rest == '/' && strcmp(rest + 1, s->datasets[i]->name) == 0)
+			return !s->datasets[i]->on_demand;
+	}
+	return true;
+}
+
+static void print_mount(const Larder__V1__StatusReply *s, const Larder__V1__Mount *m)
+{
+	(void)printf("mount %s: %s, ", m->target, m->dataset);
+	if (has_versions(s, m->dataset))
+		(void)printf("version %llu, ", (unsigned long long)m->version);
+	(void)fputs(m->profile, stdout);
 	if (strcmp(m->profile, "LargeFiles") == 0)
-		(void)printf(" %s, %u files open",
-			     m->passthrough ? "with passthrough" : "without passthrough", m->opens);
+		(void)printf(" %s, %u %s open", m->passthrough ? "with passthrough" : "without passthrough",
+			     m->opens, files_word(m->opens));
 	if (strcmp(m->profile, m->profile_anew) != 0)
 		(void)printf("; a new mount would use %s", m->profile_anew);
 	if (m->local_locks)
@@ -379,7 +415,7 @@ static void print_status(const Larder__V1__StatusReply *s, bool objects, bool co
 	for (size_t i = 0; i < s->n_quotas; i++)
 		print_quota(s->quotas[i]);
 	for (size_t i = 0; i < s->n_mounts; i++)
-		print_mount(s->mounts[i]);
+		print_mount(s, s->mounts[i]);
 	for (size_t i = 0; i < s->n_tiers; i++) {
 		print_tier(s->tiers[i]);
 		print_next(s->tiers[i]);
@@ -452,7 +488,7 @@ int status_command(const struct command *self, int argc, char **argv)
 	struct dataset_ref only;
 	struct err err = {0};
 
-	int status = common_options_read(self, argc, argv, 0, 1, &o);
+	int status = dataset_options_read(self, argc, argv, OPERAND_WHOLE, &o);
 	if (status >= 0)
 		return status;
 	int r = o.operand ? dataset_ref_parse_name(o.operand, &only, &err) : 0;

@@ -27,7 +27,7 @@ static int tree_open(struct tree *t, const struct command *self, int argc, char 
 {
 	char name[NAME_LABEL_MAX + 1];
 	struct err err = {0};
-	int status = common_options_read(self, argc, argv, 1, 1, &t->o);
+	int status = dataset_options_read(self, argc, argv, OPERAND_NEEDED, &t->o);
 
 	t->client = NULL;
 	if (status >= 0)
@@ -125,13 +125,11 @@ static int list(struct tree *t, struct err *err)
 				&larder__v1__entry_batch__descriptor, 0, false, &s, err);
 	if (r)
 		return r;
-	if (t->o.json)
-		(void)fputc('[', stdout);
 	while ((r = rpc_stream_next(s, &m, err)) > 0) {
 		const Larder__V1__EntryBatch *batch = (const void *)m;
 		for (size_t i = 0; i < batch->n_entries; i++) {
 			if (t->o.json) {
-				(void)fputs(first ? "\n" : ",\n", stdout);
+				(void)fputs(first ? "[\n" : ",\n", stdout);
 				json_message(stdout, &batch->entries[i]->base);
 			} else {
 				print_entry(t, &q, batch->entries[i]);
@@ -141,7 +139,7 @@ static int list(struct tree *t, struct err *err)
 		protobuf_c_message_free_unpacked(m, NULL);
 	}
 	if (t->o.json && !r)
-		(void)fputs("\n]\n", stdout);
+		(void)fputs(first ? "[\n]\n" : "\n]\n", stdout);
 	return !r && first && q.glob && !t->o.json ? err_set(err, -ENOENT, "nothing matches /%s", t->ref.path)
 						   : r;
 }

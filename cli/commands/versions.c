@@ -44,8 +44,15 @@ struct question {
 static int read_words(struct question *q, const struct command *self, int argc, char **argv, int operands)
 {
 	struct err err = {0};
-	int status = common_options_read(self, argc, argv, operands, operands, &q->o);
+	int status = common_options_read(self, argc, argv, operands - 1, operands, &q->o);
 
+	if (status < 0 && q->o.operand_count < operands) { /* only versions are given */
+		q->o.more[1] = q->o.more[0];
+		q->o.more[0] = q->o.operand;
+		q->o.operand = NULL;
+	}
+	if (status < 0)
+		status = operand_resolve(&q->o.instance, &q->o.operand, OPERAND_NEEDED | OPERAND_WHOLE);
 	if (status >= 0)
 		return status;
 	int r = dataset_ref_parse_name(q->o.operand, &q->ref, &err);

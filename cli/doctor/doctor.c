@@ -345,9 +345,9 @@ int doctor_command(const struct command *self, int argc, char **argv)
 	int status = EXIT_GOOD;
 	if (words->help)
 		command_help(self);
-	else if (*words->dataset.name)
+	else if (words->dataset)
 		status = doctor_on_node(words);
-	else if (!words->file_count)
+	else if (!words->file_count && !words->url.url)
 		status = doctor_machine(words->json);
 	else if ((r = doctor_sources(words, &err)) < 0)
 		status = command_fail(EXIT_FAILED, &err, r);

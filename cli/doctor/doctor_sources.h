@@ -17,7 +17,8 @@ struct doctor_words {
 	size_t secret_count;
 	uid_t uid;
 	gid_t gid;
-	struct dataset_ref dataset; /* its name is empty unless one is given */
+	const char *dataset;    /* of a running node, as operand_resolve() takes it; may be NULL */
+	struct url_options url; /* a Dataset without a file */
 	const char *instance;
 	bool json, help;
 };

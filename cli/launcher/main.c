@@ -6,6 +6,7 @@
 #include <limits.h>
 #include <stdbool.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/auxv.h>
 #include <unistd.h>
@@ -64,6 +65,8 @@ int main(int argc, char **argv)
 		return fail(name, "out of memory");
 	memcpy(mempcpy(args, (const void *)first, sizeof first), (const void *)(argv + 1),
 	       (size_t)argc * sizeof *argv);
+	/* A library of the host may need a newer glibc than the archive has. */
+	(void)unsetenv("LD_PRELOAD"); /* NOLINT(concurrency-mt-unsafe): there is one thread */
 	(void)execv(loader, (char *const *)args);
 	if (errno == EACCES) {
 		(void)fprintf(

@@ -4,6 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/base/escape.h"
 #include "common/base/utf8.h"
 
 struct progress_line progress_line_on(FILE *out)
@@ -37,20 +38,12 @@ static bool is_control(const uint8_t *p)
 	return p[0] < 0x20 || p[0] == 0x7f || (p[0] == 0xc2 && p[1] < 0xa0);
 }
 
-/* The code point of an embedding, override or isolate, which reorders the text around it; else 0. */
-static unsigned bidi_control(const uint8_t *p, size_t len)
-{
-	unsigned code = len == 3 ? (p[0] & 0x0fu) << 12 | (p[1] & 0x3fu) << 6 | (p[2] & 0x3fu) : 0;
-
-	return (code >= 0x202a && code <= 0x202e) || (code >= 0x2066 && code <= 0x2069) ? code : 0;
-}
-
 static void write_harmless(FILE *out, const uint8_t *p, size_t len, bool is_json)
 {
 	for (size_t i = 0; i < len;) {
 		size_t n = utf8_length(p + i, len - i);
-		if (bidi_control(p + i, n))
-			(void)fprintf(out, "\\u%04x", bidi_control(p + i, n));
+		if (escape_bidi_control(p + i, n))
+			(void)fprintf(out, "\\u%04x", escape_bidi_control(p + i, n));
 		else if (n && !is_control(p + i))
 			(void)fwrite(p + i, 1, n, out);
 		else if (n && is_json && p[i] >= 0x7f)

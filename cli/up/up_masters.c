@@ -233,6 +233,8 @@ int up_start_operator(struct up *u, struct err *err)
 		child_arg(c, "--discard-pending");
 	if (u->o->nodes <= 1)
 		child_arg(c, "--nodes=1");
+	else
+		child_arg(c, "--same-identity");
 	up_log_args(u, c);
 	for (uint32_t i = 0; !r && i < count_of(u); i++)
 		r = up_wait(u, UP_MASTER + i, up_holder_answers, "answer", err);

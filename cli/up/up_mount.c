@@ -321,12 +321,12 @@ static int mount_one(struct up *u, size_t i, struct err *err)
 		term_line(stderr, "larder: warning: %s: %s", t->dataset, p.store_refusal);
 	if (p.writable)
 		(void)printf("%s: writable at %s\n", t->dataset, t->target);
-	else if (url && text_after(url, "hf://") && strpbrk(url, "*?"))
+	else if (url && text_after(url, "hf://") && strpbrk(url, "*?,"))
 		(void)printf("%s: repositories are fetched on demand; set HF_HUB_CACHE=%s\n", t->dataset,
 			     t->target);
 	else
-		(void)printf("%s: version %llu, %s files, %s at %s\n", t->dataset,
-			     (unsigned long long)p.version, human_count(p.files, files), bytes, t->target);
+		(void)printf("%s: version %llu, %s %s, %s at %s\n", t->dataset, (unsigned long long)p.version,
+			     human_count(p.files, files), files_word(p.files), bytes, t->target);
 	bytes_format(u->o->overlay_bytes, bytes);
 	if (u->o->overlay_bytes)
 		(void)printf("%s: up to %s of writes stay %s, and are discarded at the end\n", t->dataset,

@@ -54,6 +54,7 @@ enum {
 	UP_ENDPOINT,
 	UP_ANONYMOUS,
 	UP_WRITE,
+	UP_SET,
 	UP_OVERLAY,
 	UP_OVERLAY_SIZE,
 	UP_OVERLAY_DISK,
@@ -76,6 +77,7 @@ const struct option_spec up_option_specs[] = {
 	{UP_ANONYMOUS, 0, "no-sign-request", NULL, "with a URL: read a public bucket without credentials"},
 	{UP_WRITE, 0, "write", "MODE",
 	 "mount writable: WriteThrough or WriteBack with a URL, Scratch without"},
+	{UP_SET, 0, "set", "FIELD=VALUE", "set a field of each Dataset, like sync.interval=5m (repeatable)"},
 	{UP_OVERLAY, 0, "overlay", NULL,
 	 "pin the version, and accept writes into a layer in memory that is discarded at the end"},
 	{UP_OVERLAY_SIZE, 0, "overlay-size", "SIZE",
@@ -338,8 +340,7 @@ static int set_chunks(struct up_options *o, const char *value, struct err *err)
 		       : 0;
 }
 
-/* Also accepts spellings like write-back and back. */
-static int set_write(struct up_options *o, const char *value, struct err *err)
+int up_write_parse(const char *value, const char **ret, struct err *err)
 {
 	static const char *const words[] = {
 		[WRITE_THROUGH] = "through", [WRITE_BACK] = "back", [WRITE_SCRATCH] = "scratch"};
@@ -347,7 +348,7 @@ static int set_write(struct up_options *o, const char *value, struct err *err)
 
 	for (enum write_mode mode = 0; mode < LENGTH(words); mode++)
 		if (strcasecmp(word, words[mode]) == 0) {
-			o->url.write = write_mode_name(mode);
+			*ret = write_mode_name(mode);
 			return 0;
 		}
 	return err_set(err, -EINVAL, "--write \"%.80s\" must be WriteThrough, WriteBack or Scratch", value);
@@ -419,7 +420,9 @@ static int take(struct up_options *o, int id, const char *value, struct err *err
 		o->no_tier = true;
 		return 0;
 	case UP_WRITE:
-		return set_write(o, value, err);
+		return up_write_parse(value, &o->url.write, err);
+	case UP_SET:
+		return overrides_add(&o->url.overrides, value, err);
 	case UP_OVERLAY:
 		if (!o->overlay_bytes)
 			o->overlay_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) / 4 * (uint64_t)getpagesize();
@@ -484,6 +487,10 @@ static int complete_cluster(struct up_options *o, struct err *err)
 	if (o->hold_format && o->join)
 		return err_set(err, -EINVAL,
 			       "--hold-format cannot be combined with --join; pass it to the masters");
+	if (o->url.overrides.count && o->join)
+		return err_set(
+			err, -EINVAL,
+			"--set cannot be combined with --join; change the Datasets that the operator reads");
 	if (o->chunks && !o->join)
 		return err_set(err, -EINVAL, "--chunks needs --join");
 	if (!o->masters && !o->nodes)

@@ -94,4 +94,7 @@ MUST_CHECK int up_files_add(const char *value, char files[UP_FILES_MAX][PATH_MAX
 MUST_CHECK int up_secret_parse(const char *value, struct up_secret *ret, struct err *err);
 MUST_CHECK int up_run_as_parse(const char *value, uid_t *ret_uid, gid_t *ret_gid, struct err *err);
 
+/* The static name of a write mode, also for spellings like write-back and back. 0, or -EINVAL with a message. */
+MUST_CHECK int up_write_parse(const char *value, const char **ret, struct err *err);
+
 #endif

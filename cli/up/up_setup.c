@@ -1,3 +1,4 @@
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -179,7 +180,11 @@ static int copy_file(struct up *u, size_t i, struct err *err)
 		return err_set(err, r, "%s: %s", path, file_error(r, FILE_BYTES_MAX).text);
 	(void)snprintf(name, sizeof name, "files/%03zu.%s", i,
 		       dot && strcmp(dot, ".json") == 0 ? "json" : "yaml");
-	r = add_document(u, name, path, text, len, err);
+	CLEANUP(text_wipe) char *changed = NULL;
+	if (!u->o->url.overrides.count)
+		r = add_document(u, name, path, text, len, err);
+	else if ((r = overrides_apply(&u->o->url.overrides, path, text, len, &changed, err)) == 0)
+		r = add_document(u, name, "(--file after --set)", changed, strlen(changed), err);
 	explicit_bzero(text, len); /* Secrets may stand in it */
 	(void)mem_free(text);
 	return r;
@@ -339,6 +344,39 @@ static int make_group_directory(const struct up *u, struct err *err)
 	return r;
 }
 
+static bool is_empty(DIR *directory)
+{
+	for (const struct dirent *e;
+	     (e = readdir(directory));) /* NOLINT(concurrency-mt-unsafe): the stream is not shared */
+		if (strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0 &&
+		    strcmp(e->d_name, "lost+found") != 0)
+			return false;
+	return true;
+}
+
+/* An empty state directory that root has made goes to the daemons' user. One with other content is not ours to give away. */
+static void adopt_state_directory(const struct up_options *o)
+{
+	DIR *directory = geteuid() == 0 ? opendir(o->state) : NULL;
+	struct stat st, named;
+
+	if (!directory)
+		return;
+	int fd = dirfd(directory);
+	if (fstat(fd, &st) == 0 && st.st_uid == 0 && !(st.st_mode & S_IWOTH) &&
+	    !(st.st_gid == o->gid && st.st_mode & S_IWGRP)) {
+		bool is_no_link = lstat(o->state, &named) == 0 && named.st_dev == st.st_dev &&
+				  named.st_ino == st.st_ino;
+		if (!is_no_link || !is_empty(directory) || fchown(fd, o->uid, o->gid) < 0 ||
+		    fchmod(fd, 0700) < 0)
+			term_line(stderr,
+				  "larder: warning: --state %s belongs to root, but uid %u must write there; "
+				  "name an empty directory, or change its owner",
+				  o->state, o->uid);
+	}
+	(void)closedir(directory);
+}
+
 int up_prepare(struct up *u, struct err *err)
 {
 	const struct up_options *o = u->o;
@@ -377,6 +415,8 @@ int up_prepare(struct up *u, struct err *err)
 	u->made_state = access(o->state, F_OK) < 0;
 	if (!r)
 		r = make_folders(o->state, 0700, o->uid, o->gid, err);
+	if (!r)
+		adopt_state_directory(o);
 	if (!r)
 		r = choose_default_disk(u, err);
 	if (!r)

@@ -308,7 +308,7 @@ static int describe_hub(struct document *d, const char *location, struct err *er
 	cJSON *hub = add_map(d, d->source, "huggingFace");
 	CLEANUP(text_wipe) char *saved = NULL;
 
-	if (strpbrk(location, "*?")) {
+	if (strpbrk(location, "*?,")) {
 		cJSON *patterns = add(d, hub, "repos", cJSON_CreateArray());
 		while (*(location = add_until(d, patterns, NULL, location, ",")))
 			location++;
@@ -449,7 +449,7 @@ int url_dataset_make(const struct url_options *options, const char *mount, char 
 	cJSON *dataset = add_object(&d, DATASET_API_VERSION, "Dataset");
 	cJSON *spec = add_map(&d, dataset, "spec");
 	int r = 0;
-	if (options->write)
+	if (options->write || overrides_make_writable(&options->overrides))
 		describe_write(&d, spec);
 	if (options->url) {
 		d.source = add_map(&d, add(&d, spec, "sources", cJSON_CreateArray()), NULL);
@@ -462,7 +462,9 @@ int url_dataset_make(const struct url_options *options, const char *mount, char 
 	}
 	add_text(&d, add_map(&d, dataset, "metadata"), "name", options->url ? d.name : "scratch");
 	char *text = r || d.out_of_memory ? NULL : cJSON_PrintUnformatted(list);
-	*ret = text ? mem_strdup(text) : NULL;
+	*ret = text && !options->overrides.count ? mem_strdup(text) : NULL;
+	if (text && options->overrides.count)
+		r = overrides_apply(&options->overrides, "the URL", text, strlen(text), ret, err);
 	*ret_expiry_ns = d.expiry_ns;
 	cJSON_free(text);
 	cJSON_Delete(list);

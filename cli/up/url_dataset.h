@@ -7,6 +7,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "cli/up/overrides.h"
 #include "common/base/attr.h"
 #include "common/base/err.h"
 
@@ -17,6 +18,7 @@ struct url_options {
 	const char *write; /* a value of spec.write.mode; Scratch has no URL */
 	bool anonymous;
 	bool serves_s3;
+	struct overrides overrides; /* also for the Datasets of files */
 };
 
 /* A document with the Dataset, which is named after the last component of the URL, and the Secrets it needs. @mount is the

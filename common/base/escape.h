@@ -16,7 +16,10 @@ enum escape_mode {
 /* Writes @text as a quoted JSON string, with control characters escaped. */
 void escape_json(const void *text, size_t len, enum escape_mode mode, escape_write_fn *put, void *ctx);
 
-/* Replaces control characters and bytes that are not UTF-8 by '?', in place. NULL is fine. Returns @text. */
+/* Replaces controls, also bidirectional ones, and bytes that are not UTF-8 by '?', in place. NULL is fine. Returns @text. */
 char *escape_printable(char *text);
+
+/* The code point of the well-formed character of @len bytes at @text if it reorders the text around it; else 0. */
+unsigned escape_bidi_control(const void *text, size_t len);
 
 #endif

@@ -83,7 +83,8 @@ static bool plain(const char *s)
 	if (!*s)
 		return false;
 	for (; *s; s++)
-		if ((unsigned char)*s <= 0x20 || *s == '"' || *s == '\\' || *s == '=' || *s == 0x7f)
+		if ((unsigned char)*s <= 0x20 || *s == '"' || *s == '\\' || *s == '=' ||
+		    (unsigned char)*s >= 0x7f)
 			return false;
 	return true;
 }

@@ -6,7 +6,7 @@
 #include "common/base/nearest.h"
 #include "common/base/quantity.h"
 
-#define SPECS_MAX 64
+#define SPECS_MAX 96
 
 struct options options_over(const struct option_spec *specs, size_t count, int argc, char **argv)
 {
@@ -37,6 +37,10 @@ static int unknown(const struct options *o, const char *name, struct err *err)
 	for (size_t i = 0; i < o->spec_count; i++)
 		names[i] = o->specs[i].name;
 	const char *meant = nearest_word(name, names, o->spec_count);
+	for (size_t i = 0; i < o->spec_count; i++) /* larder up calls the instance --name */
+		if ((strcmp(name, "name") == 0 && strcmp(names[i], "instance") == 0) ||
+		    (strcmp(name, "instance") == 0 && strcmp(names[i], "name") == 0))
+			meant = names[i];
 	return meant ? err_set(err, -EINVAL, "unknown option \"--%.80s\"; did you mean \"--%s\"?", name,
 			       meant)
 		     : err_set(err, -EINVAL, "unknown option \"--%.80s\"", name);

@@ -404,6 +404,7 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 		break;
 	case F_SHARE_NODE_SOURCES:
 		d->cache.share_node_sources = v != 0;
+		d->cache.has_share_node_sources = true;
 		break;
 	case F_BACKGROUND_LOAD:
 		d->cache.background_load = (uint8_t)v;
@@ -429,8 +430,10 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 	case F_WRITE_EXCLUSIVE:
 		d->write.exclusive = v != 0;
 		break;
+	case F_READ_POSIX_METADATA:
 	case F_WRITE_READ_POSIX_METADATA:
-		d->write.skips_posix_metadata = v == 0;
+		d->access.stored_modes |= v != 0;
+		d->write.skips_posix_metadata |= v == 0;
 		break;
 	case F_WRITE_CACHE:
 		d->write.cache = v != 0;
@@ -845,6 +848,7 @@ int dataset_check(struct dataset *d, size_t *ret_source, struct err *err)
 		if (r != 0)
 			return r;
 	}
+	d->write.skips_posix_metadata &= d->write.enabled;
 	int r = check_events(d, err);
 	if (r)
 		*ret_source = SIZE_MAX;

@@ -128,8 +128,9 @@ struct dataset {
 		uint32_t replicas;                 /* 0: 1 */
 		struct dataset_list node_selector; /* "key=value" */
 		bool share_node_sources;
-		uint8_t background_load; /* Larder__V1__CachePolicy__BackgroundLoad */
-		int64_t ttl_ns;          /* 0: none */
+		bool has_share_node_sources; /* the document gives it */
+		uint8_t background_load;     /* Larder__V1__CachePolicy__BackgroundLoad */
+		int64_t ttl_ns;              /* 0: none */
 	} cache;
 	struct {
 		bool enabled;
@@ -155,7 +156,8 @@ struct dataset {
 	} write;
 	struct {
 		uint32_t uid, gid;
-		uint16_t mode; /* of files that bring none; never 0. Directories add x where there is r */
+		uint16_t mode;     /* of files that bring none; never 0. Directories add x where there is r */
+		bool stored_modes; /* readPosixMetadata of a read-only dataset */
 	} access;
 	struct {
 		Larder__V1__Volume__Profile profile;
@@ -325,5 +327,8 @@ bool dataset_source_uses_node_identity(const struct dataset_source *s);
 
 /* Whether what a source gives may differ between nodes: a file system path, or a store read with the node's own identity. */
 bool dataset_source_depends_on_node(const struct dataset_source *s);
+
+/* Fills in the default of cache.shareNodeSources for a cluster whose nodes all have the same identity. */
+void dataset_assume_same_identity(struct dataset *d);
 
 #endif

@@ -710,6 +710,25 @@ static void how_a_bucket_is_reached_survives_the_way_through_a_message(void **st
 	(void)dataset_file_free(f);
 }
 
+static void one_identity_shares_only_what_the_user_has_left_open(UNUSED void **state)
+{
+	static const char *const rest[] = {"]", "], cache: {shareNodeSources: false}",
+					   "], cache: {placement: Local}",
+					   ", {mountPath: /f, file: {path: /f}}]"};
+
+	for (size_t i = 0; i < LENGTH(rest); i++) {
+		char text[300];
+
+		(void)snprintf(text, sizeof text,
+			       "apiVersion: larder.dev/v1alpha1\nkind: Dataset\nmetadata: {name: d}\n"
+			       "spec: {sources: [{s3: {bucket: data}}%s}\n",
+			       rest[i]);
+		CLEANUP(dataset_file_free) struct dataset_file *f = parsed(text);
+		dataset_assume_same_identity(f->datasets[0]);
+		assert_int_equal(f->datasets[0]->cache.share_node_sources, i == 0);
+	}
+}
+
 static void not_reading_posix_metadata_needs_nodes_that_know_the_field(void **state)
 {
 	struct dataset_file *f = parsed(SPEC "  write: {readPosixMetadata: false}\n");
@@ -873,6 +892,7 @@ int main(void)
 		cmocka_unit_test(a_source_without_a_store_is_refused_in_a_message_too),
 		cmocka_unit_test(how_a_bucket_is_reached_survives_the_way_through_a_message),
 		cmocka_unit_test(an_http_source_survives_the_way_through_a_message),
+		cmocka_unit_test(one_identity_shares_only_what_the_user_has_left_open),
 		cmocka_unit_test(not_reading_posix_metadata_needs_nodes_that_know_the_field),
 		cmocka_unit_test(a_secret_survives_the_way_through_a_message),
 		cmocka_unit_test(

@@ -27,6 +27,15 @@ static bool has_rule_for_files(const struct freshness *f)
 	return false;
 }
 
+static bool may_store_modes(const struct dataset *d)
+{
+	for (size_t i = 0; i < d->source_count; i++)
+		if (d->sources[i].kind != SOURCE_HTTP && d->sources[i].kind != SOURCE_HF &&
+		    d->sources[i].kind != SOURCE_HDFS)
+			return true;
+	return false;
+}
+
 void dataset_each_ineffective(const struct dataset *d,
 			      void (*visit)(void *ctx, const char *field, const char *reason), void *ctx)
 {
@@ -67,6 +76,8 @@ void dataset_each_ineffective(const struct dataset *d,
 		{"write.commitDirectories", d->write.commit_directories.count != 0, scratch},
 		{"write.streamFiles", d->write.stream_files.count != 0, scratch},
 		{"write.scopes", d->write.scopes.count != 0, scratch},
+		{"access.readPosixMetadata", d->access.stored_modes,
+		 reason_if(!may_store_modes(d), "with sources that store no modes")},
 		{"volume.profile", d->volume.profile == LARDER__V1__VOLUME__PROFILE__SMALL_FILES, writable},
 		{"volume.directReads", d->volume.direct_reads,
 		 writable ? writable

@@ -23,6 +23,7 @@ size_t dataset_features(const char *ret[DATASET_FEATURES_MAX])
 	ret[count++] = "pvc.readAs";
 	ret[count++] = "freshness";
 	ret[count++] = "gateway";
+	ret[count++] = "access.readPosixMetadata";
 	ret[count++] = "preload.unlisted"; /* of OnDemand and writable datasets */
 	ret[count++] = "write";
 	ret[count++] = "write.encryption"; /* with encryptionKey, storageClass and acl */
@@ -89,6 +90,8 @@ const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const
 		return "sync.events";
 	if (spec->gateway && lacks(features, count, "gateway"))
 		return "gateway";
+	if (spec->access && spec->access->stored_modes && lacks(features, count, "access.readPosixMetadata"))
+		return "access.readPosixMetadata";
 	if (spec->preload && spec->preload->enabled && spec->sync &&
 	    spec->sync->mode == LARDER__V1__SYNC__MODE__ON_DEMAND &&
 	    lacks(features, count, "preload.unlisted"))

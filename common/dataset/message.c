@@ -274,6 +274,7 @@ static int put_access_and_volume(Larder__V1__Dataset *m, const struct dataset *d
 	m->access->uid = d->access.uid;
 	m->access->gid = d->access.gid;
 	m->access->mode = d->access.mode;
+	m->access->stored_modes = d->access.stored_modes;
 	m->volume = mem_calloc(1, sizeof *m->volume);
 	if (!m->volume)
 		return -ENOMEM;
@@ -604,6 +605,7 @@ static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 		take_number(t, F_UID, m->access->uid);
 		take_number(t, F_GID, m->access->gid);
 		take_number(t, F_MODE, m->access->mode);
+		t->d->access.stored_modes = m->access->stored_modes;
 	}
 	if (m->volume) {
 		take_number(t, F_PROFILE, (uint64_t)m->volume->profile);

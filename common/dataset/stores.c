@@ -284,6 +284,19 @@ bool dataset_source_depends_on_node(const struct dataset_source *s)
 	return s->kind == SOURCE_FILE || dataset_source_uses_node_identity(s);
 }
 
+void dataset_assume_same_identity(struct dataset *d)
+{
+	bool uses_identity = false, has_files = false;
+
+	for (size_t i = 0; i < d->source_count; i++) {
+		uses_identity |= dataset_source_uses_node_identity(&d->sources[i]);
+		has_files |= d->sources[i].kind == SOURCE_FILE;
+	}
+	if (!d->cache.has_share_node_sources &&
+	    d->cache.placement != LARDER__V1__CACHE_POLICY__PLACEMENT__LOCAL)
+		d->cache.share_node_sources = uses_identity && !has_files;
+}
+
 char *dataset_trust_domain(const struct dataset *d, size_t source)
 {
 	CHECK(source < d->source_count);
@@ -324,6 +337,8 @@ uint64_t dataset_config_hash(const struct dataset *d)
 		hash_text(&h, "OnDemand");
 	if (d->write.enabled)
 		hash_text(&h, "write");
+	if (d->access.stored_modes)
+		hash_text(&h, "readPosixMetadata");
 	memcpy(&result, h.bytes, sizeof result);
 	return result;
 }

@@ -81,6 +81,11 @@ int dataset_complete_write(struct dataset *d, struct err *err)
 	const char *wrong = defaults_error(&d->write.defaults, d->source_count ? d->sources->kind : 0);
 	if (wrong)
 		return err_set(err, -EINVAL, "spec.write.%s", wrong);
+	if (d->access.stored_modes && d->write.skips_posix_metadata)
+		return err_set(
+			err, -EINVAL,
+			"spec.access.readPosixMetadata contradicts spec.write.readPosixMetadata; set only one");
+	d->access.stored_modes = false;
 	d->sync.mode = SYNC_ON_DEMAND;
 	d->write.default_replicas = !d->write.replicas;
 	if (d->write.default_replicas)

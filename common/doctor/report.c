@@ -57,6 +57,7 @@ static const char *const step_names[] = {
 	[DOCTOR_RENEWAL] = "renewal",
 	[DOCTOR_ZONES] = "zones",
 	[DOCTOR_PEERS] = "peers",
+	[DOCTOR_SHARING] = "sharing",
 	[DOCTOR_KERNEL] = "kernel",
 };
 static const char *const finding_names[] = {[DOCTOR_OK] = "ok",

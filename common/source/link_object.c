@@ -26,6 +26,7 @@ enum {
 struct link_candidate {
 	struct link_candidate *next;
 	struct source_entry entry;
+	bool wants_mode;
 	uint64_t id;
 	char *target; /* owned; NULL: it is a file */
 	bool is_gone;
@@ -109,8 +110,34 @@ static bool has_one_part(const struct source_entry *e)
 	return etag.parts[0] == 1 && !etag.parts[1];
 }
 
+static struct link_candidate *add_candidate(struct link_candidates *c, const struct source_entry *e)
+{
+	struct link_candidate *copy = mem_calloc(1, sizeof *copy + e->key_len + 1);
+
+	if (!copy)
+		return NULL;
+	*copy = (struct link_candidate){.next = c->first, .entry = *e, .wants_mode = c->wants_modes};
+	copy->entry.key = memcpy(copy->key, e->key, e->key_len);
+	copy->key[e->key_len] = '\0';
+	c->bytes += sizeof *copy + e->key_len;
+	return c->first = copy;
+}
+
+/* No entry may pass unasked, since it could be private. Nothing is remembered: a listing does not show every change of metadata. */
+static int offer_for_mode(struct link_candidates *c, const struct source_entry *e)
+{
+	if (!e->key_len)
+		return 0;
+	if (c->bytes > CANDIDATE_BYTES_MAX)
+		return -E2BIG;
+	c->mode_count++;
+	return add_candidate(c, e) ? 1 : -ENOMEM;
+}
+
 int link_candidates_offer(struct link_candidates *c, struct source *s, const struct source_entry *e)
 {
+	if (c->wants_modes)
+		return offer_for_mode(c, e);
 	if (e->type != SOURCE_TYPE_FILE || !e->size || e->size > LINK_TARGET_MAX || e->archived ||
 	    !(e->has_link_mode || (s->writes == &s3_writes && has_one_part(e))))
 		return 0;
@@ -121,16 +148,23 @@ int link_candidates_offer(struct link_candidates *c, struct source *s, const str
 		source_notice_add(s, SOURCE_NOTICE_UNCHECKED_LINKS, 1, e->key, e->key_len);
 		return 0;
 	}
-	c->bytes += sizeof(struct link_candidate) + e->key_len + e->size;
-	struct link_candidate *copy = mem_calloc(1, sizeof *copy + e->key_len + 1);
+	c->bytes += e->size;
+	struct link_candidate *copy = add_candidate(c, e);
 	if (!copy)
 		return -ENOMEM;
-	*copy = (struct link_candidate){.next = c->first, .entry = *e, .id = id, .target = recall_target(id)};
-	copy->entry.key = memcpy(copy->key, e->key, e->key_len);
-	copy->key[e->key_len] = '\0';
-	c->first = copy;
+	copy->id = id;
+	copy->target = recall_target(id);
 	c->count += !copy->target;
 	return 1;
+}
+
+#define NO_ACCESS 01000u /* for the mode 0000, since 0 means that there is none */
+
+static void take_mode_and_time(struct source_entry *e, const struct posix_metadata *m)
+{
+	e->mode = !(m->fields & POSIX_MODE) ? 0 : m->mode & 0777 ? m->mode & 0777 : NO_ACCESS;
+	if (m->fields & POSIX_MTIME)
+		e->mtime_ns = m->mtime_ns;
 }
 
 /* Makes the candidate the object that its key has now. */
@@ -138,16 +172,26 @@ static int describe(const struct source_writer *w, struct link_candidate *c, str
 {
 	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct source_description));
 	struct source_description *d = memory;
+	bool is_directory = c->entry.type == SOURCE_TYPE_DIR;
+	struct posix_metadata stored = {0};
 
-	int rc = d ? source_describe(w, c->key, d, err) : -ENOMEM;
-	if (rc)
+	int rc = d ? (is_directory ? source_describe_marker : source_describe)(w, c->key, d, err) : -ENOMEM;
+	if (rc == -ENOENT && is_directory)
+		return 0;
+	for (size_t i = 0; !rc && i < d->attributes.metadata_count; i++)
+		posix_metadata_add(&stored, d->attributes.metadata[i].name, d->attributes.metadata[i].value);
+	stored.fields |= rc ? POSIX_MODE : 0; /* what cannot be asked stays closed */
+	if (c->wants_mode)
+		take_mode_and_time(&c->entry, &stored);
+	if (rc || is_directory)
 		return rc;
 	const char *mode = attributes_metadata(&d->attributes, "mode");
 	struct source_entry *e = &c->entry;
 	const struct etag etag = etag_parse(d->object.validator.bytes, d->object.validator.len);
 	e->has_link_mode = mode && strcmp(mode, LINK_OBJECT_MODE) == 0 && d->object.size &&
 			   d->object.size <= LINK_TARGET_MAX;
-	if (!etag_is_known(&etag) || !etag_equal(&etag, &e->etag)) {
+	if (!validator_equal(&e->validator, &d->object.validator) &&
+	    (!etag_is_known(&etag) || !etag_equal(&etag, &e->etag))) {
 		e->size = d->object.size;
 		e->validator = d->object.validator;
 		e->etag = (struct etag){0};
@@ -178,7 +222,7 @@ static int ask(const struct source_writer *w, struct link_candidate *c, struct e
 		return source_is_refusal(rc) && err->http_status != 400 ? 0 : rc;
 	if (e->has_link_mode && !memchr(target, '\0', e->size) && !(c->target = mem_strndup(target, e->size)))
 		return -ENOMEM;
-	if (validator_equal(&listed, &e->validator))
+	if (!c->wants_mode && validator_equal(&listed, &e->validator))
 		remember(c);
 	return 0;
 }
@@ -308,7 +352,7 @@ int link_candidates_resolve(struct link_candidates *c, const struct source_write
 	if (w->source->writes == &s3_writes && c->count >= HEADS_PER_PAGE)
 		rule_out_by_listing(c, w);
 	r.writer.caller = NULL;
-	while (count < MIN(c->count / 2, LENGTH(helpers)) &&
+	while (count < MIN((c->count + c->mode_count) / 2, LENGTH(helpers)) &&
 	       pthread_create(&helpers[count], NULL, run_helper, &r) == 0)
 		count++;
 	ask_remaining(&r, w);
@@ -336,5 +380,5 @@ void link_candidates_done(struct link_candidates *c)
 		(void)mem_free(one->target);
 		(void)mem_free(one);
 	}
-	*c = (struct link_candidates){0};
+	*c = (struct link_candidates){.wants_modes = c->wants_modes};
 }

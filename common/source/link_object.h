@@ -8,6 +8,7 @@
 #ifndef COMMON_SOURCE_LINK_OBJECT_H
 #define COMMON_SOURCE_LINK_OBJECT_H
 
+#include "common/source/posix_metadata.h"
 #include "common/source/write.h"
 
 #define LINK_OBJECT_MODE "41471" /* S_IFLNK | 0777 */
@@ -24,9 +25,14 @@ struct link_candidates {
 	struct link_candidate *first;
 	size_t count; /* that the store must be asked about */
 	size_t bytes;
+	bool wants_modes; /* set by the owner: each entry is a candidate, and gets the mode and time in its metadata */
+	size_t mode_count; /* such candidates, which `count` leaves out */
 };
 
-/* Keeps a copy of the entry @e of @s, and returns 1, if it may be a link. Else 0 or -ENOMEM. It does not block. */
+#define TOO_MANY_MODES \
+	"too many objects for access.readPosixMetadata in one listing; narrow the source, or set sync.mode: OnDemand"
+
+/* Keeps a copy of the entry @e of @s, and returns 1, if it may be a link. Else 0, -ENOMEM or -E2BIG. It does not block. */
 MUST_CHECK int link_candidates_offer(struct link_candidates *c, struct source *s,
 				     const struct source_entry *e);
 
@@ -36,7 +42,7 @@ MUST_CHECK int link_candidates_resolve(struct link_candidates *c, const struct s
 				       int (*visit)(void *ctx, const struct source_entry *e), void *ctx,
 				       struct err *err);
 
-/* Frees them, and zeroes @c. */
+/* Frees them, and leaves @c empty. */
 void link_candidates_done(struct link_candidates *c);
 
 #endif

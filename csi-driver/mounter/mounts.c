@@ -112,7 +112,8 @@ static int64_t mount_as_user(const struct mounter *m, struct exchange *x, const 
 	*ret_fd = fusermount_mount(q->path, options);
 	if (*ret_fd < 0)
 		return refuse(x, *ret_fd,
-			      "fusermount3 failed; it must be setuid root and allowed to mount there");
+			      "fusermount3 failed; it must be setuid root and allowed to mount there "
+			      "(AppArmor may allow only your home directory, /mnt and /tmp)");
 	int64_t device = mounted_at(p->parent, p->name);
 	return device < 0 ? -EIO : device;
 }

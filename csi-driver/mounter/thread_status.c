@@ -30,6 +30,9 @@ void thread_status_add(struct thread_status *s, const char *line)
 		s->is_nested = innermost != strchr(line, '\t');
 		s->is_init = strtoul(innermost, NULL, 10) == 1;
 	}
+	const char *last_uid = strncmp(line, "Uid:", strlen("Uid:")) == 0 ? strrchr(line, '\t') : NULL;
+	if (last_uid)
+		s->fsuid = (uint32_t)strtoul(last_uid, NULL, 10);
 	s->has_memory |= value_of(line, "VmSize:", 10) != 0;
 	s->pending |= value_of(line, "SigPnd:", 16) | value_of(line, "ShdPnd:", 16);
 	s->handled |=

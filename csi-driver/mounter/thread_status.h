@@ -9,6 +9,7 @@
 
 struct thread_status {
 	uint32_t process, parent;
+	uint32_t fsuid;
 	bool is_nested; /* in a PID namespace below that of the reader */
 	bool is_init;   /* the first process of its PID namespace */
 	bool is_zombie;

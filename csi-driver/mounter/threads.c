@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "csi-driver/mounter/state.h"
@@ -18,6 +19,7 @@ struct query {
 	struct client *client;
 	int peer;
 	uint32_t thread;
+	bool wants_user;
 	struct mounter_reply reply;
 };
 
@@ -56,7 +58,7 @@ static int was_killed(uint32_t thread)
 	return thread_stat_is_killed(text);
 }
 
-/* The flags of a thread that is exiting. Once the first process of a container has ended, the kernel kills all others, but drops that
+/* The flags of an exiting thread. Once the first process of a container has ended, the kernel kills all others, but drops that
  * signal for one that is exiting already. A zombie may be a main thread that has left the others running. Nothing shows
  * a kill to the first process itself, or to one that was started from outside. */
 static uint64_t flags_from_container(struct thread_status s)
@@ -88,6 +90,28 @@ static int describe(uint32_t thread, uint64_t *ret)
 	return MIN(killed, 0);
 }
 
+/* Closes @file. It is NULL on a kernel without user namespaces, which leaves @ret as it is. */
+static void read_uid_map(FILE *file, char *ret, size_t size)
+{
+	if (!file)
+		return;
+	ret[fread(ret, 1, size - 1, file)] = '\0';
+	(void)fclose(file);
+}
+
+/* A thread in another user namespace may use an id-mapped mount, where its uid stands for another one. */
+static int describe_user(uint32_t thread, uint64_t *ret)
+{
+	char ours[256] = "", theirs[sizeof ours] = "";
+	struct thread_status status;
+	int r = read_status(thread, &status);
+
+	read_uid_map(fopen("/proc/self/uid_map", "re"), ours, sizeof ours);
+	read_uid_map(open_proc(thread, "uid_map"), theirs, sizeof theirs);
+	*ret = !r && strcmp(ours, theirs) == 0 ? MOUNTER_THREAD_USER | status.fsuid : 0;
+	return r;
+}
+
 static void query_free(struct query *q)
 {
 	q->client->queries--;
@@ -99,7 +123,7 @@ static void *answer(void *query)
 {
 	struct query *q = query;
 
-	q->reply.status = describe(q->thread, &q->reply.value);
+	q->reply.status = (q->wants_user ? describe_user : describe)(q->thread, &q->reply.value);
 	(void)!fd_send(q->peer, &q->reply, sizeof q->reply, NULL, 0); /* the client may have given up */
 	query_free(q);
 	return NULL;
@@ -116,7 +140,8 @@ int describe_thread(struct mounter *m, struct exchange *x)
 	struct query *q = malloc(sizeof *q);
 	if (!q)
 		return -ENOMEM;
-	*q = (struct query){client, fcntl(x->peer, F_DUPFD_CLOEXEC, 3), (uint32_t)x->request->arg, x->reply};
+	*q = (struct query){client, fcntl(x->peer, F_DUPFD_CLOEXEC, 3), (uint32_t)x->request->arg,
+			    x->request->arg2 == MOUNTER_THREAD_USER, x->reply};
 	client->queries++;
 	int r = q->peer < 0 ? -EMFILE : thread_start(answer, q);
 	if (r)

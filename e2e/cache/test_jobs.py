@@ -92,7 +92,7 @@ def test_a_load_of_more_than_the_tier_holds_fetches_each_file_whole_and_once(ori
     origin.reset()
     done = instance.cli("load", "data", "--concurrency", "8", check=3)
     cached = int(done.stdout.split()[0])
-    assert 0 < cached <= 4 and done.stdout.startswith(f"{cached} files, {14 * cached}.0 MiB cached"), done.stdout
+    assert 0 < cached <= 4 and done.stdout.startswith(f"{cached} file{'s' * (cached > 1)}, {14 * cached}.0 MiB cached"), done.stdout
     assert done.stderr.count("was evicted again: the load needs 112.") == 8 - cached, done.stderr
     assert origin.stats()["bytes"] == 112 * MIB
 

@@ -37,7 +37,7 @@ def test_a_bucket_is_found_as_the_aws_cli_finds_it(way, store, instance, folder)
     write(folder / ".aws/credentials", f"[a@b]\n{PROFILE_KEYS}".encode())
     (folder / ".aws").chmod(0o700)
     done = instance.daemon("s3://bucket/deep/My Set", *options, env=environment(folder, **variables))
-    assert done.returncode == 0 and done.stdout.startswith("default/my-set: version 1, 1 files"), done.stderr
+    assert done.returncode == 0 and done.stdout.startswith("default/my-set: version 1, 1 file,"), done.stderr
     assert (instance.mount / "a").read_bytes() == b"1"
     assert json.loads((instance.run / "files/url.json").read_text())["items"][0]["spec"]["sources"][0]["s3"]["region"] == "Region_1"
 

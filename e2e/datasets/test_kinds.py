@@ -53,7 +53,7 @@ def test_the_feature_table(origin, instance):
         assert sorted(os.listdir(instance.mount / kind / "a")) == ["deep", "new", "one"], kind
 
 
-def test_a_load_that_meets_a_replaced_object_succeeds_when_it_is_repeated(origin, instance):
+def test_a_load_that_meets_a_replaced_object_loads_its_successor(origin, instance):
     specs = {"demand": {"sync": {"mode": "OnDemand"}}, "writable": {"write": {}}}
     for kind in specs:
         origin.put(f"{kind}/file", b"old")
@@ -62,9 +62,8 @@ def test_a_load_that_meets_a_replaced_object_succeeds_when_it_is_repeated(origin
     for kind in specs:
         assert instance.cli("ls", f"{kind}:/", check=0).stdout.split() == ["file"]
         origin.put(f"{kind}/file", b"newer")
-        instance.cli("load", kind, check=1)
         instance.cli("load", kind, check=0)
-        assert instance.json("stat", f"{kind}:/file")["size"] == len(b"newer")
+        assert instance.json("stat", f"{kind}:/file")["cached_bytes"] == len(b"newer")
 
 
 def test_the_next_files_are_prefetched(origin, instance):

@@ -28,7 +28,7 @@ def write(path, data):
 def test_a_sync_says_what_came_of_it(origin, instance):
     origin.put("a", b"12345")
     instance.start(s3_dataset(origin.endpoint))
-    assert sync(instance) == "nothing changed in version 1: 1 files, 5 B"
+    assert sync(instance) == "nothing changed in version 1: 1 file, 5 B"
     origin.put("b", b"678")
     assert sync(instance) == "new version 2: 2 files, 8 B"
     wait_for("the mount", (instance.mount / "b").exists)

@@ -65,6 +65,38 @@ def test_a_mistyped_model_gets_a_hint_about_its_name(instance, hub):
     assert "check the repository's name" in status and "Secret" not in status
 
 
+def test_short_names_follow_their_full_names_and_status_lists_refusals(instance, hub):
+    hub.full_names = {"model": "org/model", "foreign": "other/model"}
+    mount = instance.start(dataset(hub)).mount
+    assert contents(snapshot(mount, "models--model")) == FILES
+    for name in "models--foreign", f"models--foreign/snapshots/{hub.refs['other/model']['main']}", "models--other--x":
+        assert not (mount / name).exists()
+    status = instance.cli("status", check=0).stdout
+    assert "models/foreign was asked for and refused: other/model is not among" in status and "models/other/x was" in status
+    for name in "org/model", "hf://org/model", "data:/org/model", "model":
+        assert instance.json("load", name)["bytes_done"] >= SIZE
+    assert instance.json("load", "org/model/*.json")["bytes_done"] == 2
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("status", [403, 429])
+def test_a_denial_or_a_rate_limit_is_not_provoked_at_each_lookup(instance, hub, status):
+    instance.start(dataset(hub))
+    hub.failures["org/model"] = status
+    for _ in range(10):
+        assert str(status) in instance.cli("stat", "data:/models--org--model/refs/main", check=1).stderr
+    assert len(hub.calls) < 10
+
+
+@pytest.mark.long
+def test_the_ranges_of_a_file_share_one_resolve(instance, hub):
+    data, hub.resolve_seconds = random_bytes(48 << 20, 2), 0.1
+    hub.commit("org/large", {"weights": data})
+    mount = instance.start(document(hub.source("org/*")), ["--without=hedging"]).mount
+    assert (snapshot(mount, "models--org--large") / "weights").read_bytes() == data
+    assert hub.calls.count("resolve") == 1 and len(hub.sent) > 1
+
+
 def test_revisions_are_pinned_and_share_their_files(instance, hub):
     mount = instance.start(dataset(hub)).mount
     old, changed = snapshot(mount), FILES | {"config.json": b"{ }"}
@@ -167,6 +199,7 @@ def test_the_gateway_answers_as_the_hub_does(instance, hub, port):
     form = {"Content-Type": "application/x-www-form-urlencoded"}
     found = ask("/api/models/org/model/paths-info/main", "POST", "paths=sub+dir%2Fa%2Bb.txt&paths=none", **form)
     assert [one["size"] for one in json.loads(found.body)] == [6]
+    assert ask("/api/models/org/model/paths-info/main", "POST", "paths=a&" * 40_000, **form).status == 413
     for name, data in FILES.items():
         path = f"/org/model/resolve/main/{name.replace(' ', '%20')}"
         head = ask(path, "HEAD").headers

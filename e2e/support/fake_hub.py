@@ -6,6 +6,7 @@ import pathlib
 import re
 import shutil
 import subprocess
+import time
 import unittest
 import urllib.parse
 from typing import Any
@@ -37,6 +38,9 @@ class FakeHub(FakeStore):
         self.refs: dict[str, dict[str, str]] = {}  # by repository and revision
         self.commits: dict[str, dict[str, str]] = {}  # the hash of each path
         self.failures: dict[str, int] = {}  # by repository: a status to send without an error code
+        self.full_names: dict[str, str] = {}  # by short name
+        self.calls: list[str] = []  # revision, tree or resolve
+        self.resolve_seconds = 0.0
         self.sent: list[int] = []  # the sizes of the responses with file contents
 
     def commit(self, repo: str, files: dict[str, bytes], ref: str = "main") -> str:
@@ -71,6 +75,12 @@ class FakeHub(FakeStore):
             return self.send_blob(r, self.objects[path.removeprefix("/blobs/")])
         found = re.fullmatch(r"/(?:api/(?:models/)?)?(.+?)/(revision|tree|resolve)/([^/]+)/?(.*)", path)
         repo, call, revision, name = map(urllib.parse.unquote, found.groups() if found else [""] * 4)
+        self.calls.append(call)
+        time.sleep(self.resolve_seconds * (call == "resolve"))
+        if repo in self.full_names:
+            return r.reply(307, location=r.path.replace(f"/{repo}/", f"/{self.full_names[repo]}/", 1))
+        if self.failures.get(repo) == 429:
+            return r.reply(429, ratelimit='"api";r=0;t=200')
         if repo in self.failures:
             return r.reply(self.failures[repo])
         if repo not in self.refs or (self.token and r.headers["Authorization"] != f"Bearer {self.token}"):

@@ -18,8 +18,8 @@ own_address() {
 
 serve() {
 	set -e
-	mkdir -m 700 "$LOCAL"
-	mkdir -p "$DATA" "$LOCAL/cache"
+	mkdir -m 700 "$LOCAL" "$DATA"
+	mkdir "$LOCAL/cache"
 	larder up -f "$SHARED/datasets" --name "$INSTANCE" --mount "$DATA" --state "$LOCAL/state" --disk "$LOCAL/cache:$CACHE_SIZE" \
 		--join "$MASTER" --identity "$SHARED/node-$SLURM_NODEID" --peers "$(own_address):$((PORT + 2))" --daemon
 	touch "$SHARED/ready/$SLURM_NODEID"
@@ -33,6 +33,7 @@ serve() {
 	# This fails if writes are not in the store, and the files that hold them then stay.
 	larder down "$INSTANCE" || exit 0
 	rm -rf --one-file-system "$LOCAL"
+	rmdir "$DATA"
 	rm "$SHARED/ready/$SLURM_NODEID"
 }
 export -f own_address serve
@@ -40,7 +41,8 @@ export -f own_address serve
 SHARED=$(mktemp -d "$PWD/larder-job-$SLURM_JOB_ID.XXXXXX")
 # A requeued job has the same id, and must not delete the writes that its last run has left.
 export LOCAL=$CACHE_DIR/${SHARED##*/}
-export DATA=$LOCAL/data
+# AppArmor may let fusermount3 mount only in a few places, such as /tmp.
+export DATA=${MOUNT_DIR:-/tmp}/${SHARED##*/}.data
 address=$(own_address)
 export SHARED MASTER=$address:$((PORT + 1))
 mkdir "$SHARED/datasets" "$SHARED/ready"
@@ -56,7 +58,8 @@ mkdir -m 700 "$LOCAL.master"
 "$programs/larder-master" --state "$LOCAL.master/state" --identity "$SHARED/master" --found --log-level warn \
 	--address "$address:$PORT" --listen "$address:$PORT" --api "$MASTER" &
 master=$!
-"$programs/larder-operator" --files "$SHARED/datasets" --masters "$MASTER" --identity "$SHARED/operator" --log-level warn &
+"$programs/larder-operator" --files "$SHARED/datasets" --masters "$MASTER" --identity "$SHARED/operator" \
+	--same-identity --log-level warn &
 operator=$!
 srun --overlap --ntasks "$SLURM_JOB_NUM_NODES" --ntasks-per-node 1 --kill-on-bad-exit --wait 0 bash -c serve &
 nodes=$!

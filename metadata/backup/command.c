@@ -269,6 +269,8 @@ int backup_command(int argc, char **argv)
 		return 1;
 	}
 	print(&w, &s);
+	if (a->fails_on_defect && !s.defect.text && !w.json)
+		(void)puts("checked the metadata of all writable Datasets: it is consistent");
 	if (s.defect.text)
 		(void)fprintf(stderr,
 			      "larder-master: the metadata of a writable Dataset (namespace id %" PRIu64

@@ -437,6 +437,8 @@ static int start(struct controller *c, struct err *err)
 		r = store_new(&c->store);
 	if (!r)
 		r = reconcile_new(&c->reconcile);
+	if (!r)
+		reconcile_set_same_identity(c->reconcile, c->config->same_identity);
 	return r ? r
 		 : lease_new(c->kube, c->config->lease, c->config->holder, c->config->lease_s, &c->lease,
 			     err);

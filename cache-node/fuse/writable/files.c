@@ -6,6 +6,7 @@
 
 #include "cache-node/cache/fill/mount_stream.h"
 #include "cache-node/fuse/writable/internal.h"
+#include "cache-node/fuse/writable/owners.h"
 #include "cache-node/write/copy.h"
 
 #define CREATE_ATTEMPTS 100 /* each fails only if other nodes create and remove the file meanwhile */
@@ -147,6 +148,8 @@ int rw_open(struct rw_request *r)
 		volume_close(file, write);
 		return result;
 	}
+	if (write)
+		rw_owners_note_writer(r);
 	if (write && !r->session->shared) /* it may have waited for another node's writer */
 		kernel_cache_drop_attributes(r->session->kernel_cache, r->in.nodeid);
 	if (!write && r->session->passthrough)

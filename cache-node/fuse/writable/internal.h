@@ -71,6 +71,7 @@ struct rw_session {
 	struct rw_extension *extension;
 	struct rw_dispatcher *dispatcher;
 	struct rw_node_ids *node_ids;
+	struct rw_owners *owners;
 	struct session_view view;
 	struct vfs_tree
 		*pinned; /* the dataset's empty version; holding it keeps the dataset from being deleted */

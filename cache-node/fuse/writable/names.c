@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cache-node/fuse/writable/internal.h"
+#include "cache-node/fuse/writable/owners.h"
 #include "cache-node/write/size_limit.h"
 #include "common/base/clock.h"
 
@@ -80,6 +81,9 @@ uint64_t rw_reply_entry(struct rw_request *r, const char *name, const NsReply *r
 		out.attr.nlink = 1; /* which the kernel takes away */
 	else if (!is_passthrough_nodeid(n, out.nodeid))
 		valid = kernel_cache_grant(r->session->kernel_cache, &entry, out.nodeid, n->id, reply);
+	if (r->in.opcode != FUSE_LOOKUP)
+		rw_owners_note_writer(r);
+	rw_owners_show(r, n, out.nodeid, &out.attr, &valid);
 	split_time(valid.entry_ns, &out.entry_valid, &out.entry_valid_nsec);
 	split_time(valid.attributes_ns, &out.attr_valid, &out.attr_valid_nsec);
 	rw_reply_add(r, &out, sizeof out);
@@ -123,11 +127,11 @@ int rw_getattr(struct rw_request *r)
 	    rw_find_backing(r->session, r->in.nodeid, &opened))
 		reply->inode->size = opened.size;
 	struct fuse_attr_out out = {.attr = show_attributes(r->session, reply->inode)};
-	split_time(is_passthrough_nodeid(reply->inode, r->in.nodeid)
-			   ? NS_PER_S
-			   : kernel_cache_grant(r->session->kernel_cache, NULL, r->in.nodeid, r->inode, reply)
-				     .attributes_ns,
-		   &out.attr_valid, &out.attr_valid_nsec);
+	struct kernel_timeouts valid = {.attributes_ns = NS_PER_S};
+	if (!is_passthrough_nodeid(reply->inode, r->in.nodeid))
+		valid = kernel_cache_grant(r->session->kernel_cache, NULL, r->in.nodeid, r->inode, reply);
+	rw_owners_show(r, reply->inode, r->in.nodeid, &out.attr, &valid);
+	split_time(valid.attributes_ns, &out.attr_valid, &out.attr_valid_nsec);
 	rw_reply_add(r, &out, sizeof out);
 	return 0;
 }
@@ -204,7 +208,9 @@ int rw_setattr(struct rw_request *r)
 		(in->valid & FATTR_GID ? NS_ATTR(GID) : 0) | (in->valid & FATTR_ATIME ? NS_ATTR(ATIME) : 0) |
 		(in->valid & FATTR_MTIME && !resizes ? NS_ATTR(MTIME) : 0);
 
-	int result = in->valid & FATTR_KILL_SUIDGID ? add_setid_change(r, &wanted, &mask) : 0;
+	int result = rw_owners_claim(r, &wanted, &mask);
+	if (!result && in->valid & FATTR_KILL_SUIDGID)
+		result = add_setid_change(r, &wanted, &mask);
 	if (!result && resizes)
 		result = set_size(r, in);
 	if (!result && (mask || !resizes))

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "cache-node/fuse/writable/internal.h"
+#include "cache-node/fuse/writable/owners.h"
 #include "common/base/bytes.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
@@ -62,11 +63,13 @@ int rw_session_new(const struct session_config *config, struct volume *volume, s
 	s->mount_id = get_le64(s->shm.h->session);
 	s->kernel_cache = kernel_cache_new(volume, s->dev_fd, &s->shm.h->offered, s->shm.h->current == 0);
 	s->node_ids = rw_node_ids_new();
+	s->owners = rw_owners_new();
 	if (s->shm.h->current != 0) /* its first worker */
 		s->extension->flags |= RW_MOUNT_STABLE_DIRECTORIES;
 	pin_version(s, &config->version);
-	if (!s->node_ids || !s->kernel_cache || next_files_new(volume, s->view.fs, &s->next_files) != 0 ||
-	    rw_handles_adopt(s) != 0 || rw_dispatcher_start(s, config->state_fd) != 0)
+	if (!s->node_ids || !s->owners || !s->kernel_cache ||
+	    next_files_new(volume, s->view.fs, &s->next_files) != 0 || rw_handles_adopt(s) != 0 ||
+	    rw_dispatcher_start(s, config->state_fd) != 0)
 		return err_set(err, -ENOMEM, "cannot start a mount: out of memory or threads");
 	rw_lock_waiters_resume(s);
 	*ret = TAKE(s);
@@ -84,6 +87,7 @@ struct rw_session *rw_session_free(struct rw_session *s)
 		rw_handles_close(s);
 	(void)kernel_cache_free(s->kernel_cache);
 	(void)mem_free(s->node_ids);
+	(void)rw_owners_free(s->owners);
 	(void)next_files_free(s->next_files);
 	while (s->spare_count)
 		(void)mem_free(s->spare_replies[--s->spare_count]);

@@ -127,6 +127,8 @@ static void note_totals(struct volume_client *c, const NsReply *reply)
 		.readers = t->readers,
 		.unlinked = t->unlinked,
 		.hidden = t->hidden,
+		.quiet_conflicts = t->quiet_conflicts,
+		.markers = t->markers,
 		.failing = t->failing,
 		.fences = t->fences,
 		.metadata_bytes = t->metadata_bytes - MIN(t->metadata_bytes, t->imported_bytes),

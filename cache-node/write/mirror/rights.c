@@ -112,6 +112,12 @@ bool volume_needs_rights(const struct volume *v, const NsInode *n)
 	return n->rights_unknown && !(S_ISREG(n->mode) && volume_spec(v)->write.skips_posix_metadata);
 }
 
+bool volume_may_have_stored_owner(const struct volume *v, const NsInode *n)
+{
+	return volume_stores_rights(v) && volume_needs_rights(v, n) && !n->rights_ns &&
+	       !(n->id == NS_ROOT && v->mirror->knows_root);
+}
+
 static bool may_be_link(const NsInode *n)
 {
 	return S_ISREG(n->mode) && n->whole && n->size && n->size <= NS_PATH_MAX;

@@ -32,6 +32,9 @@ kind: Deployment
             - --add-masters
             {{- if .Values.credentials.nodeIdentity }}
             - --node-identity
+            {{- if ne (toString .Values.credentials.sameIdentity) "false" }}
+            - --same-identity
+            {{- end }}
             {{- end }}
             {{- if (.Values.s3).enabled }}
             - --s3-endpoint=http{{ if .Values.s3.tlsSecret }}s{{ end }}://larder-s3.{{ .Release.Namespace }}.svc

@@ -12,16 +12,18 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/clock.h"
 #include "common/base/hash.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/kube/kube.h"
+#include "common/source/hf/download_urls.h"
 #include "common/source/hf/hub_names.h"
 #include "common/source/rest/rest.h"
 #include "common/source/web/http_url.h"
 
-enum { TARGETS = 512, COMMIT_MIN = 40, LISTED_MAX = 3, HISTORY_MAX = 20 };
-enum step { RESOLVE, DOWNLOAD, DOWNLOAD_REMEMBERED, LIST_COMMITS };
+enum { COMMIT_MIN = 40, LISTED_MAX = 3, HISTORY_MAX = 20 };
+enum step { RESOLVE, DOWNLOAD, DOWNLOAD_REMEMBERED, RESOLVE_AGAIN, LIST_COMMITS };
 
 /* The data of a fetch: the revisions at which it looks for its content. An empty one is the branch. */
 struct search {
@@ -32,12 +34,8 @@ struct search {
 
 struct hf_source {
 	struct rest_source rest;
-	/* Where the content with a hash was last found. The Hub limits resolve requests, and a large file has many ranges. */
-	struct target {
-		struct validator hash;
-		char *url;
-	} targets[TARGETS];
-	unsigned replaced;
+	struct download_urls urls; /* those of the primary are used */
+	_Atomic int64_t api_limit_end_ns;
 	struct hf_commit found_at; /* where the last search ended; the next one starts there */
 	hf_commit_finder *find_commits;
 	void *finder_ctx;
@@ -47,6 +45,11 @@ struct hf_source {
 static struct hf_source *hf_of(struct web_source *web)
 {
 	return CONTAINER_OF(rest_of(web), struct hf_source, rest);
+}
+
+static struct download_urls *urls_of(const struct web_op *op)
+{
+	return &hf_of(CONTAINER_OF(op->base.source->primary, struct web_source, base))->urls;
 }
 
 static bool is_commit(const char *text)
@@ -193,6 +196,17 @@ static int pass_page(struct rest_page *page, struct err *err)
 	return rc ? rc : follow_link(page, err);
 }
 
+static void note_api_limit(struct web_fetch *f)
+{
+	if (f->is_listing && f->head.status == 429)
+		hf_of(f->source)->api_limit_end_ns = clock_mono_ns() + f->head.retry_after_s * NS_PER_S;
+}
+
+int64_t hf_api_limit_end_ns(struct source *s)
+{
+	return hf_of(CONTAINER_OF(s, struct web_source, base))->api_limit_end_ns;
+}
+
 /* The root is empty, so that a Dataset becomes ready while the Hub is down. */
 static void start_api_call(struct web_op *op)
 {
@@ -218,23 +232,6 @@ static void deliver_ref(struct web_op *op)
 		web_op_end(op, is_valid ? 0 : -ESTALE, NULL, NULL);
 }
 
-static bool serve_ref(struct web_op *op)
-{
-	struct hub_path path;
-
-	if (parse_key(op, &path) && path.area == HUB_SNAPSHOTS)
-		return false;
-	op->data = op; /* so that resume() is called */
-	deliver_ref(op);
-	return true;
-}
-
-static void stop_api_call(struct web_op *op)
-{
-	if (op->kind != WEB_READ)
-		rest_list_stop(op);
-}
-
 /* ---- reading ---- */
 
 void hf_set_commit_finder(struct source *s, hf_commit_finder *find, void *ctx)
@@ -246,25 +243,38 @@ void hf_set_commit_finder(struct source *s, hf_commit_finder *find, void *ctx)
 	}
 }
 
-static struct target *find_target(const struct web_op *op)
+static bool join_read(struct web_op *op)
 {
-	struct hf_source *s = hf_of(web_source_of(op));
+	struct hub_path path;
 
-	for (struct target *t = s->targets; t < s->targets + TARGETS; t++)
-		if (t->url && validator_equal(&t->hash, &op->want.read.validator))
-			return t;
-	return NULL;
+	if (!has_patterns(rest_of(web_source_of(op))) || (parse_key(op, &path) && path.area == HUB_SNAPSHOTS))
+		return download_urls_join(urls_of(op), op);
+	op->data = op; /* marks a ref, and has resume() called */
+	deliver_ref(op);
+	return true;
 }
 
+static void resume_read(struct web_op *op)
+{
+	if (op->data == op)
+		deliver_ref(op);
+	else
+		download_urls_resume(op);
+}
+
+static void stop(struct web_op *op)
+{
+	if (op->kind != WEB_READ)
+		rest_list_stop(op);
+	else if (op->data != op)
+		download_urls_stop(urls_of(op), op);
+}
+
+/* The download may have been redirected once more. */
 static void remember_target(struct web_op *op, const struct web_fetch *f)
 {
-	struct hf_source *s = hf_of(f->source);
-
-	if (find_target(op) || op->want.read.length == op->want.read.object_size)
-		return;
-	struct target *t = &s->targets[s->replaced++ % TARGETS];
-	mem_free(t->url);
-	*t = (struct target){op->want.read.validator, mem_strdup(f->url)};
+	if (f->step == DOWNLOAD)
+		download_urls_set(urls_of(op), op, f->url);
 }
 
 static char *resolve_url(const struct web_op *op, const char *revision)
@@ -342,12 +352,17 @@ static struct search *begin_search(struct web_fetch *f)
 
 static int read_request(struct web_op *op, struct web_fetch *f)
 {
-	const struct target *known = f->redirect || f->retry.failures ? NULL : find_target(op);
-	const char *url = known ? known->url : f->redirect;
+	CLEANUP(free_str)
+	char *known = f->redirect || f->retry.failures || f->step == RESOLVE_AGAIN
+			      ? NULL
+			      : download_urls_get(urls_of(op), op);
+	const char *url = known ? known : f->redirect;
 	struct search *s = f->data ? f->data : begin_search(f);
 
 	if (!s)
 		return -ENOMEM;
+	if (f->step == RESOLVE_AGAIN)
+		f->step = RESOLVE;
 	if (known)
 		f->step = DOWNLOAD_REMEMBERED;
 	if (f->step == RESOLVE && s->at == s->count && !s->has_branch)
@@ -427,10 +442,12 @@ static int resolved(struct web_op *op, struct web_fetch *f, enum web_verdict *re
 	if (is_commit(head->version))
 		(void)snprintf(hf_of(f->source)->found_at.id, HF_COMMIT_SIZE, "%s", head->version);
 	f->step = DOWNLOAD;
-	if (to_cdn)
-		return web_fetch_follow(f, ret);
-	f->redirect = resolve_url(op, head->version);
-	return f->redirect ? rest_next_step(f, DOWNLOAD, ret) : -ENOMEM;
+	if (!to_cdn && !(f->redirect = resolve_url(op, head->version)))
+		return -ENOMEM;
+	int rc = to_cdn ? web_fetch_follow(f, ret) : rest_next_step(f, DOWNLOAD, ret);
+	if (f->redirect)
+		download_urls_set(urls_of(op), op, f->redirect);
+	return rc;
 }
 
 static int read_refused(struct web_op *op, struct web_fetch *f, enum web_verdict *ret)
@@ -443,10 +460,8 @@ static int read_refused(struct web_op *op, struct web_fetch *f, enum web_verdict
 		return resolved(op, f, ret);
 	if (f->step != DOWNLOAD_REMEMBERED || f->head.status / 100 != 4 || f->head.status == 429)
 		return rest_refused(op, f, ret);
-	struct target *expired = find_target(op);
-	if (expired)
-		expired->url = mem_free(expired->url);
-	return rest_next_step(f, RESOLVE, ret);
+	download_urls_set(urls_of(op), op, NULL); /* it has expired */
+	return rest_next_step(f, RESOLVE_AGAIN, ret);
 }
 
 /* The URL of a download names a commit or a hash. */
@@ -482,8 +497,7 @@ static int lookup(struct web_source *web, const struct credential *given, struct
 
 static void done(struct web_source *web)
 {
-	for (size_t i = 0; i < TARGETS; i++)
-		mem_free(hf_of(web)->targets[i].url);
+	download_urls_done(&hf_of(web)->urls);
 	rest_done(web);
 }
 
@@ -508,7 +522,9 @@ static const struct rest_kind hub = {
 		.learn = remember_target,
 		.refused = read_refused,
 		.list = rest_list_start,
-		.stop = rest_list_stop,
+		.join = join_read,
+		.resume = resume_read,
+		.stop = stop,
 		.done = done,
 		.limits_by_route = true,
 		.whole_ok = true},
@@ -528,10 +544,10 @@ static const struct rest_kind hub_with_patterns = {
 		.fetch_done = forget_search,
 		.learn = remember_target,
 		.refused = read_refused,
-		.join = serve_ref,
-		.resume = deliver_ref,
+		.join = join_read,
+		.resume = resume_read,
 		.list = start_api_call,
-		.stop = stop_api_call,
+		.stop = stop,
 		.done = done,
 		.limits_by_route = true,
 		.whole_ok = true},
@@ -547,6 +563,10 @@ static const struct rest_kind hub_with_patterns = {
 int source_hf_new(struct source_loop *loop, const struct source_config *config, struct source **ret,
 		  struct err *err)
 {
-	return rest_source_new(config->setting[SOURCE_PATTERNS] ? &hub_with_patterns : &hub,
-			       "https://huggingface.co", loop, config, ret, err);
+	int rc = rest_source_new(config->setting[SOURCE_PATTERNS] ? &hub_with_patterns : &hub,
+				 "https://huggingface.co", loop, config, ret, err);
+
+	if (rc == 0)
+		CONTAINER_OF(*ret, struct web_source, base)->failed = note_api_limit;
+	return rc;
 }

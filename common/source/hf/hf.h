@@ -26,6 +26,9 @@ void hf_set_commit_finder(struct source *s, hf_commit_finder *find, void *ctx);
 /* The commit of the latest listing or stat. Any thread. */
 struct hf_commit hf_listed_commit(struct source *s);
 
+/* When the rate limit of the API ends (CLOCK_MONOTONIC), as the Hub last announced it; 0 if it never did. Any thread. */
+int64_t hf_api_limit_end_ns(struct source *s);
+
 /* The validator of a file with that hash, or of a ref to that commit. */
 struct validator hf_validator(const char *hash);
 

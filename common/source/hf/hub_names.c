@@ -72,15 +72,39 @@ static const char *next_pattern(const char **patterns, char ret[HUB_ID_MAX + 1])
 	return len ? type : NULL;
 }
 
-bool hub_repo_matches(const struct hub_repo *repo, const char *patterns)
+static bool matches(const struct hub_repo *repo, const char *patterns, bool with_any_owner)
 {
 	char pattern[HUB_ID_MAX + 1];
 
-	for (const char *type; (type = next_pattern(&patterns, pattern));)
+	for (const char *type; (type = next_pattern(&patterns, pattern));) {
+		const char *slash = strchr(repo->id, '/') ? NULL : strchr(pattern, '/');
+		bool skips_owner = slash && (with_any_owner || text_after(pattern, "*/"));
+
 		if (strcmp(type, repo->type) == 0 &&
-		    fnmatch(pattern, repo->id, FNM_PATHNAME | FNM_CASEFOLD) == 0)
+		    fnmatch(skips_owner ? slash + 1 : pattern, repo->id, FNM_PATHNAME | FNM_CASEFOLD) == 0)
 			return true;
+	}
 	return false;
+}
+
+bool hub_repo_matches(const struct hub_repo *repo, const char *patterns)
+{
+	return matches(repo, patterns, false);
+}
+
+bool hub_repo_may_match(const struct hub_repo *repo, const char *patterns)
+{
+	return matches(repo, patterns, true);
+}
+
+const char *hub_take_repo(const char *text, struct hub_repo *ret)
+{
+	const char *type = hub_take_type(&text), *first = strchrnul(text, '/');
+	const char *end = *first ? strchrnul(first + 1, '/') : first;
+
+	if (hub_repo_init(ret, type, text, (size_t)(end - text)))
+		return end + (*end != '\0');
+	return hub_repo_init(ret, type, text, (size_t)(first - text)) ? first + (*first != '\0') : NULL;
 }
 
 bool hub_next_named(const char **patterns, struct hub_repo *ret)

@@ -44,6 +44,12 @@ bool hub_repo_init(struct hub_repo *ret, const char *type, const char *id, size_
 /* @patterns: separated by spaces, each [TYPE/]OWNER/NAME with * and ?. Case is ignored, as on the Hub. */
 bool hub_repo_matches(const struct hub_repo *repo, const char *patterns);
 
+/* The same, or it is a short name like gpt2 that matches if the Hub gives it the right owner. */
+bool hub_repo_may_match(const struct hub_repo *repo, const char *patterns);
+
+/* Parses [TYPE/][OWNER/]NAME[/REST], and returns REST, which may be "". NULL if @text starts with no such name. */
+const char *hub_take_repo(const char *text, struct hub_repo *ret);
+
 /* Advances *@patterns past the next one that has no wildcard. False at the end. */
 bool hub_next_named(const char **patterns, struct hub_repo *ret);
 

@@ -620,7 +620,7 @@ spec:
                         pattern: "^[-A-Za-z0-9_.]{0,63}$"
                       maxProperties: 32
                     shareNodeSources:
-                      description: Declares that file sources and node identities give the same data on every node, so that nodes may share it.
+                      description: "Declares that file sources and node identities give the same data on every node, so that nodes may share it (default: true if the chart or larder up gives all nodes one identity, and no source is a file source)."
                       type: boolean
                     backgroundLoad:
                       description: "Auto (default): shuffled reads of files that fit the cache start a load of the rest. Never: they do not."
@@ -763,7 +763,7 @@ spec:
                   type: object
                   properties:
                     uid:
-                      description: Owner.
+                      description: Owner of entries that have none stored. With 0, in a writable mount, each user owns those that all may write.
                       type: integer
                       format: int64
                       minimum: 0
@@ -777,11 +777,14 @@ spec:
                       maximum: 4294967294
                       default: 0
                     mode:
-                      description: "Permissions in octal. Directories also get x wherever r is set. In a writable dataset or an overlay, 0444 lets every user write, as 0666 does. It is an octal mode like \"0444\"."
+                      description: "Permissions in octal. Directories also get x wherever r is set. 0444 also lets programs run from a read-only dataset, and every user write to a writable one or an overlay. It is an octal mode like \"0444\"."
                       type: string
                       pattern: "^0*[1-7][0-7]{0,3}$"
                       maxLength: 5
                       default: "0444"
+                    readPosixMetadata:
+                      description: "Show the modes and times that are stored with the files, at one HEAD request for each object (default: true in a writable dataset, otherwise false)."
+                      type: boolean
                 volume:
                   description: Volume and mount options.
                   type: object

@@ -1,0 +1,31 @@
+/*
+ * owners - shows an entry that has no stored owner, and that every user may write, as the caller's own (docs/design/fuse.md).
+ *
+ * The kernel lets only the owner set a mode or a time, and decides that by the attributes that it got last.
+ *
+ * Threads: all calls from any thread.
+ */
+#ifndef CACHE_NODE_FUSE_WRITABLE_OWNERS_H
+#define CACHE_NODE_FUSE_WRITABLE_OWNERS_H
+
+#include "cache-node/fuse/writable/kernel_cache.h"
+
+struct rw_request;
+
+/* NULL: out of memory. */
+MUST_CHECK struct rw_owners *rw_owners_new(void);
+
+/* Accepts NULL; returns NULL. */
+struct rw_owners *rw_owners_free(struct rw_owners *o);
+
+/* Adjusts the attributes of @n in the reply to @r, and how long the kernel may keep them under @nodeid. */
+void rw_owners_show(struct rw_request *r, const NsInode *n, uint64_t nodeid, struct fuse_attr *attr,
+		    struct kernel_timeouts *valid);
+
+/* For a request that changes something: the kernel forgets what it has cached for another user. */
+void rw_owners_note_writer(struct rw_request *r);
+
+/* Adds the caller as the owner to a change of mode after which not every user may write the entry. 0 or -errno. */
+MUST_CHECK int rw_owners_claim(struct rw_request *r, NsInode *wanted, uint32_t *mask);
+
+#endif

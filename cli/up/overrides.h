@@ -1,0 +1,28 @@
+/*
+ * overrides - --set FIELD=VALUE: changes fields of Datasets in their documents. Pure.
+ */
+#ifndef CLI_UP_OVERRIDES_H
+#define CLI_UP_OVERRIDES_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+#include "common/base/attr.h"
+#include "common/base/err.h"
+
+struct overrides {
+	const char *items[64]; /* borrowed */
+	size_t count;
+};
+
+/* Checks FIELD=VALUE against the table of fields, and adds it. 0, or -errno with a message. */
+MUST_CHECK int overrides_add(struct overrides *o, const char *text, struct err *err);
+
+/* Whether one of them sets spec.write or a field of it. */
+bool overrides_make_writable(const struct overrides *o);
+
+/* The documents of @file, with each Dataset changed. 0 with *ret owned by the caller (text_wipe()); -errno with a message. */
+MUST_CHECK int overrides_apply(const struct overrides *o, const char *file, const char *text, size_t len,
+			       char **ret, struct err *err);
+
+#endif

@@ -1,0 +1,91 @@
+"""Owners and modes of entries that have none stored, as ordinary users meet them."""
+import os
+import subprocess
+
+import pytest
+
+from harness import file_dataset, s3_dataset, wait_for
+from writable import flush, writable
+
+ALICE, BOB = 4242, 4343
+
+
+def sh(uid, cwd, line):
+    return subprocess.run(line, shell=True, cwd=cwd, user=uid, group=uid, extra_groups=[], capture_output=True, text=True)
+
+
+def owner_and_mode(path):
+    return path.stat().st_uid, path.stat().st_mode & 0o7777
+
+
+def test_programs_run_from_a_read_only_dataset_unless_the_spec_says_otherwise(instance, origin):
+    origin.put("run", b"#!/bin/sh\necho ran\n")
+    specs = {"plain": "", "demand": "sync: {mode: OnDemand}", "noexec": "volume: {noexec: true}", "mode": 'access: {mode: "0644"}'}
+    instance.start("---\n".join(s3_dataset(origin.endpoint, name, extra=f"  {spec}\n") for name, spec in specs.items()))
+    assert [sh(ALICE, instance.mount, f"{name}/run").stdout for name in specs] == ["ran\n", "ran\n", "", ""]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("options", [[], ["--without=idmap"]])
+def test_whoever_may_write_an_entry_without_an_owner_may_set_its_mode_and_times(instance, origin, options):
+    for name in "copied", "shared":
+        origin.put(f"out/{name}", b"old")
+    root = instance.start(writable(origin), options).mount
+    (root / "of-root").touch()
+    (root / "of-root").chmod(0o666)
+
+    def succeeds(uid, line):  # the kernel may keep another user's view for a second
+        wait_for(line, lambda: sh(uid, root, f"umask 022; {line}"), 30, lambda done: done.returncode == 0)
+
+    succeeds(ALICE, "mkdir -p src && echo new >src/copied && touch -d @5 src/copied && cp -p src/copied out/")
+    for uid in ALICE, BOB:
+        succeeds(uid, "chmod +x out/shared && touch -d @7 out/shared out && test -O .")
+    for line in "chmod 666 out/copied", "echo >out/copied", "chmod 600 of-root", f"chown {ALICE} out/shared":
+        assert sh(BOB, root, line).returncode, line
+    succeeds(ALICE, "tar c -C src . | tar x")
+    flush(instance)
+    assert [owner_and_mode(path) for path in (root / "out/copied", root)] == [(ALICE, 0o644), (ALICE, 0o755)]
+    assert os.stat(root / "out/copied").st_mtime == 5
+    wait_for("root's view", lambda: owner_and_mode(root / "out/shared") == (0, 0o777), 30)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("access", ['mode: "0644"', f"uid: {BOB}"])
+def test_a_spec_that_names_an_owner_or_restricts_writing_is_kept(instance, origin, access):
+    origin.put("a", b"old")
+    root = instance.start(writable(origin, extra=f"  access: {{{access}}}\n")).mount
+    assert sh(ALICE, root, "chmod 777 a || chmod 700 .").stderr.count("not permitted") == 2
+
+
+@pytest.mark.long
+def test_stored_modes_and_times_are_an_option_of_every_kind(instance, origin, folder):
+    modes = {"run": 0o755, "private": 0o600, "closed": 0, "home/a": 0o644, "home": 0o700}
+    root = instance.start(writable(origin)).mount
+    for top in root, folder / "local":
+        (top / "home").mkdir(parents=True)
+        (top / "link").symlink_to("run")
+        for name, mode in modes.items():
+            if name != "home":
+                (top / name).write_bytes(b"x" * 5000)
+            (top / name).chmod(mode if top == root else 0o755 if name == "home" else 0o604)
+            os.utime(top / name, ns=(0, 1_234_567_890_123_456_789))
+    flush(instance)
+    instance.down()
+    origin.put("foreign/a", b"1")
+    kinds = {mode.lower(): f"  sync: {{mode: {mode}}}\n" for mode in ("Snapshot", "Lookup", "OnDemand")}
+    documents = [s3_dataset(origin.endpoint, name, extra=spec) for name, spec in kinds.items()]
+    documents += [s3_dataset(origin.endpoint, "part", source='      include: ["*/a"]\n'), file_dataset(folder / "local", "local")]
+    instance.start("---\n".join(documents), ["--set", "access.readPosixMetadata=true", "--set", "freshness.attributes=1s",
+                                            "--set", "freshness.listings=1s", "--discard-pending"])
+    for top in (root / name for name in kinds):
+        assert owner_and_mode(top / "home") == (0, 0o700)  # by a lookup, and the others after a listing
+        assert sorted(os.listdir(top)) == ["closed", "foreign", "home", "link", "private", "run"]
+        assert {name: owner_and_mode(top / name)[1] for name in modes} == modes
+        assert {(top / name).stat().st_mtime_ns for name in modes} == {1_234_567_890_123_456_789}
+        assert [sh(ALICE, top, f"cat {name}").returncode for name in ("link", "foreign/a", "private", "home/a")] == [0, 0, 1, 1]
+        assert (top / "link").is_symlink()
+    assert owner_and_mode(root / "part/home") == (0, 0o700) and owner_and_mode(root / "local/private") == (0, 0o604)
+    origin.request("PUT", "/bucket/home/", b"", {"x-amz-meta-mode": str(0o40750)})
+    for name in kinds:
+        instance.cli("sync", name, check=0)
+    wait_for("the new mode", lambda: [owner_and_mode(root / name / "home")[1] for name in kinds], 90, lambda m: m == [0o750] * 3)
