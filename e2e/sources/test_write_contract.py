@@ -3,6 +3,7 @@
 import base64
 import contextlib
 import os
+import re
 import subprocess
 
 import pytest
@@ -18,6 +19,10 @@ QUIRKS = {"versitygw": "directory-times", "versitygw+versions": "keeps-prefixes 
           "ceph": "unenforced missing-500", "minio-behind-nginx": "", "garage": "unenforced", "seaweedfs": "",
           "fake-gcs-server": "missing-500 few-headers", "azurite": "no-range-copies",
           "hadoop": "", "hadoop-kerberos": "", "cephfs": "", "glusterfs": ""}
+# Garage rejects the signature of metadata with two spaces in a row, and an empty part.
+# A copy on SeaweedFS keeps the content type and the metadata that it should replace or drop.
+KNOWN_FAILURES = {"garage": {"objects_of_any_size_and_name", "parts_come_in_any_order"},
+                  "seaweedfs": {"copies_are_pinned", "copies_and_edits_keep_attributes"}}
 
 
 @pytest.mark.heavy
@@ -31,8 +36,11 @@ def test_writes(name):
             store.call("PUT", "", "SETPERMISSION&permission=777")
         settings = {"KIND": store.kind, "URL": store.url, "QUIRKS": QUIRKS[name], **store.secret}
         env = {f"STORE_{key}": base64.b64encode(value) if isinstance(value, bytes) else value for key, value in settings.items()}
-        subprocess.run([build_dir() / "common/source/write/write_test"], env={**os.environ, **env}, check=True, timeout=600)
-        for key in ("small", "large") if store.kind == "s3" else ():
+        done = subprocess.run([build_dir() / "common/source/write/write_test"], env={**os.environ, **env}, check=False,
+                              timeout=600, stdout=subprocess.PIPE, text=True)
+        failed = set(re.findall(r"FAILED  \] ([a-z]\w+)", done.stdout))
+        assert failed == KNOWN_FAILURES.get(name, set()) and done.returncode == len(failed), done.stdout
+        for key in ("small", "large") if store.kind == "s3" and name != "garage" else ():
             head = store.call.head_object(Bucket="bucket", Key=f"the prefix/{key}")
             metadata = {key.lower(): value for key, value in head["Metadata"].items()}
             assert (head["ContentType"], metadata["owner"], metadata["a-b"]) == ("text/x-test", "two  spaces", '"q"')

@@ -1,5 +1,6 @@
 """Counts what everyday work costs on the stand-ins for the clouds. Tests call these; `make bench` runs `store_bills.py NAME`."""
 
+import concurrent.futures
 import contextlib
 import os
 import sys
@@ -88,8 +89,8 @@ def await_events(front: S3Front) -> None:
 def own_events(instance: Instance) -> int:
     """Listings while 15 files are written beside 3,000 others, each after the event of the one before."""
     with amazon() as (front, s3):
-        for i in range(3000):
-            s3.put_object(Bucket="bucket", Key=f"out/old{i}")
+        with concurrent.futures.ThreadPoolExecutor(16) as pool:
+            list(pool.map(lambda i: s3.put_object(Bucket="bucket", Key=f"out/old{i}"), range(3000)))
         root = instance.start(on_amazon(front, write=THROUGH, freshness=HOUR, sync={"events": {"queue": front.queue_url}})).mount
         (root / "first").write_text("x")
         await_events(front)
