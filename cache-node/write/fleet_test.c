@@ -217,6 +217,34 @@ static void rewrite_a_file_that_cannot_be_uploaded_yet(void)
 	require_no_leftovers();
 }
 
+static void keep_a_log_open_beside_a_bystander(void)
+{
+	struct volume_file *f = NULL;
+
+	world.spec.write.mode = WRITE_BACK;
+	network_start();
+	(void)volume_unref(enter(SICK));
+	must(create_file(enter(0), "train.log", &f));
+	fiber_sleep(STALL_TIMEOUT_NS);
+	world.nodes[SICK].calls = 0;
+	for (unsigned second = 0; second < 200; second++) {
+		must(append(f, second % 2 ? "." : ""));
+		fiber_sleep(NS_PER_S);
+	}
+	require(world.nodes[SICK].calls <= 40, "a bystander has sent %" PRIu64 " calls",
+		world.nodes[SICK].calls);
+	must(make_directory(enter(0), "last"));
+	fibers.current->group = 0;
+	for (unsigned i = 0; i < SICK; i++)
+		fibers_kill(i + 1);
+	await_object("last/");
+}
+
+static void a_bystander_is_quiet_but_takes_over(void **state)
+{
+	run_some_schedules(keep_a_log_open_beside_a_bystander, 4);
+}
+
 static void a_checkpoint_larger_than_the_staging_areas_goes_through(void **state)
 {
 	run_some_schedules(outgrow_the_staging_areas, SICKNESSES * (1 + SCHEDULES / 50));
@@ -237,6 +265,7 @@ int main(int argc, char **argv)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_checkpoint_larger_than_the_staging_areas_goes_through),
 		cmocka_unit_test(a_sick_node_holds_up_no_writer),
+		cmocka_unit_test(a_bystander_is_quiet_but_takes_over),
 		cmocka_unit_test(a_full_staging_area_keeps_the_last_closed_version),
 	};
 

@@ -62,6 +62,14 @@ static bool needs_repair(const struct scheduler *s, const struct peer_members *m
 		!replicas_pool(s->volume).has_self);
 }
 
+/* A node without a mount or a log of the dataset only takes over uploads that are overdue, and each reply says when the next one is.
+ * A quota needs current totals. */
+static bool follows_others(struct volume *v)
+{
+	return v->refs || write_log_has_segments(v) || volume_quota_room(v) != UINT64_MAX ||
+	       agenda_count_uploads(v, 0);
+}
+
 static void notice_changes(struct scheduler *s, const NsReply *poll)
 {
 	struct volume *v = s->volume;
@@ -71,7 +79,7 @@ static void notice_changes(struct scheduler *s, const NsReply *poll)
 	     ns_format_has(v->format, NS_ABSENT_NODES) &&
 	     datasets_next_removed_node(v->all->config.datasets, &s->removals, name);)
 		report_gone(v, name);
-	if (poll->totals->garbage != s->garbage)
+	if (poll->totals->garbage != s->garbage && (volume_local_bytes(v) || follows_others(v)))
 		job_request(v, JOB_COLLECT);
 	if (needs_repair(s, members) ||
 	    (members && poll->count && members->list->nodes[PEER_SELF]->info->draining))
@@ -112,8 +120,8 @@ static void poll_namespace(struct scheduler *s)
 	if (locks_are_held(v))
 		volume_poll_soon(v, RENEW_NS / 2);
 	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(POLL)}, &reply);
-	if (r || lease_count || volume_local_bytes(v) || reply->count || reply->totals->changes ||
-	    reply->totals->unlinked || !s->has_claimed)
+	if (r || lease_count || volume_local_bytes(v) || reply->count || !s->has_claimed ||
+	    ((reply->totals->changes || reply->totals->unlinked) && follows_others(v)))
 		volume_poll_soon(v, BUSY_POLL_NS);
 	if (r)
 		return;

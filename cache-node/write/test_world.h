@@ -56,6 +56,7 @@ struct node {
 	uint64_t staging_bytes; /* 0: 1 GiB */
 	bool is_down;           /* its worker is starting */
 	uint32_t reboots;
+	uint64_t calls;           /* to the masters */
 	int store_error;          /* of all its writes; 0: none */
 	int64_t cut_off_until_ns; /* from the masters */
 	bool is_away;             /* its blobs cannot be read */
@@ -339,6 +340,8 @@ static int call_namespace(UNUSED struct namespace_channel *channel, bool mutatio
 	if (outage_ns > timeout_ms * NS_PER_MS)
 		return -ETIMEDOUT;
 	world.calls++;
+	if (node < NODES)
+		world.nodes[node].calls++;
 	for (bool lost = mutation && below(world.one_lost_reply_in) == 0;; lost = false) {
 		struct sessions_wait wait;
 		fiber_sleep((int64_t)below(2 * NS_PER_MS));

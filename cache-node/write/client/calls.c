@@ -145,7 +145,10 @@ static void note_reply(struct volume *v, const NsRequest *q, const NsReply *repl
 	int64_t wait_ns = reply->due_ns - reply->now_ns;
 
 	note_totals(v->client, reply);
-	if (reply->due_ns)
+	/* A claim goes into the log. The change's own node will most likely have taken it by then, so a bystander looks first. */
+	if (reply->due_ns && wait_ns > 0 && q->op == NS_OP(POLL) && !v->refs && !reply->count)
+		volume_poll_soon(v, wait_ns);
+	else if (reply->due_ns)
 		volume_claim_soon(v, wait_ns > 0 && q->write_back ? MAX(wait_ns, CLAIM_PAUSE_NS) : wait_ns);
 }
 
