@@ -75,6 +75,43 @@ static void refuse_for_a_while(void)
 	save(enter(0), "fifth", "5");
 }
 
+static void *link_once(void *once)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	NsInode n;
+
+	must(find(enter(0), "a", &n));
+	must(volume_link(enter(0), once, n.id, NS_ROOT, "b", &reply));
+	return NULL;
+}
+
+static void kill_the_worker_after_the_copy_for_a_link(void)
+{
+	struct volume_once once = {.client = 1, .sequence = 1};
+	NsInode a, b;
+
+	world.spec.write.mode = WRITE_THROUGH;
+	save(enter(0), "a", "1");
+	fibers.current->group = 0;
+	(void)fiber_start(1, link_once, &once);
+	while (!object_at("b"))
+		fiber_sleep(NS_PER_MS);
+	node_restart(0);
+	fiber_sleep((int64_t)below(2) * SETTLED_NS);
+	(void)find(enter(1), "b", &b);
+	once.repeated = true;
+	(void)link_once(&once);
+	must(find(enter(1), "a", &a));
+	must(find(enter(1), "b", &b));
+	require(a.id == b.id && b.links == 2, "the names are not links of one file");
+	converge();
+}
+
+static void the_next_worker_completes_a_link(void **state)
+{
+	run_some_schedules(kill_the_worker_after_the_copy_for_a_link, 8);
+}
+
 static void another_node_uploads_for_one_that_cannot(void **state)
 {
 	run_some_schedules(cut_one_node_off_from_the_store, SCHEDULES / 5);
@@ -92,6 +129,7 @@ int main(int argc, char **argv)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(another_node_uploads_for_one_that_cannot),
 		cmocka_unit_test(a_short_refusal_fails_no_write),
+		cmocka_unit_test(the_next_worker_completes_a_link),
 	};
 
 	if (argc > 1)

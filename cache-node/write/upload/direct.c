@@ -374,6 +374,15 @@ static bool is_own_link(const struct operation *o, const struct volume_once *onc
 	return once && once->repeated && ns_file_id(o->reserved->inode) == file;
 }
 
+/* If that attempt has stored its copy without recording it, the copy was imported as a file of its own. Its tag tells. */
+static bool may_be_own_copy(const struct operation *o, const struct volume_once *once, uint64_t file)
+{
+	const NsInode *n = o->reserved->inode;
+
+	return once && once->repeated && !is_own_link(o, once, file) && n->whole && !n->lease &&
+	       !n->link_id && ns_format_has(o->volume->format, NS_RELEASE_EVIDENCE);
+}
+
 int volume_link_direct(struct volume_file *f, struct volume_once *once, NsRequest q, const char *path,
 		       NsReply **ret)
 {
@@ -382,14 +391,13 @@ int volume_link_direct(struct volume_file *f, struct volume_once *once, NsReques
 	CLEANUP(operation) struct operation o = {.volume = v, .err = &err};
 	CLEANUP(content_unref) struct content *content = NULL;
 	CLEANUP(ns_reply_free) NsReply *released = NULL;
-	char id[20];
+	char id[20] = "";
 	const struct direct_request put = {.key = path, .if_absent = true, .request_id = id};
 
-	(void)snprintf(id, sizeof id, "%" PRIx64, once ? once->client + once->sequence : random_id());
 	int r = reserve_key(&o, &put, volume_is_commit_file(v, path));
 	if (r)
 		return r == -EISDIR ? -EEXIST : r;
-	if (o.reserved->inode) {
+	if (o.reserved->inode && !may_be_own_copy(&o, once, file_id(f))) {
 		(void)settle(&o, 0, &released);
 		return is_own_link(&o, once, file_id(f)) ? volume_lookup(v, q.to_inode, q.to_path, ret)
 							 : -EEXIST;
@@ -400,6 +408,10 @@ int volume_link_direct(struct volume_file *f, struct volume_once *once, NsReques
 		(void)settle(&o, 0, &released);
 		return -EIO;
 	}
+	if (!r) /* the sequence of @once differs between attempts */
+		(void)snprintf(id, sizeof id, "%" PRIx64,
+			       once ? once->client + file_id(f) + content->reply->inode->version
+				    : random_id());
 	if (r || (r = put_reserved(&o, &put, content)) != 0) {
 		(void)settle(&o, r, &released);
 		return r == -EBADMSG ? -EINVAL : r;

@@ -54,7 +54,12 @@ void ns_op_link(struct txn *t)
 	const struct place to = tree_resolve(t, t->q->to_inode, t->q->to_path, false);
 	NsInode *source = links_find(t, t->q->inode);
 
-	txn_require(t, !to.found, -EEXIST);
+	/* The store has accepted the copy only where nothing else was, so this is an import of that copy, or outdated. */
+	if (reserved && to.found && to.found->whole && !to.found->lease && !to.found->link_id &&
+	    txn_has(t, NS_RELEASE_EVIDENCE))
+		(void)inode_release(t, to.found, RELEASE_STORED);
+	else
+		txn_require(t, !to.found, -EEXIST);
 	txn_require(t, source && source->parent, -ENOENT);
 	txn_require(t, !S_ISDIR(source->mode), -EPERM);
 	claim_note_probe(t);
