@@ -75,6 +75,32 @@ static void refuse_for_a_while(void)
 	save(enter(0), "fifth", "5");
 }
 
+static void restore_during_a_spilled_rewrite(void)
+{
+	struct volume_file *f = NULL;
+
+	world.spec.write.mode = WRITE_BACK;
+	save(enter(0), "model", "old");
+	fiber_sleep(SETTLED_NS);
+	must(open_path(enter(0), "model", true, &f));
+	must(volume_truncate(f, NULL, 0, false));
+	must(append(f, "new"));
+	must(volume_publish(f));
+	CLEANUP(ns_reply_free) NsReply *file = ask((NsRequest){NS_REQUEST(CONTENT), .inode = file_id(f)});
+	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(SPILL), .lease = file->lease->id}));
+	fiber_sleep(SETTLED_NS);
+	ELSEWHERE(must(namespace_restore(world.kv, NAMESPACE, fibers.now_ns)));
+	elect_leader();
+	fiber_sleep(SETTLED_NS);
+	require(is_stored("model", "old") && count_objects("new") == 1,
+		"a restore has deleted data that a newer backup may need");
+}
+
+static void a_restore_keeps_spilled_data(void **state)
+{
+	run_some_schedules(restore_during_a_spilled_rewrite, 4);
+}
+
 static void *link_once(void *once)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -129,6 +155,7 @@ int main(int argc, char **argv)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(another_node_uploads_for_one_that_cannot),
 		cmocka_unit_test(a_short_refusal_fails_no_write),
+		cmocka_unit_test(a_restore_keeps_spilled_data),
 		cmocka_unit_test(the_next_worker_completes_a_link),
 	};
 

@@ -295,8 +295,7 @@ int namespace_query(const struct kv_view *view, uint32_t format, uint64_t datase
 static void run_own_step(struct txn *t)
 {
 	load_totals(t);
-	t->own_step(t);
-	spills_delete_emptied(t);
+	t->own_step(t); /* the spills that a restore releases stay, since a newer backup may need them */
 	save(t);
 }
 

@@ -353,6 +353,8 @@ static int modify(struct volume_file *f, struct modification *m)
 	struct volume *v = f->volume;
 	struct room_wait w = room_wait_begin(v);
 	int64_t deadline_ns = w.wait.began_ns + room_outage_timeout_ns();
+	int64_t last_spill_ns =
+		w.wait.began_ns + 4 * OUTAGE_TIMEOUT_NS; /* others may take all the room that it makes */
 	int spilled = -ENOSPC, r;
 
 	for (bool reclaiming = false; (r = try_modify(f, m)) == -EAGAIN || r == -ERESTART;) {
@@ -360,6 +362,7 @@ static int modify(struct volume_file *f, struct modification *m)
 			continue;
 		r = room_wait_next(&w);
 		bool spills = r == -ENOSPC ? spilled != -EIO : !r && !w.expects_uploads && spilled == -ENOSPC;
+		spills &= clock_mono_ns() < last_spill_ns;
 		if (spills)
 			spilled = spill_file(f);
 		if (spills && r && spilled == -ENOSPC)

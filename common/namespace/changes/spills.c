@@ -177,8 +177,10 @@ bool spill_adopt(struct txn *t, NsChange *c, const NsInode *uploaded)
 	object->path = c->path;
 	object->seen_ns = t->now;
 	object->spilled = true;
-	c->since_ns = t->now; /* its writer goes on */
-	t->totals->spilled_ns = txn_has(t, NS_BLOB_SPILLS) ? t->now : 0;
+	if (!txn_has(t, NS_BLOB_SPILLS) || (c->inode && !c->n_blobs))
+		c->since_ns = t->now; /* its writer goes on */
+	if (txn_has(t, NS_BLOB_SPILLS) && c->inode)
+		t->totals->spilled_ns = t->now;
 	if (c->n_blobs)
 		return adopt_blobs(t, c, uploaded);
 	NsInode *n = inode_find(t, c->inode);

@@ -11,6 +11,9 @@
 #include "common/source/web/xml_fields.h"
 #include "common/source/write/web_call.h"
 
+#define WINDOW_MAX_NS \
+	(3 * NS_PER_S) /* in a longer time, another client may well have begun to write the same key */
+
 enum { UPLOADS_MAX = 16, ID_SIZE = 1024 };
 
 struct listed_upload {
@@ -97,7 +100,7 @@ void s3_abort_duplicates(const struct write_job *job, const char *id, unsigned t
 	const struct listed_upload *own = NULL;
 	unsigned count = 0;
 
-	if (!l)
+	if (!l || took_ns > WINDOW_MAX_NS)
 		return;
 	l->key = key;
 	if (list_uploads(&quiet, l) != 0)
