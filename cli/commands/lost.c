@@ -51,9 +51,11 @@ int lost_command(const struct command *self, int argc, char **argv)
 	struct common_options o;
 	struct dataset_ref ref;
 	struct err err = {0};
-	int status =
-		dataset_options_read(self, argc, argv, OPERAND_NEEDED | OPERAND_WHOLE | OPERAND_WRITABLE, &o);
+	int status = common_options_read(self, argc, argv, 0, 1, &o);
 
+	if (status < 0) /* --remove acts on the whole Dataset, so a part must not stand for it */
+		status = operand_resolve(&o.instance, &o.operand,
+					 OPERAND_NEEDED | OPERAND_WRITABLE | (o.force ? 0 : OPERAND_WHOLE));
 	if (status >= 0)
 		return status;
 	int r = dataset_ref_parse_name(o.operand, &ref, &err);

@@ -99,7 +99,21 @@ static void read_uid_map(FILE *file, char *ret, size_t size)
 	(void)fclose(file);
 }
 
-/* A thread in another user namespace may use an id-mapped mount, where its uid stands for another one. */
+static bool sees_idmapped_mount(uint32_t thread)
+{
+	FILE *file = open_proc(thread, "mountinfo");
+	char line[8192];
+	bool found = false;
+
+	if (!file)
+		return false;
+	while (!found && fgets(line, sizeof line, file))
+		found = strstr(line, ",idmapped ") && strstr(line, " - fuse.larder ");
+	(void)fclose(file);
+	return found;
+}
+
+/* On an id-mapped mount, a thread's uid stands for another one, and nobody may write to a file whose owner is not mapped. */
 static int describe_user(uint32_t thread, uint64_t *ret)
 {
 	char ours[256] = "", theirs[sizeof ours] = "";
@@ -108,7 +122,8 @@ static int describe_user(uint32_t thread, uint64_t *ret)
 
 	read_uid_map(fopen("/proc/self/uid_map", "re"), ours, sizeof ours);
 	read_uid_map(open_proc(thread, "uid_map"), theirs, sizeof theirs);
-	*ret = !r && strcmp(ours, theirs) == 0 ? MOUNTER_THREAD_USER | status.fsuid : 0;
+	bool is_known = !r && strcmp(ours, theirs) == 0 && !(status.fsuid && sees_idmapped_mount(thread));
+	*ret = is_known ? MOUNTER_THREAD_USER | status.fsuid : 0;
 	return r;
 }
 

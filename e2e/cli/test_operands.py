@@ -42,6 +42,8 @@ def test_among_several_datasets_only_flush_can_choose(instance, origin):
     (instance.mount / "data/a").write_text("1")
     instance.cli("flush", check=0)
     assert (origin.root / "bucket/a").exists()
+    assert "without a path" in larder("lost", instance.mount / "data/a", "--remove", status=2)
+    assert "only in a Scratch" in larder("lost", instance.mount / "data", "--remove", status=1)
     (instance.mount / "data/a").unlink()
     larder("flush", instance.mount / "data")
     assert not (origin.root / "bucket/a").exists()

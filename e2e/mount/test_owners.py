@@ -43,10 +43,14 @@ def test_whoever_may_write_an_entry_without_an_owner_may_set_its_mode_and_times(
     for line in "chmod 666 out/copied", "echo >out/copied", "chmod 600 of-root", f"chown {ALICE} out/shared":
         assert sh(BOB, root, line).returncode, line
     succeeds(ALICE, "tar c -C src . | tar x")
+    succeeds(ALICE, "chmod 700 src && cp -a src/. .")
+    succeeds(BOB, "ls && touch of-bob")
     flush(instance)
-    assert [owner_and_mode(path) for path in (root / "out/copied", root)] == [(ALICE, 0o644), (ALICE, 0o755)]
+    assert owner_and_mode(root / "out/copied") == (ALICE, 0o644)
     assert os.stat(root / "out/copied").st_mtime == 5
-    wait_for("root's view", lambda: owner_and_mode(root / "out/shared") == (0, 0o777), 30)
+    wait_for("root's view", lambda: owner_and_mode(root / "out/shared") == owner_and_mode(root) == (0, 0o777), 30)
+    root.chmod(0o750)
+    wait_for("root's change", lambda: owner_and_mode(root) == (0, 0o750), 30)
 
 
 @pytest.mark.long

@@ -1,18 +1,22 @@
 """What Kubernetes pods need from a mount, tested without a cluster."""
 
+import contextlib
 import ctypes
 import os
 import re
 import struct
 import subprocess
+import sys
 
 import pytest
 
 from harness import build_dir, random_bytes, s3_dataset
+from writable import writable
 
 KERNEL = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
-OPEN_TREE, MOUNT_SETATTR = 428, 442  # on every architecture
+OPEN_TREE, MOVE_MOUNT, MOUNT_SETATTR = 428, 429, 442  # on every architecture
 AT_FDCWD, AT_EMPTY_PATH, OPEN_TREE_CLONE, MOUNT_ATTR_IDMAP = -100, 0x1000, 1, 0x100000
+MOVE_MOUNT_F_EMPTY_PATH = 4
 DATA = random_bytes(1 << 20, 1)
 
 
@@ -35,19 +39,37 @@ def user_namespace():
             yield namespace.fileno()
 
 
-@pytest.mark.skipif(KERNEL < (6, 12), reason="idmapped FUSE mounts need Linux 6.12")
-def test_a_mount_can_be_idmapped(mounted, user_namespace):
+@contextlib.contextmanager
+def idmapped(mount, user_namespace):
     syscall = ctypes.CDLL(None, use_errno=True).syscall
-    tree = syscall(OPEN_TREE, AT_FDCWD, bytes(mounted.mount), OPEN_TREE_CLONE)
+    tree = syscall(OPEN_TREE, AT_FDCWD, bytes(mount), OPEN_TREE_CLONE)
     assert tree >= 0, os.strerror(ctypes.get_errno())
     try:
         attributes = struct.pack("4Q", MOUNT_ATTR_IDMAP, 0, 0, user_namespace)
         result = syscall(MOUNT_SETATTR, tree, b"", AT_EMPTY_PATH, attributes, ctypes.c_size_t(len(attributes)))
         assert result == 0, os.strerror(ctypes.get_errno())
-        with open(os.open("file", os.O_RDONLY, dir_fd=tree), "rb") as f:
-            assert (os.fstat(f.fileno()).st_uid, f.read() == DATA) == (100000, True)
+        yield tree
     finally:
         os.close(tree)
+
+
+@pytest.mark.skipif(KERNEL < (6, 12), reason="idmapped FUSE mounts need Linux 6.12")
+def test_a_mount_can_be_idmapped(mounted, user_namespace):
+    with idmapped(mounted.mount, user_namespace) as tree, open(os.open("file", os.O_RDONLY, dir_fd=tree), "rb") as f:
+        assert (os.fstat(f.fileno()).st_uid, f.read() == DATA) == (100000, True)
+
+
+@pytest.mark.long
+@pytest.mark.skipif(KERNEL < (6, 12), reason="idmapped FUSE mounts need Linux 6.12")
+def test_a_user_of_the_host_writes_through_an_idmapped_mount(instance, origin, user_namespace):
+    origin.put("out/file", b"old")
+    root = instance.start(writable(origin)).mount
+    with idmapped(root, user_namespace) as tree:
+        script = f"""import ctypes, subprocess
+assert ctypes.CDLL(None).syscall({MOVE_MOUNT}, {tree}, b"", {AT_FDCWD}, {bytes(root)}, {MOVE_MOUNT_F_EMPTY_PATH}) == 0
+subprocess.run("echo new >out/file && mkdir out/made", shell=True, cwd={bytes(root)}, user=100007, group=100007, check=True)"""
+        subprocess.run(["unshare", "--mount", sys.executable, "-c", script], pass_fds=[tree], check=True, timeout=120)
+    assert ((root / "out/file").read_text(), (root / "out/made").stat().st_uid) == ("new\n", 7)
 
 
 def test_the_last_holder_of_a_mount_waits_for_another(mounted):

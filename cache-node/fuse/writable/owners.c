@@ -166,15 +166,20 @@ void rw_owners_note_writer(struct rw_request *r)
 int rw_owners_claim(struct rw_request *r, NsInode *wanted, uint32_t *mask)
 {
 	CLEANUP(ns_reply_free) NsReply *now = NULL;
+	const uint32_t rights = NS_ATTR(MODE) | NS_ATTR(UID) | NS_ATTR(GID);
+	bool is_root = r->inode == NS_ROOT;
+	bool claims = *mask & NS_ATTR(MODE) && !(*mask & NS_ATTR(UID)) && !is_open_to_all(wanted->mode);
 
-	if (!applies_to(r->session) || !(*mask & NS_ATTR(MODE)) || *mask & NS_ATTR(UID) ||
-	    is_open_to_all(wanted->mode))
+	if (!applies_to(r->session) || !(is_root ? *mask & rights : claims))
 		return 0;
-	wanted->uid = switch_to_caller(r);
-	if (!wanted->uid)
+	uint32_t user = switch_to_caller(r);
+	if (!user)
 		return 0;
 	int result = volume_lookup(r->session->volume, r->inode, "", &now);
-	if (!result && belongs_to_caller(r->session, now->inode))
-		*mask |= NS_ATTR(UID);
-	return result;
+	if (result || !belongs_to_caller(r->session, now->inode))
+		return result;
+	/* A copy of "." must neither fail nor close the Dataset to all others. Even cp -a of an open directory sets 0700 first. */
+	*mask = is_root ? *mask & ~rights : *mask | NS_ATTR(UID);
+	wanted->uid = user;
+	return 0;
 }

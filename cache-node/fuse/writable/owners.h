@@ -25,7 +25,8 @@ void rw_owners_show(struct rw_request *r, const NsInode *n, uint64_t nodeid, str
 /* For a request that changes something: the kernel forgets what it has cached for another user. */
 void rw_owners_note_writer(struct rw_request *r);
 
-/* Adds the caller as the owner to a change of mode after which not every user may write the entry. 0 or -errno. */
+/* Adds the caller as the owner to a change of mode after which not every user may write the entry.
+ * For the root directory, it drops a user's change of mode, owner and group instead. 0 or -errno. */
 MUST_CHECK int rw_owners_claim(struct rw_request *r, NsInode *wanted, uint32_t *mask);
 
 #endif
