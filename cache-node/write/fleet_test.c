@@ -217,6 +217,31 @@ static void rewrite_a_file_that_cannot_be_uploaded_yet(void)
 	require_no_leftovers();
 }
 
+static void outgrow_the_staging_areas_without_a_name(void)
+{
+	struct rank r = {.writes = 3 * STAGING_BYTES / WRITE_BYTES};
+	CLEANUP(mem_free) void *block = mem_alloc(WRITE_BYTES);
+	bool is_deleted = world.seed % 3;
+	struct volume_file *f = NULL;
+	uint32_t checksum = 0, len = WRITE_BYTES;
+
+	(void)start_fleet(STAGING_BYTES);
+	heal();
+	must(create_file(enter(0), is_deleted ? "scratch" : NULL, &f));
+	if (is_deleted)
+		must(remove_path(enter(world.seed % 3 - 1), "scratch", false));
+	(void)enter(0);
+	write_blocks(f, &r);
+	save(enter(0), "other", "o");
+	for (unsigned i = 0; i < r.writes; i++) {
+		must(volume_read(f, 0, (uint64_t)i * WRITE_BYTES, block, &len));
+		checksum = crc32c(checksum, block, len);
+	}
+	require(checksum == r.checksum, "the file does not read as it was written");
+	volume_close(f, true);
+	require_no_leftovers();
+}
+
 static void keep_a_log_open_beside_a_bystander(void)
 {
 	struct volume_file *f = NULL;
@@ -247,6 +272,7 @@ static void a_bystander_is_quiet_but_takes_over(void **state)
 
 static void a_checkpoint_larger_than_the_staging_areas_goes_through(void **state)
 {
+	run_some_schedules(outgrow_the_staging_areas_without_a_name, 6);
 	run_some_schedules(outgrow_the_staging_areas, SICKNESSES * (1 + SCHEDULES / 50));
 }
 

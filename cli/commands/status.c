@@ -152,7 +152,11 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 		(void)puts("  later commit files and deletions wait for a failed change "
 			   "in their scope; write.scopes gives each job its own");
 	if (w->refuses_writes)
-		(void)puts("  warning: the store refuses all uploads, so new writes fail");
+		(void)puts("  warning: the store refuses all uploads, so new writes fail "
+			   "(after 15 minutes, if it has accepted some before)");
+	if (w->staging_full)
+		(void)puts("  warning: this node's staging area or disk is full, "
+			   "so its writes wait, go to other nodes or fail");
 	if (w->failed_changes || w->open_conflicts)
 		(void)printf("  warning: %" PRIu64 " failed changes and %" PRIu64
 			     " conflict copies; see larder pending\n",

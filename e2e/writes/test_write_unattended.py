@@ -53,6 +53,7 @@ def test_a_node_with_a_full_disk_writes_to_the_others(cluster, mode):
     data = random_bytes(20 * MIB, 1)
     (full.mount / "f").write_bytes(data)
     assert (other.mount / "f").read_bytes() == data and not blobs(full)
+    assert "staging area or disk is full" in full.cli("status").stdout
 
 
 @pytest.mark.parametrize("nodes", [3, pytest.param(2, marks=pytest.mark.slow)])

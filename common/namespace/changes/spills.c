@@ -45,7 +45,7 @@ bool spill_is_needed(struct txn *t, const NsChange *c, const NsInode *n)
 	for (size_t i = 0; i < c->n_blobs; i++)
 		if (!blob_find(t, id_of(c->blobs[i])))
 			return false;
-	return !n->unlinked_ns;
+	return n->lease || !n->unlinked_ns;
 }
 
 bool spill_is_worthwhile(struct txn *t, const NsInode *n)
@@ -135,9 +135,9 @@ void ns_op_spill(struct txn *t)
 	const NsInode *n = links_get(t, lease->inode);
 	char *path = inode_path(t, n);
 	bool moves_blobs = txn_has(t, NS_BLOB_SPILLS) && !t->q->exclusive;
-	txn_require(t, path && (moves_blobs || !n->link_id) && !n->whole, -ENOSPC);
+	txn_require(t, (moves_blobs || (path && !n->link_id)) && !n->whole, -ENOSPC);
 	failure_admit_write(t);
-	NsChange *c = txn_has(t, NS_RECLAIM) ? change_find(t, path) : NULL;
+	NsChange *c = path && txn_has(t, NS_RECLAIM) ? change_find(t, path) : NULL;
 	txn_require(t, !t->q->reclaims || (c && c->spill_wanted), -ENOSPC);
 	if (c && c->spill_wanted) {
 		c->spill_wanted = false;
@@ -147,7 +147,7 @@ void ns_op_spill(struct txn *t)
 		spill_whole_file(t, n, path);
 		return;
 	}
-	t->reply.count = spill_blobs(t, n, path);
+	t->reply.count = spill_blobs(t, n, path ? path : n->name);
 	const NsChange *first = spill_running(t, n);
 	txn_require(t, first, -ENOSPC);
 	t->reply.path = first->path;
