@@ -1,4 +1,5 @@
 """What Larder does when a store refuses a copy, patch, block or marker, and what everyday work costs there."""
+import contextlib
 import gzip
 import os
 import re
@@ -77,6 +78,51 @@ def test_refused_parts_become_one_request(amazon, instance, step, code):
     front.refuses = lambda r: r.key == "large" and step in r.query and r.error(code, "Odd")
     (instance.start(on_amazon(front, write=THROUGH)).mount / "large").write_bytes(DATA)
     assert stored(s3) == {"large": DATA} and "refuses uploads in parts" in status(instance)
+
+
+@heavy
+@pytest.mark.parametrize("ignores_conditions", [False, True])
+def test_a_restarted_node_sends_one_request_only_if_conditions_protect_it(amazon, instance, ignores_conditions):
+    front, s3 = amazon
+
+    def respond(r):
+        if ignores_conditions and ".larder" in r.key and r.headers["If-None-Match"]:
+            return r.reply(200, etag='"1"')
+        return "uploads" in r.query and r.error(501, "NotImplemented")
+
+    front.refuses = respond
+    (instance.start(on_amazon(front, write=THROUGH)).mount / "small").write_bytes(b"1")
+    instance.down()
+    instance.end()
+    root = instance.start(on_amazon(front, write=THROUGH), disk=None).mount
+    with pytest.raises(OSError, match="Input/output") if ignores_conditions else contextlib.nullcontext():
+        (root / "large").write_bytes(DATA)
+    assert ("large" in stored(s3)) != ignores_conditions
+
+
+@heavy
+@pytest.mark.parametrize("responses", [[(409, "Odd"), (409, "Odd"), (504, "Timeout"), (409, "Odd")],
+                                       [(409, "PendingCopyOperation")] * 3], ids=["lost-reply", "pending-copy"])
+def test_a_conflict_with_an_own_request_is_no_refusal(amazon, instance, responses):
+    front, s3 = amazon
+    left, pending = list(responses), []
+    front.refuses = lambda r: r.key == "f" and r.command == "PUT" and (
+        r.error(*left.pop(0)) if left else pending.append(instance.cli("pending", "data").stdout))
+    (instance.start(on_amazon(front, write=BACK)).mount / "f").write_bytes(b"data")
+    wait_for("the upload", lambda: stored(s3) == {"f": b"data"}, 60)
+    assert responses[-1][1] in pending[0] and "refus" not in pending[0], pending
+
+
+@heavy
+def test_a_bucket_that_refuses_deletes_is_not_probed_for_empty_prefixes(amazon, instance):
+    front, s3 = amazon
+    front.actions -= {"DeleteObject", "DeleteObjectVersion"}
+    s3.put_bucket_versioning(Bucket="bucket", VersioningConfiguration={"Status": "Enabled"})
+    for key in "f", "run/5/w":
+        s3.put_object(Bucket="bucket", Key=key)
+    root = instance.start(on_amazon(front, write=THROUGH)).mount
+    assert (root / "f").is_file() and os.listdir(root / "run") == ["5"]
+    assert not [path for path, _ in front.log if path.endswith("-probe")]
 
 
 @heavy
@@ -212,6 +258,17 @@ def test_a_data_lake_directory_with_content_gets_its_mode(instance):
         flush(instance)
         assert store.blobs["d"].headers.items() >= {("x-ms-meta-team", "a"), ("x-ms-meta-mode", str(0o40700))}
         assert len(re.findall("ok +(data-lake|directories|links|times)", text := doctor(instance))) == 4, text
+
+
+@heavy
+def test_a_data_lake_directory_with_too_much_metadata_loses_none(instance):
+    with DataLake() as store:
+        store.add("d/f", Blob(b"1"))
+        pairs = {f"x-ms-meta-k{i}": "1" for i in range(97)}
+        store.blobs["d"].headers.update(pairs)
+        (instance.start(document(source("azure", store.url), write=BACK)).mount / "d").chmod(0o700)
+        said = instance.cli("flush", "data").stderr
+        assert store.blobs["d"].headers.items() >= pairs.items() and "more metadata" in said
 
 
 @heavy

@@ -397,6 +397,8 @@ static int patch_directory(const struct write_job *job)
 		return rc ? rc : write_fail(job, -ERR_CONFLICT, "a file has the name of the directory");
 	if (!job->attributes.metadata_count)
 		return 0;
+	if (d->overflows)
+		return write_fail(job, -EFBIG, "the directory has more metadata than can be kept");
 	for (size_t i = 0; i < d->attributes.metadata_count; i++)
 		if (strcmp(d->metadata[i].name, "hdi_isfolder") != 0) /* only the service may set it */
 			d->metadata[count++] = d->metadata[i];

@@ -301,7 +301,8 @@ void source_probe_prefixes(const struct source_writer *w)
 	bool is_listed = false;
 
 	if (!s->has_versions || s->discovered & SOURCE_LISTS_EMPTY_PREFIXES ||
-	    clock_mono_ns() < s->prefixes_after_ns)
+	    clock_mono_ns() < s->prefixes_after_ns ||
+	    s->deletes == DELETES_REFUSED) /* each probe would leave its object behind */
 		return;
 	int rc = probe_prefixes(w, &is_listed);
 	if (is_listed)

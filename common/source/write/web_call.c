@@ -294,6 +294,13 @@ static int on_refused(struct web_fetch *f, enum web_verdict *ret)
 	return specific;
 }
 
+/* Whether the change may still happen in spite of the response: by an earlier try, or by a copy that Azure has yet to finish. */
+static bool is_indefinite(const struct slot *s, const char *store_code, int status)
+{
+	return (s->uncertain && (status == -EACCES || status == -ENOSPC || status == -EBUSY)) ||
+	       (status == -EBUSY && strcmp(store_code, "PendingCopyOperation") == 0);
+}
+
 static void on_done(struct web_fetch *f, int status)
 {
 	struct slot *s = f->data;
@@ -327,7 +334,7 @@ static void on_done(struct web_fetch *f, int status)
 	s->status = status == -ENOENT && s->call->missing_ok ? 0
 		    : status == -ETIMEDOUT                   ? -ERR_UNREACHABLE
 							     : status;
-	if (s->uncertain && (status == -EACCES || status == -ENOSPC)) /* so the refusal is not definite */
+	if (is_indefinite(s, f->store_code, status))
 		s->status = -ERR_UNREACHABLE;
 	s->err = f->err;
 	s->was_retried = f->retry.failures > 0;

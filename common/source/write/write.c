@@ -370,22 +370,34 @@ static bool uses_parts(const struct write_job *job, uint64_t size, const struct 
 					  : size > SOURCE_PART_BYTES || upload_can_reuse(job, size, reuse);
 }
 
-/* A link must be a part to be recognized. If the store ignores conditions, only parts allow a check after the body was sent. */
-static bool may_send_at_once(const struct write_job *job, uint64_t size)
+/* A link must be a part to be recognized. If the store ignores conditions, only parts allow a check after the body was sent.
+ * Other nodes do not pass that on, so this one probes. If the store does not respond to the probe, *status gets that error. */
+static bool may_send_at_once(const struct write_job *job, uint64_t size, int *status)
 {
-	return write_driver_of(job)->put && size > LINK_TARGET_MAX && size <= WRITE_REQUEST_BYTES_MAX &&
-	       (job->condition.kind == SOURCE_IF_ANY ||
-		job->writer->source->conditions != CONDITIONS_IGNORED);
+	struct err why = {0};
+	bool enforced;
+
+	if (!write_driver_of(job)->put || size <= LINK_TARGET_MAX || size > WRITE_REQUEST_BYTES_MAX)
+		return false;
+	if (job->condition.kind == SOURCE_IF_ANY)
+		return true;
+	int rc = source_probe_conditions(job->writer, (uint64_t)clock_wall_ns(), &enforced, &why);
+	if (rc != -ERR_UNREACHABLE && rc != -ECANCELED) /* a store without parts fails the probe */
+		return job->writer->source->conditions != CONDITIONS_IGNORED;
+	*status = err_copy(job->err, rc, &why);
+	return false;
 }
 
-/* An upload in parts has failed with @rc. Returns whether to try again, which may be in a plainer way. */
-static bool retries_parts(struct write_job *job, uint64_t size, struct source_reuse *reuse, int rc,
+/* An upload in parts has failed with *status. Returns whether to try again, which may be in a plainer way. */
+static bool retries_parts(struct write_job *job, uint64_t size, struct source_reuse *reuse, int *status,
 			  int attempt)
 {
+	int rc = *status;
+
 	if (rc == -EFBIG && reuse && MIN(reuse->part_bytes, size) > SOURCE_PART_BYTES) {
 		reuse->part_bytes = 0; /* the store or a proxy limits the size of a request */
 	} else if (rc == -EOPNOTSUPP || rc == -EINVAL || write_is_unexplained(job, rc)) {
-		if (!may_send_at_once(job, size))
+		if (!may_send_at_once(job, size, status))
 			return false;
 		job->at_once = attempt > 1 || source_is_refusal(rc); /* one conflict may pass */
 	} else {
@@ -416,7 +428,7 @@ static int put_with_fallbacks(struct write_job *job, const struct source_body *b
 		if (rc)
 			refusal = write_last_error(job);
 		retries = (rc == -ESTALE && job->again && attempt < WRITE_ATTEMPTS_MAX) ||
-			  ((in_parts || rc == -EFBIG) && retries_parts(job, body->size, reuse, rc, attempt));
+			  ((in_parts || rc == -EFBIG) && retries_parts(job, body->size, reuse, &rc, attempt));
 	}
 	if (rc == 0 && (job->at_once || (copies && reuse && !reuse->range_count)))
 		source_note_fallback(job->writer->source, job->at_once ? FALLBACK_PARTS : FALLBACK_PART_COPY,
