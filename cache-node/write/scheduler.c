@@ -62,8 +62,8 @@ static bool needs_repair(const struct scheduler *s, const struct peer_members *m
 		!replicas_pool(s->volume).has_self);
 }
 
-/* A node without a mount or a log of the dataset only takes over uploads that are overdue, and each reply says when the next one is.
- * A quota needs current totals. */
+/* A node without a mount or a log of the dataset only takes over uploads that are overdue, and each reply says when the next
+ * one is. A quota needs current totals. */
 static bool follows_others(struct volume *v)
 {
 	return v->refs || write_log_has_segments(v) || volume_quota_room(v) != UINT64_MAX ||

@@ -8,7 +8,7 @@ import os
 import pytest
 
 from harness import random_bytes, wait_for
-from writable import GIVE_UP_SOON, MIB, Cluster, blobs, files_of, flush, without_label
+from writable import GIVE_UP_SOON, MIB, Cluster, blobs, files_of, without_label
 
 DATA = random_bytes(20 * MIB, 1)
 

@@ -32,6 +32,7 @@ def test_a_flush_of_a_directory_without_its_commit_file_fails(instance, origin):
 def test_the_rename_of_an_object_that_vanishes_fails_one_flush(instance, origin):
     origin.put("a", b"x")
     root = instance.start(writable(origin)).mount
+    origin.fault(match="GET bucket/a", **DENIED)  # or the upload that follows a refused copy would cache it
     origin.fault(match="PUT bucket/b", **DENIED)
     (root / "a").rename(root / "b")
     await_states(instance, b="refused")
