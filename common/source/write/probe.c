@@ -182,11 +182,17 @@ bool write_copy_is_conditional(const struct write_job *job)
 
 	if (atomic_load(&s->copy_conditions) == CONDITIONS_UNKNOWN && probe_is_due(&s->probe_after_ns)) {
 		probe_init(&p, job->writer, NULL);
-		if (put_one_byte(&p) != 0)
-			return false;
-		(void)try_copies(&p);
-		(void)try_delete(&p);
-		(void)remove_all(&p, NULL);
+		int record_fd = record_open(&p.job, p.name, NULL); /* no later probe has this name */
+		int rc = put_one_byte(&p);
+		if (rc == 0) {
+			(void)try_copies(&p);
+			(void)try_delete(&p);
+		}
+		if (!source_is_refusal(rc)) {
+			p.has_unversioned |= rc != 0; /* the put may have happened */
+			rc = remove_all(&p, NULL);
+		}
+		record_close(job->writer, p.name, record_fd, rc == 0 || source_is_refusal(rc));
 	}
 	return atomic_load(&s->copy_conditions) == CONDITIONS_ENFORCED;
 }

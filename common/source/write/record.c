@@ -79,8 +79,9 @@ static int clean_record(const struct source_writer *w, const char *file, uint64_
 		*key++ = '\0';
 		(void)snprintf(name, sizeof name, SOURCE_TEMPORARY_PREFIX "%.24s",
 			       file + strlen(RECORD_PREFIX));
-		int rc = w->source->writes->discard(&(struct write_job){.writer = w, .key = key, .err = err},
-						    name, text);
+		struct write_job job = {.writer = w, .key = key, .err = err};
+		bool is_of_probe = strcmp(key, name) == 0; /* the temporary object itself */
+		int rc = (is_of_probe ? write_discard_beside : w->source->writes->discard)(&job, name, text);
 		if (rc)
 			return rc;
 		++*count;
