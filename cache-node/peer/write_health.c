@@ -14,6 +14,10 @@ int64_t write_health_patience(struct peers *p, uint64_t node, uint64_t bytes)
 	LOCK_GUARD(&p->health_lock);
 	if (health_avoids(h, node, clock_mono_ns()))
 		return 0;
+	/* Only a timely answer ends the avoidance, so the writer that tries such a node again waits no longer than that. */
+	if (health_state_of(h, node, clock_mono_ns()) == HEALTH_SLOW)
+		return MIN(health_patience(h, node, PATIENCE_MIN_NS) + health_progress_credit(bytes),
+			   WRITE_PATIENCE_MAX_NS);
 	int64_t usual_ns = MAX(health_patience(h, node, 0), PATIENCE_MIN_NS) + health_progress_credit(bytes);
 	return health_can_hedge(h) ? MIN(usual_ns, WRITE_PATIENCE_MAX_NS) : WRITE_PATIENCE_MAX_NS;
 }
