@@ -11,6 +11,7 @@
 #include "cache-node/write/staging/private.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/message.h"
 
 void holders_done(struct holders *h)
 {
@@ -84,12 +85,52 @@ struct spreading {
 	bool uses_draining;
 	size_t spare_nodes; /* of the pool, beyond those that it needs */
 	bool skips_slow, has_skipped;
+	bool probes_in_background;
 	unsigned late_count;
 	struct health_suspect late; /* the last one */
 };
 
 /* If several nodes are late, the cause is more likely this node or the load, and further copies would add to that. */
 #define LATE_NODES_MAX 2u
+
+/* A further copy that nobody waits for or records, to see whether an avoided node has recovered. It goes with its blob. */
+struct probe {
+	struct work_item work;
+	struct volume *volume;
+	struct extent whole;
+	Larder__V1__ClusterNode *node; /* owned */
+	int64_t timeout_ns;
+};
+
+static void run_probe(struct work_item *work)
+{
+	struct probe *p = CONTAINER_OF(work, struct probe, work);
+	struct peer_exchange e = {.node = p->node, .call.timeout_ns = p->timeout_ns};
+	int64_t began_ns = clock_mono_ns();
+
+	if (exchange(p->volume, &p->whole, &e) == PEER_OK)
+		write_health_note_copy(p->volume->all->config.peers, p->node->id, clock_mono_ns() - began_ns,
+				       &(struct health_suspect){0});
+	larder__v1__cluster_node__free_unpacked(p->node, NULL);
+	(void)mem_free(p);
+}
+
+static void start_probe(const struct spreading *s, const Larder__V1__ClusterNode *node, int64_t timeout_ns)
+{
+	struct probe *p = mem_alloc(sizeof *p);
+	Larder__V1__ClusterNode *copy = p ? message_copy(&node->base) : NULL;
+
+	if (!copy) {
+		(void)mem_free(p);
+		return;
+	}
+	*p = (struct probe){.work.run = run_probe,
+			    .volume = s->volume,
+			    .whole = s->whole,
+			    .node = copy,
+			    .timeout_ns = timeout_ns};
+	blocking_pool_add(&s->volume->parts, &p->work);
+}
 
 static enum peer_result copy_if_timely(struct spreading *s, const Larder__V1__ClusterNode *node)
 {
@@ -98,8 +139,13 @@ static enum peer_result copy_if_timely(struct spreading *s, const Larder__V1__Cl
 	int64_t patience_ns =
 		s->late_count < LATE_NODES_MAX ? write_health_patience(peers, node->id, s->whole.length) : 0;
 
-	if (patience_ns && (s->has_skipped || !s->spare_nodes))
+	if (patience_ns && (s->has_skipped || !s->spare_nodes)) {
 		patience_ns = WRITE_PATIENCE_MAX_NS;
+	} else if (patience_ns && s->probes_in_background &&
+		   write_health_of(peers, node->id) == HEALTH_SLOW) {
+		start_probe(s, node, patience_ns);
+		patience_ns = 0;
+	}
 	struct peer_exchange e = {.node = node, .call.timeout_ns = patience_ns};
 	enum peer_result result = patience_ns ? exchange(s->volume, &s->whole, &e) : PEER_FAILED;
 	int64_t took_ns = clock_mono_ns() - began_ns;
@@ -199,6 +245,7 @@ int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, enum sp
 		return h->count >= wanted ? 0 : s.error;
 	const Larder__V1__Changes *members = ring->members->list;
 	s.spare_nodes = ring->count - MIN(ring->count, wanted);
+	s.probes_in_background = how == SPREAD_IF_TIMELY;
 	s.skips_slow = how == SPREAD_IF_TIMELY || (how == SPREAD_FOR_WRITER && s.spare_nodes);
 	try_ring(&s, ring, blob);
 	if (s.has_skipped && how == SPREAD_FOR_WRITER) {
