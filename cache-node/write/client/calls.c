@@ -173,11 +173,10 @@ static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, s
 
 	for (unsigned attempt = 0;; attempt++) {
 		/* The second attempt is longer, for an overloaded master. */
-		unsigned timeout_ms =
-			v->replaced ? REPLACED_MS
-			: waiter    ? ATTEMPT_MS << (attempt == 1 &&
-                                                  v->all->config.masters_wait_ns > STALL_TIMEOUT_NS)
-				    : STALL_TIMEOUT_NS / NS_PER_MS;
+		bool is_long = attempt == 1 && v->all->config.masters_wait_ns > STALL_TIMEOUT_NS;
+		unsigned attempt_ms = is_long ? 2 * ATTEMPT_MS : ATTEMPT_MS,
+			 stall_ms = STALL_TIMEOUT_NS / NS_PER_MS;
+		unsigned timeout_ms = v->replaced ? REPLACED_MS : waiter ? attempt_ms : stall_ms;
 		int r = ns_call(channel_for(v, q), q, timeout_ms, ret, err);
 		if (!*ret && r == -ENOENT)
 			v->client->deleted = true;
