@@ -32,6 +32,7 @@ static void values_get_the_type_of_their_field(UNUSED void **state)
 	if (overrides_apply(&o, "f", documents, strlen(documents), &text, &err) ||
 	    dataset_file_parse("f", text, strlen(text), &f, &err))
 		fail_msg("%s", err.text);
+	CHECK(f);
 	const struct dataset *d = f->datasets[0];
 	assert_string_equal(d->name, "123");
 	assert_int_equal(d->access.mode, 0640);
