@@ -61,13 +61,6 @@ static enum peer_result deliver(struct peer_exchange *e)
 /* Each is replaced below. */
 WRAP(peers_exchange);
 WRAP(peers_exchange_during);
-WRAP(gettid);
-
-/* An incoming copy is named after its thread. */
-pid_t __wrap_gettid(void)
-{
-	return (pid_t)(fibers.current - fibers.all);
-}
 
 void __wrap_peers_exchange(UNUSED struct peers *p, struct peer_exchange *all, size_t count)
 {

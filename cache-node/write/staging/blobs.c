@@ -23,6 +23,8 @@
 #define DATA_AT     ((uint64_t)BLOB_DATA_OFFSET)
 #define COPY_PREFIX "copy-"
 
+static atomic_uint copies_begun; /* gives each incomplete copy a name of its own */
+
 static const struct deletion unacknowledged = {.reason = DELETE_UNACKNOWLEDGED};
 
 static struct deletion moved_to(int dir_fd)
@@ -169,7 +171,7 @@ static int copy_file(int from_fd, int to_fd, const char *name)
 {
 	char temporary[32];
 
-	(void)snprintf(temporary, sizeof temporary, COPY_PREFIX "%d", gettid());
+	(void)snprintf(temporary, sizeof temporary, COPY_PREFIX "%u", copies_begun++);
 	CLEANUP(fd_close) int from = openat(from_fd, name, O_RDONLY | O_CLOEXEC);
 	CLEANUP(fd_close)
 	int to = from < 0 ? -1 : openat(to_fd, temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
@@ -395,7 +397,7 @@ static int create(struct blob_writer *w, struct staging *s, struct blob_id id, b
 	init_writer(w, s, id);
 	size_t place = copy ? place_for_copy(s, w->name) : staging_choose_place(s);
 	if (copy)
-		(void)snprintf(w->name, sizeof w->name, COPY_PREFIX "%d", gettid());
+		(void)snprintf(w->name, sizeof w->name, COPY_PREFIX "%u", copies_begun++);
 	int r = s->other_count ? -EEXIST : create_in(w, place);
 	if (r != -EEXIST)
 		return r;

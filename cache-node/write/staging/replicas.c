@@ -96,7 +96,7 @@ struct spreading {
 /* A further copy that nobody waits for or records, to see whether an avoided node has recovered. It goes with its blob. */
 struct probe {
 	struct work_item work;
-	struct volume *volume;
+	struct volume *volume; /* a reference */
 	struct extent whole;
 	Larder__V1__ClusterNode *node; /* owned */
 	int64_t timeout_ns;
@@ -112,12 +112,13 @@ static void run_probe(struct work_item *work)
 		write_health_note_copy(p->volume->all->config.peers, p->node->id, clock_mono_ns() - began_ns,
 				       &(struct health_suspect){0});
 	larder__v1__cluster_node__free_unpacked(p->node, NULL);
+	(void)volume_unref(p->volume);
 	(void)mem_free(p);
 }
 
 static void start_probe(const struct spreading *s, const Larder__V1__ClusterNode *node, int64_t timeout_ns)
 {
-	struct probe *p = mem_alloc(sizeof *p);
+	struct probe *p = s->volume->stopping ? NULL : mem_alloc(sizeof *p);
 	Larder__V1__ClusterNode *copy = p ? message_copy(&node->base) : NULL;
 
 	if (!copy) {
@@ -129,6 +130,7 @@ static void start_probe(const struct spreading *s, const Larder__V1__ClusterNode
 			    .whole = s->whole,
 			    .node = copy,
 			    .timeout_ns = timeout_ns};
+	s->volume->refs++;
 	blocking_pool_add(&s->volume->parts, &p->work);
 }
 
