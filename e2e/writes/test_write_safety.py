@@ -319,7 +319,7 @@ def test_an_appender_does_not_let_a_flush_store_an_open_rewrite(instance, origin
 
 def test_files_wait_for_the_mode_of_a_private_directory(instance, origin):
     root = instance.start(writable(origin)).mount
-    origin.fault(match="PUT bucket/private/", delay_ms=1000, times=1)
+    origin.fault(match="PUT bucket/private/", delay_ms=4000, times=1)
     (root / "private").mkdir(0o700)
     await_states(instance, **{"private/": "running"})
     (root / "private/secret").write_bytes(b"secret")
