@@ -7,10 +7,11 @@
 #define STRIKES      2 /* in a row, after which a node is avoided */
 #define OVERTAKEN_BY 2 /* answers of other nodes */
 #define HEALTHY_RATE \
-	(UINT64_C(8) << 20)  /* bytes a second, at which a node earns credit as fast as time passes */
-#define CREDIT_SECONDS_MAX 2 /* so that a read that hangs on a busy node still moves on */
-#define BACKOFF_MIN_NS     (5 * NS_PER_S)
-#define BACKOFF_MAX_NS     (60 * NS_PER_S)
+	(UINT64_C(8) << 20)   /* bytes a second, at which a node earns credit as fast as time passes */
+#define CREDIT_SECONDS_MAX  2 /* so that a read that hangs on a busy node still moves on */
+#define BACKOFF_MIN_NS      (5 * NS_PER_S)
+#define BACKOFF_MAX_NS      (60 * NS_PER_S)
+#define ERRORS_FORGOTTEN_NS (300 * NS_PER_S)
 #define REPORT_NS \
 	(60 * NS_PER_S) /* a fault is reported, and lengthens the next backoff, for so long after its end */
 
@@ -31,7 +32,7 @@ static size_t find_trouble(const struct peer_health *h, uint64_t node)
 
 static int64_t last_fault_ns(const struct health_trouble *t)
 {
-	return MAX(t->blamed_ns, t->failed_ns);
+	return MAX(MAX(t->blamed_ns, t->failed_ns), t->last_error_ns);
 }
 
 /* A new entry replaces the one with the oldest fault. */
@@ -120,6 +121,8 @@ void health_answered(struct peer_health *h, uint64_t node, int64_t took_ns)
 		h->troubles[i].strikes = 0;
 		h->troubles[i].avoided_until_ns = 0;
 	}
+	if (i < HEALTH_TROUBLES)
+		h->troubles[i].first_error_ns = h->troubles[i].last_error_ns = 0;
 	while (at < HEALTH_RECENT - 1 && h->recent[at].node != node)
 		at++;
 	int64_t peak_ns = decayed_peak(h->recent[at].node == node ? h->recent[at].peak_ns : 0, took_ns);
@@ -147,6 +150,16 @@ void health_judge(struct peer_health *h, const struct health_suspect *s, int64_t
 		t->avoided_until_ns = now_ns + t->backoff_ns;
 	}
 	t->blamed_ns = now_ns;
+}
+
+int64_t health_note_error(struct peer_health *h, uint64_t node, int64_t now_ns)
+{
+	struct health_trouble *t = trouble_of(h, node);
+
+	if (!t->last_error_ns || now_ns - t->last_error_ns > ERRORS_FORGOTTEN_NS)
+		t->first_error_ns = now_ns;
+	t->last_error_ns = now_ns;
+	return now_ns - t->first_error_ns;
 }
 
 void health_defer(struct peer_health *h, const struct health_suspect *s)

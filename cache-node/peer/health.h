@@ -32,6 +32,7 @@ struct health_trouble {
 	int64_t avoided_until_ns;
 	int64_t blamed_ns; /* when it was last found slow */
 	int64_t failed_ns; /* when it last failed a read that succeeded elsewhere; 0: never */
+	int64_t first_error_ns, last_error_ns; /* of those since its last answer; 0: there is none */
 };
 
 /* A node that a read gave up on. */
@@ -81,6 +82,9 @@ void health_answered(struct peer_health *h, uint64_t node, int64_t took_ns);
 
 /* Another node completed, in @took_ns, the read that gave up on @s. */
 void health_judge(struct peer_health *h, const struct health_suspect *s, int64_t took_ns, int64_t now_ns);
+
+/* A request to @node has failed. Returns for how long all of them have. */
+int64_t health_note_error(struct peer_health *h, uint64_t node, int64_t now_ns);
 
 /* The read that gave up on @s goes to the store; a later health_store_answered() judges it. */
 void health_defer(struct peer_health *h, const struct health_suspect *s);

@@ -155,6 +155,19 @@ static void a_node_that_keeps_sending_has_time_for_a_whole_window(void **state)
 	assert_in_range(late_after_ms(UINT64_C(10) << 30), 2000, 2500);
 }
 
+static void errors_in_a_row_are_timed_for_each_node(void **state)
+{
+	struct peer_health h = {0};
+
+	for (int64_t second = 1; second <= 40; second++)
+		for (uint64_t node = 1; node <= 1 + HEALTH_TROUBLES; node += HEALTH_TROUBLES)
+			assert_int_equal(health_note_error(&h, node, second * NS_PER_S),
+					 (second - 1) * NS_PER_S);
+	health_answered(&h, 1, NS_PER_MS);
+	assert_int_equal(health_note_error(&h, 1, 41 * NS_PER_S), 0);
+	assert_int_equal(health_note_error(&h, 1, 3600 * NS_PER_S), 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -164,6 +177,7 @@ int main(void)
 		cmocka_unit_test(a_node_that_fails_at_once_is_reported_but_still_asked),
 		cmocka_unit_test(no_node_is_blamed_for_reads_that_the_store_failed_too),
 		cmocka_unit_test(a_node_that_others_overtake_in_silence_gets_less_patience),
+		cmocka_unit_test(errors_in_a_row_are_timed_for_each_node),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

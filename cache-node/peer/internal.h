@@ -67,10 +67,6 @@ struct peers {
 	struct peer_health health;
 	struct peer_health
 		write_health; /* apart, since a node with a hung disk still answers reads from memory */
-	struct failed_copies {
-		uint64_t node; /* 0: the entry is free */
-		int64_t first_ns, last_ns;
-	} failed_copies[HEALTH_TROUBLES]; /* in a row, by the low bits of the id */
 
 	pthread_mutex_t lock; /* guards the fields below; a leaf */
 	struct peer_members *members;

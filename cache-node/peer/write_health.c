@@ -5,7 +5,6 @@
 
 #define PATIENCE_MIN_NS (3 * NS_PER_S / 2) /* a busy disk can take a second to sync */
 #define ALIVE_NS        (30 * NS_PER_S)    /* the masters report a node that has died sooner */
-#define FORGOTTEN_NS    (300 * NS_PER_S)
 
 int64_t write_health_patience(struct peers *p, uint64_t node, uint64_t bytes)
 {
@@ -35,8 +34,6 @@ void write_health_note_copy(struct peers *p, uint64_t node, int64_t took_ns,
 			    const struct health_suspect *late)
 {
 	LOCK_GUARD(&p->health_lock);
-	if (p->failed_copies[node % HEALTH_TROUBLES].node == node)
-		p->failed_copies[node % HEALTH_TROUBLES].node = 0;
 	health_answered(&p->write_health, node, took_ns);
 	if (late->node)
 		health_judge(&p->write_health, late, took_ns, clock_mono_ns());
@@ -44,14 +41,10 @@ void write_health_note_copy(struct peers *p, uint64_t node, int64_t took_ns,
 
 void write_health_note_failure(struct peers *p, uint64_t node)
 {
-	struct failed_copies *f = &p->failed_copies[node % HEALTH_TROUBLES];
 	int64_t now_ns = clock_mono_ns();
 
 	LOCK_GUARD(&p->health_lock);
-	if (f->node != node || now_ns - f->last_ns > FORGOTTEN_NS)
-		*f = (struct failed_copies){.node = node, .first_ns = now_ns};
-	f->last_ns = now_ns;
-	if (now_ns - f->first_ns >= ALIVE_NS)
+	if (health_note_error(&p->write_health, node, now_ns) >= ALIVE_NS)
 		health_judge(&p->write_health, &(struct health_suspect){.node = node, .waited_ns = ALIVE_NS},
 			     0, now_ns);
 }
