@@ -131,8 +131,20 @@ int volume_lookup_flat(struct volume *v, struct flat_listing *flat, uint64_t ino
 	}
 }
 
+/* The store lacks the object of @n, but an import leaves the entry alone while a change of it is pending. */
+static int await_change(struct volume *v, const NsInode *n)
+{
+	CLEANUP(ns_reply_free) NsReply *ended = NULL;
+	struct err err = {0};
+	int64_t asked_ns;
+
+	return volume_await(v, (NsRequest){NS_REQUEST(PROGRESS), .inode = n->id, .time_ns = n->ctime}, &ended,
+			    &asked_ns, &err);
+}
+
 int volume_lookup_with_rights(struct volume *v, uint64_t dir, const char *name, NsReply **ret)
 {
+	uint64_t asked = 0; /* the inode that `described` is about */
 	int described = 0;
 
 	for (unsigned i = 0; i < DESCRIBE_ATTEMPTS && (!described || described == -ENOENT); i++) {
@@ -142,7 +154,18 @@ int volume_lookup_with_rights(struct volume *v, uint64_t dir, const char *name, 
 			return r;
 		/* Like an expired listing, expired rights still count while the store does not answer. Those of a directory or an
 		 * edited file also outlast a refusal, or revoked credentials would lock users out of staged data. */
-		bool were_known = (*ret)->inode->rights_ns != 0;
+		bool were_known = (*ret)->inode->rights_ns != 0, is_same = (*ret)->inode->id == asked;
+		if (were_known && is_same && !described) /* expired again, but newer than this call */
+			return 0;
+		if (is_same && described == -ENOENT) {
+			asked = 0;
+			r = await_change(v, (*ret)->inode);
+			*ret = ns_reply_free(*ret);
+			if (r == -EINTR)
+				return r;
+			continue;
+		}
+		asked = (*ret)->inode->id;
 		described = were_known && store_is_failing(v) ? -EIO : rights_describe(v, (*ret)->inode);
 		if (were_known && described && described != -ENOENT && described != -EINTR &&
 		    (described != -EACCES || !(*ret)->inode->whole))
