@@ -180,6 +180,37 @@ static void go_on_beside_a_blocked_file(void)
 		"the job stays blocked");
 }
 
+static void rotate_just_after_a_removal(void)
+{
+	const char *names[] = {"run/1/model", "run/1/.metadata"};
+	size_t first = below(2);
+
+	world.spec.write.mode = WRITE_BACK;
+	store_set(names[0], "m", NULL, true);
+	store_set(names[1], "c", NULL, true);
+	store_set("run/logs/old", "l", NULL, true);
+	save(enter(1), "sample", "x");
+	leave(4 * AWAY_NS);
+	fiber_sleep(35 * NS_PER_S);
+	must(make_directory(enter(0), "run/2"));
+	save(enter(0), "run/2/model", "m");
+	save(enter(0), "run/2/.metadata", "c");
+	world.nodes[1].gone_ns = fibers.now_ns;
+	fiber_sleep(SETTLED_NS);
+	require_state("run/2/.metadata", CHANGE_BLOCKED);
+	must(remove_path(enter(0), "run/logs/old", false));
+	must(remove_path(enter(0), names[first], false));
+	fiber_sleep((int64_t)below(10 * NS_PER_S));
+	must(remove_path(enter(0), names[!first], false));
+	fiber_sleep(SETTLED_NS);
+	require(object_at(names[0]) && object_at(names[1]), "the only stored checkpoint was deleted");
+	require(!object_at("run/logs/old"), "a blocked checkpoint holds back other deletions");
+	retry("run/2", false);
+	fiber_sleep(SETTLED_NS);
+	require(object_at("run/2/.metadata") && !object_at(names[0]) && !object_at(names[1]),
+		"the deletions stay blocked");
+}
+
 /* The store was slow, so the file had been closed long before its node fell silent. */
 static void lose_a_file_late(void)
 {
@@ -390,6 +421,41 @@ static void reuse_the_name_of_a_moved_open_file(void)
 	require(!poll->totals->open_conflicts && !poll->totals->conflicts, "a fragment counts as a conflict");
 }
 
+static int look_up_with_rights(const char *name)
+{
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+
+	return volume_lookup_with_rights(enter(1), NS_ROOT, name, &found);
+}
+
+static void *sync_without_end(UNUSED void *unused)
+{
+	for (;;)
+		(void)ns_reply_free(ask((NsRequest){NS_REQUEST(EXPIRE), .mask = NS_ATTR(MODE)}));
+	return NULL;
+}
+
+static void look_up_beside_syncs(void)
+{
+	world_store_metadata();
+	must(make_directory(enter(0), "run"));
+	converge();
+	(void)fiber_start(0, sync_without_end, NULL);
+	for (unsigned i = 0; i < 10; i++)
+		must(look_up_with_rights("run"));
+}
+
+static void look_up_a_renamed_object_that_vanished(void)
+{
+	world_store_metadata();
+	store_set("old", "0", NULL, true);
+	world.spec.write.mode = WRITE_BACK;
+	must(rename_path(enter(0), "old", "new"));
+	store_set("old", NULL, NULL, true);
+	int r = look_up_with_rights("new");
+	require(r == (object_at("new") ? 0 : -ENOENT), "the lookup gives %s", err_text(r));
+}
+
 static struct volume_file *write_and_spill(const char *text, bool whole)
 {
 	struct volume_file *f = NULL;
@@ -400,7 +466,7 @@ static struct volume_file *write_and_spill(const char *text, bool whole)
 	must(volume_publish(f));
 	CLEANUP(ns_reply_free) NsReply *file = ask((NsRequest){NS_REQUEST(CONTENT), .inode = file_id(f)});
 	(void)ns_reply_free(
-		ask((NsRequest){NS_REQUEST(SPILL), .lease = file->lease->id, .exclusive = whole}));
+		ask((NsRequest){NS_REQUEST(SPILL), .lease = file->lease->id, .whole_file = whole}));
 	fiber_sleep(SETTLED_NS);
 	require(count_objects(text) == 1, "%s was not spilled", text);
 	return f;
@@ -477,6 +543,7 @@ static void raise_the_format_under_a_delegation(void)
 static void a_loss_blocks_later_changes_and_undoes_none(void **state)
 {
 	run_some_schedules(lose_a_file_of_another_job, SCHEDULES / 5);
+	run_some_schedules(rotate_just_after_a_removal, 8);
 	run_some_schedules(go_on_beside_a_blocked_file, SCHEDULES / 10);
 }
 
@@ -512,6 +579,12 @@ static void nothing_waits_for_the_close_of_another_file(void **state)
 	run_some_schedules(reuse_the_name_of_a_moved_open_file, SCHEDULES / 5);
 }
 
+static void a_lookup_outlasts_syncs_and_pending_changes(void **state)
+{
+	run_some_schedules(look_up_beside_syncs, 4);
+	run_some_schedules(look_up_a_renamed_object_that_vanished, 8);
+}
+
 static void a_spill_keeps_the_last_closed_version(void **state)
 {
 	run_some_schedules(kill_the_second_of_two_spilled_saves, 4);
@@ -537,6 +610,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_deleted_open_file_is_copied_inside_the_store),
 		cmocka_unit_test(a_synced_file_is_not_overtaken),
 		cmocka_unit_test(nothing_waits_for_the_close_of_another_file),
+		cmocka_unit_test(a_lookup_outlasts_syncs_and_pending_changes),
 		cmocka_unit_test(a_spill_keeps_the_last_closed_version),
 		cmocka_unit_test(a_full_bucket_keeps_its_last_checkpoint),
 		cmocka_unit_test(a_delegation_survives_a_new_format),

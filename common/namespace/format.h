@@ -76,6 +76,7 @@ enum ns_behavior {
 	NS_SHORT_REFUSALS, /* A store that begins to refuse all uploads counts as unavailable at first */
 	NS_RECLAIM,        /* A writer without room has the open files of other nodes spilled */
 	NS_BLOB_SPILLS,    /* A spill moves only blobs, and leaves the file as it is */
+	NS_LINK_RETRIES, /* A repeated link replaces the import of the copy that its first attempt has stored */
 };
 
 /* The first format that has @behavior. */

@@ -134,6 +134,12 @@ static inline bool ns_is_stored_at(const NsInode *n, const char *path)
 	return n->whole && strcmp(n->object->path, path) == 0;
 }
 
+/* Whether @n is nothing but an object: nobody writes it, and it has no other name. */
+static inline bool ns_is_plain_object(const NsInode *n)
+{
+	return n->whole && !n->lease && !n->link_id;
+}
+
 /* Whether @k is about a rename, link or copy that has lost all its data, so that there is no conflict copy. */
 static inline bool ns_conflict_is_notice(const NsConflict *k)
 {

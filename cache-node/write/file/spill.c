@@ -40,6 +40,16 @@ static bool spills_whole(struct volume_file *f)
 	       (c->extents.count > EXTENTS_MAX / 2 && !c->reply->inode->link_id && file_is_linked(f));
 }
 
+/* 0 if the blob that @begun names takes no staging space any more, or -EAGAIN if its spill was given up. */
+static int check_spilled(struct volume *v, const NsReply *begun)
+{
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(LOCATE), .blobs = begun->blobs, .n_blobs = 1},
+			    &found);
+
+	return r == -EINTR ? r : r || (found->n_blobs && !found->blobs[0]->spill) ? -EAGAIN : 0;
+}
+
 static int await_spill(struct volume *v, const NsReply *begun)
 {
 	CLEANUP(ns_reply_free) NsReply *ended = NULL;
@@ -60,9 +70,7 @@ static int await_spill(struct volume *v, const NsReply *begun)
 	}
 	job_run_now(v, JOB_COLLECT);
 	volume_poll_soon(v, 0);
-	bool was_given_up =
-		ns_format_has(v->format, NS_BLOB_SPILLS) && ended->totals->spilled_ns < begun->now_ns;
-	return was_given_up ? -EAGAIN : 0;
+	return begun->n_blobs ? check_spilled(v, begun) : 0;
 }
 
 /* Sets *@ret_running, which the caller frees, if the spill goes on after the call. */
@@ -76,11 +84,12 @@ static int start_spill(struct volume_file *f, uint64_t bytes_min, bool only_if_w
 		return -ENOSPC;
 	bool is_whole = spills_whole(f);
 	uint64_t before = staged_bytes(f);
-	if (volume_send(v, NULL,
-			(NsRequest){NS_REQUEST(SPILL), .lease = f->lease, .reclaims = only_if_wanted,
-				    .exclusive = is_whole},
-			&begun) != 0)
-		return -ENOSPC;
+	int r = volume_send(v, NULL,
+			    (NsRequest){NS_REQUEST(SPILL), .lease = f->lease, .reclaims = only_if_wanted,
+					.whole_file = is_whole},
+			    &begun);
+	if (r) /* only a reply says that there is nothing to spill */
+		return begun ? -ENOSPC : r == -EINTR ? r : -EAGAIN;
 	file_drop_stream(f);
 	f->spilled_bytes = is_whole ? 0 : before - MIN(before, begun->count);
 	if (!is_whole) {
@@ -88,7 +97,7 @@ static int start_spill(struct volume_file *f, uint64_t bytes_min, bool only_if_w
 		return 0;
 	}
 	file_apply(f, FILE_SPILL_BEGAN);
-	int r = await_spill(v, begun);
+	r = await_spill(v, begun);
 	file_apply(f, FILE_SPILL_ENDED);
 	if (!r)
 		r = file_refresh(f);

@@ -377,10 +377,8 @@ static bool is_own_link(const struct operation *o, const struct volume_once *onc
 /* If that attempt has stored its copy without recording it, the copy was imported as a file of its own. Its tag tells. */
 static bool may_be_own_copy(const struct operation *o, const struct volume_once *once, uint64_t file)
 {
-	const NsInode *n = o->reserved->inode;
-
-	return once && once->repeated && !is_own_link(o, once, file) && n->whole && !n->lease &&
-	       !n->link_id && ns_format_has(o->volume->format, NS_RELEASE_EVIDENCE);
+	return once && once->repeated && !is_own_link(o, once, file) &&
+	       ns_is_plain_object(o->reserved->inode) && ns_format_has(o->volume->format, NS_LINK_RETRIES);
 }
 
 int volume_link_direct(struct volume_file *f, struct volume_once *once, NsRequest q, const char *path,

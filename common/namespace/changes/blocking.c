@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/namespace/changes/private.h"
 
 #define LOSSES_MAX 16u /* of a scope; then a new one joins the last */
@@ -59,15 +60,37 @@ static const NsChange *obstacle_of_commit(struct txn *t, const NsChange *step)
 	return NULL;
 }
 
+static bool is_in_store(struct txn *t, const char *path)
+{
+	const NsChange *c = change_find(t, path);
+	bool exact;
+
+	return c ? c->object != NULL : inode_nearest(t, path, &exact)->object && exact;
+}
+
+/* Whether @path lies in a directory beside that of the commit file @c, and the store has a file of the same name there. */
+static bool is_in_earlier_checkpoint(struct txn *t, const NsChange *c, const char *path)
+{
+	const char *dir = path_parent(t, c->path);
+	const char *below = *dir ? text_after(path, path_parent(t, dir)) : NULL;
+	const char *slash = below ? strchr(below, '/') : NULL;
+
+	return slash &&
+	       is_in_store(t, txn_printf(t, "%.*s/%s", (int)(slash - path), path, c->path + strlen(dir)));
+}
+
 /* Whether the store may still need the object that @step deletes, because it lacks the blocked commit file @c. The stored version
  * of @c may name anything below its directory. A new one completes a directory, which replaces one beside it. */
 static bool protects(struct txn *t, const NsChange *c, const NsChange *step)
 {
 	const char *dir = path_parent(t, c->path);
 
-	return c->blocked && c->commit && c->first_closed_ns <= order_time(t, step) &&
-	       (c->object ? path_is_within(step->path, dir)
-			  : step->unblocked && (!*dir || path_is_within(step->path, path_parent(t, dir))));
+	if (!c->blocked || !c->commit || c->first_closed_ns > order_time(t, step))
+		return false;
+	if (c->object)
+		return path_is_within(step->path, dir);
+	return step->unblocked ? !*dir || path_is_within(step->path, path_parent(t, dir))
+			       : is_in_earlier_checkpoint(t, c, step->path);
 }
 
 /* If there are too many to look at, any of them counts. */
@@ -93,7 +116,10 @@ static const NsChange *obstacle_of_deletion(struct txn *t, const NsChange *step)
 		dir = path_parent(t, dir);
 		c = find_protector(t, order_scan(t, dir, CLASS_LOST, 0), step);
 	}
-	return c;
+	if (c)
+		return c;
+	c = find_protector(t, in_scope, step);
+	return c && protects(t, c, step) ? c : NULL; /* many blocked files do not hold back other jobs */
 }
 
 /* The lost or blocked change that @c has to wait for, whenever it was made. It then leaves the order too, for the sake of other

@@ -134,7 +134,7 @@ void ns_op_spill(struct txn *t)
 	txn_require(t, lease, -ESTALE);
 	const NsInode *n = links_get(t, lease->inode);
 	char *path = inode_path(t, n);
-	bool moves_blobs = txn_has(t, NS_BLOB_SPILLS) && !t->q->exclusive;
+	bool moves_blobs = txn_has(t, NS_BLOB_SPILLS) && !t->q->whole_file;
 	txn_require(t, (moves_blobs || (path && !n->link_id)) && !n->whole, -ENOSPC);
 	failure_admit_write(t);
 	NsChange *c = path && txn_has(t, NS_RECLAIM) ? change_find(t, path) : NULL;
@@ -151,6 +151,8 @@ void ns_op_spill(struct txn *t)
 	const NsChange *first = spill_running(t, n);
 	txn_require(t, first, -ENOSPC);
 	t->reply.path = first->path;
+	t->reply.blobs = first->blobs;
+	t->reply.n_blobs = 1;
 }
 
 static bool adopt_blobs(struct txn *t, NsChange *c, const NsInode *uploaded)

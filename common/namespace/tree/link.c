@@ -55,8 +55,7 @@ void ns_op_link(struct txn *t)
 	NsInode *source = links_find(t, t->q->inode);
 
 	/* The store has accepted the copy only where nothing else was, so this is an import of that copy, or outdated. */
-	if (reserved && to.found && to.found->whole && !to.found->lease && !to.found->link_id &&
-	    txn_has(t, NS_RELEASE_EVIDENCE))
+	if (reserved && to.found && ns_is_plain_object(to.found) && txn_has(t, NS_LINK_RETRIES))
 		(void)inode_release(t, to.found, RELEASE_STORED);
 	else
 		txn_require(t, !to.found, -EEXIST);
