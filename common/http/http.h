@@ -135,18 +135,16 @@ enum http_stage { HTTP_STAGE_NAME, HTTP_STAGE_CONNECT, HTTP_STAGE_TLS, HTTP_STAG
 
 struct http_transfer {
 	const struct http_transfer_ops *ops;
-	bool behind;    /* set before it is started: others go first */
-	int status;     /* HTTP status, 0 before there is one */
-	int abort_code; /* see body */
-	unsigned
-		resends; /* by libcurl itself, when a connection ended without a response; since http_transfer_init() */
+	bool behind;           /* set before it is started: others go first */
+	int status;            /* HTTP status, 0 before there is one */
+	int abort_code;        /* see body */
 	bool permanent;        /* in done: trying again cannot help (a certificate nobody trusts) */
 	enum http_stage stage; /* in done, of -ERR_UNREACHABLE */
 	char peer
 		[HTTP_PEER_BYTES]; /* in done: "ADDRESS port N" of the server or proxy, once it was reached; else "" */
 	/* Private from here. */
 	enum http_state state;
-	bool paused, head_done, body_begun, was_sent;
+	bool paused, head_done, body_begun;
 	void *buffered_tls; /* while the body is read in bulk (tls_buffer.h) */
 	int socket;         /* that libcurl reads the response from; -1: unknown */
 	size_t used;        /* bytes of the paused stretch that were used already */

@@ -108,16 +108,6 @@ static void head_line(struct http_transfer *t, const char *line, size_t len)
 	t->ops->header(t, line, (size_t)(colon - line), value, (size_t)(end - value));
 }
 
-static int before_request(void *transfer, UNUSED char *remote, UNUSED char *local, UNUSED int remote_port,
-			  UNUSED int local_port)
-{
-	struct http_transfer *t = transfer;
-
-	t->resends += t->was_sent;
-	t->was_sent = true;
-	return CURL_PREREQFUNC_OK;
-}
-
 static size_t on_header(char *line, size_t size, size_t count, void *arg)
 {
 	struct http_transfer *t = arg;
@@ -237,9 +227,6 @@ static int set_options(struct http_transfer *t, const struct http_request *r)
 	(void)curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT_MS,
 			       (long)(t->pool->config.connect_timeout_ns / NS_PER_MS));
 	(void)curl_easy_setopt(e, CURLOPT_ERRORBUFFER, t->words);
-	t->was_sent = false;
-	(void)curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, before_request);
-	(void)curl_easy_setopt(e, CURLOPT_PREREQDATA, t);
 	(void)curl_easy_setopt(e, CURLOPT_HEADERFUNCTION, on_header);
 	(void)curl_easy_setopt(e, CURLOPT_HEADERDATA, t);
 	(void)curl_easy_setopt(e, CURLOPT_WRITEFUNCTION, on_body);

@@ -261,7 +261,7 @@ static int64_t days_since_1970(int64_t year, int64_t month, int64_t day)
 }
 
 /* "2009-10-12T17:50:30.000Z"; 0 when it is something else: a time is not worth failing for. */
-int64_t s3_parse_time(const char *text, size_t len)
+static int64_t parse_time(const char *text, size_t len)
 {
 	char s[40] = {0};
 
@@ -324,7 +324,7 @@ static void end_field(struct s3_list *l, enum field field, struct name t)
 		item->etag = keep(l, t);
 		break;
 	case MODIFIED:
-		item->mtime_ns = s3_parse_time(t.text, t.len);
+		item->mtime_ns = parse_time(t.text, t.len);
 		break;
 	case VERSION:
 		item->version = keep(l, t);

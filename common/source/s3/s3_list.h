@@ -52,7 +52,4 @@ struct s3_list_page {
 /* Call after the last byte of a page. 0, -ERR_CORRUPT with a message, -ENOMEM. */
 MUST_CHECK int s3_list_finish(struct s3_list *l, struct s3_list_page *ret, struct err *err);
 
-/* A time of an S3 response in nanoseconds since 1970; 0 if it is none. */
-int64_t s3_parse_time(const char *text, size_t len);
-
 #endif

@@ -34,6 +34,7 @@ struct s3_source {
 	atomic_bool may_read_tags;       /* without that permission, a HEAD counts none */
 	atomic_bool counts_tags;         /* in the response to a HEAD */
 	atomic_bool no_part_conditions;  /* it rejects a condition on the original of a copied part */
+	atomic_int copy_replaces;        /* enum store_fact: CopyObject changes headers and drops metadata */
 	atomic_bool has_found_object;    /* a HEAD has found one that Larder wrote */
 	atomic_bool has_put, put_made_version, took_unequal_parts;
 	char *bucket, *prefix; /* those of the place, for other threads */
@@ -70,10 +71,6 @@ struct web_call;
 
 /* Sends the document @xml with its MD5 as the body of @call. */
 MUST_CHECK int s3_send_document(const struct write_job *job, struct web_call *call, const char *xml);
-
-/* The upload @id was created within @took_ns, after @tries requests without a response. Aborts those that these have created, if it
- * can tell them from the uploads of other clients. */
-void s3_abort_duplicates(const struct write_job *job, const char *id, unsigned tries, int64_t took_ns);
 
 /* For struct write_driver. */
 int s3_remove_batch(struct write_job *job, const char *const *keys, size_t count, bool *ret_deleted);

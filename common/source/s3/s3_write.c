@@ -344,34 +344,104 @@ static int copy_through_memory(struct write_job *job, const struct source_origin
 	return put(job, &(struct source_body){from->size, read_text, (void *)&call.reply.data});
 }
 
-/* Ceph 16 ignores x-amz-copy-source-if-match, and a part copy misreads names with "%", so it could take another object. */
+/* A part copy on Ceph 16 misreads names with "%", so it could take another object. */
+static int copy_in_parts(struct write_job *job, const struct source_original *from, bool enforced)
+{
+	if (from->size == 0)
+		return put(job, &(struct source_body){0});
+	int copied = from->size <= WRITE_SMALL_BYTES ? copy_through_memory(job, from) : -EAGAIN;
+	if (copied != -EAGAIN)
+		return copied;
+	if (!enforced &&
+	    (strpbrk(s3_source_of(job->writer->source)->prefix, "%?") || strpbrk(from->key, "%?")))
+		return write_fail(job, -EOPNOTSUPP,
+				  "the store may not copy a large object correctly from this name");
+	return upload_whole(
+		job, NULL,
+		&(struct source_reuse){*from, &(struct source_range){.length = from->size}, 1, NULL, 0});
+}
+
+static bool keeps_old_value(const char *wanted, const char *old, const char *now)
+{
+	return old && *old && now && strcmp(old, now) == 0 && strcmp(old, wanted ? wanted : "") != 0;
+}
+
+/* Whether @now has a header of the original that the job changes or drops, or metadata that it drops. */
+static bool keeps_old_attributes(const struct write_job *job, const struct source_description *now)
+{
+	const struct source_description *original = &job->original->description;
+	const struct source_attributes *a = &job->attributes, *old = &original->attributes;
+	bool keeps = (a->content_type &&
+		      keeps_old_value(a->content_type, old->content_type, now->attributes.content_type)) ||
+		     (!a->tag && keeps_old_value(NULL, original->object.tag, now->object.tag));
+
+	for (enum source_field f = 0; f <= SOURCE_CONTENT_LANGUAGE; f++)
+		keeps |= keeps_old_value(a->field[f], old->field[f], now->attributes.field[f]);
+	for (size_t i = 0; i < old->metadata_count; i++)
+		keeps |= !attributes_metadata(a, old->metadata[i].name) &&
+			 attributes_metadata(&now->attributes, old->metadata[i].name);
+	return keeps;
+}
+
+/* SeaweedFS 4.18 adds the new metadata to the original's, and ignores new headers. Reads the copy back, and corrects it. */
+static int verify_replacement(struct write_job *job, const struct source_original *from, bool enforced)
+{
+	WEB_CALL_CLEANUP struct web_call call = {0};
+	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct source_description));
+	struct source_description *now = memory;
+	struct source *source = job->writer->source;
+	struct write_job head = {.writer = job->writer, .key = job->key};
+	const char *old_type = job->original->description.attributes.content_type;
+
+	if (!now)
+		return 0;
+	description_init(now);
+	if (web_call_head(&head, &call, now) != 0 ||
+	    !validator_equal(&head.result.validator, &job->result.validator))
+		return 0;
+	now->object = head.result;
+	if (!keeps_old_attributes(job, now)) {
+		if (strcmp(job->key, from->key) != 0 &&
+		    keeps_old_value(job->attributes.content_type, old_type, old_type))
+			s3_source_of(source)->copy_replaces = FACT_YES; /* a lesser change proves nothing */
+		return 0;
+	}
+	s3_source_of(source)->copy_replaces = FACT_NO;
+	source_note_fallback(source, FALLBACK_COPY_HEADERS, 0, NULL);
+	struct write_job again = *job;
+	again.condition = (struct source_condition){SOURCE_IF_MATCH, job->result.validator};
+	again.original = NULL;
+	int rc = copy_in_parts(&again,
+			       &(struct source_original){job->key, from->size, job->result.validator, false},
+			       enforced);
+	job->result = again.result;
+	job->version = again.version;
+	return write_after_change(job, rc);
+}
+
+/* Ceph 16 ignores x-amz-copy-source-if-match. */
 static int copy(struct write_job *job, const struct source_original *from)
 {
 	struct s3_source *s = s3_source_of(job->writer->source);
 	bool enforced = atomic_load(&s->web.base.conditions) == CONDITIONS_ENFORCED;
+	bool replaces = job->original && keeps_old_attributes(job, &job->original->description);
 	struct source_original original = *from;
 
 	/* MinIO ignores conditions on a copy, but not on the completion of its parts. */
-	if (from->size > SINGLE_COPY_MAX || (enforced && job->condition.kind != SOURCE_IF_ANY &&
-					     !job->is_probe && !write_copy_is_conditional(job))) {
-		if (from->size == 0)
-			return put(job, &(struct source_body){0});
-		int copied = from->size <= WRITE_SMALL_BYTES ? copy_through_memory(job, from) : -EAGAIN;
-		if (copied != -EAGAIN)
-			return copied;
-		if (!enforced && (strpbrk(s->prefix, "%?") || strpbrk(from->key, "%?")))
-			return write_fail(job, -EOPNOTSUPP,
-					  "the store may not copy a large object correctly from this name");
-		return upload_whole(job, NULL,
-				    &(struct source_reuse){
-					    *from, &(struct source_range){.length = from->size}, 1, NULL, 0});
-	}
+	if (from->size > SINGLE_COPY_MAX || (replaces && s->copy_replaces == FACT_NO) ||
+	    (enforced && job->condition.kind != SOURCE_IF_ANY && !job->is_probe &&
+	     !write_copy_is_conditional(job)))
+		return copy_in_parts(job, from, enforced);
 	int rc = copy_at_once(job, from);
 	if (drops_tags(job, rc, true))
 		rc = copy_at_once(job, from);
-	if (rc || enforced || validator_equal(&job->result.validator, &from->validator) ||
-	    strcmp(job->key, from->key) == 0)
+	if (rc)
 		return rc;
+	if (enforced || validator_equal(&job->result.validator, &from->validator) ||
+	    strcmp(job->key, from->key) == 0)
+		return replaces && s->copy_replaces != FACT_YES && !s->is_minio && !s->is_listed_by_amazon
+			       ? verify_replacement(job, from, enforced)
+			       : 0;
 	rc = write_check_original(job, &original);
 	if (rc != -ESTALE)
 		return write_after_change(job, rc);
@@ -580,15 +650,12 @@ static int begin(struct write_job *job, struct source_upload *u)
 	call_printf(&call, &call.target, "uploads=");
 	if (u->uses_crc)
 		call_printf(&call, &call.headers, "x-amz-checksum-algorithm: CRC32C\n");
-	int64_t began_ns = clock_mono_ns();
 	add_attributes(&call, &job->attributes);
 	int rc = web_call_run(job, &call);
 	if (rc)
 		return rc;
 	if (!xml_field(call_string(&call.reply), "UploadId", id, sizeof id) || !*id)
 		return write_fail(job, -ERR_CORRUPT, "the response has no UploadId");
-	if (call.unanswered_tries)
-		s3_abort_duplicates(job, id, call.unanswered_tries, clock_mono_ns() - began_ns);
 	u->id = http_url_escape(id);
 	return u->id ? 0 : write_fail(job, -ENOMEM, NULL);
 }

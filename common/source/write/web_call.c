@@ -138,7 +138,6 @@ static int on_request(struct web_fetch *f)
 	call->received.len = 0;
 	f->store_code[0] = '\0';
 	s->uncertain |= s->unanswered;
-	s->call->unanswered_tries += s->unanswered;
 	s->unanswered = !f->head_only && strcmp(call->method, "GET") != 0;
 	f->upload_bytes = call->body_after_redirect && !f->redirect ? 0 : s->size;
 	for (const char *p = call_string(&call->headers); rc == 0 && *p; p += strcspn(p, "\n") + 1)
@@ -329,7 +328,6 @@ static void on_done(struct web_fetch *f, int status)
 	struct waiter *w = s->waiter;
 	pthread_mutex_lock(&w->lock);
 	s->call->head = f->head;
-	s->call->unanswered_tries += f->transfer.resends;
 	memcpy(s->call->store_code, f->store_code, sizeof f->store_code);
 	s->status = status == -ENOENT && s->call->missing_ok ? 0
 		    : status == -ETIMEDOUT                   ? -ERR_UNREACHABLE

@@ -39,7 +39,6 @@ struct web_call {
 	struct call_text
 		received;    /* response headers: lower-case names and values in turn, each with its NUL */
 	char store_code[64]; /* of a refusal */
-	unsigned unanswered_tries; /* before the last one; the store may have carried them out */
 };
 
 /* Frees what the call holds. */

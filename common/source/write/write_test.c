@@ -161,7 +161,7 @@ static void objects_of_any_size_and_name(void **state)
 	static const uint64_t sizes[] = {0, 1, 256 << 10, (3 << 20) + 1, PART + 1};
 	static const char *const keys[] = {"a b", "a+b",    "50%",   "%41",        "q?x=1&y",
 					   "#1",  "<&>'\"", "k=v;w", "grüße-日本", "d/e/e/p"};
-	static const struct source_metadata metadata[] = {
+	struct source_metadata metadata[] = {
 		{"owner", "two  spaces"}, {"a-b", "\"q\""}, {"a1", "x"}, {"empty", ""}};
 	const struct source_attributes attributes = {.tag = "7:\"a\\+",
 						     .content_type = "text/x-test",
@@ -169,6 +169,11 @@ static void objects_of_any_size_and_name(void **state)
 						     .metadata_count = LENGTH(metadata)};
 	struct source_object o;
 
+	if (told("no-double-spaces")) {
+		EXPECT(source_put(&w, "small", BODY(1, 0), NULL, &attributes, &o, &err), -EACCES);
+		EXPECT(source_head(&w, "small", &o, &err), -ENOENT);
+		metadata[0].value = "one space";
+	}
 	for (size_t i = 0; i < LENGTH(sizes); i++) {
 		const char *key = sizes[i] > PART ? "large" : "small";
 		OK(source_put(&w, key, BODY(sizes[i], i), NULL, &attributes, &o, &err));
@@ -245,10 +250,11 @@ static void parts_come_in_any_order(void **state)
 	check_object("parts", &o, PART + 77, 0);
 
 	OK(source_upload_begin(&w, "parts", NULL, &u, &err));
-	OK(source_upload_part(u, 0, 0, BODY(0, 0), &err));
-	OK(source_upload_complete(u, 1, NULL, &o, &err));
+	int refusal = told("no-empty-parts") ? -EINVAL : 0;
+	EXPECT(source_upload_part(u, 0, 0, BODY(0, 0), &err), refusal);
+	EXPECT(source_upload_complete(u, 1, NULL, &o, &err), refusal);
 	u = source_upload_free(u);
-	check_object("parts", &o, 0, 0);
+	check_object("parts", &o, refusal ? PART + 77 : 0, 0);
 	assert_int_equal(cleaned(-5), 0);
 }
 
@@ -278,7 +284,7 @@ static void copies_are_pinned(void **state)
 		return;
 	bool enforced;
 	OK(source_probe_conditions(&w, 1, &enforced, &err));
-	check_copy("from a+%41", 4 * PART + 1, enforced);
+	check_copy("from a+%41", 4 * PART + 1, enforced && !told("no-large-copies"));
 	if (!enforced)
 		check_copy("from a+ü", 4 * PART + 1, true);
 }
