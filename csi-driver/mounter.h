@@ -85,7 +85,8 @@ enum mounter_op {
 	MOUNTER_CLAIM_OPEN = 20,
 	/* arg: a thread id from a FUSE request of the session. -> value: its process id in the low 32 bits, and the bits below.
 	 * Other requests are served meanwhile. ESRCH: the mounter sees no such thread.
-	 * With MOUNTER_THREAD_USER as arg2, value is that bit and the thread's file system uid, or 0 in another user namespace. */
+	 * With MOUNTER_THREAD_USER and a gid in arg2, value is that bit, the thread's file system uid and MOUNTER_THREAD_MEMBER;
+	 * or 0 if it is unknown which uid of the mount the thread has. */
 	MOUNTER_THREAD = 21,
 	/* As BIND, but under a writable layer in memory (common/base/overlay.h) of `arg` bytes. UNBIND discards it, and BIND_AGAIN
 	 * leaves it alone. MOUNTER_ON_DISK: the layer is on the tier whose path follows the NUL of `path2`; EDQUOT if the layers
@@ -100,7 +101,8 @@ enum mounter_op {
 #define MOUNTER_THREAD_KILLED       (UINT64_C(1) << 33) /* it is exiting because of a signal */
 #define MOUNTER_THREAD_UNKILLABLE \
 	(UINT64_C(1) << 34) /* it is exiting, and a kill of its container would not show */
-#define MOUNTER_THREAD_USER (UINT64_C(1) << 35) /* older mounters never set it */
+#define MOUNTER_THREAD_USER   (UINT64_C(1) << 35) /* older mounters never set it */
+#define MOUNTER_THREAD_MEMBER (UINT64_C(1) << 36) /* of the group that was asked for */
 
 enum mounter_flags {
 	MOUNTER_RW = 1,

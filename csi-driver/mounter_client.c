@@ -307,20 +307,22 @@ int mounter_thread(struct mounter_client *c, const uint8_t *session, uint32_t th
 	return r;
 }
 
-int mounter_thread_user(struct mounter_client *c, const uint8_t *session, uint32_t thread, uint32_t *ret)
+int mounter_thread_user(struct mounter_client *c, const uint8_t *session, uint32_t thread, uint32_t gid,
+			struct mounter_user *ret)
 {
 	int fds[FD_PASS_MAX];
 	size_t count;
 
-	*ret = UINT32_MAX;
+	*ret = (struct mounter_user){.uid = UINT32_MAX};
 	int r = begin_soon(c, MOUNTER_THREAD, session, NULL);
 	if (r)
 		return r;
 	c->request.arg = thread;
-	c->request.arg2 = MOUNTER_THREAD_USER;
+	c->request.arg2 = MOUNTER_THREAD_USER | gid;
 	r = exchange(c, nothing, fds, &count, NULL);
 	if (!r && c->reply.value & MOUNTER_THREAD_USER)
-		*ret = (uint32_t)c->reply.value;
+		*ret = (struct mounter_user){(uint32_t)c->reply.value,
+					     c->reply.value & MOUNTER_THREAD_MEMBER};
 	(void)pthread_mutex_unlock(&c->lock);
 	return r;
 }

@@ -68,9 +68,14 @@ struct mounter_thread {
 MUST_CHECK int mounter_thread(struct mounter_client *c, const uint8_t *session, uint32_t thread,
 			      struct mounter_thread *ret);
 
-/* The same for its file system uid. *ret is UINT32_MAX if the mounter does not tell it. */
+struct mounter_user {
+	uint32_t uid; /* UINT32_MAX if the mounter does not tell it */
+	bool is_member;
+};
+
+/* The same for its file system uid, and whether it is in the group @gid. */
 MUST_CHECK int mounter_thread_user(struct mounter_client *c, const uint8_t *session, uint32_t thread,
-				   uint32_t *ret);
+				   uint32_t gid, struct mounter_user *ret);
 
 /* @path NULL: the DRAM tier of @dram_bytes, in @huge pages where they fit. */
 MUST_CHECK int mounter_tier_open(struct mounter_client *c, const char *path, uint64_t dram_bytes, bool huge,

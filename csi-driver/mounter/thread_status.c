@@ -20,6 +20,15 @@ static uint64_t value_of(const char *line, const char *key, int base)
 	return strncmp(line, key, strlen(key)) == 0 ? strtoull(line + strlen(key), NULL, base) : 0;
 }
 
+static bool has_number(const char *list, uint32_t wanted)
+{
+	for (char *end;; list = end) {
+		uint64_t number = strtoull(list, &end, 10);
+		if (end == list || number == wanted)
+			return end != list;
+	}
+}
+
 void thread_status_add(struct thread_status *s, const char *line)
 {
 	s->process |= (uint32_t)value_of(line, "Tgid:", 10);
@@ -33,6 +42,10 @@ void thread_status_add(struct thread_status *s, const char *line)
 	const char *last_uid = strncmp(line, "Uid:", strlen("Uid:")) == 0 ? strrchr(line, '\t') : NULL;
 	if (last_uid)
 		s->fsuid = (uint32_t)strtoul(last_uid, NULL, 10);
+	const char *last_gid = strncmp(line, "Gid:", strlen("Gid:")) == 0 ? strrchr(line, '\t') : NULL;
+	const char *groups =
+		strncmp(line, "Groups:", strlen("Groups:")) == 0 ? line + strlen("Groups:") : last_gid;
+	s->is_member |= groups && has_number(groups, s->group);
 	s->has_memory |= value_of(line, "VmSize:", 10) != 0;
 	s->pending |= value_of(line, "SigPnd:", 16) | value_of(line, "ShdPnd:", 16);
 	s->handled |=
@@ -52,4 +65,16 @@ bool thread_stat_is_killed(const char *text)
 	for (int field = NAME_FIELD; at && field < EXIT_CODE_FIELD; field++)
 		at = strchr(at + 1, ' ');
 	return at && (strtoul(at, NULL, 10) & EXIT_SIGNAL_MASK) != 0;
+}
+
+uint32_t thread_map_id(const char *map, uint32_t id, bool inward)
+{
+	for (char *end;; map = end) {
+		uint64_t inside = strtoull(map, &end, 10), outside = strtoull(end, &end, 10);
+		uint64_t count = strtoull(end, &end, 10), from = inward ? outside : inside;
+		if (!count)
+			return UINT32_MAX;
+		if (id >= from && id - from < count)
+			return (uint32_t)(id - from + (inward ? inside : outside));
+	}
 }

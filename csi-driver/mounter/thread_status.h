@@ -1,5 +1,5 @@
 /*
- * thread_status - parses the files status and stat of a thread in /proc. Pure.
+ * thread_status - parses the files status, stat, uid_map and gid_map of a thread in /proc. Pure.
  */
 #ifndef CSI_DRIVER_MOUNTER_THREAD_STATUS_H
 #define CSI_DRIVER_MOUNTER_THREAD_STATUS_H
@@ -10,6 +10,8 @@
 struct thread_status {
 	uint32_t process, parent;
 	uint32_t fsuid;
+	uint32_t group; /* set by the caller */
+	bool is_member; /* of that group */
 	bool is_nested; /* in a PID namespace below that of the reader */
 	bool is_init;   /* the first process of its PID namespace */
 	bool is_zombie;
@@ -18,7 +20,7 @@ struct thread_status {
 	uint64_t handled; /* blocked, ignored or caught */
 };
 
-/* Adds one line of the file status to @s, which starts as all zero. */
+/* Adds one line of the file status to @s, which starts as zero but for the group. */
 void thread_status_add(struct thread_status *s, const char *line);
 
 /* Whether a pending signal will end the process. */
@@ -26,5 +28,8 @@ bool thread_status_is_fatal(const struct thread_status *s);
 
 /* Whether the exit code in the text of the file stat names a signal. */
 bool thread_stat_is_killed(const char *text);
+
+/* Translates @id by the text of a uid_map or gid_map, into its user namespace or out of it. UINT32_MAX if it is not mapped. */
+uint32_t thread_map_id(const char *map, uint32_t id, bool inward);
 
 #endif

@@ -13,12 +13,13 @@
 #include "csi-driver/mounter/thread_status.h"
 
 #define ANCESTORS_MAX 64u
-#define QUERIES_MAX   64 /* of one client at once */
+#define ID_MAP_SIZE   (340 * 33 + 1) /* the most lines that Linux allows */
+#define QUERIES_MAX   64             /* of one client at once */
 
 struct query {
 	struct client *client;
 	int peer;
-	uint32_t thread;
+	uint32_t thread, group;
 	bool wants_user;
 	struct mounter_reply reply;
 };
@@ -31,18 +32,25 @@ static FILE *open_proc(uint32_t thread, const char *name)
 	return fopen(path, "re");
 }
 
-static int read_status(uint32_t thread, struct thread_status *ret)
+static int read_status_for_group(uint32_t thread, uint32_t group, struct thread_status *ret)
 {
-	char text[2048];
 	FILE *file = open_proc(thread, "status");
+	char *line = NULL;
+	size_t size = 0;
 
-	*ret = (struct thread_status){0};
+	*ret = (struct thread_status){.group = group};
 	if (!file)
 		return errno == ENOENT ? -ESRCH : -errno;
-	while (fgets(text, sizeof text, file))
-		thread_status_add(ret, text);
+	while (getline(&line, &size, file) > 0)
+		thread_status_add(ret, line);
+	free(line);
 	(void)fclose(file);
 	return ret->process ? 0 : -ESRCH;
+}
+
+static int read_status(uint32_t thread, struct thread_status *ret)
+{
+	return read_status_for_group(thread, 0, ret);
 }
 
 /* 1, 0 or -errno. Only for a thread without memory: another may be in execve(2), under a lock that reading stat needs. */
@@ -91,7 +99,7 @@ static int describe(uint32_t thread, uint64_t *ret)
 }
 
 /* Closes @file. It is NULL on a kernel without user namespaces, which leaves @ret as it is. */
-static void read_uid_map(FILE *file, char *ret, size_t size)
+static void read_id_map(FILE *file, char *ret, size_t size)
 {
 	if (!file)
 		return;
@@ -113,17 +121,26 @@ static bool sees_idmapped_mount(uint32_t thread)
 	return found;
 }
 
-/* On an id-mapped mount, a thread's uid stands for another one, and nobody may write to a file whose owner is not mapped. */
-static int describe_user(uint32_t thread, uint64_t *ret)
+/* On an id-mapped mount, a thread's uid stands for another one, and nobody may write to a file whose owner is not mapped.
+ * A container's mounts are mapped by its own user namespace. Outside of one, the mapping is unknown. */
+static int describe_user(uint32_t thread, uint32_t group, uint64_t *ret)
 {
-	char ours[256] = "", theirs[sizeof ours] = "";
+	char ours[ID_MAP_SIZE] = "", uids[ID_MAP_SIZE] = "", gids[ID_MAP_SIZE] = "";
 	struct thread_status status;
-	int r = read_status(thread, &status);
+	int r = read_status_for_group(thread, group, &status);
 
-	read_uid_map(fopen("/proc/self/uid_map", "re"), ours, sizeof ours);
-	read_uid_map(open_proc(thread, "uid_map"), theirs, sizeof theirs);
-	bool is_known = !r && strcmp(ours, theirs) == 0 && !(status.fsuid && sees_idmapped_mount(thread));
-	*ret = is_known ? MOUNTER_THREAD_USER | status.fsuid : 0;
+	*ret = 0;
+	if (!r && status.fsuid && sees_idmapped_mount(thread)) {
+		read_id_map(fopen("/proc/self/uid_map", "re"), ours, sizeof ours);
+		read_id_map(open_proc(thread, "uid_map"), uids, sizeof uids);
+		read_id_map(open_proc(thread, "gid_map"), gids, sizeof gids);
+		if (strcmp(ours, uids) == 0)
+			return 0;
+		r = read_status_for_group(thread, thread_map_id(gids, group, false), &status);
+		status.fsuid = thread_map_id(uids, status.fsuid, true);
+	}
+	if (!r)
+		*ret = MOUNTER_THREAD_USER | status.fsuid | (status.is_member ? MOUNTER_THREAD_MEMBER : 0);
 	return r;
 }
 
@@ -138,7 +155,8 @@ static void *answer(void *query)
 {
 	struct query *q = query;
 
-	q->reply.status = (q->wants_user ? describe_user : describe)(q->thread, &q->reply.value);
+	q->reply.status = q->wants_user ? describe_user(q->thread, q->group, &q->reply.value)
+					: describe(q->thread, &q->reply.value);
 	(void)!fd_send(q->peer, &q->reply, sizeof q->reply, NULL, 0); /* the client may have given up */
 	query_free(q);
 	return NULL;
@@ -155,8 +173,12 @@ int describe_thread(struct mounter *m, struct exchange *x)
 	struct query *q = malloc(sizeof *q);
 	if (!q)
 		return -ENOMEM;
-	*q = (struct query){client, fcntl(x->peer, F_DUPFD_CLOEXEC, 3), (uint32_t)x->request->arg,
-			    x->request->arg2 == MOUNTER_THREAD_USER, x->reply};
+	*q = (struct query){client,
+			    fcntl(x->peer, F_DUPFD_CLOEXEC, 3),
+			    (uint32_t)x->request->arg,
+			    (uint32_t)x->request->arg2,
+			    x->request->arg2 & MOUNTER_THREAD_USER,
+			    x->reply};
 	client->queries++;
 	int r = q->peer < 0 ? -EMFILE : thread_start(answer, q);
 	if (r)

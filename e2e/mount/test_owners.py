@@ -1,6 +1,7 @@
 """Owners and modes of entries that have none stored, as ordinary users meet them."""
 import os
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -10,8 +11,8 @@ from writable import flush, writable
 ALICE, BOB = 4242, 4343
 
 
-def sh(uid, cwd, line):
-    return subprocess.run(line, shell=True, cwd=cwd, user=uid, group=uid, extra_groups=[], capture_output=True, text=True)
+def sh(uid, cwd, line, groups=()):
+    return subprocess.run(line, shell=True, cwd=cwd, user=uid, group=uid, extra_groups=groups, capture_output=True, text=True)
 
 
 def owner_and_mode(path):
@@ -51,6 +52,34 @@ def test_whoever_may_write_an_entry_without_an_owner_may_set_its_mode_and_times(
     wait_for("root's view", lambda: owner_and_mode(root / "out/shared") == owner_and_mode(root) == (0, 0o777), 30)
     root.chmod(0o750)
     wait_for("root's change", lambda: owner_and_mode(root) == (0, 0o750), 30)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("options", [[], ["--without=idmap"]])
+def test_the_members_of_a_group_that_may_write_may_set_modes_and_times(instance, origin, options):
+    for name in "shared", "taken", "given":
+        origin.put(f"out/{name}", b"old")
+    root = instance.start(writable(origin, extra='  access: {gid: 70, mode: "0664"}\n'), options).mount
+    for uid, groups in (ALICE, [*range(1000, 2000), 70]), (70, []), (BOB, [70]):
+        wait_for("a member", lambda uid=uid, groups=groups: not sh(uid, root, "chmod ug+x out/shared && touch -d @7 out", groups).returncode, 30)
+    for line in "chmod 666 out/shared", "echo >out/shared", "touch out/new", "touch -d @8 out":
+        assert sh(4444, root, line, [7, 700]).returncode, line
+    assert not sh(BOB, root, f"chmod 600 out/taken && chgrp {BOB} out/given && chmod 700 .", [70]).returncode
+    wait_for("root's view", lambda: [owner_and_mode(root / name) for name in ("out/shared", "out/taken", "out/given", "")], 30,
+             lambda seen: seen == [(0, 0o774), (BOB, 0o600), (BOB, 0o664), (0, 0o775)])
+
+
+@pytest.mark.long
+def test_users_who_only_read_share_the_kernels_cache(instance, origin):
+    for i in range(50):
+        origin.put(f"a/b/{i}", b"data")
+    root = instance.start(writable(origin, extra="  freshness: {listings: 1h, attributes: 1h}\n")).mount
+    line = "for i in $(seq 40); do cat a/b/*; done"
+    assert not sh(0, root, "cat a/b/*").stderr
+    before = instance.metric("larder_fuse_requests_total")
+    with ThreadPoolExecutor() as pool:
+        assert [done.stderr for done in pool.map(lambda uid: sh(uid, root, line), (ALICE, BOB))] == ["", ""]
+    assert 0 < (instance.metric("larder_fuse_requests_total") - before) / (2 * 40 * 50) < 4  # open, flush and release
 
 
 @pytest.mark.long

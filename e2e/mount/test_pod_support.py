@@ -72,6 +72,26 @@ subprocess.run("echo new >out/file && mkdir out/made", shell=True, cwd={bytes(ro
     assert ((root / "out/file").read_text(), (root / "out/made").stat().st_uid) == ("new\n", 7)
 
 
+@pytest.mark.long
+@pytest.mark.skipif(KERNEL < (6, 12), reason="idmapped FUSE mounts need Linux 6.12")
+@pytest.mark.parametrize("is_idmapped", [True, False])
+def test_a_user_in_a_user_namespace_sets_the_mode_of_an_entry_without_an_owner(instance, origin, user_namespace, is_idmapped):
+    origin.put("out/file", b"old")
+    gid = 70 if is_idmapped else 100070
+    root = instance.start(writable(origin, extra=f'  access: {{gid: {gid}, mode: "0664"}}\n')).mount
+    with idmapped(root, user_namespace) as tree:
+        script = f"""import ctypes, os
+libc = ctypes.CDLL(None)
+assert not {is_idmapped} or libc.syscall({MOVE_MOUNT}, {tree}, b"", {AT_FDCWD}, {bytes(root)}, {MOVE_MOUNT_F_EMPTY_PATH}) == 0
+os.chdir({bytes(root)})
+assert libc.setns({user_namespace}, 0) == 0
+os.setgroups([70]), os.setgid(7), os.setuid(7)
+os.execvp("sh", ["sh", "-c", "echo new >out/file && touch -d @5 out/file && chmod 600 out/file"])"""
+        subprocess.run(["unshare", "--mount", sys.executable, "-c", script], pass_fds=[tree, user_namespace], check=True, timeout=120)
+    stat = (root / "out/file").stat()
+    assert (stat.st_uid, stat.st_mode & 0o777, stat.st_mtime) == (7 if is_idmapped else 100007, 0o600, 5)
+
+
 def test_the_last_holder_of_a_mount_waits_for_another(mounted):
     keeper, mounter = mounted.run / "keeper/keeper.sock", mounted.run / "mounter/mounter.sock"
     replacement = keeper.with_name("replacement.sock")

@@ -13,23 +13,31 @@
 #define MOUNTER_PAUSE_NS (30 * NS_PER_S) /* after it has let a question time out */
 #define IDLE_NS          (2 * NS_PER_S)  /* after which the kernel has nothing cached */
 
-enum { THREAD_SLOTS = 1024, CACHED_SLOTS = 251, UNCACHED_REPLIES = 64 };
+enum { THREAD_SLOTS = 1024, USER_SLOTS = 61, CACHED_SLOTS = 251, UNCACHED_REPLIES = 64 };
 
 struct known_thread {
 	uint32_t id, uid;
 	int64_t since_ns, asked_ns; /* when it was first and last seen with that uid */
 };
 
+struct known_user {
+	uint32_t uid;
+	int64_t seen_ns;
+};
+
 struct rw_owners {
 	pthread_mutex_t lock; /* guards the rest; a leaf */
 	struct known_thread threads[THREAD_SLOTS];
+	struct known_user users[USER_SLOTS];
 	int64_t paused_until_ns;
-	uint32_t user;    /* of the last request */
-	unsigned replies; /* to that user in a row, up to UNCACHED_REPLIES */
+	int64_t changed_ns; /* when a user other than root last changed something */
+	bool is_mixed;      /* the kernel may have the views of several readers */
+	uint32_t user;      /* of the last request */
+	unsigned replies;   /* since the kernel's cache was dropped, up to UNCACHED_REPLIES */
 	int64_t replied_ns;
 	bool has_seen_user; /* other than root */
 	uint64_t cached
-		[CACHED_SLOTS]; /* node ids that the kernel may keep with that user as owner; a displaced one just expires */
+		[CACHED_SLOTS]; /* node ids that the kernel may keep with a user as owner; a displaced one just expires */
 };
 
 struct rw_owners *rw_owners_new(void)
@@ -62,31 +70,56 @@ static bool recall_uid(struct rw_owners *o, uint32_t thread, int64_t now_ns, uin
 		now_ns - t->asked_ns < MIN((t->asked_ns - t->since_ns) / 2, UID_LIFETIME_NS));
 }
 
-/* A mount that allows id mapping gets the uid only with requests that create something. */
+static bool needs_group(const struct rw_session *s)
+{
+	return !(s->view.mode & S_IWOTH);
+}
+
+/* A mount that allows id mapping gets the uid only with requests that create something, and no request has further groups.
+ * A caller who may not write counts as root. */
 static uint32_t caller_uid(const struct rw_request *r)
 {
 	struct rw_session *s = r->session;
 	struct rw_owners *o = s->owners;
-	uint32_t thread = r->in.pid, known = r->in.uid, uid;
+	uint32_t thread = r->in.pid, uid = r->in.uid, known;
 	int64_t now_ns = clock_mono_ns();
+	struct mounter_user user;
 
-	if (known != UNKNOWN_UID || !thread || recall_uid(o, thread, now_ns, &known))
+	if (uid != UNKNOWN_UID && (!uid || !needs_group(s) || r->in.gid == s->view.gid))
+		return uid;
+	if (!thread)
+		return UNKNOWN_UID;
+	if (recall_uid(o, thread, now_ns, &known))
 		return known;
-	int result = mounter_thread_user(s->mounter, s->shm.h->session, thread, &uid);
+	int result = mounter_thread_user(s->mounter, s->shm.h->session, thread, s->view.gid, &user);
 
 	LOCK_GUARD(&o->lock);
 	struct known_thread *t = &o->threads[thread % THREAD_SLOTS];
 	if (result == -ETIMEDOUT)
 		o->paused_until_ns = now_ns + MOUNTER_PAUSE_NS;
-	if (result)
-		uid = known;
+	uid = result ? known : needs_group(s) && !user.is_member ? 0 : user.uid;
 	*t = (struct known_thread){thread, uid, t->id == thread && t->uid == uid ? t->since_ns : now_ns,
 				   now_ns};
 	return uid;
 }
 
+/* Whether the kernel must forget what it has cached for others. Users who keep reading side by side share its cache. */
+static bool needs_own_view(struct rw_owners *o, uint32_t user, bool changes)
+{
+	struct known_user *last = &o->users[user % USER_SLOTS];
+	int64_t now_ns = clock_mono_ns();
+	bool is_new = last->uid != user || now_ns - last->seen_ns > IDLE_NS;
+
+	*last = (struct known_user){user, now_ns};
+	o->changed_ns = changes && user ? now_ns : o->changed_ns;
+	o->has_seen_user |= user != 0;
+	o->is_mixed |= o->user != user;
+	o->user = user;
+	return o->is_mixed && (is_new || now_ns - o->changed_ns <= IDLE_NS);
+}
+
 /* Returns the owner to show to the caller. Root and unknown callers see root. */
-static uint32_t switch_to_caller(const struct rw_request *r)
+static uint32_t switch_to_caller(const struct rw_request *r, bool changes)
 {
 	struct rw_owners *o = r->session->owners;
 	uint32_t uid = caller_uid(r), user = uid == UNKNOWN_UID ? 0 : uid;
@@ -94,14 +127,13 @@ static uint32_t switch_to_caller(const struct rw_request *r)
 	size_t count = 0;
 
 	(void)pthread_mutex_lock(&o->lock);
-	if (o->user != user) {
+	if (needs_own_view(o, user, changes)) {
 		for (size_t i = 0; i < CACHED_SLOTS; i++)
 			if (o->cached[i])
 				stale[count++] = o->cached[i];
 		memset(o->cached, 0, sizeof o->cached);
-		o->user = user;
 		o->replies = 0;
-		o->has_seen_user = true;
+		o->is_mixed = false;
 	}
 	(void)pthread_mutex_unlock(&o->lock);
 	while (count)
@@ -111,24 +143,26 @@ static uint32_t switch_to_caller(const struct rw_request *r)
 
 /* ---- which entries ---- */
 
-/* Whether its owner could do nothing with the content that others cannot. */
-static bool is_open_to_all(uint32_t mode)
+/* Whether its owner could do nothing with the content that the mount's other writers cannot. */
+static bool is_open_to_writers(const struct rw_session *s, uint32_t mode, uint32_t gid)
 {
-	uint32_t needed = S_ISDIR(mode) ? 0777 : 0666;
+	uint32_t needed = (S_ISDIR(mode) ? 0777u : 0666u) & (needs_group(s) ? 0770u : 0777u);
 
-	return (mode & (needed | S_ISUID | S_ISVTX)) == needed;
+	return (mode & (needed | S_ISUID | S_ISVTX)) == needed && (!needs_group(s) || gid == s->view.gid);
 }
 
 static bool applies_to(const struct rw_session *s)
 {
-	return s->writable && !s->view.uid && s->view.mode & S_IWOTH;
+	return s->writable && !s->view.uid && s->view.mode & (S_IWOTH | S_IWGRP);
 }
 
 /* An entry that the store has not been asked about may have an owner there. */
 static bool belongs_to_caller(const struct rw_session *s, const NsInode *n)
 {
-	return applies_to(s) && n->defaults & NS_ATTR(UID) && !S_ISLNK(n->mode) &&
-	       is_open_to_all(rw_attr_of(s, n).mode) && !volume_may_have_stored_owner(s->volume, n);
+	if (!applies_to(s) || !(n->defaults & NS_ATTR(UID)) || S_ISLNK(n->mode))
+		return false;
+	const struct fuse_attr attr = rw_attr_of(s, n);
+	return is_open_to_writers(s, attr.mode, attr.gid) && !volume_may_have_stored_owner(s->volume, n);
 }
 
 void rw_owners_show(struct rw_request *r, const NsInode *n, uint64_t nodeid, struct fuse_attr *attr,
@@ -138,14 +172,14 @@ void rw_owners_show(struct rw_request *r, const NsInode *n, uint64_t nodeid, str
 
 	if (!belongs_to_caller(r->session, n))
 		return;
-	attr->uid = switch_to_caller(r);
+	attr->uid = switch_to_caller(r, false);
 	int64_t now_ns = clock_mono_ns();
 
 	LOCK_GUARD(&o->lock);
 	if (now_ns - o->replied_ns > IDLE_NS)
 		o->replies = 0;
 	o->replied_ns = now_ns;
-	/* The kernel has one cache for all users, so it is used only while one of them keeps the mount busy. */
+	/* The kernel has one cache for all users, so it is used only while the mount is busy. */
 	if (o->replies < UNCACHED_REPLIES) {
 		o->replies++;
 		valid->entry_ns = 0;
@@ -160,7 +194,7 @@ void rw_owners_show(struct rw_request *r, const NsInode *n, uint64_t nodeid, str
 void rw_owners_note_writer(struct rw_request *r)
 {
 	if (applies_to(r->session))
-		(void)switch_to_caller(r);
+		(void)switch_to_caller(r, true);
 }
 
 int rw_owners_claim(struct rw_request *r, NsInode *wanted, uint32_t *mask)
@@ -168,12 +202,12 @@ int rw_owners_claim(struct rw_request *r, NsInode *wanted, uint32_t *mask)
 	CLEANUP(ns_reply_free) NsReply *now = NULL;
 	const uint32_t rights = NS_ATTR(MODE) | NS_ATTR(UID) | NS_ATTR(GID);
 	bool is_root = r->inode == NS_ROOT;
-	bool claims = *mask & NS_ATTR(MODE) && !(*mask & NS_ATTR(UID)) && !is_open_to_all(wanted->mode);
+	bool claims = !(*mask & NS_ATTR(UID)) &&
+		      !is_open_to_writers(r->session, *mask & NS_ATTR(MODE) ? wanted->mode : 0777,
+					  *mask & NS_ATTR(GID) ? wanted->gid : r->session->view.gid);
 
-	if (!applies_to(r->session) || !(is_root ? *mask & rights : claims))
-		return 0;
-	uint32_t user = switch_to_caller(r);
-	if (!user)
+	uint32_t user = applies_to(r->session) ? switch_to_caller(r, true) : 0;
+	if (!user || !(is_root ? *mask & rights : claims))
 		return 0;
 	int result = volume_lookup(r->session->volume, r->inode, "", &now);
 	if (result || !belongs_to_caller(r->session, now->inode))

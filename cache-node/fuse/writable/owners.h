@@ -1,5 +1,5 @@
 /*
- * owners - shows an entry that has no stored owner, and that every user may write, as the caller's own (docs/design/fuse.md).
+ * owners - shows an entry that has no stored owner, and that all or the mount's group may write, as the caller's own (docs/design/fuse.md).
  *
  * The kernel lets only the owner set a mode or a time, and decides that by the attributes that it got last.
  *
@@ -25,7 +25,7 @@ void rw_owners_show(struct rw_request *r, const NsInode *n, uint64_t nodeid, str
 /* For a request that changes something: the kernel forgets what it has cached for another user. */
 void rw_owners_note_writer(struct rw_request *r);
 
-/* Adds the caller as the owner to a change of mode after which not every user may write the entry.
+/* Adds the caller as the owner to a change of mode or group after which not all of those may write the entry.
  * For the root directory, it drops a user's change of mode, owner and group instead. 0 or -errno. */
 MUST_CHECK int rw_owners_claim(struct rw_request *r, NsInode *wanted, uint32_t *mask);
 
