@@ -207,7 +207,7 @@
 	  "Labels of the nodes that cache the dataset for the cluster (default: all nodes that have a tier).")                     \
 	X(SHARE_NODE_SOURCES, "spec.cache.shareNodeSources", BOOL, NULL, 0, 1, NULL, ACTED,                                        \
 	  "Declares that file sources and node identities give the same data on every node, so that nodes may share it "           \
-	  "(default: true if the chart or larder up gives all nodes one identity, and no source is a file source).")               \
+	  "(default: nodes share what they read with an identity that the chart or larder up gives to all of them).")              \
 	X(BACKGROUND_LOAD, "spec.cache.backgroundLoad", ENUM, NULL, 0, 1, "Auto|Never", ACTED,                                     \
 	  "Auto (default): shuffled reads of files that fit the cache start a load of the rest. Never: they do not.")              \
 	X(PIN, "spec.cache.pin", BOOL, "false", 0, 1, NULL, ACTED, "Never evict this dataset to make room.")                       \
@@ -260,7 +260,8 @@
 	  "0444 also lets programs run from a read-only dataset, and every user write to a writable one or an overlay.")           \
 	X(READ_POSIX_METADATA, "spec.access.readPosixMetadata", BOOL, NULL, 0, 1, NULL, ACTED,                                     \
 	  "Show the modes and times that are stored with the files, at one HEAD request for each object "                          \
-	  "(default: true in a writable dataset, otherwise false).")                                                               \
+	  "(default: true in a writable dataset; a read-only one asks only about possible symbolic links, "                        \
+	  "which false turns off too).")                                                                                           \
 	X(VOLUME, "spec.volume", MAP, NULL, 0, 0, NULL, ACTED, "Volume and mount options.")                                        \
 	X(CREATE, "spec.volume.create", BOOL, "true", 0, 1, NULL, ACTED,                                                           \
 	  "In Kubernetes, create a PersistentVolumeClaim of the same name.")                                                       \

@@ -1,5 +1,7 @@
 #include "cache-node/datasets/doctor.h"
 
+#include <stdlib.h>
+
 #include "cache-node/datasets/internal.h"
 #include "cache-node/peer/sick_nodes.h"
 #include "common/base/lock.h"
@@ -84,7 +86,7 @@ static void try_source(struct run *run, const struct source_set *set, size_t i)
 				SICK_NODES_NAMED_MAX, add_sick_node, report);
 	}
 	const char *advice = node_dataset_sharing_advice(run->dataset);
-	if (advice && dataset_source_depends_on_node(target.source))
+	if (advice && !dataset_source_is_shared(spec, target.source, getenv))
 		(void)doctor_add(report, DOCTOR_SHARING, DOCTOR_WARNING, advice,
 				 "each node fetches for itself");
 	if (i == 0 && !doctor_failed(report))

@@ -3,6 +3,7 @@
  */
 #include <errno.h>
 #include <pthread.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "cache-node/datasets/internal.h"
@@ -79,8 +80,7 @@ static bool is_shared(struct node_dataset *d, const struct source_set *set, cons
 	return d->all->config.peers && f->validator.kind != VALIDATOR_NONE && !is_hub_ref(set, f) &&
 	       spec->cache.placement != LARDER__V1__CACHE_POLICY__PLACEMENT__LOCAL &&
 	       !needs_whole_fetch(&set->spec->sources[f->source], f) &&
-	       (spec->cache.share_node_sources ||
-		!dataset_source_depends_on_node(&set->spec->sources[f->source]));
+	       dataset_source_is_shared(spec, &set->spec->sources[f->source], getenv);
 }
 
 int node_dataset_file_id(struct node_dataset *d, uint64_t config, const struct manifest_found *entry,

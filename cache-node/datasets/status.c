@@ -2,6 +2,7 @@
  * Status of a dataset, as the service sends it.
  */
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "cache-node/datasets/hub_refusals.h"
@@ -215,7 +216,7 @@ static const char *sharing_advice(struct node_dataset *d)
 	for (size_t i = 0; i < spec->source_count; i++) {
 		if (spec->sources[i].kind == SOURCE_FILE)
 			return "if all nodes see the same files in its file sources, set spec.cache.shareNodeSources: true";
-		if (dataset_source_depends_on_node(&spec->sources[i]))
+		if (!dataset_source_is_shared(spec, &spec->sources[i], getenv))
 			advice =
 				"if all nodes have the same identity at the store, set spec.cache.shareNodeSources: true";
 	}

@@ -4,6 +4,7 @@
  */
 #include <errno.h>
 #include <pthread.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "cache-node/cache/table/shuffled_rows.h"
@@ -247,8 +248,7 @@ uint64_t warming_room(struct node_dataset *d, const struct ring *ring)
 	bool shared =
 		ring_is_striped(ring) && spec->cache.placement != LARDER__V1__CACHE_POLICY__PLACEMENT__LOCAL;
 	for (size_t i = 0; i < spec->source_count; i++)
-		shared &=
-			spec->cache.share_node_sources || !dataset_source_depends_on_node(&spec->sources[i]);
+		shared &= dataset_source_is_shared(spec, &spec->sources[i], getenv);
 	if (shared) /* the nodes' shares are uneven */
 		room = MIN(ring->capacity, spec->cache.quota_bytes ? spec->cache.quota_bytes : UINT64_MAX) /
 		       ring->replicas / 4 * 3;

@@ -214,8 +214,9 @@ static int offer_parents(struct listing *l, const struct source_entry *e)
 /* What may be a link, or have a stored mode, is added once the store has been asked about it. */
 static int add_or_defer(struct listing *l, const struct source_entry *e, struct err *err)
 {
-	bool may_defer =
-		(e->size <= LINK_TARGET_MAX || l->links.wants_modes) && takes_entry(l, e, e->key, e->key_len);
+	bool may_defer = !l->build->request->dataset->access.skips_links &&
+			 (e->size <= LINK_TARGET_MAX || l->links.wants_modes) &&
+			 takes_entry(l, e, e->key, e->key_len);
 	int r = may_defer && l->links.wants_modes ? offer_parents(l, e) : 0;
 
 	if (!r && may_defer)

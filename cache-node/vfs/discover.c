@@ -224,9 +224,9 @@ static int prepare_request(struct asking *a, struct err *err)
 					    .timeout_ns = a->filter.source->timeout_ns - a->how->waited_ns,
 					    .caller = a->how->caller,
 					    .ctx = a};
-	a->finds_links = !node_dataset_spec_of(a->how->dataset, a->how->config)->write.enabled;
-	a->links.wants_modes = dataset_store_of(a->filter.source->kind)->flat &&
-			       node_dataset_spec_of(a->how->dataset, a->how->config)->access.stored_modes;
+	const struct dataset *spec = node_dataset_spec_of(a->how->dataset, a->how->config);
+	a->finds_links = !spec->write.enabled && !spec->access.skips_links;
+	a->links.wants_modes = dataset_store_of(a->filter.source->kind)->flat && spec->access.stored_modes;
 	if (a->request.timeout_ns <= 0)
 		return err_set(err, -ETIMEDOUT, "timed out behind other requests for names");
 	return node_dataset_source(a->how->dataset, a->how->config, a->index, &a->request.source, err);

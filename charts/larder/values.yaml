@@ -41,8 +41,9 @@ credentials:
   # Let a source without credentials use the identity of larder-node (its service account, instance profile or node.env).
   # Anyone who can create a Dataset can then read everything that this identity can, assume its roles and empty its queues.
   nodeIdentity: false
-  # With nodeIdentity: all nodes have the same identity, so they share what they read with it. Turn it off if instance roles differ.
-  sameIdentity: true
+  # With nodeIdentity: declare that all nodes have the same instance role, managed identity or GKE Workload Identity, so that they
+  # share what they read with it. IRSA, EKS Pod Identity, Azure Workload Identity and keys in node.env are shared without this.
+  sameIdentity: false
 
 sources:
   # Networks (CIDR) that sources may not connect to, also by redirect. Link-local and cloud metadata addresses are always denied.

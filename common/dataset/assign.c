@@ -433,6 +433,7 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 	case F_READ_POSIX_METADATA:
 	case F_WRITE_READ_POSIX_METADATA:
 		d->access.stored_modes |= v != 0;
+		d->access.skips_links |= v == 0;
 		d->write.skips_posix_metadata |= v == 0;
 		break;
 	case F_WRITE_CACHE:

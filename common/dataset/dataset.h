@@ -158,6 +158,7 @@ struct dataset {
 		uint32_t uid, gid;
 		uint16_t mode;     /* of files that bring none; never 0. Directories add x where there is r */
 		bool stored_modes; /* readPosixMetadata of a read-only dataset */
+		bool skips_links;  /* the same is false, and not just left out */
 	} access;
 	struct {
 		Larder__V1__Volume__Profile profile;
@@ -325,8 +326,10 @@ bool dataset_subdomain_valid(const char *text);
 /* Whether a source names no credentials of its own and would use the node's. */
 bool dataset_source_uses_node_identity(const struct dataset_source *s);
 
-/* Whether what a source gives may differ between nodes: a file system path, or a store read with the node's own identity. */
-bool dataset_source_depends_on_node(const struct dataset_source *s);
+/* Whether this node may exchange the data of @s with its peers. For a file system path, or a store read with the node's own identity,
+ * that needs cache.shareNodeSources, or an identity that comes from an environment that all nodes have. @env is getenv(3). */
+bool dataset_source_is_shared(const struct dataset *d, const struct dataset_source *s,
+			      char *(*env)(const char *name));
 
 /* Fills in the default of cache.shareNodeSources for a cluster whose nodes all have the same identity. */
 void dataset_assume_same_identity(struct dataset *d);

@@ -729,6 +729,59 @@ static void one_identity_shares_only_what_the_user_has_left_open(UNUSED void **s
 	}
 }
 
+static const char *variables; /* the names that are set, each between spaces */
+
+static char *fake_getenv(const char *name)
+{
+	static char value[] = "true";
+	CLEANUP(free_str) char *word = mem_printf(" %s ", name);
+
+	return strstr(variables, word) ? value : NULL;
+}
+
+static void only_an_identity_of_the_common_environment_is_shared_unasked(void **state)
+{
+#define SAME " LARDER_SAME_ENVIRONMENT "
+	static const char s3[] = "s3: {bucket: data}}]", gcs[] = "gcs: {bucket: data}}]",
+			  azure[] = "azure: {account: abc, container: data}}]";
+	static const struct {
+		const char *spec, *variables;
+		bool is_shared;
+	} cases[] = {
+		{s3, SAME, false},
+		{s3, " AWS_ACCESS_KEY_ID ", false},
+		{s3, SAME "AWS_ACCESS_KEY_ID ", true},
+		{s3, SAME "AWS_ROLE_ARN ", false},
+		{s3, SAME "AWS_ROLE_ARN AWS_WEB_IDENTITY_TOKEN_FILE ", true},
+		{s3, SAME "AWS_CONTAINER_CREDENTIALS_FULL_URI ", false},
+		{s3, SAME "AWS_CONTAINER_CREDENTIALS_FULL_URI AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE ", true},
+		{gcs, SAME "AWS_ACCESS_KEY_ID ", false},
+		{gcs, SAME "GOOGLE_APPLICATION_CREDENTIALS ", true},
+		{azure, SAME "AZURE_CLIENT_ID ", false},
+		{azure, SAME "AZURE_FEDERATED_TOKEN_FILE ", true},
+		{"file: {path: /f}}]", SAME "AWS_ACCESS_KEY_ID ", false},
+		{"s3: {bucket: data}}], cache: {shareNodeSources: false}", SAME "AWS_ACCESS_KEY_ID ", false},
+		{"s3: {bucket: data}}], cache: {shareNodeSources: true}", "", true},
+	};
+
+	for (size_t i = 0; i < LENGTH(cases); i++) {
+		CLEANUP(free_str)
+		char *text =
+			mem_printf("apiVersion: larder.dev/v1alpha1\nkind: Dataset\nmetadata: {name: d}\n"
+				   "spec: {sources: [{%s}\n",
+				   cases[i].spec);
+		CLEANUP(dataset_file_free) struct dataset_file *f = parsed(text);
+		CLEANUP(dataset_free) struct dataset *d = NULL;
+		Larder__V1__Dataset *m = NULL;
+
+		assert_int_equal(dataset_to_message(f->datasets[0], &m), 0);
+		assert_int_equal(dataset_from_message(m, &d, NULL), 0);
+		larder__v1__dataset__free_unpacked(m, NULL);
+		variables = cases[i].variables;
+		assert_int_equal(dataset_source_is_shared(d, d->sources, fake_getenv), cases[i].is_shared);
+	}
+}
+
 static void not_reading_posix_metadata_needs_nodes_that_know_the_field(void **state)
 {
 	struct dataset_file *f = parsed(SPEC "  write: {readPosixMetadata: false}\n");
@@ -893,6 +946,7 @@ int main(void)
 		cmocka_unit_test(how_a_bucket_is_reached_survives_the_way_through_a_message),
 		cmocka_unit_test(an_http_source_survives_the_way_through_a_message),
 		cmocka_unit_test(one_identity_shares_only_what_the_user_has_left_open),
+		cmocka_unit_test(only_an_identity_of_the_common_environment_is_shared_unasked),
 		cmocka_unit_test(not_reading_posix_metadata_needs_nodes_that_know_the_field),
 		cmocka_unit_test(a_secret_survives_the_way_through_a_message),
 		cmocka_unit_test(

@@ -90,7 +90,8 @@ const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const
 		return "sync.events";
 	if (spec->gateway && lacks(features, count, "gateway"))
 		return "gateway";
-	if (spec->access && spec->access->stored_modes && lacks(features, count, "access.readPosixMetadata"))
+	if (spec->access && (spec->access->stored_modes || spec->access->skips_links) &&
+	    lacks(features, count, "access.readPosixMetadata"))
 		return "access.readPosixMetadata";
 	if (spec->preload && spec->preload->enabled && spec->sync &&
 	    spec->sync->mode == LARDER__V1__SYNC__MODE__ON_DEMAND &&

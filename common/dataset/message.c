@@ -169,6 +169,7 @@ static int put_cache(Larder__V1__Dataset *m, const struct dataset *d)
 	cache->placement = d->cache.placement;
 	cache->replicas = d->cache.replicas;
 	cache->share_node_sources = d->cache.share_node_sources;
+	cache->never_share_node_sources = d->cache.has_share_node_sources && !d->cache.share_node_sources;
 	cache->background_load = d->cache.background_load;
 	if (put_list(&cache->n_node_selector, &cache->node_selector, &d->cache.node_selector))
 		return -ENOMEM;
@@ -275,6 +276,7 @@ static int put_access_and_volume(Larder__V1__Dataset *m, const struct dataset *d
 	m->access->gid = d->access.gid;
 	m->access->mode = d->access.mode;
 	m->access->stored_modes = d->access.stored_modes;
+	m->access->skips_links = d->access.skips_links;
 	m->volume = mem_calloc(1, sizeof *m->volume);
 	if (!m->volume)
 		return -ENOMEM;
@@ -572,6 +574,8 @@ static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 		take_number(t, F_BACKGROUND_LOAD, (uint64_t)m->cache->background_load);
 		take_number(t, F_REPLICAS, m->cache->replicas);
 		take_number(t, F_SHARE_NODE_SOURCES, m->cache->share_node_sources ? 1 : 0);
+		t->d->cache.has_share_node_sources =
+			m->cache->share_node_sources || m->cache->never_share_node_sources;
 		take_list(t, F_NODE_SELECTOR, m->cache->n_node_selector, m->cache->node_selector);
 		take_duration(t, F_TTL, m->cache->ttl_ns);
 	}
@@ -606,6 +610,7 @@ static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 		take_number(t, F_GID, m->access->gid);
 		take_number(t, F_MODE, m->access->mode);
 		t->d->access.stored_modes = m->access->stored_modes;
+		t->d->access.skips_links = m->access->skips_links;
 	}
 	if (m->volume) {
 		take_number(t, F_PROFILE, (uint64_t)m->volume->profile);

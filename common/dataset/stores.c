@@ -279,9 +279,34 @@ bool dataset_source_uses_node_identity(const struct dataset_source *s)
 	return stores[s->kind].has_identity && !s->secret && !s->anonymous;
 }
 
-bool dataset_source_depends_on_node(const struct dataset_source *s)
+static bool is_set(char *(*env)(const char *name), const char *name)
 {
-	return s->kind == SOURCE_FILE || dataset_source_uses_node_identity(s);
+	const char *value = env(name);
+
+	return value && *value;
+}
+
+/* With any of these, the search for credentials ends before it asks the machine, whose role may differ from node to node. */
+static bool has_identity_of_pod(const struct dataset_source *s, char *(*env)(const char *name))
+{
+	if (s->kind == SOURCE_GCS)
+		return is_set(env, "GOOGLE_APPLICATION_CREDENTIALS");
+	if (s->kind == SOURCE_AZURE)
+		return is_set(env, "AZURE_CLIENT_SECRET") || is_set(env, "AZURE_FEDERATED_TOKEN_FILE");
+	return s->kind == SOURCE_S3 &&
+	       (s->s3.profile || is_set(env, "AWS_PROFILE") || is_set(env, "AWS_ACCESS_KEY_ID") ||
+		(is_set(env, "AWS_ROLE_ARN") && is_set(env, "AWS_WEB_IDENTITY_TOKEN_FILE")) ||
+		(is_set(env, "AWS_CONTAINER_CREDENTIALS_FULL_URI") &&
+		 is_set(env, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")));
+}
+
+bool dataset_source_is_shared(const struct dataset *d, const struct dataset_source *s,
+			      char *(*env)(const char *name))
+{
+	if (d->cache.share_node_sources || (s->kind != SOURCE_FILE && !dataset_source_uses_node_identity(s)))
+		return true;
+	const char *is_same = d->cache.has_share_node_sources ? NULL : env("LARDER_SAME_ENVIRONMENT");
+	return is_same && strcmp(is_same, "true") == 0 && has_identity_of_pod(s, env);
 }
 
 void dataset_assume_same_identity(struct dataset *d)
@@ -339,6 +364,8 @@ uint64_t dataset_config_hash(const struct dataset *d)
 		hash_text(&h, "write");
 	if (d->access.stored_modes)
 		hash_text(&h, "readPosixMetadata");
+	if (d->access.skips_links)
+		hash_text(&h, "no links");
 	memcpy(&result, h.bytes, sizeof result);
 	return result;
 }

@@ -85,7 +85,7 @@ int dataset_complete_write(struct dataset *d, struct err *err)
 		return err_set(
 			err, -EINVAL,
 			"spec.access.readPosixMetadata contradicts spec.write.readPosixMetadata; set only one");
-	d->access.stored_modes = false;
+	d->access.stored_modes = d->access.skips_links = false;
 	d->sync.mode = SYNC_ON_DEMAND;
 	d->write.default_replicas = !d->write.replicas;
 	if (d->write.default_replicas)

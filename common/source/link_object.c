@@ -19,6 +19,7 @@ enum {
 	REMEMBERED_TARGET_MAX = 255,
 	HELPERS_MAX = 15,
 	HEADS_PER_PAGE = 13, /* Amazon bills as much for a listing */
+	NOTICED_HEADS_MIN = 100,
 	ATTEMPTS = 3
 };
 #define CANDIDATE_BYTES_MAX ((size_t)64 << 20) /* of one listing */
@@ -342,6 +343,20 @@ static void *run_helper(void *resolver)
 	return NULL;
 }
 
+static void note_cost(const struct link_candidates *c, struct source *s)
+{
+	size_t heads = 0;
+
+	for (const struct link_candidate *one = c->first; one; one = one->next) {
+		if (one->target)
+			return;
+		heads += !one->is_plain && !one->wants_mode;
+	}
+	if (heads >= NOTICED_HEADS_MIN)
+		source_notice_add(s, SOURCE_NOTICE_LINK_CHECKS, heads, c->first->key,
+				  c->first->entry.key_len);
+}
+
 int link_candidates_resolve(struct link_candidates *c, const struct source_writer *w,
 			    int (*visit)(void *ctx, const struct source_entry *e), void *ctx, struct err *err)
 {
@@ -358,6 +373,8 @@ int link_candidates_resolve(struct link_candidates *c, const struct source_write
 	ask_remaining(&r, w);
 	while (count)
 		(void)pthread_join(helpers[--count], NULL);
+	if (!r.status)
+		note_cost(c, w->source);
 	for (struct link_candidate *one = c->first; one && !r.status; one = one->next) {
 		struct source_entry e = one->entry;
 		if (one->target)

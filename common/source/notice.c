@@ -19,6 +19,9 @@ static const struct {
 	[SOURCE_NOTICE_UNCHECKED_LINKS] =
 		{"objects",
 		 "may be symbolic links, but are shown as files because they could not be read, or a listing has too many"},
+	[SOURCE_NOTICE_LINK_CHECKS] =
+		{"small objects",
+		 "cost a HEAD request each to rule out symbolic links; if it has none, set access.readPosixMetadata: false"},
 	[SOURCE_NOTICE_HTML] = {"files", "are served as text/html and may be web pages instead of data"},
 	[SOURCE_NOTICE_ARCHIVED] =
 		{"objects",

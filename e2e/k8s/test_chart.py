@@ -138,7 +138,11 @@ def test_budgets_spread_priorities_and_memory_are_stated(helm):
         "node.kubernetes.io/not-ready": 20, "node.kubernetes.io/unreachable": 20}
     assert {pods[f"larder-{name}"]["priorityClassName"] for name in ("node", "csi", "mounter")} == {"system-node-critical"}
     assert "--node-identity" not in pods["larder-operator"]["containers"][0]["args"]
-    assert "--node-identity" in json.dumps(rendered(helm, *EVERYTHING))
+    text = json.dumps(rendered(helm, *EVERYTHING))
+    assert "--node-identity" in text and "LARDER_SAME_ENVIRONMENT" in text and "--same-identity" not in text
+    text = json.dumps(rendered(helm, "--set", "credentials.nodeIdentity=true,credentials.sameIdentity=true",
+                               "--set", "node.extraVolumes[0].name=keys,node.extraVolumes[0].hostPath.path=/keys"))
+    assert "--same-identity" in text and "LARDER_SAME_ENVIRONMENT" not in text
 
     def limit_mib(dram):
         (node,) = [one for one in rendered(helm, "--set", f"node.dram={dram}") if (one["kind"], one["metadata"]["name"]) == ("DaemonSet", "larder-node")]

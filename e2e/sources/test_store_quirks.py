@@ -4,6 +4,7 @@ import concurrent.futures
 import contextlib
 import gzip
 import json
+import os
 import ssl
 import subprocess
 import threading
@@ -273,6 +274,18 @@ def test_a_link_among_many_similar_files_of_one_part_is_found(serve, instance):
     objects = {f"labels/{i}.json": bytes(20) for i in range(100)} | links
     instance.start(s3_dataset(serve({}, one_part_store(objects, links)).url))
     assert {key for key in objects if (instance.mount / key).is_symlink()} == set(links)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("mode", ["Snapshot", "OnDemand"])
+def test_status_names_the_setting_that_saves_the_checks_for_links(serve, instance, mode):
+    objects = {f"{i}.json": bytes(20) for i in range(100)}
+    stores = {name: serve({}, one_part_store(objects, {})) for name in ("asks", "saves")}
+    extra = {"asks": "", "saves": "  access: {readPosixMetadata: false}\n"}
+    instance.start("---\n".join(s3_dataset(store.url, name, extra=f"  sync: {{mode: {mode}}}\n{extra[name]}") for name, store in stores.items()))
+    assert all(set(os.listdir(instance.mount / name)) == set(objects) for name in stores)
+    assert len(stores["asks"].log) > 100 and len(stores["saves"].log) <= 5
+    assert instance.cli("status").stdout.count("set access.readPosixMetadata: false") == 1
 
 
 @pytest.mark.long

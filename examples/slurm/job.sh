@@ -58,6 +58,7 @@ mkdir -m 700 "$LOCAL.master"
 "$programs/larder-master" --state "$LOCAL.master/state" --identity "$SHARED/master" --found --log-level warn \
 	--address "$address:$PORT" --listen "$address:$PORT" --api "$MASTER" &
 master=$!
+# Remove --same-identity if the job's hosts have different instance roles.
 "$programs/larder-operator" --files "$SHARED/datasets" --masters "$MASTER" --identity "$SHARED/operator" \
 	--same-identity --log-level warn &
 operator=$!

@@ -194,6 +194,10 @@ kind: DaemonSet
           env:
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            {{- /* A value or a file that comes from the machine could give each node another identity. */}}
+            {{- if and $.Values.credentials.nodeIdentity (not (regexMatch "\"(fieldRef|hostPath)\":" (toJson (list $node.env $node.extraVolumes)))) }}
+            - {name: LARDER_SAME_ENVIRONMENT, value: "true"}
+            {{- end }}
             {{- $sources := $.Values.sources | default dict }}
             {{- range $key := list "denyNetworks" "allowNetworks" "identityEndpoints" }}
             {{- with get $sources $key }}

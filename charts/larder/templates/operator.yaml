@@ -32,7 +32,7 @@ kind: Deployment
             - --add-masters
             {{- if .Values.credentials.nodeIdentity }}
             - --node-identity
-            {{- if ne (toString .Values.credentials.sameIdentity) "false" }}
+            {{- if .Values.credentials.sameIdentity }}
             - --same-identity
             {{- end }}
             {{- end }}

@@ -620,7 +620,7 @@ spec:
                         pattern: "^[-A-Za-z0-9_.]{0,63}$"
                       maxProperties: 32
                     shareNodeSources:
-                      description: "Declares that file sources and node identities give the same data on every node, so that nodes may share it (default: true if the chart or larder up gives all nodes one identity, and no source is a file source)."
+                      description: "Declares that file sources and node identities give the same data on every node, so that nodes may share it (default: nodes share what they read with an identity that the chart or larder up gives to all of them)."
                       type: boolean
                     backgroundLoad:
                       description: "Auto (default): shuffled reads of files that fit the cache start a load of the rest. Never: they do not."
@@ -783,7 +783,7 @@ spec:
                       maxLength: 5
                       default: "0444"
                     readPosixMetadata:
-                      description: "Show the modes and times that are stored with the files, at one HEAD request for each object (default: true in a writable dataset, otherwise false)."
+                      description: "Show the modes and times that are stored with the files, at one HEAD request for each object (default: true in a writable dataset; a read-only one asks only about possible symbolic links, which false turns off too)."
                       type: boolean
                 volume:
                   description: Volume and mount options.
