@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cache-node/datasets/writable.h"
 #include "cache-node/job/selection.h"
 #include "cache-node/sync/changed_keys.h"
 #include "common/base/clock.h"
@@ -540,15 +541,30 @@ static int run_pass(struct node_dataset *d, struct volumes *volumes, int temp_di
 	return r;
 }
 
+/* An object's owner follows from its version, so nodes that divide a load must see the same ones. Those of a writable dataset do. */
+static void expire_own_names(struct node_dataset *d, const Larder__V1__JobSpec *spec)
+{
+	struct changed_keys keys = {.all = !spec->n_paths};
+
+	if (!part_is_divided(spec) || spec->preload || node_dataset_current_spec(d, NULL)->write.enabled)
+		return;
+	for (size_t i = 0; i < spec->n_paths; i++)
+		changed_keys_add(&keys, (const char *)spec->paths[i].data, spec->paths[i].len, false);
+	(void)!tree_expire(d, &keys, NULL);
+	changed_keys_done(&keys);
+}
+
 int job_run(struct node_dataset *d, struct volumes *volumes, int temp_dir_fd, const Larder__V1__JobSpec *spec,
 	    job_progress_fn progress, void *ctx, struct err *err)
 {
 	/* Where nodes divide the work, the new object may belong to one that has finished and would not load it. */
-	struct pass pass = {spec, progress, ctx, !spec->cluster && !spec->preload};
+	struct pass pass = {spec, progress, ctx, !part_is_divided(spec)};
 	int r = job_spec_check(spec, err);
 
-	if (!r)
-		r = run_pass(d, volumes, temp_dir_fd, &pass, err);
+	if (r)
+		return r;
+	expire_own_names(d, spec);
+	r = run_pass(d, volumes, temp_dir_fd, &pass, err);
 	pass.may_repeat = false;
 	return r == REPEAT ? run_pass(d, volumes, temp_dir_fd, &pass, err) : r;
 }

@@ -17,9 +17,12 @@
 #include "common/base/quantity.h"
 #include "common/dataset/glob.h"
 
+#define REPEAT (-1) /* in place of an exit status */
+
 struct job_watch {
 	struct progress_line line;
 	bool json, detached, cluster;
+	bool may_repeat;
 	Larder__V1__JobSpec__Kind kind;
 	int64_t started_ns;
 };
@@ -107,7 +110,16 @@ static void show(struct job_watch *w, const Larder__V1__JobProgress *p)
 	progress_line_show(&w->line, line, clock_mono_ns());
 }
 
-/* Reads the stream to its end. The exit status. */
+/* A node that meets a replaced object has its name looked up again. But the successor may belong to a node that has finished. */
+static bool met_only_replaced_objects(const Larder__V1__JobProgress *p)
+{
+	for (size_t i = 0; i < p->n_failures; i++)
+		if (p->failures[i]->code != -ESTALE)
+			return false;
+	return p->n_failures != 0;
+}
+
+/* Reads the stream to its end. The exit status, or REPEAT. */
 static int watch(struct rpc_stream *s, struct job_watch *w)
 {
 	struct err err = {0};
@@ -124,6 +136,8 @@ static int watch(struct rpc_stream *s, struct job_watch *w)
 	if (r || !last) {
 		progress_line_clear(&w->line);
 		status = command_fail(EXIT_FAILED, &err, r ? r : -EPROTO);
+	} else if (w->may_repeat && met_only_replaced_objects((const void *)last)) {
+		status = REPEAT;
 	} else {
 		status = w->detached ? end_detached(w, (const void *)last)
 				     : end_job(w, (const void *)last, &err);
@@ -142,11 +156,12 @@ static int run(const struct common_options *o, struct dataset_ref *ref, const st
 			      .json = o->json,
 			      .detached = o->detach,
 			      .cluster = o->cluster,
+			      .may_repeat =
+				      o->cluster && !o->detach && kind == LARDER__V1__JOB_SPEC__KIND__LOAD,
 			      .kind = kind,
 			      .started_ns = clock_mono_ns()};
 	char name[NAME_LABEL_MAX + 1], below[PATH_MAX + 8], *globs[2];
 	CLEANUP(rpc_client_free) struct rpc_client *c = NULL;
-	CLEANUP(rpc_stream_free) struct rpc_stream *s = NULL;
 	CLEANUP(free_str) char *literal = NULL;
 	struct err err = {0};
 
@@ -170,10 +185,14 @@ static int run(const struct common_options *o, struct dataset_ref *ref, const st
 		globs[0] = literal = glob_escape(ref->path);
 		r = literal ? 0 : -ENOMEM;
 	}
-	if (!r)
+	int status = REPEAT;
+	for (; !r && status == REPEAT; w.may_repeat = false) {
+		CLEANUP(rpc_stream_free) struct rpc_stream *s = NULL;
 		r = rpc_stream_open(c, "/larder.v1.Node/Run", &q.base, &larder__v1__job_progress__descriptor,
 				    0, false, &s, &err);
-	return r ? command_fail(EXIT_FAILED, &err, r) : watch(s, &w);
+		status = r ? status : watch(s, &w);
+	}
+	return r ? command_fail(EXIT_FAILED, &err, r) : status;
 }
 
 /* A long list becomes several jobs, each with its own result: a later one may evict what an earlier one has loaded. */

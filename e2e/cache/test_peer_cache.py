@@ -87,6 +87,16 @@ def test_nodes_that_read_at_once_fetch_each_byte_once_and_keep_copies(start, opt
     assert [h["bytes"] for h in statuses[0]["holders"]] == [c.size] * 3
 
 
+@pytest.mark.long
+def test_nodes_that_have_listed_at_different_times_load_every_file(start):
+    c = start(SMALL, sync={"mode": "OnDemand"}, freshness={"listings": "1h", "attributes": "1h"})
+    assert c.nodes[0].cli("ls", "data:/small").count("\n") == len(SMALL)
+    for i in range(len(SMALL)):
+        (c.bucket / f"small/new-{i}").write_bytes(b"new")
+    assert c.nodes[0].cli("load", "data", "--cluster").startswith(f"{2 * len(SMALL)} files")
+    assert c.store_bytes() == c.size + 3 * len(SMALL)
+
+
 def test_a_file_larger_than_any_node_is_cached_loaded_and_evicted(start):
     c = start({"model": 200 * MIB}, nodes=6, disk="192Mi")
     first = c.nodes[0]

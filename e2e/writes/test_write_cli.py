@@ -89,6 +89,18 @@ def test_a_cluster_load_serves_every_node(folder):
         assert cluster.origin.stats()["bytes"] == fetched
 
 
+@pytest.mark.long
+def test_a_cluster_load_gets_the_successors_of_replaced_objects(folder):
+    with contextlib.ExitStack() as stack:
+        cluster = Cluster(folder, stack, extra="  freshness: {listings: 1h, attributes: 1h}\n")
+        for content in b"old", b"newer":
+            for i in range(20):
+                cluster.origin.put(f"d/{i}", content)
+            assert len(listed(cluster.nodes[0], "data:/d")) == 20
+        assert cluster.nodes[0].cli("load", "data", "--cluster", check=0).stdout.startswith("20 files, 100 B")
+        assert cluster.origin.stats()["bytes"] == 20 * len(b"newer")
+
+
 def test_where_does_not_count_an_open_append_as_cached(origin, instance):
     def entry():
         return instance.json("where", "data:/f")["entries"][0]
