@@ -541,7 +541,7 @@ static int run_pass(struct node_dataset *d, struct volumes *volumes, int temp_di
 	return r;
 }
 
-/* An object's owner follows from its version, so nodes that divide a load must see the same ones. Those of a writable dataset do. */
+/* An object's owner follows from its version, so nodes that divide a load must see the same ones, as a writable dataset's do. */
 static void expire_own_names(struct node_dataset *d, const Larder__V1__JobSpec *spec)
 {
 	struct changed_keys keys = {.all = !spec->n_paths};

@@ -326,8 +326,8 @@ bool dataset_subdomain_valid(const char *text);
 /* Whether a source names no credentials of its own and would use the node's. */
 bool dataset_source_uses_node_identity(const struct dataset_source *s);
 
-/* Whether this node may exchange the data of @s with its peers. For a file system path, or a store read with the node's own identity,
- * that needs cache.shareNodeSources, or an identity that comes from an environment that all nodes have. @env is getenv(3). */
+/* Whether this node may exchange the data of @s with its peers. For a file system path, or a store read with the node's own
+ * identity, that needs cache.shareNodeSources, or an identity from an environment that all nodes have. @env is getenv(3). */
 bool dataset_source_is_shared(const struct dataset *d, const struct dataset_source *s,
 			      char *(*env)(const char *name));
 

@@ -1,4 +1,5 @@
 """Owners and modes of entries that have none stored, as ordinary users meet them."""
+import functools
 import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -61,7 +62,8 @@ def test_the_members_of_a_group_that_may_write_may_set_modes_and_times(instance,
         origin.put(f"out/{name}", b"old")
     root = instance.start(writable(origin, extra='  access: {gid: 70, mode: "0664"}\n'), options).mount
     for uid, groups in (ALICE, [*range(1000, 2000), 70]), (70, []), (BOB, [70]):
-        wait_for("a member", lambda uid=uid, groups=groups: not sh(uid, root, "chmod ug+x out/shared && touch -d @7 out", groups).returncode, 30)
+        attempt = functools.partial(sh, uid, root, "chmod ug+x out/shared && touch -d @7 out", groups)
+        wait_for("a member's change", attempt, 30, lambda done: done.returncode == 0)
     for line in "chmod 666 out/shared", "echo >out/shared", "touch out/new", "touch -d @8 out":
         assert sh(4444, root, line, [7, 700]).returncode, line
     assert not sh(BOB, root, f"chmod 600 out/taken && chgrp {BOB} out/given && chmod 700 .", [70]).returncode

@@ -282,7 +282,8 @@ def test_status_names_the_setting_that_saves_the_checks_for_links(serve, instanc
     objects = {f"{i}.json": bytes(20) for i in range(100)}
     stores = {name: serve({}, one_part_store(objects, {})) for name in ("asks", "saves")}
     extra = {"asks": "", "saves": "  access: {readPosixMetadata: false}\n"}
-    instance.start("---\n".join(s3_dataset(store.url, name, extra=f"  sync: {{mode: {mode}}}\n{extra[name]}") for name, store in stores.items()))
+    instance.start("---\n".join(s3_dataset(store.url, name, extra=f"  sync: {{mode: {mode}}}\n{extra[name]}")
+                                for name, store in stores.items()))
     assert all(set(os.listdir(instance.mount / name)) == set(objects) for name in stores)
     assert len(stores["asks"].log) > 100 and len(stores["saves"].log) <= 5
     assert instance.cli("status").stdout.count("set access.readPosixMetadata: false") == 1

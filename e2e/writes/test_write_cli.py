@@ -3,6 +3,8 @@ import contextlib
 import os
 import subprocess
 
+import pytest
+
 from harness import random_bytes, wait_for
 from writable import MIB, Cluster, files_of, flush, writable
 

@@ -1,5 +1,5 @@
 /*
- * owners - shows an entry that has no stored owner, and that all or the mount's group may write, as the caller's own (docs/design/fuse.md).
+ * owners - shows an entry without a stored owner as the caller's own, if the caller may write it (docs/design/fuse.md).
  *
  * The kernel lets only the owner set a mode or a time, and decides that by the attributes that it got last.
  *

@@ -329,8 +329,9 @@ int s3_send_document(const struct write_job *job, struct web_call *call, const c
 static int copy_through_memory(struct write_job *job, const struct source_original *from)
 {
 	WEB_CALL_CLEANUP struct web_call call = {.method = "GET", .key = from->key};
-	const char *content =
-		write_has_seen(job, from) && job->original->has_content ? job->original->content : NULL;
+	const char *content = job->original && write_has_seen(job, from) && job->original->has_content
+				      ? job->original->content
+				      : NULL;
 
 	if (content)
 		return put(job, &(struct source_body){from->size, read_text, (void *)&content});

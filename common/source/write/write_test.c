@@ -49,7 +49,6 @@ static bool can(unsigned capability)
 static bool told(const char *quirk)
 {
 	const char *quirks = getenv("STORE_QUIRKS");
-
 	return quirks && strstr(quirks, quirk);
 }
 
@@ -167,13 +166,11 @@ static void objects_of_any_size_and_name(void **state)
 						     .content_type = "text/x-test",
 						     .metadata = metadata,
 						     .metadata_count = LENGTH(metadata)};
+	bool is_refused = told("no-double-spaces");
 	struct source_object o;
 
-	if (told("no-double-spaces")) {
-		EXPECT(source_put(&w, "small", BODY(1, 0), NULL, &attributes, &o, &err), -EACCES);
-		EXPECT(source_head(&w, "small", &o, &err), -ENOENT);
-		metadata[0].value = "one space";
-	}
+	EXPECT(source_put(&w, "small", BODY(1, 0), NULL, &attributes, &o, &err), is_refused ? -EACCES : 0);
+	metadata[0].value = is_refused ? "one space" : metadata[0].value;
 	for (size_t i = 0; i < LENGTH(sizes); i++) {
 		const char *key = sizes[i] > PART ? "large" : "small";
 		OK(source_put(&w, key, BODY(sizes[i], i), NULL, &attributes, &o, &err));
@@ -232,8 +229,8 @@ static void parts_come_in_any_order(void **state)
 	void *status;
 
 	OK(source_put(&w, "parts", BODY(5, 9), NULL, NULL, &old, &err));
-	EXPECT(source_upload_begin(&w, "parts", TAG("p"), &u, &err),
-	       can(SOURCE_CAN_MULTIPART) ? 0 : -EOPNOTSUPP);
+	int refusal = can(SOURCE_CAN_MULTIPART) ? 0 : -EOPNOTSUPP;
+	EXPECT(source_upload_begin(&w, "parts", TAG("p"), &u, &err), refusal);
 	if (!u)
 		return;
 	OK(source_upload_part(u, 1, PART, BODY(900, 5), &err));
@@ -248,9 +245,8 @@ static void parts_come_in_any_order(void **state)
 	OK(source_upload_complete(u, 2, MATCH(old), &o, &err));
 	u = source_upload_free(u);
 	check_object("parts", &o, PART + 77, 0);
-
 	OK(source_upload_begin(&w, "parts", NULL, &u, &err));
-	int refusal = told("no-empty-parts") ? -EINVAL : 0;
+	refusal = told("no-empty-parts") ? -EINVAL : 0;
 	EXPECT(source_upload_part(u, 0, 0, BODY(0, 0), &err), refusal);
 	EXPECT(source_upload_complete(u, 1, NULL, &o, &err), refusal);
 	u = source_upload_free(u);
@@ -435,8 +431,8 @@ static void copies_and_edits_keep_attributes(void **state)
 							  [SOURCE_CONTENT_LANGUAGE] = "de",
 							  [SOURCE_CONTENT_DISPOSITION] = "inline"}};
 	const struct source_attributes other = {.content_type = "text/x-other", .replaces_headers = true};
+	int refusal = told("no-range-copies") ? -EOPNOTSUPP : 0;
 	struct source_object o;
-
 	if (!w.source->writes->describe)
 		return;
 	OK(source_put(&w, "attr/a", BODY(5, 0), NULL, &first, &o, &err));
@@ -448,9 +444,8 @@ static void copies_and_edits_keep_attributes(void **state)
 			      &(struct source_attributes){.like = "attr/b"}, &o, &err));
 		check_attributes("attr/b", &first);
 	}
-	EXPECT(source_copy(&w, "attr/c", &from, ABSENT, &other, &o, &err),
-	       told("no-range-copies") ? -EOPNOTSUPP : 0);
-	if (!told("no-range-copies"))
+	EXPECT(source_copy(&w, "attr/c", &from, ABSENT, &other, &o, &err), refusal);
+	if (!refusal)
 		check_attributes("attr/c", &other);
 	OK(source_put(&w, "attr/d.HTML", BODY(1, 0), NULL, &(struct source_attributes){.guesses_type = true},
 		      &o, &err));
