@@ -168,6 +168,8 @@ static int beat(struct member *m, uint64_t incarnation, int64_t *ret_next_ns, st
 	}
 	const Larder__V1__HeartbeatReply *is = (const void *)reply;
 	note_reported(m, is->reports_life, &report);
+	if (m->c.heard)
+		m->c.heard(m->c.report_ctx, is);
 	*ret_next_ns = shares_run ? SHARES_NS : is->heartbeat_ns;
 	protobuf_c_message_free_unpacked(reply, NULL);
 	return 0;

@@ -46,7 +46,9 @@ struct member_config {
 	/* How the node is, while the operator wants to know: 0 with *ret owned by the caller, or -ENOMEM. NULL: that is not
 	 * told. */
 	int (*report)(void *ctx, struct member *m, Larder__V1__StatusReply **ret);
-	void *report_ctx;
+	/* Borrows each reply to a heartbeat, and must not block. May be NULL. */
+	void (*heard)(void *ctx, const Larder__V1__HeartbeatReply *reply);
+	void *report_ctx; /* of both */
 };
 
 /* Returns at once. 0 and hands *ret to the caller; -errno. */

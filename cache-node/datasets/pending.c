@@ -2,6 +2,7 @@
 
 #include <stdatomic.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "cache-node/datasets/internal.h"
 #include "common/base/clock.h"
@@ -18,22 +19,35 @@
 
 /* ---- status ---- */
 
-static void note_writable(void *found, struct node_dataset *d)
+struct answers {
+	const uint64_t *asked; /* sorted */
+	size_t asked_count;
+	Larder__V1__WriteStatus **items; /* sorted */
+	size_t count;
+	bool lacks_one;
+};
+
+static int compare_statuses(const void *a, const void *b)
 {
-	LOCK_GUARD(&d->lock);
-	*(bool *)found |= d->set->spec->write.enabled;
+	return namespace_id_compare(&(*(Larder__V1__WriteStatus *const *)a)->namespace_id,
+				    &(*(Larder__V1__WriteStatus *const *)b)->namespace_id);
 }
 
-static void store_usage(void *writes, struct node_dataset *d)
+static void store_usage(void *answers, struct node_dataset *d)
 {
-	const Larder__V1__WritesReply *reply = writes;
+	struct answers *a = answers;
 
 	LOCK_GUARD(&d->lock);
+	const Larder__V1__WriteStatus *key =
+		&(Larder__V1__WriteStatus){.namespace_id = d->set->spec->write.namespace_id};
+	if (!key->namespace_id ||
+	    !bsearch(&key->namespace_id, a->asked, a->asked_count, sizeof *a->asked, namespace_id_compare))
+		return;
+	Larder__V1__WriteStatus **found =
+		a->count ? bsearch(&key, a->items, a->count, sizeof *a->items, compare_statuses) : NULL;
 	d->writes_available = false;
-	for (size_t i = 0; reply && i < reply->n_datasets; i++) {
-		const Larder__V1__WriteStatus *s = reply->datasets[i];
-		if (s->namespace_id != d->set->spec->write.namespace_id)
-			continue;
+	if (found) {
+		const Larder__V1__WriteStatus *s = *found;
 		d->writes_available = s->available;
 		d->writes = (struct namespace_usage){.files = s->files,
 						     .bytes = s->bytes,
@@ -43,27 +57,68 @@ static void store_usage(void *writes, struct node_dataset *d)
 						     .conflicts = s->conflicts,
 						     .open_conflicts = s->open_conflicts,
 						     .failed_changes = s->failed_changes,
-						     .refuses_writes = s->refuses_writes};
+						     .refuses_writes = s->refuses_writes,
+						     .metadata_bytes = s->metadata_used,
+						     .metadata_share = s->metadata_allowed,
+						     .staged_bytes = s->staged_bytes,
+						     .hidden_directories = s->hidden_directories,
+						     .marked_directories = s->marked_directories,
+						     .quiet_conflicts = s->quiet_conflicts};
 		(void)snprintf(d->format_obstacle, sizeof d->format_obstacle, "%s", s->format_obstacle);
 		(void)snprintf(d->writes.last_conflict, sizeof d->writes.last_conflict, "%s",
 			       s->last_conflict);
 		(void)snprintf(d->writes.last_error, sizeof d->writes.last_error, "%s", s->last_error);
 	}
+	a->lacks_one |= !d->writes_available;
 }
 
-void pending_refresh(struct datasets *all)
+bool pending_refresh(struct datasets *all, uint64_t *ids, size_t count)
 {
-	Larder__V1__Empty q = LARDER__V1__EMPTY__INIT;
+	Larder__V1__WritesRequest q = LARDER__V1__WRITES_REQUEST__INIT;
 	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
 	struct masters *masters = atomic_load(&all->masters);
-	bool any = false;
+	struct answers a = {.asked = ids, .asked_count = count};
 
-	datasets_each(all, note_writable, &any);
-	if (!any || !masters)
-		return;
-	int r = masters_ask(masters, "Writes", &q.base, &larder__v1__writes_reply__descriptor,
-			    STATUS_MS * NS_PER_MS, &reply, NULL);
-	datasets_each(all, store_usage, r ? NULL : reply);
+	if (!count || !masters)
+		return !count;
+	q.namespaces = ids;
+	q.n_namespaces = count;
+	if (masters_ask(masters, "Writes", &q.base, &larder__v1__writes_reply__descriptor,
+			STATUS_MS * NS_PER_MS, &reply, NULL) == 0) {
+		const Larder__V1__WritesReply *writes = (const void *)reply;
+		a.items = writes->datasets;
+		a.count = writes->n_datasets;
+	}
+	if (a.count)
+		qsort(a.items, a.count, sizeof *a.items, compare_statuses);
+	datasets_each(all, store_usage, &a);
+	return !a.lacks_one;
+}
+
+void pending_usage(struct node_dataset *d, uint64_t *ret_staged_bytes, uint64_t *ret_metadata_bytes)
+{
+	LOCK_GUARD(&d->lock);
+	*ret_staged_bytes = d->writes.staged_bytes;
+	*ret_metadata_bytes = d->writes.metadata_bytes;
+}
+
+struct builder_walk {
+	void (*visit)(void *ctx, uint64_t id);
+	void *ctx;
+};
+
+static void visit_if_built(void *walk, struct node_dataset *d)
+{
+	const struct builder_walk *w = walk;
+	const struct namespace_channel *channel = node_dataset_channel(d);
+
+	if (channel && node_dataset_is_builder(d))
+		w->visit(w->ctx, channel->dataset);
+}
+
+void pending_each_built(struct datasets *all, void (*visit)(void *ctx, uint64_t id), void *ctx)
+{
+	registry_each_unlocked(all, visit_if_built, &(struct builder_walk){visit, ctx});
 }
 
 Larder__V1__WriteStatus *pending_describe(const struct node_dataset *d)
@@ -88,6 +143,12 @@ Larder__V1__WriteStatus *pending_describe(const struct node_dataset *d)
 	s.open_conflicts = usage.open_conflicts;
 	s.failed_changes = usage.failed_changes;
 	s.refuses_writes = usage.refuses_writes;
+	s.staged_bytes = usage.staged_bytes;
+	s.metadata_used = usage.metadata_bytes;
+	s.metadata_allowed = usage.metadata_share;
+	s.hidden_directories = usage.hidden_directories;
+	s.marked_directories = usage.marked_directories;
+	s.quiet_conflicts = usage.quiet_conflicts;
 	s.format_obstacle = (char *)(uintptr_t)d->format_obstacle; /* only read */
 	s.last_conflict = escape_printable(usage.last_conflict);
 	s.last_error = escape_printable(usage.last_error);

@@ -8,8 +8,15 @@
 
 #include "cache-node/datasets/datasets.h"
 
-/* Updates the numbers that node_dataset_status() reports. It waits briefly, and not at all without writable datasets. */
-void pending_refresh(struct datasets *all);
+/* Updates the numbers that node_dataset_status() reports for the namespaces with these sorted @ids. It waits briefly. Returns
+ * whether all of them are available. */
+bool pending_refresh(struct datasets *all, uint64_t *ids, size_t count);
+
+/* Two of those numbers. It asks nobody, and may be called from datasets_each(). */
+void pending_usage(struct node_dataset *d, uint64_t *ret_staged_bytes, uint64_t *ret_metadata_bytes);
+
+/* Visits the namespace of each writable dataset whose builder this node is. */
+void pending_each_built(struct datasets *all, void (*visit)(void *ctx, uint64_t id), void *ctx);
 
 /* The last known status, owned by the caller; NULL if @d is read-only or memory ran out. node_dataset.lock is held. */
 Larder__V1__WriteStatus *pending_describe(const struct node_dataset *d);

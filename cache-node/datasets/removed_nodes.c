@@ -10,7 +10,8 @@
 #include "common/master/masters.h"
 #include "common/message.h"
 
-#define CALL_NS (3 * NS_PER_S)
+#define CALL_NS   (3 * NS_PER_S)
+#define RECENT_NS (600 * NS_PER_S)
 
 void datasets_note_removed_node(struct datasets *all, const char *name)
 {
@@ -25,6 +26,11 @@ void datasets_note_removed_node(struct datasets *all, const char *name)
 bool datasets_next_removed_node(struct datasets *all, uint64_t *position, char ret[REMOVED_NAME_BYTES])
 {
 	LOCK_GUARD(&all->lock);
+	*position = MAX(*position, all->removed.count - MIN(all->removed.count, LENGTH(all->removed.items)));
+	while (*position < all->removed.count &&
+	       clock_mono_ns() - all->removed.items[*position % LENGTH(all->removed.items)].time_ns >
+		       RECENT_NS)
+		++*position;
 	if (*position == all->removed.count)
 		return false;
 	memcpy(ret, all->removed.items[(*position)++ % LENGTH(all->removed.items)].name, REMOVED_NAME_BYTES);

@@ -28,7 +28,7 @@ struct removed_nodes {
 /* The masters' watch says that @name was removed. */
 void datasets_note_removed_node(struct datasets *all, const char *name);
 
-/* Gets the next such name from *@position on, which starts at 0. False if there is none. */
+/* Gets the next such name from *@position on, which starts at 0, of those of the last ten minutes. False if there is none. */
 bool datasets_next_removed_node(struct datasets *all, uint64_t *position, char ret[REMOVED_NAME_BYTES]);
 
 /* Asks the masters. 1 if @name is gone, for at least *ret_age_ns; 0 if it is a member; -errno if that is unknown. */

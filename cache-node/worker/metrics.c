@@ -5,13 +5,13 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cache-node/datasets/pending.h"
 #include "cache-node/gateway/gateway.h"
 #include "cache-node/datasets/placement.h"
 #include "cache-node/peer/sick_nodes.h"
 #include "cache-node/write/report.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/message.h"
 #include "common/trace/exporter.h"
 
 #define LABEL "program=\"larder-node\""
@@ -343,15 +343,35 @@ static void put_peer_reads(struct page *p, const struct rows *rows)
 		     offsetof(Larder__V1__DatasetStatus, cross_zone_bytes));
 }
 
+/* A writable dataset has series only on the nodes that use it or cache its data, and on one more for its cluster-wide values. */
+static void describe_writes(struct rows *rows, struct volumes *volumes)
+{
+	size_t kept = 0;
+
+	for (size_t i = 0; i < rows->count; i++) {
+		Larder__V1__DatasetStatus *s = rows->items[i];
+		bool is_unused = s->write && !volumes_report_on(volumes, s->write->namespace_id);
+
+		if (is_unused && !s->cached_bytes && !s->source_bytes && !s->read_bytes) {
+			larder__v1__dataset_status__free_unpacked(s, NULL);
+			continue;
+		}
+		if (is_unused)
+			s->write = (void *)message_free(&s->write->base);
+		volumes_describe(volumes, s);
+		rows->items[kept++] = s;
+	}
+	rows->count = kept;
+}
+
 static void put_datasets(struct page *p, struct datasets *datasets, struct volumes *volumes)
 {
 	struct rows rows = {0};
 
 	datasets_refresh_usage(datasets, NS_PER_S);
-	pending_refresh(datasets);
+	volumes_refresh_reported(volumes, false);
 	datasets_each(datasets, collect, &rows);
-	for (size_t i = 0; i < rows.count; i++)
-		volumes_describe(volumes, rows.items[i]);
+	describe_writes(&rows, volumes);
 	put_dataset_reads(p, &rows);
 	put_writes(p, &rows);
 	put_events(p, &rows);

@@ -6,7 +6,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cache-node/datasets/pending.h"
 #include "cache-node/datasets/placement.h"
 #include "cache-node/datasets/writable.h"
 #include "cache-node/gateway/gateway.h"
@@ -16,6 +15,7 @@
 #include "cache-node/write/report.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/message.h"
 #include "common/base/version.h"
 
 struct status_work {
@@ -39,19 +39,14 @@ static int grow(void *list, size_t count)
 	return 0;
 }
 
-static bool has_write_trouble(const Larder__V1__WriteStatus *s)
-{
-	return s && (s->missing_blobs || s->short_blobs || s->staging_full);
-}
-
 /* Every node has every dataset; most have nothing to say of most. */
 static bool is_worth_a_report(struct node_dataset *d, const Larder__V1__DatasetStatus *s)
 {
 	return s->message[0] || s->cached_bytes || s->content_bytes || s->peer_bytes || s->source_bytes ||
 	       s->local_bytes || s->preload || s->denied || s->read_errors || s->n_unmatched ||
 	       s->slow_publishes || s->unreached[0] || s->unreached_admits || s->events || s->written_bytes ||
-	       s->store_heads || s->store_lists || s->store_writes || s->store_deletes ||
-	       has_write_trouble(s->write) || (s->write && s->n_warnings) || node_dataset_is_builder(d);
+	       s->store_heads || s->store_lists || s->store_writes || s->store_deletes || s->write ||
+	       node_dataset_is_builder(d);
 }
 
 /* In the place of the newest version, where the spec pins another. */
@@ -231,10 +226,11 @@ static int make(const struct status_sources *c, struct member *member, struct st
 	larder__v1__status_reply__init(&w->reply);
 	w->jobs = c->jobs;
 	datasets_refresh_usage(c->datasets, w->is_report ? 100 * NS_PER_MS : 3 * NS_PER_S);
-	pending_refresh(c->datasets);
 	datasets_each(c->datasets, add_dataset, w);
 	for (size_t i = 0; i < w->reply.n_datasets; i++) {
 		Larder__V1__WriteStatus *write = w->reply.datasets[i]->write;
+		if (write && w->is_report && !volumes_report_on(c->volumes, write->namespace_id))
+			write = w->reply.datasets[i]->write = (void *)message_free(&write->base);
 		volumes_describe(c->volumes, w->reply.datasets[i]);
 		if (write)
 			mounts_add_warnings(c->mounts, w->reply.datasets[i]);
@@ -264,15 +260,18 @@ static int make(const struct status_sources *c, struct member *member, struct st
 int node_status_make(const struct status_sources *c, struct member *member, const char *only,
 		     const Larder__V1__StatusRequest *q, Larder__V1__StatusReply **ret)
 {
+	volumes_refresh_status(c->volumes, only);
 	return make(c, member,
 		    &(struct status_work){.only = only, .named = only && q->conflicts, .sources = q->sources},
 		    q->objects, ret);
 }
 
-int node_status_report(void *sources, struct member *member, Larder__V1__StatusReply **ret)
+static int make_report(const struct status_sources *c, struct member *member, bool may_be_old,
+		       Larder__V1__StatusReply **ret)
 {
-	const struct status_sources *c = sources;
 	char dataset[DATASET_FULL_MAX];
+
+	volumes_refresh_reported(c->volumes, may_be_old);
 	int r = make(c, member, &(struct status_work){.is_report = true}, false, ret);
 
 	if (!r && member_is_draining(member)) {
@@ -282,4 +281,14 @@ int node_status_report(void *sources, struct member *member, Larder__V1__StatusR
 		(*ret)->node->drain_waits_for = text_or_empty(dataset);
 	}
 	return r;
+}
+
+int node_status_report(void *sources, struct member *member, Larder__V1__StatusReply **ret)
+{
+	return make_report(sources, member, false, ret);
+}
+
+int node_status_for_heartbeat(void *sources, struct member *member, Larder__V1__StatusReply **ret)
+{
+	return make_report(sources, member, true, ret);
 }

@@ -31,4 +31,7 @@ MUST_CHECK int node_status_make(const struct status_sources *c, struct member *m
  * Version, files and bytes of a dataset are those that mounts show. */
 MUST_CHECK int node_status_report(void *sources, struct member *member, Larder__V1__StatusReply **ret);
 
+/* The same, but a node that has no writable dataset open asks the masters about them only now and then. */
+MUST_CHECK int node_status_for_heartbeat(void *sources, struct member *member, Larder__V1__StatusReply **ret);
+
 #endif

@@ -236,6 +236,12 @@ static int start_volumes(struct worker *w)
 	return r;
 }
 
+static void on_heartbeat(void *sources, const Larder__V1__HeartbeatReply *reply)
+{
+	volumes_note_wakeups(((struct status_sources *)sources)->volumes, reply->wakeups, reply->n_wakeups,
+			     reply->watched_groups);
+}
+
 static int start_datasets(struct worker *w, struct err *err)
 {
 	struct datasets_config c = {.catalog = w->catalog,
@@ -288,7 +294,8 @@ static int start_member(struct worker *w)
 					.desks = n->token ? n->desks : NULL,
 					.token = n->token,
 					.authorities = n->authorities,
-					.report = node_status_report,
+					.report = node_status_for_heartbeat,
+					.heard = on_heartbeat,
 					.report_ctx = &w->parts,
 					.address = n->addresses[n->address_count - 1],
 					.chunks = n->chunks,

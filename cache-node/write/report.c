@@ -1,5 +1,9 @@
 #include "cache-node/write/report.h"
 
+#include <string.h>
+
+#include "cache-node/datasets/channel.h"
+#include "cache-node/datasets/pending.h"
 #include "cache-node/datasets/warning.h"
 #include "cache-node/peer/sick_nodes.h"
 #include "cache-node/write/volumes.h"
@@ -9,16 +13,29 @@
 #define SHARE_STEP_BYTES (UINT64_C(32) << 20)
 
 #define SICK_NODES_NAMED_MAX 3u
+#define IDLE_REFRESH_NS      (30 * NS_PER_S)
+#define QUOTA_REFRESH_NS     (3 * NS_PER_S)
 
-static void describe_metadata(struct volume *v, Larder__V1__WriteStatus *status)
+static void describe_metadata(uint64_t limit, uint64_t quota, Larder__V1__WriteStatus *status)
 {
-	uint64_t limit = volume_metadata_limit(v);
-	bool is_large_share = limit != client_metadata_quota(v) && limit > 8 * SHARE_STEP_BYTES;
+	bool is_large_share = limit != quota && limit > 8 * SHARE_STEP_BYTES;
 
-	status->free_files = volume_free_files(v);
-	status->metadata_used = volume_totals(v).metadata_bytes;
 	status->metadata_allowed = is_large_share ? limit - limit % SHARE_STEP_BYTES : limit;
 	status->metadata_full = limit && !status->free_files;
+}
+
+/* @status has the masters' numbers. */
+static void describe_closed(struct volumes *all, Larder__V1__WriteStatus *status)
+{
+	const struct allowance a = volumes_allowance(all, status->namespace_id, status->staged_bytes);
+	uint64_t limit =
+		a.metadata_quota ? MIN(a.metadata_quota, status->metadata_allowed) : status->metadata_allowed;
+
+	status->free_bytes = MIN(a.room, a.quota_room);
+	status->free_files = (limit - MIN(limit, status->metadata_used)) / NAMESPACE_FILE_BYTES;
+	describe_metadata(limit, a.metadata_quota, status);
+	status->staging_full = a.room < VOLUME_IO_MAX;
+	status->quota_full = a.quota_room < VOLUME_IO_MAX;
 }
 
 static void describe(struct volume *v, Larder__V1__WriteStatus *status)
@@ -27,7 +44,10 @@ static void describe(struct volume *v, Larder__V1__WriteStatus *status)
 
 	volume_space(v, &used, &status->free_bytes, &files);
 	status->staged_bytes = volume_totals(v).staged_bytes;
-	describe_metadata(v, status);
+	status->in_use = true;
+	status->free_files = volume_free_files(v);
+	status->metadata_used = volume_totals(v).metadata_bytes;
+	describe_metadata(volume_metadata_limit(v), client_metadata_quota(v), status);
 	repair_describe(v, status);
 	status->hidden_directories = volume_totals(v).hidden;
 	status->quiet_conflicts = volume_totals(v).quiet_conflicts;
@@ -63,6 +83,8 @@ void volumes_describe(struct volumes *all, Larder__V1__DatasetStatus *status)
 	CLEANUP(volume_unref)
 	struct volume *v = all && status->write ? find(all, status->write->namespace_id) : NULL;
 
+	if (!v && all && status->write)
+		describe_closed(all, status->write);
 	if (!v)
 		return;
 	describe(v, status->write);
@@ -77,4 +99,117 @@ void volumes_describe(struct volumes *all, Larder__V1__DatasetStatus *status)
 				"or beneath that mount",
 				all->config.replaced_disk));
 	status->written_bytes = files_written_bytes(v);
+}
+
+/* ---- fetching the masters' numbers ---- */
+
+struct selection {
+	const char *name; /* NULL: any */
+	struct id_set ids;
+};
+
+static void add_id(void *ids, uint64_t id)
+{
+	(void)!id_set_add(ids, id); /* else its numbers stay as they are */
+}
+
+static void select_dataset(void *selection, struct node_dataset *d)
+{
+	struct selection *s = selection;
+	const struct namespace_channel *channel = node_dataset_channel(d);
+
+	if (channel && (!s->name || strcmp(s->name, node_dataset_name(d)) == 0))
+		add_id(&s->ids, channel->dataset);
+}
+
+static struct id_set writable_datasets(struct volumes *all, const char *name)
+{
+	struct selection s = {.name = name};
+
+	datasets_each(all->config.datasets, select_dataset, &s);
+	id_set_sort(&s.ids);
+	return s.ids;
+}
+
+void volumes_refresh_status(struct volumes *all, const char *name)
+{
+	CLEANUP(id_set) struct id_set ids = all ? writable_datasets(all, name) : (struct id_set){0};
+
+	if (all)
+		(void)pending_refresh(all->config.datasets, ids.ids, ids.count);
+}
+
+static struct id_set open_datasets(struct volumes *all)
+{
+	struct id_set open = {0};
+
+	LOCK_GUARD(&all->lock);
+	list_for_each (l, &all->list)
+		add_id(&open, LIST_ENTRY(l, struct volume, link)->channel->dataset);
+	return open;
+}
+
+/* Fetches the numbers of the @reported datasets, and of all that share a quota, unless those are younger than @age_ns. */
+static void refresh(struct volumes *all, const struct id_set *reported, int64_t age_ns)
+{
+	CLEANUP(id_set) struct id_set ids = writable_datasets(all, NULL);
+	int64_t now_ns = clock_mono_ns();
+	size_t kept = 0;
+
+	for (size_t i = 0; i < ids.count; i++)
+		if (id_set_has(reported, ids.ids[i]) || volumes_share_quota(all, ids.ids[i]))
+			ids.ids[kept++] = ids.ids[i];
+	uint32_t hash = kept ? crc32c(0, ids.ids, kept * sizeof *ids.ids) : 0;
+
+	(void)pthread_mutex_lock(&all->table_lock);
+	bool is_current = all->refreshed_ns && now_ns - all->refreshed_ns < age_ns && all->refreshed == hash;
+	(void)pthread_mutex_unlock(&all->table_lock);
+	if (is_current)
+		return;
+	bool are_available = pending_refresh(all->config.datasets, ids.ids, kept);
+
+	LOCK_GUARD(&all->table_lock);
+	all->refreshed = hash;
+	all->refreshed_ns = are_available ? now_ns : 0;
+}
+
+/* Updates all->reported, and then the numbers. The ages are for a node that has a volume open, and for one that has none. */
+static void refresh_reported(struct volumes *all, int64_t busy_age_ns, int64_t idle_age_ns)
+{
+	CLEANUP(id_set) struct id_set reported = open_datasets(all);
+	int64_t age_ns = reported.count ? busy_age_ns : idle_age_ns;
+
+	pending_each_built(all->config.datasets, add_id, &reported);
+	id_set_sort(&reported);
+	refresh(all, &reported, age_ns);
+	LOCK_GUARD(&all->table_lock);
+	const struct id_set old = all->reported;
+
+	all->reported = reported;
+	reported = old;
+}
+
+void volumes_refresh_reported(struct volumes *all, bool may_be_old)
+{
+	if (all)
+		refresh_reported(all, 0, may_be_old ? IDLE_REFRESH_NS : 0);
+}
+
+void volumes_refresh_quotas(struct volumes *all)
+{
+	CLEANUP(id_set) struct id_set open = open_datasets(all);
+	bool any = false;
+
+	for (size_t i = 0; !any && i < open.count; i++)
+		any = volumes_share_quota(all, open.ids[i]);
+	if (any)
+		refresh_reported(all, QUOTA_REFRESH_NS, QUOTA_REFRESH_NS);
+}
+
+bool volumes_report_on(struct volumes *all, uint64_t namespace_id)
+{
+	if (!all)
+		return true;
+	LOCK_GUARD(&all->table_lock);
+	return id_set_has(&all->reported, namespace_id);
 }

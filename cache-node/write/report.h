@@ -1,11 +1,20 @@
 /*
- * report - what a node's volumes add to its status. Threads: any; nothing here asks the masters.
+ * report - what a node's volumes add to its status. Threads: any. Only the first two calls ask the masters, briefly.
  */
 #ifndef CACHE_NODE_WRITE_REPORT_H
 #define CACHE_NODE_WRITE_REPORT_H
 
 #include "api/larder/v1/node.pb-c.h"
 #include "cache-node/write/volume.h"
+
+/* Fetches the cluster-wide numbers of the writable dataset @name, or with NULL of all. @all may be NULL, as below. */
+void volumes_refresh_status(struct volumes *all, const char *name);
+
+/* The same for the datasets that this node reports on. If they @may_be_old, a node without an open volume asks every 30 s. */
+void volumes_refresh_reported(struct volumes *all, bool may_be_old);
+
+/* As of that call: whether the node has the dataset open, or is the one that reports on it in any case. */
+bool volumes_report_on(struct volumes *all, uint64_t namespace_id);
 
 /* Adds this node's view of the dataset's space and copies to @status, if it is writable. */
 void volumes_describe(struct volumes *all, Larder__V1__DatasetStatus *status);

@@ -12,6 +12,7 @@
 #include "common/base/mem.h"
 
 #define BUSY_POLL_NS (NS_PER_S / 2)
+#define QUIET_FACTOR 16 /* a holder polls so many times in the time since the last mutation */
 #define RENEW_NS     (NS_LEASE_NS / 6)
 #define RENEW_BATCH  ((size_t)8192)
 
@@ -23,6 +24,7 @@ struct scheduler {
 	struct peer_members *members; /* as of the last repair */
 	int64_t collected_for_ns;     /* the last restore after which it has started a collection */
 	int64_t spill_wanted_ns;
+	int64_t clock_ns, changed_ns; /* of the namespace, and when that was last seen to advance */
 	bool has_claimed;
 };
 
@@ -99,6 +101,27 @@ static void notice_changes(struct scheduler *s, const NsReply *poll)
 	s->members = members;
 }
 
+/* Data that only lies here needs nothing until it is deleted. Writers on other nodes may wait for that if little room is left. */
+static void follow_deletions(struct scheduler *s, const NsReply *poll)
+{
+	struct volume *v = s->volume;
+	int64_t now_ns = clock_mono_ns();
+
+	if (poll->totals->clock_ns != s->clock_ns)
+		s->changed_ns = now_ns;
+	s->clock_ns = poll->totals->clock_ns;
+	if (volume_local_bytes(v) || poll->count)
+		volume_poll_soon(v, volume_is_nearly_full(v)
+					    ? BUSY_POLL_NS
+					    : MAX(BUSY_POLL_NS, (now_ns - s->changed_ns) / QUIET_FACTOR));
+}
+
+static bool is_idle(struct volume *v, const NsReply *poll)
+{
+	return !v->refs && !poll->count && !watch_is_running(v) && uploads_are_idle(v) &&
+	       staging_is_empty(volume_blobs(v));
+}
+
 static void poll_namespace(struct scheduler *s)
 {
 	struct volume *v = s->volume;
@@ -120,7 +143,7 @@ static void poll_namespace(struct scheduler *s)
 	if (locks_are_held(v))
 		volume_poll_soon(v, RENEW_NS / 2);
 	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(POLL)}, &reply);
-	if (r || lease_count || volume_local_bytes(v) || reply->count || !s->has_claimed ||
+	if (r || lease_count || !s->has_claimed ||
 	    ((reply->totals->changes || reply->totals->unlinked) && follows_others(v)))
 		volume_poll_soon(v, BUSY_POLL_NS);
 	if (r)
@@ -136,12 +159,14 @@ static void poll_namespace(struct scheduler *s)
 	}
 	if (!s->has_claimed && (is_sorted || !job_is_running(v, JOB_COLLECT)))
 		s->has_claimed = !reply->totals->changes || uploads_claim(v, true) == 0;
+	follow_deletions(s, reply);
 	notice_changes(s, reply);
 	holds_tend(v);
 	if (!reply->totals->changes)
 		uploads_note_drained(v);
 	if (jobs_start_due(v))
 		volume_poll_soon(v, BUSY_POLL_NS);
+	v->is_idle = !lease_count && is_idle(v, reply);
 }
 
 static void *run_scheduler(void *volume)
@@ -153,6 +178,7 @@ static void *run_scheduler(void *volume)
 	     !s.volume->all->started && wait_next(&w) == 0;)
 		;
 	for (enum agenda_step step; (step = agenda_next(volume, s.has_claimed)) != STEP_STOP;) {
+		s.volume->is_idle = false;
 		if (step == STEP_POLL)
 			poll_namespace(&s);
 		else if (uploads_claim(s.volume, false) != 0)

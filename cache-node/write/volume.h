@@ -49,7 +49,10 @@ MUST_CHECK int volumes_new(const struct volumes_config *config, struct volumes *
 /* Starts uploads, repairs and clean-up. Call it once the mounts of a former worker have adopted their files. */
 MUST_CHECK int volumes_start(struct volumes *all);
 
-/* A reference to the volume of @d. -EROFS if it is not writable. */
+/* Takes a copy of the fields of a HeartbeatReply that say which volumes are to be open. Does not block. */
+void volumes_note_wakeups(struct volumes *all, const uint64_t *ids, size_t count, uint32_t watched_groups);
+
+/* A reference to the volume of @d, which it opens if necessary. -EROFS if it is not writable. */
 MUST_CHECK int volumes_get(struct volumes *all, struct node_dataset *d, struct volume **ret, struct err *err);
 struct volume *volume_unref(struct volume *v);
 DEFINE_CLEANUP(struct volume *, volume_unref)

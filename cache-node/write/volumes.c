@@ -1,8 +1,10 @@
 /*
- * The list of volumes. Every writable dataset has one on every node, because any node may have to take over its uploads.
+ * The list of volumes. One is open while it has a user or a staging directory with files, or the masters name it in their replies
+ * to heartbeats (docs/design/scale.md).
  */
 #include <errno.h>
 #include <pthread.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -14,10 +16,12 @@
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/mem.h"
+#include "common/namespace/id.h"
 
 #define WATCH_SECONDS 2u
 #define PRUNE_ROUNDS  30u
 #define PRUNE_CALL_MS 2000u
+#define LINGER_NS     (60 * NS_PER_S) /* so that a series of requests opens a volume only once */
 
 static const struct volume_hooks hooks = {
 	.jobs = {[JOB_COLLECT] = volume_collect,
@@ -39,7 +43,7 @@ static const struct volume_hooks hooks = {
 	.free_stream = stream_free,
 };
 
-static void volume_free(struct volume *v)
+static void stop_parts(struct volume *v)
 {
 	v->stopping = true;
 	base_drain(v);
@@ -50,6 +54,10 @@ static void volume_free(struct volume *v)
 	volume_staging_close(v);
 	client_close(v);
 	(void)mem_free(v->base);
+}
+
+static void volume_free(struct volume *v)
+{
 	(void)datasets_unref(v->dataset);
 	(void)mem_free(v);
 }
@@ -79,11 +87,14 @@ static int add_volume(struct volumes *all, struct node_dataset **d, struct names
 	v->channel = channel;
 	v->hooks = &hooks;
 	r = start_parts(v);
-	if (r)
+	if (r) {
+		stop_parts(v);
 		volume_free(v);
-	else
-		list_push_back(&all->list, &v->link);
-	return r;
+		return r;
+	}
+	volume_take_share(v);
+	list_push_back(&all->list, &v->link);
+	return 0;
 }
 
 static struct volume *find_volume(struct volumes *all, uint64_t id)
@@ -102,13 +113,18 @@ static int get_named(struct volumes *all, const char *name, struct volume **ret,
 
 	if (!channel)
 		return err_set(err, -EROFS, "dataset %s is read-only; set spec.write", name);
+	int64_t until_ns = clock_mono_ns() + STALL_TIMEOUT_NS;
 	LOCK_GUARD(&all->lock);
+	for (const struct volume *old;
+	     (old = find_volume(all, channel->dataset)) && old->stopping && clock_mono_ns() < until_ns;)
+		clock_cond_wait_until(&all->closed, &all->lock, until_ns);
 	int r = find_volume(all, channel->dataset) ? 0 : add_volume(all, &d, channel);
 	struct volume *v = r ? NULL : find_volume(all, channel->dataset);
 	if (!v || v->stopping)
 		return err_set(err, r ? r : -EAGAIN, "cannot open the staging directory of %s: %s", name,
 			       err_text(r ? r : -EAGAIN));
 	v->refs++;
+	v->used_ns = clock_mono_ns();
 	*ret = v;
 	return 0;
 }
@@ -137,6 +153,8 @@ static enum peer_result serve_peer(void *all, const struct peer_request *q, uint
 
 	if (get_named(all, q->dataset, &v, NULL) != 0 || v->channel->dataset != q->config)
 		return PEER_REFUSED;
+	if (!v->format && q->kind != PEER_BLOB_READ) /* the format says which disks take data */
+		(void)volume_is_shareable(v);
 	if (q->kind == PEER_LOG_APPEND)
 		return delegations_receive(v, (struct slice){q->query, q->query_len}) == 0 ? PEER_OK
 											   : PEER_FAILED;
@@ -145,75 +163,143 @@ static enum peer_result serve_peer(void *all, const struct peer_request *q, uint
 
 /* ---- following the datasets ---- */
 
-struct names {
-	char *items[CACHE_DATASETS_MAX];
-	size_t count;
-};
-
-static void add_if_writable(void *ctx, struct node_dataset *d)
+void volumes_note_wakeups(struct volumes *all, const uint64_t *ids, size_t count, uint32_t watched_groups)
 {
-	struct names *n = ctx;
+	CLEANUP(id_set) struct id_set old = {0};
+	uint64_t *copy = count ? mem_dup(ids, count * sizeof *ids) : NULL;
 
-	if (node_dataset_channel(d) && n->count < LENGTH(n->items) &&
-	    (n->items[n->count] = mem_strdup(node_dataset_name(d))))
-		n->count++;
+	LOCK_GUARD(&all->table_lock);
+	old = all->woken;
+	all->woken = (struct id_set){copy, copy ? count : 0};
+	all->unwatched_groups = ~watched_groups;
 }
 
-static void start_missing(struct volumes *all)
+static bool is_woken(struct volumes *all, uint64_t id)
 {
-	struct names writable;
+	LOCK_GUARD(&all->table_lock);
+	return all->unwatched_groups & 1u << (namespace_group(id) - 1) || id_set_has(&all->woken, id);
+}
 
-	writable.count = 0;
-	datasets_each(all->config.datasets, add_if_writable, &writable);
-	for (size_t i = 0; i < writable.count; i++) {
+/* The writable datasets that have a staging directory on this node, or that the masters want open. */
+struct needed {
+	struct volumes *all;
+	struct id_set directories;
+	struct needed_dataset {
+		char name[DATASET_FULL_MAX];
+		bool is_woken;
+	} * items; /* owned */
+	size_t count;
+	int error;
+};
+
+/* For CLEANUP(needed). */
+static void cleanup_needed(struct needed *n)
+{
+	cleanup_id_set(&n->directories);
+	(void)mem_free(n->items);
+}
+
+static int add_directory(void *directories, uint64_t id)
+{
+	return id_set_add(directories, id);
+}
+
+static void add_if_needed(void *needed, struct node_dataset *d)
+{
+	const size_t step = 64;
+	struct needed *n = needed;
+	const struct namespace_channel *channel = node_dataset_channel(d);
+	bool woken = channel && is_woken(n->all, channel->dataset);
+
+	if (!channel || (!woken && !id_set_has(&n->directories, channel->dataset)))
+		return;
+	struct needed_dataset *items =
+		n->count % step ? n->items : mem_resize(n->items, n->count + step, sizeof *items);
+	if (!items) {
+		n->error = -ENOMEM;
+		return;
+	}
+	n->items = items;
+	(void)snprintf(items[n->count].name, sizeof items->name, "%s", node_dataset_name(d));
+	items[n->count++].is_woken = woken;
+}
+
+/* A failed disk must not hide the others, so only a lack of resources is an error. */
+static void find_needed(struct needed *n)
+{
+	for (size_t i = 0; i <= n->all->config.layout.other_count; i++) {
+		int r = staging_each_dataset(volumes_place_fd(n->all, i), add_directory, &n->directories);
+
+		n->error = orphans_error_is_transient(r) ? r : n->error;
+	}
+	id_set_sort(&n->directories);
+	datasets_each(n->all->config.datasets, add_if_needed, n);
+}
+
+static bool is_open(struct volumes *all, const char *name)
+{
+	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(all->config.datasets, name);
+	const struct namespace_channel *channel = d ? node_dataset_channel(d) : NULL;
+
+	LOCK_GUARD(&all->lock);
+	return channel && find_volume(all, channel->dataset);
+}
+
+/* Each open volume has a directory, which is therefore no reason to keep it. */
+static void open_needed(struct volumes *all)
+{
+	CLEANUP(needed) struct needed n = {.all = all};
+
+	find_needed(&n);
+	for (size_t i = 0; i < n.count; i++) {
 		CLEANUP(volume_unref) struct volume *v = NULL;
-		(void)get_named(all, writable.items[i], &v, NULL); /* a mount reports the error */
-		(void)mem_free(writable.items[i]);
+
+		if (n.items[i].is_woken || !is_open(all, n.items[i].name))
+			(void)get_named(all, n.items[i].name, &v, NULL); /* a mount reports the error */
 	}
 }
 
 bool volumes_may_have_orphans(struct volumes *all)
 {
-	struct names writable;
-	bool unsorted = false;
+	CLEANUP(needed) struct needed n = {.all = all};
 
 	if (!all)
 		return false;
 	if (orphans_bytes(all)) /* many orphans take long to count, and a discard counts them again */
 		return true;
-	writable.count = 0;
-	datasets_each(all->config.datasets, add_if_writable, &writable);
-	for (size_t i = 0; i < writable.count; i++) {
+	find_needed(&n);
+	bool unsorted = n.error != 0;
+	for (size_t i = 0; !unsorted && i < n.count; i++) {
 		CLEANUP(volume_unref) struct volume *v = NULL;
-		int r = get_named(all, writable.items[i], &v, NULL);
-		unsorted = unsorted ||
-			   (r ? r == -EAGAIN || orphans_error_is_transient(r) : orphans_await_sorting(v));
-		(void)mem_free(writable.items[i]);
+		int r = get_named(all, n.items[i].name, &v, NULL);
+
+		unsorted = r ? r == -EAGAIN || orphans_error_is_transient(r) : orphans_await_sorting(v);
 	}
 	return unsorted || orphans_count(all) != 0 || orphans_bytes(all);
 }
 
 int volumes_scrub(struct volumes *all, volumes_scrub_fn *report, void *ctx)
 {
-	struct names writable;
-	int r = 0;
+	CLEANUP(needed) struct needed n = {.all = all};
 
 	if (!all)
 		return 0;
-	writable.count = 0;
-	datasets_each(all->config.datasets, add_if_writable, &writable);
-	for (size_t i = 0; i < writable.count; i++) {
+	find_needed(&n);
+	int r = n.error;
+	for (size_t i = 0; !r && i < n.count; i++) {
 		CLEANUP(volume_unref) struct volume *v = NULL;
 
-		if (!r && (r = get_named(all, writable.items[i], &v, NULL)) == 0)
+		if ((r = get_named(all, n.items[i].name, &v, NULL)) == 0)
 			r = volume_scrub(v, report, ctx);
-		(void)mem_free(writable.items[i]);
 	}
 	return r;
 }
 
-static struct volume *stop_one_deleted(struct volumes *all)
+/* Finds a volume without users that is idle, or whose dataset is gone. */
+static struct volume *stop_one_unused(struct volumes *all, bool *ret_is_deleted)
 {
+	int64_t now_ns = clock_mono_ns();
+
 	LOCK_GUARD(&all->lock);
 	list_for_each (l, &all->list) {
 		struct volume *v = LIST_ENTRY(l, struct volume, link);
@@ -221,7 +307,10 @@ static struct volume *stop_one_deleted(struct volumes *all)
 		struct node_dataset *d = datasets_find(all->config.datasets, node_dataset_name(v->dataset));
 		const struct namespace_channel *current = d ? node_dataset_channel(d) : NULL;
 		v->replaced = !current || current->dataset != v->channel->dataset;
-		if (!v->refs && (d != v->dataset || v->replaced)) {
+		*ret_is_deleted = d != v->dataset || v->replaced;
+		if (v->refs) {
+			v->used_ns = now_ns;
+		} else if (*ret_is_deleted || (v->is_idle && now_ns - v->used_ns >= LINGER_NS)) {
 			v->stopping = true;
 			return v;
 		}
@@ -229,22 +318,37 @@ static struct volume *stop_one_deleted(struct volumes *all)
 	return NULL;
 }
 
-static bool remove_deleted(struct volumes *all)
+/* It stays in the list meanwhile, so that no successor opens its directories. */
+static void close_volume(struct volume *v)
 {
-	bool any = false;
+	struct volumes *all = v->all;
 
-	for (struct volume *v; (v = stop_one_deleted(all)); any = true) {
+	volume_poll_soon(v, -NS_PER_S);
+	(void)pthread_join(v->thread, NULL);
+	stop_parts(v);
+	for (size_t i = 0; i <= all->config.layout.other_count; i++)
+		staging_remove_if_empty(volumes_place_fd(all, i), v->channel->dataset);
+	(void)pthread_mutex_lock(&all->lock);
+	list_remove(&v->link);
+	(void)pthread_cond_broadcast(&all->closed);
+	(void)pthread_mutex_unlock(&all->lock);
+	volume_free(v);
+}
+
+bool volumes_tend(struct volumes *all)
+{
+	bool any_deleted = false, is_deleted;
+
+	for (struct volume *v; (v = stop_one_unused(all, &is_deleted)); any_deleted |= is_deleted) {
 		uint64_t staged_bytes, limit;
+
 		volumes_usage(all, &staged_bytes, &limit);
-		all->unpruned_bytes = staged_bytes;
-		volume_poll_soon(v, -NS_PER_S);
-		(void)pthread_join(v->thread, NULL);
-		(void)pthread_mutex_lock(&all->lock);
-		list_remove(&v->link);
-		(void)pthread_mutex_unlock(&all->lock);
-		volume_free(v);
+		if (is_deleted)
+			all->unpruned_bytes = staged_bytes;
+		close_volume(v);
 	}
-	return any;
+	open_needed(all);
+	return any_deleted;
 }
 
 /* Staged data is deleted only on the masters' word. */
@@ -273,9 +377,9 @@ static void *watch_datasets(void *arg)
 
 	(void)pthread_setname_np(pthread_self(), "volumes");
 	for (unsigned round = 0;; round++) {
-		if (remove_deleted(all))
+		if (volumes_tend(all))
 			round = 0;
-		start_missing(all);
+		volumes_refresh_quotas(all);
 		volumes_share_space(all);
 		for (size_t i = 0;
 		     (round < 3 || round % PRUNE_ROUNDS == 0) && i <= all->config.layout.other_count; i++)
@@ -305,6 +409,8 @@ int volumes_new(const struct volumes_config *config, struct volumes **ret)
 	}
 	all->boot = crc32c(0, boot, sizeof boot);
 	(void)pthread_mutex_init(&all->lock, NULL);
+	(void)pthread_mutex_init(&all->table_lock, NULL);
+	clock_cond_init(&all->closed);
 	list_init(&all->list);
 	if (config->peers)
 		peers_set_blob_handler(config->peers, serve_peer, all);

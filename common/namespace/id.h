@@ -19,4 +19,12 @@ static inline uint64_t namespace_id_make(uint64_t random, uint32_t group)
 	return random - random % DATA_GROUPS_MAX + group - 1;
 }
 
+/* For qsort() and bsearch(), of ids or of structs that begin with one. */
+static inline int namespace_id_compare(const void *left, const void *right)
+{
+	uint64_t a = *(const uint64_t *)left, b = *(const uint64_t *)right;
+
+	return (a > b) - (a < b);
+}
+
 #endif

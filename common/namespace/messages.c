@@ -130,6 +130,14 @@ int ns_flush(struct namespace_channel *channel, NsRequest *q, unsigned timeout_m
 	return 0;
 }
 
+uint64_t ns_metadata_share(const NsReply *reply)
+{
+	/* The reply's limit includes the quota of the last create, which may have been raised since. */
+	bool hides_share = reply->metadata_limit && reply->metadata_limit == reply->totals->metadata_quota;
+
+	return hides_share ? MAX(NAMESPACE_BYTES_MAX, reply->metadata_limit) : reply->metadata_limit;
+}
+
 void ns_usage_of(const NsReply *poll, struct namespace_usage *ret)
 {
 	const NsTotals *t = poll->totals;
@@ -146,7 +154,12 @@ void ns_usage_of(const NsReply *poll, struct namespace_usage *ret)
 					.refuses_writes = t->refusal && t->failing,
 					.metadata_bytes =
 						t->metadata_bytes - MIN(t->metadata_bytes, t->imported_bytes),
-					.metadata_limit = poll->metadata_limit};
+					.metadata_limit = poll->metadata_limit,
+					.metadata_share = ns_metadata_share(poll),
+					.staged_bytes = t->staged_bytes,
+					.hidden_directories = t->hidden,
+					.marked_directories = t->markers,
+					.quiet_conflicts = t->quiet_conflicts};
 	(void)snprintf(ret->last_conflict, sizeof ret->last_conflict, "%s", t->last_conflict);
 	(void)snprintf(ret->last_error, sizeof ret->last_error, "%s", t->failing ? t->last_error : "");
 }

@@ -192,6 +192,9 @@ MUST_CHECK int ns_call(struct namespace_channel *channel, const NsRequest *q, un
 MUST_CHECK int ns_flush(struct namespace_channel *channel, NsRequest *q, unsigned timeout_ms,
 			uint64_t *ret_count, struct err *err);
 
+/* The bytes of metadata that the other datasets of its group leave to that of @reply. */
+uint64_t ns_metadata_share(const NsReply *reply);
+
 /* Converts for namespace_usage(). */
 void ns_usage_of(const NsReply *poll, struct namespace_usage *ret);
 

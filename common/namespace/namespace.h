@@ -76,6 +76,9 @@ struct namespace_usage {
 	bool refuses_writes;        /* the store refuses all uploads, so new writes fail */
 	uint64_t metadata_bytes;    /* of the records of what was written; 0 in format 1 */
 	uint64_t metadata_limit;    /* the least of its quota and its share of what other datasets leave */
+	uint64_t metadata_share;    /* that share */
+	uint64_t staged_bytes;
+	uint64_t hidden_directories, marked_directories, quiet_conflicts; /* as in WriteStatus */
 	char last_conflict[256];
 	char last_error[256]; /* why uploads fail; "" if they do not */
 };

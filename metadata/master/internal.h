@@ -142,6 +142,14 @@ struct vault {
 	bool unsure;               /* one of them named a spec that is not known here, or not yet */
 };
 
+/* The search for namespaces that need a node. */
+struct waking {
+	struct wakeups *wakeups; /* owned; NULL unless this master leads */
+	struct loop_timer timer;
+	uint32_t group; /* that is being examined; 0: no round is under way */
+	uint64_t last_namespace;
+};
+
 struct service {
 	struct service_config c;
 	char *address; /* as the config has it */
@@ -179,6 +187,7 @@ struct service {
 	uint64_t member_count, newest_member; /* when removed nodes last had no pins; the second is an id */
 	struct list own; /* commands that this master found necessary, on their way into the log */
 	struct feed feed;
+	struct waking waking;
 	struct backing backing;
 	struct vault vault;
 	struct kube *kube; /* NULL: there is no API server */
@@ -364,6 +373,13 @@ void namespaces_on_timer(struct loop_timer *t);
 
 /* Frees what @a holds of a reply, if anything. */
 void namespaces_forget(struct ask *a);
+
+/* ---- wakeups.c ---- */
+
+void waking_on_timer(struct loop_timer *t);
+
+/* Names the namespaces that @node is to open. The caller frees reply->wakeups. */
+void waking_add_to_reply(const struct service *s, const char *node, Larder__V1__HeartbeatReply *reply);
 
 /* ---- writable.c ---- */
 

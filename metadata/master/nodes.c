@@ -108,7 +108,9 @@ static int beat(struct ask *a, struct err *err)
 		return r;
 	reply.heartbeat_ns = HEARTBEAT_NS;
 	reply.reports_life = hear_report(s, m.name, q);
+	waking_add_to_reply(s, rpc_peer(a->call)->name, &reply);
 	ask_reply(a, &reply.base);
+	(void)mem_free(reply.wakeups);
 	return 0;
 }
 

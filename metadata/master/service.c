@@ -12,6 +12,7 @@
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/kube/objects.h"
+#include "common/namespace/wakeups.h"
 #include "metadata/master/internal.h"
 #include "metadata/node/member.h"
 #include "metadata/state/fields.h"
@@ -492,6 +493,7 @@ int service_new(const struct service_config *c, struct service **ret, struct err
 	list_init(&s->own);
 	list_init(&s->held);
 	loop_timer_init(&s->held_timer, namespaces_on_timer);
+	loop_timer_init(&s->waking.timer, waking_on_timer);
 	feed_init(&s->feed);
 	vault_init(&s->vault, (uint64_t)clock_wall_ns());
 	loop_task_init(&s->mail_task, on_mail);
@@ -509,6 +511,7 @@ int service_new(const struct service_config *c, struct service **ret, struct err
 		return r;
 	}
 	loop_timer_set(c->loop, &s->second, loop_now_ns(c->loop) + NS_PER_S);
+	loop_timer_set(c->loop, &s->waking.timer, loop_now_ns(c->loop) + NS_PER_S);
 	*ret = s;
 	return 0;
 }
@@ -556,6 +559,7 @@ struct service *service_free(struct service *s)
 	loop_timer_set(s->c.loop, &s->second, LOOP_NEVER);
 	loop_timer_set(s->c.loop, &s->look, LOOP_NEVER);
 	loop_timer_set(s->c.loop, &s->held_timer, LOOP_NEVER);
+	loop_timer_set(s->c.loop, &s->waking.timer, LOOP_NEVER);
 	refuse_all(s, &s->asks);
 	refuse_all(s, &s->acts);
 	forget_own(s);
@@ -568,6 +572,7 @@ struct service *service_free(struct service *s)
 	backing_done(s);
 	s->roster = roster_free(s->roster);
 	s->tally = tally_free(s->tally);
+	s->waking.wakeups = wakeups_free(s->waking.wakeups);
 	s->reports = reports_free(s->reports);
 	(void)pthread_mutex_destroy(&s->lock);
 	(void)mem_free(s->address);

@@ -129,10 +129,25 @@ static bool add_write_status(struct shards *shards, const struct node *replica, 
 	m->open_conflicts = usage.open_conflicts;
 	m->failed_changes = usage.failed_changes;
 	m->refuses_writes = usage.refuses_writes;
+	m->staged_bytes = usage.staged_bytes;
+	m->metadata_used = usage.metadata_bytes;
+	m->metadata_allowed = usage.metadata_share;
+	m->hidden_directories = usage.hidden_directories;
+	m->marked_directories = usage.marked_directories;
+	m->quiet_conflicts = usage.quiet_conflicts;
 	m->format_obstacle = mem_strdup(shards_format_obstacle(shards, m->group));
 	m->last_conflict = mem_strdup(escape_printable(usage.last_conflict));
 	m->last_error = mem_strdup(escape_printable(usage.last_error));
 	return m->format_obstacle && m->last_conflict && m->last_error;
+}
+
+/* Takes the next namespace that the request @q asks about. @i counts them, and @r has the position among all. */
+static uint64_t next_asked(const Larder__V1__WritesRequest *q, const struct state_view *v, size_t i,
+			   struct record *r)
+{
+	if (q->n_namespaces)
+		return i < q->n_namespaces ? q->namespaces[i] : 0;
+	return query_next(v, RECORD_ALL, i == 0, r) ? r->writable.namespace_id : 0;
 }
 
 static int read_writes(struct ask *a, const struct state_view *v, struct err *err)
@@ -144,8 +159,7 @@ static int read_writes(struct ask *a, const struct state_view *v, struct err *er
 	if (!reply)
 		return -ENOMEM;
 	larder__v1__writes_reply__init(reply);
-	for (bool first = true; good && query_next(v, RECORD_ALL, first, &r); first = false) {
-		uint64_t id = r.writable.namespace_id;
+	for (uint64_t i = 0, id; good && (id = next_asked(a->request, v, i, &r)) != 0; i++) {
 		const struct node *replica = shards_replica(a->service->c.shards, namespace_group(id));
 		if (!replica)
 			continue;

@@ -13,7 +13,14 @@
 /* A deleted Dataset must not come back empty. The value is the volume's uid, which a restore changes; it used to be "true". */
 #define ANNOTATION_CREATED "larder.dev/dataset-created"
 
-/* Every node reports the numbers of the whole cluster, a few seconds apart. Takes the report with the most pending changes. */
+/* Nodes report the numbers of the whole cluster: a few seconds apart if they use the dataset, and else less often. */
+static bool is_better(const Larder__V1__WriteStatus *s, const Larder__V1__WriteStatus *best)
+{
+	if (!best || !best->available || !s->available)
+		return !best || !best->available;
+	return !s->in_use != !best->in_use ? s->in_use : s->pending_changes > best->pending_changes;
+}
+
 static const Larder__V1__WriteStatus *find_status(const struct fleet *fleet, const struct key *dataset)
 {
 	const Larder__V1__WriteStatus *best = NULL;
@@ -21,8 +28,7 @@ static const Larder__V1__WriteStatus *find_status(const struct fleet *fleet, con
 	for (const struct fleet_node *n = fleet->nodes; n < fleet->nodes + fleet->count; n++) {
 		const Larder__V1__DatasetStatus *d = n->member->live ? fleet_dataset(n, dataset) : NULL;
 		const Larder__V1__WriteStatus *s = d ? d->write : NULL;
-		if (s && (!best || !best->available ||
-			  (s->available && s->pending_changes > best->pending_changes)))
+		if (s && is_better(s, best))
 			best = s;
 	}
 	return best;

@@ -59,6 +59,12 @@ struct volume_hooks {
 	struct stream *(*free_stream)(struct stream *s);
 };
 
+/* Sorted namespace ids. */
+struct id_set {
+	uint64_t *ids; /* owned */
+	size_t count;
+};
+
 struct volumes {
 	struct volumes_config config;
 	struct staging_space *space;     /* owned */
@@ -67,14 +73,25 @@ struct volumes {
 	atomic_uint delegation_count;    /* that the volumes hold */
 	atomic_bool started;             /* the mounts of a former worker have adopted their files */
 
-	pthread_mutex_t lock;      /* guards the rest */
+	pthread_mutex_t lock;      /* guards the next; held while a volume opens its directories */
 	struct workqueue fallback; /* of the pools; started with the first volume */
 	struct list list;
+	pthread_cond_t closed; /* a volume has left the list */
+
+	pthread_mutex_t table_lock; /* a leaf; guards the rest */
+	struct id_set woken;        /* as in the last HeartbeatReply, like the next */
+	uint32_t unwatched_groups;
+	struct share_table *shares; /* owned; NULL until volumes_share_space() has run */
+	struct id_set reported;     /* see volumes_report_on() */
+	uint32_t refreshed;         /* a hash of the ids whose status was last fetched, */
+	int64_t refreshed_ns;       /* and when; 0 unless all were available */
 };
 
 struct volume {
 	struct list link;
-	atomic_uint refs; /* of users; the list has none */
+	atomic_uint refs;    /* of users; the list has none */
+	int64_t used_ns;     /* when it last had one, or the masters wanted it open; under all->lock */
+	atomic_bool is_idle; /* as of its last poll, it has no data, work or session */
 	struct volumes *all;
 	struct node_dataset *dataset; /* a reference */
 	struct namespace_channel *channel;
@@ -123,6 +140,14 @@ int volume_fail(struct volume *v, const char *message, const char *cause);
 /* The name of this node; NULL until it has a certificate. */
 const char *volume_node(const struct volume *v);
 uint64_t random_id(void); /* not 0 */
+
+/* Adds to a set that is being built (0 or -ENOMEM); sorts it and drops duplicates; searches it. */
+MUST_CHECK int id_set_add(struct id_set *s, uint64_t id);
+void id_set_sort(struct id_set *s);
+bool id_set_has(const struct id_set *s, uint64_t id);
+
+/* For CLEANUP(id_set). */
+void cleanup_id_set(struct id_set *s);
 
 /* Events in quick succession. All zero at first. */
 struct write_burst {

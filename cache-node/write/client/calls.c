@@ -111,33 +111,30 @@ static void return_sender(struct volume *v, struct sender c)
 static void note_totals(struct volume_client *c, const NsReply *reply)
 {
 	const NsTotals *t = reply->totals;
-	/* The reply's limit includes the quota of the last create, which may have been raised since. */
-	bool hides_share = reply->metadata_limit && reply->metadata_limit == t->metadata_quota;
 
 	LOCK_GUARD(&c->lock);
 	if (t->clock_ns < c->totals.clock_ns && t->restored_ns == c->totals.restored_ns)
 		return;
 	(void)snprintf(c->replaced_directory, sizeof c->replaced_directory, "%s",
 		       reply->now_ns - t->replaced_ns < REPLACEMENT_WARNING_NS ? t->replaced_directory : "");
-	c->totals = (struct volume_totals){
-		.policy = t->policy,
-		.staged_bytes = t->staged_bytes,
-		.bytes = t->bytes,
-		.files = t->files,
-		.readers = t->readers,
-		.unlinked = t->unlinked,
-		.hidden = t->hidden,
-		.quiet_conflicts = t->quiet_conflicts,
-		.markers = t->markers,
-		.failing = t->failing,
-		.fences = t->fences,
-		.metadata_bytes = t->metadata_bytes - MIN(t->metadata_bytes, t->imported_bytes),
-		.metadata_share =
-			hides_share ? MAX(NAMESPACE_BYTES_MAX, reply->metadata_limit) : reply->metadata_limit,
-		.clock_ns = t->clock_ns,
-		.restored_ns = t->restored_ns,
-		.survey_ns = t->survey_ns,
-		.surveyed_ns = t->surveyed_ns};
+	c->totals = (struct volume_totals){.policy = t->policy,
+					   .staged_bytes = t->staged_bytes,
+					   .bytes = t->bytes,
+					   .files = t->files,
+					   .readers = t->readers,
+					   .unlinked = t->unlinked,
+					   .hidden = t->hidden,
+					   .quiet_conflicts = t->quiet_conflicts,
+					   .markers = t->markers,
+					   .failing = t->failing,
+					   .fences = t->fences,
+					   .metadata_bytes = t->metadata_bytes -
+							     MIN(t->metadata_bytes, t->imported_bytes),
+					   .metadata_share = ns_metadata_share(reply),
+					   .clock_ns = t->clock_ns,
+					   .restored_ns = t->restored_ns,
+					   .survey_ns = t->survey_ns,
+					   .surveyed_ns = t->surveyed_ns};
 }
 
 static void note_reply(struct volume *v, const NsRequest *q, const NsReply *reply)

@@ -69,6 +69,7 @@ void volume_note_confirmed(struct volume *v, const NsReply *found);
 
 /* Keeps the session in which this node holds read leases alive for a while, or starts one. */
 void watch_use(struct volume *v);
+bool watch_is_running(const struct volume *v);
 /* Drops the items of a reply that this node has made itself from the kernel of its other mounts, and waits for that. */
 void watch_note_own_change(struct volume *v, const NsReply *reply);
 /* What it holds them on. Borrowed. */

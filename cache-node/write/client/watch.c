@@ -217,6 +217,11 @@ void watch_use(struct volume *v)
 	blocking_pool_add(&v->watcher, &v->client->watch);
 }
 
+bool watch_is_running(const struct volume *v)
+{
+	return v->client->watching;
+}
+
 struct lease_cache *volume_cache(struct volume *v)
 {
 	return &v->client->cache;

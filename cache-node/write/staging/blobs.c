@@ -331,9 +331,44 @@ void staging_prune(int parent_fd, staging_prune_fn *is_deleted, void *ctx)
 					&(struct pruning){.top = top, .is_deleted = is_deleted, .ctx = ctx});
 }
 
+struct dataset_walk {
+	int (*visit)(void *ctx, uint64_t dataset);
+	void *ctx;
+};
+
+static int visit_dataset(void *walk, const char *name)
+{
+	const struct dataset_walk *w = walk;
+	char *end;
+	uint64_t dataset = strtoull(name, &end, 16);
+
+	return *end || !dataset ? 0 : w->visit(w->ctx, dataset);
+}
+
+int staging_each_dataset(int parent_fd, int (*visit)(void *ctx, uint64_t dataset), void *ctx)
+{
+	CLEANUP(fd_close)
+	int top = openat(parent_fd, DIRECTORY, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+
+	return top < 0 ? -errno : staging_each_name(top, visit_dataset, &(struct dataset_walk){visit, ctx});
+}
+
+void staging_remove_if_empty(int parent_fd, uint64_t dataset)
+{
+	char path[sizeof DIRECTORY + 20];
+
+	(void)snprintf(path, sizeof path, DIRECTORY "/%016" PRIx64, dataset);
+	(void)unlinkat(parent_fd, path, AT_REMOVEDIR);
+}
+
 static int stop_at_first(UNUSED void *ctx, UNUSED const char *name)
 {
 	return 1;
+}
+
+bool staging_is_empty(const struct staging *s)
+{
+	return !s->bytes && staging_each_file(s, stop_at_first, NULL) != 1;
 }
 
 int staging_stop_at_blob(UNUSED void *ctx, const char *name)

@@ -56,6 +56,15 @@ MUST_CHECK int staging_adopt(struct staging *s, size_t place, int from_fd, const
 typedef bool staging_prune_fn(void *ctx, uint64_t dataset, int64_t *ret_restored_ns);
 void staging_prune(int parent_fd, staging_prune_fn *is_deleted, void *ctx);
 
+/* Calls @visit for each dataset that has a directory below @parent_fd, until it returns non-zero. Returns that, 0 or -errno. */
+int staging_each_dataset(int parent_fd, int (*visit)(void *ctx, uint64_t dataset), void *ctx);
+
+/* Whether no file of @s can be found in any place. */
+bool staging_is_empty(const struct staging *s);
+
+/* Removes the directory of @dataset, which is not open, unless it has files. */
+void staging_remove_if_empty(int parent_fd, uint64_t dataset);
+
 /* Calls @visit with each name in a directory until it returns non-zero. Returns that, 0 or -errno. */
 int staging_each_name(int dir_fd, int (*visit)(void *ctx, const char *name), void *ctx);
 

@@ -9,20 +9,42 @@
 #include "cache-node/write/space.h"
 
 #include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "cache-node/datasets/pending.h"
 #include "cache-node/write/staging/private.h"
 #include "common/base/mem.h"
+#include "common/namespace/id.h"
 
-/* A volume, as it was when the round began. */
+#define SIBLINGS_MAX 64u /* that a writer opens at a time to free its quota */
+
+/* A writable dataset, as it was when the round began. */
 struct share {
-	struct volume *volume; /* a reference */
-	const struct dataset *spec;
-	uint64_t staged_bytes, limit, others;
+	uint64_t id;
+	char tenant[DATASET_LABEL_MAX + 1], metadata_quota[DATASET_LABEL_MAX + 1];
+	bool uploads;
+	uint64_t own_limit, own_metadata_limit, shared_metadata_limit; /* 0: none */
+	uint64_t staged_bytes, metadata_bytes;                         /* in the cluster */
+	uint64_t local_bytes;
+
+	/* What follows from the other datasets */
+	uint64_t limit, others;  /* of its CacheQuota (0: none), and what those stage under it */
+	uint64_t metadata_limit; /* 0: none */
+	uint64_t sibling_bytes, uploading_sibling_bytes; /* that those of its tenant have on this node */
 };
 
-struct shares {
-	struct share *items;
+struct share_table {
+	struct share *items; /* owned; by id */
+	size_t count;
+	bool has_uploads, has_neighbors; /* any dataset has a store; there are several tenants */
+	bool is_incomplete;
+};
+
+/* References to the open volumes. */
+struct open_volumes {
+	struct volume **items;
 	size_t count;
 };
 
@@ -43,98 +65,203 @@ uint64_t volume_quota(const struct volume *v)
 	return MIN(own ? own : UINT64_MAX, tenant ? tenant : UINT64_MAX);
 }
 
-uint64_t volume_quota_room(const struct volume *v)
+/* A limit of 0 is none. */
+static uint64_t room_below(uint64_t own, uint64_t tenant, uint64_t staged, uint64_t others)
 {
-	uint64_t own = volume_spec(v)->cache.quota_bytes, tenant = v->staging->tenant_limit;
-	uint64_t staged = staged_by(v), together = staged + v->staging->tenant_others;
-
 	return MIN(own ? own - MIN(own, staged) : UINT64_MAX,
-		   tenant ? tenant - MIN(tenant, together) : UINT64_MAX);
+		   tenant ? tenant - MIN(tenant, staged + others) : UINT64_MAX);
 }
 
-static struct shares take_shares(struct volumes *all)
+uint64_t volume_quota_room(const struct volume *v)
 {
-	struct shares s = {0};
+	return room_below(volume_spec(v)->cache.quota_bytes, v->staging->tenant_limit, staged_by(v),
+			  v->staging->tenant_others);
+}
+
+static struct open_volumes take_volumes(struct volumes *all)
+{
+	struct open_volumes open = {0};
 	size_t count = 0;
 
 	LOCK_GUARD(&all->lock);
 	list_for_each (l, &all->list)
 		count++;
-	s.items = count ? mem_calloc(count, sizeof *s.items) : NULL;
+	open.items = count ? mem_calloc(count, sizeof(struct volume *)) : NULL;
 	list_for_each (l, &all->list) {
 		struct volume *v = LIST_ENTRY(l, struct volume, link);
-		if (!s.items)
-			break;
+		if (!open.items || v->stopping)
+			continue;
 		v->refs++;
-		s.items[s.count++] = (struct share){.volume = v, .staged_bytes = staged_by(v)};
+		open.items[open.count++] = v;
 	}
-	return s;
+	return open;
 }
 
-static void shares_done(struct shares *s)
+/* For CLEANUP(open_volumes). */
+static void cleanup_open_volumes(struct open_volumes *open)
 {
-	for (size_t i = 0; i < s->count; i++)
-		(void)volume_unref(s->items[i].volume);
-	(void)mem_free(s->items);
+	for (size_t i = 0; i < open->count; i++)
+		(void)volume_unref(open->items[i]);
+	(void)mem_free((void *)open->items);
 }
 
-static void apply_quota(void *shares, const struct quota *q, UNUSED const struct cache_group_stats *held)
+static void add_share(void *table, struct node_dataset *d)
 {
-	const struct shares *s = shares;
+	const size_t step = 64;
+	struct share_table *t = table;
+	const struct dataset *spec = node_dataset_current_spec(d, NULL);
+
+	if (!spec->write.namespace_id)
+		return;
+	struct share *items =
+		t->count % step ? t->items : mem_resize(t->items, t->count + step, sizeof *items);
+	if (!items) {
+		t->is_incomplete = true;
+		return;
+	}
+	struct share *one = &items[t->count++];
+	t->items = items;
+	*one = (struct share){.id = spec->write.namespace_id,
+			      .uploads = spec->source_count != 0,
+			      .own_limit = spec->cache.quota_bytes,
+			      .own_metadata_limit = spec->write.metadata_limit,
+			      .shared_metadata_limit = spec->write.quota_metadata_limit};
+	(void)snprintf(one->tenant, sizeof one->tenant, "%s", spec->namespace_);
+	memcpy(one->metadata_quota, spec->write.quota, sizeof one->metadata_quota);
+	pending_usage(d, &one->staged_bytes, &one->metadata_bytes);
+	t->has_uploads |= one->uploads;
+	t->has_neighbors |= strcmp(one->tenant, items->tenant) != 0;
+}
+
+static struct share *find_share(const struct share_table *t, uint64_t id)
+{
+	return t && t->count ? bsearch(&id, t->items, t->count, sizeof *t->items, namespace_id_compare)
+			     : NULL;
+}
+
+static void apply_quota(void *table, const struct quota *q, UNUSED const struct cache_group_stats *held)
+{
+	const struct share_table *t = table;
 	uint64_t total = 0;
 
-	for (size_t i = 0; q->limit_bytes && i < s->count; i++)
-		total += quota_has(q, s->items[i].spec->namespace_) ? s->items[i].staged_bytes : 0;
-	for (struct share *one = s->items; q->limit_bytes && one < s->items + s->count; one++)
-		if (quota_has(q, one->spec->namespace_)) {
+	for (size_t i = 0; q->limit_bytes && i < t->count; i++)
+		total += quota_has(q, t->items[i].tenant) ? t->items[i].staged_bytes : 0;
+	for (struct share *one = t->items; q->limit_bytes && one < t->items + t->count; one++)
+		if (quota_has(q, one->tenant)) {
 			one->limit = q->limit_bytes;
 			one->others = total - one->staged_bytes;
 		}
 }
 
-static uint64_t guarantee_for(const struct shares *s, const struct share *one, bool has_tenants)
+static int compare_tenants(const void *a, const void *b)
 {
-	bool has_uploads = false, has_neighbors = false;
-	uint64_t siblings = 0;
-
-	for (const struct share *other = s->items; other < s->items + s->count; other++) {
-		bool same_tenant = strcmp(other->spec->namespace_, one->spec->namespace_) == 0;
-		has_uploads |= other->spec->source_count != 0;
-		has_neighbors |= !same_tenant;
-		if (other != one && same_tenant && other->spec->source_count)
-			siblings += other->volume->staging->blobs.bytes;
-	}
-	if (!one->spec->source_count)
-		return has_tenants || has_uploads ? 0 : UINT64_MAX;
-	if (!has_tenants || !has_neighbors)
-		return UINT64_MAX;
-	uint64_t half = staging_reserve(&one->volume->staging->blobs) / 2;
-	return half - MIN(half, siblings);
+	return strcmp(((const struct share *)a)->tenant, ((const struct share *)b)->tenant);
 }
 
-static uint64_t bytes_of_siblings(const struct shares *s, const struct share *one)
+static int compare_metadata_quotas(const void *a, const void *b)
 {
-	uint64_t bytes = 0;
-
-	for (const struct share *other = s->items; other < s->items + s->count; other++)
-		if (other != one && strcmp(other->spec->namespace_, one->spec->namespace_) == 0)
-			bytes += other->volume->staging->blobs.bytes;
-	return bytes;
+	return strcmp(((const struct share *)a)->metadata_quota, ((const struct share *)b)->metadata_quota);
 }
 
-/* 0: none. */
-static uint64_t metadata_quota_for(const struct shares *s, const struct share *one)
+/* Sorts the table, and calls @divide for each run of shares that @compare finds equal. */
+static void each_group(struct share_table *t, int (*compare)(const void *, const void *),
+		       void (*divide)(struct share *first, const struct share *end))
 {
-	uint64_t own = one->spec->write.metadata_limit, shared = one->spec->write.quota_metadata_limit;
-
-	if (!shared)
-		return own;
-	for (const struct share *other = s->items; other < s->items + s->count; other++) {
-		uint64_t used = volume_totals(other->volume).metadata_bytes;
-		if (other != one && strcmp(other->spec->write.quota, one->spec->write.quota) == 0)
-			shared -= MIN(shared - 1, used);
+	qsort(t->items, t->count, sizeof *t->items, compare);
+	for (struct share *first = t->items, *end = first; first < t->items + t->count; first = end) {
+		while (end < t->items + t->count && compare(first, end) == 0)
+			end++;
+		divide(first, end);
 	}
-	return own ? MIN(own, shared) : shared;
+}
+
+static void count_siblings(struct share *first, const struct share *end)
+{
+	uint64_t bytes = 0, uploading_bytes = 0;
+
+	for (const struct share *one = first; one < end; one++) {
+		bytes += one->local_bytes;
+		uploading_bytes += one->uploads ? one->local_bytes : 0;
+	}
+	for (struct share *one = first; one < end; one++) {
+		one->sibling_bytes = bytes - one->local_bytes;
+		one->uploading_sibling_bytes = uploading_bytes - (one->uploads ? one->local_bytes : 0);
+	}
+}
+
+static void divide_metadata(struct share *first, const struct share *end)
+{
+	uint64_t used = 0;
+
+	for (const struct share *one = first; one < end; one++)
+		used += one->metadata_bytes;
+	for (struct share *one = first; one < end; one++) {
+		uint64_t own = one->own_metadata_limit, shared = one->shared_metadata_limit;
+		uint64_t left = shared ? shared - MIN(shared - 1, used - one->metadata_bytes) : 0;
+
+		one->metadata_limit = own && left ? MIN(own, left) : MAX(own, left);
+	}
+}
+
+/* Copies the share of the dataset @id, and sets the limits of its @blobs. False if the last round has not seen it. */
+static bool apply_share(struct volumes *all, uint64_t id, struct staging *blobs, struct share *ret)
+{
+	(void)pthread_mutex_lock(&all->table_lock);
+	const struct share *found = find_share(all->shares, id);
+	bool has_uploads = found && all->shares->has_uploads,
+	     has_neighbors = found && all->shares->has_neighbors;
+
+	*ret = found ? *found : (struct share){0};
+	(void)pthread_mutex_unlock(&all->table_lock);
+	if (!ret->id)
+		return false;
+	blobs->sibling_bytes = ret->sibling_bytes;
+	if (!ret->uploads) {
+		blobs->guaranteed_bytes = all->config.has_tenants || has_uploads ? 0 : UINT64_MAX;
+	} else if (all->config.has_tenants && has_neighbors) {
+		uint64_t half = staging_reserve(blobs) / 2;
+		blobs->guaranteed_bytes = half - MIN(half, ret->uploading_sibling_bytes);
+	} else {
+		blobs->guaranteed_bytes = UINT64_MAX;
+	}
+	return true;
+}
+
+void volume_take_share(struct volume *v)
+{
+	struct share one;
+
+	if (!apply_share(v->all, v->channel->dataset, &v->staging->blobs, &one))
+		return;
+	v->staging->tenant_limit = one.limit;
+	v->staging->tenant_others = one.others;
+	client_set_metadata_quota(v, one.metadata_limit);
+}
+
+struct allowance volumes_allowance(struct volumes *all, uint64_t id, uint64_t staged_bytes)
+{
+	const struct staging_layout *layout = &all->config.layout;
+	struct staging empty = {.dir_fd = all->config.disk_fd,
+				.other_count = layout->other_count,
+				.space = all->space,
+				.spreads = true,
+				.guaranteed_bytes = UINT64_MAX};
+	struct share one;
+
+	memcpy(empty.other_fds, layout->other_fds, sizeof empty.other_fds);
+	(void)apply_share(all, id, &empty, &one);
+	return (struct allowance){.room = staging_room(&empty),
+				  .quota_room =
+					  room_below(one.own_limit, one.limit, staged_bytes, one.others),
+				  .metadata_quota = one.metadata_limit};
+}
+
+bool volumes_share_quota(struct volumes *all, uint64_t id)
+{
+	LOCK_GUARD(&all->table_lock);
+	const struct share *one = find_share(all->shares, id);
+
+	return one && (one->limit || one->shared_metadata_limit);
 }
 
 uint64_t volume_metadata_limit(const struct volume *v)
@@ -144,24 +271,51 @@ uint64_t volume_metadata_limit(const struct volume *v)
 	return quota ? MIN(quota, share) : share;
 }
 
+static void fill_table(struct volumes *all, const struct open_volumes *open, struct share_table *t)
+{
+	datasets_each(all->config.datasets, add_share, t);
+	if (!t->count)
+		return;
+	qsort(t->items, t->count, sizeof *t->items, namespace_id_compare);
+	for (size_t i = 0; i < open->count; i++) {
+		const struct volume *v = open->items[i];
+		struct share *one = find_share(t, v->channel->dataset);
+
+		if (one)
+			one->local_bytes = volume_local_bytes(v);
+		if (one && v->format) { /* it has had a reply */
+			one->staged_bytes = staged_by(v);
+			one->metadata_bytes = volume_totals(v).metadata_bytes;
+		}
+	}
+	datasets_each_quota(all->config.datasets, apply_quota, t);
+	each_group(t, compare_tenants, count_siblings);
+	each_group(t, compare_metadata_quotas, divide_metadata);
+	qsort(t->items, t->count, sizeof *t->items, namespace_id_compare);
+}
+
 void volumes_share_space(struct volumes *all)
 {
-	struct shares s = take_shares(all);
+	CLEANUP(open_volumes) struct open_volumes open = take_volumes(all);
+	struct share_table *t = mem_calloc(1, sizeof *t);
 
-	if (!s.items)
-		return;
-	for (size_t i = 0; i < s.count; i++)
-		s.items[i].spec = volume_spec(s.items[i].volume);
-	datasets_each_quota(all->config.datasets, apply_quota, &s);
-	for (const struct share *one = s.items; one < s.items + s.count; one++) {
-		one->volume->staging->tenant_limit = one->limit;
-		one->volume->staging->tenant_others = one->others;
-		client_set_metadata_quota(one->volume, metadata_quota_for(&s, one));
-		one->volume->staging->blobs.sibling_bytes = bytes_of_siblings(&s, one);
-		one->volume->staging->blobs.guaranteed_bytes =
-			guarantee_for(&s, one, all->config.has_tenants);
+	if (t)
+		fill_table(all, &open, t);
+	if (t && !t->is_incomplete) {
+		LOCK_GUARD(&all->table_lock);
+		struct share_table *old = all->shares;
+
+		all->shares = t;
+		t = old;
 	}
-	shares_done(&s);
+	if (t)
+		(void)mem_free(t->items);
+	(void)mem_free(t);
+	for (size_t i = 0; i < open.count; i++) {
+		volume_take_share(open.items[i]);
+		if (volume_local_bytes(open.items[i]) && volume_is_nearly_full(open.items[i]))
+			volume_poll_soon(open.items[i], NS_PER_S / 2); /* it may have garbage */
+	}
 }
 
 /* The waiters of a node share an answer for a second. Until the masters have given one, there may be something to free. */
@@ -187,20 +341,57 @@ static bool reclaim(struct volume *holder, bool lacks_quota)
 	return can_free;
 }
 
+struct sibling_search {
+	const char *tenant;
+	char names[SIBLINGS_MAX][DATASET_FULL_MAX];
+	size_t count;
+};
+
+static void add_if_staging(void *search, struct node_dataset *d)
+{
+	struct sibling_search *s = search;
+	const struct dataset *spec = node_dataset_current_spec(d, NULL);
+	uint64_t staged_bytes, metadata_bytes;
+
+	pending_usage(d, &staged_bytes, &metadata_bytes);
+	if (staged_bytes && spec->source_count && strcmp(spec->namespace_, s->tenant) == 0 &&
+	    s->count < SIBLINGS_MAX)
+		(void)snprintf(s->names[s->count++], DATASET_FULL_MAX, "%s", node_dataset_name(d));
+}
+
+/* Datasets that only other nodes use may fill the tenant's quota. */
+static void open_siblings(struct volume *v)
+{
+	struct datasets *datasets = v->all->config.datasets;
+	struct sibling_search s = {.tenant = volume_spec(v)->namespace_};
+
+	datasets_each(datasets, add_if_staging, &s);
+	for (size_t i = 0; i < s.count; i++) {
+		CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(datasets, s.names[i]);
+		CLEANUP(volume_unref) struct volume *sibling = NULL;
+
+		if (d && volumes_get(v->all, d, &sibling, NULL) == 0)
+			(void)volume_format(sibling);
+	}
+}
+
 bool volumes_reclaim_for(struct volume *v)
 {
 	const struct dataset *spec = volume_spec(v);
-	struct shares s = spec->source_count ? take_shares(v->all) : (struct shares){0};
 	bool lacks_quota = volume_quota_room(v) < VOLUME_IO_MAX, can_free = false;
 
-	for (size_t i = 0; i < s.count; i++) {
-		struct volume *other = s.items[i].volume;
+	if (!spec->source_count)
+		return false;
+	if (lacks_quota && v->staging->tenant_limit)
+		open_siblings(v);
+	CLEANUP(open_volumes) struct open_volumes open = take_volumes(v->all);
+	for (size_t i = 0; i < open.count; i++) {
+		struct volume *other = open.items[i];
 		bool shares_quota =
 			other == v || (v->staging->tenant_limit &&
 				       strcmp(volume_spec(other)->namespace_, spec->namespace_) == 0);
 		if (lacks_quota ? shares_quota : volume_local_bytes(other) != 0)
 			can_free |= reclaim(other, lacks_quota);
 	}
-	shares_done(&s);
 	return can_free;
 }

@@ -28,6 +28,18 @@ int volumes_place_fd(const struct volumes *all, size_t place);
 /* ---- space.c ---- */
 /* Brings the limits of all volumes up to date. */
 void volumes_share_space(struct volumes *all);
+/* Gives a new volume the limits that the last such call has found for its dataset. */
+void volume_take_share(struct volume *v);
+
+struct allowance {
+	uint64_t room, quota_room; /* as staging_room() and volume_quota_room() */
+	uint64_t metadata_quota;   /* 0: none */
+};
+
+/* For the dataset @id, which is not open and has @staged_bytes in the cluster. */
+struct allowance volumes_allowance(struct volumes *all, uint64_t id, uint64_t staged_bytes);
+/* Whether what the dataset @id uses counts against the limits of others. */
+bool volumes_share_quota(struct volumes *all, uint64_t id);
 /* The bytes that the dataset's quota and its CacheQuota still allow it to stage; UINT64_MAX without any. */
 uint64_t volume_quota_room(const struct volume *v);
 /* The most bytes of metadata that the dataset can have now; 0: not known. */

@@ -9,12 +9,12 @@
 
 struct volume_uploader {
 	atomic_bool has_uploaded;
-	atomic_bool has_failed;   /* an upload has, since no change was last pending */
-	atomic_bool can_delete;   /* as a test object has shown */
-	atomic_bool has_backlog;  /* the last CLAIM has left changes that it could not take yet */
-	atomic_bool check_claims; /* see claims_note_deletion() */
-	int64_t store_tidy_ns;    /* only for uploads_tidy() */
-	atomic_bool was_mounted;  /* this and the next: see volume_probe_store() */
+	atomic_bool has_failed;        /* an upload has, since no change was last pending */
+	atomic_bool can_delete;        /* as a test object has shown */
+	atomic_bool has_backlog;       /* the last CLAIM has left changes that it could not take yet */
+	atomic_bool check_claims;      /* see claims_note_deletion() */
+	_Atomic int64_t store_tidy_ns; /* when uploads_tidy() next lists the store; 0: it has not yet */
+	atomic_bool was_mounted;       /* this and the next: see volume_probe_store() */
 	atomic_bool is_probing;
 
 	pthread_mutex_t lock; /* a leaf; guards the rest */

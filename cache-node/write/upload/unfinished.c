@@ -93,6 +93,14 @@ static void abort_obsolete(struct volume *v)
 	}
 }
 
+bool uploads_are_idle(struct volume *v)
+{
+	for (size_t i = 0; i < LENGTH(v->uploader->unfinished); i++)
+		if (peek(v, i).upload)
+			return false;
+	return !agenda_count_uploads(v, 0) && (!v->uploader->has_uploaded || v->uploader->store_tidy_ns);
+}
+
 void uploads_note_drained(struct volume *v)
 {
 	if (atomic_exchange(&v->uploader->has_failed, false))

@@ -13,6 +13,8 @@ void uploader_close(struct volume *v);
 MUST_CHECK int uploads_claim(struct volume *v, bool restarted);
 /* Aborts the uploads that nobody will finish. Fails if the store is unreachable, so that it is soon repeated. */
 MUST_CHECK int uploads_tidy(struct volume *v);
+/* Whether none is running, none is kept for another attempt, and uploads_tidy() has had its turn. */
+bool uploads_are_idle(struct volume *v);
 /* No change is pending, so what failed uploads have left in the store can go. */
 void uploads_note_drained(struct volume *v);
 /* Renews the claims if that @is_due, or if one may have become obsolete. */

@@ -157,6 +157,11 @@ uint64_t blobs_held_by(struct txn *t, const char *node)
 	return txn_get_number(t, key_id(t, TABLE_HOLDER, key_hash(node)));
 }
 
+struct scan blob_holder_scan(const struct txn *t)
+{
+	return scan_table(t, TABLE_HOLDER);
+}
+
 NsBlob *blob_find(struct txn *t, struct blob_id id)
 {
 	return txn_get(t, blob_key(t, id), NS_TYPE(blob));

@@ -166,6 +166,9 @@ struct extents extents_decode(struct txn *t, struct slice bytes);
 /* How many blobs list @node as a holder. */
 uint64_t blobs_held_by(struct txn *t, const char *node);
 
+/* Scans the nodes that hold any. Each key has the hash of a name. */
+struct scan blob_holder_scan(const struct txn *t);
+
 /* NULL if no file refers to that blob. */
 NsBlob *blob_find(struct txn *t, struct blob_id id);
 
