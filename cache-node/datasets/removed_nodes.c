@@ -37,8 +37,8 @@ bool datasets_next_removed_node(struct datasets *all, uint64_t *position, char r
 	return true;
 }
 
-/* 1 if the masters list @name, else 0 or -errno. */
-static int is_listed(struct masters *masters, const char *name)
+/* 1 if the masters list @name, else 0 or -errno. *@ret_stopped_ns is as for datasets_node_stopped_ns(). */
+static int is_listed(struct masters *masters, const char *name, int64_t *ret_stopped_ns)
 {
 	Larder__V1__NodesRequest q = LARDER__V1__NODES_REQUEST__INIT;
 	char after[REMOVED_NAME_BYTES];
@@ -51,9 +51,12 @@ static int is_listed(struct masters *masters, const char *name)
 		if (r)
 			return r;
 		const Larder__V1__NodesReply *page = (const void *)reply;
-		for (size_t i = 0; i < page->n_nodes; i++)
-			if (strcmp(page->nodes[i]->name, name) == 0)
-				return 1;
+		for (size_t i = 0; i < page->n_nodes; i++) {
+			if (strcmp(page->nodes[i]->name, name) != 0)
+				continue;
+			*ret_stopped_ns = page->nodes[i]->live ? 1 : page->nodes[i]->stopped_for_ns;
+			return 1;
+		}
 		if (!page->more || !page->n_nodes)
 			return 0;
 		(void)snprintf(after, sizeof after, "%s", page->nodes[page->n_nodes - 1]->name);
@@ -75,7 +78,7 @@ int datasets_node_is_gone(struct datasets *all, const char *name, int64_t *ret_a
 
 	if (was_just_listed(all, hash))
 		return 0;
-	int r = masters ? is_listed(masters, name) : -ERR_UNREACHABLE;
+	int r = masters ? is_listed(masters, name, &(int64_t){0}) : -ERR_UNREACHABLE;
 	if (r < 0)
 		return r;
 	LOCK_GUARD(&all->lock);
@@ -89,4 +92,12 @@ int datasets_node_is_gone(struct datasets *all, const char *name, int64_t *ret_a
 			removed_ns = MAX(removed_ns, all->removed.items[i].time_ns);
 	*ret_age_ns = removed_ns ? clock_mono_ns() - removed_ns : 0;
 	return 1;
+}
+
+int64_t datasets_node_stopped_ns(struct datasets *all, const char *name)
+{
+	struct masters *masters = atomic_load(&all->masters);
+	int64_t stopped_ns = 0;
+
+	return masters && is_listed(masters, name, &stopped_ns) == 1 ? stopped_ns : 0;
 }

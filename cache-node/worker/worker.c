@@ -223,6 +223,7 @@ static int start_volumes(struct worker *w)
 				   .peers = w->peers,
 				   .masters_wait_ns = n->cache.masters_wait_ns,
 				   .scrub_ns = (int64_t)n->scrub_days * 24 * 3600 * NS_PER_S,
+				   .repair_delay_ns = n->cache.repair_delay_ns,
 				   .burst_files = VOLUME_BURST_FILES,
 				   .without_delegation = (n->without & WITHOUT_DELEGATION) != 0,
 				   .has_tenants = n->capabilities};

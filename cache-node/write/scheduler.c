@@ -53,15 +53,21 @@ static void report_gone(struct volume *v, char *name)
 				     .cursor = previous ? previous->cursor : (ProtobufCBinaryData){0}};
 		more = volume_send(v, NULL, q, &page) == 0 && page->more;
 	}
-	repair_request(v);
+	repair_note_departure(v);
 }
 
 /* A node that joins takes no copy away, and a repair that has failed is repeated anyway. A client passes its blobs on. */
-static bool needs_repair(const struct scheduler *s, const struct peer_members *members)
+static void follow_members(const struct scheduler *s, const struct peer_members *members, const NsReply *poll)
 {
-	return members != s->members &&
-	       (!members || !s->members || members->departures != s->members->departures ||
-		!replicas_pool(s->volume).has_self);
+	struct volume *v = s->volume;
+	bool have_changed = members != s->members;
+
+	if ((members && poll->count && members->list->nodes[PEER_SELF]->info->draining) ||
+	    (have_changed && (!members || !s->members || (poll->count && !replicas_pool(v).has_self))))
+		repair_request(v);
+	else if (have_changed && members->departures != s->members->departures)
+		repair_note_departure(v);
+	repair_tend(v, have_changed);
 }
 
 /* A node without a mount or a log of the dataset only takes over uploads that are overdue, and each reply says when the next
@@ -83,9 +89,7 @@ static void notice_changes(struct scheduler *s, const NsReply *poll)
 		report_gone(v, name);
 	if (poll->totals->garbage != s->garbage && (volume_local_bytes(v) || follows_others(v)))
 		job_request(v, JOB_COLLECT);
-	if (needs_repair(s, members) ||
-	    (members && poll->count && members->list->nodes[PEER_SELF]->info->draining))
-		repair_request(v);
+	follow_members(s, members, poll);
 	if (ns_format_has(v->format, NS_FLUSH_PROGRESS) && files_note_flush(v, poll->totals->flushed_ns)) {
 		delegation_recall_own(v, 0);
 		volume_poll_soon(v, 0); /* commits the open files */

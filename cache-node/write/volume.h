@@ -36,6 +36,7 @@ struct volumes_config {
 	const char *
 		replaced_disk; /* a path that has another file system than it once had, or NULL; borrowed for good */
 	int64_t masters_wait_ns; /* see volume_set_waiter() */
+	int64_t repair_delay_ns; /* before the copies of a node that was shut down are replaced */
 	int64_t scrub_ns;        /* all staged data is verified once in this time; 0: never */
 	unsigned
 		burst_files; /* after so many small files in quick succession, the log and delegations are used */

@@ -22,6 +22,7 @@ enum sum {
 	SUM_VERSIONS,
 	SUM_REFERENCES,
 	SUM_HOLDERS,
+	SUM_HELD,
 	SUM_SPILLS,
 	SUM_STAGED_BYTES,
 	SUM_QUEUES,
@@ -53,6 +54,7 @@ static const char *const mismatches[SUM_COUNT] = {
 	[SUM_VERSIONS] = "an earlier version is missing, or nothing refers to it",
 	[SUM_REFERENCES] = "the reference counts of blobs and the extents differ",
 	[SUM_HOLDERS] = "a node has a wrong count of blobs",
+	[SUM_HELD] = "the index of blobs by holder is wrong",
 	[SUM_SPILLS] = "a temporary object has a wrong count of blobs",
 	[SUM_STAGED_BYTES] = "the sum of the staged bytes is wrong",
 	[SUM_QUEUES] = "the upload queues and the changes differ",
@@ -181,6 +183,15 @@ static void visit_blob(struct visit *v)
 		needs(v, SUM_STAGED_BYTES, b->size);
 	for (size_t i = 0; i < b->n_holders; i++)
 		needs(v, SUM_HOLDERS, hash_pair(key_hash(b->holders[i]), 0));
+	needs(v, SUM_HELD, b->is_indexed ? b->size : 0);
+	for (size_t i = 0; b->is_indexed && i < b->n_holders; i++) {
+		struct key held = key_id(&v->txn, TABLE_HELD, key_hash(b->holders[i]));
+
+		key_add_number(&held, b->lease);
+		key_add_number(&held, b->sequence);
+		/* A holder that is named twice has one entry. */
+		needs(v, SUM_HELD, names_contain(b->holders, i, b->holders[i]) ? 0 : hash_key(held, 1));
+	}
 }
 
 static void visit_lease(struct visit *v)
@@ -289,6 +300,7 @@ static void visit_totals(struct visit *v)
 	provides(v, SUM_FILE_BYTES, totals->bytes);
 	provides(v, SUM_IMPORTED_BYTES, totals->imported_bytes);
 	provides(v, SUM_STAGED_BYTES, totals->staged_bytes);
+	provides(v, SUM_HELD, totals->indexed_bytes);
 	provides(v, SUM_CHANGES, totals->changes);
 	provides(v, SUM_CHANGE_BYTES, totals->change_bytes);
 	provides(v, SUM_FAILING, totals->failing);
@@ -312,6 +324,8 @@ static void visit_index_entry(struct visit *v, enum table table)
 		provides(v, SUM_ORDER, hash_key(v->key, number));
 	else if (table == TABLE_HOLDER)
 		provides(v, SUM_HOLDERS, number * hash_pair(first, 0));
+	else if (table == TABLE_HELD)
+		provides(v, SUM_HELD, hash_key(v->key, number));
 	else if (table == TABLE_SPILL)
 		provides(v, SUM_SPILLS, number * hash_pair(first, 0));
 	else if (table == TABLE_LINKS)

@@ -95,6 +95,7 @@ static ns_op *const operations[] = {
 	[NS_OP(RETURN)] = ns_op_return,
 	[NS_OP(REVALIDATE)] = ns_op_revalidate,
 	[NS_OP(ACKNOWLEDGE)] = ns_op_acknowledge,
+	[NS_OP(DROP_COPY)] = ns_op_drop_copy,
 };
 
 static void load_totals(struct txn *t)

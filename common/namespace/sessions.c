@@ -385,11 +385,11 @@ static bool shows_the_tree(const struct txn *t)
 {
 	Larder__Ns__Request__Op op = t->q->op;
 
-	return t->item_count ||
-	       !(op == NS_OP(POLL) || op == NS_OP(LOCATE) || op == NS_OP(HELD) || op == NS_OP(LEASES) ||
-		 op == NS_OP(RENEW) || op == NS_OP(CLAIM) || op == NS_OP(FLUSH) || op == NS_OP(SWEEP) ||
-		 op == NS_OP(MOVE_BLOBS) || op == NS_OP(WATCH) || op == NS_OP(SESSION) ||
-		 op == NS_OP(GARBAGE) || op == NS_OP(LAST_RESTORE) || op == NS_OP(HOLD));
+	return t->item_count || !(op == NS_OP(POLL) || op == NS_OP(LOCATE) || op == NS_OP(HELD) ||
+				  op == NS_OP(LEASES) || op == NS_OP(RENEW) || op == NS_OP(CLAIM) ||
+				  op == NS_OP(FLUSH) || op == NS_OP(SWEEP) || op == NS_OP(MOVE_BLOBS) ||
+				  op == NS_OP(DROP_COPY) || op == NS_OP(WATCH) || op == NS_OP(SESSION) ||
+				  op == NS_OP(GARBAGE) || op == NS_OP(LAST_RESTORE) || op == NS_OP(HOLD));
 }
 
 /* Returns whether anything has changed. */

@@ -153,6 +153,7 @@ void ns_op_sweep(struct txn *t)
 		sweep_table(t, inode_scan(t), &t->totals->sweep_link, sweep_link);
 		t->reply.more |= t->totals->sweep_link != 0;
 	}
+	t->reply.more |= blobs_sweep_index(t);
 	if (!t->reply.more)
 		t->totals->swept_ns = t->now;
 }

@@ -26,6 +26,7 @@ enum table {
 	TABLE_EXTENTS = 'E',
 	TABLE_BLOB = 'B',
 	TABLE_HOLDER = 'H',
+	TABLE_HELD = 'b',
 	TABLE_CONTACT = 'c',
 	TABLE_SPILL = 's',
 	TABLE_LINKS = 'G',

@@ -295,6 +295,8 @@ extern const struct method heartbeat, node_reports;
 
 /* Notes that a node has registered here. */
 void node_registered(struct service *s, struct slice name, uint64_t incarnation);
+/* It has shut down in order. */
+void node_left(struct service *s, struct slice name, uint64_t incarnation);
 
 /* Tells the state of nodes that were not heard for too long, and of jobs that all nodes are done with. About once a second. */
 void nodes_second(struct service *s);

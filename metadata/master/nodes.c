@@ -55,6 +55,17 @@ void node_registered(struct service *s, struct slice name, uint64_t incarnation)
 		(void)hear(s, name, incarnation, 0); /* without memory its first heartbeat tells */
 }
 
+void node_left(struct service *s, struct slice name, uint64_t incarnation)
+{
+	const struct heard h = {.incarnation = incarnation,
+				.at_ns = loop_now_ns(s->c.loop),
+				.wall_ns = clock_wall_ns(),
+				.has_left = true};
+
+	if (leads(s))
+		(void)!roster_hear(s->roster, name, &h); /* without memory it counts as lost */
+}
+
 /* How far the node is with what runs; of other jobs nothing is kept. */
 static int hear_jobs(struct service *s, const struct state_view *v, struct slice name,
 		     const Larder__V1__HeartbeatRequest *q)

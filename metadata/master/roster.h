@@ -22,6 +22,7 @@ struct heard {
 	uint64_t used_bytes;
 	int64_t at_ns;   /* on the clock of the calls below */
 	int64_t wall_ns; /* since 1970 */
+	bool has_left;   /* it said that it was shutting down */
 };
 
 /* 0 and hands *ret to the caller, who ends it with roster_free(); -ENOMEM. */

@@ -110,6 +110,7 @@ Larder__V1__ClusterNode *tell_node(const struct service *s, const struct record 
 	if (s->leads && roster_get(s->roster, member->name, &h) && h.incarnation == m->incarnation) {
 		m->heard_ns = h.wall_ns;
 		m->used_bytes = h.used_bytes;
+		m->stopped_for_ns = h.has_left && !m->live ? MAX(loop_now_ns(s->c.loop) - h.at_ns, 1) : 0;
 	}
 	m->name = tell_text(member->name);
 	m->info = unpack(&larder__v1__node_info__descriptor, member->member.info);

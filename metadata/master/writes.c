@@ -187,8 +187,18 @@ const struct method register_node = {
 		 true}),
 };
 
+static void left(struct ask *a, UNUSED uint64_t value)
+{
+	const Larder__V1__LeaveRequest *q = a->request;
+	Larder__V1__Empty reply = LARDER__V1__EMPTY__INIT;
+
+	node_left(a->service, slice_of(rpc_peer(a->call)->name), q->incarnation);
+	ask_reply(a, &reply.base);
+}
+
 const struct method leave = {
 	.draft = draft_leave,
+	.done = left,
 	.refusals = REFUSALS({-ESTALE, "this node has another incarnation now", false}),
 };
 

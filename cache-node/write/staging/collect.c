@@ -113,6 +113,10 @@ static int delete_if_dead(void *pass, struct blob_id id, const NsBlob *record, c
 
 	bool is_staged = record && !record->spill;
 
+	if (surplus_is_unlisted(v, record) && !collect_is_in_transit(v, id)) {
+		blob_queue_add(v, &v->staging->surplus, &id);
+		job_request(v, JOB_REPAIR);
+	}
 	if (is_staged || v->hooks->needs_blob(id)) {
 		if (!is_staged || !record->references)
 			collect_watch(v, id);

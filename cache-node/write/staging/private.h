@@ -33,15 +33,18 @@ struct volume_staging {
 	_Atomic uint64_t
 		repaired_copies; /* the number of copies that all blobs had at the last repair; 0: unknown */
 
-	uint64_t sample_from; /* a lease; only for JOB_REPAIR */
-	int64_t scrubbed_ns;  /* by the wall clock; only for JOB_SCRUB */
+	_Atomic int64_t check_holders_ns; /* when JOB_REPAIR is to look for absent holders; 0: never */
+
+	uint64_t sample_from; /* a lease; only for JOB_REPAIR, like the next */
+	int64_t sampled_ns;
+	int64_t scrubbed_ns; /* by the wall clock; only for JOB_SCRUB */
 
 	/* Only for JOB_COLLECT */
 	int64_t taken_back_ns; /* the restore whose blobs it has taken back from the orphans */
 	NsReply *garbage;      /* owned; has the position in the leader's log of dead blobs */
 
 	pthread_mutex_t lock; /* a leaf; guards the rest */
-	struct blob_queue watched, damaged, transit;
+	struct blob_queue watched, damaged, transit, surplus;
 	uint64_t away_blobs; /* as of the last repair, like the next */
 	char away_node[NS_NAME_MAX + 1];
 };
@@ -62,6 +65,14 @@ MUST_CHECK int orphans_note_sorted_out(struct volume *v, int64_t restored_ns);
 /* Set up v->staging->log, and restore the blobs that a power cut has torn; free it, or NULL. */
 MUST_CHECK int write_log_open(struct volume *v);
 void write_log_free(struct write_log *l);
+
+/* Has each holder of @blob verify and sync its copy, and fills the empty @ret. -EAGAIN if one is not a running node of the pool
+ * that stays; -EHOSTUNREACH or -ENOMEM. */
+MUST_CHECK int replicas_confirm(struct volume *v, const NsBlob *blob, struct holders *ret);
+/* Deletes the copies in the queue `surplus` that are no longer needed for @wanted ones, and leaves the others there. */
+void surplus_drop(struct volume *v, size_t wanted);
+/* Whether this node's copy of a blob with that @record, which may be NULL, is not among its holders. */
+bool surplus_is_unlisted(const struct volume *v, const NsBlob *record);
 
 /* See collect_begin_transit(). */
 bool collect_is_in_transit(struct volume *v, struct blob_id id);

@@ -3,9 +3,11 @@
  * Also verifies them, and moves them off a former disk.
  */
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "cache-node/datasets/removed_nodes.h"
 #include "cache-node/write/staging/private.h"
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
@@ -16,6 +18,43 @@ void repair_request(struct volume *v)
 {
 	v->staging->repaired_copies = 0;
 	job_request(v, JOB_REPAIR);
+}
+
+/* Has the holders looked at within @ns. */
+static void check_holders_soon(struct volume *v, int64_t ns)
+{
+	int64_t wanted_ns = clock_mono_ns() + ns, at_ns = v->staging->check_holders_ns;
+
+	while ((!at_ns || wanted_ns < at_ns) &&
+	       !atomic_compare_exchange_weak(&v->staging->check_holders_ns, &at_ns, wanted_ns))
+		;
+}
+
+static bool holders_are_due(const struct volume *v)
+{
+	int64_t at_ns = v->staging->check_holders_ns;
+
+	return at_ns && clock_mono_ns() >= at_ns;
+}
+
+void repair_note_departure(struct volume *v)
+{
+	if (!ns_format_has(v->format, NS_HOLDER_INDEX))
+		repair_request(v);
+	else if (volume_totals(v).staged_bytes)
+		check_holders_soon(v, 0);
+}
+
+static bool has_surplus(struct volume *v)
+{
+	LOCK_GUARD(&v->staging->lock);
+	return v->staging->surplus.count != 0;
+}
+
+void repair_tend(struct volume *v, bool members_changed)
+{
+	if (holders_are_due(v) || (members_changed && has_surplus(v)))
+		job_request(v, JOB_REPAIR);
 }
 
 void repair_note_damage(struct volume *v, struct blob_id id)
@@ -57,6 +96,8 @@ static int each_listed(struct volume *v, NsRequest q, uint64_t first, uint64_t l
 
 		q.cursor = previous ? previous->cursor : (ProtobufCBinaryData){sizeof start, start};
 		r = volume_send(v, NULL, q, &page);
+		if (!r && page->stale)
+			return -ESTALE;
 		for (size_t i = 0; !r && i < page->n_blobs && page->blobs[i]->lease <= last; i++)
 			r = v->stopping ? -ECANCELED : visit(ctx, page->blobs[i]);
 	} while (!r && page->more && page->cursor.len >= sizeof start &&
@@ -125,45 +166,6 @@ static int spread_for_drain(struct volume *v, const struct peer_members *members
 	return h->count && (h->count == staying || r == -ENOSPC) ? 0 : r;
 }
 
-/* Holders are dropped only once enough others have confirmed their copies. */
-static int replace_holders(struct volume *v, const struct peer_members *members, const NsBlob *b,
-			   uint64_t *short_blobs)
-{
-	CLEANUP(ns_reply_free) NsReply *reply = NULL;
-	size_t wanted = wanted_copies(v);
-	char *gone[NS_HOLDERS_MAX];
-	NsBlob *moved = &(NsBlob){NS_INIT(blob), .lease = b->lease, .sequence = b->sequence};
-	NsRequest q = {NS_REQUEST(MOVE_BLOBS), .blobs = &moved, .n_blobs = 1, .gone = gone};
-	struct holders h = {0};
-	const struct pool pool = replicas_pool(v);
-	bool is_client = !pool.has_self && pool.others >= wanted && !volume_writes_through(v);
-	size_t live = 0;
-
-	for (size_t i = 0; i < MIN(b->n_holders, NS_HOLDERS_MAX); i++) {
-		const Larder__V1__ClusterNode *node = member_named(members, b->holders[i]);
-		live += node != NULL;
-		if (!node || node->info->draining || (is_client && node == members->list->nodes[PEER_SELF]))
-			gone[q.n_gone++] = b->holders[i];
-	}
-	if (!q.n_gone && b->n_holders >= wanted)
-		return 0;
-	bool drains = members->list->nodes[PEER_SELF]->info->draining;
-	int r = drains || is_client ? 0 : holders_add(&h, volume_node(v));
-	if (!r)
-		r = drains ? spread_for_drain(v, members, b, &h)
-			   : replicas_spread(v, b, wanted, SPREAD_COPIES, &h);
-	bool gained = h.count > b->n_holders - q.n_gone;
-	*short_blobs += r && MAX(live, h.count) < wanted;
-	if (r)
-		q.n_gone = 0;
-	moved->holders = h.names;
-	moved->n_holders = h.count;
-	if ((r ? gained : !has_holders(b, &h)) && volume_send(v, NULL, q, &reply) != 0)
-		r = -EIO;
-	holders_done(&h);
-	return r;
-}
-
 struct repair {
 	struct volume *volume;
 	const struct peer_members *members;
@@ -171,7 +173,78 @@ struct repair {
 	uint64_t missing_blobs, short_blobs, away_blobs;
 	struct absence away; /* of one of the last */
 	int failure;
+	struct verdict {
+		char node[NS_NAME_MAX + 1];
+		bool is_restarting;
+	} verdicts[16]; /* of is_restarting() */
+	size_t verdict_count;
 };
+
+/* Whether the absent node @name was shut down in order, and its copies are not to be replaced yet. Without a node that could
+ * take them there is nothing to wait for, and status should say that they are missing. */
+static bool is_restarting(struct repair *p, const char *name)
+{
+	struct volume *v = p->volume;
+
+	for (size_t i = 0; i < MIN(p->verdict_count, LENGTH(p->verdicts)); i++)
+		if (strcmp(p->verdicts[i].node, name) == 0)
+			return p->verdicts[i].is_restarting;
+	const struct pool pool = replicas_pool(v);
+	int64_t delay_ns =
+		pool.others + pool.has_self >= wanted_copies(v) ? v->all->config.repair_delay_ns : 0;
+	int64_t stopped_ns = delay_ns ? datasets_node_stopped_ns(v->all->config.datasets, name) : 0;
+	struct verdict *verdict = &p->verdicts[p->verdict_count++ % LENGTH(p->verdicts)];
+
+	(void)snprintf(verdict->node, sizeof verdict->node, "%s", name);
+	verdict->is_restarting = stopped_ns && stopped_ns < delay_ns;
+	if (verdict->is_restarting)
+		check_holders_soon(v, delay_ns - stopped_ns);
+	return verdict->is_restarting;
+}
+
+/* Holders are dropped only once enough others have confirmed their copies. */
+static int replace_holders(struct repair *p, const NsBlob *b)
+{
+	struct volume *v = p->volume;
+	const struct peer_members *members = p->members;
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	size_t wanted = wanted_copies(v);
+	char *gone[NS_HOLDERS_MAX];
+	NsBlob *moved = &(NsBlob){NS_INIT(blob), .lease = b->lease, .sequence = b->sequence,
+				  .dropped_copies = b->dropped_copies};
+	NsRequest q = {NS_REQUEST(MOVE_BLOBS), .blobs = &moved, .n_blobs = 1, .gone = gone};
+	struct holders h = {0};
+	const struct pool pool = replicas_pool(v);
+	bool is_client = !pool.has_self && pool.others >= wanted && !volume_writes_through(v);
+	size_t live = 0, restarting = 0;
+
+	for (size_t i = 0; i < MIN(b->n_holders, NS_HOLDERS_MAX); i++) {
+		const Larder__V1__ClusterNode *node = member_named(members, b->holders[i]);
+		live += node != NULL;
+		restarting += !node && is_restarting(p, b->holders[i]);
+		if (!node || node->info->draining || (is_client && node == members->list->nodes[PEER_SELF]))
+			gone[q.n_gone++] = b->holders[i];
+	}
+	if (q.n_gone == restarting && b->n_holders >= wanted)
+		return 0;
+	bool drains = members->list->nodes[PEER_SELF]->info->draining;
+	int r = drains || is_client ? 0 : holders_add(&h, volume_node(v));
+	if (!r)
+		r = drains ? spread_for_drain(v, members, b, &h)
+			   : replicas_spread(v, b, wanted, SPREAD_COPIES, &h);
+	bool gained = h.count > b->n_holders - q.n_gone;
+	p->short_blobs += r && MAX(live, h.count) < wanted;
+	if (r)
+		q.n_gone = 0;
+	moved->holders = h.names;
+	moved->n_holders = h.count;
+	if ((r ? gained : !has_holders(b, &h)) && volume_send(v, NULL, q, &reply) != 0)
+		r = -EIO;
+	else if (reply && reply->stale)
+		r = -EAGAIN;
+	holders_done(&h);
+	return r;
+}
 
 static void count_missing(struct repair *p, const NsBlob *b)
 {
@@ -196,23 +269,60 @@ static int count_if_unheld(void *repair, const NsBlob *b)
 	return 0;
 }
 
-/* No holder can report a blob whose holders are all silent. The node with the first name does. */
-static int count_unheld(struct repair *p)
+/* Visits what a HELD request with @count lists for the nodes that run, or with that for those that also stay. */
+static int each_of_others(struct repair *p, uint32_t count, int (*visit)(void *repair, const NsBlob *b))
 {
 	const Larder__V1__Changes *live = p->members->list;
 	CLEANUP(mem_free) void *names = mem_calloc(live->n_nodes, sizeof(char *));
-	NsRequest q = {NS_REQUEST(HELD), .gone = names, .n_gone = live->n_nodes};
+	NsRequest q = {NS_REQUEST(HELD), .gone = names, .count = count};
 
 	if (!names)
 		return -ENOMEM;
-	for (size_t i = 0; i < live->n_nodes; i++) {
-		q.gone[i] = live->nodes[i]->name;
-		if (strcmp(q.gone[i], volume_node(p->volume)) < 0)
-			return 0;
+	for (size_t i = 0; i < live->n_nodes; i++)
+		if (!count || i == PEER_SELF || !live->nodes[i]->info->draining)
+			q.gone[q.n_gone++] = live->nodes[i]->name;
+	return volume_totals(p->volume).staged_bytes ? each_listed(p->volume, q, 0, UINT64_MAX, visit, p) : 0;
+}
+
+/* No holder can report a blob whose holders are all silent. The node with the first name does. */
+static bool counts_unheld(const struct repair *p)
+{
+	for (size_t i = 0; i < p->members->list->n_nodes; i++)
+		if (strcmp(p->members->list->nodes[i]->name, volume_node(p->volume)) < 0)
+			return false;
+	return true;
+}
+
+static int count_unheld(struct repair *p)
+{
+	return counts_unheld(p) ? each_of_others(p, 0, count_if_unheld) : 0;
+}
+
+static int stop_at_lost_holder(void *repair, const NsBlob *b)
+{
+	struct repair *p = repair;
+
+	for (size_t i = 0; i < b->n_holders; i++) {
+		const Larder__V1__ClusterNode *node = member_named(p->members, b->holders[i]);
+
+		if (node ? node->info->draining : !is_restarting(p, b->holders[i]))
+			return 1;
 	}
-	return volume_totals(p->volume).staged_bytes
-		       ? each_listed(p->volume, q, 0, UINT64_MAX, count_if_unheld, p)
-		       : 0;
+	return 0;
+}
+
+/* Whether a departure needs a look at all blobs of this node. That costs one request if it does not. */
+static bool has_lost_a_holder(struct volume *v)
+{
+	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
+	struct repair p = {.volume = v, .members = members};
+
+	if (!members)
+		return true;
+	if (!volume_local_bytes(v) && !counts_unheld(&p))
+		return false;
+	return each_of_others(&p, 1, stop_at_lost_holder) != 0 ||
+	       (p.verdict_count && count_unheld(&p) != 0) || p.missing_blobs;
 }
 
 static void publish_counts(struct volume_staging *s, const struct repair *p)
@@ -241,7 +351,7 @@ static int repair_blob(void *repair, const NsBlob *b)
 		count_missing(p, b);
 	else if (r)
 		p->short_blobs++;
-	if (r || (p->members && (r = replace_holders(v, p->members, b, &p->short_blobs)) != 0))
+	if (r || (p->members && (r = replace_holders(p, b)) != 0))
 		p->failure = r;
 	return 0;
 }
@@ -297,6 +407,9 @@ static bool sample_is_damaged(struct volume *v)
 {
 	uint64_t first = v->staging->sample_from;
 
+	if (v->staging->sampled_ns && clock_mono_ns() - v->staging->sampled_ns < NS_SWEEP_NS / 2)
+		return false;
+	v->staging->sampled_ns = clock_mono_ns();
 	v->staging->sample_from = 0;
 	return volume_local_bytes(v) &&
 	       each_held(v, first, UINT64_MAX, sample_blob, &(struct sample){.volume = v}) == -ENODATA;
@@ -305,12 +418,16 @@ static bool sample_is_damaged(struct volume *v)
 int volume_repair(struct volume *v)
 {
 	size_t wanted = wanted_copies(v);
-	int r = atomic_exchange(&v->staging->repaired_copies, wanted) != wanted || sample_is_damaged(v)
-			? repair_all(v)
-			: 0;
+	bool checks_holders = holders_are_due(v) && atomic_exchange(&v->staging->check_holders_ns, 0);
+	bool is_needed = atomic_exchange(&v->staging->repaired_copies, wanted) != wanted ||
+			 (checks_holders && has_lost_a_holder(v)) || sample_is_damaged(v);
+	int r = is_needed ? repair_all(v) : 0;
 
+	if (is_needed) /* it has looked at all headers */
+		v->staging->sampled_ns = clock_mono_ns();
 	if (r)
 		v->staging->repaired_copies = 0;
+	surplus_drop(v, wanted);
 	return r;
 }
 

@@ -266,6 +266,33 @@ int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, enum sp
 	return h->count >= wanted ? 0 : s.has_skipped ? -ETIMEDOUT : s.error;
 }
 
+static const Larder__V1__ClusterNode *staying_node(const struct ring *ring, const char *name)
+{
+	for (size_t i = 0; ring && i < ring->count; i++) {
+		const Larder__V1__ClusterNode *node = ring->members->list->nodes[ring->nodes[i].node];
+
+		if (strcmp(node->name, name) == 0)
+			return is_draining(node) ? NULL : node;
+	}
+	return NULL;
+}
+
+int replicas_confirm(struct volume *v, const NsBlob *blob, struct holders *ret)
+{
+	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(v->dataset);
+	const struct extent whole = {.length = blob->size, .blob = {blob->lease, blob->sequence}};
+	int r = 0;
+
+	for (size_t i = 0; i < blob->n_holders; i++)
+		if (!staying_node(ring, blob->holders[i]))
+			return -EAGAIN;
+	for (size_t i = 0; !r && i < blob->n_holders; i++)
+		r = ask(v, staying_node(ring, blob->holders[i]), &whole, NULL) == PEER_OK
+			    ? holders_add(ret, blob->holders[i])
+			    : -EHOSTUNREACH;
+	return r;
+}
+
 int replicas_choose(struct volume *v, uint64_t lease, size_t wanted, struct holders *ret)
 {
 	struct spreading s = {.volume = v, .holders = ret, .wanted = wanted, .skips_slow = true};

@@ -54,6 +54,7 @@ void volume_staging_close(struct volume *v)
 	(void)mem_free(s->watched.ids);
 	(void)mem_free(s->damaged.ids);
 	(void)mem_free(s->transit.ids);
+	(void)mem_free(s->surplus.ids);
 	(void)mem_free(s);
 }
 

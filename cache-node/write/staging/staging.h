@@ -207,8 +207,12 @@ int volume_collect(struct volume *v);
 
 /* JOB_REPAIR: restores the number of copies, if something may have changed it. */
 int volume_repair(struct volume *v);
-/* The nodes of the cluster have changed. */
+/* Has all blobs of this node looked at. */
 void repair_request(struct volume *v);
+/* A node may have left, or begun to drain. The same then follows if it holds blobs, and is not just restarting. */
+void repair_note_departure(struct volume *v);
+/* After each poll: requests the job if a delay has ended, or if @members_changed and surplus copies wait. */
+void repair_tend(struct volume *v, bool members_changed);
 /* Requests one if a node of @h, which were just committed as the holders of a blob, has left since it got its copy. */
 void repair_check_holders(struct volume *v, const struct holders *h);
 /* As volumes_scrub(), for one volume. */

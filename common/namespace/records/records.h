@@ -169,6 +169,9 @@ uint64_t blobs_held_by(struct txn *t, const char *node);
 /* Scans the nodes that hold any. Each key has the hash of a name. */
 struct scan blob_holder_scan(const struct txn *t);
 
+/* Indexes a page of the blobs that an older format has recorded. Returns whether some are left. */
+bool blobs_sweep_index(struct txn *t);
+
 /* NULL if no file refers to that blob. */
 NsBlob *blob_find(struct txn *t, struct blob_id id);
 
@@ -389,7 +392,7 @@ void delegation_deactivate(struct txn *t, uint64_t id);
 
 /* ---- operations; namespace.proto describes each ---- */
 
-ns_op ns_op_held, ns_op_move_blobs, ns_op_measure, ns_op_conflicts, ns_op_acknowledge;
+ns_op ns_op_held, ns_op_move_blobs, ns_op_drop_copy, ns_op_measure, ns_op_conflicts, ns_op_acknowledge;
 
 /* One page of a step of namespace_restore(). */
 ns_op restore_readers;
