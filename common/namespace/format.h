@@ -79,6 +79,9 @@ enum ns_behavior {
 	NS_LINK_RETRIES, /* A repeated link replaces the import of the copy that its first attempt has stored */
 	NS_HOLDER_INDEX,   /* Blobs are indexed by holder */
 	NS_SURPLUS_COPIES, /* A node can give up a copy that is not recorded */
+	NS_EARLY_NOTICES,  /* A series of deletions revokes the leases on the names that follow */
+	NS_ONE_IMPORTER,   /* A node waits for another that is listing the same directory */
+	NS_LAZY_RELEASES,  /* A report looks at the unlinked files only if it may have freed one */
 };
 
 /* The first format that has @behavior. */

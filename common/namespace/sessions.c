@@ -14,6 +14,7 @@
 #include "common/namespace/items.h"
 #include "common/namespace/records/records.h"
 #include "common/namespace/keyset.h"
+#include "common/namespace/removal_runs.h"
 
 #define EXPIRY_NS        (NS_SESSION_NS + NS_SESSION_NS / 10) /* clocks differ in their rates */
 #define WATCH_NS         NS_SECOND
@@ -24,6 +25,9 @@
 	64u /* that the reply to a mutation carries; with more, its sender gets notices like the others */
 #define CONTENDED_SLOTS 4096u
 #define CONTENDED_NS    (2 * NS_SECOND)
+#define INODE_SLOTS     1024u
+#define IMPORT_SLOTS    64u
+#define IMPORT_WAIT_NS  NS_SECOND /* for another node's import, which may never come */
 
 struct notice {
 	struct list link;
@@ -44,11 +48,24 @@ struct session {
 	uint64_t blocks_from;      /* the first notice or reset that it has not dropped; 0: none */
 };
 
+/* What only matters between several nodes. The tables are indexed by a hash, and a collision only costs time. */
+struct sharing {
+	struct notice_range
+		changed[INODE_SLOTS]; /* the notices that the last changes of some inodes depend on */
+	struct notice_range early;    /* those that have revoked unchanged items */
+	struct removal_runs removals;
+	struct import {
+		uint64_t number, dir, node;
+		int64_t until_ns;
+	} imports[IMPORT_SLOTS];
+};
+
 struct dataset_sessions {
 	struct list link;
 	uint64_t dataset, sequence;
 	struct garbage_log garbage;
-	struct session *items; /* owned */
+	struct sharing *sharing; /* owned; NULL until a second node has a session */
+	struct session *items;   /* owned */
 	size_t count;
 };
 
@@ -71,6 +88,8 @@ struct observation {
 	struct dataset_sessions *dataset;
 	struct session *own; /* of the sender, if the request names it */
 	struct sessions_wait *wait;
+	bool has_revoked;        /* a name that another node had */
+	uint64_t first_blocking; /* all notices before this one had been dropped when the request came */
 };
 
 /* ---- single sessions ---- */
@@ -202,6 +221,7 @@ static void free_dataset(struct sessions *s, struct dataset_sessions *d)
 		end_session(s, &d->items[i]);
 	list_remove(&d->link);
 	garbage_log_done(&d->garbage);
+	(void)mem_free(d->sharing);
 	(void)mem_free(d->items);
 	(void)mem_free(d);
 }
@@ -288,7 +308,8 @@ static bool is_contended(const struct sessions *s, uint64_t key)
 	return c->key == key && c->repeatedly && s->now_ns - c->revoked_ns < CONTENDED_NS;
 }
 
-static void revoke_key(const struct observation *o, const struct txn_item *changed)
+/* Returns whether another node had it. */
+static bool revoke_key(const struct observation *o, const struct txn_item *changed)
 {
 	struct dataset_sessions *d = o->dataset;
 	bool any = false;
@@ -300,9 +321,142 @@ static void revoke_key(const struct observation *o, const struct txn_item *chang
 		send_notice(o->all, d, &d->items[i], &changed->item);
 		any = true;
 	}
-	if (any)
+	if (any && !changed->item.is_early)
 		note_revocation(o->all, changed->key);
+	return any;
 }
+
+/* ---- what a reply depends on ---- */
+
+/* Adds @more to @r, but neither counts once all of its notices have been dropped. */
+static void widen(const struct observation *o, struct notice_range *r, struct notice_range more)
+{
+	if (more.upto < o->first_blocking || more.from > more.upto)
+		return;
+	*r = r->upto < o->first_blocking
+		     ? more
+		     : (struct notice_range){MIN(r->from, more.from), MAX(r->upto, more.upto)};
+}
+
+static struct notice_range *slot_of(const struct observation *o, uint64_t inode)
+{
+	return &o->dataset->sharing->changed[(inode * UINT64_C(0x9e3779b97f4a7c15) >> 32) % INODE_SLOTS];
+}
+
+/* Whatever shows a name has read its directory. */
+static void observe_read(struct txn *t, uint64_t inode)
+{
+	const struct observation *o = t->observer;
+
+	widen(o, &o->wait->depends, *slot_of(o, inode));
+}
+
+/* These show paths without reading their inodes. */
+static bool depends_on_all(const struct txn *t)
+{
+	Larder__Ns__Request__Op op = t->q->op;
+
+	return t->replayed || op == NS_OP(PENDING) || op == NS_OP(CONFLICTS) || op == NS_OP(DELETED) ||
+	       op == NS_OP(MEASURE) || op == NS_OP(FLUSHED);
+}
+
+/* The reply waits for the notices after @before, and so will each that shows what the request has changed. */
+static void note_dependencies(const struct txn *t, const struct observation *o, uint64_t before, bool changed)
+{
+	struct dataset_sessions *d = o->dataset;
+
+	if (!d->sharing || depends_on_all(t))
+		widen(o, &o->wait->depends, (struct notice_range){0, d->sequence});
+	if (!d->sharing)
+		return;
+	widen(o, &o->wait->depends, (struct notice_range){before + 1, d->sequence});
+	if (changed)
+		widen(o, &o->wait->depends, d->sharing->early);
+	for (const struct txn_item *i = t->items; i; i = i->next)
+		if (revokes(&i->item))
+			widen(o, &o->wait->depends, *slot_of(o, i->item.id));
+	for (const struct txn_item *i = t->items; i; i = i->next)
+		if (i->item.changed)
+			widen(o, slot_of(o, i->item.id), o->wait->depends);
+}
+
+/* ---- series of deletions ---- */
+
+static void revoke_item_early(struct txn *t, NsCacheItem item)
+{
+	item.clock_ns = t->totals->clock_ns;
+	item.is_early = true;
+	(void)revoke_key(t->observer,
+			 &(struct txn_item){.item = item, .key = ns_item_key(item.kind, item.id, item.name)});
+}
+
+static void revoke_entry_early(struct txn *t, const NsInode *n)
+{
+	NsCacheItem inode = {NS_INIT(cache_item), .kind = NS_ITEM(INODE), .id = n->id, .name = ns_text(""),
+			     .file = ns_file_id(n)};
+
+	revoke_item_early(t, (NsCacheItem){NS_INIT(cache_item), .kind = NS_ITEM(NAME), .id = n->parent,
+					   .name = n->name});
+	revoke_item_early(t, inode);
+	inode.kind = NS_ITEM(NAMES);
+	if (S_ISDIR(n->mode))
+		revoke_item_early(t, inode);
+}
+
+static void revoke_following(struct txn *t)
+{
+	const struct observation *o = t->observer;
+
+	removal_runs_note(&o->dataset->sharing->removals, t, o->all->now_ns, o->has_revoked,
+			  revoke_entry_early);
+}
+
+/* Otherwise each deletion would cost every node that has seen the files a call. */
+static void anticipate_removals(struct txn *t, struct observation *o)
+{
+	struct dataset_sessions *d = o->dataset;
+	uint64_t before = d->sequence;
+
+	if (!d->sharing || t->q->op != NS_OP(REMOVE) || t->reply.error || t->replayed ||
+	    !txn_has(t, NS_EARLY_NOTICES))
+		return;
+	(void)!txn_run(t, revoke_following); /* it only saves calls */
+	widen(o, &d->sharing->early, (struct notice_range){before + 1, d->sequence});
+}
+
+/* ---- imports ---- */
+
+/* A node that is about to list a directory of the store waits for one that has just begun to. */
+static void observe_import(struct txn *t, const struct observation *o)
+{
+	size_t slot = (t->q->inode * UINT64_C(0x9e3779b97f4a7c15) >> 32) % IMPORT_SLOTS;
+	struct import *m = &o->dataset->sharing->imports[slot];
+	bool is_running = m->dir == t->q->inode && o->all->now_ns < m->until_ns;
+
+	if (t->q->op == NS_OP(IMPORT)) {
+		if (is_running && !t->q->more && !t->q->one_name) {
+			m->until_ns = 0;
+			o->all->progress++;
+		}
+	} else if (is_running && m->node != o->wait->node) {
+		t->reply.other_importer = true;
+		o->wait->importer = m->number;
+		o->wait->import_slot = slot;
+	} else {
+		*m = (struct import){++o->all->last_id, t->q->inode, o->wait->node,
+				     o->all->now_ns + IMPORT_WAIT_NS};
+	}
+}
+
+static bool awaits_import(const struct sessions *s, const struct dataset_sessions *d,
+			  const struct sessions_wait *w)
+{
+	const struct import *m = w->importer ? &d->sharing->imports[w->import_slot] : NULL;
+
+	return m && m->number == w->importer && s->now_ns < m->until_ns;
+}
+
+/* ---- observing requests ---- */
 
 /* A recall goes to the node that it names, and a survey to all. */
 static void ask_nodes(const struct observation *o, const NsCacheItem *item)
@@ -393,7 +547,7 @@ static bool shows_the_tree(const struct txn *t)
 }
 
 /* Returns whether anything has changed. */
-static bool notify_others(struct txn *t, const struct observation *o)
+static bool notify_others(struct txn *t, struct observation *o)
 {
 	struct dataset_sessions *d = o->dataset;
 	bool changed = t->replayed || t->q->op == NS_OP(EXPIRE);
@@ -406,8 +560,8 @@ static bool notify_others(struct txn *t, const struct observation *o)
 		changed |= i->item.changed;
 		if (!revokes(&i->item))
 			ask_nodes(o, &i->item);
-		else if (i->item.changed)
-			revoke_key(o, i);
+		else if (i->item.changed && revoke_key(o, i) && i->item.kind == NS_ITEM(NAME))
+			o->has_revoked = true;
 	}
 	return changed;
 }
@@ -432,6 +586,7 @@ static void observe(struct txn *t)
 	uint64_t before = d->sequence;
 
 	o->own = NULL;
+	o->has_revoked = false;
 	o->wait->dataset = t->dataset;
 	o->wait->node = key_hash(t->q->node);
 	struct session *sender =
@@ -440,6 +595,8 @@ static void observe(struct txn *t)
 		watch(t, o);
 	if (t->q->op == NS_OP(SESSION) && t->q->closed && !t->replayed && !t->reply.error && sender)
 		end_session(o->all, sender);
+	if (d->sharing && !t->reply.error && (t->q->will_import || t->q->op == NS_OP(IMPORT)))
+		observe_import(t, o);
 	garbage_log_add(&d->garbage, t);
 	if (t->q->op == NS_OP(GARBAGE) && txn_run(t, list_garbage) != 0)
 		t->reply.error = ENOMEM;
@@ -449,6 +606,7 @@ static void observe(struct txn *t)
 	    (t->q->delegation_sequence ? is_delegated_request(t) : fits_reply(t)))
 		o->own = sender;
 	bool changed = notify_others(t, o);
+	anticipate_removals(t, o);
 	/* The first reply, which had the sender's own changes, may have been lost. */
 	if (o->own && o->own->id == t->q->session &&
 	    (t->replayed || o->own->keys.count > SESSION_KEYS_MAX ||
@@ -457,10 +615,30 @@ static void observe(struct txn *t)
 		reset_session(o->all, d, o->own);
 	}
 	o->wait->dropped = d->sequence;
+	note_dependencies(t, o, before, changed);
 	if (changed && (t->replayed || !o->wait->settled_upto)) /* a batch waits for all of its requests */
 		o->wait->settled_from = t->replayed ? 0 : before + 1;
 	if (changed)
 		o->wait->settled_upto = d->sequence;
+}
+
+static uint64_t first_blocking(const struct dataset_sessions *d)
+{
+	uint64_t first = d->sequence + 1;
+
+	for (size_t i = 0; i < d->count; i++)
+		if (d->items[i].blocks_from)
+			first = MIN(first, d->items[i].blocks_from);
+	return first;
+}
+
+/* Until then, every reply has waited for all notices. So those that are left stand for changes of any inode. */
+static void begin_sharing(const struct observation *o)
+{
+	struct sharing *sharing = o->dataset->sharing = mem_calloc(1, sizeof *sharing);
+
+	for (size_t i = 0; sharing && i < INODE_SLOTS; i++)
+		widen(o, &sharing->changed[i], (struct notice_range){0, o->dataset->sequence});
 }
 
 static int answer(struct sessions *s, struct txn *t, struct namespace_reply *ret,
@@ -471,6 +649,11 @@ static int answer(struct sessions *s, struct txn *t, struct namespace_reply *ret
 	*ret_wait = (struct sessions_wait){0};
 	if (!o.dataset && !(o.dataset = add_dataset(s, t->view, t->dataset)))
 		return kv_error(t->view) ? kv_error(t->view) : -ENOMEM;
+	o.first_blocking = first_blocking(o.dataset);
+	if (!o.dataset->sharing && o.dataset->count > 1)
+		begin_sharing(&o);
+	if (o.dataset->sharing && o.first_blocking <= o.dataset->sequence)
+		t->observe_read = observe_read;
 	t->observe = observe;
 	t->observer = &o;
 	int r = txn_answer(t, ret);
@@ -503,10 +686,28 @@ int sessions_query(struct sessions *s, const struct kv_view *view, uint32_t form
 
 /* ---- releasing replies ---- */
 
+/* Whether @n has yet to drop something that the reply contradicts. Nobody knows what it had before a reset. */
+static bool may_have_stale_items(const struct session *n, const struct sessions_wait *w)
+{
+	if (!n->blocks_from || n->blocks_from > w->dropped)
+		return false;
+	if (n->reset > n->dropped)
+		return true;
+	list_for_each (l, n->notices) {
+		const struct notice *notice = LIST_ENTRY(l, struct notice, link);
+		if (notice->sequence > w->depends.upto)
+			return false;
+		if (notice->sequence >= w->depends.from && notice->sequence > n->dropped &&
+		    revokes(&notice->item))
+			return true;
+	}
+	return false;
+}
+
 /* A node's own kernel is left out: it may be waiting for a directory that the caller has locked. */
 static bool holds_back(const struct session *n, const struct sessions_wait *w)
 {
-	if (n->blocks_from && n->blocks_from <= w->dropped)
+	if (may_have_stale_items(n, w))
 		return true;
 	if (!n->node || n->node == w->node || !w->settled_upto)
 		return false;
@@ -514,8 +715,9 @@ static bool holds_back(const struct session *n, const struct sessions_wait *w)
 		return true;
 	list_for_each (l, n->notices) {
 		const struct notice *notice = LIST_ENTRY(l, struct notice, link);
-		if (notice->sequence >= w->settled_from && notice->sequence <= w->settled_upto &&
-		    revokes(&notice->item))
+		/* An early notice may stand for this change, which then has sent none. */
+		if ((notice->sequence >= w->settled_from || notice->item.is_early) &&
+		    notice->sequence <= w->settled_upto && revokes(&notice->item))
 			return true;
 	}
 	return false;
@@ -557,11 +759,14 @@ static int release_watch(const struct sessions *s, const struct dataset_sessions
 
 int sessions_release(struct sessions *s, const struct sessions_wait *wait, struct namespace_reply *reply)
 {
-	const struct dataset_sessions *d =
-		wait->dropped || wait->watch_until_ns ? find_dataset(s, wait->dataset) : NULL;
+	const struct dataset_sessions *d = wait->dropped || wait->watch_until_ns || wait->importer
+						   ? find_dataset(s, wait->dataset)
+						   : NULL;
 
 	if (d && wait->watch_until_ns)
 		return release_watch(s, d, wait, reply);
+	if (d && awaits_import(s, d, wait))
+		return 0;
 	for (size_t i = 0; d && i < d->count; i++)
 		if (holds_back(&d->items[i], wait))
 			return 0;

@@ -14,10 +14,18 @@
 
 struct sessions;
 
+/* Sequence numbers. It is empty if `upto` is 0. */
+struct notice_range {
+	uint64_t from, upto;
+};
+
 /* What a reply waits for. All zero: nothing. */
 struct sessions_wait {
 	uint64_t dataset, node;
-	uint64_t dropped; /* all nodes have dropped what the notices up to this one name */
+	uint64_t dropped;            /* all nodes have dropped the resets up to this one, */
+	struct notice_range depends; /* and what these notices name */
+	uint64_t importer;           /* not 0: the number of the import that it waits for, */
+	uint64_t import_slot;        /* and where that is noted */
 	uint64_t settled_from,
 		settled_upto;   /* the kernels of other nodes have too, for the notices in this range */
 	int64_t watch_until_ns; /* not 0: it is a WATCH, which waits for a notice until then */

@@ -86,6 +86,8 @@ struct txn {
 	void (*own_step)(struct txn *t); /* runs in place of the request's operation */
 	void (*observe)(
 		struct txn *t); /* runs after the transaction, and may add to the reply; may be NULL */
+	void (*observe_read)(struct txn *t,
+			     uint64_t inode); /* is told of each that is looked for; may be NULL */
 	void *observer;
 	struct txn_item *items; /* the newest first; collected only for an observer */
 	size_t item_count;

@@ -367,7 +367,9 @@ static void invalidate(struct volume_listener *listener, const NsCacheItem *item
 	LOCK_GUARD(&k->lock);
 	struct grant *g =
 		item ? find_grant(k, ns_item_key(item->kind, item->id, item->name), clock_boot_ns()) : NULL;
-	if (g)
+	if (g && item->is_early && !k->entry_flags) /* the name stays, and so must what is mounted on it */
+		k->blind_until_ns = MAX(k->blind_until_ns, g->until_ns);
+	else if (g)
 		revoke_name(k, g, item->name);
 	else if (!item)
 		k->blind_until_ns = MAX(k->blind_until_ns, k->granted_until_ns);

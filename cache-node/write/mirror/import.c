@@ -42,6 +42,7 @@ struct import {
 	struct volume *volume;
 	struct import_request q;
 	int64_t began_ns, started_ns; /* by the masters' clock, and by the monotonic one */
+	bool may_join;                /* the next begin() may wait for another node's import */
 	bool one_name;                /* only the name at the end of `path` is looked at */
 	const char *name;             /* that one, for other threads */
 	bool is_by_delimiter;         /* so the listing may show directories without keys */
@@ -393,7 +394,7 @@ static int begin(struct import *m, const char *from, NsReply **ret)
 {
 	int r = volume_send(m->volume, NULL,
 			    (NsRequest){NS_REQUEST(LIST), .inode = m->q.dir, .path = ns_text(from),
-					.count = 1, .importing = true},
+					.count = 1, .importing = true, .will_import = m->may_join},
 			    ret);
 
 	if (r)
@@ -418,13 +419,32 @@ static int check_first_listing(struct import *m)
 		       : volume_fail(m->volume, "cannot list a directory of the store", HIDDEN_KEYS_ADVICE);
 }
 
+/* As begin(), or 1 if another node has imported the directory meanwhile. The masters hold the first reply back until then. */
+static int begin_or_join(struct import *m, NsReply **ret)
+{
+	/* A listing that is under way may be older than spec.freshness allows. */
+	m->may_join = ns_format_has(m->volume->format, NS_ONE_IMPORTER) && !m->q.flat &&
+		      !freshness_is_set(&volume_spec(m->volume)->freshness);
+	int r = begin(m, "", ret);
+
+	m->may_join = false;
+	if (r || !(*ret)->other_importer)
+		return r;
+	int64_t outdated_ns =
+		MAX((*ret)->inode->listed_ns, MAX((*ret)->inode->changed_ns, (*ret)->totals->expired_ns));
+
+	*ret = ns_reply_free(*ret);
+	r = begin(m, "", ret);
+	return r ? r : (*ret)->inode->listed_ns > outdated_ns;
+}
+
 static int run_import(struct import *m)
 {
 	CLEANUP(ns_reply_free) NsReply *start = NULL;
 
-	int r = begin(m, "", &start);
+	int r = begin_or_join(m, &start);
 	if (r || (m->q.required && start->inode->listed_ns))
-		return r;
+		return MIN(r, 0);
 	bool is_flat = flat_listing_children(m->q.flat, start, !is_optional(m->volume, m->q.required),
 					     &m->listed, &m->began_ns);
 	m->is_by_delimiter = !is_flat;

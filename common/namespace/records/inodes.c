@@ -27,6 +27,8 @@ NsInode *inode_find(struct txn *t, uint64_t id)
 {
 	NsInode *n = txn_get(t, key_id(t, TABLE_INODE, id), NS_TYPE(inode));
 
+	if (t->observe_read)
+		t->observe_read(t, id);
 	if (n && (has_doubtful_rights(t, n) || has_expired_rights(t, n) ||
 		  (n->archived_ns && t->now - n->archived_ns > NS_LEASE_NS))) /* it may have been restored */
 		n->rights_unknown = true;

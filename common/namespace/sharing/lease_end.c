@@ -45,8 +45,13 @@ void ns_op_hold(struct txn *t)
 	txn_require(t, report && report->n_opened + report->n_closed <= NS_REPORTED_MAX, -EINVAL);
 	if (report->kind != NS_REPORT(NONE))
 		holds_apply_report(t, report);
+	int64_t surveyed_ns = t->totals->surveyed_ns;
+
 	holds_advance_survey(t, report);
-	destroy_unused(t);
+	/* The report that ends a survey, or any after it, finds what was closed meanwhile. */
+	if (!txn_has(t, NS_LAZY_RELEASES) || t->q->cursor.len || t->totals->surveyed_ns != surveyed_ns ||
+	    surveyed_ns >= t->totals->survey_ns)
+		destroy_unused(t);
 }
 
 void lease_end(struct txn *t, const NsLease *lease)
