@@ -11,6 +11,7 @@
 #include "cache-node/write/report.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/master/masters.h"
 #include "common/message.h"
 #include "common/trace/exporter.h"
 
@@ -574,6 +575,8 @@ static void put_staging(struct page *p, struct volumes *volumes)
 	page_head(p, "namespace_requests_total", "counter",
 		  "Requests to the masters about writable datasets, by operation.");
 	volumes_count_requests(put_namespace_requests, p);
+	page_single(p, "calls_to_masters_total", "counter",
+		    "Calls of any kind to the masters, including retries.", masters_count_calls());
 }
 
 /* The name of a node is that of its certificate, which needs no escaping. */

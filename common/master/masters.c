@@ -29,8 +29,10 @@ struct channel {
 	uint32_t refs;
 };
 
-/* A master takes a limited number of calls on each connection. Heartbeats must not queue behind the calls of mounts. */
-enum lane { LANE_REGISTRY, LANE_DATA, LANE_COUNT };
+/* A master takes a limited number of calls on each connection. Heartbeats must not queue behind the calls of mounts,
+ * and those not behind the WATCH that each dataset in use keeps open, so they get further connections as they need them. */
+enum lane { LANE_REGISTRY, LANE_DATA, LANE_COUNT = LANE_DATA + 16 };
+#define LANE_CALLS_MAX 100u
 
 struct peer {
 	char *address;
@@ -123,7 +125,12 @@ static int get_locked(const struct masters *m, struct peer *p, enum lane lane, s
 static int get_lane(struct masters *m, uint32_t i, enum lane lane, struct channel **ret, struct err *err)
 {
 	LOCK_GUARD(&m->lock);
-	return get_locked(m, &m->peers[i % m->peer_count], lane, ret, err);
+	struct peer *p = &m->peers[i % m->peer_count];
+
+	while (lane != LANE_REGISTRY && lane + 1 < LANE_COUNT && p->channels[lane] &&
+	       p->channels[lane]->refs > LANE_CALLS_MAX)
+		lane++;
+	return get_locked(m, p, lane, ret, err);
 }
 
 int channel_get(struct masters *m, uint32_t i, struct channel **ret, struct err *err)
@@ -166,6 +173,13 @@ static struct peer *peer_at(struct masters *m, const char *address)
 /* ---- one try ---- */
 
 /* Drops @c. */
+static _Atomic uint64_t call_count;
+
+uint64_t masters_count_calls(void)
+{
+	return call_count;
+}
+
 static int ask_by(struct masters *m, struct channel *c, const char *method, const ProtobufCMessage *request,
 		  const ProtobufCMessageDescriptor *reply_type, int64_t timeout_ns, ProtobufCMessage **ret,
 		  struct err *err)
@@ -173,6 +187,7 @@ static int ask_by(struct masters *m, struct channel *c, const char *method, cons
 	char path[METHOD_PATH_MAX];
 
 	(void)snprintf(path, sizeof path, "/larder.v1.Master/%s", method);
+	call_count++;
 	int r = rpc_unary(c->client, path, request, reply_type, timeout_ns, false, ret, err);
 	channel_drop(m, c);
 	return r;

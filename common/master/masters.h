@@ -91,4 +91,7 @@ void masters_watch_cancel(struct masters_watch *w);
 struct masters_watch *masters_watch_free(struct masters_watch *w);
 DEFINE_CLEANUP(struct masters_watch *, masters_watch_free)
 
+/* The calls that this process has sent to masters, apart from streams. Each attempt counts. */
+uint64_t masters_count_calls(void);
+
 #endif
