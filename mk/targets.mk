@@ -140,7 +140,7 @@ ROW ?=
 ROUNDS ?= 5
 bench:
 	@sh mk/deps.sh $(BUILD_PACKAGES) $(RUN_PACKAGES) $(BENCH_PACKAGES)
-	@$(MAKE) $(PARALLEL) build $(SIM_PROGRAM) $(SCALE_PROGRAM) $(SEED_PROGRAM) $(IMAGES)
+	@$(MAKE) $(PARALLEL) build $(SIM_PROGRAM) $(SCALE_PROGRAM) $(SEED_PROGRAM) $(B)/cache-node/write/scale_test $(IMAGES)
 	@python3 bench/run.py --build $(B) --rounds $(ROUNDS) $(ROW:%=--row %) $(if $(filter 1,$(UPDATE)),--update)
 
 # SUITES and BARE_COMMANDS narrow it; git and make are all the trees get before `make run`.
@@ -194,7 +194,7 @@ mutants: $(SIM_PROGRAM)
 	@sh mk/mutants.sh $(B) $(MUTANT_STEPS) $(call quoted,$(CC) $(CPPFLAGS) $(PKG_CFLAGS) $(CFLAGS) $(BASE_CFLAGS) $(WARNINGS)) \
 		$(call quoted,$(CC) $(CFLAGS) $(BASE_CFLAGS) $(BASE_LDFLAGS) $(LDFLAGS))  $(call quoted,$(LIBS))
 
-write-mutants: $(patsubst %,$(B)/cache-node/%_test,write/delegation write/fleet write/progress write/rollback write/simulation fuse/writable/requests)
+write-mutants: $(patsubst %,$(B)/cache-node/%_test,write/delegation write/fleet write/progress write/rollback write/scale write/simulation fuse/writable/requests)
 	@sh mk/write-mutants.sh $(B) $(call quoted,$(CC) $(CPPFLAGS) $(PKG_CFLAGS) $(CFLAGS) $(BASE_CFLAGS)) \
 		$(call quoted,$(CC) $(CFLAGS) $(BASE_CFLAGS) $(BASE_LDFLAGS) $(LDFLAGS)) \
 		$(call quoted,$(B)/cache-node.a $(B)/common.a $(LIBS) -lcmocka) $(call quoted,$(FUSE_SIM_WRAPS:%=-Xlinker --wrap=%)) \

@@ -88,5 +88,11 @@ mutant fleet-upload-stays 'a_sick*' cache-node/write/upload/failover.c 's/asked 
 mutant fleet-copy-waits 'a_sick*' cache-node/write/staging/replicas.c 's/return s->skips_slow ? copy_if/return false ? copy_if/'
 mutant fleet-version-dropped 'a_full*' common/namespace/changes/flush.c 's/if (txn_has(t, NS_BLOB_SPILLS))/if (false)/'
 
+simulation=$build/cache-node/write/scale_test.o
+wraps="$fleet_wraps -Xlinker --wrap=kv_get -Xlinker --wrap=kv_next_within -Xlinker --wrap=blob_is_present"
+mutant scale-readers-do-not-wait 'no_node*' common/namespace/sessions.c 's/if (i->item.changed)$/if (false)/'
+mutant scale-early-notices-do-not-count 'no_node*' common/namespace/sessions.c 's/widen(o, &d->sharing->early, /widen(o, \&o->wait->depends, /'
+mutant scale-same-node-is-named 'work_finds*' common/namespace/wakeups.c 's/ + w->round//'
+
 echo "write-mutants: $passed passed, $failed failed, 0 skipped"
 [ "$failed" -eq 0 ]

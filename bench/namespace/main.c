@@ -3,6 +3,7 @@
  * files of 4 KiB with two copies, and prints rate and latency as JSON. No file data is written. With `batched`, each call carries
  * 64 requests.
  * larder-namespace MASTERS IDENTITY create OPERATOR_IDENTITY - registers as a node, creates a Scratch dataset, and prints its id.
+ * larder-namespace MASTERS OPERATOR_IDENTITY reports - asks for the nodes' reports, which they then send for two minutes.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -253,17 +254,27 @@ static void create_dataset(struct client admin)
 	larder__v1__datasets_reply__free_unpacked(reply, NULL);
 }
 
+static void ask_for_reports(struct client admin)
+{
+	Larder__V1__ReportsRequest q = LARDER__V1__REPORTS_REQUEST__INIT;
+
+	protobuf_c_message_free_unpacked(
+		ask(admin, "Reports", &q.base, &larder__v1__reports_reply__descriptor), NULL);
+}
+
 int main(int argc, char **argv)
 {
 	const char *addresses[MASTERS_KNOWN_MAX + 1];
 	bool is_batched = argc == 6 && strcmp(argv[5], "batched") == 0,
-	     creates = argc == 5 && strcmp(argv[3], "create") == 0;
+	     creates = argc == 5 && strcmp(argv[3], "create") == 0,
+	     reports = argc == 4 && strcmp(argv[3], "reports") == 0;
 	uint64_t files = 0;
 
-	if (argc != 5 + is_batched || masters_split(argv[1], addresses) != 0 ||
-	    (!creates && number_parse(argv[4], UINT32_MAX, &files) != 0)) {
+	if (argc != 5 + is_batched - reports || masters_split(argv[1], addresses) != 0 ||
+	    (!creates && !reports && number_parse(argv[4], UINT32_MAX, &files) != 0)) {
 		(void)fputs("usage: larder-namespace MASTERS IDENTITY NAMESPACE_ID FILES [batched]\n"
-			    "       larder-namespace MASTERS IDENTITY create OPERATOR_IDENTITY\n",
+			    "       larder-namespace MASTERS IDENTITY create OPERATOR_IDENTITY\n"
+			    "       larder-namespace MASTERS OPERATOR_IDENTITY reports\n",
 			    stderr);
 		return 2;
 	}
@@ -274,6 +285,8 @@ int main(int argc, char **argv)
 		register_node(node);
 		create_dataset(admin);
 		disconnect(admin);
+	} else if (reports) {
+		ask_for_reports(node);
 	} else {
 		measure(node.masters, strtoull(argv[3], NULL, 10), files, is_batched);
 	}

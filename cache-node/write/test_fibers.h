@@ -20,6 +20,7 @@
 
 #include "common/base/attr.h"
 #include "common/base/clock.h"
+#include "common/base/list.h"
 #include "common/base/rng.h"
 #include "common/trace/trace.h"
 
@@ -51,8 +52,13 @@ const char *__tsan_default_options(void)
 #define __tsan_release(object)       ((void)0)
 #endif
 
-#define FIBERS_MAX      4096u
-#define GROUPS_MAX      8u
+#ifdef FIBERS_MANY
+#define FIBERS_MAX 32768u
+#define GROUPS_MAX 1024u
+#else
+#define FIBERS_MAX 4096u
+#define GROUPS_MAX 8u
+#endif
 #define FIBERS_START_NS (1800000000 * NS_PER_S)
 #define STACK_BYTES     ((size_t)1 << 20)
 
@@ -65,6 +71,9 @@ struct fiber {
 	unsigned group;        /* inherited from its creator */
 	const void *waits_for; /* a lock or condition; NULL: only for its time */
 	int64_t wake_ns;
+	bool is_detached;
+	struct list link; /* this and the next: see test_many_fibers.h */
+	size_t heap_place;
 };
 
 static struct {
@@ -84,6 +93,28 @@ static uint64_t below(uint64_t n)
 static int64_t fiber_due_ns(const struct fiber *f)
 {
 	return f->alive ? MAX(f->wake_ns, fibers.frozen_until_ns[f->group]) : INT64_MAX;
+}
+
+#ifdef FIBERS_MANY
+#include "cache-node/write/test_many_fibers.h"
+#else
+/* Slots are not used again, because the sanitizers keep state for each stack. */
+static struct fiber *fiber_new_slot(void)
+{
+	CHECK(fibers.used < FIBERS_MAX);
+	return &fibers.all[fibers.used++];
+}
+
+static void fiber_add(struct fiber *f)
+{
+	fibers.live[fibers.live_count++] = f;
+}
+
+static void fibers_wake(const void *object)
+{
+	for (size_t i = 0; i < fibers.live_count; i++)
+		if (fibers.live[i]->waits_for == object)
+			fibers.live[i]->wake_ns = 0;
 }
 
 static struct fiber *fiber_pick(void)
@@ -106,6 +137,7 @@ static struct fiber *fiber_pick(void)
 			picked = fibers.live[i];
 	return picked;
 }
+#endif
 
 static void fiber_arrived(void)
 {
@@ -156,30 +188,25 @@ static void fiber_sleep(int64_t ns)
 	fiber_wait(NULL, fibers.now_ns + ns);
 }
 
-static void fibers_wake(const void *object)
-{
-	for (size_t i = 0; i < fibers.live_count; i++)
-		if (fibers.live[i]->waits_for == object)
-			fibers.live[i]->wake_ns = 0;
-}
-
 static void fiber_main(void)
 {
 	fiber_arrived();
 	(void)fibers.current->run(fibers.current->arg);
+	__tsan_release(fibers.current);
 	fibers.current->alive = false;
 	fibers_wake(fibers.current);
 	fiber_wait(NULL, INT64_MAX);
 }
 
-/* Slots are not used again, because the sanitizers keep state for each stack. */
 static struct fiber *fiber_start(unsigned group, void *(*run)(void *arg), void *arg)
 {
-	CHECK(fibers.used < FIBERS_MAX);
-	struct fiber *f = fibers.live[fibers.live_count++] = &fibers.all[fibers.used++];
-	*f = (struct fiber){.run = run, .arg = arg, .alive = true, .group = group};
-	f->stack = mmap(NULL, STACK_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK,
-			-1, 0);
+	struct fiber *f = fiber_new_slot();
+
+	*f = (struct fiber){.run = run, .arg = arg, .alive = true, .group = group, .stack = f->stack};
+	fiber_add(f);
+	if (!f->stack)
+		f->stack = mmap(NULL, STACK_BYTES, PROT_READ | PROT_WRITE,
+				MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK, -1, 0);
 	CHECK(f->stack != MAP_FAILED && getcontext(&f->context) == 0);
 	f->context.uc_stack = (stack_t){.ss_sp = f->stack, .ss_size = STACK_BYTES};
 	makecontext(&f->context, fiber_main, 0);
@@ -226,6 +253,7 @@ static void fibers_run(uint64_t seed, void *(*run)(void *arg), void *arg)
 /* Each is replaced below. */
 WRAP(pthread_create);
 WRAP(pthread_detach);
+WRAP(pthread_join);
 WRAP(pthread_setname_np);
 WRAP(pthread_mutex_lock);
 WRAP(pthread_mutex_unlock);
@@ -244,10 +272,20 @@ int __wrap_pthread_create(pthread_t *ret, UNUSED const pthread_attr_t *attribute
 	return 0;
 }
 
-int __wrap_pthread_detach(UNUSED pthread_t thread)
+/* NOLINTBEGIN(performance-no-int-to-ptr): see above */
+int __wrap_pthread_detach(pthread_t thread)
 {
+	((struct fiber *)thread)->is_detached = true;
 	return 0;
 }
+
+int __wrap_pthread_join(pthread_t thread, UNUSED void **ret)
+{
+	fiber_join((struct fiber *)thread);
+	__tsan_acquire((void *)thread);
+	return 0;
+}
+/* NOLINTEND(performance-no-int-to-ptr) */
 
 int __wrap_pthread_setname_np(UNUSED pthread_t thread, UNUSED const char *name)
 {

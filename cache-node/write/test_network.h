@@ -11,6 +11,7 @@
 static struct {
 	bool is_cut[NODES][NODES]; /* requests from the first node never reach the second */
 	int64_t delay_ns[NODES];   /* of each request that a node serves */
+	uint64_t read_bytes;       /* that nodes have asked others for */
 } network;
 
 /* Stays allocated, since its sender may give up first. */
@@ -47,13 +48,16 @@ static enum peer_result deliver(struct peer_exchange *e)
 		return PEER_UNREACHABLE;
 	}
 	e->reply_len = e->call.request.length;
+	network.read_bytes += e->into ? e->reply_len : 0;
 	if (e->into)
 		return serve_on(to, &e->call.request, e->into);
 	struct delivery *d = mem_dup(&(struct delivery){e->call.request, PEER_FAILED}, sizeof *d);
 	CHECK(d);
 	if (d->request.query_len)
 		d->request.query = mem_dup(d->request.query, d->request.query_len);
-	fiber_wait(fiber_start(to + 1, serve_delivery, d), fibers.now_ns + e->call.timeout_ns);
+	struct fiber *server = fiber_start(to + 1, serve_delivery, d);
+	server->is_detached = true;
+	fiber_wait(server, fibers.now_ns + e->call.timeout_ns);
 	return d->result;
 }
 
@@ -85,21 +89,31 @@ struct ring *__wrap_node_dataset_ring(struct node_dataset *d)
 }
 /* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 
-/* Tells node @to that @index is live, or that it is not. */
-static void network_tell(unsigned to, unsigned index, bool live)
+/* Tells node @to that the @count nodes from @first on are live, or that they are not. */
+static void network_tell(unsigned to, unsigned first, unsigned count, bool live)
 {
-	Larder__V1__NodeInfo info = LARDER__V1__NODE_INFO__INIT;
-	Larder__V1__ClusterNode node = LARDER__V1__CLUSTER_NODE__INIT;
+	struct member {
+		Larder__V1__ClusterNode node;
+		Larder__V1__NodeInfo info;
+	};
+	CLEANUP(mem_free) void *members = mem_calloc(count, sizeof(struct member));
+	CLEANUP(mem_free) void *pointers = mem_calloc(count, sizeof(void *));
 	Larder__V1__Changes changes = LARDER__V1__CHANGES__INIT;
 	struct peers *p = world.nodes[to].peers;
 
-	node.name = info.data_address = world.nodes[index].name;
-	node.id = index + 1;
-	node.live = live;
-	node.capacity_bytes = UINT64_C(1) << 30;
-	node.info = &info;
-	changes.nodes = &(Larder__V1__ClusterNode *){&node};
-	changes.n_nodes = 1;
+	CHECK(members && pointers);
+	for (changes.nodes = pointers; changes.n_nodes < count; changes.n_nodes++) {
+		struct member *m = (struct member *)members + changes.n_nodes;
+		size_t index = first + (to + changes.n_nodes) % count;
+
+		*m = (struct member){LARDER__V1__CLUSTER_NODE__INIT, LARDER__V1__NODE_INFO__INIT};
+		m->node.name = m->info.data_address = world.nodes[index].name;
+		m->node.id = index + 1;
+		m->node.live = live;
+		m->node.capacity_bytes = UINT64_C(1) << 30;
+		m->node.info = &m->info;
+		changes.nodes[changes.n_nodes] = &m->node;
+	}
 	LOCK_GUARD(&p->lock);
 	CLEANUP(peer_members_unref) struct peer_members *old = p->members;
 	p->members = peer_members_apply(old, &changes, world.nodes[to].name);
@@ -110,13 +124,13 @@ static void network_tell(unsigned to, unsigned index, bool live)
 static void network_start(void)
 {
 	static struct peer_loop unused_loop;
+	unsigned count = NODES - world.unused_nodes;
 
-	for (unsigned i = 0; i < NODES; i++) {
+	for (unsigned i = 0; i < count; i++) {
 		struct peers *p = world.nodes[i].peers = mem_calloc(1, sizeof *p);
 		CHECK(p);
 		p->loops = &unused_loop;
-		for (unsigned k = 0; k < NODES; k++)
-			network_tell(i, (i + k) % NODES, true);
+		network_tell(i, 0, count, true);
 		node_restart(i);
 	}
 }

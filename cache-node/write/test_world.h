@@ -30,10 +30,11 @@
 #ifndef NODES
 #define NODES 2u /* connected by test_pair.h; more by test_network.h */
 #endif
+#ifndef OBJECTS_MAX
 #define OBJECTS_MAX 256u
-#define TEXT_BYTES  200u /* of a key or of an object */
-#define NAMESPACE   7u
-#define CACHED_MAX  4096u
+#endif
+#define TEXT_BYTES 200u /* of a key or of an object */
+#define NAMESPACE  7u
 
 enum verb { VERB_PUT = 1, VERB_COPY = 2, VERB_DELETE = 4 };
 
@@ -51,7 +52,8 @@ struct object {
 struct node {
 	char name[8];
 	int dir_fd;
-	struct volume *volume;
+	struct volumes *volumes;
+	struct volume *volume;  /* with a reference, as if it were mounted */
 	struct peers *peers;    /* NULL with test_pair.h */
 	uint64_t staging_bytes; /* 0: 1 GiB */
 	bool is_down;           /* its worker is starting */
@@ -61,6 +63,7 @@ struct node {
 	int64_t cut_off_until_ns; /* from the masters */
 	bool is_away;             /* its blobs cannot be read */
 	int64_t gone_ns;          /* when it was removed from the cluster; 0: it is a member */
+	int64_t stopped_ns;       /* when it was shut down in order; 0: it was not */
 };
 
 static struct {
@@ -74,9 +77,8 @@ static struct {
 	struct source source;
 	struct namespace_channel channel;
 	struct node nodes[NODES];
+	unsigned unused_nodes; /* at the end, which are never started */
 	struct object objects[OBJECTS_MAX];
-	struct peer_request cached[CACHED_MAX];
-	size_t cached_count;
 
 	unsigned refused_verbs;
 	const char *refused_prefix; /* of keys; NULL: none */
@@ -86,6 +88,9 @@ static struct {
 	int64_t probes_fail_until_ns;               /* as if the nodes had not found each other yet */
 	uint64_t one_fault_in;                      /* requests to the store; 0: there are none */
 	uint64_t one_lost_reply_in, queries, calls; /* of the masters */
+	uint64_t listings;                          /* of directories of the store */
+	bool only_counts;                           /* the tables are not checked after each mutation */
+	void (*on_call)(void);
 	bool verbose, delegates, is_starting;
 	bool mixes_in_delegations; /* every fourth schedule uses them */
 	void (*on_sync)(int fd);
@@ -322,7 +327,7 @@ static void serve_request(bool mutation, struct slice request, struct namespace_
 			: sessions_query(world.sessions, kv_now(world.kv), world.format, NAMESPACE,
 					 fibers.now_ns, request, ret, ret_wait)) == 0);
 	history_after_request(kv_now(world.kv));
-	if (mutation)
+	if (mutation && !world.only_counts)
 		check_invariants(world.kv, NAMESPACE);
 	if (progress != sessions_progress(world.sessions))
 		fibers_wake(&world.sessions);
@@ -340,6 +345,8 @@ static int call_namespace(UNUSED struct namespace_channel *channel, bool mutatio
 	if (outage_ns > timeout_ms * NS_PER_MS)
 		return -ETIMEDOUT;
 	world.calls++;
+	if (world.on_call)
+		world.on_call();
 	if (node < NODES)
 		world.nodes[node].calls++;
 	for (bool lost = mutation && below(world.one_lost_reply_in) == 0;; lost = false) {
@@ -372,6 +379,7 @@ UNUSED static struct kv *copy_of_records(void)
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
 /* What the write path asks of the rest of a worker; each is replaced below. */
 WRAP(datasets_find);
+WRAP(datasets_each);
 WRAP(datasets_unref);
 WRAP(datasets_node_name);
 WRAP(node_dataset_name);
@@ -392,6 +400,7 @@ WRAP(discover_entry);
 WRAP(discover_keys);
 WRAP(datasets_node_is_gone);
 WRAP(datasets_next_removed_node);
+WRAP(datasets_node_stopped_ns);
 WRAP(source_clean_uploads);
 WRAP(fsync);
 WRAP(syncfs);
@@ -400,6 +409,11 @@ WRAP(fdatasync);
 struct node_dataset *__wrap_datasets_find(struct datasets *all, UNUSED const char *name)
 {
 	return (void *)all;
+}
+
+void __wrap_datasets_each(struct datasets *all, void (*visit)(void *ctx, struct node_dataset *d), void *ctx)
+{
+	visit(ctx, (void *)all);
 }
 
 struct node_dataset *__wrap_datasets_unref(UNUSED struct node_dataset *d)
@@ -446,9 +460,10 @@ int __wrap_node_dataset_key_object(UNUSED struct node_dataset *d, const struct p
 				   UNUSED struct cache_remote *filler, struct cache_object **ret,
 				   UNUSED struct err *err)
 {
-	CHECK(world.cached_count < CACHED_MAX);
-	struct peer_request *copy = &world.cached[world.cached_count++];
-	*copy = (struct peer_request){.key = mem_strdup(object->key), .validator = object->validator};
+	struct peer_request *copy = mem_alloc(sizeof *copy + strlen(object->key) + 1); /* never freed */
+	CHECK(copy);
+	*copy = (struct peer_request){.key = memcpy(copy + 1, object->key, strlen(object->key) + 1),
+				      .validator = object->validator};
 	*ret = (void *)copy;
 	return 0;
 }
@@ -521,6 +536,7 @@ static int list_objects(const char *path, size_t len, struct directory *ret)
 int __wrap_discover_children(UNUSED const struct discovery *how, const char *path, struct directory *ret,
 			     UNUSED struct err *err)
 {
+	world.listings++;
 	return list_objects(path, strlen(path), ret);
 }
 
@@ -539,10 +555,20 @@ int __wrap_discover_entry(UNUSED const struct discovery *how, const char *path, 
 	return list_objects(path, slash ? (size_t)(slash - path) : 0, ret);
 }
 
+static const struct node *node_named(const char *name)
+{
+	return &world.nodes[strtoul(name + 1, NULL, 10)];
+}
+
 int __wrap_datasets_node_is_gone(UNUSED struct datasets *all, const char *name, int64_t *ret_age_ns)
 {
-	*ret_age_ns = fibers.now_ns - world.nodes[name[1] - '0'].gone_ns;
-	return world.nodes[name[1] - '0'].gone_ns != 0;
+	*ret_age_ns = fibers.now_ns - node_named(name)->gone_ns;
+	return node_named(name)->gone_ns != 0;
+}
+
+int64_t __wrap_datasets_node_stopped_ns(UNUSED struct datasets *all, const char *name)
+{
+	return node_named(name)->stopped_ns ? fibers.now_ns - node_named(name)->stopped_ns : 0;
 }
 
 bool __wrap_datasets_next_removed_node(UNUSED struct datasets *all, uint64_t *position,
@@ -593,6 +619,7 @@ static void node_restart(unsigned index)
 					      .bytes_max =
 						      n->staging_bytes ? n->staging_bytes : UINT64_C(1) << 30,
 					      .burst_files = world.delegates ? 0 : VOLUME_BURST_FILES,
+					      .repair_delay_ns = 300 * NS_PER_S,
 					      .masters_wait_ns = 600 * NS_PER_S};
 	unsigned own_group = fibers.current->group;
 	struct volumes *all;
@@ -606,6 +633,7 @@ static void node_restart(unsigned index)
 	CHECK(volumes_get(all, (void *)n, &v, NULL) == 0);
 	__tsan_release(v);
 	n->volume = v;
+	n->volumes = all;
 	n->is_down = world.is_starting = false;
 	all->started = true;
 	fibers.current->group = own_group;
@@ -641,7 +669,7 @@ static void world_start(const char *directory, enum write_mode mode)
 		.freshness.lifetimes_ns = {LIFETIME_UNSET, LIFETIME_UNSET, LIFETIME_UNSET},
 		.write = {.enabled = true, .mode = mode, .replicas = 1, .namespace_id = NAMESPACE}};
 	world.channel = (struct namespace_channel){NAMESPACE, call_namespace};
-	for (unsigned i = 0; i < NODES; i++) {
+	for (unsigned i = 0; i < NODES - world.unused_nodes; i++) {
 		struct node *n = &world.nodes[i];
 		(void)snprintf(n->name, sizeof n->name, "n%u", i);
 		(void)snprintf(path, sizeof path, "%s/%s", directory, n->name);

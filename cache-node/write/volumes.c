@@ -1,6 +1,6 @@
 /*
  * The list of volumes. One is open while it has a user or a staging directory with files, or the masters name it in their replies
- * to heartbeats (docs/design/scale.md).
+ * to heartbeats (docs/design/write-scale.md).
  */
 #include <errno.h>
 #include <pthread.h>

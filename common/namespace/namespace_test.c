@@ -682,6 +682,65 @@ static void a_holder_that_returns_during_a_repair_stays_one(void **state)
 	assert_int_equal(SEND(LOCATE, .blobs = &blob, .n_blobs = 1)->blobs[0]->n_holders, 2);
 }
 
+static void a_dropped_copy_voids_its_earlier_confirmation(void **state)
+{
+	char *other[] = {ns_text("n2")}, *own[] = {ns_text("n1")};
+	NsBlob *blob = &(NsBlob){NS_INIT(blob), .lease = 1, .sequence = 1, .holders = other, .n_holders = 1};
+
+	ok(SEND(CREATE, .lease = 1, .attributes = INODE(.mode = S_IFREG)));
+	ok(commit(1, &(struct item){.size = 1}, 0, 0, 1));
+	assert_int_equal(SEND(DROP_COPY, .blobs = &blob, .n_blobs = 1)->error, ESTALE); /* it is a holder */
+	ok(SEND(MOVE_BLOBS, .blobs = &blob, .n_blobs = 1, .gone = own, .n_gone = 1));
+	blob->n_holders = 0;
+	assert_int_equal(SEND(DROP_COPY, .blobs = &blob, .n_blobs = 1)->error,
+			 ESTALE); /* nobody has confirmed */
+	blob->n_holders = 1;
+	ok(SEND(DROP_COPY, .blobs = &blob, .n_blobs = 1));
+	blob->holders = own;
+	assert_true(ok(SEND(MOVE_BLOBS, .blobs = &blob, .n_blobs = 1, .gone = other, .n_gone = 1))->stale);
+	assert_string_equal(SEND(LOCATE, .blobs = &blob, .n_blobs = 1)->blobs[0]->holders[0], "n2");
+	blob->dropped_copies = 1;
+	assert_false(ok(SEND(MOVE_BLOBS, .blobs = &blob, .n_blobs = 1, .gone = other, .n_gone = 1))->stale);
+}
+
+/* Of the blobs that a HELD request lists in all its pages. */
+static size_t count_held(NsRequest q)
+{
+	uint8_t cursor[KV_KEY_MAX];
+
+	for (size_t count = 0;;) {
+		const NsReply *page = ok(send(q));
+
+		count += page->n_blobs;
+		if (!page->more)
+			return count;
+		q.cursor = (ProtobufCBinaryData){page->cursor.len,
+						 memcpy(cursor, page->cursor.data, page->cursor.len)};
+	}
+}
+
+static void the_sweep_indexes_the_blobs_of_format_3(void **state)
+{
+	char *running[] = {ns_text("n2")};
+	const NsRequest own = {NS_REQUEST(HELD)}, unheld = {NS_REQUEST(HELD), .gone = running, .n_gone = 1};
+	const uint64_t count = 1100;
+
+	for (uint64_t lease = 1; lease <= count; lease++) {
+		w.format = lease < count ? 3 : NAMESPACE_FORMAT;
+		ok(SEND(CREATE, .lease = lease, .attributes = INODE(.mode = S_IFREG)));
+		ok(commit(lease, &(struct item){.size = 1}, 0, 0, 1));
+	}
+	for (unsigned pages = 0; pages < 2; pages++) {
+		assert_true(ok(SEND(HELD, .gone = running, .n_gone = 1, .count = 1))->stale);
+		assert_int_equal(count_held(own), count);
+		(void)ok(send((NsRequest){NS_REQUEST(SWEEP)}));
+	}
+	assert_int_equal(ok(SEND(HELD, .gone = running, .n_gone = 1, .count = 1))->n_blobs, 1);
+	assert_int_equal(count_held(own), count);
+	assert_int_equal(count_held(unheld), count);
+	assert_null(namespace_check(kv_now(w.kv), 7));
+}
+
 static void headers_of_earlier_content_are_refused(void **state)
 {
 	NsInode *old = ok(SEND(CREATE, .lease = 1, .attributes = INODE(.mode = S_IFREG)))->inode;
@@ -736,6 +795,9 @@ int main(void)
 						tear_down),
 		cmocka_unit_test_setup_teardown(the_next_writer_does_not_finish_such_a_rewrite, set_up,
 						tear_down),
+		cmocka_unit_test_setup_teardown(a_dropped_copy_voids_its_earlier_confirmation, set_up,
+						tear_down),
+		cmocka_unit_test_setup_teardown(the_sweep_indexes_the_blobs_of_format_3, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(headers_of_earlier_content_are_refused, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(a_holder_that_returns_during_a_repair_stays_one, set_up,
 						tear_down),

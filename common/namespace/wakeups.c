@@ -128,7 +128,7 @@ static void examine(struct txn *t)
 int wakeups_examine(struct wakeups *w, const struct kv_view *view, uint32_t format, uint64_t dataset,
 		    int64_t now_ns)
 {
-	const NsRequest poll = {NS_REQUEST(POLL)};
+	const NsRequest poll = LARDER__NS__REQUEST__INIT;
 	struct examination e = {.txn = {.view = view,
 					.format = format,
 					.dataset = dataset,

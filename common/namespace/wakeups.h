@@ -1,5 +1,5 @@
 /*
- * wakeups - which nodes have to open which namespaces (docs/design/scale.md).
+ * wakeups - which nodes have to open which namespaces (docs/design/write-scale.md).
  *
  * A node opens a writable dataset only when it has a use for it. The registry's leader therefore examines all namespaces in rounds,
  * and names a node for the work that nobody does. The results are hints: a wrong one only opens a volume, and a missing one comes

@@ -254,13 +254,16 @@ class Instance:
         wait_for("the next worker", lambda: self.worker_pid() not in (0, pid))
         return pid
 
-    def metrics(self):
+    def metrics_page(self):
         connection = http.client.HTTPConnection(self.host, self.metrics_port, timeout=10)
         connection.request("GET", "/metrics")
         text = connection.getresponse().read().decode()
         connection.close()
+        return text
+
+    def metrics(self):
         values = {}
-        for line in text.splitlines():
+        for line in self.metrics_page().splitlines():
             if not line.startswith("#"):
                 key, value = line.rsplit(" ", 1)
                 values[key] = float(value)

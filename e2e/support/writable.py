@@ -4,6 +4,7 @@ import pathlib
 import shutil
 import signal
 import subprocess
+import sys
 
 import power
 from harness import Instance, Origin, build_dir, kill_processes, s3_dataset, wait_for
@@ -57,6 +58,13 @@ def without_label(blob):
     return content[:1056] + content[4096:]
 
 
+class ClusterNode(Instance):
+    def metrics_page(self):
+        """It listens on the loopback of its own host."""
+        fetch = "import sys, urllib.request as u; print(u.build_opener(u.ProxyHandler({})).open(sys.argv[1], timeout=10).read().decode(), end='')"
+        return subprocess.check_output([*self.before, sys.executable, "-c", fetch, f"http://127.0.0.1:{self.metrics_port}/metrics"], text=True)
+
+
 class Cluster:
     """Masters and nodes on hosts of their own. With @disks, each of them has a disk that loses unsynced data in a power cut."""
 
@@ -87,13 +95,27 @@ class Cluster:
         return writable(self.origin, **spec)
 
     def await_agreement(self):
-        wait_for("the nodes to agree", lambda: len({n.json("status")["datasets"][0]["placement"] for n in self.nodes}) == 1)
+        wait_for("the nodes to agree", lambda: len({n.json("status")["datasets"][0]["placement"] for n in self.nodes}) <= 1)
 
     def add_client(self):
         """A node without a cache tier."""
         host = 11 + len(self.nodes)
         self.nodes.append(self._node(self.bucket.parents[1] / f"n{host}", self.stack, host, has_tier=False))
         self.await_agreement()
+        return self.nodes[-1]
+
+    def add_bystander(self):
+        """A node that mounts only a read-only Dataset, whose files are in the store's bucket `other`."""
+        (self.origin.root / "other").mkdir(exist_ok=True)
+        (self.origin.root / "other/file").touch()
+        document = s3_dataset(self.origin.endpoint, name="other", bucket="other")
+        (self.bucket.parents[1] / "files/other.yaml").write_text(document)
+        return self.add_node(document)
+
+    def add_node(self, document):
+        """A node that mounts the Datasets of @document, which the masters have already."""
+        host = 11 + len(self.nodes)
+        self.nodes.append(self._node(self.bucket.parents[1] / f"n{host}", self.stack, host, document=document))
         return self.nodes[-1]
 
     def start_store(self, folder, options):
@@ -109,14 +131,14 @@ class Cluster:
             master.state = self.stack.enter_context(power.made_disk(disk.with_suffix(".img"), disk, 1 << 30)) / "state"
         return master
 
-    def _node(self, folder, stack, host, has_tier=True):
+    def _node(self, folder, stack, host, has_tier=True, document=None):
         identity = shutil.copytree(self.group.authority.identity("node", folder.name), folder / "identity")
         for path in (identity, *identity.iterdir()):
             os.chown(path, NODE_UID, NODE_UID)
         if self.disks:
             stack.enter_context(power.made_disk(folder / "disk.img", folder / "tier", 1 << 30))
-        node = Instance(folder)
-        node.has_tier = has_tier
+        node = ClusterNode(folder)
+        node.has_tier, node.own_document = has_tier, document
         node.number, node.before = host, self.network.enter(host)
         stack.callback(node.end)
         stack.callback(lambda: self.quiet or print(folder.name, node.last_words()))
@@ -126,8 +148,9 @@ class Cluster:
         if node.log:
             node.log.close()
         options = [*self.node_options, *([] if node.has_tier else ["--no-tier"])]
-        return node.start(self.document, ["--join", self.addresses, "--identity", node.folder / "identity",
-                                          "--peers", f"{Network.address(node.number)}:7071", *options],
+        return node.start(node.own_document or self.document,
+                          ["--join", self.addresses, "--identity", node.folder / "identity",
+                           "--peers", f"{Network.address(node.number)}:7071", *options],
                           self.tier if node.has_tier else None, timeout=120)
 
     def crash_masters(self):

@@ -40,7 +40,7 @@ int client_open(struct volume *v)
 	c->metadata_quota = volume_spec(v)->write.metadata_limit;
 	c->in_contact_since_ns = clock_mono_ns();
 	batcher_init(&c->batcher, v->channel);
-	lease_cache_init(&c->cache);
+	lease_cache_init(&c->cache, &v->all->leased_bytes);
 	list_init(&c->listeners);
 	(void)pthread_rwlock_init(&c->listeners_lock, NULL);
 	(void)pthread_mutex_init(&c->lock, NULL);

@@ -25,11 +25,9 @@ struct cached_item {
 	_Alignas(4) uint8_t bytes[]; /* extents and the encoded inode, or the hashes of names */
 };
 
-static _Atomic size_t process_bytes;
-
-void lease_cache_init(struct lease_cache *c)
+void lease_cache_init(struct lease_cache *c, _Atomic size_t *node_bytes)
 {
-	*c = (struct lease_cache){.lock = PTHREAD_MUTEX_INITIALIZER};
+	*c = (struct lease_cache){.lock = PTHREAD_MUTEX_INITIALIZER, .node_bytes = node_bytes};
 }
 
 static void empty(struct lease_cache *c)
@@ -39,7 +37,7 @@ static void empty(struct lease_cache *c)
 			next = e->next;
 			(void)mem_free(e);
 		}
-	process_bytes -= c->bytes;
+	*c->node_bytes -= c->bytes;
 	c->buckets = mem_free(c->buckets);
 	c->bucket_count = c->count = c->bytes = 0;
 	c->session = 0;
@@ -91,7 +89,7 @@ static bool make_room(struct lease_cache *c)
 {
 	struct lease_cache larger = {.bucket_count = MAX(4 * c->bucket_count, BUCKETS_MIN)};
 
-	if (c->bytes > OWN_BYTES_MIN && process_bytes > PROCESS_BYTES_MAX)
+	if (c->bytes > OWN_BYTES_MIN && *c->node_bytes > PROCESS_BYTES_MAX)
 		return false;
 	if (c->count < c->bucket_count)
 		return true;
@@ -161,7 +159,7 @@ static void count_item(struct lease_cache *c, const struct cached_item *e, size_
 
 	c->count += sign;
 	c->bytes += bytes;
-	process_bytes += bytes;
+	*c->node_bytes += bytes;
 }
 
 bool lease_cache_put(struct lease_cache *c, uint64_t session, const NsCacheItem *item, int64_t asked_ns)

@@ -21,10 +21,11 @@ struct lease_cache {
 	int64_t valid_until_ns;
 	struct cached_item **buckets; /* owned */
 	size_t bucket_count, count, bytes;
+	_Atomic size_t *node_bytes; /* of all caches of the node; borrowed */
 };
 
 /* It starts empty, without a session. */
-void lease_cache_init(struct lease_cache *c);
+void lease_cache_init(struct lease_cache *c, _Atomic size_t *node_bytes);
 
 /* Empties it and forgets its session. It stays usable. */
 void lease_cache_done(struct lease_cache *c);

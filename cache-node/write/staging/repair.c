@@ -407,7 +407,7 @@ static bool sample_is_damaged(struct volume *v)
 {
 	uint64_t first = v->staging->sample_from;
 
-	if (v->staging->sampled_ns && clock_mono_ns() - v->staging->sampled_ns < NS_SWEEP_NS / 2)
+	if (v->staging->sampled_ns && clock_mono_ns() - v->staging->sampled_ns < NS_SWEEP_NS)
 		return false;
 	v->staging->sampled_ns = clock_mono_ns();
 	v->staging->sample_from = 0;

@@ -32,7 +32,7 @@ static void index_blob(struct txn *t, NsBlob *b, int64_t sign)
 
 		key_add_number(&k, b->lease);
 		key_add_number(&k, b->sequence);
-		txn_put_number(t, k, b->is_indexed);
+		txn_put_number(t, k, sign > 0);
 	}
 }
 

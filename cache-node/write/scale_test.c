@@ -1,0 +1,761 @@
+/*
+ * Rule 15 of docs/design/writes.md: counts what up to a thousand real volumes cost the masters and each other, in virtual time.
+ *
+ * With LARDER_NODES, the scenarios run only at that size. Each prints its counts as a line of JSON, for `make bench`.
+ */
+#define NODES       1000u
+#define OBJECTS_MAX 8192u
+#define FIBERS_MANY
+#include <sys/resource.h>
+
+#include "cache-node/write/report.h"
+#include "cache-node/write/test_faults.h"
+#include "common/namespace/wakeups.h"
+
+#define RANKS_PER_NODE 8u
+#define FILES_PER_NODE 16u
+#define FILE_BYTES     100
+#define HEARTBEAT_NS   (5 * NS_PER_S)
+#define SETTLED_NS     (60 * NS_PER_S)
+#define CLOSED_NS      (900 * NS_PER_S) /* in which a node without a use closes its volume */
+#define DAY_NS         (86400 * NS_PER_S)
+
+struct counts {
+	uint64_t calls, log_entries, records, headers, moved_bytes;
+};
+
+static struct {
+	unsigned size;
+	struct wakeups *wakeups;
+	bool is_down[NODES];
+	const struct fiber *readers[NODES];
+	uint64_t reader_calls, records, headers;
+	struct counts *result; /* shared with the parent */
+} rig;
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
+/* Each is counted below. */
+WRAP(kv_get);
+WRAP(kv_next_within);
+WRAP(blob_is_present);
+
+int __wrap_kv_get(const struct kv_view *v, struct slice key, struct slice *ret)
+{
+	rig.records++;
+	return __real_kv_get(v, key, ret);
+}
+
+int __wrap_kv_next_within(const struct kv_view *v, struct slice from, size_t prefix_len, bool after,
+			  struct kv_record *ret)
+{
+	rig.records++;
+	return __real_kv_next_within(v, from, prefix_len, after, ret);
+}
+
+bool __wrap_blob_is_present(const struct staging *s, struct blob_id id, uint32_t size, bool verify)
+{
+	rig.headers++;
+	return __real_blob_is_present(s, id, size, verify);
+}
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
+static struct counts counts_since(struct counts start)
+{
+	return (struct counts){world.calls - rig.reader_calls - start.calls,
+			       world.calls - world.queries - start.log_entries, rig.records - start.records,
+			       rig.headers - start.headers, network.read_bytes - start.moved_bytes};
+}
+
+static struct counts counts_now(void)
+{
+	return counts_since((struct counts){0});
+}
+
+static void report(const char *name, struct counts c)
+{
+	*rig.result = c;
+	printf("{\"scenario\": \"%s\", \"nodes\": %u, \"calls\": %" PRIu64 ", \"log_entries\": %" PRIu64
+	       ", \"records\": %" PRIu64 ", \"headers\": %" PRIu64 ", \"moved_bytes\": %" PRIu64 "}\n",
+	       name, rig.size, c.calls, c.log_entries, c.records, c.headers, c.moved_bytes);
+}
+
+/* ---- the cluster ---- */
+
+static int compare_names(const void *a, const void *b)
+{
+	return strcmp(*(const char *const *)a, *(const char *const *)b);
+}
+
+static void *run_leader(UNUSED void *unused)
+{
+	for (;; fiber_sleep(HEARTBEAT_NS + NS_PER_S)) {
+		const char *live[NODES];
+		size_t count = 0;
+
+		for (unsigned i = 0; i < rig.size; i++)
+			if (!rig.is_down[i])
+				live[count++] = world.nodes[i].name;
+		qsort((void *)live, count, sizeof *live, compare_names);
+		for (size_t i = 0; i < count; i++)
+			must(wakeups_add_node(rig.wakeups, live[i]));
+		must(wakeups_examine(rig.wakeups, kv_now(world.kv), world.format, NAMESPACE, fibers.now_ns));
+		wakeups_end_round(rig.wakeups);
+	}
+	return NULL;
+}
+
+/* The heartbeats of a worker, and its thread of volumes_start(). */
+static void *run_worker(void *node)
+{
+	const struct node *n = node;
+
+	for (;; fiber_sleep(HEARTBEAT_NS)) {
+		size_t count;
+		CLEANUP(mem_free) void *ids = wakeups_for(rig.wakeups, n->name, &count);
+
+		volumes_note_wakeups(n->volumes, ids, count, UINT32_MAX);
+		(void)volumes_tend(n->volumes);
+	}
+	return NULL;
+}
+
+static void count_reader(void)
+{
+	unsigned node = fibers.current->group - 1;
+
+	rig.reader_calls += node < NODES && rig.readers[node] == fibers.current;
+}
+
+/* All nodes have the dataset mounted. */
+static void start_cluster(bool is_scratch)
+{
+	world.spec.write.mode = WRITE_BACK;
+	world.spec.write.replicas = 2;
+	world.spec.source_count = !is_scratch;
+	world.one_lost_reply_in = UINT64_MAX;
+	world.only_counts = rig.size > 8;
+	world.on_call = count_reader;
+	network_start();
+	rig.wakeups = wakeups_new();
+	CHECK(rig.wakeups);
+	(void)fiber_start(0, run_leader, NULL);
+	for (unsigned i = 0; i < rig.size; i++)
+		(void)fiber_start(i + 1, run_worker, &world.nodes[i]);
+}
+
+static void pause_for(int64_t ns)
+{
+	fibers.current->group = 0;
+	fiber_sleep(ns);
+}
+
+static void unmount(unsigned node)
+{
+	world.nodes[node].volume = volume_unref(world.nodes[node].volume);
+}
+
+static bool is_open(unsigned node)
+{
+	return !list_empty(&world.nodes[node].volumes->list);
+}
+
+static void set_down(unsigned node, bool is_down)
+{
+	fibers.current->group = 0;
+	rig.is_down[node] = is_down;
+	for (unsigned i = 0; i < rig.size; i++) {
+		network.is_cut[i][node] = is_down;
+		if (i != node)
+			network_tell(i, node, 1, !is_down);
+	}
+}
+
+static void stop_node(unsigned node, bool in_order)
+{
+	world.nodes[node].stopped_ns = in_order ? fibers.now_ns : 0;
+	set_down(node, true);
+	fibers_kill(node + 1);
+}
+
+static void start_node(unsigned node)
+{
+	node_restart(node);
+	(void)fiber_start(node + 1, run_worker, &world.nodes[node]);
+	set_down(node, false);
+}
+
+static NsReply *poll_from(unsigned node)
+{
+	NsReply *reply = NULL;
+
+	must(volume_send(enter(node), NULL, (NsRequest){NS_REQUEST(POLL)}, &reply));
+	return reply;
+}
+
+static uint64_t staged_everywhere(void)
+{
+	uint64_t bytes = 0, limit, own;
+
+	for (unsigned i = 0; i < rig.size; i++) {
+		volumes_usage(world.nodes[i].volumes, &own, &limit);
+		bytes += rig.is_down[i] ? 0 : own;
+	}
+	return bytes;
+}
+
+static void await_quiet(void)
+{
+	for (int64_t end_ns = fibers.now_ns + CONVERGENCE_NS;; pause_for(NS_PER_S)) {
+		CLEANUP(ns_reply_free) NsReply *poll = poll_from(0);
+
+		if (!poll->totals->changes && !poll->totals->unlinked && !staged_everywhere())
+			return;
+		require(fibers.now_ns < end_ns, "some changes never end");
+	}
+}
+
+/* Runs @work for the numbers below @count at once, each on the node with that remainder. */
+static void in_parallel(unsigned count, void *(*work)(void *number))
+{
+	static struct fiber *running[NODES * RANKS_PER_NODE];
+	static unsigned numbers[LENGTH(running)];
+
+	for (unsigned i = 0; i < count; i++) {
+		numbers[i] = i;
+		running[i] = fiber_start(i % rig.size + 1, work, &numbers[i]);
+	}
+	fibers.current->group = 0;
+	for (unsigned i = 0; i < count; i++)
+		fiber_join(running[i]);
+}
+
+static void put_file(struct volume *v, const char *path)
+{
+	struct volume_file *f = NULL;
+
+	must(create_file(v, path, &f));
+	must(append(f, text_of("%*s", FILE_BYTES, path).s));
+	must(volume_sync_closed(f));
+	volume_close(f, true);
+}
+
+/* ---- a checkpoint ---- */
+
+static struct text rank_path(unsigned rank)
+{
+	return text_of("step/rank-%u", rank);
+}
+
+static void *write_rank(void *number)
+{
+	unsigned rank = *(unsigned *)number;
+
+	put_file(enter(rank % rig.size), rank_path(rank).s);
+	return NULL;
+}
+
+static void *read_all_ranks(void *number)
+{
+	unsigned node = *(unsigned *)number;
+
+	rig.readers[node] = fibers.current;
+	for (unsigned rank = 0; rank < rig.size * RANKS_PER_NODE; rank++)
+		require_reads(node, rank_path(rank).s, text_of("%*s", FILE_BYTES, rank_path(rank).s).s);
+	return NULL;
+}
+
+/* As `rm -r` does. */
+static void remove_checkpoint(void)
+{
+	struct volume *v = enter(0);
+	NsInode dir;
+
+	must(find(v, "step", &dir));
+	for (bool more = true; more;) {
+		CLEANUP(ns_reply_free) NsReply *page = NULL;
+
+		must(volume_list(v, dir.id, "", 0, &page));
+		for (size_t i = 0; i < page->n_entries; i++)
+			must(volume_remove(v, NULL, (struct volume_name){dir.id, page->entries[i]->name},
+					   false));
+		more = page->more;
+	}
+	must(remove_path(v, "step", true));
+}
+
+static void *find_no_rank(void *number)
+{
+	NsInode n;
+
+	require(find(enter(*(unsigned *)number), rank_path(rig.size).s, &n) == -ENOENT,
+		"a deleted file is seen");
+	return NULL;
+}
+
+static void write_checkpoint(void)
+{
+	must(make_directory(enter(0), "step"));
+	in_parallel(rig.size * RANKS_PER_NODE, write_rank);
+	put_file(enter(0), "step/_SUCCESS");
+	await_quiet();
+}
+
+static void write_read_and_delete_a_checkpoint(void)
+{
+	start_cluster(false);
+	pause_for(SETTLED_NS);
+	const struct counts start = counts_now();
+
+	write_checkpoint();
+	report("checkpoint-write", counts_since(start));
+	require(count_objects(NULL) == rig.size * RANKS_PER_NODE + 1, "the checkpoint is not stored");
+	struct counts phase = counts_now();
+
+	in_parallel(rig.size, read_all_ranks);
+	report("checkpoint-read", counts_since(phase));
+	phase = counts_now();
+	remove_checkpoint();
+	in_parallel(rig.size, find_no_rank);
+	await_quiet();
+	report("checkpoint-delete", counts_since(phase));
+	require(!count_objects(NULL), "the checkpoint is still stored");
+	report("checkpoint", counts_since(start));
+}
+
+/* ---- bystanders ---- */
+
+static void keep_a_log_open_among_bystanders(void)
+{
+	struct volume_file *f = NULL;
+
+	start_cluster(false);
+	world.spec.write.replicas = 1;
+	for (unsigned i = 1; i < rig.size; i++)
+		unmount(i);
+	must(create_file(enter(0), "train.log", &f));
+	pause_for(3 * SETTLED_NS);
+	for (unsigned i = 1; i < rig.size; i++)
+		require(!is_open(i), "node %u keeps the dataset open", i);
+	const struct counts start = counts_now();
+	uint64_t own_calls = world.nodes[0].calls;
+
+	for (unsigned second = 0; second < 100; second++) {
+		must(append(f, "."));
+		pause_for(NS_PER_S);
+	}
+	struct counts c = counts_since(start);
+
+	c.calls -= world.nodes[0].calls - own_calls;
+	report("bystanders", c);
+	require(!c.calls, "bystanders have called the masters");
+
+	must(make_directory(enter(0), "last"));
+	stop_node(0, false);
+	for (int64_t end_ns = fibers.now_ns + 2 * SETTLED_NS; !object_at("last/"); pause_for(NS_PER_S))
+		require(fibers.now_ns < end_ns, "no node has taken the upload over");
+}
+
+static void leave_work_to_sick_bystanders(void)
+{
+	start_cluster(false);
+	for (unsigned i = 1; i < rig.size; i++)
+		unmount(i);
+	pause_for(3 * SETTLED_NS);
+	must(make_directory(enter(0), "last"));
+	stop_node(0, false);
+	for (unsigned i = 1; i < rig.size; i++)
+		if (i != 1 + world.seed % (rig.size - 1))
+			fibers.frozen_until_ns[i + 1] = INT64_MAX / 2; /* but they count as live */
+	for (int64_t end_ns = fibers.now_ns + 3 * SETTLED_NS; !object_at("last/"); pause_for(NS_PER_S))
+		require(fibers.now_ns < end_ns, "the healthy node has not taken the upload over");
+	pause_for(CLOSED_NS);
+	require(!is_open(1 + world.seed % (rig.size - 1)), "it keeps the dataset open");
+}
+
+/* ---- changes of the membership ---- */
+
+static void *write_scratch_files(void *number)
+{
+	unsigned node = *(unsigned *)number;
+
+	for (unsigned i = 0; !rig.is_down[node] && i < FILES_PER_NODE; i++)
+		put_file(enter(node), text_of("%u-%u", node, i).s);
+	return NULL;
+}
+
+/* Returns the bytes of all copies. */
+static uint64_t fill_scratch(void)
+{
+	in_parallel(rig.size, write_scratch_files);
+	for (unsigned i = 1; i < rig.size; i++)
+		if (!rig.is_down[i])
+			unmount(i);
+	pause_for(4 * SETTLED_NS);
+	return staged_everywhere();
+}
+
+static void require_scratch_files(void)
+{
+	for (unsigned i = 0; i < rig.size * FILES_PER_NODE; i++) {
+		const struct text path = text_of("%u-%u", i % rig.size, i / rig.size);
+
+		require_reads(0, path.s, text_of("%*s", FILE_BYTES, path.s).s);
+	}
+}
+
+/* What a minute costs beyond an idle one. */
+static struct counts cost_of(void (*event)(unsigned node), unsigned node)
+{
+	struct counts start = counts_now();
+
+	pause_for(SETTLED_NS);
+	const struct counts idle = counts_since(start);
+
+	start = counts_now();
+	event(node);
+	pause_for(SETTLED_NS);
+	struct counts c = counts_since(start);
+
+	c.calls -= MIN(c.calls, idle.calls);
+	c.records -= MIN(c.records, idle.records);
+	return c;
+}
+
+static void join_an_empty_node(void)
+{
+	start_cluster(true);
+	stop_node(rig.size - 1, false);
+	(void)fill_scratch();
+	const struct counts c = cost_of(start_node, rig.size - 1);
+
+	report("join", c);
+	require(!c.headers && !c.moved_bytes && c.records < 100, "a join has made nodes look at their blobs");
+}
+
+static void crash(unsigned node)
+{
+	stop_node(node, false);
+}
+
+static void lose_a_node_that_returns(void)
+{
+	start_cluster(true);
+	uint64_t bytes = fill_scratch();
+
+	report("loss", cost_of(crash, 1));
+	require(staged_everywhere() == bytes, "the lost copies were not replaced");
+	start_node(1);
+	pause_for(SETTLED_NS);
+	require(staged_everywhere() == bytes, "surplus copies stay");
+	stop_node(2, false);
+	require_scratch_files();
+}
+
+static void pause_nodes(void)
+{
+	start_cluster(true);
+	uint64_t bytes = fill_scratch();
+
+	for (unsigned i = 0; i < 6; i++) {
+		unsigned node = 1 + (unsigned)below(rig.size - 1);
+		int64_t away_ns = (int64_t)below(below(2) ? 30 * NS_PER_S : 12 * NS_PER_S);
+
+		set_down(node, true);
+		fibers.frozen_until_ns[node + 1] = fibers.now_ns + away_ns;
+		pause_for(away_ns);
+		set_down(node, false);
+		pause_for((int64_t)below(below(2) ? 2 * NS_PER_S : 20 * NS_PER_S));
+	}
+	pause_for(CLOSED_NS);
+	require(staged_everywhere() == bytes, "%" PRIu64 " bytes have become %" PRIu64, bytes,
+		staged_everywhere());
+	stop_node(1 + (unsigned)below(rig.size - 1), false);
+	require_scratch_files();
+}
+
+static void restart_nodes_in_turn(void)
+{
+	start_cluster(true);
+	uint64_t bytes = fill_scratch();
+	const struct counts start = counts_now();
+	unsigned count = MIN(rig.size - 1, 4u);
+
+	for (unsigned i = 1; i <= count; i++) {
+		stop_node(i, true);
+		pause_for(20 * NS_PER_S);
+		start_node(i);
+	}
+	pause_for(NS_PER_S * 150);
+	const struct counts c = counts_since(start);
+
+	report("restarts", c);
+	require(!c.moved_bytes && staged_everywhere() == bytes, "a rolling restart has moved data");
+	require(c.headers <= (uint64_t)count * 4 * FILES_PER_NODE, "other nodes have looked at their blobs");
+	stop_node(1, true);
+	pause_for(6 * SETTLED_NS);
+	require(staged_everywhere() == bytes, "the copies of a node that stays down were not replaced");
+}
+
+/* ---- a silent node, and a directory of the store ---- */
+
+static void *remove_seen_file(UNUSED void *unused)
+{
+	must(remove_path(enter(0), "a/seen", false));
+	return NULL;
+}
+
+static void delete_beside_a_silent_node(void)
+{
+	NsInode n;
+
+	start_cluster(true);
+	must(make_directory(enter(0), "a"));
+	must(make_directory(enter(0), "b"));
+	put_file(enter(0), "a/seen");
+	for (unsigned round = 0; round < 2; round++, pause_for(NS_PER_S))
+		for (unsigned i = 0; i < rig.size; i++)
+			require(find(enter(i), "a/seen", &n) == 0 && (i == 1 || find(enter(i), "b", &n) == 0),
+				"a lookup failed");
+	int64_t began_ns = fibers.now_ns;
+
+	world.nodes[1].cut_off_until_ns = began_ns + SETTLED_NS;
+	pause_for(NS_PER_S + NS_PER_S / 4); /* its WATCH has returned */
+	(void)fiber_start(1, remove_seen_file, NULL);
+	pause_for(NS_PER_S / 4);
+	must(make_directory(enter(2), "b/new"));
+	require(fibers.now_ns - began_ns < 2 * NS_PER_S, "another directory has waited for the silent node");
+	require(find(enter(2), "a/seen", &n) == -ENOENT, "the file was not deleted");
+	require(lease_cache_session_end(volume_cache(enter(1))) < fibers.now_ns,
+		"a node has seen the deletion while another could still see the file");
+}
+
+#define WATCHED_FILES 24u
+
+/* Whether a call that has returned has shown each to be deleted. */
+static bool is_known_deleted[WATCHED_FILES];
+
+static struct text watched_path(unsigned file)
+{
+	return text_of("top/%u/%u", file / 8, file % 8);
+}
+
+/* The last two nodes delete. Each learns of its own changes only from their replies, so they do not look. */
+static void *delete_or_look(void *number)
+{
+	unsigned node = *(unsigned *)number;
+	struct volume *v = enter(node);
+	NsInode n;
+
+	for (unsigned i = 0; node + 2 >= rig.size && i < WATCHED_FILES / 2; i++) {
+		unsigned file = node + 1 == rig.size ? i : WATCHED_FILES - 1 - i;
+
+		fiber_sleep((int64_t)below(NS_PER_S / 2));
+		must(remove_path(v, watched_path(file).s, false));
+		is_known_deleted[file] = true;
+	}
+	for (unsigned i = 0; node + 2 < rig.size && i < 1000; i++) {
+		unsigned file = (unsigned)below(WATCHED_FILES);
+		bool was_deleted = is_known_deleted[file];
+
+		if (below(300) == 0)
+			world.nodes[node].cut_off_until_ns = fibers.now_ns + (int64_t)below(8 * NS_PER_S);
+		int r = find(v, watched_path(file).s, &n);
+		require(r == -ENOENT || (!r && !was_deleted), "%s is seen after its deletion",
+			watched_path(file).s);
+		is_known_deleted[file] |= r != 0;
+		fiber_sleep((int64_t)below(20 * NS_PER_MS));
+	}
+	return NULL;
+}
+
+static void look_during_deletions(void)
+{
+	start_cluster(true);
+	must(make_directory(enter(0), "top"));
+	for (unsigned file = 0; file < WATCHED_FILES; file++) {
+		if (file % 8 == 0)
+			must(make_directory(enter(0), text_of("top/%u", file / 8).s));
+		put_file(enter(0), watched_path(file).s);
+	}
+	in_parallel(rig.size, delete_or_look);
+}
+
+static void *list_stored_directory(void *number)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+
+	must(volume_list(enter(*(unsigned *)number), NS_ROOT, "", 0, &page));
+	require(page->n_entries == 1, "the listing is wrong");
+	return NULL;
+}
+
+static void list_one_directory_everywhere(void)
+{
+	start_cluster(false);
+	store_set("file", "x", NULL, true);
+	for (unsigned i = 0; i < rig.size; i++)
+		watch_use(enter(i));
+	pause_for(NS_PER_S);
+	int64_t began_ns = fibers.now_ns;
+
+	in_parallel(rig.size, list_stored_directory);
+	require(world.listings == 1 || fibers.now_ns - began_ns > NS_PER_S * 9 / 10,
+		"%" PRIu64 " nodes have listed the store", world.listings);
+}
+
+/* ---- ninety days ---- */
+
+static void count_tables(uint64_t ret[UINT8_MAX + 1])
+{
+	for (struct kv_record r = {.key = {"", 0}}; kv_next(kv_now(world.kv), r.key, true, &r) == 0;)
+		ret[namespace_of_key(r.key) ? ((const uint8_t *)r.key.p)[9] : 0]++;
+}
+
+/* Each day a node is replaced by one with a new name, a log is written, and a checkpoint comes and goes. Nothing happens in the
+ * rest of the day, so the clock skips it. */
+static void live_a_day(unsigned day)
+{
+	unsigned node = 1 + day % (rig.size - 1);
+	struct node *n = &world.nodes[node];
+
+	stop_node(node, true);
+	(void)snprintf(n->name, sizeof n->name, "n%u-%u", node, day % 100);
+	network_tell(node, 0, rig.size, true);
+	start_node(node);
+	save(enter(node), "train.log", "step");
+	write_checkpoint();
+	in_parallel(rig.size, read_all_ranks);
+	remove_checkpoint();
+	await_quiet();
+	fibers.now_ns += DAY_NS;
+	pause_for(SETTLED_NS / 4);
+}
+
+static void run_for_ninety_days(void)
+{
+	uint64_t early[UINT8_MAX + 1] = {0}, late[UINT8_MAX + 1] = {0};
+
+	start_cluster(false);
+	world.only_counts = true;
+	for (unsigned day = 1; day <= 90; day++) {
+		live_a_day(day);
+		if (day > 20 && day <= 30)
+			count_tables(early);
+		if (day > 80)
+			count_tables(late);
+	}
+	/* These are sums over ten days. */
+	for (unsigned table = 0; table <= UINT8_MAX; table++)
+		require(late[table] <= early[table] + early[table] / 4 + 10,
+			"table %c has grown from %" PRIu64 " to %" PRIu64, (int)table, early[table],
+			late[table]);
+}
+
+/* ---- running them ---- */
+
+static struct counts run_at(unsigned size, void (*scenario)(void), unsigned seeds)
+{
+	const char *given = getenv("LARDER_NODES");
+
+#ifdef FIBERS_WITH_TSAN
+	skip(); /* it has room for fewer threads */
+#endif
+	rig.size = given ? (unsigned)strtoul(given, NULL, 10) : size;
+	assert_in_range(rig.size, 3, NODES);
+	world.unused_nodes = NODES - rig.size;
+	run_some_schedules(scenario, given ? 1 : seeds);
+	return *rig.result;
+}
+
+static void a_checkpoint_costs_files_plus_nodes(void **state)
+{
+	const struct counts small = run_at(3, write_read_and_delete_a_checkpoint, 1);
+
+	if (getenv("LARDER_NODES"))
+		return;
+	const struct counts large = run_at(30, write_read_and_delete_a_checkpoint, 1);
+
+	assert_in_range(large.calls, 1, 20 * small.calls);
+	assert_in_range(large.log_entries, 1, 20 * small.log_entries);
+}
+
+static void bystanders_do_nothing(void **state)
+{
+	(void)run_at(30, keep_a_log_open_among_bystanders, 1);
+}
+
+static void work_finds_a_healthy_node(void **state)
+{
+	(void)run_at(5, leave_work_to_sick_bystanders, 4);
+}
+
+static void a_join_reads_no_blob(void **state)
+{
+	(void)run_at(12, join_an_empty_node, 1);
+}
+
+static void a_loss_costs_what_it_moves(void **state)
+{
+	(void)run_at(12, lose_a_node_that_returns, 1);
+}
+
+static void pauses_leave_no_surplus_copies(void **state)
+{
+	(void)run_at(4, pause_nodes, 20);
+}
+
+static void a_rolling_restart_moves_nothing(void **state)
+{
+	(void)run_at(12, restart_nodes_in_turn, 1);
+}
+
+static void a_silent_node_delays_only_what_it_has_seen(void **state)
+{
+	(void)run_at(3, delete_beside_a_silent_node, 8);
+}
+
+static void no_node_sees_a_file_that_another_has_found_deleted(void **state)
+{
+	(void)run_at(6, look_during_deletions, 40);
+}
+
+static void one_node_imports_a_directory(void **state)
+{
+	(void)run_at(12, list_one_directory_everywhere, 8);
+}
+
+static void tables_do_not_grow_with_time(void **state)
+{
+#ifdef __SANITIZE_ADDRESS__
+	skip(); /* it needs the stacks of ended fibers again */
+#endif
+	(void)run_at(3, run_for_ninety_days, 1);
+}
+
+int main(int argc, char **argv)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(a_checkpoint_costs_files_plus_nodes),
+		cmocka_unit_test(bystanders_do_nothing),
+		cmocka_unit_test(work_finds_a_healthy_node),
+		cmocka_unit_test(a_join_reads_no_blob),
+		cmocka_unit_test(a_loss_costs_what_it_moves),
+		cmocka_unit_test(pauses_leave_no_surplus_copies),
+		cmocka_unit_test(a_rolling_restart_moves_nothing),
+		cmocka_unit_test(a_silent_node_delays_only_what_it_has_seen),
+		cmocka_unit_test(no_node_sees_a_file_that_another_has_found_deleted),
+		cmocka_unit_test(one_node_imports_a_directory),
+		cmocka_unit_test(tables_do_not_grow_with_time),
+	};
+	struct rlimit files;
+
+	CHECK(getrlimit(RLIMIT_NOFILE, &files) == 0);
+	files.rlim_cur = files.rlim_max;
+	CHECK(setrlimit(RLIMIT_NOFILE, &files) == 0);
+	rig.result =
+		mmap(NULL, sizeof *rig.result, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	CHECK(rig.result != MAP_FAILED);
+	if (argc > 1)
+		cmocka_set_test_filter(argv[1]);
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

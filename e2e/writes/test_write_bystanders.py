@@ -1,0 +1,71 @@
+"""Rule 15 on real nodes: what a writable Dataset costs the nodes that take no part, a restart, and a deletion."""
+import contextlib
+import os
+import shutil
+
+import pytest
+
+from harness import wait_for
+from writable import MIB, Cluster, blobs, flush
+
+
+@pytest.fixture
+def cluster(folder):
+    with contextlib.ExitStack() as stack:
+        yield lambda **options: Cluster(folder, stack, **options)
+
+
+def requests(node):
+    return sum(value for key, value in node.metrics().items() if key.startswith("larder_namespace_requests_total"))
+
+
+@pytest.mark.long
+def test_a_node_without_a_mount_opens_nothing_until_work_is_overdue(cluster):
+    c = cluster(nodes=1, replicas=1)
+    writer, bystander = c.nodes[0], c.add_bystander()
+    (writer.mount / "stored").write_bytes(b"data")
+    flush(writer)
+    status, = (d["write"] for d in bystander.json("status")["datasets"] if d["name"] == "data")
+    assert status["files"] == 1 and status["free_bytes"] > 0
+    assert requests(bystander) == 0 and not list(bystander.tier.glob("larder/staging/*"))
+    c.origin.fault(match="PUT ", delay_ms=60000)
+    (writer.mount / "last").mkdir()
+    c.crash(writer, lose_disk=True)
+    c.origin.heal()
+    wait_for("the bystander's upload", lambda: requests(bystander) and (c.bucket / "last").exists(), 120)
+
+
+@pytest.mark.long
+def test_a_restart_moves_nothing_and_a_lost_node_that_returns_drops_its_copies(cluster):
+    c = cluster(nodes=3, mode="Scratch", replicas=2)
+    for i in range(12):
+        (c.nodes[i % 3].mount / str(i)).write_bytes(bytes([i]) * MIB)
+    before = [set(blobs(node)) for node in c.nodes]
+    for node in c.nodes[1:]:
+        asked = c.nodes[0].metric("larder_namespace_requests_total", operation="HELD")
+        node.down()
+        wait_for("the first node to notice", lambda asked=asked: c.nodes[0].metric("larder_namespace_requests_total", operation="HELD") > asked)
+        c.start(node)
+        c.await_agreement()
+    assert [set(blobs(node)) for node in c.nodes] == before
+
+    c.crash(c.nodes[2])
+    wait_for("the repair", lambda: len(blobs(c.nodes[0])) == len(blobs(c.nodes[1])) == 12, 120)
+    c.start(c.nodes[2])
+    wait_for("the surplus copies to go", lambda: not blobs(c.nodes[2]), 60)
+    c.crash(c.nodes[0], lose_disk=True)
+    assert all((c.nodes[2].mount / str(i)).read_bytes() == bytes([i]) * MIB for i in range(12))
+
+
+def test_deleting_a_directory_costs_other_nodes_a_few_watches(cluster):
+    c = cluster(mode="Scratch", replicas=1)
+    deleter, other = c.nodes
+    names = [f"step/{i // 10}/{i}" for i in range(100)]
+    for name in names:
+        (deleter.mount / name).parent.mkdir(parents=True, exist_ok=True)
+        (deleter.mount / name).touch()
+    assert all((other.mount / name).exists() for name in names)
+    before = other.metric("larder_namespace_requests_total", operation="WATCH")
+    shutil.rmtree(deleter.mount / "step")
+    assert not any(os.path.lexists(other.mount / name) for name in names)
+    assert other.metric("larder_namespace_requests_total", operation="WATCH") - before < len(names) / 2
