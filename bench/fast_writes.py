@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import Any
 
 import machine
+import many_nodes
 import metadata
 import moosefs
 import programs
@@ -201,3 +202,4 @@ def register(row: Any) -> None:
             functools.partial(of_last_release, one_pass, workload, amount, unit))
     row("write-patterns", "the master's CPU time for a small file, with the most patterns allowed", "no patterns", 2, 1.1, False,
         by_name=True)(pattern_cost)
+    many_nodes.register(row)

@@ -27,7 +27,6 @@ import hots
 import large_nodes
 import listings
 import machine
-import many_nodes
 import metadata
 import model_loads
 import models
@@ -543,7 +542,6 @@ far.register(row)
 mounts.register(row)
 read_costs.register(row)
 large_nodes.register(row)
-many_nodes.register(row)
 hosts.register(row)
 platforms.register(row)
 row("tls-small", "cold over TLS: 4,000 files of 100 KiB, shuffled, 64 readers", "s5cmd with 64 workers", 1.3, 2.5)(tls.small)

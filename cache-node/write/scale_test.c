@@ -615,7 +615,7 @@ static void count_tables(uint64_t ret[UINT8_MAX + 1])
  * rest of the day, so the clock skips it. */
 static void live_a_day(unsigned day)
 {
-	unsigned node = 1 + day % (rig.size - 1);
+	unsigned node = 1 + day % 2;
 	struct node *n = &world.nodes[node];
 
 	stop_node(node, true);

@@ -1,7 +1,7 @@
 /*
  * removal_runs - recognizes a series of deletions, such as `rm -r`, and predicts the entries that it will reach next.
  *
- * The leader revokes the leases on those at once. A wrong guess costs other nodes a lookup, so the prediction grows with the series.
+ * The leader revokes the leases on those at once. A wrong guess costs other nodes a lookup, so it predicts little at first.
  */
 #ifndef COMMON_NAMESPACE_REMOVAL_RUNS_H
 #define COMMON_NAMESPACE_REMOVAL_RUNS_H

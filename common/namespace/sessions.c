@@ -331,11 +331,11 @@ static bool revoke_key(const struct observation *o, const struct txn_item *chang
 /* Adds @more to @r, but neither counts once all of its notices have been dropped. */
 static void widen(const struct observation *o, struct notice_range *r, struct notice_range more)
 {
-	if (more.upto < o->first_blocking || more.from > more.upto)
+	if (more.last < o->first_blocking || more.first > more.last)
 		return;
-	*r = r->upto < o->first_blocking
+	*r = r->last < o->first_blocking
 		     ? more
-		     : (struct notice_range){MIN(r->from, more.from), MAX(r->upto, more.upto)};
+		     : (struct notice_range){MIN(r->first, more.first), MAX(r->last, more.last)};
 }
 
 static struct notice_range *slot_of(const struct observation *o, uint64_t inode)
@@ -695,9 +695,9 @@ static bool may_have_stale_items(const struct session *n, const struct sessions_
 		return true;
 	list_for_each (l, n->notices) {
 		const struct notice *notice = LIST_ENTRY(l, struct notice, link);
-		if (notice->sequence > w->depends.upto)
+		if (notice->sequence > w->depends.last)
 			return false;
-		if (notice->sequence >= w->depends.from && notice->sequence > n->dropped &&
+		if (notice->sequence >= w->depends.first && notice->sequence > n->dropped &&
 		    revokes(&notice->item))
 			return true;
 	}

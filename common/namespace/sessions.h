@@ -14,9 +14,9 @@
 
 struct sessions;
 
-/* Sequence numbers. It is empty if `upto` is 0. */
+/* Sequence numbers. It is empty if `last` is 0. */
 struct notice_range {
-	uint64_t from, upto;
+	uint64_t first, last;
 };
 
 /* What a reply waits for. All zero: nothing. */

@@ -61,8 +61,9 @@ def without_label(blob):
 class ClusterNode(Instance):
     def metrics_page(self):
         """It listens on the loopback of its own host."""
-        fetch = "import sys, urllib.request as u; print(u.build_opener(u.ProxyHandler({})).open(sys.argv[1], timeout=10).read().decode(), end='')"
-        return subprocess.check_output([*self.before, sys.executable, "-c", fetch, f"http://127.0.0.1:{self.metrics_port}/metrics"], text=True)
+        fetch = "import sys, urllib.request as u; sys.stdout.buffer.write(u.build_opener(u.ProxyHandler({})).open(sys.argv[1]).read())"
+        url = f"http://127.0.0.1:{self.metrics_port}/metrics"
+        return subprocess.check_output([*self.before, sys.executable, "-c", fetch, url], text=True, timeout=30)
 
 
 class Cluster:

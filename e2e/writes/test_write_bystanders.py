@@ -15,8 +15,8 @@ def cluster(folder):
         yield lambda **options: Cluster(folder, stack, **options)
 
 
-def requests(node):
-    return sum(value for key, value in node.metrics().items() if key.startswith("larder_namespace_requests_total"))
+def requests(node, operation=""):
+    return sum(n for key, n in node.metrics().items() if key.startswith("larder_namespace_requests_total") and operation in key)
 
 
 @pytest.mark.long
@@ -42,9 +42,9 @@ def test_a_restart_moves_nothing_and_a_lost_node_that_returns_drops_its_copies(c
         (c.nodes[i % 3].mount / str(i)).write_bytes(bytes([i]) * MIB)
     before = [set(blobs(node)) for node in c.nodes]
     for node in c.nodes[1:]:
-        asked = c.nodes[0].metric("larder_namespace_requests_total", operation="HELD")
+        asked = requests(c.nodes[0], "HELD")
         node.down()
-        wait_for("the first node to notice", lambda asked=asked: c.nodes[0].metric("larder_namespace_requests_total", operation="HELD") > asked)
+        wait_for("the first node to notice", lambda asked=asked: requests(c.nodes[0], "HELD") > asked)
         c.start(node)
         c.await_agreement()
     assert [set(blobs(node)) for node in c.nodes] == before
@@ -65,7 +65,7 @@ def test_deleting_a_directory_costs_other_nodes_a_few_watches(cluster):
         (deleter.mount / name).parent.mkdir(parents=True, exist_ok=True)
         (deleter.mount / name).touch()
     assert all((other.mount / name).exists() for name in names)
-    before = other.metric("larder_namespace_requests_total", operation="WATCH")
+    before = requests(other, "WATCH")
     shutil.rmtree(deleter.mount / "step")
     assert not any(os.path.lexists(other.mount / name) for name in names)
-    assert other.metric("larder_namespace_requests_total", operation="WATCH") - before < len(names) / 2
+    assert requests(other, "WATCH") - before < len(names) / 2

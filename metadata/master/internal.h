@@ -378,6 +378,7 @@ void namespaces_forget(struct ask *a);
 
 /* ---- wakeups.c ---- */
 
+/* For service.waking.timer: examines the next few namespaces. */
 void waking_on_timer(struct loop_timer *t);
 
 /* Names the namespaces that @node is to open. The caller frees reply->wakeups. */
