@@ -492,10 +492,18 @@ def check_folders(files, found):
             found.add(fuzz, 1, "no corpus", f"put inputs into {corpus}/")
 
 
+SEMANTICS = "docs/semantics.md"
+INTERNAL_PAGES = ("docs/design/", "docs/formats/", "docs/internals.md", "docs/architecture.md", "docs/testing.md")
+
+
+def anchor_of(heading: str) -> str:
+    return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
+
+
 def anchors(page):
     """The fragments that the headings of a Markdown page get."""
     headings = re.findall(r"^#+ (.*)", re.sub(r"(?ms)^```.*?^```", "", read(page)), re.M)
-    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+    return {anchor_of(heading) for heading in headings}
 
 
 def check_links(path, text, found):
@@ -503,7 +511,7 @@ def check_links(path, text, found):
     in_code = False
     for number, line in enumerate(text.split("\n"), 1):
         in_code ^= line.lstrip().startswith("```")
-        targets = {(page, "") for page in re.findall(r"(?<![\w/.-])docs/[\w/-]+\.md\b", line)}
+        targets = set(re.findall(r"(?<![\w/.-])(docs/[\w/-]+\.md)\b(?:#([\w-]+))?", line))
         if path.endswith(".md") and not in_code:
             for name, anchor in re.findall(r"\]\(([^\s:#)]*)(?:#([^\s)]*))?\)", re.sub(r"`[^`]*`", "", line)):
                 targets.add((os.path.normpath(os.path.join(os.path.dirname(path), name)) if name else path, anchor))
@@ -512,6 +520,23 @@ def check_links(path, text, found):
                 found.add(path, number, f"broken link to {target}", "name a file that exists")
             elif anchor and target.endswith(".md") and anchor not in anchors(target):
                 found.add(path, number, f"{target} has no heading #{anchor}", "name one of its headings")
+            elif target.startswith("docs/design/") and is_user_page(path):
+                found.add(path, number, f"a user's page needs {target}", "move the fact to a user's page")
+
+
+def is_user_page(path: str) -> bool:
+    return path.startswith("docs/") and not path.startswith(INTERNAL_PAGES)
+
+
+def check_promises(files: list[str], found: Findings) -> None:
+    """Each third-level heading of the semantics page is a promise, which a test has to name."""
+    if SEMANTICS not in files:
+        return
+    tests = "\n".join(read(f) for f in files if re.search(r"(^|/)test_\w+\.py$|_test\.c$", f))
+    named = set(re.findall(re.escape(SEMANTICS) + r"#([\w-]+)", tests))
+    for number, line in enumerate(read(SEMANTICS).split("\n"), 1):
+        if line.startswith("### ") and anchor_of(line[4:]) not in named:
+            found.add(SEMANTICS, number, "no test names this promise", f"put {SEMANTICS}#{anchor_of(line[4:])} above its test")
 
 
 def check_tree(files, found, whole_tree=None):
@@ -534,6 +559,7 @@ def check_tree(files, found, whole_tree=None):
             if os.path.dirname(path) != path.split("/")[0] or path.count("/") == 1:
                 check_documented(path, text, found)
     check_folders(whole_tree or files, found)
+    check_promises(whole_tree or files, found)
     note = check_functions(sources, found)
     return [note] if note else []
 

@@ -19,7 +19,8 @@ int a(void);
 
 #endif
 """
-GOOD = {"common/base/a.h": GOOD_HEADER, "common/base/a.c": '#include "common/base/a.h"\n', "common/base/a_test.c": "\n"}
+GOOD = {"common/base/a.h": GOOD_HEADER, "common/base/a.c": '#include "common/base/a.h"\n', "common/base/a_test.c": "\n",
+        "docs/design/a.md": "# a\n"}
 LONG = "int f(int x)\n{\n" + "\tx++;\n" * 80 + "\treturn x;\n}\n"
 
 # The file, its text, and words of the one line that must come.
@@ -50,6 +51,8 @@ MISTAKES = [
     ("docs/formats/b.md", "# b\n", "no file names this page"),
     ("docs/b.md", "[c](c.md)\n", "broken link to docs/c.md"),
     ("docs/b.md", "# A b\n[good](#a-b) [bad](b.md#c)\n", "has no heading #c"),
+    ("docs/b.md", "[why](design/a.md)\n", "a user's page needs docs/design/a.md"),
+    ("docs/semantics.md", "### A promise\n", "no test names this promise"),
     ("mk/b.sh", "# See docs/c.md.\n", "broken link to docs/c.md"),
     ("common/base/b_fuzz.c", "int x;\n", "no corpus"),
     ("common/namespace/records/b.c", '#include "common/namespace/tree/tree.h"\n', "only lower parts of the namespace"),

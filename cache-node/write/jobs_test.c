@@ -421,6 +421,18 @@ static void reuse_the_name_of_a_moved_open_file(void)
 	require(!poll->totals->open_conflicts && !poll->totals->conflicts, "a fragment counts as a conflict");
 }
 
+/* docs/semantics.md#writeback-uploads-a-closed-file-promptly */
+static void save_under_a_final_and_a_temporary_name(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	save(enter(0), "model.tmp", "1");
+	save(enter(0), "model", "2");
+	fiber_sleep(30 * NS_PER_S);
+	require(is_stored("model", "2") && !object_at("model.tmp"), "the wrong file was uploaded first");
+	fiber_sleep(600 * NS_PER_S);
+	require(is_stored("model.tmp", "1"), "a temporary name is never uploaded");
+}
+
 static int look_up_with_rights(const char *name)
 {
 	CLEANUP(ns_reply_free) NsReply *found = NULL;
@@ -579,6 +591,11 @@ static void nothing_waits_for_the_close_of_another_file(void **state)
 	run_some_schedules(reuse_the_name_of_a_moved_open_file, SCHEDULES / 5);
 }
 
+static void only_temporary_names_wait_for_their_upload(void **state)
+{
+	run_some_schedules(save_under_a_final_and_a_temporary_name, 4);
+}
+
 static void a_lookup_outlasts_syncs_and_pending_changes(void **state)
 {
 	run_some_schedules(look_up_beside_syncs, 4);
@@ -610,6 +627,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_deleted_open_file_is_copied_inside_the_store),
 		cmocka_unit_test(a_synced_file_is_not_overtaken),
 		cmocka_unit_test(nothing_waits_for_the_close_of_another_file),
+		cmocka_unit_test(only_temporary_names_wait_for_their_upload),
 		cmocka_unit_test(a_lookup_outlasts_syncs_and_pending_changes),
 		cmocka_unit_test(a_spill_keeps_the_last_closed_version),
 		cmocka_unit_test(a_full_bucket_keeps_its_last_checkpoint),

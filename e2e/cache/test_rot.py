@@ -64,6 +64,7 @@ def size_of(files, names):
     return sum((files.folder / name).stat().st_size for name in names)
 
 
+# docs/semantics.md#damaged-cache-data-is-fetched-again
 @pytest.mark.parametrize("kind", ["NVMe", "DRAM"])
 def test_a_scrub_finds_every_flipped_bit_and_nobody_who_opens_the_file_later_reads_it(origin, instance, kind):
     files = cached_files(origin, instance, extra=f"  cache: {{tiers: [{kind}]}}\n", options=["--dram=256Mi"])

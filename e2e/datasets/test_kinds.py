@@ -93,6 +93,7 @@ def test_a_failing_store_gives_errors_and_no_expired_answers(origin, instance):
     assert (table / "committed").read_bytes() == b"2" and sorted(os.listdir(table)) == ["committed", "old"]
 
 
+# docs/semantics.md#other-kinds-show-the-store-within-a-lifetime
 def test_a_writable_dataset_is_as_fresh_as_its_spec_says(origin, instance):
     for folder in ("", "now/", "archive/", "archive/deep/"):
         origin.put(f"{folder}old", b"1")

@@ -173,6 +173,7 @@ def store(request, folder):
     one.stop()
 
 
+# docs/semantics.md#a-read-never-mixes-two-versions-of-an-object
 def test_objects_that_change_while_they_are_read_are_never_a_mix(store, instance):
     race = Race(store, instance.mount)
     race.fill()

@@ -209,6 +209,7 @@ def check_that_mounts_are_made_anew(instance, names):
     assert len(lines) == 1
 
 
+# docs/semantics.md#mounts-survive-a-crash-or-an-upgrade-of-the-daemons
 @pytest.mark.parametrize("row", KILLED, ids=[row[0].replace(", ", "+") for row in KILLED])
 def test_killed_at_once(up, row):
     for _ in range(ROUNDS):

@@ -209,6 +209,7 @@ def test_misses_are_answered_from_a_listing(store, instance, mode):
     assert not any((instance.mount / f"d/module{i}.so").exists() for i in range(50)) and store.log == []
 
 
+# docs/semantics.md#other-kinds-show-the-store-within-a-lifetime
 @both_modes
 def test_with_lifetimes_of_zero_a_mount_follows_the_store(store, instance, mode):
     store.objects.update({"kept/file": b"1", "d/_delta_log/0.json": b"data"})

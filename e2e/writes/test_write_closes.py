@@ -81,6 +81,7 @@ def test_readers_and_mappings_see_each_write_and_undo_none(host):
     assert (host.bucket / path.name).read_bytes()[:200] == b"\0\1\1" + bytes(97) + bytes(range(100))
 
 
+# docs/semantics.md#a-killed-writer-leaves-the-old-content
 @pytest.mark.parametrize("options", [[], [LINUX_5_15]], ids=["new", "5.15"])
 def test_a_killed_rewrite_keeps_the_stored_object(instance, origin, options):
     root = instance.start(writable(origin, "WriteThrough"), options).mount

@@ -343,6 +343,7 @@ class Model:
         assert self.c.directories() == directories_of(self.oracle)
 
 
+# docs/semantics.md#a-closed-or-synced-file-is-safe
 @pytest.mark.parametrize("mode", ["WriteBack", "WriteThrough"])
 @pytest.mark.parametrize("cluster", [OnStandIn, pytest.param(OnMinio, marks=pytest.mark.heavy)])
 def test_every_acknowledged_byte_survives(folder, cluster, mode):

@@ -68,6 +68,7 @@ def test_a_published_directory_is_marked_until_it_is_whole(instance, origin, nam
     assert files_of(bucket) == files_of(root)
 
 
+# docs/semantics.md#a-new-cluster-sees-a-checkpoint-directory-whole
 def test_the_incomplete_directories_of_another_cluster_are_hidden(instance, origin):
     for name in "finished", "revealed", "remade":
         origin.put(MARKER + name, b"")
@@ -160,6 +161,7 @@ def test_readers_wait_for_a_node_until_it_is_declared_gone(make_cluster):
     assert (reader.mount / "lost").read_bytes() == b"2"
 
 
+# docs/semantics.md#a-file-that-is-lost-does-not-take-the-last-checkpoint-with-it
 @pytest.mark.slow
 def test_later_checkpoints_are_committed_after_a_loss(make_cluster):
     c = make_cluster(nodes=2)

@@ -40,6 +40,7 @@ def destroy(instance):
     shutil.rmtree(instance.run)
 
 
+# docs/semantics.md#an-old-checkpoint-is-deleted-only-after-a-newer-one-has-arrived
 @pytest.mark.heavy
 def test_training_resumes_from_the_bucket_alone(folder):
     print("seed", SEED)

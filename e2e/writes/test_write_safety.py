@@ -32,6 +32,7 @@ def error_of(call, *arguments):
     return errno.errorcode[raised.value.errno]
 
 
+# docs/semantics.md#an-old-checkpoint-is-deleted-only-after-a-newer-one-has-arrived
 def test_deletions_overwrites_and_commit_files_wait_for_a_refused_upload(instance, origin):
     before = {"old": b"checkpoint 1", "pointer": b"old", "log": b"1"}
     for name, data in before.items():
@@ -88,6 +89,7 @@ def test_patterns_add_to_the_defaults_and_mistakes_are_reported(instance, origin
     flush(instance)
 
 
+# docs/semantics.md#a-log-keeps-what-was-written
 @pytest.mark.long
 @pytest.mark.parametrize("mode", ["WriteBack", "WriteThrough"])
 def test_the_log_of_a_second_run_is_flushed_while_open_and_survives_a_kill(instance, origin, mode):
@@ -105,6 +107,7 @@ def test_the_log_of_a_second_run_is_flushed_while_open_and_survives_a_kill(insta
     assert files_of(root) == files_of(bucket) == {"train.log": b"12", "new.log": b"12"}
 
 
+# docs/semantics.md#a-refused-write-is-reported
 def test_a_full_bucket_refuses_new_files_early_and_can_be_emptied(instance, origin):
     origin.put("old", b"large")
     root, bucket = instance.start(writable(origin)).mount, origin.root / "bucket"
@@ -159,6 +162,7 @@ def test_a_test_object_without_a_result_does_not_end_the_refusal(instance, origi
     (root / "later").write_bytes(b"x")
 
 
+# docs/semantics.md#a-refused-write-is-reported
 def test_a_refused_write_through_changes_nothing(instance, origin):
     before = {"a": b"a", "b": b"b", "d/shard": b"shard", "d/_SUCCESS": b""}
     for name, data in before.items():
@@ -262,6 +266,7 @@ def python_in(directory):
         yield run
 
 
+# docs/semantics.md#a-successful-flush-means-that-the-store-has-everything
 @pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
 def test_flush_includes_a_rotated_log_but_no_unfinished_rewrite(instance, origin, mode):
     origin.put("model", b"good")
@@ -412,6 +417,7 @@ def restore_masters(instance, backup):
     subprocess.run(["chown", "-R", "--reference", instance.state, state], check=True)
 
 
+# docs/semantics.md#after-a-restore-the-store-wins
 def test_after_a_restore_the_store_wins_and_newer_staged_data_is_kept(instance, origin, folder):
     for name in ("result", "previous"):
         origin.put(name, b"first")

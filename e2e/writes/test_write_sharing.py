@@ -39,6 +39,7 @@ def error_of(call, *args):
     return 0
 
 
+# docs/semantics.md#every-node-sees-a-closed-file
 def test_each_change_is_seen_at_once_by_a_node_that_has_cached_the_old_state(roots):
     a, b = roots
 
@@ -83,6 +84,7 @@ def test_warm_lookups_need_no_master(shared_cluster, roots):
     assert done.result() == (b"warm", False)
 
 
+# docs/semantics.md#locks-hold-in-the-whole-cluster
 def test_locked_increments_and_appends_from_all_nodes_add_up(roots):
     (roots[0] / "counter").write_text("0")
     increment = "n=$(cat counter); echo $((n + 1)) > counter"
@@ -93,6 +95,7 @@ def test_locked_increments_and_appends_from_all_nodes_add_up(roots):
     assert sorted((roots[0] / "log").read_text().splitlines()) == sorted(f"{i} {k}" for i in range(4) for k in range(1, 16))
 
 
+# docs/semantics.md#writers-on-several-nodes-take-turns
 def test_nodes_write_disjoint_ranges_of_an_open_file(shared_cluster, roots):
     data = random_bytes(4 * MIB, 5)
 
@@ -186,6 +189,7 @@ def test_a_node_that_was_cut_off_loses_its_lock_and_cannot_write(folder):
         assert (old.mount / "f").read_bytes() == b"winner"
 
 
+# docs/semantics.md#hard-links-are-one-file-on-the-mount
 @pytest.mark.parametrize("mode", MODES)
 def test_hard_links_attributes_and_temporary_files(instance, origin, mode):
     origin.put("stored", b"in the bucket")

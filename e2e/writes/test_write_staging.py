@@ -17,6 +17,7 @@ def cluster(folder):
         yield lambda **options: Cluster(folder, stack, **options)
 
 
+# docs/semantics.md#an-open-file-outlives-its-name
 @pytest.mark.parametrize("mode", ["Scratch", "WriteThrough"])
 def test_a_file_outlives_its_name_on_another_node(cluster, mode):
     c = cluster(mode=mode, cache="false")

@@ -21,6 +21,7 @@ def cluster(folder):
         yield lambda **options: Cluster(folder, stack, **options)
 
 
+# docs/semantics.md#full-staging-space-slows-a-writer-down
 def test_ranks_write_more_than_all_staging_areas_hold(cluster):
     c = cluster(nodes=3, replicas=2, tier="32Mi", cache="false")
     shards = {f"rank-{i}": random_bytes(24 * MIB, i) for i in range(6)}

@@ -80,6 +80,7 @@ def test_an_upload_whose_reply_was_lost_is_no_conflict(instance, origin):
     assert files_of(root) == {"log": b"012"} and (origin.root / "bucket/log").read_bytes() == b"012"
 
 
+# docs/semantics.md#larder-does-not-overwrite-what-others-wrote
 @pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
 @pytest.mark.parametrize("existed", [False, True])
 def test_what_someone_else_wrote_is_kept_beside_ours(instance, origin, mode, existed):
