@@ -132,7 +132,11 @@ struct mounter_reply {
 	int32_t status; /* 0 or -errno */
 	uint64_t sequence;
 	uint64_t value;
-	char path[MOUNTER_PATH_MAX];
+	union {
+		char path[MOUNTER_PATH_MAX];
+		uint32_t
+			gid; /* with MOUNTER_THREAD_USER: the file system gid, or UINT32_MAX if it is not mapped */
+	};
 	char text[256]; /* one sentence when status is not 0 */
 	uint8_t sessions[MOUNTER_LIST_MAX][MOUNTER_SESSION_BYTES];
 };

@@ -313,7 +313,7 @@ int mounter_thread_user(struct mounter_client *c, const uint8_t *session, uint32
 	int fds[FD_PASS_MAX];
 	size_t count;
 
-	*ret = (struct mounter_user){.uid = UINT32_MAX};
+	*ret = (struct mounter_user){.uid = UINT32_MAX, .gid = UINT32_MAX};
 	int r = begin_soon(c, MOUNTER_THREAD, session, NULL);
 	if (r)
 		return r;
@@ -321,7 +321,7 @@ int mounter_thread_user(struct mounter_client *c, const uint8_t *session, uint32
 	c->request.arg2 = MOUNTER_THREAD_USER | gid;
 	r = exchange(c, nothing, fds, &count, NULL);
 	if (!r && c->reply.value & MOUNTER_THREAD_USER)
-		*ret = (struct mounter_user){(uint32_t)c->reply.value,
+		*ret = (struct mounter_user){(uint32_t)c->reply.value, c->reply.gid,
 					     c->reply.value & MOUNTER_THREAD_MEMBER};
 	(void)pthread_mutex_unlock(&c->lock);
 	return r;

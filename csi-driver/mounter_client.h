@@ -69,11 +69,11 @@ MUST_CHECK int mounter_thread(struct mounter_client *c, const uint8_t *session, 
 			      struct mounter_thread *ret);
 
 struct mounter_user {
-	uint32_t uid; /* UINT32_MAX if the mounter does not tell it */
+	uint32_t uid, gid; /* UINT32_MAX if the mounter does not tell it */
 	bool is_member;
 };
 
-/* The same for its file system uid, and whether it is in the group @gid. */
+/* The same for its file system uid and gid, and whether it is in the group @gid. */
 MUST_CHECK int mounter_thread_user(struct mounter_client *c, const uint8_t *session, uint32_t thread,
 				   uint32_t gid, struct mounter_user *ret);
 

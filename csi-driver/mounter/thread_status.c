@@ -43,6 +43,8 @@ void thread_status_add(struct thread_status *s, const char *line)
 	if (last_uid)
 		s->fsuid = (uint32_t)strtoul(last_uid, NULL, 10);
 	const char *last_gid = strncmp(line, "Gid:", strlen("Gid:")) == 0 ? strrchr(line, '\t') : NULL;
+	if (last_gid)
+		s->fsgid = (uint32_t)strtoul(last_gid, NULL, 10);
 	const char *groups =
 		strncmp(line, "Groups:", strlen("Groups:")) == 0 ? line + strlen("Groups:") : last_gid;
 	s->is_member |= groups && has_number(groups, s->group);

@@ -9,7 +9,7 @@
 
 struct thread_status {
 	uint32_t process, parent;
-	uint32_t fsuid;
+	uint32_t fsuid, fsgid;
 	uint32_t group; /* set by the caller */
 	bool is_member; /* of that group */
 	bool is_nested; /* in a PID namespace below that of the reader */

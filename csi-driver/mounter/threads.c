@@ -123,13 +123,13 @@ static bool sees_idmapped_mount(uint32_t thread)
 
 /* On an id-mapped mount, a thread's uid stands for another one, and nobody may write to a file whose owner is not mapped.
  * A container's mounts are mapped by its own user namespace. Outside of one, the mapping is unknown. */
-static int describe_user(uint32_t thread, uint32_t group, uint64_t *ret)
+static int describe_user(uint32_t thread, uint32_t group, struct mounter_reply *ret)
 {
 	char ours[ID_MAP_SIZE] = "", uids[ID_MAP_SIZE] = "", gids[ID_MAP_SIZE] = "";
 	struct thread_status status;
 	int r = read_status_for_group(thread, group, &status);
 
-	*ret = 0;
+	ret->value = 0;
 	if (!r && status.fsuid && sees_idmapped_mount(thread)) {
 		read_id_map(fopen("/proc/self/uid_map", "re"), ours, sizeof ours);
 		read_id_map(open_proc(thread, "uid_map"), uids, sizeof uids);
@@ -138,10 +138,13 @@ static int describe_user(uint32_t thread, uint32_t group, uint64_t *ret)
 			return 0;
 		r = read_status_for_group(thread, thread_map_id(gids, group, false), &status);
 		status.fsuid = thread_map_id(uids, status.fsuid, true);
+		status.fsgid = thread_map_id(gids, status.fsgid, true);
 	}
-	if (!r)
-		*ret = MOUNTER_THREAD_USER | status.fsuid | (status.is_member ? MOUNTER_THREAD_MEMBER : 0);
-	return r;
+	if (r)
+		return r;
+	ret->value = MOUNTER_THREAD_USER | status.fsuid | (status.is_member ? MOUNTER_THREAD_MEMBER : 0);
+	ret->gid = status.fsgid;
+	return 0;
 }
 
 static void query_free(struct query *q)
@@ -155,7 +158,7 @@ static void *answer(void *query)
 {
 	struct query *q = query;
 
-	q->reply.status = q->wants_user ? describe_user(q->thread, q->group, &q->reply.value)
+	q->reply.status = q->wants_user ? describe_user(q->thread, q->group, &q->reply)
 					: describe(q->thread, &q->reply.value);
 	(void)!fd_send(q->peer, &q->reply, sizeof q->reply, NULL, 0); /* the client may have given up */
 	query_free(q);

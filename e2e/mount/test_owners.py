@@ -30,7 +30,7 @@ def test_programs_run_from_a_read_only_dataset_unless_the_spec_says_otherwise(in
 @pytest.mark.long
 @pytest.mark.parametrize("options", [[], ["--without=idmap"]])
 def test_whoever_may_write_an_entry_without_an_owner_may_set_its_mode_and_times(instance, origin, options):
-    for name in "copied", "shared":
+    for name in "copied", "shared", "setgid":
         origin.put(f"out/{name}", b"old")
     root = instance.start(writable(origin), options).mount
     (root / "of-root").touch()
@@ -42,6 +42,8 @@ def test_whoever_may_write_an_entry_without_an_owner_may_set_its_mode_and_times(
     succeeds(ALICE, "mkdir -p src && echo new >src/copied && touch -d @5 src/copied && cp -p src/copied out/")
     for uid in ALICE, BOB:
         succeeds(uid, "chmod +x out/shared && touch -d @7 out/shared out && test -O .")
+        succeeds(uid, f"touch new-{uid} && chown --reference=out/shared new-{uid}")  # as xz does
+    succeeds(BOB, "chmod g+s out/setgid")
     for line in "chmod 666 out/copied", "echo >out/copied", "chmod 600 of-root", f"chown {ALICE} out/shared":
         assert sh(BOB, root, line).returncode, line
     succeeds(ALICE, "tar c -C src . | tar x")
@@ -50,6 +52,7 @@ def test_whoever_may_write_an_entry_without_an_owner_may_set_its_mode_and_times(
     flush(instance)
     assert owner_and_mode(root / "out/copied") == (ALICE, 0o644)
     assert os.stat(root / "out/copied").st_mtime == 5
+    assert [os.stat(root / "out" / name).st_gid for name in ("copied", "setgid")] == [ALICE, BOB]
     wait_for("root's view", lambda: owner_and_mode(root / "out/shared") == owner_and_mode(root) == (0, 0o777), 30)
     root.chmod(0o750)
     wait_for("root's change", lambda: owner_and_mode(root) == (0, 0o750), 30)

@@ -8,15 +8,20 @@
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 
-#define UNKNOWN_UID      UINT32_MAX
+#define UNKNOWN_ID       UINT32_MAX
 #define UID_LIFETIME_NS  (200 * NS_PER_MS)
 #define MOUNTER_PAUSE_NS (30 * NS_PER_S) /* after it has let a question time out */
 #define IDLE_NS          (2 * NS_PER_S)  /* after which the kernel has nothing cached */
 
 enum { THREAD_SLOTS = 1024, USER_SLOTS = 61, CACHED_SLOTS = 251, UNCACHED_REPLIES = 64 };
 
+struct caller {
+	uint32_t uid, gid;
+};
+
 struct known_thread {
-	uint32_t id, uid;
+	uint32_t id;
+	struct caller caller;
 	int64_t since_ns, asked_ns; /* when it was first and last seen with that uid */
 };
 
@@ -59,12 +64,12 @@ struct rw_owners *rw_owners_free(struct rw_owners *o)
 /* ---- who calls ---- */
 
 /* Whether *ret is recent enough. Programs change their uid just after they start, so an answer lasts as long as it has held. */
-static bool recall_uid(struct rw_owners *o, uint32_t thread, int64_t now_ns, uint32_t *ret)
+static bool recall_caller(struct rw_owners *o, uint32_t thread, int64_t now_ns, struct caller *ret)
 {
 	LOCK_GUARD(&o->lock);
 	const struct known_thread *t = &o->threads[thread % THREAD_SLOTS];
 
-	*ret = t->id == thread ? t->uid : UNKNOWN_UID;
+	*ret = t->id == thread ? t->caller : (struct caller){UNKNOWN_ID, UNKNOWN_ID};
 	return now_ns < o->paused_until_ns ||
 	       (t->id == thread &&
 		now_ns - t->asked_ns < MIN((t->asked_ns - t->since_ns) / 2, UID_LIFETIME_NS));
@@ -77,19 +82,20 @@ static bool needs_group(const struct rw_session *s)
 
 /* A mount that allows id mapping gets the uid only with requests that create something, and no request has further groups.
  * A caller who may not write counts as root. */
-static uint32_t caller_uid(const struct rw_request *r)
+static struct caller caller_of(const struct rw_request *r)
 {
 	struct rw_session *s = r->session;
 	struct rw_owners *o = s->owners;
-	uint32_t thread = r->in.pid, uid = r->in.uid, known;
+	uint32_t thread = r->in.pid, uid = r->in.uid;
+	struct caller known;
 	int64_t now_ns = clock_mono_ns();
 	struct mounter_user user;
 
-	if (uid != UNKNOWN_UID && (!uid || !needs_group(s) || r->in.gid == s->view.gid))
-		return uid;
+	if (uid != UNKNOWN_ID && (!uid || !needs_group(s) || r->in.gid == s->view.gid))
+		return (struct caller){uid, r->in.gid};
 	if (!thread)
-		return UNKNOWN_UID;
-	if (recall_uid(o, thread, now_ns, &known))
+		return (struct caller){UNKNOWN_ID, UNKNOWN_ID};
+	if (recall_caller(o, thread, now_ns, &known))
 		return known;
 	int result = mounter_thread_user(s->mounter, s->shm.h->session, thread, s->view.gid, &user);
 
@@ -97,10 +103,11 @@ static uint32_t caller_uid(const struct rw_request *r)
 	struct known_thread *t = &o->threads[thread % THREAD_SLOTS];
 	if (result == -ETIMEDOUT)
 		o->paused_until_ns = now_ns + MOUNTER_PAUSE_NS;
-	uid = result ? known : needs_group(s) && !user.is_member ? 0 : user.uid;
-	*t = (struct known_thread){thread, uid, t->id == thread && t->uid == uid ? t->since_ns : now_ns,
-				   now_ns};
-	return uid;
+	if (!result)
+		known = (struct caller){needs_group(s) && !user.is_member ? 0 : user.uid, user.gid};
+	bool is_same = t->id == thread && t->caller.uid == known.uid;
+	*t = (struct known_thread){thread, known, is_same ? t->since_ns : now_ns, now_ns};
+	return known;
 }
 
 /* Whether the kernel must forget what it has cached for others. Users who keep reading side by side share its cache. */
@@ -119,10 +126,11 @@ static bool needs_own_view(struct rw_owners *o, uint32_t user, bool changes)
 }
 
 /* Returns the owner to show to the caller. Root and unknown callers see root. */
-static uint32_t switch_to_caller(const struct rw_request *r, bool changes)
+static struct caller switch_to_caller(const struct rw_request *r, bool changes)
 {
 	struct rw_owners *o = r->session->owners;
-	uint32_t uid = caller_uid(r), user = uid == UNKNOWN_UID ? 0 : uid;
+	const struct caller caller = caller_of(r);
+	uint32_t user = caller.uid == UNKNOWN_ID ? 0 : caller.uid;
 	uint64_t stale[CACHED_SLOTS];
 	size_t count = 0;
 
@@ -138,7 +146,7 @@ static uint32_t switch_to_caller(const struct rw_request *r, bool changes)
 	(void)pthread_mutex_unlock(&o->lock);
 	while (count)
 		kernel_cache_drop_attributes(r->session->kernel_cache, stale[--count]);
-	return user;
+	return (struct caller){user, user && caller.gid != UNKNOWN_ID ? caller.gid : 0};
 }
 
 /* ---- which entries ---- */
@@ -165,6 +173,12 @@ static bool belongs_to_caller(const struct rw_session *s, const NsInode *n)
 	return is_open_to_writers(s, attr.mode, attr.gid) && !volume_may_have_stored_owner(s->volume, n);
 }
 
+/* Programs that find a file to be their user's give its group to a copy, which they could not do with root's group. */
+static bool shows_callers_group(const struct rw_session *s, const NsInode *n)
+{
+	return !needs_group(s) && !s->view.gid && n->defaults & NS_ATTR(GID);
+}
+
 void rw_owners_show(struct rw_request *r, const NsInode *n, uint64_t nodeid, struct fuse_attr *attr,
 		    struct kernel_timeouts *valid)
 {
@@ -172,8 +186,12 @@ void rw_owners_show(struct rw_request *r, const NsInode *n, uint64_t nodeid, str
 
 	if (!belongs_to_caller(r->session, n))
 		return;
-	attr->uid = switch_to_caller(r, false);
+	const struct caller caller = switch_to_caller(r, false);
 	int64_t now_ns = clock_mono_ns();
+
+	attr->uid = caller.uid;
+	if (shows_callers_group(r->session, n))
+		attr->gid = caller.gid;
 
 	LOCK_GUARD(&o->lock);
 	if (now_ns - o->replied_ns > IDLE_NS)
@@ -205,15 +223,29 @@ int rw_owners_claim(struct rw_request *r, NsInode *wanted, uint32_t *mask)
 	bool claims = !(*mask & NS_ATTR(UID)) &&
 		      !is_open_to_writers(r->session, *mask & NS_ATTR(MODE) ? wanted->mode : 0777,
 					  *mask & NS_ATTR(GID) ? wanted->gid : r->session->view.gid);
+	bool sets_setgid = *mask & NS_ATTR(MODE) && wanted->mode & S_ISGID;
 
-	uint32_t user = applies_to(r->session) ? switch_to_caller(r, true) : 0;
-	if (!user || !(is_root ? *mask & rights : claims))
+	if (!applies_to(r->session))
+		return 0;
+	const struct caller caller = switch_to_caller(r, true);
+	if (!caller.uid || !(is_root ? *mask & rights : claims || sets_setgid))
 		return 0;
 	int result = volume_lookup(r->session->volume, r->inode, "", &now);
 	if (result || !belongs_to_caller(r->session, now->inode))
 		return result;
 	/* A copy of "." must neither fail nor close the Dataset to all others. Even cp -a of an open directory sets 0700 first. */
-	*mask = is_root ? *mask & ~rights : *mask | NS_ATTR(UID);
-	wanted->uid = user;
+	if (is_root) {
+		*mask &= ~rights;
+		return 0;
+	}
+	if (claims) {
+		*mask |= NS_ATTR(UID);
+		wanted->uid = caller.uid;
+	}
+	/* The kernel has allowed the mode for the group that it was shown. */
+	if (!(*mask & NS_ATTR(GID)) && shows_callers_group(r->session, now->inode)) {
+		*mask |= NS_ATTR(GID);
+		wanted->gid = caller.gid;
+	}
 	return 0;
 }

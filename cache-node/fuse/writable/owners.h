@@ -26,6 +26,7 @@ void rw_owners_show(struct rw_request *r, const NsInode *n, uint64_t nodeid, str
 void rw_owners_note_writer(struct rw_request *r);
 
 /* Adds the caller as the owner to a change of mode or group after which not all of those may write the entry.
+ * Then, and with a set-group-ID bit, it also adds the group that the caller was shown.
  * For the root directory, it drops a user's change of mode, owner and group instead. 0 or -errno. */
 MUST_CHECK int rw_owners_claim(struct rw_request *r, NsInode *wanted, uint32_t *mask);
 
