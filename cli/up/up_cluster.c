@@ -132,6 +132,10 @@ int up_start_members(struct up *u, struct err *err)
 	char name[NAME_LABEL_MAX + 1], path[INSTANCE_PATH_MAX], host[16];
 	int r = 0;
 
+	/* Said before the first listing, which fails while the store does not listen there. */
+	up_net_host(u, UP_OPERATOR, host);
+	(void)printf("starting the nodes; a store on this machine must listen on %s\n", host);
+	(void)fflush(stdout);
 	for (uint32_t n = 1; !r && n <= u->o->nodes; n++) {
 		up_member_name(u->o->name, n, name);
 		r = instance_look(u->root_fd, name) == INSTANCE_ABSENT
@@ -147,7 +151,6 @@ int up_start_members(struct up *u, struct err *err)
 	instance_path(name, "node/node.sock", path);
 	if (symlinkat(path, u->run_fd, "node/node.sock") < 0)
 		return err_set(err, -errno, "creating %s/node/node.sock: %s", u->run, err_text(-errno));
-	up_net_host(u, UP_OPERATOR, host);
 	(void)printf("masters at %s; the cluster reaches this machine at %s\n", u->masters, host);
 	return 0;
 }

@@ -72,6 +72,7 @@ def cluster(folder, instance):
         node.cli("sync", "data", check=0)
     link = own_link(instance)
     assert link
+    assert instance.output().index("must listen on 198.") < instance.output().index("node 1: instance")
     yield instance
     if instance.up_process.poll() is None and "this machine at " in instance.output():  # the test may have restarted it
         link |= own_link(instance)
