@@ -325,7 +325,10 @@ static int take(struct common_options *o, int id, const char *value, int most, s
 		return 0;
 	default:
 		if (o->operand_count == most)
-			return err_set(err, -EINVAL, "unexpected argument \"%.80s\"", value);
+			return err_set(err, -EINVAL, "unexpected argument \"%.80s\"%s", value,
+				       most == 1 && access(value, F_OK) == 0
+					       ? "; give one path, or a pattern in quotes"
+					       : "");
 		if (o->operand_count == 0)
 			o->operand = value;
 		else

@@ -18,7 +18,7 @@ static size_t commands(struct command ret[COMMANDS_MAX])
 		{"up", "URL|PATH|-f FILE --mount DIR",
 		 "mount Datasets on this machine, until Ctrl-C or larder down", up_command, up_option_specs,
 		 up_option_count},
-		{"down", "[INSTANCE]", "unmount and stop an instance", down_command, down_option_specs,
+		{"down", "[INSTANCE|MOUNT]", "unmount and stop an instance", down_command, down_option_specs,
 		 DOWN_OPTIONS},
 		{"status", "[DATASET]", "show datasets, cache tiers, mounts and node health", status_command,
 		 status_option_specs, STATUS_OPTIONS},

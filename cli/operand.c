@@ -5,13 +5,16 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "cli/commands.h"
 #include "cli/doctor/checks.h"
 #include "cli/host/instance.h"
 #include "cli/host/mountinfo.h"
 #include "cli/node_client.h"
+#include "cli/output/terminal.h"
 #include "cli/up/record.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
@@ -23,6 +26,10 @@ struct search {
 	unsigned flags;
 	Larder__V1__StatusReply *status; /* owned; NULL until the node has answered */
 	bool node_failed;
+	bool has_models;                           /* a Dataset serves them by name */
+	const Larder__V1__DatasetStatus *model_in; /* in @status; NULL unless the match is a model */
+	struct hub_repo model;
+	char in_model[PATH_MAX];
 	unsigned count; /* of the Datasets that fit */
 	char names[300];
 	char result[2 * PATH_MAX];
@@ -111,18 +118,59 @@ static void match_source(struct search *s, const Larder__V1__DatasetStatus *d, s
 
 	(void)full_name(d->namespace_, d->name, name);
 	if (patterns && model && d->on_demand) {
+		s->has_models = true;
 		rest = hub_take_repo(model, &repo);
 		if (!rest || !hub_repo_may_match(&repo, patterns))
 			return;
 		(void)snprintf(directory, sizeof directory, "%s%s", repo.directory,
 			       *rest ? "/snapshots/*" : "");
 		add_match(s, name, directory, rest);
+		s->model_in = d;
+		s->model = repo;
+		(void)snprintf(s->in_model, sizeof s->in_model, "%s", rest);
 		return;
 	}
 	if (patterns && model && hub_take_type(&model)) /* a source's URL lacks the type */
 		rest = below(model, patterns);
 	if (rest)
 		add_match(s, name, d->source_paths[i] + (*d->source_paths[i] == '/'), rest);
+}
+
+static int read_commit(const struct search *s, char ret[HUB_COMMIT_LEN + 1], struct err *err)
+{
+	Larder__V1__DatasetName dataset = LARDER__V1__DATASET_NAME__INIT;
+	CLEANUP(fd_close) int fd = memfd_create("commit", MFD_CLOEXEC);
+	char name[NAME_LABEL_MAX + 1], path[sizeof s->model.directory + 16];
+	struct rpc_client *node = NULL;
+
+	if (fd < 0)
+		return -errno;
+	dataset.namespace_ = s->model_in->namespace_;
+	dataset.name = s->model_in->name;
+	(void)snprintf(path, sizeof path, "%s/refs/" HUB_DEFAULT_REVISION, s->model.directory);
+	rpc_init();
+	int r = node_connect(s->instance, name, &node, err);
+	if (!r)
+		r = node_cat(node, &dataset, (ProtobufCBinaryData){strlen(path), (uint8_t *)path}, fd, err);
+	(void)rpc_client_free(node);
+	rpc_done();
+	ret[HUB_COMMIT_LEN] = '\0';
+	return r || pread(fd, ret, HUB_COMMIT_LEN, 0) == HUB_COMMIT_LEN ? r : -EPROTO;
+}
+
+/* Replaces the match, which is a model, by a path in its current commit. */
+static int match_commit(struct search *s, struct err *err)
+{
+	char commit[HUB_COMMIT_LEN + 1], name[RECORD_DATASET_MAX], directory[HUB_ID_MAX + 80];
+	int r = read_commit(s, commit, err);
+
+	s->node_failed = r != 0;
+	if (r)
+		return r;
+	(void)snprintf(directory, sizeof directory, "%s/snapshots/%s", s->model.directory, commit);
+	s->count = 0;
+	add_match(s, full_name(s->model_in->namespace_, s->model_in->name, name), directory, s->in_model);
+	return 0;
 }
 
 static int match_url(struct search *s, const char *scheme, const char *location)
@@ -285,7 +333,11 @@ static int find_by_word(struct search *s, struct err *err)
 		return find_by_path(s, err);
 	if (r)
 		return *wanted ? r : 0; /* the command says what is wrong with a name */
-	return match_url(s, "hf://", s->text);
+	r = match_url(s, "hf://", s->text);
+	if (!r && !s->count && s->has_models) /* no failure: a job may wait for a Dataset of that name */
+		term_line(stderr, "larder: note: no Dataset's huggingFace.repos covers a model %.200s",
+			  s->text);
+	return r;
 }
 
 /* NAME://PATH is also a path in a Dataset. */
@@ -313,6 +365,18 @@ static int find(struct search *s, struct err *err)
 	return *s->text == '/' || *s->text == '.' ? find_by_path(s, err) : find_by_word(s, err);
 }
 
+const char *operand_instance_of(const char *path)
+{
+	static struct search s;
+	char absolute[PATH_MAX];
+	struct mount_entry m;
+
+	s.instance = NULL;
+	if (find_mount(path, absolute, &m))
+		choose_instance(&s, &m);
+	return s.instance;
+}
+
 int operand_resolve(const char **instance, const char **operand, unsigned flags)
 {
 	static struct search s;
@@ -320,6 +384,8 @@ int operand_resolve(const char **instance, const char **operand, unsigned flags)
 
 	s = (struct search){.instance = *instance, .text = *operand, .flags = flags};
 	int r = find(&s, &err);
+	if (!r && s.count == 1 && s.model_in && flags & OPERAND_COMMIT)
+		r = match_commit(&s, &err);
 	larder__v1__status_reply__free_unpacked(TAKE(s.status), NULL);
 	if (!r && s.count > 1)
 		r = err_set(&err, -EINVAL, "several Datasets fit; name one of %s", s.names);

@@ -11,10 +11,14 @@ enum operand_flags {
 	OPERAND_WHOLE = 1 << 1,  /* the command takes no path, so one only selects its Dataset */
 	OPERAND_WRITABLE =
 		1 << 2, /* without an argument, read-only Datasets do not count beside writable ones */
+	OPERAND_COMMIT = 1 << 3, /* a model's name means the directory of its current commit */
 };
 
 /* Rewrites *@operand as NAMESPACE/NAME[:/PATH], and sets *@instance if a mount tells it. Both may be NULL, and then point to static
  * memory. What is none of those forms stays. Returns -1: go on; otherwise the exit status, after a message. */
 MUST_CHECK int operand_resolve(const char **instance, const char **operand, unsigned flags);
+
+/* The instance whose mount has @path, in static memory; NULL if there is none. No daemon has to answer. */
+const char *operand_instance_of(const char *path);
 
 #endif

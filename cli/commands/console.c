@@ -192,7 +192,7 @@ static int run(const struct command *self, int argc, char **argv)
 		return EXIT_GOOD;
 	}
 	int status = operand_resolve(&v.given[INSTANCE], &v.given[OPERAND],
-				     self->operands[0] ? OPERAND_NEEDED : 0);
+				     self->operands[0] ? OPERAND_NEEDED | OPERAND_COMMIT : 0);
 	if (status >= 0)
 		return status;
 	if (v.given[OPERAND] && (r = dataset_ref_parse(v.given[OPERAND], &v.where, &err)) != 0)

@@ -283,11 +283,15 @@ int down_command(const struct command *self, int argc, char **argv)
 	int status = common_options_read(self, argc, argv, 0, 1, &o);
 	if (status >= 0)
 		return status;
-	if (!command_owns_instance(self, o.operand ? o.operand : o.instance))
+	const char *instance = o.operand ? o.operand : o.instance;
+	if (o.operand && strchr(o.operand, '/') && !(instance = operand_instance_of(o.operand)))
+		return command_fail(EXIT_USAGE, &err,
+				    err_set(&err, -EINVAL, "%.300s is not in a mount of Larder", o.operand));
+	if (!command_owns_instance(self, instance))
 		return EXIT_FAILED;
 	d.force = o.force;
 	d.root_fd = instance_root_open();
-	int r = run(&d, o.operand ? o.operand : o.instance, &err);
+	int r = run(&d, instance, &err);
 	if (!r && d.incomplete)
 		r = err_set(&err, -EIO, "instance %s has stopped, but not all writes are in the store",
 			    d.name);

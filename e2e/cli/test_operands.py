@@ -32,6 +32,10 @@ def test_a_path_a_url_or_nothing_names_the_dataset(instance, origin, folder):
     assert "no Dataset of this instance covers" in instance.cli("load", "s3://bucket/settings", check=2).stderr
     assert "is not in a mount" in instance.cli("sync", folder, check=2).stderr
     assert instance.cli("ls", "none", "-o", "json", check=1).stdout == ""
+    assert "a pattern in quotes" in larder("load", *instance.mount.iterdir(), status=2)
+    assert "is not in a mount" in larder("down", folder, status=2)
+    larder("down", instance.mount)
+    assert not list(instance.mount.iterdir())
 
 
 @pytest.mark.long

@@ -78,6 +78,16 @@ def test_short_names_follow_their_full_names_and_status_lists_refusals(instance,
     assert instance.json("load", "org/model/*.json")["bytes_done"] == 2
 
 
+def test_commands_take_the_files_of_a_model_by_its_name(instance, hub):
+    instance.start(dataset(hub))
+    assert instance.cli("cat", "org/model/config.json", check=0).stdout == "{}"
+    assert instance.json("stat", "hf://org/model/config.json")["cache_state"] == "complete"
+    for command in "ls", "where":
+        assert "model.safetensors" in instance.cli(command, "org/model", check=0).stdout
+    assert "org" in instance.cli("ls", "org/typo", check=1).stderr
+    assert "huggingFace.repos" in instance.cli("load", "other/model", check=1).stderr
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("status", [403, 429])
 def test_a_denial_or_a_rate_limit_is_not_provoked_at_each_lookup(instance, hub, status):
