@@ -747,8 +747,7 @@ static void run_limit_size(struct rpc_task *t)
 	CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), q->dataset, &err);
 
 	if (d)
-		service_limit_size(service_of(t)->config.parts.volumes, service_of(t)->config.parts.datasets,
-				   d, q, t->call);
+		service_limit_size(service_of(t)->config.parts.volumes, d, q, t->call);
 	else
 		rpc_finish(t->call, err.code, &err);
 }

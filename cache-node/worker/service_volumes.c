@@ -2,7 +2,6 @@
 
 #include <string.h>
 
-#include "cache-node/datasets/writable.h"
 #include "cache-node/write/attach.h"
 #include "cache-node/write/lost.h"
 #include "cache-node/write/size_limit.h"
@@ -24,33 +23,8 @@ void service_attach(struct volumes *all, struct node_dataset *d, const Larder__V
 		rpc_reply(call, &reply.base);
 }
 
-struct claim_size {
-	const char *tenant, *owner; /* the namespaces of the claim and of its dataset */
-	uint64_t bytes;
-};
-
-static void cap_by_quota(void *ctx, const struct quota *q, UNUSED const struct cache_group_stats *held)
-{
-	struct claim_size *size = ctx;
-
-	if (q->limit_bytes && quota_has(q, size->tenant) && !quota_has(q, size->owner))
-		size->bytes = MIN(size->bytes, q->limit_bytes);
-}
-
-/* All files of a Scratch claim are staged, but in the account of the dataset's namespace. */
-static uint64_t allowed_size(struct datasets *datasets, struct node_dataset *d,
-			     const Larder__V1__SizeRequest *q)
-{
-	const struct dataset *spec = node_dataset_current_spec(d, NULL);
-	struct claim_size size = {q->tenant, spec->namespace_, q->bytes};
-
-	if (!spec->source_count)
-		datasets_each_quota(datasets, cap_by_quota, &size);
-	return size.bytes;
-}
-
-void service_limit_size(struct volumes *all, struct datasets *datasets, struct node_dataset *d,
-			const Larder__V1__SizeRequest *q, struct rpc_call *call)
+void service_limit_size(struct volumes *all, struct node_dataset *d, const Larder__V1__SizeRequest *q,
+			struct rpc_call *call)
 {
 	CLEANUP(volume_unref) struct volume *v = NULL;
 	CLEANUP(ns_reply_free) NsReply *found = NULL;
@@ -62,7 +36,7 @@ void service_limit_size(struct volumes *all, struct datasets *datasets, struct n
 	if (!r)
 		r = volume_lookup(v, NS_ROOT, q->directory, &found);
 	if (!r && q->bytes) {
-		r = size_limit_set(v, found->inode, q->volume, allowed_size(datasets, d, q));
+		r = size_limit_set(v, found->inode, q->volume, q->bytes, q->tenant);
 	} else if (!r) {
 		volume_space(v, &reply.used_bytes, &reply.free_bytes, &files);
 		size_limit_apply(v, found->inode->id, &reply.used_bytes, &reply.free_bytes);

@@ -13,8 +13,8 @@ void service_attach(struct volumes *all, struct node_dataset *d, const Larder__V
 		    struct rpc_call *call);
 
 /* Sets the limit of a claim's directory, or measures it. */
-void service_limit_size(struct volumes *all, struct datasets *datasets, struct node_dataset *d,
-			const Larder__V1__SizeRequest *q, struct rpc_call *call);
+void service_limit_size(struct volumes *all, struct node_dataset *d, const Larder__V1__SizeRequest *q,
+			struct rpc_call *call);
 
 /* Sends one message for each lost file. */
 void service_lost(struct volumes *all, struct node_dataset *d, const Larder__V1__LostRequest *q,

@@ -517,11 +517,76 @@ static void measure_changing_claim(void)
 		require(reply->more || reply->count == sum,
 			"the masters count %" PRIu64 " of %" PRIu64 " bytes", reply->count, sum);
 	}
-	must(size_limit_set(enter(0), &claim, "pv", sum + 3));
+	must(size_limit_set(enter(0), &claim, "pv", sum + 3, ""));
 	must(create_file(enter(0), "claim/last", &f));
 	uint64_t listings = requests("LIST");
 	require(append(f, "123") == 0 && append(f, "4") == -ENOSPC, "the limit is not exact");
 	require(requests("LIST") == listings, "the node has walked the claim");
+}
+
+static NsAccount set_account(const char *tenant, uint64_t bytes_max, uint64_t files_max)
+{
+	NsAccount *a = &(NsAccount){NS_INIT(account), .tenant = ns_text(tenant), .bytes_max = bytes_max,
+				    .files_max = files_max};
+	CLEANUP(ns_reply_free)
+	NsReply *reply = ask((NsRequest){NS_REQUEST(SET_ACCOUNTS), .accounts = &a, .n_accounts = 1});
+
+	return (NsAccount){.bytes = reply->accounts[0]->bytes, .files = reply->accounts[0]->files};
+}
+
+static void make_claim(const char *path, const char *tenant)
+{
+	NsInode claim;
+
+	must(make_directory(enter(0), path));
+	must(find(enter(0), path, &claim));
+	must(size_limit_set(enter(0), &claim, path, 1000, tenant));
+}
+
+static int try_save(const char *path, const char *text)
+{
+	struct volume_file *f = NULL;
+	int r = create_file(enter(0), path, &f);
+
+	if (r)
+		return r;
+	r = *text ? append(f, text) : 0;
+	must(volume_sync_closed(f));
+	volume_close(f, true);
+	return r;
+}
+
+static void fill_the_claims_of_a_tenant(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	world.nodes[0].volume->all->config.has_tenants = true;
+	if (below(2))
+		world_use_delegations();
+	make_claim("a1", "a");
+	make_claim("a2", "a");
+	make_claim("b", "b");
+	(void)set_account("a", 8, 4);
+	must(try_save("a1/x", "12345"));
+	fiber_sleep(11 * NS_PER_S);
+	require(try_save("a2/x", "1234") == -ENOSPC, "two claims exceed their tenant's bytes");
+	must(try_save("a2/y", "123"));
+	must(try_save("a2/z", ""));
+	require(try_save("a1/y", "") == -ENOSPC, "two claims exceed their tenant's files");
+	must(rename_path(enter(0), "a1/x", "a1/y"));
+	must(try_save("b/x", "123456789"));
+	require(change(enter(0), (NsRequest){NS_REQUEST(RENAME), .inode = NS_ROOT, .path = ns_text("b/x"),
+					     .to_inode = NS_ROOT, .to_path = ns_text("a2/z")}) == -ENOSPC,
+		"a rename, as for an S3 client, exceeds the limit");
+	must(remove_path(enter(0), "a1/y", false));
+	must(try_save("a1/z", "12"));
+	const NsAccount a = set_account("a", 8, 4), b = set_account("b", 0, 0);
+	require(a.bytes == 5 && a.files == 4 && b.bytes == 9 && b.files == 1, "the accounts are wrong");
+	must(try_save("a1/unlimited", "123456789"));
+}
+
+static void the_claims_of_a_tenant_share_its_limits(void **state)
+{
+	run_some_schedules(fill_the_claims_of_a_tenant, 8);
 }
 
 static void the_masters_keep_the_size_of_a_claim(void **state)
@@ -547,6 +612,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(one_reply_renews_an_unchanged_directory),
 		cmocka_unit_test(a_walk_leases_each_directory_with_one_request),
 		cmocka_unit_test(small_files_are_claimed_in_batches),
+		cmocka_unit_test(the_claims_of_a_tenant_share_its_limits),
 		cmocka_unit_test(the_masters_keep_the_size_of_a_claim),
 	};
 

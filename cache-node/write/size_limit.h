@@ -9,8 +9,10 @@
 
 #include "cache-node/write/volume.h"
 
-/* Gives @dir the limit @bytes for the CSI volume @id. A larger limit of the same volume stays. */
-MUST_CHECK int size_limit_set(struct volume *v, const NsInode *dir, const char *id, uint64_t bytes);
+/* Gives @dir the limit @bytes for the CSI volume @id. A larger limit of the same volume stays. Unless @tenant is "", the
+ * limits of that Kubernetes namespace apply too. */
+MUST_CHECK int size_limit_set(struct volume *v, const NsInode *dir, const char *id, uint64_t bytes,
+			      const char *tenant);
 
 /* Counts a write of @len bytes at @offset, which may be VOLUME_APPEND. -ENOSPC if it does not fit. No lock of @f may be held. */
 MUST_CHECK int size_limit_charge(struct volume_file *f, uint64_t offset, uint64_t len);

@@ -35,6 +35,7 @@ enum sum {
 	SUM_RESERVATIONS,
 	SUM_RENAMES,
 	SUM_RETAINED,
+	SUM_ACCOUNTS,
 	SUM_RECORD_COUNTS,
 	SUM_COUNT,
 };
@@ -67,6 +68,7 @@ static const char *const mismatches[SUM_COUNT] = {
 	[SUM_RESERVATIONS] = "the count of reservations is wrong",
 	[SUM_RENAMES] = "the count of large renames is wrong",
 	[SUM_RETAINED] = "the count of retained objects is wrong",
+	[SUM_ACCOUNTS] = "the account of a tenant differs from the sum of its claims",
 	[SUM_RECORD_COUNTS] = "a table has another number of records than the totals say",
 };
 
@@ -273,6 +275,25 @@ static void visit_change(struct visit *v)
 	needs_version(v, c->kept ? c->kept->inode : 0);
 }
 
+static uint64_t hash_amounts(const char *tenant, uint64_t bytes, uint64_t files)
+{
+	return bytes * hash_pair(key_hash(tenant), 0) + files * hash_pair(key_hash(tenant), 1);
+}
+
+static void visit_usage(struct visit *v)
+{
+	const NsUsage *u = txn_decode(&v->txn, NS_TYPE(usage), v->value);
+
+	needs(v, SUM_ACCOUNTS, *u->tenant ? hash_amounts(u->tenant, u->bytes, u->files) : 0);
+}
+
+static void visit_account(struct visit *v)
+{
+	const NsAccount *a = txn_decode(&v->txn, NS_TYPE(account), v->value);
+
+	provides(v, SUM_ACCOUNTS, hash_amounts(a->tenant, a->bytes, a->files));
+}
+
 static void visit_scope(struct visit *v)
 {
 	const NsScope *s = txn_decode(&v->txn, NS_TYPE(scope), v->value);
@@ -350,7 +371,8 @@ static const struct {
 	[TABLE_CHANGE] = {.visit = visit_change},
 	[TABLE_SCOPE] = {.visit = visit_scope},
 	[TABLE_TOTALS] = {.visit = visit_totals},
-	[TABLE_USAGE] = {.is_keyed_by_inode = true},
+	[TABLE_USAGE] = {.visit = visit_usage, .is_keyed_by_inode = true},
+	[TABLE_ACCOUNT] = {.visit = visit_account},
 	[TABLE_NEXT_WRITER] = {.is_keyed_by_inode = true},
 	[TABLE_UNLINKED] = {.is_counted = true, .is_keyed_by_inode = true},
 	[TABLE_CONFLICT] = {.visit = visit_conflict, .is_counted = true},

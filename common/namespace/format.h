@@ -77,6 +77,7 @@ enum ns_behavior {
 	NS_RECLAIM,        /* A writer without room has the open files of other nodes spilled */
 	NS_BLOB_SPILLS,    /* A spill moves only blobs, and leaves the file as it is */
 	NS_LINK_RETRIES, /* A repeated link replaces the import of the copy that its first attempt has stored */
+	NS_ACCOUNTS,     /* The claims of a tenant are summed up, and limited together */
 	NS_HOLDER_INDEX,   /* Blobs are indexed by holder */
 	NS_SURPLUS_COPIES, /* A node can give up a copy that is not recorded */
 	NS_EARLY_NOTICES,  /* A series of deletions revokes the leases on the names that follow */

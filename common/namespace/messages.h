@@ -12,6 +12,7 @@
 #include "common/namespace/channel.h"
 #include "common/validator.h"
 
+typedef Larder__Ns__Account NsAccount;
 typedef Larder__Ns__Backoff NsBackoff;
 typedef Larder__Ns__Blob NsBlob;
 typedef Larder__Ns__CacheItem NsCacheItem;
@@ -126,6 +127,18 @@ static inline bool ns_follows_stored_rights(const NsInode *n)
 		return false;
 	return S_ISDIR(n->mode) ||
 	       (S_ISREG(n->mode) && n->object && !n->object->spilled && !n->link_id && !*n->borrowed_from);
+}
+
+#define NS_HEADER_TENANT "larder-tenant" /* of a claim's directory: the Account that it counts for */
+#define NS_ACCOUNTS_MAX  4096u           /* with limits, in one dataset */
+
+/* Borrowed from @n; NULL if it lacks that header. */
+static inline char *ns_header_of(const NsInode *n, const char *name)
+{
+	for (size_t i = 0; n->headers && i + 1 < n->headers->n_other; i += 2)
+		if (strcmp(n->headers->other[i], name) == 0)
+			return n->headers->other[i + 1];
+	return NULL;
 }
 
 /* Whether the content of @n is exactly the object at @path. */

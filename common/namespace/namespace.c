@@ -96,6 +96,7 @@ static ns_op *const operations[] = {
 	[NS_OP(REVALIDATE)] = ns_op_revalidate,
 	[NS_OP(ACKNOWLEDGE)] = ns_op_acknowledge,
 	[NS_OP(DROP_COPY)] = ns_op_drop_copy,
+	[NS_OP(SET_ACCOUNTS)] = ns_op_set_accounts,
 };
 
 static void load_totals(struct txn *t)
@@ -170,6 +171,7 @@ static void execute(struct txn *t)
 		blobs_note_contact(t);
 	}
 	operations[t->q->op](t);
+	accounts_admit(t);
 	spills_delete_emptied(t);
 	if (t->kv)
 		save(t);
@@ -372,6 +374,15 @@ bool namespace_asks_last_restore(struct slice request)
 	const uint8_t encoded[] = {1u << 3, NS_OP(LAST_RESTORE)}; /* only the field `op` */
 
 	return request.len == sizeof encoded && memcmp(request.p, encoded, sizeof encoded) == 0;
+}
+
+bool namespace_sets_accounts(struct slice request)
+{
+	NsRequest *q = batch_is(request) ? NULL : larder__ns__request__unpack(NULL, request.len, request.p);
+	bool does = q && q->op == NS_OP(SET_ACCOUNTS);
+
+	larder__ns__request__free_unpacked(q, NULL);
+	return does;
 }
 
 int namespace_drop(struct kv *kv, uint64_t dataset, unsigned limit)

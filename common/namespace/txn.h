@@ -32,6 +32,7 @@ enum table {
 	TABLE_LINKS = 'G',
 	TABLE_BORROWER = 'Y',
 	TABLE_USAGE = 'u',
+	TABLE_ACCOUNT = 'a',
 	TABLE_LEASE = 'L',
 	TABLE_NEXT_WRITER = 'W',
 	TABLE_READER = 'N',
@@ -66,6 +67,13 @@ struct txn_item {
 	uint64_t key;
 };
 
+/* What the request has added to a tenant's account so far. */
+struct txn_charge {
+	struct txn_charge *next;
+	const char *tenant;
+	int64_t bytes, files;
+};
+
 /* A blob that nodes need no longer keep. */
 struct txn_garbage {
 	struct txn_garbage *next;
@@ -92,6 +100,7 @@ struct txn {
 	struct txn_item *items; /* the newest first; collected only for an observer */
 	size_t item_count;
 	struct txn_garbage *garbage;
+	struct txn_charge *charges;
 	bool replayed; /* the reply is that to an earlier delivery */
 	NsReply reply;
 	NsTotals *totals;

@@ -243,16 +243,21 @@ def test_a_tenant_gets_its_claims_and_nothing_more(cluster, store):
         space.kubectl("delete", "pods", "--all", "--wait=false")
 
 
-def test_a_scratch_claim_stops_at_its_tenants_quota(cluster):
+def test_the_claims_of_a_tenant_share_its_quota(cluster):
     pool, a, b = map(cluster.space, ("pool", "small", "other"))
     pool.apply(larder("Dataset", "scratch", **SCRATCH, cache={"quota": "40Mi"}), grant("scratch", "Claims", a, b),
-               larder("CacheQuota", "small", namespaces=[a.name], limit="8Mi"))
+               larder("CacheQuota", "small", namespaces=[a.name], limit="8Mi", metadataLimit=str(20 * 600)))
     pool.wait("cachequota/small")
     for space in b, a:
         start(space, pvc("tmp", "scratch"), pod("p", claim("tmp"), "n3"))
-    assert "No space" in a.sh("p", "dd if=/dev/zero of=/data/f bs=1M count=45", check=False)
-    assert int(a.sh("p", "wc -c </data/f")) == 8 << 20
-    b.sh("p", "dd if=/dev/zero of=/data/f bs=1M count=16 conv=fsync")
+    a.sh("p", "dd if=/dev/zero of=/data/f bs=1M count=5")
+    start(a, pvc("more", "scratch"), pod("q", claim("more"), "n2"))
+    assert "No space" in a.sh("q", "dd if=/dev/zero of=/data/f bs=1M count=45", check=False)
+    assert int(a.sh("q", "wc -c </data/f")) == 3 << 20
+    assert "No space" in a.sh("p", "for i in $(seq 30); do touch /data/$i || exit; done", check=False)
+    assert int(a.sh("p", "ls /data | wc -l")) == 19
+    b.sh("p", "dd if=/dev/zero of=/data/f bs=1M count=16 conv=fsync && cd /data && touch $(seq 30)")
+    pool.until("cachequota/small", lambda found: (found["status"]["stagedBytes"], found["status"]["metadataBytes"]) == (8 << 20, 20 * 600))
 
 
 def test_deleting_a_namespace_frees_its_directories(cluster, store):

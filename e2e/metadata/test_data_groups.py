@@ -119,9 +119,11 @@ def test_a_spec_cannot_leave_its_namespace_and_only_nodes_use_it(single, api):  
     for request in dataset(api, "out"), moved, writable(api, "in"):
         with pytest.raises(grpc.RpcError, match="create another Dataset"):
             out.operator.ask("PutDataset", request, timeout=0)
-    for client, method in (out.operator, "CallNamespace"), (out.node, "SealNamespace"):
+    for client, method in (out.operator, "CallNamespace"), (out.node, "SealNamespace"), (out.node, "SetAccounts"):
         with pytest.raises(grpc.RpcError, match="PERMISSION_DENIED"):
             out.send(client, method)
+    with pytest.raises(grpc.RpcError, match="only the operation SET_ACCOUNTS"):
+        out.send(out.operator, "SetAccounts")
     out.id ^= 1 << 40
     with pytest.raises(grpc.RpcError, match="no writable dataset"):
         out.mkdir("a", timeout=1)

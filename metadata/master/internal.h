@@ -364,7 +364,7 @@ void backing_done(struct service *s);
 
 /* ---- namespaces.c ---- */
 
-extern const struct method call_namespace, seal_namespace;
+extern const struct method call_namespace, seal_namespace, set_accounts;
 
 /* Sends the held replies that are ready. The first is for each turn of the loop, and the second for service.held_timer. */
 void namespaces_turn(struct service *s);

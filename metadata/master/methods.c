@@ -71,6 +71,7 @@ const struct rpc_method service_methods[] = {
 	METHOD("Schedules", schedules_request, schedules_reply, ALL, schedules),
 	METHOD("CallNamespace", data_group_request, data_group_reply, TLS_NODE, call_namespace),
 	METHOD("SealNamespace", data_group_request, data_group_reply, TLS_OPERATOR, seal_namespace),
+	METHOD("SetAccounts", data_group_request, data_group_reply, TLS_OPERATOR, set_accounts),
 	METHOD("Writes", writes_request, writes_reply, ALL, writes),
 	METHOD("Watch", watch_request, changes, ALL, watch),
 	METHOD("Group", empty, group_reply, ALL, group),

@@ -295,6 +295,20 @@ static int start_call(struct ask *a, struct err *err)
 
 const struct method call_namespace = {.start = start_call};
 
+/* ---- SetAccounts ---- */
+
+/* The operator may neither read nor change files. */
+static int start_set_accounts(struct ask *a, struct err *err)
+{
+	const Larder__V1__DataGroupRequest *q = a->request;
+
+	return q->mutation && namespace_sets_accounts((struct slice){q->request.data, q->request.len})
+		       ? start_call(a, err)
+		       : err_set(err, -EINVAL, "SetAccounts takes only the operation SET_ACCOUNTS");
+}
+
+const struct method set_accounts = {.start = start_set_accounts};
+
 /* ---- SealNamespace ---- */
 
 static int check_sealed(const struct ask *a, struct err *err)

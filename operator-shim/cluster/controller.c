@@ -465,6 +465,7 @@ static void stop(struct controller *c)
 	(void)kube_json_free(c->retained);
 	(void)kube_json_free(c->blocked);
 	(void)kube_json_free(c->unguarded);
+	(void)kube_json_free(c->accounts);
 	(void)kube_json_free(c->closed_nodes);
 	(void)kube_json_free(c->nested_pods);
 	(void)reconcile_free(c->reconcile);

@@ -276,8 +276,10 @@ int reconcile_dataset(struct controller *c, struct work *w, struct err *err)
 {
 	struct err of_claim = {0};
 
-	if (!w->object)
+	if (!w->object) {
+		accounts_forget(c, w->dataset);
 		return hand_on(c, &w->key, NULL, w->memo, err);
+	}
 	if (resource_is_leaving(w->object)) {
 		w->memo->homes = w->memo->homes ? w->memo->homes : mem_strdup("");
 		return leave(c, w, err);
@@ -311,9 +313,12 @@ static void tell_tenant_usage(struct controller *c, struct work *w, struct statu
 	const cJSON *namespaces = json_at(w->object, "spec.namespaces");
 	const struct written_totals written = writable_totals(&c->fleet, namespaces);
 	const struct quota *q = reconcile_quota_of(c->reconcile, json_string(json_first(namespaces)));
+	const struct written_totals claimed = q ? accounts_totals(c, q) : (struct written_totals){0};
 
-	status_number(s, "stagedBytes", written.staged_bytes);
-	status_number(s, "metadataBytes", written.metadata_bytes);
+	w->memo->staged_bytes = written.staged_bytes;
+	w->memo->metadata_bytes = written.metadata_bytes;
+	status_number(s, "stagedBytes", written.staged_bytes + claimed.staged_bytes);
+	status_number(s, "metadataBytes", written.metadata_bytes + claimed.metadata_bytes);
 	if (q)
 		status_number(s, "datasets", reconcile_count_datasets(c->reconcile, q));
 	work_again(w, RESYNC_NS / 2);

@@ -491,8 +491,10 @@ void health_tell(struct controller *c, struct work *w, struct status *s)
 		tell_pending(c, w, s);
 		return;
 	}
-	if (v.kept->spec->write)
+	if (v.kept->spec->write) {
 		retention_record(s, v.kept->spec->write->namespace_id);
+		accounts_reconcile(c, w, v.kept->spec->write->namespace_id);
+	}
 	/* A new operator has heard nothing for some seconds, which is not that nothing is cached. */
 	if (v.reports == c->fleet.live || clock_wall_ns() - c->fleet.began_ns > RESYNC_NS / 4 ||
 	    !condition_holds(s->json, "Ready")) {

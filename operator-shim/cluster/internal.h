@@ -17,6 +17,7 @@
  *   writable.c     status and deletion of writable Datasets, and those of dynamic volumes
  *   source_claims.c  the pods that mount the claims of pvc sources
  *   capacity.c     the size of a claim as a quota, and its expansion
+ *   accounts.c     the quotas of tenants in another namespace's Dataset
  *   reclaim.c      deletion of a claim's directory
  *   retention.c    written data and credentials that outlive their objects; metadata that the masters have lost
  *   drain.c        the pods that make kubectl drain wait for written data
@@ -75,6 +76,7 @@ struct controller {
 	bool has_no_guards;
 	cJSON *unguarded;   /* owned: by node, why it has no drain guard; may be NULL */
 	cJSON *blocked;     /* owned: by task, the write that was refused; may be NULL */
+	cJSON *accounts;    /* owned: by dataset and tenant, what their claims hold; may be NULL */
 	struct err refusal; /* the first of the running task */
 	int64_t homes_ns;   /* until when labels wait for the homes of all datasets to be known */
 	bool jobs_are_due;  /* one may run whose object is gone */
@@ -255,6 +257,17 @@ MUST_CHECK int writable_needs_volume(const struct controller *c, const struct wo
 
 /* Creates the Dataset that the PersistentVolume of @w describes, if it does, and applies its reclaim policy. */
 MUST_CHECK int writable_provision(struct controller *c, const struct work *w, struct err *err);
+
+/* ---- accounts.c ---- */
+
+/* Gives the masters the limits of the tenants of the Dataset of @w, and learns what they hold. */
+void accounts_reconcile(struct controller *c, struct work *w, uint64_t namespace_id);
+
+/* Of the claims that the namespaces of @q have in the Datasets of others. */
+struct written_totals accounts_totals(const struct controller *c, const struct quota *q);
+
+/* That Dataset is gone. */
+void accounts_forget(struct controller *c, const char *dataset);
 
 /* ---- reclaim.c ---- */
 

@@ -40,6 +40,7 @@ struct memo {
 	uint64_t waits_for;         /* of a gated pod: a hash of its last event */
 	uint64_t claims_generation; /* of a dataset: the one whose pvc sources were last found in order, */
 	int64_t claims_ns;          /* and until when that is believed */
+	uint64_t staged_bytes, metadata_bytes; /* of a quota: what its own datasets hold */
 };
 
 struct store;

@@ -33,19 +33,10 @@ struct size_limits {
 	struct usage usages[SLOTS];
 };
 
-/* NULL if @n lacks it. */
-static const char *header_of(const NsInode *n, const char *name)
-{
-	for (size_t i = 0; n->headers && i + 1 < n->headers->n_other; i += 2)
-		if (strcmp(n->headers->other[i], name) == 0)
-			return n->headers->other[i + 1];
-	return NULL;
-}
-
 /* 0 if it has none. */
 static uint64_t limit_of(const NsInode *n)
 {
-	const char *text = S_ISDIR(n->mode) ? header_of(n, HEADER_BYTES) : NULL;
+	const char *text = S_ISDIR(n->mode) ? ns_header_of(n, HEADER_BYTES) : NULL;
 	uint64_t bytes;
 
 	return text && number_parse(text, INT64_MAX, &bytes) == 0 ? bytes : 0;
@@ -68,7 +59,7 @@ static bool has_limits(struct volume *v)
 		return v->files->size_limits != NULL;
 	if (get_inode(v, NS_ROOT, &root) != 0) /* the next write asks again */
 		return false;
-	if (!header_of(root->inode, HEADER_VOLUME)) {
+	if (!ns_header_of(root->inode, HEADER_VOLUME)) {
 		v->files->unlimited_until_ns = clock_mono_ns() + REMEMBER_NS;
 		return false;
 	}
@@ -172,6 +163,9 @@ static int add_up(struct volume *v, uint64_t dir, uint64_t *ret_limit, uint64_t 
 		return r;
 	*ret_limit = limit_of(top->inode) ? limit_of(top->inode) : INT64_MAX;
 	*ret_bytes = MIN(w.bytes, (uint64_t)INT64_MAX);
+	const NsAccount *a = top->n_accounts ? top->accounts[0] : NULL;
+	if (a && a->bytes_max) /* it gets what the tenant's other claims leave */
+		*ret_limit = MIN(*ret_limit, a->bytes_max - MIN(a->bytes_max, a->bytes - top->count));
 	return 0;
 }
 
@@ -273,12 +267,14 @@ void size_limit_apply(struct volume *v, uint64_t inode, uint64_t *used_bytes, ui
 
 /* ---- setting ---- */
 
-static int set_headers(struct volume *v, const NsInode *dir, const char *id, uint64_t bytes)
+static int set_headers(struct volume *v, const NsInode *dir, const char *id, uint64_t bytes,
+		       const char *tenant)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	NsHeaders headers = dir->headers ? *dir->headers : (NsHeaders){NS_INIT(headers)};
 	char number[24];
-	char *pairs[] = {ns_text(HEADER_VOLUME), ns_text(id), ns_text(HEADER_BYTES), number};
+	char *pairs[] = {ns_text(HEADER_VOLUME),    ns_text(id),    ns_text(HEADER_BYTES), number,
+			 ns_text(NS_HEADER_TENANT), ns_text(tenant)};
 
 	(void)snprintf(number, sizeof number, "%" PRIu64, bytes);
 	headers.other = pairs;
@@ -304,21 +300,24 @@ static void forget(struct volume *v, uint64_t dir)
 	}
 }
 
-int size_limit_set(struct volume *v, const NsInode *dir, const char *id, uint64_t bytes)
+int size_limit_set(struct volume *v, const NsInode *dir, const char *id, uint64_t bytes, const char *tenant)
 {
 	CLEANUP(ns_reply_free) NsReply *root = NULL;
-	const char *owner = header_of(dir, HEADER_VOLUME);
+	const char *owner = ns_header_of(dir, HEADER_VOLUME), *account = ns_header_of(dir, NS_HEADER_TENANT);
+	uint64_t kept = owner && strcmp(owner, id) == 0 ? limit_of(dir) : 0;
+	struct usage usage;
 
 	if (!S_ISDIR(dir->mode))
 		return -ENOTDIR;
 	v->files->unlimited_until_ns = 0;
-	if (owner && strcmp(owner, id) == 0 && limit_of(dir) >= bytes)
+	if (kept >= bytes && strcmp(account ? account : "", tenant) == 0)
 		return 0;
 	int r = get_inode(v, NS_ROOT, &root);
-	if (!r && !header_of(root->inode, HEADER_VOLUME))
-		r = set_headers(v, root->inode, "", 0);
+	if (!r && !ns_header_of(root->inode, HEADER_VOLUME))
+		r = set_headers(v, root->inode, "", 0, "");
 	if (!r)
-		r = set_headers(v, dir, id, bytes);
+		r = set_headers(v, dir, id, MAX(kept, bytes), tenant);
 	forget(v, dir->id);
-	return r;
+	/* A directory joins its account when it is measured, which empty files would never cause. */
+	return r || !*tenant || !has_limits(v) ? r : charge(v, dir->id, 0, &usage);
 }

@@ -32,6 +32,14 @@ void blob_unref(struct txn *t, struct blob_id id);
 /* Takes @n, which is being destroyed, out of its file. The lease stays with the other names. */
 void links_remove(struct txn *t, NsInode *n);
 
+/* ---- accounts.c ---- */
+
+/* An empty one if there is no record. */
+NsAccount *account_get(struct txn *t, const char *tenant);
+
+/* The amounts wrap around for a subtraction. */
+void account_add(struct txn *t, const char *tenant, uint64_t bytes, uint64_t files);
+
 /* ---- usage.c ---- */
 
 /* The record of the inode @id is about to become @after, or with NULL to be deleted. */

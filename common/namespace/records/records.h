@@ -390,8 +390,17 @@ void grant_add(struct txn *t, uint64_t id, uint64_t dir, const char *path);
 /* Takes the delegation @id out of the active ones. */
 void delegation_deactivate(struct txn *t, uint64_t id);
 
+/* ---- accounts.c, usage.c ---- */
+
+/* Fails a create, link or rename that has taken a tenant beyond its limits. */
+void accounts_admit(struct txn *t);
+
+/* How many more files the tenant of @dir may have. */
+uint64_t usage_files_left(struct txn *t, const NsInode *dir);
+
 /* ---- operations; namespace.proto describes each ---- */
 
+ns_op ns_op_set_accounts;
 ns_op ns_op_held, ns_op_move_blobs, ns_op_drop_copy, ns_op_measure, ns_op_conflicts, ns_op_acknowledge;
 
 /* One page of a step of namespace_restore(). */

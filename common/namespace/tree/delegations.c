@@ -76,7 +76,7 @@ void ns_op_delegate(struct txn *t)
 	txn_require(t,
 		    dir->maker == ns_maker(t->q->node) && t->q->write_back && !dir->implicit &&
 			    !dir->rights_unknown && dir->entries <= NS_DELEGATED_NAMES_MAX &&
-			    !fence_covers(t, dir->id),
+			    !fence_covers(t, dir->id) && usage_files_left(t, dir) >= INODES_MAX,
 		    -EPERM);
 	t->reply.lifetime_ns = lifetime_of_grant(t, dir);
 	txn_require(t,
