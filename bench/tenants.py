@@ -15,7 +15,7 @@ from rounds import Figure
 
 CLAIMS = (100, 1000)
 SETTLE_S, REST_S = 20, 60
-MEMORY_MAX = 256 * MIB
+MEMORY_MAX_MIB = 256
 
 
 def write_rate(directory: pathlib.Path) -> float:
@@ -82,8 +82,8 @@ def idle_claims(ctx: Context) -> Figure:
                  for name in ("operator", "node")}
     finally:
         cluster.down()
-    notes = [f"larder-{name} peaked at {peak / MIB:.0f} MiB" for name, peak in peaks.items()]
-    if max(peaks.values()) > MEMORY_MAX:
+    notes = [f"larder-{name} peaked at {peak} MiB" for name, peak in peaks.items()]
+    if max(peaks.values()) > MEMORY_MAX_MIB:
         raise RuntimeError(", ".join(notes))
     return Figure([many / few], notes, f"{many} a minute", f"{few} a minute")
 
