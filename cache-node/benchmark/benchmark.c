@@ -90,13 +90,15 @@ static bool has_local_room(const struct benchmark *b, uint8_t kind, uint64_t byt
 static bool has_index_room(const struct benchmark *b)
 {
 	uint64_t objects = 2 * b->sample_count + b->step_bytes / CACHE_STRIPE_BYTES;
+	struct cache_stats stats;
 
 	for (size_t i = 0; i < cache_tier_count(b->config->cache); i++) {
 		struct cache_tier_stats t;
 		cache_tier_stats_get(b->config->cache, i, &t);
 		objects += t.objects;
 	}
-	return objects <= INDEX_ENTRIES_HIGH;
+	cache_stats_get(b->config->cache, &stats);
+	return objects <= stats.objects_max;
 }
 
 /* The masters know each node's total only, so a quarter stays free for what that hides. */

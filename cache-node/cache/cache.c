@@ -21,6 +21,10 @@
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 
+/* An object takes up to 190 bytes, and 310 while the index is restored. The rest is for buffers and the page cache. */
+#define MEMORY_PER_OBJECT 512u
+#define OBJECTS_MOST      1000000000u
+
 #define MEMORY_MIN (UINT64_C(16) << 20)
 
 int boot_id_read(uint8_t ret[SIDECAR_BOOT_BYTES])
@@ -99,6 +103,7 @@ int cache_new_in_boot(const struct cache_config *config, const uint8_t boot[SIDE
 	c->hooks = &hooks;
 	c->config = *config;
 	c->config.tiers = NULL;
+	c->config.objects_max = config->objects_max ? config->objects_max : CACHE_OBJECTS_LEAST;
 	c->began_ns = clock_wall_ns();
 	r = storage_init(&c->storage, config->tiers, config->tier_count, boot, err);
 	if (r)
@@ -117,6 +122,11 @@ int cache_new_in_boot(const struct cache_config *config, const uint8_t boot[SIDE
 		return err_set(err, r, "cannot start the cache: %s", err_text(r));
 	*ret = TAKE(c);
 	return 0;
+}
+
+size_t cache_objects_for_memory(uint64_t bytes)
+{
+	return (size_t)MIN(MAX(bytes / MEMORY_PER_OBJECT, CACHE_OBJECTS_LEAST), OBJECTS_MOST);
 }
 
 int cache_new(const struct cache_config *config, struct cache **ret, struct err *err)

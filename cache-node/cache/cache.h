@@ -37,6 +37,7 @@ struct cache_config {
 	const struct cache_tier_config *tiers;
 	size_t tier_count;
 	uint64_t memory_max; /* bytes of buffers for fetches in flight; at least 16 MiB */
+	size_t objects_max;  /* eviction begins above so many; 0: CACHE_OBJECTS_LEAST */
 	/* An object was sealed: new opens may pass it through. */
 	void (*sealed)(void *ctx, const struct hash256 *id);
 	/* A sealed object turned out to be damaged and was dropped: nobody new may read its file. NULL: nobody wants to know. */
@@ -47,6 +48,11 @@ struct cache_config {
 	int64_t scrub_ns; /* everything held is read and verified once in so long; 0: only by cache_scrub() */
 	void *ctx;
 };
+
+#define CACHE_OBJECTS_LEAST ((size_t)6000000)
+
+/* cache_config.objects_max for a process that may use @bytes of memory (docs/design/storage.md). */
+size_t cache_objects_for_memory(uint64_t bytes);
 
 /* Opens the tiers and finds what a former process left there: sealed objects all, partial ones by their bitmaps. Objects
  * are usable at once; accounting of old files goes on in the background. 0, -errno with words. */
@@ -157,10 +163,32 @@ struct cache_entry {
 /* @e is borrowed. It runs under no lock. A result other than 0 ends a walk, which returns it. */
 typedef int cache_visit_fn(void *ctx, const struct cache_entry *e);
 
-/* Visits the objects that @dataset is charged for and that were used since @since_ns, some perhaps twice. It reads their
- * sidecars. The walk goes once around the index from *@cursor (any value), where it notes how far it got. 0 or -ENOMEM. */
-MUST_CHECK int cache_walk(struct cache *c, uint32_t dataset, int64_t since_ns, size_t *cursor,
-			  cache_visit_fn *visit, void *ctx);
+struct cache_walk {
+	uint32_t dataset; /* only objects that it is charged for; CACHE_NO_DATASET: all */
+	int64_t since_ns; /* only those that were used since then */
+	uint64_t
+		cursor; /* the walk goes once around the index from here (any value), and notes how far it got */
+	/* Optional; asked before a sidecar is read, where the placement key is known. It runs under no lock. */
+	bool (*selects)(void *ctx, const struct hash256 *id, const struct placement_key *key,
+			int64_t used_ns);
+	cache_visit_fn *visit;
+	void *ctx;
+};
+
+/* Visits cached objects, for which it reads their sidecars. 0, -ENOMEM, or the result of the visitor. */
+MUST_CHECK int cache_walk(struct cache *c, struct cache_walk *w);
+
+/* Tells the placement key of an object that a walk has visited. After a restart the cache knows only those of packed objects. */
+void cache_note_placement(struct cache *c, const struct hash256 *id, const struct placement_key *key);
+
+/* Starts a log of the objects whose cached bytes or owners change, and gives its end. 0 or -ENOMEM. */
+MUST_CHECK int cache_changes_begin(struct cache *c, uint64_t *ret_position);
+
+/* Visits every object that has changed since *@position, which it advances, and perhaps others. @owned: @dataset is or was charged
+ * for it. 0, -EOVERFLOW if the log no longer reaches back so far, -ENOMEM, or the result of the visitor. */
+typedef int cache_change_fn(void *ctx, const struct hash256 *id, bool owned);
+MUST_CHECK int cache_changes(struct cache *c, uint32_t dataset, uint64_t *position, cache_change_fn *visit,
+			     void *ctx);
 
 /* Visits the object @id, if it is cached. */
 MUST_CHECK int cache_visit(struct cache *c, const struct hash256 *id, cache_visit_fn *visit, void *ctx);
@@ -410,6 +438,8 @@ struct cache_stats {
 	uint64_t restore_ns;                /* until what a former process left was known; 0: not yet */
 	uint64_t left[CACHE_CAUSES];        /* objects that left a tier, by enum cache_cause */
 	uint64_t uring;                     /* 1: the kernel writes files by io_uring */
+	uint64_t objects_max;               /* as in the config */
+	uint64_t walked_headers;            /* sidecars that walks and cache_visit() have read */
 	uint64_t buffers_used, buffers_max; /* bytes */
 	uint64_t read_ahead_max;            /* of those, the bytes that read-ahead and loads may take */
 	struct cache_histogram read_latency, fill_latency;

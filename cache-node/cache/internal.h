@@ -23,7 +23,7 @@
 struct counters {
 	atomic_uint_fast64_t reads, read_bytes, hit_bytes, miss_bytes, fetches, fetched_bytes, sealed,
 		corrupt_blocks, passed_by_bytes, reread_bytes, scrubbed, scrubbed_bytes, warmed_bytes,
-		ahead_bytes, cancelled, restore_ns, left[CACHE_CAUSES];
+		ahead_bytes, cancelled, restore_ns, walked_headers, left[CACHE_CAUSES];
 };
 
 struct histogram {

@@ -91,6 +91,8 @@ void cache_stats_get(struct cache *c, struct cache_stats *ret)
 				    .ahead_bytes = atomic_load(&n->ahead_bytes),
 				    .cancelled = atomic_load(&n->cancelled),
 				    .pinned_bytes = share_pinned_bytes(&c->storage.shares),
+				    .objects_max = c->config.objects_max,
+				    .walked_headers = atomic_load(&n->walked_headers),
 				    .restore_ns = atomic_load(&n->restore_ns)};
 	scheduler_stats(c, ret);
 	for (size_t i = 0; i < CACHE_CAUSES; i++)

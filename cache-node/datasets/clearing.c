@@ -134,8 +134,10 @@ static void clear_some(struct datasets *all)
 	if (c->count)
 		take_turn(c);
 	if (!c->count) /* what it misses stays until room is needed */
-		(void)!cache_walk(all->config.cache, c->dataset->number, INT64_MIN, &(size_t){0},
-				  evict_unlisted, c);
+		(void)!cache_walk(all->config.cache, &(struct cache_walk){.dataset = c->dataset->number,
+									  .since_ns = INT64_MIN,
+									  .visit = evict_unlisted,
+									  .ctx = c});
 	(void)pthread_mutex_lock(&all->lock);
 	if (c->count)
 		return;

@@ -124,6 +124,7 @@ struct node_dataset {
 	uint64_t slow_publishes; /* see node_dataset_note_slow_publish() */
 	struct reach reach;
 	struct usage_suspects suspects;
+	struct usage_running running;
 	struct usage_state usage;
 	struct namespace_usage writes; /* see pending_refresh() */
 	char format_obstacle[64];      /* as in WriteStatus */

@@ -39,6 +39,18 @@ Larder__V1__CachePolicy__Placement node_dataset_placement(struct node_dataset *d
 	return d->set->spec->cache.placement;
 }
 
+uint64_t node_dataset_placement_mark(const struct ring *ring, Larder__V1__CachePolicy__Placement placement)
+{
+	return ring ? ring->mark + 2 * (uint64_t)placement * PLACEMENT_REPLICAS_MAX : 0;
+}
+
+uint64_t node_dataset_current_placement(struct node_dataset *d)
+{
+	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(d);
+
+	return node_dataset_placement_mark(ring, node_dataset_placement(d));
+}
+
 static struct peer_request describe(uint64_t config, const struct manifest_found *entry)
 {
 	size_t len;
@@ -355,7 +367,7 @@ void objects_drop_stripe(struct node_dataset *d, const struct peer_request *q)
 	(void)evict(d, &s, true, false, &(uint64_t){0});
 }
 
-enum identity objects_identify(struct node_dataset *d, const struct cache_entry *e, struct peer_request *ret)
+static enum identity identify(struct node_dataset *d, const struct cache_entry *e, struct peer_request *ret)
 {
 	struct peer_request f = {.key = e->key, .validator = e->validator, .size = e->file_size};
 
@@ -375,6 +387,18 @@ enum identity objects_identify(struct node_dataset *d, const struct cache_entry 
 			return is_shared(d, set, &f) ? IDENTITY_SHARED : IDENTITY_UNSHARED;
 		}
 	return IDENTITY_UNKNOWN;
+}
+
+enum identity objects_identify(struct node_dataset *d, const struct cache_entry *e, struct peer_request *ret)
+{
+	enum identity identity = identify(d, e, ret);
+
+	if (identity != IDENTITY_UNKNOWN)
+		cache_note_placement(d->all->config.cache, &e->id,
+				     &(struct placement_key){ret->file,
+							     (uint32_t)(e->base / CACHE_STRIPE_BYTES),
+							     (uint32_t)stripe_count(e->size)});
+	return identity;
 }
 
 int objects_inspect(struct node_dataset *d, const struct peer_request *file, const struct cache_entry *e,

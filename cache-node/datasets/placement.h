@@ -20,6 +20,12 @@ struct ring *node_dataset_ring(struct node_dataset *d);
 /* Its cache.placement. */
 Larder__V1__CachePolicy__Placement node_dataset_placement(struct node_dataset *d);
 
+/* A number that changes with the division of a load among the nodes; 0 if @ring is NULL. */
+uint64_t node_dataset_placement_mark(const struct ring *ring, Larder__V1__CachePolicy__Placement placement);
+
+/* The same for the ring and the spec that @d has now. */
+uint64_t node_dataset_current_placement(struct node_dataset *d);
+
 /* The cache id of a file, and whether nodes may share its bytes. 0, or -ESTALE if the sources of @config are unknown. */
 MUST_CHECK int node_dataset_file_id(struct node_dataset *d, uint64_t config,
 				    const struct manifest_found *entry, struct hash256 *ret,

@@ -28,10 +28,11 @@ struct pass {
 	struct node_dataset *dataset;
 	struct rebalance_state *state;
 	const struct ring *ring;
-	bool moves;             /* the ring changed; else the pass only creates replicas */
-	bool offers_all;        /* also to nodes that owned the stripe before */
-	bool restores;          /* loads the stripes that this node inherits */
-	uint64_t unknown_bytes; /* of objects whose sidecars do not say which file they belong to */
+	struct ring_change change; /* since the last successful pass */
+	bool moves;                /* the ring changed; else the pass only creates replicas */
+	bool offers_all;           /* also to nodes that owned the stripe before */
+	bool restores;             /* loads the stripes that this node inherits */
+	uint64_t unknown_bytes;    /* of objects whose sidecars do not say which file they belong to */
 	uint64_t unshared_bytes;
 	uint64_t config;            /* of the version whose manifest is scanned */
 	struct peer_request listed; /* the file that this scan is at */
@@ -214,6 +215,25 @@ static int offer_object(struct pass *p, const struct peer_request *file, const s
 	return 0;
 }
 
+static bool is_draining(const struct peer_members *m)
+{
+	return m && m->list->nodes[PEER_SELF]->info->draining;
+}
+
+/* Whether offer_stripe() may find a node for the object. A drain must see all, to report what stays behind. */
+static bool may_move(void *ctx, const struct hash256 *id, const struct placement_key *key, int64_t used_ns)
+{
+	const struct pass *p = ctx;
+
+	(void)id;
+	if (is_draining(p->ring->members) ||
+	    (p->ring->replicas > 1 && (p->offers_all || used_ns >= p->state->replicated_ns)))
+		return true;
+	if (!p->offers_all)
+		return ring_change_affects(&p->change, key);
+	return key->count > 1 || !ring_is_among(p->ring, &key->file, key->first, 1);
+}
+
 static int visit_cached(void *ctx, const struct cache_entry *e)
 {
 	struct pass *p = ctx;
@@ -280,18 +300,6 @@ static int visit_file(void *ctx, const struct manifest_found *f)
 	return r || !ring_changed(p) ? r : -ECANCELED;
 }
 
-static bool lost_a_node(const struct ring *old, const struct ring *now)
-{
-	for (size_t i = 0; i < old->count; i++) {
-		bool found = false;
-		for (size_t j = 0; j < now->members->list->n_nodes && !found; j++)
-			found = now->members->weights[j].id == old->members->weights[old->nodes[i].node].id;
-		if (!found)
-			return true;
-	}
-	return false;
-}
-
 /* Nobody knows what a lost node held. This node's own stripes are a random sample: if all are cached, so was the dataset. */
 static bool was_pinned_and_cached(struct node_dataset *d, const struct catalog_head *head)
 {
@@ -314,11 +322,6 @@ static bool was_pinned_and_cached(struct node_dataset *d, const struct catalog_h
 	return cached;
 }
 
-static bool is_draining(const struct peer_members *m)
-{
-	return m && m->list->nodes[PEER_SELF]->info->draining;
-}
-
 /* Only the manifest names what a lost node may have held, and the files of objects that older versions cached. */
 static int scan_manifest(struct pass *p)
 {
@@ -332,7 +335,7 @@ static int scan_manifest(struct pass *p)
 	if (!held)
 		return 0;
 	p->config = head.config;
-	p->restores = lost_a_node(p->state->settled, p->ring) && was_pinned_and_cached(d, &head);
+	p->restores = ring_lost_a_node(p->state->settled, p->ring) && was_pinned_and_cached(d, &head);
 	if (!p->restores && !p->unknown_bytes)
 		return 0;
 	int r = versions_open_held(d, &head.root, &m);
@@ -342,6 +345,22 @@ static int scan_manifest(struct pass *p)
 static uint64_t handover_rate(const struct cache_options *o)
 {
 	return o && o->handover_rate ? o->handover_rate : MAX(cpus_available() * RATE_PER_CPU, RATE_LEAST);
+}
+
+static int walk_cache(struct pass *p)
+{
+	struct cache_walk walk = {.dataset = p->dataset->number,
+				  .since_ns = p->moves ? INT64_MIN : p->state->replicated_ns,
+				  .cursor = p->state->cursor,
+				  .selects = may_move,
+				  .visit = visit_cached,
+				  .ctx = p};
+
+	ring_change_init(&p->change, p->state->settled, p->ring);
+	int r = cache_walk(p->dataset->all->config.cache, &walk);
+	ring_change_done(&p->change);
+	p->state->cursor = walk.cursor;
+	return r;
 }
 
 static int run_pass(struct node_dataset *d, const struct ring *ring, bool moves, bool holds_any)
@@ -360,8 +379,7 @@ static int run_pass(struct node_dataset *d, const struct ring *ring, bool moves,
 	p->rate = handover_rate(d->all->config.options);
 	p->offers_all = !s->offered_all || is_draining(ring->members);
 	if (holds_any && ring->members->list->n_nodes > 1)
-		r = cache_walk(d->all->config.cache, d->number, moves ? INT64_MIN : s->replicated_ns,
-			       &s->cursor, visit_cached, p);
+		r = walk_cache(p);
 	if (!r && moves)
 		r = scan_manifest(p);
 	flush(p);
@@ -382,16 +400,16 @@ static void schedule(struct node_dataset *d, struct ring *ring, int64_t now_ns)
 {
 	struct rebalance_state *s = &d->rebalance;
 	/* After a start this node cannot tell who is missing. */
-	bool waits = !is_draining(ring->members) && (!s->settled || lost_a_node(s->settled, ring));
+	bool waits = !is_draining(ring->members) && (!s->settled || ring_lost_a_node(s->settled, ring));
 
 	if (!s->settled) {
 		s->settled = ring_ref(ring);
 		syncing_check_preload(d);
 	}
-	s->seen = ring->mark;
 	s->draining = is_draining(ring->members);
 	s->retry_ns = 0;
 	s->due_ns = now_ns + (waits ? d->all->config.repair_delay_ns : 0);
+	s->seen = ring->mark;
 }
 
 static void tend(void *ctx, struct node_dataset *d)

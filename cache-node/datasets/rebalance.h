@@ -25,7 +25,7 @@ struct rebalance_state {
 	int64_t replicate_ns;  /* new stripes are not looked for before */
 	uint64_t writes;       /* changes of the cache, at the last pass */
 	int64_t replicated_ns; /* since 1970; what was cached before was offered to the other replicas */
-	size_t cursor;         /* of cache_walk(), so that a pass continues where a cancelled one stopped */
+	uint64_t cursor;       /* of cache_walk(), so that a pass continues where a cancelled one stopped */
 	uint64_t left_bytes;   /* that the last pass for a new ring could not offer to anybody */
 };
 

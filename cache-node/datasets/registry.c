@@ -61,6 +61,7 @@ static void destroy(struct node_dataset *d)
 	peers_set_dataset(d->all->config.peers, d->number, NULL, NULL, 0, 0, false);
 	rebalance_done(&d->rebalance);
 	(void)mem_free(d->suspects.hashes);
+	usage_running_done(&d->running);
 	(void)source_set_free(d->set, d->all->config.cache);
 	syncing_forget(&d->want);
 	events_done(d);

@@ -31,6 +31,9 @@ struct count {
 	uint64_t config;
 	bool with_total;
 	struct usage *usage;
+	struct usage_sums *sums;
+	uint64_t *
+		position; /* unless NULL, gets the end of the cache's log before a large dataset is counted */
 	struct manifest *manifest; /* NULL: this node does not hold it */
 	int64_t current_ns;        /* an object that was used since then is part of the version */
 	bool knows_suspects;       /* else this count looks up every object, and collects them */
@@ -121,35 +124,33 @@ static bool update_suspects(struct count *c, const struct catalog_head *head)
 
 /* ---- counting ---- */
 
+static int count_peeked(const struct count *c, struct usage_object *o)
+{
+	o->cached = cache_peek(c->dataset->all->config.cache, &o->id, o->size);
+	return o->cached ? usage_sums_put(c->sums, o, c->ring) : 0;
+}
+
 static int count_file(void *ctx, const struct manifest_found *f)
 {
 	const struct count *c = ctx;
-	struct cache *cache = c->dataset->all->config.cache;
-	uint64_t size = f->e.size, in_stripes = 0;
-	struct hash256 id;
-	bool shared;
+	struct usage_object o = {.file_size = f->e.size};
 
-	if (f->e.type != MANIFEST_FILE || !size)
+	if (f->e.type != MANIFEST_FILE || !o.file_size)
 		return 0;
-	int r = node_dataset_file_id(c->dataset, c->config, f, &id, &shared);
-	if (r)
-		return r;
-	uint64_t whole = cache_peek(cache, &id, size);
-	bool placed = shared && c->ring;
-	for (uint64_t i = 0; (placed || size > CACHE_STRIPE_BYTES) && i < stripe_count(size); i++) {
-		const struct hash256 stripe = stripe_id(&id, size, i);
-		uint64_t bytes = stripe_bytes(size, i),
-			 cached = whole == size ? bytes : cache_peek(cache, &stripe, bytes);
-		in_stripes += cached;
-		if (!placed || (!cached && !c->with_total) || !ring_is_among(c->ring, &id, i, 1))
-			continue;
-		c->usage->primary += cached;
-		c->usage->primary_total += bytes;
+	int r = node_dataset_file_id(c->dataset, c->config, f, &o.file, &o.shared);
+	for (uint64_t i = 0; !r && i < stripe_count(o.file_size); i++) {
+		o.id = stripe_id(&o.file, o.file_size, i);
+		o.base = i * CACHE_STRIPE_BYTES;
+		o.size = stripe_bytes(o.file_size, i);
+		r = count_peeked(c, &o);
+		if (c->with_total && o.shared && c->ring && ring_is_among(c->ring, &o.file, i, 1))
+			c->usage->primary_total += o.size;
 	}
-	c->usage->total += size;
-	c->usage->local += MAX(whole, in_stripes);
-	c->usage->unshared += shared ? 0 : MAX(whole, in_stripes);
-	return atomic_load(&c->dataset->all->usage.stop) ? -ECANCELED : 0;
+	if (!r && o.file_size > CACHE_STRIPE_BYTES)
+		r = count_peeked(
+			c, &(struct usage_object){o.file, o.file, o.file_size, 0, o.file_size, 0, o.shared});
+	c->usage->total += o.file_size;
+	return atomic_load(&c->dataset->all->usage.stop) ? -ECANCELED : r;
 }
 
 /* Whether the version has @file, as far as its key tells its path. */
@@ -182,68 +183,254 @@ static bool is_outdated(struct count *c, const struct peer_request *file)
 	return true;
 }
 
+static int put_entry(const struct count *c, const struct cache_entry *e, const struct peer_request *file,
+		     enum identity identity)
+{
+	uint64_t cached = e->complete ? e->size : cache_peek(c->dataset->all->config.cache, &e->id, e->size);
+
+	return usage_sums_put(c->sums,
+			      &(struct usage_object){e->id, file->file, e->size, e->base, file->size, cached,
+						     identity == IDENTITY_SHARED},
+			      c->ring);
+}
+
 /* If the manifest is not here, every object is taken to be part of the version. */
 static int count_object(void *ctx, const struct cache_entry *e)
 {
 	struct count *c = ctx;
-	struct cache *cache = c->dataset->all->config.cache;
 	struct peer_request file;
 
 	if (atomic_load(&c->dataset->all->usage.stop))
 		return -ECANCELED;
 	enum identity identity = objects_identify(c->dataset, e, &file);
 	if (identity == IDENTITY_UNKNOWN ||
-	    (e->size != file.size && cache_peek(cache, &file.file, file.size) == file.size) ||
 	    (c->manifest && e->used_ns < c->current_ns && is_outdated(c, &file)))
 		return 0;
-	uint64_t cached = e->complete ? e->size : cache_peek(cache, &e->id, e->size);
-	c->usage->local += cached;
-	c->usage->unshared += identity == IDENTITY_UNSHARED ? cached : 0;
-	if (identity != IDENTITY_SHARED || !c->ring || (!e->complete && e->size > CACHE_STRIPE_BYTES))
-		return 0;
-	for (uint64_t i = e->base / CACHE_STRIPE_BYTES; i < stripe_count(e->base + e->size); i++)
-		if (ring_is_among(c->ring, &file.file, i, 1))
-			c->usage->primary += MIN(cached, stripe_bytes(file.size, i));
-	return 0;
+	return put_entry(c, e, &file, identity);
+}
+
+static struct count count_of(struct node_dataset *d, const struct catalog_head *head, const struct ring *ring,
+			     struct usage_sums *sums, struct usage *usage)
+{
+	return (struct count){.dataset = d,
+			      .ring = ring,
+			      .config = head->config,
+			      .usage = usage,
+			      .sums = sums,
+			      /* Readers may still be at an older version, unless there is none. */
+			      .current_ns = head->version == 1 ? head->committed_ns : INT64_MAX};
+}
+
+/* Leaves count.manifest NULL if this node does not hold it. *ret_stats describes the version. */
+static int open_manifest(struct count *c, const struct catalog_head *head, struct manifest_stats *ret_stats)
+{
+	struct node_dataset *d = c->dataset;
+
+	(void)pthread_mutex_lock(&d->lock);
+	bool detached = d->detached;
+	*ret_stats = d->stats;
+	(void)pthread_mutex_unlock(&d->lock);
+	int r = detached ? 0 : versions_open_held(d, &head->root, &c->manifest);
+	if (c->manifest)
+		manifest_stats_get(c->manifest, ret_stats);
+	return r;
+}
+
+static void take_sums(struct count *c)
+{
+	c->usage->placement = c->ring ? c->ring->mark : 0;
+	c->usage->local = MIN(c->sums->local, c->usage->total);
+	c->usage->unshared = c->sums->unshared;
+	c->usage->primary = c->sums->primary;
+}
+
+static int count_by_walk(struct count *c, const struct catalog_head *head, bool holds_any)
+{
+	struct cache_walk walk = {
+		.dataset = c->dataset->number, .since_ns = INT64_MIN, .visit = count_object, .ctx = c};
+
+	c->knows_suspects = c->manifest && update_suspects(c, head);
+	int r = holds_any ? cache_walk(c->dataset->all->config.cache, &walk) : 0;
+	if (c->manifest && !r && !c->knows_suspects && !c->lost_suspect)
+		settle_suspects(&c->dataset->suspects, head);
+	return r;
+}
+
+enum method { COUNTED = 0 /* without a place in the log */, SCANNED, WALKED };
+
+/* Fills count.sums, which is empty, and count.usage. Returns the method, or -errno. */
+static int count_all(struct count *c, const struct catalog_head *head)
+{
+	struct cache_dataset_stats held;
+	struct manifest_stats stats;
+
+	*c->usage = (struct usage){.version = head->version};
+	int r = open_manifest(c, head, &stats);
+	if (r)
+		return r;
+	cache_dataset_stats_get(c->dataset->all->config.cache, c->dataset->number, &held);
+	uint64_t steps = stats.entries + stats.bytes / CACHE_STRIPE_BYTES;
+	bool scans = c->manifest && (c->with_total || steps <= MAX(SMALL_ENTRIES_MAX,
+								   ENTRIES_PER_OBJECT * held.cached_objects));
+	bool runs = c->position && steps > SMALL_ENTRIES_MAX && held.cached_objects &&
+		    cache_changes_begin(c->dataset->all->config.cache, c->position) == 0;
+	c->usage->total = scans ? 0 : stats.bytes;
+	r = scans ? manifest_scan(c->manifest, 0, UINT64_MAX, count_file, c)
+		  : count_by_walk(c, head, held.cached_objects > 0);
+	c->manifest = manifest_free(c->manifest);
+	take_sums(c);
+	return r ? r : !runs ? COUNTED : scans ? SCANNED : WALKED;
 }
 
 int usage_count(struct node_dataset *d, const struct catalog_head *head, const struct ring *ring,
 		bool with_total, struct usage *ret)
 {
-	CLEANUP(manifest_free) struct manifest *m = NULL;
-	struct cache_dataset_stats held;
+	struct usage_sums sums = {.local = 0};
+	struct count c = count_of(d, head, ring, &sums, ret);
 
-	*ret = (struct usage){.version = head->version, .placement = ring ? ring->mark : 0};
-	(void)pthread_mutex_lock(&d->lock);
-	bool detached = d->detached;
-	struct manifest_stats stats = d->stats;
-	(void)pthread_mutex_unlock(&d->lock);
-	int r = detached ? 0 : versions_open_held(d, &head->root, &m);
-	if (r)
-		return r;
-	if (m)
-		manifest_stats_get(m, &stats);
-	cache_dataset_stats_get(d->all->config.cache, d->number, &held);
-	struct count c = {.dataset = d,
-			  .ring = ring,
-			  .config = head->config,
-			  .with_total = with_total,
-			  .usage = ret,
-			  .manifest = m,
-			  /* Readers may still be at an older version, unless there is none. */
-			  .current_ns = head->version == 1 ? head->committed_ns : INT64_MAX};
-	if (m &&
-	    (with_total || stats.entries <= MAX(SMALL_ENTRIES_MAX, ENTRIES_PER_OBJECT * held.cached_objects)))
-		return manifest_scan(m, 0, UINT64_MAX, count_file, &c);
-	c.knows_suspects = m && update_suspects(&c, head);
-	if (held.cached_objects)
-		r = cache_walk(d->all->config.cache, d->number, INT64_MIN, &(size_t){0}, count_object, &c);
-	if (m && !r && !c.knows_suspects && !c.lost_suspect)
-		settle_suspects(&d->suspects, head);
-	ret->total = stats.bytes;
-	ret->local = MIN(ret->local, ret->total);
+	c.with_total = with_total;
+	int r = count_all(&c, head);
+	usage_sums_done(&sums);
+	return MIN(r, 0);
+}
+
+/* ---- running sums ---- */
+
+struct update {
+	struct count count;
+	const struct catalog_head *head;
+	struct usage_running *running;
+	struct ring_change change;
+	bool found; /* the object that was asked for */
+};
+
+void usage_running_done(struct usage_running *r)
+{
+	usage_sums_done(&r->sums);
+	(void)ring_unref(r->ring);
+	*r = (struct usage_running){.set = NULL};
+}
+
+static const void *current_set(struct node_dataset *d)
+{
+	LOCK_GUARD(&d->lock);
+	return d->set;
+}
+
+/* As usage_count(), and keeps the sums of a large dataset of which something is cached. */
+static int start_running(struct node_dataset *d, const struct catalog_head *head, struct ring *ring,
+			 struct usage *ret)
+{
+	struct usage_running *running = &d->running;
+	struct count c = count_of(d, head, ring, &running->sums, ret);
+
+	running->set = current_set(d);
+	running->ring = ring_ref(ring);
+	c.position = &running->position;
+	int r = count_all(&c, head);
+	running->was_scanned = r == SCANNED;
+	if (r <= COUNTED)
+		usage_running_done(running);
+	return MIN(r, 0);
+}
+
+/* -ESTALE where only a scan can tell whether the version has the object. */
+static int update_object(void *ctx, const struct cache_entry *e)
+{
+	struct update *u = ctx;
+	struct count *c = &u->count;
+	struct peer_request file;
+	enum identity identity = objects_identify(c->dataset, e, &file);
+	bool counts = identity != IDENTITY_UNKNOWN;
+
+	u->found = true;
+	if (counts && e->used_ns < c->current_ns && !usage_sums_has(c->sums, &e->id)) {
+		int r = c->manifest ? 0 : open_manifest(c, u->head, &(struct manifest_stats){.entries = 0});
+		if (r)
+			return r;
+		counts = !c->manifest || is_listed(c, &file);
+	}
+	if (counts)
+		return put_entry(c, e, &file, identity);
+	return u->running->was_scanned ? -ESTALE : usage_sums_remove(c->sums, &e->id);
+}
+
+static int update_changed(void *ctx, const struct hash256 *id, bool owned)
+{
+	struct update *u = ctx;
+	struct datasets *all = u->count.dataset->all;
+
+	if (!owned && !usage_sums_has(u->count.sums, id)) {
+		u->running->others_cached = true;
+		return 0;
+	}
+	u->found = false;
+	int r = atomic_load(&all->usage.stop) ? -ECANCELED
+					      : cache_visit(all->config.cache, id, update_object, u);
+	return r || u->found ? r : usage_sums_remove(u->count.sums, id);
+}
+
+/* Updates an object of one stripe at once, without its sidecar. */
+static bool needs_update(void *ctx, const struct hash256 *id, const struct placement_key *key,
+			 int64_t used_ns)
+{
+	struct update *u = ctx;
+
+	(void)used_ns;
+	if (!usage_sums_has(u->count.sums, id) || !ring_change_affects(&u->change, key))
+		return false;
+	if (key->count == 1)
+		usage_sums_set_primary(u->count.sums, id,
+				       ring_is_among(u->count.ring, &key->file, key->first, 1));
+	return key->count > 1;
+}
+
+static int update_if_counted(void *ctx, const struct cache_entry *e)
+{
+	struct update *u = ctx;
+
+	return usage_sums_has(u->count.sums, &e->id) ? update_object(u, e) : 0;
+}
+
+static int follow_ring(struct update *u, struct ring *ring)
+{
+	struct usage_running *running = u->running;
+	struct node_dataset *d = u->count.dataset;
+	struct cache_walk walk = {.dataset = running->was_scanned ? CACHE_NO_DATASET : d->number,
+				  .since_ns = INT64_MIN,
+				  .selects = needs_update,
+				  .visit = update_if_counted,
+				  .ctx = u};
+
+	if (!ring || !running->ring)
+		return ring == running->ring ? 0 : -ESTALE;
+	if (ring->mark == running->ring->mark)
+		return 0;
+	ring_change_init(&u->change, running->ring, ring);
+	int r = cache_walk(d->all->config.cache, &walk);
+	ring_change_done(&u->change);
+	(void)ring_unref(running->ring);
+	running->ring = ring_ref(ring);
 	return r;
 }
+
+/* Brings the sums up to date, and puts them into @usage. After an error they are wrong. */
+static int update_running(struct node_dataset *d, const struct catalog_head *head, struct ring *ring,
+			  struct usage *usage)
+{
+	struct update u = {.count = count_of(d, head, ring, &d->running.sums, usage),
+			   .head = head,
+			   .running = &d->running};
+
+	int r = d->running.set == current_set(d) ? follow_ring(&u, ring) : -ESTALE;
+	if (!r)
+		r = cache_changes(d->all->config.cache, d->number, &d->running.position, update_changed, &u);
+	(void)manifest_free(u.count.manifest);
+	take_sums(&u.count);
+	return r;
+}
+
+/* ---- the thread ---- */
 
 /* What one round over all datasets shares. */
 struct round {
@@ -251,18 +438,45 @@ struct round {
 	int64_t others_ns; /* OTHERS_NS, or more if there are many datasets */
 };
 
+static bool is_same_version(const struct usage_state *a, const struct usage_state *b)
+{
+	return a->last.version == b->last.version && hash256_compare(&a->root, &b->root) == 0;
+}
+
 static bool is_due(const struct usage_state *was, const struct usage_state *now, const struct round *round)
 {
 	int64_t age_ns = now->counted_ns - was->counted_ns;
 
-	if (was->last.version != now->last.version || hash256_compare(&was->root, &now->root) != 0)
+	if (!is_same_version(was, now))
 		return true;
 	if (was->took_ns > CHEAP_NS && age_ns < 10 * was->took_ns)
 		return false;
-	return (was->last.placement != now->last.placement && was->last.local) ||
+	return was->is_stale || (was->last.placement != now->last.placement && was->last.local) ||
 	       was->before.writes != now->before.writes ||
 	       was->before.cached_bytes != now->before.cached_bytes ||
 	       (was->node_changes != now->node_changes && (was->last.local || age_ns > round->others_ns));
+}
+
+/* Whether the running sums gave the figures for @now. */
+static bool refresh_running(struct node_dataset *d, const struct catalog_head *head, struct ring *ring,
+			    const struct round *round, struct usage_state now)
+{
+	const struct usage_state *was = &d->usage;
+	/* Only a scan finds what other datasets have cached of this one. It may take a hundredth of the time. */
+	bool scans = d->running.was_scanned && d->running.others_cached &&
+		     now.counted_ns - was->counted_ns > MAX(round->others_ns, 100 * was->took_ns);
+
+	now.last = was->last;
+	now.counted_ns = was->counted_ns;
+	now.took_ns = was->took_ns;
+	bool updated = !scans && update_running(d, head, ring, &now.last) == 0;
+	if (!updated)
+		usage_running_done(&d->running);
+	LOCK_GUARD(&d->lock);
+	if (updated)
+		d->usage = now;
+	d->usage.is_stale = !updated;
+	return updated;
 }
 
 static void refresh(void *ctx, struct node_dataset *d)
@@ -277,13 +491,16 @@ static void refresh(void *ctx, struct node_dataset *d)
 	now.root = head.root;
 	now.last = (struct usage){.version = head.version, .placement = ring ? ring->mark : 0};
 	cache_dataset_stats_get(d->all->config.cache, d->number, &now.before);
+	if (d->running.set && is_same_version(&d->usage, &now) && refresh_running(d, &head, ring, round, now))
+		return;
 	if (!is_due(&d->usage, &now, round)) { /* only this thread writes it */
 		LOCK_GUARD(&d->lock);
 		if (!d->usage.last.local) /* nothing counts the same under any placement */
 			d->usage.last.placement = now.last.placement;
 		return;
 	}
-	if (now.node_changes && usage_count(d, &head, ring, false, &now.last) != 0)
+	usage_running_done(&d->running);
+	if (now.node_changes && start_running(d, &head, ring, &now.last) != 0)
 		return;
 	now.took_ns = clock_mono_ns() - now.counted_ns;
 	LOCK_GUARD(&d->lock);

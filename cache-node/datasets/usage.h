@@ -2,9 +2,9 @@
  * usage - counts how much of a dataset's current version is cached, Private to datasets/.
  *
  * The cache's own counters cannot tell: they include older versions and file system overhead. One thread counts, only when a status
- * is wanted and the cache has changed, and spends at most a tenth of its time on a large dataset. It walks what is cached, so a
- * node's work follows its own share, and looks up only the keys that a sync changed.
- * It scans the manifest instead only where that is about as short, since it needs no disk.
+ * is wanted and the cache has changed. A large dataset is counted once for each version, by walking what is cached or, where that is
+ * about as short, by scanning the manifest. From then on its sums follow the cache's log of changes. Where they cannot, the thread
+ * spends at most a tenth of its time on counting the dataset again.
  */
 #ifndef CACHE_NODE_DATASETS_USAGE_H
 #define CACHE_NODE_DATASETS_USAGE_H
@@ -14,6 +14,7 @@
 #include <stdatomic.h>
 
 #include "cache-node/datasets/placement.h"
+#include "cache-node/datasets/usage_sums.h"
 
 struct usage {
 	uint64_t version, placement; /* of the count; placement is the ring's mark */
@@ -30,7 +31,18 @@ struct usage_state {
 	struct hash256 root;
 	struct cache_dataset_stats before; /* when the count began */
 	uint64_t node_changes;             /* the same for the whole cache */
-	int64_t counted_ns, took_ns;
+	int64_t counted_ns, took_ns;       /* of the last full count */
+	bool is_stale;                     /* the running sums were given up since */
+};
+
+/* The running sums of a large dataset. In a dataset; only the counting thread uses it. */
+struct usage_running {
+	const void *set; /* the sources that they are for; NULL: there are none */
+	struct usage_sums sums;
+	struct ring *ring;  /* a reference, or NULL */
+	uint64_t position;  /* in the cache's log of changes */
+	bool was_scanned;   /* so they include objects that only other datasets are charged for ... */
+	bool others_cached; /* ... and there may be more of those now */
 };
 
 /* The keys that may be cached although a version lacks them, so that a count looks only those up in its manifest. In a dataset;
@@ -55,6 +67,9 @@ struct usage_counter {
 /* Initializes the counter; joins its thread. */
 void usage_init(struct usage_counter *c);
 void usage_stop(struct usage_counter *c);
+
+/* Frees the running sums, and leaves none. */
+void usage_running_done(struct usage_running *r);
 
 /* Counts a version under @ring (may be NULL), on the calling thread. usage.primary_total is right only @with_total, which
  * scans the manifest. 0 or -errno. */

@@ -234,9 +234,7 @@ int node_dataset_preload(struct node_dataset *d, Larder__V1__JobSpec **ret)
 			spec.n_globs = m->preload->n_paths;
 			spec.bandwidth = m->preload->bandwidth;
 		}
-		spec.placement = ring ? ring->mark + 2 * (uint64_t)d->set->spec->cache.placement *
-							     PLACEMENT_REPLICAS_MAX
-				      : 0;
+		spec.placement = node_dataset_placement_mark(ring, d->set->spec->cache.placement);
 		spec.detached = true;
 		spec.preload = head.version;
 		copy = message_copy(&spec.base);

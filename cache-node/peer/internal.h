@@ -77,6 +77,9 @@ struct peers {
 
 extern const struct cache_remote peer_fetch_ops;
 
+/* Makes @m, which it borrows, the members from which rings are made. */
+void peers_publish_members(struct peers *p, struct peer_members *m);
+
 /* Prepares the listeners, which open when `listen` is posted to the first loop. */
 void peer_listeners_init(struct peers *p);
 

@@ -52,7 +52,7 @@ static void save_members(const struct peers *p, const struct peer_members *m)
 		log_write(LOG_WARN, "cannot save the list of peers", LOG_STR("error", err_text(r)), NULL);
 }
 
-static void publish_members(struct peers *p, struct peer_members *m)
+void peers_publish_members(struct peers *p, struct peer_members *m)
 {
 	LOCK_GUARD(&p->lock);
 	(void)peer_members_unref(p->members);
@@ -74,7 +74,7 @@ int peers_update(struct peers *p, const Larder__V1__Changes *changes)
 	}
 	if (!changes->revision || !p->staged || !p->staged->has_self || p->staged == p->members)
 		return 0;
-	publish_members(p, p->staged);
+	peers_publish_members(p, p->staged);
 	save_members(p, p->staged);
 	return 1;
 }

@@ -126,6 +126,105 @@ bool ring_is_among(const struct ring *r, const struct hash256 *file, uint64_t st
 						r->largest, PEER_SELF, top);
 }
 
+/* ---- changes ---- */
+
+static uint64_t id_at(const struct ring *r, uint32_t node)
+{
+	return r->members->weights[node].id;
+}
+
+/* Whether @node of @r is eligible in @other, and equal there. Nodes keep their order, so the search starts at the last match. */
+static bool is_also_in(const struct ring *r, uint32_t node, const struct ring *other, size_t *hint)
+{
+	for (size_t n = 0; n < other->count; n++) {
+		size_t i = (*hint + n) % other->count;
+		uint32_t twin = other->nodes[i].node;
+		if (id_at(other, twin) != id_at(r, node))
+			continue;
+		*hint = i;
+		return other->members->weights[twin].share_bytes == r->members->weights[node].share_bytes &&
+		       strcmp(other->members->zones[twin], r->members->zones[node]) == 0;
+	}
+	return false;
+}
+
+static void add_differences(struct ring_change *c, const struct ring *r, const struct ring *other)
+{
+	for (size_t i = 0, hint = 0; i < r->count; i++)
+		if (!is_also_in(r, r->nodes[i].node, other, &hint))
+			c->nodes[c->count++] = (struct ring_difference){r, r->nodes[i].node};
+}
+
+void ring_change_init(struct ring_change *c, const struct ring *old, const struct ring *now)
+{
+	*c = (struct ring_change){.old = old, .now = now};
+	if (old->replicas != now->replicas || old->largest != now->largest) /* which scales all weights */
+		return;
+	c->nodes = mem_resize(NULL, old->count + now->count, sizeof *c->nodes);
+	if (!c->nodes)
+		return;
+	add_differences(c, now, old);
+	add_differences(c, old, now);
+}
+
+void ring_change_done(struct ring_change *c)
+{
+	c->nodes = mem_free(c->nodes);
+}
+
+static void list_owners(const struct ring *r, const struct hash256 *file, uint64_t stripe,
+			uint64_t ret[PLACEMENT_REPLICAS_MAX])
+{
+	struct ring_order o;
+
+	ring_rank(r, file, stripe, &o);
+	for (size_t i = 0; i < o.count; i++)
+		if (o.owns[i])
+			*ret++ = id_at(r, o.nodes[i]);
+}
+
+static bool has_other_owners(const struct ring_change *c, const struct hash256 *file, uint64_t stripe)
+{
+	uint64_t before[PLACEMENT_REPLICAS_MAX] = {0}, after[PLACEMENT_REPLICAS_MAX] = {0};
+	bool may_have = !c->nodes;
+
+	for (size_t i = 0; i < c->count && !may_have; i++) {
+		const struct ring *r = c->nodes[i].ring;
+		may_have =
+			placement_is_home(file, stripe, r->members->weights, r->nodes, r->count, r->largest,
+					  c->nodes[i].node, r->replicas > 1 ? PLACEMENT_REPLICAS_MAX : 1);
+	}
+	if (!may_have)
+		return false;
+	list_owners(c->old, file, stripe, before);
+	list_owners(c->now, file, stripe, after);
+	return memcmp(before, after, sizeof before) != 0;
+}
+
+bool ring_change_affects(const struct ring_change *c, const struct placement_key *key)
+{
+	for (uint64_t i = 0; i < key->count; i++)
+		if (has_other_owners(c, &key->file, key->first + i))
+			return true;
+	return false;
+}
+
+bool ring_lost_a_node(const struct ring *old, const struct ring *now)
+{
+	size_t members = now->members->list->n_nodes;
+
+	for (size_t i = 0, at = 0; i < old->count; i++) {
+		size_t tried = 0;
+		for (; tried < members && id_at(now, (uint32_t)at) != id_at(old, old->nodes[i].node); tried++)
+			at = (at + 1) % members;
+		if (tried == members)
+			return true;
+	}
+	return false;
+}
+
+/* ---- routes ---- */
+
 struct steps {
 	const struct ring *ring;
 	uint64_t failed; /* id of a node to leave out */

@@ -11,6 +11,7 @@
 
 #include "cache-node/peer/members.h"
 #include "cache-node/peer/wire.h"
+#include "cache-node/storage/config.h"
 
 #define RING_STEPS_MAX 12
 
@@ -70,6 +71,26 @@ static inline bool ring_is_primary(const struct ring_order *o)
 {
 	return o->count && o->self == 0;
 }
+
+/* The difference between two rings of a dataset, which it borrows. */
+struct ring_change {
+	const struct ring *old, *now;
+	struct ring_difference {
+		const struct ring *ring;
+		uint32_t
+			node; /* is eligible in that ring, and not with the same weight and zone in the other */
+	} * nodes;            /* owned; NULL: any stripe may have other owners */
+	size_t count;
+};
+
+void ring_change_init(struct ring_change *c, const struct ring *old, const struct ring *now);
+void ring_change_done(struct ring_change *c);
+
+/* Whether a stripe of @key has other owners now, or the same in another order. Most take a few hashes for each changed node. */
+bool ring_change_affects(const struct ring_change *c, const struct placement_key *key);
+
+/* Whether a node that is eligible in @old is no member in @now. */
+bool ring_lost_a_node(const struct ring *old, const struct ring *now);
 
 struct ring_step {
 	uint32_t node; /* PEER_SELF: this node's own stripe object */

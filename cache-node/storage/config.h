@@ -7,6 +7,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "common/base/hash.h"
+
 enum cache_tier_kind { CACHE_TIER_DISK = 1, CACHE_TIER_DRAM = 2 };
 #define CACHE_TIERS_MAX \
 	UINT16_MAX /* what a number in the index can name; only those that are given take memory */
@@ -36,5 +38,11 @@ struct cache_limits {
 #define CACHE_GROUPS_MAX 256
 
 #define CACHE_NO_DATASET UINT32_MAX
+
+/* What decides which nodes own an object: its file, and the stripes of that which it covers. */
+struct placement_key {
+	struct hash256 file;
+	uint32_t first, count;
+};
 
 #endif

@@ -1,3 +1,4 @@
+#include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -22,7 +23,7 @@ static void random_puts_and_takes_agree_with_a_plain_array(void **state)
 {
 	enum { N = 300 };
 	static uint64_t model[N];
-	struct index x = {.slots = NULL};
+	struct index x = {.count = 0};
 	struct rng r = rng_seeded(11);
 	size_t count = 0;
 	print_message("seed 11\n");
@@ -52,25 +53,50 @@ static void random_puts_and_takes_agree_with_a_plain_array(void **state)
 	index_done(&x);
 }
 
-static void room_made_before_holds_what_comes_where_it_was(void **state)
+static int count_entry(void *ctx, const struct index_entry *e)
 {
-	enum { N = 100000 };
-	struct index x = {.slots = NULL};
-	struct index_entry e = {.id = id_of(0), .bytes = 7};
-	assert_int_equal(index_put(&x, &e), 0);
-	assert_int_equal(index_reserve(&x, N), 0);
-	const struct index_entry *slots = x.slots;
-	for (uint64_t i = 1; i < N; i++) {
-		uint64_t key = i * UINT64_C(0x9e3779b97f4a7c15);
-		memcpy(e.id.bytes, &key, sizeof key);
-		index_prefetch(&x, &e.id);
-		assert_int_equal(index_put(&x, &e), 0);
+	++*(size_t *)ctx;
+	return 0;
+}
+
+static struct placement_key key_of(uint32_t n)
+{
+	return (struct placement_key){.file = id_of(n), .first = n, .count = 1};
+}
+
+static void a_growing_index_keeps_its_entries_and_their_keys_up_to_its_limit(void **state)
+{
+	enum { N = 1000000, KEYS = 1000 };
+	struct index x = {.count_max = N};
+	size_t slots = 0, seen = 0;
+	for (uint32_t i = 0; i <= N; i++) {
+		const struct index_entry e = {.id = hash256_of(&i, sizeof i), .bytes = 1};
+		const struct placement_key key = key_of(i);
+		assert_int_equal(index_put(&x, &e), i < N ? 0 : -EBUSY);
+		if (i < KEYS)
+			index_set_placement(&x, &e.id, &key);
 	}
-	assert_ptr_equal(x.slots, slots);
-	assert_int_equal(x.count, N);
-	assert_int_equal(index_reserve(&x, 1), 0); /* it never shrinks */
-	assert_ptr_equal(x.slots, slots);
-	assert_int_equal(index_find(&x, &e.id)->bytes, 7);
+	for (size_t i = 0; i < INDEX_SEGMENTS; i++) {
+		assert_in_range(x.segments[i].count, 1, 2 * N / INDEX_SEGMENTS);
+		slots += x.segments[i].slot_count;
+	}
+	assert_in_range(slots, N, N * 5 / 3);
+	for (uint64_t i = 0; i < 4369; i++) /* which divides 2^64 - 1, and does not fit the segments */
+		(void)index_visit_range(&x, i * (UINT64_MAX / 4369), (i + 1) * (UINT64_MAX / 4369) - 1,
+					count_entry, &seen);
+	assert_int_equal(seen, N);
+	for (uint32_t i = 0; i < 2 * KEYS; i++) { /* the later ones reuse the memory of the earlier ones */
+		const struct hash256 id = hash256_of(&i, sizeof i);
+		const struct placement_key key = key_of(i);
+		if (i >= KEYS) {
+			assert_int_equal(index_placement(&x, index_find(&x, &id)).count, 0);
+			index_set_placement(&x, &id, &key);
+		}
+		const struct placement_key got = index_placement(&x, index_find(&x, &id));
+		assert_memory_equal(&got, &key, sizeof key);
+		assert_true(i >= KEYS || index_take(&x, &id, NULL));
+	}
+	assert_int_equal(x.key_count, KEYS);
 	index_done(&x);
 }
 
@@ -78,7 +104,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(random_puts_and_takes_agree_with_a_plain_array),
-		cmocka_unit_test(room_made_before_holds_what_comes_where_it_was),
+		cmocka_unit_test(a_growing_index_keeps_its_entries_and_their_keys_up_to_its_limit),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

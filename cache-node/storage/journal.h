@@ -24,7 +24,7 @@
 #include "common/base/hash.h"
 
 #define JOURNAL_RECORD_BYTES 96 /* the header has as many */
-#define JOURNAL_BYTES_MAX    (UINT64_C(1) << 30)
+#define JOURNAL_BYTES_MAX    (UINT64_C(1) << 38)
 
 /* What became of an object. OPEN: its files change, and say themselves what is in them. */
 enum journal_kind { JOURNAL_GONE = 0, JOURNAL_OPEN = 1, JOURNAL_PARTIAL = 2, JOURNAL_SEALED = 3 };

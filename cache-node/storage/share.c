@@ -522,6 +522,14 @@ bool share_fits(struct shares *s, uint16_t number, uint64_t bytes)
 
 /* ---- what follows from it ---- */
 
+bool share_is_owner(struct shares *s, uint16_t number, uint16_t who)
+{
+	(void)pthread_mutex_lock(&s->lock);
+	bool owns = number == who || is_owner(&s->items[number], who);
+	(void)pthread_mutex_unlock(&s->lock);
+	return owns;
+}
+
 bool share_is_others(struct shares *s, uint16_t number, uint16_t who)
 {
 	uint16_t owners[OWNERS_MAX];

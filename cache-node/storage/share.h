@@ -102,6 +102,9 @@ void share_move(struct shares *s, uint16_t from, uint16_t to, uint64_t bytes);
  * there are OWNERS_MAX others; or no memory. */
 MUST_CHECK bool share_join(struct shares *s, uint16_t *number, uint16_t who, uint64_t bytes);
 
+/* Whether share @who is @number, or one of its owners. */
+bool share_is_owner(struct shares *s, uint16_t number, uint16_t who);
+
 /* Whether somebody else than share @who owns what is counted there, whose dataset is there. */
 bool share_is_others(struct shares *s, uint16_t number, uint16_t who);
 

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "common/base/cpus.h"
 #include "common/base/mem.h"
@@ -140,6 +141,13 @@ static int parse_chunks(struct node_config *c, const char *text)
 
 	c->chunks = text;
 	return neighbour_address_check(text, &err) ? complain("chunks", text, err.text) : 0;
+}
+
+uint64_t node_config_usable_memory(const struct node_config *c)
+{
+	uint64_t machine = (uint64_t)MAX(sysconf(_SC_PHYS_PAGES), 0) * (uint64_t)sysconf(_SC_PAGESIZE);
+
+	return MIN(c->memory_limit, machine - MIN(machine, c->dram_bytes));
 }
 
 /* More CPUs receive more at once, so they get more buffers, within an eighth of the available memory and a quarter of the

@@ -68,4 +68,7 @@ struct node_config {
 MUST_CHECK int node_config_parse(int argc, char **argv, struct node_config *ret);
 void node_config_done(struct node_config *c);
 
+/* Bytes of memory that the process may use, without the in-memory tier: its limit, or the machine's. */
+uint64_t node_config_usable_memory(const struct node_config *c);
+
 #endif

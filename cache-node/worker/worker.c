@@ -151,6 +151,7 @@ static int open_cache(struct worker *w, struct err *err)
 	struct cache_config config = {.tiers = tiers,
 				      .tier_count = w->start->tier_count,
 				      .memory_max = c->memory_bytes,
+				      .objects_max = cache_objects_for_memory(node_config_usable_memory(c)),
 				      .sealed = on_sealed,
 				      .spoiled = on_spoiled,
 				      .wanted = on_wanted,

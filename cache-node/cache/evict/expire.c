@@ -9,11 +9,10 @@
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 
-#define SLOTS_AT_ONCE 4096            /* of the index, looked at under one lock */
-#define DUE_MAX       256             /* that go between two looks */
-#define LOOK_MIN_NS   (NS_PER_S / 10) /* between two looks */
-#define LOOK_MAX_NS   (60 * NS_PER_S)
-#define LOOKS_A_TTL   16
+#define DUE_MAX     256             /* that go between two looks */
+#define LOOK_MIN_NS (NS_PER_S / 10) /* between two looks */
+#define LOOK_MAX_NS (60 * NS_PER_S)
+#define LOOKS_A_TTL 16
 
 /* How long objects of a share may lie unused; 0: without end. */
 static int64_t ttl_of(struct cache *c, uint16_t share)
@@ -32,16 +31,15 @@ struct due {
 	uint16_t tier;
 };
 
-/* Looks through some slots from @at on. The number found; where it goes on in *at. Under table.lock. */
-static size_t look(struct cache *c, size_t *at, int64_t now_ns, struct due due[DUE_MAX])
+/* Looks through some entries from @at on, which it advances. The number found. Under table.lock. */
+static size_t look(struct cache *c, struct index_cursor *at, int64_t now_ns, struct due due[DUE_MAX])
 {
+	const struct index_entry *e;
 	size_t n = 0;
-	for (size_t end = *at + SLOTS_AT_ONCE; *at < MIN(end, c->table->index.slot_count) && n < DUE_MAX;
-	     (*at)++) {
-		const struct index_entry *e = &c->table->index.slots[*at];
-		if (e->bytes && is_due(c, e->share, e->used_ns, now_ns))
+	for (size_t seen = 0;
+	     seen < INDEX_ENTRIES_AT_ONCE && n < DUE_MAX && (e = index_next(&c->table->index, at)); seen++)
+		if (is_due(c, e->share, e->used_ns, now_ns))
 			due[n++] = (struct due){.key = index_key(&e->id), .tier = e->tier};
-	}
 	return n;
 }
 
@@ -49,12 +47,12 @@ static size_t look(struct cache *c, size_t *at, int64_t now_ns, struct due due[D
 static void expire_indexed(struct cache *c, int64_t now_ns)
 {
 	struct due due[DUE_MAX];
-	size_t at = 0;
+	struct index_cursor at = {0};
 	bool more = true;
 	while (more && !atomic_load(&c->quit)) {
 		(void)pthread_mutex_lock(&c->table->lock);
 		size_t n = look(c, &at, now_ns, due);
-		more = at < c->table->index.slot_count;
+		more = !index_scan_ended(&at);
 		for (size_t i = 0; i < n; i++) {
 			struct cache_departure d;
 			(void)evictor_drop_indexed(c, due[i].key, due[i].tier, CACHE_CAUSE_UNUSED, &d);

@@ -46,12 +46,12 @@ static int add(struct known *k, const struct hash256 *id, pack_place place, uint
 static int add_indexed(struct cache *c, size_t tier, struct known *k)
 {
 	struct index_entry entries[BATCH];
-	size_t at = 0;
+	struct index_cursor at = {0};
 	int r = 0;
 	for (bool end = false; r == 0 && !end;) {
 		(void)pthread_mutex_lock(&c->table->lock);
 		size_t n = index_packed(&c->table->index, (uint16_t)tier, &at, entries, BATCH);
-		end = at >= c->table->index.slot_count;
+		end = index_scan_ended(&at);
 		(void)pthread_mutex_unlock(&c->table->lock);
 		for (size_t i = 0; i < n && r == 0; i++)
 			r = add(k, &entries[i].id, entries[i].place, entries[i].bytes);

@@ -254,7 +254,7 @@ static uint64_t drop_claims(struct cache *c, size_t tier)
 	struct tier *t = &c->storage.tiers[tier];
 	struct hash256 ids[DROPS_AT_ONCE];
 	uint64_t count = 0;
-	size_t at = 0;
+	struct index_cursor at = {0};
 	for (bool end = false; !end && !atomic_load(&c->quit);) {
 		(void)pthread_mutex_lock(&c->table->lock);
 		size_t n = index_ids(&c->table->index, (uint16_t)tier, true, &at, ids, DROPS_AT_ONCE);
@@ -268,7 +268,7 @@ static uint64_t drop_claims(struct cache *c, size_t tier)
 			tier_unlink(t, &ids[i]); /* a half of it may be there */
 			count++;
 		}
-		end = at >= c->table->index.slot_count;
+		end = index_scan_ended(&at);
 		(void)pthread_mutex_unlock(&c->table->lock);
 	}
 	if (count)
@@ -309,7 +309,7 @@ void restore_look(struct cache *c)
 void restore_forget(struct cache *c, size_t tier)
 {
 	struct hash256 ids[DROPS_AT_ONCE];
-	size_t at = 0;
+	struct index_cursor at = {0};
 	bool some = false;
 	atomic_store(&c->storage.tiers[tier].known, false);
 	pack_disown(&c->storage.tiers[tier]);
@@ -320,9 +320,9 @@ void restore_forget(struct cache *c, size_t tier)
 		for (size_t i = 0; i < n; i++)
 			restore_unlearn(c, &ids[i]);
 		some |= n > 0;
-		end = at >= c->table->index.slot_count && !some;
-		if (at >= c->table->index.slot_count) {
-			at = 0;
+		end = index_scan_ended(&at) && !some;
+		if (index_scan_ended(&at)) {
+			at = (struct index_cursor){0};
 			some = false;
 		}
 		(void)pthread_mutex_unlock(&c->table->lock);
@@ -404,14 +404,14 @@ static void believe(struct claims *l, const struct index_entry *claim)
 	(void)atomic_fetch_add(&t->claimed, 1);
 }
 
-/* Up to BATCH of them, by their slots. Each lies anywhere in three large tables: all are asked of memory before one is needed. */
+/* Up to BATCH of them, by their addresses. Each lies anywhere in three large tables: all are asked of memory before one is needed. */
 static void believe_some(struct claims *l, const struct aged *slots, size_t count)
 {
 	struct cache *c = l->c;
 	struct index_entry claims[BATCH];
 	uint64_t keys[BATCH] = {0};
 	for (size_t i = 0; i < count; i++)
-		claims[i] = l->entries.slots[slots[i].key];
+		claims[i] = *(const struct index_entry *)(uintptr_t)slots[i].key;
 	(void)pthread_mutex_lock(&c->table->lock);
 	for (size_t i = 0; i < count; i++) {
 		index_prefetch(&c->table->index, &claims[i].id);
@@ -427,18 +427,20 @@ static void believe_some(struct claims *l, const struct aged *slots, size_t coun
 static int believe_all(struct claims *l)
 {
 	struct cache *c = l->c;
-	const struct index_entry *slots = l->entries.slots;
+	struct index_cursor at = {0};
 	struct found_list order = {.items = mem_resize(NULL, l->entries.count, sizeof *order.items)};
 	if (!order.items)
 		return -ENOMEM;
-	for (size_t i = 0; i < l->entries.slot_count; i++)
-		if (slots[i].bytes && slots[i].claimed)
-			order.items[order.count++] = (struct aged){.key = i, .used_ns = slots[i].used_ns};
+	for (const struct index_entry *e; (e = index_next(&l->entries, &at));)
+		if (e->claimed)
+			order.items[order.count++] =
+				(struct aged){.key = (uintptr_t)e, .used_ns = e->used_ns};
 	by_age_sort(order.items, order.count);
-	(void)pthread_mutex_lock(&c->table->lock);
-	(void)!index_reserve(&c->table->index,
-			     c->table->index.count + order.count); /* else it grows as they come */
-	(void)pthread_mutex_unlock(&c->table->lock);
+	for (size_t i = 0; i < INDEX_SEGMENTS; i++) { /* else they grow as the entries come */
+		(void)pthread_mutex_lock(&c->table->lock);
+		(void)!index_reserve(&c->table->index, i, c->table->index.count + order.count);
+		(void)pthread_mutex_unlock(&c->table->lock);
+	}
 	for (size_t i = 0; i < order.count && !atomic_load(&c->quit); i += BATCH)
 		believe_some(l, order.items + i, MIN(order.count - i, (size_t)BATCH));
 	(void)mem_free(order.items);
@@ -450,11 +452,11 @@ static void look_at_open(struct claims *l)
 {
 	struct tier *t = &l->c->storage.tiers[l->tier];
 	struct found_list found = {.items = NULL};
+	struct index_cursor at = {0};
 	struct stat st;
 
-	for (size_t i = 0; i < l->entries.slot_count && !atomic_load(&l->c->quit); i++) {
-		const struct index_entry *e = &l->entries.slots[i];
-		if (!e->bytes || e->claimed)
+	for (const struct index_entry *e; !atomic_load(&l->c->quit) && (e = index_next(&l->entries, &at));) {
+		if (e->claimed)
 			continue;
 		if (stat_file(t, &e->id, TIER_DATA, &st))
 			look_at(l->c, l->tier, &e->id, TIER_DATA, &found);
@@ -473,8 +475,10 @@ static void load_tier(struct cache *c, size_t tier)
 		.c = c, .tier = tier, .names = mem_calloc(SHARES_MAX, sizeof *l.names), .name_count = 1};
 	int64_t start_ns = clock_mono_ns();
 	int r = !t->journal ? -ENOENT : l.names ? 0 : -ENOMEM;
-	if (r == 0) /* most logs hold two records of each object */
-		r = index_reserve(&l.entries, journal_found(t->journal, &l.past) / 2);
+	uint64_t records = r ? 0 : journal_found(t->journal, &l.past);
+	l.entries.count_max = c->table->index.count_max;
+	for (size_t i = 0; r == 0 && i < INDEX_SEGMENTS; i++) /* most logs hold two records of each object */
+		r = index_reserve(&l.entries, i, records / 2);
 	if (r == 0)
 		r = journal_read(t->journal, take_claims, &l);
 	if (r == 0)
@@ -499,7 +503,8 @@ static bool fill_indexed(struct cache *c, size_t tier, uint8_t mark)
 {
 	struct index_entry entries[BATCH];
 	struct journal_record records[BATCH];
-	size_t at = 0, round = 0;
+	struct index_cursor at = {0};
+	size_t round = 0;
 	bool good = true;
 	while (good && !atomic_load(&c->quit)) {
 		(void)pthread_mutex_lock(&c->table->lock);
@@ -508,13 +513,15 @@ static bool fill_indexed(struct cache *c, size_t tier, uint8_t mark)
 			records[i] = table_journal_record(c, &entries[i]);
 		/* Under the lock: what happens next is noted behind it. */
 		good = journal_fill(c->storage.tiers[tier].journal, records, n);
-		bool end = at >= c->table->index.slot_count;
+		bool end = index_scan_ended(&at);
 		(void)pthread_mutex_unlock(&c->table->lock);
 		round += n;
 		if (end && round == 0)
 			return good;
-		if (end) /* again, until there are none: some may have moved before @at */
-			at = round = 0;
+		if (end) { /* again, until there are none: some may have moved before @at */
+			at = (struct index_cursor){0};
+			round = 0;
+		}
 	}
 	return false;
 }

@@ -23,13 +23,14 @@ static void pool_free(struct cache *c, struct pool_of_share *p)
 
 static int pool_add(struct cache *c, uint16_t share)
 {
-	const struct policy_config config = POLICY_DEFAULT;
+	struct policy_config config = POLICY_DEFAULT;
 	struct ledger *l = &c->table->ledger;
 	struct pool_of_share *more = mem_resize(l->pools, l->count + 1, sizeof *more);
 	int r = more ? 0 : -ENOMEM;
 	if (r)
 		return r;
 	l->pools = more;
+	config.entries_max = (uint32_t)(c->config.objects_max + c->config.objects_max / 3);
 	more[l->count] =
 		(struct pool_of_share){.share = share,
 				       .policies = mem_calloc(c->storage.tier_count, sizeof(struct policy *)),
@@ -86,11 +87,10 @@ static int migrants_of(struct cache *c, uint16_t share, struct migrant **ret, si
 	struct migrant *all = mem_resize(NULL, c->table->index.count + c->table->live + 1, sizeof *all);
 	if (!all)
 		return -ENOMEM;
-	for (size_t i = 0; i < c->table->index.slot_count; i++) {
-		const struct index_entry *e = &c->table->index.slots[i];
-		if (e->bytes && e->share == share)
+	struct index_cursor at = {0};
+	for (const struct index_entry *e; (e = index_next(&c->table->index, &at));)
+		if (e->share == share)
 			all[n++] = (struct migrant){index_key(&e->id), e->bytes, e->used_ns, e->tier};
-	}
 	for (size_t i = 0; i < c->table->bucket_count; i++)
 		for (struct cache_object *o = c->table->buckets[i]; o; o = o->next)
 			if (o->listed && o->share == share)
@@ -204,6 +204,7 @@ void ledger_restore(struct cache_object *o, struct tier *t, uint64_t bytes)
 
 void ledger_restore_indexed(struct cache *c, const struct index_entry *e)
 {
+	changes_note(c, &e->id, e->share);
 	(void)!policy_restore(policy_at(c, e->share, e->tier), index_key(&e->id), e->bytes); /* as above */
 }
 
@@ -214,6 +215,7 @@ void ledger_prefetch(const struct cache *c, size_t tier, const uint64_t *keys, s
 
 void ledger_remove_indexed(struct cache *c, const struct index_entry *e)
 {
+	changes_note(c, &e->id, e->share);
 	policy_remove(policy_at(c, e->share, e->tier), index_key(&e->id));
 }
 
@@ -243,6 +245,7 @@ void ledger_move(struct cache_object *o, uint16_t share, uint64_t bytes)
 {
 	const struct cache *c = o->cache;
 	uint16_t listed = o->listed;
+	o->differs_from_index = true;
 	if (listed && c->table->ledger.number[o->share] != c->table->ledger.number[share]) {
 		ledger_remove(o);
 		o->share = share;

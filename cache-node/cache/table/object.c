@@ -56,6 +56,9 @@ static void lookup_ends(struct cache_object *o, struct body *b, const struct ind
 	}
 	if (known || b)
 		atomic_store(&o->used_ns, known ? known->used_ns : b->found_ns);
+	o->differs_from_index = lost || moves ||
+				(b && (!known || known->sealed != atomic_load(&b->sealed) ||
+				       known->bytes != body_charged(b)));
 	if (lost || moves)
 		ledger_remove(o);
 	if (b) {

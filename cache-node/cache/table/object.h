@@ -43,7 +43,8 @@ struct cache_object {
 		[OWNERS_MAX]; /* 1 + numbers of datasets that use it and are charged for it, once it is sealed */
 	uint16_t listed;      /* table.lock: 1 + number of the tier whose policy knows it; 0: none */
 	uint16_t share;       /* table.lock: of its body, and whose policy knows it */
-	atomic_uint_fast64_t served;    /* bytes answered by the daemon since it is live */
+	bool differs_from_index;     /* table.lock: the tiers or its owners are not as its index entry said */
+	atomic_uint_fast64_t served; /* bytes answered by the daemon since it is live */
 	atomic_uint_fast64_t read_here; /* bytes that this node's readers got since it is live */
 	atomic_uint_fast64_t moved;     /* of those, bytes that were read with CACHE_PAGES_MOVE */
 	atomic_bool is_split_stripe;    /* never passed through, so reads verify it and sealing does not */

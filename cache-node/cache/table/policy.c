@@ -1,7 +1,8 @@
 /*
  * An entry's life: FREE -> SMALL -> MAIN -> SMALL (demoted) -> GHOST -> MAIN, SMALL or FREE; SMALL -> HELD -> SMALL. Victims leave
  * from the small queue, or before that from SPARE, which the other rules do not see.
- * Entries refer to each other by their numbers, so that the array can move when it grows.
+ * Entries refer to each other by their numbers, so that the array can move when it grows. The buckets grow by linear hashing
+ * (Litwin 1980): each new entry brings a bucket and splits one chain, so that no call rehashes all.
  */
 #include "cache-node/cache/table/policy.h"
 
@@ -10,7 +11,6 @@
 #include "common/base/mem.h"
 
 #define NONE    UINT32_MAX
-#define FIRST   64           /* entries made at first */
 #define CREDIT  UINT64_C(16) /* bytes that may leave the small queue for a byte used in the main queue */
 #define BACKOFF UINT64_C(8)  /* bytes of ghosts that are refused for each byte displaced by mistake */
 
@@ -37,6 +37,7 @@ struct policy {
 	struct entry *entries; /* @room of them */
 	uint32_t *buckets;     /* as many */
 	uint32_t room;         /* a power of two, or 0 */
+	uint32_t count;        /* of both that are in use; above half of the room */
 	struct queue queues[QUEUES];
 	uint64_t fruitless;      /* turns since the last victim */
 	uint64_t spares_refused; /* since the last victim */
@@ -49,7 +50,8 @@ struct policy {
 static uint32_t *bucket_of(const struct policy *p, uint64_t key)
 {
 	/* Fibonacci hashing (Knuth 6.4): keys of tests and of the simulator are small numbers. */
-	return &p->buckets[(key * UINT64_C(0x9e3779b97f4a7c15)) >> 32 & (p->room - 1)];
+	uint32_t i = (uint32_t)(key * UINT64_C(0x9e3779b97f4a7c15) >> 32) & (p->room - 1);
+	return &p->buckets[i < p->count ? i : i - p->room / 2];
 }
 
 static uint32_t find(const struct policy *p, uint64_t key)
@@ -145,6 +147,7 @@ int policy_new(const struct policy_config *config, struct policy **ret)
 	if (!p)
 		return -ENOMEM;
 	p->config = *config;
+	p->config.entries_max = config->entries_max ? config->entries_max : UINT32_C(1) << 31;
 	for (int i = 0; i < QUEUES; i++)
 		p->queues[i] = (struct queue){.head = NONE, .tail = NONE};
 	*ret = p;
@@ -160,28 +163,37 @@ struct policy *policy_free(struct policy *p)
 	return mem_free(p);
 }
 
-/* Twice the room. All entries are in use. */
+/* Doubles the arrays. Their new halves take no memory until they are used, and large ones move without a copy. */
+static int double_room(struct policy *p)
+{
+	uint32_t room = MAX(2 * p->room, 1u);
+	uint32_t *buckets = mem_resize(p->buckets, room, sizeof *buckets);
+	if (!buckets)
+		return -ENOMEM;
+	p->buckets = buckets;
+	struct entry *entries = mem_resize(p->entries, room, sizeof *entries);
+	if (!entries)
+		return -ENOMEM;
+	p->entries = entries;
+	p->room = room;
+	return 0;
+}
+
+/* Adds a free entry and a bucket. */
 static int grow(struct policy *p)
 {
-	uint32_t old = p->room, room = old ? 2 * old : FIRST;
-	uint32_t *buckets = mem_resize(NULL, room, sizeof *buckets);
-	struct entry *entries = buckets ? mem_resize(p->entries, room, sizeof *entries) : NULL;
-	if (!entries) {
-		(void)mem_free(buckets);
+	if (p->count == p->room && double_room(p))
 		return -ENOMEM;
-	}
-	(void)mem_free(p->buckets);
-	p->entries = entries;
-	p->buckets = buckets;
-	p->room = room;
-	for (uint32_t i = 0; i < room; i++)
-		buckets[i] = NONE;
-	for (uint32_t i = 0; i < old; i++)
+	uint32_t added = p->count++, split = added - p->room / 2;
+	p->buckets[added] = NONE;
+	uint32_t i = p->buckets[split];
+	p->buckets[split] = NONE;
+	for (uint32_t next; i != NONE; i = next) {
+		next = p->entries[i].chain;
 		chain_in(p, i);
-	for (uint32_t i = room; i-- > old;) {
-		entries[i] = (struct entry){.chain = NONE};
-		push(p, i, FREE);
 	}
+	p->entries[added] = (struct entry){.chain = NONE};
+	push(p, added, FREE);
 	return 0;
 }
 
@@ -190,7 +202,7 @@ static int take_free(struct policy *p, uint64_t key, uint64_t bytes, uint32_t *r
 {
 	int r = 0;
 	if (p->queues[FREE].head == NONE)
-		r = p->room >= POLICY_ENTRIES_MAX ? -EBUSY : grow(p);
+		r = p->count >= p->config.entries_max ? -EBUSY : grow(p);
 	if (r && p->queues[GHOST].tail == NONE)
 		return r;
 	if (r)
@@ -545,5 +557,5 @@ void policy_check(const struct policy *p)
 		CHECK(bytes == queue->bytes);
 		entries += count;
 	}
-	CHECK(entries == p->room);
+	CHECK(entries == p->count);
 }

@@ -16,7 +16,7 @@
  * Pure: no clock, lock or file; the same code runs in the node and in the simulator. Objects are known by 64 bits of their id:
  * two that share them share an entry, and their owner treats them as one.
  *
- * Threads: the owner's lock. Memory: 36 bytes an object or ghost, grown by doubling; at POLICY_ENTRIES_MAX ghosts give way.
+ * Threads: the owner's lock. Memory: 36 bytes an object or ghost, added one by one; at policy_config.entries_max ghosts give way.
  */
 #ifndef CACHE_NODE_CACHE_TABLE_POLICY_H
 #define CACHE_NODE_CACHE_TABLE_POLICY_H
@@ -26,8 +26,7 @@
 
 #include "common/base/attr.h"
 
-#define POLICY_ENTRIES_MAX (UINT32_C(8) << 20) /* objects and ghosts; a power of two */
-#define POLICY_USES_MAX    3                   /* what is counted of an object's uses */
+#define POLICY_USES_MAX 3 /* what is counted of an object's uses */
 
 struct policy;
 
@@ -37,6 +36,7 @@ struct policy_config {
 	uint32_t promote_at;   /* uses in the small queue with which an object asks; 1 to POLICY_USES_MAX */
 	uint32_t
 		idle_of_100; /* bytes, of the bytes held, after which an unused main queue counts as idle; 0: it never does */
+	uint32_t entries_max; /* objects and ghosts, up to 2^31; 0: that many */
 };
 #define POLICY_DEFAULT \
 	((struct policy_config){.small_of_100 = 5, .ghost_of_100 = 60, .promote_at = 1, .idle_of_100 = 400})

@@ -357,9 +357,12 @@ static void one_call_looks_at_no_more_than_it_is_told(void **state)
 
 static void at_the_bound_ghosts_give_way_and_then_objects_are_refused(void **state)
 {
-	CLEANUP(policy_free) struct policy *p = fresh();
+	CLEANUP(policy_free) struct policy *p = NULL;
+	struct policy_config config = POLICY_DEFAULT;
 	uint64_t victim, n = 0;
-	for (; n < POLICY_ENTRIES_MAX; n++)
+	config.entries_max = 100000;
+	assert_int_equal(policy_new(&config, &p), 0);
+	for (; n < config.entries_max; n++)
 		assert_int_equal(policy_put(p, n, 1), 0);
 	assert_int_equal(policy_put(p, n, 1), -EBUSY);
 	assert_false(policy_touch(p, n));

@@ -4,6 +4,7 @@
 #ifndef CACHE_NODE_CACHE_TABLE_STATE_H
 #define CACHE_NODE_CACHE_TABLE_STATE_H
 
+#include "cache-node/cache/table/changes.h"
 #include "cache-node/cache/table/policy.h"
 #include "cache-node/cache/table/reuse.h"
 #include "cache-node/cache/table/table.h"
@@ -27,6 +28,7 @@ struct object_table {
 	size_t bucket_count, live;
 	struct index index;
 	size_t objects_max; /* index entries above which eviction starts */
+	struct change_log changes;
 	struct ledger ledger;
 	struct reuse reuse;
 	struct cache_departure left[CACHE_DEPARTURES]; /* a ring of the latest evictions */

@@ -28,7 +28,8 @@ int table_init(struct cache *c)
 	(void)pthread_mutex_init(&t->lock, NULL);
 	(void)pthread_cond_init(&t->evicted, NULL);
 	list_init(&t->evicting);
-	t->objects_max = INDEX_ENTRIES_HIGH;
+	t->objects_max = c->config.objects_max;
+	t->index.count_max = t->objects_max + t->objects_max / 20; /* further objects are not kept */
 	t->bucket_count = BUCKETS_FIRST;
 	t->buckets = mem_calloc(t->bucket_count, sizeof(struct cache_object *));
 	return t->buckets ? ledger_init(c) : -ENOMEM;
@@ -43,6 +44,7 @@ void table_done(struct cache *c)
 	CHECK(t->live == 0);
 	ledger_done(c);
 	index_done(&t->index);
+	(void)mem_free(t->changes.items);
 	(void)mem_free(t->buckets);
 	(void)pthread_mutex_destroy(&t->lock);
 	(void)pthread_cond_destroy(&t->evicted);
@@ -383,6 +385,14 @@ static void note_put(struct cache_object *o, const struct index_entry *e)
 		c->hooks->space_needed(c);
 }
 
+struct placement_key object_placement(const struct cache_object *o)
+{
+	if (o->size == o->source_size)
+		return (struct placement_key){o->id, 0, (uint32_t)stripe_count(o->size)};
+	return (struct placement_key){o->route.file, (uint32_t)(o->base / CACHE_STRIPE_BYTES),
+				      o->route.remote != NULL};
+}
+
 /* The object's last reference went: what the tiers hold of it goes to the index. Under table.lock. */
 static void table_remove(struct cache *c, struct cache_object *o)
 {
@@ -393,6 +403,7 @@ static void table_remove(struct cache *c, struct cache_object *o)
 	*at = o->next;
 	c->table->live--;
 	admission_note_reads(o);
+	changes_note_put(o);
 	if (!o->body)
 		return;
 	struct index_entry e = {.id = o->id,
@@ -402,12 +413,16 @@ static void table_remove(struct cache *c, struct cache_object *o)
 				.share = o->body->share,
 				.tier = (uint16_t)(o->body->tier - c->storage.tiers),
 				.sealed = atomic_load(&o->body->sealed),
-				.mark = o->body->tier->mark}; /* noted below if that matters */
+				.mark = o->body->tier->mark & 3u}; /* noted below if that matters */
 	ledger_put(o, o->body->tier, e.bytes);
 	if (tier_state(o->body->tier) == TIER_FAILED || index_put(&c->table->index, &e) != 0) {
+		changes_note(c, &o->id, o->share);
 		ledger_remove(o);
 		(void)body_unlink(o->body); /* what cannot be accounted for is not kept */
 	} else {
+		const struct placement_key key = object_placement(o);
+		if (key.count && !e.place)
+			index_set_placement(&c->table->index, &o->id, &key);
 		note_put(o, &e);
 	}
 	if (c->table->index.count > c->table->objects_max)

@@ -46,6 +46,9 @@ struct whereabouts cache_where(struct cache *c, const struct hash256 *id); /* un
 /* The limits of a quota account changed: its objects get or lose an eviction order of their own. 0 or -ENOMEM. */
 MUST_CHECK int table_regroup(struct cache *c, uint16_t number);
 
+/* The placement key of @o; its count is 0 if it is unknown. Under object.lock, unless nobody refers to it. */
+struct placement_key object_placement(const struct cache_object *o);
+
 /* The journal record of an index entry. Under the table lock. */
 struct journal_record table_journal_record(struct cache *c, const struct index_entry *e);
 

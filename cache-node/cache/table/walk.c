@@ -1,8 +1,8 @@
 /*
  * Enumerates what the tiers hold of a dataset, from the index and the live objects.
  *
- * Objects move between those two, and within the index. So each step takes, under one lock, all objects whose ids hash to a range
- * of slots, wherever they are at that moment.
+ * Objects move between those two, and within the index. So each step takes, under one lock, all objects in a range of
+ * positions, wherever they are at that moment.
  */
 #include <errno.h>
 
@@ -10,36 +10,35 @@
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 
-#define STEP_SLOTS ((size_t)4096)
+#define STEP_OBJECTS 2048u
 
 struct walk {
 	struct cache *cache;
-	uint64_t owner; /* share_name() of the dataset; 0: any */
-	int64_t since_ns;
-	cache_visit_fn *visit;
-	void *ctx;
+	uint16_t owner; /* the share of the dataset; SHARE_NOBODYS: any */
+	const struct cache_walk *asked;
 };
 
 /* A live object with a reference, or else an entry of the index. */
 struct found {
 	struct cache_object *live;
 	struct index_entry indexed;
+	struct placement_key key; /* of the latter */
 };
 
 struct step {
+	const struct index *index;
 	struct found *items;
 	size_t count, room;
-	size_t slots; /* of the index; at least 1 */
 };
 
-static bool is_wanted(const struct walk *w, uint16_t share, int64_t used_ns)
+static bool is_wanted(const struct walk *w, const struct hash256 *id, uint16_t share, int64_t used_ns,
+		      const struct placement_key *key)
 {
-	const struct owners owners = share_owners(&w->cache->storage.shares, share);
-	bool owned = !w->owner;
+	const struct cache_walk *q = w->asked;
 
-	for (size_t i = 0; i < OWNERS_MAX; i++)
-		owned |= owners.name[i] == w->owner;
-	return owned && used_ns >= w->since_ns;
+	return used_ns >= q->since_ns &&
+	       (!w->owner || share_is_owner(&w->cache->storage.shares, share, w->owner)) &&
+	       (!q->selects || !key->count || q->selects(q->ctx, id, key, used_ns));
 }
 
 static int visit_live(const struct walk *w, struct cache_object *o)
@@ -57,18 +56,21 @@ static int visit_live(const struct walk *w, struct cache_object *o)
 				      .bytes = b ? body_charged(b) : 0,
 				      .used_ns = atomic_load(&o->used_ns),
 				      .complete = b && body_full(b)};
+	const struct placement_key key = object_placement(o);
 	(void)pthread_mutex_unlock(&o->lock);
-	return e.bytes && is_wanted(w, share, e.used_ns) ? w->visit(w->ctx, &e) : 0;
+	return e.bytes && is_wanted(w, &e.id, share, e.used_ns, &key) ? w->asked->visit(w->asked->ctx, &e)
+								      : 0;
 }
 
-static int visit_indexed(const struct walk *w, const struct index_entry *x)
+static int visit_indexed(const struct walk *w, const struct index_entry *x, const struct placement_key *key)
 {
 	struct tier *t = &w->cache->storage.tiers[x->tier];
 	uint8_t buf[SIDECAR_ORIGIN_MAX];
 	struct sidecar_header h;
 
-	if (!is_wanted(w, x->share, x->used_ns))
+	if (!is_wanted(w, &x->id, x->share, x->used_ns, key))
 		return 0;
+	(void)atomic_fetch_add(&w->cache->counters.walked_headers, 1);
 	if (!tier_header(t, &x->id, x->place, &h)) {
 		LOCK_GUARD(&w->cache->table->lock);
 		if (!index_find(&w->cache->table->index, &x->id))
@@ -78,15 +80,15 @@ static int visit_indexed(const struct walk *w, const struct index_entry *x)
 	}
 	struct sidecar_origin origin = {.file_size = h.size, .key = h.key};
 	(void)tier_origin(t, &h, x->place, buf, &origin);
-	return w->visit(w->ctx, &(struct cache_entry){.id = x->id,
-						      .size = h.size,
-						      .validator = h.validator,
-						      .key = origin.key,
-						      .base = origin.offset,
-						      .file_size = origin.file_size,
-						      .bytes = x->bytes,
-						      .used_ns = x->used_ns,
-						      .complete = x->sealed});
+	return w->asked->visit(w->asked->ctx, &(struct cache_entry){.id = x->id,
+								    .size = h.size,
+								    .validator = h.validator,
+								    .key = origin.key,
+								    .base = origin.offset,
+								    .file_size = origin.file_size,
+								    .bytes = x->bytes,
+								    .used_ns = x->used_ns,
+								    .complete = x->sealed});
 }
 
 /* NULL if memory is exhausted. */
@@ -103,31 +105,29 @@ static struct found *step_add(struct step *s)
 	return &s->items[s->count++];
 }
 
-static bool is_in_step(const struct step *s, const struct hash256 *id, size_t first)
+static int add_indexed(void *ctx, const struct index_entry *e)
 {
-	return (index_key(id) & (s->slots - 1)) / STEP_SLOTS == first / STEP_SLOTS;
+	struct step *s = ctx;
+	struct found *f = step_add(s);
+
+	if (!f)
+		return -ENOMEM;
+	f->indexed = *e;
+	f->key = index_placement(s->index, e);
+	return 0;
 }
 
-/* Collects the objects of the step that has slot @cursor. 0 or -ENOMEM. */
-static int collect(struct object_table *t, size_t cursor, struct step *s)
+/* Collects the objects from position @first on, up to @limit at most. *ret_last is the last position of the step. 0 or -ENOMEM. */
+static int collect(struct object_table *t, uint64_t first, uint64_t limit, struct step *s, uint64_t *ret_last)
 {
 	LOCK_GUARD(&t->lock);
-	s->slots = MAX(t->index.slot_count, (size_t)1);
-	size_t first = (cursor & (s->slots - 1)) / STEP_SLOTS * STEP_SLOTS;
-	for (size_t n = 0; n < t->index.slot_count; n++) {
-		const struct index_entry *e = &t->index.slots[(first + n) & (s->slots - 1)];
-		if (!e->bytes && n >= STEP_SLOTS) /* no entry lies beyond a free slot after its own */
-			break;
-		if (!e->bytes || !is_in_step(s, &e->id, first))
-			continue;
-		struct found *f = step_add(s);
-		if (!f)
-			return -ENOMEM;
-		f->indexed = *e;
-	}
+	uint64_t last = *ret_last =
+		first + MIN(UINT64_MAX / (t->index.count / STEP_OBJECTS + 1), limit - first);
+	if (index_visit_range(&t->index, first, last, add_indexed, s))
+		return -ENOMEM;
 	for (size_t i = 0; i < t->bucket_count; i++)
 		for (struct cache_object *o = t->buckets[i]; o; o = o->next) {
-			if (!is_in_step(s, &o->id, first))
+			if (index_position(index_key(&o->id)) - first > last - first)
 				continue;
 			struct found *f = step_add(s);
 			if (!f)
@@ -141,36 +141,40 @@ static int collect(struct object_table *t, size_t cursor, struct step *s)
 static int visit_found(const struct walk *w, struct found *f, int status)
 {
 	if (!status)
-		status = f->live ? visit_live(w, f->live) : visit_indexed(w, &f->indexed);
+		status = f->live ? visit_live(w, f->live) : visit_indexed(w, &f->indexed, &f->key);
 	f->live = cache_put(f->live);
 	return status;
 }
 
-int cache_walk(struct cache *c, uint32_t dataset, int64_t since_ns, size_t *cursor, cache_visit_fn *visit,
-	       void *ctx)
+int cache_walk(struct cache *c, struct cache_walk *q)
 {
-	const struct walk w = {c, share_get(&c->storage.shares, atomic_load(&c->share_of[dataset])).name,
-			       since_ns, visit, ctx};
-	struct step s = {.slots = 1};
+	bool all = q->dataset == CACHE_NO_DATASET;
+	const struct walk w = {c, all ? SHARE_NOBODYS : atomic_load(&c->share_of[q->dataset]), q};
+	struct step s = {.index = &c->table->index};
+	uint64_t start = q->cursor, last;
 	int r = 0;
 
-	for (size_t done = 0; w.owner && !r && done < s.slots; done += STEP_SLOTS) {
-		size_t slots = s.slots;
+	for (bool more = all || w.owner; more; more = !r && q->cursor != start) {
 		s.count = 0;
-		r = collect(c->table, *cursor, &s);
-		if (s.slots != slots) /* the index grew, so ids hash to other slots */
-			done = 0;
+		r = collect(c->table, q->cursor, q->cursor < start ? start - 1 : UINT64_MAX, &s, &last);
 		for (size_t i = 0; i < s.count; i++)
 			r = visit_found(&w, &s.items[i], r);
-		*cursor += r ? 0 : STEP_SLOTS;
+		q->cursor = r ? q->cursor : last + 1;
 	}
 	(void)mem_free(s.items);
 	return r;
 }
 
+void cache_note_placement(struct cache *c, const struct hash256 *id, const struct placement_key *key)
+{
+	LOCK_GUARD(&c->table->lock);
+	index_set_placement(&c->table->index, id, key);
+}
+
 int cache_visit(struct cache *c, const struct hash256 *id, cache_visit_fn *visit, void *ctx)
 {
-	const struct walk w = {.cache = c, .since_ns = INT64_MIN, .visit = visit, .ctx = ctx};
+	const struct walk w = {c, SHARE_NOBODYS,
+			       &(struct cache_walk){.since_ns = INT64_MIN, .visit = visit, .ctx = ctx}};
 
 	(void)pthread_mutex_lock(&c->table->lock);
 	struct cache_object *o = cache_find_settled(c, id);

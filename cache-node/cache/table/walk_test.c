@@ -36,7 +36,7 @@ static void a_walk_finds_each_object_of_its_dataset_once_from_any_cursor(void **
 	static struct test_load loads[100];
 	struct cache_object *live[LENGTH(loads)];
 	static struct seen seen;
-	size_t cursor = 12345;
+	struct cache_walk w = {.dataset = DATASET, .cursor = 12345, .visit = note, .ctx = &seen};
 
 	tell(rig);
 	for (uint64_t i = 0; i < FILES; i += LENGTH(loads)) {
@@ -52,12 +52,16 @@ static void a_walk_finds_each_object_of_its_dataset_once_from_any_cursor(void **
 		}
 	}
 	seen = (struct seen){.stop_at = FILES / 2};
-	assert_int_equal(cache_walk(rig->cache, DATASET, 0, &cursor, note, &seen), -ECANCELED);
-	assert_true(cursor > 12345);
+	assert_int_equal(cache_walk(rig->cache, &w), -ECANCELED);
+	assert_true(w.cursor > 12345);
 	seen = (struct seen){.stop_at = 0};
-	assert_int_equal(cache_walk(rig->cache, DATASET + 1, 0, &cursor, note, &seen), 0);
-	assert_int_equal(cache_walk(rig->cache, DATASET, INT64_MAX, &cursor, note, &seen), 0);
-	assert_int_equal(cache_walk(rig->cache, DATASET, 0, &cursor, note, &seen), 0);
+	w.dataset = DATASET + 1;
+	assert_int_equal(cache_walk(rig->cache, &w), 0);
+	w.dataset = DATASET;
+	w.since_ns = INT64_MAX;
+	assert_int_equal(cache_walk(rig->cache, &w), 0);
+	w.since_ns = 0;
+	assert_int_equal(cache_walk(rig->cache, &w), 0);
 	for (uint64_t i = 0; i < FILES; i++)
 		assert_int_equal(seen.times[i], 1);
 	for (uint64_t k = 0; k < LENGTH(loads); k++)
