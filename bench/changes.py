@@ -177,9 +177,30 @@ def idle_threads(ctx: Context) -> Figure:
 
 def background_work(ctx: Context) -> Figure:
     """Nodes times files grows 10,000-fold, while the node caches the same number of files."""
-    def measure(nodes: int, files: int) -> dict[str, float]:
-        with tempfile.TemporaryDirectory(dir=ctx.work) as folder:
-            return dict(ctx.tool("larder-scale", folder, nodes, files, 10_000, timeout=3600))
-    small, large = measure(10, 1_000_000), measure(1000, 100_000_000)
+    small, large = scale_tool(ctx, "work", 10, 1_000_000, 10_000), scale_tool(ctx, "work", 1000, 100_000_000, 10_000)
     ours, baseline = (one["count"] + one["rebalance"] + one["count_after_sync"] for one in (large, small))
     return Figure([ours / baseline], [f"CPU seconds at 10 nodes: {small}; at 1,000: {large}"], f"{ours:.2f} s", f"{baseline:.2f} s")
+
+
+def scale_tool(ctx: Context, command: str, *numbers: int) -> dict[str, float]:
+    with tempfile.TemporaryDirectory(dir=ctx.work) as folder:
+        return dict(ctx.tool("larder-scale", command, folder, *numbers, timeout=3600))
+
+
+def first_get(ctx: Context) -> Figure:
+    """131,072 files of 8 GiB. The program fails unless the load still fetches after the last join."""
+    load = scale_tool(ctx, "load", 1000, 131_072)
+    return Figure([load["first_get"]], [f"{load['gets']} GETs from a throttled store, across {load['joins']} joins"])
+
+
+def join_headers(ctx: Context) -> Figure:
+    """For the hand-over and the count of cached bytes together."""
+    join = scale_tool(ctx, "join", 127, 20_000)
+    return Figure([join["headers"] / join["moved"]], [f"{join['moved']} of {join['objects']} objects moved"])
+
+
+def index_memory(ctx: Context) -> Figure:
+    """The index and the eviction policy alone, without files. It needs 9 GB of memory."""
+    small, large = scale_tool(ctx, "index", 6_000_000), scale_tool(ctx, "index", 60_000_000)
+    note = f"longest time for 256 insertions: {small['longest_ms']} ms at 6 million, {large['longest_ms']} ms at 60 million"
+    return Figure([large["bytes"] / small["bytes"]], [note], f"{large['bytes']} bytes", f"{small['bytes']} bytes")

@@ -1,146 +1,22 @@
 /*
- * larder-scale - the background work of one node in a large cluster, with the node's own code in one process.
+ * larder-scale - the work of one node in a large cluster, with the node's own code among simulated members (test_members.h).
  *
- * It builds a manifest of FILES files, gives the node a membership of NODES nodes, and caches OBJECTS files that the node owns.
- * Then it measures the CPU time of counting them, of a rebalancing pass, and of counting after a sync.
- * It has no masters and opens no connection.
+ * `work` builds a manifest of FILES files, and caches OBJECTS files that the node owns. Then it measures the CPU time of counting
+ * them, of a rebalancing pass, and of counting after a sync.
+ * `join` caches OBJECTS files, and counts the sidecars that are read for the join of one node.
+ * `index` puts OBJECTS entries into an index and an eviction policy, and measures their memory and the longest call.
+ * `load` starts a cluster load of FILES files of 8 GiB while a node joins every 10 s, and measures the CPU time until its first GET.
  */
-#include <errno.h>
-#include <fcntl.h>
-#include <inttypes.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
-
-#include "cache-node/catalog/catalog_impl.h"
-#include "cache-node/datasets/internal.h"
+#include "cache-node/cache/table/policy.h"
 #include "cache-node/datasets/writable.h"
-#include "common/base/fd.h"
-#include "common/base/lock.h"
-#include "common/base/mem.h"
+#include "cache-node/storage/index.h"
+#include "cache-node/worker/test_members.h"
 #include "common/base/quantity.h"
 
-#define NAME          "default/data"
-#define FILE_BYTES    1000u
-#define KEY_BYTES     48
-#define CHANGED_FILES 100000u
-
-static const char document[] =
-	"apiVersion: larder.dev/v1alpha1\nkind: Dataset\nmetadata: {name: data}\nspec:\n  sources:\n"
-	"    - {mountPath: /, anonymous: true, s3: {bucket: bucket, endpoint: 'http://store.invalid'}}\n";
-static const struct validator validator = {.kind = VALIDATOR_STRONG, .len = 4, .bytes = "etag"};
-
-static struct err err;
-
-static void must(int r, const char *what)
-{
-	if (r >= 0)
-		return;
-	(void)fprintf(stderr, "larder-scale: %s: %s\n", what, err_words(&err, r));
-	_exit(1);
-}
-
-static void *allocate(size_t count, size_t size)
-{
-	void *p = mem_calloc(count, size);
-
-	must(p ? 0 : -ENOMEM, "allocating");
-	return p;
-}
-
-static size_t key_of(uint64_t file, char ret[KEY_BYTES])
-{
-	return (size_t)snprintf(ret, KEY_BYTES, "%06" PRIu64 "/%04" PRIu64, file / 10000, file % 10000);
-}
-
-/* The version after @previous, in which the first CHANGED_FILES files are overwritten; with NULL, the first version. */
-static struct catalog_head build_version(struct catalog *catalog, int dir_fd, const struct dataset *spec,
-					 uint64_t files, const struct catalog_head *previous)
-{
-	CLEANUP(manifest_free) struct manifest *before = NULL;
-	CLEANUP(manifest_builder_free) struct manifest_builder *b = NULL;
-	const struct manifest_sink sink = catalog_chunk_sink(catalog);
-	struct catalog_head head = {.version = previous ? previous->version + 1 : 1,
-				    .config = dataset_config_hash(spec),
-				    .committed_ns = clock_wall_ns()};
-	struct manifest_stats stats;
-	char key[KEY_BYTES];
-	struct manifest_entry e = {
-		.type = MANIFEST_FILE, .size = FILE_BYTES, .validator = validator, .path = key};
-
-	must(previous ? catalog_open(catalog, NAME, &previous->root, &before, &err) : 0,
-	     "the previous version");
-	must(manifest_builder_new(&(struct manifest_builder_config){.temp_dir_fd = dir_fd,
-								    .memory_max = 256u << 20,
-								    .before = before},
-				  &b),
-	     "a builder");
-	for (uint64_t i = 0; i < files; i++) {
-		e.path_len = key_of(i, key);
-		e.validator.bytes[0] = previous && i < CHANGED_FILES ? 'E' : validator.bytes[0];
-		must(manifest_builder_add(b, &e, &err), "adding a file");
-	}
-	must(manifest_builder_finish(b, &sink, &head.root, &stats, &err), "building the manifest");
-	must(catalog_hold(catalog, NAME, &head, &err), "holding the version");
-	return head;
-}
-
-/* As a node saves its membership (docs/formats/peer.md). The first one is this node. */
-static void save_members(int dir_fd, uint64_t count)
-{
-	Larder__V1__Changes list = LARDER__V1__CHANGES__INIT;
-	Larder__V1__NodeInfo info = LARDER__V1__NODE_INFO__INIT;
-	char address[] = "peer.invalid:7071";
-	struct member {
-		Larder__V1__ClusterNode node;
-		char name[KEY_BYTES];
-	} *members = allocate(count, sizeof *members);
-
-	info.data_address = address;
-	list.nodes = allocate(count, sizeof(void *));
-	for (struct member *m = members; m < members + count; m++) {
-		larder__v1__cluster_node__init(&m->node);
-		(void)snprintf(m->name, sizeof m->name, "n%zu", list.n_nodes);
-		m->node.name = m->name;
-		m->node.id = list.n_nodes + 1;
-		m->node.live = true;
-		m->node.capacity_bytes = UINT64_C(1) << 40;
-		m->node.info = &info;
-		list.nodes[list.n_nodes++] = &m->node;
-	}
-	CLEANUP(mem_free) void *bytes = allocate(larder__v1__changes__get_packed_size(&list), 1);
-	must(fd_write_file(dir_fd, "peers", bytes, larder__v1__changes__pack(&list, bytes), 0600),
-	     "saving the members");
-	(void)mem_free(list.nodes);
-	(void)mem_free(members);
-}
-
-static struct datasets_config start_parts(int dir_fd)
-{
-	struct datasets_config c = {.temp_dir_fd = dir_fd, .repair_delay_ns = 3600 * NS_PER_S};
-	int memory_fd = -1;
-
-	must(mkdirat(dir_fd, "tier", 0700) ? -errno : 0, "the tier");
-	const struct cache_tier_config tier = {
-		.kind = CACHE_TIER_DISK,
-		.dir_fd = openat(dir_fd, "tier", O_RDONLY | O_DIRECTORY | O_CLOEXEC),
-		.bytes_max = UINT64_C(4) << 30,
-		.name = "tier"};
-	must(cache_new(&(struct cache_config){.tiers = &tier, .tier_count = 1, .memory_max = 64u << 20},
-		       &c.cache, &err),
-	     "the cache");
-	must(catalog_new(dir_fd, &c.catalog, &err), "the catalog");
-	must(peers_new(&(struct peers_config){.timeout_ns = NS_PER_S, .state_fd = dir_fd, .cache = c.cache},
-		       &c.peers),
-	     "the peers");
-	must(node_memory_create(&memory_fd), "the node memory");
-	must(node_memory_map(memory_fd, &c.memory, &err), "the node memory");
-	must(source_loop_new("read", &c.read_loop), "a loop");
-	must(source_loop_new("sync", &c.sync_loop), "a loop");
-	return c;
-}
+#define FILE_BYTES  1000u
+#define SHARD_BYTES (UINT64_C(8) << 30)
+#define JOIN_NS     (10 * NS_PER_S)
+#define JOINS       2
 
 /* ---- filling the cache ---- */
 
@@ -175,7 +51,7 @@ static void cache_file(struct node_dataset *d, const struct peer_request *file, 
 	size_t room;
 	char byte;
 
-	must(node_dataset_key_object(d, file, &filler, &o, &err), "opening a file");
+	must(node_dataset_key_object(d, file, &filler, &o, &rig.err), "opening a file");
 	cache_load_start(o, &load);
 	memset(asked.sink->space(asked.ctx, &room), 'x', FILE_BYTES);
 	asked.sink->filled(asked.ctx, FILE_BYTES);
@@ -188,20 +64,20 @@ static void cache_file(struct node_dataset *d, const struct peer_request *file, 
 static uint64_t fill(struct node_dataset *d, const struct ring *ring, uint64_t files, uint64_t objects,
 		     uint64_t *changed)
 {
-	char key[KEY_BYTES];
-	struct peer_request file = {.key = key, .validator = validator, .size = FILE_BYTES};
+	char key[RIG_KEY_BYTES];
+	struct peer_request file = {.key = key, .validator = rig_validator, .size = FILE_BYTES};
 	uint64_t cached = 0;
 	int done[2];
 
 	must(pipe2(done, O_CLOEXEC) ? -errno : 0, "a pipe");
 	for (uint64_t i = 0; i < files && cached < objects; i++) {
-		(void)key_of(i, key);
-		must(node_dataset_identify(d, &file, &err), "identifying a file");
+		(void)rig_key(i, key);
+		must(node_dataset_identify(d, &file, &rig.err), "identifying a file");
 		if (!ring_is_among(ring, &file.file, 0, 1))
 			continue;
 		cache_file(d, &file, done);
 		cached++;
-		*changed += i < CHANGED_FILES;
+		*changed += i < RIG_CHANGED_FILES;
 		i = MAX(i, cached * (files / objects) - 1);
 	}
 	return cached;
@@ -217,55 +93,151 @@ static double count_seconds(struct node_dataset *d, const struct catalog_head *h
 
 	must(usage_count(d, head, ring, false, &u), "counting");
 	if (u.local != cached * FILE_BYTES || u.primary != u.local)
-		must(err_set(&err, -ERR_CORRUPT, "%" PRIu64 " and %" PRIu64 " bytes for %" PRIu64 " files",
-			     u.local, u.primary, cached),
+		must(err_set(&rig.err, -ERR_CORRUPT,
+			     "%" PRIu64 " and %" PRIu64 " bytes for %" PRIu64 " files", u.local, u.primary,
+			     cached),
 		     "counting");
 	return (double)(clock_cpu_ns() - began_ns) / 1e9;
 }
 
-/* Makes the pass due that follows a change of the membership. */
 static double rebalance_seconds(struct node_dataset *d)
 {
-	while (!__atomic_load_n(&d->rebalance.due_ns, __ATOMIC_ACQUIRE))
-		(void)usleep(100000);
 	int64_t began_ns = clock_cpu_ns();
-	__atomic_store_n(&d->rebalance.due_ns, 1, __ATOMIC_RELEASE);
-	while (__atomic_load_n(&d->rebalance.due_ns, __ATOMIC_ACQUIRE) == 1)
-		(void)usleep(100000);
-	must(d->rebalance.offered_all ? 0 : -EIO, "the rebalancing pass");
+
+	rig_rebalance(d);
 	return (double)(clock_cpu_ns() - began_ns) / 1e9;
+}
+
+static void measure_work(uint64_t files, uint64_t objects)
+{
+	struct catalog_head head;
+	struct node_dataset *d = rig_add_dataset("data", files, FILE_BYTES, &head);
+	const struct ring *ring = node_dataset_ring(d);
+	uint64_t changed = 0, cached = fill(d, ring, files, objects, &changed);
+	double count = count_seconds(d, &head, ring, cached), rebalance = rebalance_seconds(d);
+
+	head = rig_build_version(node_dataset_current_spec(d, NULL), files, &head);
+	(void)printf("{\"objects\": %" PRIu64
+		     ", \"count\": %.6f, \"rebalance\": %.6f, \"count_after_sync\": %.6f}\n",
+		     cached, count, rebalance, count_seconds(d, &head, ring, cached - changed));
+}
+
+static void measure_join(uint64_t nodes, uint64_t objects)
+{
+	struct catalog_head head;
+	uint64_t files = MAX(4 * nodes * objects, UINT64_C(2) * SMALL_ENTRIES_MAX);
+	struct node_dataset *d = rig_add_dataset("data", files, FILE_BYTES, &head);
+	uint64_t cached = fill(d, node_dataset_ring(d), files, objects, &(uint64_t){0});
+
+	rig_rebalance(d);
+	(void)rig_usage(d);
+	uint64_t before = rig_walked_headers();
+	rig_set_members(nodes + 1);
+	rig_rebalance(d);
+	must(rig_usage(d).primary == (cached - rig.offers) * FILE_BYTES ? 0 : -ERR_CORRUPT,
+	     "counting after the join");
+	(void)printf("{\"objects\": %" PRIu64 ", \"moved\": %" PRIu64 ", \"headers\": %" PRIu64 "}\n", cached,
+		     (uint64_t)rig.offers, rig_walked_headers() - before);
+}
+
+static uint64_t resident_bytes(void)
+{
+	char text[128] = "";
+	CLEANUP(fd_close) int fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
+
+	must(fd < 0 || read(fd, text, sizeof text - 1) <= 0 ? -EIO : 0, "reading statm");
+	return strtoull(strchrnul(text, ' '), NULL, 10) * (uint64_t)sysconf(_SC_PAGESIZE);
+}
+
+/* The longest call is in CPU time, by batches of 256, so that other processes do not count. */
+static void measure_index(uint64_t objects)
+{
+	struct index index = {.count = 0};
+	struct policy *policy = NULL;
+	uint64_t before = resident_bytes();
+	int64_t longest_ns = 0;
+
+	must(policy_new(&POLICY_DEFAULT, &policy), "the policy");
+	for (uint64_t i = 0; i < objects;) {
+		int64_t began_ns = clock_cpu_ns();
+		for (uint64_t end = MIN(i + 256, objects); i < end; i++) {
+			const struct index_entry e = {.id = hash256_of(&i, sizeof i), .bytes = FILE_BYTES};
+			must(index_put(&index, &e), "the index");
+			must(policy_put(policy, index_key(&e.id), e.bytes), "the policy");
+		}
+		longest_ns = MAX(longest_ns, clock_cpu_ns() - began_ns);
+	}
+	(void)printf("{\"bytes\": %.1f, \"longest_ms\": %.1f}\n",
+		     (double)(resident_bytes() - before) / (double)objects, (double)longest_ns / 1e6);
+}
+
+struct churn {
+	uint64_t nodes, joins;
+	int64_t due_ns;
+	uint64_t gets; /* until the last join */
+};
+
+/* The store answers eight requests a report, so that the load cannot fill the cache. */
+static bool join_when_due(void *ctx, const Larder__V1__JobProgress *progress)
+{
+	struct churn *c = ctx;
+
+	(void)progress;
+	rig.gets_allowed += 8;
+	if (clock_mono_ns() < c->due_ns)
+		return true;
+	if (c->joins == JOINS)
+		return false;
+	rig_set_members(c->nodes + ++c->joins);
+	c->due_ns += JOIN_NS;
+	c->gets = rig.gets;
+	return true;
+}
+
+static void measure_load(uint64_t nodes, uint64_t files)
+{
+	struct catalog_head head;
+	struct node_dataset *d = rig_add_dataset("data", files, SHARD_BYTES, &head);
+	struct churn churn = {.nodes = nodes, .due_ns = clock_mono_ns() + JOIN_NS};
+	int64_t began_ns = clock_cpu_ns();
+
+	rig.gets_allowed = 0;
+	int r = rig_load(d, join_when_due, &churn);
+	must(r == -ECANCELED ? 0 : r, "loading");
+	must(rig.gets > churn.gets ? 0 : -ETIMEDOUT, "waiting for a GET after the last join");
+	(void)printf("{\"first_get\": %.6f, \"gets\": %" PRIu64 ", \"joins\": %" PRIu64 "}\n",
+		     (double)(rig.first_get_cpu_ns - began_ns) / 1e9, (uint64_t)rig.gets, churn.joins);
 }
 
 int main(int argc, char **argv)
 {
-	uint64_t nodes = 0, files = 0, objects = 0;
-	struct dataset_file *parsed = NULL;
-	Larder__V1__Dataset *message = NULL;
-	struct datasets *all = NULL;
+	uint64_t n[3] = {0};
+	const char *command = argc > 3 && argc <= 6 ? argv[1] : "";
 
-	if (argc != 5 || number_parse(argv[2], PLACEMENT_NODES_MAX, &nodes) ||
-	    number_parse(argv[3], UINT32_MAX, &files) || number_parse(argv[4], files, &objects) || !nodes ||
-	    !objects) {
-		(void)fputs("usage: larder-scale EMPTY-DIRECTORY NODES FILES OBJECTS\n", stderr);
+	for (int i = 3; i < MIN(argc, 6); i++)
+		if (number_parse(argv[i], UINT32_MAX, &n[i - 3]) || !n[i - 3])
+			command = "";
+	bool indexes = argc == 4 && strcmp(command, "index") == 0,
+	     works = argc == 6 && strcmp(command, "work") == 0;
+	bool joins = argc == 5 && strcmp(command, "join") == 0,
+	     loads = argc == 5 && strcmp(command, "load") == 0;
+	if (!indexes && (!(works || joins || loads) || n[0] > PLACEMENT_NODES_MAX - JOINS || n[2] > n[1])) {
+		(void)fputs("usage: larder-scale work EMPTY-DIRECTORY NODES FILES OBJECTS\n"
+			    "       larder-scale join EMPTY-DIRECTORY NODES OBJECTS\n"
+			    "       larder-scale index EMPTY-DIRECTORY OBJECTS\n"
+			    "       larder-scale load EMPTY-DIRECTORY NODES FILES\n",
+			    stderr);
 		return 2;
 	}
-	int dir_fd = open(argv[1], O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	must(dir_fd < 0 ? -errno : 0, argv[1]);
-	save_members(dir_fd, nodes);
-	const struct datasets_config config = start_parts(dir_fd);
-	must(dataset_file_parse("spec", document, sizeof document - 1, &parsed, &err), "the spec");
-	struct catalog_head head = build_version(config.catalog, dir_fd, parsed->datasets[0], files, NULL);
-	must(dataset_to_message(parsed->datasets[0], &message), "the spec");
-	must(datasets_new(&config, &all, &err), "the datasets");
-	must(datasets_put(all, message, &err), "the dataset");
-
-	struct node_dataset *d = datasets_find(all, NAME);
-	const struct ring *ring = node_dataset_ring(d);
-	uint64_t changed = 0, cached = fill(d, ring, files, objects, &changed);
-	double count = count_seconds(d, &head, ring, cached), rebalance = rebalance_seconds(d);
-	head = build_version(config.catalog, dir_fd, parsed->datasets[0], files, &head);
-	(void)printf("{\"objects\": %" PRIu64
-		     ", \"count\": %.6f, \"rebalance\": %.6f, \"count_after_sync\": %.6f}\n",
-		     cached, count, rebalance, count_seconds(d, &head, ring, cached - changed));
+	if (indexes)
+		measure_index(n[0]);
+	else
+		rig_start(argv[2], n[0]);
+	if (works)
+		measure_work(n[1], n[2]);
+	if (joins)
+		measure_join(n[0], n[1]);
+	if (loads)
+		measure_load(n[0], n[1]);
 	_exit(fflush(stdout) != 0); /* the threads of a node live as long as its process */
 }

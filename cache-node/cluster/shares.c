@@ -1,8 +1,8 @@
 /*
  * Jobs of the cluster: this node's shares of those that run, and one that somebody asks this node for.
  *
- * Nothing of a share is kept here: the masters tell a new worker of the job again, and what is cached is not fetched again. For the
- * same reason a share begins anew when its dataset's pool changes: it may have files of one that was lost.
+ * Nothing of a share is kept here: the masters tell a new worker of the job again, and what is cached is not fetched again. A load
+ * that runs follows its dataset's placement by itself. One that has ended begins anew when that changes: it may have gained files.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -29,8 +29,6 @@ struct share {
 	uint64_t turn;         /* of the nodes that it began with; from here on the member's own thread's */
 	char id[JOB_ID_BYTES]; /* of the job on this node; "": none */
 	Larder__V1__JobProgress *end; /* NULL: it has not ended */
-	struct ring *ring;            /* a reference to the placement at its start, or NULL */
-	bool uses_ring;               /* the job is known to have divided its work by that */
 };
 
 static bool has_ended(Larder__V1__JobProgress__State state)
@@ -46,8 +44,6 @@ static void share_stop(struct member *m, struct share *s)
 		larder__v1__job_progress__free_unpacked(s->end, NULL);
 	s->id[0] = 0;
 	s->end = NULL;
-	s->ring = ring_unref(s->ring);
-	s->uses_ring = false;
 }
 
 static void share_free(struct member *m, struct share *s)
@@ -156,9 +152,6 @@ static void begin(struct member *m, struct share *s)
 		s->end = ended_as(LARDER__V1__JOB_PROGRESS__STATE__COMPLETE, "");
 		return;
 	}
-	(void)ring_unref(s->ring);
-	s->ring = d ? node_dataset_ring(d) : NULL;
-	s->uses_ring = false;
 	int r = jobs_share(m->c.jobs, s->job->spec, s->id, &err);
 	if (r && r != -EAGAIN)
 		s->end = ended_as(LARDER__V1__JOB_PROGRESS__STATE__FAILED, err_words(&err, r));
@@ -204,47 +197,56 @@ static int end_job(struct member *m, char *dataset, uint64_t job, Larder__V1__Jo
 	return masters_tell(m->masters, "EndJob", &q.base, END_NS, NULL);
 }
 
-static struct ring *current_ring(struct member *m, const struct share *s)
+static uint64_t current_placement(struct member *m, const struct share *s)
 {
 	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(m->c.datasets, s->job->dataset);
 
-	return d ? node_dataset_ring(d) : NULL;
+	return d ? node_dataset_current_placement(d) : 0;
 }
 
-static bool has_same_placement(struct member *m, const struct share *s)
+/* Whether @p is for another division of the work. Without a peer cache, a load is divided by the nodes that live. */
+static bool is_outdated(struct member *m, const struct share *s, const Larder__V1__JobProgress *p,
+			uint64_t turn)
 {
-	CLEANUP(ring_unref) struct ring *ring = s->uses_ring ? current_ring(m, s) : NULL;
-
-	return ring && ring->mark == s->ring->mark;
+	if (p->placement)
+		return p->placement != current_placement(m, s);
+	return s->turn != turn && s->job->spec->kind == LARDER__V1__JOB_SPEC__KIND__LOAD &&
+	       !s->job->spec->n_nodes && (s->end || !current_placement(m, s));
 }
 
-/* The job takes the placement in its own thread, before it counts its first byte. */
-static void note_progress(struct member *m, struct share *s, const Larder__V1__JobProgress *progress)
+/* As progress_of(), for the nodes that live now. */
+static Larder__V1__JobProgress *current_progress(struct member *m, struct share *s, uint64_t turn)
 {
-	CLEANUP(ring_unref)
-	struct ring *ring = !s->uses_ring && progress->bytes_total ? current_ring(m, s) : NULL;
+	Larder__V1__JobProgress *p = progress_of(m, s);
 
-	s->uses_ring |= ring && ring == s->ring;
+	if (p && is_outdated(m, s, p, turn)) {
+		if (p->placement && !s->end) { /* the job is about to count again */
+			p->objects_total = p->bytes_total = 0;
+			return p;
+		}
+		larder__v1__job_progress__free_unpacked(TAKE(p), NULL);
+		share_stop(m, s);
+	}
+	if (p || s->id[0] || s->end)
+		return p;
+	s->turn = turn;
+	begin(m, s);
+	return progress_of(m, s);
 }
 
 static void tell(struct member *m, struct share *s, uint64_t turn, struct job_cut cut_for,
 		 Larder__V1__HeartbeatRequest *q)
 {
-	if (s->turn != turn && s->job->spec->kind == LARDER__V1__JOB_SPEC__KIND__LOAD &&
-	    !s->job->spec->n_nodes && !has_same_placement(m, s))
-		share_stop(m, s);
-	s->turn = turn;
-	if (!s->id[0] && !s->end)
-		begin(m, s);
 	Larder__V1__JobShare one = LARDER__V1__JOB_SHARE__INIT;
+
 	one.dataset = s->job->dataset;
 	one.job = s->job->job;
 	one.cut_for = cut_for.nodes;
 	one.eligibility = cut_for.eligibility;
-	one.progress = progress_of(m, s);
+	one.progress = current_progress(m, s, turn);
 	if (!one.progress)
 		return;
-	note_progress(m, s, one.progress);
+	s->turn = turn;
 	q->jobs[q->n_jobs] = message_copy(&one.base);
 	q->n_jobs += q->jobs[q->n_jobs] != NULL;
 	larder__v1__job_progress__free_unpacked(one.progress, NULL);

@@ -1,6 +1,9 @@
 /*
  * The calling thread walks the selection and starts loads, as many at once as admits() allows; their ends come on threads of the
- * cache. A walk before that counts what is wanted, and one after it checks what is still cached.
+ * cache. Meanwhile another thread counts what is wanted (count.h). A last walk checks what is still cached.
+ *
+ * When the placement changes, the walk goes on from where it is with this node's new part, and the count starts again. Another
+ * round then loads what this node has gained among the files that it had passed.
  */
 #include "cache-node/job/job.h"
 
@@ -10,7 +13,7 @@
 #include <string.h>
 
 #include "cache-node/datasets/writable.h"
-#include "cache-node/job/selection.h"
+#include "cache-node/job/count.h"
 #include "cache-node/sync/changed_keys.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
@@ -21,6 +24,11 @@
 #define PROGRESS_NS  (500 * NS_PER_MS)
 #define REPEAT       1     /* as the result of a pass */
 #define LOOK_ENTRIES 4096u /* of a walk, between two looks at the clock */
+
+struct job;
+
+/* What is done with a file; @f is the caller's. */
+typedef void visit_fn(struct job *j, const struct manifest_found *f);
 
 struct job {
 	struct node_dataset *dataset;
@@ -34,11 +42,16 @@ struct job {
 	uint64_t window_bytes; /* the read-ahead budget of the node */
 	uint64_t bytes_freed;  /* by an eviction, which has only one thread */
 	struct part part;
-	struct part_piece piece; /* of the file that a walk is at */
-	uint64_t matched;        /* files, also those of other nodes */
-	uint64_t pieces_missing; /* counted up before a load, and down for each that is cached after it */
-	bool striped;            /* some piece is a stripe */
-	uint64_t walked;         /* entries */
+	visit_fn *visit; /* this and the next two are of a walk */
+	struct part_cursor cursor;
+	uint64_t looked_at;         /* its position at the last look at the placement */
+	struct part_piece piece;    /* of the file that a walk is at */
+	bool needs_round;           /* the part has changed during this round */
+	bool is_later_round;        /* so what is cached has been counted as done */
+	struct count *count;        /* that runs, or NULL */
+	struct count_result totals; /* valid unless a count runs */
+	struct err error;           /* that ends the job; its code is 0 until then */
+	uint64_t walked;            /* entries */
 	int64_t started_ns, told_ns;
 	bool may_repeat; /* if objects turn out to be replaced */
 
@@ -48,10 +61,12 @@ struct job {
 	struct list loads; /* that run */
 	uint32_t running;
 	uint64_t running_bytes; /* their sizes */
-	uint64_t objects_total, objects_done, bytes_total, bytes_done, failed;
-	uint64_t bytes_needed;                 /* on tiers, by all of its files */
+	uint64_t objects_done, bytes_done, failed;
+	uint64_t resumed_at; /* the last count adds the cached pieces before this position to those two */
+	uint64_t objects_before, bytes_before; /* those two when it started */
+	uint64_t fetched;        /* bytes of the loads that have ended, without those that were cached */
+	uint64_t pieces_missing; /* counted down by the last walk */
 	uint64_t objects_cached, bytes_cached; /* found in the cache when a load has ended */
-	uint64_t held;                         /* of bytes_done: were here before */
 	Larder__V1__Failure failures[JOB_FAILURES_MAX];
 	size_t failure_count;
 	struct changed_keys replaced; /* the store no longer has the objects that the tree names */
@@ -63,13 +78,12 @@ struct load {
 	struct cache_load load;
 	struct job *job;
 	struct cache_object *object;
-	uint64_t size, held; /* held: bytes that were here when it began */
+	struct part_piece piece;
+	uint64_t held; /* bytes that were here when it began */
 	char *path, *key;
-	bool counts; /* as part_piece.counts */
 };
 
-/* What is done with a file; @f is the caller's. */
-typedef void (*visit_fn)(struct job *j, const struct manifest_found *f);
+static visit_fn verify_one;
 
 /* ---- telling ---- */
 
@@ -83,6 +97,13 @@ static Larder__V1__JobProgress__State state_of(const struct job *j, bool over)
 			       : LARDER__V1__JOB_PROGRESS__STATE__FAILED;
 }
 
+/* Whether the end of @load adds to what is done: not if a count does that. The lock is held. */
+static bool is_progress(const struct job *j, const struct load *load)
+{
+	return load->piece.position >= j->resumed_at ||
+	       (!j->count && j->is_later_round && load->held < load->piece.bytes);
+}
+
 /* The lock is held. */
 static bool tell(struct job *j, bool over)
 {
@@ -90,24 +111,31 @@ static bool tell(struct job *j, bool over)
 	Larder__V1__Failure *failures[JOB_FAILURES_MAX];
 	int64_t now = clock_mono_ns();
 	double seconds = (double)(now - j->started_ns) / 1e9;
-	uint64_t held = j->held;
+	uint64_t fetched = j->fetched;
 
 	p.bytes_done = j->bytes_done;
 	p.bytes_freed = j->bytes_freed;
 	list_for_each (l, &j->loads) { /* of a large file much may be here long before all is */
 		const struct load *load = LIST_ENTRY(l, struct load, link);
-		p.bytes_done += MIN(MAX(cache_object_cached_bytes(load->object), load->held), load->size);
-		held += load->held;
+		uint64_t cached =
+			MIN(MAX(cache_object_cached_bytes(load->object), load->held), load->piece.bytes);
+		p.bytes_done += is_progress(j, load) ? cached : 0;
+		fetched += cached - load->held;
 	}
 	for (size_t i = 0; i < j->failure_count; i++)
 		failures[i] = &j->failures[i];
 	p.id = j->spec->id;
 	p.state = state_of(j, over);
-	p.objects_total = j->objects_total;
+	p.placement = j->part.placement;
 	p.objects_done = j->objects_done;
-	p.bytes_total = j->bytes_total;
+	if (!j->count) {
+		p.objects_total = j->totals.objects;
+		p.bytes_total = j->totals.bytes;
+		p.objects_done = MIN(p.objects_done, p.objects_total);
+		p.bytes_done = MIN(p.bytes_done, p.bytes_total);
+	}
 	p.objects_failed = j->failed;
-	p.bytes_per_second = seconds > 0 ? (uint64_t)((double)(p.bytes_done - held) / seconds) : 0;
+	p.bytes_per_second = seconds > 0 ? (uint64_t)((double)fetched / seconds) : 0;
 	p.version = j->tree ? tree_version(j->tree) : 0;
 	p.n_failures = j->failure_count;
 	p.failures = failures;
@@ -115,9 +143,82 @@ static bool tell(struct job *j, bool over)
 	return j->progress(j->ctx, &p);
 }
 
+/* ---- counting ---- */
+
+/* What nobody asked for by hand must not push out all the rest, and itself. */
+static uint64_t room_of(const struct job *j)
+{
+	return j->spec->preload ? node_dataset_room(j->dataset) : UINT64_MAX;
+}
+
+static void check_totals(struct job *j, uint64_t room)
+{
+	char wanted[16], most[16];
+
+	bytes_format(j->totals.bytes_needed, wanted);
+	bytes_format(room, most);
+	if (!j->totals.matched &&
+	    !j->spec->owner[0]) /* the operator reports that itself, and would retry a failure */
+		(void)err_set(&j->error, -ENOENT, "no file of %s matches", node_dataset_name(j->dataset));
+	else if (j->totals.bytes_needed > room)
+		(void)err_set(
+			&j->error, -ENOSPC,
+			"the preload needs %s, but the cache can hold only %s of this dataset; narrow spec.preload.paths",
+			wanted, most);
+}
+
+/* Takes the result of the count if that ends within @timeout_ns. The lock is held, and given up meanwhile. */
+static void poll_count(struct job *j, int64_t timeout_ns)
+{
+	if (!j->count)
+		return;
+	(void)pthread_mutex_unlock(&j->lock);
+	int r = count_wait(j->count, timeout_ns, &j->totals);
+	uint64_t room = r ? 0 : room_of(j);
+	(void)pthread_mutex_lock(&j->lock);
+	if (r == -EINPROGRESS)
+		return;
+	j->count = count_free(j->count);
+	j->objects_done += j->totals.objects_cached - j->objects_before;
+	j->bytes_done += j->totals.bytes_cached - j->bytes_before;
+	if (r)
+		(void)err_set(&j->error, r, "the list of files cannot be read");
+	else
+		check_totals(j, room);
+	j->cancelled = j->cancelled || j->error.code || !tell(j, false);
+}
+
+/* Replaces the count by one of the current part. */
+static void start_count(struct job *j)
+{
+	const struct count_config config = {.selection = &j->selection,
+					    .part = &j->part,
+					    .resumed_at = j->is_later_round ? UINT64_MAX : j->cursor.position,
+					    .room = room_of(j)};
+	struct count *count = NULL;
+
+	int r = count_start(&config, &count);
+	(void)pthread_mutex_lock(&j->lock);
+	struct count *old = j->count;
+	j->count = count;
+	j->resumed_at = config.resumed_at;
+	j->objects_before = j->objects_done;
+	j->bytes_before = j->bytes_done;
+	if (r)
+		(void)err_set(&j->error, r, "cannot start a thread for a job: %s", err_text(r));
+	poll_count(j, 0);
+	j->cancelled = j->cancelled || r || (j->count && !tell(j, false));
+	(void)pthread_mutex_unlock(&j->lock);
+	(void)count_free(old);
+}
+
+/* On the job's thread. The lock is held, and may be given up meanwhile. */
 static void tell_if_due(struct job *j)
 {
-	if (clock_mono_ns() - j->told_ns >= PROGRESS_NS && !tell(j, false))
+	if (clock_mono_ns() - j->told_ns < PROGRESS_NS)
+		return;
+	poll_count(j, 0);
+	if (!tell(j, false))
 		j->cancelled = true;
 }
 
@@ -160,9 +261,9 @@ static void on_loaded(struct cache_load *l, int status, const struct err *err)
 	(void)pthread_mutex_lock(&j->lock);
 	list_remove(&load->link);
 	if (status == 0) {
-		j->objects_done += load->counts;
-		j->bytes_done += load->size;
-		j->held += load->held;
+		j->objects_done += is_progress(j, load) && load->piece.counts;
+		j->bytes_done += is_progress(j, load) ? load->piece.bytes : 0;
+		j->fetched += load->piece.bytes - load->held;
 	} else if (!j->cancelled) {
 		note_failure(j, load->path, load->key, status, err);
 		if (status == -ESTALE && !tree_is_immutable(j->tree))
@@ -170,7 +271,7 @@ static void on_loaded(struct cache_load *l, int status, const struct err *err)
 	}
 	(void)cache_put(load->object); /* before `running` says that nobody needs the source any more */
 	j->running--;
-	j->running_bytes -= load->size;
+	j->running_bytes -= load->piece.bytes;
 	(void)pthread_cond_signal(&j->changed);
 	(void)pthread_mutex_unlock(&j->lock);
 	(void)load_free(load);
@@ -193,8 +294,7 @@ static struct load *load_new(struct job *j, struct cache_object *o, const struct
 	*load = (struct load){.load = {.done = on_loaded, .ctx = load, .pace = &j->pace},
 			      .job = j,
 			      .object = o,
-			      .size = j->piece.bytes,
-			      .counts = j->piece.counts,
+			      .piece = j->piece,
 			      .held = MIN(cache_object_cached_bytes(o), j->piece.bytes),
 			      .path = mem_strdup(f->e.path),
 			      .key = mem_strndup(key, key_len)};
@@ -210,10 +310,9 @@ static void note_done(struct job *j, const struct manifest_found *f, int status,
 	(void)pthread_mutex_lock(&j->lock);
 	if (status) {
 		note_failure(j, f->e.path, key, status, err);
-	} else {
+	} else if (!j->is_later_round) {
 		j->objects_done += j->piece.counts;
 		j->bytes_done += j->piece.bytes;
-		j->held += j->piece.bytes;
 	}
 	tell_if_due(j);
 	(void)pthread_mutex_unlock(&j->lock);
@@ -237,14 +336,15 @@ static bool take_place(struct job *j, struct load *load)
 	uint64_t most = cache_object_room(load->object) / 2;
 
 	(void)pthread_mutex_lock(&j->lock);
-	while ((!admits(j, load->size, limit) || (j->running && j->running_bytes + load->size > most)) &&
+	while ((!admits(j, load->piece.bytes, limit) ||
+		(j->running && j->running_bytes + load->piece.bytes > most)) &&
 	       !j->cancelled)
 		wait_a_bit(j);
 	bool goes = !j->cancelled;
 	if (goes) {
 		list_push_back(&j->loads, &load->link);
 		j->running++;
-		j->running_bytes += load->size;
+		j->running_bytes += load->piece.bytes;
 	}
 	(void)pthread_mutex_unlock(&j->lock);
 	return goes;
@@ -302,60 +402,104 @@ static void finish_loads(struct job *j)
 
 /* ---- walking ---- */
 
+/* Waits until the totals are known, or the placement has changed. */
+static void finish_count(struct job *j)
+{
+	for (bool waits = true; waits && !part_is_outdated(&j->part);) {
+		LOCK_GUARD(&j->lock);
+		poll_count(j, 100 * NS_PER_MS);
+		tell_if_due(j);
+		waits = j->count && !j->cancelled;
+	}
+}
+
+/* Nodes that load stripes divide the bandwidth. No load may be running. */
+static void set_pace(struct job *j)
+{
+	bool striped = j->count || j->totals.striped;
+
+	cache_pace_init(&j->pace, striped ? part_rate(&j->part, j->spec->bandwidth) : j->spec->bandwidth);
+}
+
+/* Takes this node's new part if the placement has changed. */
+static void follow_placement(struct job *j)
+{
+	struct part next;
+
+	if (j->error.code || !part_is_outdated(&j->part))
+		return;
+	int r = part_init(&next, j->dataset, j->spec, &j->error);
+	bool same = part_equal(&next, &j->part);
+	part_done(&j->part);
+	j->part = next;
+	if (r) {
+		LOCK_GUARD(&j->lock);
+		j->cancelled = true;
+	}
+	if (r || same)
+		return;
+	j->needs_round = true;
+	start_count(j);
+	if (j->spec->bandwidth) {
+		finish_loads(j);
+		set_pace(j);
+	}
+}
+
 /* An entry may have taken a request to the store, unless the tree is a manifest. */
 static bool goes_on(void *job)
 {
 	struct job *j = job;
 
 	(void)pthread_mutex_lock(&j->lock);
-	if (++j->walked % LOOK_ENTRIES == 0 || !tree_is_immutable(j->tree))
+	if (j->walked++ % LOOK_ENTRIES == 0 || !tree_is_immutable(j->tree))
 		tell_if_due(j);
 	bool cancelled = j->cancelled;
 	(void)pthread_mutex_unlock(&j->lock);
 	return !cancelled;
 }
 
-struct walk {
-	struct job *job;
-	visit_fn visit;
-};
-
-static int visit_pieces(void *ctx, uint64_t config, const struct manifest_found *f)
+static int visit_pieces(void *job, uint64_t config, const struct manifest_found *f)
 {
-	const struct walk *w = ctx;
-	struct job *j = w->job;
+	struct job *j = job;
 
 	j->config = config;
-	j->matched++;
-	for (uint64_t cursor = 0; part_next(&j->part, config, f, &cursor, &j->piece);)
-		w->visit(j, f);
-	return 0;
+	while (part_next(&j->part, config, f, &j->cursor, &j->piece)) {
+		j->visit(j, f);
+		follow_placement(j);
+		if (!goes_on(j))
+			return -ECANCELED;
+	}
+	if (j->cursor.position - j->looked_at >= LOOK_ENTRIES) { /* this node may own few pieces, or none */
+		j->looked_at = j->cursor.position;
+		j->walked = 0; /* so that goes_on() looks at the clock */
+		follow_placement(j);
+	}
+	return j->needs_round && j->visit == verify_one ? REPEAT : 0;
 }
 
-static int walk(struct job *j, visit_fn visit, struct err *err)
+/* 0, REPEAT if the placement changed under verify_one(), or -errno. */
+static int walk(struct job *j, visit_fn *visit, struct err *err)
 {
-	int r = selection_visit(&j->selection, visit_pieces, &(struct walk){j, visit});
+	j->visit = visit;
+	j->cursor = (struct part_cursor){0};
+	j->looked_at = 0;
+	int r = selection_visit(&j->selection, &(struct selection_visitor){goes_on, visit_pieces, j});
 
-	return r ? err_set(err, r, "%s",
-			   r == -ECANCELED ? "the job was cancelled" : "the list of files cannot be read")
-		 : 0;
-}
-
-static void count_one(struct job *j, const struct manifest_found *f)
-{
-	(void)pthread_mutex_lock(&j->lock);
-	j->objects_total += j->piece.counts;
-	j->pieces_missing++;
-	j->striped |= j->piece.stripe != STRIPE_WHOLE;
-	j->bytes_total += j->piece.bytes;
-	j->bytes_needed += f->e.size ? cache_bytes_when_loaded(j->piece.bytes) : 0;
-	(void)pthread_mutex_unlock(&j->lock);
+	return r < 0 ? err_set(err, r, "%s",
+			       r == -ECANCELED ? "the job was cancelled" : "the list of files cannot be read")
+		     : r;
 }
 
 static void work_on_one(struct job *j, const struct manifest_found *f)
 {
 	struct err err = {0};
 
+	if (j->count &&
+	    count_exceeds_room(j->count)) { /* it will end the job, with the size that is needed */
+		finish_count(j);
+		return;
+	}
 	if (f->e.type != MANIFEST_FILE) {
 		if (!tree_is_immutable(j->tree))
 			(void)err_set(&err, -ENOENT, "is not in %s", node_dataset_name(j->dataset));
@@ -386,9 +530,9 @@ static void explain_eviction(const struct job *j, struct err *err)
 	uint64_t room = node_dataset_room(j->dataset);
 	char needed[16], available[16];
 
-	bytes_format(j->bytes_needed, needed);
+	bytes_format(j->totals.bytes_needed, needed);
 	bytes_format(room, available);
-	if (j->bytes_needed > room)
+	if (j->totals.bytes_needed > room)
 		(void)err_set(
 			err, -ENOSPC,
 			"was evicted again: the load needs %s, and this node's cache keeps %s of the dataset; "
@@ -421,34 +565,18 @@ static void verify_one(struct job *j, const struct manifest_found *f)
 	}
 }
 
-/* Later files may have evicted earlier ones. A load's result counts only what is still cached. */
+/* Later files may have evicted earlier ones. A load's result counts only what is still cached. As walk(). */
 static int verify_load(struct job *j, struct err *err)
 {
+	j->objects_cached = j->bytes_cached = 0;
+	j->pieces_missing = j->totals.pieces;
 	int r = walk(j, verify_one, err);
-
 	if (r)
 		return r;
 	j->objects_done = j->objects_cached;
 	j->bytes_done = j->bytes_cached;
-	j->held = MIN(j->held, j->bytes_done);
 	j->failed = j->pieces_missing;
 	return 0;
-}
-
-/* What nobody asked for by hand must not push out all the rest, and itself. */
-static int check_room(const struct job *j, struct err *err)
-{
-	uint64_t room = node_dataset_room(j->dataset);
-	char wanted[16], most[16];
-
-	if (!j->spec->preload || j->bytes_needed <= room)
-		return 0;
-	bytes_format(j->bytes_needed, wanted);
-	bytes_format(room, most);
-	return err_set(
-		err, -ENOSPC,
-		"the preload needs %s, but the cache can hold only %s of this dataset; narrow spec.preload.paths",
-		wanted, most);
 }
 
 /* A preload is of a version, so it need not ask the store for further names. */
@@ -456,40 +584,67 @@ static int select_files(struct job *j, struct volumes *volumes, int temp_dir_fd,
 {
 	int r = tree_open(volumes, j->dataset, 0, j->spec->preload ? TREE_LISTED : 0, &j->tree, err);
 
-	j->selection = (struct selection){.tree = j->tree, .spec = j->spec, .proceeds = goes_on, .ctx = j};
-	return r ? r : selection_prepare(&j->selection, temp_dir_fd, err);
+	j->selection = (struct selection){.tree = j->tree, .spec = j->spec};
+	return r ? r : selection_prepare(&j->selection, temp_dir_fd, goes_on, j, err);
+}
+
+static void forget_failures(struct job *j)
+{
+	for (size_t i = 0; i < j->failure_count; i++) {
+		(void)mem_free(j->failures[i].path);
+		(void)mem_free(j->failures[i].key);
+		(void)mem_free(j->failures[i].message);
+	}
+	j->failed = j->failure_count = 0;
+}
+
+/* Whether the part has changed since the round began. */
+static bool needs_round(struct job *j)
+{
+	follow_placement(j);
+	return j->needs_round;
+}
+
+/* Ends the job, unless it needs another round. 0, REPEAT or -errno. */
+static int run_round(struct job *j, struct err *err)
+{
+	int r = walk(j, work_on_one, err);
+
+	finish_loads(j);
+	while (!r && !j->cancelled && !needs_round(j) && j->count)
+		finish_count(j);
+	if (changed_keys_any(&j->replaced)) /* so that the next pass or load gets their successors */
+		(void)!tree_expire(j->dataset, &j->replaced, NULL);
+	if (!r && changed_keys_any(&j->replaced) && j->may_repeat && !j->cancelled &&
+	    j->totals.bytes_needed <= node_dataset_room(j->dataset))
+		return REPEAT; /* which finds the other files cached */
+	if (!r && !j->needs_round && j->spec->kind == LARDER__V1__JOB_SPEC__KIND__LOAD)
+		r = MIN(verify_load(j, err), 0);
+	if (!r && !needs_round(j) && !j->cancelled) {
+		(void)pthread_mutex_lock(&j->lock);
+		(void)tell(j, true);
+		(void)pthread_mutex_unlock(&j->lock);
+		follow_placement(j); /* until that report, others relied on this job to notice a change */
+	}
+	if (j->error.code)
+		return err_copy(err, j->error.code, &j->error);
+	return !r && j->cancelled ? err_set(err, -ECANCELED, "the job was cancelled") : r;
 }
 
 static int run(struct job *j, struct err *err)
 {
 	int r = part_init(&j->part, j->dataset, j->spec, err);
-	if (!r)
-		r = walk(j, count_one, err);
-	cache_pace_init(&j->pace, j->striped ? part_rate(&j->part, j->spec->bandwidth) : j->spec->bandwidth);
-	if (!r && !j->matched &&
-	    !j->spec->owner[0]) /* the operator reports that itself, and would retry a failure */
-		r = err_set(err, -ENOENT, "no file of %s matches", node_dataset_name(j->dataset));
-	if (!r)
-		r = check_room(j, err);
-	(void)pthread_mutex_lock(&j->lock);
-	j->cancelled = j->cancelled || (!r && !tell(j, false)); /* how much there is to do */
-	(void)pthread_mutex_unlock(&j->lock);
-	if (!r)
-		r = walk(j, work_on_one, err);
-	finish_loads(j);
-	if (changed_keys_any(&j->replaced)) /* so that the next pass or load gets their successors */
-		(void)!tree_expire(j->dataset, &j->replaced, NULL);
-	if (!r && changed_keys_any(&j->replaced) && j->may_repeat && !j->cancelled &&
-	    j->bytes_needed <= node_dataset_room(j->dataset))
-		return REPEAT; /* which finds the other files cached */
-	if (!r && j->spec->kind == LARDER__V1__JOB_SPEC__KIND__LOAD)
-		r = verify_load(j, err);
-	(void)pthread_mutex_lock(&j->lock);
-	if (!r && j->cancelled)
-		r = err_set(err, -ECANCELED, "the job was cancelled");
-	if (!r)
-		(void)tell(j, true);
-	(void)pthread_mutex_unlock(&j->lock);
+
+	if (r)
+		return r;
+	start_count(j);
+	set_pace(j);
+	for (r = run_round(j, err); !r && j->needs_round; r = run_round(j, err)) {
+		j->needs_round = false;
+		j->is_later_round = true;
+		forget_failures(j); /* they are tried again */
+		start_count(j);
+	}
 	return r;
 }
 
@@ -497,11 +652,8 @@ static int run(struct job *j, struct err *err)
 
 static void job_done(struct job *j)
 {
-	for (size_t i = 0; i < j->failure_count; i++) {
-		(void)mem_free(j->failures[i].path);
-		(void)mem_free(j->failures[i].key);
-		(void)mem_free(j->failures[i].message);
-	}
+	(void)count_free(j->count);
+	forget_failures(j);
 	changed_keys_done(&j->replaced);
 	selection_done(&j->selection);
 	(void)tree_close(j->tree);

@@ -15,13 +15,22 @@ struct part {
 	struct node_dataset *dataset; /* borrowed */
 	struct ring *ring;            /* a reference; NULL: no file is loaded in stripes */
 	bool loads_whole;             /* the files that are not loaded in stripes */
+	bool is_divided;
+	uint64_t placement; /* node_dataset_placement_mark() that it follows from; 0: none */
 };
 
 /* A stripe, or a whole file. */
 struct part_piece {
 	uint64_t stripe; /* STRIPE_WHOLE: the file */
 	uint64_t bytes;
-	bool counts; /* it stands for its file in the count of files */
+	uint64_t position; /* among the pieces of all nodes; the same under any placement */
+	bool counts;       /* it stands for its file in the count of files */
+};
+
+/* How far a pass over the files is. It starts as zeros. */
+struct part_cursor {
+	uint64_t position; /* of the next piece */
+	uint64_t stripe;   /* the next of the current file */
 };
 
 /* Whether a job is divided among nodes. If not, a node's part is all of it. */
@@ -32,11 +41,20 @@ MUST_CHECK int part_init(struct part *p, struct node_dataset *d, const Larder__V
 			 struct err *err);
 void part_done(struct part *p);
 
+/* A copy, which needs its own part_done(). */
+struct part part_copy(const struct part *p);
+
+/* Whether the placement has changed since part_init(). */
+bool part_is_outdated(const struct part *p);
+
+/* Whether both are known to have the same pieces. */
+bool part_equal(const struct part *a, const struct part *b);
+
 /* This node's share of a rate for the whole job; 0: no limit. */
 uint64_t part_rate(const struct part *p, uint64_t bytes_per_second);
 
-/* Finds this node's next piece of a file; *@cursor starts at 0. False if there is none. */
-bool part_next(const struct part *p, uint64_t config, const struct manifest_found *f, uint64_t *cursor,
-	       struct part_piece *ret);
+/* Finds this node's next piece of a file. False if there is none; @cursor is then at the next file. */
+bool part_next(const struct part *p, uint64_t config, const struct manifest_found *f,
+	       struct part_cursor *cursor, struct part_piece *ret);
 
 #endif

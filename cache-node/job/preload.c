@@ -7,10 +7,19 @@
 #include "cache-node/job/jobs_impl.h"
 #include "common/base/log.h"
 
+/* A preload that runs follows the placement by itself. */
+static bool has_placement(const struct entry *e, uint64_t placement)
+{
+	const Larder__V1__JobProgress *p = e->job->progress;
+
+	if (!p->placement)
+		return e->job->spec->placement == placement;
+	return p->placement == placement || p->state == LARDER__V1__JOB_PROGRESS__STATE__RUNNING;
+}
+
 static bool is_same(const Larder__V1__JobSpec *a, const Larder__V1__JobSpec *b)
 {
-	bool same = a->preload == b->preload && a->placement == b->placement &&
-		    a->bandwidth == b->bandwidth && a->n_globs == b->n_globs;
+	bool same = a->preload == b->preload && a->bandwidth == b->bandwidth && a->n_globs == b->n_globs;
 
 	for (size_t i = 0; same && i < a->n_globs; i++)
 		same = strcmp(a->globs[i], b->globs[i]) == 0;
@@ -34,7 +43,7 @@ static bool keep_one(struct jobs *all, const char *dataset, const Larder__V1__Jo
 		next = l->prev;
 		if (!is_preload_of(e, dataset))
 			continue;
-		if (!kept && spec && is_same(e->job->spec, spec)) {
+		if (!kept && spec && is_same(e->job->spec, spec) && has_placement(e, spec->placement)) {
 			kept = true;
 			continue;
 		}

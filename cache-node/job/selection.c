@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cache-node/tree/hub.h"
 #include "common/base/fd.h"
@@ -13,7 +14,9 @@
 
 struct selector {
 	const struct selection *selection;
-	selection_visit_fn *visit;
+	bool (*proceeds)(void *ctx);
+	void *proceeds_ctx;
+	int (*visit)(void *ctx, uint64_t config, const struct manifest_found *f);
 	void *ctx;
 };
 
@@ -53,7 +56,7 @@ static int select_entry(void *ctx, const struct tree_attr *a)
 	const struct selector *s = ctx;
 	struct manifest_found object;
 
-	if (!s->selection->proceeds(s->selection->ctx))
+	if (!s->proceeds(s->proceeds_ctx))
 		return -ECANCELED;
 	if (!is_selected(s->selection, &a->e) || is_left_out(s->selection, &a->e))
 		return 0;
@@ -68,7 +71,7 @@ static int select_missing(const struct selector *s, const char *path)
 	struct manifest_found missing;
 
 	missing.e = (struct manifest_entry){.path = path, .path_len = strlen(path), .key = ""};
-	return s->selection->proceeds(s->selection->ctx) ? s->visit(s->ctx, 0, &missing) : -ECANCELED;
+	return s->proceeds(s->proceeds_ctx) ? s->visit(s->ctx, 0, &missing) : -ECANCELED;
 }
 
 /* Blanks at the end of a line belong to the name if such a file exists. */
@@ -93,9 +96,9 @@ static int select_listed(struct selector *s, ProtobufCBinaryData bytes, struct e
 	return r ? err_set(err, r, "%s", err_text(r)) : 0;
 }
 
-static int walk_tree(const struct selection *selection, selection_visit_fn *visit, void *ctx, struct err *err)
+static int walk_tree(struct selector s, struct err *err)
 {
-	struct selector s = {selection, visit, ctx};
+	const struct selection *selection = s.selection;
 	int r = 0;
 
 	for (size_t i = 0; !r && i < selection->spec->n_globs; i++)
@@ -128,22 +131,36 @@ static bool read_string(FILE *file, size_t len, char ret[MANIFEST_PATH_MAX + 1])
 	return fread(ret, 1, len, file) == len;
 }
 
-static int replay(const struct selection *s, selection_visit_fn *visit, void *ctx)
+/* A stream over the temporary file with an offset of its own. */
+struct reader_at {
+	int fd;
+	off_t offset;
+};
+
+static ssize_t read_at(void *cookie, char *buf, size_t size)
 {
-	int r = fseek(s->saved, 0, SEEK_SET) == 0 ? 0 : -errno;
+	struct reader_at *at = cookie;
+	ssize_t n = pread(at->fd, buf, size, at->offset);
+
+	at->offset += MAX(n, 0);
+	return n;
+}
+
+static int replay(FILE *file, const struct selection_visitor *v)
+{
 	struct manifest_found f;
 	uint64_t config;
+	int r = 0;
 
-	while (!r && fread(&config, sizeof config, 1, s->saved) == 1) {
-		if (fread(&f.e, sizeof f.e, 1, s->saved) != 1 ||
-		    !read_string(s->saved, f.e.path_len, f.path) ||
-		    !read_string(s->saved, f.e.key_len, f.key))
+	while (!r && fread(&config, sizeof config, 1, file) == 1) {
+		if (fread(&f.e, sizeof f.e, 1, file) != 1 || !read_string(file, f.e.path_len, f.path) ||
+		    !read_string(file, f.e.key_len, f.key))
 			return -EIO;
 		f.e.path = f.path;
 		f.e.key = f.key;
-		r = s->proceeds(s->ctx) ? visit(ctx, config, &f) : -ECANCELED;
+		r = v->proceeds(v->ctx) ? v->visit(v->ctx, config, &f) : -ECANCELED;
 	}
-	return !r && ferror(s->saved) ? -EIO : r;
+	return !r && ferror(file) ? -EIO : r;
 }
 
 static int cannot_save(int r, struct err *err)
@@ -151,7 +168,8 @@ static int cannot_save(int r, struct err *err)
 	return err_set(err, r, "cannot save the list of files in the state directory: %s", err_text(r));
 }
 
-int selection_prepare(struct selection *s, int temp_dir_fd, struct err *err)
+int selection_prepare(struct selection *s, int temp_dir_fd, bool (*proceeds)(void *ctx), void *ctx,
+		      struct err *err)
 {
 	s->globs = mem_calloc(s->spec->n_globs + 1, sizeof *s->globs);
 	for (size_t i = 0; i < s->spec->n_globs; i++)
@@ -165,7 +183,7 @@ int selection_prepare(struct selection *s, int temp_dir_fd, struct err *err)
 		(void)fd_close(fd);
 		return cannot_save(fd < 0 ? fd : -ENOMEM, err);
 	}
-	int r = walk_tree(s, save, s->saved, err);
+	int r = walk_tree((struct selector){s, proceeds, ctx, save, s->saved}, err);
 	return !r && fflush(s->saved) != 0 ? cannot_save(-errno, err) : r;
 }
 
@@ -178,7 +196,15 @@ void selection_done(struct selection *s)
 		(void)fclose(TAKE(s->saved));
 }
 
-int selection_visit(struct selection *s, selection_visit_fn *visit, void *ctx)
+int selection_visit(const struct selection *s, const struct selection_visitor *v)
 {
-	return s->saved ? replay(s, visit, ctx) : walk_tree(s, visit, ctx, NULL);
+	if (!s->saved)
+		return walk_tree((struct selector){s, v->proceeds, v->ctx, v->visit, v->ctx}, NULL);
+	struct reader_at at = {.fd = fileno(s->saved)};
+	FILE *file = fopencookie(&at, "r", (cookie_io_functions_t){.read = read_at});
+	if (!file)
+		return -ENOMEM;
+	int r = replay(file, v);
+	(void)fclose(file);
+	return r;
 }

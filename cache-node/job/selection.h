@@ -1,7 +1,7 @@
 /*
  * selection - the files that a job works on, by its globs or its list of paths.
  *
- * A job passes over them three times. If the tree can change meanwhile, they are listed once, into a temporary file.
+ * A job passes over them several times. If the tree can change meanwhile, they are listed once, into a temporary file.
  */
 #ifndef CACHE_NODE_JOB_SELECTION_H
 #define CACHE_NODE_JOB_SELECTION_H
@@ -14,22 +14,25 @@
 struct selection {
 	struct file_tree *tree; /* borrowed */
 	const Larder__V1__JobSpec *spec;
-	bool (*proceeds)(void *ctx); /* asked at each entry; false gives -ECANCELED */
-	void *ctx;
 	FILE *saved;  /* private; NULL at first */
 	char **globs; /* the same; those of the spec, with the names of repositories expanded */
 };
 
+struct selection_visitor {
+	bool (*proceeds)(void *ctx); /* asked at each entry; false gives -ECANCELED */
+	/* Borrows a file of the sources @config. A listed path that does not exist has the type 0. A result other than 0 ends the pass. */
+	int (*visit)(void *ctx, uint64_t config, const struct manifest_found *f);
+	void *ctx;
+};
+
 /* Lists the files now if the tree can change. 0, or -errno with a message; selection_done() follows in either case. */
-MUST_CHECK int selection_prepare(struct selection *s, int temp_dir_fd, struct err *err);
+MUST_CHECK int selection_prepare(struct selection *s, int temp_dir_fd, bool (*proceeds)(void *ctx), void *ctx,
+				 struct err *err);
 
 /* Frees the temporary file. */
 void selection_done(struct selection *s);
 
-/* Borrows a file of the sources @config. A listed path that does not exist has the type 0. A result other than 0 ends the pass. */
-typedef int selection_visit_fn(void *ctx, uint64_t config, const struct manifest_found *f);
-
-/* Makes one pass. 0 or -errno. */
-MUST_CHECK int selection_visit(struct selection *s, selection_visit_fn *visit, void *ctx);
+/* Makes one pass; several threads may do so at once. 0 or -errno. */
+MUST_CHECK int selection_visit(const struct selection *s, const struct selection_visitor *v);
 
 #endif

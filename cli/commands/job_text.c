@@ -83,7 +83,8 @@ static void print_state(FILE *out, const Larder__V1__Job *job)
 	(void)fputs(job_state_name(p->state), out);
 	if (job->ended_ns)
 		(void)fprintf(out, " %s ago", human_seconds(seconds > 0 ? (uint64_t)seconds : 0, ago));
-	if (p->objects_total) {
+	if (p->objects_total ||
+	    (!job->ended_ns && p->bytes_done && job->spec->kind == LARDER__V1__JOB_SPEC__KIND__LOAD)) {
 		human_progress_line(&h, line, sizeof line);
 		(void)fprintf(out, ", %s", line);
 	}

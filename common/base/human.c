@@ -51,16 +51,19 @@ void human_progress_line(const struct human_progress *p, char *out, size_t size)
 	bytes_format(p->bytes_done, done);
 	bytes_format(p->bytes_total, total);
 	bytes_format(p->bytes_per_second, rate);
-	int n = snprintf(out, size, "%s of %s (%u%%), %s of %s files", done, total,
-			 p->objects_total || p->bytes_total ? human_percent(p->bytes_done, p->bytes_total)
-							    : 0,
-			 human_count(p->objects_done, files), human_count(p->objects_total, all));
+	(void)human_count(p->objects_done, files);
+	bool has_totals = p->objects_total || p->bytes_total;
+	bool counting = p->counting || (!has_totals && (p->objects_done || p->bytes_done));
+	int n = counting ? snprintf(out, size, "%s, %s files (still counting)", done, files)
+			 : snprintf(out, size, "%s of %s (%u%%), %s of %s files", done, total,
+				    has_totals ? human_percent(p->bytes_done, p->bytes_total) : 0, files,
+				    human_count(p->objects_total, all));
 	if ((p->bytes_per_second || p->objects_done < p->objects_total) && n > 0 && (size_t)n < size)
 		n += snprintf(out + n, size - (size_t)n, ", %s/s", rate);
 	if (p->objects_failed && n > 0 && (size_t)n < size)
 		n += snprintf(out + n, size - (size_t)n, ", %s failed",
 			      human_count(p->objects_failed, files));
-	if (p->bytes_per_second && p->bytes_done < p->bytes_total && n > 0 && (size_t)n < size)
+	if (!counting && p->bytes_per_second && p->bytes_done < p->bytes_total && n > 0 && (size_t)n < size)
 		(void)snprintf(out + n, size - (size_t)n, ", %s left",
 			       human_seconds((p->bytes_total - p->bytes_done) / p->bytes_per_second, left));
 }

@@ -4,6 +4,7 @@
 #ifndef COMMON_BASE_HUMAN_H
 #define COMMON_BASE_HUMAN_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -21,6 +22,7 @@ struct human_progress {
 	uint64_t objects_done, objects_total, objects_failed;
 	uint64_t bytes_done, bytes_total;
 	uint64_t bytes_per_second;
+	bool counting; /* the totals are incomplete; so they are if something is done and they are 0 */
 };
 
 /* "1.2 GiB of 3.4 GiB (35%), 12 of 80 files, 410.0 MiB/s, 5s left"; without "left" while the rate is not known. */

@@ -195,6 +195,13 @@ static bool add(Larder__V1__JobProgress *sum, Larder__V1__JobProgress *p, bool s
 	return take_failures(sum, p, bytes);
 }
 
+/* A node may be loading already while it counts. A sum without its totals would be too low. */
+static bool is_counting(const Larder__V1__JobProgress *p)
+{
+	return !has_ended(p->state) && !p->objects_total && !p->bytes_total &&
+	       (p->objects_done || p->bytes_done);
+}
+
 Larder__V1__JobProgress *tally_sum(const struct tally *t, uint64_t job, bool same_files, uint32_t *ret_nodes)
 {
 	Larder__V1__JobProgress *sum = NULL;
@@ -202,12 +209,13 @@ Larder__V1__JobProgress *tally_sum(const struct tally *t, uint64_t job, bool sam
 	struct kv_record r = {.key = key_of(job, (struct slice){NULL, 0}, first)};
 	size_t bytes = 0;
 	uint32_t nodes = 0;
-	bool good = true;
+	bool good = true, counting = false;
 
 	while (good && next_share(t, job, r.key, &r)) {
 		Larder__V1__JobProgress *p = unpack(r.value);
 		nodes++;
 		good = p != NULL;
+		counting |= good && is_counting(p);
 		if (good && !sum) {
 			sum = p;
 			bytes = r.value.len;
@@ -221,6 +229,8 @@ Larder__V1__JobProgress *tally_sum(const struct tally *t, uint64_t job, bool sam
 		larder__v1__job_progress__free_unpacked(sum, NULL);
 		sum = NULL;
 	}
+	if (sum && counting && !same_files)
+		sum->objects_total = sum->bytes_total = 0;
 	if (ret_nodes)
 		*ret_nodes = nodes;
 	return sum;

@@ -53,6 +53,7 @@ static void hear_preload(struct view *v, struct voice voice)
 	if (!job || !job->spec || !job->progress || job->spec->preload != v->version)
 		return;
 	v->loaded += job->progress->state == LARDER__V1__JOB_PROGRESS__STATE__COMPLETE;
+	v->preload.counting |= !job->ended_ns && !job->progress->bytes_total && job->progress->bytes_done;
 	v->preload.bytes_done += job->progress->bytes_done;
 	v->preload.bytes_total += job->progress->bytes_total;
 	v->preload.objects_done += job->progress->objects_done;
