@@ -43,8 +43,8 @@
 	  "The claim of a `pvc` source is missing or cannot be shared, or Larder may not mount it.",                             \
 	  "Do what the message says.")                                                                                           \
 	X(QuotaExceeded, 1,                                                                                                      \
-	  "The namespace has as many Datasets as the `datasetLimit` of its CacheQuota allows.",                                  \
-	  "Delete a Dataset, or raise the limit.")                                                                               \
+	  "The namespace has as many Datasets as the `datasetLimit` of its CacheQuota allows, or the cluster has 10,000.",       \
+	  "Delete a Dataset, or raise `datasetLimit`.")                                                                          \
 	X(ClaimTaken, 1, "A PersistentVolumeClaim of the same name belongs to something else.",                                  \
 	  "Delete that claim, or set `volume.create: false`.")                                                                   \
 	X(ClaimTerminating, 1,                                                                                                   \

@@ -204,3 +204,15 @@ def index_memory(ctx: Context) -> Figure:
     small, large = scale_tool(ctx, "index", 6_000_000), scale_tool(ctx, "index", 60_000_000)
     note = f"longest time for 256 insertions: {small['longest_ms']} ms at 6 million, {large['longest_ms']} ms at 60 million"
     return Figure([large["bytes"] / small["bytes"]], [note], f"{large['bytes']} bytes", f"{small['bytes']} bytes")
+
+
+# Name, title, baseline, floor, target, unit and function, for rows.py.
+SCALE_ROWS = (
+    ("scale-work", "CPU time to count and rebalance a node's 10,000 files at 1,000 nodes and 100 M files", "10 nodes and 1 M files", 100, 10, "",
+     background_work),
+    ("scale-load", "CPU seconds before the first GET of a 1 PiB load among 1,000 members, with a join every 10 s", "", 2, 0.2, "s",
+     first_get),
+    ("scale-join", "a 128th node joins: cached headers that a node reads for each object that it hands over", "", 5, 1, "",
+     join_headers),
+    ("scale-index", "memory for each cached object at 60 million", "at 6 million", 1.3, 1, "", index_memory),
+)

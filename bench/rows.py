@@ -464,13 +464,7 @@ for _name, _title, _against, _floor, _target, _unit, _run in (
     ("disk-tiny", "disk space for 200,000 objects of 1 KiB, with the index", "their size", 2, 1.3, "", patterns.tiny_objects),
     ("idle-cpu", "a worker with 1,000 idle Datasets: CPU time", "one core", 2, 1, "%", changes.idle_datasets),
     ("idle-threads", "the same: threads per Dataset", "", 0.01, 0, "", changes.idle_threads),
-    ("scale-work", "CPU time to count and rebalance a node's 10,000 files at 1,000 nodes and 100 M files", "10 nodes and 1 M files", 100, 10, "",
-     changes.background_work),
-    ("scale-load", "CPU seconds before the first GET of a 1 PiB load among 1,000 members, with a join every 10 s", "", 2, 0.2, "s",
-     changes.first_get),
-    ("scale-join", "a 128th node joins: cached headers that a node reads for each object that it hands over", "", 5, 1, "",
-     changes.join_headers),
-    ("scale-index", "memory for each cached object at 60 million", "at 6 million", 1.3, 1, "", changes.index_memory),
+    *changes.SCALE_ROWS,
 ):
     row(_name, _title, _against, _floor, _target, more_is_better=False, unit=_unit, by_name=True)(_run)
 

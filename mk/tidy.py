@@ -145,7 +145,7 @@ BANNED = [
 ]
 # A forked child that could not exec has nobody to return to.
 EXIT_IN_CHILD = ("cache-node/supervisor/supervisor.c", "csi-driver/mounter/wipe.c", "cache-node/worker/test_node.h", "common/master/test_master.h",
-                 "common/source/testing_origin.h", "cache-node/write/test_schedules.h")
+                 "common/source/testing_origin.h", "cache-node/write/test_schedules.h", "cache-node/worker/test_members.h")
 
 # Folders without a unit test of their own, and what tests them.
 TESTED_ELSEWHERE = {

@@ -10,7 +10,7 @@
 
 #include "common/dataset/dataset.h"
 
-#define RECONCILE_ITEMS_MAX 16384 /* datasets and secrets */
+#define RECONCILE_ITEMS_MAX 32768 /* datasets and secrets */
 
 struct reconcile;
 

@@ -5,7 +5,8 @@
  * them, of a rebalancing pass, and of counting after a sync.
  * `join` caches OBJECTS files, and counts the sidecars that are read for the join of one node.
  * `index` puts OBJECTS entries into an index and an eviction policy, and measures their memory and the longest call.
- * `load` starts a cluster load of FILES files of 8 GiB while a node joins every 10 s, and measures the CPU time until its first GET.
+ * `load` starts a cluster load of FILES files of 8 GiB while a node joins every 10 s, and measures the CPU time until
+ * its first GET.
  */
 #include "cache-node/cache/table/policy.h"
 #include "cache-node/datasets/writable.h"

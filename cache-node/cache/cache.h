@@ -135,7 +135,7 @@ struct cache_object_spec {
 	bool inspects; /* only cached bytes will be read: a live object keeps its own settings */
 	bool reads_all; /* the caller reads all of it next, so a small one is read from the disk with its metadata */
 };
-#define CACHE_DATASETS_MAX 4096
+#define CACHE_DATASETS_MAX 16384
 
 /* A reference to the object, made ABSENT if this node knows nothing of it. No network, no waiting; not a use of it. 0, -ENOMEM. */
 MUST_CHECK int cache_get(struct cache *c, const struct cache_object_spec *spec, struct cache_object **ret);

@@ -30,11 +30,21 @@ int cache_dataset_tell(struct cache *c, uint32_t dataset, const char *name, cons
 	return r;
 }
 
+/* The next dataset with this number starts from zero. */
+static void reset_counters(struct dataset_counters *d)
+{
+	d->source_bytes = d->served_bytes = d->local_bytes = d->writes = 0;
+	d->direct_bytes = d->passthrough_bytes = d->load_bytes = d->benchmark_bytes = 0;
+	d->unfinished_files = d->inherited_window = 0;
+	d->whole_reads_until_ns = 0;
+}
+
 void cache_dataset_forget(struct cache *c, uint32_t dataset)
 {
 	uint16_t number = atomic_exchange(&c->share_of[dataset], SHARE_NOBODYS);
 	scheduler_set_weight(c, dataset, 1);
 	sampler_forget(c, dataset);
+	reset_counters(&c->datasets[dataset]);
 	if (number == SHARE_NOBODYS || !share_forget(&c->storage.shares, number, dataset))
 		return;
 	(void)!table_regroup(c, number); /* without memory they keep a pool of their own, which is no harm */

@@ -7,6 +7,8 @@
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 
+#define PUTS_AT_ONCE 8u
+
 int catalog_new(int dir_fd, struct catalog **ret, struct err *err)
 {
 	CLEANUP(catalog_free) struct catalog *c = mem_calloc(1, sizeof *c);
@@ -16,6 +18,7 @@ int catalog_new(int dir_fd, struct catalog **ret, struct err *err)
 	list_init(&c->rows);
 	(void)pthread_mutex_init(&c->lock, NULL);
 	(void)pthread_mutex_init(&c->tend_lock, NULL);
+	(void)sem_init(&c->puts, 0, PUTS_AT_ONCE);
 	clock_cond_init(&c->tend);
 	catalog_chunks_init(c);
 	int r = catalog_open_folders(c, dir_fd, err);
@@ -65,6 +68,7 @@ struct catalog *catalog_free(struct catalog *c)
 		(void)fd_close(fds[i]);
 	(void)pthread_mutex_destroy(&c->lock);
 	(void)pthread_mutex_destroy(&c->tend_lock);
+	(void)sem_destroy(&c->puts);
 	(void)pthread_cond_destroy(&c->tend);
 	return mem_free(c);
 }

@@ -124,12 +124,22 @@ void catalog_lease_drop(struct catalog *c, const struct catalog_lease *lease)
 
 /* ---- heads ---- */
 
+int catalog_chunk_put(struct catalog *c, const struct chunks_build *b, const struct hash256 *hash,
+		      const void *bytes, size_t len, struct err *err)
+{
+	while (sem_wait(&c->puts) != 0)
+		; /* interrupted by a signal */
+	int r = chunks_put(c->store, b, hash, bytes, len, CATALOG_CHUNK_NS, err);
+	(void)sem_post(&c->puts);
+	return r;
+}
+
 static int give_note(struct catalog *c, const struct catalog_lease *lease, const struct hash256 *hash,
 		     struct catalog_note note, struct err *err)
 {
 	const struct chunks_build b = {lease->dataset, lease->build};
 
-	return chunks_put(c->store, &b, hash, note.bytes, note.len, CATALOG_CHUNK_NS, err);
+	return catalog_chunk_put(c, &b, hash, note.bytes, note.len, err);
 }
 
 static int move(struct catalog *c, const struct catalog_lease *lease, struct catalog_head *head,

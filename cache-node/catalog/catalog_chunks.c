@@ -366,7 +366,7 @@ static int give_one(void *ctx, const struct hash256 *hash)
 	int r = map_file(t->catalog, path, &bytes, &len);
 	if (r)
 		return r;
-	r = chunks_put(t->catalog->store, t->build, hash, bytes, len, CATALOG_CHUNK_NS, t->err);
+	r = catalog_chunk_put(t->catalog, t->build, hash, bytes, len, t->err);
 	(void)munmap((void *)(uintptr_t)bytes, len);
 	return r;
 }

@@ -15,6 +15,7 @@
 #define CACHE_NODE_CATALOG_CATALOG_IMPL_H
 
 #include <pthread.h>
+#include <semaphore.h>
 
 #include "cache-node/catalog/catalog.h"
 #include "common/base/clock.h"
@@ -50,6 +51,7 @@ struct catalog {
 	int dir, heads, versions, lives, chunks, lock_fd;
 	pthread_mutex_t lock; /* guards every change of heads, versions and lives */
 
+	sem_t puts;                 /* see catalog_chunk_put() */
 	pthread_mutex_t chunk_lock; /* guards the following, and every removal of a chunk */
 	struct list mapped;         /* roots of open manifests */
 	uint32_t putting;           /* builds and fetches that run */
@@ -156,5 +158,9 @@ void catalog_pins_are(struct catalog_row *row, const uint64_t *versions, size_t 
 
 /* The lease to renew from now on; 0: none. */
 void catalog_lease_is(struct catalog_row *row, uint64_t token);
+
+/* As chunks_put(), but only a few at once: each takes a connection to every master, which accepts 64 from all nodes. */
+MUST_CHECK int catalog_chunk_put(struct catalog *c, const struct chunks_build *b, const struct hash256 *hash,
+				 const void *bytes, size_t len, struct err *err);
 
 #endif

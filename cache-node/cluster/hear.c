@@ -196,7 +196,9 @@ static int watch(struct member *m, struct err *err)
 		r = masters_watch_next(w, &c, err);
 		if (r)
 			break;
+		datasets_defer_saving(m->c.datasets, true);
 		r = hear(m, &o, &wants, c, err);
+		datasets_defer_saving(m->c.datasets, false);
 		larder__v1__changes__free_unpacked(c, NULL);
 	}
 	set_watch(m, NULL);

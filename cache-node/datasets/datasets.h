@@ -34,6 +34,7 @@ struct datasets_config {
 	int64_t repair_delay_ns; /* before the stripes of a lost node are restored */
 	struct mounter_client *mounter;
 	struct node_memory *memory;
+	int memory_fd;                             /* of that */
 	struct source_loop *read_loop, *sync_loop; /* apart, so that a listing never delays a read */
 	int temp_dir_fd;
 	const struct cache_options *options; /* for the writable file roots; may be NULL */
@@ -47,6 +48,9 @@ struct datasets_config {
 	void (*leaving)(void *ctx, const char *full_name);
 	void *ctx;
 };
+
+/* While @defers, changes are saved for the next worker only before a mount, and at the end. Each save writes all datasets. */
+void datasets_defer_saving(struct datasets *all, bool defers);
 
 /* Knows what the node memory holds. 0, -errno with words. */
 MUST_CHECK int datasets_new(const struct datasets_config *config, struct datasets **ret, struct err *err);

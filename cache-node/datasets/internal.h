@@ -91,6 +91,8 @@ struct dataset_events {
 
 struct node_dataset {
 	struct list link;
+	struct node_dataset *next;  /* in its bucket; guarded by datasets.lock, as is the next */
+	struct cache_limits limits; /* as the cache was told last */
 	struct datasets *all;
 	char name[DATASET_FULL_MAX];
 	uint64_t serial; /* see node_dataset_serial() */
@@ -185,6 +187,7 @@ struct datasets {
 	pthread_mutex_t lock;    /* guards all below */
 	pthread_cond_t returned; /* a reference came back */
 	struct list list, secrets;
+	struct node_dataset *buckets[4096]; /* those of the list, by the hash of their names */
 	uint32_t count, next_number;
 	atomic_bool number_is_used[CACHE_DATASETS_MAX]; /* cleared without the lock */
 	struct quota
@@ -198,10 +201,11 @@ struct datasets {
 	_Atomic uint64_t others_share; /* of all their capacity, in 2^32 */
 	bool strays;                   /* of who tells: versions may be held of datasets that are not known */
 	bool loading;                  /* what is put comes from a former worker's memory */
-	_Atomic bool retains;          /* versions may leave */
-	_Atomic bool caught_up;        /* see datasets_caught_up() */
-	struct list clearings;         /* of deleted datasets, in the order of their turns */
-	pthread_cond_t to_clear;       /* one was added, or their thread ends */
+	bool defers_saving, is_unsaved; /* see datasets_defer_saving() */
+	_Atomic bool retains;           /* versions may leave */
+	_Atomic bool caught_up;         /* see datasets_caught_up() */
+	struct list clearings;          /* of deleted datasets, in the order of their turns */
+	pthread_cond_t to_clear;        /* one was added, or their thread ends */
 	pthread_t clearer;
 	bool ends;
 };
@@ -215,7 +219,8 @@ struct node_dataset *registry_find(struct datasets *all, const char *name);
 MUST_CHECK int registry_put(struct datasets *all, const Larder__V1__Dataset *message, bool anew,
 			    struct err *err);
 
-/* Tells the cache what @d may hold by @spec and the quota of its namespace. datasets.lock is held. */
+/* Tells the cache what @d may hold by @spec and the quota of its namespace, if this node's part of that has changed.
+ * datasets.lock is held. */
 void registry_tell_cache(struct node_dataset *d, const struct dataset *spec);
 /* Its cache.tiers as the cache names them, into @tiers, which is zeroed. */
 void registry_tiers_of(const struct dataset *spec, uint8_t tiers[CACHE_TIER_KINDS + 1]);
@@ -426,6 +431,9 @@ void told_secret_free(struct told_secret *t); /* wipes it */
 
 /* Writes all that was told into the node memory. datasets.lock is held. */
 void saved_write(struct datasets *all);
+
+/* Writes what datasets_defer_saving() has held back. datasets.lock is held. */
+void saved_flush(struct datasets *all);
 
 /* Puts what the node memory holds. */
 void saved_read(struct datasets *all);

@@ -10,9 +10,10 @@
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/dataset/limits.h"
 #include "common/message.h"
 
-#define DATASETS_MAX 1024
+_Static_assert(DATASETS_MAX < CACHE_DATASETS_MAX, "deleted datasets keep their numbers for a while");
 
 static _Atomic uint64_t changes; /* raised under datasets.lock */
 
@@ -32,26 +33,59 @@ void registry_tiers_of(const struct dataset *spec, uint8_t tiers[CACHE_TIER_KIND
 		tiers[i] = spec->cache.tiers[i] == DATASET_TIER_DRAM ? CACHE_TIER_DRAM : CACHE_TIER_DISK;
 }
 
-static int tell_cache(struct node_dataset *d, const struct dataset *spec)
+static struct cache_limits limits_of(struct node_dataset *d, const struct dataset *spec)
 {
-	peers_set_dataset(d->all->config.peers, d->number, d->name, spec->cache.node_selector.items,
-			  spec->cache.node_selector.count, spec->cache.replicas,
-			  spec->cache.placement == LARDER__V1__CACHE_POLICY__PLACEMENT__ZONE);
 	struct cache_limits limits = {.floor = members_dataset_share(d, spec, spec->cache.floor_bytes),
 				      .quota = members_dataset_share(d, spec, spec->cache.quota_bytes),
 				      .group = quotas_group_of(d->all, spec->namespace_),
 				      .pin = spec->cache.pin,
 				      .ttl_ns = spec->cache.ttl_ns,
 				      .weight = spec->cache.weight};
+
 	registry_tiers_of(spec, limits.tiers);
-	return cache_dataset_tell(d->all->config.cache, d->number, d->name, &limits);
+	return limits;
 }
 
-void registry_tell_cache(struct node_dataset *d, const struct dataset *spec)
+static int tell_cache(struct node_dataset *d, const struct dataset *spec)
+{
+	peers_set_dataset(d->all->config.peers, d->number, d->name, spec->cache.node_selector.items,
+			  spec->cache.node_selector.count, spec->cache.replicas,
+			  spec->cache.placement == LARDER__V1__CACHE_POLICY__PLACEMENT__ZONE);
+	d->limits = limits_of(d, spec);
+	int r = cache_dataset_tell(d->all->config.cache, d->number, d->name, &d->limits);
+	d->limits.group = r ? UINT32_MAX : d->limits.group; /* so that it is told again */
+	return r;
+}
+
+static void tell_cache_or_warn(struct node_dataset *d, const struct dataset *spec)
 {
 	if (tell_cache(d, spec))
 		log_write(LOG_WARN, "out of memory: the new cache floor and quota are not enforced yet",
 			  LOG_STR("dataset", d->name), NULL);
+}
+
+void registry_tell_cache(struct node_dataset *d, const struct dataset *spec)
+{
+	const struct cache_limits now = limits_of(d, spec);
+
+	if (now.floor != d->limits.floor || now.quota != d->limits.quota || now.group != d->limits.group)
+		tell_cache_or_warn(d, spec);
+}
+
+static struct node_dataset **bucket_of(struct datasets *all, const char *name)
+{
+	return &all->buckets[crc32c(0, name, strlen(name)) % LENGTH(all->buckets)];
+}
+
+/* datasets.lock is held. */
+static void unlink_dataset(struct node_dataset *d)
+{
+	struct node_dataset **at = bucket_of(d->all, d->name);
+
+	while (*at != d)
+		at = &(*at)->next;
+	*at = d->next;
+	list_remove(&d->link);
 }
 
 static void destroy(struct node_dataset *d)
@@ -83,7 +117,7 @@ struct node_dataset *datasets_unref(struct node_dataset *d)
 	CHECK(d->refs > 0);
 	bool last = --d->refs == 0 && d->deleted;
 	if (last)
-		list_remove(&d->link);
+		unlink_dataset(d);
 	(void)pthread_cond_broadcast(&all->returned);
 	(void)pthread_mutex_unlock(&all->lock);
 	if (last)
@@ -94,11 +128,9 @@ struct node_dataset *datasets_unref(struct node_dataset *d)
 /* datasets.lock is held. */
 struct node_dataset *registry_find(struct datasets *all, const char *name)
 {
-	list_for_each (l, &all->list) {
-		struct node_dataset *d = LIST_ENTRY(l, struct node_dataset, link);
+	for (struct node_dataset *d = *bucket_of(all, name); d; d = d->next)
 		if (!d->deleted && strcmp(d->name, name) == 0)
 			return d;
-	}
 	return NULL;
 }
 
@@ -126,8 +158,6 @@ static bool take_number(struct datasets *all, uint32_t *ret)
 /* Success takes @set. datasets.lock is held. */
 static int add(struct datasets *all, struct source_set *set, struct err *err)
 {
-	if (all->count == DATASETS_MAX)
-		return err_set(err, -ENOSPC, "at most %d datasets are allowed", DATASETS_MAX);
 	struct node_dataset *d = mem_calloc(1, sizeof *d);
 	if (!d)
 		return err_set(err, -ENOMEM, "out of memory");
@@ -152,6 +182,8 @@ static int add(struct datasets *all, struct source_set *set, struct err *err)
 		return err_set(err, r, "out of memory");
 	}
 	list_push_back(&all->list, &d->link);
+	d->next = *bucket_of(all, d->name);
+	*bucket_of(all, d->name) = d;
 	all->count++;
 	(void)pthread_mutex_lock(&d->lock);
 	versions_adopt_head(d);
@@ -177,17 +209,15 @@ static void replace(struct node_dataset *d, struct source_set *set)
 	reach_forget(d);
 	sources_make(d);
 	(void)pthread_mutex_unlock(&d->lock);
-	registry_tell_cache(d, set->spec);
+	tell_cache_or_warn(d, set->spec);
 }
 
 /* datasets.lock is held. */
 static bool is_being_deleted(struct datasets *all, const char *name)
 {
-	list_for_each (l, &all->list) {
-		const struct node_dataset *d = LIST_ENTRY(l, struct node_dataset, link);
+	for (const struct node_dataset *d = *bucket_of(all, name); d; d = d->next)
 		if (d->deleting && strcmp(d->name, name) == 0)
 			return true;
-	}
 	return false;
 }
 
@@ -317,6 +347,7 @@ int node_dataset_mount(struct node_dataset *d)
 	(void)pthread_mutex_lock(&d->all->lock);
 	int r = d->deleted ? -ENOENT : 0;
 	if (!r) {
+		saved_flush(d->all); /* the next worker must know what it takes over */
 		d->mounts++;
 		d->refs++;
 	}

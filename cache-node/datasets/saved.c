@@ -6,6 +6,7 @@
 
 #include "cache-node/datasets/internal.h"
 #include "common/base/bytes.h"
+#include "common/base/lock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 
@@ -87,23 +88,39 @@ static int write_all(struct datasets *all, bool older)
 			r = append_dataset(&buf, &len, d, older);
 	}
 	if (!r)
-		r = node_memory_save(all->config.memory, buf, len);
+		r = node_memory_save(all->config.memory, all->config.memory_fd, buf, len);
 	if (buf)
 		explicit_bzero(buf, len);
 	(void)mem_free(buf);
 	return r;
 }
 
-/* datasets.lock is held. */
-void saved_write(struct datasets *all)
+void saved_flush(struct datasets *all)
 {
-	int r = write_all(all, true);
+	int r = all->is_unsaved ? write_all(all, true) : 0;
 
+	all->is_unsaved = false;
 	if (r == -EFBIG) /* what is open of replaced specs is worth less than knowing all datasets */
 		r = write_all(all, false);
 	if (r)
 		log_write(LOG_ERROR, "cannot save datasets for the next worker",
 			  LOG_STR("error", err_text(r)), NULL);
+}
+
+/* datasets.lock is held. */
+void saved_write(struct datasets *all)
+{
+	all->is_unsaved = true;
+	if (!all->defers_saving)
+		saved_flush(all);
+}
+
+void datasets_defer_saving(struct datasets *all, bool defers)
+{
+	LOCK_GUARD(&all->lock);
+	all->defers_saving = defers;
+	if (!defers)
+		saved_flush(all);
 }
 
 static int load_one(struct datasets *all, uint32_t kind, const uint8_t *bytes, uint32_t len, struct err *err)
@@ -150,7 +167,7 @@ static void load_records(struct datasets *all, struct reader r, bool older)
 void saved_read(struct datasets *all)
 {
 	size_t len;
-	const uint8_t *saved = node_memory_load(all->config.memory, &len);
+	const uint8_t *saved = node_memory_load(all->config.memory, all->config.memory_fd, &len);
 	uint8_t *copy = len ? mem_dup(saved, len) : NULL; /* each put saves again */
 	struct reader r = reader_over(copy, copy ? len : 0);
 

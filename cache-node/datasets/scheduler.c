@@ -56,6 +56,7 @@ static void start(struct task_scheduler *s, struct scheduled_task *t, int64_t no
 	list_remove(&t->link);
 	list_push_back(&s->running, &t->link);
 	t->runs = true;
+	s->running_count++;
 	t->at_ns = now_ns;
 }
 
@@ -66,7 +67,7 @@ static void *dispatch(void *arg)
 	(void)pthread_setname_np(pthread_self(), "sync-timer");
 	LOCK_GUARD(&s->lock);
 	while (!s->stop) {
-		struct scheduled_task *t = earliest(s);
+		struct scheduled_task *t = s->running_count < SCHEDULER_RUNNING_MAX ? earliest(s) : NULL;
 		int64_t now_ns = clock_mono_ns(), at_ns = t ? MAX(t->at_ns, next_start_ns(s)) : 0;
 		if (!t)
 			(void)pthread_cond_wait(&s->changed, &s->lock);
@@ -112,6 +113,7 @@ void task_scheduler_set(struct task_scheduler *s, struct scheduled_task *t, int6
 void task_scheduler_ended(struct task_scheduler *s, struct scheduled_task *t, int64_t at_ns)
 {
 	LOCK_GUARD(&s->lock);
+	s->running_count--;
 	put(s, t, at_ns);
 	(void)pthread_cond_broadcast(&s->ended);
 }

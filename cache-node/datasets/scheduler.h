@@ -2,7 +2,8 @@
  * scheduler - starts a thread for a task when it is due, so that a task has none while it waits. Private to datasets/.
  *
  * Only a few threads start at a time, or a thousand datasets would ask the masters at once. A thread that has run for a second
- * does not count any more, so tasks that hang hold up no others.
+ * does not count any more, so tasks that hang hold up no others, up to a limit:
+ * slow masters must not be answered with ever more threads.
  *
  * Threads: all calls from any thread. Its lock is a leaf.
  */
@@ -17,6 +18,7 @@
 #include "common/base/list.h"
 
 #define SCHEDULER_STARTING_MAX 16
+#define SCHEDULER_RUNNING_MAX  256
 
 /* Guarded by the scheduler's lock. */
 struct scheduled_task {
@@ -32,6 +34,7 @@ struct task_scheduler {
 	pthread_mutex_t lock; /* guards the rest */
 	pthread_cond_t changed, ended;
 	struct list waiting, running; /* the second in the order of their starts */
+	unsigned running_count;
 	bool stop;
 };
 

@@ -56,10 +56,11 @@ int datasets_told(struct datasets *all, uint64_t cluster, const Larder__V1__Kept
 void datasets_untold(struct datasets *all, const char *full_name)
 {
 	(void)pthread_mutex_lock(&all->lock);
-	list_for_each (l, &all->list) {
-		struct node_dataset *d = LIST_ENTRY(l, struct node_dataset, link);
-		d->unnamed = d->unnamed || !full_name || strcmp(d->name, full_name) == 0;
-	}
+	struct node_dataset *d = full_name ? registry_find(all, full_name) : NULL;
+	if (d)
+		d->unnamed = true;
+	for (struct list *l = all->list.next; !full_name && l != &all->list; l = l->next)
+		LIST_ENTRY(l, struct node_dataset, link)->unnamed = true;
 	all->strays = all->strays || !full_name;
 	(void)pthread_mutex_unlock(&all->lock);
 }

@@ -23,8 +23,6 @@
 #define SUSPECTS_MAX (1u << 18) /* and changes of one sync; beyond, a count looks up every object again */
 #define RECORD_BYTES 40u        /* of a dataset in the answer to PEER_USAGE */
 
-_Static_assert(CACHE_DATASETS_MAX *RECORD_BYTES <= PEER_CHUNK_BYTES, "the answer is one frame");
-
 struct count {
 	struct node_dataset *dataset;
 	const struct ring *ring;
@@ -623,6 +621,8 @@ static void add_record(void *ctx, struct node_dataset *d)
 	Larder__V1__DatasetStatus s = LARDER__V1__DATASET_STATUS__INIT;
 	struct answer *a = ctx;
 
+	if (a->len + RECORD_BYTES > PEER_CHUNK_BYTES) /* the cached share of the rest shows too low */
+		return;
 	LOCK_GUARD(&d->lock);
 	usage_describe(d, &s);
 	const uint64_t fields[RECORD_BYTES / 8] = {name_hash(d->name, strlen(d->name)), s.shown_version,

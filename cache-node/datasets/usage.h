@@ -2,9 +2,9 @@
  * usage - counts how much of a dataset's current version is cached, Private to datasets/.
  *
  * The cache's own counters cannot tell: they include older versions and file system overhead. One thread counts, only when a status
- * is wanted and the cache has changed. A large dataset is counted once for each version, by walking what is cached or, where that is
- * about as short, by scanning the manifest. From then on its sums follow the cache's log of changes. Where they cannot, the thread
- * spends at most a tenth of its time on counting the dataset again.
+ * is wanted and the cache has changed. A large dataset is counted once for each version, by walking what is cached or,
+ * where that is about as short, by scanning the manifest. From then on its sums follow the cache's log of changes.
+ * Where they cannot, the thread spends at most a tenth of its time on counting the dataset again.
  */
 #ifndef CACHE_NODE_DATASETS_USAGE_H
 #define CACHE_NODE_DATASETS_USAGE_H

@@ -70,6 +70,7 @@ struct peers {
 
 	pthread_mutex_t lock; /* guards the fields below; a leaf */
 	struct peer_members *members;
+	struct ring *ring_of_all; /* shared by the datasets without a selector; NULL until it is needed */
 	struct fabric_devices devices; /* set once; none until then */
 	struct err rdma_error;
 	struct peer_dataset datasets[CACHE_DATASETS_MAX];

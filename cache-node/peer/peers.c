@@ -57,6 +57,7 @@ void peers_publish_members(struct peers *p, struct peer_members *m)
 	LOCK_GUARD(&p->lock);
 	(void)peer_members_unref(p->members);
 	p->members = peer_members_ref(m);
+	p->ring_of_all = ring_unref(p->ring_of_all);
 	for (size_t i = 0; i < CACHE_DATASETS_MAX; i++)
 		if (p->datasets[i].ring)
 			p->datasets[i].ring = ring_unref(p->datasets[i].ring);
@@ -132,6 +133,16 @@ enum health_state peers_health(struct peers *p, uint64_t node)
 	return health_state_of(&p->health, node, clock_mono_ns());
 }
 
+static struct ring *make_ring(struct peers *p, const struct peer_dataset *d)
+{
+	if (d->selector->n_labels || d->by_zone)
+		return ring_new(p->members, d->name, d->selector->labels, d->selector->n_labels, d->replicas,
+				d->by_zone);
+	if (!p->ring_of_all)
+		p->ring_of_all = ring_new(p->members, "", NULL, 0, 1, false);
+	return p->ring_of_all ? ring_derive(p->ring_of_all, d->name, d->replicas) : NULL;
+}
+
 struct ring *peers_ring(struct peers *p, uint32_t number)
 {
 	if (!p)
@@ -139,8 +150,7 @@ struct ring *peers_ring(struct peers *p, uint32_t number)
 	LOCK_GUARD(&p->lock);
 	struct peer_dataset *d = &p->datasets[number];
 	if (!d->ring && d->name && p->members)
-		d->ring = ring_new(p->members, d->name, d->selector->labels, d->selector->n_labels,
-				   d->replicas, d->by_zone);
+		d->ring = make_ring(p, d);
 	return ring_ref(d->ring);
 }
 

@@ -50,6 +50,7 @@ struct ring *ring_new(struct peer_members *members, const char *dataset, char *c
 	if (!r)
 		return NULL;
 	atomic_init(&r->refs, 1);
+	r->nodes = (struct placement_rank *)(r + 1);
 	r->members = peer_members_ref(members);
 	(void)snprintf(r->dataset, sizeof r->dataset, "%s", dataset);
 	r->replicas = MIN(MAX(replicas, 1u), (uint32_t)PLACEMENT_REPLICAS_MAX);
@@ -79,6 +80,28 @@ struct ring *ring_new(struct peer_members *members, const char *dataset, char *c
 	return r;
 }
 
+struct ring *ring_derive(struct ring *base, const char *dataset, uint32_t replicas)
+{
+	struct ring *r = mem_alloc(sizeof *r);
+
+	if (!r)
+		return NULL;
+	replicas = MIN(MAX(replicas, 1u), (uint32_t)PLACEMENT_REPLICAS_MAX);
+	*r = (struct ring){.refs = 1,
+			   .members = peer_members_ref(base->members),
+			   .replicas = replicas,
+			   .mark = base->mark + 2 * (uint64_t)replicas - 2 * (uint64_t)base->replicas,
+			   .capacity = base->capacity,
+			   .largest = base->largest,
+			   .has_self = base->has_self,
+			   .count = base->count,
+			   .draining = base->draining,
+			   .nodes = base->nodes,
+			   .base = ring_ref(base)};
+	(void)snprintf(r->dataset, sizeof r->dataset, "%s", dataset);
+	return r;
+}
+
 struct ring *ring_ref(struct ring *r)
 {
 	if (r)
@@ -88,10 +111,13 @@ struct ring *ring_ref(struct ring *r)
 
 struct ring *ring_unref(struct ring *r)
 {
-	if (!r || atomic_fetch_sub(&r->refs, 1) > 1)
-		return NULL;
-	(void)peer_members_unref(r->members);
-	return mem_free(r);
+	while (r && atomic_fetch_sub(&r->refs, 1) == 1) {
+		struct ring *base = r->base;
+		(void)peer_members_unref(r->members);
+		(void)mem_free(r);
+		r = base;
+	}
+	return NULL;
 }
 
 static bool same_zone(const struct ring *r, uint32_t a, uint32_t b)

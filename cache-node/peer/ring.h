@@ -29,13 +29,17 @@ struct ring {
 	atomic_bool without_trees; /* a node refused PEER_READ_TO_COPY, so it may run an older version */
 	size_t count;              /* eligible nodes: selected, with a tier, not draining */
 	size_t draining;           /* nodes that follow those in `nodes`, in the order of the members */
-	struct placement_rank nodes[];
+	struct placement_rank *nodes;
+	struct ring *base; /* a reference to the ring that owns `nodes`, or NULL */
 };
 
 /* @selector: "key=value" labels that an eligible node has. @by_zone: it is also in this node's zone, unless that has none.
  * NULL if memory is exhausted. */
 MUST_CHECK struct ring *ring_new(struct peer_members *members, const char *dataset, char *const *selector,
 				 size_t selector_count, uint32_t replicas, bool by_zone);
+
+/* A ring with the nodes of @base, which it shares. NULL if memory is exhausted. */
+MUST_CHECK struct ring *ring_derive(struct ring *base, const char *dataset, uint32_t replicas);
 
 /* Both accept NULL; the second returns NULL. */
 struct ring *ring_ref(struct ring *r);
@@ -83,6 +87,7 @@ struct ring_change {
 	size_t count;
 };
 
+/* The first cannot fail; the second frees its memory. */
 void ring_change_init(struct ring_change *c, const struct ring *old, const struct ring *now);
 void ring_change_done(struct ring_change *c);
 

@@ -84,7 +84,8 @@ static inline bool index_scan_ended(const struct index_cursor *at)
 /* The next entry, borrowed until the next change; NULL at the end. */
 struct index_entry *index_next(const struct index *x, struct index_cursor *at);
 
-/* Copies of up to @max entries of @tier that have not @mark (1 to 3), which they get now. It looks at INDEX_ENTRIES_AT_ONCE at most. */
+/* Copies of up to @max entries of @tier that have not @mark (1 to 3), which they get now.
+ * It looks at INDEX_ENTRIES_AT_ONCE at most. */
 size_t index_marked(struct index *x, uint16_t tier, uint8_t mark, struct index_cursor *at,
 		    struct index_entry *ret, size_t max);
 

@@ -116,7 +116,7 @@ static void change(struct shares *s, uint16_t number, uint64_t more, uint64_t le
 /* Takes what @number is charged with for joint shares off all their owners, or puts it on again: who pays changes between. */
 static void levy(struct shares *s, uint16_t number, bool on)
 {
-	for (size_t j = 1; j < s->count; j++) {
+	for (size_t j = 1; s->joints && j < s->count; j++) {
 		uint16_t who[OWNERS_MAX];
 		const struct share *joint = &s->items[j];
 		size_t count = is_owner(joint, number) ? payers(s, (uint16_t)j, who) : 0;
@@ -302,9 +302,11 @@ static void limit(struct shares *s, uint16_t number, const struct cache_limits *
 {
 	struct share *share = &s->items[number];
 	s->groups[share->limits.group].used -= share->used;
+	bool promises = share->limits.floor || limits->floor;
 	share->limits = *limits;
 	s->groups[share->limits.group].used += share->used;
-	add_promises(s);
+	if (promises)
+		add_promises(s);
 }
 
 void share_limit(struct shares *s, uint16_t number, const struct cache_limits *limits)
@@ -546,7 +548,7 @@ bool share_is_others(struct shares *s, uint16_t number, uint16_t who)
 uint16_t share_next_joint(struct shares *s, uint16_t number, uint16_t after)
 {
 	(void)pthread_mutex_lock(&s->lock);
-	size_t i = after + 1u;
+	size_t i = s->joints ? after + 1u : s->count;
 	while (i < s->count && !is_owner(&s->items[i], number))
 		i++;
 	uint16_t next = i < s->count ? (uint16_t)i : SHARE_NOBODYS;

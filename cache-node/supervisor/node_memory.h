@@ -19,6 +19,8 @@
 #define NODE_MEMORY_MAGIC    0x314d444e52444cULL
 #define NODE_MEMORY_VERSION  1u
 #define NODE_MEMORY_BLOB_MAX (4u << 20)
+#define NODE_MEMORY_LARGE_MAX \
+	(128u << 20) /* a larger blob lies behind the struct, for which the file grows */
 
 struct node_memory {
 	uint64_t magic;
@@ -41,10 +43,11 @@ MUST_CHECK int node_memory_create(int *ret_fd);
 MUST_CHECK int node_memory_map(int fd, struct node_memory **ret, struct err *err);
 struct node_memory *node_memory_unmap(struct node_memory *m);
 
-/* Replaces the blob. 0, -EFBIG. One writer at a time. */
-MUST_CHECK int node_memory_save(struct node_memory *m, const void *bytes, size_t len);
+/* Replaces the blob. @fd is the file of @m. 0, or -EFBIG, also if an older release made a file that cannot grow.
+ * One writer at a time. */
+MUST_CHECK int node_memory_save(struct node_memory *m, int fd, const void *bytes, size_t len);
 
 /* The newest whole blob: borrowed, valid until the save after the next. Length 0 when there is none. */
-const uint8_t *node_memory_load(const struct node_memory *m, size_t *ret_len);
+const uint8_t *node_memory_load(struct node_memory *m, int fd, size_t *ret_len);
 
 #endif

@@ -109,7 +109,7 @@ static void a_huge_load_fetches_before_it_has_counted(void **state)
 	assert_false(had_totals);
 }
 
-static int run_tests(void)
+static int run_all(void)
 {
 	const struct CMUnitTest tests[] = {cmocka_unit_test(a_load_takes_over_what_lost_nodes_owned),
 					   cmocka_unit_test(a_load_leaves_to_new_nodes_what_they_own),
@@ -120,5 +120,5 @@ static int run_tests(void)
 
 int main(void)
 {
-	return rig_run_tests(run_tests);
+	return rig_run_tests(run_all);
 }

@@ -14,6 +14,7 @@
 #include "common/master/masters.h"
 #include "common/message.h"
 #include "common/trace/exporter.h"
+#include "common/tls/tls.h"
 
 #define LABEL "program=\"larder-node\""
 
@@ -585,6 +586,16 @@ static void put_sick_node(void *page, const struct sick_node *node)
 	page_put(page, "larder_peer_sick{" LABEL ",peer=\"%s\",work=\"%s\"} 1\n", node->name, node->work);
 }
 
+static void put_certificate(struct page *p, struct member *member)
+{
+	struct tls *tls = member ? member_identity(member) : NULL;
+
+	if (tls)
+		page_single(p, "certificate_end_timestamp_seconds", "gauge",
+			    "Expiry time of the certificate of this master or node.",
+			    (uint64_t)tls_expiry_s(tls));
+}
+
 void metrics_fill(void *config, struct page *p)
 {
 	const struct metrics_config *c = config;
@@ -596,6 +607,7 @@ void metrics_fill(void *config, struct page *p)
 	put_quotas(p, c->datasets);
 	put_jobs(p, c->jobs);
 	put_mounts(p, c->mounts, c->memory);
+	put_certificate(p, c->member);
 	page_single(p, "spans_exported_total", "counter", "Spans that the trace collector accepted.",
 		    exporter_stats().exported);
 	page_single(p, "spans_dropped_total", "counter", "Spans lost to a full queue or a failing collector.",

@@ -6,6 +6,7 @@
 
 #include "cache-node/cache/cache.h"
 #include "cache-node/catalog/catalog.h"
+#include "cache-node/cluster/member.h"
 #include "cache-node/datasets/datasets.h"
 #include "cache-node/job/jobs.h"
 #include "cache-node/worker/mounts.h"
@@ -23,6 +24,7 @@ struct metrics_config {
 	struct volumes *volumes;
 	const struct stranded_disk *stranded;
 	struct node_memory *memory;
+	struct member *member; /* may be NULL */
 };
 
 /* Writes them all; as monitor_config.fill, with a struct metrics_config. */

@@ -15,6 +15,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <netinet/tcp.h>
 #include <signal.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
@@ -113,6 +114,7 @@ static inline void *rig_serve(void *arg)
 	char request[4096];
 	size_t len = 0;
 
+	(void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
 	for (ssize_t n; (n = read(fd, request + len, sizeof request - 1 - len)) > 0;) {
 		len += (size_t)n;
 		request[len] = '\0';
@@ -225,7 +227,7 @@ static inline void rig_set_members(uint64_t count)
 static inline void rig_start(const char *path, uint64_t members)
 {
 	struct datasets_config *c = &rig.config;
-	int dir_fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), memory_fd = -1;
+	int dir_fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 
 	must(dir_fd < 0 || mkdirat(dir_fd, "tier", 0700) ? -errno : 0, path);
 	*c = (struct datasets_config){.temp_dir_fd = dir_fd, .repair_delay_ns = 3600 * NS_PER_S};
@@ -248,8 +250,8 @@ static inline void rig_start(const char *path, uint64_t members)
 		l->network = &t->transport;
 	}
 	rig_set_members(members);
-	must(node_memory_create(&memory_fd), "the node memory");
-	must(node_memory_map(memory_fd, &c->memory, &rig.err), "the node memory");
+	must(node_memory_create(&c->memory_fd), "the node memory");
+	must(node_memory_map(c->memory_fd, &c->memory, &rig.err), "the node memory");
 	must(source_loop_new("read", &c->read_loop), "a loop");
 	must(source_loop_new("sync", &c->sync_loop), "a loop");
 	must(datasets_new(c, &rig.datasets, &rig.err), "the datasets");

@@ -147,6 +147,7 @@ static inline void test_datasets_start(struct test_node *t)
 				    .cache = t->cache,
 				    .mounter = t->client,
 				    .memory = t->memory,
+				    .memory_fd = t->memory_fd,
 				    .read_loop = t->read_loop,
 				    .sync_loop = t->sync_loop,
 				    .temp_dir_fd = t->state_fd,

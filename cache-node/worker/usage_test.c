@@ -155,7 +155,7 @@ static void stripes_and_partial_objects_are_counted_across_a_join(void **state)
 	assert_sums_are_right(d, &head);
 }
 
-static int run_tests(void)
+static int run_all(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(only_the_sidecars_of_objects_that_change_or_move_are_read),
@@ -167,5 +167,5 @@ static int run_tests(void)
 
 int main(void)
 {
-	return rig_run_tests(run_tests);
+	return rig_run_tests(run_all);
 }

@@ -250,6 +250,7 @@ static int start_datasets(struct worker *w, struct err *err)
 				    .cache = w->cache,
 				    .mounter = w->mounter,
 				    .memory = w->memory,
+				    .memory_fd = w->start->memory_fd,
 				    .peers = w->peers,
 				    .repair_delay_ns = w->start->config->cache.repair_delay_ns,
 				    .read_loop = w->read_loop,
@@ -410,6 +411,7 @@ static int start_service(struct worker *w, struct err *err)
 					     .mounts = w->mounts,
 					     .volumes = w->volumes,
 					     .stranded = &w->stranded,
+					     .member = w->member,
 					     .memory = w->memory};
 	const struct monitor_config m = {.address = w->start->config->metrics,
 					 .program = "larder-node",

@@ -84,7 +84,7 @@ static void fill(void *ctx, struct page *p)
 	page_single(p, "master_data_group_limit_bytes", "gauge",
 		    "Limit on the metadata of one Dataset in that group.", shards.limit_bytes);
 	page_single(p, "certificate_end_timestamp_seconds", "gauge",
-		    "Expiry time of this master's certificate.", (uint64_t)tls_expiry_s(f->tls));
+		    "Expiry time of the certificate of this master or node.", (uint64_t)tls_expiry_s(f->tls));
 }
 
 int figures_new(const char *address, struct tls *tls, struct figures **ret, struct err *err)

@@ -185,7 +185,9 @@ struct service {
 	uint64_t eligibility;                 /* theirs, as JobShare.eligibility */
 	bool has_cuts;                        /* the tally has shares that were cut for them */
 	uint64_t member_count, newest_member; /* when removed nodes last had no pins; the second is an id */
-	struct list own; /* commands that this master found necessary, on their way into the log */
+	uint64_t dataset_room,
+		counted_at_id; /* how many more there could be when that id was the next; 0: not counted */
+	struct list own;       /* commands that this master found necessary, on their way into the log */
 	struct feed feed;
 	struct waking waking;
 	struct backing backing;

@@ -1,10 +1,13 @@
 /* Calls that change the state: what they are answered, and why they are refused. What they ask for: draft.c. */
 #include <errno.h>
 #include <stdio.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "common/base/clock.h"
+#include "common/dataset/limits.h"
 #include "metadata/master/internal.h"
+#include "metadata/state/fields.h"
 #include "metadata/master/version_gate.h"
 #include "metadata/state/fields.h"
 
@@ -32,9 +35,40 @@ static void dataset_was_put(struct ask *a, uint64_t value)
 	ask_reply(a, &reply.base);
 }
 
+/* Each new dataset takes an id, so they are counted again only when the ids given since could have reached the limit. */
+static bool has_room_for_dataset(struct service *s, const struct state_view *v)
+{
+	struct record r = {.kind = RECORD_DATASET};
+	uint64_t next_id = query_next_id(v);
+
+	if (s->counted_at_id && next_id >= s->counted_at_id && next_id - s->counted_at_id < s->dataset_room)
+		return true;
+	s->counted_at_id = next_id;
+	s->dataset_room = DATASETS_MAX;
+	for (bool first = true; s->dataset_room && query_next(v, RECORD_ALL, first, &r); first = false)
+		s->dataset_room--;
+	return s->dataset_room != 0;
+}
+
+static int admit_dataset(const struct ask *a, struct err *err)
+{
+	const Larder__V1__PutDatasetRequest *q = a->request;
+	CLEANUP(state_view_free) struct state_view *v = NULL;
+	char name[DATASET_FULL_MAX];
+
+	if (state_view_new(node_state(a->service->c.node), &v) != 0)
+		return err_set(err, -ENOMEM, "out of memory");
+	(void)snprintf(name, sizeof name, "%s/%s", q->dataset->namespace_, q->dataset->name);
+	if (!query_get(v, &(struct record){.kind = RECORD_DATASET, .name = slice_of(name)}) &&
+	    !has_room_for_dataset(a->service, v))
+		return err_set(err, -EDQUOT, "the cluster has %u Datasets, which is its limit; delete one",
+			       DATASETS_MAX);
+	return writable_admit_put(a, err);
+}
+
 const struct method put_dataset = {
 	.draft = draft_put_dataset,
-	.admits = writable_admit_put,
+	.admits = admit_dataset,
 	.done = dataset_was_put,
 	.refusals = REFUSALS(
 		{-ESTALE, "a newer spec exists: generation", true},

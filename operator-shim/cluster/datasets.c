@@ -146,6 +146,8 @@ static bool check_spec(struct controller *c, struct work *w, struct status *s)
 	if (!r && refusal && (refusal->code == -EINVAL || refusal->code == -EFBIG))
 		r = err_set(&why, refusal->code, "the masters refuse this spec, which may be too large: %s",
 			    refusal->text);
+	if (!r && refusal && refusal->code == -EDQUOT)
+		r = err_copy(&why, refusal->code, refusal);
 	if (!r && refusal && refusal->code == -ERR_CONFLICT)
 		r = err_set(&why, refusal->code, "%s%s", refusal->text,
 			    s->generation == 1

@@ -404,7 +404,7 @@ static void believe(struct claims *l, const struct index_entry *claim)
 	(void)atomic_fetch_add(&t->claimed, 1);
 }
 
-/* Up to BATCH of them, by their addresses. Each lies anywhere in three large tables: all are asked of memory before one is needed. */
+/* Up to BATCH of them, by address. Each lies anywhere in three large tables: all are asked of memory before one is needed. */
 static void believe_some(struct claims *l, const struct aged *slots, size_t count)
 {
 	struct cache *c = l->c;

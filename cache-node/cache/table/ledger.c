@@ -84,11 +84,13 @@ static int younger_first(const void *a, const void *b)
 static int migrants_of(struct cache *c, uint16_t share, struct migrant **ret, size_t *ret_count)
 {
 	size_t n = 0;
-	struct migrant *all = mem_resize(NULL, c->table->index.count + c->table->live + 1, sizeof *all);
+	/* A new dataset has none, and costs no scan. */
+	size_t indexed = share_get(&c->storage.shares, share).objects ? c->table->index.count : 0;
+	struct migrant *all = mem_resize(NULL, indexed + c->table->live + 1, sizeof *all);
 	if (!all)
 		return -ENOMEM;
 	struct index_cursor at = {0};
-	for (const struct index_entry *e; (e = index_next(&c->table->index, &at));)
+	for (const struct index_entry *e; indexed && (e = index_next(&c->table->index, &at));)
 		if (e->share == share)
 			all[n++] = (struct migrant){index_key(&e->id), e->bytes, e->used_ns, e->tier};
 	for (size_t i = 0; i < c->table->bucket_count; i++)

@@ -26,7 +26,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: The certificate of this master ends within an hour.
+          summary: The certificate of this master or node ends within an hour.
           description: Its log says why it is not renewed.
       - alert: LarderBackupFailing
         expr: larder_backup_behind == 1
