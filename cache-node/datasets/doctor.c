@@ -2,12 +2,17 @@
 
 #include <stdlib.h>
 
+#include <unistd.h>
+
 #include "cache-node/datasets/internal.h"
 #include "cache-node/peer/sick_nodes.h"
+#include "common/base/cpus.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
+#include "common/base/meminfo.h"
 #include "common/base/quantity.h"
 #include "common/doctor/kernel.h"
+#include "common/doctor/sizes.h"
 #include "common/doctor/steps.h"
 #include "common/kube/kube.h"
 
@@ -56,6 +61,22 @@ static void add_sick_node(void *report, const struct sick_node *node)
 			 node->symptom);
 }
 
+static void add_sizes(struct run *run)
+{
+	struct cache *cache = run->dataset->all->config.cache;
+	struct doctor_sizes sizes = {.cpus = cpus_available(),
+				     .machine_bytes = (uint64_t)MAX(sysconf(_SC_PHYS_PAGES), 0) *
+						      (uint64_t)sysconf(_SC_PAGESIZE),
+				     .limit_bytes = meminfo_limit()};
+	struct cache_tier_stats tier;
+
+	for (size_t i = 0; i < cache_tier_count(cache); i++) {
+		cache_tier_stats_get(cache, i, &tier);
+		sizes.cache_bytes += tier.bytes_max;
+	}
+	doctor_add_sizes(&run->report, &sizes);
+}
+
 static void try_source(struct run *run, const struct source_set *set, size_t i)
 {
 	const struct dataset *spec = set->spec;
@@ -82,6 +103,7 @@ static void try_source(struct run *run, const struct source_set *set, size_t i)
 		doctor_try_source(source, queue, &target, report);
 	if (i == 0) {
 		add_zones(run, spec);
+		add_sizes(run);
 		sick_nodes_each(run->dataset->all->config.peers, SICK_FOR_READS | SICK_FOR_WRITES,
 				SICK_NODES_NAMED_MAX, add_sick_node, report);
 	}

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "common/base/cpus.h"
+#include "common/base/disk_size.h"
 #include "common/base/mem.h"
 #include "common/base/meminfo.h"
 #include "common/base/options.h"
@@ -68,8 +69,8 @@ static int parse_disk(struct node_config *c, char *text)
 	if (!more)
 		return complain("disk", text, "out of memory");
 	c->disks = more;
-	if (bytes_parse(colon + 1, &c->disks[c->disk_count].bytes_max))
-		return complain("disk", colon + 1, "is not a size; write 500Gi or 2T");
+	if (disk_size_parse(colon + 1, &c->disks[c->disk_count].bytes_max, &c->disks[c->disk_count].percent))
+		return complain("disk", colon + 1, "is not a size; write 500Gi, 2T or 70%");
 	*colon = 0;
 	c->disks[c->disk_count++].path = text;
 	return 0;

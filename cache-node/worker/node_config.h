@@ -27,6 +27,7 @@ extern const char *const node_switches[SWITCH_COUNT]; /* their names */
 struct node_disk {
 	const char *path;
 	uint64_t bytes_max;
+	uint32_t percent; /* in place of that; see disk_size_resolve() */
 };
 
 struct node_config {

@@ -6,6 +6,7 @@
 #include <sys/file.h>
 #include <sys/statvfs.h>
 
+#include "common/base/disk_size.h"
 #include "common/base/hash.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
@@ -127,7 +128,9 @@ static void add_configured(struct finding *f)
 	struct volumes_config *c = f->config;
 
 	c->disk_fd = f->search->state_fd;
-	c->bytes_max = n->disk_count ? n->disks[0].bytes_max : UINT64_MAX;
+	c->bytes_max = n->disk_count
+			       ? disk_size_resolve(n->disks[0].bytes_max, n->disks[0].percent, c->disk_fd)
+			       : UINT64_MAX;
 	c->layout = (struct staging_layout){.gathers = !n->disk_count,
 					    .keep_free_percent =
 						    n->cache.keep_free_max ? 0 : n->cache.keep_free_percent};
@@ -135,12 +138,13 @@ static void add_configured(struct finding *f)
 		int fd = f->search->tier_fds[i];
 		if (fd < 0)
 			continue;
+		uint64_t bytes_max = disk_size_resolve(n->disks[i].bytes_max, n->disks[i].percent, fd);
 		if (c->disk_fd == f->search->state_fd) {
 			c->disk_fd = fd;
-			c->bytes_max = n->disks[i].bytes_max;
+			c->bytes_max = bytes_max;
 			c->layout.gathers = true;
 		}
-		add_disk(f, fd, n->disks[i].bytes_max);
+		add_disk(f, fd, bytes_max);
 		if (is_replaced(f->search->state_fd, fd, n->disks[i].path))
 			c->replaced_disk = n->disks[i].path;
 		(void)flock(fd, LOCK_SH | LOCK_NB); /* keeps a mounter from retiring it */

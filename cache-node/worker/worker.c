@@ -30,6 +30,7 @@
 #include "cache-node/worker/service.h"
 #include "cache-node/worker/staging_places.h"
 #include "common/base/clock.h"
+#include "common/base/disk_size.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
@@ -140,7 +141,10 @@ static int open_cache(struct worker *w, struct err *err)
 			i < c->disk_count
 				? (struct cache_tier_config){.kind = CACHE_TIER_DISK,
 							     .dir_fd = w->start->tier_fds[i],
-							     .bytes_max = c->disks[i].bytes_max,
+							     .bytes_max =
+								     disk_size_resolve(c->disks[i].bytes_max,
+										       c->disks[i].percent,
+										       w->start->tier_fds[i]),
 							     .name = c->disks[i].path,
 							     .keep_free_percent = c->cache.keep_free_percent,
 							     .keep_free_max = c->cache.keep_free_max}

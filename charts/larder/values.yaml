@@ -62,9 +62,10 @@ sources:
   pvcIdentities: {}
 
 node:
-  # Cache directories on each node (ext4 or XFS), with the maximum size of each. With `create: false`, Larder waits until the directory
-  # exists, as one on a disk that is mounted late. A pool without disks and dram only reads from and writes to other nodes.
-  # = {"items": {"required": ["path", "size"], "additionalProperties": false, "properties": {"path": @path, "size": @size, "create": {"type": "boolean"}}}}
+  # Cache directories on each node (ext4 or XFS), with the maximum size of each, in bytes or as a share of its file system
+  # (70%). With `create: false`, Larder waits until the directory exists, as one on a disk that is mounted late.
+  # A pool without disks and dram only reads from and writes to other nodes.
+  # = {"items": {"required": ["path", "size"], "additionalProperties": false, "properties": {"path": @path, "size": {"type": "string", "pattern": "^([0-9]+([.][0-9]+)?[MGT]i?|([1-9][0-9]?|100)%)$"}, "create": {"type": "boolean"}}}}
   disks: [{"path": "/var/lib/larder/cache", "size": "20Gi"}]
   # Paths that were removed from `disks`. Larder moves written data from there to the other disks, and then deletes its cache.
   # = {"items": @path}

@@ -11,6 +11,7 @@
 
 #include "cli/doctor/checks.h"
 #include "cli/host/instance.h"
+#include "common/base/disk_size.h"
 #include "common/base/mem.h"
 #include "common/base/nearest.h"
 #include "common/base/quantity.h"
@@ -92,7 +93,8 @@ const struct option_spec up_option_specs[] = {
 	 "state directory (default: /var/lib/larder/INSTANCE, or in ~/.local/state)"},
 	{UP_MEMORY, 0, "memory", "SIZE", "fetch buffers (default: 32Mi per CPU, from 128Mi)"},
 	{UP_DRAM, 0, "dram", "SIZE", "size of an in-memory cache tier"},
-	{UP_DISK, 0, "disk", "PATH:SIZE", "cache directory and size (repeatable; default: under --state)"},
+	{UP_DISK, 0, "disk", "PATH:SIZE",
+	 "cache directory and size, like 1Ti or 70% (repeatable; default: under --state)"},
 	{UP_PORT_BASE, 0, "port-base", "N", "also serve gRPC on 127.0.0.1, port N+1, without authentication"},
 	{UP_NO_TIER, 0, "no-tier", NULL, "with --join: cache nothing on this node, and read from its peers"},
 	CACHE_OPTION_SPECS,
@@ -163,8 +165,8 @@ static int set_disk(struct up_options *o, const char *value, struct err *err)
 	char path[PATH_MAX];
 
 	struct up_disk *d = &o->disks[o->disk_count];
-	if (!colon || colon == value || bytes_parse(colon + 1, &d->bytes_max) || !d->bytes_max ||
-	    (size_t)(colon - value) >= sizeof path)
+	if (!colon || colon == value || disk_size_parse(colon + 1, &d->bytes_max, &d->percent) ||
+	    (!d->bytes_max && !d->percent) || (size_t)(colon - value) >= sizeof path)
 		return err_set(
 			err, -EINVAL,
 			"--disk \"%.150s\" must be a directory and a size, like /var/cache/larder:100Gi",

@@ -31,6 +31,7 @@ extern const size_t up_option_count;
 struct up_disk {
 	char path[PATH_MAX];
 	uint64_t bytes_max;
+	uint32_t percent; /* of its file system, in place of that */
 };
 
 struct up_secret {

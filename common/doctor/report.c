@@ -58,6 +58,7 @@ static const char *const step_names[] = {
 	[DOCTOR_ZONES] = "zones",
 	[DOCTOR_PEERS] = "peers",
 	[DOCTOR_SHARING] = "sharing",
+	[DOCTOR_SIZES] = "sizes",
 	[DOCTOR_KERNEL] = "kernel",
 };
 static const char *const finding_names[] = {[DOCTOR_OK] = "ok",

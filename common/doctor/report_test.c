@@ -9,6 +9,7 @@
 
 #include "common/base/clock.h"
 #include "common/doctor/report.h"
+#include "common/doctor/sizes.h"
 
 static void each_refusal_belongs_to_one_step_and_has_a_remedy(void **state)
 {
@@ -104,9 +105,29 @@ static void a_report_is_printed_for_people_and_for_programs(void **state)
 	free(text);
 }
 
+static size_t size_warnings(unsigned cpus, uint64_t machine_gib, uint64_t limit_gib, uint64_t cache_gib)
+{
+	static struct doctor_report r;
+
+	r.row_count = 0;
+	doctor_add_sizes(&r,
+			 &(struct doctor_sizes){cpus, machine_gib << 30, limit_gib << 30, cache_gib << 30});
+	assert_false(doctor_failed(&r));
+	return r.row_count;
+}
+
+static void trial_sizes_are_reported_only_on_a_large_node(void **state)
+{
+	assert_int_equal(size_warnings(192, 2000, 4, 20), 2);
+	assert_int_equal(size_warnings(192, 2000, 32, 20), 1);
+	assert_int_equal(size_warnings(192, 2000, 32, 20000), 0);
+	assert_int_equal(size_warnings(8, 32, 4, 20), 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(trial_sizes_are_reported_only_on_a_large_node),
 		cmocka_unit_test(each_refusal_belongs_to_one_step_and_has_a_remedy),
 		cmocka_unit_test(only_what_is_signed_minds_the_clock),
 		cmocka_unit_test(a_report_is_printed_for_people_and_for_programs),

@@ -134,6 +134,11 @@ ports:
 {{ div (mulf (regexFind "^[0-9.]+" .) (get $units (regexFind "[MGT]i?$" .)) | int64) 1048576 }}
 {{- end }}
 
+{{/* The size of a disk, for --disk. */}}
+{{- define "larder.diskSize" -}}
+{{ if hasSuffix "%" . }}{{ . }}{{ else }}{{ include "larder.mebibytes" . }}Mi{{ end }}
+{{- end }}
+
 {{/* POOL: the mebibytes of buffers that its nodes request. */}}
 {{- define "larder.buffers" -}}
 {{ include "larder.mebibytes" (eq .buffers "auto" | ternary "64Mi" .buffers) }}

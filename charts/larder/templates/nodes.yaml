@@ -176,7 +176,7 @@ kind: DaemonSet
             - --memory={{ $buffers }}Mi
             {{- end }}
             {{- range $node.disks }}
-            - {{ printf "--disk=%s:%sMi" .path (include "larder.mebibytes" .size) | quote }}
+            - {{ printf "--disk=%s:%s" .path (include "larder.diskSize" .size) | quote }}
             {{- end }}
             {{- range $node.retiredDisks }}
             - {{ print "--retired-disk=" . | quote }}
