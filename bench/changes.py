@@ -12,6 +12,7 @@ import tempfile
 import time
 import urllib.request
 from collections.abc import Callable, Iterator, Sequence
+from typing import Any
 
 import peer_cluster
 import peers
@@ -23,7 +24,7 @@ from peer_cluster import Cluster, Node
 from rounds import Figure
 
 KINDS = ("Snapshot", "OnDemand", "writable")
-HOT_BYTES = 6 * MIB
+HOT_BYTES, STAGED_BYTES = 6 * MIB, 32 * MIB
 IDLE_DATASETS, IDLE_S = 1000, 20
 
 
@@ -138,6 +139,21 @@ def hot_file(ctx: Context, from_store: bool) -> Figure:
     return Figure(map(max, copies[::2], copies[1::2]), [f"without the busy loops: at most {max(copies[::2]):.3g}"])
 
 
+def staged_file_copies(ctx: Context) -> Figure:
+    """All nodes read a Scratch file with two copies at once. Each round has a new file."""
+    def sent(node: Any) -> float:
+        page = peers.run(*node.before, "curl", "-sS", "--noproxy", "*", f"http://{node.host}:{node.metrics_port}/metrics")
+        return next(float(line.split()[1]) for line in page.splitlines() if line.startswith("larder_peer_sent_bytes_total"))
+
+    def busiest(nodes: Sequence[Any], name: str) -> float:
+        writes.write_file(nodes[0].mount / name, STAGED_BYTES)
+        before = list(map(sent, nodes))
+        list(pool.map(lambda node: writes.check_file(node.mount / name, STAGED_BYTES), nodes))
+        return max(sent(node) - old for node, old in zip(nodes, before, strict=True)) / STAGED_BYTES
+    with writes.writable_nodes(ctx, 12, mode="Scratch", tier="512Mi") as w, concurrent.futures.ThreadPoolExecutor(12) as pool:
+        return Figure([busiest(w.nodes, f"model-{number}") for number in range(ctx.rounds)])
+
+
 # ---- background work ----
 
 
@@ -208,6 +224,7 @@ def index_memory(ctx: Context) -> Figure:
 
 # Name, title, baseline, floor, target, unit and function, for rows.py.
 SCALE_ROWS = (
+    ("staged-sent", "12 nodes read a Scratch file of 32 MiB: copies sent by the busiest", "", 4, 2, "", staged_file_copies),
     ("scale-work", "CPU time to count and rebalance a node's 10,000 files at 1,000 nodes and 100 M files", "10 nodes and 1 M files", 100, 10, "",
      background_work),
     ("scale-load", "CPU seconds before the first GET of a 1 PiB load among 1,000 members, with a join every 10 s", "", 2, 0.2, "s",

@@ -82,7 +82,8 @@ struct cache_route {
 	struct cache_object *split; /* private to the cache: the file whose local stripes are read */
 	bool is_copy;               /* set by the cache: it keeps the file although other nodes own it */
 	bool is_stripe;             /* the object is one stripe of a larger file */
-	bool for_job;               /* set by the cache for one fetch: no reader is about to need the range */
+	bool is_staged; /* it is the start of a staged blob, which `file` names and `holder` has */
+	bool for_job;   /* set by the cache for one fetch: no reader is about to need the range */
 	uint64_t holder,
 		failed; /* ids of a node that has the bytes, and of one that does not respond; or 0 */
 };
@@ -331,6 +332,10 @@ void cache_load_cancel(struct cache_object *o, struct cache_load *l);
 /* Drops what is held of an object (by unlink: open ones keep reading). 0 with the physical bytes set free, -EBUSY when it
  * has openers and not @force. A running fetch of it is cancelled unless a reader waits. */
 MUST_CHECK int cache_evict(struct cache_object *o, bool force, uint64_t *ret_freed);
+
+/* The object @id no longer exists in the store: drops it now, or when its last reference goes. Does nothing if a dataset other than
+ * @dataset is charged for it. */
+void cache_discard(struct cache *c, const struct hash256 *id, uint32_t dataset);
 
 /* No object of @s may be fetched any more: cancels its fetches and waits for them. Before source_free(). */
 void cache_source_gone(struct cache *c, struct source *s);

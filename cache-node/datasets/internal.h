@@ -22,6 +22,7 @@
 #include "cache-node/datasets/resync.h"
 #include "cache-node/datasets/scheduler.h"
 #include "cache-node/datasets/shuffle.h"
+#include "cache-node/datasets/discards.h"
 #include "cache-node/datasets/usage.h"
 #include "cache-node/datasets/warning.h"
 #include "cache-node/sync/sync.h"
@@ -127,6 +128,7 @@ struct node_dataset {
 	struct reach reach;
 	struct usage_suspects suspects;
 	struct usage_running running;
+	struct discards discards;
 	struct usage_state usage;
 	struct namespace_usage writes; /* see pending_refresh() */
 	char format_obstacle[64];      /* as in WriteStatus */

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "cache-node/datasets/internal.h"
+#include "cache-node/datasets/staged.h"
 #include "cache-node/datasets/writable.h"
 #include "common/base/clock.h"
 #include "common/base/lock.h"
@@ -445,6 +446,8 @@ enum peer_result datasets_peer_open(void *ctx, const struct peer_request *q, str
 	CLEANUP(cache_put) struct cache_object *o = NULL;
 	struct cache_object_spec spec;
 
+	if (d && q->kind == PEER_READ_COPY && !q->key[0])
+		return staged_copy_get(d, q, ret) == 0 ? PEER_OK : PEER_REFUSED;
 	/* The id is computed from this node's own view of the dataset, so a request cannot name another tenant's object. */
 	if (!d || make_spec(d, q, &spec, NULL) != 0 || !spec.route.remote ||
 	    hash256_compare(&spec.id, &q->file) != 0)

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cache-node/datasets/internal.h"
+#include "cache-node/datasets/staged.h"
 #include "cache-node/datasets/sync_mode.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
@@ -96,6 +97,7 @@ static void destroy(struct node_dataset *d)
 	rebalance_done(&d->rebalance);
 	(void)mem_free(d->suspects.hashes);
 	usage_running_done(&d->running);
+	(void)mem_free(d->discards.items);
 	(void)source_set_free(d->set, d->all->config.cache);
 	syncing_forget(&d->want);
 	events_done(d);
@@ -407,7 +409,9 @@ int datasets_new(const struct datasets_config *config, struct datasets **ret, st
 	usage_init(&all->usage);
 	if (config->peers)
 		peers_set_handler(config->peers,
-				  &(struct peer_handler){datasets_peer_open, datasets_peer_usage, all});
+				  &(struct peer_handler){datasets_peer_open, datasets_peer_usage,
+							 datasets_peer_discard, all});
+	all->number_is_used[STAGED_DATASET] = true;
 	list_init(&all->list);
 	list_init(&all->secrets);
 	(void)pthread_mutex_init(&all->lock, NULL);

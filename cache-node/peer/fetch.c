@@ -40,6 +40,7 @@ struct fetch {
 	bool background;
 	bool for_job;    /* as in cache_route */
 	bool copies;     /* it may be redirected to another reader */
+	bool is_staged;  /* as in cache_route */
 	bool cut_off;    /* this node cannot reach the store */
 	uint64_t holder; /* as in cache_route */
 	uint64_t failed; /* id of the first node that did not deliver; 0: none */
@@ -133,7 +134,9 @@ static void on_data(struct peer_call *call, const uint8_t *bytes, uint32_t len)
 	if (f->crosses_zones)
 		(void)atomic_fetch_add(&p->datasets[f->dataset].cross_zone_bytes, len);
 	f->progress_ns = loop_now_ns(f->loop->loop);
-	size_t taken = f->delivered == f->received ? deliver(f, bytes, len, call->checksum) : 0;
+	/* The pieces of a blob are shorter than the cache's blocks, whose checksums they must not become. */
+	const uint32_t *checksum = f->is_staged ? NULL : call->checksum;
+	size_t taken = f->delivered == f->received ? deliver(f, bytes, len, checksum) : 0;
 	f->received += taken;
 	if (taken == len)
 		return;
@@ -221,6 +224,9 @@ static void choose_kind(struct fetch *f)
 	q->node = f->failed || !f->cut_off ? f->failed : id_of(f, PEER_SELF);
 	if (f->parent != PEER_SELF) {
 		q->kind = PEER_READ_COPY;
+	} else if (f->is_staged) {
+		q->source = PEER_KEEPS_COPY;
+		q->node = f->copies ? id_of(f, PEER_SELF) : 0;
 	} else if (f->copies && s->kind == PEER_READ && s->node != PEER_SELF && !q->node) {
 		q->kind = PEER_READ_TO_COPY;
 		q->node = id_of(f, PEER_SELF);
@@ -352,7 +358,7 @@ static void find_parent(struct fetch *f, enum peer_result result)
 		if (id_of(f, i) == f->call.redirect)
 			f->parent = i;
 	f->copies = f->parent != PEER_SELF;
-	if (result == PEER_REFUSED)
+	if (result == PEER_REFUSED && !f->is_staged)
 		atomic_store(&f->ring->without_trees, true);
 }
 
@@ -365,7 +371,8 @@ static void on_done(struct peer_call *call, enum peer_result result)
 	f->contended = result == PEER_CONTENDED;
 	if (f->received == f->end) {
 		note_answer(f);
-	} else if (call->request.kind == PEER_READ_TO_COPY &&
+	} else if ((call->request.kind == PEER_READ_TO_COPY ||
+		    (call->request.kind == PEER_BLOB_READ && f->copies)) &&
 		   (result == PEER_REDIRECT || result == PEER_REFUSED)) {
 		find_parent(f, result);
 	} else {
@@ -420,12 +427,24 @@ static bool search_is_worthwhile(struct ring *r, const struct cache_route *route
 	       misses % PROBE_EVERY == 0;
 }
 
+static size_t plan_staged(const struct ring *r, const struct cache_route *route, struct ring_step *ret)
+{
+	for (uint32_t i = 1; i < r->members->list->n_nodes; i++)
+		if (r->members->weights[i].id == route->holder) {
+			*ret = (struct ring_step){i, PEER_BLOB_READ};
+			return 1;
+		}
+	return 0;
+}
+
 static size_t plan_steps(struct peers *p, struct ring *r, const struct cache_route *route,
 			 const struct source_read_request *q, struct ring_step steps[RING_STEPS_MAX])
 {
 	uint64_t stripe = q->offset / CACHE_STRIPE_BYTES, bytes = stripe_bytes(q->object_size, stripe);
 	bool whole = !route->is_stripe && q->object_size > CACHE_STRIPE_BYTES;
 
+	if (route->is_staged)
+		return plan_staged(r, route, steps);
 	if (whole) { /* a stripe that is here is used, whoever owns it now */
 		const struct hash256 id = stripe_id(&route->file, q->object_size, stripe);
 		steps[0] = (struct ring_step){PEER_SELF, PEER_READ};
@@ -476,7 +495,8 @@ static int fetch_read(const struct cache_route *route, const struct source_read_
 			    .ctx = q->ctx,
 			    .background = q->behind,
 			    .for_job = route->for_job,
-			    .copies = copies_along_tree(ring, route, q->object_size),
+			    .copies = route->is_staged || copies_along_tree(ring, route, q->object_size),
+			    .is_staged = route->is_staged,
 			    .cut_off = peers_is_cut_off(p, route->dataset),
 			    .holder = route->holder,
 			    .failed = route->failed,

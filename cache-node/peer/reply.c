@@ -152,9 +152,26 @@ static bool redirects(struct reply *r)
 	LOCK_GUARD(&r->service->trees_lock);
 	r->redirect =
 		trees_parent(&r->service->trees, get_le64(q->file.bytes) + q->offset / CACHE_STRIPE_BYTES,
-			     q->node, clock_mono_ns());
+			     q->node, 2, clock_mono_ns());
 	q->kind = PEER_READ;
 	q->node = 0;
+	return r->redirect != 0;
+}
+
+/* A blob's first reader gets its bytes without more ado. Later ones are told to keep a copy, and then form a tree for the file. */
+static bool redirects_blob_read(struct reply *r)
+{
+	const struct peer_request *q = &r->request;
+	uint64_t lease = get_le64(q->file.bytes),
+		 blob = siphash24(q->file.bytes, &q->config, sizeof q->config);
+
+	if (q->kind != PEER_BLOB_READ || !q->node || r->at)
+		return false;
+	LOCK_GUARD(&r->service->trees_lock);
+	if (q->source == PEER_KEEPS_COPY)
+		r->redirect = trees_parent(&r->service->trees, lease, q->node, 1, clock_mono_ns());
+	else if (sent_blocks_note(&r->service->sent_blocks, blob, q->offset, q->length, q->node))
+		r->redirect = q->node;
 	return r->redirect != 0;
 }
 
@@ -233,13 +250,18 @@ static void start_step(struct reply *r)
 
 	TRACE_SCOPE(span_context(r->trace));
 	if (result == PEER_OK && peer_kind_is_for_blobs(r->request.kind))
-		result = r->service->blobs ? PEER_OK : PEER_REFUSED;
+		result = !r->service->blobs ? PEER_REFUSED : redirects_blob_read(r) ? PEER_REDIRECT : PEER_OK;
 	else if (result == PEER_OK && r->request.key && !r->object)
 		result = open_object(r);
 	if (result != PEER_OK) {
 		finish_step(r, true, result);
 	} else if (r->request.kind == PEER_LOG_APPEND) {
 		copy_blob(&r->work);
+	} else if (r->request.kind == PEER_DISCARD) {
+		const struct peer_handler *h = &r->service->handler;
+		finish_step(r, true,
+			    h->discard ? h->discard(h->ctx, r->request.query, r->request.query_len)
+				       : PEER_REFUSED);
 	} else if (!r->request.key) {
 		answer_in_one_piece(r);
 	} else if (r->request.kind == PEER_BLOB_READ) {
@@ -343,7 +365,8 @@ static void dispatch(struct peer_channel *ch)
 		r->events = 0;
 		r->reserved = MAX(peer_chunk_cost(r->request.length), STEP_COST_LEAST);
 		ch->reading_bytes += r->reserved;
-		if (r->request.kind == PEER_LOG_APPEND) /* it waits for the disk */
+		if (r->request.kind == PEER_LOG_APPEND ||
+		    (r->request.kind == PEER_DISCARD && r->service->blobs)) /* it waits for the disk */
 			blocking_pool_add(&r->service->copiers, &r->work);
 		else
 			workqueue_add(&ch->replier->workers, &r->work);

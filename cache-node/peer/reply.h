@@ -26,6 +26,8 @@ struct peer_handler {
 				 uint64_t *ret_base);
 	/* Writes the answer to PEER_USAGE and returns its length. */
 	size_t (*usage)(void *ctx, uint8_t out[PEER_CHUNK_BYTES]);
+	/* Carries out a PEER_DISCARD. */
+	enum peer_result (*discard)(void *ctx, const uint8_t *query, size_t len);
 	void *ctx;
 };
 
@@ -49,8 +51,9 @@ struct peer_service {
 	peer_blob_fn *blobs;                              /* NULL: such requests are refused */
 	void *blobs_ctx;
 	struct blocking_pool copiers; /* they wait for the workers of other nodes */
-	pthread_mutex_t trees_lock;   /* a leaf */
+	pthread_mutex_t trees_lock;   /* a leaf; guards the next two */
 	struct trees trees;
+	struct sent_blocks sent_blocks;
 	size_t buffered_max; /* beyond, a chunk that arrives from the store is dropped and read again in its turn */
 	atomic_size_t buffered;                     /* bytes of chunks that were read and not sent yet */
 	atomic_uint channels;                       /* with a reply in progress */

@@ -5,6 +5,7 @@
 #ifndef CACHE_NODE_PEER_TREE_H
 #define CACHE_NODE_PEER_TREE_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/clock.h"
@@ -25,10 +26,24 @@ struct trees {
 	struct tree slots[TREES];
 };
 
-/* The node from which @node reads the stripe with the hash @stripe; 0 for the owner. It stays the same while the tree is in use. */
-uint64_t trees_parent(struct trees *t, uint64_t stripe, uint64_t node, int64_t now_ns);
+/* The node from which @node reads the stripe with the hash @stripe; 0 for the owner, which serves the first @direct (1 or 2). It stays
+ * the same while the tree is in use. */
+uint64_t trees_parent(struct trees *t, uint64_t stripe, uint64_t node, uint32_t direct, int64_t now_ns);
 
 /* Frees their memory. */
 void trees_done(struct trees *t);
+
+#define SENT_BLOCK_BYTES (64u << 10)
+
+/* Who was sent about the last 4 GiB of blobs. Zeroed at first. */
+struct sent_blocks {
+	struct {
+		uint32_t tag, node;
+	} slots[1u << 16];
+};
+
+/* Whether another node was sent the middle of this range of the blob with the hash @blob. If not, notes that @node is. Only whole
+ * blocks count, so that readers of neighboring ranges are not taken for readers of the same. */
+bool sent_blocks_note(struct sent_blocks *s, uint64_t blob, uint64_t offset, uint32_t length, uint64_t node);
 
 #endif

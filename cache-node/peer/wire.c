@@ -19,7 +19,7 @@ size_t peer_request_encode(const struct peer_request *q, uint8_t out[PEER_REQUES
 	out[0] = (uint8_t)q->kind;
 	if (q->kind == PEER_USAGE || q->kind == PEER_PROBE)
 		return 1;
-	if (q->kind == PEER_QUERY) {
+	if (q->kind == PEER_QUERY || q->kind == PEER_DISCARD) {
 		if (q->query_len >= PEER_REQUEST_MAX)
 			return 0;
 		memcpy(out + 1, q->query, q->query_len);
@@ -89,8 +89,8 @@ int peer_request_decode(const uint8_t *bytes, size_t len, struct peer_request *r
 	*ret = (struct peer_request){.kind = len == 1 && bytes[0] == PEER_PROBE ? PEER_PROBE : PEER_USAGE};
 	if (len == 1 && bytes[0] == ret->kind)
 		return 0;
-	if (len && len <= PEER_REQUEST_MAX && bytes[0] == PEER_QUERY) {
-		*ret = (struct peer_request){.kind = PEER_QUERY, .query = bytes + 1, .query_len = len - 1};
+	if (len && len <= PEER_REQUEST_MAX && (bytes[0] == PEER_QUERY || bytes[0] == PEER_DISCARD)) {
+		*ret = (struct peer_request){.kind = bytes[0], .query = bytes + 1, .query_len = len - 1};
 		return 0;
 	}
 	if (len > 9 && bytes[0] == PEER_LOG_APPEND)

@@ -20,6 +20,7 @@
 #define PEER_CALL_BYTES       8u  /* the call number, with which every frame but the greeting starts */
 #define PEER_CHUNK_BYTES      (256u << 10) /* the most data in one frame */
 #define PEER_BLOB_PIECE_BYTES (64u << 10)  /* the most data of a blob in one frame */
+#define PEER_BLOB_ID_BYTES    16u          /* at the start of peer_request.file */
 #define PEER_ERROR_MAX        200u         /* bytes of the text after PEER_RDMA_FAILED */
 #define PEER_DATASET_MAX      320u         /* bytes of a dataset's name */
 #define PEER_RECORDS_MAX      (76u << 10)  /* bytes that follow a PEER_LOG_APPEND */
@@ -48,7 +49,8 @@ enum peer_kind {
 	PEER_READ_TO_COPY, /* as PEER_READ, by `node`, which keeps a copy of the file and follows PEER_REDIRECT */
 	PEER_READ_COPY, /* send a range from this node's copy of the file, fetching it if necessary */
 	PEER_PROBE,     /* send some bytes, to show that RDMA works */
-	PEER_LOG_APPEND /* sync the records in `query` to the write-ahead log of `dataset`, whose namespace is `config` */
+	PEER_LOG_APPEND, /* sync the records in `query` to the write-ahead log of `dataset`, whose namespace is `config` */
+	PEER_DISCARD /* drop the files in `query` from the cache, since the store no longer has them */
 };
 
 /* Whether the answer is the requested range. */
@@ -68,6 +70,9 @@ static inline bool peer_kind_is_for_blobs(unsigned kind)
 	return kind == PEER_BLOB_READ || kind == PEER_BLOB_COPY || kind == PEER_LOG_APPEND;
 }
 
+/* In `source` of a blob read: the sender keeps a copy, for which it may be redirected to another reader. */
+#define PEER_KEEPS_COPY 1u
+
 enum peer_result {
 	PEER_OK = 0,
 	PEER_CONTENDED, /* as OK; several nodes are reading from this one */
@@ -82,7 +87,7 @@ enum peer_result {
 	PEER_DENIED /* a read: the store denied the node's request. Older readers take it for PEER_FAILED */
 };
 
-/* PEER_USAGE and PEER_PROBE have only the kind, and PEER_QUERY only the query. */
+/* PEER_USAGE and PEER_PROBE have only the kind, and PEER_QUERY and PEER_DISCARD only the query. */
 struct peer_request {
 	enum peer_kind kind;
 	bool for_job;              /* a read that no reader waits for; only with a key */
@@ -94,7 +99,8 @@ struct peer_request {
 	uint64_t size;       /* of the whole file */
 	uint64_t offset;     /* in the file; the range is not empty and lies within one stripe */
 	uint32_t length;
-	uint64_t node; /* READ: id of a node that did not respond, or 0. PULL: id of the sender */
+	uint64_t
+		node; /* READ: id of a node that did not respond, or 0. PULL, and a blob read that may be redirected: id of the sender */
 	struct trace_context trace; /* sent only if it is sampled */
 	const uint8_t *query;       /* borrowed */
 	size_t query_len;

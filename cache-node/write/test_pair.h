@@ -23,7 +23,7 @@ struct ring *__wrap_node_dataset_ring(UNUSED struct node_dataset *d)
 }
 
 int __wrap_replicas_read(struct volume *v, UNUSED _Atomic uint64_t *holder, const struct extent *x,
-			 uint8_t *buffer)
+			 UNUSED const struct extent *whole, uint8_t *buffer)
 {
 	NsBlob *wanted = &(NsBlob){NS_INIT(blob), .lease = x->blob.lease, .sequence = x->blob.sequence};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -133,7 +133,8 @@ int __wrap_replicas_probe(struct volume *v, const struct extent *x)
 {
 	if (fibers.now_ns < world.probes_fail_until_ns)
 		return -EHOSTUNREACH;
-	return __wrap_replicas_read(v, NULL, &(struct extent){.length = 1, .blob = x->blob}, &(uint8_t){0});
+	return __wrap_replicas_read(v, NULL, &(struct extent){.length = 1, .blob = x->blob}, x,
+				    &(uint8_t){0});
 }
 
 struct absence __wrap_replicas_absence(UNUSED struct volume *v, const NsBlob *blob)

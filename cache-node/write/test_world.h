@@ -388,6 +388,7 @@ WRAP(node_dataset_current_spec);
 WRAP(node_dataset_source);
 WRAP(node_dataset_identify);
 WRAP(node_dataset_key_object);
+WRAP(node_dataset_discard_object);
 WRAP(node_dataset_ring);
 WRAP(cache_open);
 WRAP(cache_close);
@@ -466,6 +467,11 @@ int __wrap_node_dataset_key_object(UNUSED struct node_dataset *d, const struct p
 				      .validator = object->validator};
 	*ret = (void *)copy;
 	return 0;
+}
+
+void __wrap_node_dataset_discard_object(UNUSED struct node_dataset *d,
+					UNUSED const struct peer_request *object)
+{
 }
 
 void __wrap_cache_open(UNUSED struct cache_object *o)

@@ -106,6 +106,31 @@ uint64_t evictor_drop_indexed(struct cache *c, uint64_t key, size_t tier, enum c
 	return e.bytes;
 }
 
+void cache_discard(struct cache *c, const struct hash256 *id, uint32_t dataset)
+{
+	uint16_t own = atomic_load(&c->share_of[dataset]);
+	struct shares *shares = &c->storage.shares;
+
+	(void)pthread_mutex_lock(&c->table->lock);
+	struct cache_object *o = cache_find_settled(c, id);
+	const struct index_entry *e = o ? NULL : index_find(&c->table->index, id);
+	if (o)
+		(void)cache_ref(o);
+	else if (e && !share_is_others(shares, e->share, own))
+		(void)evictor_drop_indexed(c, index_key(id), e->tier, CACHE_CAUSE_ASKED,
+					   &(struct cache_departure){.bytes = 0});
+	(void)pthread_mutex_unlock(&c->table->lock);
+	if (!o)
+		return;
+	object_lookup(o, false);
+	if (!cache_is_others(o, dataset)) {
+		atomic_store(&o->is_discarded, true);
+		if (atomic_load(&o->openers) && c->config.wanted)
+			c->config.wanted(c->config.ctx, id);
+	}
+	(void)cache_put(o);
+}
+
 uint64_t evictor_evict_unlock(struct cache *c, size_t tier, uint64_t key, enum cache_cause cause)
 {
 	ASSERT_LOCKED(&c->table->lock);

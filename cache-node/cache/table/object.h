@@ -54,6 +54,7 @@ struct cache_object {
 	bool expired_patient; /* lock: that wait was patient */
 	atomic_int openers;
 	atomic_bool is_seal_deferred;  /* written under scheduler.lock */
+	atomic_bool is_discarded;      /* cache_discard() */
 	atomic_bool packs;             /* it may lie in a pack */
 	atomic_bool awaited;           /* cache_await() */
 	atomic_bool is_benchmarked;    /* cache_count_as_benchmark() */

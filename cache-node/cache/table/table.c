@@ -438,6 +438,8 @@ struct cache_object *cache_put(struct cache_object *o)
 		if (atomic_compare_exchange_weak(&o->refs, &refs, refs - 1))
 			return NULL;
 	struct cache *c = o->cache;
+	if (atomic_load(&o->is_discarded))
+		(void)!object_drop(o, false, CACHE_CAUSE_ASKED, &(uint64_t){0});
 	(void)pthread_mutex_lock(&c->table->lock);
 	bool last = atomic_fetch_sub(&o->refs, 1) == 1;
 	if (last)

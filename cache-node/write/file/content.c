@@ -143,10 +143,10 @@ static int read_object(struct content *c, uint64_t stream, const struct extent *
 	}
 }
 
-static int read_blob(struct content *c, uint64_t stream, const struct extent *x, uint8_t *buffer,
-		     struct err *err)
+static int read_blob(struct content *c, uint64_t stream, const struct extent *x, const struct extent *whole,
+		     uint8_t *buffer, struct err *err)
 {
-	int r = spilled_is_known(c, x) ? -EREMOTE : replicas_read(c->volume, &c->holder, x, buffer);
+	int r = spilled_is_known(c, x) ? -EREMOTE : replicas_read(c->volume, &c->holder, x, whole, buffer);
 
 	if (r == -EREMOTE)
 		return spilled_read(c, stream, x, buffer, err);
@@ -165,7 +165,7 @@ int content_read(struct content *c, uint64_t stream, uint64_t offset, uint8_t *b
 		const struct extent x = extent_clip(c->extents.items[i], offset, end);
 		uint8_t *to = buffer + (x.offset - offset);
 		memset(buffer + (at - offset), 0, x.offset - at);
-		int r = x.blob.lease ? read_blob(c, stream, &x, to, err)
+		int r = x.blob.lease ? read_blob(c, stream, &x, &c->extents.items[i], to, err)
 				     : read_object(c, stream, &x, to, err);
 		if (r)
 			return r;

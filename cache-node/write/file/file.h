@@ -138,6 +138,8 @@ void warm_in_background(struct content *c, const NsObject *object);
 /* A reference to the content from which the cache object @id is being filled, or NULL. */
 struct content *warm_find(struct volume *v, const struct hash256 *id);
 bool warm_needs_blob(struct blob_id id);
+/* The store has @now in place of @old, and either may be NULL: takes @old out of the caches, unless it is the same. */
+void warm_discard(struct volume *v, const NsObject *old, const NsObject *now);
 
 /* JOB_SPILL: spills the open files whose space a writer on any node waits for. */
 int spill_wanted_files(struct volume *v);

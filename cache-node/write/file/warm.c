@@ -206,6 +206,17 @@ void warm_in_background(struct content *c, const NsObject *object)
 	blocking_pool_add(&c->volume->uploads, &b->work);
 }
 
+void warm_discard(struct volume *v, const NsObject *old, const NsObject *now)
+{
+	struct store_file gone, kept;
+
+	if (!old || !old->size || store_file_of(v, old, &gone, NULL) != 0 ||
+	    (now && store_file_of(v, now, &kept, NULL) == 0 &&
+	     hash256_compare(&gone.id.file, &kept.id.file) == 0))
+		return;
+	node_dataset_discard_object(v->dataset, &gone.id);
+}
+
 static bool is_mostly_holes(const struct content *c)
 {
 	return extents_bytes(&c->extents) < c->reply->inode->size / 2;

@@ -7,7 +7,9 @@
 
 #include "cache-node/datasets/placement.h"
 #include "cache-node/datasets/removed_nodes.h"
+#include "cache-node/datasets/staged.h"
 #include "cache-node/peer/write_health.h"
+#include "cache-node/vfs/vfs.h"
 #include "cache-node/write/staging/private.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
@@ -40,7 +42,7 @@ const Larder__V1__ClusterNode *member_named(const struct peer_members *members, 
 /* NOLINTNEXTLINE(misc-redundant-expression): the constants belong to different formats */
 _Static_assert(BLOB_BLOCK_BYTES == PEER_BLOB_PIECE_BYTES, "a piece has the checksum of a block");
 
-/* Reads the range of @x into @e->into; or without that, asks @e->node to copy the blob. */
+/* Reads the range of @x into @e->into; or without that, asks @e->node to copy the blob. Of @e's request it keeps the node. */
 static enum peer_result exchange(struct volume *v, const struct extent *x, struct peer_exchange *e)
 {
 	const uint8_t *buffer = e->into;
@@ -53,6 +55,7 @@ static enum peer_result exchange(struct volume *v, const struct extent *x, struc
 						.key = buffer ? "" : volume_node(v),
 						.validator.kind = VALIDATOR_STRONG,
 						.size = BLOB_BYTES_MAX,
+						.node = e->call.request.node,
 						.offset = x->blob_offset,
 						.length = (uint32_t)x->length};
 	memcpy(e->call.request.file.bytes, &x->blob, sizeof x->blob);
@@ -414,15 +417,51 @@ enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, 
 	return r == -ENOSPC ? PEER_BUSY : r ? PEER_FAILED : PEER_OK;
 }
 
+/* Below these, the holders can serve all readers, or the blocks of a copy would waste too much. */
+#define SHARING_NODES_LEAST 4u
+#define SHARED_BYTES_LEAST  (1u << 20)
+
+_Static_assert(sizeof(struct blob_id) == PEER_BLOB_ID_BYTES, "the holder's id follows it in a request");
+
+static bool read_through_copy(struct volume *v, uint64_t holder, const struct extent *x,
+			      const struct extent *whole, uint8_t *buffer)
+{
+	struct peer_request q = {.config = v->channel->dataset, .size = whole->blob_offset + whole->length};
+	const struct cache_read read = {.offset = x->blob_offset, .length = (uint32_t)x->length, .stream = 1};
+	CLEANUP(cache_put) struct cache_object *o = NULL;
+
+	memcpy(q.file.bytes, &x->blob, sizeof x->blob);
+	put_le64(q.file.bytes + PEER_BLOB_ID_BYTES, holder);
+	return staged_copy_get(v->dataset, &q, &o) == 0 &&
+	       vfs_read_for(NULL, o, read, buffer, &(struct err){0}) == 0;
+}
+
+/* A holder that has sent these bytes to another node has this one read them by way of its cache, from which others can get them. */
+static enum peer_result read_remote(struct volume *v, const Larder__V1__ClusterNode *node,
+				    const struct extent *x, const struct extent *whole, uint8_t *buffer)
+{
+	CLEANUP(ring_unref)
+	struct ring *ring = whole->length >= SHARED_BYTES_LEAST ? node_dataset_ring(v->dataset) : NULL;
+	struct peer_exchange e = {.node = node, .into = buffer};
+
+	if (ring && ring->members->list->n_nodes >= SHARING_NODES_LEAST &&
+	    ring->members->list->nodes[PEER_SELF]->capacity_bytes > 1)
+		e.call.request.node = ring->members->weights[PEER_SELF].id;
+	enum peer_result result = exchange(v, x, &e);
+	if (result != PEER_REDIRECT)
+		return result;
+	return read_through_copy(v, node->id, x, whole, buffer) ? PEER_OK : ask(v, node, x, buffer);
+}
+
 static bool read_from_last_holder(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
-				  uint8_t *buffer)
+				  const struct extent *whole, uint8_t *buffer)
 {
 	CLEANUP(peer_members_unref)
 	struct peer_members *m = *holder ? peers_members(v->all->config.peers) : NULL;
 
 	for (size_t i = 0; m && i < m->list->n_nodes; i++)
 		if (m->list->nodes[i]->id == *holder)
-			return ask(v, m->list->nodes[i], x, buffer) == PEER_OK;
+			return read_remote(v, m->list->nodes[i], x, whole, buffer) == PEER_OK;
 	return false;
 }
 
@@ -458,7 +497,7 @@ static size_t own_rank(const struct peer_members *members)
 
 /* -EHOSTUNREACH: a holder that counts as live did not answer. */
 static int read_from_holders(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
-			     uint8_t *buffer)
+			     const struct extent *whole, uint8_t *buffer)
 {
 	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -477,7 +516,7 @@ static int read_from_holders(struct volume *v, _Atomic uint64_t *holder, const s
 		const Larder__V1__ClusterNode *node = member_named(members, name);
 		bool is_self = strcmp(name, volume_node(v)) == 0;
 		enum peer_result result = is_self ? read_local(v, x, buffer, NULL)
-					  : node  ? ask(v, node, x, buffer)
+					  : node  ? read_remote(v, node, x, whole, buffer)
 						  : PEER_MISS;
 		if (result == PEER_OK) {
 			*holder = node && !is_self ? node->id : 0;
@@ -501,18 +540,20 @@ int replicas_probe(struct volume *v, const struct extent *x)
 	_Atomic uint64_t holder = 0;
 	uint8_t byte;
 
-	return read_local(v, &first, &byte, NULL) == PEER_OK ? 0
-							     : read_from_holders(v, &holder, &first, &byte);
+	return read_local(v, &first, &byte, NULL) == PEER_OK
+		       ? 0
+		       : read_from_holders(v, &holder, &first, &first, &byte);
 }
 
-int replicas_read(struct volume *v, _Atomic uint64_t *holder, const struct extent *x, uint8_t *buffer)
+int replicas_read(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
+		  const struct extent *whole, uint8_t *buffer)
 {
 	struct wait w = wait_begin(v, EVENT_NONE, 0);
 
-	if (read_local(v, x, buffer, NULL) == PEER_OK || read_from_last_holder(v, holder, x, buffer))
+	if (read_local(v, x, buffer, NULL) == PEER_OK || read_from_last_holder(v, holder, x, whole, buffer))
 		return 0;
 	for (;;) {
-		int r = read_from_holders(v, holder, x, buffer);
+		int r = read_from_holders(v, holder, x, whole, buffer);
 
 		/* Even "no copy" can be wrong for a moment, while the blob moves or a node joins. */
 		int64_t patience_ns = r == -EHOSTUNREACH ? STALL_TIMEOUT_NS : NS_PER_S;

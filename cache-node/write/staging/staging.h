@@ -130,9 +130,10 @@ struct absence {
 struct absence replicas_absence(struct volume *v, const NsBlob *blob);
 /* Reads from this node's copy or another's, first from the node with the id *@holder, which it updates. -ESTALE: no file
  * has the blob any more. -ENODATA: its holders lack it, or are gone. -EHOSTDOWN: one is away. -EHOSTUNREACH: a live holder
- * does not answer. -EREMOTE: it has moved to a temporary object. A mount waits for a holder as it does for the masters. */
+ * does not answer. -EREMOTE: it has moved to a temporary object. A mount waits for a holder as it does for the masters.
+ * @x is a part of the file's extent @whole, whose sending many readers may share. */
 MUST_CHECK int replicas_read(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
-			     uint8_t *buffer);
+			     const struct extent *whole, uint8_t *buffer);
 /* The same for one byte of @x, without retrying. */
 MUST_CHECK int replicas_probe(struct volume *v, const struct extent *x);
 enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, uint8_t *out,

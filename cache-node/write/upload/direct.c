@@ -132,6 +132,8 @@ static int settle(struct operation *o, int result, NsReply **ret)
 		(void)file_note_unlink(o->volume, (*ret)->lease, false);
 	for (size_t i = 0; i < o->count; i++)
 		volume_upload_ended(o->volume, o->claimed[i]->path);
+	for (size_t i = 0; !r && o->settle.outcome == NS_OUTCOME(DONE) && i < o->count; i++)
+		warm_discard(o->volume, o->claimed[i]->object, o->result.object);
 	return r;
 }
 

@@ -783,6 +783,9 @@ static void run_claim(struct work_item *work)
 	if (r)
 		v->uploader->has_failed = true;
 	report(&u, r);
+	if (!r && u.finish.outcome == NS_OUTCOME(DONE) &&
+	    (u.change->action == NS_ACTION(PUT) || u.change->action == NS_ACTION(DELETE)))
+		warm_discard(v, u.change->object, u.uploaded.object);
 	if (!r && u.change->n_blobs)
 		job_run_now(v, JOB_COLLECT);
 	adapt_limit(&u, r, began_ns);
