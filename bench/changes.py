@@ -224,9 +224,9 @@ def index_memory(ctx: Context) -> Figure:
 
 # Name, title, baseline, floor, target, unit and function, for rows.py.
 SCALE_ROWS = (
-    ("staged-sent", "12 nodes read a Scratch file of 32 MiB: copies sent by the busiest", "", 4, 2, "", staged_file_copies),
-    ("scale-work", "CPU time to count and rebalance a node's 10,000 files at 1,000 nodes and 100 M files", "10 nodes and 1 M files", 100, 10, "",
-     background_work),
+    ("peer-staged-sent", "12 nodes read a Scratch file of 32 MiB: copies sent by the busiest", "", 4, 2, "", staged_file_copies),
+    ("scale-work", "CPU time to count and rebalance a node's 10,000 files at 1,000 nodes and 100 M files", "10 nodes and 1 M files",
+     100, 10, "", background_work),
     ("scale-load", "CPU seconds before the first GET of a 1 PiB load among 1,000 members, with a join every 10 s", "", 2, 0.2, "s",
      first_get),
     ("scale-join", "a 128th node joins: cached headers that a node reads for each object that it hands over", "", 5, 1, "",

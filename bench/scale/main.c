@@ -13,6 +13,7 @@
 #include "cache-node/storage/index.h"
 #include "cache-node/worker/test_members.h"
 #include "common/base/quantity.h"
+#include "common/base/rng.h"
 
 #define FILE_BYTES  1000u
 #define SHARD_BYTES (UINT64_C(8) << 30)
@@ -157,12 +158,14 @@ static void measure_index(uint64_t objects)
 	struct policy *policy = NULL;
 	uint64_t before = resident_bytes();
 	int64_t longest_ns = 0;
+	struct rng rng = rng_seeded(1);
 
 	must(policy_new(&POLICY_DEFAULT, &policy), "the policy");
 	for (uint64_t i = 0; i < objects;) {
 		int64_t began_ns = clock_cpu_ns();
 		for (uint64_t end = MIN(i + 256, objects); i < end; i++) {
-			const struct index_entry e = {.id = hash256_of(&i, sizeof i), .bytes = FILE_BYTES};
+			struct index_entry e = {.bytes = FILE_BYTES};
+			put_le64(e.id.bytes, rng_next(&rng));
 			must(index_put(&index, &e), "the index");
 			must(policy_put(policy, index_key(&e.id), e.bytes), "the policy");
 		}

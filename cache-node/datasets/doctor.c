@@ -1,7 +1,6 @@
 #include "cache-node/datasets/doctor.h"
 
 #include <stdlib.h>
-
 #include <unistd.h>
 
 #include "cache-node/datasets/internal.h"

@@ -22,7 +22,8 @@ MUST_CHECK int node_dataset_key_object(struct node_dataset *d, const struct peer
 				       struct cache_remote *filler, struct cache_object **ret,
 				       struct err *err);
 
-/* The store no longer has it: drops it from this node's cache, and soon from those of the others. Open files keep it until they close. */
+/* The store no longer has it: drops it from this node's cache, and soon from those of the others.
+ * Open files keep it until they close. */
 void node_dataset_discard_object(struct node_dataset *d, const struct peer_request *object);
 
 /* Has the owners of its stripes copy them from this node, which has it cached. Blocks; what fails is read from the store later. */

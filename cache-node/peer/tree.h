@@ -26,8 +26,8 @@ struct trees {
 	struct tree slots[TREES];
 };
 
-/* The node from which @node reads the stripe with the hash @stripe; 0 for the owner, which serves the first @direct (1 or 2). It stays
- * the same while the tree is in use. */
+/* The node from which @node reads the stripe with the hash @stripe; 0 for the owner, which serves the first @direct (1 or 2).
+ * It stays the same while the tree is in use. */
 uint64_t trees_parent(struct trees *t, uint64_t stripe, uint64_t node, uint32_t direct, int64_t now_ns);
 
 /* Frees their memory. */

@@ -100,7 +100,7 @@ struct peer_request {
 	uint64_t offset;     /* in the file; the range is not empty and lies within one stripe */
 	uint32_t length;
 	uint64_t
-		node; /* READ: id of a node that did not respond, or 0. PULL, and a blob read that may be redirected: id of the sender */
+		node; /* READ: id of a node that did not respond, or 0. PULL, BLOB_READ: id of the sender, or 0 */
 	struct trace_context trace; /* sent only if it is sampled */
 	const uint8_t *query;       /* borrowed */
 	size_t query_len;

@@ -19,9 +19,8 @@ void doctor_add_sizes(struct doctor_report *r, const struct doctor_sizes *s)
 			"this node has %u CPUs and %u GiB of memory, but the default cache of 20 GiB",
 			s->cpus, gibibytes);
 	if (s->limit_bytes == TRIAL_LIMIT_BYTES)
-		(void)doctor_add(
-			r, DOCTOR_SIZES, DOCTOR_WARNING,
-			"raise node.memory, as the chart's examples/gpu.yaml does",
-			"this node has %u GiB of memory, but Larder has the default limit of 4 GiB for buffers, index and page cache",
-			gibibytes);
+		(void)doctor_add(r, DOCTOR_SIZES, DOCTOR_WARNING,
+				 "raise node.memory, as the chart's examples/gpu.yaml does",
+				 "this node has %u GiB of memory, but Larder has the default limit of 4 GiB",
+				 gibibytes);
 }

@@ -19,12 +19,13 @@ def cluster(folder):
 
 
 def sent_bytes(node):
-    page = subprocess.check_output([*node.before, "curl", "-sS", "--noproxy", "*", f"http://{node.host}:{node.metrics_port}/metrics"], text=True)
+    url = f"http://{node.host}:{node.metrics_port}/metrics"
+    page = subprocess.check_output([*node.before, "curl", "-sS", "--noproxy", "*", url], text=True)
     return sum(map(int, re.findall(r"^larder_peer_sent_bytes_total\S* (\d+)", page, re.MULTILINE)))
 
 
 def cached_bytes(c):
-    return sum(int(tier.get("bytesUsed", 0)) for node in c.nodes for tier in node.json("status")["tiers"])
+    return sum(tier["bytes_used"] for node in c.nodes for tier in node.json("status")["tiers"])
 
 
 @pytest.mark.parametrize("mode", ["WriteBack", "WriteThrough"])
