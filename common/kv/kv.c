@@ -3,7 +3,8 @@
  * reach it and goes with the last of them; so does an item, which nodes of several trees share.
  *
  * Most transactions read a few records, some of them several times, and give them other values. For those the map remembers the
- * nodes that it found last, and puts a new item into a node that no view reaches; the old one is kept for an abort.
+ * nodes that it found last, and puts a new item into a node that no view reaches; the old one is kept for an abort. In the same
+ * way, an insertion or deletion copies its way up only to such a node whose height stays.
  */
 #include <errno.h>
 #include <stdatomic.h>
@@ -16,7 +17,7 @@
 
 #define HEIGHT_MAX 64u /* of 1.44 log2 records */
 #define RECENT_MAX 4u
-#define SWAPS_MAX  8u
+#define SWAPS_MAX  64u
 
 struct item {
 	atomic_uint refs;
@@ -51,9 +52,12 @@ struct kv_view {
 	void *arg;
 };
 
+/* A change in place, to a node of kv.committed. */
 struct swap {
-	struct node *node; /* of kv.committed */
-	struct item *was;
+	struct node *node;
+	struct item *was;     /* its item; NULL if a side was replaced */
+	struct node **side;   /* then that one, */
+	struct node *subtree; /* and what it had */
 };
 
 struct kv {
@@ -262,11 +266,40 @@ static struct node *find(const struct kv_view *v, struct slice key, struct way *
 	return NULL;
 }
 
-/* Builds the way anew up to the root, with @n at its end, in the place of that of the map. 0 or -ENOMEM. */
-static int plant(struct kv_view *v, const struct way *w, struct node *n, bool failed)
+/* Whether nobody reaches the root but the map's own two views, and one more swap can be recorded. */
+static bool can_swap(const struct kv *kv)
 {
+	const struct node *root = kv->now.root;
+
+	return root && root == kv->committed.root && refs_of(root) == 2 && kv->swap_count < SWAPS_MAX;
+}
+
+/* How many nodes at the start of @w may be changed in place. */
+static uint32_t count_own(const struct kv *kv, const struct way *w)
+{
+	uint32_t count = w->count && can_swap(kv);
+
+	while (count && count < w->count && refs_of(w->nodes[count]) == 1)
+		count++;
+	return count;
+}
+
+/* Builds the way anew, with @n at its end, in the place of that of @v. If that is the view `now` of @kv, which may be NULL, it
+ * can stop before the root. 0 or -ENOMEM. */
+static int plant(struct kv *kv, struct kv_view *v, const struct way *w, struct node *n, bool failed)
+{
+	uint32_t own = kv ? count_own(kv, w) : 0;
+
 	for (uint32_t i = w->count; i-- > 0;) {
-		const struct node *up = w->nodes[i];
+		struct node *up = w->nodes[i], **side = w->left[i] ? &up->left : &up->right;
+
+		if (i < own && !failed && height(n) == height(*side)) {
+			kv->swaps[kv->swap_count++] =
+				(struct swap){.node = up, .side = side, .subtree = *side};
+			*side = n;
+			kv->recent.count = 0;
+			return 0;
+		}
 		struct item *item = item_ref(up->item);
 		n = w->left[i] ? balance(n, item, node_ref(up->right), &failed)
 			       : balance(node_ref(up->left), item, n, &failed);
@@ -338,14 +371,12 @@ static struct item *make_item(struct slice key, struct slice value)
 /* Takes @item, if there is a node with its key that nobody reaches but the map's own two roots. */
 static bool swap_in(struct kv *kv, struct slice key, struct item *item)
 {
-	const struct node *root = kv->now.root;
-
-	if (!root || root != kv->committed.root || refs_of(root) != 2 || kv->swap_count == SWAPS_MAX)
+	if (!can_swap(kv))
 		return false;
 	const struct place p = place_of(&kv->now, key);
 	if (!p.node || !p.is_own)
 		return false;
-	kv->swaps[kv->swap_count++] = (struct swap){p.node, p.node->item};
+	kv->swaps[kv->swap_count++] = (struct swap){.node = p.node, .was = p.node->item};
 	kv->now.bytes += counted(item) - counted(p.node->item);
 	kv->now.checksum += (uint64_t)item->checksum - p.node->item->checksum;
 	p.node->item = item;
@@ -370,7 +401,7 @@ int kv_put(struct kv *kv, struct slice key, struct slice value)
 	struct node *n = old ? join(node_ref(old->left), item, node_ref(old->right), &failed)
 			     : join(NULL, item, NULL, &failed);
 	bool is_new = !old;
-	if (plant(&kv->now, &w, n, failed) != 0)
+	if (plant(kv, &kv->now, &w, n, failed) != 0)
 		return -ENOMEM;
 	kv->now.count += is_new;
 	kv->now.bytes += more - less;
@@ -392,7 +423,7 @@ static struct node *behead(const struct node *n, bool *failed)
 	for (; next->left; next = next->left)
 		go(&w, next, true);
 	struct item *item = item_ref(next->item);
-	*failed = plant(&right, &w, node_ref(next->right), false) != 0;
+	*failed = plant(NULL, &right, &w, node_ref(next->right), false) != 0;
 	return balance(node_ref(n->left), item, right.root, failed);
 }
 
@@ -408,7 +439,7 @@ int kv_delete(struct kv *kv, struct slice key)
 		return -ENOENT;
 	uint64_t less = counted(old->item), checksum = old->item->checksum;
 	struct node *n = behead(old, &failed);
-	if (plant(&kv->now, &w, n, failed) != 0)
+	if (plant(kv, &kv->now, &w, n, failed) != 0)
 		return -ENOMEM;
 	kv->now.count--;
 	kv->now.bytes -= less;
@@ -432,8 +463,12 @@ int kv_commit(struct kv *kv)
 {
 	if (kv->now.backend)
 		return kv->now.backend->commit(kv->now.arg);
-	while (kv->swap_count)
-		item_drop(kv->swaps[--kv->swap_count].was);
+	while (kv->swap_count) {
+		const struct swap *s = &kv->swaps[--kv->swap_count];
+		if (s->was)
+			item_drop(s->was);
+		node_drop(s->subtree);
+	}
 	become(&kv->committed, &kv->now);
 	kv->recent.count = 0;
 	return 0;
@@ -447,8 +482,13 @@ void kv_abort(struct kv *kv)
 	}
 	while (kv->swap_count) {
 		const struct swap *s = &kv->swaps[--kv->swap_count];
-		item_drop(s->node->item);
-		s->node->item = s->was;
+		if (s->was) {
+			item_drop(s->node->item);
+			s->node->item = s->was;
+		} else {
+			node_drop(*s->side);
+			*s->side = s->subtree;
+		}
 	}
 	become(&kv->now, &kv->committed);
 	kv->recent.count = 0;
