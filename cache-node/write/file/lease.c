@@ -196,6 +196,11 @@ static bool commit_closed(struct volume_file *f)
 void file_release_if_closed(struct volume_file *f)
 {
 	ASSERT_LOCKED(&f->op);
+	/* Nothing was written under such a lease, so there is no journal to load. */
+	if (!f->users && !file_is_loaded(f) && f->orphan_lease && f->orphan_lease == f->unused_lease) {
+		release(f, false, volume_writes_through(f->volume));
+		return;
+	}
 	if (f->writers || file_load_locked(f) == -EIO || !commit_closed(f))
 		return;
 	if (f->dirty_ns || file_has_failed(f) || f->write_error)
@@ -225,7 +230,7 @@ void file_hand_over(struct volume_file *f)
 
 /* ---- names ---- */
 
-struct volume_file *file_note_unlink(struct volume *v, const NsLease *lease, bool may_be_undone)
+struct volume_file *file_note_unlink(struct volume *v, const NsLease *lease, bool is_new, bool may_be_undone)
 {
 	bool is_ours = lease && strcmp(lease->node, volume_node(v)) == 0;
 	struct volume_file *f = is_ours ? file_get(v, lease->inode, true) : NULL;
@@ -233,6 +238,7 @@ struct volume_file *file_note_unlink(struct volume *v, const NsLease *lease, boo
 	if (!f)
 		return NULL;
 	file_apply(f, may_be_undone ? FILE_UNLINK_BEGAN : FILE_UNLINKED);
+	f->unused_lease = is_new ? lease->id : 0;
 	f->orphan_lease = lease->id;
 	file_schedule(f);
 	return may_be_undone ? f : file_put(f);

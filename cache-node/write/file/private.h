@@ -84,6 +84,7 @@ struct volume_file {
 	_Atomic struct file_state state; /* only file_apply() changes it */
 	_Atomic uint64_t remote_changes;
 	_Atomic uint64_t orphan_lease; /* that came with an unlink */
+	_Atomic uint64_t unused_lease; /* the same, if the unlink has granted it */
 
 	atomic_bool awaits_content;      /* a commit file that this node has created with O_TRUNC */
 	atomic_bool has_emptied_version; /* it held a closed version when it was last emptied */
