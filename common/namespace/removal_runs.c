@@ -7,8 +7,7 @@
 
 #define GAP_NS          (2 * NS_SECOND) /* ends a series */
 #define RUN_MIN         4u
-#define ENTRIES_PER_ONE 64u   /* that are predicted for each deletion since the last prediction */
-#define ENTRIES_MAX     1024u /* their notices fit into a session */
+#define ENTRIES_PER_ONE 64u /* that are predicted for each deletion since the last prediction */
 
 static struct scan scan_after(struct txn *t, uint64_t dir, const char *name, bool is_directory)
 {
@@ -61,7 +60,7 @@ static const NsCacheItem *removed_name(const struct txn *t)
 	return NULL;
 }
 
-void removal_runs_note(struct removal_runs *runs, struct txn *t, int64_t mono_ns, bool had_the_name,
+void removal_runs_note(struct removal_runs *runs, struct txn *t, int64_t mono_ns, size_t limit,
 		       void (*visit)(struct txn *t, const NsInode *n))
 {
 	const NsCacheItem *removed = removed_name(t);
@@ -76,11 +75,11 @@ void removal_runs_note(struct removal_runs *runs, struct txn *t, int64_t mono_ns
 	run->last_ns = mono_ns;
 	uint64_t unused = ++run->count - run->predicted;
 
-	if (!had_the_name || unused < RUN_MIN)
+	if (!limit || unused < RUN_MIN)
 		return;
 	run->predicted = run->count;
-	size_t left = walk(t, run->top, removed->id, removed->name,
-			   MIN(unused * ENTRIES_PER_ONE, ENTRIES_MAX), visit);
+	size_t left =
+		walk(t, run->top, removed->id, removed->name, MIN(unused * ENTRIES_PER_ONE, limit), visit);
 
 	(void)walk(t, run->top, run->top, "", left,
 		   visit); /* programs need not delete in the order of names */

@@ -20,8 +20,9 @@ struct removal_runs {
 	} items[REMOVAL_RUNS_MAX];
 };
 
-/* Counts the REMOVE that @t has just made. If other nodes @had_the_name, it may @visit entries that follow it. */
-void removal_runs_note(struct removal_runs *runs, struct txn *t, int64_t mono_ns, bool had_the_name,
+/* Counts the REMOVE that @t has just made. If other nodes had the name, it may @visit up to @limit entries that follow
+ * it; else that is 0. */
+void removal_runs_note(struct removal_runs *runs, struct txn *t, int64_t mono_ns, size_t limit,
 		       void (*visit)(struct txn *t, const NsInode *n));
 
 #endif

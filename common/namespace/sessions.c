@@ -23,11 +23,14 @@
 #define NOTICES_MAX      4096u /* of a session */
 #define OWN_ITEMS_MAX \
 	64u /* that the reply to a mutation carries; with more, its sender gets notices like the others */
-#define CONTENDED_SLOTS 4096u
-#define CONTENDED_NS    (2 * NS_SECOND)
-#define INODE_SLOTS     1024u
-#define IMPORT_SLOTS    64u
-#define IMPORT_WAIT_NS  NS_SECOND /* for another node's import, which may never come */
+#define CONTENDED_SLOTS   4096u
+#define CONTENDED_NS      (2 * NS_SECOND)
+#define EARLY_ENTRIES_MAX ((size_t)1024) /* that one deletion revokes in advance, */
+#define EARLY_NOTICES_MAX \
+	((size_t)1 << 18) /* and their notices in all sessions, which the loop has to make at once */
+#define INODE_SLOTS    1024u
+#define IMPORT_SLOTS   64u
+#define IMPORT_WAIT_NS NS_SECOND /* for another node's import, which may never come */
 
 struct notice {
 	struct list link;
@@ -406,8 +409,9 @@ static void revoke_entry_early(struct txn *t, const NsInode *n)
 static void revoke_following(struct txn *t)
 {
 	const struct observation *o = t->observer;
+	size_t limit = MIN(EARLY_ENTRIES_MAX, EARLY_NOTICES_MAX / 2 / o->dataset->count);
 
-	removal_runs_note(&o->dataset->sharing->removals, t, o->all->now_ns, o->has_revoked,
+	removal_runs_note(&o->dataset->sharing->removals, t, o->all->now_ns, o->has_revoked ? limit : 0,
 			  revoke_entry_early);
 }
 
