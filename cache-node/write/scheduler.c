@@ -70,12 +70,12 @@ static void follow_members(const struct scheduler *s, const struct peer_members 
 	repair_tend(v, have_changed);
 }
 
-/* A node without a mount or a log of the dataset only takes over uploads that are overdue, and each reply says when the next
- * one is. A quota needs current totals. */
-static bool follows_others(struct volume *v)
+/* A node without a change or a log of its own only takes over uploads that are overdue, and each reply says when the next one
+ * is. A quota needs current totals. */
+static bool follows_others(struct volume *v, const NsReply *poll)
 {
-	return v->refs || write_log_has_segments(v) || volume_quota_room(v) != UINT64_MAX ||
-	       agenda_count_uploads(v, 0);
+	return volume_may_have_changes(v, poll) || write_log_has_segments(v) ||
+	       volume_quota_room(v) != UINT64_MAX || agenda_count_uploads(v, 0);
 }
 
 static void notice_changes(struct scheduler *s, const NsReply *poll)
@@ -87,7 +87,7 @@ static void notice_changes(struct scheduler *s, const NsReply *poll)
 	     ns_format_has(v->format, NS_ABSENT_NODES) &&
 	     datasets_next_removed_node(v->all->config.datasets, &s->removals, name);)
 		report_gone(v, name);
-	if (poll->totals->garbage != s->garbage && (volume_local_bytes(v) || follows_others(v)))
+	if (poll->totals->garbage != s->garbage && (volume_local_bytes(v) || write_log_has_segments(v)))
 		job_request(v, JOB_COLLECT);
 	follow_members(s, members, poll);
 	if (ns_format_has(v->format, NS_FLUSH_PROGRESS) && files_note_flush(v, poll->totals->flushed_ns)) {
@@ -148,7 +148,7 @@ static void poll_namespace(struct scheduler *s)
 		volume_poll_soon(v, RENEW_NS / 2);
 	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(POLL)}, &reply);
 	if (r || lease_count || !s->has_claimed ||
-	    ((reply->totals->changes || reply->totals->unlinked) && follows_others(v)))
+	    ((reply->totals->changes || reply->totals->unlinked) && follows_others(v, reply)))
 		volume_poll_soon(v, BUSY_POLL_NS);
 	if (r)
 		return;

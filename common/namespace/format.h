@@ -83,6 +83,7 @@ enum ns_behavior {
 	NS_EARLY_NOTICES,  /* A series of deletions revokes the leases on the names that follow */
 	NS_ONE_IMPORTER,   /* A node waits for another that is listing the same directory */
 	NS_LAZY_RELEASES,  /* A report looks at the unlinked files only if it may have freed one */
+	NS_OWN_CHANGES,    /* A poll says whether the sender's queues have a change */
 };
 
 /* The first format that has @behavior. */

@@ -137,13 +137,19 @@ static void note_totals(struct volume_client *c, const NsReply *reply)
 					   .surveyed_ns = t->surveyed_ns};
 }
 
+bool volume_may_have_changes(const struct volume *v, const NsReply *poll)
+{
+	return ns_format_has(poll->format, NS_OWN_CHANGES) ? poll->pending : v->refs != 0;
+}
+
 static void note_reply(struct volume *v, const NsRequest *q, const NsReply *reply)
 {
 	int64_t wait_ns = reply->due_ns - reply->now_ns;
 
 	note_totals(v->client, reply);
 	/* A claim goes into the log. The change's own node will most likely have taken it by then, so a bystander looks first. */
-	if (reply->due_ns && wait_ns > 0 && q->op == NS_OP(POLL) && !v->refs && !reply->count)
+	if (reply->due_ns && wait_ns > 0 && q->op == NS_OP(POLL) && !volume_may_have_changes(v, reply) &&
+	    !reply->count)
 		volume_poll_soon(v, wait_ns);
 	else if (reply->due_ns)
 		volume_claim_soon(v, wait_ns > 0 && q->write_back ? MAX(wait_ns, CLAIM_PAUSE_NS) : wait_ns);

@@ -27,6 +27,8 @@ MUST_CHECK int volume_send(struct volume *v, const struct volume_once *once, NsR
 MUST_CHECK int volume_send_batch(struct volume *v, struct slice batch,
 				 int (*visit)(void *ctx, const NsReply *reply), void *ctx);
 struct volume_totals volume_totals(const struct volume *v);
+/* Whether this node's queues may have a change, by the reply to its @poll. */
+bool volume_may_have_changes(const struct volume *v, const NsReply *poll);
 /* For how long the masters have answered without a long wait. */
 int64_t client_contact_ns(const struct volume *v);
 /* Whether they have stopped answering. */

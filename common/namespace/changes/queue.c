@@ -89,6 +89,8 @@ void ns_op_poll(struct txn *t)
 	if (t->totals->changes) { /* even a search that finds nothing visits each level of the database */
 		t->reply.oldest_ns = scan_next(t, &s) ? (int64_t)key_number(&s.at, 0) : 0;
 		t->reply.due_ns = change_next_due(t, &s);
+		s = change_scan_own_queues(t);
+		t->reply.pending = txn_has(t, NS_OWN_CHANGES) && scan_next(t, &s);
 	}
 	t->reply.count = blobs_held_by(t, t->q->node);
 	delegations_report(t);
