@@ -71,10 +71,11 @@ static void follow_members(const struct scheduler *s, const struct peer_members 
 }
 
 /* A node without a change or a log of its own only takes over uploads that are overdue, and each reply says when the next one
- * is. A quota needs current totals. */
+ * is. A peer wakes it just before it passes a change on. A quota needs current totals. */
 static bool follows_others(struct volume *v, const NsReply *poll)
 {
 	return volume_may_have_changes(v, poll) || write_log_has_segments(v) ||
+	       (v->woken_ns && clock_mono_ns() - v->woken_ns < RENEW_NS) ||
 	       volume_quota_room(v) != UINT64_MAX || agenda_count_uploads(v, 0);
 }
 

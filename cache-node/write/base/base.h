@@ -90,9 +90,10 @@ struct volumes {
 
 struct volume {
 	struct list link;
-	atomic_uint refs;    /* of users; the list has none */
-	int64_t used_ns;     /* when it last had one, or the masters wanted it open; under all->lock */
-	atomic_bool is_idle; /* as of its last poll, it has no data, work or session */
+	atomic_uint refs;         /* of users; the list has none */
+	int64_t used_ns;          /* when it last had one, or the masters wanted it open; under all->lock */
+	_Atomic int64_t woken_ns; /* when a peer last said that it was passing a change on */
+	atomic_bool is_idle;      /* as of its last poll, it has no data, work or session */
 	struct volumes *all;
 	struct node_dataset *dataset; /* a reference */
 	struct namespace_channel *channel;

@@ -403,6 +403,7 @@ enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, 
 
 	memcpy(&x.blob, q->file.bytes, sizeof x.blob);
 	if (!x.blob.lease) { /* from replicas_wake() */
+		v->woken_ns = clock_mono_ns();
 		volume_poll_soon(v, 0);
 		return PEER_MISS;
 	}
