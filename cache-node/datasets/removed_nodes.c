@@ -54,7 +54,8 @@ static int is_listed(struct masters *masters, const char *name, int64_t *ret_sto
 		for (size_t i = 0; i < page->n_nodes; i++) {
 			if (strcmp(page->nodes[i]->name, name) != 0)
 				continue;
-			*ret_stopped_ns = page->nodes[i]->live ? 1 : page->nodes[i]->stopped_for_ns;
+			const Larder__V1__ClusterNode *n = page->nodes[i];
+			*ret_stopped_ns = n->live ? n->info && *n->info->data_address : n->stopped_for_ns;
 			return 1;
 		}
 		if (!page->more || !page->n_nodes)

@@ -34,7 +34,7 @@ bool datasets_next_removed_node(struct datasets *all, uint64_t *position, char r
 /* Asks the masters. 1 if @name is gone, for at least *ret_age_ns; 0 if it is a member; -errno if that is unknown. */
 MUST_CHECK int datasets_node_is_gone(struct datasets *all, const char *name, int64_t *ret_age_ns);
 
-/* Asks the masters for how long @name has been down after an orderly shutdown; 1 if it is back already. 0 if it was lost or
+/* Asks the masters for how long @name has been down after an orderly shutdown; 1 if it is a peer again. 0 if it was lost or
  * removed, or that is unknown. */
 int64_t datasets_node_stopped_ns(struct datasets *all, const char *name);
 
