@@ -11,6 +11,7 @@
 #include "common/base/mem.h"
 #include "common/namespace/execute.h"
 #include "common/namespace/garbage_log.h"
+#include "common/namespace/id.h"
 #include "common/namespace/items.h"
 #include "common/namespace/records/records.h"
 #include "common/namespace/keyset.h"
@@ -28,9 +29,11 @@
 #define EARLY_ENTRIES_MAX ((size_t)1024) /* that one deletion revokes in advance, */
 #define EARLY_NOTICES_MAX \
 	((size_t)1 << 18) /* and their notices in all sessions, which the loop has to make at once */
-#define INODE_SLOTS    1024u
-#define IMPORT_SLOTS   64u
-#define IMPORT_WAIT_NS NS_SECOND /* for another node's import, which may never come */
+#define DATASET_BUCKETS 1024u
+#define UNUSED_NS       (600 * NS_SECOND) /* then a dataset is forgotten, since it may have been deleted */
+#define INODE_SLOTS     1024u
+#define IMPORT_SLOTS    64u
+#define IMPORT_WAIT_NS  NS_SECOND /* for another node's import, which may never come */
 
 struct notice {
 	struct list link;
@@ -65,7 +68,9 @@ struct sharing {
 
 struct dataset_sessions {
 	struct list link;
+	struct list in_bucket;
 	uint64_t dataset, sequence;
+	int64_t used_ns;
 	struct garbage_log garbage;
 	struct sharing *sharing; /* owned; NULL until a second node has a session */
 	struct session *items;   /* owned */
@@ -76,7 +81,7 @@ struct sessions {
 	int64_t began_ns, now_ns, swept_ns;
 	uint64_t last_id, progress;
 	size_t key_count;
-	struct list datasets;
+	struct list datasets, buckets[DATASET_BUCKETS];
 	/* A key that is revoked again and again is not worth a lease. */
 	struct contended {
 		uint64_t key;
@@ -210,11 +215,16 @@ static void acknowledge(struct sessions *s, struct session *n, uint64_t dropped,
 
 /* ---- datasets ---- */
 
-static struct dataset_sessions *find_dataset(const struct sessions *s, uint64_t dataset)
+static struct list *bucket_of(struct sessions *s, uint64_t dataset)
 {
-	list_for_each (l, &s->datasets)
-		if (LIST_ENTRY(l, struct dataset_sessions, link)->dataset == dataset)
-			return LIST_ENTRY(l, struct dataset_sessions, link);
+	return &s->buckets[dataset / DATA_GROUPS_MAX % DATASET_BUCKETS];
+}
+
+static struct dataset_sessions *find_dataset(struct sessions *s, uint64_t dataset)
+{
+	list_for_each (l, bucket_of(s, dataset))
+		if (LIST_ENTRY(l, struct dataset_sessions, in_bucket)->dataset == dataset)
+			return LIST_ENTRY(l, struct dataset_sessions, in_bucket);
 	return NULL;
 }
 
@@ -223,6 +233,7 @@ static void free_dataset(struct sessions *s, struct dataset_sessions *d)
 	for (size_t i = 0; i < d->count; i++)
 		end_session(s, &d->items[i]);
 	list_remove(&d->link);
+	list_remove(&d->in_bucket);
 	garbage_log_done(&d->garbage);
 	(void)mem_free(d->sharing);
 	(void)mem_free(d->items);
@@ -240,6 +251,7 @@ static struct dataset_sessions *add_dataset(struct sessions *s, const struct kv_
 	d->dataset = dataset;
 	d->garbage.id = ++s->last_id;
 	list_push_back(&s->datasets, &d->link);
+	list_push_back(bucket_of(s, dataset), &d->in_bucket);
 	for (struct scan at = scan_prefix(key_table(&t, TABLE_SESSION));
 	     s->now_ns < s->began_ns + EXPIRY_NS && scan_next(&t, &at);) {
 		struct session *n = add_session(s, d, key_number(&at.at, 0), s->began_ns + EXPIRY_NS);
@@ -265,6 +277,8 @@ struct sessions *sessions_new(int64_t mono_ns)
 	s->last_id =
 		ns_item_key(NS_ITEM(RECALL), (uint64_t)mono_ns, "") >> 1; /* unlike those of other leaders */
 	list_init(&s->datasets);
+	for (size_t i = 0; i < DATASET_BUCKETS; i++)
+		list_init(&s->buckets[i]);
 	return s;
 }
 
@@ -282,11 +296,13 @@ void sessions_advance(struct sessions *s, int64_t mono_ns)
 	if (s->now_ns - s->swept_ns < NS_SECOND / 10)
 		return;
 	s->swept_ns = s->now_ns;
-	list_for_each (l, &s->datasets) {
+	list_for_each_safe (l, next, &s->datasets) {
 		struct dataset_sessions *d = LIST_ENTRY(l, struct dataset_sessions, link);
 		for (size_t i = 0; i < d->count; i++)
 			if (d->items[i].expires_ns <= s->now_ns)
 				end_session(s, &d->items[i]);
+		if (s->now_ns - d->used_ns > UNUSED_NS)
+			free_dataset(s, d);
 	}
 }
 
@@ -653,6 +669,7 @@ static int answer(struct sessions *s, struct txn *t, struct namespace_reply *ret
 	*ret_wait = (struct sessions_wait){0};
 	if (!o.dataset && !(o.dataset = add_dataset(s, t->view, t->dataset)))
 		return kv_error(t->view) ? kv_error(t->view) : -ENOMEM;
+	o.dataset->used_ns = s->now_ns;
 	o.first_blocking = first_blocking(o.dataset);
 	if (!o.dataset->sharing && o.dataset->count > 1)
 		begin_sharing(&o);
@@ -769,7 +786,7 @@ int sessions_release(struct sessions *s, const struct sessions_wait *wait, struc
 
 	if (d && wait->watch_until_ns)
 		return release_watch(s, d, wait, reply);
-	if (d && awaits_import(s, d, wait))
+	if (d && d->sharing && awaits_import(s, d, wait))
 		return 0;
 	for (size_t i = 0; d && i < d->count; i++)
 		if (holds_back(&d->items[i], wait))

@@ -1,6 +1,7 @@
 #include "metadata/shard/shards.h"
 
 #include <errno.h>
+#include <stdlib.h>
 
 #include "api/larder/v1/master.pb-c.h"
 #include "common/base/bytes.h"
@@ -356,14 +357,27 @@ static bool next_change(const struct shard *g, struct raft_change *ret)
 	       ret->member != status.raft.id;
 }
 
+/* 0 also without memory. */
 static uint64_t find_orphan(const struct shard *g, const struct state_view *registry)
 {
-	struct record record;
+	const size_t step = 1024;
+	struct record r = {.kind = RECORD_WRITABLE};
+	CLEANUP(mem_free) void *ids = NULL;
 	uint64_t id = 0;
+	size_t count = 0;
 
+	for (bool first = true; query_next(registry, RECORD_ALL, first, &r); first = false) {
+		uint64_t *more = count % step ? ids : mem_resize(ids, count + step, sizeof id);
+		if (!more)
+			return 0;
+		ids = more;
+		more[count++] = r.writable.namespace_id;
+	}
+	if (ids)
+		qsort(ids, count, sizeof id, namespace_id_compare);
 	do
 		id = shard_next_namespace(node_state(g->node), id);
-	while (id && query_namespace(registry, id, &record));
+	while (id && ids && bsearch(&id, ids, count, sizeof id, namespace_id_compare));
 	return id;
 }
 
