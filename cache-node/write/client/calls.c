@@ -216,6 +216,13 @@ static int call_with_policy(struct volume *v, NsRequest *q, NsReply **ret, struc
 	return call_patiently(v, q, ret, err);
 }
 
+static bool may_cause_work(const NsRequest *q, const NsTotals *after)
+{
+	if (q->op == NS_OP(HOLD) && q->holds->kind == NS_REPORT(CHANGES))
+		return after->unlinked || after->changes || after->surveyed_ns < after->survey_ns;
+	return ns_is_mutation(q) && q->op != NS_OP(SESSION);
+}
+
 static int send_once(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
 {
 	bool pooled = !once && ns_is_mutation(&q);
@@ -255,7 +262,7 @@ static int send_once(struct volume *v, const struct volume_once *once, NsRequest
 	if (q.op != NS_OP(WATCH)) /* its totals are as old as its wait */
 		note_reply(v, &q, *ret);
 	volume_note_format(v, *ret);
-	if (ns_is_mutation(&q) && q.op != NS_OP(SESSION))
+	if (may_cause_work(&q, (*ret)->totals))
 		volume_poll_soon(v, NS_PER_S);
 	return r;
 }
