@@ -48,12 +48,17 @@ def check_tree(root: pathlib.Path) -> None:
         metadata.read_file(f"{root}/{name}")
 
 
+def masters_of(larder: programs.Larder) -> list[int]:
+    return [pid for pid, name in machine.processes(larder.name).items() if name == "larder-master"]
+
+
 def one_copy(side: Context, sources: pathlib.Path) -> Results:
     with metadata.mounted(side) as larder:
         seconds = metadata.extract(sources / "tree.tar", larder.mount)
         began = time.monotonic()
         writes.flush(larder)
-        return {"tar": seconds, "flush": seconds + time.monotonic() - began, "memory": machine.peak_memory(larder.worker())}
+        return {"tar": seconds, "flush": seconds + time.monotonic() - began, "memory": machine.peak_memory(larder.worker()),
+                "master": max(map(machine.peak_memory, masters_of(larder)))}
 
 
 def two_copies(name: str, side: Context, sources: pathlib.Path) -> Results:
@@ -154,11 +159,17 @@ def of_last_release(one_pass: Pass, workload: str, amount: float, unit: str, ctx
                          int(max(ours["memory"] for ours, _ in pairs)))
 
 
+def master_memory(ctx: Context) -> Figure:
+    pairs = [(ours["master"], theirs["master"]) for ours, theirs in rounds_of(one_copy, ctx, LAST_RELEASE)]
+    return Figure([ours / theirs for ours, theirs in pairs], [],
+                  *(f"{statistics.median(side):.0f} MiB" for side in zip(*pairs, strict=True)))
+
+
 def master_seconds(ctx: Context, archive: pathlib.Path, patterns: dict[str, list[str]]) -> float:
     """The master's CPU time for each file, from its creation to its upload."""
     spec = f"  write: {json.dumps({'mode': 'WriteBack', 'replicas': 1, **patterns})}\n"
     with writes.directory(ctx) as root, writes.store_at(ctx, root) as store, programs.Larder(ctx, store, spec=spec) as larder:
-        masters = [pid for pid, name in machine.processes(larder.name).items() if name == "larder-master"]
+        masters = masters_of(larder)
         before = machine.cpu_seconds(masters)
         metadata.extract(archive, larder.mount)
         writes.flush(larder)
@@ -200,6 +211,8 @@ def register(row: Any) -> None:
             ("back", "1 GiB and fsync, WriteBack, one copy", one_checkpoint, "write", GIB / 1e6, "MB/s")):
         row(f"write-{name}-last", what, f"release {LAST_RELEASE}", 0.9, 1, by_name=True)(
             functools.partial(of_last_release, one_pass, workload, amount, unit))
+    row("write-master-memory", "the master's peak memory for tar x of 2,000 files and a flush", f"release {LAST_RELEASE}", 1.05, 1, False,
+        by_name=True)(master_memory)
     row("write-patterns", "the master's CPU time for a small file, with the most patterns allowed", "no patterns", 2, 1.1, False,
         by_name=True)(pattern_cost)
     many_nodes.register(row)
