@@ -528,9 +528,13 @@ static NsAccount set_account(const char *tenant, uint64_t bytes_max, uint64_t fi
 {
 	NsAccount *a = &(NsAccount){NS_INIT(account), .tenant = ns_text(tenant), .bytes_max = bytes_max,
 				    .files_max = files_max};
+	const NsRequest query = {NS_REQUEST(POLL), .accounts = &a, .n_accounts = 1};
+	CLEANUP(ns_reply_free) NsReply *before = ask(query);
 	CLEANUP(ns_reply_free)
-	NsReply *reply = ask((NsRequest){NS_REQUEST(SET_ACCOUNTS), .accounts = &a, .n_accounts = 1});
+	NsReply *set = ask((NsRequest){NS_REQUEST(SET_ACCOUNTS), .accounts = &a, .n_accounts = 1});
+	CLEANUP(ns_reply_free) NsReply *reply = ask(query);
 
+	require(before->stale == set->stale && !reply->stale, "a query misjudges the limits");
 	return (NsAccount){.bytes = reply->accounts[0]->bytes, .files = reply->accounts[0]->files};
 }
 

@@ -376,13 +376,13 @@ bool namespace_asks_last_restore(struct slice request)
 	return request.len == sizeof encoded && memcmp(request.p, encoded, sizeof encoded) == 0;
 }
 
-bool namespace_sets_accounts(struct slice request)
+bool namespace_is_about_accounts(struct slice request)
 {
 	NsRequest *q = batch_is(request) ? NULL : larder__ns__request__unpack(NULL, request.len, request.p);
-	bool does = q && q->op == NS_OP(SET_ACCOUNTS);
+	bool is = q && (q->op == NS_OP(SET_ACCOUNTS) || (q->op == NS_OP(POLL) && q->n_accounts));
 
 	larder__ns__request__free_unpacked(q, NULL);
-	return does;
+	return is;
 }
 
 int namespace_drop(struct kv *kv, uint64_t dataset, unsigned limit)

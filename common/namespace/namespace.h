@@ -50,8 +50,8 @@ MUST_CHECK int namespace_keep_last_restore(struct kv *kv, uint64_t dataset);
 /* Whether @request is the query that asks for that time, which the host answers also for a deleted dataset. */
 bool namespace_asks_last_restore(struct slice request);
 
-/* Whether @request is one SET_ACCOUNTS. */
-bool namespace_sets_accounts(struct slice request);
+/* Whether @request sets or reads the accounts of tenants. */
+bool namespace_is_about_accounts(struct slice request);
 
 /* Deletes up to @limit records of a dataset, as one transaction. 1 if some remain, 0 if none, or -ENOMEM. */
 MUST_CHECK int namespace_drop(struct kv *kv, uint64_t dataset, unsigned limit);

@@ -122,7 +122,7 @@ def test_a_spec_cannot_leave_its_namespace_and_only_nodes_use_it(single, api):  
     for client, method in (out.operator, "CallNamespace"), (out.node, "SealNamespace"), (out.node, "SetAccounts"):
         with pytest.raises(grpc.RpcError, match="PERMISSION_DENIED"):
             out.send(client, method)
-    with pytest.raises(grpc.RpcError, match="only the operation SET_ACCOUNTS"):
+    with pytest.raises(grpc.RpcError, match="only requests about accounts"):
         out.send(out.operator, "SetAccounts")
     out.id ^= 1 << 40
     with pytest.raises(grpc.RpcError, match="no writable dataset"):

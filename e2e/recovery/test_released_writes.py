@@ -117,3 +117,16 @@ def test_a_mode_that_a_failed_request_has_hidden_is_asked_for_again(released, or
     origin.heal()
     assert upgrade(instance, build_dir()).returncode == 0
     wait_for("the stored mode", lambda: (root / "private").stat().st_mode & 0o777 == 0o600)
+
+
+@pytest.mark.parametrize("released", ["97ca6ad1"], indirect=True)
+def test_a_file_outgrows_the_staging_area_while_the_format_is_held(released, origin, instance, monkeypatch):
+    document, data = writable(origin, "WriteBack"), random_bytes(40 * MIB, 2)
+    origin.put("old", b"")
+    for build, options, content in (released, [], b""), (build_dir(), ["--hold-format"], data):
+        monkeypatch.setenv("LARDER_BUILD", str(build))
+        (instance.start(document, options, disk="24Mi").mount / "large").write_bytes(content)
+        flush(instance)
+        assert ("older format" in instance.cli("status").stdout) == bool(options)
+        instance.down()
+    assert (origin.root / "bucket/large").read_bytes() == data

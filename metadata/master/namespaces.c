@@ -302,9 +302,9 @@ static int start_set_accounts(struct ask *a, struct err *err)
 {
 	const Larder__V1__DataGroupRequest *q = a->request;
 
-	return q->mutation && namespace_sets_accounts((struct slice){q->request.data, q->request.len})
+	return namespace_is_about_accounts((struct slice){q->request.data, q->request.len})
 		       ? start_call(a, err)
-		       : err_set(err, -EINVAL, "SetAccounts takes only the operation SET_ACCOUNTS");
+		       : err_set(err, -EINVAL, "SetAccounts takes only requests about accounts");
 }
 
 const struct method set_accounts = {.start = start_set_accounts};

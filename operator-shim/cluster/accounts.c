@@ -97,7 +97,7 @@ static int ask_data_group(struct controller *c, uint64_t namespace_id, const NsR
 	if (!bytes)
 		return -ENOMEM;
 	call.namespace_id = namespace_id;
-	call.mutation = true;
+	call.mutation = ns_is_mutation(q);
 	call.request = (ProtobufCBinaryData){larder__ns__request__pack(q, bytes), bytes};
 	int r = masters_ask_data_group(c->masters, "SetAccounts", &call, CALL_NS, &reply, NULL);
 	if (r)
@@ -130,7 +130,7 @@ static int set_accounts(struct controller *c, const struct work *w, uint64_t nam
 	CLEANUP(mem_free) void *items = mem_calloc(count + 1, sizeof(NsAccount));
 	CLEANUP(mem_free) void *list = mem_calloc(count + 1, sizeof(NsAccount *));
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
-	NsRequest q = {NS_REQUEST(SET_ACCOUNTS), .accounts = list};
+	NsRequest q = {NS_REQUEST(POLL), .accounts = list};
 	bool is_scratch = !json_at(w->object, "spec.sources");
 
 	if (!items || !list)
@@ -142,7 +142,13 @@ static int set_accounts(struct controller *c, const struct work *w, uint64_t nam
 		q.accounts[q.n_accounts++] = a;
 	}
 	qsort(list, count, sizeof(NsAccount *), compare_accounts);
-	int r = ask_data_group(c, namespace_id, &q, &reply);
+	/* Any mutation makes the nodes that hold the Dataset's data poll more often. */
+	int r = count ? ask_data_group(c, namespace_id, &q, &reply) : 0;
+	if (!r && (!reply || reply->stale)) {
+		reply = ns_reply_free(reply);
+		q.op = NS_OP(SET_ACCOUNTS);
+		r = ask_data_group(c, namespace_id, &q, &reply);
+	}
 	return r ? r : remember(c, w->dataset, reply, is_scratch);
 }
 

@@ -86,8 +86,8 @@ void volume_fit_request(struct volume *v, NsRequest *q)
 	q->can_move = q->op == NS_OP(CLAIM) && ns_format_has(v->format, NS_STORE_MOVES) &&
 		      spec->source_count && spec->sources->kind == SOURCE_GCS;
 	q->ignores_delegations &= ns_format_has(v->format, NS_DELEGATIONS);
-	q->appends &= ns_format_has(v->format, NS_ABSENT_NODES);
 	q->whole_file &= ns_format_has(v->format, NS_BLOB_SPILLS);
+	q->appends &= ns_format_has(v->format, NS_ABSENT_NODES);
 	if (ns_format_has(v->format, NS_FENCES) && ns_is_mutation(q))
 		q->boot = volume_current_waiter() || q->op == NS_OP(COMMIT) || q->op == NS_OP(RENEW)
 				  ? v->all->boot

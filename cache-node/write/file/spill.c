@@ -80,14 +80,17 @@ static int start_spill(struct volume_file *f, uint64_t bytes_min, bool only_if_w
 	CLEANUP(ns_reply_free) NsReply *begun = NULL;
 
 	ASSERT_LOCKED(&f->op);
-	if (!can_spill(f) || staged_bytes(f) < bytes_min || (f->dirty_ns && file_commit(f, NULL) != 0))
+	if (!can_spill(f) || staged_bytes(f) < bytes_min)
 		return -ENOSPC;
+	int r = f->dirty_ns ? file_commit(f, NULL) : 0;
+	if (r)
+		return r == -EINTR ? r : r == -EIO && !file_has_failed(f) ? -EAGAIN : -ENOSPC;
 	bool is_whole = spills_whole(f);
 	uint64_t before = staged_bytes(f);
-	int r = volume_send(v, NULL,
-			    (NsRequest){NS_REQUEST(SPILL), .lease = f->lease, .reclaims = only_if_wanted,
-					.whole_file = is_whole},
-			    &begun);
+	r = volume_send(v, NULL,
+			(NsRequest){NS_REQUEST(SPILL), .lease = f->lease, .reclaims = only_if_wanted,
+				    .whole_file = is_whole},
+			&begun);
 	if (r) /* only a reply says that there is nothing to spill */
 		return begun ? -ENOSPC : r == -EINTR ? r : -EAGAIN;
 	file_drop_stream(f);

@@ -116,10 +116,7 @@ static const NsChange *obstacle_of_deletion(struct txn *t, const NsChange *step)
 		dir = path_parent(t, dir);
 		c = find_protector(t, order_scan(t, dir, CLASS_LOST, 0), step);
 	}
-	if (c)
-		return c;
-	c = find_protector(t, in_scope, step);
-	return c && protects(t, c, step) ? c : NULL; /* many blocked files do not hold back other jobs */
+	return c ? c : find_protector(t, in_scope, step);
 }
 
 /* The lost or blocked change that @c has to wait for, whenever it was made. It then leaves the order too, for the sake of other

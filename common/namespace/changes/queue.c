@@ -94,6 +94,8 @@ void ns_op_poll(struct txn *t)
 	}
 	t->reply.count = blobs_held_by(t, t->q->node);
 	delegations_report(t);
+	if (t->q->n_accounts)
+		ns_op_set_accounts(t);
 }
 
 /* The claims of a worker that died need not expire first. */

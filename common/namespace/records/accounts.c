@@ -74,14 +74,17 @@ static NsAccount *set_limits(struct txn *t, const char *tenant, uint64_t bytes_m
 {
 	NsAccount *a = account_get(t, tenant);
 
-	if (a->bytes_max != bytes_max || a->files_max != files_max) {
-		a->bytes_max = bytes_max;
-		a->files_max = files_max;
+	if (a->bytes_max == bytes_max && a->files_max == files_max)
+		return a;
+	t->reply.stale = true;
+	a->bytes_max = bytes_max;
+	a->files_max = files_max;
+	if (t->kv)
 		account_save(t, a);
-	}
 	return a;
 }
 
+/* In a query it changes nothing, and `stale` says whether it would. */
 void ns_op_set_accounts(struct txn *t)
 {
 	NsAccount *const *given = t->q->accounts;
