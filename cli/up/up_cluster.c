@@ -83,7 +83,7 @@ static void describe(struct up *u, uint32_t number)
 	child_arg(c, "--run-as=%u:%u", o->uid, o->gid);
 	for (size_t i = 0; i < o->disk_count; i++)
 		child_arg(c, "--disk=%s/%u:%llu%s", o->disks[i].path, number,
-			  (unsigned long long)(o->disks[i].bytes_max + o->disks[i].percent),
+			  (unsigned long long)o->disks[i].bytes_max + o->disks[i].percent,
 			  o->disks[i].percent ? "%" : "");
 	if (o->dram_bytes)
 		child_arg(c, "--dram=%llu", (unsigned long long)o->dram_bytes);

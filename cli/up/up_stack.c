@@ -82,7 +82,7 @@ static void describe_node(struct up *u, struct child *c)
 		child_arg(c, "--listen=127.0.0.1:%u", o->port_base + 1);
 	for (size_t i = 0; i < o->disk_count; i++)
 		child_arg(c, "--disk=%s:%llu%s", o->disks[i].path,
-			  (unsigned long long)(o->disks[i].bytes_max + o->disks[i].percent),
+			  (unsigned long long)o->disks[i].bytes_max + o->disks[i].percent,
 			  o->disks[i].percent ? "%" : "");
 	up_pass_former_disks(o, c, "--retired-disk");
 	if (o->dram_bytes)
