@@ -69,6 +69,9 @@ def test_the_members_of_a_group_that_may_write_may_set_modes_and_times(instance,
         wait_for("a member's change", attempt, 30, lambda done: done.returncode == 0)
     for line in "chmod 666 out/shared", "echo >out/shared", "touch out/new", "touch -d @8 out":
         assert sh(4444, root, line, [7, 700]).returncode, line
+    for line in "echo >out/shared", "chmod 777 .":  # the same uid, without the group
+        assert not sh(BOB, root, "stat $(yes . out/shared | head -n 100)", [70]).returncode
+        assert sh(BOB, root, line).returncode, line
     assert not sh(BOB, root, f"chmod 600 out/taken && chgrp {BOB} out/given && chmod 700 .", [70]).returncode
     wait_for("root's view", lambda: [owner_and_mode(root / name) for name in ("out/shared", "out/taken", "out/given", "")], 30,
              lambda seen: seen == [(0, 0o774), (BOB, 0o600), (BOB, 0o664), (0, 0o775)])

@@ -17,6 +17,7 @@ enum { THREAD_SLOTS = 1024, USER_SLOTS = 61, CACHED_SLOTS = 251, UNCACHED_REPLIE
 
 struct caller {
 	uint32_t uid, gid;
+	bool is_outsider; /* a user outside the group that may write */
 };
 
 struct known_thread {
@@ -69,7 +70,7 @@ static bool recall_caller(struct rw_owners *o, uint32_t thread, int64_t now_ns, 
 	LOCK_GUARD(&o->lock);
 	const struct known_thread *t = &o->threads[thread % THREAD_SLOTS];
 
-	*ret = t->id == thread ? t->caller : (struct caller){UNKNOWN_ID, UNKNOWN_ID};
+	*ret = t->id == thread ? t->caller : (struct caller){.uid = UNKNOWN_ID, .gid = UNKNOWN_ID};
 	return now_ns < o->paused_until_ns ||
 	       (t->id == thread &&
 		now_ns - t->asked_ns < MIN((t->asked_ns - t->since_ns) / 2, UID_LIFETIME_NS));
@@ -81,7 +82,7 @@ static bool needs_group(const struct rw_session *s)
 }
 
 /* A mount that allows id mapping gets the uid only with requests that create something, and no request has further groups.
- * A caller who may not write counts as root. */
+ * A caller who may not write sees root as the owner. */
 static struct caller caller_of(const struct rw_request *r)
 {
 	struct rw_session *s = r->session;
@@ -92,9 +93,9 @@ static struct caller caller_of(const struct rw_request *r)
 	struct mounter_user user;
 
 	if (uid != UNKNOWN_ID && (!uid || !needs_group(s) || r->in.gid == s->view.gid))
-		return (struct caller){uid, r->in.gid};
+		return (struct caller){.uid = uid, .gid = r->in.gid};
 	if (!thread)
-		return (struct caller){UNKNOWN_ID, UNKNOWN_ID};
+		return (struct caller){.uid = UNKNOWN_ID, .gid = UNKNOWN_ID};
 	if (recall_caller(o, thread, now_ns, &known))
 		return known;
 	int result = mounter_thread_user(s->mounter, s->shm.h->session, thread, s->view.gid, &user);
@@ -103,8 +104,11 @@ static struct caller caller_of(const struct rw_request *r)
 	struct known_thread *t = &o->threads[thread % THREAD_SLOTS];
 	if (result == -ETIMEDOUT)
 		o->paused_until_ns = now_ns + MOUNTER_PAUSE_NS;
-	if (!result)
-		known = (struct caller){needs_group(s) && !user.is_member ? 0 : user.uid, user.gid};
+	if (!result) {
+		bool is_outsider = user.uid && needs_group(s) && !user.is_member;
+
+		known = (struct caller){is_outsider ? 0 : user.uid, user.gid, is_outsider};
+	}
 	bool is_same = t->id == thread && t->caller.uid == known.uid;
 	*t = (struct known_thread){thread, known, is_same ? t->since_ns : now_ns, now_ns};
 	return known;
@@ -146,7 +150,7 @@ static struct caller switch_to_caller(const struct rw_request *r, bool changes)
 	(void)pthread_mutex_unlock(&o->lock);
 	while (count)
 		kernel_cache_drop_attributes(r->session->kernel_cache, stale[--count]);
-	return (struct caller){user, user && caller.gid != UNKNOWN_ID ? caller.gid : 0};
+	return (struct caller){user, user && caller.gid != UNKNOWN_ID ? caller.gid : 0, caller.is_outsider};
 }
 
 /* ---- which entries ---- */
@@ -193,6 +197,10 @@ void rw_owners_show(struct rw_request *r, const NsInode *n, uint64_t nodeid, str
 	if (shows_callers_group(r->session, n))
 		attr->gid = caller.gid;
 
+	/* From the kernel's cache, a process with this uid would pass as the owner even outside the group. */
+	if (caller.uid && needs_group(r->session))
+		valid->entry_ns = valid->attributes_ns = 0;
+
 	LOCK_GUARD(&o->lock);
 	if (now_ns - o->replied_ns > IDLE_NS)
 		o->replies = 0;
@@ -228,11 +236,14 @@ int rw_owners_claim(struct rw_request *r, NsInode *wanted, uint32_t *mask)
 	if (!applies_to(r->session))
 		return 0;
 	const struct caller caller = switch_to_caller(r, true);
-	if (!caller.uid || !(is_root ? *mask & rights : claims || sets_setgid))
+	if (caller.is_outsider ? !(*mask & rights)
+			       : !caller.uid || !(is_root ? *mask & rights : claims || sets_setgid))
 		return 0;
 	int result = volume_lookup(r->session->volume, r->inode, "", &now);
 	if (result || !belongs_to_caller(r->session, now->inode))
 		return result;
+	if (caller.is_outsider) /* the kernel has judged by what a member with the same uid was shown */
+		return -EPERM;
 	/* A copy of "." must neither fail nor close the Dataset to all others. Even cp -a of an open directory sets 0700 first. */
 	if (is_root) {
 		*mask &= ~rights;
