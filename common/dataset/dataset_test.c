@@ -751,6 +751,7 @@ static void only_an_identity_of_the_common_environment_is_shared_unasked(void **
 		{s3, SAME, false},
 		{s3, " AWS_ACCESS_KEY_ID ", false},
 		{s3, SAME "AWS_ACCESS_KEY_ID ", true},
+		{s3, SAME "AWS_PROFILE ", false},
 		{s3, SAME "AWS_ROLE_ARN ", false},
 		{s3, SAME "AWS_ROLE_ARN AWS_WEB_IDENTITY_TOKEN_FILE ", true},
 		{s3, SAME "AWS_CONTAINER_CREDENTIALS_FULL_URI ", false},

@@ -294,7 +294,7 @@ static bool has_identity_of_pod(const struct dataset_source *s, char *(*env)(con
 	if (s->kind == SOURCE_AZURE)
 		return is_set(env, "AZURE_CLIENT_SECRET") || is_set(env, "AZURE_FEDERATED_TOKEN_FILE");
 	return s->kind == SOURCE_S3 &&
-	       (s->s3.profile || is_set(env, "AWS_PROFILE") || is_set(env, "AWS_ACCESS_KEY_ID") ||
+	       (s->s3.profile || is_set(env, "AWS_ACCESS_KEY_ID") ||
 		(is_set(env, "AWS_ROLE_ARN") && is_set(env, "AWS_WEB_IDENTITY_TOKEN_FILE")) ||
 		(is_set(env, "AWS_CONTAINER_CREDENTIALS_FULL_URI") &&
 		 is_set(env, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")));
