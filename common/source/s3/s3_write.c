@@ -438,12 +438,13 @@ static int copy(struct write_job *job, const struct source_original *from)
 		rc = copy_at_once(job, from);
 	if (rc)
 		return rc;
-	if (enforced || validator_equal(&job->result.validator, &from->validator) ||
-	    strcmp(job->key, from->key) == 0)
+	if (!enforced && !validator_equal(&job->result.validator, &from->validator) &&
+	    strcmp(job->key, from->key) != 0)
+		rc = write_check_original(job, &original);
+	if (!rc)
 		return replaces && s->copy_replaces != FACT_YES && !s->is_minio && !s->is_listed_by_amazon
 			       ? verify_replacement(job, from, enforced)
 			       : 0;
-	rc = write_check_original(job, &original);
 	if (rc != -ESTALE)
 		return write_after_change(job, rc);
 	/* It carries our tag, but perhaps other content. */
