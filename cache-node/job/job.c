@@ -696,14 +696,23 @@ static int run_pass(struct node_dataset *d, struct volumes *volumes, int temp_di
 /* An object's owner follows from its version, so nodes that divide a load must see the same ones, as a writable dataset's do. */
 static void expire_own_names(struct node_dataset *d, const Larder__V1__JobSpec *spec)
 {
-	struct changed_keys keys = {.all = !spec->n_paths};
+	char prefix[PATH_MAX] = "";
+	size_t len = sizeof prefix - 1;
 
 	if (!part_is_divided(spec) || spec->preload || node_dataset_current_spec(d, NULL)->write.enabled)
 		return;
-	for (size_t i = 0; i < spec->n_paths; i++)
-		changed_keys_add(&keys, (const char *)spec->paths[i].data, spec->paths[i].len, false);
-	(void)!tree_expire(d, &keys, NULL);
-	changed_keys_done(&keys);
+	for (size_t i = 0; i < spec->n_paths + spec->n_globs; i++) {
+		const char *text = i < spec->n_paths ? (const char *)spec->paths[i].data
+						     : spec->globs[i - spec->n_paths];
+		size_t shared = 0;
+
+		len = MIN(len, i < spec->n_paths ? spec->paths[i].len : strcspn(text, "*?[{\\"));
+		for (; shared < len && (!i || prefix[shared] == text[shared]); shared++)
+			prefix[shared] = text[shared];
+		len = shared;
+	}
+	prefix[len > 0 && prefix[len - 1] == '/' ? len - 1 : len] = '\0';
+	tree_expire_below(d, prefix);
 }
 
 int job_run(struct node_dataset *d, struct volumes *volumes, int temp_dir_fd, const Larder__V1__JobSpec *spec,

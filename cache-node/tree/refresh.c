@@ -102,3 +102,8 @@ int tree_expire(struct node_dataset *d, const struct changed_keys *keys, struct 
 		vfs_live_forget(d);
 	return 0;
 }
+
+void tree_expire_below(struct node_dataset *d, const char *prefix)
+{
+	vfs_live_expire_below(d, prefix);
+}

@@ -192,4 +192,7 @@ struct changed_keys;
  * otherwise only this one. 0, or -errno with a message. */
 MUST_CHECK int tree_expire(struct node_dataset *d, const struct changed_keys *keys, struct err *err);
 
+/* Has this node ask the store of a read-only dataset again about the paths that start with @prefix. */
+void tree_expire_below(struct node_dataset *d, const char *prefix);
+
 #endif

@@ -115,6 +115,9 @@ void vfs_live_expire(struct node_dataset *d, const char *path);
 /* Everything that is known of @d expires. */
 void vfs_live_forget(struct node_dataset *d);
 
+/* The same for the paths that start with @prefix, and the listings that have them. */
+void vfs_live_expire_below(struct node_dataset *d, const char *prefix);
+
 /* Drops the large listings that nobody is reading, to make room after -ENOBUFS from directory_add(). */
 void vfs_live_reclaim(void);
 

@@ -185,13 +185,25 @@ void vfs_live_expire(struct node_dataset *d, const char *path)
 	}
 }
 
-void vfs_live_forget(struct node_dataset *d)
+void vfs_live_expire_below(struct node_dataset *d, const char *prefix)
 {
+	size_t len = strlen(prefix);
+
+	vfs_live_expire(d, prefix);
 	LOCK_GUARD(&cache.lock);
 	expired_ns[node_dataset_serial(d) % LENGTH(expired_ns)] = clock_mono_ns();
-	list_for_each (at, &cache.by_age)
-		if (LIST_ENTRY(at, struct live_item, age)->key.dataset == node_dataset_serial(d))
-			LIST_ENTRY(at, struct live_item, age)->began_ns = LIVE_EXPIRED;
+	list_for_each (at, &cache.by_age) {
+		struct live_item *c = LIST_ENTRY(at, struct live_item, age);
+
+		if (c->key.dataset == node_dataset_serial(d) && c->key.path_len >= len &&
+		    memcmp(c->key.path, prefix, len) == 0)
+			c->began_ns = LIVE_EXPIRED;
+	}
+}
+
+void vfs_live_forget(struct node_dataset *d)
+{
+	vfs_live_expire_below(d, "");
 }
 
 static void drop_large(int64_t idle_ns)

@@ -95,6 +95,11 @@ def test_nodes_that_have_listed_at_different_times_load_every_file(start):
         (c.bucket / f"small/new-{i}").write_bytes(b"new")
     assert c.nodes[0].cli("load", "data", "--cluster").startswith(f"{2 * len(SMALL)} files")
     assert c.store_bytes() == c.size + 3 * len(SMALL)
+    (c.bucket / "other").mkdir()
+    for directory in "small", "other":
+        (c.bucket / directory / "late").write_bytes(b"late")
+    assert c.nodes[0].cli("load", "data:/other", "--cluster").startswith("1 file")
+    assert "late" not in c.nodes[0].cli("ls", "data:/small")  # the load has left other listings alone
 
 
 def test_a_file_larger_than_any_node_is_cached_loaded_and_evicted(start):
