@@ -148,7 +148,8 @@ def staged_file_copies(ctx: Context) -> Figure:
     def busiest(nodes: Sequence[Any], name: str) -> float:
         writes.write_file(nodes[0].mount / name, STAGED_BYTES)
         before = list(map(sent, nodes))
-        list(pool.map(lambda node: writes.check_file(node.mount / name, STAGED_BYTES), nodes))
+        if not all(pool.map(lambda node: (node.mount / name).read_bytes() == writes.BLOCK * (STAGED_BYTES // MIB), nodes)):
+            raise RuntimeError(f"wrong bytes in {name}")
         return max(sent(node) - old for node, old in zip(nodes, before, strict=True)) / STAGED_BYTES
     with writes.writable_nodes(ctx, 12, mode="Scratch", tier="512Mi") as w, concurrent.futures.ThreadPoolExecutor(12) as pool:
         return Figure([busiest(w.nodes, f"model-{number}") for number in range(ctx.rounds)])
