@@ -317,7 +317,8 @@ static bool has_lost_a_holder(struct volume *v)
 	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
 	struct repair p = {.volume = v, .members = members};
 
-	if (!members)
+	/* Without the index, the masters list only the blobs that have no running holder at all. */
+	if (!members || !ns_format_has(v->format, NS_HOLDER_INDEX))
 		return true;
 	if (!volume_local_bytes(v) && !counts_unheld(&p))
 		return false;
