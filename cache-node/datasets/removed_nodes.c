@@ -95,10 +95,34 @@ int datasets_node_is_gone(struct datasets *all, const char *name, int64_t *ret_a
 	return 1;
 }
 
-int64_t datasets_node_stopped_ns(struct datasets *all, const char *name)
+/* Fills in @n->stopped_at_ns, if the masters have been asked about that node since the same departure. */
+static bool find_absent(struct datasets *all, struct absent_node *n)
+{
+	LOCK_GUARD(&all->lock);
+	for (size_t i = 0; i < MIN(all->removed.absent_count, LENGTH(all->removed.absent)); i++) {
+		const struct absent_node *known = &all->removed.absent[i];
+
+		if (known->departures == n->departures && strcmp(known->name, n->name) == 0) {
+			n->stopped_at_ns = known->stopped_at_ns;
+			return true;
+		}
+	}
+	return false;
+}
+
+int64_t datasets_node_stopped_ns(struct datasets *all, const char *name, uint64_t departures)
 {
 	struct masters *masters = atomic_load(&all->masters);
+	struct absent_node n = {.departures = departures};
 	int64_t stopped_ns = 0;
 
-	return masters && is_listed(masters, name, &stopped_ns) == 1 ? stopped_ns : 0;
+	(void)snprintf(n.name, sizeof n.name, "%s", name);
+	if (find_absent(all, &n))
+		return n.stopped_at_ns ? clock_mono_ns() - n.stopped_at_ns : 0;
+	if (!masters || is_listed(masters, name, &stopped_ns) < 0)
+		return 0;
+	n.stopped_at_ns = stopped_ns ? clock_mono_ns() - stopped_ns : 0;
+	LOCK_GUARD(&all->lock);
+	all->removed.absent[all->removed.absent_count++ % LENGTH(all->removed.absent)] = n;
+	return stopped_ns;
 }

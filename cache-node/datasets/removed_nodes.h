@@ -23,6 +23,12 @@ struct removed_nodes {
 	uint64_t count;
 	uint32_t listed;   /* a hash of the name that the masters last confirmed, */
 	int64_t listed_ns; /* and when */
+	struct absent_node {
+		char name[REMOVED_NAME_BYTES];
+		uint64_t departures;
+		int64_t stopped_at_ns; /* by clock_mono_ns(); 0 if it was lost */
+	} absent[64];                  /* the last answers for datasets_node_stopped_ns() */
+	uint64_t absent_count;
 };
 
 /* The masters' watch says that @name was removed. */
@@ -35,7 +41,7 @@ bool datasets_next_removed_node(struct datasets *all, uint64_t *position, char r
 MUST_CHECK int datasets_node_is_gone(struct datasets *all, const char *name, int64_t *ret_age_ns);
 
 /* Asks the masters for how long @name has been down after an orderly shutdown; 1 if it is a peer again. 0 if it was lost or
- * removed, or that is unknown. */
-int64_t datasets_node_stopped_ns(struct datasets *all, const char *name);
+ * removed, or that is unknown. All datasets share the answer while @departures, of the caller's peer_members, is the same. */
+int64_t datasets_node_stopped_ns(struct datasets *all, const char *name, uint64_t departures);
 
 #endif

@@ -572,7 +572,8 @@ int __wrap_datasets_node_is_gone(UNUSED struct datasets *all, const char *name, 
 	return node_named(name)->gone_ns != 0;
 }
 
-int64_t __wrap_datasets_node_stopped_ns(UNUSED struct datasets *all, const char *name)
+int64_t __wrap_datasets_node_stopped_ns(UNUSED struct datasets *all, const char *name,
+					UNUSED uint64_t departures)
 {
 	return node_named(name)->stopped_ns ? fibers.now_ns - node_named(name)->stopped_ns : 0;
 }

@@ -172,7 +172,6 @@ static struct peer *peer_at(struct masters *m, const char *address)
 
 /* ---- one try ---- */
 
-/* Drops @c. */
 static _Atomic uint64_t call_count;
 
 uint64_t masters_count_calls(void)
@@ -180,6 +179,7 @@ uint64_t masters_count_calls(void)
 	return call_count;
 }
 
+/* Drops @c. */
 static int ask_by(struct masters *m, struct channel *c, const char *method, const ProtobufCMessage *request,
 		  const ProtobufCMessageDescriptor *reply_type, int64_t timeout_ns, ProtobufCMessage **ret,
 		  struct err *err)

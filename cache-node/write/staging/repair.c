@@ -192,7 +192,9 @@ static bool is_restarting(struct repair *p, const char *name)
 	const struct pool pool = replicas_pool(v);
 	int64_t delay_ns =
 		pool.others + pool.has_self >= wanted_copies(v) ? v->all->config.repair_delay_ns : 0;
-	int64_t stopped_ns = delay_ns ? datasets_node_stopped_ns(v->all->config.datasets, name) : 0;
+	int64_t stopped_ns =
+		delay_ns ? datasets_node_stopped_ns(v->all->config.datasets, name, p->members->departures)
+			 : 0;
 	struct verdict *verdict = &p->verdicts[p->verdict_count++ % LENGTH(p->verdicts)];
 
 	(void)snprintf(verdict->node, sizeof verdict->node, "%s", name);
