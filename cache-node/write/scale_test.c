@@ -372,6 +372,25 @@ static void leave_work_to_sick_bystanders(void)
 	require(!is_open(1 + world.seed % (rig.size - 1)), "it keeps the dataset open");
 }
 
+static void fill_the_group_of_a_closed_dataset(void)
+{
+	start_cluster(false);
+	write_checkpoint();
+	for (unsigned i = 0; i < rig.size; i++)
+		unmount(i);
+	pause_for(CLOSED_NS);
+	uint64_t calls = world.calls, bytes = kv_bytes(kv_now(world.kv));
+
+	pause_for(7 * NS_SWEEP_NS);
+	require(world.calls == calls, "a node was woken while the group had room");
+	must(namespace_set_limit(world.kv, bytes / 2));
+	pause_for(SETTLED_NS);
+	require(kv_bytes(kv_now(world.kv)) < bytes / 2, "the records of uploaded files stay");
+	pause_for(CLOSED_NS);
+	for (unsigned i = 0; i < rig.size; i++)
+		require(!is_open(i), "node %u keeps the dataset open", i);
+}
+
 /* ---- changes of the membership ---- */
 
 static void *write_scratch_files(void *number)
@@ -702,6 +721,11 @@ static void work_finds_a_healthy_node(void **state)
 	(void)run_at(5, leave_work_to_sick_bystanders, 4);
 }
 
+static void a_closed_dataset_is_swept_when_room_is_short(void **state)
+{
+	(void)run_at(3, fill_the_group_of_a_closed_dataset, 2);
+}
+
 static void a_join_reads_no_blob(void **state)
 {
 	(void)run_at(12, join_an_empty_node, 1);
@@ -756,6 +780,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_checkpoint_costs_files_plus_nodes),
 		cmocka_unit_test(bystanders_do_nothing),
 		cmocka_unit_test(work_finds_a_healthy_node),
+		cmocka_unit_test(a_closed_dataset_is_swept_when_room_is_short),
 		cmocka_unit_test(a_join_reads_no_blob),
 		cmocka_unit_test(a_loss_costs_what_it_moves),
 		cmocka_unit_test(pauses_leave_no_surplus_copies),

@@ -125,6 +125,25 @@ static void sweep_multipart_uploads(struct txn *t)
 	}
 }
 
+static bool group_is_nearly_full(const struct txn *t)
+{
+	uint64_t limit =
+		txn_has(t, NS_METADATA_LIMITS) ? namespace_limit(t->view) : NAMESPACE_FORMAT_1_BYTES_MAX;
+
+	return kv_bytes(t->view) > limit / 4 * 3;
+}
+
+/* A node that has the dataset open sweeps it within two periods. The cursor of the links stays set if the store cannot hold
+ * any, so it counts only until a sweep has ended. The index by holder needs no wakeup, since holders keep the dataset open. */
+bool sweep_is_overdue(const struct txn *t)
+{
+	const NsTotals *totals = t->totals;
+
+	return t->now - totals->swept_ns > 2 * NS_SWEEP_NS &&
+	       ((totals->sweep_link && !totals->swept_ns) ||
+		((totals->files || totals->imported_bytes) && group_is_nearly_full(t)));
+}
+
 void ns_op_sweep(struct txn *t)
 {
 	sweep_multipart_uploads(t);
@@ -140,9 +159,7 @@ void ns_op_sweep(struct txn *t)
 	blobs_sweep_contacts(t);
 	absence_forget_before(t, t->now - MULTIPART_NS);
 	limits_evict(t);
-	uint64_t limit =
-		txn_has(t, NS_METADATA_LIMITS) ? namespace_limit(t->view) : NAMESPACE_FORMAT_1_BYTES_MAX;
-	bool is_full = kv_bytes(t->view) > limit / 4 * 3 ||
+	bool is_full = group_is_nearly_full(t) ||
 		       t->totals->metadata_bytes > t->totals->imported_bytes + limits_of_dataset(t) / 4 * 3;
 	if (t->q->path_max && !moves_forbid_eviction(t) && (is_full || limits_has_too_many_directories(t))) {
 		sweep_table(t, inode_scan(t), &t->totals->sweep_inode,

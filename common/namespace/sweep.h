@@ -8,4 +8,7 @@
 
 ns_op ns_op_sweep;
 
+/* Whether no node sweeps the dataset, although its group is short of room or an upgrade has left work. */
+bool sweep_is_overdue(const struct txn *t);
+
 #endif

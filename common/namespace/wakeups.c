@@ -7,6 +7,7 @@
 #include "common/namespace/changes/changes.h"
 #include "common/namespace/id.h"
 #include "common/namespace/records/records.h"
+#include "common/namespace/sweep.h"
 
 struct wakeup {
 	uint64_t node, dataset; /* the first is the hash of a name */
@@ -121,7 +122,7 @@ static void examine(struct txn *t)
 		wake(e, w->first_node);
 	ns_op_poll(t);
 	/* Each round takes another node, because the last one may be sick. */
-	if (t->reply.due_ns && t->reply.due_ns <= t->now)
+	if ((t->reply.due_ns && t->reply.due_ns <= t->now) || sweep_is_overdue(t))
 		wake(e, w->live.items[(t->dataset / DATA_GROUPS_MAX + w->round) % w->live.count].node);
 }
 
