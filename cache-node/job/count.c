@@ -7,11 +7,14 @@
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 
+#define HEAD_START_ENTRIES (UINT64_C(4) * COUNT_HEAD_START) /* visited, for globs that select few of them */
+
 struct count {
 	struct count_config config;
 	struct part part;
 	pthread_t thread;
-	struct part_cursor cursor; /* this and the next belong to the thread until it has ended */
+	struct part_cursor cursor; /* this and the next two belong to the thread until it has ended */
+	uint64_t visited;          /* entries, selected or not */
 	struct count_result result;
 	atomic_bool stop, exceeds_room;
 
@@ -34,7 +37,7 @@ static bool is_cached(const struct count *c, uint64_t config, const struct manif
 
 static void note_head_start(struct count *c)
 {
-	if (c->has_head_start || c->cursor.position < COUNT_HEAD_START)
+	if (c->has_head_start || (c->cursor.position < COUNT_HEAD_START && c->visited < HEAD_START_ENTRIES))
 		return;
 	LOCK_GUARD(&c->lock);
 	c->has_head_start = true;
@@ -68,7 +71,11 @@ static int count_file(void *ctx, uint64_t config, const struct manifest_found *f
 
 static bool proceeds(void *ctx)
 {
-	return !atomic_load(&((struct count *)ctx)->stop);
+	struct count *c = ctx;
+
+	c->visited++;
+	note_head_start(c);
+	return !atomic_load(&c->stop);
 }
 
 static void *run(void *arg)

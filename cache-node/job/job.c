@@ -22,8 +22,9 @@
 #include "common/base/quantity.h"
 
 #define PROGRESS_NS  (500 * NS_PER_MS)
-#define REPEAT       1     /* as the result of a pass */
-#define LOOK_ENTRIES 4096u /* of a walk, between two looks at the clock */
+#define REPEAT       1           /* as the result of a pass */
+#define RING_CHANGED (-ERESTART) /* ends a walk, whose visitor must not return a positive value */
+#define LOOK_ENTRIES 4096u       /* of a walk, between two looks at the clock */
 
 struct job;
 
@@ -475,7 +476,7 @@ static int visit_pieces(void *job, uint64_t config, const struct manifest_found 
 		j->walked = 0; /* so that goes_on() looks at the clock */
 		follow_placement(j);
 	}
-	return j->needs_round && j->visit == verify_one ? REPEAT : 0;
+	return j->needs_round && j->visit == verify_one ? RING_CHANGED : 0;
 }
 
 /* 0, REPEAT if the placement changed under verify_one(), or -errno. */
@@ -486,6 +487,8 @@ static int walk(struct job *j, visit_fn *visit, struct err *err)
 	j->looked_at = 0;
 	int r = selection_visit(&j->selection, &(struct selection_visitor){goes_on, visit_pieces, j});
 
+	if (r == RING_CHANGED && j->needs_round)
+		return REPEAT;
 	return r < 0 ? err_set(err, r, "%s",
 			       r == -ECANCELED ? "the job was cancelled" : "the list of files cannot be read")
 		     : r;

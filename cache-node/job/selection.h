@@ -21,7 +21,7 @@ struct selection {
 struct selection_visitor {
 	bool (*proceeds)(void *ctx); /* asked at each entry; false gives -ECANCELED */
 	/* Borrows a file of the sources @config. A listed path that does not exist has the type 0.
-	 * A result other than 0 ends the pass. */
+	 * Returns 0, or -errno to end the pass. */
 	int (*visit)(void *ctx, uint64_t config, const struct manifest_found *f);
 	void *ctx;
 };

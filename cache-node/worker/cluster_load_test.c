@@ -109,11 +109,54 @@ static void a_huge_load_fetches_before_it_has_counted(void **state)
 	assert_false(had_totals);
 }
 
+/* A report that takes longer than the interval makes the next one due at once: after the last load, and then in the verify walk. */
+static bool change_while_verifying(void *ctx, const Larder__V1__JobProgress *p)
+{
+	unsigned *reports_since_load = ctx;
+
+	*reports_since_load += p->objects_done > 0;
+	if (*reports_since_load == 2)
+		rig_set_members(2);
+	if (rig.gets && *reports_since_load < 2) {
+		rig.gets_allowed = UINT64_MAX;
+		(void)usleep(510000);
+	}
+	return true;
+}
+
+static void the_ring_may_change_while_missing_paths_are_verified(void **state)
+{
+	static ProtobufCBinaryData paths[10000];
+	char namespace_[] = "default", name[] = "listed", missing[] = "missing", key[RIG_KEY_BYTES];
+	Larder__V1__JobSpec spec = LARDER__V1__JOB_SPEC__INIT;
+	struct catalog_head head;
+	unsigned reports = 0;
+
+	rig_set_members(1);
+	struct node_dataset *d = rig_add_dataset(name, 1, 1002, &head);
+	for (size_t i = 0; i < LENGTH(paths); i++)
+		paths[i] = (ProtobufCBinaryData){strlen(missing), (uint8_t *)missing};
+	paths[LENGTH(paths) - 1] = (ProtobufCBinaryData){rig_key(0, key), (uint8_t *)key};
+	spec.kind = LARDER__V1__JOB_SPEC__KIND__LOAD;
+	spec.cluster = true;
+	spec.namespace_ = namespace_;
+	spec.dataset = name;
+	spec.paths = paths;
+	spec.n_paths = LENGTH(paths);
+	rig.gets = rig.gets_allowed = 0;
+	assert_int_equal(
+		job_run(d, NULL, rig.config.temp_dir_fd, &spec, change_while_verifying, &reports, &rig.err),
+		0);
+	assert_true(reports >= 2);
+}
+
 static int run_all(void)
 {
-	const struct CMUnitTest tests[] = {cmocka_unit_test(a_load_takes_over_what_lost_nodes_owned),
-					   cmocka_unit_test(a_load_leaves_to_new_nodes_what_they_own),
-					   cmocka_unit_test(a_huge_load_fetches_before_it_has_counted)};
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(a_load_takes_over_what_lost_nodes_owned),
+		cmocka_unit_test(a_load_leaves_to_new_nodes_what_they_own),
+		cmocka_unit_test(the_ring_may_change_while_missing_paths_are_verified),
+		cmocka_unit_test(a_huge_load_fetches_before_it_has_counted)};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
