@@ -237,8 +237,9 @@ static void choose_kind(struct fetch *f)
 static void plan_hedge(struct fetch *f, uint32_t node)
 {
 	const struct ring_step *s = &f->steps[f->step];
+	bool can_hedge = s->kind == PEER_READ || f->parent != PEER_SELF;
 
-	if (node != PEER_SELF && s->kind == PEER_READ && !f->background && !f->peers->config.without_hedging)
+	if (node != PEER_SELF && can_hedge && !f->background && !f->peers->config.without_hedging)
 		loop_timer_set(f->loop->loop, &f->late,
 			       f->called_ns + (node == s->node ? MIN(patience_ns(f, node),
 								     f->peers->config.timeout_ns)
