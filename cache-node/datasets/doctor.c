@@ -1,7 +1,6 @@
 #include "cache-node/datasets/doctor.h"
 
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "cache-node/datasets/internal.h"
 #include "cache-node/peer/sick_nodes.h"
@@ -63,15 +62,16 @@ static void add_sick_node(void *report, const struct sick_node *node)
 static void add_sizes(struct run *run)
 {
 	struct cache *cache = run->dataset->all->config.cache;
-	struct doctor_sizes sizes = {.cpus = cpus_available(),
-				     .machine_bytes = (uint64_t)MAX(sysconf(_SC_PHYS_PAGES), 0) *
-						      (uint64_t)sysconf(_SC_PAGESIZE),
-				     .limit_bytes = meminfo_limit()};
+	struct doctor_sizes sizes = {
+		.cpus = cpus_available(), .machine_bytes = meminfo_total(), .limit_bytes = meminfo_limit()};
 	struct cache_tier_stats tier;
 
 	for (size_t i = 0; i < cache_tier_count(cache); i++) {
 		cache_tier_stats_get(cache, i, &tier);
-		sizes.cache_bytes += tier.bytes_max;
+		if (tier.kind == CACHE_TIER_DISK)
+			sizes.cache_bytes += tier.bytes_max;
+		else /* the chart adds it to the limit */
+			sizes.limit_bytes -= MIN(sizes.limit_bytes, tier.bytes_max);
 	}
 	doctor_add_sizes(&run->report, &sizes);
 }

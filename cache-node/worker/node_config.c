@@ -146,7 +146,7 @@ static int parse_chunks(struct node_config *c, const char *text)
 
 uint64_t node_config_usable_memory(const struct node_config *c)
 {
-	uint64_t machine = (uint64_t)MAX(sysconf(_SC_PHYS_PAGES), 0) * (uint64_t)sysconf(_SC_PAGESIZE);
+	uint64_t machine = meminfo_total();
 
 	return MIN(c->memory_limit, machine - MIN(machine, c->dram_bytes));
 }

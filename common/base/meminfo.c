@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "common/base/fd.h"
 #include "common/base/mem.h"
@@ -58,4 +59,9 @@ uint64_t meminfo_left(bool could)
 	const char *at = strstr(text, name);
 	uint64_t left = at ? strtoull(at + strlen(name), NULL, 10) * 1024 : 0;
 	return MIN(left, meminfo_limit());
+}
+
+uint64_t meminfo_total(void)
+{
+	return (uint64_t)MAX(sysconf(_SC_PHYS_PAGES), 0) * (uint64_t)sysconf(_SC_PAGESIZE);
 }

@@ -13,6 +13,9 @@
  * control group may use at all, whose page cache counts as well. 0 without procfs. */
 uint64_t meminfo_left(bool could);
 
+/* All memory of the machine. */
+uint64_t meminfo_total(void);
+
 /* The memory limit of this process's control group; UINT64_MAX if it has none. */
 uint64_t meminfo_limit(void);
 

@@ -8,8 +8,8 @@
 
 struct doctor_sizes {
 	unsigned cpus;
-	uint64_t machine_bytes, limit_bytes; /* of memory: all, and what the pod may use */
-	uint64_t cache_bytes;                /* of all tiers */
+	uint64_t machine_bytes, limit_bytes; /* of memory: all, and what the pod may use beside a DRAM tier */
+	uint64_t cache_bytes;                /* of the disk tiers */
 };
 
 /* Adds a warning for each such size. */

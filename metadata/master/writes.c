@@ -1,7 +1,6 @@
 /* Calls that change the state: what they are answered, and why they are refused. What they ask for: draft.c. */
 #include <errno.h>
 #include <stdio.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "common/base/clock.h"
@@ -9,7 +8,6 @@
 #include "metadata/master/internal.h"
 #include "metadata/state/fields.h"
 #include "metadata/master/version_gate.h"
-#include "metadata/state/fields.h"
 
 #define SKEW_MAX_NS (300 * NS_PER_S)
 
