@@ -2,26 +2,43 @@
  * discards - takes objects that Larder has deleted or replaced in the store out of the caches (docs/design/peer-cache.md).
  * Private to datasets/.
  *
- * A lost message costs only space: nobody can ask for such an object, since its id includes its validator.
+ * A lost message costs space, which a pinned dataset never gets back. A late one may cost a fetch: where the validator is a
+ * hash of the content, the same bytes under the same key have the same id again.
  */
 #ifndef CACHE_NODE_DATASETS_DISCARDS_H
 #define CACHE_NODE_DATASETS_DISCARDS_H
 
+#include <pthread.h>
+
 #include "cache-node/datasets/placement.h"
+#include "common/base/list.h"
 
 /* The files that other nodes have not been told of. In a dataset; guarded by node_dataset.lock. */
 struct discards {
 	struct discard {
 		struct hash256 file;
-		uint64_t size;
-	} * items; /* owned */
+		uint64_t size;      /* 0: withdrawn */
+		uint64_t node;      /* id of the one node that is still to be told; 0: none has been */
+		int64_t expires_ns; /* for retries */
+	} * items;                  /* owned */
 	size_t count, room;
 };
 
-/* Tells the other nodes. It blocks for up to two seconds for each hundred files, but only once for a node that does not answer. */
-void discards_send(struct node_dataset *d, const struct ring *ring);
+/* The requests of other nodes that have been answered and not carried out yet. */
+struct discard_inbox {
+	pthread_mutex_t lock; /* guards the rest; a leaf */
+	pthread_cond_t filled;
+	struct list requests;
+	size_t count;
+};
 
-/* For struct peer_handler, whose ctx is the struct datasets. */
+/* Makes it empty. Call it before the first request can arrive. */
+void discard_inbox_init(struct discard_inbox *inbox);
+
+/* Starts a thread that sends and one that empties the inbox. They live as long as the process. 0 or -errno. */
+MUST_CHECK int discards_start(struct datasets *all);
+
+/* For struct peer_handler, whose ctx is the struct datasets. It does not block. */
 enum peer_result datasets_peer_discard(void *ctx, const uint8_t *bytes, size_t len);
 
 #endif

@@ -186,6 +186,7 @@ struct datasets {
 	struct dataset_walker walker;
 	const struct dataset_expirer *_Atomic expirer;
 	struct rebalancer rebalancer;
+	struct discard_inbox discard_inbox;
 	pthread_mutex_t lock;    /* guards all below */
 	pthread_cond_t returned; /* a reference came back */
 	struct list list, secrets;

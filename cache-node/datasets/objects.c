@@ -283,6 +283,8 @@ int node_dataset_key_object(struct node_dataset *d, const struct peer_request *o
 	if (r)
 		return r;
 	bool is_stored = spec.source != source_empty();
+	if (filler && is_stored)
+		node_dataset_keep_object(d, object);
 	if (filler)
 		spec.route = (struct cache_route){.remote = filler, .file = spec.id};
 	else if (is_stored)

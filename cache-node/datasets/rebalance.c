@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "cache-node/datasets/internal.h"
-#include "cache-node/datasets/staged.h"
 #include "cache-node/storage/sidecar.h"
 #include "common/base/clock.h"
 #include "common/base/cpus.h"
@@ -423,7 +422,6 @@ static void tend(void *ctx, struct node_dataset *d)
 
 	if (!ring)
 		return;
-	discards_send(d, ring);
 	if (!s->settled || ring->mark != s->seen || is_draining(ring->members) != s->draining)
 		schedule(d, ring, now_ns);
 	cache_dataset_stats_get(d->all->config.cache, d->number, &held);
@@ -456,8 +454,7 @@ static void *run(void *arg)
 	struct datasets *all = arg;
 
 	(void)pthread_setname_np(pthread_self(), "rebalance");
-	for (int copies = -1;;) {
-		staged_copies_tend(all->config.cache, &copies);
+	for (;;) {
 		sleep_ns(TICK_NS);
 		CLEANUP(peer_members_unref) struct peer_members *m = peers_members(all->config.peers);
 		struct cache_stats cache;

@@ -394,6 +394,15 @@ static void free_empty(struct datasets *all)
 	(void)mem_free(all);
 }
 
+static int start_cluster_work(struct datasets *all)
+{
+	int r = staged_copies_limit(all->config.cache);
+
+	if (!r)
+		r = discards_start(all);
+	return r ? r : rebalance_start(all);
+}
+
 int datasets_new(const struct datasets_config *config, struct datasets **ret, struct err *err)
 {
 	struct datasets *all = mem_calloc(1, sizeof *all);
@@ -407,6 +416,7 @@ int datasets_new(const struct datasets_config *config, struct datasets **ret, st
 	}
 	all->config = *config;
 	usage_init(&all->usage);
+	discard_inbox_init(&all->discard_inbox);
 	if (config->peers)
 		peers_set_handler(config->peers,
 				  &(struct peer_handler){datasets_peer_open, datasets_peer_usage,
@@ -427,7 +437,7 @@ int datasets_new(const struct datasets_config *config, struct datasets **ret, st
 	saved_read(all);
 	all->loading = false;
 	*ret = all;
-	return config->peers ? rebalance_start(all) : 0;
+	return config->peers ? start_cluster_work(all) : 0;
 }
 
 /* Waits until nobody has a reference to any of them. */

@@ -7,8 +7,9 @@
 #include "cache-node/datasets/writable.h"
 #include "common/source/empty.h"
 
-#define ACCOUNT "/staged" /* no dataset has an empty namespace */
-#define TTL_NS  (300 * NS_PER_S)
+#define ACCOUNT     "/staged"             /* no dataset has an empty namespace */
+#define QUOTA_PART  20u                   /* of the cache */
+#define QUOTA_LEAST (UINT64_C(128) << 20) /* a few blobs, unless that is more than a quarter of the cache */
 
 int staged_copy_get(struct node_dataset *d, const struct peer_request *q, struct cache_object **ret)
 {
@@ -36,15 +37,15 @@ int staged_copy_get(struct node_dataset *d, const struct peer_request *q, struct
 	return cache_get(d->all->config.cache, &spec, ret);
 }
 
-/* A TTL makes the cache scan its index again and again, so it is set only while there are copies. */
-void staged_copies_tend(struct cache *cache, int *state)
+int staged_copies_limit(struct cache *cache)
 {
-	struct cache_dataset_stats held;
+	struct cache_tier_stats tier;
+	uint64_t bytes = 0;
 
-	cache_dataset_stats_get(cache, STAGED_DATASET, &held);
-	int expires = held.cached_objects > 0;
-	if (expires != *state &&
-	    cache_dataset_tell(cache, STAGED_DATASET, ACCOUNT,
-			       &(struct cache_limits){.ttl_ns = expires ? TTL_NS : 0}) == 0)
-		*state = expires;
+	for (size_t i = 0; i < cache_tier_count(cache); i++) {
+		cache_tier_stats_get(cache, i, &tier);
+		bytes += tier.bytes_max;
+	}
+	const struct cache_limits limits = {.quota = MAX(bytes / QUOTA_PART, MIN(bytes / 4, QUOTA_LEAST))};
+	return cache_dataset_tell(cache, STAGED_DATASET, ACCOUNT, &limits);
 }

@@ -17,7 +17,7 @@
 MUST_CHECK int staged_copy_get(struct node_dataset *d, const struct peer_request *q,
 			       struct cache_object **ret);
 
-/* Makes unused copies expire. Call it now and then from one thread; *@state starts as -1. */
-void staged_copies_tend(struct cache *cache, int *state);
+/* Gives the copies their quota. Call it once, before the first copy. 0 or -ENOMEM. */
+MUST_CHECK int staged_copies_limit(struct cache *cache);
 
 #endif

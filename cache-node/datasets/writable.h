@@ -26,6 +26,9 @@ MUST_CHECK int node_dataset_key_object(struct node_dataset *d, const struct peer
  * Open files keep it until they close. */
 void node_dataset_discard_object(struct node_dataset *d, const struct peer_request *object);
 
+/* The store has it again: withdraws what node_dataset_discard_object() has not sent yet. */
+void node_dataset_keep_object(struct node_dataset *d, const struct peer_request *object);
+
 /* Has the owners of its stripes copy them from this node, which has it cached. Blocks; what fails is read from the store later. */
 void node_dataset_offer_to_owners(struct node_dataset *d, const struct peer_request *object);
 

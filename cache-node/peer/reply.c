@@ -365,8 +365,7 @@ static void dispatch(struct peer_channel *ch)
 		r->events = 0;
 		r->reserved = MAX(peer_chunk_cost(r->request.length), STEP_COST_LEAST);
 		ch->reading_bytes += r->reserved;
-		if (r->request.kind == PEER_LOG_APPEND ||
-		    (r->request.kind == PEER_DISCARD && r->service->blobs)) /* it waits for the disk */
+		if (r->request.kind == PEER_LOG_APPEND) /* it waits for the disk */
 			blocking_pool_add(&r->service->copiers, &r->work);
 		else
 			workqueue_add(&ch->replier->workers, &r->work);

@@ -209,10 +209,12 @@ void warm_in_background(struct content *c, const NsObject *object)
 void warm_discard(struct volume *v, const NsObject *old, const NsObject *now)
 {
 	struct store_file gone, kept;
+	bool has_successor = now && store_file_of(v, now, &kept, NULL) == 0;
 
+	if (has_successor)
+		node_dataset_keep_object(v->dataset, &kept.id);
 	if (!old || !old->size || store_file_of(v, old, &gone, NULL) != 0 ||
-	    (now && store_file_of(v, now, &kept, NULL) == 0 &&
-	     hash256_compare(&gone.id.file, &kept.id.file) == 0))
+	    (has_successor && hash256_compare(&gone.id.file, &kept.id.file) == 0))
 		return;
 	node_dataset_discard_object(v->dataset, &gone.id);
 }
