@@ -560,6 +560,17 @@ static int try_save(const char *path, const char *text)
 	return r;
 }
 
+/* What statfs(2) shows in @path, if the whole volume has 50 files and room for 100 more. */
+static bool shows_files(const char *path, uint64_t used, uint64_t available)
+{
+	uint64_t used_files = 50, free_files = 100;
+	NsInode dir;
+
+	must(find(enter(0), path, &dir));
+	size_limit_apply_files(enter(0), dir.id, &used_files, &free_files);
+	return used_files == used && free_files == available;
+}
+
 static void fill_the_claims_of_a_tenant(void)
 {
 	world.spec.write.mode = WRITE_BACK;
@@ -572,6 +583,8 @@ static void fill_the_claims_of_a_tenant(void)
 	(void)set_account("a", 8, 4);
 	must(try_save("a1/x", "12345"));
 	fiber_sleep(11 * NS_PER_S);
+	require(shows_files("a2", 1, 3) && shows_files("b", 0, 100),
+		"df -i does not show the tenant's files");
 	require(try_save("a2/x", "1234") == -ENOSPC, "two claims exceed their tenant's bytes");
 	must(try_save("a2/y", "123"));
 	must(try_save("a2/z", ""));

@@ -20,4 +20,7 @@ MUST_CHECK int size_limit_charge(struct volume_file *f, uint64_t offset, uint64_
 /* If @inode is at or below a limited directory, replaces the numbers of the whole volume by those of that directory. */
 void size_limit_apply(struct volume *v, uint64_t inode, uint64_t *used_bytes, uint64_t *free_bytes);
 
+/* The same for the numbers of files, if that directory has a tenant: those of all its claims, as last measured. */
+void size_limit_apply_files(struct volume *v, uint64_t inode, uint64_t *used_files, uint64_t *free_files);
+
 #endif

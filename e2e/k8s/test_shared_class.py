@@ -256,6 +256,7 @@ def test_the_claims_of_a_tenant_share_its_quota(cluster):
     assert int(a.sh("q", "wc -c </data/f")) == 3 << 20
     assert "No space" in a.sh("p", "for i in $(seq 30); do touch /data/$i || exit; done", check=False)
     assert int(a.sh("p", "ls /data | wc -l")) == 19
+    wait_for("df -i to show the quota", lambda: a.sh("p", "stat -fc %c:%d /data").strip() == "20:0", LONG)
     b.sh("p", "dd if=/dev/zero of=/data/f bs=1M count=16 conv=fsync && cd /data && touch $(seq 30)")
     pool.until("cachequota/small", lambda found: (found["status"]["stagedBytes"], found["status"]["metadataBytes"]) == (8 << 20, 20 * 600))
 

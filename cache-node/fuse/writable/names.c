@@ -311,6 +311,7 @@ int rw_statfs(struct rw_request *r)
 	volume_space(r->session->volume, &used, &available, &files);
 	size_limit_apply(r->session->volume, r->inode, &used, &available);
 	uint64_t free_files = volume_free_files(r->session->volume);
+	size_limit_apply_files(r->session->volume, r->inode, &files, &free_files);
 	const struct fuse_statfs_out out = {{.bsize = BLOCK_BYTES,
 					     .frsize = BLOCK_BYTES,
 					     .namelen = NS_NAME_MAX,

@@ -22,6 +22,10 @@ struct usage {
 	uint64_t charged_bytes;     /* since that measurement began */
 	int64_t began_ns, ended_ns; /* of that measurement; 0: there is none */
 	bool is_measuring;
+	struct tenant_files {
+		bool is_known;
+		uint64_t count, limit; /* in all of the tenant's claims; a limit of 0 is none */
+	} files;
 };
 
 /* Guarded by volume_files.lock. */
@@ -150,7 +154,8 @@ static int ask_masters(struct volume *v, uint64_t dir, NsReply **ret, uint64_t *
 	return add_open_files(v, dir, ret_bytes);
 }
 
-static int add_up(struct volume *v, uint64_t dir, uint64_t *ret_limit, uint64_t *ret_bytes)
+static int add_up(struct volume *v, uint64_t dir, uint64_t *ret_limit, uint64_t *ret_bytes,
+		  struct tenant_files *ret_files)
 {
 	CLEANUP(ns_reply_free) NsReply *top = NULL;
 	struct walk w = {.volume = v};
@@ -164,6 +169,8 @@ static int add_up(struct volume *v, uint64_t dir, uint64_t *ret_limit, uint64_t 
 	*ret_limit = limit_of(top->inode) ? limit_of(top->inode) : INT64_MAX;
 	*ret_bytes = MIN(w.bytes, (uint64_t)INT64_MAX);
 	const NsAccount *a = top->n_accounts ? top->accounts[0] : NULL;
+	if (a)
+		*ret_files = (struct tenant_files){true, a->files, a->files_max};
 	if (a && a->bytes_max) /* it gets what the tenant's other claims leave */
 		*ret_limit = MIN(*ret_limit, a->bytes_max - MIN(a->bytes_max, a->bytes - top->count));
 	return 0;
@@ -190,15 +197,16 @@ static int measure(struct volume *v, struct usage *u)
 {
 	uint64_t dir = u->dir, charged = u->charged_bytes, limit = 0, bytes = 0;
 	int64_t began_ns = clock_mono_ns();
+	struct tenant_files files = {0};
 
 	u->is_measuring = true;
 	(void)pthread_mutex_unlock(&v->files->lock);
-	int r = add_up(v, dir, &limit, &bytes);
+	int r = add_up(v, dir, &limit, &bytes, &files);
 	(void)pthread_mutex_lock(&v->files->lock);
 	u->is_measuring = false;
 	if (!r)
 		*u = (struct usage){dir,      limit,           bytes, u->charged_bytes - charged,
-				    began_ns, clock_mono_ns(), false};
+				    began_ns, clock_mono_ns(), false, files};
 	return r;
 }
 
@@ -253,16 +261,34 @@ int size_limit_charge(struct volume_file *f, uint64_t offset, uint64_t len)
 	return r == -ESTALE ? 0 : r; /* the directory was deleted */
 }
 
-void size_limit_apply(struct volume *v, uint64_t inode, uint64_t *used_bytes, uint64_t *free_bytes)
+/* Of the nearest directory with a limit at or above @inode. False if there is none, or it cannot be measured. */
+static bool find_usage(struct volume *v, uint64_t inode, struct usage *ret)
 {
 	uint64_t dir = has_limits(v) ? find_limited(v, inode) : 0;
+
+	return dir && charge(v, dir, 0, ret) == 0;
+}
+
+void size_limit_apply(struct volume *v, uint64_t inode, uint64_t *used_bytes, uint64_t *free_bytes)
+{
 	struct usage usage = {0};
 
-	if (!dir || charge(v, dir, 0, &usage) != 0)
+	if (!find_usage(v, inode, &usage))
 		return;
 	*used_bytes = usage.measured_bytes + usage.charged_bytes;
 	/* With a store, the room in the staging area limits only what is not uploaded yet. */
 	*free_bytes = volume_spec(v)->source_count ? room_of(&usage) : MIN(*free_bytes, room_of(&usage));
+}
+
+void size_limit_apply_files(struct volume *v, uint64_t inode, uint64_t *used_files, uint64_t *free_files)
+{
+	struct usage usage = {0};
+
+	if (!find_usage(v, inode, &usage) || !usage.files.is_known)
+		return;
+	*used_files = usage.files.count;
+	if (usage.files.limit)
+		*free_files = MIN(*free_files, usage.files.limit - MIN(usage.files.limit, usage.files.count));
 }
 
 /* ---- setting ---- */
