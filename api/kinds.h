@@ -43,6 +43,8 @@
 	X(CacheQuota, "Floor", "string", ".spec.floor", 0)                        \
 	X(CacheQuota, "Limit", "string", ".spec.limit", 0)                        \
 	X(CacheQuota, "Used", "string", ".status.used", 0)                        \
+	X(CacheQuota, "Staged", "integer", ".status.stagedBytes", 0)              \
+	X(CacheQuota, "Metadata", "integer", ".status.metadataBytes", 0)          \
 	X(CacheNode, "Ready", "string", IN_CONDITION("Ready", "status"), 0)       \
 	X(CacheNode, "Size", "string", ".status.size", 0)                         \
 	X(CacheNode, "Used%", "integer", ".status.usedPercent", 0)                \

@@ -550,7 +550,7 @@ TABLES = {
     "dataload": ("DATASET COMPLETE DONE% REMAINING FAILED REASON", "data True 100 0 Done"),
     "dataevict": ("DATASET COMPLETE FREED REASON", r"data True \S+ Done"),
     "datasetgrant": ("DATASET READY REASON", "data True Granted"),
-    "cachequota": ("FLOOR LIMIT USED", r"1Mi 32Mi \S+"),
+    "cachequota": ("FLOOR LIMIT USED STAGED METADATA", r"1Mi 32Mi \S+ 0 0"),
     "cachenode": ("READY SIZE USED% VERSION REASON", r"True \d+Mi \d+ [0-9.]+ Serving")}
 
 
@@ -603,6 +603,10 @@ def test_kstatus_and_kubectl_get_say_how_each_kind_is(plane, start):
     slowly("the columns", unlike_tables, lambda unlike: not unlike)
     change({load: {"paths": ["none"]}})
     become("Failed", load)
+    change({load: {"paths": None, "list": ["typo"], "backoffLimit": 0}})
+    become("Failed", load)
+    failed, = (one for one in kube.ask("GET", load)["status"]["conditions"] if one["type"] == "Failed")
+    assert failed["message"].startswith("attempt 1: typo: is not in version ")
 
     for path in every:
         kube.ask("DELETE", path, {"propagationPolicy": "Orphan"})  # which waits for a controller that does not run

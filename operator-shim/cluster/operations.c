@@ -369,9 +369,11 @@ static void tell_attempt_failed(struct operation *o, const Larder__V1__ClusterJo
 	uint64_t attempts = json_number(o->s->json, "attempts");
 	int64_t wait_ns =
 		job->ended_ns + MIN(PAUSE_FIRST_NS << MIN(attempts - 1, 8u), PAUSE_LAST_NS) - o->s->now_ns;
+	const char *path = p && !p->message[0] && p->n_failures ? p->failures[0]->path : "";
 	char words[900];
 
-	(void)snprintf(words, sizeof words, "attempt %llu: %s", (unsigned long long)attempts,
+	(void)snprintf(words, sizeof words, "attempt %llu: %.200s%s%s", (unsigned long long)attempts, path,
+		       *path ? ": " : "",
 		       p && p->message[0]   ? p->message
 		       : p && p->n_failures ? p->failures[0]->message
 					    : "it was cancelled");

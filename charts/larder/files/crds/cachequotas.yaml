@@ -20,6 +20,12 @@ spec:
         - name: Used
           type: string
           jsonPath: ".status.used"
+        - name: Staged
+          type: integer
+          jsonPath: ".status.stagedBytes"
+        - name: Metadata
+          type: integer
+          jsonPath: ".status.metadataBytes"
         - name: Age
           type: date
           jsonPath: ".metadata.creationTimestamp"
