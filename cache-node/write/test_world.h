@@ -389,6 +389,7 @@ WRAP(node_dataset_source);
 WRAP(node_dataset_identify);
 WRAP(node_dataset_key_object);
 WRAP(node_dataset_discard_object);
+WRAP(node_dataset_keep_object);
 WRAP(node_dataset_ring);
 WRAP(cache_open);
 WRAP(cache_close);
@@ -471,6 +472,11 @@ int __wrap_node_dataset_key_object(UNUSED struct node_dataset *d, const struct p
 
 void __wrap_node_dataset_discard_object(UNUSED struct node_dataset *d,
 					UNUSED const struct peer_request *object)
+{
+}
+
+void __wrap_node_dataset_keep_object(UNUSED struct node_dataset *d,
+				     UNUSED const struct peer_request *object)
 {
 }
 
