@@ -768,9 +768,6 @@ static void one_node_imports_a_directory(void **state)
 
 static void tables_do_not_grow_with_time(void **state)
 {
-#ifdef __SANITIZE_ADDRESS__
-	skip(); /* it needs the stacks of ended fibers again */
-#endif
 	(void)run_at(3, run_for_ninety_days, 1);
 }
 

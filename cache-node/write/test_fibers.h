@@ -25,6 +25,7 @@
 #include "common/trace/trace.h"
 
 #ifdef __SANITIZE_ADDRESS__
+#include <sanitizer/asan_interface.h>
 #include <sanitizer/common_interface_defs.h>
 #endif
 #ifdef FIBERS_WITH_TSAN
@@ -208,6 +209,9 @@ static struct fiber *fiber_start(unsigned group, void *(*run)(void *arg), void *
 		f->stack = mmap(NULL, STACK_BYTES, PROT_READ | PROT_WRITE,
 				MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK, -1, 0);
 	CHECK(f->stack != MAP_FAILED && getcontext(&f->context) == 0);
+#ifdef __SANITIZE_ADDRESS__
+	ASAN_UNPOISON_MEMORY_REGION(f->stack, STACK_BYTES); /* the last fiber's frames never returned */
+#endif
 	f->context.uc_stack = (stack_t){.ss_sp = f->stack, .ss_size = STACK_BYTES};
 	makecontext(&f->context, fiber_main, 0);
 #ifdef FIBERS_WITH_TSAN

@@ -88,10 +88,8 @@ static struct fiber *fiber_pick(void)
 {
 	if (fibers.current->alive)
 		fiber_add(fibers.current);
-#ifndef __SANITIZE_ADDRESS__
 	else if (fibers.current->is_detached)
 		many.free[many.free_count++] = fibers.current;
-#endif
 	for (;;) {
 		struct fiber *f = heap_pop();
 
