@@ -475,8 +475,7 @@ void __wrap_node_dataset_discard_object(UNUSED struct node_dataset *d,
 {
 }
 
-void __wrap_node_dataset_keep_object(UNUSED struct node_dataset *d,
-				     UNUSED const struct peer_request *object)
+void __wrap_node_dataset_keep_object(UNUSED struct node_dataset *d, UNUSED const struct peer_request *object)
 {
 }
 
