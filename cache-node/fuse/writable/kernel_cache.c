@@ -347,13 +347,26 @@ static void revoke_inode(struct kernel_cache *k, const NsCacheItem *item)
 	k->blind_until_ns = MAX(k->blind_until_ns, g.until_ns);
 }
 
+/* The kernel may not have taken in the reply yet. */
+static bool is_fresh(const struct grant *g)
+{
+	return g->until_ns - clock_boot_ns() > TIMEOUT_NS;
+}
+
+/* Whether a name that is revoked ahead of a change has to time out. Without FUSE_EXPIRE_ONLY, a notification would detach what is
+ * mounted on it. A reply that the kernel takes in later would undo the notification, and the change itself sends no other. */
+static bool must_time_out(const struct kernel_cache *k, const struct grant *g)
+{
+	return !k->entry_flags || is_fresh(g);
+}
+
 static void revoke_name(struct kernel_cache *k, struct grant *g, const char *name)
 {
 	uint64_t before = k->queued;
 
 	enqueue(k, g->nodeid, name, g->until_ns);
 	g->revoked_by = (k->queued > before ? k->queued : 0) & INT64_MAX;
-	g->was_fresh = g->until_ns - clock_boot_ns() > TIMEOUT_NS;
+	g->was_fresh = is_fresh(g);
 }
 
 static void invalidate(struct volume_listener *listener, const NsCacheItem *item)
@@ -367,7 +380,7 @@ static void invalidate(struct volume_listener *listener, const NsCacheItem *item
 	LOCK_GUARD(&k->lock);
 	struct grant *g =
 		item ? find_grant(k, ns_item_key(item->kind, item->id, item->name), clock_boot_ns()) : NULL;
-	if (g && item->is_early && !k->entry_flags) /* the name stays, and so must what is mounted on it */
+	if (g && item->is_early && must_time_out(k, g))
 		k->blind_until_ns = MAX(k->blind_until_ns, g->until_ns);
 	else if (g)
 		revoke_name(k, g, item->name);
