@@ -289,6 +289,15 @@ int staging_adopt(struct staging *s, size_t place, int from_fd, const char *name
 	return fsync(dir_fd) != 0 ? -errno : staging_delete(from_fd, name, moved_to(dir_fd));
 }
 
+/* The dataset that has the directory @name; 0 for any other name. */
+static uint64_t dataset_of(const char *name)
+{
+	char *end;
+	uint64_t dataset = strtoull(name, &end, 16);
+
+	return *end ? 0 : dataset;
+}
+
 struct pruning {
 	int top;
 	staging_prune_fn *is_deleted;
@@ -308,10 +317,9 @@ static int prune_file(void *pruning, const char *name)
 static int prune_directory(void *pruning, const char *name)
 {
 	struct pruning *p = pruning;
-	char *end;
 
-	p->why = (struct deletion){.reason = DELETE_DATASET, .dataset = strtoull(name, &end, 16)};
-	if (*end || !p->why.dataset || !p->is_deleted(p->ctx, p->why.dataset, &p->why.restored_ns))
+	p->why = (struct deletion){.reason = DELETE_DATASET, .dataset = dataset_of(name)};
+	if (!p->why.dataset || !p->is_deleted(p->ctx, p->why.dataset, &p->why.restored_ns))
 		return 0;
 	CLEANUP(fd_close)
 	int fd = p->dir_fd = openat(p->top, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
@@ -339,10 +347,9 @@ struct dataset_walk {
 static int visit_dataset(void *walk, const char *name)
 {
 	const struct dataset_walk *w = walk;
-	char *end;
-	uint64_t dataset = strtoull(name, &end, 16);
+	uint64_t dataset = dataset_of(name);
 
-	return *end || !dataset ? 0 : w->visit(w->ctx, dataset);
+	return dataset ? w->visit(w->ctx, dataset) : 0;
 }
 
 int staging_each_dataset(int parent_fd, int (*visit)(void *ctx, uint64_t dataset), void *ctx)
