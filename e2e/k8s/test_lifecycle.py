@@ -238,6 +238,10 @@ class TestUpgradeUnderWritersFrom88e1644(TestUpgradeUnderWriters):
     RELEASE = "88e1644"
 
 
+class TestUpgradeUnderWritersFrom97ca6ad1(TestUpgradeUnderWriters):
+    RELEASE = "97ca6ad1"
+
+
 class TestOtherInstallers:
     def test_a_missing_storage_class_fails_before_anything_is_created(self, cluster):
         default = "storageclass.kubernetes.io/is-default-class"
