@@ -470,6 +470,57 @@ static void lose_a_node_that_returns(void)
 	require_scratch_files();
 }
 
+static bool is_held_by(const NsBlob *record, unsigned node)
+{
+	for (size_t i = 0; i < record->n_holders; i++)
+		if (strcmp(record->holders[i], world.nodes[node].name) == 0)
+			return true;
+	return false;
+}
+
+static int check_surplus_copy(void *kept, struct blob_id id, const NsBlob *record,
+			      UNUSED const NsTotals *totals)
+{
+	bool exists = blob_exists(volume_blobs(world.nodes[1].volume), id);
+
+	require(!is_held_by(record, 1), "a lost copy was not replaced");
+	require(exists == is_held_by(record, 2), "%s",
+		exists ? "a surplus copy stays" : "a copy was deleted without the word of a holder");
+	*(unsigned *)kept += exists;
+	return 0;
+}
+
+/* Node 1 returns with surplus copies, and cannot reach node 2, which counts as live. */
+static void return_beside_a_sick_holder(void)
+{
+	CLEANUP(ns_reply_free) NsReply *held = NULL;
+	struct blob_id ids[8 * FILES_PER_NODE];
+	unsigned kept = 0;
+
+	start_cluster(true);
+	uint64_t bytes = fill_scratch();
+
+	stop_node(1, true);
+	start_node(1); /* which mounts the dataset again */
+	must(volume_send(enter(1), NULL, (NsRequest){NS_REQUEST(HELD)}, &held));
+	CHECK(held->n_blobs <= LENGTH(ids));
+	for (size_t i = 0; i < held->n_blobs; i++)
+		ids[i] = (struct blob_id){held->blobs[i]->lease, held->blobs[i]->sequence};
+	(void)cost_of(crash, 1);
+	start_node(1);
+	network.is_cut[1][2] = true;
+	network.unanswered = 0;
+	pause_for(SETTLED_NS);
+	must(blobs_locate(enter(1), ids, held->n_blobs, check_surplus_copy, &kept));
+	require(kept > 4 && kept < held->n_blobs, "the scenario needs copies of both kinds");
+	require(network.unanswered <= 2, "the sick node was asked %" PRIu64 " times", network.unanswered);
+	network.is_cut[1][2] = false;
+	pause_for(CLOSED_NS);
+	require(staged_everywhere() == bytes, "surplus copies stay after the holder has recovered");
+	stop_node(2, false);
+	require_scratch_files();
+}
+
 static void pause_nodes(void)
 {
 	start_cluster(true);
@@ -736,6 +787,11 @@ static void a_loss_costs_what_it_moves(void **state)
 	(void)run_at(12, lose_a_node_that_returns, 1);
 }
 
+static void a_sick_holder_keeps_only_its_own_surplus_copies(void **state)
+{
+	(void)run_at(5, return_beside_a_sick_holder, 6);
+}
+
 static void pauses_leave_no_surplus_copies(void **state)
 {
 	(void)run_at(4, pause_nodes, 20);
@@ -780,6 +836,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_closed_dataset_is_swept_when_room_is_short),
 		cmocka_unit_test(a_join_reads_no_blob),
 		cmocka_unit_test(a_loss_costs_what_it_moves),
+		cmocka_unit_test(a_sick_holder_keeps_only_its_own_surplus_copies),
 		cmocka_unit_test(pauses_leave_no_surplus_copies),
 		cmocka_unit_test(a_rolling_restart_moves_nothing),
 		cmocka_unit_test(a_stopped_node_is_replaced_in_a_held_format),

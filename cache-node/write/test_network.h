@@ -12,6 +12,7 @@ static struct {
 	bool is_cut[NODES][NODES]; /* requests from the first node never reach the second */
 	int64_t delay_ns[NODES];   /* of each request that a node serves */
 	uint64_t read_bytes;       /* that nodes have asked others for */
+	uint64_t unanswered;       /* requests */
 } network;
 
 /* Stays allocated, since its sender may give up first. */
@@ -44,6 +45,7 @@ static enum peer_result deliver(struct peer_exchange *e)
 	unsigned from = fibers.current->group - 1, to = (unsigned)e->node->id - 1;
 
 	if (network.is_cut[from][to] || (e->into && network.delay_ns[to] >= e->call.timeout_ns)) {
+		network.unanswered++;
 		fiber_sleep(MIN(e->call.timeout_ns, 2 * NS_PER_S));
 		return PEER_UNREACHABLE;
 	}

@@ -66,9 +66,10 @@ MUST_CHECK int orphans_note_sorted_out(struct volume *v, int64_t restored_ns);
 MUST_CHECK int write_log_open(struct volume *v);
 void write_log_free(struct write_log *l);
 
-/* Has each holder of @blob verify and sync its copy, and fills the empty @ret. -EAGAIN if one is not a running node of the pool
- * that stays; -EHOSTUNREACH or -ENOMEM. */
-MUST_CHECK int replicas_confirm(struct volume *v, const NsBlob *blob, struct holders *ret);
+/* Has each holder of @blob verify and sync its copy, and fills the empty @ret. -EAGAIN if one does not, is not a running node
+ * of the pool that stays, or is among the @silent ones, to which it adds a node that has kept it waiting in vain; or -ENOMEM. */
+MUST_CHECK int replicas_confirm(struct volume *v, const NsBlob *blob, struct id_set *silent,
+				struct holders *ret);
 /* Deletes the copies in the queue `surplus` that are no longer needed for @wanted ones, and leaves the others there. */
 void surplus_drop(struct volume *v, size_t wanted);
 /* Whether this node's copy of a blob with that @record, which may be NULL, is not among its holders. */

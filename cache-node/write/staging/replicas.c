@@ -280,19 +280,40 @@ static const Larder__V1__ClusterNode *staying_node(const struct ring *ring, cons
 	return NULL;
 }
 
-int replicas_confirm(struct volume *v, const NsBlob *blob, struct holders *ret)
+/* A holder that refuses at once may confirm other blobs, and costs no time. */
+static int confirm_on(struct volume *v, const Larder__V1__ClusterNode *node, const struct extent *whole,
+		      struct id_set *silent)
+{
+	int64_t began_ns = clock_mono_ns();
+	enum peer_result result = ask(v, node, whole, NULL);
+
+	if (result == PEER_OK)
+		return 0;
+	if (result != PEER_UNREACHABLE && clock_mono_ns() - began_ns < NS_PER_S)
+		return -EAGAIN;
+	int r = id_set_add(silent, node->id);
+
+	id_set_sort(silent);
+	return r ? r : -EAGAIN;
+}
+
+int replicas_confirm(struct volume *v, const NsBlob *blob, struct id_set *silent, struct holders *ret)
 {
 	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(v->dataset);
 	const struct extent whole = {.length = blob->size, .blob = {blob->lease, blob->sequence}};
 	int r = 0;
 
-	for (size_t i = 0; i < blob->n_holders; i++)
-		if (!staying_node(ring, blob->holders[i]))
+	for (size_t i = 0; i < blob->n_holders; i++) {
+		const Larder__V1__ClusterNode *node = staying_node(ring, blob->holders[i]);
+
+		if (!node || id_set_has(silent, node->id))
 			return -EAGAIN;
-	for (size_t i = 0; !r && i < blob->n_holders; i++)
-		r = ask(v, staying_node(ring, blob->holders[i]), &whole, NULL) == PEER_OK
-			    ? holders_add(ret, blob->holders[i])
-			    : -EHOSTUNREACH;
+	}
+	for (size_t i = 0; !r && i < blob->n_holders; i++) {
+		r = confirm_on(v, staying_node(ring, blob->holders[i]), &whole, silent);
+		if (!r)
+			r = holders_add(ret, blob->holders[i]);
+	}
 	return r;
 }
 

@@ -11,6 +11,7 @@
 struct pass {
 	struct volume *volume;
 	size_t wanted, visited, dropped;
+	struct id_set silent; /* holders that are not asked again, since each attempt may take minutes */
 };
 
 bool surplus_is_unlisted(const struct volume *v, const NsBlob *record)
@@ -39,7 +40,6 @@ static int drop_copy(struct volume *v, struct blob_id id, struct holders *confir
 	return r == -ESTALE ? -EAGAIN : r;
 }
 
-/* A holder that does not answer ends the pass, since each attempt may take minutes. */
 static int drop_if_surplus(void *pass, struct blob_id id, const NsBlob *record, UNUSED const NsTotals *totals)
 {
 	struct pass *p = pass;
@@ -51,7 +51,7 @@ static int drop_if_surplus(void *pass, struct blob_id id, const NsBlob *record, 
 		return 0;
 	int r = record->n_holders < p->wanted || v->hooks->needs_blob(id)
 			? -EAGAIN
-			: replicas_confirm(v, record, &confirmed);
+			: replicas_confirm(v, record, &p->silent, &confirmed);
 
 	if (!r)
 		r = drop_copy(v, id, &confirmed);
@@ -72,6 +72,7 @@ void surplus_drop(struct volume *v, size_t wanted)
 	for (size_t i = p.visited; i < queued.count; i++)
 		blob_queue_add(v, &s->surplus, &queued.ids[i]);
 	(void)mem_free(queued.ids);
+	cleanup_id_set(&p.silent);
 	if (!queued.is_incomplete)
 		return;
 	blob_queue_add(v, p.dropped ? &s->watched : &s->surplus, NULL);
