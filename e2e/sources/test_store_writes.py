@@ -17,6 +17,7 @@ from fake_clouds import source as fake_source
 from harness import build_dir, free_port, own_folder, random_bytes, wait_for
 from real_stores import MINIO_KMS_KEY
 from relay import Relay
+from s3_front import S3Front
 from test_contract import doctor, source, start_store, stores  # noqa: F401
 from writable import MIB, flush, writable
 from writable_clouds import Blob, CloudStorage, DataLake
@@ -95,6 +96,29 @@ def test_the_gateway_never_leaves_out_headers_that_the_store_withholds(origin, i
     origin.heal()
     origin.fault(match="HEAD bucket/f", delay_ms=2500)
     assert s3.get_object(Bucket="data", Key="f")["ContentType"] == "text/x-test"
+
+
+@pytest.mark.parametrize("head_fails", [False, True])
+def test_a_copy_gets_its_headers_on_a_store_that_keeps_the_old_ones(origin, instance, head_fails):
+    copies = []
+
+    def keep_headers(r):
+        if r.key == "copy" and r.headers["x-amz-metadata-directive"]:
+            r.headers.replace_header("content-type", "text/x-old")
+            copies.append(r.key)
+        if "uploads" in r.query:
+            copies.clear()
+        return head_fails and r.command == "HEAD" and r.key in copies and r.error(400, "BadRequest")
+
+    (origin.root / "bucket").mkdir(exist_ok=True)
+    direct = client(origin.endpoint)
+    direct.put_object(Bucket="bucket", Key="f", Body=bytes(MIB), ContentType="text/x-old")
+    with S3Front(origin.endpoint) as front:
+        front.refuses = keep_headers
+        s3 = serve(instance, document(fake_source("s3", front.url), write=THROUGH))
+        s3.copy_object(Bucket="data", Key="copy", CopySource="data/f", MetadataDirective="REPLACE", ContentType="text/x-new")
+        assert any(path.endswith("/copy") and headers["x-amz-copy-source"] for path, headers in front.log)
+    assert direct.head_object(Bucket="bucket", Key="copy")["ContentType"] == "text/x-new"
 
 
 def test_a_killed_workers_upload_is_aborted_and_that_of_another_client_stays(origin, instance):

@@ -384,8 +384,8 @@ static bool keeps_old_attributes(const struct write_job *job, const struct sourc
 	return keeps;
 }
 
-/* SeaweedFS 4.18 adds the new metadata to the original's, and ignores new headers. Reads the copy back, and corrects it. */
-static int verify_replacement(struct write_job *job, const struct source_original *from, bool enforced)
+/* 1 if the job's copy has attributes of @from that it should have lost, 0 if not or if another writer has changed it, or -errno. */
+static int has_kept_attributes(struct write_job *job, const struct source_original *from)
 {
 	WEB_CALL_CLEANUP struct web_call call = {0};
 	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct source_description));
@@ -395,20 +395,29 @@ static int verify_replacement(struct write_job *job, const struct source_origina
 	const char *old_type = job->original->description.attributes.content_type;
 
 	if (!now)
-		return 0;
+		return -ENOMEM;
 	description_init(now);
-	if (web_call_head(&head, &call, now) != 0 ||
-	    !validator_equal(&head.result.validator, &job->result.validator))
-		return 0;
+	int rc = web_call_head(&head, &call, now);
+	if (rc || !validator_equal(&head.result.validator, &job->result.validator))
+		return rc == -ENOENT ? 0 : rc;
 	now->object = head.result;
-	if (!keeps_old_attributes(job, now)) {
-		if (strcmp(job->key, from->key) != 0 &&
-		    keeps_old_value(job->attributes.content_type, old_type, old_type))
-			s3_source_of(source)->copy_replaces = FACT_YES; /* a lesser change proves nothing */
-		return 0;
+	if (keeps_old_attributes(job, now)) {
+		s3_source_of(source)->copy_replaces = FACT_NO;
+		source_note_fallback(source, FALLBACK_COPY_HEADERS, 0, NULL);
+		return 1;
 	}
-	s3_source_of(source)->copy_replaces = FACT_NO;
-	source_note_fallback(source, FALLBACK_COPY_HEADERS, 0, NULL);
+	if (strcmp(job->key, from->key) != 0 &&
+	    keeps_old_value(job->attributes.content_type, old_type, old_type))
+		s3_source_of(source)->copy_replaces = FACT_YES; /* a lesser change proves nothing */
+	return 0;
+}
+
+/* SeaweedFS 4.18 adds the new metadata to the original's, and ignores new headers. Unless the copy is seen to be right, writes it
+ * again. */
+static int verify_replacement(struct write_job *job, const struct source_original *from, bool enforced)
+{
+	if (has_kept_attributes(job, from) == 0)
+		return 0;
 	struct write_job again = *job;
 	again.condition = (struct source_condition){SOURCE_IF_MATCH, job->result.validator};
 	again.original = NULL;
