@@ -31,13 +31,15 @@ struct grant {
 	uint64_t nodeid; /* of the inode, or of the name's directory */
 	int64_t until_ns;
 	uint64_t
-		revoked_by : 63; /* the number of a notification; 0 if none was queued since the kernel last got the name */
+		revoked_by : 62; /* the number of a notification; 0 if none was queued since the kernel last got the name */
 	bool was_fresh : 1; /* the kernel may have taken in that reply only after the notification */
+	bool was_revalidated : 1;
 };
 
 struct notification {
 	struct list link;
 	uint64_t nodeid;
+	int64_t not_before_ns;
 	char name[];
 };
 
@@ -102,6 +104,11 @@ static void send_entry(const struct kernel_cache *k, struct notification *n)
 		      3);
 }
 
+static void wait_until(struct kernel_cache *k, int64_t boot_ns)
+{
+	clock_cond_wait_until(&k->progress, &k->lock, clock_mono_ns() + (boot_ns - clock_boot_ns()));
+}
+
 /* Frees @done. NULL when the mount ends. */
 static struct notification *next_notification(struct kernel_cache *k, struct notification *done)
 {
@@ -117,6 +124,8 @@ static struct notification *next_notification(struct kernel_cache *k, struct not
 	struct notification *n = LIST_ENTRY(k->queue.next, struct notification, link);
 	list_remove(&n->link);
 	k->sending++;
+	while (!k->stopping && clock_boot_ns() < n->not_before_ns)
+		wait_until(k, n->not_before_ns);
 	return n;
 }
 
@@ -168,7 +177,9 @@ static void *run_page_drops(void *arg)
 	}
 }
 
-static void enqueue(struct kernel_cache *k, uint64_t nodeid, const char *name, int64_t until_ns)
+/* Returns the notification, or NULL if the name has to time out. */
+static struct notification *enqueue(struct kernel_cache *k, uint64_t nodeid, const char *name,
+				    int64_t until_ns)
 {
 	size_t len = strlen(name);
 	struct notification *n = mem_alloc(sizeof *n + len + 1);
@@ -176,19 +187,16 @@ static void enqueue(struct kernel_cache *k, uint64_t nodeid, const char *name, i
 	ASSERT_LOCKED(&k->lock);
 	if (!n) {
 		k->blind_until_ns = MAX(k->blind_until_ns, until_ns);
-		return;
+		return NULL;
 	}
 	n->nodeid = nodeid;
+	n->not_before_ns = 0;
 	memcpy(n->name, name, len + 1);
 	list_push_back(&k->queue, &n->link);
 	k->queued++;
 	k->queued_until_ns = MAX(k->queued_until_ns, until_ns);
 	(void)pthread_cond_signal(&k->work);
-}
-
-static void wait_until(struct kernel_cache *k, int64_t boot_ns)
-{
-	clock_cond_wait_until(&k->progress, &k->lock, clock_mono_ns() + (boot_ns - clock_boot_ns()));
+	return n;
 }
 
 void kernel_cache_drop_attributes(struct kernel_cache *k, uint64_t nodeid)
@@ -247,6 +255,7 @@ static bool add_grant(struct kernel_cache *k, struct grant wanted, int64_t now_n
 	if (!g || g->nodeid != wanted.nodeid)
 		return false;
 	g->until_ns = MAX(g->until_ns, wanted.until_ns);
+	g->was_revalidated = wanted.was_revalidated;
 	k->granted_until_ns = MAX(k->granted_until_ns, wanted.until_ns);
 	return true;
 }
@@ -294,11 +303,12 @@ struct kernel_timeouts kernel_cache_grant(struct kernel_cache *k, const struct k
 	bool granted =
 		timeout_ns > 0 &&
 		add_grant(k, (struct grant){.key = key, .nodeid = nodeid, .until_ns = until_ns}, now_ns) &&
-		(!entry ||
-		 add_grant(k,
-			   (struct grant){
-				   .key = key_of(entry), .nodeid = entry->dir_nodeid, .until_ns = until_ns},
-			   now_ns));
+		(!entry || add_grant(k,
+				     (struct grant){.key = key_of(entry),
+						    .nodeid = entry->dir_nodeid,
+						    .until_ns = until_ns,
+						    .was_revalidated = entry->is_revalidated},
+				     now_ns));
 	const struct grant *g = find_grant(k, key, now_ns);
 	bool has_cached_name = (g && now_ns < g->until_ns) || now_ns < k->blind_until_ns;
 	(void)pthread_mutex_unlock(&k->lock);
@@ -327,7 +337,7 @@ void kernel_cache_rename(struct kernel_cache *k, const struct kernel_entry *from
 	if (!until_ns || (granted && lease_end(k, to, reply->inode->id, reply)))
 		return;
 	LOCK_GUARD(&k->lock);
-	enqueue(k, to->dir_nodeid, to->name, until_ns);
+	(void)enqueue(k, to->dir_nodeid, to->name, until_ns);
 }
 
 /* ---- the listener ---- */
@@ -362,10 +372,12 @@ static bool must_time_out(const struct kernel_cache *k, const struct grant *g)
 
 static void revoke_name(struct kernel_cache *k, struct grant *g, const char *name)
 {
-	uint64_t before = k->queued;
+	struct notification *n = enqueue(k, g->nodeid, name, g->until_ns);
 
-	enqueue(k, g->nodeid, name, g->until_ns);
-	g->revoked_by = (k->queued > before ? k->queued : 0) & INT64_MAX;
+	/* No lock orders a revalidation, so its reply would undo a notification that overtakes it. */
+	if (n && g->was_revalidated)
+		n->not_before_ns = g->until_ns - TIMEOUT_NS;
+	g->revoked_by = (n ? k->queued : 0) & (UINT64_MAX >> 2);
 	g->was_fresh = is_fresh(g);
 }
 
@@ -409,7 +421,7 @@ void kernel_cache_drop_twin(struct kernel_cache *k, const struct kernel_entry *e
 	if (!g || g->nodeid == entry->dir_nodeid)
 		return;
 	int64_t until_ns = g->until_ns;
-	enqueue(k, g->nodeid, entry->name, until_ns);
+	(void)enqueue(k, g->nodeid, entry->name, until_ns);
 	for (uint64_t own = k->queued; k->sent < own && clock_boot_ns() < until_ns;)
 		wait_until(k, until_ns);
 }

@@ -18,6 +18,7 @@ struct kernel_cache;
 struct kernel_entry {
 	uint64_t dir_nodeid, dir;
 	const char *name;
+	bool is_revalidated; /* in a grant: the kernel may have looked it up without the lock of its directory */
 };
 
 struct kernel_timeouts {

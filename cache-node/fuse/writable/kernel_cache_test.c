@@ -53,12 +53,12 @@ static int64_t look_up(struct kernel_cache *k, const char *name, uint64_t id)
 	return now_ns + timeout_ns;
 }
 
-static void revoke_early(struct kernel_cache *k, const char *name)
+static void notify(struct kernel_cache *k, const char *name, bool is_early)
 {
 	struct volume_listener *l = kernel_cache_listener(k);
 
 	l->invalidate(l, &(NsCacheItem){NS_INIT(cache_item), .kind = NS_ITEM(NAME), .id = DIRECTORY,
-					.name = ns_text(name), .is_early = true});
+					.name = ns_text(name), .is_early = is_early});
 }
 
 static void await_notification(struct kernel_cache *k, const char *name)
@@ -79,17 +79,45 @@ static void an_early_notice_outlasts_a_lookup_in_flight(UNUSED void **state)
 	(void)look_up(k, "first", 2);
 	(void)look_up(k, "second", 3);
 	now_ns += NS_PER_S / 2;
-	revoke_early(k, "first");
+	notify(k, "first", true);
 	await_notification(k, "first");
 	assert_int_equal(l->await(l, now_ns), 0);
 
 	int64_t timeout_ns = look_up(k, "in flight", 4);
 
-	revoke_early(k, "in flight");
-	revoke_early(k, "second");
+	notify(k, "in flight", true);
+	notify(k, "second", true);
 	await_notification(k, "second"); /* they are sent in order */
 	assert_true(l->await(l, now_ns) >= timeout_ns);
 	now_ns += NS_PER_S * 2;
+	assert_int_equal(l->await(l, now_ns), 0);
+	(void)kernel_cache_free(k);
+	(void)close(fd);
+}
+
+static void a_notice_does_not_overtake_a_revalidation(UNUSED void **state)
+{
+	const struct fuse_init_in kernel = {.flags = FUSE_INIT_EXT, .flags2 = FUSE_INIT2_HAS_EXPIRE_ONLY};
+	const struct kernel_entry entry = {DIRECTORY, DIRECTORY, "known", .is_revalidated = true};
+	const NsReply reply = {NS_INIT(reply), .inode = &(NsInode){NS_INIT(inode), .id = 3}};
+	int fd = open("/dev/null", O_WRONLY | O_CLOEXEC);
+	struct kernel_cache *k = kernel_cache_new(NULL, fd, &kernel, false);
+
+	assert_true(fd >= 0 && k);
+	struct volume_listener *l = kernel_cache_listener(k);
+
+	(void)look_up(k, "new", 2);
+	assert_true(kernel_cache_grant(k, &entry, 3, 3, &reply).entry_ns > 0);
+	int64_t granted_ns = now_ns;
+
+	notify(k, "new", false);
+	await_notification(k, "new"); /* a first lookup holds the directory's lock, so nothing waits */
+	notify(k, "known", false);
+	for (; now_ns < granted_ns + NS_PER_S / 10; now_ns += NS_PER_MS) {
+		assert_true(l->await(l, now_ns) > 0);
+		(void)usleep(100); /* lets the notifier run */
+	}
+	await_notification(k, "known");
 	assert_int_equal(l->await(l, now_ns), 0);
 	(void)kernel_cache_free(k);
 	(void)close(fd);
@@ -99,6 +127,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(an_early_notice_outlasts_a_lookup_in_flight),
+		cmocka_unit_test(a_notice_does_not_overtake_a_revalidation),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

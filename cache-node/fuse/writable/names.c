@@ -70,9 +70,11 @@ static bool is_passthrough_nodeid(const NsInode *n, uint64_t nodeid)
 uint64_t rw_reply_entry(struct rw_request *r, const char *name, const NsReply *reply)
 {
 	const NsInode *n = reply->inode;
-	struct fuse_entry_out out = {.nodeid = rw_node_id(r, name, n),
+	bool is_known;
+	struct fuse_entry_out out = {.nodeid = rw_node_id(r, name, n, &is_known),
 				     .attr = show_attributes(r->session, n)};
-	const struct kernel_entry entry = {r->in.nodeid, r->inode, name};
+	const struct kernel_entry entry = {r->in.nodeid, r->inode, name,
+					   is_known && r->in.opcode == FUSE_LOOKUP};
 	struct kernel_timeouts valid = {.attributes_ns = NS_PER_S};
 
 	if (r->in.opcode == FUSE_LOOKUP && S_ISREG(n->mode) && out.nodeid == ns_file_id(n))
@@ -273,7 +275,7 @@ int rw_mkdir(struct rw_request *r)
 
 int rw_remove(struct rw_request *r)
 {
-	const struct kernel_entry entry = {r->in.nodeid, r->inode, rw_next_name(r)};
+	const struct kernel_entry entry = {r->in.nodeid, r->inode, .name = rw_next_name(r)};
 
 	int result = volume_remove(r->session->volume, &r->slot->once,
 				   (struct volume_name){entry.dir, entry.name}, r->in.opcode == FUSE_RMDIR);
@@ -286,8 +288,8 @@ int rw_rename(struct rw_request *r)
 {
 	uint64_t to_nodeid = ((const struct fuse_rename_in *)r->arg)->newdir;
 	uint32_t flags = r->in.opcode == FUSE_RENAME2 ? ((const struct fuse_rename2_in *)r->arg)->flags : 0;
-	const struct kernel_entry from = {r->in.nodeid, r->inode, rw_next_name(r)};
-	const struct kernel_entry to = {to_nodeid, to_nodeid & RW_INODE_MASK, rw_next_name(r)};
+	const struct kernel_entry from = {r->in.nodeid, r->inode, .name = rw_next_name(r)};
+	const struct kernel_entry to = {to_nodeid, to_nodeid & RW_INODE_MASK, .name = rw_next_name(r)};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
 	if (flags && flags != RENAME_NOREPLACE)

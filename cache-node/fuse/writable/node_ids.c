@@ -138,7 +138,7 @@ static void keep_directory_id(struct rw_session *s, uint64_t from_nodeid, uint64
 
 /* ---- all inodes ---- */
 
-uint64_t rw_node_id(struct rw_request *r, const char *name, const NsInode *n)
+uint64_t rw_node_id(struct rw_request *r, const char *name, const NsInode *n, bool *ret_is_known)
 {
 	uint64_t name_key = name_key_of(r->inode, name, n);
 
@@ -153,7 +153,7 @@ uint64_t rw_node_id(struct rw_request *r, const char *name, const NsInode *n)
 		 (S_ISREG(n->mode) || S_ISLNK(n->mode))) /* a pipe or a socket is its kernel inode */
 		nodeid += NEXT_FILE_ID;
 	last->nodeid = nodeid;
-	last->was_revalidated = last->name_key == name_key;
+	*ret_is_known = last->was_revalidated = last->name_key == name_key;
 	last->name_key = name_key;
 	last->at = shm_now_s();
 	return nodeid;
