@@ -62,7 +62,8 @@ cluster-spot: build $(IMAGES)
 cluster-durability: build $(IMAGES)
 	@sh mk/e2e.sh $(B) e2e/k8s/test_durability.py $(ARGS)
 cluster-tenants: build $(IMAGES)
-	@sh mk/e2e.sh $(B) e2e/k8s/test_tenants.py e2e/k8s/test_claims_and_jobs.py e2e/k8s/test_shared_class.py $(ARGS)
+	@sh mk/e2e.sh $(B) e2e/k8s/test_tenants.py e2e/k8s/test_claims_and_jobs.py e2e/k8s/test_shared_class.py \
+		e2e/k8s/test_held_quota.py $(ARGS)
 
 # One day of a platform with three tenants, in DURATION seconds. Every fault is injected once, even if that takes longer.
 DURATION ?= 3600

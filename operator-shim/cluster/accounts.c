@@ -152,6 +152,24 @@ static int set_accounts(struct controller *c, const struct work *w, uint64_t nam
 	return r ? r : remember(c, w->dataset, reply, is_scratch);
 }
 
+/* Outages end by themselves, and have their own conditions. The last limits hold meanwhile. */
+static void report_unenforced(struct controller *c, const struct work *w, int r, int tenant_count)
+{
+	const char *reason =
+		r == -EOPNOTSUPP || r == -ENOSYS           ? "the masters are older, or their format is held"
+		: r == -EINVAL                             ? "the masters refuse them"
+		: (unsigned)tenant_count > NS_ACCOUNTS_MAX ? "it has over 4,096 tenants with a quota"
+							   : NULL;
+	struct err why = {0};
+
+	if (reason && tenant_count)
+		blocked_note(c, w->key.namespace_,
+			     err_set(&why, -EINVAL,
+				     "Dataset %s: its tenants' quotas are not enforced, because %s",
+				     w->key.name, reason),
+			     &why);
+}
+
 void accounts_reconcile(struct controller *c, struct work *w, uint64_t namespace_id)
 {
 	struct tenants t = {.controller = c,
@@ -165,7 +183,7 @@ void accounts_reconcile(struct controller *c, struct work *w, uint64_t namespace
 	bool may_have_limits = known ? json_first(known) != NULL : t.has_grants;
 	if (!json_first(names) && !may_have_limits)
 		return;
-	(void)set_accounts(c, w, namespace_id, names); /* the last limits hold until the next time */
+	report_unenforced(c, w, set_accounts(c, w, namespace_id, names), cJSON_GetArraySize(names));
 	work_again(w, RESYNC_NS / 4);
 }
 
