@@ -42,10 +42,21 @@ int session_entry_of(struct session *s, uint64_t id, struct vfs_entry *ret)
 	return r;
 }
 
+/* The node of a directory keeps its first record, whose time would not follow a sync. */
+static int64_t mtime_of(struct vfs_tree *t, const struct vfs_attr *e)
+{
+	struct vfs_entry listed;
+	bool is_record = e->type == VFS_DIR && !e->mode && !e->end;
+
+	if (is_record && vfs_resolve(t, e->path, e->path_len, &listed) == 0 && listed.e.type == VFS_DIR)
+		return vfs_mtime(t, &listed.e);
+	return vfs_mtime(t, e);
+}
+
 void session_attributes(const struct session *s, uint32_t version, const struct vfs_attr *e, uint64_t ino,
 			struct stat *st)
 {
-	int64_t mtime_ns = vfs_mtime(s->trees[version], e);
+	int64_t mtime_ns = mtime_of(s->trees[version], e);
 
 	*st = (struct stat){
 		.st_ino = ino,

@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 
 #define CALLER_POLL_NS (200 * NS_PER_MS)
+#define US_PER_S       1000000u
 
 struct blocking_read {
 	sem_t finished;
@@ -93,15 +94,31 @@ static int keep_newest(void *ctx, const struct vfs_attr *e)
 	return 0;
 }
 
+/* A fraction of a second that changes with the names in the directory @dir. Beyond the first few, only their number counts. */
+static int64_t fingerprint_ns(struct vfs_tree *t, const struct vfs_attr *dir)
+{
+	static const uint8_t key[16] = "larder listings";
+	const int names_max = 256;
+	struct vfs_entry child = {.e.end = dir->ref + 1};
+	uint64_t sum = 0;
+
+	for (int i = 0; i < names_max && vfs_readdir(t, dir->ref, child.e.end, &child) == 0; i++)
+		sum += siphash24(key, child.e.path, child.e.path_len) % US_PER_S;
+	sum += dir->end - MIN(child.e.end, dir->end);
+	return (int64_t)(sum % US_PER_S) * 1000; /* a time in a double has no finer steps */
+}
+
 int64_t vfs_mtime(struct vfs_tree *t, const struct vfs_attr *e)
 {
 	const uint64_t sample = 64;
 	const int64_t year_2000_ns = 946684800 * NS_PER_S;
-	int64_t newest_ns = 0;
+	bool has_children = e->type == VFS_DIR && e->end > e->ref + 1;
+	int64_t ns = e->mtime_ns;
 
-	if (e->mtime_ns || e->mode) /* a file system's 0 is a real time */
-		return e->mtime_ns;
-	if (e->type == VFS_DIR && e->end > e->ref)
-		(void)!vfs_walk(t, e->end - MIN(e->end - e->ref, sample), e->end, keep_newest, &newest_ns);
-	return newest_ns ? newest_ns : year_2000_ns;
+	if (e->mode) /* a file system's 0 is a real time */
+		return ns;
+	if (!ns && has_children)
+		(void)!vfs_walk(t, e->end - MIN(e->end - e->ref, sample), e->end, keep_newest, &ns);
+	ns = ns ? ns : year_2000_ns;
+	return has_children ? ns - ns % NS_PER_S + fingerprint_ns(t, e) : ns;
 }

@@ -176,7 +176,7 @@ MUST_CHECK static inline int vfs_open(struct vfs *fs, const struct vfs_entry *fi
 uint32_t vfs_mode(const struct vfs_attr *e, uint32_t access_mode);
 
 /* The modification time to show for @e. Object stores keep none for directories, and tools such as zip reject 1970. Such a
- * directory gets the newest time among the last 64 entries below it, which is cheap and the same on every node. */
+ * directory gets its marker's second or the newest among the last 64 entries below it, and a fraction that follows its names. */
 int64_t vfs_mtime(struct vfs_tree *t, const struct vfs_attr *e);
 
 /* Reads exactly @length bytes, which must lie within the file, and blocks until they are there. Reads with the same non-zero

@@ -104,7 +104,7 @@ def test_directories_of_a_bucket_look_like_directories(origin, instance, folder)
         origin.put(key, data)
     instance.start(s3_dataset(origin.endpoint))
     assert sorted(os.listdir(instance.mount / "t")) == ["_SUCCESS", "full_$folder$", "y=1", "y=2"]
-    assert (instance.mount / "t/y=1").stat().st_mtime == (instance.mount / "t/y=1/p").stat().st_mtime
+    assert int((instance.mount / "t/y=1").stat().st_mtime) == int((instance.mount / "t/y=1/p").stat().st_mtime)
     shutil.make_archive(folder / "all", "zip", instance.mount)  # rejects times before 1980
     for entry in instance.json("ls", "-R", "data"):
         shown = (instance.mount / entry["path"]).stat()

@@ -4,6 +4,9 @@ import os
 import random
 import subprocess
 import time
+from importlib.machinery import FileFinder, SourceFileLoader
+
+import pytest
 
 from harness import Instance, file_dataset, s3_dataset, wait_for
 
@@ -190,3 +193,27 @@ def assert_whole_is_the_same(instance, what):
 
 def shown(instance):
     return sorted(e["path"] for e in instance.json("ls", "data", "--recursive") if e["type"] == "FILE")
+
+
+@pytest.mark.parametrize("mode", ["Snapshot", "Lookup"])
+def test_python_finds_the_modules_that_a_sync_has_added(origin, instance, mode):
+    """Its importer lists a directory again only if the time has changed. The first module is added, and then renamed."""
+    for i in range(100):
+        origin.put(f"lib/z{i}.py", b"")
+    instance.start(s3_dataset(origin.endpoint) + f"  sync: {{mode: {mode}}}\n")
+    finder = FileFinder(str(instance.mount / "lib"), (SourceFileLoader, [".py"]))
+    assert finder.find_spec("z0") and not finder.find_spec("first")
+    origin.put("lib/first.py", b"")
+    sync(instance)
+    wait_for("the added module", lambda: finder.find_spec("first"))
+    (origin.root / "bucket/lib/first.py").rename(origin.root / "bucket/lib/second.py")
+    sync(instance)
+    wait_for("the renamed module", lambda: finder.find_spec("second"))
+    before = (instance.mount / "lib").stat().st_mtime_ns
+    origin.put("other", b"")
+    sync(instance)
+    assert entry_times(instance)["lib"] == before
+
+
+def entry_times(instance: Instance) -> dict[str, int]:
+    return {entry["path"]: entry["mtime_ns"] for entry in instance.json("ls", "data")}

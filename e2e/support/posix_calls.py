@@ -94,7 +94,9 @@ PATHS = ["file", "zero", "dir", "dir/", "dir/small", "dir/program", "link", "to-
 
 def attributes(st):
     return {"mode": oct(st.st_mode), "uid": st.st_uid, "gid": st.st_gid, "size": None if stat.S_ISDIR(st.st_mode) else st.st_size,
-            "mtime": st.st_mtime_ns, "links": None if stat.S_ISDIR(st.st_mode) else st.st_nlink,
+            # No source lists the root's time, so its fraction of a second is Larder's own.
+            "mtime": st.st_mtime_ns // (10**9 if os.path.samestat(st, os.stat(".")) else 1),
+            "links": None if stat.S_ISDIR(st.st_mode) else st.st_nlink,
             "blocks": None if stat.S_ISDIR(st.st_mode) else bool(st.st_blocks)}
 
 
