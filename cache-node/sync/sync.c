@@ -9,6 +9,7 @@
 #include "cache-node/sync/answer.h"
 #include "cache-node/sync/fanout.h"
 #include "cache-node/sync/filter.h"
+#include "cache-node/sync/incomplete.h"
 #include "cache-node/sync/listed_commit.h"
 #include "cache-node/sync/look.h"
 #include "cache-node/sync/put_ahead.h"
@@ -42,6 +43,7 @@ struct build {
 	size_t root_count;
 	struct dataset_list *unmatched; /* of the result */
 	struct hub_listing *hub;        /* one for each source */
+	struct incomplete *incomplete;
 };
 
 /* One listing on its way: its pages come on the source's thread, the caller waits. */
@@ -133,6 +135,16 @@ static bool takes_entry(struct listing *l, const struct source_entry *e, const c
 		!sync_filter_skips_directory(&l->filter, name, len));
 }
 
+/* A marker counts even if the filters or the part leave it out. */
+static void note_marker(struct listing *l, const char *name, size_t name_len)
+{
+	const char *path;
+	size_t len;
+
+	if (incomplete_is_marker(name, name_len) && place(l, name, name_len, &path, &len))
+		incomplete_add_marked(&l->build->incomplete->paths[l->index], path, len);
+}
+
 static int add_entry(struct listing *l, const struct source_entry *e, struct err *err)
 {
 	static const enum manifest_type types[] = {[SOURCE_TYPE_FILE] = MANIFEST_FILE,
@@ -144,6 +156,8 @@ static int add_entry(struct listing *l, const struct source_entry *e, struct err
 
 	if (!has_name(l, e, name_len))
 		return 0;
+	if (e->type == SOURCE_TYPE_FILE)
+		note_marker(l, name, name_len);
 	if (e->type == SOURCE_TYPE_DIR ? !takes_entry(l, e, name, name_len)
 				       : !sync_filter_takes_file(&l->filter, name, name_len))
 		return 0;
@@ -247,6 +261,8 @@ static bool is_wanted(void *ctx, const char *path, size_t len)
 {
 	struct listing *l = ctx;
 
+	if (incomplete_is_marker(path, len))
+		return true;
 	if (!sync_filter_takes_file(&l->filter, path, len))
 		return false;
 	const char *shown;
@@ -541,6 +557,9 @@ static int keep_entry(void *ctx, const struct manifest_found *f)
 	    : e.type == MANIFEST_DIR ? was_listed(k, e.path, e.path_len, true)
 				     : is_file_listed(k, e.path, e.path_len))
 		return 0;
+	/* Events name the files of a directory while its marker stays. A user who names that directory gets it as it is. */
+	if (k->build->keys && e.type == MANIFEST_FILE)
+		incomplete_add_marked(&k->build->incomplete->paths[e.source], e.path, e.path_len);
 	return manifest_builder_add(k->build->builder, &e, k->err);
 }
 
@@ -630,6 +649,16 @@ static uint64_t removable_with(const struct build *b, const struct changed_key *
 	return count;
 }
 
+/* A directory that was left out has to be listed when its marker goes. */
+static void add_marked_directories(struct changed_keys *keys)
+{
+	struct changed_keys marked = {0};
+
+	for (size_t i = 0; i < keys->count; i++)
+		incomplete_add_marked(&marked, keys->items[i].key, strlen(keys->items[i].key));
+	changed_keys_merge(keys, &marked);
+}
+
 /* False if the whole source has to be listed, or if that costs no more requests. */
 static bool prepare_keys(struct build *b)
 {
@@ -638,6 +667,7 @@ static bool prepare_keys(struct build *b)
 	struct manifest_found root;
 	uint64_t removed_max = 0;
 
+	add_marked_directories(q->keys);
 	changed_keys_sort(q->keys);
 	if (q->conflicts->of[CONFLICT_LEFT_OUT].count || manifest_lookup(b->before, "", 0, &root) != 0 ||
 	    q->keys->count > KEYS_LISTED_MIN + root.e.end / KEYS_PER_PAGE)
@@ -769,13 +799,16 @@ static int run_build(struct build *b, struct sync_result *ret, struct hash256 *r
 		r = keep_unnamed_conflicts(b, err);
 	if (!r)
 		r = list_all(b, err);
+	if (!r)
+		r = incomplete_omit(b->incomplete, b->builder, err);
 	return r ? r : finish(b, ret, root, err);
 }
 
 static int build(const struct sync_request *q, struct sync_result *ret, struct hash256 *root, struct err *err)
 {
 	struct hub_listing hub[DATASET_SOURCES_MAX] = {0};
-	struct build b = {.request = q, .unmatched = &ret->unmatched, .hub = hub};
+	struct incomplete incomplete = {0};
+	struct build b = {.request = q, .unmatched = &ret->unmatched, .hub = hub, .incomplete = &incomplete};
 
 	atomic_store(&q->progress->objects, 0);
 	atomic_store(&q->progress->bytes, 0);
@@ -787,6 +820,7 @@ static int build(const struct sync_request *q, struct sync_result *ret, struct h
 	(void)manifest_builder_free(b.builder);
 	(void)manifest_free(b.before);
 	(void)mem_free(b.roots);
+	incomplete_done(&incomplete);
 	return r;
 }
 

@@ -4,6 +4,7 @@
 #include "common/base/mem.h"
 #include "common/manifest/manifest.h"
 #include "common/manifest/delta.h"
+#include "common/manifest/omit.h"
 #include "common/manifest/output.h"
 #include "common/manifest/tree.h"
 
@@ -16,6 +17,8 @@ struct manifest_builder {
 	struct sorter *sorter;
 	struct tree *tree;
 	bool finished;
+	manifest_omit_fn *omits; /* NULL: none */
+	void *omits_ctx;
 	struct conflicts *conflicts;
 	struct manifest_stats stats;
 };
@@ -101,6 +104,13 @@ int manifest_builder_leave_out(struct manifest_builder *b, const char *path, siz
 	return r == 0 ? 0 : err_set(err, r, "manifest: %s", err_text(r));
 }
 
+void manifest_builder_omit(struct manifest_builder *b, manifest_omit_fn *omits, void *ctx)
+{
+	CHECK(!b->finished);
+	b->omits = omits;
+	b->omits_ctx = ctx;
+}
+
 struct conflicts *manifest_builder_conflicts(struct manifest_builder *b)
 {
 	return b->conflicts;
@@ -182,6 +192,8 @@ static int make_tree(struct manifest_builder *b)
 		.dir_fd = b->config.temp_dir_fd,
 		.dir_mtime_ns = b->config.dir_mtime_ns,
 		.hides_markers = b->config.hides_markers,
+		.omits = b->omits,
+		.omits_ctx = b->omits_ctx,
 		.sorter = b->sorter,
 		.memory_max = (size_t)MAX(b->config.memory_max / BESIDE_SHARE, (uint64_t)MEMORY_MIN),
 		.conflicts = b->conflicts,

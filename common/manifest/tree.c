@@ -178,6 +178,13 @@ static int next_sorted(struct tree *t, const struct record **ret)
 	return 1;
 }
 
+static bool is_omitted(const struct tree *t, const struct record *rec)
+{
+	const struct path_key key = record_key(rec);
+
+	return t->config.omits && t->config.omits(t->config.omits_ctx, rec->source, &key);
+}
+
 /* The next of the sorted records, copied to where `current` is not. NULL at the end. */
 static int look_ahead(struct tree *t)
 {
@@ -185,6 +192,8 @@ static int look_ahead(struct tree *t)
 	const struct record *rec;
 	int r = next_sorted(t, &rec);
 
+	while (r == 1 && is_omitted(t, rec))
+		r = next_sorted(t, &rec);
 	if (r < 0)
 		return r;
 	if (r == 1)

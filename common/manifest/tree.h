@@ -11,6 +11,7 @@
 #define COMMON_MANIFEST_TREE_H
 
 #include "common/manifest/conflicts.h"
+#include "common/manifest/omit.h"
 #include "common/manifest/sorter.h"
 
 struct tree;
@@ -19,6 +20,8 @@ struct tree_config {
 	int dir_fd; /* borrowed for the tree's life, as all here */
 	int64_t dir_mtime_ns;
 	bool hides_markers;          /* see manifest_builder_config */
+	manifest_omit_fn *omits;     /* may be NULL */
+	void *omits_ctx;             /* its first argument */
 	struct sorter *sorter;       /* finished */
 	size_t memory_max;           /* for sorting files under other names: at least 1 MiB */
 	struct conflicts *conflicts; /* what is met is added; after tree_next() answered 0 all is there */

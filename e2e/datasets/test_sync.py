@@ -217,3 +217,20 @@ def test_python_finds_the_modules_that_a_sync_has_added(origin, instance, mode):
 
 def entry_times(instance: Instance) -> dict[str, int]:
     return {entry["path"]: entry["mtime_ns"] for entry in instance.json("ls", "data")}
+
+
+# docs/semantics.md#a-new-cluster-sees-a-checkpoint-directory-whole
+@pytest.mark.parametrize("options", ["mountPath: /", "mountPath: /\n      include: ['**/part']"])
+def test_a_sync_leaves_out_the_directories_that_are_being_uploaded(origin, instance, options):
+    names = ["-first", "runs/step-1", "runs/step-10"]  # the first sorts before its marker
+    markers = [".larder-incomplete--first", "runs/.larder-incomplete-step-1"]
+    for key in [f"{name}/sub/part" for name in names] + markers:
+        origin.put(key, b"")
+    instance.start(s3_dataset(origin.endpoint).replace("mountPath: /", options))
+    assert [(instance.mount / name).exists() for name in names] == [False, False, True]
+    origin.delete(markers[1])
+    sync(instance)
+    wait_for("the finished directory", (instance.mount / "runs/step-1/sub/part").exists)
+    assert not (instance.mount / "-first").exists()
+    sync(instance, "data:/-first")
+    wait_for("the directory that was asked for", (instance.mount / "-first/sub/part").exists)

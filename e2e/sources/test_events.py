@@ -110,6 +110,19 @@ def test_a_missing_queue_is_reported(instance, aws):
     wait_for("a warning", lambda: str(status(instance)["warnings"]), 30, lambda text: "not received" in text and "Queue" in text)
 
 
+def test_a_directory_appears_with_the_event_for_its_marker(instance):
+    marker, objects = "runs/.larder-incomplete-7", {f"pad/{i}": b"x" for i in range(40)}
+    with FakeStore(objects, lambda r: "list-type" in r.query and r.listing()) as store:
+        serve(instance, document(source("s3", store.url), sync=WEBHOOK))
+        for key in marker, "runs/7/model", "runs/7/config":
+            objects |= {key: b"", f"after {len(objects)}": b""}
+            assert post(instance, records(key, list(objects)[-1])) == 200
+            shows(instance, {key: data for key, data in objects.items() if not key.startswith("runs/7/")})
+        del objects[marker]
+        assert post(instance, records(marker)) == 200
+        shows(instance, objects)
+
+
 def test_any_changes_give_the_tree_of_a_full_listing(instance):
     """Events come repeated and out of order. Padding keeps a full listing from being cheaper."""
     print("seed", SEED)

@@ -1,0 +1,63 @@
+#include "cache-node/sync/incomplete.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "common/base/mem.h"
+#include "common/namespace/messages.h"
+
+#define PREFIX_LEN (sizeof NS_MARKER_PREFIX - 1)
+
+/* With its slash. */
+static size_t parent_len(const char *name, size_t len)
+{
+	const char *slash = memrchr(name, '/', len);
+
+	return slash ? (size_t)(slash - name) + 1 : 0;
+}
+
+bool incomplete_is_marker(const char *name, size_t len)
+{
+	size_t parent = parent_len(name, len);
+
+	return len - parent > PREFIX_LEN && memcmp(name + parent, NS_MARKER_PREFIX, PREFIX_LEN) == 0;
+}
+
+void incomplete_add_marked(struct changed_keys *to, const char *name, size_t len)
+{
+	if (!incomplete_is_marker(name, len))
+		return;
+	size_t parent = parent_len(name, len);
+	CLEANUP(free_str)
+	char *directory = mem_printf("%.*s%.*s/", (int)parent, name, (int)(len - parent - PREFIX_LEN),
+				     name + parent + PREFIX_LEN);
+	changed_keys_add(to, directory ? directory : "", directory ? strlen(directory) : 0, true);
+}
+
+static bool is_incomplete(void *ctx, uint16_t source, const struct path_key *key)
+{
+	const struct incomplete *set = ctx;
+
+	return changed_keys_cover(&set->paths[source], key->path, key->len, key->dir);
+}
+
+int incomplete_omit(struct incomplete *set, struct manifest_builder *builder, struct err *err)
+{
+	for (size_t i = 0; i < LENGTH(set->paths); i++) {
+		if (set->paths[i].all)
+			return err_set(err, -ENOMEM,
+				       "spec.sources[%zu] has too many objects named " NS_MARKER_PREFIX
+				       "*; delete those of abandoned uploads",
+				       i);
+		changed_keys_sort(&set->paths[i]);
+		if (set->paths[i].count)
+			manifest_builder_omit(builder, is_incomplete, set);
+	}
+	return 0;
+}
+
+void incomplete_done(struct incomplete *set)
+{
+	for (size_t i = 0; i < LENGTH(set->paths); i++)
+		changed_keys_done(&set->paths[i]);
+}

@@ -1,0 +1,30 @@
+/*
+ * incomplete - the directories that a writable dataset is still uploading, which a sync leaves out. Pure.
+ *
+ * Such a directory has a marker beside it in the store. The marker can be listed before or after the directory's files.
+ */
+#ifndef CACHE_NODE_SYNC_INCOMPLETE_H
+#define CACHE_NODE_SYNC_INCOMPLETE_H
+
+#include "cache-node/sync/changed_keys.h"
+#include "common/dataset/dataset.h"
+#include "common/manifest/omit.h"
+
+/* Starts zeroed. */
+struct incomplete {
+	struct changed_keys paths[DATASET_SOURCES_MAX]; /* of the directories, for each source */
+};
+
+/* Whether the file @name, a path or a key, is a marker. */
+bool incomplete_is_marker(const char *name, size_t len);
+
+/* If @name is a marker, adds its directory to @to. */
+void incomplete_add_marked(struct changed_keys *to, const char *name, size_t len);
+
+/* Has @builder omit the directories in @set, which it borrows. 0, or -ENOMEM with a message. */
+MUST_CHECK int incomplete_omit(struct incomplete *set, struct manifest_builder *builder, struct err *err);
+
+/* Frees the paths. */
+void incomplete_done(struct incomplete *set);
+
+#endif
