@@ -224,13 +224,15 @@ static void name_session(const struct terms *t, const Larder__V1__AdmitReply *ad
 {
 	const Larder__V1__Access *a = admitted->access;
 	uint32_t gid = group_of(t, admitted);
+	/* A mount that was made for a snapshot cannot ask the store for names later. */
+	uint64_t asks_store = !admitted->writable && !admitted->listed_version;
 	const uint64_t made_of[] = {a->uid,
 				    gid ? gid : a->gid,
 				    a->mode | (gid && admitted->writable ? S_ISGID : 0) |
 					    (forces_group(t, admitted) ? S_ISVTX : 0),
 				    (uint64_t)(t->profile ? t->profile : admitted->volume->profile),
 				    (uint64_t)admitted->volume->open_wait_ns,
-				    (admitted->volume->noexec != 0) |
+				    (admitted->volume->noexec != 0) | asks_store << 63 |
 					    (t->overlay_bytes ? admitted->listed_version << 1 : 0)};
 
 	(void)snprintf(out, LEDGER_SESSION_MAX, "%s%s.%s.%016" PRIx64,

@@ -236,6 +236,18 @@ def test_volumes_of_all_kinds_are_binds_of_few_sessions(cluster, store, space):
     space.kubectl("delete", "pvc/static", "pv/static", "pvc/one")
 
 
+def test_a_new_pod_gets_the_new_sync_mode_while_an_old_one_runs(cluster, store, space):
+    space.apply(dataset(store, space, {"listed": b"listed"}), pod("old", claim("data"), cluster.nodes[0]))
+    space.wait("pod/old")
+    space.kubectl("patch", "dataset/data", "--type=merge", '-p{"spec":{"sync":{"mode":"Lookup"}}}')
+    space.until("dataset/data", lambda found: found["status"].get("observedGeneration") == found["metadata"]["generation"])
+    dataset(store, space, {"unlisted": b"unlisted"})
+    space.apply(pod("new", claim("data"), cluster.nodes[0]))
+    space.wait("pod/new")
+    assert space.sh("new", "cat /data/unlisted") == "unlisted"
+    assert space.sh("old", "cat /data/listed") == "listed"
+
+
 def test_a_claim_that_is_deleted_comes_back_and_anothers_stays(store, space):
     others = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "taken"},
               "spec": {"accessModes": ["ReadWriteOnce"], "storageClassName": "none", "resources": {"requests": {"storage": "1"}}}}
