@@ -139,7 +139,7 @@ const struct option_spec pending_option_specs[] = {
 	{OPTION_DISCARD, 0, "discard", NULL,
 	 "give the change up and lose its data, after --save if that is given"},
 	{OPTION_ORPHAN, 0, "orphan", "ID",
-	 "act on staged data that has no owner; --discard also takes \"all\""},
+	 "act on staged data that has no owner: one ID, a dataset's NAMESPACE/NAME, or \"all\""},
 	INSTANCE_SPEC,
 	OUTPUT_SPEC,
 	HELP_SPEC,

@@ -8,6 +8,9 @@
 
 #include "cache-node/write/volume.h"
 
+/* The attribute of a directory of staged data or orphans that has the name of its dataset. */
+#define STAGING_NAME_XATTR "user.larder.dataset"
+
 /* Adds up the orphans on this node's disks. 0, or -errno; the earlier count then stays. */
 int orphans_count(struct volumes *all);
 
@@ -23,7 +26,8 @@ bool volumes_may_have_orphans(struct volumes *all);
 /* The result of the last count. */
 uint64_t orphans_bytes(const struct volumes *all);
 
-/* Lists, reads or discards orphans, and hands the reply to the caller. 0, or -errno with a message. */
+/* Lists, reads or discards orphans, and hands the reply to the caller. Except for reading, q->orphan may also be "all" or a
+ * dataset's NAMESPACE/NAME. 0, or -errno with a message. */
 MUST_CHECK int orphans_handle(struct volumes *all, const Larder__V1__PendingRequest *q,
 			      Larder__V1__PendingReply **ret, struct err *err);
 

@@ -45,7 +45,7 @@ def test_old_mounts_fail_and_a_flush_does_not_claim_their_writes(folder):
         with subprocess.Popen([build_dir() / "bin/larder", "drain", "--instance", node.name], stderr=subprocess.PIPE, text=True) as drain:
             stack.callback(drain.kill)
             assert "this node may have orphaned writes" in drain.stderr.readline()
-            node.cli("pending", "--orphan", "all", "--discard", check=0)
+            node.cli("pending", "--orphan", "default/data", "--discard", check=0)
             assert drain.wait(60) == 0
         node.cli("flush", "data", check=0)
 

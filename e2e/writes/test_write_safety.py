@@ -494,6 +494,27 @@ def test_orphans_show_the_paths_that_were_written(instance, origin, folder, mode
     assert f"--orphan {found['default/data:/top']}\n    written as default/data:/top\n" in text and "\x1b" not in text
 
 
+def test_the_orphans_of_one_dataset_are_discarded_alone(instance, folder):
+    scratch = SCRATCH + "  write: {mode: Scratch, replicas: 1}\n"
+    document = scratch + "---\n" + scratch.replace("name: data", "name: data2")
+    root = instance.start(document).mount
+    instance.cli("master", "backup", folder / "backup", check=0)
+    for name in "data/a", "data/b", "data2/c":
+        (root / name).write_text(name)
+    instance.down("--force")
+    instance.up_process.wait(60)
+    restore_masters(instance, folder / "backup")
+    instance.log.close()
+    instance.start(document)
+    wait_for("the orphans", lambda: len(pending(instance)) == 3, 60)
+
+    assert instance.cli("pending", "--orphan", "default/data", check=0).stdout.count("written as default/data:/") == 2
+    assert "has no orphans of" in instance.cli("pending", "--orphan", "other/data", "--discard", check=1).stderr
+    instance.cli("pending", "--orphan", "default/data", "--save", "-", "--discard", check=1)
+    instance.cli("pending", "--orphan", "default/data", "--discard", check=0)
+    assert [orphan["written_as"] for orphan in pending(instance).values()] == ["default/data2:/c"]
+
+
 def test_written_data_follows_a_change_of_the_disk(instance, folder):
     data, scratch = random_bytes(MIB, 1), SCRATCH + "  write: {mode: Scratch, replicas: 1}\n"
     (instance.start(scratch).mount / "only").write_bytes(data)

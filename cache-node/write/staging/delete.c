@@ -5,12 +5,15 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
+#include "cache-node/write/orphans.h"
 #include "cache-node/write/report.h"
 #include "cache-node/write/staging/blobs.h"
 #include "common/base/fd.h"
 #include "common/base/text.h"
+#include "common/dataset/dataset.h"
 
 #define SORTED_MARKER "complete"
 
@@ -59,6 +62,16 @@ static int sync_orphans(int orphans_fd)
 	return 0;
 }
 
+/* If this fails, the orphans cannot be selected by the name of their dataset. */
+static void copy_label(int dir_fd, int orphans_fd)
+{
+	char label[DATASET_FULL_MAX];
+	ssize_t len = fgetxattr(dir_fd, STAGING_NAME_XATTR, label, sizeof label);
+
+	if (len > 0)
+		(void)fsetxattr(orphans_fd, STAGING_NAME_XATTR, label, (size_t)len, XATTR_CREATE);
+}
+
 static int keep_if_in_doubt(int dir_fd, const char *name, const struct deletion *why)
 {
 	struct blob_id id;
@@ -72,6 +85,7 @@ static int keep_if_in_doubt(int dir_fd, const char *name, const struct deletion 
 
 	if (fd < 0)
 		return fd;
+	copy_label(dir_fd, fd);
 	return linkat(dir_fd, name, fd, name, 0) != 0 && errno != EEXIST ? -errno : sync_orphans(fd);
 }
 

@@ -18,7 +18,6 @@
 #include "common/base/mem.h"
 #include "common/message.h"
 
-#define NAME_XATTR     "user.larder.dataset" /* of a staging directory */
 #define LOST_CHECK_MS  3000u
 #define LISTED_MAX     ((size_t)1000)
 #define MISSING_MAX    8u /* listed ranges of one orphan */
@@ -113,6 +112,7 @@ struct search {
 	struct volumes *all;
 	int parent_fd, dir_fd;
 	bool in_staging;
+	const char *dataset;       /* not NULL: only the directories that have this label */
 	struct orphan_blob *blobs; /* owned, as the next; sorted in the end */
 	int *fds;
 	size_t count, capacity, fd_count;
@@ -180,6 +180,14 @@ static int if_transient(int r)
 	return orphans_error_is_transient(r) ? r : 0;
 }
 
+static bool is_of_dataset(int dir_fd, const char *dataset)
+{
+	char label[DATASET_FULL_MAX + 1] = "";
+
+	return fgetxattr(dir_fd, STAGING_NAME_XATTR, label, sizeof label - 1) > 0 &&
+	       strcmp(label, dataset) == 0;
+}
+
 static int add_directory(void *search, const char *name)
 {
 	struct search *s = search;
@@ -194,7 +202,9 @@ static int add_directory(void *search, const char *name)
 	if (s->dir_fd < 0)
 		return if_transient(-errno);
 	s->fds[s->fd_count++] = s->dir_fd;
-	return staging_each_name(s->dir_fd, add_blob, s);
+	return s->dataset && !is_of_dataset(s->dir_fd, s->dataset)
+		       ? 0
+		       : staging_each_name(s->dir_fd, add_blob, s);
 }
 
 static int search_below(struct search *s, int place_fd, bool in_staging)
@@ -262,9 +272,9 @@ void orphans_label(struct volume *v)
 	const char *name = node_dataset_name(v->dataset);
 
 	/* If this fails, the data counts as that of every dataset. */
-	(void)fsetxattr(v->staging->blobs.dir_fd, NAME_XATTR, name, strlen(name), 0);
+	(void)fsetxattr(v->staging->blobs.dir_fd, STAGING_NAME_XATTR, name, strlen(name), 0);
 	for (size_t i = 0; i < v->staging->blobs.other_count; i++)
-		(void)fsetxattr(v->staging->blobs.other_fds[i], NAME_XATTR, name, strlen(name), 0);
+		(void)fsetxattr(v->staging->blobs.other_fds[i], STAGING_NAME_XATTR, name, strlen(name), 0);
 }
 
 struct lost_search {
@@ -283,7 +293,7 @@ static int stop_at_lost(void *search, const char *name)
 	CLEANUP(fd_close)
 	int fd = may_have_owner(all, name) ? -1 : openat(s->parent_fd, name, OPEN_DIRECTORY);
 	if (fd < 0 || staging_each_name(fd, staging_stop_at_blob, NULL) != 1 ||
-	    (fgetxattr(fd, NAME_XATTR, label, sizeof label - 1) > 0 &&
+	    (fgetxattr(fd, STAGING_NAME_XATTR, label, sizeof label - 1) > 0 &&
 	     strcmp(label, node_dataset_name(s->current->dataset)) != 0))
 		return 0;
 	struct dataset_channel channel =
@@ -321,6 +331,11 @@ static bool belongs_to(const struct orphan_blob *b, const char *id)
 
 	(void)snprintf(own, sizeof own, "%016" PRIx64, b->id.lease);
 	return strcmp(own, id) == 0;
+}
+
+static bool is_selected(const struct search *s, const struct orphan_blob *b, const char *id)
+{
+	return s->dataset || strcmp(id, "all") == 0 || belongs_to(b, id);
 }
 
 /* The blob after the last one of the orphan that starts at @first. */
@@ -434,7 +449,7 @@ static Larder__V1__PendingReply *list(const struct search *s, const Larder__V1__
 	reply.orphans = page->pointers;
 	for (const struct orphan_blob *b = s->blobs, *end; b < s->blobs + s->count; b = end) {
 		end = end_of_orphan(s, b);
-		if (b->id.lease < from || (*q->orphan && !belongs_to(b, q->orphan)))
+		if (b->id.lease < from || (*q->orphan && !is_selected(s, b, q->orphan)))
 			continue;
 		if (reply.n_orphans == LISTED_MAX) {
 			next = b->id.lease;
@@ -497,7 +512,7 @@ static int read_at(const struct search *s, const struct orphan_blob *first,
 static int discard(const struct search *s, const char *id)
 {
 	for (const struct orphan_blob *b = s->blobs; b < s->blobs + s->count; b++) {
-		if (strcmp(id, "all") != 0 && !belongs_to(b, id))
+		if (!is_selected(s, b, id))
 			continue;
 		int r = staging_delete(b->dir_fd, blob_name_of(b->id).text,
 				       (struct deletion){.reason = DELETE_DISCARDED});
@@ -511,16 +526,19 @@ static int discard(const struct search *s, const char *id)
 int orphans_handle(struct volumes *all, const Larder__V1__PendingRequest *q, Larder__V1__PendingReply **ret,
 		   struct err *err)
 {
-	CLEANUP(search) struct search s = {.all = all};
+	CLEANUP(search) struct search s = {.all = all, .dataset = strchr(q->orphan, '/') ? q->orphan : NULL};
 	CLEANUP(mem_free) void *buffer = mem_alloc(VOLUME_IO_MAX);
 	Larder__V1__PendingReply reply = LARDER__V1__PENDING_REPLY__INIT;
-	bool names_one = q->action == ACTION(LIST)
-				 ? *q->orphan != '\0'
-				 : q->action != ACTION(DISCARD) || strcmp(q->orphan, "all") != 0;
+	bool names_many =
+		s.dataset || strcmp(q->orphan, "all") == 0 || (q->action == ACTION(LIST) && !*q->orphan);
 
 	int r = buffer ? search_all(&s) : -ENOMEM;
 	const struct orphan_blob *first = r ? NULL : find_orphan(&s, q->orphan);
-	if (!r && names_one && !first)
+	if (!r && names_many && q->action == ACTION(READ))
+		return err_set(err, -EINVAL, "--save takes the id of one orphan; larder pending lists them");
+	if (!r && s.dataset && !s.count)
+		return err_set(err, -ENOENT, "this node has no orphans of the dataset %.200s", s.dataset);
+	if (!r && !names_many && !first)
 		return err_set(err, -ENOENT, "this node has no orphan \"%.40s\"; larder pending lists them",
 			       q->orphan);
 	reply.data.data = buffer;
