@@ -27,8 +27,9 @@
 
 /* That the kernel may cache a name or the attributes of an inode. */
 struct grant {
-	uint64_t key;    /* of the cache item */
-	uint64_t nodeid; /* of the inode, or of the name's directory */
+	uint64_t key;       /* of the cache item */
+	uint64_t nodeid;    /* of the inode, or of the name's directory */
+	int64_t granted_ns; /* the last time */
 	int64_t until_ns;
 	uint64_t
 		revoked_by : 62; /* the number of a notification; 0 if none was queued since the kernel last got the name */
@@ -254,6 +255,7 @@ static bool add_grant(struct kernel_cache *k, struct grant wanted, int64_t now_n
 			*(g = &set[i]) = wanted;
 	if (!g || g->nodeid != wanted.nodeid)
 		return false;
+	g->granted_ns = MAX(g->granted_ns, wanted.granted_ns);
 	g->until_ns = MAX(g->until_ns, wanted.until_ns);
 	g->was_revalidated = wanted.was_revalidated;
 	k->granted_until_ns = MAX(k->granted_until_ns, wanted.until_ns);
@@ -302,10 +304,14 @@ struct kernel_timeouts kernel_cache_grant(struct kernel_cache *k, const struct k
 	note_shown(k, entry, now_ns);
 	bool granted =
 		timeout_ns > 0 &&
-		add_grant(k, (struct grant){.key = key, .nodeid = nodeid, .until_ns = until_ns}, now_ns) &&
+		add_grant(k,
+			  (struct grant){
+				  .key = key, .nodeid = nodeid, .granted_ns = now_ns, .until_ns = until_ns},
+			  now_ns) &&
 		(!entry || add_grant(k,
 				     (struct grant){.key = key_of(entry),
 						    .nodeid = entry->dir_nodeid,
+						    .granted_ns = now_ns,
 						    .until_ns = until_ns,
 						    .was_revalidated = entry->is_revalidated},
 				     now_ns));
@@ -328,11 +334,12 @@ void kernel_cache_rename(struct kernel_cache *k, const struct kernel_entry *from
 	note_shown(k, to, now_ns);
 	const struct grant *old = find_grant(k, key_of(from), now_ns);
 	int64_t until_ns = old ? old->until_ns : 0;
-	bool granted =
-		old &&
-		add_grant(k,
-			  (struct grant){.key = key_of(to), .nodeid = to->dir_nodeid, .until_ns = until_ns},
-			  now_ns);
+	bool granted = old && add_grant(k,
+					(struct grant){.key = key_of(to),
+						       .nodeid = to->dir_nodeid,
+						       .granted_ns = old->granted_ns,
+						       .until_ns = until_ns},
+					now_ns);
 	(void)pthread_mutex_unlock(&k->lock);
 	if (!until_ns || (granted && lease_end(k, to, reply->inode->id, reply)))
 		return;
@@ -351,7 +358,7 @@ static void revoke_inode(struct kernel_cache *k, const NsCacheItem *item)
 	(void)pthread_mutex_unlock(&k->lock);
 	/* If the kernel does not know an inode that was just granted, its caller has yet to take in the reply. */
 	if (!found || send_attributes(k, g.nodeid) != -ENOENT || item->deleted ||
-	    g.until_ns - clock_boot_ns() < TIMEOUT_NS - MARGIN_NS)
+	    clock_boot_ns() > g.granted_ns + 2 * MARGIN_NS)
 		return;
 	LOCK_GUARD(&k->lock);
 	k->blind_until_ns = MAX(k->blind_until_ns, g.until_ns);
@@ -360,7 +367,7 @@ static void revoke_inode(struct kernel_cache *k, const NsCacheItem *item)
 /* The kernel may not have taken in the reply yet. */
 static bool is_fresh(const struct grant *g)
 {
-	return g->until_ns - clock_boot_ns() > TIMEOUT_NS;
+	return clock_boot_ns() < g->granted_ns + MARGIN_NS;
 }
 
 /* Whether a name that is revoked ahead of a change has to time out. Without FUSE_EXPIRE_ONLY, a notification would detach what is
@@ -376,7 +383,7 @@ static void revoke_name(struct kernel_cache *k, struct grant *g, const char *nam
 
 	/* No lock orders a revalidation, so its reply would undo a notification that overtakes it. */
 	if (n && g->was_revalidated)
-		n->not_before_ns = g->until_ns - TIMEOUT_NS;
+		n->not_before_ns = g->granted_ns + MARGIN_NS;
 	g->revoked_by = (n ? k->queued : 0) & (UINT64_MAX >> 2);
 	g->was_fresh = is_fresh(g);
 }

@@ -17,6 +17,7 @@
 #define DIRECTORY 1u
 
 static _Atomic int64_t now_ns = 100 * NS_PER_S;
+static int64_t lease_ns; /* what is left of every lease */
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's name */
 __typeof__(clock_gettime) __wrap_clock_gettime;
@@ -39,7 +40,7 @@ void volume_remove_listener(UNUSED struct volume *v, UNUSED struct volume_listen
 int64_t volume_lease_end(UNUSED struct volume *v, UNUSED uint64_t dir, UNUSED const char *name,
 			 UNUSED uint64_t id, UNUSED const NsReply *reply)
 {
-	return INT64_MAX;
+	return now_ns + lease_ns;
 }
 
 /* Returns when the kernel's entry times out. */
@@ -123,11 +124,26 @@ static void a_notice_does_not_overtake_a_revalidation(UNUSED void **state)
 	(void)close(fd);
 }
 
+static int with_long_leases(UNUSED void **state)
+{
+	lease_ns = 5 * NS_PER_S;
+	return 0;
+}
+
+/* As when a directory's listing is about to expire. */
+static int with_short_leases(UNUSED void **state)
+{
+	lease_ns = NS_PER_S * 4 / 5;
+	return 0;
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(an_early_notice_outlasts_a_lookup_in_flight),
-		cmocka_unit_test(a_notice_does_not_overtake_a_revalidation),
+		cmocka_unit_test_setup(an_early_notice_outlasts_a_lookup_in_flight, with_long_leases),
+		cmocka_unit_test_setup(an_early_notice_outlasts_a_lookup_in_flight, with_short_leases),
+		cmocka_unit_test_setup(a_notice_does_not_overtake_a_revalidation, with_long_leases),
+		cmocka_unit_test_setup(a_notice_does_not_overtake_a_revalidation, with_short_leases),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
