@@ -44,6 +44,6 @@
 	X(folder, 4095, "^/", "an absolute path")                                                    \
 	X(url, 2048, "^[Hh][Tt][Tt][Pp][Ss]?://[^/?#@ ]+([/?][^# ]*)?$",                             \
 	  "a URL like https://host/directory/, without a user name or a fragment")                   \
-	X(glob, 4095, "^(/|/?[^/]+(/[^/]+)*/?)$", "a pattern of paths like train or **/*.{jpg,png}")
+	X(glob, 4095, "^(/|/?[^/]+(/[^/]+)*/?)$", "a pattern of paths like logs/*.txt or **/*.{jpg,png}")
 
 #endif

@@ -68,7 +68,7 @@ spec:
                     - rule: "self == oldSelf"
                       message: the dataset cannot be changed; create another DataLoad
                 paths:
-                  description: "Glob patterns of paths in the dataset. Without paths or list, all files are selected. Each is a pattern of paths like train or **/*.{jpg,png}."
+                  description: "Glob patterns of paths in the dataset. Without paths or list, all files are selected. Each is a pattern of paths like logs/*.txt or **/*.{jpg,png}."
                   type: array
                   maxItems: 256
                   items:

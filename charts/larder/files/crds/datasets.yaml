@@ -386,7 +386,7 @@ spec:
                         description: Send requests without credentials.
                         type: boolean
                       include:
-                        description: "Glob patterns of paths to include (default: all). Each is a pattern of paths like train or **/*.{jpg,png}."
+                        description: "Glob patterns of paths to include (default: all). Each is a pattern of paths like logs/*.txt or **/*.{jpg,png}."
                         type: array
                         maxItems: 256
                         items:
@@ -395,7 +395,7 @@ spec:
                           pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
                         x-kubernetes-list-type: atomic
                       exclude:
-                        description: "Glob patterns of paths to exclude; takes precedence over include. Each is a pattern of paths like train or **/*.{jpg,png}."
+                        description: "Glob patterns of paths to exclude; takes precedence over include. Each is a pattern of paths like logs/*.txt or **/*.{jpg,png}."
                         type: array
                         maxItems: 256
                         items:
@@ -451,7 +451,7 @@ spec:
                       pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
                       default: "0s"
                     paths:
-                      description: "Glob patterns that limit periodic listings. Each is a pattern of paths like train or **/*.{jpg,png}."
+                      description: "Glob patterns that limit periodic listings. Each is a pattern of paths like logs/*.txt or **/*.{jpg,png}."
                       type: array
                       maxItems: 256
                       items:
@@ -503,7 +503,7 @@ spec:
                           - paths
                         properties:
                           paths:
-                            description: "Glob patterns of files or directories. Each is a pattern of paths like train or **/*.{jpg,png}."
+                            description: "Glob patterns of files or directories. Each is a pattern of paths like logs/*.txt or **/*.{jpg,png}."
                             type: array
                             maxItems: 256
                             minItems: 1
@@ -644,7 +644,7 @@ spec:
                   type: object
                   properties:
                     paths:
-                      description: "Glob patterns of paths to load (default: all). Each is a pattern of paths like train or **/*.{jpg,png}."
+                      description: "Glob patterns of paths to load (default: all). Each is a pattern of paths like logs/*.txt or **/*.{jpg,png}."
                       type: array
                       maxItems: 256
                       items:
@@ -697,7 +697,7 @@ spec:
                       minimum: 1
                       pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
                     commitFiles:
-                      description: "Glob patterns of files that are uploaded after all earlier files (default: common checkpoint and table formats). Each is a pattern of paths like train or **/*.{jpg,png}."
+                      description: "Glob patterns of files that are uploaded after all earlier files (default: common checkpoint and table formats). Each is a pattern of paths like logs/*.txt or **/*.{jpg,png}."
                       type: array
                       maxItems: 256
                       items:
@@ -706,7 +706,7 @@ spec:
                         pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
                       x-kubernetes-list-type: atomic
                     streamFiles:
-                      description: "Glob patterns of files that keep a killed writer's output (default: common logs; the item +defaults keeps those). Each is a pattern of paths like train or **/*.{jpg,png}."
+                      description: "Glob patterns of files that keep a killed writer's output (default: common logs; the item +defaults keeps those). Each is a pattern of paths like logs/*.txt or **/*.{jpg,png}."
                       type: array
                       maxItems: 256
                       items:
@@ -715,7 +715,7 @@ spec:
                         pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
                       x-kubernetes-list-type: atomic
                     commitDirectories:
-                      description: "Glob patterns of directories that a new cluster hides until their first commit file is stored. Each is a pattern of paths like train or **/*.{jpg,png}."
+                      description: "Glob patterns of directories that a new cluster hides until their first commit file is stored. Each is a pattern of paths like logs/*.txt or **/*.{jpg,png}."
                       type: array
                       maxItems: 16
                       items:
@@ -724,7 +724,7 @@ spec:
                         pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
                       x-kubernetes-list-type: atomic
                     scopes:
-                      description: "Glob patterns of directories whose uploads do not wait for each other, one for each job, like runs/*. Each is a pattern of paths like train or **/*.{jpg,png}."
+                      description: "Glob patterns of directories whose uploads do not wait for each other, one for each job, like runs/*. Each is a pattern of paths like logs/*.txt or **/*.{jpg,png}."
                       type: array
                       maxItems: 16
                       items:
