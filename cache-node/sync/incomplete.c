@@ -37,8 +37,14 @@ void incomplete_add_marked(struct changed_keys *to, const char *name, size_t len
 static bool is_incomplete(void *ctx, uint16_t source, const struct path_key *key)
 {
 	const struct incomplete *set = ctx;
+	size_t len = key->dir ? key->len : parent_len(key->path, key->len);
+	struct manifest_found found;
 
-	return changed_keys_cover(&set->paths[source], key->path, key->len, key->dir);
+	if (!len || !changed_keys_cover(&set->paths[source], key->path, len - !key->dir, true))
+		return false;
+	/* A listing for a part also brings directories outside it. */
+	return sync_scope_has(set->scope, key->path, key->len) ||
+	       (key->dir && manifest_lookup(set->before, key->path, key->len, &found) != 0);
 }
 
 int incomplete_omit(struct incomplete *set, struct manifest_builder *builder, struct err *err)

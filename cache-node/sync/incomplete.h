@@ -7,12 +7,15 @@
 #define CACHE_NODE_SYNC_INCOMPLETE_H
 
 #include "cache-node/sync/changed_keys.h"
+#include "cache-node/sync/scope.h"
 #include "common/dataset/dataset.h"
 #include "common/manifest/omit.h"
 
-/* Starts zeroed. */
+/* Starts zeroed. The last two are set before incomplete_omit(). */
 struct incomplete {
 	struct changed_keys paths[DATASET_SOURCES_MAX]; /* of the directories, for each source */
+	const struct sync_scope *scope; /* borrowed, as the next; nothing outside it is removed */
+	struct manifest *before;        /* the previous version; may be NULL if the scope is everything */
 };
 
 /* Whether the file @name, a path or a key, is a marker. */

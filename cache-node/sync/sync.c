@@ -791,7 +791,8 @@ static int run_build(struct build *b, struct sync_result *ret, struct hash256 *r
 
 	if (r)
 		return r;
-	config.before = b->before;
+	config.before = b->incomplete->before = b->before;
+	b->incomplete->scope = &b->scope;
 	r = manifest_builder_new(&config, &b->builder);
 	if (r)
 		return err_set(err, r, "manifest builder: %s", err_text(r));

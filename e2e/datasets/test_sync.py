@@ -234,3 +234,16 @@ def test_a_sync_leaves_out_the_directories_that_are_being_uploaded(origin, insta
     assert not (instance.mount / "-first").exists()
     sync(instance, "data:/-first")
     wait_for("the directory that was asked for", (instance.mount / "-first/sub/part").exists)
+
+
+def test_a_marker_hides_no_file_of_its_name_and_nothing_outside_the_synced_part(origin, instance):
+    for key in "latest", "config", "model/part":
+        origin.put(key, b"old")
+    instance.start(s3_dataset(origin.endpoint))
+    for key in ".larder-incomplete-config", ".larder-incomplete-model", ".larder-incomplete-new", "new/part":
+        origin.put(key, b"")
+    (origin.root / "bucket/new/empty").mkdir()
+    sync(instance, "data:/latest")  # lists the root
+    assert [e["path"] for e in instance.json("ls", "data", "--recursive")] == ["config", "latest", "model", "model/part"]
+    sync(instance)
+    assert [path for path in shown(instance) if not path.startswith(".")] == ["config", "latest"]
