@@ -10,19 +10,23 @@
 
 #include <pthread.h>
 
+#include "cache-node/datasets/discard_log.h"
 #include "cache-node/datasets/placement.h"
 #include "common/base/list.h"
 
-/* The files that other nodes have not been told of. In a dataset; guarded by node_dataset.lock. */
+/* The files that other nodes have not been told of. In a dataset. Only the sending thread changes anything but the log. */
 struct discards {
-	struct discard {
-		struct hash256 file;
-		uint64_t size;      /* 0: withdrawn */
-		uint64_t node;      /* id of the one node that is still to be told; 0: none has been */
-		int64_t expires_ns; /* for retries */
-	} * items;                  /* owned */
-	size_t count, room;
+	struct discard_log log; /* guarded by node_dataset.lock, like the next */
+	uint64_t sent;          /* the last record that was offered to the nodes that should have it */
+	/* The nodes that have missed a record, and are to get all from there on. Owned. */
+	struct laggard {
+		uint64_t node, told; /* its id, and the last record before that one */
+	} * laggards;
+	size_t laggard_count;
 };
+
+/* Frees its memory. */
+void discards_done(struct discards *q);
 
 /* The requests of other nodes that have been answered and not carried out yet. */
 struct discard_inbox {

@@ -97,7 +97,7 @@ static void destroy(struct node_dataset *d)
 	rebalance_done(&d->rebalance);
 	(void)mem_free(d->suspects.hashes);
 	usage_running_done(&d->running);
-	(void)mem_free(d->discards.items);
+	discards_done(&d->discards);
 	(void)source_set_free(d->set, d->all->config.cache);
 	syncing_forget(&d->want);
 	events_done(d);

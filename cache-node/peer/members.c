@@ -18,12 +18,16 @@ static bool is_mentioned(const Larder__V1__Changes *c, const char *name)
 }
 
 /* This node stays in its own list even while the masters take it for lost. */
+static bool takes_part(const Larder__V1__ClusterNode *n, const char *self)
+{
+	return n->info && n->info->data_address[0] && (n->live || strcmp(n->name, self) == 0);
+}
+
 static void add(Larder__V1__Changes *list, Larder__V1__ClusterNode *n, const char *self)
 {
 	bool is_self = strcmp(n->name, self) == 0;
 
-	if (!n->info || !n->info->data_address[0] || !(n->live || is_self) ||
-	    list->n_nodes == PLACEMENT_NODES_MAX)
+	if (!takes_part(n, self) || list->n_nodes == PLACEMENT_NODES_MAX)
 		return;
 	list->nodes[list->n_nodes++] = n;
 	if (is_self) {
@@ -49,6 +53,26 @@ static bool has_departure(const Larder__V1__Changes *c)
 	return c->everything || c->n_nodes_gone;
 }
 
+/* NULL if memory is exhausted. */
+static Larder__V1__Changes *list_absent(const struct peer_members *old, const Larder__V1__Changes *changes,
+					const char *self)
+{
+	Larder__V1__Changes list = LARDER__V1__CHANGES__INIT;
+	size_t before = old && !changes->everything ? old->absent->n_nodes : 0;
+	CLEANUP(mem_free) void *pointers = mem_calloc(before + changes->n_nodes + 1, sizeof(void *));
+
+	if (!pointers)
+		return NULL;
+	list.nodes = pointers;
+	for (size_t i = 0; i < before; i++)
+		if (!is_mentioned(changes, old->absent->nodes[i]->name))
+			list.nodes[list.n_nodes++] = old->absent->nodes[i];
+	for (size_t i = 0; i < changes->n_nodes; i++)
+		if (!takes_part(changes->nodes[i], self))
+			list.nodes[list.n_nodes++] = changes->nodes[i];
+	return message_copy(&list.base);
+}
+
 struct peer_members *peer_members_apply(const struct peer_members *old, const Larder__V1__Changes *changes,
 					const char *self)
 {
@@ -68,9 +92,10 @@ struct peer_members *peer_members_apply(const struct peer_members *old, const La
 	atomic_init(&m->refs, 1);
 	m->departures = (old ? old->departures : 0) + has_departure(changes);
 	m->list = message_copy(&list.base);
+	m->absent = list_absent(old, changes, self);
 	m->weights = mem_calloc(list.n_nodes + 1, sizeof *m->weights);
 	m->zones = mem_calloc(list.n_nodes + 1, sizeof *m->zones);
-	if (!m->list || !m->weights || !m->zones)
+	if (!m->list || !m->absent || !m->weights || !m->zones)
 		return peer_members_unref(m);
 	for (size_t i = 0; i < list.n_nodes; i++) {
 		const Larder__V1__ClusterNode *n = m->list->nodes[i];
@@ -94,6 +119,8 @@ struct peer_members *peer_members_unref(struct peer_members *m)
 		return NULL;
 	if (m->list)
 		larder__v1__changes__free_unpacked(m->list, NULL);
+	if (m->absent)
+		larder__v1__changes__free_unpacked(m->absent, NULL);
 	(void)mem_free(m->weights);
 	(void)mem_free(m->zones);
 	return mem_free(m);

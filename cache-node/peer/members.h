@@ -15,7 +15,9 @@
 
 struct peer_members {
 	atomic_uint refs;
-	Larder__V1__Changes *list;      /* owned; has only `nodes`, each with its `info` */
+	Larder__V1__Changes *list; /* owned; has only `nodes`, each with its `info` */
+	Larder__V1__Changes
+		*absent; /* the same for the other nodes that the masters list; `info` may be NULL */
 	struct placement_node *weights; /* by index */
 	const char **zones;             /* by index; "": unknown */
 	uint64_t departures;            /* advances whenever a node may have left, or begun to drain */
