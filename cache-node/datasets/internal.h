@@ -173,6 +173,7 @@ struct told_secret {
 	struct list link;
 	struct secret *secret;
 	Larder__V1__Credential *message;
+	bool is_appended; /* only for saved.c */
 };
 
 struct datasets {
@@ -205,6 +206,7 @@ struct datasets {
 	bool strays;                   /* of who tells: versions may be held of datasets that are not known */
 	bool loading;                  /* what is put comes from a former worker's memory */
 	bool defers_saving, is_unsaved; /* see datasets_defer_saving() */
+	bool saves_some;                /* the node memory is too small for all datasets */
 	_Atomic bool retains;           /* versions may leave */
 	_Atomic bool caught_up;         /* see datasets_caught_up() */
 	struct list clearings;          /* of deleted datasets, in the order of their turns */
@@ -423,6 +425,9 @@ void recheck_run(struct node_dataset *d);
 
 /* The secret as told last, or NULL. datasets.lock is held. */
 struct told_secret *secrets_find(struct datasets *all, const char *namespace_, const char *name);
+
+/* Whether a spec of @d names @secret. datasets.lock is held. */
+bool secrets_named_by(const struct node_dataset *d, const struct secret *secret);
 
 /* Forgets the credentials of @d, which is deleted, unless another names them: the next owner of its namespace must not find them.
  * datasets.lock is held. */

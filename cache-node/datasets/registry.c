@@ -349,8 +349,9 @@ int node_dataset_mount(struct node_dataset *d)
 	(void)pthread_mutex_lock(&d->all->lock);
 	int r = d->deleted ? -ENOENT : 0;
 	if (!r) {
-		saved_flush(d->all); /* the next worker must know what it takes over */
+		d->all->is_unsaved |= d->all->saves_some && !d->mounts;
 		d->mounts++;
+		saved_flush(d->all); /* the next worker must know what it takes over */
 		d->refs++;
 	}
 	(void)pthread_mutex_unlock(&d->all->lock);

@@ -1,5 +1,6 @@
 /* Datasets as they are told, found, deleted and remembered. */
 #include <errno.h>
+#include <sys/mman.h>
 
 #include "cache-node/datasets/internal.h"
 #include "cache-node/worker/test_node.h"
@@ -204,6 +205,67 @@ static void the_next_dataset_does_not_find_the_secret_of_one_that_was_deleted(vo
 	assert_string_equal(text, "waiting for Secret default/keys");
 }
 
+/* Replaces the node memory by a copy that cannot grow, as those of earlier releases. */
+static void restart_with_sealed_memory(struct test_node *t)
+{
+	int fd = memfd_create("sealed", MFD_CLOEXEC | MFD_ALLOW_SEALING);
+
+	t->datasets = datasets_free(t->datasets);
+	assert_int_equal(fd_pwrite_full(fd, t->memory, sizeof *t->memory, 0), 0);
+	assert_int_equal(fcntl(fd, F_ADD_SEALS, F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL), 0);
+	node_memory_unmap(t->memory);
+	fd_close(t->memory_fd);
+	t->memory_fd = fd;
+	assert_int_equal(node_memory_map(fd, &t->memory, NULL), 0);
+	test_datasets_start(t);
+}
+
+/* Adds a dataset with a Secret of its own, of some 4 KiB. It waits for another Secret, and so asks no store. */
+static void put_secured(struct test_node *t, unsigned number)
+{
+	assert_int_equal(
+		test_put(
+			t, 1, NULL,
+			"apiVersion: v1\nkind: Secret\nmetadata: {name: k%u}\nstringData:\n"
+			"  AWS_ACCESS_KEY_ID: AKIA\n  AWS_SECRET_ACCESS_KEY: key\n  AWS_SESSION_TOKEN: t%03800u\n",
+			number, number),
+		0);
+	assert_int_equal(
+		test_put(
+			t, 1, NULL,
+			"apiVersion: larder.dev/v1alpha1\nkind: Dataset\nmetadata: {name: d%u}\nspec:\n  sources:\n"
+			"    - mountPath: /\n      s3: {bucket: bucket, endpoint: \"https://127.0.0.1:9\", caSecretRef: {name: missing}}\n"
+			"      secretRef: {name: k%u}\n",
+			number, number),
+		0);
+}
+
+static void a_mounted_dataset_is_saved_when_not_all_fit(void **state)
+{
+	struct test_node *t = *state;
+	char text[600];
+
+	restart_with_sealed_memory(t);
+	test_put_folder(t, "old", "data", 1);
+	datasets_defer_saving(t->datasets, true);
+	for (unsigned i = 0; i < NODE_MEMORY_BLOB_MAX / 3800; i++)
+		put_secured(t, i);
+	datasets_defer_saving(t->datasets, false);
+	put_secured(t, 8888);
+	put_secured(t, 9999);
+	struct node_dataset *d = test_find(t, "default/d9999");
+	assert_int_equal(node_dataset_mount(d), 0);
+	node_dataset_unmount(d);
+	datasets_unref(d);
+	restart(t);
+	assert_null(datasets_find(t->datasets, "default/d8888"));
+	d = test_find(t, "default/d9999");
+	status_message(d, text, sizeof text);
+	assert_string_equal(text, "waiting for Secret default/missing"); /* and not for its own */
+	datasets_unref(d);
+	datasets_unref(test_find(t, "default/old"));
+}
+
 /* ---- quotas of namespaces ---- */
 
 #define IN(namespace) "x, namespace: " namespace
@@ -293,6 +355,7 @@ int main(void)
 		T(a_new_worker_knows_what_the_former_was_told_and_has_its_heads_at_once),
 		T(a_dataset_waits_for_its_secret_and_goes_on_when_it_comes),
 		T(the_next_dataset_does_not_find_the_secret_of_one_that_was_deleted),
+		T(a_mounted_dataset_is_saved_when_not_all_fit),
 		T(quotas_bind_the_datasets_of_their_namespaces_also_in_a_new_worker),
 #undef T
 	};

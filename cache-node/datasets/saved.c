@@ -72,21 +72,70 @@ static int append_quotas(uint8_t **buf, size_t *len, const struct datasets *all)
 	return r;
 }
 
-static int write_all(struct datasets *all, bool older)
+static int append_all(uint8_t **buf, size_t *len, struct datasets *all, bool older)
+{
+	int r = 0;
+
+	list_for_each (l, &all->secrets)
+		if (!r)
+			r = append(buf, len, SAVED_CREDENTIAL,
+				   &LIST_ENTRY(l, struct told_secret, link)->message->base);
+	list_for_each (l, &all->list) {
+		struct node_dataset *d = LIST_ENTRY(l, struct node_dataset, link);
+		if (!r && !d->deleted)
+			r = append_dataset(buf, len, d, older);
+	}
+	return r;
+}
+
+static int append_with_secrets(uint8_t **buf, size_t *len, struct node_dataset *d)
+{
+	int r = 0;
+
+	list_for_each (l, &d->all->secrets) {
+		struct told_secret *t = LIST_ENTRY(l, struct told_secret, link);
+		if (r || t->is_appended || !secrets_named_by(d, t->secret))
+			continue;
+		t->is_appended = true;
+		r = append(buf, len, SAVED_CREDENTIAL, &t->message->base);
+	}
+	return r ? r : append_dataset(buf, len, d, true);
+}
+
+/* The mounted datasets, and then the oldest as far as they fit: a new worker may not have taken over their mounts yet. */
+static int append_some(uint8_t **buf, size_t *len, struct datasets *all)
+{
+	int r = 0;
+
+	list_for_each (l, &all->secrets)
+		LIST_ENTRY(l, struct told_secret, link)->is_appended = false;
+	list_for_each (l, &all->list)
+		if (!r && LIST_ENTRY(l, struct node_dataset, link)->mounts)
+			r = append_with_secrets(buf, len, LIST_ENTRY(l, struct node_dataset, link));
+	for (struct list *l = all->list.next; !r && l != &all->list; l = l->next) {
+		struct node_dataset *d = LIST_ENTRY(l, struct node_dataset, link);
+		size_t before = *len;
+		r = d->mounts || d->deleted ? 0 : append_with_secrets(buf, len, d);
+		if (*len > NODE_MEMORY_BLOB_MAX) {
+			explicit_bzero(*buf + before, *len - before);
+			*len = before;
+			break;
+		}
+	}
+	return r;
+}
+
+enum amount { AMOUNT_ALL, AMOUNT_NEWEST_SPECS, AMOUNT_SOME_DATASETS };
+
+static int write_blob(struct datasets *all, enum amount amount)
 {
 	uint8_t *buf = NULL;
 	size_t len = 0;
 	int r = append_quotas(&buf, &len, all); /* first, so that no dataset is ever without its own */
 
-	list_for_each (l, &all->secrets)
-		if (!r)
-			r = append(&buf, &len, SAVED_CREDENTIAL,
-				   &LIST_ENTRY(l, struct told_secret, link)->message->base);
-	list_for_each (l, &all->list) {
-		struct node_dataset *d = LIST_ENTRY(l, struct node_dataset, link);
-		if (!r && !d->deleted)
-			r = append_dataset(&buf, &len, d, older);
-	}
+	if (!r)
+		r = amount == AMOUNT_SOME_DATASETS ? append_some(&buf, &len, all)
+						   : append_all(&buf, &len, all, amount == AMOUNT_ALL);
 	if (!r)
 		r = node_memory_save(all->config.memory, all->config.memory_fd, buf, len);
 	if (buf)
@@ -97,11 +146,22 @@ static int write_all(struct datasets *all, bool older)
 
 void saved_flush(struct datasets *all)
 {
-	int r = all->is_unsaved ? write_all(all, true) : 0;
+	if (!all->is_unsaved)
+		return;
+	int r = write_blob(all, AMOUNT_ALL);
 
 	all->is_unsaved = false;
 	if (r == -EFBIG) /* what is open of replaced specs is worth less than knowing all datasets */
-		r = write_all(all, false);
+		r = write_blob(all, AMOUNT_NEWEST_SPECS);
+	if (r == -EFBIG && !all->saves_some)
+		log_write(
+			LOG_WARN,
+			"not all datasets can be saved for the next worker, which will get the unmounted ones from the masters; "
+			"if this node was upgraded in place, restart its pod or service to enlarge that memory",
+			NULL);
+	all->saves_some = r == -EFBIG;
+	if (all->saves_some)
+		r = write_blob(all, AMOUNT_SOME_DATASETS);
 	if (r)
 		log_write(LOG_ERROR, "cannot save datasets for the next worker",
 			  LOG_STR("error", err_text(r)), NULL);

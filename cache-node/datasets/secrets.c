@@ -88,7 +88,7 @@ void told_secret_free(struct told_secret *t)
 }
 
 /* By its spec or a former one. Sets come under datasets.lock, which is held. */
-static bool names(const struct node_dataset *d, const struct secret *secret)
+bool secrets_named_by(const struct node_dataset *d, const struct secret *secret)
 {
 	for (const struct source_set *set = d->set; set; set = set->older)
 		for (size_t i = 0; i < set->spec->source_count; i++)
@@ -101,7 +101,7 @@ static bool is_needed(struct datasets *all, const struct secret *secret)
 {
 	list_for_each (l, &all->list) {
 		const struct node_dataset *d = LIST_ENTRY(l, struct node_dataset, link);
-		if (!d->deleted && names(d, secret))
+		if (!d->deleted && secrets_named_by(d, secret))
 			return true;
 	}
 	return false;
@@ -111,7 +111,7 @@ void secrets_drop_of(struct node_dataset *d)
 {
 	list_for_each_safe (l, next, &d->all->secrets) {
 		struct told_secret *t = LIST_ENTRY(l, struct told_secret, link);
-		if (!names(d, t->secret) || is_needed(d->all, t->secret))
+		if (!secrets_named_by(d, t->secret) || is_needed(d->all, t->secret))
 			continue;
 		list_remove(l);
 		told_secret_free(t);
