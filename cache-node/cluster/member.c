@@ -10,7 +10,6 @@
 
 #include "cache-node/cluster/internal.h"
 #include "cache-node/datasets/channel.h"
-#include "cache-node/datasets/pending.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/lock.h"
@@ -375,14 +374,6 @@ bool member_is_draining(struct member *m)
 {
 	LOCK_GUARD(&m->lock);
 	return atomic_load(&m->draining) || (m->facts && m->facts->draining);
-}
-
-bool member_holds_writes(struct member *m, bool or_mounted, char ret[DATASET_FULL_MAX])
-{
-	struct tls *tls = member_identity(m);
-	const struct tls_name self = tls ? tls_self(tls) : (struct tls_name){0};
-
-	return pending_find_staged(m->c.datasets, self.name, or_mounted, ret);
 }
 
 int member_set_platform_facts(struct member *m, const Larder__V1__NodeInfo *facts)

@@ -92,7 +92,4 @@ MUST_CHECK int member_set_platform_facts(struct member *m, const Larder__V1__Nod
 /* By larder drain, or because its Kubernetes Node is cordoned. */
 bool member_is_draining(struct member *m);
 
-/* pending_find_staged() for this node. */
-bool member_holds_writes(struct member *m, bool or_mounted, char ret[DATASET_FULL_MAX]);
-
 #endif

@@ -183,6 +183,8 @@ int pending_flush(struct node_dataset *d, const char *path, Larder__V1__FlushRep
 struct search {
 	const char *node;
 	bool or_mounted;
+	bool (*may_hold)(void *ctx, uint64_t id);
+	void *ctx;
 	char *found;
 };
 
@@ -200,15 +202,21 @@ static void check_staged(void *ctx, struct node_dataset *d)
 	if (!channel)
 		return;
 	bool holds = s->or_mounted && is_mounted(d);
-	int r = holds ? 0 : namespace_node_holds_data(channel, s->node, STATUS_MS, &holds, NULL);
+	int r = holds || !s->may_hold(s->ctx, channel->dataset)
+			? 0
+			: namespace_node_holds_data(channel, s->node, STATUS_MS, &holds, NULL);
 	if (r ? r != -ENOENT : holds)
 		(void)snprintf(s->found, DATASET_FULL_MAX, "%s", d->name);
 }
 
-bool pending_find_staged(struct datasets *all, const char *node, bool or_mounted, char ret[DATASET_FULL_MAX])
+bool pending_find_staged(struct datasets *all, bool or_mounted, bool (*may_hold)(void *ctx, uint64_t id),
+			 void *ctx, char ret[DATASET_FULL_MAX])
 {
+	const char *node = datasets_node_name(all);
+
 	(void)snprintf(ret, DATASET_FULL_MAX, "%s",
 		       all->caught_up ? "" : "a dataset that it has not heard of yet");
-	registry_each_unlocked(all, check_staged, &(struct search){node, or_mounted, ret});
+	registry_each_unlocked(all, check_staged,
+			       &(struct search){node ? node : "", or_mounted, may_hold, ctx, ret});
 	return ret[0] != 0;
 }

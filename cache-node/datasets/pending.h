@@ -26,8 +26,9 @@ Larder__V1__WriteStatus *pending_describe(const struct node_dataset *d);
 MUST_CHECK int pending_flush(struct node_dataset *d, const char *path, Larder__V1__FlushReply *reply,
 			     struct err *err);
 
-/* Names a dataset whose written data this @node holds or, if the masters do not respond, may hold. With @or_mounted, a mounted
- * writable dataset counts too. False if there is none. */
-bool pending_find_staged(struct datasets *all, const char *node, bool or_mounted, char ret[DATASET_FULL_MAX]);
+/* Names a dataset whose written data this node holds or, if the masters do not respond, may hold. It asks only about the
+ * namespaces that @may_hold accepts. With @or_mounted, a mounted writable dataset counts too. False if there is none. */
+bool pending_find_staged(struct datasets *all, bool or_mounted, bool (*may_hold)(void *ctx, uint64_t id),
+			 void *ctx, char ret[DATASET_FULL_MAX]);
 
 #endif

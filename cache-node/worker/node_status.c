@@ -276,8 +276,8 @@ static int make_report(const struct status_sources *c, struct member *member, bo
 
 	if (!r && member_is_draining(member)) {
 		(*ret)->node->draining = true;
-		(*ret)->node->writes_drained =
-			!member_holds_writes(member, true, dataset) && !volumes_may_have_orphans(c->volumes);
+		(*ret)->node->writes_drained = !volumes_find_staged(c->volumes, c->datasets, true, dataset) &&
+					       !volumes_may_have_orphans(c->volumes);
 		(*ret)->node->drain_waits_for = text_or_empty(dataset);
 	}
 	return r;

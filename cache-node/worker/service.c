@@ -22,6 +22,7 @@
 #include "cache-node/write/control.h"
 #include "cache-node/write/directories.h"
 #include "cache-node/write/orphans.h"
+#include "cache-node/write/report.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
@@ -620,7 +621,9 @@ static void run_drain(struct rpc_task *t)
 	int r = member_set_draining(service_of(t)->config.member, !q->undo, &err);
 
 	datasets_drain_status(service_of(t)->config.parts.datasets, &reply);
-	if (!r && !q->undo && member_holds_writes(service_of(t)->config.member, false, staged)) {
+	if (!r && !q->undo &&
+	    volumes_find_staged(service_of(t)->config.parts.volumes, service_of(t)->config.parts.datasets,
+				false, staged)) {
 		reply.staged = staged;
 		reply.finished = false;
 	} else if (!r && !q->undo && reply.finished) {

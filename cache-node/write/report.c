@@ -131,12 +131,25 @@ static struct id_set writable_datasets(struct volumes *all, const char *name)
 	return s.ids;
 }
 
+static bool any_shares_quota(struct volumes *all, const struct id_set *ids)
+{
+	for (size_t i = 0; i < ids->count; i++)
+		if (volumes_share_quota(all, ids->ids[i]))
+			return true;
+	return false;
+}
+
 void volumes_refresh_status(struct volumes *all, const char *name)
 {
-	CLEANUP(id_set) struct id_set ids = all ? writable_datasets(all, name) : (struct id_set){0};
+	if (!all)
+		return;
+	CLEANUP(id_set) struct id_set ids = writable_datasets(all, name);
+	bool shares_quota = any_shares_quota(all, &ids);
 
-	if (all)
-		(void)pending_refresh(all->config.datasets, ids.ids, ids.count);
+	(void)!volumes_add_quota_sharers(all, &ids); /* else their numbers stay as they are */
+	(void)pending_refresh(all->config.datasets, ids.ids, ids.count);
+	if (shares_quota)
+		volumes_share_space(all);
 }
 
 static struct id_set open_datasets(struct volumes *all)
@@ -149,24 +162,23 @@ static struct id_set open_datasets(struct volumes *all)
 	return open;
 }
 
-/* Fetches the numbers of the @reported datasets, and of all that share a quota, unless those are younger than @age_ns. */
+/* Fetches the numbers of the @reported datasets, and of all that share a quota with one, unless those are younger than @age_ns. */
 static void refresh(struct volumes *all, const struct id_set *reported, int64_t age_ns)
 {
-	CLEANUP(id_set) struct id_set ids = writable_datasets(all, NULL);
+	CLEANUP(id_set) struct id_set ids = {0};
 	int64_t now_ns = clock_mono_ns();
-	size_t kept = 0;
 
-	for (size_t i = 0; i < ids.count; i++)
-		if (id_set_has(reported, ids.ids[i]) || volumes_share_quota(all, ids.ids[i]))
-			ids.ids[kept++] = ids.ids[i];
-	uint32_t hash = kept ? crc32c(0, ids.ids, kept * sizeof *ids.ids) : 0;
+	for (size_t i = 0; i < reported->count; i++)
+		add_id(&ids, reported->ids[i]);
+	(void)!volumes_add_quota_sharers(all, &ids); /* as in add_id() */
+	uint32_t hash = ids.count ? crc32c(0, ids.ids, ids.count * sizeof *ids.ids) : 0;
 
 	(void)pthread_mutex_lock(&all->table_lock);
 	bool is_current = all->refreshed_ns && now_ns - all->refreshed_ns < age_ns && all->refreshed == hash;
 	(void)pthread_mutex_unlock(&all->table_lock);
 	if (is_current)
 		return;
-	bool are_available = pending_refresh(all->config.datasets, ids.ids, kept);
+	bool are_available = pending_refresh(all->config.datasets, ids.ids, ids.count);
 
 	LOCK_GUARD(&all->table_lock);
 	all->refreshed = hash;
@@ -198,12 +210,11 @@ void volumes_refresh_reported(struct volumes *all, bool may_be_old)
 void volumes_refresh_quotas(struct volumes *all)
 {
 	CLEANUP(id_set) struct id_set open = open_datasets(all);
-	bool any = false;
 
-	for (size_t i = 0; !any && i < open.count; i++)
-		any = volumes_share_quota(all, open.ids[i]);
-	if (any)
-		refresh_reported(all, QUOTA_REFRESH_NS, QUOTA_REFRESH_NS);
+	if (!any_shares_quota(all, &open))
+		return;
+	refresh_reported(all, QUOTA_REFRESH_NS, QUOTA_REFRESH_NS);
+	volumes_share_space(all);
 }
 
 bool volumes_report_on(struct volumes *all, uint64_t namespace_id)

@@ -1,5 +1,5 @@
 /*
- * report - what a node's volumes add to its status. Threads: any. Only the first two calls ask the masters, briefly.
+ * report - what a node's volumes add to its status. Threads: any. Only the first three calls ask the masters, briefly.
  */
 #ifndef CACHE_NODE_WRITE_REPORT_H
 #define CACHE_NODE_WRITE_REPORT_H
@@ -13,7 +13,11 @@ void volumes_refresh_status(struct volumes *all, const char *name);
 /* The same for the datasets that this node reports on. If they @may_be_old, a node without an open volume asks every 30 s. */
 void volumes_refresh_reported(struct volumes *all, bool may_be_old);
 
-/* As of that call: whether the node has the dataset open, or is the one that reports on it in any case. */
+/* As pending_find_staged(). It asks only about the datasets that have a staging directory here, or that the masters want open. */
+bool volumes_find_staged(struct volumes *all, struct datasets *datasets, bool or_mounted,
+			 char ret[DATASET_FULL_MAX]);
+
+/* As of volumes_refresh_reported(): whether the node has the dataset open, or is the one that reports on it in any case. */
 bool volumes_report_on(struct volumes *all, uint64_t namespace_id);
 
 /* Adds this node's view of the dataset's space and copies to @status, if it is writable. */

@@ -10,6 +10,7 @@
 
 #include "cache-node/cache/boot.h"
 #include "cache-node/datasets/channel.h"
+#include "cache-node/datasets/pending.h"
 #include "cache-node/write/volumes.h"
 #include "cache-node/write/orphans.h"
 #include "cache-node/write/report.h"
@@ -131,7 +132,13 @@ static int get_named(struct volumes *all, const char *name, struct volume **ret,
 
 int volumes_get(struct volumes *all, struct node_dataset *d, struct volume **ret, struct err *err)
 {
-	return get_named(all, node_dataset_name(d), ret, err);
+	int r = get_named(all, node_dataset_name(d), ret, err);
+	uint64_t id = r ? 0 : (*ret)->channel->dataset;
+
+	/* This node has not followed the other datasets under that quota. */
+	if (id && volumes_share_quota(all, id) && !volumes_report_on(all, id))
+		volumes_refresh_quotas(all);
+	return r;
 }
 
 bool volume_has_lost_predecessor(struct volume *current)
@@ -190,6 +197,7 @@ struct needed {
 	} * items; /* owned */
 	size_t count;
 	int error;
+	bool has_unread_place;
 };
 
 /* For CLEANUP(needed). */
@@ -225,15 +233,38 @@ static void add_if_needed(void *needed, struct node_dataset *d)
 }
 
 /* A failed disk must not hide the others, so only a lack of resources is an error. */
-static void find_needed(struct needed *n)
+static void find_directories(struct needed *n)
 {
 	for (size_t i = 0; i <= n->all->config.layout.other_count; i++) {
 		int r = staging_each_dataset(volumes_place_fd(n->all, i), add_directory, &n->directories);
 
 		n->error = orphans_error_is_transient(r) ? r : n->error;
+		n->has_unread_place |= r && r != -ENOENT;
 	}
 	id_set_sort(&n->directories);
+}
+
+static void find_needed(struct needed *n)
+{
+	find_directories(n);
 	datasets_each(n->all->config.datasets, add_if_needed, n);
+}
+
+static bool may_hold_data(void *needed, uint64_t id)
+{
+	const struct needed *n = needed;
+
+	return n->has_unread_place || id_set_has(&n->directories, id) || is_woken(n->all, id);
+}
+
+bool volumes_find_staged(struct volumes *all, struct datasets *datasets, bool or_mounted,
+			 char ret[DATASET_FULL_MAX])
+{
+	CLEANUP(needed) struct needed n = {.all = all, .has_unread_place = !all};
+
+	if (all)
+		find_directories(&n);
+	return pending_find_staged(datasets, or_mounted, may_hold_data, &n, ret);
 }
 
 static bool is_open(struct volumes *all, const char *name)
@@ -379,8 +410,8 @@ static void *watch_datasets(void *arg)
 	for (unsigned round = 0;; round++) {
 		if (volumes_tend(all))
 			round = 0;
-		volumes_refresh_quotas(all);
 		volumes_share_space(all);
+		volumes_refresh_quotas(all);
 		for (size_t i = 0;
 		     (round < 3 || round % PRUNE_ROUNDS == 0) && i <= all->config.layout.other_count; i++)
 			staging_prune(volumes_place_fd(all, i), is_deleted, all);

@@ -21,7 +21,7 @@ int volume_tidy(struct volume *v);
 
 /* ---- report.c ---- */
 
-/* Fetches what the other datasets under the CacheQuota of an open volume use, if that is due. */
+/* Fetches what the other datasets under the CacheQuota of an open volume use, if that is due, and applies it. */
 void volumes_refresh_quotas(struct volumes *all);
 
 /* ---- volumes.c ---- */

@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from harness import wait_for
-from writable import MIB, Cluster, blobs, flush
+from writable import MIB, SCRATCH, Cluster, blobs, flush
 
 
 @pytest.fixture
@@ -55,6 +55,20 @@ def test_a_restart_moves_nothing_and_a_lost_node_that_returns_drops_its_copies(c
     wait_for("the surplus copies to go", lambda: not blobs(c.nodes[2]), 60)
     c.crash(c.nodes[0], lose_disk=True)
     assert all((c.nodes[2].mount / str(i)).read_bytes() == bytes([i]) * MIB for i in range(12))
+
+
+@pytest.mark.long
+def test_a_node_follows_the_datasets_that_share_a_quota_with_its_own(cluster, folder):
+    c = cluster(nodes=1, mode="Scratch", replicas=1)
+    second = SCRATCH.replace("name: data", "name: second") + "  write: {mode: Scratch, replicas: 1}\n"
+    quota = "apiVersion: larder.dev/v1alpha1\nkind: CacheQuota\nmetadata: {name: team}\nspec: {namespaces: [default], limit: 32Mi}\n"
+    (folder / "files/more.yaml").write_text(f"{second}---\n{quota}")
+    (c.nodes[0].mount / "large").write_bytes(bytes(24 * MIB))
+    bystander, writer = c.add_bystander(), c.add_node(second)
+    wait_for("the quota", lambda: bystander.json("status", "second")["datasets"][0]["write"]["free_bytes"] == 8 * MIB)
+    wait_for("the writer's share", lambda: shutil.disk_usage(writer.mount).free == 8 * MIB)
+    bystander.cli("drain", check=0)
+    assert requests(bystander) == 0
 
 
 def test_deleting_a_directory_costs_other_nodes_a_few_watches(cluster):

@@ -30,6 +30,8 @@ struct share {
 	uint64_t local_bytes;
 
 	/* What follows from the other datasets */
+	uint64_t limit_group,
+		metadata_group;  /* the id of one dataset under each shared limit; 0: it has none */
 	uint64_t limit, others;  /* of its CacheQuota (0: none), and what those stage under it */
 	uint64_t metadata_limit; /* 0: none */
 	uint64_t sibling_bytes, uploading_sibling_bytes; /* that those of its tenant have on this node */
@@ -142,12 +144,13 @@ static struct share *find_share(const struct share_table *t, uint64_t id)
 static void apply_quota(void *table, const struct quota *q, UNUSED const struct cache_group_stats *held)
 {
 	const struct share_table *t = table;
-	uint64_t total = 0;
+	uint64_t total = 0, group = 0;
 
 	for (size_t i = 0; q->limit_bytes && i < t->count; i++)
 		total += quota_has(q, t->items[i].tenant) ? t->items[i].staged_bytes : 0;
 	for (struct share *one = t->items; q->limit_bytes && one < t->items + t->count; one++)
 		if (quota_has(q, one->tenant)) {
+			one->limit_group = group = group ? group : one->id;
 			one->limit = q->limit_bytes;
 			one->others = total - one->staged_bytes;
 		}
@@ -199,6 +202,7 @@ static void divide_metadata(struct share *first, const struct share *end)
 		uint64_t own = one->own_metadata_limit, shared = one->shared_metadata_limit;
 		uint64_t left = shared ? shared - MIN(shared - 1, used - one->metadata_bytes) : 0;
 
+		one->metadata_group = shared ? first->id : 0;
 		one->metadata_limit = own && left ? MIN(own, left) : MAX(own, left);
 	}
 }
@@ -262,6 +266,31 @@ bool volumes_share_quota(struct volumes *all, uint64_t id)
 	const struct share *one = find_share(all->shares, id);
 
 	return one && (one->limit || one->shared_metadata_limit);
+}
+
+int volumes_add_quota_sharers(struct volumes *all, struct id_set *ids)
+{
+	CLEANUP(id_set) struct id_set groups = {0};
+	int r = 0;
+
+	LOCK_GUARD(&all->table_lock);
+	for (size_t i = 0; !r && i < ids->count; i++) {
+		const struct share *one = find_share(all->shares, ids->ids[i]);
+
+		if (one && one->limit_group)
+			r = id_set_add(&groups, one->limit_group);
+		if (!r && one && one->metadata_group)
+			r = id_set_add(&groups, one->metadata_group);
+	}
+	id_set_sort(&groups);
+	for (size_t i = 0; !r && groups.count && i < all->shares->count; i++) {
+		const struct share *one = &all->shares->items[i];
+
+		if (id_set_has(&groups, one->limit_group) || id_set_has(&groups, one->metadata_group))
+			r = id_set_add(ids, one->id);
+	}
+	id_set_sort(ids);
+	return r;
 }
 
 uint64_t volume_metadata_limit(const struct volume *v)

@@ -40,6 +40,8 @@ struct allowance {
 struct allowance volumes_allowance(struct volumes *all, uint64_t id, uint64_t staged_bytes);
 /* Whether what the dataset @id uses counts against the limits of others. */
 bool volumes_share_quota(struct volumes *all, uint64_t id);
+/* Adds the datasets that share a limit with one of @ids. 0, or -ENOMEM if some are missing. */
+MUST_CHECK int volumes_add_quota_sharers(struct volumes *all, struct id_set *ids);
 /* The bytes that the dataset's quota and its CacheQuota still allow it to stage; UINT64_MAX without any. */
 uint64_t volume_quota_room(const struct volume *v);
 /* The most bytes of metadata that the dataset can have now; 0: not known. */
