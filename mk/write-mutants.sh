@@ -93,6 +93,11 @@ wraps="$fleet_wraps -Xlinker --wrap=kv_get -Xlinker --wrap=kv_next_within -Xlink
 mutant scale-readers-do-not-wait 'no_node*' common/namespace/sessions.c 's/if (i->item.changed)$/if (false)/'
 mutant scale-early-notices-do-not-count 'no_node*' common/namespace/sessions.c 's/widen(o, &d->sharing->early, /widen(o, \&o->wait->depends, /'
 mutant scale-same-node-is-named 'work_finds*' common/namespace/wakeups.c 's/ + w->round//'
+mutant scale-survey-misses-checks 'no_open*' common/namespace/openers.c 's/t->q->op == NS_OP(CONTENT)/false/'
+mutant scale-survey-misses-leases 'no_open*' common/namespace/sessions.c 's/n->node && may_use_lease/false \&\& may_use_lease/'
+mutant scale-survey-misses-revoked 'no_open*' common/namespace/sessions.c 's/openers_note_file(openers, n->node, notice->item.id)/(void)0/'
+mutant scale-survey-misses-resets 'no_open*' common/namespace/sessions.c 's/openers_note_any_file(openers, n->node)/(void)0/'
+mutant scale-survey-ends-early 'no_open*' common/namespace/records/holds.c 's/, reader->wanted_ns))/, 0))/'
 
 echo "write-mutants: $passed passed, $failed failed, 0 skipped"
 [ "$failed" -eq 0 ]

@@ -167,8 +167,8 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 	if (q.op == NS_OP(RENAME))
 		file_note_rename(v, *ret);
 	bool awaits_store = q.urgent && !in_store, undone = false;
-	struct volume_file *unlinked = file_note_unlink(
-		v, (*ret)->lease, (*ret)->lease && (*ret)->lease->id == q.lease, awaits_store);
+	struct volume_file *unlinked =
+		file_note_unlink(v, *ret, (*ret)->lease && (*ret)->lease->id == q.lease, awaits_store);
 
 	if ((*ret)->lease)
 		claims_note_deletion(v);

@@ -22,6 +22,8 @@
 
 struct counts {
 	uint64_t calls, log_entries, records, headers, moved_bytes;
+	uint64_t
+		requests; /* as larder_namespace_requests_total: before batching, and with those of the readers */
 };
 
 static struct {
@@ -59,11 +61,22 @@ bool __wrap_blob_is_present(const struct staging *s, struct blob_id id, uint32_t
 }
 /* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 
+static void add_requests(void *sum, UNUSED const char *operation, uint64_t count)
+{
+	*(uint64_t *)sum += count;
+}
+
 static struct counts counts_since(struct counts start)
 {
+	uint64_t requests = 0;
+
+	volumes_count_requests(add_requests, &requests);
 	return (struct counts){world.calls - rig.reader_calls - start.calls,
-			       world.calls - world.queries - start.log_entries, rig.records - start.records,
-			       rig.headers - start.headers, network.read_bytes - start.moved_bytes};
+			       world.calls - world.queries - start.log_entries,
+			       rig.records - start.records,
+			       rig.headers - start.headers,
+			       network.read_bytes - start.moved_bytes,
+			       requests - start.requests};
 }
 
 static struct counts counts_now(void)
@@ -75,8 +88,9 @@ static void report(const char *name, struct counts c)
 {
 	*rig.result = c;
 	printf("{\"scenario\": \"%s\", \"nodes\": %u, \"calls\": %" PRIu64 ", \"log_entries\": %" PRIu64
-	       ", \"records\": %" PRIu64 ", \"headers\": %" PRIu64 ", \"moved_bytes\": %" PRIu64 "}\n",
-	       name, rig.size, c.calls, c.log_entries, c.records, c.headers, c.moved_bytes);
+	       ", \"records\": %" PRIu64 ", \"headers\": %" PRIu64 ", \"moved_bytes\": %" PRIu64
+	       ", \"requests\": %" PRIu64 "}\n",
+	       name, rig.size, c.calls, c.log_entries, c.records, c.headers, c.moved_bytes, c.requests);
 }
 
 /* ---- the cluster ---- */
@@ -320,6 +334,136 @@ static void write_read_and_delete_a_checkpoint(void)
 	report("checkpoint-delete", counts_since(phase));
 	require(!count_objects(NULL), "the checkpoint is still stored");
 	report("checkpoint", counts_since(start));
+}
+
+/* Each unlink waits for the store, and so for its survey. */
+static void delete_a_checkpoint_in_write_through(void)
+{
+	start_cluster(false);
+	world.spec.write.mode = WRITE_THROUGH;
+	write_checkpoint();
+	save(enter(0), "input", "text");
+	for (unsigned i = 0; i < rig.size; i++) /* so that all stay readers */
+		must(open_path(enter(i), "input", false, &(struct volume_file *){NULL}));
+	in_parallel(rig.size, read_all_ranks);
+	const struct counts start = counts_now();
+
+	remove_checkpoint();
+	report("write-through-delete", counts_since(start));
+	require(count_objects(NULL) == 1, "the checkpoint is still stored");
+}
+
+/* ---- deleting open files ---- */
+
+static void *read_shared_file(void *number)
+{
+	require_reads(*(unsigned *)number, "shared", "text");
+	return NULL;
+}
+
+/* All nodes are readers, and only node 1 opens the files that are deleted. */
+static void delete_beside_other_readers(void)
+{
+	const unsigned files = 8; /* which are gone before the session of the silent node expires */
+
+	start_cluster(false);
+	world.spec.write.mode = WRITE_THROUGH;
+	save(enter(0), "shared", "text");
+	must(make_directory(enter(0), "own"));
+	for (unsigned i = 0; i < files; i++)
+		save(enter(0), text_of("own/%u", i).s, "text");
+	in_parallel(rig.size, read_shared_file);
+	pause_for(2 * NS_PER_S);
+	must(remove_path(enter(0), "own/0", false)); /* the new sessions count for all files, once */
+	world.nodes[2].cut_off_until_ns = fibers.now_ns + SETTLED_NS;
+	uint64_t calls = world.nodes[3].calls;
+	int64_t began_ns = fibers.now_ns;
+
+	for (unsigned i = 1; i < files; i++) {
+		require_reads(1, text_of("own/%u", i).s, "text");
+		must(remove_path(enter(0), text_of("own/%u", i).s, false));
+	}
+	require(fibers.now_ns - began_ns < NS_SESSION_NS, "the deletions have waited for a silent reader");
+	require(world.nodes[3].calls - calls < files, "another reader has made %" PRIu64 " calls",
+		world.nodes[3].calls - calls);
+}
+
+#define RACED_FILES 40u
+
+static unsigned raced_file; /* the next to be deleted */
+
+static struct text raced_path(unsigned file)
+{
+	return text_of("%u/%u", file % 4, file);
+}
+
+/* Takes a lease on one of the next files, or opens it: with a lease or without, and for longer than its deletion takes. */
+static void use_a_raced_file(struct volume *v)
+{
+	const struct text path = raced_path(raced_file + (unsigned)below(below(2) ? 2 : 8));
+	struct volume_file *f = NULL;
+	struct text read = {""};
+	uint32_t len = TEXT_BYTES - 1;
+	NsInode n;
+
+	if (find(v, path.s, &n) != 0 || below(3) == 0)
+		return;
+	fiber_sleep((int64_t)below(below(2) ? 300 * NS_PER_MS : 1));
+	if (volume_open_shared(v, n.id, false, &f) != 0)
+		return;
+	fiber_sleep((int64_t)below(2 * NS_PER_S));
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = n.id}, &reply);
+
+	if (!r)
+		r = volume_read(f, 0, 0, (uint8_t *)read.s, &len);
+	require(!r && strcmp(read.s, path.s) == 0, "the open file %s is lost: %s", path.s, err_text(r));
+	volume_close(f, false);
+}
+
+/* Revokes the leases on the next files in one of several ways, and deletes one. */
+static void delete_a_raced_file(struct volume *v)
+{
+	NsInode n;
+
+	if (below(12) == 0)
+		elect_leader();
+	else if (below(12) == 0)
+		must(change(v, (NsRequest){NS_REQUEST(EXPIRE)}));
+	for (uint64_t i = below(4); i && find(v, raced_path(raced_file + (unsigned)below(2)).s, &n) == 0; i--)
+		must(volume_set_attributes(v, NULL, n.id, &(NsInode){NS_INIT(inode), .atime = fibers.now_ns},
+					   NS_ATTR(ATIME)));
+	fiber_sleep((int64_t)below(400 * NS_PER_MS));
+	must(remove_path(v, raced_path(raced_file).s, false));
+	raced_file++;
+}
+
+static void *open_or_delete(void *number)
+{
+	unsigned thread = *(unsigned *)number;
+
+	while (raced_file < RACED_FILES) {
+		if (thread)
+			use_a_raced_file(enter(thread % rig.size));
+		else
+			delete_a_raced_file(enter(0));
+		fiber_sleep((int64_t)below(thread ? NS_PER_S : 1));
+	}
+	return NULL;
+}
+
+static void open_files_during_their_deletion(void)
+{
+	start_cluster(world.seed % 3 == 0);
+	world.spec.write.mode = world.seed % 3 == 1 ? WRITE_THROUGH : WRITE_BACK;
+	world.one_lost_reply_in = 30;
+	for (unsigned file = 0; file < RACED_FILES; file++) {
+		if (file < 4)
+			must(make_directory(enter(0), text_of("%u", file).s));
+		save(enter(0), raced_path(file).s, raced_path(file).s);
+	}
+	in_parallel(rig.size + 1, open_or_delete);
+	await_quiet();
 }
 
 /* ---- bystanders ---- */
@@ -762,6 +906,25 @@ static void a_checkpoint_costs_files_plus_nodes(void **state)
 	assert_in_range(large.log_entries, 1, 20 * small.log_entries);
 }
 
+static void write_through_deletes_at_the_cost_of_files_plus_nodes(void **state)
+{
+	const struct counts small = run_at(3, delete_a_checkpoint_in_write_through, 1);
+
+	if (!getenv("LARDER_NODES"))
+		assert_in_range(run_at(30, delete_a_checkpoint_in_write_through, 1).calls, 1,
+				20 * small.calls);
+}
+
+static void a_survey_asks_only_who_may_have_the_file_open(void **state)
+{
+	(void)run_at(4, delete_beside_other_readers, 8);
+}
+
+static void no_open_file_is_destroyed(void **state)
+{
+	(void)run_at(4, open_files_during_their_deletion, 60);
+}
+
 static void bystanders_do_nothing(void **state)
 {
 	(void)run_at(30, keep_a_log_open_among_bystanders, 1);
@@ -831,6 +994,9 @@ int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_checkpoint_costs_files_plus_nodes),
+		cmocka_unit_test(write_through_deletes_at_the_cost_of_files_plus_nodes),
+		cmocka_unit_test(a_survey_asks_only_who_may_have_the_file_open),
+		cmocka_unit_test(no_open_file_is_destroyed),
 		cmocka_unit_test(bystanders_do_nothing),
 		cmocka_unit_test(work_finds_a_healthy_node),
 		cmocka_unit_test(a_closed_dataset_is_swept_when_room_is_short),

@@ -26,7 +26,8 @@ static bool is_format_2(const NsRequest *q)
 static bool is_format_3(const NsRequest *q)
 {
 	return q->op < NS_OP(ACKNOWLEDGE) && !q->policy_id && !q->policy && !q->stream && !*q->next_node &&
-	       !q->reclaims && !q->lacks_quota && !q->will_import && !q->n_accounts && !q->whole_file;
+	       !q->reclaims && !q->lacks_quota && !q->will_import && !q->n_accounts && !q->whole_file &&
+	       !q->openers;
 }
 
 bool ns_format_accepts(uint32_t format, const NsRequest *q)

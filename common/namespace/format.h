@@ -84,6 +84,7 @@ enum ns_behavior {
 	NS_ONE_IMPORTER,   /* A node waits for another that is listing the same directory */
 	NS_LAZY_RELEASES,  /* A report looks at the unlinked files only if it may have freed one */
 	NS_OWN_CHANGES,    /* A poll says whether the sender's queues have a change */
+	NS_NAMED_SURVEYS,  /* A survey asks only the readers that may have the file open */
 };
 
 /* The first format that has @behavior. */

@@ -70,4 +70,8 @@ void ns_op_watch(struct txn *t)
 {
 	txn_require(t, t->observe, -EOPNOTSUPP);
 	txn_require(t, txn_get_number(t, key_id(t, TABLE_SESSION, key_hash(t->q->node))), -ENOENT);
+	const NsReader *reader =
+		t->totals->named_survey_ns ? holds_find_reader(t, key_hash(t->q->node)) : NULL;
+
+	t->reply.wanted_ns = reader ? reader->wanted_ns : 0; /* its notice may have been lost */
 }

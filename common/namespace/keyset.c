@@ -42,6 +42,11 @@ bool keyset_add(struct keyset *s, uint64_t key)
 	return true;
 }
 
+bool keyset_has(const struct keyset *s, uint64_t key)
+{
+	return s->count && s->slots[slot_of(s, key)];
+}
+
 bool keyset_remove(struct keyset *s, uint64_t key)
 {
 	size_t mask = s->capacity - 1, hole = s->count ? slot_of(s, key) : 0;

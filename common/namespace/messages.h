@@ -31,6 +31,7 @@ typedef Larder__Ns__LogRecord NsLogRecord;
 typedef Larder__Ns__Loss NsLoss;
 typedef Larder__Ns__Marker NsMarker;
 typedef Larder__Ns__Object NsObject;
+typedef Larder__Ns__Openers NsOpeners;
 typedef Larder__Ns__Policy NsPolicy;
 typedef Larder__Ns__Reader NsReader;
 typedef Larder__Ns__Reason NsReason;
@@ -75,6 +76,7 @@ typedef Larder__Ns__Xattr NsXattr;
 	".larder-moved-spill-" /* of temporary objects that have blobs; equals SOURCE_SPILL_PREFIX */
 #define NS_TEMPORARY_PREFIX ".larder-moved-"      /* of the objects that a change with `parks` makes */
 #define NS_REPORTED_MAX     4096u                 /* files in one HoldReport */
+#define NS_OPENERS_MAX      32u                   /* nodes that a survey can name */
 #define NS_MARKER_PREFIX    ".larder-incomplete-" /* followed by the name of a directory beside it */
 #define NS_ROOT_RIGHTS      ".larder-root"        /* the object with the mode and owner of a private root */
 #define NS_SCOPE_BITS       0xffffffu
@@ -210,6 +212,12 @@ uint64_t ns_metadata_share(const NsReply *reply);
 
 /* Converts for namespace_usage(). */
 void ns_usage_of(const NsReply *poll, struct namespace_usage *ret);
+
+/* When the last survey of either kind began. */
+static inline int64_t ns_last_survey_ns(const NsTotals *totals)
+{
+	return MAX(totals->survey_ns, totals->named_survey_ns);
+}
 
 /* Whether the store refuses all uploads, but for so short a time that writers are to wait as in an outage. */
 static inline bool ns_refusal_is_outage(const NsTotals *totals, int64_t now_ns)

@@ -15,6 +15,7 @@
 #include "common/namespace/items.h"
 #include "common/namespace/records/records.h"
 #include "common/namespace/keyset.h"
+#include "common/namespace/openers.h"
 #include "common/namespace/removal_runs.h"
 
 #define EXPIRY_NS        (NS_SESSION_NS + NS_SESSION_NS / 10) /* clocks differ in their rates */
@@ -73,6 +74,7 @@ struct dataset_sessions {
 	int64_t used_ns;
 	struct garbage_log garbage;
 	struct sharing *sharing; /* owned; NULL until a second node has a session */
+	struct openers *openers; /* owned; NULL: they are not known */
 	struct session *items;   /* owned */
 	size_t count;
 };
@@ -127,10 +129,11 @@ static void drop_keys(struct sessions *s, struct session *n)
 	keyset_clear(&n->keys);
 }
 
-static void end_session(struct sessions *s, struct session *n)
+static void end_session(struct sessions *s, struct dataset_sessions *d, struct session *n)
 {
 	if (!n->node)
 		return;
+	openers_note_any_file(d->openers, n->node);
 	drop_keys(s, n);
 	drop_notices(n, UINT64_MAX);
 	(void)mem_free(n->notices);
@@ -196,10 +199,25 @@ static void send_notice(struct sessions *s, struct dataset_sessions *d, struct s
 	s->progress++;
 }
 
-static void acknowledge(struct sessions *s, struct session *n, uint64_t dropped, uint64_t settled)
+/* Until now, the node could open files under the leases that it has dropped up to that notice. */
+static void note_dropped(struct openers *openers, const struct session *n, uint64_t dropped)
+{
+	if (n->reset > n->dropped && n->reset <= dropped)
+		openers_note_any_file(openers, n->node);
+	list_for_each (l, n->notices) {
+		const struct notice *notice = LIST_ENTRY(l, struct notice, link);
+		if (notice->sequence > n->dropped && notice->sequence <= dropped &&
+		    notice->item.kind == NS_ITEM(INODE))
+			openers_note_file(openers, n->node, notice->item.id);
+	}
+}
+
+static void acknowledge(struct sessions *s, struct dataset_sessions *d, struct session *n, uint64_t dropped,
+			uint64_t settled)
 {
 	bool was_waited_for = n->notice_count || n->reset;
 
+	note_dropped(d->openers, n, dropped);
 	n->dropped = MAX(n->dropped, dropped);
 	n->settled = MAX(n->settled, MIN(settled, n->dropped));
 	drop_notices(n, n->settled);
@@ -231,11 +249,12 @@ static struct dataset_sessions *find_dataset(struct sessions *s, uint64_t datase
 static void free_dataset(struct sessions *s, struct dataset_sessions *d)
 {
 	for (size_t i = 0; i < d->count; i++)
-		end_session(s, &d->items[i]);
+		end_session(s, d, &d->items[i]);
 	list_remove(&d->link);
 	list_remove(&d->in_bucket);
 	garbage_log_done(&d->garbage);
 	(void)mem_free(d->sharing);
+	(void)openers_free(d->openers);
 	(void)mem_free(d->items);
 	(void)mem_free(d);
 }
@@ -300,7 +319,7 @@ void sessions_advance(struct sessions *s, int64_t mono_ns)
 		struct dataset_sessions *d = LIST_ENTRY(l, struct dataset_sessions, link);
 		for (size_t i = 0; i < d->count; i++)
 			if (d->items[i].expires_ns <= s->now_ns)
-				end_session(s, &d->items[i]);
+				end_session(s, d, &d->items[i]);
 		if (s->now_ns - d->used_ns > UNUSED_NS)
 			free_dataset(s, d);
 	}
@@ -444,6 +463,39 @@ static void anticipate_removals(struct txn *t, struct observation *o)
 	widen(o, &d->sharing->early, (struct notice_range){before + 1, d->sequence});
 }
 
+/* ---- who may have a file open ---- */
+
+static bool may_use_lease(const struct session *n, uint64_t file, uint64_t key)
+{
+	if (n->reset > n->dropped || keyset_has(&n->keys, key))
+		return true;
+	list_for_each (l, n->notices) {
+		const struct notice *notice = LIST_ENTRY(l, struct notice, link);
+		if (notice->sequence > n->dropped && notice->item.kind == NS_ITEM(INODE) &&
+		    notice->item.id == file)
+			return true;
+	}
+	return false;
+}
+
+/* The reply to an unlink waits until these leases are dropped, and whoever opens the file after that reports it at once. */
+static void list_openers(struct txn *t)
+{
+	const struct dataset_sessions *d = ((const struct observation *)t->observer)->dataset;
+	uint64_t file = t->reply.lease->inode, key = ns_item_key(NS_ITEM(INODE), file, "");
+
+	for (const struct session *n = d->items; n < d->items + d->count; n++)
+		if (n->node && may_use_lease(n, file, key))
+			openers_note_file(d->openers, n->node, file);
+	openers_add_to_reply(d->openers, t, file);
+}
+
+static bool has_unlinked_a_file(const struct txn *t)
+{
+	return (t->q->op == NS_OP(REMOVE) || t->q->op == NS_OP(RENAME)) && t->reply.lease &&
+	       !t->reply.error && !t->replayed && !t->q->delegation;
+}
+
 /* ---- imports ---- */
 
 /* A node that is about to list a directory of the store waits for one that has just begun to. */
@@ -478,16 +530,15 @@ static bool awaits_import(const struct sessions *s, const struct dataset_session
 
 /* ---- observing requests ---- */
 
-/* A recall goes to the node that it names, and a survey to all. */
+/* Only a survey that names no node goes to all. */
 static void ask_nodes(const struct observation *o, const NsCacheItem *item)
 {
-	uint64_t named = key_hash(item->name);
+	uint64_t named = item->kind == NS_ITEM(SURVEY) ? item->id : key_hash(item->name);
 
 	for (size_t i = 0; i < o->dataset->count; i++) {
 		struct session *n = &o->dataset->items[i];
 
-		if (n->node && (item->kind == NS_ITEM(SURVEY) || n->node == named) &&
-		    n->notice_count < NOTICES_MAX / 2)
+		if (n->node && (!named || n->node == named) && n->notice_count < NOTICES_MAX / 2)
 			send_notice(o->all, o->dataset, n, item);
 	}
 }
@@ -541,7 +592,7 @@ static void watch(struct txn *t, struct observation *o)
 	struct session *n = find_session(o->dataset, o->wait->node);
 
 	if (n && n->id == t->q->session)
-		acknowledge(s, n, MIN(t->q->sequence, o->dataset->sequence), t->q->settled);
+		acknowledge(s, o->dataset, n, MIN(t->q->sequence, o->dataset->sequence), t->q->settled);
 	else if (n)
 		reset_session(s, o->dataset, n);
 	else if (!(n = add_session(s, o->dataset, o->wait->node, 0))) {
@@ -609,12 +660,14 @@ static void observe(struct txn *t)
 	o->has_revoked = false;
 	o->wait->dataset = t->dataset;
 	o->wait->node = key_hash(t->q->node);
+	if (d->sharing && txn_has(t, NS_NAMED_SURVEYS))
+		openers_observe(&d->openers, t);
 	struct session *sender =
 		t->q->session || t->q->op == NS_OP(SESSION) ? find_session(d, o->wait->node) : NULL;
 	if (t->q->op == NS_OP(WATCH) && !t->reply.error)
 		watch(t, o);
 	if (t->q->op == NS_OP(SESSION) && t->q->closed && !t->replayed && !t->reply.error && sender)
-		end_session(o->all, sender);
+		end_session(o->all, d, sender);
 	if (d->sharing && !t->reply.error && (t->q->will_import || t->q->op == NS_OP(IMPORT)))
 		observe_import(t, o);
 	garbage_log_add(&d->garbage, t);
@@ -626,6 +679,8 @@ static void observe(struct txn *t)
 	    (t->q->delegation_sequence ? is_delegated_request(t) : fits_reply(t)))
 		o->own = sender;
 	bool changed = notify_others(t, o);
+	if (d->openers && has_unlinked_a_file(t))
+		(void)!txn_run(t, list_openers); /* without them, the survey asks all */
 	anticipate_removals(t, o);
 	/* The first reply, which had the sender's own changes, may have been lost. */
 	if (o->own && o->own->id == t->q->session &&

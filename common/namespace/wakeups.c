@@ -118,7 +118,7 @@ static void examine(struct txn *t)
 			wake_holder(e, key_hash(d->logs[i]));
 	}
 	/* Only a node that stays in contact can give up on a reader that has died with such a file open. */
-	if (t->totals->unlinked && t->now - t->totals->survey_ns > policy_of(t)->takeover_ns)
+	if (t->totals->unlinked && t->now - ns_last_survey_ns(t->totals) > policy_of(t)->takeover_ns)
 		wake(e, w->first_node);
 	ns_op_poll(t);
 	/* Each round takes another node, because the last one may be sick. */

@@ -134,7 +134,13 @@ static void note_totals(struct volume_client *c, const NsReply *reply)
 					   .clock_ns = t->clock_ns,
 					   .restored_ns = t->restored_ns,
 					   .survey_ns = t->survey_ns,
-					   .surveyed_ns = t->surveyed_ns};
+					   .surveyed_ns = t->surveyed_ns,
+					   .last_survey_ns = ns_last_survey_ns(t)};
+}
+
+int64_t volume_report_wanted_ns(const struct volume *v)
+{
+	return v->client->report_wanted_ns;
 }
 
 bool volume_may_have_changes(const struct volume *v, const NsReply *poll)
@@ -219,7 +225,7 @@ static int call_with_policy(struct volume *v, NsRequest *q, NsReply **ret, struc
 static bool may_cause_work(const NsRequest *q, const NsTotals *after)
 {
 	if (q->op == NS_OP(HOLD) && q->holds->kind == NS_REPORT(CHANGES))
-		return after->unlinked || after->changes || after->surveyed_ns < after->survey_ns;
+		return after->unlinked || after->changes || after->surveyed_ns < ns_last_survey_ns(after);
 	return ns_is_mutation(q) && q->op != NS_OP(SESSION);
 }
 

@@ -14,6 +14,7 @@ struct volume_totals {
 	uint64_t quiet_conflicts, markers;
 	uint64_t metadata_bytes, metadata_share; /* what was written; the dataset's share of its group */
 	int64_t clock_ns, restored_ns, survey_ns, surveyed_ns;
+	int64_t last_survey_ns; /* also of those that ask only some nodes */
 };
 
 /* ---- calls.c ---- */
@@ -27,6 +28,8 @@ MUST_CHECK int volume_send(struct volume *v, const struct volume_once *once, NsR
 MUST_CHECK int volume_send_batch(struct volume *v, struct slice batch,
 				 int (*visit)(void *ctx, const NsReply *reply), void *ctx);
 struct volume_totals volume_totals(const struct volume *v);
+/* The namespace's time as of which a survey that has named this node wants its report; 0: none does. */
+int64_t volume_report_wanted_ns(const struct volume *v);
 /* Whether this node's queues may have a change, by the reply to its @poll. */
 bool volume_may_have_changes(const struct volume *v, const NsReply *poll);
 /* For how long the masters have answered without a long wait. */

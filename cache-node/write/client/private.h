@@ -28,7 +28,8 @@ struct volume_client {
 
 	struct work_item watch;
 	atomic_bool watching;
-	_Atomic int64_t used_ns; /* when the cache was last wanted */
+	_Atomic int64_t used_ns;          /* when the cache was last wanted */
+	_Atomic int64_t report_wanted_ns; /* as of the last WATCH */
 	pthread_rwlock_t listeners_lock;
 	struct list listeners;
 

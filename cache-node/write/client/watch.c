@@ -157,6 +157,7 @@ static int watch_once(struct watcher *w)
 	int r = volume_send(v, NULL, q, &reply);
 	if (r)
 		return r == -ENOENT ? record_session(w, false) : r;
+	int64_t wanted_ns = reply->wanted_ns;
 	/* The notices come first: the session may have lapsed here, and would make what they name count again. */
 	for (size_t i = 0; i < reply->n_items; i++) {
 		if (reply->items[i]->kind == NS_ITEM(RECALL)) {
@@ -168,12 +169,14 @@ static int watch_once(struct watcher *w)
 			continue;
 		}
 		if (reply->items[i]->kind == NS_ITEM(SURVEY)) {
-			job_run_now(v, JOB_REPORT_HOLDS);
+			wanted_ns = MAX(wanted_ns, reply->items[i]->clock_ns);
 			continue;
 		}
 		(void)lease_cache_put(&v->client->cache, q.session, reply->items[i], asked_ns);
 		invalidate(v, reply->items[i], NULL);
 	}
+	if (atomic_exchange(&v->client->report_wanted_ns, wanted_ns) < wanted_ns)
+		job_run_now(v, JOB_REPORT_HOLDS);
 	if (!lease_cache_renew(&v->client->cache, q.session, reply->session, asked_ns + NS_SESSION_NS))
 		return 0;
 	if (reply->session != q.session) {

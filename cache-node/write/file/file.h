@@ -34,9 +34,9 @@ void file_unlock_stream(struct volume_file *f);
 
 /* ---- lease.c ---- */
 
-/* A request has unlinked the file of @lease, which may be NULL; it @is_new if that request has granted it. If
+/* A request has unlinked the file of @reply->lease, which may be NULL; it @is_new if that request has granted it. If
  * @may_be_undone, the result is for file_finish_unlink(); else NULL. */
-struct volume_file *file_note_unlink(struct volume *v, const NsLease *lease, bool is_new, bool may_be_undone);
+struct volume_file *file_note_unlink(struct volume *v, const NsReply *reply, bool is_new, bool may_be_undone);
 /* The store has answered. Takes the reference @f, which may be NULL. */
 void file_finish_unlink(struct volume_file *f, bool was_undone);
 /* The temporary file has got a name. */

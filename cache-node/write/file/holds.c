@@ -99,9 +99,15 @@ static int send_in_batches(struct volume *v, NsHoldReport *report, struct id_lis
 	return r;
 }
 
-static bool survey_is_open(struct volume_totals totals)
+/* Any report advances the surveys. One that asks only other nodes needs that only if they do not answer. */
+static bool survey_needs_help(const struct holds *h, struct volume_totals totals)
 {
-	return totals.surveyed_ns < totals.survey_ns;
+	return totals.surveyed_ns < (h->is_stalled ? totals.last_survey_ns : totals.survey_ns);
+}
+
+static bool report_is_wanted(const struct volume *v, struct volume_totals totals)
+{
+	return v->files->holds.reported_ns < MAX(totals.survey_ns, volume_report_wanted_ns(v));
 }
 
 static int report_changes(struct volume *v)
@@ -109,7 +115,7 @@ static int report_changes(struct volume *v)
 	struct holds *h = &v->files->holds;
 	CLEANUP(ns_reply_free) NsReply *root = NULL;
 	const struct volume_totals totals = volume_totals(v);
-	bool is_asked = !h->epoch_ns || h->reported_ns < totals.survey_ns;
+	bool is_asked = !h->epoch_ns || report_is_wanted(v, totals);
 	/* After this reply, whoever opens a file that was unlinked before sees that, and reports it. */
 	int r = is_asked ? volume_send(v, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = NS_ROOT}, &root) : 0;
 
@@ -128,7 +134,7 @@ static int report_changes(struct volume *v)
 	h->looked_ns = clock_mono_ns();
 	if (open.count)
 		h->used_ns = h->looked_ns;
-	if (!is_asked && !opened.count && !closed.count && !survey_is_open(totals))
+	if (!is_asked && !opened.count && !closed.count && !survey_needs_help(h, totals))
 		return 0;
 	r = send_in_batches(v, &report, opened, closed);
 	(void)mem_free(h->ids);
@@ -166,7 +172,7 @@ static int report_in_background(struct volume *v)
 	const struct volume_totals totals = volume_totals(v);
 
 	if (!v->files->holds.used_ns)
-		return survey_is_open(totals) || totals.unlinked
+		return survey_needs_help(&v->files->holds, totals) || totals.unlinked
 			       ? send_report(v, &(NsHoldReport){NS_INIT(hold_report)})
 			       : 0;
 	int r = report(v);
@@ -218,15 +224,18 @@ int holds_register(struct volume *v)
 
 void holds_tend(struct volume *v)
 {
-	const struct holds *h = &v->files->holds;
+	struct holds *h = &v->files->holds;
 	const struct volume_totals totals = volume_totals(v);
 	bool is_reader = ns_format_has(v->format, NS_HOLDS) && h->used_ns;
 
+	h->is_stalled = h->pending_ns == totals.surveyed_ns;
+	h->pending_ns = totals.surveyed_ns < totals.last_survey_ns ? totals.surveyed_ns : -1;
 	if (is_reader) {
 		watch_use(v); /* surveys come through the session */
 		volume_poll_soon(v, INTERVAL_NS);
 	}
-	if (survey_is_open(totals) || (is_reader && (totals.unlinked || h->reported_ns < totals.survey_ns ||
-						     clock_mono_ns() - h->looked_ns >= INTERVAL_NS / 2)))
+	if (survey_needs_help(h, totals) ||
+	    (is_reader && (totals.unlinked || report_is_wanted(v, totals) ||
+			   clock_mono_ns() - h->looked_ns >= INTERVAL_NS / 2)))
 		job_run_now(v, JOB_REPORT_HOLDS);
 }

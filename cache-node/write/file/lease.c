@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cache-node/write/file/private.h"
+#include "common/message.h"
 
 #define LEASE_WAIT_NS (5 * NS_PER_S)
 #define HOLD_MIN_NS   (20 * NS_PER_MS) /* before a handover, so that each turn gets something done */
@@ -157,10 +158,12 @@ static void release(struct volume_file *f, bool closed, bool urgent)
 
 	if (!lease)
 		return;
+	CLEANUP(message_free) ProtobufCMessage *openers = (void *)atomic_exchange(&f->openers, NULL);
+
 	file_apply(f, FILE_LEASE_UNUSABLE);
 	if (volume_send(f->volume, NULL,
 			(NsRequest){NS_REQUEST(RELEASE), .lease = lease, .still_open = f->users != 0,
-				    .closed = closed, .urgent = urgent},
+				    .closed = closed, .urgent = urgent, .openers = (void *)openers},
 			&reply) != 0)
 		return;
 	/* A temporary file, and before format 3 an unlinked one, lives only as long as its lease. */
@@ -230,14 +233,18 @@ void file_hand_over(struct volume_file *f)
 
 /* ---- names ---- */
 
-struct volume_file *file_note_unlink(struct volume *v, const NsLease *lease, bool is_new, bool may_be_undone)
+struct volume_file *file_note_unlink(struct volume *v, const NsReply *reply, bool is_new, bool may_be_undone)
 {
+	const NsLease *lease = reply->lease;
 	bool is_ours = lease && strcmp(lease->node, volume_node(v)) == 0;
 	struct volume_file *f = is_ours ? file_get(v, lease->inode, true) : NULL;
 
 	if (!f)
 		return NULL;
 	file_apply(f, may_be_undone ? FILE_UNLINK_BEGAN : FILE_UNLINKED);
+	NsOpeners *openers = reply->openers ? message_copy(&reply->openers->base) : NULL;
+
+	(void)message_free((ProtobufCMessage *)atomic_exchange(&f->openers, openers));
 	f->unused_lease = is_new ? lease->id : 0;
 	f->orphan_lease = lease->id;
 	file_schedule(f);

@@ -40,6 +40,10 @@ struct holds {
 	_Atomic int64_t used_ns;     /* when a file was last open; 0: not since this node has left */
 	uint64_t *ids;               /* owned; sorted */
 	size_t count;
+
+	/* These are set by holds_tend() */
+	int64_t pending_ns;     /* Totals.surveyed_ns at the last poll, if a survey was open; else -1 */
+	atomic_bool is_stalled; /* two polls in a row have seen the same */
 };
 
 #define JOURNAL_SLOTS 256u
@@ -85,6 +89,7 @@ struct volume_file {
 	_Atomic uint64_t remote_changes;
 	_Atomic uint64_t orphan_lease; /* that came with an unlink */
 	_Atomic uint64_t unused_lease; /* the same, if the unlink has granted it */
+	NsOpeners *_Atomic openers;    /* owned; from the reply to that unlink, or NULL */
 
 	atomic_bool awaits_content;      /* a commit file that this node has created with O_TRUNC */
 	atomic_bool has_emptied_version; /* it held a closed version when it was last emptied */

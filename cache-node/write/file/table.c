@@ -11,6 +11,7 @@
 #include "common/base/fd.h"
 #include "common/base/list.h"
 #include "common/base/mem.h"
+#include "common/message.h"
 
 #define COMMIT_INTERVAL_NS (5 * NS_PER_S)
 
@@ -55,6 +56,7 @@ static void file_free(struct volume_file *f)
 	(void)mem_free(f->overlay.items);
 	(void)mem_free(f->holders);
 	(void)mem_free(f->usage);
+	(void)message_free((ProtobufCMessage *)f->openers);
 	(void)mem_free(f->path);
 	(void)mem_free(f);
 }

@@ -75,9 +75,9 @@ int room_wait_next(struct room_wait *w)
 		w->progress_ns = clock_mono_ns();
 	w->had_uploads = has_uploads;
 	const struct volume_totals totals = volume_totals(v);
-	int64_t patience_ns = has_uploads                             ? room_outage_timeout_ns()
-			      : totals.surveyed_ns < totals.survey_ns ? STALL_TIMEOUT_NS
-								      : COLLECTION_NS;
+	int64_t patience_ns = has_uploads                                  ? room_outage_timeout_ns()
+			      : totals.surveyed_ns < totals.last_survey_ns ? STALL_TIMEOUT_NS
+									   : COLLECTION_NS;
 
 	/* On a large cluster, some node always has uploads. */
 	bool is_moving = agenda_count_uploads(v, 0) || clock_mono_ns() - w->progress_ns < COLLECTION_NS;

@@ -129,7 +129,7 @@ static int settle(struct operation *o, int result, NsReply **ret)
 	o->settle.lease = random_id();
 	int r = volume_call(o->volume, NULL, o->settle, ret);
 	if (!r)
-		(void)file_note_unlink(o->volume, (*ret)->lease, false, false);
+		(void)file_note_unlink(o->volume, *ret, false, false);
 	for (size_t i = 0; i < o->count; i++)
 		volume_upload_ended(o->volume, o->claimed[i]->path);
 	for (size_t i = 0; !r && o->settle.outcome == NS_OUTCOME(DONE) && i < o->count; i++)

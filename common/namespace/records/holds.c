@@ -2,14 +2,14 @@
  * Which nodes have which files open (docs/design/writes.md).
  *
  * A node registers as a reader before it opens a file, and reports its open files from time to time. Each is a hold. An unlink
- * starts a survey, which ends once every reader has reported after the unlink.
+ * starts a survey, which ends once the readers that it asks have reported after the unlink.
  */
 #include <errno.h>
 
 #include "common/base/bytes.h"
 #include "common/namespace/records/records.h"
 
-static NsReader *reader_find(struct txn *t, uint64_t node)
+NsReader *holds_find_reader(struct txn *t, uint64_t node)
 {
 	return txn_get(t, key_id(t, TABLE_READER, node), NS_TYPE(reader));
 }
@@ -22,7 +22,7 @@ static void reader_remove(struct txn *t, uint64_t node)
 
 bool holds_have_other_readers(struct txn *t)
 {
-	return t->totals->readers > (reader_find(t, key_hash(t->q->node)) != NULL);
+	return t->totals->readers > (holds_find_reader(t, key_hash(t->q->node)) != NULL);
 }
 
 static void put_hold(struct txn *t, uint64_t file, int64_t time_ns)
@@ -36,7 +36,7 @@ static void put_hold(struct txn *t, uint64_t file, int64_t time_ns)
 static bool hold_is_valid(struct txn *t, const struct scan *s)
 {
 	int64_t time_ns = (int64_t)get_le64(s->value.p);
-	const NsReader *reader = reader_find(t, key_number(&s->at, 1));
+	const NsReader *reader = holds_find_reader(t, key_number(&s->at, 1));
 
 	return reader && time_ns >= reader->epoch_ns;
 }
@@ -63,6 +63,39 @@ void holds_start_survey(struct txn *t)
 	t->totals->survey_ns = t->now;
 }
 
+/* Returns whether the survey has to wait for @node. */
+static bool ask_reader(struct txn *t, uint64_t node)
+{
+	NsReader *reader = holds_find_reader(t, node);
+
+	if (!reader || reader->silent) /* the second has yet to answer an earlier survey */
+		return false;
+	if (t->q->urgent || !reader->wanted_ns)
+		(void)txn_note(t, NS_ITEM(SURVEY), node, "", false);
+	reader->wanted_ns = t->totals->named_survey_ns = t->now;
+	reader->asked_ns = reader->asked_ns ? reader->asked_ns : t->now;
+	txn_put(t, key_id(t, TABLE_READER, node), &reader->base);
+	return true;
+}
+
+bool holds_start_named_survey(struct txn *t, const NsInode *n, const NsOpeners *openers, bool with_sender)
+{
+	bool any = with_sender && ask_reader(t, key_hash(t->q->node));
+	size_t holders = 0;
+
+	for (size_t i = 0; i < openers->n_nodes; i++)
+		any |= ask_reader(t, openers->nodes[i]);
+	/* These may have closed it since. */
+	for (struct scan s = scan_prefix(key_id(t, TABLE_HOLD, ns_file_id(n))); scan_next(t, &s);) {
+		if (++holders > NS_OPENERS_MAX) {
+			holds_start_survey(t);
+			return true;
+		}
+		any |= ask_reader(t, key_number(&s.at, 1));
+	}
+	return any;
+}
+
 bool holds_are_undecided(struct txn *t, const NsInode *n)
 {
 	return n->unlinked_ns && !n->lease && !holds_exist(t, n);
@@ -71,7 +104,7 @@ bool holds_are_undecided(struct txn *t, const NsInode *n)
 void holds_apply_report(struct txn *t, const NsHoldReport *report)
 {
 	uint64_t node = key_hash(t->q->node);
-	NsReader *reader = reader_find(t, node);
+	NsReader *reader = holds_find_reader(t, node);
 	bool is_full = report->kind == NS_REPORT(FULL);
 	int64_t epoch_ns = report->epoch_ns ? report->epoch_ns : t->now;
 
@@ -92,9 +125,11 @@ void holds_apply_report(struct txn *t, const NsHoldReport *report)
 		put_hold(t, report->closed[i], 0);
 	if (reader && report->more)
 		return;
-	const NsReader updated = {NS_INIT(reader), .epoch_ns = epoch_ns,
-				  .reported_ns = report->more ? 0 : MIN(report->time_ns, t->now)};
+	NsReader updated = {NS_INIT(reader), .epoch_ns = epoch_ns,
+			    .reported_ns = report->more ? 0 : MIN(report->time_ns, t->now)};
 
+	if (reader && reader->wanted_ns > updated.reported_ns)
+		updated.wanted_ns = reader->wanted_ns;
 	t->totals->readers += !reader;
 	txn_put(t, key_id(t, TABLE_READER, node), &updated.base);
 }
@@ -102,12 +137,12 @@ void holds_apply_report(struct txn *t, const NsHoldReport *report)
 /* A silent reader keeps the holds that it has reported, but delays no other deletion. */
 void holds_advance_survey(struct txn *t, const NsHoldReport *report)
 {
-	int64_t surveyed_ns = t->totals->survey_ns;
+	int64_t surveyed_ns = ns_last_survey_ns(t->totals);
 
 	for (struct scan s = scan_table(t, TABLE_READER); scan_next(t, &s);) {
 		NsReader *reader = txn_decode(t, NS_TYPE(reader), s.value);
 
-		if (reader->reported_ns >= t->totals->survey_ns)
+		if (reader->reported_ns >= MAX(t->totals->survey_ns, reader->wanted_ns))
 			continue;
 		int64_t silence_ns =
 			reader->asked_ns ? MIN(t->now - reader->asked_ns, report->contact_ns) : 0;
@@ -133,6 +168,11 @@ void restore_readers(struct txn *t)
 	for (struct scan s = scan_table(t, TABLE_READER); scan_next(t, &s);)
 		reader_remove(t, key_number(&s.at, 0));
 	holds_start_survey(t);
+}
+
+struct scan holds_scan_readers(const struct txn *t)
+{
+	return scan_table(t, TABLE_READER);
 }
 
 struct scan holds_scan(const struct txn *t)

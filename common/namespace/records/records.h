@@ -291,6 +291,16 @@ void holds_sweep(struct txn *t, const struct scan *s);
 /* Asks all readers for a report. */
 void holds_start_survey(struct txn *t);
 
+/* Asks for a report from the @openers of the unlinked file @n, the nodes that have reported it as open, and @with_sender the
+ * sender. False if there is nobody to wait for. */
+bool holds_start_named_survey(struct txn *t, const NsInode *n, const NsOpeners *openers, bool with_sender);
+
+/* The reader whose name has the hash @node, or NULL. */
+NsReader *holds_find_reader(struct txn *t, uint64_t node);
+
+/* Scans all readers. Each key has the hash of a name. */
+struct scan holds_scan_readers(const struct txn *t);
+
 /* Scans all holds. */
 struct scan holds_scan(const struct txn *t);
 

@@ -14,13 +14,20 @@ static void holds_retain(struct txn *t, NsInode *n, const NsLease *ended)
 	/* Only the RELEASE of a lease that came with the unlink is sure to have been sent after the file's last open. */
 	bool sender_has_closed =
 		t->q->op == NS_OP(RELEASE) && !t->q->still_open && ended->renewed_ns == n->unlinked_ns;
+	const NsOpeners *openers = t->q->openers;
+	/* The unlink may have been undone and repeated since the list was made. */
+	bool names_readers = txn_has(t, NS_NAMED_SURVEYS) && t->q->op == NS_OP(RELEASE) && openers &&
+			     openers->unlinked_ns == n->unlinked_ns && openers->n_nodes <= NS_OPENERS_MAX;
+	bool may_be_open = names_readers ? holds_start_named_survey(t, n, openers, !sender_has_closed)
+					 : holds_have_other_readers(t);
 
-	if (sender_has_closed && !holds_have_other_readers(t) && !holds_exist(t, n)) {
+	if (sender_has_closed && !may_be_open && !holds_exist(t, n)) {
 		(void)inode_release(t, n, RELEASE_UNUSED);
 		return;
 	}
 	unlinked_add(t, n);
-	holds_start_survey(t);
+	if (!names_readers || !may_be_open)
+		holds_start_survey(t);
 }
 
 static void destroy_unused(struct txn *t)
@@ -50,7 +57,7 @@ void ns_op_hold(struct txn *t)
 	holds_advance_survey(t, report);
 	/* The report that ends a survey, or any after it, finds what was closed meanwhile. */
 	if (!txn_has(t, NS_LAZY_RELEASES) || t->q->cursor.len || t->totals->surveyed_ns != surveyed_ns ||
-	    surveyed_ns >= t->totals->survey_ns)
+	    surveyed_ns >= ns_last_survey_ns(t->totals))
 		destroy_unused(t);
 }
 
