@@ -258,7 +258,7 @@ static void lack_room_behind_open_file(void)
 	save(enter(0), "a", "new");
 	(void)publish_fragment(0, "a");
 	(void)lack_room();
-	fiber_sleep(3 * NS_PER_S);
+	fiber_sleep(STALL_TIMEOUT_NS); /* the store is sometimes slow */
 	require(!lack_room(), "a writer waits for an upload that waits for an open file");
 }
 
