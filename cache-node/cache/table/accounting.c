@@ -7,7 +7,6 @@
 #include "cache-node/cache/table/ledger.h"
 #include "cache-node/cache/table/sampler.h"
 #include "cache-node/cache/table/state.h"
-#include "common/base/lock.h"
 
 uint16_t cache_share_of(struct cache *c, uint32_t dataset)
 {
@@ -23,13 +22,11 @@ uint16_t cache_share_of(struct cache *c, uint32_t dataset)
 
 int table_regroup(struct cache *c, uint16_t number)
 {
-	LOCK_GUARD(&c->table->lock);
-	int r = share_is_apart(&c->storage.shares, number) ? ledger_split(c, number) : ledger_join(c, number);
+	int r = ledger_regroup(c, number);
 	uint16_t joint = share_next_joint(&c->storage.shares, number, 0);
 
 	for (; joint && r == 0; joint = share_next_joint(&c->storage.shares, number, joint))
-		r = share_is_apart(&c->storage.shares, joint) ? ledger_split(c, joint)
-							      : ledger_join(c, joint);
+		r = ledger_regroup(c, joint);
 	return r;
 }
 

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <pthread.h>
+#include <sched.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -48,6 +49,7 @@ static int pool_add(struct cache *c, uint16_t share)
 
 int ledger_init(struct cache *c)
 {
+	(void)pthread_mutex_init(&c->table->ledger.regrouping, NULL);
 	c->table->ledger.number = mem_calloc(SHARES_MAX, sizeof *c->table->ledger.number);
 	return c->table->ledger.number ? pool_add(c, SHARE_NOBODYS) : -ENOMEM;
 }
@@ -67,11 +69,31 @@ static struct policy *policy_at(const struct cache *c, uint16_t share, size_t ti
 	return c->table->ledger.pools[c->table->ledger.number[share]].policies[tier];
 }
 
-/* An object that moves from one pool to another. */
+/* The same for the object @key, which moves there now if its share is migrating. */
+static struct policy *policy_for(const struct cache *c, uint16_t share, size_t tier, uint64_t key)
+{
+	const struct migration *m = &c->table->ledger.migration;
+	struct policy *p = policy_at(c, share, tier);
+
+	if (m->from && m->share == share)
+		policy_transfer(m->from[tier], p, key);
+	return p;
+}
+
+/* ---- moving a share between pools ---- */
+
 struct migrant {
-	uint64_t key, bytes;
+	uint64_t key;
 	int64_t used_ns;
 	size_t tier;
+};
+
+/* The objects of a share that has just got another pool. */
+struct migrants {
+	struct migration migration;
+	bool in_slices;      /* the lock is given up now and then */
+	struct migrant *all; /* owned */
+	size_t count, room;
 };
 
 static int younger_first(const void *a, const void *b)
@@ -80,75 +102,121 @@ static int younger_first(const void *a, const void *b)
 	return x->used_ns > y->used_ns ? -1 : x->used_ns < y->used_ns;
 }
 
-/* All objects of a share that a policy knows. *ret is the caller's. 0, -ENOMEM. */
-static int migrants_of(struct cache *c, uint16_t share, struct migrant **ret, size_t *ret_count)
+static void let_others_run(struct cache *c)
 {
-	size_t n = 0;
-	/* A new dataset has none, and costs no scan. */
-	size_t indexed = share_get(&c->storage.shares, share).objects ? c->table->index.count : 0;
-	struct migrant *all = mem_resize(NULL, indexed + c->table->live + 1, sizeof *all);
-	if (!all)
-		return -ENOMEM;
-	struct index_cursor at = {0};
-	for (const struct index_entry *e; indexed && (e = index_next(&c->table->index, &at));)
-		if (e->share == share)
-			all[n++] = (struct migrant){index_key(&e->id), e->bytes, e->used_ns, e->tier};
-	for (size_t i = 0; i < c->table->bucket_count; i++)
-		for (struct cache_object *o = c->table->buckets[i]; o; o = o->next)
-			if (o->listed && o->share == share)
-				all[n++] = (struct migrant){index_key(&o->id), object_charged(o),
-							    atomic_load(&o->used_ns), o->listed - 1u};
-	qsort(all, n, sizeof *all, younger_first);
-	*ret = all;
-	*ret_count = n;
-	return 0;
+	(void)pthread_mutex_unlock(&c->table->lock);
+	(void)sched_yield();
+	(void)pthread_mutex_lock(&c->table->lock);
 }
 
-static void move_all(const struct pool_of_share *from, const struct pool_of_share *to,
-		     const struct migrant *all, size_t count)
+/* The object may have gone to another share since it was found. */
+static void move_one(struct cache *c, const struct migration *m, struct migrant one)
 {
-	for (size_t i = 0; i < count; i++) {
-		policy_remove(from->policies[all[i].tier], all[i].key);
-		/* Without memory it is no victim until it is told of again. */
-		(void)!policy_restore(to->policies[all[i].tier], all[i].key, all[i].bytes);
+	const struct cache_object *o = cache_find_key(c, one.key);
+	const struct index_entry *e = index_find_key(&c->table->index, one.key);
+
+	if (e ? e->share == m->share : o && o->listed && o->share == m->share)
+		policy_transfer(m->from[one.tier], policy_at(c, m->share, one.tier), one.key);
+}
+
+static void add_migrant(struct cache *c, struct migrants *m, struct migrant one)
+{
+	if (m->count < m->room)
+		m->all[m->count++] = one;
+	else
+		move_one(c, &m->migration, one);
+}
+
+/* No entry changes its segment. One that is missed because it is live meanwhile meets policy_for() on its way. */
+static void find_indexed(struct cache *c, struct migrants *m)
+{
+	struct index_cursor at = {0};
+	uint32_t segment = 0;
+	size_t seen = 0;
+
+	for (const struct index_entry *e; (e = index_next(&c->table->index, &at)); segment = at.segment) {
+		if (m->in_slices && ++seen > INDEX_ENTRIES_AT_ONCE && at.segment != segment) {
+			at.slot = 0;
+			seen = 0;
+			let_others_run(c);
+		} else if (e->share == m->migration.share) {
+			add_migrant(c, m, (struct migrant){index_key(&e->id), e->used_ns, e->tier});
+		}
 	}
+}
+
+/* They keep the order of their last uses. */
+static void migrate(struct cache *c, struct migrants *m, bool scans_index)
+{
+	if (scans_index)
+		find_indexed(c, m);
+	for (size_t i = 0; i < c->table->bucket_count; i++)
+		for (struct cache_object *o = c->table->buckets[i]; o; o = o->next)
+			if (o->listed && o->share == m->migration.share)
+				add_migrant(c, m,
+					    (struct migrant){index_key(&o->id), atomic_load(&o->used_ns),
+							     o->listed - 1u});
+	if (m->in_slices)
+		(void)pthread_mutex_unlock(&c->table->lock);
+	qsort(m->all, m->count, sizeof *m->all, younger_first);
+	if (m->in_slices)
+		(void)pthread_mutex_lock(&c->table->lock);
+	for (size_t i = 0; i < m->count; i++) {
+		move_one(c, &m->migration, m->all[i]);
+		if (m->in_slices && (i + 1) % INDEX_ENTRIES_AT_ONCE == 0)
+			let_others_run(c);
+	}
+}
+
+static void pool_remove(struct cache *c, size_t number)
+{
+	struct ledger *l = &c->table->ledger;
+
+	pool_free(c, &l->pools[number]);
+	l->pools[number] = l->pools[--l->count]; /* the last takes its place */
+	if (number < l->count)
+		l->number[l->pools[number].share] = (uint16_t)number;
+}
+
+/* Gives @share a pool of its own if it has none, and else takes that back. */
+static int change_pool(struct cache *c, uint16_t share, bool in_slices)
+{
+	struct ledger *l = &c->table->ledger;
+	size_t number = l->number[share];
+	uint64_t objects = share_get(&c->storage.shares, share).objects;
+	struct migrants m = {.migration = {share, l->pools[number].policies},
+			     .in_slices = in_slices,
+			     .room = MIN(objects, c->table->index.count) + c->table->live + 1};
+
+	m.all = mem_resize(NULL, m.room, sizeof *m.all);
+	int r = !m.all ? -ENOMEM : number ? 0 : pool_add(c, share);
+	if (!r) {
+		l->number[share] = number ? 0 : l->number[share];
+		l->migration = in_slices ? m.migration : l->migration;
+		/* A new dataset has no object, and a new joint share only the live one that it was made for. */
+		migrate(c, &m, objects > !in_slices);
+		l->migration.from = in_slices ? NULL : l->migration.from;
+	}
+	if (!r && number)
+		pool_remove(c, number);
+	(void)mem_free(m.all);
+	return r;
 }
 
 int ledger_split(struct cache *c, uint16_t share)
 {
-	struct migrant *all;
-	size_t count;
-	if (c->table->ledger.number[share])
-		return 0;
-	int r = migrants_of(c, share, &all, &count);
-	if (r)
-		return r;
-	r = pool_add(c, share);
-	if (r == 0)
-		move_all(&c->table->ledger.pools[0], &c->table->ledger.pools[c->table->ledger.count - 1], all,
-			 count);
-	(void)mem_free(all);
-	return r;
+	return c->table->ledger.number[share] ? 0 : change_pool(c, share, false);
 }
 
-int ledger_join(struct cache *c, uint16_t share)
+int ledger_regroup(struct cache *c, uint16_t share)
 {
-	struct ledger *l = &c->table->ledger;
-	struct migrant *all;
-	size_t count, number = l->number[share];
-	if (!number)
-		return 0;
-	int r = migrants_of(c, share, &all, &count);
-	if (r)
-		return r;
-	move_all(&l->pools[number], &l->pools[0], all, count);
-	(void)mem_free(all);
-	pool_free(c, &l->pools[number]);
-	l->number[share] = 0;
-	l->pools[number] = l->pools[--l->count]; /* the last takes its place */
-	if (number < l->count)
-		l->number[l->pools[number].share] = (uint16_t)number;
-	return 0;
+	LOCK_GUARD(&c->table->ledger.regrouping);
+	(void)pthread_mutex_lock(&c->table->lock);
+	bool has_pool = c->table->ledger.number[share] != 0;
+	int r = share_is_apart(&c->storage.shares, share) == has_pool ? 0 : change_pool(c, share, true);
+
+	(void)pthread_mutex_unlock(&c->table->lock);
+	return r;
 }
 
 void ledger_stats(const struct cache *c, size_t tier, struct policy_stats *ret)
@@ -174,7 +242,7 @@ void ledger_stats(const struct cache *c, size_t tier, struct policy_stats *ret)
 /* The policy that knows @o; NULL: none. */
 static struct policy *policy_of(const struct cache_object *o)
 {
-	return o->listed ? policy_at(o->cache, o->share, o->listed - 1u) : NULL;
+	return o->listed ? policy_for(o->cache, o->share, o->listed - 1u, index_key(&o->id)) : NULL;
 }
 
 /* Moves @o to the policy of @t. */
@@ -207,7 +275,8 @@ void ledger_restore(struct cache_object *o, struct tier *t, uint64_t bytes)
 void ledger_restore_indexed(struct cache *c, const struct index_entry *e)
 {
 	changes_note(c, &e->id, e->share);
-	(void)!policy_restore(policy_at(c, e->share, e->tier), index_key(&e->id), e->bytes); /* as above */
+	(void)!policy_restore(policy_for(c, e->share, e->tier, index_key(&e->id)), index_key(&e->id),
+			      e->bytes);
 }
 
 void ledger_prefetch(const struct cache *c, size_t tier, const uint64_t *keys, size_t count)
@@ -218,7 +287,7 @@ void ledger_prefetch(const struct cache *c, size_t tier, const uint64_t *keys, s
 void ledger_remove_indexed(struct cache *c, const struct index_entry *e)
 {
 	changes_note(c, &e->id, e->share);
-	policy_remove(policy_at(c, e->share, e->tier), index_key(&e->id));
+	policy_remove(policy_for(c, e->share, e->tier, index_key(&e->id)), index_key(&e->id));
 }
 
 bool ledger_again(struct cache *c, size_t tier, uint64_t key)
@@ -228,7 +297,7 @@ bool ledger_again(struct cache *c, size_t tier, uint64_t key)
 	if (o && o->listed == tier + 1)
 		ledger_put(o, &c->storage.tiers[tier], object_charged(o));
 	else if (e && e->tier == tier)
-		(void)!policy_put(policy_at(c, e->share, tier), key, e->bytes); /* as above */
+		(void)!policy_put(policy_for(c, e->share, tier, key), key, e->bytes); /* as above */
 	else
 		return false;
 	return true;
@@ -248,6 +317,7 @@ void ledger_move(struct cache_object *o, uint16_t share, uint64_t bytes)
 	const struct cache *c = o->cache;
 	uint16_t listed = o->listed;
 	o->differs_from_index = true;
+	(void)policy_of(o); /* it leaves a pool that is being emptied */
 	if (listed && c->table->ledger.number[o->share] != c->table->ledger.number[share]) {
 		ledger_remove(o);
 		o->share = share;
@@ -447,7 +517,10 @@ static size_t over_of(struct cache *c, bool joint)
 	int64_t most = INT64_MIN;
 	for (size_t i = 1; i < c->table->ledger.count; i++) {
 		const struct pool_of_share *p = &c->table->ledger.pools[i];
-		if (share_is_joint(&c->storage.shares, p->share) != joint)
+		/* Its oldest objects arrive last. */
+		bool is_migrating =
+			c->table->ledger.migration.from && c->table->ledger.migration.share == p->share;
+		if (is_migrating || share_is_joint(&c->storage.shares, p->share) != joint)
 			continue;
 		enum share_over over = share_over(&c->storage.shares, p->share);
 		if (over == SHARE_WITHIN || is_stuck(c, p))

@@ -44,9 +44,12 @@ void ledger_served(struct cache_object *o, uint64_t bytes);
 /* Under no lock: it has no openers any more and may be a victim. */
 void ledger_release(struct cache_object *o);
 
-/* Gives a share a pool of its own, or takes it back. Looks at every object: for when limits change. 0, -ENOMEM: as before. */
+/* Gives a share a pool of its own, under the lock throughout. That looks at every object, unless the share has only one.
+ * 0, -ENOMEM: as before. */
 MUST_CHECK int ledger_split(struct cache *c, uint16_t share);
-MUST_CHECK int ledger_join(struct cache *c, uint16_t share);
+/* Under no lock: gives a share a pool of its own or takes it back, as its limits say. It looks at every object, and takes the
+ * lock for a few thousand at a time. Results as above. */
+MUST_CHECK int ledger_regroup(struct cache *c, uint16_t share);
 
 /* Eviction begins: what may go is asked anew. */
 void ledger_begin(struct cache *c);

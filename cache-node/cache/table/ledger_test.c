@@ -359,6 +359,87 @@ static void eviction_among_many_objects_holds_the_lock_for_moments(void **state)
 	tier_give(&c->storage.tiers[0], SHARE_NOBODYS, s.objects * 1024); /* they never were */
 }
 
+#define MIGRANTS 40000u
+
+struct churn {
+	struct cache *cache;
+	uint16_t share;
+	atomic_bool stop;
+	_Atomic uint64_t during_migrations;
+};
+
+/* The even ones belong to the share. */
+static struct index_entry churn_entry(const struct churn *ch, uint64_t i)
+{
+	return (struct index_entry){.id = hash256_of(&i, sizeof i),
+				    .bytes = 1,
+				    .used_ns = (int64_t)i + 1,
+				    .share = i % 2 ? SHARE_NOBODYS : ch->share};
+}
+
+/* Takes entries out of the index, and puts each back in its next turn. */
+static void *run_churn(void *arg)
+{
+	struct churn *ch = arg;
+	struct cache *c = ch->cache;
+
+	for (uint64_t i = 0; !atomic_load(&ch->stop) || i % 2; i++) {
+		const struct index_entry e = churn_entry(ch, i / 2 * 7919 % MIGRANTS);
+
+		(void)pthread_mutex_lock(&c->table->lock);
+		ch->during_migrations += c->table->ledger.migration.from != NULL;
+		CHECK(i % 2 ? index_put(&c->table->index, &e) == 0
+			    : index_take(&c->table->index, &e.id, NULL));
+		(i % 2 ? ledger_restore_indexed : ledger_remove_indexed)(c, &e);
+		(void)pthread_mutex_unlock(&c->table->lock);
+		(void)usleep(10);
+	}
+	return NULL;
+}
+
+static uint64_t objects_in_pool(struct cache *c, size_t pool)
+{
+	struct policy_stats s;
+
+	policy_stats_get(c->table->ledger.pools[pool].policies[0], &s);
+	return s.small + s.main;
+}
+
+static void a_pin_comes_and_goes_while_the_index_is_in_use(void **state)
+{
+	struct cache *c = ((struct rig *)*state)->cache;
+	struct churn ch = {.cache = c};
+
+	cache_settle(c);
+	assert_int_equal(cache_dataset_tell(c, 1, "many", &(struct cache_limits){0}), 0);
+	ch.share = cache_share_of(c, 1);
+	(void)pthread_mutex_lock(&c->table->lock);
+	for (uint64_t i = 0; i < MIGRANTS; i++) {
+		const struct index_entry e = churn_entry(&ch, i);
+
+		assert_int_equal(index_put(&c->table->index, &e), 0);
+		tier_came(&c->storage.tiers[0], e.share, false);
+		ledger_restore_indexed(c, &e);
+	}
+	(void)pthread_mutex_unlock(&c->table->lock);
+	for (unsigned round = 0; round < 6 || ch.during_migrations < 20; round++) {
+		bool pin = round % 2 == 0;
+		pthread_t thread;
+
+		assert_true(round < 5000);
+		ch.stop = false;
+		assert_int_equal(pthread_create(&thread, NULL, run_churn, &ch), 0);
+		assert_int_equal(cache_dataset_tell(c, 1, "many", &(struct cache_limits){.pin = pin}), 0);
+		ch.stop = true;
+		pthread_join(thread, NULL);
+		cache_settle(c);
+		assert_int_equal(c->table->ledger.count, 1 + pin);
+		assert_int_equal(objects_in_pool(c, 0), pin ? MIGRANTS / 2 : MIGRANTS);
+		if (pin)
+			assert_int_equal(objects_in_pool(c, 1), MIGRANTS / 2);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -370,6 +451,7 @@ int main(void)
 		T(after_a_restart_the_oldest_go_first),
 		T(after_a_restart_those_not_used_for_longest_go_first_whatever_their_files_say),
 		T(an_index_that_is_full_makes_room_although_the_tier_has_some),
+		T(a_pin_comes_and_goes_while_the_index_is_in_use),
 		T(open_objects_stay_until_they_are_let_go),
 		T(who_looks_at_an_object_does_not_use_it),
 		T(what_left_is_told_with_its_name_and_why),

@@ -399,6 +399,15 @@ void policy_remove(struct policy *p, uint64_t key)
 	release(p, i);
 }
 
+void policy_transfer(struct policy *from, struct policy *to, uint64_t key)
+{
+	uint32_t i = find(from, key);
+	if (i == NONE || from->entries[i].queue == GHOST)
+		return;
+	(void)!policy_restore(to, key, from->entries[i].bytes);
+	policy_remove(from, key);
+}
+
 void policy_release(struct policy *p, uint64_t key)
 {
 	uint32_t i = find(p, key);

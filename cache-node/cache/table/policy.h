@@ -76,6 +76,9 @@ uint32_t policy_uses(const struct policy *p, uint64_t key);
 /* It went by another way than policy_evict(): no ghost stays of it. What is a ghost already remains one. */
 void policy_remove(struct policy *p, uint64_t key);
 
+/* Moves an object, if @from has it, as policy_remove() and policy_restore() do. Without memory it is in neither. */
+void policy_transfer(struct policy *from, struct policy *to, uint64_t key);
+
 /* What its owner says of an object that would go. */
 enum policy_answer {
 	POLICY_GO = 1,

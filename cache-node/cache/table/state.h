@@ -19,7 +19,12 @@ struct pool_of_share {
 struct ledger {
 	struct pool_of_share *pools; /* the first is that of all others */
 	size_t count;
-	uint16_t *number; /* of a share's pool; SHARES_MAX of them */
+	uint16_t *number;           /* of a share's pool; SHARES_MAX of them */
+	pthread_mutex_t regrouping; /* held throughout a migration; before table.lock */
+	struct migration {
+		uint16_t share;
+		struct policy **from; /* those that some of its objects are still in; NULL: none migrates */
+	} migration;
 };
 
 struct object_table {
