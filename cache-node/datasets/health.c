@@ -101,6 +101,11 @@ static void on_read_ended(void *ctx, uint32_t source, const char *key, int statu
 	if (status == -ESTALE && is_writable(d))
 		return;
 	(void)pthread_mutex_lock(&h->lock);
+	h->errors = h->errors ? h->errors : mem_calloc(1, sizeof *h->errors);
+	if (!h->errors) {
+		(void)pthread_mutex_unlock(&h->lock);
+		return;
+	}
 	if (status) {
 		const char *cause = err_words(err, status);
 		if (status == -ETIMEDOUT && is_current(&h->read_retry) && h->read_retry.source == source) {
@@ -108,12 +113,12 @@ static void on_read_ended(void *ctx, uint32_t source, const char *key, int statu
 				       h->read_retry.err.text);
 			cause = message;
 		}
-		read_errors_add(&h->errors, source, key, status, cause, clock_wall_ns())->version = version;
+		read_errors_add(h->errors, source, key, status, cause, clock_wall_ns())->version = version;
 	} else {
-		read_errors_recover(&h->errors, source, key);
-		read_errors_expire(&h->errors, clock_wall_ns());
+		read_errors_recover(h->errors, source, key);
+		read_errors_expire(h->errors, clock_wall_ns());
 	}
-	atomic_store(&h->has_errors, h->errors.count > 0);
+	atomic_store(&h->has_errors, h->errors->count > 0);
 	(void)pthread_mutex_unlock(&h->lock);
 }
 
@@ -122,7 +127,8 @@ void dataset_health_new_credentials(struct node_dataset *d, size_t source)
 	if (d->set->read[source])
 		source_denial_forget(d->set->read[source]);
 	(void)pthread_mutex_lock(&d->health.lock);
-	read_errors_supersede(&d->health.errors, (uint32_t)source);
+	if (d->health.errors)
+		read_errors_supersede(d->health.errors, (uint32_t)source);
 	(void)pthread_mutex_unlock(&d->health.lock);
 }
 
@@ -183,10 +189,12 @@ void dataset_health_report(struct node_dataset *d, Larder__V1__DatasetStatus *s)
 	struct dataset_health *h = &d->health;
 
 	(void)pthread_mutex_lock(&h->lock);
-	read_errors_expire(&h->errors, clock_wall_ns());
-	s->read_errors = h->errors.total;
-	for (size_t i = 0; i < h->errors.count; i++)
-		add_read_error(d, &h->errors.recent[i], s);
+	if (h->errors) {
+		read_errors_expire(h->errors, clock_wall_ns());
+		s->read_errors = h->errors->total;
+		for (size_t i = 0; i < h->errors->count; i++)
+			add_read_error(d, &h->errors->recent[i], s);
+	}
 	if (d->sync_began_ns && h->list_retry.at_ns > d->sync_began_ns && is_current(&h->list_retry)) {
 		s->sync_retry = escape_printable(mem_strdup(h->list_retry.err.text));
 		dataset_status_warn(s, mem_printf("the listing is retrying: %s", h->list_retry.err.text));

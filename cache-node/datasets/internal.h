@@ -70,9 +70,9 @@ struct last_retry {
 
 /* What the sources report (health.c). */
 struct dataset_health {
-	pthread_mutex_t lock;    /* guards the rest; taken last, also under locks of the cache */
-	_Atomic bool has_errors; /* spares successful reads the lock */
-	struct read_errors errors;
+	pthread_mutex_t lock;       /* guards the rest; taken last, also under locks of the cache */
+	_Atomic bool has_errors;    /* spares successful reads the lock */
+	struct read_errors *errors; /* owned; NULL until a read fails */
 	struct last_retry read_retry, list_retry;
 };
 

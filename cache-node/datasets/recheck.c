@@ -106,7 +106,7 @@ void recheck_run(struct node_dataset *d)
 	const int64_t deadline_ns = clock_mono_ns() + ROUND_NS;
 
 	(void)pthread_mutex_lock(&d->health.lock);
-	const struct read_errors errors = d->health.errors;
+	const struct read_errors errors = d->health.errors ? *d->health.errors : (struct read_errors){0};
 	(void)pthread_mutex_unlock(&d->health.lock);
 	for (size_t i = 0; i < errors.count && clock_mono_ns() < deadline_ns; i++) {
 		const struct read_error *e = &errors.recent[i];

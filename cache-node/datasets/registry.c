@@ -103,6 +103,7 @@ static void destroy(struct node_dataset *d)
 	events_done(d);
 	(void)conflicts_free(d->conflicts);
 	syncing_forget(&d->unmatched);
+	(void)mem_free(d->health.errors);
 	(void)pthread_mutex_destroy(&d->health.lock);
 	(void)pthread_mutex_destroy(&d->lock);
 	(void)pthread_cond_destroy(&d->changed);
