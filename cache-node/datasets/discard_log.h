@@ -25,6 +25,7 @@ struct discard_log {
  * @expendable. False if there is no room. */
 bool discard_log_add(struct discard_log *l, struct discard f, uint64_t expendable);
 
+/* Sets the size in the record of @file to 0, if there is one. */
 void discard_log_withdraw(struct discard_log *l, const struct hash256 *file);
 
 /* The record with that @number, which is in the log. */

@@ -234,7 +234,8 @@ static void put_secured(struct test_node *t, unsigned number)
 		test_put(
 			t, 1, NULL,
 			"apiVersion: larder.dev/v1alpha1\nkind: Dataset\nmetadata: {name: d%u}\nspec:\n  sources:\n"
-			"    - mountPath: /\n      s3: {bucket: bucket, endpoint: \"https://127.0.0.1:9\", caSecretRef: {name: missing}}\n"
+			"    - mountPath: /\n"
+			"      s3: {bucket: bucket, endpoint: \"https://127.0.0.1:9\", caSecretRef: {name: missing}}\n"
 			"      secretRef: {name: k%u}\n",
 			number, number),
 		0);

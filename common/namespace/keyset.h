@@ -18,6 +18,7 @@ struct keyset {
 /* False if memory is exhausted. */
 MUST_CHECK bool keyset_add(struct keyset *s, uint64_t key);
 
+/* Whether @key is in the set. */
 bool keyset_has(const struct keyset *s, uint64_t key);
 
 /* Whether @key was in the set. */
