@@ -152,6 +152,7 @@ struct node_dataset {
 	struct resync resync;
 	struct dataset_events events;
 	struct dataset_list unmatched; /* warnings of the last full listing by this node */
+	char *incomplete;              /* owned; as in sync_result, of the last sync by this node */
 	uint64_t wanted, finished;     /* syncs asked for, and done */
 	bool want_all;                 /* they are of everything; else of these globs */
 	bool due_all;                  /* the sync that is due is of everything, whatever sync.paths says */

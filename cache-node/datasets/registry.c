@@ -102,6 +102,7 @@ static void destroy(struct node_dataset *d)
 	syncing_forget(&d->want);
 	events_done(d);
 	(void)conflicts_free(d->conflicts);
+	(void)mem_free(d->incomplete);
 	syncing_forget(&d->unmatched);
 	(void)mem_free(d->health.errors);
 	(void)pthread_mutex_destroy(&d->health.lock);

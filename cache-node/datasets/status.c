@@ -123,6 +123,8 @@ static void warn_denials(const struct node_dataset *d, Larder__V1__DatasetStatus
 
 static void add_warnings(const struct node_dataset *d, Larder__V1__DatasetStatus *s)
 {
+	if (d->incomplete) /* uploads are routine, so they do not degrade the dataset */
+		dataset_status_recount(s, mem_strdup(d->incomplete));
 	if (d->reach.why[0])
 		dataset_status_warn(s, mem_strdup(d->reach.why));
 	if (d->stats.no_validator)

@@ -106,6 +106,8 @@ static void note_result(struct node_dataset *d, const struct sync_result *result
 	d->stats = result->stats;
 	(void)conflicts_free(d->conflicts);
 	d->conflicts = result->conflicts;
+	(void)mem_free(d->incomplete);
+	d->incomplete = result->incomplete;
 	if (result->whole || result->moved) {
 		syncing_forget(&d->unmatched);
 		d->unmatched = result->unmatched;

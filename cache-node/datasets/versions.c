@@ -79,6 +79,7 @@ void versions_adopt_head(struct node_dataset *d)
 	if (head.version != d->head.version) {
 		manifest_stats_get(m, &d->stats);
 		syncing_forget(&d->unmatched); /* the node that listed it reports them */
+		d->incomplete = mem_free(d->incomplete);
 	}
 	d->head = head;
 	d->detached = false;

@@ -1,6 +1,7 @@
 #include "cache-node/sync/incomplete.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "common/base/mem.h"
@@ -62,8 +63,35 @@ int incomplete_omit(struct incomplete *set, struct manifest_builder *builder, st
 	return 0;
 }
 
+static void copy_all(struct changed_keys *to, const struct changed_keys *from)
+{
+	for (size_t i = 0; i < from->count; i++)
+		changed_keys_copy(to, &from->items[i]);
+}
+
+char *incomplete_warning(const struct incomplete *set)
+{
+	struct changed_keys all = {0};
+	char more[48] = "", *text = NULL;
+
+	copy_all(&all, &set->unlisted);
+	for (size_t i = 0; i < LENGTH(set->paths); i++)
+		copy_all(&all, &set->paths[i]);
+	changed_keys_sort(&all);
+	if (all.count > 1)
+		(void)snprintf(more, sizeof more, " and %zu more", all.count - 1);
+	if (all.count)
+		text = mem_printf(
+			"syncs leave out directories that are still being uploaded: \"%.300s\"%s; if an upload was abandoned,"
+			" delete the object " NS_MARKER_PREFIX "NAME beside its directory",
+			all.items[0].key, more);
+	changed_keys_done(&all);
+	return text;
+}
+
 void incomplete_done(struct incomplete *set)
 {
+	changed_keys_done(&set->unlisted);
 	for (size_t i = 0; i < LENGTH(set->paths); i++)
 		changed_keys_done(&set->paths[i]);
 }

@@ -14,6 +14,7 @@
 /* Starts zeroed. The last two are set before incomplete_omit(). */
 struct incomplete {
 	struct changed_keys paths[DATASET_SOURCES_MAX]; /* of the directories, for each source */
+	struct changed_keys unlisted; /* whose markers a partial sync has taken over; only for the warning */
 	const struct sync_scope *scope; /* borrowed, as the next; nothing outside it is removed */
 	struct manifest *before;        /* the previous version; may be NULL if the scope is everything */
 };
@@ -26,6 +27,9 @@ void incomplete_add_marked(struct changed_keys *to, const char *name, size_t len
 
 /* Has @builder omit the directories in @set, which it borrows. 0, or -ENOMEM with a message. */
 MUST_CHECK int incomplete_omit(struct incomplete *set, struct manifest_builder *builder, struct err *err);
+
+/* Names the directories in @set, after incomplete_omit(). Owned by the caller; NULL if there are none, or memory is short. */
+MUST_CHECK char *incomplete_warning(const struct incomplete *set);
 
 /* Frees the paths. */
 void incomplete_done(struct incomplete *set);

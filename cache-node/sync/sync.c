@@ -558,8 +558,10 @@ static int keep_entry(void *ctx, const struct manifest_found *f)
 				     : is_file_listed(k, e.path, e.path_len))
 		return 0;
 	/* Events name the files of a directory while its marker stays. A user who names that directory gets it as it is. */
-	if (k->build->keys && e.type == MANIFEST_FILE)
-		incomplete_add_marked(&k->build->incomplete->paths[e.source], e.path, e.path_len);
+	struct incomplete *set = k->build->incomplete;
+	if (e.type == MANIFEST_FILE)
+		incomplete_add_marked(k->build->keys ? &set->paths[e.source] : &set->unlisted, e.path,
+				      e.path_len);
 	return manifest_builder_add(k->build->builder, &e, k->err);
 }
 
@@ -818,6 +820,8 @@ static int build(const struct sync_request *q, struct sync_result *ret, struct h
 	ret->whole = b.whole;
 	if (r)
 		dataset_list_done(&ret->unmatched);
+	else
+		ret->incomplete = incomplete_warning(&incomplete);
 	(void)manifest_builder_free(b.builder);
 	(void)manifest_free(b.before);
 	(void)mem_free(b.roots);
@@ -863,6 +867,7 @@ int sync_run(const struct sync_request *request, struct sync_result *ret, struct
 	if (r) {
 		ret->conflicts = conflicts_free(ret->conflicts);
 		dataset_list_done(&ret->unmatched);
+		ret->incomplete = mem_free(ret->incomplete);
 	}
 	return r;
 }

@@ -56,6 +56,7 @@ struct sync_result {
 	struct conflicts *conflicts;   /* of that version, the caller's */
 	bool whole;                    /* everything was listed */
 	struct dataset_list unmatched; /* then: warnings about prefixes and patterns; the caller's */
+	char *incomplete; /* a warning about directories that are being uploaded, or NULL; the caller's */
 };
 
 /* Runs to its end on the calling thread. 0 with *ret, whose conflicts the caller frees; -ECANCELED after progress->stop; else what

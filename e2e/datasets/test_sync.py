@@ -228,12 +228,17 @@ def test_a_sync_leaves_out_the_directories_that_are_being_uploaded(origin, insta
         origin.put(key, b"")
     instance.start(s3_dataset(origin.endpoint).replace("mountPath: /", options))
     assert [(instance.mount / name).exists() for name in names] == [False, False, True]
+    assert 'still being uploaded: "-first" and 1 more;' in instance.cli("status").stdout
     origin.delete(markers[1])
     sync(instance)
     wait_for("the finished directory", (instance.mount / "runs/step-1/sub/part").exists)
     assert not (instance.mount / "-first").exists()
+    assert 'still being uploaded: "-first";' in instance.cli("status").stdout
     sync(instance, "data:/-first")
     wait_for("the directory that was asked for", (instance.mount / "-first/sub/part").exists)
+    origin.delete(markers[0])
+    sync(instance)
+    assert "being uploaded" not in instance.cli("status").stdout
 
 
 def test_a_marker_hides_no_file_of_its_name_and_nothing_outside_the_synced_part(origin, instance):
@@ -247,3 +252,5 @@ def test_a_marker_hides_no_file_of_its_name_and_nothing_outside_the_synced_part(
     assert [e["path"] for e in instance.json("ls", "data", "--recursive")] == ["config", "latest", "model", "model/part"]
     sync(instance)
     assert [path for path in shown(instance) if not path.startswith(".")] == ["config", "latest"]
+    sync(instance, "data:/model")  # lists no marker
+    assert 'still being uploaded: "config" and 2 more;' in instance.cli("status").stdout
