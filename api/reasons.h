@@ -103,8 +103,9 @@
 	X(DrainGuardMissing, 1,                                                                                                  \
 	  "The node's drain guard pod cannot be created, so a drain may lose written data.",                                     \
 	  "Change the policy, webhook or quota in the message. Until then, cordon a node and wait for its `Drained` condition.") \
-	X(WriteRefused, 1, "The API server does not let the operator create or change an object.",                               \
-	  "Change the policy, webhook, quota or role in the message. The operator's log has all refusals.")                      \
+	X(WriteRefused, 1,                                                                                                       \
+	  "The API server does not let the operator write an object, or a tenant's quota is not enforced.",                      \
+	  "Change what the message names, or finish the upgrade. The operator's log has all refusals.")                          \
 	X(DiskStranded, 1,                                                                                                       \
 	  "A disk that was removed from `node.disks` has written data, so the rollout has stopped.",                             \
 	  "Add it to `node.retiredDisks`, or roll back.")                                                                        \

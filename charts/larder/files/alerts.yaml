@@ -136,8 +136,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The API server does not let the operator create or change an object.
-          description: kubectl larder doctor shows the API server's message.
+          summary: The API server does not let the operator create or change an object, or the masters do not enforce a tenant's quota.
+          description: kubectl larder doctor shows the cause.
       - alert: LarderWriteConflicts
         expr: delta(larder_write_conflicts_total[1h]) > 0
         labels: {severity: warning}
