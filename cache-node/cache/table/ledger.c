@@ -388,13 +388,26 @@ static bool is_busy(struct cache_object *o)
 	return busy;
 }
 
+/* A new pin or floor also holds for the objects that have yet to leave the common pool. */
+static bool is_protected_migrant(struct cache *c, struct cache_object *o, uint64_t key)
+{
+	const struct migration *m = &c->table->ledger.migration;
+
+	if (m->from != c->table->ledger.pools[0].policies)
+		return false;
+	const struct index_entry *e = index_find_key(&c->table->index, key);
+
+	return (e ? e->share == m->share : o && o->share == m->share) &&
+	       share_is_protected(&c->storage.shares, m->share, bytes_of(c, o, key), false);
+}
+
 static enum policy_answer may_go(void *ctx, uint64_t key)
 {
 	struct asking *a = ctx;
 	struct cache_object *o = cache_find_key(a->c, key);
 	if (o && atomic_load(&o->openers))
 		return POLICY_HOLD;
-	if (o && is_busy(o))
+	if ((o && is_busy(o)) || (a->share == SHARE_NOBODYS && is_protected_migrant(a->c, o, key)))
 		return POLICY_LATER;
 	if (a->share != SHARE_NOBODYS &&
 	    share_is_protected(&a->c->storage.shares, a->share, bytes_of(a->c, o, key), !a->for_others)) {

@@ -365,7 +365,7 @@ struct churn {
 	struct cache *cache;
 	uint16_t share;
 	atomic_bool stop;
-	_Atomic uint64_t during_migrations;
+	_Atomic uint64_t during_migrations, victims, pinned_victims;
 };
 
 /* The even ones belong to the share. */
@@ -375,6 +375,20 @@ static struct index_entry churn_entry(const struct churn *ch, uint64_t i)
 				    .bytes = 1,
 				    .used_ns = (int64_t)i + 1,
 				    .share = i % 2 ? SHARE_NOBODYS : ch->share};
+}
+
+/* Asks for a victim while the share is leaving the common pool, and puts it back. */
+static void try_eviction(struct churn *ch)
+{
+	struct cache *c = ch->cache;
+	uint64_t key;
+
+	if (c->table->ledger.migration.from != c->table->ledger.pools[0].policies ||
+	    ledger_victim(c, 0, 64, &key) != 0)
+		return;
+	ch->victims++;
+	ch->pinned_victims += index_find_key(&c->table->index, key)->share == ch->share;
+	CHECK(ledger_again(c, 0, key));
 }
 
 /* Takes entries out of the index, and puts each back in its next turn. */
@@ -391,6 +405,7 @@ static void *run_churn(void *arg)
 		CHECK(i % 2 ? index_put(&c->table->index, &e) == 0
 			    : index_take(&c->table->index, &e.id, NULL));
 		(i % 2 ? ledger_restore_indexed : ledger_remove_indexed)(c, &e);
+		try_eviction(ch);
 		(void)pthread_mutex_unlock(&c->table->lock);
 		(void)usleep(10);
 	}
@@ -422,7 +437,7 @@ static void a_pin_comes_and_goes_while_the_index_is_in_use(void **state)
 		ledger_restore_indexed(c, &e);
 	}
 	(void)pthread_mutex_unlock(&c->table->lock);
-	for (unsigned round = 0; round < 6 || ch.during_migrations < 20; round++) {
+	for (unsigned round = 0; round < 6 || ch.during_migrations < 20 || ch.victims < 10; round++) {
 		bool pin = round % 2 == 0;
 		pthread_t thread;
 
@@ -433,6 +448,7 @@ static void a_pin_comes_and_goes_while_the_index_is_in_use(void **state)
 		ch.stop = true;
 		pthread_join(thread, NULL);
 		cache_settle(c);
+		assert_int_equal(ch.pinned_victims, 0);
 		assert_int_equal(c->table->ledger.count, 1 + pin);
 		assert_int_equal(objects_in_pool(c, 0), pin ? MIGRANTS / 2 : MIGRANTS);
 		if (pin)
