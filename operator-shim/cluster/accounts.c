@@ -152,9 +152,16 @@ static int set_accounts(struct controller *c, const struct work *w, uint64_t nam
 	return r ? r : remember(c, w->dataset, reply, is_scratch);
 }
 
-/* Outages end by themselves, and have their own conditions. The last limits hold meanwhile. */
-static void report_unenforced(struct controller *c, const struct work *w, int r, int tenant_count)
+static int is_charged_claim(void *names, const cJSON *volume)
 {
+	return json_is(volume, "spec.csi.volumeAttributes." VOLUME_ENFORCE_SIZE, "true") &&
+	       json_member(names, json_text(volume, "spec.claimRef.namespace"));
+}
+
+/* Outages end by themselves, and have their own conditions. The last limits hold meanwhile. */
+static void report_unenforced(struct controller *c, const struct work *w, int r, cJSON *names)
+{
+	int tenant_count = cJSON_GetArraySize(names);
 	const char *reason =
 		r == -EOPNOTSUPP || r == -ENOSYS           ? "the masters are older, or their format is held"
 		: r == -EINVAL                             ? "the masters refuse them"
@@ -162,7 +169,7 @@ static void report_unenforced(struct controller *c, const struct work *w, int r,
 							   : NULL;
 	struct err why = {0};
 
-	if (reason && tenant_count)
+	if (reason && store_each(c->store, KIND_VOLUME, w->dataset, is_charged_claim, names) > 0)
 		blocked_note(c, w->key.namespace_,
 			     err_set(&why, -EINVAL,
 				     "Dataset %s: its tenants' quotas are not enforced, because %s",
@@ -183,7 +190,7 @@ void accounts_reconcile(struct controller *c, struct work *w, uint64_t namespace
 	bool may_have_limits = known ? json_first(known) != NULL : t.has_grants;
 	if (!json_first(names) && !may_have_limits)
 		return;
-	report_unenforced(c, w, set_accounts(c, w, namespace_id, names), cJSON_GetArraySize(names));
+	report_unenforced(c, w, set_accounts(c, w, namespace_id, names), names);
 	work_again(w, RESYNC_NS / 4);
 }
 

@@ -416,9 +416,10 @@ static void fill(void *ctx, struct page *p)
 		    c->figures.draining);
 	page_single(p, "operator_nodes_unguarded", "gauge", "Nodes whose drain guard pod cannot be created.",
 		    c->figures.unguarded);
-	page_single(p, "operator_refused_writes", "gauge",
-		    "Objects that the API server does not let the operator create or change.",
-		    c->figures.blocked);
+	page_single(
+		p, "operator_refused_writes", "gauge",
+		"Objects that the API server does not let the operator write, and Datasets with quotas that are not enforced.",
+		c->figures.blocked);
 	if (!c->config->watches_backups)
 		return;
 	page_single(p, "backup_last_success_timestamp_seconds", "gauge",
