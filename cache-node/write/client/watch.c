@@ -169,7 +169,11 @@ static int watch_once(struct watcher *w)
 			continue;
 		}
 		if (reply->items[i]->kind == NS_ITEM(SURVEY)) {
-			wanted_ns = MAX(wanted_ns, reply->items[i]->clock_ns);
+			/* In WriteBack nobody waits for a survey of all, and a slower one covers more deletions. */
+			if (reply->items[i]->id || volume_writes_through(v))
+				wanted_ns = MAX(wanted_ns, reply->items[i]->clock_ns);
+			else
+				job_run_now(v, JOB_REPORT_HOLDS);
 			continue;
 		}
 		(void)lease_cache_put(&v->client->cache, q.session, reply->items[i], asked_ns);
