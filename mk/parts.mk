@@ -97,7 +97,7 @@ TEST_LINKER := $(and $(filter gcc,$(CC)),$(shell command -v ld.mold),-fuse-ld=mo
 .SECONDEXPANSION:
 $(TESTS): $(B)/%: $(B)/%.o $$(call part_of,$$@) $(B)/common.a
 	$(call link,$(TEST_LINKER) $(WRAPS) -lcmocka -lm)
-$(B)/metadata/store/store_test: private WRAPS := -Xlinker --wrap=rocksdb_cache_create_lru
+$(B)/metadata/store/store_test: private WRAPS := -Xlinker --wrap=rocksdb_cache_create_lru -Xlinker --wrap=rocksdb_get
 # The simulation of the write path replaces each call that its headers name in a WRAP().
 wraps_without = $(shell sed -n 's/^WRAP(\(.*\));$$/\1/p' $(filter-out %/$(1),$(wildcard cache-node/write/test_*.h)))
 WRITE_SIM_WRAPS := $(call wraps_without,test_network.h)

@@ -2,9 +2,8 @@
  * An AVL tree [Adelson-Velsky, Landis 1962] of nodes that never change while a view reaches them. A node belongs to all trees that
  * reach it and goes with the last of them; so does an item, which nodes of several trees share.
  *
- * Most transactions read a few records, some of them several times, and give them other values. For those the map remembers the
- * nodes that it found last, and puts a new item into a node that no view reaches; the old one is kept for an abort. In the same
- * way, an insertion or deletion copies its way up only to such a node whose height stays.
+ * A change first copies the nodes on its way that a view reaches. It then works in place, and notes each step in an undo log.
+ * Most transactions use a few records several times, so the map remembers the nodes that it has found.
  */
 #include <errno.h>
 #include <stdatomic.h>
@@ -15,9 +14,10 @@
 #include "common/base/mem.h"
 #include "common/kv/kv.h"
 
-#define HEIGHT_MAX 64u /* of 1.44 log2 records */
-#define RECENT_MAX 4u
-#define SWAPS_MAX  64u
+#define HEIGHT_MAX      64u /* of 1.44 log2 records */
+#define RECENT_BITS     10u
+#define STEPS_PER_LEVEL 16u   /* in the undo log: three copies and two rotations */
+#define STEPS_KEPT      4096u /* a longer log is freed at the end of its transaction */
 
 struct item {
 	atomic_uint refs;
@@ -33,15 +33,10 @@ struct node {
 	struct item *item;
 };
 
-struct place {
-	struct node *node; /* NULL: there is none */
-	bool is_own;       /* below the root, one way alone leads to it */
-};
-
-/* Forgotten whenever nodes are made, or get another owner. */
+/* Nodes that no view reaches, by the hash of their key. */
 struct recent {
-	struct place places[RECENT_MAX];
-	uint32_t count; /* of all that were noted since */
+	struct node *nodes[1u << RECENT_BITS];
+	bool has_any;
 };
 
 struct kv_view {
@@ -52,19 +47,38 @@ struct kv_view {
 	void *arg;
 };
 
-/* A change in place, to a node of kv.committed. */
-struct swap {
-	struct node *node;
-	struct item *was;     /* its item; NULL if a side was replaced */
-	struct node **side;   /* then that one, */
-	struct node *subtree; /* and what it had */
+struct step {
+	enum {
+		STEP_MADE,   /* .link has a new node; the log has the reference to .old, if that was copied */
+		STEP_LINKED, /* .link pointed to .old */
+		STEP_RESIZED, /* .node had .height */
+		STEP_SWAPPED, /* .node had .item, to which the log has a reference */
+		STEP_REMOVED, /* the log has .node, but its sides belong to the tree */
+	} kind;
+	uint32_t height;
+	union {
+		struct node **link;
+		struct node *node;
+	};
+	union {
+		struct node *old;
+		struct item *item;
+	};
+};
+
+/* A state to which the undo log leads back. */
+struct mark {
+	size_t steps;
+	struct kv_totals totals;
 };
 
 struct kv {
-	struct kv_view committed, now;
+	struct kv_view now;
+	struct step *log; /* owned */
+	size_t steps, capacity;
+	struct mark committed, group;
+	bool has_group;
 	struct recent recent;
-	struct swap swaps[SWAPS_MAX]; /* of the open transaction */
-	uint32_t swap_count;
 };
 
 /* ---- references ---- */
@@ -112,76 +126,6 @@ static void node_drop(struct node *n)
 	}
 }
 
-/* ---- making trees: each takes over the references that it is given, and gives one ---- */
-
-static uint32_t height(const struct node *n)
-{
-	return n ? n->height : 0;
-}
-
-/* Without memory *failed is set and what comes back is NULL, from then on; the caller looks once, at the end. */
-static struct node *join(struct node *left, struct item *item, struct node *right, bool *failed)
-{
-	struct node *n = *failed ? NULL : mem_alloc(sizeof *n);
-
-	if (!n) {
-		*failed = true;
-		node_drop(left);
-		item_drop(item);
-		node_drop(right);
-		return NULL;
-	}
-	atomic_init(&n->refs, 1);
-	n->height = 1 + MAX(height(left), height(right));
-	n->left = left;
-	n->right = right;
-	n->item = item;
-	return n;
-}
-
-/* The left side is too high: its top, or the top of its right side, becomes the root. */
-static struct node *lift_left(struct node *left, struct item *item, struct node *right, bool *failed)
-{
-	struct node *outer = node_ref(left->left), *inner = left->right, *n;
-
-	if (height(outer) >= height(inner)) {
-		n = join(node_ref(inner), item, right, failed);
-		n = join(outer, item_ref(left->item), n, failed);
-	} else {
-		outer = join(outer, item_ref(left->item), node_ref(inner->left), failed);
-		n = join(node_ref(inner->right), item, right, failed);
-		n = join(outer, item_ref(inner->item), n, failed);
-	}
-	node_drop(left);
-	return n;
-}
-
-static struct node *lift_right(struct node *left, struct item *item, struct node *right, bool *failed)
-{
-	struct node *outer = node_ref(right->right), *inner = right->left, *n;
-
-	if (height(outer) >= height(inner)) {
-		n = join(left, item, node_ref(inner), failed);
-		n = join(n, item_ref(right->item), outer, failed);
-	} else {
-		outer = join(node_ref(inner->right), item_ref(right->item), outer, failed);
-		n = join(left, item, node_ref(inner->left), failed);
-		n = join(n, item_ref(inner->item), outer, failed);
-	}
-	node_drop(right);
-	return n;
-}
-
-/* As join(), of sides that differ by two at most. */
-static struct node *balance(struct node *left, struct item *item, struct node *right, bool *failed)
-{
-	if (height(left) > height(right) + 1)
-		return lift_left(left, item, right, failed);
-	if (height(right) > height(left) + 1)
-		return lift_right(left, item, right, failed);
-	return join(left, item, right, failed);
-}
-
 /* ---- finding ---- */
 
 /* As memcmp(), a call of which takes longer than keys are long. */
@@ -212,107 +156,295 @@ static uint32_t refs_of(const struct node *n)
 	return atomic_load_explicit(&n->refs, memory_order_acquire);
 }
 
-static struct place descend(struct node *n, struct slice key)
+static struct node **recent_slot(struct recent *r, struct slice key)
 {
+	const uint64_t odd = UINT64_C(0x9e3779b97f4a7c15);
+	const uint8_t *p = key.p;
+	uint64_t hash = key.len;
+
+	for (size_t at = 0; at < key.len; at += key.len < 8 ? 1 : 8) {
+		hash = (hash ^ (key.len < 8 ? p[at] : get_le64(p + MIN(at, key.len - 8)))) * odd;
+		hash ^= hash >> 32;
+	}
+	return &r->nodes[hash * odd >> (64 - RECENT_BITS)];
+}
+
+static void forget_recent(struct kv *kv)
+{
+	if (kv->recent.has_any)
+		memset(&kv->recent, 0, sizeof kv->recent);
+}
+
+/* Where a key is, or would be. */
+struct place {
+	struct node *node;    /* NULL: it is not there */
+	struct node **recent; /* NULL in a view; has .node if no view reaches that */
+	uint64_t lefts;       /* a bit for each level at which the way goes left, unless .node was recent */
+	uint32_t depth;
+};
+
+static struct place descend(const struct kv_view *v, struct slice key, struct node **recent)
+{
+	struct place p = {.node = v->root, .recent = recent};
 	bool is_own = true;
 
-	for (int order; n && (order = compare(key, n->item)) != 0;) {
-		n = order < 0 ? n->left : n->right;
-		is_own &= n && refs_of(n) == 1;
+	for (; p.node; p.depth++) {
+		int order = compare(key, p.node->item);
+		is_own &= refs_of(p.node) == 1;
+		if (!order)
+			break;
+		p.lefts |= (uint64_t)(order < 0) << p.depth;
+		p.node = order < 0 ? p.node->left : p.node->right;
 	}
-	return (struct place){n, is_own};
+	if (p.node && is_own && recent) {
+		*recent = p.node;
+		v->recent->has_any = true;
+	}
+	return p;
 }
 
 static struct place place_of(const struct kv_view *v, struct slice key)
 {
-	struct recent *r = v->recent;
+	struct node **recent = v->recent ? recent_slot(v->recent, key) : NULL;
 
-	for (uint32_t i = 0; r && i < MIN(r->count, RECENT_MAX); i++)
-		if (key.len == r->places[i].node->item->key_len && compare(key, r->places[i].node->item) == 0)
-			return r->places[i];
-	const struct place p = descend(v->root, key);
-	if (r && p.node)
-		r->places[r->count++ % RECENT_MAX] = p;
-	return p;
+	if (recent && *recent && compare(key, (*recent)->item) == 0)
+		return (struct place){.node = *recent, .recent = recent};
+	return descend(v, key, recent);
 }
 
-/* The way from the root to a key's place. */
+/* ---- the undo log ---- */
+
+static uint32_t height(const struct node *n)
+{
+	return n ? n->height : 0;
+}
+
+/* Makes room for the steps of one change. */
+static bool reserve_steps(struct kv *kv)
+{
+	size_t wanted = kv->steps + (size_t)STEPS_PER_LEVEL * (height(kv->now.root) + 1);
+
+	if (wanted <= kv->capacity)
+		return true;
+	struct step *log = mem_resize(kv->log, 2 * wanted, sizeof *log);
+	if (!log)
+		return false;
+	kv->log = log;
+	kv->capacity = 2 * wanted;
+	return true;
+}
+
+static void note(struct kv *kv, struct step step)
+{
+	CHECK(kv->steps < kv->capacity);
+	kv->log[kv->steps++] = step;
+}
+
+static struct mark mark_now(const struct kv *kv)
+{
+	return (struct mark){kv->steps, {kv->now.count, kv->now.bytes, kv->now.checksum}};
+}
+
+static void undo(struct kv *kv, struct mark to)
+{
+	if (kv->steps > to.steps)
+		forget_recent(kv);
+	while (kv->steps > to.steps) {
+		const struct step *s = &kv->log[--kv->steps];
+		if (s->kind == STEP_MADE)
+			node_drop(*s->link);
+		if (s->kind == STEP_MADE || s->kind == STEP_LINKED)
+			*s->link = s->old;
+		if (s->kind == STEP_RESIZED)
+			s->node->height = s->height;
+		if (s->kind == STEP_SWAPPED) {
+			item_drop(s->node->item);
+			s->node->item = s->item;
+		}
+	}
+	kv->now.count = to.totals.count;
+	kv->now.bytes = to.totals.bytes;
+	kv->now.checksum = to.totals.checksum;
+}
+
+/* Makes all steps final. */
+static void clear_log(struct kv *kv)
+{
+	for (size_t i = 0; i < kv->steps; i++) {
+		const struct step *s = &kv->log[i];
+		if (s->kind == STEP_MADE)
+			node_drop(s->old);
+		if (s->kind == STEP_SWAPPED)
+			item_drop(s->item);
+		if (s->kind == STEP_REMOVED) {
+			item_drop(s->node->item);
+			(void)mem_free(s->node);
+		}
+	}
+	kv->steps = 0;
+	if (kv->capacity > STEPS_KEPT) {
+		kv->log = mem_free(kv->log);
+		kv->capacity = 0;
+	}
+}
+
+/* ---- changing the tree: each link is the root, or in a node that no view reaches. False: out of memory ---- */
+
+static void set_link(struct kv *kv, struct node **link, struct node *n)
+{
+	note(kv, (struct step){.kind = STEP_LINKED, .link = link, .old = *link});
+	*link = n;
+}
+
+static void update_height(struct kv *kv, struct node *n)
+{
+	uint32_t wanted = 1 + MAX(height(n->left), height(n->right));
+
+	if (n->height != wanted)
+		note(kv, (struct step){.kind = STEP_RESIZED, .node = n, .height = n->height});
+	n->height = wanted;
+}
+
+/* Puts a new node with @item in the place of the one at @link, if there is one. */
+static bool make_node(struct kv *kv, struct node **link, struct item *item)
+{
+	struct node *n = mem_alloc(sizeof *n), *old = *link;
+
+	if (!n)
+		return false;
+	atomic_init(&n->refs, 1);
+	n->height = old ? old->height : 1;
+	n->left = old ? node_ref(old->left) : NULL;
+	n->right = old ? node_ref(old->right) : NULL;
+	n->item = item_ref(item);
+	note(kv, (struct step){.kind = STEP_MADE, .link = link, .old = old});
+	*link = n;
+	return true;
+}
+
+/* Copies the node at @link if a view reaches it. */
+static bool own(struct kv *kv, struct node **link)
+{
+	CHECK(*link);
+	return refs_of(*link) == 1 || make_node(kv, link, (*link)->item);
+}
+
+static struct node **side(struct node *n, bool left)
+{
+	return left ? &n->left : &n->right;
+}
+
+/* The top of one side takes the place of the node at @link. */
+static bool lift(struct kv *kv, struct node **link, bool left)
+{
+	if (!own(kv, link) || !own(kv, side(*link, left)))
+		return false;
+	struct node *down = *link, *up = *side(down, left);
+	set_link(kv, side(down, left), *side(up, !left));
+	set_link(kv, side(up, !left), down);
+	set_link(kv, link, up);
+	update_height(kv, down);
+	update_height(kv, up);
+	return true;
+}
+
+/* The links from the root down. */
 struct way {
-	struct node *nodes[HEIGHT_MAX];
-	bool left[HEIGHT_MAX]; /* it goes on there */
-	uint32_t count;
+	struct node **links[HEIGHT_MAX + 1];
+	uint32_t depth; /* of the last */
 };
 
-static void go(struct way *w, struct node *n, bool left)
+/* Owns the last node of @w, and goes on to one of its sides. */
+static bool go(struct kv *kv, struct way *w, bool left)
 {
-	CHECK(w->count < HEIGHT_MAX);
-	w->nodes[w->count] = n;
-	w->left[w->count++] = left;
+	struct node **link = w->links[w->depth];
+
+	CHECK(w->depth < HEIGHT_MAX);
+	if (!own(kv, link))
+		return false;
+	w->links[++w->depth] = side(*link, left);
+	return true;
 }
 
-/* The node with the key, NULL: there is none, and the way ends where it would be. */
-static struct node *find(const struct kv_view *v, struct slice key, struct way *w)
+static bool go_to(struct kv *kv, struct way *w, const struct place *p)
 {
-	struct node *n = v->root;
+	w->links[w->depth = 0] = &kv->now.root;
+	while (w->depth < p->depth)
+		if (!go(kv, w, p->lefts >> w->depth & 1))
+			return false;
+	return !p->node || own(kv, w->links[w->depth]);
+}
 
-	w->count = 0;
-	while (n) {
-		int order = compare(key, n->item);
-		if (order == 0)
-			return n;
-		go(w, n, order < 0);
-		n = order < 0 ? n->left : n->right;
+/* After the height at the end of @w has changed by one. */
+static bool rebalance(struct kv *kv, const struct way *w)
+{
+	for (uint32_t i = w->depth; i-- > 0;) {
+		struct node *n = *w->links[i];
+		uint32_t before = n->height;
+		bool left = height(n->left) > height(n->right);
+		struct node *higher = *side(n, left);
+
+		if (height(higher) <= height(*side(n, !left)) + 1)
+			update_height(kv, n);
+		else if ((height(*side(higher, !left)) > height(*side(higher, left)) &&
+			  !lift(kv, side(n, left), !left)) ||
+			 !lift(kv, w->links[i], left))
+			return false;
+		if ((*w->links[i])->height == before)
+			break;
 	}
-	return NULL;
+	return true;
 }
 
-/* Whether nobody reaches the root but the map's own two views, and one more swap can be recorded. */
-static bool can_swap(const struct kv *kv)
+/* Takes the last node of @w, which has two sides, out of the tree. The next one gets its place, and @w ends where that was. */
+static bool replace_by_next(struct kv *kv, struct way *w)
 {
-	const struct node *root = kv->now.root;
+	uint32_t top = w->depth;
+	struct node *n = *w->links[top];
+	bool has_gone = go(kv, w, false);
 
-	return root && root == kv->committed.root && refs_of(root) == 2 && kv->swap_count < SWAPS_MAX;
+	while (has_gone && (*w->links[w->depth])->left)
+		has_gone = go(kv, w, true);
+	if (!has_gone || !own(kv, w->links[w->depth]))
+		return false;
+	struct node *next = *w->links[w->depth];
+	set_link(kv, w->links[w->depth], next->right);
+	set_link(kv, &next->left, n->left);
+	set_link(kv, &next->right, n->right);
+	note(kv, (struct step){.kind = STEP_RESIZED, .node = next, .height = next->height});
+	next->height = n->height;
+	set_link(kv, w->links[top], next);
+	w->links[top + 1] = &next->right;
+	return true;
 }
 
-/* How many nodes at the start of @w may be changed in place. */
-static uint32_t count_own(const struct kv *kv, const struct way *w)
+static bool remove_node(struct kv *kv, const struct place *p)
 {
-	uint32_t count = w->count && can_swap(kv);
+	struct way w;
 
-	while (count && count < w->count && refs_of(w->nodes[count]) == 1)
-		count++;
-	return count;
+	if (!go_to(kv, &w, p))
+		return false;
+	struct node *n = *w.links[w.depth];
+	CHECK(n);
+	if (!n->left || !n->right)
+		set_link(kv, w.links[w.depth], n->left ? n->left : n->right);
+	else if (!replace_by_next(kv, &w))
+		return false;
+	note(kv, (struct step){.kind = STEP_REMOVED, .node = n});
+	*p->recent = NULL;
+	return rebalance(kv, &w);
 }
 
-/* Builds the way anew, with @n at its end, in the place of that of @v. If that is the view `now` of @kv, which may be NULL, it
- * can stop before the root. 0 or -ENOMEM. */
-static int plant(struct kv *kv, struct kv_view *v, const struct way *w, struct node *n, bool failed)
+/* Makes *p->recent a node at @p that no view reaches. If there was none, it has @item. */
+static bool prepare_node(struct kv *kv, const struct place *p, struct item *item)
 {
-	uint32_t own = kv ? count_own(kv, w) : 0;
+	struct way w;
 
-	for (uint32_t i = w->count; i-- > 0;) {
-		struct node *up = w->nodes[i], **side = w->left[i] ? &up->left : &up->right;
-
-		if (i < own && !failed && height(n) == height(*side)) {
-			kv->swaps[kv->swap_count++] =
-				(struct swap){.node = up, .side = side, .subtree = *side};
-			*side = n;
-			kv->recent.count = 0;
-			return 0;
-		}
-		struct item *item = item_ref(up->item);
-		n = w->left[i] ? balance(n, item, node_ref(up->right), &failed)
-			       : balance(node_ref(up->left), item, n, &failed);
-	}
-	if (failed) {
-		node_drop(n);
-		return -ENOMEM;
-	}
-	node_drop(v->root);
-	v->root = n;
-	if (v->recent)
-		v->recent->count = 0;
-	return 0;
+	if (!go_to(kv, &w, p) || (!p->node && !make_node(kv, w.links[w.depth], item)))
+		return false;
+	*p->recent = *w.links[w.depth];
+	kv->recent.has_any = true;
+	return p->node || rebalance(kv, &w);
 }
 
 /* ---- writing ---- */
@@ -340,9 +472,9 @@ int kv_new_with_backend(const struct kv_backend *backend, void *arg, struct kv *
 struct kv *kv_free(struct kv *kv)
 {
 	if (kv && !kv->now.backend) {
-		kv_abort(kv);
-		node_drop(kv->committed.root);
+		clear_log(kv);
 		node_drop(kv->now.root);
+		(void)mem_free(kv->log);
 	}
 	return mem_free(kv);
 }
@@ -368,19 +500,12 @@ static struct item *make_item(struct slice key, struct slice value)
 	return i;
 }
 
-/* Takes @item, if there is a node with its key that nobody reaches but the map's own two roots. */
-static bool swap_in(struct kv *kv, struct slice key, struct item *item)
+/* With a @sign of -1, takes @i out of the totals. */
+static void count_item(struct kv *kv, const struct item *i, int64_t sign)
 {
-	if (!can_swap(kv))
-		return false;
-	const struct place p = place_of(&kv->now, key);
-	if (!p.node || !p.is_own)
-		return false;
-	kv->swaps[kv->swap_count++] = (struct swap){.node = p.node, .was = p.node->item};
-	kv->now.bytes += counted(item) - counted(p.node->item);
-	kv->now.checksum += (uint64_t)item->checksum - p.node->item->checksum;
-	p.node->item = item;
-	return true;
+	kv->now.count += (uint64_t)sign;
+	kv->now.bytes += (uint64_t)sign * counted(i);
+	kv->now.checksum += (uint64_t)sign * i->checksum;
 }
 
 int kv_put(struct kv *kv, struct slice key, struct slice value)
@@ -388,118 +513,94 @@ int kv_put(struct kv *kv, struct slice key, struct slice value)
 	CHECK(key.len > 0 && key.len <= KV_KEY_MAX && value.len <= KV_VALUE_MAX);
 	if (kv->now.backend)
 		return kv->now.backend->put(kv->now.arg, key, value);
-	struct item *item = make_item(key, value);
+	struct item *item = reserve_steps(kv) ? make_item(key, value) : NULL;
 	if (!item)
 		return -ENOMEM;
-	if (swap_in(kv, key, item))
-		return 0;
-	struct way w; /* not before: the compiler fills it with zeros */
-	bool failed = false;
-	const struct node *old = find(&kv->now, key, &w);
-	uint64_t more = counted(item), less = old ? counted(old->item) : 0;
-	uint64_t checksum = (uint64_t)item->checksum - (old ? old->item->checksum : 0);
-	struct node *n = old ? join(node_ref(old->left), item, node_ref(old->right), &failed)
-			     : join(NULL, item, NULL, &failed);
-	bool is_new = !old;
-	if (plant(kv, &kv->now, &w, n, failed) != 0)
+	const struct mark before = mark_now(kv);
+	const struct place p = place_of(&kv->now, key);
+	if ((!p.node || p.node != *p.recent) && !prepare_node(kv, &p, item)) {
+		undo(kv, before);
+		item_drop(item);
 		return -ENOMEM;
-	kv->now.count += is_new;
-	kv->now.bytes += more - less;
-	kv->now.checksum += checksum;
-	return 0;
-}
-
-/* The tree below @n without its top. With two sides the next item takes the place, and its own place is closed. */
-static struct node *behead(const struct node *n, bool *failed)
-{
-	struct kv_view right = {.root = node_ref(n->right)};
-	struct way w = {.count = 0};
-	struct node *next = n->right;
-
-	if (!n->left || !n->right) {
-		node_drop(right.root);
-		return node_ref(n->left ? n->left : n->right);
 	}
-	for (; next->left; next = next->left)
-		go(&w, next, true);
-	struct item *item = item_ref(next->item);
-	*failed = plant(NULL, &right, &w, node_ref(next->right), false) != 0;
-	return balance(node_ref(n->left), item, right.root, failed);
+	count_item(kv, item, 1);
+	if (!p.node) {
+		item_drop(item); /* the new node has its own reference */
+		return 0;
+	}
+	struct node *n = *p.recent;
+	count_item(kv, n->item, -1);
+	note(kv, (struct step){.kind = STEP_SWAPPED, .node = n, .item = n->item});
+	n->item = item;
+	return 0;
 }
 
 int kv_delete(struct kv *kv, struct slice key)
 {
 	if (kv->now.backend)
 		return kv->now.backend->remove(kv->now.arg, key);
-	struct way w;
-	bool failed = false;
-	const struct node *old = find(&kv->now, key, &w);
+	const struct mark before = mark_now(kv);
+	const struct place p = descend(&kv->now, key, recent_slot(&kv->recent, key));
 
-	if (!old)
+	if (!p.node)
 		return -ENOENT;
-	uint64_t less = counted(old->item), checksum = old->item->checksum;
-	struct node *n = behead(old, &failed);
-	if (plant(kv, &kv->now, &w, n, failed) != 0)
-		return -ENOMEM;
-	kv->now.count--;
-	kv->now.bytes -= less;
-	kv->now.checksum -= checksum;
-	return 0;
-}
-
-static void become(struct kv_view *v, const struct kv_view *other)
-{
-	struct node *old = v->root;
-
-	*v = (struct kv_view){other->root, other->count, other->bytes, other->checksum,
-			      v->recent,   NULL,         NULL};
-	if (v->root == old)
-		return;
-	(void)node_ref(v->root);
-	node_drop(old);
+	count_item(kv, p.node->item, -1);
+	if (reserve_steps(kv) && remove_node(kv, &p))
+		return 0;
+	undo(kv, before);
+	return -ENOMEM;
 }
 
 int kv_commit(struct kv *kv)
 {
 	if (kv->now.backend)
 		return kv->now.backend->commit(kv->now.arg);
-	while (kv->swap_count) {
-		const struct swap *s = &kv->swaps[--kv->swap_count];
-		if (s->was)
-			item_drop(s->was);
-		node_drop(s->subtree);
-	}
-	become(&kv->committed, &kv->now);
-	kv->recent.count = 0;
+	if (!kv->has_group)
+		clear_log(kv);
+	kv->committed = mark_now(kv);
 	return 0;
 }
 
 void kv_abort(struct kv *kv)
 {
-	if (kv->now.backend) {
+	if (kv->now.backend)
 		kv->now.backend->abort(kv->now.arg);
-		return;
-	}
-	while (kv->swap_count) {
-		const struct swap *s = &kv->swaps[--kv->swap_count];
-		if (s->was) {
-			item_drop(s->node->item);
-			s->node->item = s->was;
-		} else {
-			node_drop(*s->side);
-			*s->side = s->subtree;
-		}
-	}
-	become(&kv->now, &kv->committed);
-	kv->recent.count = 0;
+	else
+		undo(kv, kv->committed);
+}
+
+void kv_begin_group(struct kv *kv)
+{
+	CHECK(!kv->now.backend && !kv->has_group && !kv->steps);
+	kv->group = kv->committed;
+	kv->has_group = true;
+}
+
+void kv_end_group(struct kv *kv, bool keep)
+{
+	CHECK(kv->has_group);
+	undo(kv, keep ? kv->committed : kv->group);
+	clear_log(kv);
+	kv->committed = mark_now(kv);
+	kv->has_group = false;
+}
+
+static void become(struct kv_view *v, const struct kv_view *other)
+{
+	struct node *old = v->root;
+
+	*v = (struct kv_view){
+		node_ref(other->root), other->count, other->bytes, other->checksum, v->recent, NULL, NULL};
+	node_drop(old);
 }
 
 void kv_revert(struct kv *kv, const struct kv_view *v)
 {
-	CHECK(!kv->now.backend);
+	CHECK(!kv->now.backend && !kv->has_group);
 	kv_abort(kv);
-	become(&kv->committed, v);
+	forget_recent(kv);
 	become(&kv->now, v);
+	kv->committed = mark_now(kv);
 }
 
 /* ---- reading ---- */
@@ -520,9 +621,9 @@ int kv_view_new(struct kv *kv, struct kv_view **ret)
 
 	if (!v)
 		return -ENOMEM;
-	CHECK(!kv->now.backend && !kv->swap_count && kv->now.root == kv->committed.root);
-	become(v, &kv->committed);
-	kv->recent.count = 0;
+	CHECK(!kv->now.backend && !kv->steps && !kv->has_group);
+	become(v, &kv->now);
+	forget_recent(kv);
 	*ret = v;
 	return 0;
 }

@@ -2,7 +2,7 @@
  * kv - an ordered map from bytes to bytes, with transactions and with views that do not change.
  *
  * What the masters agree on lives behind this header. This one is in memory: a balanced tree whose nodes never change
- * under a view, so that a change makes new nodes on the way to its place and a view is a second reference to an old root.
+ * under a view, so that a change copies those on the way to its place and a view is a second reference to an old root.
  * Snapshots and queries therefore cost the writer little. A backend on disk (metadata/store) can take its place, so keys are
  * short, and reads may fail.
  *
@@ -76,6 +76,12 @@ MUST_CHECK int kv_commit(struct kv *kv);
 
 /* The changes are undone. */
 void kv_abort(struct kv *kv);
+
+/* Between transactions of a map in memory: starts a group of them, during which no view is taken. */
+void kv_begin_group(struct kv *kv);
+
+/* Aborts, and ends the group. Unless @keep, all of its transactions are undone. */
+void kv_end_group(struct kv *kv, bool keep);
 
 /* Aborts, and undoes all transactions since @v was taken of this map. */
 void kv_revert(struct kv *kv, const struct kv_view *v);

@@ -111,6 +111,46 @@ static void test_random_changes_and_views(void **state)
 	}
 }
 
+static void test_a_group_is_kept_or_undone_as_a_whole(void **state)
+{
+	struct rng rng = rng_seeded(13);
+	struct model now = {{0}}, old = {{0}};
+	CLEANUP(kv_view_free) struct kv_view *view = NULL;
+	CLEANUP(kv_free) struct kv *kv = NULL;
+
+	assert_int_equal(kv_new(&kv), 0);
+	for (uint32_t round = 0; round < 1500; round++) {
+		const struct model before = now;
+		struct model committed = now;
+		if (rng_below(&rng, 10) == 0) {
+			view = kv_view_free(view);
+			assert_int_equal(kv_view_new(kv, &view), 0);
+			old = now;
+		}
+		kv_begin_group(kv);
+		for (uint64_t n = rng_below(&rng, 60); n > 0; n--) {
+			uint64_t next = rng_below(&rng, 100);
+			change(kv, &now, &rng);
+			if (next < 20) {
+				assert_int_equal(kv_commit(kv), 0);
+				committed = now;
+			} else if (next < 25) {
+				kv_abort(kv);
+				now = committed;
+			} else if (next ==
+				   25) { /* its nodes become the map's own in the middle of a transaction */
+				view = kv_view_free(view);
+			}
+		}
+		bool keep = rng_below(&rng, 3) > 0;
+		kv_end_group(kv, keep);
+		now = keep ? committed : before;
+		compare(kv_now(kv), &now);
+		if (view)
+			compare(view, &old);
+	}
+}
+
 /* Most changes here are new values while no view is near, which the map makes in place. */
 static void test_values_that_are_replaced_come_back_by_an_abort_and_stay_in_views(void **state)
 {
@@ -271,6 +311,10 @@ static void test_nothing_changes_without_memory(void **state)
 		uint32_t k = (uint32_t)rng_below(&rng, KEYS), value = round + 1;
 		uint8_t b[2];
 		struct slice key = key_of(k, b);
+		CLEANUP(kv_view_free) struct kv_view *view = NULL; /* so that nodes are copied */
+		assert_int_equal(kv_commit(kv), 0);
+		if (round % 4 != 0)
+			assert_int_equal(kv_view_new(kv, &view), 0);
 		int rc = -ENOMEM;
 		for (int64_t n = 0; rc == -ENOMEM; n++) {
 			mem_fail_after(n, (int)(round % 2));
@@ -344,6 +388,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_random_changes_and_views),
+		cmocka_unit_test(test_a_group_is_kept_or_undone_as_a_whole),
 		cmocka_unit_test(test_values_that_are_replaced_come_back_by_an_abort_and_stay_in_views),
 		cmocka_unit_test(test_keys_sort_as_bytes_wherever_they_differ),
 		cmocka_unit_test(test_differences_of_views_are_told_in_order),

@@ -4,7 +4,6 @@
 
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
-#include "common/namespace/batch.h"
 #include "metadata/shard/snapshot.h"
 
 #define DROP_RECORDS      4096u /* by one entry, so that other requests wait only milliseconds */
@@ -172,13 +171,6 @@ static int run(struct shard_state *s, const uint8_t *entry, size_t len)
 	}
 }
 
-static bool is_one_transaction(const struct shard_state *s, const uint8_t *entry, size_t len)
-{
-	return len >= SHARD_ENTRY_HEAD && entry[1] == SHARD_MUTATE &&
-	       !batch_is((struct slice){entry + SHARD_ENTRY_HEAD, len - SHARD_ENTRY_HEAD}) &&
-	       has_mark(s, MARK_HAS_RECORDS, get_le64(entry + 2));
-}
-
 /* Applies all of an entry or, if the disk is slow, none of it. */
 static int run_atomically(struct shard_state *s, const uint8_t *entry, size_t len)
 {
@@ -187,7 +179,7 @@ static int run_atomically(struct shard_state *s, const uint8_t *entry, size_t le
 
 	if (s->is_running && store_base(s->store) && store_pending_bytes(s->store) > PENDING_BYTES_MAX)
 		return -EINPROGRESS;
-	int r = store_begin(s->store, !is_one_transaction(s, entry, len));
+	int r = store_begin(s->store);
 	if (r)
 		return r;
 	s->wait = (struct sessions_wait){0};

@@ -238,8 +238,11 @@ static int load_record(struct loader *l, struct err *err)
 	kv_totals_add(&l->totals, &record);
 	if (l->discards)
 		shard_verifier_add(&l->verifier, &record);
-	if (!l->base)
-		return l->discards ? 0 : kv_put(l->state->kv, record.key, record.value);
+	if (!l->base && l->discards)
+		return 0;
+	if (!l->base) /* one transaction for all would keep an undo log as large as the records */
+		return kv_put(l->state->kv, record.key, record.value) == 0 ? kv_commit(l->state->kv)
+									   : -ENOMEM;
 	int r = l->batch ? 0 : db_batch_new(l->base, &l->batch, err);
 	if (!r)
 		r = db_batch_add(l->batch, record.key, &record.value, err);

@@ -11,6 +11,7 @@
 #include "common/base/mem.h"
 #include "metadata/store/key.h"
 #include "metadata/store/reader.h"
+#include "metadata/store/tails.h"
 
 #define GAPS_MAX 32u
 
@@ -32,14 +33,16 @@ struct overlay_view {
 struct store {
 	struct kv *kv; /* forwards to this store */
 	struct overlay overlay;
-	struct overlay_view savepoint; /* of store_begin(); NULL outside; .written only if undoable */
-	bool has_hidden;               /* the open transaction has added to .overlay.hidden */
-	struct db_snapshot *base;      /* owned; NULL: none */
+	struct kv_view
+		*was_hidden;      /* .overlay.hidden at store_begin(); NULL outside, and without a database */
+	bool has_hidden;          /* the open transaction has added to .overlay.hidden */
+	struct db_snapshot *base; /* owned; NULL: none */
 	struct db_reader *reader;
 	int error;
 	struct gap gaps[GAPS_MAX];
 	uint32_t gap_count;
 	uint64_t gap_clock;
+	struct tails tails; /* of .base */
 };
 
 struct store_view {
@@ -109,12 +112,29 @@ static int checked(struct store *s, int r)
 	return r;
 }
 
+/* Passes on @r, the result of a search of the database at @key, and learns from a miss where that table ends. */
+static int note_search(struct store *s, struct slice key, int r)
+{
+	const struct slice from = r == -ENOENT ? tails_note_miss(&s->tails, key) : (struct slice){0};
+
+	if (!from.len)
+		return checked(s, r);
+	struct kv_record next;
+	struct bound end;
+	bool is_slow = false;
+	bound_set_end(&end, (struct slice){from.p, TAIL_PREFIX_BYTES});
+	int rest = db_reader_seek(s->reader, from, bound_slice(&end), &next, &is_slow);
+	if (rest == -ENOENT)
+		tails_add(&s->tails, from);
+	return rest && rest != -EINPROGRESS ? checked(s, rest) : r;
+}
+
 /* Finds a record of the database that is still current. */
 static int get_from_base(struct store *s, struct slice key, struct kv_record *ret)
 {
-	if (!s->base || contains(kv_now(s->overlay.hidden), key))
+	if (!s->base || tails_cover(&s->tails, key) || contains(kv_now(s->overlay.hidden), key))
 		return -ENOENT;
-	return checked(s, db_reader_get(s->reader, key, ret));
+	return note_search(s, key, db_reader_get(s->reader, key, ret));
 }
 
 /* 0; -ENOENT: the database has no such record, or it is hidden already; or an error. */
@@ -203,7 +223,7 @@ static struct gap *add_gap(struct store *s, struct slice from)
 /* Whether no abort or store_end() can bring back @key, which is hidden. */
 static bool stays_hidden(const struct store *s, struct slice key)
 {
-	return s->savepoint.hidden ? contains(s->savepoint.hidden, key) : !s->has_hidden;
+	return s->was_hidden ? contains(s->was_hidden, key) : !s->has_hidden;
 }
 
 /* Finds the first record of the database in the range that is still current. */
@@ -232,7 +252,7 @@ static int seek_in_base(struct store *s, struct slice from, struct slice end, st
 		bound_set(&gap->end, gap_end, false);
 		gap->used = ++s->gap_clock;
 	}
-	return checked(s, r);
+	return is_costly ? checked(s, r) : note_search(s, from, r);
 }
 
 static int op_next_within(void *store, struct slice from, size_t prefix_len, bool after,
@@ -241,7 +261,7 @@ static int op_next_within(void *store, struct slice from, size_t prefix_len, boo
 	struct store *s = store;
 	struct kv_record written, stored;
 
-	if (s->error || !s->base)
+	if (s->error || !s->base || (prefix_len >= TAIL_PREFIX_BYTES && tails_cover(&s->tails, from)))
 		return s->error ? s->error
 				: kv_next_within(kv_now(s->overlay.written), from, prefix_len, after, ret);
 	struct bound first, end;
@@ -300,7 +320,7 @@ struct store *store_free(struct store *s)
 		return NULL;
 	(void)kv_free(s->kv);
 	(void)db_reader_free(s->reader);
-	overlay_view_done(&s->savepoint);
+	(void)kv_view_free(s->was_hidden);
 	overlay_done(&s->overlay);
 	(void)db_unref(s->base);
 	return mem_free(s);
@@ -323,22 +343,25 @@ void store_release(struct store *s)
 		s->error = 0;
 }
 
-int store_begin(struct store *s, bool undoable)
+int store_begin(struct store *s)
 {
-	if (!s->base)
-		return 0;
-	return undoable ? overlay_view_init(&s->savepoint, &s->overlay)
-			: kv_view_new(s->overlay.hidden, &s->savepoint.hidden);
+	int r = s->base ? kv_view_new(s->overlay.hidden, &s->was_hidden) : 0;
+
+	if (s->was_hidden)
+		kv_begin_group(s->overlay.written);
+	return r;
 }
 
 void store_end(struct store *s, bool keep)
 {
-	if (!keep && s->savepoint.written) {
-		kv_revert(s->overlay.written, s->savepoint.written);
-		kv_revert(s->overlay.hidden, s->savepoint.hidden);
+	if (!s->was_hidden)
+		return;
+	kv_end_group(s->overlay.written, keep);
+	if (!keep) {
+		kv_revert(s->overlay.hidden, s->was_hidden);
 		s->has_hidden = false;
 	}
-	overlay_view_done(&s->savepoint);
+	s->was_hidden = kv_view_free(s->was_hidden);
 }
 
 struct db_snapshot *store_base(const struct store *s)
@@ -494,7 +517,7 @@ int store_adopt(struct store *s, struct store_view *v)
 {
 	struct rebase r = {0};
 
-	CHECK(v->checkpoint && v->base == s->base && !s->savepoint.hidden);
+	CHECK(v->checkpoint && v->base == s->base && !s->was_hidden);
 	r.failed = overlay_init(&r.overlay) != 0;
 	if (!r.failed)
 		kv_diff(v->overlay.written, kv_now(s->overlay.written), (struct slice){0}, carry_written, &r);
@@ -510,5 +533,6 @@ int store_adopt(struct store *s, struct store_view *v)
 	(void)db_unref(s->base);
 	s->base = TAKE(v->checkpoint);
 	s->gap_count = 0;
+	s->tails = (struct tails){0};
 	return 0;
 }

@@ -30,10 +30,10 @@ void store_set_budget(struct store *s, int64_t ns);
 /* Between transactions: ends the validity of what was read, and clears -EINPROGRESS. Other errors stay. */
 void store_release(struct store *s);
 
-/* Between transactions: starts a group of transactions. Making it @undoable slows its writes. 0 or -ENOMEM. */
-MUST_CHECK int store_begin(struct store *s, bool undoable);
+/* Between transactions: starts a group of transactions. 0 or -ENOMEM. */
+MUST_CHECK int store_begin(struct store *s);
 
-/* Ends that group. If it is undoable, the store has a database and @keep is false, all of it is undone. */
+/* Ends that group. If the store has a database and @keep is false, all of it is undone. */
 void store_end(struct store *s, bool keep);
 
 /* The database as of the last checkpoint; borrowed. NULL: there is none. */

@@ -15,10 +15,12 @@
 #include "metadata/store/key.h"
 #include "metadata/store/scrubber.h"
 #include "metadata/store/store.h"
+#include "metadata/store/tails.h"
 
-#define SEEDS 2u
-#define STEPS 2500u
-#define KEYS  20000u /* of the tests without a model */
+#define KEY_BYTES (TAIL_PREFIX_BYTES + 4)
+#define SEEDS     2u
+#define STEPS     2500u
+#define KEYS      20000u /* of the tests without a model */
 
 struct world {
 	char *dir;
@@ -31,7 +33,7 @@ struct world {
 	struct kv_view *durable; /* the model as of that checkpoint */
 	struct store_view *open; /* a checkpoint in progress */
 	struct kv_view *open_model;
-	unsigned stalls, crashes;
+	unsigned stalls, crashes, last_id;
 };
 
 static struct world w;
@@ -121,13 +123,24 @@ static void crash(void)
 
 /* ---- the property ---- */
 
-/* Few enough to collide, and with the bytes at which bounds are special. */
-static struct slice random_key(uint8_t bytes[4])
+/* Few enough to collide, and with the bytes at which bounds are special. Half of them are in tables. */
+static struct slice random_key(uint8_t bytes[KEY_BYTES])
 {
 	static const uint8_t letters[] = {0, 1, 'a', 0xfe, 0xff};
-	size_t len = 1 + rng_below(&w.rng, 4);
+	size_t prefix_len = rng_below(&w.rng, 2) ? TAIL_PREFIX_BYTES : 0,
+	       len = prefix_len + 1 + rng_below(&w.rng, 4);
 
-	for (size_t i = 0; i < len; i++)
+	memset(bytes, 'a', prefix_len);
+	if (prefix_len &&
+	    rng_below(&w.rng, 2)) { /* in one that has ascending keys, or in one with the same slot */
+		bytes[prefix_len - 1] = 'b';
+		bytes[0] = rng_below(&w.rng, 20) ? 'a' : 'b';
+		put_le32(bytes + prefix_len,
+			 __builtin_bswap32(w.last_id++ / 4 - rng_below(&w.rng, 1u << rng_below(&w.rng, 6)) +
+					   32));
+		return (struct slice){bytes, KEY_BYTES};
+	}
+	for (size_t i = prefix_len; i < len; i++)
 		bytes[i] = letters[rng_below(&w.rng, LENGTH(letters))];
 	return (struct slice){bytes, len};
 }
@@ -170,7 +183,7 @@ static bool scan(struct slice from, bool consumes)
 static bool operate(void)
 {
 	struct kv *kv = store_kv(w.store);
-	uint8_t bytes[4];
+	uint8_t bytes[KEY_BYTES];
 	uint64_t number = rng_below(&w.rng, 3), kind = rng_below(&w.rng, 16);
 	const struct slice key = random_key(bytes), value = {&number, rng_below(&w.rng, 3)};
 	struct slice found, expected;
@@ -213,7 +226,7 @@ static void transact_as_group(void)
 	CLEANUP(kv_view_free) struct kv_view *before = NULL;
 
 	assert_int_equal(kv_view_new(w.model, &before), 0);
-	assert_int_equal(store_begin(w.store, true), 0);
+	assert_int_equal(store_begin(w.store), 0);
 	bool keep = true;
 	for (unsigned i = 0; keep && i < 3; i++)
 		keep = transact();
@@ -260,6 +273,43 @@ static void the_store_agrees_with_the_map_in_memory(void **state)
 		assert_view_is(view, kv_now(w.model));
 	}
 	assert_true(w.stalls > 0 && w.crashes > 0 && w.label > 0);
+}
+
+static unsigned database_reads;
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
+char *__real_rocksdb_get(rocksdb_t *db, const rocksdb_readoptions_t *options, const char *key, size_t len,
+			 size_t *ret_len, char **ret_status);
+char *__wrap_rocksdb_get(rocksdb_t *db, const rocksdb_readoptions_t *options, const char *key, size_t len,
+			 size_t *ret_len, char **ret_status);
+
+char *__wrap_rocksdb_get(rocksdb_t *db, const rocksdb_readoptions_t *options, const char *key, size_t len,
+			 size_t *ret_len, char **ret_status)
+{
+	(void)__atomic_fetch_add(&database_reads, 1, __ATOMIC_RELAXED);
+	return __real_rocksdb_get(db, options, key, len, ret_len, ret_status);
+}
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
+static void ascending_keys_are_not_looked_for_in_the_database(void **state)
+{
+	uint8_t bytes[KEY_BYTES] = "Nnamespace";
+	const struct slice key = {bytes, sizeof bytes};
+	struct slice found;
+
+	for (uint32_t id = 0; id < 3000; id++) {
+		put_le32(bytes + TAIL_PREFIX_BYTES, __builtin_bswap32(id));
+		assert_int_equal(kv_put(store_kv(w.store), key, key) || kv_put(w.model, key, key), 0);
+		assert_int_equal(kv_commit(store_kv(w.store)) || kv_commit(w.model), 0);
+		if (id % 1000 != 999)
+			continue;
+		assert_true(id < 1000 || database_reads < 50);
+		begin_checkpoint();
+		write_checkpoint();
+		adopt_checkpoint();
+		database_reads = 0;
+		assert_int_equal(kv_get(kv_now(store_kv(w.store)), key, &found), 0);
+	}
 }
 
 /* ---- damage ---- */
@@ -470,6 +520,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(the_store_agrees_with_the_map_in_memory, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(ascending_keys_are_not_looked_for_in_the_database, set_up,
+						tear_down),
 		cmocka_unit_test_setup_teardown(a_damaged_table_fails_the_store_and_hides_no_record, set_up,
 						tear_down),
 		cmocka_unit_test_setup_teardown(a_scrub_finds_damage_that_no_request_reads, set_up,
