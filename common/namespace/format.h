@@ -85,6 +85,7 @@ enum ns_behavior {
 	NS_LAZY_RELEASES,  /* A report looks at the unlinked files only if it may have freed one */
 	NS_OWN_CHANGES,    /* A poll says whether the sender's queues have a change */
 	NS_NAMED_SURVEYS,  /* A survey asks only the readers that may have the file open */
+	NS_ORDER_DELTAS,   /* A change that keeps its place in the order leaves that index alone */
 };
 
 /* The first format that has @behavior. */

@@ -225,10 +225,13 @@ static int answer(struct txn *t, struct namespace_reply *ret)
 		t->observe(t);
 	if (kv_error(t->view))
 		r = kv_error(t->view);
-	ret->bytes = r ? NULL : mem_alloc(larder__ns__reply__get_packed_size(&t->reply));
-	ret->len = ret->bytes ? larder__ns__reply__pack(&t->reply, ret->bytes) : 0;
+	t->encoded.len = 0;
+	if (!r)
+		r = codec_encode(&t->encoded, &t->reply.base);
+	ret->bytes = r ? NULL : TAKE(t->encoded.bytes);
+	ret->len = r ? 0 : t->encoded.len;
 	txn_done(t);
-	return r || ret->bytes ? r : -ENOMEM;
+	return r;
 }
 
 static int answer_and_commit(struct txn *t, struct namespace_reply *ret)

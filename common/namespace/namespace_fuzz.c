@@ -2,7 +2,7 @@
  * Any sequence of requests, each behind its length in one byte: all get a reply, and two replicas give the same.
  * The second replica gets the parts of a batch one by one. An empty request also advances the clock, so that timeouts expire.
  *
- * Decoders: common/namespace/namespace.c common/namespace/sharing/commit.c common/namespace/batch.c
+ * Decoders: common/namespace/namespace.c common/namespace/codec.c common/namespace/sharing/commit.c common/namespace/batch.c
  */
 #include <errno.h>
 #include <string.h>

@@ -13,6 +13,12 @@
 #define TABLE_KEY_BYTES 10u
 #define MERGED_ITEMS    32u /* an item is compared with so many earlier ones */
 
+#if __has_attribute(uninitialized)
+#define NOT_ZEROED __attribute__((uninitialized))
+#else
+#define NOT_ZEROED
+#endif
+
 struct arena_block {
 	struct arena_block *next;
 	size_t left;
@@ -51,10 +57,14 @@ void txn_done(struct txn *t)
 		t->arena = b->next;
 		(void)mem_free(b);
 	}
+	t->encoded = (struct codec_buffer){.bytes = mem_free(t->encoded.bytes)};
 }
 
-void *txn_alloc(struct txn *t, size_t size)
+/* The bytes are not zeroed. */
+static void *arena_alloc(void *txn, size_t size)
 {
+	struct txn *t = txn;
+
 	size = (size + 7) & ~(size_t)7;
 	if (!t->arena || t->arena->left < size) {
 		struct arena_block *b = mem_alloc(sizeof *b + MAX(size, BLOCK_BYTES));
@@ -64,7 +74,12 @@ void *txn_alloc(struct txn *t, size_t size)
 		t->arena = b;
 	}
 	t->arena->left -= size;
-	return memset(t->arena->bytes + t->arena->left, 0, size);
+	return t->arena->bytes + t->arena->left;
+}
+
+void *txn_alloc(struct txn *t, size_t size)
+{
+	return memset(arena_alloc(t, size), 0, size);
 }
 
 char *txn_printf(struct txn *t, const char *format, ...)
@@ -115,11 +130,6 @@ NsCacheItem *txn_note(struct txn *t, Larder__Ns__CacheItem__Kind kind, uint64_t 
 	return &same->item;
 }
 
-static void *arena_alloc(void *t, size_t size)
-{
-	return txn_alloc(t, size);
-}
-
 static void arena_free(void *t, void *p)
 {
 	(void)t;
@@ -129,7 +139,7 @@ static void arena_free(void *t, void *p)
 void *txn_decode(struct txn *t, const ProtobufCMessageDescriptor *type, struct slice bytes)
 {
 	ProtobufCAllocator allocator = {arena_alloc, arena_free, t};
-	void *message = protobuf_c_message_unpack(type, &allocator, bytes.len, bytes.p);
+	void *message = codec_decode(type, &allocator, bytes);
 
 	txn_require(t, message, -EBADMSG);
 	return message;
@@ -156,21 +166,27 @@ uint64_t key_number(const struct key *k, size_t index)
 	return __builtin_bswap64(get_le64(k->bytes + TABLE_KEY_BYTES + 8 * index));
 }
 
+/* The bytes after the id stay undefined: zeroing them would take longer than a lookup. */
+static inline struct key make_key(uint64_t dataset, enum table table, uint64_t id, size_t len)
+{
+	struct key k NOT_ZEROED;
+
+	k.len = len;
+	k.bytes[0] = 'N';
+	put_le64(k.bytes + 1, __builtin_bswap64(dataset));
+	k.bytes[TABLE_KEY_BYTES - 1] = (uint8_t)table;
+	put_le64(k.bytes + TABLE_KEY_BYTES, __builtin_bswap64(id));
+	return k;
+}
+
 struct key key_table(const struct txn *t, enum table table)
 {
-	struct key k = {.len = 1, .bytes = {'N'}};
-
-	key_add_number(&k, t->dataset);
-	k.bytes[k.len++] = (uint8_t)table;
-	return k;
+	return make_key(t->dataset, table, 0, TABLE_KEY_BYTES);
 }
 
 struct key key_id(const struct txn *t, enum table table, uint64_t id)
 {
-	struct key k = key_table(t, table);
-
-	key_add_number(&k, id);
-	return k;
+	return make_key(t->dataset, table, id, TABLE_KEY_BYTES + sizeof id);
 }
 
 uint64_t key_hash(const char *text)
@@ -180,10 +196,10 @@ uint64_t key_hash(const char *text)
 	return siphash24(key, text, strlen(text));
 }
 
-struct slice txn_get_bytes(struct txn *t, struct key k)
+static struct slice get_bytes(struct txn *t, const struct key *k)
 {
 	struct slice value;
-	int r = kv_get(t->view, (struct slice){k.bytes, k.len}, &value);
+	int r = kv_get(t->view, (struct slice){k->bytes, k->len}, &value);
 
 	txn_require(t, !r || r == -ENOENT, r);
 	if (r)
@@ -191,10 +207,15 @@ struct slice txn_get_bytes(struct txn *t, struct key k)
 	return value;
 }
 
-void txn_put_bytes(struct txn *t, struct key k, struct slice value)
+struct slice txn_get_bytes(struct txn *t, struct key k)
 {
-	const struct slice key = {k.bytes, k.len};
-	uint8_t table = k.bytes[TABLE_KEY_BYTES - 1];
+	return get_bytes(t, &k);
+}
+
+static void put_bytes(struct txn *t, const struct key *k, struct slice value)
+{
+	const struct slice key = {k->bytes, k->len};
+	uint8_t table = k->bytes[TABLE_KEY_BYTES - 1];
 	uint64_t before = kv_bytes(t->view);
 	int r = value.len ? kv_put(t->kv, key, value) : kv_delete(t->kv, key);
 
@@ -205,28 +226,38 @@ void txn_put_bytes(struct txn *t, struct key k, struct slice value)
 	}
 }
 
+void txn_put_bytes(struct txn *t, struct key k, struct slice value)
+{
+	put_bytes(t, &k, value);
+}
+
 void txn_delete(struct txn *t, struct key k)
 {
-	txn_put_bytes(t, k, (struct slice){0});
+	put_bytes(t, &k, (struct slice){0});
 }
 
 void *txn_get(struct txn *t, struct key k, const ProtobufCMessageDescriptor *type)
 {
-	struct slice value = txn_get_bytes(t, k);
+	struct slice value = get_bytes(t, &k);
 
 	return value.len ? txn_decode(t, type, value) : NULL;
 }
 
+struct slice txn_encode(struct txn *t, const ProtobufCMessage *message)
+{
+	t->encoded.len = 0;
+	txn_require(t, codec_encode(&t->encoded, message) == 0, -ENOMEM);
+	return (struct slice){t->encoded.bytes, t->encoded.len};
+}
+
 void txn_put(struct txn *t, struct key k, const ProtobufCMessage *message)
 {
-	uint8_t *bytes = txn_alloc(t, protobuf_c_message_get_packed_size(message));
-
-	txn_put_bytes(t, k, (struct slice){bytes, protobuf_c_message_pack(message, bytes)});
+	put_bytes(t, &k, txn_encode(t, message));
 }
 
 uint64_t txn_get_number(struct txn *t, struct key k)
 {
-	struct slice value = txn_get_bytes(t, k);
+	struct slice value = get_bytes(t, &k);
 
 	return value.len == 8 ? get_le64(value.p) : 0;
 }
@@ -236,7 +267,7 @@ void txn_put_number(struct txn *t, struct key k, uint64_t number)
 	uint8_t bytes[8];
 
 	put_le64(bytes, number);
-	txn_put_bytes(t, k, (struct slice){bytes, number ? sizeof bytes : 0});
+	put_bytes(t, &k, (struct slice){bytes, number ? sizeof bytes : 0});
 }
 
 struct scan scan_prefix(struct key prefix)

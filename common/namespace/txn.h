@@ -9,6 +9,7 @@
 
 #include <setjmp.h>
 
+#include "common/namespace/codec.h"
 #include "common/namespace/extents.h"
 #include "common/namespace/messages.h"
 
@@ -106,6 +107,7 @@ struct txn {
 	NsTotals *totals;
 	const NsPolicy *policy; /* NULL until policy_of() has read it */
 	struct arena_block *arena;
+	struct codec_buffer encoded; /* of txn_encode() */
 	int failure;
 	bool running; /* inside txn_run() */
 	jmp_buf unwind;
@@ -164,6 +166,9 @@ void *txn_alloc(struct txn *t, size_t size);
 char *txn_printf(struct txn *t, const char *format, ...) PRINTF(2, 3);
 void *txn_new(struct txn *t, const ProtobufCMessageDescriptor *type);
 void *txn_decode(struct txn *t, const ProtobufCMessageDescriptor *type, struct slice bytes);
+
+/* The bytes of @message, until the next call or write. */
+struct slice txn_encode(struct txn *t, const ProtobufCMessage *message);
 
 /* Keys. Numbers are big-endian, so that they sort. */
 struct key key_table(const struct txn *t, enum table table);

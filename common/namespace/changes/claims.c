@@ -45,7 +45,7 @@ static void add_content(struct txn *t, const NsChange *c)
 	content->totals = txn_new(t, NS_TYPE(totals));
 	content->totals->clock_ns = content->now_ns = t->now;
 	content->totals->restored_ns = t->totals->restored_ns;
-	if (S_ISREG(n->mode) && larder__ns__reply__get_packed_size(content) <= CONTENT_BYTES_MAX)
+	if (S_ISREG(n->mode) && txn_encode(t, &content->base).len <= CONTENT_BYTES_MAX)
 		t->reply.contents[t->reply.n_contents++] = content;
 }
 

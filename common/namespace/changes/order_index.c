@@ -2,6 +2,7 @@
  * Indexes the closed files that are not uploaded yet by scope, class and time.
  */
 #include <errno.h>
+#include <string.h>
 
 #include "common/namespace/changes/private.h"
 
@@ -68,8 +69,24 @@ struct key *order_keys(struct txn *t, const NsChange *c, struct key keys[ORDER_K
 	return add_keys_in(t, scope_path(&sealed), &sealed, keys);
 }
 
-void order_index(struct txn *t, const NsChange *c, bool present)
+/* Compares all that order_keys() depends on. */
+static bool has_same_keys(const NsChange *a, const NsChange *b)
 {
+	if (a->sealed || b->sealed || a->n_scopes != b->n_scopes || order_class_of(a) != order_class_of(b) ||
+	    a->closed_ns != b->closed_ns || a->first_closed_ns != b->first_closed_ns ||
+	    a->synchronous != b->synchronous || a->removed != b->removed || a->lost != b->lost ||
+	    a->blocked != b->blocked)
+		return false;
+	for (size_t i = 0; i < a->n_scopes; i++)
+		if (strcmp(a->scopes[i], b->scopes[i]) != 0)
+			return false;
+	return true;
+}
+
+void order_index(struct txn *t, const NsChange *c, const NsChange *other, bool present)
+{
+	if (other && txn_has(t, NS_ORDER_DELTAS) && has_same_keys(c, other))
+		return;
 	struct key keys[ORDER_KEYS_MAX];
 
 	for (const struct key *end = order_keys(t, c, keys), *k = keys; k < end; k++)

@@ -81,8 +81,8 @@ bool cut_holds(struct txn *t, const NsChange *c);
 
 /* ---- order_index.c ---- */
 
-/* Adds @c to the index of closed files, or takes it out. */
-void order_index(struct txn *t, const NsChange *c, bool present);
+/* Adds @c to the index of closed files, or takes it out, unless its @other version has the same entries. That may be NULL. */
+void order_index(struct txn *t, const NsChange *c, const NsChange *other, bool present);
 
 /* The class under which @c is indexed. */
 enum order_class order_class_of(const NsChange *c);

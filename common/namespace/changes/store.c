@@ -33,7 +33,7 @@ static void index_change(struct txn *t, const NsChange *c, const NsChange *other
 	t->totals->change_bytes += (uint64_t)sign * (c->bytes + (c->sealed ? c->sealed->bytes : 0));
 	t->totals->failing += c->error ? (uint64_t)sign : 0;
 	t->totals->reservations += change_is_reserved(c) || c->moves ? (uint64_t)sign : 0;
-	order_index(t, c, sign > 0);
+	order_index(t, c, other, sign > 0);
 }
 
 static bool has_version(const NsChange *c, const NsVersion *v)
