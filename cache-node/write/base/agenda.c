@@ -35,6 +35,25 @@ unsigned agenda_count_uploads(struct volume *v, int delta)
 	return v->base->upload_count += (unsigned)delta;
 }
 
+unsigned agenda_count_ending(struct volume *v, int delta)
+{
+	LOCK_GUARD(&v->base->lock);
+	if (delta > 0)
+		(void)pthread_cond_signal(&v->base->wake);
+	return v->base->ending_count += (unsigned)delta;
+}
+
+static unsigned count_busy(const struct volume *v)
+{
+	return v->base->upload_count - MIN(v->base->ending_count, (unsigned)v->upload_limit);
+}
+
+unsigned agenda_busy_uploads(struct volume *v)
+{
+	LOCK_GUARD(&v->base->lock);
+	return count_busy(v);
+}
+
 enum agenda_step agenda_next(struct volume *v, bool may_claim)
 {
 	struct volume_base *b = v->base;
@@ -42,8 +61,7 @@ enum agenda_step agenda_next(struct volume *v, bool may_claim)
 	LOCK_GUARD(&b->lock);
 	while (!v->stopping) {
 		int64_t now_ns = clock_mono_ns();
-		int64_t claim_ns =
-			may_claim && b->upload_count < v->upload_limit ? b->claim_at_ns : INT64_MAX;
+		int64_t claim_ns = may_claim && count_busy(v) < v->upload_limit ? b->claim_at_ns : INT64_MAX;
 
 		if (now_ns >= b->poll_at_ns) {
 			b->poll_at_ns = now_ns + IDLE_POLL_NS;

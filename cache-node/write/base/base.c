@@ -22,7 +22,7 @@ int base_open(struct volume *v)
 	blocking_pool_init(&v->refreshes, 8, fallback);
 	blocking_pool_init(&v->jobs, JOB_COUNT, fallback);
 	v->upload_limit = UPLOADS_MIN;
-	blocking_pool_init(&v->uploads, UPLOADS_MAX, fallback);
+	blocking_pool_init(&v->uploads, 2 * UPLOADS_MAX, fallback);
 	blocking_pool_init(&v->tasks, upload_scale(1, 16, 64), fallback);
 	blocking_pool_init(&v->blob_syncs, upload_scale(1, 8, 32), fallback);
 	blocking_pool_init(&v->parts, STREAMED_PARTS_MIN, fallback);

@@ -214,8 +214,12 @@ enum agenda_step { STEP_STOP, STEP_POLL, STEP_CLAIM };
 void volume_poll_soon(struct volume *v, int64_t ns);
 /* Has uploads claimed within @ns. */
 void volume_claim_soon(struct volume *v, int64_t ns);
-/* Counts @delta more running uploads, and returns their number. No more are claimed at volume.upload_limit. */
+/* Counts @delta more running uploads, and returns their number. */
 unsigned agenda_count_uploads(struct volume *v, int delta);
+/* Counts @delta more of them as ending: they are done with the store. Returns how many are. */
+unsigned agenda_count_ending(struct volume *v, int delta);
+/* The uploads that count against volume.upload_limit: all but as many ending ones. */
+unsigned agenda_busy_uploads(struct volume *v);
 /* Blocks the volume's thread until it has something to do. */
 enum agenda_step agenda_next(struct volume *v, bool may_claim);
 /* Has @job run after the next poll, once it has rested. */

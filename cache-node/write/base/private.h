@@ -19,7 +19,7 @@ struct volume_base {
 
 	pthread_cond_t wake; /* for the volume's thread */
 	int64_t poll_at_ns, claim_at_ns;
-	unsigned upload_count;
+	unsigned upload_count, ending_count;
 	struct background_job {
 		struct work_item work;
 		struct volume *volume;

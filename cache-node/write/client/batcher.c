@@ -10,8 +10,9 @@
 #define REQUEST_BYTES_MAX 4096u
 #define OVERTAKE_NS \
 	(10 * NS_PER_MS) /* a call that takes longer may be held for another node, and delays nobody else */
-#define LAZY_NS   (5 * NS_PER_MS)
-#define ASK_ALONE 1 /* as a result: the batch's reply had no room for it */
+#define LAZY_NS    (5 * NS_PER_MS)
+#define PATIENT_NS (25 * NS_PER_MS)
+#define ASK_ALONE  1 /* as a result: the batch's reply had no room for it */
 
 struct queued_call {
 	struct list link; /* batch_lane.queue, or the batch that it is in */
@@ -155,22 +156,38 @@ static int call_prompt(struct namespace_channel *channel, bool mutation, struct 
 	return call(CONTAINER_OF(channel, struct batcher, prompt), mutation, &c, ret);
 }
 
+static struct queued_call delayed_call(struct slice request, int64_t delay_ns, unsigned timeout_ms,
+				       struct err *err)
+{
+	int64_t now_ns = clock_mono_ns();
+
+	return (struct queued_call){.request = request,
+				    .not_before_ns = now_ns + delay_ns,
+				    .deadline_ns = now_ns + timeout_ms * NS_PER_MS,
+				    .err = err};
+}
+
 static int call_lazy(struct namespace_channel *channel, bool mutation, struct slice request,
 		     unsigned timeout_ms, struct namespace_reply *ret, struct err *err)
 {
-	int64_t now_ns = clock_mono_ns();
-	struct queued_call c = {.request = request,
-				.not_before_ns = now_ns + LAZY_NS,
-				.deadline_ns = now_ns + timeout_ms * NS_PER_MS,
-				.err = err};
+	struct queued_call c = delayed_call(request, LAZY_NS, timeout_ms, err);
 
 	return call(CONTAINER_OF(channel, struct batcher, lazy), mutation, &c, ret);
+}
+
+static int call_patient(struct namespace_channel *channel, bool mutation, struct slice request,
+			unsigned timeout_ms, struct namespace_reply *ret, struct err *err)
+{
+	struct queued_call c = delayed_call(request, PATIENT_NS, timeout_ms, err);
+
+	return call(CONTAINER_OF(channel, struct batcher, patient), mutation, &c, ret);
 }
 
 void batcher_init(struct batcher *b, struct namespace_channel *next)
 {
 	*b = (struct batcher){.prompt = {next->dataset, call_prompt},
 			      .lazy = {next->dataset, call_lazy},
+			      .patient = {next->dataset, call_patient},
 			      .next = next,
 			      .lock = PTHREAD_MUTEX_INITIALIZER};
 	for (size_t i = 0; i < LENGTH(b->lanes); i++)

@@ -17,6 +17,7 @@ struct batcher {
 	struct namespace_channel prompt; /* the channel to call */
 	struct namespace_channel
 		lazy; /* the same, but a request waits a few milliseconds for one to go with */
+	struct namespace_channel patient; /* and here for longer, since one is expected */
 	struct namespace_channel *next;
 
 	pthread_mutex_t lock; /* a leaf; guards the rest */

@@ -168,6 +168,8 @@ static struct namespace_channel *channel_for(struct volume *v, const NsRequest *
 	    q->op == NS_OP(DELETED) || q->op == NS_OP(DELEGATE) || q->op == NS_OP(POLL) ||
 	    q->op == NS_OP(RENEW) || q->op == NS_OP(REVALIDATE) || (q->op == NS_OP(LOOKUP) && q->count))
 		return v->channel;
+	if (q->op == NS_OP(FINISH) && q->write_back && agenda_count_ending(v, 0)) /* a CLAIM follows */
+		return &v->client->batcher.patient;
 	bool is_lazy =
 		q->write_back && (q->op == NS_OP(FINISH) || (q->op == NS_OP(RELEASE) && !q->still_open));
 	return is_lazy ? &v->client->batcher.lazy : &v->client->batcher.prompt;

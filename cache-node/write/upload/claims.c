@@ -39,6 +39,7 @@ void claim_begin(struct claim *c, struct volume *v, NsChange *change, int64_t as
 	c->valid_until_ns = asked_ns + NS_LEASE_NS;
 	c->renewed_ns = asked_ns;
 	c->sent_bytes = 0;
+	c->is_ending = false;
 	LOCK_GUARD(&v->uploader->lock);
 	c->cancel = v->stopping;
 	list_push_back(&v->uploader->claims, &c->link);
@@ -57,9 +58,9 @@ size_t claims_list_scopes(struct volume *v, uint32_t ret[UPLOADS_MAX])
 
 	LOCK_GUARD(&v->uploader->lock);
 	list_for_each (l, &v->uploader->claims) {
-		const NsChange *c = LIST_ENTRY(l, struct claim, link)->change;
-		if (c->action != NS_ACTION(RESERVED) && count < UPLOADS_MAX)
-			ret[count++] = ns_scope_bits(c);
+		const struct claim *c = LIST_ENTRY(l, struct claim, link);
+		if (c->change->action != NS_ACTION(RESERVED) && !c->is_ending && count < UPLOADS_MAX)
+			ret[count++] = ns_scope_bits(c->change);
 	}
 	return count;
 }

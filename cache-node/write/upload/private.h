@@ -33,6 +33,7 @@ struct claim {
 	atomic_bool cancel;             /* the claim is lost, or its result is not wanted any more */
 	_Atomic int64_t valid_until_ns; /* by clock_boot_ns(); after it, another node may have taken over */
 	_Atomic uint64_t sent_bytes;    /* since the last renewal */
+	atomic_bool is_ending;          /* see agenda_count_ending() */
 	int64_t renewed_ns;             /* guarded by volume_uploader.lock */
 	struct volume *volume;
 	NsChange *change; /* owned */

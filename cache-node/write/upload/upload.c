@@ -749,7 +749,7 @@ static void adapt_limit(const struct upload *u, int result, int64_t began_ns)
 {
 	struct volume *v = u->volume;
 	struct upload_window *w = &v->uploader->window;
-	unsigned running = agenda_count_uploads(v, 0);
+	unsigned running = agenda_busy_uploads(v);
 
 	LOCK_GUARD(&v->uploader->lock);
 	if (result == -ERR_UNREACHABLE)
@@ -758,6 +758,22 @@ static void adapt_limit(const struct upload *u, int result, int64_t began_ns)
 		 (v->uploader->has_backlog || 2 * running > w->size))
 		upload_window_note(w, began_ns, clock_mono_ns(), 1);
 	v->upload_limit = w->size;
+}
+
+static void refill(struct volume *v)
+{
+	if (v->uploader->has_backlog)
+		volume_claim_soon(v, agenda_busy_uploads(v) <= REFILL_UPLOADS ? 0 : REFILL_NS);
+}
+
+/* With a backlog, the upload makes room for the next one at once, and its result goes to the masters with that CLAIM. */
+static void end_early(struct volume *v, struct claim *c)
+{
+	if (!v->uploader->has_backlog || volume_writes_through(v))
+		return;
+	c->is_ending = true;
+	(void)agenda_count_ending(v, 1);
+	refill(v);
 }
 
 static void run_claim(struct work_item *work)
@@ -780,15 +796,17 @@ static void run_claim(struct work_item *work)
 	bool warms = !r && u.content && !u.change->spills && !u.change->sealed &&
 		     u.finish.outcome == NS_OUTCOME(DONE) && u.uploaded.object &&
 		     warm_begin(&warming, u.content, u.uploaded.object);
+	adapt_limit(&u, r, began_ns);
 	if (r)
 		v->uploader->has_failed = true;
+	else
+		end_early(v, u.claim);
 	report(&u, r);
 	if (!r && u.finish.outcome == NS_OUTCOME(DONE) &&
 	    (u.change->action == NS_ACTION(PUT) || u.change->action == NS_ACTION(DELETE)))
 		warm_discard(v, u.change->object, u.uploaded.object);
 	if (!r && u.change->n_blobs)
 		job_run_now(v, JOB_COLLECT);
-	adapt_limit(&u, r, began_ns);
 	if (!r && !atomic_exchange(&v->uploader->has_uploaded, true))
 		job_request(v, JOB_TIDY);
 	if (warms)
@@ -796,13 +814,15 @@ static void run_claim(struct work_item *work)
 	if (u.copy)
 		volume_close(u.copy, true);
 	(void)content_unref(u.content);
+	bool has_made_room = queued->claim.is_ending;
 	claim_end(&queued->claim);
 	(void)mem_free(queued);
-	unsigned running = agenda_count_uploads(v, -1);
-	if (!running)
+	if (has_made_room)
+		(void)agenda_count_ending(v, -1);
+	if (!agenda_count_uploads(v, -1))
 		wait_signal(v, EVENT_UPLOADS);
-	if (v->uploader->has_backlog)
-		volume_claim_soon(v, running <= REFILL_UPLOADS ? 0 : REFILL_NS);
+	if (!has_made_room)
+		refill(v);
 }
 
 /* Takes the content of the last change out of the reply to a CLAIM, if that has it. */
@@ -819,7 +839,7 @@ int uploads_claim(struct volume *v, bool restarted)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	int64_t asked_ns = clock_boot_ns();
-	uint32_t limit = v->upload_limit, running = agenda_count_uploads(v, 0);
+	uint32_t limit = v->upload_limit, running = agenda_busy_uploads(v);
 
 	NsRequest q = {NS_REQUEST(CLAIM), .count = MIN(limit - MIN(running, limit), CLAIMED_MAX),
 		       .restarted = restarted};
