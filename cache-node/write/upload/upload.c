@@ -796,17 +796,20 @@ static void run_claim(struct work_item *work)
 	bool warms = !r && u.content && !u.change->spills && !u.change->sealed &&
 		     u.finish.outcome == NS_OUTCOME(DONE) && u.uploaded.object &&
 		     warm_begin(&warming, u.content, u.uploaded.object);
-	adapt_limit(&u, r, began_ns);
 	if (r)
 		v->uploader->has_failed = true;
 	else
 		end_early(v, u.claim);
+	if (u.claim->is_ending) /* the window measures for how long an upload keeps its slot */
+		adapt_limit(&u, r, began_ns);
 	report(&u, r);
 	if (!r && u.finish.outcome == NS_OUTCOME(DONE) &&
 	    (u.change->action == NS_ACTION(PUT) || u.change->action == NS_ACTION(DELETE)))
 		warm_discard(v, u.change->object, u.uploaded.object);
 	if (!r && u.change->n_blobs)
 		job_run_now(v, JOB_COLLECT);
+	if (!u.claim->is_ending)
+		adapt_limit(&u, r, began_ns);
 	if (!r && !atomic_exchange(&v->uploader->has_uploaded, true))
 		job_request(v, JOB_TIDY);
 	if (warms)
