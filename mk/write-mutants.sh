@@ -97,6 +97,7 @@ mutant scale-survey-misses-checks 'no_open*' common/namespace/openers.c 's/t->q-
 mutant scale-survey-misses-leases 'no_open*' common/namespace/sessions.c 's/n->node && may_use_lease/false \&\& may_use_lease/'
 mutant scale-survey-misses-revoked 'no_open*' common/namespace/sessions.c 's/openers_note_file(openers, n->node, notice->item.id)/(void)0/'
 mutant scale-survey-misses-resets 'no_open*' common/namespace/sessions.c 's/openers_note_any_file(openers, n->node)/(void)0/'
+mutant scale-report-overtakes-notices 'a_report*' common/namespace/sessions.c 's/o->own && may_begin_report/false \&\& may_begin_report/'
 mutant scale-survey-ends-early 'no_open*' common/namespace/records/holds.c 's/, reader->wanted_ns))/, 0))/'
 
 echo "write-mutants: $passed passed, $failed failed, 0 skipped"

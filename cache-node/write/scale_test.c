@@ -257,6 +257,77 @@ static void open_files_during_their_deletion(void)
 	await_quiet();
 }
 
+/* The notices for node 1 take two seconds. */
+static int delay_notices(struct namespace_channel *channel, bool mutation, struct slice request,
+			 unsigned timeout_ms, struct namespace_reply *ret, struct err *err)
+{
+	int r = call_namespace(channel, mutation, request, timeout_ms, ret, err);
+	NsRequest *q = larder__ns__request__unpack(NULL, request.len, request.p);
+	bool is_watch = !r && q && q->op == NS_OP(WATCH) && strcmp(q->node, world.nodes[1].name) == 0;
+	CLEANUP(ns_reply_free)
+	NsReply *reply = is_watch ? larder__ns__reply__unpack(NULL, ret->len, ret->bytes) : NULL;
+
+	if (reply && reply->n_items)
+		fiber_sleep(2 * NS_PER_S);
+	larder__ns__request__free_unpacked(q, NULL);
+	return r;
+}
+
+static struct volume_file *written_log;
+
+/* Node 0 deletes the file, node 2 closes it, and node 1 learns of that survey before its lease is revoked. */
+static void *delete_close_or_open(void *number)
+{
+	unsigned node = *(unsigned *)number;
+	struct volume *v = enter(node);
+	struct volume_file *f = NULL;
+	NsInode n;
+
+	must(find(v, "dir/log", &n));
+	fiber_sleep((node ? 400 : 200) * NS_PER_MS);
+	if (node == 0)
+		must(remove_path(v, "dir/log", false));
+	if (node == 2)
+		volume_close(written_log, true);
+	if (node != 1)
+		return NULL;
+	fiber_sleep(200 * NS_PER_MS);
+	volume_poll_soon(v, 0);
+	fiber_sleep(500 * NS_PER_MS);
+	must(volume_open_shared(v, n.id, false, &f));
+	fiber_sleep(2 * NS_SESSION_NS);
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = n.id}, &reply);
+
+	require(!r, "the open file is lost: %s", err_text(r));
+	volume_close(f, false);
+	return NULL;
+}
+
+static void open_under_a_lease_that_is_being_revoked(void)
+{
+	struct volume_file *f = NULL;
+
+	start_cluster(false);
+	must(make_directory(enter(0), "dir"));
+	save(enter(2), "dir/log", "text");
+	await_quiet();
+	must(open_path(enter(1), "dir/log", false, &f));
+	must(open_path(enter(2), "dir/log", true, &written_log));
+	must(append(written_log, "more"));
+	pause_for(NS_SESSION_NS);
+	/* As a stat() that is under way. A file that is not in the table would be opened with a request. */
+	CLEANUP(file_put) struct volume_file *in_table = file_get(enter(1), file_id(f), false);
+
+	volume_close(f, false);
+	pause_for(2 * NS_SESSION_NS);
+	require_reads(1, "dir/log", "textmore");
+	pause_for(NS_SESSION_NS);
+	world.channel.call = delay_notices;
+	pause_for(2 * NS_PER_S);
+	in_parallel(3, delete_close_or_open);
+}
+
 /* ---- bystanders ---- */
 
 static void keep_a_log_open_among_bystanders(void)
@@ -716,6 +787,11 @@ static void no_open_file_is_destroyed(void **state)
 	(void)run_at(4, open_files_during_their_deletion, 60);
 }
 
+static void a_report_waits_for_the_notices_of_its_node(void **state)
+{
+	(void)run_at(3, open_under_a_lease_that_is_being_revoked, 8);
+}
+
 static void bystanders_do_nothing(void **state)
 {
 	(void)run_at(30, keep_a_log_open_among_bystanders, 1);
@@ -788,6 +864,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(write_through_deletes_at_the_cost_of_files_plus_nodes),
 		cmocka_unit_test(a_survey_asks_only_who_may_have_the_file_open),
 		cmocka_unit_test(no_open_file_is_destroyed),
+		cmocka_unit_test(a_report_waits_for_the_notices_of_its_node),
 		cmocka_unit_test(bystanders_do_nothing),
 		cmocka_unit_test(work_finds_a_healthy_node),
 		cmocka_unit_test(a_closed_dataset_is_swept_when_room_is_short),

@@ -496,6 +496,12 @@ static bool has_unlinked_a_file(const struct txn *t)
 	       !t->reply.error && !t->replayed && !t->q->delegation;
 }
 
+/* A node lists its open files after this reply. By then it must not have a lease on a file that was unlinked before. */
+static bool may_begin_report(const struct txn *t)
+{
+	return t->q->op == NS_OP(LOOKUP) && t->q->inode == NS_ROOT && !*t->q->path;
+}
+
 /* ---- imports ---- */
 
 /* A node that is about to list a directory of the store waits for one that has just begun to. */
@@ -690,6 +696,7 @@ static void observe(struct txn *t)
 		reset_session(o->all, d, o->own);
 	}
 	o->wait->dropped = d->sequence;
+	o->wait->awaits_sender |= o->own && may_begin_report(t);
 	note_dependencies(t, o, before, changed);
 	if (changed && (t->replayed || !o->wait->settled_upto)) /* a batch waits for all of its requests */
 		o->wait->settled_from = t->replayed ? 0 : before + 1;
@@ -767,7 +774,7 @@ static bool may_have_stale_items(const struct session *n, const struct sessions_
 {
 	if (!n->blocks_from || n->blocks_from > w->dropped)
 		return false;
-	if (n->reset > n->dropped)
+	if (n->reset > n->dropped || (w->awaits_sender && n->node == w->node))
 		return true;
 	list_for_each (l, n->notices) {
 		const struct notice *notice = LIST_ENTRY(l, struct notice, link);

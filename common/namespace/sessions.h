@@ -30,6 +30,7 @@ struct sessions_wait {
 		settled_upto;   /* the kernels of other nodes have too, for the notices in this range */
 	int64_t watch_until_ns; /* not 0: it is a WATCH, which waits for a notice until then */
 	uint64_t watch_session; /* the session that this WATCH has named */
+	bool awaits_sender;     /* its sender has dropped every notice up to .dropped */
 };
 
 /* For one term of a leader, which has begun by @mono_ns of a monotonic clock. Owned by the caller; NULL: out of memory. */
