@@ -9,6 +9,7 @@
 #include <sys/resource.h>
 
 #include "cache-node/write/test_cluster.h"
+#include "common/namespace/openers.h"
 
 #define FILES_PER_NODE 16u
 #define SETTLED_NS     (60 * NS_PER_S)
@@ -153,14 +154,18 @@ static void *read_shared_file(void *number)
 static void delete_beside_other_readers(void)
 {
 	const unsigned files = 8; /* which are gone before the session of the silent node expires */
+	NsInode shared, first, own;
 
 	start_cluster(false);
+	world.store_never_stalls = true;
 	world.spec.write.mode = WRITE_THROUGH;
 	save(enter(0), "shared", "text");
 	must(make_directory(enter(0), "own"));
 	for (unsigned i = 0; i < files; i++)
 		save(enter(0), text_of("own/%u", i).s, "text");
 	in_parallel(rig.size, read_shared_file);
+	must(find(enter(0), "shared", &shared));
+	must(find(enter(0), "own/0", &first));
 	pause_for(2 * NS_PER_S);
 	must(remove_path(enter(0), "own/0", false)); /* the new sessions count for all files, once */
 	world.nodes[2].cut_off_until_ns = fibers.now_ns + SETTLED_NS;
@@ -168,6 +173,10 @@ static void delete_beside_other_readers(void)
 	int64_t began_ns = fibers.now_ns;
 
 	for (unsigned i = 1; i < files; i++) {
+		must(find(enter(0), text_of("own/%u", i).s, &own));
+		if (openers_slot_of(own.id) == openers_slot_of(shared.id) ||
+		    openers_slot_of(own.id) == openers_slot_of(first.id))
+			continue; /* the silent reader may have to be asked */
 		require_reads(1, text_of("own/%u", i).s, "text");
 		must(remove_path(enter(0), text_of("own/%u", i).s, false));
 	}

@@ -84,6 +84,7 @@ static struct {
 	const char *refused_prefix; /* of keys; NULL: none */
 	bool is_full;               /* the store refuses new objects with ENOSPC */
 	int64_t upload_ns_per_byte;
+	bool store_never_stalls;
 	uint64_t stored_bytes;                      /* by puts and copies */
 	int64_t probes_fail_until_ns;               /* as if the nodes had not found each other yet */
 	uint64_t one_fault_in;                      /* requests to the store; 0: there are none */
@@ -148,7 +149,7 @@ static bool fault_strikes(void)
 
 static int send_request(struct write_job *job, unsigned verb)
 {
-	fiber_sleep((int64_t)below(below(10) ? 50 * NS_PER_MS : 4 * NS_PER_S));
+	fiber_sleep((int64_t)below(below(10) || world.store_never_stalls ? 50 * NS_PER_MS : 4 * NS_PER_S));
 	if (write_canceled(job->writer))
 		return write_fail(job, -ECANCELED, NULL);
 	unsigned node = fibers.current->group - 1;

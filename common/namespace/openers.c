@@ -12,7 +12,7 @@
 struct opener {
 	uint64_t node;
 	int64_t reported_ns, any_file_ns;
-	int64_t *file_ns; /* owned; by slot_of() */
+	int64_t *file_ns; /* owned; by openers_slot_of() */
 };
 
 struct openers {
@@ -22,7 +22,7 @@ struct openers {
 	uint64_t delegations;
 };
 
-static size_t slot_of(uint64_t file)
+size_t openers_slot_of(uint64_t file)
 {
 	return file * UINT64_C(0x9e3779b97f4a7c15) >> (64 - SLOT_BITS);
 }
@@ -83,7 +83,7 @@ void openers_note_file(struct openers *o, uint64_t node, uint64_t file)
 	struct opener *one = find(o, node);
 
 	if (one)
-		one->file_ns[slot_of(file)] = o->clock_ns;
+		one->file_ns[openers_slot_of(file)] = o->clock_ns;
 }
 
 void openers_note_any_file(struct openers *o, uint64_t node)
@@ -171,7 +171,7 @@ void openers_add_to_reply(const struct openers *o, struct txn *t, uint64_t file)
 	list->nodes = txn_alloc(t, NS_OPENERS_MAX * sizeof *list->nodes);
 	for (const struct opener *one = o->items; one < o->items + o->count; one++) {
 		if (one->node == sender ||
-		    one->reported_ns > MAX(one->any_file_ns, one->file_ns[slot_of(file)]))
+		    one->reported_ns > MAX(one->any_file_ns, one->file_ns[openers_slot_of(file)]))
 			continue;
 		if (list->n_nodes == NS_OPENERS_MAX)
 			return;

@@ -19,6 +19,9 @@ void openers_observe(struct openers **o, struct txn *t);
 /* Accepts NULL; returns NULL. */
 struct openers *openers_free(struct openers *o);
 
+/* The leader cannot tell files with the same slot apart. */
+size_t openers_slot_of(uint64_t file);
+
 /* Until now, the node whose name has the hash @node could open that file, or any. Both accept a NULL @o. */
 void openers_note_file(struct openers *o, uint64_t node, uint64_t file);
 void openers_note_any_file(struct openers *o, uint64_t node);
