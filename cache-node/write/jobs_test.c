@@ -5,6 +5,7 @@
 
 #include "cache-node/write/attach.h"
 #include "cache-node/write/control.h"
+#include "cache-node/write/file/file.h"
 #include "common/namespace/change_status.h"
 
 #define SETTLED_NS (90 * NS_PER_S) /* in which a healthy store gets all that does not wait */
@@ -312,6 +313,79 @@ static void lose_the_writer_of_a_rewrite(void)
 	require(is_stored(path, is_stream ? "new" : "old"), "%s is not stored as it reads", path);
 }
 
+static struct volume_file *begin_rewrite(const char *path)
+{
+	struct volume_file *f = NULL;
+
+	must(open_path(enter(1), path, true, &f));
+	must(volume_truncate(f, NULL, 0, false));
+	must(append(f, "new"));
+	return f;
+}
+
+static void require_stream(struct volume_file *f, bool is_stream, const char *path)
+{
+	(void)enter(1);
+	require(volume_file_is_stream(f) == is_stream, "%s is %s stream", path, is_stream ? "no" : "a");
+}
+
+/* The default patterns match logs/train.txt, and not out/train.txt. */
+static void rename_the_directory_of_a_rewrite(void)
+{
+	bool is_log = below(2);
+	const char *from = is_log ? "logs" : "out", *to = is_log ? "out" : "logs";
+	const struct text before = text_of("%s/train.txt", from), after = text_of("%s/train.txt", to);
+
+	world.spec.write.mode = below(2) ? WRITE_BACK : WRITE_THROUGH;
+	must(make_directory(enter(1), from));
+	save(enter(1), before.s, "old");
+	fiber_sleep(SETTLED_NS);
+	struct volume_file *f = begin_rewrite(before.s);
+
+	must(rename_path(enter((unsigned)below(2)), from, to));
+	fiber_sleep(SETTLED_NS);
+	require_stream(f, is_log, after.s);
+	if (!is_log) /* as a mount reports a kill */
+		volume_note_write(f, 0, 0, -EOWNERDEAD);
+	require(volume_sync_closed(f) == (is_log ? 0 : -EIO), "the kill has the wrong result");
+	volume_close(f, true);
+	fiber_sleep(SETTLED_NS);
+	require_reads(0, after.s, is_log ? "new" : "old");
+	require(is_stored(after.s, is_log ? "new" : "old"), "%s is not stored as it reads", after.s);
+}
+
+static void rename_a_written_file(void)
+{
+	static const struct {
+		const char *from, *to;
+		bool is_stream, is_stream_when_emptied;
+	} cases[] = {{"train.log", "train.log-1", true, false},
+		     {"model.pt", "model.out", false, true},
+		     {"train.log", "_SUCCESS", false, false}};
+
+	world.spec.write.mode = below(2) ? WRITE_BACK : WRITE_THROUGH;
+	for (size_t i = 0; i < LENGTH(cases); i++) {
+		struct volume_file *f = NULL;
+
+		if (below(2))
+			save(enter(1), cases[i].from, "old");
+		must(open_path(enter(1), cases[i].from, true, &f));
+		must(append(f, "new"));
+		if (below(2)) {
+			must(rename_path(enter(1), cases[i].from, cases[i].to));
+		} else {
+			CLEANUP(ns_reply_free) NsReply *linked = NULL;
+
+			must(volume_link(enter(1), NULL, file_id(f), NS_ROOT, cases[i].to, &linked));
+			must(remove_path(enter(1), cases[i].from, false));
+		}
+		require_stream(f, cases[i].is_stream, cases[i].to);
+		must(volume_truncate(f, NULL, 0, false));
+		require_stream(f, cases[i].is_stream_when_emptied, cases[i].to);
+		close_file(f);
+	}
+}
+
 static void lose_a_part_of_an_edit(void)
 {
 	struct volume_file *old = NULL, *resumed = NULL;
@@ -571,6 +645,12 @@ static void a_log_outlives_its_writers_node(void **state)
 	run_some_schedules(continue_a_log_that_was_uploaded_while_open, 4);
 }
 
+static void a_rename_neither_makes_nor_ends_a_log(void **state)
+{
+	run_some_schedules(rename_the_directory_of_a_rewrite, 16);
+	run_some_schedules(rename_a_written_file, 16);
+}
+
 static void a_rollback_keeps_what_is_readable(void **state)
 {
 	run_some_schedules(lose_a_part_of_an_edit, 4);
@@ -623,6 +703,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_loss_blocks_later_changes_and_undoes_none),
 		cmocka_unit_test(the_job_that_lost_a_file_is_rolled_back),
 		cmocka_unit_test(a_log_outlives_its_writers_node),
+		cmocka_unit_test(a_rename_neither_makes_nor_ends_a_log),
 		cmocka_unit_test(a_rollback_keeps_what_is_readable),
 		cmocka_unit_test(a_deleted_open_file_is_copied_inside_the_store),
 		cmocka_unit_test(a_synced_file_is_not_overtaken),

@@ -210,6 +210,7 @@ void file_release_if_closed(struct volume_file *f)
 		f->closed = false;
 	f->write_error = f->sync_result = 0;
 	f->awaits_content = f->has_emptied_version = f->has_appender = f->has_other_writes = false;
+	file_set_first_path(f, NULL);
 	file_drop_stream(f);
 	file_reset(f);
 	file_journal_delete(f);

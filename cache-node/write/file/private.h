@@ -145,6 +145,7 @@ struct volume_file {
 	pthread_cond_t idle;
 	unsigned syncing; /* blobs */
 	char *path;       /* owned; as last seen, so perhaps from before a rename. NULL: not known */
+	char *first_path; /* owned; when its writers began or last emptied it. NULL: not known */
 	struct content *content;
 	struct extents overlay;
 	size_t overlay_capacity;
@@ -210,6 +211,15 @@ void file_schedule(struct volume_file *f);
 
 /* The ids of the files that are open for writing, followed by 0; the caller frees them. NULL: out of memory. */
 MUST_CHECK uint64_t *files_list_written(struct volume *v);
+
+/* ---- kind.c ---- */
+
+/* The file's path now, which the caller frees. NULL if it is not known, or decides nothing. It may ask the masters. */
+MUST_CHECK char *file_find_path(struct volume_file *f);
+/* Sets the path that decides whether the file is a stream, and takes ownership of it. NULL: the next that is found decides. */
+void file_set_first_path(struct volume_file *f, char *path);
+/* Sets that to the file's path now, unless it has one. */
+void file_note_writer(struct volume_file *f);
 
 /* ---- lease.c; all but the first under `op` ---- */
 

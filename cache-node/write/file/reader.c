@@ -3,7 +3,6 @@
  */
 #include <errno.h>
 #include <pthread.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "cache-node/write/file/private.h"
@@ -121,17 +120,6 @@ bool volume_file_awaits_content(struct volume_file *f)
 bool volume_file_can_undo_rewrite(struct volume_file *f)
 {
 	return f->has_emptied_version || expects_data(f);
-}
-
-bool volume_file_is_stream(struct volume_file *f)
-{
-	char path[NS_PATH_MAX + 1];
-
-	if (client_is_cut_off(f->volume) || volume_path(f->volume, f->id, path) != 0) {
-		LOCK_GUARD(&f->lock);
-		(void)snprintf(path, sizeof path, "%s", f->path ? f->path : "");
-	}
-	return *path && volume_is_stream(f->volume, path, file_has_only_appenders(f));
 }
 
 bool volume_file_note_create(struct volume_file *f, const char *path, bool truncates)

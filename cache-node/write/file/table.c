@@ -58,6 +58,7 @@ static void file_free(struct volume_file *f)
 	(void)mem_free(f->usage);
 	(void)message_free((ProtobufCMessage *)f->openers);
 	(void)mem_free(f->path);
+	(void)mem_free(f->first_path);
 	(void)mem_free(f);
 }
 
@@ -401,6 +402,8 @@ static int open_file(struct volume *v, uint64_t inode, bool write, unsigned flag
 		f->shared = true;
 	int r = holds_register(v);
 
+	if (!r && write)
+		file_note_writer(f);
 	if (!r)
 		r = open_adopted(f, write && !shared);
 	if (!r)
@@ -443,6 +446,8 @@ static int open_created(struct volume *v, const NsReply *created, struct volume_
 	LOCK_GUARD(&f->op);
 	if (!created->inode->parent)
 		file_apply(f, FILE_CREATED_TEMPORARY);
+	else if (*created->path)
+		file_set_first_path(f, mem_strdup(created->path));
 	if (!empty || file_is_loaded(f)) { /* the first write gets a lease */
 		(void)content_unref(empty);
 		return 0;

@@ -285,6 +285,7 @@ struct modification {
 	const uint8_t *bytes;
 	struct volume_once *once;
 	bool appends, grows_only;
+	char **new_path; /* if it empties the file: for file_set_first_path(), which takes it */
 };
 
 /* Fits @m to the present size of the file. False if it changes nothing. */
@@ -338,6 +339,8 @@ static int try_modify(struct volume_file *f, struct modification *m)
 		m->once->applied = true;
 	v->files->written_bytes += data_bytes(e);
 	f->only_appends &= m->appends;
+	if (m->new_path)
+		file_set_first_path(f, TAKE(*m->new_path));
 	if (!m->appends)
 		f->has_other_writes = e->length || e->offset;
 	v->hooks->note_write(&f->stream, f, e->offset, end_of(e),
@@ -442,9 +445,18 @@ int volume_truncate(struct volume_file *f, struct volume_once *once, uint64_t si
 		volume_note_write(f, file_load(f) == 0 ? file_size(f) : 0, 0, r);
 		return r;
 	}
-	if (!size && is_empty_and_idle(f))
+	bool empties = !size && !grow_only;
+	CLEANUP(free_str) char *path = empties ? file_find_path(f) : NULL;
+
+	if (!size && is_empty_and_idle(f)) {
+		if (path && f->writers)
+			file_set_first_path(f, TAKE(path));
 		return touch(f);
-	return modify(f, &(struct modification){.entry.offset = size, .once = once, .grows_only = grow_only});
+	}
+	return modify(f, &(struct modification){.entry.offset = size,
+						.once = once,
+						.grows_only = grow_only,
+						.new_path = empties ? &path : NULL});
 }
 
 int volume_punch_hole(struct volume_file *f, struct volume_once *once, uint64_t offset, uint64_t len)
