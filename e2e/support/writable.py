@@ -24,10 +24,11 @@ def writable(origin, mode="WriteBack", replicas=1, extra="", source="", cache="t
 
 
 def files_of(root):
-    """{relative path: content} of the regular files."""
+    """{relative path: content} of the regular files, without the short-lived probe that follows a refused write."""
     def fail(error):
         raise error
-    paths = (pathlib.Path(directory, name) for directory, _, names in os.walk(root, onerror=fail) for name in names)
+    paths = (pathlib.Path(directory, name) for directory, _, names in os.walk(root, onerror=fail) for name in names
+             if not name.startswith(".larder-upload-check-"))
     return {str(path.relative_to(root)): path.read_bytes() for path in paths if not path.is_symlink()}
 
 
