@@ -29,10 +29,12 @@ struct pass {
 	struct rebalance_state *state;
 	const struct ring *ring;
 	struct ring_change change; /* since the last successful pass */
-	bool moves;                /* the ring changed; else the pass only creates replicas */
-	bool offers_all;           /* also to nodes that owned the stripe before */
-	bool restores;             /* loads the stripes that this node inherits */
-	uint64_t unknown_bytes;    /* of objects whose sidecars do not say which file they belong to */
+	uint32_t *returned;        /* owned; the nodes of the ring that were absent since then */
+	size_t returned_count;
+	bool moves;             /* the ring changed; else the pass only creates replicas */
+	bool offers_all;        /* also to nodes that owned the stripe before */
+	bool restores;          /* loads the stripes that this node inherits */
+	uint64_t unknown_bytes; /* of objects whose sidecars do not say which file they belong to */
 	uint64_t unshared_bytes;
 	uint64_t config;            /* of the version whose manifest is scanned */
 	struct peer_request listed; /* the file that this scan is at */
@@ -175,6 +177,20 @@ static bool owned_before(const struct pass *p, const struct peer_request *file, 
 	return false;
 }
 
+static bool was_absent(const struct rebalance_state *s, uint64_t id)
+{
+	for (size_t i = 0; i < s->absent_count; i++)
+		if (s->absent[i] == id)
+			return true;
+	return false;
+}
+
+/* Whether this node may have cached the stripe in place of the owner of rank @i. */
+static bool stood_in_for(const struct pass *p, const struct ring_order *o, size_t i)
+{
+	return o->self < o->count && was_absent(p->state, p->ring->members->weights[o->nodes[i]].id);
+}
+
 static void offer_stripe(struct pass *p, const struct peer_request *file, uint64_t stripe,
 			 const struct runs *runs, const struct cache_entry *e)
 {
@@ -184,8 +200,8 @@ static void offer_stripe(struct pass *p, const struct peer_request *file, uint64
 	bool owner = ring_owns(&o), replicates = owner && e->used_ns >= p->state->replicated_ns;
 	for (size_t i = 0; i < o.count; i++)
 		if (o.owns[i] && i != o.self &&
-		    (replicates ||
-		     (p->moves && (p->offers_all || !owned_before(p, file, stripe, o.nodes[i])))))
+		    (replicates || (p->moves && (p->offers_all || stood_in_for(p, &o, i) ||
+						 !owned_before(p, file, stripe, o.nodes[i])))))
 			offer(p, file, runs, o.nodes[i], !owner && i == 0 && e->size != file->size);
 }
 
@@ -220,6 +236,20 @@ static bool is_draining(const struct peer_members *m)
 	return m && m->list->nodes[PEER_SELF]->info->draining;
 }
 
+static bool may_belong_to_returned(const struct pass *p, const struct placement_key *key)
+{
+	const struct ring *r = p->ring;
+
+	for (size_t n = 0; n < p->returned_count; n++)
+		for (uint64_t i = key->first; i < (uint64_t)key->first + key->count; i++)
+			if (placement_is_home(&key->file, i, r->members->weights, r->nodes, r->count,
+					      r->largest, p->returned[n],
+					      r->replicas > 1 ? PLACEMENT_REPLICAS_MAX : 1) &&
+			    ring_is_among(r, &key->file, i, PLACEMENT_REPLICAS_MAX))
+				return true;
+	return false;
+}
+
 /* Whether offer_stripe() may find a node for the object. A drain must see all, to report what stays behind. */
 static bool may_move(void *ctx, const struct hash256 *id, const struct placement_key *key, int64_t used_ns)
 {
@@ -230,7 +260,7 @@ static bool may_move(void *ctx, const struct hash256 *id, const struct placement
 	    (p->ring->replicas > 1 && (p->offers_all || used_ns >= p->state->replicated_ns)))
 		return true;
 	if (!p->offers_all)
-		return ring_change_affects(&p->change, key);
+		return ring_change_affects(&p->change, key) || may_belong_to_returned(p, key);
 	return key->count > 1 || !ring_is_among(p->ring, &key->file, key->first, 1);
 }
 
@@ -356,9 +386,18 @@ static int walk_cache(struct pass *p)
 				  .visit = visit_cached,
 				  .ctx = p};
 
+	p->returned = mem_calloc(p->state->absent_count + 1, sizeof *p->returned);
+	if (!p->returned)
+		return -ENOMEM;
+	for (size_t i = 0; i < p->ring->count && p->returned_count < p->state->absent_count; i++) {
+		uint32_t node = p->ring->nodes[i].node;
+		if (node != PEER_SELF && was_absent(p->state, p->ring->members->weights[node].id))
+			p->returned[p->returned_count++] = node;
+	}
 	ring_change_init(&p->change, p->state->settled, p->ring);
 	int r = cache_walk(p->dataset->all->config.cache, &walk);
 	ring_change_done(&p->change);
+	p->returned = mem_free(p->returned);
 	p->state->cursor = walk.cursor;
 	return r;
 }
@@ -396,6 +435,24 @@ struct round {
 	uint64_t failed, left_bytes;
 };
 
+/* Others cache the stripes of an absent node. Once it is back, the rings no longer differ in it. */
+static void note_absent(struct rebalance_state *s, const struct ring *ring)
+{
+	struct ring_change c;
+
+	ring_change_init(&c, s->settled, ring);
+	if (!s->absent && c.count)
+		s->absent = mem_calloc(s->settled->count + 1, sizeof *s->absent);
+	if (!c.nodes || (c.count && !s->absent))
+		s->offered_all = false;
+	for (size_t i = 0; c.nodes && s->absent && i < c.count; i++) {
+		uint64_t id = c.nodes[i].ring->members->weights[c.nodes[i].node].id;
+		if (c.nodes[i].ring == s->settled && !was_absent(s, id))
+			s->absent[s->absent_count++] = id;
+	}
+	ring_change_done(&c);
+}
+
 static void schedule(struct node_dataset *d, struct ring *ring, int64_t now_ns)
 {
 	struct rebalance_state *s = &d->rebalance;
@@ -406,6 +463,8 @@ static void schedule(struct node_dataset *d, struct ring *ring, int64_t now_ns)
 		s->settled = ring_ref(ring);
 		syncing_check_preload(d);
 	}
+	if (waits)
+		note_absent(s, ring);
 	s->draining = is_draining(ring->members);
 	s->retry_ns = 0;
 	s->due_ns = now_ns + (waits ? d->all->config.repair_delay_ns : 0);
@@ -437,7 +496,7 @@ static void tend(void *ctx, struct node_dataset *d)
 			s->retry_ns = MIN(MAX(2 * s->retry_ns, TICK_NS), RETRY_MAX_NS);
 			s->due_ns = s->replicate_ns = clock_mono_ns() + s->retry_ns;
 		} else if (moves) {
-			(void)ring_unref(s->settled);
+			rebalance_done(s);
 			s->settled = ring_ref(ring);
 			s->offered_all = true;
 			s->due_ns = s->retry_ns = 0;
@@ -482,6 +541,8 @@ int rebalance_start(struct datasets *all)
 void rebalance_done(struct rebalance_state *s)
 {
 	s->settled = ring_unref(s->settled);
+	s->absent = mem_free(s->absent);
+	s->absent_count = 0;
 }
 
 void datasets_drain_status(struct datasets *all, Larder__V1__DrainReply *ret)

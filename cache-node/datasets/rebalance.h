@@ -3,7 +3,7 @@
  *
  * A node walks its cache and offers what it holds of each stripe, and the owners pull that.
  * That one mechanism serves a join, a drain, new replicas and
- * the repair after a loss. A lost node is given time to come back first, so that a restart moves nothing.
+ * the repair after a loss. A lost node is given time to come back first, and then gets only what it has missed.
  */
 #ifndef CACHE_NODE_DATASETS_REBALANCE_H
 #define CACHE_NODE_DATASETS_REBALANCE_H
@@ -27,6 +27,8 @@ struct rebalance_state {
 	int64_t replicated_ns; /* since 1970; what was cached before was offered to the other replicas */
 	uint64_t cursor;       /* of cache_walk(), so that a pass continues where a cancelled one stopped */
 	uint64_t left_bytes;   /* that the last pass for a new ring could not offer to anybody */
+	uint64_t *absent;      /* owned; ids of the nodes of `settled` that a later ring has lacked */
+	size_t absent_count;
 };
 
 /* In struct datasets. */

@@ -271,6 +271,27 @@ def test_what_a_lost_node_held_is_restored(start, cache, copies):
     assert c.store_bytes() == c.size + (lost if copies == 1 else 0)
 
 
+@pytest.mark.slow
+def test_a_node_that_returns_gets_what_was_cached_in_its_place(start):
+    c = start(SHARDS, options=["--peer-timeout", "1"])
+    first, second, away = c.nodes
+    first.cli("load", "data", "--cluster")
+    owned = away.status()["primary_bytes"]
+    away.cli("drain")  # uses up each node's first pass, which offers everything
+    away.cli("evict", "data")
+    away.cli("undrain")
+    wait_for("the hand-over", lambda: away.status()["primary_bytes"] == owned)
+    for node in c.nodes:
+        node.cli("evict", "data")
+    whole = first.status()["placement"]
+    with frozen(away.worker()):
+        wait_for("the node to leave the ring", lambda: whole not in (first.status()["placement"], second.status()["placement"]), 120)
+        first.cli("load", "data", "--cluster")
+    wait_for("its stripes to come back", lambda: away.status()["primary_bytes"] == owned > 0, 60)
+    wait_for("the cached share", lambda: first.status()["cached_percent"] == 100)
+    assert c.store_bytes() == 2 * c.size
+
+
 def test_shuffled_reads_on_one_node_make_all_owners_load(start):
     c = start({f"d/{i}": 20_000 for i in range(600)})
     for name in random.Random(SEED).sample(sorted(c.files), 100):
