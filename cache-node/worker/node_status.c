@@ -181,6 +181,16 @@ static void add_quota(void *ctx, const struct quota *q, const struct cache_group
 	w->reply.quotas[w->reply.n_quotas++] = s;
 }
 
+static void add_drain(Larder__V1__NodeStatus *n, const struct status_sources *c)
+{
+	char dataset[DATASET_FULL_MAX];
+
+	n->draining = true;
+	n->writes_drained = !volumes_find_staged(c->volumes, c->datasets, true, dataset) &&
+			    !volumes_may_have_orphans(c->volumes);
+	n->drain_waits_for = text_or_empty(dataset);
+}
+
 static void add_node(struct status_work *w, const struct status_sources *c, struct member *member)
 {
 	Larder__V1__NodeStatus *n = w->error ? NULL : mem_alloc(sizeof *n);
@@ -213,6 +223,8 @@ static void add_node(struct status_work *w, const struct status_sources *c, stru
 	for (size_t i = 0; i < SWITCH_COUNT; i++)
 		if (without & 1u << i && !grow(&n->without, n->n_without))
 			n->without[n->n_without++] = text_or_empty(node_switches[i]);
+	if (member_is_draining(member))
+		add_drain(n, c);
 	w->reply.node = n;
 }
 
@@ -269,18 +281,8 @@ int node_status_make(const struct status_sources *c, struct member *member, cons
 static int make_report(const struct status_sources *c, struct member *member, bool may_be_old,
 		       Larder__V1__StatusReply **ret)
 {
-	char dataset[DATASET_FULL_MAX];
-
 	volumes_refresh_reported(c->volumes, may_be_old);
-	int r = make(c, member, &(struct status_work){.is_report = true}, false, ret);
-
-	if (!r && member_is_draining(member)) {
-		(*ret)->node->draining = true;
-		(*ret)->node->writes_drained = !volumes_find_staged(c->volumes, c->datasets, true, dataset) &&
-					       !volumes_may_have_orphans(c->volumes);
-		(*ret)->node->drain_waits_for = text_or_empty(dataset);
-	}
-	return r;
+	return make(c, member, &(struct status_work){.is_report = true}, false, ret);
 }
 
 int node_status_report(void *sources, struct member *member, Larder__V1__StatusReply **ret)

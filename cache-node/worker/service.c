@@ -618,6 +618,7 @@ static void run_drain(struct rpc_task *t)
 	Larder__V1__DrainReply reply = LARDER__V1__DRAIN_REPLY__INIT;
 	struct err err = {0};
 	char staged[DATASET_FULL_MAX];
+	uint64_t handed_over = volumes_handed_over_bytes(); /* the first reply is the client's baseline */
 	int r = member_set_draining(service_of(t)->config.member, !q->undo, &err);
 
 	datasets_drain_status(service_of(t)->config.parts.datasets, &reply);
@@ -630,6 +631,7 @@ static void run_drain(struct rpc_task *t)
 		reply.orphans = volumes_may_have_orphans(service_of(t)->config.parts.volumes);
 		reply.finished = !reply.orphans;
 	}
+	reply.moved_bytes += reply.finished ? volumes_handed_over_bytes() : handed_over;
 	if (r)
 		rpc_finish(t->call, r, &err);
 	else

@@ -26,6 +26,9 @@ void volumes_describe(struct volumes *all, Larder__V1__DatasetStatus *status);
 /* The bytes that this node has staged, and the most that it may stage (0: as much as the disk takes). */
 void volumes_usage(struct volumes *all, uint64_t *ret_bytes, uint64_t *ret_limit);
 
+/* The staged bytes that this process has copied to other nodes while it was draining. */
+uint64_t volumes_handed_over_bytes(void);
+
 /* These visit counters of the whole process: the files that have left the staging area by reason, and the requests to the masters
  * by operation. */
 typedef void volumes_count_fn(void *ctx, const char *label, uint64_t count);

@@ -364,6 +364,11 @@ static void print_node(const Larder__V1__NodeStatus *n)
 	for (size_t i = 0; i < n->n_without; i++)
 		(void)printf("%s%s", i ? ", " : "; without ", n->without[i]);
 	(void)fputc('\n', stdout);
+	if (n->draining && n->drain_waits_for[0])
+		term_line(stdout, "  draining: it still mounts %s, or holds data written to it",
+			  n->drain_waits_for);
+	else if (n->draining)
+		(void)puts("  draining: larder drain tells when the node can be stopped");
 	print_rdma(n);
 	if (n->listen_error[0])
 		term_line(stdout, "  warning: cannot listen for peers: %s", n->listen_error);

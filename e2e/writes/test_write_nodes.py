@@ -84,6 +84,18 @@ def test_a_corrupt_copy_is_repaired_and_a_drain_hands_copies_over(cluster):
     assert (others[1].mount / "f").read_bytes() == DATA
 
 
+def test_a_drain_counts_written_data_and_shows_in_status(cluster):
+    c = cluster(mode="Scratch", replicas=1)
+    node = c.nodes[0]
+    (node.mount / "f").write_bytes(b"x" * 6 * MIB)
+    assert "draining" not in node.cli("status").stdout
+    assert "drained: 6.0 MiB moved" in node.cli("drain", check=0).stdout
+    assert "draining: it still mounts default/data" in node.cli("status").stdout
+    assert node.json("status")["node"]["draining"]
+    node.cli("undrain", check=0)
+    assert not node.json("status")["node"]["draining"]
+
+
 def test_other_nodes_read_an_upload_without_the_store(cluster):
     c = cluster(nodes=3, mode="WriteThrough")
     (c.nodes[0].mount / "f").write_bytes(DATA)

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "cache-node/datasets/removed_nodes.h"
+#include "cache-node/write/report.h"
 #include "cache-node/write/staging/private.h"
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
@@ -204,6 +205,13 @@ static bool is_restarting(struct repair *p, const char *name)
 	return verdict->is_restarting;
 }
 
+static _Atomic uint64_t handed_over_bytes;
+
+uint64_t volumes_handed_over_bytes(void)
+{
+	return handed_over_bytes;
+}
+
 /* Holders are dropped only once enough others have confirmed their copies. */
 static int replace_holders(struct repair *p, const NsBlob *b)
 {
@@ -235,6 +243,8 @@ static int replace_holders(struct repair *p, const NsBlob *b)
 		r = drains ? spread_for_drain(v, members, b, &h)
 			   : replicas_spread(v, b, wanted, SPREAD_COPIES, &h);
 	bool gained = h.count > b->n_holders - q.n_gone;
+	if (drains && gained) /* before the masters hear of it, which ends the drain */
+		handed_over_bytes += b->size;
 	p->short_blobs += r && MAX(live, h.count) < wanted;
 	if (r)
 		q.n_gone = 0;
