@@ -627,25 +627,6 @@ static void delete_beside_a_silent_node(void)
 		"a node has seen the deletion while another could still see the file");
 }
 
-/* As df does for a mount, and the kubelet for a claim. */
-static void ask_for_the_space_of_unused_directories(void)
-{
-	NsInode claim;
-
-	start_cluster(true);
-	must(make_directory(enter(0), "claim"));
-	must(find(enter(1), "claim", &claim));
-	for (unsigned round = 0; round < 8; round++) {
-		CLEANUP(ns_reply_free) NsReply *reply = NULL;
-
-		must(volume_lookup(enter(1), round % 2 ? NS_ROOT : claim.id, "", &reply));
-		pause_for(15 * NS_PER_S);
-		require(round < 4 || !watch_is_running(enter(1)), "df keeps a session alive");
-	}
-	must(find(enter(1), "claim", &claim));
-	require(watch_is_running(enter(1)), "a lookup has started no session");
-}
-
 #define WATCHED_FILES 24u
 
 /* Whether a call that has returned has shown each to be deleted. */
@@ -875,11 +856,6 @@ static void no_node_sees_a_file_that_another_has_found_deleted(void **state)
 	(void)run_at(6, look_during_deletions, 40);
 }
 
-static void df_keeps_no_session_alive(void **state)
-{
-	(void)run_at(3, ask_for_the_space_of_unused_directories, 2);
-}
-
 static void one_node_imports_a_directory(void **state)
 {
 	(void)run_at(12, list_one_directory_everywhere, 8);
@@ -909,7 +885,6 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_stopped_node_is_replaced_in_a_held_format),
 		cmocka_unit_test(a_silent_node_delays_only_what_it_has_seen),
 		cmocka_unit_test(no_node_sees_a_file_that_another_has_found_deleted),
-		cmocka_unit_test(df_keeps_no_session_alive),
 		cmocka_unit_test(one_node_imports_a_directory),
 		cmocka_unit_test(tables_do_not_grow_with_time),
 	};

@@ -53,8 +53,7 @@ static int call_importing(struct volume *v, struct flat_listing *flat, const str
 	uint64_t refreshed = 0, checked[CHECKED_MAX];
 	bool was_pending = false;
 
-	if (q.op != NS_OP(LOOKUP) || (q.path && *q.path)) /* else mirror_lookup() decides */
-		watch_use(v);
+	watch_use(v);
 	q.checked = checked;
 	for (unsigned round = 0, checks = 0; round < IMPORT_ROUNDS_MAX; round++) {
 		int r = volume_send(v, once, q, ret);
@@ -114,6 +113,7 @@ static int lookup_cached(struct volume *v, uint64_t inode, const char *path, NsR
 {
 	char name[NS_NAME_MAX + 1];
 
+	watch_use(v);
 	for (bool more = *path; more; path += more) {
 		size_t len = strcspn(path, "/");
 		if (!len || len > NS_NAME_MAX)
@@ -150,7 +150,7 @@ static bool is_being_walked(struct volume *v, uint64_t dir)
 	return true;
 }
 
-static int lookup(struct volume *v, struct flat_listing *flat, uint64_t inode, const char *path,
+int mirror_lookup(struct volume *v, struct flat_listing *flat, uint64_t inode, const char *path,
 		  NsReply **ret)
 {
 	uint64_t dir = 0;
@@ -164,19 +164,6 @@ static int lookup(struct volume *v, struct flat_listing *flat, uint64_t inode, c
 					    .with_items = r == EXPIRED,
 					    .count = wants_siblings ? WALKED_ENTRIES_MAX : 0},
 				ret);
-}
-
-/* A directory's own attributes are all that df and the kubelet ask of an unused mount, so they start or prolong no session. */
-int mirror_lookup(struct volume *v, struct flat_listing *flat, uint64_t inode, const char *path,
-		  NsReply **ret)
-{
-	if (*path)
-		watch_use(v);
-	int r = lookup(v, flat, inode, path, ret);
-
-	if (!*path && (r || !S_ISDIR((*ret)->inode->mode)))
-		watch_use(v);
-	return r;
 }
 
 int volume_path(struct volume *v, uint64_t inode, char ret[NS_PATH_MAX + 1])
