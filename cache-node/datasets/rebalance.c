@@ -188,7 +188,11 @@ static bool was_absent(const struct rebalance_state *s, uint64_t id)
 /* Whether this node may have cached the stripe in place of the owner of rank @i. */
 static bool stood_in_for(const struct pass *p, const struct ring_order *o, size_t i)
 {
-	return o->self < o->count && was_absent(p->state, p->ring->members->weights[o->nodes[i]].id);
+	bool stood_in = i < o->self && o->self < o->count && !ring_owns(o);
+
+	for (size_t n = 0; stood_in && n < o->self; n++)
+		stood_in = was_absent(p->state, p->ring->members->weights[o->nodes[n]].id);
+	return stood_in;
 }
 
 static void offer_stripe(struct pass *p, const struct peer_request *file, uint64_t stripe,
@@ -438,19 +442,18 @@ struct round {
 /* Others cache the stripes of an absent node. Once it is back, the rings no longer differ in it. */
 static void note_absent(struct rebalance_state *s, const struct ring *ring)
 {
-	struct ring_change c;
-
-	ring_change_init(&c, s->settled, ring);
-	if (!s->absent && c.count)
-		s->absent = mem_calloc(s->settled->count + 1, sizeof *s->absent);
-	if (!c.nodes || (c.count && !s->absent))
+	if (!s->absent && !(s->absent = mem_calloc(s->settled->count + 1, sizeof *s->absent)))
 		s->offered_all = false;
-	for (size_t i = 0; c.nodes && s->absent && i < c.count; i++) {
-		uint64_t id = c.nodes[i].ring->members->weights[c.nodes[i].node].id;
-		if (c.nodes[i].ring == s->settled && !was_absent(s, id))
+	/* Both rings usually have the same order, so each search goes on where the last one ended. */
+	for (size_t i = 0, at = 0; s->absent && i < s->settled->count; i++) {
+		uint64_t id = s->settled->members->weights[s->settled->nodes[i].node].id;
+		size_t tried = 0;
+
+		for (; tried < ring->count && ring->members->weights[ring->nodes[at].node].id != id; tried++)
+			at = (at + 1) % ring->count;
+		if (tried == ring->count && !was_absent(s, id))
 			s->absent[s->absent_count++] = id;
 	}
-	ring_change_done(&c);
 }
 
 static void schedule(struct node_dataset *d, struct ring *ring, int64_t now_ns)
