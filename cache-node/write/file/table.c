@@ -215,6 +215,8 @@ static void run_scheduled(struct work_item *work)
 {
 	CLEANUP(file_put) struct volume_file *f = CONTAINER_OF(work, struct volume_file, work);
 
+	if (f->writers) /* as after a restart of the worker */
+		file_note_writer(f);
 	(void)pthread_mutex_lock(&f->op);
 	if (f->writers && file_load_locked(f) == 0 && commit_is_due(f) &&
 	    (!volume_writes_through(f->volume) || ns_format_has(f->volume->format, NS_UNFINISHED_FILES)))
