@@ -3,9 +3,6 @@
  *
  * With LARDER_NODES, the scenarios run only at that size. Each prints its counts as a line of JSON, for `make bench`.
  */
-#define NODES       1000u
-#define OBJECTS_MAX 8192u
-#define FIBERS_MANY
 #include <sys/resource.h>
 
 #include "cache-node/write/test_cluster.h"
@@ -757,6 +754,9 @@ static struct counts run_at(unsigned size, void (*scenario)(void), unsigned seed
 
 #ifdef FIBERS_WITH_TSAN
 	skip(); /* it has room for fewer threads */
+#endif
+#ifdef LARDER_SANITIZE
+	seeds = (seeds + 3) / 4; /* it would take minutes; write-sim runs all */
 #endif
 	rig.size = given ? (unsigned)strtoul(given, NULL, 10) : size;
 	assert_in_range(rig.size, 3, NODES);

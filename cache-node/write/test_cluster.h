@@ -4,6 +4,9 @@
 #ifndef CACHE_NODE_WRITE_TEST_CLUSTER_H
 #define CACHE_NODE_WRITE_TEST_CLUSTER_H
 
+#define NODES       1000u
+#define OBJECTS_MAX 8192u
+#define FIBERS_MANY
 #include "cache-node/write/report.h"
 #include "cache-node/write/test_faults.h"
 #include "common/namespace/wakeups.h"
