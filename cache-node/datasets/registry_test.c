@@ -205,6 +205,7 @@ static void the_next_dataset_does_not_find_the_secret_of_one_that_was_deleted(vo
 	assert_string_equal(text, "waiting for Secret default/keys");
 }
 
+#ifndef LARDER_SANITIZE /* which takes minutes for a thousand datasets */
 /* Replaces the node memory by a copy that cannot grow, as those of earlier releases. */
 static void restart_with_sealed_memory(struct test_node *t)
 {
@@ -266,6 +267,7 @@ static void a_mounted_dataset_is_saved_when_not_all_fit(void **state)
 	datasets_unref(d);
 	datasets_unref(test_find(t, "default/old"));
 }
+#endif
 
 /* ---- quotas of namespaces ---- */
 
@@ -356,7 +358,9 @@ int main(void)
 		T(a_new_worker_knows_what_the_former_was_told_and_has_its_heads_at_once),
 		T(a_dataset_waits_for_its_secret_and_goes_on_when_it_comes),
 		T(the_next_dataset_does_not_find_the_secret_of_one_that_was_deleted),
+#ifndef LARDER_SANITIZE
 		T(a_mounted_dataset_is_saved_when_not_all_fit),
+#endif
 		T(quotas_bind_the_datasets_of_their_namespaces_also_in_a_new_worker),
 #undef T
 	};

@@ -54,10 +54,13 @@ static void change(struct node_dataset *d, uint64_t file, uint64_t stripe, enum 
 static void assert_sums_are_right(struct node_dataset *d, const struct catalog_head *head)
 {
 	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(d);
-	const struct usage running = rig_usage(d);
-	struct usage scanned;
+	struct usage running, scanned;
+	int64_t deadline_ns = clock_mono_ns() + 20 * NS_PER_S;
 
-	assert_int_equal(usage_count(d, head, ring, true, &scanned), 0);
+	do { /* a scan can miss an object that another thread is working on */
+		running = rig_usage(d);
+		assert_int_equal(usage_count(d, head, ring, true, &scanned), 0);
+	} while (scanned.local < running.local && clock_mono_ns() < deadline_ns);
 	assert_non_null(d->running.set);
 	assert_int_equal(running.placement, ring->mark);
 	assert_int_equal(running.local, scanned.local);
