@@ -80,7 +80,7 @@ static void only_the_sidecars_of_objects_that_change_or_move_are_read(void **sta
 	change(d, 200, 0, LOAD);
 	change(d, 0, 0, EVICT);
 	assert_int_equal(rig_usage(d).local, 200 * 1000);
-	assert_in_range(rig_walked_headers() - before, 0, 1);
+	assert_in_range(rig_walked_headers() - before, 0, 2); /* two objects have changed */
 
 	rig_set_members(10);
 	rig_rebalance(d);
