@@ -19,6 +19,7 @@
 #define PULL_TIMEOUT_NS (120 * NS_PER_S)
 #define RETRY_MAX_NS    (3600 * NS_PER_S)
 #define RUNS_MAX        (CACHE_STRIPE_BYTES / SIDECAR_BLOCK_BYTES / 2) /* of cached blocks in one stripe */
+#define HASHES_PER_TEST 8                /* that placement_is_home() needs on average among 1,000 nodes */
 #define CONFIRM_TRIES   8                /* to hear that pulled ranges have reached a tier */
 #define CONFIRM_NS      (10 * NS_PER_MS) /* before the first of those; it doubles */
 
@@ -240,17 +241,31 @@ static bool is_draining(const struct peer_members *m)
 	return m && m->list->nodes[PEER_SELF]->info->draining;
 }
 
-static bool may_belong_to_returned(const struct pass *p, const struct placement_key *key)
+/* A cheap test while few nodes have returned: it takes a few hashes for each, and a ranking one for every node. */
+static bool may_belong_to_returned(const struct pass *p, const struct hash256 *file, uint64_t stripe)
 {
 	const struct ring *r = p->ring;
 
+	if (p->returned_count * HASHES_PER_TEST > r->count)
+		return true;
 	for (size_t n = 0; n < p->returned_count; n++)
-		for (uint64_t i = key->first; i < (uint64_t)key->first + key->count; i++)
-			if (placement_is_home(&key->file, i, r->members->weights, r->nodes, r->count,
-					      r->largest, p->returned[n],
-					      r->replicas > 1 ? PLACEMENT_REPLICAS_MAX : 1) &&
-			    ring_is_among(r, &key->file, i, PLACEMENT_REPLICAS_MAX))
-				return true;
+		if (placement_is_home(file, stripe, r->members->weights, r->nodes, r->count, r->largest,
+				      p->returned[n], r->replicas > 1 ? PLACEMENT_REPLICAS_MAX : 1))
+			return true;
+	return false;
+}
+
+static bool was_cached_for_returned(const struct pass *p, const struct placement_key *key)
+{
+	for (uint64_t stripe = key->first; stripe < (uint64_t)key->first + key->count; stripe++) {
+		struct ring_order o;
+
+		if (!may_belong_to_returned(p, &key->file, stripe))
+			continue;
+		ring_rank(p->ring, &key->file, stripe, &o);
+		if (stood_in_for(p, &o, 0))
+			return true;
+	}
 	return false;
 }
 
@@ -264,7 +279,7 @@ static bool may_move(void *ctx, const struct hash256 *id, const struct placement
 	    (p->ring->replicas > 1 && (p->offers_all || used_ns >= p->state->replicated_ns)))
 		return true;
 	if (!p->offers_all)
-		return ring_change_affects(&p->change, key) || may_belong_to_returned(p, key);
+		return ring_change_affects(&p->change, key) || was_cached_for_returned(p, key);
 	return key->count > 1 || !ring_is_among(p->ring, &key->file, key->first, 1);
 }
 

@@ -46,6 +46,7 @@ static struct {
 	_Atomic uint64_t gets_allowed;    /* further ones wait */
 	_Atomic int64_t first_get_cpu_ns; /* of the process */
 	_Atomic uint64_t offers;          /* that members have accepted */
+	atomic_bool declines_offers;
 } rig;
 
 static const struct validator rig_validator = {.kind = VALIDATOR_STRONG, .len = 4, .bytes = "etag"};
@@ -168,8 +169,10 @@ static inline void rig_on_answer(struct loop_task *task)
 
 	if (!call)
 		return;
-	rig.offers += peer_kind_is_pull(call->request.kind);
-	call->done(call, peer_kind_is_pull(call->request.kind) ? PEER_PRESENT : PEER_MISS);
+	bool accepts = peer_kind_is_pull(call->request.kind) && !rig.declines_offers;
+
+	rig.offers += accepts;
+	call->done(call, accepts ? PEER_PRESENT : PEER_MISS);
 }
 
 static inline bool rig_call(struct peer_transport *t, const Larder__V1__ClusterNode *node,
@@ -349,14 +352,21 @@ static inline struct node_dataset *rig_add_dataset(const char *name, uint64_t fi
 	return d;
 }
 
+/* Waits until the rebalancer has seen the current members. */
+static inline void rig_await_schedule(struct node_dataset *d)
+{
+	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(d);
+
+	while (__atomic_load_n(&d->rebalance.seen, __ATOMIC_ACQUIRE) != ring->mark)
+		(void)usleep(10000);
+}
+
 /* Makes the pass due that follows a start or a change of the members, and waits for it. */
 static inline void rig_rebalance(struct node_dataset *d)
 {
-	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(d);
 	struct rebalance_state *s = &d->rebalance;
 
-	while (__atomic_load_n(&s->seen, __ATOMIC_ACQUIRE) != ring->mark)
-		(void)usleep(10000);
+	rig_await_schedule(d);
 	for (int64_t due_ns; (due_ns = __atomic_load_n(&s->due_ns, __ATOMIC_ACQUIRE)); (void)usleep(10000))
 		(void)__atomic_compare_exchange_n(&s->due_ns, &due_ns, 1, false, __ATOMIC_ACQ_REL,
 						  __ATOMIC_ACQUIRE);

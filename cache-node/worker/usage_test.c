@@ -5,6 +5,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "cache-node/cache/table/state.h"
 #include "cache-node/worker/test_members.h"
 #include "common/base/rng.h"
 
@@ -25,14 +26,20 @@ static void on_loaded(struct cache_load *load, int status, const struct err *err
 
 enum step { LOAD, READ_A_BLOCK, EVICT };
 
+/* The result points to @key. */
+static struct manifest_found entry_of(uint64_t file, char key[RIG_KEY_BYTES])
+{
+	return (struct manifest_found){.e = {.path = key,
+					     .key = key,
+					     .key_len = rig_key(file, key),
+					     .size = rig.file_bytes,
+					     .validator = rig_validator}};
+}
+
 static void change(struct node_dataset *d, uint64_t file, uint64_t stripe, enum step step)
 {
 	char key[RIG_KEY_BYTES];
-	const struct manifest_found f = {.e = {.path = key,
-					       .key = key,
-					       .key_len = rig_key(file, key),
-					       .size = rig.file_bytes,
-					       .validator = rig_validator}};
+	const struct manifest_found f = entry_of(file, key);
 	CLEANUP(cache_put) struct cache_object *o = NULL;
 	atomic_bool done = step == EVICT;
 	struct cache_load load = {.done = on_loaded, .ctx = &done};
@@ -50,17 +57,26 @@ static void change(struct node_dataset *d, uint64_t file, uint64_t stripe, enum 
 		(void)usleep(100);
 }
 
+/* The cache's own threads release an object some time after its load has ended, and only then is that change logged. */
+static void await_idle_cache(void)
+{
+	struct object_table *table = rig.config.cache->table;
+
+	for (;; (void)usleep(100)) {
+		LOCK_GUARD(&table->lock);
+		if (!table->live)
+			return;
+	}
+}
+
 /* Against a scan of the manifest, which looks at every object again. */
 static void assert_sums_are_right(struct node_dataset *d, const struct catalog_head *head)
 {
 	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(d);
-	struct usage running, scanned;
-	int64_t deadline_ns = clock_mono_ns() + 20 * NS_PER_S;
+	const struct usage running = rig_usage(d);
+	struct usage scanned;
 
-	do { /* a scan can miss an object that another thread is working on */
-		running = rig_usage(d);
-		assert_int_equal(usage_count(d, head, ring, true, &scanned), 0);
-	} while (scanned.local < running.local && clock_mono_ns() < deadline_ns);
+	assert_int_equal(usage_count(d, head, ring, true, &scanned), 0);
 	assert_non_null(d->running.set);
 	assert_int_equal(running.placement, ring->mark);
 	assert_int_equal(running.local, scanned.local);
@@ -75,12 +91,13 @@ static void only_the_sidecars_of_objects_that_change_or_move_are_read(void **sta
 	struct node_dataset *d = rig_add_dataset("small", FILES, 1000, &head);
 	for (uint64_t i = 0; i < 200; i++)
 		change(d, i, 0, LOAD);
+	await_idle_cache();
 	assert_sums_are_right(d, &head);
 	uint64_t before = rig_walked_headers();
 	change(d, 200, 0, LOAD);
 	change(d, 0, 0, EVICT);
 	assert_int_equal(rig_usage(d).local, 200 * 1000);
-	assert_in_range(rig_walked_headers() - before, 0, 2); /* two objects have changed */
+	assert_in_range(rig_walked_headers() - before, 0, 1);
 
 	rig_set_members(10);
 	rig_rebalance(d);
@@ -93,6 +110,48 @@ static void only_the_sidecars_of_objects_that_change_or_move_are_read(void **sta
 	assert_sums_are_right(d, &head);
 	assert_in_range(rig.offers, 1, 60);
 	assert_in_range(rig_walked_headers() - before, 1, rig.offers);
+}
+
+/* As in a rolling restart: the ring is as before, but this node has cached objects in place of their owners. */
+static void nodes_that_return_get_what_was_cached_for_them(void **state)
+{
+	static const struct {
+		const char *name;
+		uint64_t members;
+	} cases[] = {{"few-return", 10}, {"many-return", 3}};
+
+	for (size_t n = 0; n < LENGTH(cases); n++) {
+		const uint64_t members = cases[n].members;
+		struct catalog_head head;
+		uint64_t expected = 0;
+
+		rig_set_members(members);
+		struct node_dataset *d = rig_add_dataset(cases[n].name, 1000, 2000 + n, &head);
+		CLEANUP(ring_unref) struct ring *whole = node_dataset_ring(d);
+		rig_rebalance(d);
+		rig_set_members(members - 1);
+		rig_await_schedule(d);
+		CLEANUP(ring_unref) struct ring *reduced = node_dataset_ring(d);
+		for (uint64_t i = 0; i < 1000; i++) {
+			char key[RIG_KEY_BYTES];
+			const struct manifest_found f = entry_of(i, key);
+			struct hash256 id;
+
+			assert_int_equal(node_dataset_file_id(d, d->set->config, &f, &id, &(bool){false}), 0);
+			if (!ring_is_among(reduced, &id, 0, 1))
+				continue;
+			change(d, i, 0, LOAD);
+			expected += !ring_is_among(whole, &id, 0, 1);
+		}
+		await_idle_cache();
+		uint64_t before = rig_walked_headers();
+		rig.offers = 0;
+		rig_set_members(members);
+		rig_rebalance(d);
+		assert_true(expected > 0);
+		assert_int_equal(rig.offers, expected);
+		assert_int_equal(rig_walked_headers() - before, expected);
+	}
 }
 
 /* Files of three stripes, of which the last is short, as stripes and as whole copies. */
@@ -154,6 +213,7 @@ static void stripes_and_partial_objects_are_counted_across_a_join(void **state)
 	change(d, 0, 60, EVICT);
 	change(d, 1, 7, READ_A_BLOCK);
 	assert_sums_are_right(d, &head);
+	rig.declines_offers = true; /* stripes that were handed over would vanish between the two counts */
 	rig_set_members(3);
 	assert_sums_are_right(d, &head);
 }
@@ -162,6 +222,7 @@ static int run_all(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(only_the_sidecars_of_objects_that_change_or_move_are_read),
+		cmocka_unit_test(nodes_that_return_get_what_was_cached_for_them),
 		cmocka_unit_test(sums_follow_any_change),
 		cmocka_unit_test(stripes_and_partial_objects_are_counted_across_a_join)};
 
