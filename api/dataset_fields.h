@@ -141,7 +141,7 @@
 	X(EXCLUDE, "spec.sources[].exclude", TEXTS, NULL, 0, 256, "glob", ACTED,                                                   \
 	  "Glob patterns of paths to exclude; takes precedence over include.")                                                     \
 	X(TIMEOUT, "spec.sources[].timeout", DURATION, NULL, FIELD_MS, FIELD_H, NULL, ACTED,                                       \
-	  "How long a read may wait for the source. Without it: 30s, and 10m for file data in mounts of read-only Datasets.")      \
+	  "How long a read may wait for the source. Without it: 10m in mounts, and 30s elsewhere, such as in the gateway.")        \
 	X(VERSION, "spec.version", VERSION, "Latest", 0, INT64_MAX, NULL, ACTED,                                                   \
 	  "The version that mounts show.")                                                                                         \
 	X(SYNC, "spec.sync", MAP, NULL, 0, 0, NULL, ACTED, "When the sources are listed again.")                                   \

@@ -404,7 +404,7 @@ spec:
                           pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
                         x-kubernetes-list-type: atomic
                       timeout:
-                        description: "How long a read may wait for the source. Without it: 30s, and 10m for file data in mounts of read-only Datasets. It is a duration like 30s, 10m or 1h30m."
+                        description: "How long a read may wait for the source. Without it: 10m in mounts, and 30s elsewhere, such as in the gateway. It is a duration like 30s, 10m or 1h30m."
                         type: string
                         pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
                     x-kubernetes-validations:
