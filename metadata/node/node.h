@@ -1,6 +1,6 @@
 /*
  * node - one member of a Raft group at work: core, log, snapshots, connections and state machine, put together as
- * docs/design/raft.md asks ("What the driver must keep").
+ * docs/design/raft.md asks ("The driver's contract").
  *
  * All of it runs on one loop; the disk has threads beside it. A request is a struct of whoever asks, who may lie anywhere and
  * gets exactly one done(), unless node_forget() takes it back.

@@ -1,5 +1,5 @@
 // larder-referee lets our consensus core and etcd's raft be members of the same groups, under faults, and fails unless all of them
-// commit the same log. It is a test: docs/design/raft.md, "The referee".
+// commit the same log. It is a test: docs/design/master-tests.md.
 package main
 
 import (

@@ -1,6 +1,6 @@
 /*
  * oracle - sees all members at once and knows what none of them can: what is committed, who leads, who voted for whom, what
- * the disks hold. It believes nothing a member says without comparing. Invariants of reference/metadata.md 5.3.
+ * the disks hold. It believes nothing a member says without comparing.
  */
 #ifndef METADATA_SIM_ORACLE_H
 #define METADATA_SIM_ORACLE_H

@@ -7,7 +7,7 @@
  * and forgets what was read; then wal_append() and syncs. An error of any call but wal_open() ends the process: what
  * the disk holds is unknown then, and only a new recovery may say. Nothing is allocated after wal_open().
  *
- * What recovery promises [reference/metadata.md 2.2]:
+ * What recovery promises:
  *   - Bytes that were not known to be durable and are not whole are a torn tail: cut.
  *   - Bytes that are known to have been durable (a later MARK says so) and are not whole are corruption: nothing is cut
  *     silently, the group's state says what may be missing (lost_to), and its member gives no vote until a leader made it
