@@ -154,7 +154,7 @@ static int set_accounts(struct controller *c, const struct work *w, uint64_t nam
 
 static int is_charged_claim(void *names, const cJSON *volume)
 {
-	return json_is(volume, "spec.csi.volumeAttributes." VOLUME_ENFORCE_SIZE, "true") &&
+	return capacity_is_enforced(volume) &&
 	       json_member(names, json_text(volume, "spec.claimRef.namespace"));
 }
 

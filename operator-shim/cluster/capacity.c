@@ -15,14 +15,14 @@ static uint64_t bytes_at(const cJSON *object, const char *path)
 	return bytes_parse(json_text(object, path), &bytes) == 0 ? bytes : 0;
 }
 
-static bool enforces_size(const cJSON *volume)
+bool capacity_is_enforced(const cJSON *volume)
 {
 	return json_is(volume, "spec.csi.volumeAttributes." VOLUME_ENFORCE_SIZE, "true");
 }
 
 const char *capacity_of(const cJSON *volume)
 {
-	return enforces_size(volume) && !json_at(volume, "spec.csi.volumeAttributes." VOLUME_SIZE)
+	return capacity_is_enforced(volume) && !json_at(volume, "spec.csi.volumeAttributes." VOLUME_SIZE)
 		       ? json_text(volume, "spec.capacity.storage")
 		       : NULL;
 }
@@ -64,7 +64,7 @@ int capacity_reconcile(struct controller *c, struct work *w, struct err *err)
 	bool is_quota = capacity_of(w->object) != NULL;
 	CLEANUP(kube_json_free) cJSON *claim = NULL;
 
-	if (!enforces_size(w->object) || !json_is(w->object, "status.phase", "Bound"))
+	if (!capacity_is_enforced(w->object) || !json_is(w->object, "status.phase", "Bound"))
 		return 0;
 	if (is_quota) /* a tenant can edit the Dataset */
 		work_again(w, RESYNC_NS / 2);

@@ -284,6 +284,8 @@ void source_claims_reconcile(struct controller *c, struct work *w, struct status
 
 /* ---- capacity.c ---- */
 
+bool capacity_is_enforced(const cJSON *volume);
+
 /* The capacity of a PersistentVolume if that is the quota of its Dataset, borrowed; else NULL. */
 const char *capacity_of(const cJSON *volume);
 
