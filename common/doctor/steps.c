@@ -37,6 +37,7 @@ struct wait {
 	struct validator validator;
 	/* Of a read. */
 	uint8_t bytes[READ_BYTES];
+	size_t filled;
 };
 
 static struct wait *wait_new(void)
@@ -221,14 +222,15 @@ static uint8_t *on_space(void *ctx, size_t *ret_len)
 {
 	struct wait *w = ctx;
 
-	*ret_len = sizeof w->bytes;
-	return w->bytes;
+	*ret_len = sizeof w->bytes - w->filled;
+	return w->bytes + w->filled;
 }
 
 static void on_filled(void *ctx, size_t len)
 {
-	(void)ctx;
-	(void)len;
+	struct wait *w = ctx;
+
+	w->filled += len;
 }
 
 static void on_stat(void *ctx, int status, const struct source_entry *entry, const struct err *err)

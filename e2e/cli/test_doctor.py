@@ -67,7 +67,7 @@ spec:
 @pytest.fixture
 def store(folder):
     one = start("versitygw", folder)
-    one.put("dir/a", b"x" * 100000)
+    one.put("dir/a", bytes(n % 251 for n in range(100000)))
     one.put("dir/empty", b"")
     yield one
     one.stop()
