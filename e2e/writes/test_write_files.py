@@ -170,6 +170,22 @@ def test_full_scratch_space_is_enospc_and_loses_nothing(instance, origin, limit)
     assert files_of(root) == {"kept": data, "fits": data}
 
 
+@pytest.mark.parametrize("limit", [{"disk": "24Mi"}, {"extra": "  cache: {quota: 24Mi}\n"}], ids=["disk", "quota"])
+def test_small_uploads_of_another_dataset_do_not_keep_a_full_scratch_writer_waiting(instance, origin, limit):
+    other = writable(origin).replace("name: data", "name: other")
+    root = instance.start(writable(origin, "Scratch", extra=limit.get("extra", "")) + f"---\n{other}", disk=limit.get("disk", "1Gi")).mount
+    with subprocess.Popen(["dd", "if=/dev/zero", f"of={root}/data/f", "bs=1M", "count=30"], stderr=subprocess.PIPE, text=True) as filler:
+        def has_ended():
+            (root / "other/step").write_bytes(b"x")
+            instance.cli("flush", "other", check=0)
+            return filler.poll() is not None
+        try:
+            wait_for("the end of dd", has_ended, 60)
+        finally:
+            filler.kill()
+        assert "No space left" in filler.stderr.read()
+
+
 def test_tar_rsync_git_sqlite_and_fio_on_a_file_source(instance, folder):
     store = folder / "store"
     store.mkdir()

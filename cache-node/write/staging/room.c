@@ -59,17 +59,30 @@ static void hurry_uploads(struct volume *v, int64_t now_ns)
 	volume_poll_soon(v, 0);
 }
 
-int room_wait_next(struct room_wait *w)
+/* Some file on a node is always being uploaded or deleted. That counts only if it can help this writer. */
+static bool has_made_progress(struct room_wait *w, bool has_uploads)
 {
 	struct volume *v = w->wait.volume;
 	uint64_t progress = room_progress(v);
 
+	if (progress == w->progress)
+		return false;
+	uint64_t room = MIN(volume_quota_room(v), staging_room(volume_blobs(v)));
+	bool has_grown = room > w->most_room;
+
+	w->progress = progress;
+	w->most_room = MAX(w->most_room, room);
+	return has_uploads || has_grown || volumes_can_upload_for(v);
+}
+
+int room_wait_next(struct room_wait *w)
+{
+	struct volume *v = w->wait.volume;
+
 	hurry_uploads(v, clock_mono_ns());
-	if (!w->progress_ns || progress != w->progress) {
-		w->progress = progress;
-		w->progress_ns = clock_mono_ns();
-	}
 	bool has_uploads = v->staging->has_uploads;
+	if (has_made_progress(w, has_uploads) || !w->progress_ns)
+		w->progress_ns = clock_mono_ns();
 	if (w->had_uploads &&
 	    !has_uploads) /* the last one may have ended on another node, and its blobs are still here */
 		w->progress_ns = clock_mono_ns();

@@ -404,22 +404,42 @@ static void open_siblings(struct volume *v)
 	}
 }
 
+static bool is_short_of_quota(const struct volume *v)
+{
+	return volume_quota_room(v) < VOLUME_IO_MAX;
+}
+
+static bool shares_quota(const struct volume *v, const struct volume *other)
+{
+	return other == v || (v->staging->tenant_limit &&
+			      strcmp(volume_spec(other)->namespace_, volume_spec(v)->namespace_) == 0);
+}
+
+bool volumes_can_upload_for(struct volume *v)
+{
+	CLEANUP(open_volumes) struct open_volumes open = take_volumes(v->all);
+	bool lacks_quota = is_short_of_quota(v);
+	uint64_t bytes = 0;
+
+	for (size_t i = 0; i < open.count; i++)
+		if (volume_spec(open.items[i])->source_count &&
+		    (!lacks_quota || shares_quota(v, open.items[i])))
+			bytes += volume_local_bytes(open.items[i]);
+	return bytes >= VOLUME_IO_MAX;
+}
+
 bool volumes_reclaim_for(struct volume *v)
 {
-	const struct dataset *spec = volume_spec(v);
-	bool lacks_quota = volume_quota_room(v) < VOLUME_IO_MAX, can_free = false;
+	bool lacks_quota = is_short_of_quota(v), can_free = false;
 
-	if (!spec->source_count)
+	if (!volume_spec(v)->source_count)
 		return false;
 	if (lacks_quota && v->staging->tenant_limit)
 		open_siblings(v);
 	CLEANUP(open_volumes) struct open_volumes open = take_volumes(v->all);
 	for (size_t i = 0; i < open.count; i++) {
 		struct volume *other = open.items[i];
-		bool shares_quota =
-			other == v || (v->staging->tenant_limit &&
-				       strcmp(volume_spec(other)->namespace_, spec->namespace_) == 0);
-		if (lacks_quota ? shares_quota : volume_local_bytes(other) != 0)
+		if (lacks_quota ? shares_quota(v, other) : volume_local_bytes(other) != 0)
 			can_free |= reclaim(other, lacks_quota);
 	}
 	return can_free;

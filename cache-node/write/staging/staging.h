@@ -54,7 +54,7 @@ uint64_t volume_count_uncommitted(struct volume *v, uint64_t delta);
 
 struct room_wait {
 	struct wait wait;
-	uint64_t progress;
+	uint64_t progress, most_room;
 	int64_t progress_ns; /* when something last happened that makes room */
 	int64_t reclaimed_ns;
 	bool had_uploads;     /* on any node, at the last look */
@@ -69,6 +69,9 @@ bool volume_can_pass_on(struct volume *v);
 
 /* Asks all who hold space that a writer of @v lacks to free it, in any dataset and on any node. False if none of them can. */
 bool volumes_reclaim_for(struct volume *v);
+
+/* Whether datasets with a store hold enough on this node that their uploads would make room for a write to @v. */
+bool volumes_can_upload_for(struct volume *v);
 
 /* As wait_begin(). */
 struct room_wait room_wait_begin(struct volume *v);
