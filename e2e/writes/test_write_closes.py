@@ -103,6 +103,32 @@ def test_a_killed_rewrite_keeps_the_stored_object(instance, origin, options):
         assert (root / str(n)).read_bytes() == stored, program
 
 
+# docs/semantics.md#a-killed-writer-leaves-the-old-content
+@pytest.mark.parametrize("options", [[], [LINUX_5_15]], ids=["new", "5.15"])
+def test_the_parent_that_opened_a_file_decides_after_its_child_was_killed(instance, origin, options):
+    root = instance.start(writable(origin, "WriteThrough"), options).mount
+    prelude = """import os, subprocess, sys
+f = open(sys.argv[1], sys.argv[2], 0)
+program = 'import os; os.write(1, b"child"); os.write(2, b"."); input()'
+child = subprocess.Popen([sys.executable, '-Sc', program], stdin=subprocess.PIPE, stdout=f, stderr=subprocess.PIPE)
+child.stderr.read(1)
+def end_child(): child.terminate(); child.wait()
+"""
+    for n, (program, code, stored) in enumerate([
+        ("end_child(); f.close()", 0, b"child"),
+        ("end_child(); subprocess.run('true'); f.write(b'+parent'); f.close()", 0, b"child+parent"),
+        ("end_child(); subprocess.run('true'); os.kill(os.getpid(), 9)", -9, GOOD),
+        ("f.close(); end_child()", 0, GOOD),
+    ]):
+        for mode in "wb", "w+b":
+            name = f"{n}-{mode}"
+            (root / name).write_bytes(GOOD)
+            assert subprocess.run([sys.executable, "-Sc", prelude + program, name, mode], cwd=root, check=False).returncode == code
+            if stored == GOOD:
+                wait_for(f"the fragment of: {program}", lambda name=name: list(root.glob(f".{name}.conflict-*")))
+            assert (root / name).read_bytes() == (origin.root / "bucket" / name).read_bytes() == stored, program
+
+
 @pytest.mark.parametrize("mode, kept, blocked_seconds", [
     pytest.param("wb", b"", 1, id="rewrite"), pytest.param("ab", GOOD, 1, id="append"), pytest.param("r+b", b"", 1, id="edit"),
     pytest.param("wb", b"", 33, id="late", marks=pytest.mark.slow)])  # after 30 s, any signal ends the wait

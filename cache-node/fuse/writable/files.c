@@ -196,6 +196,28 @@ static void note_writer(struct rw_request *r, const struct fuse_write_in *in)
 	rw_writers_add(writers, caller);
 }
 
+/* The caller was killed. Returns whether that undoes a rewrite now. If another process has opened the file, as a parent does for
+ * the output of its child, that one takes the writer's place, and its close decides. */
+static bool note_killed_writer(struct rw_request *r, uint64_t owner)
+{
+	struct rw_handle_extension *handle = rw_extension_of(r->session, r->open);
+
+	if (!handle->rewrites || volume_file_is_stream(r->open->file))
+		return false;
+	const struct mounter_thread opener = rw_thread_state(r->session, handle->writers.opener);
+	uint32_t writer = process_of(r->session, r->in.pid);
+
+	if (!writer || !opener.process || opener.process == writer || opener.was_killed) {
+		volume_note_write(r->open->file, 0, 0, -EOWNERDEAD);
+		return true;
+	}
+	LOCK_GUARD(&r->session->lock);
+	rw_writers_replace(&handle->writers, (struct rw_caller){.owner = owner, .process = writer},
+			   (struct rw_caller){.thread = handle->writers.opener, .process = opener.process});
+	handle->awaits_opener = true;
+	return false;
+}
+
 static int sync_handle(struct rw_request *r)
 {
 	int result = volume_sync(r->open->file);
@@ -236,8 +258,8 @@ int rw_write(struct rw_request *r)
 	if (result != -EINTR || !r->waiter.is_killed(r))
 		volume_note_write(r->open->file, w.offset == VOLUME_APPEND ? in->offset : w.offset, in->size,
 				  result);
-	else if (rw_extension_of(r->session, r->open)->rewrites && !volume_file_is_stream(r->open->file))
-		volume_note_write(r->open->file, 0, 0, -EOWNERDEAD);
+	else
+		(void)note_killed_writer(r, in->lock_owner);
 	rw_reply_add(r, &(struct fuse_write_out){.size = in->size}, sizeof(struct fuse_write_out));
 	return result ? result : sync_if_asked(r, in);
 }
@@ -322,16 +344,16 @@ static enum rw_closer closer_of(struct rw_request *r)
 /* A child process closes what it has inherited in the middle of its parent's work. The last close of all ends in a RELEASE. */
 static int flush(struct rw_request *r)
 {
+	const struct fuse_flush_in *in = r->arg;
 	struct volume_file *file = r->open->file;
 	atomic_bool *rewrites = &rw_extension_of(r->session, r->open)->rewrites;
 	enum rw_closer closer = closer_of(r);
 
 	if (closer == RW_CLOSER_HEIR) /* it may be the parent of a writer whose exit has hidden an error */
 		return volume_sync_result(file);
-	if (*rewrites && rw_thread_state(r->session, r->in.pid).was_killed && !volume_file_is_stream(file)) {
-		volume_note_write(file, 0, 0, -EOWNERDEAD);
-		return volume_sync_closed(file);
-	}
+	if (*rewrites && rw_thread_state(r->session, r->in.pid).was_killed && !volume_file_is_stream(file))
+		return note_killed_writer(r, in->lock_owner) ? volume_sync_closed(file)
+							     : volume_sync_result(file);
 	*rewrites = false;
 	/* A shell closes its first descriptor of a redirection before anything is written. */
 	if (closer == RW_CLOSER_OPENER && volume_file_awaits_content(file))

@@ -237,6 +237,11 @@ int rw_release(struct rw_request *r)
 {
 	if (r->open->node) /* see rw_open_passthrough() */
 		order_window_note(&r->session->prefetch, r->inode, 0, 0);
+	const struct rw_handle_extension *handle = rw_extension_of(r->session, r->open);
+	if (handle->awaits_opener && handle->rewrites) { /* the opener had closed it before the kill */
+		volume_note_write(r->open->file, 0, 0, -EOWNERDEAD);
+		(void)!volume_sync_closed(r->open->file); /* keeps the fragment; nobody is left to tell */
+	}
 	rw_unlock_handle(r->session, r->open);
 	rw_handle_of(r->session, r->open)->unique = 0;
 	rw_handle_put(r->session, r->open);

@@ -76,6 +76,8 @@ struct rw_handle_extension {
 	atomic_bool is_mapped; /* the kernel has read pages through it in spite of direct I/O */
 	atomic_bool
 		rewrites; /* it emptied a stored file or created a commit file, and was neither synced nor closed since */
+	atomic_bool
+		awaits_opener; /* a writer was killed, and only the opener's close can finish the rewrite */
 };
 
 enum rw_mount_flags {
