@@ -161,6 +161,18 @@ static void read_intact_keys(const char *text)
 	(void)mem_free(keys);
 }
 
+/* Only a grant of the whole dataset reaches out of a directory, and writing includes reading. */
+static void check_paths(const struct access_key *key)
+{
+	static const char *const paths[] = {NULL, "d/", "d/f", "e/f"};
+
+	CHECK(access_key_allows_path(key, "a/b", "d/../f", false) == access_key_allows(key, "a/b"));
+	CHECK(access_key_allows_path(key, "a/b", "d/..\\f", true) == access_key_allows_write(key, "a/b"));
+	for (size_t i = 0; i < LENGTH(paths); i++)
+		CHECK(!access_key_allows_path(key, "a/b", paths[i], true) ||
+		      access_key_allows_path(key, "a/b", paths[i], false));
+}
+
 static void read_keys(const char *text)
 {
 	CLEANUP(free_str) char *copy = mem_strdup(text);
@@ -173,6 +185,7 @@ static void read_keys(const char *text)
 	for (size_t i = 0; i < count; i++) {
 		CHECK(access_key_allows(&keys[i], "a/b") || keys[i].namespace_ || keys[i].datasets);
 		CHECK(!access_key_allows_write(&keys[i], "a/b") || access_key_allows(&keys[i], "a/b"));
+		check_paths(&keys[i]);
 	}
 	CLEANUP(free_str) char *broken = mem_printf("%s\n[section]\nmistake", text);
 	struct access_key *kept = NULL;

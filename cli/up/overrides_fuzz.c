@@ -20,8 +20,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	char *file = text;
 	const char *line = strsep(&file, "\n");
 
-	if (file && overrides_add(&o, line, &err) == 0)
-		CHECK((overrides_apply(&o, "file", file, strlen(file), &changed, &err) == 0) ==
-		      (changed != NULL));
+	if (!file)
+		return 0;
+	if (overrides_add(&o, line, &err) != 0) {
+		CHECK(!o.count && *err.text);
+		return 0;
+	}
+	CHECK(!overrides_make_writable(&o) || strstr(line, "write"));
+	CHECK((overrides_apply(&o, "file", file, strlen(file), &changed, &err) == 0) == (changed != NULL));
 	return 0;
 }

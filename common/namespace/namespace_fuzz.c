@@ -1,6 +1,7 @@
 /*
  * Any sequence of requests, each behind its length in one byte: all get a reply, and two replicas give the same.
  * The second replica gets the parts of a batch one by one. An empty request also advances the clock, so that timeouts expire.
+ * The codec must treat each request as protobuf-c does.
  *
  * Decoders: common/namespace/namespace.c common/namespace/codec.c common/namespace/sharing/commit.c common/namespace/batch.c
  */
@@ -9,7 +10,9 @@
 
 #include "common/base/mem.h"
 #include "common/namespace/batch.h"
+#include "common/namespace/codec.h"
 #include "common/namespace/namespace.h"
+#include "common/namespace/txn.h"
 
 #define PAUSE_NS INT64_C(10000000000)
 
@@ -33,6 +36,38 @@ static void apply_singly(struct kv *kv, uint32_t format, int64_t now_ns, struct 
 		CHECK(namespace_apply(kv, format, 1, now_ns, request, ret) == 0);
 }
 
+static void *arena_alloc(void *txn, size_t size)
+{
+	return txn_alloc(txn, size);
+}
+
+static void arena_free(UNUSED void *txn, UNUSED void *p)
+{
+}
+
+static void check_decoding(struct slice request)
+{
+	struct txn memory = {0};
+	ProtobufCAllocator arena = {arena_alloc, arena_free, &memory};
+	const NsRequest *ours = codec_decode(NS_TYPE(request), &arena, request);
+	const NsRequest *theirs = larder__ns__request__unpack(&arena, request.len, request.p);
+
+	CHECK(!ours == !theirs);
+	if (ours) {
+		struct codec_buffer encoded = {0};
+		uint8_t *packed = txn_alloc(&memory, larder__ns__request__get_packed_size(theirs) + 1);
+		size_t len = larder__ns__request__pack(theirs, packed);
+
+		CHECK(codec_encode(&encoded, &ours->base) == 0);
+		CHECK(encoded.len == len && memcmp(encoded.bytes, packed, len) == 0);
+		(void)mem_free(encoded.bytes);
+	}
+	CHECK(!namespace_asks_last_restore(request) || (ours && ours->op == NS_OP(LAST_RESTORE)));
+	CHECK(!namespace_is_about_accounts(request) ||
+	      (ours && (ours->op == NS_OP(SET_ACCOUNTS) || ours->n_accounts)));
+	txn_done(&memory);
+}
+
 static void run(uint32_t format, const uint8_t *data, size_t size)
 {
 	CLEANUP(kv_free) struct kv *a = NULL;
@@ -44,6 +79,8 @@ static void run(uint32_t format, const uint8_t *data, size_t size)
 		const struct slice request = {data + at + 1, data[at]};
 		struct namespace_reply replies[3];
 		now_ns += request.len ? 0 : PAUSE_NS;
+		if (format == NAMESPACE_FORMAT)
+			check_decoding(request);
 		CHECK(namespace_apply(a, format, 1, now_ns, request, &replies[0]) == 0);
 		apply_singly(b, format, now_ns, request, &replies[1]);
 		CHECK(replies[0].len == replies[1].len &&

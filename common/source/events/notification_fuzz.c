@@ -3,6 +3,7 @@
  *
  * Decoders: common/source/events/notification.c common/source/events/queue_responses.c
  */
+#include <errno.h>
 #include <string.h>
 
 #include "common/base/mem.h"
@@ -11,10 +12,27 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static int check_key(UNUSED void *ctx, const struct notified_key *k)
+static int check_key(void *ctx, const struct notified_key *k)
 {
 	CHECK(*k->key && strlen(k->key) <= NOTIFICATION_BYTES_MAX);
+	++*(size_t *)ctx;
 	return 0;
+}
+
+static int refuse_key(void *ctx, const struct notified_key *k)
+{
+	(void)check_key(ctx, k);
+	return -ECANCELED;
+}
+
+/* A visitor's error ends the parsing at once, and no refused event hides it. */
+static void check_message(const char *text, size_t len)
+{
+	size_t visited = 0, refused = 0;
+	int r = notification_parse(text, len, "bucket", check_key, &visited);
+
+	CHECK(notification_parse(text, len, "bucket", refuse_key, &refused) == (visited ? -ECANCELED : r));
+	CHECK(refused == (visited != 0));
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -25,13 +43,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	CHECK(text);
 	if (size)
 		memcpy(text, data, size);
-	(void)!notification_parse(text, size, "bucket", check_key, NULL);
+	check_message(text, size);
 	(void)!queue_parse_sqs(text, &messages);
 	(void)!queue_parse_pubsub(text, &messages);
 	(void)!queue_parse_azure(text, &messages);
 	for (size_t i = 0; i < messages.count; i++)
-		(void)!notification_parse(messages.items[i].text, strlen(messages.items[i].text), "bucket",
-					  check_key, NULL);
+		check_message(messages.items[i].text, strlen(messages.items[i].text));
 	queue_messages_done(&messages);
 	return 0;
 }

@@ -1,5 +1,6 @@
 /*
- * Each input is tried as a path, a list of patterns, a URL, a saved commit, and two lines with the Hub's responses for a commit.
+ * Each input is tried as a path, a repository's name, a list of patterns, a URL, a saved commit, and two lines with the Hub's
+ * responses for a commit.
  *
  * Decoders: common/source/hf/hub_names.c common/source/hf/hub_url.c common/source/hf/hub_commit.c
  */
@@ -31,6 +32,22 @@ static void check_commit(const struct hub_bytes *bytes)
 	(void)mem_free(commit.files);
 }
 
+/* A repository's directory names that repository and no other. */
+static void check_repo(const char *text)
+{
+	struct hub_repo repo;
+	struct hub_path path;
+	const char *rest = hub_take_repo(text, &repo);
+
+	if (!rest)
+		return;
+	CHECK(!*rest || rest[-1] == '/');
+	CHECK(hub_path_parse(repo.directory, &path) && strcmp(path.repo.id, repo.id) == 0 &&
+	      strcmp(path.repo.type, repo.type) == 0);
+	if (strchr(repo.id, '/')) /* its owner is known */
+		CHECK(hub_repo_matches(&repo, rest) == hub_repo_may_match(&repo, rest));
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	HUB_BYTES_CLEANUP struct hub_bytes input = {0};
@@ -40,6 +57,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
 	CHECK(hub_bytes_add(&input, data, size, NULL) == 0);
 	check_commit(&input);
+	check_repo(input.data);
 	size_t line = strcspn(input.data, "\n");
 	if (hub_encode_info(&encoded, input.data, line, NULL) == 0 &&
 	    hub_encode_tree(&encoded, input.data + line, size - line, NULL) == 0)

@@ -23,7 +23,9 @@ static void check_strings(const struct response *r)
 	CHECK(strlen(r->checksum) < sizeof r->checksum && strlen(r->location) < sizeof r->location);
 	CHECK(r->retry_after_s >= 0 && r->retry_after_s <= 3600);
 	CHECK(!r->has_range || r->range_first <= r->range_last);
-	CHECK(r->validator.len <= VALIDATOR_BYTES_MAX);
+	CHECK(r->validator.len <= VALIDATOR_BYTES_MAX && r->linked.len <= VALIDATOR_BYTES_MAX);
+	CHECK(strlen(r->error_code) < sizeof r->error_code);
+	CHECK(!response_has_content_checksum(r) || strchr(r->checksum, ':'));
 }
 
 /* One line, without its end. Copies of name and value end where they end, so that a read behind them is seen. */
