@@ -397,29 +397,29 @@ static int read_secret_metadata(struct parse *p, const struct node *n)
 	return r;
 }
 
-static bool holds_credentials(const struct parse *p, const struct node *data)
+static struct secret_survey survey_secret(const struct node *doc)
 {
-	for (size_t i = 0; i < SECRET_KEY_COUNT; i++)
-		if (p->s->value[i])
-			return true;
-	for (const struct node *m = data->first; m; m = m->next)
-		if (data->kind == NODE_MAP && m->kind == NODE_SCALAR && *m->text &&
-		    !secret_key_is_foreign(m->key))
-			return true;
-	return false;
+	struct secret_survey survey = {0};
+
+	for (const struct node *n = doc->first; n; n = n->next) {
+		if (n->kind != NODE_MAP || (strcmp(n->key, "data") != 0 && strcmp(n->key, "stringData") != 0))
+			continue;
+		for (const struct node *m = n->first; m; m = m->next)
+			if (m->kind == NODE_SCALAR && *m->text)
+				secret_survey_add(&survey, m->key);
+	}
+	return survey;
 }
 
-/* Secrets are often shared with other programs, so beside credentials their keys and empty values are ignored. */
-static int read_secret_data(struct parse *p, const struct node *n, bool base64)
+static int read_secret_data(struct parse *p, const struct node *n, const struct secret_survey *survey,
+			    bool base64)
 {
-	bool has_credentials = holds_credentials(p, n);
 	const char *path = base64 ? "data" : "stringData";
 	struct err why = {0};
 	int r = expect(p, n, NODE_MAP, path);
 
 	for (const struct node *m = n->first; m && r == 0; m = m->next) {
-		if (has_credentials &&
-		    (secret_key_is_foreign(m->key) || (m->kind == NODE_SCALAR && !*m->text)))
+		if (secret_survey_ignores(survey, m->key, m->kind == NODE_SCALAR && !*m->text))
 			continue;
 		r = expect(p, m, NODE_SCALAR, path);
 		if (r != 0)
@@ -432,7 +432,7 @@ static int read_secret_data(struct parse *p, const struct node *n, bool base64)
 	return r;
 }
 
-static int read_secret_member(struct parse *p, const struct node *m)
+static int read_secret_member(struct parse *p, const struct node *m, const struct secret_survey *survey)
 {
 	static const char *const known[] = {"apiVersion", "kind", "metadata",  "type",
 					    "immutable",  "data", "stringData"};
@@ -451,7 +451,7 @@ static int read_secret_member(struct parse *p, const struct node *m)
 	case 2:
 		return read_secret_metadata(p, m);
 	case 5:
-		return read_secret_data(p, m, true);
+		return read_secret_data(p, m, survey, true);
 	case 6:
 		return 0; /* after data, over which it wins */
 	default:
@@ -463,16 +463,17 @@ static int read_secret_member(struct parse *p, const struct node *m)
 static int read_secret(struct parse *p, const struct node *doc, struct secret **ret)
 {
 	CLEANUP(secret_free) struct secret *s = mem_calloc(1, sizeof *s);
+	const struct secret_survey survey = survey_secret(doc);
 	struct err why = {0};
 	int r = s ? secret_assign_name(s, true, "default", &why) : -ENOMEM;
 	if (r != 0)
 		return fail(p, doc, r, "out of memory");
 	p->s = s;
 	for (const struct node *m = doc->first; m && r == 0; m = m->next)
-		r = node_is_null(m) ? 0 : read_secret_member(p, m);
+		r = node_is_null(m) ? 0 : read_secret_member(p, m, &survey);
 	for (const struct node *m = doc->first; m && r == 0; m = m->next)
 		if (strcmp(m->key, "stringData") == 0 && !node_is_null(m))
-			r = read_secret_data(p, m, false);
+			r = read_secret_data(p, m, &survey, false);
 	if (r == 0 && (r = secret_check(s, &why)) != 0)
 		return fail(p, doc, r, "%s", err_words(&why, r));
 	if (r == 0)

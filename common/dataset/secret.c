@@ -107,16 +107,51 @@ static int find_key(const char *key, enum secret_key *ret, struct err *err)
 		nearest_offer(&n, name);
 	}
 	nearest_words(&n, words, sizeof words);
+	if (text_after(words, "has: "))
+		return err_set(err, -EINVAL,
+			       "unknown key \"%.64s\"; Larder expects credentials under the keys %s", key,
+			       n.has);
 	return err_set(err, -EINVAL, "unknown key \"%.64s\"; %s", key, words);
 }
 
-bool secret_key_is_foreign(const char *key)
+/* The key that @key is, or is a likely typo of; else NULL. GH_TOKEN is no typo of HF_TOKEN. */
+static const char *intended_key(const char *key)
 {
 	struct nearest n = {.name = key};
 
 	for (size_t i = 0; i < SECRET_KEY_COUNT; i++)
 		nearest_offer(&n, secret_key_name((enum secret_key)i));
-	return n.best_distance > 2;
+	return n.best_distance < 2 || (n.best_distance == 2 && strncasecmp(key, n.best, 1) == 0) ? n.best
+												 : NULL;
+}
+
+static bool suggests_credentials(const char *key)
+{
+	return strcasestr(key, "access") || strcasestr(key, "secret") || strcasestr(key, "token") ||
+	       strcasestr(key, "passw");
+}
+
+void secret_survey_add(struct secret_survey *survey, const char *key)
+{
+	const char *intended = intended_key(key);
+
+	if (intended && strcmp(intended, secret_key_name(SECRET_CA_CRT)) == 0)
+		survey->has_ca = true;
+	else if (intended && strcmp(intended, secret_key_name(SECRET_SESSION_TOKEN)) != 0)
+		survey->has_credentials = true;
+	if (intended && text_after(intended, "AWS_") && strcasestr(intended, "access"))
+		survey->has_aws_keys = true;
+}
+
+bool secret_survey_ignores(const struct secret_survey *survey, const char *key, bool is_empty)
+{
+	if (!is_empty && intended_key(key))
+		return false;
+	/* Such as AWS_SECRET_KEY beside HF_TOKEN, with which an S3 source would be anonymous. */
+	if (!is_empty && !survey->has_aws_keys && strncasecmp(key, "AWS", 3) == 0 &&
+	    (strcasestr(key, "access") || strcasestr(key, "secret")))
+		return false;
+	return survey->has_credentials || (survey->has_ca && !suggests_credentials(key));
 }
 
 static bool is_multiline(enum secret_key key)

@@ -22,7 +22,18 @@ MUST_CHECK int secret_assign_base64(struct secret *s, const char *key, const cha
 /* That it has a name and whole pairs of keys. */
 MUST_CHECK int secret_check(const struct secret *s, struct err *err);
 
-/* Whether @key is neither one that Larder reads nor a likely typo of one. */
-bool secret_key_is_foreign(const char *key);
+/* What the keys of a user's Secret amount to. Likely typos count, so that the error names them. Starts as zeros. */
+struct secret_survey {
+	bool has_credentials, has_aws_keys, has_ca;
+};
+
+/* Notes a key that has a value. */
+void secret_survey_add(struct secret_survey *survey, const char *key);
+
+/*
+ * Whether to leave out @key of a Secret whose keys were all noted. Secrets are often shared with other programs, so their keys and
+ * empty values are ignored, unless they may be the credentials that were meant.
+ */
+bool secret_survey_ignores(const struct secret_survey *survey, const char *key, bool is_empty);
 
 #endif

@@ -197,8 +197,14 @@ int kube_secret_read(const cJSON *answer, struct secret **ret, struct err *err)
 		  : err_set(err, -ENOMEM, "out of memory");
 	if (!r)
 		r = secret_assign_name(s, false, json_string(json_member(metadata, "name")), err);
-	for (const cJSON *m = cJSON_IsObject(data) ? data->child : NULL; m && !r; m = m->next)
-		r = secret_assign_base64(s, m->string, json_string(m), err);
+	const cJSON *first = cJSON_IsObject(data) ? data->child : NULL;
+	struct secret_survey survey = {0};
+	for (const cJSON *m = first; m; m = m->next)
+		if (*json_string(m))
+			secret_survey_add(&survey, m->string);
+	for (const cJSON *m = first; m && !r; m = m->next)
+		if (!secret_survey_ignores(&survey, m->string, !*json_string(m)))
+			r = secret_assign_base64(s, m->string, json_string(m), err);
 	if (!r)
 		r = secret_check(s, err);
 	if (!r)
