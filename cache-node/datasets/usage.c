@@ -594,7 +594,9 @@ void usage_describe(struct node_dataset *d, Larder__V1__DatasetStatus *s)
 
 	ASSERT_LOCKED(&d->lock);
 	s->shown_version = d->set->spec->version ? d->set->spec->version : d->head.version;
-	s->shown_bytes = u->version == s->shown_version && u->total ? u->total : d->stats.bytes;
+	s->shown_bytes = u->version == s->shown_version ? u->total : 0;
+	if (!s->shown_bytes && s->shown_version == d->head.version)
+		s->shown_bytes = d->stats.bytes;
 	s->cross_zone_bytes = peers_cross_zone_bytes(d->all->config.peers, d->number);
 	s->peer_bytes = peers_received_bytes(d->all->config.peers, d->number);
 	if (u->version != s->shown_version)

@@ -179,6 +179,7 @@ static cJSON *make_overview(const struct console *c)
 
 	if (node_status_make(c->parts, c->member, NULL, &all, &status) != 0)
 		return NULL;
+	node_status_use_shown(c->parts->datasets, status);
 	overview_init(&o, status, clock_wall_ns());
 	(void)message_free(&status->base);
 	datasets_each(c->parts->datasets, add_spec, &o);

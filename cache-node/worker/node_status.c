@@ -65,6 +65,18 @@ static void tell_shown(struct node_dataset *d, Larder__V1__DatasetStatus *s)
 	s->bytes = stats.bytes;
 }
 
+void node_status_use_shown(struct datasets *all, Larder__V1__StatusReply *reply)
+{
+	for (size_t i = 0; i < reply->n_datasets; i++) {
+		Larder__V1__DatasetStatus *s = reply->datasets[i];
+		char full[DATASET_FULL_MAX];
+		(void)snprintf(full, sizeof full, "%s/%s", s->namespace_, s->name);
+		CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(all, full);
+		if (d)
+			tell_shown(d, s);
+	}
+}
+
 static int add_sources(const struct dataset *spec, Larder__V1__DatasetStatus *s)
 {
 	s->source_urls = mem_calloc(spec->source_count + 1, sizeof *s->source_urls);
@@ -113,14 +125,13 @@ static void make_report_of(struct datasets *all, Larder__V1__StatusReply *reply)
 		char full[DATASET_FULL_MAX];
 		(void)snprintf(full, sizeof full, "%s/%s", s->namespace_, s->name);
 		CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(all, full);
-		if (d && is_worth_a_report(d, s)) {
-			tell_shown(d, s);
+		if (d && is_worth_a_report(d, s))
 			reply->datasets[kept++] = s;
-		} else {
+		else
 			larder__v1__dataset_status__free_unpacked(s, NULL);
-		}
 	}
 	reply->n_datasets = kept;
+	node_status_use_shown(all, reply);
 }
 
 static char *text_or_empty(const char *text)

@@ -27,6 +27,9 @@ struct status_sources {
 MUST_CHECK int node_status_make(const struct status_sources *c, struct member *member, const char *only,
 				const Larder__V1__StatusRequest *q, Larder__V1__StatusReply **ret);
 
+/* Sets version, files and bytes of each dataset in @reply to those that mounts show. */
+void node_status_use_shown(struct datasets *all, Larder__V1__StatusReply *reply);
+
 /* As member_config.report, of a struct status_sources: without mounts, and without datasets that other nodes tell the same of.
  * Version, files and bytes of a dataset are those that mounts show. */
 MUST_CHECK int node_status_report(void *sources, struct member *member, Larder__V1__StatusReply **ret);

@@ -183,23 +183,38 @@ static void print_listing_age(const Larder__V1__DatasetStatus *d)
 		     d->follows_events ? "" : "; larder sync picks up later changes");
 }
 
-static void print_dataset(const Larder__V1__DatasetStatus *d, bool named)
+/* The size of a pinned version is 0 until the node has counted it. */
+static void print_version(const Larder__V1__DatasetStatus *d)
 {
-	char files[HUMAN_COUNT_MAX], bytes[16], cached[16], charged[16], source[16];
+	char files[HUMAN_COUNT_MAX], bytes[16], shown[16];
+	bool is_pinned = d->shown_version && d->shown_version != d->version;
 
 	bytes_format(d->bytes, bytes);
+	bytes_format(d->shown_bytes, shown);
+	if (is_pinned)
+		(void)printf(", version %llu%s%s (pinned; the latest is",
+			     (unsigned long long)d->shown_version, d->shown_bytes ? ", " : "",
+			     d->shown_bytes ? shown : "");
+	(void)printf("%s version %llu, %s %s, %s%s", is_pinned ? "" : ",", (unsigned long long)d->version,
+		     human_count(d->files, files), files_word(d->files), bytes, is_pinned ? ")" : "");
+}
+
+static void print_dataset(const Larder__V1__DatasetStatus *d, bool named)
+{
+	char files[HUMAN_COUNT_MAX], cached[16], charged[16], source[16];
+
 	uint64_t available = d->shown_version ? d->available_bytes
 					      : d->cached_bytes; /* an older node has only the latter */
 	bytes_format(available, cached);
 	bytes_format(d->source_bytes, source);
 	(void)printf("%s/%s: %s", d->namespace_, d->name, phase_name(d->phase));
 	bytes_format(d->charged_bytes, charged);
+	if (d->version && !d->on_demand)
+		print_version(d);
 	if (d->version && d->on_demand)
 		(void)printf(", listed on demand, %s cached, %s from the source", charged, source);
 	else if (d->version)
-		(void)printf(", version %llu, %s %s, %s, %u%% cached (%s%s%s), %s from the source",
-			     (unsigned long long)d->version, human_count(d->files, files),
-			     files_word(d->files), bytes,
+		(void)printf(", %u%% cached (%s%s%s), %s from the source",
 			     d->shown_version ? d->cached_percent : human_percent(available, d->bytes),
 			     cached, d->charged_bytes < d->cached_bytes ? ", shared: counts as " : "",
 			     d->charged_bytes < d->cached_bytes ? charged : "", source);

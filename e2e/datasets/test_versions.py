@@ -217,6 +217,9 @@ def test_versions_are_listed_compared_and_pinned(folder, instance):
     assert (instance.mount / "a").read_bytes() == b"second, longer"
     next_version(instance, folder, "e", b"not shown")
     assert os.listdir(instance.mount) == ["a"]
+    wait_for("the status to show the pinned version", lambda: instance.cli("status", check=0).stdout, 30,
+             lambda text: "ready, version 2, 14 B (pinned; the latest is version 4, 3 files, 26 B), " in text)
+    assert [(d["version"], d["files"], d["bytes"]) for d in instance.json("top")["datasets"]] == [(2, 1, 14)]
     assert [v["version"] for v in instance.json("versions", "data")["versions"] if v["pinned"] and v["mounts"] == 1] == [2]
     instance.kill_worker()
     assert os.listdir(instance.mount) == ["a"]
