@@ -2,10 +2,12 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "common/base/clock.h"
 #include "common/master/data_groups.h"
 #include "common/message.h"
+#include "common/namespace/unused.h"
 
 #define SEAL_NS NS_PER_S /* a data group without a quorum must not hold up other datasets */
 
@@ -31,8 +33,10 @@ int deletion_look_up(struct masters *m, char *dataset, int64_t timeout_ns, struc
 	return 0;
 }
 
-int deletion_seal(struct masters *m, char *dataset, int64_t timeout_ns, struct err *err)
+static int seal_namespace(struct masters *m, char *dataset, bool only_unused, int64_t timeout_ns,
+			  struct err *err)
 {
+	char condition[] = SEAL_UNUSED_REQUEST;
 	struct written_dataset write;
 	Larder__V1__DataGroupRequest seal = LARDER__V1__DATA_GROUP_REQUEST__INIT;
 	Larder__V1__DataGroupReply *sealed = NULL;
@@ -41,9 +45,16 @@ int deletion_seal(struct masters *m, char *dataset, int64_t timeout_ns, struct e
 	if (r || !write.namespace_id)
 		return r;
 	seal.namespace_id = write.namespace_id;
+	if (only_unused)
+		seal.request = (ProtobufCBinaryData){strlen(condition), (uint8_t *)condition};
 	r = masters_ask_data_group(m, "SealNamespace", &seal, SEAL_NS, &sealed, err);
 	larder__v1__data_group_reply__free_unpacked(sealed, NULL);
 	return r == -ETIMEDOUT ? err_wrap(err, -EBUSY, "cannot check for pending writes") : r;
+}
+
+int deletion_seal(struct masters *m, char *dataset, int64_t timeout_ns, struct err *err)
+{
+	return seal_namespace(m, dataset, false, timeout_ns, err);
 }
 
 static int delete_record(struct masters *m, char *dataset, bool discard, int64_t end_ns, struct err *err)
@@ -66,5 +77,13 @@ int deletion_run(struct masters *m, char *dataset, bool discard, int64_t timeout
 	if (r != -ENOTEMPTY) /* which the masters say of any writable dataset that is not mounted */
 		return r;
 	r = deletion_seal(m, dataset, end_ns - clock_mono_ns(), err);
+	return r ? r : delete_record(m, dataset, true, end_ns, err);
+}
+
+int deletion_run_if_unused(struct masters *m, char *dataset, int64_t timeout_ns, struct err *err)
+{
+	int64_t end_ns = clock_mono_ns() + timeout_ns;
+	int r = seal_namespace(m, dataset, true, timeout_ns, err);
+
 	return r ? r : delete_record(m, dataset, true, end_ns, err);
 }

@@ -181,6 +181,22 @@ static int delete_dataset(struct teller *t, const struct reconcile_action *a, st
 	return r;
 }
 
+/* After the masters have answered a put with -EEXIST. The next round puts it again, whatever came of this. */
+static void replace_unused(struct teller *t, const struct reconcile_action *a)
+{
+	char name[DATASET_FULL_MAX];
+	struct err err = {0};
+
+	(void)snprintf(name, sizeof name, "%s/%s", a->namespace_, a->name);
+	if (!t->guard || !t->guard->may_replace(t->ctx, name) || (t->left_ns && t->left_ns(t->ctx) < CALL_NS))
+		return;
+	int r = deletion_run_if_unused(t->masters, name, CALL_NS, &err);
+	if (r)
+		log_write(LOG_WARN, "cannot replace an unused dataset", LOG_STR("namespace", a->namespace_),
+			  LOG_STR("name", a->name), LOG_STR("error", err_words(&err, r)), NULL);
+	reconcile_replace(t->reconcile, a);
+}
+
 static int put_quotas(struct teller *t, const struct reconcile_action *a, struct err *err)
 {
 	Larder__V1__PutQuotasRequest q = LARDER__V1__PUT_QUOTAS_REQUEST__INIT;
@@ -220,6 +236,8 @@ static int tell(struct teller *t, const struct reconcile_action *a)
 		reconcile_replace(t->reconcile, a);
 		return r;
 	}
+	if (r == -EEXIST && a->kind == RECONCILE_PUT_DATASET)
+		replace_unused(t, a);
 	if (r == -EALREADY && a->kind == RECONCILE_DELETE_DATASET) { /* it is kept on purpose */
 		reconcile_told(t->reconcile, a, true);
 		return 0;
@@ -227,7 +245,8 @@ static int tell(struct teller *t, const struct reconcile_action *a)
 	if (r == 0)
 		log_write(LOG_INFO, said[a->kind], LOG_STR("namespace", a->namespace_),
 			  LOG_STR("name", a->name), NULL);
-	else if ((r != -ENOTEMPTY && r != -ENODATA && r != -EDQUOT) || !before || before->code != r)
+	else if ((r != -ENOTEMPTY && r != -ENODATA && r != -EDQUOT && r != -EEXIST) || !before ||
+		 before->code != r)
 		log_write(LOG_WARN, "masters refuse", LOG_STR("call", said[a->kind]),
 			  LOG_STR("namespace", a->namespace_), LOG_STR("name", a->name),
 			  LOG_STR("error", err_words(&err, r)), NULL);

@@ -34,6 +34,8 @@ void teller_asks_first(struct teller *t, feeder_left_fn *left_ns,
 struct teller_guard {
 	/* 0 if the masters may be given that dataset; else the error that becomes its refusal. */
 	int (*check_put)(void *ctx, char *dataset, struct err *err);
+	/* Whether that dataset may get another namespace without check_put() taking that for a loss. */
+	bool (*may_replace)(void *ctx, const char *dataset);
 	/* The masters keep that writable dataset, although its object is gone. */
 	void (*retained)(void *ctx, const char *dataset);
 	/* As fetcher_rescue_fn. */
@@ -41,7 +43,7 @@ struct teller_guard {
 		      struct err *err);
 };
 
-/* After teller_asks_first(): the teller deletes no writable dataset. @guard is borrowed for its life. */
+/* After teller_asks_first(): the teller deletes no writable dataset that has held a file. @guard is borrowed for its life. */
 void teller_set_guard(struct teller *t, const struct teller_guard *guard);
 
 /* Which the masters said they are; 0: none yet. */

@@ -18,6 +18,7 @@
 #include "common/namespace/sharing/sharing.h"
 #include "common/namespace/sweep.h"
 #include "common/namespace/tree/tree.h"
+#include "common/namespace/unused.h"
 #include "common/namespace/upload/upload.h"
 
 /* The leader's observer replaces this answer. */
@@ -370,6 +371,18 @@ int namespace_keep_last_restore(struct kv *kv, uint64_t dataset)
 	put_le64(value, (uint64_t)restored_ns);
 	r = kv_put(kv, (struct slice){k.bytes, k.len}, (struct slice){value, sizeof value});
 	return r ? r : kv_commit(kv);
+}
+
+int namespace_is_unused(const struct kv_view *view, uint64_t dataset)
+{
+	struct txn t = {.view = view, .dataset = dataset};
+	int r = txn_run(&t, load_totals);
+	bool is_unused = !r && !t.totals->last_inode && !t.totals->changes && !t.totals->restored_ns;
+
+	txn_done(&t);
+	if (!r)
+		r = kv_error(view);
+	return r ? r : is_unused;
 }
 
 bool namespace_asks_last_restore(struct slice request)

@@ -108,7 +108,14 @@ def test_a_dataset_keeps_its_place_and_the_operator_its_limits(cluster, store, s
     space.apply(dataset(store, "out", "here", write={"replicas": 4}))
     assert "is 3" in space.reason("dataset/out", "Degraded", "WritesUnavailable")["message"]
     assert "create another Dataset" in space.kubectl("patch", "dataset/out", "--type=merge", '-p{"spec":{"write":null}}', check=False)
-    space.apply(dataset(store, "out", "there", write={}))
+    first = space.until("dataset/out", lambda found: found["status"].get("metadataId"))["status"]["metadataId"]
+    space.apply(dataset(store, "out", "there", write={}))  # it has never held a file
+    space.until("dataset/out", lambda found: found["status"].get("metadataId", first) != first)
+    start(space, pod("writer", claim("out"), "n1"))
+    space.sh("writer", "echo one >/data/a")
+    wait_for("the upload to the corrected prefix", lambda: list((store.root / "bucket").glob("**/there/a")), LONG)
+    space.kubectl("delete", "pod/writer")
+    space.apply(dataset(store, "out", "here", write={}))
     assert "cannot change its bucket or prefix" in space.reason("dataset/out", "Stalled", "Invalid")["message"]
     assert "only manage unprivileged drain guard pods" in cluster.home.kubectl(
         "create", "--as=system:serviceaccount:larder:larder-operator", "--dry-run=server", "-f-",

@@ -129,6 +129,52 @@ def test_a_spec_cannot_leave_its_namespace_and_only_nodes_use_it(single, api):  
         out.mkdir("a", timeout=1)
 
 
+def corrected(api, name):  # noqa: F811
+    """The spec of a Kubernetes object, with another location."""
+    request = writable(api, name)
+    request.dataset.uid = "u"
+    request.dataset.sources[0].file.path = "/elsewhere"
+    return request
+
+
+def test_an_unused_namespace_is_sealed_for_a_corrected_spec(single, api):  # noqa: F811
+    announce_node(single, api)
+    out = Namespace(single, api, "out")
+    out.call(True, op="IMPORT", path_max=1024, time_ns=out.call(False, op="POLL").now_ns)
+    for _ in "before the seal", "after an interruption":
+        with pytest.raises(grpc.RpcError, match="has never held a file"):
+            out.operator.ask("PutDataset", corrected(api, "out"), timeout=0)
+        out.send(out.operator, "SealNamespace", request=b"unused")
+    with pytest.raises(grpc.RpcError, match="was deleted"):
+        out.mkdir("a")
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_a_first_write_prevents_the_seal_for_a_corrected_spec(single, api, is_removed):  # noqa: F811
+    announce_node(single, api)
+    out = Namespace(single, api, "out")
+    out.call(False, op="POLL")
+    with pytest.raises(grpc.RpcError, match="has never held a file"):
+        out.operator.ask("PutDataset", corrected(api, "out"), timeout=0)
+    out.mkdir("a")  # it is not pending, so an ordinary seal would succeed
+    if is_removed:
+        assert out.call(True, op="REMOVE", path="a", directory=True, client=out.client, client_sequence=next(out.sequence)).error == 0
+    with pytest.raises(grpc.RpcError, match="has held files"):
+        out.send(out.operator, "SealNamespace", request=b"unused")
+    with pytest.raises(grpc.RpcError, match="create another Dataset"):
+        out.operator.ask("PutDataset", corrected(api, "out"), timeout=0)
+    out.mkdir("b")
+
+
+def test_a_group_of_an_older_format_refuses_the_conditional_seal(single, api):  # noqa: F811
+    out = Namespace(single, api, "out")
+    settled(single, 1, [1])
+    with pytest.raises(grpc.RpcError, match="create another Dataset"):
+        out.operator.ask("PutDataset", corrected(api, "out"), timeout=0)
+    with pytest.raises(grpc.RpcError, match="still has format"):
+        out.send(out.operator, "SealNamespace", request=b"unused")
+
+
 def test_pending_changes_block_deletion_unless_discarded(single, api):  # noqa: F811
     announce_node(single, api)
     out = Namespace(single, api, "out")

@@ -69,6 +69,16 @@ def test_another_mode_does_not_silently_delete_scratch_files(instance, origin):
     assert files_of(instance.start(writable(origin, "Scratch")).mount) == {"f": b"only here"}
 
 
+def test_a_mistyped_bucket_can_be_corrected(instance, origin):
+    right = writable(origin)
+    wrong = right.replace("bucket: bucket", "bucket: bukket")
+    assert wrong != right
+    assert "NoSuchBucket" in instance.try_up(wrong).stderr
+    (instance.start(right).mount / "f").write_bytes(b"stored")
+    flush(instance)
+    assert files_of(origin.root / "bucket") == {"f": b"stored"}
+
+
 def test_refusals(instance, origin):
     root = instance.start(writable(origin)).mount
     (root / "d").mkdir()

@@ -5,6 +5,7 @@
 
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
+#include "common/namespace/unused.h"
 #include "metadata/master/internal.h"
 
 static uint64_t id_of(const struct ask *a)
@@ -311,6 +312,14 @@ const struct method set_accounts = {.start = start_set_accounts};
 
 /* ---- SealNamespace ---- */
 
+static bool seals_only_unused(const struct ask *a)
+{
+	const Larder__V1__DataGroupRequest *q = a->request;
+
+	return q->request.len == strlen(SEAL_UNUSED_REQUEST) &&
+	       memcmp(q->request.data, SEAL_UNUSED_REQUEST, q->request.len) == 0;
+}
+
 static int check_sealed(const struct ask *a, struct err *err)
 {
 	const struct shard_state *state = node_state(replica_of(a));
@@ -322,6 +331,8 @@ static int check_sealed(const struct ask *a, struct err *err)
 	namespace_usage(kv_now(state->kv), id_of(a), &usage);
 	if (kv_error(kv_now(state->kv)))
 		return say_unreadable(id_of(a), kv_error(kv_now(state->kv)), err);
+	if (seals_only_unused(a))
+		return err_set(err, -ENOTEMPTY, "the dataset has held files");
 	bytes_format(usage.pending_bytes, bytes);
 	return err_set(err, -ENOTEMPTY, "%" PRIu64 " changes (%s) are not uploaded yet",
 		       usage.pending_changes, bytes);
@@ -346,8 +357,11 @@ static int start_seal(struct ask *a, struct err *err)
 
 	if (r)
 		return MIN(r, 0);
+	const struct shard_state *state = node_state(replica_of(a));
+	if (seals_only_unused(a) && state->format < SEAL_UNUSED_FORMAT)
+		return err_set(err, -ERR_UNSUPPORTED, "the data group still has format %u", state->format);
 	a->r.done = on_seal_done;
-	return propose(a, SHARD_SEAL, (ProtobufCBinaryData){0});
+	return propose(a, seals_only_unused(a) ? SHARD_SEAL_UNUSED : SHARD_SEAL, (ProtobufCBinaryData){0});
 }
 
 const struct method seal_namespace = {.start = start_seal};

@@ -4,6 +4,8 @@
 
 #include "common/base/escape.h"
 #include "common/base/mem.h"
+#include "common/dataset/writable.h"
+#include "common/namespace/unused.h"
 #include "metadata/master/internal.h"
 #include "metadata/master/version_gate.h"
 #include "metadata/node/member.h"
@@ -55,6 +57,25 @@ static int view_as_leader(const struct service *s, struct state_view **ret, stru
 	return state_view_new(node_state(s->c.node), ret);
 }
 
+/*
+ * Whether the operator of a Kubernetes object should replace the dataset of @writable with that of @q, which cannot be put.
+ * This is only advice, because the replica may be behind. SHARD_SEAL_UNUSED decides.
+ */
+static bool should_be_replaced(const Larder__V1__PutDatasetRequest *q, const struct state_view *v,
+			       const struct record *writable, const struct shard_state *state, int phase)
+{
+	struct record dataset = {.kind = RECORD_DATASET, .name = writable->name},
+		      pin = {.kind = RECORD_PIN, .name = writable->name};
+	CLEANUP(dataset_free) struct dataset *spec = NULL;
+
+	if (!q->dataset->uid[0] || state->format < SEAL_UNUSED_FORMAT || !query_get(v, &dataset) ||
+	    q->dataset->generation < dataset.dataset.generation || query_next(v, RECORD_NAME, true, &pin) ||
+	    dataset_from_message(q->dataset, &spec, NULL) != 0)
+		return false;
+	return (phase == SHARD_SEALED || dataset_write_location(spec) != writable->writable.location) &&
+	       namespace_is_unused(shard_records(state), writable->writable.namespace_id) > 0;
+}
+
 int writable_admit_put(const struct ask *a, struct err *err)
 {
 	const Larder__V1__PutDatasetRequest *q = a->request;
@@ -80,6 +101,10 @@ int writable_admit_put(const struct ask *a, struct err *err)
 	int phase = replica ? shard_phase_of(node_state(replica), id) : SHARD_OPEN;
 	if (phase < 0)
 		return say_unreadable(id, phase, err);
+	if (replica && should_be_replaced(q, v, &record, node_state(replica), phase))
+		return err_set(err, -EEXIST,
+			       "%s has never held a file, and is being moved to its new bucket or prefix",
+			       name);
 	if (phase == SHARD_SEALED)
 		return err_set(err, -ERR_CONFLICT, "the deletion of %s was interrupted; delete it again",
 			       name);

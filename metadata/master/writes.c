@@ -71,8 +71,8 @@ const struct method put_dataset = {
 	.refusals = REFUSALS(
 		{-ESTALE, "a newer spec exists: generation", true},
 		{-ERR_CONFLICT,
-		 "spec.write cannot be added or removed, and a writable Dataset cannot change its bucket or prefix; "
-		 "create another Dataset",
+		 "spec.write cannot be added or removed, and a writable Dataset cannot change its bucket or prefix "
+		 "while it is mounted or once it has held a file; create another Dataset",
 		 false}),
 };
 

@@ -4,6 +4,7 @@
 
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
+#include "common/namespace/unused.h"
 #include "metadata/shard/snapshot.h"
 
 #define DROP_RECORDS      4096u /* by one entry, so that other requests wait only milliseconds */
@@ -113,6 +114,13 @@ static int seal(struct shard_state *s, uint64_t id)
 	return usage.pending_changes || usage.temporary_objects ? 0 : set_mark(s, MARK_SEALED, id, true);
 }
 
+static int seal_unused(struct shard_state *s, uint64_t id)
+{
+	int r = s->format >= SEAL_UNUSED_FORMAT ? namespace_is_unused(kv_now(s->kv), id) : -ERR_UNSUPPORTED;
+
+	return r > 0 ? seal(s, id) : r;
+}
+
 static int drop(struct shard_state *s, uint64_t id)
 {
 	int r = set_mark(s, MARK_SEALED, id, true);
@@ -159,6 +167,8 @@ static int run(struct shard_state *s, const uint8_t *entry, size_t len)
 		return mutate(s, id, (struct slice){entry + SHARD_ENTRY_HEAD, len - SHARD_ENTRY_HEAD});
 	case SHARD_SEAL:
 		return seal(s, id);
+	case SHARD_SEAL_UNUSED:
+		return seal_unused(s, id);
 	case SHARD_DROP:
 		return drop(s, id);
 	case SHARD_RAISE:

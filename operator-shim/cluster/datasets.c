@@ -247,6 +247,7 @@ static int tell(struct controller *c, struct work *w, const struct err *of_claim
 	struct status s;
 
 	status_init(&s, w->object, clock_wall_ns());
+	retention_follow_replacement(c, w, &s);
 	if (check_spec(c, w, &s) && !retention_report_loss(c, w, &s)) {
 		health_tell(c, w, &s);
 		writable_report(c, w, &s);

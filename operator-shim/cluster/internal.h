@@ -303,6 +303,9 @@ bool retention_applies(const cJSON *dataset);
 /* Records in @s which metadata the masters have for the dataset. */
 void retention_record(struct status *s, uint64_t namespace_id);
 
+/* Takes that record away while the masters advise to replace an unused dataset, which the teller waits for. */
+void retention_follow_replacement(struct controller *c, struct work *w, struct status *s);
+
 /* Says in @s if the masters have lost the metadata of the dataset of @w. Returns whether they have. */
 bool retention_report_loss(struct controller *c, const struct work *w, struct status *s);
 

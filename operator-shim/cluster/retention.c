@@ -63,6 +63,33 @@ static int check_put(void *ctx, char *dataset, struct err *err)
 		       k.namespace_, k.name, recorded);
 }
 
+static bool may_replace(void *ctx, const char *dataset)
+{
+	struct controller *c = ctx;
+	const struct key k = key_of_dataset(dataset);
+	CLEANUP(kube_json_free) cJSON *object = NULL;
+
+	return store_get(c->store, &k, &object) == 0 && !resource_is_leaving(object) &&
+	       !*json_text(object, "status.metadataId");
+}
+
+void retention_follow_replacement(struct controller *c, struct work *w, struct status *s)
+{
+	const struct err *refusal = reconcile_refusal(c->reconcile, w->key.namespace_, w->key.name);
+	struct written_dataset found;
+	struct err err = {0};
+
+	if (refusal && refusal->code == -EEXIST) {
+		cJSON_DeleteItemFromObjectCaseSensitive(s->json, "metadataId");
+		work_again(w, NS_PER_S);
+	} else if (refusal && refusal->code == -ERR_CONFLICT && !json_at(s->json, "metadataId") &&
+		   !c->masters_away.code &&
+		   deletion_look_up(c->masters, w->dataset, CALL_NS, &found, &err) == 0 &&
+		   found.namespace_id && json_is(w->object, "metadata.uid", found.uid)) {
+		retention_record(s, found.namespace_id); /* a first write came before the replacement */
+	}
+}
+
 bool retention_report_loss(struct controller *c, const struct work *w, struct status *s)
 {
 	const struct err *refusal = reconcile_refusal(c->reconcile, w->key.namespace_, w->key.name);
@@ -172,5 +199,7 @@ static int rescue_credential(void *ctx, const char *namespace_, const char *name
 		       key_of_dataset(c->config->lease).namespace_, full_name);
 }
 
-const struct teller_guard retention_guard = {
-	.check_put = check_put, .retained = note_retained, .rescue = rescue_credential};
+const struct teller_guard retention_guard = {.check_put = check_put,
+					     .may_replace = may_replace,
+					     .retained = note_retained,
+					     .rescue = rescue_credential};
