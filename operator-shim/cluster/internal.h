@@ -284,6 +284,7 @@ void source_claims_reconcile(struct controller *c, struct work *w, struct status
 
 /* ---- capacity.c ---- */
 
+/* Whether a PersistentVolume has the attribute enforceSize. */
 bool capacity_is_enforced(const cJSON *volume);
 
 /* The capacity of a PersistentVolume if that is the quota of its Dataset, borrowed; else NULL. */
