@@ -110,14 +110,19 @@ def test_the_parent_that_opened_a_file_decides_after_its_child_was_killed(instan
     prelude = """import os, subprocess, sys
 f = open(sys.argv[1], sys.argv[2], 0)
 program = 'import os; os.write(1, b"child"); os.write(2, b"."); input()'
-child = subprocess.Popen([sys.executable, '-Sc', program], stdin=subprocess.PIPE, stdout=f, stderr=subprocess.PIPE)
-child.stderr.read(1)
+def start():
+    one = subprocess.Popen([sys.executable, '-Sc', program], stdin=subprocess.PIPE, stdout=f, stderr=subprocess.PIPE)
+    one.stderr.read(1)
+    return one
+child = start()
 def end_child(): child.terminate(); child.wait()
 """
     for n, (program, code, stored) in enumerate([
         ("end_child(); f.close()", 0, b"child"),
         ("end_child(); subprocess.run('true'); f.write(b'+parent'); f.close()", 0, b"child+parent"),
         ("end_child(); subprocess.run('true'); os.kill(os.getpid(), 9)", -9, GOOD),
+        ("other = start(); end_child(); other.communicate(b'\\n'); os.kill(os.getpid(), 9)", -9, GOOD),
+        ("other = start(); f.close(); end_child(); other.communicate(b'\\n')", 0, GOOD),
         ("f.close(); end_child()", 0, GOOD),
     ]):
         for mode in "wb", "w+b":

@@ -196,9 +196,17 @@ static void note_writer(struct rw_request *r, const struct fuse_write_in *in)
 	rw_writers_add(writers, caller);
 }
 
-/* The caller was killed. Returns whether that undoes a rewrite now. If another process has opened the file, as a parent does for
- * the output of its child, that one takes the writer's place, and its close decides. */
-static bool note_killed_writer(struct rw_request *r, uint64_t owner)
+/* Changes RW_OPENER_HOLDS to @wanted. Returns whether the opener's close now decides. */
+static bool settle_opener(struct rw_handle_extension *handle, enum rw_opener_state wanted)
+{
+	(void)atomic_compare_exchange_strong(&handle->opener_state, &(uint8_t){RW_OPENER_HOLDS},
+					     (uint8_t)wanted);
+	return handle->opener_state == RW_OPENER_DECIDES;
+}
+
+/* The caller was killed. Returns whether that undoes a rewrite now. If another process has opened the file and still holds it, as a
+ * parent does with the output of its child, the close of that one decides. */
+static bool note_killed_writer(struct rw_request *r)
 {
 	struct rw_handle_extension *handle = rw_extension_of(r->session, r->open);
 
@@ -207,15 +215,14 @@ static bool note_killed_writer(struct rw_request *r, uint64_t owner)
 	const struct mounter_thread opener = rw_thread_state(r->session, handle->writers.opener);
 	uint32_t writer = process_of(r->session, r->in.pid);
 
-	if (!writer || !opener.process || opener.process == writer || opener.was_killed) {
-		volume_note_write(r->open->file, 0, 0, -EOWNERDEAD);
-		return true;
+	if (writer && opener.process && opener.process != writer && !opener.was_killed) {
+		LOCK_GUARD(&r->session->lock);
+		handle->writers.opener = opener.process; /* the thread may end before the close */
+		if (settle_opener(handle, RW_OPENER_DECIDES))
+			return false;
 	}
-	LOCK_GUARD(&r->session->lock);
-	rw_writers_replace(&handle->writers, (struct rw_caller){.owner = owner, .process = writer},
-			   (struct rw_caller){.thread = handle->writers.opener, .process = opener.process});
-	handle->awaits_opener = true;
-	return false;
+	volume_note_write(r->open->file, 0, 0, -EOWNERDEAD);
+	return true;
 }
 
 static int sync_handle(struct rw_request *r)
@@ -259,7 +266,7 @@ int rw_write(struct rw_request *r)
 		volume_note_write(r->open->file, w.offset == VOLUME_APPEND ? in->offset : w.offset, in->size,
 				  result);
 	else
-		(void)note_killed_writer(r, in->lock_owner);
+		(void)note_killed_writer(r);
 	rw_reply_add(r, &(struct fuse_write_out){.size = in->size}, sizeof(struct fuse_write_out));
 	return result ? result : sync_if_asked(r, in);
 }
@@ -333,18 +340,28 @@ int rw_lseek(struct rw_request *r)
 static enum rw_closer closer_of(struct rw_request *r)
 {
 	const struct fuse_flush_in *in = r->arg;
+	struct rw_handle_extension *handle = rw_extension_of(r->session, r->open);
 
 	(void)pthread_mutex_lock(&r->session->lock);
-	const struct rw_writers writers = rw_extension_of(r->session, r->open)->writers;
+	const struct rw_writers writers = handle->writers;
+	bool opener_decides = handle->opener_state == RW_OPENER_DECIDES;
 	(void)pthread_mutex_unlock(&r->session->lock);
-	return rw_writers_classify(&writers, (struct rw_caller){.owner = in->lock_owner, .thread = r->in.pid},
-				   process_of, r->session);
+	if (opener_decides && handle->rewrites) {
+		uint32_t process = process_of(r->session, r->in.pid);
+		return !process || process == writers.opener ? RW_CLOSER_WRITER : RW_CLOSER_HEIR;
+	}
+	enum rw_closer closer = rw_writers_classify(
+		&writers, (struct rw_caller){.owner = in->lock_owner, .thread = r->in.pid}, process_of,
+		r->session);
+	if (closer != RW_CLOSER_HEIR || !handle->rewrites ||
+	    process_of(r->session, r->in.pid) != process_of(r->session, writers.opener))
+		return closer;
+	return settle_opener(handle, RW_OPENER_CLOSED) ? RW_CLOSER_WRITER : RW_CLOSER_HEIR;
 }
 
 /* A child process closes what it has inherited in the middle of its parent's work. The last close of all ends in a RELEASE. */
 static int flush(struct rw_request *r)
 {
-	const struct fuse_flush_in *in = r->arg;
 	struct volume_file *file = r->open->file;
 	atomic_bool *rewrites = &rw_extension_of(r->session, r->open)->rewrites;
 	enum rw_closer closer = closer_of(r);
@@ -352,8 +369,7 @@ static int flush(struct rw_request *r)
 	if (closer == RW_CLOSER_HEIR) /* it may be the parent of a writer whose exit has hidden an error */
 		return volume_sync_result(file);
 	if (*rewrites && rw_thread_state(r->session, r->in.pid).was_killed && !volume_file_is_stream(file))
-		return note_killed_writer(r, in->lock_owner) ? volume_sync_closed(file)
-							     : volume_sync_result(file);
+		return note_killed_writer(r) ? volume_sync_closed(file) : volume_sync_result(file);
 	*rewrites = false;
 	/* A shell closes its first descriptor of a redirection before anything is written. */
 	if (closer == RW_CLOSER_OPENER && volume_file_awaits_content(file))

@@ -238,7 +238,8 @@ int rw_release(struct rw_request *r)
 	if (r->open->node) /* see rw_open_passthrough() */
 		order_window_note(&r->session->prefetch, r->inode, 0, 0);
 	const struct rw_handle_extension *handle = rw_extension_of(r->session, r->open);
-	if (handle->awaits_opener && handle->rewrites) { /* the opener had closed it before the kill */
+	if (handle->opener_state == RW_OPENER_DECIDES &&
+	    handle->rewrites) { /* the opener has not finished it */
 		volume_note_write(r->open->file, 0, 0, -EOWNERDEAD);
 		(void)!volume_sync_closed(r->open->file); /* keeps the fragment; nobody is left to tell */
 	}

@@ -69,6 +69,12 @@ struct rw_memory {
 	uint32_t handles_high;                  /* handles from here on were never used */
 };
 
+enum rw_opener_state {
+	RW_OPENER_HOLDS,
+	RW_OPENER_CLOSED, /* and has left the file to other processes */
+	RW_OPENER_DECIDES, /* one of those was killed; `writers.opener` is now the id of the opener's process */
+};
+
 struct rw_handle_extension {
 	uint64_t unique; /* as in struct rw_handle, unless an older release opened that */
 	uint64_t nodeid;
@@ -76,8 +82,7 @@ struct rw_handle_extension {
 	atomic_bool is_mapped; /* the kernel has read pages through it in spite of direct I/O */
 	atomic_bool
 		rewrites; /* it emptied a stored file or created a commit file, and was neither synced nor closed since */
-	atomic_bool
-		awaits_opener; /* a writer was killed, and only the opener's close can finish the rewrite */
+	_Atomic uint8_t opener_state; /* enum rw_opener_state, during a rewrite */
 };
 
 enum rw_mount_flags {

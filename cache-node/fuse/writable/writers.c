@@ -1,14 +1,10 @@
 #include "cache-node/fuse/writable/writers.h"
 
-static bool is_same(struct rw_caller a, struct rw_caller b)
-{
-	return (a.owner && a.owner == b.owner) || (a.process && a.process == b.process);
-}
-
 static bool has_written(const struct rw_writers *w, struct rw_caller caller)
 {
 	for (unsigned i = 0; i < w->count && i < RW_WRITERS_MAX; i++)
-		if (is_same(w->callers[i], caller))
+		if ((caller.owner && w->callers[i].owner == caller.owner) ||
+		    (caller.process && w->callers[i].process == caller.process))
 			return true;
 	return caller.thread && w->known_threads[caller.thread % RW_KNOWN_THREADS] == caller.thread;
 }
@@ -36,17 +32,6 @@ void rw_writers_add(struct rw_writers *w, struct rw_caller caller)
 	}
 	if (caller.process)
 		w->known_threads[caller.thread % RW_KNOWN_THREADS] = caller.thread;
-}
-
-void rw_writers_replace(struct rw_writers *w, struct rw_caller ended, struct rw_caller successor)
-{
-	uint8_t kept = 0;
-
-	for (unsigned i = 0; i < w->count && i < RW_WRITERS_MAX; i++)
-		if (!is_same(w->callers[i], ended))
-			w->callers[kept++] = w->callers[i];
-	w->count = kept;
-	rw_writers_add(w, successor);
 }
 
 enum rw_closer rw_writers_classify(const struct rw_writers *w, struct rw_caller closer,

@@ -40,9 +40,6 @@ bool rw_writers_need_process(const struct rw_writers *w, struct rw_caller caller
 /* Records that @caller writes through the handle. */
 void rw_writers_add(struct rw_writers *w, struct rw_caller caller);
 
-/* Makes @successor a writer, and forgets @ended, whose owner the kernel may give to the next process that starts. */
-void rw_writers_replace(struct rw_writers *w, struct rw_caller ended, struct rw_caller successor);
-
 /* Calls @process_of, which returns 0 for an unknown thread, only where the owner and the thread of @closer do not decide. */
 enum rw_closer rw_writers_classify(const struct rw_writers *w, struct rw_caller closer,
 				   uint32_t (*process_of)(void *ctx, uint32_t thread), void *ctx);
