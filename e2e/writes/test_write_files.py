@@ -184,10 +184,15 @@ def test_full_scratch_space_is_enospc_and_loses_nothing(instance, origin, limit)
 def test_small_uploads_of_another_dataset_do_not_keep_a_full_scratch_writer_waiting(instance, origin, limit):
     other = writable(origin).replace("name: data", "name: other")
     root = instance.start(writable(origin, "Scratch", extra=limit.get("extra", "")) + f"---\n{other}", disk=limit.get("disk", "1Gi")).mount
-    with subprocess.Popen(["dd", "if=/dev/zero", f"of={root}/data/f", "bs=1M", "count=30"], stderr=subprocess.PIPE, text=True) as filler:
+    fill = ["dd", "if=/dev/zero", f"of={root}/data/f", "bs=1M", "count=30"]
+    log = open(root / "other/open.bin", "wb", 0)
+    log.write(bytes(2 * MIB))
+    with log, subprocess.Popen(fill, stderr=subprocess.PIPE, text=True) as filler:
         def has_ended():
             (root / "other/step").write_bytes(b"x")
-            instance.cli("flush", "other", check=0)
+            wait_for("the upload", (origin.root / "bucket/step").exists)
+            (root / "other/step").unlink()
+            wait_for("the deletion", lambda: not (origin.root / "bucket/step").exists())
             return filler.poll() is not None
         try:
             wait_for("the end of dd", has_ended, 60)

@@ -59,8 +59,8 @@ static void hurry_uploads(struct volume *v, int64_t now_ns)
 	volume_poll_soon(v, 0);
 }
 
-/* Some file on a node is always being uploaded or deleted. That counts only if it can help this writer. */
-static bool has_made_progress(struct room_wait *w, bool has_uploads)
+/* Some file on a busy node is always being uploaded or deleted, but that does not help Scratch once it has its whole share. */
+static bool has_made_progress(struct room_wait *w)
 {
 	struct volume *v = w->wait.volume;
 	uint64_t progress = room_progress(v);
@@ -72,7 +72,7 @@ static bool has_made_progress(struct room_wait *w, bool has_uploads)
 
 	w->progress = progress;
 	w->most_room = MAX(w->most_room, room);
-	return has_uploads || has_grown || volumes_can_upload_for(v);
+	return volume_spec(v)->source_count || has_grown || volumes_can_upload_for(v);
 }
 
 int room_wait_next(struct room_wait *w)
@@ -81,7 +81,7 @@ int room_wait_next(struct room_wait *w)
 
 	hurry_uploads(v, clock_mono_ns());
 	bool has_uploads = v->staging->has_uploads;
-	if (has_made_progress(w, has_uploads) || !w->progress_ns)
+	if (has_made_progress(w) || !w->progress_ns)
 		w->progress_ns = clock_mono_ns();
 	if (w->had_uploads &&
 	    !has_uploads) /* the last one may have ended on another node, and its blobs are still here */

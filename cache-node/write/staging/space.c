@@ -421,11 +421,13 @@ bool volumes_can_upload_for(struct volume *v)
 	bool lacks_quota = is_short_of_quota(v);
 	uint64_t bytes = 0;
 
+	if (room_below(volume_spec(v)->cache.quota_bytes, 0, staged_by(v), 0) < VOLUME_IO_MAX)
+		return false;
 	for (size_t i = 0; i < open.count; i++)
 		if (volume_spec(open.items[i])->source_count &&
 		    (!lacks_quota || shares_quota(v, open.items[i])))
 			bytes += volume_local_bytes(open.items[i]);
-	return bytes >= VOLUME_IO_MAX;
+	return bytes > (lacks_quota ? volume_quota(v) / 4 : staging_reserve(volume_blobs(v)));
 }
 
 bool volumes_reclaim_for(struct volume *v)
