@@ -15,6 +15,7 @@
 #include "cache-node/datasets/sync_mode.h"
 #include "cache-node/datasets/writable.h"
 #include "cache-node/fuse/nodes.h"
+#include "cache-node/worker/attachments.h"
 #include "cache-node/worker/console.h"
 #include "cache-node/worker/listing.h"
 #include "cache-node/worker/profiling.h"
@@ -728,21 +729,37 @@ static void flush(void *ctx, struct rpc_call *call, const ProtobufCMessage *requ
 	spawn(ctx, call, request, run_flush);
 }
 
-static void run_volume_call(struct rpc_task *t)
+static void run_attach(struct rpc_task *t)
 {
-	const Larder__V1__AttachRequest *attach = (const void *)t->request;
-	const Larder__V1__LostRequest *lost = (const void *)t->request;
-	bool is_attach = t->request->descriptor == &larder__v1__attach_request__descriptor;
+	const Larder__V1__AttachRequest *q = (const void *)t->request;
+	const struct service_config *c = &service_of(t)->config;
+	char dataset[DATASET_FULL_MAX] = "";
+	const struct attachment wanted = {c->parts.datasets, c->parts.volumes, c->state_fd, q->volume,
+					  dataset};
 	struct err err = {0};
-	CLEANUP(datasets_unref)
-	struct node_dataset *d = find(service_of(t), is_attach ? attach->dataset : lost->dataset, &err);
 
-	if (!d)
-		rpc_finish(t->call, err.code, &err);
-	else if (is_attach)
-		service_attach(service_of(t)->config.parts.volumes, d, attach, t->call);
+	int r = q->release && !q->dataset ? 0 : full_name(q->dataset, dataset, &err);
+	if (!r)
+		r = q->release ? attachment_release(&wanted, &err)
+			       : attachment_take(&wanted, q->directory, &err);
+	reply_empty(t->call, r, &err);
+}
+
+static void attach(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
+{
+	spawn(ctx, call, request, run_attach);
+}
+
+static void run_lost(struct rpc_task *t)
+{
+	const Larder__V1__LostRequest *q = (const void *)t->request;
+	struct err err = {0};
+	CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), q->dataset, &err);
+
+	if (d)
+		service_lost(service_of(t)->config.parts.volumes, d, q, t->call);
 	else
-		service_lost(service_of(t)->config.parts.volumes, d, lost, t->call);
+		rpc_finish(t->call, err.code, &err);
 }
 
 static void run_limit_size(struct rpc_task *t)
@@ -762,9 +779,9 @@ static void limit_size(void *ctx, struct rpc_call *call, const ProtobufCMessage 
 	spawn(ctx, call, request, run_limit_size);
 }
 
-static void spawn_volume_call(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
+static void lost(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
 {
-	spawn(ctx, call, request, run_volume_call);
+	spawn(ctx, call, request, run_lost);
 }
 
 /* ---- the service ---- */
@@ -780,9 +797,9 @@ static const struct rpc_method methods[] = {
 	METHOD("Admit", admit_request, admit_reply, false, admit_pod),
 	METHOD("Publish", publish_request, publish_reply, false, publish),
 	METHOD("Unpublish", unpublish_request, empty, false, unpublish),
-	METHOD("Attach", attach_request, empty, false, spawn_volume_call),
+	METHOD("Attach", attach_request, empty, false, attach),
 	METHOD("LimitSize", size_request, size_reply, false, limit_size),
-	METHOD("Lost", lost_request, lost_file, true, spawn_volume_call),
+	METHOD("Lost", lost_request, lost_file, true, lost),
 	METHOD("Status", status_request, status_reply, false, status),
 	METHOD("List", path_request, entry_batch, true, list),
 	METHOD("Stat", path_request, entry, false, stat_path),

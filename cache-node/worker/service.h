@@ -17,6 +17,7 @@ struct service_config {
 	struct status_sources parts;
 	struct member *member;
 	struct console *console;
+	int state_fd; /* the state directory; borrowed */
 };
 
 /* Starts serving on the node's addresses. 0, -EADDRINUSE and the like with words. */

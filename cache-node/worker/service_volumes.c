@@ -2,26 +2,8 @@
 
 #include <string.h>
 
-#include "cache-node/write/attach.h"
 #include "cache-node/write/lost.h"
 #include "cache-node/write/size_limit.h"
-
-void service_attach(struct volumes *all, struct node_dataset *d, const Larder__V1__AttachRequest *q,
-		    struct rpc_call *call)
-{
-	CLEANUP(volume_unref) struct volume *v = NULL;
-	Larder__V1__Empty reply = LARDER__V1__EMPTY__INIT;
-	struct err err = {0};
-
-	int r = volumes_get(all, d, &v, &err);
-	if (!r)
-		r = q->release ? volume_detach(v, q->volume)
-			       : volume_attach(v, q->volume, q->directory, &err);
-	if (r && r != -EROFS)
-		rpc_finish(call, r, &err);
-	else
-		rpc_reply(call, &reply.base);
-}
 
 void service_limit_size(struct volumes *all, struct node_dataset *d, const Larder__V1__SizeRequest *q,
 			struct rpc_call *call)

@@ -1,5 +1,5 @@
 /*
- * service_volumes - the gRPC calls Attach and Lost, once their dataset is found. They block, and answer @call.
+ * service_volumes - the gRPC calls LimitSize and Lost, once their dataset is found. They block, and answer @call.
  */
 #ifndef CACHE_NODE_WORKER_SERVICE_VOLUMES_H
 #define CACHE_NODE_WORKER_SERVICE_VOLUMES_H
@@ -7,10 +7,6 @@
 #include "api/larder/v1/node.pb-c.h"
 #include "cache-node/write/volume.h"
 #include "common/rpc/rpc.h"
-
-/* A read-only dataset needs no reservation. */
-void service_attach(struct volumes *all, struct node_dataset *d, const Larder__V1__AttachRequest *q,
-		    struct rpc_call *call);
 
 /* Sets the limit of a claim's directory, or measures it. */
 void service_limit_size(struct volumes *all, struct node_dataset *d, const Larder__V1__SizeRequest *q,

@@ -397,7 +397,8 @@ static const char *why_unready(void *figures)
 
 static int start_service(struct worker *w, struct err *err)
 {
-	struct service_config c = {.parts = w->parts, .member = w->member, .console = &w->console};
+	struct service_config c = {
+		.parts = w->parts, .member = w->member, .console = &w->console, .state_fd = w->state_fd};
 	int r;
 
 	console_init(&w->console, &w->parts, w->member, w->peers);

@@ -332,9 +332,7 @@ static int unstage(struct services *s, struct rpc_call *call, const void *reques
 	const Csi__V1__VolumeAt *q = request;
 	int r = need_both(q->volume_id, "staging_target_path", q->path, err);
 
-	if (!r)
-		volumes_unstage(s->volumes, q->volume_id, q->path);
-	return reply_nothing(call, r);
+	return reply_nothing(call, r ? r : volumes_unstage(s->volumes, q->volume_id, q->path, err));
 }
 
 static int publish(struct services *s, struct rpc_call *call, const void *request, struct err *err)

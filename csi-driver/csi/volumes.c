@@ -97,7 +97,8 @@ static int ask_status(struct volumes *v, const char *dataset, ProtobufCMessage *
 	return ask_node(v, "Status", &q.base, &larder__v1__status_reply__descriptor, LOOK_NS, ret, err);
 }
 
-/* Reserves a single-node volume that shows @directory for this node, or with NULL gives it up. */
+/* Reserves a single-node volume that shows @directory for this node, or with NULL gives it up. For that, @dataset may be
+ * "": the node has recorded it. */
 static int ask_attach(struct volumes *v, const char *dataset, const char *volume, const char *directory,
 		      int64_t timeout_ns, struct err *err)
 {
@@ -106,7 +107,7 @@ static int ask_attach(struct volumes *v, const char *dataset, const char *volume
 	char room[DATASET_FULL_MAX];
 	Larder__V1__DatasetName name = name_of(dataset, room);
 
-	q.dataset = &name;
+	q.dataset = name.namespace_[0] ? &name : NULL;
 	q.volume = (char *)(uintptr_t)volume; /* only read */
 	q.directory = (char *)(uintptr_t)directory;
 	q.release = !directory;
@@ -354,9 +355,18 @@ int volumes_stage(struct volumes *v, const struct volume_wish *w, struct err *er
 	return r;
 }
 
-void volumes_unstage(struct volumes *v, const char *volume, const char *path)
+/* The lock is held. */
+static bool has_record(const struct volumes *v, const char *volume)
 {
-	char dataset[DATASET_FULL_MAX] = "";
+	list_for_each (at, &v->ledger.records)
+		if (strcmp(LIST_ENTRY(at, struct record, link)->volume, volume) == 0)
+			return true;
+	return false;
+}
+
+int volumes_unstage(struct volumes *v, const char *volume, const char *path, struct err *err)
+{
+	char dataset[DATASET_FULL_MAX] = ""; /* a reboot has cleared the ledger, but not the reservation */
 
 	lock(v);
 	struct record *s = ledger_find(&v->ledger, RECORD_STAGED, path);
@@ -364,9 +374,12 @@ void volumes_unstage(struct volumes *v, const char *volume, const char *path)
 		memcpy(dataset, s->dataset, sizeof dataset);
 		ledger_remove(&v->ledger, s);
 	}
+	bool is_in_use = has_record(v, volume);
 	unlock(v);
-	if (dataset[0]) /* if this fails, the reservation expires */
-		(void)ask_attach(v, dataset, volume, NULL, LOOK_NS, NULL);
+	int r = is_in_use ? 0 : ask_attach(v, dataset, volume, NULL, LOOK_NS, err);
+	if (!r || r == -EINVAL || r == -ENOENT) /* an older node was given no dataset, or a deleted one */
+		return 0;
+	return err_wrap(err, -ERR_UNREACHABLE, "cannot release the volume for other nodes yet");
 }
 
 /* ---- publishing ---- */

@@ -41,7 +41,10 @@ struct volume_wish {
 
 /* Only notes it: who may read is known when a pod comes. -EEXIST: something else is staged there. */
 MUST_CHECK int volumes_stage(struct volumes *v, const struct volume_wish *w, struct err *err);
-void volumes_unstage(struct volumes *v, const char *volume, const char *path);
+
+/* Releases this node's reservation, unless the volume is still staged or published here. Fails while the node or the masters cannot
+ * do that, so that the kubelet asks again. */
+MUST_CHECK int volumes_unstage(struct volumes *v, const char *volume, const char *path, struct err *err);
 
 /* Of one that is published nothing is changed, unless its session has died. -EEXIST: something else is published there; -EBUSY: it
  * is not staged, or for one pod alone; -EAGAIN: another call works on that path; what node and masters say of pod and dataset. */
