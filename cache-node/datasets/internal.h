@@ -221,6 +221,9 @@ struct datasets {
 /* The dataset of that name, or NULL. datasets.lock is held. */
 struct node_dataset *registry_find(struct datasets *all, const char *name);
 
+/* datasets_delete() of NAMESPACE/NAME. Unless @evicts, its cached data stays until room is needed. */
+MUST_CHECK int registry_remove(struct datasets *all, const char *full, bool evicts, struct err *err);
+
 /* datasets_put(); @anew: whatever its generation, as it is of another life. */
 MUST_CHECK int registry_put(struct datasets *all, const Larder__V1__Dataset *message, bool anew,
 			    struct err *err);

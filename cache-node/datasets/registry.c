@@ -276,11 +276,8 @@ int registry_put(struct datasets *all, const Larder__V1__Dataset *message, bool 
 	return r;
 }
 
-int datasets_delete(struct datasets *all, const char *namespace_, const char *name, struct err *err)
+int registry_remove(struct datasets *all, const char *full, bool evicts, struct err *err)
 {
-	char full[DATASET_FULL_MAX];
-
-	(void)snprintf(full, sizeof full, "%s/%s", namespace_, name);
 	(void)pthread_mutex_lock(&all->lock);
 	struct node_dataset *d = registry_find(all, full);
 	int r = !d ? err_set(err, -ENOENT, "there is no dataset %s", full)
@@ -303,7 +300,7 @@ int datasets_delete(struct datasets *all, const char *namespace_, const char *na
 	syncing_stop(d);
 	if (all->config.leaving)
 		all->config.leaving(all->config.ctx, full);
-	struct clearing *clearing = clearing_new(d);
+	struct clearing *clearing = evicts ? clearing_new(d) : NULL;
 	r = catalog_dataset_delete(all->config.catalog, full, err);
 	(void)pthread_mutex_lock(&all->lock);
 	d->deleting = false;
@@ -312,6 +309,14 @@ int datasets_delete(struct datasets *all, const char *namespace_, const char *na
 	(void)pthread_mutex_unlock(&all->lock);
 	(void)datasets_unref(d);
 	return r;
+}
+
+int datasets_delete(struct datasets *all, const char *namespace_, const char *name, struct err *err)
+{
+	char full[DATASET_FULL_MAX];
+
+	(void)snprintf(full, sizeof full, "%s/%s", namespace_, name);
+	return registry_remove(all, full, true, err);
 }
 
 void datasets_retain(struct datasets *all)

@@ -2,7 +2,6 @@
  * What the masters say there is, as it comes from their watch. From one thread.
  */
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "cache-node/datasets/internal.h"
@@ -65,16 +64,20 @@ void datasets_untold(struct datasets *all, const char *full_name)
 	(void)pthread_mutex_unlock(&all->lock);
 }
 
-/* The name of one that is to go and can. Masters that never had it may be new ones that were not told yet. */
-static bool find_gone(struct datasets *all, uint64_t cluster, char ret[DATASET_FULL_MAX])
+/* The name of one that is to go and can. Masters that never had it may be new ones that were not told yet, so they cause no
+ * eviction, and a read-only dataset stays. A writable one is unusable without its metadata, and would hide its staged data from the
+ * list of orphans; masters that have it again announce it again. */
+static bool find_gone(struct datasets *all, uint64_t cluster, char ret[DATASET_FULL_MAX], bool *ret_deleted)
 {
 	bool found = false;
 
 	(void)pthread_mutex_lock(&all->lock);
 	for (struct list *l = all->list.next; !found && l != &all->list; l = l->next) {
 		const struct node_dataset *d = LIST_ENTRY(l, struct node_dataset, link);
-		found = d->unnamed && !d->deleted && !d->mounts &&
-			catalog_life_get(all->config.catalog, d->name).cluster == cluster;
+		if (!d->unnamed || d->deleted || d->mounts)
+			continue;
+		*ret_deleted = catalog_life_get(all->config.catalog, d->name).cluster == cluster;
+		found = *ret_deleted || d->set->spec->write.enabled;
 		if (found)
 			memcpy(ret, d->name, DATASET_FULL_MAX);
 	}
@@ -102,27 +105,29 @@ static void drop_strays(struct datasets *all)
 			  LOG_STR("error", err_text(r)), NULL);
 }
 
-static void delete_one(struct datasets *all, const char *name)
+static void remove_one(struct datasets *all, const char *name, bool is_deleted)
 {
-	char namespace_[DATASET_FULL_MAX];
 	struct err err = {0};
-	size_t len = strcspn(name, "/");
 
-	(void)snprintf(namespace_, sizeof namespace_, "%.*s", (int)len, name);
-	int r = datasets_delete(all, namespace_, name + len + 1, &err);
+	int r = registry_remove(all, name, is_deleted, &err);
 	if (r)
 		log_write(LOG_WARN, "cannot remove a deleted dataset", LOG_STR("dataset", name),
 			  LOG_STR("error", err_words(&err, r)), NULL);
-	else
+	else if (is_deleted)
 		log_write(LOG_INFO, "dataset deleted", LOG_STR("dataset", name), NULL);
+	else
+		log_write(LOG_WARN,
+			  "dropping a writable dataset that is unknown to the masters; its data is kept",
+			  LOG_STR("dataset", name), NULL);
 }
 
 void datasets_sweep(struct datasets *all, uint64_t cluster)
 {
 	char name[DATASET_FULL_MAX];
+	bool is_deleted;
 
-	while (find_gone(all, cluster, name))
-		delete_one(all, name);
+	while (find_gone(all, cluster, name, &is_deleted))
+		remove_one(all, name, is_deleted);
 	if (all->strays)
 		drop_strays(all);
 	all->strays = false;

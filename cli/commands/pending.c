@@ -149,22 +149,37 @@ static int list(struct pending *p, struct err *err)
 	return 0;
 }
 
+/* A dataset that fails does not hide the others, or the orphans. Each unavailable one would take a timeout, so after a failure
+ * those are only named. */
 static int list_everything(struct pending *p, struct err *err)
 {
 	Larder__V1__StatusReply *status;
+	size_t failed = 0;
 
 	int r = node_status(p->node, NULL, (struct node_status_more){0}, NODE_CALL_NS, &status, err);
 	if (r)
 		return r;
 	p->request.dataset = &p->name;
-	for (size_t i = 0; !r && i < status->n_datasets; i++) {
-		p->name.namespace_ = status->datasets[i]->namespace_;
-		p->name.name = status->datasets[i]->name;
-		r = status->datasets[i]->write ? list(p, err) : 0;
+	for (size_t i = 0; i < status->n_datasets; i++) {
+		const Larder__V1__DatasetStatus *d = status->datasets[i];
+		struct err why = {0};
+		if (!d->write)
+			continue;
+		p->name.namespace_ = d->namespace_;
+		p->name.name = d->name;
+		r = failed && !d->write->available
+			    ? err_set(&why, -EAGAIN, "the masters cannot serve the dataset")
+			    : list(p, &why);
+		if (r)
+			term_line(stderr, "larder: %s/%s: %s", d->namespace_, d->name, err_words(&why, r));
+		failed += r != 0;
 	}
 	larder__v1__status_reply__free_unpacked(status, NULL);
 	p->request.dataset = NULL;
-	return r ? r : list(p, err);
+	r = list(p, err);
+	return r || !failed ? r
+			    : err_set(err, -EIO, "the list lacks the pending changes of %zu %s", failed,
+				      failed == 1 ? "dataset" : "datasets");
 }
 
 /* ---- saving ---- */

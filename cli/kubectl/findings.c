@@ -311,6 +311,10 @@ void findings_cache_nodes(struct findings *f, const cJSON *cache_nodes)
 		const char *name = json_text(node, "metadata.name");
 		const cJSON *status = json_at(node, "status");
 		look_at_object(f, "CacheNodes", name, node);
+		if (json_number(status, "orphanedBytes"))
+			add(f, "warning", "orphans", name,
+			    "has written data that the masters do not know, which blocks a drain and helm uninstall",
+			    "Run larder pending in the larder-node pod there, and save or discard each orphan.");
 		if (condition_holds(status, "Unguarded"))
 			add_condition(f, "failed", "guards", name, condition_find(status, "Unguarded"));
 		if (condition_holds(status, "OperatorBlocked"))

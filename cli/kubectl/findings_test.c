@@ -91,6 +91,15 @@ static void conditions_bring_the_remedy_of_their_reason(void **state)
 	assert_false(has_failed);
 }
 
+static void orphans_are_a_warning(void **state)
+{
+	assert_has(judged(findings_cache_nodes,
+			  "[{'metadata': {'name': 'a'}, 'status': {'orphanedBytes': 0, " READY "}},"
+			  "{'metadata': {'name': 'b'}, 'status': {'orphanedBytes': 6, " READY "}}]"),
+		   "warning  orphans     b: has written data");
+	assert_false(has_failed);
+}
+
 static void of_two_machines(struct findings *f, const cJSON *rows)
 {
 	findings_machine(f, "a", rows);
@@ -142,6 +151,7 @@ int main(void)
 		cmocka_unit_test(pods_that_are_missing_or_not_ready_say_why),
 		cmocka_unit_test(a_node_without_the_driver_is_a_warning_while_another_has_it),
 		cmocka_unit_test(conditions_bring_the_remedy_of_their_reason),
+		cmocka_unit_test(orphans_are_a_warning),
 		cmocka_unit_test(masters_that_differ_are_a_failure),
 		cmocka_unit_test(what_a_pod_need_not_have_is_not_held_against_its_machine),
 		cmocka_unit_test(a_ready_pod_on_a_home_is_chosen),
