@@ -80,6 +80,13 @@ static bool lack_room(void)
 	return reply->count != 0;
 }
 
+/* Format 4 spills a closed version that the older ones give up for room. */
+static void sometimes_hold_format_3(void)
+{
+	if (world.format > 3 && below(2))
+		world.format = 3;
+}
+
 static void end_rewrite(struct volume_file *f, int error)
 {
 	volume_note_write(f, 4, 1, -error);
@@ -229,6 +236,7 @@ static void lack_room_during_rewrite(void)
 {
 	bool has_link = below(2);
 
+	sometimes_hold_format_3();
 	world.spec.write.mode = WRITE_BACK;
 	store_set("a", below(2) ? "old" : NULL, NULL, true);
 	save(enter(0), "a", "new");
@@ -352,6 +360,7 @@ static void finish_upload_after_rollback(void)
 	struct text a, b;
 	NsInode file_a, file_b;
 
+	sometimes_hold_format_3();
 	world.spec.write.mode = WRITE_BACK;
 	store_set("fa", "old", NULL, true);
 	make_link("fa", "fb");
