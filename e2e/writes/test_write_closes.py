@@ -57,6 +57,19 @@ def test_a_child_process_publishes_nothing_even_beside_a_reader_and_after_a_work
         assert (host.bucket / path.name).read_bytes() == b"part" * 3
 
 
+def test_an_emptied_file_is_stored_beside_an_idle_writer(host):
+    path = host.mount / "emptied"
+    path.write_bytes(GOOD)
+    with open(path, "r+b", 0):
+        path.write_bytes(b"")
+        wait_for("the empty object", lambda: (host.bucket / path.name).read_bytes() == b"")
+        host.cli("flush", "data", check=0)
+    path.write_bytes(GOOD)
+    with open(path, "wb", 0):
+        subprocess.run(["touch", path], check=True)
+        assert (host.bucket / path.name).read_bytes() == GOOD
+
+
 def test_status_names_a_mount_that_cannot_attribute_closes(host):
     (host.mount / "any").write_bytes(b"x")
     assert (f"mount {host.mount} cannot tell which process" in host.cli("status").stdout) == host.is_hidden

@@ -370,9 +370,12 @@ static int flush(struct rw_request *r)
 		return volume_sync_result(file);
 	if (*rewrites && rw_thread_state(r->session, r->in.pid).was_killed && !volume_file_is_stream(file))
 		return note_killed_writer(r) ? volume_sync_closed(file) : volume_sync_result(file);
-	*rewrites = false;
 	/* A shell closes its first descriptor of a redirection before anything is written. */
-	if (closer == RW_CLOSER_OPENER && volume_file_awaits_content(file))
+	bool may_go_on = closer == RW_CLOSER_OPENER && volume_file_awaits_content(file);
+	if (may_go_on && *rewrites)
+		rw_extension_of(r->session, r->open)->was_closed_empty = true;
+	*rewrites = false;
+	if (may_go_on)
 		return volume_publish(file);
 	int result = volume_sync_closed(file);
 	return result ? result : volume_await_copy(file);

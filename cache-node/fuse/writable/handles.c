@@ -232,17 +232,33 @@ void rw_handle_put(struct rw_session *s, struct rw_open *o)
 	rw_backing_release(s, &backing);
 }
 
+static bool has_other_writers(struct rw_session *s, const struct rw_open *o)
+{
+	LOCK_GUARD(&s->lock);
+	return o->node && o->node->cached_writers + o->node->direct_writers > 1;
+}
+
+/* Ends a rewrite that no FLUSH has ended. Nobody is left to get an error, but the change stays pending. */
+static void end_rewrite(struct rw_session *s, struct rw_open *o)
+{
+	const struct rw_handle_extension *handle = rw_extension_of(s, o);
+
+	if (handle->opener_state == RW_OPENER_DECIDES && handle->rewrites) {
+		volume_note_write(o->file, 0, 0, -EOWNERDEAD);
+		(void)!volume_sync_closed(o->file); /* keeps the fragment */
+	} else if (handle->was_closed_empty && has_other_writers(s, o) &&
+		   volume_file_awaits_content(o->file)) {
+		(void)!volume_sync_closed(
+			o->file); /* it would otherwise stay unfinished until those have closed it */
+	}
+}
+
 /* The file is closed after the reply, when the request drops its own reference. */
 int rw_release(struct rw_request *r)
 {
 	if (r->open->node) /* see rw_open_passthrough() */
 		order_window_note(&r->session->prefetch, r->inode, 0, 0);
-	const struct rw_handle_extension *handle = rw_extension_of(r->session, r->open);
-	if (handle->opener_state == RW_OPENER_DECIDES &&
-	    handle->rewrites) { /* the opener has not finished it */
-		volume_note_write(r->open->file, 0, 0, -EOWNERDEAD);
-		(void)!volume_sync_closed(r->open->file); /* keeps the fragment; nobody is left to tell */
-	}
+	end_rewrite(r->session, r->open);
 	rw_unlock_handle(r->session, r->open);
 	rw_handle_of(r->session, r->open)->unique = 0;
 	rw_handle_put(r->session, r->open);

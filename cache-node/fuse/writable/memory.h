@@ -83,6 +83,7 @@ struct rw_handle_extension {
 	atomic_bool
 		rewrites; /* it emptied a stored file or created a commit file, and was neither synced nor closed since */
 	_Atomic uint8_t opener_state; /* enum rw_opener_state, during a rewrite */
+	atomic_bool was_closed_empty; /* its opener has closed a rewrite before anything was written */
 };
 
 enum rw_mount_flags {
