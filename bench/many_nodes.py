@@ -1,14 +1,13 @@
 """What writable Datasets cost on many nodes. The large clusters are those of cache-node/write/scale_test.c, in virtual time."""
 import concurrent.futures
 import contextlib
-import json
-import os
 import shutil
 import statistics
 import subprocess
 import time
 from typing import Any
 
+import growth
 import machine
 import programs
 import writes
@@ -21,11 +20,8 @@ WINDOW_SECONDS = 120
 SMALL_FILES, WRITERS = 3000, 8
 
 
-def simulate(ctx: Context, test: str, nodes: int) -> dict[str, dict[str, int]]:
-    """The counts of each scenario."""
-    lines = subprocess.check_output([ctx.build / "cache-node/write/scale_test", test], env=os.environ | {"LARDER_NODES": str(nodes)},
-                                    text=True, stderr=subprocess.DEVNULL).splitlines()
-    return {counts["scenario"]: counts for counts in map(json.loads, (line for line in lines if line.startswith("{")))}
+def simulate(ctx: Context, test: str, nodes: int) -> growth.Counts:
+    return growth.simulate(ctx.build / "cache-node/write/scale_test", test, nodes)
 
 
 def checkpoint_calls(ctx: Context) -> Figure:
