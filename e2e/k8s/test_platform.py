@@ -1,11 +1,12 @@
 """One day of a platform in an hour (make soak-platform): three tenants work while Larder is upgraded and faults are injected.
 
-The run starts on release 88e1644. Each fault must show in status and then clear, and excuses only the errors that it names.
+The run starts on release 97ca6ad1. Each fault must show in status and then clear, and excuses only the errors that it names.
 No fault excuses a wrong byte or a lost write. The last third has no restarts, so that leaks can show.
 n2 and n3 are spot nodes, and n3 has only the FUSE features of Linux 5.15 after the upgrade.
 """
 
 import contextlib
+import hashlib
 import json
 import os
 import pathlib
@@ -33,11 +34,12 @@ from volumes import Minio, binding, secret
 pytestmark = [pytest.mark.cluster, pytest.mark.heavy]
 SECONDS = int(os.environ.get("LARDER_SOAK_SECONDS", "3600"))
 SEED = int(os.environ.get("SEED", "1"))
-RELEASE = "88e1644"
+RELEASE = "97ca6ad1"
+STAGING_MIB = 256  # of each node
 HOSTNAME = "kubernetes.io/hostname"
 REPLICAS = {"training": 1, "tuning": 1, "serving": 3, "tables": 1}
 VALUES = {"image": {"tag": "released"}, "s3": {"enabled": True, "namespaces": ["tables"]},
-          "node": {"disks": [{"path": "/var/lib/larder/cache", "size": "256Mi"}], "poolLabel": HOSTNAME,
+          "node": {"disks": [{"path": "/var/lib/larder/cache", "size": f"{STAGING_MIB}Mi"}], "poolLabel": HOSTNAME,
                    "keepFree": 1,  # the nodes share this machine's disk, however full that is
                    "pools": {"old": {"values": ["n3"]}}}}
 # A gateway's connections end with its pod, and it answers 503 while it cannot reach the masters or the store.
@@ -127,7 +129,7 @@ class Platform:
         for space in self.spaces.values():
             space.apply(binding("larder-credentials"))
         self.dataset("training", "samples", cache={"quota": "30Mi"})  # less than the samples, so that every epoch needs the store
-        self.dataset("training", "checkpoints", write={"mode": "WriteBack"})
+        self.dataset("training", "checkpoints", write={"mode": "WriteBack", "scopes": ["*"]})
         self.dataset("serving", "models")
         self.dataset("tables", "lake", write={"mode": "WriteThrough"}, freshness={"preset": "Tables"})
         self.let_the_direct_writer_in()
@@ -246,9 +248,6 @@ class Platform:
             operators = [one for one in self.cluster.own("operator") if "deletionTimestamp" not in one["metadata"]]
             assert len({one["spec"]["nodeName"] for one in operators}) == 2, "the operators share a node"
             self.cluster.home.until("cachenode/n3", lambda one: set(one["status"].get("without", ())) >= set(missing.split(",")))
-            self.dataset("training", "checkpoints", write={"mode": "WriteBack", "scopes": ["*"]})  # the release has no scopes
-            self.spaces["training"].until("dataset/checkpoints",
-                                          lambda one: one["status"]["observedGeneration"] == one["metadata"]["generation"])
             self.start("training", "tuning", ["samples", "checkpoints"], affinity=on_spot_nodes("n3"))
         assert [self.node_of(job) for job in JOBS] == ["n2", "n3"]
         nodes = self.cluster.own("node")
@@ -368,6 +367,37 @@ class Platform:
             self.await_the_bucket([other], time.time())
             self.relay.denied = ()
 
+    def cut_a_node_off_the_store(self):
+        """The node of a job still sends heartbeats. Others must upload its checkpoints. Only its own pods may see reads fail."""
+        node = self.node_of("training")
+        readers = {(job, what) for job in JOBS if self.node_of(job) == node for what in ("read", "restore")}
+        with self.fault(f"the store refuses {node}", GATEWAY | readers):
+            self.relay.denied_host = self.cluster.own("node", node)[0]["status"]["podIP"]
+            refused = self.relay.denied_count
+            wait_for("a refused request", lambda: self.relay.denied_count > refused, LONG)
+            self.await_the_bucket(JOBS, time.time())
+            self.relay.denied_host = ""
+
+    def cut_a_node_off_its_peers(self):
+        """The node still reaches the masters and the store, but what its peers send to it is dropped."""
+        node = self.rng.choice(["n2", "n3"])
+        with self.fault(f"{node} does not answer its peers", GATEWAY):
+            rule = f"ip daddr {self.cluster.own('node', node)[0]['status']['podIP']} tcp dport 7071 drop"
+            self.cluster.inside(node, "nft", f"table ip sick {{ chain in {{ type filter hook prerouting priority 0; {rule}; }}; }}")
+            wait_for("a peer to notice", lambda: any(metric(one, "peer_sick") for one in self.cluster.own("node")), LONG)
+            self.await_the_bucket(JOBS, time.time())
+            self.cluster.inside(node, "nft", "delete table ip sick")
+
+    def save_beyond_staging(self):
+        """Two copies of this checkpoint do not fit into the staging areas of all three nodes. The jobs go on beside it."""
+        size_mib, space = STAGING_MIB * 7 // 4, self.spaces["training"]
+        with self.fault(f"save a checkpoint of {size_mib} MiB"):
+            saved = space.sh("training-0", f"set -eo pipefail; mkdir -p /checkpoints/large; cd /checkpoints/large; "
+                             f"head -c {size_mib << 20} /dev/urandom | tee model.tmp | md5sum; sync model.tmp; mv model.tmp model.pt")
+            wait_for("the large checkpoint", lambda: "checkpoints/large/model.pt" in self.store.keys("checkpoints/large/"), LONG)
+            assert hashlib.md5(self.stored("large/model.pt")).hexdigest() == saved.split()[0]
+            space.sh("training-0", "rm -r /checkpoints/large")
+
     def rotate_credentials(self):
         """The store revokes the old keys before the Secrets have the new ones, so whatever needs the store may fail."""
         excused = GATEWAY | {("tables", "direct"), ("serving", "read")}
@@ -465,10 +495,11 @@ def test_a_day_of_a_platform(folder, cluster):  # in this order, so that the pod
         time.sleep(SECONDS / 30)
         platform.upgrade()
         of_the_store = [platform.throttle_the_store, platform.refuse_a_prefix, platform.rotate_credentials]
-        restarts = [platform.drain_a_node, platform.lose_a_node, platform.kill_the_leader, platform.kill_the_quorum,
-                    platform.kill_the_operator, platform.reclaim_a_spot_node]
+        of_nodes = [platform.drain_a_node, platform.lose_a_node, platform.kill_the_leader, platform.kill_the_quorum,
+                    platform.kill_the_operator, platform.reclaim_a_spot_node, platform.cut_a_node_off_the_store,
+                    platform.cut_a_node_off_its_peers, platform.save_beyond_staging]
         with platform.sampling():
-            platform.inject(restarts + of_the_store * (SECONDS >= 1200), platform.started + SECONDS * 2 / 3, SECONDS / 120)
+            platform.inject(of_nodes + of_the_store * (SECONDS >= 1200), platform.started + SECONDS * 2 / 3, SECONDS / 120)
             calm_since = time.time() + 10
             platform.inject(of_the_store, platform.started + SECONDS, SECONDS / 30)
         platform.audit()

@@ -38,6 +38,7 @@ class Connection(socketserver.BaseRequestHandler):
                         self.refuse(SLOW_DOWN)
                         break
                     if request.startswith(self.server.denied) or self.client_address[0] == self.server.denied_host:
+                        self.server.denied_count += 1
                         self.refuse(DENIED)
                         break
                     time.sleep(self.server.delay)
@@ -77,6 +78,7 @@ class Relay(socketserver.ThreadingTCPServer):
         self.throttles: Callable[[str], bool] | None = None  # which requests, given as "METHOD PATH", get 503 SlowDown
         self.denied: tuple[str, ...] = ()  # requests that start with one of these get 403 AccessDenied
         self.denied_host = ""  # so do all requests from this address
+        self.denied_count = 0
         self.loses: Callable[[str], bool] | None = None  # which requests are carried out, but get no response
         self.url = f"http://{host}:{self.server_address[1]}"
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
