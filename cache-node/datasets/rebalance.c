@@ -241,7 +241,7 @@ static bool is_draining(const struct peer_members *m)
 	return m && m->list->nodes[PEER_SELF]->info->draining;
 }
 
-/* A cheap test while few nodes have returned: it takes a few hashes for each, and a ranking one for every node. */
+/* Avoids ring_rank(), which hashes every node. That pays only while few nodes have returned, so with many the answer is true. */
 static bool may_belong_to_returned(const struct pass *p, const struct hash256 *file, uint64_t stripe)
 {
 	const struct ring *r = p->ring;

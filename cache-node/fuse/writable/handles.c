@@ -248,8 +248,8 @@ static void end_rewrite(struct rw_session *s, struct rw_open *o)
 		(void)!volume_sync_closed(o->file); /* keeps the fragment */
 	} else if (handle->was_closed_empty && has_other_writers(s, o) &&
 		   volume_file_awaits_content(o->file)) {
-		(void)!volume_sync_closed(
-			o->file); /* it would otherwise stay unfinished until those have closed it */
+		/* Otherwise the file would stay unfinished until the other writers have closed it. */
+		(void)!volume_sync_closed(o->file);
 	}
 }
 

@@ -67,12 +67,14 @@ static bool has_made_progress(struct room_wait *w)
 
 	if (progress == w->progress)
 		return false;
+	w->progress = progress;
+	if (volume_spec(v)->source_count)
+		return true;
 	uint64_t room = MIN(volume_quota_room(v), staging_room(volume_blobs(v)));
 	bool has_grown = room > w->most_room;
 
-	w->progress = progress;
 	w->most_room = MAX(w->most_room, room);
-	return volume_spec(v)->source_count || has_grown || volumes_can_upload_for(v);
+	return has_grown || volumes_can_upload_for(v);
 }
 
 int room_wait_next(struct room_wait *w)

@@ -417,12 +417,12 @@ static bool shares_quota(const struct volume *v, const struct volume *other)
 
 bool volumes_can_upload_for(struct volume *v)
 {
+	if (room_below(volume_spec(v)->cache.quota_bytes, 0, staged_by(v), 0) < VOLUME_IO_MAX)
+		return false;
 	CLEANUP(open_volumes) struct open_volumes open = take_volumes(v->all);
 	bool lacks_quota = is_short_of_quota(v);
 	uint64_t bytes = 0;
 
-	if (room_below(volume_spec(v)->cache.quota_bytes, 0, staged_by(v), 0) < VOLUME_IO_MAX)
-		return false;
 	for (size_t i = 0; i < open.count; i++)
 		if (volume_spec(open.items[i])->source_count &&
 		    (!lacks_quota || shares_quota(v, open.items[i])))
