@@ -86,6 +86,7 @@ enum ns_behavior {
 	NS_OWN_CHANGES,    /* A poll says whether the sender's queues have a change */
 	NS_NAMED_SURVEYS,  /* A survey asks only the readers that may have the file open */
 	NS_ORDER_DELTAS,   /* A change that keeps its place in the order leaves that index alone */
+	NS_UNUSED_SEALS,   /* A namespace can be sealed on the condition that it has never had a file */
 };
 
 /* The first format that has @behavior. */

@@ -4,11 +4,11 @@
 #ifndef COMMON_NAMESPACE_UNUSED_H
 #define COMMON_NAMESPACE_UNUSED_H
 
+#include "common/namespace/format.h"
 #include "common/namespace/namespace.h"
 
-/* As the request of SealNamespace: seal the namespace only if it is unused. Masters before this format would seal any. */
+/* As the request of SealNamespace: seal the namespace only if it is unused. Masters without NS_UNUSED_SEALS would seal any. */
 #define SEAL_UNUSED_REQUEST "unused"
-#define SEAL_UNUSED_FORMAT  4u
 
 /* 1 if no inode number was ever given out or delegated, and no restore can have hidden that; 0 if not; -errno. */
 MUST_CHECK int namespace_is_unused(const struct kv_view *view, uint64_t dataset);

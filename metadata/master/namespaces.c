@@ -358,7 +358,7 @@ static int start_seal(struct ask *a, struct err *err)
 	if (r)
 		return MIN(r, 0);
 	const struct shard_state *state = node_state(replica_of(a));
-	if (seals_only_unused(a) && state->format < SEAL_UNUSED_FORMAT)
+	if (seals_only_unused(a) && !ns_format_has(state->format, NS_UNUSED_SEALS))
 		return err_set(err, -ERR_UNSUPPORTED, "the data group still has format %u", state->format);
 	a->r.done = on_seal_done;
 	return propose(a, seals_only_unused(a) ? SHARD_SEAL_UNUSED : SHARD_SEAL, (ProtobufCBinaryData){0});

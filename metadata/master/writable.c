@@ -68,9 +68,9 @@ static bool should_be_replaced(const Larder__V1__PutDatasetRequest *q, const str
 		      pin = {.kind = RECORD_PIN, .name = writable->name};
 	CLEANUP(dataset_free) struct dataset *spec = NULL;
 
-	if (!q->dataset->uid[0] || state->format < SEAL_UNUSED_FORMAT || !query_get(v, &dataset) ||
-	    q->dataset->generation < dataset.dataset.generation || query_next(v, RECORD_NAME, true, &pin) ||
-	    dataset_from_message(q->dataset, &spec, NULL) != 0)
+	if (!q->dataset->uid[0] || !ns_format_has(state->format, NS_UNUSED_SEALS) ||
+	    !query_get(v, &dataset) || q->dataset->generation < dataset.dataset.generation ||
+	    query_next(v, RECORD_NAME, true, &pin) || dataset_from_message(q->dataset, &spec, NULL) != 0)
 		return false;
 	return (phase == SHARD_SEALED || dataset_write_location(spec) != writable->writable.location) &&
 	       namespace_is_unused(shard_records(state), writable->writable.namespace_id) > 0;

@@ -116,7 +116,8 @@ static int seal(struct shard_state *s, uint64_t id)
 
 static int seal_unused(struct shard_state *s, uint64_t id)
 {
-	int r = s->format >= SEAL_UNUSED_FORMAT ? namespace_is_unused(kv_now(s->kv), id) : -ERR_UNSUPPORTED;
+	int r = ns_format_has(s->format, NS_UNUSED_SEALS) ? namespace_is_unused(kv_now(s->kv), id)
+							  : -ERR_UNSUPPORTED;
 
 	return r > 0 ? seal(s, id) : r;
 }

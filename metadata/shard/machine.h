@@ -19,7 +19,7 @@ enum shard_command {
 	SHARD_DROP = 3,   /* seals it in any case, and deletes some of its records */
 	SHARD_RAISE = 4,  /* raises the group to the format of this entry */
 	SHARD_LIMIT = 5,  /* from format 2 on: sets namespace_limit() to the number in the place of the id */
-	/* From SEAL_UNUSED_FORMAT on: as SHARD_SEAL, but only if namespace_is_unused() */
+	/* With NS_UNUSED_SEALS: as SHARD_SEAL, but only if namespace_is_unused() */
 	SHARD_SEAL_UNUSED = 6,
 };
 
