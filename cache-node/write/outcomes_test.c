@@ -611,6 +611,34 @@ static void the_masters_keep_the_size_of_a_claim(void **state)
 	run_some_schedules(measure_changing_claim, SCHEDULES / 10);
 }
 
+/* The dropped file makes the deletions wait for the file that waits for them. */
+static void replace_directory_by_file(void)
+{
+	const unsigned files = 60;
+
+	world.spec.write.mode = WRITE_BACK;
+	world.store_never_stalls = true;
+	must(make_directory(enter(0), "d"));
+	for (unsigned i = 0; i < files; i++)
+		must(put_object(enter(0), text_of("d/%s%u", i % 2 ? "sub/" : "", i).s, "old", false));
+	converge();
+	world.upload_ns_per_byte = NS_PER_S;
+	must(put_object(enter(0), "dropped", "a slow upload", false));
+	for (unsigned i = 0; i < files; i++)
+		must(remove_path(enter(0), text_of("d/%s%u", i % 2 ? "sub/" : "", i).s, false));
+	(void)remove_path(enter(0), "d/sub", true);
+	must(remove_path(enter(0), "d", true));
+	must(put_object(enter(0), "d", "f", false));
+	must(remove_path(enter(0), "dropped", false));
+	fiber_sleep(30 * NS_PER_S);
+	require(is_stored("d", "f") && count_objects(NULL) == 1, "the deletions go one at a time");
+}
+
+static void a_file_replaces_a_large_directory_promptly(void **state)
+{
+	run_some_schedules(replace_directory_by_file, 8);
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
@@ -631,6 +659,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(small_files_are_claimed_in_batches),
 		cmocka_unit_test(the_claims_of_a_tenant_share_its_limits),
 		cmocka_unit_test(the_masters_keep_the_size_of_a_claim),
+		cmocka_unit_test(a_file_replaces_a_large_directory_promptly),
 	};
 
 	if (argc > 1)

@@ -174,7 +174,19 @@ static bool needs_no_turn(Larder__Ns__Change__Action action)
 	return action == NS_ACTION(NOTHING) || action == NS_ACTION(CHECK) || action == NS_ACTION(PARK);
 }
 
-static struct chain follow(struct txn *t, const NsChange *start, struct dependency next)
+/* Whether @c, which waits for one change below its path, waits for @deletion too. If only the first counted, the deletions would
+ * find their cycles one after the other, with a pause before each. */
+static bool also_waits_for(struct txn *t, const NsChange *c, const NsInode *target, const NsChange *deletion)
+{
+	bool is_directory = path_ends_with(c->path, "/");
+
+	if (!txn_has(t, NS_JOINT_WAITS) || !deletion || !deletion->removed || deletion->sealed || *c->marks)
+		return false;
+	return (is_directory ? !target && !c->deletes_marker : target != NULL) &&
+	       strcmp(deletion->path, c->path) != 0 && path_is_within(deletion->path, c->path);
+}
+
+static struct chain follow(struct txn *t, NsChange *start, struct dependency next)
 {
 	const NsChange *previous = start;
 	struct chain chain = {0};
@@ -197,6 +209,8 @@ static struct chain follow(struct txn *t, const NsChange *start, struct dependen
 			chain.end = c;
 			break;
 		}
+		if (next.reason == NS_WAIT(FOR_STRUCTURE) && also_waits_for(t, c, target, start))
+			next.on = start;
 	}
 	return chain;
 }
