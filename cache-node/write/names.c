@@ -55,8 +55,7 @@ static int commit_before_rename(struct volume *v, const NsRequest *q)
 {
 	CLEANUP(ns_reply_free) NsReply *found = NULL;
 
-	if (!volume_count_uncommitted(v, 0) ||
-	    volume_lookup(v, q->inode, q->path ? q->path : "", &found) != 0)
+	if (!files_may_be_dirty(v) || volume_lookup(v, q->inode, q->path ? q->path : "", &found) != 0)
 		return 0;
 	return file_publish_if_open(v, ns_file_id(found->inode));
 }

@@ -639,6 +639,35 @@ static void a_file_replaces_a_large_directory_promptly(void **state)
 	run_some_schedules(replace_directory_by_file, 8);
 }
 
+/* A commit after the rename would begin a rewrite, and the rename would wait for the close. */
+static void rename_emptied_file(void)
+{
+	struct volume_file *f = NULL;
+
+	world.spec.write.mode = WRITE_THROUGH;
+	save(enter(0), "a", "old");
+	must(open_path(enter(0), "a", true, &f));
+	must(volume_truncate(f, NULL, 0, false));
+	if (below(2)) {
+		uint64_t id = file_id(f);
+		fibers.current->group = 0;
+		node_restart(0);
+		f = volume_adopt(enter(0), id, true);
+		volume_file_note_other_writes(f);
+	} else {
+		fiber_sleep((int64_t)below(6 * NS_PER_S));
+	}
+	must(rename_path(enter(0), "a", "b"));
+	require(is_stored("b", "") && !object_at("a"), "the rename has not published the truncation");
+	must(volume_sync_closed(f));
+	volume_close(f, true);
+}
+
+static void a_rename_publishes_the_truncation_of_an_open_file(void **state)
+{
+	run_some_schedules(rename_emptied_file, 16);
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
@@ -660,6 +689,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(the_claims_of_a_tenant_share_its_limits),
 		cmocka_unit_test(the_masters_keep_the_size_of_a_claim),
 		cmocka_unit_test(a_file_replaces_a_large_directory_promptly),
+		cmocka_unit_test(a_rename_publishes_the_truncation_of_an_open_file),
 	};
 
 	if (argc > 1)

@@ -171,7 +171,7 @@ static void enqueue(struct delegation *d, struct record *r, const NsLogRecord *e
 	struct record *smaller = mem_resize(r, 1, sizeof *r + r->len);
 
 	r = smaller ? smaller : r;
-	(void)volume_count_uncommitted(d->volume, r->staged_bytes);
+	volume_count_uncommitted(d->volume, r->staged_bytes);
 	LOCK_GUARD(&all->lock);
 	if (list_empty(&d->queue))
 		(void)pthread_cond_signal(&all->work);

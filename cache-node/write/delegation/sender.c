@@ -26,7 +26,7 @@ struct record *record_new(size_t len)
 void record_free(struct volume *v, struct record *r)
 {
 	list_remove(&r->link);
-	(void)volume_count_uncommitted(v, -r->staged_bytes);
+	volume_count_uncommitted(v, -r->staged_bytes);
 	(void)mem_free(r->batch.bytes);
 	(void)mem_free(r);
 }

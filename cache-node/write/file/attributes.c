@@ -216,6 +216,11 @@ int file_note_mode(struct volume *v, const NsInode *n)
 	return f ? file_refresh(f) : 0;
 }
 
+bool files_may_be_dirty(const struct volume *v)
+{
+	return v->files->dirty_files || !v->files->has_no_former_journals;
+}
+
 int file_publish_if_open(struct volume *v, uint64_t id)
 {
 	CLEANUP(file_put) struct volume_file *f = file_get(v, id, false);

@@ -49,6 +49,8 @@ void file_note_rename(struct volume *v, const NsReply *reply);
 
 /* ---- attributes.c ---- */
 
+/* False if no file has an uncommitted write, truncation or attribute, in this worker or in a former one's journal. */
+bool files_may_be_dirty(const struct volume *v);
 /* Commits the writes of the file @id, if it is open here. */
 MUST_CHECK int file_publish_if_open(struct volume *v, uint64_t id);
 /* The mode of @n has changed. */

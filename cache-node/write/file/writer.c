@@ -51,14 +51,20 @@ static uint32_t head_bytes(const struct journal_entry *e)
 	return MIN(data_bytes(e), BLOB_BYTES_MAX - e->blob_offset);
 }
 
+static void begin_dirty(struct volume_file *f)
+{
+	ASSERT_LOCKED(&f->lock);
+	f->keep_bytes = f->size = f->content->reply->inode->size;
+	f->dirty_ns = clock_mono_ns();
+	f->volume->files->dirty_files++;
+}
+
 /* The entry has the access time as its offset, owner and group as its blob, and mode and mask as its offset in that. */
 static void apply_attributes(struct volume_file *f, const struct journal_entry *e)
 {
 	LOCK_GUARD(&f->lock);
-	if (!f->dirty_ns) { /* the writes before it were committed by a former worker */
-		f->keep_bytes = f->size = f->content->reply->inode->size;
-		f->dirty_ns = clock_mono_ns();
-	}
+	if (!f->dirty_ns) /* the writes before it were committed by a former worker */
+		begin_dirty(f);
 	f->attributes = (struct file_attributes){.mask = e->blob_offset >> 16,
 						 .mode = e->blob_offset & 07777,
 						 .uid = (uint32_t)e->blob,
@@ -112,8 +118,7 @@ static void apply(struct volume_file *f, const struct journal_entry *e)
 	if (!f->dirty_ns) {
 		f->only_appends = file_is_loaded(f);
 		f->base_version = file_is_loaded(f) ? f->content->reply->inode->version : 0;
-		f->keep_bytes = f->size = f->content->reply->inode->size;
-		f->dirty_ns = clock_mono_ns();
+		begin_dirty(f);
 	}
 	/* A rewrite must not cause a commit, which would drop the last closed version before the new one is there. */
 	if (e->length || e->offset)
@@ -141,7 +146,7 @@ static void apply(struct volume_file *f, const struct journal_entry *e)
 	f->ctime = clock_wall_ns();
 	f->unlocked = false;
 	f->uncommitted_bytes += data_bytes(e);
-	(void)volume_count_uncommitted(f->volume, data_bytes(e));
+	volume_count_uncommitted(f->volume, data_bytes(e));
 }
 
 static void add_blob(struct volume_file *f, struct staged *b)
@@ -249,7 +254,7 @@ void file_reset(struct volume_file *f)
 		(void)mem_free(b);
 	}
 	list_init(&f->blobs);
-	(void)volume_count_uncommitted(f->volume, -f->uncommitted_bytes);
+	volume_count_uncommitted(f->volume, -f->uncommitted_bytes);
 	f->base_version = 0;
 	f->only_appends = false;
 	f->overwritten_bytes = f->blob_count = f->uncommitted_bytes = 0;
@@ -258,6 +263,7 @@ void file_reset(struct volume_file *f)
 	LOCK_GUARD(&f->lock);
 	f->overlay.count = 0;
 	f->attributes = (struct file_attributes){0};
+	f->volume->files->dirty_files -= f->dirty_ns != 0;
 	f->dirty_ns = 0;
 }
 

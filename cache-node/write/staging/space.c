@@ -55,9 +55,9 @@ static uint64_t staged_by(const struct volume *v)
 	return volume_totals(v).staged_bytes + v->staging->uncommitted_bytes;
 }
 
-uint64_t volume_count_uncommitted(struct volume *v, uint64_t delta)
+void volume_count_uncommitted(struct volume *v, uint64_t delta)
 {
-	return atomic_fetch_add(&v->staging->uncommitted_bytes, delta) + delta;
+	v->staging->uncommitted_bytes += delta;
 }
 
 uint64_t volume_quota(const struct volume *v)

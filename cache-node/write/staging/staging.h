@@ -47,8 +47,8 @@ uint64_t volume_quota_room(const struct volume *v);
 /* The most bytes of metadata that the dataset can have now; 0: not known. */
 uint64_t volume_metadata_limit(const struct volume *v);
 
-/* Counts @delta, which may have wrapped around, more bytes as written but not committed. Returns their sum. */
-uint64_t volume_count_uncommitted(struct volume *v, uint64_t delta);
+/* Counts @delta, which may have wrapped around, more bytes as written but not committed. */
+void volume_count_uncommitted(struct volume *v, uint64_t delta);
 
 /* ---- room.c: back-pressure ---- */
 
