@@ -639,6 +639,42 @@ static void a_file_replaces_a_large_directory_promptly(void **state)
 	run_some_schedules(replace_directory_by_file, 8);
 }
 
+static void check_replaced_checkpoint(UNUSED const struct object *former)
+{
+	bool is_whole = object_at("1/Data") && object_at("1/model");
+
+	require(is_whole || !object_at("1/_SUCCESS"), "a commit file has outlived its data");
+	require((is_whole && object_at("1/_SUCCESS")) || object_at("2/model"), "no checkpoint is stored");
+}
+
+/* The new file counts from its first close, so it is the oldest change that the deletions wait for. */
+static void replace_checkpoint_by_file(void)
+{
+	static const char *const files[] = {"1/_SUCCESS", "1/Data", "1/model"};
+
+	world.spec.write.mode = WRITE_BACK;
+	must(make_directory(enter(0), "1"));
+	must(make_directory(enter(0), "2"));
+	for (size_t i = LENGTH(files); i--;)
+		save(enter(0), files[i], "old");
+	converge();
+	world.check = check_replaced_checkpoint;
+	world.upload_ns_per_byte = NS_PER_S;
+	must(put_object(enter(0), "f", "f", false));
+	must(put_object(enter(0), "2/model", "a slow upload", false));
+	for (size_t i = 0; i < LENGTH(files); i++)
+		must(remove_path(enter(0), files[i], false));
+	must(remove_path(enter(0), "1", true));
+	must(rename_path(enter(0), "f", "1"));
+	converge();
+	require(is_stored("1", "f") && count_objects(NULL) == 2, "the directory was not replaced");
+}
+
+static void a_deletion_in_a_cycle_keeps_its_other_waits(void **state)
+{
+	run_some_schedules(replace_checkpoint_by_file, 16);
+}
+
 /* A commit after the rename would begin a rewrite, and the rename would wait for the close. */
 static void rename_emptied_file(void)
 {
@@ -689,6 +725,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(the_claims_of_a_tenant_share_its_limits),
 		cmocka_unit_test(the_masters_keep_the_size_of_a_claim),
 		cmocka_unit_test(a_file_replaces_a_large_directory_promptly),
+		cmocka_unit_test(a_deletion_in_a_cycle_keeps_its_other_waits),
 		cmocka_unit_test(a_rename_publishes_the_truncation_of_an_open_file),
 	};
 

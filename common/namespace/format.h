@@ -87,7 +87,7 @@ enum ns_behavior {
 	NS_NAMED_SURVEYS,  /* A survey asks only the readers that may have the file open */
 	NS_ORDER_DELTAS,   /* A change that keeps its place in the order leaves that index alone */
 	NS_UNUSED_SEALS,   /* A namespace can be sealed on the condition that it has never had a file */
-	NS_JOINT_WAITS, /* A file that replaces a directory counts as waiting for each deletion below that */
+	NS_JOINT_WAITS, /* All deletions in the way of a file go first, but only ahead of what depends on them */
 };
 
 /* The first format that has @behavior. */

@@ -11,6 +11,7 @@
 #include "common/namespace/records/records.h"
 
 #define COMMITS_POSTPONED_MAX 16u
+#define FILTERED_MAX          16u /* entries of a class that a search with a filter looks at */
 
 /* For each class: whether its entries are waited for if they are older, or also if they have the same time. */
 enum wait { NEVER, IF_OLDER, UNLESS_NEWER };
@@ -78,8 +79,23 @@ void order_note_upload(NsChange *c)
 	}
 }
 
-static NsChange *first_blocker(struct txn *t, const char *scope, const wait_rule rule, int64_t time_ns,
-			       bool synchronous)
+struct filter {
+	order_filter_fn *accepts; /* NULL: all */
+	NsChange *waiter;
+};
+
+static NsChange *next_accepted(struct txn *t, struct scan *s, int64_t until_ns, struct filter f)
+{
+	NsChange *c;
+
+	for (unsigned i = 0; i < FILTERED_MAX && (c = order_next(t, s, until_ns)); i++)
+		if (!f.accepts || f.accepts(t, f.waiter, c))
+			return c;
+	return NULL;
+}
+
+static NsChange *first_accepted(struct txn *t, const char *scope, const wait_rule rule, int64_t time_ns,
+				bool synchronous, struct filter f)
 {
 	for (unsigned class = CLASS_NEW; class < CLASS_COUNT; class ++) {
 		int64_t until_ns = time_ns - (rule[class] == IF_OLDER);
@@ -87,11 +103,17 @@ static NsChange *first_blocker(struct txn *t, const char *scope, const wait_rule
 			continue;
 		struct scan acknowledged = order_scan(t, scope, class, 0),
 			    same_request = order_scan(t, scope, class | CLASS_SYNCHRONOUS, time_ns);
-		NsChange *c = order_next(t, &acknowledged, until_ns);
-		if (c || (synchronous && (c = order_next(t, &same_request, until_ns))))
+		NsChange *c = next_accepted(t, &acknowledged, until_ns, f);
+		if (c || (synchronous && (c = next_accepted(t, &same_request, until_ns, f))))
 			return c;
 	}
 	return NULL;
+}
+
+static NsChange *first_blocker(struct txn *t, const char *scope, const wait_rule rule, int64_t time_ns,
+			       bool synchronous)
+{
+	return first_accepted(t, scope, rule, time_ns, synchronous, (struct filter){0});
 }
 
 /* A commit file whose data is being deleted is probably about to be deleted too. A deletion that the cut has made up for only keeps
@@ -163,13 +185,13 @@ int64_t order_time(struct txn *t, const NsChange *c)
 		   time_ns >= s->dropped_from_ns ? s->dropped_until_ns : 0);
 }
 
-static NsChange *first_in_reach(struct txn *t, const NsChange *c, const wait_rule rule)
+static NsChange *first_in_reach(struct txn *t, const NsChange *c, const wait_rule rule, struct filter f)
 {
 	int64_t time_ns = order_time(t, c);
 	NsChange *found = NULL;
 
 	for (const struct reach *r = scopes_reached_by(t, c); r && !found; r = r->next)
-		found = first_blocker(t, r->scope, rule, MIN(time_ns, r->until_ns), c->synchronous);
+		found = first_accepted(t, r->scope, rule, MIN(time_ns, r->until_ns), c->synchronous, f);
 	return found;
 }
 
@@ -180,8 +202,10 @@ NsChange *order_blocker(struct txn *t, const NsChange *c)
 	if (c->forced || path_ends_with(c->path, "/") || (!step.removed && !step.commit && !c->object))
 		return NULL;
 	if (step.removed)
-		return first_in_reach(t, &step, step.commit ? commit_delete_waits : delete_waits);
-	NsChange *found = first_in_reach(t, &step, step.commit ? commit_waits : overwrite_waits);
+		return first_in_reach(t, &step, step.commit ? commit_delete_waits : delete_waits,
+				      (struct filter){0});
+	NsChange *found =
+		first_in_reach(t, &step, step.commit ? commit_waits : overwrite_waits, (struct filter){0});
 	int64_t time_ns = order_time(t, &step);
 	if (found || !txn_has(t, NS_CUTS))
 		return found;
@@ -191,6 +215,12 @@ NsChange *order_blocker(struct txn *t, const NsChange *c)
 	int64_t cut_ns = scope_get(t, scope_path(&step))->cut_ns;
 	return cut_ns && cut_ns < time_ns ? first_blocker(t, scope_path(&step), commit_waits, cut_ns, false)
 					  : NULL;
+}
+
+NsChange *order_find_blocker(struct txn *t, NsChange *deletion, order_filter_fn *accepts)
+{
+	return first_in_reach(t, deletion, deletion->commit ? commit_delete_waits : delete_waits,
+			      (struct filter){accepts, deletion});
 }
 
 NsChange *order_commit_blocker(struct txn *t, char *path, int64_t time_ns)
@@ -209,7 +239,7 @@ NsChange *order_predecessor(struct txn *t, const NsChange *c)
 
 	if (order_class_of(&step) == CLASS_NEW)
 		step.closed_ns = MIN(step.closed_ns, step.first_closed_ns);
-	return c->forced ? NULL : first_in_reach(t, &step, all_older);
+	return c->forced ? NULL : first_in_reach(t, &step, all_older, (struct filter){0});
 }
 
 int64_t order_time_after(struct txn *t, const NsChange *c)

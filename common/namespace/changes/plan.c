@@ -247,6 +247,21 @@ static bool goes_first(const struct txn *t, const NsChange *c, const struct depe
 		(!txn_has(t, NS_DELETIONS_NEVER_FIRST) && chain->end && chain->end->error == ENOSPC));
 }
 
+/* Whether @blocker can reach the store while @deletion waits: it is outside the cycle, or is a deletion that breaks its own. */
+static bool can_precede(struct txn *t, NsChange *deletion, NsChange *blocker)
+{
+	if (follow(t, deletion, (struct dependency){blocker, NS_WAIT(FOR_ORDER)}).end)
+		return true;
+	if (!blocker->removed || blocker->sealed)
+		return false;
+	const struct dependency d = dependency_of(t, blocker, NULL);
+	if (!d.on)
+		return true;
+	const struct chain chain = follow(t, blocker, d);
+
+	return d.reason == NS_WAIT(FOR_READER) ? chain.is_cycle : goes_first(t, blocker, &d, &chain);
+}
+
 /* Whether @c leaves the bandwidth to a cut. It then hurries nothing either. */
 static bool yields_to_cut(struct txn *t, NsChange *c)
 {
@@ -277,12 +292,12 @@ static void stop_waiting_for_close(struct txn *t, const NsChange *c, const struc
 /* Whether @c has to wait, after doing what it can to shorten that. */
 static bool waits(struct txn *t, NsChange *c, const NsInode *target)
 {
-	const struct dependency d = dependency_of(t, c, target);
+	struct dependency d = dependency_of(t, c, target);
 
 	if (!d.on)
 		return c->bytes > policy_of(t)->small_file_bytes && target && !target->whole &&
 		       yields_to_cut(t, c);
-	const struct chain chain = follow(t, c, d);
+	struct chain chain = follow(t, c, d);
 	/* The marker of a replaced directory never goes first. It breaks a cycle by moving back in the order. */
 	bool marker_gives_way = chain.is_cycle && !chain.user_waits && chain.has_replacement;
 	bool is_replacement = marker_is_of_replacement(t, c);
@@ -294,8 +309,15 @@ static bool waits(struct txn *t, NsChange *c, const NsInode *target)
 		wait_for(t, c, d.on->path, d.reason);
 		return true;
 	}
-	if (goes_first(t, c, &d, &chain))
-		return false;
+	if (goes_first(t, c, &d, &chain)) {
+		/* It still waits for what does not depend on it, such as the deletion of its commit file. */
+		d.on = txn_has(t, NS_JOINT_WAITS) && d.reason == NS_WAIT(FOR_ORDER)
+			       ? order_find_blocker(t, c, can_precede)
+			       : NULL;
+		if (!d.on)
+			return false;
+		chain = follow(t, c, d);
+	}
 	if (chain.is_cycle && !chain.user_waits && cut_can_release(t, c))
 		cut_release(t, c);
 	if (d.reason != NS_WAIT(FOR_READER) && yields_to_cut(t, c))

@@ -106,6 +106,11 @@ void order_note_drop(struct txn *t, const char *path);
 /* A change that has to reach the store before @c, or NULL. */
 NsChange *order_blocker(struct txn *t, const NsChange *c);
 
+typedef bool order_filter_fn(struct txn *t, NsChange *waiter, NsChange *blocker);
+
+/* The same for a @deletion without a sealed version, but only one that @accepts. It looks at the oldest few of each class. */
+NsChange *order_find_blocker(struct txn *t, NsChange *deletion, order_filter_fn *accepts);
+
 /* Any file or marker that comes before the next upload of @c, or NULL. */
 NsChange *order_predecessor(struct txn *t, const NsChange *c);
 
