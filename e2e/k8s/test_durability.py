@@ -214,9 +214,12 @@ def test_the_operator_is_confined_to_its_own_objects(cluster, space):
     assert "only run the chart's idle" in refusal("create", "-f-", text=json.dumps(daemons))
     space.apply(larder("Dataset", "tmp", **SCRATCH))
     guard = running_guard(cluster, "n1")
-    guard["metadata"] = {"name": "larder-drain-guard-x", "namespace": "larder"}
-    guard["spec"]["containers"][0]["image"] = f"{REGISTRY}/busybox:1"
-    assert "only run the chart's image" in refusal("create", "-f-", text=json.dumps(guard))
+    guard["metadata"] = {"name": "larder-drain-guard-x", "namespace": "larder", "labels": guard["metadata"]["labels"]}
+    guard["spec"]["volumes"] = [{"name": "root", "hostPath": {"path": "/"}}]
+    assert "may not use Secrets, claims or host paths" in refusal("create", "-f-", text=json.dumps(guard))
+    del guard["spec"]["volumes"]
+    guard["spec"]["containers"][0]["securityContext"] = {"privileged": True}
+    assert "only manage unprivileged drain guard pods" in refusal("create", "-f-", text=json.dumps(guard))
 
 
 def test_retain_outlives_claim_volume_and_namespace(cluster, space):
@@ -244,7 +247,7 @@ def test_retain_outlives_claim_volume_and_namespace(cluster, space):
 def test_retain_counts_before_the_operator_has_seen_it(cluster, space):
     start(space, pvc("a", "scratch"), pod("a", claim("a"), "n1"))
     name = space.get("pvc/a")["spec"]["volumeName"]
-    assert f"use the name of its dataset, {name}" in cluster.kubectl("larder", "ls", f"{space.name}/a", check=False)
+    assert f"use the name of its dataset, {name}" in cluster.kubectl("larder", "pending", f"{space.name}/a", check=False)
     space.sh("a", "echo a >/data/f")
     space.kubectl("delete", "pod/a")
     cluster.home.kubectl("scale", "deployment/larder-operator", "--replicas=0")
