@@ -157,7 +157,8 @@ MUST_CHECK int source_has_keys(const struct source_writer *w, const char *prefix
 
 /* Whether the store itself enforces conditions on put and multipart completion. If not, they are checked by a stat just before, and
  * a change in between is overwritten. On S3 the first call writes and deletes a temporary object that is named after @id;
- * until it has succeeded, every conditional write costs that stat. */
+ * until it has succeeded, every conditional write costs that stat. A caller that may not repeat an interrupted probe passes 0,
+ * and source_clean_recorded() then removes that object. */
 MUST_CHECK int source_probe_conditions(const struct source_writer *w, uint64_t id, bool *ret_enforced,
 				       struct err *err);
 

@@ -310,7 +310,7 @@ static void probe_to_keep_etag(struct upload *u)
 
 	if (!u->store_is_probed && !u->change->probe && n->size > SOURCE_PART_BYTES &&
 	    headers_part_bytes(n->headers, n->size) == SOURCE_ONE_REQUEST)
-		(void)!source_probe_conditions(&u->writer, random_id(), &enforced, &ignored);
+		(void)!source_probe_conditions(&u->writer, 0, &enforced, &ignored);
 }
 
 static int put(struct upload *u)

@@ -146,10 +146,14 @@ static int probe_conditions(const struct source_writer *w, uint64_t id, struct e
 	struct probe p;
 
 	probe_init(&p, w, err);
-	(void)snprintf(p.name, sizeof p.name, SOURCE_TEMPORARY_PREFIX "%016" PRIx64, id);
+	if (id)
+		(void)snprintf(p.name, sizeof p.name, SOURCE_TEMPORARY_PREFIX "%016" PRIx64, id);
+	int record_fd = id ? -1 : record_open(&p.job, p.name, NULL);
 	int rc = put_one_byte(&p);
-	if (rc)
+	if (rc) {
+		record_close(w, p.name, record_fd, source_is_refusal(rc));
 		return rc;
+	}
 	rc = try_puts(&p);
 	p.job.err = NULL;
 	bool overwrites = rc == -ERR_CONFLICT && try_copies(&p) == 0;
@@ -159,7 +163,10 @@ static int probe_conditions(const struct source_writer *w, uint64_t id, struct e
 			"the store does not enforce conditional deletes; a delete or rename can remove a concurrent write",
 			LOG_STR("source", w->source->label),
 			LOG_STR("copies", overwrites ? "made in parts" : "conditional"), NULL);
-	if (remove_all(&p, NULL) == -ERR_UNREACHABLE)
+	int removed = remove_all(&p, NULL);
+
+	record_close(w, p.name, record_fd, removed == 0 || source_is_refusal(removed));
+	if (removed == -ERR_UNREACHABLE)
 		return err_set(err, -ERR_UNREACHABLE, "cannot delete the temporary object %s", p.name);
 	if (rc && rc != -ERR_CONFLICT)
 		return rc;

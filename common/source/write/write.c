@@ -381,7 +381,7 @@ static bool may_send_at_once(const struct write_job *job, uint64_t size, int *st
 		return false;
 	if (job->condition.kind == SOURCE_IF_ANY)
 		return true;
-	int rc = source_probe_conditions(job->writer, (uint64_t)clock_wall_ns(), &enforced, &why);
+	int rc = source_probe_conditions(job->writer, 0, &enforced, &why);
 	if (rc != -ERR_UNREACHABLE && rc != -ECANCELED) /* a store without parts fails the probe */
 		return job->writer->source->conditions != CONDITIONS_IGNORED;
 	*status = err_copy(job->err, rc, &why);

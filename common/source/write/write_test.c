@@ -408,6 +408,29 @@ static void only_abandoned_uploads_of_our_own_are_removed(void **state)
 	assert_int_equal(listed("", false, true).temporaries, 0);
 }
 
+static int fail_to_remove(struct write_job *job)
+{
+	return write_fail(job, -ERR_UNREACHABLE, NULL);
+}
+
+static void an_interrupted_probe_is_cleaned_up(void **state)
+{
+	const struct write_driver *real = w.source->writes;
+	struct write_driver failing = *real;
+	bool enforced;
+
+	if (real->conditions != CONDITIONS_UNKNOWN)
+		return;
+	failing.remove = fail_to_remove;
+	w.source->conditions = CONDITIONS_UNKNOWN;
+	w.source->writes = &failing;
+	int rc = source_probe_conditions(&w, 0, &enforced, &err);
+	w.source->writes = real;
+	EXPECT(rc, -ERR_UNREACHABLE);
+	assert_int_equal(cleaned(3600), 1);
+	assert_int_equal(listed("", false, true).temporaries, 0);
+}
+
 static void check_attributes(const char *key, const struct source_attributes *wanted)
 {
 	static struct source_description d;
@@ -902,6 +925,7 @@ static int close_source(void **state)
 static const struct CMUnitTest contract[] = {
 	T(objects_of_any_size_and_name),
 	T(conditions_hold_before_and_after_the_probe),
+	T(an_interrupted_probe_is_cleaned_up),
 	T(parts_come_in_any_order),
 	T(copies_are_pinned),
 	T(directories),
