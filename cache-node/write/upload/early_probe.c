@@ -3,6 +3,7 @@
  * report it to the masters. If this fails, that upload runs the test itself.
  */
 #include <pthread.h>
+#include <string.h>
 
 #include "cache-node/write/upload/private.h"
 #include "common/base/mem.h"
@@ -38,8 +39,11 @@ static void run_probe(struct work_item *work)
 
 	(void)pthread_getname_np(pthread_self(), thread_name, sizeof thread_name);
 	(void)pthread_setname_np(pthread_self(), "store-probe");
-	if (is_needed(v) && store_writer(v, &writer, &err) == 0)
-		(void)!source_probe_conditions(&writer, 0, &enforced, &err);
+	const char *node = is_needed(v) ? volume_node(v) : NULL;
+	/* A node always uses the same name, so the next probe removes what a killed one has left. */
+	if (node && store_writer(v, &writer, &err) == 0)
+		(void)!source_probe_conditions(
+			&writer, v->channel->dataset + crc32c(0, node, strlen(node)) + 1, &enforced, &err);
 	v->uploader->is_probing = false;
 	wait_signal(v, EVENT_UPLOADS);
 	(void)pthread_setname_np(pthread_self(), thread_name);
