@@ -156,9 +156,9 @@ MUST_CHECK int source_hides_keys(const struct source_writer *w, const char *key,
 MUST_CHECK int source_has_keys(const struct source_writer *w, const char *prefix, bool *ret, struct err *err);
 
 /* Whether the store itself enforces conditions on put and multipart completion. If not, they are checked by a stat just before, and
- * a change in between is overwritten. On S3 the first call writes and deletes a temporary object that is named after @id;
- * until it has succeeded, every conditional write costs that stat. A caller that may not repeat an interrupted probe passes 0,
- * and source_clean_recorded() then removes that object. */
+ * a change in between is overwritten. On S3 the first call writes and deletes a temporary object; until it has succeeded,
+ * every conditional write costs that stat. The object is named after @id, which no other node may use, or randomly if that is 0.
+ * If the call is interrupted, source_clean_recorded() removes it. */
 MUST_CHECK int source_probe_conditions(const struct source_writer *w, uint64_t id, bool *ret_enforced,
 				       struct err *err);
 

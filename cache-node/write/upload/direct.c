@@ -179,7 +179,7 @@ static int check_condition(struct operation *o, const struct direct_request *q, 
 {
 	if (!q->if_absent && !q->matches)
 		return 0;
-	int r = o->claimed[0]->probe ? upload_probe(o->volume, &o->writer, 0, &o->settle, o->err) : 0;
+	int r = o->claimed[0]->probe ? upload_probe(o->volume, &o->writer, &o->settle, o->err) : 0;
 	o->condition.kind = SOURCE_IF_ABSENT;
 	if (r || (q->if_absent && size <= UNCHECKED_BYTES && !o->reserved->inode))
 		return r;

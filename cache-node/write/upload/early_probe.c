@@ -28,6 +28,13 @@ static bool is_needed(struct volume *v)
 	       reply->totals->probed_store != store;
 }
 
+uint64_t volume_probe_id(struct volume *v)
+{
+	const char *node = volume_node(v);
+
+	return node ? v->channel->dataset + crc32c(0, node, strlen(node)) + 1 : 0;
+}
+
 static void run_probe(struct work_item *work)
 {
 	struct early_probe *p = CONTAINER_OF(work, struct early_probe, work);
@@ -39,11 +46,8 @@ static void run_probe(struct work_item *work)
 
 	(void)pthread_getname_np(pthread_self(), thread_name, sizeof thread_name);
 	(void)pthread_setname_np(pthread_self(), "store-probe");
-	const char *node = is_needed(v) ? volume_node(v) : NULL;
-	/* A node always uses the same name, so the next probe removes what a killed one has left. */
-	if (node && store_writer(v, &writer, &err) == 0)
-		(void)!source_probe_conditions(
-			&writer, v->channel->dataset + crc32c(0, node, strlen(node)) + 1, &enforced, &err);
+	if (is_needed(v) && store_writer(v, &writer, &err) == 0)
+		(void)!source_probe_conditions(&writer, volume_probe_id(v), &enforced, &err);
 	v->uploader->is_probing = false;
 	wait_signal(v, EVENT_UPLOADS);
 	(void)pthread_setname_np(pthread_self(), thread_name);

@@ -47,9 +47,13 @@ size_t claims_list_scopes(struct volume *v, uint32_t ret[UPLOADS_MAX]);
 /* A writer whose calls are canceled with the claim, and when that may have expired. */
 MUST_CHECK int claim_writer(struct claim *c, struct source_writer *ret, struct err *err);
 
+/* ---- early_probe.c ---- */
+/* For source_probe_conditions(). A node always uses the same, so restarts add no objects to a bucket that refuses deletions. */
+uint64_t volume_probe_id(struct volume *v);
+
 /* ---- upload.c ---- */
-/* Tests whether the store enforces conditions, on an object named after @id, and puts the result into @report. */
-MUST_CHECK int upload_probe(struct volume *v, const struct source_writer *w, uint64_t id, NsRequest *report,
+/* Tests whether the store enforces conditions, and puts the result into @report. */
+MUST_CHECK int upload_probe(struct volume *v, const struct source_writer *w, NsRequest *report,
 			    struct err *err);
 /* What a program is told of the store's refusal @code. */
 int upload_refusal_code(int code);

@@ -119,9 +119,11 @@ int uploads_tidy(struct volume *v)
 	if (store_writer(v, &writer, &err) != 0)
 		return 0;
 	int r = source_clean_recorded(&writer, &count, &err);
-	if (!r && v->uploader->has_uploaded && clock_mono_ns() >= v->uploader->store_tidy_ns) {
+	if ((!r || source_is_refusal(r)) && v->uploader->has_uploaded &&
+	    clock_mono_ns() >= v->uploader->store_tidy_ns) {
 		v->uploader->store_tidy_ns = clock_mono_ns() + STORE_TIDY_NS;
-		r = source_clean_uploads(&writer, ABANDONED_UPLOAD_NS, &count, &err);
+		int swept = source_clean_uploads(&writer, ABANDONED_UPLOAD_NS, &count, &err);
+		r = swept ? swept : r;
 	}
 	if (r)
 		(void)volume_fail(v, "cannot clean up abandoned uploads", err_words(&err, r));

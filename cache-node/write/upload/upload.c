@@ -310,7 +310,7 @@ static void probe_to_keep_etag(struct upload *u)
 
 	if (!u->store_is_probed && !u->change->probe && n->size > SOURCE_PART_BYTES &&
 	    headers_part_bytes(n->headers, n->size) == SOURCE_ONE_REQUEST)
-		(void)!source_probe_conditions(&u->writer, 0, &enforced, &ignored);
+		(void)!source_probe_conditions(&u->writer, volume_probe_id(u->volume), &enforced, &ignored);
 }
 
 static int put(struct upload *u)
@@ -434,15 +434,14 @@ static int change_directory(struct upload *u)
 }
 
 /* A store that refuses the probe is treated like one that ignores conditions. */
-int upload_probe(struct volume *v, const struct source_writer *w, uint64_t id, NsRequest *report,
-		 struct err *err)
+int upload_probe(struct volume *v, const struct source_writer *w, NsRequest *report, struct err *err)
 {
 	bool enforced = false;
 
 	for (struct wait early = wait_begin(v, EVENT_UPLOADS, STALL_TIMEOUT_NS);
 	     v->uploader->is_probing && wait_next(&early) == 0;)
 		;
-	int r = source_probe_conditions(w, id, &enforced, err);
+	int r = source_probe_conditions(w, volume_probe_id(v), &enforced, err);
 	if (r == -ERR_UNREACHABLE || r == -ECANCELED)
 		return r;
 	if (!r || source_is_refusal(r)) /* else it stays unknown */
@@ -578,8 +577,7 @@ static int perform(struct upload *u)
 	if (adds_object(c) && c->refused && c->bytes > RESENT_BYTES_MAX && c->urgent_ns < c->failed_ns &&
 	    (r = test_store(u, &u->err)) != 0)
 		return r;
-	r = c->probe ? upload_probe(u->volume, &u->writer, u->volume->channel->dataset, &u->finish, &u->err)
-		     : 0;
+	r = c->probe ? upload_probe(u->volume, &u->writer, &u->finish, &u->err) : 0;
 	if (!r)
 		r = act(u);
 	if (is_rejected_again(u, r))

@@ -257,11 +257,16 @@ MUST_CHECK int upload_whole(struct write_job *job, const struct source_body *bod
 bool upload_can_reuse(const struct write_job *job, uint64_t size, const struct source_reuse *reuse);
 
 /* Records that the upload @name to the job's key may leave something in the store. @id may be NULL. Returns a descriptor that
- * marks it as running, or -1 if it cannot be recorded. */
+ * marks it as running, or -errno: -EEXIST if that name has a record. */
 int record_open(const struct write_job *job, const char *name, const char *id);
 
 /* Closes @fd, and removes the record if the store is @clean. */
 void record_close(const struct source_writer *w, const char *name, int fd, bool clean);
+
+/* Removes what an interrupted upload or probe called @name has left, and then its record. A running one is not touched. */
+MUST_CHECK int record_clean(const struct source_writer *w, const char *name, struct err *err);
+
+enum { PROBE_VERSIONS_MAX = 8 }; /* of its object that one probe writes */
 
 /* A discard() for drivers whose upload is a file called @name beside its target. */
 MUST_CHECK int write_discard_beside(struct write_job *job, const char *name, const char *id);

@@ -14,9 +14,11 @@
 struct probe {
 	struct write_job job;
 	char name[2 * WRITE_NAME_SIZE];
-	struct validator versions[8];
+	struct validator versions[PROBE_VERSIONS_MAX];
 	size_t version_count;
 	bool has_unversioned; /* some write got no version id */
+	char record_name[WRITE_NAME_SIZE];
+	int record_fd;
 };
 
 static const struct source_condition false_conditions[] = {
@@ -34,12 +36,27 @@ static int read_zeros(void *ctx, void *buffer, size_t len, uint64_t offset)
 
 static const struct source_body one_byte = {.size = 1, .read = read_zeros};
 
-static void probe_init(struct probe *p, const struct source_writer *w, struct err *err)
+/* Records the object, whose key is the temporary name @name (NULL: a random one) followed by @suffix. Unless probe_end() learns
+ * what became of the object, source_clean_recorded() removes it. */
+static void probe_begin(struct probe *p, const struct source_writer *w, const char *name, const char *suffix,
+			struct err *err)
 {
 	*p = (struct probe){.job = {.writer = w, .key = p->name, .is_probe = true, .err = err}};
-	write_temporary_name(p->name);
+	if (name)
+		(void)snprintf(p->record_name, sizeof p->record_name, "%s", name);
+	else
+		write_temporary_name(p->record_name);
 	if (w->source->writes->describe)
-		attributes_inherit(&p->job.attributes, p->name, NULL, false, w->defaults);
+		attributes_inherit(&p->job.attributes, p->record_name, NULL, false, w->defaults);
+	(void)snprintf(p->name, sizeof p->name, "%s%s", p->record_name, suffix);
+	p->record_fd = record_open(&p->job, p->record_name, NULL);
+}
+
+/* @rc is the result of the object's removal, or of the put if that failed. Returns @rc. */
+static int probe_end(struct probe *p, int rc)
+{
+	record_close(p->job.writer, p->record_name, p->record_fd, rc == 0 || source_is_refusal(rc));
+	return rc;
 }
 
 /* Notes the version that a request with the result @rc has made. Returns @rc. */
@@ -143,17 +160,22 @@ static int try_delete(struct probe *p)
 
 static int probe_conditions(const struct source_writer *w, uint64_t id, struct err *err)
 {
+	char name[WRITE_NAME_SIZE];
 	struct probe p;
 
-	probe_init(&p, w, err);
-	if (id)
-		(void)snprintf(p.name, sizeof p.name, SOURCE_TEMPORARY_PREFIX "%016" PRIx64, id);
-	int record_fd = id ? -1 : record_open(&p.job, p.name, NULL);
-	int rc = put_one_byte(&p);
-	if (rc) {
-		record_close(w, p.name, record_fd, source_is_refusal(rc));
-		return rc;
-	}
+	(void)snprintf(name, sizeof name, SOURCE_TEMPORARY_PREFIX "%016" PRIx64, id);
+	/* If anyone else deleted the object during the probe, the store would seem to ignore conditions. So the name is used only
+	 * with the lock of its record, or if the store refuses to delete. */
+	struct err cleaning = {0};
+	int rc = id ? record_clean(w, name, &cleaning) : 0;
+	if (rc && !source_is_refusal(rc))
+		return err_set(err, rc, "%s", err_words(&cleaning, rc));
+	probe_begin(&p, w, id ? name : NULL, "", err);
+	if (rc == 0 && p.record_fd == -EEXIST)
+		probe_begin(&p, w, NULL, "", err);
+	rc = put_one_byte(&p);
+	if (rc)
+		return probe_end(&p, rc);
 	rc = try_puts(&p);
 	p.job.err = NULL;
 	bool overwrites = rc == -ERR_CONFLICT && try_copies(&p) == 0;
@@ -163,10 +185,7 @@ static int probe_conditions(const struct source_writer *w, uint64_t id, struct e
 			"the store does not enforce conditional deletes; a delete or rename can remove a concurrent write",
 			LOG_STR("source", w->source->label),
 			LOG_STR("copies", overwrites ? "made in parts" : "conditional"), NULL);
-	int removed = remove_all(&p, NULL);
-
-	record_close(w, p.name, record_fd, removed == 0 || source_is_refusal(removed));
-	if (removed == -ERR_UNREACHABLE)
+	if (probe_end(&p, remove_all(&p, NULL)) == -ERR_UNREACHABLE)
 		return err_set(err, -ERR_UNREACHABLE, "cannot delete the temporary object %s", p.name);
 	if (rc && rc != -ERR_CONFLICT)
 		return rc;
@@ -188,8 +207,7 @@ bool write_copy_is_conditional(const struct write_job *job)
 	struct probe p;
 
 	if (atomic_load(&s->copy_conditions) == CONDITIONS_UNKNOWN && probe_is_due(&s->probe_after_ns)) {
-		probe_init(&p, job->writer, NULL);
-		int record_fd = record_open(&p.job, p.name, NULL); /* no later probe has this name */
+		probe_begin(&p, job->writer, NULL, "", NULL);
 		int rc = put_one_byte(&p);
 		if (rc == 0) {
 			(void)try_copies(&p);
@@ -199,7 +217,7 @@ bool write_copy_is_conditional(const struct write_job *job)
 			p.has_unversioned |= rc != 0; /* the put may have happened */
 			rc = remove_all(&p, NULL);
 		}
-		record_close(job->writer, p.name, record_fd, rc == 0 || source_is_refusal(rc));
+		(void)probe_end(&p, rc);
 	}
 	return atomic_load(&s->copy_conditions) == CONDITIONS_ENFORCED;
 }
@@ -230,19 +248,19 @@ static int probe_markers(const struct write_job *job)
 	struct source *s = job->writer->source;
 	struct probe p;
 
-	probe_init(&p, job->writer, job->err);
-	char *slash = p.name + strlen(p.name);
-
-	memcpy(slash, "/", 2);
+	probe_begin(&p, job->writer, NULL, "/", job->err);
+	char *slash = strchr(p.name, '/');
 	int rc = noted(&p, d->put(&p.job, &(struct source_body){0}));
+	int result = 0; /* a failed put keeps no record, because each mkdir would add one during an outage */
 	bool is_kept = false;
 	if (rc == 0) {
 		*slash = '\0';
 		rc = d->head(&(struct write_job){.writer = job->writer, .key = p.name, .err = job->err});
 		is_kept = rc == -ENOENT;
 		*slash = rc ? '/' : '\0';
-		(void)remove_all(&p, NULL);
+		result = remove_all(&p, NULL);
 	}
+	(void)probe_end(&p, result);
 	if (rc && !source_is_refusal(rc))
 		return rc;
 	if (job->err)
@@ -292,19 +310,17 @@ void write_check_marker_mode(const struct write_job *marker)
 
 static int probe_prefixes(const struct source_writer *w, bool *ret_listed)
 {
-	char directory[WRITE_NAME_SIZE];
 	struct probe p;
 
-	probe_init(&p, w, NULL);
-	write_temporary_name(directory);
-	(void)snprintf(p.name, sizeof p.name, "%s/" SOURCE_TEMPORARY_PREFIX "probe", directory);
+	probe_begin(&p, w, NULL, "/" SOURCE_TEMPORARY_PREFIX "probe", NULL);
 	int rc = put_one_byte(&p);
 	if (rc)
-		return rc;
+		return probe_end(&p, rc);
 	rc = noted(&p, w->source->writes->remove(&p.job));
 	if (rc == 0)
-		rc = write_lists_directory(&(struct write_job){.writer = w, .key = directory}, ret_listed);
-	(void)remove_all(&p, NULL);
+		rc = write_lists_directory(&(struct write_job){.writer = w, .key = p.record_name},
+					   ret_listed);
+	(void)probe_end(&p, remove_all(&p, NULL));
 	return rc;
 }
 
@@ -327,21 +343,24 @@ void source_probe_prefixes(const struct source_writer *w)
 
 int source_check_writable(const struct source_writer *w, uint64_t id, struct err *err)
 {
+	char name[WRITE_NAME_SIZE];
 	struct probe p;
 	int rc = write_validate(&(struct write_job){.writer = w, .key = "write check", .err = err});
 
 	if (rc)
 		return rc;
-	probe_init(&p, w, err);
-	(void)snprintf(p.name, sizeof p.name, SOURCE_TEMPORARY_PREFIX "check-%016" PRIx64, id);
+	(void)snprintf(name, sizeof name, SOURCE_TEMPORARY_PREFIX "check-%016" PRIx64, id);
+	(void)!record_clean(w, name, NULL); /* a record that stays covers this check too */
+	probe_begin(&p, w, name, "", err);
 	rc = put_one_byte(&p);
 	/* A store that could not delete the object of an earlier check may not replace it either. */
 	if (source_is_refusal(rc) &&
 	    w->source->writes->head(&(struct write_job){.writer = w, .key = p.name}) == 0) {
-		write_temporary_name(p.name);
+		(void)probe_end(&p, rc);
+		probe_begin(&p, w, NULL, "", err);
 		rc = put_one_byte(&p);
 	}
-	if (rc == 0 && remove_all(&p, err) == 0 && err)
+	if (probe_end(&p, rc ? rc : remove_all(&p, err)) == 0 && err)
 		*err = (struct err){0};
 	return rc;
 }

@@ -18,7 +18,7 @@
 
 #define RECORD_PREFIX "upload-"
 
-enum { RECORD_BYTES_MAX = 32 << 10, UNWRITTEN_S = 3600 };
+enum { RECORD_BYTES_MAX = 32 << 10, UNWRITTEN_S = 3600, REFUSED_PROBE_S = 7 * 24 * 3600 };
 
 static const char *file_name(const char *name, char ret[WRITE_NAME_SIZE])
 {
@@ -30,14 +30,16 @@ int record_open(const struct write_job *job, const char *name, const char *id)
 {
 	const int *dir_fd = job->writer->records_fd;
 	char file[WRITE_NAME_SIZE];
-	int fd =
-		dir_fd ? openat(*dir_fd, file_name(name, file), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600)
-		       : -1;
 
-	if (fd < 0 || (flock(fd, LOCK_EX) == 0 && dprintf(fd, "%s\n%s", id ? id : "", job->key) > 0))
+	if (!dir_fd)
+		return -EBADF;
+	int fd = openat(*dir_fd, file_name(name, file), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	if (fd < 0)
+		return -errno;
+	if (flock(fd, LOCK_EX) == 0 && dprintf(fd, "%s\n%s", id ? id : "", job->key) > 0)
 		return fd;
 	record_close(job->writer, name, fd, true);
-	return -1;
+	return -EIO;
 }
 
 void record_close(const struct source_writer *w, const char *name, int fd, bool clean)
@@ -61,6 +63,37 @@ int write_discard_beside(struct write_job *job, const char *name, const char *id
 	return rc == -ENOENT ? 0 : rc;
 }
 
+/* A versioned bucket would keep and bill each version. Deleting one needs a permission of its own. */
+static int remove_versions(struct write_job *job)
+{
+	const struct write_driver *d = write_driver_of(job);
+	int rc = 0;
+
+	for (size_t i = 0; rc == 0 && i < PROBE_VERSIONS_MAX; i++) {
+		struct write_job latest = {.writer = job->writer, .key = job->key, .is_probe = true};
+
+		rc = d->head(&latest);
+		if (rc == -ENOENT)
+			return 0;
+		if (rc == 0)
+			rc = latest.version.len ? d->remove(&latest) : -EOPNOTSUPP;
+	}
+	if (rc && !source_is_refusal(rc)) /* a delete marker would hide the versions from the next attempt */
+		return err_set(job->err, rc, "cannot delete the temporary object %s", job->key);
+	rc = d->remove(job);
+	return rc == -ENOENT ? 0 : rc;
+}
+
+/* The job's key is the temporary name @name, or is below it. */
+static int discard_probe(struct write_job *job, const char *name)
+{
+	struct write_job file = write_job_for(job, name);
+	bool is_marker = strcmp(job->key + strlen(name), "/") == 0; /* which some stores turn into a file */
+	int rc = is_marker ? remove_versions(&file) : 0;
+
+	return rc ? rc : remove_versions(job);
+}
+
 static int clean_record(const struct source_writer *w, const char *file, uint64_t *count, struct err *err)
 {
 	CLEANUP(fd_close) int fd = openat(*w->records_fd, file, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
@@ -73,21 +106,32 @@ static int clean_record(const struct source_writer *w, const char *file, uint64_
 	    fd_read_all(fd, RECORD_BYTES_MAX, &text, &len) != 0)
 		return 0;
 	char *key = strchr(text, '\n');
-	if (!key && clock_wall_ns() / NS_PER_S - st.st_mtime < UNWRITTEN_S)
+	int64_t age_s = clock_wall_ns() / NS_PER_S - st.st_mtime;
+	if (!key && age_s < UNWRITTEN_S)
 		return 0; /* its upload may be about to lock it */
-	if (key && key[1] && w->source->writes->discard) {
+	(void)snprintf(name, sizeof name, SOURCE_TEMPORARY_PREFIX "%.24s", file + strlen(RECORD_PREFIX));
+	const char *suffix = key ? text_after(key + 1, name) : NULL;
+	bool is_of_probe = suffix && (!*suffix || *suffix == '/');
+	if (is_of_probe || (key && key[1] && w->source->writes->discard)) {
 		*key++ = '\0';
-		(void)snprintf(name, sizeof name, SOURCE_TEMPORARY_PREFIX "%.24s",
-			       file + strlen(RECORD_PREFIX));
 		struct write_job job = {.writer = w, .key = key, .err = err};
-		bool is_of_probe = strcmp(key, name) == 0; /* the temporary object itself */
-		int rc = (is_of_probe ? write_discard_beside : w->source->writes->discard)(&job, name, text);
-		if (rc)
+		int rc = is_of_probe ? discard_probe(&job, name)
+				     : w->source->writes->discard(&job, name, text);
+		/* Credentials may never allow it, and one byte is not worth a warning for ever. */
+		if (rc && !(is_of_probe && source_is_refusal(rc) && age_s > REFUSED_PROBE_S))
 			return rc;
-		++*count;
+		*count += rc == 0;
 	}
 	(void)unlinkat(*w->records_fd, file, 0);
 	return 0;
+}
+
+int record_clean(const struct source_writer *w, const char *name, struct err *err)
+{
+	char file[WRITE_NAME_SIZE];
+	uint64_t count = 0;
+
+	return w->records_fd ? clean_record(w, file_name(name, file), &count, err) : 0;
 }
 
 int source_clean_recorded(const struct source_writer *w, uint64_t *ret_count, struct err *err)

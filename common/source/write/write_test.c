@@ -194,7 +194,7 @@ static void the_write_check_leaves_nothing(void **state)
 {
 	OK(source_check_writable(&w, 7, &err));
 	assert_int_equal(err.code, 0);
-	assert_int_equal(listed("", true, true).temporaries, 0);
+	assert_int_equal(listed("", false, true).temporaries, 0);
 }
 
 static void renames_are_conditional_and_repeatable(void **state)
@@ -264,22 +264,91 @@ static int fail_to_remove(struct write_job *job)
 	return write_fail(job, -ERR_UNREACHABLE, NULL);
 }
 
-static void an_interrupted_probe_is_cleaned_up(void **state)
+static void interrupted_probes_are_cleaned_up(void **state)
 {
 	const struct write_driver *real = w.source->writes;
 	struct write_driver failing = *real;
+	bool probes = real->conditions == CONDITIONS_UNKNOWN, result;
+	const uint64_t ids[] = {0, 5, 5};
+
+	failing.remove = fail_to_remove;
+	w.source->writes = &failing;
+	for (size_t i = 0; i < 2; i++)
+		OK(source_check_writable(&w, 5, &err));
+	if (probes) {
+		w.source->conditions = CONDITIONS_UNKNOWN;
+		for (size_t i = 0; i < LENGTH(ids); i++)
+			EXPECT(source_probe_conditions(&w, ids[i], &result, &err), -ERR_UNREACHABLE);
+		OK(write_keeps_markers(&(struct write_job){.writer = &w}, &result));
+		w.source->has_versions = true;
+		w.source->discovered &= ~(unsigned)SOURCE_LISTS_EMPTY_PREFIXES;
+		source_probe_prefixes(&w);
+	}
+	w.source->writes = real;
+	assert_int_equal(cleaned(3600), probes ? 5 : 1); /* a repeated name has one record */
+	assert_int_equal(listed("", false, true).temporaries, 0);
+}
+
+static int refuse_to_remove(struct write_job *job)
+{
+	return write_fail(job, -EACCES, NULL);
+}
+
+/* In a versioned bucket, deleting only the second probe's version would bring back the first. */
+static void a_probe_removes_the_object_of_an_interrupted_one(void **state)
+{
+	const struct write_driver *real = w.source->writes;
+	struct write_driver failing = *real;
+	uint64_t count;
+
+	failing.remove = fail_to_remove;
+	w.source->writes = &failing;
+	OK(source_check_writable(&w, 5, &err));
+	failing.remove = refuse_to_remove;
+	int checked = source_check_writable(&w, 5, &err), swept = source_clean_recorded(&w, &count, &err);
+	w.source->writes = real;
+	OK(checked);
+	EXPECT(swept, -EACCES); /* the record has outlasted the refusals */
+	OK(source_check_writable(&w, 5, &err));
+	assert_int_equal(listed("", false, true).temporaries, 0);
+	assert_int_equal(cleaned(3600), 0);
+}
+
+static void a_refused_probe_record_expires(void **state)
+{
+	const char *name = SOURCE_TEMPORARY_PREFIX "0000000000000006";
+	const struct timespec long_ago[2] = {{.tv_sec = 1}, {.tv_sec = 1}};
+	const struct write_driver *real = w.source->writes;
+	struct write_driver failing = *real;
+	uint64_t count;
+
+	int record_fd = record_open(&(struct write_job){.writer = &w, .key = name}, name, NULL);
+	assert_int_equal(futimens(record_fd, long_ago), 0);
+	record_close(&w, name, record_fd, false);
+	failing.head = failing.remove = refuse_to_remove;
+	w.source->writes = &failing;
+	int rc = source_clean_recorded(&w, &count, &err);
+	w.source->writes = real;
+	OK(rc);
+	assert_int_equal(count + cleaned(3600), 0);
+}
+
+static void a_probe_does_not_share_its_object(void **state)
+{
+	const char *name = SOURCE_TEMPORARY_PREFIX "0000000000000005";
+	struct write_job other = {.writer = &w, .key = name, .is_probe = true, .err = &err};
+	const struct write_driver *d = w.source->writes;
 	bool enforced;
 
-	if (real->conditions != CONDITIONS_UNKNOWN)
+	if (d->conditions != CONDITIONS_UNKNOWN)
 		return;
-	failing.remove = fail_to_remove;
+	int record_fd = record_open(&other, name, NULL);
+	OK(d->put(&other, BODY(1, 0)));
 	w.source->conditions = CONDITIONS_UNKNOWN;
-	w.source->writes = &failing;
-	int rc = source_probe_conditions(&w, 0, &enforced, &err);
-	w.source->writes = real;
-	EXPECT(rc, -ERR_UNREACHABLE);
+	OK(source_probe_conditions(&w, 5, &enforced, &err));
+	OK(d->head(&other));
+	record_close(&w, name, record_fd, false);
 	assert_int_equal(cleaned(3600), 1);
-	assert_int_equal(listed("", false, true).temporaries, 0);
 }
 
 static void check_attributes(const char *key, const struct source_attributes *wanted)
@@ -776,7 +845,10 @@ static int close_source(void **state)
 static const struct CMUnitTest contract[] = {
 	T(objects_of_any_size_and_name),
 	T(conditions_hold_before_and_after_the_probe),
-	T(an_interrupted_probe_is_cleaned_up),
+	T(interrupted_probes_are_cleaned_up),
+	T(a_probe_removes_the_object_of_an_interrupted_one),
+	T(a_refused_probe_record_expires),
+	T(a_probe_does_not_share_its_object),
 	T(parts_come_in_any_order),
 	T(copies_are_pinned),
 	T(directories),
