@@ -45,7 +45,7 @@ def test_a_backup_under_load_is_one_moment_and_founds_an_equal_group(group, fold
     """Versions come and are collected all the time. What the new group holds must pass for reads of the old one during the backup."""
     file = folder / "backup"
     fill(group, "heads", 1)
-    fill(group, "many", size(2000, 100000))
+    fill(group, "many", size(2000, 9000))
     with contextlib.closing(Load(group, "--rate", 1000)) as load, \
             subprocess.Popen(load_command(group, "--space", "heads", "--heads", 10**6, "--rate", 30, role="node"),
                              stdout=subprocess.DEVNULL) as builder:

@@ -10,7 +10,7 @@ from test_masters import group  # noqa: F401
 
 
 def test_many_datasets(group):  # noqa: F811
-    count = size(20000, 100000)
+    count = 9999  # one more is made below, which reaches the limit
     filled = fill(group, "many", count)
     group.settle()
     most = max(own(m)[0] for m in group.masters.values())
