@@ -226,9 +226,11 @@ static void run_programs(void)
 		put_first_objects(&actors[i]);
 		running[i] = fiber_start(0, act, &actors[i]);
 	}
-	for (unsigned i = 0; i < ACTORS; i++)
+	for (unsigned i = 0; i < ACTORS; i++) {
 		while (running[i]->alive)
 			fiber_sleep(NS_PER_S);
+		__tsan_acquire((void *)running[i]); /* its files are closed below */
+	}
 	/* Without a flush, and sooner than an open file is uploaded anyway. */
 	for (int64_t end_ns = fibers.now_ns + world.policy.hold_ns / 2; (late = first_unstored_file());
 	     fiber_sleep(NS_PER_S)) {
