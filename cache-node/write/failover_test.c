@@ -75,6 +75,19 @@ static void refuse_for_a_while(void)
 	save(enter(0), "fifth", "5");
 }
 
+static void stop_refusing_between_an_upload_and_its_test_object(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	save(enter(0), "first", "1");
+	fiber_sleep(SETTLED_NS);
+	world.refused_verbs = VERB_PUT;
+	save(enter(0), "second", "2");
+	fiber_sleep(world.policy.outage_ns / 2 + (int64_t)below(2) * world.policy.outage_ns);
+	world.refusal_ends_at_test = true;
+	fiber_sleep(3 * SETTLED_NS);
+	require(is_stored("second", "2"), "the upload waits as if only it were refused");
+}
+
 static void restore_during_a_spilled_rewrite(void)
 {
 	struct volume_file *f = NULL;
@@ -148,6 +161,7 @@ static void another_node_uploads_for_one_that_cannot(void **state)
 static void a_short_refusal_fails_no_write(void **state)
 {
 	run_some_schedules(refuse_for_a_while, 8);
+	run_some_schedules(stop_refusing_between_an_upload_and_its_test_object, 4);
 }
 
 int main(int argc, char **argv)

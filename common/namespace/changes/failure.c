@@ -83,11 +83,32 @@ static bool leads_to_upload(const NsChange *c)
 	return uploads(c) || (c->action == NS_ACTION(CHECK) && !c->removed);
 }
 
+/* Otherwise those who wait for @c would fail just as the outage ends. Returns whether it has changed. */
+static bool forget_refusal_of_outage(const struct txn *t, NsChange *c)
+{
+	if (!failure_is_outage(t, c))
+		return false;
+	c->refused = c->refused_once = false;
+	c->error = EIO;
+	return true;
+}
+
+/* The store has refused @c, and then accepted the test object. */
+static void note_accepted_test(struct txn *t, NsChange *c)
+{
+	/* A refusal of all uploads may have ended between the two requests, so @c is retried with the others. */
+	if (t->totals->refusal && txn_has(t, NS_SHORT_REFUSALS)) {
+		(void)forget_refusal_of_outage(t, c);
+		c->due_ns = t->now;
+	}
+	failure_note_store_accepts(t);
+}
+
 void failure_note_store_test(struct txn *t, NsChange *c)
 {
 	if (!t->q->refuses_all) {
 		if (c->refused && c->error != ENODATA && leads_to_upload(c))
-			failure_note_store_accepts(t);
+			note_accepted_test(t, c);
 		return;
 	}
 	if (!t->totals->refusal)
@@ -111,12 +132,8 @@ void failure_note_store_accepts(struct txn *t)
 		NsChange *c = change_of_index(t, &s);
 		if (!c->refused)
 			continue;
-		if (failure_is_outage(t,
-				      c)) { /* or those who wait for it would fail just as the outage ends */
-			c->refused = c->refused_once = false;
-			c->error = EIO;
+		if (forget_refusal_of_outage(t, c))
 			change_save(t, c);
-		}
 		change_wake(t, c->path, t->now);
 	}
 	t->totals->refusal = 0;
