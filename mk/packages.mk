@@ -14,4 +14,5 @@ BENCH_PACKAGES := iperf3 wrk iproute2 curl nginx-light openssl s3fs fuse3 util-l
 SOAK_PACKAGES := maven
 # Only `make test-stores`.
 STORE_PACKAGES := radosgw ceph-mon ceph-osd ceph-mds ceph-fuse glusterfs-server glusterfs-client krb5-kdc krb5-admin-server maven libacl1-dev \
+	samba samba-ad-provision samba-dsdb-modules samba-vfs-modules \
 	$(if $(shell command -v npm),,npm)
