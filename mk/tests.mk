@@ -29,8 +29,9 @@ check:
 	@$(if $(SANITIZE),,LARDER_FEW_SEEDS=1) sh mk/run-tests.sh $(B) $(filter $(LONG_TESTS),$(CHECKED)) $(filter-out $(LONG_TESTS),$(CHECKED)) -- $(REPLAYED)
 check-asan planted-asan: %-asan:
 	@$(MAKE) $(PARALLEL) $* B=$(B)/asan SANITIZE=address
+# Under ThreadSanitizer, some simulations of the write path exceed the usual time limit.
 check-tsan:
-	@$(MAKE) $(PARALLEL) check B=$(B)/tsan SANITIZE=thread
+	@TEST_SECONDS=1500 $(MAKE) $(PARALLEL) check B=$(B)/tsan SANITIZE=thread
 check-clang:
 	@$(MAKE) $(PARALLEL) check B=$(B)/clang CC=clang
 

@@ -13,21 +13,21 @@
 
 #include "cache-node/datasets/placement.h"
 
-/* In a dataset; only the rebalancer's thread uses it. */
+/* In a dataset; only the rebalancer's thread uses it, except that tests watch the atomic members. */
 struct rebalance_state {
 	struct ring *settled;  /* a reference; the ring of the last successful pass */
-	uint64_t seen;         /* mark of the newest ring */
+	_Atomic uint64_t seen; /* mark of the newest ring */
 	bool draining;         /* this node, in that ring; the mark does not tell if it owns nothing anyway */
-	int64_t due_ns;        /* of the next pass; 0: none is needed */
-	int64_t retry_ns;      /* delay after the last failed pass */
-	bool offered_all;      /* since the worker started */
-	uint64_t failed;       /* offers of the last pass */
-	int64_t replicate_ns;  /* new stripes are not looked for before */
-	uint64_t writes;       /* changes of the cache, at the last pass */
-	int64_t replicated_ns; /* since 1970; what was cached before was offered to the other replicas */
-	uint64_t cursor;       /* of cache_walk(), so that a pass continues where a cancelled one stopped */
-	uint64_t left_bytes;   /* that the last pass for a new ring could not offer to anybody */
-	uint64_t *absent;      /* owned; ids of the nodes of `settled` that a later ring has lacked */
+	_Atomic int64_t due_ns; /* of the next pass; 0: none is needed */
+	int64_t retry_ns;       /* delay after the last failed pass */
+	bool offered_all;       /* since the worker started */
+	uint64_t failed;        /* offers of the last pass */
+	int64_t replicate_ns;   /* new stripes are not looked for before */
+	uint64_t writes;        /* changes of the cache, at the last pass */
+	int64_t replicated_ns;  /* since 1970; what was cached before was offered to the other replicas */
+	uint64_t cursor;        /* of cache_walk(), so that a pass continues where a cancelled one stopped */
+	uint64_t left_bytes;    /* that the last pass for a new ring could not offer to anybody */
+	uint64_t *absent;       /* owned; ids of the nodes of `settled` that a later ring has lacked */
 	size_t absent_count;
 };
 

@@ -357,7 +357,7 @@ static inline void rig_await_schedule(struct node_dataset *d)
 {
 	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(d);
 
-	while (__atomic_load_n(&d->rebalance.seen, __ATOMIC_ACQUIRE) != ring->mark)
+	while (atomic_load(&d->rebalance.seen) != ring->mark)
 		(void)usleep(10000);
 }
 
@@ -367,9 +367,8 @@ static inline void rig_rebalance(struct node_dataset *d)
 	struct rebalance_state *s = &d->rebalance;
 
 	rig_await_schedule(d);
-	for (int64_t due_ns; (due_ns = __atomic_load_n(&s->due_ns, __ATOMIC_ACQUIRE)); (void)usleep(10000))
-		(void)__atomic_compare_exchange_n(&s->due_ns, &due_ns, 1, false, __ATOMIC_ACQ_REL,
-						  __ATOMIC_ACQUIRE);
+	for (int64_t due_ns; (due_ns = atomic_load(&s->due_ns)); (void)usleep(10000))
+		(void)atomic_compare_exchange_strong(&s->due_ns, &due_ns, 1);
 }
 
 /* What a status would report of @d now. */
