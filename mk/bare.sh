@@ -71,7 +71,8 @@ inside() { # TREE
 		update-ca-certificates >/dev/null 2>&1
 		git config --global init.defaultBranch main
 		git config --global --add safe.directory '*'
-		rmdir /src && git clone -q /larder.git /src && cd /src
+		git clone -q /larder.git /src
+		cd /src
 		printf '%s\n' "$BARE_COMMANDS" | while read -r command; do
 			[ -n "$command" ] || continue
 			echo "bare: $BARE_SUITE: $command"
@@ -110,7 +111,7 @@ summary=
 for suite; do
 	tree=$(mktemp -d "$cache/tree-$suite-XXXXXX")
 	fill_tree "$tree" "$suite"
-	git clone -q --bare --no-hardlinks . "$tree/larder.git"
+	git clone -q --bare --no-local . "$tree/larder.git" # also copies objects that this clone only borrows
 	git -C "$tree/larder.git" update-ref --no-deref HEAD "$(git rev-parse HEAD)"
 	status=0
 	unshare --mount --pid --fork --kill-child sh "$0" --inside "$tree" "$suite" || status=$?
