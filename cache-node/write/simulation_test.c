@@ -122,6 +122,29 @@ static void shuffle_names(void)
 		"a copy was left behind");
 }
 
+static void swap_names(void)
+{
+	must(rename_path(enter(0), "a", "t.tmp"));
+	must(rename_path(enter(0), "b", "a"));
+	must(rename_path(enter(0), "t.tmp", "b"));
+}
+
+/* The temporary copy that breaks the cycle is made when no change needs it any more. */
+static void swap_back_while_copies_fail(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	store_set("a", "1", NULL, true);
+	store_set("b", "2", NULL, true);
+	world.refused_verbs = VERB_COPY | VERB_PUT;
+	swap_names();
+	fiber_sleep(20 * NS_PER_S);
+	swap_names();
+	fiber_sleep(20 * NS_PER_S);
+	converge();
+	require(is_stored("a", "1") && is_stored("b", "2") && count_objects(NULL) == 2,
+		"a copy was left behind");
+}
+
 /* ---- a table's log with three committers ---- */
 
 #define VERSIONS 12u
@@ -737,6 +760,7 @@ static void the_store_always_has_a_checkpoint_to_resume(void **state)
 
 static void renames_never_take_bytes_out_of_the_store(void **state)
 {
+	run_some_schedules(swap_back_while_copies_fail, 4);
 	run_schedules(shuffle_names);
 }
 
