@@ -80,12 +80,14 @@ static void stop_refusing_between_an_upload_and_its_test_object(void)
 	world.spec.write.mode = WRITE_BACK;
 	save(enter(0), "first", "1");
 	fiber_sleep(SETTLED_NS);
-	world.refused_verbs = VERB_PUT;
-	save(enter(0), "second", "2");
+	for (unsigned i = 0; i < NODES; i++)
+		world.nodes[i].store_error = -EACCES;
+	for (unsigned i = 0; i < 4; i++)
+		save(enter(0), text_of("%u", i).s, "x");
 	fiber_sleep(world.policy.outage_ns / 2 + (int64_t)below(2) * world.policy.outage_ns);
 	world.refusal_ends_at_test = true;
 	fiber_sleep(3 * SETTLED_NS);
-	require(is_stored("second", "2"), "the upload waits as if only it were refused");
+	require(count_objects("x") == 4, "an upload waits as if only it were refused");
 }
 
 static void restore_during_a_spilled_rewrite(void)
@@ -161,7 +163,7 @@ static void another_node_uploads_for_one_that_cannot(void **state)
 static void a_short_refusal_fails_no_write(void **state)
 {
 	run_some_schedules(refuse_for_a_while, 8);
-	run_some_schedules(stop_refusing_between_an_upload_and_its_test_object, 4);
+	run_some_schedules(stop_refusing_between_an_upload_and_its_test_object, 8);
 }
 
 int main(int argc, char **argv)

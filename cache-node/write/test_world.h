@@ -81,7 +81,7 @@ static struct {
 	struct object objects[OBJECTS_MAX];
 
 	unsigned refused_verbs;
-	bool refusal_ends_at_test;  /* refused_verbs is cleared when the next temporary object comes */
+	bool refusal_ends_at_test;  /* each store_error is cleared when the next temporary object comes */
 	const char *refused_prefix; /* of keys; NULL: none */
 	bool is_full;               /* the store refuses new objects with ENOSPC */
 	int64_t upload_ns_per_byte;
@@ -154,12 +154,13 @@ static int send_request(struct write_job *job, unsigned verb)
 	if (write_canceled(job->writer))
 		return write_fail(job, -ECANCELED, NULL);
 	unsigned node = fibers.current->group - 1;
+	if (world.refusal_ends_at_test && strstr(job->key, SOURCE_TEMPORARY_PREFIX))
+		for (unsigned i = 0; i < NODES; i++)
+			world.nodes[i].store_error = 0;
 	if (node < NODES && world.nodes[node].store_error)
 		return write_fail(job, world.nodes[node].store_error, NULL);
 	if (world.is_full && verb & (VERB_PUT | VERB_COPY) && !strstr(job->key, SOURCE_TEMPORARY_PREFIX))
 		return write_fail(job, -ENOSPC, "QuotaExceeded");
-	if (world.refusal_ends_at_test && strstr(job->key, SOURCE_TEMPORARY_PREFIX))
-		world.refused_verbs = 0;
 	if (world.refused_verbs & verb ||
 	    (verb && world.refused_prefix && text_after(job->key, world.refused_prefix)))
 		return write_fail(job, -EACCES, "AccessDenied");

@@ -132,7 +132,11 @@ void failure_note_store_accepts(struct txn *t)
 		NsChange *c = change_of_index(t, &s);
 		if (!c->refused)
 			continue;
-		if (forget_refusal_of_outage(t, c))
+		/* A running attempt cannot be woken, and may have been refused just before the end. */
+		bool resets_backoff = c->claimed_ns && txn_has(t, NS_SHORT_REFUSALS);
+		if (resets_backoff)
+			c->failures = 0;
+		if (forget_refusal_of_outage(t, c) || resets_backoff)
 			change_save(t, c);
 		change_wake(t, c->path, t->now);
 	}
