@@ -129,20 +129,33 @@ static void swap_names(void)
 	must(rename_path(enter(0), "t.tmp", "b"));
 }
 
-/* The temporary copy that breaks the cycle is made when no change needs it any more. */
-static void swap_back_while_copies_fail(void)
+static bool is_parking(void)
 {
+	CLEANUP(ns_reply_free) NsReply *left = ask((NsRequest){NS_REQUEST(PENDING)});
+
+	for (size_t i = 0; i < left->n_changes; i++)
+		if (left->changes[i]->parks && left->changes[i]->claimed_ns)
+			return true;
+	return false;
+}
+
+/* The temporary copy that breaks the cycle is refused or still running when no change needs it any more. */
+static void swap_back_during_the_copy(void)
+{
+	bool is_refused = below(4) == 0;
+
 	world.spec.write.mode = WRITE_BACK;
 	store_set("a", "1", NULL, true);
 	store_set("b", "2", NULL, true);
-	world.refused_verbs = VERB_COPY | VERB_PUT;
+	world.refused_verbs = is_refused ? VERB_COPY | VERB_PUT : 0;
 	swap_names();
-	fiber_sleep(20 * NS_PER_S);
+	for (int64_t end_ns = fibers.now_ns + 20 * NS_PER_S; fibers.now_ns < end_ns && !is_parking();)
+		fiber_sleep(10 * NS_PER_MS);
 	swap_names();
-	fiber_sleep(20 * NS_PER_S);
-	converge();
-	require(is_stored("a", "1") && is_stored("b", "2") && count_objects(NULL) == 2,
-		"a copy was left behind");
+	fiber_sleep(300 * NS_PER_S);
+	CLEANUP(ns_reply_free) NsReply *left = ask((NsRequest){NS_REQUEST(PENDING)});
+	require(!left->n_changes && is_stored("a", "1") && is_stored("b", "2") && count_objects(NULL) == 2,
+		"the copy is still pending, or was left behind");
 }
 
 /* ---- a table's log with three committers ---- */
@@ -760,7 +773,7 @@ static void the_store_always_has_a_checkpoint_to_resume(void **state)
 
 static void renames_never_take_bytes_out_of_the_store(void **state)
 {
-	run_some_schedules(swap_back_while_copies_fail, 4);
+	run_some_schedules(swap_back_during_the_copy, SCHEDULES / 4);
 	run_schedules(shuffle_names);
 }
 

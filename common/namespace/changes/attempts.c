@@ -8,21 +8,13 @@
 #include "common/namespace/changes/private.h"
 #include "common/namespace/records/records.h"
 
-/* Whether @n was renamed back to its object. No change is left to upload it, so it would refer to a copy for ever. */
-static bool is_back_in_place(struct txn *t, const NsInode *n)
-{
-	const char *path = txn_has(t, NS_PARKING_FOR_OPEN_FILES) ? inode_path(t, n) : NULL;
-
-	return path && strcmp(path, n->object->path) == 0 && !change_find(t, path);
-}
-
 static void adopt_parked(struct txn *t, NsChange *c, NsObject *copy)
 {
 	NsInode *n = inode_find(t, c->inode);
 
 	copy->path = c->path;
 	copy->seen_ns = t->now;
-	if (n && same_object(n->object, c->parks) && !is_back_in_place(t, n) &&
+	if (n && same_object(n->object, c->parks) && !parking_is_obsolete(t, n) &&
 	    (!txn_has(t, NS_PARKING) || t->q->attributes->id == n->id)) {
 		c->user = n->id;
 		if (ns_is_borrowing(n))

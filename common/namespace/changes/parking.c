@@ -40,6 +40,15 @@ void parking_begin(struct txn *t, const NsChange *c, NsInode *reader)
 	}
 }
 
+bool parking_is_obsolete(struct txn *t, const NsInode *n)
+{
+	const char *original = n->object->path;
+	const char *path = txn_has(t, NS_PARKING_FOR_OPEN_FILES) ? inode_path(t, n) : NULL;
+
+	return path && !change_find(t, original) &&
+	       (strcmp(path, original) == 0 || large_rename_covering(t, original));
+}
+
 bool parking_suits_unlinked(struct txn *t, const NsInode *n)
 {
 	if (!txn_has(t, NS_PARKING_FOR_OPEN_FILES) || !n->unlinked_ns || n->copy_refused)

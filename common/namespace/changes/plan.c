@@ -39,9 +39,10 @@ Larder__Ns__Change__Action plan_action(struct txn *t, const NsChange *c, const N
 
 	if (*c->marks)
 		return marker_action(t, c);
-	if (user && (c->spills ? spill_is_needed(t, c, user)
-			       : (user->parent || parking_suits_unlinked(t, user)) &&
-					 same_object(user->object, c->parks)))
+	if (user &&
+	    (c->spills ? spill_is_needed(t, c, user)
+		       : (user->parent || parking_suits_unlinked(t, user)) &&
+				 same_object(user->object, c->parks) && !parking_is_obsolete(t, user)))
 		return NS_ACTION(PARK);
 	/* A directory that came into being with its first file would not have its mode. */
 	if (txn_has(t, NS_UPLOAD_ORDER) && target && S_ISDIR(target->mode) && has_real_directories(t))

@@ -279,6 +279,10 @@ NsChange *plan_last_awaited(struct txn *t, NsChange *c);
 /* Has the object copied out of the way inside the store, so that its bytes are there at every instant. */
 void parking_begin(struct txn *t, const NsChange *c, NsInode *reader);
 
+/* Whether the file @n was renamed back to its object, which no change threatens any more. If it took a copy as its object,
+ * nothing would upload it again. A large rename may have begun since, which has yet to record the file. */
+bool parking_is_obsolete(struct txn *t, const NsInode *n);
+
 /* Whether @n is an unlinked file whose object is better copied inside the store than staged. */
 bool parking_suits_unlinked(struct txn *t, const NsInode *n);
 
