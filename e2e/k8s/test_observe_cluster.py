@@ -111,6 +111,7 @@ def test_every_panel_and_every_metric_of_an_alert_has_data(cluster, folder):
     rules = yaml.safe_load((files / "alerts.yaml").read_text())["groups"][0]["rules"]
     queries += [selector for rule in rules for selector in re.findall(r"larder_\w+(?:\{.*?\})?", rule["expr"])]
     queries.remove("larder_backup_behind")  # exported only with scheduled backups; test_durability.py has those
+    queries.remove("larder_peer_sick")  # exported only while a node is sick
     targets = [f"{one['status']['podIP']}:{port['containerPort']}" for one in cluster.home.all("pods")
                for container in one["spec"]["containers"] for port in container.get("ports", []) if port.get("name") == "metrics"]
     with observe.prometheus(folder, targets) as ask:
