@@ -190,7 +190,8 @@ def test_an_overloaded_master_loses_no_node_and_all_work_ends(folder):
         assert not master.said("node lost")
 
 
-def test_a_lost_response_leaves_no_upload_and_those_of_others_stay(instance, folder):
+def test_a_lost_response_leaves_no_parts_and_the_uploads_of_others_stay(instance, folder):
+    """Nothing proves whose the upload with the lost ID is, so it stays too; see docs/design/sources.md."""
     def loses(request):
         return request.startswith("POST /bucket/f?uploads") and relay.log.count(request) == 1
 
@@ -202,4 +203,8 @@ def test_a_lost_response_leaves_no_upload_and_those_of_others_stay(instance, fol
         (instance.mount / "f").write_bytes(bytes(17 << 20))
         flush(instance)
         assert sum(request.startswith("POST /bucket/f?uploads") for request in relay.log) == 2
-        assert [upload["UploadId"] for upload in s3.list_multipart_uploads(Bucket="bucket")["Uploads"]] == [foreign]
+        left = {upload["UploadId"] for upload in s3.list_multipart_uploads(Bucket="bucket")["Uploads"]}
+        assert foreign in left
+        lost, = left - {foreign}
+        assert not s3.list_parts(Bucket="bucket", Key="f", UploadId=lost).get("Parts")
+        assert s3.head_object(Bucket="bucket", Key="f")["ContentLength"] == 17 << 20
