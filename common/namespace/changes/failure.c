@@ -83,7 +83,8 @@ static bool leads_to_upload(const NsChange *c)
 	return uploads(c) || (c->action == NS_ACTION(CHECK) && !c->removed);
 }
 
-/* Otherwise those who wait for @c would fail just as the outage ends. Returns whether it has changed. */
+/* Turns a refusal that was part of an outage into an ordinary failure, so that callers who wait for @c do not fail just as the
+ * outage ends. Returns whether @c has changed. */
 static bool forget_refusal_of_outage(const struct txn *t, NsChange *c)
 {
 	if (!failure_is_outage(t, c))

@@ -63,7 +63,8 @@ int write_discard_beside(struct write_job *job, const char *name, const char *id
 	return rc == -ENOENT ? 0 : rc;
 }
 
-/* A versioned bucket would keep and bill each version. Deleting one needs a permission of its own. */
+/* Deletes the object version by version, because a versioned bucket bills for each. If the store refuses that or has no
+ * versions, it sends a plain deletion. */
 static int remove_versions(struct write_job *job)
 {
 	const struct write_driver *d = write_driver_of(job);
@@ -117,7 +118,7 @@ static int clean_record(const struct source_writer *w, const char *file, uint64_
 		struct write_job job = {.writer = w, .key = key, .err = err};
 		int rc = is_of_probe ? discard_probe(&job, name)
 				     : w->source->writes->discard(&job, name, text);
-		/* Credentials may never allow it, and one byte is not worth a warning for ever. */
+		/* The credentials may never allow the deletion, so an old record of a probe is dropped. */
 		if (rc && !(is_of_probe && source_is_refusal(rc) && age_s > REFUSED_PROBE_S))
 			return rc;
 		*count += rc == 0;
