@@ -90,6 +90,27 @@ static void stop_refusing_between_an_upload_and_its_test_object(void)
 	require(count_objects("x") == 4, "an upload waits as if only it were refused");
 }
 
+static void stop_refusing_between_a_spill_and_its_test_object(void)
+{
+	struct volume_file *f = NULL;
+
+	world.spec.write.mode = WRITE_BACK;
+	world.nodes[1].is_away = true;
+	save(enter(0), "first", "1");
+	fiber_sleep(SETTLED_NS);
+	must(create_file(enter(0), "model", &f));
+	must(append(f, "data"));
+	must(volume_publish(f));
+	world.nodes[0].store_error = -EACCES;
+	world.refusal_ends_at_test = true;
+	CLEANUP(ns_reply_free) NsReply *file = ask((NsRequest){NS_REQUEST(CONTENT), .inode = file_id(f)});
+	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(SPILL), .lease = file->lease->id}));
+	fiber_sleep(SETTLED_NS);
+	require(!world.nodes[0].store_error, "the spill was not refused");
+	require(count_objects("data") == 1, "the spill was given up");
+	volume_close(f, true);
+}
+
 static void restore_during_a_spilled_rewrite(void)
 {
 	struct volume_file *f = NULL;
@@ -164,6 +185,7 @@ static void a_short_refusal_fails_no_write(void **state)
 {
 	run_some_schedules(refuse_for_a_while, 8);
 	run_some_schedules(stop_refusing_between_an_upload_and_its_test_object, 8);
+	run_some_schedules(stop_refusing_between_a_spill_and_its_test_object, 4);
 }
 
 int main(int argc, char **argv)

@@ -81,7 +81,7 @@ static struct {
 	struct object objects[OBJECTS_MAX];
 
 	unsigned refused_verbs;
-	bool refusal_ends_at_test;  /* each store_error is cleared when the next temporary object comes */
+	bool refusal_ends_at_test;  /* each store_error is cleared when the next test object comes */
 	const char *refused_prefix; /* of keys; NULL: none */
 	bool is_full;               /* the store refuses new objects with ENOSPC */
 	int64_t upload_ns_per_byte;
@@ -154,7 +154,7 @@ static int send_request(struct write_job *job, unsigned verb)
 	if (write_canceled(job->writer))
 		return write_fail(job, -ECANCELED, NULL);
 	unsigned node = fibers.current->group - 1;
-	if (world.refusal_ends_at_test && strstr(job->key, SOURCE_TEMPORARY_PREFIX))
+	if (world.refusal_ends_at_test && strstr(job->key, SOURCE_TEMPORARY_PREFIX "check-"))
 		for (unsigned i = 0; i < NODES; i++)
 			world.nodes[i].store_error = 0;
 	if (node < NODES && world.nodes[node].store_error)

@@ -565,6 +565,19 @@ static bool is_rejected_again(const struct upload *u, int result)
 					      (int)c->error == err_to_errno(result)));
 }
 
+/* The masters give up a marker or a temporary object that the store refuses while it accepts the test object. A refusal of all
+ * uploads may have ended between those two requests, so the change is attempted once more. */
+static int confirm_refusal(struct upload *u, int refusal)
+{
+	Larder__Ns__Change__Action action = u->change->action;
+
+	if ((action != NS_ACTION(MARK) && action != NS_ACTION(PARK)) || volume_writes_through(u->volume))
+		return refusal;
+	u->content = content_unref(u->content);
+	u->err = (struct err){0};
+	return act(u);
+}
+
 static int perform(struct upload *u)
 {
 	const NsChange *c = u->change;
@@ -586,9 +599,11 @@ static int perform(struct upload *u)
 		u->finish.store = 0;
 	/* A retry starts with a check, which revoked credentials fail too. */
 	bool may_upload = adds_object(c) || c->action == NS_ACTION(CHECK);
-	if (!source_is_refusal(r) || !may_upload || !ns_format_has(u->volume->format, NS_REFUSALS) ||
-	    test_store(u, &err) != -EIO)
+	if (!source_is_refusal(r) || !may_upload || !ns_format_has(u->volume->format, NS_REFUSALS))
 		return r;
+	int tested = test_store(u, &err);
+	if (tested != -EIO)
+		return tested ? r : confirm_refusal(u, r);
 	/* The masters take a refusal without refuses_all to mean that the test object was accepted. */
 	return err_wrap(&u->err, -EIO, "%.200s", err.text);
 }
