@@ -260,6 +260,9 @@ bool upload_can_reuse(const struct write_job *job, uint64_t size, const struct s
  * marks it as running, or -errno: -EEXIST if that name has a record. */
 int record_open(const struct write_job *job, const char *name, const char *id);
 
+/* Marks the existing record of @name as running again. Returns a descriptor, or -errno: -EBUSY if someone else uses it. */
+int record_reopen(const struct source_writer *w, const char *name);
+
 /* Closes @fd, and removes the record if the store is @clean. */
 void record_close(const struct source_writer *w, const char *name, int fd, bool clean);
 

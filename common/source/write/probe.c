@@ -19,6 +19,7 @@ struct probe {
 	bool has_unversioned; /* some write got no version id */
 	char record_name[WRITE_NAME_SIZE];
 	int record_fd;
+	bool has_older_record; /* which stays, because its object could not be removed */
 };
 
 static const struct source_condition false_conditions[] = {
@@ -50,12 +51,16 @@ static void probe_begin(struct probe *p, const struct source_writer *w, const ch
 		attributes_inherit(&p->job.attributes, p->record_name, NULL, false, w->defaults);
 	(void)snprintf(p->name, sizeof p->name, "%s%s", p->record_name, suffix);
 	p->record_fd = record_open(&p->job, p->record_name, NULL);
+	p->has_older_record = p->record_fd == -EEXIST;
+	if (p->has_older_record)
+		p->record_fd = record_reopen(w, p->record_name);
 }
 
 /* @rc is the result of the object's removal, or of the put if that failed. Returns @rc. */
 static int probe_end(struct probe *p, int rc)
 {
-	record_close(p->job.writer, p->record_name, p->record_fd, rc == 0 || source_is_refusal(rc));
+	record_close(p->job.writer, p->record_name, p->record_fd,
+		     !p->has_older_record && (rc == 0 || source_is_refusal(rc)));
 	return rc;
 }
 
@@ -165,13 +170,13 @@ static int probe_conditions(const struct source_writer *w, uint64_t id, struct e
 
 	(void)snprintf(name, sizeof name, SOURCE_TEMPORARY_PREFIX "%016" PRIx64, id);
 	/* If anyone else deleted the object during the probe, the store would seem to ignore conditions. So the name is used only
-	 * with the lock of its record, or if the store refuses to delete. */
+	 * with the lock of its record. */
 	struct err cleaning = {0};
 	int rc = id ? record_clean(w, name, &cleaning) : 0;
 	if (rc && !source_is_refusal(rc))
 		return err_set(err, rc, "%s", err_words(&cleaning, rc));
 	probe_begin(&p, w, id ? name : NULL, "", err);
-	if (rc == 0 && p.record_fd == -EEXIST)
+	if (p.has_older_record && p.record_fd < 0)
 		probe_begin(&p, w, NULL, "", err);
 	rc = put_one_byte(&p);
 	if (rc)

@@ -42,6 +42,26 @@ int record_open(const struct write_job *job, const char *name, const char *id)
 	return -EIO;
 }
 
+static int lock_record(int dir_fd, const char *file, struct stat *ret)
+{
+	int fd = openat(dir_fd, file, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+
+	if (fd < 0)
+		return -errno;
+	if (flock(fd, LOCK_EX | LOCK_NB) == 0 && fstat(fd, ret) == 0 && ret->st_nlink)
+		return fd;
+	(void)fd_close(fd);
+	return -EBUSY;
+}
+
+int record_reopen(const struct source_writer *w, const char *name)
+{
+	char file[WRITE_NAME_SIZE];
+	struct stat st;
+
+	return lock_record(*w->records_fd, file_name(name, file), &st);
+}
+
 void record_close(const struct source_writer *w, const char *name, int fd, bool clean)
 {
 	char file[WRITE_NAME_SIZE];
@@ -97,14 +117,13 @@ static int discard_probe(struct write_job *job, const char *name)
 
 static int clean_record(const struct source_writer *w, const char *file, uint64_t *count, struct err *err)
 {
-	CLEANUP(fd_close) int fd = openat(*w->records_fd, file, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+	struct stat st = {0};
+	CLEANUP(fd_close) int fd = lock_record(*w->records_fd, file, &st);
 	CLEANUP(free_str) char *text = NULL;
 	char name[WRITE_NAME_SIZE];
-	struct stat st;
 	size_t len;
 
-	if (fd < 0 || flock(fd, LOCK_EX | LOCK_NB) < 0 || fstat(fd, &st) < 0 || !st.st_nlink ||
-	    fd_read_all(fd, RECORD_BYTES_MAX, &text, &len) != 0)
+	if (fd < 0 || fd_read_all(fd, RECORD_BYTES_MAX, &text, &len) != 0)
 		return 0;
 	char *key = strchr(text, '\n');
 	int64_t age_s = clock_wall_ns() / NS_PER_S - st.st_mtime;

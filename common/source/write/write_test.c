@@ -351,6 +351,38 @@ static void a_probe_does_not_share_its_object(void **state)
 	assert_int_equal(cleaned(3600), 1);
 }
 
+static const struct write_driver *real_driver;
+
+/* The refusal of deletions ends, and a cleanup runs, as soon as the object exists. */
+static int put_and_clean(struct write_job *job, const struct source_body *body)
+{
+	w.source->writes = real_driver;
+	int rc = real_driver->put(job, body);
+	assert_int_equal(cleaned(3600), 0);
+	return rc;
+}
+
+static void a_probe_locks_the_record_that_it_could_not_clean(void **state)
+{
+	const char *name = SOURCE_TEMPORARY_PREFIX "0000000000000005";
+	struct write_job older = {.writer = &w, .key = name, .is_probe = true, .err = &err};
+	struct write_driver failing = *w.source->writes;
+	bool enforced;
+
+	real_driver = w.source->writes;
+	if (real_driver->conditions != CONDITIONS_UNKNOWN)
+		return;
+	record_close(&w, name, record_open(&older, name, NULL), false);
+	OK(real_driver->put(&older, BODY(1, 0)));
+	failing.remove = refuse_to_remove;
+	failing.put = put_and_clean;
+	w.source->writes = &failing;
+	w.source->conditions = CONDITIONS_UNKNOWN;
+	OK(source_probe_conditions(&w, 5, &enforced, &err));
+	assert_int_equal(cleaned(3600), 1);
+	assert_int_equal(listed("", false, true).temporaries, 0);
+}
+
 static void check_attributes(const char *key, const struct source_attributes *wanted)
 {
 	static struct source_description d;
@@ -849,6 +881,7 @@ static const struct CMUnitTest contract[] = {
 	T(a_probe_removes_the_object_of_an_interrupted_one),
 	T(a_refused_probe_record_expires),
 	T(a_probe_does_not_share_its_object),
+	T(a_probe_locks_the_record_that_it_could_not_clean),
 	T(parts_come_in_any_order),
 	T(copies_are_pinned),
 	T(directories),
