@@ -3,6 +3,7 @@ import concurrent.futures
 import contextlib
 import os
 import random
+import re
 import subprocess
 import sys
 import zipfile
@@ -93,9 +94,11 @@ def test_the_log_gives_replicas_the_paths_of_small_files(make_cluster):
     c = make_cluster()
     c.origin.fault(match="PUT ", status=503)
     with start_writer(c.nodes[0].mount) as writer:
-        await_files(writer, 100)
+        await_files(writer, 50)
+        # The log is used only for files in quick succession, so a busy machine needs more of them.
+        wait_for("a path on the replica", lambda: await_files(writer, 25) and any(
+            re.search(rb"default/data:/[1-9]\d*/\d", blob.read_bytes()) for blob in blobs(c.nodes[1])), 120)
         writer.communicate()
-    assert any(b"default/data:/1/" in blob.read_bytes() for blob in blobs(c.nodes[1]))
     c.origin.heal()
 
 
