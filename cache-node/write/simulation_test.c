@@ -158,6 +158,22 @@ static void swap_back_during_the_copy(void)
 		"the copy is still pending, or was left behind");
 }
 
+static void swap_while_the_copy_always_conflicts(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	store_set("a", "1", NULL, true);
+	store_set("b", "2", NULL, true);
+	world.conflicting_prefix = ".larder-moved-";
+	swap_names();
+	fiber_sleep(120 * NS_PER_S);
+	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
+	require(strstr(poll->totals->last_error, "keeps refusing"), "no refusal: %s",
+		poll->totals->last_error);
+	world.conflicting_prefix = NULL;
+	converge();
+	require(is_stored("a", "2") && is_stored("b", "1"), "the swap was lost");
+}
+
 /* ---- a table's log with three committers ---- */
 
 #define VERSIONS 12u
@@ -774,6 +790,7 @@ static void the_store_always_has_a_checkpoint_to_resume(void **state)
 static void renames_never_take_bytes_out_of_the_store(void **state)
 {
 	run_some_schedules(swap_back_during_the_copy, SCHEDULES / 4);
+	run_some_schedules(swap_while_the_copy_always_conflicts, 2);
 	run_schedules(shuffle_names);
 }
 

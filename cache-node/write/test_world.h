@@ -81,9 +81,10 @@ static struct {
 	struct object objects[OBJECTS_MAX];
 
 	unsigned refused_verbs;
-	bool refusal_ends_at_test;  /* each store_error is cleared when the next test object comes */
-	const char *refused_prefix; /* of keys; NULL: none */
-	bool is_full;               /* the store refuses new objects with ENOSPC */
+	bool refusal_ends_at_test;      /* each store_error is cleared when the next test object comes */
+	const char *refused_prefix;     /* of keys; NULL: none */
+	const char *conflicting_prefix; /* of keys for which every condition fails; NULL: none */
+	bool is_full;                   /* the store refuses new objects with ENOSPC */
 	int64_t upload_ns_per_byte;
 	bool store_never_stalls;
 	uint64_t stored_bytes;                      /* by puts and copies */
@@ -164,6 +165,8 @@ static int send_request(struct write_job *job, unsigned verb)
 	if (world.refused_verbs & verb ||
 	    (verb && world.refused_prefix && text_after(job->key, world.refused_prefix)))
 		return write_fail(job, -EACCES, "AccessDenied");
+	if (verb && world.conflicting_prefix && text_after(job->key, world.conflicting_prefix))
+		return write_fail(job, -ERR_CONFLICT, NULL);
 	return fault_strikes() ? write_fail(job, -ERR_UNREACHABLE, NULL) : 0;
 }
 

@@ -565,6 +565,13 @@ static bool is_rejected_again(const struct upload *u, int result)
 					      (int)c->error == err_to_errno(result)));
 }
 
+static int refuse_if_rejected_again(struct upload *u, int result)
+{
+	return is_rejected_again(u, result)
+		       ? err_wrap(&u->err, -EINVAL, "the store keeps refusing this change")
+		       : result;
+}
+
 /* The masters give up a marker or a temporary object that the store refuses while it accepts the test object. A refusal of all
  * uploads may have ended between those two requests, so the change is attempted once more. */
 static int confirm_refusal(struct upload *u, int refusal)
@@ -575,7 +582,9 @@ static int confirm_refusal(struct upload *u, int refusal)
 		return refusal;
 	u->content = content_unref(u->content);
 	u->err = (struct err){0};
-	return act(u);
+	u->is_refused_wrongly = false;
+	u->finish.outcome = NS_OUTCOME(DONE);
+	return refuse_if_rejected_again(u, act(u));
 }
 
 static int perform(struct upload *u)
@@ -591,10 +600,7 @@ static int perform(struct upload *u)
 	    (r = test_store(u, &u->err)) != 0)
 		return r;
 	r = c->probe ? upload_probe(u->volume, &u->writer, &u->finish, &u->err) : 0;
-	if (!r)
-		r = act(u);
-	if (is_rejected_again(u, r))
-		r = err_wrap(&u->err, -EINVAL, "the store keeps refusing this change");
+	r = refuse_if_rejected_again(u, r ? r : act(u));
 	if (r && !u->finish.conditions_enforced) /* the probe may have failed for the same passing reason */
 		u->finish.store = 0;
 	/* A retry starts with a check, which revoked credentials fail too. */

@@ -57,9 +57,13 @@ static int lock_record(int dir_fd, const char *file, struct stat *ret)
 int record_reopen(const struct source_writer *w, const char *name)
 {
 	char file[WRITE_NAME_SIZE];
-	struct stat st;
+	struct stat st = {0};
+	int fd = lock_record(*w->records_fd, file_name(name, file), &st);
 
-	return lock_record(*w->records_fd, file_name(name, file), &st);
+	if (fd < 0 || st.st_size)
+		return fd;
+	(void)fd_close(fd); /* an empty record names no object, and its upload may be about to lock it */
+	return -EBUSY;
 }
 
 void record_close(const struct source_writer *w, const char *name, int fd, bool clean)
