@@ -1,7 +1,7 @@
 #!/bin/sh
 # Process 1 of the virtual machine of test_soft_roce.py. Lines that start with "RESULT" go to the test.
 set -eu
-trap 'grep -i -h "rdma\|error" /tmp/*.log | tail -n 30; poweroff -f' EXIT
+trap 'tail -n 8 /tmp/*.log | cut -c 1-300; poweroff -f' EXIT
 export PATH=/usr/bin:/bin
 mkdir -p /proc /sys /dev /run /tmp /var/lib /mnt/1 /mnt/2
 mount -t proc proc /proc
@@ -28,14 +28,14 @@ echo "RESULT late-write $(transfer_test verbs 'a_write_after_its_link_is_lost*' 
 /usr/libexec/larder/larder-master --state /var/lib/master --identity /identity/master-1 --address 127.0.0.1:7001 \
 	--listen 127.0.0.1:7001 --api 127.0.0.1:7002 --found 2>/tmp/master.log &
 /usr/libexec/larder/larder-operator --files /files --masters 127.0.0.1:7002 --identity /identity/operator-o 2>/tmp/operator.log &
-until grep -q listening /tmp/origin; do sleep 1; done
+timeout 60 sh -c 'until grep -q listening /tmp/origin; do sleep 1; done'
 for n in 1 2; do
 	mkdir "/var/lib/tier$n"
 	larder up -f /files/data.yaml --name "n$n" --mount "/mnt/$n" --disk "/var/lib/tier$n:256Mi" --join 127.0.0.1:7002 \
 		--identity "/identity/node-n$n" --peers "127.0.0.$n:7071" --label "n=$n" --rdma --peer-timeout 5 \
 		--without hedging >"/tmp/n$n.log" 2>&1 &
 done
-until [ -e /mnt/1/model ] && [ -e /mnt/2/model ]; do sleep 1; done
+timeout 180 sh -c 'until [ -e /mnt/1/model ] && [ -e /mnt/2/model ]; do sleep 1; done'
 
 checksum() { echo 1 >/proc/sys/vm/drop_caches && md5sum /mnt/1/model | cut -d ' ' -f 1; }
 field() { larder status --instance n1 --output json | tr -d ' "' | tr ',{}' '\n' | sed -n "s/^$1://p"; }
@@ -61,7 +61,7 @@ read_during() {
 	echo "RESULT $name $({ dd bs=1M count=1 iflag=fullblock 2>/dev/null && "$@" && cat; } </mnt/1/model | md5sum | cut -d ' ' -f 1)"
 }
 
-larder load data --cluster --instance n1 >/dev/null 2>&1
+timeout 180 larder load data --cluster --instance n1 >/tmp/load.log 2>&1
 read_by_rdma first
 read_during owner-killed kill -9 "$(worker n2)"
 read_by_rdma owner-back

@@ -43,8 +43,8 @@ def test_reads_use_verbs_and_survive_kills_and_a_link_that_goes_down(folder):
     try:
         console = boot(folder, root, kernel, "-m", "1536", timeout=600)
     except subprocess.TimeoutExpired as error:
-        pytest.fail(f"the guest did not finish:\n{error.output.decode(errors='replace')[-5000:]}")
-    print(console[-5000:])
+        pytest.fail(f"the guest did not finish:\n{error.output.decode(errors='replace')[-15000:]}")
+    print(console[-15000:])
     right = hashlib.md5(model).hexdigest()
     assert dict(re.findall(r"^RESULT (\S+) (\S+)", console, re.M)) == {
         "doctor": "ok:verbs;ofi_rxm",
