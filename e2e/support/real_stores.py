@@ -65,9 +65,11 @@ Keys = tuple[str, str]
 
 
 def minio_is_ready(port: int) -> bool:
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=30)) as connection:
+    """MinIO can reset a connection while it starts."""
+    with contextlib.suppress(ConnectionError), contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=30)) as connection:
         connection.request("GET", "/minio/health/cluster")
         return connection.getresponse().status == http.HTTPStatus.OK
+    return False
 
 
 @contextlib.contextmanager
