@@ -133,9 +133,19 @@ static void delete_a_checkpoint_in_write_through(void)
 		must(open_path(enter(i), "input", false, &(struct volume_file *){NULL}));
 	in_parallel(rig.size, read_all_ranks);
 	const struct counts start = counts_now();
+	const int64_t start_ns = fibers.now_ns;
 
 	remove_checkpoint();
-	report("write-through-delete", counts_since(start));
+	struct counts deletion = counts_since(start);
+	const struct counts end = counts_now();
+
+	/* More files take longer, and every idle reader calls the masters about once a second. Those calls are not counted. */
+	pause_for(fibers.now_ns - start_ns);
+	const struct counts idle = counts_since(end);
+
+	deletion.calls -= idle.calls;
+	deletion.requests -= idle.requests;
+	report("write-through-delete", deletion);
 	require(count_objects(NULL) == 1, "the checkpoint is still stored");
 }
 
@@ -783,7 +793,7 @@ static void write_through_deletes_at_the_cost_of_files_plus_nodes(void **state)
 
 	if (!getenv("LARDER_NODES"))
 		assert_in_range(run_at(30, delete_a_checkpoint_in_write_through, 1).calls, 1,
-				20 * small.calls);
+				15 * small.calls);
 }
 
 static void a_survey_asks_only_who_may_have_the_file_open(void **state)
