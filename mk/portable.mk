@@ -23,7 +23,9 @@ check-arm64: arm64-tools
 # So are the last two here, which take many minutes under emulation.
 NOT_EMULATED := $(THREADED) bench/% cli/host/% cli/up/% csi-driver/keeper_test metadata/sim/% metadata/wal/files_test \
 	common/manifest/manifest_test metadata/state/replica_test
-EMULATED := $(filter-out $(NOT_EMULATED:%=$(B)/%),$(TESTS)) $(filter $(B)/operator-shim/cluster/%,$(TESTS))
+# Of the operator's cluster tests, only that of retention starts a server.
+EMULATED := $(filter-out $(NOT_EMULATED:%=$(B)/%),$(TESTS)) \
+	$(filter-out %/retention_test,$(filter $(B)/operator-shim/cluster/%,$(TESTS)))
 check-emulated: $(EMULATED) $(FUZZ_REPLAYS)
 	@QEMU_LD_PREFIX=$(SYSROOT) TEST_SECONDS=1800 EMULATOR=qemu-aarch64 sh mk/run-tests.sh $(B) $(EMULATED) -- $(FUZZ_REPLAYS)
 
