@@ -91,6 +91,7 @@ void http_pool_limit(struct http_pool *pool, uint32_t at_once);
 /* What is sent. Strings are borrowed until the transfer has ended. */
 struct http_request {
 	bool head;          /* HEAD instead of GET */
+	bool closes;        /* its connection is not used again */
 	const char *post;   /* POST of this text instead of GET. NULL: none */
 	const char *method; /* in the place of those words; the same. NULL: none */
 	int64_t silence_ns; /* that an answer may keep, where that is more than the pool allows */

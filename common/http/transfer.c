@@ -233,6 +233,7 @@ static int set_options(struct http_transfer *t, const struct http_request *r)
 	(void)curl_easy_setopt(e, CURLOPT_WRITEDATA, t);
 	(void)curl_easy_setopt(e, CURLOPT_HTTPHEADER, t->header_list);
 	(void)curl_easy_setopt(e, CURLOPT_NOBODY, r->head ? 1L : 0L);
+	(void)curl_easy_setopt(e, CURLOPT_FORBID_REUSE, r->closes ? 1L : 0L);
 	if (r->upload) {
 		(void)curl_easy_setopt(e, CURLOPT_UPLOAD, 1L);
 		(void)curl_easy_setopt(e, CURLOPT_INFILESIZE_LARGE, (curl_off_t)r->upload_bytes);

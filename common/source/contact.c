@@ -33,7 +33,9 @@ static int on_request(struct http_transfer *t, struct http_request *ret)
 	struct call *c = CONTAINER_OF(t, struct call, transfer);
 
 	c->sent_ns = clock_wall_ns();
+	/* Ceph's gateway sends a body after this HEAD, which would be taken for the start of the next response. */
 	*ret = (struct http_request){.head = true,
+				     .closes = true,
 				     .guard = &c->source->guard,
 				     .url = c->url,
 				     .proxy = c->source->proxy,

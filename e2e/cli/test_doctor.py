@@ -166,6 +166,30 @@ def test_clocks_that_differ(folder, ahead, finding, words):
         server.server_close()
 
 
+class BodyAfterHead(http.server.BaseHTTPRequestHandler):
+    """Ceph's gateway ends its reply to `HEAD /` with an empty chunk, which can arrive after the next request was sent."""
+    protocol_version = "HTTP/1.1"
+    late = b""
+
+    def do_HEAD(self):
+        self.wfile.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
+        self.late = b"0\r\n\r\n"
+
+    def do_GET(self):
+        body = b"<Error><Code>NoSuchBucket</Code></Error>"
+        self.wfile.write(self.late + b"HTTP/1.1 404 Not Found\r\nContent-Length: %d\r\n\r\n" % len(body) + body)
+
+
+def test_a_body_after_the_first_head_does_not_spoil_the_next_step(folder):
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), BodyAfterHead) as server:
+        threading.Thread(target=server.serve_forever).start()
+        try:
+            report, = doctor(folder, s3(f"http://127.0.0.1:{server.server_port}"), code=1)
+        finally:
+            server.shutdown()
+    assert "NoSuchBucket" in report["steps"][-1]["detail"], report
+
+
 @pytest.mark.parametrize("keys, words, remedy", [
     ((KEYS[0], "n0t-th3-key"), "SignatureDoesNotMatch", "AWS_SECRET_ACCESS_KEY"),
     (("nobody", "n0t-th3-key"), "XAdminUserNotFound", "AWS_ACCESS_KEY_ID"),
