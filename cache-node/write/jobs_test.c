@@ -119,6 +119,10 @@ static void lose_a_file_of_another_job(void)
 	if (below(2)) {
 		kill_a_rewrite("b/last.ckpt");
 		require_reads(0, "b/last.ckpt", "4");
+		if (ending == IS_RETRIED) { /* a retry of the directory covers only what is listed as blocked */
+			fiber_sleep(SETTLED_NS);
+			require_state("b/last.ckpt", CHANGE_BLOCKED);
+		}
 	}
 	world.upload_ns_per_byte = (int64_t)below(10 * NS_PER_S);
 	if (ending == RETURNS) {
@@ -629,6 +633,7 @@ static void raise_the_format_under_a_delegation(void)
 static void a_loss_blocks_later_changes_and_undoes_none(void **state)
 {
 	run_some_schedules(lose_a_file_of_another_job, SCHEDULES / 5);
+	run_regression_seed(lose_a_file_of_another_job, 151068979);
 	run_some_schedules(rotate_just_after_a_removal, 8);
 	run_some_schedules(go_on_beside_a_blocked_file, SCHEDULES / 10);
 }
