@@ -713,6 +713,7 @@ static void overwrite_in_place(void)
 {
 	static uint8_t wanted[PIECES][PIECE_BYTES], read[PIECE_BYTES];
 	struct volume_file *f = NULL;
+	bool has_just_restarted = false;
 
 	world.spec.source_count = 0;
 	world.spec.write.mode = WRITE_SCRATCH;
@@ -729,12 +730,17 @@ static void overwrite_in_place(void)
 				 : volume_write(f, NULL, &offset, wanted[piece] + skip, len)) == 0 &&
 				(below(10) || volume_sync(f) == 0),
 			"a write failed");
-		if (below(30) == 0) {
+		has_just_restarted = below(30) == 0;
+		if (has_just_restarted) {
 			node_restart(0);
 			f = volume_adopt(enter(0), id, true);
 		}
 	}
 	require(volume_sync_closed(f) == 0, "cannot sync");
+	/* The commit of replayed writes does not compact; that of the next overwrite does. */
+	require(!has_just_restarted || (volume_write(f, NULL, &(uint64_t){0}, wanted[0], PIECE_BYTES) == 0 &&
+					volume_sync_closed(f) == 0),
+		"cannot overwrite after the restart");
 	for (uint32_t piece = 0, len = PIECE_BYTES; piece < PIECES; piece++)
 		require(volume_read(f, 0, (uint64_t)piece * PIECE_BYTES, read, &len) == 0 &&
 				memcmp(read, wanted[piece], sizeof read) == 0,
@@ -827,6 +833,7 @@ static void a_refused_unlink_changes_nothing_for_the_writer(void **state)
 static void compaction_keeps_every_byte_and_bounds_the_space(void **state)
 {
 	run_some_schedules(overwrite_in_place, SCHEDULES / 5);
+	run_regression_seed(overwrite_in_place, 151068977);
 }
 
 static void back_pressure_outlasts_a_failing_store(void **state)
