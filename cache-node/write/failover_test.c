@@ -111,6 +111,33 @@ static void stop_refusing_between_a_spill_and_its_test_object(void)
 	volume_close(f, true);
 }
 
+static void publish_directory(const char *name)
+{
+	must(make_directory(enter(0), "new.tmp"));
+	save(enter(0), "new.tmp/model", "x");
+	save(enter(0), "new.tmp/config", "x");
+	must(rename_path(enter(0), "new.tmp", name));
+	fiber_sleep(3 * SETTLED_NS);
+}
+
+static void require_a_marker_for_half_a_directory(UNUSED const struct object *former)
+{
+	require(!object_at("step/model") == !object_at("step/config") || object_at(NS_MARKER_PREFIX "step"),
+		"the marker was given up");
+}
+
+static void stop_refusing_between_a_marker_and_its_test_object(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	world.nodes[1].is_away = true;
+	publish_directory("first"); /* a node's first marker sends a test object before its own PUT */
+	world.check = require_a_marker_for_half_a_directory;
+	world.refused_prefix = NS_MARKER_PREFIX;
+	world.refusal_ends_at_test = true;
+	publish_directory("step");
+	require(!world.refused_prefix && count_objects("x") == 4, "the directory was not stored");
+}
+
 static void restore_during_a_spilled_rewrite(void)
 {
 	struct volume_file *f = NULL;
@@ -186,6 +213,7 @@ static void a_short_refusal_fails_no_write(void **state)
 	run_some_schedules(refuse_for_a_while, 8);
 	run_some_schedules(stop_refusing_between_an_upload_and_its_test_object, 8);
 	run_some_schedules(stop_refusing_between_a_spill_and_its_test_object, 4);
+	run_some_schedules(stop_refusing_between_a_marker_and_its_test_object, 4);
 }
 
 int main(int argc, char **argv)

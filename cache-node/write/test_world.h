@@ -81,7 +81,7 @@ static struct {
 	struct object objects[OBJECTS_MAX];
 
 	unsigned refused_verbs;
-	bool refusal_ends_at_test;      /* each store_error is cleared when the next test object comes */
+	bool refusal_ends_at_test;      /* the next test object clears refused_prefix and each store_error */
 	const char *refused_prefix;     /* of keys; NULL: none */
 	const char *conflicting_prefix; /* of keys for which every condition fails; NULL: none */
 	bool is_full;                   /* the store refuses new objects with ENOSPC */
@@ -155,9 +155,11 @@ static int send_request(struct write_job *job, unsigned verb)
 	if (write_canceled(job->writer))
 		return write_fail(job, -ECANCELED, NULL);
 	unsigned node = fibers.current->group - 1;
-	if (world.refusal_ends_at_test && strstr(job->key, SOURCE_TEMPORARY_PREFIX "check-"))
+	if (world.refusal_ends_at_test && strstr(job->key, SOURCE_TEMPORARY_PREFIX "check-")) {
+		world.refused_prefix = NULL;
 		for (unsigned i = 0; i < NODES; i++)
 			world.nodes[i].store_error = 0;
+	}
 	if (node < NODES && world.nodes[node].store_error)
 		return write_fail(job, world.nodes[node].store_error, NULL);
 	if (world.is_full && verb & (VERB_PUT | VERB_COPY) && !strstr(job->key, SOURCE_TEMPORARY_PREFIX))
