@@ -119,7 +119,8 @@ static void lose_a_file_of_another_job(void)
 	if (below(2)) {
 		kill_a_rewrite("b/last.ckpt");
 		require_reads(0, "b/last.ckpt", "4");
-		if (ending == IS_RETRIED) { /* a retry of the directory covers only what is listed as blocked */
+		if (ending ==
+		    IS_RETRIED) { /* a retry of the directory covers only what is listed as blocked */
 			fiber_sleep(SETTLED_NS);
 			require_state("b/last.ckpt", CHANGE_BLOCKED);
 		}

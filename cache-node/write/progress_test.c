@@ -116,7 +116,7 @@ static void rotate_under_faults(void)
 /* ---- directories that replace others of the same name ---- */
 
 static unsigned slots; /* the names that the job uses in turn */
-static bool is_renamed, has_own_file, must_show_one;
+static bool is_renamed, has_own_file, must_show_one, deletes_slowly;
 
 static struct text slot_file(const char *dir, unsigned step, unsigned i)
 {
@@ -154,8 +154,11 @@ static void check_slots(UNUSED const struct object *former)
 
 static void remove_slot(const char *dir, unsigned step, struct volume *(*client)(void))
 {
-	for (unsigned i = SLOT_FILES; i--;)
+	for (unsigned i = SLOT_FILES; i--;) {
 		must(remove_path(client(), slot_file(dir, step, i).s, false));
+		if (deletes_slowly)
+			fiber_sleep((int64_t)below(700 * NS_PER_MS));
+	}
 	must(remove_path(client(), dir, true));
 }
 
@@ -188,7 +191,7 @@ static void replace_slot(unsigned step, bool moves_aside, struct volume *(*clien
 static void replace_directories(void)
 {
 	static char pattern[] = "slot*", *patterns[] = {pattern};
-	bool is_healthy = below(2), moves_aside = below(3) == 0;
+	bool is_healthy = below(2) || deletes_slowly, moves_aside = below(3) == 0;
 	struct fiber none = {0};
 
 	world.spec.write.mode = WRITE_BACK;
@@ -197,6 +200,10 @@ static void replace_directories(void)
 	slots = 1 + (unsigned)below(2);
 	is_renamed = below(2);
 	has_own_file = below(2);
+	if (deletes_slowly) {
+		slots = 2;
+		has_own_file = false;
+	}
 	must_show_one = is_healthy && slots == 2 && !has_own_file;
 	for (unsigned step = 1; step <= slots; step++)
 		write_slot(text_of("slot%u", step % slots).s, step, any_client);
@@ -213,6 +220,13 @@ static void replace_directories(void)
 	converge();
 	require(shown_step(STEPS % slots) == STEPS && count_objects(NULL) == (size_t)slots * SLOT_FILES,
 		"the last checkpoints are not all that is left");
+}
+
+/* The upload of one directory often ends while the job is in the middle of deleting the other. */
+static void replace_directories_slowly(void)
+{
+	deletes_slowly = true;
+	replace_directories();
 }
 
 static void log_into_replaced_directory(void)
@@ -260,6 +274,30 @@ static void keep_replaced_directory_busy(void)
 		fiber_sleep(pause_ns);
 	}
 	require(!object_at(NS_MARKER_PREFIX "out"), "job %d keeps its directory hidden", (int)kind);
+	converge();
+}
+
+static void rotate_files_in_replaced_directory(void)
+{
+	unsigned kept = 1 + (unsigned)below(3);
+	int64_t pause_ns = NS_PER_S / 10 + (int64_t)below(NS_PER_S / 5);
+
+	world.spec.write.mode = WRITE_BACK;
+	world.store_never_stalls = true;
+	world.upload_ns_per_byte = 5 * NS_PER_S / SHARD_BYTES;
+	for (unsigned i = 0; i < SLOT_FILES; i++)
+		store_set(slot_file("out", 1, i).s, "1", NULL, true);
+	save(enter(0), "earlier", shard(1).s); /* the directory is not marked before this is stored */
+	remove_slot("out", 1, any_client);
+	must(make_directory(enter(0), "out"));
+	save(enter(0), "out/config", "2");
+	for (unsigned i = 0; !is_stored("out/config", "2"); i++) {
+		require(i < 200, "a job that keeps deleting files holds its directory back");
+		save(enter(0), text_of("out/new-%u", i).s, "2");
+		if (i >= kept)
+			must(remove_path(enter(0), text_of("out/new-%u", i - kept).s, false));
+		fiber_sleep(pause_ns);
+	}
 	converge();
 }
 
@@ -496,11 +534,14 @@ static void replaced_directories_show_no_mixture(void **state)
 {
 	run_some_schedules(log_into_replaced_directory, 4);
 	run_some_schedules(replace_directories, SCHEDULES / 7);
+	run_regression_seed(replace_directories, 1543939024);
+	run_some_schedules(replace_directories_slowly, SCHEDULES / 5);
 }
 
 static void a_busy_replaced_directory_is_shown(void **state)
 {
 	run_some_schedules(keep_replaced_directory_busy, 4);
+	run_some_schedules(rotate_files_in_replaced_directory, 8);
 }
 
 static void a_replaced_checkpoint_waits_for_its_successor(void **state)

@@ -162,7 +162,7 @@ static bool may_seal(struct txn *t, const NsChange *c, enum modification how)
 {
 	if (c->kept || c->error == EFBIG || c->refused ||
 	    (how == MODIFY_UNLINK && t->q->op == NS_OP(REMOVE) &&
-	     t->now - c->doubted_ns < policy_of(t)->settle_ns))
+	     (t->now - c->doubted_ns < policy_of(t)->settle_ns || marker_round_delay(t, c))))
 		return false;
 	for (const struct reach *r = c->commit ? scopes_reached_by(t, c)->next : NULL; r; r = r->next)
 		if (order_first_file(t, r->scope, MIN(c->closed_ns, r->until_ns)))
@@ -229,8 +229,11 @@ void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modi
 	}
 	if (c->first_closed_ns <= cut_ns && how != MODIFY_EDIT && (is_in_cut || !is_delegated_request(t)))
 		cut_dissolve(t, scope_path(c));
-	if (how == MODIFY_MOVE || (how == MODIFY_UNLINK && t->q->op == NS_OP(REMOVE)))
+	bool is_deleted = how == MODIFY_UNLINK && t->q->op == NS_OP(REMOVE);
+	if (how == MODIFY_MOVE || is_deleted)
 		marker_note_drop(t, c);
+	if (is_deleted)
+		marker_note_deletion(t, c);
 	if (!c->kept && (how != MODIFY_REWRITE || c->synchronous))
 		return;
 	if (how == MODIFY_MOVE && n->unfinished &&

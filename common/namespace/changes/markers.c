@@ -216,6 +216,23 @@ void marker_note_drop(struct txn *t, const NsChange *c)
 	}
 }
 
+/* Files that were closed during a series do not extend it, and the next one begins only after a pause in which a round can begin.
+ * So a job that rotates files in the directory does not hold it back for ever. */
+void marker_note_deletion(struct txn *t, const NsChange *c)
+{
+	for (NsMarker *m = marker_above(t, c->path); m && txn_has(t, NS_DELAYED_ROUNDS);
+	     m = marker_above(t, m->directory)) {
+		if (marker_covers_present(m))
+			continue;
+		if (t->now - m->deleted_ns > 2 * policy_of(t)->settle_ns)
+			m->deleting_since_ns = t->now;
+		if (c->closed_ns > m->deleting_since_ns)
+			continue;
+		m->deleted_ns = t->now;
+		marker_save(t, m);
+	}
+}
+
 void marker_note_loss(struct txn *t, const NsChange *c)
 {
 	for (NsMarker *m = marker_above(t, c->path); m; m = marker_above(t, m->directory)) {
@@ -449,6 +466,16 @@ bool marker_needs_round(struct txn *t, const NsChange *c)
 	while (m && !needs_round(m, c))
 		m = marker_above(t, m->directory);
 	return m != NULL;
+}
+
+int64_t marker_round_delay(struct txn *t, const NsChange *c)
+{
+	int64_t delay_ns = 0;
+
+	for (const NsMarker *m = marker_above(t, c->path); m; m = marker_above(t, m->directory))
+		if (m->deleted_ns && !c->sealed && needs_round(m, c))
+			delay_ns = MAX(delay_ns, m->deleted_ns + policy_of(t)->settle_ns - t->now);
+	return delay_ns;
 }
 
 void marker_begin_round(struct txn *t, const NsChange *c)

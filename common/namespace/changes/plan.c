@@ -429,6 +429,8 @@ int64_t plan_change(struct txn *t, NsChange *c)
 	if (waits(t, c, target))
 		return retry_ns;
 	if (target && marker_needs_round(t, c)) {
+		if ((delay_ns = marker_round_delay(t, c)) != 0)
+			return delay_ns;
 		marker_begin_round(t, c);
 		if (waits(t, c, target))
 			return retry_ns;

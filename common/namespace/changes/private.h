@@ -192,6 +192,9 @@ void marker_note_removal(struct txn *t, char *path, const NsInode *n, char *to);
 /* The file of @c has left its path before its upload. */
 void marker_note_drop(struct txn *t, const NsChange *c);
 
+/* It was deleted, and not renamed or replaced. */
+void marker_note_deletion(struct txn *t, const NsChange *c);
+
 /* The data of @c is lost. */
 void marker_note_loss(struct txn *t, const NsChange *c);
 
@@ -203,6 +206,9 @@ NsChange *marker_after(struct txn *t, const char *path);
 
 /* Whether the next upload of @c would be the first to disturb a directory that the store has under a name that was used again. */
 bool marker_needs_round(struct txn *t, const NsChange *c);
+
+/* How much longer that upload waits to see whether the rest of such a directory is deleted too; 0 if it does not. */
+int64_t marker_round_delay(struct txn *t, const NsChange *c);
 
 /* Has such directories marked, now that nothing else makes @c wait. */
 void marker_begin_round(struct txn *t, const NsChange *c);
