@@ -43,8 +43,10 @@ mutant core-outage-gives-enospc 'back_pressure*' cache-node/write/staging/room.c
 simulation=$build/cache-node/write/progress_test.o
 mutant progress-no-cuts 'the_bucket*' common/namespace/changes/cuts.c 's/if (needs_cut && !s->seal_ns)/if (needs_cut \&\& false)/'
 mutant progress-round-during-deletion 'replaced_dir*' common/namespace/changes/plan.c 's/marker_round_delay(t, c)) != 0/0) != 0/'
-mutant progress-cut-during-deletion 'replaced_dir*' common/namespace/changes/cuts.c 's/|| marker_round_delay(t, c)//'
-mutant progress-deletions-delay-for-ever 'a_busy*' common/namespace/changes/markers.c 's/c->closed_ns > m->deleting_since_ns/false/'
+mutant progress-cut-during-deletion 'replaced_dir*' common/namespace/changes/cuts.c 's/return marker_round_delay(t, c) /return false /'
+mutant progress-deletions-delay-for-ever 'a_busy*' common/namespace/changes/markers.c 's/m->first_deletion_ns + ROUND_DELAY_MAX_NS/INT64_MAX/'
+mutant progress-temporary-files-delay 'a_busy*' common/namespace/changes/markers.c 's/if (!c->object || !txn_has(t, NS_DELAYED/if (!txn_has(t, NS_DELAYED/'
+mutant progress-deletion-costs-any-cut 'a_busy*' common/namespace/changes/cuts.c 's/!scope_get(t, scope_path(c))->sealed_cost;/true;/'
 mutant progress-no-markers 'the_bucket*' common/namespace/changes/markers.c 's/if (strlen(path) <= t->q->path_max/if (false/'
 mutant progress-no-rounds 'replaced*' common/namespace/changes/plan.c 's/marker_begin_round(t, c);//'
 mutant progress-no-scopes 'a_stuck*' common/namespace/changes/scopes.c 's/if (policy_is_scope(/if (false \&\& policy_is_scope(/'

@@ -277,26 +277,68 @@ static void keep_replaced_directory_busy(void)
 	converge();
 }
 
-static void rotate_files_in_replaced_directory(void)
+/* The job keeps writing and deleting a file, in a replaced directory and in one below it. */
+static void delete_again_and_again(bool is_name_stored, int64_t limit_ns)
 {
-	unsigned kept = 1 + (unsigned)below(3);
+	static const char *const locks[] = {"out/lock", "out/sub/lock"};
 	int64_t pause_ns = NS_PER_S / 10 + (int64_t)below(NS_PER_S / 5);
 
 	world.spec.write.mode = WRITE_BACK;
 	world.store_never_stalls = true;
 	world.upload_ns_per_byte = 5 * NS_PER_S / SHARD_BYTES;
-	for (unsigned i = 0; i < SLOT_FILES; i++)
-		store_set(slot_file("out", 1, i).s, "1", NULL, true);
+	store_set("out/sub/config", "1", NULL, true);
+	for (unsigned i = 0; is_name_stored && i < 2; i++)
+		store_set(locks[i], "1", NULL, true);
 	save(enter(0), "earlier", shard(1).s); /* the directory is not marked before this is stored */
-	remove_slot("out", 1, any_client);
+	for (unsigned i = 0; is_name_stored && i < 2; i++)
+		must(remove_path(enter(0), locks[i], false));
+	must(remove_path(enter(0), "out/sub/config", false));
+	must(remove_path(enter(0), "out/sub", true));
+	must(remove_path(enter(0), "out", true));
 	must(make_directory(enter(0), "out"));
-	save(enter(0), "out/config", "2");
-	for (unsigned i = 0; !is_stored("out/config", "2"); i++) {
-		require(i < 200, "a job that keeps deleting files holds its directory back");
-		save(enter(0), text_of("out/new-%u", i).s, "2");
-		if (i >= kept)
-			must(remove_path(enter(0), text_of("out/new-%u", i - kept).s, false));
+	must(make_directory(enter(0), "out/sub"));
+	save(enter(0), "out/sub/config", "2");
+	for (unsigned i = 0; !is_stored("out/sub/config", "2"); i++) {
+		require(i * pause_ns < limit_ns, "a job that keeps deleting files holds its directory back");
+		must(i < 2 ? 0 : remove_path(enter(0), locks[i % 2], false));
+		save(enter(0), locks[i % 2], "2");
 		fiber_sleep(pause_ns);
+	}
+	converge();
+}
+
+static void delete_stored_names_again_and_again(void)
+{
+	delete_again_and_again(true, 45 * NS_PER_S);
+}
+
+static void delete_new_names_again_and_again(void)
+{
+	delete_again_and_again(false, 15 * NS_PER_S);
+}
+
+/* Another job replaces a directory just after each checkpoint, and deletes its newest file first. */
+static void rotate_beside_replaced_directory(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	style = IN_PLACE;
+	world.upload_ns_per_byte = 3 * SAVE_NS / SHARD_BYTES;
+	store_set("eval/early", "0", NULL, true);
+	store_set("eval/late", "0", NULL, true);
+	world.check = check_resumable;
+	for (unsigned step = 1; step <= STEPS; step++) {
+		save_step(step, any_client);
+		fiber_sleep(SAVE_NS / 4);
+		save(any_client(), "eval/late", text_of("%u", step).s);
+		fiber_sleep(SAVE_NS / 4);
+		must(remove_path(any_client(), "eval/late", false));
+		must(remove_path(any_client(), "eval/early", false));
+		must(remove_path(any_client(), "eval", true));
+		must(make_directory(any_client(), "eval"));
+		save(any_client(), "eval/early", text_of("%u", step).s);
+		fiber_sleep(SAVE_NS / 2);
+		require(step - newest_stored <= 12, "the bucket is still at step %u of %u", newest_stored,
+			step);
 	}
 	converge();
 }
@@ -541,7 +583,9 @@ static void replaced_directories_show_no_mixture(void **state)
 static void a_busy_replaced_directory_is_shown(void **state)
 {
 	run_some_schedules(keep_replaced_directory_busy, 4);
-	run_some_schedules(rotate_files_in_replaced_directory, 8);
+	run_some_schedules(delete_stored_names_again_and_again, 4);
+	run_some_schedules(delete_new_names_again_and_again, 4);
+	run_some_schedules(rotate_beside_replaced_directory, 4);
 }
 
 static void a_replaced_checkpoint_waits_for_its_successor(void **state)

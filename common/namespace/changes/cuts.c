@@ -162,12 +162,27 @@ static bool may_seal(struct txn *t, const NsChange *c, enum modification how)
 {
 	if (c->kept || c->error == EFBIG || c->refused ||
 	    (how == MODIFY_UNLINK && t->q->op == NS_OP(REMOVE) &&
-	     (t->now - c->doubted_ns < policy_of(t)->settle_ns || marker_round_delay(t, c))))
+	     t->now - c->doubted_ns < policy_of(t)->settle_ns))
 		return false;
 	for (const struct reach *r = c->commit ? scopes_reached_by(t, c)->next : NULL; r; r = r->next)
 		if (order_first_file(t, r->scope, MIN(c->closed_ns, r->until_ns)))
 			return false;
 	return true;
+}
+
+/* The rest of a replaced directory that is being deleted is of no use. Leaving it out costs the cut, so that must hold nothing yet. */
+static bool is_useless_rest(struct txn *t, const NsChange *c)
+{
+	return marker_round_delay(t, c) && !scope_get(t, scope_path(c))->sealed_cost;
+}
+
+/* Otherwise each further deletion would seal a cut, and dissolve it again. */
+static void postpone_next_cut(struct txn *t, char *scope)
+{
+	NsScope *s = scope_get(t, scope);
+
+	s->seal_ns = t->now + policy_of(t)->settle_ns;
+	scope_save(t, s);
 }
 
 /* Returns the scope's cut. */
@@ -221,7 +236,11 @@ void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modi
 	bool is_backdated = n->delegation && !n->edited && !c->object && !c->commit;
 	bool is_in_cut =
 		(is_backdated && !is_delegated_request(t) ? c->first_closed_ns : c->closed_ns) <= cut_ns;
-	NsVersion *v = is_in_cut && !c->sealed && may_seal(t, c, how) ? version_of(t, c, n, how) : NULL;
+	bool is_deleted = how == MODIFY_UNLINK && t->q->op == NS_OP(REMOVE);
+	bool is_left_out = is_in_cut && is_deleted && is_useless_rest(t, c);
+	NsVersion *v = is_in_cut && !is_left_out && !c->sealed && may_seal(t, c, how)
+			       ? version_of(t, c, n, how)
+			       : NULL;
 	if (v && v->inode) {
 		seal_version(t, c, v, cut_ns);
 		change_save(t, c);
@@ -229,7 +248,8 @@ void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modi
 	}
 	if (c->first_closed_ns <= cut_ns && how != MODIFY_EDIT && (is_in_cut || !is_delegated_request(t)))
 		cut_dissolve(t, scope_path(c));
-	bool is_deleted = how == MODIFY_UNLINK && t->q->op == NS_OP(REMOVE);
+	if (is_left_out)
+		postpone_next_cut(t, scope_path(c));
 	if (how == MODIFY_MOVE || is_deleted)
 		marker_note_drop(t, c);
 	if (is_deleted)

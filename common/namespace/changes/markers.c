@@ -12,7 +12,8 @@
 #include "common/namespace/changes/private.h"
 #include "common/namespace/records/records.h"
 
-#define ROOT_MARK "/"
+#define ROOT_MARK          "/"
+#define ROUND_DELAY_MAX_NS (30 * NS_SECOND) /* for each version of a directory */
 
 static NsMarker *marker_around(struct txn *t, const char *path)
 {
@@ -216,19 +217,17 @@ void marker_note_drop(struct txn *t, const NsChange *c)
 	}
 }
 
-/* Files that were closed during a series do not extend it, and the next one begins only after a pause in which a round can begin.
- * So a job that rotates files in the directory does not hold it back for ever. */
+/* Only a name that the store has counts, since a job also deletes its temporary files while it writes the directory. */
 void marker_note_deletion(struct txn *t, const NsChange *c)
 {
-	for (NsMarker *m = marker_above(t, c->path); m && txn_has(t, NS_DELAYED_ROUNDS);
-	     m = marker_above(t, m->directory)) {
+	if (!c->object || !txn_has(t, NS_DELAYED_ROUNDS))
+		return;
+	for (NsMarker *m = marker_above(t, c->path); m; m = marker_above(t, m->directory)) {
 		if (marker_covers_present(m))
 			continue;
-		if (t->now - m->deleted_ns > 2 * policy_of(t)->settle_ns)
-			m->deleting_since_ns = t->now;
-		if (c->closed_ns > m->deleting_since_ns)
-			continue;
-		m->deleted_ns = t->now;
+		m->first_deletion_ns = m->first_deletion_ns ? m->first_deletion_ns : t->now;
+		m->delayed_until_ns =
+			MIN(t->now + policy_of(t)->settle_ns, m->first_deletion_ns + ROUND_DELAY_MAX_NS);
 		marker_save(t, m);
 	}
 }
@@ -472,9 +471,11 @@ int64_t marker_round_delay(struct txn *t, const NsChange *c)
 {
 	int64_t delay_ns = 0;
 
+	if (c->sealed || c->requested || c->forced)
+		return 0;
 	for (const NsMarker *m = marker_above(t, c->path); m; m = marker_above(t, m->directory))
-		if (m->deleted_ns && !c->sealed && needs_round(m, c))
-			delay_ns = MAX(delay_ns, m->deleted_ns + policy_of(t)->settle_ns - t->now);
+		if (needs_round(m, c))
+			delay_ns = MAX(delay_ns, m->delayed_until_ns - t->now);
 	return delay_ns;
 }
 
