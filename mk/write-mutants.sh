@@ -47,6 +47,7 @@ mutant progress-cut-during-deletion 'replaced_dir*' common/namespace/changes/cut
 mutant progress-deletions-delay-for-ever 'a_busy*' common/namespace/changes/markers.c 's/m->first_deletion_ns + ROUND_DELAY_MAX_NS/INT64_MAX/'
 mutant progress-temporary-files-delay 'a_busy*' common/namespace/changes/markers.c 's/if (!c->object || !txn_has(t, NS_DELAYED/if (!txn_has(t, NS_DELAYED/'
 mutant progress-deletion-costs-any-cut 'a_busy*' common/namespace/changes/cuts.c 's/!scope_get(t, scope_path(c))->sealed_cost;/true;/'
+mutant progress-late-upload-ends-round 'replaced_dir*' common/namespace/changes/marker_table.c 's/return c->stored_as_of_ns /return false /'
 mutant progress-no-markers 'the_bucket*' common/namespace/changes/markers.c 's/if (strlen(path) <= t->q->path_max/if (false/'
 mutant progress-no-rounds 'replaced*' common/namespace/changes/plan.c 's/marker_begin_round(t, c);//'
 mutant progress-no-scopes 'a_stuck*' common/namespace/changes/scopes.c 's/if (policy_is_scope(/if (false \&\& policy_is_scope(/'

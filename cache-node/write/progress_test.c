@@ -577,6 +577,7 @@ static void replaced_directories_show_no_mixture(void **state)
 	run_some_schedules(log_into_replaced_directory, 4);
 	run_some_schedules(replace_directories, SCHEDULES / 7);
 	run_regression_seed(replace_directories, 1543939024);
+	run_regression_seed(replace_directories, 1301);
 	run_some_schedules(replace_directories_slowly, SCHEDULES / 5);
 }
 

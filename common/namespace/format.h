@@ -89,6 +89,7 @@ enum ns_behavior {
 	NS_UNUSED_SEALS,   /* A namespace can be sealed on the condition that it has never had a file */
 	NS_JOINT_WAITS, /* All deletions in the way of a file go first, but only ahead of what depends on them */
 	NS_DELAYED_ROUNDS, /* A replaced directory is not marked for a version that is being deleted */
+	NS_DATED_UPLOADS,  /* An upload of an earlier version does not count for the round in which it ends */
 };
 
 /* The first format that has @behavior. */

@@ -50,6 +50,7 @@ void attempt_found_object(struct txn *t, NsChange *c)
 		change_note_removal(t, c->path);
 	c->object = has_blobs ? NULL : a->object;
 	c->settled_ns = t->now;
+	c->stored_as_of_ns = c->sent_as_of_ns;
 	c->uncertain = false;
 	if (a->object && !t->q->write_back && !c->unfinished) /* WriteThrough records no close */
 		marker_note_close(t, c);

@@ -32,6 +32,12 @@ bool change_is_of_object(const NsChange *c)
 	return !*c->marks && !path_ends_with(c->path, "/");
 }
 
+/* An upload of an earlier version of the directory can end in the middle of a round. */
+static bool has_earlier_version(const NsMarker *m, const NsChange *c)
+{
+	return c->stored_as_of_ns && c->stored_as_of_ns < MIN(m->began_ns, m->round_ns);
+}
+
 bool marker_waits_for(const NsMarker *m, const NsChange *c)
 {
 	const NsChange step = cut_next_step(c);
@@ -42,7 +48,7 @@ bool marker_waits_for(const NsMarker *m, const NsChange *c)
 	bool is_of_cut = m->round_ns && !marker_covers_present(m);
 	/* A renamed file brings its age along, so that does not tell whether this round has stored the path. */
 	bool is_stored = is_of_cut && (!c->removed || c->closed_ns > m->round_ns) && c->object &&
-			 c->settled_ns > MAX(m->began_ns, m->round_ns);
+			 c->settled_ns > MAX(m->began_ns, m->round_ns) && !has_earlier_version(m, c);
 	if (m->replaced_ns && may_have_object && !is_stored &&
 	    c->since_ns <= (m->round_ns ? m->round_ns : m->replaced_ns))
 		return true;
