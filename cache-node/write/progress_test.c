@@ -117,6 +117,7 @@ static void rotate_under_faults(void)
 
 static unsigned slots; /* the names that the job uses in turn */
 static bool is_renamed, has_own_file, must_show_one, deletes_slowly;
+static bool is_exempt[2]; /* it was deleted with a file that no round keeps, and has not been shown since */
 
 static struct text slot_file(const char *dir, unsigned step, unsigned i)
 {
@@ -148,12 +149,27 @@ static void check_slots(UNUSED const struct object *former)
 {
 	unsigned step = MAX(shown_step(0), shown_step(1));
 
-	require(step || !must_show_one, "no checkpoint is shown");
+	for (unsigned slot = 0; slot < 2; slot++)
+		is_exempt[slot] &= !shown_step(slot);
+	require(step || !must_show_one || is_exempt[0] || is_exempt[1], "no checkpoint is shown");
 	newest_stored = MAX(newest_stored, step);
+}
+
+/* A round does not keep a file that was uploaded under its temporary name. Without a pattern or a rename, it also does not keep
+ * one that replaces no object. */
+static bool may_be_dropped(const char *dir, unsigned step, unsigned i)
+{
+	if (!is_renamed)
+		return !world.spec.write.commit_directories.count && !object_at(slot_file(dir, step, i).s);
+	const struct object *temporary = object_at(slot_file("next.tmp", step, i).s);
+
+	return temporary && strtoul(temporary->text, NULL, 10) == step;
 }
 
 static void remove_slot(const char *dir, unsigned step, struct volume *(*client)(void))
 {
+	for (unsigned i = 0; must_show_one && i < SLOT_FILES; i++)
+		is_exempt[step % 2] |= may_be_dropped(dir, step, i);
 	for (unsigned i = SLOT_FILES; i--;) {
 		must(remove_path(client(), slot_file(dir, step, i).s, false));
 		if (deletes_slowly)
@@ -578,6 +594,7 @@ static void replaced_directories_show_no_mixture(void **state)
 	run_some_schedules(replace_directories, SCHEDULES / 7);
 	run_regression_seed(replace_directories, 1543939024);
 	run_regression_seed(replace_directories, 1301);
+	run_regression_seed(replace_directories, 1568);
 	run_some_schedules(replace_directories_slowly, SCHEDULES / 5);
 }
 

@@ -32,6 +32,8 @@ UNUSED static struct fiber *start_faults(bool with_refusals)
 	return fiber_start(0, disturb, with_refusals ? &world : NULL);
 }
 
+static bool has_killed_worker;
+
 /* Between two operations, time passes and a worker may be killed. */
 UNUSED static struct volume *next_client(void)
 {
@@ -39,8 +41,10 @@ UNUSED static struct volume *next_client(void)
 
 	fibers.current->group = 0;
 	fiber_sleep((int64_t)below(below(4) ? 20 * NS_PER_MS : 2 * NS_PER_S));
-	if (below(30) == 0)
+	if (below(30) == 0) {
+		has_killed_worker = true;
 		node_restart(node);
+	}
 	return enter(node);
 }
 
@@ -95,6 +99,12 @@ UNUSED static void converge(void)
 	heal_and_converge(&(struct fiber){0});
 	fiber_sleep(STALL_TIMEOUT_NS);
 	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
+	/* A new worker cannot tell the lease of a file that was deleted just before its start from its own, until the next sweep. */
+	if (poll->totals->staged_bytes && has_killed_worker) {
+		fiber_sleep(NS_SWEEP_NS + STALL_TIMEOUT_NS);
+		(void)ns_reply_free(poll);
+		poll = ask((NsRequest){NS_REQUEST(POLL)});
+	}
 	require(!poll->totals->staged_bytes && !poll->totals->markers && !poll->totals->retained,
 		"a version or a marker was left behind");
 }
