@@ -117,7 +117,7 @@ static void rotate_under_faults(void)
 
 static unsigned slots; /* the names that the job uses in turn */
 static bool is_renamed, has_own_file, must_show_one, deletes_slowly;
-static bool is_exempt[2]; /* it was deleted with a file that no round keeps, and has not been shown since */
+static unsigned dropped_step[2]; /* deleted with a file that no round keeps; 0 once that name has caught up */
 
 static struct text slot_file(const char *dir, unsigned step, unsigned i)
 {
@@ -150,8 +150,9 @@ static void check_slots(UNUSED const struct object *former)
 	unsigned step = MAX(shown_step(0), shown_step(1));
 
 	for (unsigned slot = 0; slot < 2; slot++)
-		is_exempt[slot] &= !shown_step(slot);
-	require(step || !must_show_one || is_exempt[0] || is_exempt[1], "no checkpoint is shown");
+		if (shown_step(slot) >= dropped_step[slot])
+			dropped_step[slot] = 0;
+	require(step || !must_show_one || dropped_step[0] || dropped_step[1], "no checkpoint is shown");
 	newest_stored = MAX(newest_stored, step);
 }
 
@@ -169,7 +170,8 @@ static bool may_be_dropped(const char *dir, unsigned step, unsigned i)
 static void remove_slot(const char *dir, unsigned step, struct volume *(*client)(void))
 {
 	for (unsigned i = 0; must_show_one && i < SLOT_FILES; i++)
-		is_exempt[step % 2] |= may_be_dropped(dir, step, i);
+		if (may_be_dropped(dir, step, i))
+			dropped_step[step % 2] = step;
 	for (unsigned i = SLOT_FILES; i--;) {
 		must(remove_path(client(), slot_file(dir, step, i).s, false));
 		if (deletes_slowly)
