@@ -156,15 +156,19 @@ static void check_slots(UNUSED const struct object *former)
 	newest_stored = MAX(newest_stored, step);
 }
 
+static bool has_step(const char *key, unsigned step)
+{
+	return object_at(key) && strtoul(object_at(key)->text, NULL, 10) == step;
+}
+
 /* A round does not keep a file that was uploaded under its temporary name. Without a pattern or a rename, it also does not keep
  * one that replaces no object. */
 static bool may_be_dropped(const char *dir, unsigned step, unsigned i)
 {
 	if (!is_renamed)
 		return !world.spec.write.commit_directories.count && !object_at(slot_file(dir, step, i).s);
-	const struct object *temporary = object_at(slot_file("next.tmp", step, i).s);
-
-	return temporary && strtoul(temporary->text, NULL, 10) == step;
+	return has_step(slot_file("next.tmp", step, i).s, step) &&
+	       !has_step(slot_file(text_of("slot%u", step % 2).s, step, i).s, step);
 }
 
 static void remove_slot(const char *dir, unsigned step, struct volume *(*client)(void))
@@ -335,9 +339,11 @@ static void delete_new_names_again_and_again(void)
 	delete_again_and_again(false, 15 * NS_PER_S);
 }
 
-/* Another job replaces a directory just after each checkpoint, and deletes its newest file first. */
+/* Another job replaces a directory at each step, and deletes its newest file first. */
 static void rotate_beside_replaced_directory(void)
 {
+	int64_t pause_ns = below(2) ? SAVE_NS / 2 : 0; /* from its deletions to the next checkpoint */
+
 	world.spec.write.mode = WRITE_BACK;
 	style = IN_PLACE;
 	world.upload_ns_per_byte = 3 * SAVE_NS / SHARD_BYTES;
@@ -348,13 +354,13 @@ static void rotate_beside_replaced_directory(void)
 		save_step(step, any_client);
 		fiber_sleep(SAVE_NS / 4);
 		save(any_client(), "eval/late", text_of("%u", step).s);
-		fiber_sleep(SAVE_NS / 4);
+		fiber_sleep(3 * SAVE_NS / 4 - pause_ns);
 		must(remove_path(any_client(), "eval/late", false));
 		must(remove_path(any_client(), "eval/early", false));
 		must(remove_path(any_client(), "eval", true));
 		must(make_directory(any_client(), "eval"));
 		save(any_client(), "eval/early", text_of("%u", step).s);
-		fiber_sleep(SAVE_NS / 2);
+		fiber_sleep(pause_ns);
 		require(step - newest_stored <= 12, "the bucket is still at step %u of %u", newest_stored,
 			step);
 	}
@@ -592,20 +598,32 @@ static void cuts_and_markers_keep_a_whole_checkpoint_under_faults(void **state)
 
 static void replaced_directories_show_no_mixture(void **state)
 {
-	run_some_schedules(log_into_replaced_directory, 4);
-	run_some_schedules(replace_directories, SCHEDULES / 7);
-	run_regression_seed(replace_directories, 1543939024);
 	run_regression_seed(replace_directories, 1301);
 	run_regression_seed(replace_directories, 1568);
+	run_regression_seed(replace_directories, 1543939024);
 	run_some_schedules(replace_directories_slowly, SCHEDULES / 5);
+	run_some_schedules(replace_directories, SCHEDULES / 7);
+	run_some_schedules(log_into_replaced_directory, 4);
 }
 
 static void a_busy_replaced_directory_is_shown(void **state)
 {
 	run_some_schedules(keep_replaced_directory_busy, 4);
+}
+
+static void deletions_delay_a_round_for_a_limited_time(void **state)
+{
 	run_some_schedules(delete_stored_names_again_and_again, 4);
+}
+
+static void temporary_files_delay_no_round(void **state)
+{
 	run_some_schedules(delete_new_names_again_and_again, 4);
-	run_some_schedules(rotate_beside_replaced_directory, 4);
+}
+
+static void deleting_a_directory_holds_back_no_other_job(void **state)
+{
+	run_some_schedules(rotate_beside_replaced_directory, 8);
 }
 
 static void a_replaced_checkpoint_waits_for_its_successor(void **state)
@@ -650,6 +668,9 @@ int main(int argc, char **argv)
 		cmocka_unit_test(cuts_and_markers_keep_a_whole_checkpoint_under_faults),
 		cmocka_unit_test(replaced_directories_show_no_mixture),
 		cmocka_unit_test(a_busy_replaced_directory_is_shown),
+		cmocka_unit_test(deletions_delay_a_round_for_a_limited_time),
+		cmocka_unit_test(temporary_files_delay_no_round),
+		cmocka_unit_test(deleting_a_directory_holds_back_no_other_job),
 		cmocka_unit_test(a_replaced_checkpoint_waits_for_its_successor),
 		cmocka_unit_test(reused_names_cause_no_deadlock),
 		cmocka_unit_test(every_change_ends_with_the_last_content),

@@ -27,6 +27,16 @@ static void adopt_parked(struct txn *t, NsChange *c, NsObject *copy)
 	change_wake(t, c->parks->path, t->now);
 }
 
+/* Unless the store has confirmed this attempt, the object can be from any attempt since the last one that it has confirmed. */
+static int64_t date_of_found_object(const struct txn *t, const NsChange *c)
+{
+	if (!c->sent_as_of_ns || t->q->outcome != NS_OUTCOME(DONE))
+		return c->sent_as_of_ns;
+	if (!c->claimed_version)
+		return c->claimed_ns;
+	return c->sealed && c->sealed->inode == c->claimed_version ? c->sealed->cut_ns : c->sent_as_of_ns;
+}
+
 void attempt_found_object(struct txn *t, NsChange *c)
 {
 	const NsInode *a = t->q->attributes;
@@ -50,7 +60,8 @@ void attempt_found_object(struct txn *t, NsChange *c)
 		change_note_removal(t, c->path);
 	c->object = has_blobs ? NULL : a->object;
 	c->settled_ns = t->now;
-	c->stored_as_of_ns = c->sent_as_of_ns;
+	c->stored_as_of_ns = date_of_found_object(t, c);
+	c->sent_as_of_ns = 0;
 	c->uncertain = false;
 	if (a->object && !t->q->write_back && !c->unfinished) /* WriteThrough records no close */
 		marker_note_close(t, c);
@@ -138,6 +149,7 @@ void attempt_found_replaceable(const struct txn *t, NsChange *c, NsObject *their
 	theirs->path = c->path;
 	theirs->seen_ns = c->settled_ns = t->now;
 	c->object = theirs;
+	c->stored_as_of_ns = txn_has(t, NS_DATED_UPLOADS); /* it belongs to no round */
 	c->replaceable = NULL;
 	c->uncertain = false;
 }

@@ -56,7 +56,7 @@ void change_claim(struct txn *t, NsChange *c)
 	c->due_ns = t->now + NS_LEASE_NS;
 	c->claimed_ns = t->now;
 	c->claimed_version = c->sealed ? c->sealed->inode : 0;
-	if (c->action == NS_ACTION(PUT) && txn_has(t, NS_DATED_UPLOADS))
+	if (c->action == NS_ACTION(PUT) && !c->sent_as_of_ns && txn_has(t, NS_DATED_UPLOADS))
 		c->sent_as_of_ns = c->sealed ? c->sealed->cut_ns : t->now;
 	if (!c->sealed) {
 		c->next_since_ns = t->now;

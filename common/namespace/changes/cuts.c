@@ -176,15 +176,6 @@ static bool is_useless_rest(struct txn *t, const NsChange *c)
 	return marker_round_delay(t, c) && !scope_get(t, scope_path(c))->sealed_cost;
 }
 
-/* Otherwise each further deletion would seal a cut, and dissolve it again. */
-static void postpone_next_cut(struct txn *t, char *scope)
-{
-	NsScope *s = scope_get(t, scope);
-
-	s->seal_ns = t->now + policy_of(t)->settle_ns;
-	scope_save(t, s);
-}
-
 /* Returns the scope's cut. */
 static int64_t note_modification(struct txn *t, const NsChange *c, enum modification how)
 {
@@ -225,7 +216,10 @@ void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modi
 		return;
 	if (!c->n_scopes)
 		scope_assign(t, c, path, NULL);
-	cut_advance(t, scope_path(c));
+	bool is_deleted = how == MODIFY_UNLINK && t->q->op == NS_OP(REMOVE);
+	bool is_left_out = is_deleted && is_useless_rest(t, c);
+	if (!is_left_out) /* or each deletion would seal a cut, and dissolve it again */
+		cut_advance(t, scope_path(c));
 	if (how == MODIFY_UNLINK || how == MODIFY_MOVE)
 		seal_for_replacement(t, c);
 	update_versions(t, c);
@@ -236,8 +230,6 @@ void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modi
 	bool is_backdated = n->delegation && !n->edited && !c->object && !c->commit;
 	bool is_in_cut =
 		(is_backdated && !is_delegated_request(t) ? c->first_closed_ns : c->closed_ns) <= cut_ns;
-	bool is_deleted = how == MODIFY_UNLINK && t->q->op == NS_OP(REMOVE);
-	bool is_left_out = is_in_cut && is_deleted && is_useless_rest(t, c);
 	NsVersion *v = is_in_cut && !is_left_out && !c->sealed && may_seal(t, c, how)
 			       ? version_of(t, c, n, how)
 			       : NULL;
@@ -248,8 +240,6 @@ void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modi
 	}
 	if (c->first_closed_ns <= cut_ns && how != MODIFY_EDIT && (is_in_cut || !is_delegated_request(t)))
 		cut_dissolve(t, scope_path(c));
-	if (is_left_out)
-		postpone_next_cut(t, scope_path(c));
 	if (how == MODIFY_MOVE || is_deleted)
 		marker_note_drop(t, c);
 	if (is_deleted)

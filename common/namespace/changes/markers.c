@@ -471,7 +471,7 @@ int64_t marker_round_delay(struct txn *t, const NsChange *c)
 {
 	int64_t delay_ns = 0;
 
-	if (c->sealed || c->requested || c->forced)
+	if (c->sealed || c->forced)
 		return 0;
 	for (const NsMarker *m = marker_above(t, c->path); m; m = marker_above(t, m->directory))
 		if (needs_round(m, c))

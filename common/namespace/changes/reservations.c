@@ -20,7 +20,6 @@ void reserve_begin(struct txn *t, char *path, const NsInode *n)
 	cut_release(t, c);
 	c->action = NS_ACTION(RESERVED);
 	c->claimed_ns = c->next_since_ns = t->now;
-	c->sent_as_of_ns = txn_has(t, NS_DATED_UPLOADS) ? t->now : 0;
 	c->due_ns = t->now + NS_LEASE_NS;
 	c->node = t->q->node;
 	c->probe = t->totals->probed_store != t->q->store;
