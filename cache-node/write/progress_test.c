@@ -345,24 +345,27 @@ static void rotate_beside_replaced_directory(void)
 	int64_t pause_ns = below(2) ? SAVE_NS / 2 : 0; /* from its deletions to the next checkpoint */
 
 	world.spec.write.mode = WRITE_BACK;
+	world.store_never_stalls = true;
 	style = IN_PLACE;
 	world.upload_ns_per_byte = 3 * SAVE_NS / SHARD_BYTES;
 	store_set("eval/early", "0", NULL, true);
 	store_set("eval/late", "0", NULL, true);
 	world.check = check_resumable;
-	for (unsigned step = 1; step <= STEPS; step++) {
-		save_step(step, any_client);
-		fiber_sleep(SAVE_NS / 4);
-		save(any_client(), "eval/late", text_of("%u", step).s);
-		fiber_sleep(3 * SAVE_NS / 4 - pause_ns);
+	save(any_client(), "scratch", shard(0).s); /* the first deletions wait for it */
+	for (unsigned step = 1; !newest_stored; step++) {
 		must(remove_path(any_client(), "eval/late", false));
 		must(remove_path(any_client(), "eval/early", false));
 		must(remove_path(any_client(), "eval", true));
 		must(make_directory(any_client(), "eval"));
-		save(any_client(), "eval/early", text_of("%u", step).s);
 		fiber_sleep(pause_ns);
-		require(step - newest_stored <= 12, "the bucket is still at step %u of %u", newest_stored,
-			step);
+		save_step(step, any_client);
+		save(any_client(), "eval/early", text_of("%u", step).s);
+		must(remove_path(any_client(), "scratch", false)); /* so the next cut covers eval/early */
+		save(any_client(), "scratch", shard(step).s);
+		fiber_sleep(SAVE_NS / 4);
+		save(any_client(), "eval/late", text_of("%u", step).s);
+		fiber_sleep(3 * SAVE_NS / 4 - pause_ns);
+		require(step < STEPS && newest_stored <= 2, "the second checkpoint was not kept");
 	}
 	converge();
 }
