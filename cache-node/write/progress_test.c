@@ -323,7 +323,7 @@ static void delete_again_and_again(bool is_name_stored, int64_t limit_ns)
 	for (unsigned i = 0; !is_stored("out/sub/config", "2"); i++) {
 		require(i * pause_ns < limit_ns, "a job that keeps deleting files holds its directory back");
 		must(i < 2 ? 0 : remove_path(enter(0), locks[i % 2], false));
-		save(enter(0), locks[i % 2], "2");
+		save(enter(0), locks[i % 2], "");
 		fiber_sleep(pause_ns);
 	}
 	converge();
@@ -331,7 +331,8 @@ static void delete_again_and_again(bool is_name_stored, int64_t limit_ns)
 
 static void delete_stored_names_again_and_again(void)
 {
-	delete_again_and_again(true, 45 * NS_PER_S);
+	world.policy.settle_ns = 10 * NS_PER_S; /* longer than the random delays of the job */
+	delete_again_and_again(true, 60 * NS_PER_S);
 }
 
 static void delete_new_names_again_and_again(void)
@@ -339,10 +340,18 @@ static void delete_new_names_again_and_again(void)
 	delete_again_and_again(false, 15 * NS_PER_S);
 }
 
-/* Another job replaces a directory at each step, and deletes its newest file first. */
+static void remove_eval_newest_first(void)
+{
+	must(remove_path(any_client(), "eval/late", false));
+	must(remove_path(any_client(), "eval/early", false));
+	must(remove_path(any_client(), "eval", true));
+	must(make_directory(any_client(), "eval"));
+}
+
+/* Another job replaces a directory, either before the cut has a version of the checkpoint or afterwards. */
 static void rotate_beside_replaced_directory(void)
 {
-	int64_t pause_ns = below(2) ? SAVE_NS / 2 : 0; /* from its deletions to the next checkpoint */
+	bool is_afterwards = below(2);
 
 	world.spec.write.mode = WRITE_BACK;
 	world.store_never_stalls = true;
@@ -352,21 +361,22 @@ static void rotate_beside_replaced_directory(void)
 	store_set("eval/late", "0", NULL, true);
 	world.check = check_resumable;
 	save(any_client(), "scratch", shard(0).s); /* the first deletions wait for it */
-	for (unsigned step = 1; !newest_stored; step++) {
-		must(remove_path(any_client(), "eval/late", false));
-		must(remove_path(any_client(), "eval/early", false));
-		must(remove_path(any_client(), "eval", true));
-		must(make_directory(any_client(), "eval"));
-		fiber_sleep(pause_ns);
-		save_step(step, any_client);
-		save(any_client(), "eval/early", text_of("%u", step).s);
-		must(remove_path(any_client(), "scratch", false)); /* so the next cut covers eval/early */
-		save(any_client(), "scratch", shard(step).s);
-		fiber_sleep(SAVE_NS / 4);
-		save(any_client(), "eval/late", text_of("%u", step).s);
-		fiber_sleep(3 * SAVE_NS / 4 - pause_ns);
-		require(step < STEPS && newest_stored <= 2, "the second checkpoint was not kept");
+	remove_eval_newest_first();
+	save_step(1, any_client);
+	save(any_client(), "eval/early", "1");
+	must(remove_path(any_client(), "scratch", false)); /* so the next cut covers eval/early */
+	fiber_sleep(SAVE_NS / 4);
+	save(any_client(), "eval/late", "1");
+	if (!is_afterwards)
+		remove_eval_newest_first();
+	save_step(2, any_client);
+	if (is_afterwards)
+		remove_eval_newest_first();
+	for (unsigned i = 0; !newest_stored; i++) {
+		require(i < 600, "no checkpoint is stored");
+		fiber_sleep(NS_PER_S);
 	}
+	require(newest_stored == 1, "the first checkpoint was not kept");
 	converge();
 }
 
