@@ -99,7 +99,7 @@ UNUSED static void converge(void)
 	heal_and_converge(&(struct fiber){0});
 	fiber_sleep(STALL_TIMEOUT_NS);
 	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
-	/* A new worker cannot tell the lease of a file that was deleted just before its start from its own, until the next sweep. */
+	/* A new worker may take the lease of a file deleted just before its start for its own, until the next sweep. */
 	if (poll->totals->staged_bytes && has_killed_worker) {
 		fiber_sleep(NS_SWEEP_NS + STALL_TIMEOUT_NS);
 		(void)ns_reply_free(poll);

@@ -170,7 +170,8 @@ static bool may_seal(struct txn *t, const NsChange *c, enum modification how)
 	return true;
 }
 
-/* The rest of a replaced directory that is being deleted is of no use. Leaving it out costs the cut, so that must hold nothing yet. */
+/* The rest of a replaced directory that is being deleted is of no use. Leaving it out dissolves the cut, so that is done only
+ * while the cut holds no version. */
 static bool is_useless_rest(struct txn *t, const NsChange *c)
 {
 	return marker_round_delay(t, c) && !scope_get(t, scope_path(c))->sealed_cost;
