@@ -389,6 +389,32 @@ static void a_late_upload_splits_its_name_off(void **state)
 }
 
 /* Sends the requests that a node sends for a large directory, except for MOVE. */
+/* All of the rewrite's data is committed before the rename, so its close brings none. */
+static void kill_next_writer_after_rename(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	must(make_directory(enter(0), "d"));
+	save(enter(0), "d/a", "old");
+	pause_for_uploads();
+	struct volume_file *f = publish_fragment(0, "d/a");
+
+	must(rename_path(enter((unsigned)below(NODES)), "d", "e"));
+	(void)enter(0);
+	must(below(2) ? volume_sync(f) : 0);
+	must(volume_sync_closed(f));
+	volume_close(f, true);
+	f = write_fragment((unsigned)below(NODES), "e/a");
+	must(append(f, " of the next"));
+	must(volume_publish(f));
+	end_rewrite(f, EOWNERDEAD);
+	require(is_stored("e/a", "half"), "the file has returned to a version before its last close");
+}
+
+static void a_close_after_a_rename_replaces_the_version_to_return_to(void **state)
+{
+	run_some_schedules(kill_next_writer_after_rename, SCHEDULES / 5);
+}
+
 static void begin_large_rename(unsigned node, const char *from, const char *to)
 {
 	CLEANUP(ns_reply_free) NsReply *page = NULL;
@@ -524,6 +550,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_link_returns_to_the_one_copy_of_its_deleted_original),
 		cmocka_unit_test(a_pending_link_keeps_a_closed_edit),
 		cmocka_unit_test(a_late_upload_splits_its_name_off),
+		cmocka_unit_test(a_close_after_a_rename_replaces_the_version_to_return_to),
 		cmocka_unit_test(a_rollback_waits_for_the_rename_of_a_large_directory),
 		cmocka_unit_test(the_next_writer_inherits_no_fragment_during_that_rename),
 		cmocka_unit_test(a_removed_node_holds_up_no_upload_during_that_rename),

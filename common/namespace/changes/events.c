@@ -129,6 +129,8 @@ static void record_close(struct txn *t, const char *path, const NsInode *n, cons
 		return;
 	scope_assign(t, c, path, moved);
 	order_note_close(t, c, n, moved ? moved->first_closed_ns : 0);
+	/* The writer's own close is still to come, and has to count even if it brings no data. */
+	c->only_synced = n->unfinished && txn_has(t, NS_VERSIONS_FOLLOW_RENAMES);
 	change_save(t, c);
 	marker_note_close(t, c);
 }
