@@ -134,7 +134,7 @@ bool attempt_gave_up_version(struct txn *t, NsChange *c)
 		outcome == NS_OUTCOME(LOST) || (outcome == NS_OUTCOME(REFUSED) && t->q->error != ENODATA);
 	if (may_pass && !cut_can_release(t, c))
 		return false;
-	cut_release(t, c);
+	cut_give_up_sealed(t, c);
 	c->uncertain = true;
 	return true;
 }

@@ -89,6 +89,14 @@ void cut_release(struct txn *t, NsChange *c)
 		c->kept->inode = 0;
 }
 
+void cut_give_up_sealed(struct txn *t, NsChange *c)
+{
+	if (c->kept && txn_has(t, NS_VERSIONS_FOLLOW_RENAMES))
+		cut_unseal(t, c);
+	else
+		cut_release(t, c);
+}
+
 /* No closed version has changed since the last modification, so the cut can lie there. It then leaves out the first files of a
  * checkpoint that is still being written. */
 static void seal(NsScope *s)

@@ -320,7 +320,7 @@ static bool waits(struct txn *t, NsChange *c, const NsInode *target)
 		chain = follow(t, c, d);
 	}
 	if (chain.is_cycle && !chain.user_waits && cut_can_release(t, c))
-		cut_release(t, c);
+		cut_give_up_sealed(t, c);
 	if (d.reason != NS_WAIT(FOR_READER) && yields_to_cut(t, c))
 		return true;
 	wait_for(t, c, d.on->path, d.reason);

@@ -134,6 +134,9 @@ void order_wake_next(struct txn *t, const char *scope);
 /* The present file takes the place of the sealed version in the order. A rewrite keeps that version. The caller saves @c. */
 void cut_unseal(struct txn *t, NsChange *c);
 
+/* Drops the sealed version of @c, which the caller saves. A rewrite can still return to a version that was closed after it. */
+void cut_give_up_sealed(struct txn *t, NsChange *c);
+
 /* Ends the cut of @scope if it is done, and seals the next if that is due. */
 void cut_advance(struct txn *t, char *scope);
 
