@@ -415,6 +415,57 @@ static void a_close_after_a_rename_replaces_the_version_to_return_to(void **stat
 	run_some_schedules(kill_next_writer_after_rename, SCHEDULES / 5);
 }
 
+static void kill_after_sync_of_rewrite(void)
+{
+	struct volume_file *f = NULL;
+
+	world.spec.write.mode = WRITE_BACK;
+	save(enter(0), "a", "old");
+	must(open_path(enter(0), "a", true, &f));
+	must(volume_truncate(f, NULL, 0, false));
+	must(volume_sync(f));
+	must(append(f, "synced"));
+	must(volume_sync(f));
+	must(volume_truncate(f, NULL, 0, false));
+	must(append(f, "half"));
+	must(volume_publish(f));
+	end_rewrite(f, EOWNERDEAD);
+	require(is_stored("a", "synced"), "the file has returned to a version before its last sync");
+}
+
+static void a_sync_replaces_the_version_to_return_to(void **state)
+{
+	run_some_schedules(kill_after_sync_of_rewrite, SCHEDULES / 10);
+}
+
+/* A cut is still uploading the first version under the old name when the file comes back to it. */
+static void kill_after_renaming_back(void)
+{
+	const struct text slow = text_of("%0100u", 1u);
+
+	world.spec.write.mode = WRITE_BACK;
+	world.upload_ns_per_byte = NS_PER_S;
+	must(make_directory(enter(0), "d"));
+	save(enter(0), "d/a", slow.s);
+	save(enter(0), "other", slow.s); /* or the cut would be dissolved as too costly */
+	save(enter(0), "scratch", "s");
+	must(remove_path(enter(0), "scratch", false));
+	fiber_sleep(3 * NS_PER_S);
+	must(rename_path(enter(0), "d", "e"));
+	save(enter(0), "e/a", "new");
+	fiber_sleep(30 * NS_PER_S);
+	struct volume_file *f = publish_fragment(0, "e/a");
+
+	must(rename_path(enter(0), "e", "d"));
+	end_rewrite(f, EOWNERDEAD);
+	require(is_stored("d/a", "new"), "the file has returned to a version before its last close");
+}
+
+static void a_sealed_version_at_a_former_name_is_none_to_return_to(void **state)
+{
+	run_some_schedules(kill_after_renaming_back, SCHEDULES / 10);
+}
+
 static void begin_large_rename(unsigned node, const char *from, const char *to)
 {
 	CLEANUP(ns_reply_free) NsReply *page = NULL;
@@ -551,6 +602,8 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_pending_link_keeps_a_closed_edit),
 		cmocka_unit_test(a_late_upload_splits_its_name_off),
 		cmocka_unit_test(a_close_after_a_rename_replaces_the_version_to_return_to),
+		cmocka_unit_test(a_sync_replaces_the_version_to_return_to),
+		cmocka_unit_test(a_sealed_version_at_a_former_name_is_none_to_return_to),
 		cmocka_unit_test(a_rollback_waits_for_the_rename_of_a_large_directory),
 		cmocka_unit_test(the_next_writer_inherits_no_fragment_during_that_rename),
 		cmocka_unit_test(a_removed_node_holds_up_no_upload_during_that_rename),

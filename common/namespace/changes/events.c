@@ -158,6 +158,14 @@ static void record_directory_move(struct txn *t, char *from, const char *to, con
 	change_save(t, c);
 }
 
+/* Whether a cut still holds a version that @n had at @path before it left. A rewrite must not return to that one. */
+static bool has_outdated_version(struct txn *t, const char *path, const NsInode *n)
+{
+	const NsChange *c = path && txn_has(t, NS_VERSIONS_FOLLOW_RENAMES) ? change_find(t, path) : NULL;
+
+	return c && c->sealed && c->sealed->origin == n->id;
+}
+
 /* Whoever waits for a file must also wait for it under its new name, so the change keeps its age. */
 void change_record_move(struct txn *t, char *from, char *to, const NsInode *n)
 {
@@ -168,7 +176,7 @@ void change_record_move(struct txn *t, char *from, char *to, const NsInode *n)
 	record(t, to, NULL, n, old ? old->since_ns : 0);
 	if (S_ISDIR(n->mode))
 		record_directory_move(t, from, to, old);
-	else if (!n->unfinished || (old && old->closed_ns) || last_closed)
+	else if (!n->unfinished || (old && old->closed_ns) || last_closed || has_outdated_version(t, to, n))
 		record_close(t, to, n, old);
 	if (last_closed)
 		cut_keep_version(t, change_find(t, to), last_closed);
