@@ -433,9 +433,24 @@ static void kill_after_sync_of_rewrite(void)
 	require(is_stored("a", "synced"), "the file has returned to a version before its last sync");
 }
 
+static void fail_second_rewrite_after_link(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	save(enter(0), "a", "old");
+	struct volume_file *f = publish_fragment(0, "a");
+
+	make_link("a", "b");
+	must(volume_truncate(f, NULL, 0, false));
+	must(append(f, "more"));
+	must(volume_publish(f));
+	end_rewrite(f, ENOSPC);
+	require(is_stored("a", "old"), "a link has counted as a sync");
+}
+
 static void a_sync_replaces_the_version_to_return_to(void **state)
 {
 	run_some_schedules(kill_after_sync_of_rewrite, SCHEDULES / 10);
+	run_some_schedules(fail_second_rewrite_after_link, SCHEDULES / 10);
 }
 
 /* A cut is still uploading the first version under the old name when the file comes back to it. */

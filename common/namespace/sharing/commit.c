@@ -129,7 +129,8 @@ static void preserve_versions(struct txn *t, const NsInode *n)
 				   ? inode_path(t, n)
 				   : NULL;
 	const NsChange *c = path ? change_find(t, path) : NULL;
-	if (c && (!c->closed_ns || c->kept) && !is_sealed_as_it_is(t, c, n))
+	bool is_synced_since_kept = c && c->kept && !lease_find(t, t->q->lease)->linked_unsynced;
+	if (c && (!c->closed_ns || is_synced_since_kept) && !is_sealed_as_it_is(t, c, n))
 		change_record_first_sync(t, n, true);
 	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));)
 		change_prepare(t, inode_path(t, name), name, how);
