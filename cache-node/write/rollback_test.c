@@ -388,7 +388,6 @@ static void a_late_upload_splits_its_name_off(void **state)
 	run_some_schedules(finish_upload_after_rollback, SCHEDULES / 5);
 }
 
-/* Sends the requests that a node sends for a large directory, except for MOVE. */
 /* All of the rewrite's data is committed before the rename, so its close brings none. */
 static void kill_next_writer_after_rename(void)
 {
@@ -481,6 +480,7 @@ static void a_sealed_version_at_a_former_name_is_none_to_return_to(void **state)
 	run_some_schedules(kill_after_renaming_back, SCHEDULES / 10);
 }
 
+/* Sends the requests that a node sends for a large directory, except for MOVE. */
 static void begin_large_rename(unsigned node, const char *from, const char *to)
 {
 	CLEANUP(ns_reply_free) NsReply *page = NULL;

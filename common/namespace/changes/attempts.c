@@ -149,7 +149,7 @@ void attempt_found_replaceable(const struct txn *t, NsChange *c, NsObject *their
 	theirs->path = c->path;
 	theirs->seen_ns = c->settled_ns = t->now;
 	c->object = theirs;
-	c->stored_as_of_ns = txn_has(t, NS_DATED_UPLOADS); /* it belongs to no round */
+	c->stored_as_of_ns = txn_has(t, NS_DATED_UPLOADS) ? 1 : 0; /* earlier than any round */
 	c->replaceable = NULL;
 	c->uncertain = false;
 }
