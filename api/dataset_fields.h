@@ -193,6 +193,12 @@
 	  "Maximum versions to keep, including the latest. Versions in use are always kept.")                                      \
 	X(RETENTION_AGE, "spec.retention.age", DURATION, "0s", 0, 87600 * FIELD_H, NULL, ACTED,                                    \
 	  "How long a superseded version is kept; 0 means no age limit.")                                                          \
+	X(AUTOMATIC_TAGS, "spec.automaticTags", MAP, NULL, 0, 0, NULL, ACTED,                                                      \
+	  "Lets the first pod that names a tag create it, for the version that mounts show.")                                      \
+	X(TAGS_LIMIT, "spec.automaticTags.limit", NUMBER, "32", 1, 200, NULL, ACTED,                                               \
+	  "Maximum number of such tags. A pod that would create another one waits.")                                               \
+	X(TAGS_TTL, "spec.automaticTags.ttl", DURATION, "7d", FIELD_H, 87600 * FIELD_H, NULL, ACTED,                               \
+	  "How long such a tag stays after the last pod has used it.")                                                             \
 	X(CACHE, "spec.cache", MAP, NULL, 0, 0, NULL, ACTED, "How the data is cached.")                                            \
 	X(QUOTA, "spec.cache.quota", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,                                              \
 	  "Maximum bytes to cache for this dataset.")                                                                              \

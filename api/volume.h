@@ -18,6 +18,10 @@
 #define ANNOTATION_ACCEPT_LOSS \
 	"larder.dev/accept-loss" /* its status.metadataId: start again without that metadata */
 
+/* Of a pod: the tag that its volumes show. The second, followed by the name of a Dataset, overrides the first. */
+#define ANNOTATION_TAG    "larder.dev/tag"
+#define ANNOTATION_TAG_OF "tag.larder.dev/"
+
 /* Of a claim: its Dataset as "namespace/name", and its directory there. A tenant can edit them, so they give no access. */
 #define ANNOTATION_SHOWS     "larder.dev/dataset"
 #define ANNOTATION_DIRECTORY "larder.dev/directory"

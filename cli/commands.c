@@ -122,6 +122,14 @@ const struct option_spec cp_option_specs[] = {
 
 const struct option_spec drain_option_specs[] = {INSTANCE_SPEC, HELP_SPEC};
 
+const struct option_spec tag_option_specs[] = {
+	{OPTION_FORCE, 0, "force", NULL, "move the tag if it names another version"},
+	{OPTION_DISCARD, 0, "delete", NULL, "delete the tag"},
+	INSTANCE_SPEC,
+	OUTPUT_SPEC,
+	HELP_SPEC,
+};
+
 const struct option_spec lost_option_specs[] = {
 	{OPTION_FORCE, 0, "remove", NULL,
 	 "delete them from a Scratch dataset, even if their node might come back"},

@@ -9,7 +9,7 @@
 #include "cli/up/up_options.h"
 #include "common/base/nearest.h"
 
-#define COMMANDS_MAX 32
+#define COMMANDS_MAX 40
 
 /* The table that dispatch, help and "did you mean" are made from. Returns how many there are. */
 static size_t commands(struct command ret[COMMANDS_MAX])
@@ -35,8 +35,9 @@ static size_t commands(struct command ret[COMMANDS_MAX])
 		 cp_command, cp_option_specs, CP_OPTIONS},
 		{"versions", "DATASET", "list the retained versions of a dataset", versions_command,
 		 common_option_specs, COMMON_BASIC},
-		{"diff", "DATASET FROM TO", "show the changes between two versions", diff_command,
+		{"diff", "DATASET FROM TO", "show the changes between two versions or tags", diff_command,
 		 common_option_specs, COMMON_BASIC},
+		tag_command,
 		{"load", "DATASET[:/PATH|GLOB]", "fetch files into the cache", job_command, load_option_specs,
 		 LOAD_OPTIONS},
 		{"evict", "DATASET[:/PATH|GLOB]", "drop files from the cache", job_command,

@@ -66,7 +66,9 @@ SCHEMAS = {
     "NUMBER": ({"type": "integer", "format": "int64"}, ""),
     "TIME": ({"type": "string", "format": "date-time"}, ""),
     "QUANTITY": ({**INT_OR_STRING, "pattern": QUANTITY}, "an amount of bytes like 500Gi or 2G"),
-    "VERSION": ({**INT_OR_STRING, "pattern": "^(Latest|[1-9][0-9]{0,18})$"}, "Latest or the number of a version"),
+    "VERSION": ({**INT_OR_STRING, "maxLength": 63, "pattern": "^(Latest|[a-z0-9]+([-.][a-z0-9]+)*)$", "x-kubernetes-validations": [{
+        "rule": "type(self) == int || !self.matches('^(latest|v[0-9]+|0[0-9]*|[0-9]{20,}|[0-9]*[.][0-9.]*)$')",
+        "message": "must be Latest, the number of a version or a tag"}]}, "Latest, the number of a version or a tag"),
     "DURATION": ({"type": "string", "pattern": "^(0|([0-9]+(ms|s|m|h|d))+)$"}, "a duration like 30s, 10m or 1h30m"),
     "MODE": ({"type": "string", "pattern": "^0*[1-7][0-7]{0,3}$", "maxLength": 5}, 'an octal mode like "0444"'),
 }

@@ -40,12 +40,19 @@ static bool take_dataset(const char *text, char namespace_[DATASET_LABEL_MAX + 1
 /* None of these names a file, an instance or another dataset, or takes the next argument as its value. */
 static bool is_allowed_option(const char *word)
 {
-	static const char *const options[] = {"--output=text", "--output=json", "--long",
-					      "--recursive",   "--remove",      "--retry",
-					      "--force",       "--discard",     NULL};
+	static const char *const options[] = {
+		"--output=text", "--output=json", "--long",    "--recursive", "--remove",
+		"--retry",       "--force",       "--discard", "--delete",    NULL};
 
 	return is_among(word, options) || text_after(word, "--after=") || text_after(word, "--seconds=") ||
 	       text_after(word, "--node=");
+}
+
+/* A tag or a number. */
+static bool is_version_operand(const char *command, const char *word)
+{
+	return is_among(command, (const char *const[]){"tag", "diff", NULL}) &&
+	       (tag_name_check(word, NULL) == 0 || (*word && !word[strspn(word, "0123456789")]));
 }
 
 /* `top --namespace=NAME` shows what that namespace may see. */
@@ -64,8 +71,8 @@ static bool take_top(struct browser_request *q, size_t count)
 
 int browser_request_parse(const char *text, size_t len, struct browser_request *ret, struct err *err)
 {
-	static const char *const commands[] = {"ls",    "where",   "du",     "pending", "lost",
-					       "flush", "profile", "doctor", NULL};
+	static const char *const commands[] = {"ls",      "where",  "du",       "pending", "lost", "flush",
+					       "profile", "doctor", "versions", "diff",    "tag",  NULL};
 	size_t count = 1;
 
 	*ret = (struct browser_request){.json = cJSON_ParseWithLength(text, len), .argv = {"larder"}};
@@ -74,7 +81,8 @@ int browser_request_parse(const char *text, size_t len, struct browser_request *
 		if (count > BROWSER_ARGS_MAX)
 			return err_set(err, -EINVAL, "the request has more than %d arguments",
 				       BROWSER_ARGS_MAX);
-		if (count > 2 && !is_allowed_option(json_string(arg)))
+		if (count > 2 && !is_allowed_option(json_string(arg)) &&
+		    !is_version_operand(ret->argv[1], json_string(arg)))
 			return err_set(err, -EINVAL, "\"%.40s\" needs pods/exec in Larder's namespace",
 				       json_string(arg));
 		ret->argv[count++] = json_string(arg);
@@ -84,7 +92,7 @@ int browser_request_parse(const char *text, size_t len, struct browser_request *
 	if (count < 3 || !is_among(ret->argv[1], commands) || !take_dataset(ret->argv[2], ret->namespace_))
 		return err_set(
 			err, -EINVAL,
-			"the request must name ls, where, du, pending, lost, flush, profile or doctor, and NAMESPACE/NAME[:/PATH]");
+			"the request must name a command like ls or flush, and NAMESPACE/NAME[:/PATH]");
 	(void)snprintf(ret->dataset, sizeof ret->dataset, "%.*s", (int)strcspn(ret->argv[2], ":"),
 		       ret->argv[2]);
 	ret->tenant = *json_text(ret->json, "tenant") ? json_text(ret->json, "tenant") : ret->namespace_;

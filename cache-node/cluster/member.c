@@ -392,31 +392,24 @@ struct masters *member_masters(struct member *m)
 	return member_identity(m) ? m->masters : NULL;
 }
 
-int member_authorize(struct member *m, char *dataset, char *token, bool own_claim, ProtobufCBinaryData *ret,
-		     struct err *err)
+int member_authorize(struct member *m, char *dataset, const Larder__V1__AdmitRequest *admit,
+		     ProtobufCMessage **ret, struct err *err)
 {
 	Larder__V1__AuthorizeRequest q = LARDER__V1__AUTHORIZE_REQUEST__INIT;
-	ProtobufCMessage *reply = NULL;
 
 	if (!member_identity(m))
 		return err_set(err, -ERR_UNREACHABLE, "this node is not registered with the masters yet: %s",
 			       member_trouble(m).text);
 	q.dataset = dataset;
-	q.own_claim = own_claim;
-	q.token = token;
+	q.own_claim = admit->own_claim;
+	q.supports_tags = admit->supports_tags;
+	q.token = admit->token;
 	int r = masters_ask(m->masters, "Authorize", &q.base, &larder__v1__authorize_reply__descriptor,
-			    MASTERS_REVIEW_NS + ASK_NS, &reply, err);
-	if (r)
-		return masters_gave_no_answer(r)
-			       ? err_wrap(err, -ERR_UNREACHABLE,
-					  "cannot check with the masters whether this pod may read %s",
-					  dataset)
-			       : r;
-	Larder__V1__AuthorizeReply *is = (void *)reply;
-	*ret = is->capability;
-	is->capability = (ProtobufCBinaryData){0};
-	protobuf_c_message_free_unpacked(reply, NULL);
-	return 0;
+			    MASTERS_REVIEW_NS + ASK_NS, ret, err);
+	return masters_gave_no_answer(r)
+		       ? err_wrap(err, -ERR_UNREACHABLE,
+				  "cannot check with the masters whether this pod may read %s", dataset)
+		       : r;
 }
 
 struct err member_trouble(struct member *m)

@@ -67,9 +67,10 @@ struct member *member_free(struct member *m);
 MUST_CHECK int member_run(struct member *m, const Larder__V1__JobSpec *spec, job_progress_fn progress,
 			  void *ctx, struct err *err);
 
-/* Asks the masters for a capability of the pod that has @token. 0 with ret->data owned by the caller; what they say, with words. */
-MUST_CHECK int member_authorize(struct member *m, char *dataset, char *token, bool own_claim,
-				ProtobufCBinaryData *ret, struct err *err);
+/* Asks the masters for a capability of the pod of @admit. 0 with an AuthorizeReply that the caller owns; what they say,
+ * with words. */
+MUST_CHECK int member_authorize(struct member *m, char *dataset, const Larder__V1__AdmitRequest *admit,
+				ProtobufCMessage **ret, struct err *err);
 
 /* Something has changed that the operator waits for: it is not left to the next heartbeat. */
 void member_has_news(struct member *m);

@@ -68,6 +68,7 @@ int datasets_announce(struct datasets *all, uint64_t cluster, const Larder__V1__
 	if (!r)
 		*life_of(d) = life;
 	(void)pthread_mutex_lock(&d->lock);
+	tags_set(d, kept);
 	following_request(d);
 	(void)pthread_mutex_unlock(&d->lock);
 	(void)pthread_mutex_unlock(&all->lock);

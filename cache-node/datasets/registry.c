@@ -94,6 +94,14 @@ static bool is_being_deleted(struct datasets *all, const char *name)
 	return false;
 }
 
+/* The tag that a spec names can move without an edit of the spec. */
+static bool is_newer(const struct dataset *spec, const struct dataset *current)
+{
+	return spec->generation > current->generation ||
+	       (spec->generation == current->generation && spec->version_tag[0] &&
+		spec->version != current->version);
+}
+
 /* Takes @set on success, unless *ret_known says that it is not newer than the current spec. datasets.lock is held. */
 static int put_locked(struct datasets *all, struct source_set *set, bool is_recreated, bool *ret_known,
 		      struct err *err)
@@ -104,7 +112,7 @@ static int put_locked(struct datasets *all, struct source_set *set, bool is_recr
 	struct node_dataset *d = datasets_find_locked(all, name);
 	if (!d && is_being_deleted(all, name)) /* the two would share a head in the catalog */
 		return err_set(err, -EAGAIN, "%s is being deleted; try again", name);
-	*ret_known = d && !is_recreated && d->set->spec->generation >= set->spec->generation;
+	*ret_known = d && !is_recreated && !is_newer(set->spec, d->set->spec);
 	if (!d)
 		return add(all, set, err);
 	if (!*ret_known)

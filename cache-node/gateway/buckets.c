@@ -1,5 +1,5 @@
 /*
- * Buckets are datasets: NAME in the key's namespace, or NAMESPACE.NAME. The suffix --vN pins version N.
+ * Buckets are datasets: NAME in the key's namespace, or NAMESPACE.NAME. The suffix --vN pins version N, and --TAG that of a tag.
  * Datasets can also share a bucket name of their choice (routes.h).
  */
 #include <errno.h>
@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "cache-node/datasets/catch_up.h"
+#include "cache-node/datasets/tags.h"
 #include "cache-node/datasets/writable.h"
 #include "cache-node/gateway/internal.h"
 #include "common/base/clock.h"
@@ -125,6 +126,27 @@ static enum s3_code find_by_name(struct exchange *x, const char *name, struct s3
 	return code;
 }
 
+/* For a @name that no bucket has, and for which the search has failed with @code. A tag has no "--". */
+static enum s3_code find_by_tag(struct exchange *x, const char *name, enum s3_code code,
+				struct s3_bucket *ret, uint64_t *ret_version)
+{
+	char bucket[sizeof x->request.bucket], *dashes = NULL;
+
+	(void)snprintf(bucket, sizeof bucket, "%s", name);
+	for (char *at = bucket; (at = strstr(at, "--")) != NULL; at++)
+		dashes = at;
+	if (!dashes || dashes == bucket || code == S3_ServiceUnavailable ||
+	    tag_name_check(dashes + 2, NULL) != 0)
+		return code;
+	*dashes = 0;
+	code = find_dataset(x, bucket, ret);
+	int r = code ? 0 : node_dataset_resolve_tag(ret->dataset, dashes + 2, ret_version, &x->err);
+	if (!r)
+		return code;
+	ret->dataset = datasets_unref(ret->dataset);
+	return r == -EAGAIN ? S3_ServiceUnavailable : S3_NoSuchBucket;
+}
+
 enum s3_code bucket_routes(struct exchange *x, const char *name, struct routes *ret)
 {
 	struct gateway *g = x->gateway;
@@ -174,6 +196,8 @@ static enum s3_code open_for(struct exchange *x, const char *name, const char *k
 	enum s3_code code = bucket_routes(x, name, &routes);
 	if (!code && !routes.at_home)
 		code = find_by_name(x, name, ret, &version);
+	if (code && !routes.count)
+		code = find_by_tag(x, name, code, ret, &version);
 	ret->key = key;
 	if (ret->dataset && !access_key_allows_path(x->key, node_dataset_name(ret->dataset), path, false)) {
 		code = S3_FAIL(

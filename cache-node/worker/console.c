@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cache-node/datasets/hub/hub_records.h"
+#include "cache-node/datasets/tags.h"
 #include "cache-node/datasets/writable.h"
 #include "cache-node/gateway/gateway.h"
 #include "cache-node/worker/browse.h"
@@ -166,8 +167,21 @@ static int ask_masters(struct masters *masters, struct overview *o, struct err *
 	}
 }
 
+struct tag_owner {
+	struct overview *overview;
+	const char *dataset;
+};
+
+static void add_tag(void *ctx, const Larder__V1__Tag *tag)
+{
+	const struct tag_owner *owner = ctx;
+
+	overview_add_tag(owner->overview, owner->dataset, tag);
+}
+
 static void add_spec(void *overview, struct node_dataset *d)
 {
+	node_dataset_each_tag(d, add_tag, &(struct tag_owner){overview, node_dataset_name(d)});
 	overview_add_spec(overview, node_dataset_name(d), node_dataset_current_spec(d, NULL));
 }
 

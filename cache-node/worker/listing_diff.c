@@ -3,6 +3,7 @@
  */
 #include <errno.h>
 
+#include "cache-node/datasets/tags.h"
 #include "cache-node/worker/listing.h"
 #include "common/base/mem.h"
 #include "common/message.h"
@@ -27,6 +28,23 @@ static void describe_version(struct node_dataset *d, const struct catalog_head *
 	v->root.len = v->root.data ? HASH256_BYTES : 0;
 }
 
+/* Without memory, the tag is left out. */
+static void add_tag(void *ctx, const Larder__V1__Tag *tag)
+{
+	const Larder__V1__VersionsReply *reply = ctx;
+
+	for (size_t i = 0; i < reply->n_versions; i++) {
+		Larder__V1__Version *v = reply->versions[i];
+		char **tags =
+			v->version == tag->version ? mem_resize(v->tags, v->n_tags + 1, sizeof *tags) : NULL;
+		if (!tags)
+			continue;
+		v->tags = tags;
+		tags[v->n_tags] = mem_strdup(tag->name);
+		v->n_tags += tags[v->n_tags] != NULL;
+	}
+}
+
 static int add_versions(struct node_dataset *d, Larder__V1__VersionsReply *reply)
 {
 	struct catalog_head *list;
@@ -48,6 +66,7 @@ static int add_versions(struct node_dataset *d, Larder__V1__VersionsReply *reply
 		reply->versions[reply->n_versions++] = v;
 	}
 	(void)mem_free(list);
+	node_dataset_each_tag(d, add_tag, reply);
 	return reply->n_versions == count ? 0 : -ENOMEM;
 }
 
@@ -129,9 +148,13 @@ int listing_diff(struct node_dataset *d, const Larder__V1__DiffRequest *q,
 	x->send = send;
 	x->ctx = ctx;
 	ino_key_of(node_dataset_name(d), x->ino_key);
-	if (!q->from || !q->to)
+	uint64_t from = q->from, to = q->to;
+	int r = *q->from_tag ? node_dataset_resolve_tag(d, q->from_tag, &from, err) : 0;
+	if (r || (*q->to_tag && (r = node_dataset_resolve_tag(d, q->to_tag, &to, err)) != 0))
+		return r;
+	if (!from || !to)
 		return err_set(err, -ENOENT, "version 0 does not exist; versions start at 1");
-	int r = tree_diff_versions(d, q->from, q->to, on_change, x, err);
+	r = tree_diff_versions(d, from, to, on_change, x, err);
 	flush(x);
 	return !r && x->refused ? -ECANCELED : r;
 }

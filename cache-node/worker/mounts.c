@@ -575,14 +575,13 @@ static uint32_t features_of(const struct mounts *m, const struct mount_point *p,
 
 	if (vfs_dataset_tree(d, head->version, &shown, NULL) == 0) /* else the session says why not */
 		vfs_statfs(shown, &tree);
-	bool live = !p->overlay_mode && node_dataset_sync_mode(d, head->config) != SYNC_SNAPSHOT;
+	bool live = !p->is_pinned && node_dataset_sync_mode(d, head->config) != SYNC_SNAPSHOT;
 	bool small = wants_small_files(p, profile_is_small(&tree));
 	node_dataset_access_get(d, &access);
 	if (node_dataset_channel(d))
 		return SHM_VOLUME | volume_features(p, &access) | (access.noexec ? SHM_NOEXEC : 0u);
 	return (m->config.features & ~(uint32_t)(small ? SHM_PASSTHROUGH : SHM_NO_OPEN)) |
-	       (access.noexec ? SHM_NOEXEC : 0u) | (live ? SHM_LIVE : 0u) |
-	       (p->overlay_mode ? SHM_PINNED : 0u);
+	       (access.noexec ? SHM_NOEXEC : 0u) | (live ? SHM_LIVE : 0u) | (p->is_pinned ? SHM_PINNED : 0u);
 }
 
 static int make_mount(struct mounts *m, struct mount_point *p, const struct catalog_head *head,
@@ -660,6 +659,7 @@ int mounts_publish(struct mounts *m, struct node_dataset *d, const char *target,
 	p->force_gid = permit->force_gid;
 	p->overlay_mode = permit->overlay_mode;
 	p->overlay_uid = permit->overlay_uid;
+	p->is_pinned = permit->overlay_mode || permit->keeps_version;
 	p->writable = permit->writable;
 	r = reserve(m, p, &version, err);
 	if (r)

@@ -57,6 +57,7 @@ struct mounts_permit {
 	bool writable;                      /* if the dataset is */
 	bool force_gid;                     /* all files show the gid */
 	uint32_t overlay_mode, overlay_uid; /* as in PublishRequest */
+	bool keeps_version;                 /* it does not follow the dataset */
 };
 
 /* Mounts a dataset at @target. Mounting what is mounted there already is no error. 0 with the version shown; -EBUSY when

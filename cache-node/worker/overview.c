@@ -291,6 +291,21 @@ void overview_add_spec(struct overview *o, const char *name, const struct datase
 		(void)put(o, dataset, "mode", json_make("$s", modes[spec->sync.mode]));
 }
 
+void overview_add_tag(struct overview *o, const char *name, const Larder__V1__Tag *tag)
+{
+	cJSON *dataset = find(o, "datasets", name);
+
+	if (dataset && !member_of(dataset, "tags"))
+		(void)put(o, dataset, "tags", cJSON_CreateArray());
+	if (member_of(dataset, "tags"))
+		(void)put(o, member_of(dataset, "tags"), NULL,
+			  json_make("{'name':$s,'version':$u,'created_ms':$u,'state':$s}", tag->name,
+				    tag->version, to_ms(tag->created_ns),
+				    tag->invalid      ? "INVALID"
+				    : tag->expires_ns ? "AUTOMATIC"
+						      : "KEPT"));
+}
+
 static void add_gateway_use(struct overview *o, const Larder__V1__GatewayUse *use)
 {
 	char name[2 * NAME_BYTES + 2];

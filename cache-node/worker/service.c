@@ -20,6 +20,7 @@
 #include "cache-node/worker/listing.h"
 #include "cache-node/worker/profiling.h"
 #include "cache-node/worker/service_volumes.h"
+#include "cache-node/worker/tagging.h"
 #include "cache-node/worker/task_list.h"
 #include "cache-node/write/control.h"
 #include "cache-node/write/directories.h"
@@ -30,6 +31,7 @@
 #include "common/base/mem.h"
 #include "common/base/version.h"
 #include "common/capability/capability.h"
+#include "common/message.h"
 #include "common/rpc/tasks.h"
 #include "common/trace/trace.h"
 
@@ -50,6 +52,11 @@ struct service {
 static struct service *service_of(const struct rpc_task *t)
 {
 	return t->ctx;
+}
+
+static struct masters *masters_of(const struct rpc_task *t)
+{
+	return service_of(t)->config.member ? member_masters(service_of(t)->config.member) : NULL;
 }
 
 static void spawn(struct service *s, struct rpc_call *call, const ProtobufCMessage *request,
@@ -179,7 +186,8 @@ static uint64_t listed_version(struct node_dataset *d)
 }
 
 static void reply_admitted(const struct service *s, struct rpc_call *call, struct node_dataset *d,
-			   ProtobufCBinaryData capability, const struct overlay_layer *layer)
+			   ProtobufCBinaryData capability, const struct overlay_layer *layer,
+			   struct pod_version tagged)
 {
 	Larder__V1__AdmitReply reply = LARDER__V1__ADMIT_REPLY__INIT;
 	Larder__V1__Access access = LARDER__V1__ACCESS__INIT;
@@ -195,7 +203,8 @@ static void reply_admitted(const struct service *s, struct rpc_call *call, struc
 	volume.noexec = now.noexec;
 	reply.capability = capability;
 	reply.writable = node_dataset_channel(d) && may_write(s, capability);
-	reply.listed_version = listed_version(d);
+	reply.listed_version = tagged.tag ? tagged.version : listed_version(d);
+	reply.tag = (char *)(uintptr_t)tagged.tag;           /* only read */
 	reply.overlay_disk = (char *)(uintptr_t)layer->disk; /* only read */
 	reply.overlay_limit = layer->disk_limit;
 	reply.access = &access;
@@ -236,34 +245,38 @@ static void run_admit(struct rpc_task *t)
 	int64_t now_ns = clock_mono_ns();
 	int64_t until_ns = now_ns + (may_wait ? MIN(MAX(q->wait_ns, 0), PUBLISH_WAIT_NS) : 0);
 	CLEANUP(datasets_unref) struct node_dataset *d = NULL;
-	ProtobufCBinaryData capability = {0};
+	CLEANUP(message_free) ProtobufCMessage *authorized = NULL;
+	struct pod_version tagged = {0};
 	struct err err = {0};
 	char full[DATASET_FULL_MAX];
 
 	int r = full_name(q->dataset, full, &err);
 	if (!r && q->token[0])
-		r = member_authorize(service_of(t)->config.member, full, q->token, q->own_claim, &capability,
-				     &err);
+		r = member_authorize(service_of(t)->config.member, full, q, &authorized, &err);
 	else if (!r && service_of(t)->config.parts.node->capabilities)
 		r = err_set(
 			&err, -EKEYREJECTED,
 			"the request has no pod token; the CSIDriver must request one for the audience \"larder\"");
+	const Larder__V1__AuthorizeReply *granted = (const void *)authorized;
+	const ProtobufCBinaryData capability = granted ? granted->capability : (ProtobufCBinaryData){0};
 	if (!r && !(d = find_soon(t, q->dataset, capability.len ? until_ns : now_ns, &err)))
 		r = err.code;
 	if (!r && ((r = wait_for_version(t, d, until_ns, &err)) != 0 ||
 		   (r = wait_for_claims(t, d, until_ns, &err)) != 0))
 		r = err_wrap(&err, r == -ETIMEDOUT ? -ERR_UNREACHABLE : r, "dataset %s is not ready", full);
+	if (!r)
+		r = tagging_admit(masters_of(t), d, q, granted ? granted->tag : NULL, until_ns, &tagged,
+				  &err);
 	struct overlay_layer layer = {.bytes = q->overlay_bytes};
-	if (!r && layer.bytes && listed_version(d))
+	if (!r && layer.bytes && (tagged.tag || listed_version(d)))
 		r = cache_make_overlay_room(service_of(t)->config.parts.cache, &layer, until_ns, &err);
 	(void)atomic_fetch_sub(&service_of(t)->admitting, 1);
 	if (r) {
 		rpc_finish(t->call, r, &err);
 	} else {
 		node_dataset_note_admit(d);
-		reply_admitted(service_of(t), t->call, d, capability, &layer);
+		reply_admitted(service_of(t), t->call, d, capability, &layer, tagged);
 	}
-	(void)mem_free(capability.data);
 }
 
 static void admit_pod(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
@@ -275,6 +288,7 @@ struct session_at {
 	bool writable;
 	const char *target;
 	uint8_t id[MOUNTER_SESSION_BYTES];
+	uint64_t version;
 	bool found, is_slow;
 };
 
@@ -286,6 +300,7 @@ static void look_for_session(void *ctx, const struct session_stats *stats)
 		return;
 	memcpy(at->id, stats->session, sizeof at->id);
 	at->found = true;
+	at->version = stats->version;
 	at->writable = stats->writable;
 	at->is_slow = !stats->of_volume && !stats->small_files && !stats->passthrough;
 }
@@ -307,10 +322,11 @@ static void run_publish(struct rpc_task *t)
 	span_text(span, "larder.dataset", may ? full : NULL);
 	span_text(span, "larder.target", q->target);
 	int r = !d              ? err.code
+		: q->version    ? node_dataset_version(d, q->version, &head, &err)
 		: q->wait_ready ? node_dataset_wait(d, clock_mono_ns() + PUBLISH_WAIT_NS, call_is_gone,
 						    t->call, &head, &err)
 				: node_dataset_head(d, &head, &err);
-	if (!r && q->overlay_mode && node_dataset_sync_mode(d, head.config) != SYNC_SNAPSHOT)
+	if (!r && q->overlay_mode && !q->version && node_dataset_sync_mode(d, head.config) != SYNC_SNAPSHOT)
 		r = err_set(
 			&err, -EINVAL,
 			"an overlay needs a version to pin, and %s has none because it is writable, Lookup or OnDemand",
@@ -321,7 +337,8 @@ static void run_publish(struct rpc_task *t)
 	if (!r)
 		r = mounts_publish(service_of(t)->config.parts.mounts, d, q->target, &head,
 				   &(struct mounts_permit){admit, t, q->profile, q->gid, q->writable,
-							   q->force_gid, q->overlay_mode, q->overlay_uid},
+							   q->force_gid, q->overlay_mode, q->overlay_uid,
+							   q->version != 0},
 				   &err);
 	if (!r && q->directory[0] && q->writable && node_dataset_channel(d) &&
 	    may_write(service_of(t), q->capability))
@@ -338,6 +355,7 @@ static void run_publish(struct rpc_task *t)
 		node_dataset_note_slow_publish(d);
 	reply.session = (ProtobufCBinaryData){at.found ? sizeof at.id : 0, at.id};
 	reply.writable = at.writable;
+	reply.keeps_version = q->version && at.version == q->version;
 	CLEANUP(volume_unref) struct volume *volume = NULL;
 	struct err refusal = {0};
 	if (q->check_store && at.writable &&
@@ -509,6 +527,23 @@ static void run_versions(struct rpc_task *t)
 static void versions(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
 {
 	spawn(ctx, call, request, run_versions);
+}
+
+static void run_tags(struct rpc_task *t)
+{
+	const Larder__V1__TagsRequest *q = (const void *)t->request;
+	struct err err = {0};
+	CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), q->dataset, &err);
+
+	if (d)
+		tagging_answer(masters_of(t), d, q, t->call);
+	else
+		rpc_finish(t->call, err.code, &err);
+}
+
+static void tags(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
+{
+	spawn(ctx, call, request, run_tags);
 }
 
 static bool send_chunk(void *ctx, const Larder__V1__DataChunk *chunk)
@@ -849,6 +884,7 @@ static const struct rpc_method methods[] = {
 	METHOD("Stat", path_request, entry, false, stat_path),
 	METHOD("Cat", cat_request, data_chunk, true, cat),
 	METHOD("Versions", dataset_name, versions_reply, false, versions),
+	METHOD("Tags", tags_request, tags_reply, false, tags),
 	METHOD("Diff", diff_request, change_batch, true, diff),
 	METHOD("Run", job_spec, job_progress, true, run),
 	METHOD("Jobs", job_request, jobs_reply, false, jobs),

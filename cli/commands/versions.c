@@ -13,6 +13,7 @@
 #include "cli/node_client.h"
 #include "cli/output/terminal.h"
 #include "common/base/quantity.h"
+#include "common/dataset/tag.h"
 
 /* Connects, runs @ask, and ends both. The exit status. */
 static int with_node(const struct common_options *o,
@@ -37,7 +38,7 @@ struct question {
 	struct common_options o;
 	struct dataset_ref ref;
 	Larder__V1__DatasetName name; /* borrows from ref */
-	uint64_t from, to;
+	uint64_t from, to;            /* 0: the operand is a tag */
 };
 
 /* Reads the words. -1: go on; else the exit status. */
@@ -76,9 +77,14 @@ static void print_version(const Larder__V1__Version *v)
 	if (v->mounts)
 		(void)snprintf(mounts, sizeof mounts, ", %u %s", v->mounts,
 			       v->mounts == 1 ? "mount" : "mounts");
-	(void)printf("%8llu  %s  %12s files  %10s%s%s%s\n", (unsigned long long)v->version, date,
+	(void)printf("%8llu  %s  %12s files  %10s%s%s%s", (unsigned long long)v->version, date,
 		     human_count(v->files, files), bytes, v->latest ? "  latest" : "",
 		     v->pinned ? "  pinned" : "", mounts);
+	for (size_t i = 0; i < v->n_tags; i++) {
+		(void)fputs(i ? ", " : "  tags: ", stdout);
+		term_text(stdout, v->tags[i], strlen(v->tags[i]));
+	}
+	(void)fputc('\n', stdout);
 	if (v->message[0]) {
 		(void)fputs("          ", stdout);
 		term_text(stdout, v->message, strlen(v->message));
@@ -128,10 +134,14 @@ static int read_version(const char *text, uint64_t *ret, struct err *err)
 {
 	char *end;
 
+	*ret = 0;
+	if (tag_name_check(text, NULL) == 0)
+		return 0;
 	errno = 0;
 	unsigned long long v = strtoull(text, &end, 10);
 	if (errno || !v || *end || text[0] < '0' || text[0] > '9')
-		return err_set(err, -EINVAL, "\"%.80s\" is not a version number; see larder versions", text);
+		return err_set(err, -EINVAL,
+			       "\"%.80s\" is not a version number or a tag; see larder versions", text);
 	*ret = v;
 	return 0;
 }
@@ -170,6 +180,8 @@ static int ask_diff(void *ctx, struct rpc_client *c, struct err *err)
 	request.dataset = &q->name;
 	request.from = q->from;
 	request.to = q->to;
+	request.from_tag = q->from ? NULL : (char *)(uintptr_t)q->o.more[0]; /* both only read */
+	request.to_tag = q->to ? NULL : (char *)(uintptr_t)q->o.more[1];
 	int r = rpc_stream_open(c, "/larder.v1.Node/Diff", &request.base,
 				&larder__v1__change_batch__descriptor, 0, false, &s, err);
 	if (r)

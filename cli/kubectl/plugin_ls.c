@@ -1,5 +1,5 @@
 /*
- * kubectl larder ls, where, du, pending, lost, leftovers and bench run those commands of larder in a larder-node pod,
+ * kubectl larder ls and its relatives run the larder command of the same name in a larder-node pod,
  * preferably on a node that caches the dataset. For users who may not exec there, larder-browser runs them.
  */
 #include <errno.h>
@@ -53,17 +53,6 @@ static int no_pod(const struct words *w, const char *home, struct err *err)
 		       home);
 }
 
-static const char *command_name(const struct words *w)
-{
-	return w->verb == VERB_where       ? "where"
-	       : w->verb == VERB_du        ? "du"
-	       : w->verb == VERB_pending   ? "pending"
-	       : w->verb == VERB_bench     ? "bench"
-	       : w->verb == VERB_lost      ? "lost"
-	       : w->verb == VERB_leftovers ? "leftovers"
-					   : "ls";
-}
-
 /* Copies the file @what from the pod into the new local file of --save. */
 static int save_from(const struct words *w, const char *home, const cJSON *pod, const char *what,
 		     struct err *err)
@@ -86,7 +75,7 @@ static int save_from(const struct words *w, const char *home, const cJSON *pod, 
 
 /* The arguments of larder. */
 struct command_line {
-	const char *args[8];
+	const char *args[16];
 	char *what, *after; /* owned */
 	char seconds[32];
 	char **output; /* takes what it prints; NULL: that is shown */
@@ -98,15 +87,20 @@ static int command_line_init(struct command_line *c, const struct words *w, cons
 		int word;
 		const char *option;
 	} flags[] = {{WORD_REMOVE, "--remove"},   {WORD_RETRY, "--retry"}, {WORD_FORCE, "--force"},
-		     {WORD_DISCARD, "--discard"}, {WORD_LONG, "--long"},   {WORD_RECURSIVE, "--recursive"}};
+		     {WORD_DISCARD, "--discard"}, {WORD_LONG, "--long"},   {WORD_RECURSIVE, "--recursive"},
+		     {WORD_DELETE, "--delete"}};
+	bool has_versions = w->verb == VERB_tag || w->verb == VERB_diff;
+	bool is_whole = has_versions || w->verb == VERB_lost || (w->verb == VERB_versions && !w->path_count);
 	size_t n = 3;
 
-	c->what = w->verb == VERB_lost ? mem_printf("%s/%s", t->namespace_, t->name)
-				       : target_path(t, w->path_count ? w->paths[0] : "");
+	c->what = is_whole ? mem_printf("%s/%s", t->namespace_, t->name)
+			   : target_path(t, w->path_count ? w->paths[0] : "");
 	c->after = mem_printf("--after=%s", w->given[WORD_AFTER] ? w->given[WORD_AFTER] : "");
-	c->args[0] = command_name(w);
+	c->args[0] = words_verb_name(w->verb);
 	c->args[1] = c->what;
 	c->args[2] = w->json ? "--output=json" : "--output=text";
+	for (size_t i = 0; has_versions && i < w->path_count; i++)
+		c->args[n++] = w->paths[i];
 	if (w->given[WORD_BYTES]) {
 		c->args[n++] = "--bytes";
 		c->args[n++] = w->given[WORD_BYTES];
@@ -263,8 +257,8 @@ int plugin_ls(const struct words *w)
 	int r = plugin_dataset(w, &dataset, &err);
 
 	(void)target_of_name(json_text(dataset, "metadata.namespace"), w->dataset, &t);
-	if (!r)
-		r = check_listed(dataset, &err);
+	if (!r) /* a Dataset may be waiting for the tag that its spec names */
+		r = w->verb == VERB_tag || w->verb == VERB_versions ? 0 : check_listed(dataset, &err);
 	/* A tenant can edit a claim's annotations, so they must not steer an administrator's command that deletes. */
 	else if (r == -ENOENT && (w->verb == VERB_ls || w->verb == VERB_where || w->verb == VERB_du) &&
 		 plugin_claim(w, w->namespace_, w->dataset, &t))
@@ -280,6 +274,21 @@ int plugin_where(const struct words *w)
 }
 
 int plugin_du(const struct words *w)
+{
+	return plugin_ls(w);
+}
+
+int plugin_versions(const struct words *w)
+{
+	return plugin_ls(w);
+}
+
+int plugin_diff(const struct words *w)
+{
+	return plugin_ls(w);
+}
+
+int plugin_tag(const struct words *w)
 {
 	return plugin_ls(w);
 }

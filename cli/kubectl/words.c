@@ -107,10 +107,21 @@ static int take_option(struct words *w, int id, const char *value, struct err *e
 	}
 }
 
+const char *words_verb_name(enum verb verb)
+{
+	return commands[verb].name;
+}
+
+static bool takes_versions(enum verb verb)
+{
+	return verb == VERB_tag || verb == VERB_diff;
+}
+
 static int take_dataset(struct words *w, const char *word, struct err *err)
 {
 	struct dataset_ref ref;
-	int r = w->verb == VERB_status || w->verb == VERB_lost || w->verb == VERB_doctor
+	int r = w->verb == VERB_status || w->verb == VERB_lost || w->verb == VERB_doctor ||
+				takes_versions(w->verb)
 			? dataset_ref_parse_name(word, &ref, err)
 			: dataset_ref_parse(word, &ref, err);
 
@@ -137,7 +148,7 @@ static int take_operand(struct words *w, int number, const char *word, struct er
 	int most = commands[w->verb].most;
 	if (number > most || (number > 1 && (int)w->path_count == MIN(most - 1, WORDS_PATHS_MAX)))
 		return err_set(err, -EINVAL, "unexpected argument \"%.80s\"; %s", word,
-			       most > 2 ? "use --list for this many paths" : "see --help");
+			       most > WORDS_PATHS_MAX ? "use --list for this many paths" : "see --help");
 	if (takes_file(w->verb)) {
 		w->file = word;
 		return 0;
@@ -150,6 +161,8 @@ static int take_operand(struct words *w, int number, const char *word, struct er
 	}
 	if (number == 1)
 		return take_dataset(w, word, err);
+	if (takes_versions(w->verb) && !isalnum((unsigned char)word[0]))
+		return err_set(err, -EINVAL, "\"%.80s\" is not a tag or the number of a version", word);
 	if (!word[0]) /* a variable that is not set must not evict everything */
 		return err_set(err, -EINVAL, "a path is empty; omit it, or use /, for the whole dataset");
 	w->paths[w->path_count++] = word + strspn(word, "/");

@@ -47,6 +47,9 @@ struct words {
 /* Reads @argv, whose first is not looked at. 0; -EINVAL with words. */
 MUST_CHECK int words_read(int argc, char **argv, struct words *ret, struct err *err);
 
+/* The name of a command; static. */
+const char *words_verb_name(enum verb verb);
+
 /* Of one command; with VERB_NONE of all. */
 void words_help(enum verb verb, FILE *out);
 

@@ -1,6 +1,7 @@
 #include "common/dataset/assign.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "api/text_forms.h"
@@ -358,6 +359,7 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 		break;
 	case F_VERSION:
 		d->version = (uint64_t)v;
+		d->version_tag[0] = 0;
 		break;
 	case F_SYNC_MODE:
 		d->sync.mode = (enum sync_mode)v;
@@ -383,6 +385,12 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 		break;
 	case F_GATEWAY_HEADERS:
 		d->gateway.hides_headers = v != 0;
+		break;
+	case F_TAGS_LIMIT:
+		d->automatic_tags.limit = (uint32_t)v;
+		break;
+	case F_TAGS_TTL:
+		d->automatic_tags.ttl_ns = v;
 		break;
 	case F_RETENTION_VERSIONS:
 		d->retention.versions = (uint32_t)v;
@@ -555,6 +563,11 @@ int dataset_assign(struct dataset *d, size_t source, enum field_id id, const cha
 		return assign_setting(&d->sources[source], id, text, err);
 	if (field_get(id)->type == FIELD_TYPE_TEXT)
 		return assign_text(d, source, id, text, err);
+	if (id == F_VERSION && tag_name_check(text, NULL) == 0) {
+		(void)snprintf(d->version_tag, sizeof d->version_tag, "%s", text);
+		d->version = VERSION_OF_MISSING_TAG;
+		return 0;
+	}
 	r = field_get(id)->type == FIELD_TYPE_ENUM ? field_enum(id, text, &v, err)
 						   : field_number(id, text, &v, err);
 	if (r == 0)

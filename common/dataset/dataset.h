@@ -18,6 +18,7 @@
 #include "common/base/attr.h"
 #include "common/base/err.h"
 #include "common/base/hash.h"
+#include "common/dataset/tag.h"
 #include "common/source/source.h"
 #include "common/source/write.h"
 
@@ -27,6 +28,8 @@
 #define DATASET_DOCS_MAX    1024                        /* documents of one file */
 #define DATASET_LABEL_MAX   63                          /* bytes of a name or namespace: a DNS label */
 #define DATASET_FULL_MAX    (2 * DATASET_LABEL_MAX + 2) /* "namespace/name" and its NUL */
+
+#define VERSION_OF_MISSING_TAG UINT64_MAX /* no version has this number */
 
 #define DATASET_OUTAGE_NS INT64_C(600000000000)
 
@@ -100,6 +103,13 @@ struct dataset {
 	struct dataset_source *sources; /* at least one, except for Scratch; their mount paths differ */
 	size_t source_count;
 	uint64_t version; /* 0: Latest; else the version that every reader shall see */
+	char version_tag[TAG_NAME_MAX +
+			 1]; /* not "": `version` is that of this tag, or VERSION_OF_MISSING_TAG */
+	struct {
+		bool enabled;
+		uint32_t limit;
+		int64_t ttl_ns;
+	} automatic_tags;
 	struct {
 		enum sync_mode mode;
 		int64_t interval_ns;       /* 0: on request and on a change of the spec only */

@@ -22,6 +22,7 @@ size_t dataset_features(const char *ret[DATASET_FEATURES_MAX])
 	ret[count++] = "huggingFace.repos";
 	ret[count++] = "pvc.readAs";
 	ret[count++] = "freshness";
+	ret[count++] = "tags"; /* in version, and automaticTags */
 	ret[count++] = "gateway";
 	ret[count++] = "access.readPosixMetadata";
 	ret[count++] = "preload.unlisted";  /* of OnDemand and writable datasets */
@@ -95,6 +96,9 @@ const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const
 	if (spec->sync && (*spec->sync->queue || spec->sync->webhook) &&
 	    lacks(features, count, "sync.events"))
 		return "sync.events";
+	if ((spec->automatic_tags || tag_name_check(spec->version, NULL) == 0) &&
+	    lacks(features, count, "tags"))
+		return "tags";
 	if (spec->gateway && lacks(features, count, "gateway"))
 		return "gateway";
 	if (spec->access && (spec->access->stored_modes || spec->access->skips_links) &&

@@ -326,10 +326,21 @@ static int put_write(Larder__V1__Dataset *m, const struct dataset *d)
 
 static int put_version(Larder__V1__Dataset *m, const struct dataset *d)
 {
-	char *text = d->version ? mem_printf("%llu", (unsigned long long)d->version) : mem_strdup("Latest");
-	if (text)
-		m->version = text;
-	return text ? 0 : -ENOMEM;
+	char *text = d->version_tag[0] ? mem_strdup(d->version_tag)
+		     : d->version      ? mem_printf("%llu", (unsigned long long)d->version)
+				       : mem_strdup("Latest");
+	if (!text)
+		return -ENOMEM;
+	m->version = text;
+	if (!d->automatic_tags.enabled)
+		return 0;
+	m->automatic_tags = mem_calloc(1, sizeof *m->automatic_tags);
+	if (!m->automatic_tags)
+		return -ENOMEM;
+	larder__v1__automatic_tags__init(m->automatic_tags);
+	m->automatic_tags->limit = d->automatic_tags.limit;
+	m->automatic_tags->ttl_ns = d->automatic_tags.ttl_ns;
+	return 0;
 }
 
 int dataset_to_message(const struct dataset *d, Larder__V1__Dataset **ret)
@@ -556,6 +567,18 @@ static void take_tiers(struct taking *t, const Larder__V1__CachePolicy *m)
 	}
 }
 
+static void take_version(struct taking *t, const Larder__V1__Dataset *m)
+{
+	take_text(t, F_VERSION, m->version);
+	if (t->d->version_tag[0] && m->tagged_version)
+		t->d->version = m->tagged_version;
+	if (m->automatic_tags) {
+		t->d->automatic_tags.enabled = true;
+		take_number(t, F_TAGS_LIMIT, m->automatic_tags->limit);
+		take_duration(t, F_TAGS_TTL, m->automatic_tags->ttl_ns);
+	}
+}
+
 static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 {
 	if (m->sync) {
@@ -676,7 +699,7 @@ int dataset_from_message(const Larder__V1__Dataset *m, struct dataset **ret, str
 	d->generation = m->generation;
 	take_text(&t, F_NAMESPACE, m->namespace_);
 	take_text(&t, F_NAME, m->name);
-	take_text(&t, F_VERSION, m->version);
+	take_version(&t, m);
 	for (size_t i = 0; i < m->n_sources && t.status == 0; i++)
 		take_source(&t, m->sources[i]);
 	take_policies(&t, m);

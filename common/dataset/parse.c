@@ -243,6 +243,8 @@ static int read_submap(struct parse *p, const struct node *n, enum field_id id, 
 
 	if (r == 0 && id == F_WRITE)
 		p->d->write.enabled = true;
+	if (r == 0 && id == F_AUTOMATIC_TAGS)
+		p->d->automatic_tags.enabled = true;
 	if (r == 0 && id == F_PRELOAD)
 		p->d->preload.enabled = true;
 	if (r == 0 && dataset_store_by_field(id) && (r = dataset_assign_kind(p->d, p->source, id, &why)) != 0)

@@ -159,7 +159,7 @@ static const char *expected(enum field_type type)
 	case FIELD_TYPE_MODE:
 		return "an octal mode like \"0444\"";
 	case FIELD_TYPE_VERSION:
-		return "Latest or the number of a version";
+		return "Latest, the number of a version or a tag";
 	default:
 		return "a whole number";
 	}

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "api/volume.h"
 #include "common/base/mem.h"
 #include "common/dataset/secret.h"
 #include "common/kube/json.h"
@@ -145,7 +146,7 @@ int kube_review_read(const cJSON *answer, const char *token, struct kube_pod *re
 		json_string(cJSON_GetArrayItem(json_member(json_member(user, "extra"), POD_NAME), 0));
 	const char *node =
 		json_string(cJSON_GetArrayItem(json_member(json_member(user, "extra"), NODE_NAME), 0));
-	struct kube_pod pod;
+	struct kube_pod pod = {0};
 
 	if (!cJSON_IsTrue(json_member(status, "authenticated")))
 		return err_set(err, -EKEYREJECTED, "the API server does not accept the token: %.300s",
@@ -164,6 +165,17 @@ int kube_review_read(const cJSON *answer, const char *token, struct kube_pod *re
 	(void)snprintf(pod.node, sizeof pod.node, "%s", dataset_subdomain_valid(node) ? node : "");
 	*ret = pod;
 	return 0;
+}
+
+void kube_pod_read_tag(const cJSON *pod, const char *name, struct kube_pod *ret)
+{
+	const cJSON *annotations = json_at(pod, "metadata.annotations");
+	char key[sizeof ANNOTATION_TAG_OF + DATASET_LABEL_MAX];
+
+	(void)snprintf(key, sizeof key, ANNOTATION_TAG_OF "%s", name);
+	ret->is_tag_of_dataset = json_member(annotations, key) != NULL;
+	(void)snprintf(ret->tag, sizeof ret->tag, "%s",
+		       json_string(json_member(annotations, ret->is_tag_of_dataset ? key : ANNOTATION_TAG)));
 }
 
 /* ---- Secrets ---- */

@@ -29,6 +29,10 @@ MUST_CHECK int kube_event_read(const char *line, size_t len, cJSON **ret, struct
 struct kube_pod {
 	char namespace_[DATASET_LABEL_MAX + 1], account[KUBE_NAME_MAX + 1], name[KUBE_NAME_MAX + 1];
 	char node[KUBE_NAME_MAX + 1]; /* that it runs on; "": not told, as before Kubernetes 1.30 */
+	/* The token does not tell these: */
+	char tag[TAG_NAME_MAX + 2]; /* that its annotations name for a dataset, unchecked; "": none */
+	bool is_tag_of_dataset;     /* the annotation is that for this dataset alone */
+	int annotations_error;      /* why they could not be read, or 0 */
 };
 
 /* The question who has @token, from anybody. 0 and hands *ret to the caller; with words: -EKEYREJECTED (that is no token),
@@ -39,6 +43,9 @@ MUST_CHECK int kube_review_new(const char *token, cJSON **ret, struct err *err);
  * without the token. */
 MUST_CHECK int kube_review_read(const cJSON *answer, const char *token, struct kube_pod *ret,
 				struct err *err);
+
+/* Sets the tag in *ret from the object @pod, for the dataset @name (without its namespace). */
+void kube_pod_read_tag(const cJSON *pod, const char *name, struct kube_pod *ret);
 
 /* ---- Secrets ---- */
 

@@ -84,9 +84,9 @@ int ledger_save(const struct ledger *l, const struct record *r, struct err *err)
 	CLEANUP(kube_json_free)
 	cJSON *json = json_make(
 		"{'larderVolume': $u, 'kind': $u, 'path': $s, 'volume': $s, 'dataset': $s, 'terms': $s,"
-		" 'session': $s, 'id': $s, 'exclusive': $u, 'done': $u}",
+		" 'session': $s, 'id': $s, 'exclusive': $u, 'done': $u, 'tag': $s, 'version': $u}",
 		FORMAT, (uint64_t)r->kind, r->path, r->volume, r->dataset, terms, r->session, id,
-		(uint64_t)r->exclusive, (uint64_t)r->done);
+		(uint64_t)r->exclusive, (uint64_t)r->done, r->tag, r->version);
 	char *text = json ? cJSON_PrintUnformatted(json) : NULL;
 	int s = text ? fd_write_file(l->dir_fd, name, text, strlen(text), 0600) : -ENOMEM;
 	cJSON_free(text);
@@ -111,6 +111,8 @@ static int take(struct ledger *l, const cJSON *json)
 	(void)snprintf(r->session, sizeof r->session, "%s", json_text(json, "session"));
 	r->exclusive = json_number(json, "exclusive");
 	r->done = json_number(json, "done");
+	(void)snprintf(r->tag, sizeof r->tag, "%s", json_text(json, "tag"));
+	r->version = json_number(json, "version");
 	s = hex_decode(json_text(json, "id"), r->id, sizeof r->id);
 	if (!s)
 		s = hex_decode(json_text(json, "terms"), (uint8_t *)&r->terms, sizeof r->terms);

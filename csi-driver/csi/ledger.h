@@ -29,6 +29,9 @@ struct record {
 		[MOUNTER_SESSION_BYTES]; /* of a session, or of the one that a pod was given; zero: not known */
 	int64_t mounted_ns;              /* of a session: when it got that id, since 1970; not saved */
 	int64_t renew_ns; /* of what is published: when to renew its reservation, CLOCK_MONOTONIC; not saved */
+	char tag[TAG_NAME_MAX + 1]; /* that the pod named at its first publish; "": none */
+	uint64_t version;           /* of that tag, which the volume keeps; 0: it follows the dataset */
+	int64_t tag_renew_ns; /* when to tell the masters that it is still in use, CLOCK_MONOTONIC; not saved */
 	bool exclusive;
 	char tenant[DATASET_LABEL_MAX + 1]; /* whose CacheQuota caps that limit; not stored */
 	bool knows_limit; /* this process has seen a publish of it, and so the next field is valid; not saved */

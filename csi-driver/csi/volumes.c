@@ -26,6 +26,8 @@
 #define SWEEP_NS (2 * NS_PER_S)  /* after a session could not be ended */
 #define RENEW_NS (60 * NS_PER_S) /* a sixth of the time after which another node may take a reservation */
 
+#define TAG_RENEW_NS (600 * NS_PER_S) /* a sixth of the shortest TTL of an automatic tag */
+
 /* Starts the name of a read-write session; no namespace can. A lost session thus comes back with the same access. */
 #define WRITABLE_PREFIX "rw_"
 
@@ -273,11 +275,14 @@ static void name_session(const struct terms *t, const Larder__V1__AdmitReply *ad
 				    (uint64_t)(t->profile ? t->profile : admitted->volume->profile),
 				    (uint64_t)admitted->volume->open_wait_ns,
 				    (admitted->volume->noexec != 0) | asks_store << 63 |
-					    (t->overlay_bytes ? admitted->listed_version << 1 : 0)};
+					    (t->overlay_bytes ? admitted->listed_version << 1 : 0),
+				    admitted->listed_version};
+	size_t size = sizeof made_of -
+		      (admitted->tag[0] ? 0 : sizeof *made_of); /* the last counts only with a tag */
 
 	(void)snprintf(out, LEDGER_SESSION_MAX, "%s%s.%s.%016" PRIx64,
 		       admitted->writable ? WRITABLE_PREFIX : "", t->namespace_, t->name,
-		       get_le64(hash256_of(made_of, sizeof made_of).bytes));
+		       get_le64(hash256_of(made_of, size).bytes));
 }
 
 /* The session of @p, for the caller alone; @p keeps it from being ended. The lock is held, and given up meanwhile. */
@@ -312,6 +317,7 @@ static int open_session(struct volumes *v, const struct record *p, const struct 
 	q.capability = admitted->capability;
 	q.writable = text_after(p->session, WRITABLE_PREFIX) != NULL;
 	q.profile = t->profile;
+	q.version = p->version;
 	q.overlay_mode = t->overlay_bytes ? 0222 : 0;
 	q.gid = group_of(t, admitted);
 	q.force_gid = forces_group(t, admitted);
@@ -322,7 +328,11 @@ static int open_session(struct volumes *v, const struct record *p, const struct 
 			     err);
 	if (r)
 		return r;
-	const ProtobufCBinaryData id = ((const Larder__V1__PublishReply *)(const void *)reply)->session;
+	const Larder__V1__PublishReply *published = (const void *)reply;
+	const ProtobufCBinaryData id = published->session;
+	if (id.len && p->version && !published->keeps_version)
+		return err_set(err, -ERR_UNSUPPORTED,
+			       "larder-node on this node is too old for the tag %s; upgrade it", p->tag);
 	if (id.len != MOUNTER_SESSION_BYTES)
 		return err_set(err, -EAGAIN, "%s was unmounted while it was being mounted; try again",
 			       p->dataset);
@@ -337,8 +347,11 @@ static int join_session(struct volumes *v, struct record *p, const struct terms 
 	struct record *s = NULL;
 
 	lock(v);
-	if (!p->session[0])
+	if (!p->session[0]) {
 		name_session(t, admitted, p->session);
+		(void)snprintf(p->tag, sizeof p->tag, "%s", admitted->tag);
+		p->version = p->tag[0] ? admitted->listed_version : 0;
+	}
 	int r = take_session(v, p, &s, err);
 	unlock(v);
 	if (r)
@@ -592,17 +605,42 @@ static int ask_admit(struct volumes *v, const Larder__V1__AdmitRequest *q, const
 	}
 }
 
-static int publish(struct volumes *v, struct record *p, const struct volume_wish *w, struct err *err)
+/* It borrows from all arguments. */
+static Larder__V1__AdmitRequest admit_request(struct record *p, const struct volume_wish *w,
+					      Larder__V1__DatasetName *name)
 {
 	Larder__V1__AdmitRequest q = LARDER__V1__ADMIT_REQUEST__INIT;
+
+	q.dataset = name;
+	q.token = w->token;
+	q.own_claim = w->terms->is_own_claim;
+	q.supports_tags = true;
+	q.tag = p->tag;
+	q.tagged_version = p->version;
+	return q;
+}
+
+/* Admitting the pod again counts as a use of its tag, which thus does not expire under a long job. */
+static void renew_tag(struct volumes *v, struct record *p, const struct volume_wish *w)
+{
+	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
+	char room[DATASET_FULL_MAX];
+	Larder__V1__DatasetName name = name_of(p->dataset, room);
+	const Larder__V1__AdmitRequest q = admit_request(p, w, &name);
+
+	if (p->version && p->tag_renew_ns <= clock_mono_ns() &&
+	    ask_node(v, "Admit", &q.base, &larder__v1__admit_reply__descriptor, LOOK_NS, &reply, NULL) == 0)
+		p->tag_renew_ns = clock_mono_ns() + TAG_RENEW_NS;
+}
+
+static int publish(struct volumes *v, struct record *p, const struct volume_wish *w, struct err *err)
+{
 	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
 	uint8_t id[MOUNTER_SESSION_BYTES];
 	char room[DATASET_FULL_MAX];
 	Larder__V1__DatasetName name = name_of(p->dataset, room);
+	Larder__V1__AdmitRequest q = admit_request(p, w, &name);
 
-	q.dataset = &name;
-	q.token = w->token;
-	q.own_claim = w->terms->is_own_claim;
 	q.overlay_bytes = w->terms->overlay_on_disk ? w->terms->overlay_bytes : 0;
 	q.wait_ns = READY_NS;
 	int r = ask_admit(v, &q, w->terms, &reply, err);
@@ -683,6 +721,8 @@ static int publish_record(struct volumes *v, struct record *p, const struct volu
 	if (has_work && p->done)
 		log_write(LOG_WARN, "a volume's mount was lost, along with its open files; mounting it again",
 			  LOG_STR("dataset", p->dataset), LOG_STR("target", p->path), NULL);
+	if (!has_work)
+		renew_tag(v, p, w);
 	int r = has_work ? publish(v, p, w, err) : 0;
 	/* After any other code a kubelet takes the volume for unmounted. */
 	if (r && p->done)

@@ -101,7 +101,7 @@ class ByHand:
         pulled = next(vault.Pull(request, timeout=PATIENCE_S, wait_for_ready=True)).credentials
         return pulled[0].SerializeToString() if pulled else b""
 
-    def start_node(self):
+    def start_node(self, *more):
         from api.larder.v1 import node_pb2, node_pb2_grpc
         run, identity = self.folder / "node", self.group.authority.identity("node", "n1")
         for path in run, run / "state", self.folder / "mnt", self.folder / "tier":
@@ -114,7 +114,7 @@ class ByHand:
         wait_for("the mounter", socket.exists, PATIENCE_S)
         self.supervisor = self.start("node", "--mounter", socket, "--state", run / "state", "--listen", f"unix:{run}/node.sock",
                                      "--masters", self.masters, "--identity", identity, "--disk", f"{self.folder}/tier:64Mi",
-                                     "--capabilities", "--log-level", "debug")
+                                     "--capabilities", "--log-level", "debug", *more)
         self.asks = node_pb2
         self.node = node_pb2_grpc.NodeStub(self.stack.enter_context(grpc.insecure_channel(f"unix:{run}/node.sock")))
 

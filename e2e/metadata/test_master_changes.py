@@ -221,7 +221,12 @@ def test_m19_the_next_format_is_used_when_all_know_it(group, api):  # noqa: F811
         restart(three, new)
         writable = dataset(api, "first-use")
         writable.dataset.write.SetInParent()
-        Client(group, api, "operator", "o").change("PutDataset", writable)
+        operator = Client(group, api, "operator", "o")
+        operator.change("PutDataset", writable)
+        wait_for("the format that it needs, and no later one", lambda: formats() == {2}, PATIENCE_S)
+        operator.change("PutDataset", dataset(api, "listed"))
+        with pytest.raises(grpc.RpcError, match="not retained"):
+            operator.change("PutTag", api[0].PutTagRequest(dataset=f"{writable.dataset.namespace}/listed", name="first"))
         wait_for("the next format", lambda: formats() == {now + 1}, PATIENCE_S)
         three.end()
         three.program = old

@@ -62,7 +62,8 @@ class Kubernetes:
         return answer
 
     def make(self, path, name, **rest):
-        return self.ask("POST", path, {"metadata": {"name": name, "labels": rest.pop("labels", {})}, **rest})
+        metadata = {"name": name, "labels": rest.pop("labels", {}), "annotations": rest.pop("annotations", {})}
+        return self.ask("POST", path, {"metadata": metadata, **rest})
 
     def account(self, namespace, name):
         self.make(f"/api/v1/namespaces/{namespace}/serviceaccounts", name)
@@ -71,9 +72,9 @@ class Kubernetes:
         path = f"/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token"
         return self.ask("POST", path, {"spec": {"expirationSeconds": 7200, **spec}})["status"]["token"]
 
-    def pod_token(self, namespace, account, pod, audience="larder", **spec):
+    def pod_token(self, namespace, account, pod, audience="larder", annotations=None, **spec):
         """Makes the pod, and the token that a kubelet would ask for."""
-        self.make(f"/api/v1/namespaces/{namespace}/pods", pod,
+        self.make(f"/api/v1/namespaces/{namespace}/pods", pod, annotations=annotations or {},
                   spec={"serviceAccountName": account, "containers": [{"name": "c", "image": "localhost/none:1"}], **spec})
         return self.token(namespace, account, audiences=[audience], boundObjectRef={"apiVersion": "v1", "kind": "Pod", "name": pod})
 

@@ -4,20 +4,24 @@
  */
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "api/volume.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/kube/objects.h"
 #include "common/master/masters.h"
+#include "common/message.h"
 #include "metadata/master/internal.h"
 #include "metadata/state/fields.h"
 
 /* A call that waits for the API server. */
 struct review {
 	struct service *service;
+	struct kube *kube;
 	struct rpc_call *call;
 	const Larder__V1__AuthorizeRequest *request; /* lives as long as the call */
+	struct kube_pod pod;                         /* once the token is reviewed */
 };
 
 /* Each decision is one line. @pod: NULL where nobody knows whose the token is. Returns @status. */
@@ -70,6 +74,54 @@ static int decide(const struct ask *a, const struct state_view *v, struct capabi
 	return 0;
 }
 
+/* Whether the pod's tag applies to this dataset: 1, 0, or a negative code with a message. */
+static int wants_tag(const struct ask *a, const struct state_view *v, struct err *err)
+{
+	const Larder__V1__AuthorizeRequest *q = a->request;
+	struct record d = {.kind = RECORD_DATASET, .name = slice_of(q->dataset)};
+	struct record any_tag = {.kind = RECORD_TAG, .name = d.name};
+
+	if (a->pod->annotations_error && query_next(v, RECORD_NAME, true, &any_tag))
+		return err_set(err, -ERR_UNREACHABLE,
+			       "%s has tags, and the pod's annotations cannot be read: %s", q->dataset,
+			       a->pod->annotations_error == -EACCES
+				       ? "the masters' service account needs permission to get pods"
+				       : err_text(a->pod->annotations_error));
+	if (!a->pod->tag[0] || !query_get(v, &d))
+		return 0;
+	int r = dataset_can_have_tags(&d);
+	if (!r && a->pod->is_tag_of_dataset)
+		return err_set(
+			err, -EINVAL,
+			"the pod names a tag of %s, which has no versions because it is writable or OnDemand",
+			q->dataset);
+	if (r > 0 && tag_name_check(a->pod->tag, err) != 0)
+		return err_wrap(err, -EINVAL, "the pod's annotation");
+	if (r > 0 && !q->supports_tags)
+		return err_set(
+			err, -ERR_UNSUPPORTED,
+			"the pod names the tag %s, and Larder on node %s is too old for tags; upgrade it",
+			a->pod->tag, rpc_peer(a->call)->name);
+	return r;
+}
+
+/* Hands *ret to the caller if the pod names a tag. Its volume keeps its version if the tag moves, so @c must allow any. */
+static int add_tag(const struct ask *a, const struct state_view *v, struct capability *c,
+		   Larder__V1__Tag **ret, struct err *err)
+{
+	struct record tag;
+	int r = wants_tag(a, v, err);
+
+	if (r <= 0)
+		return r;
+	if (!query_tag(v, slice_of(c->dataset), slice_of(a->pod->tag), &tag))
+		tag = (struct record){.name = slice_of(c->dataset), .second = slice_of(a->pod->tag)};
+	c->first_version = 1;
+	c->last_version = UINT64_MAX;
+	*ret = tell_tag(v, &tag);
+	return *ret ? 0 : -ENOMEM;
+}
+
 static int give(struct ask *a, const struct state_view *v, struct err *err)
 {
 	const Larder__V1__AuthorizeRequest *q = a->request;
@@ -77,6 +129,9 @@ static int give(struct ask *a, const struct state_view *v, struct err *err)
 	struct capability c = {0};
 	int r = decide(a, v, &c, err);
 
+	if (!r)
+		r = add_tag(a, v, &c, &reply.tag, err);
+	CLEANUP(message_free) ProtobufCMessage *tag = reply.tag ? &reply.tag->base : NULL;
 	if (!r)
 		r = capability_sign(a->service->signer, &c, &reply.capability.data, &reply.capability.len);
 	if (note(a->call, q->dataset, a->pod, r, err) != 0)
@@ -102,20 +157,47 @@ static int say_unreviewed(int status, const struct err *why, struct err *err)
 			       : "");
 }
 
+/* Masters that may not read pods still serve datasets without tags. */
+static void on_pod(void *arg, int status, cJSON *answer, const struct err *why)
+{
+	struct review *w = arg;
+	struct err err = {0};
+
+	w->pod.annotations_error = status;
+	kube_pod_read_tag(answer, strchr(w->request->dataset, '/') + 1, &w->pod);
+	(void)kube_json_free(answer);
+	if (status && status != -EACCES && status != -ENOENT) {
+		int r = err_set(&err, -ERR_UNREACHABLE, "the pod's annotations cannot be read: %s",
+				err_words(why, status));
+		rpc_finish(w->call, note(w->call, w->request->dataset, &w->pod, r, &err), &err);
+	} else {
+		service_ask(w->service, w->call, w->request, &reviewed, &w->pod);
+	}
+	(void)mem_free(w);
+}
+
+/* The CSI driver gets no annotations from the kubelet. Takes @w on success. */
+static int ask_for_pod(struct review *w, struct err *err)
+{
+	char path[sizeof w->pod.namespace_ + sizeof w->pod.name + 32];
+
+	(void)snprintf(path, sizeof path, "/api/v1/namespaces/%s/pods/%s", w->pod.namespace_, w->pod.name);
+	return kube_start(w->kube, &(struct kube_request){.path = path, .timeout_ns = MASTERS_REVIEW_NS},
+			  on_pod, w, err);
+}
+
 static void on_review(void *arg, int status, cJSON *answer, const struct err *why)
 {
-	const struct review w = *(struct review *)arg;
-	struct kube_pod pod;
+	struct review *w = arg;
 	struct err err = {0};
 	int r = status ? say_unreviewed(status, why, &err)
-		       : kube_review_read(answer, w.request->token, &pod, &err);
+		       : kube_review_read(answer, w->request->token, &w->pod, &err);
 
 	(void)kube_json_free(answer);
-	(void)mem_free(arg);
-	if (r)
-		rpc_finish(w.call, note(w.call, w.request->dataset, NULL, r, &err), &err);
-	else
-		service_ask(w.service, w.call, w.request, &reviewed, &pod);
+	if (!r && (r = ask_for_pod(w, &err)) == 0)
+		return;
+	rpc_finish(w->call, note(w->call, w->request->dataset, NULL, r, &err), &err);
+	(void)mem_free(w);
 }
 
 /* ---- when the call comes ---- */
@@ -135,7 +217,10 @@ static int begin_review(struct ask *a, struct err *err)
 	r = kube_review_new(q->token, &body, err);
 	if (r)
 		return note(a->call, q->dataset, NULL, r, err);
-	struct review *w = mem_dup(&(struct review){a->service, a->call, q}, sizeof *w);
+	struct review *w = mem_dup(
+		&(struct review){
+			.service = a->service, .kube = a->service->kube, .call = a->call, .request = q},
+		sizeof *w);
 	const struct kube_request request = {
 		.path = KUBE_REVIEWS, .body = body, .timeout_ns = MASTERS_REVIEW_NS};
 	r = w ? kube_start(a->service->kube, &request, on_review, w, err) : -ENOMEM;

@@ -119,7 +119,8 @@ int draft_put_dataset(struct draft *d, struct err *err)
 	}
 	d->c.dataset_put.dataset = slice_of((const char *)d->second);
 	d->c.dataset_put.generation = spec->generation;
-	d->c.dataset_put.version = spec->version;
+	d->c.dataset_put.version =
+		spec->version_tag[0] ? 0 : spec->version; /* a tag retains its version itself */
 	d->c.dataset_put.keep_versions = spec->retention.versions;
 	d->c.dataset_put.keep_ns = (uint64_t)spec->retention.age_ns;
 	d->c.dataset_put.quota_bytes = spec->cache.quota_bytes;
@@ -415,6 +416,35 @@ int draft_pin_version(struct draft *d, struct err *err)
 	d->c.pin.version = q->version;
 	d->c.pin.holder = d->caller;
 	return r ? r : draft_dataset_name(q->dataset, &d->c.pin.dataset, err);
+}
+
+int draft_put_tag(struct draft *d, struct err *err)
+{
+	const Larder__V1__PutTagRequest *q = d->request;
+	int r = tag_name_check(q->name, err);
+
+	if (!r && q->automatic && (!q->automatic->limit || q->automatic->ttl_ns <= 0))
+		r = err_set(err, -EINVAL, "an automatic tag needs a limit and a TTL");
+	take_id(q->id, &d->c);
+	d->c.kind = COMMAND_TAG_PUT;
+	d->c.tag_put.name = slice_of(q->name);
+	d->c.tag_put.version = q->version;
+	d->c.tag_put.config = q->config;
+	d->c.tag_put.force = q->force != 0;
+	d->c.tag_put.ttl_ns = q->automatic ? (uint64_t)q->automatic->ttl_ns : 0;
+	d->c.tag_put.limit = q->automatic ? q->automatic->limit : 0;
+	return r ? r : draft_dataset_name(q->dataset, &d->c.tag_put.dataset, err);
+}
+
+int draft_delete_tag(struct draft *d, struct err *err)
+{
+	const Larder__V1__DeleteTagRequest *q = d->request;
+	int r = tag_name_check(q->name, err);
+
+	take_id(q->id, &d->c);
+	d->c.kind = COMMAND_TAG_DELETE;
+	d->c.tag.name = slice_of(q->name);
+	return r ? r : draft_dataset_name(q->dataset, &d->c.tag.dataset, err);
 }
 
 int draft_unpin_version(struct draft *d, struct err *err)

@@ -33,7 +33,8 @@ draft_maker draft_open_session, draft_put_dataset, draft_delete_dataset, draft_p
 	draft_renew_lease, draft_drop_lease, draft_begin_build, draft_end_build, draft_move_head,
 	draft_note_version, draft_pin_version, draft_unpin_version, draft_drop_version, draft_register,
 	draft_leave, draft_remove_node, draft_add_job, draft_end_job, draft_put_schedule,
-	draft_delete_schedule, draft_put_grant, draft_delete_grant, draft_revoke;
+	draft_delete_schedule, draft_put_grant, draft_delete_grant, draft_revoke, draft_put_tag,
+	draft_delete_tag;
 
 /* Whether @name is "namespace/name" of two labels: 0, and *ret borrows it; -EINVAL with words. */
 MUST_CHECK int draft_dataset_name(const char *name, struct slice *ret, struct err *err);

@@ -50,6 +50,8 @@ static const struct {
 	ROW(put_grant, put_grant_request),
 	ROW(delete_grant, delete_grant_request),
 	ROW(revoke, revoke_request),
+	ROW(put_tag, put_tag_request),
+	ROW(delete_tag, delete_tag_request),
 };
 
 /* The entry is applied to an empty state, which must neither refuse its form nor stop. */

@@ -8,6 +8,7 @@
  *   reads.c     questions about the state
  *   jobs.c      both, about jobs and schedules
  *   grants.c    both, about grants
+ *   tags.c      calls that change tags
  *   authorize.c whether a pod may read a dataset
  *   revoking.c  whose certificates count no more
  *   tell.c      records as messages
@@ -271,6 +272,13 @@ extern const struct method add_job, end_job, list_jobs, put_schedule, delete_sch
 
 extern const struct method put_grant, delete_grant, grants, authorize;
 
+/* ---- tags.c ---- */
+
+extern const struct method put_tag, delete_tag;
+
+/* Whether the dataset of @record has versions that a tag could name. 1, 0 or -ENOMEM. */
+MUST_CHECK int dataset_can_have_tags(const struct record *record);
+
 /* ---- revoking.c ---- */
 
 extern const struct method revoke_holder;
@@ -390,6 +398,14 @@ void waking_add_to_reply(const struct service *s, const char *node, Larder__V1__
 
 extern const struct method writes;
 
+/* Takes a view that has all entries of earlier leaders. 0, or a negative code with a message. */
+MUST_CHECK int view_as_leader(const struct service *s, struct state_view **ret, struct err *err);
+
+/* Has the registry switch to the format @wanted, or with 0 to the newest that all masters know, for the first @what. Returns
+ * -EAGAIN with a message, or -ERR_UNSUPPORTED if a master is away or does not know the format @needed. */
+MUST_CHECK int raise_format(struct service *s, uint32_t needed, uint32_t wanted, const char *what,
+			    struct err *err);
+
 /* The .admits of PutDataset and DeleteDataset. The first also founds a data group where one is needed. */
 MUST_CHECK int writable_admit_put(const struct ask *a, struct err *err);
 MUST_CHECK int writable_admit_delete(const struct ask *a, struct err *err);
@@ -405,6 +421,7 @@ MUST_CHECK bool describe_data_groups(const struct service *s, const struct state
 
 /* Messages wholly on the heap, for protobuf_c_message_free_unpacked(); NULL: out of memory. */
 Larder__V1__KeptVersion *tell_version(const struct state_view *v, const struct record *version);
+Larder__V1__Tag *tell_tag(const struct state_view *v, const struct record *tag);
 Larder__V1__KeptDataset *tell_dataset(const struct state_view *v, const struct record *dataset);
 Larder__V1__ClusterNode *tell_node(const struct service *s, const struct record *member);
 Larder__V1__ClusterJob *tell_job(const struct service *s, const struct record *job);

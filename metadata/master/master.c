@@ -287,6 +287,7 @@ static int start(struct master *m, int end_fd, struct err *err)
 					 .tls = m->tls,
 					 .desk = m->desk,
 					 .listen = m->c->api,
+					 .hold_format = m->c->hold_format,
 					 .kubernetes = m->c->kubernetes};
 	if (!r)
 		r = service_new(&c, &m->service, err);

@@ -34,6 +34,7 @@ struct service_config {
 	struct desk *desk;             /* gives out certificates; NULL: this master has no authority */
 	const char *listen;            /* "ADDRESS:PORT"; all masters of a group serve at one port */
 	struct kube_config kubernetes; /* who reviews tokens; .server NULL: nobody */
+	bool hold_format;              /* nothing is stored that the previous release cannot read */
 };
 
 /* Serves. 0 and hands *ret to the caller; with words: -EINVAL, -EADDRINUSE, -ENOMEM... */

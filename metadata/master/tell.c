@@ -73,6 +73,40 @@ static bool add_version(const struct state_view *v, struct slice dataset, uint64
 	return *ret != NULL;
 }
 
+Larder__V1__Tag *tell_tag(const struct state_view *v, const struct record *tag)
+{
+	struct record version = {.kind = RECORD_VERSION, .name = tag->name, .number = tag->number};
+	Larder__V1__Tag *m = mem_alloc(sizeof *m);
+
+	if (!m)
+		return NULL;
+	larder__v1__tag__init(m);
+	m->version = tag->number;
+	m->created_ns = (int64_t)tag->tag.created_ns;
+	m->expires_ns = (int64_t)tag->tag.end_ns;
+	m->config = query_get(v, &version) ? version.version.config : 0;
+	m->name = tell_text(tag->second);
+	return whole(&m->base, m->name != NULL);
+}
+
+/* Also resolves the tag that the spec names. False: out of memory. */
+static bool add_tags(const struct state_view *v, struct slice dataset, Larder__V1__KeptDataset *m)
+{
+	struct record r = {.kind = RECORD_TAG, .name = dataset};
+
+	m->spec->tagged_version = 0;
+	for (bool first = true; query_next(v, RECORD_NAME, first, &r); first = false) {
+		Larder__V1__Tag *tag = tell_tag(v, &r);
+		if (!tell_add(&m->tags, &m->n_tags, tag)) {
+			larder__v1__tag__free_unpacked(tag, NULL);
+			return false;
+		}
+		if (strcmp(tag->name, m->spec->version) == 0)
+			m->spec->tagged_version = tag->version;
+	}
+	return true;
+}
+
 Larder__V1__KeptDataset *tell_dataset(const struct state_view *v, const struct record *dataset)
 {
 	Larder__V1__KeptDataset *m = mem_alloc(sizeof *m);
@@ -88,8 +122,10 @@ Larder__V1__KeptDataset *tell_dataset(const struct state_view *v, const struct r
 	if (m->spec && m->spec->write && query_get(v, &writable))
 		m->spec->write->namespace_id = writable.writable.namespace_id;
 	uint64_t newest = query_get(v, &head) ? head.head.version : 0;
-	bool good = m->name && m->spec && add_version(v, dataset->name, newest, &m->newest) &&
-		    add_version(v, dataset->name, dataset->dataset.version, &m->shown);
+	bool good = m->name && m->spec && add_tags(v, dataset->name, m) &&
+		    add_version(v, dataset->name, newest, &m->newest) &&
+		    add_version(v, dataset->name, MAX(dataset->dataset.version, m->spec->tagged_version),
+				&m->shown);
 	if (good && !m->shown)
 		good = add_version(v, dataset->name, newest, &m->shown);
 	return whole(&m->base, good);

@@ -10,6 +10,7 @@
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "metadata/master/internal.h"
+#include "metadata/state/fields.h"
 
 #define WATCHERS_MAX  16384u
 #define MOMENT_NS     (10 * NS_PER_MS) /* between two moments: changes that come together are told together */
@@ -17,6 +18,7 @@
 #define KEPT_NS       (5 * NS_PER_S)   /* between two that are kept */
 #define TOLD_A_TURN   64u              /* watchers, so that a member's own work is never far */
 #define MESSAGE_BYTES (256u << 10)     /* of specs; then the message ends */
+#define TAG_BYTES     100u             /* about, in a message */
 #define LOOKS_MAX     4096u            /* records looked at for one message */
 #define SIGN_NS       (10 * NS_PER_S)  /* without a word; then a watcher is shown that somebody is here */
 
@@ -76,6 +78,8 @@ static bool is_news(const struct record *was, const struct record *is)
 	case RECORD_HEAD:
 		return was && is &&
 		       (was->head.version != is->head.version || was->head.kept != is->head.kept);
+	case RECORD_TAG: /* a renewal is no news */
+		return !was || !is || !was->tag.end_ns != !is->tag.end_ns;
 	case RECORD_DATASET:
 	case RECORD_NOTE:
 	case RECORD_MEMBER:
@@ -121,11 +125,13 @@ static void note_dataset(struct draft_changes *d, struct slice name)
 
 	if (!query_get(d->w->next->view, &r))
 		return; /* another record told that it went */
+	if (d->m->n_datasets && slice_equal(slice_of(d->m->datasets[d->m->n_datasets - 1]->name), name))
+		return;
 	Larder__V1__KeptDataset *m = tell_dataset(d->w->next->view, &r);
 	d->failed = !tell_add(&d->m->datasets, &d->m->n_datasets, m);
 	if (d->failed && m)
 		larder__v1__kept_dataset__free_unpacked(m, NULL);
-	d->bytes += r.dataset.spec.len;
+	d->bytes += d->failed ? 0 : r.dataset.spec.len + m->n_tags * TAG_BYTES;
 }
 
 static void note_name(struct draft_changes *d, char ***list, size_t *count, struct slice name)
@@ -175,7 +181,8 @@ static void note_change(struct draft_changes *d, const struct record *was, const
 
 	if (r->kind == RECORD_DATASET && wants->datasets && !is)
 		note_name(d, &d->m->datasets_gone, &d->m->n_datasets_gone, r->name);
-	else if ((r->kind == RECORD_DATASET || r->kind == RECORD_HEAD || r->kind == RECORD_NOTE) &&
+	else if ((r->kind == RECORD_DATASET || r->kind == RECORD_HEAD || r->kind == RECORD_NOTE ||
+		  (r->kind == RECORD_TAG && d->w->knows)) &&
 		 wants->datasets)
 		note_dataset(d, r->name);
 	else if (r->kind == RECORD_MEMBER && wants->nodes && is)

@@ -16,20 +16,20 @@
 /* ---- creation and deletion ---- */
 
 /* Not before it is needed, because the masters cannot be downgraded afterwards. */
-static int raise_format(struct service *s, struct err *err)
+int raise_format(struct service *s, uint32_t needed, uint32_t wanted, const char *what, struct err *err)
 {
 	const struct raft_members members = node_status(s->c.node).members;
 	uint32_t format = node_common_format(s->c.node);
-	bool possible = !format || format >= WRITABLE_FORMAT;
+	bool possible = !format || format >= needed;
 
 	for (uint32_t i = 0; i < members.count; i++)
 		possible = possible && node_reaches(s->c.node, members.m[i].id);
 	if (!possible)
 		return err_set(err, -ERR_UNSUPPORTED,
-			       "the first writable Dataset needs all masters to be running and upgraded");
+			       "the first %s needs all masters to be running and upgraded", what);
 	if (format)
-		propose_own(s, &(struct command){.kind = COMMAND_FORMAT, .format = format});
-	return err_set(err, -EAGAIN, "the masters are preparing for writable Datasets; try again");
+		propose_own(s, &(struct command){.kind = COMMAND_FORMAT, .format = wanted ? wanted : format});
+	return err_set(err, -EAGAIN, "the masters are preparing for %ss; try again", what);
 }
 
 /* Up to one group for each master, so that each leads one. */
@@ -47,8 +47,7 @@ static void add_group_if_useful(struct service *s, const struct state_view *v)
 						 .group_add = {groups + 1, {founders, 8 * voters}}});
 }
 
-/* Takes a view that has all entries of earlier leaders. */
-static int view_as_leader(const struct service *s, struct state_view **ret, struct err *err)
+int view_as_leader(const struct service *s, struct state_view **ret, struct err *err)
 {
 	if (!is_leader(s))
 		return not_leader(s, err);
@@ -89,7 +88,7 @@ int writable_admit_put(const struct ask *a, struct err *err)
 	if (r)
 		return r;
 	if (state_view_status(v).format < WRITABLE_FORMAT)
-		return raise_format(a->service, err);
+		return raise_format(a->service, WRITABLE_FORMAT, WRITABLE_FORMAT, "writable Dataset", err);
 	(void)snprintf(name, sizeof name, "%s/%s", q->dataset->namespace_, q->dataset->name);
 	struct record record = {.kind = RECORD_WRITABLE, .name = slice_of(name)};
 	if (!query_get(v, &record)) {

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "common/base/bytes.h"
+#include "common/dataset/tag.h"
 #include "common/namespace/id.h"
 #include "metadata/state/command.h"
 #include "metadata/state/fields.h"
@@ -47,6 +48,16 @@ static const struct field version[] = {DATASET(version.dataset), ID(version.vers
 static const struct field pin[] = {DATASET(pin.dataset), ID(pin.version), NAMED(pin.holder),
 				   SPAN(pin.ttl_ns, 0)};
 static const struct field unpin[] = {DATASET(unpin.dataset), ID(unpin.version), NAMED(unpin.holder)};
+static const struct field tag_put[] = {
+	DATASET(tag_put.dataset),
+	F(TEXT, tag_put.name, 1, TAG_NAME_MAX),
+	COUNT(tag_put.version),
+	COUNT(tag_put.config),
+	F(NUMBER, tag_put.force, 0, 1),
+	SPAN(tag_put.ttl_ns, 0),
+	F(NUMBER, tag_put.limit, 0, TAGS_MAX),
+};
+static const struct field tag[] = {DATASET(tag.dataset), F(TEXT, tag.name, 1, TAG_NAME_MAX)};
 static const struct field lease_take[] = {DATASET(lease_take.dataset), NAMED(lease_take.holder),
 					  LEASE(lease_take.ttl_ns)};
 static const struct field lease_renew[] = {DATASET(lease_renew.dataset), ID(lease_renew.token),
@@ -139,6 +150,8 @@ static const struct row rows[] = {
 	ROW(READMIT, 1, false, holder),
 	ROW(GROUP_ADD, 2, false, group_add),
 	ROW(WRITABLE_PUT, 2, true, writable_put),
+	ROW(TAG_PUT, 3, true, tag_put),
+	ROW(TAG_DELETE, 3, false, tag),
 };
 
 static const struct row *row_of(uint32_t kind)

@@ -72,6 +72,8 @@ enum command_kind {
 	COMMAND_READMIT = 71,
 	COMMAND_GROUP_ADD = 80,
 	COMMAND_WRITABLE_PUT = 81, /* + */
+	COMMAND_TAG_PUT = 90,      /* + */
+	COMMAND_TAG_DELETE = 91,
 };
 
 enum job_kind { JOB_LOAD = 1, JOB_EVICT = 2, JOB_SYNC = 3 };
@@ -141,6 +143,20 @@ struct command {
 			uint64_t version;
 			struct slice holder;
 		} unpin;
+
+		/* Names a version, which is the answer. -ENOENT: there is no such version; -ESTALE: it was built from other
+		 * sources; -EEXIST: the tag has another version, the answer; -EDQUOT: there are too many, and the answer is the
+		 * limit. With @ttl_ns, a tag that exists keeps its version, and is renewed if it expires at all. */
+		struct {
+			struct slice dataset, name;
+			uint64_t version; /* 0: the newest */
+			uint64_t config;
+			uint64_t force;         /* 1: move it */
+			uint64_t ttl_ns, limit; /* both 0, or of tags that expire */
+		} tag_put;
+		struct { /* -ENOENT */
+			struct slice dataset, name;
+		} tag;
 
 		/* The right to build versions. The answer is its token, higher than any before. -ENOENT; -EBUSY: another lease
 		 * runs; the answer is its end in ns since 1970. */

@@ -17,9 +17,11 @@ static bool is_held(const struct state *s, const struct record *dataset, const s
 		    uint64_t version)
 {
 	struct record pin = {.kind = RECORD_PIN, .name = head->name, .number = version};
+	struct record tag = {.kind = RECORD_TAG, .name = head->name, .number = version};
 
 	return version == dataset->dataset.version || (head->head.build && version == head->head.base) ||
-	       store_next(kv_now(s->kv), RECORD_NUMBER, true, &pin);
+	       store_next(kv_now(s->kv), RECORD_NUMBER, true, &pin) ||
+	       store_next(kv_now(s->kv), RECORD_NUMBER, true, &tag);
 }
 
 /* The version goes, with its note. */
@@ -131,7 +133,7 @@ int do_pin(struct state *s, const struct command *c, uint64_t *ret_value)
 	return store_put(s, &pin);
 }
 
-/* The pin ends, and perhaps the version with it. */
+/* The pin or tag ends, and perhaps the version with it. */
 int pin_due(struct state *s, struct record *pin)
 {
 	struct record head;
@@ -190,8 +192,9 @@ int do_dataset_put(struct state *s, const struct command *c, uint64_t *ret_value
 
 int do_dataset_delete(struct state *s, const struct command *c, uint64_t *ret_value)
 {
-	static const enum record_kind kinds[] = {RECORD_NOTE, RECORD_VERSION,  RECORD_JOB,    RECORD_SCHEDULE,
-						 RECORD_HEAD, RECORD_WRITABLE, RECORD_DATASET};
+	static const enum record_kind kinds[] = {RECORD_TAG,      RECORD_NOTE,     RECORD_VERSION,
+						 RECORD_JOB,      RECORD_SCHEDULE, RECORD_HEAD,
+						 RECORD_WRITABLE, RECORD_DATASET};
 	struct record pin = {.kind = RECORD_PIN, .name = c->dataset.dataset}, head;
 	int rc = 0;
 

@@ -111,6 +111,8 @@ command_handler do_group_add;
 
 /* Gives a new writable dataset its namespace, and refuses a put that would change the namespace of an existing dataset. */
 MUST_CHECK int writable_assign(struct state *s, const struct command *c, bool is_new);
+/* tag.c */
+command_handler do_tag_put, do_tag_delete;
 /* build.c */
 command_handler do_lease_take, do_lease_renew, do_lease_drop, do_build_begin, do_build_end, do_head_move,
 	do_version_note, do_collect;

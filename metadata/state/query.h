@@ -52,6 +52,10 @@ bool query_may_read(const struct state_view *v, struct slice dataset, struct sli
 bool query_may_write(const struct state_view *v, struct slice dataset, struct slice namespace_,
 		     struct slice account);
 
+/* Finds the RECORD_TAG of that name, whose number is its version. O(tags of the dataset). */
+MUST_CHECK bool query_tag(const struct state_view *v, struct slice dataset, struct slice name,
+			  struct record *ret);
+
 /* The data groups are numbered from 1 to this. */
 uint32_t query_group_count(const struct state_view *v);
 

@@ -22,6 +22,7 @@ enum record_kind {
 	RECORD_VERSION = 'v',    /* name of the dataset, number */
 	RECORD_PIN = 'p',        /* name of the dataset, number of the version, holder */
 	RECORD_NOTE = 'o',       /* name of the dataset, number of the version */
+	RECORD_TAG = 'T',        /* name of the dataset, number of the version, name */
 	RECORD_COLLECTION = 'C', /* the latest one */
 	RECORD_JOB = 'j',        /* name of the dataset, id */
 	RECORD_SCHEDULE = 's',   /* name of the dataset, name */
@@ -63,6 +64,10 @@ struct record {
 		struct {
 			uint64_t end_ns; /* 0: none */
 		} pin;
+		struct {
+			uint64_t end_ns; /* 0: none */
+			uint64_t created_ns;
+		} tag;
 		struct {
 			struct hash256 chunk;
 		} note;

@@ -242,6 +242,69 @@ static void test_versions_that_nobody_needs_go(void **state)
 	assert_true(has_version(r, 5));
 }
 
+static int put_tag(struct rig *r, const char *name, uint64_t version, bool force, uint64_t ttl_ns)
+{
+	return ASK(r, TAG_PUT, tag_put, S(DATASET), S(name), version, 7, force, ttl_ns, ttl_ns ? 2 : 0);
+}
+
+static void start_with_tags(struct rig *r)
+{
+	assert_int_equal(put_dataset(r, DATASET, 1, 1, 0), 0);
+	assert_int_equal(build(r, 0), 1);
+	assert_int_equal(put_tag(r, "early", 0, false, 0), -ERR_UNSUPPORTED);
+	assert_int_equal(ask(r, &(struct command){.kind = COMMAND_FORMAT, .format = 3}), 0);
+}
+
+static void test_a_tag_retains_its_version_until_it_moves(void **state)
+{
+	CLEANUP(rig_free) struct rig *r = rig_new();
+
+	start_with_tags(r);
+	assert_int_equal(put_tag(r, "prod", 0, false, 0), 0);
+	assert_int_equal(r->value, 1);
+	assert_int_equal(put_tag(r, "prod", 1, false, 0), 0);
+	assert_int_equal(build(r, 1), 2);
+	assert_int_equal(build(r, 2), 3);
+	assert_true(has_version(r, 1));
+	assert_int_equal(put_tag(r, "other", 2, false, 0), -ENOENT);
+	assert_int_equal(ASK(r, TAG_PUT, tag_put, S(DATASET), S("other"), 3, 8), -ESTALE);
+	assert_int_equal(ASK(r, VERSION_DROP, version, S(DATASET), 1), -EBUSY);
+	assert_int_equal(put_tag(r, "prod", 0, false, 0), -EEXIST);
+	assert_int_equal(r->value, 1);
+	assert_int_equal(put_tag(r, "prod", 0, true, 0), 0);
+	assert_false(has_version(r, 1));
+	assert_int_equal(build(r, 3), 4);
+	assert_true(has_version(r, 3));
+	assert_int_equal(ASK(r, TAG_DELETE, tag, S(DATASET), S("prod")), 0);
+	assert_false(has_version(r, 3));
+	assert_int_equal(ASK(r, TAG_DELETE, tag, S(DATASET), S("prod")), -ENOENT);
+	assert_int_equal(put_tag(r, "last", 0, false, 0), 0);
+	assert_int_equal(ASK(r, DATASET_DELETE, dataset, S(DATASET)), 0);
+}
+
+static void test_an_automatic_tag_expires_after_its_last_use(void **state)
+{
+	CLEANUP(rig_free) struct rig *r = rig_new();
+
+	start_with_tags(r);
+	assert_int_equal(put_tag(r, "job", 0, false, 10 * SECOND), 0);
+	assert_int_equal(build(r, 1), 2);
+	tick(r, 8 * SECOND);
+	assert_int_equal(put_tag(r, "job", 0, false, 10 * SECOND), 0); /* the next pod */
+	assert_int_equal(r->value, 1);
+	assert_int_equal(put_tag(r, "second", 0, false, 10 * SECOND), 0);
+	assert_int_equal(put_tag(r, "third", 0, false, 10 * SECOND), -EDQUOT);
+	assert_int_equal(r->value, 2);
+	assert_int_equal(put_tag(r, "second", 2, false, 0), 0);           /* now it is kept for good, */
+	assert_int_equal(put_tag(r, "second", 0, false, 10 * SECOND), 0); /* whoever uses it */
+	assert_int_equal(build(r, 2), 3);
+	tick(r, 8 * SECOND);
+	assert_true(has_version(r, 1));
+	tick(r, 3 * SECOND);
+	assert_false(has_version(r, 1));
+	assert_true(has_version(r, 2));
+}
+
 static void test_versions_grow_old(void **state)
 {
 	CLEANUP(rig_free) struct rig *r = rig_new();
@@ -797,6 +860,8 @@ int main(void)
 		cmocka_unit_test(test_a_build_lives_until_it_ends),
 		cmocka_unit_test(test_a_pin_that_outlived_its_dataset_is_told_so),
 		cmocka_unit_test(test_versions_that_nobody_needs_go),
+		cmocka_unit_test(test_a_tag_retains_its_version_until_it_moves),
+		cmocka_unit_test(test_an_automatic_tag_expires_after_its_last_use),
 		cmocka_unit_test(test_versions_grow_old),
 		cmocka_unit_test(test_the_version_that_the_spec_names_stays),
 		cmocka_unit_test(test_a_second_live_incarnation_is_refused),

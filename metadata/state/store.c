@@ -192,7 +192,8 @@ bool timer_first(const struct kv_view *v, enum record_kind kind, uint64_t *ret_d
 
 bool timer_first_of_all(const struct kv_view *v, uint64_t *ret_due_ns, struct key *ret_of)
 {
-	static const enum record_kind kinds[] = {RECORD_CLIENT, RECORD_HEAD, RECORD_PIN, RECORD_SCHEDULE};
+	static const enum record_kind kinds[] = {RECORD_CLIENT, RECORD_HEAD, RECORD_PIN, RECORD_SCHEDULE,
+						 RECORD_TAG};
 	struct key of;
 	uint64_t due_ns, first_ns = UINT64_MAX;
 
@@ -262,6 +263,7 @@ static bool owner_valid(const struct kv_view *v, const struct record *r)
 	case RECORD_HEAD:
 		return head_valid(v, r);
 	case RECORD_PIN:
+	case RECORD_TAG:
 	case RECORD_NOTE:
 		owner.kind = RECORD_VERSION;
 		return store_get(v, &owner);

@@ -124,7 +124,8 @@ static int look(const struct controller *c, const struct work *w, const Larder__
 	*ret = (struct view){.kept = kept,
 			     .is_listed = kept->newest && kept->newest->config == config,
 			     .is_outdated = kept->shown && kept->shown->config != config};
-	if (kept->shown && (!spec->version || spec->version == kept->shown->version))
+	if (kept->shown && (!spec->version || spec->version == kept->shown->version) &&
+	    !(spec->version_tag[0] && ret->is_outdated))
 		ret->version = kept->shown->version;
 	for (const struct fleet_node *n = c->fleet.nodes; n < c->fleet.nodes + c->fleet.count; n++) {
 		const struct voice voice = {n->member->name,
@@ -251,6 +252,11 @@ static void tell_ready(struct status *s, const struct view *v, const struct trou
 				 (unsigned long long)v->version);
 	else if (v->version && condition_holds(s->json, "Ready"))
 		return; /* the next one, until a node has told its size */
+	else if (!v->version && v->kept->newest && tag_name_check(v->kept->spec->version, NULL) == 0)
+		status_condition(
+			s, "Ready", false, REASON_VersionMissing, "the tag %s %s", v->kept->spec->version,
+			v->kept->spec->tagged_version ? "is invalid, because the sources have changed"
+						      : "does not exist");
 	else if (!v->version && v->kept->newest)
 		status_condition(s, "Ready", false, REASON_VersionMissing,
 				 "version %s is not retained; the latest is %llu", v->kept->spec->version,

@@ -23,6 +23,7 @@
 	X(RECHECK, recheck)               \
 	/* The rest have no chore. */     \
 	X(HEAD, head)                     \
+	X(TAGS, tags)                     \
 	X(HEALTH, health)                 \
 	X(MEMBERS, members)               \
 	X(LIMITS, limits)                 \

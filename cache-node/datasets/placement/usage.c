@@ -640,6 +640,8 @@ void usage_describe(struct node_dataset *d, Larder__V1__DatasetStatus *s)
 
 	ASSERT_LOCKED(&d->lock);
 	s->shown_version = d->set->spec->version ? d->set->spec->version : d->head.version;
+	if (s->shown_version == VERSION_OF_MISSING_TAG)
+		s->shown_version = 0;
 	s->shown_bytes = u->version == s->shown_version ? u->total : 0;
 	if (!s->shown_bytes && s->shown_version == d->head.version)
 		s->shown_bytes = d->stats.bytes;

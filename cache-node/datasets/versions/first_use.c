@@ -1,6 +1,7 @@
 /*
  * The calls that need a version of a dataset. The first use on a node may have to wait for a listing or for a large manifest.
  */
+#include "cache-node/datasets/tags.h"
 #include "cache-node/datasets/versions/versions.h"
 
 #define ATTACH_NS      (10 * NS_PER_S)   /* how long a first use without a deadline waits for a manifest */
@@ -65,6 +66,18 @@ int node_dataset_version(struct node_dataset *d, uint64_t version, struct catalo
 	r = versions_get(d, version, ret, err);
 	(void)pthread_mutex_unlock(&d->lock);
 	return r;
+}
+
+int node_dataset_await_version(struct node_dataset *d, uint64_t version, int64_t deadline_ns,
+			       struct catalog_head *ret, struct err *err)
+{
+	const struct wait_limit limit = {.deadline_ns = deadline_ns};
+
+	LOCK_GUARD(&d->lock);
+	begin_use(d);
+	while ((d->detached || d->head.version < version) && wait_for_change(d, &limit) == 0)
+		;
+	return d->detached ? not_attached(d, err) : versions_get(d, version, ret, err);
 }
 
 int node_dataset_versions(struct node_dataset *d, struct catalog_head **ret, size_t *ret_count,

@@ -114,10 +114,35 @@ int versions_get(struct node_dataset *d, uint64_t version, struct catalog_head *
 	return 0;
 }
 
+int versions_invalid_tag(const struct node_dataset *d, const char *tag, struct err *err)
+{
+	return err_set(err, -ESTALE,
+		       "the tag %s of %s is invalid, because the Dataset's sources have changed", tag,
+		       d->name);
+}
+
+/* A missing tag is an error only once there is a version, since none can be made before. */
+static int check_spec_tag(struct node_dataset *d, struct err *err)
+{
+	const struct dataset *spec = d->set->spec;
+	struct catalog_head tagged;
+
+	if (spec->version == VERSION_OF_MISSING_TAG && d->head.version)
+		return err_set(err, -ENOENT, "%s has no tag %s, which spec.version names", d->name,
+			       spec->version_tag);
+	if (catalog_version_get(d->all->config.catalog, d->name, spec->version, &tagged) == 0 &&
+	    tagged.config != d->set->config)
+		return versions_invalid_tag(d, spec->version_tag, err);
+	return 0;
+}
+
 int versions_shown(struct node_dataset *d, struct catalog_head *ret, struct err *err)
 {
 	uint64_t pinned = d->set->spec->version;
+	int invalid = d->set->spec->version_tag[0] ? check_spec_tag(d, err) : 0;
 
+	if (invalid)
+		return invalid;
 	if (pinned && pinned != d->head.version) {
 		struct err why = {0};
 		int r = versions_get(d, pinned, ret, &why);

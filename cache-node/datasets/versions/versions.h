@@ -38,8 +38,16 @@ MUST_CHECK int versions_get(struct node_dataset *d, uint64_t version, struct cat
 /* The same for the version that mounts show. */
 MUST_CHECK int versions_shown(struct node_dataset *d, struct catalog_head *ret, struct err *err);
 
+/* Returns -ESTALE, with the message that the sources have changed since the tag's version was listed. */
+int versions_invalid_tag(const struct node_dataset *d, const char *tag, struct err *err);
+
 /* Frees the strings of @list, and empties it. It needs no lock. */
 void dataset_list_clear(struct dataset_list *list);
+
+/* ---- tags.c ---- */
+
+/* Replaces the tags by a copy of those of @kept. Without memory, they are unknown until the next call. */
+void tags_set(struct node_dataset *d, const Larder__V1__KeptDataset *kept);
 
 /* ---- following.c ---- */
 

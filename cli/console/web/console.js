@@ -165,6 +165,16 @@ function uploadsCard(datasets) {
   }));
 }
 
+function tagsCard({tags}) {
+  const kinds = {KEPT: "Until it is deleted", AUTOMATIC: "Until pods stop using it", INVALID: "Invalid: the sources have changed"};
+  return tags?.length > 0 && card("Tags", null, table(byName(tags), {
+    Name: (t) => el("b", t.name),
+    "#Version": (t) => String(t.version),
+    "#Set": (t) => `${age(t.created_ms)} ago`,
+    Kept: (t) => kinds[t.state],
+  }));
+}
+
 function storesCard(datasets) {
   const stored = datasets.filter((d) => d.sources?.length);
   const requests = (kind) => (d) => d.store_requests[kind].toLocaleString("en");
@@ -262,6 +272,7 @@ function datasetPage(name) {
     workloadsCard(name),
     uploadsCard([d]),
     gatewayCard(name),
+    tagsCard(d),
     storesCard([d]),
     jobsCard(overview.jobs.filter((j) => j.dataset === name && j.state === "RUNNING")),
   ];

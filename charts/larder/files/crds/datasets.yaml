@@ -440,13 +440,17 @@ spec:
                   x-kubernetes-list-map-keys:
                     - mountPath
                 version:
-                  description: The version that mounts show. It is Latest or the number of a version.
+                  description: The version that mounts show. It is Latest, the number of a version or a tag.
                   x-kubernetes-int-or-string: true
                   anyOf:
                     - type: integer
                     - type: string
                   minimum: 1
-                  pattern: "^(Latest|[1-9][0-9]{0,18})$"
+                  maxLength: 63
+                  pattern: "^(Latest|[a-z0-9]+([-.][a-z0-9]+)*)$"
+                  x-kubernetes-validations:
+                    - rule: "type(self) == int || !self.matches('^(latest|v[0-9]+|0[0-9]*|[0-9]{20,}|[0-9]*[.][0-9.]*)$')"
+                      message: must be Latest, the number of a version or a tag
                   default: Latest
                 sync:
                   description: When the sources are listed again.
@@ -575,6 +579,22 @@ spec:
                       type: string
                       pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
                       default: "0s"
+                automaticTags:
+                  description: Lets the first pod that names a tag create it, for the version that mounts show.
+                  type: object
+                  properties:
+                    limit:
+                      description: Maximum number of such tags. A pod that would create another one waits.
+                      type: integer
+                      format: int64
+                      minimum: 1
+                      maximum: 200
+                      default: 32
+                    ttl:
+                      description: How long such a tag stays after the last pod has used it. It is a duration like 30s, 10m or 1h30m.
+                      type: string
+                      pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
+                      default: "7d"
                 cache:
                   description: How the data is cached.
                   type: object
