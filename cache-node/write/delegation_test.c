@@ -12,12 +12,14 @@ static struct {
 	bool acknowledged[FILES_MAX];
 	unsigned begun, ended, limit;
 	bool must_succeed;
+	bool is_guest; /* the directory is from the store, and gets all files */
 	struct fiber *writer;
 } job;
 
 static struct text directory_of(unsigned file)
 {
-	return file < FILES_PER_DIRECTORY ? text_of("out") : text_of("out/d%u", file / FILES_PER_DIRECTORY);
+	return file < FILES_PER_DIRECTORY || job.is_guest ? text_of("out")
+							  : text_of("out/d%u", file / FILES_PER_DIRECTORY);
 }
 
 static struct text path_of(unsigned file)
@@ -88,10 +90,17 @@ static void start(uint32_t replicas)
 	world.one_lost_reply_in = 200;
 	world.on_sync = power_note_sync;
 	world_use_delegations();
+	if (job.is_guest) {
+		CLEANUP(ns_reply_free) NsReply *described = NULL;
+
+		world_store_metadata();
+		store_set("out/stored", "stored", NULL, true);
+		must(volume_lookup_with_rights(enter(0), NS_ROOT, "out", &described));
+	}
 	for (unsigned i = 0; i < NODES; i++)
 		(void)find(enter(i), "out", &n);
 	fiber_sleep(NS_PER_S); /* both have a session by then */
-	require(make_directory(enter(0), "out") == 0, "mkdir failed");
+	require(job.is_guest || make_directory(enter(0), "out") == 0, "mkdir failed");
 }
 
 static void require_file(unsigned node, unsigned file)
@@ -482,6 +491,124 @@ static void neighbor_of_silent_holder(void)
 	require(object_at("other/f"), "another job's file is not stored");
 }
 
+/* ---- in a directory that the writer has not made ---- */
+
+static void guest_burst(void)
+{
+	job.is_guest = job.must_succeed = true;
+	start(1 + (uint32_t)below(2));
+	world.one_lost_reply_in = UINT64_MAX;
+	job.limit = 3;
+	(void)write_files(NULL);
+	uint64_t calls = world.calls;
+	job.limit = FILES_MAX;
+	fiber_join(job.writer = fiber_start(1, write_files, NULL));
+	calls = world.calls - calls;
+	require(calls <= FILES_MAX * 3 / 2, "%" PRIu64 " calls to the masters",
+		calls); /* a close, and some renames */
+	finish();
+}
+
+/* Neither a listing nor a new file needs the holder or any log, and every closed file has its name. */
+static void guest_is_lost(void)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	bool is_named = false;
+	struct text old;
+	NsInode dir, n;
+
+	job.is_guest = true;
+	start(1);
+	world.one_lost_reply_in = UINT64_MAX;
+	keep_writing();
+	lose_holder();
+	int64_t lost_ns = fibers.now_ns;
+
+	if (below(2))
+		world.nodes[0].gone_ns = lost_ns;
+	CLEANUP(ns_reply_free) NsReply *poll = ask_replica((NsRequest){NS_REQUEST(POLL)});
+
+	require(poll->totals->delegations, "nothing was delegated");
+	require(find(enter(1), "out", &dir) == 0 && read_file(enter(1), "out/stored", &old) == 0 &&
+			fibers.now_ns - lost_ns < NS_PER_S,
+		"an older file was held up");
+	require(volume_list(enter(1), dir.id, "", 0, &page) == 0 &&
+			write_new(enter(1), "out/next", "next") == 0 &&
+			fibers.now_ns - lost_ns < NS_TAKE_OVER_NS + NS_PER_S,
+		"the directory was unusable");
+	for (unsigned i = 0; i < job.ended; i++)
+		require(!job.acknowledged[i] || find(enter(1), path_of(i).s, &n) == 0,
+			"the closed file %s has no name", path_of(i).s);
+	fiber_sleep(60 * NS_PER_S);
+	require(volume_each_lost(enter(1), false, note_lost, &is_named, NULL) == 0 && !is_named,
+		"the directory is listed as lost");
+}
+
+static void guest_is_lost_unnoticed(void)
+{
+	job.is_guest = true;
+	start(2);
+	keep_writing();
+	lose_holder();
+	fiber_sleep(60 * NS_PER_S);
+	require_stored(job.ended);
+}
+
+static void guest_loses_a_name(void)
+{
+	struct volume_file *first, *second;
+	struct text read = {""};
+
+	job.is_guest = job.must_succeed = true;
+	start(1 + (uint32_t)below(2));
+	write_burst_and_stop();
+	require(create_file(enter(0), "out/lock", &first) == 0 && append(first, "first") == 0,
+		"the first create failed");
+	fibers.frozen_until_ns[1] = fibers.now_ns + 20 * NS_PER_S;
+	bool is_taken = below(2) && create_file(enter(1), "out/lock", &second) == 0;
+
+	require(!is_taken || (append(second, "second") == 0 && volume_sync_closed(second) == 0),
+		"the second writer failed");
+	(void)find(enter(1), "out/absent", &(NsInode){NS_INIT(inode)});
+	(void)enter(0);
+	fiber_sleep(NS_PER_S);
+	require((volume_sync_closed(first) == 0) == !is_taken, "the lock file has not exactly one owner");
+	require(read_file(enter(1), "out/lock", &read) == 0 &&
+			strcmp(read.s, is_taken ? "second" : "first") == 0,
+		"it has \"%s\"", read.s);
+}
+
+/* The new file replaces an object, so it must not count as closed before the files of the burst. */
+static void guest_reuses_a_deleted_name(void)
+{
+	struct volume_file *f;
+	NsInode n;
+
+	job.is_guest = job.must_succeed = true;
+	start(2);
+	world.one_lost_reply_in = UINT64_MAX;
+	require(find(enter(1), "out/stored", &n) == 0 && remove_path(enter(1), "out/stored", false) == 0,
+		"the deletion failed");
+	write_burst_and_stop();
+	bool is_pending = object_at("out/stored") != NULL;
+
+	require(create_file(enter(0), "out/stored", &f) == 0 && find(enter(0), "out/stored", &n) == 0,
+		"the create failed");
+	require(!is_pending || !n.delegation, "the holder has answered for a name whose deletion is pending");
+	require(append(f, "new") == 0 && volume_sync_closed(f) == 0, "the write failed");
+	volume_close(f, true);
+	finish();
+	require(strcmp(object_at("out/stored")->text, "new") == 0, "the store has the old object");
+}
+
+#define GUEST_SCENARIO(name, scenario, count) \
+	static void name##_as_guest(void)     \
+	{                                     \
+		job.is_guest = true;          \
+		scenario();                   \
+	}                                     \
+	SCENARIO(name, name##_as_guest, count)
+
 #define SCENARIO(name, scenario, count)              \
 	static void name(UNUSED void **state)        \
 	{                                            \
@@ -503,6 +630,18 @@ SCENARIO(a_silent_holder_delays_no_other_directory, neighbor_of_silent_holder, S
 SCENARIO(quotas_hold_in_a_burst, burst_beyond_quota, 1)
 SCENARIO(close_fails_without_the_name_or_the_copies, scratch_reports_failures, SCHEDULES / 15)
 SCENARIO(a_restore_ends_delegations_and_keeps_their_data, restore_during_burst, SCHEDULES / 15)
+SCENARIO(a_file_in_an_existing_directory_needs_one_call, guest_burst, SCHEDULES / 15)
+SCENARIO(an_existing_directory_outlives_its_only_writer, guest_is_lost, SCHEDULES / 7)
+SCENARIO(files_in_an_existing_directory_are_stored_without_their_writer, guest_is_lost_unnoticed,
+	 SCHEDULES / 15)
+SCENARIO(close_fails_if_the_name_in_an_existing_directory_was_taken, guest_loses_a_name, SCHEDULES / 7)
+SCENARIO(the_masters_create_a_name_whose_deletion_is_pending, guest_reuses_a_deleted_name, SCHEDULES / 15)
+GUEST_SCENARIO(another_node_sees_each_file_in_an_existing_directory, second_node_looks, SCHEDULES / 15)
+GUEST_SCENARIO(files_in_an_existing_directory_survive_faults, faults_during_burst, SCHEDULES / 5)
+GUEST_SCENARIO(a_stalled_writer_goes_on_in_an_existing_directory, holder_stalls, SCHEDULES / 15)
+GUEST_SCENARIO(commit_files_wait_for_files_in_an_existing_directory, commit_by_second_node, SCHEDULES / 15)
+GUEST_SCENARIO(an_existing_directory_is_renamed_with_its_new_files, parent_is_renamed, SCHEDULES / 15)
+GUEST_SCENARIO(a_restore_keeps_the_data_in_an_existing_directory, restore_during_burst, SCHEDULES / 15)
 
 int main(int argc, char **argv)
 {
@@ -522,6 +661,17 @@ int main(int argc, char **argv)
 		cmocka_unit_test(quotas_hold_in_a_burst),
 		cmocka_unit_test(close_fails_without_the_name_or_the_copies),
 		cmocka_unit_test(a_restore_ends_delegations_and_keeps_their_data),
+		cmocka_unit_test(a_file_in_an_existing_directory_needs_one_call),
+		cmocka_unit_test(an_existing_directory_outlives_its_only_writer),
+		cmocka_unit_test(files_in_an_existing_directory_are_stored_without_their_writer),
+		cmocka_unit_test(close_fails_if_the_name_in_an_existing_directory_was_taken),
+		cmocka_unit_test(the_masters_create_a_name_whose_deletion_is_pending),
+		cmocka_unit_test(another_node_sees_each_file_in_an_existing_directory),
+		cmocka_unit_test(files_in_an_existing_directory_survive_faults),
+		cmocka_unit_test(a_stalled_writer_goes_on_in_an_existing_directory),
+		cmocka_unit_test(commit_files_wait_for_files_in_an_existing_directory),
+		cmocka_unit_test(an_existing_directory_is_renamed_with_its_new_files),
+		cmocka_unit_test(a_restore_keeps_the_data_in_an_existing_directory),
 	};
 
 	if (argc > 1)

@@ -94,8 +94,10 @@ int delegated_tree_add(struct delegated_tree *tree, NsReply *grant)
 		return 0;
 	if (!tree->delegation.id) {
 		tree->format = grant->format;
-		tree->delegation =
-			(NsDelegation){.id = d->id, .first_inode = d->first_inode, .inodes = d->inodes};
+		tree->delegation = (NsDelegation){.id = d->id,
+						  .first_inode = d->first_inode,
+						  .inodes = d->inodes,
+						  .synchronous = d->synchronous};
 		tree->totals = (NsTotals){NS_INIT(totals), .clock_ns = d->granted_ns,
 					  .restored_ns = grant->totals->restored_ns,
 					  .policy = grant->totals->policy};
@@ -248,6 +250,8 @@ static void run_mutation(struct txn *t)
 		    -EREMOTE);
 	switch (q->op) {
 	case NS_OP(CREATE):
+		/* A new directory can get a delegation that waits only for the logs. */
+		txn_require(t, !t->delegation->synchronous || !S_ISDIR(q->attributes->mode), -EREMOTE);
 		require_absent(t, q->inode, q->path);
 		ns_op_create(t);
 		t->reply.path = check_new_path(t, t->reply.inode);

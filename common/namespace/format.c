@@ -32,7 +32,7 @@ static bool is_format_3(const NsRequest *q)
 
 static bool is_format_4(const NsRequest *q)
 {
-	return !q->checks_markers;
+	return !q->checks_markers && !q->synchronous;
 }
 
 bool ns_format_accepts(uint32_t format, const NsRequest *q)

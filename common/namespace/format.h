@@ -97,6 +97,7 @@ enum ns_behavior {
 	NS_CANCELED_DELETIONS, /* A DISCARD can be limited to a deletion */
 	NS_BLOB_COUNTS,        /* Queries count the blobs of absent holders */
 	NS_IMPORTED_ATTRIBUTES, /* An import brings the modes of files, and directories and their times follow the store */
+	NS_SYNCHRONOUS_DELEGATIONS, /* Any directory can be delegated to a node that acknowledges only what the masters have */
 };
 
 /* The first format that has @behavior. */

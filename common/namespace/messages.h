@@ -85,7 +85,10 @@ typedef Larder__Ns__Xattr NsXattr;
 #define NS_LINKS_MAX        1000u
 #define NS_XATTR_BYTES      (16u << 10) /* of all names and values of a file */
 
-#define NS_DELEGATION_NS       (4 * NS_SECOND) /* its holder uses a delegation for at most so long after asking */
+#define NS_DELEGATION_NS (4 * NS_SECOND) /* its holder uses a delegation for at most so long after asking */
+#define LISTING_STALE    1 /* as Inode.listed_ns: complete, but to be refreshed at the next use */
+#define NS_TAKE_OVER_NS \
+	(NS_DELEGATION_NS * 3 / 2) /* clocks differ, and the holder needs a moment to return it */
 #define NS_DELEGATION_BITS     ((UINT64_C(1) << 48) - 1)
 #define NS_DELEGATED_NAMES_MAX 65536u /* a larger directory is not delegated */
 

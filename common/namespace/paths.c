@@ -3,8 +3,6 @@
 #include "common/base/hash.h"
 #include "common/namespace/paths.h"
 
-#define KEY_PATH_BYTES ((size_t)400) /* of a longer path, a key has this prefix and a hash */
-
 struct key key_with_path(struct key k, const char *path)
 {
 	size_t len = strlen(path);

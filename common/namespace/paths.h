@@ -6,6 +6,8 @@
 
 #include "common/namespace/txn.h"
 
+#define KEY_PATH_BYTES ((size_t)400) /* of a longer path, a key has this prefix and a hash */
+
 /* Appends @path to @k; of a long one, a prefix and a hash. */
 struct key key_with_path(struct key k, const char *path);
 struct scan scan_paths(struct txn *t, enum table table,

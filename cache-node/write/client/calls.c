@@ -306,6 +306,14 @@ static int fail_for_delegation(struct volume *v, const NsDelegation *d)
 	return volume_fail(v, "a directory is unavailable", err.text);
 }
 
+int volume_end_synchronous(struct volume *v, uint64_t id)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	return send_once(v, NULL, (NsRequest){NS_REQUEST(RETURN), .delegation = id, .synchronous = true},
+			 &reply);
+}
+
 /* Waits before the request is sent again to which @reply says EINPROGRESS. */
 static int await_turn(struct volume *v, struct wait *w, const NsReply *reply)
 {
@@ -313,6 +321,9 @@ static int await_turn(struct volume *v, struct wait *w, const NsReply *reply)
 
 	if (d) {
 		v->hooks->recall_delegation(v, d->id);
+		if (d->synchronous && reply->now_ns - d->granted_ns >= NS_TAKE_OVER_NS &&
+		    volume_end_synchronous(v, d->id) == 0)
+			return 0;
 		/* All calls share one wait for a silent holder. Time without the masters does not count. */
 		int64_t silent_ns = MIN(reply->now_ns - d->granted_ns, client_contact_ns(v));
 		w->deadline_ns =

@@ -10,52 +10,87 @@
 #define DIRECTORIES_MAX 128u
 #define MISSES_MAX      6u /* each doubles the burst that the next delegation needs */
 
-static void note_miss(struct volume_delegations *all)
+enum kind { KIND_NONE, KIND_LOGGED, KIND_SYNCHRONOUS };
+
+static void note_miss(struct delegation_demand *demand)
 {
-	all->misses = MIN(all->misses + 1, MISSES_MAX);
-	all->creates.count = 0;
+	demand->misses = MIN(demand->misses + 1, MISSES_MAX);
+	demand->creates.count = 0;
 }
 
 void delegation_note_end(struct delegation *d)
 {
 	struct volume *v = d->volume;
+	struct delegation_demand *demand =
+		d->is_synchronous ? &v->delegations->synchronous_demand : &v->delegations->logged_demand;
 
 	ASSERT_LOCKED(&v->delegations->lock);
-	if (d->creates < v->all->config.burst_files)
-		note_miss(v->delegations);
+	/* Others use that directory too, and must not have to recall it again and again. */
+	if (d->creates < v->all->config.burst_files || (d->is_synchronous && d->was_recalled))
+		note_miss(demand);
 	else
-		v->delegations->misses = 0;
+		demand->misses = 0;
 	d->state = DELEGATION_ENDED;
 	v->delegations->current = NULL;
 	v->all->delegation_count--;
 }
 
-static bool is_wanted(struct volume *v, uint64_t dir)
+static bool is_burst(const struct volume *v, struct delegation_demand *demand)
+{
+	if (clock_mono_ns() - demand->creates.last_ns > NS_PER_S)
+		demand->misses = 0;
+	return write_burst_add(&demand->creates) > v->all->config.burst_files << demand->misses;
+}
+
+/* The kernel has just looked the directory up, so it is cached unless it was delegated, or other nodes keep changing it. */
+static enum kind kind_for(struct volume *v, uint64_t dir)
+{
+	struct volume_delegations *all = v->delegations;
+	CLEANUP(ns_reply_free) NsReply *known = lease_cache_inode(volume_cache(v), dir, false);
+
+	if (!known)
+		return dir == all->synchronous_dir ? KIND_SYNCHRONOUS : KIND_LOGGED;
+	if (known->inode->entries > NS_DELEGATED_NAMES_MAX || known->inode->rights_unknown)
+		return KIND_NONE;
+	if (known->inode->maker == ns_maker(volume_node(v)))
+		return KIND_LOGGED;
+	if (!ns_format_has(v->format, NS_SYNCHRONOUS_DELEGATIONS))
+		return KIND_NONE;
+	all->synchronous_dir = dir;
+	return KIND_SYNCHRONOUS;
+}
+
+/* A node has one delegation at a time, and a logged one is faster. So it asks for a synchronous one only after a burst that has
+ * neither made a directory nor used one of its own, and gives that up for them. */
+static enum kind wanted_kind(struct volume *v, const NsRequest *q)
 {
 	struct volume_delegations *all = v->delegations;
 
 	LOCK_GUARD(&all->lock);
-	const struct delegation *d = all->current;
-	if (clock_mono_ns() - all->creates.last_ns > NS_PER_S)
-		all->misses = 0;
-	bool is_burst = write_burst_add(&all->creates) > v->all->config.burst_files << all->misses;
+	struct delegation *d = all->current;
+	bool is_covered = d && delegated_tree_has(d->tree, q->inode);
+	enum kind held = !d ? KIND_NONE : d->is_synchronous ? KIND_SYNCHRONOUS : KIND_LOGGED;
+	enum kind kind = is_covered ? held : kind_for(v, q->inode);
+	bool pays = is_burst(v, &all->logged_demand);
+
+	if (kind == KIND_SYNCHRONOUS && S_ISDIR(q->attributes->mode))
+		kind = KIND_NONE;
+	if (kind == KIND_SYNCHRONOUS)
+		pays = is_burst(v, &all->synchronous_demand);
+	else
+		all->synchronous_demand.creates.count = 0;
 	if (!d)
-		return is_burst;
-	return d->state == DELEGATION_OPEN && !delegated_tree_has(d->tree, dir) &&
-	       d->refused[dir % REFUSALS_MAX] != dir;
-}
-
-/* The kernel has just looked the directory up, so it is cached unless other nodes keep changing it. */
-static bool may_be_granted(struct volume *v, uint64_t dir)
-{
-	CLEANUP(ns_reply_free) NsReply *known = lease_cache_inode(volume_cache(v), dir, false);
-
-	return !known || (known->inode->maker == ns_maker(volume_node(v)) &&
-			  known->inode->entries <= NS_DELEGATED_NAMES_MAX);
+		return pays ? kind : KIND_NONE;
+	if (held == KIND_SYNCHRONOUS && kind == KIND_LOGGED && pays)
+		delegation_stop(d);
+	return kind == held && d->state == DELEGATION_OPEN && !is_covered &&
+			       d->refused[q->inode % REFUSALS_MAX] != q->inode
+		       ? kind
+		       : KIND_NONE;
 }
 
 /* It has one reference, for its sender. */
-static struct delegation *delegation_new(struct volume *v)
+static struct delegation *delegation_new(struct volume *v, bool is_synchronous)
 {
 	struct delegation *d = v->all->delegation_count++ < HELD_MAX ? mem_alloc(sizeof *d) : NULL;
 	struct delegated_tree *tree = d ? delegated_tree_new() : NULL;
@@ -69,6 +104,7 @@ static struct delegation *delegation_new(struct volume *v)
 				 .id = (random_id() & NS_DELEGATION_BITS) | 1,
 				 .session = lease_cache_session(volume_cache(v)),
 				 .restored_ns = volume_totals(v).restored_ns,
+				 .is_synchronous = is_synchronous,
 				 .refs = 1,
 				 .tree = tree,
 				 .until_ns = clock_boot_ns() + NS_DELEGATION_NS,
@@ -79,16 +115,16 @@ static struct delegation *delegation_new(struct volume *v)
 }
 
 /* A reference to the delegation that is to get a directory, or NULL. */
-static struct delegation *join_or_make(struct volume *v, bool *ret_is_new)
+static struct delegation *join_or_make(struct volume *v, bool is_synchronous, bool *ret_is_new)
 {
 	struct volume_delegations *all = v->delegations;
 
 	LOCK_GUARD(&all->lock);
 	*ret_is_new = !all->current;
-	struct delegation *d = all->current = all->current ? all->current : delegation_new(v);
+	struct delegation *d = all->current = all->current ? all->current : delegation_new(v, is_synchronous);
 	if (d && ++d->directories > DIRECTORIES_MAX)
 		delegation_stop(d);
-	if (!d || (!*ret_is_new && d->state != DELEGATION_OPEN))
+	if (!d || d->is_synchronous != is_synchronous || (!*ret_is_new && d->state != DELEGATION_OPEN))
 		return NULL;
 	d->refs++;
 	return d;
@@ -102,7 +138,8 @@ static int begin_logs(struct delegation *d)
 	struct namespace_reply batch = {0};
 	struct log_range range = {0};
 	/* With one log, its directories would be unusable while this node is away. */
-	size_t logs = MAX(volume_spec(v)->write.replicas, replicas_pool(v).others ? 2u : 1u);
+	size_t logs =
+		MAX(volume_spec(v)->write.replicas, replicas_pool(v).others && !d->is_synchronous ? 2u : 1u);
 	int r = replicas_choose(v, d->id, logs, &d->logs);
 
 	if (!r)
@@ -111,7 +148,7 @@ static int begin_logs(struct delegation *d)
 	begin.boot = v->all->boot;
 	if (!r)
 		r = write_log_add(v, &begin, NULL, &range);
-	if (!r)
+	if (!r && !d->is_synchronous)
 		r = write_log_replicate(v, &d->logs, (struct slice){batch.bytes, batch.len}, range);
 	(void)mem_free(batch.bytes);
 	return r;
@@ -123,7 +160,9 @@ static void ask_for(struct delegation *d, uint64_t dir)
 	int64_t asked_ns = clock_boot_ns();
 	int r = volume_send(d->volume, &(struct volume_once){0},
 			    (NsRequest){NS_REQUEST(DELEGATE), .delegation = d->id, .inode = dir,
-					.logs = d->logs.names, .n_logs = d->logs.count},
+					.logs = d->logs.names,
+					.n_logs = d->is_synchronous ? 1 : d->logs.count,
+					.synchronous = d->is_synchronous},
 			    &grant);
 
 	LOCK_GUARD(&d->volume->delegations->lock);
@@ -138,21 +177,25 @@ static void ask_for(struct delegation *d, uint64_t dir)
 	}
 }
 
-void delegation_consider(struct volume *v, uint64_t dir)
+void delegation_consider(struct volume *v, const NsRequest *q)
 {
 	bool is_new;
 
 	if (v->all->config.without_delegation || !ns_format_has(v->format, NS_DELEGATIONS) ||
-	    volume_writes_through(v) || !is_wanted(v, dir) || !lease_cache_session(volume_cache(v)) ||
-	    !may_be_granted(v, dir) || !replicas_pool(v).has_self || volume_is_nearly_full(v))
+	    volume_writes_through(v))
 		return;
-	CLEANUP(delegation_unref) struct delegation *d = join_or_make(v, &is_new);
+	enum kind kind = wanted_kind(v, q);
+
+	if (kind == KIND_NONE || !lease_cache_session(volume_cache(v)) || !replicas_pool(v).has_self ||
+	    volume_is_nearly_full(v))
+		return;
+	CLEANUP(delegation_unref) struct delegation *d = join_or_make(v, kind == KIND_SYNCHRONOUS, &is_new);
 	if (!d)
 		return;
 	if (is_new)
 		write_log_pin(v, &d->pin, false);
 	if (!is_new || begin_logs(d) == 0)
-		ask_for(d, dir);
+		ask_for(d, q->inode);
 	else
 		delegation_recall_own(v, d->id);
 	if (is_new)

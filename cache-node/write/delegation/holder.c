@@ -72,8 +72,10 @@ void delegation_recall_own(struct volume *v, uint64_t id)
 	LOCK_GUARD(&v->delegations->lock);
 	struct delegation *d = v->delegations->current;
 
-	if (d && (!id || d->id == id))
-		delegation_stop(d);
+	if (!d || (id && d->id != id))
+		return;
+	d->was_recalled |= d->state == DELEGATION_OPEN;
+	delegation_stop(d);
 }
 
 /* A new session may have lost a recall, or follows a `larder sync`. */
@@ -162,18 +164,32 @@ static NsReply *apply(struct delegation *d, NsRequest q, struct record *r, NsLog
 	return delegated_tree_apply(d->tree, q, r->request, &r->len);
 }
 
+static int append_to_log(struct delegation *d, struct record *r, const NsLogRecord *entry,
+			 struct log_range *range)
+{
+	const NsLogRecord blob = {NS_INIT(log_record), .blob = entry->blob, .data = entry->data,
+				  .label = entry->label};
+	bool has_replicas = d->logs.count > 1;
+	int result =
+		write_log_add(d->volume, entry, has_replicas && !d->is_synchronous ? &r->batch : NULL, range);
+
+	return !result && has_replicas && d->is_synchronous && entry->blob
+		       ? write_log_add(d->volume, &blob, &r->batch, NULL)
+		       : result;
+}
+
 /* Takes @r. */
 static void enqueue(struct delegation *d, struct record *r, const NsLogRecord *entry)
 {
 	struct volume_delegations *all = d->volume->delegations;
 	struct log_range range = d->range;
-	int logged = write_log_add(d->volume, entry, d->logs.count > 1 ? &r->batch : NULL, &range);
+	int logged = append_to_log(d, r, entry, &range);
 	struct record *smaller = mem_resize(r, 1, sizeof *r + r->len);
 
 	r = smaller ? smaller : r;
 	volume_count_uncommitted(d->volume, r->staged_bytes);
 	LOCK_GUARD(&all->lock);
-	if (list_empty(&d->queue))
+	if (list_empty(&d->queue) && !d->is_synchronous)
 		(void)pthread_cond_signal(&all->work);
 	list_push_back(&d->queue, &r->link);
 	d->queued = r->sequence;
@@ -250,7 +266,12 @@ NsReply *delegation_commit(struct volume *v, NsRequest q, void *data, struct blo
 	q.blobs = &(NsBlob *){&held};
 	q.node = ns_text(volume_node(v));
 	volume_fit_request(v, &q);
-	return mutate(d, &q, entry, ret_recorded);
+	NsReply *reply = mutate(d, &q, entry, ret_recorded);
+
+	/* The masters may have refused it for its blob, so the writer has to copy that and send it anew. */
+	if (!reply && *ret_recorded && d->is_synchronous && end(d) == 0)
+		*ret_recorded = false;
+	return reply;
 }
 
 static uint64_t last_record_for(struct delegation *d, uint64_t id)
@@ -319,7 +340,7 @@ int delegation_answer(struct volume *v, const NsRequest *q, bool is_repeated, Ns
 		return 0;
 	int r = await(v, has_recovered, v->delegations);
 	if (!r && q->op == NS_OP(CREATE) && q->inode > NS_UPLOADS && !q->prefixes && !is_repeated)
-		delegation_consider(v, q->inode);
+		delegation_consider(v, q);
 	CLEANUP(delegation_unref) struct delegation *d = r ? NULL : current_of(v);
 	if (!d)
 		return r;

@@ -30,12 +30,15 @@ struct delegation {
 	struct volume *volume;
 	uint64_t id, session;
 	int64_t restored_ns;
+	bool is_synchronous; /* a record is durable once the masters have it; other logs get only blobs */
 	struct holders logs; /* this node first */
 	struct log_pin pin;
 
 	unsigned refs;
 	enum { DELEGATION_STARTING, DELEGATION_OPEN, DELEGATION_ENDING, DELEGATION_ENDED } state;
 	enum { LOGS_IDLE, LOGS_SYNCING, LOGS_FAILED } logs_state;
+	bool is_sending; /* a writer has taken records from the queue, and may put them back */
+	bool was_recalled;
 	struct delegated_tree *tree; /* owned */
 	int64_t until_ns, used_ns;   /* by clock_boot_ns() */
 	int64_t clock_offset_ns;     /* from there to the masters' clock, or a little less */
@@ -47,6 +50,12 @@ struct delegation {
 	unsigned creates, directories;
 	uint8_t pushed[PEER_RECORDS_MAX]; /* only for the thread that syncs the logs */
 	uint64_t refused[REFUSALS_MAX];   /* directories, by their ids */
+};
+
+/* For one kind of delegation. */
+struct delegation_demand {
+	struct write_burst creates;
+	unsigned misses; /* delegations in a row that were not worth their cost */
 };
 
 struct volume_delegations {
@@ -62,8 +71,8 @@ struct volume_delegations {
 	pthread_mutex_t lock;        /* guards the rest */
 	pthread_cond_t work, synced; /* for the sender; for writers */
 	struct delegation *current;  /* a reference, or NULL */
-	struct write_burst creates;
-	unsigned misses; /* delegations in a row that were not worth their cost */
+	struct delegation_demand logged_demand, synchronous_demand;
+	uint64_t synchronous_dir; /* the last one that was found to need that kind */
 };
 
 /* ---- holder.c ---- */
@@ -77,8 +86,8 @@ void delegation_stop(struct delegation *d);
 
 /* ---- grant.c ---- */
 
-/* Before a CREATE in @dir: asks for that directory, if this node is creating many files. */
-void delegation_consider(struct volume *v, uint64_t dir);
+/* Before the CREATE @q: asks for its directory, if this node is creating many files. */
+void delegation_consider(struct volume *v, const NsRequest *q);
 
 /* Under the lock: @d is no longer the current one. */
 void delegation_note_end(struct delegation *d);
@@ -89,7 +98,7 @@ void delegation_note_end(struct delegation *d);
 MUST_CHECK struct record *record_new(size_t len);
 void record_free(struct volume *v, struct record *r);
 
-/* Waits until all logs have the records up to @sequence. False if one has failed, which ends @d. */
+/* Waits until the records up to @sequence are durable. False if that has failed, which ends @d. */
 bool delegation_make_durable(struct delegation *d, uint64_t sequence);
 
 /* Runs delegation.sender, and takes a reference. */

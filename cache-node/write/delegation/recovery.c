@@ -9,10 +9,6 @@
 #include "cache-node/write/delegation/private.h"
 #include "common/base/mem.h"
 
-#define TAKE_OVER_NS            \
-	(NS_DELEGATION_NS * 3 / \
-	 2) /* clocks differ in their rates, and the holder needs a moment to return it */
-
 struct logged {
 	struct list link;
 	uint64_t id;
@@ -47,7 +43,8 @@ static struct logged *add(struct volume *v, uint64_t id, bool is_found)
 
 	if (!d)
 		return NULL;
-	*d = (struct logged){.id = id, .is_fenced = is_found, .take_over_ns = clock_mono_ns() + TAKE_OVER_NS};
+	*d = (struct logged){
+		.id = id, .is_fenced = is_found, .take_over_ns = clock_mono_ns() + NS_TAKE_OVER_NS};
 	write_log_pin(v, &d->pin, is_found);
 	list_push_back(&v->delegations->logged, &d->link);
 	note_first(v->delegations);
@@ -249,7 +246,8 @@ int delegations_take_over(struct volume *v)
 	int r = v->stopping ? -ECANCELED : volume_send(v, NULL, (NsRequest){NS_REQUEST(POLL)}, &poll);
 
 	for (size_t i = 0; !r && i < poll->n_delegations; i++)
-		r = report_missing_logs(v, poll->delegations[i]);
+		r = poll->delegations[i]->synchronous ? volume_end_synchronous(v, poll->delegations[i]->id)
+						      : report_missing_logs(v, poll->delegations[i]);
 	return r ? r : settled;
 }
 
@@ -292,7 +290,7 @@ static int note_found(void *volume, const NsLogRecord *record, UNUSED struct sli
 		d->role = record->boot == v->all->boot ? ROLE_HOLDER : ROLE_HOLDER_BEFORE_REBOOT;
 	/* After a power cut, a damaged last record looks like an unsynced one, so a replica gets the first turn. */
 	if (d && d->role == ROLE_HOLDER_BEFORE_REBOOT)
-		d->take_over_ns += volume_spec(v)->write.replicas > 1 ? NS_DELEGATION_NS : -TAKE_OVER_NS;
+		d->take_over_ns += volume_spec(v)->write.replicas > 1 ? NS_DELEGATION_NS : -NS_TAKE_OVER_NS;
 	note_first(v->delegations);
 	return d ? 0 : -ENOMEM;
 }

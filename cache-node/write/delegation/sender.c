@@ -58,6 +58,18 @@ static uint64_t take_unpushed(struct delegation *d, uint8_t *out, size_t *ret_le
 	return last;
 }
 
+static void end_sync(struct delegation *d, bool has_succeeded, uint64_t last)
+{
+	if (!has_succeeded || d->logs_state == LOGS_FAILED) {
+		d->logs_state = LOGS_FAILED;
+		delegation_stop(d);
+	} else {
+		d->logs_state = LOGS_IDLE;
+		d->durable = last;
+	}
+	(void)pthread_cond_broadcast(&d->volume->delegations->synced);
+}
+
 /* One thread does this for all that wait. It releases the lock meanwhile. */
 static void sync_logs(struct delegation *d)
 {
@@ -70,17 +82,12 @@ static void sync_logs(struct delegation *d)
 	(void)pthread_mutex_unlock(&all->lock);
 	int r = write_log_replicate(d->volume, &d->logs, (struct slice){d->pushed, len}, range);
 	(void)pthread_mutex_lock(&all->lock);
-	if (r || d->logs_state == LOGS_FAILED) {
-		d->logs_state = LOGS_FAILED;
-		delegation_stop(d);
-	} else {
-		d->logs_state = LOGS_IDLE;
-		d->durable = last;
-	}
-	(void)pthread_cond_broadcast(&all->synced);
+	end_sync(d, !r, last);
 	if (d->durable >= d->sent + BATCH_PARTS_MAX)
 		(void)pthread_cond_signal(&all->work);
 }
+
+static void send_queued(struct delegation *d);
 
 static bool make_durable(struct delegation *d, uint64_t sequence)
 {
@@ -90,7 +97,7 @@ static bool make_durable(struct delegation *d, uint64_t sequence)
 		if (d->logs_state == LOGS_SYNCING)
 			(void)pthread_cond_wait(&all->synced, &all->lock);
 		else
-			sync_logs(d);
+			(d->is_synchronous ? send_queued : sync_logs)(d);
 	}
 	return d->durable >= sequence;
 }
@@ -166,17 +173,20 @@ struct sending {
 	struct list *records;
 	uint64_t durable;
 	struct wait for_copies;
+	bool is_awaited,
+		has_diverged; /* nothing is acknowledged yet; a result may differ from the holder's */
 };
 
 static int note_reply(void *sending, const NsReply *reply)
 {
-	const struct sending *s = sending;
+	struct sending *s = sending;
 	struct record *r = list_empty(s->records) ? NULL : record_at(s->records->next);
 
 	if (!r || (!reply->lost && reply->sequence < r->sequence))
 		return volume_fail(s->volume, "the masters did not take a logged change",
 				   err_text(-reply->error));
-	if (reply->error && r->sequence <= s->durable)
+	s->has_diverged |= reply->error || reply->lost || reply->stale;
+	if (reply->error && r->sequence <= s->durable && !s->is_awaited)
 		keep_refused(s->volume, r, reply);
 	record_free(s->volume, r);
 	return 0;
@@ -201,14 +211,19 @@ static int send_batch(struct sending *s)
 	return result;
 }
 
-int records_send(struct volume *v, struct list *records, uint64_t durable)
+static int send_all(struct sending *s)
 {
-	struct sending s = {v, records, durable, wait_begin(v, EVENT_NONE, REPLICA_WAIT_NS)};
 	int r = 0;
 
-	while (!r && !list_empty(records))
-		r = send_batch(&s);
+	while (!r && !list_empty(s->records))
+		r = send_batch(s);
 	return r;
+}
+
+int records_send(struct volume *v, struct list *records, uint64_t durable)
+{
+	return send_all(&(struct sending){v, records, durable,
+					  .for_copies = wait_begin(v, EVENT_NONE, REPLICA_WAIT_NS)});
 }
 
 int delegation_send_return(struct volume *v, uint64_t id, uint64_t sequence)
@@ -232,6 +247,46 @@ static void take_records(struct delegation *d, uint64_t last, struct list *ret)
 	d->sent = last;
 }
 
+static bool have_blob(struct list *records)
+{
+	list_for_each (l, records)
+		if (record_at(l)->has_blob)
+			return true;
+	return false;
+}
+
+/* As sync_logs(), for a synchronous delegation. The logs are flushed only for blobs, before the masters hear of those. */
+static void send_queued(struct delegation *d)
+{
+	struct volume_delegations *all = d->volume->delegations;
+	const struct log_range range = d->range;
+	struct list records;
+	struct sending s = {d->volume, &records, UINT64_MAX, .is_awaited = true};
+	size_t len;
+	uint64_t last = take_unpushed(d, d->pushed, &len);
+
+	list_init(&records);
+	take_records(d, last, &records);
+	d->logs_state = LOGS_SYNCING;
+	d->is_sending = true;
+	(void)pthread_mutex_unlock(&all->lock);
+	int r = have_blob(&records)
+			? write_log_replicate(d->volume, &d->logs, (struct slice){d->pushed, len}, range)
+			: 0;
+
+	if (!r)
+		r = send_all(&s);
+	(void)pthread_mutex_lock(&all->lock);
+	while (!list_empty(&records)) {
+		struct list *l = records.prev;
+
+		list_remove(l);
+		list_push_front(&d->queue, l);
+	}
+	d->is_sending = false;
+	end_sync(d, !r && !s.has_diverged, last);
+}
+
 /* Waits for a batch of durable records. False once the delegation ends. */
 static bool next_batch(struct delegation *d, struct list *ret)
 {
@@ -240,8 +295,10 @@ static bool next_batch(struct delegation *d, struct list *ret)
 	LOCK_GUARD(&all->lock);
 	while (d->state == DELEGATION_OPEN) {
 		int64_t now_ns = clock_boot_ns(), end_ns = MIN(d->until_ns, d->used_ns + IDLE_NS);
-		int64_t due_ns =
-			list_empty(&d->queue) ? INT64_MAX : record_at(d->queue.next)->queued_ns + BATCH_NS;
+		/* Each close empties the queue of a synchronous one, so its writers do not wake this thread. */
+		int64_t due_ns = !list_empty(&d->queue) ? record_at(d->queue.next)->queued_ns + BATCH_NS
+				 : d->is_synchronous    ? now_ns + BATCH_NS
+							: INT64_MAX;
 		if (now_ns >= end_ns) {
 			delegation_stop(d);
 		} else if (now_ns < due_ns && d->durable < d->sent + BATCH_PARTS_MAX) {
@@ -264,6 +321,8 @@ static uint64_t take_rest(struct delegation *d, struct list *ret)
 	LOCK_GUARD(&all->lock);
 	(void)pthread_mutex_unlock(&all->order);
 	(void)make_durable(d, d->queued);
+	while (d->is_sending)
+		(void)pthread_cond_wait(&all->synced, &all->lock);
 	take_records(d, d->queued, ret);
 	return d->durable;
 }

@@ -6,8 +6,6 @@
 #include "common/namespace/borrow.h"
 #include "common/namespace/records/records.h"
 
-#define KEY_PATH_BYTES ((size_t)400)
-
 /* A directory's key is a prefix of those below it. */
 static struct key lender_key(struct txn *t, const char *path)
 {

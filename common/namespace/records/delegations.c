@@ -88,7 +88,10 @@ void delegation_check_found(struct txn *t, const NsInode *n)
 {
 	const NsDelegation *d = S_ISDIR(n->mode) ? delegation_find_active(t, n->delegation) : NULL;
 
-	if (!d || !delegation_is_overdue(t, d))
+	/* Every path below the directory leads through it. Its attributes lack only files that are still open. */
+	if (d && d->synchronous && n->delegation != t->q->delegation)
+		delegation_recall(t, d->id);
+	else if (!d || !delegation_is_overdue(t, d))
 		delegation_check(t, n);
 }
 

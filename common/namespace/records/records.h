@@ -13,7 +13,6 @@
 #include "common/namespace/reasons.h"
 
 #define PAGE_RECORDS          1024u /* that one request scans */
-#define LISTING_STALE         1     /* as listed_ns: complete, but to be refreshed at the next use */
 #define ALL_DEFAULTS          (NS_ATTR(MODE) | NS_ATTR(UID) | NS_ATTR(GID))
 #define LISTED_MAX            128u                   /* changes or conflicts in one reply */
 #define DELEGATION_OVERDUE_NS (3 * NS_DELEGATION_NS) /* a replica would have taken it over by then */

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/base/hash.h"
 #include "common/namespace/changes/changes.h"
 #include "common/namespace/mirror/mirror.h"
 #include "common/namespace/records/records.h"
@@ -25,6 +26,7 @@ static NsDelegation *new_delegation(struct txn *t)
 	d->id = t->q->delegation;
 	d->node = t->q->node;
 	d->granted_ns = t->now;
+	d->synchronous = t->q->synchronous;
 	return d;
 }
 
@@ -67,6 +69,39 @@ static int64_t lifetime_of_grant(struct txn *t, const NsInode *dir)
 	return ns;
 }
 
+/* A new file at a path whose deletion is pending is an overwrite, which is ordered by the exact time of its close. So the holder
+ * must take the names in the directory @path that have changes for present. */
+static void add_changed_names(struct txn *t, const char *path)
+{
+	uint32_t *hashes = txn_alloc(t, (t->reply.n_name_hashes + NS_DELEGATED_NAMES_MAX) * sizeof *hashes);
+	struct scan s = change_scan(t, path);
+	size_t count = 0;
+
+	for (const NsChange *c; (c = change_next(t, &s, path));) {
+		const char *name = c->path + strlen(path);
+		size_t len = strcspn(name, "/");
+
+		txn_require(t, count < NS_DELEGATED_NAMES_MAX, -EPERM);
+		hashes[count++] = crc32c(0, name, len);
+		if (!len || !name[len] || strlen(path) + len >= KEY_PATH_BYTES)
+			continue;
+		/* Skips the other changes in that subdirectory. */
+		s.at = change_scan(t, txn_printf(t, "%s%.*s%c", path, (int)len, name, '/' + 1)).at;
+		s.after = false;
+	}
+	for (size_t i = 0; i < t->reply.n_name_hashes; i++)
+		hashes[count++] = t->reply.name_hashes[i];
+	t->reply.name_hashes = hashes;
+	t->reply.n_name_hashes = count;
+}
+
+/* Only a directory that the holder has made may depend on its logs. */
+static bool may_delegate(const struct txn *t, const NsInode *dir)
+{
+	return t->q->synchronous ? S_ISDIR(dir->mode) && dir->id != NS_ROOT && !dir->hidden
+				 : dir->maker == ns_maker(t->q->node) && !dir->implicit;
+}
+
 void ns_op_delegate(struct txn *t)
 {
 	NsInode *dir = t->reply.inode = inode_get(t, t->q->inode);
@@ -74,7 +109,7 @@ void ns_op_delegate(struct txn *t)
 
 	txn_require(t, !d || (d->state == NS_DELEGATION(ACTIVE) && !delegation_is_overdue(t, d)), -ESTALE);
 	txn_require(t,
-		    dir->maker == ns_maker(t->q->node) && t->q->write_back && !dir->implicit &&
+		    may_delegate(t, dir) && t->q->write_back && (!d || d->synchronous == t->q->synchronous) &&
 			    !dir->rights_unknown && dir->entries <= NS_DELEGATED_NAMES_MAX &&
 			    !fence_covers(t, dir->id) && usage_files_left(t, dir) >= INODES_MAX,
 		    -EPERM);
@@ -88,6 +123,8 @@ void ns_op_delegate(struct txn *t)
 	delegation_add_to_reply(t, d = d ? d : begin(t));
 	t->reply.path = path_of(t, dir);
 	t->reply.name_hashes = items_hash_names(t, dir, &t->reply.n_name_hashes);
+	if (d->synchronous && t->q->path_max)
+		add_changed_names(t, t->reply.path);
 	grant_add(t, d->id, dir->id, t->reply.path);
 	if (t->q->path_max)
 		change_add_placeholder(t, d, t->reply.path);
@@ -110,6 +147,11 @@ static void correct_copies(struct txn *t)
 	inode_save(t, n);
 }
 
+static bool may_have_diverged(const NsDelegation *d)
+{
+	return d->synchronous && (d->has_refusal || d->state != NS_DELEGATION(ACTIVE));
+}
+
 /* After a takeover the holder may still have records that it has not acknowledged. They are checked like any request. */
 bool delegation_begin_record(struct txn *t)
 {
@@ -125,6 +167,10 @@ bool delegation_begin_record(struct txn *t)
 		t->delegation = d;
 	else if (d)
 		t->reply.sequence = d->sequence;
+	t->reply.stale = d && !t->delegation && may_have_diverged(d);
+	/* Other nodes have kept its blobs only while the delegation was active. The writer copies them again. */
+	txn_require(t, !t->delegation || !d->synchronous || is_delegated_request(t) || !t->q->n_blobs,
+		    -ESTALE);
 	if (!t->delegation && d && !t->reply.lost && op == NS_OP(COMMIT))
 		correct_copies(t);
 	return t->delegation != NULL;
@@ -133,9 +179,14 @@ bool delegation_begin_record(struct txn *t)
 void delegation_end_record(struct txn *t)
 {
 	t->delegation->sequence = t->q->delegation_sequence;
+	t->delegation->has_refusal |= t->delegation->synchronous && t->reply.error;
 	delegation_save(t, t->delegation);
-	t->reply = (NsReply){NS_INIT(reply), .error = t->reply.error, .now_ns = t->now,
-			     .due_ns = t->reply.due_ns, .sequence = t->delegation->sequence};
+	t->reply = (NsReply){NS_INIT(reply),
+			     .error = t->reply.error,
+			     .now_ns = t->now,
+			     .due_ns = t->reply.due_ns,
+			     .sequence = t->delegation->sequence,
+			     .stale = may_have_diverged(t->delegation)};
 }
 
 static void remove_grants(struct txn *t, uint64_t id)
@@ -190,13 +241,25 @@ static void remove_logs(struct txn *t, NsDelegation *d)
 		record_loss(t, d);
 }
 
+/* The masters have all that its holder has acknowledged. */
+static void end_synchronous(struct txn *t)
+{
+	NsDelegation *d = delegation_find_active(t, t->q->delegation);
+
+	txn_require(t, !d || d->synchronous, -EINVAL);
+	if (d)
+		end(t, d, NS_DELEGATION(TAKEN_OVER));
+}
+
 /* Returning an unknown one keeps a DELEGATE that is still on its way from beginning it. */
 void ns_op_return(struct txn *t)
 {
 	NsDelegation *d = delegation_find(t, t->q->delegation);
 
 	txn_require(t, !d || d->state == NS_DELEGATION(RETURNED) || d->sequence >= t->q->sequence, -ENODATA);
-	if (t->q->exclusive)
+	if (t->q->synchronous)
+		end_synchronous(t);
+	else if (t->q->exclusive)
 		delegation_abandon(t, t->q->delegation);
 	else if (t->q->n_gone && d)
 		remove_logs(t, d);
@@ -209,9 +272,13 @@ void ns_op_return(struct txn *t)
 /* The backup lacks their last files, as it does all later writes. A pending commit file may refer to those. */
 void restore_delegations(struct txn *t)
 {
-	t->totals->restore_lost_files = t->totals->delegations != 0;
-	for (struct scan s = delegation_scan(t); scan_next(t, &s);)
-		remove_grants(t, key_number(&s.at, 0));
+	t->totals->restore_lost_files = false;
+	for (struct scan s = delegation_scan(t); scan_next(t, &s);) {
+		const NsDelegation *d = txn_decode(t, NS_TYPE(delegation), s.value);
+
+		t->totals->restore_lost_files |= !d->synchronous;
+		remove_grants(t, d->id);
+	}
 	for (struct scan s = delegation_scan_ended(t); scan_next(t, &s);)
 		txn_delete(t, s.at);
 }
