@@ -49,9 +49,9 @@ const char *flat_listing_name_prefix(const struct flat_listing *l, const char *p
 /* Whether listings of the directory @prefix expire too soon to be imported ahead of their use. */
 bool listings_expire_soon(const struct freshness *f, const char *prefix);
 
-/* Fetches the keys from the directory that the LIST reply @dir describes on, with the modes of files if the store lists them. @l
- * must not be NULL. False if that has failed. */
-bool flat_listing_fetch(struct flat_listing *l, const NsReply *dir);
+/* Fetches the keys from the directory that the LIST reply @dir describes on; @with_rights, also the modes of files if the store
+ * lists them. @l must not be NULL. False if that has failed. */
+bool flat_listing_fetch(struct flat_listing *l, const NsReply *dir, bool with_rights);
 
 /* Whether the keys at hand include all of the directory @path, which ends in a slash, as in the next two. */
 bool flat_listing_covers(const struct flat_listing *l, const char *path);
@@ -69,11 +69,10 @@ struct key_summary {
 /* False unless the keys at hand include that page, and it is not empty. */
 bool flat_listing_summarize(const struct flat_listing *l, const char *path, struct key_summary *ret);
 
-/* Fetches the keys from the directory that the LIST reply @dir describes on, and visits each directory that has files and lies
- * within them, until @visit returns false. Returns the number of pages that the keys fill. */
+/* Visits each directory that has files and lies within the keys at hand, until @visit returns false. Returns the number of pages
+ * that the keys fill. */
 typedef bool flat_directory_fn(void *ctx, const char *path, const struct directory *children);
-size_t flat_listing_each_directory(struct flat_listing *l, const NsReply *dir, flat_directory_fn *visit,
-				   void *ctx);
+size_t flat_listing_each_directory(struct flat_listing *l, flat_directory_fn *visit, void *ctx);
 
 /*
  * The functions below fill the empty @ret for the directory that the LIST reply @dir describes. They set *ret_began_ns to the

@@ -73,6 +73,47 @@ def test_a_long_listing_reads_each_mode_once_and_then_needs_no_lookups(instance,
     wait_for("a warm walk to get attributes with its listings", walks_without_lookups)
 
 
+def calls(instance, operation):
+    return instance.metric("larder_namespace_requests_total", operation=operation)
+
+
+def test_a_listing_from_the_leases_follows_each_change(instance, origin):
+    fill(origin, ["d/a", "d/b", "d/sub/c"])
+    d = instance.start(writable(origin, extra="  freshness: {listings: 1h, attributes: 1h}\n")).mount / "d"
+
+    def lists_without_the_masters(*names):
+        before = calls(instance, "LIST")
+        assert sorted(os.listdir(d)) == list(names)
+        return calls(instance, "LIST") == before
+
+    def expect(*names):
+        wait_for("a listing from the leases", lambda: lists_without_the_masters(*names))
+    expect("a", "b", "sub")
+    (d / "a").rename(d / "e")
+    expect("b", "e", "sub")
+    (d / "b").rename(d / "sub/b")
+    (d / "f").touch()  # as many entries as before
+    expect("e", "f", "sub")
+    (d / "e").unlink()
+    expect("f", "sub")
+    origin.put("d/g", b"x")
+    instance.cli("sync", "data", check=0)
+    expect("f", "g", "sub")
+
+
+@pytest.mark.slow
+def test_a_walk_renews_expired_directories_without_importing_them(instance, origin):
+    fill(origin)
+    root = instance.start(writable(origin)).mount
+    run("find", root / "t")
+    origin.put("t/5/9/new", b"x")
+    time.sleep(10.5)  # the lifetime of these listings
+    imports, lists = calls(instance, "IMPORT"), asked(instance, "list")
+    assert sorted(run("find", root / "t", "-mindepth", "3", "-printf", "t/%P\n")) == [*TREE, "t/5/9/new"]
+    assert calls(instance, "IMPORT") - imports < DIRECTORIES / 2
+    assert asked(instance, "list") - lists < DIRECTORIES / 2
+
+
 def test_names_can_be_loaded_ahead(instance, origin):
     fill(origin)
     root = instance.start(writable(origin, extra="  freshness: {listings: 1h, attributes: 1h}\n")).mount

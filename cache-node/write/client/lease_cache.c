@@ -3,6 +3,7 @@
 #include <stdatomic.h>
 #include <string.h>
 
+#include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/hash.h"
 #include "common/base/lock.h"
@@ -11,6 +12,7 @@
 #define PROCESS_BYTES_MAX ((size_t)48 << 20)
 #define OWN_BYTES_MIN     ((size_t)256 << 10) /* that each cache may have beyond that */
 #define BUCKETS_MIN       ((size_t)256)
+#define LISTING_NAME      "/" /* in the key of a listing; no entry has it */
 #define OVERHEAD_BYTES    32u /* of the allocator and the table */
 
 struct cached_item {
@@ -22,7 +24,8 @@ struct cached_item {
 	uint16_t ahead_ms; /* so long before until_ns, it expires soon */
 	bool has_extents, omits_names;
 	uint32_t len, extents_len;
-	_Alignas(4) uint8_t bytes[]; /* extents and the encoded inode, or the hashes of names */
+	_Alignas(4) uint8_t
+		bytes[]; /* extents and the encoded inode, or the hashes of names, or the ids of a listing */
 };
 
 void lease_cache_init(struct lease_cache *c, _Atomic size_t *node_bytes)
@@ -162,6 +165,19 @@ static void count_item(struct lease_cache *c, const struct cached_item *e, size_
 	*c->node_bytes += bytes;
 }
 
+/* Takes @e, and frees the item at @at. */
+static void replace_item(struct lease_cache *c, struct cached_item **at, struct cached_item *e)
+{
+	struct cached_item *old = *at;
+
+	e->next = old ? old->next : NULL;
+	*at = e;
+	count_item(c, e, 1);
+	if (old)
+		count_item(c, old, SIZE_MAX);
+	(void)mem_free(old);
+}
+
 bool lease_cache_put(struct lease_cache *c, uint64_t session, const NsCacheItem *item, int64_t asked_ns)
 {
 	uint64_t key = ns_item_key(item->kind, item->id, item->name);
@@ -180,13 +196,7 @@ bool lease_cache_put(struct lease_cache *c, uint64_t session, const NsCacheItem 
 	if (old && (old->clock_ns > e->clock_ns || (old->clock_ns == e->clock_ns && !e->until_ns)))
 		return true;
 	bool differs = !old || !old->until_ns || !e->until_ns || old->value != e->value;
-	e->next = old ? old->next : NULL;
-	*at = e;
-	count_item(c, e, 1);
-	if (old)
-		count_item(c, old, SIZE_MAX);
-	(void)mem_free(old);
-	(void)TAKE(unused);
+	replace_item(c, at, TAKE(unused));
 	return differs;
 }
 
@@ -287,6 +297,11 @@ bool lease_cache_has_fresh_listing(struct lease_cache *c, uint64_t dir, int64_t 
 	       e->until_ns - clock_boot_ns() >= e->ahead_ms * NS_PER_MS;
 }
 
+static NsInode *inode_of(const struct cached_item *e)
+{
+	return larder__ns__inode__unpack(NULL, e->len - e->extents_len, e->bytes + e->extents_len);
+}
+
 static NsReply *reply_of(const struct cached_item *e)
 {
 	NsReply *reply =
@@ -296,7 +311,7 @@ static NsReply *reply_of(const struct cached_item *e)
 
 	if (!reply)
 		return NULL;
-	reply->inode = larder__ns__inode__unpack(NULL, e->len - e->extents_len, e->bytes + e->extents_len);
+	reply->inode = inode_of(e);
 	return reply->inode ? reply : ns_reply_free(reply);
 }
 
@@ -322,4 +337,60 @@ int64_t lease_cache_inode_end(struct lease_cache *c, uint64_t id, int64_t clock_
 	const struct cached_item *e = find(c, NS_ITEM(INODE), id, "");
 
 	return e && e->clock_ns <= clock_ns ? end_of(c, e) : 0;
+}
+
+/* ---- listings ---- */
+
+void lease_cache_note_listing(struct lease_cache *c, const NsReply *page)
+{
+	size_t len = page->n_entries * sizeof(uint64_t);
+	CLEANUP(mem_free) void *unused = page->more ? NULL : mem_alloc(sizeof(struct cached_item) + len);
+	struct cached_item *e = unused;
+
+	if (!e)
+		return;
+	*e = (struct cached_item){.key = ns_item_key(NS_ITEM(NAMES), page->inode->id, LISTING_NAME),
+				  .len = (uint32_t)len};
+	for (size_t i = 0; i < page->n_entries; i++)
+		put_le64(e->bytes + i * sizeof(uint64_t), page->entries[i]->id);
+	LOCK_GUARD(&c->lock);
+	if (c->session && make_room(c))
+		replace_item(c, place_of(c, e->key), TAKE(unused));
+}
+
+/* Adds the inode @id to @page, which has room. False unless it is leased, and so is its name in that directory. */
+static bool add_leased_entry(const struct lease_cache *c, NsReply *page, uint64_t id, int64_t now_ns)
+{
+	const struct cached_item *e = find(c, NS_ITEM(INODE), id, "");
+	NsInode *n = e && e->until_ns > now_ns ? inode_of(e) : NULL;
+
+	if (!n)
+		return false;
+	page->entries[page->n_entries++] = n;
+	const struct cached_item *name = find(c, NS_ITEM(NAME), page->inode->id, n->name);
+
+	return name && name->until_ns && name->value == id && !n->hidden;
+}
+
+/* Nothing revokes the list of ids. It is complete as long as each of them still has a name there, and the directory has no more. */
+NsReply *lease_cache_listing(struct lease_cache *c, uint64_t dir)
+{
+	LOCK_GUARD(&c->lock);
+	const struct cached_item *ids = find(c, NS_ITEM(NAMES), dir, LISTING_NAME),
+				 *own = find(c, NS_ITEM(INODE), dir, "");
+	CLEANUP(ns_reply_free)
+	NsReply *page =
+		ids && end_of(c, own) && end_of(c, find(c, NS_ITEM(NAMES), dir, "")) ? reply_of(own) : NULL;
+	size_t count = page ? ids->len / sizeof(uint64_t) : 0;
+	int64_t now_ns = clock_boot_ns();
+
+	if (!page || page->inode->entries != count ||
+	    page->inode->listed_ns <= MAX(page->inode->changed_ns, LISTING_STALE))
+		return NULL;
+	page->entries = count ? mem_calloc(count, sizeof(NsInode *)) : NULL;
+	for (size_t i = 0; i < count; i++)
+		if (!page->entries ||
+		    !add_leased_entry(c, page, get_le64(ids->bytes + i * sizeof(uint64_t)), now_ns))
+			return NULL;
+	return TAKE(page);
 }

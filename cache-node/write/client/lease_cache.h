@@ -65,6 +65,13 @@ NsReply *lease_cache_last_inode(struct lease_cache *c, uint64_t id);
 /* Until when the inode @id is known to be as it was at @clock_ns, unless revoked; else 0. */
 int64_t lease_cache_inode_end(struct lease_cache *c, uint64_t id, int64_t clock_ns);
 
+/* Remembers which inodes the LIST reply @page has, if it is the only page of its directory. */
+void lease_cache_note_listing(struct lease_cache *c, const NsReply *page);
+
+/* What a LIST of @dir would give now, without its path and in no certain order, which the caller frees; NULL unless all of that is
+ * leased. */
+NsReply *lease_cache_listing(struct lease_cache *c, uint64_t dir);
+
 /* Whether it has the names of @dir, as of the masters' @clock_ns or later, and they do not expire soon. */
 bool lease_cache_has_fresh_listing(struct lease_cache *c, uint64_t dir, int64_t clock_ns);
 

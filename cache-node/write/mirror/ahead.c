@@ -16,8 +16,8 @@
 
 struct subtree {
 	struct volume *volume;
-	struct flat_listing *keys; /* owned; may be NULL */
-	int64_t fetched_ns;
+	struct flat_listing *keys;    /* owned; may be NULL */
+	int64_t fetched_ns, began_ns; /* the second by the masters' clock, before the keys were fetched */
 	mirror_fetched_fn *report;
 	void *ctx;
 };
@@ -43,6 +43,12 @@ static int list_known(struct volume *v, uint64_t dir, NsReply **ret)
 	return volume_send(v, NULL, (NsRequest){NS_REQUEST(LIST), .inode = dir, .importing = true}, ret);
 }
 
+static bool is_renewed(const struct subtree *s, const NsInode *dir)
+{
+	return dir->listed_ns &&
+	       lease_cache_has_fresh_listing(volume_cache(s->volume), dir->id, s->began_ns + 1);
+}
+
 /* Imports @dir, whose path ends in a slash, and then those of its subdirectories that the keys cover. */
 /* NOLINTNEXTLINE(misc-no-recursion): DEPTH_MAX bounds it */
 static int import_subtree(struct subtree *s, const NsInode *dir, const char *path, unsigned depth)
@@ -51,7 +57,8 @@ static int import_subtree(struct subtree *s, const NsInode *dir, const char *pat
 	struct volume *v = s->volume;
 	bool is_covered = flat_listing_covers(s->keys, path);
 
-	int r = volume_import_ahead(v, is_covered ? s->keys : NULL, dir, ENTRIES_MAX);
+	int r = is_renewed(s, dir) ? 0
+				   : volume_import_ahead(v, is_covered ? s->keys : NULL, dir, ENTRIES_MAX);
 	if (!r && !(is_covered && flat_listing_is_leaf(s->keys, path)))
 		r = list_known(v, dir->id, &page);
 	if (!r && page && s->keys)
@@ -64,7 +71,7 @@ static int import_subtree(struct subtree *s, const NsInode *dir, const char *pat
 		CLEANUP(free_str) char *below = S_ISDIR(n->mode) ? mem_printf("%s%s/", path, n->name) : NULL;
 
 		if (below && !n->hidden && flat_listing_covers(s->keys, below) &&
-		    clock_mono_ns() - s->fetched_ns < KEYS_AGE_NS)
+		    (clock_mono_ns() - s->fetched_ns < KEYS_AGE_NS || is_renewed(s, n)))
 			r = import_subtree(s, n, below, depth + 1);
 	}
 	return r;
@@ -89,9 +96,12 @@ static int import_from(struct subtree *s, uint64_t dir)
 		return r;
 	if (!freshness_is_set(&volume_spec(v)->freshness))
 		r = flat_listing_prepare(&s->keys, v, start->path);
-	if (!r && s->keys && !flat_listing_fetch(s->keys, start))
+	if (!r && s->keys && !flat_listing_fetch(s->keys, start, true))
 		s->keys = flat_listing_free(s->keys);
 	s->fetched_ns = clock_mono_ns();
+	s->began_ns = start->totals->clock_ns;
+	if (!r && s->keys && start->inode->listed_ns)
+		(void)revalidate_covered(v, s->keys, s->began_ns);
 	if (!r && dir != NS_ROOT && start->inode->rights_unknown)
 		r = rights_describe_ahead(v, s->keys, start);
 	return r ? r : import_subtree(s, start->inode, start->path, 0);

@@ -224,13 +224,13 @@ bool flat_listing_children(struct flat_listing *l, const NsReply *dir, bool requ
 	return true;
 }
 
-bool flat_listing_fetch(struct flat_listing *l, const NsReply *dir)
+bool flat_listing_fetch(struct flat_listing *l, const NsReply *dir, bool with_rights)
 {
 	const struct discovery how = import_discovery(l->volume, false);
 
 	if (!can_serve(l, dir->path))
 		return false;
-	l->has_rights = import_wants_rights(l->volume);
+	l->has_rights = with_rights && import_wants_rights(l->volume);
 	fetch(l, &how, dir, "");
 	return !l->is_off;
 }
@@ -301,15 +301,10 @@ static struct slice *parents_of(const struct directory *keys)
 	return parents;
 }
 
-size_t flat_listing_each_directory(struct flat_listing *l, const NsReply *dir, flat_directory_fn *visit,
-				   void *ctx)
+size_t flat_listing_each_directory(struct flat_listing *l, flat_directory_fn *visit, void *ctx)
 {
 	const struct discovery how = import_discovery(l->volume, false);
 	struct err ignored = {0};
-
-	if (!can_serve(l, dir->path))
-		return 0;
-	fetch(l, &how, dir, "");
 	struct slice *parents = parents_of(&l->keys);
 	bool goes_on = parents != NULL;
 

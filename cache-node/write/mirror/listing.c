@@ -433,12 +433,28 @@ static int list(struct volume *v, struct flat_listing *flat, NsRequest q, NsRepl
 	return r == -EOVERFLOW ? merge_pages(v, NULL, &q, ret) : r;
 }
 
+/* The whole directory, if the read leases have it; else NULL. */
+static NsReply *list_cached(struct volume *v, uint64_t dir)
+{
+	CLEANUP(ns_reply_free) NsReply *page = lease_cache_listing(volume_cache(v), dir);
+	char path[NS_PATH_MAX + 1];
+
+	watch_use(v);
+	if (!page || dir == NS_ROOT || !volume_spec(v)->source_count)
+		return TAKE(page);
+	if (volume_path(v, dir, path) != 0)
+		return NULL;
+	page->path = mem_printf("%s/", path);
+	return page->path ? TAKE(page) : NULL;
+}
+
 int volume_list_for_lookups(struct volume *v, uint64_t dir, const char *from, NsReply **ret)
 {
-	int r = list(v, NULL,
-		     (NsRequest){NS_REQUEST(LIST), .inode = dir, .path = ns_text(from), .with_items = !*from},
-		     ret);
+	const NsRequest q = {NS_REQUEST(LIST), .inode = dir, .path = ns_text(from), .with_items = !*from};
+	int r = !*from && (*ret = list_cached(v, dir)) ? 0 : list(v, NULL, q, ret);
 
+	if (!r && !*from && (*ret)->n_items)
+		lease_cache_note_listing(volume_cache(v), *ret);
 	LOCK_GUARD(&v->mirror->lock);
 	record_of(v, dir)->shown_ns = clock_mono_ns();
 	return r;

@@ -15,6 +15,8 @@
 #define WALK_LOOKUPS       3u
 #define WALK_NS            NS_PER_S
 #define WALKED_ENTRIES_MAX 256u
+#define LEASED_ENTRIES_MAX 16384u
+#define ENTRIES_PER_LOOKUP 16u /* of a listing that cost as much as one LOOKUP */
 
 /* Lists the directories that @reply asks for. Sets q->importing if the request can do without one that has failed. */
 static int import_directories(struct volume *v, NsRequest *q, const NsReply *reply)
@@ -149,17 +151,50 @@ NsReply *mirror_lookup_cached(struct volume *v, uint64_t dir, const char *name)
 }
 
 /* Whether the other names of @dir are likely to be looked up too: several just were, or were in the directory before it. */
-static bool is_being_walked(struct volume *v, uint64_t dir)
+static bool is_being_walked(struct volume *v, uint64_t dir, unsigned lookups)
 {
 	struct volume_mirror *m = v->mirror;
 
 	LOCK_GUARD(&m->lock);
-	if (burst_add(&record_of(v, dir)->uncached, WALK_NS) != WALK_LOOKUPS &&
-	    (dir == m->walked_dir || m->walked_hits < WALK_LOOKUPS))
+	if (lookups != WALK_LOOKUPS && (dir == m->walked_dir || m->walked_hits < WALK_LOOKUPS))
 		return false;
 	m->walked_dir = dir;
 	m->walked_hits = 0;
 	return true;
+}
+
+/* Leases all entries of a directory that is too large for one LOOKUP, once its lookups have cost about as much as that does. */
+static void lease_if_walked(struct volume *v, uint64_t dir, unsigned lookups)
+{
+	CLEANUP(ns_reply_free) NsReply *known = lease_cache_inode(volume_cache(v), dir, false);
+	uint64_t entries = known ? known->inode->entries : 0;
+	char from[VOLUME_CURSOR_BYTES] = "";
+
+	if (entries <= WALKED_ENTRIES_MAX || entries > LEASED_ENTRIES_MAX ||
+	    lookups != entries / ENTRIES_PER_LOOKUP)
+		return;
+	for (bool more = true; more;) {
+		CLEANUP(ns_reply_free) NsReply *page = NULL;
+
+		more = volume_send(v, NULL,
+				   (NsRequest){NS_REQUEST(LIST), .inode = dir, .path = from,
+					       .importing = true, .with_items = true,
+					       .ignores_delegations = true},
+				   &page) == 0 &&
+		       volume_list_next(page, from);
+	}
+}
+
+static unsigned count_found(struct volume *v, uint64_t dir)
+{
+	LOCK_GUARD(&v->mirror->lock);
+	return burst_add(&record_of(v, dir)->found, WALK_NS);
+}
+
+static unsigned count_uncached(struct volume *v, uint64_t dir)
+{
+	LOCK_GUARD(&v->mirror->lock);
+	return burst_add(&record_of(v, dir)->uncached, WALK_NS);
 }
 
 int mirror_lookup(struct volume *v, struct flat_listing *flat, uint64_t inode, const char *path,
@@ -170,12 +205,17 @@ int mirror_lookup(struct volume *v, struct flat_listing *flat, uint64_t inode, c
 
 	if (r <= 0)
 		return r;
-	bool wants_siblings = dir && r == UNCACHED && is_being_walked(v, dir);
-	return volume_call_flat(v, flat,
-				(NsRequest){NS_REQUEST(LOOKUP), .inode = inode, .path = ns_text(path),
-					    .with_items = r == EXPIRED,
-					    .count = wants_siblings ? WALKED_ENTRIES_MAX : 0},
-				ret);
+	unsigned lookups = dir && r == UNCACHED ? count_uncached(v, dir) : 0;
+	bool wants_siblings = lookups && is_being_walked(v, dir, lookups);
+
+	r = volume_call_flat(v, flat,
+			     (NsRequest){NS_REQUEST(LOOKUP), .inode = inode, .path = ns_text(path),
+					 .with_items = r == EXPIRED,
+					 .count = wants_siblings ? WALKED_ENTRIES_MAX : 0},
+			     ret);
+	if (!r && lookups && !(*ret)->answered_by)
+		lease_if_walked(v, dir, count_found(v, dir));
+	return r;
 }
 
 int volume_path(struct volume *v, uint64_t inode, char ret[NS_PATH_MAX + 1])

@@ -27,7 +27,8 @@ struct directory_record {
 	bool is_describing;     /* many entries at once */
 	int64_t shown_ns;       /* when a mount last listed it, or went on through its files */
 	struct burst uncached;  /* lookups that the cache could not answer */
-	struct burst expiring;  /* and that it will soon not answer */
+	struct burst found;     /* those of them that the masters had an entry for */
+	struct burst expiring;  /* lookups that the cache will soon not answer */
 	int64_t large_until_ns; /* a listing does not try to import it */
 };
 
@@ -118,6 +119,9 @@ void refresh_note_lookup(struct volume *v, uint64_t dir, const char *name);
 /* ---- revalidate.c ---- */
 /* Before the expiring listing of @dir is imported again. True if it has been renewed instead, with those that follow it. */
 bool revalidate_from(struct volume *v, uint64_t dir);
+/* Renews the unchanged directories that @keys cover, which were fetched after the masters' @clock_ns. Returns whether those were
+ * more than the requests to the store. */
+bool revalidate_covered(struct volume *v, struct flat_listing *keys, int64_t clock_ns);
 
 /* ---- known.c ---- */
 

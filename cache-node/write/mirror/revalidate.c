@@ -40,28 +40,33 @@ static bool add_digest(void *digests, const char *path, const struct directory *
 	return d->path && ++all->count < NS_REVALIDATED_MAX;
 }
 
-/* Whether that has renewed more directories than it has cost requests to the store. */
-static bool renew_page(struct volume *v, struct flat_listing *keys, uint64_t dir)
+bool revalidate_covered(struct volume *v, struct flat_listing *keys, int64_t clock_ns)
 {
-	CLEANUP(ns_reply_free) NsReply *start = NULL;
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct digests));
 	struct digests *all = memory;
 
-	if (!all || volume_send(v, NULL,
-				(NsRequest){NS_REQUEST(LIST), .inode = dir, .count = 1, .importing = true,
-					    .ignores_delegations = true},
-				&start) != 0)
+	if (!all || !ns_format_has(v->format, NS_LISTING_RENEWAL))
 		return false;
 	all->volume = v;
-	size_t pages = flat_listing_each_directory(keys, start, add_digest, all);
-	const NsRequest q = {NS_REQUEST(REVALIDATE), .time_ns = start->totals->clock_ns,
-			     .listings = all->pointers, .n_listings = all->count, .with_items = true};
+	size_t pages = flat_listing_each_directory(keys, add_digest, all);
+	const NsRequest q = {NS_REQUEST(REVALIDATE), .time_ns = clock_ns, .listings = all->pointers,
+			     .n_listings = all->count, .with_items = true};
 	bool has_paid = all->count && volume_send(v, NULL, q, &reply) == 0 && reply->count > pages;
 
 	while (all->count)
 		(void)mem_free(all->items[--all->count].path);
 	return has_paid;
+}
+
+static bool renew_page(struct volume *v, struct flat_listing *keys, uint64_t dir)
+{
+	CLEANUP(ns_reply_free) NsReply *start = NULL;
+	const NsRequest q = {NS_REQUEST(LIST), .inode = dir, .count = 1, .importing = true,
+			     .ignores_delegations = true};
+
+	return volume_send(v, NULL, q, &start) == 0 && flat_listing_fetch(keys, start, false) &&
+	       revalidate_covered(v, keys, start->totals->clock_ns);
 }
 
 /* 0 if it is this thread's turn; -EBUSY if another's; -EAGAIN if the directory should be listed alone. */

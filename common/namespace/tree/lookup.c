@@ -133,6 +133,11 @@ void ns_op_list(struct txn *t)
 		if (t->q->with_items && !n->hidden && bytes < LIST_BYTES_MAX / 2)
 			items_note_name(t, n->parent, n->name, n);
 	}
+	if (t->q->with_items && t->q->session &&
+	    !t->reply.more) { /* the node can then list it from its leases */
+		(void)txn_note(t, NS_ITEM(INODE), t->q->inode, "", false);
+		(void)txn_note(t, NS_ITEM(NAMES), t->q->inode, "", false);
+	}
 }
 
 void tree_check_expected(struct txn *t, const NsInode *found)
