@@ -40,6 +40,7 @@
 
 /* Parameters of a StorageClass, and attributes of a volume. */
 #define VOLUME_DATASET        "dataset"
+#define VOLUME_DATASETS       "datasets" /* instead: one for each directory (common/kube/volume_members.h) */
 #define VOLUME_SUB_PATH       "subPath"
 #define VOLUME_READ_ONLY      "readOnly"
 #define VOLUME_PROFILE        "profile"

@@ -13,7 +13,9 @@
 #include "common/base/err.h"
 
 #define ACCESS_KEYS_FILE_MAX ((size_t)4 << 20)
-#define ACCESS_KEY_MAX       128 /* bytes of an id or a secret */
+/* After the name of the key file: that of the operator's file for logins of pods (cache-node/gateway/accounts.c). */
+#define ACCESS_ACCOUNTS_SUFFIX ".accounts"
+#define ACCESS_KEY_MAX         128 /* bytes of an id or a secret */
 
 /* The strings point into the parsed text. */
 struct access_key {

@@ -100,6 +100,9 @@ enum mounter_op {
 	/* arg: as for THREAD; arg2: an inode number of the session. -> value: 1 if the thread has write-only descriptors
 	 * of that file, and all are close-on-exec; else 0. E2BIG: it has over MOUNTER_DESCRIPTORS_MAX descriptors. */
 	MOUNTER_HOLDS_FILE = 24,
+	/* Mounts a read-only directory on `path`, with the empty subdirectories that `path2` lists, separated by slashes. Each of
+	 * those is then a place for BIND. UNBIND takes it away. 0 also if there is such a mount. */
+	MOUNTER_TREE = 25,
 };
 
 #define MOUNTER_DESCRIPTORS_MAX 4096u

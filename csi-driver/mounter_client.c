@@ -450,6 +450,15 @@ int mounter_bind(struct mounter_client *c, const uint8_t *session, const char *f
 	return r ? r : finish(c, nothing, NULL, 0, err);
 }
 
+int mounter_tree(struct mounter_client *c, const char *path, const char *directories, struct err *err)
+{
+	struct mounter_request *q = begin(c, MOUNTER_TREE, NULL);
+
+	CHECK(snprintf(q->path2, sizeof q->path2, "%s", directories) < (int)sizeof q->path2);
+	int r = set_path(c, path, err);
+	return r ? r : finish(c, nothing, NULL, 0, err);
+}
+
 int mounter_unbind(struct mounter_client *c, const char *path, struct err *err)
 {
 	return at_path(c, MOUNTER_UNBIND, MOUNTER_LAZY, path, NULL, err);

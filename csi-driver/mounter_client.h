@@ -111,6 +111,10 @@ MUST_CHECK int mounter_bind_again(struct mounter_client *c, const uint8_t *sessi
 MUST_CHECK int mounter_bind(struct mounter_client *c, const uint8_t *session, const char *folder,
 			    const char *path, bool noexec, struct overlay_layer layer, struct err *err);
 
+/* MOUNTER_TREE. @directories is shorter than MOUNTER_PATH_MAX. */
+MUST_CHECK int mounter_tree(struct mounter_client *c, const char *path, const char *directories,
+			    struct err *err);
+
 /* MOUNTER_CLAIM_OPENER. The caller closes *ret_fd. */
 MUST_CHECK int mounter_claim_opener(struct mounter_client *c, const char *path, const char *identity,
 				    int *ret_fd, struct err *err);

@@ -24,8 +24,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		CHECK(browser_check_guest(&q, q.json, NULL, q.json, NULL) != 0);
 		(void)!browser_check_guest(&q, q.json, json_at(q.json, "grants"), q.json, NULL);
 		for (size_t i = 3; q.argv[i]; i++)
-			CHECK(text_after(q.argv[i], "--") && !text_after(q.argv[i], "--save") &&
-			      !text_after(q.argv[i], "--instance"));
+			CHECK(text_after(q.argv[i], "--") ? !text_after(q.argv[i], "--save") &&
+								    !text_after(q.argv[i], "--instance")
+							  : q.argv[i][0] != '-' && !strpbrk(q.argv[i], "/:"));
 	}
 	(void)!browser_check_review(q.json, "a", NULL);
 	(void)kube_json_free(q.json);

@@ -392,6 +392,24 @@ struct masters *member_masters(struct member *m)
 	return member_identity(m) ? m->masters : NULL;
 }
 
+int member_identify(struct member *m, const char *token, char **ret, struct err *err)
+{
+	Larder__V1__IdentifyRequest q = LARDER__V1__IDENTIFY_REQUEST__INIT;
+	ProtobufCMessage *reply = NULL;
+
+	if (!member_identity(m))
+		return err_set(err, -ERR_UNREACHABLE, "this node is not registered with the masters yet");
+	q.token = (char *)(uintptr_t)token; /* only read */
+	int r = masters_ask(m->masters, "Identify", &q.base, &larder__v1__identify_reply__descriptor,
+			    MASTERS_REVIEW_NS + ASK_NS, &reply, err);
+	if (r)
+		return r;
+	const Larder__V1__IdentifyReply *is = (const void *)reply;
+	*ret = mem_printf("%s/%s", is->namespace_, is->account);
+	protobuf_c_message_free_unpacked(reply, NULL);
+	return *ret ? 0 : -ENOMEM;
+}
+
 int member_authorize(struct member *m, char *dataset, const Larder__V1__AdmitRequest *admit,
 		     ProtobufCMessage **ret, struct err *err)
 {

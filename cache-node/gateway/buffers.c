@@ -15,9 +15,9 @@
 /* Tenants with the same hash share an account. */
 static size_t *account_of(const struct exchange *x)
 {
-	const char *name = x->session.user      ? x->session.user
-			   : x->key->namespace_ ? x->key->namespace_
-						: x->key->id;
+	const char *name = x->key->namespace_ ? x->key->namespace_
+			   : x->session.user  ? x->session.user
+					      : x->key->id;
 
 	return &x->gateway->tenant_bytes[crc32c(0, name, strlen(name)) % LENGTH(x->gateway->tenant_bytes)];
 }

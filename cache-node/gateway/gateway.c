@@ -229,7 +229,8 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *connection, 
 	TRACE_SCOPE(x->trace);
 	enum s3_code code = request_parse(&x->request, x->target, g->config.domain,
 					  x->target + strlen(x->target) + 1, &x->err);
-	if (!code && g->config.ldap && strcmp(method, "POST") == 0 && !x->request.bucket[0])
+	if (!code && (g->config.ldap || g->config.identify) && strcmp(method, "POST") == 0 &&
+	    !x->request.bucket[0])
 		return login_start(x);
 	if (!code && webhook_is_wanted(&x->request))
 		return webhook_start(x);
@@ -279,7 +280,7 @@ static void on_completed(void *ctx, struct MHD_Connection *connection, void **ow
 }
 
 static int (*const reloaders[])(struct gateway *, struct err *) = {identity_reload, certificate_reload,
-								   login_reload};
+								   login_reload, accounts_reload};
 static pthread_mutex_t file_errors_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct err file_errors[LENGTH(reloaders)];
 
@@ -356,7 +357,7 @@ int gateway_start(const struct gateway_config *config, struct err *err)
 	(void)getrlimit(RLIMIT_NOFILE,
 			&files); /* a connection may hold two descriptors, and mounts need theirs */
 	g->connections_max = (unsigned)MIN(files.rlim_cur / 5, CONNECTIONS_MAX);
-	r = workqueue_init(&g->login_queue, config->ldap ? LOGIN_THREADS : 1, "s3-login");
+	r = workqueue_init(&g->login_queue, config->ldap || config->identify ? LOGIN_THREADS : 1, "s3-login");
 	if (r) {
 		(void)mem_free(g);
 		return err_set(err, r, "cannot start the login threads");

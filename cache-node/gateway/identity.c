@@ -106,24 +106,47 @@ static void find_temporary_key(struct exchange *x, const struct signature *signa
 	bool enabled = g->has_signing_key;
 	(void)pthread_mutex_unlock(&g->lock);
 	if (token && enabled && !session_open(token, &key, &x->session) &&
-	    strcmp(x->session.id, signature->access_key) == 0)
+	    strcmp(x->session.id, signature->access_key) == 0) {
 		x->key = &x->session.key;
-	else
-		x->session.user = NULL;
+		return;
+	}
+	identity_end_session(x);
+	if (token && accounts_open_session(x, token) == 0 &&
+	    strcmp(x->session.id, signature->access_key) == 0)
+		return;
+	identity_end_session(x);
+	x->key = NULL;
+}
+
+/* NULL: the gateway has no keys. */
+static const struct key_set *hold_keys(struct exchange *x)
+{
+	if (x->key_set)
+		return x->key_set;
+	LOCK_GUARD(&x->gateway->lock);
+	x->key_set = x->gateway->keys;
+	if (x->key_set)
+		(void)atomic_fetch_add(&x->key_set->refs, 1);
+	return x->key_set;
+}
+
+const struct access_key *identity_key_of_namespace(struct exchange *x, const char *namespace_)
+{
+	const struct key_set *s = hold_keys(x);
+
+	for (size_t i = 0; s && i < s->count; i++)
+		if (s->keys[i].namespace_ && strcmp(s->keys[i].namespace_, namespace_) == 0)
+			return &s->keys[i];
+	return NULL;
 }
 
 /* Sets exchange.key if the key file has @id. */
 static enum s3_code find_key(struct exchange *x, const char *id)
 {
-	struct gateway *g = x->gateway;
+	const struct key_set *s = hold_keys(x);
 
 	/* Only as much as an id of AWS has, in case the client has sent its secret in place of the id. */
 	(void)snprintf(x->claimed_key, sizeof x->claimed_key, "%.20s", id);
-	(void)pthread_mutex_lock(&g->lock);
-	struct key_set *s = x->key_set = g->keys;
-	if (s)
-		(void)atomic_fetch_add(&s->refs, 1);
-	(void)pthread_mutex_unlock(&g->lock);
 	if (!s)
 		return S3_FAIL(&x->err, S3_ServiceUnavailable,
 			       "The gateway cannot read its keys; see the node's log.");
@@ -179,8 +202,15 @@ enum s3_code identity_authenticate(struct exchange *x)
 	return code || !signature.presigned ? code : request_add_query_headers(&x->request, &x->err);
 }
 
+void identity_end_session(struct exchange *x)
+{
+	(void)mem_free(x->session.claims);
+	(void)mem_free(x->session.rights);
+	x->session = (struct session){0};
+}
+
 void identity_release(struct exchange *x)
 {
 	x->key_set = key_set_unref(x->key_set);
-	x->session.claims = mem_free(x->session.claims);
+	identity_end_session(x);
 }

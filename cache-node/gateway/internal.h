@@ -43,8 +43,9 @@ struct gateway {
 	bool has_had_keys;          /* since it started */
 	struct hash256 signing_key; /* of temporary keys */
 	bool has_signing_key;
-	struct list threads; /* of datasets that had a request lately */
-	struct list idle;    /* connections without an authenticated request in progress, the longest first */
+	struct accounts *accounts; /* NULL: pods cannot log in */
+	struct list threads;       /* of datasets that had a request lately */
+	struct list idle; /* connections without an authenticated request in progress, the longest first */
 	unsigned connections, connections_max;
 	size_t buffer_bytes, tenant_bytes[4096];
 };
@@ -291,6 +292,19 @@ void login_release(struct exchange *x);
 
 /* Reads the signing key. After an error no temporary key is valid. 0 or -errno with a message. */
 MUST_CHECK int login_reload(struct gateway *g, struct err *err);
+
+/* accounts.c: reads the operator's file if it changed. After an error the previous one stays. 0 or -errno with a message. */
+MUST_CHECK int accounts_reload(struct gateway *g, struct err *err);
+
+/* Sets exchange.session and exchange.key if @token is that of a service account whose namespace has a key. Returns 0; -ENOENT
+ * without the operator's file; -EACCES for another namespace; -EINVAL or -ENOMEM. The caller checks the keys. */
+MUST_CHECK int accounts_open_session(struct exchange *x, const char *token);
+
+/* identity.c: the key of the key file that stands for a namespace, borrowed until identity_release(); or NULL. */
+const struct access_key *identity_key_of_namespace(struct exchange *x, const char *namespace_);
+
+/* Frees and zeroes exchange.session. */
+void identity_end_session(struct exchange *x);
 
 /* certificate.c: reads the certificate if it changed. After an error the previous one stays. 0 or -errno with a message. */
 MUST_CHECK int certificate_reload(struct gateway *g, struct err *err);

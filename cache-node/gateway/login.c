@@ -1,5 +1,5 @@
 /*
- * The STS call AssumeRoleWithLDAPIdentity: temporary keys for an LDAP user name and password.
+ * The STS calls that give temporary keys: for an LDAP user name and password, and for the token of a pod.
  */
 #include <errno.h>
 #include <netinet/in.h>
@@ -14,12 +14,16 @@
 #include "common/base/quantity.h"
 #include "common/base/text_file.h"
 
-#define ACTION         "AssumeRoleWithLDAPIdentity"
+#define LDAP_ACTION    "AssumeRoleWithLDAPIdentity"
+#define POD_ACTION     "AssumeRoleWithWebIdentity"
 #define FORM_BYTES_MAX 4096
 #define LOGINS_MAX     32 /* in progress */
 #define DURATION_S     3600
 #define DURATION_MIN_S 900
 #define DURATION_MAX_S 43200
+
+#define RESPONSE_START(action) "<" action "Response" STS_NAMESPACE "><" action "Result>"
+#define RESPONSE_END(action)   "</" action "Result></" action "Response>"
 
 struct login {
 	struct work_item work;
@@ -27,6 +31,7 @@ struct login {
 	char form[FORM_BYTES_MAX + 1];
 	size_t form_len;
 	const char *user, *password;
+	const char *pod_token; /* in place of those */
 	uint64_t duration_s;
 	bool queued;
 	enum s3_code code;
@@ -87,52 +92,38 @@ static enum s3_code issue_keys(struct login *l, struct directory_config *config)
 	return S3_OK;
 }
 
+static enum s3_code issue_pod_keys(struct login *l)
+{
+	struct exchange *x = l->exchange;
+	const struct gateway_config *c = &x->gateway->config;
+	CLEANUP(free_str) char *account = NULL;
+
+	int r = c->identify(c->identify_ctx, l->pod_token, &account, &x->err);
+	if (r)
+		return r == -EKEYREJECTED ? S3_InvalidIdentityToken : S3_ServiceUnavailable;
+	l->token = session_token(account, clock_wall_ns() / NS_PER_S + (int64_t)l->duration_s, "");
+	r = l->token ? accounts_open_session(x, l->token) : -ENOMEM;
+	if (r == -EACCES)
+		return S3_FAIL(
+			&x->err, S3_AccessDenied,
+			"The gateway is not enabled in the namespace of %s; add it to s3.namespaces in Larder's chart.",
+			account);
+	if (r == -ENOENT)
+		return S3_FAIL(
+			&x->err, S3_ServiceUnavailable,
+			"This node has not received the rights of service accounts from the operator yet.");
+	return exchange_error(x, r);
+}
+
 static void run(struct work_item *work)
 {
 	struct login *l = LIST_ENTRY(&work->link, struct login, work.link);
 	struct directory_config config = {0};
 
-	l->code = issue_keys(l, &config);
+	l->code = l->pod_token ? issue_pod_keys(l) : issue_keys(l, &config);
 	(void)node_free(config.root);
 	(void)atomic_fetch_sub(&l->exchange->gateway->logins, 1);
 	MHD_resume_connection(l->exchange->connection);
-}
-
-static enum s3_code read_parameters(struct login *l)
-{
-	struct exchange *x = l->exchange;
-	const char *action =
-		request_add_form(&x->request, l->form) ? request_query(&x->request, "Action") : NULL;
-	const char *duration = request_query(&x->request, "DurationSeconds");
-
-	x->session.user = l->user = request_query(&x->request, "LDAPUsername");
-	l->password = request_query(&x->request, "LDAPPassword");
-	l->duration_s = DURATION_S;
-	if (!action || strcmp(action, ACTION) != 0 || !l->user || !l->password)
-		return S3_FAIL(&x->err, S3_InvalidRequest,
-			       "Expected Action=" ACTION ", LDAPUsername and LDAPPassword.");
-	if (request_query(&x->request, "Policy"))
-		return S3_FAIL(&x->err, S3_NotImplemented, "Session policies are not implemented.");
-	if (duration &&
-	    (number_parse(duration, DURATION_MAX_S, &l->duration_s) || l->duration_s < DURATION_MIN_S))
-		return S3_FAIL(&x->err, S3_InvalidArgument, "DurationSeconds must be %d to %d.",
-			       DURATION_MIN_S, DURATION_MAX_S);
-	return atomic_load(&x->gateway->logins) < LOGINS_MAX
-		       ? S3_OK
-		       : S3_FAIL(&x->err, S3_SlowDown, "Too many logins are in progress.");
-}
-
-static enum MHD_Result respond_keys(struct exchange *x)
-{
-	struct markup out = {0};
-
-	markup_text(&out, XML_HEAD "<" ACTION "Response" STS_NAMESPACE "><" ACTION "Result><Credentials>");
-	markup_element(&out, "AccessKeyId", x->session.id);
-	markup_element(&out, "SecretAccessKey", x->session.secret);
-	markup_element(&out, "SessionToken", x->login->token);
-	markup_time(&out, "Expiration", x->session.expiry_s);
-	markup_text(&out, "</Credentials></" ACTION "Result></" ACTION "Response>");
-	return respond_xml(x, 200, &out);
 }
 
 static bool is_from_loopback(const struct exchange *x)
@@ -147,6 +138,70 @@ static bool is_from_loopback(const struct exchange *x)
 	return IN6_IS_ADDR_LOOPBACK(v6) || (IN6_IS_ADDR_V4MAPPED(v6) && v6->s6_addr[12] == IN_LOOPBACKNET);
 }
 
+/* A password opens other services too, so it needs TLS. A pod's token is good for the gateway alone. */
+static enum s3_code read_proof(struct login *l, const char *action)
+{
+	struct exchange *x = l->exchange;
+	const struct gateway_config *c = &x->gateway->config;
+
+	if (c->identify && (!c->ldap || (action && strcmp(action, POD_ACTION) == 0))) {
+		l->pod_token = request_query(&x->request, "WebIdentityToken");
+		return action && strcmp(action, POD_ACTION) == 0 && l->pod_token
+			       ? S3_OK
+			       : S3_FAIL(&x->err, S3_InvalidRequest,
+					 "Expected Action=" POD_ACTION " and WebIdentityToken.");
+	}
+	if (!c->tls_cert && !is_from_loopback(x))
+		return S3_FAIL(&x->err, S3_AccessDenied,
+			       "Logins from other machines need TLS; give the gateway a certificate.");
+	x->session.user = l->user = request_query(&x->request, "LDAPUsername");
+	l->password = request_query(&x->request, "LDAPPassword");
+	if (!action || strcmp(action, LDAP_ACTION) != 0 || !l->user || !l->password)
+		return S3_FAIL(&x->err, S3_InvalidRequest,
+			       "Expected Action=" LDAP_ACTION ", LDAPUsername and LDAPPassword.");
+	return S3_OK;
+}
+
+static enum s3_code read_parameters(struct login *l)
+{
+	struct exchange *x = l->exchange;
+	const char *action =
+		request_add_form(&x->request, l->form) ? request_query(&x->request, "Action") : NULL;
+	const char *duration = request_query(&x->request, "DurationSeconds");
+
+	enum s3_code code = read_proof(l, action);
+	if (code)
+		return code;
+	l->duration_s = DURATION_S;
+	if (request_query(&x->request, "Policy") || request_query(&x->request, "PolicyArns.member.1.arn"))
+		return S3_FAIL(&x->err, S3_NotImplemented, "Session policies are not implemented.");
+	if (duration &&
+	    (number_parse(duration, DURATION_MAX_S, &l->duration_s) || l->duration_s < DURATION_MIN_S))
+		return S3_FAIL(&x->err, S3_InvalidArgument, "DurationSeconds must be %d to %d.",
+			       DURATION_MIN_S, DURATION_MAX_S);
+	return atomic_load(&x->gateway->logins) < LOGINS_MAX
+		       ? S3_OK
+		       : S3_FAIL(&x->err, S3_SlowDown, "Too many logins are in progress.");
+}
+
+static enum MHD_Result respond_keys(struct exchange *x)
+{
+	bool is_pod = x->login->pod_token != NULL;
+	struct markup out = {0};
+
+	markup_text(&out,
+		    is_pod ? XML_HEAD RESPONSE_START(POD_ACTION) : XML_HEAD RESPONSE_START(LDAP_ACTION));
+	markup_element(&out, "SubjectFromWebIdentityToken", is_pod ? x->session.user : NULL);
+	markup_text(&out, "<Credentials>");
+	markup_element(&out, "AccessKeyId", x->session.id);
+	markup_element(&out, "SecretAccessKey", x->session.secret);
+	markup_element(&out, "SessionToken", x->login->token);
+	markup_time(&out, "Expiration", x->session.expiry_s);
+	markup_text(&out, is_pod ? "</Credentials>" RESPONSE_END(POD_ACTION)
+				 : "</Credentials>" RESPONSE_END(LDAP_ACTION));
+	return respond_xml(x, 200, &out);
+}
+
 enum MHD_Result login_start(struct exchange *x)
 {
 	const char *length = request_header(&x->request, "content-length");
@@ -157,10 +212,6 @@ enum MHD_Result login_start(struct exchange *x)
 		return MHD_NO;
 	x->login->exchange = x;
 	x->login->work.run = run;
-	if (!x->gateway->config.tls_cert && !is_from_loopback(x))
-		return respond_error(
-			x, S3_FAIL(&x->err, S3_AccessDenied,
-				   "Logins from other machines need TLS; give the gateway a certificate."));
 	if (length && number_parse(length, FORM_BYTES_MAX, &bytes))
 		return respond_error(x, S3_FAIL(&x->err, S3_InvalidRequest,
 						"The form is longer than %d bytes.", FORM_BYTES_MAX));

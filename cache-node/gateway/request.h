@@ -30,6 +30,7 @@
 	X(InvalidAccessKeyId, 403)                             \
 	X(InvalidArgument, 400)                                \
 	X(InvalidDigest, 400)                                  \
+	X(InvalidIdentityToken, 400)                           \
 	X(InvalidPart, 400)                                    \
 	X(InvalidPartNumber, 416)                              \
 	X(InvalidPartOrder, 400)                               \

@@ -15,6 +15,7 @@
 struct session {
 	char *claims; /* owned; backs `user` and `key.datasets` */
 	const char *user;
+	char *rights; /* owned, or NULL; of a service account, it backs `key.datasets` instead */
 	int64_t expiry_s;
 	char id[21], secret[41];
 	struct access_key key; /* points into this struct */

@@ -46,15 +46,19 @@ static struct {
 	struct list reads; /* struct blocked_read, the oldest first */
 } failures = {.lock = PTHREAD_MUTEX_INITIALIZER, .reads = {&failures.reads, &failures.reads}};
 
-/* Temporary keys are too many to count singly. */
+/* Temporary keys are too many to count singly. Only those of pods have a namespace. */
+static const char *key_name(const struct exchange *x)
+{
+	if (x->session.user)
+		return x->session.key.namespace_ ? x->session.user : "(ldap)";
+	return x->key ? x->key->id : "";
+}
+
 static void write_name(const struct exchange *x, struct series_name *ret)
 {
 	(void)snprintf(ret->dataset, sizeof ret->dataset, "%s",
 		       x->bucket.tree ? node_dataset_name(x->bucket.dataset) : "");
-	(void)snprintf(ret->key, sizeof ret->key, "%s",
-		       x->session.user ? "(ldap)"
-		       : x->key        ? x->key->id
-				       : "");
+	(void)snprintf(ret->key, sizeof ret->key, "%s", key_name(x));
 	for (char *p = ret->key; *p; p++)
 		if (*p < ' ' || *p > '~' || *p == '"' || *p == '\\')
 			*p = '_';
@@ -88,7 +92,7 @@ static struct series *series_of(const struct series_name *name)
 
 void statistics_identify(struct exchange *x)
 {
-	const char *key = x->session.user ? "(ldap)" : x->key ? x->key->id : "";
+	const char *key = key_name(x);
 
 	x->workload = (uint64_t)crc32c(0, key, strlen(key)) << 32 |
 		      (uint32_t)~node_dataset_serial(x->bucket.dataset);
@@ -104,7 +108,7 @@ void statistics_name_workload(const struct exchange *x)
 	write_name(x, &series);
 	(void)snprintf(name.name, sizeof name.name, "key %.75s", series.key[0] ? series.key : "(none)");
 	(void)snprintf(name.dataset, sizeof name.dataset, "%.127s", series.dataset);
-	if (!x->session.user && x->key && x->key->namespace_)
+	if (x->key && x->key->namespace_)
 		(void)snprintf(name.namespace_, sizeof name.namespace_, "%s", x->key->namespace_);
 	workload_set_name(&name);
 }

@@ -356,6 +356,11 @@ static int start_gateway_later(const struct gateway_config *c, const struct err 
 	return r;
 }
 
+static int identify_pod(void *member, const char *token, char **ret, struct err *err)
+{
+	return member_identify(member, token, ret, err);
+}
+
 static int start_gateway(struct worker *w, struct err *err)
 {
 	const struct cache_options *o = &w->start->config->cache;
@@ -367,6 +372,8 @@ static int start_gateway(struct worker *w, struct err *err)
 					 .ldap = o->s3_ldap,
 					 .cors = o->s3_cors,
 					 .audit = o->s3_audit,
+					 .identify = w->start->config->capabilities ? identify_pod : NULL,
+					 .identify_ctx = w->member,
 					 .volumes = w->volumes,
 					 .datasets = w->datasets};
 	int r;

@@ -270,9 +270,9 @@ csi:
   inlineVolumes: false
   # Image of the Kubernetes external-provisioner. Required only for `storageClasses`.
   provisionerImage: ""
-  # StorageClasses by name, each with `dataset` or `datasetSpec`, and optionally `subPath`, `readOnly`, `profile`,
+  # StorageClasses by name, each with `dataset`, `datasets` or `datasetSpec`, and optionally `subPath`, `readOnly`, `profile`,
   # `overlay`, `overlayMedium`, `onDelete`, `reclaimPolicy`, `enforceSize` and `shared` (claims of different namespaces may get the same files).
-  # = {"additionalProperties": {"oneOf": [{"required": ["dataset"]}, {"required": ["datasetSpec"]}], "properties": {"datasetSpec": {"type": "object"}, "enforceSize": {"type": "boolean"}, "shared": {"type": "boolean"}, "overlayMedium": {"enum": ["Memory", "Disk"]}, "reclaimPolicy": {"enum": ["Delete", "Retain"]}}, "propertyNames": {"enum": ["dataset", "datasetSpec", "subPath", "readOnly", "profile", "overlay", "overlayMedium", "onDelete", "reclaimPolicy", "enforceSize", "shared"]}, "additionalProperties": {"type": "string"}}}
+  # = {"additionalProperties": {"oneOf": [{"required": ["dataset"]}, {"required": ["datasets"]}, {"required": ["datasetSpec"]}], "properties": {"datasetSpec": {"type": "object"}, "enforceSize": {"type": "boolean"}, "shared": {"type": "boolean"}, "overlayMedium": {"enum": ["Memory", "Disk"]}, "reclaimPolicy": {"enum": ["Delete", "Retain"]}}, "propertyNames": {"enum": ["dataset", "datasets", "datasetSpec", "subPath", "readOnly", "profile", "overlay", "overlayMedium", "onDelete", "reclaimPolicy", "enforceSize", "shared"]}, "additionalProperties": {"type": "string"}}}
   storageClasses: {}
   # Resource requests and limits of each CSI container.
   resources: {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": {"memory": "256Mi"}}

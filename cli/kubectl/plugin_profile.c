@@ -10,6 +10,7 @@
 #include "cli/kubectl/plugin.h"
 #include "cli/output/terminal.h"
 #include "common/base/quantity.h"
+#include "common/kube/volume_members.h"
 
 enum { VOLUMES_MAX = 16 };
 
@@ -55,10 +56,20 @@ static void add(struct mounted *m, const cJSON *pod, const cJSON *volume, struct
 
 static void add_csi(struct mounted *m, const cJSON *pod, const cJSON *volume, const cJSON *csi)
 {
+	struct volume_members members;
+	char dataset[DATASET_FULL_MAX];
 	struct target t;
 
-	if (json_is(csi, "driver", VOLUME_DRIVER) &&
-	    target_of_name(json_text(pod, "metadata.namespace"),
+	if (!json_is(csi, "driver", VOLUME_DRIVER))
+		return;
+	(void)!volume_members_parse(json_text(csi, "volumeAttributes." VOLUME_DATASETS), &members,
+				    NULL); /* else none */
+	for (size_t i = 0; i < members.count; i++) {
+		volume_member_dataset(&members.items[i], json_text(pod, "metadata.namespace"), dataset);
+		if (target_of_name(json_text(pod, "metadata.namespace"), dataset, &t))
+			add(m, pod, volume, &t);
+	}
+	if (target_of_name(json_text(pod, "metadata.namespace"),
 			   json_text(csi, "volumeAttributes." VOLUME_DATASET), &t))
 		add(m, pod, volume, &t);
 }

@@ -98,6 +98,11 @@ static bool is_token(const char *token)
 
 int kube_review_new(const char *token, cJSON **ret, struct err *err)
 {
+	return kube_review_new_for(KUBE_AUDIENCE, token, ret, err);
+}
+
+int kube_review_new_for(const char *audience, const char *token, cJSON **ret, struct err *err)
+{
 	if (!is_token(token))
 		return err_set(
 			err, -EKEYREJECTED,
@@ -105,9 +110,10 @@ int kube_review_new(const char *token, cJSON **ret, struct err *err)
 			" \".\")",
 			KUBE_TOKEN_MAX);
 	CLEANUP(kube_json_free)
-	cJSON *review = cJSON_Parse("{\"apiVersion\":\"authentication.k8s.io/v1\",\"kind\":\"TokenReview\","
-				    "\"spec\":{\"audiences\":[\"" KUBE_AUDIENCE "\"]}}");
-	if (!cJSON_AddStringToObject(cJSON_GetObjectItemCaseSensitive(review, "spec"), "token", token))
+	cJSON *review = json_make("{'apiVersion': 'authentication.k8s.io/v1', 'kind': 'TokenReview',"
+				  " 'spec': {'audiences': [$s], 'token': $s}}",
+				  audience, token);
+	if (!review)
 		return err_set(err, -ENOMEM, "out of memory");
 	*ret = TAKE(review);
 	return 0;
@@ -140,6 +146,12 @@ static bool read_account(const char *user, struct kube_pod *ret)
 
 int kube_review_read(const cJSON *answer, const char *token, struct kube_pod *ret, struct err *err)
 {
+	return kube_review_read_for(KUBE_AUDIENCE, answer, token, ret, err);
+}
+
+int kube_review_read_for(const char *audience, const cJSON *answer, const char *token, struct kube_pod *ret,
+			 struct err *err)
+{
 	const cJSON *status = json_member(answer, "status"), *user = json_member(status, "user");
 	const char *why = json_string(json_member(status, "error"));
 	const char *name =
@@ -152,8 +164,8 @@ int kube_review_read(const cJSON *answer, const char *token, struct kube_pod *re
 		return err_set(err, -EKEYREJECTED, "the API server does not accept the token: %.300s",
 			       why[0] && !repeats_token(why, token) ? why : "it is not valid");
 	/* An authenticator that knows nothing of audiences names none. */
-	if (!json_lists(json_member(status, "audiences"), KUBE_AUDIENCE))
-		return err_set(err, -EKEYREJECTED, "the token is not for the audience \"" KUBE_AUDIENCE "\"");
+	if (!json_lists(json_member(status, "audiences"), audience))
+		return err_set(err, -EKEYREJECTED, "the token is not for the audience \"%s\"", audience);
 	if (!read_account(json_string(json_member(user, "username")), &pod))
 		return err_set(err, -EKEYREJECTED, "the token is not that of a service account");
 	if (!dataset_subdomain_valid(name))

@@ -20,10 +20,11 @@ MUST_CHECK int kube_event_read(const char *line, size_t len, cJSON **ret, struct
 
 /* ---- TokenReview ---- */
 
-#define KUBE_REVIEWS   "/apis/authentication.k8s.io/v1/tokenreviews"
-#define KUBE_AUDIENCE  "larder" /* of tokens that are shown to Larder */
-#define KUBE_TOKEN_MAX 16384u   /* bytes */
-#define KUBE_NAME_MAX  253
+#define KUBE_REVIEWS     "/apis/authentication.k8s.io/v1/tokenreviews"
+#define KUBE_AUDIENCE    "larder"    /* of tokens that are shown to Larder */
+#define KUBE_S3_AUDIENCE "larder-s3" /* and of those for its S3 gateway */
+#define KUBE_TOKEN_MAX   16384u      /* bytes */
+#define KUBE_NAME_MAX    253
 
 /* Whose a token is. */
 struct kube_pod {
@@ -43,6 +44,11 @@ MUST_CHECK int kube_review_new(const char *token, cJSON **ret, struct err *err);
  * without the token. */
 MUST_CHECK int kube_review_read(const cJSON *answer, const char *token, struct kube_pod *ret,
 				struct err *err);
+
+/* The same two for another @audience. */
+MUST_CHECK int kube_review_new_for(const char *audience, const char *token, cJSON **ret, struct err *err);
+MUST_CHECK int kube_review_read_for(const char *audience, const cJSON *answer, const char *token,
+				    struct kube_pod *ret, struct err *err);
 
 /* Sets the tag in *ret from the object @pod, for the dataset @name (without its namespace). */
 void kube_pod_read_tag(const cJSON *pod, const char *name, struct kube_pod *ret);

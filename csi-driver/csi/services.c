@@ -11,6 +11,7 @@
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/base/version.h"
+#include "csi-driver/csi/trees.h"
 
 #define TEXT(text) ((char *)(uintptr_t)(text)) /* of a reply, which only reads it */
 
@@ -202,7 +203,8 @@ static int reply_volume(struct rpc_call *call, const struct terms *t, uint64_t n
 	Csi__V1__Volume volume = CSI__V1__VOLUME__INIT;
 	char id[128], dataset[DATASET_FULL_MAX], size[24] = "", overlay[24] = "";
 	const char *const attributes[][2] = {
-		{VOLUME_DATASET, dataset},
+		{VOLUME_DATASET, t->members[0] ? "" : dataset},
+		{VOLUME_DATASETS, t->members},
 		{VOLUME_SUB_PATH, t->folder},
 		{VOLUME_READ_ONLY, t->read_only ? "true" : ""},
 		{VOLUME_SPEC, t->spec},
@@ -295,7 +297,8 @@ static int validate(UNUSED struct services *s, struct rpc_call *call, const void
 
 	if (r || !q->n_uses)
 		return r ? r : check_uses(q->uses, 0, err);
-	if (!name_in(q->volume_id, &name) && !pairs_get(context, VOLUME_DATASET))
+	if (!name_in(q->volume_id, &name) && !pairs_get(context, VOLUME_DATASET) &&
+	    !pairs_get(context, VOLUME_DATASETS))
 		return err_set(err, -ENOENT, "%.140s is not a Larder volume", q->volume_id);
 	r = check_uses(q->uses, q->n_uses, err);
 	if (!r && context.count)
@@ -317,7 +320,7 @@ static int validate(UNUSED struct services *s, struct rpc_call *call, const void
 static int read_use(struct services *s, const Csi__V1__Use *use, const char *volume, const char *path,
 		    struct terms *ret, struct err *err)
 {
-	if (!use || !use->mount || !volumes_has(s->volumes, volume, path))
+	if (!use || !use->mount || !trees_has(s->volumes, volume, path))
 		return terms_of_use(use, ret, err);
 	Csi__V1__MountUse mount = *use->mount;
 	Csi__V1__Use without_options = *use;
@@ -338,7 +341,7 @@ static int stage(struct services *s, struct rpc_call *call, const void *request,
 		r = read_use(s, q->use, w.volume, w.path, &t, err);
 	if (!r)
 		r = terms_of_volume((struct pairs){q->context, q->n_context}, &t, err);
-	return reply_nothing(call, r ? r : volumes_stage(s->volumes, &w, err));
+	return reply_nothing(call, r ? r : trees_stage(s->volumes, &w, err));
 }
 
 static int unstage(struct services *s, struct rpc_call *call, const void *request, struct err *err)
@@ -346,7 +349,7 @@ static int unstage(struct services *s, struct rpc_call *call, const void *reques
 	const Csi__V1__VolumeAt *q = request;
 	int r = need_both(q->volume_id, "staging_target_path", q->path, err);
 
-	return reply_nothing(call, r ? r : volumes_unstage(s->volumes, q->volume_id, q->path, err));
+	return reply_nothing(call, r ? r : trees_unstage(s->volumes, q->volume_id, q->path, err));
 }
 
 static int publish(struct services *s, struct rpc_call *call, const void *request, struct err *err)
@@ -371,10 +374,10 @@ static int publish(struct services *s, struct rpc_call *call, const void *reques
 	CLEANUP(free_str) char *token = terms_token(q);
 	if (!token)
 		return -ENOMEM;
-	r = volumes_publish(s->volumes,
-			    &(struct volume_wish){q->volume_id, q->target_path, &t, q->staging_target_path,
-						  token, q->readonly},
-			    err);
+	r = trees_publish(s->volumes,
+			  &(struct volume_wish){q->volume_id, q->target_path, &t, q->staging_target_path,
+						token, q->readonly},
+			  err);
 	explicit_bzero(token, strlen(token));
 	return reply_nothing(call, r);
 }
@@ -384,7 +387,7 @@ static int unpublish(struct services *s, struct rpc_call *call, const void *requ
 	const Csi__V1__VolumeAt *q = request;
 	int r = need_both(q->volume_id, "target_path", q->path, err);
 
-	return reply_nothing(call, r ? r : volumes_unpublish(s->volumes, q->volume_id, q->path, err));
+	return reply_nothing(call, r ? r : trees_unpublish(s->volumes, q->volume_id, q->path, err));
 }
 
 static int measure(struct services *s, struct rpc_call *call, const void *request, struct err *err)
@@ -398,7 +401,7 @@ static int measure(struct services *s, struct rpc_call *call, const void *reques
 	int r = need_both(q->volume_id, "volume_path", q->path, err);
 
 	if (!r)
-		r = volumes_measure(s->volumes, q->volume_id, q->path, &usage, err);
+		r = trees_measure(s->volumes, q->volume_id, q->path, &usage, err);
 	bytes.unit = CSI__V1__USAGE__UNIT__BYTES;
 	bytes.used = (int64_t)usage.bytes;
 	bytes.available = (int64_t)usage.free_bytes;

@@ -86,6 +86,12 @@ static int take_folder(const char *text, struct terms *t, struct err *err)
 	return 0;
 }
 
+static int take_members(const char *text, struct terms *t, struct err *err)
+{
+	(void)snprintf(t->members, sizeof t->members, "%s", text);
+	return volume_members_parse(text, &(struct volume_members){.count = 0}, err);
+}
+
 static int take_spec(const char *text, struct terms *t, struct err *err)
 {
 	CLEANUP(kube_json_free)
@@ -116,17 +122,20 @@ static int take_attribute(const char *key, const char *value, struct terms *t, s
 		SIZE,
 		OVERLAY,
 		ON_DELETE,
-		OVERLAY_MEDIUM
+		OVERLAY_MEDIUM,
+		DATASETS
 	};
-	static const char *const keys[] = {VOLUME_DATASET,       VOLUME_SUB_PATH, VOLUME_READ_ONLY,
-					   VOLUME_PROFILE,       VOLUME_SPEC,     VOLUME_ENFORCE_SIZE,
-					   VOLUME_SIZE,          VOLUME_OVERLAY,  VOLUME_ON_DELETE,
-					   VOLUME_OVERLAY_MEDIUM};
+	static const char *const keys[] = {VOLUME_DATASET,        VOLUME_SUB_PATH, VOLUME_READ_ONLY,
+					   VOLUME_PROFILE,        VOLUME_SPEC,     VOLUME_ENFORCE_SIZE,
+					   VOLUME_SIZE,           VOLUME_OVERLAY,  VOLUME_ON_DELETE,
+					   VOLUME_OVERLAY_MEDIUM, VOLUME_DATASETS};
 	int r = choose("attribute", key, keys, LENGTH(keys), err);
 
 	switch (r) {
 	case DATASET:
 		return take_dataset(value, t, err);
+	case DATASETS:
+		return take_members(value, t, err);
 	case SUB_PATH:
 		return take_folder(value, t, err);
 	case READ_ONLY:
@@ -202,10 +211,32 @@ static int check_class_size(const struct terms *t, const char *sub_path, struct 
 					   " with ${pvc.name} or ${pv.name}");
 }
 
+static int check_members(const struct terms *t, struct err *err)
+{
+	struct volume_members members;
+	int r = volume_members_parse(t->members, &members, err);
+
+	if (t->name[0] || t->folder[0] || t->spec[0] || t->overlay_bytes || t->enforces_size ||
+	    t->deletes_directory)
+		return err_set(err, -EINVAL,
+			       VOLUME_DATASETS " can be combined only with " VOLUME_READ_ONLY
+					       " and " VOLUME_PROFILE);
+	for (size_t i = 0; t->is_inline && i < members.count; i++)
+		if (members.items[i].namespace_[0])
+			return err_set(
+				err, -EINVAL,
+				"an inline volume can only mount datasets of its pod's namespace; leave out the namespace");
+	return r;
+}
+
 /* @home: the namespace of a dataset that is named without one; NULL: it is not known. */
 static int complete(struct terms *t, const char *home, struct err *err)
 {
-	if (!t->name[0])
+	int r = t->members[0] ? check_members(t, err) : 0;
+
+	if (r)
+		return r;
+	if (!t->name[0] && !t->members[0])
 		return err_set(err, -EINVAL,
 			       "the volume names no dataset; set the attribute \"" VOLUME_DATASET
 			       ": [NAMESPACE/]NAME\"");
@@ -279,8 +310,10 @@ static int look_up(struct pairs parameters, const char *text, const char **ret, 
 			      name);
 }
 
+#define VALUE_MAX (VOLUME_MEMBERS_TEXT_MAX + 1)
+
 /* One byte more than any value may have is room enough to be refused. */
-static int expand(struct pairs parameters, const char *text, char out[TERMS_FOLDER_MAX + 1], struct err *err)
+static int expand(struct pairs parameters, const char *text, char out[VALUE_MAX + 1], struct err *err)
 {
 	out[0] = 0;
 	for (size_t len = 1, at = 0; *text; text += len, at = strlen(out)) {
@@ -289,14 +322,14 @@ static int expand(struct pairs parameters, const char *text, char out[TERMS_FOLD
 		int r = text_after(text, "${") ? look_up(parameters, text, &value, &len, err) : 0;
 		if (r)
 			return r;
-		(void)snprintf(out + at, TERMS_FOLDER_MAX + 1 - at, "%s", value);
+		(void)snprintf(out + at, VALUE_MAX + 1 - at, "%s", value);
 	}
 	return 0;
 }
 
 int terms_of_class(struct pairs parameters, struct terms *ret, struct err *err)
 {
-	char value[TERMS_FOLDER_MAX + 1];
+	char value[VALUE_MAX + 1];
 	int r = 0;
 
 	for (size_t i = 0; !r && i < parameters.count; i++) {
@@ -377,10 +410,11 @@ uint64_t terms_hash(const struct terms *t, uint64_t salt)
 {
 	const uint64_t rest[] = {(uint64_t)t->profile + (t->overlay_bytes << 2), t->noexec, t->exclusive,
 				 salt};
-	const struct hash_part parts[] = {{t->namespace_, strlen(t->namespace_)},
-					  {t->name, strlen(t->name)},
-					  {t->folder, strlen(t->folder)},
-					  {rest, sizeof rest}};
+	const struct hash_part parts[] = {
+		{t->namespace_, strlen(t->namespace_)},
+		{t->name, strlen(t->name)},
+		{t->members[0] ? t->members : t->folder, strlen(t->members[0] ? t->members : t->folder)},
+		{rest, sizeof rest}};
 
 	return get_le64(hash256_of_parts(parts, LENGTH(parts)).bytes);
 }

@@ -8,7 +8,7 @@
 #define CSI_DRIVER_CSI_TERMS_H
 
 #include "api/csi/v1/csi.pb-c.h"
-#include "common/dataset/dataset.h"
+#include "common/kube/volume_members.h"
 
 #define TERMS_FOLDER_MAX 1024
 
@@ -24,7 +24,9 @@ const char *pairs_get(struct pairs p, const char *key);
 struct terms {
 	char namespace_[DATASET_LABEL_MAX + 1]; /* "": that of the pod, who is not known yet */
 	char name[DATASET_LABEL_MAX + 1];
-	char folder[TERMS_FOLDER_MAX];       /* relative and clean; "": all of the dataset */
+	char members[VOLUME_MEMBERS_TEXT_MAX +
+		     1];               /* a valid attribute `datasets`, in place of the name; "": none */
+	char folder[TERMS_FOLDER_MAX]; /* relative and clean; "": all of the dataset */
 	Larder__V1__Volume__Profile profile; /* AUTO: as the dataset says */
 	bool is_inline;                      /* in the pod's own spec: nobody stages it */
 	bool read_only;                      /* by an attribute, a mount option or the access mode */

@@ -670,14 +670,14 @@ static int publish(struct volumes *v, struct record *p, const struct volume_wish
 	return r ? r : bind_target(v, p, w->terms, id, admitted, err);
 }
 
-/* Whatever lies at a path outside the mounter's folders is not ours. */
+/* Whatever lies at a path outside the mounter's folders is not ours. A directory of a tree goes with the tree. */
 static int clear(struct volumes *v, const char *path, struct err *err)
 {
 	int r = mounter_unbind(v->c.mounter, path, err);
 
 	if (!r || r == -ENOENT)
 		r = mounter_unstage(v->c.mounter, path, err);
-	return r == -ENOENT || r == -EXDEV ? 0 : of_mounter(r, err);
+	return r == -ENOENT || r == -EXDEV || r == -EROFS ? 0 : of_mounter(r, err);
 }
 
 /* Records which session @p is bound to. If that has changed, the pod's running containers still have the dead mount. The kubelet's
@@ -785,7 +785,27 @@ int volumes_unpublish(struct volumes *v, const char *volume, const char *path, s
 	return r;
 }
 
+int volumes_mount_tree(struct volumes *v, const char *path, const char *directories, struct err *err)
+{
+	int r = mounter_stage(v->c.mounter, path, err);
+
+	return of_mounter(r ? r : mounter_tree(v->c.mounter, path, directories, err), err);
+}
+
 /* ---- looking ---- */
+
+void volumes_list_below(struct volumes *v, const char *path, struct volume_members *ret)
+{
+	ret->count = 0;
+	lock(v);
+	list_for_each (at, &v->ledger.records) {
+		const char *rest = text_after(LIST_ENTRY(at, struct record, link)->path, path);
+		if (rest && *rest == '/' && ret->count < VOLUME_MEMBERS_MAX)
+			(void)snprintf(ret->items[ret->count++].directory, sizeof ret->items->directory, "%s",
+				       rest + 1);
+	}
+	unlock(v);
+}
 
 static void measure_writable(const Larder__V1__WriteStatus *w, struct volume_usage *ret)
 {

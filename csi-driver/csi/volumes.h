@@ -57,6 +57,13 @@ MUST_CHECK int volumes_publish(struct volumes *v, const struct volume_wish *w, s
 /* Needs the mounter, and neither node nor masters. 0 also where nothing is. */
 MUST_CHECK int volumes_unpublish(struct volumes *v, const char *volume, const char *path, struct err *err);
 
+/* Has the mounter make the top of a volume over several datasets (trees.h). volumes_unpublish() removes it. */
+MUST_CHECK int volumes_mount_tree(struct volumes *v, const char *path, const char *directories,
+				  struct err *err);
+
+/* Lists the directories of @path at which a volume is staged or published, or is about to be. Only those names are set. */
+void volumes_list_below(struct volumes *v, const char *path, struct volume_members *ret);
+
 /* The numbers of df. A read-only dataset has nothing free. */
 struct volume_usage {
 	uint64_t bytes, files, free_bytes, free_files;

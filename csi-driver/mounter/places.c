@@ -32,6 +32,40 @@ int open_beneath(int dir, const char *rest)
 	return fd < 0 ? -errno : (int)fd;
 }
 
+struct tree_search {
+	const char *path;
+	bool found;
+};
+
+static void look_for_tree(void *ctx, const struct marked_mount *mark)
+{
+	static const uint8_t no_session[MOUNTER_SESSION_BYTES];
+	struct tree_search *s = ctx;
+
+	if (strcmp(mark->path, s->path) == 0) /* the last one lies on top */
+		s->found = mark->kind == MARK_UNFINISHED_OVERLAY &&
+			   memcmp(mark->session, no_session, sizeof no_session) == 0;
+}
+
+bool tree_is_at(const char *path)
+{
+	struct tree_search s = {.path = path};
+
+	each_marked_mount(look_for_tree, &s);
+	return s.found;
+}
+
+/* A directory of another driver's volume must stay out of reach, so only those of a MOUNTER_TREE count as places. */
+static bool has_shape(const char *shape, const char *path)
+{
+	char parent[MOUNTER_PATH_MAX];
+
+	if (!shape || fnmatch(shape, path, FNM_PATHNAME) == 0)
+		return true;
+	(void)snprintf(parent, sizeof parent, "%.*s", (int)(strrchr(path, '/') - path), path);
+	return fnmatch(shape, parent, FNM_PATHNAME) == 0 && tree_is_at(parent);
+}
+
 int open_below(const struct mounter *m, const struct roots *roots, const char *path, const char **ret_name,
 	       struct exchange *x)
 {
@@ -50,8 +84,7 @@ int open_below(const struct mounter *m, const struct roots *roots, const char *p
 	}
 	for (size_t i = 0; i < roots->count; i++) {
 		const char *root = roots->paths[i], *rest = path_below(root, folder);
-		if (!path_below(root, path) ||
-		    (roots->shapes[i] && fnmatch(roots->shapes[i], path, FNM_PATHNAME)))
+		if (!path_below(root, path) || !has_shape(roots->shapes[i], path))
 			continue;
 		/* Above a root itself, the folder is as good as what the command line says. */
 		CLEANUP(fd_close) int fd = open(rest ? root : folder, O_PATH | O_DIRECTORY | O_CLOEXEC);

@@ -140,8 +140,8 @@ static const int calls[] = {
 	SYS_statx, SYS_newfstatat, SYS_fstat, SYS_statfs, SYS_mkdirat, SYS_unlinkat, SYS_fchown, SYS_fchownat,
 	SYS_fchmodat, SYS_getdents64,
 	/* mounts */
-	SYS_fsopen, SYS_fsconfig, SYS_fsmount, SYS_move_mount, SYS_open_tree, SYS_mount_setattr, SYS_mount,
-	SYS_umount2,
+	SYS_fsopen, SYS_fspick, SYS_fsconfig, SYS_fsmount, SYS_move_mount, SYS_open_tree, SYS_mount_setattr,
+	SYS_mount, SYS_umount2,
 	/* overlays on disk */
 	SYS_flock, SYS_fallocate, SYS_pwrite64, SYS_mknodat,
 	/* openers.c */

@@ -185,6 +185,9 @@ void adopt_marked_mounts(struct mounter *m);
 
 /* ---- places.c ---- */
 
+/* Whether the mount on top at @path was made by MOUNTER_TREE. */
+bool tree_is_at(const char *path);
+
 /* Opens the directory @path, which must lie at or below one of @roots, following no link from there on; with @ret_name the folder
  * above it, and *ret_name is its last component. An O_PATH descriptor that the caller owns, or -errno. */
 int open_below(const struct mounter *m, const struct roots *roots, const char *path, const char **ret_name,
@@ -231,6 +234,7 @@ int abort_session(struct mounter *m, struct exchange *x);
 int bind_folder(struct mounter *m, struct exchange *x);
 int unbind(struct mounter *m, struct exchange *x);
 int bind_again(struct mounter *m, struct exchange *x);
+int mount_tree(struct mounter *m, struct exchange *x);
 int open_tier(struct mounter *m, struct exchange *x);
 
 /* Whether that device is one of a tier that @client opened: 0; -EACCES; -EAGAIN: nobody opened some tier yet, whose it may be. */

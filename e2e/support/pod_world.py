@@ -10,7 +10,7 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
-from harness import NODE_UID, ROOT, build_dir, own_folder, wait_for
+from harness import NODE_UID, ROOT, build_dir, free_port, own_folder, wait_for
 from kubernetes import Kubernetes
 from test_authorize import PATIENCE_S, ByHand, document
 from test_cluster import write
@@ -19,7 +19,7 @@ from test_cluster import write
 class PodWorld(ByHand):
     """Datasets come from files. The namespaces vision and other have the service accounts one and two."""
 
-    def __init__(self, folder: pathlib.Path, api: Any, stack: contextlib.ExitStack, *node_options: str) -> None:
+    def __init__(self, folder: pathlib.Path, api: Any, stack: contextlib.ExitStack) -> None:
         super().__init__(folder, api, stack, Kubernetes(folder))
         self.numbers = itertools.count()
         for namespace, accounts in ("larder", ["master"]), ("vision", ["one", "two"]), ("other", ["one", "two"]):
@@ -32,7 +32,9 @@ class PodWorld(ByHand):
         (folder / "files").mkdir()
         self.start("operator", "--files", folder / "files", "--masters", self.masters, "--identity",
                    self.group.authority.identity("operator", "o"))
-        self.start_node(*node_options)
+        self.s3_keys, self.s3_port = folder / "keys", free_port()
+        self.s3_keys.touch()
+        self.start_node("--s3", f"127.0.0.1:{self.s3_port}", "--s3-keys", self.s3_keys)
         subprocess.run([sys.executable, "-m", "grpc_tools.protoc", f"-I{ROOT}/api/csi/v1", f"--python_out={folder}", "csi.proto"],
                        check=True)
         self.csi = runpy.run_path(str(folder / "csi_pb2.py"))
@@ -78,14 +80,14 @@ class Pod:
     """A pod with one volume, for which the test makes the kubelet's calls."""
 
     def __init__(self, world: PodWorld, attributes: dict[str, str], annotations: dict[str, str] | None = None,
-                 account: str = "vision/one") -> None:
+                 account: str = "vision/one", mode: str = "SINGLE_NODE_MULTI_WRITER") -> None:
         namespace, name = account.split("/")
         self.world, self.name = world, f"pod-{next(world.numbers)}"
         self.path = world.folder / "mnt" / self.name
         tokens = json.dumps({"larder": {"token": world.kube.pod_token(namespace, name, self.name, annotations=annotations)}})
         context = {**attributes, "csi.storage.k8s.io/pod.namespace": namespace, "csi.storage.k8s.io/serviceAccount.tokens": tokens}
         self.terms = {"volume_id": self.name, "staging_target_path": f"{self.path}.staged",
-                      "use": {"mount": {}, "access_mode": {"mode": "SINGLE_NODE_MULTI_WRITER"}},
+                      "use": {"mount": {}, "access_mode": {"mode": mode}},
                       "context": [{"key": key, "value": value} for key, value in context.items()]}
 
     def publish(self, read_only: bool = False) -> pathlib.Path:
@@ -99,6 +101,6 @@ class Pod:
 
 
 @contextlib.contextmanager
-def pod_world(api: Any, *node_options: str) -> Iterator[PodWorld]:
+def pod_world(api: Any) -> Iterator[PodWorld]:
     with own_folder() as folder, contextlib.ExitStack() as stack:
-        yield PodWorld(folder, api, stack, *node_options)
+        yield PodWorld(folder, api, stack)

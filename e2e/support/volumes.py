@@ -5,6 +5,7 @@ import json
 import re
 import signal
 import subprocess
+import sys
 
 import boto3
 import yaml
@@ -81,6 +82,15 @@ def binding(role):
 def pvc(name, storage_class, mode="ReadWriteMany", size="1Gi"):
     spec = {"accessModes": [mode], "storageClassName": storage_class, "resources": {"requests": {"storage": size}}}
     return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec}
+
+
+def with_python(one):
+    """Gives a pod this machine's Python, as sys.executable, with the packages of the tests."""
+    paths = {path: path for path in (sys.prefix, sys.base_prefix)} | {"/lib": "/usr/lib", "/lib64": "/usr/lib64"}
+    for number, (inside, outside) in enumerate(paths.items()):
+        one["spec"]["volumes"].append({"name": f"host-{number}", "hostPath": {"path": outside}})
+        one["spec"]["containers"][0]["volumeMounts"].append({"name": f"host-{number}", "mountPath": inside, "readOnly": True})
+    return one
 
 
 def start(space, *objects):

@@ -232,3 +232,63 @@ static int begin_review(struct ask *a, struct err *err)
 }
 
 const struct method authorize = {.act = begin_review};
+
+/* ---- Identify ---- */
+
+#define LOGINS_MAX 32u /* anybody who reaches a gateway can cause one, and mounts must not wait behind them */
+
+struct login {
+	struct service *service;
+	struct rpc_call *call;
+	const Larder__V1__IdentifyRequest *request; /* lives as long as the call */
+};
+
+static void on_login_review(void *arg, int status, cJSON *answer, const struct err *why)
+{
+	const struct login l = *(struct login *)arg;
+	Larder__V1__IdentifyReply reply = LARDER__V1__IDENTIFY_REPLY__INIT;
+	struct kube_pod pod;
+	struct err err = {0};
+	int r = status ? say_unreviewed(status, why, &err)
+		       : kube_review_read_for(KUBE_S3_AUDIENCE, answer, l.request->token, &pod, &err);
+
+	(void)kube_json_free(answer);
+	(void)mem_free(arg);
+	l.service->logins--;
+	reply.namespace_ = pod.namespace_;
+	reply.account = pod.account;
+	if (r)
+		rpc_finish(l.call, r, &err);
+	else
+		rpc_reply(l.call, &reply.base);
+}
+
+static int begin_login(struct ask *a, struct err *err)
+{
+	const Larder__V1__IdentifyRequest *q = a->request;
+	struct service *s = a->service;
+	CLEANUP(kube_json_free) cJSON *body = NULL;
+
+	if (!s->kube)
+		return err_set(err, -ERR_UNSUPPORTED,
+			       "this master has no API server to review tokens; start it with --kubernetes");
+	if (s->logins >= LOGINS_MAX)
+		return err_set(err, -EAGAIN, "too many logins are in progress; try again");
+	int r = kube_review_new_for(KUBE_S3_AUDIENCE, q->token, &body, err);
+	if (r)
+		return r;
+	struct login *l = mem_dup(&(struct login){s, a->call, q}, sizeof *l);
+	const struct kube_request request = {
+		.path = KUBE_REVIEWS, .body = body, .timeout_ns = MASTERS_REVIEW_NS};
+	s->logins++;
+	r = l ? kube_start(s->kube, &request, on_login_review, l, err) : -ENOMEM;
+	if (!r) {
+		(void)ask_release(a);
+		return 0;
+	}
+	s->logins--;
+	(void)mem_free(l);
+	return r;
+}
+
+const struct method identify = {.act = begin_login};

@@ -9,7 +9,7 @@
  *   jobs.c      both, about jobs and schedules
  *   grants.c    both, about grants
  *   tags.c      calls that change tags
- *   authorize.c whether a pod may read a dataset
+ *   authorize.c whether a pod may read a dataset, and whose a token is
  *   revoking.c  whose certificates count no more
  *   tell.c      records as messages
  *   roster.c    who was heard lately
@@ -193,7 +193,8 @@ struct service {
 	struct waking waking;
 	struct backing backing;
 	struct vault vault;
-	struct kube *kube; /* NULL: there is no API server */
+	struct kube *kube;       /* NULL: there is no API server */
+	_Atomic uint32_t logins; /* calls of Identify that wait for it */
 	struct capability_signer *signer;
 	uint64_t revoked_generation; /* of the list that the identity has */
 	uint64_t revoking_index;     /* no later entry revokes a master... */
@@ -270,7 +271,7 @@ extern const struct method add_job, end_job, list_jobs, put_schedule, delete_sch
 
 /* ---- grants.c, authorize.c ---- */
 
-extern const struct method put_grant, delete_grant, grants, authorize;
+extern const struct method put_grant, delete_grant, grants, authorize, identify;
 
 /* ---- tags.c ---- */
 

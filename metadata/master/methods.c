@@ -45,6 +45,7 @@ const struct rpc_method service_methods[] = {
 	METHOD("DeleteGrant", delete_grant_request, empty, TLS_OPERATOR, delete_grant),
 	METHOD("Grants", grants_request, grants_reply, PEOPLE, grants),
 	METHOD("Authorize", authorize_request, authorize_reply, TLS_NODE, authorize),
+	METHOD("Identify", identify_request, identify_reply, TLS_NODE, identify),
 	METHOD("TakeLease", take_lease_request, take_lease_reply, TLS_NODE, take_lease),
 	METHOD("RenewLease", renew_lease_request, empty, TLS_NODE, renew_lease),
 	METHOD("DropLease", drop_lease_request, empty, TLS_NODE, drop_lease),

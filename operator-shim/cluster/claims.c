@@ -11,6 +11,7 @@
 #include "common/base/bytes.h"
 #include "common/base/text.h"
 #include "common/kube/quantity.h"
+#include "common/kube/volume_members.h"
 #include "operator-shim/cluster/internal.h"
 
 #define PODS_NS       (10 * NS_PER_S)
@@ -86,7 +87,11 @@ static const cJSON *attributes_of(const struct search *s, const struct key *pod,
 	if (json_is(volume, "csi.driver", VOLUME_DRIVER)) {
 		(void)snprintf(name, sizeof name, "%s/%s", pod->namespace_,
 			       json_text(volume, "csi.volumeAttributes." VOLUME_DATASET));
-		return strcmp(name, s->dataset) == 0 ? json_at(volume, "csi.volumeAttributes") : NULL;
+		const char *members = json_text(volume, "csi.volumeAttributes." VOLUME_DATASETS);
+		return strcmp(name, s->dataset) == 0 ||
+				       volume_members_include(members, pod->namespace_, s->dataset)
+			       ? json_at(volume, "csi.volumeAttributes")
+			       : NULL;
 	}
 	(void)snprintf(name, sizeof name, "%s-%s", pod->name, json_text(volume, "name"));
 	return json_member(claims, json_at(volume, "ephemeral")
@@ -550,7 +555,7 @@ int reconcile_volume(struct controller *c, struct work *w, struct err *err)
 {
 	if (!w->object)
 		return 0;
-	if (w->dataset[0] == '/') /* it has no Dataset until it is bound */
+	if (w->dataset[0] == '/') /* it has several Datasets, or none until it is bound */
 		return api_finalizer(c, w, false, err);
 	if (!*owner_of(w->object)) {
 		int r = writable_provision(c, w, err);

@@ -229,7 +229,8 @@ static void want_others(struct controller *c, const struct work *w)
 	bool is_volume = kind == KIND_VOLUME || kind == KIND_CLAIM;
 
 	if (is_volume)
-		store_want(c->store, KIND_DATASET, w->dataset);
+		store_want(c->store, KIND_DATASET,
+			   strcmp(w->dataset, SEVERAL_DATASETS) == 0 ? NULL : w->dataset);
 	if (is_volume || (kind == KIND_DATASET && (!w->object || !w->memo->read)))
 		store_want(c->store, KIND_GRANT, w->dataset);
 	uint64_t generation = json_number(w->object, "metadata.generation");

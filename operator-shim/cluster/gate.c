@@ -174,6 +174,10 @@ static int warm_dataset(struct gate *g, const cJSON *volume, const cJSON *csi, s
 	if (!json_is(csi, "driver", VOLUME_DRIVER))
 		return 0;
 	g->volumes++;
+	if (json_at(csi, "volumeAttributes." VOLUME_DATASETS))
+		return err_set(err, -ECANCELED,
+			       "volume %s has several Datasets, which the gate does not load",
+			       json_text(volume, "name"));
 	(void)snprintf(name, sizeof name, "%s/%.63s", key.namespace_, key.name);
 	if (strcmp(key.namespace_, home) != 0 &&
 	    store_each(g->c->store, KIND_GRANT, name, admits_pod, g) <= 0)

@@ -130,6 +130,8 @@ static bool name_dataset_of_volume(const cJSON *volume, char out[DATASET_FULL_MA
 	const char *home = json_text(volume, "spec.claimRef.namespace");
 	const char *name = json_text(volume, "spec.csi.volumeAttributes." VOLUME_DATASET);
 
+	if (json_at(volume, "spec.csi.volumeAttributes." VOLUME_DATASETS))
+		return snprintf(out, DATASET_FULL_MAX, SEVERAL_DATASETS) > 0;
 	return name_dataset(home, name, out) || (!*home && dataset_label_valid(name));
 }
 

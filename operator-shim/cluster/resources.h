@@ -74,6 +74,8 @@ struct key key_of_dataset(const char *dataset);
 /* The object's path at the API server; without a name that of all in the namespace, or in all. @rest follows. Returns @out. */
 const char *key_path(const struct key *k, const char *rest, char out[RESOURCE_PATH_MAX]);
 
+#define SEVERAL_DATASETS "/" /* as the dataset of a volume with the attribute `datasets` */
+
 /* Takes out of @object what nobody here reads, and tells its dataset ("namespace/name", or ""). False: it is nothing of Larder.
  * An unbound volume that will take the namespace of its claim has "/name". */
 MUST_CHECK bool resource_trim(enum kind kind, cJSON *object, char ret_dataset[DATASET_FULL_MAX]);

@@ -1,5 +1,6 @@
 /*
- * Access keys for the S3 gateway: a Secret in each tenant namespace, and the key file that the nodes mount.
+ * Access keys for the S3 gateway: a Secret in each tenant namespace, and the files that the nodes mount: the keys, and what is
+ * granted to single service accounts (cache-node/gateway/accounts.c).
  *
  * The tenant's Secret holds the key, so deleting it rotates the key. As a tenant can edit it, only a well-formed secret key is
  * taken from it. The id and the permissions come from the namespace.
@@ -25,6 +26,10 @@
 /* A Secret holds 1 MiB, and one tenant's claims must not keep the keys of others from changing. */
 #define TENANT_DIRECTORY_BYTES (80u << 10)
 #define ALL_DIRECTORY_BYTES    (640u << 10)
+#define TENANT_ACCOUNT_BYTES   (32u << 10) /* of the grants that one namespace makes */
+#define ALL_ACCOUNT_BYTES      (160u << 10)
+
+#define ACCOUNTS_FILE "keys" ACCESS_ACCOUNTS_SUFFIX
 
 struct tenant {
 	const char *namespace_;
@@ -94,14 +99,57 @@ struct grant_survey {
 	const cJSON *grant;
 	char dataset[DATASET_FULL_MAX];
 	size_t directory_bytes; /* of all tenants */
+	cJSON *accounts;        /* by "namespace/account": the same, for what its namespace's key lacks */
+	cJSON *grantors;        /* by namespace: the bytes that its grants take there */
+	size_t account_bytes;
 };
 
-/* A key stands for a whole namespace, so a grant to single service accounts does not count. @directory may be NULL. */
+static int add_to_account(struct grant_survey *s, const char *namespace_, const char *account,
+			  const char *entry)
+{
+	const char *grantor = json_text(s->grant, "metadata.namespace");
+	CLEANUP(free_str) char *name = mem_printf("%s/%s", namespace_, account);
+	CLEANUP(free_str)
+	char *all = name ? mem_printf("%s%s,", json_string(json_member(s->accounts, name)), entry) : NULL;
+	uint64_t used = json_number(s->grantors, grantor);
+	struct err why = {0};
+
+	if (!all)
+		return -ENOMEM;
+	if (used > TENANT_ACCOUNT_BYTES || s->account_bytes > ALL_ACCOUNT_BYTES) {
+		blocked_note(s->c, grantor,
+			     err_set(&why, -EINVAL,
+				     "some service accounts get no S3 access, because Secret " NODES_SECRET
+				     " has no room for them"),
+			     &why);
+		return 0;
+	}
+	size_t bytes = strlen(name) + strlen(entry) + sizeof "'':',',";
+	s->account_bytes += bytes;
+	return json_put(s->grantors, grantor, json_make("$u", used + bytes)) &&
+			       json_put(s->accounts, name, cJSON_CreateString(all))
+		       ? 0
+		       : -ENOMEM;
+}
+
+static int add_to_accounts(struct grant_survey *s, const char *namespace_, const char *entry)
+{
+	int r = 0;
+
+	json_for_each (to, resource_is_leaving(s->grant) ? NULL : json_at(s->grant, "spec.to"))
+		json_for_each (account,
+			       json_is(to, "namespace", namespace_) ? json_at(to, "serviceAccounts") : NULL)
+			r = r ? r : add_to_account(s, namespace_, json_string(account), entry);
+	return r;
+}
+
+/* A key stands for a whole namespace, so a grant to single service accounts counts only for their logins.
+ * @directory may be NULL. */
 static int add_entry(struct grant_survey *s, const char *namespace_, const char *directory, bool writable)
 {
 	const cJSON *before = json_member(s->tenants, namespace_);
 
-	if (!before || !grant_names(s->grant, namespace_, NULL))
+	if (!before)
 		return 0;
 	const char *suffix = writable && json_is(s->grant, "spec.access", "ReadWrite") ? ":rw" : "";
 	CLEANUP(free_str)
@@ -111,6 +159,8 @@ static int add_entry(struct grant_survey *s, const char *namespace_, const char 
 		return -ENOMEM;
 	if (!access_grant_is_valid(entry, strlen(entry)))
 		return 0;
+	if (!grant_names(s->grant, namespace_, NULL))
+		return add_to_accounts(s, namespace_, entry);
 	if (directory && (strlen(json_string(before)) > TENANT_DIRECTORY_BYTES ||
 			  s->directory_bytes > ALL_DIRECTORY_BYTES)) {
 		struct err why = {0};
@@ -224,25 +274,51 @@ static int find_tenants(struct controller *c, cJSON *namespaces, struct err *err
 	return reflector_list(c->kube, &bindings, false, note_request, namespaces, version, err);
 }
 
+/* Keeps the key that signs the temporary keys of pods, or draws one. The caller wipes the text; NULL after an error. */
+static char *print_accounts(const cJSON *nodes_secret, const cJSON *accounts)
+{
+	CLEANUP(text_wipe) char *before = value_of(nodes_secret, ACCOUNTS_FILE);
+	CLEANUP(kube_json_free) cJSON *old = before ? cJSON_Parse(before) : NULL;
+	uint8_t bytes[HASH256_BYTES];
+	char key[2 * sizeof bytes + 1];
+
+	bool is_kept = strlen(json_text(old, "signingKey")) == 2 * sizeof bytes &&
+		       hex_decode(json_text(old, "signingKey"), bytes, sizeof bytes) == 0;
+	if (!before || (!is_kept && getrandom(bytes, sizeof bytes, 0) != sizeof bytes))
+		return NULL;
+	hex_encode(bytes, sizeof bytes, key);
+	CLEANUP(kube_json_free) cJSON *file = json_make("{'signingKey': $s, 'accounts': $j}", key, accounts);
+	char *printed = file ? cJSON_PrintUnformatted(file) : NULL,
+	     *text = printed ? mem_strdup(printed) : NULL;
+	cJSON_free(printed);
+	return text;
+}
+
 int s3_keys_reconcile(struct controller *c, struct err *err)
 {
 	const struct key lease = key_of_dataset(c->config->lease);
 	CLEANUP(kube_json_free) cJSON *namespaces = cJSON_CreateObject();
 	CLEANUP(text_wipe) char *file = mem_strdup("# Written by larder-operator.\n");
 	CLEANUP(kube_json_free) cJSON *secret = NULL;
-	int r = file ? api_get_secret(c, lease.namespace_, NODES_SECRET, &secret, err) : -ENOMEM;
+	CLEANUP(kube_json_free) cJSON *accounts = cJSON_CreateObject();
+	CLEANUP(kube_json_free) cJSON *grantors = cJSON_CreateObject();
+	int r = file && accounts ? api_get_secret(c, lease.namespace_, NODES_SECRET, &secret, err) : -ENOMEM;
 
 	if (!r || r == -ENOENT)
 		r = find_tenants(c, namespaces, err);
 	if (!r)
-		r = store_each(c->store, KIND_GRANT, NULL, add_grant,
-			       &(struct grant_survey){.c = c, .tenants = namespaces});
+		r = store_each(
+			c->store, KIND_GRANT, NULL, add_grant,
+			&(struct grant_survey){
+				.c = c, .tenants = namespaces, .accounts = accounts, .grantors = grantors});
 	json_for_each (one, namespaces)
 		if (!r)
 			r = add_tenant(c, one->string, json_string(one), secret, &file, err);
 	if (r)
 		return r;
-	CLEANUP(kube_json_free) cJSON *values = json_make("{'keys': $s}", file);
+	CLEANUP(text_wipe) char *logins = print_accounts(secret, accounts);
+	CLEANUP(kube_json_free)
+	cJSON *values = logins ? json_make("{'keys': $s, $s: $s}", file, ACCOUNTS_FILE, logins) : NULL;
 	return has_values(secret, values) ? 0
 					  : api_apply_secret(c, lease.namespace_, NODES_SECRET, values, err);
 }

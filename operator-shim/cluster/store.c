@@ -12,6 +12,7 @@
 #include "common/base/fd.h"
 #include "common/base/list.h"
 #include "common/base/mem.h"
+#include "common/kube/volume_members.h"
 
 #define BUCKETS          4096u
 #define NEVER            INT64_MAX
@@ -23,6 +24,8 @@ struct entry {
 	struct list of_bucket, of_kind, queued;
 	struct key key;
 	char dataset[DATASET_FULL_MAX];
+	char *members; /* owned: of a volume over several datasets, its attribute; `home` is its claim's namespace */
+	char home[DATASET_LABEL_MAX + 1];
 	char *text; /* cJSON's; NULL: it is gone */
 	uint64_t version;
 	int64_t due_ns;
@@ -71,6 +74,7 @@ static void entry_free(struct store *s, struct entry *e)
 	s->count--;
 	s->complaints -= e->key.kind == KIND_COMPLAINT;
 	cJSON_free(e->text);
+	(void)mem_free(e->members);
 	(void)mem_free(e->memo.homes);
 	cJSON_Delete(e->memo.loads);
 	(void)mem_free(e);
@@ -167,6 +171,17 @@ static bool has_room_for_complaint(const struct store *s, const struct entry *e,
 	return strlen(text) <= STORE_COMPLAINT_BYTES_MAX && (e || s->complaints < STORE_COMPLAINTS_MAX);
 }
 
+/* The attributes of a volume never change, but a new one may take its name. */
+static int set_members(struct entry *e, const cJSON *volume)
+{
+	e->members = mem_free(e->members);
+	if (strcmp(e->dataset, SEVERAL_DATASETS) != 0)
+		return 0;
+	(void)snprintf(e->home, sizeof e->home, "%s", json_text(volume, "spec.claimRef.namespace"));
+	e->members = mem_strdup(json_text(volume, "spec.csi.volumeAttributes." VOLUME_DATASETS));
+	return e->members ? 0 : -ENOMEM;
+}
+
 static int put(struct store *s, enum kind kind, cJSON *object, bool is_gone, bool may_add)
 {
 	uint64_t version = strtoull(json_text(object, "metadata.resourceVersion"), NULL, 10);
@@ -186,8 +201,10 @@ static int put(struct store *s, enum kind kind, cJSON *object, bool is_gone, boo
 		r = add(s, &k, &e);
 	if (!r && e && (may_add || e->text) && (!version || version >= e->version)) {
 		e->version = version;
-		if (is_kept)
+		if (is_kept) {
 			memcpy(e->dataset, dataset, sizeof dataset);
+			r = set_members(e, object);
+		}
 		set_text(s, e, TAKE(text));
 	}
 	if (e)
@@ -265,7 +282,8 @@ bool store_has(struct store *s, const struct key *k)
 
 static bool is_about(const struct entry *e, const char *dataset)
 {
-	return !dataset || strcmp(e->dataset, dataset) == 0;
+	return !dataset || strcmp(e->dataset, dataset) == 0 ||
+	       (e->members && volume_members_include(e->members, e->home, dataset));
 }
 
 /* Entries are freed by the caller's own thread alone, so its place in the list stays while the lock is given up. */

@@ -39,7 +39,7 @@ spec: {policyName: {{ index . 1 }}, validationActions: [Deny]}
     claims in different namespaces would share their files; use ${pv.name} or ${pvc.namespace}/${pvc.name},
     or annotate the StorageClass with larder.dev/shared=true (shared: true in the chart)
   expression: >-
-    [object.parameters].all(p, !has(p.datasetSpec) && !p.?dataset.orValue('').contains('/') ||
+    [object.parameters].all(p, !has(p.datasetSpec) && !p.?dataset.orValue(p.?datasets.orValue('')).contains('/') ||
     has(p.datasetSpec) && !(p.datasetSpec.contains('"write"') && p.datasetSpec.contains('"sources"')) ||
     p.?readOnly.orValue('') == 'true' || has(p.overlay) || !p.exists(k, p[k].contains('${pvc.name}')) ||
     p.exists(k, p[k].contains('${pv.name}') ||

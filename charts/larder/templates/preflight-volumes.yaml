@@ -12,7 +12,7 @@
 {{- else }}
 {{- /* The rules of the policy larder-storage-classes, which Helm creates only after the classes. */}}
 {{- $all := values $p | join " " }}{{ $spec := get $p "datasetSpec" }}{{ $readOnly := eq (get $p "readOnly") "true" }}
-{{- $spansNamespaces := or (contains "/" (get $p "dataset")) (and (contains `"write"` $spec) (contains `"sources"` $spec)) }}
+{{- $spansNamespaces := or (contains "/" (print (get $p "dataset") (get $p "datasets"))) (and (contains `"write"` $spec) (contains `"sources"` $spec)) }}
 {{- $isUnique := or (contains "${pv.name}" $all) (regexMatch "(^|[^-a-z0-9}])[-a-z0-9]*[$][{]pvc[.]namespace[}][-a-z0-9]*($|[^-a-z0-9$])" $all) }}
 {{- if and $spansNamespaces (contains "${pvc.name}" $all) (not (or $isUnique $readOnly $p.overlay $values.shared)) }}
 {{- fail (printf "csi.storageClasses.%s: claims in different namespaces would share their files; use ${pv.name} or ${pvc.namespace}/${pvc.name}, or set shared: true" $name) }}
