@@ -28,7 +28,7 @@ MEMORY_MAX_MIB = 256
 NO_LOAD = {"backgroundLoad": "Never"}
 RELEASE = "6b83615"
 ROOT = pathlib.Path(__file__).resolve().parents[1]
-SAMPLER = ROOT / "examples/training/larder_sampler.py"
+SAMPLER = ROOT / "python/larder/sampler.py"
 COLUMNS = """
 import sys, random, pyarrow, pyarrow.parquet as parquet
 path, wanted = sys.argv[2], ["c17", "c71"]

@@ -1,4 +1,4 @@
-"""Training with real PyTorch on the CPU: MLPerf Storage's DLIO, scaled down, and the sampler of examples/training."""
+"""Training with real PyTorch on the CPU: MLPerf Storage's DLIO, scaled down, and the sampler of the Python package."""
 import contextlib
 import functools
 import json
@@ -36,7 +36,7 @@ class dft_fn(contextlib.nullcontext):
 """
 EPOCH = """
 import pathlib, sys, time, torch
-from larder_sampler import LarderSampler
+from larder import LarderSampler
 root = pathlib.Path(sys.argv[1])
 names = sorted(f"train/{path.name}" for path in (root / "train").iterdir())
 sampler = torch.utils.data.DistributedSampler(names, 1, 0)
@@ -68,7 +68,7 @@ def python() -> pathlib.Path:
 
 
 def run(folder: pathlib.Path, *words: object) -> str:
-    env = {"PATH": os.defpath, "HOME": str(folder), "OMP_NUM_THREADS": "1", "PYTHONPATH": str(ROOT / "examples/training")}
+    env = {"PATH": os.defpath, "HOME": str(folder), "OMP_NUM_THREADS": "1", "PYTHONPATH": str(ROOT / "python")}
     done = subprocess.run([python(), "-B", *map(str, words)], cwd=folder, env=env, capture_output=True, text=True, timeout=600, check=False)
     if done.returncode:
         raise RuntimeError(done.stderr[-1000:])

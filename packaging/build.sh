@@ -21,7 +21,7 @@ rm -rf "$work"
 mkdir -p "$dist" "$root/etc/larder"
 cp -a "$build/portable" "$work/$name"
 rm -r "$work/$name/bench" "$work/$name"/lib/larder/*/larder-origin
-cp -R examples "$work/$name/share/doc/larder/"
+cp -R examples python "$work/$name/share/doc/larder/"
 find "$work/$name" -name __pycache__ -prune -exec rm -r {} +
 ln -s ../libexec/larder/larder-master "$work/$name/bin/larder-master"
 archive --file "$dist/$name.tar.gz" --directory "$work" "$name"

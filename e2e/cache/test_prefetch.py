@@ -10,9 +10,9 @@ import sys
 import pytest
 from harness import random_bytes, s3_dataset, wait_for
 
-EXAMPLE = pathlib.Path(__file__).parents[2] / "examples/training"
-sys.path.insert(0, str(EXAMPLE))
-from larder_sampler import REPLACE, LarderSampler, chunks, send  # noqa: E402
+from larder.sampler import REPLACE, LarderSampler, chunks, send
+
+PACKAGE = pathlib.Path(__file__).parents[2] / "python"
 
 SEED = int(os.environ.get("SEED", "1"))
 KIB, MIB = 1 << 10, 1 << 20
@@ -81,8 +81,8 @@ def test_an_unprivileged_job_gets_ranges_fetched(origin, instance, kind):
     origin.reset()
     rows = [("table", mib * MIB + 5, 1000) for mib in (7, 2, 18, 11)]
     directory = os.open(instance.mount / "d", os.O_RDONLY)
-    program = f"from larder_sampler import *; os.setuid(65534); send({directory}, 1, next(chunks({rows})))"
-    subprocess.run([sys.executable, "-B", "-c", program], cwd=EXAMPLE, pass_fds=[directory], check=True)
+    program = f"from larder.sampler import *; os.setuid(65534); send({directory}, 1, next(chunks({rows})))"
+    subprocess.run([sys.executable, "-B", "-c", program], cwd=PACKAGE, pass_fds=[directory], check=True)
     os.close(directory)
     wait_for("the ranges", lambda: fetched(origin) >= MIB)
     with open(instance.mount / "d/table", "rb", buffering=0) as f:

@@ -30,7 +30,7 @@ def test_every_declaration_of_a_metric_is_read():
 def test_the_manual_and_the_alerts_name_only_listed_metrics():
     pages = [*(ROOT / "docs").rglob("*.md"), *(ROOT / "charts/larder/files").glob("*.*")]
     named = {re.sub(r"_(bucket|sum|count)$", "", name) for page in pages for name in re.findall(r"\blarder_\w+", page.read_text())}
-    assert named - set(LISTED) <= {"larder_sampler", "larder_VERSION_ARCH"}  # names of files
+    assert named - set(LISTED) <= {"larder_VERSION_ARCH"}  # names of files
 
 
 def test_a_node_serves_the_listed_metrics(origin, instance):

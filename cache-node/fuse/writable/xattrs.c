@@ -2,10 +2,14 @@
  * Extended attributes. Only those of the user namespace exist; for the others, EOPNOTSUPP stops programs from asking for each file.
  */
 #include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/xattr.h>
 
+#include "cache-node/datasets/writable.h"
 #include "cache-node/fuse/writable/internal.h"
+#include "cache-node/write/walk.h"
 
 #define PREFIX "user."
 
@@ -63,6 +67,27 @@ static int flush(struct rw_request *r)
 	return MIN(result, 0);
 }
 
+/* The bytes of the regular file @n that this node has cached. A staged file needs no store, so all of it counts. */
+static int reply_cached(struct rw_request *r, const NsInode *n)
+{
+	struct node_dataset *d = volume_dataset(r->session->volume);
+	CLEANUP(cache_put) struct cache_object *o = NULL;
+	struct manifest_found object;
+	uint64_t config;
+	char text[24];
+	int result = 0;
+
+	(void)node_dataset_current_spec(d, &config);
+	if (n->size && !walk_is_staged(n) && (result = walk_object_entry("", n, &object)) == 0)
+		result = node_dataset_object(d, config, &object, &o, NULL);
+	if (result)
+		return result;
+	size_t len = (size_t)snprintf(text, sizeof text, "%" PRIu64, o ? cache_file_usage(o).bytes : n->size);
+	if ((result = begin_reply(r, len)) > 0)
+		memcpy(r->large_reply, text, len);
+	return MIN(result, 0);
+}
+
 int rw_getxattr(struct rw_request *r)
 {
 	const char *name = rw_next_name(r);
@@ -73,6 +98,8 @@ int rw_getxattr(struct rw_request *r)
 	int result = check_name(name);
 	if (result || (result = volume_lookup(r->session->volume, r->inode, "", &reply)) != 0)
 		return result;
+	if (S_ISREG(reply->inode->mode) && strcmp(name, PREFIX "larder.cached") == 0)
+		return reply_cached(r, reply->inode);
 	const struct slice value = value_of(reply->inode, name);
 	if (!value.p)
 		return -ENODATA;
