@@ -127,6 +127,7 @@ void audit_describe(struct exchange *x)
 			       r->key[0] ? "Object" : "Bucket", toupper((uint8_t)*sub), sub + 1);
 	else if (name)
 		(void)snprintf(x->operation, sizeof x->operation, "%s", name);
+	source = source ? source : request_header(r, "x-amz-rename-source");
 	x->copy_source = source ? mem_strdup(source) : NULL;
 }
 

@@ -36,6 +36,8 @@ static const struct operation {
 } operations[] = {
 	{"PutObjectTagging", "PUT", "tagging", NULL, true, NULL, tagging_change},
 	{"DeleteObjectTagging", "DELETE", "tagging", NULL, true, NULL, tagging_change},
+	{"RenameObject", "PUT", "renameObject", NULL, true, NULL, rename_object},
+	{"RenameObject", "PUT", NULL, "x-amz-rename-source", true, NULL, rename_object},
 	{"UploadPartCopy", "PUT", "uploadId", "x-amz-copy-source", true, multipart_prepare_part, copy_finish},
 	{"UploadPart", "PUT", "uploadId", NULL, true, multipart_prepare_part, put_finish},
 	{"UploadPart", "PUT", "partNumber", NULL, true, multipart_prepare_part, put_finish},
@@ -86,6 +88,8 @@ static const char *unsupported_feature(const struct request *r, const struct ope
 		if (!*f->value && strncasecmp(f->name, "x-", 2) != 0 &&
 		    (!o->parameter || strcmp(f->name, o->parameter) != 0))
 			return f->name;
+	if (o->finish == rename_object)
+		return NULL;
 	if (none_match && strcmp(none_match, "*") != 0 && strcmp(none_match, "\"*\"") != 0)
 		return "If-None-Match with an ETag";
 	return none_match && request_header(r, "if-match") ? "If-Match with If-None-Match" : NULL;

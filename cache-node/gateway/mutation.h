@@ -28,7 +28,8 @@ struct mutation {
 /* A step of an operation. The last one responds unless it fails, and finds an XML body as a string in exchange.buffer. */
 typedef enum s3_code mutation_step(struct exchange *x);
 
-mutation_step put_prepare, put_finish, copy_finish, delete_object, delete_objects, tagging_change;
+mutation_step put_prepare, put_finish, copy_finish, delete_object, delete_objects, tagging_change,
+	rename_object;
 mutation_step multipart_create, multipart_prepare_part, multipart_complete, multipart_abort;
 
 /* put.c: creates mutation.draft unless it exists. */

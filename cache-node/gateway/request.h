@@ -20,10 +20,13 @@
 	X(BadDigest, 400)                                      \
 	X(BadRequest, 400)                                     \
 	X(ConditionalRequestConflict, 409)                     \
+	X(CrossDatasetRename, 400)                             \
+	X(DirectoryNotEmpty, 409)                              \
 	X(EntityTooLarge, 400)                                 \
 	X(EntityTooSmall, 400)                                 \
 	X(ExistingObjectIsDirectory, 409)                      \
 	X(ExpiredToken, 400)                                   \
+	X(IdempotencyParameterMismatch, 400)                   \
 	X(IncompleteBody, 400)                                 \
 	X(InsufficientStorage, 507)                            \
 	X(InternalError, 500)                                  \

@@ -52,6 +52,10 @@ bool volume_can_copy_onto_itself(struct volume *v);
 /* As volume_put_direct(), for a deletion. */
 MUST_CHECK int volume_delete_direct(struct volume *v, const struct direct_request *q, struct err *err);
 
+/* Uploads what is pending at @key, and has the namespace learn what the store has there now. With @before_commit, it also waits for
+ * the files that were closed before. Errors are as for volume_put_direct(). */
+MUST_CHECK int volume_refresh_key(struct volume *v, const char *key, bool before_commit, struct err *err);
+
 /* Unconditional deletions that share one request; see tree_delete_begin(). */
 #define VOLUME_DELETE_BATCH 250u
 MUST_CHECK struct batched_delete *volume_delete_begin(struct volume *v, const char *key);

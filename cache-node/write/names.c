@@ -61,10 +61,11 @@ static int commit_before_rename(struct volume *v, const NsRequest *q)
 }
 
 /* With @only_marker, it does not wait for what is below the directory. *ret_undone: the unlink of a file was undone. */
-static int await_store(struct volume *v, const NsReply *reply, bool only_marker, bool *ret_undone)
+static int await_store(struct volume *v, const NsReply *reply, bool only_marker, uint64_t token,
+		       bool *ret_undone)
 {
 	NsRequest q = {NS_REQUEST(PROGRESS), .time_ns = reply->now_ns, .only_marker = only_marker};
-	NsRequest undo = {NS_INIT(request), .path = reply->path, .to_path = reply->to_path};
+	NsRequest undo = {NS_INIT(request), .path = reply->path, .to_path = reply->to_path, .token = token};
 	int r = 0;
 
 	if (*reply->to_path) {
@@ -78,7 +79,7 @@ static int await_store(struct volume *v, const NsReply *reply, bool only_marker,
 		undo = (NsRequest){NS_INIT(request), .inode = reply->inode->id, .to_path = reply->path};
 	}
 	if (*reply->path && *reply->to_path) /* once the copy is there, only the deletion can be given up */
-		undo = (NsRequest){NS_INIT(request), .path = reply->path};
+		undo = (NsRequest){NS_INIT(request), .path = reply->path, .token = token};
 	q.inode = q.lease = 0;
 	q.path = *reply->path ? reply->path
 			      : reply->to_path; /* a PUT that was overwritten waits for its successor */
@@ -143,7 +144,8 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 
 	*ret = NULL;
 	q.lease = removes ? random_id() : 0;
-	q.urgent = (removes || q.prefixes || makes_object || q.op == NS_OP(LINK)) && volume_writes_through(v);
+	q.urgent |=
+		(removes || q.prefixes || makes_object || q.op == NS_OP(LINK)) && volume_writes_through(v);
 	/* After a failed rename, mv finds that the target is a directory now, and would copy everything into it once more. */
 	if (q.op == NS_OP(RENAME) && v->half_moved && q.to_inode == v->half_moved &&
 	    clock_mono_ns() - v->half_moved_ns < NS_PER_S)
@@ -175,7 +177,7 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 	    (*ret)->totals->directory_moved_ns >= (*ret)->now_ns)
 		(void)usleep(OLD_NODES_CACHE_US);
 	if (awaits_store)
-		r = await_store(v, *ret, q.prefixes && q.directory, &undone);
+		r = await_store(v, *ret, q.prefixes && q.directory, q.token, &undone);
 	else if (q.op == NS_OP(RENAME) && !*(*ret)->path &&
 		 (*ret)->inode->few_copies) /* a temporary file is acknowledged with its name */
 		r = volume_await_stored(v, (*ret)->inode);

@@ -32,7 +32,8 @@ static bool is_format_3(const NsRequest *q)
 
 static bool is_format_4(const NsRequest *q)
 {
-	return !q->checks_markers && !q->synchronous;
+	return !q->checks_markers && !q->synchronous && !q->expected_source && !q->keeps_parent &&
+	       !q->token && !q->fingerprint;
 }
 
 bool ns_format_accepts(uint32_t format, const NsRequest *q)

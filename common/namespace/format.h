@@ -98,6 +98,7 @@ enum ns_behavior {
 	NS_BLOB_COUNTS,        /* Queries count the blobs of absent holders */
 	NS_IMPORTED_ATTRIBUTES, /* An import brings the modes of files, and directories and their times follow the store */
 	NS_SYNCHRONOUS_DELEGATIONS, /* Any directory can be delegated to a node that acknowledges only what the masters have */
+	NS_KEY_RENAMES, /* S3 clients rename keys, with conditions on the source and a token for repetitions */
 };
 
 /* The first format that has @behavior. */

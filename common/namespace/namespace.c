@@ -17,6 +17,7 @@
 #include "common/namespace/retired/retired.h"
 #include "common/namespace/sharing/sharing.h"
 #include "common/namespace/sweep.h"
+#include "common/namespace/tokens.h"
 #include "common/namespace/tree/tree.h"
 #include "common/namespace/unused.h"
 #include "common/namespace/upload/upload.h"
@@ -166,6 +167,10 @@ static void execute(struct txn *t)
 		t->replayed = true;
 		return;
 	}
+	if (t->kv && token_begin(t)) {
+		t->replayed = true;
+		return;
+	}
 	if (t->kv && !is_delegated_request(t)) {
 		policy_update(t);
 		fence_check(t);
@@ -174,8 +179,10 @@ static void execute(struct txn *t)
 	operations[t->q->op](t);
 	accounts_admit(t);
 	spills_delete_emptied(t);
-	if (t->kv)
-		save(t);
+	if (!t->kv)
+		return;
+	token_end(t);
+	save(t);
 }
 
 /* A refusal is remembered too, so that a late duplicate cannot succeed; but not one that invites a retry. */

@@ -210,9 +210,17 @@ static void change_names(void)
 	q.directory = below(3) == 0;
 	q.op = below(3) ? NS_OP(RENAME) : NS_OP(REMOVE);
 	q.has_markers = w.format >= 2 && w.counter % 4 != 0;
-	const NsLease *orphan = send(q)->lease;
+	if (w.format >= 5 && q.prefixes && q.op == NS_OP(RENAME)) {
+		q.keeps_parent = w.counter % 3 == 0;
+		q.token = q.fingerprint = w.counter;
+	}
+	const NsReply *reply = send(q);
+	const NsLease *orphan = reply->lease;
+	uint64_t renamed = reply->error || !q.token ? 0 : reply->inode->id;
 	if (orphan && below(5))
 		ok(SEND(RELEASE, .lease = orphan->id));
+	if (renamed)
+		assert_int_equal(ok(send(q))->inode->id, renamed);
 }
 
 static void store_object(struct item *data)
@@ -562,6 +570,34 @@ static void rename_file(const char *from, const char *to)
 		.lease = ++w.counter));
 }
 
+static void a_key_rename_checks_its_source_and_takes_effect_once(void **state)
+{
+	NsRequest q = {NS_REQUEST(RENAME),        .inode = NS_ROOT, .path = ns_text("a"), .to_inode = NS_ROOT,
+		       .to_path = ns_text("d/b"), .prefixes = true, .token = 7,           .fingerprint = 8};
+
+	create_file("a");
+	q.expected_source = INODE(.mode = S_IFDIR);
+	assert_int_equal(send(q)->error, ENOENT);
+	q.expected_source = INODE(.id = UINT64_MAX);
+	assert_int_equal(send(q)->error, ECANCELED);
+	q.expected_source = INODE(.mode = S_IFREG);
+	uint64_t renamed = ok(send(q))->inode->id;
+	create_file("a");
+	assert_int_equal(ok(send(q))->inode->id, renamed);
+	ok(SEND(LOOKUP, .inode = NS_ROOT, .path = ns_text("a")));
+	q.fingerprint++;
+	assert_int_equal(send(q)->error, EBADE);
+	ok(SEND(UNDO, .to_path = ns_text("d/b"), .token = q.token));
+	q.exclusive = true;
+	assert_int_equal(send(q)->error, EEXIST);
+
+	ok(SEND(SET_SCOPE, .inode = ok(SEND(LOOKUP, .inode = NS_ROOT, .path = ns_text("d")))->inode->id));
+	q.path = ns_text("d");
+	q.to_path = ns_text("e");
+	q.expected_source = INODE(.mode = 0);
+	assert_int_equal(send(q)->error, EBADR);
+}
+
 static void a_flush_waits_for_the_file_that_replaces_a_pending_one(void **state)
 {
 	w.write_back = true;
@@ -825,6 +861,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(a_write_through_waits_for_the_file_that_replaces_it, set_up,
 						tear_down),
 		cmocka_unit_test_setup_teardown(rotated_objects_are_copied_within_the_store, set_up,
+						tear_down),
+		cmocka_unit_test_setup_teardown(a_key_rename_checks_its_source_and_takes_effect_once, set_up,
 						tear_down),
 		cmocka_unit_test_setup_teardown(a_success_marker_is_uploaded_last, set_up, tear_down),
 	};

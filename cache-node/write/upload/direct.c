@@ -442,6 +442,24 @@ int volume_delete_direct(struct volume *v, const struct direct_request *q, struc
 	return r;
 }
 
+int volume_refresh_key(struct volume *v, const char *key, bool before_commit, struct err *err)
+{
+	CLEANUP(operation) struct operation o = {.volume = v, .err = err};
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	const struct direct_request q = {.key = key, .if_absent = true};
+	struct source_object found = {0};
+
+	int r = reserve_key(&o, &q, before_commit);
+	if (r)
+		return r;
+	r = open_store(&o);
+	if (!r)
+		r = look(&o, &found);
+	r = r < 0 ? interpret(&o, &q, r) : 0;
+	int recorded = settle(&o, 0, &reply);
+	return r ? r : recorded;
+}
+
 struct batched_delete {
 	struct operation operation;
 	struct err err;

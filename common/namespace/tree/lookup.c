@@ -164,6 +164,6 @@ void tree_need_for_removal(struct txn *t, const struct place *p)
 {
 	/* tree_resolve() has done that for other entries. */
 	if (txn_has(t, NS_EMPTIED_PARENTS) && S_ISDIR(p->found->mode) && p->dir->parent &&
-	    p->dir->entries == 1 && !t->q->prefixes && !t->q->n_changes)
+	    p->dir->entries == 1 && (!t->q->prefixes || t->q->keeps_parent) && !t->q->n_changes)
 		listing_need_name(t, p->dir, p->name, p->found);
 }

@@ -55,8 +55,7 @@ static void inherit_group(const NsInode *dir, NsInode *n)
 	n->mode |= S_ISDIR(n->mode) ? S_ISGID : 0;
 }
 
-/* Such headers hold a claim's size limit, and do not belong to the directory's marker. */
-static bool has_own_headers(const struct txn *t, const NsInode *dir)
+bool tree_has_own_headers(const struct txn *t, const NsInode *dir)
 {
 	for (size_t i = 0; txn_has(t, NS_PREFIX_MARKERS) && dir->headers && i < dir->headers->n_other; i += 2)
 		if (strncmp(dir->headers->other[i], "larder-", strlen("larder-")) == 0)
@@ -71,7 +70,8 @@ static void mark_directory(struct txn *t, NsInode *dir)
 	if (t->q->exclusive)
 		listing_need(t, dir);
 	tree_check_expected(t, dir->implicit && dir->entries ? NULL : dir);
-	inode_set_attributes(t, dir, NS_ATTR(IMPLICIT) | (has_own_headers(t, dir) ? 0u : NS_ATTR(HEADERS)));
+	inode_set_attributes(t, dir,
+			     NS_ATTR(IMPLICIT) | (tree_has_own_headers(t, dir) ? 0u : NS_ATTR(HEADERS)));
 	inode_save(t, t->reply.inode = dir);
 	char *path = txn_has(t, NS_PREFIX_MARKERS) ? inode_path(t, dir) : NULL;
 	const NsChange *c = path ? change_find(t, path) : NULL;
@@ -156,7 +156,7 @@ void tree_unlink(struct txn *t, NsInode *n, bool directory)
 void tree_after_removal(struct txn *t, uint64_t id)
 {
 	for (NsInode *dir; (dir = inode_get(t, id))->parent && !dir->entries && dir->listed_ns;) {
-		if (!t->q->prefixes || !dir->implicit) {
+		if (!t->q->prefixes || t->q->keeps_parent || !dir->implicit) {
 			change_record(t, inode_path(t, dir), dir, dir);
 			return;
 		}
@@ -217,7 +217,7 @@ void ns_op_remove(struct txn *t)
 	}
 	if (t->q->prefixes && t->q->directory && p.found->entries) { /* only its marker goes */
 		p.found->implicit = true;
-		p.found->headers = has_own_headers(t, p.found) ? p.found->headers : NULL;
+		p.found->headers = tree_has_own_headers(t, p.found) ? p.found->headers : NULL;
 		inode_save(t, p.found);
 		if (request_follows_markers(t))
 			change_record(t, t->reply.path = inode_path(t, p.found), p.found, p.found);

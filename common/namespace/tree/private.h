@@ -25,6 +25,9 @@ void tree_need_for_removal(struct txn *t, const struct place *p);
 
 /* ---- names.c ---- */
 
+/* Such headers hold a claim's size limit, and do not belong to the directory's marker. */
+bool tree_has_own_headers(const struct txn *t, const NsInode *dir);
+
 /* Takes the name of @n away and records that. */
 void tree_unlink(struct txn *t, NsInode *n, bool directory);
 

@@ -8,15 +8,35 @@
 #include "common/namespace/records/records.h"
 #include "common/namespace/tree/private.h"
 
+static bool is_claim(const struct txn *t, const NsInode *n)
+{
+	return n && S_ISDIR(n->mode) && (n->is_scope || tree_has_own_headers(t, n));
+}
+
+/* An S3 client sees only files and directories. */
+static void check_source_key(struct txn *t)
+{
+	const NsInode *e = t->q->expected_source, *n = tree_resolve(t, t->q->inode, t->q->path, false).found;
+
+	txn_require(t, n && (e->mode ? (n->mode & S_IFMT) == e->mode : S_ISREG(n->mode) || S_ISDIR(n->mode)),
+		    -ENOENT);
+	txn_require(t, !e->id || (n->id == e->id && n->version == e->version), -ECANCELED);
+	txn_require(t, !is_claim(t, n), -EBADR);
+}
+
 struct rename tree_check_rename(struct txn *t)
 {
 	const NsRequest *q = t->q;
+
+	if (q->expected_source)
+		check_source_key(t);
 	const struct place to = tree_resolve(t, q->to_inode, q->to_path, q->prefixes);
 	NsInode *n = *q->path ? tree_resolve(t, q->inode, q->path, false).found : inode_get(t, q->inode);
 
 	txn_require(t, n && !n->unlinked_ns, -ENOENT);
 	txn_require(t, n->parent || S_ISREG(n->mode), -EINVAL);
 	tree_check_expected(t, to.found);
+	txn_require(t, !q->expected_source || !is_claim(t, to.found), -EBADR);
 	if (S_ISDIR(n->mode))
 		delegation_check_below(t, n);
 	if (S_ISDIR(n->mode) && n->parent != to.dir->id)

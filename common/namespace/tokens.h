@@ -1,0 +1,15 @@
+/*
+ * tokens - makes a rename take effect once, although its client may repeat it through any node. Only successes are remembered.
+ */
+#ifndef COMMON_NAMESPACE_TOKENS_H
+#define COMMON_NAMESPACE_TOKENS_H
+
+#include "common/namespace/txn.h"
+
+/* Before a mutation. Returns true if it has answered a repetition. */
+bool token_begin(struct txn *t);
+
+/* After a mutation that has succeeded. */
+void token_end(struct txn *t);
+
+#endif
