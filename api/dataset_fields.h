@@ -213,6 +213,9 @@
 	  "Zone: one cache for each zone.")                                                                                        \
 	X(REPLICAS, "spec.cache.replicas", NUMBER, NULL, 1, 64, NULL, ACTED,                                                       \
 	  "Nodes that keep each stripe, in different zones if possible (default: 1; more than 16 count as 16).")                   \
+	X(SPAN, "spec.cache.span", QUANTITY, NULL, INT64_C(16) << 20, INT64_C(64) << 30, NULL, ACTED,                              \
+	  "Consecutive bytes of a file that have the same owners; a multiple of 16Mi (default: 16Mi). "                            \
+	  "Use 128Mi for tables that Spark reads. It cannot be changed.")                                                          \
 	X(NODE_SELECTOR, "spec.cache.nodeSelector", FREE, NULL, 0, 0, NULL, ACTED,                                                 \
 	  "Labels of the nodes that cache the dataset for the cluster (default: all nodes that have a tier).")                     \
 	X(SHARE_NODE_SOURCES, "spec.cache.shareNodeSources", BOOL, NULL, 0, 1, NULL, ACTED,                                        \

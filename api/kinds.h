@@ -94,6 +94,10 @@
 	X(Dataset, "spec",                                                                                             \
 	  "has(self.write) == has(oldSelf.write) && has(self.sources) == has(oldSelf.sources)",                        \
 	  "write cannot be added, removed, or changed to or from Scratch; create another Dataset")                     \
+	X(Dataset, "spec",                                                                                             \
+	  "has(self.cache) && has(self.cache.span) ? has(oldSelf.cache) && has(oldSelf.cache.span) && "                \
+	  "self.cache.span == oldSelf.cache.span : !has(oldSelf.cache) || !has(oldSelf.cache.span)",                   \
+	  "cache.span cannot be added, removed or changed; create another Dataset")                                    \
 	X(Dataset, "spec.write", "!has(self.bandwidth) || self.mode != 'Scratch'",                                     \
 	  "write.mode: Scratch uploads nothing, so it cannot have write.bandwidth")                                    \
 	X(Dataset, "spec", "!has(self.write) || !has(self.sources) || size(self.sources) == 1",                        \

@@ -72,13 +72,15 @@ struct hash256 cache_object_id(const char *trust_domain, const char *key, size_t
 
 #define CACHE_STRIPE_BYTES (UINT64_C(16) << 20) /* no remote fetch crosses a multiple of this */
 
-/* How the bytes of an object can be had from other nodes. The cache interprets only `remote`. */
+/* How the bytes of an object can be had from other nodes. The cache interprets only `remote` and `span_stripes`. */
 struct cache_route {
 	struct cache_remote *remote; /* NULL: from the source alone; else it outlives the cache */
 	struct hash256 file;         /* id of the whole file */
 	uint64_t config;             /* of the dataset's version */
 	uint32_t dataset;
 	uint16_t source;
+	uint16_t
+		span_stripes; /* not 0: read-ahead stays within a span, since another reader has the next one */
 	struct cache_object *split; /* private to the cache: the file whose local stripes are read */
 	bool is_copy;               /* set by the cache: it keeps the file although other nodes own it */
 	bool is_stripe;             /* the object is one stripe of a larger file */

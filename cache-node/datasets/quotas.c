@@ -58,7 +58,7 @@ int limits_apply(struct node_dataset *d, const struct dataset *spec)
 		has_limits |= spec->sources[i].s3.bandwidth || spec->sources[i].s3.requests_per_second;
 	links_configure(d->number + 1, spec->cache.weight, has_limits);
 	peers_set_dataset(d->all->config.peers, d->number, d->name, spec->cache.node_selector.items,
-			  spec->cache.node_selector.count, spec->cache.replicas,
+			  spec->cache.node_selector.count, spec->cache.replicas, spec->cache.span_bytes,
 			  spec->cache.placement == LARDER__V1__CACHE_POLICY__PLACEMENT__ZONE);
 	rebalance_wake(d->all);
 	*applied = limits_of(d, spec);

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cache-node/gateway/internal.h"
+#include "cache-node/gateway/locations.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
 
@@ -31,6 +32,11 @@ static int scan_dataset(void *bucket, const struct tree_scan *scan, struct err *
 	noted.visit = note_and_visit;
 	noted.ctx = &s;
 	return tree_scan(s.bucket->tree, &noted, err);
+}
+
+static size_t locate_in_dataset(void *bucket, const struct tree_attr *a, struct markup *out)
+{
+	return locations_describe(((struct s3_bucket *)bucket)->dataset, a, out);
 }
 
 struct shared_scan {
@@ -108,6 +114,11 @@ static int scan_shared(void *ctx, const struct tree_scan *scan, struct err *err)
 	return 0;
 }
 
+static size_t locate_in_shared(void *scan, const struct tree_attr *a, struct markup *out)
+{
+	return locate_in_dataset(&((struct shared_scan *)scan)->bucket, a, out);
+}
+
 /* The store may well have keys that no dataset covers, so a listing of those is refused and not shown as empty. */
 static enum s3_code list_shared(struct exchange *x, struct markup *out)
 {
@@ -120,7 +131,7 @@ static enum s3_code list_shared(struct exchange *x, struct markup *out)
 		is_covered |= prefixes_overlap(s.routes.items[i].prefix, prefix);
 	if (!code)
 		code = is_covered
-			       ? gateway_list(&x->request, scan_shared, &s, out, &x->err)
+			       ? gateway_list(&x->request, scan_shared, locate_in_shared, &s, out, &x->err)
 			       : S3_FAIL(&x->err, S3_AccessDenied,
 					 "No Dataset that this key may read covers that prefix of the bucket.");
 	bucket_release(x->gateway, &s.bucket);
@@ -132,9 +143,9 @@ enum s3_code list_objects(struct exchange *x)
 {
 	struct markup out = {0};
 
-	enum s3_code code = x->bucket.is_shared
-				    ? list_shared(x, &out)
-				    : gateway_list(&x->request, scan_dataset, &x->bucket, &out, &x->err);
+	enum s3_code code = x->bucket.is_shared ? list_shared(x, &out)
+						: gateway_list(&x->request, scan_dataset, locate_in_dataset,
+							       &x->bucket, &out, &x->err);
 	if (code)
 		(void)mem_free(out.text);
 	else

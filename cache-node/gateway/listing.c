@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cache-node/gateway/locations.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
@@ -24,31 +25,38 @@ struct key_page {
 	bool v2, versions, with_owner, truncated;
 	const char *prefix, *delimiter;
 	uint64_t max, count;
+	bucket_locator *locator; /* NULL unless the client has asked for locations */
+	void *locator_ctx;
+	size_t spans;
 	void (*put_key)(struct markup *o, const char *name, const char *value);
 	struct markup objects, prefixes;
 	char last[KEY_BYTES]; /* the marker, and then the last key or prefix of the page */
 	char from[KEY_BYTES]; /* where the scan starts, or goes on */
 };
 
-static void add_object(struct key_page *p, const char *key, const struct object_facts *facts)
+static void add_object(struct key_page *p, const char *key, const struct tree_attr *a)
 {
 	struct markup *o = &p->objects;
+	struct object_facts facts;
 
+	object_facts_of(a, &facts);
 	markup_text(o, p->versions ? "<Version>" : "<Contents>");
 	p->put_key(o, "Key", key);
 	markup_text(o, p->versions ? "<VersionId>null</VersionId><IsLatest>true</IsLatest>" : "");
-	markup_time(o, "LastModified", facts->mtime_s);
+	markup_time(o, "LastModified", facts.mtime_s);
 	markup_text(o, "<ETag>&quot;");
-	markup_text(o, facts->etag);
+	markup_text(o, facts.etag);
 	markup_text(o, "&quot;</ETag>");
-	markup_number(o, "Size", facts->size);
+	markup_number(o, "Size", facts.size);
 	markup_text(o, p->with_owner ? XML_OWNER : "");
 	markup_text(o, "<StorageClass>STANDARD</StorageClass>");
+	if (p->locator)
+		p->spans += p->locator(p->locator_ctx, a, o);
 	markup_text(o, p->versions ? "</Version>" : "</Contents>");
 }
 
-/* Offers the next key, or with NULL @facts a directory "a/b/". */
-static int key_page_add(struct key_page *p, const char *key, const struct object_facts *facts)
+/* Offers the next key, or with a NULL @a a directory "a/b/". */
+static int key_page_add(struct key_page *p, const char *key, const struct tree_attr *a)
 {
 	size_t len = strlen(p->prefix);
 
@@ -57,23 +65,23 @@ static int key_page_add(struct key_page *p, const char *key, const struct object
 	const char *cut = p->delimiter ? strstr(key + len, p->delimiter) : NULL;
 	len = cut ? (size_t)(cut - key) + strlen(p->delimiter) : strlen(key);
 	*(char *)mempcpy(p->from, key, len) = 0;
-	if (!cut && !facts)
+	if (!cut && !a)
 		return PAGE_SEEKS;
 	if (strcmp(p->from, p->last) > 0) {
-		p->truncated = p->count == p->max;
+		p->truncated = p->count == p->max || p->spans >= LOCATIONS_SPANS_MAX;
 		if (p->truncated)
 			return PAGE_ENDS;
 		p->count++;
 		memcpy(p->last, p->from, len + 1);
 		if (!cut) {
-			add_object(p, key, facts);
+			add_object(p, key, a);
 			return 0;
 		}
 		markup_text(&p->prefixes, "<CommonPrefixes>");
 		p->put_key(&p->prefixes, "Prefix", p->last);
 		markup_text(&p->prefixes, "</CommonPrefixes>");
 	}
-	if (!cut || (!facts && !key[len]))
+	if (!cut || (!a && !key[len]))
 		return 0;
 	while (len &&
 	       ++((uint8_t *)p->from)[len - 1] == 0) /* to the first key that does not have this prefix */
@@ -86,15 +94,12 @@ static int key_page_add(struct key_page *p, const char *key, const struct object
 static int visit(void *page, const char *key, const struct tree_attr *a)
 {
 	struct key_page *p = page;
-	struct object_facts facts;
 
 	if (!key) {
 		p->truncated = p->count == p->max || (p->max == KEYS_MAX && p->count >= SHORT_PAGE_MIN);
 		return p->truncated ? PAGE_ENDS : 0;
 	}
-	if (a)
-		object_facts_of(a, &facts);
-	return key_page_add(p, key, a ? &facts : NULL);
+	return key_page_add(p, key, a);
 }
 
 static int scan(bucket_scanner *scanner, void *ctx, struct key_page *p, struct err *err)
@@ -166,10 +171,11 @@ static void move_into(struct markup *out, struct markup *part)
 	(void)mem_free(part->text);
 }
 
-enum s3_code gateway_list(const struct request *r, bucket_scanner *scanner, void *ctx, struct markup *out,
-			  struct err *err)
+enum s3_code gateway_list(const struct request *r, bucket_scanner *scanner, bucket_locator *locator,
+			  void *ctx, struct markup *out, struct err *err)
 {
-	struct key_page p = {.count = 0};
+	struct key_page p = {.locator = request_query(r, "x-larder-locations") ? locator : NULL,
+			     .locator_ctx = ctx};
 
 	enum s3_code code = read_parameters(r, &p, err);
 	if (code)
@@ -186,6 +192,12 @@ enum s3_code gateway_list(const struct request *r, bucket_scanner *scanner, void
 	p.put_key(out, "Delimiter", p.delimiter);
 	markup_element(out, "EncodingType", request_query(r, "encoding-type"));
 	markup_element(out, "IsTruncated", p.truncated ? "true" : "false");
+	/* Any other server ignores the parameter, so a client can tell from this what it may send. */
+	markup_text(
+		out,
+		p.locator
+			? "<LarderFeature>Locations</LarderFeature><LarderFeature>RenameObject</LarderFeature>"
+			: "");
 	move_into(out, &p.objects);
 	move_into(out, &p.prefixes);
 	markup_text(out, p.versions ? "</ListVersionsResult>" : "</ListBucketResult>");

@@ -25,8 +25,11 @@ void object_facts_of(const struct tree_attr *a, struct object_facts *ret);
 /* Scans the keys of a bucket as tree_scan() does. */
 typedef int bucket_scanner(void *ctx, const struct tree_scan *scan, struct err *err);
 
-/* Writes one page of a listing to @out. */
-enum s3_code gateway_list(const struct request *r, bucket_scanner *scanner, void *ctx, struct markup *out,
-			  struct err *err);
+/* As locations_describe(), for the object that the scan is visiting. */
+typedef size_t bucket_locator(void *ctx, const struct tree_attr *a, struct markup *out);
+
+/* Writes one page of a listing to @out. Both functions get @ctx. */
+enum s3_code gateway_list(const struct request *r, bucket_scanner *scanner, bucket_locator *locator,
+			  void *ctx, struct markup *out, struct err *err);
 
 #endif

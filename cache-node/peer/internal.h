@@ -36,6 +36,7 @@ struct peer_dataset {
 	Larder__V1__NodeInfo *selector; /* owned; only its labels */
 	char *name;                     /* NULL: there is no such dataset */
 	uint32_t replicas;
+	uint64_t span_bytes;
 	bool by_zone;
 	struct ring *ring; /* NULL until it is needed */
 	atomic_uint_fast64_t received_bytes, cross_zone_bytes;

@@ -91,7 +91,7 @@ struct peer_members *peers_members(struct peers *p)
 /* ---- datasets ---- */
 
 void peers_set_dataset(struct peers *p, uint32_t number, const char *name, char *const *selector,
-		       size_t selector_count, uint32_t replicas, bool by_zone)
+		       size_t selector_count, uint32_t replicas, uint64_t span_bytes, bool by_zone)
 {
 	Larder__V1__NodeInfo wanted = LARDER__V1__NODE_INFO__INIT;
 
@@ -108,6 +108,7 @@ void peers_set_dataset(struct peers *p, uint32_t number, const char *name, char 
 	d->selector = name ? message_copy(&wanted.base) : NULL;
 	d->name = d->selector ? mem_strdup(name) : NULL;
 	d->replicas = replicas;
+	d->span_bytes = span_bytes;
 	d->by_zone = by_zone;
 	if (!name) {
 		atomic_store(&d->received_bytes, 0);
@@ -149,8 +150,8 @@ struct ring *peers_ring(struct peers *p, uint32_t number)
 		return NULL;
 	LOCK_GUARD(&p->lock);
 	struct peer_dataset *d = &p->datasets[number];
-	if (!d->ring && d->name && p->members)
-		d->ring = make_ring(p, d);
+	if (!d->ring && d->name && p->members && (d->ring = make_ring(p, d)) != NULL)
+		ring_set_span(d->ring, d->span_bytes);
 	return ring_ref(d->ring);
 }
 

@@ -52,7 +52,7 @@ struct peer_members *peers_members(struct peers *p);
 /* Sets the name and placement settings of dataset @number, which are copied; a NULL @name removes it. Accepts a NULL @p.
  * If memory is exhausted, the dataset has no ring. */
 void peers_set_dataset(struct peers *p, uint32_t number, const char *name, char *const *selector,
-		       size_t selector_count, uint32_t replicas, bool by_zone);
+		       size_t selector_count, uint32_t replicas, uint64_t span_bytes, bool by_zone);
 
 /* The current ring of a dataset; the caller unrefs it. NULL if there is none, or @p is NULL. */
 struct ring *peers_ring(struct peers *p, uint32_t number);

@@ -54,6 +54,7 @@ struct ring *ring_new(struct peer_members *members, const char *dataset, char *c
 	r->members = peer_members_ref(members);
 	(void)snprintf(r->dataset, sizeof r->dataset, "%s", dataset);
 	r->replicas = MIN(MAX(replicas, 1u), (uint32_t)PLACEMENT_REPLICAS_MAX);
+	r->span_stripes = 1;
 	r->mark = r->replicas;
 	struct selection s = {selector, selector_count, by_zone};
 	s.own_zone = by_zone && has_staying_node(members, &s);
@@ -90,6 +91,7 @@ struct ring *ring_derive(struct ring *base, const char *dataset, uint32_t replic
 	*r = (struct ring){.refs = 1,
 			   .members = peer_members_ref(base->members),
 			   .replicas = replicas,
+			   .span_stripes = base->span_stripes,
 			   .mark = base->mark + 2 * (uint64_t)replicas - 2 * (uint64_t)base->replicas,
 			   .capacity = base->capacity,
 			   .largest = base->largest,
@@ -100,6 +102,12 @@ struct ring *ring_derive(struct ring *base, const char *dataset, uint32_t replic
 			   .base = ring_ref(base)};
 	(void)snprintf(r->dataset, sizeof r->dataset, "%s", dataset);
 	return r;
+}
+
+void ring_set_span(struct ring *r, uint64_t span_bytes)
+{
+	r->span_stripes = (uint32_t)MAX(span_bytes / CACHE_STRIPE_BYTES, UINT64_C(1));
+	r->mark += (uint64_t)(r->span_stripes - 1) << 32;
 }
 
 struct ring *ring_ref(struct ring *r)
@@ -130,7 +138,7 @@ void ring_rank(const struct ring *r, const struct hash256 *file, uint64_t stripe
 	uint32_t owners = 0;
 
 	*ret = (struct ring_order){.count = 0};
-	ret->count = placement_homes(file, stripe, r->members->weights, r->nodes, r->count,
+	ret->count = placement_homes(file, ring_span_of(r, stripe), r->members->weights, r->nodes, r->count,
 				     PLACEMENT_REPLICAS_MAX, ret->nodes);
 	while (ret->self < ret->count && ret->nodes[ret->self] != PEER_SELF)
 		ret->self++;
@@ -148,8 +156,8 @@ void ring_rank(const struct ring *r, const struct hash256 *file, uint64_t stripe
 
 bool ring_is_among(const struct ring *r, const struct hash256 *file, uint64_t stripe, uint32_t top)
 {
-	return r->has_self && placement_is_home(file, stripe, r->members->weights, r->nodes, r->count,
-						r->largest, PEER_SELF, top);
+	return r->has_self && placement_is_home(file, ring_span_of(r, stripe), r->members->weights, r->nodes,
+						r->count, r->largest, PEER_SELF, top);
 }
 
 /* ---- changes ---- */
@@ -184,7 +192,8 @@ static void add_differences(struct ring_change *c, const struct ring *r, const s
 void ring_change_init(struct ring_change *c, const struct ring *old, const struct ring *now)
 {
 	*c = (struct ring_change){.old = old, .now = now};
-	if (old->replicas != now->replicas || old->largest != now->largest) /* which scales all weights */
+	if (old->replicas != now->replicas || old->span_stripes != now->span_stripes ||
+	    old->largest != now->largest) /* which scales all weights */
 		return;
 	c->nodes = mem_resize(NULL, old->count + now->count, sizeof *c->nodes);
 	if (!c->nodes)
@@ -216,9 +225,9 @@ static bool has_other_owners(const struct ring_change *c, const struct hash256 *
 
 	for (size_t i = 0; i < c->count && !may_have; i++) {
 		const struct ring *r = c->nodes[i].ring;
-		may_have =
-			placement_is_home(file, stripe, r->members->weights, r->nodes, r->count, r->largest,
-					  c->nodes[i].node, r->replicas > 1 ? PLACEMENT_REPLICAS_MAX : 1);
+		may_have = placement_is_home(file, ring_span_of(r, stripe), r->members->weights, r->nodes,
+					     r->count, r->largest, c->nodes[i].node,
+					     r->replicas > 1 ? PLACEMENT_REPLICAS_MAX : 1);
 	}
 	if (!may_have)
 		return false;
@@ -287,8 +296,8 @@ static void add_holders(struct steps *s, const struct ring_order *o, const struc
 {
 	const struct ring *r = s->ring;
 	uint32_t draining[FORMER_OWNERS];
-	size_t count = placement_homes(file, stripe, r->members->weights, r->nodes + r->count, r->draining,
-				       FORMER_OWNERS, draining);
+	size_t count = placement_homes(file, ring_span_of(r, stripe), r->members->weights,
+				       r->nodes + r->count, r->draining, FORMER_OWNERS, draining);
 
 	for (size_t i = 0; i < count; i++)
 		add(s, draining[i], PEER_READ_CACHED);

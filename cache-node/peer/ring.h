@@ -21,6 +21,7 @@ struct ring {
 	struct peer_members *members; /* a reference */
 	char dataset[PEER_DATASET_MAX + 1];
 	uint32_t replicas;         /* 1 to PLACEMENT_REPLICAS_MAX */
+	uint32_t span_stripes;     /* so many consecutive stripes have the same owners; at least 1 */
 	uint64_t mark;             /* equal on nodes that agree on the placement */
 	uint64_t capacity;         /* bytes of the eligible nodes */
 	uint64_t largest;          /* capacity of the largest one */
@@ -41,6 +42,9 @@ MUST_CHECK struct ring *ring_new(struct peer_members *members, const char *datas
 /* A ring with the nodes of @base, which it shares. NULL if memory is exhausted. */
 MUST_CHECK struct ring *ring_derive(struct ring *base, const char *dataset, uint32_t replicas);
 
+/* Sets spec.cache.span of a new ring that nobody uses yet. Up to one stripe, it changes nothing. */
+void ring_set_span(struct ring *r, uint64_t span_bytes);
+
 /* Both accept NULL; the second returns NULL. */
 struct ring *ring_ref(struct ring *r);
 struct ring *ring_unref(struct ring *r);
@@ -50,6 +54,12 @@ DEFINE_CLEANUP(struct ring *, ring_unref)
 static inline bool ring_is_striped(const struct ring *r)
 {
 	return r && r->count && r->members->list->n_nodes > 1;
+}
+
+/* The number by which a stripe is ranked. */
+static inline uint64_t ring_span_of(const struct ring *r, uint64_t stripe)
+{
+	return stripe / r->span_stripes;
 }
 
 /* The best nodes for one stripe. */

@@ -163,6 +163,28 @@ static void only_a_loss_or_a_drain_counts_as_a_departure(void **state)
 	}
 }
 
+static void the_stripes_of_a_span_share_their_owners(void **state)
+{
+	CLEANUP(ring_unref) struct ring *plain = view_of(1, 5, 1, 0);
+	CLEANUP(ring_unref) struct ring *spanned = ring_derive(plain, "default/data", 1);
+	struct ring_change change;
+
+	ring_set_span(spanned, CACHE_STRIPE_BYTES);
+	assert_int_equal(spanned->mark, plain->mark);
+	ring_set_span(spanned, 8 * CACHE_STRIPE_BYTES);
+	assert_int_not_equal(spanned->mark, plain->mark);
+	ring_change_init(&change, plain, spanned);
+	for (uint32_t stripe = 0; stripe < 800; stripe++) {
+		uint64_t owner = primary_of(spanned, stripe);
+
+		assert_int_equal(owner, primary_of(plain, stripe / 8));
+		assert_int_equal(ring_is_among(spanned, &file, stripe, 1), owner == 1);
+		assert_int_equal(ring_change_affects(&change, &(struct placement_key){file, stripe, 1}),
+				 owner != primary_of(plain, stripe));
+	}
+	ring_change_done(&change);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -171,6 +193,7 @@ int main(void)
 		cmocka_unit_test(nodes_that_disagree_never_wait_in_a_cycle),
 		cmocka_unit_test(a_model_spreads_evenly_over_a_thousand_nodes),
 		cmocka_unit_test(only_a_loss_or_a_drain_counts_as_a_departure),
+		cmocka_unit_test(the_stripes_of_a_span_share_their_owners),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

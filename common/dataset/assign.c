@@ -9,6 +9,7 @@
 #include "common/base/mem.h"
 #include "common/base/open_as.h"
 #include "common/dataset/glob.h"
+#include "common/dataset/limits.h"
 #include "common/dataset/stores.h"
 #include "common/dataset/writable.h"
 #include "common/manifest/key.h"
@@ -412,6 +413,9 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 		break;
 	case F_REPLICAS:
 		d->cache.replicas = (uint32_t)v;
+		break;
+	case F_SPAN:
+		d->cache.span_bytes = (uint64_t)v;
 		break;
 	case F_SHARE_NODE_SOURCES:
 		d->cache.share_node_sources = v != 0;
@@ -862,6 +866,8 @@ int dataset_check(struct dataset *d, size_t *ret_source, struct err *err)
 			err, -EINVAL,
 			"spec.cache.floor is %llu bytes and spec.cache.quota %llu; the floor must not exceed the quota",
 			(unsigned long long)d->cache.floor_bytes, (unsigned long long)d->cache.quota_bytes);
+	if (d->cache.span_bytes % DATASET_STRIPE_BYTES)
+		return err_set(err, -EINVAL, "spec.cache.span must be a multiple of 16Mi, such as 128Mi");
 	for (size_t i = 0; i < d->source_count; i++) {
 		*ret_source = i;
 		int r = check_source(d, i, err);

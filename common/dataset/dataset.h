@@ -138,6 +138,7 @@ struct dataset {
 		bool pin;
 		Larder__V1__CachePolicy__Placement placement;
 		uint32_t replicas;                 /* 0: 1 */
+		uint64_t span_bytes;               /* a multiple of DATASET_STRIPE_BYTES; 0: one stripe */
 		struct dataset_list node_selector; /* "key=value" */
 		bool share_node_sources;
 		bool has_share_node_sources; /* the document gives it */

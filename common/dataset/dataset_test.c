@@ -254,6 +254,8 @@ static const struct mistake {
 	{SPEC "  cache: {tiers: [SSD]}\n", "d.yaml:6:19: spec.cache.tiers: \"SSD\" is not one of NVMe|DRAM"},
 	{SPEC "  cache: {tiers: [DRAM, DRAM]}\n", "d.yaml:6:25: spec.cache.tiers: DRAM is listed twice"},
 	{SPEC "  cache: {pin: si}\n", "d.yaml:6:16: spec.cache.pin: \"si\" is not true or false"},
+	{SPEC "  cache: {span: 100Mi}\n",
+	 "d.yaml:1:1: spec.cache.span must be a multiple of 16Mi, such as 128Mi"},
 	{SPEC "  cache: {replicas: 65}\n", "d.yaml:6:21: spec.cache.replicas: must be from 1 to 64"},
 	{SPEC "  sync: {interval: 10 min}\n",
 	 "d.yaml:6:20: spec.sync.interval: \"10 min\" is not a duration like 30s, 10m or 1h30m"},

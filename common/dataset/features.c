@@ -24,6 +24,7 @@ size_t dataset_features(const char *ret[DATASET_FEATURES_MAX])
 	ret[count++] = "freshness";
 	ret[count++] = "tags"; /* in version, and automaticTags */
 	ret[count++] = "gateway";
+	ret[count++] = "cache.span";
 	ret[count++] = "access.readPosixMetadata";
 	ret[count++] = "preload.unlisted";  /* of OnDemand and writable datasets */
 	ret[count++] = "sources.bandwidth"; /* with requestsPerSecond */
@@ -101,6 +102,8 @@ const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const
 		return "tags";
 	if (spec->gateway && lacks(features, count, "gateway"))
 		return "gateway";
+	if (spec->cache && spec->cache->span_bytes && lacks(features, count, "cache.span"))
+		return "cache.span";
 	if (spec->access && (spec->access->stored_modes || spec->access->skips_links) &&
 	    lacks(features, count, "access.readPosixMetadata"))
 		return "access.readPosixMetadata";

@@ -170,6 +170,7 @@ static int put_cache(Larder__V1__Dataset *m, const struct dataset *d)
 	cache->pin = d->cache.pin;
 	cache->placement = d->cache.placement;
 	cache->replicas = d->cache.replicas;
+	cache->span_bytes = d->cache.span_bytes;
 	cache->share_node_sources = d->cache.share_node_sources;
 	cache->never_share_node_sources = d->cache.has_share_node_sources && !d->cache.share_node_sources;
 	cache->background_load = d->cache.background_load;
@@ -601,6 +602,7 @@ static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 		take_number(t, F_PLACEMENT, (uint64_t)m->cache->placement);
 		take_number(t, F_BACKGROUND_LOAD, (uint64_t)m->cache->background_load);
 		take_number(t, F_REPLICAS, m->cache->replicas);
+		take_number(t, F_SPAN, m->cache->span_bytes);
 		take_number(t, F_SHARE_NODE_SOURCES, m->cache->share_node_sources ? 1 : 0);
 		t->d->cache.has_share_node_sources =
 			m->cache->share_node_sources || m->cache->never_share_node_sources;

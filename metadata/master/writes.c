@@ -48,6 +48,28 @@ static bool has_room_for_dataset(struct service *s, const struct state_view *v)
 	return s->dataset_room != 0;
 }
 
+static uint64_t span_of(const Larder__V1__Dataset *spec)
+{
+	return spec->cache && spec->cache->span_bytes ? spec->cache->span_bytes : DATASET_STRIPE_BYTES;
+}
+
+/* Another span would move almost every cached stripe. After -ERR_CONFLICT, an operator of files would delete the Dataset. */
+static int check_span(const struct record *known, const Larder__V1__Dataset *wanted, struct err *err)
+{
+	Larder__V1__Dataset *spec =
+		larder__v1__dataset__unpack(NULL, known->dataset.spec.len, known->dataset.spec.p);
+
+	if (!spec)
+		return err_set(err, -ENOMEM, "out of memory");
+	bool is_allowed = span_of(spec) == span_of(wanted) || strcmp(spec->uid, wanted->uid) != 0;
+
+	larder__v1__dataset__free_unpacked(spec, NULL);
+	return is_allowed
+		       ? 0
+		       : err_set(err, -EINVAL,
+				 "spec.cache.span cannot be added, removed or changed; create another Dataset");
+}
+
 static int admit_dataset(const struct ask *a, struct err *err)
 {
 	const Larder__V1__PutDatasetRequest *q = a->request;
@@ -57,11 +79,14 @@ static int admit_dataset(const struct ask *a, struct err *err)
 	if (state_view_new(node_state(a->service->c.node), &v) != 0)
 		return err_set(err, -ENOMEM, "out of memory");
 	(void)snprintf(name, sizeof name, "%s/%s", q->dataset->namespace_, q->dataset->name);
-	if (!query_get(v, &(struct record){.kind = RECORD_DATASET, .name = slice_of(name)}) &&
-	    !has_room_for_dataset(a->service, v))
+	struct record known = {.kind = RECORD_DATASET, .name = slice_of(name)};
+	bool exists = query_get(v, &known);
+
+	if (!exists && !has_room_for_dataset(a->service, v))
 		return err_set(err, -EDQUOT, "the cluster has %u Datasets, which is its limit; delete one",
 			       DATASETS_MAX);
-	return writable_admit_put(a, err);
+	int r = exists ? check_span(&known, q->dataset, err) : 0;
+	return r ? r : writable_admit_put(a, err);
 }
 
 const struct method put_dataset = {

@@ -510,6 +510,7 @@ static void tell_plan(struct cache_object *o, const struct cache_read *r, bool w
 {
 	plan_in_memory(o->plan, o->bypass || object_is_streamed(o));
 	plan_suspend_windows(o->plan, wasteful);
+	plan_stop_windows_at(o->plan, o->route.span_stripes * CACHE_STRIPE_BYTES);
 	o->read_for_job = r->for_job;
 	if (r->until) {
 		plan_read_until(o->plan, read_end(r), r->until, r->stream);

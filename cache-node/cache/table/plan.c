@@ -71,6 +71,7 @@ struct plan {
 	uint64_t here_count;    /* blocks */
 	bool calm;              /* nobody read since a fetch failed */
 	bool in_memory;         /* plan_in_memory() */
+	uint64_t boundary;      /* plan_stop_windows_at() */
 	bool suspended;         /* plan_suspend_windows() */
 	uint64_t window_limit;  /* plan_window_limit() */
 	double peak_rate;       /* bytes a nanosecond of all fetches together */
@@ -165,6 +166,11 @@ static uint64_t window_most(const struct plan *p, uint64_t base)
 void plan_in_memory(struct plan *p, bool in_memory)
 {
 	p->in_memory = in_memory;
+}
+
+void plan_stop_windows_at(struct plan *p, uint64_t multiple)
+{
+	p->boundary = multiple;
 }
 
 void plan_suspend_windows(struct plan *p, bool suspended)
@@ -523,6 +529,8 @@ static uint64_t window_end(const struct plan *p, const struct stream *s)
 	uint64_t left = p->size - s->next, ahead = left <= s->window + s->window / 2 ? left : s->window;
 	if (s->expected && s->run <= s->expected + MIN(s->expected, RUN_SLACK_BYTES))
 		ahead = MIN(ahead, s->expected - MIN(s->expected, s->run));
+	if (p->boundary)
+		ahead = MIN(ahead, (p->boundary - s->next % p->boundary) % p->boundary);
 	return s->next + ahead;
 }
 
@@ -599,7 +607,8 @@ static bool next_ahead(struct plan *p, struct stream *s, uint64_t room, struct p
 	uint64_t to = window_end(p, s);
 	uint64_t from = MAX(s->ahead, s->next);
 	uint64_t piece = MIN(MAX(s->window / 2, PLAN_WINDOW_MIN), p->span_bytes);
-	if (from >= to || (to < p->size && to - from < piece))
+	bool is_last = to >= p->size || (p->boundary && to % p->boundary == 0);
+	if (from >= to || (!is_last && to - from < piece))
 		return false;
 	uint64_t b = from / p->block_bytes, end = block_end(p, to);
 	while (b < end && !absent(p, b))

@@ -65,6 +65,9 @@ void plan_fetched(struct plan *p, uint64_t bytes, int64_t took_ns);
  * has to wait, and jumps are never widened. False at first. */
 void plan_in_memory(struct plan *p, bool in_memory);
 
+/* A window does not cross a multiple of this before its reader does. 0, as at first: there is no such limit. */
+void plan_stop_windows_at(struct plan *p, uint64_t multiple);
+
 /* While @suspended, readers that go forward get no window, unless they said how far they will read. False at first. */
 void plan_suspend_windows(struct plan *p, bool suspended);
 

@@ -103,7 +103,7 @@ void dataset_destroy(struct node_dataset *d)
 {
 	dataset_stop(d);
 	cache_dataset_forget(d->all->config.cache, d->number);
-	peers_set_dataset(d->all->config.peers, d->number, NULL, NULL, 0, 0, false);
+	peers_set_dataset(d->all->config.peers, d->number, NULL, NULL, 0, 0, 0, false);
 	/* The sources go before their observers, which are later in the table. */
 	for (size_t i = 0; i < PART_COUNT; i++)
 		if (d->all->part_table[i]->destroy)

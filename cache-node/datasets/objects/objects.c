@@ -13,6 +13,7 @@
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
+#include "common/dataset/limits.h"
 #include "common/source/web/retry.h"
 
 static struct peer_request describe(uint64_t config, const struct manifest_found *entry)
@@ -128,6 +129,23 @@ static void narrow_to_stripe(const struct node_dataset *d, struct cache_object_s
 		*spec = stripe_spec(spec, stripe);
 }
 
+/* NOLINTNEXTLINE(misc-redundant-expression): they are defined apart */
+_Static_assert(DATASET_STRIPE_BYTES == CACHE_STRIPE_BYTES, "a span consists of whole stripes");
+
+static bool owns_a_span(const struct ring *ring, const struct cache_object_spec *file)
+{
+	struct ring_order order;
+
+	for (uint64_t i = 0; i < stripe_count(file->size); i += ring->span_stripes) {
+		if (!ring_is_among(ring, &file->id, i, ring->replicas > 1 ? PLACEMENT_REPLICAS_MAX : 1))
+			continue;
+		ring_rank(ring, &file->id, i, &order);
+		if (ring_owns(&order))
+			return true;
+	}
+	return false;
+}
+
 /* How a reader on this node keeps a whole file that is striped over @ring. */
 static enum cache_keep copy_rule(struct node_dataset *d, const struct ring *ring,
 				 const struct cache_object_spec *file)
@@ -146,13 +164,15 @@ static enum cache_keep copy_rule(struct node_dataset *d, const struct ring *ring
 		ring_rank(ring, &file->id, 0, &order);
 		if (ring_owns(&order))
 			return CACHE_KEEP_ALWAYS;
-	} else if (ring->has_self) { /* this node holds its own stripes too */
+	} else if (ring->span_stripes > 1 && owns_a_span(ring, file)) {
+		return CACHE_KEEP_NEVER; /* its readers were sent here for the stripes that it has anyway */
+	} else if (ring->has_self) {     /* this node holds its own stripes too */
 		bytes += bytes / ring->count * MIN((size_t)ring->replicas, ring->count);
 		needed += needed / ring->count * MIN((size_t)ring->replicas, ring->count);
 	}
 	if (needed > room || (pinned && bytes > room)) /* a pinned copy would never yield to a stripe */
 		return CACHE_KEEP_NEVER;
-	return bytes <= room ? CACHE_KEEP_IF_ROOM : CACHE_KEEP_IF_REREAD;
+	return bytes <= room && ring->span_stripes == 1 ? CACHE_KEEP_IF_ROOM : CACHE_KEEP_IF_REREAD;
 }
 
 void objects_choose_keeping(struct node_dataset *d, const struct peer_request *f,
@@ -162,6 +182,7 @@ void objects_choose_keeping(struct node_dataset *d, const struct peer_request *f
 
 	if (ring_is_striped(ring)) {
 		spec->keep = copy_rule(d, ring, spec);
+		spec->route.span_stripes = ring->span_stripes > 1 ? (uint16_t)ring->span_stripes : 0;
 		return;
 	}
 	LOCK_GUARD(&d->lock);

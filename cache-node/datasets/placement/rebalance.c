@@ -289,8 +289,9 @@ static bool may_belong_to_returned(const struct pass *p, const struct hash256 *f
 	if (p->returned_count * HASHES_PER_TEST > r->count)
 		return true;
 	for (size_t n = 0; n < p->returned_count; n++)
-		if (placement_is_home(file, stripe, r->members->weights, r->nodes, r->count, r->largest,
-				      p->returned[n], r->replicas > 1 ? PLACEMENT_REPLICAS_MAX : 1))
+		if (placement_is_home(file, ring_span_of(r, stripe), r->members->weights, r->nodes, r->count,
+				      r->largest, p->returned[n],
+				      r->replicas > 1 ? PLACEMENT_REPLICAS_MAX : 1))
 			return true;
 	return false;
 }

@@ -646,6 +646,14 @@ spec:
                       format: int64
                       minimum: 1
                       maximum: 64
+                    span:
+                      description: "Consecutive bytes of a file that have the same owners; a multiple of 16Mi (default: 16Mi). Use 128Mi for tables that Spark reads. It cannot be changed. It is an amount of bytes like 500Gi or 2G."
+                      x-kubernetes-int-or-string: true
+                      anyOf:
+                        - type: integer
+                        - type: string
+                      minimum: 1
+                      pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
                     nodeSelector:
                       description: "Labels of the nodes that cache the dataset for the cluster (default: all nodes that have a tier)."
                       type: object
@@ -863,6 +871,8 @@ spec:
                   message: "sources is required, except with write.mode: Scratch, which has none"
                 - rule: "has(self.write) == has(oldSelf.write) && has(self.sources) == has(oldSelf.sources)"
                   message: write cannot be added, removed, or changed to or from Scratch; create another Dataset
+                - rule: "has(self.cache) && has(self.cache.span) ? has(oldSelf.cache) && has(oldSelf.cache.span) && self.cache.span == oldSelf.cache.span : !has(oldSelf.cache) || !has(oldSelf.cache.span)"
+                  message: cache.span cannot be added, removed or changed; create another Dataset
                 - rule: "!has(self.write) || !has(self.sources) || size(self.sources) == 1"
                   message: a writable Dataset has one source
                 - rule: "!has(self.write) || !has(self.cache) || !has(self.cache.placement) || self.cache.placement != 'Zone'"
