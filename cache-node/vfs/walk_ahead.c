@@ -18,10 +18,13 @@
 #define STALLS_MIN 3u /* within BEAT_NS or two, before anything is fetched */
 #define CREDIT_EACH \
 	4u /* fetches that each directory earns which the program has waited for, or got from a fetch */
-#define CREDIT_MAX     64u
-#define NEEDLESS_MAX   32u
-#define WINDOW_EACH    16u /* directories to look ahead, for each that was listed lately */
-#define WINDOW_MAX     256u
+#define CREDIT_MAX   64u
+#define NEEDLESS_MAX 32u
+#define WINDOW_EACH  16u /* directories to look ahead at most, for each that was listed lately */
+#define WINDOW_MAX   256u
+#define WINDOW_NS \
+	(4 *      \
+	 NS_PER_S) /* in which the program gets through the window; a listing usually lasts for ten seconds */
 #define WEIGHT_ENTRIES 128u  /* that count as one more directory there */
 #define STEPS_MAX      4096u /* of one search for the next directories */
 #define CHILDREN_MAX   32768u
@@ -44,6 +47,7 @@ struct walk_node {
 	bool is_started; /* a fetch of it */
 	bool is_fetched;
 	bool is_running;
+	bool is_postponed;          /* by the fetch that is running */
 	bool is_descended;          /* the program has listed it and one of its children */
 	uint8_t descended_children; /* up to 2 */
 	char name[];
@@ -324,13 +328,21 @@ static bool is_walked(const struct walk_node *n)
 	return n->is_listed || n->descended_children >= 2;
 }
 
+static unsigned window_of(struct walk_ahead *w)
+{
+	int64_t now_ns = clock_mono_ns();
+	int64_t listings = rate_add(&w->listings, now_ns, 0);
+	int64_t took_ns = now_ns - w->listings.began_ns + (w->listings.previous ? BEAT_NS : 0);
+
+	return (unsigned)MIN(listings * WINDOW_NS / MAX(took_ns, WINDOW_NS / WINDOW_EACH), WINDOW_MAX);
+}
+
 /* The directory to fetch next, or NULL. */
 static struct walk_node *predict(struct walk_ahead *w)
 {
 	if (!w->is_walk || !w->credit || w->stopping)
 		return NULL;
-	struct search s = {w, MIN(WINDOW_EACH * rate_add(&w->listings, clock_mono_ns(), 0), WINDOW_MAX),
-			   STEPS_MAX};
+	struct search s = {w, window_of(w), STEPS_MAX};
 	struct walk_node *found = search_below(&s, w->cursor);
 
 	for (const struct walk_node *n = w->cursor; !found && n->parent && is_walked(n->parent);
@@ -397,7 +409,10 @@ static void run_fetcher(void *fetcher)
 		(void)pthread_mutex_lock(&w->lock);
 		struct walk_node *n = nearest(w, &rest);
 
-		n->is_running = n->is_running && *rest;
+		if (!*rest) {
+			n->is_started &= !n->is_postponed;
+			n->is_running = n->is_postponed = false;
+		}
 		w->credit = is_ok ? w->credit : 0;
 		(void)pthread_cond_broadcast(&w->progress);
 		claim(f, predict(w));
@@ -509,6 +524,14 @@ void walk_ahead_fetched(struct walk_ahead *w, const char *path, struct subdirect
 	n->weight = (uint32_t)MIN(children->entries / WEIGHT_ENTRIES, WEIGHT_MAX);
 	add_children(w, n, children);
 	(void)pthread_cond_broadcast(&w->progress);
+}
+
+void walk_ahead_postpone(struct walk_ahead *w, const char *path)
+{
+	LOCK_GUARD(&w->lock);
+	struct walk_node *n = nearest(w, &path);
+
+	n->is_postponed |= !*path;
 }
 
 bool walk_ahead_is_busy(const struct walk_ahead *w)

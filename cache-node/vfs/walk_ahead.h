@@ -53,6 +53,9 @@ void walk_ahead_fetched(struct walk_ahead *w, const char *path, struct subdirect
 /* For a walk_fetch_fn: whether it had to ask the store. After many that did not, nothing is fetched until the program stalls. */
 void walk_ahead_note_need(struct walk_ahead *w, bool was_needed);
 
+/* From a fetch that is about to return false: @path cannot be afforded yet, and is to be predicted again. */
+void walk_ahead_postpone(struct walk_ahead *w, const char *path);
+
 /* Whether any fetch is running. Takes no lock. */
 bool walk_ahead_is_busy(const struct walk_ahead *w);
 

@@ -18,6 +18,7 @@ struct tree {
 	atomic_uint fetches[DIRECTORIES];
 	unsigned listed, stalls;
 	bool fails;
+	atomic_int postponements; /* that are left */
 };
 
 /* Names are digits from 1 on, and the cookies run against them. */
@@ -43,6 +44,10 @@ static bool fetch(void *tree, struct walk_ahead *w, const char *path)
 {
 	struct tree *t = tree;
 
+	if (t->postponements-- > 0) {
+		walk_ahead_postpone(w, path);
+		return false;
+	}
 	t->fetches[index_of(path)]++;
 	if (t->fails)
 		return false;
@@ -110,6 +115,23 @@ static void a_walk_in_either_order_waits_only_at_its_start(UNUSED void **state)
 	}
 }
 
+static void postponed_directories_are_fetched_later(UNUSED void **state)
+{
+	struct tree t;
+
+	begin(&t);
+	t.postponements = 1000;
+	list(&t, "");
+	walk(&t, "1", DEPTH - 1, true);
+	assert_in_range(t.postponements, 1, 999);
+	t.postponements = 0;
+	t.stalls = 0;
+	for (char name[] = "2"; name[0] <= '0' + FANOUT; name[0]++)
+		walk(&t, name, DEPTH - 1, true);
+	assert_in_range(t.stalls, 0, 3);
+	(void)end(&t);
+}
+
 static void single_listings_fetch_nothing(UNUSED void **state)
 {
 	static const char *const paths[] = {"", "1/1", "2/1", "2/2", "2/3", "3/4/5"};
@@ -173,6 +195,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_walk_in_either_order_waits_only_at_its_start),
+		cmocka_unit_test(postponed_directories_are_fetched_later),
 		cmocka_unit_test(single_listings_fetch_nothing),
 		cmocka_unit_test(nothing_is_fetched_below_the_depth_of_a_walk),
 		cmocka_unit_test(a_walk_stays_in_its_tree_until_it_has_walked_two),

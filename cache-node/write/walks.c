@@ -92,11 +92,11 @@ static bool fetch_modes(void *walks, struct walk_ahead *ahead, const char *path)
 	struct fetch f = {walks, ahead};
 	struct volume_walks *w = walks;
 
-	if (w->heads <= 0)
-		return false;
 	walk_ahead_wait(w->names, path);
-	int r = mirror_describe_ahead(w->volume, path, &w->heads, report, &f);
+	int r = w->heads > 0 ? mirror_describe_ahead(w->volume, path, &w->heads, report, &f) : -EDQUOT;
 
+	if (r == -EDQUOT)
+		walk_ahead_postpone(ahead, path);
 	if (!r)
 		w->headed_ns = clock_mono_ns();
 	return note_result(ahead, r);

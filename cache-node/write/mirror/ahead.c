@@ -125,6 +125,14 @@ int mirror_import_ahead(struct volume *v, const char *path, mirror_fetched_fn *r
 	return outcome(r);
 }
 
+static bool take_from(atomic_int *budget, int count)
+{
+	for (int left = *budget; left >= count;)
+		if (atomic_compare_exchange_weak(budget, &left, left - count))
+			return true;
+	return false;
+}
+
 int mirror_describe_ahead(struct volume *v, const char *path, atomic_int *budget, mirror_fetched_fn *report,
 			  void *ctx)
 {
@@ -137,11 +145,13 @@ int mirror_describe_ahead(struct volume *v, const char *path, atomic_int *budget
 		page = ns_reply_free(page);
 		r = list_known(v, dir, &page);
 	}
-	bool is_needed = false;
+	int needed = 0;
 
 	for (size_t i = 0; !r && i < page->n_entries; i++)
-		is_needed |= !S_ISDIR(page->entries[i]->mode) && volume_needs_rights(v, page->entries[i]);
-	if (!r && (r = rights_describe_files(v, page, budget)) == 0)
+		needed += !S_ISDIR(page->entries[i]->mode) && volume_needs_rights(v, page->entries[i]);
+	if (needed && !take_from(budget, needed))
+		return -EDQUOT;
+	if (!r && (r = rights_describe_files(v, page)) == 0)
 		report(ctx, page->path, page);
-	return r || is_needed ? outcome(r) : -EALREADY;
+	return r || needed ? outcome(r) : -EALREADY;
 }

@@ -61,7 +61,7 @@ typedef void mirror_fetched_fn(void *ctx, const char *path, const NsReply *page)
 /* Imports its names, its mode and time, and the same of subdirectories that cost no further listing. Both this and the
  * next return -EALREADY if there was nothing to ask the store. */
 MUST_CHECK int mirror_import_ahead(struct volume *v, const char *path, mirror_fetched_fn *report, void *ctx);
-/* Has the namespace learn the modes of its files, while *@budget lasts. Each takes one. */
+/* Has the namespace learn the modes of its files. Each takes one from *@budget; -EDQUOT if that does not cover them all. */
 MUST_CHECK int mirror_describe_ahead(struct volume *v, const char *path, atomic_int *budget,
 				     mirror_fetched_fn *report, void *ctx);
 

@@ -143,7 +143,7 @@ MUST_CHECK int rights_describe_ahead(struct volume *v, const struct flat_listing
 /* The subdirectories in the LIST reply @page that @keys cover. */
 MUST_CHECK int rights_describe_covered(struct volume *v, const struct flat_listing *keys,
 				       const NsReply *page);
-/* Its files, while *@budget lasts. */
-MUST_CHECK int rights_describe_files(struct volume *v, const NsReply *page, atomic_int *budget);
+/* Its files. */
+MUST_CHECK int rights_describe_files(struct volume *v, const NsReply *page);
 
 #endif

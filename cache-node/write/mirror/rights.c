@@ -573,20 +573,17 @@ static bool is_covered_directory(const struct selection *s, const NsInode *n)
 	return path && flat_listing_covers(s->keys, path);
 }
 
-/* With @keys the subdirectories that those cover, else the files, as far as @budget goes. */
-static int describe_page(struct volume *v, const struct flat_listing *keys, const NsReply *page,
-			 atomic_int *budget)
+/* With @keys the subdirectories that those cover, else the files. */
+static int describe_page(struct volume *v, const struct flat_listing *keys, const NsReply *page)
 {
 	struct selection s = {page->path, page->totals->clock_ns, keys, .count = 0};
 	int r = 0;
 
-	for (size_t i = 0; !r && i < page->n_entries && (!budget || *budget > 0); i++) {
+	for (size_t i = 0; !r && i < page->n_entries; i++) {
 		const NsInode *n = page->entries[i];
 
 		if (!volume_needs_rights(v, n) || (keys ? !is_covered_directory(&s, n) : S_ISDIR(n->mode)))
 			continue;
-		if (budget)
-			--*budget;
 		s.entries[s.count++] = n;
 		if (s.count == BATCH_MAX) {
 			r = describe_selection(v, &s);
@@ -598,12 +595,12 @@ static int describe_page(struct volume *v, const struct flat_listing *keys, cons
 
 int rights_describe_covered(struct volume *v, const struct flat_listing *keys, const NsReply *page)
 {
-	return describe_page(v, keys, page, NULL);
+	return describe_page(v, keys, page);
 }
 
-int rights_describe_files(struct volume *v, const NsReply *page, atomic_int *budget)
+int rights_describe_files(struct volume *v, const NsReply *page)
 {
-	return describe_page(v, NULL, page, budget);
+	return describe_page(v, NULL, page);
 }
 
 static int check_chmod_once(struct volume *v, uint64_t inode)
