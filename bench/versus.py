@@ -76,6 +76,21 @@ def walk(mount: Mount) -> Results:
     return results | {"ls-warm": rate("ls -lRn tree", "\n-")}
 
 
+def walk_memory(ctx: Context) -> Figure:
+    """On the stand-in for S3, which lists no modes. Reading them would take a million HEAD requests."""
+    ctx.drop_hot()
+    origin = programs.Origin(ctx, {f"a{i // 40}/b{i}/f": "1x1000" for i in range(1000)})
+    try:
+        with programs.Larder(ctx, origin, spec="  write: {mode: WriteBack, replicas: 1, readPosixMetadata: false}\n") as larder:
+            ctx.watch.take_peaks()
+            found = subprocess.check_output(["find", larder.mount, "-type", "f", "-size", "1c", "-printf", "."], timeout=1800)
+            if len(found) != 1_000_000:
+                raise RuntimeError(f"find shows {len(found)} files")
+            return Figure([ctx.watch.take_peaks()["larder-node"] / (1 << 20)])
+    finally:
+        origin.stop()
+
+
 # ---- small files ----
 
 
@@ -250,6 +265,8 @@ def beside(work: Workload, key: str, side: str, peer: str, ctx: Context) -> Figu
 
 
 def register(row: Register) -> None:
+    row("walk-memory", "larder-node memory while `find` reads the sizes of a million files, writable", "", 256, 128, False, "MiB",
+        by_name=True)(walk_memory)
     creates = ("empty files in a directory of the bucket. At close, Larder's WriteBack has synced the name at its master; "
                f"for JuiceFS, {other_mounts.JuiceFS.promise}")
     for name, title, work, key, side, peer, floor, target in (

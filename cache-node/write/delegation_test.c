@@ -578,6 +578,15 @@ static void guest_loses_a_name(void)
 		"it has \"%s\"", read.s);
 }
 
+static bool was_made_by_holder(const char *path)
+{
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+	const struct volume_name name = name_at(enter(0), path);
+
+	must(volume_lookup(enter(0), name.dir, name.path, &found));
+	return found->inode->delegation != 0;
+}
+
 /* The new file replaces an object, so it must not count as closed before the files of the burst. */
 static void guest_reuses_a_deleted_name(void)
 {
@@ -587,14 +596,18 @@ static void guest_reuses_a_deleted_name(void)
 	job.is_guest = job.must_succeed = true;
 	start(2);
 	world.one_lost_reply_in = UINT64_MAX;
+	for (unsigned i = 0; i < NODES; i++)
+		world.nodes[i].store_error = -ERR_UNREACHABLE;
 	require(find(enter(1), "out/stored", &n) == 0 && remove_path(enter(1), "out/stored", false) == 0,
 		"the deletion failed");
 	write_burst_and_stop();
-	bool is_pending = object_at("out/stored") != NULL;
-
-	require(create_file(enter(0), "out/stored", &f) == 0 && find(enter(0), "out/stored", &n) == 0,
-		"the create failed");
-	require(!is_pending || !n.delegation, "the holder has answered for a name whose deletion is pending");
+	require(object_at("out/stored"), "the deletion is not pending");
+	require(was_made_by_holder(path_of(job.ended - 1).s), "nothing was delegated");
+	require(create_file(enter(0), "out/stored", &f) == 0, "the create failed");
+	require(!was_made_by_holder("out/stored"),
+		"the holder has answered for a name whose deletion is pending");
+	for (unsigned i = 0; i < NODES; i++)
+		world.nodes[i].store_error = 0;
 	require(append(f, "new") == 0 && volume_sync_closed(f) == 0, "the write failed");
 	volume_close(f, true);
 	finish();

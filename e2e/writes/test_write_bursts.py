@@ -23,7 +23,7 @@ for i in itertools.count():
         break
     path = pathlib.Path(sys.argv[1], str(i // 50), str(i))
     if i % 50 == 0:
-        path.parent.mkdir(parents=True)
+        path.parent.mkdir(parents=True, exist_ok=True)
     first = path if i % 3 else path.with_suffix(".new")
     with open(first, "xb") as f:
         f.write(b"%d," % i * (i % 900))
@@ -120,9 +120,12 @@ def test_pip_install_is_seen_at_once_and_stored(make_cluster, folder):
     assert differences(c.nodes[1].mount, c.bucket) == []
 
 
-def test_killing_the_worker_fails_no_call(instance, origin):
+@pytest.mark.parametrize("existing", [0, 200])
+def test_killing_the_worker_fails_no_call(instance, origin, existing):
     print("SEED", SEED)
     rng, closed = random.Random(SEED), []
+    for i in range(existing):
+        origin.put(f"out/{i}/old", b"old")
     root = instance.start(writable(origin), disk="256Mi").mount
     with start_writer(root / "out") as writer:
         for _ in range(2):
@@ -134,7 +137,30 @@ def test_killing_the_worker_fails_no_call(instance, origin):
     assert writer.returncode == 0
     flush(instance)
     assert_whole(origin.root / "bucket/out", closed)
-    assert len(files_of(origin.root / "bucket")) == len(closed)
+    assert len(files_of(origin.root / "bucket")) == len(closed) + existing
+
+
+def test_two_nodes_create_each_name_of_an_existing_directory_once(make_cluster):
+    c = make_cluster()
+    c.origin.put("locks/old", b"old")
+
+    def claim(node, names):
+        won = []
+        for name in names:
+            with contextlib.suppress(FileExistsError), open(node.mount / "locks" / name, "x") as f:
+                f.write(str(node.number))
+                won.append(name)
+        return won
+    alone = []
+    wait_for("a delegation", lambda: alone.extend(claim(c.nodes[0], [f"a{len(alone) + i}" for i in range(20)]))
+             or requests(c.nodes[0], "DELEGATE"))
+    names = [str(i) for i in range(100)]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        winners = list(pool.map(claim, c.nodes, [names, names[::-1]]))
+    assert sorted(winners[0] + winners[1]) == sorted(names)
+    expected = {name: str(node.number).encode() for node, won in zip(c.nodes, [alone + winners[0], winners[1]]) for name in won}
+    flush(c.nodes[1])
+    assert files_of(c.bucket / "locks") == files_of(c.nodes[1].mount / "locks") == expected | {"old": b"old"}
 
 
 def test_delegation_can_be_turned_off(instance, origin):
