@@ -158,7 +158,8 @@ def test_two_nodes_create_each_name_of_an_existing_directory_once(make_cluster):
     with concurrent.futures.ThreadPoolExecutor() as pool:
         winners = list(pool.map(claim, c.nodes, [names, names[::-1]]))
     assert sorted(winners[0] + winners[1]) == sorted(names)
-    expected = {name: str(node.number).encode() for node, won in zip(c.nodes, [alone + winners[0], winners[1]]) for name in won}
+    winners[0] += alone
+    expected = {name: str(node.number).encode() for node, won in zip(c.nodes, winners, strict=True) for name in won}
     flush(c.nodes[1])
     assert files_of(c.bucket / "locks") == files_of(c.nodes[1].mount / "locks") == expected | {"old": b"old"}
 
