@@ -75,6 +75,7 @@ include mk/rules.mk
 include mk/targets.mk
 include mk/tests.mk
 include mk/engines.mk
+include mk/hadoop.mk
 include mk/observe.mk
 include mk/dist.mk
 include mk/portable.mk

@@ -1,5 +1,6 @@
 """Installs and starts the engines that the benchmarks and e2e/engines use."""
 import contextlib
+import hashlib
 import pathlib
 import shutil
 import string
@@ -17,10 +18,12 @@ TRINO, PRESTO = "476", "0.284"
 
 
 def python_environment(build: pathlib.Path, name: str) -> pathlib.Path:
-    """@name is engines, training, tensorflow, airflow, tables or lightning."""
+    """@name is engines, training, tensorflow, airflow, tables, spark or lightning."""
     requirements = EXAMPLES / ("requirements.txt" if name == "engines" else f"requirements-{name}.txt")
     if name == "tables":
         requirements = ROOT / "e2e/gateway/tables-requirements.txt"
+    elif name == "spark":
+        requirements = ROOT / "bench/spark-requirements.txt"
     elif name == "lightning":
         requirements = ROOT / "bench/lightning-requirements.txt"
     subprocess.run(["sh", ROOT / "mk/venv.sh", build, name, requirements], check=True)
@@ -44,6 +47,28 @@ def maven(artifact: str) -> pathlib.Path:
                 shutil.unpack_archive(f"{work}/{target.name}.{archive[0]}", work)
             pathlib.Path(work, target.name).rename(target)
     return target
+
+
+def class_path(*artifacts: str) -> str:
+    """The jars GROUP:NAME:VERSION[:CLASSIFIER] with all that they depend on. An artifact that starts with "-" is left out of that."""
+    target: pathlib.Path = programs.cache_folder() / f"class-path-{hashlib.sha256(' '.join(artifacts).encode()).hexdigest()[:16]}"
+
+    def elements(artifact: str) -> str:
+        names = ("groupId", "artifactId", "version", "classifier")
+        return "".join(f"<{name}>{value}</{name}>" for name, value in zip(names, artifact.lstrip("-").split(":"), strict=False))
+
+    if not target.exists() or not all(pathlib.Path(jar).exists() for jar in target.read_text().split(":")):
+        if not shutil.which("mvn"):
+            raise programs.Missing(f"{artifacts[0]} is installed with Maven (apt-get install maven)")
+        exclusions = "".join(f"<exclusion>{elements(artifact)}</exclusion>" for artifact in artifacts if artifact[0] == "-")
+        dependencies = "".join(f"<dependency>{elements(artifact)}<exclusions>{exclusions}</exclusions></dependency>"
+                               for artifact in artifacts if artifact[0] != "-")
+        with tempfile.TemporaryDirectory(dir=target.parent) as work:
+            pathlib.Path(work, "pom.xml").write_text(f"<project><modelVersion>4.0.0</modelVersion>{elements('larder:tests:1')}"
+                                                     f"<dependencies>{dependencies}</dependencies></project>")
+            subprocess.run(["mvn", "-q", "-B", "dependency:build-classpath", "-Dmdep.outputFile=found"], cwd=work, check=True)
+            pathlib.Path(work, "found").rename(target)
+    return target.read_text()
 
 
 def conda(name: str, version: str) -> pathlib.Path:

@@ -15,6 +15,8 @@ dist:
 	@sh mk/deps.sh $(BUILD_PACKAGES) python3 rpm
 	@rm -rf $(B)/dist
 	@$(MAKE) $(PARALLEL) -s packages
+	@if command -v mvn >/dev/null && command -v javac >/dev/null; then $(MAKE) -s hadoop && cp $(HADOOP_JAR) $(DIST); \
+	else echo 'larder: the Hadoop connector is left out, because it needs Maven and a JDK'; fi
 # Cross-compiles, and adds to the files of `make dist`.
 dist-arm64: arm64-tools
 	@sh mk/deps.sh python3 rpm
