@@ -36,10 +36,12 @@ static int64_t shortest_first(const struct pace *p)
 }
 
 /* Undoes a doubling that made reads slower. The same bytes are in flight after it, so in a queue they take as long as before.
- * A window that was still opening makes them slower too, so only a second failure in a row stops the attempts. */
+ * A window that was still opening makes them slower too. So the last reads before it count if they were the slower ones, and only a
+ * second failure in a row stops the attempts. */
 static void judge_doubling(struct pace *p, int64_t now_ns)
 {
-	bool is_slower = p->queued.ns / JUDGED_READS > p->before.ns / p->before.count / 4 * 5;
+	int64_t before_ns = MAX(p->before.ns / p->before.count, p->before.recent_ns);
+	bool is_slower = p->queued.ns / JUDGED_READS > before_ns / 4 * 5;
 
 	if (is_slower)
 		p->doublings -= p->doublings > 0;
@@ -75,6 +77,7 @@ static void note_queueing(struct pace *p, int64_t now_ns, uint64_t bytes, int64_
 		return; /* it was sent before the doubling */
 	p->queued =
 		(struct pace_series){p->queued.count + 1, p->queued.bytes + bytes, p->queued.ns + whole_ns,
+				     p->queued.recent_ns + (whole_ns - p->queued.recent_ns) / JUDGED_READS,
 				     p->queued.factors + MIN(factor, (double)FACTOR_MAX)};
 	if (judges && p->queued.count == JUDGED_READS)
 		judge_doubling(p, now_ns);

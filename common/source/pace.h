@@ -22,9 +22,10 @@
 
 struct pace_series {
 	unsigned count;
-	uint64_t bytes; /* the sum */
-	int64_t ns;     /* the sum */
-	double factors; /* the sum of their times, each as a multiple of what it would take alone */
+	uint64_t bytes;    /* the sum */
+	int64_t ns;        /* the sum */
+	int64_t recent_ns; /* a moving mean of the last few */
+	double factors;    /* the sum of their times, each as a multiple of what it would take alone */
 };
 
 struct pace {

@@ -148,6 +148,16 @@ static void a_window_that_opens_only_delays_the_doubling(void **state)
 	assert_int_equal(pace_doublings(&p), 1);
 }
 
+static void a_doubling_is_judged_by_the_queue_that_has_built_up(void **state)
+{
+	struct pace p = {0};
+	took_each(&p, 6, 43);
+	took_each(&p, 10, 600);
+	assert_int_equal(pace_doublings(&p), 1);
+	took_each(&p, 4, 620);
+	assert_int_equal(pace_doublings(&p), 1);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -160,6 +170,7 @@ int main(void)
 		cmocka_unit_test(what_is_long_ago_is_forgotten),
 		cmocka_unit_test(small_reads_tell_the_first_byte_but_no_rate),
 		cmocka_unit_test(a_store_is_far_while_every_first_byte_takes_long),
+		cmocka_unit_test(a_doubling_is_judged_by_the_queue_that_has_built_up),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
