@@ -15,7 +15,7 @@ import time
 import types
 import urllib.parse
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import cloud_servers
 import delay
@@ -23,6 +23,7 @@ import machine
 import programs
 import tls
 from context import Context
+from first_reads import ratios, take_turns
 from rounds import Figure
 
 READERS, DELAY_S = 16, 0.020
@@ -111,6 +112,39 @@ def cold(kind: str, shape: str, ctx: Context) -> Figure:
     shares = (seconds / sum(ours) / (os.cpu_count() or 1) for seconds in profile)
     note = "CPU time in Larder's passes: worker {:.0%}, store {:.0%}, idle {:.0%}, waiting for the disk {:.0%}".format(*shares)
     return Figure([other / own for own, other in zip(ours, theirs, strict=True)], [note], *rates)
+
+
+def bare_gcs(ctx: Context) -> Figure:
+    """The least that a mount with a disk cache does: four curls store the object, while a reader gets as many bytes from a FUSE server
+    that has them in memory. Neither waits for the other, and nothing is listed or checksummed."""
+    size = SHAPES["large"][1]
+    ctx.drop_hot()
+    with tempfile.TemporaryDirectory(dir=ctx.work) as name, distant_store("gcs", folder := pathlib.Path(name)) as store, \
+            machine.BackedMemory(8 * size):
+        (folder / "source").write_bytes(data := random.Random(0).randbytes(size // 4) * 4)
+        store.put("data/0", data)
+        command = copy_command(store, folder, 1)
+        startup = min(run_seconds([command[0], "--version"]) for _ in range(3))
+
+        def bare() -> float:
+            with programs.file_of_memory(ctx, folder / "source") as served:
+                start = time.monotonic()
+                curls = [subprocess.Popen(["curl", "-fs", "--create-dirs", "-o", f"{folder}/out/{at}", "-r", f"{at}-{at + size // 4 - 1}",
+                                           f"{store.url}/storage/v1/b/bucket/o/data%2F0?alt=media"]) for at in range(0, size, size // 4)]
+                ctx.tool("larder-files", "--folder", served.parent, "--jobs", 1)
+                if any([curl.wait() for curl in curls]):
+                    raise RuntimeError("curl failed")
+                return time.monotonic() - start
+
+        def rate(seconds: Callable[[], float]) -> float:
+            os.sync()
+            took = seconds()
+            shutil.rmtree(folder / "out")
+            return size / took / 1e6
+
+        rate(lambda: run_seconds(command))  # warms the server up
+        rates = take_turns(ctx.rounds, {"bare": lambda: rate(bare), "rclone": lambda: rate(lambda: run_seconds(command) - startup)})
+    return ratios(rates["bare"], rates["rclone"], "MB/s")
 
 
 def in_mode(ctx: Context, origin: programs.Origin, mode: str) -> programs.Larder:

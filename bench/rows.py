@@ -777,6 +777,7 @@ for _kind, _server, _peer in ("gcs", "fake-gcs-server", "rclone copy"), ("azure"
     for _shape, _files in ("large", "512 MiB"), ("small", "2,000 files of 100 KiB"):
         row(f"{_kind}-{_shape}", f"a cold read of {_files} from {_server}, 20 ms away", _peer, 0.8, 1.3, by_name=True)(
             functools.partial(clouds.cold, _kind, _shape))
+row("gcs-limit", "the limit of gcs-large: curl beside a FUSE server that does nothing", "rclone copy", None, None, by_name=True)(clouds.bare_gcs)
 row("demand-first", "OnDemand: `larder up` to the first byte, 10 M keys", "100 keys", 1.5, 1.0, False)(clouds.first_byte)
 row("demand-warm", "warm stat and read, the slower of Lookup and OnDemand", "Snapshot with LargeFiles", 0.8, 1.0)(clouds.warm)
 row("demand-memory", "OnDemand: the worker while 1 M names are listed", "peak RSS", 256, 256, False, "MiB")(clouds.walk_memory)

@@ -169,8 +169,9 @@ bool delegation_begin_record(struct txn *t)
 		t->reply.sequence = d->sequence;
 	t->reply.stale = d && !t->delegation && may_have_diverged(d);
 	/* Other nodes have kept its blobs only while the delegation was active. The writer copies them again. */
-	txn_require(t, !t->delegation || !d->synchronous || is_delegated_request(t) || !t->q->n_blobs,
-		    -ESTALE);
+	txn_require(
+		t, !t->delegation || !t->delegation->synchronous || is_delegated_request(t) || !t->q->n_blobs,
+		-ESTALE);
 	if (!t->delegation && d && !t->reply.lost && op == NS_OP(COMMIT))
 		correct_copies(t);
 	return t->delegation != NULL;
