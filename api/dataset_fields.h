@@ -146,6 +146,8 @@
 	  "Maximum bytes per second that each node reads from this source.")                                                       \
 	X(SOURCE_REQUESTS, "spec.sources[].requestsPerSecond", NUMBER, NULL, 1, 1000000, NULL, ACTED,                              \
 	  "Maximum requests per second that each node sends to this source, writes included.")                                     \
+	X(SOURCE_SNAPSHOT, "spec.sources[].snapshot", TEXT, NULL, 0, 0, "directory", ACTED,                                        \
+	  "Show this snapshot, where the source is its destination. For a read-only Dataset in the sync mode Snapshot.")           \
 	X(VERSION, "spec.version", VERSION, "Latest", 0, INT64_MAX, NULL, ACTED,                                                   \
 	  "The version that mounts show.")                                                                                         \
 	X(SYNC, "spec.sync", MAP, NULL, 0, 0, NULL, ACTED, "When the sources are listed again.")                                   \
@@ -266,6 +268,25 @@
 	  "Storage class or access tier of new objects, as the store names it (default: the bucket's).")                           \
 	X(WRITE_ACL, "spec.write.acl", TEXT, NULL, 0, 0, "option", ACTED,                                                          \
 	  "Canned ACL of new objects on S3 or Cloud Storage, like bucket-owner-full-control.")                                     \
+	X(SNAPSHOTS, "spec.snapshots", MAPS, NULL, 0, 8, NULL, ACTED,                                                              \
+	  "Policies that say where snapshots go, and when they are taken.")                                                        \
+	X(SNAPSHOT_NAME, "spec.snapshots[].name", TEXT, NULL, 0, 0, "label", ACTED,                                                \
+	  "Name of the policy, for --policy and in the names of scheduled snapshots (default: default).")                          \
+	X(SNAPSHOT_METHOD, "spec.snapshots[].method", ENUM, NULL, 0, 1, "Copy|Versions", NEEDED,                                   \
+	  "Copy: every file is copied. Versions: stored files are recorded by their version ids in a versioned S3 bucket.")        \
+	X(SNAPSHOT_DESTINATION, "spec.snapshots[].destination", MAP, NULL, 0, 0, NULL, NEEDED,                                     \
+	  "An s3, gcs, azure, hdfs or file store with credentials, as in spec.sources. Its bandwidth limits uploads too.")         \
+	X(SNAPSHOT_MAX_BYTES, "spec.snapshots[].maxBytes", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, NEEDED,                       \
+	  "Maximum size of all snapshots at the destination, including the one that is being taken.")                              \
+	X(SNAPSHOT_CONSISTENCY, "spec.snapshots[].consistency", ENUM, NULL, 0, 1, "PointInTime|PerFile",                           \
+	  ACTED,                                                                                                                   \
+	  "PointInTime (default): all files are from one moment. PerFile: each is whole, but from its own moment.")                \
+	X(SNAPSHOT_SCHEDULE, "spec.snapshots[].schedule", TEXT, NULL, 0, 0, NULL, ACTED,                                           \
+	  "Cron schedule in UTC, like \"0 3 * * *\" (default: snapshots are taken only on request).")                              \
+	X(SNAPSHOT_KEEP, "spec.snapshots[].keep", NUMBER, NULL, 1, 1000, NULL, ACTED,                                              \
+	  "Number of this schedule's snapshots to keep (default: all).")                                                           \
+	X(SNAPSHOT_PATH, "spec.snapshots[].path", TEXT, NULL, 0, 0, "directory", ACTED,                                            \
+	  "Directory that the schedule saves (default: the whole Dataset).")                                                       \
 	X(ACCESS, "spec.access", MAP, NULL, 0, 0, NULL, ACTED, "Owner and mode of files in new mounts.")                           \
 	X(UID, "spec.access.uid", NUMBER, "0", 0, UINT32_MAX - 1, NULL, ACTED,                                                     \
 	  "Owner of entries that have none stored. With 0, in a writable mount, each user owns those that all may write.")         \

@@ -18,6 +18,8 @@ import manual
 GROUP, VERSION = "larder.dev", "v1alpha1"
 SPECS = {"Dataset": "DATASET_FIELDS", "CacheQuota": "QUOTA_FIELDS", "DataLoad": "LOAD_FIELDS", "DataEvict": "EVICT_FIELDS",
          "DatasetGrant": "GRANT_FIELDS"}
+DESTINATION_FIELDS = ("s3", "gcs", "azure", "hdfs", "file", "secretRef", "serviceAccountName", "anonymous", "timeout", "bandwidth",
+                      "requestsPerSecond")
 TABLES = """
 #include <stdint.h>
 #include "api/grant_fields.h"
@@ -180,6 +182,8 @@ class Kind:
             parent = field.path.rpartition(".")[0].removesuffix("[]")
             if parent not in ("", "status"):
                 known[parent].children.append(field)
+        if "spec.snapshots[].destination" in known:  # as common/dataset/snapshot_policy.c
+            known["spec.snapshots[].destination"].children = [f for f in known["spec.sources"].children if f.name in DESTINATION_FIELDS]
         self.known = known
 
     def schema(self):

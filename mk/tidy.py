@@ -130,7 +130,7 @@ CORES = [
     "cli/kubectl/words.c", "cli/kubectl/refusal.c", "cli/kubectl/operation.c", "cli/kubectl/report.c", "cli/kubectl/findings.c", "cli/kubectl/pods.c",
     "cache-node/write/file/state.c", "cache-node/write/file/compaction.c",
     "common/trace/settings.c", "cache-node/cache/table/sizing.c", "cache-node/worker/overview.c", "cli/console/view.c",
-    "csi-driver/csi/terms.c", "operator-shim/cluster/cron.c", "operator-shim/cluster/conditions.c",
+    "csi-driver/csi/terms.c", "common/base/cron.c", "operator-shim/cluster/conditions.c",
     "metadata/raft/*.c", "metadata/wal/record.c", "metadata/wal/recover.c", "metadata/wal/wal.c", "common/kv/kv.c", "common/namespace/*.c", "metadata/state/*.c",
     "metadata/chunk/[!df]*.c", "metadata/chunk/demand.c", "common/master/chunk_wire.c",  # all but depot.c and folder.c
     "metadata/master/draft.c", "metadata/master/reports.c", "metadata/master/roster.c", "metadata/master/tally.c", "metadata/sim/[!m]*.c",  # all but the simulator's main.c

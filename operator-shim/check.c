@@ -50,14 +50,14 @@ static void write_dataset(const struct dataset *d, struct dataset_file *const *f
 	for (size_t i = 0; i < d->unacted.count; i++)
 		(void)fprintf(out, "note %s/%s: %s is not acted on yet\n", d->namespace_, d->name,
 			      d->unacted.items[i]);
-	for (size_t i = 0; i < d->source_count; i++)
-		if (dataset_account_of(d->sources[i].secret))
+	const struct dataset_source *s;
+	for (size_t i = 0; (s = dataset_store_at(d, i)); i++)
+		if (dataset_account_of(s->secret))
 			(void)fprintf(out, "note %s/%s: serviceAccountName needs Kubernetes\n", d->namespace_,
 				      d->name);
-		else if (d->sources[i].secret &&
-			 !has_secret(files, count, d->namespace_, d->sources[i].secret))
+		else if (s->secret && !has_secret(files, count, d->namespace_, s->secret))
 			(void)fprintf(out, "note %s/%s: Secret %s/%s is in none of these files\n",
-				      d->namespace_, d->name, d->namespace_, d->sources[i].secret);
+				      d->namespace_, d->name, d->namespace_, s->secret);
 }
 
 /* Whether the quotas of a file may stand beside those of the files before it. */
@@ -87,8 +87,9 @@ static bool has_credentials(const struct dataset *d, const char *label, struct d
 				      label, d->name);
 			return false;
 		}
-	for (size_t i = 0; i < 2 * d->source_count; i++) {
-		const char *name = i % 2 ? d->sources[i / 2].s3.ca_secret : d->sources[i / 2].secret;
+	const struct dataset_source *s;
+	for (size_t i = 0; (s = dataset_store_at(d, i / 2)); i++) {
+		const char *name = i % 2 ? s->s3.ca_secret : s->secret;
 		if (!name || has_secret(files, count, d->namespace_, name))
 			continue;
 		if (dataset_account_of(name))

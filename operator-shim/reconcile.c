@@ -498,8 +498,9 @@ void reconcile_each_missing(struct reconcile *r,
 {
 	for (size_t i = 0; i < r->item_count; i++) {
 		const struct dataset *d = r->items[i].dataset;
-		for (size_t j = 0; d && j < 2 * d->source_count; j++) {
-			const char *name = j % 2 ? d->sources[j / 2].s3.ca_secret : d->sources[j / 2].secret;
+		const struct dataset_source *s;
+		for (size_t j = 0; d && (s = dataset_store_at(d, j / 2)); j++) {
+			const char *name = j % 2 ? s->s3.ca_secret : s->secret;
 			if (name && !reconcile_has_secret(r, d->namespace_, name))
 				visit(ctx, d->namespace_, name);
 		}
@@ -510,8 +511,8 @@ const char *reconcile_region_of(const struct reconcile *r, const char *namespace
 {
 	for (size_t i = 0; i < r->item_count; i++) {
 		const struct dataset *d = r->items[i].dataset;
-		for (size_t j = 0; d && j < d->source_count; j++) {
-			const struct dataset_source *s = &d->sources[j];
+		const struct dataset_source *s;
+		for (size_t j = 0; d && (s = dataset_store_at(d, j)); j++) {
 			if (s->kind == SOURCE_S3 && s->secret && strcmp(s->secret, name) == 0 &&
 			    strcmp(d->namespace_, namespace_) == 0)
 				return s->s3.region ? s->s3.region : "";
@@ -526,10 +527,11 @@ unsigned reconcile_kinds_of(const struct reconcile *r, const char *namespace_, c
 
 	for (size_t i = 0; i < r->item_count; i++) {
 		const struct dataset *d = r->items[i].dataset;
-		for (size_t j = 0; d && j < d->source_count; j++)
-			if (d->sources[j].secret && strcmp(d->sources[j].secret, name) == 0 &&
+		const struct dataset_source *s;
+		for (size_t j = 0; d && (s = dataset_store_at(d, j)); j++)
+			if (s->secret && strcmp(s->secret, name) == 0 &&
 			    strcmp(d->namespace_, namespace_) == 0)
-				kinds |= 1u << d->sources[j].kind;
+				kinds |= 1u << s->kind;
 	}
 	return kinds;
 }

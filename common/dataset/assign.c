@@ -10,6 +10,7 @@
 #include "common/base/open_as.h"
 #include "common/dataset/glob.h"
 #include "common/dataset/limits.h"
+#include "common/dataset/snapshot_policy.h"
 #include "common/dataset/stores.h"
 #include "common/dataset/writable.h"
 #include "common/manifest/key.h"
@@ -235,6 +236,12 @@ int field_text(enum field_id id, const char *text, struct err *err)
 
 /* ---- where a value lies ---- */
 
+static struct snapshot_policy *last_policy(struct dataset *d)
+{
+	CHECK(d->snapshot_count);
+	return &d->snapshots[d->snapshot_count - 1];
+}
+
 static char **text_slot(struct dataset *d, struct dataset_source *s, enum field_id id)
 {
 	switch ((int)id) {
@@ -280,6 +287,14 @@ static char **text_slot(struct dataset *d, struct dataset_source *s, enum field_
 		return &d->gateway.prefix;
 	case F_WRITE_ACL:
 		return &d->write.defaults.acl;
+	case F_SOURCE_SNAPSHOT:
+		return &s->snapshot;
+	case F_SNAPSHOT_NAME:
+		return &last_policy(d)->name;
+	case F_SNAPSHOT_SCHEDULE:
+		return &last_policy(d)->schedule;
+	case F_SNAPSHOT_PATH:
+		return &last_policy(d)->path;
 	case F_SECRET_NAME:
 	case F_SERVICE_ACCOUNT:
 		return &s->secret;
@@ -457,6 +472,18 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 	case F_WRITE_CACHE:
 		d->write.cache = v != 0;
 		break;
+	case F_SNAPSHOT_METHOD:
+		last_policy(d)->by_versions = v != 0;
+		break;
+	case F_SNAPSHOT_MAX_BYTES:
+		last_policy(d)->max_bytes = (uint64_t)v;
+		break;
+	case F_SNAPSHOT_CONSISTENCY:
+		last_policy(d)->per_file = v != 0;
+		break;
+	case F_SNAPSHOT_KEEP:
+		last_policy(d)->keep = (uint32_t)v;
+		break;
 	case F_UID:
 		d->access.uid = (uint32_t)v;
 		break;
@@ -498,15 +525,17 @@ static char *normal_text(enum field_id id, const char *text)
 {
 	enum source_setting setting = dataset_setting_by_field(id);
 
-	text += id == F_PVC_PATH && *text == '/';
+	text += (id == F_PVC_PATH || id == F_SNAPSHOT_PATH || id == F_SOURCE_SNAPSHOT) && *text == '/';
 	size_t len = strlen(text);
 	if (id == F_SERVICE_ACCOUNT)
 		return mem_printf(DATASET_ACCOUNT_PREFIX "%s", text);
-	if ((id == F_PREFIX || id == F_GATEWAY_PREFIX || setting == SOURCE_PREFIX) && len > 0 &&
-	    text[len - 1] != '/')
+	if ((id == F_PREFIX || id == F_GATEWAY_PREFIX || id == F_SOURCE_SNAPSHOT ||
+	     setting == SOURCE_PREFIX) &&
+	    len > 0 && text[len - 1] != '/')
 		return mem_printf("%s/", text);
-	while ((id == F_ENDPOINT || setting == SOURCE_ENDPOINT || id == F_FILE_PATH) && len > 1 &&
-	       text[len - 1] == '/')
+	while ((id == F_ENDPOINT || setting == SOURCE_ENDPOINT || id == F_FILE_PATH ||
+		id == F_SNAPSHOT_PATH) &&
+	       len > 1 && text[len - 1] == '/')
 		len--;
 	return mem_strndup(text, len);
 }
@@ -517,6 +546,8 @@ static int assign_text(struct dataset *d, size_t source, enum field_id id, const
 	int r = field_text(id, text, err);
 	if (r != 0 || !slot)
 		return r;
+	if (id == F_SOURCE_SNAPSHOT && !text[*text == '/'])
+		return err_set(err, -EINVAL, "the name of a snapshot is missing");
 	if (*slot && (id == F_SECRET_NAME || id == F_SERVICE_ACCOUNT))
 		return err_set(err, -EINVAL, "a source has secretRef or serviceAccountName, not both");
 	char *copy = normal_text(id, text);
@@ -876,6 +907,8 @@ int dataset_check(struct dataset *d, size_t *ret_source, struct err *err)
 	}
 	d->write.skips_posix_metadata &= d->write.enabled;
 	int r = check_events(d, err);
+	if (!r)
+		r = dataset_complete_snapshots(d, err);
 	if (r)
 		*ret_source = SIZE_MAX;
 	return !r && d->write.enabled ? dataset_complete_write(d, err) : r;

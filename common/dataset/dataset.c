@@ -18,9 +18,10 @@ void dataset_list_done(struct dataset_list *l)
 
 static void source_done(struct dataset_source *s)
 {
-	char *const owned[] = {s->mount_path, s->s3.bucket,    s->s3.prefix,     s->s3.region, s->s3.endpoint,
-			       s->s3.profile, s->s3.ca_secret, s->s3.proxy,      s->http.url,  s->file.path,
-			       s->secret,     s->s3.role_arn,  s->s3.external_id};
+	char *const owned[] = {s->mount_path,     s->s3.bucket,  s->s3.prefix,    s->s3.region,
+			       s->s3.endpoint,    s->s3.profile, s->s3.ca_secret, s->s3.proxy,
+			       s->http.url,       s->file.path,  s->secret,       s->s3.role_arn,
+			       s->s3.external_id, s->snapshot};
 	for (size_t i = 0; i < LENGTH(owned); i++)
 		(void)mem_free(owned[i]);
 	for (size_t i = 0; i < SOURCE_SETTINGS; i++)
@@ -54,10 +55,33 @@ struct dataset *dataset_free(struct dataset *d)
 	(void)mem_free(d->write.defaults.encryption_key);
 	(void)mem_free(d->write.defaults.storage_class);
 	(void)mem_free(d->write.defaults.acl);
+	for (size_t i = 0; i < d->snapshot_count; i++) {
+		(void)mem_free(d->snapshots[i].name);
+		(void)dataset_free(d->snapshots[i].store);
+		(void)mem_free(d->snapshots[i].schedule);
+		(void)mem_free(d->snapshots[i].path);
+	}
+	(void)mem_free(d->snapshots);
 	dataset_list_done(&d->unacted);
 	(void)mem_free(d->namespace_);
 	(void)mem_free(d->name);
 	return mem_free(d);
+}
+
+const struct dataset_source *dataset_store_at(const struct dataset *d, size_t index)
+{
+	if (index < d->source_count)
+		return &d->sources[index];
+	index -= d->source_count;
+	return index < d->snapshot_count ? d->snapshots[index].store->sources : NULL;
+}
+
+const Larder__V1__Source *dataset_message_store_at(const Larder__V1__Dataset *m, size_t index)
+{
+	if (index < m->n_sources)
+		return m->sources[index];
+	index -= m->n_sources;
+	return index < m->n_snapshots ? m->snapshots[index]->destination : NULL;
 }
 
 int64_t dataset_outage_ns(const struct dataset *d)

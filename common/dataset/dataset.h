@@ -70,6 +70,21 @@ struct dataset_source {
 	struct dataset_list exclude; /* wins over include */
 	int64_t timeout_ns;          /* foreground deadline of a read, > 0 */
 	bool has_timeout;            /* the spec gives it */
+	char *snapshot;              /* the directory of a snapshot to show, with a final slash; NULL: none */
+};
+
+#define SNAPSHOT_POLICIES_MAX 8
+
+/* An item of spec.snapshots. */
+struct snapshot_policy {
+	char *name;
+	struct dataset
+		*store; /* owned; a writable dataset of the same name whose only source is the destination */
+	bool by_versions, per_file;
+	uint64_t max_bytes;
+	char *schedule; /* NULL: none */
+	uint32_t keep;  /* 0: all */
+	char *path;     /* without slashes at its ends; NULL: the root */
 };
 
 enum sync_mode { SYNC_SNAPSHOT, SYNC_LOOKUP, SYNC_ON_DEMAND };
@@ -168,6 +183,8 @@ struct dataset {
 		uint64_t quota_metadata_limit; /* of that quota */
 		uint64_t namespace_id;         /* assigned by the masters; 0 before that */
 	} write;
+	struct snapshot_policy *snapshots;
+	size_t snapshot_count;
 	struct {
 		uint32_t uid, gid;
 		uint16_t mode;     /* of files that bring none; never 0. Directories add x where there is r */
@@ -189,6 +206,10 @@ DEFINE_CLEANUP(struct dataset *, dataset_free)
 
 /* "namespace/name", as the catalog names it. */
 void dataset_full_name(const struct dataset *d, char out[DATASET_FULL_MAX]);
+
+/* Enumerates all stores for which @d needs credentials: its sources, then the destinations of its snapshots. NULL after the last. */
+const struct dataset_source *dataset_store_at(const struct dataset *d, size_t index);
+const Larder__V1__Source *dataset_message_store_at(const Larder__V1__Dataset *m, size_t index);
 
 /* "s3://bucket/prefix", "https://host/path" (without a query), "file:/path": for labels and messages, no secret in it.
  * Returns the length that the whole text has, as snprintf does. */

@@ -173,7 +173,7 @@ static const struct mistake {
 	 "d.yaml:5:3: unknown field \"spec.source\"; did you mean \"sources\"?"},
 	{NAMED "spec:\n  zzz: 1\n",
 	 "d.yaml:5:3: unknown field \"spec.zzz\"; has: sources, version, sync, freshness, gateway, "
-	 "retention, automaticTags, cache, preload, write, access, volume"},
+	 "retention, automaticTags, cache, preload, write, snapshots, access, volume"},
 	{NAMED "specs: {}\n", "d.yaml:4:1: unknown field \"specs\"; did you mean \"spec\"?"},
 	{NAMED "spec:\n  sources: [{http: {}}]\n", "d.yaml:5:14: spec.sources[0].http.url is missing"},
 	{NAMED "spec:\n  sources: [{http: {url: \"https://u:p@x/\"}}]\n",

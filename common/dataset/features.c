@@ -28,6 +28,7 @@ size_t dataset_features(const char *ret[DATASET_FEATURES_MAX])
 	ret[count++] = "access.readPosixMetadata";
 	ret[count++] = "preload.unlisted";  /* of OnDemand and writable datasets */
 	ret[count++] = "sources.bandwidth"; /* with requestsPerSecond */
+	ret[count++] = "snapshots";         /* with sources[].snapshot */
 	ret[count++] = "write";
 	ret[count++] = "write.bandwidth";
 	ret[count++] = "write.encryption"; /* with encryptionKey, storageClass and acl */
@@ -92,6 +93,8 @@ const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const
 {
 	if (spec->write && lacks(features, count, "write"))
 		return "write";
+	if (spec->n_snapshots && lacks(features, count, "snapshots"))
+		return "snapshots";
 	if (spec->freshness && lacks(features, count, "freshness"))
 		return "freshness";
 	if (spec->sync && (*spec->sync->queue || spec->sync->webhook) &&
@@ -124,6 +127,8 @@ const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const
 			return s->other->kind;
 		if ((s->bandwidth || s->requests_per_second) && lacks(features, count, "sources.bandwidth"))
 			return "sources.bandwidth";
+		if (*s->snapshot && lacks(features, count, "snapshots"))
+			return "snapshots";
 		if (has_setting(s, "repos=") && lacks(features, count, "huggingFace.repos"))
 			return "huggingFace.repos";
 		if (has_setting(s, "readAs=") && lacks(features, count, "pvc.readAs"))

@@ -6,6 +6,7 @@
 #include "common/dataset/assign.h"
 #include "common/dataset/freshness.h"
 #include "common/dataset/secret.h"
+#include "common/dataset/snapshot_policy.h"
 #include "common/dataset/stores.h"
 
 /* ---- to messages ----
@@ -135,6 +136,8 @@ static int put_source(Larder__V1__Source *m, const struct dataset_source *s)
 	if (r == 0)
 		r = put_text(&m->secret, s->secret);
 	if (r == 0)
+		r = put_text(&m->snapshot, s->snapshot);
+	if (r == 0)
 		r = put_list(&m->n_include, &m->include, &s->include);
 	return r == 0 ? put_list(&m->n_exclude, &m->exclude, &s->exclude) : r;
 }
@@ -154,6 +157,40 @@ static int put_sources(Larder__V1__Dataset *m, const struct dataset *d)
 		m->sources[m->n_sources++] = source;
 		r = put_source(source, &d->sources[i]);
 	}
+	return r;
+}
+
+static int put_snapshot_policy(Larder__V1__Dataset *m, const struct snapshot_policy *from)
+{
+	Larder__V1__SnapshotPolicy *to = mem_alloc(sizeof *to);
+
+	if (!to)
+		return -ENOMEM;
+	larder__v1__snapshot_policy__init(to);
+	m->snapshots[m->n_snapshots++] = to;
+	to->method = (Larder__V1__SnapshotPolicy__Method)from->by_versions;
+	to->consistency = (Larder__V1__SnapshotPolicy__Consistency)from->per_file;
+	to->max_bytes = from->max_bytes;
+	to->keep = from->keep;
+	to->destination = mem_alloc(sizeof *to->destination);
+	if (!to->destination)
+		return -ENOMEM;
+	larder__v1__source__init(to->destination);
+	int r = put_source(to->destination, from->store->sources);
+	if (r == 0)
+		r = put_text(&to->name, from->name);
+	if (r == 0)
+		r = put_text(&to->schedule, from->schedule);
+	return r ? r : put_text(&to->path, from->path);
+}
+
+static int put_snapshot_policies(Larder__V1__Dataset *m, const struct dataset *d)
+{
+	m->snapshots = mem_calloc(d->snapshot_count, sizeof *m->snapshots);
+	int r = m->snapshots ? 0 : -ENOMEM;
+
+	for (size_t i = 0; r == 0 && i < d->snapshot_count; i++)
+		r = put_snapshot_policy(m, &d->snapshots[i]);
 	return r;
 }
 
@@ -372,6 +409,8 @@ int dataset_to_message(const struct dataset *d, Larder__V1__Dataset **ret)
 		r = put_preload(m, d);
 	if (r == 0 && d->write.enabled)
 		r = put_write(m, d);
+	if (r == 0 && d->snapshot_count)
+		r = put_snapshot_policies(m, d);
 	if (r == 0)
 		r = put_access_and_volume(m, d);
 	if (r == 0)
@@ -539,11 +578,8 @@ static void take_store(struct taking *t, const Larder__V1__Source *m)
 
 static void take_source(struct taking *t, const Larder__V1__Source *m)
 {
-	t->status = dataset_add_source(t->d, t->err);
-	if (t->status != 0)
-		return;
-	t->source = t->d->source_count - 1;
 	take_store(t, m);
+	take_text(t, F_SOURCE_SNAPSHOT, m->snapshot);
 	take_text(t, F_MOUNT_PATH, m->mount_path);
 	const char *account = dataset_account_of(m->secret);
 	take_text(t, account ? F_SERVICE_ACCOUNT : F_SECRET_NAME, account ? account : m->secret);
@@ -553,6 +589,23 @@ static void take_source(struct taking *t, const Larder__V1__Source *m)
 	take_duration(t, F_TIMEOUT, m->timeout_ns);
 	take_number(t, F_SOURCE_REQUESTS, m->requests_per_second);
 	take_number(t, F_SOURCE_BANDWIDTH, m->bandwidth);
+}
+
+static void take_snapshot_policy(struct taking *t, const Larder__V1__SnapshotPolicy *m)
+{
+	named(t, F_SNAPSHOTS, dataset_add_snapshot_policy(t->d, t->err));
+	take_text(t, F_SNAPSHOT_NAME, m->name);
+	take_number(t, F_SNAPSHOT_METHOD, (uint64_t)m->method);
+	take_number(t, F_SNAPSHOT_MAX_BYTES, m->max_bytes);
+	take_number(t, F_SNAPSHOT_CONSISTENCY, (uint64_t)m->consistency);
+	take_text(t, F_SNAPSHOT_SCHEDULE, m->schedule);
+	take_number(t, F_SNAPSHOT_KEEP, m->keep);
+	take_text(t, F_SNAPSHOT_PATH, m->path);
+	if (t->status != 0 || !m->destination)
+		return;
+	struct taking inner = {.d = t->d->snapshots[t->source].store, .err = t->err};
+	take_source(&inner, m->destination);
+	t->status = inner.status ? snapshot_destination_error(t->err, inner.status, t->source) : 0;
 }
 
 static void take_tiers(struct taking *t, const Larder__V1__CachePolicy *m)
@@ -702,8 +755,11 @@ int dataset_from_message(const Larder__V1__Dataset *m, struct dataset **ret, str
 	take_text(&t, F_NAMESPACE, m->namespace_);
 	take_text(&t, F_NAME, m->name);
 	take_version(&t, m);
-	for (size_t i = 0; i < m->n_sources && t.status == 0; i++)
-		take_source(&t, m->sources[i]);
+	for (; t.source < m->n_sources && t.status == 0; t.source++)
+		if ((t.status = dataset_add_source(d, err)) == 0)
+			take_source(&t, m->sources[t.source]);
+	for (t.source = 0; t.source < m->n_snapshots && t.status == 0; t.source++)
+		take_snapshot_policy(&t, m->snapshots[t.source]);
 	take_policies(&t, m);
 	if (m->freshness)
 		take_freshness(&t, m->freshness);

@@ -11,6 +11,7 @@
 #include "common/dataset/assign.h"
 #include "common/dataset/quota.h"
 #include "common/dataset/secret.h"
+#include "common/dataset/snapshot_policy.h"
 #include "common/dataset/stores.h"
 #include "common/dataset/write_patterns.h"
 #include "common/dataset/yaml.h"
@@ -218,22 +219,39 @@ static int read_sources(struct parse *p, const struct node *n)
 	return r;
 }
 
-static int read_rules(struct parse *p, const struct node *n, const char *path)
+/* Reads spec.freshness.rules or spec.snapshots. */
+static int read_maps(struct parse *p, const struct node *n, enum field_id id, const char *path)
 {
 	int r = expect(p, n, NODE_LIST, path);
 
-	for (const struct node *item = n->first; item && r == 0; item = item->next) {
+	p->source = 0;
+	for (const struct node *item = n->first; item && r == 0; item = item->next, p->source++) {
 		struct err why = {0};
 		r = expect(p, item, NODE_MAP, path);
 		if (r != 0)
 			break;
-		r = dataset_add_rule(p->d, &why);
+		r = id == F_RULES ? dataset_add_rule(p->d, &why) : dataset_add_snapshot_policy(p->d, &why);
 		if (r != 0)
 			return fail_value(p, item, path, r, &why);
-		p->source = p->d->freshness.rule_count - 1;
-		r = read_map(p, item, "spec.freshness.rules[]");
+		r = read_map(p, item, id == F_RULES ? "spec.freshness.rules[]" : "spec.snapshots[]");
 	}
 	return r;
+}
+
+/* A destination is read as the source of its policy's store. */
+static int read_destination(const struct parse *p, const struct node *n, const char *path)
+{
+	struct parse inner = {.file = p->file, .d = p->d->snapshots[p->source].store, .err = p->err};
+
+	for (const struct node *m = n->first; m; m = m->next)
+		if (field_find(p->kind, "spec.sources[]", m->key) != FIELD_COUNT &&
+		    !snapshot_destination_takes(m->key))
+			return fail(
+				p, m, -EINVAL,
+				"%s cannot have %s; it takes s3, gcs, azure, hdfs or file, with credentials",
+				path, m->key);
+	int r = read_map(&inner, n, "spec.sources[]");
+	return r ? snapshot_destination_error(p->err, r, p->source) : 0;
 }
 
 static int read_submap(struct parse *p, const struct node *n, enum field_id id, const char *path)
@@ -241,6 +259,8 @@ static int read_submap(struct parse *p, const struct node *n, enum field_id id, 
 	struct err why = {0};
 	int r = expect(p, n, NODE_MAP, path);
 
+	if (r == 0 && id == F_SNAPSHOT_DESTINATION)
+		return read_destination(p, n, path);
 	if (r == 0 && id == F_WRITE)
 		p->d->write.enabled = true;
 	if (r == 0 && id == F_AUTOMATIC_TAGS)
@@ -269,7 +289,7 @@ static int read_field(struct parse *p, const struct node *n, enum field_id id)
 	case FIELD_TYPE_MAP:
 		return read_submap(p, n, id, path);
 	case FIELD_TYPE_MAPS:
-		return id == F_RULES ? read_rules(p, n, path) : read_sources(p, n);
+		return id == F_SOURCES ? read_sources(p, n) : read_maps(p, n, id, path);
 	case FIELD_TYPE_FREE:
 		return id == F_NODE_SELECTOR ? read_selector(p, n, path) : read_free(p, n, path);
 	case FIELD_TYPE_TEXTS:

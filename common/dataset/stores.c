@@ -357,6 +357,8 @@ uint64_t dataset_config_hash(const struct dataset *d)
 		stores[s->kind].hash(s, &h);
 		hash_list(&h, &s->include);
 		hash_list(&h, &s->exclude);
+		if (s->snapshot)
+			hash_text(&h, s->snapshot);
 	}
 	if (d->sync.mode == SYNC_ON_DEMAND) /* its manifest is empty */
 		hash_text(&h, "OnDemand");

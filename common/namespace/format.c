@@ -33,7 +33,7 @@ static bool is_format_3(const NsRequest *q)
 static bool is_format_4(const NsRequest *q)
 {
 	return !q->checks_markers && !q->synchronous && !q->expected_source && !q->keeps_parent &&
-	       !q->token && !q->fingerprint;
+	       !q->token && !q->fingerprint && !q->prefers_base;
 }
 
 bool ns_format_accepts(uint32_t format, const NsRequest *q)

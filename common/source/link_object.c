@@ -210,7 +210,9 @@ static int ask(const struct source_writer *w, struct link_candidate *c, struct e
 	for (int i = 0; rc == -ESTALE && i < ATTEMPTS; i++) {
 		rc = i || !e->has_link_mode ? describe(w, c, err) : 0;
 		if (rc == 0 && e->has_link_mode)
-			rc = write_read(w, &(struct source_original){c->key, e->size, e->validator, false},
+			rc = write_read(w,
+					&(struct source_original){
+						.key = c->key, .size = e->size, .validator = e->validator},
 					(struct source_range){.length = e->size}, target, err);
 	}
 	c->is_gone = rc == -ENOENT;

@@ -201,6 +201,10 @@ struct source_original {
 	uint64_t size;
 	struct validator validator;
 	bool is_directory; /* only for a rename; size and validator are then unused */
+	/* Only for source_copy(). With either, the copy takes no attributes from the original. */
+	struct source *
+		source; /* not NULL: it is in this source, at the same service and with the same credentials */
+	bool is_version; /* its validator is the id of an S3 version, which need not be the current one */
 };
 
 /* Copies an object of any size inside the store. The original is the `like` of @attributes. Even with
@@ -326,6 +330,10 @@ struct source_visitor {
  * whose names start with ".larder-". */
 MUST_CHECK int source_clean_uploads(const struct source_writer *w, int64_t age_ns,
 				    const struct source_visitor *other, uint64_t *ret_count, struct err *err);
+
+/* Visits the files and directories directly below @prefix, which is empty or ends with a slash. It needs no writable source. */
+MUST_CHECK int source_each_child(const struct source_writer *w, const char *prefix,
+				 struct source_visitor visitor, struct err *err);
 
 /* Visits everything below @prefix, which is empty or ends with a slash, including Larder's hidden objects. */
 MUST_CHECK int source_each_entry(const struct source_writer *w, const char *prefix,

@@ -171,8 +171,8 @@ static bool is_named(const struct state_view *view, const Larder__V1__Want *w)
 	if (d.name.len > STATE_DATASET_MAX || !query_get(view, &d))
 		return false;
 	Larder__V1__Dataset *spec = larder__v1__dataset__unpack(NULL, d.dataset.spec.len, d.dataset.spec.p);
-	for (size_t i = 0; spec && w->secret[0] && i < spec->n_sources; i++) {
-		const Larder__V1__Source *s = spec->sources[i];
+	const Larder__V1__Source *s;
+	for (size_t i = 0; spec && w->secret[0] && (s = dataset_message_store_at(spec, i)); i++) {
 		named = named || strcmp(s->secret, w->secret) == 0 ||
 			(s->store_case == LARDER__V1__SOURCE__STORE_S3 &&
 			 strcmp(s->s3->ca_secret, w->secret) == 0);

@@ -7,6 +7,7 @@
 
 #include "common/base/mem.h"
 #include "common/base/text.h"
+#include "common/dataset/fields.h"
 #include "operator-shim/cluster/internal.h"
 
 #define PACE_NS  (5 * NS_PER_S)
@@ -41,13 +42,22 @@ static int parse(const struct key *k, const cJSON *object, const char *file, str
 /* Whoever may make a Dataset could else read all that the nodes may. */
 static int check_credentials(const struct dataset *d, struct err *err)
 {
-	for (size_t i = 0; i < d->source_count; i++)
-		if (dataset_source_uses_node_identity(&d->sources[i]))
-			return err_set(
-				err, -EINVAL,
-				"spec.sources[%zu] needs secretRef, serviceAccountName or anonymous: true; to use the nodes' "
-				"own identity, set the chart's credentials.nodeIdentity",
-				i);
+	const struct dataset_source *s;
+
+	for (size_t i = 0; (s = dataset_store_at(d, i)); i++) {
+		char path[FIELD_PATH_MAX];
+
+		if (!dataset_source_uses_node_identity(s))
+			continue;
+		if (i < d->source_count)
+			(void)snprintf(path, sizeof path, "spec.sources[%zu]", i);
+		else
+			field_path(F_SNAPSHOT_DESTINATION, i - d->source_count, path);
+		return err_set(err, -EINVAL,
+			       "%s needs secretRef, serviceAccountName or anonymous: true; to use the nodes' "
+			       "own identity, set the chart's credentials.nodeIdentity",
+			       path);
+	}
 	return 0;
 }
 

@@ -21,7 +21,7 @@
 #include "common/dataset/glob.h"
 #include "common/kube/claim_pool.h"
 #include "common/kube/quantity.h"
-#include "operator-shim/cluster/cron.h"
+#include "common/base/cron.h"
 #include "operator-shim/cluster/internal.h"
 
 #define LOOK_NS        (500 * NS_PER_MS)

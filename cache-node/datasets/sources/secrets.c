@@ -17,10 +17,10 @@ static bool is_named(const char *name, const struct source_set *set, const struc
 	       strcmp(set->spec->namespace_, secret->namespace_) == 0;
 }
 
-/* Whether source @i of @set takes its keys or its CA from @secret. */
+/* Whether store @i of @set takes its keys or its CA from @secret. */
 static bool uses(const struct source_set *set, size_t i, const struct secret *secret)
 {
-	const struct dataset_source *s = &set->spec->sources[i];
+	const struct dataset_source *s = dataset_store_at(set->spec, i);
 
 	return is_named(s->secret, set, secret) || is_named(s->s3.ca_secret, set, secret);
 }
@@ -77,7 +77,7 @@ void stored_secret_free(struct stored_secret *t)
 bool secrets_named_by(const struct node_dataset *d, const struct secret *secret)
 {
 	for (const struct source_set *set = d->set; set; set = set->older)
-		for (size_t i = 0; i < set->spec->source_count; i++)
+		for (size_t i = 0; dataset_store_at(set->spec, i); i++)
 			if (uses(set, i, secret))
 				return true;
 	return false;
@@ -160,10 +160,10 @@ static int want(struct datasets *all, Larder__V1__VaultPullRequest *q, const Lar
 /* datasets.lock is held. */
 static int want_all(struct datasets *all, Larder__V1__VaultPullRequest *q, const Larder__V1__Dataset *spec)
 {
+	const Larder__V1__Source *s;
 	int r = 0;
 
-	for (size_t i = 0; !r && i < spec->n_sources; i++) {
-		const Larder__V1__Source *s = spec->sources[i];
+	for (size_t i = 0; !r && (s = dataset_message_store_at(spec, i)); i++) {
 		if (s->secret[0])
 			r = want(all, q, spec, s->secret);
 		if (!r && s->store_case == LARDER__V1__SOURCE__STORE_S3 && s->s3->ca_secret[0])

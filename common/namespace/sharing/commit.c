@@ -10,10 +10,12 @@
 
 void ns_op_content(struct txn *t)
 {
-	NsInode *n = t->reply.inode = links_get(t, t->q->inode);
+	NsInode *base = t->q->prefers_base ? base_find(t, inode_find(t, t->q->inode)) : NULL;
+	NsInode *n = t->reply.inode = base ? base : links_get(t, t->q->inode);
 	const struct extents e = content_get(t, n);
 
-	(void)txn_note(t, NS_ITEM(INODE), t->q->inode, "", false);
+	if (!base)
+		(void)txn_note(t, NS_ITEM(INODE), t->q->inode, "", false);
 	txn_require(t, S_ISREG(n->mode), S_ISDIR(n->mode) ? -EISDIR : -EINVAL);
 	t->reply.extents = (ProtobufCBinaryData){e.count * sizeof *e.items, (uint8_t *)e.items};
 	t->reply.path = inode_path(t, n);

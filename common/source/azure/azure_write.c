@@ -24,9 +24,9 @@ enum { COPY_POLL_MS = 100, COPY_POLLS_MAX = 36000 };
 enum { TO_DATA_LAKE = 1, RENAMES = 2, COPIES_BLOCK = 4 };
 
 /* @key NULL: the container. */
-static char *blob_path(struct web_fetch *f, const char *key, const char *query)
+static char *blob_path(struct web_source *source, const char *key, const char *query)
 {
-	char *const *setting = rest_of(f->source)->setting;
+	char *const *setting = rest_of(source)->setting;
 	CLEANUP(free_str)
 	char *name = mem_printf("/%s%s%s%s", setting[SOURCE_CONTAINER], key ? "/" : "",
 				key ? setting[SOURCE_PREFIX] : "", key ? key : "");
@@ -45,7 +45,7 @@ static const char *service_label(const char *origin)
 
 static char *call_url(const struct web_call *call, struct web_fetch *f)
 {
-	CLEANUP(free_str) char *path = blob_path(f, call->key, call_string(&call->target));
+	CLEANUP(free_str) char *path = blob_path(f->source, call->key, call_string(&call->target));
 	const char *origin = f->source->origin,
 		   *label = call->flags & TO_DATA_LAKE ? service_label(origin) : NULL;
 
@@ -64,7 +64,9 @@ static int add_source(const struct web_call *call, struct web_fetch *f)
 	CLEANUP(free_str) char *own_sas = NULL;
 	int rc = authorizes && c->secret_key ? azure_read_sas(f, call->copy_of, &own_sas) : 0;
 	const char *sas = own_sas ? own_sas : c->session_token;
-	CLEANUP(free_str) char *path = blob_path(f, call->copy_of, sas && !f->redirect ? sas : "");
+	CLEANUP(free_str)
+	char *path = blob_path(call->copy_source ? web_source_cast(call->copy_source) : f->source,
+			       call->copy_of, sas && !f->redirect ? sas : "");
 
 	if (rc || !path)
 		return rc ? rc : -ENOMEM;
@@ -315,7 +317,8 @@ static int put_blob(struct write_job *job, const struct source_body *body)
 /* Within one account Copy Blob usually ends before it responds, but it may go on in the background. */
 static int copy_blob(struct write_job *job, const struct source_original *from)
 {
-	WEB_CALL_CLEANUP struct web_call call = {.method = "PUT", .key = job->key, .copy_of = from->key};
+	WEB_CALL_CLEANUP struct web_call call = {
+		.method = "PUT", .key = job->key, .copy_of = from->key, .copy_source = from->source};
 	int rc = add_etag(job, &call, "x-ms-source-if-match", &from->validator);
 
 	if (!job->attributes.tag) /* a copy without metadata would inherit the original's */
@@ -344,6 +347,8 @@ static int copy(struct write_job *job, const struct source_original *from)
 
 	if (!a->field[SOURCE_ENCRYPTION_KEY] && !a->replaces_headers && !retyped)
 		return restore_access(job, copy_blob(job, from));
+	if (from->source)
+		return write_fail(job, -EOPNOTSUPP, "blocks cannot be copied from another container");
 	if (from->size == 0)
 		return put_blob(job, &(struct source_body){0});
 	int rc = upload_whole(
@@ -554,8 +559,9 @@ static int put_by_rename(struct write_job *job, const struct source_body *body)
 	if (rc == 0)
 		rc = head(&temporary);
 	if (rc == 0)
-		rc = rename_path(&target, &(struct source_original){key, body->size,
-								    temporary.result.validator, false});
+		rc = rename_path(&target, &(struct source_original){.key = key,
+								    .size = body->size,
+								    .validator = temporary.result.validator});
 	if (rc)
 		(void)remove_blob(&(struct write_job){.writer = &brief, .key = key});
 	return rc;

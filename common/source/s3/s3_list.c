@@ -64,7 +64,9 @@ struct s3_list {
 	size_t arena_len, arena_room;
 	struct source_entry *entries;
 	size_t entry_count, entry_room;
-	bool takes_prefixes;
+	struct source_version *history;
+	size_t history_count, history_room;
+	bool takes_prefixes, takes_history;
 	bool says_last, prefix_has_content, has_common_prefixes;
 	int rc;
 	struct err err;
@@ -445,6 +447,7 @@ struct s3_list *s3_list_free(struct s3_list *l)
 	mem_free(l->items);
 	mem_free(l->arena);
 	mem_free(l->entries);
+	mem_free(l->history);
 	return mem_free(l);
 }
 
@@ -453,10 +456,15 @@ void s3_list_take_prefixes(struct s3_list *l)
 	l->takes_prefixes = true;
 }
 
+void s3_list_take_history(struct s3_list *l)
+{
+	l->takes_history = true;
+}
+
 void s3_list_reset(struct s3_list *l)
 {
 	xml_scan_reset(&l->xml);
-	l->depth = l->bytes = l->count = l->entry_count = l->arena_len = l->text_len = 0;
+	l->depth = l->bytes = l->count = l->entry_count = l->history_count = l->arena_len = l->text_len = 0;
 	l->field = NONE;
 	l->says_last = l->prefix_has_content = l->has_common_prefixes = false;
 	l->in_contents = l->in_metadata = l->versions = l->truncated = l->url_encoded = false;
@@ -527,6 +535,25 @@ static struct validator validator_of(const struct s3_list *l, const struct item 
 	return version.kind ? version : etag_validator(l->arena + item->etag.at, item->etag.len);
 }
 
+static void take_version(struct s3_list *l, const struct item *item, size_t skip)
+{
+	if (!l->versions || !item->version.len || !item->mtime_ns)
+		fail(l, -ERR_CORRUPT, "the listing of versions has an entry without a version id or a time");
+	else if (grow(l, (void **)&l->history, &l->history_room, l->history_count + 1, sizeof *l->history))
+		l->history[l->history_count++] = (struct source_version){
+			.key = l->arena + item->key.at + skip,
+			.key_len = item->key.len - skip,
+			.id = l->arena + item->version.at,
+			.id_len = item->version.len,
+			.size = item->size,
+			.mtime_ns = item->mtime_ns,
+			.etag = etag_validator(l->arena + item->etag.at, item->etag.len),
+			.is_latest = !item->old,
+			.is_deletion = item->gone,
+			.is_archived = item->archived && item->size > 0,
+			.position = (uint32_t)(item - l->items)};
+}
+
 /* Fills the entry of an item. False when there is none to show: the prefix itself. */
 static bool take_item(struct s3_list *l, struct item *item, struct source_entry *ret)
 {
@@ -543,7 +570,9 @@ static bool take_item(struct s3_list *l, struct item *item, struct source_entry 
 		return false;
 	}
 	l->prefix_has_content |= len == skip && item->size > 0;
-	if (len == skip || item->old || item->gone)
+	if (len > skip && l->takes_history)
+		take_version(l, item, skip);
+	if (len == skip || item->old || item->gone || l->takes_history)
 		return false;
 	bool dir = key[len - 1] == '/' && item->size == 0; /* with bytes it is an object like others */
 	*ret = (struct source_entry){
@@ -607,6 +636,8 @@ int s3_list_finish(struct s3_list *l, struct s3_list_page *ret, struct err *err)
 		l->entry_count += take_item(l, &l->items[i], &l->entries[l->entry_count]);
 	*ret = (struct s3_list_page){.entries = l->entries,
 				     .count = l->entry_count,
+				     .versions = l->history,
+				     .version_count = l->history_count,
 				     .token = l->says_last ? NULL : l->token,
 				     .keys = l->count,
 				     .prefix_has_content = l->prefix_has_content,

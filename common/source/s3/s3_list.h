@@ -13,7 +13,7 @@
 
 #include "common/base/attr.h"
 #include "common/base/err.h"
-#include "common/source/source.h"
+#include "common/source/versions.h"
 
 #define S3_LIST_ENTRIES_MAX 10000 /* a page we ask for has 1,000 */
 #define S3_LIST_BYTES_MAX \
@@ -33,6 +33,9 @@ void s3_list_reset(struct s3_list *l);
 /* For a listing by delimiter: CommonPrefixes become directory entries. */
 void s3_list_take_prefixes(struct s3_list *l);
 
+/* For ListObjectVersions: a page has all versions and delete markers, in place of entries. */
+void s3_list_take_history(struct s3_list *l);
+
 /* More bytes of the page. 0, -ERR_CORRUPT with words, -ENOMEM. */
 MUST_CHECK int s3_list_feed(struct s3_list *l, const void *bytes, size_t len, struct err *err);
 
@@ -42,6 +45,8 @@ struct s3_list_page {
 	 * entry "a/". The prefix itself has no entry. */
 	struct source_entry *entries;
 	size_t count;
+	struct source_version *versions; /* after s3_list_take_history() */
+	size_t version_count;
 	/* Of the next page, or NULL after the last. ListObjectsV2: as received. ListObjectVersions: encoded query parameters. */
 	const char *token;
 	size_t keys;             /* in the response, including old versions and delete markers */

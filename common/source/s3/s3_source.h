@@ -73,6 +73,11 @@ struct web_call;
 /* Sends the document @xml with its MD5 as the body of @call. */
 MUST_CHECK int s3_send_document(const struct write_job *job, struct web_call *call, const char *xml);
 
+struct call_text;
+
+/* Appends "versionId=ID" to a text of @call. */
+void s3_add_version(struct web_call *call, struct call_text *text, const struct validator *version);
+
 /* For struct write_driver. */
 int s3_remove_batch(struct write_job *job, const char *const *keys, size_t count, bool *ret_deleted);
 int s3_set_tags(struct write_job *job, const char *xml);

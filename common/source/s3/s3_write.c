@@ -221,12 +221,17 @@ static int put(struct write_job *job, const struct source_body *body)
 static void copy_range(struct source *source, const struct source_original *from,
 		       const struct planned_part *part, struct web_call *call)
 {
-	const struct s3_source *s = s3_source_of(source);
+	const struct s3_source *s = s3_source_of(source),
+			       *origin = from->source ? s3_source_of(from->source) : s;
 
 	call->slow = true;
-	call_printf(call, &call->headers, "x-amz-copy-source: %s/", s->bucket);
-	call_escape(call, &call->headers, s->prefix, true);
+	call_printf(call, &call->headers, "x-amz-copy-source: %s/", origin->bucket);
+	call_escape(call, &call->headers, origin->prefix, true);
 	call_escape(call, &call->headers, from->key, true);
+	if (from->is_version) {
+		call_printf(call, &call->headers, "?");
+		s3_add_version(call, &call->headers, &from->validator);
+	}
 	call_printf(call, &call->headers, "\n");
 	if (web_can_match(&from->validator) && !(part && s->no_part_conditions))
 		call_printf(call, &call->headers, "x-amz-copy-source-if-match: \"%.*s\"\n",
@@ -336,11 +341,17 @@ static int copy_through_memory(struct write_job *job, const struct source_origin
 	if (content)
 		return put(job, &(struct source_body){from->size, read_text, (void *)&content});
 
+	if (from->source)
+		return -EAGAIN;
+	if (from->is_version)
+		s3_add_version(&call, &call.target, &from->validator);
 	int rc = web_call_run(job, &call);
 	if (rc == -ERR_UNREACHABLE || rc == -ECANCELED)
 		return rc;
-	if (rc || call.reply.len != from->size || !web_can_match(&from->validator) ||
-	    !validator_equal(&call.head.validator, &from->validator))
+	if (rc || call.reply.len != from->size ||
+	    !(from->is_version ? response_has_version(&call.head, &from->validator)
+			       : web_can_match(&from->validator) &&
+					 validator_equal(&call.head.validator, &from->validator)))
 		return -EAGAIN;
 	return put(job, &(struct source_body){from->size, read_text, (void *)&call.reply.data});
 }
@@ -354,7 +365,8 @@ static int copy_in_parts(struct write_job *job, const struct source_original *fr
 	if (copied != -EAGAIN)
 		return copied;
 	if (!enforced &&
-	    (strpbrk(s3_source_of(job->writer->source)->prefix, "%?") || strpbrk(from->key, "%?")))
+	    (strpbrk(s3_source_of(from->source ? from->source : job->writer->source)->prefix, "%?") ||
+	     strpbrk(from->key, "%?")))
 		return write_fail(job, -EOPNOTSUPP,
 				  "the store may not copy a large object correctly from this name");
 	return upload_whole(
@@ -422,7 +434,9 @@ static int verify_replacement(struct write_job *job, const struct source_origina
 	again.condition = (struct source_condition){SOURCE_IF_MATCH, job->result.validator};
 	again.original = NULL;
 	int rc = copy_in_parts(&again,
-			       &(struct source_original){job->key, from->size, job->result.validator, false},
+			       &(struct source_original){.key = job->key,
+							 .size = from->size,
+							 .validator = job->result.validator},
 			       enforced);
 	job->result = again.result;
 	job->version = again.version;
@@ -448,7 +462,7 @@ static int copy(struct write_job *job, const struct source_original *from)
 	if (rc)
 		return rc;
 	if (!enforced && !validator_equal(&job->result.validator, &from->validator) &&
-	    strcmp(job->key, from->key) != 0)
+	    (from->source || strcmp(job->key, from->key) != 0))
 		rc = write_check_original(job, &original);
 	if (!rc)
 		return replaces && s->copy_replaces != FACT_YES && !s->is_minio && !s->is_listed_by_amazon

@@ -355,10 +355,15 @@ static int check_range(const struct response *r, const struct response_expected 
 
 struct validator s3_version_validator(const char *id, size_t len)
 {
+	return len == 4 && memcmp(id, "null", 4) == 0 ? (struct validator){0}
+						      : s3_any_version_validator(id, len);
+}
+
+struct validator s3_any_version_validator(const char *id, size_t len)
+{
 	struct validator v = {.kind = VALIDATOR_NONE};
 
-	if (len == 0 || len > VALIDATOR_BYTES_MAX - (sizeof VERSIONED - 1) ||
-	    (len == 4 && memcmp(id, "null", 4) == 0))
+	if (len == 0 || len > VALIDATOR_BYTES_MAX - (sizeof VERSIONED - 1))
 		return v;
 	for (size_t i = 0; i < len; i++)
 		if (id[i] <= ' ' || id[i] > '~')
@@ -380,13 +385,27 @@ const char *s3_version_of(const struct validator *v, size_t *ret_len)
 	return (const char *)v->bytes + skip;
 }
 
+/* MinIO sends no header for the version "null". */
+static struct validator version_of(const struct response *r)
+{
+	return *r->version ? s3_any_version_validator(r->version, strlen(r->version))
+			   : s3_any_version_validator("null", 4);
+}
+
+bool response_has_version(const struct response *r, const struct validator *version)
+{
+	const struct validator sent = version_of(r);
+
+	return validator_equal(&sent, version);
+}
+
 /* What the server says of the version that it sends, put as the listed validator is. */
 static struct validator validator_now(const struct response *r, const struct response_expected *want)
 {
 	size_t len;
 
 	if (s3_version_of(want->validator, &len))
-		return s3_version_validator(r->version, strlen(r->version));
+		return version_of(r);
 	if (response_is_dated(want->validator))
 		return response_dated_validator(r->mtime_ns, want->object_size);
 	return r->validator;

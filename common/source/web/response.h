@@ -56,6 +56,12 @@ bool response_is_dated(const struct validator *v);
 /* The strong validator of a version id of S3. NONE for "null" and what is too long to be kept. */
 struct validator s3_version_validator(const char *id, size_t len);
 
+/* The same, also for "null", the id of what was written without versioning. That version can be replaced. */
+struct validator s3_any_version_validator(const char *id, size_t len);
+
+/* Whether @r is about @version. */
+bool response_has_version(const struct response *r, const struct validator *version);
+
 /* The version id in such a validator: *ret_len bytes inside @v; NULL: it is none. */
 const char *s3_version_of(const struct validator *v, size_t *ret_len);
 

@@ -66,12 +66,12 @@ int source_copy(const struct source_writer *w, const char *key, const struct sou
 	struct err refusal = {0};
 	CLEANUP(mem_free) void *inherited = NULL;
 
-	job.attributes.like = from->key;
+	job.attributes.like = from->source || from->is_version ? NULL : from->key;
 	int rc = write_validate(&job);
 	if (rc || !d->copy)
 		return rc ? rc : write_fail(&job, -EOPNOTSUPP, "this kind of store cannot copy");
-	bool patches = d->patch && strcmp(key, from->key) == 0 && sets_only_metadata(&job.attributes) &&
-		       job.condition.kind == SOURCE_IF_MATCH &&
+	bool patches = d->patch && job.attributes.like && strcmp(key, from->key) == 0 &&
+		       sets_only_metadata(&job.attributes) && job.condition.kind == SOURCE_IF_MATCH &&
 		       validator_equal(&job.condition.validator, &from->validator);
 	if (patches && d->merges_patches && try_patch(&job, from->size, ret, &rc, &refusal))
 		return rc;

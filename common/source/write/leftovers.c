@@ -1,5 +1,5 @@
 /*
- * Lists and deletes what other writers have left in a store, when a user asks for it.
+ * Lists and deletes whole directories of a store, when a user asks for it.
  */
 #include <stdlib.h>
 
@@ -27,6 +27,49 @@ int source_each_entry(const struct source_writer *w, const char *prefix, struct 
 								.continues = true,
 								.entries = visit_entries,
 								.ctx = &visitor});
+
+	return *prefix && (rc == -ENOENT || rc == -ENOTDIR) ? 0 : rc;
+}
+
+static bool skips_all(UNUSED void *ctx, UNUSED const char *path, UNUSED size_t len)
+{
+	return true;
+}
+
+struct level {
+	struct source_visitor visitor;
+	size_t prefix_len;
+};
+
+/* A store may ignore the delimiter. A directory is then visited once for each key below it. */
+static int visit_children(void *level, const struct source_entry *entries, size_t count)
+{
+	const struct level *l = level;
+	int rc = 0;
+
+	for (const struct source_entry *e = entries; rc == 0 && e < entries + count; e++) {
+		if (e->key_len <= l->prefix_len)
+			continue;
+		const char *slash = memchr(e->key + l->prefix_len, '/', e->key_len - l->prefix_len);
+		const struct source_entry directory = {.type = SOURCE_TYPE_DIR,
+						       .key = e->key,
+						       .key_len = slash ? (size_t)(slash - e->key) : 0};
+		rc = l->visitor.visit(l->visitor.ctx, slash ? &directory : e);
+	}
+	return rc;
+}
+
+int source_each_child(const struct source_writer *w, const char *prefix, struct source_visitor visitor,
+		      struct err *err)
+{
+	const struct write_job job = {.writer = w, .key = prefix, .err = err};
+	int rc = write_list(&job,
+			    &(struct source_list_request){.prefix = prefix,
+							  .shallow = true,
+							  .continues = true,
+							  .skips = skips_all,
+							  .entries = visit_children,
+							  .ctx = &(struct level){visitor, strlen(prefix)}});
 
 	return *prefix && (rc == -ENOENT || rc == -ENOTDIR) ? 0 : rc;
 }

@@ -24,6 +24,13 @@ static int on_entries(void *ctx, const struct source_entry *entries, size_t coun
 	return l->request->entries(l->request->ctx, entries, count);
 }
 
+static bool skips(void *ctx, const char *path, size_t len)
+{
+	const struct listing *l = ctx;
+
+	return l->request->skips(l->request->ctx, path, len);
+}
+
 static void on_done(void *ctx, int status, const struct err *err)
 {
 	struct listing *l = ctx;
@@ -56,6 +63,7 @@ int write_list(const struct write_job *job, const struct source_list_request *re
 	r.deadline_ns = w->timeout_ns;
 	r.awaits_credentials = w->awaits_credentials;
 	r.entries = on_entries;
+	r.skips = request->skips ? skips : NULL;
 	r.done = on_done;
 	r.ctx = &l;
 	(void)pthread_mutex_init(&l.lock, NULL);

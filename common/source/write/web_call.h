@@ -17,12 +17,13 @@ struct call_text {
 /* Starts zeroed. */
 struct web_call {
 	const char *method;
-	const char *key;          /* NULL: the bucket */
-	struct call_text target;  /* the query, or whatever else the driver's address() takes */
-	struct call_text headers; /* "name: value\n" each */
-	const char *copy_of;      /* a key, for address() */
-	unsigned flags;           /* for address() */
-	const char *result_root;  /* the XML element without which a success is a failed try; may be NULL */
+	const char *key;            /* NULL: the bucket */
+	struct call_text target;    /* the query, or whatever else the driver's address() takes */
+	struct call_text headers;   /* "name: value\n" each */
+	const char *copy_of;        /* a key, for address() */
+	struct source *copy_source; /* that has it; NULL: the call's own */
+	unsigned flags;             /* for address() */
+	const char *result_root;    /* the XML element without which a success is a failed try; may be NULL */
 	/* The request body is text, then length bytes of body from offset, then trailer. */
 	struct call_text text, trailer;
 	const struct source_body *body;

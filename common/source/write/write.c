@@ -470,9 +470,13 @@ int source_put(const struct source_writer *w, const char *key, const struct sour
 
 int write_check_original(const struct write_job *job, struct source_original *from)
 {
-	struct write_job original = write_job_for(job, from->key);
-	int rc = write_validate(&original);
+	struct source_writer writer = *job->writer;
+	struct write_job original = {.writer = &writer, .key = from->key, .err = job->err};
 
+	writer.source = from->source ? from->source : writer.source;
+	int rc = write_validate(&original);
+	if (from->is_version) /* it cannot change */
+		return rc;
 	original.condition = (struct source_condition){SOURCE_IF_MATCH, from->validator};
 	if (rc == 0)
 		rc = write_driver_of(job)->head(&original);

@@ -421,6 +421,11 @@ spec:
                         format: int64
                         minimum: 1
                         maximum: 1000000
+                      snapshot:
+                        description: Show this snapshot, where the source is its destination. For a read-only Dataset in the sync mode Snapshot. It is a path like data/train, without . or ...
+                        type: string
+                        maxLength: 1024
+                        pattern: "^/?(([^/.]|[.][^/.]|[.][.][^/])[^/]*/)*(([^/.]|[.][^/.]|[.][.][^/])[^/]*)?$"
                     x-kubernetes-validations:
                       - rule: "[has(self.s3), has(self.http), has(self.file), has(self.gcs), has(self.azure), has(self.hdfs), has(self.huggingFace), has(self.pvc)].filter(x, x == true).size() == 1"
                         message: "a source has exactly one store: s3, http, file, gcs, azure, hdfs, huggingFace or pvc"
@@ -811,6 +816,290 @@ spec:
                   x-kubernetes-validations:
                     - rule: "!has(self.bandwidth) || self.mode != 'Scratch'"
                       message: "write.mode: Scratch uploads nothing, so it cannot have write.bandwidth"
+                snapshots:
+                  description: Policies that say where snapshots go, and when they are taken.
+                  type: array
+                  maxItems: 8
+                  items:
+                    type: object
+                    required:
+                      - method
+                      - destination
+                      - maxBytes
+                    properties:
+                      name:
+                        description: "Name of the policy, for --policy and in the names of scheduled snapshots (default: default). It is a DNS label: 1 to 63 of a-z, 0-9 and '-'."
+                        type: string
+                        maxLength: 63
+                        pattern: "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$"
+                      method:
+                        description: "Copy: every file is copied. Versions: stored files are recorded by their version ids in a versioned S3 bucket."
+                        type: string
+                        enum:
+                          - Copy
+                          - Versions
+                      destination:
+                        description: An s3, gcs, azure, hdfs or file store with credentials, as in spec.sources. Its bandwidth limits uploads too.
+                        type: object
+                        properties:
+                          s3:
+                            description: A bucket in Amazon S3 or an S3-compatible store.
+                            type: object
+                            required:
+                              - bucket
+                            properties:
+                              bucket:
+                                description: "Name of the bucket. It is the name of a bucket: letters, digits, '-', '.', '_' and ':', without s3:// or a path."
+                                type: string
+                                maxLength: 255
+                                pattern: "^[-._:A-Za-z0-9]+$"
+                              prefix:
+                                description: "Key prefix to mount. It is removed from paths; a trailing slash is implied. It is a prefix of keys: at most 1024 bytes."
+                                type: string
+                                maxLength: 1024
+                                pattern: "^"
+                                default: ""
+                              region:
+                                description: Region that requests are signed for. Without it and without an endpoint, the node's AWS_REGION; else us-east-1. It is a region like eu-west-1.
+                                type: string
+                                maxLength: 63
+                                pattern: "^[-_A-Za-z0-9]+$"
+                              endpoint:
+                                description: "URL of the store (default: the AWS endpoint of the region). It is a URL like https://host:port or https://host/path."
+                                type: string
+                                maxLength: 300
+                                pattern: "^https?://([-.:_A-Za-z0-9]|\\[|\\])+(/[-._~%/A-Za-z0-9]*)?$"
+                              requestsPerSecond:
+                                description: "The same as sources[].requestsPerSecond. If both are set, the lower one applies."
+                                type: integer
+                                format: int64
+                                minimum: 1
+                                maximum: 1000000
+                              bandwidth:
+                                description: "The same as sources[].bandwidth. If both are set, the lower one applies. It is an amount of bytes like 500Gi or 2G."
+                                x-kubernetes-int-or-string: true
+                                anyOf:
+                                  - type: integer
+                                  - type: string
+                                minimum: 1
+                                pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                              profile:
+                                description: "Profile in the node's ~/.aws files to take credentials from. It is the name of a profile: letters, digits, spaces and -_./@+=,:."
+                                type: string
+                                maxLength: 128
+                                pattern: "^[-_./@+=,: A-Za-z0-9]+$"
+                              roleArn:
+                                description: "IAM role to assume with the source's credentials. It is letters, digits and -_./@+=,:."
+                                type: string
+                                maxLength: 1224
+                                pattern: "^[-_./@+=,:A-Za-z0-9]+$"
+                              externalId:
+                                description: "External id that the role's trust policy asks for. It is letters, digits and -_./@+=,:."
+                                type: string
+                                maxLength: 1224
+                                pattern: "^[-_./@+=,:A-Za-z0-9]+$"
+                              caSecretRef:
+                                description: Secret whose ca.crt is trusted in addition to the system's CA certificates.
+                                type: object
+                                required:
+                                  - name
+                                properties:
+                                  name:
+                                    description: "Name of the Secret, in the dataset's namespace. It is a name: a-z, 0-9, '-' and '.'."
+                                    type: string
+                                    maxLength: 253
+                                    pattern: "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$"
+                              proxy:
+                                description: "URL of an HTTP proxy (default: the node's proxy environment variables). It is a URL like https://host:port, without a path."
+                                type: string
+                                maxLength: 300
+                                pattern: "^https?://([-.:_A-Za-z0-9]|\\[|\\])+/*$"
+                              addressing:
+                                description: Bucket addressing style. Auto uses path style when an endpoint is set.
+                                type: string
+                                enum:
+                                  - Auto
+                                  - Path
+                                  - VirtualHost
+                                default: Auto
+                              connections:
+                                description: Maximum connections to the store. The default grows with the node's cores, from 64.
+                                type: integer
+                                format: int64
+                                minimum: 1
+                                maximum: 1024
+                              requesterPays:
+                                description: Accept the charges for reading a Requester Pays bucket.
+                                type: boolean
+                              skipArchived:
+                                description: Leave out objects in the storage classes GLACIER and DEEP_ARCHIVE.
+                                type: boolean
+                          file:
+                            description: A directory on the node.
+                            type: object
+                            required:
+                              - path
+                            properties:
+                              path:
+                                description: Absolute path of the directory. It is an absolute path.
+                                type: string
+                                maxLength: 4095
+                                pattern: "^/"
+                              symlinks:
+                                description: Whether symbolic links are kept as links, followed within the directory, or skipped.
+                                type: string
+                                enum:
+                                  - Keep
+                                  - Follow
+                                  - Skip
+                                default: Keep
+                          gcs:
+                            description: A bucket of Google Cloud Storage.
+                            type: object
+                            required:
+                              - bucket
+                            properties:
+                              bucket:
+                                description: "Name of the bucket. It is the name of a bucket: letters, digits, '-', '.', '_' and ':', without s3:// or a path."
+                                type: string
+                                maxLength: 255
+                                pattern: "^[-._:A-Za-z0-9]+$"
+                              prefix:
+                                description: "Only names below this directory, shown without it. It is a prefix of keys: at most 1024 bytes."
+                                type: string
+                                maxLength: 1024
+                                pattern: "^"
+                              endpoint:
+                                description: "URL of the service (default: https://storage.googleapis.com). It is a URL like https://host:port or https://host/path."
+                                type: string
+                                maxLength: 300
+                                pattern: "^https?://([-.:_A-Za-z0-9]|\\[|\\])+(/[-._~%/A-Za-z0-9]*)?$"
+                          azure:
+                            description: A container of Azure Blob Storage or Data Lake Storage Gen2.
+                            type: object
+                            required:
+                              - account
+                              - container
+                            properties:
+                              account:
+                                description: "Name of the storage account. It is a DNS label: 1 to 63 of a-z, 0-9 and '-'."
+                                type: string
+                                maxLength: 63
+                                pattern: "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$"
+                              container:
+                                description: "Name of the container or file system. It is the name of a container: a-z, 0-9 and '-'."
+                                type: string
+                                maxLength: 63
+                                pattern: "^[-$a-z0-9]+$"
+                              prefix:
+                                description: "Only names below this directory, shown without it. It is a prefix of keys: at most 1024 bytes."
+                                type: string
+                                maxLength: 1024
+                                pattern: "^"
+                              endpoint:
+                                description: "URL of the Blob service (default: https://ACCOUNT.blob.core.windows.net). It is a URL like https://host:port or https://host/path."
+                                type: string
+                                maxLength: 300
+                                pattern: "^https?://([-.:_A-Za-z0-9]|\\[|\\])+(/[-._~%/A-Za-z0-9]*)?$"
+                              namespace:
+                                description: "Hierarchical: Data Lake Gen2. Flat: use only the Blob endpoint, which keeps no ACLs (default: detected)."
+                                type: string
+                                enum:
+                                  - Flat
+                                  - Hierarchical
+                          hdfs:
+                            description: A directory of HDFS, read by WebHDFS.
+                            type: object
+                            required:
+                              - nameNodes
+                            properties:
+                              nameNodes:
+                                description: "HTTP addresses of the active and standby NameNodes, like http://nn1:9870. Each is a URL like https://host:port or https://host/path."
+                                type: array
+                                maxItems: 8
+                                minItems: 1
+                                items:
+                                  type: string
+                                  maxLength: 300
+                                  pattern: "^https?://([-.:_A-Za-z0-9]|\\[|\\])+(/[-._~%/A-Za-z0-9]*)?$"
+                                x-kubernetes-list-type: atomic
+                              path:
+                                description: The directory. It is an absolute path.
+                                type: string
+                                maxLength: 4095
+                                pattern: "^/"
+                                default: "/"
+                              user:
+                                description: "User name for simple authentication. It is a user name: letters, digits and -_.@$."
+                                type: string
+                                maxLength: 255
+                                pattern: "^[-_.@$A-Za-z0-9]+$"
+                          secretRef:
+                            description: Secret that holds the credentials.
+                            type: object
+                            required:
+                              - name
+                            properties:
+                              name:
+                                description: "Name of the Secret, in the dataset's namespace. It is a name: a-z, 0-9, '-' and '.'."
+                                type: string
+                                maxLength: 253
+                                pattern: "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$"
+                          serviceAccountName:
+                            description: "Service account in the dataset's namespace whose AWS, Google Cloud or Azure identity is used. It is a DNS label: 1 to 63 of a-z, 0-9 and '-'."
+                            type: string
+                            maxLength: 63
+                            pattern: "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$"
+                          anonymous:
+                            description: Send requests without credentials.
+                            type: boolean
+                          timeout:
+                            description: "How long a read may wait for the source. Without it: 10m in mounts, and 30s elsewhere, such as in the gateway. It is a duration like 30s, 10m or 1h30m."
+                            type: string
+                            pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
+                          bandwidth:
+                            description: Maximum bytes per second that each node reads from this source. It is an amount of bytes like 500Gi or 2G.
+                            x-kubernetes-int-or-string: true
+                            anyOf:
+                              - type: integer
+                              - type: string
+                            minimum: 1
+                            pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                          requestsPerSecond:
+                            description: Maximum requests per second that each node sends to this source, writes included.
+                            type: integer
+                            format: int64
+                            minimum: 1
+                            maximum: 1000000
+                      maxBytes:
+                        description: Maximum size of all snapshots at the destination, including the one that is being taken. It is an amount of bytes like 500Gi or 2G.
+                        x-kubernetes-int-or-string: true
+                        anyOf:
+                          - type: integer
+                          - type: string
+                        minimum: 1
+                        pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                      consistency:
+                        description: "PointInTime (default): all files are from one moment. PerFile: each is whole, but from its own moment."
+                        type: string
+                        enum:
+                          - PointInTime
+                          - PerFile
+                      schedule:
+                        description: "Cron schedule in UTC, like \"0 3 * * *\" (default: snapshots are taken only on request)."
+                        type: string
+                      keep:
+                        description: "Number of this schedule's snapshots to keep (default: all)."
+                        type: integer
+                        format: int64
+                        minimum: 1
+                        maximum: 1000
+                      path:
+                        description: "Directory that the schedule saves (default: the whole Dataset). It is a path like data/train, without . or ..."
+                        type: string
+                        maxLength: 1024
+                        pattern: "^/?(([^/.]|[.][^/.]|[.][.][^/])[^/]*/)*(([^/.]|[.][^/.]|[.][.][^/])[^/]*)?$"
+                  x-kubernetes-list-type: atomic
                 access:
                   description: Owner and mode of files in new mounts.
                   type: object

@@ -9,7 +9,7 @@
 
 #include "common/base/clock.h"
 #include "common/kube/json.h"
-#include "operator-shim/cluster/cron.h"
+#include "common/base/cron.h"
 
 #define THURSDAY_NOON 1798718400 /* 2026-12-31T12:00:00Z */
 
@@ -34,6 +34,8 @@ static void the_next_time_is_that_of_a_crontab(UNUSED void **state)
 	for (size_t i = 0; i < LENGTH(rows); i++) {
 		assert_int_equal(cron_next(rows[i][0], THURSDAY_NOON, &next_s, NULL), 0);
 		assert_string_equal(json_time_format(next_s * NS_PER_S, false, text), rows[i][1]);
+		assert_int_equal(cron_previous(rows[i][0], next_s + 59), next_s);
+		assert_in_range(cron_previous(rows[i][0], next_s - 1), 1, THURSDAY_NOON);
 	}
 }
 

@@ -2,8 +2,8 @@
  * cron - schedules as crontab(5) has them, in UTC: minute, hour, day of the month, month, day of the week; each *, a number or a
  * name, a range, with /STEP or without, or several by commas. Or @hourly, @daily, @weekly, @monthly, @yearly. Pure.
  */
-#ifndef OPERATOR_SHIM_CLUSTER_CRON_H
-#define OPERATOR_SHIM_CLUSTER_CRON_H
+#ifndef COMMON_BASE_CRON_H
+#define COMMON_BASE_CRON_H
 
 #include <stdint.h>
 
@@ -12,5 +12,8 @@
 
 /* The first time of @schedule behind @after_s, in seconds since 1970. 0; -EINVAL with words: it is none, or has no such time. */
 MUST_CHECK int cron_next(const char *schedule, int64_t after_s, int64_t *ret_s, struct err *err);
+
+/* The last time of a valid @schedule at or before @now_s. */
+int64_t cron_previous(const char *schedule, int64_t now_s);
 
 #endif

@@ -1,4 +1,4 @@
-#include "operator-shim/cluster/cron.h"
+#include "common/base/cron.h"
 
 #include <errno.h>
 #include <stdbool.h>
@@ -139,4 +139,15 @@ int cron_next(const char *schedule, int64_t after_s, int64_t *ret_s, struct err 
 		t = t / unit * unit + unit;
 	}
 	return r ? r : err_set(err, -EINVAL, "schedule \"%.100s\" names a date that never occurs", schedule);
+}
+
+int64_t cron_previous(const char *schedule, int64_t now_s)
+{
+	int64_t found_s = 0, next_s;
+
+	for (int64_t span_s = 60; !found_s && span_s < 2 * now_s; span_s *= 2)
+		for (int64_t at_s = MAX(now_s - span_s, 0);
+		     cron_next(schedule, at_s, &next_s, NULL) == 0 && next_s <= now_s;)
+			found_s = at_s = next_s;
+	return found_s;
 }

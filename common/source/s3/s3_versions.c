@@ -1,0 +1,153 @@
+/*
+ * The calls of versions.h.
+ */
+#include "common/source/versions.h"
+
+#include <stdlib.h>
+
+#include "common/base/mem.h"
+#include "common/source/s3/s3_lifecycle.h"
+#include "common/source/s3/s3_list.h"
+#include "common/source/s3/s3_source.h"
+#include "common/source/web/xml_fields.h"
+#include "common/source/write/description.h"
+#include "common/source/write/web_call.h"
+
+enum { EMPTY_PAGES_MAX = 1000 };
+
+void s3_add_version(struct web_call *call, struct call_text *text, const struct validator *version)
+{
+	CLEANUP(free_str) char *query = s3_version_query(version);
+
+	call->out_of_memory |= !query;
+	call_printf(call, text, "%s", query ? query : "");
+}
+
+/* Some servers send the delete markers of a page after its versions. */
+static int compare_versions(const void *first, const void *second)
+{
+	const struct source_version *a = first, *b = second;
+	int order = memcmp(a->key, b->key, MIN(a->key_len, b->key_len));
+
+	if (order || a->key_len != b->key_len)
+		return order ? order : a->key_len < b->key_len ? -1 : 1;
+	if (a->is_latest != b->is_latest)
+		return a->is_latest ? -1 : 1;
+	if (a->mtime_ns != b->mtime_ns)
+		return a->mtime_ns > b->mtime_ns ? -1 : 1;
+	return (a->position > b->position) - (a->position < b->position);
+}
+
+static int read_page(const struct write_job *job, const char *token, struct s3_list *parser,
+		     struct s3_list_page *ret)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "GET"};
+	const struct s3_place place = {.prefix = s3_source_of(job->writer->source)->prefix};
+	CLEANUP(free_str) char *query = s3_place_versions_query(&place, job->key, token);
+
+	if (!query)
+		return write_fail(job, -ENOMEM, NULL);
+	call_printf(&call, &call.target, "%s", query);
+	s3_list_reset(parser);
+	int rc = web_call_run(job, &call);
+	if (rc == 0)
+		rc = s3_list_feed(parser, call_string(&call.reply), call.reply.len, job->err);
+	return rc ? rc : s3_list_finish(parser, ret, job->err);
+}
+
+int source_each_version(const struct source_writer *w, const char *prefix,
+			int (*visit)(void *ctx, const struct source_version *version), void *ctx,
+			struct err *err)
+{
+	const struct write_job job = {.writer = w, .key = prefix, .err = err};
+	CLEANUP(s3_list_free) struct s3_list *parser = NULL;
+	CLEANUP(free_str) char *token = NULL;
+	int rc = s3_list_new(s3_source_of(w->source)->prefix, prefix, &parser);
+
+	if (rc)
+		return write_fail(&job, rc, NULL);
+	s3_list_take_history(parser);
+	for (unsigned empty_pages = 0;;) {
+		struct s3_list_page page;
+
+		if ((rc = read_page(&job, token, parser, &page)) != 0)
+			return rc;
+		if (page.version_count)
+			qsort(page.versions, page.version_count, sizeof *page.versions, compare_versions);
+		for (size_t i = 0; rc == 0 && i < page.version_count; i++)
+			rc = visit(ctx, &page.versions[i]);
+		if (rc || !page.token)
+			return rc;
+		empty_pages = page.keys ? 0 : empty_pages + 1;
+		if (empty_pages > EMPTY_PAGES_MAX || (token && strcmp(token, page.token) == 0))
+			return write_fail(&job, -ERR_CORRUPT, "the listing of versions does not advance");
+		(void)mem_free(token);
+		if (!(token = mem_strdup(page.token)))
+			return write_fail(&job, -ENOMEM, NULL);
+	}
+}
+
+int source_describe_version(const struct source_writer *w, const char *key, const struct validator *version,
+			    struct source_description *ret, struct err *err)
+{
+	struct write_job job = {.writer = w, .key = key, .err = err};
+	WEB_CALL_CLEANUP struct web_call call = {.method = "HEAD", .key = key};
+
+	description_init(ret);
+	s3_add_version(&call, &call.target, version);
+	int rc = web_call_run(&job, &call);
+	if (rc == 0 && !response_has_version(&call.head, version))
+		return write_fail(&job, -EOPNOTSUPP,
+				  "the store answered with another version than was asked for");
+	if (rc == 0)
+		rc = web_call_describe(&job, &call, ret);
+	ret->object = job.result;
+	return rc;
+}
+
+int source_find_version(const struct source_writer *w, const struct source_original *object,
+			struct validator *ret, struct err *err)
+{
+	struct write_job job = {.writer = w, .key = object->key, .err = err};
+	WEB_CALL_CLEANUP struct web_call call = {0};
+	size_t len;
+
+	*ret = object->validator;
+	if (s3_version_of(ret, &len))
+		return 0;
+	int rc = web_call_head(&job, &call, NULL);
+	if (rc == -ENOENT || (rc == 0 && (job.result.size != object->size ||
+					  !validator_equal(&job.result.validator, &object->validator))))
+		return write_fail(&job, -ESTALE, "the object was changed or deleted");
+	*ret = job.version;
+	return rc;
+}
+
+int source_get_versioning(const struct source_writer *w, enum bucket_versioning *ret, struct err *err)
+{
+	const struct write_job job = {.writer = w, .key = "versioning", .err = err};
+	WEB_CALL_CLEANUP struct web_call call = {.method = "GET"};
+	char status[XML_FIELD_SIZE];
+
+	call_printf(&call, &call.target, "versioning=");
+	int rc = web_call_run(&job, &call);
+	*ret = rc || !xml_field(call_string(&call.reply), "Status", status, sizeof status) || !*status
+		       ? VERSIONING_NEVER
+	       : strcmp(status, "Enabled") == 0 ? VERSIONING_ENABLED
+						: VERSIONING_SUSPENDED;
+	return rc == -EOPNOTSUPP ? 0 : rc;
+}
+
+int source_get_expiry_days(const struct source_writer *w, uint32_t *ret, struct err *err)
+{
+	const struct write_job job = {.writer = w, .key = "lifecycle rules", .err = err};
+	WEB_CALL_CLEANUP struct web_call call = {.method = "GET"};
+
+	*ret = 0;
+	call_printf(&call, &call.target, "lifecycle=");
+	int rc = web_call_run(&job, &call);
+	if (rc)
+		return strcmp(call.store_code, "NoSuchLifecycleConfiguration") == 0 ? 0 : rc;
+	rc = s3_lifecycle_expiry_days(call_string(&call.reply), s3_source_of(w->source)->prefix, ret);
+	return rc ? write_fail(&job, rc, "the response is not a lifecycle configuration") : 0;
+}
