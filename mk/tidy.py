@@ -38,7 +38,7 @@ LAYER_EXCEPTIONS = {
 }
 
 # The layers of the node, highest first. A file includes only its own layer and later ones; the longest prefix names its layer.
-NODE_LAYERS = ("worker/", "cluster/", "benchmark/", "job/", "gateway/", "fuse/", "tree/", "write/", "vfs/", "datasets/", "sync/", "catalog/", "peer/",
+NODE_LAYERS = ("worker/", "cluster/", "benchmark/", "job/", "gateway/", "fuse/", "tree/", "write/", "vfs/", "datasets/", "sync/", "snapshot/", "catalog/", "peer/",
                "cache/", "cache/fill/", "cache/evict/", "cache/table/", "cache/internal.h", "cache/boot.h", "cache/cache.h",
                "storage/", "profile/")
 

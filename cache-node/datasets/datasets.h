@@ -45,6 +45,8 @@ struct datasets_config {
 	/* What is to be loaded ahead of readers may have changed: node_dataset_preload(). From the dataset's task, after
 	 * datasets_retain(). May be NULL. */
 	void (*preload)(void *ctx, struct node_dataset *d);
+	/* Starts a scheduled snapshot, and returns 0 or -errno with a message. Likewise; may be NULL. */
+	int (*start_job)(void *ctx, const Larder__V1__JobSpec *spec, struct err *err);
 	/* A dataset is being deleted: its loads must have ended when this returns. May be NULL. */
 	void (*leaving)(void *ctx, const char *full_name);
 	void *ctx;

@@ -38,6 +38,11 @@ void saved_write(struct datasets *all);
 /* Writes what datasets_defer_saving() has held back. */
 void saved_flush(struct datasets *all);
 
+/* ---- schedules.c ---- */
+
+/* Adds the schedules that this node runs to a status. node_dataset.lock is held. */
+void schedules_report(const struct node_dataset *d, Larder__V1__DatasetStatus *status);
+
 /* ---- cleanup.c ---- */
 
 /* Opens all versions of @d, which is being deleted, for cleanup_begin(). Returns NULL without memory. */

@@ -354,6 +354,7 @@ int node_dataset_status(struct node_dataset *d, bool named, Larder__V1__DatasetS
 	warn_placement(s, d);
 	warn_unshared(s, d);
 	hub_refusals_report(d, s);
+	schedules_report(d, s);
 	s->write = pending_describe(d);
 	usage_describe(d, s);
 	(void)pthread_mutex_unlock(&d->lock);

@@ -1,6 +1,6 @@
 /*
  * A first walk counts the files and notes the commit files. A second one creates the directories, and starts a task for each other
- * file. The commit files come last, and only if nothing has failed.
+ * file. Further hard links follow. The commit files come last, and only if nothing has failed.
  *
  * A commit file that appears after the first walk is not copied, because the second walk may have missed some of its files.
  */
@@ -10,210 +10,148 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cache-node/tree/change.h"
-#include "cache-node/tree/entry_copy.h"
-#include "common/base/clock.h"
-#include "common/base/human.h"
-#include "common/base/lock.h"
+#include "cache-node/job/copy_origin.h"
 #include "common/base/mem.h"
-#include "common/base/quantity.h"
-#include "common/base/task.h"
 
-#define PROGRESS_NS      (500 * NS_PER_MS)
-#define FILES_AT_ONCE    32u
-#define COMMIT_FILES_MAX 100000u
+#define COMMIT_FILES_MAX  100000u
+#define REQUESTS_PER_COPY 8u /* of a small stored file, where a conditional copy needs a multipart upload */
 
-struct commit_file {
-	char *path; /* of the original; owned */
-	int64_t mtime_ns;
-	uint64_t size;
-};
-
-struct copy_job {
-	struct copy_request request;
-	struct file_tree *from_tree, *to_tree;
-	const char *from;
-	char to[VFS_PATH_MAX + 1];
-	struct commit_file *commit_files; /* owned */
-	size_t commit_count;
-	int64_t started_ns, reported_ns;
-	bool is_counted, is_cancelled;
-	bool is_target_new;    /* this job has created the top directory */
-	uint64_t files, bytes; /* as counted */
-	_Atomic uint64_t bytes_read;
-
-	pthread_mutex_t lock; /* guards the rest */
-	pthread_cond_t file_ended;
-	uint32_t running;
-	uint64_t done[COPY_METHODS], failed;
-	uint64_t bytes_not_read; /* of the files that were copied without reading them */
-	Larder__V1__CopyCounts counts;
-	Larder__V1__Failure failures[JOB_FAILURES_MAX];
-	size_t failure_count;
-};
-
-/* One entry that is being copied. */
-struct item {
+/* One entry that is being copied, or a commit file that waits. */
+struct step {
 	struct copy_job *job;
-	uint64_t size;
-	bool is_directory;
+	struct copy_item item;
 	char path[];
 };
 
-/* ---- reporting ---- */
+enum pass { PASS_FILES, PASS_LATE_FILES, PASS_TIMES };
 
-/* The lock is held. */
-static void report(struct copy_job *j, bool is_over)
+struct copy_job {
+	struct file_queue *queue;
+	struct copy_origin *origin;
+	struct copy_target target;
+	enum pass pass;
+	bool has_late_files;
+	struct step **commit_files; /* owned, as each is until it is started */
+	size_t commit_count;
+	struct err *err;
+};
+
+bool copy_target_path(const struct copy_target *t, const char *path, char ret[VFS_PATH_MAX + 1])
 {
-	Larder__V1__JobProgress p = LARDER__V1__JOB_PROGRESS__INIT;
-	Larder__V1__Failure *failures[JOB_FAILURES_MAX];
+	const char *rest = path + strlen(t->from);
 
-	j->reported_ns = clock_mono_ns();
-	j->counts.in_store = j->done[COPY_IN_STORE];
-	j->counts.shared = j->done[COPY_SHARED];
-	j->counts.through_node = j->done[COPY_THROUGH_NODE];
-	j->counts.links = j->done[COPY_NO_CONTENT];
-	j->counts.existing = j->done[COPY_EXISTED];
-	j->counts.bytes_through_node = j->bytes_read;
-	for (size_t i = 0; i < COPY_METHODS; i++)
-		p.objects_done += j->done[i];
-	for (size_t i = 0; i < j->failure_count; i++)
-		failures[i] = &j->failures[i];
-	p.id = j->request.spec->id;
-	p.state = !is_over         ? LARDER__V1__JOB_PROGRESS__STATE__RUNNING
-		  : !j->failed     ? LARDER__V1__JOB_PROGRESS__STATE__COMPLETE
-		  : p.objects_done ? LARDER__V1__JOB_PROGRESS__STATE__PARTLY
-				   : LARDER__V1__JOB_PROGRESS__STATE__FAILED;
-	p.bytes_done = j->bytes_not_read + j->counts.bytes_through_node;
-	p.bytes_per_second =
-		(uint64_t)((double)p.bytes_done * 1e9 / (double)(j->reported_ns - j->started_ns + 1));
-	if (j->is_counted) {
-		p.objects_total = MAX(j->files, p.objects_done + j->failed);
-		p.bytes_total = MAX(j->bytes, p.bytes_done);
-		p.copy = &j->counts;
-	}
-	p.objects_failed = j->failed;
-	p.failures = failures;
-	p.n_failures = j->failure_count;
-	j->is_cancelled |= !j->request.progress(j->request.ctx, &p);
-}
-
-/* Waits until at most @most files are being copied, and reports meanwhile. Returns 0 or -ECANCELED. */
-static int wait_for_files(struct copy_job *j, uint32_t most)
-{
-	LOCK_GUARD(&j->lock);
-	for (;;) {
-		if (clock_mono_ns() - j->reported_ns >= PROGRESS_NS)
-			report(j, false);
-		if (j->running <= most)
-			return j->is_cancelled || cancel_is_requested(j->request.cancel) ? -ECANCELED : 0;
-		clock_cond_wait_until(&j->file_ended, &j->lock, j->reported_ns + PROGRESS_NS);
-	}
-}
-
-/* The lock is held. Without memory, the failure is counted but not named. */
-static void note_failure(struct copy_job *j, const char *path, int r, const struct err *err)
-{
-	j->failed++;
-	if (j->failure_count == JOB_FAILURES_MAX)
-		return;
-	Larder__V1__Failure *f = &j->failures[j->failure_count];
-	larder__v1__failure__init(f);
-	f->code = r;
-	f->path = mem_strdup(path);
-	f->message = f->path ? mem_strdup(err_words(err, r)) : NULL;
-	if (f->message)
-		j->failure_count++;
-	else
-		(void)mem_free(f->path);
+	rest += *rest == '/';
+	return snprintf(ret, VFS_PATH_MAX + 1, "%s%s%s", t->to, *t->to && *rest ? "/" : "", rest) <= (int)VFS_PATH_MAX;
 }
 
 /* ---- copying ---- */
 
-/* Writes the path for the copy of @path, which is at or below the source. Returns false if that is too long. */
-static bool target_of(const struct copy_job *j, const char *path, char ret[VFS_PATH_MAX + 1])
+static int copy_item(struct copy_job *j, const struct copy_item *item, enum copy_method *ret)
 {
-	const char *rest = path + strlen(j->from);
-
-	rest += *rest == '/';
-	return snprintf(ret, VFS_PATH_MAX + 1, "%s%s%s", j->to, *j->to && *rest ? "/" : "", rest) <=
-	       (int)VFS_PATH_MAX;
-}
-
-static int copy_item(const struct item *item, const char *path)
-{
-	struct copy_job *j = item->job;
+	struct copy_origin *o = j->origin;
 	char to[VFS_PATH_MAX + 1];
-	const struct entry_copy q = {j->from_tree,   j->to_tree,      path, to, j->request.cancel,
-				     &j->bytes_read, j->is_target_new};
-	enum copy_method method = COPY_EXISTED;
 	struct err err = {0};
-	int r = target_of(j, path, to) ? tree_copy_entry(&q, &method, &err) : -ENAMETOOLONG;
+	int r = !copy_target_path(&j->target, item->path, to) ? -ENAMETOOLONG
+		: j->pass == PASS_TIMES                       ? o->set_times(o, &j->target, item, to, &err)
+							      : o->copy(o, &j->target, item, to, ret, &err);
 
-	if (!r && item->is_directory && strcmp(path, j->from) == 0) /* no other task runs yet */
-		j->is_target_new = method != COPY_EXISTED;
-	LOCK_GUARD(&j->lock);
-	if (r) {
-		note_failure(j, path, r, &err);
-	} else if (!item->is_directory) {
-		j->done[method]++;
-		j->bytes_not_read += method == COPY_THROUGH_NODE ? 0 : item->size;
-	}
-	return r;
-}
-
-static void run_item(void *file)
-{
-	struct item *item = file;
-	struct copy_job *j = item->job;
-
-	(void)copy_item(item, item->path);
-	(void)mem_free(item);
-	LOCK_GUARD(&j->lock);
-	j->running--;
-	(void)pthread_cond_signal(&j->file_ended);
-}
-
-static int start_file(struct copy_job *j, const char *path, uint64_t size)
-{
-	struct item *item = mem_alloc(sizeof *item + strlen(path) + 1);
-
-	if (!item)
-		return -ENOMEM;
-	*item = (struct item){.job = j, .size = size};
-	memcpy(item->path, path, strlen(path) + 1);
-	LOCK_GUARD(&j->lock);
-	int r = task_spawn("copy", path, run_item, item);
 	if (r)
-		(void)mem_free(item);
-	j->running += !r;
+		file_queue_note_failure(j->queue, item->path, r, &err);
+	else if (item->type != VFS_DIR)
+		file_queue_note_done(j->queue, *ret, item->size);
 	return r;
 }
 
-static bool is_commit_file(struct copy_job *j, const struct tree_attr *a)
+static int run_step(void *step, UNUSED struct err *err)
+{
+	struct step *s = step;
+
+	(void)copy_item(s->job, &s->item, &(enum copy_method){COPY_EXISTED});
+	(void)mem_free(s);
+	return 0;
+}
+
+/* NULL without memory. */
+static struct step *step_new(struct copy_job *j, const struct copy_item *item)
+{
+	struct step *s = mem_alloc(sizeof *s + strlen(item->path) + 1);
+
+	if (!s)
+		return NULL;
+	*s = (struct step){j, *item};
+	s->item.path = memcpy(s->path, item->path, strlen(item->path) + 1);
+	return s;
+}
+
+/* Takes @s, which may be NULL. */
+static int start(struct copy_job *j, struct step *s)
+{
+	int r = s ? file_queue_start(j->queue, s->path, run_step, s, j->err) : -ENOMEM;
+
+	if (r)
+		(void)mem_free(s);
+	return r;
+}
+
+static bool is_commit_file(struct copy_job *j, const struct copy_item *item)
 {
 	char to[VFS_PATH_MAX + 1];
 
-	return a->e.type == VFS_FILE && strcmp(a->e.path, j->from) != 0 && target_of(j, a->e.path, to) &&
-	       tree_is_commit_file(j->to_tree, to);
+	return item->type == VFS_FILE && strcmp(item->path, j->target.from) != 0 && copy_target_path(&j->target, item->path, to) &&
+	       tree_is_commit_file(j->target.tree, to);
 }
 
-static int copy_entry(void *job, const struct tree_attr *a)
+static int found_entry(UNUSED void *ctx, UNUSED const struct tree_attr *a)
+{
+	return 1;
+}
+
+static bool is_empty_directory(struct file_tree *t, const char *path)
+{
+	struct tree_entry found = {0};
+	bool is_empty = tree_stat(t, path, &found, NULL) == 0 && found.a.e.type == VFS_DIR &&
+			tree_list(t, &found.a, "", found_entry, NULL, NULL) == 0;
+
+	tree_entry_done(&found);
+	return is_empty;
+}
+
+static int copy_directory(struct copy_job *j, const struct copy_item *item)
+{
+	enum copy_method method = COPY_EXISTED;
+
+	if (copy_item(j, item, &method) != 0)
+		return 0;
+	if (strcmp(item->path, j->target.from) == 0) /* no other task runs yet */
+		j->target.is_new = method != COPY_EXISTED || is_empty_directory(j->target.tree, j->target.to);
+	return TREE_DESCEND;
+}
+
+static int copy_entry(void *job, const struct copy_item *item)
 {
 	struct copy_job *j = job;
-	uint32_t at_once = j->request.spec->concurrency ? j->request.spec->concurrency : FILES_AT_ONCE;
-	int r = wait_for_files(j, at_once - 1);
+	int r = file_queue_poll(j->queue, j->err);
 
-	if (r || is_commit_file(j, a))
+	if (r)
 		return r;
-	if (a->e.type != VFS_DIR)
-		return start_file(j, a->e.path, a->e.type == VFS_FILE ? a->e.size : 0);
-	return copy_item(&(struct item){.job = j, .is_directory = true}, a->e.path) == 0 ? TREE_DESCEND : 0;
+	if (item->type == VFS_DIR && j->pass == PASS_FILES)
+		return copy_directory(j, item);
+	bool is_due = j->pass == PASS_TIMES
+			      ? item->type == VFS_DIR
+			      : item->type != VFS_DIR && item->is_late == (j->pass == PASS_LATE_FILES) && !is_commit_file(j, item);
+	r = is_due ? start(j, step_new(j, item)) : 0;
+	return r ? r : TREE_DESCEND;
+}
+
+static int run_pass(struct copy_job *j, enum pass pass)
+{
+	j->pass = pass;
+	return file_queue_drain(j->queue, j->origin->walk(j->origin, &j->target, copy_entry, j, j->err), j->err);
 }
 
 static int compare_commit_files(const void *first, const void *second)
 {
-	const struct commit_file *a = first, *b = second;
+	const struct copy_item *a = &(*(struct step *const *)first)->item, *b = &(*(struct step *const *)second)->item;
 
 	return (a->mtime_ns > b->mtime_ns) - (a->mtime_ns < b->mtime_ns);
 }
@@ -224,163 +162,144 @@ static int copy_commit_files(struct copy_job *j)
 	struct err skipped = {0};
 	int r = 0;
 
-	(void)err_set(&skipped, -ECANCELED,
-		      "not copied, because it would mark an incomplete copy as complete");
+	(void)err_set(&skipped, -ECANCELED, "not copied, because it would mark an incomplete copy as complete");
 	if (j->commit_count)
-		qsort(j->commit_files, j->commit_count, sizeof *j->commit_files, compare_commit_files);
+		qsort(j->commit_files, j->commit_count, sizeof(struct step *), compare_commit_files);
 	for (size_t i = 0; !r && i < j->commit_count; i++) {
-		if (j->failed)
-			note_failure(j, j->commit_files[i].path, skipped.code, &skipped);
-		else if ((r = start_file(j, j->commit_files[i].path, j->commit_files[i].size)) == 0)
-			r = wait_for_files(j, 0);
+		if (file_queue_has_failures(j->queue))
+			file_queue_note_failure(j->queue, j->commit_files[i]->path, skipped.code, &skipped);
+		else
+			r = file_queue_drain(j->queue, start(j, TAKE(j->commit_files[i])), j->err);
 	}
 	return r;
 }
 
 /* ---- planning ---- */
 
-static int note_commit_file(struct copy_job *j, const struct tree_attr *a)
+static int note_commit_file(struct copy_job *j, const struct copy_item *item)
 {
 	if (j->commit_count == COMMIT_FILES_MAX)
 		return -EOVERFLOW;
-	struct commit_file *files =
-		j->commit_count % 256 ? j->commit_files
-				      : mem_resize(j->commit_files, j->commit_count + 256, sizeof *files);
+	struct step **files =
+		j->commit_count % 256 ? j->commit_files : mem_resize(j->commit_files, j->commit_count + 256, sizeof(struct step *));
 	if (!files)
 		return -ENOMEM;
 	j->commit_files = files;
-	files[j->commit_count] = (struct commit_file){mem_strdup(a->e.path), a->e.mtime_ns, a->e.size};
-	return files[j->commit_count++].path ? 0 : -ENOMEM;
+	files[j->commit_count] = step_new(j, item);
+	return files[j->commit_count++] ? 0 : -ENOMEM;
 }
 
-static int count_entry(void *job, const struct tree_attr *a)
+static int count_entry(void *job, const struct copy_item *item)
 {
 	struct copy_job *j = job;
-	int r = wait_for_files(j, 0);
+	struct file_queue *q = j->queue;
+	int r = file_queue_poll(q, j->err);
 
-	if (r || a->e.type == VFS_DIR)
+	if (r || item->type == VFS_DIR)
 		return r ? r : TREE_DESCEND;
-	j->files++;
-	j->bytes += a->e.type == VFS_FILE ? a->e.size : 0;
-	if (tree_copies_in_store(j->from_tree, j->to_tree, a)) {
-		j->counts.planned_in_store++;
-		j->counts.planned_bytes_in_store += a->e.size;
+	q->files++;
+	q->bytes += item->size;
+	j->has_late_files |= item->is_late;
+	if (item->is_copied_in_store) {
+		q->counts.planned_in_store++;
+		q->counts.planned_bytes_in_store += item->size;
+		q->counts.planned_requests += REQUESTS_PER_COPY;
 	}
-	return is_commit_file(j, a) ? note_commit_file(j, a) : 0;
+	return is_commit_file(j, item) ? note_commit_file(j, item) : 0;
 }
 
-static int count_files(struct copy_job *j, struct err *err)
+static int count_files(struct copy_job *j)
 {
-	char files[HUMAN_COUNT_MAX], bytes[16];
-	int r = tree_walk(j->from_tree, j->from, count_entry, j, err);
+	struct file_queue *q = j->queue;
 
+	q->files = q->bytes = 0;
+	int r = j->origin->walk(j->origin, &j->target, count_entry, j, j->err);
 	if (r == -EOVERFLOW)
-		return err_set(err, r, "more than %u of the files are commit files; copy smaller directories",
-			       COMMIT_FILES_MAX);
-	if (r)
-		return r;
-	bytes_format(j->bytes, bytes);
-	if (!j->request.spec->copy->confirmed &&
-	    (j->files > COPY_UNCONFIRMED_FILES || j->bytes > COPY_UNCONFIRMED_BYTES))
-		return err_set(
-			err, -E2BIG,
-			"this would copy %s files and %s, whose storage and requests may be billed; add --yes to go on",
-			human_count(j->files, files), bytes);
-	LOCK_GUARD(&j->lock);
-	j->is_counted = true;
-	report(j, false);
-	return 0;
-}
-
-static bool is_at_or_below(const char *path, const char *directory)
-{
-	size_t len = strlen(directory);
-
-	return !len || (strncmp(path, directory, len) == 0 && (!path[len] || path[len] == '/'));
+		return err_set(j->err, r, "more than %u of the files are commit files; copy smaller directories", COMMIT_FILES_MAX);
+	if (q->request.spec->snapshot) /* one GET for each */
+		q->counts.planned_requests += q->files;
+	return r ? r : file_queue_confirm(q, q->bytes, q->request.spec->copy->confirmed, j->err);
 }
 
 /* A file goes into an existing directory. A directory always becomes the target itself, so that a copy can be repeated. */
-static int choose_target(struct copy_job *j, bool is_same_dataset, struct err *err)
+static int choose_target(struct copy_job *j, bool is_same_dataset)
 {
-	const Larder__V1__CopySpec *spec = j->request.spec->copy;
-	const char *slash = strrchr(spec->from, '/');
-	struct tree_entry from = {0}, to = {0};
+	const Larder__V1__CopySpec *spec = j->queue->request.spec->copy;
+	const char *slash = strrchr(spec->from, '/'), *top = spec->to, *name = slash ? slash + 1 : spec->from;
+	bool is_directory = j->origin->is_directory;
+	struct copy_target *t = &j->target;
+	struct tree_entry to = {0};
 
-	int r = tree_stat(j->from_tree, spec->from, &from, err);
-	bool is_directory = !r && from.a.e.type == VFS_DIR;
-	int found = r || is_directory ? -ENOENT : tree_stat(j->to_tree, spec->to, &to, NULL);
-	bool goes_inside = !is_directory && (spec->to_is_directory || (!found && to.a.e.type == VFS_DIR));
-	tree_entry_done(&from);
+	int found = is_directory || !*spec->to_dataset ? -ENOENT : tree_stat(t->tree, spec->to, &to, NULL);
+	if (!*spec->to_dataset) { /* to where it came from */
+		top = j->origin->home ? j->origin->home : "";
+		name = spec->from;
+	} else if (is_directory || !(spec->to_is_directory || (!found && to.a.e.type == VFS_DIR))) {
+		name = "";
+	}
 	tree_entry_done(&to);
-	if (r)
-		return r;
 	if (found && found != -ENOENT && found != -ENOTDIR)
-		return err_set(err, found, "cannot look up /%.300s: %s", spec->to, err_text(found));
+		return err_set(j->err, found, "cannot look up /%.300s: %s", spec->to, err_text(found));
 	if (is_directory && !spec->recursive)
-		return err_set(err, -EINVAL, "/%.300s is a directory; add -r to copy it", spec->from);
-	if (snprintf(j->to, sizeof j->to, "%s%s%s", spec->to, goes_inside && *spec->to ? "/" : "",
-		     !goes_inside ? ""
-		     : slash      ? slash + 1
-				  : spec->from) >= (int)sizeof j->to)
-		return err_set(err, -ENAMETOOLONG, "the path of the copy is too long");
-	if (is_same_dataset &&
-	    (is_at_or_below(j->to, spec->from) || (is_directory && is_at_or_below(spec->from, j->to))))
-		return err_set(err, -EINVAL,
-			       "/%.200s and /%.200s overlap; choose a destination outside the source",
-			       spec->from, j->to);
+		return err_set(j->err, -EINVAL, "/%.300s is a directory; add -r to copy it", spec->from);
+	if (snprintf(t->to, sizeof t->to, "%s%s%s", top, *top && *name ? "/" : "", name) >= (int)sizeof t->to)
+		return err_set(j->err, -ENAMETOOLONG, "the path of the copy is too long");
+	if (is_same_dataset && j->origin->is_live &&
+	    (path_is_within(t->to, spec->from) || (is_directory && path_is_within(spec->from, t->to))))
+		return err_set(j->err, -EINVAL, "/%.200s and /%.200s overlap; choose a destination outside the source", spec->from,
+			       t->to);
 	return 0;
 }
 
-static int run(struct copy_job *j, struct node_dataset *target, struct err *err)
+static int open_origin(struct copy_job *j)
 {
-	int r = tree_open(j->request.volumes, j->request.source, 0, 0, &j->from_tree, err);
+	const Larder__V1__JobSpec *spec = j->queue->request.spec;
 
-	if (!r)
-		r = tree_open(j->request.volumes, target, 0, 0, &j->to_tree, err);
-	if (!r && !tree_is_writable(j->to_tree))
-		r = err_set(err, -EROFS, "%s is read-only; copy to a Dataset that has spec.write",
-			    node_dataset_name(target));
-	if (r || (r = choose_target(j, target == j->request.source, err)) != 0 ||
-	    (r = count_files(j, err)) != 0 || (r = tree_make_parents(j->to_tree, j->to, err)) != 0)
+	return (spec->snapshot          ? snapshot_origin_open
+		: spec->copy->at_ns      ? undelete_origin_open
+		: spec->copy->consistent ? captured_origin_open
+					 : tree_origin_open)(j->queue, &j->origin, j->err);
+}
+
+static int copy_all(struct copy_job *j, struct node_dataset *target)
+{
+	const struct job_request *q = &j->queue->request;
+	int r = tree_open(q->volumes, target, 0, 0, &j->target.tree, j->err);
+
+	if (!r && !tree_is_writable(j->target.tree))
+		r = err_set(j->err, -EROFS, "%s is read-only; copy to a Dataset that has spec.write", node_dataset_name(target));
+	if (r || (r = open_origin(j)) != 0 || (r = choose_target(j, target == q->dataset)) != 0 || (r = count_files(j)) != 0 ||
+	    (r = tree_make_parents(j->target.tree, j->target.to, j->err)) != 0 || (r = run_pass(j, PASS_FILES)) != 0)
 		return r;
-	r = tree_walk(j->from_tree, j->from, copy_entry, j, err);
-	int last = wait_for_files(j, 0);
-	if (r || last || (r = copy_commit_files(j)) != 0)
-		return r ? r : last;
-	LOCK_GUARD(&j->lock);
-	report(j, true);
-	return 0;
+	if (j->has_late_files && (r = run_pass(j, PASS_LATE_FILES)) != 0)
+		return r;
+	r = copy_commit_files(j);
+	return !r && j->origin->set_times && j->target.is_new && !file_queue_has_failures(j->queue) ? run_pass(j, PASS_TIMES) : r;
 }
 
-int copy_job_run(const struct copy_request *q, struct err *err)
+static int run(struct file_queue *queue, struct err *err)
 {
+	const Larder__V1__CopySpec *spec = queue->request.spec->copy;
+	struct copy_job j = {.queue = queue, .target.from = spec->from, .err = err};
 	char name[DATASET_FULL_MAX];
 
-	(void)snprintf(name, sizeof name, "%s/%s", q->spec->copy->to_namespace, q->spec->copy->to_dataset);
-	CLEANUP(datasets_unref) struct node_dataset *target = datasets_find(q->datasets, name);
+	(void)snprintf(name, sizeof name, "%s/%s", spec->to_namespace, spec->to_dataset);
+	CLEANUP(datasets_unref)
+	struct node_dataset *target =
+		datasets_find(queue->request.datasets, *spec->to_dataset ? name : node_dataset_name(queue->request.dataset));
 	if (!target)
 		return err_set(err, -ENOENT, "there is no dataset %s on this node", name);
-	struct copy_job *j = mem_calloc(1, sizeof *j);
-	if (!j)
-		return err_set(err, -ENOMEM, "out of memory");
-	j->request = *q;
-	j->from = q->spec->copy->from;
-	j->started_ns = j->reported_ns = clock_mono_ns();
-	larder__v1__copy_counts__init(&j->counts);
-	(void)pthread_mutex_init(&j->lock, NULL);
-	clock_cond_init(&j->file_ended);
-	int r = run(j, target, err);
-	for (size_t i = 0; i < j->failure_count; i++) {
-		(void)mem_free(j->failures[i].path);
-		(void)mem_free(j->failures[i].message);
-	}
-	for (size_t i = 0; i < j->commit_count; i++)
-		(void)mem_free(j->commit_files[i].path);
-	(void)mem_free(j->commit_files);
-	(void)tree_close(j->from_tree);
-	(void)tree_close(j->to_tree);
-	(void)pthread_cond_destroy(&j->file_ended);
-	(void)pthread_mutex_destroy(&j->lock);
-	(void)mem_free(j);
-	return r == -ECANCELED ? err_set(err, r, "the copy was cancelled; run it again to copy the rest") : r;
+	int r = copy_all(&j, target);
+	for (size_t i = 0; i < j.commit_count; i++)
+		(void)mem_free(j.commit_files[i]);
+	(void)mem_free(j.commit_files);
+	if (j.origin)
+		j.origin->free(j.origin);
+	(void)tree_close(j.target.tree);
+	return r;
+}
+
+int copy_job_run(const struct job_request *q, struct err *err)
+{
+	return file_queue_run(q, run, err);
 }

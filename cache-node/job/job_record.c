@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "cache-node/snapshot/index.h"
 #include "common/base/bytes.h"
 #include "common/base/hash.h"
 #include "common/base/mem.h"
@@ -15,6 +16,7 @@
 #define VERSION      1u
 #define HEADER_BYTES 8u
 #define SUM_BYTES    4u
+#define BAD_PATH "a path is too long, or has an empty part, \".\" or \"..\""
 #define MEMORY_MAX   (64u << 20) /* of an unpacked job */
 
 static bool is_of_files(const Larder__V1__JobSpec *spec)
@@ -28,18 +30,48 @@ static bool is_path_or_root(const char *path)
 	return !*path || manifest_path_valid(path, strlen(path));
 }
 
+static int check_snapshot(const Larder__V1__JobSpec *spec, struct err *err)
+{
+	const Larder__V1__SnapshotSpec *s = spec->snapshot;
+	bool may_lack_name = !spec->copy && s->action == LARDER__V1__SNAPSHOT_SPEC__ACTION__LIST;
+
+	if (!snapshot_name_is_valid(s->name) && (*s->name || !may_lack_name))
+		return err_set(err, -EINVAL,
+			       "\"%.130s\" is not the name of a snapshot: up to %u letters, digits, '.', '_' and '-', starting with a "
+			       "letter or digit",
+			       s->name, SNAPSHOT_NAME_MAX);
+	if (*s->scope && !dataset_label_valid(s->scope))
+		return err_set(err, -EINVAL, "\"%.64s\" is not the name of a namespace", s->scope);
+	return is_path_or_root(s->path) ? 0 : err_set(err, -EINVAL, BAD_PATH);
+}
+
+/* The masters keep no other kinds than the first three, so their jobs are a SYNC with the fields of a copy or a snapshot. */
+static int check_kind(const Larder__V1__JobSpec *spec, struct err *err)
+{
+	bool has_fields = spec->copy || spec->snapshot;
+	int expected = spec->cluster && spec->n_nodes == 1 ? LARDER__V1__JOB_SPEC__KIND__SYNC
+		       : spec->cluster                     ? -1
+		       : spec->copy                        ? LARDER__V1__JOB_SPEC__KIND__COPY
+							   : LARDER__V1__JOB_SPEC__KIND__SNAPSHOT;
+
+	if (has_fields && ((int)spec->kind != expected || spec->n_globs))
+		return err_set(err, -EINVAL, "a copy or a snapshot takes no globs, and runs on one node");
+	if (!has_fields && !is_of_files(spec) && spec->kind != LARDER__V1__JOB_SPEC__KIND__SYNC &&
+	    spec->kind != LARDER__V1__JOB_SPEC__KIND__SCRUB)
+		return err_set(err, -EINVAL, "a job is a load, an evict, a sync, a scrub, a copy with a destination, or a snapshot");
+	if (spec->copy && (!is_path_or_root(spec->copy->from) || !is_path_or_root(spec->copy->to)))
+		return err_set(err, -EINVAL, BAD_PATH);
+	if (spec->copy && !*spec->copy->to_dataset && !spec->snapshot && !spec->copy->at_ns)
+		return err_set(err, -EINVAL, "a copy needs a destination");
+	return spec->snapshot ? check_snapshot(spec, err) : 0;
+}
+
 int job_spec_check(const Larder__V1__JobSpec *spec, struct err *err)
 {
-	bool is_copy = spec->kind == LARDER__V1__JOB_SPEC__KIND__COPY;
+	int r = check_kind(spec, err);
 
-	if (!is_of_files(spec) && spec->kind != LARDER__V1__JOB_SPEC__KIND__SYNC &&
-	    spec->kind != LARDER__V1__JOB_SPEC__KIND__SCRUB && !is_copy)
-		return err_set(err, -EINVAL, "a job is a load, an evict, a sync, a scrub or a copy");
-	if (is_copy != (spec->copy != NULL) || (is_copy && (spec->cluster || spec->n_globs)))
-		return err_set(err, -EINVAL,
-			       "a copy needs a destination, takes no globs, and runs on one node");
-	if (is_copy && (!is_path_or_root(spec->copy->from) || !is_path_or_root(spec->copy->to)))
-		return err_set(err, -EINVAL, "a path is too long, or has an empty part, \".\" or \"..\"");
+	if (r)
+		return r;
 	if (!is_of_files(spec) && (spec->detached || spec->n_paths))
 		return err_set(err, -EINVAL,
 			       "only a load or an eviction can be detached or take a list of paths");

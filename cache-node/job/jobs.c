@@ -10,7 +10,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cache-node/datasets/snapshots.h"
 #include "cache-node/job/scrub_job.h"
+#include "cache-node/job/snapshot_job.h"
 #include "cache-node/job/sync_job.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
@@ -18,6 +20,7 @@
 #include "common/base/lock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "common/message.h"
 
 #define UNENDED_MAX 1280                 /* a preload for each dataset, and users' jobs */
@@ -183,13 +186,24 @@ static int run(struct entry *e, struct err *err)
 	int r = find_dataset(e, &d, err);
 	if (r)
 		return r;
-	if (spec->kind == LARDER__V1__JOB_SPEC__KIND__COPY)
-		return copy_job_run(&(struct copy_request){e->all->datasets, e->all->volumes, d, spec,
-							   on_progress, e, &e->task.cancel},
-				    err);
+	const struct job_request q = {e->all->datasets, e->all->volumes, d, spec, e->all->dir_fd, on_progress, e, &e->task.cancel};
+	if (spec->copy || spec->snapshot)
+		return spec->copy ? copy_job_run(&q, err) : snapshot_job_run(&q, err);
 	if (spec->kind == LARDER__V1__JOB_SPEC__KIND__SYNC)
 		return sync_job_run(d, e->all->volumes, spec, on_progress, e, &e->task.cancel, err);
 	return job_run(d, e->all->volumes, e->all->dir_fd, spec, on_progress, e, &e->task.cancel, err);
+}
+
+static void tell_schedule(const struct entry *e, const char *error)
+{
+	char name[DATASET_FULL_MAX];
+
+	(void)snprintf(name, sizeof name, "%s/%s", e->job->spec->namespace_, e->job->spec->dataset);
+	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(e->all->datasets, name);
+	if (d)
+		node_dataset_note_scheduled(d, e->job->spec->snapshot, error);
+	if (error)
+		log_write(LOG_WARN, "a scheduled snapshot has failed", LOG_STR("dataset", name), LOG_STR("error", error), NULL);
 }
 
 static int64_t run_job(void *entry)
@@ -206,6 +220,8 @@ static int64_t run_job(void *entry)
 	if (!is_cancelled && !may_start)
 		return TASK_NEVER;
 	int r = is_cancelled ? err_set(&err, -ECANCELED, "the job was cancelled") : run(e, &err);
+	if (e->job->spec->snapshot && e->job->spec->snapshot->is_scheduled)
+		tell_schedule(e, r ? err_words(&err, r) : NULL);
 	(void)pthread_mutex_lock(&all->lock);
 	bool is_resumed_later = all->stopping && !e->cancelled;
 	note_end(e, r, &err);
@@ -357,6 +373,8 @@ int jobs_run(struct jobs *all, const Larder__V1__JobSpec *spec, job_progress_fn 
 
 	if (!r && spec->preload)
 		r = err_set(err, -EINVAL, "a preload can only be requested by spec.preload");
+	if (!r && spec->snapshot && spec->snapshot->is_scheduled)
+		r = err_set(err, -EINVAL, "a scheduled snapshot can only be requested by spec.snapshots");
 	if (!r)
 		r = jobs_begin(all, spec, &e, err);
 	if (r)
@@ -369,6 +387,18 @@ int jobs_run(struct jobs *all, const Larder__V1__JobSpec *spec, job_progress_fn 
 	jobs_release(e);
 	(void)pthread_mutex_unlock(&all->lock);
 	return r;
+}
+
+int jobs_start(struct jobs *all, const Larder__V1__JobSpec *spec, struct err *err)
+{
+	struct entry *e;
+	int r = jobs_begin(all, spec, &e, err);
+
+	if (r)
+		return r;
+	LOCK_GUARD(&all->lock);
+	jobs_release(e);
+	return 0;
 }
 
 int jobs_share(struct jobs *all, const Larder__V1__JobSpec *of_all, char ret_id[JOB_ID_BYTES],
@@ -403,6 +433,7 @@ Larder__V1__Job *jobs_view(const struct entry *e, bool alone)
 	spec.n_paths = 0;
 	spec.n_globs = alone ? spec.n_globs : MIN(spec.n_globs, (size_t)GLOBS_SHOWN);
 	progress.n_failures = alone ? progress.n_failures : 0;
+	progress.n_snapshots = alone ? progress.n_snapshots : 0;
 	job.spec = &spec;
 	job.progress = &progress;
 	job.ended_ns = e->ended ? job.ended_ns : 0;
@@ -536,16 +567,20 @@ void jobs_stop_attached(struct jobs *all)
 	}
 }
 
+static bool is_named(const char *full_name, const char *namespace_, const char *name)
+{
+	const char *rest = text_after(full_name, namespace_);
+
+	return rest && *rest == '/' && strcmp(rest + 1, name) == 0;
+}
+
 bool jobs_is_of(const struct entry *e, const char *dataset)
 {
-	char name[DATASET_FULL_MAX];
+	const Larder__V1__JobSpec *spec = e->job->spec;
 
-	(void)snprintf(name, sizeof name, "%s/%s", e->job->spec->namespace_, e->job->spec->dataset);
-	if (strcmp(name, dataset) == 0 || !e->job->spec->copy)
-		return strcmp(name, dataset) == 0;
-	(void)snprintf(name, sizeof name, "%s/%s", e->job->spec->copy->to_namespace,
-		       e->job->spec->copy->to_dataset);
-	return strcmp(name, dataset) == 0;
+	return is_named(dataset, spec->namespace_, spec->dataset) ||
+	       (spec->copy && is_named(dataset, spec->copy->to_namespace, spec->copy->to_dataset)) ||
+	       (spec->snapshot && is_named(dataset, spec->snapshot->data_namespace, spec->snapshot->data_dataset));
 }
 
 /* Returns a job of that dataset that has not ended, or NULL. The lock is held. */

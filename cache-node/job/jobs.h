@@ -33,6 +33,9 @@ DEFINE_CLEANUP(struct jobs *, jobs_free)
 MUST_CHECK int jobs_run(struct jobs *all, const Larder__V1__JobSpec *spec, job_progress_fn progress,
 			void *ctx, struct err *err);
 
+/* Starts a job that nobody follows, and that ends with the worker. 0, or -errno with a message. */
+MUST_CHECK int jobs_start(struct jobs *all, const Larder__V1__JobSpec *spec, struct err *err);
+
 /* Starts this node's share of a job of the cluster, which nobody follows and no restart keeps. 0 with its id; as above. */
 MUST_CHECK int jobs_share(struct jobs *all, const Larder__V1__JobSpec *of_all, char ret_id[JOB_ID_BYTES],
 			  struct err *err);

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "cache-node/sync/answer.h"
+#include "cache-node/sync/listed_snapshot.h"
 #include "cache-node/sync/fanout.h"
 #include "cache-node/sync/filter.h"
 #include "cache-node/sync/incomplete.h"
@@ -250,6 +251,14 @@ static int add_resolved(void *listing, const struct source_entry *e)
 	return add_listed(l, e, &l->err);
 }
 
+static int add_from_snapshot(void *listing, const struct source_entry *e)
+{
+	struct listing *l = listing;
+
+	atomic_fetch_add(&l->build->request->progress->objects, 1);
+	return add_entry(l, e, &l->err);
+}
+
 static bool is_skipped(void *ctx, const char *path, size_t len)
 {
 	struct listing *l = ctx;
@@ -332,7 +341,9 @@ static int list_prefix(const struct build *b, size_t index, const char *prefix, 
 	const struct dataset_store *store = dataset_store_of(l.source->kind);
 	struct err why = {0};
 	l.links.wants_modes = store->flat && q->dataset->access.stored_modes;
-	if (store->flat)
+	if (l.source->snapshot)
+		r = listed_snapshot_each(q, index, (struct source_visitor){add_from_snapshot, &l}, &why);
+	else if (store->flat)
 		r = fanout_list(&(struct fanout_request){q->sources[index], &request, b->keys,
 							 store->seekable, q->cancel},
 				&why);
@@ -707,6 +718,8 @@ static int open_before(struct build *b, struct err *err)
 
 	b->whole = r || !q->conflicts || l->newest.config != dataset_config_hash(q->dataset) ||
 		   (q->keys ? !prepare_keys(b) : !q->scope.count);
+	for (size_t i = 0; i < q->dataset->source_count; i++)
+		b->whole |= q->dataset->sources[i].snapshot != NULL;
 	if (b->whole || b->keys)
 		return 0;
 	b->roots = mem_calloc(q->scope.count, sizeof *b->roots);

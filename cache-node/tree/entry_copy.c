@@ -47,8 +47,7 @@ int tree_make_parents(struct file_tree *t, const char *path, struct err *err)
 	return 0;
 }
 
-/* Like tree_stat(), with the mode, the owner and the symbolic link that an object's metadata may hold. */
-static int stat_with_rights(struct file_tree *t, const char *path, struct tree_entry *ret, struct err *err)
+int tree_stat_with_rights(struct file_tree *t, const char *path, struct tree_entry *ret, struct err *err)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	int r = tree_stat(t, path, ret, err);
@@ -247,7 +246,7 @@ static int compare_existing(const struct entry_copy *q, const struct tree_attr *
 {
 	struct tree_entry found = {0};
 	struct err why = {0};
-	int r = stat_with_rights(q->to_tree, q->to, &found, &why);
+	int r = tree_stat_with_rights(q->to_tree, q->to, &found, &why);
 	const struct vfs_attr *e = &found.a.e;
 
 	if (r && r != -ENOENT)
@@ -262,7 +261,7 @@ static int compare_existing(const struct entry_copy *q, const struct tree_attr *
 int tree_copy_entry(const struct entry_copy *q, enum copy_method *ret, struct err *err)
 {
 	struct tree_entry original = {0};
-	int r = stat_with_rights(q->from_tree, q->from, &original, err);
+	int r = tree_stat_with_rights(q->from_tree, q->from, &original, err);
 
 	*ret = COPY_EXISTED;
 	if (!r && (r = q->expects_absent ? -ENOENT : compare_existing(q, &original.a, err)) == -ENOENT) {

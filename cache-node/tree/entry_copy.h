@@ -14,6 +14,8 @@ enum copy_method {
 	COPY_THROUGH_NODE, /* its bytes were read and written */
 	COPY_NO_CONTENT,   /* it is a link or a directory */
 	COPY_EXISTED,      /* the name exists, with the same type and size, and was left alone */
+	COPY_VERSION,      /* of a snapshot: it refers to a version of the object */
+	COPY_REUSED,       /* of a snapshot: its destination has copied the file from an earlier one */
 	COPY_METHODS
 };
 

@@ -179,7 +179,7 @@ static char *decode_tags(const char *query)
 }
 
 /* Only S3 has names of storage classes and keys that its clients understand. */
-static NsHeaders *headers_of(const struct source_description *d, bool is_s3, bool with_version)
+NsHeaders *vfs_headers_of(const struct source_description *d, bool is_s3, bool with_version)
 {
 	const struct source_attributes *a = &d->attributes;
 	char *metadata[2 * LENGTH(d->metadata)], *other[2 * SOURCE_FIELDS + 2];
@@ -232,7 +232,7 @@ static int ask_store(const struct headers_request *q, const struct dataset_sourc
 		r = source_describe(&writer, e->key, description, err);
 	if (r || !describes(description, e))
 		return r == -ENOENT || r == -EINVAL ? 0 : r;
-	*ret = headers_of(description, from->kind == SOURCE_S3, !s3_version_of(&e->validator, &len));
+	*ret = vfs_headers_of(description, from->kind == SOURCE_S3, !s3_version_of(&e->validator, &len));
 	return *ret ? 0 : -ENOMEM;
 }
 

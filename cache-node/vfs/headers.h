@@ -41,4 +41,7 @@ MUST_CHECK int vfs_headers_get(const struct headers_request *q, NsHeaders **ret,
 /* Drops the cached headers of q->object. */
 void vfs_headers_forget(const struct headers_request *q);
 
+/* The headers of a described object, which the caller frees with message_free(). NULL without memory. */
+MUST_CHECK NsHeaders *vfs_headers_of(const struct source_description *d, bool is_s3, bool with_version);
+
 #endif

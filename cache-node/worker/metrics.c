@@ -338,6 +338,25 @@ static void put_events(struct page *p, const struct rows *rows)
 				 (double)rows->items[i]->event_lag_ns / 1e9);
 }
 
+static void put_schedules(struct page *p, const struct rows *rows)
+{
+	static const char *const names[] = {"snapshot_schedule_failing", "snapshot_schedule_success_timestamp_seconds"};
+	static const char *const helps[] = {"1 if the last run of a schedule in spec.snapshots has failed.",
+					    "Scheduled time of the newest snapshot that exists; 0 before the first run has succeeded."};
+
+	for (size_t n = 0; n < LENGTH(names); n++) {
+		page_head(p, names[n], "gauge", helps[n]);
+		for (size_t i = 0; i < rows->count; i++) {
+			const Larder__V1__DatasetStatus *s = rows->items[i];
+
+			for (size_t k = 0; k < s->n_schedules; k++)
+				page_put(p, "larder_%s{" LABEL ",namespace=\"%s\",dataset=\"%s\",policy=\"%s\"} %" PRId64 "\n", names[n],
+					 s->namespace_, s->name, s->schedules[k]->policy,
+					 n ? s->schedules[k]->succeeded_ns / NS_PER_S : s->schedules[k]->error[0] != 0);
+		}
+	}
+}
+
 static void put_peer_reads(struct page *p, const struct rows *rows)
 {
 	dataset_rows(p, rows, "dataset_peer_bytes_total", "counter", "Bytes received from other nodes.",
@@ -356,7 +375,7 @@ static void describe_writes(struct rows *rows, struct volumes *volumes)
 		Larder__V1__DatasetStatus *s = rows->items[i];
 		bool is_unused = s->write && !volumes_report_on(volumes, s->write->namespace_id);
 
-		if (is_unused && !s->cached_bytes && !s->source_bytes && !s->read_bytes) {
+		if (is_unused && !s->cached_bytes && !s->source_bytes && !s->read_bytes && !s->n_schedules) {
 			larder__v1__dataset_status__free_unpacked(s, NULL);
 			continue;
 		}
@@ -379,6 +398,7 @@ static void put_datasets(struct page *p, struct datasets *datasets, struct volum
 	put_dataset_reads(p, &rows);
 	put_writes(p, &rows);
 	put_events(p, &rows);
+	put_schedules(p, &rows);
 	dataset_rows(p, &rows, "dataset_version", "gauge",
 		     "Latest version of the dataset; 0 if there is none yet.",
 		     offsetof(Larder__V1__DatasetStatus, version));

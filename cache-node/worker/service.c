@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cache-node/job/history.h"
 #include "cache-node/benchmark/benchmark.h"
 #include "cache-node/cache/overlay_room.h"
 #include "cache-node/datasets/channel.h"
@@ -473,6 +474,27 @@ static void stat_path(void *ctx, struct rpc_call *call, const ProtobufCMessage *
 	spawn(ctx, call, request, run_stat);
 }
 
+static void run_file_versions(struct rpc_task *t)
+{
+	const Larder__V1__PathRequest *q = (const void *)t->request;
+	Larder__V1__FileVersionsReply *reply = NULL;
+	struct err err = {0};
+	CLEANUP(free_str) char *path = mem_strndup(q->path.len ? (const char *)q->path.data : "", q->path.len);
+	CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), q->dataset, &err);
+	int r = !d ? err.code : path ? history_of_file(d, path, &reply, &err) : -ENOMEM;
+
+	if (r)
+		rpc_finish(t->call, r, &err);
+	else
+		rpc_reply(t->call, &reply->base);
+	(void)message_free((ProtobufCMessage *)reply);
+}
+
+static void file_versions(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
+{
+	spawn(ctx, call, request, run_file_versions);
+}
+
 static bool send_changes(void *ctx, const Larder__V1__ChangeBatch *batch)
 {
 	return rpc_send(ctx, &batch->base) == 0;
@@ -885,6 +907,7 @@ static const struct rpc_method methods[] = {
 	METHOD("Cat", cat_request, data_chunk, true, cat),
 	METHOD("Versions", dataset_name, versions_reply, false, versions),
 	METHOD("Tags", tags_request, tags_reply, false, tags),
+	METHOD("FileVersions", path_request, file_versions_reply, false, file_versions),
 	METHOD("Diff", diff_request, change_batch, true, diff),
 	METHOD("Run", job_spec, job_progress, true, run),
 	METHOD("Jobs", job_request, jobs_reply, false, jobs),
@@ -917,7 +940,7 @@ static void run_only_load(void *ctx, struct rpc_call *call, const ProtobufCMessa
 {
 	const Larder__V1__JobSpec *q = (const void *)request;
 	bool is_load =
-		q->kind == LARDER__V1__JOB_SPEC__KIND__LOAD && !q->id[0] && !q->owner[0] && !q->preload;
+		q->kind == LARDER__V1__JOB_SPEC__KIND__LOAD && !q->id[0] && !q->owner[0] && !q->preload && !q->copy && !q->snapshot;
 
 	(is_load ? run : deny)(ctx, call, request);
 }

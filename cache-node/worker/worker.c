@@ -111,6 +111,13 @@ static void on_preload(void *ctx, struct node_dataset *d)
 	jobs_preload(w->jobs, d);
 }
 
+static int on_schedule(void *ctx, const Larder__V1__JobSpec *spec, struct err *err)
+{
+	const struct worker *w = ctx;
+
+	return jobs_start(w->jobs, spec, err);
+}
+
 static void on_leaving(void *ctx, const char *dataset)
 {
 	const struct worker *w = ctx;
@@ -265,6 +272,7 @@ static int start_datasets(struct worker *w, struct err *err)
 				    .without_hedging = (w->start->config->without & WITHOUT_HEDGING) != 0,
 				    .moved = on_moved,
 				    .preload = on_preload,
+.start_job = on_schedule,
 				    .leaving = on_leaving,
 				    .ctx = w};
 	int r = datasets_new(&c, &w->datasets, err);

@@ -20,6 +20,7 @@ struct direct_request {
 	/* Only for a put */
 	struct volume_file *file; /* a synced temporary file, or NULL and the next */
 	const NsObject *copy_of;  /* an object of this dataset, which the store copies */
+	bool copies_version;      /* its validator is a version id, which need not be the current one */
 	NsHeaders *headers;
 	bool replaces_headers;  /* of copy_of */
 	const char *request_id; /* that the client repeats in its retries; may be NULL */
@@ -40,6 +41,9 @@ MUST_CHECK int volume_check_new_path(struct volume *v, const char *path);
  * After -EIO the store may have changed. */
 MUST_CHECK int volume_put_direct(struct volume *v, const struct direct_request *q, NsReply **ret,
 				 struct err *err);
+
+/* The tag of the object that @q makes, if it has a request_id. */
+void volume_direct_tag(const struct direct_request *q, char ret[SOURCE_TAG_MAX + 1]);
 
 /* Replaces the headers of the file at q->key, which the caller saw as @seen, and keeps its inode. Needs format 3. A stored file is
  * copied in the store; otherwise the headers go with its upload. -ESTALE: it has changed, so look again. Else as above. */

@@ -144,3 +144,24 @@ uint64_t siphash24(const uint8_t key[16], const void *p, size_t len)
 		sip_round(v);
 	return v[0] ^ v[1] ^ v[2] ^ v[3];
 }
+
+/* The product of two polynomials modulo that of CRC32C, with the bits reflected. */
+static uint32_t crc32c_multiply(uint32_t a, uint32_t b)
+{
+	uint32_t product = 0;
+
+	for (uint32_t bit = UINT32_C(1) << 31; bit; bit >>= 1) {
+		product ^= a & bit ? b : 0;
+		b = b >> 1 ^ (b & 1 ? UINT32_C(0x82f63b78) : 0);
+	}
+	return product;
+}
+
+uint32_t crc32c_combine(uint32_t first, uint32_t second, uint64_t second_len)
+{
+	for (uint32_t power = UINT32_C(1) << 23; second_len; second_len >>= 1) { /* x to the 8th */
+		first = second_len & 1 ? crc32c_multiply(power, first) : first;
+		power = crc32c_multiply(power, power);
+	}
+	return first ^ second;
+}

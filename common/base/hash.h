@@ -53,6 +53,9 @@ uint64_t siphash24(const uint8_t key[16], const void *p, size_t len);
  * has. */
 uint32_t crc32c(uint32_t crc, const void *p, size_t len);
 
+/* The CRC32C of two pieces, from those of the first and of the second, which has @second_len bytes. */
+uint32_t crc32c_combine(uint32_t first, uint32_t second, uint64_t second_len);
+
 /* The ways, each faster than the one before, for tests. */
 enum crc32c_way { CRC32C_BYTES, CRC32C_STREAMS, CRC32C_FOLDING };
 bool crc32c_can(enum crc32c_way way);

@@ -8,6 +8,7 @@
 
 #define PERIOD_NS  (300 * NS_PER_MS)
 #define ACTIVE_MAX 256u /* further datasets are not limited, and limit nobody */
+#define FOREGROUND_FACTOR 20u /* by which a dataset of weight 1 outweighs the background */
 
 struct flow {
 	_Atomic uint64_t bytes;   /* in this period */
@@ -57,11 +58,12 @@ static void end_period(enum share_link link, int64_t now_ns)
 		struct flow *f = &parties[l->active[i]].flows[link];
 		int64_t busy_ns = f->busy_ns + (f->running ? now_ns - f->busy_since_ns : 0);
 		uint32_t weight = parties[l->active[i]].weight;
+		uint32_t scale = l->active[i] == SHARE_BACKGROUND ? 1 : FOREGROUND_FACTOR;
 		bool is_excused = atomic_exchange(&f->is_excused, false);
 
 		l->samples[kept] = (struct share_sample){.rate = (double)atomic_exchange(&f->bytes, 0) *
 								 NS_PER_S / (double)period_ns,
-							 .weight = MAX(weight, 1u),
+							 .weight = MAX(weight, 1u) * scale,
 							 .running = f->running,
 							 .is_busy = busy_ns > period_ns / 2 && !is_excused,
 							 .limit = f->limit};

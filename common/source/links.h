@@ -9,7 +9,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define SHARE_PARTIES_MAX 16385u /* a party is a dataset's number plus one; 0 takes no part */
+#define SHARE_PARTIES_MAX 16386u /* a party is a dataset's number plus one; 0 takes no part */
+#define SHARE_BACKGROUND  16385u /* the party of all snapshots, which yields to the others */
 
 enum share_link { SHARE_DOWNLOADS, SHARE_UPLOADS, SHARE_LINKS };
 

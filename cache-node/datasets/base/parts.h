@@ -21,6 +21,7 @@
 	X(EVENTS, events)                 \
 	X(SYNCING, syncing)               \
 	X(RECHECK, recheck)               \
+	X(SCHEDULES, schedules)           \
 	/* The rest have no chore. */     \
 	X(HEAD, head)                     \
 	X(TAGS, tags)                     \

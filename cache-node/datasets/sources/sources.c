@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cache-node/datasets/snapshots.h"
 #include "cache-node/datasets/sources/claim_root.h"
 #include "cache-node/datasets/sources/sources.h"
 #include "cache-node/sync/listed_commit.h"
@@ -17,6 +18,7 @@
 #include "common/dataset/write_patterns.h"
 #include "common/message.h"
 #include "common/source/events/queue.h"
+#include "common/source/links.h"
 
 #define SOURCE_RETRY_NS  (2 * NS_PER_S)   /* after a source could not be made */
 #define MOUNTER_RETRY_NS (20 * NS_PER_MS) /* while readers wait for the next mounter */
@@ -270,6 +272,38 @@ int sources_make_private(struct node_dataset *d, const struct source_set *set, s
 	if (i == 0 && set->spec->sync.queue && dataset_follows_events(set->spec))
 		r = queue_source_new(d->all->config.sync_loop, &c, set->spec->sync.queue, ret_queue, err);
 	return r ? r : source_new(d->all->config.sync_loop, &c, ret, err);
+}
+
+int node_dataset_open_destination(struct node_dataset *d, const struct snapshot_policy *policy, struct source **ret,
+				  struct err *err)
+{
+	CLEANUP(fd_close) int root_fd = -1;
+	struct source_credential credential;
+	struct source_config c;
+	char label[256];
+
+	(void)dataset_source_text(policy->store->sources, label, sizeof label);
+	LOCK_GUARD(&d->all->lock);
+	int r = sources_credential(d->all, &(struct source_set){.spec = policy->store}, 0, &credential, err);
+	if (r || (r = configure_source(d, policy->store, 0, &credential, &c, &root_fd, err)) != 0)
+		return err_wrap(err, r, "%s", label);
+	c.label = label;
+	c.party = SHARE_BACKGROUND;
+	return source_new(d->all->config.read_loop, &c, ret, err);
+}
+
+void node_dataset_renew_destination(struct node_dataset *d, const struct snapshot_policy *policy, struct source *s,
+				    uint64_t *generation)
+{
+	const char *name = policy->store->sources->secret;
+	struct source_credential credential;
+
+	LOCK_GUARD(&d->all->lock);
+	const struct stored_secret *secret = name ? secrets_find(d->all, policy->store->namespace_, name) : NULL;
+	if (secret && secret->message->generation != *generation &&
+	    sources_credential(d->all, &(struct source_set){.spec = policy->store}, 0, &credential, NULL) == 0 &&
+	    source_set_credential(s, &credential) == 0)
+		*generation = secret->message->generation;
 }
 
 /* Takes @spec and @message on success. Returns 0 or -ENOMEM. */

@@ -80,6 +80,9 @@ void volume_upload_ended(struct volume *v, const char *path);
 
 /* Lists a directory of the store. A refresh that is not @required gives up soon. */
 MUST_CHECK int volume_import(struct volume *v, uint64_t dir, bool required);
+/* Brings only the entry @name of @dir up to date, from the keys of @flat where it can. Returns as volume_import_name(). */
+MUST_CHECK int volume_import_entry(struct volume *v, struct flat_listing *flat, uint64_t dir,
+				   const char *name, bool required);
 
 /* ---- known.c: what the namespace knows, which includes all written files. The store is not asked ---- */
 

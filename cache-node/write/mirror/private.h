@@ -82,11 +82,7 @@ MUST_CHECK int volume_import_name(struct volume *v, struct flat_listing *flat, c
 /* Waits briefly for another thread's import of that name or its directory. True: send the request again. */
 bool volume_join_import(struct volume *v, const NsReply *asked);
 
-/* Brings only the entry @name of @dir up to date, from the keys of @flat where it can. Returns as volume_import_name(). */
-MUST_CHECK int volume_import_entry(struct volume *v, struct flat_listing *flat, uint64_t dir,
-				   const char *name, bool required);
-
-/* The same, but a directory that a mount has removed returns if it has keys without a pending deletion. */
+/* As volume_import_entry(), but a directory that a mount has removed returns if it has keys without a pending deletion. */
 MUST_CHECK int volume_import_removed(struct volume *v, uint64_t dir, const char *name);
 /* The same by one request, for a name that can only be a file. It removes nothing. */
 MUST_CHECK int volume_import_object(struct volume *v, uint64_t dir, const char *name);

@@ -218,7 +218,7 @@ static int reserve_key(struct operation *o, const struct direct_request *q, bool
 }
 
 /* The same for all attempts of one request, so that a retry recognizes the result of an earlier one. */
-static void make_tag(const struct direct_request *q, char ret[SOURCE_TAG_MAX + 1])
+void volume_direct_tag(const struct direct_request *q, char ret[SOURCE_TAG_MAX + 1])
 {
 	const struct hash256 id =
 		q->request_id ? hash256_of(q->request_id, strlen(q->request_id)) : (struct hash256){0};
@@ -238,7 +238,7 @@ static int put_reserved(struct operation *o, const struct direct_request *q, str
 	CLEANUP(message_free) ProtobufCMessage *headers = q->headers ? message_copy(&q->headers->base) : NULL;
 
 	PROFILE_WAIT(WAIT_UPLOAD);
-	make_tag(q, tag);
+	volume_direct_tag(q, tag);
 	int r = headers || !q->headers ? open_store(o) : -ENOMEM;
 	if (!r)
 		r = check_condition(o, q, tag, size, &stored);
@@ -250,6 +250,7 @@ static int put_reserved(struct operation *o, const struct direct_request *q, str
 								  .condition = &o->condition,
 								  .tag = tag,
 								  .copy_of = q->copy_of,
+.copies_version = q->copies_version,
 								  .volume = o->volume,
 								  .headers = (const void *)headers,
 								  .replaces_headers = q->replaces_headers},

@@ -1,0 +1,64 @@
+/*
+ * content - exact versions of a tree's entries, for snapshots. In a writable tree they are what the masters have: the writes that
+ * a node has yet to commit would not survive a power cut either.
+ *
+ * Calls block, and return 0 or -errno, perhaps with a message. -ESTALE says that the entry has changed.
+ */
+#ifndef CACHE_NODE_TREE_CONTENT_H
+#define CACHE_NODE_TREE_CONTENT_H
+
+#include "cache-node/snapshot/index.h"
+#include "cache-node/tree/change.h"
+
+/* Changes with the content and the attributes of @a, and with the names in a directory. */
+uint64_t tree_fingerprint(const struct tree_attr *a);
+
+/* As tree_stat(), but without uncommitted writes. */
+MUST_CHECK int tree_stat_committed(struct file_tree *t, const char *path, struct tree_entry *ret, struct err *err);
+
+/* One version of an entry of any type. Its tree must outlive it. */
+struct tree_content;
+
+/* Remembers @a, without a request. The caller frees the result. NULL without memory. */
+MUST_CHECK struct tree_content *tree_content_new(struct file_tree *t, const struct tree_attr *a);
+
+/* Accepts NULL; returns NULL. */
+struct tree_content *tree_content_free(struct tree_content *c);
+DEFINE_CLEANUP(struct tree_content *, tree_content_free)
+
+/* Finds its stored mode and its data, unless that was done before. The calls below need it. */
+MUST_CHECK int tree_content_open(struct tree_content *c, struct err *err);
+
+struct content_info {
+	struct snapshot_entry entry;   /* with the path in the tree, and no key */
+	uint64_t fingerprint;
+	struct source_original object; /* that has exactly the content; its key is NULL if there is none */
+	size_t source;                 /* of that */
+	uint64_t config;
+	struct hash256 identity; /* the same for the same content of this dataset; zero if that cannot be told */
+	bool is_cloned;
+	bool has_parallel_reads; /* several threads may call tree_content_read() */
+};
+
+/* It lives as long as @c. */
+const struct content_info *tree_content_info(const struct tree_content *c);
+
+/* Keeps the data of a writable tree's file whatever happens to the file. It shares staged data, or with @may_copy else copies the
+ * bytes into the staging space. -EXDEV if it cannot. */
+MUST_CHECK int tree_content_clone(struct tree_content *c, bool may_copy, struct cancel_token *cancel, struct err *err);
+
+/* Reads at most VFS_READ_MAX bytes within the file. */
+MUST_CHECK int tree_content_read(struct tree_content *c, uint64_t offset, void *buffer, size_t len, struct err *err);
+
+/* Gives the empty @draft of @t this content. 1 if they share the data, 0 if it was copied, or -errno. */
+MUST_CHECK int tree_content_copy_to(struct tree_content *c, struct file_tree *t, struct tree_draft *draft,
+				    struct cancel_token *cancel, struct err *err);
+
+/* Its object has changed in the store: has the tree find that out. */
+void tree_content_expire(struct tree_content *c);
+
+/* Whether writers of @t are out of staging space, and whether @c keeps some that would otherwise be free. */
+bool tree_lacks_space(struct file_tree *t);
+bool tree_content_holds_space(struct tree_content *c);
+
+#endif
