@@ -42,7 +42,12 @@ enum {
 	OPTION_FROM,
 	OPTION_BYTES,
 	OPTION_SECONDS,
-	OPTION_NODE
+	OPTION_NODE,
+	OPTION_AT,
+	OPTION_TO,
+	OPTION_PATH,
+	OPTION_POLICY,
+	OPTION_CONSISTENT
 };
 
 #define INSTANCE_SPEC                                                                     \
@@ -111,10 +116,34 @@ const struct option_spec status_option_specs[] = {
 	HELP_SPEC,
 };
 
+#define YES_SPEC {OPTION_YES, 0, "yes", NULL, "allow more than 10 GiB or 10,000 files"}
+#define FILES_AT_ONCE_SPEC {OPTION_CONCURRENCY, 0, "concurrency", "N", "files to copy at once (default: 32)"}
+
 const struct option_spec cp_option_specs[] = {
 	{OPTION_RECURSIVE, 'r', "recursive", NULL, "copy a directory with all that is in it"},
-	{OPTION_YES, 0, "yes", NULL, "allow more than 10 GiB or 10,000 files"},
-	{OPTION_CONCURRENCY, 0, "concurrency", "N", "files to copy at once (default: 32)"},
+	{OPTION_CONSISTENT, 0, "consistent", NULL, "copy a state that the directory had at one moment, while programs write to it"},
+	YES_SPEC,
+	FILES_AT_ONCE_SPEC,
+	INSTANCE_SPEC,
+	OUTPUT_SPEC,
+	HELP_SPEC,
+};
+
+const struct option_spec undelete_option_specs[] = {
+	{OPTION_AT, 0, "at", "TIME", "when the files were there, like \"10m ago\" or \"2027-01-04 15:04\""},
+	{OPTION_TO, 0, "to", "DATASET:/PATH", "where to put them (default: where they were)"},
+	YES_SPEC,
+	FILES_AT_ONCE_SPEC,
+	INSTANCE_SPEC,
+	OUTPUT_SPEC,
+	HELP_SPEC,
+};
+
+const struct option_spec snapshot_option_specs[] = {
+	{OPTION_POLICY, 0, "policy", "NAME", "the item of spec.snapshots to use (default: the first for create, otherwise any)"},
+	{OPTION_PATH, 0, "path", "PATH", "restore only this file or directory of the snapshot"},
+	YES_SPEC,
+	FILES_AT_ONCE_SPEC,
 	INSTANCE_SPEC,
 	OUTPUT_SPEC,
 	HELP_SPEC,
@@ -350,6 +379,21 @@ static int take(struct common_options *o, int id, const char *value, int most, s
 		return 0;
 	case OPTION_FROM:
 		o->from = value;
+		return 0;
+	case OPTION_AT:
+		o->at = value;
+		return 0;
+	case OPTION_TO:
+		o->to = value;
+		return 0;
+	case OPTION_PATH:
+		o->path = value;
+		return 0;
+	case OPTION_POLICY:
+		o->policy = value;
+		return 0;
+	case OPTION_CONSISTENT:
+		o->consistent = true;
 		return 0;
 	case OPTION_ORPHAN:
 		o->orphan = value;

@@ -62,7 +62,7 @@ int command_print_json(int status, const cJSON *json);
 /* False, after a message, if the instance @wanted (NULL: the default one) is root's and the caller is not root. */
 MUST_CHECK bool command_owns_instance(const struct command *self, const char *wanted);
 
-enum { COMMON_OPERANDS_MAX = 3 };
+enum { COMMON_OPERANDS_MAX = 4 };
 
 #define MASTERS_DEFAULT  "127.0.0.1:7070"
 #define IDENTITY_DEFAULT "/etc/larder/identity"
@@ -82,7 +82,8 @@ struct common_options {
 	uint64_t bytes, seconds; /* of each step of a benchmark; 0: default */
 	const char *node;        /* NULL: this one */
 	const char *from;        /* id of a cluster; NULL: any */
-	bool retry, discard;
+	const char *at, *to, *path, *policy; /* NULL: not given */
+	bool retry, discard, consistent;
 	bool cluster, detach, names_only, json, long_form, recursive, force, objects, conflicts, tasks, yes,
 		help;
 	const char *operand;                       /* NULL: none */
@@ -101,8 +102,9 @@ extern const struct option_spec load_option_specs[], evict_option_specs[], sync_
 enum { LOAD_OPTIONS = 9, EVICT_OPTIONS = 6, SYNC_OPTIONS = 4, JOBS_OPTIONS = 4 };
 extern const struct option_spec upgrade_option_specs[], master_option_specs[];
 enum { UPGRADE_OPTIONS = 4, MASTER_OPTIONS = 6 };
-extern const struct option_spec cp_option_specs[];
-enum { CP_OPTIONS = 6 };
+extern const struct option_spec cp_option_specs[], undelete_option_specs[], snapshot_option_specs[];
+enum { CP_OPTIONS = 7, UNDELETE_OPTIONS = 7, SNAPSHOT_OPTIONS = 7 };
+extern const struct command undelete_command, snapshot_command;
 extern const struct option_spec tag_option_specs[];
 enum { TAG_OPTIONS = 5 };
 extern const struct command tag_command;

@@ -21,6 +21,8 @@ _larder() {
 			mapfile -t COMPREPLY < <(compgen -f -- "$word")
 			return
 		fi
+	elif [[ $before == snapshot && $word != -* ]] && ((COMP_CWORD == 2)); then
+		words="create list verify delete restore"
 	elif [[ ${COMP_WORDS[1]} == jobs && $word != -* ]]; then
 		words=$("$larder" jobs 2>/dev/null | sed -n 's/^\([0-9]*\): .*/\1/p')
 	elif [[ $before == -* ]] && _larder_takes_value "$larder" "${COMP_WORDS[1]}" "$before"; then

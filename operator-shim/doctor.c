@@ -104,6 +104,7 @@ static bool try_dataset(const struct doctor *d, struct source_loop *loop, const 
 			.ca = find_secret(d, set->namespace_, s->s3.ca_secret),
 			.writes = set->write.enabled ? &set->write.defaults : NULL,
 			.queue = i == 0 && dataset_follows_events(set) ? set->sync.queue : NULL,
+			.has_snapshots = set->snapshot_count != 0,
 			.root_fd = roots[i]};
 		dataset_full_name(set, r.dataset);
 		(void)dataset_source_text(s, r.text, sizeof r.text);

@@ -45,16 +45,12 @@ static int check_snapshot(const Larder__V1__JobSpec *spec, struct err *err)
 	return is_path_or_root(s->path) ? 0 : err_set(err, -EINVAL, BAD_PATH);
 }
 
-/* The masters keep no other kinds than the first three, so their jobs are a SYNC with the fields of a copy or a snapshot. */
 static int check_kind(const Larder__V1__JobSpec *spec, struct err *err)
 {
 	bool has_fields = spec->copy || spec->snapshot;
-	int expected = spec->cluster && spec->n_nodes == 1 ? LARDER__V1__JOB_SPEC__KIND__SYNC
-		       : spec->cluster                     ? -1
-		       : spec->copy                        ? LARDER__V1__JOB_SPEC__KIND__COPY
-							   : LARDER__V1__JOB_SPEC__KIND__SNAPSHOT;
+	int expected = spec->copy ? LARDER__V1__JOB_SPEC__KIND__COPY : LARDER__V1__JOB_SPEC__KIND__SNAPSHOT;
 
-	if (has_fields && ((int)spec->kind != expected || spec->n_globs))
+	if (has_fields && ((int)spec->kind != expected || spec->n_globs || (spec->cluster && !spec->copy)))
 		return err_set(err, -EINVAL, "a copy or a snapshot takes no globs, and runs on one node");
 	if (!has_fields && !is_of_files(spec) && spec->kind != LARDER__V1__JOB_SPEC__KIND__SYNC &&
 	    spec->kind != LARDER__V1__JOB_SPEC__KIND__SCRUB)

@@ -337,7 +337,7 @@ static int secure(void *securing)
 	struct securing *s = securing;
 	int r = run_for_each(s, &s->waiting, open_step);
 
-	if (!r && (list_is_empty(&s->stale) || s->config.per_file))
+	if (!r && (list_empty(&s->stale) || s->config.per_file))
 		r = run_for_each(s, &s->waiting, secure_step);
 	s->waiting_count = 0;
 	list_for_each (l, &s->waiting)
@@ -419,7 +419,7 @@ static int save_clones(struct securing *s)
 {
 	int r = 0;
 
-	while (!r && !list_is_empty(&s->cloned)) {
+	while (!r && !list_empty(&s->cloned)) {
 		struct version *v = version_of(s->cloned.next);
 
 		list_remove(&v->link);

@@ -190,20 +190,20 @@ char *snapshot_entry_format(const struct snapshot_entry *e)
 
 /* ---- reading ---- */
 
-struct reader {
+struct line_reader {
 	const cJSON *object;
 	char *space; /* for decoded strings, which are no longer than they are in the line */
 	const char *wrong; /* the first member that is missing or invalid */
 };
 
-static void require(struct reader *r, const char *name, bool holds)
+static void require(struct line_reader *r, const char *name, bool holds)
 {
 	if (!holds && !r->wrong)
 		r->wrong = name;
 }
 
 /* Returns a copy with a NUL, or NULL if there is no such member. */
-static const char *take_bytes(struct reader *r, const char *name, size_t *ret_len)
+static const char *take_bytes(struct line_reader *r, const char *name, size_t *ret_len)
 {
 	char encoded_name[32], *copy = r->space;
 
@@ -227,7 +227,7 @@ static const char *take_bytes(struct reader *r, const char *name, size_t *ret_le
 	return copy;
 }
 
-static const char *take_name(struct reader *r, const char *name, size_t len_max)
+static const char *take_name(struct line_reader *r, const char *name, size_t len_max)
 {
 	size_t len;
 	const char *text = take_bytes(r, name, &len);
@@ -236,7 +236,7 @@ static const char *take_name(struct reader *r, const char *name, size_t len_max)
 	return text;
 }
 
-static void take_text(struct reader *r, const char *name, char *ret, size_t size)
+static void take_text(struct line_reader *r, const char *name, char *ret, size_t size)
 {
 	const char *text = take_name(r, name, size - 1);
 
@@ -244,7 +244,7 @@ static void take_text(struct reader *r, const char *name, char *ret, size_t size
 }
 
 /* A missing number is 0. */
-static uint64_t take_number(struct reader *r, const char *name, uint64_t max)
+static uint64_t take_number(struct line_reader *r, const char *name, uint64_t max)
 {
 	const cJSON *n = json_member(r->object, name);
 	bool is_valid = cJSON_IsNumber(n) && n->valuedouble >= 0 && n->valuedouble <= (double)max;
@@ -254,13 +254,13 @@ static uint64_t take_number(struct reader *r, const char *name, uint64_t max)
 	return value;
 }
 
-static uint32_t take_optional(struct reader *r, const char *name, uint32_t max, unsigned field, unsigned *fields)
+static uint32_t take_optional(struct line_reader *r, const char *name, uint32_t max, unsigned field, unsigned *fields)
 {
 	*fields |= json_member(r->object, name) ? field : 0;
 	return (uint32_t)take_number(r, name, max);
 }
 
-static int64_t take_time(struct reader *r, const char *name)
+static int64_t take_time(struct line_reader *r, const char *name)
 {
 	const char *text = json_string(json_member(r->object, name));
 	char *end;
@@ -271,7 +271,7 @@ static int64_t take_time(struct reader *r, const char *name)
 	return ns;
 }
 
-static bool take_choice(struct reader *r, const char *name, const char *no, const char *yes)
+static bool take_choice(struct line_reader *r, const char *name, const char *no, const char *yes)
 {
 	require(r, name, json_is(r->object, name, no) || json_is(r->object, name, yes));
 	return json_is(r->object, name, yes);
@@ -294,7 +294,7 @@ static cJSON *parse_line(const char *line, size_t len)
 	return cJSON_IsObject(object) && end == line + len ? object : json_free(object);
 }
 
-static int verdict(const struct reader *r, struct err *err)
+static int verdict(const struct line_reader *r, struct err *err)
 {
 	return r->wrong ? err_set(err, -ERR_CORRUPT, "\"%s\" is missing or invalid", r->wrong) : 0;
 }
@@ -303,7 +303,7 @@ int snapshot_header_parse(const char *line, size_t len, struct snapshot_header *
 {
 	CLEANUP(json_free) cJSON *object = len <= SNAPSHOT_HEADER_MAX ? parse_line(line, len) : NULL;
 	CLEANUP(free_str) char *space = object ? mem_alloc(len + 4) : NULL;
-	struct reader r = {object, space, NULL};
+	struct line_reader r = {object, space, NULL};
 
 	if (!json_is(object, "format", FORMAT_NAME))
 		return err_set(err, -ERR_CORRUPT, "it is not the index of a Larder snapshot");
@@ -336,7 +336,7 @@ int snapshot_header_parse(const char *line, size_t len, struct snapshot_header *
 	return verdict(&r, err);
 }
 
-static void take_content(struct reader *r, struct snapshot_entry *e)
+static void take_content(struct line_reader *r, struct snapshot_entry *e)
 {
 	size_t len;
 	const char *validator = take_bytes(r, "validator", &len);
@@ -355,7 +355,7 @@ static void take_content(struct reader *r, struct snapshot_entry *e)
 	e->link = take_number(r, "link", NUMBER_MAX);
 }
 
-static void take_xattrs(struct reader *r, const cJSON *list, struct snapshot_entry *e)
+static void take_xattrs(struct line_reader *r, const cJSON *list, struct snapshot_entry *e)
 {
 	json_for_each (item, list) {
 		struct snapshot_xattr *x = &e->xattrs[e->xattr_count++];
@@ -379,7 +379,7 @@ int snapshot_entry_parse(const char *line, size_t len, struct snapshot_entry *re
 	ret->xattrs = ret->memory = mem_alloc(count * sizeof *ret->xattrs + len + 4);
 	if (!ret->memory)
 		return err_set(err, -ENOMEM, "out of memory");
-	struct reader r = {object, (char *)(ret->xattrs + count), NULL};
+	struct line_reader r = {object, (char *)(ret->xattrs + count), NULL};
 	for (size_t i = 0; i < LENGTH(types); i++)
 		ret->mode |= json_is(object, "type", types[i].name) ? types[i].type : 0;
 	require(&r, "type", ret->mode != 0);

@@ -38,7 +38,7 @@ uint64_t tree_fingerprint(const struct tree_attr *a)
 	const NsInode *n = a->record;
 
 	if (n && !is_only_imported(n)) {
-		const uint64_t fields[] = {ns_file_id(n), n->version, (uint64_t)n->ctime, n->size, n->unfinished};
+		const uint64_t fields[] = {ns_file_id(n), n->version, (uint64_t)n->ctime, n->size, n->unfinished != 0};
 
 		return siphash24(key, fields, sizeof fields);
 	}

@@ -352,7 +352,7 @@ static void put_schedules(struct page *p, const struct rows *rows)
 			for (size_t k = 0; k < s->n_schedules; k++)
 				page_put(p, "larder_%s{" LABEL ",namespace=\"%s\",dataset=\"%s\",policy=\"%s\"} %" PRId64 "\n", names[n],
 					 s->namespace_, s->name, s->schedules[k]->policy,
-					 n ? s->schedules[k]->succeeded_ns / NS_PER_S : s->schedules[k]->error[0] != 0);
+					 n ? (int64_t)(s->schedules[k]->succeeded_ns / NS_PER_S) : s->schedules[k]->error[0] != 0);
 		}
 	}
 }

@@ -6,7 +6,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cache-node/job/history.h"
 #include "cache-node/benchmark/benchmark.h"
 #include "cache-node/cache/overlay_room.h"
 #include "cache-node/datasets/channel.h"
@@ -65,6 +64,13 @@ static void spawn(struct service *s, struct rpc_call *call, const ProtobufCMessa
 {
 	rpc_tasks_spawn(&s->tasks, call, request, run);
 }
+
+/* Defines the handler of a call that may block. */
+#define SPAWNING_HANDLER(name, run) \
+	static void name(void *ctx, struct rpc_call *call, const ProtobufCMessage *request) \
+	{ \
+		spawn(ctx, call, request, run); \
+	}
 
 static void reply_empty(struct rpc_call *call, int r, const struct err *err)
 {
@@ -280,10 +286,7 @@ static void run_admit(struct rpc_task *t)
 	}
 }
 
-static void admit_pod(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_admit);
-}
+SPAWNING_HANDLER(admit_pod, run_admit)
 
 struct session_at {
 	bool writable;
@@ -369,10 +372,7 @@ static void run_publish(struct rpc_task *t)
 	rpc_reply(t->call, &reply.base);
 }
 
-static void publish(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_publish);
-}
+SPAWNING_HANDLER(publish, run_publish)
 
 static void run_unpublish(struct rpc_task *t)
 {
@@ -383,10 +383,7 @@ static void run_unpublish(struct rpc_task *t)
 	reply_empty(t->call, r, &err);
 }
 
-static void unpublish(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_unpublish);
-}
+SPAWNING_HANDLER(unpublish, run_unpublish)
 
 /* ---- status ---- */
 
@@ -411,10 +408,7 @@ static void run_status(struct rpc_task *t)
 	larder__v1__status_reply__free_unpacked(reply, NULL);
 }
 
-static void status(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_status);
-}
+SPAWNING_HANDLER(status, run_status)
 
 /* It is answered on the server's own thread, so that it works even when too many calls are in progress. */
 static void list_tasks(UNUSED void *ctx, struct rpc_call *call, UNUSED const ProtobufCMessage *request)
@@ -448,10 +442,7 @@ static void run_list(struct rpc_task *t)
 	rpc_finish(t->call, r, &err);
 }
 
-static void list(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_list);
-}
+SPAWNING_HANDLER(list, run_list)
 
 static void run_stat(struct rpc_task *t)
 {
@@ -469,31 +460,21 @@ static void run_stat(struct rpc_task *t)
 		larder__v1__entry__free_unpacked(e, NULL);
 }
 
-static void stat_path(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_stat);
-}
+SPAWNING_HANDLER(stat_path, run_stat)
 
 static void run_file_versions(struct rpc_task *t)
 {
 	const Larder__V1__PathRequest *q = (const void *)t->request;
-	Larder__V1__FileVersionsReply *reply = NULL;
 	struct err err = {0};
-	CLEANUP(free_str) char *path = mem_strndup(q->path.len ? (const char *)q->path.data : "", q->path.len);
 	CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), q->dataset, &err);
-	int r = !d ? err.code : path ? history_of_file(d, path, &reply, &err) : -ENOMEM;
 
-	if (r)
-		rpc_finish(t->call, r, &err);
+	if (d)
+		service_file_versions(d, q, t->call);
 	else
-		rpc_reply(t->call, &reply->base);
-	(void)message_free((ProtobufCMessage *)reply);
+		rpc_finish(t->call, err.code, &err);
 }
 
-static void file_versions(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_file_versions);
-}
+SPAWNING_HANDLER(file_versions, run_file_versions)
 
 static bool send_changes(void *ctx, const Larder__V1__ChangeBatch *batch)
 {
@@ -510,10 +491,7 @@ static void run_diff(struct rpc_task *t)
 	rpc_finish(t->call, r, &err);
 }
 
-static void diff(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_diff);
-}
+SPAWNING_HANDLER(diff, run_diff)
 
 struct mount_count {
 	const char *dataset;
@@ -546,10 +524,7 @@ static void run_versions(struct rpc_task *t)
 	larder__v1__versions_reply__free_unpacked(reply, NULL);
 }
 
-static void versions(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_versions);
-}
+SPAWNING_HANDLER(versions, run_versions)
 
 static void run_tags(struct rpc_task *t)
 {
@@ -563,10 +538,7 @@ static void run_tags(struct rpc_task *t)
 		rpc_finish(t->call, err.code, &err);
 }
 
-static void tags(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_tags);
-}
+SPAWNING_HANDLER(tags, run_tags)
 
 static bool send_chunk(void *ctx, const Larder__V1__DataChunk *chunk)
 {
@@ -584,10 +556,7 @@ static void run_cat(struct rpc_task *t)
 	rpc_finish(t->call, r, &err);
 }
 
-static void cat(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_cat);
-}
+SPAWNING_HANDLER(cat, run_cat)
 
 static bool send_bench_step(void *ctx, const Larder__V1__BenchStep *step)
 {
@@ -611,10 +580,7 @@ static void run_bench(struct rpc_task *t)
 	rpc_finish(t->call, q->dataset && !d ? err.code : benchmark_run(&config, q, &err), &err);
 }
 
-static void bench(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_bench);
-}
+SPAWNING_HANDLER(bench, run_bench)
 
 /* ---- jobs ---- */
 
@@ -642,10 +608,7 @@ static void run_job(struct rpc_task *t)
 	rpc_finish(t->call, r, &err);
 }
 
-static void run(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_job);
-}
+SPAWNING_HANDLER(run, run_job)
 
 static void jobs(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
 {
@@ -680,10 +643,7 @@ static void run_cancel_job(struct rpc_task *t)
 		larder__v1__jobs_reply__free_unpacked(reply, NULL);
 }
 
-static void cancel_job(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_cancel_job);
-}
+SPAWNING_HANDLER(cancel_job, run_cancel_job)
 
 static void run_drain(struct rpc_task *t)
 {
@@ -711,30 +671,21 @@ static void run_drain(struct rpc_task *t)
 		rpc_reply(t->call, &reply.base);
 }
 
-static void drain(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_drain);
-}
+SPAWNING_HANDLER(drain, run_drain)
 
 static void run_console(struct rpc_task *t)
 {
 	console_answer(service_of(t)->config.console, t->call, t->request);
 }
 
-static void console(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_console);
-}
+SPAWNING_HANDLER(console, run_console)
 
 static void run_profile(struct rpc_task *t)
 {
 	profiling_answer(service_of(t)->config.console, t->call, (const void *)t->request);
 }
 
-static void profile(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_profile);
-}
+SPAWNING_HANDLER(profile, run_profile)
 
 static void run_doctor(struct rpc_task *t)
 {
@@ -749,10 +700,7 @@ static void run_doctor(struct rpc_task *t)
 	console_reply(t->call, reports, r, &err);
 }
 
-static void doctor(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_doctor);
-}
+SPAWNING_HANDLER(doctor, run_doctor)
 
 static void run_flush(struct rpc_task *t)
 {
@@ -793,15 +741,9 @@ static void run_pending(struct rpc_task *t)
 	larder__v1__pending_reply__free_unpacked(reply, NULL);
 }
 
-static void pending(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_pending);
-}
+SPAWNING_HANDLER(pending, run_pending)
 
-static void flush(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_flush);
-}
+SPAWNING_HANDLER(flush, run_flush)
 
 static void run_attach(struct rpc_task *t)
 {
@@ -819,10 +761,7 @@ static void run_attach(struct rpc_task *t)
 	reply_empty(t->call, r, &err);
 }
 
-static void attach(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_attach);
-}
+SPAWNING_HANDLER(attach, run_attach)
 
 static void run_lost(struct rpc_task *t)
 {
@@ -848,20 +787,14 @@ static void run_leftovers(struct rpc_task *t)
 		rpc_finish(t->call, err.code, &err);
 }
 
-static void leftovers(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_leftovers);
-}
+SPAWNING_HANDLER(leftovers, run_leftovers)
 
 static void run_hand_over(struct rpc_task *t)
 {
 	service_hand_over(service_of(t)->config.parts.volumes, t->call);
 }
 
-static void hand_over(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_hand_over);
-}
+SPAWNING_HANDLER(hand_over, run_hand_over)
 
 static void run_limit_size(struct rpc_task *t)
 {
@@ -875,15 +808,9 @@ static void run_limit_size(struct rpc_task *t)
 		rpc_finish(t->call, err.code, &err);
 }
 
-static void limit_size(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_limit_size);
-}
+SPAWNING_HANDLER(limit_size, run_limit_size)
 
-static void lost(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_lost);
-}
+SPAWNING_HANDLER(lost, run_lost)
 
 /* ---- the service ---- */
 

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "cache-node/datasets/channel.h"
+#include "cache-node/job/history.h"
 #include "cache-node/write/leftovers.h"
 #include "cache-node/write/lost.h"
 #include "cache-node/write/size_limit.h"
@@ -84,6 +85,20 @@ char *service_leftovers_warning(struct volumes *all, struct node_dataset *d)
 	return all && node_dataset_channel(d) && volumes_get(all, d, &v, NULL) == 0
 		       ? volume_leftovers_warning(v)
 		       : NULL;
+}
+
+void service_file_versions(struct node_dataset *d, const Larder__V1__PathRequest *q, struct rpc_call *call)
+{
+	CLEANUP(free_str) char *path = mem_strndup(q->path.len ? (const char *)q->path.data : "", q->path.len);
+	Larder__V1__FileVersionsReply *reply = NULL;
+	struct err err = {0};
+	int r = path ? history_of_file(d, path, &reply, &err) : -ENOMEM;
+
+	if (r)
+		rpc_finish(call, r, &err);
+	else
+		rpc_reply(call, &reply->base);
+	(void)message_free((ProtobufCMessage *)reply);
 }
 
 struct left {

@@ -1,5 +1,5 @@
 /*
- * service_volumes - the gRPC calls LimitSize, Lost and Leftovers, once their dataset is found, and HandOver. They
+ * service_volumes - the gRPC calls LimitSize, Lost, Leftovers and FileVersions, once their dataset is found, and HandOver. They
  * block, and answer @call.
  */
 #ifndef CACHE_NODE_WORKER_SERVICE_VOLUMES_H
@@ -20,6 +20,9 @@ void service_lost(struct volumes *all, struct node_dataset *d, const Larder__V1_
 /* Sends one message for each leftover. */
 void service_leftovers(struct volumes *all, struct node_dataset *d, const Larder__V1__LeftoversRequest *q,
 		       struct rpc_call *call);
+
+/* Lists the versions that the bucket has of a file. */
+void service_file_versions(struct node_dataset *d, const Larder__V1__PathRequest *q, struct rpc_call *call);
 
 /* Takes up to 20 seconds. */
 void service_hand_over(struct volumes *all, struct rpc_call *call);

@@ -46,6 +46,7 @@ static const char *kind_name(Larder__V1__JobSpec__Kind kind)
 		[LARDER__V1__JOB_SPEC__KIND__LOAD] = "load", [LARDER__V1__JOB_SPEC__KIND__EVICT] = "evict",
 		[LARDER__V1__JOB_SPEC__KIND__SYNC] = "sync", [LARDER__V1__JOB_SPEC__KIND__SCRUB] = "scrub",
 		[LARDER__V1__JOB_SPEC__KIND__COPY] = "copy",
+		[LARDER__V1__JOB_SPEC__KIND__SNAPSHOT] = "snapshot",
 	};
 	return (unsigned)kind < LENGTH(names) && names[kind] ? names[kind] : "unknown";
 }

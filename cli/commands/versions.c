@@ -5,15 +5,18 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 
 #include "cli/commands.h"
 #include "common/base/human.h"
 #include "cli/output/json.h"
+#include "cli/moment.h"
 #include "cli/node_client.h"
 #include "cli/output/terminal.h"
 #include "common/base/quantity.h"
 #include "common/dataset/tag.h"
+#include "common/message.h"
 
 /* Connects, runs @ask, and ends both. The exit status. */
 static int with_node(const struct common_options *o,
@@ -39,12 +42,14 @@ struct question {
 	struct dataset_ref ref;
 	Larder__V1__DatasetName name; /* borrows from ref */
 	uint64_t from, to;            /* 0: the operand is a tag */
+	bool names_file;              /* the operand was DATASET:/FILE, and not a path in a mount */
 };
 
 /* Reads the words. -1: go on; else the exit status. */
 static int read_words(struct question *q, const struct command *self, int argc, char **argv, int operands)
 {
 	struct err err = {0};
+	struct stat st;
 	int status = common_options_read(self, argc, argv, operands - 1, operands, &q->o);
 
 	if (status < 0 && q->o.operand_count < operands) { /* only versions are given */
@@ -52,15 +57,56 @@ static int read_words(struct question *q, const struct command *self, int argc, 
 		q->o.more[0] = q->o.operand;
 		q->o.operand = NULL;
 	}
+	const char *given = q->o.operand;
+	bool takes_file = status < 0 && operands == 1 && given && (lstat(given, &st) != 0 || !S_ISDIR(st.st_mode));
 	if (status < 0)
-		status = operand_resolve(&q->o.instance, &q->o.operand, OPERAND_NEEDED | OPERAND_WHOLE);
+		status = operand_resolve(&q->o.instance, &q->o.operand, OPERAND_NEEDED | (takes_file ? 0 : OPERAND_WHOLE));
 	if (status >= 0)
 		return status;
-	int r = dataset_ref_parse_name(q->o.operand, &q->ref, &err);
+	int r = (takes_file ? dataset_ref_parse : dataset_ref_parse_name)(q->o.operand, &q->ref, &err);
+	q->names_file = q->o.operand == given;
 	larder__v1__dataset_name__init(&q->name);
 	q->name.namespace_ = q->ref.namespace_;
 	q->name.name = q->ref.name;
 	return r ? command_fail(EXIT_USAGE, &err, r) : -1;
+}
+
+/* ---- versions of a file ---- */
+
+static void print_file_versions(const Larder__V1__FileVersionsReply *reply)
+{
+	char time[MOMENT_TEXT_BYTES], size[16];
+
+	(void)printf("%-23s  %10s  VERSION ID\n", "SINCE", "SIZE");
+	for (size_t i = 0; i < reply->n_versions; i++) {
+		const Larder__V1__FileVersion *v = reply->versions[i];
+
+		bytes_format(v->size, size);
+		term_line(stdout, "%-23s  %10s  %s%s%s", moment_format(v->time_ns, true, time), v->deleted ? "deleted" : size, v->id,
+			  v->latest ? "  latest" : "", v->archived ? "  archived" : "");
+	}
+	if (reply->more)
+		(void)puts("and older ones");
+}
+
+static int ask_file_versions(struct question *q, struct rpc_client *c, struct err *err)
+{
+	Larder__V1__PathRequest request = LARDER__V1__PATH_REQUEST__INIT;
+	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
+
+	request.dataset = &q->name;
+	request.path = (ProtobufCBinaryData){strlen(q->ref.path), (uint8_t *)(uintptr_t)q->ref.path};
+	int r = rpc_unary(c, "/larder.v1.Node/FileVersions", &request.base, &larder__v1__file_versions_reply__descriptor, 0, false,
+			  &reply, err);
+	if (r)
+		return r;
+	if (q->o.json) {
+		json_message(stdout, reply);
+		(void)fputc('\n', stdout);
+	} else {
+		print_file_versions((const void *)reply);
+	}
+	return 0;
 }
 
 /* ---- versions ---- */
@@ -95,10 +141,13 @@ static void print_version(const Larder__V1__Version *v)
 static int ask_versions(void *ctx, struct rpc_client *c, struct err *err)
 {
 	struct question *q = ctx;
-	const char *why = q->o.json ? NULL : node_why_unversioned(c, &q->ref);
+	const char *why = node_why_unversioned(c, &q->ref);
 	ProtobufCMessage *m;
 
-	if (why) {
+	/* A path in a mount selects its Dataset if that has versions of its own. */
+	if (*q->ref.path && (q->names_file || why))
+		return ask_file_versions(q, c, err);
+	if (why && !q->o.json) {
 		term_line(stdout, "%s/%s %s, so it has no versions", q->ref.namespace_, q->ref.name, why);
 		return 0;
 	}

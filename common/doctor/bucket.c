@@ -73,6 +73,7 @@ static int s3_versioning(struct trial *t)
 	int rc = source_describe(&t->writer, t->keys[SMALL], &t->after, &t->err);
 	if (rc || !t->after.version_id || strcmp(t->after.version_id, "null") == 0)
 		return rc;
+	t->has_s3_versions = true;
 	t->detail = "each edit, rename and chmod leaves a billed version, until a lifecycle rule expires it";
 	rc = find_rule(t, "NoncurrentVersionExpiration", &call);
 	t->remedy = remedy;
@@ -91,6 +92,15 @@ static int s3_retention(struct trial *t)
 	return !rc && xml_field(call_string(&call.reply), "Mode", mode, sizeof mode) && *mode
 		       ? costly(t, "Object Lock retains every version")
 		       : rc;
+}
+
+int check_undo(struct trial *t)
+{
+	if (t->has_s3_versions)
+		t->detail = "larder undelete can bring back deleted and overwritten files";
+	else if (t->target->has_snapshots)
+		t->detail = "larder snapshot restore can bring back the files of a snapshot";
+	return 0;
 }
 
 int check_abort_rule(struct trial *t)

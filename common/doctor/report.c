@@ -48,6 +48,7 @@ static const char *const step_names[] = {
 	[DOCTOR_FALLBACK] = "fallback",
 	[DOCTOR_DIRECTORIES] = "directories",
 	[DOCTOR_VERSIONING] = "versioning",
+	[DOCTOR_UNDO] = "undo",
 	[DOCTOR_SOFT_DELETE] = "soft-delete",
 	[DOCTOR_RETENTION] = "retention",
 	[DOCTOR_ABORT_RULE] = "abort-rule",

@@ -46,6 +46,7 @@ struct trial {
 	_Atomic uint64_t body_bytes;         /* that the drivers have read */
 	const char *tags;                    /* of the next puts, or NULL */
 	const char *detail, *remedy;         /* static; a check may replace its usual texts */
+	bool has_s3_versions;
 	struct event_watch watch;
 	struct err err;
 	struct source_description before, after;
@@ -79,6 +80,7 @@ int check_checksum(struct trial *t);
 
 /* bucket.c */
 int check_versioning(struct trial *t);
+int check_undo(struct trial *t);
 int check_soft_delete(struct trial *t);
 int check_retention(struct trial *t);
 int check_abort_rule(struct trial *t);

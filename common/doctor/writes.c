@@ -485,6 +485,8 @@ static const struct check {
 	{DOCTOR_VERSIONING, DOCTOR_WARNING, check_versioning, "the bucket keeps no versions",
 	 "each edit, rename and chmod leaves a billed copy",
 	 "make sure that a lifecycle rule expires noncurrent versions"},
+	{DOCTOR_UNDO, DOCTOR_OK, check_undo,
+	 "Larder cannot bring back deleted files; that needs a versioned S3 bucket or spec.snapshots", "", ""},
 	{DOCTOR_SOFT_DELETE, DOCTOR_WARNING, check_soft_delete, "deleted objects are not kept",
 	 "what is replaced or deleted is billed for the whole period",
 	 "turn soft delete off for files that change often"},

@@ -1,0 +1,232 @@
+/*
+ * larder cp, undelete and snapshot.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cli/commands/job_watch.h"
+#include "cli/moment.h"
+#include "cli/names.h"
+#include "common/dataset/dataset.h"
+
+struct copy_operand {
+	char text[DATASET_FULL_MAX + PATH_MAX + 2], path[PATH_MAX];
+	struct dataset_ref ref;
+	bool names_directory; /* its path ended in a slash */
+};
+
+/* Returns -1 to go on, or else the exit status. */
+static int read_copy_operand(struct common_options *o, const char *operand, struct copy_operand *ret)
+{
+	const char *instance = o->instance;
+	char relative[PATH_MAX];
+	struct err err = {0};
+
+	/* Inside a mount, a word without a colon is a path, also if nothing has that name yet. */
+	if (*operand && !strchr("/.", *operand) && !strchr(operand, ':') && operand_instance_of(".") &&
+	    snprintf(relative, sizeof relative, "./%s", operand) < (int)sizeof relative)
+		operand = relative;
+	ret->names_directory = *operand && operand[strlen(operand) - 1] == '/';
+	int status = operand_resolve(&instance, &operand, OPERAND_NEEDED);
+	if (status >= 0)
+		return status;
+	(void)snprintf(ret->text, sizeof ret->text, "%s", operand);
+	int r = dataset_ref_parse(ret->text, &ret->ref, &err);
+	if (!r && o->instance && instance && strcmp(o->instance, instance) != 0)
+		r = err_set(&err, -EINVAL, "both paths must belong to the same instance");
+	if (r)
+		return command_fail(EXIT_USAGE, &err, r);
+	static char kept_instance[NAME_LABEL_MAX + 1]; /* operand_resolve() reuses its memory */
+	if (instance && !o->instance) {
+		(void)snprintf(kept_instance, sizeof kept_instance, "%s", instance);
+		o->instance = kept_instance;
+	}
+	size_t len = strlen(ret->ref.path);
+	while (len && ret->ref.path[len - 1] == '/')
+		len--;
+	if (snprintf(ret->path, sizeof ret->path, "%.*s", (int)len, ret->ref.path) >= (int)sizeof ret->path)
+		return command_fail(EXIT_USAGE, &err, err_set(&err, -ENAMETOOLONG, "a path is too long"));
+	return -1;
+}
+
+/* The messages only read their strings. */
+static char *text_field(const char *text)
+{
+	return (char *)(uintptr_t)(text ? text : "");
+}
+
+static int refuse(const char *why)
+{
+	struct err err = {0};
+
+	return command_fail(EXIT_USAGE, &err, err_set(&err, -EINVAL, "%s", why));
+}
+
+/* @copy and @snapshot may be NULL. */
+static int run(const struct common_options *o, struct dataset_ref *dataset, Larder__V1__CopySpec *copy,
+	       Larder__V1__SnapshotSpec *snapshot)
+{
+	Larder__V1__JobSpec q = LARDER__V1__JOB_SPEC__INIT;
+
+	q.kind = copy ? LARDER__V1__JOB_SPEC__KIND__COPY : LARDER__V1__JOB_SPEC__KIND__SNAPSHOT;
+	q.namespace_ = dataset->namespace_;
+	q.dataset = dataset->name;
+	q.concurrency = o->concurrency;
+	q.copy = copy;
+	q.snapshot = snapshot;
+	return job_watch_once(o, &q);
+}
+
+/* Without @to, the files return to where they were. */
+static Larder__V1__CopySpec copy_spec(const struct common_options *o, char *from, struct copy_operand *to)
+{
+	Larder__V1__CopySpec copy = LARDER__V1__COPY_SPEC__INIT;
+
+	copy.from = from;
+	copy.recursive = true;
+	copy.confirmed = o->yes;
+	if (to) {
+		copy.to_namespace = to->ref.namespace_;
+		copy.to_dataset = to->ref.name;
+		copy.to = to->path;
+		copy.to_is_directory = to->names_directory;
+	}
+	return copy;
+}
+
+int cp_command(const struct command *self, int argc, char **argv)
+{
+	struct copy_operand from, to;
+	struct common_options o;
+	int status = common_options_read(self, argc, argv, 2, 2, &o);
+
+	if (status >= 0 || (status = read_copy_operand(&o, o.operand, &from)) >= 0 ||
+	    (status = read_copy_operand(&o, o.more[0], &to)) >= 0)
+		return status;
+	Larder__V1__CopySpec copy = copy_spec(&o, from.path, &to);
+	copy.recursive = o.recursive;
+	copy.consistent = o.consistent;
+	return run(&o, &from.ref, &copy, NULL);
+}
+
+static int undelete(const struct command *self, int argc, char **argv)
+{
+	struct copy_operand from, to;
+	struct common_options o;
+	struct err err = {0};
+	int64_t at_ns;
+	int status = common_options_read(self, argc, argv, 1, 1, &o);
+
+	if (status >= 0)
+		return status;
+	if (!o.at)
+		return refuse("undelete needs a time at which the files existed, like --at \"10m ago\"");
+	int r = moment_parse(o.at, clock_wall_ns(), &at_ns, &err);
+	if (r)
+		return command_fail(EXIT_USAGE, &err, r);
+	if ((status = read_copy_operand(&o, o.operand, &from)) >= 0 || (o.to && (status = read_copy_operand(&o, o.to, &to)) >= 0))
+		return status;
+	Larder__V1__CopySpec copy = copy_spec(&o, from.path, o.to ? &to : NULL);
+	copy.at_ns = at_ns;
+	return run(&o, &from.ref, &copy, NULL);
+}
+
+const struct command undelete_command = {"undelete", "DATASET:/PATH --at TIME",
+					 "bring files back from the versions of an S3 bucket",
+					 undelete,   undelete_option_specs,
+					 UNDELETE_OPTIONS};
+
+/* ---- snapshots ---- */
+
+struct action {
+	const char *name, *operands;
+	int least, most; /* operands after the action */
+	Larder__V1__SnapshotSpec__Action action;
+	bool restores;
+};
+
+static const struct action actions[] = {
+	{"create", "DATASET[:/DIR] NAME", 2, 2, LARDER__V1__SNAPSHOT_SPEC__ACTION__CREATE, false},
+	{"list", "[DATASET [NAME]]", 0, 2, LARDER__V1__SNAPSHOT_SPEC__ACTION__LIST, false},
+	{"verify", "DATASET NAME", 2, 2, LARDER__V1__SNAPSHOT_SPEC__ACTION__VERIFY, false},
+	{"delete", "DATASET NAME", 2, 2, LARDER__V1__SNAPSHOT_SPEC__ACTION__DELETE, false},
+	{"restore", "DATASET NAME [TARGET:/DIR]", 2, 3, LARDER__V1__SNAPSHOT_SPEC__ACTION__LIST, true},
+};
+
+static int find_action(const struct common_options *o, const struct action **ret, struct err *err)
+{
+	const struct action *a = actions;
+
+	while (a < actions + LENGTH(actions) && strcmp(a->name, o->operand) != 0)
+		a++;
+	if (a == actions + LENGTH(actions))
+		return err_set(err, -EINVAL, "\"%.80s\" is not one of create, list, verify, delete and restore", o->operand);
+	if (o->operand_count - 1 < a->least || o->operand_count - 1 > a->most)
+		return err_set(err, -EINVAL, "usage: larder snapshot %s %s", a->name, a->operands);
+	*ret = a;
+	return o->path && !a->restores ? err_set(err, -EINVAL, "--path is only for larder snapshot restore") : 0;
+}
+
+/* A path in a mount only selects its Dataset. Returns -1 to go on, or else the exit status. */
+static int read_dataset(struct common_options *o, const char *operand, struct dataset_ref *ret)
+{
+	static char kept_instance[NAME_LABEL_MAX + 1]; /* operand_resolve() reuses its memory */
+	struct err err = {0};
+	int status = operand_resolve(&o->instance, &operand, OPERAND_NEEDED | OPERAND_WHOLE);
+
+	if (status >= 0)
+		return status;
+	if (o->instance && strlen(o->instance) < sizeof kept_instance)
+		o->instance = memcpy(kept_instance, o->instance, strlen(o->instance) + 1);
+	int r = dataset_ref_parse_name(operand, ret, &err);
+	return r ? command_fail(EXIT_USAGE, &err, r) : -1;
+}
+
+static int restore(struct common_options *o, struct dataset_ref *dataset, Larder__V1__SnapshotSpec *snapshot)
+{
+	const char *given = o->path ? o->path + strspn(o->path, "/") : "";
+	size_t len = strlen(given);
+	struct copy_operand to;
+	char path[PATH_MAX];
+	int status = o->more[2] ? read_copy_operand(o, o->more[2], &to) : -1;
+
+	if (status >= 0)
+		return status;
+	while (len && given[len - 1] == '/')
+		len--;
+	if (len >= sizeof path)
+		return refuse("a path is too long");
+	(void)snprintf(path, sizeof path, "%.*s", (int)len, given);
+	Larder__V1__CopySpec copy = copy_spec(o, path, o->more[2] ? &to : NULL);
+	return run(o, dataset, &copy, snapshot);
+}
+
+static int snapshot(const struct command *self, int argc, char **argv)
+{
+	Larder__V1__SnapshotSpec spec = LARDER__V1__SNAPSHOT_SPEC__INIT;
+	struct copy_operand of = {0};
+	const struct action *a = NULL;
+	struct common_options o;
+	struct err err = {0};
+	int r, status = common_options_read(self, argc, argv, 1, 4, &o);
+
+	if (status >= 0)
+		return status;
+	if ((r = find_action(&o, &a, &err)) != 0)
+		return command_fail(EXIT_USAGE, &err, r);
+	bool creates = a->action == LARDER__V1__SNAPSHOT_SPEC__ACTION__CREATE;
+	status = creates ? read_copy_operand(&o, o.more[0], &of) : read_dataset(&o, o.more[0], &of.ref);
+	if (status >= 0)
+		return status;
+	spec.action = a->action;
+	spec.name = text_field(o.more[1]);
+	spec.policy = text_field(o.policy);
+	spec.path = of.path;
+	spec.confirmed = o.yes;
+	return a->restores ? restore(&o, &of.ref, &spec) : run(&o, &of.ref, NULL, &spec);
+}
+
+const struct command snapshot_command = {
+	"snapshot", "ACTION DATASET [NAME]",
+	"back files up, and bring them back: create, list, verify, delete, restore", snapshot, snapshot_option_specs, SNAPSHOT_OPTIONS};

@@ -1,0 +1,18 @@
+/*
+ * copy_text - what copies, undeletes and the jobs on snapshots print for people.
+ */
+#ifndef CLI_COMMANDS_COPY_TEXT_H
+#define CLI_COMMANDS_COPY_TEXT_H
+
+#include "api/larder/v1/types.pb-c.h"
+
+/* Prints the bytes and requests that the job expects on standard error. @p has its `copy`. */
+void copy_print_plan(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgress *p);
+
+/* Prints the result on standard output. */
+void copy_print_end(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgress *p);
+
+/* Prints a table of the snapshots in @p on standard output. */
+void copy_print_snapshots(const Larder__V1__JobProgress *p);
+
+#endif

@@ -1,0 +1,21 @@
+/*
+ * moment - points in time as people type and read them, in the local time zone unless they name another.
+ */
+#ifndef CLI_MOMENT_H
+#define CLI_MOMENT_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/base/err.h"
+
+#define MOMENT_TEXT_BYTES 32
+
+/* Parses "10m ago", "1h30m ago", "2 days ago" or "2027-01-04 15:04[:05[.123]]". The last may have a T in place of the space, and
+ * end in Z or an offset. *ret is in nanoseconds since 1970, and positive. 0, or -EINVAL with a message. */
+MUST_CHECK int moment_parse(const char *text, int64_t now_ns, int64_t *ret, struct err *err);
+
+/* With @is_exact it has milliseconds, rounded up, so that moment_parse() gives no earlier time. Returns @out. */
+const char *moment_format(int64_t ns, bool is_exact, char out[MOMENT_TEXT_BYTES]);
+
+#endif
