@@ -9,6 +9,7 @@
 #include "cache-node/job/file_queue.h"
 #include "cache-node/snapshot/index_file.h"
 #include "cache-node/tree/restore.h"
+#include "common/namespace/paths.h"
 
 struct copy_item {
 	const char *path; /* at or below CopySpec.from */
@@ -72,8 +73,5 @@ MUST_CHECK int index_origin_prepare(struct index_origin *o, struct err *err);
 
 /* Frees what @o holds. */
 void index_origin_done(struct index_origin *o);
-
-/* Whether @path is @directory or lies below it. */
-bool path_is_within(const char *path, const char *directory);
 
 #endif

@@ -2,11 +2,12 @@
 
 #include "cache-node/datasets/sync_mode.h"
 #include "cache-node/datasets/writable.h"
-#include "cache-node/job/copy_origin.h"
 #include "common/base/escape.h"
 #include "common/base/mem.h"
+#include "common/manifest/key.h"
 #include "common/manifest/name.h"
 #include "common/message.h"
+#include "common/namespace/paths.h"
 
 enum { LISTING_ENDS = 1 };
 

@@ -8,13 +8,6 @@ struct first_link {
 	uint64_t link, position;
 };
 
-bool path_is_within(const char *path, const char *directory)
-{
-	size_t len = strlen(directory);
-
-	return !len || (strncmp(path, directory, len) == 0 && (!path[len] || path[len] == '/'));
-}
-
 static struct index_origin *origin_of(struct copy_origin *o)
 {
 	return CONTAINER_OF(o, struct index_origin, base);

@@ -203,7 +203,7 @@ static void tell_schedule(const struct entry *e, const char *error)
 	if (d)
 		node_dataset_note_scheduled(d, e->job->spec->snapshot, error);
 	if (error)
-		log_write(LOG_WARN, "a scheduled snapshot has failed", LOG_STR("dataset", (const char *)name), LOG_STR("error", error), NULL);
+		log_write(LOG_WARN, "a scheduled snapshot has failed", LOG_STR("dataset", e->job->spec->dataset), LOG_STR("namespace", e->job->spec->namespace_), LOG_STR("error", error), NULL);
 }
 
 static int64_t run_job(void *entry)

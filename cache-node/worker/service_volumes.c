@@ -9,6 +9,7 @@
 #include "cache-node/write/lost.h"
 #include "cache-node/write/size_limit.h"
 #include "common/base/mem.h"
+#include "common/message.h"
 
 #define LEFT_MAX 32u /* datasets that a reply to HandOver names */
 

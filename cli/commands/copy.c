@@ -8,6 +8,7 @@
 #include "cli/commands/job_watch.h"
 #include "cli/moment.h"
 #include "cli/names.h"
+#include "common/base/clock.h"
 #include "common/dataset/dataset.h"
 
 struct copy_operand {

@@ -57,6 +57,12 @@ def test_what_a_store_lacks_is_named(origin, folder, fault, step, code, remedy):
     assert not files_of(origin.root / "bucket")
 
 
+def test_a_dataset_without_a_way_to_undo_is_named_without_a_warning(origin, folder):
+    [report] = doctor(folder, writable(origin), code=0)
+    [step] = [step for step in report["steps"] if step["step"] == "undo"]
+    assert step["finding"] == "ok" and "cannot bring back" in step["detail"]
+
+
 @pytest.mark.parametrize("status", [200, 403])
 def test_the_queue_is_asked(folder, status):
     with FakeStore({"a": b"1"}, lambda r: r.headers["x-amz-target"] == "AmazonSQS.ReceiveMessage" and r.reply(status, "{}")) as store:

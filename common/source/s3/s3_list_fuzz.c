@@ -3,13 +3,17 @@
  * must give the same page.
  *
  * Decoders: common/source/s3/s3_list.c common/source/web/xml_scan.c common/source/s3/s3_error.c
+ * common/source/s3/s3_lifecycle.c
  */
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/base/attr.h"
+#include "common/base/mem.h"
+#include "common/source/s3/s3_lifecycle.h"
 #include "common/source/s3/s3_list.h"
 #include "common/source/s3/s3_error.h"
+#include "common/source/versions.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -32,6 +36,21 @@ static void try_error(const uint8_t *data, size_t size)
 		int code = s3_error_code((enum s3_request_kind)(i % 3), r.status, e.code, &retry);
 		CHECK(code < 0 && s3_error_words(&err, code, "label", "a/key", &r, &e) == code);
 	}
+}
+
+static void try_history(const uint8_t *data, size_t size)
+{
+	CLEANUP(free_str) char *text = mem_strndup(size ? (const char *)data : "", size);
+	CLEANUP(s3_list_free) struct s3_list *l = NULL;
+	struct s3_list_page page;
+
+	(void)!s3_lifecycle_expiry_days(text, "a/", &(uint32_t){0});
+	if (s3_list_new("a/", "", &l) < 0)
+		return;
+	s3_list_take_history(l);
+	if (s3_list_feed(l, data, size, NULL) == 0 && s3_list_finish(l, &page, NULL) == 0)
+		for (const struct source_version *v = page.versions; v && v < page.versions + page.version_count; v++)
+			CHECK(v->key_len > 0 && !memchr(v->key, '\0', v->key_len) && !memchr(v->id, '\0', v->id_len));
 }
 
 static bool same_entry(const struct source_entry *a, const struct source_entry *b)
@@ -88,5 +107,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		for (size_t i = 0; i < page.count; i++)
 			CHECK(!memchr(page.entries[i].key, '\0', page.entries[i].key_len));
 	try_error(data, size);
+	try_history(data, size);
 	return 0;
 }

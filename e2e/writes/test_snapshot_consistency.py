@@ -1,0 +1,132 @@
+"""Snapshots and consistent copies beside writers: each is a state that existed, or an error."""
+import concurrent.futures
+import contextlib
+import os
+import sqlite3
+import threading
+import time
+
+import pytest
+from test_snapshots import document, snapshot
+
+from harness import wait_for
+from snapshots import LARGE
+from writable import flush
+
+ROUNDS = 3
+
+
+@contextlib.contextmanager
+def repeating(step, pause=0.02):
+    """Calls @step with 1, 2, ... on another thread, with a pause in which its files are still."""
+    stop, steps = threading.Event(), [0]
+
+    def run():
+        while not stop.wait(pause):
+            step(steps[0] + 1)
+            steps[0] += 1
+
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        running = pool.submit(run)
+        try:
+            wait_for("the writer to begin", lambda: steps[0] or running.done())
+            yield
+        finally:
+            stop.set()
+        running.result()
+
+
+def states(instance):
+    """Takes states of /a in both ways, and yields their copies."""
+    for i in range(ROUNDS):
+        snapshot(instance, "create", "data:/a", f"s{i}")
+        snapshot(instance, "restore", "data", f"s{i}", f"data:/restored-{i}")
+        yield instance.mount / f"restored-{i}"
+    instance.cli("cp", "-r", "--consistent", "data:/a", "data:/copy", check=0)
+    yield instance.mount / "copy"
+
+
+@pytest.mark.parametrize("mode", ["Scratch", "WriteBack"])
+def test_logs_that_grow_in_turn_are_from_one_moment(origin, instance, mode):
+    root = instance.start(document(origin, mode)).mount
+    for i in range(8):
+        (root / f"a/{i}").mkdir(parents=True)
+    with contextlib.ExitStack() as stack:
+        logs = [stack.enter_context(open(root / f"a/{i % 8}/{i}", "ab", buffering=0)) for i in range(64)]
+
+        def append(number):
+            for log in logs:
+                log.write(number.to_bytes(8))
+                os.fsync(log.fileno())
+
+        with repeating(append, pause=0.3):
+            for state in states(instance):
+                contents = [(state / f"{i % 8}/{i}").read_bytes() for i in range(64)]
+                sizes = [len(content) for content in contents]
+                assert sizes == sorted(sizes, reverse=True) and sizes[0] - sizes[-1] <= 8 <= sizes[-1]
+                assert all(content == b"".join((n + 1).to_bytes(8) for n in range(len(content) // 8)) for content in contents)
+
+
+@pytest.mark.parametrize("journal", ["DELETE", "WAL"])
+def test_sqlite_keeps_its_sum(origin, instance, journal):
+    root = instance.start(document(origin)).mount
+    (root / "a").mkdir()
+    with contextlib.closing(sqlite3.connect(root / "a/db", check_same_thread=False)) as db:
+        db.execute(f"PRAGMA journal_mode={journal}")
+        db.execute("CREATE TABLE accounts (id INTEGER PRIMARY KEY, balance, padding)")
+        with db:
+            db.executemany("INSERT INTO accounts VALUES (?, 100, zeroblob(3000))", [(i,) for i in range(200)])
+
+        def transfer(number):
+            with db:
+                db.execute("UPDATE accounts SET balance = balance - 1 WHERE id = ?", (number % 200,))
+                db.execute("UPDATE accounts SET balance = balance + 1 WHERE id = ?", (number * 7 % 200,))
+
+        with repeating(transfer):
+            for state in states(instance):
+                with contextlib.closing(sqlite3.connect(state / "db")) as copy:
+                    assert copy.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
+                    assert copy.execute("SELECT count(*), sum(balance) FROM accounts").fetchone() == (200, 20_000)
+
+
+def test_a_file_that_moves_between_directories_is_in_exactly_one(origin, instance):
+    root = instance.start(document(origin)).mount
+    for i in range(20):
+        (root / f"a/{i}").mkdir(parents=True)
+    (root / "a/0/token").write_bytes(b"token")
+    with repeating(lambda n: os.rename(root / f"a/{(n - 1) % 20}/token", root / f"a/{n % 20}/token"), pause=0.1):
+        for state in states(instance):
+            assert [path.read_bytes() for path in state.glob("*/token")] == [b"token"]
+
+
+@pytest.mark.parametrize("mode", ["Scratch", "WriteBack", "WriteThrough"])
+def test_an_unfinished_rewrite_contributes_the_last_closed_version(origin, instance, mode):
+    root = instance.start(document(origin, mode)).mount
+    (root / "a").mkdir()
+    (root / "a/model").write_bytes(LARGE)
+    if mode != "Scratch":
+        flush(instance)
+    with open(root / "a/model", "wb", buffering=0) as f:
+        f.write(b"a fragment")
+        os.fsync(f.fileno()) if mode == "Scratch" else None
+        snapshot(instance, "create", "data:/a", "first")
+    snapshot(instance, "restore", "data", "first", "data:/b")
+    assert (root / "b/model").read_bytes() == (b"a fragment" if mode == "Scratch" else LARGE)
+
+
+def test_writes_after_the_moment_are_not_in_the_snapshot_and_do_not_wait(origin, instance):
+    root = instance.start(document(origin)).mount
+    (root / "a").mkdir()
+    for name in "edited", "deleted":
+        (root / "a" / name).write_bytes(LARGE)
+    origin.fault(match="/files/", status=503)
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        job = pool.submit(snapshot, instance, "create", "data:/a", "first")
+        wait_for("the moment", lambda: any(one["progress"]["captured"] for one in instance.json("jobs")["jobs"]) or time.sleep(0.05))
+        with open(root / "a/edited", "r+b") as f:
+            f.write(b"later")
+        (root / "a/deleted").unlink()
+        origin.heal()
+        job.result()
+    snapshot(instance, "restore", "data", "first", "data:/b")
+    assert [path.read_bytes() == LARGE for path in (root / "b").iterdir()] == [True, True]

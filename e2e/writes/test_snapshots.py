@@ -1,0 +1,292 @@
+"""larder snapshot with the method Copy: what it keeps, what it costs, and what failures and bad input leave."""
+import contextlib
+import json
+import os
+import shutil
+import subprocess
+
+import pytest
+from test_contract import source, start_store
+
+from harness import wait_for
+from snapshots import LARGE, dataset, describe, listed, make_tree, policy, s3, secret
+from writable import blobs, files_of, flush, restart_empty
+
+MODES = ["Scratch", "WriteBack", "WriteThrough"]
+
+
+def document(origin, mode="Scratch", **more):
+    for bucket in "bucket", "backups":
+        (origin.root / bucket).mkdir(exist_ok=True)
+    sources = {} if mode == "Scratch" else {"sources": [s3(origin.endpoint)]}
+    return dataset(**sources, write={"mode": mode}, snapshots=[policy(s3(origin.endpoint, "backups"), **more)])
+
+
+def snapshot(instance, *words, check=0):
+    return instance.cli("snapshot", *words, check=check)
+
+
+def counts(instance, *words):
+    found = json.loads(snapshot(instance, "--output=json", *words).stdout)["copy"]
+    return {name: int(count) for name, count in found.items() if int(count)}
+
+
+def stored(origin):
+    return files_of(origin.root / "backups")
+
+
+def write_parts(directory, count=40):
+    directory.mkdir()
+    for i in range(count):
+        (directory / f"part-{i:02}").write_bytes(bytes([i]) * 1000)
+
+
+def test_a_new_cluster_restores_everything_that_scratch_had(origin, instance):
+    root = instance.start(document(origin)).mount
+    make_tree(root / "a")
+    original = describe(root / "a")
+    done = snapshot(instance, "create", root / "a", "first")
+    assert done.stderr.startswith("saving 13 files, 6.0 MiB, in roughly ") and done.stdout.startswith("snapshot first: 13 files")
+    root = restart_empty(instance, document(origin))
+    assert listed(instance) == {"first": True} and "default/data:/a" in snapshot(instance, "list").stdout
+    assert "13 files, 6.0 MiB intact, 0 damaged" in snapshot(instance, "verify", "data", "first").stdout
+    snapshot(instance, "restore", "data", "first", "data:/new/b")
+    assert describe(root / "new/b") == original
+    assert os.path.samefile(root / "new/b/large", root / "new/b/private/second-name")
+    snapshot(instance, "restore", "data", "first")
+    assert describe(root / "a") == original
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_a_snapshot_is_plain_objects_and_its_deletion_leaves_only_what_others_put_there(origin, instance, mode):
+    root = instance.start(document(origin, mode)).mount
+    make_tree(root / "a", mode == "Scratch")
+    original = describe(root / "a", is_exact=False)
+    snapshot(instance, "create", "data:/a", "first")
+    header, *entries = map(json.loads, stored(origin)["first/index.jsonl"].splitlines())
+    assert header["version"] == 1 and header["entries"] == len(entries) == len(original) + 1
+    assert stored(origin)[f"first/{header['attempt']}/files/large"] == LARGE
+
+    shutil.rmtree(root / "a")
+    snapshot(instance, "restore", "data", "first")
+    assert describe(root / "a", is_exact=False) == original
+    assert (root / "a/private/key").stat().st_mode & 0o777 == 0o600
+    (origin.root / "backups/first/notes").write_bytes(b"somebody else's")
+    snapshot(instance, "delete", "data", "first")
+    assert list(stored(origin)) == ["first/notes"] and not listed(instance)
+    shutil.rmtree(root / "a")
+    flush(instance) if mode != "Scratch" else None
+    wait_for("the staged data to be freed", lambda: not blobs(instance), 60)
+
+
+def test_the_store_copies_stored_files_within_the_estimate(origin, instance):
+    for i in range(20):
+        origin.put(f"a/{i}", LARGE[:1000 * (i + 1)])
+    instance.start(document(origin, "WriteBack"))
+    describe(instance.mount / "a")
+    origin.reset()
+    found = counts(instance, "create", "data:/a", "first")
+    assert found["in_store"] == found["planned_in_store"] == 20 and "bytes_through_node" not in found
+    assert found["planned_requests"] / 2 <= origin.stats()["requests"] <= found["planned_requests"] * 2
+
+
+def test_unchanged_files_come_from_the_snapshot_before_which_they_do_not_need(origin, instance):
+    root = instance.start(document(origin)).mount
+    for name in "same", "edited":
+        (root / name).write_bytes(LARGE)
+    snapshot(instance, "create", "data", "first")
+    with open(root / "edited", "r+b") as f:
+        f.write(b"new")
+    original = describe(root)
+    found = counts(instance, "create", "data", "second")
+    assert (found["reused"], found["through_node"]) == (1, 1)
+    snapshot(instance, "delete", "data", "first")
+    snapshot(instance, "restore", "data", "second", "data:/b")
+    assert describe(root / "b") == original
+
+
+def test_a_restore_replaces_nothing_and_can_take_one_path(origin, instance):
+    root = instance.start(document(origin)).mount
+    make_tree(root / "a")
+    snapshot(instance, "create", "data:/a", "first")
+    (root / "a/private/key").write_bytes(b"newer and longer")
+    (root / "a/nothing").unlink()
+    assert "/a/private/key exists and differs" in snapshot(instance, "restore", "data", "first", check=3).stderr
+    assert (root / "a/private/key").read_bytes() == b"newer and longer" and (root / "a/nothing").exists()
+    snapshot(instance, "restore", "data", "first", "data:/old-key", "--path", "private/key")
+    assert (root / "old-key").read_bytes() == b"secret"
+    assert 'has no "missing"' in snapshot(instance, "restore", "data", "first", "--path", "missing", check=1).stderr
+
+
+def test_a_snapshot_can_be_mounted(origin, instance):
+    root = instance.start(document(origin)).mount
+    make_tree(root / "a")
+    (root / "a/pipe").unlink()
+    original = describe(root / "a", is_exact=False)
+    snapshot(instance, "create", "data:/a", "first")
+    root = restart_empty(instance, dataset(sources=[{**s3(origin.endpoint, "backups"), "snapshot": "first"}]))
+    assert describe(root, is_exact=False) == original
+    instance.down()
+    wrong = instance.try_up(dataset("other", sources=[{**s3(origin.endpoint, "backups"), "snapshot": "second"}]))
+    assert wrong.returncode and "second" in wrong.stderr
+
+
+def test_a_read_only_dataset_has_snapshots_too(origin, instance):
+    origin.put("a/b", LARGE)
+    (origin.root / "backups").mkdir()
+    instance.start(dataset(sources=[s3(origin.endpoint)], snapshots=[policy(s3(origin.endpoint, "backups"))]) +
+                   dataset("work", write={"mode": "Scratch"}))
+    snapshot(instance, "create", "data", "first")
+    assert "read-only" in snapshot(instance, "restore", "data", "first", check=1).stderr
+    snapshot(instance, "restore", "data", "first", "work:/")
+    assert subprocess.check_output(instance.command_of("cat", "work:/a/b")) == LARGE
+
+
+def test_a_changed_or_missing_object_is_named_and_never_restored(origin, instance):
+    root = instance.start(document(origin)).mount
+    write_parts(root / "a", 3)
+    (root / "a/_SUCCESS").touch()
+    snapshot(instance, "create", "data:/a", "first")
+    [files] = origin.root.glob("backups/first/*/files")
+    (files / "part-00").unlink()
+    (files / "part-01").write_bytes(b"x" * 1000)
+    for words in ("verify", "data", "first"), ("restore", "data", "first", "data:/b"):
+        errors = snapshot(instance, *words, check=3).stderr
+        assert "/part-00: " in errors and "/part-01: " in errors and "part-02" not in errors
+    assert list(files_of(root / "b")) in (["part-02"], ["part-02", "_SUCCESS"], ["_SUCCESS", "part-02"])
+
+
+@pytest.mark.parametrize("change", [{"path": "../outside"}, {"path": "/absolute"}, {"key": "../other/secret"}, {"key": "elsewhere"},
+                                    {"size": -1}, {"type": "door"}, "cut", "newer"], ids=str)
+def test_a_bad_index_restores_nothing(origin, instance, change):
+    root = instance.start(document(origin)).mount
+    write_parts(root / "a", 3)
+    snapshot(instance, "create", "data:/a", "first")
+    index = origin.root / "backups/first/index.jsonl"
+    lines = list(map(json.loads, index.read_text().splitlines()))
+    if change == "cut":
+        lines.pop()
+    elif change == "newer":
+        lines[0]["version"] = 2
+    else:
+        lines[-1].update(change)
+    index.write_text("".join(json.dumps(line) + "\n" for line in lines))
+    assert "index" in snapshot(instance, "restore", "data", "first", "data:/b", check=1).stderr
+    assert os.listdir(root) == ["a"]
+
+
+@pytest.mark.parametrize("at", ["files/part-20", "index.jsonl"])
+@pytest.mark.parametrize("how", ["interrupt", "kill"])
+def test_an_interrupted_snapshot_does_not_exist_and_can_be_repeated(origin, instance, how, at):
+    root = instance.start(document(origin)).mount
+    write_parts(root / "a")
+    origin.fault(match=at, status=503)
+    with subprocess.Popen(instance.command_of("snapshot", "create", "data:/a", "first"), stderr=subprocess.DEVNULL) as job:
+        wait_for("the other files", lambda: len(list(origin.root.glob("backups/first/*/files/part-*"))) >= 39 + (at == "index.jsonl"))
+        instance.kill_worker() if how == "kill" else job.terminate()
+    wait_for("the job to stop", lambda: (done := instance.cli("jobs")).returncode == 0 and "running" not in done.stdout, 90)
+    origin.heal()
+    assert listed(instance) == {"first": False}
+    snapshot(instance, "restore", "data", "first", "data:/b", check=1)
+    snapshot(instance, "create", "data:/a", "first")
+    assert listed(instance) == {"first": True} and len(stored(origin)) == 42
+    snapshot(instance, "restore", "data", "first", "data:/b")
+    assert describe(root / "b") == describe(root / "a")
+
+
+def test_an_interrupted_deletion_leaves_no_snapshot_and_can_be_repeated(origin, instance):
+    write_parts(instance.start(document(origin)).mount / "a")
+    snapshot(instance, "create", "data:/a", "first")
+    for match in "?delete", "files/part-20":
+        origin.fault(match=match, status=403, code="AccessDenied")
+    snapshot(instance, "delete", "data", "first", check=1)
+    assert listed(instance) == {"first": False}
+    origin.heal()
+    snapshot(instance, "delete", "data", "first")
+    assert not stored(origin)
+
+
+def test_a_refused_file_fails_the_snapshot(origin, instance):
+    write_parts(instance.start(document(origin)).mount / "a")
+    origin.fault(match="PUT backups/first/", status=403, code="AccessDenied", every=20)
+    assert "cannot save /a/part-" in snapshot(instance, "create", "data:/a", "first", check=1).stderr
+    origin.heal()
+    assert not any(listed(instance).values())
+
+
+def test_mistakes_are_named_and_write_nothing(origin, instance):
+    root = instance.start(document(origin, maxBytes="5Mi") + dataset("plain", write={"mode": "Scratch"})).mount / "data"
+    (root / "a").mkdir()
+    (root / "a/large").write_bytes(LARGE)
+    snapshot(instance, "create", "data:/a", "first")
+    before = stored(origin)
+    for words, message in [(("create", "data:/a", "first"), "exists already"), (("create", "data:/a", "second"), "maxBytes is 5.0 MiB"),
+                           (("create", "data:/a", "../x"), "not the name"), (("create", "data:/a", "x" * 129), "not the name"),
+                           (("create", "data:/missing", "x"), "missing"), (("create", "data:/a/large", "x"), "not a directory"),
+                           (("create", "plain", "x"), "add spec.snapshots"), (("create", "data", "x", "--policy=y"), "no policy"),
+                           (("create", "data"), "usage"), (("remove", "data", "first"), "not one of"),
+                           (("delete", "data", "second"), "no snapshot second"), (("delete", "data", ""), "not the name"),
+                           (("restore", "data", "second"), "no snapshot second"), (("restore", "data", "first", "other:/"), "other")]:
+        done = snapshot(instance, *words, check=None)
+        assert done.returncode in (1, 2) and message in done.stderr, (words, done.stderr)
+    assert stored(origin) == before
+
+
+def test_a_destination_inside_a_writable_dataset_is_refused(origin, instance):
+    assert "overlaps" in instance.try_up(dataset(sources=[s3(origin.endpoint)], write={},
+                                                 snapshots=[policy(s3(origin.endpoint, prefix="backups/"))])).stderr
+    instance.start(document(origin) + dataset("other", sources=[s3(origin.endpoint, "backups")], write={}))
+    assert "overlaps the writable Dataset default/other" in snapshot(instance, "create", "data", "first", check=1).stderr
+
+
+def test_a_schedule_keeps_only_its_own_newest_and_reports_a_failure(origin, instance):
+    root = instance.start(document(origin)).mount
+    (root / "file").write_bytes(b"1")
+    snapshot(instance, "create", "data", "by-hand")
+
+    def run(schedule, **more):
+        """A schedule catches up with its last time, so each of these takes a snapshot at once."""
+        instance.edit(document(origin, schedule=schedule, keep=2, **more))
+
+    def scheduled():
+        return sorted(name for name, is_complete in listed(instance).items() if is_complete and name != "by-hand")
+
+    names = []
+    for schedule in "1 0 1 1 *", "2 0 1 1 *", "3 0 1 1 *":
+        run(schedule)
+        wait_for("its snapshot", lambda: scheduled() and scheduled()[-1] not in names)
+        names.append(scheduled()[-1])
+    wait_for("the oldest to be deleted", lambda: list(listed(instance)) == ["by-hand", *names[1:]])
+    assert instance.metric("larder_snapshot_schedule_failing") == 0
+
+    run("4 0 1 1 *", path="missing")
+    wait_for("the failure", lambda: instance.metric("larder_snapshot_schedule_failing") == 1)
+    assert "the scheduled snapshot of policy default has failed" in instance.cli("status").stdout
+    assert scheduled() == names[1:]
+
+
+@pytest.mark.parametrize("name", ["file", *(pytest.param(name, marks=pytest.mark.heavy)
+                                            for name in ("minio", "fake-gcs-server", "azurite", "hadoop"))])
+def test_every_writable_store_is_a_destination(instance, name):
+    with contextlib.ExitStack() as stack:
+        store = start_store(stack, name)
+        store.put("backups/kept", b"1")
+        if name == "file":
+            os.chmod(f"{store.url}/backups", 0o777)
+        if name == "hadoop":
+            store.call("PUT", "backups", "SETPERMISSION&permission=777")
+        destination = source(store, "backups")
+        keys = destination.pop("secret")
+        destination.update({"secretRef": {"name": "keys"}} if keys else {} if name == "file" else {"anonymous": True})
+        root = instance.start((secret("keys", keys) if keys else "") + dataset(write={"mode": "Scratch"}, snapshots=[policy(destination)])).mount
+        make_tree(root / "a")
+        (root / "a/several-parts").write_bytes(LARGE * 7)
+        for snapshot_name in "first", "second":
+            snapshot(instance, "create", "data:/a", snapshot_name)
+        snapshot(instance, "delete", "data", "first")
+        snapshot(instance, "verify", "data", "second")
+        snapshot(instance, "restore", "data", "second", "data:/b")
+        assert describe(root / "b") == describe(root / "a")
+        snapshot(instance, "delete", "data", "second")
+        assert not listed(instance)
+        assert name != "file" or os.listdir(f"{store.url}/backups") == ["kept"]

@@ -1,0 +1,202 @@
+"""larder undelete, the versions of a file, and snapshots by version ids, on a versioned bucket of MinIO."""
+import contextlib
+import datetime
+import itertools
+import json
+import os
+import shutil
+import time
+
+import pytest
+from test_contract import start_store
+from test_doctor import doctor
+
+from harness import wait_for
+from snapshots import LARGE, dataset, describe, listed, make_tree, policy, s3, secret
+from writable import flush, restart_empty
+
+pytestmark = pytest.mark.heavy
+BUCKET_NUMBERS = itertools.count()
+
+
+class Bucket:
+    def __init__(self, store):
+        self.store, self.s3, self.name = store, store.call, f"bucket-{next(BUCKET_NUMBERS)}"
+        self.s3.create_bucket(Bucket=self.name)
+
+    def keep_versions(self):
+        self.s3.put_bucket_versioning(Bucket=self.name, VersioningConfiguration={"Status": "Enabled"})
+        return self
+
+    def document(self, mode="WriteBack"):
+        return secret("keys", self.store.secret) + dataset(
+            sources=[s3(self.store.url, self.name, "data/", "keys")], **({"write": {"mode": mode}} if mode else {}),
+            snapshots=[policy(s3(self.store.url, self.name, "backups/", "keys"), method="Versions")])
+
+    def put(self, path, data):
+        return self.s3.put_object(Bucket=self.name, Key=f"data/{path}", Body=data).get("VersionId")
+
+    def get(self, path):
+        return self.s3.get_object(Bucket=self.name, Key=f"data/{path}")["Body"].read()
+
+    def delete(self, path, **version):
+        self.s3.delete_object(Bucket=self.name, Key=f"data/{path}", **version)
+
+    def versions(self, prefix="data/"):
+        return {(v["Key"], v["VersionId"]) for v in self.s3.list_object_versions(Bucket=self.name, Prefix=prefix).get("Versions", [])}
+
+
+@pytest.fixture(scope="module")
+def minio():
+    with contextlib.ExitStack() as stack:
+        yield start_store(stack, "minio")
+
+
+@pytest.fixture
+def bucket(minio):
+    return Bucket(minio).keep_versions()
+
+
+def now():
+    """A time that differs from those of all earlier and later versions, which have milliseconds."""
+    start = time.time()
+    wait_for("the clock to advance", lambda: time.time() > start + 0.01)
+    return datetime.datetime.fromtimestamp(start + 0.005, datetime.UTC).isoformat()
+
+
+@pytest.mark.parametrize("mode", ["WriteBack", "WriteThrough"])
+def test_a_removed_tree_returns_beside_the_objects_of_another_writer(bucket, instance, mode):
+    root = instance.start(bucket.document(mode)).mount
+    make_tree(root / "a", is_scratch=False)
+    (root / "a/gone-before").write_bytes(b"1")
+    (root / "a-beside").write_bytes(b"1")
+    flush(instance)
+    (root / "a/gone-before").unlink()
+    flush(instance)
+    original, then = describe(root / "a", is_exact=False), now()
+    (root / "a/made-later").write_bytes(b"1")
+    flush(instance)
+    shutil.rmtree(root / "a")
+    (root / "a-beside").unlink()
+    flush(instance)
+    bucket.put("a/theirs", b"theirs")
+    before = bucket.versions()
+    assert not [key for key, _ in before if key.endswith("/")]  # MinIO keeps no versions of directory markers
+    del original["private/empty"]
+
+    done = instance.cli("undelete", root / "a", "--at", then, check=0)
+    assert done.stderr.startswith("restoring 7 files, 3.0 MiB; the store copies")
+    flush(instance)
+    assert bucket.versions() > before
+    root = restart_empty(instance, bucket.document(mode))
+    assert describe(root / "a", is_exact=False) == {**original, "theirs": (0o100000, b"theirs")} and not (root / "a-beside").exists()
+    key = (root / "a/private/key").stat()
+    assert (key.st_mode & 0o777, key.st_uid) == (0o600, 1234)
+    before = bucket.versions()
+    instance.cli("undelete", "data:/a", "--at", then, check=0)
+    flush(instance)
+    assert bucket.versions() == before
+
+
+def test_a_deletion_that_is_not_uploaded_yet_is_undone(bucket, instance):
+    bucket.put("a/model", LARGE)
+    root, then = instance.start(bucket.document()).mount, now()
+    shutil.rmtree(root / "a")
+    instance.cli("undelete", "data:/a", "--at", then, check=0)
+    flush(instance)
+    assert bucket.get("a/model") == (root / "a/model").read_bytes() == LARGE
+
+
+def test_an_overwritten_file_returns_only_under_another_name(bucket, instance):
+    ids = [bucket.put("model", content) for content in (b"first", b"the second") if now()]
+    bucket.put("model-beside", b"1")
+    root = instance.start(bucket.document()).mount
+    _, newer, older = instance.cli("versions", root / "model", check=0).stdout.splitlines()
+    assert newer.endswith(f"{ids[1]}  latest") and older.endswith(ids[0])
+    assert "exists and differs" in instance.cli("undelete", "data:/model", "--at", older[:23], check=1).stderr
+    instance.cli("undelete", "data:/model", "--at", older[:23], "--to", "data:/old", check=0)
+    assert ((root / "model").read_bytes(), (root / "old").read_bytes()) == (b"the second", b"first")
+
+
+def test_a_file_that_was_overwritten_with_the_same_size_is_not_reported_as_restored(bucket, instance):
+    bucket.put("model", b"first")
+    then = now()
+    bucket.put("model", b"other")
+    instance.start(bucket.document())
+    assert "exists and differs" in instance.cli("undelete", "data:/model", "--at", then, check=1).stderr
+
+
+def test_the_files_of_a_read_only_dataset_return_into_another(bucket, instance):
+    bucket.put("a/model", LARGE)
+    then = now()
+    bucket.delete("a/model")
+    root = instance.start(bucket.document(None) + dataset("work", write={"mode": "Scratch"})).mount
+    assert [v["deleted"] for v in instance.json("versions", "data:/a/model")["versions"]] == [True, False]
+    instance.cli("undelete", "data:/a", "--at", then, "--to", "work:/b", check=0)
+    assert (root / "work/b/model").read_bytes() == LARGE
+
+
+def test_a_checkpoint_that_was_incomplete_then_is_skipped(bucket, instance):
+    paths = ["run/step-1/weights", "run/.larder-incomplete-step-2", "run/step-2/half"]
+    for path in paths:
+        bucket.put(path, b"1")
+    then = now()
+    for path in paths:
+        bucket.delete(path)
+    root = instance.start(bucket.document()).mount
+    assert "had not ended" in instance.cli("undelete", "data:/run/step-2", "--at", then, check=1).stderr
+    assert "skipped 1 checkpoint" in instance.cli("undelete", "data:/run", "--at", then, check=0).stderr
+    assert list(describe(root / "run")) == ["step-1", "step-1/weights"]
+
+
+def test_mistakes_are_named(minio, bucket, instance, folder):
+    plain = Bucket(minio)
+    plain.put("file", b"1")
+    bucket.put("file", b"1")
+    root = instance.start(bucket.document() + plain.document().split("---\n")[1].replace('"data"', '"plain"') + "---\n" +
+                          dataset("work", write={"mode": "Scratch"})).mount
+    for words, message in [(("data:/file",), "needs a time"), (("data:/file", "--at", "soon"), "is not a time"),
+                           (("data:/file", "--at", "2100-01-01 00:00"), "in the future"),
+                           (("data:/file", "--at", "2001-01-01 00:00"), "had nothing at /file"),
+                           (("plain:/file", "--at", "1s ago"), "keeps no versions"), (("work:/", "--at", "1s ago"), "not in an S3 bucket")]:
+        done = instance.cli("undelete", *words)
+        assert done.returncode in (1, 2) and message in done.stderr, (words, done.stderr)
+    assert "keeps no versions" in instance.cli("snapshot", "create", "plain", "first", check=1).stderr
+    assert not list((root / "work").iterdir())
+    [report] = doctor(folder, bucket.document(), code=0)
+    assert ["larder undelete can" in step["detail"] for step in report["steps"] if step["step"] == "undo"] == [True]
+
+
+def test_a_snapshot_by_versions_copies_only_what_has_none(minio, instance):
+    bucket = Bucket(minio)
+    bucket.put("a/before-versioning", b"old")
+    bucket.keep_versions()
+    version = bucket.put("a/model", LARGE)
+    bucket.s3.put_bucket_lifecycle_configuration(Bucket=bucket.name, LifecycleConfiguration={"Rules": [
+        {"ID": "old", "Status": "Enabled", "Filter": {"Prefix": "data/"}, "NoncurrentVersionExpiration": {"NoncurrentDays": 30}}]})
+    root = instance.start(bucket.document()).mount
+    with open(root / "a/log", "wb", buffering=0) as log:
+        log.write(b"so far")
+        os.fsync(log.fileno())
+        original = describe(root / "a", is_exact=False)
+        done = json.loads(instance.cli("snapshot", "create", "data:/a", "first", "-o", "json", check=0).stdout)
+    assert int(done["copy"]["versions"]) == 1 and done["snapshots"][0]["expiry_days"] == 30
+    assert int(done["snapshots"][0]["copied_bytes"]) == len(b"old" b"so far")
+    (root / "a/model").write_bytes(b"newer")
+    flush(instance)
+    instance.cli("snapshot", "restore", "data", "first", "data:/b", check=0)
+    assert describe(root / "b", is_exact=False) == original
+    flush(instance)
+
+    root = restart_empty(instance, bucket.document() + dataset("first", sources=[
+        {**s3(minio.url, bucket.name, "backups/", "keys"), "snapshot": "first"}]))
+    assert describe(root / "first", is_exact=False) == original
+    instance.cli("snapshot", "verify", "data", "first", check=0)
+    bucket.delete("a/model", VersionId=version)
+    for words in ("verify", "data", "first"), ("restore", "data", "first", "data:/c"):
+        assert version in instance.cli("snapshot", *words, check=3).stderr
+    assert not (root / "data/c/model").exists()
+    flush(instance)
+    before = bucket.versions()
+    instance.cli("snapshot", "delete", "data", "first", check=0)
+    assert bucket.versions() == before and not listed(instance)
