@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from harness import random_bytes, s3_dataset, wait_for
-from writable import flush, restart_empty, writable
+from writable import blobs, flush, restart_empty, writable
 
 DATA = random_bytes(3 << 20, 1)
 
@@ -63,6 +63,29 @@ def test_staged_files_share_their_data_but_not_later_writes(origin, instance):
     (instance.mount / "a/private/key").unlink()
     instance.kill_worker()
     assert describe(instance.mount / "b") == original
+
+
+@pytest.mark.parametrize("mode", ["Scratch", "WriteBack"])
+def test_copy_file_range_shares_staged_data(origin, instance, mode):
+    root = instance.start(writable(origin, mode)).mount
+    origin.fault(match="PUT", status=503)
+    (root / "a").write_bytes(DATA)
+    (root / "replaced").write_bytes(b"old")
+    with open(root / "a", "rb") as original, open(root / "b", "wb") as copy:
+        os.fsync(original.fileno())
+        assert [os.copy_file_range(original.fileno(), copy.fileno(), 1 << 30) for _ in range(2)] == [len(DATA), 0]
+        assert sum(blob.stat().st_blocks * 512 for blob in blobs(instance)) < 2 * len(DATA)
+        os.write(copy.fileno(), b"more")
+    subprocess.run(["cp", root / "a", root / "replaced"], check=True)
+    with open(root / "a", "r+b") as f:
+        f.write(b"changed")
+    (root / "a").unlink()
+    instance.kill_worker()
+    origin.heal()
+    if mode == "WriteBack":
+        flush(instance)
+    for place in [root] if mode == "Scratch" else [root, origin.root / "bucket"]:
+        assert (place / "b").read_bytes() == DATA + b"more" and (place / "replaced").read_bytes() == DATA
 
 
 def test_a_mode_that_only_the_store_knows_is_kept(origin, instance):

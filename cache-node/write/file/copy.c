@@ -6,8 +6,11 @@
 #include "cache-node/write/size_limit.h"
 #include "common/namespace/borrow.h"
 
-/* The file has no uncommitted writes, so the request takes the place of a write and its commit. */
-static int borrow(struct volume_file *f, const NsInode *original, uint64_t offset, uint64_t end)
+#define SHARED_BYTES_MIN (UINT64_C(1) << 20) /* a smaller file is written sooner than the masters answer */
+
+/* The file has no uncommitted writes, so the request takes the place of a write and its commit. It gets the first @end bytes of a
+ * stored original, or with an @end of 0 all of a staged one. */
+static int take_content(struct volume_file *f, const NsInode *original, uint64_t offset, uint64_t end)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	NsInode *entry = &(NsInode){NS_INIT(inode), .id = original->id, .version = original->version};
@@ -31,26 +34,34 @@ static int borrow(struct volume_file *f, const NsInode *original, uint64_t offse
 	return r ? -EIO : 0;
 }
 
+static bool can_borrow(struct volume *v, const NsInode *n, uint64_t offset, uint64_t len)
+{
+	return ns_format_has(v->format, NS_BORROWING) && volume_has_flat_keys(v) && !store_is_failing(v) &&
+	       offset < n->size && MIN(offset + len, n->size) >= SOURCE_PART_BYTES;
+}
+
+static bool can_share(const NsInode *n, uint64_t offset, uint64_t len)
+{
+	return !n->unfinished && !offset && len >= n->size && n->size >= SHARED_BYTES_MIN;
+}
+
 int volume_copy_range(struct volume_file *from, struct volume_file *to, uint64_t offset, uint64_t *len)
 {
 	struct volume *v = to->volume;
 
 	/* In WriteThrough, a call that changes the original would have to wait until the copy is closed. */
-	if (volume_spec(v)->write.mode == WRITE_THROUGH)
-		return -EOPNOTSUPP;
-	if (!ns_format_has(v->format, NS_BORROWING) || !volume_has_flat_keys(v) || store_is_failing(v) ||
-	    file_load(from) != 0 || file_load(to) != 0)
+	if (volume_spec(v)->write.mode == WRITE_THROUGH || file_load(from) != 0)
 		return -EOPNOTSUPP;
 	CLEANUP(content_unref) struct content *c = file_content(from);
 	const NsInode *n = c->reply->inode;
-	if (from->dirty_ns || !n->whole || offset >= n->size || file_size(to) != offset ||
-	    MIN(offset + *len, n->size) < SOURCE_PART_BYTES)
+	if (from->dirty_ns || !(n->whole ? can_borrow(v, n, offset, *len) : can_share(n, offset, *len)) ||
+	    file_load(to) != 0 || file_size(to) != offset)
 		return -EOPNOTSUPP;
 	*len = MIN(*len, n->size - offset);
 	if (volume_publish(to) != 0 ||
 	    size_limit_charge(to, offset, *len) != 0) /* a write then reports why */
 		return -EOPNOTSUPP;
-	return borrow(to, n, offset, offset + *len);
+	return take_content(to, n, offset, n->whole ? offset + *len : 0);
 }
 
 static bool is_unstored_copy(struct volume_file *f)
