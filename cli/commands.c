@@ -116,12 +116,19 @@ const struct option_spec status_option_specs[] = {
 	HELP_SPEC,
 };
 
-#define YES_SPEC {OPTION_YES, 0, "yes", NULL, "allow more than 10 GiB or 10,000 files"}
-#define FILES_AT_ONCE_SPEC {OPTION_CONCURRENCY, 0, "concurrency", "N", "files to copy at once (default: 32)"}
+#define YES_SPEC                                                                     \
+	{                                                                            \
+		OPTION_YES, 0, "yes", NULL, "allow more than 10 GiB or 10,000 files" \
+	}
+#define FILES_AT_ONCE_SPEC                                                                       \
+	{                                                                                        \
+		OPTION_CONCURRENCY, 0, "concurrency", "N", "files to copy at once (default: 32)" \
+	}
 
 const struct option_spec cp_option_specs[] = {
 	{OPTION_RECURSIVE, 'r', "recursive", NULL, "copy a directory with all that is in it"},
-	{OPTION_CONSISTENT, 0, "consistent", NULL, "copy a state that the directory had at one moment, while programs write to it"},
+	{OPTION_CONSISTENT, 0, "consistent", NULL,
+	 "copy a state that the directory had at one moment, while programs write to it"},
 	YES_SPEC,
 	FILES_AT_ONCE_SPEC,
 	INSTANCE_SPEC,
@@ -140,7 +147,8 @@ const struct option_spec undelete_option_specs[] = {
 };
 
 const struct option_spec snapshot_option_specs[] = {
-	{OPTION_POLICY, 0, "policy", "NAME", "the item of spec.snapshots to use (default: the first for create, otherwise any)"},
+	{OPTION_POLICY, 0, "policy", "NAME",
+	 "the item of spec.snapshots to use (default: the first for create, otherwise any)"},
 	{OPTION_PATH, 0, "path", "PATH", "restore only this file or directory of the snapshot"},
 	YES_SPEC,
 	FILES_AT_ONCE_SPEC,

@@ -33,7 +33,6 @@ int ls_command(const struct command *self, int argc, char **argv);
 int stat_command(const struct command *self, int argc, char **argv);
 int cat_command(const struct command *self, int argc, char **argv);
 int scrub_command(const struct command *self, int argc, char **argv);
-int cp_command(const struct command *self, int argc, char **argv);
 int flush_command(const struct command *self, int argc, char **argv);
 int pending_command(const struct command *self, int argc, char **argv);
 int drain_command(const struct command *self, int argc, char **argv);
@@ -41,7 +40,6 @@ int bench_command(const struct command *self, int argc, char **argv);
 int profile_command(const struct command *self, int argc, char **argv);
 int lost_command(const struct command *self, int argc, char **argv);
 int leftovers_command(const struct command *self, int argc, char **argv);
-int versions_command(const struct command *self, int argc, char **argv);
 int diff_command(const struct command *self, int argc, char **argv);
 int jobs_command(const struct command *self, int argc, char **argv);
 int job_command(const struct command *self, int argc, char **argv);
@@ -69,19 +67,19 @@ enum { COMMON_OPERANDS_MAX = 4 };
 
 /* What most commands take. */
 struct common_options {
-	const char *instance;    /* NULL: choose */
-	uint64_t bandwidth;      /* bytes a second; 0: no limit */
-	uint32_t concurrency;    /* files at once; 0: default */
-	const char *list;        /* file of paths, "-": standard input; NULL: none */
-	const char *cancel;      /* id of a job; NULL: none */
-	const char *masters;     /* "HOST:PORT,..."; NULL, as the next: not given */
-	const char *identity;    /* folder of certificate and key */
-	const char *state;       /* folder of a master; NULL: none */
-	const char *save;        /* file to write, "-": standard output; NULL: none */
-	const char *orphan;      /* id of staged data without an owner; NULL: none */
-	uint64_t bytes, seconds; /* of each step of a benchmark; 0: default */
-	const char *node;        /* NULL: this one */
-	const char *from;        /* id of a cluster; NULL: any */
+	const char *instance;                /* NULL: choose */
+	uint64_t bandwidth;                  /* bytes a second; 0: no limit */
+	uint32_t concurrency;                /* files at once; 0: default */
+	const char *list;                    /* file of paths, "-": standard input; NULL: none */
+	const char *cancel;                  /* id of a job; NULL: none */
+	const char *masters;                 /* "HOST:PORT,..."; NULL, as the next: not given */
+	const char *identity;                /* folder of certificate and key */
+	const char *state;                   /* folder of a master; NULL: none */
+	const char *save;                    /* file to write, "-": standard output; NULL: none */
+	const char *orphan;                  /* id of staged data without an owner; NULL: none */
+	uint64_t bytes, seconds;             /* of each step of a benchmark; 0: default */
+	const char *node;                    /* NULL: this one */
+	const char *from;                    /* id of a cluster; NULL: any */
 	const char *at, *to, *path, *policy; /* NULL: not given */
 	bool retry, discard, consistent;
 	bool cluster, detach, names_only, json, long_form, recursive, force, objects, conflicts, tasks, yes,
@@ -104,7 +102,7 @@ extern const struct option_spec upgrade_option_specs[], master_option_specs[];
 enum { UPGRADE_OPTIONS = 4, MASTER_OPTIONS = 6 };
 extern const struct option_spec cp_option_specs[], undelete_option_specs[], snapshot_option_specs[];
 enum { CP_OPTIONS = 7, UNDELETE_OPTIONS = 7, SNAPSHOT_OPTIONS = 7 };
-extern const struct command undelete_command, snapshot_command;
+extern const struct command cp_command, versions_command, undelete_command, snapshot_command;
 extern const struct option_spec tag_option_specs[];
 enum { TAG_OPTIONS = 5 };
 extern const struct command tag_command;

@@ -34,7 +34,8 @@ static int64_t take_unit(const char **at)
 	static const struct {
 		const char *name;
 		int64_t seconds;
-	} units[] = {{"seconds", 1}, {"minutes", 60}, {"mins", 60}, {"secs", 1}, {"hours", 3600}, {"days", 86400}, {"weeks", 604800}};
+	} units[] = {{"seconds", 1},  {"minutes", 60}, {"mins", 60},     {"secs", 1},
+		     {"hours", 3600}, {"days", 86400}, {"weeks", 604800}};
 	size_t len = strspn(*at, "abcdefghijklmnopqrstuvwxyz");
 
 	for (size_t i = 0; len && i < LENGTH(units); i++) {
@@ -69,9 +70,9 @@ static bool parse_relative(const char *at, int64_t now_ns, int64_t *ret)
 
 static bool take_date_and_time(const char **at, struct tm *tm, int64_t *ret_fraction_ns)
 {
-	if (!take_digits(at, 4, &tm->tm_year) || !take_char(at, "-") || !take_digits(at, 2, &tm->tm_mon) || !take_char(at, "-") ||
-	    !take_digits(at, 2, &tm->tm_mday) || !take_char(at, " Tt") || !take_digits(at, 2, &tm->tm_hour) || !take_char(at, ":") ||
-	    !take_digits(at, 2, &tm->tm_min))
+	if (!take_digits(at, 4, &tm->tm_year) || !take_char(at, "-") || !take_digits(at, 2, &tm->tm_mon) ||
+	    !take_char(at, "-") || !take_digits(at, 2, &tm->tm_mday) || !take_char(at, " Tt") ||
+	    !take_digits(at, 2, &tm->tm_hour) || !take_char(at, ":") || !take_digits(at, 2, &tm->tm_min))
 		return false;
 	tm->tm_year -= 1900;
 	tm->tm_mon--;
@@ -105,8 +106,8 @@ static bool parse_zone(const char *at, int *ret)
 
 static bool has_same_fields(const struct tm *a, const struct tm *b)
 {
-	return a->tm_year == b->tm_year && a->tm_mon == b->tm_mon && a->tm_mday == b->tm_mday && a->tm_hour == b->tm_hour &&
-	       a->tm_min == b->tm_min && a->tm_sec == b->tm_sec;
+	return a->tm_year == b->tm_year && a->tm_mon == b->tm_mon && a->tm_mday == b->tm_mday &&
+	       a->tm_hour == b->tm_hour && a->tm_min == b->tm_min && a->tm_sec == b->tm_sec;
 }
 
 /* Returns the number of times that the local clock showed @wanted: none in a gap of daylight saving time, two in an overlap. */
@@ -138,15 +139,20 @@ int moment_parse(const char *text, int64_t now_ns, int64_t *ret, struct err *err
 		return 0;
 	bool is_valid = take_date_and_time(&at, &wanted, &fraction_ns), has_zone = *at != '\0';
 	if (!is_valid || (has_zone && !parse_zone(at + (*at == ' '), &offset)))
-		return err_set(err, -EINVAL,
-			       "\"%.80s\" is not a time; write \"10m ago\", \"2027-01-04 15:04:05\" or 2027-01-04T15:04:05Z", text);
+		return err_set(
+			err, -EINVAL,
+			"\"%.80s\" is not a time; write \"10m ago\", \"2027-01-04 15:04:05\" or 2027-01-04T15:04:05Z",
+			text);
 	struct tm normalized = wanted;
 	time_t seconds = timegm(&normalized) - offset;
 	int count = !has_same_fields(&normalized, &wanted) ? 0 : has_zone ? 1 : find_local(&wanted, &seconds);
 	if (count == 2)
-		return err_set(err, -EINVAL, "the local clock showed %.80s twice; add the offset from UTC, like +01:00", text);
+		return err_set(err, -EINVAL,
+			       "the local clock showed %.80s twice; add the offset from UTC, like +01:00",
+			       text);
 	if (!count || seconds <= 0 || wanted.tm_year > YEAR_MAX - 1900)
-		return err_set(err, -EINVAL, "there is no such time as %.80s from 1970 to %d", text, YEAR_MAX);
+		return err_set(err, -EINVAL, "there is no such time as %.80s from 1970 to %d", text,
+			       YEAR_MAX);
 	*ret = seconds * NS_PER_S + fraction_ns;
 	return 0;
 }
@@ -156,7 +162,9 @@ const char *moment_format(int64_t ns, bool is_exact, char out[MOMENT_TEXT_BYTES]
 	int64_t ms = ns / NS_PER_MS + (is_exact && ns % NS_PER_MS > 0);
 	time_t seconds = (time_t)(ms / 1000);
 	struct tm tm;
-	size_t len = ns >= 0 && localtime_r(&seconds, &tm) ? strftime(out, MOMENT_TEXT_BYTES, "%Y-%m-%d %H:%M:%S", &tm) : 0;
+	size_t len = ns >= 0 && localtime_r(&seconds, &tm)
+			     ? strftime(out, MOMENT_TEXT_BYTES, "%Y-%m-%d %H:%M:%S", &tm)
+			     : 0;
 
 	if (!len)
 		memcpy(out, "-", 2);

@@ -98,7 +98,7 @@ static void try_source(struct run *run, const struct source_set *set, size_t i)
 					     .writes = spec->write.enabled ? &spec->write.defaults : NULL,
 					     .queue = spec->sync.queue,
 					     .caller = &caller,
-.has_snapshots = spec->snapshot_count != 0,
+					     .has_snapshots = spec->snapshot_count != 0,
 					     .gets_events = dataset_follows_events(spec)};
 	CLEANUP(source_free) struct source *source = NULL;
 	CLEANUP(source_free) struct source *queue = NULL;
@@ -140,8 +140,11 @@ static int try_sources(struct node_dataset *d, const struct source_caller *calle
 	if (!run)
 		return -ENOMEM;
 	if (!set->spec->source_count)
-		return err_set(err, -EINVAL, "a Scratch dataset has no store to check%s",
- set->spec->snapshot_count ? "" : "; without spec.snapshots, nothing can bring back its deleted files");
+		return err_set(
+			err, -EINVAL, "a Scratch dataset has no store to check%s",
+			set->spec->snapshot_count
+				? ""
+				: "; without spec.snapshots, nothing can bring back its deleted files");
 	run->dataset = d;
 	run->client = caller;
 	for (size_t i = 0; i < set->spec->source_count; i++) {

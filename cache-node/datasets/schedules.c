@@ -14,10 +14,10 @@
 #include "common/base/mem.h"
 #include "common/message.h"
 
-#define TRIES_MAX       3u /* for one time in the schedule, since each may copy everything */
-#define FIRST_RETRY_NS  (60 * NS_PER_S)
-#define RETRY_FACTOR    10
-#define CHECK_MAX_NS    (600 * NS_PER_S) /* for a wall clock that was set, and a node that has taken over */
+#define TRIES_MAX      3u /* for one time in the schedule, since each may copy everything */
+#define FIRST_RETRY_NS (60 * NS_PER_S)
+#define RETRY_FACTOR   10
+#define CHECK_MAX_NS   (600 * NS_PER_S) /* for a wall clock that was set, and a node that has taken over */
 
 struct schedule {
 	const struct snapshot_policy *policy; /* of the spec that the rest is about */
@@ -95,7 +95,8 @@ static void note_end(struct node_dataset *d, struct schedule *s, const char *err
 	schedules_of(d)->due_ns = TASK_NOW;
 }
 
-void node_dataset_note_scheduled(struct node_dataset *d, const Larder__V1__SnapshotSpec *job, const char *error)
+void node_dataset_note_scheduled(struct node_dataset *d, const Larder__V1__SnapshotSpec *job,
+				 const char *error)
 {
 	LOCK_GUARD(&d->lock);
 	struct schedule *s = find(d, job->policy);
@@ -106,7 +107,8 @@ void node_dataset_note_scheduled(struct node_dataset *d, const Larder__V1__Snaps
 }
 
 /* Datasets and clusters that share a destination get different names. node_dataset.lock is not held. */
-static int start_job(struct node_dataset *d, const struct snapshot_policy *policy, int64_t time_s, struct err *err)
+static int start_job(struct node_dataset *d, const struct snapshot_policy *policy, int64_t time_s,
+		     struct err *err)
 {
 	Larder__V1__JobSpec job = LARDER__V1__JOB_SPEC__INIT;
 	Larder__V1__SnapshotSpec spec = LARDER__V1__SNAPSHOT_SPEC__INIT;
@@ -116,7 +118,8 @@ static int start_job(struct node_dataset *d, const struct snapshot_policy *polic
 	node_dataset_origin(d, origin);
 	if (gmtime_r(&(time_t){time_s}, &tm))
 		(void)strftime(date, sizeof date, "%Y%m%d-%H%M", &tm);
-	(void)snprintf(name, sizeof name, "%s-%s-%08" PRIx32, policy->name, date, crc32c(0, origin, strlen(origin)));
+	(void)snprintf(name, sizeof name, "%s-%s-%08" PRIx32, policy->name, date,
+		       crc32c(0, origin, strlen(origin)));
 	spec.action = LARDER__V1__SNAPSHOT_SPEC__ACTION__CREATE;
 	spec.name = name;
 	spec.policy = policy->name;
@@ -133,7 +136,8 @@ static int start_job(struct node_dataset *d, const struct snapshot_policy *polic
 static int64_t advance(struct node_dataset *d, struct schedule *s)
 {
 	const struct snapshot_policy *policy = s->policy;
-	int64_t now_ns = clock_wall_ns(), next_s = INT32_MAX, time_s = cron_previous(policy->schedule, now_ns / NS_PER_S);
+	int64_t now_ns = clock_wall_ns(), next_s = INT32_MAX,
+		time_s = cron_previous(policy->schedule, now_ns / NS_PER_S);
 	struct err err = {0};
 
 	if (!s->is_running && (time_s > s->time_s || (s->retry_ns && s->retry_ns <= clock_mono_ns()))) {
@@ -190,7 +194,8 @@ void schedules_report(const struct node_dataset *d, Larder__V1__DatasetStatus *s
 {
 	const struct schedule *items = schedules_of(d)->items;
 
-	status->schedules = items ? mem_calloc(SNAPSHOT_POLICIES_MAX, sizeof(Larder__V1__ScheduleStatus *)) : NULL;
+	status->schedules =
+		items ? mem_calloc(SNAPSHOT_POLICIES_MAX, sizeof(Larder__V1__ScheduleStatus *)) : NULL;
 	for (const struct schedule *s = items; status->schedules && s < items + SNAPSHOT_POLICIES_MAX; s++) {
 		Larder__V1__ScheduleStatus m = LARDER__V1__SCHEDULE_STATUS__INIT;
 		char error[DATASET_ERROR_TEXT];
@@ -203,7 +208,9 @@ void schedules_report(const struct node_dataset *d, Larder__V1__DatasetStatus *s
 		if ((status->schedules[status->n_schedules] = message_copy(&m.base)))
 			status->n_schedules++;
 		if (*error)
-			dataset_status_warn(status, mem_printf("the scheduled snapshot of policy %s has failed: %s", m.policy, error));
+			dataset_status_warn(status,
+					    mem_printf("the scheduled snapshot of policy %s has failed: %s",
+						       m.policy, error));
 	}
 }
 
@@ -212,5 +219,8 @@ static void destroy(struct node_dataset *d)
 	(void)mem_free(schedules_of(d)->items);
 }
 
-const struct dataset_part schedules_part = {
-	.size = sizeof(struct schedules), .on_event = on_event, .due_ns = schedules_due_ns, .run = run_schedules, .destroy = destroy};
+const struct dataset_part schedules_part = {.size = sizeof(struct schedules),
+					    .on_event = on_event,
+					    .due_ns = schedules_due_ns,
+					    .run = run_schedules,
+					    .destroy = destroy};

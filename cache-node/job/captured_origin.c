@@ -25,8 +25,8 @@ struct filling {
 };
 
 /* The key of an entry is "c" and the number of its clone, or "f" and its fingerprint. */
-static int keep(void *origin, struct tree_content **content, struct snapshot_entry *e, char key[SOURCE_KEY_MAX],
-		enum copy_method *ret, struct err *err)
+static int keep(void *origin, struct tree_content **content, struct snapshot_entry *e,
+		char key[SOURCE_KEY_MAX], enum copy_method *ret, struct err *err)
 {
 	struct captured_origin *o = origin;
 	const struct content_info *info = tree_content_info(*content);
@@ -37,7 +37,8 @@ static int keep(void *origin, struct tree_content **content, struct snapshot_ent
 	if (!info->is_cloned)
 		return 0;
 	LOCK_GUARD(&o->lock);
-	struct tree_content **clones = mem_resize(o->clones, o->clone_count + 1, sizeof(struct tree_content *));
+	struct tree_content **clones =
+		mem_resize(o->clones, o->clone_count + 1, sizeof(struct tree_content *));
 	if (!clones)
 		return err_set(err, -ENOMEM, "out of memory");
 	(void)snprintf(key, SOURCE_KEY_MAX, "c%zx", o->clone_count);
@@ -46,7 +47,8 @@ static int keep(void *origin, struct tree_content **content, struct snapshot_ent
 	return 0;
 }
 
-static int reopen(struct file_tree *t, const char *path, uint64_t fingerprint, struct tree_content **ret, struct err *err)
+static int reopen(struct file_tree *t, const char *path, uint64_t fingerprint, struct tree_content **ret,
+		  struct err *err)
 {
 	struct tree_entry found = {0};
 	int r = tree_stat_committed(t, path, &found, err);
@@ -74,7 +76,9 @@ static int fill(void *filling, struct tree_draft *draft, struct err *err)
 		r = tree_content_copy_to(reopened ? reopened : o->clones[number], f->request->tree, draft,
 					 o->index.queue->request.cancel, err);
 	o->index.queue->bytes_read += r ? 0 : e->size;
-	return r == -ESTALE ? err_set(err, r, "it changed before it was copied; remove the copy, and start again") : r;
+	return r == -ESTALE
+		       ? err_set(err, r, "it changed before it was copied; remove the copy, and start again")
+		       : r;
 }
 
 static int restore(struct index_origin *o, struct entry_restore *q, enum copy_method *ret, struct err *err)
@@ -107,7 +111,8 @@ struct rebasing {
 static int add_with_directory(void *rebasing, const struct snapshot_entry *e, UNUSED uint64_t position)
 {
 	const struct rebasing *b = rebasing;
-	CLEANUP(free_str) char *path = mem_printf("%s%s%s", b->directory, *b->directory && *e->path ? "/" : "", e->path);
+	CLEANUP(free_str)
+	char *path = mem_printf("%s%s%s", b->directory, *b->directory && *e->path ? "/" : "", e->path);
 	struct snapshot_entry moved = *e;
 
 	moved.path = path;
@@ -118,7 +123,8 @@ static int capture(struct captured_origin *o, struct err *err)
 {
 	struct file_queue *q = o->index.queue;
 	const char *directory = q->request.spec->copy->from;
-	const struct securing_config config = {.queue = q, .tree = o->tree, .directory = directory, .save = keep, .ctx = o};
+	const struct securing_config config = {
+		.queue = q, .tree = o->tree, .directory = directory, .save = keep, .ctx = o};
 	CLEANUP(securing_free) struct securing *s = NULL;
 	CLEANUP(index_file_free) struct index_file *relative = NULL;
 	struct snapshot_header header;
@@ -128,7 +134,8 @@ static int capture(struct captured_origin *o, struct err *err)
 	    (r = index_file_new(q->request.temp_dir_fd, &o->index.entries, err)) != 0)
 		return r;
 	file_queue_reset_counts(q);
-	return index_file_each(relative, add_with_directory, &(struct rebasing){o->index.entries, directory, err}, err);
+	return index_file_each(relative, add_with_directory,
+			       &(struct rebasing){o->index.entries, directory, err}, err);
 }
 
 int captured_origin_open(struct file_queue *q, struct copy_origin **ret, struct err *err)
@@ -137,7 +144,8 @@ int captured_origin_open(struct file_queue *q, struct copy_origin **ret, struct 
 
 	if (!o)
 		return err_set(err, -ENOMEM, "out of memory");
-	o->index = (struct index_origin){.base = {.free = free_origin, .is_live = true}, .queue = q, .restore = restore};
+	o->index = (struct index_origin){
+		.base = {.free = free_origin, .is_live = true}, .queue = q, .restore = restore};
 	(void)pthread_mutex_init(&o->lock, NULL);
 	*ret = &o->index.base;
 	int r = tree_open(q->request.volumes, q->request.dataset, 0, 0, &o->tree, err);

@@ -41,7 +41,8 @@ bool copy_target_path(const struct copy_target *t, const char *path, char ret[VF
 	const char *rest = path + strlen(t->from);
 
 	rest += *rest == '/';
-	return snprintf(ret, VFS_PATH_MAX + 1, "%s%s%s", t->to, *t->to && *rest ? "/" : "", rest) <= (int)VFS_PATH_MAX;
+	return snprintf(ret, VFS_PATH_MAX + 1, "%s%s%s", t->to, *t->to && *rest ? "/" : "", rest) <=
+	       (int)VFS_PATH_MAX;
 }
 
 /* ---- copying ---- */
@@ -97,8 +98,8 @@ static bool is_commit_file(struct copy_job *j, const struct copy_item *item)
 {
 	char to[VFS_PATH_MAX + 1];
 
-	return item->type == VFS_FILE && strcmp(item->path, j->target.from) != 0 && copy_target_path(&j->target, item->path, to) &&
-	       tree_is_commit_file(j->target.tree, to);
+	return item->type == VFS_FILE && strcmp(item->path, j->target.from) != 0 &&
+	       copy_target_path(&j->target, item->path, to) && tree_is_commit_file(j->target.tree, to);
 }
 
 static int found_entry(UNUSED void *ctx, UNUSED const struct tree_attr *a)
@@ -138,7 +139,8 @@ static int copy_entry(void *job, const struct copy_item *item)
 		return copy_directory(j, item);
 	bool is_due = j->pass == PASS_TIMES
 			      ? item->type == VFS_DIR
-			      : item->type != VFS_DIR && item->is_late == (j->pass == PASS_LATE_FILES) && !is_commit_file(j, item);
+			      : item->type != VFS_DIR && item->is_late == (j->pass == PASS_LATE_FILES) &&
+					!is_commit_file(j, item);
 	r = is_due ? start(j, step_new(j, item)) : 0;
 	return r ? r : TREE_DESCEND;
 }
@@ -146,12 +148,14 @@ static int copy_entry(void *job, const struct copy_item *item)
 static int run_pass(struct copy_job *j, enum pass pass)
 {
 	j->pass = pass;
-	return file_queue_drain(j->queue, j->origin->walk(j->origin, &j->target, copy_entry, j, j->err), j->err);
+	return file_queue_drain(j->queue, j->origin->walk(j->origin, &j->target, copy_entry, j, j->err),
+				j->err);
 }
 
 static int compare_commit_files(const void *first, const void *second)
 {
-	const struct copy_item *a = &(*(struct step *const *)first)->item, *b = &(*(struct step *const *)second)->item;
+	const struct copy_item *a = &(*(struct step *const *)first)->item,
+			       *b = &(*(struct step *const *)second)->item;
 
 	return (a->mtime_ns > b->mtime_ns) - (a->mtime_ns < b->mtime_ns);
 }
@@ -162,7 +166,8 @@ static int copy_commit_files(struct copy_job *j)
 	struct err skipped = {0};
 	int r = 0;
 
-	(void)err_set(&skipped, -ECANCELED, "not copied, because it would mark an incomplete copy as complete");
+	(void)err_set(&skipped, -ECANCELED,
+		      "not copied, because it would mark an incomplete copy as complete");
 	if (j->commit_count)
 		qsort(j->commit_files, j->commit_count, sizeof(struct step *), compare_commit_files);
 	for (size_t i = 0; !r && i < j->commit_count; i++) {
@@ -180,8 +185,9 @@ static int note_commit_file(struct copy_job *j, const struct copy_item *item)
 {
 	if (j->commit_count == COMMIT_FILES_MAX)
 		return -EOVERFLOW;
-	struct step **files =
-		j->commit_count % 256 ? j->commit_files : mem_resize(j->commit_files, j->commit_count + 256, sizeof(struct step *));
+	struct step **files = j->commit_count % 256 ? j->commit_files
+						    : mem_resize(j->commit_files, j->commit_count + 256,
+								 sizeof(struct step *));
 	if (!files)
 		return -ENOMEM;
 	j->commit_files = files;
@@ -215,7 +221,9 @@ static int count_files(struct copy_job *j)
 	q->files = q->bytes = 0;
 	int r = j->origin->walk(j->origin, &j->target, count_entry, j, j->err);
 	if (r == -EOVERFLOW)
-		return err_set(j->err, r, "more than %u of the files are commit files; copy smaller directories", COMMIT_FILES_MAX);
+		return err_set(j->err, r,
+			       "more than %u of the files are commit files; copy smaller directories",
+			       COMMIT_FILES_MAX);
 	if (q->request.spec->snapshot) /* one GET for each */
 		q->counts.planned_requests += q->files;
 	return r ? r : file_queue_confirm(q, q->bytes, q->request.spec->copy->confirmed, j->err);
@@ -246,8 +254,9 @@ static int choose_target(struct copy_job *j, bool is_same_dataset)
 		return err_set(j->err, -ENAMETOOLONG, "the path of the copy is too long");
 	if (is_same_dataset && j->origin->is_live &&
 	    (path_is_within(t->to, spec->from) || (is_directory && path_is_within(spec->from, t->to))))
-		return err_set(j->err, -EINVAL, "/%.200s and /%.200s overlap; choose a destination outside the source", spec->from,
-			       t->to);
+		return err_set(j->err, -EINVAL,
+			       "/%.200s and /%.200s overlap; choose a destination outside the source",
+			       spec->from, t->to);
 	return 0;
 }
 
@@ -255,7 +264,7 @@ static int open_origin(struct copy_job *j)
 {
 	const Larder__V1__JobSpec *spec = j->queue->request.spec;
 
-	return (spec->snapshot          ? snapshot_origin_open
+	return (spec->snapshot           ? snapshot_origin_open
 		: spec->copy->at_ns      ? undelete_origin_open
 		: spec->copy->consistent ? captured_origin_open
 					 : tree_origin_open)(j->queue, &j->origin, j->err);
@@ -267,14 +276,18 @@ static int copy_all(struct copy_job *j, struct node_dataset *target)
 	int r = tree_open(q->volumes, target, 0, 0, &j->target.tree, j->err);
 
 	if (!r && !tree_is_writable(j->target.tree))
-		r = err_set(j->err, -EROFS, "%s is read-only; copy to a Dataset that has spec.write", node_dataset_name(target));
-	if (r || (r = open_origin(j)) != 0 || (r = choose_target(j, target == q->dataset)) != 0 || (r = count_files(j)) != 0 ||
-	    (r = tree_make_parents(j->target.tree, j->target.to, j->err)) != 0 || (r = run_pass(j, PASS_FILES)) != 0)
+		r = err_set(j->err, -EROFS, "%s is read-only; copy to a Dataset that has spec.write",
+			    node_dataset_name(target));
+	if (r || (r = open_origin(j)) != 0 || (r = choose_target(j, target == q->dataset)) != 0 ||
+	    (r = count_files(j)) != 0 || (r = tree_make_parents(j->target.tree, j->target.to, j->err)) != 0 ||
+	    (r = run_pass(j, PASS_FILES)) != 0)
 		return r;
 	if (j->has_late_files && (r = run_pass(j, PASS_LATE_FILES)) != 0)
 		return r;
 	r = copy_commit_files(j);
-	return !r && j->origin->set_times && j->target.is_new && !file_queue_has_failures(j->queue) ? run_pass(j, PASS_TIMES) : r;
+	return !r && j->origin->set_times && j->target.is_new && !file_queue_has_failures(j->queue)
+		       ? run_pass(j, PASS_TIMES)
+		       : r;
 }
 
 static int run(struct file_queue *queue, struct err *err)
@@ -286,7 +299,8 @@ static int run(struct file_queue *queue, struct err *err)
 	(void)snprintf(name, sizeof name, "%s/%s", spec->to_namespace, spec->to_dataset);
 	CLEANUP(datasets_unref)
 	struct node_dataset *target =
-		datasets_find(queue->request.datasets, *spec->to_dataset ? name : node_dataset_name(queue->request.dataset));
+		datasets_find(queue->request.datasets,
+			      *spec->to_dataset ? name : node_dataset_name(queue->request.dataset));
 	if (!target)
 		return err_set(err, -ENOENT, "there is no dataset %s on this node", name);
 	int r = copy_all(&j, target);

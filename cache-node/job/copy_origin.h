@@ -23,9 +23,9 @@ struct copy_item {
 
 struct copy_target {
 	struct file_tree *tree;
-	const char *from; /* CopySpec.from, */
+	const char *from;          /* CopySpec.from, */
 	char to[VFS_PATH_MAX + 1]; /* and the path of its copy */
-	bool is_new;      /* that directory was missing or empty */
+	bool is_new;               /* that directory was missing or empty */
 };
 
 /* Writes the path for the copy of @path. Returns false if that is too long. */
@@ -36,17 +36,19 @@ typedef int copy_visit_fn(void *ctx, const struct copy_item *item);
 
 struct copy_origin {
 	/* Visits the entries, each directory before those in it. */
-	int (*walk)(struct copy_origin *o, const struct copy_target *t, copy_visit_fn *visit, void *ctx, struct err *err);
+	int (*walk)(struct copy_origin *o, const struct copy_target *t, copy_visit_fn *visit, void *ctx,
+		    struct err *err);
 	/* Creates @to; from any thread. */
-	int (*copy)(struct copy_origin *o, const struct copy_target *t, const struct copy_item *item, const char *to,
-		    enum copy_method *ret, struct err *err);
+	int (*copy)(struct copy_origin *o, const struct copy_target *t, const struct copy_item *item,
+		    const char *to, enum copy_method *ret, struct err *err);
 	/* Gives the directory @to its times, after everything was copied; from any thread. May be NULL. */
-	int (*set_times)(struct copy_origin *o, const struct copy_target *t, const struct copy_item *item, const char *to,
-			 struct err *err);
+	int (*set_times)(struct copy_origin *o, const struct copy_target *t, const struct copy_item *item,
+			 const char *to, struct err *err);
 	void (*free)(struct copy_origin *o);
 	bool is_directory;
-	bool is_live;     /* it would see the copy, so the two must not overlap */
-	const char *home; /* the directory of the job's dataset that the paths are relative to; NULL: its root */
+	bool is_live; /* it would see the copy, so the two must not overlap */
+	const char
+		*home; /* the directory of the job's dataset that the paths are relative to; NULL: its root */
 };
 
 /* These open the origin that the spec of @q names. The caller frees *ret, also after an error, unless it is NULL. */
@@ -62,13 +64,14 @@ struct index_origin {
 	struct file_queue *queue;
 	struct index_file *entries; /* owned */
 	/* Completes @q, which has all but the content, and restores it. From any thread. */
-	int (*restore)(struct index_origin *o, struct entry_restore *q, enum copy_method *ret, struct err *err);
+	int (*restore)(struct index_origin *o, struct entry_restore *q, enum copy_method *ret,
+		       struct err *err);
 	bool (*skips)(struct index_origin *o, const char *path); /* may be NULL */
-	bool is_in_store; /* the store is expected to copy the files */
-	void *links;      /* private */
+	bool is_in_store;                                        /* the store is expected to copy the files */
+	void *links;                                             /* private */
 };
 
-/* Sets the functions of o->base but free(), once the entries are complete. -ENOENT without a message if none is at CopySpec.from. */
+/* Sets the functions of o->base but free(), once all entries are there. -ENOENT without a message if none is at CopySpec.from. */
 MUST_CHECK int index_origin_prepare(struct index_origin *o, struct err *err);
 
 /* Frees what @o holds. */

@@ -43,8 +43,11 @@ static void report(struct file_queue *q, bool is_over)
 		  : !q->failed     ? LARDER__V1__JOB_PROGRESS__STATE__COMPLETE
 		  : p.objects_done ? LARDER__V1__JOB_PROGRESS__STATE__PARTLY
 				   : LARDER__V1__JOB_PROGRESS__STATE__FAILED;
-	p.bytes_done = is_over && !q->failed && q->is_captured ? q->bytes : q->bytes_not_read + q->counts.bytes_through_node;
-	p.bytes_per_second = (uint64_t)((double)p.bytes_done * 1e9 / (double)(q->reported_ns - q->started_ns + 1));
+	p.bytes_done = is_over && !q->failed && q->is_captured
+			       ? q->bytes
+			       : q->bytes_not_read + q->counts.bytes_through_node;
+	p.bytes_per_second =
+		(uint64_t)((double)p.bytes_done * 1e9 / (double)(q->reported_ns - q->started_ns + 1));
 	if (q->is_counted) {
 		p.objects_total = MAX(q->files, p.objects_done + q->failed);
 		p.bytes_total = MAX(q->bytes, p.bytes_done);
@@ -132,7 +135,8 @@ static void run_step(void *ctx)
 	(void)pthread_cond_signal(&q->step_ended);
 }
 
-int file_queue_start(struct file_queue *q, const char *subject, file_step_fn *step, void *item, struct err *err)
+int file_queue_start(struct file_queue *q, const char *subject, file_step_fn *step, void *item,
+		     struct err *err)
 {
 	uint32_t at_once = q->request.spec->concurrency ? q->request.spec->concurrency : FILES_AT_ONCE;
 	int r = await_steps(q, at_once - 1, err);
@@ -196,15 +200,17 @@ int file_queue_confirm(struct file_queue *q, uint64_t bytes, bool is_confirmed, 
 
 	bytes_format(bytes, size);
 	if (!is_confirmed && (q->files > UNCONFIRMED_FILES || bytes > UNCONFIRMED_BYTES))
-		return err_set(err, -E2BIG,
-			       "this would copy %s files and %s, whose storage and requests may be billed; add --yes to go on",
-			       human_count(q->files, files), size);
+		return err_set(
+			err, -E2BIG,
+			"this would copy %s files and %s, whose storage and requests may be billed; add --yes to go on",
+			human_count(q->files, files), size);
 	q->is_counted = true;
 	report(q, false);
 	return 0;
 }
 
-int file_queue_run(const struct job_request *request, int (*run)(struct file_queue *queue, struct err *err), struct err *err)
+int file_queue_run(const struct job_request *request, int (*run)(struct file_queue *queue, struct err *err),
+		   struct err *err)
 {
 	struct file_queue *q = mem_calloc(1, sizeof *q);
 

@@ -37,7 +37,8 @@ struct file_queue {
 	Larder__V1__SnapshotInfo **snapshots; /* owned, as each is */
 	size_t snapshot_count;
 	struct queue_watcher {
-		int (*check)(void *ctx, struct err *err); /* with each report; an error ends the job. May be NULL */
+		int (*check)(void *ctx,
+			     struct err *err); /* with each report; an error ends the job. May be NULL */
 		void *ctx;
 	} watchers[2];
 
@@ -54,14 +55,16 @@ struct file_queue {
 };
 
 /* Runs @run with a new queue, which must be idle afterwards. After a success it reports the end. */
-MUST_CHECK int file_queue_run(const struct job_request *q, int (*run)(struct file_queue *queue, struct err *err), struct err *err);
+MUST_CHECK int file_queue_run(const struct job_request *q,
+			      int (*run)(struct file_queue *queue, struct err *err), struct err *err);
 
 /* Reports if that is due. Returns 0, or with a message -ECANCELED or the error of a step. */
 MUST_CHECK int file_queue_poll(struct file_queue *q, struct err *err);
 
 /* Waits for a free place, and runs @step on a task. Returns as file_queue_poll(), and after an error @step does not run. */
 typedef int file_step_fn(void *item, struct err *err);
-MUST_CHECK int file_queue_start(struct file_queue *q, const char *subject, file_step_fn *step, void *item, struct err *err);
+MUST_CHECK int file_queue_start(struct file_queue *q, const char *subject, file_step_fn *step, void *item,
+				struct err *err);
 
 /* Waits for all steps, and forgets their errors. Returns @status unless that is 0; else as file_queue_poll(). */
 MUST_CHECK int file_queue_drain(struct file_queue *q, int status, struct err *err);

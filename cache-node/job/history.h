@@ -1,5 +1,5 @@
 /*
- * history - the earlier versions of a dataset's files, in a versioned S3 bucket. Calls block, and return 0 or -errno with a message.
+ * history - the versions of a dataset's files in a versioned S3 bucket. Calls block, and return 0 or -errno with a message.
  */
 #ifndef CACHE_NODE_JOB_HISTORY_H
 #define CACHE_NODE_JOB_HISTORY_H
@@ -13,19 +13,21 @@
 struct history {
 	struct source_writer writer;
 	const struct dataset_source *source;
-	const char *mount_path;           /* of the source, without slashes at its ends */
+	const char *mount_path;          /* of the source, without slashes at its ends */
 	char key[MANIFEST_PATH_MAX + 2]; /* "" for the source's root */
 };
 
 /* -ERR_UNSUPPORTED if that store keeps no versions. @cancel may be NULL. */
-MUST_CHECK int history_open(struct node_dataset *d, const char *path, struct cancel_token *cancel, struct history *ret,
-			    struct err *err);
+MUST_CHECK int history_open(struct node_dataset *d, const char *path, struct cancel_token *cancel,
+			    struct history *ret, struct err *err);
 
 /* As source_each_version(), for exactly @key. @visit returns 0 or -errno. */
 MUST_CHECK int history_each_of_key(const struct history *h, const char *key,
-				   int (*visit)(void *ctx, const struct source_version *version), void *ctx, struct err *err);
+				   int (*visit)(void *ctx, const struct source_version *version), void *ctx,
+				   struct err *err);
 
 /* Lists the newest FILE_VERSIONS_MAX versions of the file at @path. The caller frees *ret with message_free(). */
-MUST_CHECK int history_of_file(struct node_dataset *d, const char *path, Larder__V1__FileVersionsReply **ret, struct err *err);
+MUST_CHECK int history_of_file(struct node_dataset *d, const char *path, Larder__V1__FileVersionsReply **ret,
+			       struct err *err);
 
 #endif

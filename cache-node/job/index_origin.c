@@ -21,10 +21,13 @@ static int compare_links(const void *first, const void *second)
 }
 
 /* Returns the first name of @e if @e is a later one, or else NULL. */
-static const struct first_link *find_first(const struct index_origin *o, const struct snapshot_entry *e, uint64_t position)
+static const struct first_link *find_first(const struct index_origin *o, const struct snapshot_entry *e,
+					   uint64_t position)
 {
 	const struct first_link *const *found =
-		e->link ? (const struct first_link *const *)tfind(&(struct first_link){e->link, 0}, &o->links, compare_links) : NULL;
+		e->link ? (const struct first_link *const *)tfind(&(struct first_link){e->link, 0}, &o->links,
+								  compare_links)
+			: NULL;
 
 	return found && (*found)->position != position ? *found : NULL;
 }
@@ -45,7 +48,9 @@ static int visit_entry(void *walk, const struct snapshot_entry *e, uint64_t posi
 {
 	const struct walk *w = walk;
 	const struct copy_item item = {.path = e->path,
-				       .type = S_ISDIR(e->mode) ? VFS_DIR : S_ISLNK(e->mode) ? VFS_SYMLINK : VFS_FILE,
+				       .type = S_ISDIR(e->mode)   ? VFS_DIR
+					       : S_ISLNK(e->mode) ? VFS_SYMLINK
+								  : VFS_FILE,
 				       .size = e->size,
 				       .mtime_ns = e->mtime_ns,
 				       .is_copied_in_store = w->origin->is_in_store && S_ISREG(e->mode),
@@ -56,13 +61,15 @@ static int visit_entry(void *walk, const struct snapshot_entry *e, uint64_t posi
 	return MIN(r, 0);
 }
 
-static int walk(struct copy_origin *o, UNUSED const struct copy_target *t, copy_visit_fn *visit, void *ctx, struct err *err)
+static int walk(struct copy_origin *o, UNUSED const struct copy_target *t, copy_visit_fn *visit, void *ctx,
+		struct err *err)
 {
-	return index_file_each(origin_of(o)->entries, visit_entry, &(struct walk){origin_of(o), visit, ctx, false}, err);
+	return index_file_each(origin_of(o)->entries, visit_entry,
+			       &(struct walk){origin_of(o), visit, ctx, false}, err);
 }
 
-static int copy(struct copy_origin *base, const struct copy_target *t, const struct copy_item *item, const char *to,
-		enum copy_method *ret, struct err *err)
+static int copy(struct copy_origin *base, const struct copy_target *t, const struct copy_item *item,
+		const char *to, enum copy_method *ret, struct err *err)
 {
 	struct index_origin *o = origin_of(base);
 	struct snapshot_entry e, other = {0};
@@ -71,7 +78,8 @@ static int copy(struct copy_origin *base, const struct copy_target *t, const str
 	int r = index_file_get(o->entries, item->position, &e, err);
 	const struct first_link *first = r ? NULL : find_first(o, &e, item->position);
 
-	if (first && (r = index_file_get(o->entries, first->position, &other, err)) == 0 && copy_target_path(t, other.path, first_path))
+	if (first && (r = index_file_get(o->entries, first->position, &other, err)) == 0 &&
+	    copy_target_path(t, other.path, first_path))
 		q.first_link = first_path;
 	if (!r)
 		r = o->restore(o, &q, ret, err);
@@ -80,8 +88,8 @@ static int copy(struct copy_origin *base, const struct copy_target *t, const str
 	return r;
 }
 
-static int set_times(struct copy_origin *o, const struct copy_target *t, const struct copy_item *item, const char *to,
-		     struct err *err)
+static int set_times(struct copy_origin *o, const struct copy_target *t, const struct copy_item *item,
+		     const char *to, struct err *err)
 {
 	struct snapshot_entry e;
 	int r = index_file_get(origin_of(o)->entries, item->position, &e, err);

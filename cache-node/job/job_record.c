@@ -16,7 +16,7 @@
 #define VERSION      1u
 #define HEADER_BYTES 8u
 #define SUM_BYTES    4u
-#define BAD_PATH "a path is too long, or has an empty part, \".\" or \"..\""
+#define BAD_PATH     "a path is too long, or has an empty part, \".\" or \"..\""
 #define MEMORY_MAX   (64u << 20) /* of an unpacked job */
 
 static bool is_of_files(const Larder__V1__JobSpec *spec)
@@ -36,10 +36,11 @@ static int check_snapshot(const Larder__V1__JobSpec *spec, struct err *err)
 	bool may_lack_name = !spec->copy && s->action == LARDER__V1__SNAPSHOT_SPEC__ACTION__LIST;
 
 	if (!snapshot_name_is_valid(s->name) && (*s->name || !may_lack_name))
-		return err_set(err, -EINVAL,
-			       "\"%.130s\" is not the name of a snapshot: up to %u letters, digits, '.', '_' and '-', starting with a "
-			       "letter or digit",
-			       s->name, SNAPSHOT_NAME_MAX);
+		return err_set(
+			err, -EINVAL,
+			"\"%.130s\" is not the name of a snapshot: up to %u letters, digits, '.', '_' and '-', starting with a "
+			"letter or digit",
+			s->name, SNAPSHOT_NAME_MAX);
 	if (*s->scope && !dataset_label_valid(s->scope))
 		return err_set(err, -EINVAL, "\"%.64s\" is not the name of a namespace", s->scope);
 	return is_path_or_root(s->path) ? 0 : err_set(err, -EINVAL, BAD_PATH);
@@ -54,7 +55,9 @@ static int check_kind(const Larder__V1__JobSpec *spec, struct err *err)
 		return err_set(err, -EINVAL, "a copy or a snapshot takes no globs, and runs on one node");
 	if (!has_fields && !is_of_files(spec) && spec->kind != LARDER__V1__JOB_SPEC__KIND__SYNC &&
 	    spec->kind != LARDER__V1__JOB_SPEC__KIND__SCRUB)
-		return err_set(err, -EINVAL, "a job is a load, an evict, a sync, a scrub, a copy with a destination, or a snapshot");
+		return err_set(
+			err, -EINVAL,
+			"a job is a load, an evict, a sync, a scrub, a copy with a destination, or a snapshot");
 	if (spec->copy && (!is_path_or_root(spec->copy->from) || !is_path_or_root(spec->copy->to)))
 		return err_set(err, -EINVAL, BAD_PATH);
 	if (spec->copy && !*spec->copy->to_dataset && !spec->snapshot && !spec->copy->at_ns)

@@ -186,7 +186,8 @@ static int run(struct entry *e, struct err *err)
 	int r = find_dataset(e, &d, err);
 	if (r)
 		return r;
-	const struct job_request q = {e->all->datasets, e->all->volumes, d, spec, e->all->dir_fd, on_progress, e, &e->task.cancel};
+	const struct job_request q = {e->all->datasets, e->all->volumes, d, spec,
+				      e->all->dir_fd,   on_progress,     e, &e->task.cancel};
 	if (spec->copy || spec->snapshot)
 		return spec->copy ? copy_job_run(&q, err) : snapshot_job_run(&q, err);
 	if (spec->kind == LARDER__V1__JOB_SPEC__KIND__SYNC)
@@ -203,7 +204,9 @@ static void tell_schedule(const struct entry *e, const char *error)
 	if (d)
 		node_dataset_note_scheduled(d, e->job->spec->snapshot, error);
 	if (error)
-		log_write(LOG_WARN, "a scheduled snapshot has failed", LOG_STR("dataset", e->job->spec->dataset), LOG_STR("namespace", e->job->spec->namespace_), LOG_STR("error", error), NULL);
+		log_write(LOG_WARN, "a scheduled snapshot has failed",
+			  LOG_STR("dataset", e->job->spec->dataset),
+			  LOG_STR("namespace", e->job->spec->namespace_), LOG_STR("error", error), NULL);
 }
 
 static int64_t run_job(void *entry)
@@ -580,7 +583,8 @@ bool jobs_is_of(const struct entry *e, const char *dataset)
 
 	return is_named(dataset, spec->namespace_, spec->dataset) ||
 	       (spec->copy && is_named(dataset, spec->copy->to_namespace, spec->copy->to_dataset)) ||
-	       (spec->snapshot && is_named(dataset, spec->snapshot->data_namespace, spec->snapshot->data_dataset));
+	       (spec->snapshot &&
+		is_named(dataset, spec->snapshot->data_namespace, spec->snapshot->data_dataset));
 }
 
 /* Returns a job of that dataset that has not ended, or NULL. The lock is held. */

@@ -31,7 +31,7 @@ struct securing {
 	struct index_file *log; /* the entries that were saved, including those that were replaced later */
 	struct err *err;
 	uint64_t classes[SIZE_CLASSES]; /* staged files */
-	unsigned clone_class;           /* larger files are cloned, and those of this class while clones are spare */
+	unsigned clone_class; /* larger files are cloned, and those of this class while clones are spare */
 	uint64_t spare_clones;
 	int64_t round_began_ns;
 	struct list waiting, replaced;
@@ -132,7 +132,9 @@ static int clone_file(struct version *v)
 
 	if (!v->wants_clone || !info->entry.size || info->object.key)
 		return -EXDEV;
-	int r = s->clones++ < 2 * CLONES_MAX ? tree_content_clone(v->content, v->is_busy, s->config.queue->request.cancel, NULL) : -EXDEV;
+	int r = s->clones++ < 2 * CLONES_MAX
+			? tree_content_clone(v->content, v->is_busy, s->config.queue->request.cancel, NULL)
+			: -EXDEV;
 	if (r) {
 		s->clones--;
 		return r;
@@ -239,7 +241,8 @@ static void drop_held(struct securing *s, struct capture_entry *e)
 	list_push_back(&s->replaced, &old->link);
 }
 
-static int take_version(struct securing *s, const struct tree_attr *a, const char *path, struct capture_entry *e)
+static int take_version(struct securing *s, const struct tree_attr *a, const char *path,
+			struct capture_entry *e)
 {
 	struct version *v = mem_calloc(1, sizeof *v + strlen(path) + 1);
 
@@ -298,7 +301,9 @@ static int walk(void *securing)
 
 static int read_path(struct securing *s, const char *path, bool lists)
 {
-	CLEANUP(free_str) char *full = mem_printf("%s%s%s", s->config.directory, *s->config.directory && *path ? "/" : "", path);
+	CLEANUP(free_str)
+	char *full =
+		mem_printf("%s%s%s", s->config.directory, *s->config.directory && *path ? "/" : "", path);
 	struct tree_entry found = {0};
 	struct err why = {0};
 	int r = full ? tree_stat_committed(s->config.tree, full, &found, &why) : -ENOMEM;
@@ -367,13 +372,16 @@ static int check_space(void *securing, struct err *err)
 	LOCK_GUARD(&s->lock);
 	list_for_each (l, &s->cloned)
 		if (tree_content_holds_space(version_of(l)->content))
-			return err_set(err, -ENOSPC, "writers need the staging space that this job holds; free some, and try again");
+			return err_set(
+				err, -ENOSPC,
+				"writers need the staging space that this job holds; free some, and try again");
 	return 0;
 }
 
 /* ---- the index ---- */
 
-static int add_to_index(struct securing *s, struct capture_entry *e, struct snapshot_header *h, struct index_file *index)
+static int add_to_index(struct securing *s, struct capture_entry *e, struct snapshot_header *h,
+			struct index_file *index)
 {
 	struct snapshot_entry saved;
 	bool is_present = capture_is_present(s->capture, e);
@@ -382,7 +390,8 @@ static int add_to_index(struct securing *s, struct capture_entry *e, struct snap
 		return 0;
 	int r = index_file_get(s->log, e->position, &saved, s->err);
 	if (!r)
-		r = is_present ? index_file_add(index, &saved, NULL, s->err) : discard(s, e, saved.path, s->err);
+		r = is_present ? index_file_add(index, &saved, NULL, s->err)
+			       : discard(s, e, saved.path, s->err);
 	if (!r && is_present) {
 		h->entries++;
 		h->files += !S_ISDIR(saved.mode);
@@ -433,7 +442,8 @@ static int save_clones(struct securing *s)
 
 static int too_many(struct err *err)
 {
-	return err_set(err, -EFBIG, "the directory has over %u entries; take its subdirectories one by one", SNAPSHOT_ENTRIES_MAX);
+	return err_set(err, -EFBIG, "the directory has over %u entries; take its subdirectories one by one",
+		       SNAPSHOT_ENTRIES_MAX);
 }
 
 int securing_run(struct securing *s, struct snapshot_header *header, struct index_file **ret, struct err *err)
@@ -502,9 +512,12 @@ int securing_new(const struct securing_config *config, struct securing **ret, st
 	if (r == -ENOTDIR)
 		return err_set(err, -EINVAL, "/%.300s is not a directory", config->directory);
 	s->spare_clones = CLONES_MAX;
-	for (s->clone_class = SIZE_CLASSES - 1; s->clone_class > 1 && s->classes[s->clone_class] <= s->spare_clones;)
+	for (s->clone_class = SIZE_CLASSES - 1;
+	     s->clone_class > 1 && s->classes[s->clone_class] <= s->spare_clones;)
 		s->spare_clones -= s->classes[s->clone_class--];
-	return r == -E2BIG ? too_many(err) : r ? r : index_file_new(config->queue->request.temp_dir_fd, &s->log, err);
+	return r == -E2BIG ? too_many(err)
+	       : r         ? r
+			   : index_file_new(config->queue->request.temp_dir_fd, &s->log, err);
 }
 
 struct securing *securing_free(struct securing *s)

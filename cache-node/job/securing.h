@@ -20,11 +20,12 @@ struct securing_config {
 	bool per_file;
 	/* Saves the regular file *@content, and sets what @e says of its copy, whose key may lie in @key. After a success, it may
 	 * keep *@content alive instead of the caller. -ESTALE if the file has changed. */
-	int (*save)(void *ctx, struct tree_content **content, struct snapshot_entry *e, char key[SOURCE_KEY_MAX],
-		    enum copy_method *ret, struct err *err);
+	int (*save)(void *ctx, struct tree_content **content, struct snapshot_entry *e,
+		    char key[SOURCE_KEY_MAX], enum copy_method *ret, struct err *err);
 	/* Removes what was saved for @path by any method but COPY_VERSION. May be NULL. */
 	int (*discard)(void *ctx, const char *path, struct err *err);
-	void (*plan)(void *ctx, const struct tree_attr *file); /* for each regular file that is counted; may be NULL */
+	void (*plan)(void *ctx,
+		     const struct tree_attr *file); /* for each regular file that is counted; may be NULL */
 	void *ctx;
 };
 
@@ -32,7 +33,8 @@ struct securing_config {
 MUST_CHECK int securing_new(const struct securing_config *config, struct securing **ret, struct err *err);
 
 /* Finds the state and saves it. The caller frees *ret, its index. It sets the counts in @header, and the time. */
-MUST_CHECK int securing_run(struct securing *s, struct snapshot_header *header, struct index_file **ret, struct err *err);
+MUST_CHECK int securing_run(struct securing *s, struct snapshot_header *header, struct index_file **ret,
+			    struct err *err);
 
 /* Accepts NULL; returns NULL. */
 struct securing *securing_free(struct securing *s);

@@ -38,7 +38,8 @@ static void find_overlap(void *search, struct node_dataset *d)
 	struct overlap_search *s = search;
 	const struct dataset *spec = node_dataset_current_spec(d, NULL);
 
-	if (spec->write.enabled && spec->source_count && strcmp(spec->namespace_, s->store->namespace_) == 0 &&
+	if (spec->write.enabled && spec->source_count &&
+	    strcmp(spec->namespace_, s->store->namespace_) == 0 &&
 	    dataset_sources_overlap(spec->sources, s->store->sources))
 		(void)snprintf(s->name, sizeof s->name, "%s", node_dataset_name(d));
 }
@@ -48,9 +49,11 @@ static int check_destination(struct creation *c)
 	struct overlap_search search = {.store = c->store->policy->store};
 
 	datasets_each(c->store->queue->request.datasets, find_overlap, &search);
-	return *search.name ? err_set(c->err, -EINVAL,
-				      "the destination overlaps the writable Dataset %s, whose users could delete the snapshots", search.name)
-			    : 0;
+	return *search.name
+		       ? err_set(c->err, -EINVAL,
+				 "the destination overlaps the writable Dataset %s, whose users could delete the snapshots",
+				 search.name)
+		       : 0;
 }
 
 static int check_versions(struct creation *c)
@@ -61,17 +64,22 @@ static int check_versions(struct creation *c)
 	const struct dataset *spec = node_dataset_current_spec(c->files.dataset, &config);
 	uint32_t days;
 
-	if (c->files.dataset != c->store->queue->request.dataset || spec->source_count != 1 || spec->sources->kind != SOURCE_S3)
-		return err_set(c->err, -EINVAL, "the method Versions is only for the Dataset that has the policy");
+	if (c->files.dataset != c->store->queue->request.dataset || spec->source_count != 1 ||
+	    spec->sources->kind != SOURCE_S3)
+		return err_set(c->err, -EINVAL,
+			       "the method Versions is only for the Dataset that has the policy");
 	int r = node_dataset_source(c->files.dataset, config, 0, &w.source, c->err);
 	if (r || (r = source_get_versioning(&w, &versioning, c->err)) != 0)
 		return r;
 	if (versioning != VERSIONING_ENABLED)
-		return err_set(c->err, -EINVAL, "the bucket %s keeps no versions; enable versioning, or use the method Copy",
+		return err_set(c->err, -EINVAL,
+			       "the bucket %s keeps no versions; enable versioning, or use the method Copy",
 			       spec->sources->s3.bucket);
 	r = source_get_expiry_days(&w, &days, c->err);
 	if (r)
-		return err_wrap(c->err, r, "the method Versions needs s3:GetLifecycleConfiguration, to tell when versions expire");
+		return err_wrap(
+			c->err, r,
+			"the method Versions needs s3:GetLifecycleConfiguration, to tell when versions expire");
 	c->header.expiry_days = days;
 	(void)snprintf(c->header.bucket, sizeof c->header.bucket, "%s", spec->sources->s3.bucket);
 	(void)snprintf(c->header.prefix, sizeof c->header.prefix, "%s", spec->sources->s3.prefix);
@@ -114,11 +122,13 @@ static bool has_same_name(const struct creation *c, const struct listed_snapshot
 /* Returns 1 if this snapshot was taken before, 0 if its name is free, or -EEXIST. */
 static int check_name(struct creation *c)
 {
-	for (const struct listed_snapshot *other = c->others.items; other && other < c->others.items + c->others.count; other++) {
+	for (const struct listed_snapshot *other = c->others.items;
+	     other && other < c->others.items + c->others.count; other++) {
 		if (!has_same_name(c, other) || (!other->info->complete && !*other->info->error))
 			continue;
 		if (!c->spec->may_repeat || !other->info->complete || !has_same_files(c, other))
-			return err_set(c->err, -EEXIST, "the snapshot %s exists already; choose another name", c->spec->name);
+			return err_set(c->err, -EEXIST, "the snapshot %s exists already; choose another name",
+				       c->spec->name);
 		c->header.created_ns = other->info->created_ns;
 		c->header.files = other->info->files;
 		c->header.bytes = other->info->bytes;
@@ -132,14 +142,16 @@ static int check_name(struct creation *c)
 
 static bool is_of_schedule(const struct creation *c, const struct listed_snapshot *other)
 {
-	return c->spec->is_scheduled && strcmp(other->schedule, c->header.schedule) == 0 && strcmp(other->origin, c->header.origin) == 0;
+	return c->spec->is_scheduled && strcmp(other->schedule, c->header.schedule) == 0 &&
+	       strcmp(other->origin, c->header.origin) == 0;
 }
 
 /* Whether it is an unfinished attempt that this job deletes once it has succeeded. */
 static bool is_superseded(const struct creation *c, const struct listed_snapshot *other)
 {
 	return !other->info->complete && *other->attempt &&
-	       (has_same_name(c, other) || (is_of_schedule(c, other) && strcmp(other->info->name, c->spec->name) < 0));
+	       (has_same_name(c, other) ||
+		(is_of_schedule(c, other) && strcmp(other->info->name, c->spec->name) < 0));
 }
 
 static int check_size(const struct creation *c, uint64_t bytes)
@@ -154,8 +166,10 @@ static int check_size(const struct creation *c, uint64_t bytes)
 	bytes_format(bytes, own);
 	bytes_format(used, others);
 	bytes_format(c->store->policy->max_bytes, limit);
-	return err_set(c->err, -EDQUOT, "this snapshot takes %s and the others %s, but maxBytes is %s; raise it, or delete snapshots",
-		       own, others, limit);
+	return err_set(
+		c->err, -EDQUOT,
+		"this snapshot takes %s and the others %s, but maxBytes is %s; raise it, or delete snapshots",
+		own, others, limit);
 }
 
 /* Chooses the newest unfinished attempt and the newest snapshot of the same directory. */
@@ -171,7 +185,8 @@ static void choose_earlier(struct creation *c)
 			continue;
 		has_kind[other->info->complete != 0] = true;
 		(void)snprintf(c->files.earlier[c->files.earlier_count++], sizeof *c->files.earlier, "%s%s",
-			       snapshot_store_directory(c->store, other->info->name, directory), other->attempt);
+			       snapshot_store_directory(c->store, other->info->name, directory),
+			       other->attempt);
 	}
 }
 
@@ -187,12 +202,15 @@ static int check_attempt(struct creation *c)
 	for (size_t i = 0; !r && i < has.attempt_count; i++) {
 		if (strcmp(has.attempts[i].id, c->header.attempt) != 0)
 			continue;
-		r = destination_read_header(&c->store->destination, c->files.directory, c->header.attempt, &has.attempts[i].record,
-					    &record, c->err);
+		r = destination_read_header(&c->store->destination, c->files.directory, c->header.attempt,
+					    &has.attempts[i].record, &record, c->err);
 		if (!r && !record.is_deleted)
 			return 0;
 	}
-	return r && r != -ESTALE ? r : err_set(c->err, -ENOLINK, "the snapshot %s was deleted or taken by another job meanwhile", c->spec->name);
+	return r && r != -ESTALE ? r
+				 : err_set(c->err, -ENOLINK,
+					   "the snapshot %s was deleted or taken by another job meanwhile",
+					   c->spec->name);
 }
 
 /* *ret_is_uncertain: the index may exist although this has failed. */
@@ -207,7 +225,8 @@ static int publish(struct creation *c, const struct index_file *entries, bool *r
 	r = destination_put_index(d, c->files.directory, &c->header, entries, &index, c->err);
 	*ret_is_uncertain = r && r != -ERR_CONFLICT && !source_is_refusal(r);
 	if (r == -ERR_CONFLICT)
-		return err_set(c->err, -EEXIST, "another job has taken a snapshot called %s meanwhile", c->spec->name);
+		return err_set(c->err, -EEXIST, "another job has taken a snapshot called %s meanwhile",
+			       c->spec->name);
 	if (!r && (r = check_attempt(c)) == -ENOLINK)
 		(void)!destination_delete_record(d, c->files.directory, NULL, &index, NULL);
 	return r;
@@ -222,7 +241,8 @@ static int run_attempt(struct creation *c, struct securing *securing)
 	uint64_t count;
 
 	(void)!source_clean_recorded(&d->writer, &count, NULL);
-	int r = destination_put_attempt(d, c->files.directory, &c->header, &(struct stored_record){0}, c->err);
+	int r = destination_put_attempt(d, c->files.directory, &c->header, &(struct stored_record){0},
+					c->err);
 	if (r)
 		return r;
 	r = securing_run(securing, &c->header, &entries, c->err);
@@ -242,8 +262,9 @@ static int take(struct creation *c)
 
 	if (r || (r = tree_open(q->request.volumes, c->files.dataset, 0, 0, &tree, c->err)) != 0)
 		return r;
-	r = securing_new(&(struct securing_config){q, tree, c->spec->path, c->header.per_file, snapshot_files_save,
-						   snapshot_files_discard, snapshot_files_plan, &c->files},
+	r = securing_new(&(struct securing_config){q, tree, c->spec->path, c->header.per_file,
+						   snapshot_files_save, snapshot_files_discard,
+						   snapshot_files_plan, &c->files},
 			 &securing, c->err);
 	if (r || (r = check_size(c, c->files.planned_bytes)) != 0)
 		return r;
@@ -269,12 +290,15 @@ static int prune(struct creation *c)
 		const struct listed_snapshot *other = &c->others.items[i];
 
 		if (is_superseded(c, other))
-			r = snapshot_store_delete_attempt(c->store, other->info->name, other->attempt, c->err);
-		else if (keep && other->info->complete && is_of_schedule(c, other) && !has_same_name(c, other) && newer++ >= keep)
+			r = snapshot_store_delete_attempt(c->store, other->info->name, other->attempt,
+							  c->err);
+		else if (keep && other->info->complete && is_of_schedule(c, other) &&
+			 !has_same_name(c, other) && newer++ >= keep)
 			r = snapshot_store_delete(c->store, other->info->name, c->err);
 		if (r && r != -ECANCELED)
-			(void)err_wrap(c->err, r, "the snapshot %s was taken, but an older one of %s cannot be deleted", c->spec->name,
-				       other->info->name);
+			(void)err_wrap(c->err, r,
+				       "the snapshot %s was taken, but an older one of %s cannot be deleted",
+				       c->spec->name, other->info->name);
 	}
 	return r;
 }
@@ -283,7 +307,8 @@ static int create(struct creation *c)
 {
 	int r = check_destination(c);
 
-	if (r || (r = fill_header(c)) != 0 || (r = snapshot_store_list(c->store, "", &c->others, c->err)) != 0)
+	if (r || (r = fill_header(c)) != 0 ||
+	    (r = snapshot_store_list(c->store, "", &c->others, c->err)) != 0)
 		return r;
 	r = check_name(c);
 	if (r < 0 || (r == 0 && (r = take(c)) != 0))
@@ -303,7 +328,8 @@ int snapshot_create(struct file_queue *q, struct err *err)
 		return snapshot_check_policy(q, err);
 	(void)snprintf(name, sizeof name, "%s/%s", spec->data_namespace, spec->data_dataset);
 	CLEANUP(datasets_unref)
-	struct node_dataset *data = datasets_find(q->request.datasets, *spec->data_dataset ? name : node_dataset_name(q->request.dataset));
+	struct node_dataset *data = datasets_find(
+		q->request.datasets, *spec->data_dataset ? name : node_dataset_name(q->request.dataset));
 	if (!data)
 		return err_set(err, -ENOENT, "there is no dataset %s on this node", name);
 	int r = snapshot_store_open(q, policy, &c.store, err);

@@ -47,7 +47,8 @@ static int delete_batch(void *batch, struct err *err)
 	int r = 0;
 
 	if (b->count > 1) /* what it leaves is deleted singly, which also gives the reason */
-		(void)!source_delete_batch(b->writer, (const char *const *)b->keys, b->count, is_deleted, NULL);
+		(void)!source_delete_batch(b->writer, (const char *const *)b->keys, b->count, is_deleted,
+					   NULL);
 	for (size_t i = 0; !r && i < b->count; i++)
 		r = is_deleted[i] ? 0 : source_delete(b->writer, b->keys[i], NULL, err);
 	return r;
@@ -60,7 +61,8 @@ static int delete_keys(struct snapshot_store *s, const struct dataset_list *keys
 	int r = batches ? 0 : -ENOMEM;
 
 	for (size_t at = 0; !r && at < keys->count; at += step) {
-		batches[at / step] = (struct batch){&s->destination.writer, keys->items + at, MIN(step, keys->count - at)};
+		batches[at / step] =
+			(struct batch){&s->destination.writer, keys->items + at, MIN(step, keys->count - at)};
 		r = file_queue_start(s->queue, keys->items[at], delete_batch, &batches[at / step], err);
 	}
 	r = file_queue_drain(s->queue, r, err);
@@ -114,7 +116,8 @@ static int mark_as_deleted(struct deletion *d)
 	if (d->header.is_deleted)
 		return 0;
 	d->header.is_deleted = true;
-	return destination_put_attempt(&d->store->destination, d->directory, &d->header, &(struct stored_record){0}, d->err);
+	return destination_put_attempt(&d->store->destination, d->directory, &d->header,
+				       &(struct stored_record){0}, d->err);
 }
 
 /* A file system keeps the directory. It stays if it has anything else. */
@@ -155,7 +158,9 @@ static int delete_index(struct deletion *d, struct snapshot_directory *marked)
 		r = mark(d, marked);
 	else if (r == -ERR_CORRUPT && marked->attempt_count)
 		r = 0;
-	return r ? r : destination_delete_record(&d->store->destination, d->directory, NULL, &d->has.index, d->err);
+	return r ? r
+		 : destination_delete_record(&d->store->destination, d->directory, NULL, &d->has.index,
+					     d->err);
 }
 
 int snapshot_store_delete(struct snapshot_store *s, const char *name, struct err *err)
@@ -167,11 +172,15 @@ int snapshot_store_delete(struct snapshot_store *s, const char *name, struct err
 	int r = look(&d);
 	bool has_more = d.has.attempt_count == SNAPSHOT_ATTEMPTS_MAX;
 	for (size_t i = 0; !r && i < d.has.attempt_count; i++)
-		r = (r = read_header(&d, &d.has.attempts[i])) == 0 ? mark(&d, &marked) : r == -ERR_CORRUPT ? 0 : r;
+		r = (r = read_header(&d, &d.has.attempts[i])) == 0 ? mark(&d, &marked)
+		    : r == -ERR_CORRUPT                            ? 0
+								   : r;
 	if (!r && (r = look(&d)) == 0 && d.has.index.size)
 		r = delete_index(&d, &marked);
 	if (!r && !marked.attempt_count && d.has.attempt_count)
-		return err_set(err, -ERR_CORRUPT, "%s has no readable record of a snapshot, so nothing was deleted", d.directory);
+		return err_set(err, -ERR_CORRUPT,
+			       "%s has no readable record of a snapshot, so nothing was deleted",
+			       d.directory);
 	for (size_t i = 0; !r && i < marked.attempt_count; i++)
 		r = delete_files(&d, marked.attempts[i].id);
 	if (!r && has_more)
@@ -181,14 +190,16 @@ int snapshot_store_delete(struct snapshot_store *s, const char *name, struct err
 	return r;
 }
 
-int snapshot_store_delete_attempt(struct snapshot_store *s, const char *name, const char *attempt, struct err *err)
+int snapshot_store_delete_attempt(struct snapshot_store *s, const char *name, const char *attempt,
+				  struct err *err)
 {
 	struct deletion d = {.store = s, .err = err};
 
 	(void)snapshot_store_directory(s, name, d.directory);
 	int r = look(&d);
 	for (size_t i = 0; !r && i < d.has.attempt_count; i++)
-		if (strcmp(d.has.attempts[i].id, attempt) == 0 && (r = read_header(&d, &d.has.attempts[i])) == 0)
+		if (strcmp(d.has.attempts[i].id, attempt) == 0 &&
+		    (r = read_header(&d, &d.has.attempts[i])) == 0)
 			r = mark_as_deleted(&d);
 	if (r || (r = look(&d)) != 0)
 		return r;

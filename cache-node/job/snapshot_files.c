@@ -26,9 +26,11 @@ static bool is_usable_name(const struct snapshot_files *f, const char *path)
 	for (const char *p = path; *p; p++)
 		if ((unsigned char)*p < ' ' || *p == 0x7f)
 			return false;
-	return (prefix ? strlen(prefix) : 0) + strlen(f->directory) + SNAPSHOT_ATTEMPT_BYTES + strlen("files/") + strlen(path) <=
+	return (prefix ? strlen(prefix) : 0) + strlen(f->directory) + SNAPSHOT_ATTEMPT_BYTES +
+			       strlen("files/") + strlen(path) <=
 		       OBJECT_KEY_MAX &&
-	       !strstr(path, ".larder-") && !strstr(path, ". ") && !strstr(path, " .") && dataset_store_check_path(s->kind, path) == 0;
+	       !strstr(path, ".larder-") && !strstr(path, ". ") && !strstr(path, " .") &&
+	       dataset_store_check_path(s->kind, path) == 0;
 }
 
 /* Writes the key of @path below the directory of an attempt, which is @start followed by @attempt. */
@@ -64,7 +66,7 @@ struct upload {
 	pthread_mutex_t lock; /* guards the rest */
 	struct segment {
 		uint32_t len, checksum; /* of its first bytes */
-	} *segments;                    /* one for each SOURCE_PART_BYTES */
+	} * segments;                   /* one for each SOURCE_PART_BYTES */
 	struct err error;               /* of the first read that failed */
 };
 
@@ -97,18 +99,24 @@ static int read_body(void *upload, void *buffer, size_t len, uint64_t offset)
 }
 
 static int upload(const struct snapshot_files *f, struct tree_content *content, const char *key,
-		  const struct source_attributes *attributes, struct snapshot_entry *e, struct source_object *ret, struct err *err)
+		  const struct source_attributes *attributes, struct snapshot_entry *e,
+		  struct source_object *ret, struct err *err)
 {
 	size_t count = (size_t)(e->size / SOURCE_PART_BYTES) + 1;
-	struct upload u = {f->store->queue, content, PTHREAD_MUTEX_INITIALIZER, mem_calloc(count, sizeof *u.segments), {0}};
+	struct upload u = {f->store->queue,
+			   content,
+			   PTHREAD_MUTEX_INITIALIZER,
+			   mem_calloc(count, sizeof *u.segments),
+			   {0}};
 	CLEANUP(mem_free) void *memory = u.segments;
 	struct source_reuse reuse = {0};
 	uint64_t covered = 0;
 
 	if (!memory)
 		return -ENOMEM;
-	int r = source_put_reusing(&f->store->destination.writer, key, &(struct source_body){e->size, read_body, &u},
-				   tree_content_info(content)->has_parallel_reads ? &reuse : NULL, NULL, attributes, ret, err);
+	int r = source_put_reusing(
+		&f->store->destination.writer, key, &(struct source_body){e->size, read_body, &u},
+		tree_content_info(content)->has_parallel_reads ? &reuse : NULL, NULL, attributes, ret, err);
 	(void)source_upload_free(reuse.upload);
 	if (r)
 		return u.error.code ? err_copy(err, u.error.code, &u.error) : r == -ESTALE ? -EIO : r;
@@ -127,12 +135,14 @@ static bool copies_in_store(const struct snapshot_files *f, uint64_t config, siz
 
 	return spec && source < spec->source_count && !f->refuses_copies &&
 	       source_capabilities(f->store->destination.writer.source) & SOURCE_CAN_COPY &&
-	       strcmp(spec->namespace_, destination->namespace_) == 0 && /* where the names of Secrets mean the same */
+	       strcmp(spec->namespace_, destination->namespace_) ==
+		       0 && /* where the names of Secrets mean the same */
 	       dataset_sources_share_access(&spec->sources[source], destination->sources);
 }
 
 static int copy_from_source(struct snapshot_files *f, const struct content_info *info, const char *key,
-			    const struct source_attributes *attributes, struct source_object *ret, struct err *err)
+			    const struct source_attributes *attributes, struct source_object *ret,
+			    struct err *err)
 {
 	struct source_original from = info->object;
 	struct err why = {0};
@@ -154,25 +164,29 @@ static int copy_from_earlier(const struct snapshot_files *f, const struct snapsh
 			     const struct source_attributes *attributes, struct source_object *ret)
 {
 	const struct source_writer *w = &f->store->destination.writer;
-	bool is_worth = attributes->tag && e->size >= REUSE_BYTES_MIN && source_capabilities(w->source) & SOURCE_CAN_COPY;
+	bool is_worth = attributes->tag && e->size >= REUSE_BYTES_MIN &&
+			source_capabilities(w->source) & SOURCE_CAN_COPY;
 
 	for (size_t i = 0; is_worth && i < f->earlier_count; i++) {
 		char earlier_key[SOURCE_KEY_MAX];
 		struct source_object found;
 
 		make_key(f, f->earlier[i], "", e->path, earlier_key);
-		if (source_head(w, earlier_key, &found, NULL) != 0 || found.incomplete || found.size != e->size ||
-		    strcmp(found.tag, attributes->tag) != 0)
+		if (source_head(w, earlier_key, &found, NULL) != 0 || found.incomplete ||
+		    found.size != e->size || strcmp(found.tag, attributes->tag) != 0)
 			continue;
-		const struct source_original from = {.key = earlier_key, .size = found.size, .validator = found.validator, .source = w->source};
+		const struct source_original from = {.key = earlier_key,
+						     .size = found.size,
+						     .validator = found.validator,
+						     .source = w->source};
 		if (source_copy(w, key, &from, NULL, attributes, ret, NULL) == 0)
 			return 0;
 	}
 	return TRY_NEXT;
 }
 
-static int refer_to_version(const struct snapshot_files *f, const struct content_info *info, struct snapshot_entry *e,
-			    struct err *err)
+static int refer_to_version(const struct snapshot_files *f, const struct content_info *info,
+			    struct snapshot_entry *e, struct err *err)
 {
 	struct source_writer w = f->store->destination.writer;
 	struct validator version = {0};
@@ -188,8 +202,8 @@ static int refer_to_version(const struct snapshot_files *f, const struct content
 	return snapshot_entry_check(f->header, e, NULL) == 0 ? 0 : TRY_NEXT;
 }
 
-int snapshot_files_save(void *files, struct tree_content **content, struct snapshot_entry *e, char key[SOURCE_KEY_MAX],
-			enum copy_method *ret, struct err *err)
+int snapshot_files_save(void *files, struct tree_content **content, struct snapshot_entry *e,
+			char key[SOURCE_KEY_MAX], enum copy_method *ret, struct err *err)
 {
 	struct snapshot_files *f = files;
 	const struct content_info *info = tree_content_info(*content);

@@ -17,13 +17,14 @@ struct snapshot_files {
 	/* "DIRECTORY/ATTEMPT" of earlier attempts, which may have some of the same files. */
 	char earlier[SNAPSHOT_EARLIER_MAX][SNAPSHOT_DIRECTORY_BYTES + SNAPSHOT_ATTEMPT_BYTES];
 	size_t earlier_count;
-	uint64_t planned_bytes;    /* that will be copied */
+	uint64_t planned_bytes;     /* that will be copied */
 	atomic_bool refuses_copies; /* the store has refused to copy from the dataset's source */
 };
 
+/* The functions of a securing_config. */
 void snapshot_files_plan(void *files, const struct tree_attr *a);
-MUST_CHECK int snapshot_files_save(void *files, struct tree_content **content, struct snapshot_entry *e, char key[SOURCE_KEY_MAX],
-				   enum copy_method *ret, struct err *err);
+MUST_CHECK int snapshot_files_save(void *files, struct tree_content **content, struct snapshot_entry *e,
+				   char key[SOURCE_KEY_MAX], enum copy_method *ret, struct err *err);
 MUST_CHECK int snapshot_files_discard(void *files, const char *path, struct err *err);
 
 #endif

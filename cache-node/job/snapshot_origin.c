@@ -28,12 +28,13 @@ struct reading {
 	const struct snapshot_entry *entry;
 };
 
-int snapshot_download(struct file_queue *q, struct source *source, const struct source_original *object, struct tree_draft *draft,
-		      uint32_t *ret_checksum, struct err *err)
+int snapshot_download(struct file_queue *q, struct source *source, const struct source_original *object,
+		      struct tree_draft *draft, uint32_t *ret_checksum, struct err *err)
 {
 	CLEANUP(source_stream_free) struct source_stream *stream = NULL;
 	CLEANUP(mem_free) void *buffer = mem_alloc(MIN(object->size, (uint64_t)VFS_READ_MAX) + 1);
-	int r = buffer ? source_stream_open(source, object, object->size, q->request.cancel, &stream) : -ENOMEM;
+	int r = buffer ? source_stream_open(source, object, object->size, q->request.cancel, &stream)
+		       : -ENOMEM;
 
 	*ret_checksum = 0;
 	for (uint64_t at = 0; !r && at < object->size; at += VFS_READ_MAX) {
@@ -54,17 +55,21 @@ static int explain(const struct reading *g, const char *key, int r, struct err *
 
 	if (r != -ESTALE && r != -ENOENT)
 		return r;
-	return e->is_version ? err_set(err, -ENODATA, "the bucket no longer has %.*s of %.200s; has a lifecycle rule expired it?",
-				       e->validator.len, (const char *)e->validator.bytes, e->key)
-			     : err_set(err, -ENODATA, "the snapshot's object %.300s was changed or deleted", key);
+	return e->is_version
+		       ? err_set(err, -ENODATA,
+				 "the bucket no longer has %.*s of %.200s; has a lifecycle rule expired it?",
+				 e->validator.len, (const char *)e->validator.bytes, e->key)
+		       : err_set(err, -ENODATA, "the snapshot's object %.300s was changed or deleted", key);
 }
 
-static int download(const struct reading *g, const struct source_original *object, struct tree_draft *draft, struct err *err)
+static int download(const struct reading *g, const struct source_original *object, struct tree_draft *draft,
+		    struct err *err)
 {
 	const struct snapshot_origin *o = g->origin;
 	uint32_t checksum;
-	int r = snapshot_download(o->index.queue, g->entry->is_version ? o->versions : o->store->destination.writer.source, object,
-				  draft, &checksum, err);
+	int r = snapshot_download(o->index.queue,
+				  g->entry->is_version ? o->versions : o->store->destination.writer.source,
+				  object, draft, &checksum, err);
 
 	return !r && g->entry->fields & SNAPSHOT_CHECKSUM && checksum != g->entry->checksum ? -ENOENT : r;
 }
@@ -80,7 +85,9 @@ static int check_version(const struct reading *g, struct err *err)
 	if (r || d->object.size != g->entry->size)
 		return r ? r : -ESTALE;
 	const char *class = d->attributes.field[SOURCE_STORAGE_CLASS];
-	return class && storage_class_is_offline(class) ? err_set(err, -EACCES, "its version is archived in %.40s", class) : 0;
+	return class && storage_class_is_offline(class)
+		       ? err_set(err, -EACCES, "its version is archived in %.40s", class)
+		       : 0;
 }
 
 /* Without @draft, it reads only what a HEAD cannot vouch for. */
@@ -103,7 +110,10 @@ static int read_file(void *reading, struct tree_draft *draft, struct err *err)
 	if (r || (!draft && now.size == e->size && validator_equal(&now.validator, &e->validator)))
 		return explain(g, key, r, err);
 	object.validator = now.validator;
-	return explain(g, key, now.size == e->size && e->fields & SNAPSHOT_CHECKSUM ? download(g, &object, draft, err) : -ESTALE, err);
+	return explain(g, key,
+		       now.size == e->size && e->fields & SNAPSHOT_CHECKSUM ? download(g, &object, draft, err)
+									    : -ESTALE,
+		       err);
 }
 
 static int restore(struct index_origin *o, struct entry_restore *q, enum copy_method *ret, struct err *err)
@@ -128,10 +138,13 @@ static int find_versions(struct snapshot_origin *o, struct err *err)
 	uint64_t config;
 	const struct dataset *spec = node_dataset_current_spec(d, &config);
 
-	if (spec->source_count != 1 || spec->sources->kind != SOURCE_S3 || strcmp(spec->sources->s3.bucket, o->header.bucket) != 0 ||
+	if (spec->source_count != 1 || spec->sources->kind != SOURCE_S3 ||
+	    strcmp(spec->sources->s3.bucket, o->header.bucket) != 0 ||
 	    strcmp(spec->sources->s3.prefix, o->header.prefix) != 0)
-		return err_set(err, -EINVAL, "the snapshot refers to versions in s3://%.100s/%.200s, which is not the source of %s",
-			       o->header.bucket, o->header.prefix, node_dataset_name(d));
+		return err_set(
+			err, -EINVAL,
+			"the snapshot refers to versions in s3://%.100s/%.200s, which is not the source of %s",
+			o->header.bucket, o->header.prefix, node_dataset_name(d));
 	return node_dataset_source(d, config, 0, &o->versions, err);
 }
 
@@ -141,13 +154,15 @@ static int open_snapshot(struct file_queue *q, struct copy_origin **ret, struct 
 
 	if (!o)
 		return err_set(err, -ENOMEM, "out of memory");
-	o->index = (struct index_origin){.base = {.free = free_origin, .home = o->header.path}, .queue = q, .restore = restore};
+	o->index = (struct index_origin){
+		.base = {.free = free_origin, .home = o->header.path}, .queue = q, .restore = restore};
 	*ret = &o->index.base;
 	int r = snapshot_store_find(q, false, &o->store, err);
 	if (!r)
-		r = destination_fetch_index(&o->store->destination,
-					    snapshot_store_directory(o->store, q->request.spec->snapshot->name, o->directory),
-					    q->request.temp_dir_fd, &o->header, &o->index.entries, err);
+		r = destination_fetch_index(
+			&o->store->destination,
+			snapshot_store_directory(o->store, q->request.spec->snapshot->name, o->directory),
+			q->request.temp_dir_fd, &o->header, &o->index.entries, err);
 	if (r)
 		return r;
 	snapshot_store_describe(o->store, &o->header, true);
@@ -163,11 +178,14 @@ int snapshot_origin_open(struct file_queue *q, struct copy_origin **ret, struct 
 		return r;
 	struct snapshot_origin *o = CONTAINER_OF(*ret, struct snapshot_origin, index.base);
 	if (!*spec->copy->to_dataset && strcmp(o->header.dataset, node_dataset_name(q->request.dataset)) != 0)
-		return err_set(err, -EINVAL, "the snapshot is of the Dataset %s; say where to restore it", o->header.dataset);
+		return err_set(err, -EINVAL, "the snapshot is of the Dataset %s; say where to restore it",
+			       o->header.dataset);
 	r = index_origin_prepare(&o->index, err);
-	return r == -ENOENT ? err_set(err, r, "the snapshot of /%.150s has no \"%.150s\"; --path is relative to that directory",
-				      o->header.path, spec->copy->from)
-			    : r;
+	return r == -ENOENT
+		       ? err_set(err, r,
+				 "the snapshot of /%.150s has no \"%.150s\"; --path is relative to that directory",
+				 o->header.path, spec->copy->from)
+		       : r;
 }
 
 /* ---- verifying ---- */
@@ -224,7 +242,10 @@ int snapshot_verify(struct file_queue *q, struct err *err)
 	q->files = q->counts.planned_requests = o->header.files;
 	q->bytes = o->header.bytes;
 	if (!r && (r = file_queue_confirm(q, 0, true, err)) == 0)
-		r = file_queue_drain(q, index_file_each(o->index.entries, start_check, &(struct verification){o, err}, err), err);
+		r = file_queue_drain(
+			q,
+			index_file_each(o->index.entries, start_check, &(struct verification){o, err}, err),
+			err);
 	free_origin(base);
 	return r;
 }

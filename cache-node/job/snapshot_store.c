@@ -42,19 +42,23 @@ const struct snapshot_policy *snapshot_next_policy(const struct file_queue *q, s
 
 int snapshot_check_policy(const struct file_queue *q, struct err *err)
 {
-	const char *wanted = q->request.spec->snapshot->policy, *dataset = node_dataset_name(q->request.dataset);
+	const char *wanted = q->request.spec->snapshot->policy,
+		   *dataset = node_dataset_name(q->request.dataset);
 
 	if (snapshot_next_policy(q, &(size_t){0}))
 		return 0;
-	return *wanted ? err_set(err, -ENOENT, "spec.snapshots of %s has no policy called %.63s", dataset, wanted)
-		       : err_set(err, -ENOENT, "%s has no destination for snapshots; add spec.snapshots", dataset);
+	return *wanted ? err_set(err, -ENOENT, "spec.snapshots of %s has no policy called %.63s", dataset,
+				 wanted)
+		       : err_set(err, -ENOENT, "%s has no destination for snapshots; add spec.snapshots",
+				 dataset);
 }
 
 static int renew_credentials(void *store, UNUSED struct err *err)
 {
 	struct snapshot_store *s = store;
 
-	node_dataset_renew_destination(s->queue->request.dataset, s->policy, s->destination.writer.source, &s->generation);
+	node_dataset_renew_destination(s->queue->request.dataset, s->policy, s->destination.writer.source,
+				       &s->generation);
 	return 0;
 }
 
@@ -68,7 +72,8 @@ static int open_records(const struct snapshot_store *s)
 	return openat(s->queue->request.temp_dir_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
 }
 
-int snapshot_store_open(struct file_queue *q, const struct snapshot_policy *policy, struct snapshot_store **ret, struct err *err)
+int snapshot_store_open(struct file_queue *q, const struct snapshot_policy *policy,
+			struct snapshot_store **ret, struct err *err)
 {
 	CLEANUP(snapshot_store_free) struct snapshot_store *s = mem_calloc(1, sizeof *s);
 	const char *scope = q->request.spec->snapshot->scope;
@@ -104,7 +109,8 @@ struct snapshot_store *snapshot_store_free(struct snapshot_store *s)
 	return mem_free(s);
 }
 
-const char *snapshot_store_directory(const struct snapshot_store *s, const char *name, char ret[SNAPSHOT_DIRECTORY_BYTES])
+const char *snapshot_store_directory(const struct snapshot_store *s, const char *name,
+				     char ret[SNAPSHOT_DIRECTORY_BYTES])
 {
 	(void)snprintf(ret, SNAPSHOT_DIRECTORY_BYTES, "%s%s/", s->parent, name);
 	return ret;
@@ -122,31 +128,39 @@ int snapshot_store_find(struct file_queue *q, bool may_lack, struct snapshot_sto
 		struct snapshot_directory has = {0};
 
 		if ((r = snapshot_store_open(q, p, &s, err)) == 0)
-			r = destination_look(&s->destination, snapshot_store_directory(s, name, directory), &has, err);
+			r = destination_look(&s->destination, snapshot_store_directory(s, name, directory),
+					     &has, err);
 		if (r || (!has.index.size && !has.attempt_count))
 			continue;
 		if (found)
-			return err_set(err, -EINVAL, "the policies %s and %s both have a snapshot %s; choose one with --policy",
-				       found->name, p->name, name);
+			return err_set(
+				err, -EINVAL,
+				"the policies %s and %s both have a snapshot %s; choose one with --policy",
+				found->name, p->name, name);
 		found = p;
 	}
 	if (!r && !found)
-		return may_lack ? 0 : err_set(err, -ENOENT, "there is no snapshot %s; see larder snapshot list", name);
+		return may_lack ? 0
+				: err_set(err, -ENOENT, "there is no snapshot %s; see larder snapshot list",
+					  name);
 	return r ? r : snapshot_store_open(q, found, ret, err);
 }
 
 /* ---- listing ---- */
 
 /* @error may be NULL. The caller frees the result; NULL without memory. */
-static Larder__V1__SnapshotInfo *info_of(const struct snapshot_store *s, const char *name, struct snapshot_header h,
-					 bool is_complete, const char *error)
+static Larder__V1__SnapshotInfo *info_of(const struct snapshot_store *s, const char *name,
+					 struct snapshot_header h, bool is_complete, const char *error)
 {
 	Larder__V1__SnapshotInfo info = LARDER__V1__SNAPSHOT_INFO__INIT;
 	char method[12], consistency[12], why[sizeof(struct err)];
 
 	(void)snprintf(h.name, sizeof h.name, "%s", name);
 	(void)snprintf(method, sizeof method, "%s", error ? "" : h.by_versions ? "Versions" : "Copy");
-	(void)snprintf(consistency, sizeof consistency, "%s", error ? "" : h.per_file ? "PerFile" : "PointInTime");
+	(void)snprintf(consistency, sizeof consistency, "%s",
+		       error        ? ""
+		       : h.per_file ? "PerFile"
+				    : "PointInTime");
 	(void)snprintf(why, sizeof why, "%s", error ? error : "");
 	info.name = h.name;
 	info.policy = s->policy->name;
@@ -165,7 +179,8 @@ static Larder__V1__SnapshotInfo *info_of(const struct snapshot_store *s, const c
 	return message_copy(&info.base);
 }
 
-void snapshot_store_describe(const struct snapshot_store *s, const struct snapshot_header *h, bool is_complete)
+void snapshot_store_describe(const struct snapshot_store *s, const struct snapshot_header *h,
+			     bool is_complete)
 {
 	struct file_queue *q = s->queue;
 	Larder__V1__SnapshotInfo *info = info_of(s, q->request.spec->snapshot->name, *h, is_complete, NULL);
@@ -191,15 +206,18 @@ struct lookup {
 	const char *name;
 };
 
-static int add_item(struct listing *l, const char *name, const struct snapshot_header *h, bool is_complete, const char *error)
+static int add_item(struct listing *l, const char *name, const struct snapshot_header *h, bool is_complete,
+		    const char *error)
 {
-	struct listed_snapshot item = {.info = info_of(l->store, name, *h, is_complete, error), .is_deleted = h->is_deleted};
+	struct listed_snapshot item = {.info = info_of(l->store, name, *h, is_complete, error),
+				       .is_deleted = h->is_deleted};
 
 	memcpy(item.attempt, h->attempt, sizeof item.attempt);
 	memcpy(item.origin, h->origin, sizeof item.origin);
 	memcpy(item.schedule, h->schedule, sizeof item.schedule);
 	LOCK_GUARD(&l->lock);
-	struct listed_snapshot *items = item.info ? mem_resize(l->list->items, l->list->count + 1, sizeof *items) : NULL;
+	struct listed_snapshot *items =
+		item.info ? mem_resize(l->list->items, l->list->count + 1, sizeof *items) : NULL;
 	if (!items) {
 		(void)message_free((ProtobufCMessage *)item.info);
 		return -ENOMEM;
@@ -210,8 +228,8 @@ static int add_item(struct listing *l, const char *name, const struct snapshot_h
 }
 
 /* Adds the index, or the attempt @id. One that has just been deleted or replaced is left out. */
-static int list_record(const struct lookup *k, const char *directory, const char *id, const struct stored_record *record,
-		       struct snapshot_header *h, struct err *err)
+static int list_record(const struct lookup *k, const char *directory, const char *id,
+		       const struct stored_record *record, struct snapshot_header *h, struct err *err)
 {
 	int r = destination_read_header(&k->listing->store->destination, directory, id, record, h, err);
 
@@ -228,8 +246,8 @@ static int list_one(void *lookup, struct err *err)
 	char directory[SNAPSHOT_DIRECTORY_BYTES], winner[SNAPSHOT_ATTEMPT_BYTES];
 	struct snapshot_directory has;
 	struct snapshot_header h = {0};
-	int r = destination_look(&k->listing->store->destination, snapshot_store_directory(k->listing->store, k->name, directory), &has,
-				 err);
+	int r = destination_look(&k->listing->store->destination,
+				 snapshot_store_directory(k->listing->store, k->name, directory), &has, err);
 
 	if (!r && has.index.size)
 		r = list_record(k, directory, NULL, &has.index, &h, err);
@@ -247,14 +265,18 @@ static int compare_items(const void *first, const void *second)
 	const Larder__V1__SnapshotInfo *a = ((const struct listed_snapshot *)first)->info,
 				       *b = ((const struct listed_snapshot *)second)->info;
 
-	return a->created_ns == b->created_ns ? strcmp(a->name, b->name) : a->created_ns < b->created_ns ? -1 : 1;
+	return a->created_ns == b->created_ns  ? strcmp(a->name, b->name)
+	       : a->created_ns < b->created_ns ? -1
+					       : 1;
 }
 
-int snapshot_store_list(struct snapshot_store *s, const char *name, struct snapshot_list *list, struct err *err)
+int snapshot_store_list(struct snapshot_store *s, const char *name, struct snapshot_list *list,
+			struct err *err)
 {
 	struct listing l = {s, PTHREAD_MUTEX_INITIALIZER, list};
 	struct dataset_list names = {0};
-	int r = *name ? dataset_list_add(&names, name, 1) : destination_list(&s->destination, s->parent, &names, err);
+	int r = *name ? dataset_list_add(&names, name, 1)
+		      : destination_list(&s->destination, s->parent, &names, err);
 	struct lookup *lookups = mem_calloc(names.count + 1, sizeof *lookups);
 
 	for (size_t i = 0; !r && lookups && i < names.count; i++) {

@@ -16,8 +16,9 @@ struct snapshot_store {
 	struct file_queue *queue;
 	const struct snapshot_policy *policy;
 	struct destination destination;
-	char parent[DATASET_LABEL_MAX + 12]; /* of the snapshots' directories: "", or that of the spec's scope */
-	int records_fd;                      /* private, like the next */
+	char parent[DATASET_LABEL_MAX +
+		    12]; /* of the snapshots' directories: "", or that of the spec's scope */
+	int records_fd;  /* private, like the next */
 	uint64_t generation;
 };
 
@@ -28,18 +29,21 @@ const struct snapshot_policy *snapshot_next_policy(const struct file_queue *q, s
 MUST_CHECK int snapshot_check_policy(const struct file_queue *q, struct err *err);
 
 /* The caller frees *ret. */
-MUST_CHECK int snapshot_store_open(struct file_queue *q, const struct snapshot_policy *policy, struct snapshot_store **ret,
-				   struct err *err);
+MUST_CHECK int snapshot_store_open(struct file_queue *q, const struct snapshot_policy *policy,
+				   struct snapshot_store **ret, struct err *err);
 
-/* Opens the one destination that has the snapshot of the spec, or an attempt at it. If none has, it returns -ENOENT, or with @may_lack 0 and leaves *ret. */
-MUST_CHECK int snapshot_store_find(struct file_queue *q, bool may_lack, struct snapshot_store **ret, struct err *err);
+/* Opens the one destination that has the snapshot of the spec, or an attempt at it. If none has, it returns -ENOENT, or with
+ * @may_lack 0 and leaves *ret. */
+MUST_CHECK int snapshot_store_find(struct file_queue *q, bool may_lack, struct snapshot_store **ret,
+				   struct err *err);
 
 /* Accepts NULL; returns NULL. */
 struct snapshot_store *snapshot_store_free(struct snapshot_store *s);
 DEFINE_CLEANUP(struct snapshot_store *, snapshot_store_free)
 
 /* Writes and returns the directory of the snapshot @name. From any thread. */
-const char *snapshot_store_directory(const struct snapshot_store *s, const char *name, char ret[SNAPSHOT_DIRECTORY_BYTES]);
+const char *snapshot_store_directory(const struct snapshot_store *s, const char *name,
+				     char ret[SNAPSHOT_DIRECTORY_BYTES]);
 
 /* A snapshot, or an attempt that has no index. */
 struct listed_snapshot {
@@ -54,12 +58,14 @@ struct snapshot_list {
 };
 
 /* Adds the snapshot @name, or with "" all, to @list, which starts zeroed. The caller frees that, also after an error. */
-MUST_CHECK int snapshot_store_list(struct snapshot_store *s, const char *name, struct snapshot_list *list, struct err *err);
+MUST_CHECK int snapshot_store_list(struct snapshot_store *s, const char *name, struct snapshot_list *list,
+				   struct err *err);
 void snapshot_list_done(struct snapshot_list *list);
 #define SNAPSHOT_LIST_CLEANUP __attribute__((cleanup(snapshot_list_done)))
 
 /* Has the job's result describe the snapshot @h. */
-void snapshot_store_describe(const struct snapshot_store *s, const struct snapshot_header *h, bool is_complete);
+void snapshot_store_describe(const struct snapshot_store *s, const struct snapshot_header *h,
+			     bool is_complete);
 
 /* ---- snapshot_delete.c ---- */
 
@@ -67,7 +73,8 @@ void snapshot_store_describe(const struct snapshot_store *s, const struct snapsh
 MUST_CHECK int snapshot_store_delete(struct snapshot_store *s, const char *name, struct err *err);
 
 /* Deletes one attempt, unless it has become the snapshot. */
-MUST_CHECK int snapshot_store_delete_attempt(struct snapshot_store *s, const char *name, const char *attempt, struct err *err);
+MUST_CHECK int snapshot_store_delete_attempt(struct snapshot_store *s, const char *name, const char *attempt,
+					     struct err *err);
 
 /* ---- snapshot_origin.c ---- */
 
@@ -75,11 +82,13 @@ MUST_CHECK int snapshot_store_delete_attempt(struct snapshot_store *s, const cha
 MUST_CHECK int snapshot_verify(struct file_queue *q, struct err *err);
 
 /* Streams @object into @draft, which may be NULL. @ret_checksum gets its CRC32C. From any thread. */
-MUST_CHECK int snapshot_download(struct file_queue *q, struct source *source, const struct source_original *object,
-				 struct tree_draft *draft, uint32_t *ret_checksum, struct err *err);
+MUST_CHECK int snapshot_download(struct file_queue *q, struct source *source,
+				 const struct source_original *object, struct tree_draft *draft,
+				 uint32_t *ret_checksum, struct err *err);
 
 /* ---- snapshot_create.c ---- */
 
+/* Runs the action CREATE. */
 MUST_CHECK int snapshot_create(struct file_queue *q, struct err *err);
 
 #endif

@@ -28,8 +28,8 @@ struct undelete_origin {
 	struct err *err;
 
 	/* While the versions are listed */
-	char key[SOURCE_KEY_MAX + 1]; /* that was last seen, */
-	bool has_version;             /* and whether its version has been found */
+	char key[SOURCE_KEY_MAX + 1];          /* that was last seen, */
+	bool has_version;                      /* and whether its version has been found */
 	char directory[MANIFEST_PATH_MAX + 1]; /* the last that is in the index, */
 	bool has_top;                          /* if there is any */
 };
@@ -47,18 +47,22 @@ static const Larder__V1__CopySpec *spec_of(const struct undelete_origin *o)
 /* ---- selecting ---- */
 
 /* False if the path would be too long. */
-static bool path_of(const struct undelete_origin *o, const char *key, size_t len, char ret[2 * (MANIFEST_PATH_MAX + 1)])
+static bool path_of(const struct undelete_origin *o, const char *key, size_t len,
+		    char ret[2 * (MANIFEST_PATH_MAX + 1)])
 {
-	size_t at = (size_t)snprintf(ret, MANIFEST_PATH_MAX + 1, "%s%s", o->history.mount_path, *o->history.mount_path ? "/" : "");
+	size_t at = (size_t)snprintf(ret, MANIFEST_PATH_MAX + 1, "%s%s", o->history.mount_path,
+				     *o->history.mount_path ? "/" : "");
 
-	return at <= MANIFEST_PATH_MAX && name_of_key(key, len, false, ret + at, &len) == 0 && at + len <= MANIFEST_PATH_MAX;
+	return at <= MANIFEST_PATH_MAX && name_of_key(key, len, false, ret + at, &len) == 0 &&
+	       at + len <= MANIFEST_PATH_MAX;
 }
 
 static int add_directory(struct undelete_origin *o, const char *path, size_t len)
 {
 	(void)snprintf(o->directory, sizeof o->directory, "%.*s", (int)len, path);
 	o->has_top = true;
-	return index_file_add(o->index.entries, &(struct snapshot_entry){.path = o->directory, .mode = S_IFDIR}, NULL, o->err);
+	return index_file_add(o->index.entries,
+			      &(struct snapshot_entry){.path = o->directory, .mode = S_IFDIR}, NULL, o->err);
 }
 
 /* The keys below a directory follow each other, so a parent is in the index if the last directory lies within it. */
@@ -94,7 +98,10 @@ static int note_marker(struct undelete_origin *o, char *path, char *name)
 	int r = dataset_list_add(&o->incomplete, path, INCOMPLETE_MAX);
 
 	o->index.queue->counts.skipped_directories += !r;
-	return r == -E2BIG ? err_set(o->err, r, "over %u directories were incomplete then; choose a smaller one", INCOMPLETE_MAX) : r;
+	return r == -E2BIG
+		       ? err_set(o->err, r, "over %u directories were incomplete then; choose a smaller one",
+				 INCOMPLETE_MAX)
+		       : r;
 }
 
 static int add_version(struct undelete_origin *o, const struct source_version *v)
@@ -103,12 +110,14 @@ static int add_version(struct undelete_origin *o, const struct source_version *v
 	size_t key_len = v->key_len - is_directory;
 	char path[2 * (MANIFEST_PATH_MAX + 1)];
 
-	if (!path_of(o, v->key, key_len, path) || source_is_hidden(v->key, key_len) || !path_is_within(path, spec_of(o)->from))
+	if (!path_of(o, v->key, key_len, path) || source_is_hidden(v->key, key_len) ||
+	    !path_is_within(path, spec_of(o)->from))
 		return 0; /* no mount shows it */
 	char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
 	if (!is_directory && text_after(name, NS_MARKER_PREFIX) && name[strlen(NS_MARKER_PREFIX)])
 		return note_marker(o, path, name);
-	if (text_after(name, ".larder-") || (!is_directory && !dataset_source_takes(o->history.source, v->key, key_len)))
+	if (text_after(name, ".larder-") ||
+	    (!is_directory && !dataset_source_takes(o->history.source, v->key, key_len)))
 		return 0;
 	int r = v->is_latest && o->tree ? is_unchanged(o, path) : 0;
 	o->unchanged += r > 0;
@@ -118,17 +127,18 @@ static int add_version(struct undelete_origin *o, const struct source_version *v
 		memcpy(o->directory, path, strlen(path) + 1);
 		o->has_top = true;
 	}
-	return index_file_add(o->index.entries,
-			      &(struct snapshot_entry){.path = path,
-						       .key = o->key,
-						       .mode = is_directory ? S_IFDIR : S_IFREG,
-						       .fields = is_directory ? 0 : SNAPSHOT_TIMES,
-						       .mtime_ns = v->mtime_ns,
-						       .atime_ns = v->mtime_ns,
-						       .size = v->size,
-						       .validator = s3_any_version_validator(v->id, v->id_len),
-						       .is_version = true},
-			      NULL, o->err);
+	return index_file_add(
+		o->index.entries,
+		&(struct snapshot_entry){.path = path,
+					 .key = o->key,
+					 .mode = is_directory ? S_IFDIR : S_IFREG,
+					 .fields = is_directory ? 0 : SNAPSHOT_TIMES,
+					 .mtime_ns = v->mtime_ns,
+					 .atime_ns = v->mtime_ns,
+					 .size = v->size,
+					 .validator = s3_any_version_validator(v->id, v->id_len),
+					 .is_version = true},
+		NULL, o->err);
 }
 
 /* Returns whether @v was the current version of its key at the time, and is no delete marker. */
@@ -156,9 +166,11 @@ static int refuse_marker(void *origin, const struct source_version *v)
 {
 	struct undelete_origin *o = origin;
 
-	return was_current(o, v) ? err_set(o->err, -ENOENT, "the upload of that checkpoint had not ended at that time (%.200s); choose another time",
-					   o->key)
-				 : 0;
+	return was_current(o, v)
+		       ? err_set(o->err, -ENOENT,
+				 "the upload of that checkpoint had not ended at that time (%.200s); choose another time",
+				 o->key)
+		       : 0;
 }
 
 /* The markers of the directory itself and of its parents lie outside it. */
@@ -169,7 +181,8 @@ static int check_parents(struct undelete_origin *o)
 
 	for (size_t at = 0, len; !r && key[at]; at += len + (key[at + len] != 0)) {
 		len = strcspn(key + at, "/");
-		CLEANUP(free_str) char *marker = mem_printf("%.*s" NS_MARKER_PREFIX "%.*s", (int)at, key, (int)len, key + at);
+		CLEANUP(free_str)
+		char *marker = mem_printf("%.*s" NS_MARKER_PREFIX "%.*s", (int)at, key, (int)len, key + at);
 		r = marker ? history_each_of_key(&o->history, marker, refuse_marker, o, o->err) : -ENOMEM;
 	}
 	return r;
@@ -211,14 +224,16 @@ static int fill(void *download, struct tree_draft *draft, struct err *err)
 {
 	const struct download *d = download;
 
-	return snapshot_download(d->origin->index.queue, d->origin->history.writer.source, d->version, draft, &(uint32_t){0}, err);
+	return snapshot_download(d->origin->index.queue, d->origin->history.writer.source, d->version, draft,
+				 &(uint32_t){0}, err);
 }
 
-static int read_target(const struct undelete_origin *o, const struct source_original *version, char ret[VFS_PATH_MAX + 1],
-		       struct err *err)
+static int read_target(const struct undelete_origin *o, const struct source_original *version,
+		       char ret[VFS_PATH_MAX + 1], struct err *err)
 {
 	CLEANUP(source_stream_free) struct source_stream *stream = NULL;
-	int r = source_stream_open(o->history.writer.source, version, version->size, o->index.queue->request.cancel, &stream);
+	int r = source_stream_open(o->history.writer.source, version, version->size,
+				   o->index.queue->request.cancel, &stream);
 
 	ret[version->size] = '\0';
 	return r ? r : source_stream_read(stream, ret, version->size, err);
@@ -240,7 +255,8 @@ static void take_metadata(const struct source_description *d, struct snapshot_en
 		     (m.fields & POSIX_GID ? SNAPSHOT_GID : 0);
 }
 
-static int restore(struct index_origin *index, struct entry_restore *q, enum copy_method *ret, struct err *err)
+static int restore(struct index_origin *index, struct entry_restore *q, enum copy_method *ret,
+		   struct err *err)
 {
 	struct undelete_origin *o = origin_of(index);
 	struct snapshot_entry e = *q->entry;
@@ -295,12 +311,15 @@ static int open_versions(struct undelete_origin *o)
 	int r = history_open(q->dataset, spec->from, q->cancel, &o->history, o->err);
 	if (!r && !*spec->to_dataset)
 		r = tree_open(q->volumes, q->dataset, 0, 0, &o->tree, o->err);
-	if (r || (r = index_file_new(q->temp_dir_fd, &o->index.entries, o->err)) != 0 || (r = select_all(o)) != 0)
+	if (r || (r = index_file_new(q->temp_dir_fd, &o->index.entries, o->err)) != 0 ||
+	    (r = select_all(o)) != 0)
 		return r;
 	r = index_origin_prepare(&o->index, o->err);
 	if (r == -ENOENT && !o->unchanged)
-		return err_set(o->err, r, "the bucket had nothing at /%.200s at %s; see larder versions for a file's times", spec->from,
-			       time);
+		return err_set(
+			o->err, r,
+			"the bucket had nothing at /%.200s at %s; see larder versions for a file's times",
+			spec->from, time);
 	return r == -ENOENT ? 0 : r;
 }
 
@@ -311,13 +330,14 @@ int undelete_origin_open(struct file_queue *q, struct copy_origin **ret, struct 
 
 	if (!o)
 		return err_set(err, -ENOMEM, "out of memory");
-	o->index = (struct index_origin){
-		.base.free = free_origin,
-		.queue = q,
-		.restore = restore,
-		.skips = was_incomplete,
-		.is_in_store = !*spec->copy->to_dataset ||
-			       (strcmp(spec->copy->to_dataset, spec->dataset) == 0 && strcmp(spec->copy->to_namespace, spec->namespace_) == 0)};
+	o->index = (struct index_origin){.base.free = free_origin,
+					 .queue = q,
+					 .restore = restore,
+					 .skips = was_incomplete,
+					 .is_in_store =
+						 !*spec->copy->to_dataset ||
+						 (strcmp(spec->copy->to_dataset, spec->dataset) == 0 &&
+						  strcmp(spec->copy->to_namespace, spec->namespace_) == 0)};
 	o->err = err;
 	*ret = &o->index.base;
 	return open_versions(o);

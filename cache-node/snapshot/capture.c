@@ -15,12 +15,12 @@
 #include "common/base/hash.h"
 #include "common/base/mem.h"
 
-#define CHUNK_ENTRIES   1024u
-#define CHUNKS_MAX      (SNAPSHOT_ENTRIES_MAX / CHUNK_ENTRIES + 1)
-#define LISTED_MAX      1000u /* entries; in a larger directory, a busy file is read by itself */
-#define NAMED_MAX       3u
-#define NAMED_BYTES     100u
-#define NO_FINGERPRINT  0u
+#define CHUNK_ENTRIES  1024u
+#define CHUNKS_MAX     (SNAPSHOT_ENTRIES_MAX / CHUNK_ENTRIES + 1)
+#define LISTED_MAX     1000u /* entries; in a larger directory, a busy file is read by itself */
+#define NAMED_MAX      3u
+#define NAMED_BYTES    100u
+#define NO_FINGERPRINT 0u
 
 /* What only directories and busy files need. */
 struct capture_place {
@@ -93,7 +93,8 @@ static uint32_t find_number(const struct capture *c, const char *path, size_t le
 	uint64_t hash = siphash24(c->keys[0], path, len);
 	uint32_t at = c->bucket_count ? c->buckets[hash % c->bucket_count] : 0;
 
-	while (at && (entry_at(c, at - 1)->hash != hash || entry_at(c, at - 1)->check != (uint32_t)siphash24(c->keys[1], path, len)))
+	while (at && (entry_at(c, at - 1)->hash != hash ||
+		      entry_at(c, at - 1)->check != (uint32_t)siphash24(c->keys[1], path, len)))
 		at = entry_at(c, at - 1)->next;
 	return at;
 }
@@ -136,7 +137,8 @@ static int make_room(struct capture *c)
 		return -ENOMEM;
 	if (c->count < c->bucket_count)
 		return 0;
-	uint32_t count = MAX(2 * c->bucket_count, CHUNK_ENTRIES), *buckets = mem_calloc(count, sizeof *buckets);
+	uint32_t count = MAX(2 * c->bucket_count, CHUNK_ENTRIES),
+		 *buckets = mem_calloc(count, sizeof *buckets);
 	if (!buckets)
 		return -ENOMEM;
 	(void)mem_free(c->buckets);
@@ -190,8 +192,9 @@ static int mark_busy(struct capture *c, struct capture_entry *e)
 {
 	if (e->is_busy)
 		return 0;
-	struct capture_entry **busy =
-		c->busy_count % 256 ? c->busy : mem_resize(c->busy, c->busy_count + 256, sizeof(struct capture_entry *));
+	struct capture_entry **busy = c->busy_count % 256 ? c->busy
+							  : mem_resize(c->busy, c->busy_count + 256,
+								       sizeof(struct capture_entry *));
 	if (!busy)
 		return -ENOMEM;
 	c->busy = busy;
@@ -221,7 +224,8 @@ static int note_change(struct capture *c, struct capture_entry *e, const char *p
 	count_change(c, path);
 	if (e->is_busy)
 		return 0;
-	if (parent && !e->is_directory && !c->per_file && (parent->is_busy || parent->place->children <= LISTED_MAX))
+	if (parent && !e->is_directory && !c->per_file &&
+	    (parent->is_busy || parent->place->children <= LISTED_MAX))
 		return mark_busy(c, parent);
 	int r = add_place(e, path);
 	return r ? r : mark_busy(c, e);
@@ -262,7 +266,8 @@ static int verify(struct capture *c, const char *path, bool is_directory, uint64
 	return r ? r : is_directory && e->is_directory ? CAPTURE_DESCEND : 0;
 }
 
-static int update(struct capture *c, const char *path, bool is_directory, uint64_t fingerprint, struct capture_entry **ret)
+static int update(struct capture *c, const char *path, bool is_directory, uint64_t fingerprint,
+		  struct capture_entry **ret)
 {
 	struct capture_entry *e = find(c, path);
 	int r = e ? 0 : add(c, path, &e);
@@ -285,11 +290,13 @@ static int update(struct capture *c, const char *path, bool is_directory, uint64
 	return r ? r : (is_same ? 0 : CAPTURE_CHANGED) | (is_directory ? CAPTURE_DESCEND : 0);
 }
 
-int capture_see(struct capture *c, const char *path, bool is_directory, uint64_t fingerprint, struct capture_entry **ret)
+int capture_see(struct capture *c, const char *path, bool is_directory, uint64_t fingerprint,
+		struct capture_entry **ret)
 {
 	fingerprint += fingerprint == NO_FINGERPRINT;
 	*ret = NULL;
-	return c->phase == VERIFYING ? verify(c, path, is_directory, fingerprint) : update(c, path, is_directory, fingerprint, ret);
+	return c->phase == VERIFYING ? verify(c, path, is_directory, fingerprint)
+				     : update(c, path, is_directory, fingerprint, ret);
 }
 
 bool capture_is_settling(const struct capture *c)
@@ -412,8 +419,9 @@ int capture_run(struct capture *c, bool per_file, struct err *err)
 	if (!r && c->count && entry_at(c, 0)->is_directory)
 		r = per_file ? retry_each(c) : find_moment(c);
 	if (r == -EAGAIN && c->named[0][0] && !(err && err->code))
-		return err_set(err, -EBUSY, "the files keep changing, last %s%s%s%s%s; pause their writers%s", c->named[0],
-			       c->named[1][0] ? ", " : "", c->named[1], c->named[2][0] ? ", " : "", c->named[2],
+		return err_set(err, -EBUSY, "the files keep changing, last %s%s%s%s%s; pause their writers%s",
+			       c->named[0], c->named[1][0] ? ", " : "", c->named[1],
+			       c->named[2][0] ? ", " : "", c->named[2],
 			       per_file ? "" : ", or use the consistency PerFile");
 	if (!r && (!c->count || entry_at(c, 0)->is_gone || !entry_at(c, 0)->is_directory))
 		return err_set(err, -ENOENT, "the directory was removed meanwhile");

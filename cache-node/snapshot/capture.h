@@ -37,10 +37,11 @@ struct capture_entry {
 
 /* Each returns 0 or -errno. The first three call capture_see() for what they find; a missing path is no error. */
 struct capture_ops {
-	int (*walk)(void *ctx); /* the top, and then the children of each directory for which that returns CAPTURE_DESCEND */
+	int (*walk)(
+		void *ctx); /* the top, and then the children of each directory for which that returns CAPTURE_DESCEND */
 	int (*stat)(void *ctx, const char *path);
 	int (*list)(void *ctx, const char *path);
-	/* Ends the securing of all changed entries that are present, and calls capture_retry() for those that have changed again. */
+	/* Finishes securing the changed entries that are present, and calls capture_retry() for those that have changed again. */
 	int (*secure)(void *ctx);
 	/* Whether busy entries may be read once more. @reads counts those of this round. */
 	bool (*may_retry)(void *ctx, uint32_t reads);

@@ -15,7 +15,13 @@
 #include "cache-node/snapshot/capture.h"
 #include "common/base/rng.h"
 
-enum { FAN = 3, NODES = 1 + FAN + FAN * FAN + FAN * FAN * FAN, STATES_MAX = 400, READS_MAX = 40, HISTORIES = 4000 };
+enum {
+	FAN = 3,
+	NODES = 1 + FAN + FAN * FAN + FAN * FAN * FAN,
+	STATES_MAX = 400,
+	READS_MAX = 40,
+	HISTORIES = 4000
+};
 
 /* Node n has the children FAN * n + 1 to FAN * n + FAN. A version is odd for a directory, and 0 if the node is absent. As in a
  * bucket, a directory keeps its version when its entries change. */
@@ -59,20 +65,23 @@ static void remove_tree(struct state *s, int top)
 
 static void change_once(struct world *w)
 {
-	int n = w->only ? w->only : 1 + (int)rng_below(&w->rng, NODES - 1), other = 1 + (int)rng_below(&w->rng, NODES - 1);
+	int n = w->only ? w->only : 1 + (int)rng_below(&w->rng, NODES - 1),
+	    other = 1 + (int)rng_below(&w->rng, NODES - 1);
 	uint64_t *version = &w->now.version[n], kind = w->only ? 0 : rng_below(&w->rng, 8);
 
 	if (!is_directory(w->now.version[parent_of(n)]))
 		return;
 	w->clock += 2;
-	if (kind == 7 && *version && !is_directory(*version) && other != n && !is_directory(w->now.version[other]) &&
+	if (kind == 7 && *version && !is_directory(*version) && other != n &&
+	    !is_directory(w->now.version[other]) &&
 	    is_directory(w->now.version[parent_of(other)])) { /* a rename */
 		w->now.version[other] = w->clock;
 		*version = 0;
 	} else if (kind == 6) {
 		remove_tree(&w->now, n);
 	} else {
-		*version = w->clock + (*version ? is_directory(*version) : kind > 2 && first_child(n) < NODES);
+		*version =
+			w->clock + (*version ? is_directory(*version) : kind > 2 && first_child(n) < NODES);
 	}
 }
 
@@ -161,7 +170,8 @@ static struct world *new_world(uint64_t seed)
 {
 	static struct world w;
 
-	w = (struct world){.rng = rng_seeded(seed), .now.version[0] = 1, .states = 1, .states_max = STATES_MAX};
+	w = (struct world){
+		.rng = rng_seeded(seed), .now.version[0] = 1, .states = 1, .states_max = STATES_MAX};
 	for (int n = 1; n < NODES; n++) {
 		size_t len = strlen(w.paths[parent_of(n)]);
 
@@ -235,7 +245,8 @@ static void per_file_keeps_versions_that_existed_and_all_that_never_changed(void
 
 			while (w->history[i].version[n] != found.version[n])
 				if (++i == w->states)
-					fail_msg("seed %llu: %s never was that way", (unsigned long long)seed, w->paths[n]);
+					fail_msg("seed %llu: %s never was that way", (unsigned long long)seed,
+						 w->paths[n]);
 		}
 	}
 }

@@ -40,14 +40,19 @@ static int add_name(void *search, const struct source_entry *e)
 	return dataset_list_add(s->names, name, SNAPSHOTS_MAX);
 }
 
-int destination_list(const struct destination *d, const char *parent, struct dataset_list *ret, struct err *err)
+int destination_list(const struct destination *d, const char *parent, struct dataset_list *ret,
+		     struct err *err)
 {
-	int r = source_each_child(&d->writer, parent,
-				  (struct source_visitor){add_name, &(struct search){strlen(parent), ret, NULL}}, err);
+	int r = source_each_child(
+		&d->writer, parent,
+		(struct source_visitor){add_name, &(struct search){strlen(parent), ret, NULL}}, err);
 
-	return r == -E2BIG ? err_set(err, r, "the destination has over %u directories; delete old snapshots by name, or choose "
-				     "another prefix", SNAPSHOTS_MAX)
-			   : r;
+	return r == -E2BIG
+		       ? err_set(err, r,
+				 "the destination has over %u directories; delete old snapshots by name, or choose "
+				 "another prefix",
+				 SNAPSHOTS_MAX)
+		       : r;
 }
 
 static int add_record(void *search, const struct source_entry *e)
@@ -63,18 +68,21 @@ static int add_record(void *search, const struct source_entry *e)
 	if (len == strlen(SNAPSHOT_INDEX_NAME) && memcmp(name, SNAPSHOT_INDEX_NAME, len) == 0)
 		dir->index = record;
 	if (len == id_len + strlen(RECORD_SUFFIX) && snapshot_attempt_is_valid(name, id_len) &&
-	    memcmp(name + id_len, RECORD_SUFFIX, len - id_len) == 0 && dir->attempt_count < SNAPSHOT_ATTEMPTS_MAX) {
+	    memcmp(name + id_len, RECORD_SUFFIX, len - id_len) == 0 &&
+	    dir->attempt_count < SNAPSHOT_ATTEMPTS_MAX) {
 		memcpy(dir->attempts[dir->attempt_count].id, name, id_len);
 		dir->attempts[dir->attempt_count++].record = record;
 	}
 	return 0;
 }
 
-int destination_look(const struct destination *d, const char *directory, struct snapshot_directory *ret, struct err *err)
+int destination_look(const struct destination *d, const char *directory, struct snapshot_directory *ret,
+		     struct err *err)
 {
 	*ret = (struct snapshot_directory){0};
-	return source_each_child(&d->writer, directory,
-				 (struct source_visitor){add_record, &(struct search){strlen(directory), NULL, ret}}, err);
+	return source_each_child(
+		&d->writer, directory,
+		(struct source_visitor){add_record, &(struct search){strlen(directory), NULL, ret}}, err);
 }
 
 /* ---- reading ---- */
@@ -85,10 +93,12 @@ static int download(const struct destination *d, const char *key, const struct s
 {
 	CLEANUP(source_stream_free) struct source_stream *stream = NULL;
 	CLEANUP(free_str) char *buffer = mem_alloc(SNAPSHOT_LINE_MAX);
-	const struct source_original object = {.key = key, .size = record->size, .validator = record->validator};
+	const struct source_original object = {
+		.key = key, .size = record->size, .validator = record->validator};
 	size_t len = (size_t)MIN(record->size, (uint64_t)SNAPSHOT_HEADER_MAX);
 
-	if (!buffer || source_stream_open(d->writer.source, &object, rest ? record->size : len, d->cancel, &stream) != 0)
+	if (!buffer ||
+	    source_stream_open(d->writer.source, &object, rest ? record->size : len, d->cancel, &stream) != 0)
 		return err_set(err, -ENOMEM, "out of memory");
 	int r = source_stream_read(stream, buffer, len, err);
 	if (r)
@@ -130,8 +140,9 @@ struct tally {
 static int check_entry(void *tally, const struct snapshot_entry *e, UNUSED uint64_t position)
 {
 	struct tally *t = tally;
-	int r = (t->entries++ == 0) != !*e->path ? err_set(t->err, -ERR_CORRUPT, "only the first entry is the top directory")
-						 : snapshot_entry_check(t->header, e, t->err);
+	int r = (t->entries++ == 0) != !*e->path
+			? err_set(t->err, -ERR_CORRUPT, "only the first entry is the top directory")
+			: snapshot_entry_check(t->header, e, t->err);
 
 	return r ? err_wrap(t->err, r, "entry %" PRIu64, t->entries) : 0;
 }
@@ -146,14 +157,17 @@ int destination_fetch_index(const struct destination *d, const char *directory, 
 	int r = destination_look(d, directory, &found, err);
 
 	if (!r && !found.index.size)
-		return err_set(err, -ENOENT, found.attempt_count ? "the snapshot %.*s was not finished" : "there is no snapshot %.*s",
+		return err_set(err, -ENOENT,
+			       found.attempt_count ? "the snapshot %.*s was not finished"
+						   : "there is no snapshot %.*s",
 			       (int)strlen(directory) - 1, directory);
 	if (r || (r = index_file_new(temp_dir_fd, &entries, err)) != 0 ||
 	    (r = download(d, record_key(directory, NULL, key), &found.index, ret_header, entries, err)) != 0)
 		return r;
 	r = index_file_each(entries, check_entry, &tally, err);
 	if (!r && (tally.entries != ret_header->entries || !tally.entries))
-		r = err_set(err, -ERR_CORRUPT, "it has %" PRIu64 " of %" PRIu64 " entries", tally.entries, ret_header->entries);
+		r = err_set(err, -ERR_CORRUPT, "it has %" PRIu64 " of %" PRIu64 " entries", tally.entries,
+			    ret_header->entries);
 	if (r)
 		return err_wrap(err, r, "%.200s", key);
 	*ret = TAKE(entries);
@@ -170,18 +184,22 @@ struct document {
 static int read_document(void *document, void *buffer, size_t len, uint64_t offset)
 {
 	const struct document *d = document;
-	size_t header_len = strlen(d->header), count = offset < header_len ? MIN(len, header_len - (size_t)offset) : 0;
+	size_t header_len = strlen(d->header),
+	       count = offset < header_len ? MIN(len, header_len - (size_t)offset) : 0;
 
 	if (count)
 		memcpy(buffer, d->header + offset, count);
-	return count == len ? 0 : fd_pread_full(d->entries->fd, (char *)buffer + count, len - count, offset + count - header_len);
+	return count == len ? 0
+			    : fd_pread_full(d->entries->fd, (char *)buffer + count, len - count,
+					    offset + count - header_len);
 }
 
 static int put_document(const struct destination *d, const char *key, const struct snapshot_header *h,
 			const struct index_file *entries, struct stored_record *ret, struct err *err)
 {
 	CLEANUP(free_str) char *header = snapshot_header_format(h);
-	const struct source_attributes attributes = {.tag = h->attempt, .content_type = "application/x-ndjson", .is_new = true};
+	const struct source_attributes attributes = {
+		.tag = h->attempt, .content_type = "application/x-ndjson", .is_new = true};
 	struct source_object stored = {0};
 
 	if (!header)
@@ -189,15 +207,17 @@ static int put_document(const struct destination *d, const char *key, const stru
 	const struct source_body body = {strlen(header) + (entries ? entries->size : 0), read_document,
 					 &(struct document){header, entries}};
 	if (body.size > INDEX_BYTES_MAX)
-		return err_set(err, -EFBIG, "the index would have over 4 GiB; take snapshots of smaller directories");
-	int r = source_put(&d->writer, key, &body, entries ? &(struct source_condition){.kind = SOURCE_IF_ABSENT} : NULL,
-			   &attributes, &stored, err);
+		return err_set(err, -EFBIG,
+			       "the index would have over 4 GiB; take snapshots of smaller directories");
+	int r = source_put(&d->writer, key, &body,
+			   entries ? &(struct source_condition){.kind = SOURCE_IF_ABSENT} : NULL, &attributes,
+			   &stored, err);
 	*ret = (struct stored_record){stored.size, stored.validator};
 	return r;
 }
 
-int destination_put_attempt(const struct destination *d, const char *directory, const struct snapshot_header *h,
-			    struct stored_record *ret, struct err *err)
+int destination_put_attempt(const struct destination *d, const char *directory,
+			    const struct snapshot_header *h, struct stored_record *ret, struct err *err)
 {
 	char key[SNAPSHOT_KEY_BYTES];
 
@@ -218,6 +238,8 @@ int destination_delete_record(const struct destination *d, const char *directory
 	char key[SNAPSHOT_KEY_BYTES];
 
 	return source_delete(&d->writer, record_key(directory, attempt, key),
-			     attempt || !record->validator.kind ? NULL : &(struct source_condition){SOURCE_IF_MATCH, record->validator},
+			     attempt || !record->validator.kind
+				     ? NULL
+				     : &(struct source_condition){SOURCE_IF_MATCH, record->validator},
 			     err);
 }

@@ -10,10 +10,10 @@
 #include "cache-node/snapshot/index_file.h"
 #include "common/base/cancel.h"
 
-#define SNAPSHOT_INDEX_NAME    "index.jsonl"
-#define SNAPSHOTS_MAX          5000u /* in one directory of a destination */
-#define SNAPSHOT_ATTEMPTS_MAX  64u   /* of one snapshot that are looked at */
-#define SNAPSHOT_KEY_BYTES     (SOURCE_KEY_MAX + 1400)
+#define SNAPSHOT_INDEX_NAME   "index.jsonl"
+#define SNAPSHOTS_MAX         5000u /* in one directory of a destination */
+#define SNAPSHOT_ATTEMPTS_MAX 64u   /* of one snapshot that are looked at */
+#define SNAPSHOT_KEY_BYTES    (SOURCE_KEY_MAX + 1400)
 
 struct destination {
 	struct source_writer writer;
@@ -36,30 +36,36 @@ struct snapshot_directory {
 };
 
 /* Appends the names of the directories below @parent that may be snapshots to @ret, which the caller frees also after an error. */
-MUST_CHECK int destination_list(const struct destination *d, const char *parent, struct dataset_list *ret, struct err *err);
-
-/* A missing directory is empty. */
-MUST_CHECK int destination_look(const struct destination *d, const char *directory, struct snapshot_directory *ret,
+MUST_CHECK int destination_list(const struct destination *d, const char *parent, struct dataset_list *ret,
 				struct err *err);
 
+/* A missing directory is empty. */
+MUST_CHECK int destination_look(const struct destination *d, const char *directory,
+				struct snapshot_directory *ret, struct err *err);
+
 /* Reads the first line of the index, or the record of @attempt if that is not NULL. */
-MUST_CHECK int destination_read_header(const struct destination *d, const char *directory, const char *attempt,
-				       const struct stored_record *record, struct snapshot_header *ret, struct err *err);
+MUST_CHECK int destination_read_header(const struct destination *d, const char *directory,
+				       const char *attempt, const struct stored_record *record,
+				       struct snapshot_header *ret, struct err *err);
 
 /* Downloads an index into a file in @temp_dir_fd, and checks all of it. The caller frees *ret. -ENOENT if there is none. */
 MUST_CHECK int destination_fetch_index(const struct destination *d, const char *directory, int temp_dir_fd,
-				       struct snapshot_header *ret_header, struct index_file **ret, struct err *err);
+				       struct snapshot_header *ret_header, struct index_file **ret,
+				       struct err *err);
 
 /* Writes the record of the attempt that @h names. */
-MUST_CHECK int destination_put_attempt(const struct destination *d, const char *directory, const struct snapshot_header *h,
-				       struct stored_record *ret, struct err *err);
+MUST_CHECK int destination_put_attempt(const struct destination *d, const char *directory,
+				       const struct snapshot_header *h, struct stored_record *ret,
+				       struct err *err);
 
 /* Writes the index unless there is one: -ERR_CONFLICT. */
-MUST_CHECK int destination_put_index(const struct destination *d, const char *directory, const struct snapshot_header *h,
-				     const struct index_file *entries, struct stored_record *ret, struct err *err);
+MUST_CHECK int destination_put_index(const struct destination *d, const char *directory,
+				     const struct snapshot_header *h, const struct index_file *entries,
+				     struct stored_record *ret, struct err *err);
 
 /* Deletes the index, if it still is @record, or the record of @attempt if that is not NULL. */
-MUST_CHECK int destination_delete_record(const struct destination *d, const char *directory, const char *attempt,
-					 const struct stored_record *record, struct err *err);
+MUST_CHECK int destination_delete_record(const struct destination *d, const char *directory,
+					 const char *attempt, const struct stored_record *record,
+					 struct err *err);
 
 #endif

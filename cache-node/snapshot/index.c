@@ -61,7 +61,8 @@ static bool is_plain_text(const uint8_t *bytes, size_t len)
 static void put_bytes(struct writer *w, const char *name, const void *bytes, size_t len)
 {
 	bool is_text = is_plain_text(bytes, len);
-	CLEANUP(free_str) char *value = is_text ? mem_strndup(len ? bytes : "", len) : base64_encode(bytes, len, false);
+	CLEANUP(free_str)
+	char *value = is_text ? mem_strndup(len ? bytes : "", len) : base64_encode(bytes, len, false);
 	char member[32];
 
 	(void)snprintf(member, sizeof member, "%s%s", name, is_text ? "" : "Base64");
@@ -192,7 +193,7 @@ char *snapshot_entry_format(const struct snapshot_entry *e)
 
 struct line_reader {
 	const cJSON *object;
-	char *space; /* for decoded strings, which are no longer than they are in the line */
+	char *space;       /* for decoded strings, which are no longer than they are in the line */
 	const char *wrong; /* the first member that is missing or invalid */
 };
 
@@ -254,7 +255,8 @@ static uint64_t take_number(struct line_reader *r, const char *name, uint64_t ma
 	return value;
 }
 
-static uint32_t take_optional(struct line_reader *r, const char *name, uint32_t max, unsigned field, unsigned *fields)
+static uint32_t take_optional(struct line_reader *r, const char *name, uint32_t max, unsigned field,
+			      unsigned *fields)
 {
 	*fields |= json_member(r->object, name) ? field : 0;
 	return (uint32_t)take_number(r, name, max);
@@ -286,8 +288,7 @@ static bool is_path(const char *path)
 static cJSON *parse_line(const char *line, size_t len)
 {
 	const char *end = line;
-	cJSON *object = memchr(line, '\0', len) ? NULL
-				: cJSON_ParseWithLengthOpts(line, len, &end, false);
+	cJSON *object = memchr(line, '\0', len) ? NULL : cJSON_ParseWithLengthOpts(line, len, &end, false);
 
 	while (object && end < line + len && strchr(" \t\r\n", *end))
 		end++;
@@ -311,7 +312,8 @@ int snapshot_header_parse(const char *line, size_t len, struct snapshot_header *
 		return err_set(err, -ENOMEM, "out of memory");
 	uint64_t version = take_number(&r, "version", NUMBER_MAX);
 	if (version > SNAPSHOT_FORMAT)
-		return err_set(err, -ERR_UNSUPPORTED, "it has format %" PRIu64 ", which needs a newer Larder", version);
+		return err_set(err, -ERR_UNSUPPORTED, "it has format %" PRIu64 ", which needs a newer Larder",
+			       version);
 	require(&r, "version", version > 0);
 	take_text(&r, "name", ret->name, sizeof ret->name);
 	require(&r, "name", snapshot_name_is_valid(ret->name));
@@ -343,7 +345,8 @@ static void take_content(struct line_reader *r, struct snapshot_entry *e)
 
 	require(r, "validator", len <= VALIDATOR_BYTES_MAX);
 	if (len && len <= VALIDATOR_BYTES_MAX) {
-		e->validator.kind = cJSON_IsTrue(json_member(r->object, "weak")) ? VALIDATOR_WEAK : VALIDATOR_STRONG;
+		e->validator.kind =
+			cJSON_IsTrue(json_member(r->object, "weak")) ? VALIDATOR_WEAK : VALIDATOR_STRONG;
 		e->validator.len = (uint8_t)len;
 		memcpy(e->validator.bytes, validator, len);
 	}
@@ -421,7 +424,9 @@ int snapshot_entry_check(const struct snapshot_header *h, const struct snapshot_
 	if (!*e->path && !S_ISDIR(e->mode))
 		return err_set(err, -ERR_CORRUPT, "its top is not a directory");
 	if (!S_ISREG(e->mode))
-		return e->key || e->size || e->link ? err_set(err, -ERR_CORRUPT, "only a file can have content") : 0;
+		return e->key || e->size || e->link
+			       ? err_set(err, -ERR_CORRUPT, "only a file can have content")
+			       : 0;
 	if (!e->key || !*e->key || *e->key == '/' || has_dot_component(e->key) ||
 	    !(e->is_version ? h->by_versions && s3_version_of(&e->validator, &len) : rest && *rest == '/'))
 		return err_set(err, -ERR_CORRUPT, "it refers to an object outside the snapshot");

@@ -31,7 +31,13 @@ struct snapshot_header {
 	uint64_t entries, files, bytes, copied_bytes, expiry_days;
 };
 
-enum snapshot_field { SNAPSHOT_MODE = 1, SNAPSHOT_UID = 2, SNAPSHOT_GID = 4, SNAPSHOT_TIMES = 8, SNAPSHOT_CHECKSUM = 16 };
+enum snapshot_field {
+	SNAPSHOT_MODE = 1,
+	SNAPSHOT_UID = 2,
+	SNAPSHOT_GID = 4,
+	SNAPSHOT_TIMES = 8,
+	SNAPSHOT_CHECKSUM = 16
+};
 
 struct snapshot_xattr {
 	const char *name;
@@ -42,8 +48,9 @@ struct snapshot_xattr {
 struct snapshot_entry {
 	const char *path;   /* "" for the top directory */
 	const char *target; /* of a symbolic link; else NULL */
-	const char *key;    /* of a regular file; else NULL. Below the snapshot's directory, or with is_version below the source */
-	uint32_t mode;      /* the type, and with SNAPSHOT_MODE the permissions */
+	const char *
+		key; /* of a regular file; else NULL. Below the snapshot's directory, or with is_version below the source */
+	uint32_t mode; /* the type, and with SNAPSHOT_MODE the permissions */
 	uint32_t uid, gid, device, checksum;
 	unsigned fields; /* bits of enum snapshot_field. The mount decides what is missing */
 	bool is_version;
@@ -68,11 +75,14 @@ MUST_CHECK char *snapshot_entry_format(const struct snapshot_entry *e);
 
 /* These parse a line of @len bytes. 0, or with a message -ERR_CORRUPT, -ENOMEM, or -ERR_UNSUPPORTED for a newer format.
  * The caller passes an entry to snapshot_entry_done() in any case. */
-MUST_CHECK int snapshot_header_parse(const char *line, size_t len, struct snapshot_header *ret, struct err *err);
-MUST_CHECK int snapshot_entry_parse(const char *line, size_t len, struct snapshot_entry *ret, struct err *err);
+MUST_CHECK int snapshot_header_parse(const char *line, size_t len, struct snapshot_header *ret,
+				     struct err *err);
+MUST_CHECK int snapshot_entry_parse(const char *line, size_t len, struct snapshot_entry *ret,
+				    struct err *err);
 
 /* Checks that a parsed entry refers only to objects of the snapshot @h. 0, or -ERR_CORRUPT with a message. */
-MUST_CHECK int snapshot_entry_check(const struct snapshot_header *h, const struct snapshot_entry *e, struct err *err);
+MUST_CHECK int snapshot_entry_check(const struct snapshot_header *h, const struct snapshot_entry *e,
+				    struct err *err);
 
 /* Frees what parsing has allocated, and zeroes @e. */
 void snapshot_entry_done(struct snapshot_entry *e);

@@ -12,7 +12,8 @@
 
 static int fail(struct err *err, int r)
 {
-	return err_set(err, r, "cannot keep the list of files in the node's state directory: %s", err_text(r));
+	return err_set(err, r, "cannot keep the list of files in the node's state directory: %s",
+		       err_text(r));
 }
 
 int index_file_new(int dir_fd, struct index_file **ret, struct err *err)
@@ -35,7 +36,8 @@ struct index_file *index_file_free(struct index_file *f)
 	return mem_free(f);
 }
 
-static int append(struct index_file *f, const void *bytes, size_t len, uint64_t *ret_position, struct err *err)
+static int append(struct index_file *f, const void *bytes, size_t len, uint64_t *ret_position,
+		  struct err *err)
 {
 	uint64_t position = atomic_fetch_add(&f->size, len);
 	int r = fd_pwrite_full(f->fd, bytes, len, position);
@@ -50,7 +52,8 @@ int index_file_write(struct index_file *f, const void *bytes, size_t len, struct
 	return append(f, bytes, len, NULL, err);
 }
 
-int index_file_add(struct index_file *f, const struct snapshot_entry *e, uint64_t *ret_position, struct err *err)
+int index_file_add(struct index_file *f, const struct snapshot_entry *e, uint64_t *ret_position,
+		   struct err *err)
 {
 	CLEANUP(free_str) char *line = snapshot_entry_format(e);
 
@@ -58,8 +61,8 @@ int index_file_add(struct index_file *f, const struct snapshot_entry *e, uint64_
 }
 
 /* Reads at most @room bytes, and sets *ret_len to those of them that are whole lines. */
-static int read_lines(const struct index_file *f, uint64_t position, char *buffer, size_t room, size_t *ret_len,
-		      struct err *err)
+static int read_lines(const struct index_file *f, uint64_t position, char *buffer, size_t room,
+		      size_t *ret_len, struct err *err)
 {
 	ssize_t len = pread(f->fd, buffer, room, (off_t)position);
 	const char *end = len > 0 ? memrchr(buffer, '\n', (size_t)len) : NULL;
@@ -67,7 +70,9 @@ static int read_lines(const struct index_file *f, uint64_t position, char *buffe
 	if (len < 0)
 		return fail(err, -errno);
 	*ret_len = end ? (size_t)(end + 1 - buffer) : 0;
-	return end ? 0 : err_set(err, -ERR_CORRUPT, "a line is cut off, or longer than %u KiB", SNAPSHOT_LINE_MAX >> 10);
+	return end ? 0
+		   : err_set(err, -ERR_CORRUPT, "a line is cut off, or longer than %u KiB",
+			     SNAPSHOT_LINE_MAX >> 10);
 }
 
 static size_t first_line_len(const char *lines, size_t len)

@@ -23,13 +23,15 @@ struct index_file *index_file_free(struct index_file *f);
 DEFINE_CLEANUP(struct index_file *, index_file_free)
 
 /* Appends @e. @ret_position may be NULL. */
-MUST_CHECK int index_file_add(struct index_file *f, const struct snapshot_entry *e, uint64_t *ret_position, struct err *err);
+MUST_CHECK int index_file_add(struct index_file *f, const struct snapshot_entry *e, uint64_t *ret_position,
+			      struct err *err);
 
 /* Appends bytes of lines. */
 MUST_CHECK int index_file_write(struct index_file *f, const void *bytes, size_t len, struct err *err);
 
 /* Reads the entry at @position. *ret is as for snapshot_entry_parse(). */
-MUST_CHECK int index_file_get(const struct index_file *f, uint64_t position, struct snapshot_entry *ret, struct err *err);
+MUST_CHECK int index_file_get(const struct index_file *f, uint64_t position, struct snapshot_entry *ret,
+			      struct err *err);
 
 /* Visits the entries in order. A result other than 0 ends the call, which returns it. */
 typedef int index_visit_fn(void *ctx, const struct snapshot_entry *e, uint64_t position);

@@ -46,7 +46,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
 	if (has_header)
 		check_header(&h);
-	if (snapshot_entry_parse(text + first, size - first, &e, NULL) == 0 && has_header && snapshot_entry_check(&h, &e, NULL) == 0)
+	if (snapshot_entry_parse(text + first, size - first, &e, NULL) == 0 && has_header &&
+	    snapshot_entry_check(&h, &e, NULL) == 0)
 		check_entry(&e);
 	snapshot_entry_done(&e);
 	return 0;

@@ -100,7 +100,8 @@ MUST_CHECK int volume_visit(struct file_tree *t, uint64_t dir, const char *path,
 			    tree_visit_fn *visit, void *ctx);
 
 /* entry_copy.c: like tree_stat(), with the mode, the owner and the symbolic link that an object's metadata may hold. */
-MUST_CHECK int tree_stat_with_rights(struct file_tree *t, const char *path, struct tree_entry *ret, struct err *err);
+MUST_CHECK int tree_stat_with_rights(struct file_tree *t, const char *path, struct tree_entry *ret,
+				     struct err *err);
 
 /* volume.c: drops the slash of a directory's marker, and says whether there was one. */
 bool volume_path_of_key(const char *key, char ret[TREE_KEY_BYTES]);

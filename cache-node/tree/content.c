@@ -17,11 +17,12 @@ struct tree_content {
 
 static struct hash256 hash_object(const struct vfs_attr *e)
 {
-	const struct hash_part parts[] = {{&e->config, sizeof e->config},
-					  {&e->source, sizeof e->source},
-					  {&e->size, sizeof e->size},
-					  {e->key_len ? e->key : e->path, e->key_len ? e->key_len : e->path_len},
-					  {e->validator.bytes, e->validator.len}};
+	const struct hash_part parts[] = {
+		{&e->config, sizeof e->config},
+		{&e->source, sizeof e->source},
+		{&e->size, sizeof e->size},
+		{e->key_len ? e->key : e->path, e->key_len ? e->key_len : e->path_len},
+		{e->validator.bytes, e->validator.len}};
 
 	return hash256_of_parts(parts, LENGTH(parts));
 }
@@ -38,7 +39,8 @@ uint64_t tree_fingerprint(const struct tree_attr *a)
 	const NsInode *n = a->record;
 
 	if (n && !is_only_imported(n)) {
-		const uint64_t fields[] = {ns_file_id(n), n->version, (uint64_t)n->ctime, n->size, n->unfinished != 0};
+		const uint64_t fields[] = {ns_file_id(n), n->version, (uint64_t)n->ctime, n->size,
+					   n->unfinished != 0};
 
 		return siphash24(key, fields, sizeof fields);
 	}
@@ -72,7 +74,9 @@ struct tree_content *tree_content_new(struct file_tree *t, const struct tree_att
 
 		reply = message_copy(&((NsReply){NS_INIT(reply), .inode = &record}).base);
 	}
-	int r = !a->record ? tree_entry_set(&c->seen, a) : reply ? volume_entry_set(t, &reply, a->e.path, &c->seen) : -ENOMEM;
+	int r = !a->record ? tree_entry_set(&c->seen, a)
+		: reply    ? volume_entry_set(t, &reply, a->e.path, &c->seen)
+			   : -ENOMEM;
 	return r ? NULL : TAKE(c);
 }
 
@@ -104,7 +108,8 @@ static void open_read_only(struct tree_content *c)
 	c->info.entry.atime_ns = c->info.entry.mtime_ns;
 	if (type != S_IFREG || !e->validator.kind)
 		return;
-	c->info.object = (struct source_original){.key = e->key_len ? e->key : e->path, .size = e->size, .validator = e->validator};
+	c->info.object = (struct source_original){
+		.key = e->key_len ? e->key : e->path, .size = e->size, .validator = e->validator};
 	c->info.source = e->source;
 	c->info.identity = hash_object(e);
 }
@@ -130,19 +135,20 @@ static int describe_record(struct tree_content *c)
 	const NsInode *n = c->seen.a.record;
 	struct snapshot_entry *e = &c->info.entry;
 
-	*e = (struct snapshot_entry){.path = c->seen.a.e.path,
-				     .target = S_ISLNK(n->mode) ? n->target : NULL,
-				     .mode = n->mode,
-				     .uid = n->uid,
-				     .gid = n->gid,
-				     .device = n->device,
-				     .fields = SNAPSHOT_TIMES | (n->defaults & NS_ATTR(MODE) ? 0 : SNAPSHOT_MODE) |
-					       (n->defaults & NS_ATTR(UID) ? 0 : SNAPSHOT_UID) |
-					       (n->defaults & NS_ATTR(GID) ? 0 : SNAPSHOT_GID),
-				     .mtime_ns = n->mtime,
-				     .atime_ns = n->atime,
-				     .link = n->link_id,
-				     .xattrs = n->n_xattrs ? mem_calloc(n->n_xattrs, sizeof *e->xattrs) : NULL};
+	*e = (struct snapshot_entry){
+		.path = c->seen.a.e.path,
+		.target = S_ISLNK(n->mode) ? n->target : NULL,
+		.mode = n->mode,
+		.uid = n->uid,
+		.gid = n->gid,
+		.device = n->device,
+		.fields = SNAPSHOT_TIMES | (n->defaults & NS_ATTR(MODE) ? 0 : SNAPSHOT_MODE) |
+			  (n->defaults & NS_ATTR(UID) ? 0 : SNAPSHOT_UID) |
+			  (n->defaults & NS_ATTR(GID) ? 0 : SNAPSHOT_GID),
+		.mtime_ns = n->mtime,
+		.atime_ns = n->atime,
+		.link = n->link_id,
+		.xattrs = n->n_xattrs ? mem_calloc(n->n_xattrs, sizeof *e->xattrs) : NULL};
 	for (; e->xattrs && e->xattr_count < n->n_xattrs; e->xattr_count++) {
 		const NsXattr *x = n->xattrs[e->xattr_count];
 
@@ -164,12 +170,13 @@ static int describe_data(struct tree_content *c)
 	c->info.identity = hash256_of(version, sizeof version);
 	if (seen->unfinished && ns_file_id(n) != ns_file_id(seen))
 		c->info.entry.mtime_ns = n->mtime;
-	if (!n->whole || !n->object || n->size != n->object->size || volume_attr_of(c->tree, n, "", key, &a) != 0 ||
-	    !a.e.validator.kind)
+	if (!n->whole || !n->object || n->size != n->object->size ||
+	    volume_attr_of(c->tree, n, "", key, &a) != 0 || !a.e.validator.kind)
 		return 0;
 	if (is_only_imported(n))
 		c->info.identity = hash_object(&a.e);
-	c->info.object = (struct source_original){.key = c->key = mem_strdup(key), .size = n->size, .validator = a.e.validator};
+	c->info.object = (struct source_original){
+		.key = c->key = mem_strdup(key), .size = n->size, .validator = a.e.validator};
 	return c->key ? 0 : -ENOMEM;
 }
 
@@ -219,20 +226,22 @@ int tree_content_read(struct tree_content *c, uint64_t offset, void *buffer, siz
 	uint32_t count = (uint32_t)len;
 
 	if (c->committed)
-		return tree_name_cause(c->tree, committed_read(c->committed, offset, buffer, count, err), err);
+		return tree_name_cause(c->tree, committed_read(c->committed, offset, buffer, count, err),
+				       err);
 	int r = c->file.ops ? 0 : tree_file_open(c->tree, &c->seen.a, TREE_EXACT, &c->file, err);
 	if (!r)
 		r = tree_file_read(&c->file, offset, buffer, &count, err);
 	return r || count == len ? r : -ESTALE;
 }
 
-int tree_content_copy_to(struct tree_content *c, struct file_tree *t, struct tree_draft *draft, struct cancel_token *cancel,
-			 struct err *err)
+int tree_content_copy_to(struct tree_content *c, struct file_tree *t, struct tree_draft *draft,
+			 struct cancel_token *cancel, struct err *err)
 {
 	uint64_t size = c->info.entry.size;
 
 	if (c->committed)
-		return committed_copy_to(c->committed, draft->file, t->volume == c->tree->volume, true, cancel, err);
+		return committed_copy_to(c->committed, draft->file, t->volume == c->tree->volume, true,
+					 cancel, err);
 	CLEANUP(mem_free) void *buffer = mem_alloc(MIN(size, (uint64_t)VFS_READ_MAX) + 1);
 	int r = buffer ? 0 : -ENOMEM;
 	for (uint64_t at = 0; !r && at < size; at += VFS_READ_MAX) {

@@ -14,7 +14,8 @@
 uint64_t tree_fingerprint(const struct tree_attr *a);
 
 /* As tree_stat(), but without uncommitted writes. */
-MUST_CHECK int tree_stat_committed(struct file_tree *t, const char *path, struct tree_entry *ret, struct err *err);
+MUST_CHECK int tree_stat_committed(struct file_tree *t, const char *path, struct tree_entry *ret,
+				   struct err *err);
 
 /* One version of an entry of any type. Its tree must outlive it. */
 struct tree_content;
@@ -30,12 +31,13 @@ DEFINE_CLEANUP(struct tree_content *, tree_content_free)
 MUST_CHECK int tree_content_open(struct tree_content *c, struct err *err);
 
 struct content_info {
-	struct snapshot_entry entry;   /* with the path in the tree, and no key */
+	struct snapshot_entry entry; /* with the path in the tree, and no key */
 	uint64_t fingerprint;
 	struct source_original object; /* that has exactly the content; its key is NULL if there is none */
 	size_t source;                 /* of that */
 	uint64_t config;
-	struct hash256 identity; /* the same for the same content of this dataset; zero if that cannot be told */
+	struct hash256
+		identity; /* the same for the same content of this dataset; zero if that cannot be told */
 	bool is_cloned;
 	bool has_parallel_reads; /* several threads may call tree_content_read() */
 };
@@ -45,10 +47,12 @@ const struct content_info *tree_content_info(const struct tree_content *c);
 
 /* Keeps the data of a writable tree's file whatever happens to the file. It shares staged data, or with @may_copy else copies the
  * bytes into the staging space. -EXDEV if it cannot. */
-MUST_CHECK int tree_content_clone(struct tree_content *c, bool may_copy, struct cancel_token *cancel, struct err *err);
+MUST_CHECK int tree_content_clone(struct tree_content *c, bool may_copy, struct cancel_token *cancel,
+				  struct err *err);
 
 /* Reads at most VFS_READ_MAX bytes within the file. */
-MUST_CHECK int tree_content_read(struct tree_content *c, uint64_t offset, void *buffer, size_t len, struct err *err);
+MUST_CHECK int tree_content_read(struct tree_content *c, uint64_t offset, void *buffer, size_t len,
+				 struct err *err);
 
 /* Gives the empty @draft of @t this content. 1 if they share the data, 0 if it was copied, or -errno. */
 MUST_CHECK int tree_content_copy_to(struct tree_content *c, struct file_tree *t, struct tree_draft *draft,

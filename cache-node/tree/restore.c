@@ -8,7 +8,8 @@
 
 static int differs(const char *path, struct err *err)
 {
-	return err_set(err, -EEXIST, "/%.300s exists and differs, and was not replaced; restore to another path", path);
+	return err_set(err, -EEXIST,
+		       "/%.300s exists and differs, and was not replaced; restore to another path", path);
 }
 
 static NsInode attributes_of(const struct snapshot_entry *e)
@@ -21,13 +22,14 @@ static NsInode attributes_of(const struct snapshot_entry *e)
 			 .mtime = e->mtime_ns,
 			 .atime = e->atime_ns,
 			 .target = ns_text(e->target ? e->target : ""),
-			 .defaults = (e->fields & SNAPSHOT_MODE ? 0 : NS_ATTR(MODE)) | (e->fields & SNAPSHOT_UID ? 0 : NS_ATTR(UID)) |
+			 .defaults = (e->fields & SNAPSHOT_MODE ? 0 : NS_ATTR(MODE)) |
+				     (e->fields & SNAPSHOT_UID ? 0 : NS_ATTR(UID)) |
 				     (e->fields & SNAPSHOT_GID ? 0 : NS_ATTR(GID))};
 }
 
 /* Returns 0 if @path exists and resembles @e, -EEXIST if it differs, or -ENOENT. @ret_inode may be NULL. */
-static int compare_existing(struct file_tree *t, const char *path, const struct snapshot_entry *e, uint64_t *ret_inode,
-			    struct err *err)
+static int compare_existing(struct file_tree *t, const char *path, const struct snapshot_entry *e,
+			    uint64_t *ret_inode, struct err *err)
 {
 	struct tree_entry found = {0};
 	struct err why = {0};
@@ -36,7 +38,8 @@ static int compare_existing(struct file_tree *t, const char *path, const struct 
 
 	if (r && r != -ENOENT)
 		(void)err_copy(err, r, &why);
-	if (!r && ((n->mode & S_IFMT) != (e->mode & S_IFMT) || (S_ISLNK(e->mode) && strcmp(n->target, e->target) != 0) ||
+	if (!r && ((n->mode & S_IFMT) != (e->mode & S_IFMT) ||
+		   (S_ISLNK(e->mode) && strcmp(n->target, e->target) != 0) ||
 		   (S_ISREG(e->mode) && (n->size != e->size || (e->size && n->mtime != e->mtime_ns)))))
 		r = differs(path, err);
 	if (!r && ret_inode)
@@ -49,7 +52,9 @@ static int set_times(struct volume *v, uint64_t inode, const struct snapshot_ent
 {
 	NsInode attributes = attributes_of(e);
 
-	return e->fields & SNAPSHOT_TIMES ? volume_set_attributes(v, NULL, inode, &attributes, NS_ATTR(MTIME) | NS_ATTR(ATIME)) : 0;
+	return e->fields & SNAPSHOT_TIMES
+		       ? volume_set_attributes(v, NULL, inode, &attributes, NS_ATTR(MTIME) | NS_ATTR(ATIME))
+		       : 0;
 }
 
 static int set_xattrs(struct volume *v, uint64_t inode, const struct snapshot_entry *e)
@@ -95,9 +100,12 @@ static int create_file(const struct entry_restore *q, enum copy_method *ret, str
 	if (r >= 0 && (r = set_times(v, draft.inode, q->entry)) == 0 && (r = volume_sync(draft.file)) == 0)
 		r = set_xattrs(v, draft.inode, q->entry);
 	if (!r)
-		r = volume_change_key(
-			v, &(struct key_change){.kind = KEY_PUT_FILE, .name = {NS_ROOT, q->path}, .file = draft.inode, .if_absent = true},
-			&published);
+		r = volume_change_key(v,
+				      &(struct key_change){.kind = KEY_PUT_FILE,
+							   .name = {NS_ROOT, q->path},
+							   .file = draft.inode,
+							   .if_absent = true},
+				      &published);
 	tree_draft_close(&draft);
 	return r;
 }
@@ -111,11 +119,14 @@ static int create_link(const struct entry_restore *q)
 	char directory[VFS_PATH_MAX + 1];
 	uint64_t inode;
 
-	if (volume_is_shareable(q->tree->volume) != 1 || compare_existing(q->tree, q->first_link, q->entry, &inode, NULL) != 0)
+	if (volume_is_shareable(q->tree->volume) != 1 ||
+	    compare_existing(q->tree, q->first_link, q->entry, &inode, NULL) != 0)
 		return -EXDEV;
 	(void)snprintf(directory, sizeof directory, "%.*s", slash ? (int)(slash - q->path) : 0, q->path);
 	int r = volume_lookup(q->tree->volume, NS_ROOT, directory, &parent);
-	return r ? r : volume_link(q->tree->volume, NULL, inode, parent->inode->id, slash ? slash + 1 : q->path, &linked);
+	return r ? r
+		 : volume_link(q->tree->volume, NULL, inode, parent->inode->id, slash ? slash + 1 : q->path,
+			       &linked);
 }
 
 int tree_restore_entry(const struct entry_restore *q, enum copy_method *ret, struct err *err)
@@ -146,8 +157,8 @@ int tree_restore_times(struct file_tree *t, const char *path, const struct snaps
 }
 
 /* Whether the file @a is that version, or a copy that @q has made of it. */
-static int is_version(const struct tree_attr *a, const struct direct_request *q, const struct source_writer *writer,
-		      const struct source_description *d, struct err *err)
+static int is_version(const struct tree_attr *a, const struct direct_request *q,
+		      const struct source_writer *writer, const struct source_description *d, struct err *err)
 {
 	char tag[SOURCE_TAG_MAX + 1];
 	struct source_object now;
@@ -162,7 +173,8 @@ static int is_version(const struct tree_attr *a, const struct direct_request *q,
 }
 
 int tree_restore_version(struct file_tree *t, const char *path, const struct source_original *from,
-			 const struct source_writer *writer, const struct source_description *d, enum copy_method *ret, struct err *err)
+			 const struct source_writer *writer, const struct source_description *d,
+			 enum copy_method *ret, struct err *err)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	NsHeaders *headers = vfs_headers_of(d, true, false);
@@ -171,8 +183,13 @@ int tree_restore_version(struct file_tree *t, const char *path, const struct sou
 	char id[VALIDATOR_BYTES_MAX + 1];
 	const NsObject object = {NS_INIT(object), .path = ns_text(from->key), .size = from->size,
 				 .validator = ns_validator_encode(&from->validator, validator)};
-	const struct direct_request q = {.key = path, .if_absent = true, .copy_of = &object, .copies_version = true,
-					 .headers = headers, .replaces_headers = true, .request_id = id};
+	const struct direct_request q = {.key = path,
+					 .if_absent = true,
+					 .copy_of = &object,
+					 .copies_version = true,
+					 .headers = headers,
+					 .replaces_headers = true,
+					 .request_id = id};
 	struct tree_entry found = {0};
 	struct err why = {0};
 

@@ -16,7 +16,7 @@ struct entry_restore {
 	const char *path;
 	const struct snapshot_entry *entry; /* its path is not used */
 	bool expects_absent;                /* as in struct entry_copy */
-	const char *first_link;             /* the path at which another name of the file was restored; may be NULL */
+	const char *first_link; /* the path at which another name of the file was restored; may be NULL */
 	/* Writes the content of a regular file. Returns 0, 1 if it has shared staged data, or -errno with a message. */
 	int (*fill)(void *ctx, struct tree_draft *draft, struct err *err);
 	void *ctx;
@@ -26,12 +26,13 @@ struct entry_restore {
 MUST_CHECK int tree_restore_entry(const struct entry_restore *q, enum copy_method *ret, struct err *err);
 
 /* Gives a directory its times, once its entries exist. */
-MUST_CHECK int tree_restore_times(struct file_tree *t, const char *path, const struct snapshot_entry *e, struct err *err);
+MUST_CHECK int tree_restore_times(struct file_tree *t, const char *path, const struct snapshot_entry *e,
+				  struct err *err);
 
 /* Has the store copy a version of the regular file @from to @path. @writer is for the store of @t, and @d describes the version.
  * -EOPNOTSUPP if the store cannot. */
 MUST_CHECK int tree_restore_version(struct file_tree *t, const char *path, const struct source_original *from,
-				    const struct source_writer *writer, const struct source_description *d, enum copy_method *ret,
-				    struct err *err);
+				    const struct source_writer *writer, const struct source_description *d,
+				    enum copy_method *ret, struct err *err);
 
 #endif

@@ -338,23 +338,31 @@ static void put_events(struct page *p, const struct rows *rows)
 				 (double)rows->items[i]->event_lag_ns / 1e9);
 }
 
-static void put_schedules(struct page *p, const struct rows *rows)
+static void put_schedule_rows(struct page *p, const struct rows *rows, const char *name, bool are_failures)
 {
-	static const char *const names[] = {"snapshot_schedule_failing", "snapshot_schedule_success_timestamp_seconds"};
-	static const char *const helps[] = {"1 if the last run of a schedule in spec.snapshots has failed.",
-					    "Scheduled time of the newest snapshot that exists; 0 before the first run has succeeded."};
+	for (size_t i = 0; i < rows->count; i++) {
+		const Larder__V1__DatasetStatus *s = rows->items[i];
 
-	for (size_t n = 0; n < LENGTH(names); n++) {
-		page_head(p, names[n], "gauge", helps[n]);
-		for (size_t i = 0; i < rows->count; i++) {
-			const Larder__V1__DatasetStatus *s = rows->items[i];
+		for (size_t k = 0; k < s->n_schedules; k++) {
+			const Larder__V1__ScheduleStatus *one = s->schedules[k];
+			int64_t value = are_failures ? one->error[0] != 0 : one->succeeded_ns / NS_PER_S;
 
-			for (size_t k = 0; k < s->n_schedules; k++)
-				page_put(p, "larder_%s{" LABEL ",namespace=\"%s\",dataset=\"%s\",policy=\"%s\"} %" PRId64 "\n", names[n],
-					 s->namespace_, s->name, s->schedules[k]->policy,
-					 n ? (int64_t)(s->schedules[k]->succeeded_ns / NS_PER_S) : s->schedules[k]->error[0] != 0);
+			page_put(p,
+				 "larder_%s{" LABEL ",namespace=\"%s\",dataset=\"%s\",policy=\"%s\"} %" PRId64
+				 "\n",
+				 name, s->namespace_, s->name, one->policy, value);
 		}
 	}
+}
+
+static void put_schedules(struct page *p, const struct rows *rows)
+{
+	page_head(p, "snapshot_schedule_failing", "gauge",
+		  "1 if the last run of a schedule in spec.snapshots has failed.");
+	put_schedule_rows(p, rows, "snapshot_schedule_failing", true);
+	page_head(p, "snapshot_schedule_success_timestamp_seconds", "gauge",
+		  "Scheduled time of the newest snapshot that exists; 0 before the first run has succeeded.");
+	put_schedule_rows(p, rows, "snapshot_schedule_success_timestamp_seconds", false);
 }
 
 static void put_peer_reads(struct page *p, const struct rows *rows)

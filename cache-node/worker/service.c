@@ -66,10 +66,10 @@ static void spawn(struct service *s, struct rpc_call *call, const ProtobufCMessa
 }
 
 /* Defines the handler of a call that may block. */
-#define SPAWNING_HANDLER(name, run) \
+#define SPAWNING_HANDLER(name, run)                                                         \
 	static void name(void *ctx, struct rpc_call *call, const ProtobufCMessage *request) \
-	{ \
-		spawn(ctx, call, request, run); \
+	{                                                                                   \
+		spawn(ctx, call, request, run);                                             \
 	}
 
 static void reply_empty(struct rpc_call *call, int r, const struct err *err)
@@ -866,8 +866,8 @@ static void deny(UNUSED void *ctx, struct rpc_call *call, UNUSED const ProtobufC
 static void run_only_load(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
 {
 	const Larder__V1__JobSpec *q = (const void *)request;
-	bool is_load =
-		q->kind == LARDER__V1__JOB_SPEC__KIND__LOAD && !q->id[0] && !q->owner[0] && !q->preload && !q->copy && !q->snapshot;
+	bool is_load = q->kind == LARDER__V1__JOB_SPEC__KIND__LOAD && !q->id[0] && !q->owner[0] &&
+		       !q->preload && !q->copy && !q->snapshot;
 
 	(is_load ? run : deny)(ctx, call, request);
 }

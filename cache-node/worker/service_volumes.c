@@ -90,7 +90,8 @@ char *service_leftovers_warning(struct volumes *all, struct node_dataset *d)
 
 void service_file_versions(struct node_dataset *d, const Larder__V1__PathRequest *q, struct rpc_call *call)
 {
-	CLEANUP(free_str) char *path = mem_strndup(q->path.len ? (const char *)q->path.data : "", q->path.len);
+	CLEANUP(free_str)
+	char *path = mem_strndup(q->path.len ? (const char *)q->path.data : "", q->path.len);
 	Larder__V1__FileVersionsReply *reply = NULL;
 	struct err err = {0};
 	int r = path ? history_of_file(d, path, &reply, &err) : -ENOMEM;

@@ -272,7 +272,7 @@ static int start_datasets(struct worker *w, struct err *err)
 				    .without_hedging = (w->start->config->without & WITHOUT_HEDGING) != 0,
 				    .moved = on_moved,
 				    .preload = on_preload,
-.start_job = on_schedule,
+				    .start_job = on_schedule,
 				    .leaving = on_leaving,
 				    .ctx = w};
 	int r = datasets_new(&c, &w->datasets, err);

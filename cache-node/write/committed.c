@@ -29,7 +29,8 @@ static bool has_same_content(const NsInode *a, const NsInode *b)
 static int fetch(struct volume *v, uint64_t id, bool prefers_base, struct content **ret)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
-	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(CONTENT), .inode = id, .prefers_base = prefers_base}, &reply);
+	int r = volume_send(
+		v, NULL, (NsRequest){NS_REQUEST(CONTENT), .inode = id, .prefers_base = prefers_base}, &reply);
 
 	if (r)
 		return r == -ENOENT || r == -EISDIR || r == -EINVAL ? -ESTALE : r;
@@ -48,7 +49,8 @@ int committed_open(struct volume *v, const NsInode *n, struct committed_file **r
 	if (r == -ENOENT || (may_have_base && !ns_format_has(v->format, NS_BASES)))
 		return -ESTALE;
 	/* The base comes first, so that the check of the version covers it. */
-	if (r || (may_have_base && (r = fetch(v, id, true, &base)) != 0) || (r = fetch(v, id, false, &c)) != 0)
+	if (r || (may_have_base && (r = fetch(v, id, true, &base)) != 0) ||
+	    (r = fetch(v, id, false, &c)) != 0)
 		return r;
 	if (!has_same_content(n, c->reply->inode))
 		return -ESTALE;
@@ -88,7 +90,8 @@ static bool has_moved(const struct content *a, const struct content *b)
 	const NsObject *from = a->reply->inode->object, *to = b->reply->inode->object;
 
 	return a->extents.count != b->extents.count ||
-	       (a->extents.count && memcmp(a->extents.items, b->extents.items, a->extents.count * sizeof *a->extents.items) != 0) ||
+	       (a->extents.count && memcmp(a->extents.items, b->extents.items,
+					   a->extents.count * sizeof *a->extents.items) != 0) ||
 	       (from && to && (strcmp(from->path, to->path) != 0 || !ns_same_validator(from, to)));
 }
 
@@ -162,7 +165,8 @@ bool committed_holds_space(struct committed_file *f)
 	CLEANUP(content_unref) struct content *now = NULL;
 	int r = f->clone ? fetch(f->volume, committed_inode(f)->id, false, &now) : -EINVAL;
 
-	return r == -ESTALE || (!r && (now->reply->inode->whole || !has_same_content(committed_inode(f), now->reply->inode)));
+	return r == -ESTALE ||
+	       (!r && (now->reply->inode->whole || !has_same_content(committed_inode(f), now->reply->inode)));
 }
 
 void committed_expire(struct committed_file *f)

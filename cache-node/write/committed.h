@@ -1,5 +1,7 @@
 /*
- * committed - files as the masters have them, without the writes that a node has yet to commit. Threads and blocking: as in volume.h.
+ * committed - files as the masters have them, without the writes that are yet to be committed.
+ *
+ * Threads and blocking: as in volume.h.
  */
 #ifndef CACHE_NODE_WRITE_COMMITTED_H
 #define CACHE_NODE_WRITE_COMMITTED_H
@@ -19,15 +21,17 @@ MUST_CHECK int committed_open(struct volume *v, const NsInode *n, struct committ
 const NsInode *committed_inode(const struct committed_file *f);
 
 /* Reads at most VOLUME_IO_MAX bytes within the file. -ESTALE if the file has changed and they are gone. */
-MUST_CHECK int committed_read(struct committed_file *f, uint64_t offset, uint8_t *buffer, uint32_t len, struct err *err);
+MUST_CHECK int committed_read(struct committed_file *f, uint64_t offset, uint8_t *buffer, uint32_t len,
+			      struct err *err);
 
-/* Gives the empty file @to this content. With @may_share, it shares staged data where it can: 1. With @may_copy, it otherwise copies
- * the bytes: 0. -EXDEV if it may do neither; -ESTALE as above. */
-MUST_CHECK int committed_copy_to(struct committed_file *f, struct volume_file *to, bool may_share, bool may_copy,
-				 struct cancel_token *cancel, struct err *err);
+/* Gives the empty file @to this content. With @may_share, it shares staged data where it can: 1. With @may_copy, it otherwise
+ * copies the bytes: 0. -EXDEV if it may do neither; -ESTALE as above. */
+MUST_CHECK int committed_copy_to(struct committed_file *f, struct volume_file *to, bool may_share,
+				 bool may_copy, struct cancel_token *cancel, struct err *err);
 
 /* Keeps the content readable whatever happens to the file, in a file without a name. Arguments and errors are as above. */
-MUST_CHECK int committed_clone(struct committed_file *f, bool may_copy, struct cancel_token *cancel, struct err *err);
+MUST_CHECK int committed_clone(struct committed_file *f, bool may_copy, struct cancel_token *cancel,
+			       struct err *err);
 
 /* Whether it has a clone whose data the file no longer needs. */
 bool committed_holds_space(struct committed_file *f);

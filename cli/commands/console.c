@@ -12,9 +12,11 @@
 #include "cli/console/view.h"
 #include "cli/host/instance.h"
 #include "cli/node_client.h"
+#include "cli/output/json.h"
 #include "cli/output/terminal.h"
 #include "common/base/bytes.h"
 #include "common/base/human.h"
+#include "common/base/mem.h"
 #include "common/base/quantity.h"
 #include "common/message.h"
 
@@ -83,6 +85,44 @@ static int node_browse(void *client, const struct dataset_ref *where, const char
 	while (q.path.len && q.path.data[q.path.len - 1] == '/')
 		q.path.len--;
 	return ask(client, "/larder.v1.Node/Browse", &q.base, seconds * NS_PER_S, ret, err);
+}
+
+static int parse_message(const ProtobufCMessage *m, cJSON **ret)
+{
+	char *text = NULL;
+	size_t len;
+	FILE *out = open_memstream(&text, &len);
+
+	if (!out)
+		return -ENOMEM;
+	json_message(out, m);
+	*ret = fclose(out) == 0 ? cJSON_Parse(text) : NULL;
+	(void)mem_free(text);
+	return *ret ? 0 : -ENOMEM;
+}
+
+static int node_snapshots(void *client, const struct dataset_ref *of, uint32_t seconds, cJSON **ret,
+			  struct err *err)
+{
+	Larder__V1__JobSpec q = LARDER__V1__JOB_SPEC__INIT;
+	CLEANUP(rpc_stream_free) struct rpc_stream *s = NULL;
+	CLEANUP(message_free) ProtobufCMessage *last = NULL;
+	struct dataset_ref names = *of;
+	ProtobufCMessage *m;
+
+	q.kind = LARDER__V1__JOB_SPEC__KIND__SNAPSHOT;
+	q.namespace_ = names.namespace_;
+	q.dataset = names.name;
+	q.snapshot = &(Larder__V1__SnapshotSpec)LARDER__V1__SNAPSHOT_SPEC__INIT;
+	int r = rpc_stream_open(client, "/larder.v1.Node/Run", &q.base, &larder__v1__job_progress__descriptor,
+				seconds * NS_PER_S, false, &s, err);
+	if (r)
+		return r;
+	while ((r = rpc_stream_next(s, &m, err)) > 0) {
+		(void)message_free(last);
+		last = m;
+	}
+	return r ? r : last ? parse_message(last, ret) : -EPROTO;
 }
 
 static int run_top(const struct invocation *v, struct err *err)
@@ -226,7 +266,7 @@ static int run(const struct command *self, int argc, char **argv)
 		(void)prctl(PR_SET_PDEATHSIG, SIGTERM);
 	rpc_init();
 	r = node_connect(v.given[INSTANCE], instance, &client, &err);
-	v.source = (struct console_source){node_overview, node_browse, client};
+	v.source = (struct console_source){node_overview, node_browse, client, node_snapshots};
 	if (!r && self->options == ui_command.options)
 		r = run_ui(&v, &err);
 	else if (!r)

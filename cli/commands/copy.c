@@ -96,7 +96,7 @@ static Larder__V1__CopySpec copy_spec(const struct common_options *o, char *from
 	return copy;
 }
 
-int cp_command(const struct command *self, int argc, char **argv)
+static int cp(const struct command *self, int argc, char **argv)
 {
 	struct copy_operand from, to;
 	struct common_options o;
@@ -110,6 +110,13 @@ int cp_command(const struct command *self, int argc, char **argv)
 	copy.consistent = o.consistent;
 	return run(&o, &from.ref, &copy, NULL);
 }
+
+const struct command cp_command = {"cp",
+				   "DATASET:/FROM DATASET:/TO",
+				   "copy files inside the store, without replacing any",
+				   cp,
+				   cp_option_specs,
+				   CP_OPTIONS};
 
 static int undelete(const struct command *self, int argc, char **argv)
 {
@@ -126,17 +133,17 @@ static int undelete(const struct command *self, int argc, char **argv)
 	int r = moment_parse(o.at, clock_wall_ns(), &at_ns, &err);
 	if (r)
 		return command_fail(EXIT_USAGE, &err, r);
-	if ((status = read_copy_operand(&o, o.operand, &from)) >= 0 || (o.to && (status = read_copy_operand(&o, o.to, &to)) >= 0))
+	if ((status = read_copy_operand(&o, o.operand, &from)) >= 0 ||
+	    (o.to && (status = read_copy_operand(&o, o.to, &to)) >= 0))
 		return status;
 	Larder__V1__CopySpec copy = copy_spec(&o, from.path, o.to ? &to : NULL);
 	copy.at_ns = at_ns;
 	return run(&o, &from.ref, &copy, NULL);
 }
 
-const struct command undelete_command = {"undelete", "DATASET:/PATH --at TIME",
-					 "bring files back from the versions of an S3 bucket",
-					 undelete,   undelete_option_specs,
-					 UNDELETE_OPTIONS};
+const struct command undelete_command = {
+	"undelete", "DATASET:/PATH --at TIME", "bring files back from the versions of an S3 bucket",
+	undelete,   undelete_option_specs,     UNDELETE_OPTIONS};
 
 /* ---- snapshots ---- */
 
@@ -162,11 +169,14 @@ static int find_action(const struct common_options *o, const struct action **ret
 	while (a < actions + LENGTH(actions) && strcmp(a->name, o->operand) != 0)
 		a++;
 	if (a == actions + LENGTH(actions))
-		return err_set(err, -EINVAL, "\"%.80s\" is not one of create, list, verify, delete and restore", o->operand);
+		return err_set(err, -EINVAL,
+			       "\"%.80s\" is not one of create, list, verify, delete and restore",
+			       o->operand);
 	if (o->operand_count - 1 < a->least || o->operand_count - 1 > a->most)
 		return err_set(err, -EINVAL, "usage: larder snapshot %s %s", a->name, a->operands);
 	*ret = a;
-	return o->path && !a->restores ? err_set(err, -EINVAL, "--path is only for larder snapshot restore") : 0;
+	return o->path && !a->restores ? err_set(err, -EINVAL, "--path is only for larder snapshot restore")
+				       : 0;
 }
 
 /* A path in a mount only selects its Dataset. Returns -1 to go on, or else the exit status. */
@@ -229,5 +239,9 @@ static int snapshot(const struct command *self, int argc, char **argv)
 }
 
 const struct command snapshot_command = {
-	"snapshot", "ACTION DATASET [NAME]",
-	"back files up, and bring them back: create, list, verify, delete, restore", snapshot, snapshot_option_specs, SNAPSHOT_OPTIONS};
+	"snapshot",
+	"ACTION DATASET [NAME]",
+	"back files up, and bring them back: create, list, verify, delete, restore",
+	snapshot,
+	snapshot_option_specs,
+	SNAPSHOT_OPTIONS};

@@ -38,9 +38,11 @@ void copy_print_plan(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgr
 	print_amount(stderr, p->objects_total, p->bytes_total);
 	bytes_format(p->copy->planned_bytes_in_store, size);
 	if (p->copy->planned_in_store)
-		(void)fprintf(stderr, "; the store copies %s (%s)", human_count(p->copy->planned_in_store, count), size);
+		(void)fprintf(stderr, "; the store copies %s (%s)",
+			      human_count(p->copy->planned_in_store, count), size);
 	if (p->copy->planned_requests)
-		(void)fprintf(stderr, ", in roughly %s requests", human_count(p->copy->planned_requests, count));
+		(void)fprintf(stderr, ", in roughly %s requests",
+			      human_count(p->copy->planned_requests, count));
 	(void)fputc('\n', stderr);
 }
 
@@ -54,7 +56,8 @@ static void print_methods(const Larder__V1__JobSpec *spec, const Larder__V1__Cop
 		     {c->through_node, "copied through this node"},
 		     {c->versions, "recorded by version id"},
 		     {c->reused, "copied from an earlier snapshot"},
-		     {c->links, spec->snapshot || spec->copy->consistent ? "links or special files" : "symbolic links"},
+		     {c->links,
+		      spec->snapshot || spec->copy->consistent ? "links or special files" : "symbolic links"},
 		     {c->existing, "already there with the same size, and not compared"}};
 	char count[HUMAN_COUNT_MAX];
 	const char *separator = ":";
@@ -72,13 +75,19 @@ static void print_notes(const Larder__V1__JobSpec *spec, const Larder__V1__JobPr
 	char count[HUMAN_COUNT_MAX];
 
 	if (p->copy->skipped_directories)
-		term_line(stderr, "larder: note: skipped %s checkpoint directories, whose upload had not ended at that time",
-			  human_count(p->copy->skipped_directories, count));
+		term_line(
+			stderr,
+			"larder: note: skipped %s checkpoint directories, whose upload had not ended at that time",
+			human_count(p->copy->skipped_directories, count));
 	if (spec->copy && (spec->snapshot || spec->copy->at_ns) && p->copy->existing)
-		term_line(stderr, "larder: note: no file was replaced; to get the earlier content of one that exists, restore to another path");
+		term_line(
+			stderr,
+			"larder: note: no file was replaced; to get one that was overwritten, restore to another path");
 	if (!spec->copy && p->n_snapshots && p->snapshots[0]->expiry_days)
-		term_line(stderr, "larder: note: a lifecycle rule may remove or archive a version of this snapshot after %u days",
-			  p->snapshots[0]->expiry_days);
+		term_line(
+			stderr,
+			"larder: note: a lifecycle rule may remove or archive a version of this snapshot after %u days",
+			p->snapshots[0]->expiry_days);
 }
 
 void copy_print_end(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgress *p)
@@ -110,8 +119,8 @@ static void print_snapshot(const Larder__V1__SnapshotInfo *s, int name_width, in
 
 	bytes_format(s->bytes, size);
 	(void)printf("%-*s  %-*s  %-19s  %-8s  %9s  %10s  ", name_width, s->name, policy_width, s->policy,
-		     s->created_ns ? moment_format(s->created_ns, false, time) : "-", *s->method ? s->method : "-",
-		     human_count(s->files, files), size);
+		     s->created_ns ? moment_format(s->created_ns, false, time) : "-",
+		     *s->method ? s->method : "-", human_count(s->files, files), size);
 	if (*s->dataset) {
 		term_text(stdout, s->dataset, strlen(s->dataset));
 		(void)fputs(":/", stdout);
@@ -136,8 +145,8 @@ void copy_print_snapshots(const Larder__V1__JobProgress *p)
 		name_width = MAX(name_width, (int)strlen(p->snapshots[i]->name));
 		policy_width = MAX(policy_width, (int)strlen(p->snapshots[i]->policy));
 	}
-	(void)printf("%-*s  %-*s  %-19s  %-8s  %9s  %10s  OF\n", name_width, "NAME", policy_width, "POLICY", "TAKEN", "METHOD", "FILES",
-		     "SIZE");
+	(void)printf("%-*s  %-*s  %-19s  %-8s  %9s  %10s  OF\n", name_width, "NAME", policy_width, "POLICY",
+		     "TAKEN", "METHOD", "FILES", "SIZE");
 	for (size_t i = 0; i < p->n_snapshots; i++)
 		print_snapshot(p->snapshots[i], name_width, policy_width);
 }

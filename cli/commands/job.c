@@ -18,7 +18,10 @@ static int run(const struct common_options *o, struct dataset_ref *ref, const st
 	       Larder__V1__JobSpec__Kind kind)
 {
 	Larder__V1__JobSpec q;
-	struct job_watch w = {.spec = &q, .json = o->json, .may_repeat = o->cluster && !o->detach && kind == LARDER__V1__JOB_SPEC__KIND__LOAD};
+	struct job_watch w = {.spec = &q,
+			      .json = o->json,
+			      .may_repeat =
+				      o->cluster && !o->detach && kind == LARDER__V1__JOB_SPEC__KIND__LOAD};
 	char name[NAME_LABEL_MAX + 1], below[PATH_MAX + 8], *globs[2];
 	CLEANUP(rpc_client_free) struct rpc_client *c = NULL;
 	CLEANUP(free_str) char *literal = NULL;
@@ -44,8 +47,7 @@ static int run(const struct common_options *o, struct dataset_ref *ref, const st
 		globs[0] = literal = glob_escape(ref->path);
 		r = literal ? 0 : -ENOMEM;
 	}
-	w.is_unversioned =
-		!r && ref && q.lists_only && !w.json && !o->detach && node_why_unversioned(c, ref);
+	w.is_unversioned = !r && ref && q.lists_only && !w.json && !o->detach && node_why_unversioned(c, ref);
 	int status = JOB_REPEAT;
 	for (; !r && status == JOB_REPEAT; w.may_repeat = false)
 		status = job_watch_run(&w, c);

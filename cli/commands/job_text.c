@@ -43,8 +43,10 @@ const char *job_state_name(Larder__V1__JobProgress__State state)
 static const char *kind_name(Larder__V1__JobSpec__Kind kind)
 {
 	static const char *const names[] = {
-		[LARDER__V1__JOB_SPEC__KIND__LOAD] = "load", [LARDER__V1__JOB_SPEC__KIND__EVICT] = "evict",
-		[LARDER__V1__JOB_SPEC__KIND__SYNC] = "sync", [LARDER__V1__JOB_SPEC__KIND__SCRUB] = "scrub",
+		[LARDER__V1__JOB_SPEC__KIND__LOAD] = "load",
+		[LARDER__V1__JOB_SPEC__KIND__EVICT] = "evict",
+		[LARDER__V1__JOB_SPEC__KIND__SYNC] = "sync",
+		[LARDER__V1__JOB_SPEC__KIND__SCRUB] = "scrub",
 		[LARDER__V1__JOB_SPEC__KIND__COPY] = "copy",
 		[LARDER__V1__JOB_SPEC__KIND__SNAPSHOT] = "snapshot",
 	};

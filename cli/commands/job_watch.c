@@ -14,7 +14,8 @@ static void print_end(const struct job_watch *w, const Larder__V1__JobProgress *
 {
 	char bytes[16], rate[16], files[HUMAN_COUNT_MAX];
 
-	bytes_format(w->spec->kind == LARDER__V1__JOB_SPEC__KIND__EVICT ? p->bytes_freed : p->bytes_done, bytes);
+	bytes_format(w->spec->kind == LARDER__V1__JOB_SPEC__KIND__EVICT ? p->bytes_freed : p->bytes_done,
+		     bytes);
 	bytes_format(p->bytes_per_second, rate);
 	if (w->spec->kind == LARDER__V1__JOB_SPEC__KIND__SCRUB)
 		(void)printf("%s objects, %s verified (%s/s), %llu damaged\n",
@@ -137,7 +138,7 @@ static int watch(struct rpc_stream *s, struct job_watch *w)
 		status = JOB_REPEAT;
 	} else {
 		status = w->spec->detached ? end_detached(w, (const void *)last)
-				     : end_job(w, (const void *)last, &err);
+					   : end_job(w, (const void *)last, &err);
 	}
 	if (last)
 		protobuf_c_message_free_unpacked(last, NULL);
@@ -151,7 +152,8 @@ int job_watch_run(struct job_watch *w, struct rpc_client *node)
 
 	w->line = progress_line_on(stderr);
 	w->started_ns = clock_mono_ns();
-	int r = rpc_stream_open(node, "/larder.v1.Node/Run", &w->spec->base, &larder__v1__job_progress__descriptor, 0, false, &s, &err);
+	int r = rpc_stream_open(node, "/larder.v1.Node/Run", &w->spec->base,
+				&larder__v1__job_progress__descriptor, 0, false, &s, &err);
 	return r ? command_fail(EXIT_FAILED, &err, r) : watch(s, w);
 }
 
@@ -163,7 +165,8 @@ int job_watch_once(const struct common_options *o, const Larder__V1__JobSpec *sp
 
 	rpc_init();
 	int r = node_connect(o->instance, name, &node, &err);
-	int status = r ? command_fail(EXIT_FAILED, &err, r) : job_watch_run(&(struct job_watch){.spec = spec, .json = o->json}, node);
+	int status = r ? command_fail(EXIT_FAILED, &err, r)
+		       : job_watch_run(&(struct job_watch){.spec = spec, .json = o->json}, node);
 	(void)rpc_client_free(node);
 	rpc_done();
 	return status;

@@ -58,9 +58,11 @@ static int read_words(struct question *q, const struct command *self, int argc, 
 		q->o.operand = NULL;
 	}
 	const char *given = q->o.operand;
-	bool takes_file = status < 0 && operands == 1 && given && (lstat(given, &st) != 0 || !S_ISDIR(st.st_mode));
+	bool takes_file =
+		status < 0 && operands == 1 && given && (lstat(given, &st) != 0 || !S_ISDIR(st.st_mode));
 	if (status < 0)
-		status = operand_resolve(&q->o.instance, &q->o.operand, OPERAND_NEEDED | (takes_file ? 0 : OPERAND_WHOLE));
+		status = operand_resolve(&q->o.instance, &q->o.operand,
+					 OPERAND_NEEDED | (takes_file ? 0 : OPERAND_WHOLE));
 	if (status >= 0)
 		return status;
 	int r = (takes_file ? dataset_ref_parse : dataset_ref_parse_name)(q->o.operand, &q->ref, &err);
@@ -82,8 +84,9 @@ static void print_file_versions(const Larder__V1__FileVersionsReply *reply)
 		const Larder__V1__FileVersion *v = reply->versions[i];
 
 		bytes_format(v->size, size);
-		term_line(stdout, "%-23s  %10s  %s%s%s", moment_format(v->time_ns, true, time), v->deleted ? "deleted" : size, v->id,
-			  v->latest ? "  latest" : "", v->archived ? "  archived" : "");
+		term_line(stdout, "%-23s  %10s  %s%s%s", moment_format(v->time_ns, true, time),
+			  v->deleted ? "deleted" : size, v->id, v->latest ? "  latest" : "",
+			  v->archived ? "  archived" : "");
 	}
 	if (reply->more)
 		(void)puts("and older ones");
@@ -96,8 +99,8 @@ static int ask_file_versions(struct question *q, struct rpc_client *c, struct er
 
 	request.dataset = &q->name;
 	request.path = (ProtobufCBinaryData){strlen(q->ref.path), (uint8_t *)(uintptr_t)q->ref.path};
-	int r = rpc_unary(c, "/larder.v1.Node/FileVersions", &request.base, &larder__v1__file_versions_reply__descriptor, 0, false,
-			  &reply, err);
+	int r = rpc_unary(c, "/larder.v1.Node/FileVersions", &request.base,
+			  &larder__v1__file_versions_reply__descriptor, 0, false, &reply, err);
 	if (r)
 		return r;
 	if (q->o.json) {
@@ -169,13 +172,21 @@ static int ask_versions(void *ctx, struct rpc_client *c, struct err *err)
 	return 0;
 }
 
-int versions_command(const struct command *self, int argc, char **argv)
+static int versions(const struct command *self, int argc, char **argv)
 {
 	struct question q;
 	int status = read_words(&q, self, argc, argv, 1);
 
 	return status >= 0 ? status : with_node(&q.o, ask_versions, &q);
 }
+
+const struct command versions_command = {
+	"versions",
+	"DATASET[:/FILE]",
+	"list the retained versions of a dataset, or a bucket's versions of a file",
+	versions,
+	common_option_specs,
+	COMMON_BASIC};
 
 /* ---- diff ---- */
 

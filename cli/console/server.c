@@ -109,9 +109,11 @@ static const char *value_of(struct MHD_Connection *c, enum MHD_ValueKind kind, c
 
 #define TOTALS_SECONDS 10 /* the console answers one request at a time */
 
-static enum MHD_Result send_files(const struct server *s, struct MHD_Connection *c,
-				  const struct access_key *key)
+/* Sends a directory, or with @of_snapshots the dataset's snapshots. */
+static enum MHD_Result send_listing(const struct server *s, struct MHD_Connection *c,
+				    const struct access_key *key, bool of_snapshots)
 {
+	const struct console_source *source = &s->config->source;
 	char name[2 * NAME_LABEL_MAX + 2];
 	struct dataset_ref where;
 	struct err err = {0};
@@ -123,9 +125,11 @@ static enum MHD_Result send_files(const struct server *s, struct MHD_Connection 
 	if (!access_key_allows(&s->config->scope, name) || !access_key_allows(key, name))
 		return refuse(c, MHD_HTTP_FORBIDDEN, "you may not read this dataset");
 	where.path = value_of(c, MHD_GET_ARGUMENT_KIND, "path");
-	int r = s->config->source.browse(
-		s->config->source.ctx, &where, value_of(c, MHD_GET_ARGUMENT_KIND, "after"),
-		*value_of(c, MHD_GET_ARGUMENT_KIND, "totals") ? TOTALS_SECONDS : 0, &json, &err);
+	int r = of_snapshots
+			? source->snapshots(source->ctx, &where, TOTALS_SECONDS, &json, &err)
+			: source->browse(source->ctx, &where, value_of(c, MHD_GET_ARGUMENT_KIND, "after"),
+					 *value_of(c, MHD_GET_ARGUMENT_KIND, "totals") ? TOTALS_SECONDS : 0,
+					 &json, &err);
 	if (!r)
 		return respond_json(c, json);
 	bool missing = r == -ENOENT || r == -ENOTDIR || r == -ENAMETOOLONG;
@@ -148,7 +152,9 @@ static enum MHD_Result route(struct server *s, struct MHD_Connection *c, const c
 	if (strcmp(url, "/api/overview") == 0)
 		return send_overview(s, c, key);
 	if (strcmp(url, "/api/files") == 0)
-		return send_files(s, c, key);
+		return send_listing(s, c, key, false);
+	if (strcmp(url, "/api/snapshots") == 0 && s->config->source.snapshots)
+		return send_listing(s, c, key, true);
 	return refuse(c, MHD_HTTP_NOT_FOUND, "not found");
 }
 

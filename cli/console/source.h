@@ -7,13 +7,16 @@
 #include "cli/names.h"
 #include "common/kube/json.h"
 
-/* Both calls return 0, and the caller frees *ret; or -errno with a message. One call runs at a time. */
+/* The calls return 0, and the caller frees *ret; or -errno with a message. One call runs at a time. */
 struct console_source {
 	int (*overview)(void *ctx, cJSON **ret, struct err *err);
 	/* @after: the last name of the previous page, or "". @seconds: as in BrowseRequest. */
 	int (*browse)(void *ctx, const struct dataset_ref *where, const char *after, uint32_t seconds,
 		      cJSON **ret, struct err *err);
 	void *ctx;
+	/* What larder snapshot list prints as JSON, within @seconds. */
+	int (*snapshots)(void *ctx, const struct dataset_ref *of, uint32_t seconds, cJSON **ret,
+			 struct err *err);
 };
 
 #endif

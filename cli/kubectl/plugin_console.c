@@ -171,7 +171,7 @@ int plugin_top(const struct words *w)
 	int r = top_options_parse(w->given[WORD_INTERVAL], w->given[WORD_UPDATES], &options, &err);
 	if (r)
 		return plugin_fail(EXIT_USAGE, &err, r);
-	r = top_run(&(struct console_source){cluster_overview, cluster_browse, &c}, &options, &err);
+	r = top_run(&(struct console_source){cluster_overview, cluster_browse, &c, NULL}, &options, &err);
 	cJSON_Delete(c.pods);
 	cJSON_Delete(c.claims);
 	return r ? plugin_fail(EXIT_FAILED, &err, r) : EXIT_GOOD;
@@ -186,7 +186,7 @@ int plugin_ui(const struct words *w)
 					      .tls_cert = w->given[WORD_TLS_CERT],
 					      .tls_key = w->given[WORD_TLS_KEY],
 					      .scope = scope_of(w),
-					      .source = {cluster_overview, cluster_browse, &c}};
+					      .source = {cluster_overview, cluster_browse, &c, NULL}};
 	struct err err = {0};
 	cJSON *first = NULL;
 

@@ -48,7 +48,9 @@ static void crc32c_matches_rfc3720_vectors(void **state)
 		buf[i] = (uint8_t)i;
 	assert_int_equal(crc32c(0, buf, 32), 0x46dd794e);
 	for (size_t cut = 0; cut <= sizeof buf; cut++)
-		assert_int_equal(crc32c_combine(crc32c(0, buf, cut), crc32c(0, buf + cut, 32 - cut), 32 - cut), 0x46dd794e);
+		assert_int_equal(
+			crc32c_combine(crc32c(0, buf, cut), crc32c(0, buf + cut, 32 - cut), 32 - cut),
+			0x46dd794e);
 }
 
 static void crc32c_is_the_same_whichever_way_it_is_reckoned(void **state)

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "common/base/clock.h"
-#include "common/kube/json.h"
+#include "common/base/json.h"
 #include "common/base/cron.h"
 
 #define THURSDAY_NOON 1798718400 /* 2026-12-31T12:00:00Z */

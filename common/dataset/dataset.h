@@ -207,7 +207,7 @@ DEFINE_CLEANUP(struct dataset *, dataset_free)
 /* "namespace/name", as the catalog names it. */
 void dataset_full_name(const struct dataset *d, char out[DATASET_FULL_MAX]);
 
-/* Enumerates all stores for which @d needs credentials: its sources, then the destinations of its snapshots. NULL after the last. */
+/* Enumerates the stores for which @d needs credentials: its sources, then its snapshots' destinations. NULL after the last. */
 const struct dataset_source *dataset_store_at(const struct dataset *d, size_t index);
 const Larder__V1__Source *dataset_message_store_at(const Larder__V1__Dataset *m, size_t index);
 

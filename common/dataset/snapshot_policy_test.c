@@ -9,14 +9,18 @@
 #include "common/dataset/snapshot_policy.h"
 
 #define SPEC "apiVersion: larder.dev/v1alpha1\nkind: Dataset\nmetadata: {name: d}\nspec:\n"
-#define WRITABLE SPEC "  sources: [{s3: {bucket: data, prefix: team/}, anonymous: true}]\n  write: {}\n  snapshots:\n"
-#define POLICY(method, store, more) "    - {method: " method ", destination: {" store ", anonymous: true}, maxBytes: 1Gi" more "}\n"
+#define WRITABLE \
+	SPEC "  sources: [{s3: {bucket: data, prefix: team/}, anonymous: true}]\n  write: {}\n  snapshots:\n"
+#define POLICY(method, store, more) \
+	"    - {method: " method ", destination: {" store ", anonymous: true}, maxBytes: 1Gi" more "}\n"
 #define BACKUPS "s3: {bucket: backups}"
 
 static void policies_survive_the_way_through_a_message(void **state)
 {
-	static const char text[] = WRITABLE POLICY("Copy", BACKUPS, ", schedule: \"0 3 * * *\", keep: 7, path: runs")
-		POLICY("Versions", "s3: {bucket: data, prefix: team-backups/}", ", name: quick, consistency: PerFile");
+	static const char text[] =
+		WRITABLE POLICY("Copy", BACKUPS, ", schedule: \"0 3 * * *\", keep: 7, path: runs")
+			POLICY("Versions", "s3: {bucket: data, prefix: team-backups/}",
+			       ", name: quick, consistency: PerFile");
 	struct dataset_file *f = NULL;
 	struct dataset *d = NULL;
 	Larder__V1__Dataset *m = NULL;
@@ -30,7 +34,8 @@ static void policies_survive_the_way_through_a_message(void **state)
 	assert_string_equal(nightly->store->sources->s3.bucket, "backups");
 	assert_string_equal(nightly->schedule, "0 3 * * *");
 	assert_string_equal(nightly->path, "runs");
-	assert_true(nightly->keep == 7 && nightly->max_bytes == 1 << 30 && !nightly->by_versions && !nightly->per_file);
+	assert_true(nightly->keep == 7 && nightly->max_bytes == 1 << 30 && !nightly->by_versions &&
+		    !nightly->per_file);
 	assert_true(quick->by_versions && quick->per_file && !quick->schedule);
 	larder__v1__dataset__free_unpacked(m, NULL);
 	(void)dataset_free(d);
@@ -42,7 +47,8 @@ static void mistakes_are_named(void **state)
 	static const struct {
 		const char *text, *message;
 	} rows[] = {
-		{WRITABLE POLICY("Copy", "s3: {bucket: data, prefix: team/backups}", ""), "spec.snapshots[0].destination overlaps"},
+		{WRITABLE POLICY("Copy", "s3: {bucket: data, prefix: team/backups}", ""),
+		 "spec.snapshots[0].destination overlaps"},
 		{WRITABLE POLICY("Copy", "s3: {bucket: data}", ""), "spec.snapshots[0].destination overlaps"},
 		{WRITABLE POLICY("Copy", "http: {url: \"http://h/\"}", ""), "http"},
 		{WRITABLE POLICY("Versions", BACKUPS, ""), "same bucket"},
@@ -52,14 +58,16 @@ static void mistakes_are_named(void **state)
 		{WRITABLE "    - {method: Copy, destination: {" BACKUPS "}}\n", "maxBytes"},
 		{WRITABLE "    - {maxBytes: 1Gi, destination: {" BACKUPS "}}\n", "method"},
 		{WRITABLE "    - {method: Copy, maxBytes: 1Gi}\n", "destination"},
-		{SPEC "  sources: [{" BACKUPS ", snapshot: first}]\n  write: {}\n", "needs a read-only Dataset"},
+		{SPEC "  sources: [{" BACKUPS ", snapshot: first}]\n  write: {}\n",
+		 "needs a read-only Dataset"},
 	};
 
 	for (size_t i = 0; i < LENGTH(rows); i++) {
 		struct dataset_file *f = NULL;
 		struct err err = {0};
 
-		assert_int_not_equal(dataset_file_parse("d.yaml", rows[i].text, strlen(rows[i].text), &f, &err), 0);
+		assert_int_not_equal(
+			dataset_file_parse("d.yaml", rows[i].text, strlen(rows[i].text), &f, &err), 0);
 		if (!strstr(err.text, rows[i].message))
 			fail_msg("row %zu: %s", i, err.text);
 	}

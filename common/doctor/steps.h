@@ -14,7 +14,7 @@ struct doctor_target {
 	const char *queue;                    /* URL of the queue with its change events; may be NULL */
 	int root_fd;                          /* of a file source; -errno: it could not be opened */
 	const struct source_caller *caller;   /* may be NULL */
-	bool has_snapshots; /* the Dataset has spec.snapshots */
+	bool has_snapshots;                   /* the Dataset has spec.snapshots */
 	bool gets_events; /* this process calls doctor_note_event() for the store's events */
 };
 

@@ -6,9 +6,9 @@
 #include "common/base/lock.h"
 #include "common/source/share_plan.h"
 
-#define PERIOD_NS  (300 * NS_PER_MS)
-#define ACTIVE_MAX 256u /* further datasets are not limited, and limit nobody */
-#define FOREGROUND_FACTOR 20u /* by which a dataset of weight 1 outweighs the background */
+#define PERIOD_NS         (300 * NS_PER_MS)
+#define ACTIVE_MAX        256u /* further datasets are not limited, and limit nobody */
+#define FOREGROUND_FACTOR 20u  /* by which a dataset of weight 1 outweighs the background */
 
 struct flow {
 	_Atomic uint64_t bytes;   /* in this period */

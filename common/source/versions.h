@@ -33,6 +33,8 @@ MUST_CHECK int source_find_version(const struct source_writer *w, const struct s
 				   struct validator *ret, struct err *err);
 
 enum bucket_versioning { VERSIONING_NEVER, VERSIONING_SUSPENDED, VERSIONING_ENABLED };
+
+/* A store without that call has VERSIONING_NEVER. */
 MUST_CHECK int source_get_versioning(const struct source_writer *w, enum bucket_versioning *ret,
 				     struct err *err);
 

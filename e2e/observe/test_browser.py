@@ -11,6 +11,7 @@ import time
 import pytest
 
 import peer_cluster
+import snapshots
 from harness import Origin, build_dir, file_dataset, s3_dataset, wait_for
 from observe import anonymous_mib, chromium, console_url, read_uncached, request
 
@@ -176,3 +177,13 @@ def test_a_thousand_datasets_take_little_memory(origin, instance, browser):
     wait_for("some updates", lambda: time.sleep(1) or browser.run("return document.querySelector('polyline')?.points.length > 8"), 300)
     assert len(browser.texts("tbody tr")) == 1000
     assert_little_memory(instance, before)
+
+
+def test_snapshots_are_listed_on_request(origin, instance, browser):
+    root = instance.start(snapshots.document(origin), UI).mount
+    (root / "<b>dir").mkdir()
+    (root / "<b>dir/file").write_bytes(bytes(2048))
+    instance.cli("snapshot", "create", "data:/<b>dir", "first", check=0)
+    browser.call("url", url=console_url(instance.output()) + "#dataset=default/data")
+    browser.click("Snapshots")
+    browser.shows("#files tr", "first", "default/data:/<b>dir", "Copy", "2.0 KiB", "1 file")

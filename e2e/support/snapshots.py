@@ -3,9 +3,10 @@ import json
 import os
 import pathlib
 import stat
+import subprocess
 from typing import Any
 
-from harness import Instance, random_bytes
+from harness import Instance, Origin, random_bytes
 
 LARGE = random_bytes(3 << 20, 1)
 ODD_NAMES = ["a b", "50%", "grüße", "line\nfeed", "dot.", ".larder-like", os.fsdecode(b"\xff")]
@@ -28,6 +29,18 @@ def s3(endpoint: str, bucket: str = "bucket", prefix: str = "", keys: str = "") 
 
 def policy(destination: dict[str, Any], **more: object) -> dict[str, Any]:
     return {"method": "Copy", "destination": destination, "maxBytes": "1Gi", **more}
+
+
+def document(origin: Origin, mode: str = "Scratch", **more: object) -> str:
+    """The Dataset "data", whose snapshots go to the bucket "backups"."""
+    for bucket in "bucket", "backups":
+        (origin.root / bucket).mkdir(exist_ok=True)
+    spec: dict[str, Any] = {} if mode == "Scratch" else {"sources": [s3(origin.endpoint)]}
+    return dataset(**spec, write={"mode": mode}, snapshots=[policy(s3(origin.endpoint, "backups"), **more)])
+
+
+def snapshot(instance: Instance, *words: object, check: int | None = 0) -> subprocess.CompletedProcess[str]:
+    return instance.cli("snapshot", *words, check=check)
 
 
 def listed(instance: Instance, name: str = "data") -> dict[str, bool]:

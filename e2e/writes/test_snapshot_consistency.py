@@ -7,10 +7,9 @@ import threading
 import time
 
 import pytest
-from test_snapshots import document, snapshot
 
 from harness import wait_for
-from snapshots import LARGE
+from snapshots import LARGE, document, snapshot
 from writable import flush
 
 ROUNDS = 3

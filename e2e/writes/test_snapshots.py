@@ -9,21 +9,10 @@ import pytest
 from test_contract import source, start_store
 
 from harness import wait_for
-from snapshots import LARGE, dataset, describe, listed, make_tree, policy, s3, secret
+from snapshots import LARGE, dataset, describe, document, listed, make_tree, policy, s3, secret, snapshot
 from writable import blobs, files_of, flush, restart_empty
 
 MODES = ["Scratch", "WriteBack", "WriteThrough"]
-
-
-def document(origin, mode="Scratch", **more):
-    for bucket in "bucket", "backups":
-        (origin.root / bucket).mkdir(exist_ok=True)
-    sources = {} if mode == "Scratch" else {"sources": [s3(origin.endpoint)]}
-    return dataset(**sources, write={"mode": mode}, snapshots=[policy(s3(origin.endpoint, "backups"), **more)])
-
-
-def snapshot(instance, *words, check=0):
-    return instance.cli("snapshot", *words, check=check)
 
 
 def counts(instance, *words):
@@ -278,7 +267,8 @@ def test_every_writable_store_is_a_destination(instance, name):
         destination = source(store, "backups")
         keys = destination.pop("secret")
         destination.update({"secretRef": {"name": "keys"}} if keys else {} if name == "file" else {"anonymous": True})
-        root = instance.start((secret("keys", keys) if keys else "") + dataset(write={"mode": "Scratch"}, snapshots=[policy(destination)])).mount
+        documents = (secret("keys", keys) if keys else "") + dataset(write={"mode": "Scratch"}, snapshots=[policy(destination)])
+        root = instance.start(documents).mount
         make_tree(root / "a")
         (root / "a/several-parts").write_bytes(LARGE * 7)
         for snapshot_name in "first", "second":

@@ -9,7 +9,6 @@ import time
 
 import pytest
 from test_contract import start_store
-from test_doctor import doctor
 
 from harness import wait_for
 from snapshots import LARGE, dataset, describe, listed, make_tree, policy, s3, secret
@@ -149,7 +148,7 @@ def test_a_checkpoint_that_was_incomplete_then_is_skipped(bucket, instance):
     assert list(describe(root / "run")) == ["step-1", "step-1/weights"]
 
 
-def test_mistakes_are_named(minio, bucket, instance, folder):
+def test_mistakes_are_named(minio, bucket, instance):
     plain = Bucket(minio)
     plain.put("file", b"1")
     bucket.put("file", b"1")
@@ -163,7 +162,7 @@ def test_mistakes_are_named(minio, bucket, instance, folder):
         assert done.returncode in (1, 2) and message in done.stderr, (words, done.stderr)
     assert "keeps no versions" in instance.cli("snapshot", "create", "plain", "first", check=1).stderr
     assert not list((root / "work").iterdir())
-    [report] = doctor(folder, bucket.document(), code=0)
+    [report] = instance.json("doctor", "data")
     assert ["larder undelete can" in step["detail"] for step in report["steps"] if step["step"] == "undo"] == [True]
 
 
@@ -189,7 +188,7 @@ def test_a_snapshot_by_versions_copies_only_what_has_none(minio, instance):
     flush(instance)
 
     root = restart_empty(instance, bucket.document() + dataset("first", sources=[
-        {**s3(minio.url, bucket.name, "backups/", "keys"), "snapshot": "first"}]))
+        {**s3(minio.url, bucket.name, "", "keys"), "snapshot": "backups/first"}]))
     assert describe(root / "first", is_exact=False) == original
     instance.cli("snapshot", "verify", "data", "first", check=0)
     bucket.delete("a/model", VersionId=version)

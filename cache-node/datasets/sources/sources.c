@@ -274,8 +274,8 @@ int sources_make_private(struct node_dataset *d, const struct source_set *set, s
 	return r ? r : source_new(d->all->config.sync_loop, &c, ret, err);
 }
 
-int node_dataset_open_destination(struct node_dataset *d, const struct snapshot_policy *policy, struct source **ret,
-				  struct err *err)
+int node_dataset_open_destination(struct node_dataset *d, const struct snapshot_policy *policy,
+				  struct source **ret, struct err *err)
 {
 	CLEANUP(fd_close) int root_fd = -1;
 	struct source_credential credential;
@@ -292,16 +292,18 @@ int node_dataset_open_destination(struct node_dataset *d, const struct snapshot_
 	return source_new(d->all->config.read_loop, &c, ret, err);
 }
 
-void node_dataset_renew_destination(struct node_dataset *d, const struct snapshot_policy *policy, struct source *s,
-				    uint64_t *generation)
+void node_dataset_renew_destination(struct node_dataset *d, const struct snapshot_policy *policy,
+				    struct source *s, uint64_t *generation)
 {
 	const char *name = policy->store->sources->secret;
 	struct source_credential credential;
 
 	LOCK_GUARD(&d->all->lock);
-	const struct stored_secret *secret = name ? secrets_find(d->all, policy->store->namespace_, name) : NULL;
+	const struct stored_secret *secret =
+		name ? secrets_find(d->all, policy->store->namespace_, name) : NULL;
 	if (secret && secret->message->generation != *generation &&
-	    sources_credential(d->all, &(struct source_set){.spec = policy->store}, 0, &credential, NULL) == 0 &&
+	    sources_credential(d->all, &(struct source_set){.spec = policy->store}, 0, &credential, NULL) ==
+		    0 &&
 	    source_set_credential(s, &credential) == 0)
 		*generation = secret->message->generation;
 }

@@ -250,7 +250,7 @@ static int put_reserved(struct operation *o, const struct direct_request *q, str
 								  .condition = &o->condition,
 								  .tag = tag,
 								  .copy_of = q->copy_of,
-.copies_version = q->copies_version,
+								  .copies_version = q->copies_version,
 								  .volume = o->volume,
 								  .headers = (const void *)headers,
 								  .replaces_headers = q->replaces_headers},

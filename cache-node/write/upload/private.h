@@ -82,7 +82,7 @@ struct send_request {
 		change; /* the claim that this carries out; NULL: there is none, and no streamed parts are used */
 	/* Copies this object inside the store instead; content may then be NULL. -EOPNOTSUPP if the store cannot. */
 	const NsObject *copy_of;
-	bool copies_version; /* as in struct direct_request */
+	bool copies_version;      /* as in struct direct_request */
 	struct volume *volume;    /* needed only without content */
 	const NsHeaders *headers; /* NULL: those of the inode */
 	/* Inherits no headers, metadata or tags from the original. A file that an S3 client has put never inherits. */

@@ -85,8 +85,10 @@ static int copy_object(const struct send_request *q, const NsObject *object,
 		       const struct source_attributes *attributes, struct source_object *ret, struct err *err)
 {
 	char key[NS_PATH_MAX + 1];
-	const struct source_original from = {
-		.key = key, .size = object->size, .validator = ns_validator(object), .is_version = q->copies_version};
+	const struct source_original from = {.key = key,
+					     .size = object->size,
+					     .validator = ns_validator(object),
+					     .is_version = q->copies_version};
 
 	if (store_key_of(object->path, key, err) != 0)
 		return -EOPNOTSUPP;

@@ -344,12 +344,36 @@ function fileTable(dataset, parts, entries) {
   });
 }
 
+// Listing them costs requests to the store, so it happens only on request.
+async function showSnapshots(dataset) {
+  const here = location.hash;
+  const show = (body) => location.hash === here &&
+    $("#files").replaceChildren(el("div.heading", el("h2", "Snapshots"), link({dataset}, "Files")), body);
+  show(empty("Loading…"));
+  try {
+    const {snapshots} = await get(`api/snapshots?dataset=${encodeURIComponent(dataset)}`);
+    show(snapshots.length === 0 ? empty("There are no snapshots.") : table(snapshots.toReversed(), {
+      Name: (s) => [el("b", s.name), !s.complete && el("small", s.error || "Unfinished")],
+      Of: (s) => s.dataset && el("bdi", `${s.dataset}:/${s.path}`),
+      Taken: (s) => s.created_ns > 0 && new Date(s.created_ns / 1e6).toLocaleString([], {dateStyle: "medium", timeStyle: "short"}),
+      Method: (s) => [s.method, s.expiry_days > 0 && el("small", `Versions may expire after ${count(s.expiry_days, "day")}`)],
+      "#Size": (s) => [size(s.bytes), el("small", count(s.files, "file"))],
+    }));
+  } catch (error) {
+    show(empty(error.message));
+  }
+}
+
 async function showFiles() {
-  const {dataset, path = "", after = "", totals = ""} = route();
+  const {dataset, path = "", after = "", totals = "", snapshots} = route();
   const here = location.hash;
   const files = $("#files");
   files.hidden = !dataset;
   if (!dataset) return;
+  if (snapshots) {
+    await showSnapshots(dataset);
+    return;
+  }
   const parts = path.split(".").filter(Boolean);
   const crumbs = parts.map((part, i) => [" / ", link({dataset, path: parts.slice(0, i + 1).join(".")}, el("bdi", fromHex(part)))]);
   const form = el("form", el("input", {placeholder: "Go to path", "aria-label": "Go to path"}));
@@ -359,7 +383,8 @@ async function showFiles() {
     location.hash = address({dataset, path: [...(typed[0] === "/" ? [] : parts), ...typed.split("/").map(toHex)].join(".")});
   };
   const show = (body, ...pager) => location.hash === here &&
-    files.replaceChildren(el("div.heading", el("h2", link({dataset}, "Files"), crumbs), el("div.row", pager, form)), body);
+    files.replaceChildren(el("div.heading", el("h2", link({dataset}, "Files"), crumbs),
+      el("div.row", pager, link({dataset, snapshots: 1}, "Snapshots"), form)), body);
   files.style.minHeight = after && `min(${files.offsetHeight}px, 100vh)`; // keeps the pager in place
   show(empty("Loading…"));
   try {

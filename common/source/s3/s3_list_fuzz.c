@@ -49,8 +49,10 @@ static void try_history(const uint8_t *data, size_t size)
 		return;
 	s3_list_take_history(l);
 	if (s3_list_feed(l, data, size, NULL) == 0 && s3_list_finish(l, &page, NULL) == 0)
-		for (const struct source_version *v = page.versions; v && v < page.versions + page.version_count; v++)
-			CHECK(v->key_len > 0 && !memchr(v->key, '\0', v->key_len) && !memchr(v->id, '\0', v->id_len));
+		for (const struct source_version *v = page.versions;
+		     v && v < page.versions + page.version_count; v++)
+			CHECK(v->key_len > 0 && !memchr(v->key, '\0', v->key_len) &&
+			      !memchr(v->id, '\0', v->id_len));
 }
 
 static bool same_entry(const struct source_entry *a, const struct source_entry *b)
