@@ -131,7 +131,7 @@ class Spark:
         until("Spark's workers", lambda: (self.folder / "log").read_text().count("Successfully registered with master") == 3, 600)
         class_path = ":".join(map(str, self.jars))
         all_settings = {**SETTINGS, "spark.master": master, "spark.cores.max": "3", "spark.executor.extraClassPath": class_path,
-                        "spark.driver.extraClassPath": class_path,
+                        "spark.driver.extraClassPath": class_path, "spark.hadoop.hadoop.tmp.dir": str(self.folder),
                         "spark.hadoop.fs.s3a.endpoint": f"http://${{env.SPARK_LOCAL_IP}}:{GATEWAY_PORT}", **settings}
         self.driver = spawn(first, [self.python, ROOT / "bench/spark_sql.py", *map("=".join, all_settings.items())],
                             stdin=subprocess.PIPE, stdout=subprocess.PIPE)

@@ -14,9 +14,9 @@ packages: portable
 dist:
 	@sh mk/deps.sh $(BUILD_PACKAGES) python3 rpm
 	@rm -rf $(B)/dist
+	@if command -v mvn >/dev/null && command -v javac >/dev/null && $(MAKE) -s hadoop; then install -D -m 644 -t $(DIST) $(HADOOP_JAR); \
+	else echo 'larder: the Hadoop connector is left out; it needs Maven, a JDK and access to Maven Central' >&2; fi
 	@$(MAKE) $(PARALLEL) -s packages
-	@if command -v mvn >/dev/null && command -v javac >/dev/null; then $(MAKE) -s hadoop && cp $(HADOOP_JAR) $(DIST); \
-	else echo 'larder: the Hadoop connector is left out, because it needs Maven and a JDK'; fi
 # Cross-compiles, and adds to the files of `make dist`.
 dist-arm64: arm64-tools
 	@sh mk/deps.sh python3 rpm

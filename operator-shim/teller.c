@@ -246,8 +246,8 @@ static int tell(struct teller *t, const struct reconcile_action *a)
 	if (r == 0)
 		log_write(LOG_INFO, said[a->kind], LOG_STR("namespace", a->namespace_),
 			  LOG_STR("name", a->name), NULL);
-	else if ((r != -ENOTEMPTY && r != -ENODATA && r != -EDQUOT && r != -EEXIST) || !before ||
-		 before->code != r)
+	else if ((r != -ENOTEMPTY && r != -ENODATA && r != -EDQUOT && r != -EEXIST && r != -EINVAL) ||
+		 !before || before->code != r)
 		log_write(LOG_WARN, "masters refuse", LOG_STR("call", said[a->kind]),
 			  LOG_STR("namespace", a->namespace_), LOG_STR("name", a->name),
 			  LOG_STR("error", err_words(&err, r)), NULL);

@@ -1,8 +1,11 @@
 """Hadoop's contract tests, MapReduce, Hive and NiFi against the gateway (make test-hadoop)."""
 import contextlib
+import hashlib
+import hmac
 import os
 import pathlib
 import subprocess
+import time
 import xml.etree.ElementTree
 import xml.sax.saxutils
 
@@ -31,6 +34,13 @@ NOT_FOR_S3A = {"testRenameDirIntoExistingDir"}  # S3A refuses a target that is n
 
 def hadoop(version):
     return [f"org.apache.hadoop:hadoop-{name}:{version}" for name in ("aws", "common", "mapreduce-client-jobclient")]
+
+
+def temporary_keys():
+    """S3A's settings for keys like those of a login at a GatewayCluster."""
+    token = f"{int(time.time()) + 3600} user default/data:rw".encode().hex()
+    mac = hmac.new(hashlib.sha256(b"k" * 32).digest(), token.encode(), "sha256").hexdigest()
+    return {"fs.s3a.access.key": mac[:20], "fs.s3a.secret.key": mac[20:60], "fs.s3a.session.token": token}
 
 
 def write_site(folder, endpoint, more, name="core-site.xml"):
@@ -75,7 +85,7 @@ def test_the_rename_contract_and_mapreduce(folder, version, mode):
         options = ("is-blobstore", "is-case-sensitive", "rename-creates-dest-dirs", "rename-remove-dest-if-empty-dir",
                    "supports-strict-exceptions")
         write_site(work, cluster.nodes[0].s3.meta.endpoint_url,
-                   {**{f"fs.contract.{option}": "true" for option in options}, "fs.s3a.retry.limit": 1,
+                   {**{f"fs.contract.{option}": "true" for option in options}, "fs.s3a.retry.limit": 1, **temporary_keys(),
                     **{f"fs.contract.test.fs.{scheme}": f"{scheme}://data/" for scheme in ("s3a", "s3")}})
         done = java(work, jars, ["RenameContract.java", "Jobs.java"], "org.junit.platform.console.ConsoleLauncher", "execute",
                     "--reports-dir=reports", *(f"--select-class={name}" for name in ("RenameContract", "RenameContract$Plain", "Jobs")))
@@ -105,7 +115,7 @@ def test_hive_reads_a_table_and_writes_another(store, instance, folder):
         "hive.metastore.schema.verification": "false", "hive.metastore.try.direct.sql": "false", "hive.in.test": "true",
         "hive.metastore.warehouse.dir": work / "warehouse", "hive.exec.scratchdir": work / "scratch", "hive.execution.engine": "mr",
         "hive.exec.submit.local.task.via.child": "false", "hive.stats.autogather": "false", "hive.stats.column.autogather": "false",
-        "hive.cbo.enable": "false"}, "hive-site.xml")
+        "hive.cbo.enable": "false", "hive.query.results.cache.enabled": "false"}, "hive-site.xml")
     columns = "(id INT, amount INT) PARTITIONED BY (year INT)"
     done = java(work, jars, ["HiveQueries.java"], "HiveQueries",
                 f"CREATE EXTERNAL TABLE sales {columns} ROW FORMAT DELIMITED FIELDS TERMINATED BY ',' LOCATION 's3a://data/sales'",

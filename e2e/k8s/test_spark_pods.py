@@ -78,7 +78,7 @@ def test_tasks_run_in_the_pods_beside_their_data(folder):
     spark.folder = folder
     with own_cluster() as cluster, own_store() as store:
         def total(field):
-            pages = (cluster.home.kubectl("exec", one["metadata"]["name"], "--", "larder", "status", "table", "--output", "json")
+            pages = (cluster.home.kubectl("exec", one["metadata"]["name"], "--", "larder", "status", "jobs/table", "--output=json")
                      for one in cluster.own("node"))
             return sum(int(json.loads(page)["datasets"][0][field]) for page in pages)
 
