@@ -53,6 +53,13 @@ def larder_cp(larder: programs.Larder, to: str, count: int) -> None:
         raise RuntimeError(f"larder cp did not copy all files: {result}")
 
 
+def seconds(action: Callable[[], None]) -> float:
+    os.sync()
+    began = time.monotonic()
+    action()
+    return time.monotonic() - began
+
+
 def node_bytes(ctx: Context) -> Figure:
     """Counts all responses of the store at a relay, so that it does not depend on Larder's own figures."""
     count, size, shares = 8, 32 << 20, []
@@ -70,12 +77,6 @@ def node_bytes(ctx: Context) -> Figure:
 
 def small_files(ctx: Context) -> Figure:
     """Each round has a new instance, which knows nothing of the bucket. The two programs take turns at going first."""
-    def seconds(action: Callable[[], None]) -> float:
-        os.sync()
-        began = time.monotonic()
-        action()
-        return time.monotonic() - began
-
     pairs = []
     with store_with(ctx, SMALL_FILES, 4096) as minio:
         for i in range(ctx.rounds):

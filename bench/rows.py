@@ -11,6 +11,7 @@ import time
 
 import alluxio
 import background
+import backups
 import bills
 import changes
 import clouds
@@ -542,7 +543,7 @@ model_loads.register(row)
 far.register(row)
 mounts.register(row)
 versus.register(row)
-for module in (read_costs, large_nodes, background, copies, hosts, platforms, spark):
+for module in (read_costs, large_nodes, background, copies, backups, hosts, platforms, spark):
     module.register(row)
 row("tls-small", "cold over TLS: 4,000 files of 100 KiB, shuffled, 64 readers", "s5cmd with 64 workers", 1.3, 2.5)(tls.small)
 row("tls-traced", "the same with 1% of reads traced", "tracing off", 0.97, 1)(tracing.overhead)
