@@ -139,6 +139,36 @@ static void a_renamed_directory_is_stored_while_a_file_in_it_stays_open(void **s
 	run_some_schedules(rename_around_truncation, SCHEDULES);
 }
 
+/* The copy of the renamed file may end after the file was changed, and its rewrite has begun. A file then replaces the directory. */
+static void replace_renamed_directory(void)
+{
+	bool edits = below(2);
+	struct volume_file *f = NULL;
+
+	put_directory();
+	must(rename_path(enter(0), "d", "e"));
+	fiber_sleep((int64_t)below(below(2) ? 150 * NS_PER_MS : 1200 * NS_PER_MS));
+	save(enter(0), "d", "file");
+	if (edits) {
+		must(open_path(enter(1), "e/a", true, &f));
+		must(append(f, "+"));
+		close_rewrite(1, f);
+	} else {
+		save(enter(1), "e/a", "a2");
+	}
+	f = begin_rewrite(1, "e/a", "half");
+	await_absence("d/a");
+	kill_rewrite(1, f);
+	converge();
+	require(is_stored("e/a", edits ? "a1+" : "a2") && is_stored("d", "file"),
+		"a closed file is not stored");
+}
+
+static void a_base_does_not_hold_an_object_that_was_copied_meanwhile(void **state)
+{
+	run_some_schedules(replace_renamed_directory, SCHEDULES);
+}
+
 static void rename_after_foreign_overwrite(void)
 {
 	struct text read;
@@ -402,6 +432,7 @@ int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_renamed_directory_is_stored_while_a_file_in_it_stays_open),
+		cmocka_unit_test(a_base_does_not_hold_an_object_that_was_copied_meanwhile),
 		cmocka_unit_test(a_rewrite_outlives_the_object_of_its_base),
 		cmocka_unit_test(a_refused_copy_undoes_the_rename_and_the_writer_goes_on),
 		cmocka_unit_test(a_refused_base_costs_no_version),

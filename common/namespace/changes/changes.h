@@ -166,8 +166,10 @@ bool change_sends_base(struct txn *t, const NsChange *c);
 /* The base that the claim of @c has sent, or NULL if there is none or it was released meanwhile. */
 NsInode *attempt_base(struct txn *t, const NsChange *c);
 
-/* The store has @uploaded, a state of @n, in place of the object of @c. @is_here if @n has that path. May save @n. */
-void base_follow_upload(struct txn *t, const NsChange *c, NsInode *n, const NsInode *uploaded, bool is_here);
+/* The store has @uploaded, a state of @n, in place of the object of @c. @is_here if @n has that path. The upload began
+ * at @began_ns or later. May save @n. */
+void base_follow_upload(struct txn *t, const NsChange *c, NsInode *n, const NsInode *uploaded, bool is_here,
+			int64_t began_ns);
 
 /* The attempt @c has found that someone else replaced an object which the unfinished @n needs only for a rollback. Releases a base
  * that depends on it, and ends all waits for it. The caller saves @c. */

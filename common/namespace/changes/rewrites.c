@@ -148,7 +148,8 @@ void base_follow_copy(struct txn *t, const NsInode *n, const NsObject *original)
 	inode_save(t, base);
 }
 
-void base_follow_upload(struct txn *t, const NsChange *c, NsInode *n, const NsInode *uploaded, bool is_here)
+void base_follow_upload(struct txn *t, const NsChange *c, NsInode *n, const NsInode *uploaded, bool is_here,
+			int64_t began_ns)
 {
 	NsInode *base = base_find(t, n);
 
@@ -157,8 +158,10 @@ void base_follow_upload(struct txn *t, const NsChange *c, NsInode *n, const NsIn
 	const NsObject *former = base->object;
 	bool is_overwritten = same_object(former, c->object);
 	bool is_base = base->version == uploaded->version && base->size == uploaded->object->size;
+	/* The base was written after the upload began. Like a file, it can then do without an object that it had before. */
+	bool is_later = !base->whole && former && !former->spilled && former->seen_ns < began_ns;
 
-	if (!is_overwritten && !(is_here && is_base))
+	if (!is_overwritten && !(is_here && (is_base || is_later)))
 		return;
 	/* Any other upload is of an earlier state. It has the bytes that an edit took from the object. If the file had gone back to
 	 * that object instead, only the upload is left of it. */
@@ -171,7 +174,8 @@ void base_follow_upload(struct txn *t, const NsChange *c, NsInode *n, const NsIn
 	inode_save(t, base);
 	if (former)
 		change_wake(t, former->path, t->now);
-	if (!n->whole && same_object(n->object, former)) { /* the file kept that object only for its base */
+	/* The file kept that object only for its base. */
+	if ((is_overwritten || is_base) && !n->whole && same_object(n->object, former)) {
 		n->object = uploaded->object;
 		inode_save(t, n);
 	}

@@ -48,7 +48,7 @@ static void adopt_upload(struct txn *t, const NsChange *c, const NsInode *target
 	}
 	if (!n || !S_ISREG(n->mode))
 		return;
-	base_follow_upload(t, c, n, a, target && target->id == n->id);
+	base_follow_upload(t, c, n, a, target && target->id == n->id, began_ns);
 	if (n->rights_pending && target && target->id == n->id && has_attributes_of(n, a)) {
 		inode_note_rights_stored(t, n);
 		inode_save(t, n);
