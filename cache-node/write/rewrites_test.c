@@ -139,7 +139,7 @@ static void a_renamed_directory_is_stored_while_a_file_in_it_stays_open(void **s
 	run_some_schedules(rename_around_truncation, SCHEDULES);
 }
 
-/* The copy of the renamed file may end after the file was changed, and its rewrite has begun. A file then replaces the directory. */
+/* The copy of the renamed file may end after the file was changed and truncated. Another file replaces the old directory. */
 static void replace_renamed_directory(void)
 {
 	bool edits = below(2);
