@@ -128,7 +128,7 @@ static int check_written(const struct parse *p, const struct node *n, enum field
 
 	if (bare && !n->plain)
 		return fail(p, n, -EINVAL, "%s is a string; write %.64s without quotes", path, n->text);
-	if (bare || looks_like_text(n) || (either && !octal))
+	if (bare || looks_like_text(n) || (either && !octal && canonical_bool(n->text) == n->text))
 		return 0;
 	return fail(p, n, -EINVAL, "%s is not a string; write \"%.64s\" in quotes", path, n->text);
 }

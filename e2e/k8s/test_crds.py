@@ -65,10 +65,13 @@ def holds(rule, value):
     if "oldSelf" in rule:
         return True
     text = re.sub(r"has\(self((?:\.\w+|\[0\])*)\.(\w+)\)", r"('\2' in self\1)", rule)
+    text = re.sub(r"self\.matches\(", "matches(self, ", text)
     for cel, python in (("&&", " and "), ("||", " or "), (".filter(x, x == true).size()", ".count(True)"), (".endsWith(", ".endswith(")):
         text = text.replace(cel, python)
     this = Self(value) if isinstance(value, dict) else value
-    names = {"__builtins__": {}, "self": this, "quantity": Quantity, "string": str, "size": len}
+    names = {"__builtins__": {}, "self": this, "quantity": Quantity, "string": str, "size": len, "int": int,
+             "type": lambda found: int if isinstance(found, float) else type(found),  # kubectl sends 1e3 as 1000
+             "matches": lambda found, pattern: re.search(pattern, found)}
     return eval(re.sub("!(?!=)", " not ", text).strip(), names)  # pylint: disable=eval-used  # our own rules
 
 
