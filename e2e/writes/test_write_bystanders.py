@@ -2,6 +2,7 @@
 import contextlib
 import os
 import shutil
+import time
 
 import pytest
 
@@ -79,6 +80,7 @@ def test_deleting_a_directory_costs_other_nodes_a_few_watches(cluster):
         (deleter.mount / name).parent.mkdir(parents=True, exist_ok=True)
         (deleter.mount / name).touch()
     assert all((other.mount / name).exists() for name in names)
+    time.sleep(0.1)  # a name that the kernel got more recently cannot be revoked ahead, and has to time out
     before = requests(other, "WATCH")
     shutil.rmtree(deleter.mount / "step")
     assert not any(os.path.lexists(other.mount / name) for name in names)
