@@ -808,6 +808,19 @@ static void not_reading_posix_metadata_needs_nodes_that_know_the_field(void **st
 	(void)dataset_file_free(f);
 }
 
+static void a_span_needs_nodes_that_know_it(void **state)
+{
+	struct dataset_file *f = parsed(SPEC "  cache: {span: 128Mi}\n");
+	Larder__V1__Dataset *m;
+
+	assert_int_equal(dataset_to_message(f->datasets[0], &m), 0);
+	assert_int_equal(m->cache->span_bytes, 128 << 20);
+	assert_string_equal(dataset_missing_feature(m, NULL, 0), "cache.span");
+	assert_null(dataset_missing_feature(m, (char *[]){(char[]){"cache.span"}}, 1));
+	larder__v1__dataset__free_unpacked(m, NULL);
+	(void)dataset_file_free(f);
+}
+
 static void a_secret_survives_the_way_through_a_message(void **state)
 {
 	struct dataset_file *f = parsed(
@@ -954,6 +967,7 @@ int main(void)
 		cmocka_unit_test(one_identity_shares_only_what_the_user_has_left_open),
 		cmocka_unit_test(only_an_identity_of_the_common_environment_is_shared_unasked),
 		cmocka_unit_test(not_reading_posix_metadata_needs_nodes_that_know_the_field),
+		cmocka_unit_test(a_span_needs_nodes_that_know_it),
 		cmocka_unit_test(a_secret_survives_the_way_through_a_message),
 		cmocka_unit_test(
 			quotas_survive_the_way_through_a_message_that_is_trusted_no_more_than_a_file),

@@ -10,11 +10,11 @@ import threading
 import botocore.exceptions
 import pytest
 
-from harness import s3_dataset, wait_for
+from harness import build_dir, s3_dataset, wait_for
 from test_gateway import client, error_of, get, serve
 from test_gateway_nodes import GatewayCluster
 from test_gateway_writes import keys_of, put
-from writable import files_of, flush, writable
+from writable import SCRATCH, files_of, flush, writable
 
 MODES = ["WriteThrough", "WriteBack"]
 LIMITED_KEY = "AWS_ACCESS_KEY_ID=limited\nAWS_SECRET_ACCESS_KEY=limited-secret\nLARDER_DATASETS=default/data/d/:rw\n"
@@ -184,3 +184,42 @@ def serves(s3):
     with contextlib.suppress(botocore.exceptions.BotoCoreError):
         return error_of(s3.head_bucket, Bucket="data") is None
     return False
+
+
+@pytest.mark.parametrize("kind", ["directory", "scratch"])
+def test_datasets_without_an_object_store_rename_too(folder, origin, instance, kind):
+    (source := folder / "source").mkdir()
+    source.chmod(0o777)
+    s3 = serve(instance, writable(origin, "Scratch") if kind == "scratch"
+               else SCRATCH + f"  sources: [{{file: {{path: {source}}}}}]\n  write: {{mode: WriteThrough}}\n")
+    put(s3, "a/f", b"data")
+    assert rename(s3, "a/f", "b/g", DestinationIfNoneMatch="*") is None
+    assert rename(s3, "b/", "c/d/") is None
+    assert files_of(instance.mount) == {"c/d/g": b"data"}
+    assert files_of(source) == ({} if kind == "scratch" else {"c/d/g": b"data"})
+
+
+@pytest.mark.long
+def test_a_directory_too_large_for_one_log_entry_is_renamed_once(origin, instance):
+    document = writable(origin)
+    (origin.root / "bucket/big").mkdir()
+    for number in range(25_100):
+        (origin.root / f"bucket/big/{number}").touch()
+    s3 = serve(instance, document)
+    origin.fault(match="PUT ", status=503, code="SlowDown")  # the copies would only cost time
+    for _ in range(2):
+        assert rename(s3, "big/", "new/big/", ClientToken="big", DestinationIfNoneMatch="*") is None
+    assert os.listdir(instance.mount) == ["new"] and len(os.listdir(instance.mount / "new/big")) == 25_100
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("released", ["6ff2012f"], indirect=True)
+def test_a_release_and_its_held_format_refuse_it_and_change_nothing(released, origin, instance, monkeypatch):
+    origin.put("a", b"data")
+    for build, options in (released, []), (build_dir(), ["--hold-format"]):
+        monkeypatch.setenv("LARDER_BUILD", str(build))
+        s3 = serve(instance, writable(origin), *options)
+        assert rename(s3, "a", "b") == "NotImplemented" and keys_of(s3) == ["a"]
+        instance.down()
+        instance.up_process.wait(60)
+        instance.log.close()
