@@ -248,6 +248,9 @@ static int choose_target(struct copy_job *j, bool is_same_dataset)
 	tree_entry_done(&to);
 	if (found && found != -ENOENT && found != -ENOTDIR)
 		return err_set(j->err, found, "cannot look up /%.300s: %s", spec->to, err_text(found));
+	if (!is_directory && spec->from_is_directory)
+		return err_set(j->err, -ENOTDIR,
+			       "/%.300s is not a directory; a symbolic link is not followed", spec->from);
 	if (is_directory && !spec->recursive)
 		return err_set(j->err, -EINVAL, "/%.300s is a directory; add -r to copy it", spec->from);
 	if (snprintf(t->to, sizeof t->to, "%s%s%s", top, *top && *name ? "/" : "", name) >= (int)sizeof t->to)

@@ -83,8 +83,10 @@ static void report_if_due(struct file_queue *q)
 		struct err why = {0};
 		int r = w->check ? w->check(w->ctx, &why) : 0;
 
-		LOCK_GUARD(&q->lock);
-		note_error(q, r, &why);
+		if (r && !q->abort.code) {
+			(void)err_copy(&q->abort, r, &why);
+			cancel_request(q->request.cancel);
+		}
 	}
 }
 
@@ -98,6 +100,8 @@ static int await_steps(struct file_queue *q, uint32_t most, struct err *err)
 		LOCK_GUARD(&q->lock);
 		if (q->running > most)
 			clock_cond_wait_until(&q->step_ended, &q->lock, q->reported_ns + PROGRESS_NS);
+		else if (q->abort.code)
+			return err_copy(err, q->abort.code, &q->abort);
 		else if (q->is_cancelled || cancel_is_requested(q->request.cancel))
 			return err_set(err, -ECANCELED, "the job was cancelled");
 		else
@@ -222,6 +226,8 @@ int file_queue_run(const struct job_request *request, int (*run)(struct file_que
 	(void)pthread_mutex_init(&q->lock, NULL);
 	clock_cond_init(&q->step_ended);
 	int r = run(q, err);
+	if (r && q->abort.code)
+		r = err_copy(err, q->abort.code, &q->abort);
 	CHECK(!q->running);
 	if (!r)
 		report(q, true);

@@ -45,6 +45,7 @@ struct file_queue {
 	/* Private */
 	int64_t started_ns, reported_ns;
 	bool is_cancelled;
+	struct err abort;     /* of a watcher, which has cancelled the steps */
 	pthread_mutex_t lock; /* guards the rest */
 	pthread_cond_t step_ended;
 	uint32_t running;

@@ -17,7 +17,7 @@
 
 /* One version of an entry, until it is saved. */
 struct version {
-	struct list link; /* in one of the lists below, unless a task has it or it is cloned */
+	struct list link; /* in one of the lists below, unless a task is securing it */
 	struct securing *securing;
 	struct capture_entry *entry;
 	struct tree_content *content;
@@ -37,8 +37,8 @@ struct securing {
 	struct list waiting, replaced;
 	size_t waiting_count;
 	_Atomic uint32_t clones;
-	pthread_mutex_t lock; /* guards the next two, and capture_entry.held while tasks run */
-	struct list stale, cloned;
+	pthread_mutex_t lock; /* guards the next three, and capture_entry.held while tasks run */
+	struct list stale, cloned, saving;
 };
 
 static struct version *version_of(struct list *link)
@@ -90,7 +90,12 @@ static int save(struct version *v, struct err *err)
 	if (!key)
 		return err_set(err, -ENOMEM, "out of memory");
 	e.path = v->path;
-	int r = S_ISREG(e.mode) ? s->config.save(s->config.ctx, &v->content, &e, key, &method, err) : 0;
+	struct tree_content *content = v->content;
+	int r = S_ISREG(e.mode) ? s->config.save(s->config.ctx, &content, &e, key, &method, err) : 0;
+	if (!content) {
+		LOCK_GUARD(&s->lock);
+		v->content = NULL;
+	}
 	if (!r && (method == COPY_NO_CONTENT || method == COPY_VERSION))
 		r = discard(s, v->entry, v->path, err);
 	else if (!r)
@@ -172,9 +177,13 @@ static int open_step(void *version, struct err *err)
 /* A clone cannot change, so -ESTALE is an error here. */
 static int save_clone_step(void *version, struct err *err)
 {
-	int r = save(version, err);
+	struct version *v = version;
+	int r = save(v, err);
 
-	return finish(version, r == -ESTALE ? err_set(err, -EIO, "its clone was lost") : r, err);
+	(void)pthread_mutex_lock(&v->securing->lock);
+	list_remove(&v->link);
+	(void)pthread_mutex_unlock(&v->securing->lock);
+	return finish(v, r == -ESTALE ? err_set(err, -EIO, "its clone was lost") : r, err);
 }
 
 /* Takes @v. */
@@ -362,6 +371,14 @@ static bool may_retry(void *securing, uint32_t reads)
 	return reads < READS_MIN || clock_mono_ns() - s->round_began_ns < SETTLE_NS;
 }
 
+static bool holds_space(struct list *versions)
+{
+	list_for_each (l, versions)
+		if (version_of(l)->content && tree_content_holds_space(version_of(l)->content))
+			return true;
+	return false;
+}
+
 /* Writers come first: clones must not keep the space that they need. */
 static int check_space(void *securing, struct err *err)
 {
@@ -370,12 +387,10 @@ static int check_space(void *securing, struct err *err)
 	if (!s->clones || !tree_lacks_space(s->config.tree))
 		return 0;
 	LOCK_GUARD(&s->lock);
-	list_for_each (l, &s->cloned)
-		if (tree_content_holds_space(version_of(l)->content))
-			return err_set(
-				err, -ENOSPC,
-				"writers need the staging space that this job holds; free some, and try again");
-	return 0;
+	return holds_space(&s->saving) || holds_space(&s->cloned)
+		       ? err_set(err, -ENOSPC,
+				 "writers need the staging space that this job holds; free some, and try again")
+		       : 0;
 }
 
 /* ---- the index ---- */
@@ -423,7 +438,7 @@ static int make_index(struct securing *s, struct snapshot_header *h, struct inde
 	return 0;
 }
 
-/* Each clone stays in the list until its turn, for check_space(). */
+/* Each clone stays in a list until it is saved, for check_space(). */
 static int save_clones(struct securing *s)
 {
 	int r = 0;
@@ -432,10 +447,14 @@ static int save_clones(struct securing *s)
 		struct version *v = version_of(s->cloned.next);
 
 		list_remove(&v->link);
-		if (capture_is_present(s->capture, v->entry))
-			r = start(s, v, save_clone_step);
-		else
+		if (!capture_is_present(s->capture, v->entry)) {
 			version_free(v);
+			continue;
+		}
+		(void)pthread_mutex_lock(&s->lock);
+		list_push_back(&s->saving, &v->link);
+		(void)pthread_mutex_unlock(&s->lock);
+		r = file_queue_start(s->config.queue, v->path, save_clone_step, v, s->err);
 	}
 	return file_queue_drain(s->config.queue, r, s->err);
 }
@@ -506,6 +525,7 @@ int securing_new(const struct securing_config *config, struct securing **ret, st
 	list_init(&s->replaced);
 	list_init(&s->stale);
 	list_init(&s->cloned);
+	list_init(&s->saving);
 	if (getrandom(key, sizeof key, 0) != sizeof key || !(s->capture = capture_new(&ops, s, key)))
 		return err_set(err, -ENOMEM, "out of memory");
 	int r = tree_walk(config->tree, config->directory, count_entry, &(struct count){s, 0}, err);
@@ -528,6 +548,7 @@ struct securing *securing_free(struct securing *s)
 	free_all(&s->replaced);
 	free_all(&s->stale);
 	free_all(&s->cloned);
+	free_all(&s->saving);
 	(void)capture_free(s->capture);
 	(void)index_file_free(s->log);
 	(void)pthread_mutex_destroy(&s->lock);

@@ -107,6 +107,7 @@ static int cp(const struct command *self, int argc, char **argv)
 		return status;
 	Larder__V1__CopySpec copy = copy_spec(&o, from.path, &to);
 	copy.recursive = o.recursive;
+	copy.from_is_directory = from.names_directory;
 	copy.consistent = o.consistent;
 	return run(&o, &from.ref, &copy, NULL);
 }

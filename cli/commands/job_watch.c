@@ -1,7 +1,9 @@
 #include "cli/commands/job_watch.h"
 
 #include <errno.h>
+#include <signal.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "cli/commands/copy_text.h"
 #include "cli/commands/job_text.h"
@@ -157,12 +159,25 @@ int job_watch_run(struct job_watch *w, struct rpc_client *node)
 	return r ? command_fail(EXIT_FAILED, &err, r) : watch(s, w);
 }
 
+static void on_interrupt(int number)
+{
+	static const char text[] = "\nlarder: interrupted; run the command again to do the rest\n";
+
+	(void)!write(STDERR_FILENO, text, sizeof text - 1);
+	(void)raise(number);
+}
+
 int job_watch_once(const struct common_options *o, const Larder__V1__JobSpec *spec)
 {
 	char name[NAME_LABEL_MAX + 1];
 	struct rpc_client *node = NULL;
 	struct err err = {0};
+	struct sigaction before;
 
+	if (sigaction(SIGINT, NULL, &before) == 0 && before.sa_handler != SIG_IGN)
+		(void)sigaction(
+			SIGINT,
+			&(struct sigaction){.sa_handler = on_interrupt, .sa_flags = (int)SA_RESETHAND}, NULL);
 	rpc_init();
 	int r = node_connect(o->instance, name, &node, &err);
 	int status = r ? command_fail(EXIT_FAILED, &err, r)

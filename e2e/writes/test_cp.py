@@ -1,13 +1,16 @@
 """larder cp: copies inside the store, of staged data and through the node, which never replace a file."""
+import contextlib
 import json
 import os
 import stat
 import subprocess
 
 import pytest
+from test_contract import source, start_store
 
+from fake_clouds import document
 from harness import random_bytes, s3_dataset, wait_for
-from writable import blobs, flush, restart_empty, writable
+from writable import blobs, files_of, flush, restart_empty, writable
 
 DATA = random_bytes(3 << 20, 1)
 
@@ -89,16 +92,16 @@ def test_copy_file_range_shares_staged_data(origin, instance, mode):
 
 
 def test_a_mode_that_only_the_store_knows_is_kept(origin, instance):
-    document = writable(origin)
-    instance.start(document)
+    text = writable(origin)
+    instance.start(text)
     make_tree(instance.mount / "a")
     original = describe(instance.mount / "a")
     flush(instance)
-    restart_empty(instance, document)
+    restart_empty(instance, text)
     cp(instance, "-r", "data:/a", "data:/b")
     assert describe(instance.mount / "b") == original
     flush(instance)
-    restart_empty(instance, document)
+    restart_empty(instance, text)
     assert describe(instance.mount / "b") == original
 
 
@@ -170,6 +173,7 @@ def test_mistakes_are_named_and_create_nothing(origin, instance):
     instance.start(writable(origin, "Scratch"))
     (instance.mount / "a/sub").mkdir(parents=True)
     (instance.mount / "file").write_bytes(b"1")
+    (instance.mount / "link").symlink_to("a")
     with open(instance.mount / "a/sub/sparse", "wb") as f:
         f.truncate(11 << 30)
     before = sorted(instance.mount.rglob("*"))
@@ -178,7 +182,7 @@ def test_mistakes_are_named_and_create_nothing(origin, instance):
                            (("data:/missing", "data:/x/b"), "missing"), (("data:/file", "other:/b"), "other"),
                            (("data:/file", "data:/a/../b"), ".."), (("data:/file", "data:/file/b"), "file"),
                            (("-r", "data:/a", "data:/x/b"), "11.0 GiB, whose storage and requests may be billed; add --yes"),
-                           (("data:/file",), "needs DATASET:/FROM DATASET:/TO")]:
+                           (("-r", "data:/link/", "data:/b"), "link is not followed"), (("data:/file",), "needs DATASET:/FROM DATASET:/TO")]:
         done = cp(instance, *words, check=None)
         assert done.returncode in (1, 2) and message in done.stderr, (words, done.stderr)
     assert sorted(instance.mount.rglob("*")) == before
@@ -195,3 +199,17 @@ def test_a_new_name_in_the_working_directory_is_a_path(origin, instance):
     for target in "g.txt", "deep/x", "data":
         instance.cli("cp", "f", target, cwd=root / "sub", check=0)
     assert {str(path.relative_to(root)) for path in root.rglob("*") if path.is_file()} == {"sub/f", "sub/g.txt", "sub/deep/x", "sub/data"}
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("name", ["minio", "fake-gcs-server", "azurite"])
+def test_real_servers_copy_and_keep_what_is_there(instance, name):
+    with contextlib.ExitStack() as stack:
+        store = start_store(stack, name)
+        for key, data in {"a/large": DATA, "a/sub/50% +": b"odd", "a/taken": b"ours", "b/taken": b"somebody else's"}.items():
+            store.put(f"data/{key}", data)
+        text = document(source(store, "data"), write={"mode": "WriteBack"})
+        instance.start(text)
+        assert "/b/taken exists and differs" in cp(instance, "-r", "data:/a", "data:/b", check=3).stderr
+        flush(instance)
+        assert files_of(restart_empty(instance, text) / "b") == {"large": DATA, "sub/50% +": b"odd", "taken": b"somebody else's"}

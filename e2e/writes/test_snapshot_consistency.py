@@ -9,8 +9,8 @@ import time
 import pytest
 
 from harness import wait_for
-from snapshots import LARGE, document, snapshot
-from writable import flush
+from snapshots import LARGE, document, listed, snapshot
+from writable import MIB, Cluster, files_of, flush
 
 ROUNDS = 3
 
@@ -113,6 +113,10 @@ def test_an_unfinished_rewrite_contributes_the_last_closed_version(origin, insta
     assert (root / "b/model").read_bytes() == (b"a fragment" if mode == "Scratch" else LARGE)
 
 
+def await_moment(instance):
+    wait_for("the moment", lambda: any(one["progress"]["captured"] for one in instance.json("jobs")["jobs"]) or time.sleep(0.05))
+
+
 def test_writes_after_the_moment_are_not_in_the_snapshot_and_do_not_wait(origin, instance):
     root = instance.start(document(origin)).mount
     (root / "a").mkdir()
@@ -121,7 +125,7 @@ def test_writes_after_the_moment_are_not_in_the_snapshot_and_do_not_wait(origin,
     origin.fault(match="/files/", status=503)
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         job = pool.submit(snapshot, instance, "create", "data:/a", "first")
-        wait_for("the moment", lambda: any(one["progress"]["captured"] for one in instance.json("jobs")["jobs"]) or time.sleep(0.05))
+        await_moment(instance)
         with open(root / "a/edited", "r+b") as f:
             f.write(b"later")
         (root / "a/deleted").unlink()
@@ -129,3 +133,41 @@ def test_writes_after_the_moment_are_not_in_the_snapshot_and_do_not_wait(origin,
         job.result()
     snapshot(instance, "restore", "data", "first", "data:/b")
     assert [path.read_bytes() == LARGE for path in (root / "b").iterdir()] == [True, True]
+
+
+def test_a_writer_that_lacks_space_ends_the_snapshot(origin, instance):
+    root = instance.start(document(origin), disk="128Mi").mount
+    room = os.statvfs(root).f_bavail * os.statvfs(root).f_frsize
+    content = LARGE * (room * 2 // 3 // len(LARGE))
+    (root / "old").write_bytes(content)
+    origin.fault(match="/files/", status=503)
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        job = pool.submit(snapshot, instance, "create", "data", "first", check=1)
+        await_moment(instance)
+        (root / "old").unlink()
+        (root / "new").write_bytes(content)
+        assert "writers need the staging space" in job.result().stderr
+    assert (root / "new").read_bytes() == content and not any(listed(instance).values())
+
+
+class ClusterWithSnapshots(Cluster):
+    def dataset(self, **_):
+        return document(self.origin).replace('"Scratch"', '"Scratch", "replicas": 1')
+
+
+def test_the_files_of_another_node_are_saved_or_the_snapshot_fails(folder):
+    with contextlib.ExitStack() as stack:
+        cluster = ClusterWithSnapshots(folder, stack)
+        taker, writer = cluster.nodes
+        files = {f"{i % 10}/{i}": str(i).encode() * 100 for i in range(300)}
+        for name, content in files.items():
+            (writer.mount / "a" / name).parent.mkdir(parents=True, exist_ok=True)
+            (writer.mount / "a" / name).write_bytes(content)
+        snapshot(taker, "create", "data:/a", "first")
+        snapshot(taker, "restore", "data", "first", "data:/b")
+        assert files_of(taker.mount / "b") == files
+
+        (writer.mount / "a/only-there").write_bytes(bytes(MIB))
+        cluster.crash(writer, lose_disk=True)
+        assert "cannot save /a/" in snapshot(taker, "create", "data:/a", "second", check=1).stderr
+        assert [name for name, is_complete in listed(taker).items() if is_complete] == ["first"]
