@@ -86,6 +86,12 @@ e2e-cluster: build $(LIVE_TOOLS) $(IMAGES)
 e2e: build $(LIVE_TOOLS) $(IMAGES)
 	@sh mk/e2e.sh $(B) -m 'not heavy' $(ARGS)
 
+# No stand-in of ours has object versions, so CI runs these on MinIO.
+TEST_CI += e2e-versions
+.PHONY: e2e-versions
+e2e-versions: build
+	@LARDER_PART=versions sh mk/e2e.sh $(B) -n 2 e2e/writes/test_undelete.py $(ARGS)
+
 TEST_ALL += test-fleet
 .PHONY: test-fleet
 test-fleet: build
