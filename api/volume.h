@@ -26,6 +26,9 @@
 #define ANNOTATION_SHOWS     "larder.dev/dataset"
 #define ANNOTATION_DIRECTORY "larder.dev/directory"
 
+#define ANNOTATION_FILLED \
+	"larder.dev/filled" /* "true": a restored or cloned PersistentVolume has all its files */
+
 /* Precedes a namespace in the masters' copy of a grant with the scope Claims. Masters that do not know it refuse such a grant. */
 #define GRANTEE_CLAIMS "claims:"
 
@@ -52,5 +55,12 @@
 #define VOLUME_SIZE \
 	"size" /* in bytes; set by the driver where that limit is on a directory, and not a Scratch quota */
 #define VOLUME_SPEC "datasetSpec" /* JSON: the operator creates the Dataset, which ends with the volume */
+
+/* Set by the driver for a claim with a dataSource (common/kube/fill.h). */
+#define VOLUME_FROM_SNAPSHOT  "fromSnapshot"  /* a snapshot handle */
+#define VOLUME_FROM_DIRECTORY "fromDirectory" /* NAMESPACE/NAME:/DIRECTORY */
+
+/* Parameters of a VolumeSnapshotClass: VOLUME_DATASET, whose spec.snapshots has the destination, and the name of an item there. */
+#define SNAPSHOT_CLASS_POLICY "policy"
 
 #endif

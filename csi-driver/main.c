@@ -26,6 +26,9 @@ static const char usage[] =
 	"  --registration PATH     socket to create in the kubelet's plugins_registry\n"
 	"  --keeper SOCKET         also hold the mounts' file descriptors, like larder-keeper\n"
 	"  --inline allow|refuse   whether pods may have inline volumes (default: allow)\n"
+	"  --snapshots ADDRESS     serve snapshots and clones through the larder-node at unix:/path\n"
+	"  --kubernetes URL        API server that has their volumes: https://HOST[:PORT], or pod\n"
+	"  --account DIR           directory with its token and ca.crt (default: the pod's service account)\n"
 	"  --handover OWN OTHER    preStop hook: wait until the process at socket OTHER holds all mounts of OWN\n"
 	"  --metrics ADDR:PORT     serve /metrics, /healthz and /readyz\n"
 	"  --log-format text|json  log format (default: text)\n"
@@ -57,17 +60,31 @@ int main(int argc, char **argv)
 {
 	struct driver_config c = {0};
 	const char *format = "text", *level_name = "info", *inline_volumes = "allow";
-	const char **const values[] = {&c.endpoint, &c.node_name, &c.mounter,      &c.node,
-				       &c.state,    &c.mounts,    &c.registration, &c.keeper,
-				       &c.metrics,  &format,      &level_name,     &inline_volumes};
+	const char **const values[] = {&c.endpoint,
+				       &c.node_name,
+				       &c.mounter,
+				       &c.node,
+				       &c.state,
+				       &c.mounts,
+				       &c.registration,
+				       &c.keeper,
+				       &c.metrics,
+				       &format,
+				       &level_name,
+				       &inline_volumes,
+				       &c.snapshots,
+				       &c.kubernetes.server,
+				       &c.kubernetes.account};
 	static const struct option_spec options[] = {
-		{1, 0, "endpoint", "PATH", NULL},     {2, 0, "node-name", "NAME", NULL},
-		{3, 0, "mounter", "SOCKET", NULL},    {4, 0, "node", "ADDRESS", NULL},
-		{5, 0, "state", "DIR", NULL},         {6, 0, "mounts", "DIR", NULL},
-		{7, 0, "registration", "PATH", NULL}, {8, 0, "keeper", "SOCKET", NULL},
-		{9, 0, "metrics", "ADDR:PORT", NULL}, {10, 0, "log-format", "text|json", NULL},
-		{11, 0, "log-level", "LEVEL", NULL},  {12, 0, "inline", "allow|refuse", NULL},
-		{'h', 0, "help", NULL, NULL},         {'v', 0, "version", NULL, NULL},
+		{1, 0, "endpoint", "PATH", NULL},      {2, 0, "node-name", "NAME", NULL},
+		{3, 0, "mounter", "SOCKET", NULL},     {4, 0, "node", "ADDRESS", NULL},
+		{5, 0, "state", "DIR", NULL},          {6, 0, "mounts", "DIR", NULL},
+		{7, 0, "registration", "PATH", NULL},  {8, 0, "keeper", "SOCKET", NULL},
+		{9, 0, "metrics", "ADDR:PORT", NULL},  {10, 0, "log-format", "text|json", NULL},
+		{11, 0, "log-level", "LEVEL", NULL},   {12, 0, "inline", "allow|refuse", NULL},
+		{13, 0, "snapshots", "ADDRESS", NULL}, {14, 0, "kubernetes", "URL", NULL},
+		{15, 0, "account", "DIR", NULL},       {'h', 0, "help", NULL, NULL},
+		{'v', 0, "version", NULL, NULL},
 	};
 	struct options args = options_over(options, LENGTH(options), argc, argv);
 	enum log_level level = LOG_INFO;

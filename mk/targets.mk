@@ -1,4 +1,4 @@
-.PHONY: images image-roots cluster-up cluster-down cluster-smoke cluster-lifecycle cluster-writes cluster-spot cluster-durability cluster-pool cluster-tenants cluster-conformance cluster-test sim referee mutants write-mutants branches coverage planted help deps build run crds bench fuzz fuzzers mount-suite bare install uninstall clean FORCE
+.PHONY: images image-roots cluster-up cluster-down cluster-smoke cluster-lifecycle cluster-writes cluster-spot cluster-durability cluster-pool cluster-tenants cluster-snapshots cluster-conformance cluster-test sim referee mutants write-mutants branches coverage planted help deps build run crds bench fuzz fuzzers mount-suite bare install uninstall clean FORCE
 
 help:
 	@cat mk/help.txt
@@ -53,9 +53,10 @@ image-roots: $(PROGRAMS) $(B)/bench/larder-origin
 cluster-up: $(IMAGES) $(B)/bench/larder-origin $(B)/bin/kubectl-larder $(B)/bin/kubectl_complete-larder
 	@e2e/cluster/up 3
 	@e2e/cluster/build all
-	@e2e/cluster/load-image $(IMAGES) csi-provisioner
+	@e2e/cluster/load-image $(IMAGES) csi-provisioner csi-snapshotter
+	@e2e/cluster/snapshots
 	@e2e/cluster/sample-store $(B)/bench/larder-origin
-	@echo 'export PATH=$(abspath $(B))/bin:$$PATH PROVISIONER=localhost/csi-provisioner:1'
+	@echo 'export PATH=$(abspath $(B))/bin:$$PATH PROVISIONER=localhost/csi-provisioner:1 SNAPSHOTTER=localhost/csi-snapshotter:1'
 cluster-down:
 	@e2e/cluster/down
 cluster-smoke: $(IMAGES) $(B)/bin/kubectl-larder $(B)/bench/larder-origin
@@ -73,6 +74,8 @@ cluster-pool: build $(IMAGES)
 cluster-tenants: build $(IMAGES)
 	@sh mk/e2e.sh $(B) e2e/k8s/test_tenants.py e2e/k8s/test_claims_and_jobs.py e2e/k8s/test_shared_class.py \
 		e2e/k8s/test_held_quota.py e2e/k8s/test_jobs_in_cluster.py $(ARGS)
+cluster-snapshots: build $(IMAGES)
+	@sh mk/e2e.sh $(B) e2e/k8s/test_volume_snapshots.py $(ARGS)
 
 # One day of a platform with three tenants, in DURATION seconds. Every fault is injected once, even if that takes longer.
 DURATION ?= 3600

@@ -30,7 +30,7 @@
 #define RUNS_MAX        8u /* at once */
 #define TENANT_RUNS_MAX 3u /* of those, for one namespace */
 #define RUN_NS          (60 * NS_PER_S)
-#define LONG_RUN_NS     (660 * NS_PER_S) /* for flush, profile and doctor, which end by themselves */
+#define LONG_RUN_NS     (660 * NS_PER_S) /* for copies, and for commands that end by themselves */
 #define REVIEW_NS       (10 * NS_PER_S)
 #define OUTPUT_MAX      (16u << 20)
 #define PEM_MAX         (64u << 10)
@@ -96,7 +96,7 @@ static int authenticate(struct browser *b, const struct browser_request *q, stru
 	if (!r && is_guest(q))
 		r = authorize_guest(b, q, review, err);
 	log_write(r ? LOG_WARN : LOG_INFO, r ? "request denied" : "request allowed",
-		  LOG_STR("command", q->argv[1]), LOG_STR("dataset", q->argv[2]),
+		  LOG_STR("command", q->argv[1]), LOG_STR("dataset", q->is_copy ? q->dataset : q->argv[2]),
 		  LOG_STR("user", json_text(review, "status.user.username")), NULL);
 	return r;
 }
@@ -182,7 +182,9 @@ static int run_command(const struct browser *b, const struct browser_request *q,
 		return err_set(err, r, "cannot run larder: %s", err_text(r));
 	bool is_doctor = strcmp(q->argv[1], "doctor") == 0, is_flush = strcmp(q->argv[1], "flush") == 0;
 	size_t before = out->len;
-	r = read_all(from, is_doctor || is_flush || strcmp(q->argv[1], "profile") == 0 ? LONG_RUN_NS : RUN_NS,
+	r = read_all(from,
+		     is_doctor || is_flush || q->is_copy || strcmp(q->argv[1], "profile") == 0 ? LONG_RUN_NS
+											       : RUN_NS,
 		     out, err);
 	if (r)
 		(void)kill(pid, SIGKILL);

@@ -8,6 +8,7 @@
 #include "common/access_keys.h"
 #include "common/base/text.h"
 #include "common/dataset/glob.h"
+#include "common/kube/fill.h"
 #include "common/kube/grant.h"
 
 static bool is_among(const char *word, const char *const *words)
@@ -55,6 +56,34 @@ static bool is_version_operand(const char *command, const char *word)
 	       (tag_name_check(word, NULL) == 0 || (*word && !word[strspn(word, "0123456789")]));
 }
 
+static bool is_in_namespace(const char *operand, const char *namespace_)
+{
+	char its[DATASET_LABEL_MAX + 1];
+
+	return operand && take_dataset(operand, its) && strcmp(its, namespace_) == 0;
+}
+
+/* Checks the arguments of cp, undelete or snapshot after the one at @first, which names a Dataset. A target must name the same
+ * namespace, because one without a namespace is in "default". */
+static int check_copy(const struct browser_request *q, size_t first, struct err *err)
+{
+	static const char *const flags[] = {"--output=text", "--output=json", "--recursive",
+					    "--consistent",  "--yes",         NULL};
+
+	if (first == 3 && !dataset_label_valid(q->argv[2]))
+		return err_set(err, -EINVAL, "\"%.40s\" is not an action of larder snapshot", q->argv[2]);
+	for (size_t i = first + 1; q->argv[i]; i++) {
+		const char *word = q->argv[i];
+		bool is_name = first == 3 && i == 4 && snapshot_handle_accepts(word);
+		if (!is_name && !is_among(word, flags) && !text_after(word, "--at=") &&
+		    !text_after(word, "--policy=") && !text_after(word, "--path=") &&
+		    !is_in_namespace(text_after(word, "--to="), q->namespace_) &&
+		    !is_in_namespace(word, q->namespace_))
+			return err_set(err, -EINVAL, "\"%.40s\" needs pods/exec in Larder's namespace", word);
+	}
+	return 0;
+}
+
 /* `top --namespace=NAME` shows what that namespace may see. */
 static bool take_top(struct browser_request *q, size_t count)
 {
@@ -81,7 +110,10 @@ int browser_request_parse(const char *text, size_t len, struct browser_request *
 		if (count > BROWSER_ARGS_MAX)
 			return err_set(err, -EINVAL, "the request has more than %d arguments",
 				       BROWSER_ARGS_MAX);
-		if (count > 2 && !is_allowed_option(json_string(arg)) &&
+		if (count == 1)
+			ret->is_copy = is_among(json_string(arg),
+						(const char *const[]){"cp", "undelete", "snapshot", NULL});
+		if (count > 2 && !ret->is_copy && !is_allowed_option(json_string(arg)) &&
 		    !is_version_operand(ret->argv[1], json_string(arg)))
 			return err_set(err, -EINVAL, "\"%.40s\" needs pods/exec in Larder's namespace",
 				       json_string(arg));
@@ -89,17 +121,19 @@ int browser_request_parse(const char *text, size_t len, struct browser_request *
 	}
 	if (take_top(ret, count))
 		return 0;
-	if (count < 3 || !is_among(ret->argv[1], commands) || !take_dataset(ret->argv[2], ret->namespace_))
+	size_t first = ret->is_copy && strcmp(ret->argv[1], "snapshot") == 0 ? 3 : 2;
+	if (count <= first || (!ret->is_copy && !is_among(ret->argv[1], commands)) ||
+	    !take_dataset(ret->argv[first], ret->namespace_))
 		return err_set(
 			err, -EINVAL,
 			"the request must name a command like ls or flush, and NAMESPACE/NAME[:/PATH]");
-	(void)snprintf(ret->dataset, sizeof ret->dataset, "%.*s", (int)strcspn(ret->argv[2], ":"),
-		       ret->argv[2]);
+	(void)snprintf(ret->dataset, sizeof ret->dataset, "%.*s", (int)strcspn(ret->argv[first], ":"),
+		       ret->argv[first]);
 	ret->tenant = *json_text(ret->json, "tenant") ? json_text(ret->json, "tenant") : ret->namespace_;
 	ret->volume = json_text(ret->json, "volume");
 	if (!dataset_label_valid(ret->tenant) || (*ret->volume && !dataset_subdomain_valid(ret->volume)))
 		return err_set(err, -EINVAL, "the request's tenant or volume is not a valid name");
-	return 0;
+	return ret->is_copy ? check_copy(ret, first, err) : 0;
 }
 
 int browser_check_review(const cJSON *review, const char *namespace_, struct err *err)

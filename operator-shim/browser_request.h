@@ -8,12 +8,13 @@
 #include "common/kube/kube.h"
 
 #define BROWSER_REQUEST_MAX (32u << 10) /* bytes */
-#define BROWSER_ARGS_MAX    8
+#define BROWSER_ARGS_MAX    10
 
 struct browser_request {
 	cJSON *json; /* owned, also after an error; free it with kube_json_free(). The strings below lie in it */
 	const char *token;
 	const char *argv[BROWSER_ARGS_MAX + 2]; /* of larder; ended by NULL */
+	bool is_copy;                           /* cp, undelete or snapshot */
 	char namespace_[DATASET_LABEL_MAX + 1]; /* of the one dataset that the command is about */
 	char dataset[DATASET_FULL_MAX];
 	const char *tenant; /* "tenant": the namespace of the token; by default that of the dataset */

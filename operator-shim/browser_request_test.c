@@ -28,6 +28,15 @@ static void a_request_is_about_one_dataset_and_names_no_file(UNUSED void **state
 		{"'ls', 'a/data', '--instance=other'", NULL},
 		{"'pending', 'a/data:/x', '--save=-'", NULL},
 		{"'ls', 'a/data', []", NULL},
+		{"'cp', 'a/data:/x', 'a/other:/y', '--recursive', '--yes'", "a"},
+		{"'cp', 'a/data:/x', 'b/other:/y'", NULL},
+		{"'cp', 'a/data:/x', 'other'", NULL},
+		{"'undelete', 'a/data:/x', '--at=1h ago', '--to=a/data:/y'", "a"},
+		{"'undelete', 'a/data:/x', '--to=data:/y'", NULL},
+		{"'snapshot', 'restore', 'a/data', 'daily-1', 'a/new:/', '--path=x'", "a"},
+		{"'snapshot', 'restore', 'a/data', 'daily-1', 'new'", NULL},
+		{"'snapshot', '--instance=x', 'a/data'", NULL},
+		{"'snapshot', 'list'", NULL},
 	};
 	char form[128], text[128];
 

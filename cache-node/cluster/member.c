@@ -421,6 +421,7 @@ int member_authorize(struct member *m, char *dataset, const Larder__V1__AdmitReq
 	q.dataset = dataset;
 	q.own_claim = admit->own_claim;
 	q.supports_tags = admit->supports_tags;
+	q.filled_volume = admit->filled_volume;
 	q.token = admit->token;
 	int r = masters_ask(m->masters, "Authorize", &q.base, &larder__v1__authorize_reply__descriptor,
 			    MASTERS_REVIEW_NS + ASK_NS, ret, err);

@@ -128,9 +128,10 @@ static Larder__V1__JobProgress *ended_as(Larder__V1__JobProgress__State state, c
 	return message_copy(&p.base);
 }
 
-static bool is_sync(const struct share *s)
+static bool is_for_builder(const struct share *s)
 {
-	return s->job->spec->kind == LARDER__V1__JOB_SPEC__KIND__SYNC;
+	return s->job->spec->kind == LARDER__V1__JOB_SPEC__KIND__SYNC ||
+	       s->job->spec->kind == LARDER__V1__JOB_SPEC__KIND__COPY;
 }
 
 static bool is_for(const Larder__V1__JobSpec *spec, const char *node)
@@ -146,7 +147,7 @@ static void begin(struct member *m, struct share *s)
 	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(m->c.datasets, s->job->dataset);
 	struct err err = {0};
 
-	if (is_sync(s) && (!d || !node_dataset_is_builder(d)))
+	if (is_for_builder(s) && (!d || !node_dataset_is_builder(d)))
 		return;
 	if (!is_for(s->job->spec, tls_self(m->tls).name)) {
 		s->end = ended_as(LARDER__V1__JOB_PROGRESS__STATE__COMPLETE, "");
@@ -214,11 +215,21 @@ static bool is_outdated(struct member *m, const struct share *s, const Larder__V
 	       !s->job->spec->n_nodes && (s->end || !current_placement(m, s));
 }
 
+/* The new builder starts a fill again, and may empty its target, so this node must not report that it is complete. */
+static bool has_moved(struct member *m, const struct share *s)
+{
+	if (s->job->spec->kind != LARDER__V1__JOB_SPEC__KIND__COPY)
+		return false;
+	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(m->c.datasets, s->job->dataset);
+	return !d || !node_dataset_is_builder(d);
+}
+
 /* As progress_of(), for the nodes that live now. */
 static Larder__V1__JobProgress *current_progress(struct member *m, struct share *s, uint64_t turn)
 {
+	if (has_moved(m, s))
+		share_stop(m, s);
 	Larder__V1__JobProgress *p = progress_of(m, s);
-
 	if (p && is_outdated(m, s, p, turn)) {
 		if (p->placement && !s->end) { /* the job is about to count again */
 			p->objects_total = p->bytes_total = 0;
@@ -250,7 +261,7 @@ static void tell(struct member *m, struct share *s, uint64_t turn, struct job_cu
 	q->jobs[q->n_jobs] = message_copy(&one.base);
 	q->n_jobs += q->jobs[q->n_jobs] != NULL;
 	larder__v1__job_progress__free_unpacked(one.progress, NULL);
-	if (is_sync(s) && s->end)
+	if (is_for_builder(s) && s->end)
 		(void)end_job(m, s->job->dataset, s->job->job, s->end); /* until the watch says that it has */
 }
 

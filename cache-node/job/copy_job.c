@@ -11,6 +11,8 @@
 #include <string.h>
 
 #include "cache-node/job/copy_origin.h"
+#include "cache-node/tree/change.h"
+#include "cache-node/tree/claim.h"
 #include "common/base/mem.h"
 
 #define COMMIT_FILES_MAX  100000u
@@ -273,16 +275,39 @@ static int open_origin(struct copy_job *j)
 					 : tree_origin_open)(j->queue, &j->origin, j->err);
 }
 
+static bool proceeds(void *queue)
+{
+	return file_queue_poll(queue, &(struct err){0}) == 0;
+}
+
+/* A restore continues an earlier attempt. A clone has captured another state, so it starts from nothing. */
+static int prepare_claim(struct copy_job *j, struct node_dataset *target)
+{
+	const Larder__V1__CopySpec *spec = j->queue->request.spec->copy;
+	const Larder__V1__Fill *fill = spec->fill;
+	int r = tree_make_claim(j->queue->request.volumes, target, spec->to, j->err);
+
+	if (!r && spec->consistent)
+		r = tree_empty_directory(j->target.tree, spec->to, proceeds, j->queue, j->err);
+	return r || !fill->bytes ? r
+				 : tree_limit_claim(j->target.tree, spec->to, fill->volume, fill->bytes,
+						    fill->tenant, j->err);
+}
+
 static int copy_all(struct copy_job *j, struct node_dataset *target)
 {
 	const struct job_request *q = &j->queue->request;
+	const Larder__V1__CopySpec *spec = q->spec->copy;
 	int r = tree_open(q->volumes, target, 0, 0, &j->target.tree, j->err);
 
 	if (!r && !tree_is_writable(j->target.tree))
 		r = err_set(j->err, -EROFS, "%s is read-only; copy to a Dataset that has spec.write",
 			    node_dataset_name(target));
+	if (!r && spec->fill && spec->consistent)
+		r = tree_make_claim(q->volumes, q->dataset, spec->from, j->err);
 	if (r || (r = open_origin(j)) != 0 || (r = choose_target(j, target == q->dataset)) != 0 ||
-	    (r = count_files(j)) != 0 || (r = tree_make_parents(j->target.tree, j->target.to, j->err)) != 0 ||
+	    (spec->fill && (r = prepare_claim(j, target)) != 0) || (r = count_files(j)) != 0 ||
+	    (r = tree_make_parents(j->target.tree, j->target.to, j->err)) != 0 ||
 	    (r = run_pass(j, PASS_FILES)) != 0)
 		return r;
 	if (j->has_late_files && (r = run_pass(j, PASS_LATE_FILES)) != 0)

@@ -60,6 +60,8 @@ static int check_kind(const Larder__V1__JobSpec *spec, struct err *err)
 			"a job is a load, an evict, a sync, a scrub, a copy with a destination, or a snapshot");
 	if (spec->copy && (!is_path_or_root(spec->copy->from) || !is_path_or_root(spec->copy->to)))
 		return err_set(err, -EINVAL, BAD_PATH);
+	if (spec->copy && (spec->copy->fill != NULL) != (spec->cluster != 0))
+		return err_set(err, -EINVAL, "the masters run the fill of a volume, and no other copy");
 	if (spec->copy && !*spec->copy->to_dataset && !spec->snapshot && !spec->copy->at_ns)
 		return err_set(err, -EINVAL, "a copy needs a destination");
 	return spec->snapshot ? check_snapshot(spec, err) : 0;

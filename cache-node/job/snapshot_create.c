@@ -9,6 +9,7 @@
 #include "cache-node/datasets/sync_mode.h"
 #include "cache-node/datasets/writable.h"
 #include "cache-node/job/snapshot_files.h"
+#include "cache-node/tree/claim.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
@@ -260,6 +261,8 @@ static int take(struct creation *c)
 	CLEANUP(securing_free) struct securing *securing = NULL;
 	int r = c->header.by_versions ? check_versions(c) : 0;
 
+	if (!r && *c->spec->scope)
+		r = tree_make_claim(q->request.volumes, c->files.dataset, c->spec->path, c->err);
 	if (r || (r = tree_open(q->request.volumes, c->files.dataset, 0, 0, &tree, c->err)) != 0)
 		return r;
 	r = securing_new(&(struct securing_config){q, tree, c->spec->path, c->header.per_file,

@@ -121,6 +121,10 @@ MUST_CHECK int tree_await_stored(struct file_tree *t, const struct tree_attr *a)
 MUST_CHECK int tree_remove_directory(struct file_tree *t, const char *path, bool (*proceeds)(void *ctx),
 				     void *ctx, struct err *err);
 
+/* The same, but the directory stays, and may be the root. */
+MUST_CHECK int tree_empty_directory(struct file_tree *t, const char *path, bool (*proceeds)(void *ctx),
+				    void *ctx, struct err *err);
+
 /* ---- multipart uploads: each is a directory outside the tree, whose path is its id, with a file for each part ---- */
 
 /* Starts the upload @id, whose object will get @headers. */

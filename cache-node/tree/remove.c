@@ -77,3 +77,24 @@ int tree_remove_directory(struct file_tree *t, const char *path, bool (*proceeds
 	}
 	return 0;
 }
+
+int tree_empty_directory(struct file_tree *t, const char *path, bool (*proceeds)(void *ctx), void *ctx,
+			 struct err *err)
+{
+	for (;;) {
+		struct removal m = {.tree = t, .proceeds = proceeds, .ctx = ctx};
+		struct tree_entry top = {0};
+		struct err why = {0};
+		int r = t->volume ? tree_stat(t, path, &top, &why) : -EROFS;
+
+		m.directory = top.a.inode;
+		if (!r)
+			r = tree_list(t, &top.a, "", remove_or_enter, &m, &why);
+		tree_entry_done(&top);
+		if (r <= 0)
+			return r ? err_set(err, r, "cannot empty /%.200s: %s", path, err_words(&why, r)) : 0;
+		r = tree_remove_directory(t, m.path, proceeds, ctx, err);
+		if (r)
+			return r;
+	}
+}

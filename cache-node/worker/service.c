@@ -193,9 +193,10 @@ static uint64_t listed_version(struct node_dataset *d)
 }
 
 static void reply_admitted(const struct service *s, struct rpc_call *call, struct node_dataset *d,
-			   ProtobufCBinaryData capability, const struct overlay_layer *layer,
+			   const Larder__V1__AuthorizeReply *granted, const struct overlay_layer *layer,
 			   struct pod_version tagged)
 {
+	const ProtobufCBinaryData capability = granted ? granted->capability : (ProtobufCBinaryData){0};
 	Larder__V1__AdmitReply reply = LARDER__V1__ADMIT_REPLY__INIT;
 	Larder__V1__Access access = LARDER__V1__ACCESS__INIT;
 	Larder__V1__Volume volume = LARDER__V1__VOLUME__INIT;
@@ -209,6 +210,7 @@ static void reply_admitted(const struct service *s, struct rpc_call *call, struc
 	volume.open_wait_ns = now.open_wait_ns;
 	volume.noexec = now.noexec;
 	reply.capability = capability;
+	reply.is_filled = granted && granted->is_filled;
 	reply.writable = node_dataset_channel(d) && may_write(s, capability);
 	reply.listed_version = tagged.tag ? tagged.version : listed_version(d);
 	reply.tag = (char *)(uintptr_t)tagged.tag;           /* only read */
@@ -282,7 +284,7 @@ static void run_admit(struct rpc_task *t)
 		rpc_finish(t->call, r, &err);
 	} else {
 		node_dataset_note_admit(d);
-		reply_admitted(service_of(t), t->call, d, capability, &layer, tagged);
+		reply_admitted(service_of(t), t->call, d, granted, &layer, tagged);
 	}
 }
 

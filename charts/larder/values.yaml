@@ -270,6 +270,8 @@ csi:
   inlineVolumes: false
   # Image of the Kubernetes external-provisioner. Required only for `storageClasses`.
   provisionerImage: ""
+  # Image of the Kubernetes csi-snapshotter, which turns on VolumeSnapshots and clones of claims. Needs `provisionerImage`.
+  snapshotterImage: ""
   # StorageClasses by name, each with `dataset`, `datasets` or `datasetSpec`, and optionally `subPath`, `readOnly`, `profile`,
   # `overlay`, `overlayMedium`, `onDelete`, `reclaimPolicy`, `enforceSize` and `shared` (claims of different namespaces may get the same files).
   # = {"additionalProperties": {"oneOf": [{"required": ["dataset"]}, {"required": ["datasets"]}, {"required": ["datasetSpec"]}], "properties": {"datasetSpec": {"type": "object"}, "enforceSize": {"type": "boolean"}, "shared": {"type": "boolean"}, "overlayMedium": {"enum": ["Memory", "Disk"]}, "reclaimPolicy": {"enum": ["Delete", "Retain"]}}, "propertyNames": {"enum": ["dataset", "datasets", "datasetSpec", "subPath", "readOnly", "profile", "overlay", "overlayMedium", "onDelete", "reclaimPolicy", "enforceSize", "shared"]}, "additionalProperties": {"type": "string"}}}

@@ -56,7 +56,8 @@ int browser_ask(const struct words *w, const char *home, const struct target *t,
 					  .input = request,
 					  .lasts = true,
 					  .timeout_ns = w->verb == VERB_profile || w->verb == VERB_flush ||
-									w->verb == VERB_doctor
+									w->verb == VERB_doctor ||
+									words_is_copy(w->verb)
 								? LONG_TIMEOUT_NS
 								: TIMEOUT_NS};
 	r = request && url ? kubectl_text(w, &call, &response, err) : -ENOMEM;

@@ -16,6 +16,9 @@ int plugin_du(const struct words *w);
 int plugin_versions(const struct words *w);
 int plugin_diff(const struct words *w);
 int plugin_tag(const struct words *w);
+int plugin_cp(const struct words *w);
+int plugin_undelete(const struct words *w);
+int plugin_snapshot(const struct words *w);
 int plugin_pending(const struct words *w);
 int plugin_lost(const struct words *w);
 int plugin_leftovers(const struct words *w);
@@ -66,6 +69,10 @@ const char *plugin_home(const struct words *w, const cJSON *driver);
 
 /* The call that runs `larder` with @args (NULL-ended, borrowed) in @pod, of which pod_can_run() holds. */
 struct kubectl_call plugin_exec(const char *home, const cJSON *pod, const char *const *args);
+
+/* Runs `larder` with @args about @t where ls would run, and shows what it prints. 0, or -errno with a message. */
+MUST_CHECK int plugin_run_on_node(const struct words *w, const struct target *t, const char *const *args,
+				  struct err *err);
 
 /* Runs `larder` with @args about @t where ls would run. 0 with the JSON that it printed, which the caller owns, even if
  * its exit status is 1; or -errno with a message. */

@@ -130,22 +130,16 @@ static struct target target_of(const struct cluster *c, const struct dataset_ref
 	return t;
 }
 
-static int cluster_browse(void *ctx, const struct dataset_ref *where, const char *after, uint32_t seconds,
-			  cJSON **ret, struct err *err)
+/* In a pod, or else through larder-browser. */
+static int ask_about(struct cluster *c, const struct target *t, const char *const *args, cJSON **ret,
+		     struct err *err)
 {
-	char limit[32];
-	const struct target t = target_of(ctx, where);
-	CLEANUP(free_str) char *path = target_path(&t, where->path);
-	CLEANUP(free_str) char *start = mem_printf("--after=%s", after);
-	const char *const args[] = {"where", path, start, "--output=json", seconds ? limit : NULL, NULL};
 	CLEANUP(free_str) char *text = NULL;
-	struct cluster *c = ctx;
+	int r = c->forbidden ? -EACCES : run_in_pod(c, args, ret, err);
 
-	(void)snprintf(limit, sizeof limit, "--seconds=%u", seconds);
-	int r = !path || !start ? -ENOMEM : c->forbidden ? -EACCES : run_in_pod(c, args, ret, err);
 	if (r != -EACCES)
 		return r;
-	r = browser_ask(c->words, c->home, &t, args, &text, err);
+	r = browser_ask(c->words, c->home, t, args, &text, err);
 	if (r)
 		return r == -EACCES
 			       ? err_wrap(
@@ -154,6 +148,31 @@ static int cluster_browse(void *ctx, const struct dataset_ref *where, const char
 			       : r;
 	*ret = cJSON_Parse(text);
 	return *ret ? 0 : err_set(err, -EPROTO, "larder in the pod did not print JSON");
+}
+
+static int cluster_browse(void *ctx, const struct dataset_ref *where, const char *after, uint32_t seconds,
+			  cJSON **ret, struct err *err)
+{
+	char limit[32];
+	const struct target t = target_of(ctx, where);
+	CLEANUP(free_str) char *path = target_path(&t, where->path);
+	CLEANUP(free_str) char *start = mem_printf("--after=%s", after);
+	const char *const args[] = {"where", path, start, "--output=json", seconds ? limit : NULL, NULL};
+
+	(void)snprintf(limit, sizeof limit, "--seconds=%u", seconds);
+	return path && start ? ask_about(ctx, &t, args, ret, err) : -ENOMEM;
+}
+
+static int cluster_snapshots(void *ctx, const struct dataset_ref *of, UNUSED uint32_t seconds, cJSON **ret,
+			     struct err *err)
+{
+	char name[2 * (NAME_LABEL_MAX + 1)];
+	struct target t;
+
+	(void)target_of_name(of->namespace_, of->name, &t);
+	(void)snprintf(name, sizeof name, "%s/%s", of->namespace_, of->name);
+	return ask_about(ctx, &t, (const char *const[]){"snapshot", "list", name, "--output=json", NULL}, ret,
+			 err);
 }
 
 static struct access_key scope_of(const struct words *w)
@@ -180,13 +199,13 @@ int plugin_top(const struct words *w)
 int plugin_ui(const struct words *w)
 {
 	struct cluster c = {.words = w};
-	const struct console_config config = {.address = w->given[WORD_LISTEN] ? w->given[WORD_LISTEN]
-									       : CONSOLE_ADDRESS_DEFAULT,
-					      .keys = w->given[WORD_KEYS],
-					      .tls_cert = w->given[WORD_TLS_CERT],
-					      .tls_key = w->given[WORD_TLS_KEY],
-					      .scope = scope_of(w),
-					      .source = {cluster_overview, cluster_browse, &c, NULL}};
+	const struct console_config config = {
+		.address = w->given[WORD_LISTEN] ? w->given[WORD_LISTEN] : CONSOLE_ADDRESS_DEFAULT,
+		.keys = w->given[WORD_KEYS],
+		.tls_cert = w->given[WORD_TLS_CERT],
+		.tls_key = w->given[WORD_TLS_KEY],
+		.scope = scope_of(w),
+		.source = {cluster_overview, cluster_browse, &c, cluster_snapshots}};
 	struct err err = {0};
 	cJSON *first = NULL;
 

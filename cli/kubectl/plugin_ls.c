@@ -126,7 +126,7 @@ static void print_line(const struct words *w, const char *line, size_t len)
 {
 	(w->json ? term_json : term_text)(stdout, line, len);
 	(void)putchar('\n');
-	if (w->verb == VERB_bench) /* each line is the result of a step */
+	if (w->verb == VERB_bench || words_is_copy(w->verb)) /* each line is the result of a step */
 		(void)fflush(stdout);
 }
 
@@ -212,6 +212,16 @@ static int list(const struct words *w, const struct target *t, struct err *err)
 	(void)mem_free(c.what);
 	(void)mem_free(c.after);
 	return r;
+}
+
+int plugin_run_on_node(const struct words *w, const struct target *t, const char *const *args,
+		       struct err *err)
+{
+	struct command_line c = {0};
+
+	for (size_t i = 0; args[i] && i + 1 < LENGTH(c.args); i++)
+		c.args[i] = args[i];
+	return run(w, t, &c, err);
 }
 
 int plugin_ask_node(const struct words *w, const struct target *t, const char *const *args, cJSON **ret,

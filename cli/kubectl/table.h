@@ -13,136 +13,156 @@
 #define PLUGIN_NAMESPACE_DEFAULT "larder"
 
 /* X(name, operands, least of them, most, summary, description) */
-#define PLUGIN_COMMANDS(X)                                                                                           \
-	X(status, "[DATASET]", 0, 1, "show datasets, running loads and cache nodes",                                 \
-	  "Shows the Datasets of the namespace, or one Dataset, with their conditions and unfinished "               \
-	  "DataLoads and DataEvicts, and the CacheNodes. Anything that you may not read is reported as "             \
-	  "skipped.")                                                                                                \
-	X(ls, "DATASET [PATH|GLOB]", 1, 2, "list the files of a dataset",                                            \
-	  "Runs larder ls in a larder-node pod, preferably on a node that caches the dataset. You need "             \
-	  "the edit role in the Dataset's namespace, or permission to get and list pods and to create "              \
-	  "pods/exec in Larder's namespace. --node and --save need the latter. "                                     \
-	  "The name of a claim can stand for DATASET; the edit role in its namespace is then enough.")               \
-	X(where, "DATASET [PATH]", 1, 2, "show which nodes cache each file",                                         \
-	  "Lists a directory or file with the percentage that is cached in the whole cluster and on each "           \
-	  "node. JSON output is one page of 100 entries. You need the same permissions as for ls.")                  \
-	X(du, "DATASET [PATH]", 1, 2, "show the size and the cached bytes of each directory",                        \
-	  "Adds up the files below each directory, for at most --seconds. In a writable or OnDemand Dataset it "     \
-	  "lists the store as ls -R does. You need the same permissions as for ls.")                                 \
-	X(versions, "DATASET [PATH]", 1, 2, "list the retained versions of a dataset, or those of a file",           \
-	  "Runs larder versions in a larder-node pod. You need the same permissions as for ls.")                     \
-	X(diff, "DATASET FROM TO", 3, 3, "show the changes between two versions or tags",                            \
-	  "Runs larder diff in a larder-node pod. You need the same permissions as for ls.")                         \
-	X(tag, "DATASET [NAME [VERSION]]", 1, 3, "keep a version under a name, or list the tags",                    \
-	  "A tag retains a version of a read-only Dataset, by default the newest. Pods name it with the annotation " \
-	  "larder.dev/tag, and a Dataset with spec.version. You need the same permissions as for ls.")               \
-	X(load, "DATASET [PATH|GLOB...]", 1, 129, "load files into the cache",                                       \
-	  "Creates a DataLoad for all files or the given ones, and shows its progress until it completes or"         \
-	  " fails. A path selects a file or a whole directory. The load continues after Ctrl-C; delete the "         \
-	  "DataLoad to stop it.")                                                                                    \
-	X(evict, "DATASET [PATH|GLOB...]", 1, 129, "remove files from the cache",                                    \
-	  "Creates a DataEvict for all files or the given ones, and shows its progress. The sources are not"         \
-	  " changed. The file count includes each file once for each node, even if it was not cached there.")        \
-	X(sync, "DATASET", 1, 1, "list the sources again to pick up changes",                                        \
-	  "Sets the annotation larder.dev/sync-request on the Dataset and waits for the result. If the "             \
-	  "sources have changed, the sync creates a new version. You need permission to patch the Dataset.")         \
-	X(flush, "DATASET", 1, 1, "wait until all pending writes are in the store",                                  \
-	  "Requests a sync, which for a writable Dataset uploads all earlier writes. It fails after a "              \
-	  "minute of errors; the uploads are still retried. You need permission to patch the Dataset. "              \
-	  "With the name of a claim, it waits for that claim's files, and needs the same permissions as ls.")        \
-	X(pending, "DATASET [PATH]", 1, 2, "list, retry, save or discard writes that are not in the store",          \
-	  "Runs larder pending in a larder-node pod. It lists pending changes and conflict copies with their "       \
-	  "reasons. You need the same permissions as for ls.")                                                       \
-	X(lost, "DATASET", 1, 1, "list the files whose written data no running node has",                            \
-	  "Reading these files of a writable Dataset fails with EIO, until their node or disk comes back. You "      \
-	  "need the same permissions as for ls.")                                                                    \
-	X(leftovers, "DATASET [PATH]", 1, 2, "list or remove temporary objects and incomplete directories",          \
-	  "Runs larder leftovers in a larder-node pod. Another cluster that is still running may need what it "      \
-	  "has left in the store. You need the same permissions as for ls.")                                         \
-	X(bench, "DATASET [PATH]", 1, 2, "measure one node and name its bottleneck",                                 \
-	  "Runs larder bench in a larder-node pod: the rates of its disks, the store and other nodes, and cold "     \
-	  "and warm reads. It evicts nothing and writes nothing to the store. You need permission to get and "       \
-	  "list pods and to create pods/exec in Larder's namespace.")                                                \
-	X(profile, "POD", 1, 1, "show what a pod waits for, and the store requests",                                 \
-	  "Records the calls to each of the pod's Datasets on its node, one Dataset after the other, and "           \
-	  "names the setting to change. Other pods that use the same Dataset on that node count too. You "           \
-	  "need the same permissions as for ls.")                                                                    \
-	X(top, "", 0, 0, "show live rates, hit ratios and sizing advice",                                            \
-	  "Shows the whole cluster, or with --namespace the datasets of one namespace. Without permission "          \
-	  "to create pods/exec in Larder's namespace, it shows the totals from your Datasets' status, "              \
-	  "and with the edit role your workloads.")                                                                  \
-	X(ui, "", 0, 0, "serve the web console on this machine",                                                     \
-	  "Serves what top shows, with charts and a file browser, until Ctrl-C. It reads the cluster with "          \
-	  "your permissions.")                                                                                       \
-	X(bundle, "", 0, 0, "collect a support archive",                                                             \
-	  "Writes Larder's objects, pods, events, logs and node status to a tar.gz file. It reads no "               \
-	  "Secrets, and removes environment values and credentials in URLs.")                                        \
-	X(backup, "FILE", 1, 1, "save the masters' state to a file",                                                 \
-	  "Saves versions, manifests and the metadata of writable Datasets, and verifies the file's checksum. "      \
-	  "File data is not included. You need permission to create pods/exec in Larder's namespace.")               \
-	X(restore, "FILE", 1, 1, "replace the masters' state with a backup",                                         \
-	  "Stops the masters, restores the file on the first one's volume, and restarts masters and nodes. "         \
-	  "Whatever was written after the backup and is not in a store is lost. If it is interrupted, run it "       \
-	  "again. You need to be an administrator of Larder's namespace.")                                           \
-	X(doctor, "[DATASET]", 0, 1, "diagnose the installation, or a dataset's store",                              \
-	  "Checks the CRDs, the CSIDriver, Larder's pods, driver registration, CacheNodes, Datasets and "            \
-	  "pods with lost mounts, and runs larder doctor in each larder-node pod. Checks that you lack "             \
-	  "permission for are reported as skipped. With DATASET, a node tests its store with its credentials "       \
+#define PLUGIN_COMMANDS(X)                                                                                                    \
+	X(status, "[DATASET]", 0, 1, "show datasets, running loads and cache nodes",                                          \
+	  "Shows the Datasets of the namespace, or one Dataset, with their conditions and unfinished "                        \
+	  "DataLoads and DataEvicts, and the CacheNodes. Anything that you may not read is reported as "                      \
+	  "skipped.")                                                                                                         \
+	X(ls, "DATASET [PATH|GLOB]", 1, 2, "list the files of a dataset",                                                     \
+	  "Runs larder ls in a larder-node pod, preferably on a node that caches the dataset. You need "                      \
+	  "the edit role in the Dataset's namespace, or permission to get and list pods and to create "                       \
+	  "pods/exec in Larder's namespace. --node and --save need the latter. "                                              \
+	  "The name of a claim can stand for DATASET; the edit role in its namespace is then enough.")                        \
+	X(where, "DATASET [PATH]", 1, 2, "show which nodes cache each file",                                                  \
+	  "Lists a directory or file with the percentage that is cached in the whole cluster and on each "                    \
+	  "node. JSON output is one page of 100 entries. You need the same permissions as for ls.")                           \
+	X(du, "DATASET [PATH]", 1, 2, "show the size and the cached bytes of each directory",                                 \
+	  "Adds up the files below each directory, for at most --seconds. In a writable or OnDemand Dataset it "              \
+	  "lists the store as ls -R does. You need the same permissions as for ls.")                                          \
+	X(versions, "DATASET [PATH]", 1, 2, "list the retained versions of a dataset, or those of a file",                    \
+	  "Runs larder versions in a larder-node pod. You need the same permissions as for ls.")                              \
+	X(diff, "DATASET FROM TO", 3, 3, "show the changes between two versions or tags",                                     \
+	  "Runs larder diff in a larder-node pod. You need the same permissions as for ls.")                                  \
+	X(tag, "DATASET [NAME [VERSION]]", 1, 3, "keep a version under a name, or list the tags",                             \
+	  "A tag retains a version of a read-only Dataset, by default the newest. Pods name it with the annotation "          \
+	  "larder.dev/tag, and a Dataset with spec.version. You need the same permissions as for ls.")                        \
+	X(cp, "DATASET:/FROM DATASET:/TO", 2, 2, "copy files, inside the store where possible",                               \
+	  "Runs larder cp in a larder-node pod. It creates only names that do not exist, so the same command continues an "   \
+	  "interrupted copy. You need the same permissions as for ls. With only the edit role, both Datasets must be in one " \
+	  "namespace, and a run ends after 11 minutes.")                                                                      \
+	X(undelete, "DATASET:/PATH", 1, 1, "bring files back from the versions of an S3 bucket",                              \
+	  "Runs larder undelete in a larder-node pod. Times without a zone are UTC, like those that versions shows. "         \
+	  "Permissions and limits are as for cp.")                                                                            \
+	X(snapshot, "ACTION DATASET [NAME [TARGET]]", 2, 4,                                                                   \
+	  "create, list, verify, delete or restore snapshots",                                                                \
+	  "Runs larder snapshot in a larder-node pod, for a Dataset with spec.snapshots. ACTION is create, list, verify, "    \
+	  "delete or restore. Permissions and limits are as for cp. For a claim, create a VolumeSnapshot instead.")           \
+	X(load, "DATASET [PATH|GLOB...]", 1, 129, "load files into the cache",                                                \
+	  "Creates a DataLoad for all files or the given ones, and shows its progress until it completes or"                  \
+	  " fails. A path selects a file or a whole directory. The load continues after Ctrl-C; delete the "                  \
+	  "DataLoad to stop it.")                                                                                             \
+	X(evict, "DATASET [PATH|GLOB...]", 1, 129, "remove files from the cache",                                             \
+	  "Creates a DataEvict for all files or the given ones, and shows its progress. The sources are not"                  \
+	  " changed. The file count includes each file once for each node, even if it was not cached there.")                 \
+	X(sync, "DATASET", 1, 1, "list the sources again to pick up changes",                                                 \
+	  "Sets the annotation larder.dev/sync-request on the Dataset and waits for the result. If the "                      \
+	  "sources have changed, the sync creates a new version. You need permission to patch the Dataset.")                  \
+	X(flush, "DATASET", 1, 1, "wait until all pending writes are in the store",                                           \
+	  "Requests a sync, which for a writable Dataset uploads all earlier writes. It fails after a "                       \
+	  "minute of errors; the uploads are still retried. You need permission to patch the Dataset. "                       \
+	  "With the name of a claim, it waits for that claim's files, and needs the same permissions as ls.")                 \
+	X(pending, "DATASET [PATH]", 1, 2, "list, retry, save or discard writes that are not in the store",                   \
+	  "Runs larder pending in a larder-node pod. It lists pending changes and conflict copies with their "                \
+	  "reasons. You need the same permissions as for ls.")                                                                \
+	X(lost, "DATASET", 1, 1, "list the files whose written data no running node has",                                     \
+	  "Reading these files of a writable Dataset fails with EIO, until their node or disk comes back. You "               \
+	  "need the same permissions as for ls.")                                                                             \
+	X(leftovers, "DATASET [PATH]", 1, 2, "list or remove temporary objects and incomplete directories",                   \
+	  "Runs larder leftovers in a larder-node pod. Another cluster that is still running may need what it "               \
+	  "has left in the store. You need the same permissions as for ls.")                                                  \
+	X(bench, "DATASET [PATH]", 1, 2, "measure one node and name its bottleneck",                                          \
+	  "Runs larder bench in a larder-node pod: the rates of its disks, the store and other nodes, and cold "              \
+	  "and warm reads. It evicts nothing and writes nothing to the store. You need permission to get and "                \
+	  "list pods and to create pods/exec in Larder's namespace.")                                                         \
+	X(profile, "POD", 1, 1, "show what a pod waits for, and the store requests",                                          \
+	  "Records the calls to each of the pod's Datasets on its node, one Dataset after the other, and "                    \
+	  "names the setting to change. Other pods that use the same Dataset on that node count too. You "                    \
+	  "need the same permissions as for ls.")                                                                             \
+	X(top, "", 0, 0, "show live rates, hit ratios and sizing advice",                                                     \
+	  "Shows the whole cluster, or with --namespace the datasets of one namespace. Without permission "                   \
+	  "to create pods/exec in Larder's namespace, it shows the totals from your Datasets' status, "                       \
+	  "and with the edit role your workloads.")                                                                           \
+	X(ui, "", 0, 0, "serve the web console on this machine",                                                              \
+	  "Serves what top shows, with charts and a file browser, until Ctrl-C. It reads the cluster with "                   \
+	  "your permissions.")                                                                                                \
+	X(bundle, "", 0, 0, "collect a support archive",                                                                      \
+	  "Writes Larder's objects, pods, events, logs and node status to a tar.gz file. It reads no "                        \
+	  "Secrets, and removes environment values and credentials in URLs.")                                                 \
+	X(backup, "FILE", 1, 1, "save the masters' state to a file",                                                          \
+	  "Saves versions, manifests and the metadata of writable Datasets, and verifies the file's checksum. "               \
+	  "File data is not included. You need permission to create pods/exec in Larder's namespace.")                        \
+	X(restore, "FILE", 1, 1, "replace the masters' state with a backup",                                                  \
+	  "Stops the masters, restores the file on the first one's volume, and restarts masters and nodes. "                  \
+	  "Whatever was written after the backup and is not in a store is lost. If it is interrupted, run it "                \
+	  "again. You need to be an administrator of Larder's namespace.")                                                    \
+	X(doctor, "[DATASET]", 0, 1, "diagnose the installation, or a dataset's store",                                       \
+	  "Checks the CRDs, the CSIDriver, Larder's pods, driver registration, CacheNodes, Datasets and "                     \
+	  "pods with lost mounts, and runs larder doctor in each larder-node pod. Checks that you lack "                      \
+	  "permission for are reported as skipped. With DATASET, a node tests its store with its credentials "                \
 	  "instead, and writes temporary objects if it is writable. That needs the same permissions as ls.")
 
 /* X(id, letter or 0, name, how help names its value or NULL, the commands that take it ("": all), what completion offers, help) */
-#define PLUGIN_OPTIONS(X)                                                                                           \
-	X(LONG, 'l', "long", NULL, "ls", "", "show mode, size, time and the percentage cached on one node")         \
-	X(RECURSIVE, 'R', "recursive", NULL, "ls", "", "list subdirectories too")                                   \
-	X(REMOVE, 0, "remove", NULL, "lost leftovers", "",                                                          \
-	  "delete them, even if their node or writer might come back")                                              \
-	X(FROM, 0, "from", "CLUSTER", "leftovers", "", "only those of the cluster with this id")                    \
-	X(RETRY, 0, "retry", NULL, "pending", "", "try the change at PATH again now")                               \
-	X(FORCE, 0, "force", NULL, "pending tag", "",                                                               \
-	  "with --retry: do not wait for earlier files; with a tag: move it")                                       \
-	X(DELETE, 0, "delete", NULL, "tag", "", "delete the tag")                                                   \
-	X(SAVE, 0, "save", "FILE", "pending", "", "first copy the file at PATH to a new local FILE")                \
-	X(DISCARD, 0, "discard", NULL, "pending", "", "give up the change at PATH, and lose its data")              \
-	X(AFTER, 0, "after", "NAME", "where", "", "start after this entry")                                         \
-	X(LIST, 0, "list", "FILE", "load evict", "files",                                                           \
-	  "read paths from FILE, one per line; - is standard input")                                                \
-	X(BANDWIDTH, 0, "bandwidth", "SIZE", "load", "",                                                            \
-	  "maximum bytes per second, like 200Mi (default: no limit)")                                               \
-	X(NODE_SELECTOR, 0, "node-selector", "KEY=VALUE,...", "load evict", "",                                     \
-	  "run in full on every node with these labels")                                                            \
-	X(BACKOFF_LIMIT, 0, "backoff-limit", "N", "load evict", "", "number of retries (default: 6)")               \
-	X(TTL, 0, "ttl", "DURATION", "load evict", "",                                                              \
-	  "keep the finished object this long, or none to keep it (default: " PLUGIN_TTL_DEFAULT ")")               \
-	X(DETACH, 0, "detach", NULL, "load evict sync flush", "", "do not wait; print the object's name")           \
-	X(BYTES, 0, "bytes", "SIZE", "bench", "", "the most that each step reads or writes (default: 1Gi)")         \
-	X(SECONDS, 0, "seconds", "N", "bench profile du", "",                                                       \
-	  "the longest that each step takes (default: 5; for profile 10, for du 20)")                               \
-	X(INTERVAL, 0, "interval", "SECONDS", "top", "", "time between updates (default: 2)")                       \
-	X(UPDATES, 0, "count", "N", "top", "",                                                                      \
-	  "number of updates; 0: no limit (default: 0 on a terminal, otherwise 1)")                                 \
-	X(LISTEN, 0, "listen", "ADDR:PORT", "ui", "", "address to serve on (default: 127.0.0.1:7080)")              \
-	X(KEYS, 0, "keys", "FILE", "ui", "files", "access keys to log in with; required beyond loopback")           \
-	X(TLS_CERT, 0, "tls-cert", "FILE", "ui", "files", "serve HTTPS with this certificate")                      \
-	X(TLS_KEY, 0, "tls-key", "FILE", "ui", "files", "private key of that certificate")                          \
-	X(FILE, 0, "file", "FILE", "bundle", "files",                                                               \
-	  "archive to create (default: larder-bundle-TIME.tar.gz)")                                                 \
-	X(DISCARD_NEWER, 0, "discard-newer", NULL, "restore", "",                                                   \
-	  "required: give up what was written after the backup")                                                    \
-	X(NODE, 0, "node", "NAME", "ls where du bench top ui bundle doctor", "cachenodes.larder.dev",               \
-	  "ask only this node")                                                                                     \
-	X(LARDER_NAMESPACE, 0, "larder-namespace", "NAME",                                                          \
-	  "ls where du versions diff tag pending lost leftovers bench profile top ui bundle backup restore doctor", \
-	  "namespaces", "namespace of Larder's pods (default: detected, or " PLUGIN_NAMESPACE_DEFAULT ")")          \
-	X(ALL_NAMESPACES, 'A', "all-namespaces", NULL, "status top ui doctor", "", "include all namespaces")        \
-	X(NAMESPACE, 'n', "namespace", "NAME", "", "namespaces",                                                    \
-	  "namespace of the datasets (default: the context's)")                                                     \
-	X(CONTEXT, 0, "context", "NAME", "", "contexts", "kubeconfig context to use")                               \
-	X(KUBECONFIG, 0, "kubeconfig", "FILE", "", "files", "kubeconfig file to use")                               \
-	X(AS, 0, "as", "USER", "", "", "user to impersonate")                                                       \
-	X(AS_GROUP, 0, "as-group", "GROUP", "", "", "group to impersonate (repeatable)")                            \
-	X(REQUEST_TIMEOUT, 0, "request-timeout", "DURATION", "", "", "timeout of each API request")                 \
-	X(OUTPUT, 'o', "output", "text|json", "", "forms", "output format (default: text)")                         \
-	X(HELP, 'h', "help", NULL, "", "", "show help")                                                             \
+#define PLUGIN_OPTIONS(X)                                                                                    \
+	X(LONG, 'l', "long", NULL, "ls", "", "show mode, size, time and the percentage cached on one node")  \
+	X(RECURSIVE, 'R', "recursive", NULL, "ls", "", "list subdirectories too")                            \
+	X(TREE, 'r', "recursive", NULL, "cp", "", "copy a directory")                                        \
+	X(CONSISTENT, 0, "consistent", NULL, "cp", "", "copy a state that the directory had at one moment")  \
+	X(AT, 0, "at", "TIME", "undelete", "",                                                               \
+	  "required: when the files were there, like 10m ago or 2027-01-04 15:04")                           \
+	X(TO, 0, "to", "DATASET:/PATH", "undelete", "", "where to put them (default: where they were)")      \
+	X(POLICY, 0, "policy", "NAME", "snapshot", "", "the item of spec.snapshots to use")                  \
+	X(PATH, 0, "path", "PATH", "snapshot", "", "restore only this file or directory")                    \
+	X(YES, 0, "yes", NULL, "cp undelete snapshot", "", "allow more than 10 GiB or 10,000 files")         \
+	X(REMOVE, 0, "remove", NULL, "lost leftovers", "",                                                   \
+	  "delete them, even if their node or writer might come back")                                       \
+	X(FROM, 0, "from", "CLUSTER", "leftovers", "", "only those of the cluster with this id")             \
+	X(RETRY, 0, "retry", NULL, "pending", "", "try the change at PATH again now")                        \
+	X(FORCE, 0, "force", NULL, "pending tag", "",                                                        \
+	  "with --retry: do not wait for earlier files; with a tag: move it")                                \
+	X(DELETE, 0, "delete", NULL, "tag", "", "delete the tag")                                            \
+	X(SAVE, 0, "save", "FILE", "pending", "", "first copy the file at PATH to a new local FILE")         \
+	X(DISCARD, 0, "discard", NULL, "pending", "", "give up the change at PATH, and lose its data")       \
+	X(AFTER, 0, "after", "NAME", "where", "", "start after this entry")                                  \
+	X(LIST, 0, "list", "FILE", "load evict", "files",                                                    \
+	  "read paths from FILE, one per line; - is standard input")                                         \
+	X(BANDWIDTH, 0, "bandwidth", "SIZE", "load", "",                                                     \
+	  "maximum bytes per second, like 200Mi (default: no limit)")                                        \
+	X(NODE_SELECTOR, 0, "node-selector", "KEY=VALUE,...", "load evict", "",                              \
+	  "run in full on every node with these labels")                                                     \
+	X(BACKOFF_LIMIT, 0, "backoff-limit", "N", "load evict", "", "number of retries (default: 6)")        \
+	X(TTL, 0, "ttl", "DURATION", "load evict", "",                                                       \
+	  "keep the finished object this long, or none to keep it (default: " PLUGIN_TTL_DEFAULT ")")        \
+	X(DETACH, 0, "detach", NULL, "load evict sync flush", "", "do not wait; print the object's name")    \
+	X(BYTES, 0, "bytes", "SIZE", "bench", "", "the most that each step reads or writes (default: 1Gi)")  \
+	X(SECONDS, 0, "seconds", "N", "bench profile du", "",                                                \
+	  "the longest that each step takes (default: 5; for profile 10, for du 20)")                        \
+	X(INTERVAL, 0, "interval", "SECONDS", "top", "", "time between updates (default: 2)")                \
+	X(UPDATES, 0, "count", "N", "top", "",                                                               \
+	  "number of updates; 0: no limit (default: 0 on a terminal, otherwise 1)")                          \
+	X(LISTEN, 0, "listen", "ADDR:PORT", "ui", "", "address to serve on (default: 127.0.0.1:7080)")       \
+	X(KEYS, 0, "keys", "FILE", "ui", "files", "access keys to log in with; required beyond loopback")    \
+	X(TLS_CERT, 0, "tls-cert", "FILE", "ui", "files", "serve HTTPS with this certificate")               \
+	X(TLS_KEY, 0, "tls-key", "FILE", "ui", "files", "private key of that certificate")                   \
+	X(FILE, 0, "file", "FILE", "bundle", "files",                                                        \
+	  "archive to create (default: larder-bundle-TIME.tar.gz)")                                          \
+	X(DISCARD_NEWER, 0, "discard-newer", NULL, "restore", "",                                            \
+	  "required: give up what was written after the backup")                                             \
+	X(NODE, 0, "node", "NAME", "ls where du bench top ui bundle doctor", "cachenodes.larder.dev",        \
+	  "ask only this node")                                                                              \
+	X(LARDER_NAMESPACE, 0, "larder-namespace", "NAME",                                                   \
+	  "ls where du versions diff tag cp undelete snapshot pending lost "                                 \
+	  "leftovers bench profile top ui bundle backup restore doctor",                                     \
+	  "namespaces", "namespace of Larder's pods (default: detected, or " PLUGIN_NAMESPACE_DEFAULT ")")   \
+	X(ALL_NAMESPACES, 'A', "all-namespaces", NULL, "status top ui doctor", "", "include all namespaces") \
+	X(NAMESPACE, 'n', "namespace", "NAME", "", "namespaces",                                             \
+	  "namespace of the datasets (default: the context's)")                                              \
+	X(CONTEXT, 0, "context", "NAME", "", "contexts", "kubeconfig context to use")                        \
+	X(KUBECONFIG, 0, "kubeconfig", "FILE", "", "files", "kubeconfig file to use")                        \
+	X(AS, 0, "as", "USER", "", "", "user to impersonate")                                                \
+	X(AS_GROUP, 0, "as-group", "GROUP", "", "", "group to impersonate (repeatable)")                     \
+	X(REQUEST_TIMEOUT, 0, "request-timeout", "DURATION", "", "", "timeout of each API request")          \
+	X(OUTPUT, 'o', "output", "text|json", "", "forms", "output format (default: text)")                  \
+	X(HELP, 'h', "help", NULL, "", "", "show help")                                                      \
 	X(VERSION, 0, "version", NULL, "", "", "show the version")
 
 /* X(exit status, meaning): those of cli/commands.h. */

@@ -85,6 +85,9 @@ static int take_option(struct words *w, int id, const char *value, struct err *e
 	switch (id) {
 	case WORD_OUTPUT:
 		return options_output(value, &w->json, err);
+	case WORD_TO:
+		w->target = value;
+		return 0;
 	case WORD_NAMESPACE:
 	case WORD_LARDER_NAMESPACE:
 		return name_label_valid(value)
@@ -140,12 +143,31 @@ static bool takes_file(enum verb verb)
 	return verb == VERB_backup || verb == VERB_restore;
 }
 
+bool words_is_copy(enum verb verb)
+{
+	return verb == VERB_cp || verb == VERB_undelete || verb == VERB_snapshot;
+}
+
+static int take_copy_operand(struct words *w, int number, const char *word, struct err *err)
+{
+	int position = number - (w->verb == VERB_snapshot);
+
+	if (position == 1)
+		return take_dataset(w, word, err);
+	if (!isalnum((unsigned char)word[0]))
+		return err_set(err, -EINVAL, "\"%.80s\" must start with a letter or digit", word);
+	*(position == 0 ? &w->action : number == 3 ? &w->snapshot : &w->target) = word;
+	return 0;
+}
+
 /* @number: 0 is the command, 1 the dataset. */
 static int take_operand(struct words *w, int number, const char *word, struct err *err)
 {
 	if (number == 0)
 		return 0;
 	int most = commands[w->verb].most;
+	if (words_is_copy(w->verb) && number <= most)
+		return take_copy_operand(w, number, word, err);
 	if (number > most || (number > 1 && (int)w->path_count == MIN(most - 1, WORDS_PATHS_MAX)))
 		return err_set(err, -EINVAL, "unexpected argument \"%.80s\"; %s", word,
 			       most > WORDS_PATHS_MAX ? "use --list for this many paths" : "see --help");
@@ -207,6 +229,9 @@ static int check_together(const struct words *w, int operands, struct err *err)
 			err, -EINVAL,
 			"a restore loses Scratch files and pending writes that are newer than the backup; "
 			"add --discard-newer to confirm");
+	if (w->verb == VERB_undelete && !w->given[WORD_AT])
+		return err_set(err, -EINVAL,
+			       "undelete needs a time at which the files existed, like --at \"10m ago\"");
 	if (w->given[WORD_LIST] && w->path_count)
 		return err_set(err, -EINVAL, "paths and --list cannot be used together");
 	return 0;

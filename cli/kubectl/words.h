@@ -38,7 +38,9 @@ struct words {
 	char dataset[NAME_LABEL_MAX + 1];    /* "": none */
 	const char *pod;                     /* of profile; else NULL */
 	const char *file;                    /* of backup and restore; else NULL */
-	const char *paths[WORDS_PATHS_MAX];  /* without slashes at their starts */
+	const char *action, *snapshot;       /* of snapshot; NULL: not given */
+	const char *target; /* of cp, undelete and snapshot restore: [NAMESPACE/]NAME[:/PATH], or NULL */
+	const char *paths[WORDS_PATHS_MAX]; /* without slashes at their starts */
 	size_t path_count;
 	const char *passed[WORDS_PASSED_MAX]; /* words for each run of kubectl */
 	size_t passed_count;
@@ -49,6 +51,9 @@ MUST_CHECK int words_read(int argc, char **argv, struct words *ret, struct err *
 
 /* The name of a command; static. */
 const char *words_verb_name(enum verb verb);
+
+/* Whether @verb is cp, undelete or snapshot. */
+bool words_is_copy(enum verb verb);
 
 /* Of one command; with VERB_NONE of all. */
 void words_help(enum verb verb, FILE *out);

@@ -103,6 +103,10 @@ static int start(struct driver *d, struct err *err)
 					       &d->services};
 	int r = !own ? -ENOMEM : d->c->mounter ? start_node(d, err) : 0;
 
+	if (!r && d->c->kubernetes.server)
+		r = kube_new(&d->c->kubernetes, &d->services.provisioned.kube, err);
+	if (!r && d->c->snapshots)
+		r = snapshots_new(d->c->snapshots, &d->services.provisioned, &d->services.snapshots, err);
 	if (!r)
 		r = rpc_server_new(&server, &d->server, err);
 	if (!r && d->c->metrics)
@@ -167,7 +171,7 @@ static void stop_listening(struct driver *d, size_t which, const char *path)
 int driver_run(const struct driver_config *c, int end_fd, struct err *err)
 {
 	struct driver d = {.c = c,
-			   .services = {.config = c, .lock = PTHREAD_MUTEX_INITIALIZER},
+			   .services = {.config = c, .provisioned.lock = PTHREAD_MUTEX_INITIALIZER},
 			   .polls = {{end_fd, POLLIN, 0}, {-1, POLLIN, 0}, {-1, POLLIN, 0}}};
 
 	rpc_tasks_init(&d.services.tasks, &d.services, CALLS_MAX);
@@ -177,8 +181,13 @@ int driver_run(const struct driver_config *c, int end_fd, struct err *err)
 	stop_listening(&d, REGISTRATION, c->registration);
 	stop_listening(&d, ENDPOINT, c->endpoint);
 	(void)monitor_free(d.monitor);
+	if (d.services.snapshots)
+		snapshots_stop(d.services.snapshots);
 	(void)rpc_server_free(d.server, GRACE_NS);
 	rpc_tasks_done(&d.services.tasks);
+	(void)snapshots_free(d.services.snapshots);
+	provisioned_done(&d.services.provisioned);
+	(void)kube_free(d.services.provisioned.kube);
 	(void)volumes_free(d.services.volumes);
 	(void)mounter_client_free(d.mounter);
 	return r == -ECANCELED ? 0 : r;

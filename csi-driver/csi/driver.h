@@ -8,10 +8,14 @@
 
 #include "common/base/attr.h"
 #include "common/base/err.h"
+#include "common/kube/kube.h"
 
 struct driver_config {
 	const char *endpoint; /* path of its socket */
 	const char *metrics;  /* ADDR:PORT, or NULL */
+	const char
+		*snapshots; /* gRPC address of the larder-node that takes snapshots; NULL: there are none */
+	struct kube_config kubernetes; /* where the controller finds volumes; its server may be NULL */
 	/* On a node; else NULL, and it is the controller alone. */
 	const char *node_name;
 	const char

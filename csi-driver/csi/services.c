@@ -8,12 +8,16 @@
 #include "api/kubelet/v1/registration.pb-c.h"
 #include "api/volume.h"
 #include "common/base/bytes.h"
+#include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/base/quantity.h"
 #include "common/base/version.h"
 #include "csi-driver/csi/trees.h"
 
 #define TEXT(text) ((char *)(uintptr_t)(text)) /* of a reply, which only reads it */
+
+#define NO_SNAPSHOTS "snapshots and clones are turned off; set csi.snapshotterImage in Larder's chart"
 
 /* Replies and returns 0; or a negative code with words. */
 struct handler {
@@ -95,12 +99,20 @@ static int plugin_abilities(UNUSED struct services *s, struct rpc_call *call, UN
 	return reply(call, &all.base);
 }
 
-static int controller_abilities(UNUSED struct services *s, struct rpc_call *call, UNUSED const void *q,
+static int controller_abilities(struct services *s, struct rpc_call *call, UNUSED const void *q,
 				UNUSED struct err *err)
 {
-	enum { CREATE_DELETE_VOLUME = 1, SINGLE_NODE_MULTI_WRITER = 13 };
+	enum {
+		CREATE_DELETE_VOLUME = 1,
+		CREATE_DELETE_SNAPSHOT = 5,
+		LIST_SNAPSHOTS = 6,
+		CLONE_VOLUME = 7,
+		SINGLE_NODE_MULTI_WRITER = 13
+	};
 
-	return reply_abilities(call, (const uint32_t[]){CREATE_DELETE_VOLUME, SINGLE_NODE_MULTI_WRITER, 0});
+	return reply_abilities(call, (const uint32_t[]){CREATE_DELETE_VOLUME, SINGLE_NODE_MULTI_WRITER,
+							s->snapshots ? CREATE_DELETE_SNAPSHOT : 0,
+							LIST_SNAPSHOTS, CLONE_VOLUME, 0});
 }
 
 static int node_abilities(UNUSED struct services *s, struct rpc_call *call, UNUSED const void *q,
@@ -179,50 +191,43 @@ static int check_uses(Csi__V1__Use *const *uses, size_t count, struct err *err)
 	return r;
 }
 
-/* Whether no volume of that @name was made lately on other @terms. */
-static bool note_made(struct services *s, uint64_t name, uint64_t terms)
-{
-	size_t i = 0;
+/* The attributes that say where a new volume's files come from; "" if they do not apply. */
+struct origin {
+	const char *snapshot;
+	char directory[DATASET_FULL_MAX + TERMS_FOLDER_MAX + 2];
+};
 
-	(void)pthread_mutex_lock(&s->lock);
-	while (i < SERVICES_MADE && s->made[i].name != name)
-		i++;
-	if (i == SERVICES_MADE) {
-		i = s->made_count++ % SERVICES_MADE;
-		s->made[i].name = name;
-		s->made[i].terms = terms;
-	}
-	bool same = s->made[i].terms == terms;
-	(void)pthread_mutex_unlock(&s->lock);
-	return same;
+static int64_t bytes_of(const Csi__V1__CreateRequest *q)
+{
+	return q->capacity_range ? MAX(q->capacity_range->required_bytes, 0) : 0;
 }
 
-static int reply_volume(struct rpc_call *call, const struct terms *t, uint64_t name, int64_t bytes)
+static int reply_volume(struct rpc_call *call, const Csi__V1__CreateRequest *q, const struct terms *t,
+			const struct volume_place *place, const struct origin *from)
 {
 	Csi__V1__CreateReply made = CSI__V1__CREATE_REPLY__INIT;
 	Csi__V1__Volume volume = CSI__V1__VOLUME__INIT;
-	char id[128], dataset[DATASET_FULL_MAX], size[24] = "", overlay[24] = "";
+	char size[24] = "", overlay[24] = "";
 	const char *const attributes[][2] = {
-		{VOLUME_DATASET, t->members[0] ? "" : dataset},
+		{VOLUME_DATASET, t->members[0] ? "" : place->dataset},
 		{VOLUME_DATASETS, t->members},
 		{VOLUME_SUB_PATH, t->folder},
 		{VOLUME_READ_ONLY, t->read_only ? "true" : ""},
 		{VOLUME_SPEC, t->spec},
 		{VOLUME_ENFORCE_SIZE, t->enforces_size ? "true" : ""},
 		{VOLUME_SIZE, size},
+		{VOLUME_FROM_SNAPSHOT, from->snapshot},
+		{VOLUME_FROM_DIRECTORY, from->directory},
 		{VOLUME_OVERLAY, overlay},
 		{VOLUME_OVERLAY_MEDIUM, t->overlay_on_disk ? "Disk" : ""},
 		{VOLUME_ON_DELETE, t->deletes_directory ? "delete" : ""},
 		{VOLUME_PROFILE, t->profile ? terms_profile_name(t->profile) : ""}};
 	Csi__V1__Pair pairs[LENGTH(attributes)], *list[LENGTH(attributes)];
 
-	(void)snprintf(dataset, sizeof dataset, "%s%s%s", t->namespace_, t->namespace_[0] ? "/" : "",
-		       t->name);
 	if (t->overlay_bytes)
 		(void)snprintf(overlay, sizeof overlay, "%" PRIu64, t->overlay_bytes);
 	if (terms_limit_directory(t))
-		(void)snprintf(size, sizeof size, "%" PRId64, bytes);
-	(void)snprintf(id, sizeof id, "%.110s/%016" PRIx64, dataset, name);
+		(void)snprintf(size, sizeof size, "%" PRId64, bytes_of(q));
 	for (size_t i = 0; i < LENGTH(attributes); i++) {
 		csi__v1__pair__init(&pairs[i]);
 		pairs[i].key = TEXT(attributes[i][0]);
@@ -231,58 +236,131 @@ static int reply_volume(struct rpc_call *call, const struct terms *t, uint64_t n
 			list[volume.n_context++] = &pairs[i];
 	}
 	volume.context = list;
-	volume.volume_id = id;
-	volume.capacity_bytes = bytes;
+	volume.volume_id = TEXT(place->id);
+	volume.capacity_bytes = bytes_of(q);
+	volume.content_source = q->content_source;
 	made.volume = &volume;
 	return reply(call, &made.base);
+}
+
+static struct volume_place place_of(const Csi__V1__CreateRequest *q, const struct terms *t)
+{
+	const char *tenant =
+		pairs_get((struct pairs){q->parameters, q->n_parameters}, "csi.storage.k8s.io/pvc/namespace");
+	struct volume_place p = {.is_writable = !t->members[0] && !t->overlay_bytes && !t->read_only};
+
+	(void)snprintf(p.name, sizeof p.name, "%s", q->name);
+	(void)snprintf(p.tenant, sizeof p.tenant, "%s", tenant ? tenant : t->namespace_);
+	(void)snprintf(p.dataset, sizeof p.dataset, "%s%s%s", t->namespace_, t->namespace_[0] ? "/" : "",
+		       t->name);
+	(void)snprintf(p.directory, sizeof p.directory, "%s", t->folder);
+	(void)snprintf(p.id, sizeof p.id, "%.110s/%016" PRIx64, p.dataset,
+		       get_le64(hash256_of(q->name, strlen(q->name)).bytes));
+	return p;
+}
+
+/* Without --extra-create-metadata, the name of the request still is that of the volume. */
+static int read_class(const Csi__V1__CreateRequest *q, struct terms *ret, struct err *err)
+{
+	CLEANUP(mem_free) void *room = mem_calloc(q->n_parameters + 1, sizeof(Csi__V1__Pair *));
+	Csi__V1__Pair name = CSI__V1__PAIR__INIT, **all = room;
+
+	if (!all)
+		return -ENOMEM;
+	name.key = TEXT("csi.storage.k8s.io/pv/name");
+	name.value = q->name;
+	for (size_t i = 0; i <= q->n_parameters; i++)
+		all[i] = i < q->n_parameters ? q->parameters[i] : &name;
+	return terms_of_class((struct pairs){all, q->n_parameters + 1}, ret, err);
+}
+
+static int check_snapshot(struct services *s, const Csi__V1__CreateRequest *q, struct origin *ret,
+			  struct err *err)
+{
+	uint64_t bytes = 0;
+
+	ret->snapshot = q->content_source->snapshot->id;
+	int r = snapshots_measure(s->snapshots, ret->snapshot, &bytes, err);
+	if (!r && bytes_of(q) && bytes > (uint64_t)bytes_of(q))
+		return err_set(err, -ERANGE, "the snapshot has %" PRIu64 " bytes; request at least that",
+			       bytes);
+	return r;
+}
+
+static int check_original(struct services *s, const char *id, const struct volume_place *clone,
+			  struct origin *ret, struct err *err)
+{
+	struct volume_place original;
+	int r = provisioned_find(&s->provisioned, id, &original, err);
+
+	if (r)
+		return r;
+	if (strcmp(original.tenant, clone->tenant) != 0)
+		return err_set(err, -EACCES, "only a claim of the same namespace can be cloned");
+	(void)snprintf(ret->directory, sizeof ret->directory, "%s:/%s", original.dataset, original.directory);
+	return provisioned_check_access(&s->provisioned, &original, false, err);
+}
+
+/* The operator fills the volume, and creates the Dataset of a datasetSpec in the claim's namespace. */
+static int check_source(struct services *s, const Csi__V1__CreateRequest *q, const struct terms *t,
+			const struct volume_place *place, struct origin *ret, struct err *err)
+{
+	const Csi__V1__ContentSource *from = q->content_source;
+
+	if (!s->snapshots)
+		return err_set(err, -EINVAL, NO_SNAPSHOTS);
+	if (!from->snapshot == !from->volume)
+		return err_set(err, -EINVAL, "volume_content_source needs either a snapshot or a volume");
+	int r = terms_check_fillable(t, q->name, err);
+	if (!r && !t->spec[0])
+		r = provisioned_check_access(&s->provisioned, place, true, err);
+	if (r)
+		return r;
+	return from->snapshot ? check_snapshot(s, q, ret, err)
+			      : check_original(s, from->volume->id, place, ret, err);
 }
 
 static int create_volume(struct services *s, struct rpc_call *call, const void *request, struct err *err)
 {
 	const Csi__V1__CreateRequest *q = request;
-	int64_t bytes = q->capacity_range ? MAX(q->capacity_range->required_bytes, 0) : 0;
-	uint64_t name = get_le64(hash256_of(q->name, strlen(q->name)).bytes);
 	struct terms t = {.gid = 0};
+	struct origin from = {.snapshot = ""};
 	int r = need("name", q->name, err);
 
 	if (!r)
 		r = check_uses(q->uses, q->n_uses, err);
-	if (!r && (q->content_source || q->n_mutable_parameters))
-		r = err_set(err, -EINVAL,
-			    "Larder volumes support neither dataSource nor a VolumeAttributesClass");
+	if (!r && q->n_mutable_parameters)
+		r = err_set(err, -EINVAL, "Larder volumes do not support a VolumeAttributesClass");
 	if (!r)
-		r = terms_of_class((struct pairs){q->parameters, q->n_parameters}, &t, err);
-	if (!r && t.enforces_size && !bytes)
+		r = read_class(q, &t, err);
+	if (!r && t.enforces_size && !bytes_of(q))
 		r = err_set(err, -EINVAL, VOLUME_ENFORCE_SIZE " needs a request for a size");
-	if (!r && !note_made(s, name, terms_hash(&t, (uint64_t)bytes)))
-		r = err_set(err, -EEXIST, "volume %.140s already exists with a different size or parameters",
-			    q->name);
-	return r ? r : reply_volume(call, &t, name, bytes);
+	if (r)
+		return r;
+	const struct volume_place place = place_of(q, &t);
+	r = q->content_source ? check_source(s, q, &t, &place, &from, err) : 0;
+	const char *source = *from.snapshot ? from.snapshot : from.directory;
+	uint64_t salt = (uint64_t)bytes_of(q) ^ get_le64(hash256_of(source, strlen(source)).bytes);
+	if (!r)
+		r = provisioned_add(&s->provisioned, &place, terms_hash(&t, salt), err);
+	return r ? r : reply_volume(call, q, &t, &place, &from);
 }
 
-/* The name of a volume that was made here stands at the end of its id. False: this is no such id. */
-static bool name_in(const char *id, uint64_t *ret)
+/* The id of a volume that was made here ends with a hash of its name. */
+static bool is_own_id(const char *id)
 {
 	const char *slash = strrchr(id, '/');
 	uint8_t bytes[8];
 
-	if (!slash || strlen(slash + 1) != 2 * sizeof bytes ||
-	    hex_decode(slash + 1, bytes, sizeof bytes) != 0)
-		return false;
-	*ret = __builtin_bswap64(get_le64(bytes));
-	return true;
+	return slash && strlen(slash + 1) == 2 * sizeof bytes &&
+	       hex_decode(slash + 1, bytes, sizeof bytes) == 0;
 }
 
 static int delete_volume(struct services *s, struct rpc_call *call, const void *request, struct err *err)
 {
 	const Csi__V1__VolumeAt *q = request;
-	uint64_t name = 0;
 
-	(void)pthread_mutex_lock(&s->lock);
-	for (size_t i = name_in(q->volume_id, &name) ? 0 : SERVICES_MADE; i < SERVICES_MADE; i++)
-		if (s->made[i].name == name)
-			s->made[i].name = 0;
-	(void)pthread_mutex_unlock(&s->lock);
+	provisioned_forget(&s->provisioned, q->volume_id);
 	return reply_nothing(call, need("volume_id", q->volume_id, err));
 }
 
@@ -292,12 +370,11 @@ static int validate(UNUSED struct services *s, struct rpc_call *call, const void
 	const struct pairs context = {q->context, q->n_context};
 	Csi__V1__ValidateReply verdict = CSI__V1__VALIDATE_REPLY__INIT;
 	Csi__V1__Confirmed confirmed = CSI__V1__CONFIRMED__INIT;
-	uint64_t name;
 	int r = need("volume_id", q->volume_id, err);
 
 	if (r || !q->n_uses)
 		return r ? r : check_uses(q->uses, 0, err);
-	if (!name_in(q->volume_id, &name) && !pairs_get(context, VOLUME_DATASET) &&
+	if (!is_own_id(q->volume_id) && !pairs_get(context, VOLUME_DATASET) &&
 	    !pairs_get(context, VOLUME_DATASETS))
 		return err_set(err, -ENOENT, "%.140s is not a Larder volume", q->volume_id);
 	r = check_uses(q->uses, q->n_uses, err);
@@ -312,6 +389,90 @@ static int validate(UNUSED struct services *s, struct rpc_call *call, const void
 	verdict.confirmed = r ? NULL : &confirmed;
 	verdict.message = err->text;
 	return reply(call, &verdict.base);
+}
+
+/* ---- snapshots ---- */
+
+struct told_snapshot {
+	Csi__V1__SnapshotEntry entry;
+	Csi__V1__Snapshot snapshot;
+	Csi__V1__Timestamp time;
+};
+
+/* The result lies in @room, and borrows from @status. */
+static Csi__V1__SnapshotEntry *tell_snapshot(const struct snapshot_status *status, struct told_snapshot *room)
+{
+	*room = (struct told_snapshot){CSI__V1__SNAPSHOT_ENTRY__INIT, CSI__V1__SNAPSHOT__INIT,
+				       CSI__V1__TIMESTAMP__INIT};
+	room->time.seconds = status->created_ns / NS_PER_S;
+	room->time.nanos = (int32_t)(status->created_ns % NS_PER_S);
+	room->snapshot.snapshot_id = TEXT(status->handle);
+	room->snapshot.source_volume_id = TEXT(status->volume);
+	room->snapshot.size_bytes = (int64_t)MIN(status->bytes, (uint64_t)INT64_MAX);
+	room->snapshot.ready_to_use = status->is_ready;
+	room->snapshot.creation_time = &room->time;
+	room->entry.snapshot = &room->snapshot;
+	return &room->entry;
+}
+
+static int create_snapshot(struct services *s, struct rpc_call *call, const void *request, struct err *err)
+{
+	const Csi__V1__SnapshotRequest *q = request;
+	struct snapshot_status status;
+	struct told_snapshot room;
+	int r = s->snapshots ? need("name", q->name, err) : err_set(err, -ENOSYS, NO_SNAPSHOTS);
+
+	if (!r)
+		r = need("source_volume_id", q->source_volume_id, err);
+	if (!r)
+		r = snapshots_create(s->snapshots, q, call, &status, err);
+	return r ? r : reply(call, &tell_snapshot(&status, &room)->base);
+}
+
+static int delete_snapshot(struct services *s, struct rpc_call *call, const void *request, struct err *err)
+{
+	const Csi__V1__Id *q = request;
+	int r = s->snapshots ? need("snapshot_id", q->id, err) : err_set(err, -ENOSYS, NO_SNAPSHOTS);
+
+	return reply_nothing(call, r ? r : snapshots_delete(s->snapshots, q->id, err));
+}
+
+/* A token is the position of the next entry. */
+static int reply_snapshots(struct rpc_call *call, const Csi__V1__SnapshotsRequest *q,
+			   const struct snapshot_status *all, size_t count, struct err *err)
+{
+	CLEANUP(mem_free) void *rooms = mem_calloc(count + 1, sizeof(struct told_snapshot));
+	CLEANUP(mem_free) void *entries = mem_calloc(count + 1, sizeof(Csi__V1__SnapshotEntry *));
+	Csi__V1__SnapshotsReply page = CSI__V1__SNAPSHOTS_REPLY__INIT;
+	uint64_t at = 0;
+	char next[24];
+
+	if (q->starting_token[0] && number_parse(q->starting_token, count, &at) != 0)
+		return err_set(err, -EAGAIN, "starting_token is not valid; list from the beginning");
+	if (!rooms || !entries)
+		return -ENOMEM;
+	page.entries = entries;
+	for (; at < count && (q->max_entries <= 0 || page.n_entries < (size_t)q->max_entries); at++)
+		if (!q->source_volume_id[0] || strcmp(q->source_volume_id, all[at].volume) == 0)
+			page.entries[page.n_entries++] =
+				tell_snapshot(&all[at], (struct told_snapshot *)rooms + at);
+	(void)snprintf(next, sizeof next, "%" PRIu64, at);
+	page.next_token = at < count ? next : TEXT("");
+	return reply(call, &page.base);
+}
+
+static int list_snapshots(struct services *s, struct rpc_call *call, const void *request, struct err *err)
+{
+	const Csi__V1__SnapshotsRequest *q = request;
+	struct snapshot_status *all = NULL;
+	size_t count = 0;
+	int r = s->snapshots ? snapshots_list(s->snapshots, q->snapshot_id, &all, &count, err)
+			     : err_set(err, -ENOSYS, NO_SNAPSHOTS);
+
+	if (!r)
+		r = reply_snapshots(call, q, all, count, err);
+	(void)mem_free(all);
+	return r;
 }
 
 /* ---- the node ---- */
@@ -476,6 +637,9 @@ const struct rpc_method services_methods[SERVICES_METHODS] = {
 	METHOD("/csi.v1.Controller/CreateVolume", csi__v1__create_request, create_volume, false),
 	METHOD("/csi.v1.Controller/DeleteVolume", csi__v1__volume_at, delete_volume, false),
 	METHOD("/csi.v1.Controller/ValidateVolumeCapabilities", csi__v1__validate_request, validate, false),
+	METHOD("/csi.v1.Controller/CreateSnapshot", csi__v1__snapshot_request, create_snapshot, false),
+	METHOD("/csi.v1.Controller/DeleteSnapshot", csi__v1__id, delete_snapshot, false),
+	METHOD("/csi.v1.Controller/ListSnapshots", csi__v1__snapshots_request, list_snapshots, false),
 	METHOD("/csi.v1.Node/NodeGetCapabilities", csi__v1__nothing, node_abilities, true),
 	METHOD("/csi.v1.Node/NodeGetInfo", csi__v1__nothing, node_info, true),
 	METHOD("/csi.v1.Node/NodeStageVolume", csi__v1__stage_request, stage, true),

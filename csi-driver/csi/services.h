@@ -1,5 +1,5 @@
 /*
- * services - the methods of larder-csi. Each checks its request, and leaves the work to terms.h and volumes.h.
+ * services - the methods of larder-csi. Each checks its request, and leaves the work to terms.h, volumes.h and snapshots.h.
  *
  * Threads: each call has one of its own.
  */
@@ -11,10 +11,10 @@
 #include "common/monitor/monitor.h"
 #include "common/rpc/tasks.h"
 #include "csi-driver/csi/driver.h"
+#include "csi-driver/csi/snapshots.h"
 #include "csi-driver/csi/volumes.h"
 
-#define SERVICES_METHODS 17
-#define SERVICES_MADE    1024 /* volumes whose making is remembered */
+#define SERVICES_METHODS 20
 
 /* The ctx of the server. */
 struct services {
@@ -23,11 +23,8 @@ struct services {
 	struct rpc_tasks tasks;
 	_Atomic bool registered; /* as the kubelet said */
 	_Atomic uint64_t calls[SERVICES_METHODS], failures[SERVICES_METHODS];
-	pthread_mutex_t lock; /* of the following */
-	struct {
-		uint64_t name, terms;
-	} made[SERVICES_MADE]; /* a ring */
-	size_t made_count;
+	struct provisioned provisioned;
+	struct snapshots *snapshots; /* NULL: it has no cache node to take them */
 };
 
 extern const struct rpc_method services_methods[SERVICES_METHODS];

@@ -181,10 +181,16 @@ static int take_attribute(const char *key, const char *value, struct terms *t, s
 	}
 }
 
-/* Kubernetes adds keys of its own. */
+static bool has_source(struct pairs attributes)
+{
+	return pairs_get(attributes, VOLUME_FROM_SNAPSHOT) || pairs_get(attributes, VOLUME_FROM_DIRECTORY);
+}
+
+/* Kubernetes adds keys of its own, and only the operator reads a volume's source. */
 static bool is_ours(const char *key)
 {
-	return !text_after(key, OF_CSI) && !text_after(key, "storage.kubernetes.io/");
+	return !text_after(key, OF_CSI) && !text_after(key, "storage.kubernetes.io/") &&
+	       strcmp(key, VOLUME_FROM_SNAPSHOT) != 0 && strcmp(key, VOLUME_FROM_DIRECTORY) != 0;
 }
 
 bool terms_limit_directory(const struct terms *t)
@@ -259,6 +265,7 @@ int terms_of_volume(struct pairs attributes, struct terms *ret, struct err *err)
 	for (size_t i = 0; !r && i < attributes.count; i++)
 		if (is_ours(attributes.items[i]->key))
 			r = take_attribute(attributes.items[i]->key, attributes.items[i]->value, ret, err);
+	ret->has_source = has_source(attributes);
 	ret->is_inline = ephemeral && strcmp(ephemeral, "true") == 0;
 	if (!r && (terms_limit_directory(ret) != (ret->size != 0) || (ret->size && ret->is_inline)))
 		return err_set(err, -EINVAL,
@@ -266,6 +273,10 @@ int terms_of_volume(struct pairs attributes, struct terms *ret, struct err *err)
 						   " are for the volumes of a StorageClass");
 	if (!r && ret->is_inline && ret->deletes_directory)
 		return err_set(err, -EINVAL, VOLUME_ON_DELETE " is for the volumes of a StorageClass");
+	if (!r && ret->is_inline && ret->has_source)
+		return err_set(
+			err, -EINVAL,
+			"an inline volume cannot be restored or cloned; use a claim with a dataSource");
 	if (!r && ret->is_inline && ret->spec[0])
 		return err_set(err, -EINVAL,
 			       "an inline volume cannot have a " VOLUME_SPEC "; use an ephemeral claim");
@@ -281,13 +292,12 @@ void terms_of_target(struct pairs attributes, const char *target, struct terms *
 {
 	static const char marker[] = "/kubernetes.io~csi/";
 	const char *namespace_ = pairs_get(attributes, OF_CSI "pod.namespace"), *at = strstr(target, marker);
-	char volume[KUBE_NAME_MAX + 1];
 
 	at = at ? at + strlen(marker) : "";
-	(void)snprintf(volume, sizeof volume, "%.*s", (int)strcspn(at, "/"), at);
+	(void)snprintf(t->volume, sizeof t->volume, "%.*s", (int)strcspn(at, "/"), at);
 	(void)snprintf(t->tenant, sizeof t->tenant, "%s", namespace_ ? namespace_ : "");
 	t->is_own_claim = !t->is_inline && namespace_ && pairs_get(attributes, VOLUME_PROVISIONER) &&
-			  grant_directory_is_private(t->folder, volume, namespace_);
+			  grant_directory_is_private(t->folder, t->volume, namespace_);
 }
 
 /* What stands for the variable at the start of @text, which has *ret_len bytes. */
@@ -339,6 +349,9 @@ int terms_of_class(struct pairs parameters, struct terms *ret, struct err *err)
 		if (!r)
 			r = take_attribute(parameters.items[i]->key, value, ret, err);
 	}
+	if (!r && has_source(parameters))
+		return err_set(err, -EINVAL,
+			       "a StorageClass cannot name a source; set the claim's dataSource");
 	if (!r && ret->spec[0] && ret->name[0])
 		return err_set(err, -EINVAL,
 			       "a StorageClass has " VOLUME_DATASET " or " VOLUME_SPEC ", not both");
@@ -352,6 +365,32 @@ int terms_of_class(struct pairs parameters, struct terms *ret, struct err *err)
 	if (!r)
 		r = check_class_size(ret, sub_path, err);
 	return r ? r : complete(ret, pairs_get(parameters, OF_CSI "pvc/namespace"), err);
+}
+
+static bool has_own_prefix(const cJSON *source, const char *volume)
+{
+	json_for_each (store, source)
+		if (strstr(json_text(store, "prefix"), volume) || strstr(json_text(store, "path"), volume))
+			return true;
+	return false;
+}
+
+/* A fill that starts again first removes what is there. */
+int terms_check_fillable(const struct terms *t, const char *volume, struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *spec = cJSON_Parse(t->spec);
+	bool is_own = spec != NULL;
+
+	if (t->members[0] || t->overlay_bytes || t->read_only || (spec && !json_at(spec, "write")))
+		return err_set(err, -EINVAL, "a dataSource needs a StorageClass of writable volumes");
+	json_for_each (source, json_at(spec, "sources"))
+		is_own = is_own && has_own_prefix(source, volume);
+	if (is_own || strstr(t->folder, volume))
+		return 0;
+	return err_set(
+		err, -EINVAL,
+		"a dataSource needs a new, empty volume; use a StorageClass with ${pv.name} in its " VOLUME_SUB_PATH
+		" or in the prefix of its " VOLUME_SPEC);
 }
 
 /* ---- use ---- */

@@ -8,6 +8,7 @@
 #define CSI_DRIVER_CSI_TERMS_H
 
 #include "api/csi/v1/csi.pb-c.h"
+#include "common/kube/objects.h"
 #include "common/kube/volume_members.h"
 
 #define TERMS_FOLDER_MAX 1024
@@ -40,6 +41,8 @@ struct terms {
 	uint64_t overlay_bytes; /* of each pod's writable layer; 0: it has none */
 	bool overlay_on_disk;   /* else in memory */
 	bool deletes_directory; /* the operator removes the directory with the volume */
+	bool has_source;        /* it is restored or cloned, and is refused until it is filled */
+	char volume[KUBE_NAME_MAX + 1];     /* the name of its PersistentVolume; "": not known */
 	char tenant[DATASET_LABEL_MAX + 1]; /* the namespace of the pod, and so of its claim */
 	bool is_own_claim;                  /* a grant with the scope Claims covers it */
 	uint32_t gid;                       /* the pod's fsGroup; 0: none */
@@ -54,7 +57,10 @@ MUST_CHECK int terms_of_class(struct pairs parameters, struct terms *ret, struct
 /* Whether the capacity is the limit of the volume's directory. That of a Scratch datasetSpec is the Dataset's quota instead. */
 bool terms_limit_directory(const struct terms *t);
 
-/* Sets tenant and is_own_claim, for a publish at the kubelet's path @target. */
+/* 0 if a new volume named @volume can be filled, because it is writable and its files are nobody else's. */
+MUST_CHECK int terms_check_fillable(const struct terms *t, const char *volume, struct err *err);
+
+/* Sets volume, tenant and is_own_claim, for a publish at the kubelet's path @target. */
 void terms_of_target(struct pairs attributes, const char *target, struct terms *t);
 
 /* Adds how the volume is used. */

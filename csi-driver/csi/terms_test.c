@@ -2,6 +2,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <cmocka.h>
 
 #include <errno.h>
@@ -98,6 +99,38 @@ static void a_class_has_the_names_of_its_claim_put_in(UNUSED void **state)
 	assert_refused(read_terms(terms_of_class, text), "more than 1023 bytes");
 }
 
+static void only_a_volume_with_files_of_its_own_can_be_filled(UNUSED void **state)
+{
+	static const struct {
+		const char *class_, *refusal;
+	} rows[] = {
+		{"dataset a/b subPath claims/${pv.name}", NULL},
+		{"datasetSpec {\"write\":{\"mode\":\"Scratch\"}}", NULL},
+		{"datasetSpec {\"write\":{\"mode\":\"WriteBack\"},"
+		 "\"sources\":[{\"s3\":{\"bucket\":\"data\",\"prefix\":\"${pv.name}\"}}]}",
+		 NULL},
+		{"datasetSpec {\"write\":{\"mode\":\"WriteBack\"},"
+		 "\"sources\":[{\"s3\":{\"bucket\":\"data\"}}]}",
+		 "new, empty volume"},
+		{"dataset a/b", "new, empty volume"},
+		{"dataset a/b subPath ${pv.name} readOnly true", "writable volumes"},
+		{"datasets a,b", "writable volumes"},
+	};
+	char text[300];
+
+	for (size_t i = 0; i < LENGTH(rows); i++) {
+		(void)snprintf(text, sizeof text, "%s " OF_CSI "pv/name pvc-1", rows[i].class_);
+		assert_int_equal(read_terms(terms_of_class, text), 0);
+		if (rows[i].refusal)
+			assert_refused(terms_check_fillable(&terms, "pvc-1", &why), rows[i].refusal);
+		else
+			assert_int_equal(terms_check_fillable(&terms, "pvc-1", &why), 0);
+	}
+	assert_refused(read_terms(terms_of_class, "dataset a fromSnapshot a/b/c"), "cannot name a source");
+	assert_refused(read_terms(terms_of_volume, "dataset a fromDirectory a/b:/ " OF_CSI "ephemeral true"),
+		       "cannot be restored");
+}
+
 static void access_modes_and_mount_options_are_checked(UNUSED void **state)
 {
 	Csi__V1__Use use = CSI__V1__USE__INIT;
@@ -128,6 +161,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_volume_names_a_folder_inside_a_dataset),
 		cmocka_unit_test(a_class_has_the_names_of_its_claim_put_in),
+		cmocka_unit_test(only_a_volume_with_files_of_its_own_can_be_filled),
 		cmocka_unit_test(access_modes_and_mount_options_are_checked),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

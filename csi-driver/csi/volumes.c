@@ -643,12 +643,18 @@ static int publish(struct volumes *v, struct record *p, const struct volume_wish
 
 	q.overlay_bytes = w->terms->overlay_on_disk ? w->terms->overlay_bytes : 0;
 	q.wait_ns = READY_NS;
+	bool must_be_filled = w->terms->has_source && !p->done;
+	q.filled_volume = (char *)(uintptr_t)(must_be_filled ? w->terms->volume : ""); /* only read */
 	int r = ask_admit(v, &q, w->terms, &reply, err);
 	if (r)
-		return r;
+		return must_be_filled && r == -EBUSY ? -ERR_UNREACHABLE : r;
 	Larder__V1__AdmitReply *admitted = (void *)reply;
 	if (!admitted->access || !admitted->volume)
 		return err_set(err, -EPROTO, "larder-node returned no mount options for %s", p->dataset);
+	if (must_be_filled && !admitted->is_filled)
+		return err_set(
+			err, -ERR_UNREACHABLE,
+			"cannot check whether the volume has the files of its dataSource; upgrade the masters and this node");
 	if (w->terms->overlay_bytes && !admitted->listed_version)
 		return err_set(
 			err, -EINVAL,

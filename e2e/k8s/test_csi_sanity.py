@@ -1,4 +1,4 @@
-"""csi-sanity, all of it, against the driver beside a real node and mounter: its volumes are binds of real mounts of a `file` source.
+"""csi-sanity, all of it, against the driver beside a real node and mounter: its volumes are directories of a Scratch Dataset.
 
 Not in a pod of the chart, whose mounter makes binds at the kubelet's own places alone.
 """
@@ -18,21 +18,23 @@ import pytest
 
 from harness import NODE_UID, ROOT, build_dir, file_dataset, wait_for
 from installed import BIN, LONG, need_cluster_tools
+from snapshots import dataset, policy, s3
 from test_masters import grpc
 
 pytestmark = pytest.mark.cluster
 
 
 @contextlib.contextmanager
-def driver_beside(instance, folder):
-    """Yields the folder of its socket, in which it may mount. Afterwards it has ended all its sessions."""
+def driver_beside(instance, folder, more=""):
+    """Yields the folder of its socket, in which it may mount. Afterwards it has ended all its sessions. @more: other Datasets."""
     (folder / "source").mkdir()
     (folder / "source/file").write_text("bytes")
-    instance.start(file_dataset(folder / "source") + "---\n" + file_dataset(folder / "source", "beside"))  # two: the root is no mount
+    instance.start(more + file_dataset(folder / "source") + "---\n" + file_dataset(folder / "source", "beside"))  # two: the root is no mount
     top = instance.mount
     (top / "sessions").mkdir()
     words = [f"--endpoint={top}/csi.sock", "--node-name=here", f"--mounter={instance.run}/mounter/mounter.sock",
-             f"--node=unix:{instance.run}/node/node.sock", f"--state={instance.run}/node/volumes", f"--mounts={top}/sessions"]
+             f"--node=unix:{instance.run}/node/node.sock", f"--state={instance.run}/node/volumes", f"--mounts={top}/sessions",
+             f"--snapshots=unix:{instance.run}/node/node.sock"]
     with (open(build_dir() / "libexec/larder/larder-csi", "rb") as program, open(folder / "csi.log", "w+") as log,
           subprocess.Popen([f"/proc/self/fd/{program.fileno()}", *words], pass_fds=[program.fileno()], user=NODE_UID, group=NODE_UID,
                            stderr=log) as driver):
@@ -44,13 +46,15 @@ def driver_beside(instance, folder):
             driver.terminate()
 
 
-def test_csi_sanity_passes_and_leaves_out_only_what_is_not_advertised(instance, folder):
+def test_csi_sanity_passes_and_leaves_out_only_what_is_not_advertised(instance, folder, origin):
     need_cluster_tools(csi=True)
-    (folder / "parameters.yaml").write_text("dataset: default/data\n")
-    with driver_beside(instance, folder) as top:
+    (folder / "parameters.yaml").write_text("{dataset: default/claims, subPath: '${pv.name}'}\n")
+    (folder / "snapshots.yaml").write_text("dataset: default/claims\n")
+    (origin.root / "bucket").mkdir()
+    with driver_beside(instance, folder, dataset("claims", write={"mode": "Scratch"}, snapshots=[policy(s3(origin.endpoint))])) as top:
         done = subprocess.run([BIN / "csi-sanity", f"-csi.endpoint={top}/csi.sock", f"-csi.mountdir={top}/pod", f"-csi.stagingdir={top}/staged",
                                f"-csi.testvolumeparameters={folder}/parameters.yaml", f"-ginkgo.json-report={folder}/report.json",
-                               "-ginkgo.no-color"], capture_output=True, text=True, timeout=300, check=False, cwd=folder)
+                               f"-csi.testsnapshotparameters={folder}/snapshots.yaml", "-ginkgo.no-color"], capture_output=True, text=True, timeout=300, check=False, cwd=folder)
     said = (folder / "csi.log").read_text()
     assert done.returncode == 0, done.stdout[-6000:] + said[-2000:]
     assert said.count(" published dataset=") == said.count(" unpublished dataset=") > 0
@@ -58,7 +62,7 @@ def test_csi_sanity_passes_and_leaves_out_only_what_is_not_advertised(instance, 
     skipped = sorted({one["Failure"]["Message"] for one in specs if one["State"] == "skipped"})
     print(f"\ncsi-sanity: {re.search(r'[0-9]+ Passed.*', done.stdout)[0]}; it leaves out by itself:", *skipped, sep="\n  ")
     assert all(re.search(r"not supported|not provided|[nN]o testvolume|disabled", why) for why in skipped), skipped
-    assert sum(one["State"] == "passed" for one in specs) >= 33
+    assert sum(one["State"] == "passed" for one in specs) >= 61
 
 
 def test_calls_out_of_order_on_other_terms_or_at_once_get_the_codes_of_the_specification(instance, folder):

@@ -288,8 +288,8 @@ def test_the_manual_has_the_words_of_the_help():
     page = (ROOT / "docs/man/kubectl-larder.1").read_text().replace("\\-", "-")
     commands = re.findall(r"^  ([a-z]+) ", said("--help"), re.M)
     assert commands == re.findall(r"^\.SS (\w+)", page, re.M) == [
-        "status", "ls", "where", "du", "load", "evict", "sync", "flush", "pending", "lost", "leftovers", "bench", "profile", "top", "ui",
-        "bundle", "backup", "restore", "doctor"]
+        "status", "ls", "where", "du", "versions", "diff", "tag", "cp", "undelete", "snapshot", "load", "evict", "sync", "flush", "pending",
+        "lost", "leftovers", "bench", "profile", "top", "ui", "bundle", "backup", "restore", "doctor"]
     assert {option for name in commands for option in re.findall(r"^ +(?:-\w, )?(--[a-z-]+)", said(name, "--help"), re.M)} == set(
         re.findall(r"\\fB(--[a-z-]+)", page))
     assert re.fullmatch(r"kubectl-larder \d+\.\d+\.\d+( \(commit [0-9a-f]{10}\))?\n", said("--version"))

@@ -202,7 +202,7 @@ class Cluster(Tools):
     def up(self):
         if IS_OWN:
             self.script("up", "3")
-            self.script("load-image", *sorted((build_dir() / "images").glob("*.tar")), *CACHE.glob("images/csi-provisioner.tar"))
+            self.script("load-image", *sorted((build_dir() / "images").glob("*.tar")), *CACHE.glob("images/csi-*.tar"))
         assert "larder.dev" not in self.kubectl("get", "crds", "-o", "name"), "this cluster has a Larder already, which the tests would uninstall"
         there = self.kubectl("get", "--ignore-not-found", "-n", "default", "-o", "name", *self.MADE)
         assert not there, f"this cluster has what the tests would make and then delete: {there}"

@@ -25,7 +25,8 @@ class Minio:
         self.folder, self.stack = folder, stack
         self.endpoint = f"http://{HERE}:{free_port()}"
         self.start(KEYS)
-        self.s3.create_bucket(Bucket="bucket")
+        with contextlib.suppress(self.s3.exceptions.BucketAlreadyOwnedByYou):  # its files may outlive a cluster
+            self.s3.create_bucket(Bucket="bucket")
 
     def start(self, credentials):
         self.credentials = credentials

@@ -9,6 +9,7 @@
 #include "api/volume.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/kube/fill.h"
 #include "common/kube/objects.h"
 #include "common/master/masters.h"
 #include "common/message.h"
@@ -137,6 +138,7 @@ static int give(struct ask *a, const struct state_view *v, struct err *err)
 	if (note(a->call, q->dataset, a->pod, r, err) != 0)
 		return r;
 	reply.expires_ns = c.expires_s * NS_PER_S;
+	reply.is_filled = q->filled_volume[0] != 0;
 	ask_reply(a, &reply.base);
 	(void)mem_free(reply.capability.data);
 	return 0;
@@ -186,6 +188,37 @@ static int ask_for_pod(struct review *w, struct err *err)
 			  on_pod, w, err);
 }
 
+static void on_volume(void *arg, int status, cJSON *answer, const struct err *why)
+{
+	struct review *w = arg;
+	struct err err = {0};
+	int r = status ? err_set(&err, -ERR_UNREACHABLE, "cannot check whether the volume has its files: %s",
+				 err_words(why, status))
+		: fill_is_pending(answer)
+			? err_set(&err, -EBUSY,
+				  "the volume is still being filled from its dataSource; the claim's events show any problem")
+			: ask_for_pod(w, &err);
+
+	(void)kube_json_free(answer);
+	if (!r)
+		return;
+	rpc_finish(w->call, r, &err);
+	(void)mem_free(w);
+}
+
+/* A volume's attributes cannot change, so only its annotation says that it is filled. Takes @w on success. */
+static int ask_for_volume(struct review *w, struct err *err)
+{
+	char path[KUBE_NAME_MAX + 32];
+
+	if (!dataset_subdomain_valid(w->request->filled_volume))
+		return err_set(err, -EINVAL, "\"%.200s\" is not the name of a PersistentVolume",
+			       w->request->filled_volume);
+	(void)snprintf(path, sizeof path, "/api/v1/persistentvolumes/%s", w->request->filled_volume);
+	return kube_start(w->kube, &(struct kube_request){.path = path, .timeout_ns = MASTERS_REVIEW_NS},
+			  on_volume, w, err);
+}
+
 static void on_review(void *arg, int status, cJSON *answer, const struct err *why)
 {
 	struct review *w = arg;
@@ -194,7 +227,9 @@ static void on_review(void *arg, int status, cJSON *answer, const struct err *wh
 		       : kube_review_read(answer, w->request->token, &w->pod, &err);
 
 	(void)kube_json_free(answer);
-	if (!r && (r = ask_for_pod(w, &err)) == 0)
+	if (!r)
+		r = w->request->filled_volume[0] ? ask_for_volume(w, &err) : ask_for_pod(w, &err);
+	if (!r)
 		return;
 	rpc_finish(w->call, note(w->call, w->request->dataset, NULL, r, &err), &err);
 	(void)mem_free(w);

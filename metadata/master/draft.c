@@ -513,13 +513,18 @@ int draft_remove_node(struct draft *d, struct err *err)
 static int take_spec(const Larder__V1__JobSpec *spec, struct draft *d, struct slice *ret_dataset,
 		     uint64_t *ret_kind, struct slice *ret, struct err *err)
 {
+	bool is_fill =
+		spec && spec->kind == LARDER__V1__JOB_SPEC__KIND__COPY && spec->copy && spec->copy->fill;
+
 	if (!spec || spec->kind < LARDER__V1__JOB_SPEC__KIND__LOAD ||
-	    spec->kind > LARDER__V1__JOB_SPEC__KIND__SYNC)
-		return err_set(err, -EINVAL, "a cluster job must be a load, an eviction or a sync");
+	    (spec->kind > LARDER__V1__JOB_SPEC__KIND__SYNC && !is_fill))
+		return err_set(err, -EINVAL,
+			       "a cluster job must be a load, an eviction, a sync or the fill of a volume");
 	d->second = (uint8_t *)mem_printf("%s/%s", spec->namespace_, spec->dataset);
 	if (!d->second)
 		return err_set(err, -ENOMEM, "out of memory");
-	*ret_kind = (uint64_t)spec->kind; /* enum job_kind has the same numbers */
+	/* enum job_kind has the same numbers. One node runs a fill and ends it, as it does a sync. */
+	*ret_kind = is_fill ? JOB_SYNC : (uint64_t)spec->kind;
 	int r = draft_dataset_name((const char *)d->second, ret_dataset, err);
 	return r ? r : pack(&spec->base, &d->first, ret, err);
 }

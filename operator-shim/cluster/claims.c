@@ -559,6 +559,8 @@ int reconcile_volume(struct controller *c, struct work *w, struct err *err)
 		return api_finalizer(c, w, false, err);
 	if (!*owner_of(w->object)) {
 		int r = writable_provision(c, w, err);
+		if (!r && (r = fill_reconcile(c, w, err)) > 0)
+			return 0;
 		if (!r)
 			r = reclaim_reconcile(c, w, err);
 		if (!r)

@@ -19,6 +19,7 @@
  *   capacity.c     the size of a claim as a quota, and its expansion
  *   accounts.c     the quotas of tenants in another namespace's Dataset
  *   reclaim.c      deletion of a claim's directory
+ *   fill.c         the files of a restored or cloned claim
  *   retention.c    written data and credentials that outlive their objects; metadata that the masters have lost
  *   drain.c        the pods that make kubectl drain wait for written data
  *   blocked.c      writes that the API server refuses
@@ -289,6 +290,15 @@ MUST_CHECK int reclaim_reconcile(struct controller *c, struct work *w, struct er
 
 /* -EBUSY with a message while the deleted Dataset of @w must stay for such a deletion; 0; -errno. */
 MUST_CHECK int reclaim_check_finished(struct controller *c, const struct work *w, struct err *err);
+
+/* ---- fill.c ---- */
+
+/* Fills the PersistentVolume of @w, if it has a source. 1 while the job of a deleted claim is being canceled; 0; -errno. */
+MUST_CHECK int fill_reconcile(struct controller *c, struct work *w, struct err *err);
+
+/* -EBUSY with a message while a volume is being filled from that directory, or with NULL from anything in @dataset; 0; -errno. */
+MUST_CHECK int fill_check_unused(const struct controller *c, const char *dataset, const char *directory,
+				 struct err *err);
 
 /* ---- source_claims.c ---- */
 

@@ -11,8 +11,9 @@
 #include "common/message.h"
 #include "operator-shim/cluster/internal.h"
 
-#define RETRY_NS    (30 * NS_PER_S)
-#define OWNER_BYTES 64
+#define RETRY_NS     (30 * NS_PER_S)
+#define FILL_POLL_NS (5 * NS_PER_S)
+#define OWNER_BYTES  64
 
 static const char *directory_of(const cJSON *volume)
 {
@@ -179,7 +180,10 @@ int reclaim_reconcile(struct controller *c, struct work *w, struct err *err)
 						   "DirectoryKept", other.note, true});
 	if (r)
 		return r < 0 ? r : keep_directory(c, w, err);
-	return follow_job(c, w, err);
+	r = fill_check_unused(c, w->dataset, directory_of(w->object), NULL);
+	if (r == -EBUSY)
+		work_again(w, FILL_POLL_NS);
+	return r == -EBUSY ? 0 : r ? r : follow_job(c, w, err);
 }
 
 struct pending_search {
@@ -221,7 +225,10 @@ int reclaim_check_finished(struct controller *c, const struct work *w, struct er
 {
 	CLEANUP(kube_json_free) cJSON *active = cJSON_CreateObject();
 
-	return writable_is_discarded(w->object) ? 0
-						: store_each(c->store, KIND_VOLUME, w->dataset, check_volume,
-							     &(struct pending_search){c, active, err});
+	if (writable_is_discarded(w->object))
+		return 0;
+	int r = fill_check_unused(c, w->dataset, NULL, err);
+	return r ? r
+		 : store_each(c->store, KIND_VOLUME, w->dataset, check_volume,
+			      &(struct pending_search){c, active, err});
 }

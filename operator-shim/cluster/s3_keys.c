@@ -16,6 +16,7 @@
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/base/text_file.h"
+#include "common/kube/fill.h"
 #include "common/kube/grant.h"
 #include "operator-shim/cluster/internal.h"
 
@@ -182,11 +183,12 @@ static int add_claim(void *survey, const cJSON *volume)
 		   *directory = grant_claim_directory(volume, namespace_);
 	const cJSON *attributes = json_at(volume, "spec.csi.volumeAttributes");
 
-	return directory ? add_entry(survey, namespace_, directory,
-				     !json_is(attributes, VOLUME_READ_ONLY, "true") &&
-					     !json_member(attributes, VOLUME_OVERLAY) &&
-					     !json_lists(json_at(volume, "spec.mountOptions"), "ro"))
-			 : 0;
+	return directory && !fill_is_pending(volume)
+		       ? add_entry(survey, namespace_, directory,
+				   !json_is(attributes, VOLUME_READ_ONLY, "true") &&
+					   !json_member(attributes, VOLUME_OVERLAY) &&
+					   !json_lists(json_at(volume, "spec.mountOptions"), "ro"))
+		       : 0;
 }
 
 static int add_grant(void *ctx, const cJSON *grant)

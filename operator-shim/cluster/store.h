@@ -24,6 +24,7 @@ struct memo {
 	int64_t pause_ns;   /* of a grant: between looks at a namespace that accepts no claims */
 	int64_t written_ns; /* when its status was, CLOCK_MONOTONIC */
 	uint64_t job;       /* of an operation or a sync request, while it runs */
+	uint64_t fill_job;  /* the same, of a volume that is being filled */
 	int64_t rollout_ns; /* of a DaemonSet: when its pods may be listed next */
 	uint64_t
 		source_bytes; /* of a dataset: what nodes have told and its status does not say yet; the next too */

@@ -35,6 +35,13 @@ groups:
         annotations:
           summary: Scheduled backups of the masters are failing.
           description: The log of the last larder-backup Job says why.
+      - alert: LarderSnapshotsFailing
+        expr: larder_snapshot_schedule_failing == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Scheduled snapshots of a Dataset are failing.
+          description: The labels name the Dataset and its policy. The log of that larder-node pod says why. Older snapshots are kept meanwhile.
       - alert: LarderOperatorIdle
         expr: max(larder_operator_is_leader) == 0 or larder_operator_masters_answer == 0
         for: 5m

@@ -104,3 +104,17 @@
   volumeMounts:
     - {name: run, mountPath: /run/larder/default/node, readOnly: true}
 {{- end }}
+
+
+{{/* (list ROOT COMPONENT POD-SECURITY-CONTEXT): places a pod on a cache node, whose socket it uses. Unlike the DaemonSets, it must
+leave a node that is drained or down. */}}
+{{- define "larder.besideNode" }}
+{{- $root := index . 0 }}{{ $values := $root.Values }}{{ $tolerations := list }}
+{{- $selinux := include "larder.openshift" $root | empty | ternary dict (dict "seLinuxOptions" (dict "type" "spc_t")) }}
+{{- range $values.node.tolerations }}{{ if .key }}{{ $tolerations = append $tolerations . }}{{ end }}{{ end }}
+{{- range ($values.locality).toleratedTaints }}{{ $tolerations = append $tolerations (dict "key" . "operator" "Exists") }}{{ end }}
+{{- $placement := dict "nodeSelector" $values.node.nodeSelector "tolerations" (concat $tolerations ($values.operator.tolerations | default list)) }}
+{{- include "larder.pod" (list $root (index . 1) $placement) | nindent 0 }}
+{{- include "larder.hostAffinity" (list $root dict list) | nindent 0 }}
+{{- include "larder.securityContext" (list $selinux (index . 2)) | nindent 0 }}
+{{- end }}

@@ -1,6 +1,5 @@
 {{- $browser := .Values.browser | default dict }}
 {{- if and (include "larder.enabled" .) (dig "enabled" true $browser) }}
-{{- $selinux := include "larder.openshift" . | empty | ternary dict (dict "seLinuxOptions" (dict "type" "spc_t")) }}
 {{- $operator := .Values.operator }}
 {{- $annotations := merge (dict "cluster-autoscaler.kubernetes.io/safe-to-evict" "true") ($operator.podAnnotations | default dict) }}
 {{- /* Without the DaemonSets, it is a second container of the pool's pods. */}}
@@ -50,14 +49,7 @@ apiVersion: apps/v1
 kind: Deployment
 {{ include "larder.workload" (list $ "browser" (dict "podLabels" $operator.podLabels "podAnnotations" $annotations)) }}
     spec:
-      {{- /* It runs on a cache node, whose socket it uses. Unlike the DaemonSets, it must leave a node that is drained or down. */}}
-      {{- $tolerations := list }}
-      {{- range .Values.node.tolerations }}{{ if .key }}{{ $tolerations = append $tolerations . }}{{ end }}{{ end }}
-      {{- range (.Values.locality).toleratedTaints }}{{ $tolerations = append $tolerations (dict "key" . "operator" "Exists") }}{{ end }}
-      {{- $placement := dict "nodeSelector" .Values.node.nodeSelector "tolerations" (concat $tolerations ($operator.tolerations | default list)) }}
-      {{- include "larder.pod" (list . "browser" $placement) | nindent 6 }}
-      {{- include "larder.hostAffinity" (list . dict list) | nindent 6 }}
-      {{- include "larder.securityContext" (list $selinux $operator.podSecurityContext) | nindent 6 }}
+      {{- include "larder.besideNode" (list . "browser" $operator.podSecurityContext) | trim | nindent 6 }}
       terminationGracePeriodSeconds: 5
       containers:
         {{- include "larder.browserContainer" . | trim | nindent 8 }}

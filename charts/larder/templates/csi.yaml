@@ -20,6 +20,9 @@ spec:
 {{- if and .Values.csi.storageClasses (not .Values.csi.provisionerImage) }}
 {{- fail "csi.storageClasses need csi.provisionerImage: the image of Kubernetes' external-provisioner" }}
 {{- end }}
+{{- if and .Values.csi.snapshotterImage (not .Values.csi.provisionerImage) }}
+{{- fail "csi.snapshotterImage needs csi.provisionerImage" }}
+{{- end }}
 {{- range $name, $parameters := .Values.csi.storageClasses }}
 ---
 apiVersion: storage.k8s.io/v1
@@ -43,20 +46,31 @@ apiVersion: v1
 kind: ServiceAccount
 metadata: {{- include "larder.local" (list . "provisioner") | nindent 2 }}
 ---
-{{ include "larder.rights" (list . "provisioner" "ClusterRole" `
+{{- $snapshots := .Values.csi.snapshotterImage }}
+{{ include "larder.rights" (list . "provisioner" "ClusterRole" (print `
 - {apiGroups: [""], resources: [persistentvolumes], verbs: [get, list, watch, create, patch, delete]}
 - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list, watch, update]}
 - {apiGroups: [""], resources: [events], verbs: [create, patch]}
 - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [get, list, watch]}
-`) }}
+` (ternary "" `- {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshotclasses], verbs: [get, list, watch]}
+- {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshots], verbs: [get, list, watch, update]}
+- {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshotcontents], verbs: [get, list, watch, update, patch]}
+- {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshotcontents/status], verbs: [update, patch]}
+- {apiGroups: [larder.dev], resources: [datasets], verbs: [get]}
+- {apiGroups: [larder.dev], resources: [datasetgrants], verbs: [list]}
+` (empty $snapshots)))) }}
 ---
 apiVersion: apps/v1
 kind: Deployment
 {{ include "larder.workload" (list $ "provisioner" .Values.csi) }}
     spec:
+      {{- if $snapshots }}
+      {{- include "larder.besideNode" (list . "provisioner" .Values.csi.podSecurityContext) | trim | nindent 6 }}
+      {{- else }}
       {{- include "larder.pod" (list . "provisioner" .Values.operator) | nindent 6 }}
       {{- include "larder.affinity" (list . (pick (.Values.operator.affinity | default dict) "nodeAffinity") list) | nindent 6 }}
       {{- include "larder.securityContext" (list dict .Values.csi.podSecurityContext) | nindent 6 }}
+      {{- end }}
       containers:
         - name: csi
           {{- include "larder.image" (list . "csi") | nindent 10 }}
@@ -64,12 +78,20 @@ kind: Deployment
           {{- include "larder.probes" "/readyz" | nindent 10 }}
           args:
             - --endpoint=/run/csi/csi.sock
+            {{- if $snapshots }}
+            - --snapshots=unix:/run/larder/node/node.sock
+            - --kubernetes=pod
+            {{- end }}
             - --metrics=[$(POD_IP)]:7079
             {{- include "larder.logArgs" . | nindent 12 }}
           env:
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
           resources: {{ toJson .Values.csi.resources }}
-          volumeMounts: [{name: socket, mountPath: /run/csi}]
+          volumeMounts:
+            - {name: socket, mountPath: /run/csi}
+            {{- if $snapshots }}
+            - {name: node, mountPath: /run/larder/node, readOnly: true}
+            {{- end }}
         - name: provisioner
           image: {{ .Values.csi.provisionerImage }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
@@ -77,8 +99,22 @@ kind: Deployment
           args: [--csi-address=/run/csi/csi.sock, --extra-create-metadata]
           resources: {{ toJson .Values.csi.resources }}
           volumeMounts: [{name: socket, mountPath: /run/csi}]
+        {{- if $snapshots }}
+        - name: snapshotter
+          image: {{ $snapshots }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "larder.unprivileged" .Values.csi | nindent 10 }}
+          # A call lasts until the snapshot is captured, which may take five minutes.
+          args: [--csi-address=/run/csi/csi.sock, --extra-create-metadata, --timeout=330s, --retry-interval-max=30s]
+          resources: {{ toJson .Values.csi.resources }}
+          volumeMounts: [{name: socket, mountPath: /run/csi}]
+        {{- end }}
       volumes:
         - {name: socket, emptyDir: {medium: Memory, sizeLimit: 1Mi}}
+        {{- if $snapshots }}
+        - {name: node, hostPath: {path: /run/larder/kubernetes/node, type: DirectoryOrCreate}}
+  strategy: {rollingUpdate: {maxSurge: 0, maxUnavailable: 1}} # two controllers would take the same snapshot
+        {{- end }}
   # Two at once would make the same volume, so nobody is elected.
   replicas: 1
 {{- end }}

@@ -14,6 +14,8 @@ spec:
 {{- if include "larder.openshift" . }}
 {{- $constraints := dict "nonroot-v2" (list "master" "operator" "provisioner" "drain-guard" "pool") }}
 {{- if include "larder.mounts" . }}{{ $_ := set $constraints "privileged" (list "mounter" "node" "csi" "browser") }}{{ end }}
+{{- if and $constraints.privileged .Values.csi.snapshotterImage }}
+{{- $_ := set $constraints "privileged" (append $constraints.privileged "provisioner") }}{{ end }}
 {{- range $scc, $accounts := $constraints }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -14,7 +14,7 @@ automountServiceAccountToken: {{ has . (list "master" "operator" "node") }}
 ---
 {{ include "larder.rights" (list . "master" "ClusterRole" `
 - {apiGroups: [authentication.k8s.io], resources: [tokenreviews], verbs: [create]}
-- {apiGroups: [""], resources: [pods], verbs: [get]}
+- {apiGroups: [""], resources: [pods, persistentvolumes], verbs: [get]}
 `) }}
 ---
 {{ include "larder.rights" (list . "node" "ClusterRole" `

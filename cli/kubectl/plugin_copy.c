@@ -1,0 +1,87 @@
+/*
+ * kubectl larder cp, undelete and snapshot run the larder command of the same name, with each Dataset's namespace written out.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "cli/kubectl/plugin.h"
+#include "common/base/mem.h"
+
+struct arguments {
+	char *items[12]; /* owned; ended by NULL */
+	size_t count;
+	bool is_incomplete;
+};
+
+/* Takes @word. */
+static void add(struct arguments *a, char *word)
+{
+	CHECK(a->count + 1 < LENGTH(a->items));
+	a->is_incomplete |= !word;
+	a->items[a->count++] = word;
+}
+
+/* A target without a namespace is in that of the source. */
+static int add_target(struct arguments *a, const struct words *w, const struct target *source,
+		      struct err *err)
+{
+	struct dataset_ref ref;
+	int r = dataset_ref_parse(w->target, &ref, err);
+	bool has_namespace = w->target[strcspn(w->target, "/:")] == '/';
+
+	if (!r)
+		add(a, mem_printf("%s%s/%s:/%s", w->given[WORD_TO] ? "--to=" : "",
+				  has_namespace ? ref.namespace_ : source->namespace_, ref.name, ref.path));
+	return r;
+}
+
+static int add_all(struct arguments *a, const struct words *w, const struct target *t, struct err *err)
+{
+	static const struct {
+		int word;
+		const char *option;
+	} options[] = {{WORD_TREE, "--recursive"}, {WORD_CONSISTENT, "--consistent"}, {WORD_YES, "--yes"},
+		       {WORD_AT, "--at="},         {WORD_POLICY, "--policy="},        {WORD_PATH, "--path="}};
+
+	add(a, mem_strdup(words_verb_name(w->verb)));
+	if (w->action)
+		add(a, mem_strdup(w->action));
+	add(a, w->action && !w->path_count ? mem_printf("%s/%s", t->namespace_, t->name)
+					   : target_path(t, w->path_count ? w->paths[0] : ""));
+	if (w->snapshot)
+		add(a, mem_strdup(w->snapshot));
+	int r = w->target ? add_target(a, w, t, err) : 0;
+	add(a, mem_strdup(w->json ? "--output=json" : "--output=text"));
+	for (size_t i = 0; i < LENGTH(options); i++)
+		if (w->given[options[i].word])
+			add(a, mem_printf("%s%s", options[i].option, w->given[options[i].word]));
+	return r ? r : a->is_incomplete ? -ENOMEM : 0;
+}
+
+int plugin_cp(const struct words *w)
+{
+	CLEANUP(cJSON_Delete) cJSON *dataset = NULL;
+	struct arguments a = {.count = 0};
+	struct err err = {0};
+	struct target t;
+	int r = plugin_dataset(w, &dataset, &err);
+
+	(void)target_of_name(json_text(dataset, "metadata.namespace"), w->dataset, &t);
+	if (!r)
+		r = add_all(&a, w, &t, &err);
+	if (!r)
+		r = plugin_run_on_node(w, &t, (const char *const *)a.items, &err);
+	for (size_t i = 0; i < a.count; i++)
+		(void)mem_free(a.items[i]);
+	return r ? plugin_fail(EXIT_FAILED, &err, r) : EXIT_GOOD;
+}
+
+int plugin_undelete(const struct words *w)
+{
+	return plugin_cp(w);
+}
+
+int plugin_snapshot(const struct words *w)
+{
+	return plugin_cp(w);
+}

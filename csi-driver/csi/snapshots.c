@@ -1,0 +1,629 @@
+#include "csi-driver/csi/snapshots.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "api/larder/v1/node.pb-c.h"
+#include "api/volume.h"
+#include "common/base/bytes.h"
+#include "common/base/clock.h"
+#include "common/base/lock.h"
+#include "common/base/log.h"
+#include "common/base/mem.h"
+#include "common/base/task.h"
+#include "common/base/text.h"
+#include "common/message.h"
+
+#define TEXT(text) ((char *)(uintptr_t)(text)) /* of a request, which is only read */
+
+#define OF_CSI          "csi.storage.k8s.io/"
+#define CAPTURES_MAX    64
+#define DIRECTORIES_MAX 64
+#define CAPTURE_NS      (300 * NS_PER_S) /* from the creation of the VolumeSnapshotContent */
+#define UPLOAD_WAIT_NS  (3 * NS_PER_S)   /* that a call waits for a captured snapshot to become ready */
+#define ASK_NS          (30 * NS_PER_S)
+#define DELETE_NS       (300 * NS_PER_S) /* the next call continues a deletion */
+
+typedef Larder__V1__SnapshotSpec__Action action;
+
+/* A running job, or the outcome of one. */
+struct capture {
+	struct snapshots *all;
+	struct snapshot_handle handle;
+	struct volume_place source;
+	struct snapshot_status status; /* its handle is "" in a slot that was never used */
+	int64_t deadline_ns;           /* since 1970 */
+	struct rpc_stream *stream;     /* its task's, while that waits for the node */
+	bool is_running, is_captured, is_canceled;
+	struct err error;
+};
+
+struct snapshots {
+	struct rpc_client *node;
+	struct provisioned *volumes;
+	pthread_mutex_t lock; /* of the following */
+	pthread_cond_t changed;
+	bool is_stopping;
+	struct capture captures[CAPTURES_MAX];
+	size_t next_capture;
+	struct snapshot_handle directories[DIRECTORIES_MAX]; /* without names */
+	size_t directory_count;
+};
+
+int snapshots_new(const char *node, struct provisioned *volumes, struct snapshots **ret, struct err *err)
+{
+	struct snapshots *s = mem_calloc(1, sizeof *s);
+	int r = s ? rpc_client_new(node, &s->node, err) : -ENOMEM;
+
+	if (r) {
+		(void)mem_free(s);
+		return r;
+	}
+	s->volumes = volumes;
+	(void)pthread_mutex_init(&s->lock, NULL);
+	clock_cond_init(&s->changed);
+	*ret = s;
+	return 0;
+}
+
+/* The lock is held. */
+static void cancel(struct capture *c)
+{
+	c->is_canceled = true;
+	if (c->stream)
+		rpc_stream_cancel(c->stream);
+}
+
+void snapshots_stop(struct snapshots *s)
+{
+	LOCK_GUARD(&s->lock);
+	s->is_stopping = true;
+	for (struct capture *c = s->captures; c < s->captures + CAPTURES_MAX; c++)
+		cancel(c);
+	for (const struct capture *c = s->captures; c < s->captures + CAPTURES_MAX; c++)
+		while (c->is_running)
+			clock_cond_wait_until(&s->changed, &s->lock, INT64_MAX);
+}
+
+struct snapshots *snapshots_free(struct snapshots *s)
+{
+	if (!s)
+		return NULL;
+	(void)rpc_client_free(s->node);
+	(void)pthread_cond_destroy(&s->changed);
+	(void)pthread_mutex_destroy(&s->lock);
+	return mem_free(s);
+}
+
+/* ---- the node's jobs ---- */
+
+/* @source is NULL except for CREATE. */
+static int open_job(struct snapshots *s, action what, const struct snapshot_handle *h,
+		    const struct volume_place *source, struct rpc_stream **ret, struct err *err)
+{
+	Larder__V1__JobSpec job = LARDER__V1__JOB_SPEC__INIT;
+	Larder__V1__SnapshotSpec spec = LARDER__V1__SNAPSHOT_SPEC__INIT;
+	char dataset[DATASET_FULL_MAX];
+
+	job.kind = LARDER__V1__JOB_SPEC__KIND__SNAPSHOT;
+	job.namespace_ = TEXT(h->namespace_);
+	job.dataset = TEXT(h->dataset);
+	job.snapshot = &spec;
+	spec.action = what;
+	spec.name = TEXT(h->name);
+	spec.policy = TEXT(h->policy);
+	spec.scope = TEXT(h->scope);
+	spec.confirmed = spec.may_repeat = true;
+	if (source) {
+		(void)snprintf(dataset, sizeof dataset, "%s", source->dataset);
+		spec.data_dataset = dataset;
+		spec.data_namespace = strsep(&spec.data_dataset, "/");
+		spec.path = TEXT(source->directory);
+	}
+	int64_t timeout_ns = source                                              ? 0
+			     : what == LARDER__V1__SNAPSHOT_SPEC__ACTION__DELETE ? DELETE_NS
+										 : ASK_NS;
+	return rpc_stream_open(s->node, "/larder.v1.Node/Run", &job.base,
+			       &larder__v1__job_progress__descriptor, timeout_ns, false, ret, err);
+}
+
+/* The result of a job whose stream has ended with @status. A missing Dataset must not pass for a missing snapshot. */
+static int job_result(int status, const Larder__V1__JobProgress *last, struct err *err)
+{
+	if (status)
+		return err_wrap(err, status == -ENOENT ? -EBUSY : status, "larder-node");
+	if (last && last->state == LARDER__V1__JOB_PROGRESS__STATE__COMPLETE)
+		return 0;
+	if (last && last->n_failures && !last->message[0])
+		return err_set(err, -EIO, "%.200s: %s", last->failures[0]->path, last->failures[0]->message);
+	return err_set(err, -EIO, "%s", last && last->message[0] ? last->message : "the job was canceled");
+}
+
+/* Hands the last progress to the caller, also after an error. */
+static int run_job(struct snapshots *s, action what, const struct snapshot_handle *h, ProtobufCMessage **ret,
+		   struct err *err)
+{
+	CLEANUP(rpc_stream_free) struct rpc_stream *stream = NULL;
+	ProtobufCMessage *next = NULL;
+	int r = open_job(s, what, h, NULL, &stream, err);
+
+	while (stream && (r = rpc_stream_next(stream, &next, err)) > 0) {
+		(void)message_free(*ret);
+		*ret = next;
+	}
+	return job_result(r, (const void *)*ret, err);
+}
+
+/* A snapshot as its destination has it. */
+struct stored {
+	bool exists; /* at least an attempt */
+	struct snapshot_status status;
+	char dataset[DATASET_FULL_MAX], directory[TERMS_FOLDER_MAX];
+};
+
+static struct stored read_stored(struct snapshot_handle h, const Larder__V1__SnapshotInfo *info)
+{
+	struct stored one = {.exists = true,
+			     .status = {.created_ns = info->created_ns,
+					.bytes = info->bytes,
+					.is_ready = info->complete && !info->error[0]}};
+
+	(void)snprintf(h.name, sizeof h.name, "%s", info->name);
+	(void)snapshot_handle_format(&h, one.status.handle);
+	(void)snprintf(one.dataset, sizeof one.dataset, "%s", info->dataset);
+	(void)snprintf(one.directory, sizeof one.directory, "%.*s",
+		       (int)MIN(info->path.len, sizeof one.directory),
+		       info->path.len ? (const char *)info->path.data : "");
+	return one;
+}
+
+static int look_up(struct snapshots *s, const struct snapshot_handle *h, struct stored *ret, struct err *err)
+{
+	CLEANUP(message_free) ProtobufCMessage *last = NULL;
+	int r = run_job(s, LARDER__V1__SNAPSHOT_SPEC__ACTION__LIST, h, &last, err);
+	const Larder__V1__JobProgress *list = (const void *)last;
+
+	*ret = (struct stored){.exists = false};
+	for (size_t i = 0; !r && !ret->status.is_ready && i < list->n_snapshots; i++) {
+		*ret = read_stored(*h, list->snapshots[i]);
+		if (list->snapshots[i]->complete && list->snapshots[i]->error[0])
+			r = err_set(err, -EIO, "snapshot %s cannot be read: %s", h->name,
+				    list->snapshots[i]->error);
+	}
+	return r;
+}
+
+static int delete_stored(struct snapshots *s, const struct snapshot_handle *h, struct err *err)
+{
+	CLEANUP(message_free) ProtobufCMessage *last = NULL;
+
+	return run_job(s, LARDER__V1__SNAPSHOT_SPEC__ACTION__DELETE, h, &last, err);
+}
+
+/* Kubernetes deletes only snapshots whose handle it was told. */
+static int delete_attempts(struct snapshots *s, const struct snapshot_handle *h, struct err *err)
+{
+	struct stored stored;
+	int r = look_up(s, h, &stored, err);
+
+	return r || !stored.exists || stored.status.is_ready ? r : delete_stored(s, h, err);
+}
+
+/* ---- captures ---- */
+
+static void note_progress(struct capture *c, const Larder__V1__JobProgress *p)
+{
+	bool is_complete = p->state == LARDER__V1__JOB_PROGRESS__STATE__COMPLETE;
+
+	LOCK_GUARD(&c->all->lock);
+	c->is_captured = c->is_captured || p->captured || is_complete;
+	c->status.is_ready = is_complete;
+	c->status.bytes = is_complete && p->n_snapshots ? p->snapshots[0]->bytes : p->bytes_total;
+	if (p->n_snapshots && p->snapshots[0]->created_ns)
+		c->status.created_ns = p->snapshots[0]->created_ns;
+	if (!c->is_captured && clock_wall_ns() > c->deadline_ns)
+		cancel(c);
+	(void)pthread_cond_broadcast(&c->all->changed);
+}
+
+static void set_stream(struct capture *c, struct rpc_stream *stream)
+{
+	LOCK_GUARD(&c->all->lock);
+	c->stream = stream;
+	if (c->is_canceled)
+		cancel(c);
+}
+
+static int follow_job(struct capture *c, struct err *err)
+{
+	CLEANUP(rpc_stream_free) struct rpc_stream *stream = NULL;
+	CLEANUP(message_free) ProtobufCMessage *last = NULL;
+	ProtobufCMessage *next = NULL;
+	int r = open_job(c->all, LARDER__V1__SNAPSHOT_SPEC__ACTION__CREATE, &c->handle, &c->source, &stream,
+			 err);
+
+	set_stream(c, stream);
+	while (stream && (r = rpc_stream_next(stream, &next, err)) > 0) {
+		(void)message_free(last);
+		last = next;
+		note_progress(c, (const void *)last);
+	}
+	set_stream(c, NULL);
+	return job_result(r, (const void *)last, err);
+}
+
+static void run_capture(void *ctx)
+{
+	struct capture *c = ctx;
+	struct err err = {0};
+	int r = follow_job(c, &err);
+
+	log_write(r ? LOG_WARN : LOG_INFO, r ? "snapshot failed" : "snapshot is ready",
+		  LOG_STR("handle", c->status.handle), LOG_STR("volume", c->source.name),
+		  r ? LOG_STR("why", err_words(&err, r)) : NULL, NULL);
+	if (r && r != -ECANCELED)
+		(void)!delete_attempts(c->all, &c->handle, NULL); /* else the next call does */
+	LOCK_GUARD(&c->all->lock);
+	if (r)
+		(void)err_set(&c->error, r, "%s", err_words(&err, r));
+	c->is_running = false;
+	(void)pthread_cond_broadcast(&c->all->changed);
+}
+
+/* The lock is held. NULL if there is none. */
+static struct capture *find_capture(struct snapshots *s, const char *handle)
+{
+	for (struct capture *c = s->captures; c < s->captures + CAPTURES_MAX; c++)
+		if (strcmp(c->status.handle, handle) == 0)
+			return c;
+	return NULL;
+}
+
+/* The lock is held. */
+static void remember_directory(struct snapshots *s, struct snapshot_handle h)
+{
+	char wanted[SNAPSHOT_HANDLE_BYTES], known[SNAPSHOT_HANDLE_BYTES];
+
+	h.name[0] = 0;
+	(void)snapshot_handle_format(&h, wanted);
+	for (size_t i = 0; i < s->directory_count; i++)
+		if (strcmp(snapshot_handle_format(&s->directories[i], known), wanted) == 0)
+			return;
+	if (s->directory_count < DIRECTORIES_MAX)
+		s->directories[s->directory_count++] = h;
+}
+
+static int start_capture(struct snapshots *s, const struct snapshot_handle *h,
+			 const struct volume_place *source, int64_t deadline_ns, struct err *err)
+{
+	char handle[SNAPSHOT_HANDLE_BYTES];
+
+	LOCK_GUARD(&s->lock);
+	struct capture *c = find_capture(s, snapshot_handle_format(h, handle));
+	if (c && c->is_running)
+		return 0;
+	for (size_t i = 0; i < CAPTURES_MAX && (!c || c->is_running); i++)
+		c = &s->captures[s->next_capture++ % CAPTURES_MAX];
+	if (c->is_running || s->is_stopping)
+		return err_set(err, -EAGAIN, "too many snapshots are being taken; this one waits");
+	*c = (struct capture){.all = s, .handle = *h, .source = *source, .deadline_ns = deadline_ns};
+	c->status.created_ns = clock_wall_ns();
+	memcpy(c->status.handle, handle, sizeof handle);
+	memcpy(c->status.volume, source->id, sizeof source->id);
+	remember_directory(s, *h);
+	int r = task_spawn("snapshot", h->name, run_capture, c);
+	c->is_running = r == 0;
+	return r;
+}
+
+/* Copies the state of @handle, after a short wait for its job to end. False if it is unknown. */
+static bool peek_capture(struct snapshots *s, const char *handle, struct capture *ret)
+{
+	int64_t until_ns = clock_mono_ns() + UPLOAD_WAIT_NS;
+	const struct capture *c;
+
+	LOCK_GUARD(&s->lock);
+	while ((c = find_capture(s, handle)) && c->is_running && c->is_captured && clock_mono_ns() < until_ns)
+		clock_cond_wait_until(&s->changed, &s->lock, until_ns);
+	*ret = c ? *c : (struct capture){.all = s};
+	return c != NULL;
+}
+
+static int wait_for_capture(struct snapshots *s, const char *handle, const struct rpc_call *call,
+			    struct snapshot_status *ret, struct err *err)
+{
+	struct capture *c;
+
+	LOCK_GUARD(&s->lock);
+	while ((c = find_capture(s, handle)) && c->is_running && !c->is_captured && !rpc_cancelled(call)) {
+		if (clock_wall_ns() > c->deadline_ns)
+			cancel(c);
+		clock_cond_wait_until(&s->changed, &s->lock, clock_mono_ns() + NS_PER_S);
+	}
+	if (c && c->error.code)
+		return err_copy(err, c->error.code, &c->error);
+	if (!c || !c->is_captured)
+		return err_set(err, -EAGAIN, "the snapshot is not captured yet");
+	*ret = c->status;
+	return 0;
+}
+
+/* ---- CreateSnapshot ---- */
+
+static int read_class(struct pairs parameters, struct snapshot_handle *ret, struct err *err)
+{
+	const char *dataset = pairs_get(parameters, VOLUME_DATASET),
+		   *policy = pairs_get(parameters, SNAPSHOT_CLASS_POLICY);
+	char text[SNAPSHOT_HANDLE_BYTES];
+
+	for (size_t i = 0; i < parameters.count; i++) {
+		const char *key = parameters.items[i]->key;
+		if (!text_after(key, OF_CSI) && strcmp(key, VOLUME_DATASET) != 0 &&
+		    strcmp(key, SNAPSHOT_CLASS_POLICY) != 0)
+			return err_set(
+				err, -EINVAL,
+				"a VolumeSnapshotClass has no parameter \"%.80s\"; it takes " VOLUME_DATASET
+				" and " SNAPSHOT_CLASS_POLICY,
+				key);
+	}
+	(void)snprintf(text, sizeof text, "%.140s%s%.70s/name", dataset ? dataset : "", policy ? ":" : "",
+		       policy ? policy : "");
+	if (snapshot_handle_parse(text, ret, NULL) == 0 && !ret->scope[0])
+		return 0;
+	return err_set(err, -EINVAL,
+		       "the VolumeSnapshotClass needs the parameter \"" VOLUME_DATASET
+		       ": NAMESPACE/NAME\", a Dataset with spec.snapshots; \"" SNAPSHOT_CLASS_POLICY
+		       "\" may name an item there");
+}
+
+static int make_handle(struct snapshots *s, const Csi__V1__SnapshotRequest *q, struct snapshot_handle *ret,
+		       struct err *err)
+{
+	const struct pairs parameters = {q->parameters, q->n_parameters};
+	const char *scope = pairs_get(parameters, OF_CSI "volumesnapshot/namespace");
+	struct volume_place source;
+	int r = read_class(parameters, ret, err);
+
+	if (!r && !scope && (r = provisioned_find(s->volumes, q->source_volume_id, &source, err)) == 0)
+		scope = source.tenant;
+	if (r)
+		return r;
+	if (!dataset_label_valid(scope))
+		return err_set(err, -EINVAL, "the namespace of the snapshot is unknown");
+	(void)snprintf(ret->scope, sizeof ret->scope, "%s", scope);
+	if (snapshot_handle_accepts(q->name) && strlen(q->name) < HASH256_HEX)
+		(void)snprintf(ret->name, sizeof ret->name, "%s", q->name);
+	else
+		hex_encode(hash256_of(q->name, strlen(q->name)).bytes, 16, ret->name);
+	return 0;
+}
+
+/* What Kubernetes has recorded of a snapshot. */
+struct content {
+	int64_t deadline_ns;
+	bool has_handle; /* it was told that the state is captured, so the application may have resumed */
+};
+
+static int read_content(const struct snapshots *s, const Csi__V1__SnapshotRequest *q, struct content *ret,
+			struct err *err)
+{
+	const char *name = pairs_get((struct pairs){q->parameters, q->n_parameters},
+				     OF_CSI "volumesnapshotcontent/name");
+	CLEANUP(kube_json_free) cJSON *object = NULL;
+	char path[KUBE_NAME_MAX + 80];
+
+	*ret = (struct content){.deadline_ns = clock_wall_ns() + CAPTURE_NS};
+	if (!s->volumes->kube)
+		return 0;
+	if (!name || !dataset_subdomain_valid(name))
+		return err_set(err, -EINVAL, "csi-snapshotter must run with --extra-create-metadata");
+	(void)snprintf(path, sizeof path, "/apis/snapshot.storage.k8s.io/v1/volumesnapshotcontents/%s", name);
+	if (kube_ask(s->volumes->kube, &(struct kube_request){.path = path, .timeout_ns = ASK_NS}, &object,
+		     err) != 0)
+		return err_wrap(err, -ERR_UNREACHABLE, "cannot read VolumeSnapshotContent %s", name);
+	ret->deadline_ns = json_time(object, "metadata.creationTimestamp") + CAPTURE_NS;
+	ret->has_handle = *json_text(object, "status.snapshotHandle");
+	return 0;
+}
+
+static int other_volume(const Csi__V1__SnapshotRequest *q, struct err *err)
+{
+	return err_set(err, -EEXIST, "snapshot %.140s already exists, of another volume", q->name);
+}
+
+/* The volume may have been deleted since. */
+static int check_same_volume(struct snapshots *s, const Csi__V1__SnapshotRequest *q,
+			     const struct stored *stored, struct err *err)
+{
+	struct volume_place source;
+	int r = provisioned_find(s->volumes, q->source_volume_id, &source, err);
+
+	if (r)
+		return r == -ENOENT ? 0 : r;
+	return strcmp(source.dataset, stored->dataset) == 0 &&
+			       strcmp(source.directory, stored->directory) == 0
+		       ? 0
+		       : other_volume(q, err);
+}
+
+/* A new attempt would capture a later state than the one that the application has prepared. */
+static int give_up(struct snapshots *s, const struct snapshot_handle *h, const struct content *content,
+		   const struct err *last, struct err *err)
+{
+	bool has_cause = last->code && last->code != -ECANCELED;
+	int r = delete_attempts(s, h, err);
+
+	return r ? r
+		 : err_set(err, -EIO, "the snapshot %s; delete the VolumeSnapshot and create another%s%.350s",
+			   content->has_handle ? "was interrupted after its capture"
+					       : "was not captured within 5 minutes",
+			   has_cause ? ": " : "", has_cause ? last->text : "");
+}
+
+static int begin(struct snapshots *s, const Csi__V1__SnapshotRequest *q, const struct snapshot_handle *h,
+		 const struct err *last, struct err *err)
+{
+	struct volume_place source;
+	struct content content;
+	int r = read_content(s, q, &content, err);
+
+	if (!r && content.has_handle)
+		return give_up(s, h, &content, last, err);
+	if (!r)
+		r = provisioned_find(s->volumes, q->source_volume_id, &source, err);
+	if (!r)
+		r = provisioned_check_access(s->volumes, &source, false, err);
+	if (r)
+		return r;
+	if (strcmp(source.tenant, h->scope) != 0)
+		return err_set(err, -EACCES, "the volume does not belong to namespace %s", h->scope);
+	return clock_wall_ns() > content.deadline_ns ? give_up(s, h, &content, last, err)
+						     : start_capture(s, h, &source, content.deadline_ns, err);
+}
+
+int snapshots_create(struct snapshots *s, const Csi__V1__SnapshotRequest *q, const struct rpc_call *call,
+		     struct snapshot_status *ret, struct err *err)
+{
+	char handle[SNAPSHOT_HANDLE_BYTES];
+	struct snapshot_handle h;
+	struct capture known;
+	struct stored stored;
+	int r = make_handle(s, q, &h, err);
+
+	if (r)
+		return r;
+	if (peek_capture(s, snapshot_handle_format(&h, handle), &known) && known.is_running)
+		return strcmp(known.status.volume, q->source_volume_id) != 0
+			       ? other_volume(q, err)
+			       : wait_for_capture(s, handle, call, ret, err);
+	r = look_up(s, &h, &stored, err);
+	if (!r && stored.status.is_ready) {
+		*ret = stored.status;
+		(void)snprintf(ret->volume, sizeof ret->volume, "%s", q->source_volume_id);
+		return check_same_volume(s, q, &stored, err);
+	}
+	if (!r)
+		r = begin(s, q, &h, &known.error, err);
+	return r ? r : wait_for_capture(s, handle, call, ret, err);
+}
+
+/* ---- the other calls ---- */
+
+static void end_capture(struct snapshots *s, const char *handle)
+{
+	struct capture *c;
+
+	LOCK_GUARD(&s->lock);
+	while ((c = find_capture(s, handle)) && c->is_running) {
+		cancel(c);
+		clock_cond_wait_until(&s->changed, &s->lock, INT64_MAX);
+	}
+	if (c)
+		c->status.handle[0] = 0;
+}
+
+int snapshots_delete(struct snapshots *s, const char *handle, struct err *err)
+{
+	struct snapshot_handle h;
+
+	if (snapshot_handle_parse(handle, &h, NULL) != 0)
+		return 0;
+	int r = provisioned_check_unused(s->volumes, handle, err);
+	if (r)
+		return r;
+	end_capture(s, handle);
+	return delete_stored(s, &h, err);
+}
+
+int snapshots_measure(struct snapshots *s, const char *handle, uint64_t *ret_bytes, struct err *err)
+{
+	struct snapshot_handle h;
+	struct capture known;
+	struct stored stored;
+
+	if (snapshot_handle_parse(handle, &h, err) != 0)
+		return err_wrap(err, -ENOENT, "there is no such snapshot");
+	if (peek_capture(s, handle, &known) && known.is_running)
+		return err_set(err, -ERR_UNREACHABLE, "snapshot %s is not ready yet", handle);
+	int r = look_up(s, &h, &stored, err);
+	*ret_bytes = stored.status.bytes;
+	return r || stored.status.is_ready ? r : err_set(err, -ENOENT, "there is no snapshot %s", handle);
+}
+
+struct listing {
+	struct stored *items; /* owned */
+	size_t count;
+};
+
+static int list_directory(struct snapshots *s, const struct snapshot_handle *h, struct listing *l,
+			  struct err *err)
+{
+	CLEANUP(message_free) ProtobufCMessage *last = NULL;
+	int r = run_job(s, LARDER__V1__SNAPSHOT_SPEC__ACTION__LIST, h, &last, err);
+	const Larder__V1__JobProgress *list = (const void *)last;
+
+	if (r || !list->n_snapshots)
+		return r;
+	struct stored *more = mem_resize(l->items, l->count + list->n_snapshots, sizeof *more);
+	if (!more)
+		return -ENOMEM;
+	l->items = more;
+	for (size_t i = 0; i < list->n_snapshots; i++) {
+		struct stored *one = &l->items[l->count++];
+		*one = read_stored(*h, list->snapshots[i]);
+		(void)snprintf(one->status.volume, sizeof one->status.volume, "%.63s:/%.62s", one->dataset,
+			       one->directory);
+	}
+	return 0;
+}
+
+/* A snapshot whose volume is gone, or in another cluster, keeps its directory as the name of its source. */
+static int name_sources(void *ctx, const struct volume_place *place)
+{
+	const struct listing *l = ctx;
+
+	for (struct stored *one = l->items; one < l->items + l->count; one++)
+		if (strcmp(one->dataset, place->dataset) == 0 &&
+		    strcmp(one->directory, place->directory) == 0)
+			memcpy(one->status.volume, place->id, sizeof place->id);
+	return 0;
+}
+
+/* Copies the directory number @index, after a short wait for the captured snapshots. False after the last. */
+static bool directory_at(struct snapshots *s, size_t index, struct snapshot_handle *ret)
+{
+	int64_t until_ns = clock_mono_ns() + UPLOAD_WAIT_NS;
+
+	LOCK_GUARD(&s->lock);
+	for (const struct capture *c = s->captures; !index && c < s->captures + CAPTURES_MAX; c++)
+		while (c->is_running && c->is_captured && clock_mono_ns() < until_ns)
+			clock_cond_wait_until(&s->changed, &s->lock, until_ns);
+	if (index < s->directory_count)
+		*ret = s->directories[index];
+	return index < s->directory_count;
+}
+
+int snapshots_list(struct snapshots *s, const char *handle, struct snapshot_status **ret, size_t *ret_count,
+		   struct err *err)
+{
+	struct listing l = {.count = 0};
+	struct snapshot_handle h;
+	struct capture known;
+	int r = 0;
+
+	if (*handle && snapshot_handle_parse(handle, &h, NULL) == 0) {
+		(void)peek_capture(s, handle, &known);
+		r = list_directory(s, &h, &l, err);
+	}
+	for (size_t i = 0; !r && !*handle && directory_at(s, i, &h); i++)
+		r = list_directory(s, &h, &l, err);
+	if (!r && l.count)
+		r = provisioned_each(s->volumes, name_sources, &l, err);
+	if (!r && !(*ret = mem_calloc(l.count + 1, sizeof **ret)))
+		r = -ENOMEM;
+	for (*ret_count = 0; !r && *ret_count < l.count; ++*ret_count)
+		(*ret)[*ret_count] = l.items[*ret_count].status;
+	(void)mem_free(l.items);
+	return r;
+}

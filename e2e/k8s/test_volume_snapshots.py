@@ -1,0 +1,272 @@
+"""Snapshots, restores and clones of claims through Kubernetes' own controller and sidecars (make cluster-snapshots)."""
+
+import contextlib
+import json
+import re
+import sys
+import time
+import types
+
+import pytest
+
+from harness import own_folder
+from installed import LONG, REGISTRY, claim, larder, need_cluster_tools, pod, wait_for
+from lifecycle import CHART, WAIT, helm, own_cluster
+from volumes import SCRATCH, Minio, pvc, start, with_python
+
+pytestmark = pytest.mark.cluster
+CLASSES = {"homes": {"dataset": "platform/homes", "subPath": "${pv.name}", "onDelete": "delete", "enforceSize": True},
+           "by-name": {"dataset": "platform/homes", "subPath": "${pvc.name}", "shared": True}, "scratch": {"datasetSpec": SCRATCH}}
+VALUES = {"csi": {"provisionerImage": f"{REGISTRY}/csi-provisioner:1", "snapshotterImage": f"{REGISTRY}/csi-snapshotter:1",
+                  "storageClasses": CLASSES},
+          "node": {"disks": [{"path": "/var/lib/larder/cache", "size": "512Mi"}]}, "master": {"replicas": 1}, "operator": {"replicas": 1}}
+GROUP = "snapshot.storage.k8s.io"
+FILL = "cd /data; mkdir -p d/e; seq 200000 >d/big; echo secret >d/e/f; chmod 600 d/e/f; ln -s d/big link; sync"
+LOOK = "cd /data; find . -mindepth 1 | sort | xargs stat -c '%N %a %u'; md5sum d/big d/e/f"
+
+
+def snapshot_object(kind, name, **fields):
+    return {"apiVersion": f"{GROUP}/v1", "kind": kind, "metadata": {"name": name}, **fields}
+
+
+def snapshot(name, source, snapshot_class="claims"):
+    return snapshot_object("VolumeSnapshot", name,
+                           spec={"volumeSnapshotClassName": snapshot_class, "source": {"persistentVolumeClaimName": source}})
+
+
+def copy_of(name, storage_class, source, kind="VolumeSnapshot"):
+    one = pvc(name, storage_class)
+    one["spec"]["dataSource"] = {"kind": kind, "name": source, **({"apiGroup": GROUP} if kind == "VolumeSnapshot" else {})}
+    return one
+
+
+def user(name, node=None):
+    """A pod with the claim of the same name."""
+    return pod(name, claim(name), node, securityContext={"runAsUser": 1000, "fsGroup": 1000})
+
+
+def await_ready(space, name):
+    """Returns the handle."""
+    found = space.until(f"volumesnapshot/{name}", lambda one: one.get("status", {}).get("readyToUse"))
+    return space.get(f"volumesnapshotcontent/{found['status']['boundVolumeSnapshotContentName']}")["status"]["snapshotHandle"]
+
+
+def await_error(space, name, words):
+    space.until(f"volumesnapshot/{name}", lambda one: words in one.get("status", {}).get("error", {}).get("message", ""))
+
+
+def await_bound(space, name):
+    """Returns the name of the volume."""
+    return space.until(f"pvc/{name}", lambda one: one["status"].get("phase") == "Bound")["spec"]["volumeName"]
+
+
+def policy(store, prefix, **more):
+    destination = {"s3": {"bucket": "bucket", "prefix": prefix, "endpoint": store.endpoint}, "secretRef": {"name": "keys"}}
+    return {"method": "Copy", "destination": destination, "maxBytes": "1Gi", **more}
+
+
+@contextlib.contextmanager
+def platform(store_folder):
+    """A cluster whose tenants ann and bob have claims in one Dataset."""
+    need_cluster_tools(nodes=True, csi=True)
+    with own_cluster() as cluster, contextlib.ExitStack() as stack:
+        cluster.script("snapshots")
+        helm(cluster, "install", CHART, "--create-namespace", "-f-", *WAIT, text=json.dumps(VALUES))
+        store, home = Minio(store_folder, stack), cluster.space("platform")
+        policies = [policy(store, "snapshots/", name="large"), policy(store, "small/", name="small", maxBytes="1Mi")]
+        classes = [snapshot_object("VolumeSnapshotClass", name, driver="csi.larder.dev", deletionPolicy="Delete",
+                                   parameters={"dataset": "platform/backups", **more})
+                   for name, more in {"claims": {}, "small": {"policy": "small"}}.items()]
+        home.apply(store.dataset(home, "homes"), larder("Dataset", "backups", snapshots=policies, volume={"create": False}, **SCRATCH),
+                   larder("DatasetGrant", "homes", dataset="homes", access="ReadWrite", scope="Claims",
+                          to=[{"namespace": "ann"}, {"namespace": "bob"}]), *classes)
+        home.wait("datasets", "Ready", "--all")
+        yield types.SimpleNamespace(cluster=cluster, store=store, home=home, ann=cluster.space("ann"), bob=cluster.space("bob"))
+
+
+@contextlib.contextmanager
+def without_operator(cluster):
+    cluster.home.kubectl("scale", "deployment/larder-operator", "--replicas=0")
+    try:
+        wait_for("the operator to end", lambda: not cluster.own("operator"), LONG)
+        yield
+    finally:
+        cluster.home.kubectl("scale", "deployment/larder-operator", "--replicas=1")
+
+
+@pytest.fixture(scope="class")
+def world():
+    with own_folder() as folder, platform(folder) as one:
+        yield one
+
+
+@pytest.fixture
+def cluster(world):
+    """For the logs of a failed test."""
+    return world.cluster
+
+
+@pytest.mark.usefixtures("cluster")
+class TestOneCluster:
+    def test_a_restore_has_the_files_of_the_snapshot_and_is_refused_until_then(self, world):
+        ann = world.ann
+        start(ann, pvc("work", "homes"), user("work", "n1"))
+        ann.sh("work", FILL)
+        before = ann.sh("work", LOOK)
+        ann.apply(snapshot("first", "work"))
+        handle = await_ready(ann, "first")
+        assert re.fullmatch(r"platform/backups/ann/snapshot-[-0-9a-f]{36}", handle)
+        assert ann.get("volumesnapshot/first")["status"]["restoreSize"] not in ("0", None)
+        ann.sh("work", "rm -r /data/d")
+
+        with without_operator(world.cluster):
+            ann.apply(copy_of("back", "homes", "first"), user("back", "n2"))
+            ann.told("back", "Unavailable desc = the volume is still being filled")
+            ann.kubectl("delete", "volumesnapshot/first", "--wait=false")
+            wait_for("the refusal", lambda: "claim ann/back is still being restored" in world.cluster.home.kubectl(
+                "logs", "deployment/larder-provisioner", "--container=csi"), LONG)
+        ann.wait("pod/back")
+        assert ann.sh("back", LOOK) == before
+        assert re.search(r" 1048576 +12\d\d ", ann.sh("back", "df /data"))
+        wait_for("the deletion", lambda: not ann.all("volumesnapshots") and not world.store.keys("snapshots/ann/"), LONG)
+
+    @pytest.mark.parametrize("storage_class", ["homes", "scratch"])
+    def test_a_clone_survives_the_deletion_of_its_original_as_soon_as_it_is_bound(self, world, storage_class):
+        bob, original, clone = world.bob, f"{storage_class}-original", f"{storage_class}-clone"
+        start(bob, pvc(original, storage_class), user(original, "n1"))
+        bob.sh(original, FILL)
+        before, volume = bob.sh(original, LOOK), await_bound(bob, original)
+        bob.kubectl("delete", f"pod/{original}")
+        start(world.home, user("homes"))
+        with without_operator(world.cluster):
+            bob.apply(copy_of(clone, storage_class, original, "PersistentVolumeClaim"))
+            target = await_bound(bob, clone)
+            if storage_class == "homes":  # as an interrupted attempt leaves it
+                world.home.sh("homes", f"mkdir -p /data/{target}/d/gone; cd /data/{target}; echo old | tee old d/big d/gone/f")
+            bob.kubectl("delete", f"pvc/{original}")
+            bob.until(f"pv/{volume}", lambda one: "deletionTimestamp" in one["metadata"])
+        start(bob, user(clone, "n3"))
+        assert bob.sh(clone, LOOK) == before
+        wait_for("the original to go", lambda: volume not in bob.kubectl("get", "pv,datasets", "-oname"), LONG)
+        wait_for("its files to go", lambda: not world.store.keys(f"platform/{volume}/"), LONG)
+        assert bob.sh(clone, LOOK) == before
+
+    def test_a_claim_that_was_never_mounted_has_an_empty_snapshot_and_clone(self, world):
+        ann = world.ann
+        ann.apply(pvc("unused", "homes"))
+        await_bound(ann, "unused")
+        ann.apply(snapshot("empty", "unused"), copy_of("twin", "homes", "unused", "PersistentVolumeClaim"))
+        await_ready(ann, "empty")
+        start(ann, copy_of("blank", "scratch", "empty"), user("blank"), user("twin"))
+        assert [ann.sh(name, "ls -A /data; touch /data/new") for name in ("blank", "twin")] == ["", ""]
+
+    def test_a_tenant_reaches_no_files_of_another(self, world):
+        ann, bob, eve = world.ann, world.bob, world.cluster.space("eve")
+        start(ann, pvc("private", "homes"), user("private"))
+        ann.sh("private", FILL)
+        ann.apply(snapshot("private", "private"))
+        await_ready(ann, "private")
+        content, volume = ann.get("volumesnapshot/private")["status"]["boundVolumeSnapshotContentName"], await_bound(ann, "private")
+
+        bob.apply(snapshot_object("VolumeSnapshot", "borrowed", spec={"source": {"volumeSnapshotContentName": content}}),
+                  pvc(volume, "by-name"))  # this claim has ann's directory, which no pod of bob may mount
+        await_error(bob, "borrowed", "dynamically provisioned")
+        await_bound(bob, volume)
+        bob.apply(snapshot("aside", volume), copy_of("aside", "homes", volume, "PersistentVolumeClaim"))
+        await_error(bob, "aside", "namespace bob may not read platform/homes")
+        bob.told("aside", "namespace bob may not read platform/homes")
+        assert not world.store.keys("snapshots/bob/")
+
+        ann.apply(copy_of("onto", "by-name", "private"))
+        ann.told("onto", "a dataSource needs a new, empty volume")
+        eve.apply(pvc("own", "scratch"), copy_of("into", "homes", "own", "PersistentVolumeClaim"))
+        eve.told("into", "namespace eve may not write to platform/homes")
+
+    def test_a_snapshot_that_cannot_be_taken_says_why_and_leaves_nothing(self, world):
+        space = world.cluster.space("limits")
+        source = world.store.dataset(space, "inputs")
+        del source["spec"]["write"]
+        world.store.s3.put_object(Bucket="bucket", Key="limits/file", Body=b"x")
+        start(space, source, pvc("large", "scratch"), user("large"))
+        space.sh("large", FILL)
+        await_bound(space, "inputs")
+        space.apply(snapshot("inputs", "inputs"), snapshot("large", "large", "small"))
+        await_error(space, "inputs", "only the writable volumes of a StorageClass")
+        await_error(space, "large", "maxBytes")
+        space.kubectl("delete", "volumesnapshots", "--all", f"--timeout={LONG}s")
+        assert not world.store.keys("small/")
+
+    def test_the_plugin_copies_undeletes_and_restores_with_the_edit_role(self, world):
+        def plugin(*words, **more):
+            return world.cluster.kubectl("larder", *words, "-n", "team", "--as=tom", **more)
+
+        team, store = world.cluster.space("team"), world.store
+        store.s3.create_bucket(Bucket="versioned")
+        store.s3.put_bucket_versioning(Bucket="versioned", VersioningConfiguration={"Status": "Enabled"})
+        dataset = store.dataset(team, "data", "WriteThrough")
+        dataset["spec"]["sources"][0]["s3"]["bucket"] = "versioned"
+        dataset["spec"]["snapshots"] = [policy(store, "of-team/")]
+        team.kubectl("create", "rolebinding", "tom", "--clusterrole=edit", "--user=tom")
+        start(team, dataset, user("data"))
+        team.sh("data", "mkdir /data/a; echo one >/data/a/f")
+        plugin("cp", "-r", "data:/a", "data:/b")
+        plugin("snapshot", "create", "data:/a", "first")
+        assert "first" in plugin("snapshot", "list", "data")
+        plugin("snapshot", "restore", "data", "first", "data:/c")
+        when = max(re.findall(r"\d{4}-\d\d-\d\d [\d:.]+", plugin("versions", "data:/a/f")))
+        time.sleep(1)
+        team.sh("data", "rm -r /data/a")
+        plugin("undelete", "data:/a", "--at", when)
+        assert team.sh("data", "cat /data/a/f /data/b/f /data/c/f") == "one\n" * 3
+        assert "needs pods/exec" in plugin("cp", "-r", "data:/a", "platform/homes:/x", check=False)
+        world.cluster.kubectl("larder", "cp", "-r", "team/data:/a", "platform/homes:/x")
+        assert store.text("platform/x/f") == "one\n"
+
+
+BANK = """
+import itertools, os, random, sqlite3, time
+db = sqlite3.connect("/data/bank.db")
+db.executescript("create table accounts(id integer primary key, balance, note); create table steps(last); insert into steps values(0)")
+with db:
+    db.executemany("insert into accounts values(?, 100, zeroblob(500))", [(i,) for i in range(1000)])
+for step in itertools.count(1):
+    with db:
+        for account, change in zip(random.sample(range(1000), 2), (7, -7)):
+            db.execute("update accounts set balance = balance + ? where id = ?", (change, account))
+        db.execute("update steps set last = ?", (step,))
+    os.mkdir("/data/saving")
+    with open("/data/saving/weights", "w") as out:
+        out.write(f"{step}\\n" * 10000)
+    os.rename("/data/saving", f"/data/checkpoint-{step}")
+    time.sleep(0.5)
+"""
+AUDIT = """
+import glob, sqlite3
+db = sqlite3.connect("/data/bank.db")
+assert db.execute("pragma integrity_check").fetchall() == [("ok",)]
+assert db.execute("select sum(balance) from accounts").fetchone() == (100000,)
+(step,), saved = db.execute("select last from steps").fetchone(), len(glob.glob("/data/checkpoint-*"))
+assert saved >= 3 and step - saved in (0, 1), (step, saved)
+assert all(open(f"/data/checkpoint-{i}/weights").read() == f"{i}\\n" * 10000 for i in range(1, saved + 1))
+with db:
+    db.execute("update steps set last = last + 1")
+"""
+
+
+def test_a_running_database_and_its_checkpoints_are_restored_into_a_new_cluster():
+    with own_folder() as folder:
+        with platform(folder) as old:
+            writer = with_python(user("bank"))
+            writer["spec"]["containers"][0]["command"] = [sys.executable, "-c", BANK]
+            start(old.ann, pvc("bank", "scratch"), writer)
+            wait_for("some steps", lambda: "checkpoint-3" in old.ann.sh("bank", "ls /data"), LONG)
+            old.ann.apply(snapshot("bank", "bank"))
+            handle = await_ready(old.ann, "bank")
+            assert old.ann.get("pod/bank")["status"]["containerStatuses"][0]["restartCount"] == 0
+        with platform(folder) as new:
+            content = {"driver": "csi.larder.dev", "deletionPolicy": "Retain", "source": {"snapshotHandle": handle},
+                       "volumeSnapshotRef": {"namespace": "bob", "name": "bank"}}
+            start(new.bob, snapshot_object("VolumeSnapshotContent", "imported", spec=content),
+                  snapshot_object("VolumeSnapshot", "bank", spec={"source": {"volumeSnapshotContentName": "imported"}}),
+                  copy_of("bank", "homes", "bank"), with_python(user("bank")))
+            new.bob.kubectl("exec", "bank", "--", sys.executable, "-c", AUDIT)
