@@ -223,7 +223,7 @@ int tagging_admit(struct masters *masters, struct node_dataset *d, const Larder_
 				    q->tagged_version};
 	if (!ret->tag)
 		return 0;
-	if (!ret->version && (r = find_or_create(masters, d, named, &ret->version, err)) != 0)
+	if (named && !ret->version && (r = find_or_create(masters, d, named, &ret->version, err)) != 0)
 		return r;
 	if (named && named->version == ret->version)
 		renew_if_due(masters, d, named);

@@ -185,7 +185,7 @@ static int look_up(struct snapshots *s, const struct snapshot_handle *h, struct 
 	const Larder__V1__JobProgress *list = (const void *)last;
 
 	*ret = (struct stored){.exists = false};
-	for (size_t i = 0; !r && !ret->status.is_ready && i < list->n_snapshots; i++) {
+	for (size_t i = 0; !r && list && !ret->status.is_ready && i < list->n_snapshots; i++) {
 		*ret = read_stored(*h, list->snapshots[i]);
 		if (list->snapshots[i]->complete && list->snapshots[i]->error[0])
 			r = err_set(err, -EIO, "snapshot %s cannot be read: %s", h->name,
@@ -563,7 +563,7 @@ static int list_directory(struct snapshots *s, const struct snapshot_handle *h, 
 	int r = run_job(s, LARDER__V1__SNAPSHOT_SPEC__ACTION__LIST, h, &last, err);
 	const Larder__V1__JobProgress *list = (const void *)last;
 
-	if (r || !list->n_snapshots)
+	if (r || !list || !list->n_snapshots)
 		return r;
 	struct stored *more = mem_resize(l->items, l->count + list->n_snapshots, sizeof *more);
 	if (!more)

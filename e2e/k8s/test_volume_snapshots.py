@@ -117,6 +117,7 @@ class TestOneCluster:
         handle = await_ready(ann, "first")
         assert re.fullmatch(r"platform/backups/ann/snapshot-[-0-9a-f]{36}", handle)
         assert ann.get("volumesnapshot/first")["status"]["restoreSize"] not in ("0", None)
+        assert world.store.keys("snapshots/namespace=ann/")
         ann.sh("work", "rm -r /data/d")
 
         with without_operator(world.cluster):
@@ -127,8 +128,8 @@ class TestOneCluster:
                 "logs", "deployment/larder-provisioner", "--container=csi"), LONG)
         ann.wait("pod/back")
         assert ann.sh("back", LOOK) == before
-        assert re.search(r" 1048576 +12\d\d ", ann.sh("back", "df /data"))
-        wait_for("the deletion", lambda: not ann.all("volumesnapshots") and not world.store.keys("snapshots/ann/"), LONG)
+        wait_for("df to count the files", lambda: re.search(r" 1048576 +12\d\d ", ann.sh("back", "df /data")), LONG)
+        wait_for("the deletion", lambda: not ann.all("volumesnapshots") and not world.store.keys("snapshots/namespace=ann/"), LONG)
 
     @pytest.mark.parametrize("storage_class", ["homes", "scratch"])
     def test_a_clone_survives_the_deletion_of_its_original_as_soon_as_it_is_bound(self, world, storage_class):
@@ -175,7 +176,7 @@ class TestOneCluster:
         bob.apply(snapshot("aside", volume), copy_of("aside", "homes", volume, "PersistentVolumeClaim"))
         await_error(bob, "aside", "namespace bob may not read platform/homes")
         bob.told("aside", "namespace bob may not read platform/homes")
-        assert not world.store.keys("snapshots/bob/")
+        assert world.store.keys("snapshots/namespace=ann/") and not world.store.keys("snapshots/namespace=bob/")
 
         ann.apply(copy_of("onto", "by-name", "private"))
         ann.told("onto", "a dataSource needs a new, empty volume")

@@ -1,0 +1,137 @@
+"""CreateSnapshot when time runs out or the controller restarts. The node is real; a stand-in has the objects of Kubernetes."""
+
+import contextlib
+import datetime
+import http.server
+import json
+import runpy
+import shutil
+import ssl
+import subprocess
+import sys
+import threading
+
+import pytest
+
+from harness import NODE_UID, ROOT, build_dir, wait_for
+from snapshots import dataset, policy, s3
+from test_masters import grpc
+from web import make_certificates
+
+VOLUME = {"metadata": {"name": "pvc-1"},
+          "spec": {"claimRef": {"namespace": "default", "name": "work"},
+                   "csi": {"driver": "csi.larder.dev", "volumeHandle": "v",
+                           "volumeAttributes": {"dataset": "default/data", "subPath": "pvc-1",
+                                                "storage.kubernetes.io/csiProvisionerIdentity": "x"}}}}
+
+
+class Controller:
+    """larder-csi beside a node whose Scratch Dataset has one claim."""
+
+    def __init__(self, instance, origin, folder, stack):
+        self.instance, self.origin, self.folder, self.stack = instance, origin, folder, stack
+        self.content, self.process, self.channel = {}, None, None
+        (origin.root / "bucket").mkdir()
+        instance.start(dataset(write={"mode": "Scratch"}, snapshots=[policy(s3(origin.endpoint))]))
+        (instance.mount / "pvc-1").mkdir()
+        (instance.mount / "pvc-1/file").write_text("first")
+        subprocess.run([sys.executable, "-m", "grpc_tools.protoc", f"-I{ROOT}/api/csi/v1", f"--python_out={folder}", "csi.proto"],
+                       check=True)
+        self.csi = runpy.run_path(str(folder / "csi_pb2.py"))
+        self.port = self.serve_objects()
+        self.set_content(age_s=0)
+        self.restart()
+
+    def serve_objects(self):
+        objects = {"persistentvolumes": lambda: {"items": [VOLUME]}, "data": lambda: {"spec": {"write": {}}}, "c": lambda: self.content}
+
+        class Handler(http.server.BaseHTTPRequestHandler):
+            def do_GET(self):
+                self.send_response(200)
+                self.end_headers()
+                self.wfile.write(json.dumps(objects[self.path.split("?")[0].rsplit("/", 1)[1]]()).encode())
+
+        make_certificates(self.folder)
+        shutil.copy(self.folder / "ca.pem", self.folder / "ca.crt")
+        (self.folder / "token").write_text("token")
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(self.folder / "server.pem", self.folder / "server.key")
+        server = self.stack.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler))
+        server.socket = tls.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.stack.callback(server.shutdown)
+        return server.server_port
+
+    def set_content(self, age_s, handle=""):
+        created = datetime.datetime.now(datetime.UTC) - datetime.timedelta(seconds=age_s)
+        self.content = {"metadata": {"creationTimestamp": f"{created:%Y-%m-%dT%H:%M:%SZ}"}, "status": {"snapshotHandle": handle}}
+
+    def restart(self):
+        if self.process:
+            self.process.terminate()
+            assert self.process.wait(20) == 0
+        run = self.instance.run / "node"
+        words = [f"--endpoint={run}/csi.sock", f"--snapshots=unix:{run}/node.sock", f"--kubernetes=https://127.0.0.1:{self.port}",
+                 f"--account={self.folder}"]
+        with (build_dir() / "libexec/larder/larder-csi").open("rb") as program:
+            self.process = self.stack.enter_context(subprocess.Popen(
+                [f"/proc/self/fd/{program.fileno()}", *words], pass_fds=[program.fileno()], user=NODE_UID, group=NODE_UID))
+        self.stack.callback(self.process.terminate)
+        self.channel = self.stack.enter_context(grpc.insecure_channel(f"unix:{run}/csi.sock"))
+
+    def create(self):
+        parameters = {"dataset": "default/data", "csi.storage.k8s.io/volumesnapshot/namespace": "default",
+                      "csi.storage.k8s.io/volumesnapshotcontent/name": "c"}
+        request = self.csi["SnapshotRequest"](source_volume_id="v", name="s",
+                                              parameters=[{"key": key, "value": value} for key, value in parameters.items()])
+        call = self.channel.unary_unary("/csi.v1.Controller/CreateSnapshot")
+        return self.csi["SnapshotEntry"].FromString(call(request.SerializeToString(), timeout=60, wait_for_ready=True)).snapshot
+
+    def refusal(self):
+        with pytest.raises(grpc.RpcError) as caught:
+            self.create()
+        return f"{caught.value.code().name}: {caught.value.details()}"
+
+    def objects(self):
+        return [path for path in (self.origin.root / "bucket/namespace=default").rglob("*") if path.is_file()]
+
+
+@pytest.fixture
+def controller(instance, origin, folder):
+    with contextlib.ExitStack() as stack:
+        yield Controller(instance, origin, folder, stack)
+
+
+def test_the_call_returns_after_the_capture_and_a_restart_does_not_undo_a_ready_snapshot(controller):
+    controller.origin.fault(match="/files/", delay_ms=1500)
+    first = controller.create()
+    assert (first.snapshot_id, first.ready_to_use) == ("default/data/default/s", False)
+    (controller.instance.mount / "pvc-1/file").write_text("later")
+    controller.set_content(age_s=600, handle=first.snapshot_id)
+    wait_for("the upload", lambda: controller.create().ready_to_use)
+    controller.restart()
+    assert (controller.create().ready_to_use, controller.create().size_bytes) == (True, 5)
+    assert [path.read_text() for path in controller.objects() if path.name == "file"] == ["first"]
+    request = controller.csi["Id"](id=first.snapshot_id).SerializeToString()
+    controller.channel.unary_unary("/csi.v1.Controller/DeleteSnapshot")(request, timeout=60)
+    assert not controller.objects()
+
+
+def test_an_upload_that_is_interrupted_is_not_captured_again(controller):
+    controller.origin.fault(match="/files/", status=503)
+    controller.set_content(age_s=0, handle=controller.create().snapshot_id)
+    controller.restart()
+    wait_for("the job to end", lambda: "running" not in controller.instance.cli("jobs", check=0).stdout.lower())
+    assert controller.objects()
+    controller.origin.heal()
+    assert controller.refusal().startswith("INTERNAL: the snapshot was interrupted after its capture")
+    assert not controller.objects()
+
+
+def test_a_capture_that_takes_too_long_fails_for_good_and_leaves_nothing(controller):
+    controller.origin.fault(match="PUT bucket/", status=503)
+    controller.set_content(age_s=297)
+    assert controller.refusal().startswith(("CANCELLED", "UNAVAILABLE"))  # the sidecar calls again
+    controller.origin.heal()
+    wait_for("the final error", controller.refusal, holds=lambda why: why.startswith("INTERNAL: the snapshot was not captured within"))
+    assert not controller.objects()
