@@ -154,7 +154,8 @@ $(LIVE)/disk_faults.so: e2e/support/disk_faults.c $(B)/flags
 
 # Fuzz targets: under libFuzzer by `make fuzz`, and as replay programs over their corpora in the tests.
 FUZZ_SRCS := $(wildcard common/*/*/*_fuzz.c cache-node/*/*/*_fuzz.c cli/*/*_fuzz.c cli/*_fuzz.c \
-	common/*/*_fuzz.c cache-node/*/*_fuzz.c csi-driver/*/*_fuzz.c metadata/*/*_fuzz.c operator-shim/*/*_fuzz.c)
+	common/*/*_fuzz.c cache-node/*/*_fuzz.c csi-driver/*/*_fuzz.c metadata/*/*_fuzz.c operator-shim/*/*_fuzz.c \
+	operator-shim/*_fuzz.c)
 FUZZ_REPLAYS := $(FUZZ_SRCS:%.c=$(B)/%)
 $(FUZZ_REPLAYS): $(B)/%: $(B)/%.o $(if $(FUZZER),,$(B)/mk/fuzz_main.o) $$(call part_of,$$@) $(B)/common.a
 	$(call link,$(TEST_LINKER))

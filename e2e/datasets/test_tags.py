@@ -2,7 +2,9 @@
 
 import os
 
-from harness import file_dataset, wait_for
+import pytest
+
+from harness import build_dir, file_dataset, wait_for
 from test_gateway import error_of, serve
 
 
@@ -61,3 +63,19 @@ def test_masters_that_hold_their_format_refuse_tags(folder, instance):
     assert "remove --hold-format" in instance.cli("tag", "data", "prod", check=1).stderr
     assert instance.cli("tag", "data", check=0).stdout == "no tags\n"
     assert "no such tag" in instance.cli("tag", "data", "prod", "--delete", check=1).stderr
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("released", ["6ff2012f"], indirect=True)
+def test_a_release_starts_again_after_a_held_format_has_refused_a_tag(released, folder, instance, monkeypatch):
+    (folder / "src").mkdir()
+    for version, (build, options) in enumerate([(released, []), (build_dir(), ["--hold-format"]), (released, [])], 1):
+        monkeypatch.setenv("LARDER_BUILD", str(build))
+        instance.start(file_dataset(folder / "src"), options)
+        (folder / f"src/{version}").touch()
+        assert instance.json("sync", "data")["version"] == version + 1
+        if options:
+            assert "remove --hold-format" in instance.cli("tag", "data", "prod", check=1).stderr
+        instance.down()
+        instance.up_process.wait(60)
+        instance.log.close()
