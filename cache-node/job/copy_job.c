@@ -265,6 +265,20 @@ static int choose_target(struct copy_job *j, bool is_same_dataset)
 	return 0;
 }
 
+/* What an interrupted copy has left is from another moment. */
+static int require_empty_target(struct copy_job *j)
+{
+	struct tree_entry found = {0};
+	bool is_absent = tree_stat(j->target.tree, j->target.to, &found, NULL) == -ENOENT;
+
+	tree_entry_done(&found);
+	return is_absent || is_empty_directory(j->target.tree, j->target.to)
+		       ? 0
+		       : err_set(j->err, -EEXIST,
+				 "a consistent copy cannot be added to or resumed; remove /%.300s, or choose another path",
+				 j->target.to);
+}
+
 static int open_origin(struct copy_job *j)
 {
 	const Larder__V1__JobSpec *spec = j->queue->request.spec;
@@ -306,14 +320,17 @@ static int copy_all(struct copy_job *j, struct node_dataset *target)
 	if (!r && spec->fill && spec->consistent)
 		r = tree_make_claim(q->volumes, q->dataset, spec->from, j->err);
 	if (r || (r = open_origin(j)) != 0 || (r = choose_target(j, target == q->dataset)) != 0 ||
-	    (spec->fill && (r = prepare_claim(j, target)) != 0) || (r = count_files(j)) != 0 ||
-	    (r = tree_make_parents(j->target.tree, j->target.to, j->err)) != 0 ||
+	    (r = spec->fill         ? prepare_claim(j, target)
+		 : spec->consistent ? require_empty_target(j)
+				    : 0) != 0 ||
+	    (r = count_files(j)) != 0 || (r = tree_make_parents(j->target.tree, j->target.to, j->err)) != 0 ||
 	    (r = run_pass(j, PASS_FILES)) != 0)
 		return r;
 	if (j->has_late_files && (r = run_pass(j, PASS_LATE_FILES)) != 0)
 		return r;
 	r = copy_commit_files(j);
-	return !r && j->origin->set_times && j->target.is_new && !file_queue_has_failures(j->queue)
+	return !r && j->origin->set_times && (j->target.is_new || spec->fill) &&
+			       !file_queue_has_failures(j->queue)
 		       ? run_pass(j, PASS_TIMES)
 		       : r;
 }

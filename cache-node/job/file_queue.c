@@ -88,6 +88,7 @@ static void report_if_due(struct file_queue *q)
 			cancel_request(q->request.cancel);
 		}
 	}
+	q->reported_ns = clock_mono_ns(); /* slow watchers must not leave the next report due at once */
 }
 
 /* ---- steps ---- */
@@ -206,7 +207,7 @@ int file_queue_confirm(struct file_queue *q, uint64_t bytes, bool is_confirmed, 
 	if (!is_confirmed && (q->files > UNCONFIRMED_FILES || bytes > UNCONFIRMED_BYTES))
 		return err_set(
 			err, -E2BIG,
-			"this would copy %s files and %s, whose storage and requests may be billed; add --yes to go on",
+			"this would copy or read %s files and %s, whose storage and requests may be billed; add --yes to go on",
 			human_count(q->files, files), size);
 	q->is_counted = true;
 	report(q, false);

@@ -13,7 +13,8 @@
 #define WAITING_MAX  1024u /* busy entries that are secured together */
 #define SIZE_CLASSES 65u   /* by the number of bits in the size */
 #define SETTLE_NS    (30 * NS_PER_S)
-#define READS_MIN    8u /* of a round, however long they take */
+#define CHECKS_MAX   128u /* clones of a list that one check of the space looks at */
+#define READS_MIN    8u   /* of a round, however long they take */
 
 /* One version of an entry, until it is saved. */
 struct version {
@@ -103,6 +104,7 @@ static int save(struct version *v, struct err *err)
 	if (r || (r = index_file_add(s->log, &e, &v->entry->position, err)) != 0)
 		return r;
 	v->entry->method = (uint8_t)method;
+	v->entry->is_saved = true;
 	if (!S_ISDIR(e.mode))
 		file_queue_note_done(s->config.queue, method, e.size);
 	return 0;
@@ -212,10 +214,12 @@ static int run_for_each(struct securing *s, struct list *versions, file_step_fn 
 		struct version *v = version_of(l);
 
 		list_remove(l);
-		if (!r && capture_is_present(s->capture, v->entry))
+		if (!r && capture_is_present(s->capture, v->entry)) {
 			r = start(s, v, step);
-		else
+		} else {
+			capture_forget(v->entry);
 			version_free(v);
+		}
 	}
 	return file_queue_drain(s->config.queue, r, s->err);
 }
@@ -262,6 +266,7 @@ static int take_version(struct securing *s, const struct tree_attr *a, const cha
 	memcpy(v->path, path, strlen(path));
 	v->securing = s;
 	v->entry = e;
+	e->is_saved = false;
 	drop_held(s, e);
 	v->is_busy = capture_is_settling(s->capture) && s->waiting_count < WAITING_MAX;
 	v->wants_clone = v->is_busy || wants_clone(s, a);
@@ -371,11 +376,21 @@ static bool may_retry(void *securing, uint32_t reads)
 	return reads < READS_MIN || clock_mono_ns() - s->round_began_ns < SETTLE_NS;
 }
 
+/* Each takes a request, so it asks about a few, and moves those to the end. */
 static bool holds_space(struct list *versions)
 {
-	list_for_each (l, versions)
+	struct list *last = versions->prev;
+
+	for (unsigned i = 0; i < CHECKS_MAX && !list_empty(versions); i++) {
+		struct list *l = versions->next;
+
 		if (version_of(l)->content && tree_content_holds_space(version_of(l)->content))
 			return true;
+		list_remove(l);
+		list_push_back(versions, l);
+		if (l == last)
+			break;
+	}
 	return false;
 }
 
@@ -403,6 +418,8 @@ static int add_to_index(struct securing *s, struct capture_entry *e, struct snap
 
 	if (!is_present && !e->has_object)
 		return 0;
+	if (is_present && !e->is_saved)
+		return err_set(s->err, -EBUSY, "the last version of an entry was not saved; try again");
 	int r = index_file_get(s->log, e->position, &saved, s->err);
 	if (!r)
 		r = is_present ? index_file_add(index, &saved, NULL, s->err)

@@ -90,7 +90,7 @@ static int check_version(const struct reading *g, struct err *err)
 		       : 0;
 }
 
-/* Without @draft, it reads only what a HEAD cannot vouch for. */
+/* Without @draft, a version is only looked up. */
 static int read_file(void *reading, struct tree_draft *draft, struct err *err)
 {
 	const struct reading *g = reading;
@@ -102,12 +102,12 @@ static int read_file(void *reading, struct tree_draft *draft, struct err *err)
 	if (!e->size)
 		return 0;
 	(void)snprintf(key, sizeof key, "%s%s", e->is_version ? "" : g->origin->directory, e->key);
-	int r = draft ? download(g, &object, draft, err) : e->is_version ? check_version(g, err) : -ESTALE;
+	int r = draft || !e->is_version ? download(g, &object, draft, err) : check_version(g, err);
 	if (r != -ESTALE || e->is_version)
 		return explain(g, key, r, err);
 	*err = (struct err){0};
 	r = source_head(&g->origin->store->destination.writer, key, &now, err);
-	if (r || (!draft && now.size == e->size && validator_equal(&now.validator, &e->validator)))
+	if (r)
 		return explain(g, key, r, err);
 	object.validator = now.validator;
 	return explain(g, key,
@@ -208,7 +208,7 @@ static int check_file(void *check, struct err *err)
 	if (result)
 		file_queue_note_failure(q, e.path, result, &why);
 	else if (!r)
-		file_queue_note_done(q, COPY_EXISTED, e.size);
+		file_queue_note_done(q, e.is_version ? COPY_VERSION : COPY_THROUGH_NODE, e.size);
 	snapshot_entry_done(&e);
 	return r;
 }
@@ -241,7 +241,8 @@ int snapshot_verify(struct file_queue *q, struct err *err)
 	struct snapshot_origin *o = CONTAINER_OF(base, struct snapshot_origin, index.base);
 	q->files = q->counts.planned_requests = o->header.files;
 	q->bytes = o->header.bytes;
-	if (!r && (r = file_queue_confirm(q, 0, true, err)) == 0)
+	if (!r && (r = file_queue_confirm(q, o->header.copied_bytes, q->request.spec->snapshot->confirmed,
+					  err)) == 0)
 		r = file_queue_drain(
 			q,
 			index_file_each(o->index.entries, start_check, &(struct verification){o, err}, err),

@@ -231,12 +231,17 @@ static int note_change(struct capture *c, struct capture_entry *e, const char *p
 	return r ? r : mark_busy(c, e);
 }
 
+void capture_forget(struct capture_entry *e)
+{
+	e->fingerprint = NO_FINGERPRINT;
+}
+
 int capture_retry(struct capture *c, const char *path)
 {
 	struct capture_entry *e = find(c, path);
 
 	CHECK(e);
-	e->fingerprint = NO_FINGERPRINT;
+	capture_forget(e);
 	return note_change(c, e, path);
 }
 

@@ -24,7 +24,7 @@ struct capture_entry {
 	uint64_t position;
 	void *held;
 	uint8_t method;
-	bool has_object;
+	bool has_object, is_saved;
 
 	/* Private */
 	bool is_directory : 1, is_busy : 1, is_gone : 1;
@@ -65,6 +65,9 @@ MUST_CHECK int capture_see(struct capture *c, const char *path, bool is_director
 
 /* The entry at @path could not be secured, because it had changed. 0 or -ENOMEM. */
 MUST_CHECK int capture_retry(struct capture *c, const char *path);
+
+/* The driver has not secured @e, because it is not present. If it returns, it counts as changed. */
+void capture_forget(struct capture_entry *e);
 
 /* Whether the first walk has ended. */
 bool capture_is_settling(const struct capture *c);

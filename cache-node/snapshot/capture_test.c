@@ -39,6 +39,8 @@ struct world {
 	struct capture_entry *waiting[NODES];
 	uint64_t wanted[NODES];
 	char paths[NODES][8];
+	struct state before_move; /* of the directory `away`, which is outside the tree */
+	int away;
 };
 
 static int parent_of(int node)
@@ -63,11 +65,29 @@ static void remove_tree(struct state *s, int top)
 		s->version[n] = is_directory(s->version[parent_of(n)]) ? s->version[n] : 0;
 }
 
+/* Renames a directory out of the tree, or the last such one back. Its entries keep their versions. */
+static void move_directory(struct world *w, int n)
+{
+	bool is_below[NODES] = {false};
+
+	if (w->away && !w->now.version[w->away] && is_directory(w->now.version[parent_of(w->away)])) {
+		for (int i = w->away; i < NODES; i++)
+			if ((is_below[i] = i == w->away || is_below[parent_of(i)]))
+				w->now.version[i] = w->before_move.version[i];
+		w->now.version[w->away] = w->clock + 1;
+		w->away = 0;
+	} else if (is_directory(w->now.version[n])) {
+		w->before_move = w->now;
+		w->away = n;
+		remove_tree(&w->now, n);
+	}
+}
+
 static void change_once(struct world *w)
 {
 	int n = w->only ? w->only : 1 + (int)rng_below(&w->rng, NODES - 1),
 	    other = 1 + (int)rng_below(&w->rng, NODES - 1);
-	uint64_t *version = &w->now.version[n], kind = w->only ? 0 : rng_below(&w->rng, 8);
+	uint64_t *version = &w->now.version[n], kind = w->only ? 0 : rng_below(&w->rng, 12);
 
 	if (!is_directory(w->now.version[parent_of(n)]))
 		return;
@@ -77,6 +97,8 @@ static void change_once(struct world *w)
 	    is_directory(w->now.version[parent_of(other)])) { /* a rename */
 		w->now.version[other] = w->clock;
 		*version = 0;
+	} else if (kind > 7) {
+		move_directory(w, n);
 	} else if (kind == 6) {
 		remove_tree(&w->now, n);
 	} else {
@@ -150,8 +172,12 @@ static int secure(void *world)
 	for (int n = 0; n < NODES; n++) {
 		struct capture_entry *e = TAKE(w->waiting[n]);
 
-		if (!e || !capture_is_present(w->capture, e))
+		if (!e)
 			continue;
+		if (!capture_is_present(w->capture, e)) {
+			capture_forget(e);
+			continue;
+		}
 		let_writer_act(w);
 		if (is_directory(w->wanted[n]) || w->now.version[n] == w->wanted[n])
 			e->position = w->wanted[n];

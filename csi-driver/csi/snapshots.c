@@ -187,7 +187,7 @@ static int look_up(struct snapshots *s, const struct snapshot_handle *h, struct 
 	*ret = (struct stored){.exists = false};
 	for (size_t i = 0; !r && list && !ret->status.is_ready && i < list->n_snapshots; i++) {
 		*ret = read_stored(*h, list->snapshots[i]);
-		if (list->snapshots[i]->complete && list->snapshots[i]->error[0])
+		if (list->snapshots[i]->error[0])
 			r = err_set(err, -EIO, "snapshot %s cannot be read: %s", h->name,
 				    list->snapshots[i]->error);
 	}

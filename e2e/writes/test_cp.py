@@ -174,6 +174,7 @@ def test_mistakes_are_named_and_create_nothing(origin, instance):
     (instance.mount / "a/sub").mkdir(parents=True)
     (instance.mount / "file").write_bytes(b"1")
     (instance.mount / "link").symlink_to("a")
+    (instance.mount / "empty").mkdir()
     with open(instance.mount / "a/sub/sparse", "wb") as f:
         f.truncate(11 << 30)
     before = sorted(instance.mount.rglob("*"))
@@ -182,6 +183,7 @@ def test_mistakes_are_named_and_create_nothing(origin, instance):
                            (("data:/missing", "data:/x/b"), "missing"), (("data:/file", "other:/b"), "other"),
                            (("data:/file", "data:/a/../b"), ".."), (("data:/file", "data:/file/b"), "file"),
                            (("-r", "data:/a", "data:/x/b"), "11.0 GiB, whose storage and requests may be billed; add --yes"),
+                           (("-r", "--consistent", "data:/empty", "data:/a"), "remove /a, or"),
                            (("-r", "data:/link/", "data:/b"), "link is not followed"), (("data:/file",), "needs DATASET:/FROM DATASET:/TO")]:
         done = cp(instance, *words, check=None)
         assert done.returncode in (1, 2) and message in done.stderr, (words, done.stderr)

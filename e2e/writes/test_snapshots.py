@@ -107,6 +107,31 @@ def test_a_restore_replaces_nothing_and_can_take_one_path(origin, instance):
     assert 'has no "missing"' in snapshot(instance, "restore", "data", "first", "--path", "missing", check=1).stderr
 
 
+def test_a_link_in_the_target_is_not_followed(origin, instance):
+    root = instance.start(document(origin)).mount
+    make_tree(root / "a")
+    snapshot(instance, "create", "data:/a", "first")
+    for name in "b", "elsewhere":
+        (root / name).mkdir()
+    (root / "b/private").symlink_to("../elsewhere")
+    assert "/b/private exists and differs" in snapshot(instance, "restore", "data", "first", "data:/b", check=3).stderr
+    assert not os.listdir(root / "elsewhere")
+
+
+def test_verify_finds_damage_that_leaves_the_validator(instance, folder):
+    (folder / "backups").mkdir()
+    (folder / "backups").chmod(0o777)
+    root = instance.start(dataset(write={"mode": "Scratch"}, snapshots=[policy({"file": {"path": str(folder / "backups")}})])).mount
+    (root / "file").write_bytes(LARGE)
+    snapshot(instance, "create", "data", "first")
+    [copy] = folder.glob("backups/first/*/files/file")
+    before = copy.stat()
+    with open(copy, "r+b") as f:
+        f.write(b"damage")
+    os.utime(copy, ns=(before.st_atime_ns, before.st_mtime_ns))
+    assert "/file: " in snapshot(instance, "verify", "data", "first", check=1).stderr
+
+
 def test_a_snapshot_can_be_mounted(origin, instance):
     root = instance.start(document(origin)).mount
     make_tree(root / "a")

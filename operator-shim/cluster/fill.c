@@ -120,7 +120,7 @@ static void retry_later(struct fill *f, const Larder__V1__ClusterJob *job)
 static int follow_job(struct fill *f, struct err *err)
 {
 	CLEANUP(message_free) ProtobufCMessage *found = NULL;
-	bool is_wanted = !is_abandoned(f->volume->object);
+	bool is_wanted = !is_abandoned(f->volume->object) && has_first_claim(f->volume->object);
 	int r = operations_find_job(f->c, &f->job, f->owner, &found, err);
 	const Larder__V1__ClusterJob *job = (const void *)found;
 
@@ -149,17 +149,15 @@ int fill_reconcile(struct controller *c, struct work *w, struct err *err)
 
 	if (!fill_read_source(w->object, &f.source))
 		return 0;
-	if (!has_first_claim(w->object)) {
-		warn(c, w,
-		     "the volume was not filled for its first claim; to use it as it is, "
-		     "annotate its PersistentVolume with " ANNOTATION_FILLED "=true");
-		return 0;
-	}
 	f.job.memo = &f.memo;
 	memcpy(f.job.dataset, f.source.dataset, sizeof f.job.dataset);
 	(void)snprintf(f.owner, sizeof f.owner, "fill-%.40s", json_text(w->object, "metadata.uid"));
 	int r = follow_job(&f, err);
 	w->memo->fill_job = f.memo.job;
+	if (!r && !has_first_claim(w->object)) /* no job is running now */
+		warn(c, w,
+		     "the volume was not filled for its first claim; to use it as it is, "
+		     "annotate its PersistentVolume with " ANNOTATION_FILLED "=true");
 	return r;
 }
 
