@@ -23,8 +23,7 @@ enum {
 	HISTORIES = 4000
 };
 
-/* Node n has the children FAN * n + 1 to FAN * n + FAN. A version is odd for a directory, and 0 if the node is absent. As in a
- * bucket, a directory keeps its version when its entries change. */
+/* Node n has the children FAN * n + 1 to FAN * n + FAN. A version is odd for a directory, and 0 if the node is absent. */
 struct state {
 	uint64_t version[NODES];
 };
@@ -107,10 +106,22 @@ static void change_once(struct world *w)
 	}
 }
 
+/* A directory gets a new ctime with its names. Without that, a name could come and go unnoticed between two walks. */
+static void touch_directories(struct world *w, const struct state *before)
+{
+	for (int n = 1; n < NODES; n++) {
+		uint64_t *parent = &w->now.version[parent_of(n)];
+
+		if (!before->version[n] != !w->now.version[n] && *parent && before->version[parent_of(n)])
+			*parent = w->clock + 1;
+	}
+}
+
 static void let_writer_act(struct world *w)
 {
 	while (w->states < w->states_max && rng_below(&w->rng, w->one_in) == 0) {
 		change_once(w);
+		touch_directories(w, &w->history[w->states - 1]);
 		w->history[w->states++] = w->now;
 	}
 }
