@@ -264,6 +264,7 @@ static void the_store_ends_as_concurrent_programs_left_the_tree(void **state)
 	run_regression_seed(run_programs, 200952);
 	run_regression_seed(run_programs, 207304);
 	run_regression_seed(run_programs, 628498347);
+	run_regression_seed(run_programs, 1891669336);
 }
 
 int main(int argc, char **argv)

@@ -26,6 +26,7 @@ struct chain {
 	bool is_cycle;                 /* it leads back to its start */
 	unsigned user_waits, deletions;
 	bool has_sealed, has_replacement;
+	bool orders_replacement; /* that marker is waited for because of its place in the order */
 };
 
 static bool has_real_directories(const struct txn *t)
@@ -202,7 +203,10 @@ static struct chain follow(struct txn *t, NsChange *start, struct dependency nex
 		chain.user_waits += next.reason == NS_WAIT(FOR_READER);
 		chain.deletions += c->removed != 0;
 		chain.has_sealed |= cut_can_release(t, c);
-		chain.has_replacement |= marker_is_of_replacement(t, c);
+		if (marker_is_of_replacement(t, c)) {
+			chain.has_replacement = true;
+			chain.orders_replacement |= next.reason == NS_WAIT(FOR_ORDER);
+		}
 		chain.is_cycle =
 			strcmp(c->path, start ? start->path : "") == 0 || chain.user_waits == CHAIN_MAX;
 		if (chain.is_cycle)
@@ -309,6 +313,9 @@ static bool waits(struct txn *t, NsChange *c, const NsInode *target)
 		int64_t after_ns = order_time_after(t, d.on);
 		c->closed_ns = c->first_closed_ns = after_ns > c->closed_ns ? after_ns : t->now;
 	}
+	/* That does not help if the marker only keeps its directory from being removed. */
+	if (marker_gives_way && !chain.orders_replacement && txn_has(t, NS_BASES) && cut_can_release(t, c))
+		cut_give_up_sealed(t, c);
 	if (marker_gives_way || (is_replacement && !c->closed_ns)) {
 		wait_for(t, c, d.on->path, d.reason);
 		return true;
