@@ -229,6 +229,12 @@ static enum s3_code rename_error(struct exchange *x, int error)
 	case EBADR:
 		return S3_FAIL(&x->err, S3_AccessDenied,
 			       "The directory of a claim cannot be renamed or replaced.");
+	case ETXTBSY:
+		return S3_FAIL(&x->err, S3_ConditionalRequestConflict,
+			       "A program on a mount is rewriting the source; try again.");
+	case EMLINK:
+		return S3_FAIL(&x->err, S3_InvalidArgument,
+			       "The keys are hard links of one file; delete the source instead.");
 	case ENOTEMPTY:
 		return S3_FAIL(&x->err, S3_DirectoryNotEmpty, "The target is a directory that is not empty.");
 	case EINVAL:

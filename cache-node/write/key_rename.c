@@ -16,22 +16,21 @@ bool volume_can_rename_keys(struct volume *v)
 	       ns_format_has(format, NS_KEY_RENAMES); /* without the masters, the rename itself fails */
 }
 
-/* Another writer has won the target, and a write-back has made the file a conflict copy. It gets its old name back. */
-static int give_up(struct volume *v, const struct key_rename *c, uint64_t inode)
+/* The rename was undone, unless somebody has written to the file since, and so made it a conflict copy. */
+static int explain_conflict(struct volume *v, const NsReply *renamed)
 {
-	CLEANUP(ns_reply_free) NsReply *forgotten = NULL;
-	CLEANUP(ns_reply_free) NsReply *renamed = NULL;
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	const NsRequest q = {NS_REQUEST(PROGRESS), .inode = renamed->inode->id, .time_ns = renamed->now_ns};
 
-	int r = volume_send(v, NULL,
-			    (NsRequest){NS_REQUEST(UNDO), .to_path = ns_text(c->to), .token = c->token},
-			    &forgotten);
-	if (!r)
-		r = volume_change(v, NULL,
-				  (NsRequest){NS_REQUEST(RENAME), .inode = inode, .to_inode = NS_ROOT,
-					      .to_path = ns_text(c->from), .prefixes = true,
-					      .exclusive = true},
-				  &renamed);
-	return r ? -EIO : -ECANCELED;
+	return volume_send(v, NULL, q, &reply) ? -EIO : -ECANCELED;
+}
+
+/* Another attempt with the same token may have undone the rename while this one waited. The next repetition then starts anew. */
+static int check_not_undone(struct volume *v, uint64_t token)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	return volume_send(v, NULL, (NsRequest){NS_REQUEST(PROGRESS), .token = token}, &reply) ? -EIO : 0;
 }
 
 int volume_rename_key(struct volume *v, const struct key_rename *c)
@@ -61,5 +60,7 @@ int volume_rename_key(struct volume *v, const struct key_rename *c)
 
 	int r = volume_change(v, NULL, q, &reply);
 	bool was_renamed = reply && !reply->error && reply->inode;
-	return r == -ESTALE && was_renamed && c->store_decides ? give_up(v, c, reply->inode->id) : r;
+	if (!r && c->token && (c->store_decides || volume_writes_through(v)))
+		return check_not_undone(v, c->token);
+	return r == -ESTALE && was_renamed && c->store_decides ? explain_conflict(v, reply) : r;
 }

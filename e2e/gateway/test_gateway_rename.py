@@ -104,6 +104,42 @@ def test_conditions_are_the_stores(origin, instance, mode):
     assert files_of(bucket) == files_of(instance.mount) == {"target": b"source", "commit": b"theirs", "raced": b"theirs"}
 
 
+@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize("is_cached", [False, True])
+def test_a_source_that_is_replaced_during_the_rename_is_never_a_false_success(origin, instance, mode, is_cached):
+    """A small file that the node has is uploaded instead of copied, so its rename may still succeed."""
+    if not is_cached:
+        origin.put("a", b"ours")
+    s3, bucket = serve(instance, writable(origin, mode)), origin.root / "bucket"
+    etag = put(s3, "a", b"ours") if is_cached else s3.head_object(Bucket="data", Key="a")["ETag"]
+    origin.fault(match="PUT bucket/b", status=503, code="SlowDown")
+    with concurrent.futures.ThreadPoolExecutor(2) as pool:
+        attempts = [pool.submit(rename, s3, "a", "b", SourceIfMatch=etag, ClientToken="one")]
+        wait_for("the rename to be recorded", lambda: attempts[0].done() or "b" in keys_of(s3))
+        attempts.append(pool.submit(rename, s3, "a", "b", SourceIfMatch=etag, ClientToken="one"))
+        origin.put("a", b"somebody else's")
+        origin.heal()
+        results = [attempt.result() for attempt in attempts]
+    if is_cached and results == [None, None]:
+        assert files_of(bucket) == {"a": b"somebody else's", "b": b"ours"}
+        return
+    assert "PreconditionFailed" in results and None not in results
+    assert rename(s3, "a", "b", SourceIfMatch=etag, ClientToken="one") == "PreconditionFailed"
+    assert files_of(bucket) == {"a": b"somebody else's"}
+
+
+def test_half_a_rewrite_and_a_second_name_are_refused(origin, instance):
+    s3 = serve(instance, writable(origin))
+    put(s3, "a", b"whole")
+    with open(instance.mount / "a", "wb", buffering=0) as f:
+        f.write(b"half")
+        assert rename(s3, "a", "b") == "ConditionalRequestConflict"
+    os.link(instance.mount / "a", instance.mount / "link")
+    assert rename(s3, "a", "link") == "InvalidArgument"
+    assert rename(s3, "a", "b") is None
+    assert files_of(instance.mount) == {"b": b"half", "link": b"half"}
+
+
 def test_a_rename_that_the_store_refuses_is_undone_and_its_token_is_free(origin, instance):
     s3 = serve(instance, writable(origin, "WriteThrough"))
     put(s3, "a", b"data")

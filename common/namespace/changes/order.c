@@ -40,6 +40,12 @@ static int64_t event_time(const struct txn *t)
 	return t->rename_ns ? t->rename_ns : t->now;
 }
 
+/* A conditional rename of a key waits for the store in WriteBack too. */
+static bool is_synchronous(const struct txn *t)
+{
+	return !t->q->write_back || (t->q->expected_source && t->q->urgent);
+}
+
 void order_note_close(struct txn *t, NsChange *c, const NsInode *n, int64_t first_ns)
 {
 	/* Nothing waits for an earlier state of a log or a database, or a busy one would hold back every deletion. */
@@ -54,7 +60,7 @@ void order_note_close(struct txn *t, NsChange *c, const NsInode *n, int64_t firs
 	c->kept = NULL;
 	c->lost = false;
 	c->commit = t->q->commit || policy_is_commit_file(t, c->path);
-	c->synchronous = !t->q->write_back;
+	c->synchronous = is_synchronous(t);
 	c->forced = c->unblocked = c->only_synced = false;
 }
 
@@ -66,7 +72,7 @@ void order_note_removal(struct txn *t, NsChange *c)
 	c->lost = false;
 	c->first_closed_ns = c->next_closed_ns = 0;
 	c->commit = policy_is_commit_file(t, c->path);
-	c->synchronous = !t->q->write_back;
+	c->synchronous = is_synchronous(t);
 	c->forced = c->unblocked = c->only_synced = false;
 }
 

@@ -6,6 +6,7 @@
 
 #include "common/namespace/changes/private.h"
 #include "common/namespace/records/records.h"
+#include "common/namespace/tokens.h"
 
 #define MOVING_NS          (NS_LEASE_NS / 2) /* since a retry last sent bytes */
 #define RETRIES_AWAITED    5u
@@ -54,6 +55,7 @@ void ns_op_progress(struct txn *t)
 	/* The writer of a file that was replaced or deleted waits until the store reflects that. */
 	const char *path = n && (n->parent || !*t->q->path) ? inode_path(t, n) : t->q->path;
 
+	token_require(t);
 	txn_require(t, !n || n->conflict_ns < t->q->time_ns, -ESTALE);
 	txn_require(t, !t->q->lease || lease_find(t, t->q->lease), -EIO);
 	if (!path || !*path)

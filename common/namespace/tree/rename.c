@@ -22,6 +22,8 @@ static void check_source_key(struct txn *t)
 		    -ENOENT);
 	txn_require(t, !e->id || (n->id == e->id && n->version == e->version), -ECANCELED);
 	txn_require(t, !is_claim(t, n), -EBADR);
+	/* A rename finishes a file, and this caller is not its writer. */
+	txn_require(t, !n->unfinished || !base_record(t, n), -ETXTBSY);
 }
 
 struct rename tree_check_rename(struct txn *t)
@@ -37,6 +39,10 @@ struct rename tree_check_rename(struct txn *t)
 	txn_require(t, n->parent || S_ISREG(n->mode), -EINVAL);
 	tree_check_expected(t, to.found);
 	txn_require(t, !q->expected_source || !is_claim(t, to.found), -EBADR);
+	txn_require(t,
+		    !q->expected_source || !to.found || to.found->id == n->id ||
+			    ns_file_id(to.found) != ns_file_id(n),
+		    -EMLINK);
 	if (S_ISDIR(n->mode))
 		delegation_check_below(t, n);
 	if (S_ISDIR(n->mode) && n->parent != to.dir->id)
