@@ -74,8 +74,8 @@ static struct schedule *state_of(struct node_dataset *d, const struct snapshot_p
 	for (size_t i = 0; all->items && !s && i < SNAPSHOT_POLICIES_MAX; i++) {
 		if (all->items[i].policy && has_schedule(d->set->spec, all->items[i].policy->name))
 			continue;
+		all->items[i] = (struct schedule){0};
 		s = &all->items[i];
-		*s = (struct schedule){0};
 	}
 	if (s && s->policy != policy && !s->is_running) {
 		s->policy = policy;

@@ -10,13 +10,15 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cache-node/datasets/writable.h"
 #include "cache-node/job/copy_origin.h"
 #include "cache-node/tree/change.h"
 #include "cache-node/tree/claim.h"
 #include "common/base/mem.h"
 
-#define COMMIT_FILES_MAX  100000u
-#define REQUESTS_PER_COPY 8u /* of a small stored file, where a conditional copy needs a multipart upload */
+#define COMMIT_FILES_MAX    100000u
+#define REQUESTS_PER_UPLOAD 2u
+#define REQUESTS_PER_COPY   8u /* of a small stored file, where a conditional copy needs a multipart upload */
 
 /* One entry that is being copied, or a commit file that waits. */
 struct step {
@@ -33,6 +35,7 @@ struct copy_job {
 	struct copy_target target;
 	enum pass pass;
 	bool has_late_files;
+	bool has_store;             /* the target */
 	struct step **commit_files; /* owned, as each is until it is started */
 	size_t commit_count;
 	struct err *err;
@@ -212,6 +215,8 @@ static int count_entry(void *job, const struct copy_item *item)
 		q->counts.planned_in_store++;
 		q->counts.planned_bytes_in_store += item->size;
 		q->counts.planned_requests += REQUESTS_PER_COPY;
+	} else if (j->has_store && item->type == VFS_FILE) {
+		q->counts.planned_requests += REQUESTS_PER_UPLOAD + item->size / SOURCE_PART_BYTES;
 	}
 	return is_commit_file(j, item) ? note_commit_file(j, item) : 0;
 }
@@ -314,6 +319,7 @@ static int copy_all(struct copy_job *j, struct node_dataset *target)
 	const Larder__V1__CopySpec *spec = q->spec->copy;
 	int r = tree_open(q->volumes, target, 0, 0, &j->target.tree, j->err);
 
+	j->has_store = node_dataset_current_spec(target, NULL)->source_count != 0;
 	if (!r && !tree_is_writable(j->target.tree))
 		r = err_set(j->err, -EROFS, "%s is read-only; copy to a Dataset that has spec.write",
 			    node_dataset_name(target));

@@ -286,7 +286,7 @@ static int see(void *securing, const struct tree_attr *a)
 	int r = file_queue_poll(s->config.queue, s->err);
 	int found = r ? r : capture_see(s->capture, path, a->e.type == VFS_DIR, tree_fingerprint(a), &e);
 
-	r = found < 0 ? found : found & CAPTURE_CHANGED ? take_version(s, a, path, e) : 0;
+	r = found < 0 ? found : e && found & CAPTURE_CHANGED ? take_version(s, a, path, e) : 0;
 	return r ? r : found & CAPTURE_DESCEND ? TREE_DESCEND : 0;
 }
 

@@ -14,6 +14,8 @@ static int list(struct file_queue *q, struct err *err)
 
 		if ((r = snapshot_store_open(q, p, &s, err)) == 0)
 			r = snapshot_store_list(s, q->request.spec->snapshot->name, &all, err);
+		if (r && r != -ECANCELED)
+			(void)err_wrap(err, r, "policy %s", p->name);
 	}
 	if (r || !(q->snapshots = mem_calloc(all.count + 1, sizeof(Larder__V1__SnapshotInfo *))))
 		return r ? r : err_set(err, -ENOMEM, "out of memory");

@@ -116,9 +116,29 @@ static int read_file(void *reading, struct tree_draft *draft, struct err *err)
 		       err);
 }
 
+static int checksum_file(void *reading, uint32_t *ret, struct err *err)
+{
+	const struct reading *g = reading;
+	const struct snapshot_origin *o = g->origin;
+	const struct snapshot_entry *e = g->entry;
+	char key[SNAPSHOT_KEY_BYTES];
+	const struct source_original object = {.key = key, .size = e->size, .validator = e->validator};
+
+	*ret = e->checksum;
+	if (e->fields & SNAPSHOT_CHECKSUM)
+		return 0;
+	(void)snprintf(key, sizeof key, "%s%s", e->is_version ? "" : o->directory, e->key);
+	int r = snapshot_download(o->index.queue,
+				  e->is_version ? o->versions : o->store->destination.writer.source, &object,
+				  NULL, ret, err);
+	return explain(g, key, r, err);
+}
+
 static int restore(struct index_origin *o, struct entry_restore *q, enum copy_method *ret, struct err *err)
 {
 	q->fill = read_file;
+	q->checksum = checksum_file;
+	q->cancel = o->queue->request.cancel;
 	q->ctx = &(struct reading){CONTAINER_OF(o, struct snapshot_origin, index), q->entry};
 	return tree_restore_entry(q, ret, err);
 }

@@ -153,7 +153,7 @@ static int see(struct world *w, int n)
 
 static int walk(void *world)
 {
-	bool descends[NODES];
+	bool descends[NODES] = {false};
 
 	for (int n = 0; n < NODES; n++)
 		descends[n] = (!n || descends[parent_of(n)]) && see(world, n) & CAPTURE_DESCEND;

@@ -209,9 +209,8 @@ static int put_document(const struct destination *d, const char *key, const stru
 	if (body.size > INDEX_BYTES_MAX)
 		return err_set(err, -EFBIG,
 			       "the index would have over 4 GiB; take snapshots of smaller directories");
-	int r = source_put(&d->writer, key, &body,
-			   entries ? &(struct source_condition){.kind = SOURCE_IF_ABSENT} : NULL, &attributes,
-			   &stored, err);
+	const struct source_condition if_absent = {.kind = SOURCE_IF_ABSENT};
+	int r = source_put(&d->writer, key, &body, entries ? &if_absent : NULL, &attributes, &stored, err);
 	*ret = (struct stored_record){stored.size, stored.validator};
 	return r;
 }

@@ -248,7 +248,7 @@ static void take_text(struct line_reader *r, const char *name, char *ret, size_t
 static uint64_t take_number(struct line_reader *r, const char *name, uint64_t max)
 {
 	const cJSON *n = json_member(r->object, name);
-	bool is_valid = cJSON_IsNumber(n) && n->valuedouble >= 0 && n->valuedouble <= (double)max;
+	bool is_valid = n && cJSON_IsNumber(n) && n->valuedouble >= 0 && n->valuedouble <= (double)max;
 	uint64_t value = is_valid ? (uint64_t)n->valuedouble : 0;
 
 	require(r, name, !n || (is_valid && !((double)value < n->valuedouble)));

@@ -4,6 +4,7 @@
 
 #include "cache-node/tree/backend.h"
 #include "cache-node/write/direct.h"
+#include "common/base/mem.h"
 #include "common/message.h"
 
 static int differs(const char *path, struct err *err)
@@ -48,6 +49,42 @@ static int compare_existing(struct file_tree *t, const char *path, const struct 
 	return r;
 }
 
+static int checksum_of(const struct entry_restore *q, const struct tree_attr *a, uint32_t *ret,
+		       struct err *err)
+{
+	CLEANUP(mem_free) void *buffer = mem_alloc(MIN(a->e.size, (uint64_t)VFS_READ_MAX));
+	struct tree_file file = {0};
+	int r = buffer ? tree_file_open(q->tree, a, TREE_EXACT, &file, err) : -ENOMEM;
+
+	*ret = 0;
+	for (uint64_t at = 0; !r && at < a->e.size; at += VFS_READ_MAX) {
+		uint32_t len = (uint32_t)MIN(a->e.size - at, (uint64_t)VFS_READ_MAX);
+
+		r = cancel_is_requested(q->cancel) ? -ECANCELED
+						   : tree_file_read(&file, at, buffer, &len, err);
+		*ret = r ? 0 : crc32c(*ret, buffer, len);
+	}
+	tree_file_close(&file);
+	return r;
+}
+
+/* For a name that exists with another time, as an object has in a new cluster. Returns 0 if it has the content of q->entry. */
+static int compare_content(const struct entry_restore *q, struct err *err)
+{
+	struct tree_entry found = {0};
+	uint32_t has = 0, wanted = 0;
+	int r = q->checksum && S_ISREG(q->entry->mode) && q->entry->size
+			? tree_stat(q->tree, q->path, &found, err)
+			: -EEXIST;
+
+	if (!r && (found.a.e.type != VFS_FILE || found.a.e.size != q->entry->size))
+		r = -EEXIST;
+	if (!r && (r = checksum_of(q, &found.a, &has, err)) == 0)
+		r = q->checksum(q->ctx, &wanted, err);
+	tree_entry_done(&found);
+	return r == -EEXIST || (!r && has != wanted) ? differs(q->path, err) : r;
+}
+
 static int set_times(struct volume *v, uint64_t inode, const struct snapshot_entry *e)
 {
 	NsInode attributes = attributes_of(e);
@@ -61,11 +98,12 @@ static int set_xattrs(struct volume *v, uint64_t inode, const struct snapshot_en
 {
 	int r = 0;
 
-	for (const struct snapshot_xattr *x = e->xattrs; !r && x && x < e->xattrs + e->xattr_count; x++)
-		r = volume_set_xattr(v, NULL, inode,
-				     &(NsXattr){NS_INIT(xattr), .name = ns_text(x->name),
-						.value = {x->len, (uint8_t *)ns_text(x->value)}},
-				     0);
+	for (size_t i = 0; !r && i < e->xattr_count; i++) {
+		NsXattr x = {NS_INIT(xattr), .name = ns_text(e->xattrs[i].name)};
+
+		x.value = (ProtobufCBinaryData){e->xattrs[i].len, (uint8_t *)ns_text(e->xattrs[i].value)};
+		r = volume_set_xattr(v, NULL, inode, &x, 0);
+	}
 	return r;
 }
 
@@ -136,7 +174,7 @@ int tree_restore_entry(const struct entry_restore *q, enum copy_method *ret, str
 
 	*ret = COPY_EXISTED;
 	if (r != -ENOENT)
-		return r;
+		return r == -EEXIST ? compare_content(q, err) : r;
 	*ret = COPY_NO_CONTENT;
 	r = !S_ISREG(q->entry->mode) ? create_node(q) : q->first_link ? create_link(q) : -EXDEV;
 	if (r == -EXDEV && S_ISREG(q->entry->mode))

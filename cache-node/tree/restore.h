@@ -19,10 +19,13 @@ struct entry_restore {
 	const char *first_link; /* the path at which another name of the file was restored; may be NULL */
 	/* Writes the content of a regular file. Returns 0, 1 if it has shared staged data, or -errno with a message. */
 	int (*fill)(void *ctx, struct tree_draft *draft, struct err *err);
+	/* Gives the CRC-32C of that content; may be NULL. */
+	int (*checksum)(void *ctx, uint32_t *ret, struct err *err);
 	void *ctx;
+	struct cancel_token *cancel; /* may be NULL */
 };
 
-/* A file counts as restored already if it has the same size and modification time. */
+/* A file counts as restored already if it has the same size, and the same modification time or checksum. */
 MUST_CHECK int tree_restore_entry(const struct entry_restore *q, enum copy_method *ret, struct err *err);
 
 /* Gives a directory its times, once its entries exist. */

@@ -24,8 +24,9 @@ static int read_copy_operand(struct common_options *o, const char *operand, stru
 	char relative[PATH_MAX];
 	struct err err = {0};
 
-	/* Inside a mount, a word without a colon is a path, also if nothing has that name yet. */
-	if (*operand && !strchr("/.", *operand) && !strchr(operand, ':') && operand_instance_of(".") &&
+	/* Inside a mount, or if it leads into one, a word without a colon is a path, also if nothing has that name yet. */
+	if (*operand && !strchr("/.", *operand) && !strchr(operand, ':') &&
+	    (operand_instance_of(".") || (strchr(operand, '/') && operand_instance_of(operand))) &&
 	    snprintf(relative, sizeof relative, "./%s", operand) < (int)sizeof relative)
 		operand = relative;
 	ret->names_directory = *operand && operand[strlen(operand) - 1] == '/';

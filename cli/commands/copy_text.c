@@ -41,8 +41,9 @@ void copy_print_plan(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgr
 		(void)fprintf(stderr, "; the store copies %s (%s)",
 			      human_count(p->copy->planned_in_store, count), size);
 	if (p->copy->planned_requests)
-		(void)fprintf(stderr, ", in roughly %s requests",
-			      human_count(p->copy->planned_requests, count));
+		(void)fprintf(stderr, ", in roughly %s request%s",
+			      human_count(p->copy->planned_requests, count),
+			      p->copy->planned_requests == 1 ? "" : "s");
 	(void)fputc('\n', stderr);
 }
 
@@ -56,9 +57,10 @@ static void print_methods(const Larder__V1__JobSpec *spec, const Larder__V1__Cop
 		     {c->through_node, "copied through this node"},
 		     {c->versions, "recorded by version id"},
 		     {c->reused, "copied from an earlier snapshot"},
-		     {c->links,
-		      spec->snapshot || spec->copy->consistent ? "links or special files" : "symbolic links"},
-		     {c->existing, "already there with the same size, and not compared"}};
+		     {c->links, "without content, such as symbolic links"},
+		     {c->existing, spec->snapshot || spec->copy->at_ns
+					   ? "already there"
+					   : "already there with the same size, and not compared"}};
 	char count[HUMAN_COUNT_MAX];
 	const char *separator = ":";
 
@@ -79,10 +81,6 @@ static void print_notes(const Larder__V1__JobSpec *spec, const Larder__V1__JobPr
 			stderr,
 			"larder: note: skipped %s checkpoint directories, whose upload had not ended at that time",
 			human_count(p->copy->skipped_directories, count));
-	if (spec->copy && (spec->snapshot || spec->copy->at_ns) && p->copy->existing)
-		term_line(
-			stderr,
-			"larder: note: no file was replaced; to get one that was overwritten, restore to another path");
 	if (!spec->copy && p->n_snapshots && p->snapshots[0]->expiry_days)
 		term_line(
 			stderr,

@@ -136,6 +136,8 @@ static int watch(struct rpc_stream *s, struct job_watch *w)
 	if (r || !last) {
 		progress_line_clear(&w->line);
 		status = command_fail(EXIT_FAILED, &err, r ? r : -EPROTO);
+		if (r == -ERR_UNREACHABLE && w->has_shown_plan)
+			term_line(stderr, "larder: run the command again to do the rest");
 	} else if (w->may_repeat && met_only_replaced_objects((const void *)last)) {
 		status = JOB_REPEAT;
 	} else {

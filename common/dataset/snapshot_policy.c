@@ -176,6 +176,9 @@ int dataset_complete_snapshots(struct dataset *d, struct err *err)
 				"spec.sources[%zu].snapshot needs a read-only Dataset in the sync mode Snapshot, without "
 				"events, on a store that can be a destination",
 				i);
+	/* An index has them at no cost, and a private file must not become public through its backup. */
+	for (size_t i = 0; i < d->source_count; i++)
+		d->access.stored_modes |= d->sources[i].snapshot && !d->access.skips_links;
 	for (size_t i = 0; !r && i < d->snapshot_count; i++)
 		r = complete_policy(d, i, err);
 	return r;

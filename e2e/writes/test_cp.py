@@ -200,7 +200,8 @@ def test_a_new_name_in_the_working_directory_is_a_path(origin, instance):
     (root / "sub/deep").mkdir()
     for target in "g.txt", "deep/x", "data":
         instance.cli("cp", "f", target, cwd=root / "sub", check=0)
-    assert {str(path.relative_to(root)) for path in root.rglob("*") if path.is_file()} == {"sub/f", "sub/g.txt", "sub/deep/x", "sub/data"}
+    instance.cli("cp", f"{root.name}/sub/f", f"{root.name}/sub/h", cwd=root.parent, check=0)
+    assert set(files_of(root)) == {"sub/f", "sub/g.txt", "sub/deep/x", "sub/data", "sub/h"}
 
 
 @pytest.mark.heavy

@@ -107,6 +107,21 @@ def test_a_restore_replaces_nothing_and_can_take_one_path(origin, instance):
     assert 'has no "missing"' in snapshot(instance, "restore", "data", "first", "--path", "missing", check=1).stderr
 
 
+def test_an_existing_file_with_another_time_is_compared(origin, instance):
+    for name in "same", "other":
+        origin.put(f"a/{name}", b"stored")
+    root = instance.start(document(origin, "WriteBack")).mount
+    with open(root / "a/staged", "wb", buffering=0) as f:
+        f.write(LARGE)
+        os.fsync(f.fileno())
+        snapshot(instance, "create", "data:/a", "first")
+    (root / "a/other").write_bytes(b"edited")
+    for name in "same", "staged":
+        os.utime(root / "a" / name, (1, 1))
+    done = snapshot(instance, "restore", "data", "first", check=3)
+    assert done.stderr.count("exists and differs") == 1 and "/a/other exists" in done.stderr and "2 already there" in done.stdout
+
+
 def test_a_link_in_the_target_is_not_followed(origin, instance):
     root = instance.start(document(origin)).mount
     make_tree(root / "a")
@@ -140,6 +155,7 @@ def test_a_snapshot_can_be_mounted(origin, instance):
     snapshot(instance, "create", "data:/a", "first")
     root = restart_empty(instance, dataset(sources=[{**s3(origin.endpoint, "backups"), "snapshot": "first"}]))
     assert describe(root, is_exact=False) == original
+    assert [(root / path).stat().st_mode & 0o777 for path in ("private", "private/key")] == [0o700, 0o600]
     instance.down()
     wrong = instance.try_up(dataset("other", sources=[{**s3(origin.endpoint, "backups"), "snapshot": "second"}]))
     assert wrong.returncode and "second" in wrong.stderr

@@ -283,8 +283,8 @@ static int copy(struct write_job *job, const struct source_original *from)
 
 	for (int i = 0; i < REWRITES_MAX && (i == 0 || *json_text(reply, "rewriteToken")); i++) {
 		WEB_CALL_CLEANUP struct web_call call = {.method = "POST", .slow = true};
-		add_path(&call, from->source ? &(struct source_writer){.source = from->source} : job->writer,
-			 "/storage/v1", from->key);
+		const struct source_writer other = {.source = from->source};
+		add_path(&call, from->source ? &other : job->writer, "/storage/v1", from->key);
 		add_path(&call, job->writer, "/rewriteTo", job->key);
 		add_generation(&call, "sourceGeneration", &from->validator);
 		if (reply)

@@ -68,7 +68,7 @@ int source_each_version(const struct source_writer *w, const char *prefix,
 		return write_fail(&job, rc, NULL);
 	s3_list_take_history(parser);
 	for (unsigned empty_pages = 0;;) {
-		struct s3_list_page page;
+		struct s3_list_page page = {0};
 
 		if ((rc = read_page(&job, token, parser, &page)) != 0)
 			return rc;

@@ -355,8 +355,9 @@ static int check_range(const struct response *r, const struct response_expected 
 
 struct validator s3_version_validator(const char *id, size_t len)
 {
-	return len == 4 && memcmp(id, "null", 4) == 0 ? (struct validator){0}
-						      : s3_any_version_validator(id, len);
+	if (len == 4 && memcmp(id, "null", 4) == 0)
+		return (struct validator){0};
+	return s3_any_version_validator(id, len);
 }
 
 struct validator s3_any_version_validator(const char *id, size_t len)
