@@ -81,8 +81,7 @@ def writer_beside(ctx: Context) -> Figure:
     """The writer is in WriteThrough, so it needs the same store as the snapshot."""
     pairs = []
     with writes.directory(ctx) as root, concurrent.futures.ThreadPoolExecutor(1) as pool:
-        for bucket in BUCKET, "backups":
-            (root / bucket).mkdir()
+        (root / "backups").mkdir()
         store = programs.Origin(ctx, {}, rate=CAP, root=root)
         try:
             with with_scratch(ctx, store, "backups", "  write: {mode: WriteThrough}\n") as larder:
@@ -107,8 +106,7 @@ def writer_beside(ctx: Context) -> Figure:
 def cost_of_files(ctx: Context, count: int) -> tuple[float, float]:
     """Returns the seconds of a snapshot of so many small files, and the worker's peak anonymous MiB meanwhile."""
     with writes.directory(ctx) as root, concurrent.futures.ThreadPoolExecutor(1) as pool:
-        for bucket in BUCKET, "backups":
-            (root / bucket).mkdir()
+        (root / "backups").mkdir()
         store = programs.Origin(ctx, {}, root=root)
         try:
             with with_scratch(ctx, store, "backups") as larder:

@@ -281,7 +281,7 @@ int queue_receive(const struct queue *q, struct queue_messages *into, struct err
 		op.writer.timeout_ns = PULL_TIMEOUT_NS;
 	bool has_backlog = before >= op.service->received_max && q->kind != SOURCE_GCS;
 	int r = web_batch_run(&op.job, &(struct web_batch){has_backlog ? PARALLEL : 1, prepare_receive,
-							   take_received, &op});
+							   take_received, &op, false});
 	op.writer.timeout_ns = TIMEOUT_NS;
 	op.prepare = op.service->hide;
 	if (!r && op.prepare && into->count > before)

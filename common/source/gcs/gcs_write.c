@@ -508,9 +508,9 @@ static int complete(struct write_job *job, struct source_upload *u, uint32_t cou
 	for (uint32_t level = 0; r.count + u->has_copies > COMPOSE_MAX; level++) {
 		uint32_t next = (r.count + COMPOSE_MAX - 1) / COMPOSE_MAX;
 		u->composed = count;
-		int rc = level < u->levels
-				 ? 0
-				 : web_batch_run(job, &(struct web_batch){next, prepare_compose, NULL, &r});
+		int rc = level < u->levels ? 0
+					   : web_batch_run(job, &(struct web_batch){next, prepare_compose,
+										    NULL, &r, false});
 		if (rc)
 			return rc;
 		u->levels = MAX(u->levels, level + 1);

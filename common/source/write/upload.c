@@ -224,8 +224,10 @@ static void *sender_main(void *arg)
 
 	(void)pthread_setname_np(pthread_self(), "upload-parts");
 	TRACE_SCOPE(s->trace);
-	s->rc = web_batch_join(&s->job, &(struct web_batch){s->run.count, prepare_part, part_sent, &s->run},
-			       s->progress);
+	s->rc = web_batch_join(
+		&s->job,
+		&(struct web_batch){s->run.count, prepare_part, part_sent, &s->run, s->run.body != NULL},
+		s->progress);
 	senders_running--;
 	return NULL;
 }
@@ -254,8 +256,9 @@ static int run_calls(struct part_run *run, uint32_t calls)
 
 	while (senders && count < wanted && sender_start(&senders[count], run, calls, &progress))
 		count++;
-	int rc =
-		web_batch_join(run->job, &(struct web_batch){calls, prepare_part, part_sent, run}, &progress);
+	int rc = web_batch_join(run->job,
+				&(struct web_batch){calls, prepare_part, part_sent, run, run->body != NULL},
+				&progress);
 	for (uint32_t i = 0; i < count; i++) {
 		(void)pthread_join(senders[i].thread, NULL);
 		if (senders[i].rc)

@@ -1,3 +1,4 @@
+#include "common/source/links.h"
 #include "common/source/write/web_call.h"
 
 #include <ctype.h>
@@ -20,7 +21,8 @@ enum {
 	SLOW_FACTOR = 10
 };
 /* A batch runs several calls only while the process has few, which bounds the memory of all rings. */
-#define PROCESS_CALLS upload_scale(6, 48, 384)
+#define PROCESS_CALLS     upload_scale(6, 48, 384)
+#define BACKGROUND_WINDOW 2u
 /* Each batch may run so many, and more while all batches of the source stay within its window. */
 enum { BATCH_SLOTS = 8 };
 #define WINDOW_FIRST   upload_scale(2, BATCH_SLOTS, 64)
@@ -544,6 +546,12 @@ struct lane {
 	int64_t began_ns;
 };
 
+/* A part that has begun cannot give way to other writers, so such a source begins only as many as raise its rate. */
+static bool is_background(const struct web_source *s)
+{
+	return s->base.primary->party == SHARE_BACKGROUND;
+}
+
 uint32_t source_part_window(struct source *source)
 {
 	struct web_source *s = web_source_cast(source);
@@ -552,8 +560,9 @@ uint32_t source_part_window(struct source *source)
 		return BATCH_SLOTS;
 	LOCK_GUARD(&source->lock);
 	if (!s->parts.size)
-		s->parts = (struct upload_window){
-			.size = WINDOW_FIRST, .least = BATCH_SLOTS, .most = WINDOW_MAX};
+		s->parts = (struct upload_window){.size = is_background(s) ? BACKGROUND_WINDOW : WINDOW_FIRST,
+						  .least = is_background(s) ? BACKGROUND_WINDOW : BATCH_SLOTS,
+						  .most = WINDOW_MAX};
 	return s->parts.size;
 }
 
@@ -581,11 +590,13 @@ static void lane_ended(struct web_source *s, const struct lane *l)
 }
 
 /* Whether a thread that runs @own calls of a batch may start another. */
-static bool has_room(struct web_source *s, const struct web_batch_progress *shared, uint32_t own,
-		     uint32_t process_calls)
+static bool has_room(struct web_source *s, const struct web_batch *batch,
+		     const struct web_batch_progress *shared, uint32_t own, uint32_t process_calls)
 {
 	uint32_t window = source_part_window(&s->base);
 
+	if (batch->sends_data && is_background(s))
+		return s->batch_calls < window && (!own || calls_running < process_calls);
 	return !own ||
 	       (calls_running < process_calls && (shared->running < BATCH_SLOTS || s->batch_calls < window));
 }
@@ -619,14 +630,14 @@ int web_batch_join(const struct write_job *job, const struct web_batch *batch,
 			idle = l->slot.waiter ? idle : l;
 		}
 		bool starts = idle && rc == 0 && shared->next < batch->count &&
-			      has_room(s, shared, running, process_calls) &&
+			      has_room(s, batch, shared, running, process_calls) &&
 			      (idle->index = shared->next++) < batch->count;
 		if (starts && (rc = lane_start(job, batch, idle, &waiter)) == 0) {
 			running++;
 			shared->running++;
 		}
 		failed_first |= rc && !atomic_exchange(&shared->has_failed, true);
-		if (!starts && running)
+		if (!starts && (running || (rc == 0 && shared->next < batch->count)))
 			waiter_wait(&waiter);
 	}
 	waiter_done(&waiter);

@@ -84,6 +84,7 @@ struct web_batch {
 	int (*prepare)(void *ctx, uint32_t index, struct web_call *call);
 	int (*succeeded)(void *ctx, uint32_t index, struct web_call *call); /* may be NULL */
 	void *ctx;
+	bool sends_data; /* its calls have large bodies */
 };
 
 /* The first failure cancels the other calls, and is returned. */
