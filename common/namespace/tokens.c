@@ -23,12 +23,6 @@ bool token_begin(struct txn *t)
 	return true;
 }
 
-void token_require(struct txn *t)
-{
-	txn_require(t, !t->q->token || txn_get(t, key_id(t, TABLE_CLIENT, t->q->token), NS_TYPE(client)),
-		    -ECANCELED);
-}
-
 /* The lease on a replaced file is left out, because it belongs to the first sender. */
 void token_end(struct txn *t)
 {

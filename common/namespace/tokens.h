@@ -9,9 +9,6 @@
 /* Before a mutation. Returns true if it has answered a repetition. */
 bool token_begin(struct txn *t);
 
-/* Fails a query with -ECANCELED if it has a token whose rename was undone. */
-void token_require(struct txn *t);
-
 /* After a mutation that has succeeded. */
 void token_end(struct txn *t);
 
