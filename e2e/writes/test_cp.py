@@ -184,7 +184,8 @@ def test_mistakes_are_named_and_create_nothing(origin, instance):
                            (("data:/file", "data:/a/../b"), ".."), (("data:/file", "data:/file/b"), "file"),
                            (("-r", "data:/a", "data:/x/b"), "11.0 GiB, whose storage and requests may be billed; add --yes"),
                            (("-r", "--consistent", "data:/empty", "data:/a"), "remove /a, or"),
-                           (("-r", "data:/link/", "data:/b"), "link is not followed"), (("data:/file",), "needs DATASET:/FROM DATASET:/TO")]:
+                           (("-r", "data:/link/", "data:/b"), "link is not followed"),
+                           (("data:/file",), "needs DATASET:/FROM DATASET:/TO")]:
         done = cp(instance, *words, check=None)
         assert done.returncode in (1, 2) and message in done.stderr, (words, done.stderr)
     assert sorted(instance.mount.rglob("*")) == before
