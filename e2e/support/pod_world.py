@@ -19,7 +19,7 @@ from test_cluster import write
 class PodWorld(ByHand):
     """Datasets come from files. The namespaces vision and other have the service accounts one and two."""
 
-    def __init__(self, folder: pathlib.Path, api: Any, stack: contextlib.ExitStack) -> None:
+    def __init__(self, folder: pathlib.Path, api: Any, stack: contextlib.ExitStack, *node_options: object) -> None:
         super().__init__(folder, api, stack, Kubernetes(folder))
         self.numbers = itertools.count()
         for namespace, accounts in ("larder", ["master"]), ("vision", ["one", "two"]), ("other", ["one", "two"]):
@@ -34,7 +34,7 @@ class PodWorld(ByHand):
                    self.group.authority.identity("operator", "o"))
         self.s3_keys, self.s3_port = folder / "keys", free_port()
         self.s3_keys.touch()
-        self.start_node("--s3", f"127.0.0.1:{self.s3_port}", "--s3-keys", self.s3_keys)
+        self.start_node("--s3", f"127.0.0.1:{self.s3_port}", "--s3-keys", self.s3_keys, *node_options)
         subprocess.run([sys.executable, "-m", "grpc_tools.protoc", f"-I{ROOT}/api/csi/v1", f"--python_out={folder}", "csi.proto"],
                        check=True)
         self.csi = runpy.run_path(str(folder / "csi_pb2.py"))
@@ -101,6 +101,6 @@ class Pod:
 
 
 @contextlib.contextmanager
-def pod_world(api: Any) -> Iterator[PodWorld]:
+def pod_world(api: Any, *node_options: object) -> Iterator[PodWorld]:
     with own_folder() as folder, contextlib.ExitStack() as stack:
-        yield PodWorld(folder, api, stack)
+        yield PodWorld(folder, api, stack, *node_options)
