@@ -167,7 +167,7 @@ static void execute(struct txn *t)
 		t->replayed = true;
 		return;
 	}
-	if (t->kv && token_begin(t)) {
+	if (token_begin(t)) {
 		t->replayed = true;
 		return;
 	}

@@ -7,7 +7,9 @@
 
 bool token_begin(struct txn *t)
 {
-	if (!t->q->token)
+	if (t->q->token && t->q->op == NS_OP(PROGRESS))
+		txn_require(t, txn_get(t, key_id(t, TABLE_CLIENT, t->q->token), NS_TYPE(client)), -ECANCELED);
+	if (!t->q->token || !t->kv || t->q->op == NS_OP(PROGRESS))
 		return false;
 	if (t->q->op == NS_OP(UNDO)) {
 		txn_delete(t, key_id(t, TABLE_CLIENT, t->q->token));

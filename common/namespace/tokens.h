@@ -6,7 +6,7 @@
 
 #include "common/namespace/txn.h"
 
-/* Before a mutation. Returns true if it has answered a repetition. */
+/* Before a request. Returns true if it has answered a repetition. It fails a PROGRESS whose token was undone. */
 bool token_begin(struct txn *t);
 
 /* After a mutation that has succeeded. */

@@ -54,9 +54,6 @@ void ns_op_progress(struct txn *t)
 	/* The writer of a file that was replaced or deleted waits until the store reflects that. */
 	const char *path = n && (n->parent || !*t->q->path) ? inode_path(t, n) : t->q->path;
 
-	/* Undoing a rename deletes the record of its token. */
-	txn_require(t, !t->q->token || txn_get(t, key_id(t, TABLE_CLIENT, t->q->token), NS_TYPE(client)),
-		    -ECANCELED);
 	txn_require(t, !n || n->conflict_ns < t->q->time_ns, -ESTALE);
 	txn_require(t, !t->q->lease || lease_find(t, t->q->lease), -EIO);
 	if (!path || !*path)
