@@ -4,9 +4,9 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 #include "cli/commands.h"
+#include "cli/moment.h"
 #include "cli/node_client.h"
 #include "cli/output/json.h"
 #include "cli/output/terminal.h"
@@ -14,19 +14,9 @@
 #include "common/dataset/tag.h"
 #include "common/message.h"
 
-#define DATE_BYTES 32
-
-static const char *format_date(int64_t ns, char out[DATE_BYTES])
-{
-	time_t seconds = (time_t)(ns / NS_PER_S);
-	struct tm tm;
-
-	return localtime_r(&seconds, &tm) && strftime(out, DATE_BYTES, "%Y-%m-%d %H:%M:%S", &tm) ? out : "-";
-}
-
 static void print_list(const Larder__V1__TagsReply *reply)
 {
-	char created[DATE_BYTES], expires[DATE_BYTES];
+	char created[MOMENT_TEXT_BYTES], expires[MOMENT_TEXT_BYTES];
 	int width = (int)strlen("TAG");
 
 	for (size_t i = 0; i < reply->n_tags; i++)
@@ -38,8 +28,8 @@ static void print_list(const Larder__V1__TagsReply *reply)
 	for (size_t i = reply->n_tags; i-- > 0;) {
 		const Larder__V1__Tag *t = reply->tags[i];
 		term_line(stdout, "%-*s  %7llu  %s  %s%s", width, t->name, (unsigned long long)t->version,
-			  format_date(t->created_ns, created),
-			  t->expires_ns ? format_date(t->expires_ns, expires) : "never",
+			  moment_format(t->created_ns, false, created),
+			  t->expires_ns ? moment_format(t->expires_ns, false, expires) : "never",
 			  t->invalid ? "  invalid: the sources have changed" : "");
 	}
 }

@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 
 #include "cli/commands.h"
 #include "common/base/human.h"
@@ -116,13 +115,10 @@ static int ask_file_versions(struct question *q, struct rpc_client *c, struct er
 
 static void print_version(const Larder__V1__Version *v)
 {
-	char files[HUMAN_COUNT_MAX], bytes[16], date[32] = "-", mounts[24] = "";
-	time_t seconds = (time_t)(v->committed_ns / NS_PER_S);
-	struct tm tm;
+	char files[HUMAN_COUNT_MAX], bytes[16], date[MOMENT_TEXT_BYTES], mounts[24] = "";
 
 	bytes_format(v->bytes, bytes);
-	if (localtime_r(&seconds, &tm))
-		(void)strftime(date, sizeof date, "%Y-%m-%d %H:%M:%S", &tm);
+	(void)moment_format(v->committed_ns, false, date);
 	if (v->mounts)
 		(void)snprintf(mounts, sizeof mounts, ", %u %s", v->mounts,
 			       v->mounts == 1 ? "mount" : "mounts");
