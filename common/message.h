@@ -13,6 +13,12 @@
 #include "common/base/attr.h"
 #include "common/base/hash.h"
 
+/* For a string field of a message that is only read. */
+static inline char *message_text(const char *text)
+{
+	return (char *)(uintptr_t)text;
+}
+
 /* NULL is fine; returns NULL. */
 ProtobufCMessage *message_free(ProtobufCMessage *m);
 DEFINE_CLEANUP(ProtobufCMessage *, message_free)

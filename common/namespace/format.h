@@ -99,6 +99,7 @@ enum ns_behavior {
 	NS_IMPORTED_ATTRIBUTES, /* An import brings the modes of files, and directories and their times follow the store */
 	NS_SYNCHRONOUS_DELEGATIONS, /* Any directory can be delegated to a node that acknowledges only what the masters have */
 	NS_KEY_RENAMES, /* S3 clients rename keys, with conditions on the source and a token for repetitions */
+	NS_ROOM_WANTED, /* The totals say when a writer last waited for staging space */
 };
 
 /* The first format that has @behavior. */

@@ -102,6 +102,8 @@ void ns_op_flush(struct txn *t)
 		t->totals->flushed_ns = MAX(t->totals->flushed_ns, MIN(until, t->now));
 	if (!t->q->closed_only && !t->q->cursor.len)
 		t->totals->refusal_retry_ns = 0;
+	if (t->q->closed_only && txn_has(t, NS_ROOM_WANTED))
+		t->totals->room_wanted_ns = t->now;
 	/* The blobs of a spill that has just ended may not be deleted yet. */
 	t->reply.count = t->q->reclaims && t->now - t->totals->spilled_ns < policy_of(t)->replan_ns;
 	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
