@@ -215,7 +215,7 @@ static bool is_outdated(struct member *m, const struct share *s, const Larder__V
 	       !s->job->spec->n_nodes && (s->end || !current_placement(m, s));
 }
 
-/* The new builder starts a fill again, and may empty its target, so this node must not report that it is complete. */
+/* The new builder starts a fill again, which fences this node's attempt. Its failure must not end the job. */
 static bool has_moved(struct member *m, const struct share *s)
 {
 	if (s->job->spec->kind != LARDER__V1__JOB_SPEC__KIND__COPY)

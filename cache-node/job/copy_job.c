@@ -33,6 +33,8 @@ struct copy_job {
 	struct file_queue *queue;
 	struct copy_origin *origin;
 	struct copy_target target;
+	struct fill_attempt fill; /* zero unless the job fills a volume */
+	_Atomic bool is_fenced;   /* another attempt has taken over */
 	enum pass pass;
 	bool has_late_files;
 	bool has_store;             /* the target */
@@ -61,6 +63,8 @@ static int copy_item(struct copy_job *j, const struct copy_item *item, enum copy
 		: j->pass == PASS_TIMES                       ? o->set_times(o, &j->target, item, to, &err)
 							      : o->copy(o, &j->target, item, to, ret, &err);
 
+	if (r == -NS_FENCED)
+		j->is_fenced = true;
 	if (r)
 		file_queue_note_failure(j->queue, item->path, r, &err);
 	else if (item->type != VFS_DIR)
@@ -72,7 +76,9 @@ static int run_step(void *step, UNUSED struct err *err)
 {
 	struct step *s = step;
 
+	fill_set_attempt(&s->job->fill);
 	(void)copy_item(s->job, &s->item, &(enum copy_method){COPY_EXISTED});
+	fill_set_attempt(NULL);
 	(void)mem_free(s);
 	return 0;
 }
@@ -138,8 +144,8 @@ static int copy_entry(void *job, const struct copy_item *item)
 	struct copy_job *j = job;
 	int r = file_queue_poll(j->queue, j->err);
 
-	if (r)
-		return r;
+	if (r || j->is_fenced)
+		return r ? r : -NS_FENCED;
 	if (item->type == VFS_DIR && j->pass == PASS_FILES)
 		return copy_directory(j, item);
 	bool is_due = j->pass == PASS_TIMES
@@ -300,45 +306,78 @@ static bool proceeds(void *queue)
 }
 
 /* A restore continues an earlier attempt. A clone has captured another state, so it starts from nothing. */
-static int prepare_claim(struct copy_job *j, struct node_dataset *target)
+static int prepare_claim(struct copy_job *j)
 {
 	const Larder__V1__CopySpec *spec = j->queue->request.spec->copy;
 	const Larder__V1__Fill *fill = spec->fill;
-	int r = tree_make_claim(j->queue->request.volumes, target, spec->to, j->err);
+	int r = spec->consistent ? tree_empty_directory(j->target.tree, spec->to, proceeds, j->queue, j->err)
+				 : 0;
 
-	if (!r && spec->consistent)
-		r = tree_empty_directory(j->target.tree, spec->to, proceeds, j->queue, j->err);
 	return r || !fill->bytes ? r
 				 : tree_limit_claim(j->target.tree, spec->to, fill->volume, fill->bytes,
 						    fill->tenant, j->err);
 }
 
-static int copy_all(struct copy_job *j, struct node_dataset *target)
+static int copy_all(struct copy_job *j, const struct node_dataset *target)
 {
 	const struct job_request *q = &j->queue->request;
 	const Larder__V1__CopySpec *spec = q->spec->copy;
+	int r = open_origin(j);
+
+	if (!r)
+		r = choose_target(j, target == q->dataset);
+	if (!r && (spec->fill || spec->consistent))
+		r = spec->fill ? prepare_claim(j) : require_empty_target(j);
+	if (!r)
+		r = count_files(j);
+	if (!r)
+		r = tree_make_parents(j->target.tree, j->target.to, j->err);
+	if (!r)
+		r = run_pass(j, PASS_FILES);
+	if (!r && j->has_late_files)
+		r = run_pass(j, PASS_LATE_FILES);
+	if (!r)
+		r = copy_commit_files(j);
+	if (!r && j->origin->set_times && (j->target.is_new || spec->fill) &&
+	    !file_queue_has_failures(j->queue))
+		r = run_pass(j, PASS_TIMES);
+	return r;
+}
+
+/* Several nodes may run the same fill, also long after a pod has got the volume. The masters accept only the latest attempt. */
+static int fill_claim(struct copy_job *j, struct node_dataset *target)
+{
+	const struct job_request *q = &j->queue->request;
+	const Larder__V1__CopySpec *spec = q->spec->copy;
+	int r = tree_make_claim(q->volumes, target, spec->to, j->err);
+
+	if (r || (r = tree_begin_fill(j->target.tree, spec->to, &j->fill, j->err)) != 0)
+		return MIN(r, 0);
+	if (spec->consistent)
+		r = tree_make_claim(q->volumes, q->dataset, spec->from, j->err);
+	fill_set_attempt(&j->fill);
+	if (!r)
+		r = copy_all(j, target);
+	fill_set_attempt(NULL);
+	if (!r && !file_queue_has_failures(j->queue))
+		r = fill_end(&j->fill, j->err);
+	return r == -NS_FENCED || j->is_fenced
+		       ? err_set(j->err, -EBUSY, "another attempt has taken over the filling of the volume")
+		       : r;
+}
+
+static int copy_to(struct copy_job *j, struct node_dataset *target)
+{
+	const struct job_request *q = &j->queue->request;
 	int r = tree_open(q->volumes, target, 0, 0, &j->target.tree, j->err);
 
+	if (r)
+		return r;
+	if (!tree_is_writable(j->target.tree))
+		return err_set(j->err, -EROFS, "%s is read-only; copy to a Dataset that has spec.write",
+			       node_dataset_name(target));
 	j->has_store = node_dataset_current_spec(target, NULL)->source_count != 0;
-	if (!r && !tree_is_writable(j->target.tree))
-		r = err_set(j->err, -EROFS, "%s is read-only; copy to a Dataset that has spec.write",
-			    node_dataset_name(target));
-	if (!r && spec->fill && spec->consistent)
-		r = tree_make_claim(q->volumes, q->dataset, spec->from, j->err);
-	if (r || (r = open_origin(j)) != 0 || (r = choose_target(j, target == q->dataset)) != 0 ||
-	    (r = spec->fill         ? prepare_claim(j, target)
-		 : spec->consistent ? require_empty_target(j)
-				    : 0) != 0 ||
-	    (r = count_files(j)) != 0 || (r = tree_make_parents(j->target.tree, j->target.to, j->err)) != 0 ||
-	    (r = run_pass(j, PASS_FILES)) != 0)
-		return r;
-	if (j->has_late_files && (r = run_pass(j, PASS_LATE_FILES)) != 0)
-		return r;
-	r = copy_commit_files(j);
-	return !r && j->origin->set_times && (j->target.is_new || spec->fill) &&
-			       !file_queue_has_failures(j->queue)
-		       ? run_pass(j, PASS_TIMES)
-		       : r;
+	return q->spec->copy->fill ? fill_claim(j, target) : copy_all(j, target);
 }
 
 static int run(struct file_queue *queue, struct err *err)
@@ -354,7 +393,7 @@ static int run(struct file_queue *queue, struct err *err)
 			      *spec->to_dataset ? name : node_dataset_name(queue->request.dataset));
 	if (!target)
 		return err_set(err, -ENOENT, "there is no dataset %s on this node", name);
-	int r = copy_all(&j, target);
+	int r = copy_to(&j, target);
 	for (size_t i = 0; i < j.commit_count; i++)
 		(void)mem_free(j.commit_files[i]);
 	(void)mem_free(j.commit_files);

@@ -5,9 +5,14 @@
 #define CACHE_NODE_TREE_CLAIM_H
 
 #include "cache-node/tree/tree.h"
+#include "cache-node/write/fill.h"
 
 /* Creates the directory @path as that mount would, unless it exists or @d is read-only. */
 MUST_CHECK int tree_make_claim(struct volumes *volumes, struct node_dataset *d, const char *path,
+			       struct err *err);
+
+/* fill_begin() for the directory @path of a writable tree. *ret is valid while @t is open. */
+MUST_CHECK int tree_begin_fill(struct file_tree *t, const char *path, struct fill_attempt *ret,
 			       struct err *err);
 
 /* Gives the directory @path of a writable tree the limit @bytes of the CSI volume @id, and the quotas of @tenant. */

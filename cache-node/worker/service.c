@@ -24,6 +24,7 @@
 #include "cache-node/worker/task_list.h"
 #include "cache-node/write/control.h"
 #include "cache-node/write/directories.h"
+#include "cache-node/write/fill.h"
 #include "cache-node/write/orphans.h"
 #include "cache-node/write/report.h"
 #include "common/base/clock.h"
@@ -276,6 +277,10 @@ static void run_admit(struct rpc_task *t)
 	if (!r)
 		r = tagging_admit(masters_of(t), d, q, granted ? granted->tag : NULL, until_ns, &tagged,
 				  &err);
+	/* An administrator may have declared it filled while an attempt is running. */
+	if (!r && granted && granted->is_filled && node_dataset_channel(d) &&
+	    may_write(service_of(t), capability))
+		r = volumes_end_fill(service_of(t)->config.parts.volumes, d, q->filled_directory, &err);
 	struct overlay_layer layer = {.bytes = q->overlay_bytes};
 	if (!r && layer.bytes && (tagged.tag || listed_version(d)))
 		r = cache_make_overlay_room(service_of(t)->config.parts.cache, &layer, until_ns, &err);

@@ -33,7 +33,8 @@ static bool is_format_3(const NsRequest *q)
 static bool is_format_4(const NsRequest *q)
 {
 	return !q->checks_markers && !q->synchronous && !q->expected_source && !q->keeps_parent &&
-	       !q->token && !q->fingerprint && !q->prefers_base;
+	       !q->token && !q->fingerprint && !q->prefers_base && q->op != NS_OP(FILL) && !q->filler &&
+	       !q->filled_directory;
 }
 
 bool ns_format_accepts(uint32_t format, const NsRequest *q)

@@ -100,6 +100,7 @@ enum ns_behavior {
 	NS_SYNCHRONOUS_DELEGATIONS, /* Any directory can be delegated to a node that acknowledges only what the masters have */
 	NS_KEY_RENAMES, /* S3 clients rename keys, with conditions on the source and a token for repetitions */
 	NS_ROOM_WANTED, /* The totals say when a writer last waited for staging space */
+	NS_FILLS,       /* Only the latest attempt to fill a new volume can change it */
 };
 
 /* The first format that has @behavior. */

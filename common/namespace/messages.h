@@ -101,6 +101,9 @@ static inline char *ns_text(const char *text)
 	return (char *)(uintptr_t)text;
 }
 
+#define NS_FILLED UINT64_C(1) /* as Inode.filler */
+#define NS_FENCED EKEYREVOKED /* the error for an attempt that is not the Inode.filler */
+
 static inline bool ns_is_mutation(const NsRequest *q)
 {
 	return q->op >= NS_OP(CREATE);

@@ -99,6 +99,7 @@ static ns_op *const operations[] = {
 	[NS_OP(ACKNOWLEDGE)] = ns_op_acknowledge,
 	[NS_OP(DROP_COPY)] = ns_op_drop_copy,
 	[NS_OP(SET_ACCOUNTS)] = ns_op_set_accounts,
+	[NS_OP(FILL)] = ns_op_fill,
 };
 
 static void load_totals(struct txn *t)
@@ -174,6 +175,7 @@ static void execute(struct txn *t)
 	if (t->kv && !is_delegated_request(t)) {
 		policy_update(t);
 		fence_check(t);
+		fill_check(t);
 		blobs_note_contact(t);
 	}
 	operations[t->q->op](t);

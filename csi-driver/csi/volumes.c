@@ -645,6 +645,7 @@ static int publish(struct volumes *v, struct record *p, const struct volume_wish
 	q.wait_ns = READY_NS;
 	bool must_be_filled = w->terms->has_source && !p->done;
 	q.filled_volume = (char *)(uintptr_t)(must_be_filled ? w->terms->volume : ""); /* only read */
+	q.filled_directory = (char *)(uintptr_t)(must_be_filled ? w->terms->folder : "");
 	int r = ask_admit(v, &q, w->terms, &reply, err);
 	if (r)
 		return must_be_filled && r == -EBUSY ? -ERR_UNREACHABLE : r;

@@ -20,7 +20,7 @@
 
 #define REPLACEMENT_WARNING_NS (86400 * NS_PER_S)
 
-static _Atomic uint64_t request_counts[NS_OP(SET_ACCOUNTS) + 1];
+static _Atomic uint64_t request_counts[NS_OP(FILL) + 1];
 
 void volumes_count_requests(volumes_count_fn *visit, void *ctx)
 {

@@ -56,6 +56,9 @@ MUST_CHECK char *volume_replacement_warning(struct volume *v);
 /* Adds the dataset's policy to @q, and removes what the format does not have. */
 void volume_fit_request(struct volume *v, NsRequest *q);
 
+/* Makes this thread's changes to @v conditional on the Inode.filler of @directory. NULL ends that. */
+void client_set_filler(const struct volume *v, uint64_t directory, uint64_t id);
+
 /* The limit on metadata that requests carry; 0: none. */
 uint64_t client_metadata_quota(const struct volume *v);
 void client_set_metadata_quota(struct volume *v, uint64_t bytes);

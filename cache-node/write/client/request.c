@@ -77,10 +77,32 @@ static void add_patterns(const struct dataset *spec, NsRequest *q)
 	q->n_commit_directories = q->op == NS_OP(CREATE) ? spec->write.commit_directories.count : 0;
 }
 
+static _Thread_local struct filler {
+	const struct volume *volume;
+	uint64_t directory, id;
+} filler;
+
+void client_set_filler(const struct volume *v, uint64_t directory, uint64_t id)
+{
+	filler = (struct filler){v, directory, id};
+}
+
+/* A fenced attempt can still commit and release its files that have no name. */
+static bool changes_tree(const NsRequest *q)
+{
+	return q->op == NS_OP(CREATE) || q->op == NS_OP(SETATTR) || q->op == NS_OP(REMOVE) ||
+	       q->op == NS_OP(RENAME) || q->op == NS_OP(LINK) || q->op == NS_OP(XATTR) ||
+	       q->op == NS_OP(RESERVE) || q->op == NS_OP(UNDO);
+}
+
 void volume_fit_request(struct volume *v, NsRequest *q)
 {
 	const struct dataset *spec = volume_spec(v);
 
+	if (filler.volume == v && changes_tree(q)) {
+		q->filled_directory = filler.directory;
+		q->filler = filler.id;
+	}
 	q->path_max = path_max_of(spec);
 	q->stores_mtime &= ns_format_has(v->format, NS_STORED_ATTRIBUTES);
 	q->can_move = q->op == NS_OP(CLAIM) && ns_format_has(v->format, NS_STORE_MOVES) &&

@@ -319,10 +319,11 @@ NsReply *delegation_inode(struct volume *v, uint64_t id)
 	return d && d->tree && delegated_tree_has(d->tree, id) ? delegated_tree_query(d->tree, &q) : NULL;
 }
 
+/* Only the masters know whether a filler is still the current one. */
 static bool may_apply(struct delegation *d, const NsRequest *q)
 {
 	LOCK_GUARD(&d->volume->delegations->lock);
-	return owns_lease(d, q->lease) || delegated_tree_has(d->tree, q->inode);
+	return !q->filler && (owns_lease(d, q->lease) || delegated_tree_has(d->tree, q->inode));
 }
 
 static bool is_about_files(const NsRequest *q)

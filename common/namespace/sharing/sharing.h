@@ -31,6 +31,11 @@ void absence_forget_before(struct txn *t, int64_t time_ns);
 /* Fails a mutation by a mount that has lost its volume. */
 void fence_check(struct txn *t);
 
+/* ---- fills.c ---- */
+
+/* Fails a mutation by an attempt that may no longer fill its directory. */
+void fill_check(struct txn *t);
+
 /* ---- locks.c ---- */
 
 /* A locked file must not be evicted, since it may come back with another id. */
@@ -52,7 +57,7 @@ bool fence_covers(struct txn *t, uint64_t id);
 
 /* ---- operations; namespace.proto describes each ---- */
 
-ns_op ns_op_acquire, ns_op_release, ns_op_renew, ns_op_leases, ns_op_hold, ns_op_content, ns_op_commit,
-	ns_op_concat, ns_op_locate, ns_op_gone, ns_op_lock, ns_op_test_lock, ns_op_unfence;
+ns_op ns_op_fill, ns_op_acquire, ns_op_release, ns_op_renew, ns_op_leases, ns_op_hold, ns_op_content,
+	ns_op_commit, ns_op_concat, ns_op_locate, ns_op_gone, ns_op_lock, ns_op_test_lock, ns_op_unfence;
 
 #endif
