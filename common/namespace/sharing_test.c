@@ -448,6 +448,43 @@ static void rights_are_read_again_after_a_sync_or_a_restore(void **state)
 	assert_int_equal(look_up_rights()->mode, S_IFREG | 0400);
 }
 
+static uint64_t set_filler(uint64_t directory, uint64_t filler)
+{
+	return ask((NsRequest){NS_REQUEST(FILL), .inode = directory, .attributes = INODE(.filler = filler)})
+		->inode->filler;
+}
+
+static int change_as_filler(NsRequest q, uint64_t directory, uint64_t filler)
+{
+	q.inode = q.filled_directory = directory;
+	q.filler = filler;
+	return ask(q)->error;
+}
+
+static void only_the_latest_attempt_fills_a_directory_and_none_after_the_end(void **state)
+{
+	const NsRequest create = {NS_REQUEST(CREATE), .inode = NS_ROOT, .path = ns_text("d"),
+				  .attributes = INODE(.mode = S_IFDIR)};
+	const NsRequest remove = {NS_REQUEST(REMOVE), .path = ns_text("d"), .directory = true};
+	const NsRequest end = {NS_REQUEST(FILL), .attributes = INODE(.filler = NS_FILLED)};
+	const uint64_t directories[] = {ask(create)->inode->id, NS_ROOT};
+
+	for (const uint64_t *d = directories; d < directories + LENGTH(directories); d++) {
+		uint64_t first = 10, second = 11, late = 12;
+
+		assert_int_equal(set_filler(*d, first), first);
+		assert_int_equal(change_as_filler(create, *d, first), *d == NS_ROOT ? EEXIST : 0);
+		assert_int_equal(set_filler(*d, second), second);
+		assert_int_equal(change_as_filler(remove, *d, first), NS_FENCED);
+		assert_int_equal(change_as_filler(end, *d, first), NS_FENCED);
+		assert_int_equal(change_as_filler(end, *d, second), 0);
+		assert_int_equal(set_filler(*d, late), NS_FILLED);
+		for (uint64_t attempt = first; attempt <= late; attempt++)
+			assert_int_equal(change_as_filler(remove, *d, attempt), NS_FENCED);
+		assert_int_equal(change_as_filler(remove, *d, 0), 0);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -461,6 +498,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(the_reply_leases_all_renewed_listings, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(rights_are_read_again_after_a_sync_or_a_restore, set_up,
 						tear_down),
+		cmocka_unit_test_setup_teardown(
+			only_the_latest_attempt_fills_a_directory_and_none_after_the_end, set_up, tear_down),
 		cmocka_unit_test(a_key_set_agrees_with_an_array),
 		cmocka_unit_test_setup_teardown(a_quota_stops_one_dataset_until_it_deletes_something, set_up,
 						tear_down),

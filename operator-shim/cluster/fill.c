@@ -9,9 +9,8 @@
 #include "api/volume.h"
 #include "common/base/quantity.h"
 #include "common/kube/fill.h"
+#include "common/message.h"
 #include "operator-shim/cluster/internal.h"
-
-#define TEXT(text) ((char *)(uintptr_t)(text)) /* of a request, which is only read */
 
 #define RETRY_FIRST_NS (10 * NS_PER_S)
 #define RETRY_LAST_NS  (3600 * NS_PER_S)
@@ -69,15 +68,15 @@ static int start_job(struct fill *f, struct err *err)
 		return 0;
 	if (number_parse(json_text(volume, "csi.volumeAttributes." VOLUME_SIZE), INT64_MAX, &fill.bytes) != 0)
 		fill.bytes = 0;
-	fill.volume = TEXT(json_text(volume, "csi.volumeHandle"));
-	fill.tenant = TEXT(json_text(volume, "claimRef.namespace"));
+	fill.volume = message_text(json_text(volume, "csi.volumeHandle"));
+	fill.tenant = message_text(json_text(volume, "claimRef.namespace"));
 	snapshot.name = f->source.snapshot.name;
 	snapshot.policy = f->source.snapshot.policy;
 	snapshot.scope = f->source.snapshot.scope;
-	copy.from = TEXT(f->source.directory ? f->source.directory : "");
+	copy.from = message_text(f->source.directory ? f->source.directory : "");
 	copy.to_namespace = to.namespace_;
 	copy.to_dataset = to.name;
-	copy.to = TEXT(json_text(volume, "csi.volumeAttributes." VOLUME_SUB_PATH));
+	copy.to = message_text(json_text(volume, "csi.volumeAttributes." VOLUME_SUB_PATH));
 	copy.recursive = copy.confirmed = true;
 	copy.fill = &fill;
 	copy.consistent = f->source.directory != NULL;
