@@ -1,6 +1,7 @@
 #include "csi-driver/csi/snapshots.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -15,13 +16,14 @@
 #include "common/base/text.h"
 #include "common/message.h"
 
-#define TEXT(text) ((char *)(uintptr_t)(text)) /* of a request, which is only read */
-
 #define OF_CSI          "csi.storage.k8s.io/"
+#define ABANDONED       "the snapshot was deleted before its capture"
 #define CAPTURES_MAX    64
 #define DIRECTORIES_MAX 64
-#define CAPTURE_NS      (300 * NS_PER_S) /* from the creation of the VolumeSnapshotContent */
-#define UPLOAD_WAIT_NS  (3 * NS_PER_S)   /* that a call waits for a captured snapshot to become ready */
+#define CAPTURE_WAIT_NS (300 * NS_PER_S) /* that a call waits for the capture, which goes on after it */
+#define WATCH_NS        (2 * NS_PER_S)   /* between two reads of the VolumeSnapshotContent during a capture */
+#define RETRY_LAST_NS   (3600 * NS_PER_S)
+#define UPLOAD_WAIT_NS  (3 * NS_PER_S) /* that a call waits for a captured snapshot to become ready */
 #define ASK_NS          (30 * NS_PER_S)
 #define DELETE_NS       (300 * NS_PER_S) /* the next call continues a deletion */
 
@@ -32,10 +34,13 @@ struct capture {
 	struct snapshots *all;
 	struct snapshot_handle handle;
 	struct volume_place source;
-	struct snapshot_status status; /* its handle is "" in a slot that was never used */
-	int64_t deadline_ns;           /* since 1970 */
-	struct rpc_stream *stream;     /* its task's, while that waits for the node */
+	struct snapshot_status status;   /* its handle is "" in a slot that was never used */
+	char content[KUBE_NAME_MAX + 1]; /* the name of its VolumeSnapshotContent; "" without Kubernetes */
+	uint64_t files_done, files;
+	int64_t retry_ns;          /* no new attempt starts before this */
+	struct rpc_stream *stream; /* its task's, while that waits for the node */
 	bool is_running, is_captured, is_canceled;
+	bool has_leftovers; /* it has failed, and its attempt may still be at the destination */
 	struct err error;
 };
 
@@ -107,19 +112,19 @@ static int open_job(struct snapshots *s, action what, const struct snapshot_hand
 	char dataset[DATASET_FULL_MAX];
 
 	job.kind = LARDER__V1__JOB_SPEC__KIND__SNAPSHOT;
-	job.namespace_ = TEXT(h->namespace_);
-	job.dataset = TEXT(h->dataset);
+	job.namespace_ = message_text(h->namespace_);
+	job.dataset = message_text(h->dataset);
 	job.snapshot = &spec;
 	spec.action = what;
-	spec.name = TEXT(h->name);
-	spec.policy = TEXT(h->policy);
-	spec.scope = TEXT(h->scope);
+	spec.name = message_text(h->name);
+	spec.policy = message_text(h->policy);
+	spec.scope = message_text(h->scope);
 	spec.confirmed = spec.may_repeat = true;
 	if (source) {
 		(void)snprintf(dataset, sizeof dataset, "%s", source->dataset);
 		spec.data_dataset = dataset;
 		spec.data_namespace = strsep(&spec.data_dataset, "/");
-		spec.path = TEXT(source->directory);
+		spec.path = message_text(source->directory);
 	}
 	int64_t timeout_ns = source                                              ? 0
 			     : what == LARDER__V1__SNAPSHOT_SPEC__ACTION__DELETE ? DELETE_NS
@@ -210,6 +215,42 @@ static int delete_attempts(struct snapshots *s, const struct snapshot_handle *h,
 	return r || !stored.exists || stored.status.is_ready ? r : delete_stored(s, h, err);
 }
 
+/* After any other error, Kubernetes assumes that nothing exists, and may forget the snapshot without a further call. */
+static bool is_retried(int error)
+{
+	return err_to_grpc(error) == err_to_grpc(-ERR_UNREACHABLE) || error == -EAGAIN ||
+	       error == -ETIMEDOUT || error == -ECANCELED;
+}
+
+static int cleanup_failed(struct err *err)
+{
+	return err_wrap(err, -ERR_UNREACHABLE, "cannot delete the unfinished snapshot yet");
+}
+
+/* What Kubernetes has recorded of a snapshot. */
+struct content {
+	bool is_deleted;
+	bool has_handle; /* it was told that the state is captured, so the application may have resumed */
+};
+
+static int read_content(const struct snapshots *s, const char *name, struct content *ret, struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *object = NULL;
+	char path[KUBE_NAME_MAX + 80];
+
+	*ret = (struct content){.is_deleted = false};
+	if (!*name)
+		return 0;
+	(void)snprintf(path, sizeof path, "/apis/snapshot.storage.k8s.io/v1/volumesnapshotcontents/%s", name);
+	int r = kube_ask(s->volumes->kube, &(struct kube_request){.path = path, .timeout_ns = ASK_NS},
+			 &object, err);
+	if (r && r != -ENOENT)
+		return err_wrap(err, -ERR_UNREACHABLE, "cannot read VolumeSnapshotContent %s", name);
+	ret->is_deleted = r || *json_text(object, "metadata.deletionTimestamp");
+	ret->has_handle = !r && *json_text(object, "status.snapshotHandle");
+	return 0;
+}
+
 /* ---- captures ---- */
 
 static void note_progress(struct capture *c, const Larder__V1__JobProgress *p)
@@ -222,8 +263,8 @@ static void note_progress(struct capture *c, const Larder__V1__JobProgress *p)
 	c->status.bytes = is_complete && p->n_snapshots ? p->snapshots[0]->bytes : p->bytes_total;
 	if (p->n_snapshots && p->snapshots[0]->created_ns)
 		c->status.created_ns = p->snapshots[0]->created_ns;
-	if (!c->is_captured && clock_wall_ns() > c->deadline_ns)
-		cancel(c);
+	c->files_done = p->objects_done;
+	c->files = p->objects_total;
 	(void)pthread_cond_broadcast(&c->all->changed);
 }
 
@@ -235,38 +276,68 @@ static void set_stream(struct capture *c, struct rpc_stream *stream)
 		cancel(c);
 }
 
+/* Cancels the job @id if its VolumeSnapshotContent is deleted. It waits for the end, so nothing is written after the cleanup. */
+static bool cancel_if_abandoned(const struct capture *c, char *id)
+{
+	Larder__V1__JobRequest q = LARDER__V1__JOB_REQUEST__INIT;
+	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
+	struct content content;
+	struct err ignored = {0}; /* the next progress tries again */
+
+	if (read_content(c->all, c->content, &content, &ignored) != 0 || !content.is_deleted)
+		return false;
+	q.id = id;
+	return rpc_unary(c->all->node, "/larder.v1.Node/CancelJob", &q.base, &larder__v1__job__descriptor,
+			 ASK_NS, false, &reply, &ignored) == 0;
+}
+
 static int follow_job(struct capture *c, struct err *err)
 {
 	CLEANUP(rpc_stream_free) struct rpc_stream *stream = NULL;
 	CLEANUP(message_free) ProtobufCMessage *last = NULL;
 	ProtobufCMessage *next = NULL;
+	int64_t watch_ns = clock_mono_ns() + WATCH_NS;
+	bool is_abandoned = false;
 	int r = open_job(c->all, LARDER__V1__SNAPSHOT_SPEC__ACTION__CREATE, &c->handle, &c->source, &stream,
 			 err);
 
 	set_stream(c, stream);
 	while (stream && (r = rpc_stream_next(stream, &next, err)) > 0) {
+		const Larder__V1__JobProgress *progress = (const void *)next;
+
 		(void)message_free(last);
 		last = next;
-		note_progress(c, (const void *)last);
+		note_progress(c, progress);
+		if (!c->is_captured && !is_abandoned && clock_mono_ns() >= watch_ns) {
+			is_abandoned = cancel_if_abandoned(c, progress->id);
+			watch_ns = clock_mono_ns() + WATCH_NS;
+		}
 	}
 	set_stream(c, NULL);
-	return job_result(r, (const void *)last, err);
+	r = job_result(r, (const void *)last, err);
+	return r && is_abandoned ? err_set(err, -EIO, ABANDONED) : r;
 }
 
+/* An attempt that Kubernetes will ask for again stays, so that the next one can reuse its files. */
 static void run_capture(void *ctx)
 {
 	struct capture *c = ctx;
-	struct err err = {0};
+	struct err err = {0}, cleanup = {0};
+	int64_t began_ns = clock_mono_ns();
 	int r = follow_job(c, &err);
+	int64_t pause_ns = MIN(4 * (clock_mono_ns() - began_ns), RETRY_LAST_NS);
 
 	log_write(r ? LOG_WARN : LOG_INFO, r ? "snapshot failed" : "snapshot is ready",
 		  LOG_STR("handle", c->status.handle), LOG_STR("volume", c->source.name),
 		  r ? LOG_STR("why", err_words(&err, r)) : NULL, NULL);
-	if (r && r != -ECANCELED)
-		(void)!delete_attempts(c->all, &c->handle, NULL); /* else the next call does */
+	bool has_leftovers = r && (is_retried(r) || delete_attempts(c->all, &c->handle, &cleanup) != 0);
 	LOCK_GUARD(&c->all->lock);
 	if (r)
-		(void)err_set(&c->error, r, "%s", err_words(&err, r));
+		(void)err_set(&c->error, has_leftovers && !is_retried(r) ? -ERR_UNREACHABLE : r, "%s",
+			      err_words(&err, r));
+	c->has_leftovers = has_leftovers;
+	c->retry_ns = r && !has_leftovers ? clock_mono_ns() + pause_ns
+					  : 0; /* the next one copies everything again */
 	c->is_running = false;
 	(void)pthread_cond_broadcast(&c->all->changed);
 }
@@ -294,9 +365,10 @@ static void remember_directory(struct snapshots *s, struct snapshot_handle h)
 		s->directories[s->directory_count++] = h;
 }
 
-static int start_capture(struct snapshots *s, const struct snapshot_handle *h,
-			 const struct volume_place *source, int64_t deadline_ns, struct err *err)
+/* Copies @wanted, which has the handle, the source and the content. */
+static int start_capture(struct snapshots *s, const struct capture *wanted, struct err *err)
 {
+	const struct snapshot_handle *h = &wanted->handle;
 	char handle[SNAPSHOT_HANDLE_BYTES];
 
 	LOCK_GUARD(&s->lock);
@@ -307,10 +379,10 @@ static int start_capture(struct snapshots *s, const struct snapshot_handle *h,
 		c = &s->captures[s->next_capture++ % CAPTURES_MAX];
 	if (c->is_running || s->is_stopping)
 		return err_set(err, -EAGAIN, "too many snapshots are being taken; this one waits");
-	*c = (struct capture){.all = s, .handle = *h, .source = *source, .deadline_ns = deadline_ns};
+	*c = *wanted;
 	c->status.created_ns = clock_wall_ns();
 	memcpy(c->status.handle, handle, sizeof handle);
-	memcpy(c->status.volume, source->id, sizeof source->id);
+	memcpy(c->status.volume, c->source.id, sizeof c->source.id);
 	remember_directory(s, *h);
 	int r = task_spawn("snapshot", h->name, run_capture, c);
 	c->is_running = r == 0;
@@ -333,18 +405,20 @@ static bool peek_capture(struct snapshots *s, const char *handle, struct capture
 static int wait_for_capture(struct snapshots *s, const char *handle, const struct rpc_call *call,
 			    struct snapshot_status *ret, struct err *err)
 {
-	struct capture *c;
+	int64_t until_ns = clock_mono_ns() + CAPTURE_WAIT_NS;
+	const struct capture *c;
 
 	LOCK_GUARD(&s->lock);
-	while ((c = find_capture(s, handle)) && c->is_running && !c->is_captured && !rpc_cancelled(call)) {
-		if (clock_wall_ns() > c->deadline_ns)
-			cancel(c);
+	while ((c = find_capture(s, handle)) && c->is_running && !c->is_captured && !rpc_cancelled(call) &&
+	       clock_mono_ns() < until_ns)
 		clock_cond_wait_until(&s->changed, &s->lock, clock_mono_ns() + NS_PER_S);
-	}
 	if (c && c->error.code)
 		return err_copy(err, c->error.code, &c->error);
 	if (!c || !c->is_captured)
-		return err_set(err, -EAGAIN, "the snapshot is not captured yet");
+		return err_set(err, -EAGAIN,
+			       "the snapshot is still being captured; %" PRIu64 " of %" PRIu64
+			       " files are done",
+			       c ? c->files_done : 0, c ? c->files : 0);
 	*ret = c->status;
 	return 0;
 }
@@ -399,34 +473,6 @@ static int make_handle(struct snapshots *s, const Csi__V1__SnapshotRequest *q, s
 	return 0;
 }
 
-/* What Kubernetes has recorded of a snapshot. */
-struct content {
-	int64_t deadline_ns;
-	bool has_handle; /* it was told that the state is captured, so the application may have resumed */
-};
-
-static int read_content(const struct snapshots *s, const Csi__V1__SnapshotRequest *q, struct content *ret,
-			struct err *err)
-{
-	const char *name = pairs_get((struct pairs){q->parameters, q->n_parameters},
-				     OF_CSI "volumesnapshotcontent/name");
-	CLEANUP(kube_json_free) cJSON *object = NULL;
-	char path[KUBE_NAME_MAX + 80];
-
-	*ret = (struct content){.deadline_ns = clock_wall_ns() + CAPTURE_NS};
-	if (!s->volumes->kube)
-		return 0;
-	if (!name || !dataset_subdomain_valid(name))
-		return err_set(err, -EINVAL, "csi-snapshotter must run with --extra-create-metadata");
-	(void)snprintf(path, sizeof path, "/apis/snapshot.storage.k8s.io/v1/volumesnapshotcontents/%s", name);
-	if (kube_ask(s->volumes->kube, &(struct kube_request){.path = path, .timeout_ns = ASK_NS}, &object,
-		     err) != 0)
-		return err_wrap(err, -ERR_UNREACHABLE, "cannot read VolumeSnapshotContent %s", name);
-	ret->deadline_ns = json_time(object, "metadata.creationTimestamp") + CAPTURE_NS;
-	ret->has_handle = *json_text(object, "status.snapshotHandle");
-	return 0;
-}
-
 static int other_volume(const Csi__V1__SnapshotRequest *q, struct err *err)
 {
 	return err_set(err, -EEXIST, "snapshot %.140s already exists, of another volume", q->name);
@@ -447,39 +493,52 @@ static int check_same_volume(struct snapshots *s, const Csi__V1__SnapshotRequest
 		       : other_volume(q, err);
 }
 
-/* A new attempt would capture a later state than the one that the application has prepared. */
-static int give_up(struct snapshots *s, const struct snapshot_handle *h, const struct content *content,
-		   const struct err *last, struct err *err)
+/* Finds the volume for a new attempt, unless there must be none. @last is the previous one of this process, or zeros. */
+static int check_attempt(struct snapshots *s, const Csi__V1__SnapshotRequest *q, const struct capture *last,
+			 struct capture *ret, struct err *err)
 {
-	bool has_cause = last->code && last->code != -ECANCELED;
-	int r = delete_attempts(s, h, err);
-
-	return r ? r
-		 : err_set(err, -EIO, "the snapshot %s; delete the VolumeSnapshot and create another%s%.350s",
-			   content->has_handle ? "was interrupted after its capture"
-					       : "was not captured within 5 minutes",
-			   has_cause ? ": " : "", has_cause ? last->text : "");
-}
-
-static int begin(struct snapshots *s, const Csi__V1__SnapshotRequest *q, const struct snapshot_handle *h,
-		 const struct err *last, struct err *err)
-{
-	struct volume_place source;
+	const char *name = pairs_get((struct pairs){q->parameters, q->n_parameters},
+				     OF_CSI "volumesnapshotcontent/name");
+	bool has_cause = last->error.code && last->error.code != -ECANCELED;
 	struct content content;
-	int r = read_content(s, q, &content, err);
 
-	if (!r && content.has_handle)
-		return give_up(s, h, &content, last, err);
-	if (!r)
-		r = provisioned_find(s->volumes, q->source_volume_id, &source, err);
-	if (!r)
-		r = provisioned_check_access(s->volumes, &source, false, err);
+	if (s->volumes->kube && (!name || !dataset_subdomain_valid(name)))
+		return err_set(err, -EINVAL, "csi-snapshotter must run with --extra-create-metadata");
+	(void)snprintf(ret->content, sizeof ret->content, "%s", s->volumes->kube ? name : "");
+	int r = read_content(s, ret->content, &content, err);
 	if (r)
 		return r;
-	if (strcmp(source.tenant, h->scope) != 0)
-		return err_set(err, -EACCES, "the volume does not belong to namespace %s", h->scope);
-	return clock_wall_ns() > content.deadline_ns ? give_up(s, h, &content, last, err)
-						     : start_capture(s, h, &source, content.deadline_ns, err);
+	if (content.is_deleted)
+		return err_set(err, -EIO, ABANDONED);
+	if (content.has_handle) /* a new attempt would capture a later state than the application has prepared */
+		return err_set(
+			err, -EIO,
+			"the snapshot was interrupted after its capture; delete the VolumeSnapshot and create another%s%.350s",
+			has_cause ? ": " : "", has_cause ? last->error.text : "");
+	if (clock_mono_ns() < last->retry_ns)
+		return err_copy(err, last->error.code, &last->error);
+	r = provisioned_find(s->volumes, q->source_volume_id, &ret->source, err);
+	if (!r)
+		r = provisioned_check_access(s->volumes, &ret->source, false, err);
+	if (!r && strcmp(ret->source.tenant, ret->handle.scope) != 0)
+		r = err_set(err, -EACCES, "the volume does not belong to namespace %s", ret->handle.scope);
+	return r;
+}
+
+/* Starts an attempt. It returns a final error only once the destination has no earlier one. */
+static int begin(struct snapshots *s, const Csi__V1__SnapshotRequest *q, const struct snapshot_handle *h,
+		 const struct capture *last, bool has_attempts, struct err *err)
+{
+	struct capture next = {.all = s, .handle = *h};
+	struct err cleanup = {0};
+	int r = check_attempt(s, q, last, &next, err);
+
+	if (!r)
+		return start_capture(s, &next, err);
+	if (is_retried(r) || !has_attempts || delete_stored(s, h, &cleanup) == 0)
+		return r;
+	*err = cleanup;
+	return cleanup_failed(err);
 }
 
 int snapshots_create(struct snapshots *s, const Csi__V1__SnapshotRequest *q, const struct rpc_call *call,
@@ -498,13 +557,14 @@ int snapshots_create(struct snapshots *s, const Csi__V1__SnapshotRequest *q, con
 			       ? other_volume(q, err)
 			       : wait_for_capture(s, handle, call, ret, err);
 	r = look_up(s, &h, &stored, err);
-	if (!r && stored.status.is_ready) {
+	if (r)
+		return known.has_leftovers && !is_retried(r) ? cleanup_failed(err) : r;
+	if (stored.status.is_ready) {
 		*ret = stored.status;
 		(void)snprintf(ret->volume, sizeof ret->volume, "%s", q->source_volume_id);
 		return check_same_volume(s, q, &stored, err);
 	}
-	if (!r)
-		r = begin(s, q, &h, &known.error, err);
+	r = begin(s, q, &h, &known, stored.exists, err);
 	return r ? r : wait_for_capture(s, handle, call, ret, err);
 }
 

@@ -31,7 +31,8 @@ void snapshots_stop(struct snapshots *s);
 /* Accepts NULL; returns NULL. No call may be running. */
 struct snapshots *snapshots_free(struct snapshots *s);
 
-/* Starts or finds the snapshot, and returns once its state is captured. Stops waiting if @call is canceled. */
+/* Starts or finds the snapshot, and returns once its state is captured. Stops waiting if @call is canceled, or with -EAGAIN
+ * after five minutes; the capture goes on. */
 MUST_CHECK int snapshots_create(struct snapshots *s, const Csi__V1__SnapshotRequest *q,
 				const struct rpc_call *call, struct snapshot_status *ret, struct err *err);
 

@@ -1,4 +1,4 @@
-"""CreateSnapshot when time runs out or the controller restarts. The node is real; a stand-in has the objects of Kubernetes."""
+"""CreateSnapshot when it takes long, is abandoned or is interrupted. The node is real; a stand-in has the objects of Kubernetes."""
 
 import contextlib
 import datetime
@@ -17,6 +17,7 @@ from harness import NODE_UID, ROOT, build_dir, wait_for
 from snapshots import dataset, policy, s3
 from test_masters import grpc
 from web import make_certificates
+from writable import flush
 
 VOLUME = {"metadata": {"name": "pvc-1"},
           "spec": {"claimRef": {"namespace": "default", "name": "work"},
@@ -26,13 +27,15 @@ VOLUME = {"metadata": {"name": "pvc-1"},
 
 
 class Controller:
-    """larder-csi beside a node whose Scratch Dataset has one claim."""
+    """larder-csi beside a node whose Dataset has one claim."""
 
-    def __init__(self, instance, origin, folder, stack):
+    def __init__(self, instance, origin, folder, stack, mode):
         self.instance, self.origin, self.folder, self.stack = instance, origin, folder, stack
         self.content, self.process, self.channel = {}, None, None
         (origin.root / "bucket").mkdir()
-        instance.start(dataset(write={"mode": "Scratch"}, snapshots=[policy(s3(origin.endpoint))]))
+        (origin.root / "claims").mkdir()
+        sources = {} if mode == "Scratch" else {"sources": [s3(origin.endpoint, "claims")]}
+        instance.start(dataset(**sources, write={"mode": mode}, snapshots=[policy(s3(origin.endpoint))]))
         (instance.mount / "pvc-1").mkdir()
         (instance.mount / "pvc-1/file").write_text("first")
         subprocess.run([sys.executable, "-m", "grpc_tools.protoc", f"-I{ROOT}/api/csi/v1", f"--python_out={folder}", "csi.proto"],
@@ -47,9 +50,10 @@ class Controller:
 
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_GET(self):
-                self.send_response(200)
+                found = objects[self.path.split("?")[0].rsplit("/", 1)[1]]()
+                self.send_response(404 if found is None else 200)
                 self.end_headers()
-                self.wfile.write(json.dumps(objects[self.path.split("?")[0].rsplit("/", 1)[1]]()).encode())
+                self.wfile.write(json.dumps(found or {"kind": "Status", "reason": "NotFound"}).encode())
 
         make_certificates(self.folder)
         shutil.copy(self.folder / "ca.pem", self.folder / "ca.crt")
@@ -79,17 +83,17 @@ class Controller:
         self.stack.callback(self.process.terminate)
         self.channel = self.stack.enter_context(grpc.insecure_channel(f"unix:{run}/csi.sock"))
 
-    def create(self):
+    def create(self, timeout=60):
         parameters = {"dataset": "default/data", "csi.storage.k8s.io/volumesnapshot/namespace": "default",
                       "csi.storage.k8s.io/volumesnapshotcontent/name": "c"}
         request = self.csi["SnapshotRequest"](source_volume_id="v", name="s",
                                               parameters=[{"key": key, "value": value} for key, value in parameters.items()])
         call = self.channel.unary_unary("/csi.v1.Controller/CreateSnapshot")
-        return self.csi["SnapshotEntry"].FromString(call(request.SerializeToString(), timeout=60, wait_for_ready=True)).snapshot
+        return self.csi["SnapshotEntry"].FromString(call(request.SerializeToString(), timeout=timeout, wait_for_ready=True)).snapshot
 
-    def refusal(self):
+    def refusal(self, timeout=60):
         with pytest.raises(grpc.RpcError) as caught:
-            self.create()
+            self.create(timeout)
         return f"{caught.value.code().name}: {caught.value.details()}"
 
     def objects(self):
@@ -97,9 +101,9 @@ class Controller:
 
 
 @pytest.fixture
-def controller(instance, origin, folder):
+def controller(request, instance, origin, folder):
     with contextlib.ExitStack() as stack:
-        yield Controller(instance, origin, folder, stack)
+        yield Controller(instance, origin, folder, stack, getattr(request, "param", "Scratch"))
 
 
 def test_the_call_returns_after_the_capture_and_a_restart_does_not_undo_a_ready_snapshot(controller):
@@ -128,10 +132,42 @@ def test_an_upload_that_is_interrupted_is_not_captured_again(controller):
     assert not controller.objects()
 
 
-def test_a_capture_that_takes_too_long_fails_for_good_and_leaves_nothing(controller):
-    controller.origin.fault(match="PUT bucket/", status=503)
-    controller.set_content(age_s=297)
-    assert controller.refusal().startswith(("CANCELLED", "UNAVAILABLE"))  # the sidecar calls again
+def start_slow_capture(controller):
+    """Of a WriteBack claim, whose stored files are copied before the capture. The first call has timed out."""
+    for number in range(3):
+        (controller.instance.mount / f"pvc-1/{number}").write_text("stored")
+    flush(controller.instance)
+    controller.origin.fault(match="/files/", delay_ms=5000)
+    assert controller.refusal(timeout=2).startswith("DEADLINE_EXCEEDED")
+    wait_for("the attempt", controller.objects)
+
+
+@pytest.mark.parametrize("controller", ["WriteBack"], indirect=True)
+def test_a_capture_outlasts_calls_and_restarts_whatever_its_age(controller):
+    controller.set_content(age_s=86400)
+    start_slow_capture(controller)
+    controller.restart()
     controller.origin.heal()
-    wait_for("the final error", controller.refusal, holds=lambda why: why.startswith("INTERNAL: the snapshot was not captured within"))
+    wait_for("the snapshot", lambda: controller.create().ready_to_use)
+    wait_for("one attempt", lambda: sorted(path.name for path in controller.objects() if "files" in path.parts) == ["0", "1", "2", "file"])
+
+
+@pytest.mark.parametrize("controller", ["WriteBack"], indirect=True)
+@pytest.mark.parametrize("how", ["deleted", "removed by force", "deleted during a restart"])
+def test_an_abandoned_capture_leaves_nothing(controller, how):
+    start_slow_capture(controller)
+    if how == "deleted during a restart":
+        controller.restart()
+        wait_for("the job to end", lambda: "running" not in controller.instance.cli("jobs", check=0).stdout.lower())
+    if how == "removed by force":  # no further call comes
+        controller.content = None
+        wait_for("the cleanup", lambda: not controller.objects())
+        return
+    controller.content["metadata"]["deletionTimestamp"] = controller.content["metadata"]["creationTimestamp"]
+    if how == "deleted during a restart":
+        controller.origin.fault(match="DELETE bucket", status=403)
+        controller.origin.fault(match="POST bucket", status=403)
+        assert controller.refusal().startswith("UNAVAILABLE: cannot delete the unfinished snapshot yet")
+        controller.origin.heal()
+    assert controller.refusal() == "INTERNAL: the snapshot was deleted before its capture"
     assert not controller.objects()

@@ -104,7 +104,7 @@ kind: Deployment
           image: {{ $snapshots }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           {{- include "larder.unprivileged" .Values.csi | nindent 10 }}
-          # A call lasts until the snapshot is captured, which may take five minutes.
+          # A call lasts until the snapshot is captured, or for five minutes; then it is repeated.
           args: [--csi-address=/run/csi/csi.sock, --extra-create-metadata, --timeout=330s, --retry-interval-max=30s]
           resources: {{ toJson .Values.csi.resources }}
           volumeMounts: [{name: socket, mountPath: /run/csi}]
