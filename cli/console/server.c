@@ -20,8 +20,11 @@
 #include "common/base/text_file.h"
 #include "common/frame/resolve.h"
 
-#define FRESH_NS        NS_PER_S        /* an overview is shared by all browsers for so long */
-#define RATES_NS        (30 * NS_PER_S) /* an older one gives no rates */
+#define FRESH_NS NS_PER_S        /* an overview is shared by all browsers for so long */
+#define RATES_NS (30 * NS_PER_S) /* an older one gives no rates */
+#define SNAPSHOTS_NS \
+	(300 * NS_PER_S) /* a list of snapshots is shown again for so long, since the store bills each */
+#define SNAPSHOT_LISTS  32u
 #define CONNECTIONS_MAX 64u
 #define PEM_MAX         ((size_t)1 << 20)
 
@@ -33,10 +36,17 @@ EMBED(console_html, "index.html");
 EMBED(console_css, "console.css");
 EMBED(console_js, "console.js");
 
+struct snapshot_list {
+	char dataset[2 * NAME_LABEL_MAX + 2];
+	cJSON *json; /* owned; NULL in an unused slot */
+	int64_t listed_ns;
+};
+
 struct server {
 	const struct console_config *config;
 	cJSON *overview; /* the last one */
 	int64_t overview_ns;
+	struct snapshot_list snapshots[SNAPSHOT_LISTS];
 	struct throttle logins;
 };
 
@@ -109,9 +119,42 @@ static const char *value_of(struct MHD_Connection *c, enum MHD_ValueKind kind, c
 
 #define TOTALS_SECONDS 10 /* the console answers one request at a time */
 
+/* The slot of the dataset @name, or else the oldest. */
+static struct snapshot_list *slot_for(struct server *s, const char *name)
+{
+	struct snapshot_list *oldest = s->snapshots;
+
+	for (struct snapshot_list *l = s->snapshots; l < s->snapshots + SNAPSHOT_LISTS; l++) {
+		if (strcmp(l->dataset, name) == 0)
+			return l;
+		oldest = l->listed_ns < oldest->listed_ns ? l : oldest;
+	}
+	return oldest;
+}
+
+/* Returns a recent list again, unless @is_forced. The caller frees *ret. */
+static int list_snapshots(struct server *s, const struct dataset_ref *of, const char *name, bool is_forced,
+			  cJSON **ret, struct err *err)
+{
+	struct snapshot_list *l = slot_for(s, name);
+	cJSON *json = NULL;
+
+	if (is_forced || strcmp(l->dataset, name) != 0 || clock_mono_ns() - l->listed_ns > SNAPSHOTS_NS) {
+		int r = s->config->source.snapshots(s->config->source.ctx, of, TOTALS_SECONDS, &json, err);
+		if (r)
+			return r;
+		(void)!json_put(json, "listed_ms", json_make("$u", (uint64_t)(clock_wall_ns() / NS_PER_MS)));
+		cJSON_Delete(l->json);
+		*l = (struct snapshot_list){.json = json, .listed_ns = clock_mono_ns()};
+		(void)snprintf(l->dataset, sizeof l->dataset, "%s", name);
+	}
+	*ret = cJSON_Duplicate(l->json, true);
+	return *ret ? 0 : -ENOMEM;
+}
+
 /* Sends a directory, or with @of_snapshots the dataset's snapshots. */
-static enum MHD_Result send_listing(const struct server *s, struct MHD_Connection *c,
-				    const struct access_key *key, bool of_snapshots)
+static enum MHD_Result send_listing(struct server *s, struct MHD_Connection *c, const struct access_key *key,
+				    bool of_snapshots)
 {
 	const struct console_source *source = &s->config->source;
 	char name[2 * NAME_LABEL_MAX + 2];
@@ -126,7 +169,8 @@ static enum MHD_Result send_listing(const struct server *s, struct MHD_Connectio
 		return refuse(c, MHD_HTTP_FORBIDDEN, "you may not read this dataset");
 	where.path = value_of(c, MHD_GET_ARGUMENT_KIND, "path");
 	int r = of_snapshots
-			? source->snapshots(source->ctx, &where, TOTALS_SECONDS, &json, &err)
+			? list_snapshots(s, &where, name, *value_of(c, MHD_GET_ARGUMENT_KIND, "refresh"),
+					 &json, &err)
 			: source->browse(source->ctx, &where, value_of(c, MHD_GET_ARGUMENT_KIND, "after"),
 					 *value_of(c, MHD_GET_ARGUMENT_KIND, "totals") ? TOTALS_SECONDS : 0,
 					 &json, &err);
@@ -377,5 +421,7 @@ int console_serve(const struct console_config *c, int listen_fd, struct err *err
 		;
 	MHD_stop_daemon(daemon);
 	cJSON_Delete(s.overview);
+	for (size_t i = 0; i < SNAPSHOT_LISTS; i++)
+		cJSON_Delete(s.snapshots[i].json);
 	return err_set(err, -EIO, "the console's HTTP server failed");
 }

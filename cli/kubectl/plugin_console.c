@@ -71,7 +71,7 @@ static int run_in_pod(struct cluster *c, const char *const *args, cJSON **ret, s
 }
 
 /* Only the nodes know them, so they are shown to those who may ask larder-browser. */
-static void add_workloads(struct cluster *c, const char *namespace_, cJSON *view)
+static void add_workloads_and_tags(struct cluster *c, const char *namespace_, cJSON *view)
 {
 	CLEANUP(free_str) char *option = mem_printf("--namespace=%s", namespace_);
 	CLEANUP(free_str) char *text = NULL;
@@ -84,6 +84,7 @@ static void add_workloads(struct cluster *c, const char *namespace_, cJSON *view
 	CLEANUP(cJSON_Delete) cJSON *overview = cJSON_Parse(text);
 	if (json_at(overview, "workloads"))
 		(void)!json_put(view, "workloads", cJSON_DetachItemFromObject(overview, "workloads"));
+	(void)!tenant_view_add_tags(view, overview);
 }
 
 static int cluster_overview(void *ctx, cJSON **ret, struct err *err)
@@ -111,10 +112,10 @@ static int cluster_overview(void *ctx, cJSON **ret, struct err *err)
 	*ret = tenant_view(datasets, jobs, c->claims, clock_wall_ns());
 	const cJSON *any = json_first(datasets) ? json_first(datasets) : json_first(c->claims);
 	if (*ret && !c->words->given[WORD_ALL_NAMESPACES])
-		add_workloads(c,
-			      c->words->namespace_[0] ? c->words->namespace_
-						      : json_text(any, "metadata.namespace"),
-			      *ret);
+		add_workloads_and_tags(c,
+				       c->words->namespace_[0] ? c->words->namespace_
+							       : json_text(any, "metadata.namespace"),
+				       *ret);
 	return *ret ? 0 : err_set(err, -ENOMEM, "out of memory");
 }
 
@@ -163,16 +164,48 @@ static int cluster_browse(void *ctx, const struct dataset_ref *where, const char
 	return path && start ? ask_about(ctx, &t, args, ret, err) : -ENOMEM;
 }
 
+/* A cluster may lack that kind, and a user the right to list it. */
+static int add_volume_snapshots(const struct cluster *c, const struct dataset_ref *of, cJSON *list,
+				struct err *err)
+{
+	CLEANUP(cJSON_Delete) cJSON *snapshots = NULL;
+	CLEANUP(cJSON_Delete) cJSON *claims = NULL;
+	const char *scope = c->forbidden || c->words->namespace_[0] ? plugin_scope(c->words) : KUBECTL_ALL;
+	int r = plugin_list(c->words, "volumesnapshots.snapshot.storage.k8s.io", scope, NULL, NULL,
+			    &snapshots, err);
+
+	if (!r && json_first(snapshots))
+		r = plugin_list(c->words, "persistentvolumeclaims", scope, NULL, NULL, &claims, err);
+	if (r)
+		return r == -ENOPKG || r == -EACCES ? 0 : r;
+	return tenant_view_add_snapshots(list, snapshots, claims, of) ? 0 : -ENOMEM;
+}
+
+/* The Dataset's own snapshots, and the VolumeSnapshots of its claims. A claim in another Dataset has only the latter. */
 static int cluster_snapshots(void *ctx, const struct dataset_ref *of, UNUSED uint32_t seconds, cJSON **ret,
 			     struct err *err)
 {
+	CLEANUP(cJSON_Delete) cJSON *view = json_make("{'snapshots':[]}");
+	CLEANUP(cJSON_Delete) cJSON *own = NULL;
+	cJSON *list = cJSON_GetObjectItem(view, "snapshots");
+	const struct target t = target_of(ctx, of);
 	char name[2 * (NAME_LABEL_MAX + 1)];
-	struct target t;
+	struct err why = {0};
+	int r = list ? add_volume_snapshots(ctx, of, list, err) : -ENOMEM;
 
-	(void)target_of_name(of->namespace_, of->name, &t);
-	(void)snprintf(name, sizeof name, "%s/%s", of->namespace_, of->name);
-	return ask_about(ctx, &t, (const char *const[]){"snapshot", "list", name, "--output=json", NULL}, ret,
-			 err);
+	if (r)
+		return r;
+	(void)snprintf(name, sizeof name, "%s/%s", t.namespace_, t.name);
+	if (strcmp(t.namespace_, of->namespace_) == 0)
+		r = ask_about(ctx, &t, (const char *const[]){"snapshot", "list", name, "--output=json", NULL},
+			      &own, &why);
+	if (r && !json_first(list))
+		return err_copy(err, r, &why);
+	bool good = !r || json_put(view, "note", json_make("$s", err_words(&why, r)));
+	json_for_each (one, json_at(own, "snapshots"))
+		good = good && json_put(list, NULL, cJSON_Duplicate(one, true));
+	*ret = good ? TAKE(view) : NULL;
+	return good ? 0 : -ENOMEM;
 }
 
 static struct access_key scope_of(const struct words *w)

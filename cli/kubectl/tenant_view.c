@@ -6,6 +6,7 @@
 #include "cli/kubectl/report.h"
 #include "cli/kubectl/target.h"
 #include "common/base/clock.h"
+#include "common/base/quantity.h"
 
 #define NOTE \
 	"Figures are estimates from the status of your Datasets. Rates and sizing need pods/exec in Larder's namespace."
@@ -116,4 +117,58 @@ cJSON *tenant_view(const cJSON *datasets, const cJSON *jobs, const cJSON *claims
 		return view;
 	cJSON_Delete(view);
 	return NULL;
+}
+
+bool tenant_view_add_tags(cJSON *view, const cJSON *overview)
+{
+	json_for_each (known, json_at(overview, "datasets")) {
+		const cJSON *tags = json_at(known, "tags");
+
+		for (cJSON *d = tags ? cJSON_GetObjectItem(view, "datasets")->child : NULL; d; d = d->next)
+			if (json_is(d, "name", json_text(known, "name")) &&
+			    !json_put(d, "tags", cJSON_Duplicate(tags, true)))
+				return false;
+	}
+	return true;
+}
+
+/* Whether the claim @name is shown as @of, or has its files there. */
+static bool is_claim_of(const cJSON *claims, const char *namespace_, const char *name,
+			const struct dataset_ref *of)
+{
+	struct target t;
+
+	json_for_each (claim, claims)
+		if (json_is(claim, "metadata.namespace", namespace_) &&
+		    json_is(claim, "metadata.name", name) && target_of_claim(claim, &t) &&
+		    strcmp(t.namespace_, of->namespace_) == 0 && strcmp(t.name, of->name) == 0)
+			return true;
+	return strcmp(namespace_, of->namespace_) == 0 && strcmp(name, of->name) == 0;
+}
+
+bool tenant_view_add_snapshots(cJSON *list, const cJSON *volume_snapshots, const cJSON *claims,
+			       const struct dataset_ref *of)
+{
+	json_for_each (one, volume_snapshots) {
+		const char *namespace_ = json_text(one, "metadata.namespace");
+		const char *name = json_text(one, "spec.source.persistentVolumeClaimName");
+		char claim[NAME_LABEL_MAX + 256];
+		uint64_t bytes;
+
+		if (!is_claim_of(claims, namespace_, name, of))
+			continue;
+		if (bytes_parse(json_text(one, "status.restoreSize"), &bytes) != 0)
+			bytes = 0;
+		(void)snprintf(claim, sizeof claim, "%s/%s", namespace_, name);
+		cJSON *row = json_make(
+			"{'name':$s,'claim':$s,'method':'VolumeSnapshot','created_ns':$u,'bytes':$u,'error':$s}",
+			json_text(one, "metadata.name"), claim,
+			(uint64_t)json_time(one, "status.creationTime"), bytes,
+			json_text(one, "status.error.message"));
+		if (!json_put(list, NULL, row) ||
+		    !json_put(row, "complete",
+			      cJSON_CreateBool(cJSON_IsTrue(json_at(one, "status.readyToUse")))))
+			return false;
+	}
+	return true;
 }

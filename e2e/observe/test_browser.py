@@ -187,3 +187,12 @@ def test_snapshots_are_listed_on_request(origin, instance, browser):
     browser.call("url", url=console_url(instance.output()) + "#dataset=default/data")
     browser.click("Snapshots")
     browser.shows("#files tr", "first", "default/data:/<b>dir", "Copy", "2.0 KiB", "1 file")
+
+    instance.cli("snapshot", "create", "data:/", "second", check=0)
+    origin.reset()
+    browser.call("refresh")
+    browser.shows("#files tr", "first")
+    assert origin.stats()["requests"] == 0
+    browser.click("List again")
+    browser.shows("#files tr", "second")
+    browser.screenshot("snapshots")

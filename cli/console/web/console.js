@@ -344,23 +344,30 @@ function fileTable(dataset, parts, entries) {
   });
 }
 
-// Listing them costs requests to the store, so it happens only on request.
-async function showSnapshots(dataset) {
+// Listing them costs requests to the store. So it happens only on request, and a reload of the page gets the server's last list.
+async function showSnapshots(dataset, isForced) {
   const here = location.hash;
-  const show = (body) => location.hash === here &&
-    $("#files").replaceChildren(el("div.heading", el("h2", "Snapshots"), link({dataset}, "Files")), body);
+  const time = (ms) => new Date(ms).toLocaleString([], {dateStyle: "medium", timeStyle: "short"});
+  const again = link({dataset, snapshots: 1}, "List again");
+  again.onclick = (event) => {
+    event.preventDefault();
+    showSnapshots(dataset, true);
+  };
+  const show = (body, ...actions) => location.hash === here &&
+    $("#files").replaceChildren(el("div.heading", el("h2", "Snapshots"), el("div.row", actions, link({dataset}, "Files"))), body);
   show(empty("Loading…"));
   try {
-    const {snapshots} = await get(`api/snapshots?dataset=${encodeURIComponent(dataset)}`);
-    show(snapshots.length === 0 ? empty("There are no snapshots.") : table(snapshots.toReversed(), {
+    const {snapshots = [], note, listed_ms} = await get(`api/snapshots?dataset=${encodeURIComponent(dataset)}${isForced ? "&refresh=1" : ""}`);
+    const list = snapshots.length === 0 ? empty("There are no snapshots.") : table(snapshots.toSorted((a, b) => b.created_ns - a.created_ns), {
       Name: (s) => [el("b", s.name), !s.complete && el("small", s.error || "Unfinished")],
-      Of: (s) => s.dataset && el("bdi", `${s.dataset}:/${s.path}`),
-      Taken: (s) => s.created_ns > 0 && new Date(s.created_ns / 1e6).toLocaleString([], {dateStyle: "medium", timeStyle: "short"}),
+      Of: (s) => (s.claim ? `Claim ${s.claim}` : s.dataset && el("bdi", `${s.dataset}:/${s.path}`)),
+      Taken: (s) => s.created_ns > 0 && time(s.created_ns / 1e6),
       Method: (s) => [s.method, s.expiry_days > 0 && el("small", `Versions may expire after ${count(s.expiry_days, "day")}`)],
-      "#Size": (s) => [size(s.bytes), el("small", count(s.files, "file"))],
-    }));
+      "#Size": (s) => [size(s.bytes), s.files !== undefined && el("small", count(s.files, "file"))],
+    });
+    show(el("div", list, note && empty(note)), el("span.muted", `As of ${time(listed_ms)}`), again);
   } catch (error) {
-    show(empty(error.message));
+    show(empty(error.message), again);
   }
 }
 
