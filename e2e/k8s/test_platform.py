@@ -2,6 +2,7 @@
 
 The run starts on release 6ff2012f. Each fault must show in status and then clear, and excuses only the errors that it names.
 No fault excuses a wrong byte or a lost write. The last third has no restarts, so that leaks can show.
+From the upgrade on, a schedule takes a snapshot of one job's checkpoints every minute. Each must be a state that the job had.
 n2 and n3 are spot nodes, and n3 has only the FUSE features of Linux 5.15 after the upgrade.
 """
 
@@ -35,7 +36,9 @@ pytestmark = [pytest.mark.cluster, pytest.mark.heavy]
 SECONDS = int(os.environ.get("LARDER_SOAK_SECONDS", "3600"))
 SEED = int(os.environ.get("SEED", "1"))
 RELEASE = "6ff2012f"
+KEPT_SNAPSHOTS = 3
 STAGING_MIB = 256  # of each node
+WRITE_BACK = {"mode": "WriteBack", "scopes": ["*"]}
 HOSTNAME = "kubernetes.io/hostname"
 REPLICAS = {"training": 1, "tuning": 1, "serving": 3, "tables": 1}
 VALUES = {"image": {"tag": "released"}, "s3": {"enabled": True, "namespaces": ["tables"]},
@@ -93,6 +96,7 @@ class Platform:
         (folder / "journal").mkdir()
         self.excuses = []  # (start, end, the pairs of role and operation that may fail in between)
         self.stored_steps = {}  # by job, as last seen
+        self.snapshots = {}  # the time of each that was checked, by name
         self.levels = Levels(cluster)
         self.started = time.time()
 
@@ -129,7 +133,7 @@ class Platform:
         for space in self.spaces.values():
             space.apply(binding("larder-credentials"))
         self.dataset("training", "samples", cache={"quota": "30Mi"})  # less than the samples, so that every epoch needs the store
-        self.dataset("training", "checkpoints", write={"mode": "WriteBack", "scopes": ["*"]})
+        self.dataset("training", "checkpoints", write=WRITE_BACK)
         self.dataset("serving", "models")
         self.dataset("tables", "lake", write={"mode": "WriteThrough"}, freshness={"preset": "Tables"})
         self.let_the_direct_writer_in()
@@ -201,9 +205,9 @@ class Platform:
                 error["started"] <= end and error["time"] >= start and (role, error["what"]) in what for start, end, what in self.excuses)]
             assert unexcused == [], role
 
-    def stored(self, key):
+    def stored(self, key, prefix="checkpoints"):
         try:
-            return self.store.s3.get_object(Bucket="bucket", Key=f"checkpoints/{key}")["Body"].read()
+            return self.store.s3.get_object(Bucket="bucket", Key=f"{prefix}/{key}")["Body"].read()
         except self.store.s3.exceptions.NoSuchKey:
             return None
 
@@ -219,6 +223,7 @@ class Platform:
             last = max((entry["step"] for entry in self.journals[job].events("begin") if entry["time"] <= since), default=0)
             wait_for(f"the bucket to pass step {last} of {job}", lambda job=job, last=last: self.stored_step(job) > last, LONG)
         self.check_that_the_bucket_can_resume()
+        self.check_new_snapshots()
 
     def check_that_the_bucket_can_resume(self):
         """At any moment, `latest` in the store names a checkpoint that is whole there, and never goes back."""
@@ -228,6 +233,40 @@ class Platform:
             self.stored_steps[job] = latest
             wrong = [name for name in checkpoint_files(job, latest) if self.stored(name) != content(SEED, name)]
             assert not wrong or self.stored_step(job) != latest, f"the store's latest checkpoint lacks {wrong}"
+
+    def schedule_snapshots(self):
+        destination = {"s3": {"bucket": "bucket", "prefix": "backups/", "endpoint": self.relay.url}, "secretRef": {"name": "keys"}}
+        self.dataset("training", "checkpoints", write=WRITE_BACK, snapshots=[
+            {"method": "Copy", "destination": destination, "maxBytes": "1Gi", "path": "training", "schedule": "* * * * *",
+             "keep": KEPT_SNAPSHOTS}])
+
+    def snapshot_names(self):
+        return {key.split("/")[1] for key in self.store.keys("backups/") if key.endswith("/index.jsonl")}
+
+    def check_new_snapshots(self):
+        """Reads them as any S3 client can. `latest` must name a whole checkpoint, unless `keep` deletes the snapshot meanwhile."""
+        for name in self.snapshot_names() - set(self.snapshots):
+            if not (index := self.stored(f"{name}/index.jsonl", "backups")):
+                continue
+            header, *entries = map(json.loads, index.splitlines())
+            files = {f"training/{one['path']}": self.stored(f"{name}/{one['key']}", "backups") for one in entries if "key" in one}
+            if name in self.snapshot_names():
+                step = int(files["training/latest"])
+                assert [path for path in checkpoint_files("training", step) if files.get(path) != content(SEED, path)] == [], name
+                self.snapshots[name] = int(header["createdNs"]) / 1e9
+
+    def audit_snapshots(self):
+        """The schedule has outlived the faults, and a snapshot that was taken after them can be restored."""
+        since = self.excuses[-1][1]
+        wait_for("a snapshot after the last fault", self.check_new_snapshots, 2 * LONG,
+                 lambda _: max(self.snapshots.values(), default=0) > since)
+        name = max(self.snapshots, key=self.snapshots.get)
+        self.cluster.kubectl("larder", "snapshot", "restore", "training/checkpoints", name, "training/checkpoints:/restored")
+        self.cluster.kubectl("larder", "flush", "training/checkpoints")
+        for path in checkpoint_files("training", int(self.stored("restored/latest"))):
+            assert self.stored(path.replace("training", "restored", 1)) == content(SEED, path), path
+        wait_for("keep to delete the old snapshots", self.snapshot_names, LONG, lambda names: len(names) == KEPT_SNAPSHOTS)
+        self.dataset("training", "checkpoints", write=WRITE_BACK)
 
     def rest(self, seconds):
         end = time.time() + seconds
@@ -248,6 +287,7 @@ class Platform:
             operators = [one for one in self.cluster.own("operator") if "deletionTimestamp" not in one["metadata"]]
             assert len({one["spec"]["nodeName"] for one in operators}) == 2, "the operators share a node"
             self.cluster.home.until("cachenode/n3", lambda one: set(one["status"].get("without", ())) >= set(missing.split(",")))
+            self.schedule_snapshots()
             self.start("training", "tuning", ["samples", "checkpoints"], affinity=on_spot_nodes("n3"))
         assert [self.node_of(job) for job in JOBS] == ["n2", "n3"]
         nodes = self.cluster.own("node")
@@ -423,6 +463,7 @@ class Platform:
 
     def audit(self):
         """Stops the tenants. The store must then hold every acknowledged write, and the nodes no staged data or fetch buffers."""
+        self.audit_snapshots()
         for job in JOBS:  # until the rotation has removed the checkpoints that the last fault interrupted
             wait_for(f"checkpoints of {job}", lambda job=job: self.journals[job].events("ack")[-KEPT_CHECKPOINTS:], LONG,
                      lambda last: last[-1]["step"] - last[0]["step"] == KEPT_CHECKPOINTS - 1)
@@ -442,7 +483,7 @@ class Platform:
         wait_for("the fetch buffers to be free", lambda: [metric(one, "fetch_buffer_used_bytes") for one in self.cluster.own("node")], LONG,
                  lambda used: not any(used))
         errors = {role: len(journal.events("error")) for role, journal in self.journals.items()}
-        self.say(f"verified {checkpoints} checkpoints and {len(rows)} commits; excused errors: {errors}")
+        self.say(f"verified {checkpoints} checkpoints, {len(self.snapshots)} snapshots and {len(rows)} commits; excused errors: {errors}")
 
     @contextlib.contextmanager
     def sampling(self):
