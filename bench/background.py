@@ -1,5 +1,6 @@
 """What background work costs an idle worker, and how soon it ends when asked, against release 6ff2012f."""
 
+import functools
 import json
 import os
 import pathlib
@@ -23,14 +24,22 @@ SETTLE_S = 35  # the worker returns freed memory every 30 s
 IDLE_S = 20
 CANCELS = 10
 
+Values = dict[str, float]  # by unit
 
-def against_release(ctx: Context, measure: Callable[[Context], float], unit: str) -> Figure:
-    """The two builds take turns at going first."""
+
+@functools.cache
+def take_turns(ctx: Context, measure: Callable[[Context], Values]) -> list[tuple[Values, Values]]:
+    """This build's values and the release's, for each round. The two take turns at going first."""
     pairs = []
     with writes.released_context(ctx, RELEASE) as released:
         for i in range(ctx.rounds):
             values = {side: measure(side) for side in ((released, ctx) if i % 2 else (ctx, released))}
             pairs.append((values[ctx], values[released]))
+    return pairs
+
+
+def against_release(measure: Callable[[Context], Values], unit: str, ctx: Context) -> Figure:
+    pairs = [(ours[unit], theirs[unit]) for ours, theirs in take_turns(ctx, measure)]
     medians = [f"{statistics.median(side):.3g} {unit}" for side in zip(*pairs, strict=True)]
     return Figure([ours / theirs for ours, theirs in pairs], [], *medians)
 
@@ -58,7 +67,7 @@ def anonymous_mib(pid: int) -> float:
     return int(pathlib.Path(f"/proc/{pid}/status").read_text().split("RssAnon:")[1].split()[0]) / 1024
 
 
-def when_idle(ctx: Context, measure: Callable[[int], float]) -> float:
+def when_idle(ctx: Context) -> Values:
     """Measures a worker once all Datasets have been listed."""
     origin = programs.Origin(ctx, {"file": "4096"})
     try:
@@ -78,12 +87,12 @@ def when_idle(ctx: Context, measure: Callable[[int], float]) -> float:
 
             programs.wait_until("all Datasets to be listed", are_all_listed, 600)
             time.sleep(SETTLE_S)
-            return measure(larder.worker())
+            return {"MiB": anonymous_mib(larder.worker()), "a second": wakeups_per_second(larder.worker())}
     finally:
         origin.stop()
 
 
-def cancel_ms(ctx: Context) -> float:
+def cancel_ms(ctx: Context) -> Values:
     """The mean time of `larder jobs --cancel`, for loads from a slow store that have run for different times."""
     origin = programs.Origin(ctx, {"large": str(GIB)}, rate=4 << 20)
     try:
@@ -95,12 +104,12 @@ def cancel_ms(ctx: Context) -> float:
                 began = time.monotonic()
                 ask(larder, "jobs", "--cancel", job)
                 seconds.append(time.monotonic() - began)
-            return 1000 * statistics.mean(seconds)
+            return {"ms": 1000 * statistics.mean(seconds)}
     finally:
         origin.stop()
 
 
-def stop_ms(ctx: Context) -> float:
+def stop_ms(ctx: Context) -> Values:
     """From SIGTERM to the exit of a worker that has a mount, and a load that a client is waiting for."""
     origin = programs.Origin(ctx, {"large": str(GIB)}, rate=4 << 20)
     try:
@@ -117,16 +126,16 @@ def stop_ms(ctx: Context) -> float:
                 load.kill()
             if not has_exited:
                 raise RuntimeError("the worker did not stop within a minute")
-            return 1000 * seconds
+            return {"ms": 1000 * seconds}
     finally:
         origin.stop()
 
 
 def register(row: Callable[..., Callable[[Callable[[Context], Figure]], object]]) -> None:
-    def add(name: str, title: str, measure: Callable[[Context], float], unit: str) -> None:
-        row(name, title, f"release {RELEASE}", 1.1, 0.5, False, by_name=True)(lambda ctx: against_release(ctx, measure, unit))
+    def add(name: str, title: str, measure: Callable[[Context], Values], unit: str) -> None:
+        row(name, title, f"release {RELEASE}", 1.1, 0.5, False, by_name=True)(functools.partial(against_release, measure, unit))
 
-    add("idle-wakeups", "an idle worker with 1,000 Datasets: wake-ups", lambda ctx: when_idle(ctx, wakeups_per_second), "a second")
-    add("idle-memory", "the same: anonymous memory", lambda ctx: when_idle(ctx, anonymous_mib), "MiB")
+    add("idle-wakeups", "an idle worker with 1,000 Datasets: wake-ups", when_idle, "a second")
+    add("idle-memory", "the same: anonymous memory", when_idle, "MiB")
     add("cancel-load", "time to cancel a load", cancel_ms, "ms")
     add("stop-worker", "time to stop a worker during a load", stop_ms, "ms")
