@@ -213,6 +213,8 @@ struct dataset_walker {
 	/* Calls @visit with the path of each subdirectory of the directory @prefix, which is "" or ends in a slash. */
 	int (*list_directories)(void *ctx, struct node_dataset *d, const char *prefix,
 				int (*visit)(void *ctx, const char *path), void *visit_ctx);
+	/* Asks the store ahead for the names in the directory @prefix, and for those below it that come with them. Blocks. */
+	void (*prefetch_names)(void *ctx, struct node_dataset *d, const char *prefix);
 	void *ctx;
 };
 

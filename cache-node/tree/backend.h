@@ -24,7 +24,8 @@ struct file_tree_ops {
 	int (*scan)(struct file_tree *t, const struct tree_scan *scan, struct err *err);
 	int (*stored_headers)(struct file_tree *t, const struct tree_attr *a, enum headers_effort effort,
 			      NsHeaders **ret, struct err *err);
-	/* May be NULL. */
+	/* These two may be NULL. */
+	void (*prefetch_names)(struct file_tree *t, const char *path);
 	void (*invalidate)(struct file_tree *t, const struct tree_attr *a);
 	int (*file_open)(struct file_tree *t, const struct tree_attr *a, struct tree_file *ret,
 			 struct err *err);

@@ -114,6 +114,19 @@ static int live_list(struct file_tree *t, const struct tree_attr *dir, const cha
 			  *after && t->flags & TREE_RESUMES, err);
 }
 
+static int stop_listing(UNUSED void *ctx, UNUSED const struct tree_attr *a)
+{
+	return FOUND;
+}
+
+static void live_prefetch_names(struct file_tree *t, const char *path)
+{
+	const struct live_request q = request_of(t, path);
+
+	if (vfs_live_listing_lasts(&t->live, &q))
+		(void)list_after(&(struct visitor){t, stop_listing, NULL}, path, "", false, &(struct err){0});
+}
+
 /* The path is the only state, so a deep tree holds no listings but the current one. */
 struct walk {
 	tree_visit_fn *visit;
@@ -316,6 +329,7 @@ const struct file_tree_ops live_tree_ops = {
 	.find_object = live_find_object,
 	.scan = live_scan,
 	.stored_headers = object_stored_headers,
+	.prefetch_names = live_prefetch_names,
 	.invalidate = live_invalidate,
 	.file_open = object_file_open,
 };

@@ -280,6 +280,15 @@ int tree_list_directories(void *volumes, struct node_dataset *d, const char *pre
 	return list_from(volumes, d, prefix, visit_directory, &(struct directory_visitor){visit, ctx});
 }
 
+void tree_prefetch_names(void *volumes, struct node_dataset *d, const char *prefix)
+{
+	CLEANUP(free_str) char *path = mem_strndup(prefix, strlen(prefix) - (*prefix != '\0'));
+	CLEANUP(tree_close) struct file_tree *t = NULL;
+
+	if (path && tree_open(volumes, d, 0, 0, &t, &(struct err){0}) == 0 && t->ops->prefetch_names)
+		t->ops->prefetch_names(t, path);
+}
+
 /* ---- by key ---- */
 
 int tree_find_object(struct file_tree *t, const char *key, unsigned flags, struct tree_entry *ret,

@@ -124,6 +124,9 @@ MUST_CHECK int tree_list_objects(void *volumes, struct node_dataset *d, const ch
 MUST_CHECK int tree_list_directories(void *volumes, struct node_dataset *d, const char *prefix,
 				     int (*visit)(void *ctx, const char *path), void *ctx);
 
+/* Likewise: has the names in @prefix at hand for the lookups that follow. Those report any error. */
+void tree_prefetch_names(void *volumes, struct node_dataset *d, const char *prefix);
+
 /* The modification time that mounts show, which for a directory of an object store is derived from its content. */
 int64_t tree_mtime(struct file_tree *t, const struct tree_attr *a);
 

@@ -10,6 +10,7 @@
 #include "cache-node/tree/backend.h"
 #include "cache-node/write/flat_listing.h"
 #include "cache-node/write/walk.h"
+#include "cache-node/write/walks.h"
 #include "common/base/fd.h"
 
 #define FIRST_PAGE 32 /* entries; a recursive scan leaves a directory at its first subdirectory */
@@ -326,6 +327,11 @@ static int volume_file_open(struct file_tree *t, const struct tree_attr *a, stru
 	return has_changed(ret) ? -ESTALE : 0;
 }
 
+static void prefetch_names(struct file_tree *t, const char *path)
+{
+	volume_prefetch_names(t->volume, path);
+}
+
 const struct file_tree_ops volume_tree_ops = {
 	.stat = volume_stat,
 	.list = volume_children,
@@ -333,5 +339,6 @@ const struct file_tree_ops volume_tree_ops = {
 	.find_object = volume_find_object,
 	.scan = volume_scan,
 	.stored_headers = volume_headers,
+	.prefetch_names = prefetch_names,
 	.file_open = volume_file_open,
 };

@@ -245,8 +245,9 @@ static int start_volumes(struct worker *w)
 			    &w->stranded);
 	int r = volumes_new(&c, &w->volumes);
 	mounts_attach_volumes(w->mounts, w->volumes);
-	datasets_set_walker(w->datasets, (struct dataset_walker){tree_walk_objects, tree_list_objects,
-								 tree_list_directories, w->volumes});
+	datasets_set_walker(w->datasets,
+			    (struct dataset_walker){tree_walk_objects, tree_list_objects,
+						    tree_list_directories, tree_prefetch_names, w->volumes});
 	return r;
 }
 

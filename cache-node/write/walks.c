@@ -102,6 +102,16 @@ static bool fetch_modes(void *walks, struct walk_ahead *ahead, const char *path)
 	return note_result(ahead, r);
 }
 
+static void ignore_report(UNUSED void *ctx, UNUSED const char *path, UNUSED const NsReply *page)
+{
+}
+
+void volume_prefetch_names(struct volume *v, const char *path)
+{
+	if (volume_spec(v)->source_count)
+		(void)!mirror_import_ahead(v, path, ignore_report, NULL);
+}
+
 /* ---- for the program ---- */
 
 /* Waits for the imports that would otherwise be repeated for @name in @dir, or with "" for @dir itself. */

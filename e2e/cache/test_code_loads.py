@@ -1,5 +1,6 @@
 """Fetching ahead of a program that runs from a cold mount."""
 import os
+import random
 
 import pytest
 from harness import random_bytes, s3_dataset, wait_for
@@ -28,6 +29,26 @@ def test_a_few_cold_modules_bring_the_rest_of_their_package(origin, instance, ki
     wait_for("the other modules", lambda: fetched(origin) >= len(files) * 8 * KIB)
     assert all((root / path).read_bytes() == data for path, data in files.items())
     assert gets(instance) < len(files) + len(other)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_an_import_brings_subpackages_but_no_data_or_sources(origin, instance, kind):
+    def bytecode(directory, count):
+        return [f"{directory}/__pycache__/{name}.pyc" for name in ("__init__", *(f"m{i:02}" for i in range(count)))]
+
+    opened, near, far = bytecode("top", 60), bytecode("top/sub", 3), bytecode("top/sub/deep", 3)
+    unwanted = [*far[1:], *(f"top/m{i:02}.py" for i in range(20)), *(f"data/{i}.jpg" for i in range(300))]
+    for i, path in enumerate([*opened, *near, far[0], *unwanted]):
+        origin.put(path, random_bytes(KIB, i))
+    root = instance.start(s3_dataset(origin.endpoint, extra=KINDS[kind])).mount
+    origin.reset()
+    used = [*random.Random(1).sample(opened, len(opened)), "top/m05.py"]
+    for path in used:
+        (root / path).read_bytes()
+    expected = len({*used, *near, far[0]}) * KIB
+    wait_for("the subpackages", lambda: fetched(origin) >= expected)
+    wait_for("the prefetcher to end", lambda: "code-load" not in instance.cli("status", "--tasks", check=0).stdout)
+    assert fetched(origin) == expected
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -1,6 +1,6 @@
 /*
  * An interpreter opens hundreds of small modules one after another, in an order that nothing predicts. After a few cold ones, each
- * open therefore fetches the other modules of its directory, and that of a Python package those of its subpackages too.
+ * open therefore fetches the other modules of its directory, and in a Python package the names and modules of its subpackages too.
  */
 #include <errno.h>
 #include <string.h>
@@ -20,17 +20,22 @@
 #define MODULES_MAX      512u  /* of one directory */
 #define ENTRIES_MAX      2048u /* that are looked at */
 #define SUBPACKAGES_MAX  96u
+#define DEPTH_MAX        2u /* of subpackages. Of those at this depth, only the __init__ file is fetched */
 #define TASKS_MAX        128u
 #define FREE_OPENS       64u /* count as evidence, so that a program's first guesses need none */
 #define LIBRARY_EVIDENCE (UINT64_C(32) << 20) /* likewise */
 #define BYTECODE         "__pycache__/"
 #define DIRECTORY_SLOTS  509u
+#define SUFFIX_SLOTS     31u
+#define RARE_SUFFIX      8u /* one that has less than this fraction of the opens */
 
 /* Guarded by node_dataset.lock. */
 struct code_loads {
 	int64_t active_ns;   /* when a module was last cold, or fetched ahead */
 	unsigned cold_opens; /* of modules, since a pause */
 	unsigned running;    /* tasks */
+	/* Of all modules since that pause, and by a hash of their suffix. */
+	unsigned opens, suffix_opens[SUFFIX_SLOTS];
 	/* Hashes of what was fetched since that pause. One may displace another. */
 	uint32_t directories[DIRECTORY_SLOTS];
 };
@@ -98,14 +103,15 @@ void code_load_library(struct node_dataset *d, struct cache_object *o)
 struct modules {
 	struct node_dataset *dataset; /* a reference */
 	uint64_t config;
-	bool has_subpackages; /* whose modules are wanted too */
+	unsigned depth;  /* below the package in which the program has opened a module */
+	bool is_package; /* it has an __init__ file */
 	unsigned entries, files;
 	const char *suffix; /* in `directory` */
 	char directory[];   /* with its slash, or "" */
 };
 
 static void start_directory(struct node_dataset *d, const char *directory, size_t len, const char *suffix,
-			    bool has_subpackages);
+			    unsigned depth);
 
 static uint64_t evidence_of(struct node_dataset *d)
 {
@@ -125,14 +131,20 @@ static int fetch_module(void *modules, const struct manifest_found *f)
 		return -E2BIG;
 	if (!suffix || strcmp(suffix, m->suffix) != 0 || f->e.size > MODULE_BYTES_MAX)
 		return 0;
+	bool is_init = text_after(f->e.path + strlen(m->directory), "__init__.") != NULL;
+
+	m->is_package |= is_init;
+	if (m->depth == DEPTH_MAX && !is_init)
+		return 0;
 	int r = node_dataset_object(d, m->config, f, &o, NULL);
 	if (r || cache_object_state(o) != CACHE_ABSENT || prefetcher_is_loading(o))
 		return r;
-	m->files++;
 	cache_use(o, d->number);
 	if (f->e.size < CACHE_PASSTHROUGH_MIN)
 		cache_share_files(o);
-	return fetch(d, PREFETCH_MODULES, o, f->e.size, evidence_of(d)) ? 0 : -EBUSY;
+	/* The other modules of subpackages are the least likely to be opened, so they must not use up the budget. */
+	m->files += fetch(d, PREFETCH_MODULES, o, f->e.size, evidence_of(d) * (is_init || !m->depth ? 2 : 1));
+	return 0;
 }
 
 static bool is_bytecode(const struct modules *m)
@@ -148,26 +160,36 @@ static int start_subpackage(void *modules, const char *path)
 	CLEANUP(free_str) char *directory = mem_printf("%s/%s", path, is_bytecode(m) ? BYTECODE : "");
 
 	if (directory && !strstr(path, "__pycache__"))
-		start_directory(m->dataset, directory, strlen(directory), m->suffix, false);
+		start_directory(m->dataset, directory, strlen(directory), m->suffix, m->depth + 1);
 	return ++m->entries < SUBPACKAGES_MAX ? 0 : -E2BIG;
+}
+
+static void fetch_directory(struct modules *m)
+{
+	struct node_dataset *d = m->dataset;
+	const struct dataset_walker *walker = warming_walker(d);
+	CLEANUP(free_str)
+	char *package =
+		mem_strndup(m->directory, strlen(m->directory) - (is_bytecode(m) ? strlen(BYTECODE) : 0));
+
+	if (!package)
+		return;
+	(void)node_dataset_current_spec(d, &m->config);
+	if (m->depth)
+		walker->prefetch_names(walker->ctx, d, package);
+	if (walker->list(walker->ctx, d, m->directory, fetch_module, m) != 0 || m->depth == DEPTH_MAX ||
+	    !m->is_package)
+		return;
+	m->entries = 0;
+	(void)walker->list_directories(walker->ctx, d, package, start_subpackage, m);
 }
 
 static void run_directory(void *modules)
 {
 	struct modules *m = modules;
 	struct node_dataset *d = m->dataset;
-	const struct dataset_walker *walker = warming_walker(d);
 
-	(void)node_dataset_current_spec(d, &m->config);
-	int r = m->has_subpackages ? 0 : walker->list(walker->ctx, d, m->directory, fetch_module, m);
-	CLEANUP(free_str)
-	char *package = !r && m->has_subpackages
-				? mem_strndup(m->directory,
-					      strlen(m->directory) - (is_bytecode(m) ? strlen(BYTECODE) : 0))
-				: NULL;
-
-	if (package)
-		(void)walker->list_directories(walker->ctx, d, package, start_subpackage, m);
+	fetch_directory(m);
 	(void)pthread_mutex_lock(&d->lock);
 	state_of(d)->running--;
 	(void)pthread_mutex_unlock(&d->lock);
@@ -190,17 +212,17 @@ static bool claim(struct node_dataset *d, uint32_t hash)
 }
 
 static void start_directory(struct node_dataset *d, const char *directory, size_t len, const char *suffix,
-			    bool has_subpackages)
+			    unsigned depth)
 {
 	if (!warming_walker(d)->list ||
-	    !claim(d, crc32c(crc32c(has_subpackages, directory, len), suffix, strlen(suffix))))
+	    !claim(d, crc32c(crc32c(depth, directory, len), suffix, strlen(suffix))))
 		return;
 	CLEANUP(datasets_unref) struct node_dataset *ref = datasets_find(d->all, d->name);
 	struct modules *m = ref == d ? mem_calloc(1, sizeof *m + len + strlen(suffix) + 2) : NULL;
 
 	if (m) {
 		m->dataset = d;
-		m->has_subpackages = has_subpackages;
+		m->depth = depth;
 		memcpy(m->directory, directory, len);
 		m->suffix = memcpy(m->directory + len + 1, suffix, strlen(suffix) + 1);
 	}
@@ -215,8 +237,9 @@ static void start_directory(struct node_dataset *d, const char *directory, size_
 
 /* ---- opens ---- */
 
-/* Whether a program is loading modules that are not cached. */
-static bool note_open(struct node_dataset *d, bool is_cold_module)
+/* Whether a program is loading modules that are not cached. @suffix is that of a module, or NULL. A rare one does not count:
+ * Python runs bytecode, and opens a source file only to quote from it. */
+static bool note_open(struct node_dataset *d, const char *suffix, bool is_cold)
 {
 	int64_t now_ns = clock_mono_ns();
 
@@ -225,28 +248,32 @@ static bool note_open(struct node_dataset *d, bool is_cold_module)
 
 	if (c->cold_opens && now_ns - c->active_ns > PAUSE_NS)
 		*c = (struct code_loads){.running = c->running};
-	if (is_cold_module) {
+	if (suffix && is_cold) {
 		c->cold_opens++;
 		c->active_ns = now_ns;
+	}
+	if (suffix && c->cold_opens) {
+		unsigned *same = &c->suffix_opens[crc32c(0, suffix, strlen(suffix)) % SUFFIX_SLOTS];
+
+		if (++*same < ++c->opens / RARE_SUFFIX)
+			return false;
 	}
 	return c->cold_opens >= COLD_OPENS_MIN;
 }
 
-void code_load_note_open(struct node_dataset *d, const char *path, struct cache_object *o, bool is_cold)
+bool code_load_note_open(struct node_dataset *d, const char *path, struct cache_object *o, bool is_cold)
 {
 	enum code_kind kind = code_kind_of(path);
-	bool is_loading = kind != CODE_NONE && note_open(d, is_cold && kind == CODE_MODULE);
+	const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
+	const char *suffix = kind == CODE_MODULE ? strrchr(name, '.') : NULL;
+	bool is_loading = kind != CODE_NONE && note_open(d, suffix, is_cold);
 
 	if (kind == CODE_LIBRARY && cache_object_state(o) != CACHE_COMPLETE) {
 		libraries_watch(o);
 		if (is_loading && !prefetcher_is_loading(o))
 			code_load_library(d, o);
 	}
-	if (kind != CODE_MODULE || !is_loading)
-		return;
-	const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
-
-	start_directory(d, path, (size_t)(name - path), strrchr(name, '.'), false);
-	if (text_after(name, "__init__."))
-		start_directory(d, path, (size_t)(name - path), strrchr(name, '.'), true);
+	if (suffix && is_loading)
+		start_directory(d, path, (size_t)(name - path), suffix, 0);
+	return kind != CODE_NONE;
 }

@@ -9,8 +9,9 @@ void node_dataset_note_open(struct node_dataset *d, const struct manifest_entry 
 	bool is_cold = cache_object_state(o) == CACHE_ABSENT;
 
 	weights_watch(o, e->path);
-	code_load_note_open(d, e->path, o, is_cold);
-	warming_note_open(d, e, is_cold);
+	/* The order in which a program opens its code would pass for a shuffle, and start a load of the whole dataset. */
+	if (!code_load_note_open(d, e->path, o, is_cold))
+		warming_note_open(d, e, is_cold);
 }
 
 struct pattern_observer {

@@ -38,8 +38,8 @@ void model_load_start(struct node_dataset *d, struct cache_object *o);
 
 /* ---- code_load.c; no call blocks ---- */
 
-/* A reader has opened @o as @path. @is_cold: nothing of it was here. */
-void code_load_note_open(struct node_dataset *d, const char *path, struct cache_object *o, bool is_cold);
+/* A reader has opened @o as @path. @is_cold: nothing of it was here. Returns whether it is a module or a library. */
+bool code_load_note_open(struct node_dataset *d, const char *path, struct cache_object *o, bool is_cold);
 
 /* Fetches the rest of the shared library @o. */
 void code_load_library(struct node_dataset *d, struct cache_object *o);
