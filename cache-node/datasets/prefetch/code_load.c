@@ -255,8 +255,9 @@ static bool note_open(struct node_dataset *d, const char *suffix, bool is_cold)
 	if (suffix && c->cold_opens) {
 		unsigned *same = &c->suffix_opens[crc32c(0, suffix, strlen(suffix)) % SUFFIX_SLOTS];
 
-		if (++*same < ++c->opens / RARE_SUFFIX)
-			return false;
+		c->opens++;
+		return ++*same >= MAX(c->opens / RARE_SUFFIX, COLD_OPENS_MIN) &&
+		       c->cold_opens >= COLD_OPENS_MIN;
 	}
 	return c->cold_opens >= COLD_OPENS_MIN;
 }

@@ -50,6 +50,7 @@ struct volume_mirror {
 
 	pthread_mutex_t lock; /* a leaf; guards the rest */
 	struct list imports;
+	struct list selections; /* of rights.c: the entries whose rights the store is being asked for */
 	struct revalidation revalidation;
 	struct directory_record records[DIRECTORY_RECORDS];
 };

@@ -13,6 +13,7 @@ int mirror_open(struct volume *v)
 		return -ENOMEM;
 	(void)pthread_mutex_init(&v->mirror->lock, NULL);
 	list_init(&v->mirror->imports);
+	list_init(&v->mirror->selections);
 	return 0;
 }
 

@@ -412,6 +412,7 @@ struct selection {
 	bool has_caller, has_fallback; /* as in struct batch */
 	const NsInode *entries[BATCH_MAX];
 	size_t count;
+	struct list link; /* in volume_mirror.selections, while a lookup waits for it */
 };
 
 /* Asks the store, and has the namespace learn what it has answered. */
@@ -452,6 +453,52 @@ static int describe_selection(struct volume *v, const struct selection *s)
 	return s->has_caller ? report_failure(v, questions) : q.n_entries ? 0 : questions->result;
 }
 
+/* Whether the store is being asked about @inode for some lookup. volume_mirror.lock is held. */
+static bool is_selected(struct volume *v, uint64_t inode)
+{
+	list_for_each (l, &v->mirror->selections) {
+		const struct selection *s = LIST_ENTRY(l, struct selection, link);
+
+		for (size_t i = 0; i < s->count; i++)
+			if (s->entries[i]->id == inode)
+				return true;
+	}
+	return false;
+}
+
+/* A request that is slow holds up nobody else: the caller then sends its own. */
+static void await_other_lookup(struct volume *v, uint64_t inode)
+{
+	struct wait w = wait_begin(v, EVENT_IMPORT, IMPORT_JOIN_NS);
+	bool is_asked;
+
+	do {
+		LOCK_GUARD(&v->mirror->lock);
+		is_asked = is_selected(v, inode);
+	} while (is_asked && wait_next(&w) == 0);
+}
+
+/* Like describe_selection(), but leaves out the further entries that parallel lookups are asking for. */
+static int describe_once(struct volume *v, struct selection *s)
+{
+	size_t count = 1;
+
+	(void)pthread_mutex_lock(&v->mirror->lock);
+	for (size_t i = 1; i < s->count; i++)
+		if (!is_selected(v, s->entries[i]->id))
+			s->entries[count++] = s->entries[i];
+	s->count = count;
+	list_push_back(&v->mirror->selections, &s->link);
+	(void)pthread_mutex_unlock(&v->mirror->lock);
+	int r = describe_selection(v, s);
+
+	(void)pthread_mutex_lock(&v->mirror->lock);
+	list_remove(&s->link);
+	(void)pthread_mutex_unlock(&v->mirror->lock);
+	wait_signal(v, EVENT_IMPORT);
+	return r;
+}
+
 /* Which entries are asked for together with the one that a lookup needs. */
 struct scope {
 	uint32_t count;   /* at most, with that one */
@@ -465,6 +512,7 @@ static int describe(struct volume *v, const NsInode *n, struct scope scope, bool
 	CLEANUP(ns_reply_free) NsReply *page = NULL;
 	char from[NS_NAME_MAX + 2] = "";
 
+	await_other_lookup(v, n->id);
 	if (!scope.is_whole)
 		(void)snprintf(from, sizeof from, "%s%s", n->name, S_ISDIR(n->mode) ? "/" : "");
 	int r = volume_send(v, NULL,
@@ -489,7 +537,7 @@ static int describe(struct volume *v, const NsInode *n, struct scope scope, bool
 	}
 	if (!is_on_page && scope.is_whole) /* the directory has grown */
 		return -ERANGE;
-	return s.entries[0] ? describe_selection(v, &s) : 0;
+	return s.entries[0] ? describe_once(v, &s) : 0;
 }
 
 int rights_describe_directory(struct volume *v, uint64_t dir)
