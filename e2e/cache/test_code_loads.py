@@ -1,6 +1,5 @@
 """Fetching ahead of a program that runs from a cold mount."""
 import os
-import random
 
 import pytest
 from harness import random_bytes, s3_dataset, wait_for
@@ -42,7 +41,7 @@ def test_an_import_brings_subpackages_but_no_data_or_sources(origin, instance, k
         origin.put(path, random_bytes(KIB, i))
     root = instance.start(s3_dataset(origin.endpoint, extra=KINDS[kind])).mount
     origin.reset()
-    used = [*random.Random(1).sample(opened, len(opened)), "top/m05.py"]
+    used = [*reversed(opened), "top/m05.py"]  # steps forward would start the prefetcher of the next files
     for path in used:
         (root / path).read_bytes()
     expected = len({*used, *near, far[0]}) * KIB
