@@ -26,7 +26,7 @@ MUST_CHECK int volume_walks_lookup(struct volume_walks *w, uint64_t dir, const c
 /* Whether the files of a listing will probably be looked up, as by `ls -l`, so that it should come with their attributes. */
 bool volume_walks_want_attributes(const struct volume_walks *w);
 
-/* Imports the directory @path, with the subdirectories that the same listing covers. A failure is left for their lookups to meet. */
+/* Imports the directory @path, with the subdirectories that the same listing covers. Their lookups report any error. */
 void volume_prefetch_names(struct volume *v, const char *path);
 
 /* Whether a new mount of @v may use READDIRPLUS: no release that lacks it can take over a mount in this format. */
