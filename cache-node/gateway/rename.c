@@ -10,6 +10,7 @@
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
+#include "common/namespace/paths.h"
 
 #define TOKEN_MAX     64
 #define S3_KEY_MAX    1024
@@ -32,11 +33,6 @@ struct renaming {
 	struct tree_rename change;
 };
 
-static bool ends_in_slash(const char *key)
-{
-	return *key && key[strlen(key) - 1] == '/';
-}
-
 /* ---- the request ---- */
 
 /* Amazon's examples give the source as KEY, and as BUCKET/KEY with or without a leading slash. */
@@ -57,7 +53,7 @@ static enum s3_code parse_source(struct exchange *x, struct renaming *m)
 		return S3_FAIL(&x->err, S3_InvalidArgument,
 			       SOURCE_HEADER
 			       " must be KEY or BUCKET/KEY, URL-encoded, in the target's bucket.");
-	if (ends_in_slash(m->source.key) != ends_in_slash(x->request.key))
+	if (path_ends_with(m->source.key, "/") != path_ends_with(x->request.key, "/"))
 		return S3_FAIL(
 			&x->err, S3_InvalidArgument,
 			"Both keys must end in a slash to rename a directory, or neither to rename an object.");
@@ -123,7 +119,7 @@ static enum s3_code parse_options(struct exchange *x, struct renaming *m)
 	m->change.source_passes = on_source ? source_passes : NULL;
 	m->change.target_passes = on_target > (int)m->change.if_absent ? target_passes : NULL;
 	m->change.ctx = m;
-	if (ends_in_slash(x->request.key) && (m->change.source_passes || m->change.target_passes))
+	if (path_ends_with(x->request.key, "/") && (m->change.source_passes || m->change.target_passes))
 		return S3_FAIL(&x->err, S3_InvalidRequest,
 			       "The only condition for a directory is If-None-Match: *.");
 	return S3_OK;
@@ -173,7 +169,7 @@ static bool contains(const char *directory, const char *prefix)
 {
 	const char *rest = text_after(prefix, directory);
 
-	return rest && (ends_in_slash(directory) || *rest == '/');
+	return rest && (path_ends_with(directory, "/") || *rest == '/');
 }
 
 /* The keys of a dataset below one of the two would not move with the others. */
@@ -197,7 +193,8 @@ static enum s3_code check_key(struct exchange *x, const char *requested, const c
 {
 	if (strlen(requested) > S3_KEY_MAX)
 		return exchange_error(x, -ENAMETOOLONG);
-	return exchange_error(x, tree_can_hold_key(key, strlen(key) - ends_in_slash(key)) ? 0 : -EINVAL);
+	return exchange_error(x,
+			      tree_can_hold_key(key, strlen(key) - path_ends_with(key, "/")) ? 0 : -EINVAL);
 }
 
 static enum s3_code open_source(struct exchange *x, struct renaming *m)

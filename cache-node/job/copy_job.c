@@ -18,7 +18,9 @@
 
 #define COMMIT_FILES_MAX    100000u
 #define REQUESTS_PER_UPLOAD 2u
-#define REQUESTS_PER_COPY   8u /* of a small stored file, where a conditional copy needs a multipart upload */
+#define SMALL_COPY_BYTES    (64u << 10) /* up to which MinIO gets a GET and a PUT */
+#define CHECKED_BYTES       (1u << 20)  /* above which the new name is looked up first */
+#define COPY_PART_BYTES     (4 * SOURCE_PART_BYTES)
 
 /* One entry that is being copied, or a commit file that waits. */
 struct step {
@@ -37,8 +39,8 @@ struct copy_job {
 	_Atomic bool is_fenced;   /* another attempt has taken over */
 	enum pass pass;
 	bool has_late_files;
-	bool has_store;             /* the target */
-	struct step **commit_files; /* owned, as each is until it is started */
+	const struct dataset_source *store; /* of the target; NULL for Scratch */
+	struct step **commit_files;         /* owned, as each is until it is started */
 	size_t commit_count;
 	struct err *err;
 };
@@ -118,14 +120,17 @@ static int found_entry(UNUSED void *ctx, UNUSED const struct tree_attr *a)
 	return 1;
 }
 
-static bool is_empty_directory(struct file_tree *t, const char *path)
+/* Returns 1 if @path is missing or an empty directory, 0 if not, or -errno with a message. */
+static int is_absent_or_empty(struct file_tree *t, const char *path, struct err *err)
 {
 	struct tree_entry found = {0};
-	bool is_empty = tree_stat(t, path, &found, NULL) == 0 && found.a.e.type == VFS_DIR &&
-			tree_list(t, &found.a, "", found_entry, NULL, NULL) == 0;
+	struct err why = {0};
+	int r = tree_stat(t, path, &found, &why);
 
+	if (!r)
+		r = found.a.e.type == VFS_DIR ? tree_list(t, &found.a, "", found_entry, NULL, &why) : 1;
 	tree_entry_done(&found);
-	return is_empty;
+	return r < 0 && r != -ENOENT ? err_copy(err, r, &why) : r <= 0;
 }
 
 static int copy_directory(struct copy_job *j, const struct copy_item *item)
@@ -134,9 +139,11 @@ static int copy_directory(struct copy_job *j, const struct copy_item *item)
 
 	if (copy_item(j, item, &method) != 0)
 		return 0;
-	if (strcmp(item->path, j->target.from) == 0) /* no other task runs yet */
-		j->target.is_new = method != COPY_EXISTED || is_empty_directory(j->target.tree, j->target.to);
-	return TREE_DESCEND;
+	if (strcmp(item->path, j->target.from) != 0)
+		return TREE_DESCEND;
+	int r = method != COPY_EXISTED ? 1 : is_absent_or_empty(j->target.tree, j->target.to, j->err);
+	j->target.is_new = r > 0; /* no other task runs yet */
+	return r < 0 ? r : TREE_DESCEND;
 }
 
 static int copy_entry(void *job, const struct copy_item *item)
@@ -206,6 +213,19 @@ static int note_commit_file(struct copy_job *j, const struct copy_item *item)
 	return files[j->commit_count++] ? 0 : -ENOMEM;
 }
 
+/* The S3 driver describes a larger object twice, and copies it in parts. Other drivers describe both names, and copy. */
+static uint64_t requests_of_copy(const struct copy_job *j, const struct copy_item *item)
+{
+	bool is_s3 = j->store && j->store->kind == SOURCE_S3;
+	uint64_t requests = !is_s3                           ? 3
+			    : item->size <= SMALL_COPY_BYTES ? 2
+							     : 5 + item->size / COPY_PART_BYTES;
+
+	if (item->size > CHECKED_BYTES)
+		requests += is_s3 ? 2 : 1;
+	return requests + item->needs_headers;
+}
+
 static int count_entry(void *job, const struct copy_item *item)
 {
 	struct copy_job *j = job;
@@ -220,8 +240,8 @@ static int count_entry(void *job, const struct copy_item *item)
 	if (item->is_copied_in_store) {
 		q->counts.planned_in_store++;
 		q->counts.planned_bytes_in_store += item->size;
-		q->counts.planned_requests += REQUESTS_PER_COPY;
-	} else if (j->has_store && item->type == VFS_FILE) {
+		q->counts.planned_requests += requests_of_copy(j, item);
+	} else if (j->store && item->type == VFS_FILE) {
 		q->counts.planned_requests += REQUESTS_PER_UPLOAD + item->size / SOURCE_PART_BYTES;
 	}
 	return is_commit_file(j, item) ? note_commit_file(j, item) : 0;
@@ -237,7 +257,7 @@ static int count_files(struct copy_job *j)
 		return err_set(j->err, r,
 			       "more than %u of the files are commit files; copy smaller directories",
 			       COMMIT_FILES_MAX);
-	if (q->request.spec->snapshot) /* one GET for each */
+	if (q->request.spec->snapshot || q->request.spec->copy->at_ns) /* a GET or a HEAD for each */
 		q->counts.planned_requests += q->files;
 	return r ? r : file_queue_confirm(q, q->bytes, q->request.spec->copy->confirmed, j->err);
 }
@@ -279,15 +299,12 @@ static int choose_target(struct copy_job *j, bool is_same_dataset)
 /* What an interrupted copy has left is from another moment. */
 static int require_empty_target(struct copy_job *j)
 {
-	struct tree_entry found = {0};
-	bool is_absent = tree_stat(j->target.tree, j->target.to, &found, NULL) == -ENOENT;
+	int r = is_absent_or_empty(j->target.tree, j->target.to, j->err);
 
-	tree_entry_done(&found);
-	return is_absent || is_empty_directory(j->target.tree, j->target.to)
-		       ? 0
-		       : err_set(j->err, -EEXIST,
-				 "a consistent copy cannot be added to or resumed; remove /%.300s, or choose another path",
-				 j->target.to);
+	return r ? MIN(r, 0)
+		 : err_set(j->err, -EEXIST,
+			   "a consistent copy cannot be added to or resumed; remove /%.300s, or choose another path",
+			   j->target.to);
 }
 
 static int open_origin(struct copy_job *j)
@@ -330,6 +347,8 @@ static int copy_all(struct copy_job *j, const struct node_dataset *target)
 		r = spec->fill ? prepare_claim(j) : require_empty_target(j);
 	if (!r)
 		r = count_files(j);
+	if (!r && !*spec->to_dataset && j->origin->restore_parents)
+		r = j->origin->restore_parents(j->origin, &j->target, j->err);
 	if (!r)
 		r = tree_make_parents(j->target.tree, j->target.to, j->err);
 	if (!r)
@@ -376,7 +395,8 @@ static int copy_to(struct copy_job *j, struct node_dataset *target)
 	if (!tree_is_writable(j->target.tree))
 		return err_set(j->err, -EROFS, "%s is read-only; copy to a Dataset that has spec.write",
 			       node_dataset_name(target));
-	j->has_store = node_dataset_current_spec(target, NULL)->source_count != 0;
+	const struct dataset *spec = node_dataset_current_spec(target, NULL);
+	j->store = spec->source_count ? spec->sources : NULL;
 	return q->spec->copy->fill ? fill_claim(j, target) : copy_all(j, target);
 }
 

@@ -17,8 +17,9 @@ struct copy_item {
 	uint64_t size;
 	int64_t mtime_ns;
 	bool is_copied_in_store;
-	bool is_late;      /* it needs the others: a further hard link */
-	uint64_t position; /* the origin's own */
+	bool needs_headers; /* such a copy reads those of its original first */
+	bool is_late;       /* it needs the others: a further hard link */
+	uint64_t position;  /* the origin's own */
 };
 
 struct copy_target {
@@ -44,6 +45,8 @@ struct copy_origin {
 	/* Gives the directory @to its times, after everything was copied; from any thread. May be NULL. */
 	int (*set_times)(struct copy_origin *o, const struct copy_target *t, const struct copy_item *item,
 			 const char *to, struct err *err);
+	/* Creates the missing directories above t->to as they were, for entries that return to their paths. May be NULL. */
+	int (*restore_parents)(struct copy_origin *o, const struct copy_target *t, struct err *err);
 	void (*free)(struct copy_origin *o);
 	bool is_directory;
 	bool is_live; /* it would see the copy, so the two must not overlap */

@@ -242,5 +242,9 @@ int file_queue_run(const struct job_request *request, int (*run)(struct file_que
 	(void)pthread_cond_destroy(&q->step_ended);
 	(void)pthread_mutex_destroy(&q->lock);
 	(void)mem_free(q);
-	return r == -ECANCELED ? err_set(err, r, "the job was cancelled; run it again to do the rest") : r;
+	bool can_resume = !request->spec->copy || !request->spec->copy->consistent;
+	return r == -ECANCELED ? err_set(err, r, "the job was cancelled; %s",
+					 can_resume ? "run it again to do the rest"
+						    : "remove what it has copied, and start again")
+			       : r;
 }

@@ -100,6 +100,34 @@ static int set_times(struct copy_origin *o, const struct copy_target *t, const s
 	return r;
 }
 
+struct parents {
+	struct index_origin *origin;
+	struct file_tree *tree;
+	struct err *err;
+};
+
+static int restore_parent(void *parents, const struct snapshot_entry *e, UNUSED uint64_t position)
+{
+	const struct parents *p = parents;
+	struct index_origin *o = p->origin;
+	const char *from = o->queue->request.spec->copy->from, *home = o->base.home ? o->base.home : "";
+
+	if (!S_ISDIR(e->mode) || !path_is_within(from, e->path) || strcmp(from, e->path) == 0)
+		return 0;
+	CLEANUP(free_str) char *path = mem_printf("%s%s%s", home, *home && *e->path ? "/" : "", e->path);
+	int r = path ? tree_make_parents(p->tree, path, p->err) : -ENOMEM;
+	return r ? r
+		 : o->restore(o, &(struct entry_restore){.tree = p->tree, .path = path, .entry = e},
+			      &(enum copy_method){COPY_EXISTED}, p->err);
+}
+
+static int restore_parents(struct copy_origin *o, const struct copy_target *t, struct err *err)
+{
+	return *t->from ? index_file_each(origin_of(o)->entries, restore_parent,
+					  &(struct parents){origin_of(o), t->tree, err}, err)
+			: 0;
+}
+
 static int note_entry(void *walk, const struct snapshot_entry *e, uint64_t position)
 {
 	struct walk *w = walk;
@@ -128,6 +156,7 @@ int index_origin_prepare(struct index_origin *o, struct err *err)
 	o->base.walk = walk;
 	o->base.copy = copy;
 	o->base.set_times = set_times;
+	o->base.restore_parents = restore_parents;
 	return r || w.has_top ? r : -ENOENT;
 }
 

@@ -34,7 +34,7 @@ struct securing {
 	uint64_t classes[SIZE_CLASSES]; /* staged files */
 	unsigned clone_class; /* larger files are cloned, and those of this class while clones are spare */
 	uint64_t spare_clones;
-	int64_t round_began_ns;
+	int64_t round_began_ns, space_mark;
 	struct list waiting, replaced;
 	size_t waiting_count;
 	_Atomic uint32_t clones;
@@ -399,7 +399,7 @@ static int check_space(void *securing, struct err *err)
 {
 	struct securing *s = securing;
 
-	if (!s->clones || !tree_lacks_space(s->config.tree))
+	if (!tree_lacks_space(s->config.tree, &s->space_mark) || !s->clones)
 		return 0;
 	LOCK_GUARD(&s->lock);
 	return holds_space(&s->saving) || holds_space(&s->cloned)
@@ -487,6 +487,7 @@ int securing_run(struct securing *s, struct snapshot_header *header, struct inde
 	struct file_queue *q = s->config.queue;
 
 	s->err = err;
+	(void)tree_lacks_space(s->config.tree, &s->space_mark); /* earlier waits do not count */
 	q->watchers[1] = (struct queue_watcher){check_space, s};
 	int r = capture_run(s->capture, s->config.per_file || tree_is_immutable(s->config.tree), err);
 	if (!r) {

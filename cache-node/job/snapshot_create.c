@@ -78,9 +78,9 @@ static int check_versions(struct creation *c)
 			       spec->sources->s3.bucket);
 	r = source_get_expiry_days(&w, &days, c->err);
 	if (r)
-		return err_wrap(
-			c->err, r,
-			"the method Versions needs s3:GetLifecycleConfiguration, to tell when versions expire");
+		return err_wrap(c->err, r, "%s, to tell when versions expire",
+				r == -EACCES ? "the method Versions needs s3:GetLifecycleConfiguration"
+					     : "cannot read the bucket's lifecycle rules");
 	c->header.expiry_days = days;
 	(void)snprintf(c->header.bucket, sizeof c->header.bucket, "%s", spec->sources->s3.bucket);
 	(void)snprintf(c->header.prefix, sizeof c->header.prefix, "%s", spec->sources->s3.prefix);
@@ -224,12 +224,12 @@ static int publish(struct creation *c, const struct index_file *entries, bool *r
 	if (r)
 		return r;
 	r = destination_put_index(d, c->files.directory, &c->header, entries, &index, c->err);
-	*ret_is_uncertain = r && r != -ERR_CONFLICT && !source_is_refusal(r);
+	*ret_is_uncertain = r != -ERR_CONFLICT && !source_is_refusal(r);
 	if (r == -ERR_CONFLICT)
 		return err_set(c->err, -EEXIST, "another job has taken a snapshot called %s meanwhile",
 			       c->spec->name);
 	if (!r && (r = check_attempt(c)) == -ENOLINK)
-		(void)!destination_delete_record(d, c->files.directory, NULL, &index, NULL);
+		*ret_is_uncertain = destination_delete_record(d, c->files.directory, NULL, &index, NULL) != 0;
 	return r;
 }
 
@@ -283,27 +283,37 @@ static int take(struct creation *c)
 
 /* ---- afterwards ---- */
 
-/* Deletes superseded attempts, and the snapshots of this schedule beyond `keep`. */
-static int prune(struct creation *c)
+/* Deletes the snapshots of this schedule beyond `keep`, and with @is_taken superseded attempts. One that is being restored stays
+ * until a later run. */
+static int prune(struct creation *c, bool is_taken)
 {
-	uint32_t keep = c->store->policy->keep, newer = 1;
-	int r = 0;
+	uint32_t keep = c->store->policy->keep, newer = is_taken;
 
-	for (size_t i = c->others.count; !r && i-- > 0;) {
-		const struct listed_snapshot *other = &c->others.items[i];
+	for (size_t i = c->others.count; i-- > 0;) {
+		struct listed_snapshot *other = &c->others.items[i];
+		int r = 0;
 
-		if (is_superseded(c, other))
+		if (is_taken && is_superseded(c, other)) {
 			r = snapshot_store_delete_attempt(c->store, other->info->name, other->attempt,
 							  c->err);
-		else if (keep && other->info->complete && is_of_schedule(c, other) &&
-			 !has_same_name(c, other) && newer++ >= keep)
-			r = snapshot_store_delete(c->store, other->info->name, c->err);
-		if (r && r != -ECANCELED)
-			(void)err_wrap(c->err, r,
-				       "the snapshot %s was taken, but an older one of %s cannot be deleted",
-				       c->spec->name, other->info->name);
+		} else if (keep && other->info->complete && is_of_schedule(c, other) &&
+			   !has_same_name(c, other) && newer++ >= keep &&
+			   (r = snapshot_store_delete(c->store, other->info->name, c->err)) == 0) {
+			other->info->complete = false;
+			other->info->copied_bytes = 0;
+			other->is_deleted = true;
+			*other->attempt = '\0';
+		}
+		if (r && r != -EBUSY)
+			return r == -ECANCELED
+				       ? r
+				       : err_wrap(
+						 c->err, r,
+						 "the snapshot %s was taken, but an older one of %s cannot be deleted",
+						 c->spec->name, other->info->name);
+		*c->err = (struct err){0};
 	}
-	return r;
+	return 0;
 }
 
 static int create(struct creation *c)
@@ -311,13 +321,17 @@ static int create(struct creation *c)
 	int r = check_destination(c);
 
 	if (r || (r = fill_header(c)) != 0 ||
-	    (r = snapshot_store_list(c->store, "", &c->others, c->err)) != 0)
+	    (r = snapshot_store_list(c->store, "", &c->others, c->err)) != 0 || (r = check_name(c)) < 0)
 		return r;
-	r = check_name(c);
-	if (r < 0 || (r == 0 && (r = take(c)) != 0))
-		return r;
+	if (r == 0) {
+		/* What the last run had to leave must not use up maxBytes. A failure is reported after this snapshot is safe. */
+		(void)prune(c, false);
+		*c->err = (struct err){0};
+		if ((r = take(c)) != 0)
+			return r;
+	}
 	snapshot_store_describe(c->store, &c->header, true);
-	return prune(c);
+	return prune(c, true);
 }
 
 int snapshot_create(struct file_queue *q, struct err *err)

@@ -3,10 +3,14 @@
  *
  * The record is first marked as deleted, and then the index is looked for. A job that is taking the snapshot writes the index, and
  * then reads its record. So at least one of the two sees the other, and no index stays whose files are gone.
+ *
+ * In the same way, a restore writes its record and then reads the index, and a deletion looks for such records once more after it
+ * has deleted the index. So a restore that has begun keeps its files.
  */
 #include <stdio.h>
 
 #include "cache-node/job/snapshot_store.h"
+#include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/dataset/assign.h"
 #include "common/source/kind.h"
@@ -104,6 +108,33 @@ static int look(struct deletion *d)
 	return destination_look(&d->store->destination, d->directory, &d->has, d->err);
 }
 
+/* Looks again. -EBUSY if a restore is reading the snapshot. */
+static int look_for_readers(struct deletion *d)
+{
+	int64_t expired_ns = clock_wall_ns() - SNAPSHOT_READER_MINUTES * (60 * NS_PER_S);
+	int r = look(d);
+
+	for (size_t i = 0; !r && i < d->has.reader_count; i++)
+		if (d->has.readers[i].written_ns > expired_ns)
+			return err_set(
+				d->err, -EBUSY,
+				"the snapshot %.*s is being restored; delete it when that has ended, or %d minutes after "
+				"the restore's node has failed",
+				(int)strlen(d->directory) - 1, d->directory, SNAPSHOT_READER_MINUTES);
+	return r;
+}
+
+/* Deletes the records of interrupted restores, once there is no index. -EBUSY as above. */
+static int delete_readers(struct deletion *d)
+{
+	int r = look_for_readers(d);
+
+	for (size_t i = 0; !r && i < d->has.reader_count; i++)
+		r = destination_delete_reader(&d->store->destination, d->directory, d->has.readers[i].id,
+					      d->err);
+	return r;
+}
+
 /* Reads the index, or the record of @attempt, into d->header. */
 static int read_header(struct deletion *d, const struct stored_attempt *attempt)
 {
@@ -169,7 +200,7 @@ int snapshot_store_delete(struct snapshot_store *s, const char *name, struct err
 	struct snapshot_directory marked = {0};
 
 	(void)snapshot_store_directory(s, name, d.directory);
-	int r = look(&d);
+	int r = look_for_readers(&d);
 	bool has_more = d.has.attempt_count == SNAPSHOT_ATTEMPTS_MAX;
 	for (size_t i = 0; !r && i < d.has.attempt_count; i++)
 		r = (r = read_header(&d, &d.has.attempts[i])) == 0 ? mark(&d, &marked)
@@ -181,6 +212,8 @@ int snapshot_store_delete(struct snapshot_store *s, const char *name, struct err
 		return err_set(err, -ERR_CORRUPT,
 			       "%s has no readable record of a snapshot, so nothing was deleted",
 			       d.directory);
+	if (!r)
+		r = delete_readers(&d);
 	for (size_t i = 0; !r && i < marked.attempt_count; i++)
 		r = delete_files(&d, marked.attempts[i].id);
 	if (!r && has_more)
@@ -205,8 +238,9 @@ int snapshot_store_delete_attempt(struct snapshot_store *s, const char *name, co
 		return r;
 	if (d.has.index.size && ((r = read_header(&d, NULL)) != 0 || strcmp(d.header.attempt, attempt) == 0))
 		return r;
-	r = delete_files(&d, attempt);
-	if (!r)
+	if (!d.has.index.size && d.has.reader_count)
+		r = delete_readers(&d);
+	if (!r && (r = delete_files(&d, attempt)) == 0)
 		remove_directory(&d);
 	return r;
 }

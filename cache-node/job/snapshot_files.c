@@ -216,6 +216,7 @@ int snapshot_files_save(void *files, struct tree_content **content, struct snaps
 	struct source_object stored = {0};
 
 	*ret = COPY_VERSION;
+	e->original = info->object.validator;
 	int r = refer_to_version(f, info, e, err);
 	if (r != TRY_NEXT)
 		return r;

@@ -11,22 +11,39 @@
 #include "cache-node/job/copy_origin.h"
 #include "cache-node/job/snapshot_store.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "common/source/stream.h"
 #include "common/source/versions.h"
 #include "common/source/write/description.h"
+
+#define OUTAGES_MAX 16u /* files in a row that time out, after which a verification reads no more */
 
 struct snapshot_origin {
 	struct index_origin index;
 	struct snapshot_store *store;
 	struct snapshot_header header;
 	char directory[SNAPSHOT_DIRECTORY_BYTES];
+	_Atomic uint64_t unchecked, outages; /* files of a verification; those in a row that have timed out */
 	struct source *versions; /* the dataset's own source, if the snapshot refers to versions in it */
 };
 
 struct reading {
 	struct snapshot_origin *origin;
 	const struct snapshot_entry *entry;
+	struct source *source; /* that has its content, */
+	struct source_original object;
+	char key[SNAPSHOT_KEY_BYTES];
 };
+
+static void reading_init(struct reading *g, struct snapshot_origin *o, const struct snapshot_entry *e)
+{
+	g->origin = o;
+	g->entry = e;
+	g->source = e->is_version ? o->versions : o->store->destination.writer.source;
+	g->object = (struct source_original){.key = g->key, .size = e->size, .validator = e->validator};
+	(void)snprintf(g->key, sizeof g->key, "%s%s", e->is_version ? "" : o->directory,
+		       e->key ? e->key : "");
+}
 
 int snapshot_download(struct file_queue *q, struct source *source, const struct source_original *object,
 		      struct tree_draft *draft, uint32_t *ret_checksum, struct err *err)
@@ -45,11 +62,14 @@ int snapshot_download(struct file_queue *q, struct source *source, const struct 
 		*ret_checksum = crc32c(*ret_checksum, buffer, len);
 		q->bytes_read += len;
 		r = draft ? tree_draft_write(draft, at, buffer, len) : 0;
+		if (r == -ESTALE || r == -ENOENT) /* these would be taken for the loss of @object */
+			return err_set(err, -EIO, "cannot write the restored file: %s", err_text(r));
 	}
 	return r;
 }
 
-static int explain(const struct reading *g, const char *key, int r, struct err *err)
+/* -ENODATA is the only error that says that the snapshot has lost the file. */
+static int explain(const struct reading *g, int r, struct err *err)
 {
 	const struct snapshot_entry *e = g->entry;
 
@@ -59,17 +79,14 @@ static int explain(const struct reading *g, const char *key, int r, struct err *
 		       ? err_set(err, -ENODATA,
 				 "the bucket no longer has %.*s of %.200s; has a lifecycle rule expired it?",
 				 e->validator.len, (const char *)e->validator.bytes, e->key)
-		       : err_set(err, -ENODATA, "the snapshot's object %.300s was changed or deleted", key);
+		       : err_set(err, -ENODATA, "the snapshot's object %.300s was changed or deleted",
+				 g->key);
 }
 
-static int download(const struct reading *g, const struct source_original *object, struct tree_draft *draft,
-		    struct err *err)
+static int download(const struct reading *g, struct tree_draft *draft, struct err *err)
 {
-	const struct snapshot_origin *o = g->origin;
 	uint32_t checksum;
-	int r = snapshot_download(o->index.queue,
-				  g->entry->is_version ? o->versions : o->store->destination.writer.source,
-				  object, draft, &checksum, err);
+	int r = snapshot_download(g->origin->index.queue, g->source, &g->object, draft, &checksum, err);
 
 	return !r && g->entry->fields & SNAPSHOT_CHECKSUM && checksum != g->entry->checksum ? -ENOENT : r;
 }
@@ -80,8 +97,8 @@ static int check_version(const struct reading *g, struct err *err)
 	struct source_description *d = memory;
 	struct source_writer w = g->origin->store->destination.writer;
 
-	w.source = g->origin->versions;
-	int r = d ? source_describe_version(&w, g->entry->key, &g->entry->validator, d, err) : -ENOMEM;
+	w.source = g->source;
+	int r = d ? source_describe_version(&w, g->key, &g->object.validator, d, err) : -ENOMEM;
 	if (r || d->object.size != g->entry->size)
 		return r ? r : -ESTALE;
 	const char *class = d->attributes.field[SOURCE_STORAGE_CLASS];
@@ -90,56 +107,64 @@ static int check_version(const struct reading *g, struct err *err)
 		       : 0;
 }
 
+/* After a read that has found another validator, or no object. */
+static int download_again(struct reading *g, struct tree_draft *draft, struct err *err)
+{
+	const struct snapshot_entry *e = g->entry;
+	struct source_object now = {0};
+
+	*err = (struct err){0};
+	int r = source_head(&g->origin->store->destination.writer, g->key, &now, err);
+	if (r)
+		return r;
+	bool is_unchanged = validator_equal(&now.validator, &e->validator);
+	if (now.size != e->size || !(is_unchanged || e->fields & SNAPSHOT_CHECKSUM))
+		return -ESTALE;
+	g->object.validator = now.validator;
+	r = download(g, draft, err);
+	return r == -ESTALE
+		       ? err_set(err, -EIO, "the store's responses for %.300s contradict each other", g->key)
+		       : r;
+}
+
 /* Without @draft, a version is only looked up. */
 static int read_file(void *reading, struct tree_draft *draft, struct err *err)
 {
-	const struct reading *g = reading;
-	const struct snapshot_entry *e = g->entry;
-	char key[SNAPSHOT_KEY_BYTES];
-	struct source_original object = {.key = key, .size = e->size, .validator = e->validator};
-	struct source_object now = {0};
+	struct reading *g = reading;
 
-	if (!e->size)
+	if (!g->entry->size)
 		return 0;
-	(void)snprintf(key, sizeof key, "%s%s", e->is_version ? "" : g->origin->directory, e->key);
-	int r = draft || !e->is_version ? download(g, &object, draft, err) : check_version(g, err);
-	if (r != -ESTALE || e->is_version)
-		return explain(g, key, r, err);
-	*err = (struct err){0};
-	r = source_head(&g->origin->store->destination.writer, key, &now, err);
-	if (r)
-		return explain(g, key, r, err);
-	object.validator = now.validator;
-	return explain(g, key,
-		       now.size == e->size && e->fields & SNAPSHOT_CHECKSUM ? download(g, &object, draft, err)
-									    : -ESTALE,
-		       err);
+	int r = draft || !g->entry->is_version ? download(g, draft, err) : check_version(g, err);
+	if (r == -ESTALE && !g->entry->is_version)
+		r = download_again(g, draft, err);
+	return explain(g, r, err);
 }
 
 static int checksum_file(void *reading, uint32_t *ret, struct err *err)
 {
 	const struct reading *g = reading;
-	const struct snapshot_origin *o = g->origin;
-	const struct snapshot_entry *e = g->entry;
-	char key[SNAPSHOT_KEY_BYTES];
-	const struct source_original object = {.key = key, .size = e->size, .validator = e->validator};
 
-	*ret = e->checksum;
-	if (e->fields & SNAPSHOT_CHECKSUM)
+	*ret = g->entry->checksum;
+	if (g->entry->fields & SNAPSHOT_CHECKSUM)
 		return 0;
-	(void)snprintf(key, sizeof key, "%s%s", e->is_version ? "" : o->directory, e->key);
-	int r = snapshot_download(o->index.queue,
-				  e->is_version ? o->versions : o->store->destination.writer.source, &object,
-				  NULL, ret, err);
-	return explain(g, key, r, err);
+	return explain(g, snapshot_download(g->origin->index.queue, g->source, &g->object, NULL, ret, err),
+		       err);
 }
 
-static int restore(struct index_origin *o, struct entry_restore *q, enum copy_method *ret, struct err *err)
+static int restore(struct index_origin *index, struct entry_restore *q, enum copy_method *ret,
+		   struct err *err)
 {
+	struct snapshot_origin *o = CONTAINER_OF(index, struct snapshot_origin, index);
+	const char *rest = text_after(q->path, o->header.path);
+	struct reading g;
+
+	reading_init(&g, o, q->entry);
+	q->is_original_path =
+		rest && (!*o->header.path || *rest++ == '/') && strcmp(rest, q->entry->path) == 0;
 	q->fill = read_file;
 	q->checksum = checksum_file;
-	q->cancel = o->queue->request.cancel;
-	q->ctx = &(struct reading){CONTAINER_OF(o, struct snapshot_origin, index), q->entry};
+	q->cancel = index->queue->request.cancel;
+	q->ctx = &g;
 	return tree_restore_entry(q, ret, err);
 }
 
@@ -178,6 +203,8 @@ static int open_snapshot(struct file_queue *q, struct copy_origin **ret, struct 
 		.base = {.free = free_origin, .home = o->header.path}, .queue = q, .restore = restore};
 	*ret = &o->index.base;
 	int r = snapshot_store_find(q, false, &o->store, err);
+	if (!r && q->request.spec->copy)
+		r = snapshot_store_protect(o->store, err);
 	if (!r)
 		r = destination_fetch_index(
 			&o->store->destination,
@@ -215,20 +242,40 @@ struct check {
 	uint64_t position;
 };
 
+static void verify_entry(struct snapshot_origin *o, const struct snapshot_entry *e)
+{
+	struct file_queue *q = o->index.queue;
+	struct err why = {0};
+	struct reading g;
+
+	reading_init(&g, o, e);
+	int r = o->outages < OUTAGES_MAX ? read_file(&g, NULL, &why) : -ERR_UNREACHABLE;
+	if (r == -ERR_UNREACHABLE)
+		o->outages++;
+	else if (e->size)
+		o->outages = 0;
+	if (!r) {
+		file_queue_note_done(q, e->is_version ? COPY_VERSION : COPY_THROUGH_NODE, e->size);
+		return;
+	}
+	if (r != -ENODATA) {
+		const struct err cause = why;
+
+		o->unchecked++;
+		(void)err_set(&why, r, "could not be checked: %s", err_words(&cause, r));
+	}
+	file_queue_note_failure(q, e->path, r, &why);
+}
+
 static int check_file(void *check, struct err *err)
 {
 	CLEANUP(mem_free) void *memory = check;
 	const struct check *c = memory;
-	struct file_queue *q = c->origin->index.queue;
 	struct snapshot_entry e;
-	struct err why = {0};
 	int r = index_file_get(c->origin->index.entries, c->position, &e, err);
-	int result = r ? 0 : read_file(&(struct reading){c->origin, &e}, NULL, &why);
 
-	if (result)
-		file_queue_note_failure(q, e.path, result, &why);
-	else if (!r)
-		file_queue_note_done(q, e.is_version ? COPY_VERSION : COPY_THROUGH_NODE, e.size);
+	if (!r)
+		verify_entry(c->origin, &e);
 	snapshot_entry_done(&e);
 	return r;
 }
@@ -267,6 +314,7 @@ int snapshot_verify(struct file_queue *q, struct err *err)
 			q,
 			index_file_each(o->index.entries, start_check, &(struct verification){o, err}, err),
 			err);
+	q->counts.unchecked = o->unchecked;
 	free_origin(base);
 	return r;
 }

@@ -7,6 +7,7 @@
 
 #include "cache-node/datasets/snapshots.h"
 #include "cache-node/datasets/writable.h"
+#include "common/base/clock.h"
 #include "common/base/escape.h"
 #include "common/base/fd.h"
 #include "common/base/lock.h"
@@ -15,6 +16,60 @@
 #include "common/dataset/snapshot_policy.h"
 #include "common/dataset/writable.h"
 #include "common/message.h"
+
+#define READER_RENEWAL_NS (60 * NS_PER_S)
+#define READER_REMOVAL_NS (2 * NS_PER_S) /* for the request, which is sent also after a cancellation */
+#define STALE_READS_MAX   3u
+
+/* ---- the record of a restore ---- */
+
+static int write_reader(struct snapshot_store *s, struct err *err)
+{
+	char directory[SNAPSHOT_DIRECTORY_BYTES];
+
+	s->reader_written_ns = clock_boot_ns();
+	return destination_put_reader(
+		&s->destination,
+		snapshot_store_directory(s, s->queue->request.spec->snapshot->name, directory), s->reader,
+		err);
+}
+
+/* The id depends only on what is restored where, so a repetition takes over the record of a restore that was killed. */
+int snapshot_store_protect(struct snapshot_store *s, struct err *err)
+{
+	const struct job_request *q = &s->queue->request;
+	const Larder__V1__CopySpec *copy = q->spec->copy;
+	char origin[SNAPSHOT_ORIGIN_BYTES], hex[HASH256_HEX];
+	struct err why = {0};
+
+	node_dataset_origin(q->dataset, origin);
+	const char *const texts[] = {origin, copy->from, copy->to_namespace, copy->to_dataset, copy->to};
+	struct hash_part parts[LENGTH(texts)];
+	for (size_t i = 0; i < LENGTH(texts); i++)
+		parts[i] = (struct hash_part){texts[i], strlen(texts[i]) + 1};
+	const struct hash256 hash = hash256_of_parts(parts, LENGTH(parts));
+	hash256_hex(&hash, hex);
+	memcpy(s->reader, hex, sizeof s->reader - 1);
+	int r = write_reader(s, &why);
+	if (!source_is_refusal(r))
+		return r ? err_copy(err, r, &why) : 0;
+	*s->reader = '\0';
+	s->queue->counts.unprotected = true;
+	return 0;
+}
+
+/* A record that cannot be deleted expires. */
+static void remove_reader(const struct snapshot_store *s)
+{
+	struct destination d = {.writer = s->destination.writer};
+	char directory[SNAPSHOT_DIRECTORY_BYTES];
+
+	d.writer.cancel = NULL;
+	d.writer.timeout_ns = READER_REMOVAL_NS;
+	(void)!destination_delete_reader(
+		&d, snapshot_store_directory(s, s->queue->request.spec->snapshot->name, directory), s->reader,
+		NULL);
+}
 
 /* ---- opening ---- */
 
@@ -53,12 +108,14 @@ int snapshot_check_policy(const struct file_queue *q, struct err *err)
 				 dataset);
 }
 
-static int renew_credentials(void *store, UNUSED struct err *err)
+static int renew(void *store, UNUSED struct err *err)
 {
 	struct snapshot_store *s = store;
 
 	node_dataset_renew_destination(s->queue->request.dataset, s->policy, s->destination.writer.source,
 				       &s->generation);
+	if (*s->reader && clock_boot_ns() - s->reader_written_ns >= READER_RENEWAL_NS)
+		(void)write_reader(s, NULL); /* the record outlasts several failures */
 	return 0;
 }
 
@@ -93,7 +150,7 @@ int snapshot_store_open(struct file_queue *q, const struct snapshot_policy *poli
 	int r = node_dataset_open_destination(q->request.dataset, policy, &s->destination.writer.source, err);
 	if (r)
 		return r;
-	q->watchers[0] = (struct queue_watcher){renew_credentials, s};
+	q->watchers[0] = (struct queue_watcher){renew, s};
 	*ret = TAKE(s);
 	return 0;
 }
@@ -104,6 +161,8 @@ struct snapshot_store *snapshot_store_free(struct snapshot_store *s)
 		return NULL;
 	if (s->queue->watchers[0].ctx == s)
 		s->queue->watchers[0].check = NULL;
+	if (*s->reader)
+		remove_reader(s);
 	(void)source_free(s->destination.writer.source);
 	(void)fd_close(s->records_fd);
 	return mem_free(s);
@@ -227,17 +286,33 @@ static int add_item(struct listing *l, const char *name, const struct snapshot_h
 	return 0;
 }
 
-/* Adds the index, or the attempt @id. One that has just been deleted or replaced is left out. */
+static const struct stored_record *find_record(const struct snapshot_directory *has, const char *id)
+{
+	for (size_t i = 0; id && i < has->attempt_count; i++)
+		if (strcmp(has->attempts[i].id, id) == 0)
+			return &has->attempts[i].record;
+	return !id && has->index.size ? &has->index : NULL;
+}
+
+/* Adds the index, or the attempt @id. One that has just been deleted is left out, but only if a new listing confirms that. */
 static int list_record(const struct lookup *k, const char *directory, const char *id,
 		       const struct stored_record *record, struct snapshot_header *h, struct err *err)
 {
-	int r = destination_read_header(&k->listing->store->destination, directory, id, record, h, err);
+	const struct destination *d = &k->listing->store->destination;
+	struct snapshot_directory now;
+	int r = destination_read_header(d, directory, id, record, h, err);
 
+	for (unsigned reads = 1; r == -ESTALE && reads < STALE_READS_MAX; reads++) {
+		*h = (struct snapshot_header){0};
+		if ((r = destination_look(d, directory, &now, err)) != 0 || !(record = find_record(&now, id)))
+			return r;
+		r = destination_read_header(d, directory, id, record, h, err);
+	}
 	if (r)
 		*h = (struct snapshot_header){0};
 	if (r == -ERR_CORRUPT || r == -ERR_UNSUPPORTED)
 		return add_item(k->listing, k->name, h, false, err_words(err, r));
-	return r == -ESTALE ? 0 : r ? r : add_item(k->listing, k->name, h, !id, NULL);
+	return r ? r : add_item(k->listing, k->name, h, !id, NULL);
 }
 
 static int list_one(void *lookup, struct err *err)

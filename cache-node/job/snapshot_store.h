@@ -12,14 +12,19 @@
 
 #define SNAPSHOT_DIRECTORY_BYTES (DATASET_LABEL_MAX + SNAPSHOT_NAME_MAX + 16)
 
+/* A restore that has not renewed its record for so long has been interrupted, and no longer keeps its snapshot. */
+#define SNAPSHOT_READER_MINUTES 5
+
 struct snapshot_store {
 	struct file_queue *queue;
 	const struct snapshot_policy *policy;
 	struct destination destination;
 	char parent[DATASET_LABEL_MAX +
 		    12]; /* of the snapshots' directories: "", or that of the spec's scope */
-	int records_fd;  /* private, like the next */
+	int records_fd;  /* private, like the rest */
 	uint64_t generation;
+	char reader[SNAPSHOT_ATTEMPT_BYTES]; /* the id of this restore's record; "": it has none */
+	int64_t reader_written_ns;
 };
 
 /* The policies that the job's spec selects, from index *@next on. NULL after the last. */
@@ -36,6 +41,10 @@ MUST_CHECK int snapshot_store_open(struct file_queue *q, const struct snapshot_p
  * @may_lack 0 and leaves *ret. */
 MUST_CHECK int snapshot_store_find(struct file_queue *q, bool may_lack, struct snapshot_store **ret,
 				   struct err *err);
+
+/* Keeps the snapshot of the spec from being deleted until @s is freed. It must precede the reading of the index. If the destination
+ * refuses that, it succeeds, and says so in the job's result. */
+MUST_CHECK int snapshot_store_protect(struct snapshot_store *s, struct err *err);
 
 /* Accepts NULL; returns NULL. */
 struct snapshot_store *snapshot_store_free(struct snapshot_store *s);
@@ -69,16 +78,17 @@ void snapshot_store_describe(const struct snapshot_store *s, const struct snapsh
 
 /* ---- snapshot_delete.c ---- */
 
-/* Deletes the snapshot @name with all its attempts. */
+/* Deletes the snapshot @name with all its attempts. -EBUSY if it is being restored. */
 MUST_CHECK int snapshot_store_delete(struct snapshot_store *s, const char *name, struct err *err);
 
-/* Deletes one attempt, unless it has become the snapshot. */
+/* Deletes one attempt, unless it has become the snapshot. -EBUSY as above. */
 MUST_CHECK int snapshot_store_delete_attempt(struct snapshot_store *s, const char *name, const char *attempt,
 					     struct err *err);
 
 /* ---- snapshot_origin.c ---- */
 
-/* Checks that each file of the spec's snapshot can be restored, and counts those that cannot as failures. */
+/* Checks that each file of the spec's snapshot can be restored, and counts the others as failures. Those that could not be
+ * read are also counted as unchecked. */
 MUST_CHECK int snapshot_verify(struct file_queue *q, struct err *err);
 
 /* Streams @object into @draft, which may be NULL. @ret_checksum gets its CRC32C. From any thread. */

@@ -30,6 +30,7 @@ static int visit_entry(void *walk, const struct tree_attr *a)
 					    .type = a->e.type,
 					    .size = a->e.type == VFS_FILE ? a->e.size : 0,
 					    .mtime_ns = a->e.mtime_ns,
+					    .needs_headers = tree_copy_needs_headers(a),
 					    .is_copied_in_store = tree_copies_in_store(w->from, w->to, a)});
 }
 

@@ -3,6 +3,7 @@
  */
 #include <stdio.h>
 
+#include "cache-node/datasets/writable.h"
 #include "cache-node/job/copy_origin.h"
 #include "cache-node/job/history.h"
 #include "cache-node/job/snapshot_store.h"
@@ -18,6 +19,8 @@
 #include "common/source/web/response.h"
 
 #define INCOMPLETE_MAX 10000u
+#define NO_OWNER       UINT32_MAX
+#define PRIVATE_MODE   0700u
 
 struct undelete_origin {
 	struct index_origin index;
@@ -25,6 +28,9 @@ struct undelete_origin {
 	struct file_tree *tree;         /* not NULL: the files return to their own paths */
 	struct dataset_list incomplete; /* directories that had a marker */
 	uint64_t unchanged;             /* files that still have that version */
+	bool lacks_modes;               /* the store may have lost the mode of a directory in the index */
+	uint32_t default_owner;         /* of the files that have none stored */
+	_Atomic uint32_t owner; /* of all files: a uid, NO_OWNER before the first, or 0 if they differ */
 	struct err *err;
 
 	/* While the versions are listed */
@@ -32,6 +38,7 @@ struct undelete_origin {
 	bool has_version;                      /* and whether its version has been found */
 	char directory[MANIFEST_PATH_MAX + 1]; /* the last that is in the index, */
 	bool has_top;                          /* if there is any */
+	struct validator marker;               /* the version that add_ancestors() has found */
 };
 
 static struct undelete_origin *origin_of(struct index_origin *o)
@@ -60,7 +67,7 @@ static bool path_of(const struct undelete_origin *o, const char *key, size_t len
 static int add_directory(struct undelete_origin *o, const char *path, size_t len)
 {
 	(void)snprintf(o->directory, sizeof o->directory, "%.*s", (int)len, path);
-	o->has_top = true;
+	o->has_top = o->lacks_modes = true;
 	return index_file_add(o->index.entries,
 			      &(struct snapshot_entry){.path = o->directory, .mode = S_IFDIR}, NULL, o->err);
 }
@@ -203,6 +210,40 @@ static int select_all(struct undelete_origin *o)
 	return source_each_version(&o->history.writer, key, select_version, o, o->err);
 }
 
+static int find_marker(void *origin, const struct source_version *v)
+{
+	struct undelete_origin *o = origin;
+
+	if (was_current(o, v) && !v->size)
+		o->marker = s3_any_version_validator(v->id, v->id_len);
+	return 0;
+}
+
+/* Adds the directories above the selection, from the top, so that those that are missing return with their modes. */
+static int add_ancestors(struct undelete_origin *o)
+{
+	const char *key = o->history.key;
+	char path[2 * (MANIFEST_PATH_MAX + 1)];
+	int r = 0;
+
+	for (const char *slash = key; !r && (slash = strchr(slash, '/')) && slash[1]; slash++) {
+		CLEANUP(free_str) char *marker = mem_strndup(key, (size_t)(slash + 1 - key));
+		struct snapshot_entry e = {.path = path, .mode = S_IFDIR};
+
+		o->marker = (struct validator){0};
+		*o->key = '\0';
+		r = marker ? history_each_of_key(&o->history, marker, find_marker, o, o->err) : -ENOMEM;
+		if (r || !path_of(o, key, (size_t)(slash - key), path))
+			continue;
+		e.validator = o->marker;
+		e.is_version = o->marker.kind != VALIDATOR_NONE;
+		e.key = e.is_version ? marker : NULL;
+		o->lacks_modes |= !e.is_version;
+		r = index_file_add(o->index.entries, &e, NULL, o->err);
+	}
+	return r;
+}
+
 static bool was_incomplete(struct index_origin *index, const char *path)
 {
 	const struct dataset_list *all = &origin_of(index)->incomplete;
@@ -255,6 +296,81 @@ static void take_metadata(const struct source_description *d, struct snapshot_en
 		     (m.fields & POSIX_GID ? SNAPSHOT_GID : 0);
 }
 
+/* ---- directories whose modes are lost ---- */
+
+struct owner_lookup {
+	struct undelete_origin *origin;
+	uint64_t position;
+};
+
+static int note_owner(void *lookup, struct err *err)
+{
+	CLEANUP(mem_free) void *own = lookup;
+	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct source_description));
+	struct undelete_origin *o = ((struct owner_lookup *)lookup)->origin;
+	struct snapshot_entry e;
+	uint32_t known = NO_OWNER;
+	int r = index_file_get(o->index.entries, ((struct owner_lookup *)lookup)->position, &e, err);
+
+	if (!r && memory && e.validator.kind &&
+	    source_describe_version(&o->history.writer, e.key, &e.validator, memory, NULL) == 0) {
+		take_metadata(memory, &e);
+		uint32_t owner = e.fields & SNAPSHOT_UID ? e.uid : o->default_owner;
+		if (!atomic_compare_exchange_strong(&o->owner, &known, owner) && known != owner)
+			o->owner = 0;
+	} else { /* the restore of this file reports the failure */
+		o->owner = 0;
+	}
+	snapshot_entry_done(&e);
+	return r;
+}
+
+static int start_owner_lookup(void *origin, const struct snapshot_entry *e, uint64_t position)
+{
+	struct undelete_origin *o = origin;
+
+	if (S_ISDIR(e->mode) || o->owner == 0)
+		return 0;
+	struct owner_lookup *lookup = mem_dup(&(struct owner_lookup){o, position}, sizeof *lookup);
+	int r = lookup ? file_queue_start(o->index.queue, e->path, note_owner, lookup, o->err) : -ENOMEM;
+	if (r)
+		(void)mem_free(lookup);
+	return r;
+}
+
+/* A directory may have been all that kept others from its files. So only a user who owns them all gets it, or else root. */
+static int choose_owner(struct undelete_origin *o)
+{
+	struct file_queue *q = o->index.queue;
+
+	o->default_owner = node_dataset_current_spec(q->request.dataset, NULL)->access.uid;
+	o->owner = NO_OWNER;
+	int r = file_queue_drain(q, index_file_each(o->index.entries, start_owner_lookup, o, o->err), o->err);
+	q->counts.private_owner = o->owner == NO_OWNER ? 0 : o->owner;
+	return r;
+}
+
+/* In most stores, a directory that had no marker had no mode either. Only the job's thread restores directories. */
+static int restore_unmarked_directory(struct undelete_origin *o, const struct entry_restore *q,
+				      enum copy_method *ret, struct err *err)
+{
+	Larder__V1__CopyCounts *counts = &o->index.queue->counts;
+	struct snapshot_entry e = *q->entry;
+	struct entry_restore private = *q;
+
+	if (!o->lacks_modes)
+		return tree_restore_entry(q, ret, err);
+	e.mode = S_IFDIR | PRIVATE_MODE;
+	e.uid = counts->private_owner;
+	e.fields |= SNAPSHOT_MODE | SNAPSHOT_UID;
+	private.entry = &e;
+	int r = tree_restore_entry(&private, ret, err);
+	counts->private_directories += !r && *ret != COPY_EXISTED;
+	return r;
+}
+
+/* ---- the origin ---- */
+
 static int restore(struct index_origin *index, struct entry_restore *q, enum copy_method *ret,
 		   struct err *err)
 {
@@ -264,8 +380,8 @@ static int restore(struct index_origin *index, struct entry_restore *q, enum cop
 	CLEANUP(mem_free) void *memory = NULL;
 	char target[VFS_PATH_MAX + 1];
 
-	if (!e.key) /* a directory without a marker */
-		return tree_restore_entry(q, ret, err);
+	if (!e.key)
+		return restore_unmarked_directory(o, q, ret, err);
 	if (!e.validator.kind)
 		return err_set(err, -EOPNOTSUPP, "the store's version ids are too long, or not printable");
 	struct source_description *d = memory = mem_alloc(sizeof *d);
@@ -313,6 +429,13 @@ static int open_versions(struct undelete_origin *o)
 		r = tree_open(q->volumes, q->dataset, 0, 0, &o->tree, o->err);
 	if (r || (r = index_file_new(q->temp_dir_fd, &o->index.entries, o->err)) != 0 ||
 	    (r = select_all(o)) != 0)
+		return r;
+	if (o->tree && o->index.entries->size && (r = add_ancestors(o)) != 0)
+		return r;
+	if (o->lacks_modes &&
+	    (r = source_loses_marker_versions(&o->history.writer, &o->lacks_modes, o->err)) != 0)
+		return r;
+	if (o->lacks_modes && (r = choose_owner(o)) != 0)
 		return r;
 	r = index_origin_prepare(&o->index, o->err);
 	if (r == -ENOENT && !o->unchanged)

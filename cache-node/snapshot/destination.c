@@ -9,6 +9,7 @@
 #include "common/source/stream.h"
 
 #define RECORD_SUFFIX   ".json"
+#define READER_PREFIX   "restore-"
 #define INDEX_BYTES_MAX (UINT64_C(4) << 30)
 
 static const char *record_key(const char *directory, const char *attempt, char ret[SNAPSHOT_KEY_BYTES])
@@ -55,6 +56,33 @@ int destination_list(const struct destination *d, const char *parent, struct dat
 		       : r;
 }
 
+/* Whether the @len bytes at @name are @prefix, an id and RECORD_SUFFIX. */
+static bool is_record_name(const char *name, size_t len, const char *prefix)
+{
+	size_t at = strlen(prefix), id_len = SNAPSHOT_ATTEMPT_BYTES - 1;
+
+	return len == at + id_len + strlen(RECORD_SUFFIX) && memcmp(name, prefix, at) == 0 &&
+	       snapshot_attempt_is_valid(name + at, id_len) &&
+	       memcmp(name + at + id_len, RECORD_SUFFIX, strlen(RECORD_SUFFIX)) == 0;
+}
+
+static void add_reader(struct snapshot_directory *dir, const char *id, int64_t written_ns)
+{
+	size_t at = dir->reader_count;
+
+	if (at < SNAPSHOT_READERS_MAX) {
+		dir->reader_count++;
+	} else {
+		at = 0;
+		for (size_t i = 1; i < SNAPSHOT_READERS_MAX; i++)
+			at = dir->readers[i].written_ns < dir->readers[at].written_ns ? i : at;
+		if (dir->readers[at].written_ns > written_ns)
+			return;
+	}
+	memcpy(dir->readers[at].id, id, SNAPSHOT_ATTEMPT_BYTES - 1);
+	dir->readers[at].written_ns = written_ns;
+}
+
 static int add_record(void *search, const struct source_entry *e)
 {
 	const struct search *s = search;
@@ -67,9 +95,9 @@ static int add_record(void *search, const struct source_entry *e)
 		return 0;
 	if (len == strlen(SNAPSHOT_INDEX_NAME) && memcmp(name, SNAPSHOT_INDEX_NAME, len) == 0)
 		dir->index = record;
-	if (len == id_len + strlen(RECORD_SUFFIX) && snapshot_attempt_is_valid(name, id_len) &&
-	    memcmp(name + id_len, RECORD_SUFFIX, len - id_len) == 0 &&
-	    dir->attempt_count < SNAPSHOT_ATTEMPTS_MAX) {
+	if (is_record_name(name, len, READER_PREFIX))
+		add_reader(dir, name + strlen(READER_PREFIX), e->mtime_ns);
+	if (is_record_name(name, len, "") && dir->attempt_count < SNAPSHOT_ATTEMPTS_MAX) {
 		memcpy(dir->attempts[dir->attempt_count].id, name, id_len);
 		dir->attempts[dir->attempt_count++].record = record;
 	}
@@ -87,6 +115,15 @@ int destination_look(const struct destination *d, const char *directory, struct 
 
 /* ---- reading ---- */
 
+/* A response that breaks the protocol says nothing about the object. */
+static int read_bytes(struct source_stream *stream, char *buffer, size_t len, struct err *err)
+{
+	struct err why = {0};
+	int r = source_stream_read(stream, buffer, len, &why);
+
+	return r ? err_copy(err, r == -ERR_CORRUPT ? -EIO : r, &why) : 0;
+}
+
 /* Parses the first line of an object, and appends the rest to @rest if that is not NULL. */
 static int download(const struct destination *d, const char *key, const struct stored_record *record,
 		    struct snapshot_header *ret, struct index_file *rest, struct err *err)
@@ -100,7 +137,7 @@ static int download(const struct destination *d, const char *key, const struct s
 	if (!buffer ||
 	    source_stream_open(d->writer.source, &object, rest ? record->size : len, d->cancel, &stream) != 0)
 		return err_set(err, -ENOMEM, "out of memory");
-	int r = source_stream_read(stream, buffer, len, err);
+	int r = read_bytes(stream, buffer, len, err);
 	if (r)
 		return r;
 	const char *end = memchr(buffer, '\n', len);
@@ -113,7 +150,7 @@ static int download(const struct destination *d, const char *key, const struct s
 	r = index_file_write(rest, buffer + header_len, len - header_len, err);
 	for (uint64_t at = len; !r && at < record->size; at += len) {
 		len = (size_t)MIN(record->size - at, (uint64_t)SNAPSHOT_LINE_MAX);
-		r = source_stream_read(stream, buffer, len, err);
+		r = read_bytes(stream, buffer, len, err);
 		if (!r)
 			r = index_file_write(rest, buffer, len, err);
 	}
@@ -241,4 +278,32 @@ int destination_delete_record(const struct destination *d, const char *directory
 				     ? NULL
 				     : &(struct source_condition){SOURCE_IF_MATCH, record->validator},
 			     err);
+}
+
+/* ---- the records of restores ---- */
+
+static const char *reader_key(const char *directory, const char *id, char ret[SNAPSHOT_KEY_BYTES])
+{
+	(void)snprintf(ret, SNAPSHOT_KEY_BYTES, "%s" READER_PREFIX "%s" RECORD_SUFFIX, directory, id);
+	return ret;
+}
+
+int destination_put_reader(const struct destination *d, const char *directory, const char *id,
+			   struct err *err)
+{
+	struct document text = {"{\"format\":\"larder-restore\"}\n", NULL};
+	char key[SNAPSHOT_KEY_BYTES];
+
+	return source_put(&d->writer, reader_key(directory, id, key),
+			  &(struct source_body){strlen(text.header), read_document, &text}, NULL,
+			  &(struct source_attributes){.content_type = "application/json", .is_new = true},
+			  &(struct source_object){0}, err);
+}
+
+int destination_delete_reader(const struct destination *d, const char *directory, const char *id,
+			      struct err *err)
+{
+	char key[SNAPSHOT_KEY_BYTES];
+
+	return source_delete_temporary(&d->writer, reader_key(directory, id, key), NULL, err);
 }

@@ -13,6 +13,7 @@
 #define SNAPSHOT_INDEX_NAME   "index.jsonl"
 #define SNAPSHOTS_MAX         5000u /* in one directory of a destination */
 #define SNAPSHOT_ATTEMPTS_MAX 64u   /* of one snapshot that are looked at */
+#define SNAPSHOT_READERS_MAX  64u   /* the same of its restores; the newest are kept */
 #define SNAPSHOT_KEY_BYTES    (SOURCE_KEY_MAX + 1400)
 
 struct destination {
@@ -33,6 +34,11 @@ struct snapshot_directory {
 		struct stored_record record;
 	} attempts[SNAPSHOT_ATTEMPTS_MAX];
 	size_t attempt_count;
+	struct stored_reader {
+		char id[SNAPSHOT_ATTEMPT_BYTES];
+		int64_t written_ns;
+	} readers[SNAPSHOT_READERS_MAX]; /* the records of restores */
+	size_t reader_count;
 };
 
 /* Appends the names of the directories below @parent that may be snapshots to @ret, which the caller frees also after an error. */
@@ -43,7 +49,8 @@ MUST_CHECK int destination_list(const struct destination *d, const char *parent,
 MUST_CHECK int destination_look(const struct destination *d, const char *directory,
 				struct snapshot_directory *ret, struct err *err);
 
-/* Reads the first line of the index, or the record of @attempt if that is not NULL. */
+/* Reads the first line of the index, or the record of @attempt if that is not NULL. -ERR_CORRUPT is about the object's content,
+ * and never about a response. */
 MUST_CHECK int destination_read_header(const struct destination *d, const char *directory,
 				       const char *attempt, const struct stored_record *record,
 				       struct snapshot_header *ret, struct err *err);
@@ -66,6 +73,12 @@ MUST_CHECK int destination_put_index(const struct destination *d, const char *di
 /* Deletes the index, if it still is @record, or the record of @attempt if that is not NULL. */
 MUST_CHECK int destination_delete_record(const struct destination *d, const char *directory,
 					 const char *attempt, const struct stored_record *record,
+					 struct err *err);
+
+/* These write and delete the record of the restore @id, which has the form of an attempt's id. */
+MUST_CHECK int destination_put_reader(const struct destination *d, const char *directory, const char *id,
+				      struct err *err);
+MUST_CHECK int destination_delete_reader(const struct destination *d, const char *directory, const char *id,
 					 struct err *err);
 
 #endif

@@ -155,6 +155,8 @@ static void put_content(struct writer *w, const struct snapshot_entry *e)
 	if (e->validator.kind != VALIDATOR_NONE)
 		put_bytes(w, "validator", e->validator.bytes, e->validator.len);
 	put_flag(w, "weak", e->validator.kind == VALIDATOR_WEAK);
+	if (e->original.kind == VALIDATOR_STRONG)
+		put_bytes(w, "original", e->original.bytes, e->original.len);
 	if (e->fields & SNAPSHOT_CHECKSUM)
 		put_number(w, "crc32c", e->checksum);
 	if (e->link)
@@ -338,18 +340,26 @@ int snapshot_header_parse(const char *line, size_t len, struct snapshot_header *
 	return verdict(&r, err);
 }
 
-static void take_content(struct line_reader *r, struct snapshot_entry *e)
+static void take_validator(struct line_reader *r, const char *name, enum validator_kind kind,
+			   struct validator *ret)
 {
 	size_t len;
-	const char *validator = take_bytes(r, "validator", &len);
+	const char *bytes = take_bytes(r, name, &len);
 
-	require(r, "validator", len <= VALIDATOR_BYTES_MAX);
+	require(r, name, len <= VALIDATOR_BYTES_MAX);
 	if (len && len <= VALIDATOR_BYTES_MAX) {
-		e->validator.kind =
-			cJSON_IsTrue(json_member(r->object, "weak")) ? VALIDATOR_WEAK : VALIDATOR_STRONG;
-		e->validator.len = (uint8_t)len;
-		memcpy(e->validator.bytes, validator, len);
+		ret->kind = (uint8_t)kind;
+		ret->len = (uint8_t)len;
+		memcpy(ret->bytes, bytes, len);
 	}
+}
+
+static void take_content(struct line_reader *r, struct snapshot_entry *e)
+{
+	take_validator(r, "validator",
+		       cJSON_IsTrue(json_member(r->object, "weak")) ? VALIDATOR_WEAK : VALIDATOR_STRONG,
+		       &e->validator);
+	take_validator(r, "original", VALIDATOR_STRONG, &e->original);
 	require(r, "size", json_member(r->object, "size") != NULL);
 	e->size = take_number(r, "size", NUMBER_MAX);
 	e->key = take_name(r, "key", SOURCE_KEY_MAX - 1);

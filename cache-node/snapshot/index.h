@@ -58,6 +58,8 @@ struct snapshot_entry {
 	uint64_t size;
 	uint64_t link; /* the same number in all hard links of a file; 0: it has one name */
 	struct validator validator;
+	struct validator
+		original; /* of the dataset's object that had this content, if that was a strong one */
 	struct snapshot_xattr *xattrs;
 	size_t xattr_count;
 	void *memory; /* private */

@@ -262,13 +262,14 @@ void tree_content_expire(struct tree_content *c)
 		tree_invalidate(c->tree, &c->seen.a);
 }
 
-bool tree_lacks_space(struct file_tree *t)
+bool tree_lacks_space(struct file_tree *t, int64_t *mark)
 {
-	uint64_t used, room = UINT64_MAX, files;
+	uint64_t used, room, files;
 
-	if (t->volume)
-		volume_space(t->volume, &used, &room, &files);
-	return room < 2 * (uint64_t)VOLUME_IO_MAX;
+	if (!t->volume)
+		return false;
+	volume_space(t->volume, &used, &room, &files);
+	return volume_room_was_wanted(t->volume, mark) || room < 2 * (uint64_t)VOLUME_IO_MAX;
 }
 
 bool tree_content_holds_space(struct tree_content *c)

@@ -61,8 +61,11 @@ MUST_CHECK int tree_content_copy_to(struct tree_content *c, struct file_tree *t,
 /* Its object has changed in the store: has the tree find that out. */
 void tree_content_expire(struct tree_content *c);
 
-/* Whether writers of @t are out of staging space, and whether @c keeps some that would otherwise be free. */
-bool tree_lacks_space(struct file_tree *t);
+/* Whether this node is out of staging space for @t, or a writer on any node has waited for space that @t may hold since the call
+ * that has set *@mark. It asks the masters. */
+bool tree_lacks_space(struct file_tree *t, int64_t *mark);
+
+/* Whether @c keeps staging space that would otherwise be free. */
 bool tree_content_holds_space(struct tree_content *c);
 
 #endif

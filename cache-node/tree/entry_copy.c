@@ -79,6 +79,12 @@ static NsInode attributes_of(const struct tree_attr *a)
 
 /* ---- headers ---- */
 
+/* The namespace does not need them for a file without its own mode or owner. */
+bool tree_copy_needs_headers(const struct tree_attr *a)
+{
+	return a->headers || attributes_of(a).defaults != DEFAULT_RIGHTS;
+}
+
 struct copy_headers {
 	NsHeaders headers;
 	ProtobufCMessage *stored; /* owned; may be NULL */
@@ -233,8 +239,7 @@ static int create_copy(const struct entry_copy *q, const struct tree_attr *a, en
 	if (a->e.type != VFS_FILE)
 		return volume_make_node(q->to_tree->volume, NULL, (struct volume_name){NS_ROOT, q->to},
 					&attributes, &reply);
-	/* Reading the headers costs a request, which the namespace does not need for a file without its own mode or owner. */
-	bool is_plain = !a->headers && attributes.defaults == DEFAULT_RIGHTS;
+	bool is_plain = !tree_copy_needs_headers(a);
 	int r = is_plain ? copy_in_store(q, a, NULL, err) : TRY_NEXT;
 	if (r == TRY_NEXT && (r = choose_headers(q, a, &headers, err)) == 0)
 		r = is_plain ? TRY_NEXT : copy_in_store(q, a, &headers, err);

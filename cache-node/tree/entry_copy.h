@@ -35,6 +35,9 @@ MUST_CHECK int tree_copy_entry(const struct entry_copy *q, enum copy_method *ret
 bool tree_copies_in_store(const struct file_tree *from, const struct file_tree *to,
 			  const struct tree_attr *a);
 
+/* Whether such a copy first reads the headers of the original, which costs a request. */
+bool tree_copy_needs_headers(const struct tree_attr *a);
+
 /* Whether a file at @path of the writable @t tells readers that the files beside it are complete (write.commitFiles). */
 bool tree_is_commit_file(struct file_tree *t, const char *path);
 

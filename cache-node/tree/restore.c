@@ -68,6 +68,12 @@ static int checksum_of(const struct entry_restore *q, const struct tree_attr *a,
 	return r;
 }
 
+static bool is_original_object(const struct entry_restore *q, const struct tree_attr *a)
+{
+	return q->is_original_path && q->entry->original.kind && tree_is_stored(a) && !a->record->lease &&
+	       validator_equal(&a->e.validator, &q->entry->original);
+}
+
 /* For a name that exists with another time, as an object has in a new cluster. Returns 0 if it has the content of q->entry. */
 static int compare_content(const struct entry_restore *q, struct err *err)
 {
@@ -79,7 +85,7 @@ static int compare_content(const struct entry_restore *q, struct err *err)
 
 	if (!r && (found.a.e.type != VFS_FILE || found.a.e.size != q->entry->size))
 		r = -EEXIST;
-	if (!r && (r = checksum_of(q, &found.a, &has, err)) == 0)
+	if (!r && !is_original_object(q, &found.a) && (r = checksum_of(q, &found.a, &has, err)) == 0)
 		r = q->checksum(q->ctx, &wanted, err);
 	tree_entry_done(&found);
 	return r == -EEXIST || (!r && has != wanted) ? differs(q->path, err) : r;
@@ -157,11 +163,13 @@ static int create_link(const struct entry_restore *q)
 	char directory[VFS_PATH_MAX + 1];
 	uint64_t inode;
 
-	if (volume_is_shareable(q->tree->volume) != 1 ||
-	    compare_existing(q->tree, q->first_link, q->entry, &inode, NULL) != 0)
-		return -EXDEV;
+	int r = volume_is_shareable(q->tree->volume) == 1
+			? compare_existing(q->tree, q->first_link, q->entry, &inode, NULL)
+			: -ENOENT;
+	if (r)
+		return r == -ENOENT || r == -EEXIST ? -EXDEV : r;
 	(void)snprintf(directory, sizeof directory, "%.*s", slash ? (int)(slash - q->path) : 0, q->path);
-	int r = volume_lookup(q->tree->volume, NS_ROOT, directory, &parent);
+	r = volume_lookup(q->tree->volume, NS_ROOT, directory, &parent);
 	return r ? r
 		 : volume_link(q->tree->volume, NULL, inode, parent->inode->id, slash ? slash + 1 : q->path,
 			       &linked);
@@ -181,7 +189,8 @@ int tree_restore_entry(const struct entry_restore *q, enum copy_method *ret, str
 		r = create_file(q, ret, &why);
 	if (r == -EEXIST) { /* another writer was faster */
 		*ret = COPY_EXISTED;
-		return compare_existing(q->tree, q->path, q->entry, NULL, NULL) ? differs(q->path, err) : 0;
+		r = compare_existing(q->tree, q->path, q->entry, NULL, err);
+		return r == -ENOENT ? differs(q->path, err) : r;
 	}
 	return r ? err_copy(err, tree_name_cause(q->tree, r, &why), &why) : 0;
 }

@@ -16,6 +16,7 @@ struct entry_restore {
 	const char *path;
 	const struct snapshot_entry *entry; /* its path is not used */
 	bool expects_absent;                /* as in struct entry_copy */
+	bool is_original_path;  /* the entry was saved from this path, so entry->original applies to it */
 	const char *first_link; /* the path at which another name of the file was restored; may be NULL */
 	/* Writes the content of a regular file. Returns 0, 1 if it has shared staged data, or -errno with a message. */
 	int (*fill)(void *ctx, struct tree_draft *draft, struct err *err);
@@ -25,7 +26,7 @@ struct entry_restore {
 	struct cancel_token *cancel; /* may be NULL */
 };
 
-/* A file counts as restored already if it has the same size, and the same modification time or checksum. */
+/* A file counts as restored already if it has the same size, and the same modification time, validator or checksum. */
 MUST_CHECK int tree_restore_entry(const struct entry_restore *q, enum copy_method *ret, struct err *err);
 
 /* Gives a directory its times, once its entries exist. */

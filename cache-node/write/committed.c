@@ -3,7 +3,8 @@
 #include "cache-node/write/volumes.h"
 #include "common/base/mem.h"
 
-#define MOVES_MAX 8u /* of the data during one read, by uploads, spills and compaction */
+#define MOVES_MAX    8u /* of the data during one read, by uploads, spills and compaction */
+#define POLL_WAIT_MS 500u
 
 struct committed_file {
 	struct volume *volume;
@@ -167,6 +168,17 @@ bool committed_holds_space(struct committed_file *f)
 
 	return r == -ESTALE ||
 	       (!r && (now->reply->inode->whole || !has_same_content(committed_inode(f), now->reply->inode)));
+}
+
+bool volume_room_was_wanted(struct volume *v, int64_t *mark)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	int64_t before = *mark;
+
+	if (ns_call(v->channel, &(NsRequest){NS_REQUEST(POLL)}, POLL_WAIT_MS, &reply, NULL) == 0 &&
+	    reply->totals)
+		*mark = MAX(before, reply->totals->room_wanted_ns);
+	return *mark != before;
 }
 
 void committed_expire(struct committed_file *f)

@@ -10,12 +10,24 @@
 #include "cli/names.h"
 #include "common/base/clock.h"
 #include "common/dataset/dataset.h"
+#include "common/message.h"
 
 struct copy_operand {
 	char text[DATASET_FULL_MAX + PATH_MAX + 2], path[PATH_MAX];
 	struct dataset_ref ref;
 	bool names_directory; /* its path ended in a slash */
 };
+
+/* Copies the name, because operand_resolve() reuses its memory. @instance may be NULL. */
+static void keep_instance(struct common_options *o, const char *instance)
+{
+	static char kept[NAME_LABEL_MAX + 1];
+
+	if (!instance || o->instance)
+		return;
+	(void)snprintf(kept, sizeof kept, "%s", instance);
+	o->instance = kept;
+}
 
 /* Returns -1 to go on, or else the exit status. */
 static int read_copy_operand(struct common_options *o, const char *operand, struct copy_operand *ret)
@@ -39,23 +51,13 @@ static int read_copy_operand(struct common_options *o, const char *operand, stru
 		r = err_set(&err, -EINVAL, "both paths must belong to the same instance");
 	if (r)
 		return command_fail(EXIT_USAGE, &err, r);
-	static char kept_instance[NAME_LABEL_MAX + 1]; /* operand_resolve() reuses its memory */
-	if (instance && !o->instance) {
-		(void)snprintf(kept_instance, sizeof kept_instance, "%s", instance);
-		o->instance = kept_instance;
-	}
+	keep_instance(o, instance);
 	size_t len = strlen(ret->ref.path);
 	while (len && ret->ref.path[len - 1] == '/')
 		len--;
 	if (snprintf(ret->path, sizeof ret->path, "%.*s", (int)len, ret->ref.path) >= (int)sizeof ret->path)
 		return command_fail(EXIT_USAGE, &err, err_set(&err, -ENAMETOOLONG, "a path is too long"));
 	return -1;
-}
-
-/* The messages only read their strings. */
-static char *text_field(const char *text)
-{
-	return (char *)(uintptr_t)(text ? text : "");
 }
 
 static int refuse(const char *why)
@@ -184,14 +186,13 @@ static int find_action(const struct common_options *o, const struct action **ret
 /* A path in a mount only selects its Dataset. Returns -1 to go on, or else the exit status. */
 static int read_dataset(struct common_options *o, const char *operand, struct dataset_ref *ret)
 {
-	static char kept_instance[NAME_LABEL_MAX + 1]; /* operand_resolve() reuses its memory */
+	const char *instance = o->instance;
 	struct err err = {0};
-	int status = operand_resolve(&o->instance, &operand, OPERAND_NEEDED | OPERAND_WHOLE);
+	int status = operand_resolve(&instance, &operand, OPERAND_NEEDED | OPERAND_WHOLE);
 
 	if (status >= 0)
 		return status;
-	if (o->instance && strlen(o->instance) < sizeof kept_instance)
-		o->instance = memcpy(kept_instance, o->instance, strlen(o->instance) + 1);
+	keep_instance(o, instance);
 	int r = dataset_ref_parse_name(operand, ret, &err);
 	return r ? command_fail(EXIT_USAGE, &err, r) : -1;
 }
@@ -233,8 +234,8 @@ static int snapshot(const struct command *self, int argc, char **argv)
 	if (status >= 0)
 		return status;
 	spec.action = a->action;
-	spec.name = text_field(o.more[1]);
-	spec.policy = text_field(o.policy);
+	spec.name = message_text(o.more[1] ? o.more[1] : "");
+	spec.policy = message_text(o.policy ? o.policy : "");
 	spec.path = of.path;
 	spec.confirmed = o.yes;
 	return a->restores ? restore(&o, &of.ref, &spec) : run(&o, &of.ref, NULL, &spec);

@@ -81,11 +81,38 @@ static void print_notes(const Larder__V1__JobSpec *spec, const Larder__V1__JobPr
 			stderr,
 			"larder: note: skipped %s checkpoint directories, whose upload had not ended at that time",
 			human_count(p->copy->skipped_directories, count));
+	if (p->copy->private_directories)
+		term_line(
+			stderr,
+			"larder: note: the store has not kept the modes of directories, so %s got mode 0700 and the owner %u; "
+			"use chmod and chown to let others in",
+			human_count(p->copy->private_directories, count), p->copy->private_owner);
+	if (p->copy->unprotected)
+		term_line(
+			stderr,
+			"larder: note: the destination is not writable, so nothing kept the snapshot from being deleted meanwhile");
 	if (!spec->copy && p->n_snapshots && p->snapshots[0]->expiry_days)
 		term_line(
 			stderr,
 			"larder: note: a lifecycle rule may remove or archive a version of this snapshot after %u days",
 			p->snapshots[0]->expiry_days);
+}
+
+static void print_verdict(const Larder__V1__JobProgress *p)
+{
+	uint64_t unchecked = p->copy ? MIN(p->copy->unchecked, p->objects_failed) : 0;
+	char count[HUMAN_COUNT_MAX];
+
+	(void)printf(" intact, %s damaged or missing", human_count(p->objects_failed - unchecked, count));
+	if (unchecked)
+		(void)printf(", %s could not be checked", human_count(unchecked, count));
+}
+
+const char *copy_resume_advice(const Larder__V1__JobSpec *spec)
+{
+	return spec->copy && spec->copy->consistent
+		       ? "a consistent copy cannot be resumed, so remove what it has copied and start again"
+		       : "run the command again to do the rest";
 }
 
 void copy_print_end(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgress *p)
@@ -102,7 +129,7 @@ void copy_print_end(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgre
 		(void)printf("snapshot %s: ", spec->snapshot->name);
 	print_amount(stdout, p->objects_done, p->bytes_done);
 	if (is_action(spec, LARDER__V1__SNAPSHOT_SPEC__ACTION__VERIFY))
-		(void)printf(" intact, %llu damaged or missing", (unsigned long long)p->objects_failed);
+		print_verdict(p);
 	else if (p->copy)
 		print_methods(spec, p->copy);
 	(void)putchar('\n');

@@ -15,4 +15,7 @@ void copy_print_end(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgre
 /* Prints a table of the snapshots in @p on standard output. */
 void copy_print_snapshots(const Larder__V1__JobProgress *p);
 
+/* What to do after the job @spec was interrupted; a static string. */
+const char *copy_resume_advice(const Larder__V1__JobSpec *spec);
+
 #endif

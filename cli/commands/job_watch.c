@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "cli/commands/copy_text.h"
@@ -63,6 +64,8 @@ static int end_job(struct job_watch *w, const Larder__V1__JobProgress *p, struct
 		return command_fail(EXIT_FAILED, err,
 				    err_set(err, -EIO, "%s",
 					    p->message[0] ? p->message
+					    : p->copy && p->copy->unchecked
+						    ? "the verification is incomplete; run it again"
 					    : p->state == LARDER__V1__JOB_PROGRESS__STATE__FAILED
 						    ? "every file failed"
 						    : "the node aborted the job"));
@@ -137,7 +140,7 @@ static int watch(struct rpc_stream *s, struct job_watch *w)
 		progress_line_clear(&w->line);
 		status = command_fail(EXIT_FAILED, &err, r ? r : -EPROTO);
 		if (r == -ERR_UNREACHABLE && w->has_shown_plan)
-			term_line(stderr, "larder: run the command again to do the rest");
+			term_line(stderr, "larder: %s", copy_resume_advice(w->spec));
 	} else if (w->may_repeat && met_only_replaced_objects((const void *)last)) {
 		status = JOB_REPEAT;
 	} else {
@@ -161,11 +164,11 @@ int job_watch_run(struct job_watch *w, struct rpc_client *node)
 	return r ? command_fail(EXIT_FAILED, &err, r) : watch(s, w);
 }
 
+static char interrupt_text[160];
+
 static void on_interrupt(int number)
 {
-	static const char text[] = "\nlarder: interrupted; run the command again to do the rest\n";
-
-	(void)!write(STDERR_FILENO, text, sizeof text - 1);
+	(void)!write(STDERR_FILENO, interrupt_text, strlen(interrupt_text));
 	(void)raise(number);
 }
 
@@ -176,6 +179,8 @@ int job_watch_once(const struct common_options *o, const Larder__V1__JobSpec *sp
 	struct err err = {0};
 	struct sigaction before;
 
+	(void)snprintf(interrupt_text, sizeof interrupt_text, "\nlarder: interrupted; %s\n",
+		       copy_resume_advice(spec));
 	if (sigaction(SIGINT, NULL, &before) == 0 && before.sa_handler != SIG_IGN)
 		(void)sigaction(
 			SIGINT,

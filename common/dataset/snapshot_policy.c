@@ -7,6 +7,7 @@
 #include "common/base/mem.h"
 #include "common/dataset/assign.h"
 #include "common/dataset/stores.h"
+#include "common/namespace/paths.h"
 
 #define FIRST_SOURCE "spec.sources[0]"
 
@@ -86,18 +87,10 @@ static const char *prefix_of(const struct dataset_source *s)
 						 : s->setting[SOURCE_PREFIX]);
 }
 
-static bool is_inside(const char *path, const char *directory)
-{
-	size_t len = strlen(directory);
-
-	return strncmp(path, directory, len) == 0 &&
-	       (!len || directory[len - 1] == '/' || !path[len] || path[len] == '/');
-}
-
 bool dataset_sources_overlap(const struct dataset_source *a, const struct dataset_source *b)
 {
 	return is_same_bucket(a, b) &&
-	       (is_inside(prefix_of(a), prefix_of(b)) || is_inside(prefix_of(b), prefix_of(a)));
+	       (path_is_within(prefix_of(a), prefix_of(b)) || path_is_within(prefix_of(b), prefix_of(a)));
 }
 
 bool dataset_sources_share_access(const struct dataset_source *a, const struct dataset_source *b)

@@ -68,6 +68,8 @@ int source_stream_open(struct source *source, const struct source_original *obje
 						    .length = length,
 						    .object_size = object->size,
 						    .validator = object->validator,
+						    .retry_until_ns =
+							    clock_mono_ns(), /* 30 s without a byte end it */
 						    .sink = &sink,
 						    .ctx = s};
 	int r = length ? source_read(source, &request, &s->op) : 0;

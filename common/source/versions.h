@@ -38,6 +38,9 @@ enum bucket_versioning { VERSIONING_NEVER, VERSIONING_SUSPENDED, VERSIONING_ENAB
 MUST_CHECK int source_get_versioning(const struct source_writer *w, enum bucket_versioning *ret,
 				     struct err *err);
 
+/* Whether the store forgets the earlier versions of directory markers, as MinIO and versitygw do. It may send a HEAD. */
+MUST_CHECK int source_loses_marker_versions(const struct source_writer *w, bool *ret, struct err *err);
+
 /* The fewest days after which a lifecycle rule may remove or archive a version below the source's prefix; 0 if none does. */
 MUST_CHECK int source_get_expiry_days(const struct source_writer *w, uint32_t *ret, struct err *err);
 

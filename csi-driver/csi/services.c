@@ -13,9 +13,8 @@
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 #include "common/base/version.h"
+#include "common/message.h"
 #include "csi-driver/csi/trees.h"
-
-#define TEXT(text) ((char *)(uintptr_t)(text)) /* of a reply, which only reads it */
 
 #define NO_SNAPSHOTS "snapshots and clones are turned off; set csi.snapshotterImage in Larder's chart"
 
@@ -76,8 +75,8 @@ static int plugin_info(UNUSED struct services *s, struct rpc_call *call, UNUSED 
 {
 	Csi__V1__PluginInfo info = CSI__V1__PLUGIN_INFO__INIT;
 
-	info.name = TEXT(VOLUME_DRIVER);
-	info.vendor_version = TEXT(LARDER_VERSION);
+	info.name = message_text(VOLUME_DRIVER);
+	info.vendor_version = message_text(LARDER_VERSION);
 	return reply(call, &info.base);
 }
 
@@ -147,7 +146,7 @@ static int node_info(struct services *s, struct rpc_call *call, UNUSED const voi
 {
 	Csi__V1__NodeInfo info = CSI__V1__NODE_INFO__INIT;
 
-	info.node_id = TEXT(s->config->node_name);
+	info.node_id = message_text(s->config->node_name);
 	return reply(call, &info.base);
 }
 
@@ -156,12 +155,12 @@ static int node_info(struct services *s, struct rpc_call *call, UNUSED const voi
 static int plugin(struct services *s, struct rpc_call *call, UNUSED const void *q, UNUSED struct err *err)
 {
 	Pluginregistration__Plugin p = PLUGINREGISTRATION__PLUGIN__INIT;
-	char *versions[] = {TEXT("1.0.0")};
+	char *versions[] = {message_text("1.0.0")};
 
 	s->registered = false; /* each attempt begins here, also that of a restarted kubelet */
-	p.type = TEXT("CSIPlugin");
-	p.name = TEXT(VOLUME_DRIVER);
-	p.endpoint = TEXT(s->config->endpoint);
+	p.type = message_text("CSIPlugin");
+	p.name = message_text(VOLUME_DRIVER);
+	p.endpoint = message_text(s->config->endpoint);
 	p.supported_versions = versions;
 	p.n_supported_versions = LENGTH(versions);
 	return reply(call, &p.base);
@@ -230,13 +229,13 @@ static int reply_volume(struct rpc_call *call, const Csi__V1__CreateRequest *q, 
 		(void)snprintf(size, sizeof size, "%" PRId64, bytes_of(q));
 	for (size_t i = 0; i < LENGTH(attributes); i++) {
 		csi__v1__pair__init(&pairs[i]);
-		pairs[i].key = TEXT(attributes[i][0]);
-		pairs[i].value = TEXT(attributes[i][1]);
+		pairs[i].key = message_text(attributes[i][0]);
+		pairs[i].value = message_text(attributes[i][1]);
 		if (pairs[i].value[0])
 			list[volume.n_context++] = &pairs[i];
 	}
 	volume.context = list;
-	volume.volume_id = TEXT(place->id);
+	volume.volume_id = message_text(place->id);
 	volume.capacity_bytes = bytes_of(q);
 	volume.content_source = q->content_source;
 	made.volume = &volume;
@@ -267,7 +266,7 @@ static int read_class(const Csi__V1__CreateRequest *q, struct terms *ret, struct
 
 	if (!all)
 		return -ENOMEM;
-	name.key = TEXT("csi.storage.k8s.io/pv/name");
+	name.key = message_text("csi.storage.k8s.io/pv/name");
 	name.value = q->name;
 	for (size_t i = 0; i <= q->n_parameters; i++)
 		all[i] = i < q->n_parameters ? q->parameters[i] : &name;
@@ -406,8 +405,8 @@ static Csi__V1__SnapshotEntry *tell_snapshot(const struct snapshot_status *statu
 				       CSI__V1__TIMESTAMP__INIT};
 	room->time.seconds = status->created_ns / NS_PER_S;
 	room->time.nanos = (int32_t)(status->created_ns % NS_PER_S);
-	room->snapshot.snapshot_id = TEXT(status->handle);
-	room->snapshot.source_volume_id = TEXT(status->volume);
+	room->snapshot.snapshot_id = message_text(status->handle);
+	room->snapshot.source_volume_id = message_text(status->volume);
 	room->snapshot.size_bytes = (int64_t)MIN(status->bytes, (uint64_t)INT64_MAX);
 	room->snapshot.ready_to_use = status->is_ready;
 	room->snapshot.creation_time = &room->time;
@@ -457,7 +456,7 @@ static int reply_snapshots(struct rpc_call *call, const Csi__V1__SnapshotsReques
 			page.entries[page.n_entries++] =
 				tell_snapshot(&all[at], (struct told_snapshot *)rooms + at);
 	(void)snprintf(next, sizeof next, "%" PRIu64, at);
-	page.next_token = at < count ? next : TEXT("");
+	page.next_token = at < count ? next : message_text("");
 	return reply(call, &page.base);
 }
 
@@ -572,7 +571,7 @@ static int measure(struct services *s, struct rpc_call *call, const void *reques
 	inodes.available = (int64_t)usage.free_files;
 	inodes.total = inodes.used + inodes.available;
 	condition.abnormal = usage.problem[0] != 0;
-	condition.message = condition.abnormal ? usage.problem : TEXT("healthy");
+	condition.message = condition.abnormal ? usage.problem : message_text("healthy");
 	stats.condition = &condition;
 	stats.usage = both;
 	stats.n_usage = LENGTH(both);

@@ -2,6 +2,7 @@
 import contextlib
 import json
 import os
+import signal
 import stat
 import subprocess
 
@@ -10,6 +11,7 @@ from test_contract import source, start_store
 
 from fake_clouds import document
 from harness import random_bytes, s3_dataset, wait_for
+from relay import Relay
 from writable import blobs, files_of, flush, restart_empty, writable
 
 DATA = random_bytes(3 << 20, 1)
@@ -169,6 +171,20 @@ def test_an_interrupted_copy_has_no_commit_file_and_can_be_repeated(origin, inst
     assert describe(instance.mount / "b") == describe(instance.mount / "a")
 
 
+@pytest.mark.parametrize("how", ["interrupt", "kill"])
+def test_an_interrupted_consistent_copy_does_not_promise_to_resume(origin, instance, how):
+    origin.put("a/file", DATA)
+    instance.start(writable(origin))
+    origin.fault(match="GET bucket/a/file", status=503)
+    with subprocess.Popen(instance.command_of("cp", "-r", "--consistent", "data:/a", "data:/b"), stderr=subprocess.PIPE, text=True,
+                          preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL)) as copy:
+        assert any(line.startswith("copying 1 file") for line in copy.stderr)
+        instance.kill_worker() if how == "kill" else copy.send_signal(signal.SIGINT)
+        advice = copy.stderr.read()
+    assert "cannot be resumed, so remove what it has copied" in advice and "do the rest" not in advice
+    origin.heal()
+
+
 def test_mistakes_are_named_and_create_nothing(origin, instance):
     instance.start(writable(origin, "Scratch"))
     (instance.mount / "a/sub").mkdir(parents=True)
@@ -217,3 +233,26 @@ def test_real_servers_copy_and_keep_what_is_there(instance, name):
         assert "/b/taken exists and differs" in cp(instance, "-r", "data:/a", "data:/b", check=3).stderr
         flush(instance)
         assert files_of(restart_empty(instance, text) / "b") == {"large": DATA, "sub/50% +": b"odd", "taken": b"somebody else's"}
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("name", ["minio", "fake-gcs-server"])
+def test_the_estimate_is_close_to_the_requests_that_real_servers_get(instance, name):
+    sizes = {"small": 4096, "medium": 200_000, "large": 40 << 20}
+    with contextlib.ExitStack() as stack:
+        store = start_store(stack, name)
+        for directory, size in sizes.items():
+            for i in range(4 if directory == "large" else 40):
+                store.put(f"data/{directory}/{i}", bytes(size))
+        relay = stack.enter_context(Relay(store.url))
+        root = instance.start(document(source(store, "data"), write={"mode": "WriteBack"}).replace(store.url, relay.url)).mount
+        (root / "written").mkdir()
+        for i in range(40):
+            (root / f"written/{i}").write_bytes(bytes(4096))
+        flush(instance)
+        ratios = {}
+        for directory in *sizes, "written":
+            before = relay.requests
+            done = json.loads(cp(instance, "--output=json", "-r", f"data:/{directory}", f"data:/{directory}-copy").stdout)
+            ratios[directory] = int(done["copy"]["planned_requests"]) / (relay.requests - before)
+        assert all(0.7 <= ratio <= 1.2 for ratio in ratios.values()), ratios

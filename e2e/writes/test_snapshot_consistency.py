@@ -1,6 +1,7 @@
 """Snapshots and consistent copies beside writers: each is a state that existed, or an error."""
 import concurrent.futures
 import contextlib
+import ctypes
 import os
 import sqlite3
 import threading
@@ -9,7 +10,7 @@ import time
 import pytest
 
 from harness import wait_for
-from snapshots import LARGE, document, listed, snapshot
+from snapshots import LARGE, dataset, document, listed, snapshot
 from writable import MIB, Cluster, files_of, flush
 
 ROUNDS = 3
@@ -86,6 +87,65 @@ def test_sqlite_keeps_its_sum(origin, instance, journal):
                 with contextlib.closing(sqlite3.connect(state / "db")) as copy:
                     assert copy.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
                     assert copy.execute("SELECT count(*), sum(balance) FROM accounts").fetchone() == (200, 20_000)
+
+
+class RocksDB:
+    """A database of numbers, through the C API. Its small write buffer makes it flush and compact often."""
+
+    def __init__(self, path, create=False):
+        self.library = ctypes.CDLL("librocksdb.so")
+        options, self.reads, self.writes = (self.call(f"{kind}options_create") for kind in ("", "read", "write"))
+        self.call("options_set_create_if_missing", options, create)
+        self.call("options_set_write_buffer_size", options, ctypes.c_size_t(64 << 10))
+        self.call("writeoptions_set_sync", self.writes, True)
+        self.db = self.checked("open", options, os.fsencode(path))
+
+    def call(self, name, *arguments):
+        function = getattr(self.library, f"rocksdb_{name}")
+        function.restype = ctypes.c_void_p
+        return ctypes.c_void_p(function(*arguments))
+
+    def checked(self, name, *arguments):
+        error = ctypes.c_char_p()
+        result = self.call(name, *arguments, ctypes.byref(error))
+        assert error.value is None, error.value
+        return result
+
+    def write(self, numbers):
+        """All or nothing."""
+        batch = self.call("writebatch_create")
+        for key, number in numbers.items():
+            value = number.to_bytes(8, signed=True) + os.urandom(2000)
+            self.call("writebatch_put", batch, key.to_bytes(8), ctypes.c_size_t(8), value, ctypes.c_size_t(len(value)))
+        self.checked("write", self.db, self.writes, batch)
+        self.call("writebatch_destroy", batch)
+
+    def read(self, key):
+        value = self.checked("get", self.db, self.reads, key.to_bytes(8), ctypes.c_size_t(8), ctypes.byref(ctypes.c_size_t()))
+        number = int.from_bytes(ctypes.string_at(value, 8), signed=True)
+        self.call("free", value)
+        return number
+
+    def close(self):
+        self.call("close", self.db)
+
+
+@pytest.mark.long
+def test_rocksdb_keeps_its_sum(origin, instance):
+    root = instance.start(document(origin)).mount
+    with contextlib.closing(RocksDB(root / "a", create=True)) as db:
+        db.write(dict.fromkeys(range(200), 100))
+
+        def transfer(number):
+            payer, payee = number % 100, 100 + number * 7 % 100
+            db.write({payer: db.read(payer) - 1, payee: db.read(payee) + 1})
+
+        with repeating(transfer, pause=0.05):
+            for state in states(instance):
+                with contextlib.closing(RocksDB(state)) as copy:
+                    balances = [copy.read(key) for key in range(200)]
+                    assert sum(balances) == 20_000 and min(balances) < 100
+    assert list((root / "a").glob("*.sst"))
 
 
 def test_a_file_that_moves_between_directories_is_in_exactly_one(origin, instance):
@@ -171,3 +231,30 @@ def test_the_files_of_another_node_are_saved_or_the_snapshot_fails(folder):
         cluster.crash(writer, lose_disk=True)
         assert "cannot save /a/" in snapshot(taker, "create", "data:/a", "second", check=1).stderr
         assert [name for name, is_complete in listed(taker).items() if is_complete] == ["first"]
+
+
+class ClusterWithNeighbor(Cluster):
+    def dataset(self, **_):
+        return (document(self.origin) + dataset("other", write={"mode": "Scratch"})).replace('"Scratch"', '"Scratch", "replicas": 2')
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["data", "other"])
+def test_a_writer_that_lacks_space_on_another_node_ends_the_snapshot(folder, name):
+    """Both nodes have a copy of everything, and the one that takes the snapshot has much more room."""
+    with contextlib.ExitStack() as stack:
+        cluster = ClusterWithNeighbor(folder, stack, nodes=1, tier="128Mi")
+        cluster.tier = "1Gi"
+        writer, taker = cluster.nodes[0], cluster.add_node(cluster.document)
+        cluster.await_agreement()
+        room = os.statvfs(writer.mount / "data").f_bavail * os.statvfs(writer.mount / "data").f_frsize
+        content = LARGE * (room * 2 // 3 // len(LARGE))
+        (writer.mount / "data/old").write_bytes(content)
+        cluster.origin.fault(match="/files/", status=503)
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            job = pool.submit(snapshot, taker, "create", "data", "first", check=1)
+            await_moment(taker)
+            (writer.mount / "data/old").unlink()
+            (writer.mount / name / "new").write_bytes(content)
+            assert "writers need the staging space" in job.result().stderr
+        assert (writer.mount / name / "new").read_bytes() == content

@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import subprocess
+import time
 
 import pytest
 from test_contract import source, start_store
@@ -145,6 +146,116 @@ def test_verify_finds_damage_that_leaves_the_validator(instance, folder):
         f.write(b"damage")
     os.utime(copy, ns=(before.st_atime_ns, before.st_mtime_ns))
     assert "/file: " in snapshot(instance, "verify", "data", "first", check=1).stderr
+
+
+@pytest.mark.parametrize("fault", [pytest.param({"status": 403, "code": "AccessDenied"}, id="refusal"),
+                                   pytest.param({"wrong_etag": True}, id="contradiction"),
+                                   pytest.param({"status": 503}, id="outage", marks=pytest.mark.slow)])
+def test_verify_does_not_take_a_failed_request_for_damage(origin, instance, fault):
+    write_parts(instance.start(document(origin)).mount / "a", 3)
+    snapshot(instance, "create", "data:/a", "first")
+    [files] = origin.root.glob("backups/first/*/files")
+    (files / "part-00").unlink()
+    origin.fault(match=f"GET backups/first/{files.parent.name}/files/part-01", **fault)
+    done = snapshot(instance, "verify", "data", "first", check=3)
+    assert done.stdout.endswith(" intact, 1 damaged or missing, 1 could not be checked\n")
+    assert "/part-01: could not be checked: " in done.stderr and "/part-00: the snapshot's object" in done.stderr
+
+    origin.fault(match="GET backups/first/index.jsonl", **fault)
+    before = stored(origin)
+    for words in ("list", "data"), ("create", "data:/a", "second"):
+        done = snapshot(instance, *words, check=1)
+        assert "no snapshots" not in done.stdout and "unreadable" not in done.stdout
+    assert stored(origin) == before
+
+
+@pytest.mark.slow
+def test_verify_does_not_wait_out_an_outage_for_each_file(origin, instance):
+    write_parts(instance.start(document(origin)).mount / "a", 250)
+    snapshot(instance, "create", "data:/a", "first")
+    origin.fault(match="/files/", status=500)
+    done = snapshot(instance, "verify", "data", "first", check=1)
+    assert done.stdout.endswith(" 0 damaged or missing, 250 could not be checked\n") and "verification is incomplete" in done.stderr
+
+
+@contextlib.contextmanager
+def stalled_restore(origin, instance, name):
+    """A restore to /b that waits for one file until the faults are healed."""
+    [files] = origin.root.glob(f"backups/{name}/*/files")
+    origin.fault(match=f"GET backups/{name}/{files.parent.name}/files/part-01", status=503)
+    with subprocess.Popen(instance.command_of("snapshot", "restore", "data", name, "data:/b"), stderr=subprocess.DEVNULL) as job:
+        wait_for("the restore to begin", lambda: list(instance.mount.glob("b/part-00")))
+        try:
+            yield job
+        finally:
+            origin.heal()
+
+
+def test_a_snapshot_that_is_being_restored_is_not_deleted(origin, instance):
+    write_parts(instance.start(document(origin)).mount / "a", 3)
+    snapshot(instance, "create", "data:/a", "first")
+    before = stored(origin)
+    with stalled_restore(origin, instance, "first") as job:
+        assert "first is being restored" in snapshot(instance, "delete", "data", "first", check=1).stderr
+    assert job.returncode == 0 and stored(origin) == before
+
+    shutil.rmtree(instance.mount / "b")
+    with stalled_restore(origin, instance, "first"):
+        instance.kill_worker()
+    [record] = origin.root.glob("backups/first/restore-*.json")
+    os.utime(record, (time.time() - 301,) * 2)
+    snapshot(instance, "delete", "data", "first")
+    assert not stored(origin)
+
+
+def test_keep_leaves_a_snapshot_that_is_being_restored_to_the_next_run(origin, instance):
+    write_parts(instance.start(document(origin)).mount / "a", 3)
+
+    def run(minute):
+        before = set(listed(instance))
+        instance.edit(document(origin, schedule=f"{minute} 0 1 1 *", keep=1, path="a", maxBytes="7000"))
+        [name] = wait_for("its snapshot", lambda: {name for name, is_complete in listed(instance).items() if is_complete} - before)
+        wait_for("its end", lambda: "snapshot default/data, running" not in instance.cli("jobs").stdout)
+        return name
+
+    first = run(1)
+    with stalled_restore(origin, instance, first) as job:
+        second = run(2)
+        assert listed(instance) == {first: True, second: True} and instance.metric("larder_snapshot_schedule_failing") == 0
+    assert job.returncode == 0 and files_of(instance.mount / "b") == files_of(instance.mount / "a")
+    third = run(3)  # maxBytes has room for only two
+    assert listed(instance) == {third: True}
+
+
+def test_a_restore_needs_no_right_to_write_to_the_destination(origin, instance):
+    write_parts(instance.start(document(origin)).mount / "a", 3)
+    snapshot(instance, "create", "data:/a", "first")
+    origin.fault(match="PUT backups/", status=403, code="AccessDenied")
+    assert "the destination is not writable" in snapshot(instance, "restore", "data", "first", "data:/b").stderr
+    assert files_of(instance.mount / "b") == files_of(instance.mount / "a")
+
+
+def test_one_path_returns_below_parents_that_have_their_modes(origin, instance):
+    root = instance.start(document(origin)).mount
+    make_tree(root / "a")
+    (root / "a").chmod(0o750)
+    snapshot(instance, "create", "data:/a", "first")
+    shutil.rmtree(root / "a")
+    snapshot(instance, "restore", "data", "first", "--path", "private/key")
+    assert [(root / path).stat().st_mode & 0o777 for path in ("a", "a/private")] == [0o750, 0o700]
+    assert files_of(root) == {"a/private/key": b"secret"}
+
+
+def test_a_restore_reads_no_file_that_still_is_the_saved_object(origin, instance):
+    origin.put("a/large", LARGE)
+    instance.start(document(origin, "WriteBack"))
+    snapshot(instance, "create", "data:/a", "first")
+    index = origin.root / "backups/first/index.jsonl"
+    *others, entry = index.read_text().splitlines()
+    index.write_text("".join(line + "\n" for line in (*others, json.dumps({**json.loads(entry), "mtimeNs": "1"}))))
+    for match in "GET bucket/a/large", "/files/large":
+        origin.fault(match=match, status=403, code="AccessDenied")
+    assert "1 already there" in snapshot(instance, "restore", "data", "first").stdout
 
 
 def test_a_snapshot_can_be_mounted(origin, instance):

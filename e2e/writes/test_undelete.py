@@ -97,6 +97,27 @@ def test_a_removed_tree_returns_beside_the_objects_of_another_writer(bucket, ins
     assert bucket.versions() == before
 
 
+@pytest.mark.parametrize(("owners", "owner"), [((1234, 1234), 1234), ((1234, 5678), 0)])
+@pytest.mark.parametrize("path", ["private", "private/sub"])
+def test_a_directory_whose_mode_is_lost_returns_private(bucket, instance, path, owners, owner):
+    root = instance.start(bucket.document()).mount
+    (root / "private/sub").mkdir(parents=True)
+    (root / "private").chmod(0o700)
+    for i, uid in enumerate(owners):
+        (root / f"private/sub/{i}").write_bytes(b"secret")
+        os.chown(root / f"private/sub/{i}", uid, uid)
+    flush(instance)
+    then = now()
+    shutil.rmtree(root / "private")
+    flush(instance)
+    assert f"2 got mode 0700 and the owner {owner};" in instance.cli("undelete", f"data:/{path}", "--at", then, check=0).stderr
+    assert "0700" not in instance.cli("undelete", f"data:/{path}", "--at", then, check=0).stderr
+    flush(instance)
+    root = restart_empty(instance, bucket.document())
+    for directory in root / "private", root / "private/sub":
+        assert (directory.stat().st_mode & 0o777, directory.stat().st_uid) == (0o700, owner)
+
+
 def test_a_deletion_that_is_not_uploaded_yet_is_undone(bucket, instance):
     bucket.put("a/model", LARGE)
     root, then = instance.start(bucket.document()).mount, now()

@@ -54,6 +54,7 @@ static void hurry_uploads(struct volume *v, int64_t now_ns)
 	volume_fit_request(v, &q);
 	if (ns_flush(v->channel, &q, STALL_TIMEOUT_NS / NS_PER_MS, &count, NULL) != -ETIMEDOUT)
 		s->has_uploads = count != 0;
+	volumes_announce_wait(v);
 	s->hurried_ns = clock_mono_ns();
 	job_run_now(v, JOB_COLLECT);
 	volume_poll_soon(v, 0);

@@ -19,6 +19,7 @@
 #include "common/namespace/id.h"
 
 #define SIBLINGS_MAX 64u /* that a writer opens at a time to free its quota */
+#define ANNOUNCE_MS  500u
 
 /* A writable dataset, as it was when the round began. */
 struct share {
@@ -428,6 +429,27 @@ bool volumes_can_upload_for(struct volume *v)
 		    (!lacks_quota || shares_quota(v, open.items[i])))
 			bytes += volume_local_bytes(open.items[i]);
 	return bytes > (lacks_quota ? volume_quota(v) / 4 : staging_reserve(volume_blobs(v)));
+}
+
+/* A FLUSH of the changes up to the first nanosecond hurries none. */
+void volumes_announce_wait(struct volume *v)
+{
+	CLEANUP(open_volumes) struct open_volumes open = take_volumes(v->all);
+	bool lacks_quota = is_short_of_quota(v);
+
+	for (size_t i = 0; i < open.count; i++) {
+		struct volume *other = open.items[i];
+		NsRequest q = {NS_REQUEST(FLUSH), .closed_only = true, .time_ns = 1};
+
+		if (other == v || !ns_format_has(other->format, NS_ROOM_WANTED) ||
+		    !(lacks_quota ? shares_quota(v, other) : volume_local_bytes(other) != 0))
+			continue;
+		volume_fit_request(other, &q);
+		if (ns_flush(other->channel, &q, ANNOUNCE_MS, &(uint64_t){0}, NULL) == -ETIMEDOUT)
+			return; /* the writer goes first */
+		job_run_now(other, JOB_COLLECT);
+		volume_poll_soon(other, 0);
+	}
 }
 
 bool volumes_reclaim_for(struct volume *v)

@@ -70,6 +70,9 @@ bool volume_can_pass_on(struct volume *v);
 /* Asks all who hold space that a writer of @v lacks to free it, in any dataset and on any node. False if none of them can. */
 bool volumes_reclaim_for(struct volume *v);
 
+/* Tells the other datasets that hold space which a writer of @v lacks that it waits, so that their snapshots free their clones. */
+void volumes_announce_wait(struct volume *v);
+
 /* Whether the Scratch dataset @v lacks room because datasets with a store hold more than their reserve on this node, or more than a
  * quarter of a quota that it shares with them. */
 bool volumes_can_upload_for(struct volume *v);

@@ -138,6 +138,17 @@ int source_get_versioning(const struct source_writer *w, enum bucket_versioning 
 	return rc == -EOPNOTSUPP ? 0 : rc;
 }
 
+/* Behind a proxy that replaces the Server header, only an error shows that the store is MinIO. */
+int source_loses_marker_versions(const struct source_writer *w, bool *ret, struct err *err)
+{
+	struct s3_source *s = s3_source_of(w->source);
+	struct err why = {0};
+	int rc = s->is_minio ? 0 : source_head(w, "larder-absent-object", &(struct source_object){0}, &why);
+
+	*ret = s->is_minio || s->is_versitygw;
+	return rc && !source_is_refusal(rc) ? err_copy(err, rc, &why) : 0;
+}
+
 int source_get_expiry_days(const struct source_writer *w, uint32_t *ret, struct err *err)
 {
 	const struct write_job job = {.writer = w, .key = "lifecycle rules", .err = err};

@@ -101,8 +101,10 @@ static int on_request(struct http_transfer *t, struct http_request *ret)
 	f->step = f->next_step;
 	f->next_step = 0;
 	atomic_fetch_add(&f->source->base.requests, 1);
-	if (!f->retry.deadline_ns)
-		retry_excuse(&f->retry, f->sent_ns); /* the time in the queue does not count */
+	/* The time in the queue does not count. That lets retries go on until they are canceled, unless they have an end. */
+	bool is_overdue = f->retry.failures && f->retry_until_ns && f->sent_ns >= f->retry_until_ns;
+	if (!f->retry.deadline_ns && !is_overdue)
+		retry_excuse(&f->retry, f->sent_ns);
 	int rc = f->ops->request(f);
 	if (rc == 0) {
 		count_request(f);
