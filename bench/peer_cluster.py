@@ -7,7 +7,7 @@ import re
 import subprocess
 import time
 import urllib.request
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 DOCUMENT = """apiVersion: larder.dev/v1alpha1
@@ -15,6 +15,8 @@ kind: Dataset
 metadata: {{name: data}}
 spec: {spec}
 """
+
+Also = Sequence[str] | Mapping[str, dict[str, object]]
 
 
 def document(name: str, spec: object) -> str:
@@ -74,13 +76,14 @@ class Cluster:
         self.stack.callback(process.terminate)
         return process
 
-    def start(self, count: int, disk: str, options: Sequence[str], profile: str, also: Sequence[str] = (), **more: object) -> None:
-        """@also: more Datasets like `data`. Each is then mounted in a directory of its name."""
+    def start(self, count: int, disk: str, options: Sequence[str], profile: str, also: Also = (), **more: object) -> None:
+        """@also: more Datasets like `data`. Each is then mounted in a directory of its name. A mapping gives each further fields."""
         larder = self.build / "bin/larder"
         for name in ("empty", "mnt", "tier", "store/bucket"):
             (self.folder / name).mkdir(parents=True, exist_ok=True)
         spec = {"sources": [{"mountPath": "/", "file": {"path": str(self.folder / "empty")}}], "volume": {"profile": profile}, **more}
-        (self.folder / "first.yaml").write_text("---\n".join(document(name, spec) for name in ("data", *also)))
+        fields = also if isinstance(also, Mapping) else {}
+        (self.folder / "first.yaml").write_text("---\n".join(document(name, spec | fields.get(name, {})) for name in ("data", *also)))
         with open(self.folder / "cluster.log", "w") as log:
             up = self.spawn([larder, "up", "-f", self.folder / "first.yaml", "--name", self.name, "--mount", self.folder / "mnt",
                              "--state", self.folder / "state", "--disk", f"{self.folder}/tier:{disk}", "--masters", 1,
@@ -123,7 +126,7 @@ class Cluster:
 
 @contextlib.contextmanager
 def cluster(build: pathlib.Path, folder: pathlib.Path, name: str, count: int, disk: str, options: Sequence[str] = (),
-            profile: str = "LargeFiles", also: Sequence[str] = (), **spec: object) -> Iterator[Cluster]:
+            profile: str = "LargeFiles", also: Also = (), **spec: object) -> Iterator[Cluster]:
     with contextlib.ExitStack() as stack:
         made = Cluster(build, folder, name, stack)
         made.start(count, disk, options, profile, also, **spec)

@@ -1,5 +1,6 @@
 """The console in headless Chromium. Screenshots go to build/screenshots; overview.png is docs/console.png."""
 import concurrent.futures
+import itertools
 import json
 import math
 import os
@@ -26,38 +27,54 @@ def browser(place):
         assert [line for line in one.call("se/log", type="browser") if line["source"] != "network"] == []
 
 
-def start_three_datasets(c):
-    """The mounted one is larger than the cluster's cache."""
-    c.start_store("--synthetic", "bucket/train/shard:2Mx300", "--synthetic", "models/weights:48Mx2", "--synthetic", "lake/part:1Mx120")
-    c.serve()
-    for namespace, name, bucket in ("serving", "llm-weights", "models"), ("analytics", "sales", "lake"):
-        draft = c.run / "files/.new"
-        draft.write_text(s3_dataset(c.endpoint, f"{name}, namespace: {namespace}", bucket, "  cache: {pin: true}\n"))
-        draft.rename(c.run / f"files/{name}.yaml")
-    wait_for("the datasets", lambda: all(node.cli("status").count(": ready") == 3 for node in c.nodes))
-    c.nodes[0].cli("load", "serving/llm-weights", "--cluster")
+def start_three_datasets(c, checkpoints):
+    """`data` is larger than the cluster's cache."""
+    c.start_store("--synthetic", "bucket/train/shard:2Mx300", "--synthetic", "models/weights:48Mx2")
+
+    def on(bucket):
+        return [{"anonymous": True, "s3": {"bucket": bucket, "endpoint": c.endpoint, "region": "us-east-1"}}]
+    specs = {"data": {"sources": on("bucket")}, "llm-weights": {"sources": on("models"), "cache": {"pin": True}},
+             "checkpoints": checkpoints}
+    c.put_file("000.yaml", "---\n".join(peer_cluster.document(name, spec) for name, spec in specs.items()))
+    wait_for("the datasets", lambda: all(os.listdir(node.mount / name) for node in c.nodes for name in ("data", "llm-weights")))
+    c.nodes[0].cli("load", "llm-weights", "--cluster")
 
 
 def test_a_busy_cluster(folder, instance, browser):
-    with peer_cluster.cluster(build_dir(), folder, instance.name, 3, "240Mi", [*UI, "--masters=3", "--peer-timeout=20"]) as c:
-        start_three_datasets(c)
+    (folder / "written").mkdir()
+    (folder / "written").chmod(0o777)
+    checkpoints = {"sources": [{"file": {"path": str(folder / "written")}}], "write": {"mode": "WriteBack"}, "volume": {}}
+    for name in "train", "serve":  # the console names workloads by their programs
+        (folder / name).symlink_to(shutil.which("dd"))
+
+    def run(program, *operands):
+        subprocess.run([folder / program, "bs=1M", "status=none", *operands], check=True, stdout=subprocess.DEVNULL)
+
+    options = [*UI, "--masters=3", "--peer-timeout=20"]
+    with peer_cluster.cluster(build_dir(), folder, instance.name, 3, "280Mi", options, also={"checkpoints": checkpoints, "llm-weights": {}}) as c:
+        start_three_datasets(c, checkpoints)
         browser.call("url", url=console_url(c.log()))
-        browser.shows("tr", "serving/llm-weights", "100%")
-        shards, done = sorted(os.listdir(c.nodes[0].mount / "train")), []
+        browser.shows("tr", "default/llm-weights", "100%")
+        shards, done = sorted(os.listdir(c.nodes[0].mount / "data/train")), []
 
         def train(node):
             rng = random.Random(node.host)
-            while not done:
-                read_uncached(node.mount / "train" / shards[math.floor(len(shards) * rng.random() ** 2)])
+            for step in itertools.takewhile(lambda _: not done, itertools.count()):
+                run("train", f"if={node.mount}/data/train/{shards[math.floor(len(shards) * rng.random() ** 2)]}", "iflag=nocache")
+                if step % 20 == 0:
+                    run("train", "if=/dev/urandom", f"of={node.mount}/checkpoints/{node.name}.pt", "count=4")
                 time.sleep(0.05)  # a training step
         with concurrent.futures.ThreadPoolExecutor() as pool:
             readers = [pool.submit(train, node) for node in c.nodes]
             try:
-                c.nodes[1].cli("load", "analytics/sales", "--detach", "--bandwidth=512Ki")
+                for node in c.nodes:
+                    run("serve", f"if={next((node.mount / 'llm-weights').iterdir())}")
+                c.nodes[1].cli("load", "data", "--detach", "--bandwidth=512Ki")
                 wait_for("a full chart", lambda: time.sleep(0.5) or browser.run(
                     "return document.querySelector('polyline')?.points.length > 15"), 300)
                 assert browser.run("return [...document.querySelectorAll('polyline')].map((l) => l.getBBox().y < 100)") == [True] * 3
-                browser.shows("tr", "Load", "analytics/sales", "Running")
+                browser.shows("tr", "Load", "default/data", "Running")
+                browser.shows("tr", "train", "default/checkpoints")
                 browser.screenshot("phone", width=390)
                 browser.screenshot("overview")
                 browser.click("default/data")
@@ -74,7 +91,7 @@ def test_a_busy_cluster(folder, instance, browser):
                 done.append(True)
         for reader in readers:
             reader.result()
-        request(f"{c.endpoint}/_control/fault", {"status": 403, "code": "AccessDenied", "match": "lake"}, "PUT")
+        request(f"{c.endpoint}/_control/fault", {"status": 403, "code": "AccessDenied", "match": "train/"}, "PUT")
         browser.click("Activity")
         browser.shows(".problem", "AccessDenied", "Check the credentials")
         browser.screenshot("activity")
