@@ -23,7 +23,8 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent
 
 # What `make bench` runs without ROW=: the questions that users ask. Shell patterns.
 DEFAULT_ROWS = [
-    "mounts-*", "versus-*", "without-uring", "hot-seq", "hot-rand4k", "hot-files100k", "large-files100k", "hot-model", "load-model", "peer-model",
+    "mounts-*", "versus-*", "without-uring", "dlio-cold", "dlio-warm",
+    "hot-seq", "hot-rand4k", "hot-files100k", "large-files100k", "hot-model", "load-model", "peer-model",
     "load-model-wait", "far-model*", "far-upload", "hub-resolves",
     "tls-large", "tls-small", "gcs-large", "azure-large", "hdfs-large", "peer-once", "peer-unshaped",
     "write-checkpoint", "write-copies-direct", "write-*-moosefs", "write-tar-copies", "write-open-steady", "write-open-pause",
@@ -50,7 +51,7 @@ class Done:
 
 def is_optional(done, names):
     """A row whose peer the user has not installed fails only a run that names it."""
-    return done.error_kind == "not run" and done.row.name.startswith("versus-") and done.row.name not in (names or [])
+    return done.error_kind == "not run" and done.row.name not in (names or [])
 
 
 def run_row(ctx, row, verbose):

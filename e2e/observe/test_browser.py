@@ -51,7 +51,8 @@ def test_a_busy_cluster(folder, instance, browser):
         subprocess.run([folder / program, "bs=1M", "status=none", *operands], check=True, stdout=subprocess.DEVNULL)
 
     options = [*UI, "--masters=3", "--peer-timeout=20"]
-    with peer_cluster.cluster(build_dir(), folder, instance.name, 3, "280Mi", options, also={"checkpoints": checkpoints, "llm-weights": {}}) as c:
+    others = {"checkpoints": checkpoints, "llm-weights": {}}
+    with peer_cluster.cluster(build_dir(), folder, instance.name, 3, "280Mi", options, also=others) as c:
         start_three_datasets(c, checkpoints)
         browser.call("url", url=console_url(c.log()))
         browser.shows("tr", "default/llm-weights", "100%")
