@@ -17,6 +17,7 @@ import alluxio
 import machine
 import model_loads
 import programs
+import training
 import writes
 from context import SECTION_S, Context, byte_rate, op_rate
 from engine_programs import ROOT, python_environment
@@ -186,3 +187,6 @@ def register(row: Register) -> None:
         for side, suffix, remark in sides:
             row(f"mounts-{workload}{suffix}", title + remark, "the best peer", floor, target, unit != "requests", by_name=True)(
                 functools.partial(beside_best_peer, side, workload, unit))
+    for epoch, (name, title) in enumerate((("cold", "first"), ("warm", "second"))):
+        row(f"mounts-dlio-{name}", f"DLIO's UNet3D, scaled down, {title} epoch: accelerator utilization", "rclone", None, None, True,
+            by_name=True)(functools.partial(training.beside_rclone, epoch))
