@@ -7,7 +7,7 @@ import pathlib
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 
 import peer_cluster
 import peers
@@ -97,16 +97,16 @@ def of(found: list[float], whole: float) -> Figure:
 
 
 @contextlib.contextmanager
-def reading(ctx: Context) -> Iterator[pathlib.Path]:
-    with tenants(ctx, 1, {}) as c:
+def reading(ctx: Context, nodes: int = 1) -> Iterator[pathlib.Path]:
+    with tenants(ctx, nodes, {}) as c:
         peers.shape(c, f"{LINK * 8}bit")
         yield c.nodes[0].mount
 
 
 @contextlib.contextmanager
-def reading_from_peer(ctx: Context) -> Iterator[pathlib.Path]:
+def reading_from_peer(ctx: Context, loaded: Sequence[str] = NAMES) -> Iterator[pathlib.Path]:
     with tenants(ctx, 2, {}, cache=peers.POOL) as c:
-        for name in NAMES:
+        for name in loaded:
             c.nodes[1].cli("load", name)
         peers.shape(c, f"{LINK * 8}bit")
         yield c.nodes[0].mount
@@ -124,12 +124,17 @@ def writing(ctx: Context, more: str = "") -> Iterator[pathlib.Path]:
         yield mount
 
 
+SETUPS: dict[str, Callable[[Context], contextlib.AbstractContextManager[pathlib.Path]]] = {
+    "reads": reading, "uploads": writing, "peers": reading_from_peer, "cold-peers": lambda ctx: reading_from_peer(ctx, loaded=()),
+    "mixed": lambda ctx: reading(ctx, nodes=2)}
+
+
 def share(kind: str, is_alone: bool) -> Callable[[Context], Figure]:
     step, modest_jobs = (write, 4) if kind == "uploads" else (read, 1)
 
     def run(ctx: Context) -> Figure:
         with contextlib.ExitStack() as stack:
-            mount = stack.enter_context(writing(ctx) if kind == "uploads" else reading(ctx) if kind == "reads" else reading_from_peer(ctx))
+            mount = stack.enter_context(SETUPS[kind](ctx))
             if not is_alone:
                 stack.enter_context(jobs(step, mount / "greedy", GREEDY_JOBS))
             found = rates(ctx, stack.enter_context(jobs(step, mount / "data", modest_jobs)))
@@ -154,7 +159,9 @@ def within(figure: Figure) -> Figure:
 
 
 def register(row: Register) -> None:
-    for kind, title in ("reads", "cold reads"), ("uploads", "uploads"), ("peers", "reads from a peer"):
+    titles = {"reads": "cold reads", "uploads": "uploads", "peers": "reads from a peer", "cold-peers": "reads from a cold peer",
+              "mixed": "cold reads from the store and a peer"}
+    for kind, title in titles.items():
         row(f"share-{kind}", f"{title} beside a greedy Dataset", "half the link", 0.8, 0.95, by_name=True)(share(kind, False))
         row(f"share-{kind}-alone", f"{title} beside an idle Dataset", "the link", 0.9, 1, by_name=True)(share(kind, True))
     row("limit-reads", "cold reads under a bandwidth limit", "the limit", 0.85, 1, by_name=True)(limited_reads)

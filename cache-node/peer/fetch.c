@@ -57,6 +57,9 @@ struct fetch {
 	_Atomic uint64_t *node_bytes; /* the called node's entry of peers.received_from ... */
 	uint64_t node_bytes_before;   /* ... and its value at the call */
 	struct health_suspect suspect;
+	struct call_ticket ticket;
+	bool has_ticket;         /* it waits at the gate, or has passed it */
+	struct loop_timer gated; /* set while it waits there */
 
 	struct ring_step steps[RING_STEPS_MAX];
 	size_t step, step_count;
@@ -69,10 +72,19 @@ struct fetch {
 	size_t overflow_size;
 };
 
+static void leave_gate(struct fetch *f)
+{
+	if (f->has_ticket)
+		call_gate_leave(&f->peers->gate, &f->ticket, loop_now_ns(f->loop->loop));
+	f->has_ticket = false;
+	loop_timer_set(f->loop->loop, &f->gated, LOOP_NEVER);
+}
+
 static void stop_call(struct fetch *f)
 {
 	if (f->transport)
 		f->transport->cancel(f->transport, &f->call);
+	leave_gate(f);
 	f->transport = NULL;
 	loop_timer_set(f->loop->loop, &f->late, LOOP_NEVER);
 }
@@ -133,6 +145,8 @@ static void on_data(struct peer_call *call, const uint8_t *bytes, uint32_t len)
 
 	if (f->transport == f->loop->network)
 		(void)atomic_fetch_add(&p->datasets[f->dataset].received_bytes, len);
+	if (f->has_ticket)
+		links_count(SHARE_PEERS, f->ticket.party, len, loop_now_ns(f->loop->loop));
 	(void)atomic_fetch_add(f->node_bytes, len);
 	if (f->crosses_zones)
 		(void)atomic_fetch_add(&p->datasets[f->dataset].cross_zone_bytes, len);
@@ -271,6 +285,7 @@ static void start_call(struct fetch *f)
 			MIN(f->call.timeout_ns, f->progress_ns + STEPS_TIMEOUT_NS - f->called_ns);
 	bool skips = is_avoided(f, node) && (node != s->node || s->kind != PEER_READ || has_alternative(f));
 	if (skips || f->call.timeout_ns <= 0 || !t->start(t, f->ring->members->list->nodes[node], &f->call)) {
+		leave_gate(f);
 		next_step(f, PEER_UNREACHABLE);
 		return;
 	}
@@ -286,14 +301,29 @@ static int spread_group(const struct ring *r)
 		     MAX(r->members->list->n_nodes / SPREAD_GROUP_NODES, (size_t)1));
 }
 
+/* Whether the next call may start now. Loads yield to readers anyway. Other nodes may wait for a copy that travels along a tree,
+ * so holding it back could make two nodes wait for each other. */
+static bool passes_gate(struct fetch *f)
+{
+	if (f->background || f->copies || f->steps[f->step].node == PEER_SELF)
+		return true;
+	f->has_ticket = true;
+	int64_t again_ns = call_gate_enter(&f->peers->gate, &f->ticket, loop_now_ns(f->loop->loop));
+	loop_timer_set(f->loop->loop, &f->gated, again_ns ? again_ns : LOOP_NEVER);
+	return !again_ns;
+}
+
 static void advance(struct fetch *f)
 {
 	if (f->delivered < f->received)
 		(void)deliver(f, overflow_at(f, f->delivered), f->received - f->delivered, NULL);
 	if (f->transport || f->delivered < f->received)
 		return;
-	while (!f->transport && f->received < f->end && f->step < f->step_count)
+	while (!f->transport && f->received < f->end && f->step < f->step_count) {
+		if (!passes_gate(f))
+			return;
 		start_call(f);
+	}
 	if (!f->transport)
 		finish(f, f->received < f->end ? -EREMOTE
 			  : f->contended       ? CACHE_REMOTE_CONTENDED + spread_group(f->ring)
@@ -430,6 +460,20 @@ static void on_wake(struct loop_task *task)
 		f->paused || atomic_load(&f->peers->overflow_bytes) > f->peers->overflow_max / 2;
 	if (!asks || !short_of_buffers || f->sink->space(f->ctx, &room))
 		advance(f);
+	else /* the holders of the buffers may be waiting at the gate */
+		leave_gate(f);
+}
+
+static void on_gate_wake(struct call_ticket *ticket)
+{
+	struct fetch *f = CONTAINER_OF(ticket, struct fetch, ticket);
+
+	loop_post(f->loop->loop, &f->wake);
+}
+
+static void on_gate_timer(struct loop_timer *timer)
+{
+	on_wake(&CONTAINER_OF(timer, struct fetch, gated)->wake);
 }
 
 /* On a cold cluster every search for a former owner is in vain, and costs round trips. */
@@ -505,6 +549,7 @@ static int fetch_read(const struct cache_route *route, const struct source_read_
 			    .loop = choose_loop(p, ring, steps[0].node),
 			    .ring = ring_ref(ring),
 			    .dataset = route->dataset,
+			    .ticket = {.party = route->dataset + 1, .wake = on_gate_wake},
 			    .workload = workload_current,
 			    .sink = q->sink,
 			    .ctx = q->ctx,
@@ -531,6 +576,7 @@ static int fetch_read(const struct cache_route *route, const struct source_read_
 	memcpy(f->steps, steps, count * sizeof *steps);
 	loop_task_init(&f->wake, on_wake);
 	loop_timer_init(&f->late, on_late);
+	loop_timer_init(&f->gated, on_gate_timer);
 	*ret = f;
 	loop_post(f->loop->loop, &f->wake);
 	return 0;

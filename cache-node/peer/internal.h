@@ -8,6 +8,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "cache-node/peer/call_gate.h"
 #include "cache-node/peer/peers.h"
 #include "cache-node/peer/tcp.h"
 #include "common/frame/listener.h"
@@ -54,6 +55,7 @@ struct peers {
 	atomic_size_t overflow_bytes; /* see fetch.c */
 	size_t overflow_max;
 	atomic_uint_fast64_t failovers;
+	struct call_gate gate;
 
 	struct peer_listener
 		listeners[1 + PEER_ADDRESSES_MAX]; /* this and the next three belong to the first loop */

@@ -214,6 +214,7 @@ int peers_new(const struct peers_config *config, struct peers **ret)
 	(void)pthread_mutex_init(&p->lock, NULL);
 	(void)pthread_mutex_init(&p->health_lock, NULL);
 	(void)pthread_mutex_init(&p->service.trees_lock, NULL);
+	call_gate_init(&p->gate);
 	load_members(p);
 	p->loops = mem_calloc(p->loop_count, sizeof *p->loops);
 	int r = p->loops ? 0 : -ENOMEM;

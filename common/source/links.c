@@ -2,21 +2,20 @@
 
 #include <stdatomic.h>
 
-#include "common/base/clock.h"
 #include "common/base/lock.h"
 #include "common/source/share_plan.h"
 
-#define PERIOD_NS         (300 * NS_PER_MS)
 #define ACTIVE_MAX        256u /* further datasets are not limited, and limit nobody */
 #define FOREGROUND_FACTOR 20u  /* by which a dataset of weight 1 outweighs the background */
 
 struct flow {
-	_Atomic uint64_t bytes;   /* in this period */
-	_Atomic uint32_t allowed; /* 0: any number */
+	_Atomic uint64_t bytes;         /* in this period */
+	_Atomic uint32_t allowed;       /* 0: any number */
+	_Atomic uint32_t pause_percent; /* of the duration of a call */
 	atomic_bool is_excused;
 	/* Guarded by the link's lock. */
-	bool is_listed;
-	uint32_t running;
+	bool is_listed, has_called;
+	uint32_t running, calls; /* requests, and those of them that go to other nodes */
 	int64_t busy_ns, busy_since_ns;
 	double limit;
 };
@@ -35,6 +34,11 @@ static struct link_state {
 	struct share_sample samples[ACTIVE_MAX];
 	size_t count;
 } links[SHARE_LINKS] = {{.lock = PTHREAD_MUTEX_INITIALIZER}, {.lock = PTHREAD_MUTEX_INITIALIZER}};
+
+static enum share_link direction_of(enum share_link link)
+{
+	return link == SHARE_PEERS ? SHARE_DOWNLOADS : link;
+}
 
 void links_configure(uint32_t party, uint32_t weight, bool has_limits)
 {
@@ -64,13 +68,16 @@ static void end_period(enum share_link link, int64_t now_ns)
 		l->samples[kept] = (struct share_sample){.rate = (double)atomic_exchange(&f->bytes, 0) *
 								 NS_PER_S / (double)period_ns,
 							 .weight = MAX(weight, 1u) * scale,
-							 .running = f->running,
+							 .running = MAX(f->calls, f->running - f->calls),
 							 .is_busy = busy_ns > period_ns / 2 && !is_excused,
+							 .can_pause = f->has_called,
 							 .limit = f->limit};
+		f->has_called = f->calls > 0;
+		f->pause_percent = 0;
 		f->busy_ns = 0;
 		f->busy_since_ns = now_ns;
 		f->limit = 0;
-		f->is_listed = f->running || (busy_ns > 0 && period_ns < 4 * PERIOD_NS);
+		f->is_listed = f->running || (busy_ns > 0 && period_ns < 4 * LINKS_PERIOD_NS);
 		if (f->is_listed)
 			l->active[kept++] = l->active[i];
 		else
@@ -83,19 +90,23 @@ static void end_period(enum share_link link, int64_t now_ns)
 		struct flow *f = &parties[l->active[i]].flows[link];
 		f->limit = l->samples[i].limit;
 		f->allowed = share_plan_requests(f->limit);
+		if (f->limit > 0 && f->limit < 1)
+			f->pause_percent = (uint32_t)(100 / f->limit) - 100;
 	}
 }
 
 void links_begin(enum share_link link, uint32_t party, int64_t now_ns)
 {
-	struct link_state *l = &links[link];
-	struct flow *f = &parties[party].flows[link];
+	struct link_state *l = &links[direction_of(link)];
+	struct flow *f = &parties[party].flows[direction_of(link)];
 
 	if (!party)
 		return;
 	LOCK_GUARD(&l->lock);
-	if (now_ns - l->began_ns >= PERIOD_NS)
-		end_period(link, now_ns);
+	if (now_ns - l->began_ns >= LINKS_PERIOD_NS)
+		end_period(direction_of(link), now_ns);
+	f->calls += link == SHARE_PEERS;
+	f->has_called |= link == SHARE_PEERS;
 	if (!f->running++)
 		f->busy_since_ns = now_ns;
 	if (f->is_listed || l->count == ACTIVE_MAX)
@@ -108,37 +119,44 @@ void links_begin(enum share_link link, uint32_t party, int64_t now_ns)
 
 void links_end(enum share_link link, uint32_t party, int64_t now_ns)
 {
-	struct flow *f = &parties[party].flows[link];
+	struct flow *f = &parties[party].flows[direction_of(link)];
 
 	if (!party)
 		return;
-	LOCK_GUARD(&links[link].lock);
+	LOCK_GUARD(&links[direction_of(link)].lock);
+	f->calls -= link == SHARE_PEERS;
 	if (!--f->running)
 		f->busy_ns += now_ns - f->busy_since_ns;
 }
 
 void links_count(enum share_link link, uint32_t party, uint64_t bytes, int64_t now_ns)
 {
-	struct link_state *l = &links[link];
+	struct link_state *l = &links[direction_of(link)];
 
 	if (!party)
 		return;
-	atomic_fetch_add_explicit(&parties[party].flows[link].bytes, bytes, memory_order_relaxed);
-	if (now_ns - l->began_ns < PERIOD_NS)
+	atomic_fetch_add_explicit(&parties[party].flows[direction_of(link)].bytes, bytes,
+				  memory_order_relaxed);
+	if (now_ns - l->began_ns < LINKS_PERIOD_NS)
 		return;
 	LOCK_GUARD(&l->lock);
-	if (now_ns - l->began_ns >= PERIOD_NS)
-		end_period(link, now_ns);
+	if (now_ns - l->began_ns >= LINKS_PERIOD_NS)
+		end_period(direction_of(link), now_ns);
 }
 
 void links_excuse(enum share_link link, uint32_t party)
 {
-	parties[party].flows[link].is_excused = true;
+	parties[party].flows[direction_of(link)].is_excused = true;
 }
 
 uint32_t links_limit(enum share_link link, uint32_t party)
 {
-	uint32_t allowed = parties[party].flows[link].allowed;
+	uint32_t allowed = parties[party].flows[direction_of(link)].allowed;
 
 	return allowed ? allowed : UINT32_MAX;
+}
+
+int64_t links_pause_ns(uint32_t party, int64_t took_ns)
+{
+	return MIN(took_ns / 100 * parties[party].flows[SHARE_DOWNLOADS].pause_percent, LINKS_PERIOD_NS);
 }

@@ -5,6 +5,7 @@
 #define LEAD_MIN     1.1  /* by which a dataset must lead before it is limited */
 #define KEPT_MIN     0.88 /* of the capacity, which limits must leave in use */
 #define LIMIT_MAX    4096
+#define LIMIT_LEAST  0.25 /* of a dataset that can pause */
 #define PROBE_FACTOR 4 /* by which limits are raised for one period, to see whether the link has more room */
 #define PROBE_GAIN   1.3 /* of the capacity, beyond which it has */
 enum { HOLD_LEAST = 4, HOLD_MOST = 64, SETTLED_PERIODS = 16, PROBE_PERIODS = 32 };
@@ -17,32 +18,41 @@ static double level_of(const struct share_sample *s)
 	return s->rate / s->weight;
 }
 
-/* The lowest level among the busy datasets but @own; negative if there is none. */
-static double lowest_level(const struct share_sample *samples, size_t count, const struct share_sample *own)
+/* The busy dataset but @own with the lowest level; NULL if there is none. With @skips_held, one that the plan holds back does not
+ * count. */
+static const struct share_sample *find_lowest(const struct share_sample *samples, size_t count,
+					      const struct share_sample *own, bool skips_held)
 {
-	double lowest = -1;
+	const struct share_sample *lowest = NULL;
 
 	for (const struct share_sample *s = samples; s < samples + count; s++)
-		if (s != own && s->is_busy && (lowest < 0 || level_of(s) < lowest))
-			lowest = level_of(s);
+		if (s != own && s->is_busy && !(skips_held && s->is_held) &&
+		    (!lowest || level_of(s) < level_of(lowest)))
+			lowest = s;
 	return lowest;
 }
 
-static void adjust(const struct share_plan *p, struct share_sample *s, double lowest)
+/* A dataset that lags because of its limit gets a higher one, and is no reason to lower another's: with rates that vary, all limits
+ * would then sink to one request and leave the link idle. */
+static void adjust(const struct share_plan *p, struct share_sample *samples, size_t count,
+		   struct share_sample *s)
 {
+	const struct share_sample *last = find_lowest(samples, count, s, false);
+	const struct share_sample *starved = find_lowest(samples, count, s, true);
 	double level = level_of(s);
 
-	if (lowest < 0 || s->limit > LIMIT_MAX) {
+	if (!last || s->limit > LIMIT_MAX) {
 		s->limit = 0;
-	} else if (level > LEAD_MIN * lowest) {
+	} else if (starved && level > LEAD_MIN * level_of(starved)) {
+		double lowest = level_of(starved);
 		/* The last limit has had no effect while more than that are still running. */
 		if (p->hold || !s->running || s->running > share_plan_requests(s->limit))
 			return;
 		double most = s->limit > 0 ? MIN(s->limit, s->running + 0.5) : s->running;
 		double cut = (1 - lowest / level) * (s->limit > 0 && lowest > level / 2 ? 0.4 : 0.75);
-		s->limit = MAX(most * (1 - cut / (1 + p->failures)), 1.0);
-	} else if (s->limit > 0 && lowest > level) {
-		s->limit *= 1 + 0.4 * MIN(lowest / MAX(level, 1.0) - 1, 2.0);
+		s->limit = MAX(most * (1 - cut / (1 + p->failures)), s->can_pause ? LIMIT_LEAST : 1.0);
+	} else if (s->limit > 0 && level_of(last) > level) {
+		s->limit *= 1 + 0.4 * MIN(level_of(last) / MAX(level, 1.0) - 1, 2.0);
 	}
 }
 
@@ -63,20 +73,24 @@ static void scale_limits(struct share_sample *samples, size_t count, double fact
 
 void share_plan_step(struct share_plan *p, struct share_sample *samples, size_t count)
 {
-	bool has_limit = false;
+	bool has_limit = false, is_draining = false;
 	double total = 0;
 
 	for (size_t i = 0; i < count; i++) {
 		total += samples[i].rate;
 		has_limit |= samples[i].limit > 0;
+		is_draining |= samples[i].running > share_plan_requests(samples[i].limit);
+		samples[i].is_held =
+			samples[i].limit > 0 &&
+			(samples[i].limit < 1 || samples[i].running >= share_plan_requests(samples[i].limit));
 	}
 	if (count < 2)
 		*p = (struct share_plan){0};
 	if (p->is_probing) {
 		p->is_probing = false;
 		scale_limits(samples, count, 1.0 / PROBE_FACTOR);
-		if (total > PROBE_GAIN * p->capacity)
-			give_up(p, samples, count);
+		if (total > PROBE_GAIN * p->capacity) /* the limits stay if they keep that much in use */
+			p->capacity = total;
 		if (total >= KEPT_MIN * p->capacity) /* else the period counts as a low one */
 			return;
 	}
@@ -85,6 +99,11 @@ void share_plan_step(struct share_plan *p, struct share_sample *samples, size_t 
 	p->low = has_limit && MAX(p->total, total) < KEPT_MIN * p->capacity ? p->low + 1 : 0;
 	if (!has_limit) {
 		p->capacity = p->total;
+	} else if (p->low && is_draining) {
+		/* The limits have had no effect yet, so the capacity was a burst: uploads count as they enter the socket. */
+		p->capacity = (p->capacity + total) / 2;
+		p->low = 0;
+		return;
 	} else if (p->low) {
 		if (p->low >= LOW_PERIODS)
 			give_up(p, samples, count);
@@ -93,7 +112,7 @@ void share_plan_step(struct share_plan *p, struct share_sample *samples, size_t 
 		p->failures = p->next_hold = 0;
 	}
 	for (size_t i = 0; i < count; i++)
-		adjust(p, &samples[i], lowest_level(samples, count, &samples[i]));
+		adjust(p, samples, count, &samples[i]);
 	/* The capacity was measured with the demand of that time, which may not have filled the link. */
 	p->is_probing = has_limit && p->good % PROBE_PERIODS == 0;
 	if (p->is_probing)

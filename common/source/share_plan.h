@@ -18,7 +18,9 @@ struct share_sample {
 	uint32_t weight;
 	uint32_t running; /* requests, at its end */
 	bool is_busy; /* it had a request running nearly all the time, and no limit of its own held it back */
-	double limit; /* requests at once, which the plan changes; 0: any number */
+	bool can_pause; /* it obeys a limit below 1, by pauses between its requests */
+	double limit;   /* requests at once, which the plan changes; 0: any number */
+	bool is_held;   /* set by the plan: it runs as many requests as its limit allows */
 };
 
 /* Zeroed at first. */
@@ -38,7 +40,7 @@ void share_plan_step(struct share_plan *p, struct share_sample *samples, size_t 
 /* The whole number of requests that a limit allows. */
 static inline uint32_t share_plan_requests(double limit)
 {
-	return limit > 0 ? (uint32_t)(limit + 0.5) : UINT32_MAX;
+	return limit > 0 ? (uint32_t)((limit > 1 ? limit : 1) + 0.5) : UINT32_MAX;
 }
 
 #endif

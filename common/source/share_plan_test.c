@@ -92,10 +92,35 @@ static void a_short_pause_of_the_store_lifts_no_limit(void **state)
 	assert_true(samples[0].limit > 0);
 }
 
+static void a_burst_before_the_first_limit_lifts_no_limit(UNUSED void **state)
+{
+	struct share_sample samples[] = {{.rate = 300, .weight = 1, .running = 16, .is_busy = true},
+					 {.rate = 10, .weight = 1, .running = 2, .is_busy = true}};
+	struct share_plan plan = {0};
+
+	for (int period = 0; period < 8; period++) {
+		share_plan_step(&plan, samples, 2);
+		assert_true(samples[0].limit > 0);
+		samples[0].rate = 90;
+	}
+}
+
+static void a_dataset_that_its_limit_holds_back_limits_no_other(UNUSED void **state)
+{
+	struct share_sample samples[] = {{.rate = 20, .weight = 1, .running = 2, .is_busy = true, .limit = 2},
+					 {.rate = 80, .weight = 1, .running = 4, .is_busy = true}};
+
+	share_plan_step(&(struct share_plan){.capacity = 100}, samples, 2);
+	assert_true(samples[0].limit > 2);
+	assert_int_equal(share_plan_requests(samples[1].limit), UINT32_MAX);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_limit_does_not_keep_a_growing_demand_from_an_idle_link),
+		cmocka_unit_test(a_burst_before_the_first_limit_lifts_no_limit),
+		cmocka_unit_test(a_dataset_that_its_limit_holds_back_limits_no_other),
 		cmocka_unit_test(a_short_pause_of_the_store_lifts_no_limit),
 		cmocka_unit_test(a_full_link_is_divided_by_weight_and_an_idle_share_is_used),
 		cmocka_unit_test(a_slow_dataset_costs_little_if_the_link_is_not_full)};
