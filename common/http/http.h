@@ -157,6 +157,10 @@ struct http_transfer {
 	struct http_request request;
 	struct http_guard_use guard;
 	void *easy, *header_list;
+	/* Where a new connection gets its addresses: from addresses.h, which it has yet to ask, has stopped libcurl for, or waits
+	 * for; or from libcurl. */
+	enum { HTTP_NAME_SHARED, HTTP_NAME_WANTED, HTTP_NAME_AWAITED, HTTP_NAME_OWN } name_state;
+	void *address_list;
 	char words[256];
 };
 

@@ -16,15 +16,17 @@
 #include "common/base/err.h"
 #include "common/base/mem.h"
 #include "common/base/version.h"
+#include "common/http/addresses.h"
 #include "common/http/tls_buffer.h"
 #include "common/http/trust.h"
 
 enum { RECEIVE_BYTES = 128 * 1024, SEND_BYTES = 128 * 1024, EXPECT_BYTES = 1 << 20 };
 
 /* OpenSSL's suites, but the cheapest first, as browsers and the Go SDKs order them. */
-#define TLS13_CIPHERS   "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
-#define BATCH_WAIT_NS   (200 * NS_PER_MS) /* a connection that fills no batch in this time would look silent */
-#define IDLE_DEFAULT_NS (20 * NS_PER_S)
+#define TLS13_CIPHERS    "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
+#define BATCH_WAIT_NS    (200 * NS_PER_MS) /* a connection that fills no batch in this time would look silent */
+#define IDLE_DEFAULT_NS  (20 * NS_PER_S)
+#define NAME_POLL_MAX_NS (16 * NS_PER_MS)
 
 /* libcurl does not watch idle connections: it would keep their descriptors and buffers after the server closed them. */
 static void close_connections(struct http_timer *timer)
@@ -169,13 +171,55 @@ static size_t on_send(char *buffer, size_t size, size_t count, void *arg)
 
 	if (t->request.upload_bytes == 0)
 		return 0;
+	t->name_state = HTTP_NAME_OWN; /* it can no longer be started again */
 	size_t len = t->ops->send(t, (uint8_t *)buffer, size * count);
 	t->activity_ns = t->pool->loop->now_ns;
 	t->paused = len == 0;
 	return len ? len : CURL_READFUNC_PAUSE;
 }
 
+/* libcurl needs a new connection, and has no addresses. It is stopped, and started again when the shared lookup has ended. */
+static int on_resolve(UNUSED void *resolver, UNUSED void *reserved, void *arg)
+{
+	struct http_transfer *t = arg;
+
+	if (t->name_state == HTTP_NAME_SHARED)
+		t->name_state = HTTP_NAME_WANTED;
+	return t->name_state == HTTP_NAME_WANTED;
+}
+
 /* ---- starting ---- */
+
+/* Gives libcurl the addresses of @host if they are known. It shuffles them for each transfer. */
+static void offer_addresses(struct http_transfer *t, const struct http_host *host)
+{
+	CLEANUP(free_str) char *line = http_addresses_find(host, t->pool->loop->now_ns);
+	char removal[sizeof host->name + 8];
+
+	/* What libcurl has kept is in the order of an earlier transfer. */
+	(void)snprintf(removal, sizeof removal, "-%s:%d", host->name, host->port);
+	struct curl_slist *list = curl_slist_append(NULL, line ? line : removal);
+	if (!list)
+		return;
+	(void)curl_easy_setopt(t->easy, CURLOPT_RESOLVE, list);
+	curl_slist_free_all(t->address_list);
+	t->address_list = list;
+	if (line)
+		t->name_state = HTTP_NAME_OWN;
+}
+
+static void share_addresses(struct http_transfer *t)
+{
+	struct http_host host;
+
+	t->name_state = HTTP_NAME_OWN;
+	if (!http_host_of(t->request.url, &host))
+		return;
+	t->name_state = HTTP_NAME_SHARED;
+	(void)curl_easy_setopt(t->easy, CURLOPT_RESOLVER_START_FUNCTION, on_resolve);
+	(void)curl_easy_setopt(t->easy, CURLOPT_RESOLVER_START_DATA, t);
+	offer_addresses(t, &host);
+}
 
 static int add_header(struct http_transfer *t, const char *line)
 {
@@ -219,8 +263,8 @@ static int set_options(struct http_transfer *t, const struct http_request *r)
 	(void)curl_easy_setopt(e, CURLOPT_PATH_AS_IS, 1L);
 	(void)curl_easy_setopt(e, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
 	(void)curl_easy_setopt(e, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1L);
-	/* Each new connection resolves the name and picks one of its addresses at random. */
-	(void)curl_easy_setopt(e, CURLOPT_DNS_CACHE_TIMEOUT, 0L);
+	/* Each new connection picks an address at random. Those that it is offered must outlast the tick of a second. */
+	(void)curl_easy_setopt(e, CURLOPT_DNS_CACHE_TIMEOUT, 2L);
 	(void)curl_easy_setopt(e, CURLOPT_DNS_SHUFFLE_ADDRESSES, 1L);
 #if LIBCURL_VERSION_NUM >= 0x075700
 	/* Else ending a transfer waits for its resolver thread, and the whole loop stands still while DNS is silent. */
@@ -295,6 +339,7 @@ static int launch(struct http_transfer *t)
 	rc = build_headers(t, &t->request);
 	if (rc == 0)
 		rc = set_options(t, &t->request);
+	share_addresses(t);
 	t->guard.guard = t->request.guard;
 	if (rc == 0 && !http_guard_apply(t->easy, t->request.url, &t->guard))
 		return -ERR_UNREACHABLE;
@@ -429,7 +474,8 @@ static void release_handle(struct http_transfer *t)
 			pool->idle[pool->idle_count++] = t->easy;
 	}
 	curl_slist_free_all(t->header_list);
-	t->easy = t->header_list = NULL;
+	curl_slist_free_all(t->address_list);
+	t->easy = t->header_list = t->address_list = NULL;
 }
 
 void http_transfer_cancel(struct http_transfer *t)
@@ -502,6 +548,34 @@ static void end(struct http_transfer *t, int status)
 	t->ops->done(t, status, t->words);
 }
 
+/* Starts a transfer again that on_resolve() has stopped, once the shared lookup has ended or is late. Without addresses, libcurl
+ * looks the name up itself, and reports its own error. */
+static void await_addresses(struct http_transfer *t, bool is_for_proxy)
+{
+	struct http_loop *loop = t->pool->loop;
+	struct http_host host;
+	char *url = NULL;
+
+	(void)curl_easy_getinfo(t->easy, CURLINFO_EFFECTIVE_URL, &url);
+	bool has_host = !is_for_proxy && url && http_host_of(url, &host);
+	if (has_host && http_addresses_look_up(&host, loop->now_ns)) {
+		t->name_state = HTTP_NAME_AWAITED;
+		http_timer_set(loop, &t->timer,
+			       loop->now_ns + MIN(NS_PER_MS + (loop->now_ns - t->activity_ns) / 4,
+						  NAME_POLL_MAX_NS));
+		return;
+	}
+	if (has_host)
+		offer_addresses(t, &host);
+	t->name_state = HTTP_NAME_OWN;
+	t->words[0] = '\0';
+	t->activity_ns = loop->now_ns;
+	if (curl_multi_add_handle(loop->multi, t->easy) != CURLM_OK)
+		end(t, -ENOMEM);
+	else
+		http_timer_set(loop, &t->timer, loop->now_ns + 2 * t->pool->config.connect_timeout_ns);
+}
+
 static void timer_fired(struct http_timer *timer)
 {
 	struct http_transfer *t = CONTAINER_OF(timer, struct http_transfer, timer);
@@ -510,6 +584,10 @@ static void timer_fired(struct http_timer *timer)
 
 	if (t->abort_code) {
 		end(t, t->abort_code);
+		return;
+	}
+	if (t->name_state == HTTP_NAME_AWAITED) {
+		await_addresses(t, false);
 		return;
 	}
 	if (t->paused)
@@ -545,6 +623,11 @@ static void end_with(struct http_transfer *t, CURLcode code)
 	}
 	if (t->abort_code) {
 		end(t, t->abort_code);
+		return;
+	}
+	if (t->name_state == HTTP_NAME_WANTED) {
+		(void)curl_multi_remove_handle(t->pool->loop->multi, t->easy);
+		await_addresses(t, code == CURLE_COULDNT_RESOLVE_PROXY);
 		return;
 	}
 	t->permanent = hopeless(code);
