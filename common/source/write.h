@@ -116,6 +116,7 @@ struct source_attributes {
 	bool replaces_headers; /* like gives only encryption, storage class and access rights */
 	bool is_new;           /* without like, a file system does not keep the rights of the replaced file */
 	bool guesses_type;     /* without a content type, it gets that of the key's extension */
+	bool is_short_lived;   /* it gets the standard class in place of one that bills a minimum duration */
 	const char *field[SOURCE_FIELDS];
 };
 

@@ -183,6 +183,37 @@ def test_cloud_storage_bills_no_temporary_parts_and_loses_its_folders(instance):
         assert store.soft_deleted - 33 * MIB < 10 and not store.folders  # only the version that the append replaced
 
 
+@pytest.mark.parametrize(("storage_class", "before"), [("NEARLINE", 0), ("STANDARD", 6 * MIB)])
+def test_spills_are_in_the_standard_class_and_soft_deleted_once(instance, storage_class, before):
+    with CloudStorage() as store:
+        write = {"mode": "WriteBack", "storageClass": storage_class}
+        root = instance.start(document(fake_source("gcs", store.url), write=write), disk="24Mi").mount
+        data = random_bytes(before + 50 * MIB, 9)
+        if before:
+            (root / "model").write_bytes(data[:before])
+            flush(instance)
+        with open(root / "model", "ab", buffering=0) as file:
+            for at in range(before, len(data), MIB):
+                file.write(data[at:at + MIB])
+            with store.lock:
+                assert {one["storageClass"] for name, one in store.resources.items() if "spill" in name} == {"STANDARD"}
+        flush(instance)
+        wait_for("the temporary objects to go", lambda: list(store.resources) == ["model"])
+        assert store.objects["model"] == data and store.resources["model"]["storageClass"] == storage_class
+        assert store.soft_deleted <= len(data) + 10
+
+
+def test_spills_keep_the_class_that_a_bucket_policy_demands(instance):
+    with CloudStorage() as store:
+        respond = store.hook
+        store.hook = lambda r: store.refuse(r, 403, "forbidden") if b'"storageClass":"STANDARD"' in r.body[:2000] else respond(r)
+        write = {"mode": "WriteBack", "storageClass": "NEARLINE"}
+        root = instance.start(document(fake_source("gcs", store.url), write=write), disk="24Mi").mount
+        (root / "model").write_bytes(data := random_bytes(40 * MIB, 10))
+        flush(instance)
+        assert store.objects["model"] == data
+
+
 def test_no_parts_go_to_a_bucket_that_would_keep_them(instance):
     with CloudStorage() as store:
         store.retains = True

@@ -259,6 +259,8 @@ class CloudStorage(FakeStore):
             return self.add(key, data, {**json.loads(text), "kmsKeyName": r.query.get("kmsKeyName")})
         body = json.loads(r.body)
         assert len(body["sourceObjects"]) <= 32
+        objects = [body["destination"], *(self.resources[source["name"]] for source in body["sourceObjects"])]
+        assert len({one.get("storageClass", "STANDARD") for one in objects}) == 1
         take = self.resources.pop if body.get("deleteSourceObjects") else self.resources.__getitem__
         data = b"".join(self.objects[take(source["name"])["name"]] for source in body["sourceObjects"])
         return self.add(key, data, {**body["destination"], "kmsKeyName": r.query.get("kmsKeyName")})

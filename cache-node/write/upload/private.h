@@ -87,6 +87,7 @@ struct send_request {
 	const NsHeaders *headers; /* NULL: those of the inode */
 	/* Inherits no headers, metadata or tags from the original. A file that an S3 client has put never inherits. */
 	bool replaces_headers;
+	bool is_short_lived;          /* as in source_attributes */
 	_Atomic uint64_t *sent_bytes; /* counts what is read for sending; may be NULL */
 };
 /* Copies what the store has already, and sends the rest. Errors are those of write.h and content_read(). */

@@ -45,6 +45,7 @@ void send_attributes_init(struct send_attributes *a, const struct send_request *
 	a->attributes = (struct source_attributes){.tag = q->tag,
 						   .metadata = a->metadata,
 						   .replaces_headers = q->replaces_headers,
+						   .is_short_lived = q->is_short_lived,
 						   .guesses_type = !is_put && !q->headers};
 	if (h)
 		headers_to_attributes(h, a);
@@ -186,6 +187,13 @@ int send_content(const struct send_request *q, struct source_object *ret, struct
 	span_text(span, "larder.key", q->key);
 	span_number(span, "larder.bytes", q->content ? inode_of(q)->size : q->copy_of->size);
 	int r = transfer(q, ret, err);
+	if (r == -EACCES && q->is_short_lived) { /* a bucket policy may demand the dataset's storage class */
+		struct send_request plain = *q;
+		plain.is_short_lived = false;
+		if (err)
+			*err = (struct err){0};
+		r = transfer(&plain, ret, err);
+	}
 	span_end(span, r, err);
 	return r;
 }

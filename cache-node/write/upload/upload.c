@@ -228,6 +228,7 @@ static int send_file(struct upload *u)
 						    .condition = &u->condition,
 						    .tag = tag,
 						    .change = u->change,
+						    .is_short_lived = u->change->spills && u->change->n_blobs,
 						    .sent_bytes = &u->claim->sent_bytes},
 			     &stored, &u->err);
 	if (r)

@@ -417,7 +417,7 @@ static int part_call(struct write_job *job, struct source_upload *u, uint32_t in
 	const struct source_attributes attributes = piece_attributes(&u->kept->attributes);
 	char name[PIECE_NAME_SIZE];
 
-	return insert_call(job, call, piece_name(u, 0, index - u->has_copies, name), &attributes);
+	return insert_call(job, call, piece_name(u, 0, index - u->appends, name), &attributes);
 }
 
 /* One round of composing. */
@@ -466,11 +466,12 @@ static void compose_call(struct web_call *call, const struct round *r, const cha
 	call_printf(call, &call->text, "}");
 }
 
-/* The first object is the base. Each later one gets a piece, since composing deletes the pieces. */
+/* An append composes with the object as its base. Otherwise each object is copied to a piece, so that the last compose can delete
+ * all its sources for good. A spill needs a rewrite if it has another class than the file, since a compose keeps the class. */
 static int copy_part(struct write_job *job, struct source_upload *u, const struct source_original *from,
 		     const struct planned_part *part)
 {
-	if (!part->index) {
+	if (u->appends) {
 		mem_free(u->base_key);
 		u->base = from->validator;
 		return (u->base_key = mem_strdup(from->key)) ? 0 : write_fail(job, -ENOMEM, NULL);
@@ -478,10 +479,17 @@ static int copy_part(struct write_job *job, struct source_upload *u, const struc
 	WEB_CALL_CLEANUP struct web_call call = {0};
 	const struct source_attributes attributes = piece_attributes(&u->kept->attributes);
 	char name[PIECE_NAME_SIZE];
+	struct write_job piece = write_job_for(job, piece_name(u, 0, part->index, name));
+	int rc;
 
-	compose_call(&call, &(struct round){job, u, 0, from->key, &from->validator},
-		     piece_name(u, 0, part->index - 1, name), 0, true, &attributes);
-	int rc = web_call_run(job, &call);
+	if (part->from && storage_class_has_minimum_duration(attributes.field[SOURCE_STORAGE_CLASS])) {
+		piece.attributes = attributes;
+		rc = copy(&piece, from);
+	} else {
+		compose_call(&call, &(struct round){job, u, 0, from->key, &from->validator}, name, 0, true,
+			     &attributes);
+		rc = web_call_run(job, &call);
+	}
 	return rc == -ENOENT ? write_fail(job, -ESTALE, "the object to copy was changed or deleted") : rc;
 }
 
@@ -501,11 +509,11 @@ static int prepare_compose(void *ctx, uint32_t i, struct web_call *call)
 static int complete(struct write_job *job, struct source_upload *u, uint32_t count)
 {
 	WEB_CALL_CLEANUP struct web_call call = {0};
-	struct round r = {job, u, count - u->has_copies, u->base_key, &u->base};
+	struct round r = {job, u, count - u->appends, u->base_key, &u->base};
 
 	if (u->composed && u->composed != count)
 		return write_fail(job, -ESTALE, "the parts of the upload were merged already");
-	for (uint32_t level = 0; r.count + u->has_copies > COMPOSE_MAX; level++) {
+	for (uint32_t level = 0; r.count + u->appends > COMPOSE_MAX; level++) {
 		uint32_t next = (r.count + COMPOSE_MAX - 1) / COMPOSE_MAX;
 		u->composed = count;
 		int rc = level < u->levels ? 0
@@ -516,7 +524,7 @@ static int complete(struct write_job *job, struct source_upload *u, uint32_t cou
 		u->levels = MAX(u->levels, level + 1);
 		r.count = next;
 	}
-	compose_call(&call, &r, job->key, 0, u->has_copies, &job->attributes);
+	compose_call(&call, &r, job->key, 0, u->appends, &job->attributes);
 	int rc = take_reply(job, &call, run_conditional(job, &call));
 	return rc == -ENOENT ? write_fail(job, -ESTALE, "a part of the upload was deleted") : rc;
 }

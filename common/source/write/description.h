@@ -50,6 +50,9 @@ bool attributes_keep(const struct source_attributes *a, const char *name);
 /* Whether objects of this class of S3 or Azure must be restored before they can be read. */
 bool storage_class_is_offline(const char *name);
 
+/* Whether a store bills objects of this class for some weeks at least. @name may be NULL. */
+bool storage_class_has_minimum_duration(const char *name);
+
 /* The media type of the extension of @key, or NULL. */
 const char *content_type_of(const char *key);
 

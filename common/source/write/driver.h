@@ -77,6 +77,7 @@ struct source_upload {
 	char name[WRITE_NAME_SIZE];      /* unique, and hidden from listings */
 	bool begun, completed;
 	bool has_copies; /* some parts are copied inside the store */
+	bool appends;    /* the only copied part is the first, and is of the object that is replaced */
 	int record_fd;
 	pthread_mutex_t lock; /* guards parts and part_count while parts are in flight */
 	struct upload_part *parts;
@@ -85,7 +86,7 @@ struct source_upload {
 	bool uses_crc;     /* S3: parts carry a CRC32C instead of an MD5 */
 	uint32_t composed; /* GCS: the count of a completion that has begun to merge the parts */
 	uint32_t levels;   /* GCS: rounds of merging that are done */
-	char *base_key;    /* GCS: the object that is part 0 */
+	char *base_key;    /* GCS: the object that is part 0, if it appends */
 	struct validator base;
 	int dir_fd, fd; /* file */
 };

@@ -77,6 +77,17 @@ bool storage_class_is_offline(const char *name)
 	       strcmp(name, "Archive") == 0;
 }
 
+bool storage_class_has_minimum_duration(const char *name)
+{
+	static const char *const names[] = {"STANDARD_IA", "ONEZONE_IA", "GLACIER_IR", "NEARLINE",
+					    "COLDLINE",    "ARCHIVE",    "Cool",       "Cold"};
+
+	for (size_t i = 0; name && i < LENGTH(names); i++)
+		if (strcmp(name, names[i]) == 0)
+			return true;
+	return name && storage_class_is_offline(name);
+}
+
 /* Whether @m holds only for the bytes that the object has now. rclone and s3cmd keep their MD5, and would take an edited object
  * for damaged. With the mode of a symbolic link, the new bytes would be read as its target. */
 static bool describes_content(const struct source_metadata *m)
@@ -222,6 +233,8 @@ void attributes_inherit(struct source_attributes *a, const char *key, struct sou
 		a->field[SOURCE_STORAGE_CLASS] = !original || (class && storage_class_is_offline(class))
 							 ? defaults->storage_class
 							 : class;
+	if (a->is_short_lived && storage_class_has_minimum_duration(a->field[SOURCE_STORAGE_CLASS]))
+		a->field[SOURCE_STORAGE_CLASS] = "STANDARD";
 	inherit_encryption(a->field, from->field, defaults);
 	inherit_access(a->field, from->field, original != NULL, defaults->acl);
 }

@@ -380,6 +380,14 @@ static bool has_copies(const struct part_run *run)
 	return false;
 }
 
+static bool appends(const struct part_run *run)
+{
+	for (uint32_t i = 1; i < run->count; i++)
+		if (run->parts[i].copied)
+			return false;
+	return run->parts[0].copied && !run->parts[0].from;
+}
+
 bool upload_can_reuse(const struct write_job *job, uint64_t size, const struct source_reuse *reuse)
 {
 	struct write_job quiet = {.writer = job->writer, .key = job->key};
@@ -399,7 +407,7 @@ static struct source_upload *resume(struct part_run *run, struct source_reuse *r
 
 	if (!u || u->completed || u->writer.source != run->job->writer->source ||
 	    strcmp(u->key, run->job->key) != 0 || u->has_copies != has_copies(run) ||
-	    !attributes_equal(&u->kept->attributes, &run->job->attributes))
+	    u->appends != appends(run) || !attributes_equal(&u->kept->attributes, &run->job->attributes))
 		return source_upload_free(u);
 	u->writer = *run->job->writer;
 	for (const struct planned_part *p = run->parts; p < run->parts + run->count; p++) {
@@ -493,6 +501,8 @@ int upload_whole(struct write_job *job, const struct source_body *body, struct s
 	}
 	if (!u && (rc = upload_begin(job, has_copies(&run), &u)) != 0)
 		return rc;
+	if (!resumed)
+		u->appends = appends(&run);
 	run.upload = u;
 	rc = send_and_complete(&run, total, reuse);
 	job->again |= resumed && rc == -ESTALE;
