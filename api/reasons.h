@@ -57,6 +57,9 @@
 	X(NoDriver, 1, "Pod event: the CSI driver does not run on the pod's node.",                                              \
 	  "Include the node with the chart's `node.nodeSelector` and `node.tolerations`, or schedule the "                       \
 	  "pod elsewhere.")                                                                                                      \
+	X(MountDelayed, 1,                                                                                                       \
+	  "Pod event: other pods on the node are refused the same claim, and the kubelet has one backoff for all.",              \
+	  "Delete the refused pods, or add their service account to the DatasetGrant.")                                          \
 	X(DriverStarting, 0,                                                                                                     \
 	  "Pod event: the CSI driver is still starting on the pod's node, as is normal after a scale-up.",                       \
 	  "")                                                                                                                    \

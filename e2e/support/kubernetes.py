@@ -51,15 +51,21 @@ class Kubernetes:
             os.kill(pid, signal.SIGCONT)
 
     def ask(self, method, path, body=None):
+        return self.ask_all([(method, path, body)])[0]
+
+    def ask_all(self, requests):
+        """On one connection."""
+        answers = []
         context = ssl.create_default_context(cafile=self.pki / "ca.crt")
         context.load_cert_chain(self.pki / "admin.crt", self.pki / "admin.key")
-        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         with contextlib.closing(http.client.HTTPSConnection(self.host, self.port, timeout=120, context=context)) as connection:
-            connection.request(method, path, body and json.dumps(body), {"Content-Type": kind})
-            response = connection.getresponse()
-            answer = json.loads(response.read())
-        assert response.status < 300, (method, path, answer)
-        return answer
+            for method, path, body in requests:
+                kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
+                connection.request(method, path, body and json.dumps(body), {"Content-Type": kind})
+                response = connection.getresponse()
+                answers.append(json.loads(response.read()))
+                assert response.status < 300, (method, path, answers[-1])
+        return answers
 
     def make(self, path, name, **rest):
         metadata = {"name": name, "labels": rest.pop("labels", {}), "annotations": rest.pop("annotations", {})}

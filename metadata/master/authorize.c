@@ -56,7 +56,7 @@ static int decide(const struct ask *a, const struct state_view *v, struct capabi
 			"namespace %s may mount only its own claims in %s; use a StorageClass whose subPath has "
 			"${pv.name}, or ${pvc.namespace} as a directory",
 			a->pod->namespace_, q->dataset);
-	if (!reads_all && !reads_claims)
+	if (!reads_all && !reads_claims) /* resource_reports_no_grant() looks for this text */
 		return err_set(
 			err, -EACCES,
 			"pods of service account %s/%.200s may not read %s; create a DatasetGrant in the dataset's namespace",

@@ -488,6 +488,7 @@ static void stop(struct controller *c)
 	(void)kube_json_free(c->accounts);
 	(void)kube_json_free(c->closed_nodes);
 	(void)kube_json_free(c->nested_pods);
+	(void)kube_json_free(c->waiting_pods);
 	(void)reconcile_free(c->reconcile);
 	(void)store_free(c->store);
 	(void)kube_free(c->kube);

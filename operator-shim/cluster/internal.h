@@ -77,6 +77,8 @@ struct controller {
 	cJSON *closed_nodes;       /* owned: those that get no locality labels, as members; may be NULL */
 	cJSON *nested_pods;     /* owned: lists of the pods with nested mounts, by namespace; may be NULL */
 	int64_t nested_pods_ns; /* when they expire */
+	cJSON *waiting_pods;    /* the same for pods that wait for claims */
+	int64_t waiting_pods_ns;
 	bool has_no_guards;
 	cJSON *unguarded;   /* owned: by node, why it has no drain guard; may be NULL */
 	cJSON *blocked;     /* owned: by task, the write that was refused; may be NULL */
@@ -185,6 +187,8 @@ MUST_CHECK int reconcile_provisioned_claim(struct controller *c, struct work *w,
 MUST_CHECK int reconcile_gated_pod(struct controller *c, struct work *w, struct err *err);
 MUST_CHECK int reconcile_startup_taint(struct controller *c, struct work *w, struct err *err);
 MUST_CHECK int reconcile_complaint(struct controller *c, struct work *w, struct err *err);
+MUST_CHECK int reconcile_refused_pod(struct controller *c, struct work *w,
+				     struct err *err); /* of such an event */
 MUST_CHECK int reconcile_daemon_set(struct controller *c, struct work *w, struct err *err);
 
 /* The first release's operator cannot replace mounters, so in a rollback to it this one does that before it exits. It needs no

@@ -40,6 +40,8 @@ int reconcile_complaint(struct controller *c, struct work *w, struct err *err)
 	CLEANUP(kube_json_free) cJSON *drivers = NULL;
 	char note[700];
 
+	if (w->object && resource_reports_no_grant(w->object))
+		return reconcile_refused_pod(c, w, err);
 	if (!w->object || clock_wall_ns() - json_time(w->object, "lastTimestamp") > COMPLAINT_NS ||
 	    !dataset_subdomain_valid(node))
 		return 0;

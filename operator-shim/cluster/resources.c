@@ -37,6 +37,7 @@ const struct resource resources[KINDS] = {
 	[KIND_ANY_CLAIM] = {"PersistentVolumeClaim", "v1", "persistentvolumeclaims", "", false},
 	[KIND_CSI_NODE] = {"CSINode", "storage.k8s.io/v1", "csinodes", "", false},
 	[KIND_ANY_POD] = {"Pod", "v1", "pods", "", false},
+	[KIND_PENDING_POD] = {"Pod", "v1", "pods", "&fieldSelector=status.phase%3DPending", false},
 };
 
 struct key key_of(enum kind kind, const char *namespace_, const char *name)
@@ -109,6 +110,11 @@ bool resource_has_startup_taint(const cJSON *node)
 	       resource_list_has(taints, "key", AUTOSCALER_TAINT);
 }
 
+bool resource_reports_no_grant(const cJSON *event)
+{
+	return strstr(json_text(event, "message"), "; create a DatasetGrant") != NULL;
+}
+
 bool resource_is_leaving(const cJSON *object)
 {
 	return json_text(object, "metadata.deletionTimestamp")[0];
@@ -162,8 +168,9 @@ static bool tell_dataset(enum kind kind, const cJSON *object, char out[DATASET_F
 		return resource_list_has(json_at(object, "spec.schedulingGates"), "name", SCHEDULING_GATE);
 	case KIND_COMPLAINT:
 		return json_is(object, "involvedObject.kind", "Pod") &&
-		       strstr(json_text(object, "message"),
-			      VOLUME_DRIVER " not found in the list of registered");
+		       (strstr(json_text(object, "message"),
+			       VOLUME_DRIVER " not found in the list of registered") ||
+			resource_reports_no_grant(object));
 	default:
 		return kind != KIND_POD;
 	}

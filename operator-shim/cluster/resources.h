@@ -36,7 +36,7 @@ enum kind {
 	KIND_CLAIM,
 	KIND_PROVISIONED_CLAIM, /* all claims are watched, but only those of Larder's StorageClasses are kept */
 	KIND_POD,               /* none is kept, and they are watched only while a deletion waits for some */
-	KIND_COMPLAINT,         /* events by which a kubelet says that it lacks the driver */
+	KIND_COMPLAINT,         /* events by which a kubelet reports a missing driver or grant */
 	KIND_DAEMON_SET,        /* Larder's own, watched in its namespace only */
 	KIND_GATED_POD,         /* see gate.c */
 	KINDS_WATCHED,
@@ -51,6 +51,7 @@ enum kind {
 	KIND_HOLDER,     /* see source_claims.c */
 	KIND_ANY_CLAIM,  /* including those that Larder has not created */
 	KIND_ANY_POD,    /* including finished ones */
+	KIND_PENDING_POD,
 	KINDS
 };
 
@@ -94,6 +95,9 @@ bool resource_list_has(const cJSON *list, const char *path, const char *value);
 
 /* Whether a Node has one of Larder's startup taints. */
 bool resource_has_startup_taint(const cJSON *node);
+
+/* Whether a FailedMount event says that no DatasetGrant admits its pod. */
+bool resource_reports_no_grant(const cJSON *event);
 
 /* Whether its deletion was asked for. */
 bool resource_is_leaving(const cJSON *object);
