@@ -8,7 +8,7 @@
 #define LIMIT_LEAST  0.25 /* of a dataset that can pause */
 #define PROBE_FACTOR 4 /* by which limits are raised for one period, to see whether the link has more room */
 #define PROBE_GAIN   1.3 /* of the capacity, beyond which it has */
-enum { HOLD_LEAST = 4, HOLD_MOST = 64, SETTLED_PERIODS = 16, PROBE_PERIODS = 32 };
+enum { HOLD_LEAST = 4, HOLD_MOST = 64, SETTLED_PERIODS = 16, PROBE_PERIODS = 32, GRACE_PERIODS = 8 };
 enum {
 	LOW_PERIODS = 4
 }; /* in a row, before limits are lifted; one can be a pause of the store or of this process */
@@ -71,6 +71,28 @@ static void scale_limits(struct share_sample *samples, size_t count, double fact
 		samples[i].limit *= factor;
 }
 
+/* A job pauses between its files. If the limits ended at once, the others would fill the link with requests that take seconds to
+ * drain. So they stay for a while, and rise only as far as the link has room. Returns whether that is all for this period. */
+static bool outlasts_pause(struct share_plan *p, struct share_sample *samples, size_t count, double total)
+{
+	bool has_limit = false, is_contested = false;
+	double full = MAX(p->capacity, p->total);
+
+	for (const struct share_sample *s = samples; s < samples + count; s++) {
+		has_limit |= s->limit > 0;
+		is_contested |= s->limit > 0 && find_lowest(samples, count, s, false);
+	}
+	p->uncontested = has_limit && !is_contested ? p->uncontested + 1 : 0;
+	if (!p->uncontested || p->uncontested > GRACE_PERIODS)
+		return false;
+	if (p->is_probing)
+		scale_limits(samples, count, 1.0 / PROBE_FACTOR);
+	else if (total < KEPT_MIN * full)
+		scale_limits(samples, count, full / MAX(total, full / PROBE_FACTOR));
+	p->is_probing = false;
+	return true;
+}
+
 void share_plan_step(struct share_plan *p, struct share_sample *samples, size_t count)
 {
 	bool has_limit = false, is_draining = false;
@@ -84,6 +106,8 @@ void share_plan_step(struct share_plan *p, struct share_sample *samples, size_t 
 			samples[i].limit > 0 &&
 			(samples[i].limit < 1 || samples[i].running >= share_plan_requests(samples[i].limit));
 	}
+	if (outlasts_pause(p, samples, count, total))
+		return;
 	if (count < 2)
 		*p = (struct share_plan){0};
 	if (p->is_probing) {

@@ -115,12 +115,25 @@ static void a_dataset_that_its_limit_holds_back_limits_no_other(UNUSED void **st
 	assert_int_equal(share_plan_requests(samples[1].limit), UINT32_MAX);
 }
 
+static void a_limit_outlasts_a_pause_of_the_other_dataset_but_not_its_end(UNUSED void **state)
+{
+	struct share_sample greedy = {.rate = 100, .weight = 1, .running = 2, .is_busy = true, .limit = 2};
+	struct share_plan plan = {.capacity = 100};
+	int periods = 0;
+
+	for (; share_plan_requests(greedy.limit) == 2 && periods < PERIODS; periods++)
+		share_plan_step(&plan, &greedy, 1);
+	assert_in_range(periods, 5, 12);
+	assert_int_equal(share_plan_requests(greedy.limit), UINT32_MAX);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_limit_does_not_keep_a_growing_demand_from_an_idle_link),
 		cmocka_unit_test(a_burst_before_the_first_limit_lifts_no_limit),
 		cmocka_unit_test(a_dataset_that_its_limit_holds_back_limits_no_other),
+		cmocka_unit_test(a_limit_outlasts_a_pause_of_the_other_dataset_but_not_its_end),
 		cmocka_unit_test(a_short_pause_of_the_store_lifts_no_limit),
 		cmocka_unit_test(a_full_link_is_divided_by_weight_and_an_idle_share_is_used),
 		cmocka_unit_test(a_slow_dataset_costs_little_if_the_link_is_not_full)};
