@@ -39,6 +39,13 @@ def test_directories_and_programs_show_what_they_have_fetched(origin, instance, 
     assert ("6.0 MiB  50%  a/" in instance.cli("where", "data").stdout) == (not spec)  # it lists no store unasked
 
 
+def test_a_file_that_is_larger_than_the_cache_counts_for_its_reader(origin, instance):
+    origin.put("large", bytes(size := 96 * MIB))
+    instance.start(s3_dataset(origin.endpoint), disk="80Mi")
+    subprocess.run(["md5sum", instance.mount / "large"], check=True)
+    wait_for("the reader", lambda: workloads(instance.json("top", "--raw")).get("md5sum", {}).get("store_bytes", 0) >= size)
+
+
 def test_du_ends_at_its_time_limit_and_says_so(origin, instance):
     for i in range(20):
         origin.put(f"a/{i}/file", b"x")

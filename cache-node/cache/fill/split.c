@@ -10,6 +10,7 @@
 #include "cache-node/cache/table/stripe.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
+#include "common/workload.h"
 
 #define READMIT_BYTES \
 	(16 * CACHE_STRIPE_BYTES) /* bypass the cache for each evicted stripe that it takes back */
@@ -21,8 +22,9 @@ struct relay {
 	struct cache_object *stripe; /* open; NULL before the first step */
 	const struct source_sink *sink;
 	void *ctx;
-	uint64_t at, end; /* in the file */
-	uint8_t *space;   /* of the sink, for the read in progress */
+	uint64_t workload; /* that the stripe's fetches are charged to */
+	uint64_t at, end;  /* in the file */
+	uint8_t *space;    /* of the sink, for the read in progress */
 	struct cache_read read;
 	int status;
 	struct err err;
@@ -127,6 +129,7 @@ static void read_next(struct relay *r)
 	(void)pthread_mutex_lock(&r->lock);
 	r->reading = true;
 	(void)pthread_mutex_unlock(&r->lock);
+	WORKLOAD_SCOPE(r->workload);
 	cache_read_start(r->stripe, &r->read);
 }
 
@@ -195,6 +198,7 @@ static int split_read(const struct cache_route *route, const struct source_read_
 	r->file = route->split;
 	r->sink = q->sink;
 	r->ctx = q->ctx;
+	r->workload = workload_current;
 	r->at = q->offset;
 	r->end = q->offset + q->length;
 	(void)pthread_mutex_init(&r->lock, NULL);
