@@ -5,6 +5,7 @@ import os
 import pathlib
 import time
 
+import accounts
 import machine
 import programs
 import rounds
@@ -93,3 +94,4 @@ def register(row: Register) -> None:
     row("overlay-disk", "sequential writes to an overlay on disk", "the disk", 0.7, 0.95, by_name=True)(overlay_writes)
     row("idle-claims", "the operator's API requests with 1,000 idle directory claims", "with 100", 2, 1, False, by_name=True)(idle_claims)
     shares.register(row)
+    accounts.register(row)

@@ -561,10 +561,14 @@ def test_short_lived_pods_cost_no_memory(plane, start, record_testsuite_property
     plane.until(plane.dataset(home, "data"), "Ready")
     plane.kube.account(home, "default")
     spec = {"containers": [{"name": "c", "image": "none"}], "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]}
-    for first in range(0, 10_000 if FULL else wave, wave):
-        pods = [{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": f"job{number}"}, "spec": spec} for number in range(first, first + wave)]
-        plane.kube.ask_all([("POST", f"/api/v1/namespaces/{home}/pods", one) for one in pods])
-        plane.kube.ask("DELETE", f"/api/v1/namespaces/{home}/pods")
+    pods = f"/api/v1/namespaces/{home}/pods"
+
+    def come_and_go(first):
+        names = [f"job{number}" for number in range(first, first + wave)]
+        plane.kube.ask_all([*(("POST", pods, {"metadata": {"name": name}, "spec": spec}) for name in names),
+                            *(("DELETE", f"{pods}/{name}", None) for name in names)])
+    with concurrent.futures.ThreadPoolExecutor(8) as pool:
+        list(pool.map(come_and_go, range(0, 10_000 if FULL else wave, wave)))
     plane.until(plane.dataset(home, "later"), "Ready")
     peak_mib = int(re.findall(r"VmHWM:\s*(\d+)", pathlib.Path(f"/proc/{operator.process.pid}/status").read_text())[0]) >> 10
     record_testsuite_property("operator_mib", peak_mib)
