@@ -5,8 +5,10 @@
 #include "common/base/lock.h"
 #include "common/source/share_plan.h"
 
-#define ACTIVE_MAX        256u /* further datasets are not limited, and limit nobody */
-#define FOREGROUND_FACTOR 20u  /* by which a dataset of weight 1 outweighs the background */
+#define ACTIVE_MAX        256u                /* further datasets are not limited, and limit nobody */
+#define FOREGROUND_FACTOR 20u                 /* by which a dataset of weight 1 outweighs the background */
+#define PACE_MIN          (UINT64_C(1) << 20) /* bytes a second; a store closes silent connections */
+#define PACE_STEPS        50u                 /* in a second */
 
 struct flow {
 	_Atomic uint64_t bytes;         /* in this period */
@@ -16,6 +18,7 @@ struct flow {
 	/* Guarded by the link's lock. */
 	bool is_listed, has_called;
 	uint32_t running, calls; /* requests, and those of them that go to other nodes */
+	uint32_t running_before; /* at the start of the period */
 	int64_t busy_ns, busy_since_ns;
 	double limit;
 };
@@ -29,6 +32,8 @@ static struct party {
 static struct link_state {
 	pthread_mutex_t lock; /* guards the rest */
 	_Atomic int64_t began_ns;
+	_Atomic uint64_t pace; /* of the background, in bytes a second; 0: any */
+	int64_t paced_until_ns;
 	struct share_plan plan;
 	uint32_t active[ACTIVE_MAX];
 	struct share_sample samples[ACTIVE_MAX];
@@ -56,6 +61,8 @@ static void end_period(enum share_link link, int64_t now_ns)
 {
 	struct link_state *l = &links[link];
 	int64_t period_ns = now_ns - l->began_ns;
+	const struct flow *background = &parties[SHARE_BACKGROUND].flows[link];
+	bool has_background = background->running && background->running_before;
 	size_t kept = 0;
 
 	for (size_t i = 0; i < l->count; i++) {
@@ -65,15 +72,20 @@ static void end_period(enum share_link link, int64_t now_ns)
 		uint32_t scale = l->active[i] == SHARE_BACKGROUND ? 1 : FOREGROUND_FACTOR;
 		bool is_excused = atomic_exchange(&f->is_excused, false);
 
-		l->samples[kept] = (struct share_sample){.rate = (double)atomic_exchange(&f->bytes, 0) *
-								 NS_PER_S / (double)period_ns,
-							 .weight = MAX(weight, 1u) * scale,
-							 .running = MAX(f->calls, f->running - f->calls),
-							 .is_busy = busy_ns > period_ns / 2 && !is_excused,
-							 .can_pause = f->has_called,
-							 .limit = f->limit};
+		l->samples[kept] = (struct share_sample){
+			.rate = (double)atomic_exchange(&f->bytes, 0) * NS_PER_S / (double)period_ns,
+			.weight = MAX(weight, 1u) * scale,
+			.running = MAX(f->calls, f->running - f->calls),
+			.is_busy = busy_ns > period_ns / 2 && !is_excused,
+			.is_paced = l->active[i] == SHARE_BACKGROUND && l->pace,
+			.can_pause = f->has_called,
+			.limit = f->limit};
 		f->has_called = f->calls > 0;
 		f->pause_percent = 0;
+		l->samples[kept].is_inflated = link == SHARE_UPLOADS && has_background &&
+					       l->active[i] != SHARE_BACKGROUND &&
+					       f->running > f->running_before;
+		f->running_before = f->running;
 		f->busy_ns = 0;
 		f->busy_since_ns = now_ns;
 		f->limit = 0;
@@ -86,13 +98,17 @@ static void end_period(enum share_link link, int64_t now_ns)
 	l->count = kept;
 	l->began_ns = now_ns;
 	share_plan_step(&l->plan, l->samples, kept);
+	double pace = 0;
 	for (size_t i = 0; i < kept; i++) {
 		struct flow *f = &parties[l->active[i]].flows[link];
 		f->limit = l->samples[i].limit;
 		f->allowed = share_plan_requests(f->limit);
 		if (f->limit > 0 && f->limit < 1)
 			f->pause_percent = (uint32_t)(100 / f->limit) - 100;
+		if (l->active[i] == SHARE_BACKGROUND)
+			pace = share_plan_rate(&l->plan, l->samples, kept, &l->samples[i]);
 	}
+	l->pace = pace > 0 ? MAX((uint64_t)pace, PACE_MIN) : 0;
 }
 
 void links_begin(enum share_link link, uint32_t party, int64_t now_ns)
@@ -159,4 +175,19 @@ uint32_t links_limit(enum share_link link, uint32_t party)
 int64_t links_pause_ns(uint32_t party, int64_t took_ns)
 {
 	return MIN(took_ns / 100 * parties[party].flows[SHARE_DOWNLOADS].pause_percent, LINKS_PERIOD_NS);
+}
+
+int64_t links_pace(enum share_link link, uint32_t party, int64_t now_ns, size_t *len)
+{
+	struct link_state *l = &links[link];
+	uint64_t pace = party == SHARE_BACKGROUND ? l->pace : 0;
+
+	if (!pace)
+		return now_ns;
+	links_excuse(link, party);
+	*len = (size_t)MIN((uint64_t)*len, pace / PACE_STEPS);
+	LOCK_GUARD(&l->lock);
+	int64_t at_ns = MAX(l->paced_until_ns, now_ns);
+	l->paced_until_ns = at_ns + (int64_t)(*len * NS_PER_S / pace);
+	return at_ns;
 }

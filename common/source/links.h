@@ -8,6 +8,7 @@
 #define COMMON_SOURCE_LINKS_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 #include "common/base/clock.h"
@@ -40,5 +41,9 @@ uint32_t links_limit(enum share_link link, uint32_t party);
 /* How long it must wait after a call to another node that took @took_ns: one download and one call at once can be more than its
  * share. At most LINKS_PERIOD_NS. */
 int64_t links_pause_ns(uint32_t party, int64_t took_ns);
+
+/* While the background is limited, it is also held to its share in bytes, because its running requests would go on for long.
+ * Shortens *@len to one step, and returns when that may be sent. */
+int64_t links_pace(enum share_link link, uint32_t party, int64_t now_ns, size_t *len);
 
 #endif

@@ -95,13 +95,15 @@ static bool outlasts_pause(struct share_plan *p, struct share_sample *samples, s
 
 void share_plan_step(struct share_plan *p, struct share_sample *samples, size_t count)
 {
-	bool has_limit = false, is_draining = false;
+	bool has_limit = false, is_draining = false, is_inflated = false;
 	double total = 0;
 
 	for (size_t i = 0; i < count; i++) {
 		total += samples[i].rate;
 		has_limit |= samples[i].limit > 0;
-		is_draining |= samples[i].running > share_plan_requests(samples[i].limit);
+		is_inflated |= samples[i].is_inflated;
+		is_draining |=
+			!samples[i].is_paced && samples[i].running > share_plan_requests(samples[i].limit);
 		samples[i].is_held =
 			samples[i].limit > 0 &&
 			(samples[i].limit < 1 || samples[i].running >= share_plan_requests(samples[i].limit));
@@ -122,7 +124,7 @@ void share_plan_step(struct share_plan *p, struct share_sample *samples, size_t 
 	p->hold -= p->hold > 0;
 	p->low = has_limit && MAX(p->total, total) < KEPT_MIN * p->capacity ? p->low + 1 : 0;
 	if (!has_limit) {
-		p->capacity = p->total;
+		p->capacity = is_inflated && p->capacity > 0 ? MIN(p->capacity, p->total) : p->total;
 	} else if (p->low && is_draining) {
 		/* The limits have had no effect yet, so the capacity was a burst: uploads count as they enter the socket. */
 		p->capacity = (p->capacity + total) / 2;
@@ -141,4 +143,12 @@ void share_plan_step(struct share_plan *p, struct share_sample *samples, size_t 
 	p->is_probing = has_limit && p->good % PROBE_PERIODS == 0;
 	if (p->is_probing)
 		scale_limits(samples, count, PROBE_FACTOR);
+}
+
+double share_plan_rate(const struct share_plan *p, const struct share_sample *samples, size_t count,
+		       const struct share_sample *own)
+{
+	const struct share_sample *last = find_lowest(samples, count, own, false);
+
+	return own->limit > 0 && last && !p->is_probing ? MAX(level_of(last) * own->weight, 1.0) : 0;
 }

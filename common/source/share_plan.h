@@ -18,9 +18,11 @@ struct share_sample {
 	uint32_t weight;
 	uint32_t running; /* requests, at its end */
 	bool is_busy; /* it had a request running nearly all the time, and no limit of its own held it back */
-	bool can_pause; /* it obeys a limit below 1, by pauses between its requests */
-	double limit;   /* requests at once, which the plan changes; 0: any number */
-	bool is_held;   /* set by the plan: it runs as many requests as its limit allows */
+	bool can_pause;   /* it obeys a limit below 1, by pauses between its requests */
+	bool is_paced;    /* it was held to share_plan_rate(), which also slows its running requests */
+	bool is_inflated; /* its rate includes what new requests have put into socket buffers */
+	double limit;     /* requests at once, which the plan changes; 0: any number */
+	bool is_held;     /* set by the plan: it runs as many requests as its limit allows */
 };
 
 /* Zeroed at first. */
@@ -37,6 +39,10 @@ struct share_plan {
 
 /* Ends a period, and sets the limits in @samples for the next. */
 void share_plan_step(struct share_plan *p, struct share_sample *samples, size_t count);
+
+/* The bytes a second that are due to @own while it has a limit; 0: any rate. It follows share_plan_step(). */
+double share_plan_rate(const struct share_plan *p, const struct share_sample *samples, size_t count,
+		       const struct share_sample *own);
 
 /* The whole number of requests that a limit allows. */
 static inline uint32_t share_plan_requests(double limit)

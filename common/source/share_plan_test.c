@@ -127,6 +127,36 @@ static void a_limit_outlasts_a_pause_of_the_other_dataset_but_not_its_end(UNUSED
 	assert_int_equal(share_plan_requests(greedy.limit), UINT32_MAX);
 }
 
+/* The background could use @link alone. A writer then fills its socket buffers, and takes what is left, up to @wanted.
+ * Returns the background's mean rate from then on. */
+static double pace_beside_writer(double link, double wanted)
+{
+	struct share_sample s[] = {
+		{.rate = link, .weight = 1, .running = 2, .is_busy = true},
+		{.rate = 2 * wanted, .weight = 20, .running = 8, .is_busy = true, .is_inflated = true}};
+	struct share_plan plan = {0};
+	double sum = 0;
+
+	share_plan_step(&plan, s, 1);
+	for (int period = 0; period < PERIODS; period++) {
+		share_plan_step(&plan, s, 2);
+		double pace = share_plan_rate(&plan, s, 2, &s[0]);
+		s[0].rate = pace > 0 ? pace : MAX(link - wanted, link / 5);
+		s[0].is_paced = pace > 0;
+		s[0].is_busy = !s[0].is_paced;
+		s[1].rate = MIN(wanted, link - s[0].rate);
+		s[1].is_inflated = false;
+		sum += s[0].rate;
+	}
+	return sum / PERIODS;
+}
+
+static void a_paced_background_leaves_a_writer_the_link_but_uses_what_is_idle(UNUSED void **state)
+{
+	assert_in_range(pace_beside_writer(1000, 1000), 40, 60);
+	assert_in_range(pace_beside_writer(1000, 10), 880, 1000);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -134,6 +164,7 @@ int main(void)
 		cmocka_unit_test(a_burst_before_the_first_limit_lifts_no_limit),
 		cmocka_unit_test(a_dataset_that_its_limit_holds_back_limits_no_other),
 		cmocka_unit_test(a_limit_outlasts_a_pause_of_the_other_dataset_but_not_its_end),
+		cmocka_unit_test(a_paced_background_leaves_a_writer_the_link_but_uses_what_is_idle),
 		cmocka_unit_test(a_short_pause_of_the_store_lifts_no_limit),
 		cmocka_unit_test(a_full_link_is_divided_by_weight_and_an_idle_share_is_used),
 		cmocka_unit_test(a_slow_dataset_costs_little_if_the_link_is_not_full)};

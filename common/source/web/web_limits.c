@@ -123,11 +123,16 @@ size_t web_limits_may_send(struct web_fetch *f, size_t len)
 	if (!f->limits.credit) {
 		f->limits.credit = source_rate_step(source_of(f), RATE_UPLOAD,
 						    MIN(len, f->upload_bytes - f->limits.sent));
+		int64_t turn_ns =
+			links_pace(SHARE_UPLOADS, source_of(f)->primary->party, now_of(f), &f->limits.credit);
+
 		f->limits.send_ns = source_rate_take(source_of(f), RATE_UPLOAD, now_of(f), f->limits.credit);
+		if (f->limits.send_ns > now_of(f))
+			source_note_limited(source_of(f), RATE_UPLOAD, f->limits.send_ns);
+		f->limits.send_ns = MAX(f->limits.send_ns, turn_ns);
 	}
 	if (f->limits.send_ns <= now_of(f))
 		return MIN(len, f->limits.credit);
-	source_note_limited(source_of(f), RATE_UPLOAD, f->limits.send_ns);
 	http_timer_set(source_of(f)->loop->http, &f->pace, f->limits.send_ns);
 	return 0;
 }
