@@ -159,13 +159,14 @@ static int restore(struct index_origin *index, struct entry_restore *q, enum cop
 	struct reading g;
 
 	reading_init(&g, o, q->entry);
-	q->is_original_path =
+	struct entry_restore whole = *q;
+	whole.is_original_path =
 		rest && (!*o->header.path || *rest++ == '/') && strcmp(rest, q->entry->path) == 0;
-	q->fill = read_file;
-	q->checksum = checksum_file;
-	q->cancel = index->queue->request.cancel;
-	q->ctx = &g;
-	return tree_restore_entry(q, ret, err);
+	whole.fill = read_file;
+	whole.checksum = checksum_file;
+	whole.cancel = index->queue->request.cancel;
+	whole.ctx = &g;
+	return tree_restore_entry(&whole, ret, err);
 }
 
 static void free_origin(struct copy_origin *base)
