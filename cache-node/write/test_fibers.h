@@ -23,6 +23,7 @@
 #include "common/base/list.h"
 #include "common/base/rng.h"
 #include "common/trace/trace.h"
+#include "common/workload.h"
 
 #ifdef __SANITIZE_ADDRESS__
 #include <sanitizer/asan_interface.h>
@@ -245,6 +246,8 @@ static void fibers_run(uint64_t seed, void *(*run)(void *arg), void *arg)
 #ifdef FIBERS_WITH_TSAN
 	AnnotateBenignRaceSized(__FILE__, __LINE__, &errno, sizeof errno, "thread-local");
 	AnnotateBenignRaceSized(__FILE__, __LINE__, &trace_current, sizeof trace_current, "thread-local");
+	AnnotateBenignRaceSized(__FILE__, __LINE__, &workload_current, sizeof workload_current,
+				"thread-local");
 	AnnotateBenignRaceSized(__FILE__, __LINE__, &fibers.rng, sizeof fibers.rng,
 				"one fiber runs at a time");
 #endif
