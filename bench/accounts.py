@@ -111,7 +111,7 @@ def operator_memory(ctx: Context) -> Figure:
     """The end-to-end test has the API server, the master and the node that an operator needs."""
     if why := installed.why_no_cluster(nodes=False):
         raise programs.Missing(why)
-    test = "e2e/k8s/test_operator.py::test_short_lived_pods_cost_no_memory"
+    test = "e2e/k8s/test_operator_pods.py::test_short_lived_pods_cost_no_memory"
     subprocess.run(["sh", "mk/e2e.sh", os.path.relpath(ctx.build, ROOT), test], cwd=ROOT, check=True,
                    stdout=subprocess.DEVNULL, env={**os.environ, "LARDER_PART": "pods", "LARDER_KUBERNETES_FULL": "1"})
     found = {one.attrib["name"]: one.attrib["value"] for one in ElementTree.parse(ctx.build / "pods.xml").iter("property")}
