@@ -22,7 +22,7 @@ struct row {
 };
 
 _Thread_local uint64_t workload_current;
-static _Thread_local uint64_t unnamed;
+_Thread_local uint64_t workload_unnamed;
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards the rest; a leaf */
 static struct caller callers[CALLER_SETS][CALLER_WAYS];
@@ -111,15 +111,15 @@ uint64_t workload_claim(void)
 	LOCK_GUARD(&lock);
 	const struct caller *c = caller_of(workload_current, now_ns);
 	if (!c->asked_ns || now_ns - c->asked_ns > NAME_LIFE_NS)
-		unnamed = workload_current;
+		workload_unnamed = workload_current;
 	return workload_current;
 }
 
 bool workload_needs_name(void)
 {
-	if (!unnamed || unnamed != workload_current)
+	if (!workload_unnamed || workload_unnamed != workload_current)
 		return false;
-	unnamed = 0;
+	workload_unnamed = 0;
 	int64_t now_ns = clock_mono_ns();
 	LOCK_GUARD(&lock);
 	struct caller *c = caller_of(workload_current, now_ns);

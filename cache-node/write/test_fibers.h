@@ -248,6 +248,8 @@ static void fibers_run(uint64_t seed, void *(*run)(void *arg), void *arg)
 	AnnotateBenignRaceSized(__FILE__, __LINE__, &trace_current, sizeof trace_current, "thread-local");
 	AnnotateBenignRaceSized(__FILE__, __LINE__, &workload_current, sizeof workload_current,
 				"thread-local");
+	AnnotateBenignRaceSized(__FILE__, __LINE__, &workload_unnamed, sizeof workload_unnamed,
+				"thread-local");
 	AnnotateBenignRaceSized(__FILE__, __LINE__, &fibers.rng, sizeof fibers.rng,
 				"one fiber runs at a time");
 #endif
