@@ -201,7 +201,8 @@ static int cluster_snapshots(void *ctx, const struct dataset_ref *of, UNUSED uin
 			      &own, &why);
 	if (r && !json_first(list))
 		return err_copy(err, r, &why);
-	bool good = !r || json_put(view, "note", json_make("$s", err_words(&why, r)));
+	bool is_listed = !r || strstr(why.text, "has no destination for snapshots"); /* claims need none */
+	bool good = is_listed || json_put(view, "note", json_make("$s", err_words(&why, r)));
 	json_for_each (one, json_at(own, "snapshots"))
 		good = good && json_put(list, NULL, cJSON_Duplicate(one, true));
 	*ret = good ? TAKE(view) : NULL;
