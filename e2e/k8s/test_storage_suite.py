@@ -14,17 +14,20 @@ import sys
 import pytest
 
 from harness import ROOT
-from installed import BIN, CACHE, REGISTRY, need_cluster_tools
+from installed import BIN, CACHE, REGISTRY, larder, need_cluster_tools
 from lifecycle import CHART, WAIT, dataset, helm, own_cluster, own_store
 from volumes import SCRATCH
 
 pytestmark = [pytest.mark.cluster, pytest.mark.heavy]
 PROCESSES = 6
-CAPABILITIES = ("persistence", "fsGroup", "volumeMountGroup", "exec", "multipods", "RWX", "controllerExpansion", "readWriteOncePod")
+CAPABILITIES = ("persistence", "fsGroup", "volumeMountGroup", "exec", "multipods", "RWX", "controllerExpansion", "readWriteOncePod",
+                "snapshotDataSource", "pvcDataSource", "capReadOnlyMany")
 LEFT_OUT = {
     r"\[Disruptive\]": "they restart the kubelet by SSH",
     r"\[Feature:Windows\]": "Larder runs only on Linux",
-    r"volume-lifecycle-performance|volume-stress": "they measure the cluster",
+    r"volume-lifecycle-performance|volume-stress|snapshottable-stress": "they measure the cluster",
+    r"volumegroupsnapshot|snapshotmetadata": "the driver has no group snapshots and no snapshot metadata",
+    r"Ephemeral Snapshot.*\(persistent\)|(Dynamic|provisioned) Snapshot.*\(ephemeral\)": "the test is for the other kind of volume",
     r"any volume data source": "it needs the images of Kubernetes' example populator and its validator",
 }
 # By the suite itself, for what the driver does not declare.
@@ -47,6 +50,15 @@ def load_images(cluster, folder):
     cluster.environment["KUBE_TEST_REPO_LIST"] = str(folder / "registries.json")
 
 
+def add_snapshot_class(cluster, store):
+    home, (destination,) = cluster.space("platform"), dataset(store, "", "snapshots/")["spec"]["sources"]
+    policy = {"method": "Copy", "destination": destination, "maxBytes": "1Gi"}
+    home.apply(larder("Dataset", "backups", snapshots=[policy], volume={"create": False}, **SCRATCH),
+               {"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshotClass", "metadata": {"name": "claims"},
+                "driver": "csi.larder.dev", "deletionPolicy": "Delete", "parameters": {"dataset": "platform/backups"}})
+    home.wait("datasets", "Ready", "--all")
+
+
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     need_cluster_tools(nodes=True, csi=True)
@@ -55,8 +67,11 @@ def cluster(tmp_path_factory):
         store.put("made", b"")
         stored = dataset(store, "", "${pv.name}/", write={"mode": "WriteBack"})["spec"]
         classes = {name: {"datasetSpec": spec, "enforceSize": True} for name, spec in (("scratch", SCRATCH), ("stored", stored))}
-        csi = {"provisionerImage": f"{REGISTRY}/csi-provisioner:1", "storageClasses": classes}
+        csi = {"provisionerImage": f"{REGISTRY}/csi-provisioner:1", "snapshotterImage": f"{REGISTRY}/csi-snapshotter:1",
+               "storageClasses": classes}
+        one.script("snapshots")
         helm(one, "install", CHART, "--create-namespace", f"--set-json=csi={json.dumps(csi)}", *WAIT)
+        add_snapshot_class(one, store)
         load_images(one, tmp_path_factory.mktemp("images"))
         yield one
 
@@ -72,13 +87,14 @@ def run_suite(cluster, folder, name, *options):
             if one["LeafNodeType"] == "It" and (one["State"] != "skipped" or "Failure" in one)}
 
 
-# The second class limits its size on the nodes, so it repeats the tests of expansion and of stored data.
+# The second class limits its size on the nodes, so it repeats the tests of expansion, of stored data and of data sources.
 @pytest.mark.parametrize("storage_class, more, focus, least", [
-    ("scratch", (), "", 40), ("stored", ("nodeExpansion",), r"volume-expand|\] volumes ", 5)], ids=["scratch", "stored"])
+    ("scratch", (), "", 40), ("stored", ("nodeExpansion",), r"volume-expand|\] volumes |data source", 5)], ids=["scratch", "stored"])
 def test_the_suite_passes(cluster, folder, storage_class, more, focus, least):
     driver = {"Name": "csi.larder.dev", "SupportedSizeRange": {"Min": "1Gi"}, "SupportedMountOption": {"noatime": {}},
               "Capabilities": dict.fromkeys(CAPABILITIES + more, True)}
     (folder / "driver.json").write_text(json.dumps({"StorageClass": {"FromExistingClassName": storage_class}, "DriverInfo": driver,
+                                                    "SnapshotClass": {"FromExistingClassName": "claims"},
                                                     "Timeouts": {"PodStart": "3m", "ClaimProvision": "2m"}}))
     names = [name for name in run_suite(cluster, folder, "all", "-ginkgo.dry-run", "-ginkgo.focus=External.Storage")
              if re.search(focus, name) and re.search(os.environ.get("LARDER_FOCUS", ""), name)]
@@ -100,6 +116,8 @@ def test_the_suite_passes(cluster, folder, storage_class, more, focus, least):
     print(f"\n{storage_class}: {len(passed)} passed, {len(failed)} failed; skipped:")
     for why, count in collections.Counter([*reasons.values(), *skipped.values()]).most_common():
         print(f"  {count:3} {why}")
+    for name in passed if "LARDER_FOCUS" in os.environ else []:
+        print(f"  passed: {name}")
     assert not failed, "\n\n".join(f"{name}\n{why}" for name, why in failed.items())
     assert sorted(results) == wanted
     assert all(re.search(UNDECLARED, why) for why in skipped.values())

@@ -9,9 +9,12 @@ import types
 
 import pytest
 
-from harness import own_folder
+import versus
+from harness import ROOT, own_folder
 from installed import LONG, REGISTRY, claim, larder, need_cluster_tools, pod, wait_for
-from lifecycle import CHART, WAIT, helm, own_cluster
+from lifecycle import CHART, WAIT, dataset, helm, own_cluster, own_store
+from observe import chromium, get
+from test_observe_cluster import console
 from volumes import SCRATCH, Minio, pvc, start, with_python
 
 pytestmark = pytest.mark.cluster
@@ -152,6 +155,20 @@ class TestOneCluster:
         wait_for("its files to go", lambda: not world.store.keys(f"platform/{volume}/"), LONG)
         assert bob.sh(clone, LOOK) == before
 
+    def test_no_fill_changes_a_volume_that_a_pod_has_had(self, world):
+        bob = world.bob
+        start(bob, pvc("model", "homes"), user("model"))
+        bob.sh("model", FILL)
+        with without_operator(world.cluster):
+            bob.apply(copy_of("declared", "homes", "model", "PersistentVolumeClaim"))
+            volume = f"pv/{await_bound(bob, 'declared')}"
+            bob.kubectl("annotate", volume, "larder.dev/filled=true")
+            start(bob, user("declared"))
+            bob.sh("declared", "echo mine >/data/mine")
+            bob.kubectl("annotate", volume, "larder.dev/filled-")  # the operator then starts a job
+        bob.until(volume, lambda one: "larder.dev/filled" in one["metadata"]["annotations"])
+        assert bob.sh("declared", "ls /data") == "mine\n"
+
     def test_a_claim_that_was_never_mounted_has_an_empty_snapshot_and_clone(self, world):
         ann = world.ann
         ann.apply(pvc("unused", "homes"))
@@ -197,6 +214,30 @@ class TestOneCluster:
         space.kubectl("delete", "volumesnapshots", "--all", f"--timeout={LONG}s")
         assert not world.store.keys("small/")
 
+    def test_a_snapshot_that_is_deleted_during_its_capture_leaves_nothing(self, world):
+        ann = world.ann
+        with own_store() as slow:
+            def objects():
+                return [path for path in (slow.root / "bucket/slow").rglob("*") if path.is_file()]
+
+            slow.put("made", b"")
+            (destination,) = dataset(slow, "", "slow/")["spec"]["sources"]
+            world.home.apply(larder("Dataset", "slow", snapshots=[{"method": "Copy", "destination": destination, "maxBytes": "1Gi"}],
+                                    volume={"create": False}, **SCRATCH),
+                             snapshot_object("VolumeSnapshotClass", "slow", driver="csi.larder.dev", deletionPolicy="Delete",
+                                             parameters={"dataset": "platform/slow"}))
+            world.home.wait("dataset/slow", "Ready")
+            start(ann, pvc("stored", "homes"), user("stored"))
+            ann.sh("stored", "for i in $(seq 200); do echo $i >/data/$i; done")
+            world.cluster.kubectl("larder", "flush", "homes", "-n", "platform")
+            slow.fault(match="PUT bucket/slow/", delay_ms=10000)
+            ann.apply(snapshot("slow", "stored", "slow"))
+            wait_for("a copied file", lambda: any("files" in path.parts for path in objects()), LONG)
+            assert "creationTime" not in ann.get("volumesnapshot/slow")["status"]
+            ann.kubectl("delete", "volumesnapshot/slow", f"--timeout={LONG}s")
+            assert not objects()
+            assert "deleted before its capture" in world.cluster.home.kubectl("logs", "deployment/larder-provisioner", "--container=csi")
+
     def test_the_plugin_copies_undeletes_and_restores_with_the_edit_role(self, world):
         def plugin(*words, **more):
             return world.cluster.kubectl("larder", *words, "-n", "team", "--as=tom", **more)
@@ -204,11 +245,11 @@ class TestOneCluster:
         team, store = world.cluster.space("team"), world.store
         store.s3.create_bucket(Bucket="versioned")
         store.s3.put_bucket_versioning(Bucket="versioned", VersioningConfiguration={"Status": "Enabled"})
-        dataset = store.dataset(team, "data", "WriteThrough")
-        dataset["spec"]["sources"][0]["s3"]["bucket"] = "versioned"
-        dataset["spec"]["snapshots"] = [policy(store, "of-team/")]
+        data = store.dataset(team, "data", "WriteThrough")
+        data["spec"]["sources"][0]["s3"]["bucket"] = "versioned"
+        data["spec"]["snapshots"] = [policy(store, "of-team/")]
         team.kubectl("create", "rolebinding", "tom", "--clusterrole=edit", "--user=tom")
-        start(team, dataset, user("data"))
+        start(team, data, user("data"))
         team.sh("data", "mkdir /data/a; echo one >/data/a/f")
         plugin("cp", "-r", "data:/a", "data:/b")
         plugin("snapshot", "create", "data:/a", "first")
@@ -223,9 +264,37 @@ class TestOneCluster:
         world.cluster.kubectl("larder", "cp", "-r", "team/data:/a", "platform/homes:/x")
         assert store.text("platform/x/f") == "one\n"
 
+    def test_the_console_shows_snapshots_volume_snapshots_and_tags(self, world, place):
+        space, store = world.cluster.space("viewers"), world.store
+        space.kubectl("create", "rolebinding", "tom", "--clusterrole=edit", "--user=tom")
+        space.kubectl("create", "role", "snapshots", "--verb=list", f"--resource=volumesnapshots.{GROUP}")
+        space.kubectl("create", "rolebinding", "snapshots", "--role=snapshots", "--user=tom")
+        store.s3.put_object(Bucket="bucket", Key="viewers/file", Body=b"x")
+        inputs = store.dataset(space, "inputs")
+        del inputs["spec"]["write"]
+        space.apply(inputs, larder("Dataset", "own", snapshots=[policy(store, "of-viewers/")], **SCRATCH), pvc("work", "scratch"))
+        volume = await_bound(space, "work")
+        space.wait("datasets", "Ready", "--all")
+        space.apply(snapshot("monday", "work"))
+        world.cluster.kubectl("larder", "tag", "inputs", "release", "-n", "viewers")
+        world.cluster.kubectl("larder", "snapshot", "create", "own:/", "first", "-n", "viewers")
+        await_ready(space, "monday")
+        world.ann.apply(pvc("shown", "homes"), snapshot("shown", "shown"))
+        await_ready(world.ann, "shown")
+        with console(world.cluster) as api:
+            found = get(api + "snapshots?dataset=platform/homes")["snapshots"]
+            assert ("shown", "ann/shown") in [(one["name"], one["claim"]) for one in found]
+        with console(world.cluster, "-n", "viewers", "--as=tom") as api, chromium(place) as browser:
+            for fragment, parts in {"inputs": ["release"], "own&snapshots=1": ["first", "viewers/own:/"],
+                                    f"{volume}&snapshots=1": ["monday", "Claim viewers/work"]}.items():
+                browser.call("url", url=f"{api.removesuffix('api/')}#dataset=viewers/{fragment}")
+                browser.shows("tr", *parts)
+            assert "spec.snapshots" not in browser.texts("#files")[0]
+            browser.screenshot("volume-snapshots")
+
 
 BANK = """
-import itertools, os, random, sqlite3, time
+import itertools, random, sqlite3, time
 db = sqlite3.connect("/data/bank.db")
 db.executescript("create table accounts(id integer primary key, balance, note); create table steps(last); insert into steps values(0)")
 with db:
@@ -235,39 +304,52 @@ for step in itertools.count(1):
         for account, change in zip(random.sample(range(1000), 2), (7, -7)):
             db.execute("update accounts set balance = balance + ? where id = ?", (change, account))
         db.execute("update steps set last = ?", (step,))
-    os.mkdir("/data/saving")
-    with open("/data/saving/weights", "w") as out:
-        out.write(f"{step}\\n" * 10000)
-    os.rename("/data/saving", f"/data/checkpoint-{step}")
     time.sleep(0.5)
 """
 AUDIT = """
-import glob, sqlite3
+import sqlite3
 db = sqlite3.connect("/data/bank.db")
 assert db.execute("pragma integrity_check").fetchall() == [("ok",)]
 assert db.execute("select sum(balance) from accounts").fetchone() == (100000,)
-(step,), saved = db.execute("select last from steps").fetchone(), len(glob.glob("/data/checkpoint-*"))
-assert saved >= 3 and step - saved in (0, 1), (step, saved)
-assert all(open(f"/data/checkpoint-{i}/weights").read() == f"{i}\\n" * 10000 for i in range(1, saved + 1))
+assert db.execute("select last from steps").fetchone()[0] > 0
 with db:
     db.execute("update steps set last = last + 1")
 """
+TRAIN = "USER=job TMPDIR=/dev/shm /torch/bin/python /job/training.py /data"
 
 
-def test_a_running_database_and_its_checkpoints_are_restored_into_a_new_cluster():
+def with_pytorch(one):
+    for name, path in {"torch": versus.torch_prefix(), "job": ROOT / "e2e/k8s"}.items():
+        one["spec"]["volumes"].append({"name": name, "hostPath": {"path": str(path)}})
+        one["spec"]["containers"][0]["volumeMounts"].append({"name": name, "mountPath": f"/{name}", "readOnly": True})
+    return with_python(one)
+
+
+def last_step(space):
+    return max(map(int, re.findall(r"checkpoint-(\d+)", space.sh("bank", "ls /data"))), default=0)
+
+
+def test_a_running_database_and_a_training_job_are_restored_into_a_new_cluster():
     with own_folder() as folder:
         with platform(folder) as old:
-            writer = with_python(user("bank"))
-            writer["spec"]["containers"][0]["command"] = [sys.executable, "-c", BANK]
-            start(old.ann, pvc("bank", "scratch"), writer)
-            wait_for("some steps", lambda: "checkpoint-3" in old.ann.sh("bank", "ls /data"), LONG)
-            old.ann.apply(snapshot("bank", "bank"))
-            handle = await_ready(old.ann, "bank")
-            assert old.ann.get("pod/bank")["status"]["containerStatuses"][0]["restartCount"] == 0
+            writers = with_pytorch(user("bank"))
+            (database,) = writers["spec"]["containers"]
+            writers["spec"]["containers"].append({**database, "name": "training", "command": ["sh", "-c", TRAIN]})
+            database["command"] = [sys.executable, "-c", BANK]
+            start(old.ann, pvc("bank", "scratch"), writers)
+            before = 0
+            for name in "earlier", "bank":
+                before = wait_for("more steps", lambda: last_step(old.ann), LONG, lambda step, least=before + 10: step >= least)
+                old.ann.apply(snapshot(name, "bank"))
+                handle = await_ready(old.ann, name)
+            after = last_step(old.ann)
+            assert [one["restartCount"] for one in old.ann.get("pod/bank")["status"]["containerStatuses"]] == [0, 0]
         with platform(folder) as new:
             content = {"driver": "csi.larder.dev", "deletionPolicy": "Retain", "source": {"snapshotHandle": handle},
                        "volumeSnapshotRef": {"namespace": "bob", "name": "bank"}}
             start(new.bob, snapshot_object("VolumeSnapshotContent", "imported", spec=content),
                   snapshot_object("VolumeSnapshot", "bank", spec={"source": {"volumeSnapshotContentName": "imported"}}),
-                  copy_of("bank", "homes", "bank"), with_python(user("bank")))
+                  copy_of("bank", "homes", "bank"), with_pytorch(user("bank")))
             new.bob.kubectl("exec", "bank", "--", sys.executable, "-c", AUDIT)
+            resumed = int(new.bob.sh("bank", f"{TRAIN} 10").split()[-1])
+            assert before <= resumed <= after and last_step(new.bob) == resumed + 10
