@@ -1,5 +1,6 @@
 #include "cache-node/tree/entry_copy.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -175,25 +176,38 @@ static bool share_staged_data(const struct entry_copy *q, const struct tree_attr
 	return tree_draft_join(draft, &original, 1) == 0;
 }
 
-static int copy_bytes(const struct entry_copy *q, const struct tree_attr *a, struct tree_draft *draft,
-		      struct err *err)
+int tree_read_chunks(struct file_tree *t, const struct tree_attr *a, struct cancel_token *cancel,
+		     tree_chunk_fn *consume, void *ctx, struct err *err)
 {
 	CLEANUP(mem_free) void *buffer = mem_alloc(MIN(a->e.size, (uint64_t)VFS_READ_MAX) + 1);
 	struct tree_file file = {0};
-	int r = !buffer ? -ENOMEM : a->e.size ? tree_file_open(q->from_tree, a, TREE_EXACT, &file, err) : 0;
+	int r = !buffer ? -ENOMEM : a->e.size ? tree_file_open(t, a, TREE_EXACT, &file, err) : 0;
 
 	for (uint64_t at = 0; !r && at < a->e.size;) {
 		uint32_t len = (uint32_t)MIN(a->e.size - at, (uint64_t)VFS_READ_MAX);
 
-		r = cancel_is_requested(q->cancel) ? -ECANCELED
-						   : tree_file_read(&file, at, buffer, &len, err);
+		r = cancel_is_requested(cancel) ? -ECANCELED : tree_file_read(&file, at, buffer, &len, err);
 		if (!r)
-			r = len ? tree_draft_write(draft, at, buffer, len) : -ESTALE;
+			r = len ? consume(ctx, at, buffer, len, err) : -ESTALE;
 		at += len;
-		*q->bytes_read += r ? 0 : len;
 	}
 	tree_file_close(&file);
 	return r == -ESTALE ? err_set(err, r, "it changed while it was being copied") : r;
+}
+
+struct draft_writer {
+	struct tree_draft *draft;
+	_Atomic uint64_t *bytes_read;
+};
+
+static int write_chunk(void *writer, uint64_t offset, const uint8_t *bytes, uint32_t len,
+		       UNUSED struct err *err)
+{
+	const struct draft_writer *w = writer;
+	int r = tree_draft_write(w->draft, offset, bytes, len);
+
+	*w->bytes_read += r ? 0 : len;
+	return r;
 }
 
 /* The copy is written without a name, and then published like a file that was closed on a mount. */
@@ -212,7 +226,9 @@ static int copy_by_draft(const struct entry_copy *q, const struct tree_attr *a, 
 	draft.inode = created->inode->id;
 	volume_file_note_path(draft.file, q->to);
 	*ret = share_staged_data(q, a, &draft) ? COPY_SHARED : COPY_THROUGH_NODE;
-	r = *ret == COPY_SHARED ? 0 : copy_bytes(q, a, &draft, err);
+	r = *ret == COPY_SHARED ? 0
+				: tree_read_chunks(q->from_tree, a, q->cancel, write_chunk,
+						   &(struct draft_writer){&draft, q->bytes_read}, err);
 	if (!r)
 		r = volume_sync(draft.file);
 	const struct key_change change = {.kind = KEY_PUT_FILE,
@@ -246,7 +262,55 @@ static int create_copy(const struct entry_copy *q, const struct tree_attr *a, en
 	return r == TRY_NEXT ? copy_by_draft(q, a, &headers.headers, ret, err) : r;
 }
 
-/* Returns 0 if q->to exists and resembles @a, -EEXIST if it differs, or -ENOENT. */
+/* ---- existing names ---- */
+
+/* Only an ETag that is a digest says something about two objects. Other validators, such as a generation, are times. */
+static bool has_same_digest(const struct entry_copy *q, const struct tree_attr *a, const struct tree_attr *b)
+{
+	enum { MD5_DIGITS = 32 };
+	const struct validator *v = &a->e.validator;
+
+	if (q->from_tree->volume != q->to_tree->volume || !tree_is_stored(a) || !tree_is_stored(b) ||
+	    a->record->lease || b->record->lease || v->kind != VALIDATOR_STRONG || v->len < MD5_DIGITS)
+		return false;
+	for (size_t i = 0; i < MD5_DIGITS; i++)
+		if (!isxdigit(v->bytes[i]))
+			return false;
+	return validator_equal(v, &b->e.validator);
+}
+
+struct comparison {
+	struct tree_file existing;
+	uint8_t *buffer;
+};
+
+static int compare_chunk(void *comparison, uint64_t offset, const uint8_t *bytes, uint32_t len,
+			 struct err *err)
+{
+	struct comparison *c = comparison;
+	uint32_t found = len;
+	int r = tree_file_read(&c->existing, offset, c->buffer, &found, err);
+
+	return r ? r : found == len && memcmp(c->buffer, bytes, len) == 0 ? 0 : -EEXIST;
+}
+
+/* The files have the same size. -EEXIST without a message if they differ. */
+static int compare_files(const struct entry_copy *q, const struct tree_attr *a,
+			 const struct tree_attr *existing, struct err *err)
+{
+	if (!a->e.size || has_same_digest(q, a, existing))
+		return 0;
+	CLEANUP(mem_free) void *buffer = mem_alloc(MIN(a->e.size, (uint64_t)VFS_READ_MAX));
+	struct comparison c = {.buffer = buffer};
+	int r = buffer ? tree_file_open(q->to_tree, existing, TREE_EXACT, &c.existing, err) : -ENOMEM;
+
+	if (!r)
+		r = tree_read_chunks(q->from_tree, a, q->cancel, compare_chunk, &c, err);
+	tree_file_close(&c.existing);
+	return r == -ENOENT ? err_set(err, -ESTALE, "it was deleted while it was being compared") : r;
+}
+
+/* Returns 0 if q->to exists and has the type and content of @a, -EEXIST if it differs, or -ENOENT. */
 static int compare_existing(const struct entry_copy *q, const struct tree_attr *a, struct err *err)
 {
 	struct tree_entry found = {0};
@@ -254,13 +318,16 @@ static int compare_existing(const struct entry_copy *q, const struct tree_attr *
 	int r = tree_stat_with_rights(q->to_tree, q->to, &found, &why);
 	const struct vfs_attr *e = &found.a.e;
 
-	if (r && r != -ENOENT)
-		(void)err_copy(err, r, &why);
-	if (!r && (e->type != a->e.type || (e->type == VFS_FILE && e->size != a->e.size) ||
+	if (!r && (e->type != a->e.type || found.a.is_special != a->is_special ||
+		   (e->type == VFS_FILE && e->size != a->e.size) ||
 		   (e->type == VFS_SYMLINK && strcmp(e->target, a->e.target) != 0)))
-		r = err_set(err, -EEXIST, "/%.300s exists and differs, and was not replaced", q->to);
+		r = -EEXIST;
+	if (!r && e->type == VFS_FILE)
+		r = compare_files(q, a, &found.a, &why);
 	tree_entry_done(&found);
-	return r;
+	if (r == -EEXIST)
+		return err_set(err, r, "/%.300s exists and differs, and was not replaced", q->to);
+	return r && r != -ENOENT ? err_copy(err, r, &why) : r;
 }
 
 int tree_copy_entry(const struct entry_copy *q, enum copy_method *ret, struct err *err)
@@ -273,10 +340,11 @@ int tree_copy_entry(const struct entry_copy *q, enum copy_method *ret, struct er
 		struct err why = {0};
 
 		r = create_copy(q, &original.a, ret, &why);
-		if (r == -EEXIST &&
-		    compare_existing(q, &original.a, NULL) == 0) { /* another writer was faster */
+		if (r == -EEXIST) { /* another writer was faster */
+			int compared = compare_existing(q, &original.a, &why);
+
 			*ret = COPY_EXISTED;
-			r = 0;
+			r = compared == -ENOENT ? r : compared;
 		}
 		if (r)
 			(void)err_copy(err, tree_name_cause(q->to_tree, r, &why), &why);

@@ -13,7 +13,7 @@ enum copy_method {
 	COPY_SHARED,       /* the copy shares the staged data of the original */
 	COPY_THROUGH_NODE, /* its bytes were read and written */
 	COPY_NO_CONTENT,   /* it is a link or a directory */
-	COPY_EXISTED,      /* the name exists, with the same type and size, and was left alone */
+	COPY_EXISTED,      /* the name exists, with the same type and content, and was left alone */
 	COPY_VERSION,      /* of a snapshot: it refers to a version of the object */
 	COPY_REUSED,       /* of a snapshot: its destination has copied the file from an earlier one */
 	COPY_METHODS
@@ -28,8 +28,15 @@ struct entry_copy {
 };
 
 /* Creates q->to, whose directory exists, with the content, mode, owner and headers of q->from. A directory is created empty.
- * The name appears only with its whole content. -EEXIST if it exists and differs in type or size. */
+ * The name appears only with its whole content. -EEXIST if it exists and differs in type or content. */
 MUST_CHECK int tree_copy_entry(const struct entry_copy *q, enum copy_method *ret, struct err *err);
+
+/* Borrows @bytes. A result other than 0 ends the reading, which returns it. */
+typedef int tree_chunk_fn(void *ctx, uint64_t offset, const uint8_t *bytes, uint32_t len, struct err *err);
+
+/* Passes the content of the file @a to @consume, in order. -ESTALE with a message if it changes meanwhile. @cancel may be NULL. */
+MUST_CHECK int tree_read_chunks(struct file_tree *t, const struct tree_attr *a, struct cancel_token *cancel,
+				tree_chunk_fn *consume, void *ctx, struct err *err);
 
 /* Whether the store is expected to copy the file @a of @from to @to. */
 bool tree_copies_in_store(const struct file_tree *from, const struct file_tree *to,

@@ -28,7 +28,7 @@ static NsInode attributes_of(const struct snapshot_entry *e)
 				     (e->fields & SNAPSHOT_GID ? 0 : NS_ATTR(GID))};
 }
 
-/* Returns 0 if @path exists and resembles @e, -EEXIST if it differs, or -ENOENT. @ret_inode may be NULL. */
+/* Returns 0 if @path has the type, size and link target of @e, -EEXIST if it differs, or -ENOENT. @ret_inode may be NULL. */
 static int compare_existing(struct file_tree *t, const char *path, const struct snapshot_entry *e,
 			    uint64_t *ret_inode, struct err *err)
 {
@@ -41,7 +41,7 @@ static int compare_existing(struct file_tree *t, const char *path, const struct 
 		(void)err_copy(err, r, &why);
 	if (!r && ((n->mode & S_IFMT) != (e->mode & S_IFMT) ||
 		   (S_ISLNK(e->mode) && strcmp(n->target, e->target) != 0) ||
-		   (S_ISREG(e->mode) && (n->size != e->size || (e->size && n->mtime != e->mtime_ns)))))
+		   (S_ISREG(e->mode) && n->size != e->size)))
 		r = differs(path, err);
 	if (!r && ret_inode)
 		*ret_inode = ns_file_id(n);
@@ -49,23 +49,11 @@ static int compare_existing(struct file_tree *t, const char *path, const struct 
 	return r;
 }
 
-static int checksum_of(const struct entry_restore *q, const struct tree_attr *a, uint32_t *ret,
-		       struct err *err)
+static int add_to_checksum(void *checksum, UNUSED uint64_t offset, const uint8_t *bytes, uint32_t len,
+			   UNUSED struct err *err)
 {
-	CLEANUP(mem_free) void *buffer = mem_alloc(MIN(a->e.size, (uint64_t)VFS_READ_MAX));
-	struct tree_file file = {0};
-	int r = buffer ? tree_file_open(q->tree, a, TREE_EXACT, &file, err) : -ENOMEM;
-
-	*ret = 0;
-	for (uint64_t at = 0; !r && at < a->e.size; at += VFS_READ_MAX) {
-		uint32_t len = (uint32_t)MIN(a->e.size - at, (uint64_t)VFS_READ_MAX);
-
-		r = cancel_is_requested(q->cancel) ? -ECANCELED
-						   : tree_file_read(&file, at, buffer, &len, err);
-		*ret = r ? 0 : crc32c(*ret, buffer, len);
-	}
-	tree_file_close(&file);
-	return r;
+	*(uint32_t *)checksum = crc32c(*(uint32_t *)checksum, bytes, len);
+	return 0;
 }
 
 static bool is_original_object(const struct entry_restore *q, const struct tree_attr *a)
@@ -74,21 +62,24 @@ static bool is_original_object(const struct entry_restore *q, const struct tree_
 	       validator_equal(&a->e.validator, &q->entry->original);
 }
 
-/* For a name that exists with another time, as an object has in a new cluster. Returns 0 if it has the content of q->entry. */
-static int compare_content(const struct entry_restore *q, struct err *err)
+/* As compare_existing(), but a file must also have the content of q->entry. An equal time does not show that. */
+static int compare_content(const struct entry_restore *q, const char *path, uint64_t *ret_inode,
+			   struct err *err)
 {
 	struct tree_entry found = {0};
 	uint32_t has = 0, wanted = 0;
-	int r = q->checksum && S_ISREG(q->entry->mode) && q->entry->size
-			? tree_stat(q->tree, q->path, &found, err)
-			: -EEXIST;
+	int r = compare_existing(q->tree, path, q->entry, ret_inode, err);
 
+	if (r || !S_ISREG(q->entry->mode) || !q->entry->size)
+		return r;
+	r = q->checksum ? tree_stat(q->tree, path, &found, err) : -EEXIST;
 	if (!r && (found.a.e.type != VFS_FILE || found.a.e.size != q->entry->size))
 		r = -EEXIST;
-	if (!r && !is_original_object(q, &found.a) && (r = checksum_of(q, &found.a, &has, err)) == 0)
+	if (!r && !is_original_object(q, &found.a) &&
+	    (r = tree_read_chunks(q->tree, &found.a, q->cancel, add_to_checksum, &has, err)) == 0)
 		r = q->checksum(q->ctx, &wanted, err);
 	tree_entry_done(&found);
-	return r == -EEXIST || (!r && has != wanted) ? differs(q->path, err) : r;
+	return r == -EEXIST || (!r && has != wanted) ? differs(path, err) : r;
 }
 
 static int set_times(struct volume *v, uint64_t inode, const struct snapshot_entry *e)
@@ -163,9 +154,10 @@ static int create_link(const struct entry_restore *q)
 	char directory[VFS_PATH_MAX + 1];
 	uint64_t inode;
 
-	int r = volume_is_shareable(q->tree->volume) == 1
+	int r = volume_is_shareable(q->tree->volume) != 1 ? -ENOENT
+		: q->expects_absent || !q->checksum
 			? compare_existing(q->tree, q->first_link, q->entry, &inode, NULL)
-			: -ENOENT;
+			: compare_content(q, q->first_link, &inode, &(struct err){0});
 	if (r)
 		return r == -ENOENT || r == -EEXIST ? -EXDEV : r;
 	(void)snprintf(directory, sizeof directory, "%.*s", slash ? (int)(slash - q->path) : 0, q->path);
@@ -178,18 +170,18 @@ static int create_link(const struct entry_restore *q)
 int tree_restore_entry(const struct entry_restore *q, enum copy_method *ret, struct err *err)
 {
 	struct err why = {0};
-	int r = q->expects_absent ? -ENOENT : compare_existing(q->tree, q->path, q->entry, NULL, err);
+	int r = q->expects_absent ? -ENOENT : compare_content(q, q->path, NULL, err);
 
 	*ret = COPY_EXISTED;
 	if (r != -ENOENT)
-		return r == -EEXIST ? compare_content(q, err) : r;
+		return r;
 	*ret = COPY_NO_CONTENT;
 	r = !S_ISREG(q->entry->mode) ? create_node(q) : q->first_link ? create_link(q) : -EXDEV;
 	if (r == -EXDEV && S_ISREG(q->entry->mode))
 		r = create_file(q, ret, &why);
 	if (r == -EEXIST) { /* another writer was faster */
 		*ret = COPY_EXISTED;
-		r = compare_existing(q->tree, q->path, q->entry, NULL, err);
+		r = compare_content(q, q->path, NULL, err);
 		return r == -ENOENT ? differs(q->path, err) : r;
 	}
 	return r ? err_copy(err, tree_name_cause(q->tree, r, &why), &why) : 0;

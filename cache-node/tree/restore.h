@@ -26,7 +26,7 @@ struct entry_restore {
 	struct cancel_token *cancel; /* may be NULL */
 };
 
-/* A file counts as restored already if it has the same size, and the same modification time, validator or checksum. */
+/* A file counts as restored already if it has the same size, and the same validator or checksum. */
 MUST_CHECK int tree_restore_entry(const struct entry_restore *q, enum copy_method *ret, struct err *err);
 
 /* Gives a directory its times, once its entries exist. */

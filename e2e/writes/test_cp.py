@@ -256,3 +256,19 @@ def test_the_estimate_is_close_to_the_requests_that_real_servers_get(instance, n
             done = json.loads(cp(instance, "--output=json", "-r", f"data:/{directory}", f"data:/{directory}-copy").stdout)
             ratios[directory] = int(done["copy"]["planned_requests"]) / (relay.requests - before)
         assert all(0.7 <= ratio <= 1.2 for ratio in ratios.values()), ratios
+
+
+@pytest.mark.parametrize("mode", ["Scratch", "WriteBack"])
+def test_another_file_of_the_same_size_is_not_taken_for_the_copy(origin, instance, mode):
+    root = instance.start(writable(origin, mode)).mount
+    for step, last_byte in ("900", b"a"), ("1000", b"b"):
+        (root / step).mkdir()
+        (root / step / "model").write_bytes(DATA + last_byte)
+        (root / step / "config").write_bytes(b"same")
+    (root / "1000/_SUCCESS").touch()
+    if mode == "WriteBack":
+        flush(instance)
+    cp(instance, "-r", "data:/900", "data:/best")
+    assert "/best/model exists and differs" in cp(instance, "-r", "data:/1000", "data:/best", check=3).stderr
+    assert sorted(os.listdir(root / "best")) == ["config", "model"]
+    assert counts(instance, "-r", "data:/900", "data:/best") == {"existing": 2}

@@ -272,6 +272,16 @@ def test_a_snapshot_can_be_mounted(origin, instance):
     assert wrong.returncode and "second" in wrong.stderr
 
 
+def test_a_file_with_the_same_size_and_time_is_still_compared(origin, instance):
+    file = instance.start(document(origin)).mount / "model"
+    for content in b"first", b"other":
+        file.write_bytes(content)
+        os.utime(file, (1, 1))
+        if content == b"first":
+            snapshot(instance, "create", "data", "first")
+    assert "exists and differs" in snapshot(instance, "restore", "data", "first", check=1).stderr
+
+
 def test_a_read_only_dataset_has_snapshots_too(origin, instance):
     origin.put("a/b", LARGE)
     (origin.root / "backups").mkdir()
