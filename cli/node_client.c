@@ -145,7 +145,8 @@ int node_publish(struct rpc_client *c, const char *dataset, const char *target, 
 	q.writable = true;
 	q.check_store = check_store;
 	q.overlay_mode = overlay_uid ? 0200 : 0;
-	q.overlay_uid = overlay_uid ? *overlay_uid : 0;
+	/* A mount without root admits only its user, who could not otherwise read the private files in it. */
+	q.overlay_uid = overlay_uid ? *overlay_uid : geteuid();
 	r = rpc_unary(c, "/larder.v1.Node/Publish", &q.base, &larder__v1__publish_reply__descriptor,
 		      NODE_CALL_NS, false, &reply, err);
 	if (r)

@@ -276,7 +276,7 @@ static const struct shm_access *access_of(struct mount_point *p, struct shm_head
 	if (atomic_load(&h->access.is_set))
 		return &h->access;
 	node_dataset_access_get(p->dataset, &now);
-	h->access.uid = now.uid ? now.uid : p->overlay_uid;
+	h->access.uid = now.uid || h->features & SHM_WRITABLE ? now.uid : p->overlay_uid;
 	h->access.gid = p->gid ? p->gid : now.gid;
 	h->access.mode = now.mode | (p->gid && p->writable ? S_ISGID : 0); /* new files get the gid */
 	h->access.mode |= p->overlay_mode & (now.mode & 0444u) >> 1;

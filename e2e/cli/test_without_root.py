@@ -65,6 +65,13 @@ print(len([os.close(fd) for fd in fds]))
     assert origin.request("GET", "/bucket/a") == b"stored"
 
 
+def test_a_user_can_read_the_private_files_of_a_read_only_mount(host):
+    host.sh(ALICE, "umask 077; mkdir -p mnt files/private; echo secret >files/private/key; "
+                   "larder up $PWD/files --mount mnt --set access.readPosixMetadata=true --daemon")
+    assert host.sh(ALICE, "stat -c '%a %u' mnt/private/key; cat mnt/private/key") == f"600 {ALICE}\nsecret\n"
+    host.sh(ALICE, "larder down")
+
+
 def test_doctor_advises_an_ordinary_user_on_their_own_situation(host):
     said = host.sh(ALICE, "larder doctor")
     assert f"free in {host.folder}/home-{ALICE}" in said
