@@ -1,7 +1,9 @@
 /*
  * The origin of an undelete: the versions that were current in the bucket at a time. A listing turns them into an index.
  */
+#include <search.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "cache-node/datasets/writable.h"
 #include "cache-node/job/copy_origin.h"
@@ -9,6 +11,7 @@
 #include "cache-node/job/snapshot_store.h"
 #include "common/base/clock.h"
 #include "common/base/json.h"
+#include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
 #include "common/dataset/assign.h"
@@ -19,8 +22,16 @@
 #include "common/source/web/response.h"
 
 #define INCOMPLETE_MAX 10000u
-#define NO_OWNER       UINT32_MAX
 #define PRIVATE_MODE   0700u
+
+#define SHARED \
+	(-1) /* in place of a uid: a file is not known to be one user's, or a directory has files of several */
+
+struct directory_owner {
+	const char *path; /* not NUL-terminated */
+	size_t len;
+	int64_t owner;
+};
 
 struct undelete_origin {
 	struct index_origin index;
@@ -29,8 +40,9 @@ struct undelete_origin {
 	struct dataset_list incomplete; /* directories that had a marker */
 	uint64_t unchanged;             /* files that still have that version */
 	bool lacks_modes;               /* the store may have lost the mode of a directory in the index */
-	uint32_t default_owner;         /* of the files that have none stored */
-	_Atomic uint32_t owner; /* of all files: a uid, NO_OWNER before the first, or 0 if they differ */
+	uint32_t default_owner;         /* spec.access.uid */
+	pthread_mutex_t lock;           /* guards the next */
+	void *owners;                   /* a tsearch tree of struct directory_owner */
 	struct err *err;
 
 	/* While the versions are listed */
@@ -269,6 +281,14 @@ static int fill(void *download, struct tree_draft *draft, struct err *err)
 				 &(uint32_t){0}, err);
 }
 
+static int checksum_version(void *download, uint32_t *ret, struct err *err)
+{
+	const struct download *d = download;
+
+	return snapshot_download(d->origin->index.queue, d->origin->history.writer.source, d->version, NULL,
+				 ret, err);
+}
+
 static int read_target(const struct undelete_origin *o, const struct source_original *version,
 		       char ret[VFS_PATH_MAX + 1], struct err *err)
 {
@@ -303,24 +323,75 @@ struct owner_lookup {
 	uint64_t position;
 };
 
+static int compare_directories(const void *first, const void *second)
+{
+	const struct directory_owner *a = first, *b = second;
+
+	return a->len != b->len ? (a->len > b->len) - (a->len < b->len) : memcmp(a->path, b->path, a->len);
+}
+
+/* NULL if no file is below the directory. */
+static struct directory_owner *find_directory(struct undelete_origin *o, const char *path, size_t len)
+{
+	struct directory_owner *const *found = (struct directory_owner *const *)tfind(
+		&(struct directory_owner){path, len, 0}, &o->owners, compare_directories);
+
+	return found ? *found : NULL;
+}
+
+/* Root can create files in anybody's private directory, so those do not make it shared. */
+static int add_owner(struct undelete_origin *o, const char *path, size_t len, int64_t owner)
+{
+	LOCK_GUARD(&o->lock);
+	struct directory_owner *d = find_directory(o, path, len);
+
+	if (d) {
+		d->owner = !d->owner ? owner : !owner || owner == d->owner ? d->owner : SHARED;
+		return 0;
+	}
+	if (!(d = mem_alloc(sizeof *d + len)))
+		return -ENOMEM;
+	*d = (struct directory_owner){memcpy(d + 1, path, len), len, owner};
+	if (tsearch(d, &o->owners, compare_directories))
+		return 0;
+	(void)mem_free(d);
+	return -ENOMEM;
+}
+
+/* An object without a mode is from another client. Without access.uid, an entry that has no owner belongs to whoever looks. */
+static int64_t owner_of(const struct undelete_origin *o, const struct snapshot_entry *e)
+{
+	if (!(e->fields & SNAPSHOT_UID))
+		return e->fields & SNAPSHOT_MODE && o->default_owner ? (int64_t)o->default_owner : SHARED;
+	/* The mounts of an instance that runs without root admit only its user. */
+	return o->default_owner == geteuid() ? o->default_owner : e->uid;
+}
+
+static int note_file(struct undelete_origin *o, struct snapshot_entry *e, struct err *err)
+{
+	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct source_description));
+	struct err why = {0};
+	int r = memory ? source_describe_version(&o->history.writer, e->key, &e->validator, memory, &why)
+		       : -ENOMEM;
+
+	if (r) /* the restore of a version that is gone reports that */
+		return r == -ENOENT || r == -ESTALE ? 0 : err_copy(err, r, &why);
+	take_metadata(memory, e);
+	r = add_owner(o, e->path, 0, owner_of(o, e));
+	for (const char *slash = e->path; !r && (slash = strchr(slash, '/')); slash++)
+		r = add_owner(o, e->path, (size_t)(slash - e->path), owner_of(o, e));
+	return r;
+}
+
 static int note_owner(void *lookup, struct err *err)
 {
 	CLEANUP(mem_free) void *own = lookup;
-	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct source_description));
 	struct undelete_origin *o = ((struct owner_lookup *)lookup)->origin;
 	struct snapshot_entry e;
-	uint32_t known = NO_OWNER;
 	int r = index_file_get(o->index.entries, ((struct owner_lookup *)lookup)->position, &e, err);
 
-	if (!r && memory && e.validator.kind &&
-	    source_describe_version(&o->history.writer, e.key, &e.validator, memory, NULL) == 0) {
-		take_metadata(memory, &e);
-		uint32_t owner = e.fields & SNAPSHOT_UID ? e.uid : o->default_owner;
-		if (!atomic_compare_exchange_strong(&o->owner, &known, owner) && known != owner)
-			o->owner = 0;
-	} else { /* the restore of this file reports the failure */
-		o->owner = 0;
-	}
+	if (!r && e.validator.kind)
+		r = note_file(o, &e, err);
 	snapshot_entry_done(&e);
 	return r;
 }
@@ -329,7 +400,7 @@ static int start_owner_lookup(void *origin, const struct snapshot_entry *e, uint
 {
 	struct undelete_origin *o = origin;
 
-	if (S_ISDIR(e->mode) || o->owner == 0)
+	if (S_ISDIR(e->mode))
 		return 0;
 	struct owner_lookup *lookup = mem_dup(&(struct owner_lookup){o, position}, sizeof *lookup);
 	int r = lookup ? file_queue_start(o->index.queue, e->path, note_owner, lookup, o->err) : -ENOMEM;
@@ -338,31 +409,30 @@ static int start_owner_lookup(void *origin, const struct snapshot_entry *e, uint
 	return r;
 }
 
-/* A directory may have been all that kept others from its files. So only a user who owns them all gets it, or else root. */
-static int choose_owner(struct undelete_origin *o)
+static int find_owners(struct undelete_origin *o)
 {
-	struct file_queue *q = o->index.queue;
-
-	o->default_owner = node_dataset_current_spec(q->request.dataset, NULL)->access.uid;
-	o->owner = NO_OWNER;
-	int r = file_queue_drain(q, index_file_each(o->index.entries, start_owner_lookup, o, o->err), o->err);
-	q->counts.private_owner = o->owner == NO_OWNER ? 0 : o->owner;
-	return r;
+	o->default_owner = node_dataset_current_spec(o->index.queue->request.dataset, NULL)->access.uid;
+	return file_queue_drain(o->index.queue,
+				index_file_each(o->index.entries, start_owner_lookup, o, o->err), o->err);
 }
 
-/* In most stores, a directory that had no marker had no mode either. Only the job's thread restores directories. */
+/* In most stores, a directory that had no marker had no mode either. In the others, it may have been all that kept other users from
+ * the files of one owner, so it returns private to that owner. Only the job's thread restores directories. */
 static int restore_unmarked_directory(struct undelete_origin *o, const struct entry_restore *q,
 				      enum copy_method *ret, struct err *err)
 {
 	Larder__V1__CopyCounts *counts = &o->index.queue->counts;
 	struct snapshot_entry e = *q->entry;
 	struct entry_restore private = *q;
+	const struct directory_owner *d = find_directory(o, e.path, strlen(e.path));
 
-	if (!o->lacks_modes)
+	if (!o->lacks_modes || !d || d->owner == SHARED)
 		return tree_restore_entry(q, ret, err);
 	e.mode = S_IFDIR | PRIVATE_MODE;
-	e.uid = counts->private_owner;
-	e.fields |= SNAPSHOT_MODE | SNAPSHOT_UID;
+	e.fields |= SNAPSHOT_MODE;
+	e.uid = counts->private_owner = (uint32_t)d->owner;
+	if (!o->index.is_in_store || !e.uid || e.uid != o->default_owner)
+		e.fields |= SNAPSHOT_UID;
 	private.entry = &e;
 	int r = tree_restore_entry(&private, ret, err);
 	counts->private_directories += !r && *ret != COPY_EXISTED;
@@ -401,8 +471,15 @@ static int restore(struct index_origin *index, struct entry_restore *q, enum cop
 	struct entry_restore described = *q;
 	described.entry = &e;
 	described.fill = fill;
+	described.checksum = checksum_version;
+	described.cancel = index->queue->request.cancel;
 	described.ctx = &(struct download){o, &version};
 	return tree_restore_entry(&described, ret, err);
+}
+
+static void free_directory(void *directory)
+{
+	(void)mem_free(directory);
 }
 
 static void free_origin(struct copy_origin *base)
@@ -412,6 +489,8 @@ static void free_origin(struct copy_origin *base)
 	index_origin_done(&o->index);
 	dataset_list_done(&o->incomplete);
 	(void)tree_close(o->tree);
+	tdestroy(o->owners, free_directory);
+	(void)pthread_mutex_destroy(&o->lock);
 	(void)mem_free(o);
 }
 
@@ -435,7 +514,7 @@ static int open_versions(struct undelete_origin *o)
 	if (o->lacks_modes &&
 	    (r = source_loses_marker_versions(&o->history.writer, &o->lacks_modes, o->err)) != 0)
 		return r;
-	if (o->lacks_modes && (r = choose_owner(o)) != 0)
+	if (o->lacks_modes && (r = find_owners(o)) != 0)
 		return r;
 	r = index_origin_prepare(&o->index, o->err);
 	if (r == -ENOENT && !o->unchanged)
@@ -462,6 +541,7 @@ int undelete_origin_open(struct file_queue *q, struct copy_origin **ret, struct 
 						 (strcmp(spec->copy->to_dataset, spec->dataset) == 0 &&
 						  strcmp(spec->copy->to_namespace, spec->namespace_) == 0)};
 	o->err = err;
+	(void)pthread_mutex_init(&o->lock, NULL);
 	*ret = &o->index.base;
 	return open_versions(o);
 }

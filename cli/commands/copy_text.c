@@ -47,7 +47,7 @@ void copy_print_plan(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgr
 	(void)fputc('\n', stderr);
 }
 
-static void print_methods(const Larder__V1__JobSpec *spec, const Larder__V1__CopyCounts *c)
+static void print_methods(const Larder__V1__CopyCounts *c)
 {
 	const struct {
 		uint64_t count;
@@ -58,9 +58,7 @@ static void print_methods(const Larder__V1__JobSpec *spec, const Larder__V1__Cop
 		     {c->versions, "recorded by version id"},
 		     {c->reused, "copied from an earlier snapshot"},
 		     {c->links, "without content, such as symbolic links"},
-		     {c->existing, spec->snapshot || spec->copy->at_ns
-					   ? "already there"
-					   : "already there with the same size, and not compared"}};
+		     {c->existing, "already there"}};
 	char count[HUMAN_COUNT_MAX];
 	const char *separator = ":";
 
@@ -84,9 +82,9 @@ static void print_notes(const Larder__V1__JobSpec *spec, const Larder__V1__JobPr
 	if (p->copy->private_directories)
 		term_line(
 			stderr,
-			"larder: note: the store has not kept the modes of directories, so %s got mode 0700 and the owner %u; "
-			"use chmod and chown to let others in",
-			human_count(p->copy->private_directories, count), p->copy->private_owner);
+			"larder: note: the store has not kept the modes of directories, so %s got mode 0700 "
+			"and the owner of their files; use chmod and chown to let others in",
+			human_count(p->copy->private_directories, count));
 	if (p->copy->unprotected)
 		term_line(
 			stderr,
@@ -131,7 +129,7 @@ void copy_print_end(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgre
 	if (is_action(spec, LARDER__V1__SNAPSHOT_SPEC__ACTION__VERIFY))
 		print_verdict(p);
 	else if (p->copy)
-		print_methods(spec, p->copy);
+		print_methods(p->copy);
 	(void)putchar('\n');
 	(void)fflush(stdout);
 	if (p->copy)

@@ -97,7 +97,7 @@ def test_a_removed_tree_returns_beside_the_objects_of_another_writer(bucket, ins
     assert bucket.versions() == before
 
 
-@pytest.mark.parametrize(("owners", "owner"), [((1234, 1234), 1234), ((1234, 5678), 0)])
+@pytest.mark.parametrize(("owners", "owner"), [((1234, 1234), 1234), ((1234, 0), 1234)])
 @pytest.mark.parametrize("path", ["private", "private/sub"])
 def test_a_directory_whose_mode_is_lost_returns_private(bucket, instance, path, owners, owner):
     root = instance.start(bucket.document()).mount
@@ -110,12 +110,32 @@ def test_a_directory_whose_mode_is_lost_returns_private(bucket, instance, path, 
     then = now()
     shutil.rmtree(root / "private")
     flush(instance)
-    assert f"2 got mode 0700 and the owner {owner};" in instance.cli("undelete", f"data:/{path}", "--at", then, check=0).stderr
+    assert "2 got mode 0700 and the owner of their files;" in instance.cli("undelete", f"data:/{path}", "--at", then, check=0).stderr
     assert "0700" not in instance.cli("undelete", f"data:/{path}", "--at", then, check=0).stderr
     flush(instance)
     root = restart_empty(instance, bucket.document())
     for directory in root / "private", root / "private/sub":
         assert (directory.stat().st_mode & 0o777, directory.stat().st_uid) == (0o700, owner)
+
+
+@pytest.mark.parametrize("words", [(), ("--to", "data:/back")])
+def test_a_directory_whose_mode_is_lost_locks_out_none_of_its_users(bucket, instance, words):
+    bucket.put("top/foreign/file", b"1")
+    root = instance.start(bucket.document()).mount
+    for uid in 1234, 5678:
+        (root / f"top/homes/{uid}").mkdir(parents=True)
+        (root / f"top/homes/{uid}/file").write_bytes(b"1")
+        os.chown(root / f"top/homes/{uid}/file", uid, uid)
+    flush(instance)
+    then, default = now(), (root / "top/foreign").stat().st_mode
+    shutil.rmtree(root / "top")
+    flush(instance)
+    instance.cli("undelete", "data:/top", "--at", then, *words, check=0)
+    top = root / ("back" if words else "top")
+    assert [(top / name).stat().st_mode for name in ("", "foreign", "homes")] == [default] * 3
+    for uid in 1234, 5678:
+        found = (top / f"homes/{uid}").stat()
+        assert (found.st_mode & 0o777, found.st_uid) == (0o700, uid)
 
 
 def test_a_deletion_that_is_not_uploaded_yet_is_undone(bucket, instance):
@@ -154,6 +174,11 @@ def test_the_files_of_a_read_only_dataset_return_into_another(bucket, instance):
     assert [v["deleted"] for v in instance.json("versions", "data:/a/model")["versions"]] == [True, False]
     instance.cli("undelete", "data:/a", "--at", then, "--to", "work:/b", check=0)
     assert (root / "work/b/model").read_bytes() == LARGE
+    assert "1 already there" in instance.cli("undelete", "data:/a", "--at", then, "--to", "work:/b", check=0).stdout
+    times = (root / "work/b/model").stat()
+    (root / "work/b/model").write_bytes(LARGE[::-1])
+    os.utime(root / "work/b/model", ns=(times.st_atime_ns, times.st_mtime_ns))
+    assert "exists and differs" in instance.cli("undelete", "data:/a", "--at", then, "--to", "work:/b", check=1).stderr
 
 
 def test_a_checkpoint_that_was_incomplete_then_is_skipped(bucket, instance):
