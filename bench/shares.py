@@ -144,15 +144,17 @@ def share(kind: str, is_alone: bool) -> Callable[[Context], Figure]:
 
 def limited_reads(ctx: Context) -> Figure:
     with tenants(ctx, 1, {"bandwidth": LIMIT}) as c, jobs(read, c.nodes[0].mount / "data", 4) as moved:
-        return within(of(rates(ctx, moved), LIMIT))
+        return within_limit(rates(ctx, moved))
 
 
 def limited_uploads(ctx: Context) -> Figure:
     with writing(ctx, f", bandwidth: {LIMIT}") as mount, jobs(write, mount / "data", 1) as moved:
-        return within(of(rates(ctx, moved), LIMIT))
+        return within_limit(rates(ctx, moved))
 
 
-def within(figure: Figure) -> Figure:
+def within_limit(windows: list[float]) -> Figure:
+    """The rate of all windows together. Transfers that share a limit finish in bursts, so one window says little."""
+    figure = of([sum(windows) / len(windows)], LIMIT)
     if figure.value > 1.05:
         raise RuntimeError(f"{figure.ours} under a limit of {figure.limit}")
     return figure
