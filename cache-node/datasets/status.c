@@ -8,14 +8,17 @@
 #include "cache-node/datasets/hub/hub_refusals.h"
 #include "cache-node/datasets/internal.h"
 #include "cache-node/datasets/pending.h"
+#include "common/base/clock.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/dataset/effect.h"
 #include "common/dataset/write_patterns.h"
 #include "common/source/denial.h"
 #include "common/source/fallback.h"
+#include "common/source/rates.h"
 #include "common/source/store_profile.h"
 
+#define SILENCE_SECONDS    10   /* a third of a source's default timeout */
 #define CONFLICT_SHOWN_MAX 1024 /* bytes of a path: four hundred of them go into one message */
 
 struct status_counters {
@@ -115,6 +118,12 @@ static void warn_denials(const struct node_dataset *d, Larder__V1__DatasetStatus
 			dataset_status_recount(s, denial_text(&d->set->spec->sources[i], i));
 }
 
+/* Requests are retried, so a store that hangs causes no error for a long time. @source may be NULL. */
+static bool is_silent(const struct source *source)
+{
+	return source && source_silence_ns(source, clock_mono_ns()) > SILENCE_SECONDS * NS_PER_S;
+}
+
 static void add_warnings(const struct node_dataset *d, Larder__V1__DatasetStatus *s)
 {
 	if (head_notes(d)->incomplete) /* uploads are routine, so they do not degrade the dataset */
@@ -140,6 +149,13 @@ static void add_warnings(const struct node_dataset *d, Larder__V1__DatasetStatus
 				dataset_status_warn(s, source_notice_text(d->set->list[i], kind, i));
 			dataset_status_warn(s, source_notice_text(d->set->read[i], kind, i));
 		}
+		if (is_silent(d->set->read[i]) || is_silent(d->set->list[i]))
+			dataset_status_recount(
+				s,
+				mem_printf(
+					"source %zu has not responded for over %d seconds, and requests wait for it; "
+					"check the store and the network",
+					i, SILENCE_SECONDS));
 		count_requests(d->set->list[i], s);
 		count_requests(d->set->read[i], s);
 		source_stats_get(d->set->read[i], &st);

@@ -59,6 +59,10 @@ struct source_limits {
 	struct bucket rates[SOURCE_RATES];
 	atomic_bool has_rate[SOURCE_RATES]; /* read without the lock, as the next */
 	_Atomic int64_t limited_until_ns;
+	/* The requests that were sent and have not ended, also between their tries, and when the first one since the store's
+	 * last sign of life was sent (0: none was). No lock guards them. */
+	_Atomic uint32_t open_requests;
+	_Atomic int64_t silent_since_ns;
 	struct throttle throttle, write_throttle;
 	uint32_t refused_key; /* a hash of the key of the last write that was told to slow down */
 	struct budget retry_budget, hedge_budget, body_budget;

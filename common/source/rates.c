@@ -59,6 +59,14 @@ int64_t source_limited_until_ns(const struct source *s)
 	return s->primary ? s->primary->limits.limited_until_ns : 0;
 }
 
+int64_t source_silence_ns(const struct source *s, int64_t now_ns)
+{
+	int64_t since_ns =
+		s->primary && s->primary->limits.open_requests ? s->primary->limits.silent_since_ns : 0;
+
+	return since_ns ? now_ns - since_ns : 0;
+}
+
 void source_rates_copy(struct source *s, struct source *from)
 {
 	for (enum source_rate i = 0; i < SOURCE_RATES; i++) {

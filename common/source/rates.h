@@ -26,6 +26,9 @@ void source_note_limited(struct source *s, enum source_rate rate, int64_t until_
 /* The latest such time; 0 if there is none. Whoever waits for the source counts its timeout from then. */
 int64_t source_limited_until_ns(const struct source *s);
 
+/* For how long the store has answered no request, while some wait for it; 0 if none does. */
+int64_t source_silence_ns(const struct source *s, int64_t now_ns);
+
 /* Gives @s the limits of @from. */
 void source_rates_copy(struct source *s, struct source *from);
 

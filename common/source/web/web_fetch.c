@@ -16,6 +16,8 @@
 #include "common/source/web/web.h"
 #include "common/source/web/web_limits.h"
 
+#define SOCKET_BUFFER_MAX (4u << 20) /* Linux sends no more by default to a peer that reads nothing */
+
 enum { REDIRECTS_MAX = 5, LIMIT_WAITS_MAX = 3, LIMIT_WINDOW_MAX_S = 360 };
 
 static struct http_loop *loop_of(const struct web_fetch *f)
@@ -90,6 +92,16 @@ static void count_request(struct web_fetch *f)
 		s->observer.requested(s->observer.ctx, s->observer.tag, kind, f->key ? f->key : "");
 }
 
+static void note_request(struct web_fetch *f)
+{
+	struct source_limits *l = &f->source->base.primary->limits;
+	bool is_first = !f->is_open && l->open_requests++ == 0;
+
+	f->is_open = true;
+	if (is_first || !l->silent_since_ns)
+		l->silent_since_ns = clock_mono_ns();
+}
+
 static int on_request(struct http_transfer *t, struct http_request *ret)
 {
 	struct web_fetch *f = CONTAINER_OF(t, struct web_fetch, transfer);
@@ -107,6 +119,7 @@ static int on_request(struct http_transfer *t, struct http_request *ret)
 		retry_excuse(&f->retry, f->sent_ns);
 	int rc = f->ops->request(f);
 	if (rc == 0) {
+		note_request(f);
 		count_request(f);
 		web_limits_begin(f);
 	}
@@ -141,6 +154,9 @@ void web_fetch_stop(struct web_fetch *f)
 	f->error_body = mem_free(f->error_body);
 	f->next_step = 0;
 	f->state = WEB_IDLE;
+	if (f->is_open)
+		f->source->base.primary->limits.open_requests--;
+	f->is_open = false;
 }
 
 void web_fetch_end(struct web_fetch *f, int status)
@@ -223,6 +239,15 @@ static void give_up(struct web_fetch *f)
 static int64_t stall_limit_ns(const struct web_fetch *f)
 {
 	return f->retry.failures ? f->stall_ns : f->first_stall_ns;
+}
+
+/* It reads first, because all threads share that cache line. */
+static void note_sign_of_life(const struct web_fetch *f)
+{
+	struct source_limits *l = &f->source->base.primary->limits;
+
+	if (l->silent_since_ns)
+		l->silent_since_ns = 0;
 }
 
 static void send_now(struct web_fetch *f)
@@ -379,6 +404,8 @@ static size_t on_send(struct http_transfer *t, uint8_t *buffer, size_t len)
 	len = web_limits_may_send(f, len);
 	len = len ? f->ops->send(f, buffer, len) : 0;
 	web_limits_sent(f, len);
+	if (len && f->limits.sent > SOCKET_BUFFER_MAX) /* a large upload gets its response only at the end */
+		note_sign_of_life(f);
 	return len;
 }
 
@@ -475,6 +502,7 @@ static int on_head(struct http_transfer *t)
 	struct source *s = &f->source->base;
 
 	f->head.status = t->status;
+	note_sign_of_life(f);
 	if (f->method) /* its duration says nothing about the latency of reads */
 		return 0;
 	int64_t took_ns = clock_mono_ns() - f->sent_ns;
@@ -505,6 +533,7 @@ static enum http_taken on_body(struct http_transfer *t, const uint8_t *p, size_t
 {
 	struct web_fetch *f = CONTAINER_OF(t, struct web_fetch, transfer);
 
+	note_sign_of_life(f);
 	if (!web_fetch_succeeded(f) || f->probing) {
 		web_fetch_keep(f, p, len);
 		return HTTP_TAKEN;

@@ -122,6 +122,7 @@ struct web_fetch {
 		int64_t send_ns;
 	} limits;             /* of web_limits.c */
 	struct list node;     /* of who parked it */
+	bool is_open;         /* counted in source_limits.open_requests */
 	bool bytes_came;      /* in this try */
 	unsigned limit_waits; /* how often it has waited for the end of a rate limit */
 	unsigned redirects;   /* followed in a row */
