@@ -7,12 +7,16 @@
 #include "common/base/lock.h"
 
 #define NAME_LIFE_NS (10 * NS_PER_S)
+/* The claims of a new process for which its name is asked again. The kernel reads a program before exec() renames the process. */
+#define RECHECKS 16u
 enum { CALLER_SETS = 256, CALLER_WAYS = 4, OTHER_ROWS_MAX = WORKLOAD_ROWS_MAX / 4 };
 
 /* What it has caused is added to the row of its name when that is needed, since the first charges come before the name. */
 struct caller {
 	uint64_t id;
 	int64_t used_ns, asked_ns; /* 0: its name was never asked for */
+	unsigned rechecks;         /* that are left */
+	bool is_rechecked;         /* the name that was asked for last corrects the one before */
 	struct workload_row pending;
 };
 
@@ -103,6 +107,11 @@ static struct caller *caller_of(uint64_t id, int64_t now_ns)
 	return found;
 }
 
+static bool has_no_recent_name(const struct caller *c, int64_t now_ns)
+{
+	return !c->asked_ns || now_ns - c->asked_ns > NAME_LIFE_NS;
+}
+
 uint64_t workload_claim(void)
 {
 	if (!workload_current)
@@ -110,7 +119,7 @@ uint64_t workload_claim(void)
 	int64_t now_ns = clock_mono_ns();
 	LOCK_GUARD(&lock);
 	const struct caller *c = caller_of(workload_current, now_ns);
-	if (!c->asked_ns || now_ns - c->asked_ns > NAME_LIFE_NS)
+	if (c->rechecks || has_no_recent_name(c, now_ns))
 		workload_unnamed = workload_current;
 	return workload_current;
 }
@@ -123,10 +132,13 @@ bool workload_needs_name(void)
 	int64_t now_ns = clock_mono_ns();
 	LOCK_GUARD(&lock);
 	struct caller *c = caller_of(workload_current, now_ns);
-	bool is_due = !c->asked_ns || now_ns - c->asked_ns > NAME_LIFE_NS;
-	if (is_due)
-		c->asked_ns = now_ns;
-	return is_due;
+	bool is_old = has_no_recent_name(c, now_ns);
+	if (!is_old && !c->rechecks)
+		return false;
+	c->is_rechecked = !is_old;
+	c->rechecks = is_old ? 0 : c->rechecks - 1;
+	c->asked_ns = now_ns;
+	return true;
 }
 
 void workload_set_name(const struct workload_name *name)
@@ -134,6 +146,32 @@ void workload_set_name(const struct workload_name *name)
 	LOCK_GUARD(&lock);
 	struct caller *c = caller_of(workload_current, clock_mono_ns());
 
+	settle(c);
+	c->pending.of = *name;
+}
+
+void workload_set_program_name(const struct workload_name *name, bool is_writing)
+{
+	LOCK_GUARD(&lock);
+	struct caller *c = caller_of(workload_current, clock_mono_ns());
+
+	if (is_writing || (c->pending.of.name[0] && strcmp(c->pending.of.name, name->name) != 0))
+		c->rechecks = 0;
+	else if (!c->pending.of.name[0])
+		c->rechecks = RECHECKS;
+	if (!c->is_rechecked)
+		settle(c);
+	c->pending.of = *name;
+}
+
+void workload_set_unknown_name(const struct workload_name *name)
+{
+	LOCK_GUARD(&lock);
+	struct caller *c = caller_of(workload_current, clock_mono_ns());
+
+	c->rechecks = 0;
+	if (c->is_rechecked) /* the program has ended since */
+		return;
 	settle(c);
 	c->pending.of = *name;
 }

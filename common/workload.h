@@ -62,6 +62,13 @@ uint64_t workload_claim(void);
 MUST_CHECK bool workload_needs_name(void);
 void workload_set_name(const struct workload_name *name);
 
+/* In its place, for the name of a process, which exec() may be about to change. The next few claims ask for it again,
+ * until it changes or the process writes. */
+void workload_set_program_name(const struct workload_name *name, bool is_writing);
+
+/* In its place, if the name could not be found. One that was found a moment ago stays. */
+void workload_set_unknown_name(const struct workload_name *name);
+
 /* Does nothing for the caller 0. */
 void workload_charge(uint64_t caller, enum workload_counter counter, uint64_t amount);
 

@@ -10,7 +10,7 @@
 #define PAUSE_NS (10 * NS_PER_S) /* after the mounter has kept a request waiting */
 
 void fuse_name_caller(struct mounter_client *mounter, const uint8_t *session, const char *dataset,
-		      uint32_t thread)
+		      uint32_t thread, bool is_writing)
 {
 	static _Atomic int64_t resume_ns;
 	struct workload_name name = {.name = "(unknown)"};
@@ -29,5 +29,10 @@ void fuse_name_caller(struct mounter_client *mounter, const uint8_t *session, co
 		if (*p < ' ' || *p > '~')
 			*p = '_';
 	(void)snprintf(name.dataset, sizeof name.dataset, "%.127s", dataset);
-	workload_set_name(&name);
+	if (!slash || !slash[1])
+		workload_set_unknown_name(&name);
+	else if (slash == text)
+		workload_set_program_name(&name, is_writing);
+	else
+		workload_set_name(&name);
 }

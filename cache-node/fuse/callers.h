@@ -18,6 +18,6 @@ static inline uint64_t fuse_caller(const uint8_t session[MOUNTER_SESSION_BYTES],
 
 /* Asks the mounter for the name of the current caller, @thread, and sets it. It may take a second, so no lock may be held. */
 void fuse_name_caller(struct mounter_client *mounter, const uint8_t *session, const char *dataset,
-		      uint32_t thread);
+		      uint32_t thread, bool is_writing);
 
 #endif

@@ -195,7 +195,7 @@ static void process(struct session *s, uint32_t holder, const void *request)
 		release_holder(s, holder);
 	current_holder = NO_HOLDER;
 	if (workload_needs_name())
-		fuse_name_caller(s->mounter, s->shm.h->session, s->shm.h->dataset, thread);
+		fuse_name_caller(s->mounter, s->shm.h->session, s->shm.h->dataset, thread, false);
 }
 
 void slots_answer_held(struct session *s, uint32_t holder, void (*answer)(void *ctx), void *ctx)

@@ -259,7 +259,8 @@ void rw_answer(struct rw_session *s, struct rw_slot *slot, uint8_t *request, con
 		workload_charge(workload_claim(), WORKLOAD_WRITTEN_BYTES,
 				((const struct fuse_write_in *)r.arg)->size);
 	if (workload_needs_name())
-		fuse_name_caller(s->mounter, s->shm.h->session, s->shm.h->dataset, r.in.pid);
+		fuse_name_caller(s->mounter, s->shm.h->session, s->shm.h->dataset, r.in.pid,
+				 r.in.opcode == FUSE_WRITE);
 	if (profile_current)
 		profile_end(TAKE(profile_current));
 	volume_set_waiter(NULL);
