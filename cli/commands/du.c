@@ -3,23 +3,34 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
+#include <semaphore.h>
+#include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cli/console/top.h"
 #include "cli/output/terminal.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/human.h"
+#include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
+#include "common/base/task.h"
 
 static const char *const counters[] = {"files", "bytes", "cached_bytes", "staged_bytes"};
 
 struct report {
+	const struct console_source *source;
+	const struct dataset_ref *where;
+	bool is_json;
+	pthread_mutex_t lock; /* guards the rest, and the output */
+	cJSON *all;
 	cJSON *directories;
 	uint64_t sums[LENGTH(counters)];
-	bool is_complete;
+	bool is_complete, is_printed;
 	char last[NAME_MAX + 1]; /* the name that was listed last */
 };
 
@@ -51,8 +62,8 @@ static int add_entry(struct report *r, const cJSON *e)
 		       : -ENOMEM;
 }
 
-static int collect(const struct console_source *source, const struct dataset_ref *where, uint32_t seconds,
-		   struct report *report, struct err *err)
+/* The lock is held. With @yields, it is released while the node counts. */
+static int collect(struct report *report, uint32_t seconds, bool yields, struct err *err)
 {
 	int64_t end_ns = clock_mono_ns() + seconds * NS_PER_S;
 	bool more = true;
@@ -60,8 +71,15 @@ static int collect(const struct console_source *source, const struct dataset_ref
 
 	for (int64_t left_ns; more && !r && (left_ns = end_ns - clock_mono_ns()) > 0;) {
 		cJSON *page = NULL;
-		r = source->browse(source->ctx, where, report->last,
-				   (uint32_t)((left_ns + NS_PER_S - 1) / NS_PER_S), &page, err);
+		char after[sizeof report->last];
+
+		memcpy(after, report->last, sizeof after);
+		if (yields)
+			(void)pthread_mutex_unlock(&report->lock);
+		r = report->source->browse(report->source->ctx, report->where, after,
+					   (uint32_t)((left_ns + NS_PER_S - 1) / NS_PER_S), &page, err);
+		if (yields)
+			(void)pthread_mutex_lock(&report->lock);
 		json_for_each (e, json_at(page, "entries"))
 			r = r ? r : add_entry(report, e);
 		more = cJSON_IsTrue(json_at(page, "more"));
@@ -116,16 +134,79 @@ static int print_table(const cJSON *total, const cJSON *directories)
 	return 0;
 }
 
+/* The lock is held. */
+static int print_report(struct report *report)
+{
+	for (size_t i = 0; i < LENGTH(counters); i++)
+		if (!json_put(report->all, counters[i], json_make("$u", report->sums[i])))
+			return -ENOMEM;
+	if (!json_put(report->all, "complete", cJSON_CreateBool(report->is_complete)))
+		return -ENOMEM;
+	return report->is_json ? top_print_json(report->all) : print_table(report->all, report->directories);
+}
+
+/* ---- Ctrl-C ---- */
+
+static sem_t interrupted;
+
+static void on_interrupt(UNUSED int number)
+{
+	(void)sem_post(&interrupted);
+}
+
+/* The node answers only when its time is up. So this asks again with one second, in which the node counts what it has listed by
+ * now, and then ends the process. The handler is reset, so a second Ctrl-C ends it at once. */
+static int64_t await_interrupt(void *ctx)
+{
+	struct report *report = ctx;
+	struct err err = {0};
+
+	while (sem_wait(&interrupted) != 0)
+		continue;
+	LOCK_GUARD(&report->lock);
+	if (report->is_printed)
+		return TASK_NEVER;
+	int r = collect(report, 1, false, &err);
+	if (r || (r = print_report(report)) != 0)
+		term_line(stderr, "larder: %s", err_words(&err, r));
+	(void)fflush(stdout);
+	(void)raise(SIGINT);
+	_exit(128 + SIGINT); /* if this thread blocks the signal */
+}
+
 int du_run(const struct console_source *source, const struct dataset_ref *where, uint32_t seconds, bool json,
 	   struct err *err)
 {
 	CLEANUP(json_free) cJSON *all = json_make("{'directories':[]}");
-	struct report report = {.directories = cJSON_GetObjectItem(all, "directories"), .is_complete = true};
-	int r = all ? collect(source, where, seconds, &report, err) : -ENOMEM;
+	struct report report = {.source = source,
+				.where = where,
+				.is_json = json,
+				.lock = PTHREAD_MUTEX_INITIALIZER,
+				.all = all,
+				.directories = cJSON_GetObjectItem(all, "directories"),
+				.is_complete = true};
+	struct task watcher = {0};
+	struct sigaction before;
 
-	for (size_t i = 0; !r && i < LENGTH(counters); i++)
-		r = json_put(all, counters[i], json_make("$u", report.sums[i])) ? 0 : -ENOMEM;
-	if (r || !json_put(all, "complete", cJSON_CreateBool(report.is_complete)))
-		return r ? r : -ENOMEM;
-	return json ? top_print_json(all) : print_table(all, report.directories);
+	if (!all || sem_init(&interrupted, 0, 0) != 0 || sigaction(SIGINT, NULL, &before) != 0)
+		return -ENOMEM;
+	int r = task_start(&watcher,
+			   &(struct task_config){.name = "interrupt", .run = await_interrupt, .ctx = &report},
+			   TASK_NOW);
+	if (r)
+		return r;
+	if (before.sa_handler != SIG_IGN)
+		(void)sigaction(
+			SIGINT,
+			&(struct sigaction){.sa_handler = on_interrupt, .sa_flags = (int)SA_RESETHAND}, NULL);
+	(void)pthread_mutex_lock(&report.lock);
+	r = collect(&report, seconds, true, err);
+	(void)sigaction(SIGINT, &before, NULL);
+	if (!r)
+		r = print_report(&report);
+	report.is_printed = true;
+	(void)pthread_mutex_unlock(&report.lock);
+	(void)sem_post(&interrupted);
+	task_stop(&watcher);
+	return r;
 }

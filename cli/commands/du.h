@@ -8,7 +8,8 @@
 
 #define DU_SECONDS 20u
 
-/* Prints it. After @seconds it stops, and marks the figures that are incomplete. 0, or -errno with a message. */
+/* Prints it. After @seconds it stops, and marks the figures that are incomplete. SIGINT has it print those and end the process.
+ * 0, or -errno with a message. */
 MUST_CHECK int du_run(const struct console_source *source, const struct dataset_ref *where, uint32_t seconds,
 		      bool json, struct err *err);
 

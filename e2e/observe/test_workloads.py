@@ -1,5 +1,8 @@
 """Who uses the cache: by directory and by workload."""
 import json
+import pathlib
+import shutil
+import signal
 import subprocess
 
 import pytest
@@ -52,6 +55,29 @@ def test_du_ends_at_its_time_limit_and_says_so(origin, instance):
     instance.start(s3_dataset(origin.endpoint, source="      requestsPerSecond: 5\n", extra="  sync: {mode: OnDemand}\n"))
     said = instance.cli("du", "data", "--seconds=1", check=0).stdout
     assert "a/  (at least)" in said and "Not all files were counted" in said
+
+
+def test_an_interrupted_du_prints_what_it_has(origin, instance):
+    for i in range(200):
+        origin.put(f"a/{i}/file", b"x")
+    instance.start(s3_dataset(origin.endpoint, source="      requestsPerSecond: 5\n", extra="  sync: {mode: OnDemand}\n"))
+    origin.reset()
+    with subprocess.Popen(instance.command_of("du", "data", "--seconds=600"), stdout=subprocess.PIPE, text=True,
+                          preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL)) as du:
+        wait_for("some listings", lambda: origin.stats()["requests"] >= 5)
+        du.send_signal(signal.SIGINT)
+        assert "a/  (at least)" in du.stdout.read()
+    assert du.returncode in (-signal.SIGINT, 128 + signal.SIGINT)
+
+
+@pytest.mark.parametrize("spec", ["", "  write: {}\n  access: {mode: '0777'}\n"], ids=["read-only", "writable"])
+def test_a_program_in_the_mount_counts_under_its_own_name(origin, instance, spec):
+    origin.put("bin/md5sum", pathlib.Path(shutil.which("md5sum")).read_bytes())
+    origin.put("data", DATA)
+    instance.start(s3_dataset(origin.endpoint, extra=spec))
+    subprocess.run(["sh", "-c", '"$0/bin/md5sum" "$0/data"; exit', instance.mount], check=True)
+    wait_for("the program", lambda: workloads(instance.json("top", "--raw")),
+             holds=lambda rows: rows.get("md5sum", {}).get("store_bytes", 0) >= len(DATA))
 
 
 @pytest.mark.long
