@@ -2,6 +2,7 @@
 import contextlib
 import itertools
 import json
+import os
 import subprocess
 
 import pytest
@@ -52,6 +53,19 @@ def test_waiting_for_uploads_names_write_back_and_only_to_its_dataset(instance, 
         assert "default/data" not in profile(instance, write, "other")
         assert "no dataset default/none" in instance.cli("profile", "none", check=1).stderr
         instance.down()
+
+
+def test_syncing_the_log_is_not_taken_for_a_lack_of_space(instance, origin):
+    def write(name):
+        with open(instance.mount / f".{name}", "wb", buffering=0) as f:
+            f.write(b"1")
+            os.fsync(f.fileno())
+        os.rename(f.name, instance.mount / name)
+
+    instance.start(writable(origin))
+    [found] = wait_for("a profile", lambda: json.loads(profile(instance, write, "-o", "json"))["datasets"], 30,
+                       lambda all_: all_ and all_[0]["waits"]["local"])
+    assert found["waits"]["staging"] == 0
 
 
 @pytest.mark.slow

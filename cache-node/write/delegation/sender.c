@@ -104,7 +104,7 @@ static bool make_durable(struct delegation *d, uint64_t sequence)
 
 bool delegation_make_durable(struct delegation *d, uint64_t sequence)
 {
-	PROFILE_WAIT(d->is_synchronous ? WAIT_MASTERS : WAIT_STAGING);
+	PROFILE_WAIT(d->is_synchronous ? WAIT_MASTERS : WAIT_LOCAL); /* the log is synced and replicated */
 	LOCK_GUARD(&d->volume->delegations->lock);
 	return make_durable(d, sequence);
 }
