@@ -302,10 +302,11 @@ static int spread_group(const struct ring *r)
 }
 
 /* Whether the next call may start now. Loads yield to readers anyway. Other nodes may wait for a copy that travels along a tree,
- * so holding it back could make two nodes wait for each other. */
+ * or for an owner's probe, so holding those back could make two nodes wait for each other. */
 static bool passes_gate(struct fetch *f)
 {
-	if (f->background || f->copies || f->steps[f->step].node == PEER_SELF)
+	if (f->background || f->copies || f->steps[f->step].node == PEER_SELF ||
+	    f->steps[f->step].kind == PEER_READ_CACHED)
 		return true;
 	f->has_ticket = true;
 	int64_t again_ns = call_gate_enter(&f->peers->gate, &f->ticket, loop_now_ns(f->loop->loop));
