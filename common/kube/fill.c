@@ -69,13 +69,16 @@ bool fill_is_pending(const cJSON *volume)
 
 bool fill_read_source(const cJSON *volume, struct fill_source *ret)
 {
+	return fill_read_origin(volume, ret) && fill_is_pending(volume);
+}
+
+bool fill_read_origin(const cJSON *volume, struct fill_source *ret)
+{
 	const char *handle = json_text(volume, "spec.csi.volumeAttributes." VOLUME_FROM_SNAPSHOT);
 	const char *at = json_text(volume, "spec.csi.volumeAttributes." VOLUME_FROM_DIRECTORY);
 	struct snapshot_handle *h = &ret->snapshot;
 
 	*ret = (struct fill_source){.directory = NULL};
-	if (!fill_is_pending(volume))
-		return false;
 	if (*handle ? snapshot_handle_parse(handle, h, NULL) != 0
 		    : !take_label(&at, "/", h->namespace_) || !skip(&at, '/') ||
 			      !take_label(&at, ":", h->dataset) || !skip(&at, ':') || !skip(&at, '/'))

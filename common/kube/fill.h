@@ -41,4 +41,7 @@ bool fill_is_pending(const cJSON *volume);
 /* The source of such a volume. False if it is not pending, or its attribute is invalid. */
 MUST_CHECK bool fill_read_source(const cJSON *volume, struct fill_source *ret);
 
+/* The same, also for a volume that has been filled. */
+MUST_CHECK bool fill_read_origin(const cJSON *volume, struct fill_source *ret);
+
 #endif

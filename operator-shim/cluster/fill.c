@@ -119,7 +119,8 @@ static void retry_later(struct fill *f, const Larder__V1__ClusterJob *job)
 static int follow_job(struct fill *f, struct err *err)
 {
 	CLEANUP(message_free) ProtobufCMessage *found = NULL;
-	bool is_wanted = !is_abandoned(f->volume->object) && has_first_claim(f->volume->object);
+	bool is_wanted = fill_is_pending(f->volume->object) && !is_abandoned(f->volume->object) &&
+			 has_first_claim(f->volume->object);
 	int r = operations_find_job(f->c, &f->job, f->owner, &found, err);
 	const Larder__V1__ClusterJob *job = (const void *)found;
 
@@ -145,15 +146,18 @@ static int follow_job(struct fill *f, struct err *err)
 int fill_reconcile(struct controller *c, struct work *w, struct err *err)
 {
 	struct fill f = {.c = c, .volume = w, .memo.job = w->memo->fill_job};
+	bool is_pending = fill_is_pending(w->object);
 
-	if (!fill_read_source(w->object, &f.source))
+	/* If an administrator annotates the volume, a job that is still running must not empty it again. */
+	if (!fill_read_origin(w->object, &f.source) || (!is_pending && w->memo->has_no_fill_job))
 		return 0;
 	f.job.memo = &f.memo;
 	memcpy(f.job.dataset, f.source.dataset, sizeof f.job.dataset);
 	(void)snprintf(f.owner, sizeof f.owner, "fill-%.40s", json_text(w->object, "metadata.uid"));
 	int r = follow_job(&f, err);
 	w->memo->fill_job = f.memo.job;
-	if (!r && !has_first_claim(w->object)) /* no job is running now */
+	w->memo->has_no_fill_job = !is_pending && !r;
+	if (!r && is_pending && !has_first_claim(w->object)) /* no job is running now */
 		warn(c, w,
 		     "the volume was not filled for its first claim; to use it as it is, "
 		     "annotate its PersistentVolume with " ANNOTATION_FILLED "=true");
