@@ -9,6 +9,8 @@
 #include "common/base/label.h"
 #include "common/base/options.h"
 
+#define RUN_AS_DEFAULT 65532u /* the user of the daemons, where root starts them */
+
 #define PEER_PORT           "7071"
 #define PEER_INTERFACES_MAX 16
 #define WRITABLE_ROOTS_MAX  16

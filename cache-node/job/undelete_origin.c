@@ -14,6 +14,7 @@
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
+#include "common/cache_options.h"
 #include "common/dataset/assign.h"
 #include "common/manifest/name.h"
 #include "common/namespace/messages.h"
@@ -364,7 +365,7 @@ static int64_t owner_of(const struct undelete_origin *o, const struct snapshot_e
 	if (!(e->fields & SNAPSHOT_UID))
 		return e->fields & SNAPSHOT_MODE && o->default_owner ? (int64_t)o->default_owner : SHARED;
 	/* The mounts of an instance that runs without root admit only its user. */
-	return o->default_owner == geteuid() ? o->default_owner : e->uid;
+	return o->default_owner == geteuid() && geteuid() != RUN_AS_DEFAULT ? o->default_owner : e->uid;
 }
 
 static int note_file(struct undelete_origin *o, struct snapshot_entry *e, struct err *err)

@@ -19,7 +19,6 @@
 #define MEMORY_LEAST       (16ULL << 20)
 #define SCRUB_DAYS_DEFAULT 7u
 #define SCRUB_DAYS_MAX     365u
-#define RUN_AS_DEFAULT     65532u
 
 static const char usage[] =
 	"usage: larder-node --mounter SOCKET --state DIR --listen ADDRESS --masters LIST --identity DIR [options]\n"

@@ -23,7 +23,7 @@
 #define UP_MASTERS_MAX 5
 #define UP_NODES_MAX   32
 #define UP_UI_FILES    3
-#define UP_RUN_AS      65532u
+#define UP_RUN_AS      RUN_AS_DEFAULT
 
 extern const struct option_spec up_option_specs[];
 extern const size_t up_option_count;

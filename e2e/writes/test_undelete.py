@@ -27,10 +27,10 @@ class Bucket:
         self.s3.put_bucket_versioning(Bucket=self.name, VersioningConfiguration={"Status": "Enabled"})
         return self
 
-    def document(self, mode="WriteBack"):
+    def document(self, mode="WriteBack", **more):
         return secret("keys", self.store.secret) + dataset(
             sources=[s3(self.store.url, self.name, "data/", "keys")], **({"write": {"mode": mode}} if mode else {}),
-            snapshots=[policy(s3(self.store.url, self.name, "backups/", "keys"), method="Versions")])
+            snapshots=[policy(s3(self.store.url, self.name, "backups/", "keys"), method="Versions")], **more)
 
     def put(self, path, data):
         return self.s3.put_object(Bucket=self.name, Key=f"data/{path}", Body=data).get("VersionId")
@@ -118,10 +118,10 @@ def test_a_directory_whose_mode_is_lost_returns_private(bucket, instance, path, 
         assert (directory.stat().st_mode & 0o777, directory.stat().st_uid) == (0o700, owner)
 
 
-@pytest.mark.parametrize("words", [(), ("--to", "data:/back")])
-def test_a_directory_whose_mode_is_lost_locks_out_none_of_its_users(bucket, instance, words):
+@pytest.mark.parametrize(("words", "spec"), [((), {}), (("--to", "data:/back"), {}), ((), {"access": {"uid": 65532}})])
+def test_a_directory_whose_mode_is_lost_locks_out_none_of_its_users(bucket, instance, words, spec):
     bucket.put("top/foreign/file", b"1")
-    root = instance.start(bucket.document()).mount
+    root = instance.start(bucket.document(**spec)).mount
     for uid in 1234, 5678:
         (root / f"top/homes/{uid}").mkdir(parents=True)
         (root / f"top/homes/{uid}/file").write_bytes(b"1")
