@@ -213,6 +213,8 @@ enum cache_state { CACHE_ABSENT = 0, CACHE_PARTIAL = 1, CACHE_COMPLETE = 2 };
 enum cache_state cache_object_state(struct cache_object *o);
 const struct hash256 *cache_object_hash(const struct cache_object *o);
 uint64_t cache_object_cached_bytes(struct cache_object *o);
+/* A running count of the bytes that its fetches have received, also of those that are not written yet. For progress reports. */
+uint64_t cache_object_received_bytes(struct cache_object *o);
 /* Name of the tier it lies in; "" when ABSENT. Static for the life of the cache. */
 const char *cache_object_tier(struct cache_object *o);
 

@@ -82,7 +82,8 @@ struct load {
 	struct job *job;
 	struct cache_object *object;
 	struct part_piece piece;
-	uint64_t held; /* bytes that were here when it began */
+	uint64_t held;            /* bytes that were here when it began */
+	uint64_t received_before; /* cache_object_received_bytes() then */
 	char *path, *key;
 };
 
@@ -120,8 +121,11 @@ static bool report_progress(struct job *j, bool over)
 	p.bytes_freed = j->bytes_freed;
 	list_for_each (l, &j->loads) { /* of a large file much may be here long before all is */
 		const struct load *load = LIST_ENTRY(l, struct load, link);
-		uint64_t cached =
-			MIN(MAX(cache_object_cached_bytes(load->object), load->held), load->piece.bytes);
+		/* Slow transfers that share a limit all finish late, so what is written says little about the rate. */
+		uint64_t received = MAX(cache_object_received_bytes(load->object), load->received_before) -
+				    load->received_before;
+		uint64_t cached = MIN(MAX(cache_object_cached_bytes(load->object), load->held + received),
+				      load->piece.bytes);
 		p.bytes_done += is_progress(j, load) ? cached : 0;
 		fetched += cached - load->held;
 	}
@@ -302,6 +306,7 @@ static struct load *load_new(struct job *j, struct cache_object *o, const struct
 			      .object = o,
 			      .piece = j->piece,
 			      .held = MIN(cache_object_cached_bytes(o), j->piece.bytes),
+			      .received_before = cache_object_received_bytes(o),
 			      .path = mem_strdup(f->e.path),
 			      .key = mem_strndup(key, key_len)};
 	return load->path && load->key ? load : load_free(load);

@@ -27,6 +27,7 @@
 #define AT_ONCE     16                   /* detached jobs that run together */
 #define RETURN_NS   (15 * 60 * NS_PER_S) /* for a dataset to arrive again after a restart */
 #define SETTLE_NS   NS_PER_S             /* after a worker died */
+#define QUIET_NS    NS_PER_S             /* after which a client gets the same progress again */
 #define GLOBS_SHOWN 8                    /* in a list of jobs */
 
 /* ---- entries ---- */
@@ -175,11 +176,23 @@ static void note_end(struct entry *e, int r, const struct err *err)
 	drop_paths(e->job->spec);
 }
 
+static const char *activity_of(const Larder__V1__JobSpec *spec)
+{
+	if (spec->copy)
+		return spec->snapshot ? "restore" : spec->copy->at_ns ? "undelete" : "copy";
+	return spec->snapshot                                    ? "snapshot"
+	       : spec->kind == LARDER__V1__JOB_SPEC__KIND__SCRUB ? "scrub"
+	       : spec->kind == LARDER__V1__JOB_SPEC__KIND__SYNC  ? "sync"
+	       : spec->kind == LARDER__V1__JOB_SPEC__KIND__EVICT ? "evict"
+								 : "load";
+}
+
 /* Returns 0, or -errno with a message. */
 static int run(struct entry *e, struct err *err)
 {
 	const Larder__V1__JobSpec *spec = e->job->spec;
 
+	task_set_activity(&e->task, activity_of(spec));
 	if (spec->kind == LARDER__V1__JOB_SPEC__KIND__SCRUB)
 		return scrub_job_run(e->all->cache, e->all->volumes, spec, on_progress, e, err);
 	CLEANUP(datasets_unref) struct node_dataset *d = NULL;
@@ -251,8 +264,12 @@ static void finish_job(void *entry)
 /* Starts the task of a job that is on the list, or else takes it off. Returns 0 or -errno. The lock is held. */
 static int start(struct entry *e)
 {
+	const Larder__V1__JobSpec *spec = e->job->spec;
 	const struct task_config config = {
-		.name = "job", .subject = e->job->spec->id, .run = run_job, .finish = finish_job, .ctx = e};
+		.name = "job", .subject = e->subject, .run = run_job, .finish = finish_job, .ctx = e};
+
+	(void)snprintf(e->subject, sizeof e->subject, *spec->dataset ? "%s %s/%s" : "%s", spec->id,
+		       spec->namespace_, spec->dataset);
 	int r = task_start(&e->task, &config, TASK_NOW);
 
 	if (r)
@@ -352,8 +369,11 @@ static int follow(struct entry *e, job_progress_fn progress, void *ctx, struct e
 	uint64_t seen = 0;
 
 	while (!e->ended) {
-		while (e->news == seen)
-			(void)pthread_cond_wait(&e->all->changed, &e->all->lock);
+		/* Only sending shows that the client has gone, and a job that waits for its store reports nothing. */
+		int64_t until_ns = clock_mono_ns() + QUIET_NS;
+
+		while (e->news == seen && clock_mono_ns() < until_ns)
+			clock_cond_wait_until(&e->all->changed, &e->all->lock, until_ns);
 		seen = e->news; /* there may be more while the lock is given up */
 		if (!e->ended && !report_progress(e, progress, ctx)) {
 			jobs_request_cancel(e);

@@ -31,6 +31,7 @@ struct entry {
 	struct jobs *all;
 	uint64_t number;
 	struct task task;
+	char subject[JOB_ID_BYTES + DATASET_FULL_MAX]; /* of the task: the id and the dataset */
 	Larder__V1__Job *job; /* jobs.lock, but its spec stays as it is while the task runs */
 	uint32_t users;       /* jobs.lock, as all below */
 	uint64_t news;        /* counts updates of the progress */

@@ -53,6 +53,8 @@ int names_job_run(struct node_dataset *d, struct volumes *volumes, int temp_dir_
 	selection_done(&s);
 	if (r)
 		return r;
+	if (spec->n_globs && !j.state.objects_done)
+		return err_set(err, -ENOENT, "no file of %s matches", node_dataset_name(d));
 	j.state.state = LARDER__V1__JOB_PROGRESS__STATE__COMPLETE;
 	j.state.objects_total = j.state.objects_done;
 	(void)progress(ctx, &j.state);

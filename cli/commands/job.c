@@ -47,7 +47,8 @@ static int run(const struct common_options *o, struct dataset_ref *ref, const st
 		globs[0] = literal = glob_escape(ref->path);
 		r = literal ? 0 : -ENOMEM;
 	}
-	w.is_unversioned = !r && ref && q.lists_only && !w.json && !o->detach && node_why_unversioned(c, ref);
+	w.is_unversioned = !r && ref && kind == LARDER__V1__JOB_SPEC__KIND__SYNC && !w.json && !o->detach &&
+			   node_why_unversioned(c, ref);
 	int status = JOB_REPEAT;
 	for (; !r && status == JOB_REPEAT; w.may_repeat = false)
 		status = job_watch_run(&w, c);

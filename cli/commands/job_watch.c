@@ -97,7 +97,7 @@ static void show(struct job_watch *w, const Larder__V1__JobProgress *p)
 					 .bytes_per_second = p->bytes_per_second};
 	char line[256];
 
-	if (w->json || w->spec->detached)
+	if (w->json || w->spec->detached || p->state == LARDER__V1__JOB_PROGRESS__STATE__WAITING)
 		return;
 	if (p->copy && !w->has_shown_plan) {
 		progress_line_clear(&w->line);
@@ -108,6 +108,8 @@ static void show(struct job_watch *w, const Larder__V1__JobProgress *p)
 		return;
 	if (w->spec->kind == LARDER__V1__JOB_SPEC__KIND__SYNC)
 		human_sync_line(&h, clock_mono_ns() - w->started_ns, line, sizeof line);
+	else if (w->spec->lists_only) /* it counts the files only when it has all names */
+		(void)snprintf(line, sizeof line, "listing the names");
 	else
 		human_progress_line(&h, line, sizeof line);
 	progress_line_show(&w->line, line, clock_mono_ns());

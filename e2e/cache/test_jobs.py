@@ -309,6 +309,15 @@ def test_files_that_fit_a_quota_one_by_one_are_all_fetched_but_not_called_cached
     assert ["was evicted again" in failure["message"] for failure in end["failures"]] == [True] * (8 - end["objects_done"])
 
 
+def test_progress_includes_the_bytes_of_unfinished_transfers(origin, instance):
+    origin.put("slow", bytes(MIB))
+    instance.start(s3_dataset(origin.endpoint))
+    origin.fault(match="slow", stall=True, truncate_at=100_000)
+    number = detach(instance, "load", "data")
+    wait_for("the first bytes", lambda: job(instance, number)["progress"]["bytes_done"] == 100_000)
+    origin.heal()
+
+
 def test_small_files_pay_for_their_own_bytes_of_a_bandwidth(origin, instance):
     for i in range(200):
         origin.put(f"f{i}", b"small")

@@ -2,10 +2,12 @@
 import json
 import re
 import socket
+import subprocess
 
 import pytest
 
 from harness import random_bytes, s3_dataset, wait_for
+from snapshots import dataset
 
 
 @pytest.fixture
@@ -45,10 +47,34 @@ def test_queued_jobs_have_no_thread_and_start_when_others_are_cancelled(origin, 
     ids = [json.loads(instance.cli("load", "data", "--detach", "--output", "json", check=0).stdout)["id"] for _ in range(18)]
 
     def running_jobs():
-        return {subject for name, _, subject in running(instance) if name == "job"}
+        return {subject.split()[0] for name, _, subject in running(instance) if name == "job"}
 
     wait_for("the first jobs to run", lambda: running_jobs() == set(ids[:16]))
     instance.cli("jobs", "--cancel", ids[16], check=0)
     instance.cli("jobs", "--cancel", ids[0], check=0)
     wait_for("the last job to take the free place", lambda: running_jobs() == {*ids[1:16], ids[17]})
     origin.heal()
+
+
+@pytest.mark.slow
+def test_status_names_a_store_that_hangs_and_the_job_that_waits(origin, instance):
+    origin.put("a", b"1")
+    instance.start(s3_dataset(origin.endpoint))
+    origin.fault(match="bucket/a", delay_ms=18_000)
+    number = json.loads(instance.cli("load", "data", "--detach", "--output", "json", check=0).stdout)["id"]
+    wait_for("the job", lambda: ("job", "load", f"{number} default/data") in running(instance))
+    wait_for("the warning", lambda: "source 0 has not responded" in instance.cli("status").stdout, 60)
+    instance.cli("jobs", "--cancel", number, check=0)
+    wait_for("the warning to end", lambda: "has not responded" not in instance.cli("status").stdout)
+
+
+def test_a_job_that_waits_for_its_store_ends_with_its_client(origin, instance, silent_endpoint):
+    origin.put("a", b"1")
+    healthy = s3_dataset(origin.endpoint) + "---\n" + dataset("work", write={"mode": "Scratch"}).removesuffix("---\n")
+    instance.start(healthy)
+    instance.edit(healthy + "---\n" + s3_dataset(silent_endpoint, name="stuck", source="      timeout: 10m\n"))
+    wait_for("the dataset", lambda: "default/stuck" in instance.cli("status").stdout)
+    with subprocess.Popen(instance.command_of("undelete", "stuck:/a", "--at", "1s ago", "--to", "work:/a")) as client:
+        wait_for("the job", lambda: any(activity == "undelete" for _, activity, _ in running(instance)))
+        client.terminate()
+    wait_for("the job to end", lambda: "cancelled" in instance.cli("jobs").stdout)

@@ -117,7 +117,9 @@ def test_a_walk_renews_expired_directories_without_importing_them(instance, orig
 def test_names_can_be_loaded_ahead(instance, origin):
     fill(origin)
     root = instance.start(writable(origin, extra="  freshness: {listings: 1h, attributes: 1h}\n")).mount
-    instance.cli("load", "data", "--names-only", check=0)
+    done = instance.cli("load", "data", "--names-only", check=0)
+    assert done.stdout == f"{len(TREE):,} files listed\n" and "0 of 0" not in done.stderr
+    assert "no file of default/data matches" in instance.cli("load", "data:/missing", "--names-only", check=1).stderr
     origin.reset()
     assert sum(line.startswith("-") for line in run("ls", "-lR", root / "t")) == len(TREE)
     assert origin.stats()["requests"] <= 2

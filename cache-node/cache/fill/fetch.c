@@ -201,6 +201,19 @@ static void op_advance(struct op *op, size_t len, const uint32_t *checksum)
 	(void)pthread_mutex_unlock(&o->lock);
 }
 
+uint64_t cache_object_received_bytes(struct cache_object *o)
+{
+	LOCK_GUARD(&o->lock);
+	uint64_t bytes = o->delivered;
+
+	list_for_each (l, &o->ops) {
+		const struct segment *s = LIST_ENTRY(l, struct op, link)->segment;
+
+		bytes += s ? s->filled : 0;
+	}
+	return bytes;
+}
+
 static void op_filled(void *ctx, size_t len)
 {
 	op_advance(ctx, len, NULL);
