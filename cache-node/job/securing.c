@@ -14,6 +14,7 @@
 #define SIZE_CLASSES 65u   /* by the number of bits in the size */
 #define SETTLE_NS    (30 * NS_PER_S)
 #define CHECKS_MAX   128u /* clones of a list that one check of the space looks at */
+#define ROUNDS_MIN   5u   /* however long they take */
 #define READS_MIN    8u   /* of a round, however long they take */
 
 /* One version of an entry, until it is saved. */
@@ -34,7 +35,7 @@ struct securing {
 	uint64_t classes[SIZE_CLASSES]; /* staged files */
 	unsigned clone_class; /* larger files are cloned, and those of this class while clones are spare */
 	uint64_t spare_clones;
-	int64_t round_began_ns, space_mark;
+	int64_t rounds_began_ns, round_began_ns, space_mark;
 	struct list waiting, replaced;
 	size_t waiting_count;
 	_Atomic uint32_t clones;
@@ -376,6 +377,16 @@ static bool may_retry(void *securing, uint32_t reads)
 	return reads < READS_MIN || clock_mono_ns() - s->round_began_ns < SETTLE_NS;
 }
 
+/* A writer that moves from directory to directory costs a round for each. */
+static bool may_repeat(void *securing, uint32_t rounds)
+{
+	struct securing *s = securing;
+
+	if (!rounds)
+		s->rounds_began_ns = clock_mono_ns();
+	return rounds < ROUNDS_MIN || clock_mono_ns() - s->rounds_began_ns < SETTLE_NS;
+}
+
 /* Each takes a request, so it asks about a few, and moves those to the end. */
 static bool holds_space(struct list *versions)
 {
@@ -487,6 +498,7 @@ int securing_run(struct securing *s, struct snapshot_header *header, struct inde
 	struct file_queue *q = s->config.queue;
 
 	s->err = err;
+	s->space_mark = -1;
 	(void)tree_lacks_space(s->config.tree, &s->space_mark); /* earlier waits do not count */
 	q->watchers[1] = (struct queue_watcher){check_space, s};
 	int r = capture_run(s->capture, s->config.per_file || tree_is_immutable(s->config.tree), err);
@@ -530,7 +542,7 @@ static int count_entry(void *count, const struct tree_attr *a)
 
 int securing_new(const struct securing_config *config, struct securing **ret, struct err *err)
 {
-	static const struct capture_ops ops = {walk, stat_path, list_path, secure, may_retry};
+	static const struct capture_ops ops = {walk, stat_path, list_path, secure, may_retry, may_repeat};
 	struct securing *s = *ret = mem_calloc(1, sizeof *s);
 	uint8_t key[16];
 

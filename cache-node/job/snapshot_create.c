@@ -24,6 +24,8 @@ struct creation {
 	struct snapshot_header header;
 	struct snapshot_files files;
 	struct snapshot_list others; /* at the destination, before this one */
+	const struct listed_snapshot
+		*reused; /* the unfinished one among them whose files are copied, or NULL */
 	struct err *err;
 };
 
@@ -147,7 +149,7 @@ static bool is_of_schedule(const struct creation *c, const struct listed_snapsho
 	       strcmp(other->origin, c->header.origin) == 0;
 }
 
-/* Whether it is an unfinished attempt that this job deletes once it has succeeded. */
+/* Whether it is an unfinished attempt that this job deletes, at the latest once it has succeeded. */
 static bool is_superseded(const struct creation *c, const struct listed_snapshot *other)
 {
 	return !other->info->complete && *other->attempt &&
@@ -185,6 +187,8 @@ static void choose_earlier(struct creation *c)
 		if (!has_same_files(c, other) || other->is_deleted || has_kind[other->info->complete != 0])
 			continue;
 		has_kind[other->info->complete != 0] = true;
+		if (!other->info->complete)
+			c->reused = other;
 		(void)snprintf(c->files.earlier[c->files.earlier_count++], sizeof *c->files.earlier, "%s%s",
 			       snapshot_store_directory(c->store, other->info->name, directory),
 			       other->attempt);
@@ -192,6 +196,24 @@ static void choose_earlier(struct creation *c)
 }
 
 /* ---- the attempt ---- */
+
+/* Attempts that keep failing must not pile up, since maxBytes does not count them. A refusal is reported after the snapshot. */
+static int delete_unused_attempts(struct creation *c)
+{
+	for (size_t i = 0; i < c->others.count; i++) {
+		struct listed_snapshot *other = &c->others.items[i];
+		struct err why = {0};
+
+		/* A job for other files under the same name may be running. The first to finish gets the name. */
+		if (other == c->reused || !is_superseded(c, other) ||
+		    !(has_same_files(c, other) || is_of_schedule(c, other)))
+			continue;
+		int r = snapshot_store_delete_attempt(c->store, other->info->name, other->attempt, &why);
+		if (r && r != -EBUSY && r != -ESTALE && !source_is_refusal(r))
+			return err_copy(c->err, r, &why);
+	}
+	return 0;
+}
 
 /* Returns 0 unless someone has begun to delete the attempt: -ENOLINK. */
 static int check_attempt(struct creation *c)
@@ -278,7 +300,9 @@ static int take(struct creation *c)
 	snapshot_store_describe(c->store, &c->header, false);
 	choose_earlier(c);
 	r = file_queue_confirm(q, c->files.planned_bytes, c->spec->confirmed, c->err);
-	return r ? r : run_attempt(c, securing);
+	if (r || (r = delete_unused_attempts(c)) != 0)
+		return r;
+	return run_attempt(c, securing);
 }
 
 /* ---- afterwards ---- */

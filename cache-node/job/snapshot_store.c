@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/random.h>
 
 #include "cache-node/datasets/snapshots.h"
 #include "cache-node/datasets/writable.h"
@@ -34,7 +35,8 @@ static int write_reader(struct snapshot_store *s, struct err *err)
 		err);
 }
 
-/* The id depends only on what is restored where, so a repetition takes over the record of a restore that was killed. */
+/* The id depends only on what is restored where, so a repetition takes over the record of a restore that was killed.
+ * The fill of a claim has a random one: a former builder node may still run it too, and would remove a shared record. */
 int snapshot_store_protect(struct snapshot_store *s, struct err *err)
 {
 	const struct job_request *q = &s->queue->request;
@@ -47,7 +49,9 @@ int snapshot_store_protect(struct snapshot_store *s, struct err *err)
 	struct hash_part parts[LENGTH(texts)];
 	for (size_t i = 0; i < LENGTH(texts); i++)
 		parts[i] = (struct hash_part){texts[i], strlen(texts[i]) + 1};
-	const struct hash256 hash = hash256_of_parts(parts, LENGTH(parts));
+	struct hash256 hash = hash256_of_parts(parts, LENGTH(parts));
+	if (copy->fill && getrandom(&hash, sizeof hash, 0) != sizeof hash)
+		return -EIO;
 	hash256_hex(&hash, hex);
 	memcpy(s->reader, hex, sizeof s->reader - 1);
 	int r = write_reader(s, &why);

@@ -37,7 +37,6 @@ struct capture {
 	uint8_t keys[2][16];
 	bool per_file;
 	enum phase phase;
-	uint8_t round;
 	uint32_t read;    /* counts the first walk and the reads of busy entries */
 	uint32_t changes; /* in this read or walk */
 	uint32_t count, bucket_count;
@@ -265,7 +264,7 @@ static int verify(struct capture *c, const char *path, bool is_directory, uint64
 		count_change(c, path);
 		return mark_busy(c, entry_at(c, number - 1));
 	}
-	e->verified = c->round;
+	e->is_verified = true;
 	bool is_same = e->is_directory == is_directory && e->fingerprint == fingerprint;
 	int r = is_same || is_covered(c, e) ? 0 : note_change(c, e, path);
 	return r ? r : is_directory && e->is_directory ? CAPTURE_DESCEND : 0;
@@ -373,12 +372,14 @@ static int verify_all(struct capture *c)
 {
 	c->phase = VERIFYING;
 	c->changes = 0;
+	for (uint32_t i = 0; i < c->count; i++)
+		entry_at(c, i)->is_verified = false;
 	int r = c->ops->walk(c->ctx);
 
 	for (uint32_t i = 0; !r && i < c->count; i++) {
 		struct capture_entry *e = entry_at(c, i), *parent = e->parent ? parent_of(c, e) : e;
 
-		if (e->verified == c->round || is_covered(c, e) || !capture_is_present(c, e))
+		if (e->is_verified || is_covered(c, e) || !capture_is_present(c, e))
 			continue;
 		count_change(c, parent->place->path);
 		r = mark_busy(c, parent);
@@ -388,7 +389,7 @@ static int verify_all(struct capture *c)
 
 static int find_moment(struct capture *c)
 {
-	for (c->round = 1; c->round <= CAPTURE_ROUNDS; c->round++) {
+	for (uint32_t rounds = 0; c->ops->may_repeat(c->ctx, rounds); rounds++) {
 		int r = settle(c);
 
 		if (r || (r = verify_all(c)) != 0 || !c->changes)

@@ -14,8 +14,6 @@
 
 #include "common/base/err.h"
 
-#define CAPTURE_ROUNDS 5u
-
 struct capture;
 
 /* A path that has been seen. Its address is stable. */
@@ -28,7 +26,7 @@ struct capture_entry {
 
 	/* Private */
 	bool is_directory : 1, is_busy : 1, is_gone : 1;
-	uint8_t verified; /* the last round that found it */
+	bool is_verified; /* the last walk has found it */
 	uint32_t check, parent, next;
 	uint32_t seen; /* the last read that found it */
 	uint64_t hash, fingerprint;
@@ -45,6 +43,8 @@ struct capture_ops {
 	int (*secure)(void *ctx);
 	/* Whether busy entries may be read once more. @reads counts those of this round. */
 	bool (*may_retry)(void *ctx, uint32_t reads);
+	/* Whether another round may begin, after @rounds have each found further busy entries. */
+	bool (*may_repeat)(void *ctx, uint32_t rounds);
 };
 
 /* @key is random, so that nobody can choose names that collide. NULL without memory. */

@@ -203,6 +203,11 @@ static bool may_retry(UNUSED void *world, uint32_t reads)
 	return reads < READS_MAX;
 }
 
+static bool may_repeat(UNUSED void *world, uint32_t rounds)
+{
+	return rounds < NODES;
+}
+
 static struct world *new_world(uint64_t seed)
 {
 	static struct world w;
@@ -223,7 +228,7 @@ static struct world *new_world(uint64_t seed)
 
 static int capture(struct world *w, bool per_file, struct state *ret, struct err *err)
 {
-	static const struct capture_ops ops = {walk, stat_path, list_path, secure, may_retry};
+	static const struct capture_ops ops = {walk, stat_path, list_path, secure, may_retry, may_repeat};
 	struct capture_entry *e;
 
 	w->capture = capture_new(&ops, w, (const uint8_t *)"0123456789abcdef");
@@ -319,7 +324,8 @@ static int secure_changed(void *world)
 
 static void a_file_that_is_never_still_is_named(void **state)
 {
-	static const struct capture_ops ops = {walk, stat_changed, list_path, secure_changed, may_retry};
+	static const struct capture_ops ops = {walk,           stat_changed, list_path,
+					       secure_changed, may_retry,    may_repeat};
 	struct world *w = world_with_log(1, UINT64_MAX);
 	struct err err = {0};
 
@@ -329,12 +335,41 @@ static void a_file_that_is_never_still_is_named(void **state)
 	(void)capture_free(w->capture);
 }
 
+/* Each walk finds a changed file in another directory. */
+static int walk_after_change(void *world)
+{
+	struct world *w = world;
+
+	w->only += FAN;
+	if (w->only < NODES)
+		change_once(w);
+	return walk(w);
+}
+
+static void a_writer_that_visits_many_directories_does_not_prevent_a_result(void **state)
+{
+	static const struct capture_ops ops = {walk_after_change, stat_path, list_path, secure,
+					       may_retry,         may_repeat};
+	struct world *w = new_world(1);
+
+	for (int n = 0; n < NODES; n++)
+		w->now.version[n] = first_child(n) < NODES ? 1 : 2;
+	w->one_in = UINT64_MAX;
+	w->clock = 2;
+	w->only = FAN * FAN + 1; /* FAN before the first file */
+	w->capture = capture_new(&ops, w, (const uint8_t *)"0123456789abcdef");
+	assert_int_equal(capture_run(w->capture, false, NULL), 0);
+	assert_true(w->only >= NODES);
+	(void)capture_free(w->capture);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(the_result_is_a_state_that_existed),
 		cmocka_unit_test(per_file_keeps_versions_that_existed_and_all_that_never_changed),
 		cmocka_unit_test(a_log_that_grows_during_every_walk_does_not_prevent_a_result),
+		cmocka_unit_test(a_writer_that_visits_many_directories_does_not_prevent_a_result),
 		cmocka_unit_test(a_file_that_is_never_still_is_named),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -62,7 +62,7 @@ MUST_CHECK int tree_content_copy_to(struct tree_content *c, struct file_tree *t,
 void tree_content_expire(struct tree_content *c);
 
 /* Whether this node is out of staging space for @t, or a writer on any node has waited for space that @t may hold since the call
- * that has set *@mark. It asks the masters. */
+ * that has set *@mark, which starts as -1. It asks the masters. */
 bool tree_lacks_space(struct file_tree *t, int64_t *mark);
 
 /* Whether @c keeps staging space that would otherwise be free. */

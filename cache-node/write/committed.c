@@ -178,7 +178,7 @@ bool volume_room_was_wanted(struct volume *v, int64_t *mark)
 	if (ns_call(v->channel, &(NsRequest){NS_REQUEST(POLL)}, POLL_WAIT_MS, &reply, NULL) == 0 &&
 	    reply->totals)
 		*mark = MAX(before, reply->totals->room_wanted_ns);
-	return *mark != before;
+	return before >= 0 && *mark != before;
 }
 
 void committed_expire(struct committed_file *f)

@@ -36,8 +36,8 @@ MUST_CHECK int committed_clone(struct committed_file *f, bool may_copy, struct c
 /* Whether it has a clone whose data the file no longer needs. */
 bool committed_holds_space(struct committed_file *f);
 
-/* Whether a writer on any node has waited for staging space that @v may hold since the call that has set *@mark. False if
- * the masters do not answer soon. */
+/* Whether a writer on any node has waited for staging space that @v may hold since the call that has set *@mark, which
+ * starts as -1. False if the masters do not answer soon. */
 bool volume_room_was_wanted(struct volume *v, int64_t *mark);
 
 /* The store no longer has the object of @f: has the namespace find out what it has. */

@@ -197,21 +197,33 @@ static int read_dataset(struct common_options *o, const char *operand, struct da
 	return r ? command_fail(EXIT_USAGE, &err, r) : -1;
 }
 
+/* Leaves out the empty parts of @given, and those that are ".". Returns false if it is too long. */
+static bool clean_path(const char *given, char ret[PATH_MAX])
+{
+	size_t at = 0;
+
+	if (strlen(given) >= PATH_MAX)
+		return false;
+	*ret = '\0';
+	for (size_t len; *(given += strspn(given, "/")); given += len) {
+		len = strcspn(given, "/");
+		if (len != 1 || *given != '.')
+			at += (size_t)snprintf(ret + at, PATH_MAX - at, "%s%.*s", at ? "/" : "", (int)len,
+					       given);
+	}
+	return true;
+}
+
 static int restore(struct common_options *o, struct dataset_ref *dataset, Larder__V1__SnapshotSpec *snapshot)
 {
-	const char *given = o->path ? o->path + strspn(o->path, "/") : "";
-	size_t len = strlen(given);
 	struct copy_operand to;
 	char path[PATH_MAX];
 	int status = o->more[2] ? read_copy_operand(o, o->more[2], &to) : -1;
 
 	if (status >= 0)
 		return status;
-	while (len && given[len - 1] == '/')
-		len--;
-	if (len >= sizeof path)
+	if (!clean_path(o->path ? o->path : "", path))
 		return refuse("a path is too long");
-	(void)snprintf(path, sizeof path, "%.*s", (int)len, given);
 	Larder__V1__CopySpec copy = copy_spec(o, path, o->more[2] ? &to : NULL);
 	return run(o, dataset, &copy, snapshot);
 }

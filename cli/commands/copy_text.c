@@ -108,9 +108,13 @@ static void print_verdict(const Larder__V1__JobProgress *p)
 
 const char *copy_resume_advice(const Larder__V1__JobSpec *spec)
 {
-	return spec->copy && spec->copy->consistent
-		       ? "a consistent copy cannot be resumed, so remove what it has copied and start again"
-		       : "run the command again to do the rest";
+	if (spec->copy && spec->copy->consistent)
+		return "a consistent copy cannot be resumed, so remove what it has copied and start again";
+	if (is_action(spec, LARDER__V1__SNAPSHOT_SPEC__ACTION__CREATE))
+		return "run the command again; it starts over, but does not upload finished files of 1 MiB or more again";
+	if (spec->copy || is_action(spec, LARDER__V1__SNAPSHOT_SPEC__ACTION__DELETE))
+		return "run the command again to do the rest";
+	return "run the command again; it starts over";
 }
 
 void copy_print_end(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgress *p)

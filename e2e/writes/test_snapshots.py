@@ -3,6 +3,7 @@ import contextlib
 import json
 import os
 import shutil
+import signal
 import subprocess
 import time
 
@@ -103,7 +104,7 @@ def test_a_restore_replaces_nothing_and_can_take_one_path(origin, instance):
     (root / "a/nothing").unlink()
     assert "/a/private/key exists and differs" in snapshot(instance, "restore", "data", "first", check=3).stderr
     assert (root / "a/private/key").read_bytes() == b"newer and longer" and (root / "a/nothing").exists()
-    snapshot(instance, "restore", "data", "first", "data:/old-key", "--path", "private/key")
+    snapshot(instance, "restore", "data", "first", "data:/old-key", "--path", "./private//key")
     assert (root / "old-key").read_bytes() == b"secret"
     assert 'has no "missing"' in snapshot(instance, "restore", "data", "first", "--path", "missing", check=1).stderr
 
@@ -343,6 +344,48 @@ def test_an_interrupted_snapshot_does_not_exist_and_can_be_repeated(origin, inst
     assert listed(instance) == {"first": True} and len(stored(origin)) == 42
     snapshot(instance, "restore", "data", "first", "data:/b")
     assert describe(root / "b") == describe(root / "a")
+
+
+def test_attempts_that_keep_failing_do_not_pile_up(origin, instance):
+    write_parts(instance.start(document(origin)).mount / "a", 3)
+    origin.fault(match="files/part-02", status=503)
+
+    def attempts():
+        return {path.parents[1].name for path in origin.root.glob("backups/first/*/files/part-00")}
+    seen = set()
+    for _ in range(3):
+        with subprocess.Popen(instance.command_of("snapshot", "create", "data:/a", "first"), stderr=subprocess.DEVNULL) as job:
+            seen |= wait_for("a new attempt", lambda seen=seen: attempts() - seen)
+            job.terminate()
+        wait_for("the job to stop", lambda: "running" not in instance.cli("jobs", check=0).stdout, 90)
+    assert len(seen) == 3 and len(attempts()) == 2
+
+
+def test_a_snapshot_of_other_files_leaves_the_attempt_of_its_name_until_it_has_succeeded(origin, instance):
+    root = instance.start(document(origin)).mount
+    write_parts(root / "a", 3)
+    write_parts(root / "b", 3)
+    origin.fault(match="files/part-02", status=503)
+    with contextlib.ExitStack() as stack:
+        for count, directory in enumerate("ab", 1):
+            job = stack.enter_context(subprocess.Popen(instance.command_of("snapshot", "create", f"data:/{directory}", "first"),
+                                                       stderr=subprocess.DEVNULL))
+            stack.callback(job.terminate)
+            wait_for("the attempts", lambda count=count: len(list(origin.root.glob("backups/first/*/files/part-00"))) == count)
+
+
+def test_a_repeated_snapshot_does_not_upload_its_finished_large_files(origin, instance):
+    root = instance.start(document(origin)).mount
+    (root / "large").write_bytes(LARGE)
+    origin.fault(match="index.jsonl", status=503)
+    with subprocess.Popen(instance.command_of("snapshot", "create", "data", "first"), stderr=subprocess.PIPE, text=True,
+                          preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL)) as job:
+        wait_for("the file", lambda: list(origin.root.glob("backups/first/*/files/large")))
+        job.send_signal(signal.SIGINT)
+        assert "it starts over" in job.stderr.read()
+    wait_for("the job to stop", lambda: "cancelled" in instance.cli("jobs").stdout)
+    origin.heal()
+    assert counts(instance, "create", "data", "first")["reused"] == 1
 
 
 def test_an_interrupted_deletion_leaves_no_snapshot_and_can_be_repeated(origin, instance):

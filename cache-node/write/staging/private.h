@@ -29,6 +29,8 @@ struct volume_staging {
 	_Atomic int64_t sorted_out_ns; /* the last restore that it has dealt with */
 	_Atomic int64_t hurried_ns;    /* when a writer without room last hurried the uploads, */
 	atomic_bool has_uploads;       /* and whether there were any */
+	_Atomic int64_t
+		announced_ns; /* when its namespace was last told that a writer of another dataset waits */
 	_Atomic uint64_t missing_blobs, short_blobs, delayed_blobs;
 	atomic_bool hands_over;      /* the next repair is for repair_begin_handover(), */
 	_Atomic uint64_t sole_bytes; /* and has left so much on no other running node */

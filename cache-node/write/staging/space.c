@@ -416,9 +416,15 @@ static bool shares_quota(const struct volume *v, const struct volume *other)
 			      strcmp(volume_spec(other)->namespace_, volume_spec(v)->namespace_) == 0);
 }
 
+/* Nothing that other datasets free can help it then. */
+static bool is_short_of_own_quota(const struct volume *v)
+{
+	return room_below(volume_spec(v)->cache.quota_bytes, 0, staged_by(v), 0) < VOLUME_IO_MAX;
+}
+
 bool volumes_can_upload_for(struct volume *v)
 {
-	if (room_below(volume_spec(v)->cache.quota_bytes, 0, staged_by(v), 0) < VOLUME_IO_MAX)
+	if (is_short_of_own_quota(v))
 		return false;
 	CLEANUP(open_volumes) struct open_volumes open = take_volumes(v->all);
 	bool lacks_quota = is_short_of_quota(v);
@@ -434,6 +440,8 @@ bool volumes_can_upload_for(struct volume *v)
 /* A FLUSH of the changes up to the first nanosecond hurries none. */
 void volumes_announce_wait(struct volume *v)
 {
+	if (is_short_of_own_quota(v))
+		return;
 	CLEANUP(open_volumes) struct open_volumes open = take_volumes(v->all);
 	bool lacks_quota = is_short_of_quota(v);
 
@@ -442,8 +450,10 @@ void volumes_announce_wait(struct volume *v)
 		NsRequest q = {NS_REQUEST(FLUSH), .closed_only = true, .time_ns = 1};
 
 		if (other == v || !ns_format_has(other->format, NS_ROOM_WANTED) ||
-		    !(lacks_quota ? shares_quota(v, other) : volume_local_bytes(other) != 0))
+		    !(lacks_quota ? shares_quota(v, other) : volume_local_bytes(other) >= VOLUME_IO_MAX) ||
+		    clock_mono_ns() - other->staging->announced_ns < NS_PER_S)
 			continue;
+		other->staging->announced_ns = clock_mono_ns();
 		volume_fit_request(other, &q);
 		if (ns_flush(other->channel, &q, ANNOUNCE_MS, &(uint64_t){0}, NULL) == -ETIMEDOUT)
 			return; /* the writer goes first */

@@ -104,8 +104,9 @@ kind: Deployment
           image: {{ $snapshots }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           {{- include "larder.unprivileged" .Values.csi | nindent 10 }}
-          # A call lasts until the snapshot is captured, or for five minutes; then it is repeated.
-          args: [--csi-address=/run/csi/csi.sock, --extra-create-metadata, --timeout=330s, --retry-interval-max=30s]
+          # A call lasts until the snapshot is captured, or for five minutes; then it is repeated. The driver runs up to 64
+          # captures, and each occupies a worker.
+          args: [--csi-address=/run/csi/csi.sock, --extra-create-metadata, --timeout=330s, --retry-interval-max=30s, --worker-threads=80]
           resources: {{ toJson .Values.csi.resources }}
           volumeMounts: [{name: socket, mountPath: /run/csi}]
         {{- end }}
