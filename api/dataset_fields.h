@@ -142,8 +142,8 @@
 	  "Glob patterns of paths to exclude; takes precedence over include.")                                                     \
 	X(TIMEOUT, "spec.sources[].timeout", DURATION, NULL, FIELD_MS, FIELD_H, NULL, ACTED,                                       \
 	  "How long a read may wait for the source. Without it: 10m in mounts, and 30s elsewhere, such as in the gateway.")        \
-	X(SOURCE_BANDWIDTH, "spec.sources[].bandwidth", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,                           \
-	  "Maximum bytes per second that each node reads from this source.")                                                       \
+	X(SOURCE_BANDWIDTH, "spec.sources[].bandwidth", QUANTITY, NULL, 1024, 8191 * FIELD_PI, NULL, ACTED,                        \
+	  "Maximum bytes per second that each node reads from this source, at least 1Ki.")                                         \
 	X(SOURCE_REQUESTS, "spec.sources[].requestsPerSecond", NUMBER, NULL, 1, 1000000, NULL, ACTED,                              \
 	  "Maximum requests per second that each node sends to this source, writes included.")                                     \
 	X(SOURCE_SNAPSHOT, "spec.sources[].snapshot", TEXT, NULL, 0, 0, "directory", ACTED,                                        \

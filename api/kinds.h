@@ -61,8 +61,9 @@
  * X(kind, path, rule, message): CEL. The parser has the same rules; e2e/k8s/test_crds.py holds them against each
  * other, and reads only the forms that stand here. Lists are bounded and no rule walks one, so what they cost is, too.
  */
-#define NOT_ABOVE(floor, limit)                            \
-	"!has(self." floor ") || !has(self." limit ") || " \
+#define NOT_ABOVE(floor, limit)                                                          \
+	"!has(self." floor ") || !has(self." limit ") || "                               \
+	"!isQuantity(string(self." floor ")) || !isQuantity(string(self." limit ")) || " \
 	"quantity(string(self." floor ")).compareTo(quantity(string(self." limit "))) <= 0"
 #define RULES(X)                                                                                                       \
 	X(Dataset, "spec.sources[]",                                                                                   \

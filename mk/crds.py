@@ -6,6 +6,7 @@ The parser of `larder up` reads the same tables, so a cluster takes what `larder
 one Python literal; this file knows how a row becomes a schema (structural, as Kubernetes wants it) and a line of the page.
 """
 import argparse
+import copy
 import json
 import os
 import re
@@ -53,7 +54,10 @@ def read_tables():
 # ---- fields as schemas ----------------------------------------------------------------------------------------
 
 QUANTITY = "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
-INT_OR_STRING = {"x-kubernetes-int-or-string": True, "anyOf": [{"type": "integer"}, {"type": "string"}], "minimum": 1}
+UNITS = ("k", "M", "G", "T", "P", "Ki", "Mi", "Gi", "Ti", "Pi")
+# The message of a pattern is its regular expression, so a wrong unit (10MB, 10K, 500m) passes it and is refused by a rule.
+WRONG_UNIT = "[^0-9kMGTPi]$|[^KMGTP]i$"
+INT_OR_STRING = {"x-kubernetes-int-or-string": True, "anyOf": [{"type": "integer"}, {"type": "string"}]}
 
 # Type: its schema, and what is right where the schema alone does not say it to people.
 SCHEMAS = {
@@ -67,13 +71,43 @@ SCHEMAS = {
     "BOOL": ({"type": "boolean"}, ""),
     "NUMBER": ({"type": "integer", "format": "int64"}, ""),
     "TIME": ({"type": "string", "format": "date-time"}, ""),
-    "QUANTITY": ({**INT_OR_STRING, "pattern": QUANTITY}, "an amount of bytes like 500Gi or 2G"),
-    "VERSION": ({**INT_OR_STRING, "maxLength": 63, "pattern": "^(Latest|[a-z0-9]+([-.][a-z0-9]+)*)$", "x-kubernetes-validations": [{
+    "QUANTITY": ({**INT_OR_STRING, "minimum": 1, "pattern": QUANTITY}, "an amount of bytes like 500Gi or 2G"),
+    "VERSION": ({**INT_OR_STRING, "minimum": 1, "maxLength": 63, "pattern": "^(Latest|[a-z0-9]+([-.][a-z0-9]+)*)$", "x-kubernetes-validations": [{
         "rule": "type(self) == int || !self.matches('^(latest|v[0-9]+|0[0-9]*|[0-9]{20,}|[0-9]*[.][0-9.]*)$')",
         "message": "must be Latest, the number of a version or a tag"}]}, "Latest, the number of a version or a tag"),
     "DURATION": ({"type": "string", "pattern": "^(0|([0-9]+(ms|s|m|h|d))+)$"}, "a duration like 30s, 10m or 1h30m"),
     "MODE": ({"type": "string", "pattern": "^0*[1-7][0-7]{0,3}$", "maxLength": 5}, 'an octal mode like "0444"'),
 }
+
+
+def binary_size(count):
+    for unit in ("", "Ki", "Mi", "Gi", "Ti"):
+        if count % 1024:
+            return f"{count}{unit}"
+        count //= 1024
+    return f"{count}Pi"
+
+
+def quantity_checks(least, most, is_in_list):
+    """The pattern and the rule of a size in a spec.
+
+    The API server estimates an int-or-string at 3 MB, so within a list quantity(), matches() and even "type(self) == int" exceed its
+    cost budget. There, the rule finds only the usual values that have a unit and are out of range, and the operator
+    reports the rest.
+    """
+    has_unit, has_digit = (" || ".join(f"self.endsWith('{end}')" for end in ends) for ends in (UNITS, "0123456789"))
+    if is_in_list:
+        too_small = [f"self in {[f'0{unit}' for unit in UNITS]}"]
+        if least >= 1024:
+            too_small += ["self == '1k'", "self.startsWith('0') && (self.endsWith('k') || self.endsWith('Ki'))"]
+        rule = (f"(type(self) in [int] || {has_digit}) && double(self) >= {least}.0 && double(self) <= {most}.0 || "
+                f"!(type(self) in [int]) && ({has_unit}) && !({' || '.join(too_small)})")
+    else:
+        compare = "quantity(string(self)).compareTo(quantity('{}'))".format
+        rule = (f"(type(self) == int || {has_digit} || {has_unit}) && isQuantity(string(self)) && "
+                f"{compare(binary_size(least))} >= 0 && {compare(binary_size(most))} <= 0")
+    message = f"must be from {binary_size(least)} to {binary_size(most)}, as a number of bytes or with a unit like k, M, G, Ki, Mi or Gi"
+    return {"pattern": f"{QUANTITY}|{WRONG_UNIT}", "x-kubernetes-validations": [{"rule": rule, "message": message}]}
 
 
 class Field:
@@ -134,6 +168,9 @@ class Field:
             schema.update(maxProperties=32, additionalProperties={"type": "string", "pattern": "^[-A-Za-z0-9_.]{0,63}$"})
         elif self.type == "NUMBER" and self.state != "TOLD":
             schema.update(minimum=self.min, maximum=self.max)
+        elif self.type == "QUANTITY" and self.state != "TOLD":
+            del schema["minimum"]
+            schema.update(quantity_checks(self.min, self.max, "[]" in self.path))
         if self.fallback is not None:
             schema["default"] = self.default()
         return schema
@@ -183,7 +220,9 @@ class Kind:
             if parent not in ("", "status"):
                 known[parent].children.append(field)
         if "spec.snapshots[].destination" in known:  # as common/dataset/snapshot_policy.c
-            known["spec.snapshots[].destination"].children = [f for f in known["spec.sources"].children if f.name in DESTINATION_FIELDS]
+            fields = {f.name: copy.deepcopy(f) for f in known["spec.sources"].children if f.name in DESTINATION_FIELDS}
+            next(f for f in fields["s3"].children if f.name == "bandwidth").min = known["spec.write.bandwidth"].min
+            known["spec.snapshots[].destination"].children = list(fields.values())
         self.known = known
 
     def schema(self):
@@ -303,7 +342,7 @@ def page_lines(kind):
 PAGE = f"""# Field reference
 
 The objects of `{GROUP}/{VERSION}`, generated from `api/` by `make crds`. `larder up` accepts the same Datasets and
-CacheQuotas. Ranges of sizes and durations are checked by Larder, not by the API server.
+CacheQuotas. The API server checks the ranges of sizes, except for unusual values within lists. Larder checks those, and durations.
 
 `kubectl get larder` lists all objects, and `kubectl explain dataset.spec` shows these descriptions. See also the
 [condition reasons](reasons.md)."""

@@ -116,6 +116,8 @@ static int complete_store(const struct dataset *d, struct dataset *store, struct
 				err, -EINVAL,
 				FIRST_SOURCE
 				" overlaps the Dataset's own source; choose a prefix beside it, or another bucket");
+	if (s->s3.bandwidth && field_number_check(F_WRITE_BANDWIDTH, (int64_t)s->s3.bandwidth, err) != 0)
+		return err_wrap(err, -EINVAL, FIRST_SOURCE ".s3.bandwidth");
 	store->write.enabled = true;
 	store->write.bandwidth = s->s3.bandwidth;
 	int r = dataset_assign(store, 0, F_NAME, d->name, err);

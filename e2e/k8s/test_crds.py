@@ -60,16 +60,22 @@ class Quantity:
         return (self.value > other.value) - (self.value < other.value)
 
 
+def is_quantity(text):
+    return re.fullmatch("[0-9]+([.][0-9]+)?(e[0-9]+|[numkMGTP]|[KMGTP]i)?", text)
+
+
 def holds(rule, value):
     """A rule about an object that is new: what compares it with the old one holds."""
     if "oldSelf" in rule:
         return True
     text = re.sub(r"has\(self((?:\.\w+|\[0\])*)\.(\w+)\)", r"('\2' in self\1)", rule)
     text = re.sub(r"self\.matches\(", "matches(self, ", text)
-    for cel, python in (("&&", " and "), ("||", " or "), (".filter(x, x == true).size()", ".count(True)"), (".endsWith(", ".endswith(")):
+    for cel, python in (("&&", " and "), ("||", " or "), (".filter(x, x == true).size()", ".count(True)"), (".endsWith(", ".endswith("),
+                        (".startsWith(", ".startswith(")):
         text = text.replace(cel, python)
     this = Self(value) if isinstance(value, dict) else value
-    names = {"__builtins__": {}, "self": this, "quantity": Quantity, "string": str, "size": len, "int": int,
+    names = {"__builtins__": {}, "self": this, "quantity": Quantity, "isQuantity": is_quantity, "size": len, "int": int, "double": float,
+             "string": lambda found: str(int(found) if isinstance(found, float) else found),
              "type": lambda found: int if isinstance(found, float) else type(found),  # kubectl sends 1e3 as 1000
              "matches": lambda found, pattern: re.search(pattern, found)}
     return eval(re.sub("!(?!=)", " not ", text).strip(), names)  # pylint: disable=eval-used  # our own rules
@@ -142,15 +148,15 @@ def refused(documents):
 
 # ---- tests ----------------------------------------------------------------------------------------------------
 
-VALUES = """"" a b-1 "A&b" "1" 1 0 -1 010 7 65 100000000000 1.5 "1.5" "1.5k" 1e3 "1e3" true "true" 1k 500Gi 9000Pi 0k 10m 1h30m 10y 100000h 0s
+VALUES = """"" a b-1 "A&b" "1" 1 0 -1 010 7 65 100000000000 1.5 "1.5" "1.5k" 1e3 "1e3" true "true" 1k 1Ki 10MB 10K 5000000u 500Gi 9000Pi 0k 10m 1h30m 10y 100000h 0s
  "0444" "0888" 0444 "10000" "00444" "000444" Latest "Latest1" "12" "012" Auto Local Replicate Zone LargeFiles NVMe Nginx List Single Follow Path / /a/b /a/ /../a
  /a//b a/b a//b a/ "[a" https://h https://h/ https://h/a https://u@h/ https://h:1 ftp://h/ http://h/#a a.b a..b {} {a:&b} {name:&a} {name:&a.b} {name:&A}
  {name:&1} {bucket:&data} {bucket:&a} {path:&/a} {path:&a} {url:&"https://h/"} {url:&1} [] [a] [a,&a] [1] [""] [NVMe,&DRAM] [NVMe,&NVMe]
  [a/**,&b] [/a] [{}] [A]""".replace("\n", "").split(" ")
 
-# What the parser alone can say: limits of what is written with a unit, what is wrong inside the brackets of a pattern, and that a
+# What the parser alone can say: limits of durations and of huge sizes in lists, what is wrong inside the brackets of a pattern, and that a
 # number is written as kubectl would read another one from it, or none here.
-UNSAID = {"9000Pi", "0k", "100000h", "0s", "1h30m", '"[a"', "010", "0444", "1e3"}
+UNSAID = {"9000Pi", "100000h", "0s", "1h30m", '"[a"', "010", "0444", "1e3"}
 
 
 def fields_of(schema, path=""):
@@ -228,6 +234,13 @@ MISTAKES = [
     (SOURCE + "{huggingFace: {repo: a/b, repos: [a/b]}}", "exactly one of repo and repos"),
     (SOURCE + "{huggingFace: {repos: [a/b], revision: v1}}", "repos cannot be combined"),
     (SOURCE + "{huggingFace: {repos: [a/b]}}\n  - {file: {path: /b}, mountPath: /b}", "the only source"),
+    (SOURCE + "{file: {path: /a}, bandwidth: 1}", "must be from 1Ki to 8191Pi"),
+    (SOURCE + "{s3: {bucket: data}}\n  write: {bandwidth: 512}", "must be from 1Ki to 8191Pi"),
+    (SOURCE + "{s3: {bucket: data, bandwidth: 10MB}}", "must be from 1 to 8191Pi, as a number of bytes"),
+    (SOURCE + "{file: {path: /a}}\n  cache: {span: 1Mi}", "must be from 16Mi to 64Gi"),
+    (SOURCE + "{file: {path: /a}}\n  write: {}\n  snapshots: [{name: a, method: Copy, maxBytes: 1Gi, destination: {s3: {bucket: data, bandwidth: 1}}}]",
+     "must be from 1Ki"),
+    (QUOTA + "{namespaces: [a], limit: 500m}", "must be from 1 to 8191Pi"),
     (SOURCE + "{hf: {}}", "unknown field hf"),
     (QUOTA + "{namespaces: [a]}", "a floor or a limit"),
     (QUOTA + "{namespaces: [a], floor: 1001, limit: 1k}", "the floor must not exceed"),

@@ -625,9 +625,12 @@ def test_the_api_server_has_the_words_of_each_rule_and_field_and_selects_by_data
 
     wrong = [yaml.safe_load(text) for text, _ in MISTAKES] + [larder(kind, "a", dataset="other", **spec) for kind, spec in specs.items()]
     wrong += [larder(kind, "both", dataset="a", paths=["a"], list=["a"]) for kind in ("DataLoad", "DataEvict")]
+    wrong += [larder("DataLoad", "fast", dataset="a", bandwidth="10MB")]
     sources = [{"file": {"path": path}, "mountPath": path} for path in ("/a", "/b")]
     paths["Dataset"] = [plane.make(home, "Dataset", "live", sources=sources)]
     wrong += [larder("Dataset", name, sources=sources, write={"mode": mode}) for name, mode in (("live", "WriteBack"), ("new", "Scratch"))]
+    wrong += [larder("Dataset", "live", sources=sources, cache={"span": "32Mi"}, version="v1"),
+              larder("Dataset", "scratch", write={"mode": "Scratch", "bandwidth": "1Mi"})]
     said = kube.kubectl("-n", home, "apply", "--dry-run=server", "-f", "-", text="\n".join(map(json.dumps, wrong)), check=False)
     assert "(server dry run)" not in said
     for kind in CRDS:
@@ -639,6 +642,23 @@ def test_the_api_server_has_the_words_of_each_rule_and_field_and_selects_by_data
         assert fields[deepest]["description"] in " ".join(explained.split()), explained
     for path in itertools.chain(*paths.values()):
         kube.ask("DELETE", path)
+
+
+def test_a_size_that_cannot_be_honored_is_refused_in_one_sentence(plane):
+    def apply(source=None, s3=None, **spec):
+        document = larder("Dataset", "a", sources=[{"s3": {"bucket": "data", **(s3 or {})}, **(source or {})}], **spec)
+        return plane.kube.kubectl("-n", home, "apply", "--dry-run=server", "-f", "-", text=json.dumps(document), check=None)
+
+    home = plane.namespace()
+    refusals = [apply(write={"bandwidth": 512}), apply(cache={"floor": "1Gi", "quota": "10GB"})]
+    refusals += [apply(source={"bandwidth": value}) for value in (0, 1, "512", "1k", "0.5Ki", "0Mi", "10MB", "10K", "10gi", "500m")]
+    refusals += [apply(write={"bandwidth": value}) for value in ("1.01k", "10MB", "5000000m", "9000Pi")]
+    for said in refusals:
+        assert re.fullmatch(r'The Dataset "a" is invalid: spec\S+: Invalid value: [^:]*: must be from \w+ to 8191Pi, [^:]*\n', said), said
+    for value in 1024, "1Ki", "1.5Gi", "8191Pi":
+        assert "(server dry run)" in apply(source={"bandwidth": value}, write={"bandwidth": value})
+    for value in 1, "007", "0.001k", "1.5e3":  # as in earlier releases
+        assert "(server dry run)" in apply(s3={"bandwidth": value}, preload={"bandwidth": value})
 
 
 def test_a_certificate_is_for_the_pods_of_two_accounts_and_for_no_forged_token(plane):

@@ -74,24 +74,30 @@ spec:
                   anyOf:
                     - type: integer
                     - type: string
-                  minimum: 1
-                  pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                  pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$|[^0-9kMGTPi]$|[^KMGTP]i$"
+                  x-kubernetes-validations:
+                    - rule: "(type(self) == int || self.endsWith('0') || self.endsWith('1') || self.endsWith('2') || self.endsWith('3') || self.endsWith('4') || self.endsWith('5') || self.endsWith('6') || self.endsWith('7') || self.endsWith('8') || self.endsWith('9') || self.endsWith('k') || self.endsWith('M') || self.endsWith('G') || self.endsWith('T') || self.endsWith('P') || self.endsWith('Ki') || self.endsWith('Mi') || self.endsWith('Gi') || self.endsWith('Ti') || self.endsWith('Pi')) && isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('1')) >= 0 && quantity(string(self)).compareTo(quantity('8191Pi')) <= 0"
+                      message: must be from 1 to 8191Pi, as a number of bytes or with a unit like k, M, G, Ki, Mi or Gi
                 limit:
                   description: Maximum bytes to cache for these namespaces together. Their written data that is in no store has the same limit. It is an amount of bytes like 500Gi or 2G.
                   x-kubernetes-int-or-string: true
                   anyOf:
                     - type: integer
                     - type: string
-                  minimum: 1
-                  pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                  pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$|[^0-9kMGTPi]$|[^KMGTP]i$"
+                  x-kubernetes-validations:
+                    - rule: "(type(self) == int || self.endsWith('0') || self.endsWith('1') || self.endsWith('2') || self.endsWith('3') || self.endsWith('4') || self.endsWith('5') || self.endsWith('6') || self.endsWith('7') || self.endsWith('8') || self.endsWith('9') || self.endsWith('k') || self.endsWith('M') || self.endsWith('G') || self.endsWith('T') || self.endsWith('P') || self.endsWith('Ki') || self.endsWith('Mi') || self.endsWith('Gi') || self.endsWith('Ti') || self.endsWith('Pi')) && isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('1')) >= 0 && quantity(string(self)).compareTo(quantity('8191Pi')) <= 0"
+                      message: must be from 1 to 8191Pi, as a number of bytes or with a unit like k, M, G, Ki, Mi or Gi
                 metadataLimit:
                   description: Maximum bytes of metadata that the writable Datasets of these namespaces keep on the masters together. It is an amount of bytes like 500Gi or 2G.
                   x-kubernetes-int-or-string: true
                   anyOf:
                     - type: integer
                     - type: string
-                  minimum: 1
-                  pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                  pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$|[^0-9kMGTPi]$|[^KMGTP]i$"
+                  x-kubernetes-validations:
+                    - rule: "(type(self) == int || self.endsWith('0') || self.endsWith('1') || self.endsWith('2') || self.endsWith('3') || self.endsWith('4') || self.endsWith('5') || self.endsWith('6') || self.endsWith('7') || self.endsWith('8') || self.endsWith('9') || self.endsWith('k') || self.endsWith('M') || self.endsWith('G') || self.endsWith('T') || self.endsWith('P') || self.endsWith('Ki') || self.endsWith('Mi') || self.endsWith('Gi') || self.endsWith('Ti') || self.endsWith('Pi')) && isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('1')) >= 0 && quantity(string(self)).compareTo(quantity('8191Pi')) <= 0"
+                      message: must be from 1 to 8191Pi, as a number of bytes or with a unit like k, M, G, Ki, Mi or Gi
                 weightLimit:
                   description: Maximum cache.weight of each Dataset in these namespaces. A higher one counts as this.
                   type: integer
@@ -107,7 +113,7 @@ spec:
               x-kubernetes-validations:
                 - rule: "has(self.floor) || has(self.limit) || has(self.metadataLimit) || has(self.datasetLimit)"
                   message: a CacheQuota needs a floor or a limit
-                - rule: "!has(self.floor) || !has(self.limit) || quantity(string(self.floor)).compareTo(quantity(string(self.limit))) <= 0"
+                - rule: "!has(self.floor) || !has(self.limit) || !isQuantity(string(self.floor)) || !isQuantity(string(self.limit)) || quantity(string(self.floor)).compareTo(quantity(string(self.limit))) <= 0"
                   message: the floor must not exceed the limit
             status:
               description: Status, as reported by Larder.

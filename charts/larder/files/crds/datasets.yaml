@@ -118,8 +118,10 @@ spec:
                             anyOf:
                               - type: integer
                               - type: string
-                            minimum: 1
-                            pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                            pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$|[^0-9kMGTPi]$|[^KMGTP]i$"
+                            x-kubernetes-validations:
+                              - rule: "(type(self) in [int] || self.endsWith('0') || self.endsWith('1') || self.endsWith('2') || self.endsWith('3') || self.endsWith('4') || self.endsWith('5') || self.endsWith('6') || self.endsWith('7') || self.endsWith('8') || self.endsWith('9')) && double(self) >= 1.0 && double(self) <= 9222246136947933184.0 || !(type(self) in [int]) && (self.endsWith('k') || self.endsWith('M') || self.endsWith('G') || self.endsWith('T') || self.endsWith('P') || self.endsWith('Ki') || self.endsWith('Mi') || self.endsWith('Gi') || self.endsWith('Ti') || self.endsWith('Pi')) && !(self in ['0k', '0M', '0G', '0T', '0P', '0Ki', '0Mi', '0Gi', '0Ti', '0Pi'])"
+                                message: must be from 1 to 8191Pi, as a number of bytes or with a unit like k, M, G, Ki, Mi or Gi
                           profile:
                             description: "Profile in the node's ~/.aws files to take credentials from. It is the name of a profile: letters, digits, spaces and -_./@+=,:."
                             type: string
@@ -408,13 +410,15 @@ spec:
                         type: string
                         pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
                       bandwidth:
-                        description: Maximum bytes per second that each node reads from this source. It is an amount of bytes like 500Gi or 2G.
+                        description: Maximum bytes per second that each node reads from this source, at least 1Ki. It is an amount of bytes like 500Gi or 2G.
                         x-kubernetes-int-or-string: true
                         anyOf:
                           - type: integer
                           - type: string
-                        minimum: 1
-                        pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                        pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$|[^0-9kMGTPi]$|[^KMGTP]i$"
+                        x-kubernetes-validations:
+                          - rule: "(type(self) in [int] || self.endsWith('0') || self.endsWith('1') || self.endsWith('2') || self.endsWith('3') || self.endsWith('4') || self.endsWith('5') || self.endsWith('6') || self.endsWith('7') || self.endsWith('8') || self.endsWith('9')) && double(self) >= 1024.0 && double(self) <= 9222246136947933184.0 || !(type(self) in [int]) && (self.endsWith('k') || self.endsWith('M') || self.endsWith('G') || self.endsWith('T') || self.endsWith('P') || self.endsWith('Ki') || self.endsWith('Mi') || self.endsWith('Gi') || self.endsWith('Ti') || self.endsWith('Pi')) && !(self in ['0k', '0M', '0G', '0T', '0P', '0Ki', '0Mi', '0Gi', '0Ti', '0Pi'] || self == '1k' || self.startsWith('0') && (self.endsWith('k') || self.endsWith('Ki')))"
+                            message: must be from 1Ki to 8191Pi, as a number of bytes or with a unit like k, M, G, Ki, Mi or Gi
                       requestsPerSecond:
                         description: Maximum requests per second that each node sends to this source, writes included.
                         type: integer
@@ -610,16 +614,20 @@ spec:
                       anyOf:
                         - type: integer
                         - type: string
-                      minimum: 1
-                      pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                      pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$|[^0-9kMGTPi]$|[^KMGTP]i$"
+                      x-kubernetes-validations:
+                        - rule: "(type(self) == int || self.endsWith('0') || self.endsWith('1') || self.endsWith('2') || self.endsWith('3') || self.endsWith('4') || self.endsWith('5') || self.endsWith('6') || self.endsWith('7') || self.endsWith('8') || self.endsWith('9') || self.endsWith('k') || self.endsWith('M') || self.endsWith('G') || self.endsWith('T') || self.endsWith('P') || self.endsWith('Ki') || self.endsWith('Mi') || self.endsWith('Gi') || self.endsWith('Ti') || self.endsWith('Pi')) && isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('1')) >= 0 && quantity(string(self)).compareTo(quantity('8191Pi')) <= 0"
+                          message: must be from 1 to 8191Pi, as a number of bytes or with a unit like k, M, G, Ki, Mi or Gi
                     floor:
                       description: Cached bytes that are protected from eviction by other datasets. It is an amount of bytes like 500Gi or 2G.
                       x-kubernetes-int-or-string: true
                       anyOf:
                         - type: integer
                         - type: string
-                      minimum: 1
-                      pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                      pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$|[^0-9kMGTPi]$|[^KMGTP]i$"
+                      x-kubernetes-validations:
+                        - rule: "(type(self) == int || self.endsWith('0') || self.endsWith('1') || self.endsWith('2') || self.endsWith('3') || self.endsWith('4') || self.endsWith('5') || self.endsWith('6') || self.endsWith('7') || self.endsWith('8') || self.endsWith('9') || self.endsWith('k') || self.endsWith('M') || self.endsWith('G') || self.endsWith('T') || self.endsWith('P') || self.endsWith('Ki') || self.endsWith('Mi') || self.endsWith('Gi') || self.endsWith('Ti') || self.endsWith('Pi')) && isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('1')) >= 0 && quantity(string(self)).compareTo(quantity('8191Pi')) <= 0"
+                          message: must be from 1 to 8191Pi, as a number of bytes or with a unit like k, M, G, Ki, Mi or Gi
                     weight:
                       description: Relative share of a node's downloads, uploads, peer reads and read-ahead memory when datasets compete.
                       type: integer
@@ -657,8 +665,10 @@ spec:
                       anyOf:
                         - type: integer
                         - type: string
-                      minimum: 1
-                      pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                      pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$|[^0-9kMGTPi]$|[^KMGTP]i$"
+                      x-kubernetes-validations:
+                        - rule: "(type(self) == int || self.endsWith('0') || self.endsWith('1') || self.endsWith('2') || self.endsWith('3') || self.endsWith('4') || self.endsWith('5') || self.endsWith('6') || self.endsWith('7') || self.endsWith('8') || self.endsWith('9') || self.endsWith('k') || self.endsWith('M') || self.endsWith('G') || self.endsWith('T') || self.endsWith('P') || self.endsWith('Ki') || self.endsWith('Mi') || self.endsWith('Gi') || self.endsWith('Ti') || self.endsWith('Pi')) && isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('16Mi')) >= 0 && quantity(string(self)).compareTo(quantity('64Gi')) <= 0"
+                          message: must be from 16Mi to 64Gi, as a number of bytes or with a unit like k, M, G, Ki, Mi or Gi
                     nodeSelector:
                       description: "Labels of the nodes that cache the dataset for the cluster (default: all nodes that have a tier)."
                       type: object
@@ -684,7 +694,7 @@ spec:
                       type: string
                       pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
                   x-kubernetes-validations:
-                    - rule: "!has(self.floor) || !has(self.quota) || quantity(string(self.floor)).compareTo(quantity(string(self.quota))) <= 0"
+                    - rule: "!has(self.floor) || !has(self.quota) || !isQuantity(string(self.floor)) || !isQuantity(string(self.quota)) || quantity(string(self.floor)).compareTo(quantity(string(self.quota))) <= 0"
                       message: the floor must not exceed the quota
                 preload:
                   description: Load each new version into the cache automatically.
@@ -705,8 +715,10 @@ spec:
                       anyOf:
                         - type: integer
                         - type: string
-                      minimum: 1
-                      pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                      pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$|[^0-9kMGTPi]$|[^KMGTP]i$"
+                      x-kubernetes-validations:
+                        - rule: "(type(self) == int || self.endsWith('0') || self.endsWith('1') || self.endsWith('2') || self.endsWith('3') || self.endsWith('4') || self.endsWith('5') || self.endsWith('6') || self.endsWith('7') || self.endsWith('8') || self.endsWith('9') || self.endsWith('k') || self.endsWith('M') || self.endsWith('G') || self.endsWith('T') || self.endsWith('P') || self.endsWith('Ki') || self.endsWith('Mi') || self.endsWith('Gi') || self.endsWith('Ti') || self.endsWith('Pi')) && isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('1')) >= 0 && quantity(string(self)).compareTo(quantity('8191Pi')) <= 0"
+                          message: must be from 1 to 8191Pi, as a number of bytes or with a unit like k, M, G, Ki, Mi or Gi
                 write:
                   description: Makes the dataset writable. It cannot be added or removed later.
                   type: object
@@ -741,16 +753,20 @@ spec:
                       anyOf:
                         - type: integer
                         - type: string
-                      minimum: 1
-                      pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                      pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$|[^0-9kMGTPi]$|[^KMGTP]i$"
+                      x-kubernetes-validations:
+                        - rule: "(type(self) == int || self.endsWith('0') || self.endsWith('1') || self.endsWith('2') || self.endsWith('3') || self.endsWith('4') || self.endsWith('5') || self.endsWith('6') || self.endsWith('7') || self.endsWith('8') || self.endsWith('9') || self.endsWith('k') || self.endsWith('M') || self.endsWith('G') || self.endsWith('T') || self.endsWith('P') || self.endsWith('Ki') || self.endsWith('Mi') || self.endsWith('Gi') || self.endsWith('Ti') || self.endsWith('Pi')) && isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('1Ki')) >= 0 && quantity(string(self)).compareTo(quantity('8191Pi')) <= 0"
+                          message: must be from 1Ki to 8191Pi, as a number of bytes or with a unit like k, M, G, Ki, Mi or Gi
                     metadataLimit:
                       description: Maximum bytes of metadata on the masters; a file takes about 600. It can only lower the built-in limit. It is an amount of bytes like 500Gi or 2G.
                       x-kubernetes-int-or-string: true
                       anyOf:
                         - type: integer
                         - type: string
-                      minimum: 1
-                      pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                      pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$|[^0-9kMGTPi]$|[^KMGTP]i$"
+                      x-kubernetes-validations:
+                        - rule: "(type(self) == int || self.endsWith('0') || self.endsWith('1') || self.endsWith('2') || self.endsWith('3') || self.endsWith('4') || self.endsWith('5') || self.endsWith('6') || self.endsWith('7') || self.endsWith('8') || self.endsWith('9') || self.endsWith('k') || self.endsWith('M') || self.endsWith('G') || self.endsWith('T') || self.endsWith('P') || self.endsWith('Ki') || self.endsWith('Mi') || self.endsWith('Gi') || self.endsWith('Ti') || self.endsWith('Pi')) && isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('1')) >= 0 && quantity(string(self)).compareTo(quantity('8191Pi')) <= 0"
+                          message: must be from 1 to 8191Pi, as a number of bytes or with a unit like k, M, G, Ki, Mi or Gi
                     commitFiles:
                       description: "Glob patterns of files that are uploaded after all earlier files (default: common checkpoint and table formats). Each is a pattern of paths like logs/*.txt or **/*.{jpg,png}."
                       type: array
@@ -881,8 +897,10 @@ spec:
                                 anyOf:
                                   - type: integer
                                   - type: string
-                                minimum: 1
-                                pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                                pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$|[^0-9kMGTPi]$|[^KMGTP]i$"
+                                x-kubernetes-validations:
+                                  - rule: "(type(self) in [int] || self.endsWith('0') || self.endsWith('1') || self.endsWith('2') || self.endsWith('3') || self.endsWith('4') || self.endsWith('5') || self.endsWith('6') || self.endsWith('7') || self.endsWith('8') || self.endsWith('9')) && double(self) >= 1024.0 && double(self) <= 9222246136947933184.0 || !(type(self) in [int]) && (self.endsWith('k') || self.endsWith('M') || self.endsWith('G') || self.endsWith('T') || self.endsWith('P') || self.endsWith('Ki') || self.endsWith('Mi') || self.endsWith('Gi') || self.endsWith('Ti') || self.endsWith('Pi')) && !(self in ['0k', '0M', '0G', '0T', '0P', '0Ki', '0Mi', '0Gi', '0Ti', '0Pi'] || self == '1k' || self.startsWith('0') && (self.endsWith('k') || self.endsWith('Ki')))"
+                                    message: must be from 1Ki to 8191Pi, as a number of bytes or with a unit like k, M, G, Ki, Mi or Gi
                               profile:
                                 description: "Profile in the node's ~/.aws files to take credentials from. It is the name of a profile: letters, digits, spaces and -_./@+=,:."
                                 type: string
@@ -1058,13 +1076,15 @@ spec:
                             type: string
                             pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
                           bandwidth:
-                            description: Maximum bytes per second that each node reads from this source. It is an amount of bytes like 500Gi or 2G.
+                            description: Maximum bytes per second that each node reads from this source, at least 1Ki. It is an amount of bytes like 500Gi or 2G.
                             x-kubernetes-int-or-string: true
                             anyOf:
                               - type: integer
                               - type: string
-                            minimum: 1
-                            pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                            pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$|[^0-9kMGTPi]$|[^KMGTP]i$"
+                            x-kubernetes-validations:
+                              - rule: "(type(self) in [int] || self.endsWith('0') || self.endsWith('1') || self.endsWith('2') || self.endsWith('3') || self.endsWith('4') || self.endsWith('5') || self.endsWith('6') || self.endsWith('7') || self.endsWith('8') || self.endsWith('9')) && double(self) >= 1024.0 && double(self) <= 9222246136947933184.0 || !(type(self) in [int]) && (self.endsWith('k') || self.endsWith('M') || self.endsWith('G') || self.endsWith('T') || self.endsWith('P') || self.endsWith('Ki') || self.endsWith('Mi') || self.endsWith('Gi') || self.endsWith('Ti') || self.endsWith('Pi')) && !(self in ['0k', '0M', '0G', '0T', '0P', '0Ki', '0Mi', '0Gi', '0Ti', '0Pi'] || self == '1k' || self.startsWith('0') && (self.endsWith('k') || self.endsWith('Ki')))"
+                                message: must be from 1Ki to 8191Pi, as a number of bytes or with a unit like k, M, G, Ki, Mi or Gi
                           requestsPerSecond:
                             description: Maximum requests per second that each node sends to this source, writes included.
                             type: integer
@@ -1077,8 +1097,10 @@ spec:
                         anyOf:
                           - type: integer
                           - type: string
-                        minimum: 1
-                        pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                        pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$|[^0-9kMGTPi]$|[^KMGTP]i$"
+                        x-kubernetes-validations:
+                          - rule: "(type(self) in [int] || self.endsWith('0') || self.endsWith('1') || self.endsWith('2') || self.endsWith('3') || self.endsWith('4') || self.endsWith('5') || self.endsWith('6') || self.endsWith('7') || self.endsWith('8') || self.endsWith('9')) && double(self) >= 1.0 && double(self) <= 9222246136947933184.0 || !(type(self) in [int]) && (self.endsWith('k') || self.endsWith('M') || self.endsWith('G') || self.endsWith('T') || self.endsWith('P') || self.endsWith('Ki') || self.endsWith('Mi') || self.endsWith('Gi') || self.endsWith('Ti') || self.endsWith('Pi')) && !(self in ['0k', '0M', '0G', '0T', '0P', '0Ki', '0Mi', '0Gi', '0Ti', '0Pi'])"
+                            message: must be from 1 to 8191Pi, as a number of bytes or with a unit like k, M, G, Ki, Mi or Gi
                       consistency:
                         description: "PointInTime (default): all files are from one moment. PerFile: each is whole, but from its own moment."
                         type: string
