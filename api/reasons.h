@@ -36,7 +36,8 @@
 	  "Some files were skipped, cannot be read, or have no ETag or date by which to detect a change.",                       \
 	  "The message says which.")                                                                                             \
 	X(ReadFailed, 1, "Reads of some files fail. The message has the node, the first key and the cause.",                     \
-	  "Fix the cause in the store. If the object was changed or deleted, run `kubectl larder sync`.")                        \
+	  "Fix the cause in the store. If the object has changed, reopen the file; a pod or Dataset that is pinned to a "        \
+	  "tag or version needs a newer one.")                                                                                   \
 	X(SourceMounting, 0, "A node has not mounted the claim of a `pvc` source yet.",                                          \
 	  "If this persists, describe the larder-source pods in the Dataset's namespace.")                                       \
 	X(SourceClaimUnavailable, 1,                                                                                             \

@@ -6,7 +6,9 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/master/differing.h"
+#include "common/workload.h"
 
 #define UPLOADS_BEHIND_NS (1800 * NS_PER_S) /* as in the chart's alert */
 #define PROBLEMS_MAX      100
@@ -77,8 +79,8 @@ static const char *remedy_for(int code)
 	case -EPERM:
 		return "Check the credentials of the source, and the store's access policy.";
 	case -ESTALE:
-		return "The object changed in the store. Sync the dataset and reopen the file; "
-		       "if a version is pinned, pin a newer one.";
+		return "The object changed in the store; reopen the file. A reader that is pinned to a tag or version "
+		       "needs a newer one. Only a versioned bucket keeps old versions readable.";
 	case -ENOENT:
 		return "Check the bucket, prefix or path in the Dataset, and then sync it.";
 	case -ETIMEDOUT:
@@ -324,6 +326,23 @@ static void add_gateway_use(struct overview *o, const Larder__V1__GatewayUse *us
 	add_to(o, sum, "waited_us", use->waited_ns / 1000);
 }
 
+/* The kubelet and the container runtime look up paths in a mount while they start a pod. They are no workloads, unless they also
+ * move data. A name is that of a program or of a service, like "runc:[2:INIT]", "containerd-shim" or "kubelet.service". */
+static bool only_starts_pods(const Larder__V1__WorkloadUse *use)
+{
+	static const char *const programs[] = {"containerd", "crio", "crun", "k3s",
+					       "kubelet",    "rke2", "runc"};
+	bool is_listed = false;
+
+	for (size_t i = 0; i < LENGTH(programs); i++) {
+		const char *rest = text_after(use->name, programs[i]);
+		is_listed |= rest && (!*rest || strchr(".-:", *rest));
+	}
+	return is_listed && !*use->namespace_ && use->n_counters >= WORKLOAD_COUNTERS &&
+	       !use->counters[WORKLOAD_STORE_BYTES] && !use->counters[WORKLOAD_PEER_BYTES] &&
+	       !use->counters[WORKLOAD_WRITTEN_BYTES];
+}
+
 /* Beyond WORKLOADS_MAX rows, the rest of the cluster's are added up. */
 static void add_workload(struct overview *o, const Larder__V1__WorkloadUse *use)
 {
@@ -375,6 +394,24 @@ static void add_datasets(struct overview *o, cJSON *node, const Larder__V1__Peer
 
 /* ---- jobs, nodes and masters ---- */
 
+/* Whether the outcome of a dataset's job goes to whoever asked for it: a waiting client, or the status of a Kubernetes object. */
+static bool has_requester(const Larder__V1__JobSpec *spec)
+{
+	bool is_scheduled = spec->snapshot && spec->snapshot->is_scheduled;
+
+	return spec->dataset[0] && (spec->owner[0] || !(spec->detached || spec->cluster || is_scheduled));
+}
+
+/* A list of snapshots, or a request that failed before it found any file, as for a mistyped name. */
+static bool did_no_work(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgress *p)
+{
+	if (spec->snapshot && !spec->copy &&
+	    spec->snapshot->action == LARDER__V1__SNAPSHOT_SPEC__ACTION__LIST)
+		return true;
+	return has_requester(spec) && p->state == LARDER__V1__JOB_PROGRESS__STATE__FAILED &&
+	       !p->objects_total && !p->objects_done;
+}
+
 static void add_job(struct overview *o, const char *node, const Larder__V1__Job *job)
 {
 	const Larder__V1__JobProgress *p = job->progress;
@@ -383,6 +420,8 @@ static void add_job(struct overview *o, const char *node, const Larder__V1__Job 
 
 	if (!job->spec || !p || shown >= (job->ended_ns ? JOBS_MAX / 2 : JOBS_MAX) ||
 	    (job->ended_ns && to_ms(job->ended_ns) + RECENT_MS < json_number(o->json, "time_ms")))
+		return;
+	if (job->ended_ns && did_no_work(job->spec, p))
 		return;
 	if (job->spec->dataset[0])
 		(void)snprintf(dataset, sizeof dataset, "%s/%s", job->spec->namespace_, job->spec->dataset);
@@ -398,7 +437,8 @@ static void add_job(struct overview *o, const char *node, const Larder__V1__Job 
 			p->objects_done, p->objects_failed));
 	(void)snprintf(failure, sizeof failure, "job %s: %s", job->spec->id,
 		       p->message[0] ? p->message : "some files failed");
-	if (p->state == LARDER__V1__JOB_PROGRESS__STATE__FAILED || p->objects_failed)
+	if (!has_requester(job->spec) &&
+	    (p->state == LARDER__V1__JOB_PROGRESS__STATE__FAILED || p->objects_failed))
 		add_problem(o, (struct origin){dataset, node}, job->ended_ns, failure,
 			    "Run larder jobs ID on that node to see the files and their errors.");
 }
@@ -476,7 +516,8 @@ void overview_add_report(void *overview, const char *name, const Larder__V1__Pee
 	for (size_t i = 0; i < report->n_gateway; i++)
 		add_gateway_use(o, report->gateway[i]);
 	for (size_t i = 0; i < report->n_workloads; i++)
-		add_workload(o, report->workloads[i]);
+		if (!only_starts_pods(report->workloads[i]))
+			add_workload(o, report->workloads[i]);
 	for (size_t i = 0; report->jobs && i < report->jobs->n_jobs; i++)
 		add_job(o, name, report->jobs->jobs[i]);
 }

@@ -70,6 +70,8 @@ def test_a_pinned_version_is_not_resynced(origin, instance):
     origin.put("a", b"newer")
     assert read(instance.mount / "a") == errno.ESTALE
     assert "spec.version is pinned" in instance.cli("status").stdout
+    [remedy] = [one["remedy"] for one in instance.json("top", "--raw")["problems"] if one["message"].startswith("cannot read a:")]
+    assert "pinned to a tag or version needs a newer one" in remedy and "sync" not in remedy.lower()
     assert instance.json("sync", "data")["changed"]
 
 
