@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/text.h"
+
 #define MESSAGE_MAX 1000 /* the note of an event has no more */
 
 static const struct {
@@ -138,4 +140,22 @@ bool status_has_version(const cJSON *status)
 
 	return json_is(ready, "status", "True") || json_is(ready, "reason", "ClaimTaken") ||
 	       json_is(ready, "reason", "ClaimTerminating") || json_is(ready, "reason", "ClaimRejected");
+}
+
+/* The forms are those of s3_error_words() and of common/source/rest. A message may be cut off within an id. */
+struct hash256 event_note_hash(const char *message)
+{
+	struct hash256 hash = {0};
+
+	for (const char *start = message, *at = message;; at++) {
+		const char *id = *at == ';' ? text_after(at, "; request ") : text_after(at, " (request id ");
+		if (*at && !id)
+			continue;
+		const struct hash_part parts[] = {{&hash, sizeof hash}, {start, (size_t)(at - start)}};
+		hash = hash256_of_parts(parts, LENGTH(parts));
+		if (!id)
+			return hash;
+		start = id + strcspn(id, " ),;");
+		at = start - 1;
+	}
 }

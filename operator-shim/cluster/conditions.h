@@ -8,6 +8,7 @@
 #define OPERATOR_SHIM_CLUSTER_CONDITIONS_H
 
 #include "api/reasons.h"
+#include "common/base/hash.h"
 #include "common/kube/json.h"
 
 enum reason {
@@ -52,5 +53,8 @@ bool status_has_version(const cJSON *status);
 
 /* Whether condition @is says something else than the one of its type in the status @before, words apart. */
 bool condition_is_news(const cJSON *is, const cJSON *before);
+
+/* A hash of @message without the request ids of stores, which differ each time that the same failure recurs. */
+struct hash256 event_note_hash(const char *message);
 
 #endif

@@ -2,6 +2,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 #include <cmocka.h>
 
 #include "common/base/clock.h"
@@ -84,6 +85,21 @@ static void any_bytes_make_a_message(UNUSED void **state)
 	status_done(&s);
 }
 
+static bool is_same_message(const char *a, const char *b)
+{
+	return memcmp(event_note_hash(a).bytes, event_note_hash(b).bytes, sizeof(struct hash256)) == 0;
+}
+
+static void request_ids_do_not_make_another_message(UNUSED void **state)
+{
+	assert_true(
+		is_same_message("HTTP 403 (request id A1); retrying", "HTTP 403 (request id B22); retrying"));
+	assert_true(is_same_message("HTTP 403; request a-1", "HTTP 403; request b-22"));
+	assert_true(is_same_message("HTTP 403 (request id A", "HTTP 403 (request id "));
+	assert_false(is_same_message("HTTP 403 (request id A1)", "HTTP 503 (request id A1)"));
+	assert_false(is_same_message("HTTP 403; request a-1; on n1", "HTTP 403; request a-1; on n2"));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -91,6 +107,7 @@ int main(void)
 		cmocka_unit_test(what_is_set_twice_is_no_transition),
 		cmocka_unit_test(sizes_are_quantities_of_few_digits),
 		cmocka_unit_test(any_bytes_make_a_message),
+		cmocka_unit_test(request_ids_do_not_make_another_message),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

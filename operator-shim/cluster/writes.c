@@ -206,8 +206,9 @@ int api_finalizer(struct controller *c, const struct work *w, bool wanted, struc
 
 static struct told_event *note_event(struct controller *c, const struct event *e, int64_t now_ns)
 {
+	const struct hash256 note = event_note_hash(e->note);
 	const struct hash_part parts[] = {
-		{e->uid, strlen(e->uid)}, {e->reason, strlen(e->reason)}, {e->note, strlen(e->note)}};
+		{e->uid, strlen(e->uid)}, {e->reason, strlen(e->reason)}, {&note, sizeof note}};
 	uint64_t hash = get_le64(hash256_of_parts(parts, LENGTH(parts)).bytes);
 	struct told_event *t = c->events;
 
