@@ -7,6 +7,7 @@
 
 #include "api/larder/v1/node.pb-c.h"
 #include "api/volume.h"
+#include "common/base/backoff.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/lock.h"
@@ -22,6 +23,8 @@
 #define DIRECTORIES_MAX 64
 #define CAPTURE_WAIT_NS (300 * NS_PER_S) /* that a call waits for the capture, which goes on after it */
 #define WATCH_NS        (2 * NS_PER_S)   /* between two reads of the VolumeSnapshotContent during a capture */
+#define BACKOFF_MIN_NS  NS_PER_S         /* these two as in csi-snapshotter */
+#define BACKOFF_MAX_NS  (300 * NS_PER_S)
 #define RETRY_LAST_NS   (3600 * NS_PER_S)
 #define UPLOAD_WAIT_NS  (3 * NS_PER_S) /* that a call waits for a captured snapshot to become ready */
 #define ASK_NS          (30 * NS_PER_S)
@@ -38,9 +41,9 @@ struct capture {
 	char content[KUBE_NAME_MAX + 1]; /* the name of its VolumeSnapshotContent; "" without Kubernetes */
 	uint64_t files_done, files;
 	int64_t retry_ns;          /* no new attempt starts before this */
+	int64_t backoff_ns;        /* the least pause after the last failure */
 	struct rpc_stream *stream; /* its task's, while that waits for the node */
 	bool is_running, is_captured, is_canceled;
-	bool has_leftovers; /* it has failed, and its attempt may still be at the destination */
 	struct err error;
 };
 
@@ -335,9 +338,9 @@ static void run_capture(void *ctx)
 	if (r)
 		(void)err_set(&c->error, has_leftovers && !is_retried(r) ? -ERR_UNREACHABLE : r, "%s",
 			      err_words(&err, r));
-	c->has_leftovers = has_leftovers;
-	c->retry_ns = r && !has_leftovers ? clock_mono_ns() + pause_ns
-					  : 0; /* the next one copies everything again */
+	c->backoff_ns = r ? backoff_next(c->backoff_ns, BACKOFF_MIN_NS, BACKOFF_MAX_NS) : 0;
+	/* Without leftovers, the next attempt copies everything again. */
+	c->retry_ns = r ? clock_mono_ns() + MAX(c->backoff_ns, has_leftovers ? 0 : pause_ns) : 0;
 	c->is_running = false;
 	(void)pthread_cond_broadcast(&c->all->changed);
 }
@@ -529,7 +532,7 @@ static int check_attempt(struct snapshots *s, const Csi__V1__SnapshotRequest *q,
 static int begin(struct snapshots *s, const Csi__V1__SnapshotRequest *q, const struct snapshot_handle *h,
 		 const struct capture *last, bool has_attempts, struct err *err)
 {
-	struct capture next = {.all = s, .handle = *h};
+	struct capture next = {.all = s, .handle = *h, .backoff_ns = last->backoff_ns};
 	struct err cleanup = {0};
 	int r = check_attempt(s, q, last, &next, err);
 
@@ -557,8 +560,9 @@ int snapshots_create(struct snapshots *s, const Csi__V1__SnapshotRequest *q, con
 			       ? other_volume(q, err)
 			       : wait_for_capture(s, handle, call, ret, err);
 	r = look_up(s, &h, &stored, err);
-	if (r)
-		return known.has_leftovers && !is_retried(r) ? cleanup_failed(err) : r;
+	if (r) /* an attempt may exist, also one from before a restart */
+		return is_retried(r) ? r
+				     : err_wrap(err, -ERR_UNREACHABLE, "cannot look for an earlier attempt");
 	if (stored.status.is_ready) {
 		*ret = stored.status;
 		(void)snprintf(ret->volume, sizeof ret->volume, "%s", q->source_volume_id);

@@ -10,6 +10,7 @@ import ssl
 import subprocess
 import sys
 import threading
+import time
 
 import pytest
 
@@ -171,3 +172,30 @@ def test_an_abandoned_capture_leaves_nothing(controller, how):
         controller.origin.heal()
     assert controller.refusal() == "INTERNAL: the snapshot was deleted before its capture"
     assert not controller.objects()
+
+
+@pytest.mark.parametrize("controller", ["WriteBack"], indirect=True)
+def test_no_error_is_final_while_an_attempt_from_before_a_restart_cannot_be_looked_up(controller):
+    start_slow_capture(controller)
+    controller.restart()
+    wait_for("the job to end", lambda: "running" not in controller.instance.cli("jobs", check=0).stdout.lower())
+    controller.content["metadata"]["deletionTimestamp"] = controller.content["metadata"]["creationTimestamp"]
+    controller.origin.fault(match="GET bucket", status=403, code="AccessDenied")
+    assert controller.refusal().startswith("UNAVAILABLE: cannot look for an earlier attempt")
+    assert controller.objects()
+    controller.origin.heal()
+    assert controller.refusal() == "INTERNAL: the snapshot was deleted before its capture"
+    assert not controller.objects()
+
+
+def test_attempts_that_fail_at_once_pause_however_often_the_sidecar_calls(controller):
+    def attempts():
+        assert "HTTP 403" in controller.refusal()
+        jobs = controller.instance.json("jobs")["jobs"]
+        seen.update(job["spec"]["id"] for job in jobs if job["spec"]["snapshot"].get("action") == "CREATE")
+        return len(seen)
+
+    controller.origin.fault(match="PUT bucket", status=403, code="AccessDenied")
+    seen, began = set(), time.monotonic()
+    wait_for("three attempts", attempts, holds=lambda count: count >= 3)
+    assert time.monotonic() - began >= 1 + 2
