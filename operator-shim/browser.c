@@ -49,10 +49,11 @@ struct body {
 	char text[BROWSER_REQUEST_MAX];
 };
 
-/* The response: the line with the exit status, and what follows it. */
+/* What a command has printed. */
 struct output {
-	char *text; /* owned */
+	char *text; /* owned: its standard output */
 	size_t len, room;
+	char *errors; /* owned: its standard error, if the response includes that */
 };
 
 static bool is_guest(const struct browser_request *q)
@@ -164,7 +165,18 @@ static int spawn(const struct browser *b, const struct browser_request *q, int o
 	return -r;
 }
 
-/* Appends the command's standard output to @out. If it fails, @err has its standard error. */
+/* The last OUTPUT_MAX bytes of the file @fd, which the caller frees; NULL without memory. */
+static char *read_errors(int fd)
+{
+	off_t size = MAX(lseek(fd, 0, SEEK_END), 0), len = MIN(size, (off_t)OUTPUT_MAX);
+	char *text = mem_calloc((size_t)len + 1, 1);
+
+	if (text)
+		(void)!pread(fd, text, (size_t)len, size - len);
+	return text;
+}
+
+/* Fills @out. If the command fails, @err has the start of its standard error. */
 static int run_command(const struct browser *b, const struct browser_request *q, struct output *out,
 		       struct err *err)
 {
@@ -181,7 +193,6 @@ static int run_command(const struct browser *b, const struct browser_request *q,
 	if (r)
 		return err_set(err, r, "cannot run larder: %s", err_text(r));
 	bool is_doctor = strcmp(q->argv[1], "doctor") == 0, is_flush = strcmp(q->argv[1], "flush") == 0;
-	size_t before = out->len;
 	r = read_all(from,
 		     is_doctor || is_flush || q->is_copy || strcmp(q->argv[1], "profile") == 0 ? LONG_RUN_NS
 											       : RUN_NS,
@@ -191,14 +202,16 @@ static int run_command(const struct browser *b, const struct browser_request *q,
 	while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
 		;
 	if (!r && is_flush && is_guest(q)) { /* its output may name the files of other tenants */
-		out->len = before;
+		out->len = 0;
 		return status ? err_set(err, -EREMOTE,
 					"cannot confirm that all writes are in the store; "
 					"the Dataset's owner can see why with kubectl larder pending %s",
 					q->dataset)
 			      : 0;
 	}
-	if (r || !status || (is_doctor && out->len > before)) /* its report says what has failed */
+	if (!r && q->wants_stderr && !(out->errors = read_errors(errors)))
+		return -ENOMEM;
+	if (r || !status || (is_doctor && out->len)) /* its report says what has failed */
 		return r;
 	(void)!pread(errors, said, sizeof said - 1, 0);
 	return err_set(err, -EREMOTE, "%s", said[0] ? said : "larder has failed");
@@ -223,22 +236,36 @@ static int serve(struct browser *b, const struct body *body, struct output *out,
 	return r;
 }
 
+/* The response up to the standard output: "FAILED LENGTH\n" and that many bytes of standard error. Without the latter it is "0\n",
+ * or "1\n" and the error. The caller frees it; NULL without memory. */
+static char *format_head(const struct output *out, int r, const struct err *err)
+{
+	if (out->errors)
+		return mem_printf("%d %zu\n%s", r != 0, strlen(out->errors), out->errors);
+	return r ? mem_printf("1\n%s", err_words(err, r)) : mem_strdup("0\n");
+}
+
 /* The status is always 200, because kubectl shortens and rewords the body of any other. */
 static enum MHD_Result respond(struct browser *b, struct MHD_Connection *connection, const struct body *body)
 {
-	struct output out = {.text = mem_alloc(4096), .len = 2, .room = 4096};
+	struct output out = {.text = mem_alloc(4096), .room = 4096};
+	struct MHD_Response *response = NULL;
 	struct err err = {0};
 
 	if (!out.text)
 		return MHD_NO;
-	out.text[0] = '0';
-	out.text[1] = '\n';
 	int r = serve(b, body, &out, &err);
-	if (r)
-		out.len = (size_t)snprintf(out.text, out.room, "1\n%s", err_words(&err, r));
-	struct MHD_Response *response =
-		MHD_create_response_from_buffer(out.len, out.text, MHD_RESPMEM_MUST_COPY);
+	CLEANUP(free_str) char *head = format_head(&out, r, &err);
+	size_t head_len = head ? strlen(head) : 0, len = r && !out.errors ? 0 : out.len;
+	char *all = head ? mem_resize(out.text, head_len + len, 1) : NULL;
+	if (all) {
+		out.text = all;
+		memmove(all + head_len, all, len);
+		memcpy(all, head, head_len);
+		response = MHD_create_response_from_buffer(head_len + len, all, MHD_RESPMEM_MUST_COPY);
+	}
 	(void)mem_free(out.text);
+	(void)mem_free(out.errors);
 	if (!response)
 		return MHD_NO;
 	(void)MHD_add_response_header(response, "Content-Type", "application/octet-stream");

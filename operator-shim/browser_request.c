@@ -74,7 +74,13 @@ static int check_copy(const struct browser_request *q, size_t first, struct err 
 		return err_set(err, -EINVAL, "\"%.40s\" is not an action of larder snapshot", q->argv[2]);
 	for (size_t i = first + 1; q->argv[i]; i++) {
 		const char *word = q->argv[i];
-		bool is_name = first == 3 && i == 4 && snapshot_handle_accepts(word);
+		bool is_name = first == 3 && i == 4 && *word != '-';
+		if (is_name && !snapshot_handle_accepts(word))
+			return err_set(
+				err, -EINVAL,
+				"\"%.130s\" is not a valid name for a snapshot; use up to %d letters, digits, \".\", \"_\" "
+				"and \"-\", starting with a letter or digit",
+				word, (int)HANDLE_NAME_MAX);
 		if (!is_name && !is_among(word, flags) && !text_after(word, "--at=") &&
 		    !text_after(word, "--policy=") && !text_after(word, "--path=") &&
 		    !is_in_namespace(text_after(word, "--to="), q->namespace_) &&
@@ -106,6 +112,7 @@ int browser_request_parse(const char *text, size_t len, struct browser_request *
 
 	*ret = (struct browser_request){.json = cJSON_ParseWithLength(text, len), .argv = {"larder"}};
 	ret->token = json_text(ret->json, "token");
+	ret->wants_stderr = cJSON_IsTrue(json_at(ret->json, "stderr"));
 	json_for_each (arg, json_at(ret->json, "args")) {
 		if (count > BROWSER_ARGS_MAX)
 			return err_set(err, -EINVAL, "the request has more than %d arguments",

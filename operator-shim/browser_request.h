@@ -19,6 +19,7 @@ struct browser_request {
 	char dataset[DATASET_FULL_MAX];
 	const char *tenant; /* "tenant": the namespace of the token; by default that of the dataset */
 	const char *volume; /* "volume": the PersistentVolume of the tenant's claim, or "" */
+	bool wants_stderr;  /* "stderr": true. Older plugins do not know that form of response */
 };
 
 /* 0, or -EINVAL with a message. */

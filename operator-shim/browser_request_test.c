@@ -37,6 +37,7 @@ static void a_request_is_about_one_dataset_and_names_no_file(UNUSED void **state
 		{"'snapshot', 'restore', 'a/data', 'daily-1', 'new'", NULL},
 		{"'snapshot', '--instance=x', 'a/data'", NULL},
 		{"'snapshot', 'list'", NULL},
+		{"'snapshot', 'create', 'a/data', 'b/other'", NULL},
 	};
 	char form[128], text[128];
 

@@ -1,9 +1,11 @@
 #include "cli/kubectl/browser.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "api/volume.h"
+#include "cli/output/terminal.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
@@ -29,8 +31,8 @@ static int create_token(const struct words *w, const struct target *t, char **re
 static char *format_request(const struct target *t, const char *token, const char *const *args)
 {
 	CLEANUP(cJSON_Delete)
-	cJSON *request = json_make("{'token': $s, 'tenant': $s, 'volume': $s, 'args': []}", token, t->tenant,
-				   t->volume);
+	cJSON *request = json_make("{'token': $s, 'tenant': $s, 'volume': $s, 'stderr': true, 'args': []}",
+				   token, t->tenant, t->volume);
 
 	for (; *args; args++)
 		if (!json_put(cJSON_GetObjectItem(request, "args"), NULL, cJSON_CreateString(*args)))
@@ -38,6 +40,55 @@ static char *format_request(const struct target *t, const char *token, const cha
 	char *printed = cJSON_PrintUnformatted(request), *text = printed ? mem_strdup(printed) : NULL;
 	cJSON_free(printed);
 	return text;
+}
+
+static const char *next_line(const char *line)
+{
+	size_t len = strcspn(line, "\n");
+
+	return line + len + (line[len] != 0);
+}
+
+/* The last line of @said that starts with the program's name, or else its last line. */
+static const char *find_error(const char *said)
+{
+	const char *found = said;
+
+	for (const char *line = said; *line; line = next_line(line))
+		if (text_after(line, "larder: ") || !text_after(found, "larder: "))
+			found = line;
+	return found;
+}
+
+static int command_failed(const char *line, struct err *err)
+{
+	line = text_after(line, "larder: ") ? text_after(line, "larder: ")
+	       : *line                      ? line
+					    : "larder has failed";
+	return err_set(err, -EREMOTE, "%.*s", (int)strcspn(line, "\n"), line);
+}
+
+/* A refused request, and any request to an older browser, gets a response without the length of the standard error. */
+int browser_read_response(const char *response, FILE *errors, char **ret, struct err *err)
+{
+	bool has_failed = *response == '1';
+	char *end = NULL;
+
+	if (text_after(response, "0\n"))
+		return (*ret = mem_strdup(response + 2)) ? 0 : -ENOMEM;
+	if (text_after(response, "1\n"))
+		return command_failed(response + 2, err);
+	size_t len = text_after(response, has_failed ? "1 " : "0 ") ? strtoul(response + 2, &end, 10) : 0;
+	if (!end || *end != '\n' || len > strlen(end + 1))
+		return err_set(err, -EPROTO, BROWSER_NAME " returned \"%.80s\"", response);
+	CLEANUP(free_str) char *said = mem_strndup(end + 1, len);
+	if (!said || !(*ret = mem_strdup(end + 1 + len)))
+		return -ENOMEM;
+	const char *error = has_failed ? find_error(said) : NULL;
+	for (const char *line = said; *line; line = next_line(line))
+		if (line != error)
+			term_line(errors, "%.*s", (int)strcspn(line, "\n"), line);
+	return error ? command_failed(error, err) : 0;
 }
 
 int browser_ask(const struct words *w, const char *home, const struct target *t, const char *const *args,
@@ -66,11 +117,5 @@ int browser_ask(const struct words *w, const char *home, const struct target *t,
 			       ? r
 			       : err_wrap(err, r, "cannot reach the Service " BROWSER_NAME " in namespace %s",
 					  home);
-	const char *output = text_after(response, "0\n"), *error = text_after(response, "1\n");
-	if (output)
-		return (*ret = mem_strdup(output)) ? 0 : -ENOMEM;
-	if (!error)
-		return err_set(err, -EPROTO, BROWSER_NAME " returned \"%.80s\"", response);
-	error = text_after(error, "larder: ") ? text_after(error, "larder: ") : error;
-	return err_set(err, -EREMOTE, "%.*s", (int)strcspn(error, "\n"), error);
+	return browser_read_response(response, stderr, ret, err);
 }

@@ -7,9 +7,13 @@
 #include "cli/kubectl/kubectl.h"
 #include "cli/kubectl/target.h"
 
-/* Runs @args (NULL-ended), which are about @t, as its tenant. @home is Larder's namespace. 0 with the output in *ret, which
- * the caller frees; -EREMOTE with the command's error; errors of kubectl_text(). */
+/* Runs @args (NULL-ended), which are about @t, as its tenant. @home is Larder's namespace. Shows the command's standard
+ * error. 0; -EREMOTE with the command's error; errors of kubectl_text(). The caller frees the output in *ret, which a command that
+ * has failed may have too. */
 MUST_CHECK int browser_ask(const struct words *w, const char *home, const struct target *t,
 			   const char *const *args, char **ret, struct err *err);
+
+/* The part of browser_ask() that reads the @response. The command's standard error goes to @errors. */
+MUST_CHECK int browser_read_response(const char *response, FILE *errors, char **ret, struct err *err);
 
 #endif

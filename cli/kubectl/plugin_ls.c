@@ -174,7 +174,7 @@ static int run_by_browser(const struct words *w, const char *home, const struct 
 		return browser_ask(w, home, t, c->args, c->output, err);
 	}
 	int r = browser_ask(w, home, t, c->args, &output, err);
-	for (size_t at = 0, len; !r && output[at]; at += len + (output[at + len] != 0)) {
+	for (size_t at = 0, len; output && output[at]; at += len + (output[at + len] != 0)) {
 		len = strcspn(output + at, "\n");
 		print_line(w, output + at, len);
 	}

@@ -8,6 +8,7 @@
 #include "common/base/nearest.h"
 #include "common/base/options.h"
 #include "common/base/text.h"
+#include "common/dataset/tag.h"
 
 #define HELP_COLUMNS 100
 
@@ -160,6 +161,15 @@ static int take_copy_operand(struct words *w, int number, const char *word, stru
 	return 0;
 }
 
+static int check_version_operand(enum verb verb, int number, const char *word, struct err *err)
+{
+	if (verb == VERB_tag && number == 2)
+		return tag_name_check(word, err);
+	if (tag_name_check(word, NULL) == 0 || (*word && !word[strspn(word, "0123456789")]))
+		return 0;
+	return err_set(err, -EINVAL, "\"%.80s\" is not a tag or the number of a version", word);
+}
+
 /* @number: 0 is the command, 1 the dataset. */
 static int take_operand(struct words *w, int number, const char *word, struct err *err)
 {
@@ -183,8 +193,8 @@ static int take_operand(struct words *w, int number, const char *word, struct er
 	}
 	if (number == 1)
 		return take_dataset(w, word, err);
-	if (takes_versions(w->verb) && !isalnum((unsigned char)word[0]))
-		return err_set(err, -EINVAL, "\"%.80s\" is not a tag or the number of a version", word);
+	if (takes_versions(w->verb) && check_version_operand(w->verb, number, word, err) != 0)
+		return -EINVAL;
 	if (!word[0]) /* a variable that is not set must not evict everything */
 		return err_set(err, -EINVAL, "a path is empty; omit it, or use /, for the whole dataset");
 	w->paths[w->path_count++] = word + strspn(word, "/");

@@ -55,6 +55,12 @@ static void wrong_words_are_refused_word_for_word(void **state)
 		{"status a/data -n b", "the dataset's namespace a conflicts with --namespace b"},
 		{"status data -A", "--all-namespaces cannot be used with a dataset; write NAMESPACE/data"},
 		{"load data a --list b", "paths and --list cannot be used together"},
+		{"tag data Run_1",
+		 "\"Run_1\" is not a valid tag; use at most 63 lower-case letters and digits, "
+		 "with a single \"-\" or \".\" between them"},
+		{"tag data v1", "\"v1\" cannot be a tag, because numbers, vN and latest stand for versions"},
+		{"tag data run-1 Old", "\"Old\" is not a tag or the number of a version"},
+		{"diff data 1 run_2", "\"run_2\" is not a tag or the number of a version"},
 	};
 
 	for (size_t i = 0; i < LENGTH(rows); i++) {

@@ -16,7 +16,7 @@ import pytest
 import yaml
 
 from api_proxy import Proxy, harmless
-from harness import ROOT, Origin, build_dir, random_bytes, wait_for
+from harness import ROOT, Origin, build_dir, free_port, random_bytes, wait_for
 from installed import BIN, LONG, condition
 from test_masters import api  # noqa: F401
 from test_operator import OURS, Operator, plane, slowly  # noqa: F401
@@ -26,6 +26,7 @@ FILES = {"train/a": random_bytes(1 << 20, 1), "train/b": random_bytes(1 << 20, 2
          "mixed/bad": b"bad", "slow": random_bytes(32 << 20, 3)}
 
 EXEC_HERE = """#!/bin/sh
+case "$*" in *larder-browser:443/proxy/run*) [ -e {folder}/browser-url ] && exec curl -sSk --data-binary @- "$(cat {folder}/browser-url)";; esac
 [ "$1" = exec ] || exec {kubectl} "$@"
 echo "$@" >>{folder}/execs
 {kubectl} "$@" 2>&1 | grep forbidden >&2 && exit 1
@@ -244,6 +245,62 @@ def test_ls_runs_on_a_home_or_says_which_right_is_missing(person, pods):
     assert re.fullmatch(r'kubectl larder: ls needs permission .*"ann" cannot create resource "pods/exec" .* "cache"; ask .*\n',
                         person.run("ls", "data", "--node=n1", "--as=ann", "--larder-namespace=cache", status=1)[1])
     assert "ls needs the edit role" in person.run("ls", "data", "--as=ann", "--larder-namespace=cache", status=1)[1]
+
+
+@pytest.fixture
+def tenant(plane, person, pods):  # noqa: F811
+    """Runs the plugin as ann, with a larder-browser that the shim reaches in place of the API server's proxy."""
+    folder, port = plane.folder / "browser", free_port()
+    plane.kube.account_folder(folder, "larder", "larder-master")  # which may review tokens too
+    (folder / "identity").mkdir()
+    plane.kube.kubectl("-n", person.space, "create", "role", "tokens", "--verb=create", "--resource=serviceaccounts/token")
+    plane.kube.kubectl("-n", person.space, "create", "rolebinding", "tokens", "--role=tokens", "--user=ann")
+    script = f'mount -t tmpfs none /run && mkdir -p /run/larder/default && ln -s {plane.folder}/node /run/larder/default/ && exec "$@"'
+    with subprocess.Popen(["unshare", "-m", "sh", "-c", script, "-", build_dir() / "libexec/larder/larder-operator", f"--browser={port}",
+                           "--kubernetes", plane.kube.url, "--account", folder, "--identity", folder / "identity"]) as browser:
+        try:
+            url = f"https://127.0.0.1:{port}/run"
+            wait_for("the browser", lambda: subprocess.run(["curl", "-sk", "-d", "{}", url], capture_output=True, check=False).stdout)
+            (pods.parent / "browser-url").write_text(url)
+            yield lambda *words, **more: person.run(*words, "--as=ann", "--larder-namespace=cache", **more)
+        finally:
+            (pods.parent / "browser-url").unlink(missing_ok=True)
+            browser.terminate()
+
+
+def test_a_tenant_sees_warnings_estimates_and_the_cause_of_a_failure(plane, person, tenant):  # noqa: F811
+    out, errors = tenant("tag", "data", "run-1")
+    assert out.startswith("run-1 is version 1") and "have no version id in their store" in errors
+    tenant("tag", "data", "run-1", "--delete")
+    assert "is not a valid tag" in tenant("tag", "data", "Run_1", status=2)[1]
+    assert "is not a valid name for a snapshot" in tenant("snapshot", "create", "data", "a b", status=1)[1]
+
+    (person.store.root / "copies").mkdir()
+    path = plane.make(person.space, "Dataset", "copies", write={"mode": "WriteThrough", "replicas": 1},
+                      sources=[{"s3": {"bucket": "copies", "endpoint": person.store.endpoint}, "anonymous": True}])
+    plane.until(path, "Ready")
+    assert tenant("cp", "-r", "data:/train", "copies:/a")[1].startswith("copying 2 files")
+    person.store.fault(match="PUT copies", status=403, code="AccessDenied")
+    errors = tenant("cp", "-r", "data:/train", "copies:/b", status=1)[1]
+    person.store.heal()
+    assert errors.startswith("copying 2 files") and errors.endswith("/train: Permission denied\nkubectl larder: every file failed\n")
+
+    tenant("cp", "-r", "data:/typo", "copies:/c", status=1)
+    seen = person.json("top", "-A")
+    assert [job["files"] for job in seen["jobs"] if job["kind"] == "COPY"] == [2, 2]
+    assert not [one for one in seen["problems"] if one["message"].startswith("job ")]
+    person.kube.ask("DELETE", path)
+    slowly("it to go", lambda: len(plane.at_master(person.space)[0]) == 1)
+
+
+def test_a_store_error_that_recurs_is_counted_in_one_event(plane, person):  # noqa: F811
+    def events():
+        person.run("sync", "broken", "-n", person.elsewhere, status=1)
+        return [one for one in plane.all(f"/apis/events.k8s.io/v1/namespaces/{person.elsewhere}/events") if "(request id " in one["note"]
+                and one["regarding"]["name"] == "broken"]
+
+    found = slowly("three failures", events, lambda found: sum(one.get("series", {}).get("count", 1) for one in found) >= 3)
+    assert len(found) == 1, found
 
 
 @pytest.mark.usefixtures("pods")
