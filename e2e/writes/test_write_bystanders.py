@@ -72,7 +72,8 @@ def test_a_node_follows_the_datasets_that_share_a_quota_with_its_own(cluster, fo
     assert requests(bystander) == 0
 
 
-def test_deleting_a_directory_costs_other_nodes_a_few_watches(cluster):
+@pytest.mark.parametrize("age", [0, 0.1])
+def test_deleting_a_directory_costs_other_nodes_a_few_watches(cluster, age):
     c = cluster(mode="Scratch", replicas=1)
     deleter, other = c.nodes
     names = [f"step/{i // 10}/{i}" for i in range(100)]
@@ -80,8 +81,8 @@ def test_deleting_a_directory_costs_other_nodes_a_few_watches(cluster):
         (deleter.mount / name).parent.mkdir(parents=True, exist_ok=True)
         (deleter.mount / name).touch()
     assert all((other.mount / name).exists() for name in names)
-    time.sleep(0.1)  # a name that the kernel got more recently cannot be revoked ahead, and has to time out
+    time.sleep(age)  # a name that the kernel got within the last 0.1 s cannot be revoked ahead, and has to time out
     before = requests(other, "WATCH")
     shutil.rmtree(deleter.mount / "step")
     assert not any(os.path.lexists(other.mount / name) for name in names)
-    assert requests(other, "WATCH") - before < len(names) / 2
+    assert requests(other, "WATCH") - before < len(names) * (0.5 if age else 0.8)

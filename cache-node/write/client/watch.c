@@ -9,11 +9,13 @@
 #include <unistd.h>
 
 #include "cache-node/write/client/private.h"
+#include "common/base/backoff.h"
 
-#define IDLE_NS        (60 * NS_PER_S)  /* then the session ends */
-#define RECORD_NS      (600 * NS_PER_S) /* the log's record of it is renewed so often */
-#define KERNEL_WAIT_NS (5 * NS_PER_MS)  /* before notices are acknowledged as only dropped */
-#define RETRY_US       200000
+#define IDLE_NS            (60 * NS_PER_S)  /* then the session ends */
+#define RECORD_NS          (600 * NS_PER_S) /* the log's record of it is renewed so often */
+#define KERNEL_WAIT_NS     (5 * NS_PER_MS)  /* before notices are acknowledged as only dropped, */
+#define KERNEL_WAIT_MAX_NS (50 * NS_PER_MS) /* and what that grows to while no further ones come */
+#define RETRY_US           200000
 
 /* ---- listeners ---- */
 
@@ -119,6 +121,7 @@ struct watcher {
 	uint64_t dropped, settled; /* as in a WATCH */
 	uint64_t expiring;         /* the kernels have forgotten the notices up to this one by themselves */
 	int64_t expiry_ns;         /* at this time; 0: nothing is waited for */
+	int64_t kernel_wait_ns;    /* the last one */
 	int64_t recorded_ns;
 };
 
@@ -130,10 +133,13 @@ static int record_session(struct watcher *w, bool ended)
 	return volume_send(w->volume, NULL, (NsRequest){NS_REQUEST(SESSION), .closed = ended}, &reply);
 }
 
-static void settle(struct watcher *w)
+/* The leader answers at once while notices are not settled, and a name that has to time out keeps them so for a second. */
+static void settle(struct watcher *w, bool has_new_notices)
 {
+	w->kernel_wait_ns =
+		backoff_next(has_new_notices ? 0 : w->kernel_wait_ns, KERNEL_WAIT_NS, KERNEL_WAIT_MAX_NS);
 	int64_t expiry_ns = w->settled < w->dropped
-				    ? await_listeners(w->volume, clock_boot_ns() + KERNEL_WAIT_NS, NULL)
+				    ? await_listeners(w->volume, clock_boot_ns() + w->kernel_wait_ns, NULL)
 				    : 0;
 
 	if (!expiry_ns || (w->expiry_ns && clock_boot_ns() >= w->expiry_ns)) {
@@ -190,8 +196,9 @@ static int watch_once(struct watcher *w)
 	}
 	if (reply->totals->survey_ns > volume_totals(v).survey_ns) /* a reset drops notices */
 		volume_poll_soon(v, 0);
+	bool has_new_notices = reply->n_items || reply->session != q.session;
 	w->dropped = reply->sequence;
-	settle(w);
+	settle(w, has_new_notices);
 	return clock_mono_ns() - w->recorded_ns > RECORD_NS ? record_session(w, false) : 0;
 }
 
