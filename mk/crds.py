@@ -93,13 +93,15 @@ def quantity_checks(least, most, is_in_list):
 
     The API server estimates an int-or-string at 3 MB, so within a list quantity(), matches() and even "type(self) == int" exceed its
     cost budget. There, the rule finds only the usual values that have a unit and are out of range, and the operator
-    reports the rest.
+    reports the rest. A size that may be 1 gets no rule for its range: earlier releases have stored values like "0Gi", and
+    Kubernetes 1.29 would refuse every update of such an object, also the removal of its finalizer.
     """
     has_unit, has_digit = (" || ".join(f"self.endsWith('{end}')" for end in ends) for ends in (UNITS, "0123456789"))
-    if is_in_list:
-        too_small = [f"self in {[f'0{unit}' for unit in UNITS]}"]
-        if least >= 1024:
-            too_small += ["self == '1k'", "self.startsWith('0') && (self.endsWith('k') || self.endsWith('Ki'))"]
+    if least == 1:
+        rule = f"type(self) in [int] || {has_digit} || {has_unit}"
+    elif is_in_list:
+        too_small = [f"self in {[f'0{unit}' for unit in UNITS]}", "self == '1k'",
+                     "self.startsWith('0') && (self.endsWith('k') || self.endsWith('Ki'))"]
         rule = (f"(type(self) in [int] || {has_digit}) && double(self) >= {least}.0 && double(self) <= {most}.0 || "
                 f"!(type(self) in [int]) && ({has_unit}) && !({' || '.join(too_small)})")
     else:
@@ -107,7 +109,8 @@ def quantity_checks(least, most, is_in_list):
         rule = (f"(type(self) == int || {has_digit} || {has_unit}) && isQuantity(string(self)) && "
                 f"{compare(binary_size(least))} >= 0 && {compare(binary_size(most))} <= 0")
     message = f"must be from {binary_size(least)} to {binary_size(most)}, as a number of bytes or with a unit like k, M, G, Ki, Mi or Gi"
-    return {"pattern": f"{QUANTITY}|{WRONG_UNIT}", "x-kubernetes-validations": [{"rule": rule, "message": message}]}
+    checks = {"pattern": f"{QUANTITY}|{WRONG_UNIT}", "x-kubernetes-validations": [{"rule": rule, "message": message}]}
+    return {"minimum": 1, **checks} if least == 1 else checks
 
 
 class Field:
@@ -342,7 +345,7 @@ def page_lines(kind):
 PAGE = f"""# Field reference
 
 The objects of `{GROUP}/{VERSION}`, generated from `api/` by `make crds`. `larder up` accepts the same Datasets and
-CacheQuotas. The API server checks the ranges of sizes, except for unusual values within lists. Larder checks those, and durations.
+CacheQuotas. The API server checks units, and refuses a bandwidth below 1Ki where that is the least. Larder checks the other ranges of sizes and durations.
 
 `kubectl get larder` lists all objects, and `kubectl explain dataset.spec` shows these descriptions. See also the
 [condition reasons](reasons.md)."""

@@ -154,9 +154,9 @@ VALUES = """"" a b-1 "A&b" "1" 1 0 -1 010 7 65 100000000000 1.5 "1.5" "1.5k" 1e3
  {name:&1} {bucket:&data} {bucket:&a} {path:&/a} {path:&a} {url:&"https://h/"} {url:&1} [] [a] [a,&a] [1] [""] [NVMe,&DRAM] [NVMe,&NVMe]
  [a/**,&b] [/a] [{}] [A]""".replace("\n", "").split(" ")
 
-# What the parser alone can say: limits of durations and of huge sizes in lists, what is wrong inside the brackets of a pattern, and that a
+# What the parser alone can say: limits of most that is written with a unit, what is wrong inside the brackets of a pattern, and that a
 # number is written as kubectl would read another one from it, or none here.
-UNSAID = {"9000Pi", "100000h", "0s", "1h30m", '"[a"', "010", "0444", "1e3"}
+UNSAID = {"9000Pi", "0k", "100000h", "0s", "1h30m", '"[a"', "010", "0444", "1e3"}
 
 
 def fields_of(schema, path=""):

@@ -657,7 +657,7 @@ def test_a_size_that_cannot_be_honored_is_refused_in_one_sentence(plane):
         assert re.fullmatch(r'The Dataset "a" is invalid: spec\S+: Invalid value: [^:]*: must be from \w+ to 8191Pi, [^:]*\n', said), said
     for value in 1024, "1Ki", "1.5Gi", "8191Pi":
         assert "(server dry run)" in apply(source={"bandwidth": value}, write={"bandwidth": value})
-    for value in 1, "007", "0.001k", "1.5e3":  # as in earlier releases
+    for value in 1, "007", "0.001k", "1.5e3", "0Gi", "9000Pi":  # as in earlier releases
         assert "(server dry run)" in apply(s3={"bandwidth": value}, preload={"bandwidth": value})
 
 
