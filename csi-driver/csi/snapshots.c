@@ -496,16 +496,24 @@ static int check_same_volume(struct snapshots *s, const Csi__V1__SnapshotRequest
 		       : other_volume(q, err);
 }
 
+/* NULL unless the request has a valid one. */
+static const char *content_name(const Csi__V1__SnapshotRequest *q)
+{
+	const char *name = pairs_get((struct pairs){q->parameters, q->n_parameters},
+				     OF_CSI "volumesnapshotcontent/name");
+
+	return name && dataset_subdomain_valid(name) ? name : NULL;
+}
+
 /* Finds the volume for a new attempt, unless there must be none. @last is the previous one of this process, or zeros. */
 static int check_attempt(struct snapshots *s, const Csi__V1__SnapshotRequest *q, const struct capture *last,
 			 struct capture *ret, struct err *err)
 {
-	const char *name = pairs_get((struct pairs){q->parameters, q->n_parameters},
-				     OF_CSI "volumesnapshotcontent/name");
+	const char *name = content_name(q);
 	bool has_cause = last->error.code && last->error.code != -ECANCELED;
 	struct content content;
 
-	if (s->volumes->kube && (!name || !dataset_subdomain_valid(name)))
+	if (s->volumes->kube && !name)
 		return err_set(err, -EINVAL, "csi-snapshotter must run with --extra-create-metadata");
 	(void)snprintf(ret->content, sizeof ret->content, "%s", s->volumes->kube ? name : "");
 	int r = read_content(s, ret->content, &content, err);
@@ -544,6 +552,21 @@ static int begin(struct snapshots *s, const Csi__V1__SnapshotRequest *q, const s
 	return cleanup_failed(err);
 }
 
+/* An attempt may exist, also one from before a restart, so the sidecar has to call again. But a deletion must not wait for that:
+ * the Dataset or the Secret may have been in the namespace that is being deleted. */
+static int look_up_refused(struct snapshots *s, const Csi__V1__SnapshotRequest *q, const char *handle,
+			   struct err *err)
+{
+	const char *name = content_name(q);
+	struct content content;
+
+	if (!s->volumes->kube || !name || read_content(s, name, &content, NULL) != 0 || !content.is_deleted)
+		return err_wrap(err, -ERR_UNREACHABLE, "cannot look for an earlier attempt");
+	log_write(LOG_WARN, "an unfinished snapshot may be left at its destination",
+		  LOG_STR("handle", handle), LOG_STR("why", err_words(err, err->code)), NULL);
+	return err_set(err, -EIO, ABANDONED);
+}
+
 int snapshots_create(struct snapshots *s, const Csi__V1__SnapshotRequest *q, const struct rpc_call *call,
 		     struct snapshot_status *ret, struct err *err)
 {
@@ -560,9 +583,8 @@ int snapshots_create(struct snapshots *s, const Csi__V1__SnapshotRequest *q, con
 			       ? other_volume(q, err)
 			       : wait_for_capture(s, handle, call, ret, err);
 	r = look_up(s, &h, &stored, err);
-	if (r) /* an attempt may exist, also one from before a restart */
-		return is_retried(r) ? r
-				     : err_wrap(err, -ERR_UNREACHABLE, "cannot look for an earlier attempt");
+	if (r)
+		return is_retried(r) ? r : look_up_refused(s, q, handle, err);
 	if (stored.status.is_ready) {
 		*ret = stored.status;
 		(void)snprintf(ret->volume, sizeof ret->volume, "%s", q->source_volume_id);

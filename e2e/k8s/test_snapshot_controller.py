@@ -175,13 +175,14 @@ def test_an_abandoned_capture_leaves_nothing(controller, how):
 
 
 @pytest.mark.parametrize("controller", ["WriteBack"], indirect=True)
-def test_no_error_is_final_while_an_attempt_from_before_a_restart_cannot_be_looked_up(controller):
+def test_only_a_deletion_ends_a_snapshot_whose_attempt_from_before_a_restart_cannot_be_looked_up(controller):
     start_slow_capture(controller)
     controller.restart()
     wait_for("the job to end", lambda: "running" not in controller.instance.cli("jobs", check=0).stdout.lower())
-    controller.content["metadata"]["deletionTimestamp"] = controller.content["metadata"]["creationTimestamp"]
     controller.origin.fault(match="GET bucket", status=403, code="AccessDenied")
     assert controller.refusal().startswith("UNAVAILABLE: cannot look for an earlier attempt")
+    controller.content["metadata"]["deletionTimestamp"] = controller.content["metadata"]["creationTimestamp"]
+    assert controller.refusal() == "INTERNAL: the snapshot was deleted before its capture"
     assert controller.objects()
     controller.origin.heal()
     assert controller.refusal() == "INTERNAL: the snapshot was deleted before its capture"
