@@ -197,7 +197,7 @@ static void choose_earlier(struct creation *c)
 
 /* ---- the attempt ---- */
 
-/* Attempts that keep failing must not pile up, since maxBytes does not count them. A refusal is reported after the snapshot. */
+/* Attempts that keep failing must not pile up, since maxBytes does not count them. A failure is reported after the snapshot. */
 static int delete_unused_attempts(struct creation *c)
 {
 	for (size_t i = 0; i < c->others.count; i++) {
@@ -209,7 +209,7 @@ static int delete_unused_attempts(struct creation *c)
 		    !(has_same_files(c, other) || is_of_schedule(c, other)))
 			continue;
 		int r = snapshot_store_delete_attempt(c->store, other->info->name, other->attempt, &why);
-		if (r && r != -EBUSY && r != -ESTALE && !source_is_refusal(r))
+		if (r == -ECANCELED)
 			return err_copy(c->err, r, &why);
 	}
 	return 0;
