@@ -399,6 +399,9 @@ static bool has_requester(const Larder__V1__JobSpec *spec)
 {
 	bool is_scheduled = spec->snapshot && spec->snapshot->is_scheduled;
 
+	if (spec->remove_directory[0] ||
+	    (spec->copy && spec->copy->fill)) /* a volume has no status for these */
+		return false;
 	return spec->dataset[0] && (spec->owner[0] || !(spec->detached || spec->cluster || is_scheduled));
 }
 

@@ -62,6 +62,8 @@ static void a_failed_job_is_a_problem_only_if_no_requester_learns_of_it(UNUSED v
 	assert_shown(spec, p, 1, 1);
 	spec.owner = message_text("a DataLoad");
 	assert_shown(spec, p, 1, 0);
+	spec.remove_directory = message_text("pvc-1");
+	assert_shown(spec, p, 1, 1);
 
 	spec = (Larder__V1__JobSpec)LARDER__V1__JOB_SPEC__INIT;
 	spec.snapshot = &snapshot;
