@@ -21,6 +21,7 @@ static void forget(struct conflicts_of_kind *k)
 {
 	for (size_t i = 0; i < k->named; i++)
 		(void)mem_free(k->first[i].path);
+	k->first = mem_free(k->first);
 	k->named = 0;
 	k->count = 0;
 }
@@ -44,6 +45,8 @@ static int name(struct conflicts_of_kind *k, const char *path, size_t len, uint1
 {
 	size_t at = k->named;
 
+	if (!k->first && !(k->first = mem_calloc(CONFLICTS_NAMED_MAX, sizeof *k->first)))
+		return -ENOMEM;
 	while (at > 0 && order(path, len, k->first[at - 1].path, k->first[at - 1].len) < 0)
 		at--;
 	if (at == CONFLICTS_NAMED_MAX)

@@ -33,7 +33,7 @@ struct conflicts_of_kind {
 	uint64_t count;
 	bool earlier; /* all here is of an earlier version: of this one it cannot be told */
 	size_t named;
-	struct conflict first[CONFLICTS_NAMED_MAX]; /* in path order */
+	struct conflict *first; /* owned; in path order. NULL while none is named, as in most Datasets */
 };
 
 struct conflicts {

@@ -109,12 +109,13 @@ struct source {
 		shards_open[2]; /* how many get new reads, and new writes; fewer while the store throttles */
 	struct source_limits limits;
 	struct pace pace;
-	_Atomic uint64_t request_bytes;                    /* what it says */
-	_Atomic unsigned doublings;                        /* the same */
-	_Atomic bool far;                                  /* the same */
-	struct source_notice notices[SOURCE_NOTICE_KINDS]; /* guarded by lock */
-	uint64_t noticed[SOURCE_NOTICE_KINDS];             /* the same; counts of the latest listing alone */
-	_Atomic int64_t denied_ns;                         /* see source_denied_ns() */
+	_Atomic uint64_t request_bytes; /* what it says */
+	_Atomic unsigned doublings;     /* the same */
+	_Atomic bool far;               /* the same */
+	struct source_notice
+		*notices; /* guarded by lock; owned, one of each kind, or NULL before the first */
+	uint64_t noticed[SOURCE_NOTICE_KINDS]; /* the same; counts of the latest listing alone */
+	_Atomic int64_t denied_ns;             /* see source_denied_ns() */
 	_Atomic uint64_t requests, retries, hedges, errors, bytes, denied, first_byte_ns_sum,
 		first_byte_count;
 	_Atomic uint64_t by_kind[SOURCE_REQUEST_KINDS];

@@ -1,4 +1,5 @@
 /* Notices: what a listing skipped or found doubtful, counted by cause, with one example each. */
+#include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/source/kind.h"
 #include "common/source/web/response.h"
@@ -34,20 +35,22 @@ static const struct {
 void source_notice_add(struct source *s, enum source_notice_kind kind, uint64_t count, const char *name,
 		       size_t name_len)
 {
+	LOCK_GUARD(&s->primary->lock);
+	if (!s->primary->notices &&
+	    !(s->primary->notices = mem_calloc(SOURCE_NOTICE_KINDS, sizeof(struct source_notice))))
+		return;
 	struct source_notice *notice = &s->primary->notices[kind];
 
-	pthread_mutex_lock(&s->primary->lock);
 	if (notice->count == 0)
 		response_copy_clean(notice->example, sizeof notice->example, name, name_len);
 	s->primary->noticed[kind] += count;
 	notice->count = MAX(notice->count, s->primary->noticed[kind]);
-	pthread_mutex_unlock(&s->primary->lock);
 }
 
 struct source_notice source_notice_get(struct source *s, enum source_notice_kind kind)
 {
 	pthread_mutex_lock(&s->lock);
-	struct source_notice notice = s->notices[kind];
+	struct source_notice notice = s->notices ? s->notices[kind] : (struct source_notice){0};
 	pthread_mutex_unlock(&s->lock);
 	return notice;
 }

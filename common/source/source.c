@@ -178,6 +178,7 @@ struct source *source_free(struct source *s)
 		(void)pthread_mutex_destroy(&s->limits.lock);
 		(void)pthread_mutex_destroy(&s->lock);
 		mem_free(s->label);
+		mem_free(s->notices);
 		mem_free(s);
 		s = next;
 	}
@@ -305,7 +306,7 @@ int source_list(struct source *s, const struct source_list_request *request, str
 	if (!request->continues)
 		memset(s->noticed, 0, sizeof s->noticed);
 	if (!request->continues && (!request->prefix || !*request->prefix))
-		memset(s->notices, 0, sizeof s->notices);
+		s->notices = mem_free(s->notices);
 	pthread_mutex_unlock(&s->lock);
 	return s->kind->list(s, request, ret);
 }
