@@ -52,9 +52,11 @@ class Controller:
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_GET(self):
                 found = objects[self.path.split("?")[0].rsplit("/", 1)[1]]()
+                body = json.dumps(found or {"kind": "Status", "reason": "NotFound"}).encode()
                 self.send_response(404 if found is None else 200)
+                self.send_header("Content-Length", str(len(body)))
                 self.end_headers()
-                self.wfile.write(json.dumps(found or {"kind": "Status", "reason": "NotFound"}).encode())
+                self.wfile.write(body)
 
         make_certificates(self.folder)
         shutil.copy(self.folder / "ca.pem", self.folder / "ca.crt")

@@ -44,7 +44,7 @@ def test_lookups_wait_for_their_turn_beyond_the_timeout(origin, instance):
 
 def test_a_lifted_limit_reaches_the_read_that_waits(origin, instance):
     origin.put("a", DATA * 10)
-    instance.start(s3_dataset(origin.endpoint, source="      bandwidth: 1k\n"))
+    instance.start(s3_dataset(origin.endpoint, source="      bandwidth: 1Ki\n"))
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         reading = pool.submit((instance.mount / "a").read_bytes)
         wait_for("the first bytes", lambda: instance.json("status")["datasets"][0]["source_bytes"])
