@@ -158,6 +158,18 @@ static int check_finished(struct volume *v, const char *path, const NsTotals *to
 	return find_uncommitted(v, path, reply, err);
 }
 
+/* The last upload may have ended after the status was read. If this fails, the older status stays. */
+static void renew_status(struct volume *v, const char *path, Larder__V1__FlushReply *reply)
+{
+	Larder__V1__FlushReply again = LARDER__V1__FLUSH_REPLY__INIT;
+
+	again.started_ns = reply->started_ns;
+	if (pending_flush(v->dataset, path, &again, NULL) != 0)
+		return;
+	larder__v1__write_status__free_unpacked(reply->status, NULL);
+	reply->status = again.status;
+}
+
 static int report_progress(struct volume *v, const char *path, Larder__V1__FlushReply *reply, struct err *err)
 {
 	CLEANUP(ns_reply_free) NsReply *now = NULL;
@@ -166,6 +178,8 @@ static int report_progress(struct volume *v, const char *path, Larder__V1__Flush
 		    &now, err);
 	if (r)
 		return r;
+	if (!now->pending && reply->status->pending_changes != now->totals->changes)
+		renew_status(v, path, reply);
 	reply->finished = !now->pending;
 	reply->active = now->count != 0;
 	if (reply->finished)
