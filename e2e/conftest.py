@@ -67,6 +67,8 @@ def pytest_runtest_makereport(item):
     group = given.get("group") or given.get("on_disks") or given.get("cluster") or given.get("plane")
     if report.failed and report.when == "call" and hasattr(group, "logs"):
         report.sections.append(("their logs", group.logs()))
+    if report.failed and report.when == "call" and isinstance(given.get("instance"), Instance):
+        report.sections.append(("the instance's log", given["instance"].last_words()))
 
 
 @pytest.fixture
