@@ -385,7 +385,7 @@ static bool appends(const struct part_run *run)
 	for (uint32_t i = 1; i < run->count; i++)
 		if (run->parts[i].copied)
 			return false;
-	return run->parts[0].copied && !run->parts[0].from;
+	return run->count && run->parts[0].copied && !run->parts[0].from;
 }
 
 bool upload_can_reuse(const struct write_job *job, uint64_t size, const struct source_reuse *reuse)
