@@ -583,8 +583,8 @@ int snapshots_create(struct snapshots *s, const Csi__V1__SnapshotRequest *q, con
 			       ? other_volume(q, err)
 			       : wait_for_capture(s, handle, call, ret, err);
 	r = look_up(s, &h, &stored, err);
-	if (r)
-		return is_retried(r) ? r : look_up_refused(s, q, handle, err);
+	if (r) /* The node reports a missing Secret as -EAGAIN, but it may never be created. */
+		return is_retried(r) && r != -EAGAIN ? r : look_up_refused(s, q, handle, err);
 	if (stored.status.is_ready) {
 		*ret = stored.status;
 		(void)snprintf(ret->volume, sizeof ret->volume, "%s", q->source_volume_id);

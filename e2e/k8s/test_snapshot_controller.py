@@ -191,6 +191,15 @@ def test_only_a_deletion_ends_a_snapshot_whose_attempt_from_before_a_restart_can
     assert not controller.objects()
 
 
+def test_a_missing_secret_of_the_destination_does_not_block_a_deletion(controller):
+    destination = s3(controller.origin.endpoint, keys="mistyped")
+    controller.instance.edit(dataset(write={"mode": "Scratch"}, snapshots=[policy(destination)]))
+    wait_for("the change", lambda: "default/mistyped" in controller.instance.cli("snapshot", "list", "data", check=None).stderr)
+    assert controller.refusal().endswith("waiting for Secret default/mistyped")
+    controller.content["metadata"]["deletionTimestamp"] = controller.content["metadata"]["creationTimestamp"]
+    assert controller.refusal() == "INTERNAL: the snapshot was deleted before its capture"
+
+
 def test_attempts_that_fail_at_once_pause_however_often_the_sidecar_calls(controller):
     def attempts():
         assert "HTTP 403" in controller.refusal()
