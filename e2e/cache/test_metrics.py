@@ -5,6 +5,7 @@ import os
 import subprocess
 
 from harness import random_bytes, s3_dataset, wait_for
+from observe import read_uncached
 from test_quotas import quota
 from truth import physical
 
@@ -78,7 +79,7 @@ def test_tiers_datasets_and_quotas_are_as_status_says(origin, instance):
                    disk="16Mi")
     for _ in range(3):
         for i in range(24):
-            (instance.mount / f"f{i:02}").read_bytes()
+            read_uncached(instance.mount / f"f{i:02}")  # A file that bypassed the full cache must reach the worker again.
 
     def differences():
         status = instance.json("status")
