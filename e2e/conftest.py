@@ -61,13 +61,15 @@ def pytest_collection_modifyitems(items):
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item):
-    """A test of a group of masters or of a cluster that fails shows their logs, which go with its folder."""
+    """Adds the logs of a failed test's masters, cluster or instance to its report, because they are deleted with its directory."""
     report = (yield).get_result()
+    if not report.failed or report.when != "call":
+        return
     given = getattr(item, "funcargs", {})
     group = given.get("group") or given.get("on_disks") or given.get("cluster") or given.get("plane")
-    if report.failed and report.when == "call" and hasattr(group, "logs"):
+    if hasattr(group, "logs"):
         report.sections.append(("their logs", group.logs()))
-    if report.failed and report.when == "call" and isinstance(given.get("instance"), Instance):
+    if isinstance(given.get("instance"), Instance):
         report.sections.append(("the instance's log", given["instance"].last_words()))
 
 

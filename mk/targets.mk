@@ -75,7 +75,7 @@ cluster-tenants: build $(IMAGES)
 	@sh mk/e2e.sh $(B) e2e/k8s/test_tenants.py e2e/k8s/test_claims_and_jobs.py e2e/k8s/test_shared_class.py \
 		e2e/k8s/test_held_quota.py e2e/k8s/test_jobs_in_cluster.py e2e/k8s/test_flood.py $(ARGS)
 cluster-snapshots: build $(IMAGES)
-	@sh mk/deps.sh chromium chromium-driver fonts-inter
+	@sh mk/deps.sh $(BROWSER_PACKAGES)
 	@sh mk/e2e.sh $(B) e2e/k8s/test_volume_snapshots.py $(ARGS)
 
 # One day of a platform with three tenants, in DURATION seconds. Every fault is injected once, even if that takes longer.
