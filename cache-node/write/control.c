@@ -158,7 +158,7 @@ static int check_finished(struct volume *v, const char *path, const NsTotals *to
 	return find_uncommitted(v, path, reply, err);
 }
 
-/* The last upload may have ended after the status was read. If this fails, the older status stays. */
+/* Reads the status again, because the last upload may have ended since. On an error, the reply keeps the older status. */
 static void renew_status(struct volume *v, const char *path, Larder__V1__FlushReply *reply)
 {
 	Larder__V1__FlushReply again = LARDER__V1__FLUSH_REPLY__INIT;
