@@ -1,11 +1,12 @@
 #!/bin/sh
 # replay.sh BUILD SEED COUNT SIMULATION... - records COUNT histories of each scenario at each released format, and replays them
 # through this build and through the release that defined the format. Replies and records must be equal after every request.
+# This build's node serves no format before 5, so the same simulations of 0.5.0 record those.
 set -eu
 build=$1 seed=$2 count=$3
 shift 3
 dir=$build/replay
-last=6ff2012f
+last=34d505b1
 passed=0 failed=0
 rm -rf "$dir"
 mkdir -p "$dir"
@@ -43,20 +44,32 @@ compare() { # RELEASE FORMAT FORMAT-OF-HISTORIES SKIP
 
 echo "seed $seed"
 compile . "$build" "$dir/current"
+record 5 "$@"
+record 6 "$@"
+old_simulations=$(for name in simulation histories outcomes progress rollback rewrites jobs delegation failover; do
+	echo "build/cache-node/write/${name}_test"
+done)
+old_simulations="$old_simulations build/cache-node/fuse/writable/requests_test"
+# shellcheck disable=SC2086 # a list of targets
+tree=$(sh mk/released.sh --quick $last $old_simulations)
+for format in 1 2 3 4; do
+	for simulation in $old_simulations; do
+		record $format "$tree/$simulation"
+	done
+done
+
 format=1
-record $format "$@"
-for release in 6b83615 88e1644 97ca6ad1 $last; do
+for release in 6b83615 88e1644 97ca6ad1 6ff2012f $last; do
 	tree=$(sh mk/released.sh --quick "$release")
 	compile "$tree" "$tree/build" "$dir/$release"
-	record $((format + 1)) "$@"
 	compare "$release" $format $format 0
 	compare "$release" $format $format 40
 	# What the release refuses as unknown, this build has to refuse too.
 	compare "$release" $format $((format + 1)) 0
 	format=$((format + 1))
 done
-compare $last 1 1 40
-compare $last 2 2 40
-compare $last 3 3 40
+for format in 1 2 3 4; do
+	compare $last $format $format 40
+done
 echo "replay: $passed passed, $failed failed, 0 skipped"
 [ "$failed" -eq 0 ]
