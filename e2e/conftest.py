@@ -2,13 +2,11 @@
 
 import gc
 import os
-import pathlib
-import shutil
-import subprocess
 
 import pytest
 
 from harness import ROOT, WITHOUT, Origin, Instance, build_dir, leftovers, free_port, own_folder
+from releases import copy_release
 
 
 # Libraries of hundreds of MiB, which only the long proofs install (mk/programs.sh).
@@ -108,16 +106,9 @@ def instance(folder, request):
 
 @pytest.fixture
 def released(folder, request):
-    """A copy of a release's programs, which cannot start from a private home directory. The parameter is its commit."""
-    done = subprocess.run(["sh", ROOT / "mk/released.sh", "--quick", getattr(request, "param", "")],
-                          capture_output=True, text=True, check=False)
-    if done.returncode == 3:
-        pytest.skip(done.stderr.strip())
-    assert done.returncode == 0, done.stderr
-    for part in ("bin", "libexec"):
-        shutil.copytree(pathlib.Path(done.stdout.strip(), "build", part), folder / "released" / part)
-    (folder / "released/bench").symlink_to(pathlib.Path(done.stdout.strip(), "build/bench"))
-    return folder / "released"
+    """A copy of a release's programs, which cannot start from a private home directory. The parameter is its commit, by default that
+    of the previous release."""
+    return copy_release(getattr(request, "param", ""), folder / "released")
 
 
 @pytest.fixture

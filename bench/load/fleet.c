@@ -9,6 +9,7 @@
 #include "common/base/mem.h"
 #include "common/base/rng.h"
 #include "common/master/masters.h"
+#include "common/dataset/features.h"
 
 #define FRAME_BYTES 64u
 #define PRINT_NS    (250 * NS_PER_MS)
@@ -71,8 +72,11 @@ static void try_again(struct fleet *f, struct errand *e, int status)
 static void beat(struct member *m, int64_t now)
 {
 	Larder__V1__RegisterRequest first = LARDER__V1__REGISTER_REQUEST__INIT;
+	Larder__V1__NodeInfo info = LARDER__V1__NODE_INFO__INIT;
 	Larder__V1__HeartbeatRequest q = LARDER__V1__HEARTBEAT_REQUEST__INIT;
 
+	info.protocol = PROTOCOL_CURRENT;
+	first.info = &info;
 	first.instance = 1;
 	first.capacity_bytes = UINT64_C(1) << 40;
 	first.clock_ns = clock_wall_ns();

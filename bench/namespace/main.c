@@ -221,12 +221,8 @@ static void register_node(struct client node)
 {
 	Larder__V1__RegisterRequest q = LARDER__V1__REGISTER_REQUEST__INIT;
 	Larder__V1__NodeInfo info = LARDER__V1__NODE_INFO__INIT;
-	char *features[] = {ns_text("write"), ns_text(FEATURE_WRITE_FORMAT_2),
-			    ns_text(FEATURE_WRITE_FORMAT_3), ns_text(FEATURE_WRITE_FORMAT_4),
-			    ns_text(FEATURE_WRITE_FORMAT_5)};
 
-	info.features = features;
-	info.n_features = LENGTH(features);
+	node_info_set_protocol(&info);
 	q.info = &info;
 	q.instance = q.capacity_bytes = 1;
 	protobuf_c_message_free_unpacked(

@@ -56,14 +56,12 @@ static int register_node(struct member *m, int64_t timeout_ns, int64_t *ret_next
 	Larder__V1__NodeInfo info = LARDER__V1__NODE_INFO__INIT;
 	ProtobufCMessage *reply = NULL;
 	char version[] = LARDER_VERSION;
-	const char *features[DATASET_FEATURES_MAX];
 
 	info.address = (char *)(uintptr_t)m->c.address; /* only read */
 	if (m->c.chunks)
 		info.chunk_address = (char *)(uintptr_t)m->c.chunks;
 	info.version = version;
-	info.n_features = dataset_features(features);
-	info.features = (char **)(uintptr_t)features;
+	node_info_set_protocol(&info);
 	if (m->c.peers)
 		info.data_address = (char *)(uintptr_t)m->c.peer_address;
 	(void)pthread_mutex_lock(&m->lock);

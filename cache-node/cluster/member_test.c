@@ -1,4 +1,5 @@
 /* A node that hears a real master: datasets that come and go, nodes beside it, jobs of all. */
+#include "common/dataset/features.h"
 #include "cache-node/cluster/member.h"
 #include "cache-node/worker/test_node.h"
 
@@ -74,8 +75,11 @@ static struct seen see(struct fixture *f, const char *full_name)
 static uint64_t other_registers(struct fixture *f, uint64_t capacity_bytes)
 {
 	Larder__V1__RegisterRequest q = LARDER__V1__REGISTER_REQUEST__INIT;
+	Larder__V1__NodeInfo info = LARDER__V1__NODE_INFO__INIT;
 	ProtobufCMessage *reply = NULL;
 
+	info.protocol = PROTOCOL_CURRENT;
+	q.info = &info;
 	q.instance = 1;
 	q.capacity_bytes = capacity_bytes;
 	CHECK(masters_ask(f->other.masters, "RegisterNode", &q.base, &larder__v1__register_reply__descriptor,

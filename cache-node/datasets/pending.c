@@ -20,7 +20,7 @@
 /* The last status from the masters. */
 struct pending {
 	struct namespace_usage usage;
-	char format_obstacle[64]; /* as in WriteStatus */
+	char format_obstacle[96]; /* as in WriteStatus */
 	bool is_available;
 };
 

@@ -82,7 +82,6 @@ struct session_stats {
 	uint64_t version;
 	bool passthrough;
 	bool of_volume, writable; /* the dataset is writable; so is this mount */
-	bool local_locks;         /* it is of a writable dataset, but the kernel keeps its locks */
 	bool small_files;         /* what the mount is made for (profile.h) */
 	bool small_files_anew;    /* what one of this version would be */
 	uint32_t nodes, opens;

@@ -104,6 +104,15 @@ static bool header_is_sane(const struct shm_header *h, uint64_t file_bytes)
 	       memchr(h->target, 0, sizeof h->target);
 }
 
+/* The kernel keeps the locks of such a mount, or knows its directories by other ids. The first worker sets the flag. */
+static bool is_outdated_volume(const struct shm *shm)
+{
+	const struct rw_extension *extension = (const void *)shm->nodes;
+
+	return !(shm->h->features & SHM_SHARED) ||
+	       (shm->h->current != SHM_VERSIONS_MAX && !(extension->flags & RW_MOUNT_STABLE_DIRECTORIES));
+}
+
 int shm_map(int fd, struct shm *ret, struct err *err)
 {
 	struct shm_header h;
@@ -131,6 +140,13 @@ int shm_map(int fd, struct shm *ret, struct err *err)
 			    .nodes = (void *)(base + h.nodes_at),
 			    .unused = (void *)(base + h.unused_at),
 			    .bytes = h.total_bytes};
+	if (h.features & SHM_VOLUME && is_outdated_volume(ret)) {
+		shm_unmap(ret);
+		return err_set(
+			err, -EPROTO,
+			"this mount was made by a release before 0.5.0, or under a format that 0.5.0 held; "
+			"restart the pods that use it, or mount it again");
+	}
 	if (h.features & SHM_VOLUME) {
 		ret->volume = (void *)(base + h.total_bytes - live_bytes(&h));
 	} else if (h.features & SHM_LIVE) {

@@ -232,16 +232,10 @@ static enum s3_code copy_onto_itself(struct exchange *x, struct copy *c)
 
 static enum s3_code copy_content(struct exchange *x, struct copy *c)
 {
-	int r = !put_is_part(x->mutation) && is_onto_itself(x, c)
-			? tree_can_copy_onto_itself(x->bucket.tree, &c->object.entry.a)
-			: 0;
-
-	if (r < 0)
-		return S3_FAIL(&x->err, S3_ServiceUnavailable,
-			       "The object is open for writing on a mount; try again when it is closed.");
-	if (r)
+	if (!put_is_part(x->mutation) && is_onto_itself(x, c) &&
+	    tree_can_copy_onto_itself(&c->object.entry.a))
 		return copy_onto_itself(x, c);
-	r = copy_in_store(x, c);
+	int r = copy_in_store(x, c);
 	return r > 0 ? copy_through_node(x, c) : store_error(x, r);
 }
 

@@ -241,10 +241,6 @@ static enum s3_code rename_error(struct exchange *x, int error)
 	case EXDEV:
 		return S3_FAIL(&x->err, S3_CrossDatasetRename,
 			       "This directory cannot be renamed in one step; copy and delete its objects.");
-	case EOPNOTSUPP:
-		return S3_FAIL(
-			&x->err, S3_NotImplemented,
-			"RenameObject needs metadata format 5; finish the upgrade of all nodes and masters.");
 	default:
 		return store_error(x, error);
 	}

@@ -213,11 +213,9 @@ static int put_draft(struct file_tree *t, const struct tree_change *q, NsReply *
 
 /* ---- objects ---- */
 
-int tree_can_copy_onto_itself(struct file_tree *t, const struct tree_attr *a)
+bool tree_can_copy_onto_itself(const struct tree_attr *a)
 {
-	if (!a->record || !S_ISREG(a->record->mode))
-		return 0;
-	return volume_can_copy_onto_itself(t->volume) ? 1 : a->record->lease ? -ESTALE : 0;
+	return a->record && S_ISREG(a->record->mode);
 }
 
 int tree_put(struct file_tree *t, const struct tree_change *q, int64_t *ret_mtime_ns, struct err *err)

@@ -71,9 +71,8 @@ struct tree_change {
 /* Whether the content of @a is exactly its object in the store. */
 bool tree_is_stored(const struct tree_attr *a);
 
-/* 1 if a copy of @a onto itself can keep the file, with is_onto_itself. 0 if it has to replace the file. -ESTALE if that would lose
- * the writes of someone who has it open. */
-MUST_CHECK int tree_can_copy_onto_itself(struct file_tree *t, const struct tree_attr *a);
+/* Whether a copy of @a onto itself can keep the file, with is_onto_itself. Otherwise it has to replace the file. */
+bool tree_can_copy_onto_itself(const struct tree_attr *a);
 
 /* The mode and owner of a file, as the metadata of its object has them. */
 struct tree_rights {

@@ -47,8 +47,6 @@ int tree_rename(struct file_tree *t, const struct tree_rename *q, struct err *er
 			       .token = q->token,
 			       .fingerprint = q->fingerprint};
 
-	if (!volume_can_rename_keys(t->volume))
-		return -EOPNOTSUPP;
 	(void)volume_path_of_key(q->to, to);
 	source.mode = is_directory ? S_IFDIR : q->as_file_system && !has_tests ? 0 : S_IFREG;
 	c.store_decides = source.mode == S_IFREG && (has_tests || q->if_absent) &&

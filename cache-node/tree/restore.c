@@ -154,8 +154,7 @@ static int create_link(const struct entry_restore *q)
 	char directory[VFS_PATH_MAX + 1];
 	uint64_t inode;
 
-	int r = volume_is_shareable(q->tree->volume) != 1 ? -ENOENT
-		: q->expects_absent || !q->checksum
+	int r = q->expects_absent || !q->checksum
 			? compare_existing(q->tree, q->first_link, q->entry, &inode, NULL)
 			: compare_content(q, q->first_link, &inode, &(struct err){0});
 	if (r)

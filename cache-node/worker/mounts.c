@@ -529,34 +529,11 @@ static bool wants_small_files(const struct mount_point *p, bool tree_is_small)
 	return wants && p->all->config.features & SHM_NO_OPEN;
 }
 
-/* While an upgrade is not complete, the masters have no locks, and the kernel has to keep them. That lasts as long as the mount. */
-static int add_sharing(const struct mounts *m, const struct mount_point *p, uint32_t *features,
-		       struct err *err)
-{
-	CLEANUP(volume_unref) struct volume *v = NULL;
-	int r = volumes_get(m->volumes, p->dataset, &v, err);
-
-	if (r)
-		return r;
-	r = volume_is_shareable(v);
-	if (r < 0)
-		return err_set(err, r, "cannot mount %s: the masters do not answer; try again",
-			       node_dataset_name(p->dataset));
-	if (r)
-		*features |= SHM_SHARED |
-			     (volume_allows_readdirplus(v) ? m->config.features & SHM_READDIRPLUS : 0);
-	else
-		log_write(
-			LOG_WARN,
-			"the metadata still has its old format, so this mount's file locks hold only on this node",
-			LOG_STR("target", p->target), NULL);
-	return 0;
-}
-
 /* A reader with passthrough misses later writes, so a read-write mount has it only if its profile is set to LargeFiles. */
 static uint32_t volume_features(const struct mount_point *p, const struct node_dataset_access *access)
 {
-	uint32_t features = p->all->config.features & (SHM_PASSTHROUGH | SHM_WITHOUT_MASK);
+	uint32_t features = SHM_SHARED | (p->all->config.features &
+					  (SHM_PASSTHROUGH | SHM_WITHOUT_MASK | SHM_READDIRPLUS));
 
 	if (!p->writable)
 		return features;
@@ -594,8 +571,8 @@ static int make_mount(struct mounts *m, struct mount_point *p, const struct cata
 				  .features = features_of(m, p, head)};
 	struct shm shm;
 
-	int r = c.features & SHM_VOLUME ? add_sharing(m, p, &c.features, err) : 0;
-	if (r || (r = control_mount(m->config.control, &c, &made, err)) != 0)
+	int r = control_mount(m->config.control, &c, &made, err);
+	if (r)
 		return r;
 	CLEANUP(fd_close) int dev_fd = made.dev_fd;
 	CLEANUP(fd_close) int memory_fd = made.memory_fd;

@@ -163,7 +163,6 @@ static void add_mount(void *ctx, const struct session_stats *stats)
 	m->nodes = stats->nodes;
 	m->opens = stats->opens;
 	m->profile = text_or_empty(profile_name(stats->small_files));
-	m->local_locks = stats->local_locks;
 	m->profile_anew = text_or_empty(profile_name(stats->small_files_anew));
 	w->reply.mounts[w->reply.n_mounts++] = m;
 }

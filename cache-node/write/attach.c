@@ -60,8 +60,7 @@ static int take_over(struct volume *v, struct link_name *name, const NsReply *fo
 	if (strcmp(node, volume_node(v)) == 0)
 		return remove_link(v, name, found->inode, 0);
 	if (found->now_ns - found->inode->ctime < EXPIRY_NS &&
-	    (!ns_format_has(v->format, NS_FENCES) ||
-	     datasets_node_is_gone(v->all->config.datasets, node, &age_ns) != 1))
+	    datasets_node_is_gone(v->all->config.datasets, node, &age_ns) != 1)
 		return err_set(err, -EBUSY, "the volume is ReadWriteOnce and in use on node %s", node);
 	int r = volume_lookup(v, NS_ROOT, directory, &dir);
 	return r && r != -ENOENT ? r : remove_link(v, name, found->inode, r ? 0 : dir->inode->id);

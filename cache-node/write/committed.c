@@ -47,7 +47,7 @@ int committed_open(struct volume *v, const NsInode *n, struct committed_file **r
 	uint64_t id = n->id;
 	int r = id ? 0 : volume_entry_id(v, n, &id);
 
-	if (r == -ENOENT || (may_have_base && !ns_format_has(v->format, NS_BASES)))
+	if (r == -ENOENT)
 		return -ESTALE;
 	/* The base comes first, so that the check of the version covers it. */
 	if (r || (may_have_base && (r = fetch(v, id, true, &base)) != 0) ||

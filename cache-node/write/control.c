@@ -30,8 +30,8 @@ static int ask(struct volume *v, NsRequest q, NsReply **ret, struct err *err)
 {
 	volume_fit_request(v, &q);
 	int r = ns_call(v->channel, &q, CALL_MS, ret, err);
-	if (*ret)
-		volume_note_format(v, *ret);
+	if (*ret && volume_note_format(v, *ret, err) != 0)
+		return -EPROTONOSUPPORT;
 	if (r == -EOPNOTSUPP)
 		return err_set(err, r, "the upgrade of masters and nodes is not complete; see larder status");
 	return r;
@@ -153,7 +153,7 @@ static int check_finished(struct volume *v, const char *path, const NsTotals *to
 {
 	int r = totals->open_conflicts || totals->quiet_conflicts ? find_conflict(v, path, reply, err) : 0;
 
-	if (r || reply->obstacle || !totals->markers || !ns_format_has(v->format, NS_HIDDEN_REPORTS))
+	if (r || reply->obstacle || !totals->markers)
 		return r;
 	return find_uncommitted(v, path, reply, err);
 }
@@ -213,7 +213,7 @@ int volumes_flush(struct volumes *all, struct node_dataset *d, const char *path,
 	}
 	if (starts)
 		volume_poll_soon(v, 0);
-	if (ns_format_has(volume_format(v), NS_FLUSH_PROGRESS) && volume_spec(v)->source_count)
+	if (volume_spec(v)->source_count)
 		return report_progress(v, path, reply, err);
 	reply->active = !reply->finished && !reply->status->last_error[0];
 	return reply->finished || reply->active ? 0
@@ -331,10 +331,7 @@ static uint8_t next_kind(uint8_t kind, const NsReply *page)
 		return CURSOR_OF_CONFLICTS;
 	if (kind == CURSOR_OF_CONFLICTS && page->totals->hidden)
 		return CURSOR_OF_HIDDEN;
-	return kind != CURSOR_OF_UNCOMMITTED && page->totals->markers &&
-			       ns_format_has(page->format, NS_HIDDEN_REPORTS)
-		       ? CURSOR_OF_UNCOMMITTED
-		       : 0;
+	return kind != CURSOR_OF_UNCOMMITTED && page->totals->markers ? CURSOR_OF_UNCOMMITTED : 0;
 }
 
 /* The changes come first, then the conflicts and the hidden directories. The first byte of the cursor says which it continues. */
@@ -476,14 +473,6 @@ static int cancel_deletions(struct volume *v, const Larder__V1__PendingRequest *
 				return 0;
 			if (!is_deletion(c))
 				continue;
-			if (!ns_format_has(page->format, NS_CANCELED_DELETIONS) &&
-			    strlen(c->path) > strlen(path) + 1)
-				return err_set(
-					err, -EOPNOTSUPP,
-					"while an upgrade holds an older format, cancel the deletions below %s one by one",
-					path);
-			if (!ns_format_has(page->format, NS_CANCELED_DELETIONS))
-				continue;
 			r = act(v, q, c->path, true);
 			count++;
 			if (r && r != -ECANCELED && !failure)
@@ -502,11 +491,7 @@ static int cancel_deletions(struct volume *v, const Larder__V1__PendingRequest *
 static int discard(struct volume *v, const Larder__V1__PendingRequest *q, char *path, struct err *err)
 {
 	/* The notice goes first, or the command would discard a newer file of that name. */
-	int r = ns_format_has(volume_format(v), NS_QUIET_CONFLICTS)
-			? acknowledge(v,
-				      (NsRequest){NS_REQUEST(ACKNOWLEDGE), .path = path, .exclusive = true},
-				      err)
-			: 0;
+	int r = acknowledge(v, (NsRequest){NS_REQUEST(ACKNOWLEDGE), .path = path, .exclusive = true}, err);
 
 	if (r)
 		return MIN(r, 0);
@@ -588,9 +573,4 @@ int volumes_parse_path(ProtobufCBinaryData bytes, char ret[NS_PATH_MAX + 1], str
 	const char *path = len ? glob_trim((const char *)bytes.data, &len) : "";
 	*(char *)mempcpy(ret, path, len) = '\0';
 	return 0;
-}
-
-uint32_t volume_known_format(const struct volume *v)
-{
-	return v->format;
 }

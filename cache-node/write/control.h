@@ -26,7 +26,4 @@ MUST_CHECK int volumes_pending(struct volumes *all, struct node_dataset *d,
 MUST_CHECK int volumes_await_flush(struct volumes *all, struct node_dataset *d, const char *path,
 				   Larder__V1__FlushReply *reply, struct err *err);
 
-/* The format of its data group, or 0 if no reply has told it yet. Takes no lock. */
-uint32_t volume_known_format(const struct volume *v);
-
 #endif

@@ -45,13 +45,10 @@ MUST_CHECK int volume_put_direct(struct volume *v, const struct direct_request *
 /* The tag of the object that @q makes, if it has a request_id. */
 void volume_direct_tag(const struct direct_request *q, char ret[SOURCE_TAG_MAX + 1]);
 
-/* Replaces the headers of the file at q->key, which the caller saw as @seen, and keeps its inode. Needs format 3. A stored file is
+/* Replaces the headers of the file at q->key, which the caller saw as @seen, and keeps its inode. A stored file is
  * copied in the store; otherwise the headers go with its upload. -ESTALE: it has changed, so look again. Else as above. */
 MUST_CHECK int volume_copy_onto_itself(struct volume *v, const struct direct_request *q, const NsInode *seen,
 				       NsReply **ret, struct err *err);
-
-/* Whether the format of the namespace allows that. */
-bool volume_can_copy_onto_itself(struct volume *v);
 
 /* As volume_put_direct(), for a deletion. */
 MUST_CHECK int volume_delete_direct(struct volume *v, const struct direct_request *q, struct err *err);

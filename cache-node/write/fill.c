@@ -18,11 +18,6 @@ int fill_begin(struct volume *v, const char *path, struct fill_attempt *ret, str
 	CLEANUP(ns_reply_free) NsReply *found = NULL;
 	int r = volume_lookup(v, NS_ROOT, path, &found);
 
-	if (!r && !ns_format_has(volume_format(v), NS_FILLS))
-		return err_set(
-			err, -EOPNOTSUPP,
-			"filling a volume needs data group format %u; finish the upgrade of the masters",
-			ns_format_of(NS_FILLS));
 	if (!r) {
 		*ret = (struct fill_attempt){v, found->inode->id, MAX(random_id(), NS_FILLED + 1)};
 		r = set_filler(v, (NsRequest){NS_REQUEST(FILL), .inode = ret->directory}, ret->id);
@@ -55,7 +50,7 @@ int volumes_end_fill(struct volumes *all, struct node_dataset *d, const char *pa
 	if (r || (r = volumes_get(all, d, &v, err)) != 0)
 		return r;
 	r = volume_lookup(v, NS_ROOT, path, &found);
-	if (!r && found->inode->filler != NS_FILLED && ns_format_has(volume_format(v), NS_FILLS))
+	if (!r && found->inode->filler != NS_FILLED)
 		r = set_filler(v, (NsRequest){NS_REQUEST(FILL), .inode = found->inode->id}, NS_FILLED);
 	return r < 0 ? err_set(err, r, "cannot mark the volume as filled: %s", err_text(r)) : 0;
 }

@@ -606,7 +606,7 @@ static void raise_the_format_under_a_delegation(void)
 	struct volume_file *f = NULL;
 
 	world.spec.write.mode = WRITE_BACK;
-	world.format = ns_format_of(NS_DELEGATIONS);
+	world.format = NAMESPACE_FORMAT_SERVED;
 	world_use_delegations();
 	must(make_directory(enter(1), "d"));
 	fiber_sleep(NS_PER_S);

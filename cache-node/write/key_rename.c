@@ -8,14 +8,6 @@
 #include "cache-node/write/direct.h"
 #include "cache-node/write/volumes.h"
 
-bool volume_can_rename_keys(struct volume *v)
-{
-	uint32_t format = volume_format(v);
-
-	return !format ||
-	       ns_format_has(format, NS_KEY_RENAMES); /* without the masters, the rename itself fails */
-}
-
 /* The rename was undone, unless somebody has written to the file since, and so made it a conflict copy. */
 static int explain_conflict(struct volume *v, const NsReply *renamed)
 {

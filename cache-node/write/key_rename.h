@@ -17,9 +17,6 @@ struct key_rename {
 	uint64_t token, fingerprint;
 };
 
-/* Whether the format of the namespace allows it. */
-bool volume_can_rename_keys(struct volume *v);
-
 /* Errors are those of rename(2). -ECANCELED: the source or the target is not the expected one. -EBADR: one is the directory of a
  * claim. -EBADE: the token was used for another rename. After -EIO it may have taken effect. */
 MUST_CHECK int volume_rename_key(struct volume *v, const struct key_rename *c);

@@ -62,7 +62,7 @@ int volume_link(struct volume *v, struct volume_once *once, uint64_t inode, uint
 	CLEANUP(ns_reply_free) NsReply *source = NULL;
 
 	*ret = NULL;
-	int r = !ns_format_has(volume_format(v), NS_SHARED_FILES) ? -EPERM : volume_check_new_path(v, name);
+	int r = volume_check_new_path(v, name);
 	if (r || (r = volume_lookup(v, inode, "", &source)) != 0)
 		return r;
 	if (!S_ISREG(source->inode->mode))

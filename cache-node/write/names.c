@@ -4,14 +4,8 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "cache-node/write/volumes.h"
-
-#define OLD_NODES_CACHE_US \
-	105000 /* for so long, nodes that know only format 1 rely on the path of a directory */
-#define FORMAT_1_FILES_MAX UINT64_C(1500000)
-#define FORMAT_WAIT_MS     2000u
 
 void volume_space(struct volume *v, uint64_t *ret_used, uint64_t *ret_free, uint64_t *ret_files)
 {
@@ -25,24 +19,9 @@ void volume_space(struct volume *v, uint64_t *ret_used, uint64_t *ret_free, uint
 uint64_t volume_free_files(struct volume *v)
 {
 	const struct volume_totals totals = volume_totals(v);
-	uint64_t limit = volume_metadata_limit(v), used = totals.metadata_bytes, files = totals.files;
+	uint64_t limit = volume_metadata_limit(v), used = totals.metadata_bytes;
 
-	if (!ns_format_has(v->format, NS_METADATA_LIMITS))
-		return FORMAT_1_FILES_MAX - MIN(files, FORMAT_1_FILES_MAX);
 	return (limit - MIN(limit, used)) / NAMESPACE_FILE_BYTES;
-}
-
-int volume_is_shareable(struct volume *v)
-{
-	CLEANUP(ns_reply_free) NsReply *reply = NULL;
-	struct err err = {0};
-
-	if (ns_format_has(v->format, NS_SHARED_FILES))
-		return 1;
-	if (ns_call(v->channel, &(NsRequest){NS_REQUEST(POLL)}, FORMAT_WAIT_MS, &reply, &err) != 0)
-		return v->format && !ns_format_has(v->format, NS_SHARED_FILES) ? -EAGAIN : 1;
-	volume_note_format(v, reply);
-	return ns_format_has(v->format, NS_SHARED_FILES);
 }
 
 int volume_sync_names(struct volume *v)
@@ -130,9 +109,7 @@ static int send_change(struct volume *v, struct volume_once *once, NsRequest q, 
 {
 	int r = volume_call(v, once, q, ret);
 
-	return r == -EXDEV && q.op == NS_OP(RENAME) && ns_format_has(v->format, NS_LARGE_RENAMES)
-		       ? rename_in_steps(v, once, q, ret)
-		       : r;
+	return r == -EXDEV && q.op == NS_OP(RENAME) ? rename_in_steps(v, once, q, ret) : r;
 }
 
 int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret)
@@ -173,9 +150,6 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 
 	if ((*ret)->lease)
 		claims_note_deletion(v);
-	if (!ns_format_has(v->format, NS_SHARED_FILES) &&
-	    (*ret)->totals->directory_moved_ns >= (*ret)->now_ns)
-		(void)usleep(OLD_NODES_CACHE_US);
 	if (awaits_store)
 		r = await_store(v, *ret, q.prefixes && q.directory, q.token, &undone);
 	else if (q.op == NS_OP(RENAME) && !*(*ret)->path &&

@@ -45,36 +45,6 @@ static void await_absence(const char *key)
 		require(fibers.now_ns < end_ns, "%s waits for the close of another file", key);
 }
 
-/* ---- an upgrade at any step ---- */
-
-static struct {
-	uint32_t format;
-	uint64_t at_call;
-} upgrade;
-
-static void raise_when_due(void)
-{
-	if (world.calls >= upgrade.at_call && world.format < upgrade.format)
-		world_raise_format(upgrade.format);
-}
-
-/* The scenario begins at a format that keeps versions in changes. */
-static void sometimes_raise_format_within(uint64_t calls)
-{
-	if (!ns_format_has(world.format, NS_BASES) || below(2))
-		return;
-	upgrade.format = world.format;
-	upgrade.at_call = world.calls + below(calls);
-	world.format = ns_format_of(NS_VERSIONS_FOLLOW_RENAMES);
-	world.on_call = raise_when_due;
-}
-
-static void finish_upgrade(void)
-{
-	upgrade.at_call = 0;
-	raise_when_due();
-}
-
 /* ---- renames ---- */
 
 static struct {
@@ -89,7 +59,6 @@ static void *truncate_later(UNUSED void *unused)
 	must(volume_truncate(racer.file, NULL, 0, false));
 	must(append(racer.file, "half"));
 	must(volume_publish(racer.file));
-	finish_upgrade();
 	return NULL;
 }
 
@@ -108,7 +77,6 @@ static void rename_around_truncation(void)
 	put_directory();
 	store_set("old", "o1", NULL, true);
 	world.check = require_one_whole_directory;
-	sometimes_raise_format_within(40);
 	if (strcmp(closed, "a1") != 0)
 		save(enter(0), "d/a", closed);
 	must(open_path(enter(1), "d/a", true, &racer.file));
@@ -174,12 +142,10 @@ static void rename_after_foreign_overwrite(void)
 	struct text read;
 
 	put_directory();
-	sometimes_raise_format_within(20);
 	struct volume_file *f = begin_rewrite(1, "d/a", "new");
 
 	must(read_file(enter(0), "d/b", &read));
 	store_set("d/a", "theirs", NULL, true);
-	finish_upgrade();
 	must(rename_path(enter(0), "d", "e"));
 	await_absence("d/b");
 	await_absence(".larder-incomplete-e");
@@ -200,10 +166,8 @@ static void refuse_copy_of_base(void)
 
 	put_directory();
 	world.spec.write.mode = WRITE_THROUGH;
-	sometimes_raise_format_within(20);
 	struct volume_file *f = begin_rewrite(1, "d/a", "new");
 
-	finish_upgrade();
 	require(find(enter(0), "e", &(NsInode){0}) == -ENOENT, "the new name exists");
 	if (target_is_taken)
 		store_set("e/a", "theirs", NULL, true);
@@ -230,13 +194,11 @@ static void refuse_base_for_a_while(void)
 	bool kills = below(2);
 
 	world.spec.write.mode = WRITE_BACK;
-	sometimes_raise_format_within(30);
 	save(enter(0), "a", "closed");
 	world.refused_prefix = "a";
 	struct volume_file *f = begin_rewrite(1, "a", "new");
 
 	fiber_sleep(10 * NS_PER_S);
-	finish_upgrade();
 	world.refused_prefix = NULL;
 	(kills ? kill_rewrite : close_rewrite)(1, f);
 	converge();
@@ -292,7 +254,6 @@ static void save_onto_one_name(void)
 	world.store_never_stalls = true;
 	world.upload_ns_per_byte = NS_PER_S;
 	world.check = count_upload;
-	sometimes_raise_format_within(200);
 	for (unsigned i = 0; i < SAVES; i++) {
 		struct volume_file *f = begin_rewrite(1, "model", text_of("%04u", i).s);
 
@@ -303,7 +264,6 @@ static void save_onto_one_name(void)
 	const struct object *stored = object_at("model");
 
 	require(stored && strtoul(stored->text, NULL, 10) >= SAVES / 2, "the bucket does not advance");
-	finish_upgrade();
 	converge();
 	require(is_stored("model", text_of("%04u", SAVES - 1).s), "the last save is not stored");
 	require(uploads <= SAVES / 4, "%u saves have caused %u uploads", SAVES, uploads);
@@ -324,7 +284,6 @@ static struct volume_file *lose_base(void)
 	world.spec.write.mode = WRITE_BACK;
 	store_set("one", "1", NULL, true);
 	world.upload_ns_per_byte = AWAY_NS;
-	sometimes_raise_format_within(100);
 	save(enter(1), "two", "two");
 	must(remove_path(enter(0), "one", false));
 	fiber_sleep(2 * NS_PER_S);
@@ -337,7 +296,6 @@ static struct volume_file *lose_base(void)
 		f = begin_rewrite(0, "two", "half");
 	}
 	fiber_sleep(100 * NS_PER_S);
-	finish_upgrade();
 	world.nodes[1].gone_ns = fibers.now_ns;
 	fiber_sleep(100 * NS_PER_S);
 	require(object_at("one") && !object_at("two"), "an unfinished file has replaced the last checkpoint");
@@ -383,19 +341,15 @@ static struct {
 
 static void back_up_when_due(void)
 {
-	raise_when_due();
 	if (!backup.records && world.calls >= backup.at_call)
 		backup.records = copy_of_records();
 }
 
 static void restore_during_rename(void)
 {
-	uint32_t newest = world.format;
 
 	put_directory();
 	world.spec.write.mode = WRITE_BACK;
-	if (ns_format_has(newest, NS_BASES) && below(2)) /* the backup comes from the release before */
-		world.format = ns_format_of(NS_VERSIONS_FOLLOW_RENAMES);
 	backup.at_call = world.calls + below(50);
 	world.on_call = back_up_when_due;
 	if (below(2))
@@ -410,7 +364,6 @@ static void restore_during_rename(void)
 		fibers_kill(node + 1);
 	world.kv = backup.records;
 	elect_leader();
-	world_raise_format(newest);
 	must(namespace_restore(world.kv, NAMESPACE, fibers.now_ns));
 	for (unsigned node = 0; node < NODES; node++)
 		node_restart(node);

@@ -80,13 +80,6 @@ static bool lack_room(void)
 	return reply->count != 0;
 }
 
-/* Holds the format that has introduced @behavior. */
-static void sometimes_hold_format(enum ns_behavior behavior)
-{
-	if (world.format > ns_format_of(behavior) && below(2))
-		world.format = ns_format_of(behavior);
-}
-
 static void end_rewrite(struct volume_file *f, int error)
 {
 	volume_note_write(f, 4, 1, -error);
@@ -236,7 +229,6 @@ static void lack_room_during_rewrite(void)
 {
 	bool has_link = below(2);
 
-	sometimes_hold_format(NS_CUTS); /* it gives up a closed version for room */
 	world.spec.write.mode = WRITE_BACK;
 	store_set("a", below(2) ? "old" : NULL, NULL, true);
 	save(enter(0), "a", "new");
@@ -313,11 +305,9 @@ static void count_store_change(UNUSED const struct object *former)
 	store_changes++;
 }
 
-/* While the link's writer is away, the object of the deleted original is copied: to the link's name, or without a base to a
- * temporary object, which does not count as a change. */
+/* While the link's writer is away, the object of the deleted original is copied to the link's name. */
 static void remove_original_while_writer_is_away(void)
 {
-	sometimes_hold_format(NS_PARKING_FOR_OPEN_FILES);
 	world.spec.write.mode = WRITE_BACK;
 	store_set("a", "old", NULL, true);
 	make_link("a", "b");
@@ -328,8 +318,7 @@ static void remove_original_while_writer_is_away(void)
 	fibers.current->group = 0;
 	fibers.frozen_until_ns[2] = fibers.now_ns + 200 * NS_PER_S;
 	fiber_sleep(210 * NS_PER_S);
-	require(store_changes == (ns_format_has(world.format, NS_BASES) ? 2 : 1),
-		"the store was changed %u times", store_changes);
+	require(store_changes == 2, "the store was changed %u times", store_changes);
 	(void)enter(1);
 	end_rewrite(f, EOWNERDEAD);
 	require(is_stored("b", "old") && count_objects("old") == 1, "the link is not the only copy");
@@ -363,7 +352,6 @@ static void finish_upload_after_rollback(void)
 	struct text a, b;
 	NsInode file_a, file_b;
 
-	sometimes_hold_format(NS_CUTS); /* it gives up a closed version for room */
 	world.spec.write.mode = WRITE_BACK;
 	store_set("fa", "old", NULL, true);
 	make_link("fa", "fb");

@@ -588,9 +588,8 @@ static void restart_nodes_in_turn(void)
 	require(staged_everywhere() == bytes, "the copies of a node that stays down were not replaced");
 }
 
-static void stop_a_node_for_good_in_format_3(void)
+static void stop_a_node_for_good(void)
 {
-	world.format = 3;
 	start_cluster(true);
 	uint64_t bytes = fill_scratch();
 
@@ -851,9 +850,9 @@ static void a_rolling_restart_moves_nothing(void **state)
 	(void)run_at(12, restart_nodes_in_turn, 1);
 }
 
-static void a_stopped_node_is_replaced_in_a_held_format(void **state)
+static void a_stopped_node_is_replaced(void **state)
 {
-	(void)run_at(4, stop_a_node_for_good_in_format_3, 2);
+	(void)run_at(4, stop_a_node_for_good, 2);
 }
 
 static void a_silent_node_delays_only_what_it_has_seen(void **state)
@@ -892,7 +891,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_sick_holder_keeps_only_its_own_surplus_copies),
 		cmocka_unit_test(pauses_leave_no_surplus_copies),
 		cmocka_unit_test(a_rolling_restart_moves_nothing),
-		cmocka_unit_test(a_stopped_node_is_replaced_in_a_held_format),
+		cmocka_unit_test(a_stopped_node_is_replaced),
 		cmocka_unit_test(a_silent_node_delays_only_what_it_has_seen),
 		cmocka_unit_test(no_node_sees_a_file_that_another_has_found_deleted),
 		cmocka_unit_test(one_node_imports_a_directory),

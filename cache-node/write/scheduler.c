@@ -74,7 +74,7 @@ static void follow_members(const struct scheduler *s, const struct peer_members 
  * is. A peer wakes it just before it passes a change on. A quota needs current totals. */
 static bool follows_others(struct volume *v, const NsReply *poll)
 {
-	return volume_may_have_changes(v, poll) || write_log_has_segments(v) ||
+	return poll->pending || write_log_has_segments(v) ||
 	       (v->woken_ns && clock_mono_ns() - v->woken_ns < RENEW_NS) ||
 	       volume_quota_room(v) != UINT64_MAX || agenda_count_uploads(v, 0);
 }
@@ -85,13 +85,12 @@ static void notice_changes(struct scheduler *s, const NsReply *poll)
 	struct peer_members *members = peers_members(v->all->config.peers);
 
 	for (char name[REMOVED_NAME_BYTES];
-	     ns_format_has(v->format, NS_ABSENT_NODES) &&
 	     datasets_next_removed_node(v->all->config.datasets, &s->removals, name);)
 		report_gone(v, name);
 	if (poll->totals->garbage != s->garbage && (volume_local_bytes(v) || write_log_has_segments(v)))
 		job_request(v, JOB_COLLECT);
 	follow_members(s, members, poll);
-	if (ns_format_has(v->format, NS_FLUSH_PROGRESS) && files_note_flush(v, poll->totals->flushed_ns)) {
+	if (files_note_flush(v, poll->totals->flushed_ns)) {
 		delegation_recall_own(v, 0);
 		volume_poll_soon(v, 0); /* commits the open files */
 	}

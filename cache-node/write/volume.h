@@ -199,10 +199,6 @@ MUST_CHECK int volume_set_attributes(struct volume *v, struct volume_once *once,
 MUST_CHECK int volume_link(struct volume *v, struct volume_once *once, uint64_t inode, uint64_t dir,
 			   const char *name, NsReply **ret);
 
-/* 1 if locks, hard links and extended attributes are available, or will be once the masters answer; 0 if not; -EAGAIN if they were
- * not, and the masters do not answer now. Does not block for long. */
-int volume_is_shareable(struct volume *v);
-
 /* Waits until the store has all that was written at or below @inode, as `larder flush` does. -EOPNOTSUPP without a store. */
 MUST_CHECK int volume_flush(struct volume *v, uint64_t inode);
 
@@ -325,7 +321,7 @@ MUST_CHECK int volume_clear_setid(struct volume_file *f);
 MUST_CHECK int volume_truncate(struct volume_file *f, struct volume_once *once, uint64_t size,
 			       bool grow_only);
 
-/* Makes a range read as zeros and take no space; the size stays. -EOPNOTSUPP before format 3. */
+/* Makes a range read as zeros and take no space; the size stays.  */
 MUST_CHECK int volume_punch_hole(struct volume_file *f, struct volume_once *once, uint64_t offset,
 				 uint64_t len);
 /* Moves *@offset as SEEK_DATA or SEEK_HOLE do, or fails with -ENXIO. An uploaded file has no holes. */

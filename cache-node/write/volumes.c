@@ -35,7 +35,6 @@ static const struct volume_hooks hooks = {
 		 [JOB_MAKE_SPARES] = write_log_make_spares,
 		 [JOB_TAKE_OVER] = delegations_take_over,
 		 [JOB_SPILL] = spill_wanted_files},
-	.format_raised = staging_note_format,
 	.recall = file_recall,
 	.answer = delegation_answer,
 	.lease_end = delegation_lease_end,
@@ -163,8 +162,6 @@ static enum peer_result serve_peer(void *all, const struct peer_request *q, uint
 
 	if (get_named(all, q->dataset, &v, NULL) != 0 || v->channel->dataset != q->config)
 		return PEER_REFUSED;
-	if (!v->format && q->kind != PEER_BLOB_READ) /* the format says which disks take data */
-		(void)volume_is_shareable(v);
 	if (q->kind == PEER_LOG_APPEND)
 		return delegations_receive(v, (struct slice){q->query, q->query_len}) == 0 ? PEER_OK
 											   : PEER_FAILED;

@@ -200,11 +200,6 @@ bool volume_walks_want_attributes(const struct volume_walks *w)
 	return w->lookups >= LOOKUPS_MIN && is_recent(w->looked_up_ns) && !is_recent(w->headed_ns);
 }
 
-bool volume_allows_readdirplus(const struct volume *v)
-{
-	return ns_format_has(v->format, NS_IMPORTED_ATTRIBUTES);
-}
-
 struct volume_walks *volume_walks_new(struct volume *v, const uint8_t *cookie_key)
 {
 	struct volume_walks *w = mem_alloc(sizeof *w);

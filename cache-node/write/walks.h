@@ -29,9 +29,6 @@ bool volume_walks_want_attributes(const struct volume_walks *w);
 /* Imports the directory @path, with the subdirectories that the same listing covers. Their lookups report any error. */
 void volume_prefetch_names(struct volume *v, const char *path);
 
-/* Whether a new mount of @v may use READDIRPLUS: no release that lacks it can take over a mount in this format. */
-bool volume_allows_readdirplus(const struct volume *v);
-
 /* ---- in other files ---- */
 
 /* volume_lookup() of one name that does not block: NULL unless the read leases have the answer, and the file is not open. */

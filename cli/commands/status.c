@@ -167,7 +167,7 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 			     " conflict copies; see larder pending\n",
 			     w->failed_changes, w->open_conflicts);
 	if (w->format_obstacle[0])
-		say("  warning: the metadata has an older format, so some guarantees for writes are off (see docs/releases.md): ",
+		say("  warning: the metadata has an older format, so some features of this release are off (see docs/releases.md): ",
 		    w->format_obstacle);
 	if (w->conflicts) {
 		(void)printf("  %s", human_count(w->conflicts, count));
@@ -429,9 +429,6 @@ static void print_mount(const Larder__V1__StatusReply *s, const Larder__V1__Moun
 			     m->opens, files_word(m->opens));
 	if (strcmp(m->profile, m->profile_anew) != 0)
 		(void)printf("; a new mount would use %s", m->profile_anew);
-	if (m->local_locks)
-		(void)fputs("; its file locks cover only this mount, so mount it again after the upgrade",
-			    stdout);
 	(void)fputc('\n', stdout);
 }
 

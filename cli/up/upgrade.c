@@ -13,15 +13,19 @@
 #include <unistd.h>
 
 #include "cli/commands.h"
+#include "cli/node_client.h"
 #include "cli/output/json.h"
 #include "cli/up/up.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "common/base/version.h"
 
 #define TRY_S         10 /* for a program to tell its version */
 #define DRAIN_POLL_US 200000
+
+#define OLDEST_LIVE_VERSION "0.5.0"
 
 /* Whether the program starts at all, before anything is touched. */
 static int try_program(const char *folder, const char *name, struct err *err)
@@ -113,6 +117,50 @@ static int ask_once(const char *name, const struct upgrade_request *q, bool quie
 	return fd < 0 ? fd : ask(fd, q, quiet, ret, err);
 }
 
+/* ---- releases and formats that only a stopped instance can leave ---- */
+
+static int check_status(const char *name, const Larder__V1__StatusReply *s, struct err *err)
+{
+	if (s->node && strverscmp(s->node->version, OLDEST_LIVE_VERSION) < 0)
+		return err_set(
+			err, -ERR_UNSUPPORTED,
+			"instance %s runs version %.20s, which cannot be upgraded while it runs. Run larder down %s and "
+			"then the same larder up with this version, or upgrade it to " OLDEST_LIVE_VERSION
+			" first",
+			name, s->node->version, name);
+	for (size_t i = 0; i < s->n_datasets; i++) {
+		const Larder__V1__WriteStatus *w = s->datasets[i]->write;
+
+		/* Later masters begin with the number of the format. */
+		if (w && *w->format_obstacle && !text_after(w->format_obstacle, "format "))
+			return err_set(
+				err, -ERR_UNSUPPORTED,
+				"Dataset %s/%s still has a metadata format from before " OLDEST_LIVE_VERSION
+				", because %s. Finish that "
+				"upgrade first, or run larder down %s and then larder up without --hold-format",
+				s->datasets[i]->namespace_, s->datasets[i]->name, w->format_obstacle, name);
+	}
+	return 0;
+}
+
+/* A node that does not answer is not refused, since the upgrade may be its cure. */
+static int check_running_release(const char *name, struct err *err)
+{
+	Larder__V1__StatusReply *status = NULL;
+	struct rpc_client *node = NULL;
+	char found[NAME_LABEL_MAX + 1];
+	int r = 0;
+
+	rpc_init();
+	if (node_connect(name, found, &node, NULL) == 0 &&
+	    node_status(node, NULL, (struct node_status_more){0}, TRY_S * NS_PER_S, &status, NULL) == 0)
+		r = check_status(name, status, err);
+	larder__v1__status_reply__free_unpacked(status, NULL);
+	(void)rpc_client_free(node);
+	rpc_done();
+	return r;
+}
+
 /* ---- mounts that the new version cannot take over ---- */
 
 /* Until nobody uses a mount of the instance. Who ends this command meanwhile has changed nothing. */
@@ -149,6 +197,8 @@ static int run(const struct common_options *o, struct err *err)
 		r = libexec_folder(q.folder, err);
 	if (!r)
 		r = try_programs(q.folder, err);
+	if (!r)
+		r = check_running_release(name, err);
 	if (!r)
 		r = ask_once(name, &q, o->json, &word, err);
 	if (!r && word.state == UPGRADE_OTHER_LAYOUT) {

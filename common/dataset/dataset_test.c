@@ -788,37 +788,31 @@ static void only_an_identity_of_the_common_environment_is_shared_unasked(void **
 	}
 }
 
-static void not_reading_posix_metadata_needs_nodes_that_know_the_field(void **state)
+static void not_reading_posix_metadata_survives_a_message(void **state)
 {
 	struct dataset_file *f = parsed(SPEC "  write: {readPosixMetadata: false}\n");
-	static char write[] = "write", mode[] = "sync.mode", field[] = "write.readPosixMetadata";
-	char *const features[] = {write, mode, field};
 	Larder__V1__Dataset *m = NULL;
 	struct dataset *d = NULL;
 
 	assert_int_equal(dataset_to_message(f->datasets[0], &m), 0);
 	assert_int_equal(dataset_from_message(m, &d, NULL), 0);
 	assert_true(d->write.skips_posix_metadata);
-	assert_string_equal(dataset_missing_feature(m, features, 2), field);
-	assert_null(dataset_missing_feature(m, features, 3));
-	m->write->skips_posix_metadata = false;
-	assert_null(dataset_missing_feature(m, features, 2));
 	larder__v1__dataset__free_unpacked(m, NULL);
 	(void)dataset_free(d);
 	(void)dataset_file_free(f);
 }
 
-static void a_span_needs_nodes_that_know_it(void **state)
+static void a_node_is_known_by_its_protocol_or_its_features(void **state)
 {
-	struct dataset_file *f = parsed(SPEC "  cache: {span: 128Mi}\n");
-	Larder__V1__Dataset *m;
+	Larder__V1__NodeInfo info = LARDER__V1__NODE_INFO__INIT;
 
-	assert_int_equal(dataset_to_message(f->datasets[0], &m), 0);
-	assert_int_equal(m->cache->span_bytes, 128 << 20);
-	assert_string_equal(dataset_missing_feature(m, NULL, 0), "cache.span");
-	assert_null(dataset_missing_feature(m, (char *[]){(char[]){"cache.span"}}, 1));
-	larder__v1__dataset__free_unpacked(m, NULL);
-	(void)dataset_file_free(f);
+	assert_int_equal(node_info_protocol(&info), 0);
+	node_info_set_protocol(&info);
+	assert_int_equal(node_info_protocol(&info), PROTOCOL_CURRENT);
+	info.protocol = 0;
+	assert_int_equal(node_info_protocol(&info), PROTOCOL_PREVIOUS);
+	info.n_features--; /* as 0.4.0, which lacks format 5 */
+	assert_int_equal(node_info_protocol(&info), 0);
 }
 
 static void a_secret_survives_the_way_through_a_message(void **state)
@@ -966,8 +960,8 @@ int main(void)
 		cmocka_unit_test(an_http_source_survives_the_way_through_a_message),
 		cmocka_unit_test(one_identity_shares_only_what_the_user_has_left_open),
 		cmocka_unit_test(only_an_identity_of_the_common_environment_is_shared_unasked),
-		cmocka_unit_test(not_reading_posix_metadata_needs_nodes_that_know_the_field),
-		cmocka_unit_test(a_span_needs_nodes_that_know_it),
+		cmocka_unit_test(not_reading_posix_metadata_survives_a_message),
+		cmocka_unit_test(a_node_is_known_by_its_protocol_or_its_features),
 		cmocka_unit_test(a_secret_survives_the_way_through_a_message),
 		cmocka_unit_test(
 			quotas_survive_the_way_through_a_message_that_is_trusted_no_more_than_a_file),

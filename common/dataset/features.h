@@ -1,29 +1,27 @@
 /*
- * features - what a Dataset may need that the first release of the node lacks. Pure.
+ * features - which releases of nodes and masters can work together, and with which Datasets. Pure.
  *
- * Nodes announce their features, and masters keep specs and nodes apart that do not fit. A feature is named after its field.
+ * Each program announces one protocol number. A release raises it if it adds a Dataset field or a data group format.
  */
 #ifndef COMMON_DATASET_FEATURES_H
 #define COMMON_DATASET_FEATURES_H
 
+#include "api/larder/v1/master.pb-c.h"
 #include "common/dataset/dataset.h"
 
-#define DATASET_FEATURES_MAX   48
-#define FEATURE_WRITE_FORMAT_2 "write.format2" /* of no field: the node can use data groups of format 2 */
-#define FEATURE_WRITE_FORMAT_3 "write.format3"
-#define FEATURE_WRITE_FORMAT_4 "write.format4"
-#define FEATURE_WRITE_FORMAT_5 "write.format5"
+#define PROTOCOL_PREVIOUS 5u /* of 0.5.0, the oldest release that may run beside this one */
+#define PROTOCOL_CURRENT  6u
 
-/* The features of this build, as static strings. Returns how many. */
-size_t dataset_features(const char *ret[DATASET_FEATURES_MAX]);
+/* Announces this build's protocol in @info. The strings are static. */
+void node_info_set_protocol(Larder__V1__NodeInfo *info);
 
-/* Whether @name is among @features. */
-bool dataset_has_feature(char *const *features, size_t count, const char *name);
+/* The protocol of the node that has sent @info; 0 for a release before 0.5.0. */
+uint32_t node_info_protocol(const Larder__V1__NodeInfo *info);
 
-/* A feature that @spec needs and that is not among @features, borrowed from @spec or static; NULL if there is none. */
-const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const *features, size_t count);
+/* The protocol that a node needs for a data group of @format. */
+uint32_t protocol_for_format(uint32_t format);
 
-/* Whether a node with these @features can use a data group of @format. */
-bool dataset_has_write_format(char *const *features, size_t count, uint32_t format);
+/* The name of a field that is set in @spec and that programs of PROTOCOL_PREVIOUS would ignore; NULL if there is none. */
+const char *dataset_new_field(const Larder__V1__Dataset *spec);
 
 #endif

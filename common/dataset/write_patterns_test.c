@@ -8,7 +8,6 @@
 
 #include "common/base/mem.h"
 #include "common/dataset/assign.h"
-#include "common/dataset/features.h"
 #include "common/dataset/write_patterns.h"
 
 static struct err error;
@@ -127,29 +126,12 @@ static void limits_apply_only_to_new_specs(void **state)
 	(void)dataset_free(resolved(d));
 }
 
-static void older_nodes_get_no_spec_that_they_would_misread(void **state)
-{
-	static const char *const rows[] = {"commitFiles: [a]", "commitFiles: [+defaults]",
-					   "streamFiles: [a]"};
-	static char feature[] = "write";
-
-	for (size_t i = 0; i < LENGTH(rows); i++) {
-		CLEANUP(dataset_file_free) struct dataset_file *file = parse(rows[i]);
-		Larder__V1__Dataset *message = NULL;
-		CHECK(file && dataset_to_message(file->datasets[0], &message) == 0);
-		const char *missing = dataset_missing_feature(message, (char *[]){feature}, 1);
-		assert_int_equal(missing && strstr(missing, "Files"), i > 0);
-		larder__v1__dataset__free_unpacked(message, NULL);
-	}
-}
-
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(patterns_are_resolved),
 		cmocka_unit_test(mistakes_get_a_warning),
 		cmocka_unit_test(limits_apply_only_to_new_specs),
-		cmocka_unit_test(older_nodes_get_no_spec_that_they_would_misread),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

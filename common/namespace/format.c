@@ -37,8 +37,15 @@ static bool is_format_4(const NsRequest *q)
 	       !q->filled_directory;
 }
 
+/* A request with an operation or a field that format 6 has added belongs here. */
+static bool is_format_5(const NsRequest *q)
+{
+	return q->op <= NS_OP(FILL);
+}
+
 bool ns_format_accepts(uint32_t format, const NsRequest *q)
 {
 	return (format >= 2 || is_format_1(q)) && (format >= 3 || is_format_2(q)) &&
-	       (format >= 4 || is_format_3(q)) && (format >= 5 || is_format_4(q));
+	       (format >= 4 || is_format_3(q)) && (format >= 5 || is_format_4(q)) &&
+	       (format >= 6 || is_format_5(q));
 }

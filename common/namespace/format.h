@@ -10,7 +10,10 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define NAMESPACE_FORMAT 5u /* the newest; the host says which one applies */
+#define NAMESPACE_FORMAT 6u /* the newest; the host says which one applies */
+/* The oldest format that answers calls. A data group below it only applies its log, until its leader has raised it. So the
+ * behaviors up to this format matter only to the state machine, and nodes take them for granted. */
+#define NAMESPACE_FORMAT_SERVED 5u
 
 #define FIRST_OF_FORMAT(format) ((format) << 8)
 
@@ -91,7 +94,7 @@ enum ns_behavior {
 	NS_DELAYED_ROUNDS, /* A replaced directory is not marked for a version that is being deleted */
 	NS_DATED_UPLOADS,  /* An upload of an earlier version does not count for the round in which it ends */
 
-	/* Format 5, which is not released yet */
+	/* Format 5 */
 	NS_BASES = FIRST_OF_FORMAT(5), /* A rewrite holds the version that its file returns to */
 	NS_MARKER_CHECKS, /* A hidden directory is checked before it is moved; files missing under a marker are reported */
 	NS_CANCELED_DELETIONS, /* A DISCARD can be limited to a deletion */
@@ -101,6 +104,9 @@ enum ns_behavior {
 	NS_KEY_RENAMES, /* S3 clients rename keys, with conditions on the source and a token for repetitions */
 	NS_ROOM_WANTED, /* The totals say when a writer last waited for staging space */
 	NS_FILLS,       /* Only the latest attempt to fill a new volume can change it */
+
+	/* Format 6, which is not released yet */
+	NS_FORMAT_6 = FIRST_OF_FORMAT(6), /* Its behaviors follow */
 };
 
 /* The first format that has @behavior. */

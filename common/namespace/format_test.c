@@ -11,6 +11,7 @@
 
 #define FIRST_FIELD_OF_FORMAT_4 130u
 #define FIRST_FIELD_OF_FORMAT_5 170
+#define FIRST_FIELD_OF_FORMAT_6 210
 
 /* A request with only @field, which is 1 or has one byte or item. The caller frees it. */
 static NsRequest *request_with(const ProtobufCFieldDescriptor *field)
@@ -34,7 +35,9 @@ static void each_format_refuses_every_later_field(void **state)
 		NsRequest *q = request_with(f);
 
 		assert_non_null(q);
-		uint32_t format = f->id < FIRST_FIELD_OF_FORMAT_5 ? 4 : 5;
+		uint32_t format = f->id < FIRST_FIELD_OF_FORMAT_5   ? 4
+				  : f->id < FIRST_FIELD_OF_FORMAT_6 ? 5
+								    : 6;
 		assert_true(ns_format_accepts(format, q));
 		if (ns_format_accepts(format - 1, q))
 			fail_msg("format %u accepts %s", format - 1, f->name);

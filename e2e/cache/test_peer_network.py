@@ -9,6 +9,7 @@ import pytest
 
 from harness import build_dir, random_bytes, wait_for
 from test_peer_cache import MIB, MODEL, SMALL, read_all, read_everywhere, start  # noqa: F401 (a fixture)
+from test_upgrade import programs_of
 from writable import Cluster, blobs, files_of, without_label
 
 OWNER = ["--label", "2:pool=cache"]
@@ -149,13 +150,13 @@ def mixed_cluster(folder, stack, released, monkeypatch, options, **spec):
         new.up_process.wait(60)
     c.node_options = [*options, "--rdma"]
     c.start(new)
-    assert old.json("status")["node"]["version"] != new.json("status")["node"]["version"]
+    assert all(path.startswith(str(released.resolve())) for path in programs_of(old).values())
     wait_for("the nodes to agree", lambda: len({node.json("status")["datasets"][0]["placement"] for node in c.nodes}) == 1)
     return c
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("released", ["6b83615"], indirect=True)
+@pytest.mark.parametrize("released", ["34d505b1"], indirect=True)
 def test_replicas_between_the_last_release_and_this_one_are_identical(folder, released, monkeypatch):
     sizes = [(64 << 10) + 1, MIB, 17 * MIB + 77]
     with contextlib.ExitStack() as stack:
@@ -172,7 +173,7 @@ def test_replicas_between_the_last_release_and_this_one_are_identical(folder, re
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("released", ["6b83615"], indirect=True)
+@pytest.mark.parametrize("released", ["34d505b1"], indirect=True)
 @pytest.mark.parametrize("options", [[], ["--peer-plaintext"]], ids=["tls", "plaintext"])
 def test_a_node_of_the_last_release_reads_from_a_new_one_and_serves_it(folder, released, monkeypatch, options):
     files = {f"f{i}": random_bytes(3 * MIB + i, i) for i in range(16)}

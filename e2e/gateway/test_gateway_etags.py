@@ -24,6 +24,7 @@ def versioned(r):
     return "versioning" in r.query and r.reply(200, VERSIONED)
 
 
+@pytest.mark.parametrize("released", ["f15f34a"], indirect=True)
 def test_manifests_gain_etags_at_a_sync_and_the_release_still_reads_them(released, instance, monkeypatch):
     def expected():
         return sorted((key, len(data), etag(data)) for key, data in store.objects.items())

@@ -10,7 +10,7 @@ import threading
 import botocore.exceptions
 import pytest
 
-from harness import build_dir, s3_dataset, wait_for
+from harness import s3_dataset, wait_for
 from test_gateway import client, error_of, get, serve
 from test_gateway_nodes import GatewayCluster
 from test_gateway_writes import keys_of, put
@@ -246,16 +246,3 @@ def test_a_directory_too_large_for_one_log_entry_is_renamed_once(origin, instanc
     for _ in range(2):
         assert rename(s3, "big/", "new/big/", ClientToken="big", DestinationIfNoneMatch="*") is None
     assert os.listdir(instance.mount) == ["new"] and len(os.listdir(instance.mount / "new/big")) == 25_100
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("released", ["6ff2012f"], indirect=True)
-def test_a_release_and_its_held_format_refuse_it_and_change_nothing(released, origin, instance, monkeypatch):
-    origin.put("a", b"data")
-    for build, options in (released, []), (build_dir(), ["--hold-format"]):
-        monkeypatch.setenv("LARDER_BUILD", str(build))
-        s3 = serve(instance, writable(origin), *options)
-        assert rename(s3, "a", "b") == "NotImplemented" and keys_of(s3) == ["a"]
-        instance.down()
-        instance.up_process.wait(60)
-        instance.log.close()

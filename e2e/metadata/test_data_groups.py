@@ -19,6 +19,9 @@ from masters import Group, Master
 from test_masters import Client, api, dataset, group, grpc  # noqa: F401
 
 ROOT_INODE = 1
+NEWEST_FORMAT = 6
+NODE_OF_0_4 = {"version": "0.4.0", "features": ["write", "write.format4"]}
+NODE_OF_0_5 = {"version": "0.5.0", "features": ["write", "write.format4", "write.format5"]}
 
 
 def writable(api, name):  # noqa: F811
@@ -66,10 +69,9 @@ def single(folder):
     masters.end()
 
 
-def announce_node(masters, api):  # noqa: F811
-    """Registers a node that knows the newest format, so that data groups are raised to it and use a store."""
-    features = ["write", "write.format2", "write.format3", "write.format4", "write.format5"]
-    request = api[0].RegisterRequest(instance=1, capacity_bytes=1, info={"features": features})
+def announce_node(masters, api, info=None):  # noqa: F811
+    """Registers a node, by default of this release, so that data groups are raised to the newest format."""
+    request = api[0].RegisterRequest(instance=1, capacity_bytes=1, info=info or {"protocol": 6})
     Client(masters, api, "node", "n").ask("RegisterNode", request)
 
 
@@ -79,35 +81,35 @@ def settled(group, number, voters):  # noqa: F811
                     lambda found: found and all(one["leader"] and sorted(one["voters"]) == voters for one in found))
 
 
-def test_old_nodes_and_writable_datasets_exclude_each_other(single, api):  # noqa: F811
-    """A node without the feature would show the bucket as a snapshot that lacks the writes."""
-    node, old = Client(single, api, "node", "old"), api[0].RegisterRequest(instance=1, capacity_bytes=1)
-    incarnation = node.ask("RegisterNode", old).incarnation
-    with pytest.raises(grpc.RpcError, match="uses write, which node old"):
-        Namespace(single, api, "out")
-    assert single.of(1)["format"] == 1
-    node.ask("Leave", api[0].LeaveRequest(incarnation=incarnation))
-    Namespace(single, api, "out")
-    with pytest.raises(grpc.RpcError, match="uses write, which node old"):
-        node.ask("RegisterNode", old)
+def test_a_node_before_the_previous_release_is_refused(single, api):  # noqa: F811
+    with pytest.raises(grpc.RpcError, match=r"version 0.4.0\) is older than 0.5.0"):
+        announce_node(single, api, NODE_OF_0_4)
 
 
-def test_a_node_that_calls_before_it_has_registered_gets_the_newest_format(single, api):  # noqa: F811
-    """At format 1 its mounts would keep their locks to themselves."""
+def test_a_node_of_the_previous_release_holds_the_format_until_it_is_upgraded(single, api):  # noqa: F811
+    announce_node(single, api, NODE_OF_0_5)
     out = Namespace(single, api, "out")
-    settled(single, 1, [1])
-    with pytest.raises(grpc.RpcError, match="changing its format"):
-        out.call(False, op="POLL", timeout=1)
-    announce_node(single, api)
     assert out.call(False, op="POLL").format == 5
+    assert "not all live nodes" in str(out.operator.ask("Writes", api[2].Empty()))
+    announce_node(single, api)
+    wait_for("the raise", lambda: out.call(False, op="POLL").format == NEWEST_FORMAT)
+    with pytest.raises(grpc.RpcError, match="has a format that node n"):
+        announce_node(single, api, NODE_OF_0_5)
+
+
+def test_a_new_group_is_raised_without_any_node(single, api):  # noqa: F811
+    out = Namespace(single, api, "out")
+    assert out.call(False, op="POLL").format == 5
+    announce_node(single, api)
+    assert out.call(False, op="POLL").format == NEWEST_FORMAT
 
 
 def test_a_group_that_is_added_while_a_master_is_down_gets_the_newest_format(group, api):  # noqa: F811
     announce_node(group, api)
-    assert Namespace(group, api, "first").call(False, op="POLL").format == 5
+    assert Namespace(group, api, "first").call(False, op="POLL").format == NEWEST_FORMAT
     group.masters[3].end()
     second = Namespace(group, api, "second")
-    assert second.call(False, op="POLL").format == 5
+    assert second.call(False, op="POLL").format == NEWEST_FORMAT
     assert len(group.of(1)["data_groups"]) == 2
 
 
@@ -164,15 +166,6 @@ def test_a_first_write_prevents_the_seal_for_a_corrected_spec(single, api, is_re
     with pytest.raises(grpc.RpcError, match="create another Dataset"):
         out.operator.ask("PutDataset", corrected(api, "out"), timeout=0)
     out.mkdir("b")
-
-
-def test_a_group_of_an_older_format_refuses_the_conditional_seal(single, api):  # noqa: F811
-    out = Namespace(single, api, "out")
-    settled(single, 1, [1])
-    with pytest.raises(grpc.RpcError, match="create another Dataset"):
-        out.operator.ask("PutDataset", corrected(api, "out"), timeout=0)
-    with pytest.raises(grpc.RpcError, match="still has format"):
-        out.send(out.operator, "SealNamespace", request=b"unused")
 
 
 def test_pending_changes_block_deletion_unless_discarded(single, api):  # noqa: F811

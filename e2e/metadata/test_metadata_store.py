@@ -15,7 +15,7 @@ from basics import build_dir, wait_for
 from loads import own
 from masters import Group, Master
 from power import made_disk, shut_down
-from test_data_groups import Namespace, announce_node, single, writable  # noqa: F401
+from test_data_groups import NEWEST_FORMAT, NODE_OF_0_5, Namespace, announce_node, single, writable  # noqa: F401
 from test_masters import api, dataset, group, grpc  # noqa: F401
 
 WRITERS = 32  # of larder-namespace
@@ -120,12 +120,12 @@ def old_group(folder, released, request):
 def test_replicas_that_differ_are_reported_and_keep_their_format(group, api):  # noqa: F811
     """One master runs a program that names conflict copies differently, as if a release had changed a rule."""
     out, odd = Namespace(group, api, "out"), group.masters[3]
-    out.node.ask("RegisterNode", api[0].RegisterRequest(instance=1, capacity_bytes=1, info={"features": ["write"]}))
+    announce_node(group, api, NODE_OF_0_5)
     out.mkdir("first")
     wait_until_equal(group)
     changed = group.folder / "changed/libexec/larder/larder-master"
     changed.parent.mkdir(parents=True)
-    changed.write_bytes(odd.program.read_bytes().replace(b".conflict-%", b".conflict\0%"))  # format 1 hashes only sizes
+    changed.write_bytes(odd.program.read_bytes().replace(b".conflict-%", b".conflict\0%"))
     changed.chmod(0o755)
     restart(odd, program=group.folder / "changed")
     with_store = {"path_max": 1024, "write_back": True, "urgent": True}
@@ -139,12 +139,12 @@ def test_replicas_that_differ_are_reported_and_keep_their_format(group, api):  #
     announce_node(group, api)
     wait_for("the reason", lambda: "state differs" in str(out.operator.ask("Writes", api[2].Empty())))
     out.mkdir("second")
-    assert out.call(False, op="POLL").format < 2
+    assert out.call(False, op="POLL").format == 5
     odd.end()
     shutil.rmtree(odd.state)
     odd.program = group.masters[1].program
     odd.start("--join", group.masters[1].address)
-    wait_for("the raise", lambda: announce_node(group, api) or out.call(False, op="POLL").format > 2, 90)
+    wait_for("the raise", lambda: announce_node(group, api) or out.call(False, op="POLL").format == NEWEST_FORMAT, 90)
     group.run("status")
 
 
@@ -172,21 +172,23 @@ def test_faults_the_state_of_the_release_migrates_despite_kills(old_group, relea
     out, master, files = Namespace(old_group, api, "out"), old_group.masters[1], 48000  # enough for a snapshot
     fill(out, files)
     old_group.run("backup", old_group.folder / "backup")
+    master.end(signal.SIGKILL)
+    before = {path: path.read_bytes() for path in master.state.rglob("*") if path.is_file()}
     restart(master, "--hold-format")
-    announce_node(old_group, api)
-    out.mkdir("held")
+    assert master.process.wait(60) == 1 and master.said("upgrade to 0.5.0 first")
+    assert {path: path.read_bytes() for path in master.state.rglob("*") if path.is_file()} == before
     restart(master, program=released)
-    assert out.has("held") and not stored(master, "store*")
+    out.mkdir("held")
 
     syncs, _ = preload_faults(master)
     syncs.write_text("100000")
     restart(master)
-    announce_node(old_group, api)
     for step in "store-*", "store-*/batch.tmp", "store-*/*.sst", "store.snap":
         before = stored(master, step)
         wait_for(step, lambda step=step, before=before: set(stored(master, step)) - set(before) or stored(master, "store.snap"), 90)
         restart(master)
     syncs.unlink()
+    announce_node(old_group, api)
     assert out.has("held")
     out.mkdir("migrated")
     wait_for_store(master)
@@ -194,7 +196,7 @@ def test_faults_the_state_of_the_release_migrates_despite_kills(old_group, relea
     restart(master, program=released)
     wait_for("the release to refuse the store", lambda: "not supported in this version" in replica(master)["error"])
     restart(master)
-    assert out.has("migrated") and out.call(False, op="POLL").format == 5
+    assert out.has("migrated") and out.call(False, op="POLL").format == NEWEST_FORMAT
     assert all(out.has(file_name(number)) for number in range(0, files, 997))
 
     master.end()
@@ -205,18 +207,38 @@ def test_faults_the_state_of_the_release_migrates_despite_kills(old_group, relea
     assert_whole(out, files)
 
 
-@pytest.mark.parametrize(("released", "count"), [("6b83615", 3)], indirect=["released"])
+@pytest.mark.parametrize(("released", "count"), [("34d505b1", 3)], indirect=["released"])
 def test_faults_masters_of_both_versions_work_together(old_group, api, count):  # noqa: F811
+    announce_node(old_group, api, NODE_OF_0_5)
     out = Namespace(old_group, api, "out")
     for master in old_group.masters.values():
-        assert not any(stored(one, "store*") for one in old_group.masters.values())
+        assert out.call(False, op="POLL").format == 5
         restart(master)
-        announce_node(old_group, api)
+        announce_node(old_group, api, NODE_OF_0_5)
         out.mkdir(str(master.number))
         wait_until_equal(old_group)
-    for master in old_group.masters.values():
-        wait_for_store(master)
+    wait_for("the raise", lambda: announce_node(old_group, api) or out.call(False, op="POLL").format == NEWEST_FORMAT)
     assert all(map(out.has, "123"))
+
+
+@pytest.mark.parametrize(("released", "count"), [("6b83615", 3)], indirect=["released"])
+def test_faults_an_old_group_is_raised_by_a_majority_and_serves_nothing_before(old_group, released, api, count):  # noqa: F811
+    out, (first, second, lost) = Namespace(old_group, api, "out"), old_group.masters.values()
+    out.mkdir("old")
+    wait_until_equal(old_group)
+    lost.end(signal.SIGKILL)
+    while True:  # until the upgraded master leads beside one that is not
+        restart(first)
+        restart(second, program=released)
+        if wait_for("a leader", lambda: replica(first)["leader"]) == first.number:
+            break
+    with pytest.raises(grpc.RpcError, match="cannot be raised to 5 yet: most masters"):
+        out.node.at = 0
+        out.has("old", timeout=0)
+    restart(second)
+    assert out.has("old") and out.call(False, op="POLL").format == 5
+    restart(lost)
+    wait_until_equal(old_group)
 
 
 @pytest.mark.parametrize("online", [True, False])

@@ -1,4 +1,4 @@
-"""The two promises to users of each release: what it stored opens whole, and its live mounts survive the upgrade."""
+"""What any release has stored opens whole. The live mounts of the previous release survive the upgrade, and it can be rolled back."""
 
 import json
 import mmap
@@ -12,8 +12,8 @@ from loads import fill, run_load
 from masters import Group
 from test_upgrade import programs_of, upgrade
 
-RELEASES = ["f15f34a", "6b83615", *(pytest.param(commit, marks=pytest.mark.slow) for commit in ("88e1644", "97ca6ad1")), "6ff2012f"]
-pytestmark = pytest.mark.parametrize("released", RELEASES, indirect=True)
+RELEASES = ["f15f34a", "6b83615", *(pytest.param(commit, marks=pytest.mark.slow) for commit in ("88e1644", "97ca6ad1", "6ff2012f")), "34d505b1"]
+each_release = pytest.mark.parametrize("released", RELEASES, indirect=True)
 # Small files are stored in packs, large ones in files of their own.
 FILES = {"large": random_bytes((6 << 20) + 17, 1), "empty": b"", **{f"small/{i}": random_bytes(900 + i, i) for i in range(20)}}
 
@@ -26,6 +26,7 @@ def versions(instance):
     return {(v["version"], v["files"], v["bytes"]) for v in instance.json("versions", "data")["versions"]}
 
 
+@each_release
 def test_state_and_cache_of_the_release_open_whole(released, origin, instance, monkeypatch):
     for name, data in FILES.items():
         origin.put(name, data)
@@ -63,6 +64,7 @@ def test_read_only_datasets_roll_back_to_the_release(released, origin, instance,
     assert versions(instance) == before and contents(instance) == FILES
 
 
+@each_release
 @pytest.mark.parametrize("with_index", [True, False])
 def test_packs_of_the_release_are_read_and_evicted(released, origin, instance, monkeypatch, request, with_index):
     files = {name: data for name, data in FILES.items() if name.startswith("small/")}
@@ -93,6 +95,7 @@ def test_packs_of_the_release_are_read_and_evicted(released, origin, instance, m
     assert instance.json("status")["datasets"][0]["cached_bytes"] < len(files) * 1400
 
 
+@each_release
 def test_a_backup_of_the_release_restores_whole(released, folder, monkeypatch):
     def larder_master(*words):
         return subprocess.run([build_dir() / "bin/larder", "master", *words], stdout=subprocess.PIPE, check=True, timeout=60).stdout
@@ -152,6 +155,18 @@ def test_an_upgrade_from_the_release_keeps_open_files(released, origin, instance
     origin.put("added", b"after the upgrade")
     instance.cli("sync", "data", check=0)
     wait_for("the new version", (instance.mount / "added").exists)
+
+
+@pytest.mark.parametrize("released", ["f15f34a", pytest.param("6ff2012f", marks=pytest.mark.slow)], indirect=True)
+def test_a_live_upgrade_from_an_older_release_is_refused(released, origin, instance, monkeypatch):
+    origin.put("file", b"data")
+    with monkeypatch.context() as old:
+        old.setenv("LARDER_BUILD", str(released))
+        instance.start(s3_dataset(origin.endpoint))
+    before = programs_of(instance), instance.worker_pid()
+    done = upgrade(instance, build_dir())
+    assert done.returncode == 1 and "upgrade it to 0.5.0 first" in done.stderr and f"larder down {instance.name}" in done.stderr
+    assert (programs_of(instance), instance.worker_pid()) == before and contents(instance) == {"file": b"data"}
 
 
 def test_writes_work_with_the_mounter_of_the_release(released, instance, folder, monkeypatch):

@@ -1,23 +1,153 @@
-"""Writable Datasets of earlier releases: pending writes, Scratch data, locks and open files survive an upgrade, and backups restore."""
+"""Writable Datasets of earlier releases. What any of them has stored opens whole, also after a crash, and their backups restore.
+An upgrade from the previous release also keeps open files and locks, and can be rolled back."""
+import contextlib
 import fcntl
 import os
 import shutil
+import signal
 import subprocess
+import sys
 
 import pytest
 
-from harness import build_dir, random_bytes, wait_for
-from test_upgrade import upgrade
-from writable import GIVE_UP_SOON, MIB, files_of, flush, writable
+from harness import build_dir, kill_processes, random_bytes, wait_for
+from releases import copy_release
+from test_upgrade import programs_of, upgrade
+from writable import GIVE_UP_SOON, MIB, Cluster, files_of, flush, writable
 
 BEFORE_FORMAT_3 = ["6b83615", pytest.param("88e1644", marks=pytest.mark.slow)]
-each_release = pytest.mark.parametrize("released", [*BEFORE_FORMAT_3, pytest.param("97ca6ad1", marks=pytest.mark.slow), "6ff2012f"],
-                                       indirect=True)
+RELEASES = [*BEFORE_FORMAT_3, pytest.param("97ca6ad1", marks=pytest.mark.slow), "6ff2012f", "34d505b1"]
+each_release = pytest.mark.parametrize("released", RELEASES, indirect=True)
 DATA = random_bytes(MIB + 1, 1)
+# Empties a file, writes to it and syncs it, and keeps it open until its input ends.
+HOLD_OPEN = "import os, sys; fd = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_TRUNC); os.write(fd, b'synced'); os.fsync(fd); print(flush=True); input()"
+
+
+def stop(instance):
+    instance.down("--force")
+    instance.up_process.wait(60)
+    instance.log.close()
+
+
+def crash(instance):
+    """Kills all programs at once, and clears away what a reboot would."""
+    kill_processes(instance, stop_first=True)
+    instance.up_process.wait()
+    subprocess.run(["umount", "-l", instance.mount], check=True)
+    shutil.rmtree(instance.run)
+    instance.log.close()
+
+
+@contextlib.contextmanager
+def held_open(path):
+    with subprocess.Popen([sys.executable, "-c", HOLD_OPEN, path], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as writer:
+        try:
+            assert writer.stdout.readline()
+            yield
+        finally:
+            writer.kill()
+
+
+def write_synced(path, data):
+    with open(path, "wb", buffering=0) as out:
+        out.write(data)
+        os.fsync(out.fileno())
+
+
+def make_pending_changes(root):
+    """Changes the files deleted, moved and rewritten, and adds others. Returns all files. From 0.3.0 on, the many small ones go
+    through a delegation's log."""
+    write_synced(root / "closed", DATA)
+    write_synced(root / "rewritten", b"second version")
+    (root / "moved").rename(root / "target")
+    (root / "deleted").unlink()
+    (root / "burst").mkdir()
+    burst = {f"burst/{i}": b"%d" % i for i in range(150)}
+    for name, data in burst.items():
+        write_synced(root / name, data)
+    return {"closed": DATA, "rewritten": b"second version", "target": b"stored", **burst}
 
 
 @pytest.mark.parametrize("mode", ["WriteBack", "Scratch"])
 @each_release
+def test_pending_writes_survive_the_kill_of_a_release(released, origin, instance, monkeypatch, request, mode):
+    document = writable(origin, mode, source=GIVE_UP_SOON)
+    with monkeypatch.context() as old:
+        old.setenv("LARDER_BUILD", str(released))
+        root = instance.start(document).mount
+    for name in "deleted", "moved", "rewritten":
+        write_synced(root / name, b"stored")
+    flush(instance)
+    origin.fault(match="PUT ", status=503)
+    origin.fault(match="DELETE ", status=503)
+    expected = make_pending_changes(root) | {"open": b"synced"}
+    with held_open(root / "open"):
+        crash(instance)
+    if request.node.callspec.params["released"] not in ("6b83615", "88e1644"):
+        assert list(instance.tier.glob("larder/staging/*/log-*"))
+    origin.heal()
+    instance.start(document)
+    assert files_of(root) == expected
+    flush(instance)
+    assert mode == "Scratch" or files_of(origin.root / "bucket") == expected
+
+
+@pytest.mark.parametrize("released", RELEASES[1:], indirect=True)
+def test_a_spilled_file_survives_the_kill_of_a_release(released, origin, instance, monkeypatch):
+    """The file is larger than the staging area, so its start is in temporary objects."""
+    document, data = writable(origin), random_bytes(40 * MIB, 2)
+    with monkeypatch.context() as old:
+        old.setenv("LARDER_BUILD", str(released))
+        root = instance.start(document, disk="24Mi").mount
+    with contextlib.suppress(OSError), open(root / "large", "wb", buffering=0) as out:
+        for at in range(0, len(data), MIB):
+            out.write(data[at:at + MIB])
+        os.fsync(out.fileno())
+        crash(instance)
+    assert instance.up_process.poll() is not None
+    instance.start(document, disk="24Mi")
+    flush(instance)
+    assert (origin.root / "bucket/large").read_bytes() == data
+    assert (root / "large").read_bytes() == data
+
+
+@pytest.mark.parametrize("released", ["6b83615", *(pytest.param(one, marks=pytest.mark.slow) for one in ("88e1644", "97ca6ad1", "6ff2012f", "34d505b1"))],
+                         indirect=True)
+def test_three_killed_masters_agree_although_one_was_lagging(released, folder, monkeypatch):
+    """This is also the stopped upgrade of plain machines: the masters start first, then the operator and the nodes."""
+    with contextlib.ExitStack() as stack:
+        with monkeypatch.context() as old:
+            for module in "harness", "masters", "writable":
+                old.setattr(f"{module}.build_dir", lambda: released)
+            c = Cluster(folder, stack, nodes=1, masters=3, source=GIVE_UP_SOON)
+        node, masters = c.nodes[0], list(c.group.masters.values())
+        for name in "deleted", "moved", "rewritten":
+            write_synced(node.mount / name, b"stored")
+        flush(node)
+        c.origin.fault(match="PUT ", status=503)
+        c.origin.fault(match="DELETE ", status=503)
+        masters[2].end(signal.SIGKILL)
+        expected = make_pending_changes(node.mount)
+        c.operator.kill()
+        for master in masters:
+            master.end(signal.SIGKILL)
+        crash(node)
+        c.origin.heal()
+
+        for master in reversed(masters):
+            master.program = build_dir() / "libexec/larder/larder-master"
+            master.start()
+        c.start_operator()
+        c.start(node)
+        flush(node)
+        assert files_of(node.mount) == files_of(c.bucket) == expected
+        wait_for("equal replicas", lambda: {(group["applied"], group["hash"]) for number in (1, 2, 3)
+                                            for group in c.group.of(number)["data_groups"]}, 90, lambda found: len(found) == 1)
+        assert not any(master.said("state differs") for master in masters)
+
+
+
+@pytest.mark.parametrize("mode", ["WriteBack", "Scratch"])
 def test_an_upgrade_keeps_pending_writes_and_open_files(released, origin, instance, monkeypatch, mode):
     for name in ("deleted", "moved", "edited"):
         origin.put(name, b"stored")
@@ -58,7 +188,6 @@ def test_an_upgrade_keeps_pending_writes_and_open_files(released, origin, instan
 
 
 @pytest.mark.parametrize("mode", ["WriteBack", "Scratch"])
-@each_release
 def test_up_with_a_held_format_rolls_back_with_its_pending_writes(released, origin, instance, monkeypatch, mode):
     document, expected = writable(origin, mode, source=GIVE_UP_SOON), {}
     assert "pass it to the masters" in instance.try_up(document, ["--hold-format", "--join=localhost:1", "--identity=."]).stderr
@@ -69,9 +198,7 @@ def test_up_with_a_held_format_rolls_back_with_its_pending_writes(released, orig
         expected[name] = DATA + name.encode()
         (root / name).write_bytes(expected[name])
         assert files_of(root) == expected
-        instance.down("--force")
-        instance.up_process.wait(60)
-        instance.log.close()
+        stop(instance)
     monkeypatch.setenv("LARDER_BUILD", str(released))
     origin.heal()
     assert files_of(instance.start(document).mount) == expected
@@ -116,18 +243,48 @@ def test_a_mode_that_a_failed_request_has_hidden_is_asked_for_again(released, or
     origin.fault(match="HEAD bucket/private", status=400)
     assert (root / "private").stat().st_mode & 0o777 != 0o600
     origin.heal()
-    assert upgrade(instance, build_dir()).returncode == 0
+    stop(instance)
+    instance.start(writable(origin))
     wait_for("the stored mode", lambda: (root / "private").stat().st_mode & 0o777 == 0o600)
 
 
-@pytest.mark.parametrize("released", ["97ca6ad1", "6ff2012f"], indirect=True)
-def test_a_file_outgrows_the_staging_area_while_the_format_is_held(released, origin, instance, monkeypatch):
-    document, data = writable(origin, "WriteBack"), random_bytes(40 * MIB, 2)
-    origin.put("old", b"")
-    for build, options, content in (released, [], b""), (build_dir(), ["--hold-format"], data):
-        monkeypatch.setenv("LARDER_BUILD", str(build))
-        (instance.start(document, options, disk="24Mi").mount / "large").write_bytes(content)
-        flush(instance)
-        assert ("older format" in instance.cli("status").stdout) == bool(options)
-        instance.down()
-    assert (origin.root / "bucket/large").read_bytes() == data
+def test_a_dataset_that_is_created_under_a_held_format_rolls_back(released, origin, instance, monkeypatch):
+    document = writable(origin, "Scratch")
+    root = instance.start(document, ["--hold-format"]).mount
+    write_synced(root / "file", DATA)
+    os.link(root / "file", root / "link")
+    stop(instance)
+    monkeypatch.setenv("LARDER_BUILD", str(released))
+    assert files_of(instance.start(document).mount) == {"file": DATA, "link": DATA}
+
+
+def test_a_format_that_the_previous_release_holds_stops_the_upgrade(released, origin, instance, monkeypatch):
+    """Under --hold-format, 0.5.0 leaves a new Dataset at format 1."""
+    document = writable(origin, "Scratch")
+    with monkeypatch.context() as old:
+        old.setenv("LARDER_BUILD", str(released))
+        root = instance.start(document, ["--hold-format"]).mount
+    write_synced(root / "file", DATA)
+    before = programs_of(instance)
+    done = upgrade(instance, build_dir())
+    assert done.returncode == 1 and "default/data" in done.stderr and "without --hold-format" in done.stderr
+    assert programs_of(instance) == before
+    stop(instance)
+    assert "upgrade to 0.5.0 first" in instance.try_up(document, ["--hold-format"]).stderr
+    assert files_of(instance.start(document).mount) == {"file": DATA}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("released", ["88e1644"], indirect=True)
+def test_a_mount_that_the_previous_release_has_inherited_is_made_again(released, origin, instance, folder, monkeypatch):
+    """Its kernel knows directories by ids that this release does not compute."""
+    with monkeypatch.context() as old:
+        old.setenv("LARDER_BUILD", str(released))
+        root = instance.start(writable(origin, "Scratch")).mount
+    write_synced(root / "file", DATA)
+    assert upgrade(instance, copy_release("34d505b1", folder / "previous")).returncode == 0
+    wait_for("format 5", lambda: "older format" not in instance.cli("status", check=0).stdout)
+    done = upgrade(instance, build_dir())
+    assert done.returncode == 0 and "were recreated" in done.stdout, done.stderr + instance.output()
+    assert f"{root}: this mount was made by a release before 0.5.0" in instance.output()
+    assert files_of(root) == {"file": DATA}

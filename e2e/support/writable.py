@@ -86,13 +86,17 @@ class Cluster:
         self.document = self.dataset(**spec)
         (folder / "files").mkdir()
         (folder / "files/data.yaml").write_text(self.document)
-        log = stack.enter_context((folder / "operator.log").open("w"))
-        operator = stack.enter_context(subprocess.Popen(
-            [build_dir() / "libexec/larder/larder-operator", "--files", folder / "files", "--masters", self.addresses,
-             "--identity", self.group.authority.identity("operator", "o")], stderr=log))
-        stack.callback(operator.kill)
+        self.start_operator()
         self.nodes = [self._node(folder / f"n{host}", stack, host) for host in range(11, 11 + nodes)]
         self.await_agreement()
+
+    def start_operator(self):
+        folder = self.group.folder
+        log = self.stack.enter_context((folder / "operator.log").open("a"))
+        self.operator = self.stack.enter_context(subprocess.Popen(
+            [build_dir() / "libexec/larder/larder-operator", "--files", folder / "files", "--masters", self.addresses,
+             "--identity", self.group.authority.identity("operator", "o")], stderr=log))
+        self.stack.callback(self.operator.kill)
 
     def dataset(self, **spec):
         return writable(self.origin, **spec)

@@ -49,7 +49,7 @@ def test_the_last_close_reports_a_refused_upload(instance, origin):
     assert (origin.root / "bucket/model").read_bytes() == GOOD
 
 
-def check_that_these_closes_upload(instance, origin):
+def test_other_closes_still_upload(instance, origin):
     """Each program looks at the bucket while it still has a descriptor of the file."""
     root, stored = instance.start(writable(origin, "WriteThrough")).mount, origin.root / "bucket/f"
     check = f"\nassert open('{stored}', 'rb').read() == b'new\\n'"
@@ -66,13 +66,3 @@ def check_that_these_closes_upload(instance, origin):
         (root / "f").write_bytes(GOOD)
         subprocess.run([shell, "-ec", f"exec 3>f; echo new >&3; read -r line <{stored}; test $line = new"], cwd=root, check=True)
     assert os.listdir(root) == ["f"]
-
-
-def test_other_closes_still_upload(instance, origin):
-    check_that_these_closes_upload(instance, origin)
-
-
-@pytest.mark.parametrize("released", ["6ff2012f"], indirect=True)
-def test_those_closes_upload_in_the_last_release(released, instance, origin, monkeypatch):
-    monkeypatch.setenv("LARDER_BUILD", str(released))
-    check_that_these_closes_upload(instance, origin)

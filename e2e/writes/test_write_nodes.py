@@ -166,12 +166,13 @@ def test_a_held_format_serves_writes_and_is_raised_later(folder):
         (node.mount / "d").mkdir()
         (node.mount / "d/a").write_bytes(b"held")
         (node.mount / "d").rename(node.mount / "e")
+        os.link(node.mount / "e/a", node.mount / "link")  # the first format has no hard links
+        (node.mount / "link").unlink()
         assert files_of(c.bucket) == {"e/a": b"held"}
         wait_for("the reason", lambda: "--hold-format" in node.cli("status", check=0).stdout)
         master.end()
         del master.start
         master.start()
-        wait_for("format 2", lambda: node.cli("pending").returncode == 0, 60)
+        wait_for("the raise", lambda: "older format" not in node.cli("status", check=0).stdout, 60)
         (node.mount / "e/a").write_bytes(b"raised")
         assert files_of(c.bucket) == files_of(node.mount) == {"e/a": b"raised"}
-        assert "locks cover only this mount" in node.cli("status", check=0).stdout

@@ -258,6 +258,8 @@ static int start(struct master *m, int end_fd, struct err *err)
 		r = figures_new(m->c->metrics, m->tls, &m->figures, err);
 	if (!r)
 		r = open_state(m, err);
+	if (!r && m->c->hold_format)
+		r = shards_check_held_format(m->dir_fd, err);
 	if (!r)
 		r = prepare_disk(m, err);
 	if (!r)

@@ -14,6 +14,7 @@
 #include "common/base/mem.h"
 #include "common/placement.h"
 #include "common/master/eligibility.h"
+#include "common/dataset/features.h"
 #include "metadata/chunk/test_roots.h"
 #include "metadata/master/test_master.h"
 
@@ -146,45 +147,24 @@ static void heads_move_by_compare_and_set(void **state)
 static int join(const struct caller *c, uint64_t instance, int64_t off_ns, Larder__V1__RegisterReply **ret)
 {
 	Larder__V1__RegisterRequest q = LARDER__V1__REGISTER_REQUEST__INIT;
+	Larder__V1__NodeInfo info = LARDER__V1__NODE_INFO__INIT;
 
+	info.protocol = PROTOCOL_CURRENT;
+	q.info = &info;
 	q.instance = instance;
 	q.capacity_bytes = 1000;
 	q.clock_ns = clock_wall_ns() + off_ns;
 	return ASK(c, "RegisterNode", register_reply, &q, ret);
 }
 
-static void specs_and_nodes_that_do_not_fit_are_kept_apart(void **state)
+static void a_node_without_a_protocol_is_refused(void **state)
 {
-	Larder__V1__Dataset d = LARDER__V1__DATASET__INIT;
-	Larder__V1__Source s = LARDER__V1__SOURCE__INIT, *sources[] = {&s};
-	Larder__V1__StoreSource gcs = LARDER__V1__STORE_SOURCE__INIT;
-	Larder__V1__PutDatasetRequest put = LARDER__V1__PUT_DATASET_REQUEST__INIT;
-	Larder__V1__DeleteDatasetRequest delete = LARDER__V1__DELETE_DATASET_REQUEST__INIT;
-	Larder__V1__LeaveRequest leave = LARDER__V1__LEAVE_REQUEST__INIT;
-	Larder__V1__RegisterReply *joined;
-	Larder__V1__PutDatasetReply *reply;
-	Larder__V1__Empty *empty;
+	Larder__V1__RegisterRequest q = LARDER__V1__REGISTER_REQUEST__INIT;
+	Larder__V1__RegisterReply *reply;
 
-	gcs.kind = (char[]){"gcs"};
-	gcs.settings = (char *[]){(char[]){"bucket=b"}};
-	gcs.n_settings = d.n_sources = d.generation = 1;
-	s.store_case = LARDER__V1__SOURCE__STORE_OTHER;
-	s.other = &gcs;
-	d.name = (char[]){"new"};
-	d.sources = sources;
-	put.dataset = &d;
-	assert_int_equal(join(&n1, 77, 0, &joined), 0); /* without features, as the first release */
-	assert_int_equal(ASK(&operator_, "PutDataset", put_dataset_reply, &put, &reply), -ERR_UNSUPPORTED);
-	leave.incarnation = joined->incarnation;
-	FREE(joined);
-	assert_int_equal(ASK(&n1, "Leave", empty, &leave, &empty), 0);
-	FREE(empty);
-	assert_int_equal(ASK(&operator_, "PutDataset", put_dataset_reply, &put, &reply), 0);
-	FREE(reply);
-	assert_int_equal(join(&n1, 78, 0, &joined), -ERR_UNSUPPORTED);
-	delete.dataset = (char[]){"default/new"};
-	assert_int_equal(ASK(&operator_, "DeleteDataset", empty, &delete, &empty), 0);
-	FREE(empty);
+	q.instance = 77;
+	q.clock_ns = clock_wall_ns();
+	assert_int_equal(ASK(&n1, "RegisterNode", register_reply, &q, &reply), -ERR_UNSUPPORTED);
 }
 
 static void a_second_live_process_of_a_node_is_refused(void **state)
@@ -433,6 +413,7 @@ static void check_that_a_drain_voids_progress(uint64_t incarnation, char *datase
 	do
 		tell_done(&n1, incarnation, dataset, job, before);
 	while (!is_counted(dataset, true));
+	info.protocol = PROTOCOL_CURRENT;
 	info.draining = true;
 	q.info = &info;
 	q.instance = 21;
@@ -950,7 +931,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(heads_move_by_compare_and_set),
-		cmocka_unit_test(specs_and_nodes_that_do_not_fit_are_kept_apart),
+		cmocka_unit_test(a_node_without_a_protocol_is_refused),
 		cmocka_unit_test(a_second_live_process_of_a_node_is_refused),
 		cmocka_unit_test(a_clock_that_is_off_is_told),
 		cmocka_unit_test(homes_are_those_that_nodes_compute),

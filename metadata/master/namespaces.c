@@ -55,7 +55,7 @@ static int check_registered(const struct ask *a, int code, struct err *err)
 	return r;
 }
 
-/* 0 if this master leads the group; 1 if the call was answered with the leader's address; else an error. */
+/* 0 if this master leads the group and serves it; 1 if the call was answered with the leader's address; else an error. */
 static int redirect(struct ask *a, struct err *err)
 {
 	Larder__V1__DataGroupReply reply = LARDER__V1__DATA_GROUP_REPLY__INIT;
@@ -67,7 +67,7 @@ static int redirect(struct ask *a, struct err *err)
 										    : no_leader(a, err);
 	const struct raft_status raft = node_status(replica).raft;
 	if (raft.role == RAFT_LEADER)
-		return 0;
+		return shards_check_serving(a->service->c.shards, namespace_group(id_of(a)), err);
 	if (raft.leader && node_address(replica, raft.leader))
 		api_address(a->service, node_address(replica, raft.leader), address);
 	if (!address[0])
@@ -280,8 +280,6 @@ static int start_call(struct ask *a, struct err *err)
 	int r = redirect(a, err);
 	if (r)
 		return MIN(r, 0);
-	if (shards_raise_is_expected(a->service->c.shards, namespace_group(id_of(a))))
-		return err_set(err, -EAGAIN, "the data group is changing its format; try again");
 	struct shard_state *state = node_state(replica_of(a));
 	if (!state->sessions && !(state->sessions = sessions_new(clock_mono_ns())))
 		return -ENOMEM;
@@ -357,9 +355,6 @@ static int start_seal(struct ask *a, struct err *err)
 
 	if (r)
 		return MIN(r, 0);
-	const struct shard_state *state = node_state(replica_of(a));
-	if (seals_only_unused(a) && !ns_format_has(state->format, NS_UNUSED_SEALS))
-		return err_set(err, -ERR_UNSUPPORTED, "the data group still has format %u", state->format);
 	a->r.done = on_seal_done;
 	return propose(a, seals_only_unused(a) ? SHARD_SEAL_UNUSED : SHARD_SEAL, (ProtobufCBinaryData){0});
 }

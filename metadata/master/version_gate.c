@@ -5,34 +5,38 @@
 #include "common/dataset/features.h"
 #include "metadata/state/fields.h"
 
-static int check(const Larder__V1__Dataset *spec, const Larder__V1__NodeInfo *info, struct slice node,
-		 struct err *err)
+static int refuse_field(const Larder__V1__Dataset *spec, const Larder__V1__NodeInfo *info, struct slice node,
+			struct err *err)
 {
-	const char *missing = dataset_missing_feature(spec, info->features, info->n_features);
-
-	if (!missing)
-		return 0;
 	return err_set(
 		err, -ERR_UNSUPPORTED,
 		"Dataset %s/%s uses %s, which node %.*s (version %.40s) does not support; upgrade that node",
-		spec->namespace_, spec->name, missing, (int)node.len, (const char *)node.p, info->version);
+		spec->namespace_, spec->name, dataset_new_field(spec), (int)node.len, (const char *)node.p,
+		info->version);
 }
 
 int version_gate_dataset(const struct ask *a, struct err *err)
 {
-	const Larder__V1__PutDatasetRequest *q = a->request;
+	const Larder__V1__Dataset *spec = ((const Larder__V1__PutDatasetRequest *)a->request)->dataset;
 	CLEANUP(state_view_free) struct state_view *v = NULL;
 	struct record m = {.kind = RECORD_MEMBER};
 
-	if (!is_leader(a->service) || !dataset_missing_feature(q->dataset, NULL, 0))
+	if (!is_leader(a->service) || !dataset_new_field(spec))
 		return 0;
+	if (node_oldest_protocol(a->service->c.node) < PROTOCOL_CURRENT)
+		return err_set(err, -ERR_UNSUPPORTED,
+			       "Dataset %s/%s uses %s, which needs all masters to be upgraded",
+			       spec->namespace_, spec->name, dataset_new_field(spec));
 	int r = state_view_new(node_state(a->service->c.node), &v);
 	for (bool first = true; !r && query_next(v, RECORD_ALL, first, &m); first = false) {
 		if (!m.member.live)
 			continue;
 		Larder__V1__NodeInfo *info =
 			larder__v1__node_info__unpack(NULL, m.member.info.len, m.member.info.p);
-		r = info ? check(q->dataset, info, m.name, err) : -ENOMEM;
+		if (!info)
+			return -ENOMEM;
+		if (node_info_protocol(info) < PROTOCOL_CURRENT)
+			r = refuse_field(spec, info, m.name, err);
 		larder__v1__node_info__free_unpacked(info, NULL);
 	}
 	return r;
@@ -42,26 +46,33 @@ int version_gate_node(const struct ask *a, struct err *err)
 {
 	const Larder__V1__RegisterRequest *q = a->request;
 	const Larder__V1__NodeInfo none = LARDER__V1__NODE_INFO__INIT, *info = q->info ? q->info : &none;
+	const char *name = rpc_peer(a->call)->name;
 	CLEANUP(state_view_free) struct state_view *v = NULL;
 	struct record d = {.kind = RECORD_DATASET};
-	const char *known[DATASET_FEATURES_MAX];
+	uint32_t protocol = node_info_protocol(info);
 
-	if (!is_leader(a->service) ||
-	    info->n_features >= dataset_features(known)) /* features are only ever added */
+	if (!is_leader(a->service) || protocol >= PROTOCOL_CURRENT)
 		return 0;
-	uint32_t format = shards_newest_format(a->service->c.shards);
-
-	if (!dataset_has_write_format(info->features, info->n_features, format))
+	if (protocol < PROTOCOL_PREVIOUS)
+		return err_set(
+			err, -ERR_UNSUPPORTED,
+			"node %s (version %.40s) is older than 0.5.0, and cannot join these masters; stop "
+			"it and its mounts, and start the masters' release there",
+			name, info->version);
+	if (protocol < protocol_for_format(shards_newest_format(a->service->c.shards)))
 		return err_set(
 			err, -ERR_UNSUPPORTED,
 			"the metadata of writable Datasets has a format that node %s (version %.40s) does not support; "
 			"upgrade that node",
-			rpc_peer(a->call)->name, info->version);
+			name, info->version);
 	int r = state_view_new(node_state(a->service->c.node), &v);
 	for (bool first = true; !r && query_next(v, RECORD_ALL, first, &d); first = false) {
 		Larder__V1__Dataset *spec =
 			larder__v1__dataset__unpack(NULL, d.dataset.spec.len, d.dataset.spec.p);
-		r = spec ? check(spec, info, slice_of(rpc_peer(a->call)->name), err) : -ENOMEM;
+		if (!spec)
+			return -ENOMEM;
+		if (dataset_new_field(spec))
+			r = refuse_field(spec, info, slice_of(name), err);
 		larder__v1__dataset__free_unpacked(spec, NULL);
 	}
 	return r;

@@ -37,6 +37,8 @@ static int examine_next(struct service *s)
 	if (!replica)
 		return 1;
 	const struct shard_state *state = node_state(replica);
+	if (state->format < NAMESPACE_FORMAT_SERVED)
+		return 1;
 	const struct kv_view *records = shard_records(state);
 	uint64_t id = shard_next_namespace(state, w->last_namespace);
 	int r = id ? wakeups_examine(w->wakeups, records, state->format, id,

@@ -67,9 +67,9 @@ static bool should_be_replaced(const Larder__V1__PutDatasetRequest *q, const str
 		      pin = {.kind = RECORD_PIN, .name = writable->name};
 	CLEANUP(dataset_free) struct dataset *spec = NULL;
 
-	if (!q->dataset->uid[0] || !ns_format_has(state->format, NS_UNUSED_SEALS) ||
-	    !query_get(v, &dataset) || q->dataset->generation < dataset.dataset.generation ||
-	    query_next(v, RECORD_NAME, true, &pin) || dataset_from_message(q->dataset, &spec, NULL) != 0)
+	if (!q->dataset->uid[0] || state->format < NAMESPACE_FORMAT_SERVED || !query_get(v, &dataset) ||
+	    q->dataset->generation < dataset.dataset.generation || query_next(v, RECORD_NAME, true, &pin) ||
+	    dataset_from_message(q->dataset, &spec, NULL) != 0)
 		return false;
 	return (phase == SHARD_SEALED || dataset_write_location(spec) != writable->writable.location) &&
 	       namespace_is_unused(shard_records(state), writable->writable.namespace_id) > 0;
@@ -137,7 +137,8 @@ int writable_admit_removal(const struct ask *a, struct err *err)
 		uint64_t id = record.writable.namespace_id;
 		const struct node *replica = shards_replica(a->service->c.shards, namespace_group(id));
 
-		if (!replica || node_status(replica).raft.leader == RAFT_NOBODY)
+		if (!replica || node_status(replica).raft.leader == RAFT_NOBODY ||
+		    ((const struct shard_state *)node_state(replica))->format < NAMESPACE_FORMAT_SERVED)
 			return err_set(err, -EBUSY,
 				       "data group %u cannot tell whether the node holds written data",
 				       namespace_group(id));
@@ -183,7 +184,10 @@ static bool add_write_status(struct shards *shards, const struct node *replica, 
 	m->hidden_directories = usage.hidden_directories;
 	m->marked_directories = usage.marked_directories;
 	m->quiet_conflicts = usage.quiet_conflicts;
-	m->format_obstacle = mem_strdup(shards_format_obstacle(shards, m->group));
+	const char *obstacle = shards_format_obstacle(shards, m->group);
+	/* larder upgrade takes a text without this prefix for that of a 0.5.0 master, whose group is below format 5. */
+	m->format_obstacle =
+		*obstacle ? mem_printf("format %u: %s", state->format, obstacle) : mem_strdup("");
 	m->last_conflict = mem_strdup(escape_printable(usage.last_conflict));
 	m->last_error = mem_strdup(escape_printable(usage.last_error));
 	return m->format_obstacle && m->last_conflict && m->last_error;

@@ -114,6 +114,34 @@ uint32_t node_common_format(const struct node *n)
 	return all.count ? format : 0;
 }
 
+bool node_majority_knows_format(const struct node *n, uint32_t format)
+{
+	uint32_t voters = 0, knowing = 0;
+	struct raft_members all;
+
+	raft_members(n->core, &all);
+	for (uint32_t i = 0; i < all.count; i++) {
+		const struct wire_condition *c = condition_of(n, all.m[i].id);
+		voters += !all.m[i].learner;
+		knowing += !all.m[i].learner && c && c->format >= format;
+	}
+	return 2 * knowing > voters;
+}
+
+uint32_t node_oldest_protocol(const struct node *n)
+{
+	uint32_t protocol = n->condition.own.protocol;
+	struct raft_members all;
+
+	raft_members(n->core, &all);
+	for (uint32_t i = 0; i < all.count; i++) {
+		const struct wire_condition *c = condition_of(n, all.m[i].id);
+		if (c)
+			protocol = MIN(protocol, (uint32_t)c->protocol);
+	}
+	return protocol;
+}
+
 /* Whether @m would serve better than this leader. It must have more on its disk than this one, which a disk that only has not told
  * yet that it is slow too has not. */
 static bool is_fitter(const struct node *n, const struct raft_member *m)

@@ -18,6 +18,7 @@
 #include "common/base/fd.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/dataset/features.h"
 #include "metadata/node/addresses.h"
 #include "metadata/node/internal.h"
 #include "metadata/node/member.h"
@@ -366,6 +367,7 @@ static struct node *allocate(const struct node_config *c)
 	loop_timer_init(&n->patience, node_on_patience);
 	loop_timer_init(&n->condition.timer, node_on_condition);
 	n->condition.own.format = c->machine->format;
+	n->condition.own.protocol = PROTOCOL_CURRENT;
 	return n;
 }
 

@@ -132,6 +132,10 @@ MUST_CHECK int node_progress(const struct node *n, uint64_t id, uint64_t *ret_in
 
 /* The newest format of entries (machine.format) that the programs of all members know; 0 while one of them has not said. */
 uint32_t node_common_format(const struct node *n);
+/* Whether a majority of the voters are connected and know the entries of @format. */
+bool node_majority_knows_format(const struct node *n, uint32_t format);
+/* The lowest protocol number among the connected members (common/dataset/features.h); 0 if one has none. */
+uint32_t node_oldest_protocol(const struct node *n);
 
 /* Takes a snapshot now, unless one is being taken, or the newest is of this very state. */
 void node_snapshot(struct node *n);

@@ -79,7 +79,8 @@ void wire_condition_encode(const struct wire_condition *c, uint8_t out[WIRE_COND
 {
 	put_le64(out + FRAME_HEADER_BYTES, c->sync_ns);
 	put_le32(out + FRAME_HEADER_BYTES + 8, c->format);
-	put_le32(out + FRAME_HEADER_BYTES + 12, (c->full ? 1u : 0) | (c->repairing ? 2u : 0));
+	put_le32(out + FRAME_HEADER_BYTES + 12,
+		 (c->full ? 1u : 0) | (c->repairing ? 2u : 0) | (uint32_t)c->protocol << 8);
 	put_le64(out + FRAME_HEADER_BYTES + 16, c->mark.index);
 	put_le64(out + FRAME_HEADER_BYTES + 24, c->mark.hash);
 	frame_encode(WIRE_CONDITION, WIRE_CONDITION_BYTES - FRAME_HEADER_BYTES, out);
@@ -93,7 +94,8 @@ int wire_condition_decode(const uint8_t *body, size_t len, struct wire_condition
 	*ret = (struct wire_condition){.sync_ns = get_le64(body),
 				       .format = get_le32(body + 8),
 				       .full = flags & 1,
-				       .repairing = flags & 2};
+				       .repairing = flags & 2,
+				       .protocol = (uint8_t)(flags >> 8)};
 	if (len >= WIRE_CONDITION_BYTES - FRAME_HEADER_BYTES)
 		ret->mark = (struct wire_mark){get_le64(body + 16), get_le64(body + 24)};
 	return 0;

@@ -53,7 +53,8 @@ struct wire_condition {
 	uint32_t format;  /* the newest one of entries that its program knows */
 	bool full;        /* its disk has no space for the next segment of the log */
 	struct wire_mark mark;
-	bool repairing; /* its log has lost entries, and it has no vote */
+	bool repairing;   /* its log has lost entries, and it has no vote */
+	uint8_t protocol; /* common/dataset/features.h; 0: a release up to 0.5.0 */
 };
 #define WIRE_CONDITION_BYTES (FRAME_HEADER_BYTES + 32u)
 

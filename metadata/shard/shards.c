@@ -21,14 +21,13 @@
 #define SWEEP_NS     NS_PER_S
 #define RESTART_NS   (30 * NS_PER_S)
 #define SETTLE_NS    (5 * NS_PER_S) /* that a new leader stays: the previous one may be shutting down */
-#define FIRST_USE_NS (5 * NS_PER_S) /* how long calls to an empty group wait for a silent master */
 #define REBALANCE_NS (60 * NS_PER_S)
 #define SLOW_SYNC_NS (20 * NS_PER_MS) /* more than the leader's: such a disk gets no leadership */
 #define LAG_ENTRIES  1000u            /* that a member may lack and still count as caught up */
 
 #define DISK_WAIT_NS (50 * NS_PER_MS) /* for each group in one turn of the loop */
 
-/* At format 1 these are full snapshots of up to a gigabyte, so they are rarer than in the registry. */
+/* The log between two checkpoints, unless its changes fill the memory of the store first. */
 #define SNAPSHOT_ENTRIES (1u << 17)
 #define SNAPSHOT_BYTES   (UINT64_C(32) << 20)
 
@@ -40,7 +39,6 @@ struct shard {
 	struct slew clock;
 	struct store_scrubber scrubber;
 	int64_t restart_ns, rebalance_ns, sweep_ns; /* not before */
-	int64_t first_call_ns;                      /* while the group was empty; 0: none */
 	uint64_t orphan; /* a namespace that the registry does not seem to have; 0: none */
 	bool busy;       /* the request is in use */
 	struct node_request request;
@@ -51,9 +49,11 @@ struct shards {
 	struct node *registry;
 	struct node_config config;
 	struct shards_policy policy;
-	bool nodes_are_ready; /* for the newest format */
-	bool has_live_node;
-	int64_t nodes_checked_ns; /* when that was found out; 0: never */
+	struct {
+		bool any;
+		uint32_t oldest_protocol; /* UINT32_MAX without any */
+		int64_t checked_ns;       /* 0: never */
+	} live_nodes;
 	int64_t maintain_ns;
 	struct shard groups[DATA_GROUPS_MAX];
 };
@@ -214,40 +214,52 @@ static uint32_t format_of(const struct shard *g)
 	return state->format;
 }
 
-static bool knows_newest_format(struct slice packed_info)
+static uint32_t protocol_of(struct slice packed_info)
 {
 	Larder__V1__NodeInfo *info = larder__v1__node_info__unpack(NULL, packed_info.len, packed_info.p);
-	bool knows = info && dataset_has_write_format(info->features, info->n_features, SHARD_FORMAT);
+	uint32_t protocol = info ? node_info_protocol(info) : 0;
 
 	larder__v1__node_info__free_unpacked(info, NULL);
-	return knows;
+	return protocol;
 }
 
-/* With no live node at all, the old ones may only be out of reach. */
-static bool nodes_are_ready(struct shards *all)
+/* The result is reused for a moment, but never that there are none: the first call of a node follows its registration at once. */
+static void check_live_nodes(struct shards *all)
 {
 	CLEANUP(state_view_free) struct state_view *registry = NULL;
 	struct record m = {.kind = RECORD_MEMBER};
-	bool any = false, ready = true;
 
-	if ((all->nodes_checked_ns && now_ns(all) - all->nodes_checked_ns < MAINTAIN_NS) ||
+	if ((all->live_nodes.any && now_ns(all) - all->live_nodes.checked_ns < MAINTAIN_NS) ||
 	    state_view_new(node_state(all->registry), &registry) != 0)
-		return all->nodes_are_ready;
-	for (bool first = true; ready && query_next(registry, RECORD_ALL, first, &m); first = false) {
-		any |= m.member.live;
-		ready = !m.member.live || knows_newest_format(m.member.info);
+		return;
+	all->live_nodes.any = false;
+	all->live_nodes.oldest_protocol = UINT32_MAX;
+	all->live_nodes.checked_ns = now_ns(all);
+	for (bool first = true; query_next(registry, RECORD_ALL, first, &m); first = false) {
+		if (!m.member.live)
+			continue;
+		all->live_nodes.any = true;
+		all->live_nodes.oldest_protocol =
+			MIN(all->live_nodes.oldest_protocol, protocol_of(m.member.info));
 	}
-	all->nodes_checked_ns = now_ns(all);
-	all->has_live_node = any;
-	return all->nodes_are_ready = any && ready;
 }
 
-const char *shards_format_obstacle(struct shards *all, uint32_t number)
+/* The group is out of service until this raise, so a master that has lost its disk must not prevent it. */
+static const char *obstacle_to_served_format(const struct shard *g)
 {
-	const struct shard *g = &all->groups[number - 1];
+	if (!node_majority_knows_format(g->node, NAMESPACE_FORMAT_SERVED))
+		return "most masters are not running and upgraded";
+	check_live_nodes(g->all);
+	return g->all->live_nodes.oldest_protocol < PROTOCOL_PREVIOUS
+		       ? "a node older than 0.5.0 is still running"
+		       : "";
+}
 
-	if (format_of(g) == SHARD_FORMAT)
-		return "";
+/* This raise ends the way back to the previous release, so it waits until the whole upgrade has succeeded. */
+static const char *obstacle_to_newest_format(const struct shard *g)
+{
+	struct shards *all = g->all;
+
 	if (all->policy.hold_format)
 		return "the masters run with --hold-format";
 	bool any_is_raised = shards_newest_format(all) == SHARD_FORMAT;
@@ -260,32 +272,71 @@ const char *shards_format_obstacle(struct shards *all, uint32_t number)
 		return "";
 	if (masters_format < SHARD_FORMAT)
 		return "not all masters are running and upgraded";
-	return any_is_raised || nodes_are_ready(all) ? "" : "not all live nodes are upgraded";
+	if (any_is_raised)
+		return "";
+	check_live_nodes(all);
+	/* With no live node at all, the old ones may only be out of reach. */
+	return all->live_nodes.any && all->live_nodes.oldest_protocol >= protocol_for_format(SHARD_FORMAT)
+		       ? ""
+		       : "not all live nodes are upgraded";
 }
 
-static bool raise_is_due(struct shard *g)
+const char *shards_format_obstacle(struct shards *all, uint32_t number)
 {
-	return format_of(g) < SHARD_FORMAT && !*shards_format_obstacle(g->all, g->number);
+	const struct shard *g = &all->groups[number - 1];
+
+	if (format_of(g) == SHARD_FORMAT)
+		return "";
+	return format_of(g) < NAMESPACE_FORMAT_SERVED ? obstacle_to_served_format(g)
+						      : obstacle_to_newest_format(g);
 }
 
-/* A mount that is made at format 1 keeps its locks on its own node, so an empty group waits for what it has not heard from. */
-bool shards_raise_is_expected(struct shards *all, uint32_t number)
+/* The format that the group is to be raised to now; 0: none. */
+static uint32_t due_format(const struct shard *g)
 {
-	struct shard *g = &all->groups[number - 1];
+	if (format_of(g) == SHARD_FORMAT || *shards_format_obstacle(g->all, g->number))
+		return 0;
+	return format_of(g) < NAMESPACE_FORMAT_SERVED ? NAMESPACE_FORMAT_SERVED : SHARD_FORMAT;
+}
 
-	if (raise_is_due(g))
-		return true;
-	if (format_of(g) == SHARD_FORMAT || all->policy.hold_format ||
-	    kv_bytes(shard_records(node_state(g->node))))
-		return false;
-	uint32_t masters_format = node_common_format(g->node);
-	if (masters_format && masters_format < SHARD_FORMAT)
-		return false;
-	if (!nodes_are_ready(all))
-		return !all->has_live_node; /* the caller is a node, so it is about to register */
-	if (!g->first_call_ns)
-		g->first_call_ns = now_ns(all);
-	return now_ns(all) - g->first_call_ns < FIRST_USE_NS;
+int shards_check_serving(struct shards *all, uint32_t number, struct err *err)
+{
+	const struct shard *g = &all->groups[number - 1];
+
+	if (due_format(g))
+		return err_set(err, -EAGAIN, "the data group is changing its format; try again");
+	if (format_of(g) < NAMESPACE_FORMAT_SERVED)
+		return err_set(err, -EAGAIN,
+			       "data group %u has format %u, and cannot be raised to %u yet: %s", number,
+			       format_of(g), NAMESPACE_FORMAT_SERVED, obstacle_to_served_format(g));
+	return 0;
+}
+
+/* A replica that cannot be read is left to the start, which reports it. One without namespaces is new, and has no way back to keep. */
+int shards_check_held_format(int dir_fd, struct err *err)
+{
+	for (uint32_t number = 1; number <= DATA_GROUPS_MAX; number++) {
+		CLEANUP(fd_close)
+		int fd = shard_directory_exists(dir_fd, number) ? shard_directory_open(dir_fd, number, NULL)
+								: -1;
+		uint64_t cluster;
+		void *found = NULL;
+
+		if (fd < 0 || node_salvage(fd, &shard_machine, &cluster, &found, NULL) != 0)
+			continue;
+		const struct shard_state *state = found;
+		uint32_t format = shard_next_namespace(state, 0) ? state->format : NAMESPACE_FORMAT_SERVED;
+
+		(void)shard_machine.free(found);
+		if (format < NAMESPACE_FORMAT_SERVED)
+			return err_set(
+				err, -ERR_UNSUPPORTED,
+				"data group %u has format %u, and --hold-format can hold only format %u. To keep a way "
+				"back, upgrade to 0.5.0 first. Otherwise back up the masters, stop all daemons, and "
+				"start without --hold-format",
+				number, format, NAMESPACE_FORMAT_SERVED);
+	}
+	return 0;
 }
 
 uint32_t shards_newest_format(const struct shards *all)
@@ -304,15 +355,16 @@ static void on_raised(struct node_request *r, int status, const struct machine_a
 
 	(void)answer;
 	g->busy = false;
+	g->all->maintain_ns = 0; /* the next raise may be due */
 	if (!status)
 		log_write(LOG_INFO, "raised the format of a data group; older releases cannot read it",
-			  LOG_INT("group", g->number), LOG_INT("format", SHARD_FORMAT), NULL);
+			  LOG_INT("group", g->number), LOG_INT("format", format_of(g)), NULL);
 }
 
-static void propose_raise(struct shard *g)
+static void propose_raise(struct shard *g, uint32_t format)
 {
 	g->busy = true;
-	shard_entry_head(SHARD_FORMAT, SHARD_RAISE, 0, 0, g->entry);
+	shard_entry_head(format, SHARD_RAISE, 0, 0, g->entry);
 	g->request = (struct node_request){.entry = g->entry, .len = sizeof g->entry, .done = on_raised};
 	node_propose(g->node, &g->request);
 }
@@ -323,7 +375,7 @@ static bool limit_is_outdated(const struct shard *g)
 {
 	const struct kv_view *records = shard_records(node_state(g->node));
 
-	return ns_format_has(format_of(g), NS_METADATA_LIMITS) &&
+	return format_of(g) >= NAMESPACE_FORMAT_SERVED &&
 	       namespace_limit(records) != g->all->policy.metadata_limit && !kv_error(records);
 }
 
@@ -408,9 +460,10 @@ static void on_registry_current(struct node_request *r, int status, const struct
 		return;
 	if (next_change(g, &change))
 		(void)!node_change(g->node, &change); /* retried by maintain() */
-	g->all->nodes_checked_ns = 0;
-	if (raise_is_due(g))
-		propose_raise(g);
+	g->all->live_nodes.checked_ns = 0;
+	uint32_t format = due_format(g);
+	if (format)
+		propose_raise(g, format);
 	else if (g->orphan && !query_namespace(registry, g->orphan, &record))
 		drop_orphan(r, 0, answer);
 }
@@ -440,11 +493,11 @@ static void maintain(struct shard *g, const struct state_view *registry)
 	if (g->busy)
 		return;
 	g->orphan = 0;
-	if (now >= g->sweep_ns) {
+	if (now >= g->sweep_ns && format_of(g) >= NAMESPACE_FORMAT_SERVED) {
 		g->sweep_ns = now + SWEEP_NS;
 		g->orphan = find_orphan(g, registry);
 	}
-	g->busy = g->orphan || next_change(g, &change) || raise_is_due(g);
+	g->busy = g->orphan || next_change(g, &change) || due_format(g);
 	g->request.done = on_registry_current;
 	if (g->busy)
 		node_read(g->all->registry, &g->request);
@@ -527,9 +580,7 @@ struct shards_health shards_health(const struct shards *all)
 		if (kv_bytes(kv_now(state->kv)) < h.largest_bytes)
 			continue;
 		h.largest_bytes = kv_bytes(kv_now(state->kv));
-		h.limit_bytes = ns_format_has(state->format, NS_METADATA_LIMITS)
-					? all->policy.metadata_limit
-					: NAMESPACE_FORMAT_1_BYTES_MAX;
+		h.limit_bytes = all->policy.metadata_limit;
 	}
 	return h;
 }

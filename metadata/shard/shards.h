@@ -17,7 +17,7 @@ struct shards;
 
 /* What a master does with the groups that it leads. */
 struct shards_policy {
-	bool hold_format;        /* it raises none to a newer format */
+	bool hold_format;        /* it raises none beyond NAMESPACE_FORMAT_SERVED */
 	uint64_t metadata_limit; /* it sets namespace_limit() to this; 0: to the default */
 };
 
@@ -41,11 +41,13 @@ const char *shards_error(const struct shards *all, uint32_t number);
 /* The time for the next request to that running replica. It follows the wall clock, but not its jumps. */
 int64_t shards_time_ns(struct shards *all, uint32_t number);
 
-/*
- * Whether a call should be repeated later, because that running replica, a leader, is about to raise its group's format. In an
- * empty group calls also wait for the first node to register, and up to 5 s for a silent master.
- */
-bool shards_raise_is_expected(struct shards *all, uint32_t number);
+/* 0 if that running replica, a leader, may answer calls. -EAGAIN with a message while its group is below
+ * NAMESPACE_FORMAT_SERVED, or is about to be raised. */
+MUST_CHECK int shards_check_serving(struct shards *all, uint32_t number, struct err *err);
+
+/* For --hold-format, before a master opens its state directory @dir_fd: -ERR_UNSUPPORTED with a message if a group has a format
+ * that cannot be held, else 0. It writes nothing. */
+MUST_CHECK int shards_check_held_format(int dir_fd, struct err *err);
 
 /* Why that running replica's group is not at the newest format; a static string, "" if it is. */
 const char *shards_format_obstacle(struct shards *all, uint32_t number);

@@ -38,13 +38,11 @@ static void start_operator(void)
 
 static void register_node(void)
 {
-	const char *features[DATASET_FEATURES_MAX];
 	Larder__V1__RegisterRequest q = LARDER__V1__REGISTER_REQUEST__INIT;
 	Larder__V1__NodeInfo info = LARDER__V1__NODE_INFO__INIT;
 	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
 
-	info.features = (char **)(uintptr_t)features; /* only read */
-	info.n_features = dataset_features(features);
+	node_info_set_protocol(&info);
 	q.info = &info;
 	q.instance = q.capacity_bytes = 1;
 	assert_int_equal(masters_ask(node.masters, "RegisterNode", &q.base,

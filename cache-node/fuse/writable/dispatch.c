@@ -24,7 +24,6 @@
 #include "common/source/write/upload_window.h"
 
 #define BUFFERS_PER_READER 5u /* the kernel wakes readers in turn, so more would only touch more buffers */
-#define ALL_BUFFERS_FORMAT 4u /* of the data group; workers that know only RW_BUFFERS cannot serve it */
 #define BUFFER_IDLE_NS     (2 * NS_PER_S) /* after which the memory of the further buffers is freed */
 #define IDLE_THREADS_MAX   64u
 #define EARLY_INTERRUPTS   32u
@@ -122,18 +121,9 @@ static uint8_t *buffer_at(const struct rw_dispatcher *d, uint32_t i)
 			      : d->session->extension->buffers[i - RW_BUFFERS];
 }
 
-/* How many may be in use at once. */
-static unsigned buffer_count(const struct rw_dispatcher *d)
-{
-	bool has_more =
-		d->buffers_max > RW_BUFFERS && volume_known_format(d->session->volume) >= ALL_BUFFERS_FORMAT;
-
-	return has_more ? d->buffers_max : RW_BUFFERS;
-}
-
 static unsigned readers_max(const struct rw_dispatcher *d)
 {
-	return buffer_count(d) / BUFFERS_PER_READER;
+	return d->buffers_max / BUFFERS_PER_READER;
 }
 
 static void release_buffer(struct rw_dispatcher *d, uint32_t i)
@@ -239,7 +229,7 @@ static bool is_asynchronous(enum request_class class)
 static bool can_read(const struct rw_dispatcher *d)
 {
 	return !d->ended && d->reading < (is_serial(d) ? 1 : readers_max(d)) &&
-	       (unsigned)__builtin_popcountll(d->busy_buffers) < buffer_count(d) &&
+	       (unsigned)__builtin_popcountll(d->busy_buffers) < d->buffers_max &&
 	       d->used_slots < RW_ALL_SLOTS;
 }
 
@@ -411,7 +401,7 @@ static void admit(struct rw_dispatcher *d, struct task *t)
 	for (size_t i = 0; i < MIN(d->early_count, EARLY_INTERRUPTS); i++)
 		if (d->early_interrupts[i] == t->unique)
 			t->interrupted = true;
-	if (slot->state == RW_IN_BUFFER && d->kept_buffers >= buffer_count(d) - readers_max(d))
+	if (slot->state == RW_IN_BUFFER && d->kept_buffers >= d->buffers_max - readers_max(d))
 		move_to_spool(d, t);
 	t->keeps_buffer = slot->state == RW_IN_BUFFER;
 	d->kept_buffers += t->keeps_buffer;

@@ -20,7 +20,7 @@ static int create_new(struct rw_request *r, const char *name)
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	struct volume_file *file = NULL;
 
-	if (!name && (!r->session->shared || r->session->shm.h->features & SHM_WITHOUT_TMPFILE))
+	if (!name && r->session->shm.h->features & SHM_WITHOUT_TMPFILE)
 		return -EOPNOTSUPP;
 	int result = rw_admit_writer(r);
 	if (!result)
@@ -29,8 +29,7 @@ static int create_new(struct rw_request *r, const char *name)
 	if (result)
 		return result;
 	r->creates_commit_file = volume_file_note_create(file, reply->path, in->flags & O_TRUNC);
-	if (r->session->shared)
-		volume_file_share(file);
+	volume_file_share(file);
 	return rw_handle_open(r, rw_reply_entry(r, name, reply), file, true, in->flags);
 }
 
@@ -69,11 +68,9 @@ static int truncate_on_open(struct rw_request *r, struct volume_file *file)
 	return result;
 }
 
-/* Where the kernel keeps the locks, only the lease keeps two nodes from holding the same lock file. */
 int rw_open_file(struct rw_request *r, bool write, struct volume_file **ret)
 {
-	return (r->session->shared ? volume_open_unlinked : volume_open)(r->session->volume, r->inode, write,
-									 ret);
+	return volume_open_unlinked(r->session->volume, r->inode, write, ret);
 }
 
 /* The kernel checks no permissions after a CREATE, and tells neither the caller's capabilities nor its other groups. */
@@ -100,7 +97,7 @@ static int open_existing(struct rw_request *r, const char *name)
 	int result = volume_lookup_with_rights(r->session->volume, r->inode, name, &reply);
 	if (result)
 		return result == -ENOENT ? -EEXIST : result;
-	if (!r->session->shared || !surely_may_open(r, reply->inode, in->flags))
+	if (!surely_may_open(r, reply->inode, in->flags))
 		return -ESTALE;
 	result = volume_open_shared(r->session->volume, ns_file_id(reply->inode), write, &file);
 	if (!result && in->flags & O_TRUNC) {
@@ -150,8 +147,6 @@ int rw_open(struct rw_request *r)
 	}
 	if (write)
 		rw_owners_note_writer(r);
-	if (write && !r->session->shared) /* it may have waited for another node's writer */
-		kernel_cache_drop_attributes(r->session->kernel_cache, r->in.nodeid);
 	if (!write && r->session->passthrough)
 		volume_note_reader(file);
 	return rw_handle_open(r, r->in.nodeid, file, write, in->flags);

@@ -139,7 +139,7 @@ int rw_handles_adopt(struct rw_session *s)
 			volume_file_note_appender(s->opens[i].file);
 		else if (h->flags & RW_HANDLE_WRITE)
 			volume_file_note_other_writes(s->opens[i].file);
-		if (s->shared && h->flags & RW_HANDLE_WRITE)
+		if (h->flags & RW_HANDLE_WRITE)
 			volume_file_share(s->opens[i].file);
 		if (h->flags & RW_HANDLE_LOCKS &&
 		    volume_adopt_locks(s->opens[i].file, s->opens[i].lock_handle) != 0)

@@ -82,7 +82,6 @@ struct rw_session {
 	struct mounter_client *mounter;
 	pthread_mutex_t backing_lock; /* held while a passthrough handle comes or goes; before `lock` */
 	bool writable, passthrough;
-	bool shared; /* it has SHM_SHARED */
 	bool kills_setid; /* the kernel says when setuid and setgid are to be cleared, and leaves it to the worker */
 	uint64_t mount_id; /* random, and the same for each worker */
 	struct kernel_cache *kernel_cache;

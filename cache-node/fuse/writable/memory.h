@@ -84,7 +84,7 @@ enum rw_close_state {
 };
 
 struct rw_handle_extension {
-	uint64_t unique; /* as in struct rw_handle, unless an older release opened that */
+	uint64_t unique; /* as in struct rw_handle */
 	uint64_t nodeid;
 	struct rw_writers writers;
 	atomic_bool is_mapped; /* the kernel has read pages through it in spite of direct I/O */
@@ -112,7 +112,7 @@ struct rw_incident {
 	char path[512];
 };
 
-/* Takes the place of the node table, which these mounts do not use. It is all zero in a mount of an older release. */
+/* Takes the place of the node table, which these mounts do not use.  */
 struct rw_extension {
 	uint8_t reserved[4096];
 	_Atomic uint32_t flags; /* enum rw_mount_flags */

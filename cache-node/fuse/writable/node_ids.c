@@ -83,16 +83,11 @@ static uint64_t hash_of(const struct rw_session *s, uint64_t parent_nodeid, uint
 	return siphash24(s->shm.h->session, parts, sizeof parts);
 }
 
-static bool has_stable_directories(const struct rw_session *s)
-{
-	return s->extension->flags & RW_MOUNT_STABLE_DIRECTORIES;
-}
-
 /* The kernel allows a directory one name. It can always change that within a parent, but fails a lookup with ESTALE if it has to
  * move it to another while any rename holds its locks. So the id of a directory depends on that of its parent. */
-static uint64_t place_of(const struct rw_session *s, uint64_t parent_nodeid, uint64_t id, uint64_t moves)
+static uint64_t place_of(const struct rw_session *s, uint64_t parent_nodeid, uint64_t id)
 {
-	return hash_of(s, parent_nodeid, id, has_stable_directories(s) ? 0 : moves);
+	return hash_of(s, parent_nodeid, id, 0);
 }
 
 static uint64_t id_at(const struct rw_session *s, uint64_t place, uint64_t id)
@@ -114,10 +109,9 @@ static uint64_t directory_id(struct rw_request *r, const NsInode *n, uint64_t he
 {
 	struct rw_session *s = r->session;
 	struct rw_rename *own = &s->memory->renames[n->id % RW_RENAMES];
-	uint64_t place = place_of(s, r->in.nodeid, n->id, n->moves);
+	uint64_t place = place_of(s, r->in.nodeid, n->id);
 	/* This mount may have taken the usual id of this place to another. */
-	bool may_be_taken =
-		has_stable_directories(s) && (own->nodeid & RW_INODE_MASK) == n->id && own->place != place;
+	bool may_be_taken = (own->nodeid & RW_INODE_MASK) == n->id && own->place != place;
 
 	if (id_at(s, place, n->id) == held_id || may_be_taken)
 		*own = (struct rw_rename){
@@ -128,8 +122,7 @@ static uint64_t directory_id(struct rw_request *r, const NsInode *n, uint64_t he
 static void keep_directory_id(struct rw_session *s, uint64_t from_nodeid, uint64_t to_nodeid,
 			      const NsInode *dir)
 {
-	uint64_t from = place_of(s, from_nodeid, dir->id, dir->moves - 1),
-		 to = place_of(s, to_nodeid, dir->id, dir->moves);
+	uint64_t from = place_of(s, from_nodeid, dir->id), to = place_of(s, to_nodeid, dir->id);
 	struct rw_rename *own = &s->memory->renames[dir->id % RW_RENAMES];
 
 	if (from != to && own->place != to) /* or the request is repeated */

@@ -52,21 +52,20 @@ int rw_session_new(const struct session_config *config, struct volume *volume, s
 	int r = shm_map(config->memory_fd, &s->shm, err);
 	if (r)
 		return r;
+	s->extension = (void *)s->shm.nodes;
+	if (s->shm.h->current != 0) /* its first worker */
+		s->extension->flags |= RW_MOUNT_STABLE_DIRECTORIES;
 	s->memory = s->shm.volume;
 	s->writable = s->shm.h->features & SHM_WRITABLE;
-	s->extension = (void *)s->shm.nodes;
 	s->passthrough = s->shm.h->features & SHM_PASSTHROUGH &&
 			 (!s->writable || s->shm.h->features & SHM_WRITABLE_PASSTHROUGH);
-	s->shared = s->shm.h->features & SHM_SHARED;
 	doctor_note_kernel(s->shm.h->offered.flags2);
-	s->kills_setid = s->shared && s->shm.h->offered.flags & FUSE_HANDLE_KILLPRIV_V2;
+	s->kills_setid = s->shm.h->offered.flags & FUSE_HANDLE_KILLPRIV_V2;
 	s->mount_id = get_le64(s->shm.h->session);
 	s->kernel_cache = kernel_cache_new(volume, s->dev_fd, &s->shm.h->offered, s->shm.h->current == 0);
 	s->node_ids = rw_node_ids_new();
 	s->owners = rw_owners_new();
 	s->walks = volume_walks_new(volume, s->shm.h->session);
-	if (s->shm.h->current != 0) /* its first worker */
-		s->extension->flags |= RW_MOUNT_STABLE_DIRECTORIES;
 	pin_version(s, &config->version);
 	if (!s->node_ids || !s->owners || !s->walks || !s->kernel_cache ||
 	    next_files_new(volume, s->view.fs, &s->next_files) != 0 || rw_handles_adopt(s) != 0 ||
@@ -108,7 +107,6 @@ void rw_session_stats(struct rw_session *s, struct session_stats *ret)
 				      .passthrough = s->passthrough,
 				      .opens_passthrough = s->opened_passthrough,
 				      .writable = s->writable,
-				      .local_locks = !s->shared,
 				      .opens = s->open_count,
 				      .recovered = s->recovered,
 				      .requests = s->requests,

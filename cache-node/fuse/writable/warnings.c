@@ -48,15 +48,13 @@ void rw_report(struct rw_request *r, enum rw_incident_kind kind)
 	s->extension->incidents[kind] = now;
 }
 
-/* A mount of an older release is no less safe than before, so an upgrade must not turn its Dataset Degraded. */
 static void warn_of_unattributed_closes(const struct rw_session *s, Larder__V1__DatasetStatus *status)
 {
 	bool is_hidden = s->extension->flags & RW_MOUNT_HIDDEN_WRITERS;
-	bool is_of_older_release = !(s->extension->flags & RW_MOUNT_STABLE_DIRECTORIES);
 	int64_t failed_ns = s->mounter_failed_ns;
 
 	if (is_hidden || (failed_ns && clock_mono_ns() - failed_ns < SILENCE_SHOWN_NS))
-		(is_of_older_release ? dataset_status_recount : dataset_status_warn)(
+		dataset_status_warn(
 			status,
 			mem_printf(
 				"mount %s cannot tell which process closes a file, so a killed writer or a child process "
@@ -64,7 +62,7 @@ static void warn_of_unattributed_closes(const struct rw_session *s, Larder__V1__
 				s->shm.h->target,
 				is_hidden
 					? "run larder-mounter in the host's PID namespace (mounter.hostPID), and mount again"
-					: "larder-mounter did not answer, or is of an older release"));
+					: "larder-mounter did not answer"));
 }
 
 void rw_session_add_warnings(struct rw_session *s, Larder__V1__DatasetStatus *status)

@@ -19,7 +19,7 @@ struct rw_caller {
 	uint32_t thread, process;
 };
 
-/* The users of one handle, in the session memory. All zero if an older release opened it. */
+/* The users of one handle, in the session memory.  */
 struct rw_writers {
 	struct rw_caller callers[RW_WRITERS_MAX];
 	uint32_t known_threads[RW_KNOWN_THREADS]; /* of the callers' processes, by thread id */

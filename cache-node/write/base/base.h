@@ -44,7 +44,6 @@ enum volume_job {
 
 struct volume_hooks {
 	int (*jobs[JOB_COUNT])(struct volume *v);
-	void (*format_raised)(struct volume *v);
 	/* Another node wants to write the file @id. */
 	void (*recall)(struct volume *v, uint64_t id);
 	/* Answers @q under a delegation. If it returns 0 without a reply, the masters are to answer. */

@@ -28,7 +28,7 @@ struct batcher {
 	} lanes[2]; /* of queries and of mutations */
 };
 
-/* Borrows @next, whose data group must have format 2 once it is used. There is nothing to free. */
+/* Borrows @next. There is nothing to free. */
 void batcher_init(struct batcher *b, struct namespace_channel *next);
 
 #endif

@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cache-node/datasets/channel.h"
 #include "cache-node/write/client/private.h"
@@ -18,6 +19,7 @@
 #define REPLACED_MS    1000u            /* the timeout once the masters no longer list the namespace */
 #define ATTEMPT_MS     5000u            /* of a request that has a waiter; then it is sent again */
 
+#define OLD_FORMAT_PAUSE_US    1000000u
 #define REPLACEMENT_WARNING_NS (86400 * NS_PER_S)
 
 static _Atomic uint64_t request_counts[NS_OP(FILL) + 1];
@@ -143,19 +145,13 @@ int64_t volume_report_wanted_ns(const struct volume *v)
 	return v->client->report_wanted_ns;
 }
 
-bool volume_may_have_changes(const struct volume *v, const NsReply *poll)
-{
-	return ns_format_has(poll->format, NS_OWN_CHANGES) ? poll->pending : v->refs != 0;
-}
-
 static void note_reply(struct volume *v, const NsRequest *q, const NsReply *reply)
 {
 	int64_t wait_ns = reply->due_ns - reply->now_ns;
 
 	note_totals(v->client, reply);
 	/* A claim goes into the log. The change's own node will most likely have taken it by then, so a bystander looks first. */
-	if (reply->due_ns && wait_ns > 0 && q->op == NS_OP(POLL) && !volume_may_have_changes(v, reply) &&
-	    !reply->count)
+	if (reply->due_ns && wait_ns > 0 && q->op == NS_OP(POLL) && !reply->pending && !reply->count)
 		volume_poll_soon(v, wait_ns);
 	else if (reply->due_ns)
 		volume_claim_soon(v, wait_ns > 0 && q->write_back ? MAX(wait_ns, CLAIM_PAUSE_NS) : wait_ns);
@@ -164,7 +160,7 @@ static void note_reply(struct volume *v, const NsRequest *q, const NsReply *repl
 /* Nobody waits for the end of a lease after a close, nor for the result of a write-back. */
 static struct namespace_channel *channel_for(struct volume *v, const NsRequest *q)
 {
-	if (!q->format || q->op == NS_OP(WATCH) || q->op == NS_OP(SESSION) || q->op == NS_OP(LIST) ||
+	if (q->op == NS_OP(WATCH) || q->op == NS_OP(SESSION) || q->op == NS_OP(LIST) ||
 	    q->op == NS_OP(DELETED) || q->op == NS_OP(DELEGATE) || q->op == NS_OP(POLL) ||
 	    q->op == NS_OP(RENEW) || q->op == NS_OP(REVALIDATE) || (q->op == NS_OP(LOOKUP) && q->count))
 		return v->channel;
@@ -173,6 +169,20 @@ static struct namespace_channel *channel_for(struct volume *v, const NsRequest *
 	bool is_lazy =
 		q->write_back && (q->op == NS_OP(FINISH) || (q->op == NS_OP(RELEASE) && !q->still_open));
 	return is_lazy ? &v->client->batcher.lazy : &v->client->batcher.prompt;
+}
+
+/* Masters of the previous release may hold a format that this node does not serve. That is waited out like an outage. */
+static int call_once(struct volume *v, const NsRequest *q, unsigned timeout_ms, NsReply **ret,
+		     struct err *err)
+{
+	int r = ns_call(v->format ? channel_for(v, q) : v->channel, q, timeout_ms, ret, err);
+
+	if (!*ret || volume_note_format(v, *ret, err) == 0)
+		return r;
+	*ret = ns_reply_free(*ret);
+	(void)volume_fail(v, "waiting for the masters", err->text);
+	(void)usleep(OLD_FORMAT_PAUSE_US);
+	return -ETIMEDOUT;
 }
 
 /* A signal does not end a short outage: the caller could not tell whether its change was made. */
@@ -188,7 +198,7 @@ static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, s
 		unsigned attempt_ms = is_long ? 2 * ATTEMPT_MS : ATTEMPT_MS,
 			 stall_ms = STALL_TIMEOUT_NS / NS_PER_MS;
 		unsigned timeout_ms = v->replaced ? REPLACED_MS : waiter ? attempt_ms : stall_ms;
-		int r = ns_call(channel_for(v, q), q, timeout_ms, ret, err);
+		int r = call_once(v, q, timeout_ms, ret, err);
 		if (!*ret && r == -ENOENT)
 			v->client->deleted = true;
 		if (v->replaced || v->client->unanswered)
@@ -269,7 +279,6 @@ static int send_once(struct volume *v, const struct volume_once *once, NsRequest
 	}
 	if (q.op != NS_OP(WATCH)) /* its totals are as old as its wait */
 		note_reply(v, &q, *ret);
-	volume_note_format(v, *ret);
 	if (may_cause_work(&q, (*ret)->totals))
 		volume_poll_soon(v, NS_PER_S);
 	return r;
@@ -341,9 +350,11 @@ static int await_turn(struct volume *v, struct wait *w, const NsReply *reply)
 /* A reservation ends with its operation, or expires with its node. */
 int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
 {
-	if (ns_is_mutation(&q))
-		(void)volume_format(v);
-	int r = send_once(v, once, q, ret);
+	int r = ns_is_mutation(&q) ? volume_learn_format(v) : 0;
+
+	*ret = NULL;
+	if (!r)
+		r = send_once(v, once, q, ret);
 	for (struct wait w = wait_begin(v, EVENT_NONE, OUTAGE_TIMEOUT_NS); r == -EINPROGRESS;) {
 		r = await_turn(v, &w, *ret);
 		*ret = ns_reply_free(*ret);

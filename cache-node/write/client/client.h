@@ -32,8 +32,6 @@ MUST_CHECK int volume_end_synchronous(struct volume *v, uint64_t id);
 struct volume_totals volume_totals(const struct volume *v);
 /* The namespace's time as of which a survey that has named this node wants its report; 0: none does. */
 int64_t volume_report_wanted_ns(const struct volume *v);
-/* Whether this node's queues may have a change, by the reply to its @poll. */
-bool volume_may_have_changes(const struct volume *v, const NsReply *poll);
 /* For how long the masters have answered without a long wait. */
 int64_t client_contact_ns(const struct volume *v);
 /* Whether they have stopped answering. */
@@ -42,9 +40,12 @@ bool client_is_cut_off(const struct volume *v);
 bool client_is_forgotten(const struct volume *v);
 
 /* ---- request.c ---- */
-/* The format of the data group. It asks if that is not known yet, and returns 0 if the masters do not answer. */
+/* The format of the data group. It asks if that is not known yet, and assumes the oldest served one if there is no reply. */
 uint32_t volume_format(struct volume *v);
-void volume_note_format(struct volume *v, const NsReply *reply);
+/* Asks the masters unless they have replied before. 0 once they have, or the error of that request. */
+MUST_CHECK int volume_learn_format(struct volume *v);
+/* Notes the format of @reply. -EPROTONOSUPPORT with a message if this node cannot use that format, nor therefore the reply. */
+MUST_CHECK int volume_note_format(struct volume *v, const NsReply *reply, struct err *err);
 /* Whether the file at @path is a stream: it is no commit file, and its writer @appends or it matches write.streamFiles. */
 bool volume_is_stream(struct volume *v, const char *path, bool appends);
 /* Looks for a mistake in the patterns that the new file at @path reveals. */
@@ -53,7 +54,7 @@ void volume_check_patterns(struct volume *v, const char *path);
 MUST_CHECK char *volume_pattern_warning(struct volume *v);
 /* A warning that the caller frees, if a directory has lately been uploaded over its only stored version; else NULL. */
 MUST_CHECK char *volume_replacement_warning(struct volume *v);
-/* Adds the dataset's policy to @q, and removes what the format does not have. */
+/* Adds the dataset's policy and the format to @q. */
 void volume_fit_request(struct volume *v, NsRequest *q);
 
 /* Makes this thread's changes to @v conditional on the Inode.filler of @directory. NULL ends that. */

@@ -213,10 +213,10 @@ static void run_watcher(struct work_item *work)
 	struct watcher w = {.volume = v, .recorded_ns = clock_mono_ns() - RECORD_NS};
 
 	while (is_in_use(v))
-		if (!ns_format_has(volume_format(v), NS_SHARED_FILES) || watch_once(&w) != 0)
+		if (volume_learn_format(v) != 0 || watch_once(&w) != 0)
 			(void)usleep(RETRY_US);
 	lease_cache_done(&v->client->cache);
-	if (!v->stopping && ns_format_has(v->format, NS_SHARED_FILES))
+	if (!v->stopping && v->format)
 		(void)record_session(&w, true); /* else the session expires */
 	v->client->watching = false;
 }
@@ -224,8 +224,7 @@ static void run_watcher(struct work_item *work)
 void watch_use(struct volume *v)
 {
 	v->client->used_ns = clock_mono_ns();
-	if (v->client->watching || (v->format && !ns_format_has(v->format, NS_SHARED_FILES)) || v->stopping ||
-	    atomic_exchange(&v->client->watching, true))
+	if (v->client->watching || v->stopping || atomic_exchange(&v->client->watching, true))
 		return;
 	v->client->watch = (struct work_item){.run = run_watcher};
 	blocking_pool_add(&v->watcher, &v->client->watch);

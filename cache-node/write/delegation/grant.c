@@ -54,8 +54,6 @@ static enum kind kind_for(struct volume *v, uint64_t dir)
 		return KIND_NONE;
 	if (known->inode->maker == ns_maker(volume_node(v)))
 		return KIND_LOGGED;
-	if (!ns_format_has(v->format, NS_SYNCHRONOUS_DELEGATIONS))
-		return KIND_NONE;
 	all->synchronous_dir = dir;
 	return KIND_SYNCHRONOUS;
 }
@@ -181,8 +179,7 @@ void delegation_consider(struct volume *v, const NsRequest *q)
 {
 	bool is_new;
 
-	if (v->all->config.without_delegation || !ns_format_has(v->format, NS_DELEGATIONS) ||
-	    volume_writes_through(v))
+	if (v->all->config.without_delegation || volume_writes_through(v))
 		return;
 	enum kind kind = wanted_kind(v, q);
 

@@ -262,8 +262,7 @@ bool file_defer_attributes(struct volume *v, uint64_t id, const NsInode *wanted,
 {
 	CLEANUP(file_put) struct volume_file *f = file_get(v, id, false);
 
-	if (!f || !ns_format_has(v->format, NS_OBJECT_METADATA) ||
-	    (mask & NS_ATTR(MODE) && volume_setid_bits(wanted->mode)))
+	if (!f || (mask & NS_ATTR(MODE) && volume_setid_bits(wanted->mode)))
 		return false;
 	LOCK_GUARD(&f->op);
 	return file_state(f).data == DATA_DIRTY && !volume_setid_bits(known_mode(f)) && !is_overridden(f) &&

@@ -132,7 +132,7 @@ static void finish_commit(struct volume_file *f, enum commit_reason reason)
 	f->reported = f->dirty_ns ? reason : MAX(f->reported, reason);
 	file_reset(f);
 	file_journal_delete(f);
-	if (frees_much && ns_format_has(f->volume->format, NS_GARBAGE_LOG))
+	if (frees_much)
 		job_run_now(f->volume, JOB_COLLECT);
 }
 
@@ -162,8 +162,7 @@ static bool commit_to_log(struct volume_file *f, NsRequest q, NsReply **ret)
 /* After a close, it matters only for an append that waits for its upload. */
 static bool commits_stream(struct volume_file *f, enum commit_reason reason)
 {
-	return ns_format_has(f->volume->format, NS_STREAMS) && volume_spec(f->volume)->source_count &&
-	       file_is_linked(f) &&
+	return volume_spec(f->volume)->source_count && file_is_linked(f) &&
 	       (reason != COMMIT_CLOSE || (f->has_appender && volume_writes_through(f->volume))) &&
 	       volume_file_is_stream(f);
 }
@@ -275,9 +274,8 @@ int file_commit(struct volume_file *f, NsRequest *progress)
 
 int file_commit_for_flush(struct volume_file *f)
 {
-	bool syncs = ns_format_has(f->volume->format, NS_FAILED_WRITES) &&
-		     (f->dirty_ns || f->reported < COMMIT_SYNC) && !f->write_error &&
-		     volume_file_is_stream(f);
+	bool syncs =
+		(f->dirty_ns || f->reported < COMMIT_SYNC) && !f->write_error && volume_file_is_stream(f);
 
 	if (!file_is_linked(f) || file_has_failed(f) || (!f->dirty_ns && !syncs))
 		return 0;
@@ -309,9 +307,8 @@ static int commit_for_sync(struct volume_file *f, enum commit_reason reason, boo
 					     .has_writers = f->writers != 0,
 					     .has_other_readers = hands_over || volume_totals(v).readers > 1,
 					     .leases_on_demand = f->shared,
-					     .reason_is_new = f->reported < reason &&
-							      ns_format_has(v->format, NS_UNFINISHED_FILES) &&
-							      volume_spec(v)->source_count};
+					     .reason_is_new =
+						     f->reported < reason && volume_spec(v)->source_count};
 	enum file_step step = file_step_for_sync(file_state(f), context);
 
 	ASSERT_LOCKED(&f->op);

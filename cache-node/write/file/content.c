@@ -188,8 +188,8 @@ bool content_is_at_hand(struct content *c)
 
 int content_probe_restored(struct content *c)
 {
-	if (!ns_format_has(c->volume->format, NS_RESTORE_CHECKS) || is_scratch(c->volume) ||
-	    c->reply->inode->whole || c->reply->inode->ctime > volume_totals(c->volume).restored_ns)
+	if (is_scratch(c->volume) || c->reply->inode->whole ||
+	    c->reply->inode->ctime > volume_totals(c->volume).restored_ns)
 		return 0;
 	/* An upload frees all blobs of a file, so the first tells. */
 	for (const struct extent *x = c->extents.items; x && x < c->extents.items + c->extents.count; x++)

@@ -36,8 +36,8 @@ static int take_content(struct volume_file *f, const NsInode *original, uint64_t
 
 static bool can_borrow(struct volume *v, const NsInode *n, uint64_t offset, uint64_t len)
 {
-	return ns_format_has(v->format, NS_BORROWING) && volume_has_flat_keys(v) && !store_is_failing(v) &&
-	       offset < n->size && MIN(offset + len, n->size) >= SOURCE_PART_BYTES;
+	return volume_has_flat_keys(v) && !store_is_failing(v) && offset < n->size &&
+	       MIN(offset + len, n->size) >= SOURCE_PART_BYTES;
 }
 
 static bool can_share(const NsInode *n, uint64_t offset, uint64_t len)

@@ -192,8 +192,6 @@ static int take_turn(struct volume *v, int (*work)(struct volume *v))
 	struct wait w = wait_begin(v, EVENT_HOLDS, OUTAGE_TIMEOUT_NS);
 	int r = 0;
 
-	if (!ns_format_has(v->format, NS_HOLDS))
-		return 0;
 	while (!r && (!v->all->started || atomic_exchange(&h->is_reporting, true)))
 		r = wait_next(&w);
 	if (r)
@@ -219,14 +217,14 @@ int holds_register(struct volume *v)
 	v->files->holds.used_ns = clock_mono_ns();
 	if (v->files->holds.epoch_ns)
 		return 0;
-	return volume_format(v) ? take_turn(v, report_if_unknown) : -EIO;
+	return volume_learn_format(v) == 0 ? take_turn(v, report_if_unknown) : -EIO;
 }
 
 void holds_tend(struct volume *v)
 {
 	struct holds *h = &v->files->holds;
 	const struct volume_totals totals = volume_totals(v);
-	bool is_reader = ns_format_has(v->format, NS_HOLDS) && h->used_ns;
+	bool is_reader = h->used_ns != 0;
 
 	h->is_stalled = h->pending_ns == totals.surveyed_ns;
 	h->pending_ns = totals.surveyed_ns < totals.last_survey_ns ? totals.surveyed_ns : -1;

@@ -174,8 +174,7 @@ void journals_close_shared(struct volume *v)
 
 int file_journal_add(struct volume_file *f, struct journal_entry *e)
 {
-	if (f->journal_fd < 0 && !f->journal_slot &&
-	    ns_format_has(f->volume->format, NS_DELEGATIONS)) /* older releases would not look there */
+	if (f->journal_fd < 0 && !f->journal_slot)
 		take_slot(f);
 	int r = !f->journal_slot                               ? open_journal(f, O_CREAT | O_EXCL)
 		: f->journal_bytes == SLOT_ENTRIES * sizeof *e ? leave_slot(f)

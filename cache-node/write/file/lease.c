@@ -56,8 +56,7 @@ int file_load_locked(struct volume_file *f)
 		return r;
 	adopt_former_lease(f);
 	r = file_journal_replay(f);
-	if (!r && !f->lease && (f->has_appender || f->has_other_writes) &&
-	    ns_format_has(f->volume->format, NS_STREAMS))
+	if (!r && !f->lease && (f->has_appender || f->has_other_writes))
 		r = resume_suspended_lease(f);
 	if (r)
 		(void)volume_fail(f->volume, "cannot recover the unsynced writes of a file",
@@ -166,7 +165,7 @@ static void release(struct volume_file *f, bool closed, bool urgent)
 				    .closed = closed, .urgent = urgent, .openers = (void *)openers},
 			&reply) != 0)
 		return;
-	/* A temporary file, and before format 3 an unlinked one, lives only as long as its lease. */
+	/* A temporary file lives only as long as its lease. */
 	if (!reply->lease) {
 		f->lease = 0;
 		file_apply(f, FILE_LEASE_RELEASED);
@@ -221,8 +220,7 @@ void file_release_if_closed(struct volume_file *f)
 /* A file that has failed gives up its lease too, but keeps its error for its writers. */
 void file_hand_over(struct volume_file *f)
 {
-	bool outlives_lease = file_is_linked(f) || (file_state(f).name == NAME_REMOVED &&
-						    ns_format_has(f->volume->format, NS_HOLDS));
+	bool outlives_lease = file_is_linked(f) || file_state(f).name == NAME_REMOVED;
 
 	ASSERT_LOCKED(&f->op);
 	if (!f->shared || !outlives_lease || f->awaited_uploads ||

@@ -37,7 +37,7 @@ static int hold_locally(struct staged *b)
 /* Whether an upload can stand in for missing copies. */
 static bool can_wait_for_upload(const struct volume *v)
 {
-	return ns_format_has(v->format, NS_PLACEMENT) && volume_spec(v)->source_count;
+	return volume_spec(v)->source_count != 0;
 }
 
 /* With a store, a full or slow node counts as a missing one, so that freeing space needs none. In Scratch the writer waits for
@@ -83,8 +83,7 @@ static bool hold_in_logs(struct staged *b, struct blob_label *label)
 {
 	struct volume *v = b->file->volume;
 
-	if (!ns_format_has(v->format, NS_DELEGATIONS) || b->holders.count ||
-	    b->message.size > BLOB_BLOCK_BYTES ||
+	if (b->holders.count || b->message.size > BLOB_BLOCK_BYTES ||
 	    write_burst_add(&v->files->small_blobs) <= v->all->config.burst_files)
 		return false;
 	b->is_local = write_log_blob(v, &b->message, label, &b->holders) == 0;

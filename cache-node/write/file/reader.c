@@ -209,8 +209,8 @@ static bool await_stored_version(struct volume_file *f, const struct content *lo
 	struct wait w = wait_begin(f->volume, EVENT_NONE, 2 * NS_LEASE_NS);
 	const struct blob_id *first = &lost->extents.items->blob;
 
-	if (!ns_format_has(f->volume->format, NS_ABSENT_NODES) || !lost->reply->inode->object ||
-	    !first->lease || blobs_locate(f->volume, first, 1, note_gone, f) != 1)
+	if (!lost->reply->inode->object || !first->lease ||
+	    blobs_locate(f->volume, first, 1, note_gone, f) != 1)
 		return false;
 	while (wait_next(&w) == 0 && file_refresh(f) == 0) {
 		CLEANUP(content_unref) struct content *now = file_content(f);

@@ -104,27 +104,6 @@ static uint64_t find_limited(struct volume *v, uint64_t inode)
 
 /* ---- measuring ---- */
 
-struct walk {
-	struct volume *volume;
-	uint64_t bytes;
-};
-
-static uint64_t size_of(struct volume *v, const NsInode *n)
-{
-	CLEANUP(file_put) struct volume_file *f = file_get(v, n->id, false);
-
-	return f && f->dirty_ns ? file_size(f) : n->size;
-}
-
-static int add_file(void *walk, UNUSED const char *prefix, const NsInode *n)
-{
-	struct walk *w = walk;
-
-	if (__builtin_add_overflow(w->bytes, size_of(w->volume, n), &w->bytes))
-		w->bytes = INT64_MAX;
-	return 0;
-}
-
 /* Corrects the masters' sum for @dir by this node's uncommitted writes. */
 static int add_open_files(struct volume *v, uint64_t dir, uint64_t *bytes)
 {
@@ -158,16 +137,13 @@ static int add_up(struct volume *v, uint64_t dir, uint64_t *ret_limit, uint64_t 
 		  struct tenant_files *ret_files)
 {
 	CLEANUP(ns_reply_free) NsReply *top = NULL;
-	struct walk w = {.volume = v};
+	uint64_t bytes = 0;
 
-	bool masters_count = ns_format_has(v->format, NS_USAGE);
-	int r = masters_count ? ask_masters(v, dir, &top, &w.bytes) : get_inode(v, dir, &top);
-	if (!r && !masters_count)
-		r = mirror_each_file(v, dir, add_file, &w);
+	int r = ask_masters(v, dir, &top, &bytes);
 	if (r)
 		return r;
 	*ret_limit = limit_of(top->inode) ? limit_of(top->inode) : INT64_MAX;
-	*ret_bytes = MIN(w.bytes, (uint64_t)INT64_MAX);
+	*ret_bytes = MIN(bytes, (uint64_t)INT64_MAX);
 	const NsAccount *a = top->n_accounts ? top->accounts[0] : NULL;
 	if (a)
 		*ret_files = (struct tenant_files){true, a->files, a->files_max};

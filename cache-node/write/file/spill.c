@@ -24,11 +24,10 @@ static uint64_t staged_bytes(struct volume_file *f)
 /* A file without a name spills only for a writer on a mount. The node's own temporary files must not cost requests. */
 static bool can_spill(const struct volume_file *f)
 {
-	bool may_lack_name =
-		ns_format_has(f->volume->format, NS_BLOB_SPILLS) && volume_current_waiter() && !f->durable;
+	bool may_lack_name = volume_current_waiter() && !f->durable;
 
-	return volume_spec(f->volume)->source_count && ns_format_has(f->volume->format, NS_PARKING) &&
-	       (file_is_linked(f) || may_lack_name) && file_step_for_write(file_state(f)) == FILE_PROCEED;
+	return volume_spec(f->volume)->source_count && (file_is_linked(f) || may_lack_name) &&
+	       file_step_for_write(file_state(f)) == FILE_PROCEED;
 }
 
 /* The whole file then becomes one object, and must not change meanwhile. That also leaves it with a single extent. */
@@ -36,8 +35,7 @@ static bool spills_whole(struct volume_file *f)
 {
 	CLEANUP(content_unref) struct content *c = file_content(f);
 
-	return !ns_format_has(f->volume->format, NS_BLOB_SPILLS) ||
-	       (c->extents.count > EXTENTS_MAX / 2 && !c->reply->inode->link_id && file_is_linked(f));
+	return c->extents.count > EXTENTS_MAX / 2 && !c->reply->inode->link_id && file_is_linked(f);
 }
 
 /* 0 if the blob that @begun names takes no staging space any more, or -EAGAIN if its spill was given up. */
@@ -183,7 +181,6 @@ int spill_open_files(struct volume *v)
 
 int spill_wanted_files(struct volume *v)
 {
-	if (ns_format_has(v->format, NS_RECLAIM))
-		(void)spill_some(v, true); /* a writer that still waits asks again */
+	(void)spill_some(v, true); /* a writer that still waits asks again */
 	return 0;
 }

@@ -216,8 +216,7 @@ static void run_scheduled(struct work_item *work)
 	if (f->writers) /* as after a restart of the worker */
 		file_note_writer(f);
 	(void)pthread_mutex_lock(&f->op);
-	if (f->writers && file_load_locked(f) == 0 && commit_is_due(f) &&
-	    (!volume_writes_through(f->volume) || ns_format_has(f->volume->format, NS_UNFINISHED_FILES)))
+	if (f->writers && file_load_locked(f) == 0 && commit_is_due(f))
 		(void)!file_commit(f, NULL); /* the next fsync or close reports an error that lasts */
 	if (f->writers && file_is_loaded(f) && flush_is_due(f))
 		confirm_flush(f);
@@ -393,7 +392,7 @@ static void forget_cached_inode(struct volume *v, uint64_t id)
 
 static int open_file(struct volume *v, uint64_t inode, bool write, unsigned flags, struct volume_file **ret)
 {
-	bool shared = write && flags & OPEN_SHARED && ns_format_has(volume_format(v), NS_SHARED_FILES);
+	bool shared = write && flags & OPEN_SHARED;
 	struct volume_file *f = volume_adopt(v, inode, write);
 
 	if (!f)
@@ -488,7 +487,7 @@ static void report_failed_write(struct volume_file *f)
 
 	LOCK_GUARD(&f->op);
 	uint64_t lease = f->lease;
-	if (lease && ns_format_has(f->volume->format, NS_FAILED_WRITES) && !client_is_cut_off(f->volume))
+	if (lease && !client_is_cut_off(f->volume))
 		(void)!volume_send(f->volume, NULL,
 				   (NsRequest){NS_REQUEST(RENEW), .leases = &lease, .n_leases = 1,
 					       .error = f->write_error},

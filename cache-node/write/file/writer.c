@@ -81,18 +81,14 @@ int file_append_attributes(struct volume_file *f, const NsInode *wanted, uint32_
 	const struct file_attributes *a = &f->attributes;
 	uint64_t uid = mask & NS_ATTR(UID) ? wanted->uid : a->uid,
 		 gid = mask & NS_ATTR(GID) ? wanted->gid : a->gid;
-	struct journal_entry e = {
-		.lease = f->lease,
-		.sequence = f->sequence + 1,
-		.mtime = mask & NS_ATTR(MTIME) ? wanted->mtime : f->mtime,
-		.offset = (uint64_t)(mask & NS_ATTR(ATIME) ? wanted->atime : a->atime),
-		.blob = uid | gid << 32,
-		.blob_offset =
-			(mask & NS_ATTR(MODE) ? wanted->mode & 07777 : a->mode) |
-			((a->mask | mask) &
-			 ~(ns_format_has(f->volume->format, NS_STORED_ATTRIBUTES) ? 0 : NS_ATTR(MTIME)))
-				<< 16,
-		.length = JOURNAL_ATTRIBUTES};
+	struct journal_entry e = {.lease = f->lease,
+				  .sequence = f->sequence + 1,
+				  .mtime = mask & NS_ATTR(MTIME) ? wanted->mtime : f->mtime,
+				  .offset = (uint64_t)(mask & NS_ATTR(ATIME) ? wanted->atime : a->atime),
+				  .blob = uid | gid << 32,
+				  .blob_offset = (mask & NS_ATTR(MODE) ? wanted->mode & 07777 : a->mode) |
+						 (a->mask | mask) << 16,
+				  .length = JOURNAL_ATTRIBUTES};
 
 	ASSERT_LOCKED(&f->op);
 	int r = file_journal_add(f, &e);
@@ -312,11 +308,9 @@ static bool resolve(struct modification *m, uint64_t size)
 /* Whether the masters keep the present content during a rewrite. Going back to it would fail an appender, so logs do not count. */
 static bool is_restorable_version(struct volume_file *f)
 {
-	enum commit_reason needed =
-		ns_format_has(f->volume->format, NS_ORDERED_SYNCS) ? COMMIT_SYNC : COMMIT_CLOSE;
 
-	return !f->dirty_ns && f->reported >= needed && file_size(f) && !f->has_appender &&
-	       ns_format_has(f->volume->format, NS_FAILED_WRITES) && volume_spec(f->volume)->source_count;
+	return !f->dirty_ns && f->reported >= COMMIT_SYNC && file_size(f) && !f->has_appender &&
+	       volume_spec(f->volume)->source_count;
 }
 
 /* -EAGAIN if there is no room for it; -ERESTART if there may be some now. */
@@ -467,8 +461,6 @@ int volume_truncate(struct volume_file *f, struct volume_once *once, uint64_t si
 
 int volume_punch_hole(struct volume_file *f, struct volume_once *once, uint64_t offset, uint64_t len)
 {
-	if (!ns_format_has(volume_format(f->volume), NS_HOLES))
-		return f->volume->format ? -EOPNOTSUPP : -EIO;
 	if (was_applied(f, once))
 		return 0;
 	return modify(f,

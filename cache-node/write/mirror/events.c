@@ -126,8 +126,8 @@ void volume_filter_events(struct volume *v, const struct changed_keys *keys, str
 {
 	struct filter f = {.volume = v};
 	int64_t until_ns = clock_mono_ns() + REFRESH_TIMEOUT_NS;
-	bool compares = v && ns_format_has(volume_format(v), NS_LISTING_RENEWAL) &&
-			volume_spec(v)->source_count && strcmp(volume_spec(v)->sources->mount_path, "/") == 0;
+	bool compares =
+		v && volume_spec(v)->source_count && strcmp(volume_spec(v)->sources->mount_path, "/") == 0;
 
 	ret->all = keys->all;
 	for (const struct changed_key *k = keys->items; k && k < keys->items + keys->count; k++)

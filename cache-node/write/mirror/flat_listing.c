@@ -63,8 +63,7 @@ int flat_listing_prepare(struct flat_listing **l, struct volume *v, const char *
 
 	if (*l && strcmp((*l)->prefix, prefix) != 0)
 		*l = flat_listing_free(*l);
-	if (*l || !spec->source_count || spec->sources->kind != SOURCE_S3 || spec->sources->exclude.count ||
-	    !ns_format_has(volume_format(v), NS_NAME_IMPORTS))
+	if (*l || !spec->source_count || spec->sources->kind != SOURCE_S3 || spec->sources->exclude.count)
 		return 0;
 	*l = mem_alloc(sizeof **l);
 	if (!*l)

@@ -115,8 +115,7 @@ static int has_marker(struct import *m, const char *name)
 
 	if (!path)
 		return -ENOMEM;
-	if (!ns_format_has(m->volume->format, NS_INCOMPLETE_MARKERS) ||
-	    strlen(path) - m->path_len > NS_NAME_MAX || store_key_of(path, key, NULL) != 0)
+	if (strlen(path) - m->path_len > NS_NAME_MAX || store_key_of(path, key, NULL) != 0)
 		return 0;
 	if (!m->one_name)
 		return directory_find(&m->listed, path, strlen(path)) != NULL;
@@ -136,13 +135,12 @@ static bool shows_rights(const struct vfs_attr *listed)
 	return listed->posix.fields & POSIX_COMPLETE && !S_ISLNK(listed->posix.mode);
 }
 
-/* Before format 5, and for a file that was written again with the same bytes, they follow in a request of their own. */
+/* For a file that was written again with the same bytes, they follow in a request of their own. */
 static void add_rights(struct import *m, const struct vfs_attr *listed, NsInode *n)
 {
 	const NsInode stored = rights_description(0, &listed->posix);
 
-	if (listed->type != VFS_FILE || listed->source == REPLACES ||
-	    !ns_format_has(m->volume->format, NS_IMPORTED_ATTRIBUTES)) {
+	if (listed->type != VFS_FILE || listed->source == REPLACES) {
 		m->has_new_rights = true;
 		return;
 	}
@@ -353,7 +351,7 @@ static int send_differences(struct import *m)
 
 bool import_wants_rights(struct volume *v)
 {
-	return ns_format_has(v->format, NS_STORED_ATTRIBUTES) && !volume_spec(v)->write.skips_posix_metadata;
+	return !volume_spec(v)->write.skips_posix_metadata;
 }
 
 struct discovery import_discovery(struct volume *v, bool is_patient)
@@ -455,8 +453,7 @@ static int check_first_listing(struct import *m)
 static int begin_or_join(struct import *m, NsReply **ret)
 {
 	/* A listing that is under way may be older than spec.freshness allows. */
-	m->may_join = ns_format_has(m->volume->format, NS_ONE_IMPORTER) && !m->q.flat &&
-		      !freshness_is_set(&volume_spec(m->volume)->freshness);
+	m->may_join = !m->q.flat && !freshness_is_set(&volume_spec(m->volume)->freshness);
 	int r = begin(m, "", ret);
 
 	m->may_join = false;
@@ -612,8 +609,7 @@ int volume_import_for_listing(struct volume *v, struct flat_listing *flat, const
 
 	if (!required && flat_listing_has_imported(flat, dir))
 		return 0;
-	if (!ns_format_has(v->format, NS_NAME_IMPORTS) ||
-	    !dataset_store_of(volume_spec(v)->sources[0].kind)->seekable)
+	if (!dataset_store_of(volume_spec(v)->sources[0].kind)->seekable)
 		return volume_import(v, dir, required);
 	if (was_too_large(v, dir) || (asked->inode && asked->inode->entries > limit))
 		return -EOVERFLOW;

@@ -22,8 +22,7 @@
 static int import_directories(struct volume *v, NsRequest *q, const NsReply *reply)
 {
 	bool required = reply->error == EAGAIN && !reply->stale;
-	size_t limit = !ns_format_has(v->format, NS_NAME_IMPORTS)   ? 0
-		       : q->op == NS_OP(REMOVE)                     ? REMOVE_LISTED_MAX
+	size_t limit = q->op == NS_OP(REMOVE)                       ? REMOVE_LISTED_MAX
 		       : q->to_path && q->op != NS_OP(PREPARE_MOVE) ? RENAME_LISTED_MAX
 								    : 0;
 
@@ -36,8 +35,7 @@ static int import_directories(struct volume *v, NsRequest *q, const NsReply *rep
 		q->importing |= r && reply->stale;
 		if (r && r != -ENOTDIR && !reply->stale) /* of a file, only the description is wanted */
 			return r;
-		if (ns_format_has(v->format, NS_OBJECT_METADATA) && ns_is_mutation(q) &&
-		    q->op != NS_OP(REMOVE) && reply->imports[i] != NS_ROOT &&
+		if (ns_is_mutation(q) && q->op != NS_OP(REMOVE) && reply->imports[i] != NS_ROOT &&
 		    (r = rights_describe_directory(v, reply->imports[i])) != 0)
 			return r;
 	}
@@ -57,7 +55,7 @@ static int call_importing(struct volume *v, struct flat_listing *flat, const str
 
 	watch_use(v);
 	q.checked = checked;
-	q.checks_markers = ns_is_mutation(&q) && ns_format_has(v->format, NS_MARKER_CHECKS);
+	q.checks_markers = ns_is_mutation(&q);
 	for (unsigned round = 0, checks = 0; round < IMPORT_ROUNDS_MAX; round++) {
 		int r = volume_send(v, once, q, ret);
 		const NsReply *reply = *ret;

@@ -46,7 +46,7 @@ bool revalidate_covered(struct volume *v, struct flat_listing *keys, int64_t clo
 	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct digests));
 	struct digests *all = memory;
 
-	if (!all || !ns_format_has(v->format, NS_LISTING_RENEWAL))
+	if (!all)
 		return false;
 	all->volume = v;
 	size_t pages = flat_listing_each_directory(keys, add_digest, all);
@@ -99,8 +99,8 @@ bool revalidate_from(struct volume *v, uint64_t dir)
 	int64_t asked_ns = volume_totals(v).clock_ns;
 	struct flat_listing *keys = NULL;
 
-	if (!ns_format_has(v->format, NS_LISTING_RENEWAL) || !lease_cache_session(volume_cache(v)) ||
-	    store_is_failing(v) || flat_listing_prepare(&keys, v, "") != 0 || !keys)
+	if (!lease_cache_session(volume_cache(v)) || store_is_failing(v) ||
+	    flat_listing_prepare(&keys, v, "") != 0 || !keys)
 		return false;
 	int r = flat_listing_merges(keys) ? -EAGAIN : begin(v->mirror);
 	while (r == -EBUSY && wait_next(&w) == 0 &&

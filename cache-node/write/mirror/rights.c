@@ -66,10 +66,7 @@ static uint32_t parse_headers(const NsHeaders *h, NsInode *n)
 
 uint32_t rights_from_headers(struct volume *v, const NsHeaders *h, NsInode *n)
 {
-	return !ns_format_has(volume_format(v), NS_STORED_ATTRIBUTES) ||
-			       volume_spec(v)->write.skips_posix_metadata
-		       ? 0
-		       : parse_headers(h, n);
+	return volume_spec(v)->write.skips_posix_metadata ? 0 : parse_headers(h, n);
 }
 
 /* The bits of the mode and owner of @n that its S3 client gave as metadata. That text goes to the store unchanged. */
@@ -261,9 +258,7 @@ static int ask_store(struct question *q, struct source_description *d)
 	if (S_ISDIR(n->mode)) {
 		bool has_time = q->answer.has_mtime || n->rights_ns || !n->imported_bytes;
 
-		return has_time || !ns_format_has(v->format, NS_STORED_ATTRIBUTES)
-			       ? 0
-			       : date_by_contents(q, key, !r);
+		return has_time ? 0 : date_by_contents(q, key, !r);
 	}
 	/* An object keeps its class while a restored copy of it exists. */
 	const char *class = d->attributes.field[SOURCE_STORAGE_CLASS];
@@ -446,7 +441,7 @@ static int describe_selection(struct volume *v, const struct selection *s)
 	for (size_t i = 0; i < s->count; i++)
 		if (!questions[i].result)
 			answers[q.n_entries++] = &questions[i].answer;
-	q.time_ns = ns_format_has(v->format, NS_STORED_ATTRIBUTES) ? b.asked_ns : 0;
+	q.time_ns = b.asked_ns;
 	int r = q.n_entries ? volume_send(v, NULL, q, &reply) : 0;
 	if (r || !questions->result)
 		return r;
@@ -704,8 +699,7 @@ int volume_describe_root(struct volume *v, bool required)
 	CLEANUP(ns_reply_free) NsReply *known = NULL;
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	if (v->mirror->knows_root || !ns_format_has(volume_format(v), NS_STORED_ATTRIBUTES) ||
-	    !volume_stores_rights(v))
+	if (v->mirror->knows_root || !volume_stores_rights(v))
 		return 0;
 	int r = mirror_lookup(v, NULL, NS_ROOT, "", &known);
 	if (!r && known->inode->rights_unknown && (r = fetch_root(v, required, root)) == 0)

@@ -82,10 +82,7 @@ int64_t volume_written_ns(const struct volume *v, int64_t time_ns)
 {
 	const struct dataset *spec = volume_spec(v);
 
-	return ns_format_has(v->format, NS_OBJECT_METADATA) && spec->source_count &&
-			       spec->sources->kind == SOURCE_S3
-		       ? time_ns
-		       : 0;
+	return spec->source_count && spec->sources->kind == SOURCE_S3 ? time_ns : 0;
 }
 
 /* MinIO trims the white space around each name, and then refuses "." and "..". */

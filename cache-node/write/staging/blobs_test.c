@@ -243,9 +243,10 @@ static void blobs_go_to_the_disk_with_most_room(void **state)
 					       .disk_bytes_max = {3 * used},
 					       .gathers = true};
 	assert_int_equal(staging_open(&staging, parent_fd, 1, &space), 0);
+	space.layout.disk_count = 0;
 	assert_int_equal(staging_room(&staging), 2 * used);
 	write_blob(1, false, 0);
-	staging.spreads = true;
+	space.layout.disk_count = 1;
 	assert_int_equal(staging_room(&staging), 4 * used);
 	write_blob(2, false, 1);
 	write_blob(1, true, 0); /* a copy replaces the blob where it is */
@@ -260,7 +261,6 @@ static void blobs_go_to_the_disk_with_most_room(void **state)
 	staging_close(&staging);
 	space.layout.disk_count = 0; /* it is retired */
 	assert_int_equal(staging_open(&staging, parent_fd, 1, &space), 0);
-	staging.spreads = true;
 	assert_int_equal(staging_gather(&staging, &stop), 0);
 	assert_false(staging_has_files(second_fd));
 	for (struct blob_id b = {1, 1}; b.sequence <= 4; b.sequence++) {

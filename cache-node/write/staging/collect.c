@@ -158,8 +158,6 @@ static int follow_garbage_log(struct volume *v)
 {
 	struct volume_staging *s = v->staging;
 
-	if (!ns_format_has(volume_format(v), NS_GARBAGE_LOG))
-		return 1;
 	do {
 		CLEANUP(ns_reply_free) NsReply *page = NULL;
 		int r = volume_send(

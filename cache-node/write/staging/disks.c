@@ -111,11 +111,6 @@ uint64_t staging_space_limit(const struct staging_space *space)
 	return limit;
 }
 
-static uint64_t limit_of_dataset(const struct staging *s)
-{
-	return s->spreads ? staging_space_limit(s->space) : s->space->bytes_max;
-}
-
 /* The size of the staging area, as far as the file systems have room. Places may share one. */
 static uint64_t capacity_of(const struct staging *s)
 {
@@ -131,7 +126,7 @@ static uint64_t capacity_of(const struct staging *s)
 						      : MIN(room, room_below_limit(s, place));
 		capacity = add_saturating(capacity, taken[place]);
 	}
-	return MIN(limit_of_dataset(s), capacity);
+	return MIN(staging_space_limit(s->space), capacity);
 }
 
 static uint64_t reserve_of(uint64_t capacity)
@@ -164,5 +159,5 @@ uint64_t staging_room(const struct staging *s)
 
 uint64_t staging_room_by_limits(const struct staging *s)
 {
-	return room_within(s, limit_of_dataset(s));
+	return room_within(s, staging_space_limit(s->space));
 }

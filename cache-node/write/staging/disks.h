@@ -30,8 +30,6 @@ struct staging {
 	int other_fds[STAGING_OTHERS_MAX]; /* its directories in the other places, or -1; owned */
 	size_t other_count;
 	struct staging_space *space;
-	atomic_bool
-		spreads; /* false: only the main place is written, which is all that older releases read. Never reset */
 	_Atomic uint64_t bytes, place_bytes[STAGING_PLACES_MAX];
 	_Atomic uint64_t
 		guaranteed_bytes;       /* beyond so many it leaves the reserve alone; at first UINT64_MAX */
@@ -50,7 +48,7 @@ static inline int staging_place_fd(const struct staging *s, size_t place)
 /* The places with a lower number take new blobs. */
 static inline size_t staging_writable_places(const struct staging *s)
 {
-	return 1 + (s->spreads ? s->space->layout.disk_count : 0);
+	return 1 + s->space->layout.disk_count;
 }
 
 /* Counts @delta, which may have wrapped around, more bytes in @place. */

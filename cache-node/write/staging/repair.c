@@ -42,9 +42,7 @@ static bool holders_are_due(const struct volume *v)
 
 void repair_note_departure(struct volume *v)
 {
-	if (!ns_format_has(v->format, NS_HOLDER_INDEX))
-		repair_request(v);
-	else if (volume_totals(v).staged_bytes)
+	if (volume_totals(v).staged_bytes)
 		check_holders_soon(v, 0);
 }
 
@@ -345,8 +343,7 @@ static bool has_lost_a_holder(struct volume *v)
 	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
 	struct repair p = {.volume = v, .members = members};
 
-	/* Without the index, the masters list only the blobs that have no running holder at all. */
-	if (!members || !ns_format_has(v->format, NS_HOLDER_INDEX))
+	if (!members)
 		return true;
 	bool is_lost = each_of_others(&p, 1, stop_at_lost_holder) != 0;
 

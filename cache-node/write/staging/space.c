@@ -249,7 +249,6 @@ struct allowance volumes_allowance(struct volumes *all, uint64_t id, uint64_t st
 	struct staging empty = {.dir_fd = all->config.disk_fd,
 				.other_count = layout->other_count,
 				.space = all->space,
-				.spreads = true,
 				.guaranteed_bytes = UINT64_MAX};
 	struct share one;
 
@@ -354,7 +353,7 @@ static bool reclaim(struct volume *holder, bool lacks_quota)
 	NsRequest q = {NS_REQUEST(FLUSH), .closed_only = true, .reclaims = true, .lacks_quota = lacks_quota};
 	uint64_t count;
 
-	if (!volume_spec(holder)->source_count || !ns_format_has(holder->format, NS_RECLAIM))
+	if (!volume_spec(holder)->source_count)
 		return false;
 	struct reclaim *last = &holder->staging->reclaims[lacks_quota];
 	int64_t answered_ns = last->answered_ns;
@@ -401,7 +400,7 @@ static void open_siblings(struct volume *v)
 		CLEANUP(volume_unref) struct volume *sibling = NULL;
 
 		if (d && v->hooks->open_volume(v->all, d, &sibling, NULL) == 0)
-			(void)volume_format(sibling);
+			(void)!volume_learn_format(sibling); /* the reply has its totals */
 	}
 }
 
@@ -449,7 +448,7 @@ void volumes_announce_wait(struct volume *v)
 		struct volume *other = open.items[i];
 		NsRequest q = {NS_REQUEST(FLUSH), .closed_only = true, .time_ns = 1};
 
-		if (other == v || !ns_format_has(other->format, NS_ROOM_WANTED) ||
+		if (other == v ||
 		    !(lacks_quota ? shares_quota(v, other) : volume_local_bytes(other) >= VOLUME_IO_MAX) ||
 		    clock_mono_ns() - other->staging->announced_ns < NS_PER_S)
 			continue;

@@ -58,12 +58,6 @@ void volume_staging_close(struct volume *v)
 	(void)mem_free(s);
 }
 
-void staging_note_format(struct volume *v)
-{
-	if (ns_format_has(v->format, NS_STAGING_DISKS))
-		v->staging->blobs.spreads = true;
-}
-
 struct staging *volume_blobs(struct volume *v)
 {
 	return &v->staging->blobs;

@@ -16,8 +16,6 @@ MUST_CHECK struct staging_space *staging_space_new(const struct volumes_config *
 /* Set up and free v->staging. 0 or -errno. */
 MUST_CHECK int volume_staging_open(struct volume *v);
 void volume_staging_close(struct volume *v);
-/* The format of the data group is known, or has been raised. */
-void staging_note_format(struct volume *v);
 /* The volume's blobs; borrowed. */
 struct staging *volume_blobs(struct volume *v);
 /* How much of this node's disks they take. */

@@ -16,7 +16,7 @@ struct pass {
 
 bool surplus_is_unlisted(const struct volume *v, const NsBlob *record)
 {
-	if (!record || record->spill || !record->references || !ns_format_has(v->format, NS_SURPLUS_COPIES))
+	if (!record || record->spill || !record->references)
 		return false;
 	for (size_t i = 0; i < record->n_holders; i++)
 		if (strcmp(record->holders[i], volume_node(v)) == 0)

@@ -93,8 +93,7 @@ static void take_batch(struct volume *v, NsRequest *q, int64_t now_ns)
 			continue;
 		const NsChange id = {NS_INIT(change), .path = c->change->path,
 				     .claimed_ns = c->change->claimed_ns,
-				     .moving_ns = atomic_exchange(&c->sent_bytes, 0) &&
-						  ns_format_has(v->format, NS_REFUSALS)};
+				     .moving_ns = atomic_exchange(&c->sent_bytes, 0) != 0};
 		c->renewed_ns = now_ns;
 		q->changes[q->n_changes] = message_copy(&id.base);
 		q->n_changes += q->changes[q->n_changes] != NULL;

@@ -55,7 +55,7 @@ static int store_can(struct volume *v, unsigned bit)
 	struct source_writer writer;
 	struct err err = {0};
 
-	if (!volume_spec(v)->source_count || !ns_format_has(volume_format(v), NS_RESERVATIONS))
+	if (!volume_spec(v)->source_count)
 		return 0;
 	int r = store_writer(v, &writer, &err);
 
@@ -69,9 +69,7 @@ static int store_can(struct volume *v, unsigned bit)
 
 int store_has_markers(struct volume *v)
 {
-	int r = volume_has_flat_keys(v) && ns_format_has(volume_format(v), NS_PREFIX_MARKERS)
-			? store_can(v, SOURCE_HAS_DIRECTORIES)
-			: 1;
+	int r = volume_has_flat_keys(v) ? store_can(v, SOURCE_HAS_DIRECTORIES) : 1;
 
 	return r < 0 ? r : !r;
 }
@@ -270,7 +268,7 @@ bool volume_store_decides(struct volume *v, bool conditional)
 {
 	const struct dataset *spec = volume_spec(v);
 
-	return spec->source_count && ns_format_has(volume_format(v), NS_RESERVATIONS) &&
+	return spec->source_count &&
 	       (spec->write.mode == WRITE_THROUGH || (conditional && !spec->write.exclusive));
 }
 
@@ -281,8 +279,6 @@ int volume_put_direct(struct volume *v, const struct direct_request *q, NsReply 
 
 	*ret = NULL;
 	int r = volume_check_new_path(v, q->key);
-	if (!r && q->copy_of && !ns_format_has(volume_format(v), NS_RESERVATIONS))
-		r = -EOPNOTSUPP;
 	if (!r && q->file)
 		r = content_fetch(v, file_id(q->file), &content);
 	if (r || (r = reserve_key(&o, q, true)) != 0)
@@ -292,11 +288,6 @@ int volume_put_direct(struct volume *v, const struct direct_request *q, NsReply 
 	r = repeated ? 0 : put_reserved(&o, q, content);
 	(void)settle(&o, r, ret); /* the store has decided, whether or not the masters can be told now */
 	return r;
-}
-
-bool volume_can_copy_onto_itself(struct volume *v)
-{
-	return ns_format_has(volume_format(v), NS_SELF_COPY);
 }
 
 /* The reserved file is stored, and its commits wait. */
@@ -373,7 +364,7 @@ static bool is_own_link(const struct operation *o, const struct volume_once *onc
 static bool may_be_own_copy(const struct operation *o, const struct volume_once *once, uint64_t file)
 {
 	return once && once->repeated && !is_own_link(o, once, file) &&
-	       ns_is_plain_object(o->reserved->inode) && ns_format_has(o->volume->format, NS_LINK_RETRIES);
+	       ns_is_plain_object(o->reserved->inode);
 }
 
 int volume_link_direct(struct volume_file *f, struct volume_once *once, NsRequest q, const char *path,
@@ -541,8 +532,7 @@ NsObject *volume_observe(struct volume *v, const char *path, struct volume_objec
 	char key[NS_PATH_MAX + 1];
 	struct err err = {0};
 
-	if (!spec->source_count || spec->write.exclusive ||
-	    !ns_format_has(volume_format(v), NS_RESERVATIONS) || store_is_failing(v) ||
+	if (!spec->source_count || spec->write.exclusive || store_is_failing(v) ||
 	    store_writer(v, &writer, &err) != 0 || store_key_of(path, key, &err) != 0)
 		return NULL;
 	writer.timeout_ns = OBSERVE_TIMEOUT_NS;

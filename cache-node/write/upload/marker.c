@@ -29,7 +29,7 @@ static int test_deleting(struct volume *v, const struct source_writer *w, struct
 static int remove_marker(struct volume *v, const struct source_writer *w, const char *key, const NsChange *c,
 			 struct err *err)
 {
-	bool checks = ns_format_has(v->format, NS_MARKER_CHECKS) && (c->closed_ns || c->marker_is_tagged);
+	bool checks = c->closed_ns || c->marker_is_tagged;
 	struct source_object found;
 	uint32_t cluster;
 	int r = checks ? source_head(w, key, &found, NULL) : -EOPNOTSUPP;

@@ -55,8 +55,7 @@ void send_attributes_init(struct send_attributes *a, const struct send_request *
 		rights_to_attributes(n, a);
 	if (is_put)
 		return;
-	if (n && !q->headers && is_conditional_on_original(q, n) &&
-	    ns_format_has(volume_format(q->content->volume), NS_STORED_ATTRIBUTES))
+	if (n && !q->headers && is_conditional_on_original(q, n))
 		rights_yield_to_original(n, a);
 	if (n && !q->copy_of && ns_is_borrowed_copy(n))
 		original = q->change && q->change->user == n->id ? q->change->object : NULL;

@@ -143,10 +143,7 @@ static int inspect(struct upload *u, bool refused)
 	if (!absent)
 		report_object(u, &found);
 	if (absent ? expected : !is_unrecorded_upload(u, &found))
-		u->finish.outcome =
-			refused || (!expected && ns_format_has(u->volume->format, NS_CONFLICT_RECORDS))
-				? NS_OUTCOME(CONFLICT)
-				: NS_OUTCOME(UNCHANGED);
+		u->finish.outcome = refused || !expected ? NS_OUTCOME(CONFLICT) : NS_OUTCOME(UNCHANGED);
 	if (!absent && found.incomplete) /* no file may adopt it, so the next attempt replaces it */
 		u->uploaded.id = 0;
 	return 0;
@@ -476,8 +473,7 @@ static int inspect_source(struct upload *u)
 	char key[NS_PATH_MAX + 1];
 	struct err err = {0};
 
-	if (!source || !ns_format_has(u->volume->format, NS_CONFLICT_RECORDS) ||
-	    u->change->action == NS_ACTION(DETACH) || store_key_of(source->path, key, NULL) != 0)
+	if (!source || u->change->action == NS_ACTION(DETACH) || store_key_of(source->path, key, NULL) != 0)
 		return -ESTALE;
 	const struct validator known = ns_validator(source);
 	int r = source_head(&u->writer, key, &found, &err);
@@ -617,7 +613,7 @@ static int perform(struct upload *u)
 		u->finish.store = 0;
 	/* A retry starts with a check, which revoked credentials fail too. */
 	bool may_upload = adds_object(c) || c->action == NS_ACTION(CHECK);
-	if (!source_is_refusal(r) || !may_upload || !ns_format_has(u->volume->format, NS_REFUSALS))
+	if (!source_is_refusal(r) || !may_upload)
 		return r;
 	int tested = test_store(u, &err);
 	if (tested != -EIO)
@@ -666,18 +662,16 @@ static void describe_absence(struct upload *u, int result, NsRequest *q)
 	q->outcome = NS_OUTCOME(LOST);
 	u->missing_list = &u->missing;
 	q->blobs = &u->missing_list;
-	q->n_blobs = u->missing.lease && ns_format_has(u->volume->format, NS_BLOCKED_CHANGES);
+	q->n_blobs = u->missing.lease != 0;
 	if (a.state == HOLDER_AWAY && *a.node) {
 		(void)err_set(&u->err, result,
 			      "its data is on node %s, which is away; if that is gone for "
 			      "good, delete its Node or run larder master remove-node",
 			      a.node);
-	} else if (result == -ENODATA && a.state == HOLDERS_GONE &&
-		   ns_format_has(u->volume->format, NS_ABSENT_NODES)) {
+	} else if (result == -ENODATA && a.state == HOLDERS_GONE) {
 		q->outcome = NS_OUTCOME(HOLDERS_GONE);
 		q->time_ns = a.gone_for_ns;
-	} else if (result == -ENODATA && a.state == HOLDER_PRESENT &&
-		   ns_format_has(u->volume->format, NS_REFUSALS)) {
+	} else if (result == -ENODATA && a.state == HOLDER_PRESENT) {
 		q->outcome = NS_OUTCOME(REFUSED);
 		q->error = ENODATA;
 	}
@@ -689,7 +683,7 @@ static void describe_failure(struct upload *u, int result, NsRequest *q)
 	q->error = err_to_errno(result);
 	if (result == -ENODATA || result == -EHOSTDOWN) {
 		describe_absence(u, result, q);
-	} else if (ns_format_has(u->volume->format, NS_REFUSALS) && source_is_refusal(result)) {
+	} else if (source_is_refusal(result)) {
 		q->outcome = NS_OUTCOME(REFUSED);
 		q->error = -upload_refusal_code(result);
 	}
@@ -727,7 +721,7 @@ static int describe_conflict(struct upload *u, NsRequest *q)
 /* A large file gets a second attempt here, which can use the parts that were sent. */
 static bool may_succeed_elsewhere(const struct upload *u, const NsRequest *q)
 {
-	if (!ns_format_has(u->volume->format, NS_RETRIES_ELSEWHERE) || u->claim->cancel)
+	if (u->claim->cancel)
 		return false;
 	if (q->outcome == NS_OUTCOME(REFUSED))
 		return q->error == EACCES || q->error == EPERM || q->error == EROFS;
@@ -880,7 +874,7 @@ int uploads_claim(struct volume *v, bool restarted)
 		       .restarted = restarted};
 	uint32_t scopes[UPLOADS_MAX];
 	q.running = scopes;
-	q.n_running = ns_format_has(v->format, NS_SCOPES) ? claims_list_scopes(v, scopes) : 0;
+	q.n_running = claims_list_scopes(v, scopes);
 	(void)node_dataset_current_spec(v->dataset, &q.store);
 	int r = volume_send(v, NULL, q, &reply);
 	v->uploader->has_backlog = !r && reply->more;
