@@ -12,6 +12,7 @@
 #include "common/source/web/response.h"
 #include "common/source/web/xml_scan.h"
 #include "common/source/web/http_url.h"
+#include "common/source/write/description.h"
 
 enum { DEPTH_MAX = 8, TEXT_MAX = 3 * SOURCE_KEY_MAX, TOKEN_MAX = 8192 };
 
@@ -26,6 +27,7 @@ enum field {
 	STORAGE_CLASS,
 	CONTENT_TYPE,
 	METADATA,
+	TAGS,
 	TRUNCATED,
 	TOKEN,
 	KEY_MARKER,
@@ -43,8 +45,8 @@ struct item {
 	uint64_t size;
 	int64_t mtime_ns;
 	struct piece key, etag, version;
-	struct posix_metadata posix;
-	bool archived, is_prefix;
+	struct posix_metadata posix, tagged; /* the second has only the time in MTIME_TAG */
+	bool archived, is_prefix, has_unread_tags;
 	bool has_key, has_size, old, gone; /* ListObjectVersions: not the latest; a delete marker */
 };
 
@@ -121,7 +123,7 @@ static enum field field_of_entry(struct name n)
 	case sizeof "VersionId" - 1:
 		return IS(n, "VersionId") ? VERSION : NONE;
 	case sizeof "IsLatest" - 1:
-		return IS(n, "IsLatest") ? LATEST : NONE;
+		return IS(n, "IsLatest") ? LATEST : IS(n, "UserTags") ? TAGS : NONE;
 	default:
 		return NONE;
 	}
@@ -227,6 +229,11 @@ static int take_text(void *arg, const char *text, size_t len)
 
 	if (l->field == NONE)
 		return 0;
+	if (len > sizeof l->text - l->text_len && l->field == TAGS) {
+		l->items[l->count - 1].has_unread_tags = true;
+		l->field = NONE;
+		return 0;
+	}
 	if (len > sizeof l->text - l->text_len) {
 		fail(l, -ERR_CORRUPT, "the listing contains a text of over %d bytes", TEXT_MAX);
 		return l->rc;
@@ -342,6 +349,22 @@ static void end_metadata(struct s3_list *l, struct item *item, struct name t)
 		fail(l, -ENOMEM, "out of memory");
 }
 
+/* MinIO lists an object's tags as a query string. */
+static void end_tags(struct item *item, struct name t)
+{
+	static const char name[] = MTIME_TAG "=";
+	const size_t skip = sizeof name - 1;
+
+	for (size_t at = 0, len; at < t.len; at += len + 1) {
+		const char *tag = t.text + at, *end = memchr(tag, '&', t.len - at);
+		char value[32] = "";
+
+		len = end ? (size_t)(end - tag) : t.len - at;
+		if (len > skip && len - skip < sizeof value && memcmp(tag, name, skip) == 0)
+			posix_metadata_add(&item->tagged, "mtime", memcpy(value, tag + skip, len - skip));
+	}
+}
+
 /* A field of the page, or of its last entry. */
 static void end_field(struct s3_list *l, enum field field, struct name t)
 {
@@ -377,6 +400,9 @@ static void end_field(struct s3_list *l, enum field field, struct name t)
 	case METADATA:
 		end_metadata(l, item, t);
 		break;
+	case TAGS:
+		end_tags(item, t);
+		break;
 	case TRUNCATED:
 		l->says_last = contains(t, "false") || IS(t, "0");
 		l->truncated = !l->says_last && t.len > 0;
@@ -400,9 +426,13 @@ static void end_field(struct s3_list *l, enum field field, struct name t)
 
 static void end_entry(struct s3_list *l)
 {
-	const struct item *item = &l->items[l->count - 1];
+	struct item *item = &l->items[l->count - 1];
 
 	l->in_contents = false;
+	if (item->posix.fields & item->tagged.fields & POSIX_MTIME)
+		item->posix.mtime_ns = item->tagged.mtime_ns;
+	if (item->has_unread_tags)
+		item->posix = (struct posix_metadata){0};
 	if (!item->has_key || (!item->has_size && !item->gone))
 		fail(l, -ERR_CORRUPT, "an entry of the listing has no key or no size");
 }

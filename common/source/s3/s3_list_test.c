@@ -41,6 +41,27 @@ static int parse(struct s3_list *l, const char *xml, size_t step, struct err *er
 #define ROOT(x)    "<?xml version=\"1.0\"?><ListBucketResult xmlns=\"x\">" x "</ListBucketResult>"
 #define ENTRY(key) "<Contents><Key>" key "</Key><Size>1</Size></Contents>"
 
+#define TAGGED(key, tags)                                                                                \
+	"<Contents><Key>" key "</Key><Size>1</Size><UserMetadata><X-Amz-Meta-Mtime>7</X-Amz-Meta-Mtime>" \
+	"<content-type>a/b</content-type></UserMetadata><UserTags>" tags "</UserTags></Contents>"
+
+static void a_time_in_a_tag_replaces_that_in_the_metadata(UNUSED void **state)
+{
+	static const char form[] = ROOT(TAGGED("a", "x=1&amp;larder-mtime=9.5") TAGGED(
+		"b", "my-larder-mtime=9") TAGGED("c", "x=%0*d&amp;larder-mtime=9"));
+	static char xml[sizeof form + 20000];
+	struct s3_list *l = NULL;
+
+	(void)snprintf(xml, sizeof xml, form, 19000, 0);
+	assert_int_equal(s3_list_new("", "", &l), 0);
+	assert_int_equal(parse(l, xml, 37, NULL), 0);
+	assert_int_equal(count, 3);
+	assert_int_equal(entries[0].posix.mtime_ns, 9500000000);
+	assert_int_equal(entries[1].posix.mtime_ns, 7000000000);
+	assert_int_equal(entries[2].posix.fields, 0); /* so a lookup asks the store */
+	(void)s3_list_free(l);
+}
+
 static void metadata_counts_only_where_the_store_has_shown_all_of_it(UNUSED void **state)
 {
 	static const char xml[] = ROOT(
@@ -318,6 +339,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(of_versions_the_latest_count_unless_they_are_deleted),
 		cmocka_unit_test(a_page_gives_its_entries_however_it_is_cut),
+		cmocka_unit_test(a_time_in_a_tag_replaces_that_in_the_metadata),
 		cmocka_unit_test(metadata_counts_only_where_the_store_has_shown_all_of_it),
 		cmocka_unit_test(random_pages_parse_the_same_in_any_pieces),
 		cmocka_unit_test(keys_that_are_not_encoded_stay_as_they_are),
