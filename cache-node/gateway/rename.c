@@ -4,6 +4,7 @@
 #include "cache-node/tree/rename.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "cache-node/gateway/mutation.h"
@@ -28,6 +29,8 @@ static const char *const source_headers[CONDITIONS] = {
 struct renaming {
 	struct request source; /* only its key counts */
 	char *scratch;         /* owned */
+	const char *
+		as_given; /* a source with two readings, of which a repetition may find the other; else NULL */
 	struct s3_bucket bucket;
 	const char *of_source[CONDITIONS], *of_target[CONDITIONS]; /* NULL: there is no such condition */
 	struct tree_rename change;
@@ -35,21 +38,64 @@ struct renaming {
 
 /* ---- the request ---- */
 
-/* Amazon's examples give the source as KEY, and as BUCKET/KEY with or without a leading slash. */
+/* Whether @key, without the bucket, is what the request would rename. False also if the access key may not see it. */
+static enum s3_code find_source(struct exchange *x, const char *key, bool *ret)
+{
+	struct s3_bucket b = {0};
+	struct tree_entry found = {0};
+	char path[TREE_KEY_BYTES];
+	bool wants_directory = path_ends_with(key, "/");
+	int r = -ENOENT;
+
+	if (!bucket_open(x, x->request.bucket, key, &b) && b.key && strlen(b.key) <= S3_KEY_MAX &&
+	    tree_can_hold_key(b.key, strlen(b.key) - (*b.key && wants_directory))) {
+		(void)snprintf(path, sizeof path, "%.*s", (int)strlen(b.key) - wants_directory, b.key);
+		r = tree_stat(b.tree, path, &found, NULL);
+	}
+	x->err = (struct err){0};
+	*ret = !r && (found.a.e.type == VFS_DIR ? wants_directory || request_header(&x->request, MODE_HEADER)
+						: !wants_directory);
+	tree_entry_done(&found);
+	bucket_release(x->gateway, &b);
+	return r == -ENOENT || r == -ENOTDIR || r == -ENAMETOOLONG ? S3_OK : store_error(x, r);
+}
+
+/* Amazon's examples give the source as KEY, and as BUCKET/KEY with or without a leading slash. Without that slash, a key that
+ * begins with the bucket's name has two readings. */
+static enum s3_code strip_bucket(struct exchange *x, struct renaming *m, bool has_slash)
+{
+	const char *rest = text_after(m->source.key, x->request.bucket);
+	bool is_key = false, is_with_bucket = true;
+
+	if (!rest || *rest++ != '/')
+		return S3_OK;
+	m->as_given = has_slash ? NULL : m->source.key;
+	enum s3_code code = has_slash ? S3_OK : find_source(x, m->source.key, &is_key);
+	if (!code && is_key && *rest)
+		code = find_source(x, rest, &is_with_bucket);
+	if (!code && is_key && *rest && is_with_bucket)
+		return S3_FAIL(&x->err, S3_InvalidArgument,
+			       SOURCE_HEADER
+			       " names one object as KEY and another as BUCKET/KEY; send /BUCKET/KEY.");
+	if (!is_key)
+		m->source.key = rest;
+	return code;
+}
+
 static enum s3_code parse_source(struct exchange *x, struct renaming *m)
 {
 	const char *name = request_header(&x->request, SOURCE_HEADER);
-
-	name = !name ? "" : name + (*name == '/');
-	const char *after_bucket = text_after(name, x->request.bucket);
-	CLEANUP(free_str)
-	char *target = mem_printf("/b/%s", after_bucket && *after_bucket == '/' ? after_bucket + 1 : name);
+	bool has_slash = name && *name == '/';
+	CLEANUP(free_str) char *target = mem_printf("/b/%s", name ? name + has_slash : "");
 
 	m->scratch = target ? mem_alloc(2 * strlen(target) + 2) : NULL;
 	if (!m->scratch)
 		return exchange_error(x, -ENOMEM);
-	if (strchr(target, '?') || request_parse(&m->source, target, NULL, m->scratch, &x->err) ||
-	    !m->source.key[0])
+	bool is_valid = !strchr(target, '?') && !request_parse(&m->source, target, NULL, m->scratch, &x->err);
+	enum s3_code code = is_valid ? strip_bucket(x, m, has_slash) : S3_OK;
+	if (code)
+		return code;
+	if (!is_valid || !m->source.key[0])
 		return S3_FAIL(&x->err, S3_InvalidArgument,
 			       SOURCE_HEADER
 			       " must be KEY or BUCKET/KEY, URL-encoded, in the target's bucket.");
@@ -141,7 +187,8 @@ static uint64_t number_of(const struct hash_part *parts, size_t count)
 static enum s3_code parse_token(struct exchange *x, struct renaming *m)
 {
 	const char *token = request_header(&x->request, "x-amz-client-token");
-	struct hash_part parts[3 + 2 * CONDITIONS] = {part_of(m->change.from), part_of(m->change.to),
+	struct hash_part parts[3 + 2 * CONDITIONS] = {part_of(m->as_given ? m->as_given : m->change.from),
+						      part_of(m->change.to),
 						      part_of(request_header(&x->request, MODE_HEADER))};
 	size_t len = 0;
 

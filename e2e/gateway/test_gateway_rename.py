@@ -57,6 +57,19 @@ def test_files_and_directories_move_for_all_clients_and_in_the_store(origin, ins
     assert keys_of(s3, Prefix="moved") == ["moved/"] and get(s3, "there/stored") == b"stored"
 
 
+def test_a_key_may_begin_with_the_name_of_its_bucket(origin, instance):
+    s3 = serve(instance, writable(origin, "WriteThrough"))
+    for key in "index", "data/index", "data/only", "data/dir/file":
+        put(s3, key, key.encode())
+    assert rename(s3, "data/index", "wrong") == "InvalidArgument"
+    assert [rename(s3, "data/only", "a", ClientToken="once") for _ in range(2)] == [None, None]
+    assert rename(s3, "data/dir/", "b/") is None
+    assert rename(s3, "/data/index", "c") is None
+    assert rename(s3, "/data/index", "wrong") == "NoSuchKey"
+    assert rename(s3, "data/index", "d") is None
+    assert files_of(origin.root / "bucket") == {"a": b"data/only", "b/file": b"data/dir/file", "c": b"index", "d": b"data/index"}
+
+
 def test_bad_requests_change_nothing(origin, instance):
     s3 = serve(instance, writable(origin))
     for key in ("f", "d/f", "full/f"):
