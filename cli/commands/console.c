@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
 
 #include "cli/commands/du.h"
 #include "cli/console/server.h"
@@ -14,11 +15,14 @@
 #include "cli/node_client.h"
 #include "cli/output/json.h"
 #include "cli/output/terminal.h"
+#include "cli/up/child.h"
 #include "common/base/bytes.h"
 #include "common/base/human.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 #include "common/message.h"
+
+#define GROUP_LOOKUP_SECONDS 5
 
 enum {
 	OPERAND,
@@ -140,9 +144,31 @@ static int run_top(const struct invocation *v, struct err *err)
 	return r;
 }
 
-static int run_ui(const struct invocation *v, struct err *err)
+/* Whether @user is in the --group of @instance. The host's id(1) can load the host's modules for LDAP or SSSD. */
+static bool is_in_group(const void *instance, uid_t user)
 {
-	const struct console_config c = {.only_user = instance_root_is_private() ? geteuid() : 0,
+	char path[INSTANCE_PATH_MAX], number[16];
+	const char *const args[] = {"/usr/bin/id", "-G", number, NULL};
+	CLEANUP(free_str) char *groups = NULL;
+	struct stat st;
+	unsigned group;
+	int status = 0, len;
+
+	instance_path(instance, "group", path);
+	(void)snprintf(number, sizeof number, "%u", user);
+	if (stat(path, &st) < 0 ||
+	    child_output((char *const *)(uintptr_t)args, GROUP_LOOKUP_SECONDS, &groups, &status) || status)
+		return false;
+	for (const char *p = groups; sscanf(p, "%u%n", &group, &len) == 1; p += len)
+		if (group == st.st_gid)
+			return true;
+	return false;
+}
+
+static int run_ui(const struct invocation *v, const char *instance, struct err *err)
+{
+	const struct console_config c = {.admits = is_in_group,
+					 .admits_ctx = instance,
 					 .address = v->given[LISTEN] ? v->given[LISTEN]
 								     : CONSOLE_ADDRESS_DEFAULT,
 					 .keys = v->given[KEYS],
@@ -268,7 +294,7 @@ static int run(const struct command *self, int argc, char **argv)
 	r = node_connect(v.given[INSTANCE], instance, &client, &err);
 	v.source = (struct console_source){node_overview, node_browse, client, node_snapshots};
 	if (!r && self->options == ui_command.options)
-		r = run_ui(&v, &err);
+		r = run_ui(&v, instance, &err);
 	else if (!r)
 		r = self->options == top_command.options  ? run_top(&v, &err)
 		    : self->options == du_command.options ? run_du(&v, &err)

@@ -7,6 +7,7 @@
 #include <microhttpd.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "cli/console/throttle.h"
@@ -17,6 +18,7 @@
 #include "common/base/fd.h"
 #include "common/base/hash.h"
 #include "common/base/mem.h"
+#include "common/base/quantity.h"
 #include "common/base/text_file.h"
 #include "common/frame/resolve.h"
 
@@ -291,6 +293,19 @@ static bool is_loopback(const char *authority)
 	       (inet_pton(AF_INET, host, &v4) == 1 && ntohl(v4.s_addr) >> 24 == IN_LOOPBACKNET);
 }
 
+static bool is_known_user(const struct console_config *config, struct MHD_Connection *c)
+{
+	const char *sudo = getenv("SUDO_UID");
+	uint64_t caller;
+	uid_t user;
+
+	if (!tcp_peer_owner(MHD_get_connection_info(c, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd, &user))
+		return false;
+	return !user || user == geteuid() ||
+	       (sudo && number_parse(sudo, UINT32_MAX - 1, &caller) == 0 && user == caller) ||
+	       (config->admits && config->admits(config->admits_ctx, user));
+}
+
 static enum MHD_Result on_request(void *ctx, struct MHD_Connection *c, const char *url, const char *method,
 				  const char *version, const char *body, size_t *body_len, void **state)
 {
@@ -302,11 +317,10 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *c, const cha
 	if (!s->config->keys && !is_loopback(value_of(c, MHD_HEADER_KIND, "Host")))
 		return refuse(c, MHD_HTTP_FORBIDDEN,
 			      "without access keys, the console answers only as localhost or 127.0.0.1");
-	if (!s->config->keys && s->config->only_user &&
-	    !tcp_peer_is(MHD_get_connection_info(c, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd,
-			 s->config->only_user))
-		return refuse(c, MHD_HTTP_FORBIDDEN,
-			      "without access keys, this console answers only the user who started it");
+	if (!s->config->keys && !is_known_user(s->config, c))
+		return refuse(
+			c, MHD_HTTP_FORBIDDEN,
+			"without access keys, this console answers only the user who started it, root and the instance's --group");
 	if (!s->config->keys)
 		return route(s, c, url, &s->config->scope);
 	return route_with_login(s, c, url);

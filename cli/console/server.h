@@ -17,7 +17,9 @@ struct console_config {
 	const char *keys; /* file of access keys, read for each request; NULL: no login, and loopback only */
 	const char *tls_cert, *tls_key; /* files; NULL: plain HTTP */
 	struct access_key scope;        /* the most that is shown, whatever the login; zeroed: all */
-	uid_t only_user; /* without keys, the only one who may connect; 0: any user of the machine */
+	/* Without keys, only root, this process's user and the one who ran sudo may connect, and those whom this accepts. May be NULL. */
+	bool (*admits)(const void *ctx, uid_t user);
+	const void *admits_ctx;
 	struct console_source source;
 };
 

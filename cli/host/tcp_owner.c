@@ -23,24 +23,41 @@ static void format(const union address *a, char out[48])
 			       (unsigned)ntohs(a->v6.sin6_port));
 }
 
-bool tcp_peer_is(int fd, uid_t uid)
+/* A socket that has been closed has no inode, and is listed as root's. */
+static bool find_owner(const char *path, const char *prefix, const char *client, const char *server,
+		       uid_t *ret)
+{
+	char local[48], remote[48], line[256];
+	size_t skip = strlen(prefix);
+	unsigned long long inode = 0;
+	bool found = false;
+
+	FILE *table = fopen(path, "re");
+	if (!table)
+		return false;
+	while (!found && fgets(line, sizeof line, table))
+		found = sscanf(line, "%*s %47s %47s %*s %*s %*s %*s %u %*s %llu", local, remote, ret,
+			       &inode) == 4 &&
+			inode && strncmp(local, prefix, skip) == 0 && strcmp(local + skip, client) == 0 &&
+			strncmp(remote, prefix, skip) == 0 && strcmp(remote + skip, server) == 0;
+	(void)fclose(table);
+	return found;
+}
+
+bool tcp_peer_owner(int fd, uid_t *ret)
 {
 	union address own = {.v6 = {0}}, peer = {.v6 = {0}};
-	char server[48], client[48], local[48], remote[48], line[256];
-	bool found = false;
-	unsigned owner = 0;
+	char server[48], client[48], mapped[32];
 
 	if (getsockname(fd, &own.any, &(socklen_t){sizeof own}) < 0 ||
 	    getpeername(fd, &peer.any, &(socklen_t){sizeof peer}) < 0)
 		return false;
 	format(&own, server);
 	format(&peer, client);
-	FILE *table = fopen(own.any.sa_family == AF_INET ? "/proc/net/tcp" : "/proc/net/tcp6", "re");
-	if (!table)
-		return false;
-	while (!found && fgets(line, sizeof line, table))
-		found = sscanf(line, "%*s %47s %47s %*s %*s %*s %*s %u", local, remote, &owner) == 3 &&
-			strcmp(local, client) == 0 && strcmp(remote, server) == 0;
-	(void)fclose(table);
-	return found && owner == uid;
+	if (own.any.sa_family != AF_INET)
+		return find_owner("/proc/net/tcp6", "", client, server, ret);
+	/* Java connects from an IPv6 socket even then. */
+	(void)snprintf(mapped, sizeof mapped, "%016X%08X", 0u, htonl(0xffff));
+	return find_owner("/proc/net/tcp", "", client, server, ret) ||
+	       find_owner("/proc/net/tcp6", mapped, client, server, ret);
 }

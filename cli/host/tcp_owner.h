@@ -7,7 +7,7 @@
 #include <stdbool.h>
 #include <sys/types.h>
 
-/* Whether the other end of the connected socket @fd belongs to @uid, which is not root. False also if the kernel does not say. */
-bool tcp_peer_is(int fd, uid_t uid);
+/* Finds the owner of the other end of the connected socket @fd. False if the kernel does not say. */
+bool tcp_peer_owner(int fd, uid_t *ret);
 
 #endif

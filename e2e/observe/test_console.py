@@ -2,6 +2,7 @@
 import os
 import pathlib
 import pty
+import pwd
 import signal
 import ssl
 import subprocess
@@ -159,6 +160,21 @@ def test_a_writable_dataset_is_paged_and_shows_what_the_store_lacks(origin, inst
     assert {request(f"{url}&path={path}")[0] for path in ("none", "d/..", "new/x")} == {404}
     origin.heal()
     wait_for("the uploaded file in the cache", lambda: "100%  new  on " in instance.cli("where", "data:/new").stdout, 120)
+
+
+def test_without_keys_it_answers_only_those_who_may_use_the_instance(origin, instance, monkeypatch):
+    def status_for(uid, family="AF_INET", host="127.0.0.1"):
+        script = (f"import socket; s = socket.socket(socket.{family}); s.connect(('{host}', {port})); "
+                  "s.sendall(b'GET /api/overview HTTP/1.0\\r\\nHost: localhost\\r\\n\\r\\n'); print(s.recv(99).split()[1].decode())")
+        return int(subprocess.check_output(["/usr/bin/python3", "-S", "-c", script], user=uid, group=uid, extra_groups=[], cwd="/"))
+
+    origin.put("a", b"a")
+    monkeypatch.setenv("SUDO_UID", "1001")
+    member = pwd.getpwnam("daemon")
+    instance.start(s3_dataset(origin.endpoint), [*UI, f"--group={member.pw_gid}"])
+    port = console_url(instance).rstrip("/").rsplit(":", 1)[1]
+    assert [status_for(uid) for uid in (0, 1001, member.pw_uid, 1002, pwd.getpwnam("nobody").pw_uid)] == [200, 200, 200, 403, 403]
+    assert [status_for(uid, "AF_INET6", "::ffff:127.0.0.1") for uid in (1001, 1002)] == [200, 403]
 
 
 def test_failed_logins_are_limited(folder, origin, instance):
