@@ -25,6 +25,8 @@ int deletion_look_up(struct masters *m, char *dataset, int64_t timeout_ns, struc
 		return r == -ENOENT ? 0 : r;
 	const Larder__V1__DatasetsReply *found = (const void *)reply;
 	const Larder__V1__Dataset *spec = found->n_datasets ? found->datasets[0]->spec : NULL;
+	for (size_t i = 0; spec && i < found->datasets[0]->n_tags; i++)
+		ret->tags += !found->datasets[0]->tags[i]->expires_ns;
 	if (spec && spec->write) {
 		ret->is_scratch = spec->write->mode == LARDER__V1__WRITE_POLICY__MODE__SCRATCH;
 		(void)snprintf(ret->uid, sizeof ret->uid, "%s", spec->uid);

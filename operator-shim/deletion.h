@@ -9,8 +9,9 @@
 
 #include "common/master/masters.h"
 
-/* What the masters have of a writable dataset. All zero if it is missing or read-only. */
+/* What the masters have of a dataset. All zero if it is missing, and all but the first if it is read-only. */
 struct written_dataset {
+	size_t tags; /* that do not expire */
 	uint64_t namespace_id;
 	bool is_scratch;
 	char uid[40]; /* of its Kubernetes object; "": it has none */

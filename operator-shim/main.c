@@ -32,7 +32,7 @@ static const char usage[] =
 	"  --ready FILE         create FILE once the masters have the contents of --files\n"
 	"  --nodes N            with --files or --check: the number of nodes, which limits write.replicas\n"
 	"  --same-identity      all nodes have the same identity at the stores, so they share what they read with it\n"
-	"  --discard-pending    with --files: delete Datasets even if they have Scratch files or pending writes\n"
+	"  --discard-pending    with --files: delete Datasets even if they have tags, Scratch files or pending writes\n"
 	"  --masters LIST       comma-separated master addresses: HOST:PORT or unix:/path\n"
 	"  --identity DIR       directory with the operator's tls.crt, tls.key and ca.crt\n"
 	"  --kubernetes URL     API server: https://HOST[:PORT], or pod; with --files, used for Secrets that no file has\n"

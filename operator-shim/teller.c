@@ -172,6 +172,14 @@ static int delete_dataset(struct teller *t, const struct reconcile_action *a, st
 			t->guard->retained(t->ctx, name);
 		return -EALREADY;
 	}
+	if (!t->guard && found.tags) {
+		(void)err_set(
+			&t->obstacle, -ENOTEMPTY,
+			"%s of an earlier run has %zu %s, which would be deleted with it. Keep it among the Datasets, "
+			"use another --name, or add --discard-pending",
+			name, found.tags, found.tags == 1 ? "tag" : "tags");
+		return err_set(err, -ENOTEMPTY, "it has tags");
+	}
 	r = found.is_scratch ? err_set(err, -ENOTEMPTY, "its Scratch files are in no store")
 			     : deletion_run(t->masters, name, t->discards, CALL_NS, err);
 	if (r == -ENOTEMPTY && (a->is_replaced || found.is_scratch))

@@ -85,7 +85,7 @@ const struct option_spec up_option_specs[] = {
 	 "the same, with this limit for each mount (default: a quarter of the memory)"},
 	{UP_OVERLAY_DISK, 0, "overlay-disk", "SIZE", "the same, with a layer of this size on a cache disk"},
 	{UP_DISCARD, 0, "discard-pending", NULL,
-	 "drop the Datasets of earlier runs even if they have Scratch files or pending writes"},
+	 "drop the Datasets of earlier runs even if they have tags, Scratch files or pending writes"},
 	{UP_HOLD_FORMAT, 0, "hold-format", NULL,
 	 "keep the format of writable Datasets' metadata, so that a rollback stays possible"},
 	{UP_NAME, 0, "name", "INSTANCE", "instance name (default: \"default\")"},

@@ -57,6 +57,18 @@ def test_a_tag_keeps_a_version_until_it_moves_or_the_sources_change(folder, inst
     assert (instance.mount / "c").read_text() == "c"
 
 
+def test_an_up_of_other_data_does_not_delete_tags(folder, instance):
+    (folder / "src").mkdir()
+    first, other = (file_dataset(folder / "src", name=name) for name in ("data", "other"))
+    instance.start(first).cli("tag", "data", "paper", check=0)
+    instance.down()
+    refused = instance.try_up(other)
+    assert refused.returncode == 1 and "default/data of an earlier run has 1 tag" in refused.stderr
+    assert "paper" in instance.start(first).cli("tag", "data", check=0).stdout
+    instance.down()
+    instance.start(other, ["--discard-pending"])
+
+
 def test_masters_that_hold_their_format_refuse_tags(folder, instance):
     (folder / "src").mkdir()
     instance.start(file_dataset(folder / "src"), ["--hold-format"])
