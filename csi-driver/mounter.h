@@ -114,6 +114,7 @@ enum mounter_op {
 #define MOUNTER_THREAD_USER     (UINT64_C(1) << 35) /* older mounters never set it */
 #define MOUNTER_THREAD_MEMBER   (UINT64_C(1) << 36) /* of the group that was asked for */
 #define MOUNTER_THREAD_WORKLOAD (UINT64_C(1) << 37) /* older mounters leave the path empty */
+#define MOUNTER_THREAD_EXITING  (UINT64_C(1) << 38) /* for whatever reason; older mounters never set it */
 
 enum mounter_flags {
 	MOUNTER_RW = 1,

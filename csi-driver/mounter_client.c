@@ -307,7 +307,8 @@ int mounter_thread(struct mounter_client *c, const uint8_t *session, uint32_t th
 					       .has_fatal_signal =
 						       c->reply.value & MOUNTER_THREAD_FATAL_SIGNAL,
 					       .was_killed = c->reply.value & MOUNTER_THREAD_KILLED,
-					       .is_unkillable = c->reply.value & MOUNTER_THREAD_UNKILLABLE};
+					       .is_unkillable = c->reply.value & MOUNTER_THREAD_UNKILLABLE,
+					       .is_exiting = c->reply.value & MOUNTER_THREAD_EXITING};
 	(void)pthread_mutex_unlock(&c->lock);
 	return r;
 }

@@ -62,7 +62,7 @@ MUST_CHECK int mounter_backing_close(struct mounter_client *c, const uint8_t *se
 
 struct mounter_thread {
 	uint32_t process;
-	bool has_fatal_signal, was_killed, is_unkillable;
+	bool has_fatal_signal, was_killed, is_unkillable, is_exiting;
 };
 
 /* Asks about the caller of a FUSE request, within MOUNTER_BACKING_TIMEOUT_MS. *ret is all zero after a failure. */

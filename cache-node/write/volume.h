@@ -106,6 +106,8 @@ struct volume_waiter {
 		*listener; /* of its mount, whose kernel knows what the request changes; may be NULL */
 	/* Set by is_killed() for an exiting process that no kill would reach. That does not wait out an outage. May be NULL. */
 	const bool *is_unkillable;
+	/* Whether no program would see an error of this call. A change that the store refuses then stays pending. May be NULL. */
+	bool (*misses_errors)(const void *ctx);
 };
 
 /* Until it is called with NULL, this thread's calls wait out an outage of the masters for masters_wait_ns. If the outage has lasted

@@ -99,7 +99,7 @@ static int describe(uint32_t thread, uint64_t *ret)
 		return r;
 	int killed = status.has_memory ? 0 : was_killed(thread);
 	*ret = status.process | (thread_status_is_fatal(&status) ? MOUNTER_THREAD_FATAL_SIGNAL : 0) |
-	       (status.has_memory ? 0 : flags_from_container(status)) |
+	       (status.has_memory ? 0 : MOUNTER_THREAD_EXITING | flags_from_container(status)) |
 	       (killed > 0 ? MOUNTER_THREAD_KILLED : 0);
 	return MIN(killed, 0);
 }

@@ -70,6 +70,34 @@ def test_an_emptied_file_is_stored_beside_an_idle_writer(host):
         assert (host.bucket / path.name).read_bytes() == GOOD
 
 
+@pytest.mark.parametrize("command", ["{python} -c 'print(\"new\")' > {name}", "{python} -c 'print(\"new\")' >> {name}", "echo new > {name}",
+                                     "{python} -c 'import os; os.write(os.open(\"{name}\", os.O_WRONLY | os.O_TRUNC), b\"new\")'"],
+                         ids=["redirection", "append", "builtin", "exit"])
+def test_a_refusal_that_no_program_sees_leaves_the_file_pending(host, request, command):
+    name = "unseen-" + request.node.callspec.id
+    (host.mount / name).write_bytes(GOOD)
+    host.origin.fault(method="PUT", status=403, code="AccessDenied")
+    try:
+        subprocess.run(["bash", "-c", command.format(python="/usr/bin/python3 -S", name=name)], cwd=host.mount, check=True)
+        assert b"new" in (host.mount / name).read_bytes()
+        assert name in host.cli("flush", "data", check=1).stderr
+    finally:
+        host.origin.heal()
+    host.cli("pending", "data", "--retry", check=0)
+    host.cli("flush", "data", check=0)
+    assert b"new" in (host.bucket / name).read_bytes()
+
+
+def test_copy_file_range_clears_setuid_as_a_write_does(host):
+    (host.mount / "program").write_bytes(bytes(2 * MIB))
+    script = "import os; os.copy_file_range(os.open('program', os.O_RDONLY), os.open('setuid', os.O_WRONLY), 2 << 20)"
+    (host.mount / "setuid").write_bytes(b"")
+    (host.mount / "setuid").chmod(0o6777)
+    subprocess.run(["/usr/bin/python3", "-S", "-c", script], cwd=host.mount, user=1000, group=1000, extra_groups=[], check=True)
+    after = (host.mount / "setuid").stat()
+    assert after.st_size and after.st_mode & 0o7777 == 0o777
+
+
 def test_status_names_a_mount_that_cannot_attribute_closes(host):
     (host.mount / "any").write_bytes(b"x")
     assert (f"mount {host.mount} cannot tell which process" in host.cli("status").stdout) == host.is_hidden

@@ -287,6 +287,15 @@ int rw_fallocate(struct rw_request *r)
 	return result;
 }
 
+/* Only a WRITE says whether its caller may keep those bits. */
+static bool may_have_setid(struct rw_session *s, uint64_t nodeid)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	return volume_lookup(s->volume, nodeid & RW_INODE_MASK, "", &reply) != 0 ||
+	       volume_setid_bits(rw_attr_of(s, reply->inode).mode);
+}
+
 /* On EOPNOTSUPP the kernel reads and writes the bytes itself, as it must for a request that a former worker has carried out. */
 int rw_copy_range(struct rw_request *r)
 {
@@ -301,7 +310,8 @@ int rw_copy_range(struct rw_request *r)
 		return -EBADF;
 	if (target.open->file && in->off_in == in->off_out &&
 	    !volume_lock_is_lost(target.open->file, target.open->lock_handle) &&
-	    (!backing->id || backing->version == volume_file_version(r->open->file)))
+	    (!backing->id || backing->version == volume_file_version(r->open->file)) &&
+	    !may_have_setid(r->session, in->nodeid_out))
 		result = volume_copy_range(r->open->file, target.open->file, in->off_in, &len);
 	if (!result) {
 		target.in.nodeid = in->nodeid_out;

@@ -202,6 +202,19 @@ static bool is_killed(const void *request)
 	return last->is_fatal;
 }
 
+/* A shell ignores the result of closing a redirection, and an exit has none. A closer that is unknown may be exiting. */
+static bool misses_errors(const void *request)
+{
+	const struct rw_request *r = request;
+
+	if (r->in.opcode != FUSE_FLUSH)
+		return r->in.opcode == FUSE_RELEASE;
+	if (rw_extension_of(r->session, r->open)->close_state == RW_CLOSED_UNWRITTEN)
+		return true;
+	const struct mounter_thread closer = rw_thread_state(r->session, r->in.pid);
+	return !closer.process || closer.is_exiting;
+}
+
 /* Programs take EINTR from close(2) for success, and cannot repeat a rename that has happened. Some do not repeat a write. */
 static int64_t patience_of(uint32_t opcode)
 {
@@ -249,7 +262,8 @@ void rw_answer(struct rw_session *s, struct rw_slot *slot, uint8_t *request, con
 					  &r,
 					  patience_of(r.in.opcode),
 					  kernel_cache_listener(s->kernel_cache),
-					  &r.signal_poll->is_unkillable};
+					  &r.signal_poll->is_unkillable,
+					  misses_errors};
 	volume_set_waiter(&r.waiter);
 	if (profile_is_on && fuse_is_profiled(s->shm.h->dataset, &r.in))
 		begin_profile(&r, (const void *)request);

@@ -327,13 +327,23 @@ static int commit_for_sync(struct volume_file *f, enum commit_reason reason, boo
 	return r;
 }
 
+/* The writer is in no call that could report a refusal, so its data stays pending. */
+static int await_without_undo(struct volume *v, NsRequest progress)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	struct err err = {0};
+	int64_t asked_ns;
+
+	return volume_await(v, progress, &reply, &asked_ns, &err);
+}
+
 /* Under `op`, which it releases during the upload unless it @hands_over the lease. */
 static int sync_locked(struct volume_file *f, enum commit_reason reason, bool hands_over)
 {
 	char path[NS_PATH_MAX + 1] = "";
 	NsRequest progress = {NS_REQUEST(PROGRESS), .inode = f->id, .path = path};
 	bool reports_kill = f->write_error == EOWNERDEAD && reason >= COMMIT_SYNC;
-	bool undone;
+	bool undone = false;
 
 	int r = commit_for_sync(f, reason, hands_over, &progress);
 	if (!r && reports_kill && file_is_linked(f)) /* there was nothing to undo */
@@ -343,8 +353,10 @@ static int sync_locked(struct volume_file *f, enum commit_reason reason, bool ha
 	f->awaited_uploads++;
 	if (!hands_over)
 		(void)pthread_mutex_unlock(&f->op);
-	r = volume_await_upload(f->volume, progress,
-				(NsRequest){NS_INIT(request), .inode = f->id, .to_path = path}, &undone);
+	r = hands_over ? await_without_undo(f->volume, progress)
+		       : volume_await_upload(f->volume, progress,
+					     (NsRequest){NS_INIT(request), .inode = f->id, .to_path = path},
+					     &undone);
 	if (!hands_over)
 		(void)pthread_mutex_lock(&f->op);
 	f->awaited_uploads--;

@@ -30,6 +30,13 @@ static bool caller_is_unkillable(void)
 	return waiter && waiter->is_unkillable && *waiter->is_unkillable;
 }
 
+static bool caller_misses_errors(void)
+{
+	const struct volume_waiter *waiter = volume_current_waiter();
+
+	return waiter && waiter->misses_errors && waiter->misses_errors(waiter->ctx);
+}
+
 int volume_await(struct volume *v, NsRequest q, NsReply **ret, int64_t *ret_asked_ns, struct err *err)
 {
 	uint64_t fewest = UINT64_MAX;
@@ -84,9 +91,9 @@ int volume_await_upload(struct volume *v, NsRequest q, NsRequest undo, bool *ret
 	int64_t asked_ns;
 
 	int r = volume_await(v, q, &reply, &asked_ns, &err);
-	*ret_undone = failure_in(reply) && failure_in(reply)->refused;
+	*ret_undone = failure_in(reply) && failure_in(reply)->refused && !caller_misses_errors();
 	if (!*ret_undone)
-		return r;
+		return r == -ENODATA && failure_in(reply) ? -EIO : r;
 	undo.op = NS_OP(UNDO);
 	undo.urgent = true;
 	undo.time_ns = q.time_ns;
