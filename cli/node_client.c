@@ -123,8 +123,8 @@ int node_make_overlay_room(struct rpc_client *c, const char *dataset, uint64_t b
 	return 0;
 }
 
-int node_publish(struct rpc_client *c, const char *dataset, const char *target, bool check_store,
-		 const uint32_t *overlay_uid, struct node_published *ret, struct err *err)
+int node_publish(struct rpc_client *c, const char *dataset, const char *target,
+		 const struct node_mount_options *o, struct node_published *ret, struct err *err)
 {
 	Larder__V1__PublishRequest q;
 	Larder__V1__DatasetName name;
@@ -143,10 +143,12 @@ int node_publish(struct rpc_client *c, const char *dataset, const char *target, 
 	q.dataset = &name;
 	q.target = path;
 	q.writable = true;
-	q.check_store = check_store;
-	q.overlay_mode = overlay_uid ? 0200 : 0;
+	q.check_store = o->check_store;
+	q.is_private = o->is_private;
+	q.private_uid = o->user;
+	q.overlay_mode = o->has_overlay ? 0200 : 0;
 	/* A mount without root admits only its user, who could not otherwise read the private files in it. */
-	q.overlay_uid = overlay_uid ? *overlay_uid : geteuid();
+	q.overlay_uid = o->has_overlay ? o->user : geteuid();
 	r = rpc_unary(c, "/larder.v1.Node/Publish", &q.base, &larder__v1__publish_reply__descriptor,
 		      NODE_CALL_NS, false, &reply, err);
 	if (r)

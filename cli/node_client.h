@@ -52,10 +52,16 @@ struct node_published {
 MUST_CHECK int node_make_overlay_room(struct rpc_client *c, const char *dataset, uint64_t bytes,
 				      char *ret_disk, uint64_t *ret_limit, struct err *err);
 
-/* @dataset: "namespace/name". @check_store: tests writing if the mount is writable. @overlay_uid: NULL, or who is
- * to write to an overlay on this mount. */
-MUST_CHECK int node_publish(struct rpc_client *c, const char *dataset, const char *target, bool check_store,
-			    const uint32_t *overlay_uid, struct node_published *ret, struct err *err);
+struct node_mount_options {
+	bool check_store; /* tests writing if the mount is writable */
+	bool has_overlay; /* to which `user` is to write */
+	bool is_private;  /* only root and `user` may use it */
+	uint32_t user;
+};
+
+/* @dataset: "namespace/name". */
+MUST_CHECK int node_publish(struct rpc_client *c, const char *dataset, const char *target,
+			    const struct node_mount_options *o, struct node_published *ret, struct err *err);
 MUST_CHECK int node_unpublish(struct rpc_client *c, const char *target, bool lazy, struct err *err);
 
 /* Writes the content of a file to @fd. 0, or -errno with a message. */

@@ -125,6 +125,7 @@ enum mounter_flags {
 	MOUNTER_TIER_PLAIN = 32, /* of a DRAM tier: no huge pages */
 	MOUNTER_ORPHAN = 64,     /* see MOUNT */
 	MOUNTER_ON_DISK = 128,   /* see OVERLAY */
+	MOUNTER_ROOT_ONLY = 256, /* of MOUNT: without allow_other */
 };
 
 struct mounter_request {

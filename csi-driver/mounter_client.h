@@ -46,7 +46,7 @@ struct mounter_mount {
 	const char *target;
 	uint32_t max_read; /* bytes */
 	uint32_t read_ahead_kib;
-	uint32_t flags; /* MOUNTER_RW, MOUNTER_NOEXEC */
+	uint32_t flags; /* MOUNTER_RW, MOUNTER_NOEXEC, MOUNTER_ROOT_ONLY */
 };
 
 /* Each answers 0 or the mounter's negative errno with its words; -ENOTCONN when it cannot be reached. Descriptors handed

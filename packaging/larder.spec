@@ -29,6 +29,16 @@ cp -a "%{tree}/." "%{buildroot}"
 %post
 getent passwd larder >/dev/null || useradd --system --user-group --home-dir /nonexistent --shell /usr/sbin/nologin larder
 [ ! -d /run/systemd/system ] || systemctl daemon-reload
+# Up to 0.5.0, every user could use a mount.
+if [ "$1" -gt 1 ]; then
+	for file in /etc/larder/*.env; do
+		if grep -qs -e --mount "$file" && ! grep -q -e --allow-other "$file"; then
+			echo "larder@$(basename "$file" .env).service: add --allow-other to $file if users other than root need its mounts"
+		fi
+	done
+	[ ! -r /etc/fstab ] || awk '$1 !~ /^#/ && $3 == "larder" && $4 !~ /allow[-_]other/ {
+		print "/etc/fstab:" NR ": add allow_other if users other than root need " $2 }' /etc/fstab
+fi
 
 %preun
 # An upgrade stops nothing. State and caches are always kept.

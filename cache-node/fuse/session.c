@@ -334,7 +334,7 @@ void session_stats_get(struct session *s, struct session_stats *ret)
 	}
 	(void)pthread_rwlock_unlock(&s->tree);
 	ret->small_files_anew = profile_is_small(&tree);
-	memcpy(ret->dataset, s->shm.h->dataset, sizeof ret->dataset);
+	memcpy(ret->dataset, s->shm.h->dataset, sizeof s->shm.h->dataset);
 	memcpy(ret->target, s->shm.h->target, sizeof ret->target);
 	memcpy(ret->session, s->shm.h->session, sizeof ret->session);
 	nodes_count(s->nodes, &ret->nodes, &ret->opens);

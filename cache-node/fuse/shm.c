@@ -72,7 +72,8 @@ int shm_create(const struct shm_config *config, int *ret_fd)
 {
 	struct shm_header h;
 
-	if (strlen(config->dataset) >= SHM_DATASET_MAX || strlen(config->target) >= SHM_TARGET_MAX)
+	if (strlen(config->dataset) >= sizeof((struct shm_header){0}.dataset) ||
+	    strlen(config->target) >= SHM_TARGET_MAX)
 		return -ENAMETOOLONG;
 	fill_header(&h, config);
 	CLEANUP(fd_close) int fd = memfd_create("larder-session", MFD_CLOEXEC | MFD_ALLOW_SEALING);

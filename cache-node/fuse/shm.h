@@ -77,6 +77,8 @@ enum shm_features {
 	SHM_WITHOUT_TMPFILE = 1 << 19,
 	SHM_WITHOUT_IDMAP = 1 << 20,
 	SHM_WITHOUT_MASK = 0xff << 16,
+	SHM_ROOT_ONLY = 1 << 24, /* mounted without allow_other, so the kernel admits nobody else */
+	SHM_PRIVATE = 1 << 25,   /* the worker admits only root and private_uid (private.h) */
 };
 
 /* A request on its way. */
@@ -171,7 +173,8 @@ struct shm_header {
 		unbound; /* 1: it took the place of a mount whose folders are yet to be bound again */
 	struct shm_access access;
 	struct shm_move move;
-	char dataset[SHM_DATASET_MAX]; /* "namespace/name" */
+	char dataset[SHM_DATASET_MAX - 4]; /* "namespace/name" */
+	uint32_t private_uid;              /* with SHM_PRIVATE; stored with `access` */
 	char target[SHM_TARGET_MAX];
 	_Atomic uint64_t next_handle;
 	_Atomic uint32_t parked_high;  /* parking places at and above were never used */

@@ -12,6 +12,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "cache-node/fuse/private.h"
 #include "cache-node/fuse/callers.h"
 #include "cache-node/fuse/profiled.h"
 #include "cache-node/fuse/session_impl.h"
@@ -188,7 +189,12 @@ static void process(struct session *s, uint32_t holder, const void *request)
 	current_holder = holder;
 	if (profile_is_on && fuse_is_profiled(s->shm.h->dataset, in))
 		begin_profile(s, in);
-	fuse_session_process_buf(s->fuse, &buf);
+	if (private_refuses(s->shm.h, in, in + 1))
+		(void)!write(s->dev_fd,
+			     &(struct fuse_out_header){sizeof(struct fuse_out_header), -EACCES, in->unique},
+			     sizeof(struct fuse_out_header));
+	else
+		fuse_session_process_buf(s->fuse, &buf);
 	if (profile_current)
 		profile_end(TAKE(profile_current));
 	if (current_holder != NO_HOLDER)

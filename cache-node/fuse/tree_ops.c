@@ -6,6 +6,7 @@
 #include <unistd.h>
 #include <sys/stat.h>
 
+#include "cache-node/fuse/private.h"
 #include "cache-node/fuse/session_impl.h"
 #include "common/base/mem.h"
 
@@ -74,6 +75,8 @@ void session_attributes(const struct session *s, uint32_t version, const struct 
 		.st_blocks = e->type == VFS_FILE ? (blkcnt_t)((e->size + 511) / 512) : 0,
 		.st_mtim = {.tv_sec = mtime_ns / 1000000000, .tv_nsec = mtime_ns % 1000000000},
 	};
+	if (ino == FUSE_ROOT_ID)
+		private_show_root(s->shm.h, &st->st_mode, &st->st_uid);
 	if (st->st_mtim.tv_nsec < 0) { /* before 1970 */
 		st->st_mtim.tv_sec--;
 		st->st_mtim.tv_nsec += 1000000000;

@@ -85,6 +85,7 @@ static int make_session(struct supervisor *s, const struct control_request *q, s
 				  .max_read = q->max_read,
 				  .read_ahead_kib = READ_AHEAD_KIB,
 				  .flags = (q->features & SHM_NOEXEC ? MOUNTER_NOEXEC : 0u) |
+					   (q->features & SHM_ROOT_ONLY ? MOUNTER_ROOT_ONLY : 0u) |
 					   (q->features & SHM_WRITABLE ? MOUNTER_RW : 0u)};
 	struct handshake h = {.max_read = q->max_read, .features = q->features};
 

@@ -48,7 +48,8 @@ struct mount_point {
 	uint32_t gid;
 	bool force_gid;
 	uint32_t overlay_mode, overlay_uid;
-	bool is_pinned;
+	bool is_pinned, is_private;
+	uint32_t private_uid;
 	bool busy;   /* being made or ended */
 	bool served; /* its session is told what changes, also while it is busy: an unmount may fail */
 	bool ended;  /* its mount is gone */
@@ -286,6 +287,7 @@ static const struct shm_access *access_of(struct mount_point *p, struct shm_head
 		h->access.mode |= S_ISVTX; /* and all files show it */
 	h->access.mode |= now.mode_flags & ~(p->overlay_mode ? ACCESS_OWNER_WRITES : 0);
 	h->access.open_wait_ns = now.open_wait_ns;
+	h->private_uid = p->private_uid;
 	atomic_store(&h->access.is_set, 1);
 	return &h->access;
 }
@@ -561,6 +563,14 @@ static uint32_t features_of(const struct mounts *m, const struct mount_point *p,
 	       (access.noexec ? SHM_NOEXEC : 0u) | (live ? SHM_LIVE : 0u) | (p->is_pinned ? SHM_PINNED : 0u);
 }
 
+/* With id mapping, requests would not name their user. An overlay uses its lower layer as root, and copies the root directory's mode. */
+static uint32_t privacy_features(const struct mount_point *p)
+{
+	if (!p->is_private)
+		return 0;
+	return p->private_uid || p->overlay_mode ? SHM_PRIVATE | SHM_WITHOUT_IDMAP : SHM_ROOT_ONLY;
+}
+
 static int make_mount(struct mounts *m, struct mount_point *p, const struct catalog_head *head,
 		      struct err *err)
 {
@@ -568,7 +578,7 @@ static int make_mount(struct mounts *m, struct mount_point *p, const struct cata
 	struct control_mount c = {.dataset = node_dataset_name(p->dataset),
 				  .target = p->target,
 				  .max_read = MAX_READ,
-				  .features = features_of(m, p, head)};
+				  .features = features_of(m, p, head) | privacy_features(p)};
 	struct shm shm;
 
 	int r = control_mount(m->config.control, &c, &made, err);
@@ -638,6 +648,8 @@ int mounts_publish(struct mounts *m, struct node_dataset *d, const char *target,
 	p->overlay_uid = permit->overlay_uid;
 	p->is_pinned = permit->overlay_mode || permit->keeps_version;
 	p->writable = permit->writable;
+	p->is_private = permit->is_private;
+	p->private_uid = permit->private_uid;
 	r = reserve(m, p, &version, err);
 	if (r)
 		return r < 0 ? r : permit->allows(permit->ctx, node_dataset_name(d), version, err);

@@ -58,6 +58,8 @@ struct mounts_permit {
 	bool force_gid;                     /* all files show the gid */
 	uint32_t overlay_mode, overlay_uid; /* as in PublishRequest */
 	bool keeps_version;                 /* it does not follow the dataset */
+	bool is_private;                    /* this and the next as in PublishRequest */
+	uint32_t private_uid;
 };
 
 /* Mounts a dataset at @target. Mounting what is mounted there already is no error. 0 with the version shown; -EBUSY when

@@ -215,6 +215,67 @@ bool overrides_make_writable(const struct overrides *o)
 	return is_writable;
 }
 
+static bool names_owner_or_mode(const cJSON *dataset)
+{
+	return json_at(dataset, "spec.access.uid") || json_at(dataset, "spec.access.gid") ||
+	       json_at(dataset, "spec.access.mode");
+}
+
+bool overrides_set_access(const struct overrides *o)
+{
+	cJSON *empty = cJSON_CreateObject(),
+	      *given = cJSON_Parse("{\"spec\": {\"access\": {\"mode\": \"0644\"}}}");
+	bool sets = (set_all(o, empty, NULL) == 0 && names_owner_or_mode(empty)) ||
+		    (given && set_all(o, given, NULL) == 0 && !names_owner_or_mode(given));
+
+	cJSON_Delete(empty);
+	cJSON_Delete(given);
+	return sets;
+}
+
+/* json_of() leaves a scalar without quotes raw. */
+static const char *scalar_at(const cJSON *document, const char *path)
+{
+	const cJSON *value = json_at(document, path);
+
+	return value && value->valuestring ? value->valuestring : "";
+}
+
+static bool sets_access(const cJSON *document, const char *name)
+{
+	const char *namespace_ = scalar_at(document, "metadata.namespace");
+	const char *rest = text_after(name, *namespace_ ? namespace_ : "default");
+	const char *said = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(
+		json_at(document, "metadata.annotations"), USER_ACCESS_ANNOTATION));
+
+	if (strcmp(scalar_at(document, "kind"), "Dataset") == 0)
+		return rest && *rest == '/' && strcmp(scalar_at(document, "metadata.name"), rest + 1) == 0 &&
+		       (said ? strcmp(said, "true") == 0 : names_owner_or_mode(document));
+	json_for_each (item, json_at(document, "items"))
+		if (sets_access(item, name))
+			return true;
+	return false;
+}
+
+bool documents_set_access(const char *text, size_t len, const char *name)
+{
+	CLEANUP(yaml_docs_free) struct yaml_docs *docs = NULL;
+	struct err err = {0};
+	struct node *n = NULL;
+	bool found = false;
+
+	if (yaml_docs_new("", text, len, &docs, &err) != 0)
+		return false;
+	while (!found && yaml_docs_next(docs, &n, &err) > 0) {
+		cJSON *document = json_of(n);
+
+		found = sets_access(document, name);
+		cJSON_Delete(document);
+		n = node_free(n);
+	}
+	return found;
+}
+
 static int change_document(const struct overrides *o, cJSON *document, struct err *err)
 {
 	const cJSON *kind = json_at(document, "kind");

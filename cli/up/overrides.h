@@ -21,6 +21,15 @@ MUST_CHECK int overrides_add(struct overrides *o, const char *text, struct err *
 /* Whether one of them sets spec.write or a field of it. */
 bool overrides_make_writable(const struct overrides *o);
 
+/* On the Dataset for a URL, whose spec.access larder up fills in: "true" or "false", for what the next two return. */
+#define USER_ACCESS_ANNOTATION "larder.dev/user-set-access"
+
+/* Whether one of them sets or removes the owner, group or mode in spec.access. */
+bool overrides_set_access(const struct overrides *o);
+
+/* Whether the documents in @text have the Dataset @name ("namespace/name"), with an owner, group or mode that the user wrote. */
+bool documents_set_access(const char *text, size_t len, const char *name);
+
 /* The documents of @file, with each Dataset changed. 0 with *ret owned by the caller (text_wipe()); -errno with a message. */
 MUST_CHECK int overrides_apply(const struct overrides *o, const char *file, const char *text, size_t len,
 			       char **ret, struct err *err);

@@ -18,7 +18,8 @@
 struct record_target {
 	char dataset[RECORD_DATASET_MAX];
 	char target[PATH_MAX];
-	bool made; /* the folder is ours to remove */
+	bool made;        /* the folder is ours to remove */
+	bool sets_access; /* the user has written the Dataset's spec.access; not stored */
 };
 
 struct record {
@@ -27,6 +28,7 @@ struct record {
 	int64_t started_ns;            /* since 1970 */
 	struct record_target *targets; /* owned */
 	size_t target_count;
+	bool is_open_by_default; /* it was written by a larder up that had no --allow-other */
 };
 
 /* Adds a target. 0, -ENOSPC, -ENOMEM. */

@@ -94,6 +94,8 @@ static void describe(struct up *u, uint32_t number)
 	if (o->overlay_bytes)
 		child_arg(c, "--overlay-%s=%llu", o->overlay_on_disk ? "disk" : "size",
 			  (unsigned long long)o->overlay_bytes);
+	if (o->allow_other)
+		child_arg(c, "--allow-other");
 	pass_on(c, "group", o->group);
 	pass_on(c, "memory", o->memory);
 	pass_on(c, "scrub-days", o->scrub_days);

@@ -274,17 +274,21 @@ static bool is_lost(struct up *u, const char *target)
 static int publish(struct up *u, const struct record_target *t, bool check_store, struct node_published *ret,
 		   struct err *err)
 {
-	const uint32_t uid = sudo_caller_uid(), *overlay_uid = u->o->overlay_bytes ? &uid : NULL;
+	/* Without root, the kernel admits only this user anyway. */
+	const struct node_mount_options o = {.check_store = check_store,
+					     .has_overlay = u->o->overlay_bytes != 0,
+					     .is_private =
+						     geteuid() == 0 && !u->o->allow_other && !t->sets_access,
+					     .user = sudo_caller_uid()};
 	char source[sizeof OVERLAY_MARK + sizeof u->run];
 	struct mount_entry m;
 
-	CHECK(t);
-	int r = node_publish(u->node, t->dataset, t->target, check_store, overlay_uid, ret, err);
+	int r = node_publish(u->node, t->dataset, t->target, &o, ret, err);
 
-	if (r == -EBUSY && overlay_uid && is_lost(u, t->target) &&
+	if (r == -EBUSY && o.has_overlay && is_lost(u, t->target) &&
 	    remove_overlay(u->proc_fd, u->run, t->target, true) == 0)
-		r = node_publish(u->node, t->dataset, t->target, check_store, overlay_uid, ret, err);
-	if (r || !overlay_uid || (mount_at(u->proc_fd, t->target, &m) == 0 && !mount_is_larder(&m)))
+		r = node_publish(u->node, t->dataset, t->target, &o, ret, err);
+	if (r || !o.has_overlay || (mount_at(u->proc_fd, t->target, &m) == 0 && !mount_is_larder(&m)))
 		return r;
 	char disk[PATH_MAX];
 	struct overlay_layer layer = {.bytes = u->o->overlay_bytes,

@@ -42,6 +42,7 @@ enum {
 	UP_WITHOUT,
 	UP_RUN_AS_ID,
 	UP_GROUP,
+	UP_ALLOW_OTHER,
 	UP_LOG_FORMAT,
 	UP_MASTER_COUNT,
 	UP_NODE_COUNT,
@@ -70,6 +71,8 @@ const struct option_spec up_option_specs[] = {
 	 "Datasets, Secrets and CacheQuotas as YAML or JSON; also a directory or - (repeatable)"},
 	{UP_MOUNT, 0, "mount", "DIR",
 	 "an empty directory; several Datasets go to DIR/NAME. Optional with --s3"},
+	{UP_ALLOW_OTHER, 0, "allow-other", NULL,
+	 "let all users use the mounts (default: only you and root, unless spec.access is set)"},
 	{UP_PROFILE, 0, "profile", "NAME", "with an s3:// URL: profile in ~/.aws (default: $AWS_PROFILE)"},
 	{UP_REGION, 0, "region", "REGION",
 	 "with an s3:// URL: region (default: $AWS_REGION, or the profile's)"},
@@ -434,6 +437,9 @@ static int take(struct up_options *o, int id, const char *value, struct err *err
 		return set_size("overlay-disk", value, MEMORY_LEAST, &o->overlay_bytes, err);
 	case UP_OVERLAY_SIZE:
 		return set_size("overlay-size", value, MEMORY_LEAST, &o->overlay_bytes, err);
+	case UP_ALLOW_OTHER:
+		o->allow_other = true;
+		return 0;
 	case UP_DISCARD:
 		o->discard_pending = true;
 		return 0;

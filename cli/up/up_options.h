@@ -79,7 +79,7 @@ struct up_options {
 	bool has_default_state;
 	bool overlay_on_disk;
 	uint64_t overlay_bytes; /* 0: no overlay */
-	bool discard_pending, hold_format, json_log, daemon, help;
+	bool allow_other, discard_pending, hold_format, json_log, daemon, help;
 	size_t disk_count;      /* 0 without DRAM: a tier below the state folder */
 	struct up_disk disks[]; /* room for one a word of the command line, its first too */
 };

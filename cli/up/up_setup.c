@@ -476,6 +476,20 @@ static int take_lines(struct up *u, char *text, struct err *err)
 	return 0;
 }
 
+static int find_written_access(struct up *u, const struct up_document *d, struct err *err)
+{
+	CLEANUP(text_wipe) char *text = NULL;
+	size_t len;
+	int r = fd_read_file(u->run_fd, d->name, FILE_BYTES_MAX, &text, &len);
+
+	if (r)
+		return err_set(err, r, "%s/%s: %s", u->run, d->name, err_text(r));
+	for (size_t i = 0; strstr(text, "access") && i < u->record.target_count; i++)
+		u->record.targets[i].sets_access |=
+			documents_set_access(text, len, u->record.targets[i].dataset);
+	return 0;
+}
+
 int up_read_datasets(struct up *u, struct err *err)
 {
 	struct child c = {.name = "larder-operator"};
@@ -507,6 +521,8 @@ int up_read_datasets(struct up *u, struct err *err)
 			    u->children[UP_OPERATOR].program);
 	if (!r)
 		r = take_lines(u, text, err);
+	for (size_t i = 0; !r && i < u->document_count; i++)
+		r = find_written_access(u, &u->documents[i], err);
 	(void)mem_free(text);
 	return r;
 }

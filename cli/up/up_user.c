@@ -54,6 +54,8 @@ static const char *refusal_without_root(const struct up_options *o)
 		return "--dram needs root; use a directory in /dev/shm as --disk instead";
 	if (o->port_base)
 		return "--port-base needs root, because it lets every user of this machine read your data";
+	if (o->allow_other)
+		return "--allow-other needs root; your own instance is private";
 	if (o->group)
 		return "--group needs root; your own instance is private";
 	return o->uid != UP_RUN_AS && o->uid != geteuid() ? "--run-as needs root" : NULL;

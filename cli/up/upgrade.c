@@ -184,6 +184,41 @@ static int wait_drained(const char *name, struct err *err)
 	return 0;
 }
 
+/* Its mounts keep their access until it stops, which may be at a reboot that nobody watches. */
+static void warn_of_private_mounts(const char *name)
+{
+	char run_path[INSTANCE_PATH_MAX], settings[NAME_LABEL_MAX + 32];
+	struct record record = {.targets = NULL};
+
+	instance_path(name, NULL, run_path);
+	(void)snprintf(settings, sizeof settings, "/etc/larder/%s.env", name);
+	CLEANUP(fd_close) int run_fd = open(run_path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (geteuid() != 0 || run_fd < 0 || record_read(run_fd, &record) != 0)
+		return;
+	if (record.is_open_by_default && record.target_count) {
+		term_line(
+			stderr,
+			"larder: note: after its next start, only root and the user who starts it can use %s, unless "
+			"the Dataset sets spec.access",
+			record.mount);
+		if (access(settings, F_OK) == 0)
+			term_line(
+				stderr,
+				"larder: note: to keep it open, add --allow-other to the OPTIONS of larder@%s.service in %s",
+				name, settings);
+		else if (text_after(name, "mount-"))
+			term_line(
+				stderr,
+				"larder: note: to keep it open, add allow_other to the line for %s in /etc/fstab",
+				record.mount);
+		else
+			term_line(
+				stderr,
+				"larder: note: to keep it open, add --allow-other to its larder up command");
+	}
+	record_done(&record);
+}
+
 static int run(const struct common_options *o, struct err *err)
 {
 	struct upgrade_request q = {.version = UPGRADE_VERSION};
@@ -216,6 +251,7 @@ static int run(const struct common_options *o, struct err *err)
 			name, name);
 	if (word.state != UPGRADE_DONE)
 		return err_set(err, -ECHILD, "%s; the previous version is still running", word.text);
+	warn_of_private_mounts(name);
 	if (o->json) {
 		(void)printf("{\"instance\": \"%s\", \"version\": \"" LARDER_VERSION "\", \"programs\": ",
 			     name);

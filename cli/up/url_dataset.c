@@ -460,7 +460,10 @@ int url_dataset_make(const struct url_options *options, const char *mount, char 
 		if (!r && options->serves_s3)
 			describe_gateway(&d, spec);
 	}
-	add_text(&d, add_map(&d, dataset, "metadata"), "name", options->url ? d.name : "scratch");
+	cJSON *metadata = add_map(&d, dataset, "metadata");
+	add_text(&d, metadata, "name", options->url ? d.name : "scratch");
+	add_text(&d, add_map(&d, metadata, "annotations"), USER_ACCESS_ANNOTATION,
+		 overrides_set_access(&options->overrides) ? "true" : "false");
 	char *text = r || d.out_of_memory ? NULL : cJSON_PrintUnformatted(list);
 	*ret = text && !options->overrides.count ? mem_strdup(text) : NULL;
 	if (text && options->overrides.count)

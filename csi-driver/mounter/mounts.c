@@ -18,16 +18,21 @@ static int configure(int fs, int dev_fd, const char *mark, const struct mounter_
 
 	(void)snprintf(fd_text, sizeof fd_text, "%d", dev_fd);
 	(void)snprintf(read_text, sizeof read_text, "%llu", (unsigned long long)q->arg);
-	const char *const options[][2] = {
-		{"source", mark},        {"subtype", "larder"},
-		{"fd", fd_text},         {"rootmode", "40000"},
-		{"user_id", "0"},        {"group_id", "0"},
-		{"allow_other", NULL},   {"default_permissions", NULL},
-		{"max_read", read_text}, {q->flags & MOUNTER_RW ? "rw" : "ro", NULL}};
+	const char *const options[][2] = {{"source", mark},
+					  {"subtype", "larder"},
+					  {"fd", fd_text},
+					  {"rootmode", "40000"},
+					  {"user_id", "0"},
+					  {"group_id", "0"},
+					  {"default_permissions", NULL},
+					  {"max_read", read_text},
+					  {q->flags & MOUNTER_RW ? "rw" : "ro", NULL}};
 	for (size_t i = 0; i < LENGTH(options); i++)
 		if (fsconfig(fs, options[i][1] ? FSCONFIG_SET_STRING : FSCONFIG_SET_FLAG, options[i][0],
 			     options[i][1], 0) < 0)
 			return -errno;
+	if (!(q->flags & MOUNTER_ROOT_ONLY) && fsconfig(fs, FSCONFIG_SET_FLAG, "allow_other", NULL, 0) < 0)
+		return -errno;
 	return fsconfig(fs, FSCONFIG_CMD_CREATE, NULL, NULL, 0) < 0 ? -errno : 0;
 }
 

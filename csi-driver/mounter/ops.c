@@ -9,7 +9,7 @@
 
 #define FLAGS_ALL                                                                                     \
 	((uint32_t)MOUNTER_RW | MOUNTER_NOEXEC | MOUNTER_LAZY | MOUNTER_TIER_DRAM | MOUNTER_REPLACE | \
-	 MOUNTER_TIER_PLAIN | MOUNTER_ORPHAN | MOUNTER_ON_DISK)
+	 MOUNTER_TIER_PLAIN | MOUNTER_ORPHAN | MOUNTER_ON_DISK | MOUNTER_ROOT_ONLY)
 #define BACKINGS_MAX 400000u /* ids of one session */
 
 static int hello(struct mounter *m, struct exchange *x)

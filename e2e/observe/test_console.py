@@ -172,7 +172,7 @@ def test_without_keys_it_answers_only_those_who_may_use_the_instance(origin, ins
     monkeypatch.setenv("SUDO_UID", "1001")
     member = pwd.getpwnam("daemon")
     instance.start(s3_dataset(origin.endpoint), [*UI, f"--group={member.pw_gid}"])
-    port = console_url(instance).rstrip("/").rsplit(":", 1)[1]
+    port = console_url(instance.output()).rstrip("/").rsplit(":", 1)[1]
     assert [status_for(uid) for uid in (0, 1001, member.pw_uid, 1002, pwd.getpwnam("nobody").pw_uid)] == [200, 200, 200, 403, 403]
     assert [status_for(uid, "AF_INET6", "::ffff:127.0.0.1") for uid in (1001, 1002)] == [200, 403]
 

@@ -1,6 +1,7 @@
 """Starts and looks at the programs under test. No test here; no sleeping for luck: everything waits for an event."""
 
 import contextlib
+import functools
 import glob
 import hashlib
 import http.client
@@ -18,6 +19,7 @@ import pytest
 from basics import ROOT, ago, build_dir, free_port, wait_for  # noqa: F401
 
 NODE_UID = 65532
+OWN_BUILD = build_dir()
 
 
 NAMES = f"e2e-{os.getpid()}-"  # how the names of this run's instances begin
@@ -147,6 +149,12 @@ def worker_of(parent):
     return 0
 
 
+@functools.cache
+def has_private_mounts(build):
+    """Earlier releases have no --allow-other."""
+    return build == OWN_BUILD or b"--allow-other" in subprocess.check_output([build / "bin/larder", "up", "--help"])
+
+
 class Instance:
     """One `larder up`. Its name is unique, so tests may run beside each other and beside a user's own."""
 
@@ -166,6 +174,7 @@ class Instance:
         # The programs that start() runs in a PID namespace each. Tests of mounts do as the chart does.
         self.pid_namespaces = ["larder-node"] if os.environ.get("PYTEST_CURRENT_TEST", "").startswith(("e2e/mount/", "e2e/writes/")) else []
         self.profile = None  # of the mounts of its datasets; None: as their documents say
+        self.allows_other = True  # many tests act as other users
         self.up_process = None
         self.log = None
         self.host, self.metrics_port = "127.0.0.1", free_port()
@@ -197,6 +206,7 @@ class Instance:
             off = WITHOUT + [word.removeprefix("--without=") for word in own]
             options = [*(word for word in options if word not in own), f"--without={','.join(off)}"]
         disks = ["--disk", f"{self.tier}:{disk}"] if disk else []
+        options = ["--allow-other", *options] if self.allows_other and has_private_mounts(build_dir()) else options
         return [*self.before, build_dir() / "bin/larder", "up", "-f", spec, "--mount", self.mount, "--name", self.name, "--state",
                 self.state, *disks, "--metrics", f"127.0.0.1:{self.metrics_port}", *options]
 

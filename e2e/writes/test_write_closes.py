@@ -76,14 +76,14 @@ def test_an_emptied_file_is_stored_beside_an_idle_writer(host):
 def test_a_refusal_that_no_program_sees_leaves_the_file_pending(host, request, command):
     name = "unseen-" + request.node.callspec.id
     (host.mount / name).write_bytes(GOOD)
-    host.origin.fault(method="PUT", status=403, code="AccessDenied")
+    host.origin.fault(match="PUT bucket/", status=403, code="AccessDenied")
     try:
         subprocess.run(["bash", "-c", command.format(python="/usr/bin/python3 -S", name=name)], cwd=host.mount, check=True)
         assert b"new" in (host.mount / name).read_bytes()
         assert name in host.cli("flush", "data", check=1).stderr
     finally:
         host.origin.heal()
-    host.cli("pending", "data", "--retry", check=0)
+    host.cli("pending", f"data:/{name}", "--retry")  # unless it has been retried already
     host.cli("flush", "data", check=0)
     assert b"new" in (host.bucket / name).read_bytes()
 

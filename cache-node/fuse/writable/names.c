@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cache-node/fuse/private.h"
 #include "cache-node/fuse/writable/internal.h"
 #include "cache-node/fuse/writable/owners.h"
 #include "cache-node/write/size_limit.h"
@@ -47,6 +48,8 @@ struct fuse_attr rw_attr_of(const struct rw_session *s, const NsInode *n)
 		a.mode |= s->view.mode & S_ISGID;
 	if (S_ISDIR(n->mode)) /* 1 tells find(1) that the number of subdirectories is not known */
 		a.nlink = n->implicit || n->id == NS_ROOT ? 1 : 2 + (uint32_t)n->subdirectories;
+	if (n->id == NS_ROOT)
+		private_show_root(s->shm.h, &a.mode, &a.uid);
 	split_time(n->atime, &a.atime, &a.atimensec);
 	split_time(n->mtime, &a.mtime, &a.mtimensec);
 	split_time(n->ctime, &a.ctime, &a.ctimensec);

@@ -6,6 +6,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "cache-node/fuse/private.h"
 #include "cache-node/fuse/callers.h"
 #include "cache-node/fuse/profiled.h"
 #include "cache-node/fuse/writable/internal.h"
@@ -150,6 +151,8 @@ static int run(struct rw_request *r)
 		return -ENOSYS;
 	if (r->in.len - sizeof r->in < op->arg_bytes)
 		return -EINVAL;
+	if (private_refuses(r->session->shm.h, &r->in, r->arg))
+		return -EACCES;
 	if (op->flags & WRITES && !r->session->writable) /* also after "mount -o remount,rw" */
 		return -EROFS;
 	r->rest += op->arg_bytes;

@@ -113,7 +113,7 @@ void rw_session_stats(struct rw_session *s, struct session_stats *ret)
 				      .reads = s->reads,
 				      .opens_cached = s->opened,
 				      .errors = s->errors};
-	memcpy(ret->dataset, s->shm.h->dataset, sizeof ret->dataset);
+	memcpy(ret->dataset, s->shm.h->dataset, sizeof s->shm.h->dataset);
 	memcpy(ret->target, s->shm.h->target, sizeof ret->target);
 	memcpy(ret->session, s->shm.h->session, sizeof ret->session);
 }
