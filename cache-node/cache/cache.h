@@ -135,6 +135,7 @@ struct cache_object_spec {
 		source_size; /* of a stripe: its offset in the source's object, and that object's size; else 0 */
 	struct cache_route route; /* this and the next replace those of a live object */
 	enum cache_keep keep;
+	bool has_checksum; /* the key ends in "#" and a checksum of the whole file, as checksum_parse() takes it */
 	bool inspects; /* only cached bytes will be read: a live object keeps its own settings */
 	bool reads_all; /* the caller reads all of it next, so a small one is read from the disk with its metadata */
 };
@@ -211,6 +212,9 @@ bool cache_is_others(struct cache_object *o, uint32_t dataset);
 /* How much of an object this node holds, now; its identity; the bytes held, of its size. Any thread. */
 enum cache_state { CACHE_ABSENT = 0, CACHE_PARTIAL = 1, CACHE_COMPLETE = 2 };
 enum cache_state cache_object_state(struct cache_object *o);
+
+/* Whether it has a listed checksum that it has not passed yet. */
+bool cache_object_awaits_checksum(struct cache_object *o);
 const struct hash256 *cache_object_hash(const struct cache_object *o);
 uint64_t cache_object_cached_bytes(struct cache_object *o);
 /* A running count of the bytes that its fetches have received, also of those that are not written yet. For progress reports. */

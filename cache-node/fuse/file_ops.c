@@ -55,7 +55,6 @@ static int reply_passthrough(fuse_req_t req, uint64_t fh, int32_t id)
 static int reply_cached(fuse_req_t req, struct fuse_file_info *fi, uint64_t fh)
 {
 	fi->fh = fh;
-	fi->keep_cache = 1;
 	fi->noflush = 1;
 	return fuse_reply_open(req, fi);
 }
@@ -124,6 +123,8 @@ void open_now(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file
 	int32_t spare = 0, unused = 0;
 
 	fi->direct_io = wants_direct(s, f);
+	/* The kernel's pages would outlast a failed checksum. */
+	fi->keep_cache = !f->object || !cache_object_awaits_checksum(f->object);
 	(void)pthread_mutex_lock(&s->opens.lock);
 	struct shm_node *node = nodes_get(s->nodes, id);
 	uint64_t ordinal = f->ordinal;
@@ -162,6 +163,7 @@ static bool answer_small(struct session *s, fuse_req_t req, fuse_ino_t id, struc
 	(void)pthread_mutex_lock(&s->opens.lock);
 	struct shm_node *node = nodes_get(s->nodes, id);
 	bool small = node && node->flags & SHM_NODE_SMALL && atomic_load(&node->backing_id) <= 0;
+	fi->keep_cache = 1;
 	if (small)
 		(void)answer_open(s, req, node, 0, fi); /* hold_small() goes by the count */
 	(void)pthread_mutex_unlock(&s->opens.lock);

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import email.utils
+import contextlib
 import errno
 import hashlib
 import os
@@ -172,6 +173,25 @@ def test_a_wrong_checksum_is_found_in_a_file_of_many_spans(web, instance):
         sha256(instance.mount / "bad")
     assert caught.value.errno == errno.EIO
     wait_for("the log", lambda: "checksum" in instance.output())
+
+
+def test_a_wrong_checksum_is_found_after_a_read_of_the_footer(web, instance):
+    def read_footer_first(name):
+        with open(instance.mount / name, "rb", 0) as f:
+            with contextlib.suppress(OSError):
+                os.pread(f.fileno(), 22, len(data) - 22)
+                return f.read()
+        return None
+
+    data = random_bytes(4 << 20, 18)
+    (web.www / "a").write_bytes(data)
+    sums = {"good": hashlib.sha256(data).hexdigest(), "bad": "0" * 64}
+    (web.www / "l").write_text("#larder-list 1\n" + "".join(f"{name}\ta\t-\t-\tsha256:{digest}\n" for name, digest in sums.items()))
+    instance.start(web_dataset(f"{web.url}/l", "List"))
+    read_footer_first("bad")
+    wait_for("the log", lambda: "checksum" in instance.output())
+    assert read_footer_first("bad") is None and instance.cli("load", "data:/bad").returncode == 1
+    assert read_footer_first("good") == data and instance.cli("load", "data:/good").returncode == 0
 
 
 def test_without_etag_the_time_and_size_are_the_validator(web, instance):

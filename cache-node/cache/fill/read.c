@@ -9,6 +9,7 @@
 #include <stdatomic.h>
 
 #include "cache-node/cache/fill/fetch.h"
+#include "cache-node/cache/fill/seal.h"
 #include "cache-node/cache/fill/mount_stream.h"
 #include "cache-node/cache/fill/move.h"
 #include "cache-node/cache/fill/prefetcher.h"
@@ -520,6 +521,16 @@ static void tell_plan(struct cache_object *o, const struct cache_read *r, bool w
 	plan_inherit_window(o->plan, &o->cache->datasets[o->dataset].inherited_window);
 }
 
+static bool refuses_read(const struct cache_object *o, struct cache_read *r)
+{
+	struct err err;
+
+	if (!object_fails_checksum(o))
+		return false;
+	r->done(r, object_checksum_error(o, &err), NULL, 0, &err);
+	return true;
+}
+
 /* One try of a read: true when it was answered or parked. */
 static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 {
@@ -527,6 +538,8 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 	struct answer a;
 	struct list launch;
 	list_init(&launch);
+	if (refuses_read(o, r))
+		return true;
 	bool failed = false;
 	const struct cache_read range = *r; /* once parked, @r may be answered and freed */
 	(void)pthread_mutex_lock(&o->lock);

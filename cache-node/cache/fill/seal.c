@@ -3,13 +3,17 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <string.h>
 
 #include "cache-node/cache/fill/fetch.h"
 #include "cache-node/cache/table/ledger.h"
+#include "common/base/bytes.h"
 #include "common/base/list.h"
 #include "common/base/lock.h"
+#include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/base/meminfo.h"
+#include "common/source/web/checksum.h"
 
 #define INLINE_BYTES (UINT64_C(4) << 20) /* smaller ones are in the page cache */
 #define TURN_BLOCKS  ((UINT64_C(32) << 20) / SIDECAR_BLOCK_BYTES)
@@ -27,11 +31,35 @@ static bool has_explicit_load(struct cache_object *o)
 	return found;
 }
 
+static _Atomic uint64_t *rejection_of(const struct cache_object *o)
+{
+	return &o->cache->rejected[get_le64(o->id.bytes) % LENGTH(o->cache->rejected)];
+}
+
+bool object_fails_checksum(const struct cache_object *o)
+{
+	return o->has_checksum && atomic_load(rejection_of(o)) == get_le64(o->id.bytes);
+}
+
+bool cache_object_awaits_checksum(struct cache_object *o)
+{
+	return o->has_checksum && cache_object_state(o) != CACHE_COMPLETE;
+}
+
+int object_checksum_error(const struct cache_object *o, struct err *err)
+{
+	return err_set(err, -EIO, "%s: the file does not have the checksum that its list gives", o->key);
+}
+
 /* It was sealed, or could not be: tells the loads. */
 static void seal_ended(struct cache_object *o, int r)
 {
 	struct err err = {0};
-	if (r)
+	if (!r && object_fails_checksum(o)) /* a load has found it repaired */
+		atomic_store(rejection_of(o), 0);
+	if (r && object_fails_checksum(o))
+		(void)object_checksum_error(o, &err);
+	else if (r)
 		(void)err_set(&err, r, "%s: cannot be sealed: %s", o->key, err_text(r));
 	else /* first: whose load has ended finds it counted */
 		(void)atomic_fetch_add(&o->cache->counters.sealed, 1);
@@ -100,6 +128,7 @@ struct pass {
 	bool keep;                   /* its pages */
 	bool bad;                    /* a block was */
 	bool unread;                 /* not all was read, and the body is not to blame */
+	struct checksum sum;         /* of the blocks so far, with cache_object.has_checksum */
 };
 
 static void drop_block(struct pass *p, uint64_t block, int code)
@@ -110,6 +139,48 @@ static void drop_block(struct pass *p, uint64_t block, int code)
 	object_bad_block(p->object, p->body, block, code);
 }
 
+/* As body_read_back(). The source verifies a listed checksum only if the file is read in order. */
+static int read_and_sum(struct pass *p, uint64_t end, uint8_t *buf)
+{
+	struct body *b = p->body;
+	int r = !p->next && checksum_parse(&p->sum, strchr(p->object->key, '#') + 1) ? checksum_start(&p->sum)
+										     : 0;
+
+	while (!r && p->next < end) {
+		uint64_t len = MIN(SIDECAR_BLOCK_BYTES, b->size - p->next * SIDECAR_BLOCK_BYTES);
+		r = body_read_back(b, &p->next, p->next + 1, p->keep, buf);
+		if (!r)
+			checksum_add(&p->sum, buf, len);
+	}
+	return r;
+}
+
+/* Ends the pass's checksum. */
+static bool fails_checksum(struct pass *p)
+{
+	struct err err = {0};
+	bool fails = p->object->has_checksum && !p->bad && !p->unread && p->next == p->body->blocks &&
+		     checksum_check(&p->sum, &err) != 0;
+
+	checksum_done(&p->sum);
+	return fails;
+}
+
+/* Fetching it again would bring the same bytes. */
+static void reject(struct cache_object *o)
+{
+	struct cache *c = o->cache;
+	uint64_t freed;
+
+	log_write(LOG_ERROR, "a file does not have the checksum that its list gives", LOG_STR("key", o->key),
+		  NULL);
+	atomic_store(rejection_of(o), get_le64(o->id.bytes));
+	seal_ended(o, -EIO);
+	(void)!object_drop(o, true, CACHE_CAUSE_BAD, &freed);
+	if (c->config.spoiled)
+		c->config.spoiled(c->config.ctx, &o->id);
+}
+
 /* Reads on for a while. False: the pass is over. */
 static bool take_turn(struct pass *p)
 {
@@ -117,7 +188,9 @@ static bool take_turn(struct pass *p)
 	struct body *b = p->body;
 	uint64_t first = p->next, end = MIN(first + TURN_BLOCKS, b->blocks);
 	uint8_t *buf = atomic_load(&c->quit) ? NULL : scratch_take(c);
-	int r = buf ? body_read_back(b, &p->next, end, p->keep, buf) : -ENOMEM;
+	int r = !buf                      ? -ENOMEM
+		: p->object->has_checksum ? read_and_sum(p, end, buf)
+					  : body_read_back(b, &p->next, end, p->keep, buf);
 
 	if (buf)
 		scratch_give(c, buf);
@@ -146,6 +219,10 @@ static bool finish(struct pass *p, bool made_sealed)
 {
 	struct body *b = p->body;
 
+	if (fails_checksum(p)) { /* body.sealing stays set, so that nobody seals it */
+		reject(p->object);
+		return false;
+	}
 	atomic_store(&b->sealing, false); /* first: who comes from now on is not counted on this one */
 	if (atomic_load(&b->writes) != p->writes)
 		return body_ripe(b);
@@ -180,14 +257,15 @@ static void run(struct work_item *job)
 	(void)atomic_fetch_sub(&c->scheduler->sealing, 1);
 }
 
-/* False if it must start now: a load waits for it. */
+/* False if it must start now: a load waits for it, or readers would get bytes that may fail their checksum. */
 static bool defer(struct pass *p)
 {
 	struct cache_object *o = p->object;
 	struct scheduler *s = o->cache->scheduler;
 
 	LOCK_GUARD(&o->lock);
-	if (!list_empty(&o->loads) || o->body != p->body || atomic_load(&o->is_split_stripe))
+	if (!list_empty(&o->loads) || o->body != p->body || atomic_load(&o->is_split_stripe) ||
+	    o->has_checksum)
 		return false;
 	(void)pthread_mutex_lock(&s->lock);
 	bool waits = !s->stopping && s->deferred_count < DEFERRED_MAX;

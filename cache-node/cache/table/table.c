@@ -240,6 +240,7 @@ static struct cache_object *object_new(struct cache *c, const struct cache_objec
 	o->source_size = MAX(spec->source_size, spec->size);
 	o->source = spec->source;
 	o->validator = spec->validator;
+	o->has_checksum = spec->has_checksum && o->size == o->source_size;
 	o->route = spec->route;
 	memcpy(o->tiers, spec->tiers, sizeof o->tiers);
 	o->dataset = spec->dataset;

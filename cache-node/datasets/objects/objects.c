@@ -41,11 +41,16 @@ static bool is_hub_ref(const struct source_set *set, const struct peer_request *
 	return dataset_hub_patterns(set->spec) && text_after(strchrnul(f->key, '/'), "/refs/");
 }
 
-/* The checksum from a list file, which is the key's fragment, can be verified only by a node that fetches the whole file. */
+/* The checksum from a list file is the key's fragment. */
+static bool has_checksum(const struct dataset_source *s, const struct peer_request *f)
+{
+	return s->kind == SOURCE_HTTP && s->http.index == SOURCE_INDEX_LIST && strchr(f->key, '#');
+}
+
+/* Only a node that fetches the whole file can verify it. */
 static bool needs_whole_fetch(const struct dataset_source *s, const struct peer_request *f)
 {
-	return f->size > CACHE_STRIPE_BYTES && s->kind == SOURCE_HTTP && s->http.index == SOURCE_INDEX_LIST &&
-	       strchr(f->key, '#');
+	return f->size > CACHE_STRIPE_BYTES && has_checksum(s, f);
 }
 
 /* Without a validator, two nodes could hold different bytes under one id. */
@@ -97,6 +102,7 @@ int objects_make_spec(struct node_dataset *d, const struct peer_request *f, stru
 					  .source = set->read[f->source],
 					  .key = f->key,
 					  .validator = f->validator,
+					  .has_checksum = has_checksum(&set->spec->sources[f->source], f),
 					  .dataset = d->number,
 					  .timeout_ns = set->spec->sources[f->source].timeout_ns,
 					  .outage_ns = outage_ns(&set->spec->sources[f->source])};
