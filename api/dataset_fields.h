@@ -153,8 +153,8 @@
 	X(SYNC, "spec.sync", MAP, NULL, 0, 0, NULL, ACTED, "When the sources are listed again.")                                   \
 	X(SYNC_MODE, "spec.sync.mode", ENUM, NULL, 0, 2, "Snapshot|Lookup|OnDemand", ACTED,                                        \
 	  "Snapshot (default): the last listing. Lookup: also ask the store for other names. OnDemand: no full listing.")          \
-	X(SYNC_INTERVAL, "spec.sync.interval", DURATION, "0s", 0, 8760 * FIELD_H, NULL, ACTED,                                     \
-	  "Time between listings. With 0, sources are listed only on request and when the spec changes.")                          \
+	X(SYNC_INTERVAL, "spec.sync.interval", DURATION, NULL, 0, 8760 * FIELD_H, NULL, ACTED,                                     \
+	  "Time between listings (default: automatic, while in use). With 0s, only on request and when the spec changes.")         \
 	X(SYNC_PATHS, "spec.sync.paths", TEXTS, NULL, 0, 256, "glob", ACTED,                                                       \
 	  "Glob patterns that limit periodic listings.")                                                                           \
 	X(SYNC_EVENTS, "spec.sync.events", MAP, NULL, 0, 0, NULL, ACTED,                                                           \

@@ -99,6 +99,8 @@ def instance(folder, request):
     """A Larder that is not up yet; whatever it starts is ended. With @both_profiles it has a profile."""
     one = Instance(folder)
     one.profile = getattr(request, "param", None)
+    # An automatic sync after a minute would meet a slow test's faults and counts.
+    one.syncs_by_itself = not request.node.get_closest_marker("slow") or "released" in request.fixturenames
     yield one
     one.end()
     assert leftovers(one) == []

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cache-node/datasets/auto_sync.h"
 #include "cache-node/cluster/internal.h"
 #include "cache-node/datasets/channel.h"
 #include "common/base/clock.h"
@@ -135,12 +136,16 @@ static int send_heartbeat(struct member *m, uint64_t incarnation, int64_t *ret_n
 	q.incarnation = incarnation;
 	q.used_bytes = tier_bytes(m, true);
 	bool shares_run = member_shares_report(m, &q);
+	if (m->c.note_uses)
+		m->c.note_uses(m->c.report_ctx);
+	datasets_claim_turns(m->c.datasets, &q);
 	const struct hash256 report = add_report(m, &q);
 	int r = masters_ask(m->masters, "Heartbeat", &q.base, &larder__v1__heartbeat_reply__descriptor,
 			    ASK_NS, &reply, err);
 	for (size_t i = 0; i < q.n_jobs; i++)
 		larder__v1__job_share__free_unpacked(q.jobs[i], NULL);
 	(void)mem_free(q.jobs);
+	(void)mem_free(q.followed);
 	(void)mem_free(q.report.data);
 	if (r) {
 		m->reported = (struct hash256){{0}}; /* it may have come or not */
@@ -148,6 +153,7 @@ static int send_heartbeat(struct member *m, uint64_t incarnation, int64_t *ret_n
 	}
 	const Larder__V1__HeartbeatReply *is = (const void *)reply;
 	note_reported(m, is->reports_life, &report);
+	datasets_take_turns(m->c.datasets, is);
 	if (m->c.heard)
 		m->c.heard(m->c.report_ctx, is);
 	*ret_next_ns = shares_run ? SHARES_NS : is->heartbeat_ns;

@@ -48,7 +48,9 @@ struct member_config {
 	int (*report)(void *ctx, struct member *m, Larder__V1__StatusReply **ret);
 	/* Borrows each reply to a heartbeat, and must not block. May be NULL. */
 	void (*heard)(void *ctx, const Larder__V1__HeartbeatReply *reply);
-	void *report_ctx; /* of both */
+	/* Before each heartbeat, calls node_dataset_note_use() for the mounts. May be NULL. */
+	void (*note_uses)(void *ctx);
+	void *report_ctx; /* of these three */
 };
 
 /* Returns at once. 0 and hands *ret to the caller; -errno. */

@@ -229,6 +229,7 @@ struct node_sync {
 	uint64_t expected;       /* about how many objects there may be; 0: not known */
 	uint64_t version;        /* at the end: the newest */
 	bool changed;            /* at the end: whether the sync made it */
+	char warning[512];       /* at the end: about directories that it left as they were; usually empty */
 };
 struct node_sync_request {
 	char *const *globs; /* of what is listed; copied. None: everything */

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cache-node/datasets/auto_sync.h"
 #include "cache-node/datasets/catch_up.h"
 #include "cache-node/datasets/tags.h"
 #include "cache-node/datasets/writable.h"
@@ -101,6 +102,8 @@ static enum s3_code open_tree(struct exchange *x, struct s3_bucket *b, uint64_t 
 	unsigned flags =
 		TREE_FOR_GATEWAY | (request_query(&x->request, "continuation-token") ? TREE_RESUMES : 0u);
 
+	if (!version)
+		node_dataset_note_use(b->dataset, USE_GATEWAY);
 	int r = tree_open(x->gateway->config.volumes, b->dataset, version, flags, &b->tree, &x->err);
 	if (r == -ERR_UNSUPPORTED) /* a version of OnDemand; a 503 would be retried in vain */
 		return S3_NotImplemented;

@@ -64,6 +64,7 @@ int sync_job_run(struct node_dataset *d, struct volumes *volumes, const Larder__
 	p.bytes_done = p.bytes_total = done.bytes;
 	p.version = done.version;
 	p.changed = done.changed;
+	p.message = done.warning;
 	(void)progress(ctx, &p);
 	return 0;
 }

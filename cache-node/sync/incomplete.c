@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/base/mem.h"
+#include "common/manifest/name.h"
 #include "common/namespace/messages.h"
 
 #define PREFIX_LEN (sizeof NS_MARKER_PREFIX - 1)
@@ -35,21 +36,70 @@ void incomplete_add_marked(struct changed_keys *to, const char *name, size_t len
 	changed_keys_add(to, directory ? directory : "", directory ? strlen(directory) : 0, true);
 }
 
-static bool is_incomplete(void *ctx, uint16_t source, const struct path_key *key)
+char *incomplete_marker_of(const char *key, size_t len)
 {
-	const struct incomplete *set = ctx;
-	size_t len = key->dir ? key->len : parent_len(key->path, key->len);
-	struct manifest_found found;
+	size_t parent = parent_len(key, len);
 
-	if (!len || !changed_keys_cover(&set->paths[source], key->path, len - !key->dir, true))
-		return false;
-	/* A listing for a part also brings directories outside it. */
-	return sync_scope_has(set->scope, key->path, key->len) ||
-	       (key->dir && manifest_lookup(set->before, key->path, key->len, &found) != 0);
+	return mem_printf("%.*s" NS_MARKER_PREFIX "%.*s", (int)parent, key, (int)(len - parent),
+			  key + parent);
 }
 
-int incomplete_omit(struct incomplete *set, struct manifest_builder *builder, struct err *err)
+static bool is_held(const struct incomplete *set, uint16_t source, const struct path_key *key)
 {
+	size_t len = key->dir ? key->len : parent_len(key->path, key->len);
+
+	len -= len && !key->dir;
+	return (len && changed_keys_cover(&set->paths[source], key->path, len, true)) ||
+	       (set->settling && settling_holds(set->settling, key->path, len, !key->dir));
+}
+
+/* Whether keep_previous() adds an entry in the place of this one. */
+static bool has_previous(const struct incomplete *set, uint16_t source, const struct path_key *key)
+{
+	char beside[MANIFEST_PATH_MAX + 1];
+	size_t len;
+	struct manifest_found f;
+
+	if (!set->before || manifest_lookup(set->before, key->path, key->len, &f) != 0)
+		return false;
+	if (!key->dir && f.e.type == MANIFEST_DIR &&
+	    (name_beside_folder(key->path, key->len, beside, &len) != 0 ||
+	     manifest_lookup(set->before, beside, len, &f) != 0))
+		return false;
+	return f.e.source == source && key->dir == (f.e.type == MANIFEST_DIR) && !is_implied_directory(&f.e);
+}
+
+static bool is_omitted(void *set, uint16_t source, const struct path_key *key)
+{
+	return is_held(set, source, key) && !has_previous(set, source, key);
+}
+
+struct keeping {
+	const struct incomplete *set;
+	struct manifest_builder *builder;
+	struct err *err;
+};
+
+/* The entry that is added last replaces the listed one. */
+static int keep_previous(void *ctx, const struct manifest_found *f)
+{
+	const struct keeping *k = ctx;
+	char alone[MANIFEST_PATH_MAX + 1];
+	struct manifest_entry e = f->e;
+
+	if (is_implied_directory(&e) || e.source >= LENGTH(k->set->paths) ||
+	    !is_held(k->set, e.source, &(struct path_key){e.path, e.path_len, e.type == MANIFEST_DIR}))
+		return 0;
+	if (e.type != MANIFEST_DIR && name_is_beside(e.path, e.path_len) &&
+	    name_without_folder(e.path, e.path_len, alone, &e.path_len) == 0)
+		e.path = alone;
+	return manifest_builder_add(k->builder, &e, k->err);
+}
+
+int incomplete_hold(struct incomplete *set, struct manifest_builder *builder, struct err *err)
+{
+	bool holds = set->settling != NULL;
+
 	for (size_t i = 0; i < LENGTH(set->paths); i++) {
 		if (set->paths[i].all)
 			return err_set(err, -ENOMEM,
@@ -57,10 +107,15 @@ int incomplete_omit(struct incomplete *set, struct manifest_builder *builder, st
 				       "*; delete those of abandoned uploads",
 				       i);
 		changed_keys_sort(&set->paths[i]);
-		if (set->paths[i].count)
-			manifest_builder_omit(builder, is_incomplete, set);
+		holds |= set->paths[i].count != 0;
 	}
-	return 0;
+	if (!holds)
+		return 0;
+	manifest_builder_omit(builder, is_omitted, set);
+	int r = set->before ? manifest_scan(set->before, 0, UINT64_MAX, keep_previous,
+					    &(struct keeping){set, builder, err})
+			    : 0;
+	return r && !err->code ? err_set(err, r, "previous version: %s", err_text(r)) : r;
 }
 
 static void copy_all(struct changed_keys *to, const struct changed_keys *from)
@@ -82,7 +137,7 @@ char *incomplete_warning(const struct incomplete *set)
 		(void)snprintf(more, sizeof more, " and %zu more", all.count - 1);
 	if (all.count)
 		text = mem_printf(
-			"syncs leave out directories that are still being uploaded: \"%.300s\"%s; if an upload was abandoned,"
+			"syncs leave directories as they were while they are being uploaded: \"%.300s\"%s; if an upload was abandoned,"
 			" delete the object " NS_MARKER_PREFIX "NAME beside its directory",
 			all.items[0].key, more);
 	changed_keys_done(&all);

@@ -1,5 +1,5 @@
 /*
- * incomplete - the directories that a writable dataset is still uploading, which a sync leaves out. Pure.
+ * incomplete - the directories that a writable dataset is still uploading, which a sync leaves as they were. Pure.
  *
  * Such a directory has a marker beside it in the store. The marker can be listed before or after the directory's files.
  */
@@ -7,28 +7,38 @@
 #define CACHE_NODE_SYNC_INCOMPLETE_H
 
 #include "cache-node/sync/changed_keys.h"
-#include "cache-node/sync/scope.h"
+#include "cache-node/sync/settling.h"
 #include "common/dataset/dataset.h"
 #include "common/manifest/omit.h"
 
-/* Starts zeroed. The last two are set before incomplete_omit(). */
+/* Starts zeroed. The last two are set before incomplete_hold(), and borrowed. */
 struct incomplete {
 	struct changed_keys paths[DATASET_SOURCES_MAX]; /* of the directories, for each source */
 	struct changed_keys unlisted; /* whose markers a partial sync has taken over; only for the warning */
-	const struct sync_scope *scope; /* borrowed, as the next; nothing outside it is removed */
-	struct manifest *before;        /* the previous version; may be NULL if the scope is everything */
+	const struct settling *settling; /* further directories; may be NULL */
+	struct manifest *before;         /* the previous version; NULL if there is none of the same sources */
 };
 
 /* Whether the file @name, a path or a key, is a marker. */
 bool incomplete_is_marker(const char *name, size_t len);
 
+/* The key of the marker of the directory with the first @len bytes of @key. Owned by the caller; NULL without memory. */
+MUST_CHECK char *incomplete_marker_of(const char *key, size_t len);
+
+/* Whether @e of a version is a directory that no source has listed, and that only holds other entries. */
+static inline bool is_implied_directory(const struct manifest_entry *e)
+{
+	return e->type == MANIFEST_DIR && e->end > e->ordinal + 1 && e->mode == 0 && e->mtime_ns == 0 &&
+	       e->source == 0 && !e->key;
+}
+
 /* If @name is a marker, adds its directory to @to. */
 void incomplete_add_marked(struct changed_keys *to, const char *name, size_t len);
 
-/* Has @builder omit the directories in @set, which it borrows. 0, or -ENOMEM with a message. */
-MUST_CHECK int incomplete_omit(struct incomplete *set, struct manifest_builder *builder, struct err *err);
+/* After the listing, gives those directories in @builder their previous entries. It borrows @set. 0, or -errno with a message. */
+MUST_CHECK int incomplete_hold(struct incomplete *set, struct manifest_builder *builder, struct err *err);
 
-/* Names the directories in @set, after incomplete_omit(). Owned by the caller; NULL if there are none, or memory is short. */
+/* Names the directories in @set, after incomplete_hold(). Owned by the caller; NULL if there are none, or memory is short. */
 MUST_CHECK char *incomplete_warning(const struct incomplete *set);
 
 /* Frees the paths. */

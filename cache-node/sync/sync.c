@@ -45,6 +45,7 @@ struct build {
 	struct dataset_list *unmatched; /* of the result */
 	struct hub_listing *hub;        /* one for each source */
 	struct incomplete *incomplete;
+	struct settling *settling; /* NULL: nothing waits */
 };
 
 /* One listing on its way: its pages come on the source's thread, the caller waits. */
@@ -188,6 +189,8 @@ static int add_entry(struct listing *l, const struct source_entry *e, struct err
 	};
 	if (l->source->kind == SOURCE_HF)
 		m.mtime_ns = mtime_in_repository(l->build, &m);
+	else if (l->build->settling && e->type != SOURCE_TYPE_DIR && !incomplete_is_marker(path, len))
+		settling_note(l->build->settling, l->build->before, &m);
 	return manifest_builder_add(l->build->builder, &m, err);
 }
 
@@ -438,6 +441,36 @@ static enum beside look_beside(const struct build *b, size_t index, const char *
 	return r == 0 && same ? BESIDE_KEPT : BESIDE_LISTED;
 }
 
+/* Asks for the markers of the directory with the first @len bytes of @key, and of those above it from the byte @from on. A listing of
+ * the directory shows none of them. A store that refuses to tell, as to credentials for one prefix, has none. */
+static int look_for_markers(const struct build *b, size_t index, const char *key, size_t from, size_t len,
+			    struct err *err)
+{
+	const struct sync_request *q = b->request;
+	CLEANUP(free_str) char *path = mem_alloc(PATH_ROOM);
+	struct listing l = {.build = b, .index = (uint16_t)index, .path = path};
+	bool same;
+
+	if (!path || shown_mount(&q->dataset->sources[index], path, &l.mount_len) != 0)
+		return err_set(err, -ENOMEM, "out of memory");
+	if (l.mount_len)
+		path[l.mount_len++] = '/';
+	for (size_t end = from + 1; end <= len && dataset_store_of(q->dataset->sources[index].kind)->flat;
+	     end++) {
+		if (end < len && key[end] != '/')
+			continue;
+		CLEANUP(free_str) char *marker = incomplete_marker_of(key, end);
+		int r = marker ? look_same(q->sources[index], marker, NULL, q->cancel, &same) : -ENOMEM;
+		if (!r)
+			note_marker(&l, marker, strlen(marker));
+		else if (r != -ENOENT && r != -EACCES && r != -EINVAL && r != -ENAMETOOLONG &&
+			 r != -ERR_CORRUPT)
+			return err_set(err, r, "looking for the marker of %.*s: %s",
+				       (int)MIN(end, (size_t)300), key, err_text(r));
+	}
+	return 0;
+}
+
 /* Lists a part of a source. @root lies below the source's mount path, which is @skip bytes of it. A folder that is not there may be
  * one of the store's that went, or no folder: then the one above it tells, and so it does where the store may have an object of the
  * folder's name. @ret_len: the root that was listed, as that much of @root; @ret_with_it: as in struct listed_root. */
@@ -469,7 +502,7 @@ static int list_below(const struct build *b, size_t index, const struct scope_ro
 		literal = false; /* once: the object itself stands beside, not further up */
 	}
 	*ret_len = len;
-	return r;
+	return r || !len ? r : look_for_markers(b, index, prefix, 0, strlen(prefix) - 1, err);
 }
 
 /* Whether a root of the part is one that the source can have something at. */
@@ -514,13 +547,6 @@ struct keeping {
 	struct err *err;
 };
 
-/* Folders that nobody listed are made anew where something is below them. */
-static bool is_implied(const struct manifest_entry *e)
-{
-	return e->type == MANIFEST_DIR && e->end > e->ordinal + 1 && e->mode == 0 && e->mtime_ns == 0 &&
-	       e->source == 0 && !e->key;
-}
-
 static bool was_listed(const struct keeping *k, const char *path, size_t len, bool is_dir)
 {
 	/* The marker of a folder is among what has its prefix. */
@@ -557,7 +583,7 @@ static int keep_entry(void *ctx, const struct manifest_found *f)
 
 	if (e.ordinal % 65536 == 0 && cancel_is_requested(k->build->request->cancel))
 		return -ECANCELED;
-	if (e.source != k->source || is_implied(&e))
+	if (e.source != k->source || is_implied_directory(&e)) /* those are made anew */
 		return 0;
 	/* Whether its name is a folder's too is seen again at the end. */
 	if (e.type != MANIFEST_DIR && name_is_beside(e.path, e.path_len) &&
@@ -567,7 +593,7 @@ static int keep_entry(void *ctx, const struct manifest_found *f)
 	    : e.type == MANIFEST_DIR ? was_listed(k, e.path, e.path_len, true)
 				     : is_file_listed(k, e.path, e.path_len))
 		return 0;
-	/* Events name the files of a directory while its marker stays. A user who names that directory gets it as it is. */
+	/* Events name the files of a directory while its marker stays. */
 	struct incomplete *set = k->build->incomplete;
 	if (e.type == MANIFEST_FILE)
 		incomplete_add_marked(k->build->keys ? &set->paths[e.source] : &set->unlisted, e.path,
@@ -694,6 +720,16 @@ static bool prepare_keys(struct build *b)
 	return b->keys != NULL;
 }
 
+/* The length of the deepest directory that has both keys. */
+static size_t shared_directory(const char *a, const char *b)
+{
+	size_t len = 0;
+
+	for (size_t i = 0; a[i] && a[i] == b[i]; i++)
+		len = a[i] == '/' ? i : len;
+	return len;
+}
+
 static int list_keys(const struct build *b, struct err *err)
 {
 	struct keeping k = {.build = b, .err = err};
@@ -702,7 +738,19 @@ static int list_keys(const struct build *b, struct err *err)
 	int r = manifest_scan(b->before, 0, UINT64_MAX, keep_entry, &k);
 	if (r)
 		return err->code ? r : err_set(err, r, "previous version: %s", err_text(r));
-	return list_prefix(b, 0, "", &found, err);
+	r = list_prefix(b, 0, "", &found, err);
+	/* The previous version has the markers, unless a filter has left them out. */
+	const struct dataset_source *source = b->request->dataset->sources;
+	for (size_t i = 0; !r && (source->include.count || source->exclude.count) && i < b->keys->count;
+	     i++) {
+		const struct changed_key *key = &b->keys->items[i];
+		const char *slash = strrchr(key->key, '/');
+		size_t len = key->is_directory ? strlen(key->key) : slash ? (size_t)(slash - key->key) : 0;
+
+		r = look_for_markers(b, 0, key->key, i ? shared_directory(key[-1].key, key->key) : 0, len,
+				     err);
+	}
+	return r;
 }
 
 /* ---- building ---- */
@@ -805,8 +853,11 @@ static int run_build(struct build *b, struct sync_result *ret, struct hash256 *r
 
 	if (r)
 		return r;
-	config.before = b->incomplete->before = b->before;
-	b->incomplete->scope = &b->scope;
+	config.before = b->before;
+	b->incomplete->before = q->lease->newest.config == dataset_config_hash(q->dataset) ? b->before : NULL;
+	b->settling = b->incomplete->before ? q->settling : NULL;
+	if (b->settling)
+		settling_begin(b->settling, clock_wall_ns());
 	r = manifest_builder_new(&config, &b->builder);
 	if (r)
 		return err_set(err, r, "manifest builder: %s", err_text(r));
@@ -814,8 +865,10 @@ static int run_build(struct build *b, struct sync_result *ret, struct hash256 *r
 		r = keep_unnamed_conflicts(b, err);
 	if (!r)
 		r = list_all(b, err);
+	ret->has_held_back = !r && b->settling && settling_decide(b->settling);
+	b->incomplete->settling = ret->has_held_back ? b->settling : NULL;
 	if (!r)
-		r = incomplete_omit(b->incomplete, b->builder, err);
+		r = incomplete_hold(b->incomplete, b->builder, err);
 	return r ? r : finish(b, ret, root, err);
 }
 

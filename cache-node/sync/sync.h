@@ -18,6 +18,7 @@
 #include "cache-node/catalog/catalog.h"
 #include "cache-node/sync/changed_keys.h"
 #include "cache-node/sync/scope.h"
+#include "cache-node/sync/settling.h"
 #include "common/base/attr.h"
 #include "common/base/cancel.h"
 #include "common/base/err.h"
@@ -44,8 +45,9 @@ struct sync_request {
 	/* Of the version at the head, borrowed; NULL: not known, then the sync is of the whole, as a part lists none of what is
 	 * outside it. */
 	const struct conflicts *conflicts;
-	int temp_dir_fd;     /* for the builder's runs */
-	uint64_t memory_max; /* bytes for sorting */
+	struct settling *settling; /* of an automatic sync, else NULL; borrowed, and changed */
+	int temp_dir_fd;           /* for the builder's runs */
+	uint64_t memory_max;       /* bytes for sorting */
 	struct sync_progress *progress;
 	struct cancel_token *cancel;
 };
@@ -55,6 +57,7 @@ struct sync_result {
 	struct manifest_stats stats;
 	bool moved;                    /* false: nothing changed */
 	struct conflicts *conflicts;   /* of that version, the caller's */
+	bool has_held_back;            /* an automatic sync has left a change for a later one */
 	bool whole;                    /* everything was listed */
 	struct dataset_list unmatched; /* then: warnings about prefixes and patterns; the caller's */
 	char *incomplete; /* a warning about directories that are being uploaded, or NULL; the caller's */

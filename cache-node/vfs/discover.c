@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "cache-node/sync/filter.h"
+#include "cache-node/sync/incomplete.h"
 #include "cache-node/sync/query.h"
 #include "cache-node/sync/scope.h"
 #include "common/base/clock.h"
@@ -11,6 +12,7 @@
 #include "common/dataset/stores.h"
 #include "common/manifest/key.h"
 #include "common/manifest/name.h"
+#include "common/namespace/messages.h"
 #include "common/source/link_object.h"
 #include "common/source/successor.h"
 
@@ -29,6 +31,8 @@ struct asking {
 	bool keeps_keys;  /* entries get their keys as paths */
 	bool finds_links; /* a writable dataset does that at the lookup, with the mode */
 	struct link_candidates links;
+	bool hides_marked; /* directories that are being uploaded; a writable dataset keeps those as hidden entries */
+	struct changed_keys marked; /* their keys, until hide_marked() */
 };
 
 static bool is_shown(struct asking *a, const struct vfs_attr *e)
@@ -82,9 +86,38 @@ static int add_resolved(void *ctx, const struct source_entry *from)
 	return e.path_len > VFS_PATH_MAX ? 0 : directory_add(a->found, &e);
 }
 
+static int note_marker(void *ctx, const struct source_entry *e)
+{
+	struct asking *a = ctx;
+
+	if (a->hides_marked && !a->keeps_keys && e->type == SOURCE_TYPE_FILE)
+		incomplete_add_marked(&a->marked, e->key, e->key_len);
+	return a->marked.all ? -ENOMEM : 0;
+}
+
+static bool is_unmarked(void *ctx, const struct vfs_record *record)
+{
+	const struct asking *a = ctx;
+	const struct vfs_attr e = vfs_record_attr(record);
+
+	return e.type != VFS_DIR || e.source != a->index || !e.key_len ||
+	       !changed_keys_cover(&a->marked, e.key, e.key_len, true);
+}
+
+static void hide_marked(struct asking *a)
+{
+	changed_keys_sort(&a->marked);
+	if (a->marked.count)
+		directory_filter(a->found, is_unmarked, a);
+	changed_keys_done(&a->marked);
+}
+
 static int add_entry(void *ctx, const struct source_entry *from)
 {
 	struct asking *a = ctx;
+
+	if (note_marker(a, from) != 0)
+		return -ENOMEM;
 	int r = a->finds_links ? link_candidates_offer(&a->links, a->request.source, from) : 0;
 
 	return r ? MIN(r, 0) : add_resolved(a, from);
@@ -130,6 +163,25 @@ static int add_found_directory(struct asking *a, size_t len, struct err *err)
 	return r;
 }
 
+/* The same for a lookup, which hides a directory that has a marker. A store that refuses to tell has none. */
+static int add_unless_marked(struct asking *a, size_t len, struct err *err)
+{
+	CLEANUP(free_str) char *marker = a->hides_marked ? incomplete_marker_of(a->key, len) : NULL;
+	const struct query_request q = {.kind = QUERY_STAT,
+					.source = a->request.source,
+					.key = marker,
+					.timeout_ns = a->request.timeout_ns,
+					.caller = a->request.caller};
+	struct err why = {0};
+	int r = marker ? query_finish(query_start(&q), a->how->cancel, &why) : a->hides_marked ? -ENOMEM : 0;
+
+	if (r > 0)
+		return 0;
+	if (r && r != -ENOENT && r != -EACCES && r != -EINVAL && r != -ENAMETOOLONG && r != -ERR_CORRUPT)
+		return err_set(err, r, "%s", err_words(&why, r));
+	return add_found_directory(a, len, err);
+}
+
 static int add_child(void *ctx, const struct source_entry *e)
 {
 	struct asking *a = ctx;
@@ -162,6 +214,7 @@ static int list_source(struct asking *a, bool is_root, struct err *err)
 	if (!is_root)
 		make_prefix(a);
 	int r = finish(a, start(a, QUERY_LEVEL, add_child), err);
+	hide_marked(a);
 	bool absent = (r == -ENOENT || r == -ENOTDIR) && !is_root &&
 		      !dataset_store_of(a->filter.source->kind)->flat;
 	return absent ? 0 : MIN(r, 0);
@@ -190,7 +243,7 @@ static int find_directory_first(struct asking *a, struct err *err)
 	a->key[a->key_len = len] = '\0';
 	if (below <= 0)
 		return below;
-	int r = add_found_directory(a, len, err);
+	int r = add_unless_marked(a, len, err);
 	return r ? r : 1;
 }
 
@@ -211,8 +264,9 @@ static int stat_source(struct asking *a, struct err *err)
 	make_prefix(a);
 	int below = flat && !lists_first ? query_finish(start(a, QUERY_ANY, NULL), a->how->cancel, &why) : 0;
 	int r = below ? finish(a, stat, err) : finish_stat(a, stat, len, err);
+	changed_keys_done(&a->marked); /* a marker itself was looked up */
 	if (below > 0)
-		return add_found_directory(a, len, err);
+		return add_unless_marked(a, len, err);
 	/* Azure's hierarchical namespace rejects a prefix that leads through a file. */
 	if (below < 0 && !(r > 0 && (below == -ERR_CORRUPT || below == -ENOENT)))
 		return err_set(err, below, "%s", why.text);
@@ -228,6 +282,7 @@ static int prepare_request(struct asking *a, struct err *err)
 					    .ctx = a};
 	const struct dataset *spec = node_dataset_spec_of(a->how->dataset, a->how->config);
 	a->finds_links = !spec->write.enabled && !spec->access.skips_links;
+	a->hides_marked = !spec->write.enabled && dataset_store_of(a->filter.source->kind)->flat;
 	a->links.wants_modes = dataset_store_of(a->filter.source->kind)->flat && spec->access.stored_modes;
 	if (a->request.timeout_ns <= 0)
 		return err_set(err, -ETIMEDOUT, "timed out behind other requests for names");
@@ -570,6 +625,31 @@ static bool rules_out_directory(const struct directory *keys, const char *key, s
 	       (discover_evidence(keys, key, len) | KEYS_HAVE_FILE) == (KEYS_REACH_BEYOND | KEYS_HAVE_FILE);
 }
 
+/* Asks for the markers whose keys begin with @prefix, which it frees. Credentials for one directory may not list beside it. */
+static int list_markers(struct asking *a, char *prefix, struct err *err)
+{
+	CLEANUP(free_str) char *key = prefix;
+	const struct query_request q = {.kind = QUERY_BELOW,
+					.source = a->request.source,
+					.key = key,
+					.timeout_ns = a->request.timeout_ns,
+					.caller = a->request.caller,
+					.entry = note_marker,
+					.ctx = a};
+	struct err why = {0};
+	int r = key ? query_finish(query_start(&q), a->how->cancel, &why) : -ENOMEM;
+
+	return r >= 0 || r == -EACCES || r == -ENOENT ? 0 : err_set(err, r, "%s", err_words(&why, r));
+}
+
+static bool has_directory(const struct directory *d)
+{
+	for (size_t i = 0; i < d->count; i++)
+		if (d->items[i].record->type == VFS_DIR)
+			return true;
+	return false;
+}
+
 static int fill_window(const struct discovery *how, const char *path, const char *after,
 		       const struct window_source *from, struct directory *ret, char **ret_last,
 		       struct err *err)
@@ -590,6 +670,10 @@ static int fill_window(const struct discovery *how, const char *path, const char
 		return r == -ENAMETOOLONG ? 0 : r;
 	const struct discover_range range = {prefix, start_after, true, from->enough};
 	r = from->keys ? replay_range(g, &range, from) : list_range(g, &range, err);
+	if (!r && g->asking.hides_marked && (*after || g->truncated) &&
+	    has_directory(ret)) /* they may be in another window */
+		r = list_markers(&g->asking, mem_printf("%s" NS_MARKER_PREFIX, prefix), err);
+	hide_marked(&g->asking);
 	if (!r)
 		r = directory_merge(ret);
 	for (size_t len = skip + 1, end = g->truncated ? strlen(g->last) : 0; !r && len <= end; len++)

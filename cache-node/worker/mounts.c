@@ -13,6 +13,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cache-node/worker/mount_table.h"
+#include "cache-node/datasets/auto_sync.h"
 #include "cache-node/fuse/farewell.h"
 #include "cache-node/fuse/profile.h"
 #include "cache-node/vfs/dataset.h"
@@ -74,6 +76,7 @@ struct mounts {
 	pthread_mutex_t threads_lock; /* guards threads */
 	pthread_cond_t threads_ended;
 	uint32_t threads;                   /* that end a mount or wait for its last user */
+	struct mount_table table;           /* only for mounts_note_uses() */
 	_Atomic int64_t impatient_until_ns; /* till then nobody waits for a session to end */
 };
 
@@ -105,6 +108,7 @@ struct mounts *mounts_free(struct mounts *m)
 	(void)pthread_mutex_unlock(&m->threads_lock);
 	CHECK(list_empty(&m->list));
 	end_unserved(m, NULL);
+	mount_table_done(&m->table);
 	(void)pthread_rwlock_destroy(&m->lock);
 	(void)pthread_mutex_destroy(&m->threads_lock);
 	(void)pthread_cond_destroy(&m->threads_ended);
@@ -827,6 +831,25 @@ void mounts_wanted(struct mounts *m, const struct hash256 *object)
 void mounts_spoiled(struct mounts *m, const struct hash256 *object)
 {
 	tell_all(m, object, session_object_spoiled);
+}
+
+void mounts_note_uses(struct mounts *m)
+{
+	bool is_read = false;
+
+	(void)pthread_rwlock_rdlock(&m->lock);
+	list_for_each (l, &m->list) {
+		struct mount_point *p = LIST_ENTRY(l, struct mount_point, link);
+		if (p->busy || p->volume || p->is_pinned)
+			continue;
+		if (!is_read)
+			mount_table_refresh(&m->table);
+		is_read = true;
+		node_dataset_note_use(p->dataset, mount_table_has_below(&m->table, p->target)
+							  ? USE_NESTED_MOUNT
+							  : USE_MOUNT);
+	}
+	(void)pthread_rwlock_unlock(&m->lock);
 }
 
 void mounts_each(struct mounts *m, void (*visit)(void *ctx, const struct session_stats *stats), void *ctx)

@@ -68,6 +68,9 @@ MUST_CHECK int mounts_publish(struct mounts *m, struct node_dataset *d, const ch
 			      const struct catalog_head *head, const struct mounts_permit *permit,
 			      struct err *err);
 
+/* Tells the datasets which of them have mounts that follow new versions (auto_sync.h). For one thread at a time. */
+void mounts_note_uses(struct mounts *m);
+
 /* Unmounts. -ENOENT: nothing of ours; -EBUSY unless @lazy. */
 MUST_CHECK int mounts_unpublish(struct mounts *m, const char *target, bool lazy, struct err *err);
 

@@ -257,6 +257,11 @@ static void on_heartbeat(void *sources, const Larder__V1__HeartbeatReply *reply)
 			     reply->watched_groups);
 }
 
+static void note_uses(void *sources)
+{
+	mounts_note_uses(((struct status_sources *)sources)->mounts);
+}
+
 static int start_datasets(struct worker *w, struct err *err)
 {
 	struct datasets_config c = {.catalog = w->catalog,
@@ -313,6 +318,7 @@ static int start_member(struct worker *w)
 					.authorities = n->authorities,
 					.report = node_status_for_heartbeat,
 					.heard = on_heartbeat,
+					.note_uses = note_uses,
 					.report_ctx = &w->parts,
 					.address = n->addresses[n->address_count - 1],
 					.chunks = n->chunks,

@@ -42,6 +42,9 @@ static void print_end(const struct job_watch *w, const Larder__V1__JobProgress *
 	else
 		(void)printf("%s %s, %s evicted\n", human_count(p->objects_done, files),
 			     files_word(p->objects_done), bytes);
+	if (w->spec->kind == LARDER__V1__JOB_SPEC__KIND__SYNC &&
+	    p->state == LARDER__V1__JOB_PROGRESS__STATE__COMPLETE && p->message[0])
+		term_line(stderr, "larder: warning: %s", p->message);
 }
 
 /* What the last message means for the exit status. */

@@ -175,6 +175,17 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 	}
 }
 
+static const char *following_text(const Larder__V1__DatasetStatus *d)
+{
+	if (d->following == LARDER__V1__DATASET_STATUS__FOLLOWING__AUTOMATIC)
+		return "; it syncs by itself while in use, and larder sync picks up changes at once";
+	if (d->following == LARDER__V1__DATASET_STATUS__FOLLOWING__NEVER)
+		return "; spec.sync.interval is 0s, so only larder sync picks up later changes";
+	if (d->following == LARDER__V1__DATASET_STATUS__FOLLOWING__SUSPENDED)
+		return "; a mount inside it suspends automatic syncs, so only larder sync picks up later changes";
+	return d->follows_events ? "" : "; larder sync picks up later changes";
+}
+
 /* A listing that finds no change makes no version, and only the node that made it knows its time. */
 static void print_listing_age(const Larder__V1__DatasetStatus *d)
 {
@@ -185,7 +196,7 @@ static void print_listing_age(const Larder__V1__DatasetStatus *d)
 		return;
 	(void)printf("  listed %s%s ago%s\n", d->synced_ns ? "" : "at most ",
 		     human_seconds((uint64_t)MAX((clock_wall_ns() - listed_ns) / NS_PER_S, 0), age),
-		     d->follows_events ? "" : "; larder sync picks up later changes");
+		     following_text(d));
 }
 
 /* The size of a pinned version is 0 until the node has counted it. */

@@ -385,6 +385,7 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 		break;
 	case F_SYNC_INTERVAL:
 		d->sync.interval_ns = v;
+		d->sync.never = v == 0;
 		break;
 	case F_FRESHNESS_PRESET:
 		d->freshness.for_tables = v != 0;

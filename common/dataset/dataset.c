@@ -105,6 +105,15 @@ int64_t dataset_sync_interval(const struct dataset *d)
 		       : 24 * FIELD_H;
 }
 
+bool dataset_syncs_automatically(const struct dataset *d)
+{
+	for (size_t i = 0; i < d->source_count; i++)
+		if (d->sources[i].snapshot)
+			return false;
+	return !d->sync.never && !dataset_sync_interval(d) && !d->write.enabled && !d->version &&
+	       !d->version_tag[0] && d->sync.mode != SYNC_ON_DEMAND;
+}
+
 const char *dataset_gateway_prefix(const struct dataset *d)
 {
 	if (d->gateway.prefix && *d->gateway.prefix)

@@ -127,7 +127,8 @@ struct dataset {
 	} automatic_tags;
 	struct {
 		enum sync_mode mode;
-		int64_t interval_ns;       /* 0: on request and on a change of the spec only */
+		int64_t interval_ns;       /* 0: none; see dataset_syncs_automatically() */
+		bool never;                /* the interval was set to 0 */
 		struct dataset_list paths; /* globs; none: everything */
 		char *queue;               /* URL of the queue with change events; may be NULL */
 		bool webhook;
@@ -236,6 +237,9 @@ int64_t dataset_outage_ns(const struct dataset *d);
 
 /* The time between periodic syncs; 0: there are none. */
 int64_t dataset_sync_interval(const struct dataset *d);
+
+/* Whether it is listed again by itself while it is in use. */
+bool dataset_syncs_automatically(const struct dataset *d);
 
 /* What precedes the dataset's keys in gateway.bucket: "", or text that ends in a slash. It is borrowed from @d. */
 const char *dataset_gateway_prefix(const struct dataset *d);

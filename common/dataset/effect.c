@@ -55,7 +55,9 @@ void dataset_each_ineffective(const struct dataset *d,
 	const struct ineffective fields[] = {
 		{"sync.interval", d->sync.interval_ns != 0, unlisted},
 		{"sync.paths", d->sync.paths.count != 0,
-		 unlisted ? unlisted : reason_if(!dataset_sync_interval(d), "without sync.interval")},
+		 unlisted ? unlisted
+			  : reason_if(!dataset_sync_interval(d) && !dataset_syncs_automatically(d),
+				      "without sync.interval")},
 		{"freshness", freshness_is_set(&d->freshness), writable ? scratch : frozen},
 		{"freshness.rules", has_rule_for_files(&d->freshness),
 		 reason_if(writable && !scratch,

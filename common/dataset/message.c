@@ -233,6 +233,7 @@ static int put_sync(Larder__V1__Dataset *m, const struct dataset *d)
 	larder__v1__sync__init(m->sync);
 	m->sync->mode = (Larder__V1__Sync__Mode)d->sync.mode;
 	m->sync->interval_ns = d->sync.interval_ns;
+	m->sync->never = d->sync.never;
 	m->sync->webhook = d->sync.webhook;
 	int r = put_text(&m->sync->queue, d->sync.queue);
 	return r ? r : put_list(&m->sync->n_paths, &m->sync->paths, &d->sync.paths);
@@ -640,6 +641,7 @@ static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 		take_duration(t, F_SYNC_INTERVAL, m->sync->interval_ns);
 		take_list(t, F_SYNC_PATHS, m->sync->n_paths, m->sync->paths);
 		take_text(t, F_SYNC_QUEUE, m->sync->queue);
+		t->d->sync.never = m->sync->never && !m->sync->interval_ns;
 		t->d->sync.webhook = m->sync->webhook;
 	}
 	if (m->retention) {

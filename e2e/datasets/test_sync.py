@@ -240,16 +240,17 @@ def test_a_sync_leaves_out_the_directories_that_are_being_uploaded(origin, insta
         origin.put(key, b"")
     instance.start(s3_dataset(origin.endpoint).replace("mountPath: /", options))
     assert [(instance.mount / name).exists() for name in names] == [False, False, True]
-    assert 'still being uploaded: "-first" and 1 more;' in instance.cli("status").stdout
+    assert 'being uploaded: "-first" and 1 more;' in instance.cli("status").stdout
     origin.delete(markers[1])
     sync(instance)
     wait_for("the finished directory", (instance.mount / "runs/step-1/sub/part").exists)
     assert not (instance.mount / "-first").exists()
-    assert 'still being uploaded: "-first";' in instance.cli("status").stdout
-    sync(instance, "data:/-first")
-    wait_for("the directory that was asked for", (instance.mount / "-first/sub/part").exists)
+    assert 'being uploaded: "-first";' in instance.cli("status").stdout
+    assert '"-first"' in instance.cli("sync", "data:/-first/sub", check=0).stderr  # which lists no marker
+    assert "-first" not in shown(instance)
     origin.delete(markers[0])
     sync(instance)
+    wait_for("the last directory", (instance.mount / "-first/sub/part").exists)
     assert "being uploaded" not in instance.cli("status").stdout
 
 
@@ -263,6 +264,37 @@ def test_a_marker_hides_no_file_of_its_name_and_nothing_outside_the_synced_part(
     sync(instance, "data:/latest")  # lists the root
     assert [e["path"] for e in instance.json("ls", "data", "--recursive")] == ["config", "latest", "model", "model/part"]
     sync(instance)
-    assert [path for path in shown(instance) if not path.startswith(".")] == ["config", "latest"]
+    assert [path for path in shown(instance) if not path.startswith(".")] == ["config", "latest", "model/part"]
     sync(instance, "data:/model")  # lists no marker
-    assert 'still being uploaded: "config" and 2 more;' in instance.cli("status").stdout
+    assert 'being uploaded: "config" and 2 more;' in instance.cli("status").stdout
+
+
+def test_a_directory_keeps_its_previous_entries_while_it_is_replaced(origin, instance):
+    def sizes():
+        return {e["path"]: e["size"] for e in instance.json("ls", "data:/model", "--recursive") if e["size"]}
+
+    for key in "model/a", "model/gone", "model/sub/b":
+        origin.put(key, b"old")
+    instance.start(s3_dataset(origin.endpoint))
+    before = sizes()
+    origin.delete("model/gone")
+    for key in ".larder-incomplete-model", "model/a", "model/new/c":
+        origin.put(key, b"newer")
+    for operand in "data", "data:/model", "data:/model/new":
+        assert '"model"' in instance.cli("sync", operand, check=0).stderr
+        assert sizes() == before
+    origin.delete(".larder-incomplete-model")
+    sync(instance)
+    assert sizes() == {"model/a": 5, "model/new/c": 5, "model/sub/b": 3}
+
+
+@pytest.mark.parametrize("mode", ["Lookup", "OnDemand"])
+def test_the_other_modes_hide_a_directory_that_is_being_uploaded(origin, instance, mode):
+    origin.put("run/done/part", b"")
+    instance.start(s3_dataset(origin.endpoint, extra=f"  sync: {{mode: {mode}}}\n  freshness: {{listings: 0s, misses: 0s}}\n"))
+    for key in "run/.larder-incomplete-half", "run/half/part":
+        origin.put(key, b"")
+    assert not (instance.mount / "run/half/part").exists()
+    assert sorted(os.listdir(instance.mount / "run")) == [".larder-incomplete-half", "done"]
+    origin.delete("run/.larder-incomplete-half")
+    assert (instance.mount / "run/half/part").exists()

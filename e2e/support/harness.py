@@ -175,6 +175,7 @@ class Instance:
         self.pid_namespaces = ["larder-node"] if os.environ.get("PYTEST_CURRENT_TEST", "").startswith(("e2e/mount/", "e2e/writes/")) else []
         self.profile = None  # of the mounts of its datasets; None: as their documents say
         self.allows_other = True  # many tests act as other users
+        self.syncs_by_itself = True  # False: read-only Datasets that say nothing of syncs get the interval 0s
         self.up_process = None
         self.log = None
         self.host, self.metrics_port = "127.0.0.1", free_port()
@@ -200,6 +201,8 @@ class Instance:
         spec = self.folder / "dataset.yaml"
         if self.profile:
             yaml = yaml.replace("\nspec:\n", f"\nspec:\n  volume: {{profile: {self.profile}}}\n")
+        if not self.syncs_by_itself and not any(word in yaml for word in ("sync:", "write:", "CacheQuota")):
+            yaml = yaml.replace("\nspec:\n", "\nspec:\n  sync: {interval: 0s}\n")
         spec.write_text(yaml)
         if WITHOUT:
             own = [word for word in options if str(word).startswith("--without=")]

@@ -40,6 +40,7 @@
 #include "metadata/master/reports.h"
 #include "metadata/master/roster.h"
 #include "metadata/master/service.h"
+#include "metadata/master/sync_turns.h"
 #include "metadata/master/tally.h"
 #include "metadata/node/group0.h"
 #include "metadata/shard/shards.h"
@@ -179,6 +180,7 @@ struct service {
 	bool leads;
 	struct roster *roster;
 	struct tally *tally;
+	struct sync_turns sync_turns;
 	struct reports *reports; /* NULL: nobody has asked this leader for any */
 	uint64_t reports_life;
 	int64_t reports_until_ns;             /* they are wanted */

@@ -12,10 +12,11 @@
 #include "metadata/node/member.h"
 #include "metadata/state/fields.h"
 
-#define LOSSES_MAX 64u                        /* told at once */
-#define SHARES_MAX 1024u                      /* of jobs, in a heartbeat */
-#define OWN_MAX    (STATE_REPORT_MAX + 1024u) /* bytes of an entry */
-#define WANTED_NS  (120 * NS_PER_S)           /* reports, after they were asked for */
+#define LOSSES_MAX   64u                        /* told at once */
+#define SHARES_MAX   1024u                      /* of jobs, in a heartbeat */
+#define FOLLOWED_MAX 16384u                     /* datasets, likewise */
+#define OWN_MAX      (STATE_REPORT_MAX + 1024u) /* bytes of an entry */
+#define WANTED_NS    (120 * NS_PER_S)           /* reports, after they were asked for */
 
 /* What nodes told another leader is not known here. */
 static bool begin_to_lead(struct service *s)
@@ -28,6 +29,7 @@ static bool begin_to_lead(struct service *s)
 	}
 	(void)tally_free(s->tally);
 	s->tally = t;
+	sync_turns_begin(&s->sync_turns, loop_now_ns(s->c.loop));
 	s->reports = reports_free(s->reports);
 	return true;
 }
@@ -98,6 +100,23 @@ static uint64_t hear_report(struct service *s, struct slice name, const Larder__
 	return r ? 0 : s->reports_life;
 }
 
+/* The reply borrows the turns from the request. Without memory the node gets none. */
+static void give_turns(struct service *s, const Larder__V1__HeartbeatRequest *q,
+		       Larder__V1__HeartbeatReply *reply)
+{
+	int64_t now_ns = loop_now_ns(s->c.loop);
+
+	reply->turns = q->n_followed ? mem_calloc(q->n_followed, sizeof(Larder__V1__SyncTurn *)) : NULL;
+	for (size_t i = 0; reply->turns && i < MIN(q->n_followed, FOLLOWED_MAX); i++) {
+		Larder__V1__SyncTurn *turn = q->followed[i];
+		if (turn->suspends)
+			sync_turns_suspend(&s->sync_turns, turn->dataset, now_ns, SYNC_SUSPEND_NS);
+		else if (sync_turns_claim(&s->sync_turns, turn->dataset, q->incarnation, now_ns,
+					  &turn->wait_ns))
+			reply->turns[reply->n_turns++] = turn;
+	}
+}
+
 static int beat(struct ask *a, struct err *err)
 {
 	const Larder__V1__HeartbeatRequest *q = a->request;
@@ -120,8 +139,10 @@ static int beat(struct ask *a, struct err *err)
 	reply.heartbeat_ns = HEARTBEAT_NS;
 	reply.reports_life = hear_report(s, m.name, q);
 	waking_add_to_reply(s, rpc_peer(a->call)->name, &reply);
+	give_turns(s, q, &reply);
 	ask_reply(a, &reply.base);
 	(void)mem_free(reply.wakeups);
+	(void)mem_free(reply.turns);
 	return 0;
 }
 

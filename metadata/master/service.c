@@ -572,6 +572,7 @@ struct service *service_free(struct service *s)
 	backing_done(s);
 	s->roster = roster_free(s->roster);
 	s->tally = tally_free(s->tally);
+	sync_turns_done(&s->sync_turns);
 	s->waking.wakeups = wakeups_free(s->waking.wakeups);
 	s->reports = reports_free(s->reports);
 	(void)pthread_mutex_destroy(&s->lock);

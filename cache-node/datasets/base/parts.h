@@ -23,6 +23,7 @@
 	X(RECHECK, recheck)               \
 	X(SCHEDULES, schedules)           \
 	/* The rest have no chore. */     \
+	X(AUTO_SYNC, auto_sync)           \
 	X(HEAD, head)                     \
 	X(TAGS, tags)                     \
 	X(HEALTH, health)                 \

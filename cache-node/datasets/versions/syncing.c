@@ -1,5 +1,5 @@
 /*
- * Syncs a dataset when it is new or changed, when a sync is requested, and when its interval has passed.
+ * Syncs a dataset when it is new or changed, when a sync is requested, and when its interval has passed or an automatic one is due.
  *
  * A sync that no user waits for runs on one node, the builder (node_dataset_is_builder()). If no version of the spec has appeared
  * after a while, the other nodes sync too: the builder may be down or unable, and then each node can report its own error.
@@ -28,6 +28,7 @@ struct syncing {
 	bool wants_all;               /* the globs do not matter */
 	bool is_manual;               /* a user waits for the next sync, so this node runs it */
 	struct resync resync;
+	struct settling settling; /* what automatic syncs wait for */
 
 	/* The schedule. */
 	int64_t due_ns;        /* of the next periodic sync or retry; 0: none */
@@ -70,9 +71,14 @@ static int64_t listing_due_ns(const struct node_dataset *d)
 	return s->requested > s->finished ? TASK_NOW : MIN(due_or_never(s->due_ns), resync_due_ns(d));
 }
 
+static int64_t any_due_ns(const struct node_dataset *d)
+{
+	return MIN(MIN(listing_due_ns(d), events_due_ns(d)), auto_sync_due_ns(d));
+}
+
 static int64_t sync_due_ns(const struct node_dataset *d)
 {
-	int64_t due_ns = MIN(listing_due_ns(d), events_due_ns(d));
+	int64_t due_ns = any_due_ns(d);
 
 	return d->sources_ready ? MAX(due_ns, syncing_of(d)->not_before_ns) : TASK_NEVER;
 }
@@ -203,12 +209,42 @@ static int run_unlocked(struct node_dataset *d, const struct sync_request *q, st
 	return r;
 }
 
+static bool is_directory(const struct dataset_source *s)
+{
+	return s->kind == SOURCE_FILE || s->kind == SOURCE_PVC;
+}
+
+static uint64_t requests_sent(const struct source_set *set)
+{
+	struct source_stats stats;
+	uint64_t sum = 0;
+
+	for (size_t i = 0; i < set->spec->source_count; i++) {
+		if (!set->list[i] || is_directory(&set->spec->sources[i]))
+			continue;
+		source_stats_get(set->list[i], &stats);
+		sum += stats.requests;
+	}
+	return sum;
+}
+
+/* Of a sync that began at @began_ns, when the sources had sent @requests. */
+static struct sync_cost cost_since(const struct source_set *set, uint64_t requests, int64_t began_ns)
+{
+	struct sync_cost cost = {.requests = requests_sent(set) - requests};
+
+	for (size_t i = 0; i < set->spec->source_count; i++)
+		if (is_directory(&set->spec->sources[i]))
+			cost.walk_ns = clock_mono_ns() - began_ns;
+	return cost;
+}
+
 /* @lease and @err are as for run_unlocked(). */
 static void sync_once(struct node_dataset *d, const struct catalog_lease *lease, struct err *err)
 {
 	struct syncing *s = syncing_of(d);
 	const struct source_set *set = d->set;
-	const uint64_t requested = s->requested;
+	const uint64_t requested = s->requested, requests = requests_sent(set);
 	const int64_t began_ns = s->began_ns = clock_mono_ns();
 	struct sync_request q = {.catalog = d->all->config.catalog,
 				 .lease = lease,
@@ -220,7 +256,9 @@ static void sync_once(struct node_dataset *d, const struct catalog_lease *lease,
 				 .cancel = &d->task.cancel};
 	struct dataset_list globs = {0};
 	struct sync_result result = {.moved = false};
-	bool is_resync = resync_due_ns(d) <= began_ns, of_events = listing_due_ns(d) > began_ns;
+	bool is_resync = resync_due_ns(d) <= began_ns, is_unasked = listing_due_ns(d) > began_ns;
+	bool is_automatic = is_unasked && events_due_ns(d) > began_ns,
+	     of_events = is_unasked && !is_automatic;
 	bool all = !of_events && take_requests(d, is_resync, &q.scope, &globs);
 
 	if (lease && lease->newest.version == d->head.version)
@@ -229,6 +267,7 @@ static void sync_once(struct node_dataset *d, const struct catalog_lease *lease,
 	if ((all || of_events) && set->spec->sync.mode != SYNC_ON_DEMAND)
 		keys = events_take(d);
 	q.keys = of_events ? keys : NULL;
+	q.settling = is_automatic ? &s->settling : NULL;
 	s->progress.objects = s->progress.bytes = 0;
 	s->progress.expected = all ? d->stats.files : 0;
 	if (!d->head.version)
@@ -247,7 +286,11 @@ static void sync_once(struct node_dataset *d, const struct catalog_lease *lease,
 	else
 		record_success(d, &result, of_events ? LOG_DEBUG : LOG_INFO);
 	events_sync_ended(d, r, began_ns, s->backoff_ns);
-	if (of_events)
+	if (all || is_automatic)
+		auto_sync_listed(d, cost_since(set, requests, began_ns),
+				 !r && (result.moved || result.has_held_back || !is_automatic),
+				 r && is_automatic);
+	if (is_unasked)
 		return;
 	/* A failed full listing is repeated in full, even if a partial one succeeds meanwhile. */
 	s->due_all = all ? r != 0 : s->due_all;
@@ -298,7 +341,7 @@ static void sync_with_lease(struct node_dataset *d)
 	(void)pthread_mutex_lock(&d->lock);
 	if (followed.anew || followed.added)
 		following_apply(d, &followed);
-	bool is_still_due = MIN(listing_due_ns(d), events_due_ns(d)) <= clock_mono_ns();
+	bool is_still_due = any_due_ns(d) <= clock_mono_ns();
 	/* A sync of a replaced spec could undo a version of the new spec, which so far may be only at the masters. */
 	if (r != -EBUSY && is_still_due && d->sources_ready &&
 	    (r || lease.generation <= d->set->spec->generation)) {
@@ -315,6 +358,7 @@ static void sync_with_lease(struct node_dataset *d)
 static void destroy(struct node_dataset *d)
 {
 	dataset_list_clear(&syncing_of(d)->globs);
+	settling_done(&syncing_of(d)->settling);
 }
 
 const struct dataset_part syncing_part = {.size = sizeof(struct syncing),
@@ -368,5 +412,7 @@ int node_dataset_sync(struct node_dataset *d, const struct node_sync_request *re
 				  .bytes = d->stats.bytes,
 				  .version = d->head.version,
 				  .changed = s->made_version};
+	if (head_notes(d)->incomplete)
+		(void)snprintf(ret->warning, sizeof ret->warning, "%s", head_notes(d)->incomplete);
 	return r;
 }

@@ -7,6 +7,7 @@
 #define CACHE_NODE_DATASETS_VERSIONS_VERSIONS_H
 
 #include "cache-node/datasets/sources/sources.h"
+#include "cache-node/datasets/versions/sync_pace.h"
 #include "cache-node/sync/sync.h"
 
 /* ---- head.c ---- */
@@ -101,6 +102,17 @@ struct sync_status {
 
 /* Returns how far the syncs are. */
 struct sync_status syncing_status(const struct node_dataset *d);
+
+/* ---- auto_sync.c ---- */
+
+/* Returns when this node is to run an automatic sync, or TASK_NEVER. */
+int64_t auto_sync_due_ns(const struct node_dataset *d);
+
+/* Begins the pause after a listing, whatever caused it. @has_failed: it was automatic, and its error is the dataset's. */
+void auto_sync_listed(struct node_dataset *d, struct sync_cost cost, bool found_changes, bool has_failed);
+
+/* Returns what a status says about automatic syncs. */
+Larder__V1__DatasetStatus__Following auto_sync_state(const struct node_dataset *d);
 
 /* ---- event_consumer.c ---- */
 

@@ -474,10 +474,9 @@ spec:
                         - Lookup
                         - OnDemand
                     interval:
-                      description: Time between listings. With 0, sources are listed only on request and when the spec changes. It is a duration like 30s, 10m or 1h30m.
+                      description: "Time between listings (default: automatic, while in use). With 0s, only on request and when the spec changes. It is a duration like 30s, 10m or 1h30m."
                       type: string
                       pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
-                      default: "0s"
                     paths:
                       description: "Glob patterns that limit periodic listings. Each is a pattern of paths like logs/*.txt or **/*.{jpg,png}."
                       type: array
