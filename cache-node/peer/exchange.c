@@ -30,13 +30,12 @@ static uint8_t *on_space(struct peer_call *call, uint32_t len)
 	return x->into ? x->into + x->reply_len : NULL;
 }
 
-/* A node of an older release sends no checksums. */
 static void keep_checksum(struct peer_exchange *x, uint32_t len)
 {
 	bool is_block =
 		len == PEER_BLOB_PIECE_BYTES || (len < PEER_BLOB_PIECE_BYTES && !x->call.request.length);
 
-	if (!x->checksums || !x->call.checksum || !is_block || x->checksummed != x->reply_len)
+	if (!x->checksums || !is_block || x->checksummed != x->reply_len)
 		return;
 	x->checksums[x->checksummed / PEER_BLOB_PIECE_BYTES] = *x->call.checksum;
 	x->checksummed += len;

@@ -394,8 +394,6 @@ static void find_parent(struct fetch *f, enum peer_result result)
 		if (id_of(f, i) == f->call.redirect)
 			f->parent = i;
 	f->copies = f->parent != PEER_SELF;
-	if (result == PEER_REFUSED && !f->is_staged)
-		atomic_store(&f->ring->without_trees, true);
 }
 
 static void on_done(struct peer_call *call, enum peer_result result)
@@ -532,7 +530,7 @@ static struct peer_loop *choose_loop(struct peers *p, const struct ring *r, uint
 static bool copies_along_tree(const struct ring *r, const struct cache_route *route, uint64_t size)
 {
 	return route->is_copy && r->members->list->n_nodes >= 4 &&
-	       2 * stripe_count(size) <= r->members->list->n_nodes && !atomic_load(&r->without_trees);
+	       2 * stripe_count(size) <= r->members->list->n_nodes;
 }
 
 static int fetch_read(const struct cache_route *route, const struct source_read_request *q, void **ret)

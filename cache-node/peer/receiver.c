@@ -121,7 +121,6 @@ static bool send_call(struct peer_receiver *r, struct peer_call *call)
 		peer_landing_offer(landing, &offer);
 		len = peer_offer_encode(&offer, body);
 	}
-	call->request.for_job &= r->sends_priority;
 	len += peer_request_encode(&call->request, body + len);
 	size_t records_len = call->request.kind == PEER_LOG_APPEND ? call->request.query_len : 0;
 	call->number = ++r->calls;
@@ -189,7 +188,7 @@ static int check_length(const struct peer_call *call, uint32_t len, struct err *
 static int deliver(struct peer_receiver *r, struct peer_call *call, const uint8_t *bytes, uint32_t len,
 		   const uint32_t *checksum, struct err *err)
 {
-	if (checksum && crc32c(0, bytes, len) != *checksum)
+	if (crc32c(0, bytes, len) != *checksum)
 		return err_set(err, -EBADMSG, "data from the peer does not match its checksum");
 	call->request.offset += len;
 	call->request.length -= len;
@@ -304,7 +303,7 @@ int peer_receiver_frame(struct peer_receiver *r, const struct frame *f, struct e
 	bool has_piece = f->type == PEER_PIECE || f->type == PEER_WRITTEN;
 	struct peer_piece piece = {0};
 
-	if (f->len <= PEER_CALL_BYTES || (!has_piece && f->type != PEER_DATA && f->type != PEER_END) ||
+	if (f->len <= PEER_CALL_BYTES || (!has_piece && f->type != PEER_END) ||
 	    (has_piece &&
 	     peer_piece_decode(f->body + PEER_CALL_BYTES, f->len - PEER_CALL_BYTES, f->type, &piece)))
 		return err_set(err, -EPROTO, "unexpected frame of type %u and %u bytes", f->type, f->len);
@@ -316,11 +315,9 @@ int peer_receiver_frame(struct peer_receiver *r, const struct frame *f, struct e
 		on_end(r, number, call, bytes, len);
 		return 0;
 	}
-	int status = check_length(call, has_piece ? piece.len : len, err);
+	int status = check_length(call, piece.len, err);
 	if (status)
 		return status;
-	if (f->type == PEER_DATA)
-		return call ? deliver(r, call, bytes, len, NULL, err) : 0;
 	return f->type == PEER_PIECE ? on_piece(r, call, &piece, err)
 				     : on_written(r, number, call, &piece, err);
 }

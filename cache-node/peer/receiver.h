@@ -21,7 +21,6 @@ struct peer_receiver {
 	const char *node;         /* its name, for logs */
 	struct link *link;        /* NULL until peer_receiver_open() */
 	struct list unsent, sent; /* calls */
-	bool sends_priority;      /* the link has PEER_HELLO_PRIORITY; the owner sets it */
 	bool answered;            /* set when a call ends; the owner clears it */
 	enum peer_rdma_state rdma_state;
 	char fallback[PEER_ERROR_MAX + 32]; /* why RDMA failed last; "" while it is on */

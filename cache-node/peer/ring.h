@@ -20,16 +20,15 @@ struct ring {
 	atomic_uint refs;
 	struct peer_members *members; /* a reference */
 	char dataset[PEER_DATASET_MAX + 1];
-	uint32_t replicas;         /* 1 to PLACEMENT_REPLICAS_MAX */
-	uint32_t span_stripes;     /* so many consecutive stripes have the same owners; at least 1 */
-	uint64_t mark;             /* equal on nodes that agree on the placement */
-	uint64_t capacity;         /* bytes of the eligible nodes */
-	uint64_t largest;          /* capacity of the largest one */
-	bool has_self;             /* this node is eligible */
-	atomic_uint probe_misses;  /* consecutive searches for former owners that found nothing */
-	atomic_bool without_trees; /* a node refused PEER_READ_TO_COPY, so it may run an older version */
-	size_t count;              /* eligible nodes: selected, with a tier, not draining */
-	size_t draining;           /* nodes that follow those in `nodes`, in the order of the members */
+	uint32_t replicas;        /* 1 to PLACEMENT_REPLICAS_MAX */
+	uint32_t span_stripes;    /* so many consecutive stripes have the same owners; at least 1 */
+	uint64_t mark;            /* equal on nodes that agree on the placement */
+	uint64_t capacity;        /* bytes of the eligible nodes */
+	uint64_t largest;         /* capacity of the largest one */
+	bool has_self;            /* this node is eligible */
+	atomic_uint probe_misses; /* consecutive searches for former owners that found nothing */
+	size_t count;             /* eligible nodes: selected, with a tier, not draining */
+	size_t draining;          /* nodes that follow those in `nodes`, in the order of the members */
 	struct placement_rank *nodes;
 	struct ring *base; /* a reference to the ring that owns `nodes`, or NULL */
 };

@@ -41,10 +41,8 @@ static bool send_piece(struct peer_sender *s, const struct peer_chunk *c, const 
 	if (type == PEER_WRITTEN)
 		return peer_tcp_send(s->link, type, c->call, body + PEER_CALL_BYTES, len);
 	put_le64(body, c->call);
-	const struct frame head = {s->sends_pieces ? PEER_PIECE : PEER_DATA,
-				   (uint32_t)(PEER_CALL_BYTES + (s->sends_pieces ? len : 0)), body};
-	return link_send_payload(s->link, &head, c->bytes + piece->offset, piece->len,
-				 s->sends_pieces ? LINK_AFTER_FRAME : LINK_IN_FRAME);
+	const struct frame head = {PEER_PIECE, (uint32_t)(PEER_CALL_BYTES + len), body};
+	return link_send_payload(s->link, &head, c->bytes + piece->offset, piece->len);
 }
 
 static void free_current(struct peer_sender *s)

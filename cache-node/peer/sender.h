@@ -17,8 +17,7 @@ struct peer_sender {
 	struct peer_channel channel;
 	struct link *link;
 	struct peer_rdma *rdma;
-	int64_t stall_ns;  /* without a completed write, after which RDMA has failed */
-	bool sends_pieces; /* the client knows PEER_PIECE */
+	int64_t stall_ns; /* without a completed write, after which RDMA has failed */
 	/* Private from here. */
 	struct peer_chunk *current; /* is being passed to the link */
 	uint32_t current_at;
@@ -30,7 +29,7 @@ struct peer_sender {
 	uint64_t peer;                      /* ... its number in the fabric */
 };
 
-/* Initializes @s but for `link` and `sends_pieces`. */
+/* Initializes @s but for `link`. */
 void peer_sender_init(struct peer_sender *s, struct peer_replier *replier, struct peer_rdma *rdma,
 		      int64_t stall_ns);
 

@@ -82,8 +82,8 @@ static inline bool peer_tcp_send(struct link *l, enum peer_frame type, uint64_t 
 /* The flags of a greeting that this node can agree to. */
 static inline uint32_t peer_tcp_flags(const struct peer_tcp_config *config)
 {
-	return PEER_HELLO_QUIET | PEER_HELLO_PRIORITY | PEER_HELLO_PIECES |
-	       (config->plaintext ? PEER_HELLO_PLAINTEXT : 0) | (config->rdma ? PEER_HELLO_RDMA : 0);
+	return PEER_HELLO_REQUIRED | (config->plaintext ? PEER_HELLO_PLAINTEXT : 0) |
+	       (config->rdma ? PEER_HELLO_RDMA : 0);
 }
 
 /* Sends a greeting that ends with the @len bytes of @more. It is the first frame on a link, so there is room for it. */
@@ -100,6 +100,8 @@ static inline int peer_tcp_read_hello(const struct frame *f, const struct peer_t
 	if (f->type != PEER_HELLO || f->len < PEER_HELLO_BYTES || get_le32(f->body) < PEER_VERSION)
 		return err_set(err, -EPROTO, "the first frame is not a peer cache greeting");
 	*ret_flags = get_le32(f->body + 4) & peer_tcp_flags(config);
+	if ((*ret_flags & PEER_HELLO_REQUIRED) != PEER_HELLO_REQUIRED)
+		return err_set(err, -EPROTO, "the peer runs a release before 0.5.0; upgrade it");
 	if (*ret_flags & PEER_HELLO_RDMA) /* memory keys travel on the link */
 		*ret_flags &= ~PEER_HELLO_PLAINTEXT;
 	return 0;

@@ -177,8 +177,7 @@ static int on_hello(struct connection *c, const struct frame *f, struct err *err
 	struct peer_addresses others = {0};
 
 	int r = peer_tcp_read_hello(f, c->peer->client->config, &c->flags, err);
-	if (!r && c->flags & PEER_HELLO_PIECES &&
-	    peer_addresses_decode(f->body + PEER_HELLO_BYTES, f->len - PEER_HELLO_BYTES, &others) != 0)
+	if (!r && peer_addresses_decode(f->body + PEER_HELLO_BYTES, f->len - PEER_HELLO_BYTES, &others) != 0)
 		r = err_set(err, -EPROTO, "the peer's greeting has an invalid list of addresses");
 	if (!r && c->flags & PEER_HELLO_PLAINTEXT)
 		r = link_stop_encrypting(c->link, err);
@@ -192,7 +191,6 @@ static int on_hello(struct connection *c, const struct frame *f, struct err *err
 	if (!has_calls(c))
 		c->failing_ns = 0;
 	set_timer(c, TICK_NS);
-	c->receiver.sends_priority = c->flags & PEER_HELLO_PRIORITY;
 	peer_receiver_open(&c->receiver, c->link, c->flags & PEER_HELLO_RDMA);
 	for (size_t i = 0; i < others.count; i++)
 		if (!resolve_socket_path(others.items[i]))

@@ -111,12 +111,9 @@ static int on_hello(struct connection *c, const struct frame *f, struct err *err
 		return r;
 	const char *node = link_peer(c->link)->name;
 	c->sender.channel.reader = crc32c(0, node, strlen(node));
-	c->sender.sends_pieces = c->flags & PEER_HELLO_PIECES;
-	peer_tcp_send_hello(c->link, c->flags | PEER_HELLO_QUIET, addresses,
-			    c->sender.sends_pieces ? encode_addresses(c->server->config, addresses) : 0);
+	peer_tcp_send_hello(c->link, c->flags, addresses, encode_addresses(c->server->config, addresses));
 	link_open(c->link);
-	if (c->flags & PEER_HELLO_QUIET)
-		loop_timer_set(c->server->loop, &c->idle, loop_now_ns(c->server->loop) + QUIET_AFTER_NS);
+	loop_timer_set(c->server->loop, &c->idle, loop_now_ns(c->server->loop) + QUIET_AFTER_NS);
 	return c->flags & PEER_HELLO_PLAINTEXT ? link_stop_encrypting(c->link, err) : 0;
 }
 

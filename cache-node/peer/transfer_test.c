@@ -35,7 +35,7 @@ static struct tls *identity;
 static struct fabric_devices devices;
 static uint8_t content[16 * MIB];
 
-enum way { FRAMES, PIECES, RDMA };
+enum way { PIECES, RDMA };
 
 /* The two sides have their own loops, so that one can stand still. */
 struct side {
@@ -157,7 +157,6 @@ static void start(enum way way)
 	assert_int_equal(peer_replier_init(&rig.replier, &rig.service, rig.owner.loop, 2), 0);
 	peer_sender_init(&rig.sender, &rig.replier, &rig.owner.rdma, 100 * NS_PER_S);
 	rig.sender.link = rig.owner.link;
-	rig.sender.sends_pieces = way != FRAMES;
 	peer_receiver_init(&rig.receiver, rig.reader.loop, &rig.reader.rdma, "owner");
 	RUN(false, link_is_open(rig.reader.link) && link_is_open(rig.owner.link));
 	peer_receiver_open(&rig.receiver, rig.reader.link, way == RDMA);
@@ -200,8 +199,8 @@ static void on_data(struct peer_call *call, const uint8_t *bytes, uint32_t len)
 {
 	struct read *r = (struct read *)call;
 
-	if (call->checksum) /* the bytes were verified where they stay */
-		assert_ptr_equal(bytes, r->bytes + r->got);
+	/* the bytes were verified where they stay */
+	assert_ptr_equal(bytes, r->bytes + r->got);
 	memmove(r->bytes + r->got, bytes, len);
 	r->got += len;
 }
@@ -244,7 +243,7 @@ static bool is_poisoned(const uint8_t *bytes, size_t len)
 /* A write into a landing buffer that another call has by then would fail that call's checksum. */
 static void cancelled_reads_leave_their_buffers_and_other_reads_alone(void **state)
 {
-	for (enum way way = FRAMES; way <= RDMA; way++) {
+	for (enum way way = PIECES; way <= RDMA; way++) {
 		struct rng rng = rng_seeded(way + 1);
 		struct read reads[6] = {0};
 		bool poisoned[LENGTH(reads)] = {0};

@@ -12,12 +12,10 @@
 #define PEER_VERSION         1u
 #define PEER_HELLO_BYTES     8u /* version and flags */
 #define PEER_HELLO_PLAINTEXT 1u
-#define PEER_HELLO_QUIET     2u /* the client needs frequent pings only while it has calls */
-#define PEER_HELLO_PIECES \
-	4u /* data comes as PEER_PIECE, and the server's greeting lists its other addresses */
-#define PEER_HELLO_RDMA       8u  /* requests may come as PEER_OFFER, and the link stays encrypted */
-#define PEER_HELLO_PRIORITY   16u /* requests may have peer_request.for_job */
-#define PEER_CALL_BYTES       8u  /* the call number, with which every frame but the greeting starts */
+#define PEER_HELLO_RDMA      8u /* requests may come as PEER_OFFER, and the link stays encrypted */
+#define PEER_HELLO_REQUIRED \
+	22u /* flags of features that every node has since 0.5.0, which still looks for them */
+#define PEER_CALL_BYTES       8u /* the call number, with which every frame but the greeting starts */
 #define PEER_CHUNK_BYTES      (256u << 10) /* the most data in one frame */
 #define PEER_BLOB_PIECE_BYTES (64u << 10)  /* the most data of a blob in one frame */
 #define PEER_BLOB_ID_BYTES    16u          /* at the start of peer_request.file */
@@ -29,8 +27,7 @@
 enum peer_frame {
 	PEER_HELLO = 1,
 	PEER_REQUEST,
-	PEER_DATA,
-	PEER_END,
+	PEER_END = 4,
 	PEER_CANCEL,
 	PEER_PIECE,
 	PEER_OFFER,

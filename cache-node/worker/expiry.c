@@ -25,7 +25,7 @@ static void note_report(void *announcement, const char *node, const Larder__V1__
 {
 	struct announcement *a = announcement;
 
-	if (!report) /* an older release answers, but keeps its lifetimes */
+	if (!report)
 		a->status = err_set(a->err, -EHOSTUNREACH, "node %s does not respond", node);
 }
 

@@ -46,11 +46,9 @@ static int start_on_peer(const struct console *c, const char *node, const Larder
 	cJSON_Delete(started.datasets);
 	if (!started.was_asked)
 		return err_set(err, -ENOENT, "this node knows no cache node %.253s", node);
-	return started.is_accepted
-		       ? 0
-		       : err_set(err, -EBUSY,
-				 "node %.253s does not respond, runs too many profiles, or has an older release",
-				 node);
+	return started.is_accepted ? 0
+				   : err_set(err, -EBUSY,
+					     "node %.253s does not respond, or runs too many profiles", node);
 }
 
 static int record(const struct console *c, struct rpc_call *call, const Larder__V1__ProfileRequest *q,

@@ -316,8 +316,8 @@ master:
   # Resource requests and limits of each master. With writable Datasets, request 600Mi for each of them, up to one for
   # each master, however many files they have.
   resources: {"requests": {"cpu": "50m", "memory": "128Mi"}, "limits": {"memory": "6Gi"}}
-  # Keep the metadata of writable Datasets in its old format after an upgrade, so that a rollback stays possible. Upload
-  # ordering and the undoing of refused writes stay off until this is false.
+  # Keep the metadata in the format of the previous release after an upgrade, so that a rollback stays possible. The features
+  # that need the new format stay off until this is false.
   holdFormat: false
   # Maximum metadata of one writable Dataset, like 40Gi; a file takes about 700 bytes. If empty, 8Gi. Raise `storage` with it.
   metadataLimit: ""

@@ -68,10 +68,8 @@ static int ask(struct rpc_client *c, const char *method, const ProtobufCMessage 
 static int node_overview(void *client, cJSON **ret, struct err *err)
 {
 	const Larder__V1__Empty q = LARDER__V1__EMPTY__INIT;
-	int r = ask(client, "/larder.v1.Node/Overview", &q.base, 0, ret, err);
 
-	return r == -ERR_UNSUPPORTED ? err_set(err, r, "the node runs an older version; run larder upgrade")
-				     : r;
+	return ask(client, "/larder.v1.Node/Overview", &q.base, 0, ret, err);
 }
 
 static int node_browse(void *client, const struct dataset_ref *where, const char *after, uint32_t seconds,

@@ -86,8 +86,7 @@ static int collect(struct report *report, uint32_t seconds, bool yields, struct 
 		cJSON_Delete(page);
 	}
 	report->is_complete &= !more;
-	return r == -ERR_UNSUPPORTED ? err_set(err, r, "the node runs an older version; run larder upgrade")
-				     : r;
+	return r;
 }
 
 static void print_row(const cJSON *row, const char *name, const char *suffix)

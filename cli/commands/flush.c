@@ -43,8 +43,7 @@ static int poll_once(struct flush *f, struct err *err)
 	larder__v1__flush_reply__free_unpacked(f->last, NULL);
 	f->last = (void *)reply;
 	const Larder__V1__FlushReply *now = f->last;
-	const char *why = now->obstacle[0] ? now->obstacle
-					   : now->status->last_error; /* the second from an older node */
+	const char *why = now->obstacle;
 	if (now->finished && now->obstacle[0])
 		return err_set(err, -EEXIST, "conflict: %s; see larder pending", why);
 	if (now->metadata_lost)

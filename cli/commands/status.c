@@ -219,8 +219,7 @@ static void print_dataset(const Larder__V1__DatasetStatus *d, bool named)
 {
 	char files[HUMAN_COUNT_MAX], cached[16], charged[16], source[16];
 
-	uint64_t available = d->shown_version ? d->available_bytes
-					      : d->cached_bytes; /* an older node has only the latter */
+	uint64_t available = d->shown_version ? d->available_bytes : d->cached_bytes; /* it has no versions */
 	bytes_format(available, cached);
 	bytes_format(d->source_bytes, source);
 	(void)printf("%s/%s: %s", d->namespace_, d->name, phase_name(d->phase));
@@ -270,8 +269,7 @@ static void print_tier(const Larder__V1__TierStatus *t)
 	bytes_format(t->bytes_max, most);
 	(void)printf("tier %s %s: %s of %s (%u%%), %s objects", t->kind, t->name, used, most,
 		     human_percent(t->bytes_used, t->bytes_max), human_count(t->objects, objects));
-	if (t->bytes_usable < t->bytes_max &&
-	    t->bytes_high <= t->bytes_usable) { /* an older node sends no bytes_usable */
+	if (t->bytes_usable < t->bytes_max) {
 		bytes_format(t->bytes_usable, most);
 		(void)printf(", warning: limited to %s to leave free space on its file system (--keep-free)",
 			     most);

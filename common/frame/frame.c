@@ -14,19 +14,14 @@ static uint32_t checksum(const uint8_t *frame, uint32_t len)
 	return crc32c(crc32c(0, frame, AT_CRC), frame + FRAME_HEADER_BYTES, len);
 }
 
-void frame_encode_split(uint8_t type, uint32_t len, uint8_t *out, const uint8_t *more, uint32_t more_len)
+void frame_encode(uint8_t type, uint32_t len, uint8_t *out)
 {
 	put_le32(out, MAGIC);
 	out[4] = VERSION;
 	out[5] = type;
 	put_le16(out + 6, 0);
-	put_le32(out + 8, len + more_len);
-	put_le32(out + AT_CRC, more_len ? crc32c(checksum(out, len), more, more_len) : checksum(out, len));
-}
-
-void frame_encode(uint8_t type, uint32_t len, uint8_t *out)
-{
-	frame_encode_split(type, len, out, NULL, 0);
+	put_le32(out + 8, len);
+	put_le32(out + AT_CRC, checksum(out, len));
 }
 
 size_t frame_bytes(const uint8_t *bytes, size_t size)

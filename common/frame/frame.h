@@ -24,9 +24,6 @@ struct frame {
 /* Makes a frame of the @len bytes that stand at @out + FRAME_HEADER_BYTES already, by writing the header before them. */
 void frame_encode(uint8_t type, uint32_t len, uint8_t *out);
 
-/* The same for a frame whose body goes on with the @more_len bytes at @more, which the caller sends next. */
-void frame_encode_split(uint8_t type, uint32_t len, uint8_t *out, const uint8_t *more, uint32_t more_len);
-
 /* The bytes that the frame at the front of @size bytes takes, by its header; FRAME_HEADER_BYTES until that is whole. */
 size_t frame_bytes(const uint8_t *bytes, size_t size);
 

@@ -254,8 +254,7 @@ bool link_send(struct link *l, const uint8_t *frame, size_t bytes)
 	return true;
 }
 
-bool link_send_payload(struct link *l, const struct frame *head, const uint8_t *payload, uint32_t len,
-		       enum link_placement placement)
+bool link_send_payload(struct link *l, const struct frame *head, const uint8_t *payload, uint32_t len)
 {
 	uint8_t *out = l->out_payload_left ? NULL : link_reserve(l, FRAME_HEADER_BYTES + head->len);
 
@@ -263,7 +262,7 @@ bool link_send_payload(struct link *l, const struct frame *head, const uint8_t *
 	if (!out)
 		return false;
 	memcpy(out + FRAME_HEADER_BYTES, head->body, head->len);
-	frame_encode_split(head->type, head->len, out, payload, placement == LINK_IN_FRAME ? len : 0);
+	frame_encode(head->type, head->len, out);
 	link_commit(l);
 	l->used_ns = now_ns(l);
 	l->out_payload = payload;

@@ -97,14 +97,10 @@ void link_commit(struct link *l);
 /* Both, for a whole frame that lies elsewhere. False: it is not sent. */
 bool link_send(struct link *l, const uint8_t *frame, size_t bytes);
 
-/* Where a payload stands: in the frame's body and under its checksum, or after the frame, which the receiver must then
- * recognize. */
-enum link_placement { LINK_IN_FRAME, LINK_AFTER_FRAME };
-
-/* Sends @head, which is copied, and then the @len bytes of @payload, which are not: they are borrowed while link_holds_payload().
+/* Sends @head, which is copied, and after that frame the @len bytes of @payload, which are borrowed while link_holds_payload().
  * False, and nothing is sent, if the queue is full or the link still holds a payload. No callback comes from it. */
 MUST_CHECK bool link_send_payload(struct link *l, const struct frame *head, const uint8_t *payload,
-				  uint32_t len, enum link_placement placement);
+				  uint32_t len);
 
 /* Whether a payload has not been sent completely. room() tells when it is. */
 bool link_holds_payload(const struct link *l);

@@ -214,11 +214,10 @@ static int64_t renew_one(struct volumes *v)
 	unlock(v);
 	int r = ask_attach(v, "", volume, "", LOOK_NS, NULL);
 	lock(v);
-	bool retries = r && r != -EINVAL; /* an older node does not know this request */
 	list_for_each (at, &v->ledger.records) {
 		p = LIST_ENTRY(at, struct record, link);
 		if (strcmp(p->volume, volume) == 0)
-			p->renew_ns = clock_mono_ns() + (retries ? SWEEP_NS : RENEW_NS);
+			p->renew_ns = clock_mono_ns() + (r ? SWEEP_NS : RENEW_NS);
 	}
 	return 0;
 }
@@ -442,7 +441,7 @@ int volumes_unstage(struct volumes *v, const char *volume, const char *path, str
 	bool is_in_use = has_record(v, volume);
 	unlock(v);
 	int r = is_in_use ? 0 : ask_attach(v, dataset, volume, NULL, LOOK_NS, err);
-	if (!r || r == -EINVAL || r == -ENOENT) /* an older node was given no dataset, or a deleted one */
+	if (!r || r == -ENOENT) /* the dataset was deleted */
 		return 0;
 	return err_wrap(err, -ERR_UNREACHABLE, "cannot release the volume for other nodes yet");
 }

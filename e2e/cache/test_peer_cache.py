@@ -477,11 +477,13 @@ class Peer:
 
 def test_bad_requests_are_refused(start):
     c = start(SMALL, nodes=2)
-    node, hello, call = c.nodes[0], struct.pack("<II", 1, 0), struct.pack("<Q", 7)
+    node, hello, call = c.nodes[0], struct.pack("<II", 1, 22), struct.pack("<Q", 7)
     assert Peer(node, None).ask(1, hello) is None
     assert Peer(node, c.run / "identity/operator").ask(1, hello) is None
+    assert Peer(node, c.run / "identity/node-2").ask(1, struct.pack("<II", 1, 2)) is None  # as a release without pieces
     peer = Peer(node, c.run / "identity/node-2")
-    assert peer.ask(1, hello) == (1, struct.pack("<II", 1, 2))  # it offers to ping less often
+    kind, greeting = peer.ask(1, hello)
+    assert kind == 1 and greeting.startswith(hello)
     invented = struct.pack("<BQQQQIH32sBB", 1, 0, 100_000, 0, 0, 10, 0, b"", 2, 1) + b"xdefault/data\0small/0\0"
     for request in (b"", b"\1garbage", invented):
         assert peer.ask(2, call + request) == (4, call + b"\5")

@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import shlex
 import shutil
 
 import pytest
@@ -131,23 +132,47 @@ class TestChanges:
         uninstall(cluster)
 
 
-class TestReleasedVersion:
-    def test_upgrade_and_rollback_keep_mounts(self, cluster, store, folder):
-        no_priority = ",".join(f"{name}.priorityClassName=" for name in ("node", "master", "operator"))  # that chart has no quota
-        chart = released_chart(cluster, folder, "f15f34a")
-        helm(cluster, "install", chart, "--create-namespace", f"--set=image.tag=released,{no_priority}", *WAIT)
-        readers = ColdReaders(cluster, store, "released")
+class TestStoppedUpgrade:
+    """From 0.1.0, whose StatefulSet takes the masters' claims with it if it is deleted carelessly."""
+    RELEASE = "6b83615"
+
+    def test_a_live_upgrade_is_refused_and_a_stopped_one_keeps_all_data(self, cluster, store, folder):
+        helm(cluster, "install", released_chart(cluster, folder, self.RELEASE), "--create-namespace", "--set=image.tag=released", *WAIT)
+        space = cluster.space("stopped")
+        (store.root / "bucket").mkdir()
+        space.apply(dataset(store, "back", "back", write={"mode": "WriteBack"}), larder("Dataset", "scratch", write={"mode": "Scratch"}),
+                    pod("back", claim("back"), "n2"), pod("scratch", claim("scratch"), "n3"))
+        space.wait("pods", "Ready", "--all")
+        store.fault(match="PUT bucket/back/", status=503, code="SlowDown")
+        for name in "back", "scratch":
+            space.sh(name, f"echo {name} | dd of=/data/file conv=fsync status=none")
+
         before, authority = pod_uids(cluster), cluster.home.get("secret/larder-ca")["data"]
+        assert "stop Larder first" in helm(cluster, "upgrade", CHART, "--reuse-values", "--set=image.tag=", check=False)
+        assert pod_uids(cluster) == before and len(json.loads(helm(cluster, "history", "-ojson"))) == 1
 
+        space.kubectl("delete", "pods", "--all")
+        guide = (ROOT / "docs/guides/kubernetes-upgrade.md").read_text().split("\n## Upgrade from a release before")[1]
+        for line in guide.split("```sh\n")[1].split("```")[0].splitlines():
+            if line.startswith("kubectl"):
+                cluster.kubectl(*shlex.split(line)[1:])
+        assert not any(cluster.own(name) for name in COMPONENTS)
+        assert not (store.root / "bucket/back/file").exists()
+        store.heal()
         helm(cluster, "upgrade", CHART, "--reuse-values", "--set=image.tag=", *WAIT)
-        assert not before & pod_uids(cluster)
-        assert cluster.home.get("secret/larder-ca")["data"] == authority
-        readers.check()
+        cluster.settle()
 
-        helm(cluster, "rollback", *WAIT)
-        for name in "master", "node", "csi", "mounter":
-            assert all(one["spec"]["containers"][0]["image"].endswith(":released") for one in cluster.own(name)), name
-        readers.stop()
+        assert cluster.home.get("secret/larder-ca")["data"] == authority
+        space.apply(pod("back", claim("back"), "n1"), pod("scratch", claim("scratch"), "n1"))
+        space.wait("pods", "Ready", "--all")
+        for name in "back", "scratch":
+            assert space.sh(name, "cat /data/file").strip() == name
+        cluster.kubectl("larder", "flush", f"{space.name}/back")
+        assert (store.root / "bucket/back/file").read_text() == "back\n"
+
+
+class TestStoppedUpgradeFrom6ff2012f(TestStoppedUpgrade):
+    RELEASE = "6ff2012f"
 
 
 class TestUpgradeUnderWriters:
@@ -156,7 +181,7 @@ class TestUpgradeUnderWriters:
         yes $i | head -c 100000 | dd of=$i.tmp conv=fsync status=none && mv $i.tmp $i && echo $i >&3 && echo $i || echo failed; sleep 0.3
         done 2>&1; exec 3>&-; echo stopped; sleep 86400"""
     MODES = {"through": "WriteThrough", "back": "WriteBack", "scratch": "Scratch"}
-    RELEASE = "6b83615"
+    RELEASE = "34d505b1"
 
     def test_no_write_fails_or_is_lost_from_the_release_and_back(self, cluster, store, folder):
         def written(name):
@@ -232,18 +257,6 @@ class TestUpgradeUnderWriters:
                 cluster.kubectl("larder", "flush", f"{space.name}/{name}")
                 assert b"".join((store.root / "bucket" / name / key).read_bytes() for key in names) == expected
             print(f"\n{mode}: {len(names)} files")
-
-
-class TestUpgradeUnderWritersFrom88e1644(TestUpgradeUnderWriters):
-    RELEASE = "88e1644"
-
-
-class TestUpgradeUnderWritersFrom97ca6ad1(TestUpgradeUnderWriters):
-    RELEASE = "97ca6ad1"
-
-
-class TestUpgradeUnderWritersFrom6ff2012f(TestUpgradeUnderWriters):
-    RELEASE = "6ff2012f"
 
 
 class TestOtherInstallers:

@@ -12,6 +12,7 @@ import threading
 import pytest
 
 from basics import build_dir, wait_for
+from harness import sha256
 from loads import own
 from masters import Group, Master
 from power import made_disk, shut_down
@@ -98,6 +99,11 @@ def preload_faults(master):
     return syncs, reads
 
 
+def digests_of(state):
+    """Spare segments of a log have only zeros."""
+    return {path: sha256(path) for path in state.rglob("*") if path.is_file() and not path.name.startswith("spare-")}
+
+
 def restart(master, *words, program=None):
     master.end(signal.SIGKILL)
     master.program = (program or build_dir()) / "libexec/larder/larder-master"
@@ -128,9 +134,9 @@ def test_replicas_that_differ_are_reported_and_keep_their_format(group, api):  #
     changed.write_bytes(odd.program.read_bytes().replace(b".conflict-%", b".conflict\0%"))
     changed.chmod(0o755)
     restart(odd, program=group.folder / "changed")
-    with_store = {"path_max": 1024, "write_back": True, "urgent": True}
+    with_store = {"path_max": 1024, "write_back": True, "urgent": True, "format": 5}
     assert out.call(True, op="IMPORT", **with_store).error == 0
-    assert out.call(True, op="CREATE", path="f", attributes={"mode": stat.S_IFREG | 0o644}, **with_store).error == 0
+    assert out.call(True, op="CREATE", path="f", attributes={"mode": stat.S_IFLNK | 0o777, "target": "t"}, stores_links=True, **with_store).error == 0
     claims = wait_for("a claim", lambda: list(out.call(True, op="CLAIM", count=1, **with_store).changes))
     assert out.call(True, op="FINISH", changes=claims, outcome="CONFLICT", attributes={}, **with_store).totals.conflicts == 1
     done = wait_for("the report", lambda: group.run("status", check=False), 60,
@@ -173,10 +179,10 @@ def test_faults_the_state_of_the_release_migrates_despite_kills(old_group, relea
     fill(out, files)
     old_group.run("backup", old_group.folder / "backup")
     master.end(signal.SIGKILL)
-    before = {path: path.read_bytes() for path in master.state.rglob("*") if path.is_file()}
+    before = digests_of(master.state)
     restart(master, "--hold-format")
     assert master.process.wait(60) == 1 and master.said("upgrade to 0.5.0 first")
-    assert {path: path.read_bytes() for path in master.state.rglob("*") if path.is_file()} == before
+    assert digests_of(master.state) == before
     restart(master, program=released)
     out.mkdir("held")
 

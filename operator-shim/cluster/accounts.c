@@ -162,11 +162,10 @@ static int is_charged_claim(void *names, const cJSON *volume)
 static void report_unenforced(struct controller *c, const struct work *w, int r, cJSON *names)
 {
 	int tenant_count = cJSON_GetArraySize(names);
-	const char *reason =
-		r == -EOPNOTSUPP || r == -ENOSYS           ? "the masters are older, or their format is held"
-		: r == -EINVAL                             ? "the masters refuse them"
-		: (unsigned)tenant_count > NS_ACCOUNTS_MAX ? "it has over 4,096 tenants with a quota"
-							   : NULL;
+	const char *reason = r == -EINVAL ? "the masters refuse them"
+			     : (unsigned)tenant_count > NS_ACCOUNTS_MAX
+				     ? "it has over 4,096 tenants with a quota"
+				     : NULL;
 	struct err why = {0};
 
 	if (reason && store_each(c->store, KIND_VOLUME, w->dataset, is_charged_claim, names) > 0)

@@ -473,8 +473,6 @@ static void stop(struct controller *c)
 	c->lease = lease_free(c->lease);
 	if (c->reflectors && drain_guards_finish(c, &err) != 0)
 		log_write(LOG_WARN, "cannot release the drain guards", LOG_STR("error", err.text), NULL);
-	if (c->reflectors)
-		rollout_finish_rollback(c);
 	if (c->kube)
 		kube_stop(c->kube);
 	(void)reflectors_free(c->reflectors);

@@ -66,7 +66,7 @@ static void hear_preload(struct view *v, struct voice voice)
 /* Stripes add up over the nodes that agree on their owners. What nodes cannot share counts for the node that has most. */
 static void add_cached(struct view *v, const Larder__V1__DatasetStatus *s)
 {
-	if (!s->shown_version) /* an older node */
+	if (!s->shown_version) /* it has no versions */
 		v->cached_bytes = MAX(v->cached_bytes, s->cached_bytes);
 	if (s->shown_version != v->version)
 		return;

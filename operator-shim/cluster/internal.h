@@ -191,10 +191,6 @@ MUST_CHECK int reconcile_refused_pod(struct controller *c, struct work *w,
 				     struct err *err); /* of such an event */
 MUST_CHECK int reconcile_daemon_set(struct controller *c, struct work *w, struct err *err);
 
-/* The first release's operator cannot replace mounters, so in a rollback to it this one does that before it exits. It needs no
- * Lease, and returns at once in any other case. */
-void rollout_finish_rollback(struct controller *c);
-
 /* Starts or follows the sync that the Dataset of @w requests, and puts its outcome into @s. */
 void sync_reconcile(struct controller *c, struct work *w, struct status *s);
 

@@ -5,7 +5,6 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "common/base/log.h"
 #include "common/base/mem.h"
@@ -154,32 +153,4 @@ int reconcile_daemon_set(struct controller *c, struct work *w, struct err *err)
 	cJSON_Delete(o.index);
 	(void)mem_free(o.nodes);
 	return r;
-}
-
-/* Only the first release's mounter has no handover command. */
-static bool is_rolling_back(const cJSON *set)
-{
-	const cJSON *mounter = json_first(json_at(set, "spec.template.spec.containers"));
-
-	return !json_at(mounter, "lifecycle.preStop.exec") &&
-	       (is_unobserved(NULL, set) || json_number(set, "status.updatedNumberScheduled") <
-						    json_number(set, "status.currentNumberScheduled"));
-}
-
-void rollout_finish_rollback(struct controller *c)
-{
-	const struct key key =
-		key_of(KIND_DAEMON_SET, key_of_dataset(c->config->lease).namespace_, "larder-mounter");
-	struct memo memo = {0};
-
-	for (int r = 0; r != -EACCES; (void)sleep(1)) {
-		CLEANUP(kube_json_free) cJSON *set = NULL;
-		struct err err = {0};
-		if (store_get(c->store, &key, &set) != 0 || !is_rolling_back(set))
-			return;
-		r = reconcile_daemon_set(c, &(struct work){.key = key, .object = set, .memo = &memo}, &err);
-		if (r)
-			log_write(LOG_WARN, "cannot roll back the mounters",
-				  LOG_STR("why", err_words(&err, r)), NULL);
-	}
 }

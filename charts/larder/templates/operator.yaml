@@ -19,7 +19,6 @@ kind: Deployment
       {{- include "larder.pod" (list . "operator" (set (deepCopy $operator) "tolerations" $tolerations)) | nindent 6 }}
       {{- include "larder.spread" (list . "operator" $operator) | nindent 6 }}
       {{- include "larder.securityContext" (list dict $operator.podSecurityContext) | nindent 6 }}
-      terminationGracePeriodSeconds: 1800 # used only to finish a rollback to the first release
       containers:
         - name: operator
           {{- include "larder.image" (list . "operator") | nindent 10 }}

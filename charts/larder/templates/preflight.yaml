@@ -69,13 +69,4 @@
       (empty $class | ternary "default StorageClass" (printf "StorageClass %q" $class)) (join ", " $names | default "none")) }}
 {{- end }}
 {{- end }}
-
-{{- /* A new pool replaces all three pods of a node at once, which only pods with a handover hook survive. */}}
-{{- if .Values.node.pools }}
-{{- with lookup "apps/v1" "DaemonSet" .Release.Namespace "larder-csi" }}
-{{- if not (first .spec.template.spec.containers).lifecycle }}
-{{- fail "the installed version would lose its mounts when nodes change pool; upgrade without node.pools first, then add them" }}
-{{- end }}
-{{- end }}
-{{- end }}
 {{- end }}
