@@ -1,7 +1,7 @@
 /*
- * larder-namespace MASTERS IDENTITY NAMESPACE_ID FILES [batched] - fills a Scratch namespace with the requests that nodes send for
+ * larder-namespace MASTERS IDENTITY NAMESPACE_ID FILES [batched|pending] - fills a Scratch namespace with the requests that nodes send for
  * files of 4 KiB with two copies, and prints rate and latency as JSON. No file data is written. With `batched`, each call carries
- * 64 requests.
+ * 64 requests. With `pending`, the files wait for their upload to a store.
  * larder-namespace MASTERS IDENTITY create OPERATOR_IDENTITY - registers as a node, creates a Scratch dataset, and prints its id.
  * larder-namespace MASTERS OPERATOR_IDENTITY reports - asks for the nodes' reports, which they then send for two minutes.
  */
@@ -23,6 +23,8 @@
 #include "common/rpc/rpc.h"
 
 enum { WRITERS = 32, FILE_BYTES = 4096, PROBES = 200, TIMEOUT_MS = 60000 };
+
+static bool has_store;
 
 struct writer {
 	struct namespace_channel channel;
@@ -101,6 +103,8 @@ static void request(struct writer *w, NsRequest q)
 
 	q.node = ns_text("cache-node-0001");
 	q.inode = NS_ROOT;
+	q.path_max = has_store ? 1024 : 0;
+	q.write_back = q.importing = has_store;
 	q.client = w->number;
 	q.client_sequence = ++w->sequence;
 	if (w->is_batched)
@@ -267,9 +271,10 @@ int main(int argc, char **argv)
 	     reports = argc == 4 && strcmp(argv[3], "reports") == 0;
 	uint64_t files = 0;
 
-	if (argc != 5 + is_batched - reports || masters_split(argv[1], addresses) != 0 ||
+	has_store = argc == 6 && strcmp(argv[5], "pending") == 0;
+	if (argc != 5 + is_batched + has_store - reports || masters_split(argv[1], addresses) != 0 ||
 	    (!creates && !reports && number_parse(argv[4], UINT32_MAX, &files) != 0)) {
-		(void)fputs("usage: larder-namespace MASTERS IDENTITY NAMESPACE_ID FILES [batched]\n"
+		(void)fputs("usage: larder-namespace MASTERS IDENTITY NAMESPACE_ID FILES [batched|pending]\n"
 			    "       larder-namespace MASTERS IDENTITY create OPERATOR_IDENTITY\n"
 			    "       larder-namespace MASTERS OPERATOR_IDENTITY reports\n",
 			    stderr);

@@ -9,7 +9,6 @@ import pytest
 
 from harness import build_dir, random_bytes, wait_for
 from test_peer_cache import MIB, MODEL, SMALL, read_all, read_everywhere, start  # noqa: F401 (a fixture)
-from test_upgrade import programs_of
 from writable import Cluster, blobs, files_of, without_label
 
 OWNER = ["--label", "2:pool=cache"]
@@ -150,7 +149,7 @@ def mixed_cluster(folder, stack, released, monkeypatch, options, **spec):
         new.up_process.wait(60)
     c.node_options = [*options, "--rdma"]
     c.start(new)
-    assert all(path.startswith(str(released.resolve())) for path in programs_of(old).values())
+    assert os.readlink(f"/proc/{old.worker_pid()}/exe").startswith(str(released.resolve()))
     wait_for("the nodes to agree", lambda: len({node.json("status")["datasets"][0]["placement"] for node in c.nodes}) == 1)
     return c
 

@@ -8,12 +8,13 @@ import stat
 import struct
 import subprocess
 import threading
+import time
 
 import pytest
 
 from basics import build_dir, wait_for
 from harness import sha256
-from loads import own
+from loads import cpu_seconds, own
 from masters import Group, Master
 from power import made_disk, shut_down
 from test_data_groups import NEWEST_FORMAT, NODE_OF_0_5, Namespace, announce_node, single, writable  # noqa: F401
@@ -245,6 +246,42 @@ def test_faults_an_old_group_is_raised_by_a_majority_and_serves_nothing_before(o
     assert out.has("old") and out.call(False, op="POLL").format == 5
     restart(lost)
     wait_until_equal(old_group)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("released", "count"), [("34d505b1", 1)], indirect=["released"])
+def test_a_large_group_of_format_1_is_raised_on_three_masters(old_group, api, count):  # noqa: F811
+    """All files are pending, so the one entry of the raise rewrites a record for each. LARDER_RAISED_FILES sets their number."""
+    files, first = int(os.environ.get("LARDER_RAISED_FILES", "64000")), old_group.masters[1]
+    old_group.leader()
+    first.end()
+    first.start("--hold-format")  # under which 0.5.0 leaves a new group at format 1
+    out = Namespace(old_group, api, "out")
+    out.call(True, op="IMPORT", path_max=1024, time_ns=out.call(False, op="POLL").now_ns)
+    fill(out, files, "pending")
+    for number in 2, 3:
+        old_group.masters[number] = type(first)(old_group, number).start("--join", first.address, "--hold-format")
+        old_group.run("add", str(number), old_group.masters[number].raft)
+    wait_until_equal(old_group)
+    assert out.call(False, op="POLL").format < 2
+
+    masters = old_group.masters.values()
+    for master in masters:
+        master.end(signal.SIGKILL)
+    began = time.monotonic()
+    for master in masters:
+        restart(master)
+    poll = out.call(False, op="POLL", timeout=900)
+    print(f"{files} files were served after {time.monotonic() - began:.1f} s")
+    assert (poll.format, poll.totals.files, poll.totals.changes) == (5, files, files)
+    out.mkdir("after", timeout=900)
+    wait_until_equal(old_group)
+    for master in masters:
+        wait_for_store(master)
+        print(f"master {master.number}: {cpu_seconds(master):.1f} s of CPU, {own(master)[0] >> 20} MiB")
+    old_group.settle()
+    term = old_group.term()
+    assert all(out.has(file_name(number)) for number in range(0, files, files // 50)) and old_group.term() == term
 
 
 @pytest.mark.parametrize("online", [True, False])
