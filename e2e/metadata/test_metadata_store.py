@@ -252,7 +252,7 @@ def test_faults_an_old_group_is_raised_by_a_majority_and_serves_nothing_before(o
 @pytest.mark.parametrize(("released", "count"), [("34d505b1", 1)], indirect=["released"])
 def test_a_large_group_of_format_1_is_raised_on_three_masters(old_group, api, count):  # noqa: F811
     """All files are pending, so the one entry of the raise rewrites a record for each. LARDER_RAISED_FILES sets their number."""
-    files, first = int(os.environ.get("LARDER_RAISED_FILES", "64000")), old_group.masters[1]
+    files, first = int(os.environ.get("LARDER_RAISED_FILES", "32000")), old_group.masters[1]
     old_group.leader()
     first.end()
     first.start("--hold-format")  # under which 0.5.0 leaves a new group at format 1

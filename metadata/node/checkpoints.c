@@ -128,7 +128,7 @@ int checkpoints_load(struct node *n, int dir_fd, struct raft_snapshot *ret, stru
 
 bool node_uses_store(const struct node *n)
 {
-	return n->c.machine->store != NULL;
+	return n->c.machine->store && n->c.machine->store->is_used(n->state);
 }
 
 /* ---- freeing ---- */

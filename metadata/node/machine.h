@@ -22,7 +22,9 @@ struct machine_answer {
 
 /* For a machine that can keep its state in a store on disk: a subdirectory of @dir_fd. Errors come with a message. */
 struct machine_store {
-	/* Whether @state needs a checkpoint, however short the log is. */
+	/* Whether @state is saved by checkpoints, and not as snapshot files. It never stops being so. */
+	bool (*is_used)(const void *state);
+	/* Whether such a state needs a checkpoint, however short the log is. */
 	bool (*is_due)(const void *state);
 	/* Opens the store @name as of its last checkpoint, and copies that checkpoint's label. 0 or -errno. */
 	int (*open)(int dir_fd, const char *name, bool read_only, void *ret_label, size_t label_len,

@@ -26,7 +26,7 @@ enum shard_command {
 enum shard_phase { SHARD_UNUSED, SHARD_OPEN, SHARD_SEALED };
 
 struct shard_state {
-	struct store *store;          /* owned */
+	struct store *store;          /* owned; it gets a database from format 2 on */
 	struct kv *kv;                /* of the store */
 	uint32_t format;              /* selects the behavior of all later entries */
 	uint64_t index;               /* of the last entry */

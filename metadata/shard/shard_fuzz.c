@@ -73,7 +73,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	CHECK(!state == !checked);
 	if (state)
 		check_round_trip(state, size);
-	if (state)
+	if (state && shard_store.is_used(state))
 		check_store(data, size, shard_machine.hash(state));
 	(void)shard_machine.free(checked);
 	(void)shard_machine.free(state);

@@ -14,6 +14,9 @@
 #define BATCH_BYTES      (UINT64_C(256) << 20) /* that a loader writes as one table */
 #define LABEL_MAX        512u
 
+/* The first format that uses a store. Format 1 stays in memory, because its raise reads every pending file in one entry. */
+#define STORE_FORMAT 2u
+
 /* ---- saving: a view is its own saver ---- */
 
 enum { PART_HEAD, PART_KEY, PART_VALUE, PARTS };
@@ -208,7 +211,8 @@ static int load_header(struct loader *l, struct err *err)
 	int r = decode_header(l->buffer, l->state, err);
 
 	l->records = get_le64(l->buffer + 24);
-	return r || l->dir_fd < 0 ? r : db_create(l->dir_fd, &l->base, err);
+	return r || l->dir_fd < 0 || l->state->format < STORE_FORMAT ? r
+								     : db_create(l->dir_fd, &l->base, err);
 }
 
 static int commit_batch(struct loader *l, struct err *err)
@@ -307,13 +311,19 @@ int shard_loader_end(void *loader, void **ret_state, struct err *err)
 
 _Static_assert(MACHINE_STORE_NAME_BYTES == DATABASE_NAME_BYTES, "a store is named after its database");
 
+static bool store_is_used(const void *state)
+{
+	const struct shard_state *s = state;
+
+	return s->format >= STORE_FORMAT;
+}
+
 static bool checkpoint_is_due(const void *state)
 {
 	const struct shard_state *s = state;
 	const struct db_snapshot *base = store_base(s->store);
 
-	return s->index &&
-	       (!base || !db_has_label(base) || store_pending_bytes(s->store) >= CHECKPOINT_BYTES);
+	return !base || !db_has_label(base) || store_pending_bytes(s->store) >= CHECKPOINT_BYTES;
 }
 
 static int open_store(int dir_fd, const char *name, bool read_only, void *ret_label, size_t label_len,
@@ -360,6 +370,7 @@ static int adopt(void *state, void *view)
 }
 
 const struct machine_store shard_store = {
+	.is_used = store_is_used,
 	.is_due = checkpoint_is_due,
 	.open = open_store,
 	.loader_new = loader_new_in,
