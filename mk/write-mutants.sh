@@ -90,7 +90,7 @@ mutant fuse-killed-writer-publishes 'only_its*' $fuse/files.c 's/-EOWNERDEAD/0/'
 mutant fuse-writers-forgotten 'only_its*' $fuse/handles.c 's/x->unique != h->unique/true/'
 mutant fuse-stale-pages 'only_its*' $fuse/pages.c 's/if (outdate_pages(r))/if (outdate_pages(r) \&\& false)/'
 mutant fuse-torn-appends 'appends*' $fuse/handles.c 's/== O_WRONLY)$/== O_WRONLY \&\& !n->cached_opens)/'
-mutant fuse-no-spool 'waiting*' $fuse/dispatch.c 's/>= buffer_count(d) - readers_max(d))/> buffer_count(d))/'
+mutant fuse-no-spool 'waiting*' $fuse/dispatch.c 's/>= d->buffers_max - readers_max(d))/> d->buffers_max)/'
 mutant fuse-file-won-twice 'races*' $fuse/node_ids.c 's/+= NEXT_FILE_ID/+= 0/'
 mutant fuse-directory-won-twice 'races*' $fuse/node_ids.c 's/== held_id ||/== held_id + 1 ||/'
 

@@ -11,8 +11,8 @@
 #include "common/base/fd.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
+#include "common/base/percent.h"
 #include "common/base/text.h"
-#include "common/source/web/http_url.h"
 #include "common/source/web/xml_fields.h"
 
 #define UPLOADS        ".uploads"
@@ -161,7 +161,7 @@ static int fill_from_source(struct change *c, const char *source)
 	struct store_object o;
 
 	(void)snprintf(path, sizeof path, "%s", source + (*source == '/'));
-	path[http_url_decode(path, strlen(path))] = '\0';
+	path[percent_decode(path, strlen(path))] = '\0';
 	CLEANUP(fd_close) int fd = open_object(c, path, &o);
 	if (fd < 0)
 		return refuse(c, 404, "NoSuchKey");

@@ -3,10 +3,10 @@
 #include <string.h>
 
 #include "common/base/mem.h"
+#include "common/base/percent.h"
 #include "common/base/text.h"
 #include "common/kube/json.h"
 #include "common/kube/kube.h"
-#include "common/source/web/http_url.h"
 
 /* Appends @item, which it takes, with a comma if it follows another. */
 static void append(struct markup *out, cJSON *item)
@@ -96,7 +96,7 @@ void hub_json_paths(struct markup *out, const struct hub_commit *c, char *form)
 	for (char *field; (field = strsep(&form, "&"));) {
 		for (char *plus = field; (plus = strchr(plus, '+'));)
 			*plus = ' ';
-		field[http_url_decode(field, strlen(field))] = '\0';
+		field[percent_decode(field, strlen(field))] = '\0';
 		const char *path = text_after(field, "paths=");
 		const struct hub_file *f = path ? hub_commit_find(c, path) : NULL;
 		if (f)

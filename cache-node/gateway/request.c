@@ -6,25 +6,16 @@
 #include <string.h>
 #include <time.h>
 
+#include "common/base/percent.h"
+
 /* Percent-decodes in place. False for a broken escape or a NUL. */
 static bool decode(char *text, bool plus_is_space)
 {
-	char *to = text;
-
-	for (const char *p = text; *p; p++) {
-		uint8_t c = plus_is_space && *p == '+' ? ' ' : (uint8_t)*p;
-		if (c == '%') {
-			if (!isxdigit((uint8_t)p[1]) || !isxdigit((uint8_t)p[2]))
-				return false;
-			c = (uint8_t)strtoul((const char[]){p[1], p[2], 0}, NULL, 16);
-			p += 2;
-		}
-		if (!c)
-			return false;
-		*to++ = (char)c;
-	}
-	*to = 0;
-	return true;
+	if (!percent_is_valid(text))
+		return false;
+	size_t len = (plus_is_space ? percent_decode_form : percent_decode)(text, strlen(text));
+	text[len] = 0;
+	return strlen(text) == len;
 }
 
 bool request_add_form(struct request *r, char *query)

@@ -18,9 +18,9 @@
 #include "common/base/clock.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
+#include "common/base/percent.h"
 #include "common/dataset/stores.h"
 #include "common/message.h"
-#include "common/source/web/http_url.h"
 #include "common/source/web/response.h"
 
 enum { WAYS = 8, OBJECT_SLOTS = 1 << 20, VALUE_SLOTS = 1 << 18, VALUE_BYTES_MAX = 16 << 20 };
@@ -174,7 +174,7 @@ static char *decode_tags(const char *query)
 		return NULL;
 	for (char *p = lines; (p = strpbrk(p, "=&"));)
 		*p = *p == '=' ? '\t' : '\n';
-	lines[http_url_decode(lines, strlen(lines))] = '\0';
+	lines[percent_decode(lines, strlen(lines))] = '\0';
 	return lines;
 }
 

@@ -17,12 +17,12 @@
 #include "common/base/base64.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/base/percent.h"
 #include "common/base/text.h"
 #include "common/base/text_file.h"
 #include "common/dataset/glob.h"
 #include "common/kube/json.h"
 #include "common/source/azure/azure_auth.h"
-#include "common/source/web/http_url.h"
 
 #define CA_BUNDLE_MAX (1u << 20)
 #define KEYTAB_MAX    (512u << 10)
@@ -293,7 +293,7 @@ static int describe_repository(struct document *d, cJSON *hub, const char *locat
 	CLEANUP(free_str) char *revision = mem_strndup(end, (size_t)(prefix - end));
 	if (!repo || !revision)
 		return -ENOMEM;
-	revision[http_url_decode(revision, strlen(revision))] = '\0';
+	revision[percent_decode(revision, strlen(revision))] = '\0';
 	set_name(d, repo, strlen(repo));
 	add_text(d, hub, "repo", repo);
 	add_text(d, hub, "type", type);

@@ -8,9 +8,9 @@
 
 #include "common/base/escape.h"
 #include "common/base/mem.h"
+#include "common/base/timestamp.h"
 
 #define NS_PER_SECOND INT64_C(1000000000)
-#define YEAR_MAX      2200 /* nanoseconds reach no further */
 
 /* ---- looking ---- */
 
@@ -192,10 +192,7 @@ const char *json_time_format(int64_t ns, bool micro, char out[JSON_TIME_MAX])
 
 int64_t json_time(const cJSON *object, const char *path)
 {
-	struct tm tm = {0};
+	const char *text = json_text(object, path);
 
-	if (!strptime(json_text(object, path), "%Y-%m-%dT%H:%M:%S", &tm) || tm.tm_year < 70 ||
-	    tm.tm_year > YEAR_MAX - 1900)
-		return 0;
-	return (int64_t)timegm(&tm) * NS_PER_SECOND;
+	return timestamp_parse(text, strlen(text)) / NS_PER_SECOND * NS_PER_SECOND;
 }

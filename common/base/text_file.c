@@ -6,21 +6,11 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/base/bytes.h"
 #include "common/base/err.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
-
-static size_t put_utf8(uint32_t c, char *out)
-{
-	static const uint8_t lead[] = {0x00, 0xc0, 0xe0, 0xf0};
-	size_t more = c < 0x80 ? 0 : c < 0x800 ? 1 : c < 0x10000 ? 2 : 3;
-
-	for (size_t i = more; i > 0; i--, c >>= 6)
-		out[i] = (char)(0x80 | (c & 0x3f));
-	out[0] = (char)(lead[more] | c);
-	return more + 1;
-}
 
 /* The byte order mark at in[0] gives the byte order. */
 static uint32_t code_unit(const uint8_t *in, size_t at)

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/base/bytes.h"
+#include "common/base/percent.h"
 #include "common/base/quantity.h"
 
 typedef char *lookup_fn(const char *name);
@@ -15,18 +16,15 @@ typedef char *lookup_fn(const char *name);
 static char *decode(char *text)
 {
 	text += strspn(text, " \t");
-	char *end = text + strlen(text), *to = text;
+	char *end = text + strlen(text);
 
 	while (end > text && isspace((unsigned char)end[-1]))
 		*--end = 0;
-	for (const char *at = text; *at; to++) {
-		bool encoded = at[0] == '%' && hex_digit(at[1]) >= 0 && hex_digit(at[2]) >= 0;
-		*to = (char)(encoded ? hex_digit(at[1]) * 16 + hex_digit(at[2]) : *at);
-		if (iscntrl((unsigned char)*to))
+	size_t len = percent_decode(text, strlen(text));
+	for (size_t i = 0; i < len; i++)
+		if (iscntrl((unsigned char)text[i]))
 			return NULL;
-		at += encoded ? 3 : 1;
-	}
-	*to = 0;
+	text[len] = 0;
 	return text;
 }
 

@@ -13,6 +13,7 @@
 #include "common/base/clock.h"
 #include "common/base/json.h"
 #include "common/base/mem.h"
+#include "common/base/percent.h"
 #include "common/source/azure/azure_auth.h"
 #include "common/source/rest/rest.h"
 #include "common/source/s3/s3_error.h"
@@ -85,7 +86,7 @@ static char *canonical_resource(const char *url)
 		return resource;
 	for (char *p = query; (p = strpbrk(p, "?&="));)
 		*p = *p == '=' ? ':' : '\n';
-	query[http_url_decode(query, strlen(query))] = '\0';
+	query[percent_decode(query, strlen(query))] = '\0';
 	return resource;
 }
 

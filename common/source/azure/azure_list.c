@@ -8,11 +8,11 @@
 #include <strings.h>
 
 #include "common/base/mem.h"
+#include "common/base/percent.h"
 #include "common/base/quantity.h"
 #include "common/base/text.h"
 #include "common/source/link_object.h"
 #include "common/source/rest/page.h"
-#include "common/source/web/http_url.h"
 #include "common/source/web/response.h"
 
 #define ROOT "/EnumerationResults"
@@ -72,7 +72,7 @@ static void end_field(struct parser *p, const char *field)
 		posix_metadata_add(&p->blob.posix, metadata, p->text);
 	p->is_archived |= strcmp(field, "Properties/AccessTier") == 0 && strcmp(p->text, "Archive") == 0;
 	if (strcmp(field, "Name") == 0) {
-		size_t len = p->encoded ? http_url_decode(p->text, p->text_len) : p->text_len;
+		size_t len = p->encoded ? percent_decode(p->text, p->text_len) : p->text_len;
 		memcpy(p->name, p->text, len);
 		p->name[len] = '\0';
 		if (strlen(p->name) != len)

@@ -6,6 +6,7 @@
 #include "common/base/hash.h"
 #include "common/base/json.h"
 #include "common/base/mem.h"
+#include "common/base/percent.h"
 #include "common/base/text.h"
 #include "common/source/web/http_url.h"
 #include "common/source/web/response.h"
@@ -52,7 +53,7 @@ static int visit_encoded(const struct parser *p, struct notified_key k, bool is_
 		return -ENOMEM;
 	for (char *plus = decoded; is_form && (plus = strchr(plus, '+'));)
 		*plus = ' ';
-	size_t len = http_url_decode(decoded, strlen(decoded));
+	size_t len = percent_decode(decoded, strlen(decoded));
 	decoded[len] = '\0';
 	int r = may_be_plain && strcmp(decoded, k.key) != 0 ? visit_plain(p, k) : 0;
 	k.key = decoded;

@@ -2,8 +2,8 @@
 
 #include <string.h>
 
+#include "common/base/percent.h"
 #include "common/base/text.h"
-#include "common/source/web/http_url.h"
 
 static const char *const verbs[HUB_CALLS] = {"/revision/", "/tree/", "/paths-info/", "/resolve/"};
 
@@ -20,7 +20,7 @@ static size_t match_verb(const char *text, bool is_api, struct hub_url *ret)
 
 static const char *decode(char *text)
 {
-	size_t len = http_url_decode(text, strlen(text));
+	size_t len = percent_decode(text, strlen(text));
 
 	text[len - (len && text[len - 1] == '/')] = '\0';
 	return text;

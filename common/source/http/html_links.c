@@ -6,6 +6,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "common/base/bytes.h"
 #include "common/base/mem.h"
 
 #define SPACE " \t\r\n\f"
@@ -118,14 +119,12 @@ static char *put_byte(char *out, uint32_t byte)
 	return out;
 }
 
-static char *put_utf8(char *out, uint32_t code)
+static char *put_character(char *out, uint32_t code)
 {
-	static const uint32_t lead[] = {0, 0xc0, 0xe0, 0xf0};
-	int more = (code >= 0x80) + (code >= 0x800) + (code >= 0x10000);
+	char bytes[4];
 
-	out = put_byte(out, lead[more] | code >> 6 * more);
-	while (more-- > 0)
-		out = put_byte(out, 0x80 | (code >> 6 * more & 0x3f));
+	for (size_t i = 0, len = put_utf8(code, bytes); i < len; i++)
+		out = put_byte(out, (unsigned char)bytes[i]);
 	return out;
 }
 
@@ -141,7 +140,7 @@ char *html_link_reference(const struct html_link *link)
 		return NULL;
 	for (const char *p = text; *p;) {
 		uint32_t code = *p == '&' ? take_character_reference(&p) : 0;
-		out = code ? put_utf8(out, code) : put_byte(out, (unsigned char)*p++);
+		out = code ? put_character(out, code) : put_byte(out, (unsigned char)*p++);
 	}
 	*out = '\0';
 	return reference;

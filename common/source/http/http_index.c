@@ -9,6 +9,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/base/percent.h"
 #include "common/manifest/key.h"
 #include "common/source/http/html_links.h"
 #include "common/source/web/http_url.h"
@@ -153,7 +154,7 @@ static int add_target(const struct page *page, char *target, struct err *err)
 	if (!path)
 		return -ENOMEM;
 	bool encoded_slash = strcasestr(path, "%2f") && !strcasestr(page->url, "%2f");
-	len = http_url_decode(path, len);
+	len = percent_decode(path, len);
 	path[len] = '\0';
 	if (len == 0 || !same_host(target, page->url))
 		return len > 1 ? skip(&x->foreign_links, target) : 0; /* footers link to home pages */
@@ -219,7 +220,7 @@ static int parse_html(struct http_index *x, const char *text, size_t len, const 
 		return -ENOMEM;
 	if (!memchr(text, '<', len) || !memchr(text, '>', len))
 		return err_set(err, -ERR_CORRUPT, "the page is neither HTML nor JSON");
-	const struct page page = {x, url, directory, http_url_decode(directory, strlen(directory))};
+	const struct page page = {x, url, directory, percent_decode(directory, strlen(directory))};
 	x->doubtful = !memmem(text, len, "Index of", 8) && !memmem(text, len, "listing", 7) &&
 		      !memmem(text, len, "<pre>", 5);
 	while (rc == 0 && html_next_link(&cursor, text + len, &link))

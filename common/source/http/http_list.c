@@ -8,6 +8,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/base/percent.h"
 #include "common/base/text.h"
 #include "common/manifest/key.h"
 #include "common/source/source.h"
@@ -140,7 +141,7 @@ static int take_key(struct http_list *l, char *const fields[FIELDS], size_t path
 static int take_fields(struct http_list *l, char *fields[FIELDS], struct err *err)
 {
 	struct http_list_entry e = {.path = fields[PATH]};
-	size_t len = http_url_decode(fields[PATH], strlen(fields[PATH]));
+	size_t len = percent_decode(fields[PATH], strlen(fields[PATH]));
 	int rc = 0;
 
 	fields[PATH][len] = '\0';

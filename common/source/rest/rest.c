@@ -7,7 +7,9 @@
 
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/base/percent.h"
 #include "common/base/text.h"
+#include "common/base/timestamp.h"
 #include "common/source/web/http_url.h"
 
 bool rest_at_endpoint(const struct web_fetch *f)
@@ -74,18 +76,15 @@ static bool has_sas_expired(const struct web_fetch *f)
 {
 	const char *sas = f->credential->session_token;
 	const char *field = !sas ? NULL : strncmp(sas, "se=", 3) == 0 ? sas : strstr(sas, "&se=");
-	struct tm end = {0};
-	char text[40];
+	char text[40], expiry[] = "0000-00-00T00:00:00"; /* a SAS may have only the date, or no seconds */
 
 	if (!field)
 		return false;
 	(void)snprintf(text, sizeof text, "%s", field + strcspn(field, "=") + 1);
-	text[http_url_decode(text, strlen(text))] = '\0';
-	const char *time_of_day = strptime(text, "%Y-%m-%d", &end);
-	if (time_of_day)
-		(void)strptime(time_of_day, "T%H:%M", &end);
-	return time_of_day &&
-	       timegm(&end) <= (f->head.date_ns > 0 ? f->head.date_ns : clock_wall_ns()) / NS_PER_S;
+	text[percent_decode(text, strlen(text))] = '\0';
+	memcpy(expiry, text, MIN(strcspn(text, "&Z"), strlen("YYYY-MM-DDThh:mm")));
+	int64_t expiry_ns = timestamp_parse(expiry, strlen(expiry));
+	return expiry_ns && expiry_ns <= (f->head.date_ns > 0 ? f->head.date_ns : clock_wall_ns());
 }
 
 /* These stores answer a wrong token and an expired one alike. A key or a password does not expire. */

@@ -10,6 +10,7 @@
 #include "common/base/ini.h"
 #include "common/base/mem.h"
 #include "common/base/text_file.h"
+#include "common/base/timestamp.h"
 #include "common/source/web/response.h"
 
 static char *wipe(char *secret)
@@ -84,19 +85,6 @@ int aws_profile_parse(const char *bytes, size_t len, const char *name, bool conf
 
 /* ---- answers ---- */
 
-/* "2026-11-25T12:00:00Z"; 0 when it is something else. */
-static int64_t parse_time(const char *text)
-{
-	struct tm tm = {0};
-	const char *rest = strptime(text, "%Y-%m-%dT%H:%M:%S", &tm);
-
-	if (!rest || tm.tm_year < 70 || tm.tm_year > 300)
-		return 0;
-	struct tm zone = {0};
-	(void)strptime(rest + strspn(rest, ".0123456789"), "%z", &zone);
-	return MAX((int64_t)timegm(&tm) - zone.tm_gmtoff, 0) * NS_PER_S;
-}
-
 static bool plain(const char *value)
 {
 	size_t len = strlen(value);
@@ -111,12 +99,12 @@ static int make_keys(const char *access, const char *secret, const char *token, 
 		     struct aws_keys *ret, struct err *err)
 {
 	if (!access || !secret || !token || !expiry || !plain(access) || !plain(secret) || !plain(token) ||
-	    parse_time(expiry) == 0)
+	    timestamp_parse(expiry, strlen(expiry)) == 0)
 		return err_set(err, -ERR_CORRUPT, "the response has no credentials or no expiration time");
 	struct aws_keys k = {.access_key = mem_strdup(access),
 			     .secret_key = mem_strdup(secret),
 			     .session_token = mem_strdup(token),
-			     .expiry_ns = parse_time(expiry)};
+			     .expiry_ns = timestamp_parse(expiry, strlen(expiry))};
 	if (!k.access_key || !k.secret_key || !k.session_token) {
 		aws_keys_done(&k);
 		return -ENOMEM;

@@ -8,7 +8,8 @@
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
-#include "common/base/planted.h"
+#include "common/base/percent.h"
+#include "common/base/timestamp.h"
 #include "common/source/web/response.h"
 #include "common/source/web/xml_scan.h"
 #include "common/source/web/http_url.h"
@@ -270,52 +271,6 @@ static void end_size(struct s3_list *l, struct item *item, struct name t)
 	item->has_size = t.len > 0;
 }
 
-/* @count digits; -1: they are none. */
-static int64_t digits(const char *s, int count)
-{
-	int64_t v = 0;
-
-	for (int i = 0; i < count; i++) {
-		if (s[i] < '0' || s[i] > '9')
-			return -1;
-		v = v * 10 + (s[i] - '0');
-	}
-	return v;
-}
-
-/* Days from 1970-01-01 (H. Hinnant, "chrono-Compatible Low-Level Date Algorithms", days_from_civil). */
-static int64_t days_since_1970(int64_t year, int64_t month, int64_t day)
-{
-	year -= month <= 2;
-	int64_t era = year / 400, year_of_era = year % 400;
-	int64_t day_of_year = (153 * (month + (month > 2 ? -3 : 9)) + 2) / 5 + day - 1;
-
-	return era * 146097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719468;
-}
-
-/* "2009-10-12T17:50:30.000Z"; 0 when it is something else: a time is not worth failing for. */
-static int64_t parse_time(const char *text, size_t len)
-{
-	char s[40] = {0};
-
-	memcpy(s, text, MIN(len, sizeof s - 1));
-	int64_t year = digits(s, 4), month = digits(s + 5, 2), day = digits(s + 8, 2),
-		hour = digits(s + 11, 2), minute = digits(s + 14, 2), second = digits(s + 17, 2);
-	bool good = s[4] == '-' && s[7] == '-' && s[10] == 'T' && s[13] == ':' && s[16] == ':';
-	if (!good || year < 1970 || year > 2200 || month < 1 || month > 12 || day < 1 || day > 31 ||
-	    hour < 0 || hour > 23 || minute < 0 || minute > 59 || second < 0 || second > 60)
-		return 0;
-	int64_t ns =
-		(((days_since_1970(year, month, day) * 24 + hour) * 60 + minute) * 60 + second) * NS_PER_S;
-	const char *rest = s + 19;
-	if (*rest == '.') {
-		int64_t unit = NS_PER_S / 10;
-		for (rest++; *rest >= '0' && *rest <= '9'; rest++, unit /= 10)
-			ns += (*rest - '0') * unit;
-	}
-	return ns;
-}
-
 static void end_token(struct s3_list *l, char **token, struct name t)
 {
 	*token = mem_free(*token);
@@ -383,7 +338,7 @@ static void end_field(struct s3_list *l, enum field field, struct name t)
 		item->etag = keep(l, t);
 		break;
 	case MODIFIED:
-		item->mtime_ns = parse_time(t.text, t.len);
+		item->mtime_ns = timestamp_parse(t.text, t.len);
 		break;
 	case VERSION:
 		item->version = keep(l, t);
@@ -525,28 +480,6 @@ int s3_list_feed(struct s3_list *l, const void *bytes, size_t len, struct err *e
 	return told(l, l->rc < 0 ? l->rc : xml_scan_feed(&l->xml, bytes, len), err);
 }
 
-/* Decodes in place ('+' is a blank there, as in forms); returns the new length. */
-static size_t url_decode(char *s, size_t len)
-{
-	size_t out = 0;
-
-	if (!memchr(s, '%', len) && !memchr(s, '+', len))
-		return len;
-	for (size_t i = 0; i < len; i++) {
-		char c = s[i];
-		if (c == '+')
-			c = ' ';
-		int high = c == '%' && len - i > 2 - PLANTED(LIST_ESCAPE) ? hex_digit(s[i + 1]) : -1;
-		int low = high >= 0 ? hex_digit(s[i + 2]) : -1;
-		if (low >= 0) {
-			c = (char)(high << 4 | low);
-			i += 2;
-		}
-		s[out++] = c;
-	}
-	return out;
-}
-
 static bool was_asked_for(const struct s3_list *l, const char *key, size_t len)
 {
 	size_t skip = strlen(l->prefix), more = strlen(l->below);
@@ -591,7 +524,7 @@ static bool take_item(struct s3_list *l, struct item *item, struct source_entry 
 	size_t skip = strlen(l->prefix);
 
 	if (l->url_encoded)
-		item->key.len = (uint32_t)url_decode(key, item->key.len);
+		item->key.len = (uint32_t)percent_decode_form(key, item->key.len);
 	size_t len = item->key.len;
 	if (!was_asked_for(l, key, len)) {
 		fail(l, -ERR_CORRUPT,
@@ -629,7 +562,7 @@ static int make_token(struct s3_list *l)
 		return 0;
 	size_t len = strlen(l->key_marker);
 	if (l->url_encoded)
-		len = url_decode(l->key_marker, len);
+		len = percent_decode_form(l->key_marker, len);
 	CLEANUP(free_str) char *key = mem_alloc(3 * len + 1);
 	CLEANUP(free_str)
 	char *version = mem_alloc(3 * strlen(l->version_marker ? l->version_marker : "") + 1);

@@ -4,8 +4,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "common/base/percent.h"
 #include "common/source/link_object.h"
-#include "common/source/web/http_url.h"
 #include "common/source/web/response.h"
 #include "common/source/web/xml_fields.h"
 
@@ -26,7 +26,7 @@ static void take_key(struct parser *p, const char *text)
 	for (char *plus = p->key; p->is_encoded && (plus = strchr(plus, '+'));)
 		*plus = ' ';
 	if (p->is_encoded)
-		p->key[http_url_decode(p->key, strlen(p->key))] = '\0';
+		p->key[percent_decode(p->key, strlen(p->key))] = '\0';
 	p->object.has_key = true;
 }
 

@@ -9,6 +9,7 @@
 #include "common/base/clock.h"
 #include "common/base/hash.h"
 #include "common/base/mem.h"
+#include "common/base/percent.h"
 #include "common/base/text.h"
 #include "common/source/s3/s3_source.h"
 #include "common/source/web/http_url.h"
@@ -537,7 +538,7 @@ static int head_object(struct write_job *job, struct web_call *call, struct sour
 		return listed == -EACCES ? listed : err_copy(job->err, rc, &denied);
 	for (char *plus; (plus = strchr(first, '+'));)
 		*plus = ' ';
-	first[http_url_decode(first, strlen(first))] = '\0';
+	first[percent_decode(first, strlen(first))] = '\0';
 	const char *key = text_after(first, s3_source_of(job->writer->source)->prefix);
 	return key && strcmp(key, job->key) == 0 ? rc : write_fail(job, -ENOENT, NULL);
 }

@@ -8,6 +8,7 @@
 
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
+#include "common/base/percent.h"
 
 bool http_url_secure(const char *url)
 {
@@ -147,23 +148,6 @@ void http_url_clean(const char *url, char *out, size_t size)
 	(void)snprintf(out, size, "%.*s", (int)strcspn(url, "?#"), url);
 }
 
-size_t http_url_decode(char *s, size_t len)
-{
-	size_t out = 0;
-
-	for (size_t i = 0; i < len; i++) {
-		char c = s[i];
-		int high = c == '%' && len - i > 2 ? hex_digit(s[i + 1]) : -1;
-		int low = high >= 0 ? hex_digit(s[i + 2]) : -1;
-		if (low >= 0) {
-			c = (char)(high << 4 | low);
-			i += 2;
-		}
-		s[out++] = c;
-	}
-	return out;
-}
-
 char *http_url_name(const char *url)
 {
 	const char *path = strstr(url, "://"), *end = url + strcspn(url, "?#"), *slash = end;
@@ -176,7 +160,7 @@ char *http_url_name(const char *url)
 	char *name = mem_strndup(slash, (size_t)(end - slash));
 	if (!name)
 		return NULL;
-	size_t len = http_url_decode(name, strlen(name));
+	size_t len = percent_decode(name, strlen(name));
 	name[len] = '\0';
 	bool bad = strlen(name) != len || strchr(name, '/') || len == 0 || strcmp(name, ".") == 0 ||
 		   strcmp(name, "..") == 0;

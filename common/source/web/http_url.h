@@ -46,7 +46,4 @@ size_t http_url_encode(const char *text, size_t len, int slash, char *out);
 /* @text encoded as a query value, owned by the caller. NULL if @text is NULL or memory is out. */
 MUST_CHECK char *http_url_escape(const char *text);
 
-/* Decodes %XX in place; returns the new length. */
-size_t http_url_decode(char *s, size_t len);
-
 #endif
