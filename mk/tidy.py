@@ -38,7 +38,7 @@ LAYER_EXCEPTIONS = {
 }
 
 # The layers of the node, highest first. A file includes only its own layer and later ones; the longest prefix names its layer.
-NODE_LAYERS = ("worker/", "cluster/", "benchmark/", "job/", "gateway/", "fuse/", "tree/", "write/", "vfs/", "datasets/", "sync/", "snapshot/", "catalog/", "peer/",
+NODE_LAYERS = ("worker/", "cluster/", "benchmark/", "job/", "gateway/", "fuse/", "prefetch/", "tree/", "write/", "vfs/", "datasets/", "sync/", "snapshot/", "catalog/", "peer/",
                "cache/", "cache/fill/", "cache/evict/", "cache/table/", "cache/internal.h", "cache/boot.h", "cache/cache.h",
                "storage/", "profile/")
 
@@ -48,13 +48,16 @@ WRITE_PARTS = ("upload", "file", "mirror", "delegation", "staging", "client", "b
 # The parts of cache-node/datasets, highest first. The files beside them are higher still.
 DATASETS_PARTS = ("prefetch", "hub", "placement", "objects", "versions", "sources", "base")
 
+# The parts of cache-node/fuse, highest first.
+FUSE_PARTS = ("writable", "readonly", "base")
+
 # Directories in which no two files may depend on each other, directly or not.
-ACYCLIC = ("cache-node/datasets/",)
+ACYCLIC = ("cache-node/datasets/", "cache-node/fuse/readonly/", "cache-node/fuse/base/", "cache-node/prefetch/")
 
 # The only places that create threads. Other background work runs as tasks (common/base/task.h).
 THREAD_OWNERS = (
     "common/base/task.c", "common/base/workqueue.c", "common/source/blocking.c",  # the pools
-    "cache-node/fuse/*", "cache-node/worker/mounts.c", "csi-driver/*",  # FUSE and its descriptors
+    "cache-node/fuse/*", "cache-node/prefetch/order_window.c", "cache-node/worker/mounts.c", "csi-driver/*",  # FUSE and its descriptors
     "cache-node/storage/io/uring.c", "cache-node/cache/fill/timer.c",  # the read path
     "common/http/loop.c", "common/rpc/server.c", "common/frame/resolve.c", "common/trace/exporter.c",  # the network
     "cache-node/peer/peers.c", "cache-node/peer/chunk_server.c",
@@ -422,7 +425,7 @@ def check_symbols(files: list[str], found: Findings) -> None:
     sources = [f for f in files if f.endswith(".c") and f.startswith(("cache-node/", NAMESPACE)) and not is_test(f)]
     graph = tidy_symbols.graph_of({path: blanked(read(path)) for path in sources})
     for depth in (node_layer, namespace_depth, part_depth("cache-node/write/", WRITE_PARTS),
-                  part_depth("cache-node/datasets/", DATASETS_PARTS)):
+                  part_depth("cache-node/datasets/", DATASETS_PARTS), part_depth("cache-node/fuse/", FUSE_PARTS)):
         for path, name, owner in tidy_symbols.upward_uses(graph, depth):
             found.add(path, line_of(read(path), read(path).find(name)), f"uses {name}() of the higher {owner}",
                       "move the function down, or call up through a hook")

@@ -3,7 +3,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "cache-node/fuse/shm.h"
+#include "cache-node/fuse/base/shm.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"

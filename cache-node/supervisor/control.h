@@ -9,7 +9,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "cache-node/fuse/shm.h"
+#include "cache-node/fuse/base/shm.h"
 #include "common/base/attr.h"
 #include "common/base/err.h"
 

@@ -16,17 +16,17 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "cache-node/fuse/handshake.h"
+#include "cache-node/fuse/base/handshake.h"
 #include "cache-node/supervisor/adopt.h"
 #include "cache-node/supervisor/control.h"
-#include "common/base/backoff.h"
-#include "csi-driver/mounter_client.h"
 #include "cache-node/supervisor/refill.h"
+#include "common/base/backoff.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/base/process.h"
+#include "csi-driver/mounter_client.h"
 
 #define INIT_TIMEOUT_MS 5000
 #define READ_AHEAD_KIB  1024

@@ -11,7 +11,7 @@
 
 #include <stdint.h>
 
-#include "cache-node/fuse/shm.h"
+#include "cache-node/fuse/base/shm.h"
 #include "cache-node/worker/node_config.h"
 #include "common/base/attr.h"
 

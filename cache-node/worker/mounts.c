@@ -4,6 +4,7 @@
  *
  * A worker that ends leaves its sessions as they are: the process goes, the next one takes over.
  */
+#include "cache-node/fuse/readonly/session.h"
 #include "cache-node/worker/mounts.h"
 
 #include <errno.h>
@@ -13,22 +14,22 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cache-node/worker/mount_table.h"
 #include "cache-node/datasets/auto_sync.h"
-#include "cache-node/fuse/farewell.h"
-#include "cache-node/fuse/profile.h"
+#include "cache-node/datasets/channel.h"
+#include "cache-node/datasets/writable.h"
+#include "cache-node/fuse/base/farewell.h"
+#include "cache-node/fuse/readonly/profile.h"
+#include "cache-node/fuse/writable/session.h"
+#include "cache-node/fuse/writable/spool.h"
 #include "cache-node/vfs/dataset.h"
 #include "cache-node/vfs/live.h"
+#include "cache-node/worker/mount_table.h"
 #include "cache-node/write/walks.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/list.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
-#include "cache-node/fuse/writable/session.h"
-#include "cache-node/fuse/writable/spool.h"
-#include "cache-node/datasets/channel.h"
-#include "cache-node/datasets/writable.h"
 #include "common/base/task.h"
 
 #define MAX_READ    (1u << 20)

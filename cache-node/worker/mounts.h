@@ -9,12 +9,12 @@
 #include <stdint.h>
 
 #include "cache-node/datasets/datasets.h"
-#include "cache-node/fuse/session.h"
+#include "cache-node/fuse/readonly/session.h"
 #include "cache-node/supervisor/control.h"
 #include "cache-node/supervisor/supervisor.h"
+#include "cache-node/write/volume.h"
 #include "common/base/attr.h"
 #include "common/base/err.h"
-#include "cache-node/write/volume.h"
 
 struct mounts;
 

@@ -14,7 +14,7 @@
 #include "cache-node/datasets/placement.h"
 #include "cache-node/datasets/sync_mode.h"
 #include "cache-node/datasets/writable.h"
-#include "cache-node/fuse/nodes.h"
+#include "cache-node/fuse/readonly/nodes.h"
 #include "cache-node/worker/attachments.h"
 #include "cache-node/worker/console.h"
 #include "cache-node/worker/listing.h"

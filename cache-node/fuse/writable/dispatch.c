@@ -15,7 +15,7 @@
 #include <sys/random.h>
 #include <unistd.h>
 
-#include "cache-node/fuse/time_slice.h"
+#include "cache-node/fuse/base/time_slice.h"
 #include "cache-node/fuse/writable/internal.h"
 #include "cache-node/fuse/writable/spool.h"
 #include "cache-node/write/control.h"

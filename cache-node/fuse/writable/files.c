@@ -68,11 +68,6 @@ static int truncate_on_open(struct rw_request *r, struct volume_file *file)
 	return result;
 }
 
-int rw_open_file(struct rw_request *r, bool write, struct volume_file **ret)
-{
-	return volume_open_unlinked(r->session->volume, r->inode, write, ret);
-}
-
 /* The kernel checks no permissions after a CREATE, and tells neither the caller's capabilities nor its other groups. */
 static bool surely_may_open(const struct rw_request *r, const NsInode *n, uint32_t flags)
 {
@@ -138,7 +133,7 @@ int rw_open(struct rw_request *r)
 		return rw_open_passthrough(r, write);
 	int result = !write ? 0 : r->session->writable ? rw_admit_writer(r) : -EROFS;
 	if (!result)
-		result = rw_open_file(r, write, &file);
+		result = volume_open_unlinked(r->session->volume, r->inode, write, &file);
 	if (result)
 		return result;
 	if (in->flags & O_TRUNC && (result = truncate_on_open(r, file)) != 0) {

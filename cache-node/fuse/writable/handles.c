@@ -9,8 +9,8 @@
 #include <pthread.h>
 #include <sys/resource.h>
 
-#include "cache-node/fuse/order_window.h"
 #include "cache-node/fuse/writable/internal.h"
+#include "cache-node/prefetch/order_window.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 

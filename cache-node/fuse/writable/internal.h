@@ -7,13 +7,13 @@
 #include <errno.h>
 #include <pthread.h>
 
-#include "cache-node/fuse/order_window.h"
-#include "cache-node/fuse/shm.h"
+#include "cache-node/fuse/base/shm.h"
+#include "cache-node/fuse/base/volume_memory.h"
+#include "cache-node/fuse/base/writers.h"
 #include "cache-node/fuse/writable/kernel_cache.h"
-#include "cache-node/fuse/writable/memory.h"
-#include "cache-node/fuse/writable/next_files.h"
 #include "cache-node/fuse/writable/session.h"
-#include "cache-node/fuse/writable/writers.h"
+#include "cache-node/prefetch/next_files.h"
+#include "cache-node/prefetch/order_window.h"
 #include "cache-node/write/walks.h"
 #include "common/base/lock.h"
 #include "common/fuse_kernel.h"
@@ -110,6 +110,8 @@ struct rw_session {
 	} inodes[RW_INODE_BUCKETS];
 };
 
+#define RW_BLOCK_BYTES 4096u /* of statfs(2), and the size of a directory */
+
 struct rw_request {
 	struct rw_session *session;
 	struct rw_slot *slot;
@@ -160,6 +162,10 @@ void rw_dispatcher_set_aside(struct rw_dispatcher *d, const atomic_bool *interru
 void rw_answer(struct rw_session *s, struct rw_slot *slot, uint8_t *request, const atomic_bool *interrupted);
 bool rw_is_change(uint32_t opcode);
 void rw_send_stored(struct rw_session *s, const struct rw_slot *slot);
+
+/* reply.c */
+void rw_split_time(int64_t ns, uint64_t *ret_seconds, uint32_t *ret_ns);
+struct fuse_attr rw_attr_of(const struct rw_session *s, const NsInode *n);
 void rw_reply_add(struct rw_request *r, const void *bytes, size_t len);
 uint8_t *rw_reply_large(struct rw_request *r); /* VOLUME_IO_MAX bytes, or NULL */
 char *rw_next_name(struct rw_request *r);
@@ -195,13 +201,8 @@ void rw_report(struct rw_request *r, enum rw_incident_kind kind);
 uint64_t rw_reply_entry(struct rw_request *r, const char *name, const NsReply *reply);
 /* The same entry for a listing. */
 struct fuse_entry_out rw_entry_of(struct rw_request *r, const char *name, const NsReply *reply);
-struct fuse_attr rw_attr_of(const struct rw_session *s, const NsInode *n);
 /* The group of a new file: the pod's fsGroup if the mount has one, else the caller's. */
 uint32_t rw_new_gid(const struct rw_request *r);
-
-/* files.c */
-/* Opens the request's inode as the mount's kind of sharing demands. */
-MUST_CHECK int rw_open_file(struct rw_request *r, bool write, struct volume_file **ret);
 
 /* locks.c */
 void rw_lock_waiters_init(struct rw_session *s);

@@ -5,55 +5,16 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cache-node/fuse/private.h"
 #include "cache-node/fuse/writable/internal.h"
 #include "cache-node/fuse/writable/owners.h"
 #include "cache-node/write/size_limit.h"
 #include "common/base/clock.h"
-
-#define BLOCK_BYTES 4096u
-
-static void split_time(int64_t ns, uint64_t *ret_seconds, uint32_t *ret_ns)
-{
-	*ret_seconds = (uint64_t)(ns / NS_PER_S - (ns % NS_PER_S < 0));
-	*ret_ns = (uint32_t)((ns % NS_PER_S + NS_PER_S) % NS_PER_S);
-}
 
 static int64_t join_time(uint64_t seconds, uint32_t ns)
 {
 	const int64_t limit = INT64_MAX / NS_PER_S - 5;
 
 	return MAX(MIN((int64_t)seconds, limit), -limit) * NS_PER_S + ns;
-}
-
-struct fuse_attr rw_attr_of(const struct rw_session *s, const NsInode *n)
-{
-	const struct vfs_attr imported = {.type = S_ISDIR(n->mode)   ? VFS_DIR
-						  : S_ISLNK(n->mode) ? VFS_SYMLINK
-								     : VFS_FILE,
-					  .mode = n->mode & 0777};
-	struct fuse_attr a = {
-		.ino = ns_file_id(n),
-		.size = S_ISDIR(n->mode) ? BLOCK_BYTES : n->size,
-		.blocks = (n->size - MIN(n->hole_bytes, n->size) + 511) / 512,
-		.mode = n->defaults & NS_ATTR(MODE) ? vfs_mode(&imported, s->view.mode) : n->mode,
-		.uid = n->defaults & NS_ATTR(UID) ? s->view.uid : n->uid,
-		.gid = n->defaults & NS_ATTR(GID) || s->view.mode & S_ISVTX ? s->view.gid : n->gid,
-		.nlink = n->parent ? MAX(n->links, 1u) : 0,
-		.rdev = n->device,
-		.blksize = 128u << 10,
-	};
-
-	if (S_ISDIR(n->mode) && n->defaults & NS_ATTR(MODE))
-		a.mode |= s->view.mode & S_ISGID;
-	if (S_ISDIR(n->mode)) /* 1 tells find(1) that the number of subdirectories is not known */
-		a.nlink = n->implicit || n->id == NS_ROOT ? 1 : 2 + (uint32_t)n->subdirectories;
-	if (n->id == NS_ROOT)
-		private_show_root(s->shm.h, &a.mode, &a.uid);
-	split_time(n->atime, &a.atime, &a.atimensec);
-	split_time(n->mtime, &a.mtime, &a.mtimensec);
-	split_time(n->ctime, &a.ctime, &a.ctimensec);
-	return a;
 }
 
 static struct fuse_attr show_attributes(struct rw_session *s, const NsInode *n)
@@ -88,8 +49,8 @@ struct fuse_entry_out rw_entry_of(struct rw_request *r, const char *name, const 
 	if (!rw_looks_up(r))
 		rw_owners_note_writer(r);
 	rw_owners_show(r, n, out.nodeid, &out.attr, &valid);
-	split_time(valid.entry_ns, &out.entry_valid, &out.entry_valid_nsec);
-	split_time(valid.attributes_ns, &out.attr_valid, &out.attr_valid_nsec);
+	rw_split_time(valid.entry_ns, &out.entry_valid, &out.entry_valid_nsec);
+	rw_split_time(valid.attributes_ns, &out.attr_valid, &out.attr_valid_nsec);
 	return out;
 }
 
@@ -142,7 +103,7 @@ int rw_getattr(struct rw_request *r)
 	if (!is_passthrough_nodeid(reply->inode, r->in.nodeid))
 		valid = kernel_cache_grant(r->session->kernel_cache, NULL, r->in.nodeid, r->inode, reply);
 	rw_owners_show(r, reply->inode, r->in.nodeid, &out.attr, &valid);
-	split_time(valid.attributes_ns, &out.attr_valid, &out.attr_valid_nsec);
+	rw_split_time(valid.attributes_ns, &out.attr_valid, &out.attr_valid_nsec);
 	rw_reply_add(r, &out, sizeof out);
 	return 0;
 }
@@ -163,7 +124,7 @@ static int set_size(struct rw_request *r, const struct fuse_setattr_in *in)
 {
 	struct volume_file *file = NULL;
 
-	int result = rw_open_file(r, true, &file);
+	int result = volume_open_unlinked(r->session->volume, r->inode, true, &file);
 	if (result)
 		return result;
 	struct rw_open *by = in->valid & FATTR_FH ? rw_handle_get(r->session, in->fh) : NULL;
@@ -323,12 +284,12 @@ int rw_statfs(struct rw_request *r)
 	size_limit_apply(r->session->volume, r->inode, &used, &available);
 	uint64_t free_files = volume_free_files(r->session->volume);
 	size_limit_apply_files(r->session->volume, r->inode, &files, &free_files);
-	const struct fuse_statfs_out out = {{.bsize = BLOCK_BYTES,
-					     .frsize = BLOCK_BYTES,
+	const struct fuse_statfs_out out = {{.bsize = RW_BLOCK_BYTES,
+					     .frsize = RW_BLOCK_BYTES,
 					     .namelen = NS_NAME_MAX,
-					     .blocks = (used + available) / BLOCK_BYTES,
-					     .bfree = available / BLOCK_BYTES,
-					     .bavail = available / BLOCK_BYTES,
+					     .blocks = (used + available) / RW_BLOCK_BYTES,
+					     .bfree = available / RW_BLOCK_BYTES,
+					     .bavail = available / RW_BLOCK_BYTES,
 					     .files = files + free_files,
 					     .ffree = free_files}};
 	rw_reply_add(r, &out, sizeof out);

@@ -6,9 +6,9 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#include "cache-node/fuse/private.h"
-#include "cache-node/fuse/callers.h"
-#include "cache-node/fuse/profiled.h"
+#include "cache-node/fuse/base/callers.h"
+#include "cache-node/fuse/base/private.h"
+#include "cache-node/fuse/base/profiled.h"
 #include "cache-node/fuse/writable/internal.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
@@ -73,36 +73,6 @@ static const struct operation {
 bool rw_is_change(uint32_t opcode)
 {
 	return opcode < LENGTH(operations) && operations[opcode].flags & WRITES;
-}
-
-char *rw_next_name(struct rw_request *r)
-{
-	const char *name = (const char *)r->rest;
-	size_t len = strnlen(name, r->rest_len);
-
-	if (len == r->rest_len)
-		return ns_text("/"); /* which the namespace refuses */
-	r->rest += len + 1;
-	r->rest_len -= len + 1;
-	return ns_text(name);
-}
-
-void rw_reply_add(struct rw_request *r, const void *bytes, size_t len)
-{
-	size_t at = sizeof(struct fuse_out_header) + r->reply_len;
-
-	CHECK(len <= sizeof r->slot->reply - at);
-	memcpy(r->slot->reply + at, bytes, len);
-	r->reply_len += len;
-}
-
-uint8_t *rw_reply_large(struct rw_request *r)
-{
-	struct rw_session *s = r->session;
-
-	LOCK_GUARD(&s->lock);
-	r->large_reply = s->spare_count ? s->spare_replies[--s->spare_count] : mem_alloc(VOLUME_IO_MAX);
-	return r->large_reply;
 }
 
 /* The kernel rejects a second reply, and one to a caller that is gone. */
@@ -170,17 +140,6 @@ static int run(struct rw_request *r)
 	     (op->flags & HAS_SECOND_NODE && is_removed(r, *(const uint64_t *)r->arg))))
 		return -ENOENT;
 	return result;
-}
-
-struct mounter_thread rw_thread_state(struct rw_session *s, uint32_t thread)
-{
-	struct mounter_thread state = {0};
-
-	if (thread) {
-		int r = mounter_thread(s->mounter, s->shm.h->session, thread, &state);
-		s->mounter_failed_ns = r && r != -ESRCH ? clock_mono_ns() : 0;
-	}
-	return state;
 }
 
 static bool is_interrupted(const void *request)

@@ -6,7 +6,7 @@
 #ifndef CACHE_NODE_FUSE_WRITABLE_SESSION_H
 #define CACHE_NODE_FUSE_WRITABLE_SESSION_H
 
-#include "cache-node/fuse/session.h"
+#include "cache-node/fuse/base/mount.h"
 #include "cache-node/write/volume.h"
 
 struct rw_session;
