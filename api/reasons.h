@@ -84,7 +84,7 @@
 	X(UploadFailed, 1, "Uploads to the store are failing, and are being retried.",                                           \
 	  "Fix the cause in the message; see `kubectl larder pending`. Until then the data is only on cache nodes.")             \
 	X(WriteConflict, 1,                                                                                                      \
-	  "Someone else changed an object, so a written file is stored under another name.",                                     \
+	  "Someone else changed an object, so a written file has another name; or a killed write was undone.",                   \
 	  "List the copies with `kubectl larder pending`, and rename or delete them.")                                           \
 	X(WritesUnavailable, 1,                                                                                                  \
 	  "There are fewer nodes than `write.replicas`, or the masters cannot serve the Dataset.",                               \

@@ -203,7 +203,7 @@ const struct option_spec profile_option_specs[] = {
 const struct option_spec pending_option_specs[] = {
 	{OPTION_RETRY, 0, "retry", NULL, "try the change at PATH again now"},
 	{OPTION_FORCE, 0, "force", NULL,
-	 "with --retry: do not wait for the files that were closed before it"},
+	 "with --retry: do not wait for earlier files; with --discard: release what waits for it"},
 	{OPTION_SAVE, 0, "save", "FILE", "copy the data to the new FILE (- for standard output)"},
 	{OPTION_DISCARD, 0, "discard", NULL,
 	 "give the change up and lose its data, after --save if that is given"},

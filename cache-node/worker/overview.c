@@ -221,11 +221,12 @@ static void add_write(struct overview *o, cJSON *dataset, const Larder__V1__Writ
 	(void)put(o, dataset, "mode", json_make("$s", w->mode));
 	(void)snprintf(
 		text, sizeof text,
-		"writes that lost against another writer are kept as conflict copies: %llu; the last is %.800s",
+		"writes that were undone, or that lost against another writer: %llu; the last is %.800s",
 		(unsigned long long)w->open_conflicts, w->last_conflict);
 	if (w->open_conflicts)
-		add_problem(o, from, 0, text,
-			    "Compare each copy with its file, and then rename or delete the copy.");
+		add_problem(
+			o, from, 0, text,
+			"Run larder pending. Compare each conflict copy with its file, and then rename or delete the copy.");
 	if (!w->available)
 		add_problem(o, from, 0,
 			    "the masters have no quorum for this dataset, so calls on its mounts wait",

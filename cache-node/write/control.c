@@ -17,6 +17,7 @@
 #define OPEN_FILE_NS  (10 * NS_PER_S) /* that a flush waits for a writer to finish a file */
 #define FLUSH_WAIT_NS (NS_PER_S / 2)  /* between two reports of progress */
 #define CLAIM_WAIT_NS (10 * NS_PER_S)
+#define HELD_NAME_MAX 80 /* bytes of a path in a message that names several */
 #define ACTION(name)  LARDER__V1__PENDING_REQUEST__ACTION__##name
 
 enum {
@@ -85,6 +86,10 @@ static int report_conflict(const NsConflict *k, int notices, Larder__V1__FlushRe
 	char *text =
 		k->reason == NS_REASON(DIRECTORY_MOVED)
 			? mem_printf("%s. Later flushes do not fail for this", k->message)
+		: k->reason == NS_REASON(REWRITE_UNDONE)
+			? mem_printf(
+				  "%s. larder pending lists what is left of it; later flushes do not fail for this",
+				  k->message)
 		: ns_conflict_is_notice(k)
 			? mem_printf("%s. Files lost in this way: %d; later flushes do not fail for them",
 				     k->message, MAX(notices, 1))
@@ -307,16 +312,24 @@ static Larder__V1__PendingItem item_of_change(NsChange *c)
 	return item;
 }
 
+static const char *state_of_conflict(const NsConflict *k)
+{
+	if (!*k->path)
+		return "hidden";
+	if (ns_conflict_is_notice(k))
+		return k->reason == NS_REASON(REWRITE_UNDONE) ? "undone" : "vanished";
+	if (ns_reason_is_quiet(k->reason))
+		return k->reason == NS_REASON(WRITER_KILLED) ? "fragment" : "replaced";
+	return "conflict";
+}
+
 static Larder__V1__PendingItem item_of_conflict(NsConflict *k)
 {
 	Larder__V1__PendingItem item = LARDER__V1__PENDING_ITEM__INIT;
 
 	item.path = bytes_of(ns_conflict_is_notice(k) ? k->path : k->copy);
 	item.action = ns_text("upload");
-	item.state = ns_text(!*k->path                               ? "hidden"
-			     : ns_conflict_is_notice(k)              ? "vanished"
-			     : k->reason == NS_REASON(WRITER_KILLED) ? "fragment"
-								     : "conflict");
+	item.state = ns_text(state_of_conflict(k));
 	item.reason = k->message;
 	item.source = bytes_of(ns_conflict_is_notice(k) ? ns_text("") : k->path);
 	item.bytes = k->bytes;
@@ -418,7 +431,8 @@ static int act(struct volume *v, const Larder__V1__PendingRequest *q, char *path
 {
 	const NsRequest request = {NS_INIT(request),
 				   .op = q->action == ACTION(RETRY) ? NS_OP(RETRY) : NS_OP(DISCARD),
-				   .path = path, .exclusive = q->force, .directory = only_deletion};
+				   .path = path, .exclusive = q->force && q->action == ACTION(RETRY),
+				   .directory = only_deletion};
 	struct wait w = wait_begin(v, wait_event_of_path(path), CLAIM_WAIT_NS);
 	int r;
 
@@ -488,6 +502,59 @@ static int cancel_deletions(struct volume *v, const Larder__V1__PendingRequest *
 	return failure ? failure : count;
 }
 
+static const char *scope_of(const NsChange *c)
+{
+	return c->n_scopes ? c->scopes[0] : "";
+}
+
+/* Whether @c is a deletion or a commit file that comes after @upload. It names only one of the changes that it waits for, and
+ * none until it is due. */
+static bool is_held_by(const NsChange *c, const NsChange *upload)
+{
+	bool is_removal = c->removed && is_deletion(c);
+	const char *name = strrchr(c->path, '/');
+	size_t dir_len = name ? (size_t)(name + 1 - c->path) : 0;
+
+	if ((!is_removal && !c->commit) || *c->marks || c->forced || c->claimed_ns || c->blocked ||
+	    strcmp(c->path, upload->path) == 0 || strcmp(c->path, upload->like) == 0)
+		return false;
+	if (c->wait == NS_WAIT(FOR_ORDER) && strcmp(c->waits_for, upload->path) == 0)
+		return true;
+	return c->closed_ns >= upload->first_closed_ns &&
+	       (strcmp(scope_of(c), scope_of(upload)) == 0 ||
+		(!is_removal && strncmp(upload->path, c->path, dir_len) == 0));
+}
+
+/* Fails if the store would lose a file, or get a commit file, because the upload at @path is given up. */
+static int check_nothing_waits(struct volume *v, char *path, struct err *err)
+{
+	CLEANUP(ns_reply_free) NsReply *own = NULL;
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	char names[3 * (HELD_NAME_MAX + 2) + 1] = "";
+	unsigned count = 0;
+
+	int r = ask(v, (NsRequest){NS_REQUEST(PENDING), .path = path}, &own, err);
+	const NsChange *upload = !r && own->n_changes ? own->changes[0] : NULL;
+	if (!upload || strcmp(upload->path, path) != 0 || !upload->first_closed_ns || upload->synchronous ||
+	    upload->lost || upload->blocked || change_status(upload).kind != CHANGE_OF_FILE)
+		return r;
+	do {
+		if ((r = ask_next(v, (NsRequest){NS_REQUEST(PENDING)}, &page, err)) != 0)
+			return r;
+		for (size_t i = 0; i < page->n_changes; i++)
+			if (is_held_by(page->changes[i], upload) && count++ < 3)
+				(void)snprintf(names + strlen(names), sizeof names - strlen(names), "%s%.*s",
+					       *names ? ", " : "", HELD_NAME_MAX, page->changes[i]->path);
+	} while (page->more);
+	if (!count)
+		return 0;
+	return err_set(
+		err, -EBUSY,
+		"deletions or commit files wait for this upload, and would go ahead without it (%u): %s%s. "
+		"Discard those first, or add --force",
+		count, escape_printable(names), count > 3 ? ", ..." : "");
+}
+
 static int discard(struct volume *v, const Larder__V1__PendingRequest *q, char *path, struct err *err)
 {
 	/* The notice goes first, or the command would discard a newer file of that name. */
@@ -495,7 +562,9 @@ static int discard(struct volume *v, const Larder__V1__PendingRequest *q, char *
 
 	if (r)
 		return MIN(r, 0);
-	r = cancel_deletions(v, q, path, err);
+	r = q->force ? 0 : check_nothing_waits(v, path, err);
+	if (!r)
+		r = cancel_deletions(v, q, path, err);
 	if (r < 0)
 		return r;
 	r = r ? 0 : act(v, q, path, false);

@@ -78,6 +78,8 @@ static void remove_fragments(const struct actor *a)
 	NsReply *listed = ask((NsRequest){NS_REQUEST(CONFLICTS), .path = ns_text(a->entries->path.s)});
 
 	for (size_t i = 0; i < listed->n_conflicts; i++) {
+		if (listed->conflicts[i]->reason == NS_REASON(REWRITE_UNDONE))
+			continue;
 		require(listed->conflicts[i]->reason == NS_REASON(WRITER_KILLED), "%s has a conflict",
 			listed->conflicts[i]->path);
 		must(remove_path(any_node(), listed->conflicts[i]->copy, false));

@@ -334,13 +334,15 @@ static void require_stream(struct volume_file *f, bool is_stream, const char *pa
 	require(volume_file_is_stream(f) == is_stream, "%s is %s stream", path, is_stream ? "no" : "a");
 }
 
-/* The default patterns match logs/train.txt, and not out/train.txt. */
+/* The patterns match logs/train.bin, and not out/train.bin. */
 static void rename_the_directory_of_a_rewrite(void)
 {
 	bool is_log = below(2);
 	const char *from = is_log ? "logs" : "out", *to = is_log ? "out" : "logs";
-	const struct text before = text_of("%s/train.txt", from), after = text_of("%s/train.txt", to);
+	const struct text before = text_of("%s/train.bin", from), after = text_of("%s/train.bin", to);
+	static char pattern[] = "logs/*", *patterns[] = {pattern};
 
+	world.spec.write.stream_files = (struct dataset_list){.items = patterns, .count = 1};
 	world.spec.write.mode = below(2) ? WRITE_BACK : WRITE_THROUGH;
 	must(make_directory(enter(1), from));
 	save(enter(1), before.s, "old");
@@ -497,7 +499,9 @@ static void reuse_the_name_of_a_moved_open_file(void)
 	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
 	require(is_stored("old/result", is_killed ? "0" : "1") && has_conflict("old") == is_killed,
 		"the moved file is wrong");
-	require(!poll->totals->open_conflicts && !poll->totals->conflicts, "a fragment counts as a conflict");
+	bool is_reported = is_killed && ns_format_has(poll->format, NS_KILL_REPORTS);
+	require(poll->totals->open_conflicts == is_reported && poll->totals->conflicts == is_reported,
+		"only the notice of a kill counts as a conflict");
 }
 
 /* docs/semantics.md#writeback-uploads-a-closed-file-promptly */

@@ -62,10 +62,11 @@ static void print_path(const char *before, ProtobufCBinaryData path, const char 
 
 static void print_item(struct pending *p, const Larder__V1__PendingItem *item)
 {
-	bool is_copy = strcmp(item->state, "conflict") == 0 || strcmp(item->state, "fragment") == 0;
+	bool is_copy = strcmp(item->state, "conflict") == 0 || strcmp(item->state, "fragment") == 0 ||
+		       strcmp(item->state, "replaced") == 0;
 
 	p->has_stuck |= item->reason[0] && !is_copy && strcmp(item->state, "hidden") != 0 &&
-			strcmp(item->state, "vanished") != 0;
+			strcmp(item->state, "vanished") != 0 && strcmp(item->state, "undone") != 0;
 	print_row(p, item->state, item->action, item->bytes, item->since_ns);
 	(void)printf("%s/%s:", p->name.namespace_, p->name.name);
 	print_path("/", item->path, "\n");
@@ -313,8 +314,8 @@ static int check_options(const struct common_options *o, const struct dataset_re
 		return err_set(err, -EINVAL, "give either a dataset or --orphan");
 	if (o->retry && (o->discard || o->orphan))
 		return err_set(err, -EINVAL, "--retry goes with neither --discard nor --orphan");
-	if (o->force && !o->retry)
-		return err_set(err, -EINVAL, "--force goes only with --retry");
+	if (o->force && !o->retry && !o->discard)
+		return err_set(err, -EINVAL, "--force goes only with --retry or --discard");
 	if ((o->retry || o->discard || o->save) && !o->orphan && (!o->operand || !ref->path[0]))
 		return err_set(err, -EINVAL, "name one change as DATASET:/PATH; larder pending lists them");
 	return 0;

@@ -150,7 +150,7 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 			     "; see larder pending\n",
 			     w->marked_directories);
 	if (w->quiet_conflicts)
-		(void)printf("  fragments of killed rewrites, and reported losses: %" PRIu64
+		(void)printf("  copies left by killed rewrites, and reported losses: %" PRIu64
 			     "; see larder pending\n",
 			     w->quiet_conflicts);
 	if (w->failed_changes && w->pending_changes > w->failed_changes)
@@ -164,7 +164,7 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 			   "so its writes wait, go to other nodes or fail");
 	if (w->failed_changes || w->open_conflicts)
 		(void)printf("  warning: %" PRIu64 " failed changes and %" PRIu64
-			     " conflict copies; see larder pending\n",
+			     " conflicts or undone files; see larder pending\n",
 			     w->failed_changes, w->open_conflicts);
 	if (w->format_obstacle[0])
 		say("  warning: the metadata has an older format, so some features of this release are off (see docs/releases.md): ",

@@ -118,7 +118,7 @@
 	X(FROM, 0, "from", "CLUSTER", "leftovers", "", "only those of the cluster with this id")             \
 	X(RETRY, 0, "retry", NULL, "pending", "", "try the change at PATH again now")                        \
 	X(FORCE, 0, "force", NULL, "pending tag", "",                                                        \
-	  "with --retry: do not wait for earlier files; with a tag: move it")                                \
+	  "--retry out of order, --discard although others wait, or move a tag")                             \
 	X(DELETE, 0, "delete", NULL, "tag", "", "delete the tag")                                            \
 	X(SAVE, 0, "save", "FILE", "pending", "", "first copy the file at PATH to a new local FILE")         \
 	X(DISCARD, 0, "discard", NULL, "pending", "", "give up the change at PATH, and lose its data")       \

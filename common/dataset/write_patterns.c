@@ -156,6 +156,17 @@ bool write_patterns_match_stream(const struct dataset *d, struct glob_cache *cac
 		       strlen(path));
 }
 
+bool write_patterns_match_line_records(const char *path)
+{
+	static const char *const suffixes[] = {".jsonl", ".ndjson", ".csv", ".tsv", ".txt"};
+	const char *suffix = strrchr(path, '.');
+
+	for (size_t i = 0; suffix && i < LENGTH(suffixes); i++)
+		if (strcmp(suffix, suffixes[i]) == 0)
+			return true;
+	return false;
+}
+
 struct dataset_list write_patterns_commit_files(const struct dataset *d, bool *ret_has_defaults)
 {
 	static char *defaults[] = {default_commit_files};

@@ -21,6 +21,9 @@ MUST_CHECK int write_patterns_resolve(struct dataset *d);
 /* Whether @path matches write.streamFiles, or its default. */
 bool write_patterns_match_stream(const struct dataset *d, struct glob_cache *cache, const char *path);
 
+/* Whether the name at @path is that of a file with one record on each line. */
+bool write_patterns_match_line_records(const char *path);
+
 /* write.commitFiles, or its default; borrowed. */
 struct dataset_list write_patterns_commit_files(const struct dataset *d, bool *ret_has_defaults);
 

@@ -106,7 +106,8 @@ enum ns_behavior {
 	NS_FILLS,       /* Only the latest attempt to fill a new volume can change it */
 
 	/* Format 6, which is not released yet */
-	NS_FORMAT_6 = FIRST_OF_FORMAT(6), /* Its behaviors follow */
+	NS_KILL_REPORTS = FIRST_OF_FORMAT(6), /* A kill keeps line records, and any undo fails a flush */
+	NS_OPEN_LOGS,                         /* WriteThrough uploads a stream that stays open */
 };
 
 /* The first format that has @behavior. */

@@ -167,13 +167,19 @@ static inline bool ns_is_plain_object(const NsInode *n)
 static inline bool ns_conflict_is_notice(const NsConflict *k)
 {
 	return k->reason == NS_REASON(RENAME_VANISHED) || k->reason == NS_REASON(COPY_VANISHED) ||
-	       k->reason == NS_REASON(DIRECTORY_MOVED);
+	       k->reason == NS_REASON(DIRECTORY_MOVED) || k->reason == NS_REASON(REWRITE_UNDONE);
+}
+
+/* Whether a conflict copy for this reason is only kept in case somebody wants it. */
+static inline bool ns_reason_is_quiet(NsReason why)
+{
+	return why == NS_REASON(WRITER_KILLED) || why == NS_REASON(REPLACED_BY_KILLED);
 }
 
 /* Whether @k fails a flush that began at @time_ns. */
 static inline bool ns_conflict_fails_flush(const NsConflict *k, int64_t time_ns)
 {
-	return k->reason != NS_REASON(WRITER_KILLED) && (!k->reported_ns || k->reported_ns > time_ns);
+	return !ns_reason_is_quiet(k->reason) && (!k->reported_ns || k->reported_ns > time_ns);
 }
 
 /* Identifies a cache item; not 0. @name is "" unless it is a NAME. */

@@ -56,6 +56,10 @@ static const struct wording current[] = {
 		{"someone else has taken this directory or removed files of it during its upload; "
 		 "another cluster moves them beside it, to ",
 		 "", 0},
+	[NS_REASON(REWRITE_UNDONE)] =
+		{.text = "its writer was killed before it had closed the file, so what it wrote was undone"},
+	[NS_REASON(REPLACED_BY_KILLED)] =
+		{.text = "the last closed version, which the output of a killed writer has replaced"},
 };
 
 static char *text_of(struct txn *t, struct wording w, const char *path, const char *detail)

@@ -207,9 +207,43 @@ def test_a_killed_rewrite_keeps_a_version_that_is_not_uploaded_yet(instance, ori
     assert subprocess.run([sys.executable, "-Sc", program], cwd=root).returncode == -9
     assert (root / "f").read_bytes() == GOOD
     origin.heal()
+    assert "its writer was killed" in instance.cli("flush", "data", check=1).stderr
     instance.cli("flush", "data", check=0)
     assert (origin.root / "bucket/f").read_bytes() == GOOD
     assert [path.read_bytes() for path in root.glob(".f.conflict-*")] == [b"half"]
+
+
+@pytest.mark.parametrize("mode, more", [("ab", b""), ("r+b", b""), ("r+b", b"T")], ids=["appender", "idle", "editor"])
+def test_a_second_writer_costs_a_killed_rewrite_no_closed_version(instance, origin, mode, more):
+    root = instance.start(writable(origin)).mount
+    origin.fault(match="PUT ", status=503)
+    (root / "f").write_bytes(GOOD)
+    program = f"import os; f = open('f', '{mode}', 0); f.write({more}); print(flush=True); input()"
+    with subprocess.Popen([sys.executable, "-Sc", program], cwd=root, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as second:
+        second.stdout.readline()
+        program = "import os; f = open('f', 'wb', 0); f.write(b'half'); os.kill(os.getpid(), 9)"
+        assert subprocess.run([sys.executable, "-Sc", program], cwd=root).returncode == -9
+        second.communicate(b"\n")
+    origin.heal()
+    instance.cli("flush", "data", check=1)
+    assert (origin.root / "bucket/f").read_bytes() == GOOD
+
+
+@pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
+def test_killed_writers_keep_their_lines_and_the_last_closed_version(instance, origin, mode):
+    origin.put("r.jsonl", GOOD)
+    root, bucket = instance.start(writable(origin, mode)).mount, origin.root / "bucket"
+    for run in b"1", b"2":
+        program = f"import os; f = open('r.jsonl', 'wb', 0); f.write({run}); os.kill(os.getpid(), 15)"
+        assert subprocess.run([sys.executable, "-Sc", program], cwd=root).returncode == -15
+        instance.cli("flush", "data", check=0)
+        assert (root / "r.jsonl").read_bytes() == (bucket / "r.jsonl").read_bytes() == run
+    (copy,) = root.glob(".r.jsonl.conflict-*")
+    assert (bucket / copy.name).read_bytes() == GOOD and "replaced" in instance.cli("pending", check=0).stdout
+    instance.cli("pending", f"data:/{copy.name}", "--save", instance.folder / "saved", check=0)
+    copy.rename(root / "r.jsonl")
+    instance.cli("flush", "data", check=0)
+    assert (bucket / "r.jsonl").read_bytes() == (instance.folder / "saved").read_bytes() == GOOD
 
 
 @pytest.mark.parametrize("is_stored", [True, False], ids=["stored", "pending"])
@@ -225,7 +259,7 @@ def test_a_killed_rewrite_keeps_a_hard_link_that_is_not_uploaded_yet(instance, o
     assert (root / "f").read_bytes() == (root / "link").read_bytes() == GOOD
     assert (root / "f").samefile(root / "link")
     origin.heal()
-    instance.cli("flush", "data", check=0)
+    instance.cli("flush", "data", check=1)
     assert (origin.root / "bucket/f").read_bytes() == (origin.root / "bucket/link").read_bytes() == GOOD
     assert [path.read_bytes() for path in root.glob(".f.conflict-*")] == [b"half"]
 

@@ -24,6 +24,7 @@ def test_a_killed_writer_of_arrays_leaves_the_stored_object(instance, origin, mo
     root = instance.start(writable(origin, mode)).mount
     assert python(root, ARRAYS + KILL) == -9
     (fragment,) = wait_for("the fragment", lambda: list(root.glob(".model.conflict-*")))
+    instance.cli("flush", "data", check=1)
     flush(instance)
     assert (root / "model").read_bytes() == (origin.root / "bucket/model").read_bytes() == GOOD
     assert fragment.read_bytes() == CONTENT

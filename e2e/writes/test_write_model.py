@@ -142,6 +142,9 @@ class Actor:
         assert job.returncode == (-signal.SIGKILL if kills else 0)
         for fragment in wait_for("the fragment", lambda: list(root.glob(".model.pt.conflict-*")), 120) if is_undone else ():
             fragment.unlink()
+            before = (self.oracle / path).read_bytes()
+            assert (root / path).read_bytes() == before
+            (root / path).write_bytes(before)  # or a flush would report the undo
 
     def run(self):
         # A command that inherits an open file syncs it on exec, and so could not end a partition.

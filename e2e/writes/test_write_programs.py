@@ -224,6 +224,7 @@ def test_a_model_that_is_saved_onto_a_stored_name_makes_one_version(cluster, roo
             python(roots[1], "import gguf, numpy, os\ndef end(): os.kill(os.getpid(), 9)\n" + SAVES[library])
         (fragment,) = wait_for("the fragment", lambda: list(roots[1].glob(".model.conflict-*")))
         fragment.unlink()
+        cluster.nodes[0].cli("pending", f"data:/{roots[0].name}/model", "--discard", check=0)  # the notice of the kill
         assert versions() == [3] and (roots[2] / "model").read_bytes() == b"old"
         python(roots[1], "import gguf, numpy\ndef end(): pass\n" + SAVES[library])
         assert versions() == [(roots[2] / "model").stat().st_size, 3]

@@ -54,7 +54,8 @@ def test_deletions_overwrites_and_commit_files_wait_for_a_refused_upload(instanc
     instance.cli("pending", "data:/pointer", "--retry", "--force", check=0)
     wait_for("the forced overwrite", lambda: (bucket / "pointer").read_bytes() == b"new")
     saved = instance.folder / "saved"
-    instance.cli("pending", "data:/new", "--save", saved, "--discard", check=0)
+    assert "(1): _SUCCESS" in instance.cli("pending", "data:/new", "--discard", check=1).stderr
+    instance.cli("pending", "data:/new", "--save", saved, "--discard", "--force", check=0)
     assert saved.read_bytes() == b"checkpoint 2" and not (root / "new").exists()
     assert "no pending change" in instance.cli("pending", "data:/new", "--retry", check=1).stderr
     flush(instance)

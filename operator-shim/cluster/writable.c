@@ -184,7 +184,7 @@ void writable_report(const struct controller *c, const struct work *w, struct st
 				 now->replicas, c->fleet.live);
 	else if (now->open_conflicts)
 		status_condition(s, "Degraded", true, REASON_WriteConflict,
-				 "%llu files are stored under another name; the last: %s",
+				 "%llu files are stored under another name, or were undone; the last: %s",
 				 (unsigned long long)now->open_conflicts, now->last_conflict);
 }
 

@@ -183,7 +183,7 @@ static void stop_second_run(void)
 		const char *expected;
 	} rows[] = {{"train.log", 0, "run 2"},
 		    {"progress", O_APPEND, "run 2"},
-		    {"table.csv", 0, GOOD},
+		    {"table.bin", 0, GOOD},
 		    {"latest", O_APPEND, GOOD}};
 	size_t i = below(LENGTH(rows));
 	struct kernel *k = &kernels[0];

@@ -167,6 +167,12 @@ static bool commits_stream(struct volume_file *f, enum commit_reason reason)
 	       volume_file_is_stream(f);
 }
 
+static bool commits_killed_records(struct volume_file *f, enum commit_reason reason)
+{
+	return f->write_error == EOWNERDEAD && reason >= COMMIT_SYNC &&
+	       ns_format_has(f->volume->format, NS_KILL_REPORTS) && file_has_line_records(f);
+}
+
 static int commit_writes(struct volume_file *f, enum commit_reason reason, NsRequest *progress)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -186,6 +192,7 @@ static int commit_writes(struct volume_file *f, enum commit_reason reason, NsReq
 		       .mask = f->attributes.mask,
 		       .appends = f->only_appends,
 		       .stream = commits_stream(f, reason),
+		       .line_records = commits_killed_records(f, reason),
 		       .expected = f->base_version ? &(NsInode){NS_INIT(inode), .version = f->base_version}
 						   : NULL,
 		       .attributes = &(NsInode){NS_INIT(inode), .size = f->size, .mtime = f->mtime,

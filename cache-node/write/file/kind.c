@@ -6,6 +6,7 @@
 
 #include "cache-node/write/file/private.h"
 #include "common/base/mem.h"
+#include "common/dataset/write_patterns.h"
 
 static bool look_up_path(struct volume_file *f, char ret[NS_PATH_MAX + 1])
 {
@@ -18,6 +19,13 @@ char *file_find_path(struct volume_file *f)
 
 	return volume_spec(f->volume)->source_count && look_up_path(f, path) && *path ? mem_strdup(path)
 										      : NULL;
+}
+
+bool file_has_line_records(struct volume_file *f)
+{
+	CLEANUP(free_str) char *path = file_find_path(f);
+
+	return path && write_patterns_match_line_records(path);
 }
 
 void file_set_first_path(struct volume_file *f, char *path)

@@ -217,6 +217,8 @@ MUST_CHECK uint64_t *files_list_written(struct volume *v);
 
 /* The file's path now, which the caller frees. NULL if it is not known, or decides nothing. It may ask the masters. */
 MUST_CHECK char *file_find_path(struct volume_file *f);
+/* Whether its name is that of a file of line records. It may ask the masters. */
+bool file_has_line_records(struct volume_file *f);
 /* Sets the path that decides whether the file is a stream, and takes ownership of it. NULL: the next that is found decides. */
 void file_set_first_path(struct volume_file *f, char *path);
 /* Sets that to the file's path now, unless it has one. */

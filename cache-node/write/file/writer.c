@@ -305,11 +305,12 @@ static bool resolve(struct modification *m, uint64_t size)
 	return e->blob != 0;
 }
 
-/* Whether the masters keep the present content during a rewrite. Going back to it would fail an appender, so logs do not count. */
+/* Whether the masters keep the committed content during a rewrite, whatever other writers have added since. */
 static bool is_restorable_version(struct volume_file *f)
 {
+	CLEANUP(content_unref) struct content *c = file_content(f);
 
-	return !f->dirty_ns && f->reported >= COMMIT_SYNC && file_size(f) && !f->has_appender &&
+	return c && c->reply->inode->size && (f->reported >= COMMIT_SYNC || !c->reply->inode->unfinished) &&
 	       volume_spec(f->volume)->source_count;
 }
 

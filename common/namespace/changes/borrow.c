@@ -40,8 +40,7 @@ NsChange *borrow_pending(struct txn *t, const char *path, const NsInode *except)
 	return own ? change_or_large_rename(t, own) : NULL;
 }
 
-/* Whether the store may be changing the object at @path. */
-static bool is_in_flux(struct txn *t, const char *path)
+bool object_is_in_flux(struct txn *t, const char *path)
 {
 	const NsChange *c = change_find(t, path);
 
@@ -54,7 +53,7 @@ bool borrow_is_possible(struct txn *t, const NsInode *lender)
 	const char *path = txn_has(t, NS_BORROWING) && lender->whole ? inode_path(t, lender) : NULL;
 
 	return path && (has_stored_version(lender) || ns_is_borrowing(lender)) && !reserve_covers(t, path) &&
-	       !is_in_flux(t, lender->object->path);
+	       !object_is_in_flux(t, lender->object->path);
 }
 
 struct extents borrow_for_copy(struct txn *t, NsInode *n)
@@ -68,7 +67,7 @@ struct extents borrow_for_copy(struct txn *t, NsInode *n)
 			    n->size < t->q->keep_bytes && t->q->keep_bytes <= lender->size,
 		    -EXDEV);
 	/* An upload of its earlier content could not stand in for this object. */
-	txn_require(t, path && !n->link_id && !is_in_flux(t, path), -EXDEV);
+	txn_require(t, path && !n->link_id && !object_is_in_flux(t, path), -EXDEV);
 	txn_require(t,
 		    !n->size || (same_object(n->object, lender->object) && e.count == 1 &&
 				 !e.items->blob.lease && e.items->length == n->size),

@@ -330,6 +330,9 @@ void marker_reveal(struct txn *t, NsInode *n);
 
 /* ---- borrow.c ---- */
 
+/* Whether the store may be changing the object at @path. */
+bool object_is_in_flux(struct txn *t, const char *path);
+
 /* Whether another file may read the object of @lender. */
 bool borrow_is_possible(struct txn *t, const NsInode *lender);
 

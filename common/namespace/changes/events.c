@@ -40,6 +40,16 @@ static char *uploader_of(const struct txn *t)
 	return b && b->n_holders ? b->holders[0] : t->q->node;
 }
 
+/* Whether the request gives the path of @after new content, or deletes a path. A file that is renamed away leaves its notice. */
+static bool supersedes_undo(const struct txn *t, const NsInode *after)
+{
+	const Larder__Ns__Request__Op op = t->q->op;
+
+	return op == NS_OP(REMOVE) ||
+	       (after && (op == NS_OP(COMMIT) || op == NS_OP(CONCAT) || op == NS_OP(CREATE) ||
+			  op == NS_OP(RENAME) || op == NS_OP(LINK)));
+}
+
 static void record(struct txn *t, char *path, const NsInode *before, const NsInode *after, int64_t since_ns)
 {
 	if (!path)
@@ -50,6 +60,8 @@ static void record(struct txn *t, char *path, const NsInode *before, const NsIno
 					      (t->q->op == NS_OP(CLAIM) || t->q->op == NS_OP(FINISH)));
 	txn_require(t, before || is_background || len <= t->q->path_max, -ENAMETOOLONG);
 	reserve_check(t, path);
+	if (supersedes_undo(t, after))
+		conflict_forget_undo(t, path);
 	NsChange *c = change_find(t, path);
 	if (!c)
 		c = change_new(t, path, before);

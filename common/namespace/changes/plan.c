@@ -488,7 +488,8 @@ bool change_is_held(struct txn *t, const NsChange *c, const NsInode *target)
 	/* While a renamed object is held, its old key would be deleted and leave the only copy in the staging area. */
 	if (has_stored_version(target) && strcmp(target->object->path, c->path) != 0)
 		return false;
+	bool uploads_open = t->q->write_back || (txn_has(t, NS_OPEN_LOGS) && target->is_stream);
 	if (lease_is_live(t, target->lease))
-		return young || !t->q->write_back || target->size > policy_of(t)->open_upload_bytes;
+		return young || !uploads_open || target->size > policy_of(t)->open_upload_bytes;
 	return young && t->q->write_back && policy_is_temporary(t, c->path);
 }

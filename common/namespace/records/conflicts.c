@@ -64,6 +64,25 @@ void conflict_add_notice(struct txn *t, char *path, NsReason why, char *detail)
 	store_with_reason(t, &record, why, detail);
 }
 
+static uint64_t undo_id(const char *path)
+{
+	return key_hash(path) | UINT64_C(1) << 63;
+}
+
+void conflict_note_undo(struct txn *t, char *path)
+{
+	NsConflict record = {NS_INIT(conflict), .inode = undo_id(path), .path = path, .time_ns = t->now};
+
+	conflict_count(t, path);
+	store_with_reason(t, &record, NS_REASON(REWRITE_UNDONE), ns_text(""));
+}
+
+void conflict_forget_undo(struct txn *t, const char *path)
+{
+	if (txn_has(t, NS_KILL_REPORTS) && (t->totals->open_conflicts || t->totals->quiet_conflicts))
+		store(t, undo_id(path), NULL);
+}
+
 bool conflict_update(struct txn *t, const NsInode *copy, NsReason why)
 {
 	NsConflict *k = find(t, copy->id);

@@ -40,7 +40,7 @@ static void name_as_copy(struct txn *t, char *path, uint64_t dir, NsInode *copy,
 
 void conflict_add_copy(struct txn *t, char *path, uint64_t dir, NsInode *copy, NsReason why)
 {
-	if (why != NS_REASON(WRITER_KILLED) || !txn_has(t, NS_QUIET_CONFLICTS))
+	if (!ns_reason_is_quiet(why) || !txn_has(t, NS_QUIET_CONFLICTS))
 		conflict_count(t, path);
 	name_as_copy(t, path, dir, copy, why);
 	change_record_move(t, NULL, inode_path(t, copy), copy);

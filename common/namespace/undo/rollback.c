@@ -284,6 +284,8 @@ static bool undo_failed_write(struct txn *t, NsInode *n, int error)
 		conflict_add_copy(t, path, dir, copy, NS_REASON(WRITER_KILLED));
 	else if (copy)
 		(void)inode_release(t, copy, RELEASE_VERSION);
+	if (is_undone && was_killed && path && txn_has(t, NS_KILL_REPORTS))
+		conflict_note_undo(t, path);
 	return is_undone;
 }
 
@@ -298,6 +300,54 @@ static bool is_uploaded_log(struct txn *t, const NsInode *n)
 			return true;
 	}
 	return false;
+}
+
+static bool belongs_to_commit(struct txn *t, const char *path)
+{
+	for (const char *slash = path; (slash = strchr(slash, '/')); slash++)
+		if (policy_is_commit_directory(t, path, (size_t)(slash - path)))
+			return true;
+	return policy_is_commit_file(t, path);
+}
+
+/* Makes a conflict copy of what an undo of @n would return to. False if that needs an object which may be changing. */
+static bool set_earlier_version_aside(struct txn *t, const NsChange *c, const NsInode *n)
+{
+	const NsInode *base = base_find(t, n);
+	NsObject *object = base ? base->object : has_earlier_object(n) ? n->object : c->object;
+	NsInode earlier = base ? *base : *n;
+
+	if (!base)
+		earlier.size = object ? object->size : 0;
+	if (!earlier.size || (base && n->killed_version && base->version == n->killed_version))
+		return true;
+	const struct extents e =
+		base ? content_get(t, base) : (struct extents){&(struct extent){.length = earlier.size}, 1};
+	bool borrows = !extents_are_staged(&e, earlier.size);
+
+	if (borrows && (!object || object->spilled || object_is_in_flux(t, object->path)))
+		return false;
+	earlier.name = n->name;
+	NsInode *copy = content_clone(t, &earlier, &e);
+	if (borrows)
+		borrow_begin(t, copy, object);
+	conflict_add_copy(t, c->path, n->parent, copy, NS_REASON(REPLACED_BY_KILLED));
+	return true;
+}
+
+bool undo_spares_records(struct txn *t, NsInode *n)
+{
+	bool may_stay = t->q->line_records && t->q->error == EOWNERDEAD && n->unfinished && n->size &&
+			!n->is_stream && n->links <= 1;
+	const NsChange *c = may_stay ? change_of(t, n) : NULL;
+
+	if (!c || belongs_to_commit(t, c->path) || is_uploaded_log(t, n))
+		return false;
+	undo_require_recorded_names(t, n);
+	if (!set_earlier_version_aside(t, c, n))
+		return false;
+	n->killed_version = n->version;
+	return true;
 }
 
 bool undo_unclosed(struct txn *t, NsInode *n, int error)

@@ -50,6 +50,10 @@ void undo_require_recorded_names(struct txn *t, const NsInode *n);
 /* Whether undo_unfinished() would leave @n in place, with its earlier content. */
 bool undo_keeps_file(struct txn *t, const NsInode *n);
 
+/* Whether @n keeps the line records that the killed sender of a COMMIT has written. The version that they replace is then a
+ * conflict copy, unless a kill has left that too. The caller finishes and saves @n. */
+bool undo_spares_records(struct txn *t, NsInode *n);
+
 /* As undo_unfinished(), when a writer ends without a clean close. With its @error it may keep a conflict copy. */
 bool undo_unclosed(struct txn *t, NsInode *n, int error);
 

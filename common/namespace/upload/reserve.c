@@ -130,6 +130,8 @@ void ns_op_settle(struct txn *t)
 	}
 	tree_set_key(t, path, t->q->inode ? inode_get(t, t->q->inode) : NULL, t->q->attributes->object);
 	change_drop(t, path);
+	if (outcome == NS_OUTCOME(DONE))
+		conflict_forget_undo(t, path);
 	if (!t->q->attributes->object)
 		change_note_removal(t, path);
 	if (outcome == NS_OUTCOME(FOUND))

@@ -1,0 +1,262 @@
+/*
+ * In the world of simulation_test.c: what is left when a writer is killed or never closes, and when a user gives an upload up.
+ */
+#include "cache-node/write/control.h"
+#include "cache-node/write/test_faults.h"
+
+static struct volume_file *begin_rewrite(unsigned node, const char *path, const char *text)
+{
+	struct volume_file *f = NULL;
+
+	must(open_path(enter(node), path, true, &f));
+	must(volume_truncate(f, NULL, 0, false));
+	must(*text ? append(f, text) : 0);
+	must(below(2) ? volume_publish(f) : 0);
+	return f;
+}
+
+static void kill_rewrite(const char *path, const char *text)
+{
+	unsigned node = (unsigned)below(2);
+	struct volume_file *f = begin_rewrite(node, path, text);
+
+	fiber_sleep((int64_t)below(2 * NS_PER_S));
+	(void)enter(node);
+	volume_note_write(f, 0, 0, -EOWNERDEAD);
+	(void)!volume_sync_closed(f);
+	volume_close(f, true);
+}
+
+static size_t count_conflicts(NsReason why)
+{
+	CLEANUP(ns_reply_free) NsReply *listed = ask((NsRequest){NS_REQUEST(CONFLICTS)});
+	size_t count = 0;
+
+	for (size_t i = 0; i < listed->n_conflicts; i++)
+		count += listed->conflicts[i]->reason == why;
+	return count;
+}
+
+static bool fails_flush(void)
+{
+	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
+
+	return poll->totals->open_conflicts != 0;
+}
+
+static bool has_behavior(enum ns_behavior behavior)
+{
+	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
+
+	return ns_format_has(poll->format, behavior);
+}
+
+/* ---- kills ---- */
+
+static void require_closed_version(UNUSED const struct object *former)
+{
+	require(count_objects("closed"), "the store has lost the last closed version");
+}
+
+/* docs/semantics.md#a-killed-writer-leaves-the-old-content */
+static void kill_a_writer_of_records(void)
+{
+	bool is_in_store = below(2);
+	unsigned kills = 1 + (unsigned)below(3);
+
+	if (!has_behavior(NS_KILL_REPORTS))
+		return;
+	store_set("r.jsonl", is_in_store ? "closed" : "older", NULL, true);
+	if (is_in_store)
+		world.check = require_closed_version;
+	else
+		save(enter(0), "r.jsonl", "closed");
+	for (unsigned i = 1; i <= kills; i++) {
+		kill_rewrite("r.jsonl", text_of("run %u", i).s);
+		require_reads(0, "r.jsonl", text_of("run %u", i).s);
+	}
+	converge();
+	require(is_stored("r.jsonl", text_of("run %u", kills).s), "the written records are not stored");
+	require(count_objects("closed") == 1 && count_objects(NULL) == 2 &&
+			count_conflicts(NS_REASON(REPLACED_BY_KILLED)) == 1,
+		"the closed version is not the only copy");
+	require(!fails_flush(), "a flush fails although nothing was undone");
+}
+
+static void line_records_stay_and_so_does_the_last_closed_version(void **state)
+{
+	run_some_schedules(kill_a_writer_of_records, SCHEDULES / 2);
+}
+
+/* The last closed version is an append, whose upload may be under way. */
+static void kill_after_an_append(void)
+{
+	struct volume_file *f = NULL;
+
+	store_set("r.csv", "one", NULL, true);
+	must(open_path(enter(0), "r.csv", true, &f));
+	must(append(f, "+two"));
+	must(volume_sync_closed(f));
+	volume_close(f, true);
+	kill_rewrite("r.csv", "half");
+	converge();
+	require(count_objects("one+two") == 1 && count_objects("half") == 1, "a version is lost");
+	require(!has_behavior(NS_KILL_REPORTS) || is_stored("r.csv", "half") != fails_flush(),
+		"an undo is silent");
+}
+
+static void a_kill_loses_no_appended_version(void **state)
+{
+	run_some_schedules(kill_after_an_append, SCHEDULES / 2);
+}
+
+static void kill_another_writer(void)
+{
+	static const struct {
+		const char *path, *text;
+	} cases[] = {{"model.pt", "half"}, {"empty.csv", ""}, {"latest_checkpointed_iteration.txt", "half"}};
+	const size_t which = below(LENGTH(cases));
+	const char *path = cases[which].path;
+
+	if (!has_behavior(NS_KILL_REPORTS))
+		return;
+	store_set(path, "closed", NULL, true);
+	for (uint64_t kills = 1 + below(2); kills; kills--)
+		kill_rewrite(path, cases[which].text);
+	save(enter(0), "other", "1");
+	converge();
+	require(is_stored(path, "closed") && count_conflicts(NS_REASON(REWRITE_UNDONE)) == 1 && fails_flush(),
+		"the undo is not reported once");
+	if (below(2)) {
+		save(enter(1), path, "again");
+	} else if (below(2)) {
+		must(rename_path(enter(1), "other", path));
+	} else {
+		must(remove_path(enter(1), path, false));
+	}
+	converge();
+	require(!fails_flush(), "the notice has outlived its file");
+}
+
+static void an_undo_fails_a_flush_until_the_path_is_written_again(void **state)
+{
+	run_some_schedules(kill_another_writer, SCHEDULES / 4);
+}
+
+static void kill_beside_an_idle_writer(void)
+{
+	unsigned node = (unsigned)below(2);
+	struct volume_file *idle = NULL;
+	bool opens_first = below(2);
+
+	world.spec.write.mode = WRITE_BACK;
+	store_set("model", "older", NULL, true);
+	world.refused_prefix = "model";
+	must(opens_first ? open_path(enter(node), "model", true, &idle) : 0);
+	save(enter(0), "model", "closed");
+	must(opens_first ? 0 : open_path(enter(node), "model", true, &idle));
+	kill_rewrite("model", "half");
+	(void)enter(node);
+	(void)!volume_sync_closed(idle);
+	volume_close(idle, true);
+	world.refused_prefix = NULL;
+	converge();
+	require(count_objects("closed") == 1, "the closed version is lost");
+}
+
+static void a_second_writer_costs_no_closed_version(void **state)
+{
+	run_some_schedules(kill_beside_an_idle_writer, SCHEDULES / 4);
+}
+
+/* ---- files that stay open ---- */
+
+static void keep_a_log_open(void)
+{
+	struct volume_file *log = NULL, *other = NULL;
+
+	world.spec.write.mode = WRITE_THROUGH;
+	must(create_file(enter(0), "train.log", &log));
+	must(create_file(enter(0), "model", &other));
+	must(append(other, "half"));
+	for (unsigned i = 1; i <= 2; i++) {
+		(void)enter(0);
+		must(append(log, "x"));
+		fiber_sleep(world.policy.hold_ns + 60 * NS_PER_S);
+		require(is_stored("train.log", i == 1 ? "x" : "xx") == has_behavior(NS_OPEN_LOGS),
+			"the open log is not stored");
+	}
+	require(!object_at("model"), "an unfinished file is stored");
+	(void)enter(0);
+	must(append(log, "y"));
+	must(volume_sync_closed(log));
+	require(is_stored("train.log", "xxy"), "the close has not stored the log");
+}
+
+static void write_through_stores_a_log_that_stays_open(void **state)
+{
+	run_some_schedules(keep_a_log_open, SCHEDULES / 20);
+}
+
+/* ---- discarding ---- */
+
+static int discard(const char *path, bool force, struct err *err)
+{
+	Larder__V1__PendingRequest q = LARDER__V1__PENDING_REQUEST__INIT;
+	Larder__V1__PendingReply *reply = NULL;
+	struct volume *v = enter(0);
+
+	q.action = LARDER__V1__PENDING_REQUEST__ACTION__DISCARD;
+	q.path = (ProtobufCBinaryData){strlen(path), (uint8_t *)ns_text(path)};
+	q.force = force;
+	int r = volumes_pending(v->all, v->dataset, &q, &reply, err);
+	larder__v1__pending_reply__free_unpacked(reply, NULL);
+	return r;
+}
+
+static void discard_a_refused_checkpoint(void)
+{
+	bool deletes = below(2), forces = below(2);
+	const char *waiter = deletes ? "old" : "_SUCCESS";
+	struct err err = {0};
+
+	world.spec.write.mode = WRITE_BACK;
+	store_set("old", "1", NULL, true);
+	save(enter(0), "first", "0");
+	converge();
+	world.refused_prefix = "new";
+	save(enter(0), "new", "2");
+	if (deletes)
+		must(remove_path(enter(1), waiter, false));
+	else
+		save(enter(1), waiter, "done");
+	fiber_sleep((int64_t)below(below(2) ? NS_PER_S : 60 * NS_PER_S));
+	require(discard("new", false, &err) == -EBUSY && strstr(err_words(&err, -EBUSY), waiter),
+		"the discard does not name what waits");
+	must(forces ? 0 : discard(waiter, false, &err));
+	must(discard("new", forces, &err));
+	converge();
+	require(!object_at("new") && (object_at(waiter) != NULL) == (deletes != forces),
+		"the waiting change has the wrong fate");
+}
+
+static void discarding_an_upload_releases_what_waits_only_by_force(void **state)
+{
+	run_some_schedules(discard_a_refused_checkpoint, SCHEDULES / 5);
+}
+
+int main(int argc, char **argv)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(line_records_stay_and_so_does_the_last_closed_version),
+		cmocka_unit_test(a_kill_loses_no_appended_version),
+		cmocka_unit_test(an_undo_fails_a_flush_until_the_path_is_written_again),
+		cmocka_unit_test(a_second_writer_costs_no_closed_version),
+		cmocka_unit_test(write_through_stores_a_log_that_stays_open),
+		cmocka_unit_test(discarding_an_upload_releases_what_waits_only_by_force),
+	};
+
+	if (argc > 1)
+		cmocka_set_test_filter(argv[1]);
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
