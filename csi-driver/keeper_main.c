@@ -1,50 +1,36 @@
 /*
  * larder-keeper - holds what mounts need to live on (csi-driver/keeper.h).
  */
-#include <stdio.h>
-#include <string.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "common/base/daemon_options.h"
 #include "common/base/log.h"
-#include "common/base/options.h"
-#include "common/base/version.h"
 #include "csi-driver/keeper.h"
 
-static const char usage[] = "usage: larder-keeper --socket PATH [options]\n"
-			    "  --socket PATH           socket to listen on, for a client with the same uid\n"
-			    "  --log-format text|json  log format (default: text)\n"
-			    "  --log-level LEVEL       debug, info, warn or error (default: info)\n"
-			    "  --version, --help\n";
+static const char synopsis[] = "usage: larder-keeper --socket PATH [options]\n";
 
 int main(int argc, char **argv)
 {
-	static const struct option_spec options[] = {
-		{'s', 0, "socket", "PATH", NULL},     {'f', 0, "log-format", "text|json", NULL},
-		{'L', 0, "log-level", "LEVEL", NULL}, {'h', 0, "help", NULL, NULL},
-		{'v', 0, "version", NULL, NULL},
-	};
-	struct options args = options_over(options, LENGTH(options), argc, argv);
 	const char *socket = NULL;
 	enum log_level level = LOG_INFO;
+	bool json = false;
+	const struct daemon_option options[] = {
+		{"socket", "PATH", "socket to listen on, for a client with the same uid", .text = &socket},
+		DAEMON_LOG_OPTIONS(&json, &level),
+	};
+	struct daemon_usage usage = {.program = "larder-keeper",
+				     .synopsis = synopsis,
+				     .options = options,
+				     .count = LENGTH(options)};
 	struct rlimit files;
-	bool json = false, good = true;
 
-	for (int c; (c = options_scan(&args, "larder-keeper")) != OPTIONS_END;) {
-		if (c == 'h' || c == 'v')
-			return (c == 'h' ? fputs(usage, stdout) : version_print("larder-keeper", false)) < 0;
-		if (c == 's')
-			socket = args.value;
-		else if (c == 'f')
-			json = strcmp(args.value, "json") == 0;
-		else
-			good = good && c == 'L' && log_level_parse(args.value, &level) == 0;
-	}
-	if (!good || !socket || args.operand_count) {
-		(void)fputs(usage, stderr);
-		return 2;
-	}
+	enum daemon_parsed parsed = daemon_options_parse(&usage, argc, argv);
+	if (parsed)
+		return parsed == DAEMON_ANSWERED ? 0 : 2;
+	if (!socket || usage.operand_count)
+		return daemon_misuse(&usage);
 	log_setup("larder-keeper", level, json);
 	if (getrlimit(RLIMIT_NOFILE, &files) == 0) {
 		files.rlim_cur = files.rlim_max;

@@ -3,7 +3,6 @@
  */
 #include <errno.h>
 #include <fcntl.h>
-#include <getopt.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,9 +11,9 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "common/base/daemon_options.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
-#include "common/base/version.h"
 #include "csi-driver/handover.h"
 #include "common/base/staged_data.h"
 #include "csi-driver/mounter/state.h"
@@ -22,33 +21,17 @@
 #define RETIRE_POLL_S 5u
 #define CSI_EXIT_S    3 /* if larder-csi terminates too, it needs the mounter to remove its sockets */
 
-static const char usage[] =
+static const char synopsis[] =
 	"usage: larder-mounter --client SOCKET:UID[:GID] --mount-root DIR [options]\n"
-	"       larder-mounter --wipe UID DIR... | --retire UID DIR... | --handover OWN OTHER | --idle | --hold\n"
-	"  --client SOCKET:UID[:GID]  serve this user on a socket in a directory that only it can enter (repeatable)\n"
-	"  --mount-root DIR           allow mounts at or below DIR (repeatable)\n"
-	"  --place PATH               allow a bind mount or socket at exactly PATH; * matches one name (repeatable)\n"
-	"  --folder DIR               create DIR, owned by the preceding --client or else by root (repeatable)\n"
-	"  --tier DIR                 allow DIR as a disk tier (repeatable)\n"
-	"  --dram DIR                 mount point for the tmpfs of the DRAM tier\n"
-	"  --file-root DIR            allow file sources at or below DIR (repeatable)\n"
-	"  --pods DIR                 the kubelet's directory of pods; with --pod-logs, allows pvc sources\n"
-	"  --pod-logs DIR             the kubelet's directory of pod logs\n"
-	"  --claim-users LIST         users that pvc.readAs may name: NAMESPACE=FIRST[-LAST],...\n"
-	"  --claim-groups LIST        the same for groups\n"
-	"  --wipe UID DIR...          unmount Larder's mounts in each DIR, and empty it if UID owns it\n"
-	"  --force-wipe UID DIR...    --wipe, even if DIR has writes that are not uploaded\n"
-	"  --idle                     wait for SIGTERM, because a DaemonSet's containers must not exit\n"
-	"  --hold                     wait for a second SIGTERM, so that a drain waits for this pod\n"
-	"  --retire UID DIR...        --wipe each DIR once it has no written data, then --idle\n"
-	"  --handover OWN OTHER       preStop hook: wait until the process at socket OTHER holds all mounts of OWN\n"
-	"  --log-format text|json     log format (default: text)\n"
-	"  --log-level LEVEL          debug, info, warn or error (default: info)\n"
-	"  --version, --help\n";
+	"       larder-mounter --wipe UID DIR... | --retire UID DIR... | --handover OWN OTHER | --idle | --hold\n";
 
-/* 0 or -EINVAL, as of the next two. */
-static int add_client(struct mounter *m, char *text)
+#define BAD_PATH "must be an absolute path without . or .., and there is a limit on their number"
+
+enum { IS_SHAPE = 1, IS_DRAM };
+
+static const char *add_client(const struct daemon_option *o, char *text)
 {
+	struct mounter *m = o->to;
 	char *end = text + strcspn(text, ":");
 	unsigned long ids[2] = {0}, count = 0;
 
@@ -58,95 +41,51 @@ static int add_client(struct mounter *m, char *text)
 	}
 	if (!count || *end || end[-1] == 0 || ids[0] > UINT32_MAX || ids[1] > UINT32_MAX ||
 	    m->client_count == MOUNTER_CLIENTS_MAX)
-		return -EINVAL;
+		return "must be SOCKET:UID[:GID], and there is a limit on their number";
 	m->clients[m->client_count++] = (struct client){.socket = text,
 							.uid = (uid_t)ids[0],
 							.gid = (gid_t)ids[count - 1],
 							.listener = -1,
 							.state_fd = -1};
-	return 0;
+	return NULL;
 }
 
-static int add_root(struct roots *roots, const char *path, bool is_shape)
+static const char *add_root(const struct daemon_option *o, char *path)
 {
+	struct roots *roots = o->to;
+	bool is_shape = o->id == IS_SHAPE;
 	static char tops[MOUNTER_ROOTS_MAX][MOUNTER_PATH_MAX]; /* of shapes: what stands before the first * */
 
 	if (roots->count == MOUNTER_ROOTS_MAX || !path_is_clean(path, MOUNTER_PATH_MAX))
-		return -EINVAL;
+		return BAD_PATH;
 	const char *any = is_shape ? strstr(path, "/*") : NULL;
 	if (any)
 		memcpy(tops[roots->count], path, (size_t)(any - path));
 	roots->shapes[roots->count] = is_shape ? path : NULL;
 	roots->paths[roots->count] = any ? tops[roots->count] : path;
 	roots->count++;
-	return 0;
+	return NULL;
 }
 
-static int add_tier(struct mounter *m, const char *path, bool dram)
+static const char *add_tier(const struct daemon_option *o, char *path)
 {
+	struct mounter *m = o->to;
+
 	if (!path_is_clean(path, MOUNTER_PATH_MAX))
-		return -EINVAL;
-	m->tiers[m->tier_count++] = (struct tier){.path = path, .dram = dram};
-	return 0;
+		return BAD_PATH;
+	m->tiers[m->tier_count++] = (struct tier){.path = path, .dram = o->id == IS_DRAM};
+	return NULL;
 }
 
 /* The folders that a kubelet makes for a pod are root's. */
-static int make_folder(const struct mounter *m, const char *path)
+static const char *make_folder(const struct daemon_option *o, char *path)
 {
+	const struct mounter *m = o->to;
 	const struct client *c = m->client_count ? &m->clients[m->client_count - 1] : &(struct client){0};
 
 	if ((mkdir(path, 0700) == 0 || errno == EEXIST) && lchown(path, c->uid, c->gid) == 0)
-		return 0;
-	(void)fprintf(stderr, "larder-mounter: --folder %s: %s\n", path, strerrordesc_np(errno));
-	return -EIO;
-}
-
-/* 0 go on, 1 done (help), -EINVAL. */
-static int parse(struct mounter *m, int argc, char **argv, bool *json, enum log_level *level)
-{
-	static const struct option options[] = {
-		{"client", required_argument, NULL, 'c'},      {"mount-root", required_argument, NULL, 'm'},
-		{"tier", required_argument, NULL, 't'},        {"dram", required_argument, NULL, 'd'},
-		{"file-root", required_argument, NULL, 'f'},   {"log-format", required_argument, NULL, 'l'},
-		{"log-level", required_argument, NULL, 'L'},   {"help", no_argument, NULL, 'h'},
-		{"place", required_argument, NULL, 'b'},       {"folder", required_argument, NULL, 'F'},
-		{"pods", required_argument, NULL, 'p'},        {"pod-logs", required_argument, NULL, 'P'},
-		{"claim-users", required_argument, NULL, 'u'}, {"claim-groups", required_argument, NULL, 'g'},
-		{"version", no_argument, NULL, 'v'},           {0}};
-	int r = 0;
-
-	for (int c; !r && (c = getopt_long(argc, argv, "", options, NULL)) != -1;) {
-		if (c == 'c')
-			r = add_client(m, optarg);
-		else if (c == 'm' || c == 'b')
-			r = add_root(&m->mounts, optarg, c == 'b');
-		else if (c == 'F')
-			r = make_folder(m, optarg);
-		else if (c == 'f')
-			r = add_root(&m->files, optarg, false);
-		else if (c == 't' || c == 'd')
-			r = add_tier(m, optarg, c == 'd');
-		else if (c == 'p' || c == 'P')
-			*(c == 'p' ? &m->pods : &m->pod_logs) = optarg;
-		else if (c == 'u' || c == 'g')
-			*(c == 'u' ? &m->claim_users : &m->claim_groups) = optarg;
-		else if (c == 'l')
-			*json = strcmp(optarg, "json") == 0;
-		else if (c == 'L')
-			r = log_level_parse(optarg, level);
-		else if (c == 'h')
-			r = fputs(usage, stdout) < 0 ? -EIO : 1;
-		else if (c == 'v')
-			r = version_print("larder-mounter", false) ? -EIO : 1;
-		else
-			return -EINVAL;
-		if (r == -EINVAL)
-			(void)fprintf(
-				stderr,
-				"larder-mounter: invalid value \"%s\"; paths must be absolute, without . or ..\n",
-				optarg);
-	}
-	return r;
+		return NULL;
+	return strerrordesc_np(errno);
 }
 
 static int wipe_all(const char *uid, char **folders, bool force)
@@ -179,18 +118,52 @@ static int serve(int argc, char **argv)
 	enum log_level level = LOG_INFO;
 	struct rlimit files;
 	bool json = false;
+	const struct daemon_option options[] = {
+		{"client", "SOCKET:UID[:GID]",
+		 "serve this user on a socket in a directory that only it can enter (repeatable)",
+		 .parse = add_client, .to = &m},
+		{"mount-root", "DIR", "allow mounts at or below DIR (repeatable)", .parse = add_root,
+		 .to = &m.mounts},
+		{"place", "PATH",
+		 "allow a bind mount or socket at exactly PATH; * matches one name (repeatable)",
+		 .parse = add_root, .to = &m.mounts, .id = IS_SHAPE},
+		{"folder", "DIR", "create DIR, owned by the preceding --client or else by root (repeatable)",
+		 .parse = make_folder, .to = &m},
+		{"tier", "DIR", "allow DIR as a disk tier (repeatable)", .parse = add_tier, .to = &m},
+		{"dram", "DIR", "mount point for the tmpfs of the DRAM tier", .parse = add_tier, .to = &m,
+		 .id = IS_DRAM},
+		{"file-root", "DIR", "allow file sources at or below DIR (repeatable)", .parse = add_root,
+		 .to = &m.files},
+		{"pods", "DIR", "the kubelet's directory of pods; with --pod-logs, allows pvc sources",
+		 .text = &m.pods},
+		{"pod-logs", "DIR", "the kubelet's directory of pod logs", .text = &m.pod_logs},
+		{"claim-users", "LIST", "users that pvc.readAs may name: NAMESPACE=FIRST[-LAST],...",
+		 .text = &m.claim_users},
+		{"claim-groups", "LIST", "the same for groups", .text = &m.claim_groups},
+		{"wipe", "UID DIR...",
+		 .help = "unmount Larder's mounts in each DIR, and empty it if UID owns it"},
+		{"force-wipe", "UID DIR...", .help = "--wipe, even if DIR has writes that are not uploaded"},
+		{"idle", NULL, .help = "wait for SIGTERM, because a DaemonSet's containers must not exit"},
+		{"hold", NULL, .help = "wait for a second SIGTERM, so that a drain waits for this pod"},
+		{"retire", "UID DIR...", .help = "--wipe each DIR once it has no written data, then --idle"},
+		{"handover", "OWN OTHER",
+		 .help = "preStop hook: wait until the process at socket OTHER holds all mounts of OWN"},
+		DAEMON_LOG_OPTIONS(&json, &level),
+	};
+	struct daemon_usage usage = {.program = "larder-mounter",
+				     .synopsis = synopsis,
+				     .options = options,
+				     .count = LENGTH(options)};
 
 	if (!tiers) {
 		(void)fputs("larder-mounter: out of memory\n", stderr);
 		return 1;
 	}
-	int r = parse(&m, argc, argv, &json, &level);
-	if (r > 0)
+	enum daemon_parsed parsed = daemon_options_parse(&usage, argc, argv);
+	if (parsed == DAEMON_ANSWERED)
 		return 0;
-	if (r < 0 || optind != argc || !m.client_count || !m.mounts.count) {
-		(void)fputs(usage, stderr);
-		return 2;
-	}
+	if (parsed || usage.operand_count || !m.client_count || !m.mounts.count)
+		return daemon_misuse(&usage);
 	log_setup("larder-mounter", level, json);
 	if (getrlimit(RLIMIT_NOFILE, &files) == 0) {
 		files.rlim_cur = files.rlim_max;

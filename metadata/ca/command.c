@@ -9,30 +9,19 @@
 #include <time.h>
 
 #include "common/base/clock.h"
+#include "common/base/daemon_options.h"
 #include "common/base/fd.h"
-#include "common/base/options.h"
 #include "common/base/quantity.h"
 #include "metadata/ca/secret.h"
 #include "metadata/ca/store.h"
 #include "metadata/ca/tokens.h"
 
-static const char usage[] =
+static const char synopsis[] =
 	"usage: larder-master ca init --ca DIR --domain DOMAIN\n"
 	"       larder-master ca issue ROLE NAME FOLDER --ca DIR [--host HOST]... [--days N]\n"
 	"       larder-master ca token NODE --ca DIR [--hours N]\n"
 	"       larder-master ca rotate --ca DIR\n"
-	"       larder-master ca show --ca DIR [--output text|json]\n"
-	"  --ca DIR           directory of the certificate authority (CA)\n"
-	"  --secret NS/NAME   keep the CA in this Secret and ca.crt in a ConfigMap of that name; DIR gets a copy\n"
-	"  --kubernetes URL   with --secret: the API server, https://HOST[:PORT] or pod\n"
-	"  --account DIR      with --secret: service account token and ca.crt (default: the pod's)\n"
-	"  --domain DOMAIN    init: trust domain of this installation\n"
-	"  ROLE               issue: master, operator, client or node; masters are named by their numbers\n"
-	"  FOLDER             issue: output directory for tls.crt, tls.key and ca.crt; an existing key is reused\n"
-	"  --host HOST        issue: DNS name or IP address to add to the certificate (repeatable)\n"
-	"  --days N           issue: validity of the certificate (default: 1)\n"
-	"  --hours N          token: validity of the token (default: 1)\n"
-	"  --output text|json output format (default: text)\n";
+	"       larder-master ca show --ca DIR [--output text|json]\n";
 
 #define INIT_ATTEMPTS 5
 #define DAYS_MAX      3650
@@ -215,86 +204,25 @@ static int run_on_secret(const struct action *a, struct words *w, struct err *er
 
 /* ---- words ---- */
 
-static int complain(const char *option, const char *value, const char *right)
-{
-	(void)fprintf(stderr, "larder-master: --%s \"%s\": %s\n", option, value, right);
-	return 2;
-}
-
-static int take_number(const char *option, const char *value, uint64_t max, uint64_t *ret)
-{
-	return number_parse(value, max, ret) == 0 && *ret
-		       ? 0
-		       : complain(option, value, "must be a positive number within the allowed range");
-}
-
-static int take_secret(struct words *w, char *value)
+static const char *parse_secret(const struct daemon_option *o, char *value)
 {
 	char *slash = strchr(value, '/');
 
 	if (!slash)
-		return complain("secret", value, "must be NAMESPACE/NAME");
+		return "must be NAMESPACE/NAME";
 	*slash = 0;
-	w->secret = (struct ca_secret){.namespace_ = value, .name = slash + 1};
-	return 0;
+	*(struct ca_secret *)o->to = (struct ca_secret){.namespace_ = value, .name = slash + 1};
+	return NULL;
 }
 
-static int take(struct words *w, int option, char *value)
+static const char *parse_host(const struct daemon_option *o, char *value)
 {
-	switch (option) {
-	case 'c':
-		w->dir = value;
-		return 0;
-	case 's':
-		return take_secret(w, value);
-	case 'k':
-		w->kubernetes.server = value;
-		return 0;
-	case 'a':
-		w->kubernetes.account = value;
-		return 0;
-	case 'd':
-		w->domain = value;
-		return 0;
-	case 'H':
-		if (w->host_count == AUTHORITY_HOSTS_MAX)
-			return complain("host", value, "at most 16 hosts are allowed");
-		w->hosts[w->host_count++] = value;
-		return 0;
-	case 'D':
-		return take_number("days", value, DAYS_MAX, &w->days);
-	case 't':
-		return take_number("hours", value, HOURS_MAX, &w->hours);
-	case 'o':
-		w->json = strcmp(value, "json") == 0;
-		return w->json || strcmp(value, "text") == 0
-			       ? 0
-			       : complain("output", value, "must be text or json");
-	default:
-		return 2;
-	}
-}
+	struct words *w = o->to;
 
-static int parse(int argc, char **argv, struct words *w)
-{
-	static const struct option_spec options[] = {
-		{'c', 0, "ca", "DIR", NULL},         {'d', 0, "domain", "DOMAIN", NULL},
-		{'H', 0, "host", "HOST", NULL},      {'D', 0, "days", "N", NULL},
-		{'t', 0, "hours", "N", NULL},        {'o', 'o', "output", "text|json", NULL},
-		{'s', 0, "secret", "NS/NAME", NULL}, {'k', 0, "kubernetes", "URL", NULL},
-		{'a', 0, "account", "DIR", NULL},    {'h', 0, "help", NULL, NULL},
-	};
-	struct options args = options_over(options, LENGTH(options), argc, argv);
-
-	for (int c; (c = options_scan(&args, "larder-master")) != OPTIONS_END;) {
-		if (c == 'h')
-			return fputs(usage, stdout) < 0 ? 2 : 1;
-		if (take(w, c, args.value))
-			return 2;
-	}
-	w->operands = args.operands;
-	w->operand_count = args.operand_count;
-	return 0;
+	if (w->host_count == AUTHORITY_HOSTS_MAX)
+		return "at most 16 hosts are allowed";
+	w->hosts[w->host_count++] = value;
+	return NULL;
 }
 
 int ca_command(int argc, char **argv)
@@ -302,19 +230,44 @@ int ca_command(int argc, char **argv)
 	struct words w = {
 		.days = 1, .hours = 1, .kubernetes.server = "pod", .now_s = clock_wall_ns() / NS_PER_S};
 	struct err err = {0};
-	int r = parse(argc, argv, &w);
+	const struct daemon_option options[] = {
+		{"ca", "DIR", "directory of the certificate authority (CA)", .text = &w.dir},
+		{"secret", "NS/NAME",
+		 "keep the CA in this Secret and ca.crt in a ConfigMap of that name; DIR gets a copy",
+		 .parse = parse_secret, .to = &w.secret},
+		{"kubernetes", "URL", "with --secret: the API server, https://HOST[:PORT] or pod",
+		 .text = &w.kubernetes.server},
+		{"account", "DIR", "with --secret: service account token and ca.crt (default: the pod's)",
+		 .text = &w.kubernetes.account},
+		{"domain", "DOMAIN", "init: trust domain of this installation", .text = &w.domain},
+		{.help = "  ROLE                         issue: master, operator, client or node; masters are named by their numbers"},
+		{.help = "  FOLDER                       issue: output directory for tls.crt, tls.key and ca.crt; an existing key is reused"},
+		{"host", "HOST", "issue: DNS name or IP address to add to the certificate (repeatable)",
+		 .parse = parse_host, .to = &w},
+		{"days", "N", "issue: validity of the certificate (default: 1)", .number = &w.days, .min = 1,
+		 .max = DAYS_MAX, .rule = "must be a positive number within the allowed range"},
+		{"hours", "N", "token: validity of the token (default: 1)", .number = &w.hours, .min = 1,
+		 .max = HOURS_MAX, .rule = "must be a positive number within the allowed range"},
+		{"output", "text|json", "output format (default: text)", .letter = 'o', .is_second = &w.json},
+	};
+	struct daemon_usage usage = {.program = "larder-master",
+				     .synopsis = synopsis,
+				     .options = options,
+				     .count = LENGTH(options)};
 
-	if (r)
-		return r == 1 ? 0 : 2;
+	enum daemon_parsed parsed = daemon_options_parse(&usage, argc, argv);
+	if (parsed)
+		return parsed == DAEMON_ANSWERED ? 0 : 2;
+	w.operands = usage.operands;
+	w.operand_count = usage.operand_count;
 	for (size_t i = 0; w.dir && w.operand_count && i < LENGTH(actions); i++) {
 		if (strcmp(w.operands[0], actions[i].name) != 0 || w.operand_count != actions[i].operands + 1)
 			continue;
 		w.operands++;
-		r = w.secret.name ? run_on_secret(&actions[i], &w, &err) : actions[i].run(&w, &err);
+		int r = w.secret.name ? run_on_secret(&actions[i], &w, &err) : actions[i].run(&w, &err);
 		if (r)
 			(void)fprintf(stderr, "larder-master: %s\n", err_words(&err, r));
 		return r != 0;
 	}
-	(void)fputs(usage, stderr);
-	return 2;
+	return daemon_misuse(&usage);
 }
