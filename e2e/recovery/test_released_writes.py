@@ -1,5 +1,6 @@
 """Writable Datasets of earlier releases. What any of them has stored opens whole, also after a crash, and their backups restore.
 An upgrade from the previous release also keeps open files and locks, and can be rolled back."""
+import concurrent.futures
 import contextlib
 import fcntl
 import os
@@ -13,7 +14,7 @@ import pytest
 from harness import build_dir, kill_processes, random_bytes, wait_for
 from releases import copy_release
 from test_upgrade import programs_of, upgrade
-from writable import GIVE_UP_SOON, MIB, Cluster, files_of, flush, writable
+from writable import GIVE_UP_SOON, MIB, Cluster, HeldCluster, files_of, flush, writable
 
 BEFORE_FORMAT_3 = ["6b83615", pytest.param("88e1644", marks=pytest.mark.slow)]
 RELEASES = [*BEFORE_FORMAT_3, pytest.param("97ca6ad1", marks=pytest.mark.slow), "6ff2012f", "34d505b1"]
@@ -272,6 +273,25 @@ def test_a_format_that_the_previous_release_holds_stops_the_upgrade(released, or
     stop(instance)
     assert "upgrade to 0.5.0 first" in instance.try_up(document, ["--hold-format"]).stderr
     assert files_of(instance.start(document).mount) == {"file": DATA}
+
+
+def test_a_new_node_waits_while_masters_of_the_previous_release_hold_an_older_format(released, folder, monkeypatch):
+    with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor() as pool:
+        with monkeypatch.context() as old:
+            for module in "harness", "masters", "writable":
+                old.setattr(f"{module}.build_dir", lambda: released)
+            c = HeldCluster(folder, stack, nodes=1, mode="Scratch")
+            node, master = c.nodes[0], c.group.masters[1]
+            write_synced(node.mount / "old", DATA)
+            stop(node)
+        started = pool.submit(lambda: write_synced(c.start(node).mount / "new", b"new"))
+        wait_for("the reason", lambda: "hold the metadata at format 1" in (node.folder / "up.log").read_text(), 60)
+        assert not started.done()
+        master.end()
+        del master.start
+        master.start()
+        started.result(120)
+        assert files_of(node.mount) == {"old": DATA, "new": b"new"}
 
 
 @pytest.mark.slow

@@ -1,4 +1,5 @@
 """Writable Datasets for tests: on one node, or on a cluster whose nodes, disks, network and masters can fail."""
+import functools
 import os
 import pathlib
 import shutil
@@ -196,6 +197,15 @@ class Cluster:
         if lose_disk:
             shutil.rmtree(node.tier / "larder")
 
+
+
+class HeldCluster(Cluster):
+    """Its masters run with --hold-format, until their `start` is deleted."""
+
+    def _master(self, group, number):
+        master = super()._master(group, number)
+        master.start = functools.partial(master.start, "--hold-format")
+        return master
 
 
 def cargo_program(name: str, version: str) -> pathlib.Path:

@@ -1,14 +1,13 @@
 """Writes on several nodes: who sees what, and what the loss of a node costs."""
 import concurrent.futures
 import contextlib
-import functools
 import errno
 import os
 
 import pytest
 
 from harness import random_bytes, wait_for
-from writable import GIVE_UP_SOON, MIB, Cluster, blobs, files_of, without_label
+from writable import GIVE_UP_SOON, MIB, Cluster, HeldCluster, blobs, files_of, without_label
 
 DATA = random_bytes(20 * MIB, 1)
 
@@ -150,13 +149,6 @@ def test_a_writer_that_was_cut_off_cannot_overwrite_its_successor(cluster):
         assert writer.submit(os.close, fd).exception().errno == errno.EIO
     wait_for("the old writer's node to agree", lambda: (old.mount / "f").stat().st_size == 9, 90)
     assert (new.mount / "f").read_bytes() == b"successor"
-
-
-class HeldCluster(Cluster):
-    def _master(self, group, number):
-        master = super()._master(group, number)
-        master.start = functools.partial(master.start, "--hold-format")
-        return master
 
 
 def test_a_held_format_serves_writes_and_is_raised_later(folder):
