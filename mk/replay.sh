@@ -1,6 +1,7 @@
 #!/bin/sh
 # replay.sh BUILD SEED COUNT SIMULATION... - records COUNT histories of each scenario at each released format, and replays them
-# through this build and through the release that defined the format. Replies and records must be equal after every request.
+# through this build and through the last release. Replies and records must be equal after every request. With REPLAY_ALL=1, it
+# also compares with the release that defined each format, which takes a build of each.
 # This build's node serves no format before 5, so the same simulations of 0.5.0 record those.
 set -eu
 build=$1 seed=$2 count=$3
@@ -58,18 +59,23 @@ for format in 1 2 3 4; do
 	done
 done
 
-format=1
-for release in 6b83615 88e1644 97ca6ad1 6ff2012f $last; do
-	tree=$(sh mk/released.sh --quick "$release")
-	compile "$tree" "$tree/build" "$dir/$release"
-	compare "$release" $format $format 0
-	compare "$release" $format $format 40
+check() { # RELEASE FORMAT
+	tree=$(sh mk/released.sh --quick "$1")
+	[ -e "$dir/$1" ] || compile "$tree" "$tree/build" "$dir/$1"
+	compare "$1" "$2" "$2" 0
+	compare "$1" "$2" "$2" 40
 	# What the release refuses as unknown, this build has to refuse too.
-	compare "$release" $format $((format + 1)) 0
-	format=$((format + 1))
+	compare "$1" "$2" $(($2 + 1)) 0
+}
+
+for format in 1 2 3 4 5; do
+	check $last $format
 done
-for format in 1 2 3 4; do
-	compare $last $format $format 40
-done
+if [ -n "${REPLAY_ALL:-}" ]; then
+	check 6b83615 1
+	check 88e1644 2
+	check 97ca6ad1 3
+	check 6ff2012f 4
+fi
 echo "replay: $passed passed, $failed failed, 0 skipped"
 [ "$failed" -eq 0 ]

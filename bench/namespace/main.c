@@ -1,7 +1,7 @@
 /*
- * larder-namespace MASTERS IDENTITY NAMESPACE_ID FILES [batched|pending] - fills a Scratch namespace with the requests that nodes send for
- * files of 4 KiB with two copies, and prints rate and latency as JSON. No file data is written. With `batched`, each call carries
- * 64 requests. With `pending`, the files wait for their upload to a store.
+ * larder-namespace MASTERS IDENTITY NAMESPACE_ID FILES [batched|pending] - fills a Scratch namespace with the requests that nodes
+ * send for files of 4 KiB with two copies, and prints rate and latency as JSON. No file data is written. With `batched`, each call
+ * carries 64 requests. With `pending`, the files wait for their upload to a store.
  * larder-namespace MASTERS IDENTITY create OPERATOR_IDENTITY - registers as a node, creates a Scratch dataset, and prints its id.
  * larder-namespace MASTERS OPERATOR_IDENTITY reports - asks for the nodes' reports, which they then send for two minutes.
  */

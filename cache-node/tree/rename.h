@@ -19,7 +19,7 @@ struct tree_rename {
 };
 
 /* 0 or an error of rename(2). -EEXIST or -ECANCELED: a condition does not hold. -EBADR: a key is the directory of a claim.
- * -EBADE: the token was used for another rename. 
+ * -EBADE: the token was used for another rename.
  * -ETXTBSY: the source is being rewritten. -EMLINK: the keys are names of one file. After -EIO it may have taken effect. */
 MUST_CHECK int tree_rename(struct file_tree *t, const struct tree_rename *q, struct err *err);
 

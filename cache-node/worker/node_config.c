@@ -18,6 +18,8 @@
 #define MEMORY_LEAST       (16ULL << 20)
 #define SCRUB_DAYS_DEFAULT 7u
 #define SCRUB_DAYS_MAX     365u
+#define OWN_OPTIONS_MAX    48u
+#define PROGRAM            "larder-node"
 
 static const char synopsis[] =
 	"usage: larder-node --mounter SOCKET --state DIR --listen ADDRESS --masters LIST --identity DIR [options]\n";
@@ -122,7 +124,7 @@ static const char *parse_cache_option(const struct daemon_option *o, char *text)
 
 	if (cache_options_set(o->to, o->id, text, &err) == 0)
 		return NULL;
-	(void)fprintf(stderr, "larder-node: %s\n", err.text);
+	(void)fprintf(stderr, PROGRAM ": %s\n", err.text);
 	return "";
 }
 
@@ -144,14 +146,52 @@ static uint64_t default_memory(const struct node_config *c)
 	return MAX(MIN(MIN(by_cpus, by_machine), c->memory_limit / 4), MEMORY_DEFAULT);
 }
 
-static int check_mounter(const struct daemon_usage *usage, struct node_config *c)
+static int check_mounter(struct node_config *c)
 {
 	if (strcmp(c->mounter, "none") != 0)
 		return 0;
 	c->mounter = NULL;
 	return c->keeper || c->dram_bytes || c->former
-		       ? daemon_refuse(usage, "mounter", "none", "rules out --keeper, --dram and --succeed")
+		       ? daemon_refuse(&(struct daemon_usage){.program = PROGRAM}, "mounter", "none",
+				       "rules out --keeper, --dram and --succeed")
 		       : 0;
+}
+
+/* Parses the @count options in @own, and those that larder up has too. */
+static int parse(const struct daemon_option *own, size_t count, int argc, char **argv,
+		 struct node_config *ret)
+{
+	struct daemon_option options[OWN_OPTIONS_MAX + LENGTH(cache_specs)];
+	struct daemon_usage usage = {.program = PROGRAM,
+				     .synopsis = synopsis,
+				     .options = options,
+				     .count = count + LENGTH(cache_specs)};
+
+	CHECK(count <= OWN_OPTIONS_MAX);
+	memcpy(options, own, count * sizeof *own);
+	for (size_t i = 0; i < LENGTH(cache_specs); i++) {
+		const struct option_spec *s = &cache_specs[i];
+		options[count + i] = (struct daemon_option){s->name,           s->value,
+							    s->help,           .parse = parse_cache_option,
+							    .to = &ret->cache, .id = s->id};
+	}
+	*ret = (struct node_config){.memory_limit = UINT64_MAX,
+				    .cache = cache_options_default(),
+				    .uid = RUN_AS_DEFAULT,
+				    .gid = RUN_AS_DEFAULT,
+				    .level = LOG_INFO};
+	enum daemon_parsed parsed = daemon_options_parse(&usage, argc, argv);
+	if (parsed)
+		return parsed;
+	cpus_override(ret->cache.cpus);
+	uint64_t group = meminfo_limit(); /* the in-memory tier counts against it */
+	ret->memory_limit = MIN(group - MIN(group, ret->dram_bytes), ret->memory_limit);
+	if (!ret->memory_bytes)
+		ret->memory_bytes = default_memory(ret);
+	if (!usage.operand_count && ret->mounter && ret->state && ret->address_count && ret->masters[0] &&
+	    ret->identity && !ret->token == !ret->desks[0])
+		return 0;
+	return daemon_misuse(&usage);
 }
 
 int node_config_parse(int argc, char **argv, struct node_config *ret)
@@ -215,36 +255,11 @@ int node_config_parse(int argc, char **argv, struct node_config *ret)
 		 .flag = &ret->drained},
 		DAEMON_LOG_OPTIONS(&ret->json, &ret->level),
 	};
-	struct daemon_option options[LENGTH(own) + LENGTH(cache_specs)];
-	struct daemon_usage usage = {
-		.program = "larder-node", .synopsis = synopsis, .options = options, .count = LENGTH(options)};
 
-	memcpy(options, own, sizeof own);
-	for (size_t i = 0; i < LENGTH(cache_specs); i++) {
-		const struct option_spec *s = &cache_specs[i];
-		options[LENGTH(own) + i] = (struct daemon_option){
-			s->name,           s->value,   s->help, .parse = parse_cache_option,
-			.to = &ret->cache, .id = s->id};
-	}
-	*ret = (struct node_config){.memory_limit = UINT64_MAX,
-				    .cache = cache_options_default(),
-				    .uid = RUN_AS_DEFAULT,
-				    .gid = RUN_AS_DEFAULT,
-				    .level = LOG_INFO};
-	enum daemon_parsed parsed = daemon_options_parse(&usage, argc, argv);
-	if (parsed)
-		return parsed;
+	int r = parse(own, LENGTH(own), argc, argv, ret);
 	ret->scrub_days = (uint32_t)days;
 	ret->former = (pid_t)former;
-	cpus_override(ret->cache.cpus);
-	uint64_t group = meminfo_limit(); /* the in-memory tier counts against it */
-	ret->memory_limit = MIN(group - MIN(group, ret->dram_bytes), ret->memory_limit);
-	if (!ret->memory_bytes)
-		ret->memory_bytes = default_memory(ret);
-	if (!usage.operand_count && ret->mounter && ret->state && ret->address_count && ret->masters[0] &&
-	    ret->identity && !ret->token == !ret->desks[0])
-		return check_mounter(&usage, ret);
-	return daemon_misuse(&usage);
+	return r ? r : check_mounter(ret);
 }
 
 void node_config_done(struct node_config *c)

@@ -167,7 +167,7 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 			     " conflicts or undone files; see larder pending\n",
 			     w->failed_changes, w->open_conflicts);
 	if (w->format_obstacle[0])
-		say("  warning: the metadata has an older format, so some features of this release are off (see docs/releases.md): ",
+		say("  warning: the metadata has an older format, so some features are off (see docs/releases.md): ",
 		    w->format_obstacle);
 	if (w->conflicts) {
 		(void)printf("  %s", human_count(w->conflicts, count));

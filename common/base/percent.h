@@ -7,7 +7,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-/* Decodes @len bytes in place, and returns their new number. A '%' without two hexadecimal digits stays, and "%00" becomes a NUL. */
+/* Decodes @len bytes in place, and returns how many are left. A '%' without two hex digits stays, and "%00" becomes a NUL. */
 size_t percent_decode(char *s, size_t len);
 
 /* The same for a form, in which '+' stands for a space. */

@@ -137,7 +137,8 @@ def test_replicas_that_differ_are_reported_and_keep_their_format(group, api):  #
     restart(odd, program=group.folder / "changed")
     with_store = {"path_max": 1024, "write_back": True, "urgent": True, "format": 5}
     assert out.call(True, op="IMPORT", **with_store).error == 0
-    assert out.call(True, op="CREATE", path="f", attributes={"mode": stat.S_IFLNK | 0o777, "target": "t"}, stores_links=True, **with_store).error == 0
+    link = {"mode": stat.S_IFLNK | 0o777, "target": "t"}
+    assert out.call(True, op="CREATE", path="f", attributes=link, stores_links=True, **with_store).error == 0
     claims = wait_for("a claim", lambda: list(out.call(True, op="CLAIM", count=1, **with_store).changes))
     assert out.call(True, op="FINISH", changes=claims, outcome="CONFLICT", attributes={}, **with_store).totals.conflicts == 1
     done = wait_for("the report", lambda: group.run("status", check=False), 60,

@@ -12,7 +12,7 @@ from loads import fill, run_load
 from masters import Group
 from test_upgrade import programs_of, upgrade
 
-RELEASES = ["f15f34a", "6b83615", *(pytest.param(commit, marks=pytest.mark.slow) for commit in ("88e1644", "97ca6ad1", "6ff2012f")), "34d505b1"]
+RELEASES = ["f15f34a", "6b83615", *(pytest.param(one, marks=pytest.mark.slow) for one in ("88e1644", "97ca6ad1", "6ff2012f")), "34d505b1"]
 each_release = pytest.mark.parametrize("released", RELEASES, indirect=True)
 # Small files are stored in packs, large ones in files of their own.
 FILES = {"large": random_bytes((6 << 20) + 17, 1), "empty": b"", **{f"small/{i}": random_bytes(900 + i, i) for i in range(20)}}

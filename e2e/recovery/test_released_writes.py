@@ -17,11 +17,12 @@ from test_upgrade import programs_of, upgrade
 from writable import GIVE_UP_SOON, MIB, Cluster, HeldCluster, files_of, flush, writable
 
 BEFORE_FORMAT_3 = ["6b83615", pytest.param("88e1644", marks=pytest.mark.slow)]
-RELEASES = [*BEFORE_FORMAT_3, pytest.param("97ca6ad1", marks=pytest.mark.slow), "6ff2012f", "34d505b1"]
+RELEASES = [*BEFORE_FORMAT_3, *(pytest.param(one, marks=pytest.mark.slow) for one in ("97ca6ad1", "6ff2012f")), "34d505b1"]
 each_release = pytest.mark.parametrize("released", RELEASES, indirect=True)
 DATA = random_bytes(MIB + 1, 1)
 # Empties a file, writes to it and syncs it, and keeps it open until its input ends.
-HOLD_OPEN = "import os, sys; fd = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_TRUNC); os.write(fd, b'synced'); os.fsync(fd); print(flush=True); input()"
+HOLD_OPEN = """import os, sys
+fd = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_TRUNC); os.write(fd, b'synced'); os.fsync(fd); print(flush=True); input()"""
 
 
 def stop(instance):
@@ -112,8 +113,7 @@ def test_a_spilled_file_survives_the_kill_of_a_release(released, origin, instanc
     assert (root / "large").read_bytes() == data
 
 
-@pytest.mark.parametrize("released", ["6b83615", *(pytest.param(one, marks=pytest.mark.slow) for one in ("88e1644", "97ca6ad1", "6ff2012f", "34d505b1"))],
-                         indirect=True)
+@each_release
 def test_three_killed_masters_agree_although_one_was_lagging(released, folder, monkeypatch):
     """This is also the stopped upgrade of plain machines: the masters start first, then the operator and the nodes."""
     with contextlib.ExitStack() as stack:

@@ -240,8 +240,10 @@ int ca_command(int argc, char **argv)
 		{"account", "DIR", "with --secret: service account token and ca.crt (default: the pod's)",
 		 .text = &w.kubernetes.account},
 		{"domain", "DOMAIN", "init: trust domain of this installation", .text = &w.domain},
-		{.help = "  ROLE                         issue: master, operator, client or node; masters are named by their numbers"},
-		{.help = "  FOLDER                       issue: output directory for tls.crt, tls.key and ca.crt; an existing key is reused"},
+		{.help = "  ROLE                         issue: master, operator, client or node; "
+			 "masters are named by their numbers"},
+		{.help = "  FOLDER                       issue: output directory for tls.crt, tls.key and ca.crt; "
+			 "an existing key is reused"},
 		{"host", "HOST", "issue: DNS name or IP address to add to the certificate (repeatable)",
 		 .parse = parse_host, .to = &w},
 		{"days", "N", "issue: validity of the certificate (default: 1)", .number = &w.days, .min = 1,

@@ -54,6 +54,27 @@ static const char *parse_segment(const struct daemon_option *o, char *value)
 		       : "must be whole mebibytes from 4Mi to 64Mi";
 }
 
+static int parse(struct daemon_usage *usage, int argc, char **argv, struct master_config *ret)
+{
+	*ret = (struct master_config){.listen = "0.0.0.0:7069",
+				      .api = "0.0.0.0:7070",
+				      .certify = "0.0.0.0:7068",
+				      .segment_bytes = MASTER_SEGMENT_BYTES,
+				      .level = LOG_INFO};
+	enum daemon_parsed parsed = daemon_options_parse(usage, argc, argv);
+	if (parsed)
+		return parsed;
+	if (ret->pool && !ret->nodes)
+		return daemon_refuse(usage, "pool", ret->pool, "needs --nodes");
+	if (ret->kubernetes.account && !ret->kubernetes.server)
+		return daemon_refuse(usage, "account", ret->kubernetes.account, "needs --kubernetes");
+	if ((ret->nodes || ret->operators) && (!ret->kubernetes.server || !ret->ca))
+		return daemon_refuse(usage, ret->nodes ? "nodes" : "operators",
+				     ret->nodes ? ret->nodes : ret->operators, "needs --kubernetes and --ca");
+	return !usage->operand_count && ret->state && ret->identity && ret->address ? 0
+										    : daemon_misuse(usage);
+}
+
 int master_config_parse(int argc, char **argv, struct master_config *ret)
 {
 	const struct daemon_option options[] = {
@@ -111,21 +132,5 @@ int master_config_parse(int argc, char **argv, struct master_config *ret)
 				     .options = options,
 				     .count = LENGTH(options)};
 
-	*ret = (struct master_config){.listen = "0.0.0.0:7069",
-				      .api = "0.0.0.0:7070",
-				      .certify = "0.0.0.0:7068",
-				      .segment_bytes = MASTER_SEGMENT_BYTES,
-				      .level = LOG_INFO};
-	enum daemon_parsed parsed = daemon_options_parse(&usage, argc, argv);
-	if (parsed)
-		return parsed;
-	if (ret->pool && !ret->nodes)
-		return daemon_refuse(&usage, "pool", ret->pool, "needs --nodes");
-	if (ret->kubernetes.account && !ret->kubernetes.server)
-		return daemon_refuse(&usage, "account", ret->kubernetes.account, "needs --kubernetes");
-	if ((ret->nodes || ret->operators) && (!ret->kubernetes.server || !ret->ca))
-		return daemon_refuse(&usage, ret->nodes ? "nodes" : "operators",
-				     ret->nodes ? ret->nodes : ret->operators, "needs --kubernetes and --ca");
-	return !usage.operand_count && ret->state && ret->identity && ret->address ? 0
-										   : daemon_misuse(&usage);
+	return parse(&usage, argc, argv, ret);
 }

@@ -312,7 +312,7 @@ int shards_check_serving(struct shards *all, uint32_t number, struct err *err)
 	return 0;
 }
 
-/* A replica that cannot be read is left to the start, which reports it. One without namespaces is new, and has no way back to keep. */
+/* A replica that cannot be read is left to the start, which reports it. One without namespaces is new. */
 int shards_check_held_format(int dir_fd, struct err *err)
 {
 	for (uint32_t number = 1; number <= DATA_GROUPS_MAX; number++) {

@@ -361,6 +361,7 @@ void prefetch_note_scan(struct session *s, struct open_file *f, uint64_t offset,
 /* The file at @ordinal of the version at that place was opened: those that will be next are fetched. No lock is held. */
 void prefetch_opened(struct session *s, uint16_t version, uint64_t ordinal);
 
+/* Takes the read order of a job. */
 void op_ioctl(fuse_req_t req, fuse_ino_t id, unsigned int command, void *arg, struct fuse_file_info *fi,
 	      unsigned flags, const void *in, size_t in_len, size_t out_len);
 

@@ -36,7 +36,7 @@ struct waiter {
 
 struct open_waits {
 	struct session *session;
-	open_answer_fn *open_now;
+	open_answer_fn *answer_open;
 	pthread_mutex_t lock; /* guards all below */
 	pthread_cond_t change;
 	struct waiter waiters[WAITERS_MAX];
@@ -89,7 +89,7 @@ static void answer(void *ctx)
 		session_reply_error(s, w->req, -EINTR);
 		open_file_put(s, w->file);
 	} else {
-		w->all->open_now(s, w->req, w->id, w->file, &w->fi);
+		w->all->answer_open(s, w->req, w->id, w->file, &w->fi);
 	}
 }
 
@@ -223,7 +223,7 @@ int open_waits_new(struct session *s, open_answer_fn *answer_open)
 	if (!all)
 		return -ENOMEM;
 	all->session = s;
-	all->open_now = answer_open;
+	all->answer_open = answer_open;
 	(void)pthread_mutex_init(&all->lock, NULL);
 	clock_cond_init(&all->change);
 	s->waits = all;

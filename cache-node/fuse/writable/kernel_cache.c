@@ -1,6 +1,6 @@
 /*
  * Dropping a name takes the lock of its directory, which a request to this worker may hold. So it is done by a thread of its own,
- * like that of fuse/readonly/notify.c, and counts as done at the latest when the name has timed out. Pages have further threads, since
+ * like that of readonly/notify.c, and counts as done at the latest when the name has timed out. Pages have further threads, since
  * dropping one waits for its read or write, and that must not hold up the writers of other files.
  */
 #include "cache-node/fuse/writable/kernel_cache.h"
