@@ -141,6 +141,22 @@
 	  "Delete the files through that volume when you no longer need them.")                                                  \
 	X(ReclaimFailed, 1, "The directory of a deleted volume could not be removed. Larder tries again.",                       \
 	  "Fix the cause, or set the volume's reclaim policy to Retain.")                                                        \
+	X(Filling, 0, "A restored or cloned claim is getting its files. Its pods wait until then.", "")                          \
+	X(Filled, 0, "A restored or cloned claim has all its files.", "")                                                        \
+	X(FillFailed, 1, "A restored or cloned claim cannot get its files. Larder tries again.",                                 \
+	  "Fix what the message names, or delete the claim.")                                                                    \
+	X(Moved, 0, "The Dataset of a volume has followed it to the namespace of its new claim.", "")                            \
+	X(MoveBlocked, 1, "A volume is bound in another namespace, and its Dataset cannot follow it.",                           \
+	  "Stop the pods of the first namespace that mount it, or do what the message says.")                                    \
+	X(SnapshotsRemain, 1,                                                                                                    \
+	  "The deleted Dataset has the destination of VolumeSnapshots, whose deletion needs it.",                                \
+	  "Delete them, or set `deletionPolicy: Retain` in their VolumeSnapshotContents.")                                       \
+	X(TagsUsedUp, 1,                                                                                                         \
+	  "A namespace holds all the automatic tags that it may, so a pod that names a new one waits.",                          \
+	  "Delete tags, raise `automaticTags.limit` or shorten its `ttl`.")                                                      \
+	X(ScopeLimited, 1,                                                                                                       \
+	  "A grant without a scope has got `scope: Claims`, because its Dataset holds several namespaces' claims.",              \
+	  "Set `scope: Dataset` if its namespaces are meant to see all files.")                                                  \
 	X(NestedMount, 1,                                                                                                        \
 	  "The pod mounts a volume inside a Dataset. Linux detaches it when the name below it changes.",                         \
 	  "Restart the pod if the mount is gone. `spec.version` or an `overlay` volume keeps it.")                               \

@@ -15,7 +15,9 @@
 	X(Dataset, "Warm", "the files in spec.preload are cached")                                           \
 	X(Dataset, "Synced", "the last listing of the sources succeeded")                                    \
 	X(Dataset, "Degraded", "something needs attention")                                                  \
-	X(Dataset, "InUse", "it is being deleted, and pods, a claim or pending uploads still need it")       \
+	X(Dataset, "InUse",                                                                                  \
+	  "it is being deleted, and pods, a claim, VolumeSnapshots or pending uploads still need it")        \
+	X(Dataset, "TagLimitReached", "a namespace can create no more automatic tags; absent otherwise")     \
 	X(Dataset, "Mountable", "always False, and present only in an installation without the CSI driver")  \
 	X(Dataset, "Reconciling", "the current sources have not been listed yet")                            \
 	X(Dataset, "Stalled", "the spec is invalid")                                                         \

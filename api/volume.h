@@ -29,6 +29,12 @@
 #define ANNOTATION_FILLED \
 	"larder.dev/filled" /* "true": a restored or cloned PersistentVolume has all its files */
 
+/* Of a PersistentVolume whose own Dataset has followed it to another namespace: that namespace. Attributes cannot change. */
+#define ANNOTATION_MOVED "larder.dev/dataset-namespace"
+
+/* Of a Dataset, "true": a StorageClass has given claims of several namespaces their own directories in it. */
+#define ANNOTATION_HOLDS_CLAIMS "larder.dev/holds-claims"
+
 /* Precedes a namespace in the masters' copy of a grant with the scope Claims. Masters that do not know it refuse such a grant. */
 #define GRANTEE_CLAIMS "claims:"
 

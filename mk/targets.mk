@@ -76,7 +76,7 @@ cluster-tenants: build $(IMAGES)
 		e2e/k8s/test_jobs_in_cluster.py e2e/k8s/test_flood.py $(ARGS)
 cluster-snapshots: build $(IMAGES)
 	@sh mk/deps.sh $(BROWSER_PACKAGES)
-	@sh mk/e2e.sh $(B) e2e/k8s/test_volume_snapshots.py $(ARGS)
+	@sh mk/e2e.sh $(B) e2e/k8s/test_volume_snapshots.py e2e/k8s/test_backup_tools.py $(ARGS)
 
 # One day of a platform with three tenants, in DURATION seconds. Every fault is injected once, even if that takes longer.
 DURATION ?= 3600

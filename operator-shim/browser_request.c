@@ -163,10 +163,11 @@ static bool is_in_own_claim(const struct browser_request *q, const cJSON *volume
 	const char *directory = grant_claim_directory(volume, q->tenant);
 	const char *path = text_after(q->argv[2] + strlen(q->dataset), ":/");
 	const char *rest = directory && path ? text_after(path, directory) : NULL;
+	char dataset[DATASET_FULL_MAX];
 
 	return rest && (!*rest || *rest == '/') && access_path_is_plain(path) &&
-	       !strpbrk(directory, GLOB_SPECIAL) &&
-	       json_is(volume, "spec.csi.volumeAttributes." VOLUME_DATASET, q->dataset);
+	       !strpbrk(directory, GLOB_SPECIAL) && kube_volume_dataset(volume, dataset, sizeof dataset) &&
+	       strcmp(dataset, q->dataset) == 0;
 }
 
 int browser_check_guest(const struct browser_request *q, const cJSON *review, const cJSON *grants,
@@ -182,7 +183,7 @@ int browser_check_guest(const struct browser_request *q, const cJSON *review, co
 		if (json_is(grant, "spec.dataset", q->dataset + strlen(q->namespace_) + 1) &&
 		    grant_names(grant, q->tenant, colon ? colon + 1 : NULL) &&
 		    (strcmp(q->argv[1], "flush") != 0 || json_is(grant, "spec.access", "ReadWrite")) &&
-		    (!grant_is_for_claims(grant) || is_in_own_claim(q, volume)))
+		    (grant_opens_dataset(grant) || is_in_own_claim(q, volume)))
 			return 0;
 	return err_set(err, -EACCES, "no DatasetGrant lets namespace %s run %s on that path of %s", q->tenant,
 		       q->argv[1], q->dataset);

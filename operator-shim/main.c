@@ -55,9 +55,12 @@ static const char usage[] =
 	"  --s3-endpoint URL    issue access keys for the S3 gateway at this URL\n"
 	"  --s3-namespaces LIST comma-separated namespaces that get one\n"
 	"  --s3-self-service    namespaces with a RoleBinding larder-s3 get one too\n"
+	"  --s3-generate-certificate  create the gateway's certificate, and give those namespaces its authority\n"
+	"  --snapshots JSON     keep the Dataset larder-snapshots, with this item of spec.snapshots\n"
 	"  --watch-backups      export the outcome of the CronJob larder-backup as metrics\n"
 	"  --claim-pool         scale the StatefulSet larder-pool, after its members have drained\n"
-	"  --no-driver          there is no CSI driver, so create no claims for Datasets\n"
+	"  --no-driver          there is no CSI driver, so create no claims for Datasets\n";
+static const char usage_of_jobs[] =
 	"beside a node, with --kubernetes and --identity:\n"
 	"  --browser PORT       run ls and similar commands for users who prove their namespace with a token\n"
 	"as a backup job:\n"
@@ -231,6 +234,12 @@ static int take_more(struct words *w, int c, char *value)
 		return number_parse(value, UINT16_MAX, &w->browser_port) != 0 || !w->browser_port
 			       ? misuse("--browser takes a port, not ", value)
 			       : -1;
+	case '3':
+		w->config.s3_generates_certificate = true;
+		return -1;
+	case '4':
+		w->config.snapshots = value;
+		return -1;
 	case 'Y':
 		w->config.s3_self_service = true;
 		return -1;
@@ -356,7 +365,7 @@ static int take(struct words *w, int c, char *value)
 			return misuse("--output takes text or json, not ", value);
 		break;
 	case 'h':
-		(void)fputs(usage, stdout);
+		(void)printf("%s%s", usage, usage_of_jobs);
 		return 0;
 	case 'V':
 		(void)version_print("larder-operator", false);
@@ -414,6 +423,8 @@ static const struct option_spec options[] = {
 	{'Q', 0, "tolerate", "LIST", NULL},
 	{'b', 0, "browser", "PORT", NULL},
 	{'Y', 0, "s3-self-service", NULL, NULL},
+	{'3', 0, "s3-generate-certificate", NULL, NULL},
+	{'4', 0, "snapshots", "JSON", NULL},
 };
 
 int main(int argc, char **argv)

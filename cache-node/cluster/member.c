@@ -405,11 +405,11 @@ int member_identify(struct member *m, const char *token, char **ret, struct err 
 		return err_set(err, -ERR_UNREACHABLE, "this node is not registered with the masters yet");
 	q.token = (char *)(uintptr_t)token; /* only read */
 	int r = masters_ask(m->masters, "Identify", &q.base, &larder__v1__identify_reply__descriptor,
-			    MASTERS_REVIEW_NS + ASK_NS, &reply, err);
+			    2 * MASTERS_REVIEW_NS + ASK_NS, &reply, err);
 	if (r)
 		return r;
 	const Larder__V1__IdentifyReply *is = (const void *)reply;
-	*ret = mem_printf("%s/%s", is->namespace_, is->account);
+	*ret = mem_printf("%s/%s %s", is->namespace_, is->account, is->namespace_uid);
 	protobuf_c_message_free_unpacked(reply, NULL);
 	return *ret ? 0 : -ENOMEM;
 }

@@ -74,8 +74,8 @@ MUST_CHECK int member_run(struct member *m, const Larder__V1__JobSpec *spec, job
 MUST_CHECK int member_authorize(struct member *m, char *dataset, const Larder__V1__AdmitRequest *admit,
 				ProtobufCMessage **ret, struct err *err);
 
-/* Asks the masters whose @token for the gateway is. 0 with "namespace/account" in *ret, which the caller frees; -EKEYREJECTED or
- * another -errno with a message. */
+/* Asks the masters whose @token for the gateway is. 0 with "namespace/account uid-of-namespace" in *ret, which the caller frees;
+ * -EKEYREJECTED or another -errno with a message. */
 MUST_CHECK int member_identify(struct member *m, const char *token, char **ret, struct err *err);
 
 /* Something has changed that the operator waits for: it is not left to the next heartbeat. */

@@ -1,13 +1,18 @@
 /*
  * What the temporary keys of a pod may do: all that the key of its namespace may, and what is granted to its service account alone.
  *
- * The operator writes the latter beside the key file, as {"signingKey": TEXT, "accounts": {"NAMESPACE/ACCOUNT": DATASETS}}. Rights
- * are looked up for each request and are not in the session token, so deleting a grant also affects keys that were issued before.
+ * The operator writes the latter beside the key file, as {"signingKey": TEXT, "accounts": {"NAMESPACE/ACCOUNT": DATASETS},
+ * "namespaces": {NAME: UID}}. Rights are looked up for each request and are not in the session token, so deleting a grant also affects
+ * keys that were issued before.
+ *
+ * A namespace can be deleted and its name given to someone else. Sessions and Datasets therefore carry the uid of theirs, and both
+ * files apply only where that matches.
  */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "cache-node/datasets/writable.h"
 #include "cache-node/gateway/internal.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
@@ -65,6 +70,26 @@ static bool get_signing_key(struct gateway *g, struct hash256 *ret)
 	return g->accounts != NULL;
 }
 
+/* Whether the files were written for another namespace than that with @uid, whose name begins @name. */
+static bool is_other_namespace(struct gateway *g, const char *name, const char *uid)
+{
+	char namespace_[DATASET_LABEL_MAX + 1];
+
+	if (!uid || !*uid)
+		return false;
+	(void)snprintf(namespace_, sizeof namespace_, "%.*s", (int)strcspn(name, "/"), name);
+	LOCK_GUARD(&g->lock);
+	const cJSON *known =
+		g->accounts ? json_member(json_at(g->accounts->json, "namespaces"), namespace_) : NULL;
+	return known && strcmp(json_string(known), uid) != 0;
+}
+
+bool accounts_are_outdated(struct exchange *x, struct node_dataset *d)
+{
+	return x->key->namespace_ && is_other_namespace(x->gateway, node_dataset_name(d),
+							node_dataset_current_spec(d, NULL)->namespace_uid);
+}
+
 /* The caller frees the text. */
 static char *join_rights(struct gateway *g, const struct access_key *of_namespace, const char *account)
 {
@@ -89,6 +114,8 @@ int accounts_open_session(struct exchange *x, const char *token)
 	const struct access_key *of_namespace = identity_key_of_namespace(x, namespace_);
 	if (!of_namespace)
 		return -EACCES;
+	if (is_other_namespace(x->gateway, s->user, s->key.datasets))
+		return -ESTALE;
 	s->key.namespace_ = of_namespace->namespace_;
 	s->key.datasets = s->rights = join_rights(x->gateway, of_namespace, s->user);
 	if (!s->rights)

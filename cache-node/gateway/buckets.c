@@ -97,11 +97,27 @@ static struct dataset_threads *use_threads(struct gateway *g, const char *datase
 	return t;
 }
 
+/* A reader would see half of the files, and a writer would make the volume pass for filled. @key may be NULL. */
+static enum s3_code check_filled(struct exchange *x, const struct s3_bucket *b, const char *key)
+{
+	const char *line = node_dataset_current_spec(b->dataset, NULL)->unfilled;
+
+	for (const char *end; line && (end = strchr(line, '\n')); line = end + 1)
+		if (end > line && strncmp(key ? key : "", line + 1, (size_t)(end - line - 1)) == 0)
+			return S3_FAIL(&x->err, S3_ServiceUnavailable,
+				       "The volume is still being filled from its dataSource.");
+	return S3_OK;
+}
+
 static enum s3_code open_tree(struct exchange *x, struct s3_bucket *b, uint64_t version)
 {
 	unsigned flags =
 		TREE_FOR_GATEWAY | (request_query(&x->request, "continuation-token") ? TREE_RESUMES : 0u);
 
+	if (accounts_are_outdated(x, b->dataset))
+		return S3_FAIL(
+			&x->err, S3_ServiceUnavailable,
+			"This node has not received the keys of a new namespace from the operator yet.");
 	if (!version)
 		node_dataset_note_use(b->dataset, USE_GATEWAY);
 	int r = tree_open(x->gateway->config.volumes, b->dataset, version, flags, &b->tree, &x->err);
@@ -214,7 +230,7 @@ static enum s3_code open_for(struct exchange *x, const char *name, const char *k
 		code = open_shared(x, &routes, key, ret);
 	}
 	routes_done(&routes);
-	return code;
+	return code || !ret->dataset ? code : check_filled(x, ret, ret->is_shared ? ret->key : path);
 }
 
 enum s3_code bucket_open(struct exchange *x, const char *name, const char *key, struct s3_bucket *ret)
@@ -241,7 +257,7 @@ enum s3_code bucket_authorize_write(struct exchange *x, const struct s3_bucket *
 	if (!tree_is_writable(b->tree))
 		return S3_FAIL(&x->err, S3_AccessDenied, "Dataset %s is read-only; set spec.write.", name);
 	return access_key_allows_path(x->key, name, key, true)
-		       ? S3_OK
+		       ? check_filled(x, b, key)
 		       : S3_FAIL(&x->err, S3_AccessDenied, "This key may not write to Dataset %s.", name);
 }
 
@@ -285,6 +301,7 @@ struct listed_bucket {
 };
 
 struct bucket_list {
+	struct exchange *exchange;
 	const struct access_key *key;
 	const char *prefix, *after;
 	struct listed_bucket *items; /* owned */
@@ -317,7 +334,8 @@ static void add_bucket(void *ctx, struct node_dataset *d)
 	const char *shared = node_dataset_current_spec(d, NULL)->gateway.bucket;
 	char name[DATASET_FULL_MAX];
 
-	if (!access_key_allows_path(list->key, node_dataset_name(d), NULL, false))
+	if (!access_key_allows_path(list->key, node_dataset_name(d), NULL, false) ||
+	    accounts_are_outdated(list->exchange, d))
 		return;
 	(void)snprintf(name, sizeof name, "%s", node_dataset_name(d));
 	char *slash = name + strcspn(name, "/");
@@ -337,7 +355,8 @@ static int compare_buckets(const void *a, const void *b)
 enum MHD_Result buckets_list(struct exchange *x)
 {
 	const struct request *r = &x->request;
-	struct bucket_list list = {.key = x->key,
+	struct bucket_list list = {.exchange = x,
+				   .key = x->key,
 				   .prefix = request_query_or_empty(r, "prefix"),
 				   .after = request_query_or_empty(r, "continuation-token")};
 	const char *max_text = request_query(r, "max-buckets");

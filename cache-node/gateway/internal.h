@@ -300,6 +300,9 @@ MUST_CHECK int accounts_reload(struct gateway *g, struct err *err);
  * without the operator's file; -EACCES for another namespace; -EINVAL or -ENOMEM. The caller checks the keys. */
 MUST_CHECK int accounts_open_session(struct exchange *x, const char *token);
 
+/* Whether the rights of the request's key are those to an earlier namespace with the name of that of @d. */
+bool accounts_are_outdated(struct exchange *x, struct node_dataset *d);
+
 /* identity.c: the key of the key file that stands for a namespace, borrowed until identity_release(); or NULL. */
 const struct access_key *identity_key_of_namespace(struct exchange *x, const char *namespace_);
 

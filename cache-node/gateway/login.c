@@ -101,14 +101,17 @@ static enum s3_code issue_pod_keys(struct login *l)
 	int r = c->identify(c->identify_ctx, l->pod_token, &account, &x->err);
 	if (r)
 		return r == -EKEYREJECTED ? S3_InvalidIdentityToken : S3_ServiceUnavailable;
-	l->token = session_token(account, clock_wall_ns() / NS_PER_S + (int64_t)l->duration_s, "");
+	char *namespace_uid = account;
+	(void)strsep(&namespace_uid, " ");
+	l->token = session_token(account, clock_wall_ns() / NS_PER_S + (int64_t)l->duration_s, namespace_uid);
 	r = l->token ? accounts_open_session(x, l->token) : -ENOMEM;
 	if (r == -EACCES)
 		return S3_FAIL(
 			&x->err, S3_AccessDenied,
-			"The gateway is not enabled in the namespace of %s; add it to s3.namespaces in Larder's chart.",
+			"The gateway is not enabled in the namespace of %s. Create the RoleBinding larder-s3 there, or add it "
+			"to s3.namespaces in Larder's chart; either takes up to two minutes to reach this node.",
 			account);
-	if (r == -ENOENT)
+	if (r == -ENOENT || r == -ESTALE)
 		return S3_FAIL(
 			&x->err, S3_ServiceUnavailable,
 			"This node has not received the rights of service accounts from the operator yet.");

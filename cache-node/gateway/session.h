@@ -1,8 +1,8 @@
 /*
  * session - temporary credentials that any node can check without shared state. Pure.
  *
- * The session token states the user, the expiry and the readable datasets. The secret key is an HMAC of the token, so a request
- * with a valid signature proves the token.
+ * The session token states the user, the expiry, and the readable datasets or the uid of a pod's namespace. The secret key is an
+ * HMAC of the token, so a request with a valid signature proves the token.
  */
 #ifndef CACHE_NODE_GATEWAY_SESSION_H
 #define CACHE_NODE_GATEWAY_SESSION_H

@@ -370,7 +370,8 @@ static int fill_claim(struct copy_job *j, struct node_dataset *target)
 	const Larder__V1__CopySpec *spec = q->spec->copy;
 	int r = tree_make_claim(q->volumes, target, spec->to, j->err);
 
-	if (r || (r = tree_begin_fill(j->target.tree, spec->to, &j->fill, j->err)) != 0)
+	if (r || (r = is_absent_or_empty(j->target.tree, spec->to, j->err)) < 0 ||
+	    (r = tree_begin_fill(j->target.tree, spec->to, !r, &j->fill, j->err)) != 0)
 		return MIN(r, 0);
 	if (spec->consistent)
 		r = tree_make_claim(q->volumes, q->dataset, spec->from, j->err);

@@ -10,9 +10,10 @@ int tree_make_claim(struct volumes *volumes, struct node_dataset *d, const char 
 	return *path && node_dataset_channel(d) ? volumes_make_directories(volumes, d, path, err) : 0;
 }
 
-int tree_begin_fill(struct file_tree *t, const char *path, struct fill_attempt *ret, struct err *err)
+int tree_begin_fill(struct file_tree *t, const char *path, bool has_files, struct fill_attempt *ret,
+		    struct err *err)
 {
-	return fill_begin(t->volume, path, ret, err);
+	return fill_begin(t->volume, path, has_files, ret, err);
 }
 
 int tree_limit_claim(struct file_tree *t, const char *path, const char *id, uint64_t bytes,

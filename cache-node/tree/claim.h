@@ -12,8 +12,8 @@ MUST_CHECK int tree_make_claim(struct volumes *volumes, struct node_dataset *d, 
 			       struct err *err);
 
 /* fill_begin() for the directory @path of a writable tree. *ret is valid while @t is open. */
-MUST_CHECK int tree_begin_fill(struct file_tree *t, const char *path, struct fill_attempt *ret,
-			       struct err *err);
+MUST_CHECK int tree_begin_fill(struct file_tree *t, const char *path, bool has_files,
+			       struct fill_attempt *ret, struct err *err);
 
 /* Gives the directory @path of a writable tree the limit @bytes of the CSI volume @id, and the quotas of @tenant. */
 MUST_CHECK int tree_limit_claim(struct file_tree *t, const char *path, const char *id, uint64_t bytes,

@@ -183,6 +183,11 @@ static int put_automatic(struct masters *masters, struct node_dataset *d, const 
 	request.automatic = &automatic;
 	request.name = tag->name;
 	request.version = tag->version ? tag->version : spec->version;
+	request.guest = tag->guest;
+	int r = put(masters, d, &request, ret_version, err);
+	if (r != -ERR_UNSUPPORTED || !tag->guest[0])
+		return r;
+	request.guest = NULL; /* until the masters can raise their format, all namespaces share one count */
 	return put(masters, d, &request, ret_version, err);
 }
 

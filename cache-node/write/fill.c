@@ -13,14 +13,15 @@ static int set_filler(struct volume *v, NsRequest q, uint64_t filler)
 	return r ? r : reply->inode->filler == NS_FILLED;
 }
 
-int fill_begin(struct volume *v, const char *path, struct fill_attempt *ret, struct err *err)
+int fill_begin(struct volume *v, const char *path, bool has_files, struct fill_attempt *ret, struct err *err)
 {
 	CLEANUP(ns_reply_free) NsReply *found = NULL;
 	int r = volume_lookup(v, NS_ROOT, path, &found);
 
 	if (!r) {
 		*ret = (struct fill_attempt){v, found->inode->id, MAX(random_id(), NS_FILLED + 1)};
-		r = set_filler(v, (NsRequest){NS_REQUEST(FILL), .inode = ret->directory}, ret->id);
+		r = set_filler(v, (NsRequest){NS_REQUEST(FILL), .inode = ret->directory},
+			       has_files && !found->inode->filler ? NS_FILLED : ret->id);
 	}
 	return r < 0 ? err_set(err, r, "cannot start to fill /%.200s: %s", path, err_text(r)) : r;
 }

@@ -12,8 +12,11 @@ struct fill_attempt {
 	uint64_t directory, id;
 };
 
-/* Starts an attempt on the directory @path, which fences all earlier ones. Returns 1 instead if that is filled already. */
-MUST_CHECK int fill_begin(struct volume *v, const char *path, struct fill_attempt *ret, struct err *err);
+/* Starts an attempt on the directory @path, which fences all earlier ones. Returns 1 instead if that is filled already.
+ * That includes one in which the caller has just seen files (@has_files) although no attempt has begun: they may have come with a
+ * backup, and be newer than the source. */
+MUST_CHECK int fill_begin(struct volume *v, const char *path, bool has_files, struct fill_attempt *ret,
+			  struct err *err);
 
 /* Until it is called with NULL, this thread's changes to that volume fail with -NS_FENCED unless @attempt is still the current one.
  * @attempt is borrowed. */

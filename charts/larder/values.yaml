@@ -46,7 +46,7 @@ credentials:
   sameIdentity: false
 
 sources:
-  # Networks (CIDR) that sources may not connect to, also by redirect. Link-local and cloud metadata addresses are always denied.
+  # Networks (CIDR) that sources may not connect to, also by redirect. Loopback, link-local and cloud metadata addresses are always denied.
   # = {"items": {"type": "string", "pattern": "^[0-9a-fA-F:.]+(/[0-9]{1,3})?$"}, "maxItems": 45}
   denyNetworks: []
   # Exceptions from both. The longest matching prefix decides.
@@ -187,15 +187,20 @@ claimPool:
   podSecurityContext: {}
 
 s3:
-  # Serve all Datasets by the S3 API, as the Service larder-s3.
+  # Serve all Datasets by the S3 API, as the Service larder-s3. Choose one of `generateCertificate`, `tlsSecret` and `plaintext`.
   enabled: false
   # Existing namespaces that get a Secret larder-s3 with the endpoint and an access key.
   # = {"items": {"type": "string", "pattern": "^[a-z0-9][-a-z0-9]{0,62}$"}, "uniqueItems": true, "maxItems": 500}
   namespaces: []
   # Also give one to each namespace that binds the ClusterRole larder-s3 to the operator, in a RoleBinding named larder-s3.
   selfService: true
-  # A kubernetes.io/tls Secret for larder-s3.NAMESPACE.svc. Without one, the gateway serves plain HTTP.
+  # Serve HTTPS with a generated certificate. Namespaces with a key get its authority, together with the system's roots, as the
+  # ConfigMap larder-s3-ca.
+  generateCertificate: false
+  # Serve HTTPS with this kubernetes.io/tls Secret for larder-s3.NAMESPACE.svc.
   tlsSecret: ""
+  # Serve plain HTTP. Data and the tokens of pods then cross the network unencrypted.
+  plaintext: false
   # A Secret with the LDAP settings under the key ldap.yaml.
   ldapSecret: ""
   # Log each request as a line of JSON.
@@ -268,9 +273,15 @@ csi:
   podLogsDir: "/var/log/pods"
   # Let pods mount a dataset of their namespace as an inline `csi` volume.
   inlineVolumes: false
-  # Image of the Kubernetes external-provisioner. Required only for `storageClasses`.
+  # Turns on VolumeSnapshots and clones, like {"destination": {"s3": {"bucket": "backups"}, "secretRef": {"name": "keys"}}}. It is an
+  # item of a Dataset's `spec.snapshots`, with `method` Copy and `maxBytes` 1Ti for each namespace by default. The chart then adds the
+  # VolumeSnapshotClass larder and the StorageClass larder-scratch.
+  # = {"propertyNames": {"enum": ["destination", "method", "maxBytes", "consistency", "encryptionKey"]}, "anyOf": [{"maxProperties": 0}, {"required": ["destination"]}], "properties": {"destination": {"type": "object", "minProperties": 1}, "method": {"enum": ["Copy", "Versions"]}, "maxBytes": {"type": "string", "pattern": "^[0-9]+([.][0-9]+)?[MGTP]i?$"}}}
+  snapshots: {}
+  # Image of the Kubernetes external-provisioner. If empty, Kubernetes' usual image where `storageClasses` or snapshots need it.
   provisionerImage: ""
-  # Image of the Kubernetes csi-snapshotter, which turns on VolumeSnapshots and clones of claims. Needs `provisionerImage`.
+  # Image of the Kubernetes csi-snapshotter. If empty, Kubernetes' usual image where `snapshots` is set. Setting it alone runs the sidecar
+  # for VolumeSnapshotClasses that you create.
   snapshotterImage: ""
   # StorageClasses by name, each with `dataset`, `datasets` or `datasetSpec`, and optionally `subPath`, `readOnly`, `profile`,
   # `overlay`, `overlayMedium`, `onDelete`, `reclaimPolicy`, `enforceSize` and `shared` (claims of different namespaces may get the same files).

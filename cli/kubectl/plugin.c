@@ -1,5 +1,6 @@
 #include "cli/kubectl/plugin.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <string.h>
 
@@ -102,8 +103,55 @@ bool plugin_claim(const struct words *w, const char *namespace_, const char *nam
 	const struct kubectl_call call = {.namespace_ = namespace_,
 					  .args = {"get", "persistentvolumeclaims", name}};
 	CLEANUP(cJSON_Delete) cJSON *claim = NULL;
+	CLEANUP(cJSON_Delete) cJSON *dataset = NULL;
 
-	return kubectl_json(w, &call, &claim, &(struct err){0}) == 0 && target_of_claim(claim, ret);
+	if (kubectl_json(w, &call, &claim, &(struct err){0}) != 0)
+		return false;
+	if (target_of_claim(claim, ret))
+		return true;
+	/* The Dataset of a class with datasetSpec has the name of its volume. */
+	const char *home = json_text(claim, "metadata.namespace"),
+		   *volume = json_text(claim, "spec.volumeName");
+	const struct kubectl_call own = {.namespace_ = home, .args = {"get", "datasets.larder.dev", volume}};
+	if (!target_of_name(home, volume, ret))
+		return false;
+	(void)snprintf(ret->volume, sizeof ret->volume, "%s", volume);
+	return kubectl_json(w, &own, &dataset, &(struct err){0}) == 0;
+}
+
+static bool volume_agrees(const struct words *w, const struct target *t)
+{
+	const struct kubectl_call call = {.args = {"get", "persistentvolumes", t->volume}};
+	CLEANUP(cJSON_Delete) cJSON *volume = NULL;
+	char shown[2 * sizeof t->name], claimed[sizeof shown];
+
+	(void)snprintf(claimed, sizeof claimed, "%s/%s", t->namespace_, t->name);
+	return isalnum((unsigned char)t->volume[0]) &&
+	       kubectl_json(w, &call, &volume, &(struct err){0}) == 0 &&
+	       json_is(volume, "spec.claimRef.namespace", t->tenant) &&
+	       kube_volume_dataset(volume, shown, sizeof shown) && strcmp(shown, claimed) == 0 &&
+	       strcmp(json_text(volume, "spec.csi.volumeAttributes." VOLUME_SUB_PATH), t->directory) == 0;
+}
+
+int plugin_find_target(const struct words *w, const char *namespace_, const char *name, struct target *ret,
+		       struct err *err)
+{
+	CLEANUP(cJSON_Delete) cJSON *dataset = NULL;
+	struct words named = *w;
+
+	(void)snprintf(named.namespace_, sizeof named.namespace_, "%s", namespace_);
+	(void)snprintf(named.dataset, sizeof named.dataset, "%s", name);
+	int r = plugin_dataset(&named, &dataset, err);
+	if (!r)
+		(void)target_of_name(json_text(dataset, "metadata.namespace"), name, ret);
+	if (r != -ENOENT || !plugin_claim(w, namespace_, name, ret))
+		return r;
+	if (strcmp(ret->namespace_, ret->tenant) == 0 || volume_agrees(w, ret))
+		return 0;
+	return err_set(
+		err, -EACCES,
+		"claim %s is in Dataset %s/%s, so this needs permission to get its PersistentVolume, and the edit role there",
+		name, ret->namespace_, ret->name);
 }
 
 int plugin_driver(const struct words *w, cJSON **ret, struct err *err)

@@ -9,6 +9,7 @@
 #include "cli/kubectl/target.h"
 
 /* One for each row of table.h. The value is the exit status. */
+int plugin_create(const struct words *w);
 int plugin_status(const struct words *w);
 int plugin_ls(const struct words *w);
 int plugin_where(const struct words *w);
@@ -56,6 +57,11 @@ MUST_CHECK int plugin_dataset(const struct words *w, cJSON **ret, struct err *er
 
 /* Whether @name is a claim of Larder in @namespace_ ("": that of the context). */
 bool plugin_claim(const struct words *w, const char *namespace_, const char *name, struct target *ret);
+
+/* The Dataset or claim @name in @namespace_ ("": that of the context), for a command that writes. A tenant can edit a claim's
+ * annotations, so they count only within its namespace, or if its PersistentVolume agrees. Errors as for plugin_dataset(). */
+MUST_CHECK int plugin_find_target(const struct words *w, const char *namespace_, const char *name,
+				  struct target *ret, struct err *err);
 
 /* Waits until the writes to a claim are in the store. Returns the exit status. */
 int plugin_flush_claim(const struct words *w, const struct target *t);

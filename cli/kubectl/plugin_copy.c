@@ -26,13 +26,16 @@ static int add_target(struct arguments *a, const struct words *w, const struct t
 		      struct err *err)
 {
 	struct dataset_ref ref;
+	struct target to;
 	int r = dataset_ref_parse(w->target, &ref, err);
 	bool has_namespace = w->target[strcspn(w->target, "/:")] == '/';
 
-	if (!r)
-		add(a, mem_printf("%s%s/%s:/%s", w->given[WORD_TO] ? "--to=" : "",
-				  has_namespace ? ref.namespace_ : source->namespace_, ref.name, ref.path));
-	return r;
+	if (r || (r = plugin_find_target(w, has_namespace ? ref.namespace_ : source->tenant, ref.name, &to,
+					 err)) != 0)
+		return r;
+	CLEANUP(free_str) char *path = target_path(&to, ref.path);
+	add(a, path ? mem_printf("%s%s", w->given[WORD_TO] ? "--to=" : "", path) : NULL);
+	return 0;
 }
 
 static int add_all(struct arguments *a, const struct words *w, const struct target *t, struct err *err)
@@ -46,8 +49,10 @@ static int add_all(struct arguments *a, const struct words *w, const struct targ
 	add(a, mem_strdup(words_verb_name(w->verb)));
 	if (w->action)
 		add(a, mem_strdup(w->action));
-	add(a, w->action && !w->path_count ? mem_printf("%s/%s", t->namespace_, t->name)
-					   : target_path(t, w->path_count ? w->paths[0] : ""));
+	/* Only `create` takes a directory, such as that of a claim. */
+	bool is_whole = w->action && !w->path_count && (!t->directory[0] || strcmp(w->action, "create") != 0);
+	add(a, is_whole ? mem_printf("%s/%s", t->namespace_, t->name)
+			: target_path(t, w->path_count ? w->paths[0] : ""));
 	if (w->snapshot)
 		add(a, mem_strdup(w->snapshot));
 	int r = w->target ? add_target(a, w, t, err) : 0;
@@ -60,13 +65,11 @@ static int add_all(struct arguments *a, const struct words *w, const struct targ
 
 int plugin_cp(const struct words *w)
 {
-	CLEANUP(cJSON_Delete) cJSON *dataset = NULL;
 	struct arguments a = {.count = 0};
 	struct err err = {0};
 	struct target t;
-	int r = plugin_dataset(w, &dataset, &err);
+	int r = plugin_find_target(w, w->namespace_, w->dataset, &t, &err);
 
-	(void)target_of_name(json_text(dataset, "metadata.namespace"), w->dataset, &t);
 	if (!r)
 		r = add_all(&a, w, &t, &err);
 	if (!r)

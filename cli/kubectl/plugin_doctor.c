@@ -134,14 +134,15 @@ static void look_at_masters(const struct words *w, struct findings *f, const cJS
 
 /* ---- all of it ---- */
 
-static bool is_restricted(const struct words *w, const char *home)
+/* 1, 0, or -errno with a message. */
+static int is_restricted(const struct words *w, const char *home, struct err *err)
 {
 	const struct kubectl_call call = {.namespace_ = home,
 					  .args = {"get", "statefulsets.apps", POOL_NAME}};
 	CLEANUP(cJSON_Delete) cJSON *pool = NULL;
 
-	return kubectl_json(w, &call, &pool, &(struct err){0}) == 0 &&
-	       json_member(json_at(pool, "metadata.annotations"), POOL_RESTRICTED);
+	int r = kubectl_json(w, &call, &pool, err);
+	return r == -EACCES ? r : json_member(json_at(pool, "metadata.annotations"), POOL_RESTRICTED) != NULL;
 }
 
 static int look(const struct words *w, struct findings *f, struct err *err)
@@ -153,7 +154,10 @@ static int look(const struct words *w, struct findings *f, struct err *err)
 		return r;
 	r = plugin_driver(w, &driver, err);
 	f->home = plugin_home(w, driver);
-	f->is_restricted = r == -ENOENT && is_restricted(w, f->home);
+	int restricted = r == -ENOENT ? is_restricted(w, f->home, err) : 0;
+	f->is_restricted = restricted != 0;
+	r = restricted < 0 ? restricted
+			   : r; /* a tenant cannot tell whether the driver is missing on purpose */
 	if (r && r != -ENOENT)
 		findings_not_made(f, "CSIDriver", NULL, r, err);
 	else

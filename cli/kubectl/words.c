@@ -124,8 +124,8 @@ static bool takes_versions(enum verb verb)
 static int take_dataset(struct words *w, const char *word, struct err *err)
 {
 	struct dataset_ref ref;
-	int r = w->verb == VERB_status || w->verb == VERB_lost || w->verb == VERB_doctor ||
-				takes_versions(w->verb)
+	int r = w->verb == VERB_create || w->verb == VERB_status || w->verb == VERB_lost ||
+				w->verb == VERB_doctor || takes_versions(w->verb)
 			? dataset_ref_parse_name(word, &ref, err)
 			: dataset_ref_parse(word, &ref, err);
 
@@ -193,6 +193,14 @@ static int take_operand(struct words *w, int number, const char *word, struct er
 	}
 	if (number == 1)
 		return take_dataset(w, word, err);
+	if (w->verb == VERB_create) {
+		w->url = word;
+		return strstr(word, "://") && !text_after(word, "file:")
+			       ? 0
+			       : err_set(err, -EINVAL,
+					 "\"%.80s\" is not the URL of a store, like s3://bucket/prefix",
+					 word);
+	}
 	if (takes_versions(w->verb) && check_version_operand(w->verb, number, word, err) != 0)
 		return -EINVAL;
 	if (!word[0]) /* a variable that is not set must not evict everything */
@@ -242,6 +250,9 @@ static int check_together(const struct words *w, int operands, struct err *err)
 	if (w->verb == VERB_undelete && !w->given[WORD_AT])
 		return err_set(err, -EINVAL,
 			       "undelete needs a time at which the files existed, like --at \"10m ago\"");
+	if (w->given[WORD_WRITE] && strcmp(w->given[WORD_WRITE], "WriteBack") != 0 &&
+	    strcmp(w->given[WORD_WRITE], "WriteThrough") != 0)
+		return err_set(err, -EINVAL, "--write takes WriteBack or WriteThrough");
 	if (w->given[WORD_LIST] && w->path_count)
 		return err_set(err, -EINVAL, "paths and --list cannot be used together");
 	return 0;
@@ -348,5 +359,6 @@ const char *words_complete(int argc, char **argv, FILE *out, struct words *ret, 
 		return "pods";
 	if (operands == 1 && takes_file(ret->verb))
 		return "files";
-	return operands == 1 && commands[ret->verb].most ? "datasets.larder.dev" : "";
+	return operands == 1 && commands[ret->verb].most && ret->verb != VERB_create ? "datasets.larder.dev"
+										     : "";
 }

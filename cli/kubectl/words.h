@@ -36,6 +36,7 @@ struct words {
 	bool json;                     /* --output json */
 	char namespace_[NAME_LABEL_MAX + 1]; /* by -n or by the dataset; "": that of the context */
 	char dataset[NAME_LABEL_MAX + 1];    /* "": none */
+	const char *url;                     /* of create; else NULL */
 	const char *pod;                     /* of profile; else NULL */
 	const char *file;                    /* of backup and restore; else NULL */
 	const char *action, *snapshot;       /* of snapshot; NULL: not given */

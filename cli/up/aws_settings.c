@@ -234,6 +234,21 @@ static int find_keys(struct lookup *l, bool required, struct aws_settings *ret, 
 	return r;
 }
 
+static int copy_environment_keys(struct lookup *l, struct aws_keys *ret, struct err *err)
+{
+	const char *id = or_env(NULL, "AWS_ACCESS_KEY_ID"), *secret = or_env(NULL, "AWS_SECRET_ACCESS_KEY"),
+		   *token = or_env(NULL, "AWS_SESSION_TOKEN");
+
+	if (!id || !secret)
+		return err_set(
+			err, -EINVAL,
+			"the environment needs both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; or use --profile");
+	ret->access_key = copy(l, id, strlen(id));
+	ret->secret_key = copy(l, secret, strlen(secret));
+	ret->session_token = copy(l, token, token ? strlen(token) : 0);
+	return 0;
+}
+
 int aws_settings_find(const struct url_options *options, struct aws_settings *ret, struct err *err)
 {
 	CLEANUP(text_wipe) char *credentials = NULL;
@@ -267,6 +282,8 @@ int aws_settings_find(const struct url_options *options, struct aws_settings *re
 		or_env(NULL, "AWS_ACCESS_KEY_ID") || or_env(NULL, "AWS_WEB_IDENTITY_TOKEN_FILE");
 	if (!options->anonymous && (options->profile || !in_environment))
 		r = find_keys(&l, in_environment, ret, err);
+	else if (!options->anonymous && options->cluster_name)
+		r = copy_environment_keys(&l, &ret->keys, err);
 	return l.out_of_memory ? err_set(err, -ENOMEM, "out of memory") : r;
 }
 

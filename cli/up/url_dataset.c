@@ -74,7 +74,11 @@ static cJSON *add_object(struct document *d, const char *api_version, const char
 static cJSON *add_secret(struct document *d, cJSON *parent, const char *field, const char *name)
 {
 	cJSON *secret = add_object(d, "v1", "Secret");
+	char own[NAME_LABEL_MAX + 32];
 
+	if (d->options->cluster_name && snprintf(own, sizeof own, "%s-%s", d->options->cluster_name,
+						 strcmp(field, "secretRef") == 0 ? "keys" : "ca") > 0)
+		name = own;
 	add_text(d, add_map(d, secret, "metadata"), "name", name);
 	add_text(d, add_map(d, parent, field), "name", name);
 	return add_map(d, secret, "stringData");
@@ -449,7 +453,9 @@ int url_dataset_make(const struct url_options *options, const char *mount, char 
 	cJSON *dataset = add_object(&d, DATASET_API_VERSION, "Dataset");
 	cJSON *spec = add_map(&d, dataset, "spec");
 	int r = 0;
-	if (options->write || overrides_make_writable(&options->overrides))
+	if (options->write && options->cluster_name)
+		add_text(&d, add_map(&d, spec, "write"), "mode", options->write);
+	else if (options->write || overrides_make_writable(&options->overrides))
 		describe_write(&d, spec);
 	if (options->url) {
 		d.source = add_map(&d, add(&d, spec, "sources", cJSON_CreateArray()), NULL);
@@ -461,9 +467,13 @@ int url_dataset_make(const struct url_options *options, const char *mount, char 
 			describe_gateway(&d, spec);
 	}
 	cJSON *metadata = add_map(&d, dataset, "metadata");
-	add_text(&d, metadata, "name", options->url ? d.name : "scratch");
-	add_text(&d, add_map(&d, metadata, "annotations"), USER_ACCESS_ANNOTATION,
-		 overrides_set_access(&options->overrides) ? "true" : "false");
+	add_text(&d, metadata, "name",
+		 options->cluster_name ? options->cluster_name
+		 : options->url        ? d.name
+				       : "scratch");
+	if (!options->cluster_name)
+		add_text(&d, add_map(&d, metadata, "annotations"), USER_ACCESS_ANNOTATION,
+			 overrides_set_access(&options->overrides) ? "true" : "false");
 	char *text = r || d.out_of_memory ? NULL : cJSON_PrintUnformatted(list);
 	*ret = text && !options->overrides.count ? mem_strdup(text) : NULL;
 	if (text && options->overrides.count)

@@ -18,6 +18,8 @@ struct url_options {
 	const char *write; /* a value of spec.write.mode; Scratch has no URL */
 	bool anonymous;
 	bool serves_s3;
+	const char *
+		cluster_name; /* the Dataset's name in Kubernetes, whose nodes have neither this environment nor these users */
 	struct overrides overrides; /* also for the Datasets of files */
 };
 

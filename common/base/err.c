@@ -101,10 +101,10 @@ int err_to_errno(int code)
 static const struct {
 	int eno, grpc;
 } grpc_codes[] = {
-	{ECANCELED, 1}, {EINVAL, 3},     {ETIMEDOUT, 4},     {ENOENT, 5},   {EEXIST, 6},
-	{EACCES, 7},    {EPERM, 7},      {ENOSPC, 8},        {ENOMEM, 8},   {EBUSY, 9},
-	{ENOTEMPTY, 9}, {EAGAIN, 10},    {ERANGE, 11},       {ENOSYS, 12},  {EOPNOTSUPP, 12},
-	{EIO, 13},      {ESHUTDOWN, 14}, {ECONNREFUSED, 14}, {EBADMSG, 15}, {EKEYREJECTED, 16},
+	{ECANCELED, 1},     {EINVAL, 3},   {ETIMEDOUT, 4},     {ENOENT, 5},      {EEXIST, 6}, {EACCES, 7},
+	{EPERM, 7},         {ENOSPC, 8},   {ENOMEM, 8},        {EDQUOT, 8},      {EBUSY, 9},  {ENOTEMPTY, 9},
+	{EAGAIN, 10},       {ERANGE, 11},  {ENOSYS, 12},       {EOPNOTSUPP, 12}, {EIO, 13},   {ESHUTDOWN, 14},
+	{ECONNREFUSED, 14}, {EBADMSG, 15}, {EKEYREJECTED, 16},
 };
 
 int err_to_grpc(int code)

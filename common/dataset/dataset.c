@@ -43,6 +43,8 @@ struct dataset *dataset_free(struct dataset *d)
 		dataset_list_done(&d->freshness.rules[i].paths);
 	(void)mem_free(d->freshness.rules);
 	(void)mem_free(d->freshness.tables);
+	(void)mem_free(d->namespace_uid);
+	(void)mem_free(d->unfilled);
 	(void)mem_free(d->gateway.bucket);
 	(void)mem_free(d->gateway.prefix);
 	dataset_list_done(&d->cache.node_selector);

@@ -393,6 +393,10 @@ int dataset_to_message(const struct dataset *d, Larder__V1__Dataset **ret)
 	if (r == 0)
 		r = put_text(&m->name, d->name);
 	if (r == 0)
+		r = put_text(&m->namespace_uid, d->namespace_uid);
+	if (r == 0)
+		r = put_text(&m->unfilled, d->unfilled);
+	if (r == 0)
 		r = put_version(m, d);
 	if (r == 0)
 		r = put_sources(m, d);
@@ -754,6 +758,8 @@ int dataset_from_message(const Larder__V1__Dataset *m, struct dataset **ret, str
 	if (!d)
 		return err_set(err, -ENOMEM, "out of memory");
 	d->generation = m->generation;
+	if (put_text(&d->namespace_uid, m->namespace_uid) != 0 || put_text(&d->unfilled, m->unfilled) != 0)
+		return err_set(err, -ENOMEM, "out of memory");
 	take_text(&t, F_NAMESPACE, m->namespace_);
 	take_text(&t, F_NAME, m->name);
 	take_version(&t, m);

@@ -13,7 +13,7 @@
 #include "common/base/attr.h"
 #include "common/base/err.h"
 
-#define HTTP_GUARD_RULES_MAX 96
+#define HTTP_GUARD_RULES_MAX 98
 
 struct http_guard {
 	size_t count;

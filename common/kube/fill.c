@@ -67,6 +67,15 @@ bool fill_is_pending(const cJSON *volume)
 		      "true") != 0;
 }
 
+bool fill_is_wanted(const cJSON *volume)
+{
+	bool is_doomed = json_at(volume, "metadata.deletionTimestamp") ||
+			 (json_is(volume, "status.phase", "Released") &&
+			  !json_is(volume, "spec.persistentVolumeReclaimPolicy", "Retain"));
+
+	return fill_is_pending(volume) && (!is_doomed || json_is(volume, "status.phase", "Bound"));
+}
+
 bool fill_read_source(const cJSON *volume, struct fill_source *ret)
 {
 	return fill_read_origin(volume, ret) && fill_is_pending(volume);

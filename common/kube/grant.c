@@ -20,6 +20,13 @@ bool grant_is_for_claims(const cJSON *grant)
 	return json_is(grant, "spec.scope", "Claims");
 }
 
+bool grant_opens_dataset(const cJSON *grant)
+{
+	return json_at(grant, "spec.scope") ? !grant_is_for_claims(grant)
+					    : json_number(grant, "status.observedGeneration") ==
+						      json_number(grant, "metadata.generation");
+}
+
 bool grant_directory_is_private(const char *directory, const char *volume, const char *namespace_)
 {
 	if (*volume && strstr(directory, volume))

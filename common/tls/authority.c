@@ -442,3 +442,26 @@ int authority_certify(const struct authority *a, const uint8_t *request, size_t 
 	*ret = text;
 	return 0;
 }
+
+int authority_new_for_server(const char *const *hosts, int64_t now_s, struct server_identity *ret,
+			     struct err *err)
+{
+	const struct authority_wish w = {
+		.role = TLS_NODE, .name = "server", .hosts = hosts, .now_s = now_s, .life_s = ROOT_LIFE_S};
+	CLEANUP(authority_free) struct authority *a = NULL;
+	CLEANUP(free_str) char *names = NULL;
+	int r = authority_new("server.invalid", now_s, &a, err);
+
+	if (r || (r = format_names(a, &w, &names, err)) != 0)
+		return r;
+	EVP_PKEY *key = EVP_EC_gen("P-256");
+	X509 *x = key ? make_certificate(a, key, &w, names) : NULL;
+	BIO *public = x ? BIO_new(BIO_s_mem()) : NULL, *secret = x ? BIO_new(BIO_s_mem()) : NULL;
+	ret->root = authority_bundle(a, now_s);
+	ret->certificate = tls_take_text(public, public && put(public, x));
+	ret->key = tls_take_text(
+		secret, secret && PEM_write_bio_PrivateKey(secret, key, NULL, NULL, 0, NULL, NULL) == 1);
+	X509_free(x);
+	EVP_PKEY_free(key);
+	return ret->root && ret->certificate && ret->key ? 0 : no_memory(err);
+}

@@ -80,4 +80,14 @@ MUST_CHECK int authority_check(const uint8_t *request, size_t len, struct hash25
 MUST_CHECK int authority_certify(const struct authority *a, const uint8_t *request, size_t len,
 				 const struct authority_wish *w, char **ret, struct err *err);
 
+/* As PEM. The caller wipes the key, and frees all three. */
+struct server_identity {
+	char *root, *certificate, *key;
+};
+
+/* Makes a root and one server certificate for @hosts (as in struct authority_wish), both for ten years. The root's key is
+ * discarded, so whoever trusts it trusts nothing else. 0; with a message: -EINVAL, -ENOMEM. */
+MUST_CHECK int authority_new_for_server(const char *const *hosts, int64_t now_s, struct server_identity *ret,
+					struct err *err);
+
 #endif

@@ -86,13 +86,11 @@ static int visit_place(void *ctx, const cJSON *volume)
 	const cJSON *attributes = json_at(volume, "spec.csi.volumeAttributes");
 	const char *dataset = json_text(attributes, VOLUME_DATASET);
 	struct volume_place place = {.is_pending = fill_is_pending(volume)};
-	bool has_namespace = strchr(dataset, '/');
 
 	(void)snprintf(place.id, sizeof place.id, "%s", json_text(volume, "spec.csi.volumeHandle"));
 	(void)snprintf(place.name, sizeof place.name, "%s", json_text(volume, "metadata.name"));
 	(void)snprintf(place.tenant, sizeof place.tenant, "%s", json_text(volume, "spec.claimRef.namespace"));
-	(void)snprintf(place.dataset, sizeof place.dataset, "%s%s%s", has_namespace ? "" : place.tenant,
-		       has_namespace ? "" : "/", dataset);
+	(void)kube_volume_dataset(volume, place.dataset, sizeof place.dataset);
 	(void)snprintf(place.directory, sizeof place.directory, "%s", json_text(attributes, VOLUME_SUB_PATH));
 	place.is_writable = *dataset && json_member(attributes, VOLUME_PROVISIONER) &&
 			    !json_member(attributes, VOLUME_OVERLAY) &&
@@ -136,11 +134,13 @@ static int match_snapshot(void *ctx, const cJSON *volume)
 {
 	const struct snapshot_use *u = ctx;
 
-	if (!fill_is_pending(volume) || json_is(volume, "status.phase", "Released") ||
+	if (!fill_is_wanted(volume) ||
 	    !json_is(volume, "spec.csi.volumeAttributes." VOLUME_FROM_SNAPSHOT, u->handle))
 		return 0;
-	return err_set(u->err, -EBUSY, "claim %s/%s is still being restored from this snapshot",
-		       json_text(volume, "spec.claimRef.namespace"), json_text(volume, "spec.claimRef.name"));
+	return err_set(u->err, -EBUSY,
+		       "claim %s/%s is still being restored from this snapshot, into volume %s",
+		       json_text(volume, "spec.claimRef.namespace"), json_text(volume, "spec.claimRef.name"),
+		       json_text(volume, "metadata.name"));
 }
 
 int provisioned_check_unused(struct provisioned *p, const char *handle, struct err *err)
@@ -162,7 +162,7 @@ static int check_grants(const struct provisioned *p, const struct volume_place *
 	json_for_each (grant, json_at(grants, "items"))
 		if (json_is(grant, "spec.dataset", name) && grant_names(grant, place->tenant, NULL) &&
 		    (!writes || json_is(grant, "spec.access", "ReadWrite")) &&
-		    (!grant_is_for_claims(grant) ||
+		    (grant_opens_dataset(grant) ||
 		     grant_directory_is_private(place->directory, place->name, place->tenant)))
 			return 0;
 	return err_set(err, -EACCES,

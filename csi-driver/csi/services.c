@@ -16,7 +16,7 @@
 #include "common/message.h"
 #include "csi-driver/csi/trees.h"
 
-#define NO_SNAPSHOTS "snapshots and clones are turned off; set csi.snapshotterImage in Larder's chart"
+#define NO_SNAPSHOTS "snapshots and clones are turned off; set csi.snapshots in Larder's chart"
 
 /* Replies and returns 0; or a negative code with words. */
 struct handler {

@@ -19,6 +19,8 @@
 
 #define OF_CSI          "csi.storage.k8s.io/"
 #define ABANDONED       "the snapshot was deleted before its capture"
+#define CSI_STRING_MAX  ((size_t)128) /* bytes, by the specification */
+#define HASH_BYTES_MIN  ((size_t)8)
 #define CAPTURES_MAX    64
 #define DIRECTORIES_MAX 64
 #define CAPTURE_WAIT_NS (300 * NS_PER_S) /* that a call waits for the capture, which goes on after it */
@@ -174,7 +176,7 @@ static struct stored read_stored(struct snapshot_handle h, const Larder__V1__Sna
 {
 	struct stored one = {.exists = true,
 			     .status = {.created_ns = info->created_ns,
-					.bytes = info->bytes,
+					.bytes = info->complete ? info->bytes : 0,
 					.is_ready = info->complete && !info->error[0]}};
 
 	(void)snprintf(h.name, sizeof h.name, "%s", info->name);
@@ -263,7 +265,8 @@ static void note_progress(struct capture *c, const Larder__V1__JobProgress *p)
 	LOCK_GUARD(&c->all->lock);
 	c->is_captured = c->is_captured || p->captured || is_complete;
 	c->status.is_ready = is_complete;
-	c->status.bytes = is_complete && p->n_snapshots ? p->snapshots[0]->bytes : p->bytes_total;
+	/* csi-snapshotter keeps the first size above 0, so it gets no estimate. */
+	c->status.bytes = is_complete && p->n_snapshots ? p->snapshots[0]->bytes : 0;
 	if (p->n_snapshots && p->snapshots[0]->created_ns)
 		c->status.created_ns = p->snapshots[0]->created_ns;
 	c->files_done = p->objects_done;
@@ -454,6 +457,27 @@ static int read_class(struct pairs parameters, struct snapshot_handle *ret, stru
 		       "\" may name an item there");
 }
 
+/* A hash stands for a name that cannot be in a handle, or would make it too long. */
+static int name_snapshot(struct snapshot_handle *h, const char *name, struct err *err)
+{
+	char text[SNAPSHOT_HANDLE_BYTES];
+
+	h->name[0] = 0;
+	size_t used = strlen(snapshot_handle_format(h, text));
+	if (used + 2 * HASH_BYTES_MIN > CSI_STRING_MAX)
+		return err_set(
+			err, -EINVAL,
+			"the snapshot's handle would exceed %zu bytes; give the Dataset or policy of the "
+			"VolumeSnapshotClass a name that is %zu characters shorter",
+			CSI_STRING_MAX, used + 2 * HASH_BYTES_MIN - CSI_STRING_MAX);
+	size_t room = CSI_STRING_MAX - used;
+	if (snapshot_handle_accepts(name) && strlen(name) <= MIN(room, (size_t)HASH256_HEX - 1))
+		(void)snprintf(h->name, sizeof h->name, "%s", name);
+	else
+		hex_encode(hash256_of(name, strlen(name)).bytes, MIN(room / 2, (size_t)16), h->name);
+	return 0;
+}
+
 static int make_handle(struct snapshots *s, const Csi__V1__SnapshotRequest *q, struct snapshot_handle *ret,
 		       struct err *err)
 {
@@ -469,11 +493,7 @@ static int make_handle(struct snapshots *s, const Csi__V1__SnapshotRequest *q, s
 	if (!dataset_label_valid(scope))
 		return err_set(err, -EINVAL, "the namespace of the snapshot is unknown");
 	(void)snprintf(ret->scope, sizeof ret->scope, "%s", scope);
-	if (snapshot_handle_accepts(q->name) && strlen(q->name) < HASH256_HEX)
-		(void)snprintf(ret->name, sizeof ret->name, "%s", q->name);
-	else
-		hex_encode(hash256_of(q->name, strlen(q->name)).bytes, 16, ret->name);
-	return 0;
+	return name_snapshot(ret, q->name, err);
 }
 
 static int other_volume(const Csi__V1__SnapshotRequest *q, struct err *err)
@@ -655,9 +675,18 @@ static int list_directory(struct snapshots *s, const struct snapshot_handle *h, 
 	if (!more)
 		return -ENOMEM;
 	l->items = more;
-	for (size_t i = 0; i < list->n_snapshots; i++) {
-		struct stored *one = &l->items[l->count++];
-		*one = read_stored(*h, list->snapshots[i]);
+	for (size_t i = 0, first = l->count; i < list->n_snapshots; i++) {
+		const struct stored attempt = read_stored(*h, list->snapshots[i]);
+		struct stored *one = l->items + first;
+
+		/* All attempts of a snapshot have one handle, and so one entry. */
+		while (one < l->items + l->count && strcmp(one->status.handle, attempt.status.handle) != 0)
+			one++;
+		if (one == l->items + l->count)
+			l->count++;
+		else if (one->status.is_ready)
+			continue;
+		*one = attempt;
 		(void)snprintf(one->status.volume, sizeof one->status.volume, "%.63s:/%.62s", one->dataset,
 			       one->directory);
 	}

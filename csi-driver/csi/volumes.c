@@ -260,7 +260,7 @@ static bool forces_group(const struct terms *t, const Larder__V1__AdmitReply *ad
 }
 
 /* Pods share a session if one that was made for either would be the same. */
-static void name_session(const struct terms *t, const Larder__V1__AdmitReply *admitted,
+static void name_session(const char *dataset, const struct terms *t, const Larder__V1__AdmitReply *admitted,
 			 char out[LEDGER_SESSION_MAX])
 {
 	const Larder__V1__Access *a = admitted->access;
@@ -279,9 +279,9 @@ static void name_session(const struct terms *t, const Larder__V1__AdmitReply *ad
 	size_t size = sizeof made_of -
 		      (admitted->tag[0] ? 0 : sizeof *made_of); /* the last counts only with a tag */
 
-	(void)snprintf(out, LEDGER_SESSION_MAX, "%s%s.%s.%016" PRIx64,
-		       admitted->writable ? WRITABLE_PREFIX : "", t->namespace_, t->name,
-		       get_le64(hash256_of(made_of, size).bytes));
+	(void)snprintf(out, LEDGER_SESSION_MAX, "%s%.*s.%s.%016" PRIx64,
+		       admitted->writable ? WRITABLE_PREFIX : "", (int)strcspn(dataset, "/"), dataset,
+		       t->name, get_le64(hash256_of(made_of, size).bytes));
 }
 
 /* The session of @p, for the caller alone; @p keeps it from being ended. The lock is held, and given up meanwhile. */
@@ -347,7 +347,7 @@ static int join_session(struct volumes *v, struct record *p, const struct terms 
 
 	lock(v);
 	if (!p->session[0]) {
-		name_session(t, admitted, p->session);
+		name_session(p->dataset, t, admitted, p->session);
 		(void)snprintf(p->tag, sizeof p->tag, "%s", admitted->tag);
 		p->version = p->tag[0] ? admitted->listed_version : 0;
 	}
@@ -592,13 +592,45 @@ static void note_limit(struct record *p, const struct terms *t)
 	p->knows_limit = p->limited || !has_limit(p, t);
 }
 
-/* The Dataset of a datasetSpec is created after its volume, so the pod may be first. */
-static int ask_admit(struct volumes *v, const Larder__V1__AdmitRequest *q, const struct terms *t,
-		     ProtobufCMessage **ret, struct err *err)
+static int admit_once(struct volumes *v, const Larder__V1__AdmitRequest *q, ProtobufCMessage **ret,
+		      struct err *err)
 {
+	return ask_node(v, "Admit", &q->base, &larder__v1__admit_reply__descriptor, CALL_NS, ret, err);
+}
+
+/* The Dataset of a datasetSpec follows its volume to another namespace, but the attributes still name the first. So the pod's own
+ * namespace is tried first, and @p records it. */
+static int admit_moved(struct volumes *v, struct record *p, const Larder__V1__AdmitRequest *q,
+		       const struct terms *t, ProtobufCMessage **ret, struct err *err)
+{
+	Larder__V1__AdmitRequest at_home = *q;
+	Larder__V1__DatasetName name = *q->dataset;
+
+	name.namespace_ = message_text(t->tenant);
+	at_home.dataset = &name;
+	int r = admit_once(v, &at_home, ret, err);
+	if (!r) {
+		lock(v);
+		(void)snprintf(p->dataset, sizeof p->dataset, "%s/%s", t->tenant, t->name);
+		unlock(v);
+	}
+	if (r == -ENOENT && (r = admit_once(v, q, ret, err)) == -EACCES)
+		return err_set(
+			err, -ENOENT,
+			"the volume's Dataset has not moved from namespace %s to %s; the claim's events show any problem",
+			t->namespace_, t->tenant);
+	return r;
+}
+
+/* The Dataset of a datasetSpec is created after its volume, so the pod may be first. */
+static int ask_admit(struct volumes *v, struct record *p, const Larder__V1__AdmitRequest *q,
+		     const struct terms *t, ProtobufCMessage **ret, struct err *err)
+{
+	bool may_have_moved =
+		t->spec[0] && !p->session[0] && t->tenant[0] && strcmp(t->tenant, t->namespace_) != 0;
+
 	for (int64_t until_ns = clock_mono_ns() + READY_NS;; (void)sleep(1)) {
-		int r = ask_node(v, "Admit", &q->base, &larder__v1__admit_reply__descriptor, CALL_NS, ret,
-				 err);
+		int r = may_have_moved ? admit_moved(v, p, q, t, ret, err) : admit_once(v, q, ret, err);
 		if (r != -ENOENT || !t->spec[0] || clock_mono_ns() >= until_ns)
 			return r;
 	}
@@ -645,7 +677,7 @@ static int publish(struct volumes *v, struct record *p, const struct volume_wish
 	bool must_be_filled = w->terms->has_source && !p->done;
 	q.filled_volume = (char *)(uintptr_t)(must_be_filled ? w->terms->volume : ""); /* only read */
 	q.filled_directory = (char *)(uintptr_t)(must_be_filled ? w->terms->folder : "");
-	int r = ask_admit(v, &q, w->terms, &reply, err);
+	int r = ask_admit(v, p, &q, w->terms, &reply, err);
 	if (r)
 		return must_be_filled && r == -EBUSY ? -ERR_UNREACHABLE : r;
 	Larder__V1__AdmitReply *admitted = (void *)reply;

@@ -249,11 +249,30 @@ def test_an_affinity_is_narrowed_by_pool_and_platform_in_each_of_its_terms(helm)
     assert "--disk=/mnt/a #1:1572864Mi" in pods["larder-node-gpu"]["spec"]["containers"][0]["args"]
 
 
+def test_sources_may_not_reach_the_loopback_whatever_the_values(helm):
+    for values in "sources=null", "sources.denyNetworks={10.0.0.0/8}":
+        variables = pod_templates(rendered(helm, "--set", values))["larder-node"]["spec"]["containers"][0]["env"]
+        (denied,) = [one["value"] for one in variables if one["name"] == "LARDER_DENY_NETWORKS"]
+        assert denied.startswith("127.0.0.0/8,::1") and ("10.0.0.0/8" in denied) == ("10." in values)
+
+
+def test_one_value_turns_volume_snapshots_on(helm):
+    objects = rendered(helm, "--set=csi.snapshots.destination.s3.bucket=backups,csi.snapshots.destination.secretRef.name=keys")
+    named = {(one["kind"], one["metadata"]["name"]): one for one in objects}
+    assert named["VolumeSnapshotClass", "larder"]["parameters"] == {"dataset": "larder/larder-snapshots"}
+    assert ("StorageClass", "larder-scratch") in named and named["Role", "larder-snapshots"]["rules"][0]["resourceNames"] == ["keys"]
+    assert "volumesnapshots" in json.dumps(named["ClusterRole", "larder-edit"])
+    images = [one["image"] for one in pod_templates(objects)["larder-provisioner"]["spec"]["containers"]]
+    assert ["csi-provisioner:v" in images[1], "csi-snapshotter:v" in images[2]] == [True, True]
+
+
 @pytest.mark.parametrize("value, words", [
     ("claimPool.enabled=true,peerCache.enabled=false", "claimPool needs peerCache.enabled"),
     ("podSecurity.restricted=true", "needs claimPool.enabled and s3.enabled"),
-    ("podSecurity.restricted=true,claimPool.enabled=true,s3.enabled=true,csi.inlineVolumes=true", "csi.inlineVolumes needs the DaemonSets"),
-    ("csi.snapshotterImage=x", "csi.snapshotterImage needs csi.provisionerImage"),
+    ("podSecurity.restricted=true,claimPool.enabled=true,s3.enabled=true,s3.plaintext=true,csi.inlineVolumes=true", "csi.inlineVolumes needs the DaemonSets"),
+    ("s3.enabled=true", "s3.enabled needs exactly one of"),
+    ("s3.enabled=true,s3.plaintext=true,s3.tlsSecret=a", "s3.enabled needs exactly one of"),
+    ("csi.snapshots.maxBytes=1Ti", "destination"),
     ("node.memory=128Mi", "node.memory is 128Mi but must be at least"),
     ("node.memory=256Mi,peerCache.rdma=true", "must be at least 320Mi"),
     ("node.retiredDisks={/var/lib/larder/cache}", "/var/lib/larder/cache is listed twice"),

@@ -20,7 +20,7 @@ VALUES = {"csi": {"provisionerImage": f"{REGISTRY}/csi-provisioner:1",
                   "storageClasses": {"homes": HOMES, "kept": HOMES | {"reclaimPolicy": "Retain"}, "own": {"datasetSpec": SCRATCH},
                                      "layered": {"dataset": "data", "overlay": "4Mi"}}},
           "sources": {"pvcIdentities": {"team": {"users": ["1000-1999"], "groups": ["100", "2000"]}}},
-          "s3": {"enabled": True}}
+          "s3": {"enabled": True, "plaintext": True}}
 
 
 @pytest.fixture(scope="module")

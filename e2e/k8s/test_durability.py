@@ -450,7 +450,7 @@ def test_settings_of_a_running_installation_change(cluster, store, space):
     s3 = {"bucket": "bucket", "prefix": "backups/", "endpoint": store.endpoint}
     store.s3.put_object(Bucket="bucket", Key="backups/larder-0000000000000001-20200101T000000Z.backup", Body=b"of other masters")
     backup = {"schedule": "0 0 1 1 *", "s3": s3, "secretName": "backup-keys", "keep": 2}
-    upgrade(cluster, "--set=s3.enabled=true,s3.namespaces={gone},credentials.namespaces={gone}",
+    upgrade(cluster, "--set=s3.enabled=true,s3.plaintext=true,s3.namespaces={gone},credentials.namespaces={gone}",
             f"--set-json=backup={json.dumps(backup)}", *WAIT)
     cluster.kubectl("delete", "namespace", gone.name)
     upgrade(cluster, "--set=master.storage=200Gi", check=False)

@@ -16,7 +16,7 @@ from volumes import SCRATCH, Minio, binding, pvc, start, with_python
 pytestmark = pytest.mark.cluster
 CLASSES = {"work": {"datasets": "in=inputs/raw:ro, results=inputs/results, logs"}}
 VALUES = {"csi": {"provisionerImage": f"{REGISTRY}/csi-provisioner:1", "storageClasses": CLASSES, "inlineVolumes": True},
-          "s3": {"enabled": True}, "node": {"disks": [{"path": "/var/lib/larder/cache", "size": "512Mi"}]},
+          "s3": {"enabled": True, "plaintext": True}, "node": {"disks": [{"path": "/var/lib/larder/cache", "size": "512Mi"}]},
           "master": {"replicas": 1}, "operator": {"replicas": 1}}
 
 

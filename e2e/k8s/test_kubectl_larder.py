@@ -200,9 +200,9 @@ def test_doctor_tells_what_is_missing_and_skips_what_it_may_not_see(person):
         *(("pods", f"larder-{name}") for name in ("master", "operator", "node", "csi", "mounter"))}
     assert all(one["remedy"] for one in found.values() if one["finding"] == "failed")
     assert found["Datasets", f"{person.elsewhere}/broken"]["remedy"] == "Check the name and the endpoint."
-    out, _ = person.run("doctor", "--as=ann", status=1)  # every user may read the CSIDriver
+    out, _ = person.run("doctor", "--as=ann")  # a tenant cannot tell whether the installation is restricted
     assert [line.split()[:2] for line in out.splitlines() if not line.startswith(" ")] == [
-        ["ok", "CRDs"], ["failed", "CSIDriver"], *(["skipped", name] for name in ("pods", "driver", "CacheNodes")),
+        ["ok", "CRDs"], *(["skipped", name] for name in ("CSIDriver", "pods", "CacheNodes")),
         ["ok", "Datasets"], ["skipped", "mounts"], ["skipped", "machines"]], out
 
 
@@ -345,7 +345,7 @@ def test_the_manual_has_the_words_of_the_help():
     page = (ROOT / "docs/man/kubectl-larder.1").read_text().replace("\\-", "-")
     commands = re.findall(r"^  ([a-z]+) ", said("--help"), re.M)
     assert commands == re.findall(r"^\.SS (\w+)", page, re.M) == [
-        "status", "ls", "where", "du", "versions", "diff", "tag", "cp", "undelete", "snapshot", "load", "evict", "sync", "flush", "pending",
+        "create", "status", "ls", "where", "du", "versions", "diff", "tag", "cp", "undelete", "snapshot", "load", "evict", "sync", "flush", "pending",
         "lost", "leftovers", "bench", "profile", "top", "ui", "bundle", "backup", "restore", "doctor"]
     assert {option for name in commands for option in re.findall(r"^ +(?:-\w, )?(--[a-z-]+)", said(name, "--help"), re.M)} == set(
         re.findall(r"\\fB(--[a-z-]+)", page))

@@ -133,8 +133,8 @@ def test_the_quick_start_of_the_readme(cluster, versity):
         (versity.folder / "bucket" / path).parent.mkdir(exist_ok=True)
         (versity.folder / "bucket" / path).write_bytes(data)
     default = Space(cluster, "default")
-    said = cluster.command("bash", "-ec", readme_blocks()[2], REGISTRY=REGISTRY, KEY=KEYS[0], SECRET=KEYS[1], BUCKET="bucket",
-                           ENDPOINT=versity.endpoint)
+    said = cluster.command("bash", "-ec", readme_blocks()[2], REGISTRY=REGISTRY, AWS_ACCESS_KEY_ID=KEYS[0], AWS_SECRET_ACCESS_KEY=KEYS[1],
+                           BUCKET="bucket", AWS_ENDPOINT_URL=versity.endpoint)
     sums = "".join(f"{hashlib.sha256(files[path]).hexdigest()}  ./{path}\n" for path in sorted(files))
     assert said.endswith(f"{hashlib.sha256(sums.encode()).hexdigest()}  -\n"), said
     assert re.search(r"NAME +READY +SIZE +CACHED% +VERSION +AGE\nfirst +True +\d+Mi +\d+ +1 ", said), said[:900]

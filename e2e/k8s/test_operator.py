@@ -752,7 +752,7 @@ def test_the_end_waits_for_a_node_that_is_still_deleting_and_names_one_that_is_d
 def test_s3_keys_follow_grants_while_one_namespace_fails(plane, start):
     kube, broken, healthy = plane.kube, plane.namespace(), plane.namespace()
     kube.kubectl("create", "-f", "-", text=kube.command("helm", "template", "larder", "charts/larder", "-n", "larder", "-s", "templates/s3.yaml",
-                                                        f"--set=s3.enabled=true,s3.namespaces={{{broken},{healthy}}}"))
+                                                        f"--set=s3.enabled=true,s3.plaintext=true,s3.namespaces={{{broken},{healthy}}}"))
 
     def key_file():
         return base64.b64decode(kube.ask("GET", "/api/v1/namespaces/larder/secrets/larder-s3-keys").get("data", {}).get("keys", "")).decode()

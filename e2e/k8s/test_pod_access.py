@@ -73,8 +73,8 @@ def test_each_member_of_a_volume_is_authorized_and_mounted_by_itself(world):
 
 
 def test_unchanged_boto3_logs_in_with_the_token_of_its_pod(world, monkeypatch):
-    def rights(accounts):
-        (world.folder / "new").write_text(json.dumps({"signingKey": "k" * 64, "accounts": accounts}))
+    def rights(accounts, **uids):
+        (world.folder / "new").write_text(json.dumps({"signingKey": "k" * 64, "accounts": accounts, "namespaces": uids}))
         (world.folder / "new").rename(f"{world.s3_keys}.accounts")
 
     def client(account, audience="larder-s3"):
@@ -111,3 +111,6 @@ def test_unchanged_boto3_logs_in_with_the_token_of_its_pod(world, monkeypatch):
     assert buckets(mixed) == "InvalidAccessKeyId"
     rights({})
     wait_for("the end of the grant", lambda: buckets(one) == ["own", "vision.set"], PATIENCE_S)
+    rights({}, other="the uid of a later namespace")
+    wait_for("the end of the namespace", lambda: buckets(one) == "InvalidAccessKeyId", PATIENCE_S)
+    assert buckets(client("other/one")) == "ServiceUnavailable"

@@ -53,6 +53,21 @@ def test_the_pods_of_a_job_get_one_version_and_keep_it(world):
     assert os.listdir(first.publish()) == ["a"]
 
 
+def test_each_namespace_has_its_own_automatic_tags(world):
+    def publish(account, tag):
+        return Pod(world, {"dataset": "vision/shared"}, {"larder.dev/tag": tag}, account).publish
+
+    create(world, "shared", "  automaticTags: {limit: 2, ttl: 1h}\n")
+    world.grant("shared", "other")
+    for account, prefix in ("other/one", "guest"), ("vision/one", "own"):
+        for number in range(2):
+            publish(account, f"{prefix}-{number}")()
+        assert "reached its limit of 2" in refusal(publish(account, f"{prefix}-2"))[1]
+    publish("other/one", "own-0")()
+    assert {name: tag.guest for name, tag in tags(world, "shared").items()} == {
+        "guest-0": "other", "guest-1": "other", "own-0": "", "own-1": ""}
+
+
 def test_a_pod_never_gets_another_version_in_place_of_its_tag(world):
     create(world, "plain")
     pod = Pod(world, {"dataset": "plain"}, {"larder.dev/tag": "prod"})

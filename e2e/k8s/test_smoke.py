@@ -101,7 +101,7 @@ def test_install_read_upgrade_uninstall(cluster):
     with own_store() as store:
         tenant = cluster.space("tenant")
         helm(cluster, "install", CHART, "--create-namespace", "--set=node.maxUnavailable=100%",
-             "--set=s3.enabled=true,s3.namespaces={tenant}", *WAIT)
+             "--set=s3.enabled=true,s3.plaintext=true,s3.namespaces={tenant}", *WAIT)
         readers = ColdReaders(cluster, store, "smoke")
         store.put("own/new", b"own")
         tenant.apply(dataset(store, "own", "own"))

@@ -92,7 +92,7 @@ def test_tasks_run_in_the_pods_beside_their_data(folder):
             return (total("peer_bytes") - before) / TABLE_BYTES
 
         space = cluster.space("jobs")
-        helm(cluster, "install", CHART, "--create-namespace", "--set=s3.enabled=true,s3.namespaces={jobs}", *WAIT)
+        helm(cluster, "install", CHART, "--create-namespace", "--set=s3.enabled=true,s3.plaintext=true,s3.namespaces={jobs}", *WAIT)
         cluster.settle()
         for number in range(FILES):
             store.put(f"table/{number}.txt", (b"%*d\n" % (LINE_BYTES - 1, number)) * LINES)

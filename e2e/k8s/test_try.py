@@ -68,10 +68,10 @@ def test_a_trial_reads_writes_and_leaves_nothing(cluster):
             finally:
                 os.killpg(console.pid, signal.SIGTERM)
 
-    example = readme_blocks()[-1]
-    manifests = example[example.index("kubectl apply"):example.index("\nEND") + 4].replace("apply", "apply --dry-run=server")
-    assert "first created" in cluster.command("bash", "-ec", manifests, BUCKET="on-amazon", ENDPOINT="")
-    cluster.command("bash", "-ec", example, KEY="a", SECRET="b", BUCKET="samples", ENDPOINT="http://store.larder-try.svc:9000")
+    keys = {"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b"}
+    manifests = cluster.kubectl("larder", "create", "first", "s3://on-amazon", "--region=us-east-1", "--dry-run", **keys)
+    assert "first created" in cluster.kubectl("apply", "--dry-run=server", "-f", "-", text=manifests)
+    cluster.command("bash", "-ec", readme_blocks()[-1], BUCKET="samples", AWS_ENDPOINT_URL="http://store.larder-try.svc:9000", **keys)
     assert "your own Datasets" in cluster.command(*TRY, "--remove", check=False)
     cluster.kubectl("delete", "pod/reader", "dataset/first")
     cluster.command(*TRY, "--remove")

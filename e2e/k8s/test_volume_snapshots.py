@@ -131,6 +131,8 @@ class TestOneCluster:
                 "logs", "deployment/larder-provisioner", "--container=csi"), LONG)
         ann.wait("pod/back")
         assert ann.sh("back", LOOK) == before
+        ann.told("back", "started to copy snapshot")
+        ann.told("back", "the volume has its 3 files")
         wait_for("df to count the files", lambda: re.search(r" 1048576 +12\d\d ", ann.sh("back", "df /data")), LONG)
         wait_for("the deletion", lambda: not ann.all("volumesnapshots") and not world.store.keys("snapshots/namespace=ann/"), LONG)
 
@@ -141,12 +143,9 @@ class TestOneCluster:
         bob.sh(original, FILL)
         before, volume = bob.sh(original, LOOK), await_bound(bob, original)
         bob.kubectl("delete", f"pod/{original}")
-        start(world.home, user("homes"))
         with without_operator(world.cluster):
             bob.apply(copy_of(clone, storage_class, original, "PersistentVolumeClaim"))
-            target = await_bound(bob, clone)
-            if storage_class == "homes":  # as an interrupted attempt leaves it
-                world.home.sh("homes", f"mkdir -p /data/{target}/d/gone; cd /data/{target}; echo old | tee old d/big d/gone/f")
+            await_bound(bob, clone)
             bob.kubectl("delete", f"pvc/{original}")
             bob.until(f"pv/{volume}", lambda one: "deletionTimestamp" in one["metadata"])
         start(bob, user(clone, "n3"))
@@ -168,6 +167,20 @@ class TestOneCluster:
             bob.kubectl("annotate", volume, "larder.dev/filled-")  # the operator then starts a job
         bob.until(volume, lambda one: "larder.dev/filled" in one["metadata"]["annotations"])
         assert bob.sh("declared", "ls /data") == "mine\n"
+
+    def test_a_fill_keeps_files_that_no_attempt_has_written(self, world):
+        """As in a volume that has come from a backup."""
+        bob = world.bob
+        start(world.home, user("homes"))
+        start(bob, pvc("older", "homes"), user("older"))
+        bob.sh("older", FILL)
+        with without_operator(world.cluster):
+            bob.apply(copy_of("newer", "homes", "older", "PersistentVolumeClaim"))
+            target = await_bound(bob, "newer")
+            world.home.sh("homes", f"mkdir -m 777 /data/{target}; echo kept >/data/{target}/f")
+        start(bob, user("newer"))
+        assert bob.sh("newer", "ls /data; cat /data/f") == "f\nkept\n"
+        bob.told("newer", "already had files")
 
     def test_a_claim_that_was_never_mounted_has_an_empty_snapshot_and_clone(self, world):
         ann = world.ann
@@ -267,8 +280,6 @@ class TestOneCluster:
     def test_the_console_shows_snapshots_volume_snapshots_and_tags(self, world, place):
         space, store = world.cluster.space("viewers"), world.store
         space.kubectl("create", "rolebinding", "tom", "--clusterrole=edit", "--user=tom")
-        space.kubectl("create", "role", "snapshots", "--verb=list", f"--resource=volumesnapshots.{GROUP}")
-        space.kubectl("create", "rolebinding", "snapshots", "--role=snapshots", "--user=tom")
         store.s3.put_object(Bucket="bucket", Key="viewers/file", Body=b"x")
         inputs = store.dataset(space, "inputs")
         del inputs["spec"]["write"]

@@ -124,7 +124,7 @@ class Tools(Kubernetes):
     def __init__(self, folder):
         super().__init__(folder)
         self.spaces = []
-        self.environment = {name: value for name, value in self.environment.items() if not name.lower().endswith("_proxy")}
+        self.environment = {name: value for name, value in self.environment.items() if not name.lower().endswith("_proxy") and not name.startswith("AWS_")}
         self.environment.update(KUBECONFIG=str(self.run / "admin.kubeconfig"), KUBECACHEDIR=str(folder / "cache"), HELM_CACHE_HOME=str(folder / "helm"),
                                 PATH=f"{BIN}:{build_dir() / 'bin'}:{os.environ['PATH']}")
 
@@ -189,7 +189,7 @@ class Space:
 
 class Cluster(Tools):
     host = HERE
-    MADE = ("pod/reader", "secret/keys", "rolebinding/larder-credentials", "namespace/larder")  # by the README
+    MADE = ("pod/reader", "secret/first-keys", "rolebinding/larder-credentials", "namespace/larder")  # by the README
 
     def __init__(self, folder):
         super().__init__(folder)

@@ -27,6 +27,7 @@ class PodWorld(ByHand):
             for account in accounts:
                 self.kube.account(namespace, account)
         self.kube.allow(("larder", "master"), "create", "authentication.k8s.io", "tokenreviews")
+        self.kube.allow(("larder", "master"), "get", "", "namespaces")
         self.may_get_pods = self.kube.allow(("larder", "master"), "get", "", "pods")
         self.start_masters(1, self.account("master"))
         (folder / "files").mkdir()

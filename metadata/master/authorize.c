@@ -9,6 +9,7 @@
 #include "api/volume.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "common/kube/fill.h"
 #include "common/kube/objects.h"
 #include "common/master/masters.h"
@@ -120,7 +121,14 @@ static int add_tag(const struct ask *a, const struct state_view *v, struct capab
 	c->first_version = 1;
 	c->last_version = UINT64_MAX;
 	*ret = tell_tag(v, &tag);
-	return *ret ? 0 : -ENOMEM;
+	if (!*ret)
+		return -ENOMEM;
+	const char *rest = text_after(c->dataset, a->pod->namespace_);
+	if (tag.number || (rest && *rest == '/'))
+		return 0;
+	(void)mem_free((*ret)->guest);
+	(*ret)->guest = mem_strdup(a->pod->namespace_); /* for the node, which may create the tag */
+	return (*ret)->guest ? 0 : -ENOMEM;
 }
 
 static int give(struct ask *a, const struct state_view *v, struct err *err)
@@ -276,26 +284,53 @@ struct login {
 	struct service *service;
 	struct rpc_call *call;
 	const Larder__V1__IdentifyRequest *request; /* lives as long as the call */
+	struct kube_pod pod;                        /* once the token is reviewed */
 };
 
+/* Takes @l. */
+static void end_login(struct login *l, int status, const char *namespace_uid, const struct err *err)
+{
+	Larder__V1__IdentifyReply reply = LARDER__V1__IDENTIFY_REPLY__INIT;
+
+	l->service->logins--;
+	reply.namespace_ = l->pod.namespace_;
+	reply.account = l->pod.account;
+	reply.namespace_uid = message_text(namespace_uid);
+	if (status)
+		rpc_finish(l->call, status, err);
+	else
+		rpc_reply(l->call, &reply.base);
+	(void)mem_free(l);
+}
+
+static void on_login_namespace(void *arg, int status, cJSON *answer, const struct err *why)
+{
+	struct err err = {0};
+	int r = status ? err_set(&err, -ERR_UNREACHABLE, "the masters cannot get the pod's namespace: %s",
+				 err_words(why, status))
+		       : 0;
+
+	end_login(arg, r, json_text(answer, "metadata.uid"), &err);
+	(void)kube_json_free(answer);
+}
+
+/* The keys are for this namespace, and not for a later one of its name. */
 static void on_login_review(void *arg, int status, cJSON *answer, const struct err *why)
 {
-	const struct login l = *(struct login *)arg;
-	Larder__V1__IdentifyReply reply = LARDER__V1__IDENTIFY_REPLY__INIT;
-	struct kube_pod pod;
+	struct login *l = arg;
+	char path[sizeof l->pod.namespace_ + 32];
 	struct err err = {0};
 	int r = status ? say_unreviewed(status, why, &err)
-		       : kube_review_read_for(KUBE_S3_AUDIENCE, answer, l.request->token, &pod, &err);
+		       : kube_review_read_for(KUBE_S3_AUDIENCE, answer, l->request->token, &l->pod, &err);
 
 	(void)kube_json_free(answer);
-	(void)mem_free(arg);
-	l.service->logins--;
-	reply.namespace_ = pod.namespace_;
-	reply.account = pod.account;
+	(void)snprintf(path, sizeof path, "/api/v1/namespaces/%s", l->pod.namespace_);
+	if (!r)
+		r = kube_start(l->service->kube,
+			       &(struct kube_request){.path = path, .timeout_ns = MASTERS_REVIEW_NS},
+			       on_login_namespace, l, &err);
 	if (r)
-		rpc_finish(l.call, r, &err);
-	else
-		rpc_reply(l.call, &reply.base);
+		end_login(l, r, "", &err);
 }
 
 static int begin_login(struct ask *a, struct err *err)
@@ -312,7 +347,7 @@ static int begin_login(struct ask *a, struct err *err)
 	int r = kube_review_new_for(KUBE_S3_AUDIENCE, q->token, &body, err);
 	if (r)
 		return r;
-	struct login *l = mem_dup(&(struct login){s, a->call, q}, sizeof *l);
+	struct login *l = mem_dup(&(struct login){.service = s, .call = a->call, .request = q}, sizeof *l);
 	const struct kube_request request = {
 		.path = KUBE_REVIEWS, .body = body, .timeout_ns = MASTERS_REVIEW_NS};
 	s->logins++;

@@ -96,21 +96,21 @@ int draft_open_session(struct draft *d, struct err *err)
 
 /* ---- datasets ---- */
 
-int draft_put_dataset(struct draft *d, struct err *err)
+static int draft_spec(struct draft *d, const Larder__V1__RequestId *id, const Larder__V1__Dataset *dataset,
+		      struct err *err)
 {
-	const Larder__V1__PutDatasetRequest *q = d->request;
 	CLEANUP(dataset_free) struct dataset *spec = NULL;
 
-	if (!q->dataset)
+	if (!dataset)
 		return err_set(err, -EINVAL, "the request has no dataset");
-	int r = dataset_from_message(q->dataset, &spec, err);
+	int r = dataset_from_message(dataset, &spec, err);
 	if (r || (r = dataset_check_pattern_limits(spec, err)) != 0)
 		return r;
 	d->second = mem_calloc(1, DATASET_FULL_MAX);
 	if (!d->second)
 		return err_set(err, -ENOMEM, "out of memory");
 	dataset_full_name(spec, (char *)d->second);
-	take_id(q->id, &d->c);
+	take_id(id, &d->c);
 	d->c.kind = COMMAND_DATASET_PUT;
 	if (spec->write.enabled) {
 		d->c.kind = COMMAND_WRITABLE_PUT;
@@ -125,7 +125,27 @@ int draft_put_dataset(struct draft *d, struct err *err)
 	d->c.dataset_put.keep_ns = (uint64_t)spec->retention.age_ns;
 	d->c.dataset_put.quota_bytes = spec->cache.quota_bytes;
 	d->c.dataset_put.floor_bytes = spec->cache.floor_bytes;
-	return pack(&q->dataset->base, &d->first, &d->c.dataset_put.spec, err);
+	return pack(&dataset->base, &d->first, &d->c.dataset_put.spec, err);
+}
+
+int draft_put_dataset(struct draft *d, struct err *err)
+{
+	const Larder__V1__PutDatasetRequest *q = d->request;
+
+	return draft_spec(d, q->id, q->dataset, err);
+}
+
+int draft_move_dataset(struct draft *d, struct err *err)
+{
+	const Larder__V1__MoveDatasetRequest *q = d->request;
+	int r = draft_spec(d, q->id, q->to, err);
+
+	if (r)
+		return r;
+	if (d->c.kind != COMMAND_WRITABLE_PUT)
+		return err_set(err, -EINVAL, "only a writable dataset can be moved");
+	d->c.kind = COMMAND_WRITABLE_MOVE;
+	return draft_dataset_name(q->from, &d->c.dataset_put.from, err);
 }
 
 int draft_delete_dataset(struct draft *d, struct err *err)
@@ -426,7 +446,10 @@ int draft_put_tag(struct draft *d, struct err *err)
 	if (!r && q->automatic && (!q->automatic->limit || q->automatic->ttl_ns <= 0))
 		r = err_set(err, -EINVAL, "an automatic tag needs a limit and a TTL");
 	take_id(q->id, &d->c);
-	d->c.kind = COMMAND_TAG_PUT;
+	if (!r && q->guest[0] && (!q->automatic || !dataset_label_valid(q->guest)))
+		r = err_set(err, -EINVAL, "only an automatic tag has a guest, which is a namespace");
+	d->c.kind = q->guest[0] ? COMMAND_GUEST_TAG_PUT : COMMAND_TAG_PUT;
+	d->c.tag_put.guest = slice_of(q->guest);
 	d->c.tag_put.name = slice_of(q->name);
 	d->c.tag_put.version = q->version;
 	d->c.tag_put.config = q->config;

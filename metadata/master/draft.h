@@ -29,10 +29,10 @@ struct draft {
 
 /* Each makes d->c of its request. 0, or a negative code with words. */
 typedef int draft_maker(struct draft *d, struct err *err);
-draft_maker draft_open_session, draft_put_dataset, draft_delete_dataset, draft_put_quotas, draft_take_lease,
-	draft_renew_lease, draft_drop_lease, draft_begin_build, draft_end_build, draft_move_head,
-	draft_note_version, draft_pin_version, draft_unpin_version, draft_drop_version, draft_register,
-	draft_leave, draft_remove_node, draft_add_job, draft_end_job, draft_put_schedule,
+draft_maker draft_open_session, draft_put_dataset, draft_move_dataset, draft_delete_dataset, draft_put_quotas,
+	draft_take_lease, draft_renew_lease, draft_drop_lease, draft_begin_build, draft_end_build,
+	draft_move_head, draft_note_version, draft_pin_version, draft_unpin_version, draft_drop_version,
+	draft_register, draft_leave, draft_remove_node, draft_add_job, draft_end_job, draft_put_schedule,
 	draft_delete_schedule, draft_put_grant, draft_delete_grant, draft_revoke, draft_put_tag,
 	draft_delete_tag;
 

@@ -52,6 +52,7 @@ static const struct {
 	ROW(revoke, revoke_request),
 	ROW(put_tag, put_tag_request),
 	ROW(delete_tag, delete_tag_request),
+	ROW(move_dataset, move_dataset_request),
 };
 
 /* The entry is applied to an empty state, which must neither refuse its form nor stop. */

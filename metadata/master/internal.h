@@ -252,9 +252,9 @@ extern const size_t service_method_count;
 		-ENOENT, "there is no such dataset", false \
 	}
 
-extern const struct method open_session, put_dataset, delete_dataset, put_quotas, take_lease, renew_lease,
-	drop_lease, begin_build, end_build, move_head, note_version, pin_version, unpin_version, drop_version,
-	register_node, leave, remove_node;
+extern const struct method open_session, put_dataset, move_dataset, delete_dataset, put_quotas, take_lease,
+	renew_lease, drop_lease, begin_build, end_build, move_head, note_version, pin_version, unpin_version,
+	drop_version, register_node, leave, remove_node;
 
 /* ---- heads.c ---- */
 
@@ -404,10 +404,10 @@ extern const struct method writes;
 /* Takes a view that has all entries of earlier leaders. 0, or a negative code with a message. */
 MUST_CHECK int view_as_leader(const struct service *s, struct state_view **ret, struct err *err);
 
-/* Has the registry switch to the format @wanted, or with 0 to the newest that all masters know, for the first @what. Returns
- * -EAGAIN with a message, or -ERR_UNSUPPORTED if a master is away or does not know the format @needed. */
-MUST_CHECK int raise_format(struct service *s, uint32_t needed, uint32_t wanted, const char *what,
-			    struct err *err);
+/* 0 if the registry has the format @needed, which a @what needs. Otherwise it starts the switch and returns -EAGAIN with a message,
+ * or -ERR_UNSUPPORTED if the format is held, or a master is away or does not know it. */
+MUST_CHECK int require_format(struct service *s, const struct state_view *v, uint32_t needed,
+			      const char *what, struct err *err);
 
 /* The .admits of PutDataset and DeleteDataset. The first also founds a data group where one is needed. */
 MUST_CHECK int writable_admit_put(const struct ask *a, struct err *err);

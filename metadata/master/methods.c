@@ -38,6 +38,7 @@ static void renew_certificate(void *ctx, struct rpc_call *call, const ProtobufCM
 const struct rpc_method service_methods[] = {
 	METHOD("OpenSession", open_session_request, open_session_reply, ALL, open_session),
 	METHOD("PutDataset", put_dataset_request, put_dataset_reply, TLS_OPERATOR, put_dataset),
+	METHOD("MoveDataset", move_dataset_request, empty, TLS_OPERATOR, move_dataset),
 	METHOD("DeleteDataset", delete_dataset_request, empty, TLS_OPERATOR, delete_dataset),
 	METHOD("PutQuotas", put_quotas_request, empty, TLS_OPERATOR, put_quotas),
 	METHOD("Datasets", datasets_request, datasets_reply, ALL, datasets),

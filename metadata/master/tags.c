@@ -1,4 +1,4 @@
-/* Calls that change tags. The first tag raises the registry's format, which the previous release cannot read. */
+/* Calls that change tags. The first tag, and the first of another namespace, raise the registry's format. */
 #include <errno.h>
 #include <string.h>
 
@@ -6,7 +6,8 @@
 #include "metadata/master/internal.h"
 #include "metadata/state/fields.h"
 
-#define TAGS_FORMAT 3u
+#define TAGS_FORMAT   3u
+#define GUESTS_FORMAT 4u
 
 static ProtobufCMessage *unpack_spec(const struct record *dataset)
 {
@@ -40,13 +41,7 @@ static int admit_put(const struct ask *a, struct err *err)
 		return r ? r
 			 : err_set(err, -EINVAL, "%s is writable or OnDemand, so it has no versions to tag",
 				   q->dataset);
-	if (state_view_status(v).format >= TAGS_FORMAT)
-		return 0;
-	if (a->service->c.hold_format)
-		return err_set(err, -ERR_UNSUPPORTED,
-			       "tags need a newer metadata format than the masters hold for a rollback; "
-			       "remove --hold-format (master.holdFormat in the chart)");
-	return raise_format(a->service, TAGS_FORMAT, 0, "tag", err);
+	return require_format(a->service, v, q->guest[0] ? GUESTS_FORMAT : TAGS_FORMAT, "tag", err);
 }
 
 static void tag_was_put(struct ask *a, uint64_t value)
@@ -65,7 +60,8 @@ const struct method put_tag = {
 		{-ENOENT, "that version is not retained", false},
 		{-ESTALE, "that version was listed from other sources than the Dataset has now", false},
 		{-EEXIST, "the tag exists, and only --force moves it; it has version", true},
-		{-EDQUOT, "delete a tag first; the Dataset has reached its limit of", true}),
+		{-EDQUOT, "delete a tag first; the Dataset or this namespace has reached its limit of",
+		 true}),
 };
 
 static int admit_delete(const struct ask *a, struct err *err)

@@ -86,7 +86,8 @@ Larder__V1__Tag *tell_tag(const struct state_view *v, const struct record *tag)
 	m->expires_ns = (int64_t)tag->tag.end_ns;
 	m->config = query_get(v, &version) ? version.version.config : 0;
 	m->name = tell_text(tag->second);
-	return whole(&m->base, m->name != NULL);
+	m->guest = tell_text(query_tag_guest(v, tag));
+	return whole(&m->base, m->name && m->guest);
 }
 
 /* Also resolves the tag that the spec names. False: out of memory. */

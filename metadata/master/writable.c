@@ -12,23 +12,32 @@
 #include "metadata/state/fields.h"
 
 #define WRITABLE_FORMAT 2u
+#define MOVES_FORMAT    4u
 
 /* ---- creation and deletion ---- */
 
 /* Not before it is needed, because the masters cannot be downgraded afterwards. */
-int raise_format(struct service *s, uint32_t needed, uint32_t wanted, const char *what, struct err *err)
+int require_format(struct service *s, const struct state_view *v, uint32_t needed, const char *what,
+		   struct err *err)
 {
 	const struct raft_members members = node_status(s->c.node).members;
 	uint32_t format = node_common_format(s->c.node);
 	bool possible = !format || format >= needed;
 
+	if (state_view_status(v).format >= needed)
+		return 0;
+	if (s->c.hold_format && needed == STATE_FORMAT)
+		return err_set(err, -ERR_UNSUPPORTED,
+			       "a %s needs a newer metadata format than the masters hold for a rollback; "
+			       "remove --hold-format (master.holdFormat in the chart)",
+			       what);
 	for (uint32_t i = 0; i < members.count; i++)
 		possible = possible && node_reaches(s->c.node, members.m[i].id);
 	if (!possible)
 		return err_set(err, -ERR_UNSUPPORTED,
 			       "the first %s needs all masters to be running and upgraded", what);
 	if (format)
-		propose_own(s, &(struct command){.kind = COMMAND_FORMAT, .format = wanted ? wanted : format});
+		propose_own(s, &(struct command){.kind = COMMAND_FORMAT, .format = needed});
 	return err_set(err, -EAGAIN, "the masters are preparing for %ss; try again", what);
 }
 
@@ -87,8 +96,9 @@ int writable_admit_put(const struct ask *a, struct err *err)
 	r = view_as_leader(a->service, &v, err);
 	if (r)
 		return r;
-	if (state_view_status(v).format < WRITABLE_FORMAT)
-		return raise_format(a->service, WRITABLE_FORMAT, WRITABLE_FORMAT, "writable Dataset", err);
+	r = require_format(a->service, v, WRITABLE_FORMAT, "writable Dataset", err);
+	if (r)
+		return r;
 	(void)snprintf(name, sizeof name, "%s/%s", q->dataset->namespace_, q->dataset->name);
 	struct record record = {.kind = RECORD_WRITABLE, .name = slice_of(name)};
 	if (!query_get(v, &record)) {
@@ -124,6 +134,23 @@ int writable_admit_delete(const struct ask *a, struct err *err)
 		return err_set(err, -EBUSY, "%s is mounted", q->dataset);
 	return err_set(err, -ENOTEMPTY, "%s is writable; seal its namespace first", q->dataset);
 }
+
+static int admit_move(const struct ask *a, struct err *err)
+{
+	CLEANUP(state_view_free) struct state_view *v = NULL;
+	int r = view_as_leader(a->service, &v, err);
+
+	return r ? r : require_format(a->service, v, MOVES_FORMAT, "moved volume", err);
+}
+
+const struct method move_dataset = {
+	.draft = draft_move_dataset,
+	.admits = admit_move,
+	.refusals = REFUSALS({-ENOENT, "there is no such writable dataset", false},
+			     {-EEXIST, "the masters already have a dataset of the new name", false},
+			     {-EBUSY, "it is still mounted or open on a node", false},
+			     {-ERR_CONFLICT, "its bucket or prefix was changed", false}),
+};
 
 int writable_admit_removal(const struct ask *a, struct err *err)
 {

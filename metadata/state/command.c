@@ -41,6 +41,16 @@ static const struct field writable_put[] = {
 	F(NUMBER, dataset_put.random, DATA_GROUPS_MAX, ANY),
 	COUNT(dataset_put.location),
 };
+static const struct field writable_move[] = {
+	DATASET(dataset_put.dataset),
+	COUNT(dataset_put.generation),
+	F(NUMBER, dataset_put.keep_versions, 1, STATE_VERSIONS_MAX),
+	COUNT(dataset_put.quota_bytes),
+	COUNT(dataset_put.floor_bytes),
+	SPEC(dataset_put.spec),
+	COUNT(dataset_put.location),
+	DATASET(dataset_put.from),
+};
 static const struct field group_add[] = {F(NUMBER, group_add.number, 1, DATA_GROUPS_MAX),
 					 F(BYTES, group_add.founders, 8, STATE_FOUNDERS_MAX)};
 static const struct field dataset[] = {DATASET(dataset.dataset)};
@@ -56,6 +66,12 @@ static const struct field tag_put[] = {
 	F(NUMBER, tag_put.force, 0, 1),
 	SPAN(tag_put.ttl_ns, 0),
 	F(NUMBER, tag_put.limit, 0, TAGS_MAX),
+};
+static const struct field guest_tag_put[] = {
+	DATASET(tag_put.dataset), F(TEXT, tag_put.name, 1, TAG_NAME_MAX),
+	COUNT(tag_put.version),   COUNT(tag_put.config),
+	SPAN(tag_put.ttl_ns, 1),  F(NUMBER, tag_put.limit, 1, TAGS_MAX),
+	NAMED(tag_put.guest),
 };
 static const struct field tag[] = {DATASET(tag.dataset), F(TEXT, tag.name, 1, TAG_NAME_MAX)};
 static const struct field lease_take[] = {DATASET(lease_take.dataset), NAMED(lease_take.holder),
@@ -152,6 +168,8 @@ static const struct row rows[] = {
 	ROW(WRITABLE_PUT, 2, true, writable_put),
 	ROW(TAG_PUT, 3, true, tag_put),
 	ROW(TAG_DELETE, 3, false, tag),
+	ROW(WRITABLE_MOVE, 4, false, writable_move),
+	ROW(GUEST_TAG_PUT, 4, true, guest_tag_put),
 };
 
 static const struct row *row_of(uint32_t kind)

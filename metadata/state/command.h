@@ -72,8 +72,10 @@ enum command_kind {
 	COMMAND_READMIT = 71,
 	COMMAND_GROUP_ADD = 80,
 	COMMAND_WRITABLE_PUT = 81, /* + */
-	COMMAND_TAG_PUT = 90,      /* + */
+	COMMAND_WRITABLE_MOVE = 82,
+	COMMAND_TAG_PUT = 90, /* + */
 	COMMAND_TAG_DELETE = 91,
+	COMMAND_GUEST_TAG_PUT = 92, /* + */
 };
 
 enum job_kind { JOB_LOAD = 1, JOB_EVICT = 2, JOB_SYNC = 3 };
@@ -110,6 +112,10 @@ struct command {
 			/* WRITABLE_PUT only. -EAGAIN: there is no data group. Both commands give -ERR_CONFLICT if they
 			 * would change whether the dataset is writable, or its location. */
 			uint64_t random, location;
+			/* WRITABLE_MOVE only: the writable dataset that gets this name and spec, and loses its jobs and
+			 * schedules. -ENOENT: there is none; -EEXIST: the name is taken; -EBUSY: it is pinned;
+			 * -ERR_CONFLICT: it has another location. */
+			struct slice from;
 		} dataset_put;
 
 		/* Founds the next data group. -ERR_CONFLICT: that is not @number. */
@@ -153,6 +159,7 @@ struct command {
 			uint64_t config;
 			uint64_t force;         /* 1: move it */
 			uint64_t ttl_ns, limit; /* both 0, or of tags that expire */
+			struct slice guest;     /* GUEST_TAG_PUT only: the namespace that @limit applies to */
 		} tag_put;
 		struct { /* -ENOENT */
 			struct slice dataset, name;

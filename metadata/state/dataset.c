@@ -192,9 +192,9 @@ int do_dataset_put(struct state *s, const struct command *c, uint64_t *ret_value
 
 int do_dataset_delete(struct state *s, const struct command *c, uint64_t *ret_value)
 {
-	static const enum record_kind kinds[] = {RECORD_TAG,      RECORD_NOTE,     RECORD_VERSION,
-						 RECORD_JOB,      RECORD_SCHEDULE, RECORD_HEAD,
-						 RECORD_WRITABLE, RECORD_DATASET};
+	static const enum record_kind kinds[] = {RECORD_TAG_GUEST, RECORD_TAG,      RECORD_NOTE,
+						 RECORD_VERSION,   RECORD_JOB,      RECORD_SCHEDULE,
+						 RECORD_HEAD,      RECORD_WRITABLE, RECORD_DATASET};
 	struct record pin = {.kind = RECORD_PIN, .name = c->dataset.dataset}, head;
 	int rc = 0;
 

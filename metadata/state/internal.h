@@ -107,7 +107,7 @@ typedef int command_handler(struct state *s, const struct command *c, uint64_t *
 
 /* dataset.c */
 command_handler do_dataset_put, do_dataset_delete, do_version_drop, do_pin, do_unpin;
-command_handler do_group_add;
+command_handler do_group_add, do_writable_move;
 
 /* Gives a new writable dataset its namespace, and refuses a put that would change the namespace of an existing dataset. */
 MUST_CHECK int writable_assign(struct state *s, const struct command *c, bool is_new);
@@ -128,6 +128,7 @@ command_handler do_client_open;
 /* What fell due: the records of these kinds, as their timers say. 0 or -ENOMEM. */
 MUST_CHECK int head_due(struct state *s, struct record *head);
 MUST_CHECK int pin_due(struct state *s, struct record *pin);
+MUST_CHECK int tag_due(struct state *s, struct record *tag);
 MUST_CHECK int schedule_due(struct state *s, struct record *schedule);
 MUST_CHECK int client_due(struct state *s, struct record *client);
 

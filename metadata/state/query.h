@@ -52,6 +52,9 @@ bool query_may_read(const struct state_view *v, struct slice dataset, struct sli
 bool query_may_write(const struct state_view *v, struct slice dataset, struct slice namespace_,
 		     struct slice account);
 
+/* The namespace that created @tag through a grant, or an empty text. It is borrowed from @v. */
+struct slice query_tag_guest(const struct state_view *v, const struct record *tag);
+
 /* Finds the RECORD_TAG of that name, whose number is its version. O(tags of the dataset). */
 MUST_CHECK bool query_tag(const struct state_view *v, struct slice dataset, struct slice name,
 			  struct record *ret);

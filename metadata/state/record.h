@@ -23,6 +23,7 @@ enum record_kind {
 	RECORD_PIN = 'p',        /* name of the dataset, number of the version, holder */
 	RECORD_NOTE = 'o',       /* name of the dataset, number of the version */
 	RECORD_TAG = 'T',        /* name of the dataset, number of the version, name */
+	RECORD_TAG_GUEST = 'U',  /* as the tag that another namespace has created */
 	RECORD_COLLECTION = 'C', /* the latest one */
 	RECORD_JOB = 'j',        /* name of the dataset, id */
 	RECORD_SCHEDULE = 's',   /* name of the dataset, name */
@@ -68,6 +69,9 @@ struct record {
 			uint64_t end_ns; /* 0: none */
 			uint64_t created_ns;
 		} tag;
+		struct {
+			struct slice namespace_;
+		} tag_guest;
 		struct {
 			struct hash256 chunk;
 		} note;

@@ -49,7 +49,9 @@ static int attend(struct state *s, const struct key *of)
 		return client_due(s, &r);
 	if (r.kind == RECORD_HEAD)
 		return head_due(s, &r);
-	return r.kind == RECORD_PIN || r.kind == RECORD_TAG ? pin_due(s, &r) : schedule_due(s, &r);
+	if (r.kind == RECORD_TAG)
+		return tag_due(s, &r);
+	return r.kind == RECORD_PIN ? pin_due(s, &r) : schedule_due(s, &r);
 }
 
 static int attend_all(struct state *s)
@@ -105,7 +107,10 @@ static command_handler *handler_of(enum command_kind kind)
 		return do_pin;
 	case COMMAND_UNPIN:
 		return do_unpin;
+	case COMMAND_WRITABLE_MOVE:
+		return do_writable_move;
 	case COMMAND_TAG_PUT:
+	case COMMAND_GUEST_TAG_PUT:
 		return do_tag_put;
 	case COMMAND_TAG_DELETE:
 		return do_tag_delete;

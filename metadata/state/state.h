@@ -25,7 +25,7 @@
 /* The newest format of entries that this program knows. A cluster uses one only after an entry said so, which is
  * proposed when a command first needs it and all members know it. */
 #ifndef STATE_FORMAT
-#define STATE_FORMAT 3u
+#define STATE_FORMAT 4u
 #endif
 
 struct state;

@@ -1,4 +1,5 @@
 /* Each command, with what it refuses, and what goes with the time. */
+#include "common/dataset/tag.h"
 #include "metadata/state/test_rig.h"
 
 #define DATASET "vision/imagenet"
@@ -303,6 +304,79 @@ static void test_an_automatic_tag_expires_after_its_last_use(void **state)
 	tick(r, 3 * SECOND);
 	assert_false(has_version(r, 1));
 	assert_true(has_version(r, 2));
+}
+
+static int put_guest_tag(struct rig *r, const char *guest, unsigned number, uint64_t limit)
+{
+	char name[32];
+
+	(void)snprintf(name, sizeof name, "%s-%u", guest, number);
+	return ASK(r, GUEST_TAG_PUT, tag_put, S(DATASET), S(name), 0, 7, false, 10 * SECOND, limit, S(guest));
+}
+
+static void test_guests_cannot_use_up_the_tags_of_others(void **state)
+{
+	CLEANUP(rig_free) struct rig *r = rig_new();
+
+	start_with_tags(r);
+	assert_int_equal(put_guest_tag(r, "a", 0, 2), -ERR_UNSUPPORTED);
+	assert_int_equal(ask(r, &(struct command){.kind = COMMAND_FORMAT, .format = 4}), 0);
+	for (unsigned i = 0; i < 3; i++) {
+		assert_int_equal(put_guest_tag(r, "a", i, 2), i < 2 ? 0 : -EDQUOT);
+		assert_int_equal(put_guest_tag(r, "b", i, 2), i < 2 ? 0 : -EDQUOT);
+	}
+	assert_int_equal(put_tag(r, "a-0", 1, false, 0), 0); /* kept for good, so it is the owner's */
+	assert_int_equal(ASK(r, TAG_DELETE, tag, S(DATASET), S("b-0")), 0);
+	assert_int_equal(put_guest_tag(r, "a", 2, 2), 0);
+	assert_int_equal(put_guest_tag(r, "b", 2, 2), 0);
+	for (unsigned i = 4; i <= tag_limit_of_guests(200); i++)
+		assert_int_equal(put_guest_tag(r, "c", i, 200), i < tag_limit_of_guests(200) ? 0 : -EDQUOT);
+	assert_int_equal(put_tag(r, "own", 0, false, 10 * SECOND), 0);
+	tick(r, 11 * SECOND);
+	assert_int_equal(put_guest_tag(r, "a", 3, 1), 0);
+	assert_int_equal(ASK(r, DATASET_DELETE, dataset, S(DATASET)), 0);
+}
+
+static uint64_t namespace_of(struct rig *r, const char *dataset)
+{
+	CLEANUP(state_view_free) struct state_view *v = NULL;
+	struct record found = {.kind = RECORD_WRITABLE, .name = S(dataset)};
+
+	assert_int_equal(state_view_new(r->state, &v), 0);
+	return query_get(v, &found) ? found.writable.namespace_id : 0;
+}
+
+static int put_writable(struct rig *r, const char *name, uint64_t random, const char *from)
+{
+	return ask(r, &(struct command){.kind = from ? COMMAND_WRITABLE_MOVE : COMMAND_WRITABLE_PUT,
+					.dataset_put = {.dataset = S(name),
+							.keep_versions = 1,
+							.spec = S("spec"),
+							.random = random,
+							.location = random ? 1 : 2,
+							.from = S(from ? from : "")}});
+}
+
+static void test_a_moved_dataset_keeps_its_namespace(void **state)
+{
+	CLEANUP(rig_free) struct rig *r = rig_new();
+
+	assert_int_equal(ask(r, &(struct command){.kind = COMMAND_FORMAT, .format = 4}), 0);
+	assert_int_equal(ASK(r, GROUP_ADD, group_add, 1, S("12345678")), 0);
+	assert_int_equal(put_writable(r, DATASET, 1 << 20, NULL), 0);
+	assert_int_equal(put_writable(r, "new/taken", 2 << 20, NULL), 0);
+	uint64_t id = namespace_of(r, DATASET);
+	assert_int_equal(build(r, 0), 1);
+	assert_int_equal(put_writable(r, "new/name", 1, "old/missing"), -ENOENT);
+	assert_int_equal(put_writable(r, "new/taken", 1, DATASET), -EEXIST);
+	assert_int_equal(put_writable(r, "new/name", 0, DATASET), -ERR_CONFLICT);
+	assert_int_equal(ASK(r, PIN, pin, S(DATASET), 1, S("node"), 0), 0);
+	assert_int_equal(put_writable(r, "new/name", 1, DATASET), -EBUSY);
+	assert_int_equal(ASK(r, UNPIN, unpin, S(DATASET), 1, S("node")), 0);
+	assert_int_equal(put_writable(r, "new/name", 1, DATASET), 0);
+	assert_int_equal(put_writable(r, "new/name", 3 << 20, NULL), 0);
+	assert_int_equal(namespace_of(r, "new/name"), id);
+	assert_int_equal(namespace_of(r, DATASET), 0);
 }
 
 static void test_versions_grow_old(void **state)
@@ -862,6 +936,8 @@ int main(void)
 		cmocka_unit_test(test_versions_that_nobody_needs_go),
 		cmocka_unit_test(test_a_tag_retains_its_version_until_it_moves),
 		cmocka_unit_test(test_an_automatic_tag_expires_after_its_last_use),
+		cmocka_unit_test(test_guests_cannot_use_up_the_tags_of_others),
+		cmocka_unit_test(test_a_moved_dataset_keeps_its_namespace),
 		cmocka_unit_test(test_versions_grow_old),
 		cmocka_unit_test(test_the_version_that_the_spec_names_stays),
 		cmocka_unit_test(test_a_second_live_incarnation_is_refused),

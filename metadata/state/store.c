@@ -267,6 +267,10 @@ static bool owner_valid(const struct kv_view *v, const struct record *r)
 	case RECORD_NOTE:
 		owner.kind = RECORD_VERSION;
 		return store_get(v, &owner);
+	case RECORD_TAG_GUEST:
+		owner.kind = RECORD_TAG;
+		owner.second = r->second;
+		return store_get(v, &owner);
 	case RECORD_DATASET:
 	case RECORD_VERSION:
 	case RECORD_JOB:

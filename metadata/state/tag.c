@@ -24,19 +24,56 @@ bool query_tag(const struct state_view *v, struct slice dataset, struct slice na
 	return dataset.len <= STATE_DATASET_MAX && find(v->map, dataset, name, ret);
 }
 
+static struct record guest_record(const struct record *tag)
+{
+	return (struct record){
+		.kind = RECORD_TAG_GUEST, .name = tag->name, .number = tag->number, .second = tag->second};
+}
+
+static struct slice guest_of(const struct kv_view *map, const struct record *tag)
+{
+	struct record guest = guest_record(tag);
+
+	return store_get(map, &guest) ? guest.tag_guest.namespace_ : slice_of("");
+}
+
+struct slice query_tag_guest(const struct state_view *v, const struct record *tag)
+{
+	return guest_of(v->map, tag);
+}
+
 /* Returns the limit that another tag would exceed, or 0. */
 static uint64_t reached_limit(const struct state *s, const struct command *c)
 {
 	struct record tag = {.kind = RECORD_TAG, .name = c->tag_put.dataset};
-	uint64_t all = 0, expiring = 0;
+	const struct slice caller = c->kind == COMMAND_GUEST_TAG_PUT ? c->tag_put.guest : slice_of("");
+	uint64_t all = 0, of_caller = 0, of_guests = 0;
 
 	for (bool first = true; store_next(kv_now(s->kv), RECORD_NAME, first, &tag); first = false) {
+		const struct slice guest = guest_of(kv_now(s->kv), &tag);
 		all++;
-		expiring += tag.tag.end_ns != 0;
+		of_caller += tag.tag.end_ns && slice_equal(guest, caller);
+		of_guests += guest.len != 0;
 	}
-	if (c->tag_put.limit && expiring >= c->tag_put.limit)
+	if (c->tag_put.limit && of_caller >= c->tag_put.limit)
 		return c->tag_put.limit;
+	if (caller.len && of_guests >= tag_limit_of_guests(c->tag_put.limit))
+		return tag_limit_of_guests(c->tag_put.limit);
 	return all >= TAGS_MAX ? TAGS_MAX : 0;
+}
+
+static int forget_guest(struct state *s, const struct record *tag)
+{
+	const struct record guest = guest_record(tag);
+
+	return store_delete(s, &guest);
+}
+
+int tag_due(struct state *s, struct record *tag)
+{
+	int rc = forget_guest(s, tag);
+
+	return rc == 0 ? pin_due(s, tag) : rc;
 }
 
 static int renew(struct state *s, struct record *tag, uint64_t ttl_ns)
@@ -76,6 +113,13 @@ int do_tag_put(struct state *s, const struct command *c, uint64_t *ret_value)
 			.created_ns = exists && !moves ? old.tag.created_ns : s->facts.time_ns}};
 	*ret_value = tag.number;
 	int rc = store_put(s, &tag);
+	if (rc == 0 && exists) /* it no longer expires */
+		rc = forget_guest(s, &old);
+	if (rc == 0 && c->kind == COMMAND_GUEST_TAG_PUT) {
+		struct record guest = guest_record(&tag);
+		guest.tag_guest.namespace_ = c->tag_put.guest;
+		rc = store_put(s, &guest);
+	}
 	return rc == 0 && moves ? pin_due(s, &old) : rc;
 }
 
@@ -84,5 +128,5 @@ int do_tag_delete(struct state *s, const struct command *c, uint64_t *ret_value)
 	struct record tag;
 
 	(void)ret_value;
-	return find(kv_now(s->kv), c->tag.dataset, c->tag.name, &tag) ? pin_due(s, &tag) : -ENOENT;
+	return find(kv_now(s->kv), c->tag.dataset, c->tag.name, &tag) ? tag_due(s, &tag) : -ENOENT;
 }

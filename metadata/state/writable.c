@@ -60,7 +60,7 @@ int do_group_add(struct state *s, const struct command *c, uint64_t *ret_value)
 int writable_assign(struct state *s, const struct command *c, bool is_new)
 {
 	struct record r = {.kind = RECORD_WRITABLE, .name = c->dataset_put.dataset};
-	bool writable = c->kind == COMMAND_WRITABLE_PUT;
+	bool writable = c->kind != COMMAND_DATASET_PUT;
 
 	if (store_get(kv_now(s->kv), &r))
 		return writable && r.writable.location == c->dataset_put.location ? 0 : -ERR_CONFLICT;
@@ -74,4 +74,23 @@ int writable_assign(struct state *s, const struct command *c, bool is_new)
 	r.writable.namespace_id = namespace_id_make(c->dataset_put.random, group);
 	r.writable.location = c->dataset_put.location;
 	return store_put(s, &r);
+}
+
+int do_writable_move(struct state *s, const struct command *c, uint64_t *ret_value)
+{
+	struct record r = {.kind = RECORD_WRITABLE, .name = c->dataset_put.from};
+	const struct command deletion = {.kind = COMMAND_DATASET_DELETE, .dataset = {c->dataset_put.from}};
+
+	if (!store_get(kv_now(s->kv), &r))
+		return -ENOENT;
+	if (store_get(kv_now(s->kv),
+		      &(struct record){.kind = RECORD_DATASET, .name = c->dataset_put.dataset}))
+		return -EEXIST;
+	if (r.writable.location != c->dataset_put.location)
+		return -ERR_CONFLICT;
+	r.name = c->dataset_put.dataset;
+	int rc = do_dataset_delete(s, &deletion, ret_value);
+	if (rc == 0)
+		rc = store_put(s, &r);
+	return rc == 0 ? do_dataset_put(s, c, ret_value) : rc;
 }

@@ -558,7 +558,11 @@ int reconcile_volume(struct controller *c, struct work *w, struct err *err)
 	if (w->dataset[0] == '/') /* it has several Datasets, or none until it is bound */
 		return api_finalizer(c, w, false, err);
 	if (!*owner_of(w->object)) {
-		int r = writable_provision(c, w, err);
+		int r = move_reconcile(c, w, err);
+		if (r > 0)
+			return 0;
+		if (!r)
+			r = writable_provision(c, w, err);
 		if (!r && (r = fill_reconcile(c, w, err)) > 0)
 			return 0;
 		if (!r)

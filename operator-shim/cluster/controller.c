@@ -228,10 +228,10 @@ static void want_others(struct controller *c, const struct work *w)
 	enum kind kind = w->key.kind;
 	bool is_volume = kind == KIND_VOLUME || kind == KIND_CLAIM;
 
-	if (is_volume)
+	if (is_volume || kind == KIND_CLASS)
 		store_want(c->store, KIND_DATASET,
 			   strcmp(w->dataset, SEVERAL_DATASETS) == 0 ? NULL : w->dataset);
-	if (is_volume || (kind == KIND_DATASET && (!w->object || !w->memo->read)))
+	if (is_volume || kind == KIND_CLASS || (kind == KIND_DATASET && (!w->object || !w->memo->read)))
 		store_want(c->store, KIND_GRANT, w->dataset);
 	uint64_t generation = json_number(w->object, "metadata.generation");
 	if (kind == KIND_DATASET && (!w->object || w->memo->volumes_generation != generation))
@@ -330,6 +330,19 @@ static void update_pool(struct controller *c)
 			  LOG_STR("why", err_words(&err, r)), NULL);
 }
 
+/* Helm cannot create an object together with its CRD. Once is enough, and the uninstall can then delete it. */
+static void apply_snapshot_dataset(struct controller *c)
+{
+	struct err err = {0};
+	int r = snapshot_users_apply_dataset(c, &err);
+
+	blocked_end_task(c, "snapshots");
+	c->snapshots_ns = r ? clock_mono_ns() + 4 * TICK_NS : INT64_MAX;
+	if (r)
+		log_write(LOG_WARN, "cannot apply the Dataset of csi.snapshots; will retry",
+			  LOG_STR("why", err_words(&err, r)), NULL);
+}
+
 /* A CronJob that cannot be read counts as one that fails. */
 static void look_at_backups(struct controller *c)
 {
@@ -364,6 +377,8 @@ static int64_t turn(struct controller *c)
 		update_drain_guards(c);
 	if (clock_mono_ns() >= c->pool_ns)
 		update_pool(c);
+	if (c->config->snapshots && clock_mono_ns() >= c->snapshots_ns)
+		apply_snapshot_dataset(c);
 	if (c->config->watches_backups && clock_mono_ns() >= c->backups_ns)
 		look_at_backups(c);
 	if (store_take(c->store, clock_mono_ns(), &w, &next_ns)) {
@@ -480,6 +495,7 @@ static void stop(struct controller *c)
 	(void)certify_free(c->certify);
 	(void)tls_free(c->tls);
 	fleet_done(&c->fleet);
+	(void)mem_free(c->system_roots);
 	(void)kube_json_free(c->retained);
 	(void)kube_json_free(c->blocked);
 	(void)kube_json_free(c->unguarded);

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/bytes.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
 #include "common/dataset/fields.h"
@@ -23,20 +24,29 @@ static int drop_place(struct err *err, int r, const char *file)
 	return err_set(err, r, "%s", words ? words + strspn(words, ":0123456789 ") : err->text);
 }
 
-static int parse(const struct key *k, const cJSON *object, const char *file, struct dataset_file **ret,
-		 struct err *err)
+#define FILE_NAME_BYTES (sizeof(struct key) + 32)
+
+/* What an object is called among the files of reconcile.h. */
+static const char *name_file(const struct key *k, char out[FILE_NAME_BYTES])
 {
+	(void)snprintf(out, FILE_NAME_BYTES, "%s %s%s%s", resources[k->kind].kind, k->namespace_,
+		       k->namespace_[0] ? "/" : "", k->name);
+	return out;
+}
+
+int datasets_parse(const struct key *k, const cJSON *spec, struct dataset_file **ret, struct err *err)
+{
+	char file[FILE_NAME_BYTES];
 	CLEANUP(kube_json_free)
 	cJSON *plain = json_make("{'apiVersion': $s, 'kind': $s, 'metadata': {'name': $s}, 'spec': $j}",
-				 resources[k->kind].api_version, resources[k->kind].kind, k->name,
-				 json_at(object, "spec"));
+				 resources[k->kind].api_version, resources[k->kind].kind, k->name, spec);
 	bool good = !k->namespace_[0] || json_put(cJSON_GetObjectItemCaseSensitive(plain, "metadata"),
 						  "namespace", json_make("$s", k->namespace_));
 	char *text = good && plain ? cJSON_PrintUnformatted(plain) : NULL;
-	int r = text ? dataset_file_parse(file, text, strlen(text), ret, err) : -ENOMEM;
+	int r = text ? dataset_file_parse(name_file(k, file), text, strlen(text), ret, err) : -ENOMEM;
 
 	cJSON_free(text);
-	return r ? drop_place(err, r, file) : 0;
+	return r ? drop_place(err, r, name_file(k, file)) : 0;
 }
 
 /* Whoever may make a Dataset could else read all that the nodes may. */
@@ -87,13 +97,23 @@ static int hand_on(struct controller *c, const struct key *k, const cJSON *objec
 	uint64_t generation = json_number(object, "metadata.generation");
 	uint64_t now_ms = (uint64_t)(clock_wall_ns() / NS_PER_MS);
 	CLEANUP(dataset_file_free) struct dataset_file *content = NULL;
-	char file[sizeof *k + 32];
+	char file[FILE_NAME_BYTES], name[sizeof *k];
 
-	if (object && memo->read == generation)
+	(void)snprintf(name, sizeof name, "%s/%s", k->namespace_, k->name);
+	bool has_gateway = object && k->kind == KIND_DATASET && c->config->s3_endpoint;
+	CLEANUP(free_str) char *unfilled = has_gateway ? fill_list_unfilled(c, name) : mem_strdup("");
+	if (!unfilled)
+		return -ENOMEM;
+	uint64_t unfilled_hash = get_le64(hash256_of(unfilled, strlen(unfilled)).bytes);
+	if (object && memo->read == generation && memo->unfilled == unfilled_hash)
 		return 0;
-	(void)snprintf(file, sizeof file, "%s %s%s%s", resources[k->kind].kind, k->namespace_,
-		       k->namespace_[0] ? "/" : "", k->name);
-	int r = object ? parse(k, object, file, &content, err) : 0;
+	(void)name_file(k, file);
+	int r = object ? datasets_parse(k, json_at(object, "spec"), &content, err) : 0;
+	if (!r && has_gateway) {
+		content->datasets[0]->unfilled = TAKE(unfilled);
+		content->datasets[0]->namespace_uid = mem_strdup(memo->namespace_uid);
+		r = content->datasets[0]->namespace_uid ? 0 : -ENOMEM;
+	}
 	if (!r && content && content->dataset_count && !c->config->lends_identity)
 		r = check_credentials(content->datasets[0], err);
 	if (!r && object && k->kind == KIND_DATASET && !is_admitted(object, memo))
@@ -109,15 +129,34 @@ static int hand_on(struct controller *c, const struct key *k, const cJSON *objec
 		return r;
 	(void)TAKE(content);
 	memo->read = generation;
+	memo->unfilled = unfilled_hash;
 	int64_t soon_ns = clock_mono_ns() + TELL_NS;
 	c->tell_ns = MIN(c->tell_ns, soon_ns);
 	return 0;
+}
+
+/* Gives the @memo of a Dataset the uid of its namespace, which the gateway compares. @known may be NULL; it saves requests. */
+static int identify_namespace(struct controller *c, const char *namespace_, struct memo *memo, cJSON *known,
+			      struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *found = NULL;
+
+	if (!c->config->s3_endpoint || memo->namespace_uid[0])
+		return 0;
+	int r = json_member(known, namespace_) ? 0 : api_get_namespace(c, namespace_, &found, err);
+	if (r)
+		return r == -ENOENT ? 0 : r;
+	(void)snprintf(memo->namespace_uid, sizeof memo->namespace_uid, "%s",
+		       found ? json_text(found, "metadata.uid")
+			     : json_string(json_member(known, namespace_)));
+	return !known || json_put(known, namespace_, json_make("$s", memo->namespace_uid)) ? 0 : -ENOMEM;
 }
 
 struct reading {
 	struct controller *c;
 	enum kind kind;
 	bool ready; /* those alone */
+	cJSON *namespace_uids;
 };
 
 static int read_one(void *ctx, const cJSON *object)
@@ -129,16 +168,21 @@ static int read_one(void *ctx, const cJSON *object)
 	if (of->ready && !(of->kind == KIND_DATASET ? is_admitted(object, memo_of(of->c, of->kind, object))
 						    : condition_holds(json_at(object, "status"), "Ready")))
 		return 0;
-	return hand_on(of->c, &k, object, memo_of(of->c, of->kind, object), &err) == -ENOMEM ? -ENOMEM : 0;
+	struct memo *memo = memo_of(of->c, of->kind, object);
+	int r = of->kind == KIND_DATASET
+			? identify_namespace(of->c, k.namespace_, memo, of->namespace_uids, &err)
+			: 0;
+	return r ? r : hand_on(of->c, &k, object, memo, &err) == -ENOMEM ? -ENOMEM : 0;
 }
 
 /* Of two quotas with a namespace in common, the one that holds goes on to. Admitted Datasets count before those that wait. */
 int datasets_read_all(struct controller *c)
 {
-	struct reading all[] = {{c, KIND_QUOTA, true},
-				{c, KIND_QUOTA, false},
-				{c, KIND_DATASET, true},
-				{c, KIND_DATASET, false}};
+	CLEANUP(kube_json_free) cJSON *uids = cJSON_CreateObject();
+	struct reading all[] = {{c, KIND_QUOTA, true, uids},
+				{c, KIND_QUOTA, false, uids},
+				{c, KIND_DATASET, true, uids},
+				{c, KIND_DATASET, false, uids}};
 	int r = 0;
 
 	for (size_t i = 0; !r && i < LENGTH(all); i++)
@@ -196,7 +240,10 @@ static int leave(struct controller *c, struct work *w, struct err *err)
 		return r;
 	bool is_claimed = writable_has_bound_claim(c, w->object);
 	int reclaiming = users.count || is_claimed ? 0 : reclaim_check_finished(c, w, &pending);
-	if (!users.count && !is_claimed && !reclaiming && (r = writable_release(c, w, &pending)) == 0) {
+	int snapshots =
+		users.count || is_claimed || reclaiming ? 0 : snapshot_users_check(c, w->object, &pending);
+	if (!users.count && !is_claimed && !reclaiming && !snapshots &&
+	    (r = writable_release(c, w, &pending)) == 0) {
 		r = claims_delete_others(c, w, NULL, "", err);
 		return r ? r : api_finalizer(c, w, false, err);
 	}
@@ -213,6 +260,10 @@ static int leave(struct controller *c, struct work *w, struct err *err)
 		status_condition(&s, "InUse", true, REASON_ReclaimPending, "%s",
 				 err_words(&pending, reclaiming));
 		work_again(w, 2 * NS_PER_S);
+	} else if (snapshots) {
+		status_condition(&s, "InUse", true, REASON_SnapshotsRemain, "%s",
+				 err_words(&pending, snapshots));
+		work_again(w, AGAIN_NS);
 	} else {
 		status_condition(
 			&s, "InUse", true, REASON_UploadsPending,
@@ -305,7 +356,10 @@ int reconcile_dataset(struct controller *c, struct work *w, struct err *err)
 	}
 	retention_forget(c, w->dataset);
 	int r = api_finalizer(c, w, true, err);
-	if (!r && (r = keep_claim(c, w, &of_claim)) != 0)
+	if (r || (r = identify_namespace(c, w->key.namespace_, w->memo, NULL, err)) != 0 ||
+	    (r = scope_record(c, w, err)) != 0)
+		return r;
+	if ((r = keep_claim(c, w, &of_claim)) != 0)
 		(void)err_set(err, r, "%s", err_words(&of_claim, r));
 	if (r && !claims_need_user(r))
 		return r;

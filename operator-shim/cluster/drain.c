@@ -25,7 +25,7 @@ struct guards {
 	struct controller *c;
 	bool wanted;
 	char grace_s[NUMBER_SIZE]; /* of the template */
-	const char *account;       /* of the template */
+	const char *image;         /* of the template */
 	cJSON *nodes;              /* that have one that is not outdated, as members */
 	cJSON *outdated;           /* copies of the pods that wait for a replacement, by node */
 	int failure;               /* of a release; it must not keep other nodes from getting their guards */
@@ -70,15 +70,16 @@ static void format_grace(const cJSON *pod, char ret[NUMBER_SIZE])
 		       json_at(pod, path) ? json_number(pod, path) : DEFAULT_GRACE_S);
 }
 
-/* A webhook may have changed the spec, and would change that of a replacement too. Guards of 0.2 have no annotation. */
+static const char *image_of(const cJSON *pod)
+{
+	return json_text(json_first(json_at(pod, "spec.containers")), "image");
+}
+
+/* A webhook may have changed the spec, and would change that of a replacement too. */
 static bool is_of_template(const struct guards *g, const cJSON *pod)
 {
-	const char *asked = resource_annotation(pod, ANNOTATION_GRACE);
-	char grace_s[NUMBER_SIZE];
-
-	format_grace(pod, grace_s);
-	return strcmp(*asked ? asked : grace_s, g->grace_s) == 0 &&
-	       (!*g->account || json_is(pod, "spec.serviceAccountName", g->account));
+	return strcmp(resource_annotation(pod, ANNOTATION_GRACE), g->grace_s) == 0 &&
+	       strcmp(resource_annotation(pod, ANNOTATION_IMAGE), g->image) == 0;
 }
 
 enum verdict { KEEP, REPLACE, RELEASE };
@@ -190,7 +191,7 @@ int drain_guards_finish(struct controller *c, struct err *err)
 		       : reflector_list(c->kube, &all, false, remove_guard, &g, version, err);
 }
 
-static bool annotate_grace(cJSON *pod)
+static bool annotate_template(cJSON *pod)
 {
 	cJSON *metadata = cJSON_GetObjectItemCaseSensitive(pod, "metadata");
 	char grace_s[NUMBER_SIZE];
@@ -199,7 +200,9 @@ static bool annotate_grace(cJSON *pod)
 	return (json_member(metadata, "annotations") ||
 		json_put(metadata, "annotations", cJSON_CreateObject())) &&
 	       json_put(cJSON_GetObjectItemCaseSensitive(metadata, "annotations"), ANNOTATION_GRACE,
-			cJSON_CreateString(grace_s));
+			cJSON_CreateString(grace_s)) &&
+	       json_put(cJSON_GetObjectItemCaseSensitive(metadata, "annotations"), ANNOTATION_IMAGE,
+			cJSON_CreateString(image_of(pod)));
 }
 
 /* kubectl drain refuses pods without a controller, so the CacheNode owns it. @salt gives a replacement a name of its own. */
@@ -219,7 +222,7 @@ static int create_guard(struct controller *c, const char *node, const char *salt
 	hex_encode(hash.bytes, 6, hex);
 	(void)snprintf(key.name, sizeof key.name, DRAIN_GUARD "-%s", hex);
 	if (!json_put(cJSON_GetObjectItemCaseSensitive(pod, "spec"), "nodeName", json_make("$s", node)) ||
-	    !annotate_grace(pod) || !json_put(metadata, "finalizers", json_make("['" FINALIZER "']")) ||
+	    !annotate_template(pod) || !json_put(metadata, "finalizers", json_make("['" FINALIZER "']")) ||
 	    !json_put(
 		    metadata, "ownerReferences",
 		    json_make(
@@ -277,7 +280,7 @@ int drain_guards_reconcile(struct controller *c, struct err *err)
 	cJSON *template = c->config->drain_guard ? cJSON_Parse(c->config->drain_guard) : NULL;
 	struct guards g = {.c = c,
 			   .wanted = c->config->drain_guard && may_have_written_data(c),
-			   .account = json_text(template, "spec.serviceAccountName"),
+			   .image = image_of(template),
 			   .nodes = nodes,
 			   .outdated = outdated,
 			   .err = err};

@@ -3,17 +3,22 @@
  * to the Dataset that it reads.
  */
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "api/volume.h"
+#include "common/base/human.h"
+#include "common/base/mem.h"
 #include "common/base/quantity.h"
 #include "common/kube/fill.h"
 #include "common/message.h"
 #include "operator-shim/cluster/internal.h"
 
-#define RETRY_FIRST_NS (10 * NS_PER_S)
-#define RETRY_LAST_NS  (3600 * NS_PER_S)
+#define PROGRESS_STEP      20u         /* percent */
+#define UNFILLED_BYTES_MAX (16u << 10) /* a spec must stay small */
+#define RETRY_FIRST_NS     (10 * NS_PER_S)
+#define RETRY_LAST_NS      (3600 * NS_PER_S)
 
 struct fill {
 	struct controller *c;
@@ -24,34 +29,26 @@ struct fill {
 	char owner[64];
 };
 
-static void warn(struct controller *c, const struct work *w, const char *why)
+static void warn(const struct fill *f, const char *why)
 {
-	const cJSON *ref = json_at(w->object, "spec.claimRef");
-	const struct key claim = key_of(KIND_CLAIM, json_text(ref, "namespace"), json_text(ref, "name"));
-
-	(void)api_event(c, &(struct event){&claim, json_text(ref, "uid"), "FillFailed", why, true});
+	api_claim_event(f->c, f->volume->object, "FillFailed", "%s", why);
 }
 
-static bool is_abandoned(const cJSON *volume)
+/* Warns if @dataset has a problem that needs its user. Returns whether it is Ready. */
+static bool is_ready(const struct fill *f, const char *dataset)
 {
-	return json_is(volume, "status.phase", "Released");
-}
+	const struct key key = key_of_dataset(dataset);
+	CLEANUP(kube_json_free) cJSON *object = NULL;
 
-/* A volume that came from a backup, or was bound again, may hold newer files, which a fill would remove. */
-static bool has_first_claim(const cJSON *volume)
-{
-	const char *uid = json_text(volume, "spec.claimRef.uid");
-
-	return *uid && strstr(json_text(volume, "metadata.name"), uid);
-}
-
-static bool is_target_ready(const struct fill *f)
-{
-	const struct key key = key_of_dataset(f->volume->dataset);
-	CLEANUP(kube_json_free) cJSON *dataset = NULL;
-
-	return store_get(f->c->store, &key, &dataset) == 0 &&
-	       condition_holds(json_at(dataset, "status"), "Ready");
+	if (store_get(f->c->store, &key, &object) != 0)
+		return false;
+	const cJSON *ready = condition_find(json_at(object, "status"), "Ready");
+	if (json_is(ready, "status", "True"))
+		return true;
+	if (reason_warns(json_text(ready, "reason")))
+		api_claim_event(f->c, f->volume->object, "FillFailed", "Dataset %s is not ready: %s", dataset,
+				json_text(ready, "message"));
+	return false;
 }
 
 static int start_job(struct fill *f, struct err *err)
@@ -64,7 +61,7 @@ static int start_job(struct fill *f, struct err *err)
 	const cJSON *volume = json_at(f->volume->object, "spec");
 	struct key from = key_of_dataset(f->source.dataset), to = key_of_dataset(f->volume->dataset);
 
-	if (!is_target_ready(f))
+	if (!is_ready(f, f->volume->dataset))
 		return 0;
 	if (number_parse(json_text(volume, "csi.volumeAttributes." VOLUME_SIZE), INT64_MAX, &fill.bytes) != 0)
 		fill.bytes = 0;
@@ -87,11 +84,43 @@ static int start_job(struct fill *f, struct err *err)
 	spec.copy = &copy;
 	spec.snapshot = f->source.directory ? NULL : &snapshot;
 	q.spec = &spec;
-	return ask_masters(f->c, "AddJob", &q.base, &larder__v1__add_job_reply__descriptor, NULL, err);
+	int r = ask_masters(f->c, "AddJob", &q.base, &larder__v1__add_job_reply__descriptor, NULL, err);
+	if (!r)
+		api_claim_event(f->c, f->volume->object, "Filling", "started to copy %s %s%s",
+				f->source.directory ? "the files of" : "snapshot",
+				f->source.directory ? f->source.dataset : "",
+				f->source.directory ? "" : f->source.snapshot.name);
+	return r;
 }
 
-static int mark_filled(const struct fill *f, struct err *err)
+/* In steps, so that a fill of any length has only a few events. */
+static void report_progress(const struct fill *f, const Larder__V1__JobProgress *p)
 {
+	uint64_t percent = p && p->objects_total ? human_percent(p->bytes_done + p->objects_done,
+								 p->bytes_total + p->objects_total)
+						 : 0;
+	char size[16];
+
+	if (!p || !p->objects_total)
+		(void)is_ready(f, f->source.dataset);
+	if (!p || percent < PROGRESS_STEP || percent >= 100)
+		return;
+	bytes_format(p->bytes_total, size);
+	api_claim_event(f->c, f->volume->object, "Filling", "copied %" PRIu64 "%% of %" PRIu64 " files (%s)",
+			percent - percent % PROGRESS_STEP, p->objects_total, size);
+}
+
+static int mark_filled(const struct fill *f, const Larder__V1__JobProgress *p, struct err *err)
+{
+	char size[16];
+
+	bytes_format(p ? p->bytes_total : 0, size);
+	if (p && p->objects_total)
+		api_claim_event(f->c, f->volume->object, "Filled",
+				"the volume has its %" PRIu64 " files (%s)", p->objects_total, size);
+	else
+		api_claim_event(f->c, f->volume->object, "Filled",
+				"no file was copied: the source is empty, or the volume already had files");
 	f->c->s3_ns = 0; /* the gateway's keys now cover it */
 	return api_merge(f->c, &f->volume->key,
 			 json_make("{'metadata': {'uid': $s, 'annotations': {'" ANNOTATION_FILLED
@@ -106,21 +135,23 @@ static void retry_later(struct fill *f, const Larder__V1__ClusterJob *job)
 	const Larder__V1__JobProgress *result = job->result;
 	int64_t pause_ns = MIN(MAX(4 * (job->ended_ns - job->began_ns), RETRY_FIRST_NS), RETRY_LAST_NS);
 
+	if (result && result->n_failures)
+		api_claim_event(f->c, f->volume->object, "FillFailed",
+				"%" PRIu64 " files failed; the first is \"%.300s\": %s",
+				result->objects_failed, result->failures[0]->path,
+				result->failures[0]->message);
+	else
+		warn(f, result && *result->message ? result->message
+						   : "the job was canceled; it will start again");
 	if (job->ended_ns + pause_ns <= clock_wall_ns())
 		f->memo.job = job->job + 1; /* the next search finds none */
-	else
-		warn(f->c, f->volume,
-		     result && *result->message     ? result->message
-		     : result && result->n_failures ? result->failures[0]->message
-						    : "the job was canceled; it will start again");
 }
 
 /* Returns as fill_reconcile(). */
 static int follow_job(struct fill *f, struct err *err)
 {
 	CLEANUP(message_free) ProtobufCMessage *found = NULL;
-	bool is_wanted = fill_is_pending(f->volume->object) && !is_abandoned(f->volume->object) &&
-			 has_first_claim(f->volume->object);
+	bool is_wanted = fill_is_wanted(f->volume->object);
 	int r = operations_find_job(f->c, &f->job, f->owner, &found, err);
 	const Larder__V1__ClusterJob *job = (const void *)found;
 
@@ -130,16 +161,23 @@ static int follow_job(struct fill *f, struct err *err)
 	if (!job) {
 		r = r ? r : start_job(f, err);
 		if (r == -ENOENT)
-			warn(f->c, f->volume, err_words(err, r));
+			api_claim_event(
+				f->c, f->volume->object, "FillFailed",
+				"Dataset %s, which has the source, does not exist; create it, or delete the claim",
+				f->source.dataset);
+		else if (r && r != -ERR_LEASE_LOST)
+			warn(f, err_words(err, r));
 		return r;
 	}
 	f->memo.job = job->job + (!is_wanted && job->ended_ns);
 	if (!is_wanted)
 		return job->ended_ns || (r = operations_cancel_job(f->c, &f->job, err)) == 0 ? 1 : r;
 	if (job->state == LARDER__V1__JOB_PROGRESS__STATE__COMPLETE)
-		return mark_filled(f, err);
+		return mark_filled(f, job->result, err);
 	if (job->ended_ns)
 		retry_later(f, job);
+	else
+		report_progress(f, job->result);
 	return 0;
 }
 
@@ -157,10 +195,6 @@ int fill_reconcile(struct controller *c, struct work *w, struct err *err)
 	int r = follow_job(&f, err);
 	w->memo->fill_job = f.memo.job;
 	w->memo->has_no_fill_job = !is_pending && !r;
-	if (!r && is_pending && !has_first_claim(w->object)) /* no job is running now */
-		warn(c, w,
-		     "the volume was not filled for its first claim; to use it as it is, "
-		     "annotate its PersistentVolume with " ANNOTATION_FILLED "=true");
 	return r;
 }
 
@@ -174,16 +208,37 @@ static int reads_source(void *ctx, const cJSON *volume)
 	const struct source_search *s = ctx;
 	struct fill_source source;
 
-	if (!fill_read_source(volume, &source) || is_abandoned(volume) || !has_first_claim(volume) ||
+	if (!fill_read_source(volume, &source) || !fill_is_wanted(volume) ||
 	    strcmp(source.dataset, s->dataset) != 0 ||
 	    (s->directory && (!source.directory || strcmp(source.directory, s->directory) != 0)))
 		return 0;
-	return err_set(s->err, -EBUSY, "claim %s/%s is still being filled from it",
-		       json_text(volume, "spec.claimRef.namespace"), json_text(volume, "spec.claimRef.name"));
+	return err_set(s->err, -EBUSY, "claim %s/%s is still being filled from it, in volume %s",
+		       json_text(volume, "spec.claimRef.namespace"), json_text(volume, "spec.claimRef.name"),
+		       json_text(volume, "metadata.name"));
 }
 
 int fill_check_unused(const struct controller *c, const char *dataset, const char *directory, struct err *err)
 {
 	return store_each(c->store, KIND_VOLUME, NULL, reads_source,
 			  &(struct source_search){dataset, directory, err});
+}
+
+static int add_unfilled(void *ctx, const cJSON *volume)
+{
+	const char *directory = json_text(volume, "spec.csi.volumeAttributes." VOLUME_SUB_PATH);
+	char **list = ctx;
+
+	if (!fill_is_wanted(volume) || strlen(*list) > UNFILLED_BYTES_MAX)
+		return 0;
+	CLEANUP(free_str) char *before = *list;
+	*list = mem_printf("%s/%s%s\n", before, directory, *directory ? "/" : "");
+	return *list ? 0 : -ENOMEM;
+}
+
+char *fill_list_unfilled(const struct controller *c, const char *dataset)
+{
+	char *list = mem_strdup("");
+
+	return list && store_each(c->store, KIND_VOLUME, dataset, add_unfilled, &list) == 0 ? list
+											    : mem_free(list);
 }

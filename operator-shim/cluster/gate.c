@@ -84,7 +84,7 @@ static int admits_pod(void *ctx, const cJSON *grant)
 
 	return grant_names(grant, g->pod->key.namespace_,
 			   json_text(g->pod->object, "spec.serviceAccountName")) &&
-	       (!grant_is_for_claims(grant) || grant_claim_directory(g->bound, g->pod->key.namespace_));
+	       (grant_opens_dataset(grant) || grant_claim_directory(g->bound, g->pod->key.namespace_));
 }
 
 static int create_load(struct controller *c, const struct key *key, const char *dataset, const char *glob,

@@ -204,9 +204,9 @@ int reconcile_grant(struct controller *c, struct work *w, struct err *err)
 
 	if (!w->object)
 		return revoke(c, w->key, err);
-	int r = leaves ? 0 : api_finalizer(c, w, true, err);
-	if (r)
-		return r;
+	int r = leaves ? 0 : scope_apply_default(c, w, err);
+	if (r || (!leaves && (r = api_finalizer(c, w, true, err)) != 0))
+		return MIN(r, 0);
 	status_init(&s, w->object, clock_wall_ns());
 	bool is_told = tell_masters(c, w, &s);
 	r = keep_claims(c, w, has_dataset, &users, &of_claims);

@@ -498,6 +498,7 @@ void health_tell(struct controller *c, struct work *w, struct status *s)
 		tell_pending(c, w, s);
 		return;
 	}
+	tags_report(v.kept, s);
 	if (v.kept->spec->write) {
 		retention_record(s, v.kept->spec->write->namespace_id);
 		accounts_reconcile(c, w, v.kept->spec->write->namespace_id);

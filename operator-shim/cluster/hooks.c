@@ -26,7 +26,7 @@
 struct sweep {
 	struct controller *c;
 	enum kind kind;
-	bool is_used, has_pending, has_retained, has_claims, has_orphans, has_writable;
+	bool is_used, has_pending, has_retained, has_scratch, has_snapshots, has_orphans, has_writable;
 	struct err *err;
 };
 
@@ -50,9 +50,15 @@ static int check_unused(void *ctx, const cJSON *dataset)
 		(void)printf("%s has Scratch files that are to be retained\n", name);
 		s->has_retained = true;
 	}
-	if (writable_has_bound_claim(s->c, dataset)) {
-		(void)printf("%s has the Scratch files of a Bound claim\n", name);
-		s->has_claims = true;
+	if (writable_has_scratch_files(dataset)) {
+		(void)printf("%s has Scratch files%s\n", name,
+			     writable_has_bound_claim(s->c, dataset) ? " of a Bound claim" : "");
+		s->has_scratch = true;
+	}
+	if (!r && (r = snapshot_users_check(s->c, dataset, s->err)) == -EBUSY) {
+		(void)printf("%s: %s\n", name, s->err->text);
+		s->has_snapshots = true;
+		r = 0;
 	}
 	s->is_used = s->is_used || users.count;
 	s->has_writable = s->has_writable || json_at(dataset, "status.write");
@@ -100,8 +106,16 @@ static int check_not_away(void *ctx, const cJSON *cache_node)
 static int delete_one(void *ctx, const cJSON *object)
 {
 	const struct sweep *s = ctx;
+	const struct key k = key_of_object(s->kind, object);
+	int r = 0;
 
-	return api_delete(s->c, s->kind, object, s->err);
+	if (s->kind == KIND_DATASET &&
+	    writable_has_bound_claim(s->c, object)) /* it is empty, and would wait for the claim */
+		r = api_merge(s->c, &k,
+			      json_make("{'metadata': {'uid': $s, 'annotations': {$s: 'true'}}}",
+					json_text(object, "metadata.uid"), ANNOTATION_DISCARD),
+			      s->err);
+	return r ? r : api_delete(s->c, s->kind, object, s->err);
 }
 
 /* -EAGAIN with words: this one has to go yet, or its labels. A volume that is being deleted goes without anybody of Larder. */
@@ -204,19 +218,22 @@ static void await_current_orphans(const struct controller *c)
 		(void)poll(NULL, 0, LOOK_MS);
 }
 
-static int clear(struct controller *c, struct err *err)
+static int is_scratch_to_keep(UNUSED void *ctx, const cJSON *dataset)
 {
-	static const enum kind kinds[] = {KIND_DATASET, KIND_GRANT, KIND_VOLUME, KIND_NODE};
-	int64_t until_ns = clock_mono_ns() + WAIT_NS;
+	return json_is(dataset, "spec.write.mode", "Scratch") && !writable_is_discarded(dataset);
+}
+
+/* 0 if the uninstall would lose nothing and disturb nobody; else -EBUSY or another -errno with a message. */
+static int check_uninstall(struct controller *c, bool *ret_has_writable, struct err *err)
+{
 	struct sweep s = {.c = c, .err = err};
 
-	while (!store_is_whole(c->store)) {
-		if (clock_mono_ns() > until_ns)
-			return err_set(err, -ETIMEDOUT, "timed out listing Larder's objects");
-		(void)poll(NULL, 0, LOOK_MS);
-	}
 	await_current_orphans(c);
-	int r = visit_all(&s, kinds, 1, check_unused);
+	if (store_each(c->store, KIND_DATASET, NULL, is_scratch_to_keep, NULL) !=
+	    0) /* until the statuses count the last files */
+		(void)poll(NULL, 0, (int)(2 * REPORT_AGE_NS / NS_PER_MS));
+	int r = store_each(c->store, KIND_DATASET, NULL, check_unused, &s);
+	*ret_has_writable = s.has_writable;
 	if (!r && s.is_used)
 		return err_set(
 			err, -EBUSY,
@@ -228,11 +245,11 @@ static int clear(struct controller *c, struct err *err)
 			err, -EBUSY,
 			"uninstall refused, and nothing was deleted: Datasets have pending writes. Run kubectl larder flush, "
 			"or annotate them with " ANNOTATION_DISCARD "=true, and run helm uninstall again");
-	if (!r && s.has_claims)
+	if (!r && s.has_snapshots)
 		return err_set(
 			err, -EBUSY,
-			"uninstall refused, and nothing was deleted: Bound claims have Scratch files. Delete those claims, "
-			"and run helm uninstall again");
+			"uninstall refused, and nothing was deleted: VolumeSnapshots need Larder for their deletion. Delete them, "
+			"or set deletionPolicy: Retain in their VolumeSnapshotContents, and run helm uninstall again");
 	if (!r)
 		r = store_each(c->store, KIND_CACHE_NODE, NULL, check_retained, &s);
 	r = MIN(r, 0);
@@ -242,6 +259,12 @@ static int clear(struct controller *c, struct err *err)
 			"uninstall refused, and nothing was deleted: data is to be retained. To delete it, create the Datasets "
 			"that are missing, annotate all with " ANNOTATION_DISCARD
 			"=true, and run helm uninstall again");
+	if (!r && s.has_scratch)
+		return err_set(
+			err, -EBUSY,
+			"uninstall refused, and nothing was deleted: Datasets have Scratch files, which are in no store. Copy them out "
+			"and delete the Datasets or their claims, or annotate them with " ANNOTATION_DISCARD
+			"=true, and run helm uninstall again");
 	if (!r)
 		r = store_each(c->store, KIND_CACHE_NODE, NULL, check_orphans, &s);
 	if (!r && s.has_orphans)
@@ -249,8 +272,22 @@ static int clear(struct controller *c, struct err *err)
 			err, -EBUSY,
 			"uninstall refused, and nothing was deleted: nodes have orphaned writes. Save and discard them with "
 			"larder pending --orphan in their larder-node pods, and run helm uninstall again");
-	if (!r)
-		r = store_each(c->store, KIND_CACHE_NODE, NULL, check_not_away, &s);
+	return r ? r : store_each(c->store, KIND_CACHE_NODE, NULL, check_not_away, &s);
+}
+
+static int clear(struct controller *c, struct err *err)
+{
+	static const enum kind kinds[] = {KIND_DATASET, KIND_GRANT, KIND_VOLUME, KIND_NODE};
+	int64_t until_ns = clock_mono_ns() + WAIT_NS;
+	struct sweep s = {.c = c, .err = err};
+
+	while (!store_is_whole(c->store)) {
+		if (clock_mono_ns() > until_ns)
+			return err_set(err, -ETIMEDOUT, "timed out listing Larder's objects");
+		(void)poll(NULL, 0, LOOK_MS);
+	}
+	int r = check_uninstall(c, &s.has_writable, err);
+	until_ns = clock_mono_ns() + WAIT_NS;
 	if (!r)
 		r = visit_all(&s, kinds, 2, delete_one);
 	if (r)

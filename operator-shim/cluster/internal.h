@@ -20,6 +20,11 @@
  *   accounts.c     the quotas of tenants in another namespace's Dataset
  *   reclaim.c      deletion of a claim's directory
  *   fill.c         the files of a restored or cloned claim
+ *   move.c         the Dataset of a volume that is bound in another namespace
+ *   scope.c        the default scope of DatasetGrants
+ *   tags.c         the condition about automatic tags
+ *   snapshot_users.c  the VolumeSnapshots that need a Dataset
+ *   s3_certificate.c  the generated certificate of the S3 gateway
  *   retention.c    written data and credentials that outlive their objects; metadata that the masters have lost
  *   drain.c        the pods that make kubectl drain wait for written data
  *   blocked.c      writes that the API server refuses
@@ -43,6 +48,9 @@
 #include "operator-shim/teller.h"
 
 #define REPORT_AGE_NS (15 * NS_PER_S) /* that a node's report may have when the operator reads it */
+
+/* Of a volume, so that a deleted Dataset does not come back empty. The value is the volume's uid, which a restore changes. */
+#define ANNOTATION_CREATED "larder.dev/dataset-created"
 
 #define EVENTS_KEPT 256
 #define RESYNC_NS   (60 * NS_PER_S)
@@ -79,10 +87,12 @@ struct controller {
 	int64_t nested_pods_ns; /* when they expire */
 	cJSON *waiting_pods;    /* the same for pods that wait for claims */
 	int64_t waiting_pods_ns;
+	int64_t snapshots_ns; /* when the Dataset of the chart's VolumeSnapshotClass is applied next */
 	bool has_no_guards;
 	cJSON *unguarded;   /* owned: by node, why it has no drain guard; may be NULL */
 	cJSON *blocked;     /* owned: by task, the write that was refused; may be NULL */
 	cJSON *accounts;    /* owned: by dataset and tenant, what their claims hold; may be NULL */
+	char *system_roots; /* owned: the certificates that this image trusts; NULL: not read yet */
 	struct err refusal; /* the first of the running task */
 	int64_t homes_ns;   /* until when labels wait for the homes of all datasets to be known */
 	bool jobs_are_due;  /* one may run whose object is gone */
@@ -126,6 +136,9 @@ MUST_CHECK int api_get_secret(struct controller *c, const char *namespace_, cons
 MUST_CHECK int api_apply_secret(struct controller *c, const char *namespace_, const char *name,
 				const cJSON *values, struct err *err);
 
+/* A decoded value of a Secret, owned by the caller; "" if it is missing; NULL if it cannot be decoded. */
+MUST_CHECK char *api_secret_value(const cJSON *secret, const char *name);
+
 /* Applies @object, which it takes and gives its kind and name; NULL is -ENOMEM. With a uid in it nothing is made anew. */
 MUST_CHECK int api_apply(struct controller *c, const struct key *k, cJSON *object, struct err *err);
 
@@ -162,6 +175,10 @@ struct event {
 
 /* Whether the API server was asked. One that is lost is logged. */
 bool api_event(struct controller *c, const struct event *e);
+
+/* Records an event, once, on the claim of the PersistentVolume @volume if it has one. */
+void api_claim_event(struct controller *c, const cJSON *volume, const char *reason, const char *fmt, ...)
+	PRINTF(4, 5);
 
 /* ---- blocked.c ---- */
 
@@ -206,6 +223,10 @@ MUST_CHECK int operations_cancel_job(struct controller *c, struct work *w, struc
 
 /* Tells those pods of the dataset of @w which have lately got it without passthrough, or on a node that cannot reach its store. */
 void pods_tell(struct controller *c, struct work *w);
+
+/* Parses @spec as that of the object @k. 0 with *ret owned by the caller; -errno with a message. */
+MUST_CHECK int datasets_parse(const struct key *k, const cJSON *spec, struct dataset_file **ret,
+			      struct err *err);
 
 /* Reads all Datasets and CacheQuotas, before the masters are told of any. 0, -ENOMEM. */
 MUST_CHECK int datasets_read_all(struct controller *c);
@@ -269,6 +290,12 @@ MUST_CHECK int writable_release(struct controller *c, struct work *w, struct err
  * still become so; 0; -errno. */
 MUST_CHECK int writable_needs_volume(const struct controller *c, const struct work *w);
 
+/* Whether the Dataset may have Scratch files that its user has not given up. */
+bool writable_has_scratch_files(const cJSON *dataset);
+
+/* The spec of the Dataset that the PersistentVolume @volume describes. 0 with *ret owned by the caller; -EINVAL, -ENOMEM. */
+MUST_CHECK int writable_spec_of(const cJSON *volume, cJSON **ret, struct err *err);
+
 /* Creates the Dataset that the PersistentVolume of @w describes, if it does, and applies its reclaim policy. */
 MUST_CHECK int writable_provision(struct controller *c, const struct work *w, struct err *err);
 
@@ -299,6 +326,48 @@ MUST_CHECK int fill_reconcile(struct controller *c, struct work *w, struct err *
 /* -EBUSY with a message while a volume is being filled from that directory, or with NULL from anything in @dataset; 0; -errno. */
 MUST_CHECK int fill_check_unused(const struct controller *c, const char *dataset, const char *directory,
 				 struct err *err);
+
+/* The directories of @dataset that are still to be filled, as larder.v1.Dataset has them. The caller frees it; NULL: no memory. */
+MUST_CHECK char *fill_list_unfilled(const struct controller *c, const char *dataset);
+
+/* ---- move.c ---- */
+
+/* Moves the Dataset of the PersistentVolume of @w to the namespace of its claim. 1 once it has, when @w is outdated; 0; -errno. */
+MUST_CHECK int move_reconcile(struct controller *c, struct work *w, struct err *err);
+
+/* ---- scope.c ---- */
+
+/* Records in the Dataset of @w that it holds the claims of several namespaces, if it does. */
+MUST_CHECK int scope_record(struct controller *c, const struct work *w, struct err *err);
+
+/* Gives the DatasetGrant of @w the scope Claims, if that is its default. 1 if so, when @w is outdated; 0; -errno. */
+MUST_CHECK int scope_apply_default(struct controller *c, const struct work *w, struct err *err);
+
+/* ---- tags.c ---- */
+
+/* Sets or removes the condition TagLimitReached. */
+void tags_report(const Larder__V1__KeptDataset *kept, struct status *s);
+
+/* ---- snapshot_users.c ---- */
+
+/* -EBUSY with a message while the deletion of a VolumeSnapshot will need @dataset; 0; -errno. */
+MUST_CHECK int snapshot_users_check(struct controller *c, const cJSON *dataset, struct err *err);
+
+/* Applies the Dataset of the chart's VolumeSnapshotClass. */
+MUST_CHECK int snapshot_users_apply_dataset(struct controller *c, struct err *err);
+
+/* ---- s3_certificate.c ---- */
+
+/* The file in the nodes' Secret, and in the tenants' ConfigMaps, that has the authority. */
+#define S3_AUTHORITY_FILE "ca.crt"
+
+/* Adds tls.crt, tls.key and the authority to @values: those of the nodes' @secret (may be NULL), or else new ones. */
+MUST_CHECK int s3_certificate_keep(const struct controller *c, const cJSON *secret, cJSON *values,
+				   struct err *err);
+
+/* Gives @namespace_ a ConfigMap with the @authority and the system's roots, unless it has that. */
+MUST_CHECK int s3_certificate_publish(struct controller *c, const char *namespace_, const char *authority,
+				      struct err *err);
 
 /* ---- source_claims.c ---- */
 

@@ -21,6 +21,7 @@ const struct resource resources[KINDS] = {
 	[KIND_CLAIM] = {"PersistentVolumeClaim", "v1", "persistentvolumeclaims",
 			"&labelSelector=" LABEL_OWNER, true},
 	[KIND_PROVISIONED_CLAIM] = {"PersistentVolumeClaim", "v1", "persistentvolumeclaims", "", false},
+	[KIND_CLASS] = {"StorageClass", "storage.k8s.io/v1", "storageclasses", "", false},
 	[KIND_POD] = {"Pod", "v1", "pods", "&fieldSelector=status.phase!%3DSucceeded,status.phase!%3DFailed",
 		      true},
 	[KIND_COMPLAINT] = {"Event", "v1", "events", "&fieldSelector=reason%3DFailedMount", false},
@@ -38,6 +39,10 @@ const struct resource resources[KINDS] = {
 	[KIND_CSI_NODE] = {"CSINode", "storage.k8s.io/v1", "csinodes", "", false},
 	[KIND_ANY_POD] = {"Pod", "v1", "pods", "", false},
 	[KIND_PENDING_POD] = {"Pod", "v1", "pods", "&fieldSelector=status.phase%3DPending", false},
+	[KIND_SNAPSHOT_CONTENT] = {"VolumeSnapshotContent", "snapshot.storage.k8s.io/v1",
+				   "volumesnapshotcontents", "", false},
+	[KIND_S3_AUTHORITY] = {"ConfigMap", "v1", "configmaps", "&fieldSelector=metadata.name%3Dlarder-s3-ca",
+			       true},
 };
 
 struct key key_of(enum kind kind, const char *namespace_, const char *name)
@@ -133,12 +138,11 @@ static bool name_dataset(const char *home, const char *name, char out[DATASET_FU
 
 static bool name_dataset_of_volume(const cJSON *volume, char out[DATASET_FULL_MAX])
 {
-	const char *home = json_text(volume, "spec.claimRef.namespace");
-	const char *name = json_text(volume, "spec.csi.volumeAttributes." VOLUME_DATASET);
-
 	if (json_at(volume, "spec.csi.volumeAttributes." VOLUME_DATASETS))
 		return snprintf(out, DATASET_FULL_MAX, SEVERAL_DATASETS) > 0;
-	return name_dataset(home, name, out) || (!*home && dataset_label_valid(name));
+	bool fits = kube_volume_dataset(volume, out, DATASET_FULL_MAX);
+	const struct key k = key_of_dataset(out);
+	return fits && (out[0] == '/' || dataset_label_valid(k.namespace_)) && dataset_label_valid(k.name);
 }
 
 static bool tell_dataset(enum kind kind, const cJSON *object, char out[DATASET_FULL_MAX])
@@ -164,6 +168,9 @@ static bool tell_dataset(enum kind kind, const cJSON *object, char out[DATASET_F
 	case KIND_PROVISIONED_CLAIM:
 		return strcmp(resource_annotation(object, "volume.kubernetes.io/storage-provisioner"),
 			      VOLUME_DRIVER) == 0;
+	case KIND_CLASS:
+		return json_is(object, "provisioner", VOLUME_DRIVER) &&
+		       name_dataset("", json_text(object, "parameters." VOLUME_DATASET), out);
 	case KIND_GATED_POD:
 		return resource_list_has(json_at(object, "spec.schedulingGates"), "name", SCHEDULING_GATE);
 	case KIND_COMPLAINT:

@@ -13,6 +13,7 @@
 #define LABEL_OWNER      "larder.dev/owner"         /* the uid of its Dataset or DatasetGrant */
 #define ANNOTATION_OWNER "larder.dev/owner"         /* "Kind/name" of that, in the dataset's namespace */
 #define ANNOTATION_GRACE "larder.dev/grace-seconds" /* of a drain guard, as in its template */
+#define ANNOTATION_IMAGE "larder.dev/image"         /* likewise */
 #define LABEL_ACCEPTS    "larder.dev/accept-claims" /* of a namespace: grants may make claims in it */
 #define LABEL_COMPONENT  "app.kubernetes.io/name"
 #define SCHEDULING_GATE  "larder.dev/warm"
@@ -35,6 +36,7 @@ enum kind {
 	KIND_VOLUME,
 	KIND_CLAIM,
 	KIND_PROVISIONED_CLAIM, /* all claims are watched, but only those of Larder's StorageClasses are kept */
+	KIND_CLASS,             /* Larder's StorageClasses that name a Dataset with its namespace */
 	KIND_POD,               /* none is kept, and they are watched only while a deletion waits for some */
 	KIND_COMPLAINT,         /* events by which a kubelet reports a missing driver or grant */
 	KIND_DAEMON_SET,        /* Larder's own, watched in its namespace only */
@@ -52,6 +54,8 @@ enum kind {
 	KIND_ANY_CLAIM,  /* including those that Larder has not created */
 	KIND_ANY_POD,    /* including finished ones */
 	KIND_PENDING_POD,
+	KIND_SNAPSHOT_CONTENT,
+	KIND_S3_AUTHORITY, /* see s3_certificate.c */
 	KINDS
 };
 

@@ -3,7 +3,8 @@
  * granted to single service accounts (cache-node/gateway/accounts.c).
  *
  * The tenant's Secret holds the key, so deleting it rotates the key. As a tenant can edit it, only a well-formed secret key is
- * taken from it. The id and the permissions come from the namespace.
+ * taken from it. The id and the permissions come from the namespace. A Secret that a backup has brought from another namespace, also
+ * from an earlier one of the same name, gets a new key.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -15,6 +16,7 @@
 #include "common/base/bytes.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "common/base/text_file.h"
 #include "common/kube/fill.h"
 #include "common/kube/grant.h"
@@ -22,6 +24,7 @@
 
 #define TENANT_SECRET "larder-s3"
 #define NODES_SECRET  "larder-s3-keys"
+#define UID_VALUE     "LARDER_NAMESPACE_UID"
 #define SECRET_BYTES  20
 
 /* A Secret holds 1 MiB, and one tenant's claims must not keep the keys of others from changing. */
@@ -33,27 +36,14 @@
 #define ACCOUNTS_FILE "keys" ACCESS_ACCOUNTS_SUFFIX
 
 struct tenant {
-	const char *namespace_;
+	const char *namespace_, *uid;
 	char id[DATASET_LABEL_MAX + 10], secret[2 * SECRET_BYTES + 1];
 };
-
-/* Owned by the caller; "" if it is missing; NULL if it cannot be decoded. */
-static char *value_of(const cJSON *secret, const char *name)
-{
-	const char *encoded = json_string(json_member(json_at(secret, "data"), name));
-	char *value = mem_calloc(BASE64_DECODED_MAX(strlen(encoded)) + 1, 1);
-	size_t len = 0;
-
-	if (!value || base64_decode(encoded, value, &len))
-		return mem_free(value);
-	value[len] = 0;
-	return value;
-}
 
 static bool has_values(const cJSON *secret, const cJSON *values)
 {
 	json_for_each (wanted, values) {
-		CLEANUP(text_wipe) char *value = value_of(secret, wanted->string);
+		CLEANUP(text_wipe) char *value = api_secret_value(secret, wanted->string);
 		if (!value || strcmp(value, json_string(wanted)) != 0)
 			return false;
 	}
@@ -62,11 +52,16 @@ static bool has_values(const cJSON *secret, const cJSON *values)
 
 static int choose_key(struct tenant *t, const cJSON *secret)
 {
-	CLEANUP(text_wipe) char *given = value_of(secret, "AWS_SECRET_ACCESS_KEY");
+	CLEANUP(text_wipe) char *given = api_secret_value(secret, "AWS_SECRET_ACCESS_KEY");
+	CLEANUP(free_str) char *uid = api_secret_value(secret, UID_VALUE);
+	CLEANUP(free_str) char *id = api_secret_value(secret, "AWS_ACCESS_KEY_ID");
+	const char *rest = id ? text_after(id, t->namespace_) : NULL;
 	uint8_t bytes[SECRET_BYTES];
 
-	bool valid =
-		given && strlen(given) == 2 * sizeof bytes && hex_decode(given, bytes, sizeof bytes) == 0;
+	/* Without a uid, the Secret is from 0.5.0 or was filled in by hand. */
+	bool is_own = uid && id && (*uid ? strcmp(uid, t->uid) == 0 : !*id || (rest && *rest == '.'));
+	bool valid = is_own && given && strlen(given) == 2 * sizeof bytes &&
+		     hex_decode(given, bytes, sizeof bytes) == 0;
 	if (!valid && getrandom(bytes, sizeof bytes, 0) != sizeof bytes)
 		return -EIO;
 	hex_encode(bytes, sizeof bytes, t->secret);
@@ -87,9 +82,10 @@ static int ensure_tenant_secret(struct controller *c, struct tenant *t, struct e
 	if (r)
 		return r;
 	CLEANUP(kube_json_free)
-	cJSON *values = json_make("{'AWS_ACCESS_KEY_ID': $s, 'AWS_SECRET_ACCESS_KEY': $s, "
-				  "'AWS_ENDPOINT_URL': $s, 'AWS_REGION': 'us-east-1'}",
-				  t->id, t->secret, c->config->s3_endpoint);
+	cJSON *values = json_make(
+		"{'AWS_ACCESS_KEY_ID': $s, 'AWS_SECRET_ACCESS_KEY': $s, "
+		"'AWS_ENDPOINT_URL': $s, 'AWS_ENDPOINT_URL_STS': $s, 'AWS_REGION': 'us-east-1', $s: $s}",
+		t->id, t->secret, c->config->s3_endpoint, c->config->s3_endpoint, UID_VALUE, t->uid);
 	return has_values(secret, values) ? 0
 					  : api_apply_secret(c, t->namespace_, TENANT_SECRET, values, err);
 }
@@ -103,7 +99,22 @@ struct grant_survey {
 	cJSON *accounts;        /* by "namespace/account": the same, for what its namespace's key lacks */
 	cJSON *grantors;        /* by namespace: the bytes that its grants take there */
 	size_t account_bytes;
+	cJSON *uids; /* by namespace, of tenants and of those who grant them something */
+	struct err *err;
 };
+
+/* Adds the uid of @namespace_ to @uids. One that does not exist gets a value that matches none. */
+static int note_uid(struct controller *c, cJSON *uids, const char *namespace_, struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *found = NULL;
+
+	if (json_member(uids, namespace_))
+		return 0;
+	int r = api_get_namespace(c, namespace_, &found, err);
+	if (r && r != -ENOENT)
+		return r;
+	return json_put(uids, namespace_, json_make("$s", json_text(found, "metadata.uid"))) ? 0 : -ENOMEM;
+}
 
 static int add_to_account(struct grant_survey *s, const char *namespace_, const char *account,
 			  const char *entry)
@@ -201,7 +212,10 @@ static int add_grant(void *ctx, const cJSON *grant)
 		       json_text(grant, "spec.dataset"));
 	if (!dataset_label_valid(json_text(grant, "spec.dataset")))
 		return 0;
-	if (grant_is_for_claims(grant))
+	r = note_uid(s->c, s->uids, json_text(grant, "metadata.namespace"), s->err);
+	if (r)
+		return r;
+	if (!grant_opens_dataset(grant))
 		return store_each(s->c->store, KIND_VOLUME, s->dataset, add_claim, s);
 	json_for_each (to, json_at(grant, "spec.to"))
 		r = r ? r : add_entry(s, json_text(to, "namespace"), NULL, true);
@@ -211,7 +225,7 @@ static int add_grant(void *ctx, const cJSON *grant)
 /* Takes the tenant's key from the nodes' Secret. False if it has none there. */
 static bool keep_key(struct tenant *t, const cJSON *nodes_secret)
 {
-	CLEANUP(free_str) char *text = value_of(nodes_secret, "keys");
+	CLEANUP(free_str) char *text = api_secret_value(nodes_secret, "keys");
 	size_t len = text ? strlen(text) : 0, count = 0;
 	struct access_key *keys = NULL;
 	bool found = false;
@@ -227,11 +241,19 @@ static bool keep_key(struct tenant *t, const cJSON *nodes_secret)
 	return found;
 }
 
+/* What all tenants have in common during one update. */
+struct key_update {
+	const cJSON *nodes_secret, *uids;
+	const cJSON *earlier_uids; /* as that Secret has them */
+	const char *authority;     /* of the generated certificate; "": there is none */
+};
+
 /* An error affects only its namespace: a lasting one leaves it without a key, and any other with the key that it had. */
 static int add_tenant(struct controller *c, const char *namespace_, const char *datasets,
-		      const cJSON *nodes_secret, char **file, struct err *err)
+		      const struct key_update *u, char **file, struct err *err)
 {
-	struct tenant t = {.namespace_ = namespace_};
+	struct tenant t = {.namespace_ = namespace_, .uid = json_string(json_member(u->uids, namespace_))};
+	const cJSON *earlier_uid = json_member(u->earlier_uids, namespace_);
 
 	int r = ensure_tenant_secret(c, &t, err);
 	if (r == -EACCES || r == -ENOENT || r == -EEXIST || r == -EINVAL || r == -EFBIG) {
@@ -242,9 +264,13 @@ static int add_tenant(struct controller *c, const char *namespace_, const char *
 	if (r) {
 		log_write(LOG_WARN, "cannot update the S3 key of a namespace; will retry",
 			  LOG_STR("namespace", namespace_), LOG_STR("why", err_words(err, r)), NULL);
-		if (!keep_key(&t, nodes_secret))
+		if ((earlier_uid && strcmp(json_string(earlier_uid), t.uid) != 0) ||
+		    !keep_key(&t, u->nodes_secret))
 			return 0;
 	}
+	if (*u->authority && (r = s3_certificate_publish(c, namespace_, u->authority, err)) != 0)
+		log_write(LOG_WARN, "cannot give a namespace the gateway's certificate authority; will retry",
+			  LOG_STR("namespace", namespace_), LOG_STR("why", err_words(err, r)), NULL);
 	CLEANUP(text_wipe) char *before = *file;
 	*file = mem_printf("%sAWS_ACCESS_KEY_ID=%s\nAWS_SECRET_ACCESS_KEY=%s\n"
 			   "LARDER_NAMESPACE=%s\nLARDER_DATASETS=%s\n",
@@ -277,19 +303,18 @@ static int find_tenants(struct controller *c, cJSON *namespaces, struct err *err
 }
 
 /* Keeps the key that signs the temporary keys of pods, or draws one. The caller wipes the text; NULL after an error. */
-static char *print_accounts(const cJSON *nodes_secret, const cJSON *accounts)
+static char *print_accounts(const cJSON *old, const cJSON *accounts, const cJSON *uids)
 {
-	CLEANUP(text_wipe) char *before = value_of(nodes_secret, ACCOUNTS_FILE);
-	CLEANUP(kube_json_free) cJSON *old = before ? cJSON_Parse(before) : NULL;
 	uint8_t bytes[HASH256_BYTES];
 	char key[2 * sizeof bytes + 1];
 
 	bool is_kept = strlen(json_text(old, "signingKey")) == 2 * sizeof bytes &&
 		       hex_decode(json_text(old, "signingKey"), bytes, sizeof bytes) == 0;
-	if (!before || (!is_kept && getrandom(bytes, sizeof bytes, 0) != sizeof bytes))
+	if (!is_kept && getrandom(bytes, sizeof bytes, 0) != sizeof bytes)
 		return NULL;
 	hex_encode(bytes, sizeof bytes, key);
-	CLEANUP(kube_json_free) cJSON *file = json_make("{'signingKey': $s, 'accounts': $j}", key, accounts);
+	CLEANUP(kube_json_free)
+	cJSON *file = json_make("{'signingKey': $s, 'accounts': $j, 'namespaces': $j}", key, accounts, uids);
 	char *printed = file ? cJSON_PrintUnformatted(file) : NULL,
 	     *text = printed ? mem_strdup(printed) : NULL;
 	cJSON_free(printed);
@@ -304,23 +329,40 @@ int s3_keys_reconcile(struct controller *c, struct err *err)
 	CLEANUP(kube_json_free) cJSON *secret = NULL;
 	CLEANUP(kube_json_free) cJSON *accounts = cJSON_CreateObject();
 	CLEANUP(kube_json_free) cJSON *grantors = cJSON_CreateObject();
-	int r = file && accounts ? api_get_secret(c, lease.namespace_, NODES_SECRET, &secret, err) : -ENOMEM;
+	CLEANUP(kube_json_free) cJSON *uids = cJSON_CreateObject();
+	CLEANUP(kube_json_free) cJSON *values = cJSON_CreateObject();
+	struct grant_survey survey = {.c = c,
+				      .tenants = namespaces,
+				      .accounts = accounts,
+				      .grantors = grantors,
+				      .uids = uids,
+				      .err = err};
+	int r = file && accounts && uids && values
+			? api_get_secret(c, lease.namespace_, NODES_SECRET, &secret, err)
+			: -ENOMEM;
 
 	if (!r || r == -ENOENT)
 		r = find_tenants(c, namespaces, err);
-	if (!r)
-		r = store_each(
-			c->store, KIND_GRANT, NULL, add_grant,
-			&(struct grant_survey){
-				.c = c, .tenants = namespaces, .accounts = accounts, .grantors = grantors});
 	json_for_each (one, namespaces)
-		if (!r)
-			r = add_tenant(c, one->string, json_string(one), secret, &file, err);
+		r = r ? r : note_uid(c, uids, one->string, err);
+	if (!r)
+		r = store_each(c->store, KIND_GRANT, NULL, add_grant, &survey);
+	if (!r && c->config->s3_generates_certificate)
+		r = s3_certificate_keep(c, secret, values, err);
+	CLEANUP(text_wipe) char *before = api_secret_value(secret, ACCOUNTS_FILE);
+	if (r || !before)
+		return r ? r : -ENOMEM;
+	CLEANUP(kube_json_free) cJSON *old = cJSON_Parse(before);
+	const struct key_update update = {secret, uids, json_at(old, "namespaces"),
+					  json_string(json_member(values, S3_AUTHORITY_FILE))};
+	json_for_each (one, namespaces)
+		r = r ? r : add_tenant(c, one->string, json_string(one), &update, &file, err);
 	if (r)
 		return r;
-	CLEANUP(text_wipe) char *logins = print_accounts(secret, accounts);
-	CLEANUP(kube_json_free)
-	cJSON *values = logins ? json_make("{'keys': $s, $s: $s}", file, ACCOUNTS_FILE, logins) : NULL;
+	CLEANUP(text_wipe) char *logins = print_accounts(old, accounts, uids);
+	if (!logins || !json_put(values, "keys", cJSON_CreateString(file)) ||
+	    !json_put(values, ACCOUNTS_FILE, cJSON_CreateString(logins)))
+		return -ENOMEM;
 	return has_values(secret, values) ? 0
 					  : api_apply_secret(c, lease.namespace_, NODES_SECRET, values, err);
 }

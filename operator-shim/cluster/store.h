@@ -18,15 +18,17 @@
 
 /* What the operator remembers of an object beside its status. It may always be lost. */
 struct memo {
-	char uid[40];         /* of the object that the rest is about */
-	uint64_t read;        /* the generation that was handed on to the masters */
-	uint64_t cluster;     /* of a grant: to which */
-	int64_t pause_ns;     /* of a grant: between looks at a namespace that accepts no claims */
-	int64_t written_ns;   /* when its status was, CLOCK_MONOTONIC */
-	uint64_t job;         /* of an operation or a sync request, while it runs */
-	uint64_t fill_job;    /* the same, of a volume that is being filled */
-	bool has_no_fill_job; /* of a filled volume: the masters have confirmed it */
-	int64_t rollout_ns;   /* of a DaemonSet: when its pods may be listed next */
+	char uid[40];           /* of the object that the rest is about */
+	uint64_t read;          /* the generation that was handed on to the masters */
+	char namespace_uid[40]; /* of a dataset, where the gateway runs; "": not known yet */
+	uint64_t unfilled;      /* of a dataset: a hash of the directories that were handed on as unfilled */
+	uint64_t cluster;       /* of a grant: to which */
+	int64_t pause_ns;       /* of a grant: between looks at a namespace that accepts no claims */
+	int64_t written_ns;     /* when its status was, CLOCK_MONOTONIC */
+	uint64_t job;           /* of an operation or a sync request, while it runs */
+	uint64_t fill_job;      /* the same, of a volume that is being filled */
+	bool has_no_fill_job;   /* of a filled volume: the masters have confirmed it */
+	int64_t rollout_ns;     /* of a DaemonSet: when its pods may be listed next */
 	uint64_t
 		source_bytes; /* of a dataset: what nodes have told and its status does not say yet; the next too */
 	uint64_t local_bytes, peer_bytes, read_bytes, load_bytes;

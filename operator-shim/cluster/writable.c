@@ -11,9 +11,7 @@
 #include "operator-shim/cluster/internal.h"
 #include "operator-shim/deletion.h"
 
-#define CALL_NS (3 * NS_PER_S)
-/* A deleted Dataset must not come back empty. The value is the volume's uid, which a restore changes; it used to be "true". */
-#define ANNOTATION_CREATED "larder.dev/dataset-created"
+#define CALL_NS            (3 * NS_PER_S)
 #define ANNOTATION_CLUSTER "larder.dev/dataset-cluster" /* the id of the masters that last had the Dataset */
 
 /* Nodes report the numbers of the whole cluster: a few seconds apart if they use the dataset, and else less often. */
@@ -261,6 +259,19 @@ bool writable_volume_retains(const struct controller *c, const cJSON *dataset)
 	return find_holders(c, dataset).retained;
 }
 
+bool writable_has_scratch_files(const cJSON *dataset)
+{
+	const cJSON *degraded = condition_find(json_at(dataset, "status"), "Degraded");
+	bool is_counted =
+		json_at(dataset, "status.write") && !json_is(degraded, "reason", "WritesUnavailable");
+
+	if (!json_is(dataset, "spec.write.mode", "Scratch") || writable_is_discarded(dataset) ||
+	    !json_at(dataset, "status.metadataId"))
+		return false;
+	return !is_counted || json_number(dataset, "status.files") ||
+	       json_number(dataset, "status.write.stagedBytes");
+}
+
 bool writable_has_bound_claim(const struct controller *c, const cJSON *dataset)
 {
 	return !retention_applies(dataset) && !writable_is_discarded(dataset) &&
@@ -308,23 +319,34 @@ static int mark_created(struct controller *c, const struct work *w, struct err *
 			 err);
 }
 
-static int create_dataset(struct controller *c, const struct work *w, const char *text, struct err *err)
+int writable_spec_of(const cJSON *volume, cJSON **ret, struct err *err)
 {
-	const struct key dataset = key_of_dataset(w->dataset);
-	CLEANUP(kube_json_free) cJSON *spec = cJSON_Parse(text);
-	CLEANUP(kube_json_free) cJSON *metadata = ownership(w);
-	int r = 0;
+	CLEANUP(kube_json_free)
+	cJSON *spec = cJSON_Parse(json_text(volume, "spec.csi.volumeAttributes." VOLUME_SPEC));
 
 	if (!cJSON_IsObject(spec))
 		return err_set(err, -EINVAL, "the attribute " VOLUME_SPEC " is not a JSON object");
-	if (!metadata || (!json_member(spec, "volume") && !json_put(spec, "volume", cJSON_CreateObject())) ||
+	if ((!json_member(spec, "volume") && !json_put(spec, "volume", cJSON_CreateObject())) ||
 	    !json_put(cJSON_GetObjectItemCaseSensitive(spec, "volume"), "create", cJSON_CreateFalse()))
 		return -ENOMEM;
-	if (capacity_is_quota(w->object) &&
+	if (capacity_is_quota(volume) &&
 	    ((!json_member(spec, "cache") && !json_put(spec, "cache", cJSON_CreateObject())) ||
 	     !json_put(cJSON_GetObjectItemCaseSensitive(spec, "cache"), "quota",
-		       capacity_as_quota(json_text(w->object, "spec.capacity.storage")))))
+		       capacity_as_quota(json_text(volume, "spec.capacity.storage")))))
 		return -ENOMEM;
+	*ret = TAKE(spec);
+	return 0;
+}
+
+static int create_dataset(struct controller *c, const struct work *w, struct err *err)
+{
+	const struct key dataset = key_of_dataset(w->dataset);
+	CLEANUP(kube_json_free) cJSON *spec = NULL;
+	CLEANUP(kube_json_free) cJSON *metadata = ownership(w);
+	int r = metadata ? writable_spec_of(w->object, &spec, err) : -ENOMEM;
+
+	if (r)
+		return r;
 	if (!store_has(c->store, &dataset))
 		r = api_apply(c, &dataset, json_make("{'metadata': $j, 'spec': $j}", metadata, spec), err);
 	else if (strcmp(dataset.name, w->key.name) == 0) /* restored with the volume */
@@ -392,7 +414,6 @@ static void warn_of_shared_directory(struct controller *c, const struct work *w)
 	const cJSON *ref = json_at(w->object, "spec.claimRef");
 	const struct key claim = key_of(KIND_CLAIM, json_text(ref, "namespace"), json_text(ref, "name"));
 	const char *path = json_text(w->object, "spec.csi.volumeAttributes." VOLUME_SUB_PATH);
-	char note[512];
 
 	if (!*resource_annotation(w->object, "pv.kubernetes.io/provisioned-by") ||
 	    !json_is(w->object, "status.phase", "Bound") ||
@@ -400,11 +421,10 @@ static void warn_of_shared_directory(struct controller *c, const struct work *w)
 	    strcmp(claim.namespace_, key_of_dataset(w->dataset).namespace_) == 0 ||
 	    !strstr(path, claim.name) || identifies_namespace(path, &claim) || strstr(path, w->key.name))
 		return;
-	(void)snprintf(note, sizeof note,
-		       "claims in other namespaces can also get the directory %.200s of %s; "
-		       "use a StorageClass with ${pv.name} in its subPath",
-		       path, w->dataset);
-	(void)api_event(c, &(struct event){&claim, json_text(ref, "uid"), "DirectoryShared", note, true});
+	api_claim_event(c, w->object, "DirectoryShared",
+			"claims in other namespaces can also get the directory %.200s of %s; "
+			"use a StorageClass with ${pv.name} in its subPath",
+			path, w->dataset);
 }
 
 /* Whether the masters are known, and are not those that the volume has recorded. */
@@ -441,16 +461,6 @@ static bool is_stranded(const struct controller *c, const struct work *w, const 
 	return json_first(json_member(spec, "sources")) && !json_is(spec, "write.mode", "Scratch");
 }
 
-static void warn_of_refusal(struct controller *c, const struct work *w, const struct err *why)
-{
-	const cJSON *ref = json_at(w->object, "spec.claimRef");
-	const struct key claim = key_of(KIND_CLAIM, json_text(ref, "namespace"), json_text(ref, "name"));
-	char note[512];
-
-	(void)snprintf(note, sizeof note, "the claim's Dataset cannot be created: %.400s", why->text);
-	(void)api_event(c, &(struct event){&claim, json_text(ref, "uid"), "WriteRefused", note, true});
-}
-
 int writable_provision(struct controller *c, const struct work *w, struct err *err)
 {
 	const char *text = json_text(w->object, "spec.csi.volumeAttributes." VOLUME_SPEC);
@@ -466,8 +476,9 @@ int writable_provision(struct controller *c, const struct work *w, struct err *e
 		int r = follow_policy(c, w, err);
 		return r ? r : record_cluster(c, w, err);
 	}
-	int r = resource_is_leaving(w->object) ? 0 : create_dataset(c, w, text, err);
+	int r = resource_is_leaving(w->object) ? 0 : create_dataset(c, w, err);
 	if (r == -EACCES || r == -EINVAL)
-		warn_of_refusal(c, w, err);
+		api_claim_event(c, w->object, "WriteRefused", "the claim's Dataset cannot be created: %.400s",
+				err->text);
 	return r;
 }

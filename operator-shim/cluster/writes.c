@@ -1,16 +1,19 @@
 #include <errno.h>
 #include <inttypes.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "common/base/bytes.h"
 #include "common/base/log.h"
+#include "common/base/mem.h"
 #include "operator-shim/cluster/internal.h"
 
-#define CALL_NS     (10 * NS_PER_S)
-#define SERIES_NS   (30 * 60 * NS_PER_S) /* the API server keeps an event for an hour */
-#define KEY_LEN_MIN 40
-#define APPLY       "?fieldManager=" FIELD_MANAGER "&force=true"
+#define CALL_NS        (10 * NS_PER_S)
+#define SERIES_NS      (30 * 60 * NS_PER_S) /* the API server keeps an event for an hour */
+#define KEY_LEN_MIN    40
+#define EVENT_NOTE_MAX 1000 /* the API server takes 1,024 bytes */
+#define APPLY          "?fieldManager=" FIELD_MANAGER "&force=true"
 
 /* Takes @body. */
 static int ask(struct controller *c, enum kube_verb verb, const char *path, cJSON *body, cJSON **ret,
@@ -75,6 +78,18 @@ int api_get_secret(struct controller *c, const char *namespace_, const char *nam
 
 	(void)snprintf(path, sizeof path, "/api/v1/namespaces/%s/secrets/%s", namespace_, name);
 	return kube_ask(c->kube, &(struct kube_request){.path = path, .timeout_ns = CALL_NS}, ret, err);
+}
+
+char *api_secret_value(const cJSON *secret, const char *name)
+{
+	const char *encoded = json_string(json_member(json_at(secret, "data"), name));
+	char *value = mem_calloc(BASE64_DECODED_MAX(strlen(encoded)) + 1, 1);
+	size_t len = 0;
+
+	if (!value || base64_decode(encoded, value, &len))
+		return mem_free(value);
+	value[len] = 0;
+	return value;
 }
 
 /* A webhook's message may quote the Secret. Cuts it before the first word that could be a key, in hex or base64. */
@@ -259,6 +274,21 @@ bool api_event(struct controller *c, const struct event *e)
 		log_write(LOG_WARN, "cannot record an event", LOG_STR("why", err_words(&err, r)), NULL);
 	}
 	return true;
+}
+
+void api_claim_event(struct controller *c, const cJSON *volume, const char *reason, const char *fmt, ...)
+{
+	const cJSON *ref = json_at(volume, "spec.claimRef");
+	const struct key claim = key_of(KIND_CLAIM, json_text(ref, "namespace"), json_text(ref, "name"));
+	char note[EVENT_NOTE_MAX];
+	va_list arguments;
+
+	if (!*claim.name || json_is(volume, "status.phase", "Released"))
+		return;
+	va_start(arguments, fmt);
+	(void)vsnprintf(note, sizeof note, fmt, arguments);
+	va_end(arguments);
+	(void)api_event(c, &(struct event){&claim, json_text(ref, "uid"), reason, note, true});
 }
 
 /* What only says that nothing is wrong, or what another condition says too, is no event. */

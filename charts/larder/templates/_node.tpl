@@ -24,7 +24,7 @@
 {{- if $s3.enabled }}
 - --s3=[$(POD_IP)]:7072
 - --s3-keys=/etc/larder-s3/keys
-{{- if $s3.tlsSecret }}
+{{- if not $s3.plaintext }}
 - --s3-tls-cert=/etc/larder-s3/tls.crt
 - --s3-tls-key=/etc/larder-s3/tls.key
 {{- end }}
@@ -47,7 +47,9 @@
 - {name: LARDER_SAME_ENVIRONMENT, value: "true"}
 {{- end }}
 {{- $sources := $root.Values.sources | default dict }}
-{{- range $key := list "denyNetworks" "allowNetworks" "identityEndpoints" }}
+{{- /* A tenant chooses the URLs, and must not reach what listens beside the node. */}}
+- {name: LARDER_DENY_NETWORKS, value: {{ concat (list "127.0.0.0/8" "::1") ($sources.denyNetworks | default list) | join "," | quote }}}
+{{- range $key := list "allowNetworks" "identityEndpoints" }}
 {{- with get $sources $key }}
 - {name: LARDER_{{ snakecase $key | upper }}, value: {{ join "," . | quote }}}
 {{- end }}

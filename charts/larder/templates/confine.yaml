@@ -45,6 +45,14 @@ spec: {policyName: {{ index . 1 }}, validationActions: [Deny]}
     [object, oldObject].all(claim, claim.metadata.annotations.all(key, key in ['larder.dev/dataset', 'larder.dev/directory'] ||
     object.metadata.annotations[?key] == oldObject.metadata.annotations[?key]))
 `) }}
+{{- include "larder.operatorPolicy" (list . "larder-dataset-deletion" `
+- {apiGroups: [larder.dev], apiVersions: ["*"], operations: [DELETE], resources: [datasets]}
+` `
+- message: larder-operator may only delete the Datasets of provisioned volumes
+  expression: >-
+    oldObject.metadata.?ownerReferences.orValue([]).exists(owner, owner.kind == 'PersistentVolume') ||
+    'larder.dev/retained-by' in oldObject.metadata.?annotations.orValue({})
+`) }}
 {{- include "larder.operatorPolicy" (list . "larder-claim-status" `
 - {apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [persistentvolumeclaims/status]}
 ` `

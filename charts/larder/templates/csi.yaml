@@ -17,13 +17,12 @@ spec:
   serviceAccountTokenInSecrets: true
   {{- end }}
   volumeLifecycleModes: [Persistent{{ if include "larder.declaresInline" . }}, Ephemeral{{ end }}]
-{{- if and .Values.csi.storageClasses (not .Values.csi.provisionerImage) }}
-{{- fail "csi.storageClasses need csi.provisionerImage: the image of Kubernetes' external-provisioner" }}
+{{- $classes := .Values.csi.storageClasses | default dict }}
+{{- if .Values.csi.snapshots }}
+{{- $classes = merge (deepCopy $classes) (hasKey $classes "larder-scratch" | ternary dict
+      (dict "larder-scratch" (dict "datasetSpec" (dict "write" (dict "mode" "Scratch")) "enforceSize" true))) }}
 {{- end }}
-{{- if and .Values.csi.snapshotterImage (not .Values.csi.provisionerImage) }}
-{{- fail "csi.snapshotterImage needs csi.provisionerImage" }}
-{{- end }}
-{{- range $name, $parameters := .Values.csi.storageClasses }}
+{{- range $name, $parameters := $classes }}
 ---
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
@@ -40,13 +39,13 @@ reclaimPolicy: {{ . }}
 {{- end }}
 parameters: {{ include "larder.classParameters" $parameters }}
 {{- end }}
-{{- if .Values.csi.provisionerImage }}
+{{- if include "larder.provisioner" . }}
 ---
 apiVersion: v1
 kind: ServiceAccount
 metadata: {{- include "larder.local" (list . "provisioner") | nindent 2 }}
 ---
-{{- $snapshots := .Values.csi.snapshotterImage }}
+{{- $snapshots := include "larder.snapshotter" . }}
 {{ include "larder.rights" (list . "provisioner" "ClusterRole" (print `
 - {apiGroups: [""], resources: [persistentvolumes], verbs: [get, list, watch, create, patch, delete]}
 - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list, watch, update]}
@@ -93,7 +92,7 @@ kind: Deployment
             - {name: node, mountPath: /run/larder/node, readOnly: true}
             {{- end }}
         - name: provisioner
-          image: {{ .Values.csi.provisionerImage }}
+          image: {{ include "larder.provisioner" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           {{- include "larder.unprivileged" .Values.csi | nindent 10 }}
           args: [--csi-address=/run/csi/csi.sock, --extra-create-metadata]

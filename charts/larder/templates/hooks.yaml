@@ -31,6 +31,9 @@
   verbs: [delete]
 ` "clusterRules" `
 - {apiGroups: [larder.dev], resources: [datasets, datasetgrants], verbs: [list, watch, delete]}
+- {apiGroups: [larder.dev], resources: [datasets], verbs: [patch]}
+- {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [list, watch]}
+- {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshotcontents], verbs: [list]}
 - {apiGroups: [larder.dev], resources: [dataloads, dataevicts, cachequotas, cachenodes], verbs: [list, watch]}
 - {apiGroups: [""], resources: [persistentvolumes, persistentvolumeclaims, nodes], verbs: [list, watch]}
 - {apiGroups: [""], resources: [pods], verbs: [list]}

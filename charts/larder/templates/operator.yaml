@@ -36,11 +36,17 @@ kind: Deployment
             {{- end }}
             {{- end }}
             {{- if (.Values.s3).enabled }}
-            - --s3-endpoint=http{{ if .Values.s3.tlsSecret }}s{{ end }}://larder-s3.{{ .Release.Namespace }}.svc
+            - --s3-endpoint=http{{ if not .Values.s3.plaintext }}s{{ end }}://larder-s3.{{ .Release.Namespace }}.svc
             - --s3-namespaces={{ include "larder.liveNamespaces" (list . .Values.s3.namespaces) | fromJsonArray | join "," }}
             {{- if .Values.s3.selfService }}
             - --s3-self-service
             {{- end }}
+            {{- if .Values.s3.generateCertificate }}
+            - --s3-generate-certificate
+            {{- end }}
+            {{- end }}
+            {{- with .Values.csi.snapshots }}
+            - {{ merge (deepCopy .) (dict "method" "Copy" "maxBytes" "1Ti") | toJson | print "--snapshots=" | quote }}
             {{- end }}
             {{- if include "larder.hasPool" . }}
             - --claim-pool

@@ -14,7 +14,7 @@ spec:
 {{- if include "larder.openshift" . }}
 {{- $constraints := dict "nonroot-v2" (list "master" "operator" "provisioner" "drain-guard" "pool") }}
 {{- if include "larder.mounts" . }}{{ $_ := set $constraints "privileged" (list "mounter" "node" "csi" "browser") }}{{ end }}
-{{- if and $constraints.privileged .Values.csi.snapshotterImage }}
+{{- if and $constraints.privileged (include "larder.snapshotter" .) }}
 {{- $_ := set $constraints "privileged" (append $constraints.privileged "provisioner") }}{{ end }}
 {{- range $scc, $accounts := $constraints }}
 ---

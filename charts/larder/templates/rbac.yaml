@@ -14,7 +14,7 @@ automountServiceAccountToken: {{ has . (list "master" "operator" "node") }}
 ---
 {{ include "larder.rights" (list . "master" "ClusterRole" `
 - {apiGroups: [authentication.k8s.io], resources: [tokenreviews], verbs: [create]}
-- {apiGroups: [""], resources: [pods, persistentvolumes], verbs: [get]}
+- {apiGroups: [""], resources: [pods, persistentvolumes, namespaces], verbs: [get]}
 `) }}
 ---
 {{ include "larder.rights" (list . "node" "ClusterRole" `
@@ -35,10 +35,12 @@ automountServiceAccountToken: {{ has . (list "master" "operator" "node") }}
 ---
 {{ include "larder.rights" (list . "operator" "ClusterRole" `
 - {apiGroups: [larder.dev], resources: [datasets, datasetgrants], verbs: [get, list, watch, patch]}
-- {apiGroups: [larder.dev], resources: [datasets], verbs: [create]}
+- {apiGroups: [larder.dev], resources: [datasets], verbs: [create, delete]}
 - {apiGroups: [larder.dev], resources: [dataloads, dataevicts], verbs: [list, watch, delete]}
 - {apiGroups: [larder.dev], resources: [dataloads], verbs: [create, patch]}
 - {apiGroups: [storage.k8s.io], resources: [csinodes], verbs: [get]}
+- {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [list, watch]}
+- {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshotcontents], verbs: [list]}
 - {apiGroups: [larder.dev], resources: [cachequotas], verbs: [list, watch]}
 - {apiGroups: [larder.dev], resources: [cachenodes], verbs: [list, watch, create, patch, delete]}
 - apiGroups: [larder.dev]
@@ -88,5 +90,8 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-{{ $role }}: "true"
 rules:
   - {apiGroups: [larder.dev], resources: [datasets, datasetgrants, dataloads, dataevicts], verbs: [{{ $verbs }}]}
+  {{- if include "larder.snapshotter" $ }}
+  - {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshots], verbs: [{{ $verbs }}]}
+  {{- end }}
 {{- end }}
 {{- end }}

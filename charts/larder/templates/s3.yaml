@@ -1,11 +1,15 @@
 {{- $s3 := .Values.s3 | default dict }}
 {{- if and (include "larder.enabled" .) $s3.enabled }}
+{{- if ne (list $s3.tlsSecret $s3.generateCertificate $s3.plaintext | compact | len) 1 }}
+{{- fail "s3.enabled needs exactly one of s3.generateCertificate=true, s3.tlsSecret=NAME, or s3.plaintext=true to send data and pods' tokens unencrypted" }}
+{{- end }}
+{{- $authority := `- {apiGroups: [""], resources: [configmaps], resourceNames: [larder-s3-ca], verbs: [list, create, patch]}` }}
 apiVersion: v1
 kind: Service
 metadata: {{- include "larder.local" (list . "s3") | nindent 2 }}
 spec:
   selector: {app.kubernetes.io/name: larder-{{ include "larder.restricted" . | empty | ternary "node" "pool" }}}
-  ports: [{name: s3, port: {{ $s3.tlsSecret | empty | ternary 80 443 }}, targetPort: s3}]
+  ports: [{name: s3, port: {{ $s3.plaintext | empty | ternary 443 80 }}, targetPort: s3}]
   {{- if semverCompare ">=1.34.0-0" .Capabilities.KubeVersion.Version }}
   trafficDistribution: PreferSameNode
   {{- else if semverCompare ">=1.31.0-0" .Capabilities.KubeVersion.Version }}
@@ -19,6 +23,9 @@ kind: ClusterRole
 metadata: {{- include "larder.meta" (list . "s3") | nindent 2 }}
 rules:
   - {apiGroups: [""], resources: [secrets], resourceNames: [larder-s3], verbs: [get, create, patch]}
+  {{- if $s3.generateCertificate }}
+  {{ $authority }}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -49,6 +56,9 @@ kind: Role
 metadata: {{- $meta | nindent 2 }}
 rules:
   - {apiGroups: [""], resources: [secrets], resourceNames: [{{ last . }}], verbs: [get, create, patch]}
+  {{- if and $s3.generateCertificate (eq (last .) "larder-s3") }}
+  {{ $authority }}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -92,7 +92,7 @@ spec:
                     - ReadOnly
                     - ReadWrite
                 scope:
-                  description: Dataset (the default) opens all files. Claims opens only the directories that a StorageClass has provisioned for each namespace's own claims, and creates no claim.
+                  description: Dataset opens all files. Claims opens only the directories that a StorageClass has provisioned for each namespace's own claims, and creates no claim. The default is Claims once such a class has named the Dataset.
                   type: string
                   enum:
                     - Dataset

@@ -1210,7 +1210,7 @@ spec:
                   type: integer
                   format: int64
                 conditions:
-                  description: "Conditions, for kubectl wait. Ready: a version exists and the claim is usable; Warm: the files in spec.preload are cached; Synced: the last listing of the sources succeeded; Degraded: something needs attention; InUse: it is being deleted, and pods, a claim or pending uploads still need it; Mountable: always False, and present only in an installation without the CSI driver; Reconciling: the current sources have not been listed yet; Stalled: the spec is invalid."
+                  description: "Conditions, for kubectl wait. Ready: a version exists and the claim is usable; Warm: the files in spec.preload are cached; Synced: the last listing of the sources succeeded; Degraded: something needs attention; InUse: it is being deleted, and pods, a claim, VolumeSnapshots or pending uploads still need it; TagLimitReached: a namespace can create no more automatic tags; absent otherwise; Mountable: always False, and present only in an installation without the CSI driver; Reconciling: the current sources have not been listed yet; Stalled: the spec is invalid."
                   type: array
                   maxItems: 16
                   x-kubernetes-list-type: map
