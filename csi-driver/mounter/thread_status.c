@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/attr.h"
+
 #define BIT_OF(signal) (UINT64_C(1) << ((signal)-1))
 
 /* What does not end a process by default: signal(7). */
@@ -114,4 +116,35 @@ enum cgroup_owner thread_cgroup_owner(const char *text, char ret[CGROUP_NAME_BYT
 		}
 	}
 	return owner;
+}
+
+bool thread_is_interpreter(const char *program)
+{
+	static const char *const names[] = {"python", "bash", "sh", "perl", "ruby", "node", "julia"};
+
+	for (size_t i = 0; i < LENGTH(names); i++) {
+		size_t len = strlen(names[i]);
+		if (strncmp(program, names[i], len) == 0 &&
+		    !program[len + strspn(program + len, "0123456789.")])
+			return true;
+	}
+	return false;
+}
+
+/* Any other option may take a value, such as a program's text. */
+static bool precedes_script(const char *argument)
+{
+	return argument[0] == '-' && argument[1] && !argument[1 + strspn(argument + 1, "muxBO")];
+}
+
+const char *thread_script(const char *cmdline, size_t len)
+{
+	const char *end = cmdline + len, *argument = cmdline + strlen(cmdline) + 1;
+
+	while (argument < end && precedes_script(argument))
+		argument += strlen(argument) + 1;
+	if (argument >= end || *argument == '-')
+		return NULL;
+	const char *slash = strrchr(argument, '/'), *name = slash ? slash + 1 : argument;
+	return *name ? name : NULL;
 }

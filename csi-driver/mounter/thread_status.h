@@ -1,10 +1,11 @@
 /*
- * thread_status - parses the files status, stat, cgroup, fdinfo, uid_map and gid_map of a thread in /proc. Pure.
+ * thread_status - parses the files status, stat, cgroup, cmdline, fdinfo, uid_map and gid_map of a thread in /proc. Pure.
  */
 #ifndef CSI_DRIVER_MOUNTER_THREAD_STATUS_H
 #define CSI_DRIVER_MOUNTER_THREAD_STATUS_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 struct thread_status {
@@ -39,6 +40,13 @@ struct thread_descriptor thread_descriptor_parse(const char *text);
 
 /* Translates @id by the text of a uid_map or gid_map, into its user namespace or out of it. UINT32_MAX if it is not mapped. */
 uint32_t thread_map_id(const char *map, uint32_t id, bool inward);
+
+/* Whether @program, a name as in the file comm, runs scripts. */
+bool thread_is_interpreter(const char *program);
+
+/* The script or module in the @len bytes of an interpreter's file cmdline, which are followed by a NUL; NULL if there is none. Other
+ * arguments may be secrets. */
+const char *thread_script(const char *cmdline, size_t len);
 
 #define CGROUP_NAME_BYTES 80
 

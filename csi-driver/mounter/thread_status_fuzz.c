@@ -24,6 +24,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	(void)thread_descriptor_parse(text);
 	(void)thread_map_id(text, (uint32_t)size, size % 2);
 	(void)thread_cgroup_owner(text, (char[CGROUP_NAME_BYTES]){0});
+	(void)thread_is_interpreter(text);
+	(void)thread_script(text, size);
 	text[strlen(text)] = ')';
 	if (!memchr(data, 0, size) &&
 	    thread_stat_is_killed(text)) /* a name is never taken for an exit code */

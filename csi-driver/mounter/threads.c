@@ -5,6 +5,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -216,6 +217,40 @@ static bool name_pod(const char *pod_logs, const char *uid, char ret[MOUNTER_PAT
 	return ret[0];
 }
 
+/* Appends the script that @process runs to the name of its program. */
+static void add_script(uint32_t process, char ret[MOUNTER_PATH_MAX])
+{
+	char cmdline[1024];
+	FILE *file = thread_is_interpreter(ret + 1) ? open_proc(process, "cmdline") : NULL;
+
+	if (!file)
+		return;
+	size_t len = fread(cmdline, 1, sizeof cmdline - 1, file);
+	cmdline[len] = '\0';
+	(void)fclose(file);
+	const char *script = thread_script(cmdline, len);
+	if (script)
+		(void)snprintf(ret + strlen(ret), MOUNTER_PATH_MAX - strlen(ret), " %.36s", script);
+}
+
+/* A directory service could hang, so only local users have names. */
+static void add_user(uint32_t uid, char ret[MOUNTER_PATH_MAX])
+{
+	FILE *file = fopen("/etc/passwd", "re");
+	struct passwd entry, *found = NULL;
+	char line[1024];
+	size_t len = strlen(ret);
+
+	while (file && fgetpwent_r(file, &entry, line, sizeof line, &found) == 0 && found->pw_uid != uid)
+		found = NULL;
+	if (found)
+		(void)snprintf(ret + len, MOUNTER_PATH_MAX - len, " (%.24s)", found->pw_name);
+	else
+		(void)snprintf(ret + len, MOUNTER_PATH_MAX - len, " (uid %u)", uid);
+	if (file)
+		(void)fclose(file);
+}
+
 static int describe_workload(const struct query *q, char ret[MOUNTER_PATH_MAX])
 {
 	char text[8192] = "", name[CGROUP_NAME_BYTES] = "";
@@ -226,13 +261,18 @@ static int describe_workload(const struct query *q, char ret[MOUNTER_PATH_MAX])
 	enum cgroup_owner owner = thread_cgroup_owner(text, name);
 	if (owner == CGROUP_POD && name_pod(q->pod_logs, name, ret))
 		return 0;
-	if (owner != CGROUP_SERVICE) {
-		int r = read_status(q->thread, &status);
-		if (r)
-			return r;
-		read_whole(open_proc(status.process, "comm"), name, sizeof name);
+	if (owner == CGROUP_SERVICE) {
+		(void)snprintf(ret, MOUNTER_PATH_MAX, "/%s", name);
+		return 0;
 	}
+	int r = read_status(q->thread, &status);
+	if (r)
+		return r;
+	read_whole(open_proc(status.process, "comm"), name, sizeof name);
 	(void)snprintf(ret, MOUNTER_PATH_MAX, "/%.*s", (int)strcspn(name, "\n"), name);
+	add_script(status.process, ret);
+	if (status.fsuid != geteuid())
+		add_user(status.fsuid, ret);
 	return 0;
 }
 

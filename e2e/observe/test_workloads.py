@@ -91,3 +91,17 @@ def test_what_a_peer_fetches_counts_for_the_reader_that_asked(folder, instance):
         assert (rows["md5sum"]["store_bytes"], rows["sha1sum"]["store_bytes"]) == (24 * MIB, 0)
         assert rows["md5sum"]["peer_bytes"] + rows["sha1sum"]["peer_bytes"] == 24 * MIB
         wait_for("the cached bytes", lambda: json.loads(c.nodes[1].cli("du", "data", "-o", "json"))["cached_bytes"] == 24 * MIB)
+
+
+def test_scripts_of_two_users_have_rows_of_their_own(origin, instance):
+    for name in "a", "b", "c":
+        origin.put(name, DATA)
+    instance.start(s3_dataset(origin.endpoint))
+    script = instance.folder / "train.sh"
+    script.write_text('read -r line < "$1"; true')
+    script.chmod(0o644)
+    subprocess.run(["sh", script, instance.mount / "a"], check=True)
+    subprocess.run(["sh", "-x", script, instance.mount / "b"], check=True, user="nobody")
+    subprocess.run(["sh", "-c", script.read_text(), "secret", instance.mount / "c"], check=True, user=54321)
+    wait_for("the rows", lambda: set(workloads(instance.json("top", "--raw"))),
+             holds=lambda rows: rows >= {"sh train.sh", "sh train.sh (nobody)", "sh (uid 54321)"})
