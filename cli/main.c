@@ -20,67 +20,80 @@ static size_t commands(struct command ret[COMMANDS_MAX])
 		 up_option_count},
 		{"down", "[INSTANCE|MOUNT]", "unmount and stop an instance", down_command, down_option_specs,
 		 DOWN_OPTIONS},
+		{"upgrade", "[INSTANCE]", "upgrade a running instance to this version without unmounting",
+		 upgrade_command, upgrade_option_specs, UPGRADE_OPTIONS},
+		{"version", "", "print the version", version_command, common_option_specs, COMMON_BASIC},
 		{"status", "[DATASET]", "show datasets, cache tiers, mounts and node health", status_command,
 		 status_option_specs, STATUS_OPTIONS},
 		top_command,
 		ui_command,
+		{"jobs", "[ID]", "list or cancel loads, evictions, syncs, scrubs and copies", jobs_command,
+		 jobs_option_specs, JOBS_OPTIONS},
+		{"doctor", "[DATASET|URL|-f FILE]", "check this machine, or the stores of a Dataset",
+		 doctor_command, doctor_option_specs, DOCTOR_OPTIONS},
+		{"profile", "[DATASET[:/DIR]]",
+		 "show what running jobs wait for, and which store requests they cause", profile_command,
+		 profile_option_specs, PROFILE_OPTIONS},
+		{"bench", "[DATASET[:/PATH]]",
+		 "measure disks, peers, the store and reads, and name the bottleneck", bench_command,
+		 bench_option_specs, BENCH_OPTIONS},
 		{"ls", "DATASET[:/PATH|GLOB]", "list the files of a dataset", ls_command, common_option_specs,
 		 COMMON_LIST},
-		where_command,
-		du_command,
 		{"stat", "DATASET:/PATH", "show details of a file or directory", stat_command,
 		 common_option_specs, COMMON_BASIC},
 		{"cat", "DATASET:/PATH", "print a file", cat_command, common_option_specs, COMMON_BASIC},
 		cp_command,
-		undelete_command,
-		snapshot_command,
-		versions_command,
-		{"diff", "DATASET FROM TO", "show the changes between two versions or tags", diff_command,
-		 common_option_specs, COMMON_BASIC},
-		tag_command,
+		du_command,
+		where_command,
 		{"load", "DATASET[:/PATH|GLOB]", "fetch files into the cache", job_command, load_option_specs,
 		 LOAD_OPTIONS},
 		{"evict", "DATASET[:/PATH|GLOB]", "drop files from the cache", job_command,
 		 evict_option_specs, EVICT_OPTIONS},
-		{"jobs", "[ID]", "list or cancel loads, evictions, syncs, scrubs and copies", jobs_command,
-		 jobs_option_specs, JOBS_OPTIONS},
 		{"sync", "DATASET[:/PATH|GLOB]", "list the sources again to pick up changes", job_command,
 		 sync_option_specs, SYNC_OPTIONS},
+		{"scrub", "", "verify the checksums of all cached data", scrub_command, scrub_option_specs,
+		 SCRUB_OPTIONS},
 		{"flush", "DATASET[:/PATH]", "wait until all pending writes are in the store", flush_command,
 		 common_option_specs, COMMON_BASIC},
+		{"pending", "[DATASET[:/PATH]]",
+		 "list, retry, save or discard writes that are not in the store", pending_command,
+		 pending_option_specs, PENDING_OPTIONS},
 		{"lost", "DATASET", "list the files whose written data no running node has", lost_command,
 		 lost_option_specs, LOST_OPTIONS},
 		{"leftovers", "DATASET[:/PATH]",
 		 "list or remove temporary objects and incomplete directories", leftovers_command,
 		 leftovers_option_specs, LEFTOVERS_OPTIONS},
-		{"pending", "[DATASET[:/PATH]]",
-		 "list, retry, save or discard writes that are not in the store", pending_command,
-		 pending_option_specs, PENDING_OPTIONS},
-		{"scrub", "", "verify the checksums of all cached data", scrub_command, scrub_option_specs,
-		 SCRUB_OPTIONS},
+		versions_command,
+		{"diff", "DATASET FROM TO", "show the changes between two versions or tags", diff_command,
+		 common_option_specs, COMMON_BASIC},
+		tag_command,
+		snapshot_command,
+		undelete_command,
 		{"drain", "", "hand this node's cached and written data over to the other nodes",
 		 drain_command, drain_option_specs, DRAIN_OPTIONS},
 		{"undrain", "", "let a drained node own stripes again", drain_command, drain_option_specs,
 		 DRAIN_OPTIONS},
-		{"upgrade", "[INSTANCE]", "upgrade a running instance to this version without unmounting",
-		 upgrade_command, upgrade_option_specs, UPGRADE_OPTIONS},
-		{"bench", "[DATASET[:/PATH]]",
-		 "measure disks, peers, the store and reads, and name the bottleneck", bench_command,
-		 bench_option_specs, BENCH_OPTIONS},
-		{"profile", "[DATASET[:/DIR]]",
-		 "show what running jobs wait for, and which store requests they cause", profile_command,
-		 profile_option_specs, PROFILE_OPTIONS},
-		{"doctor", "[DATASET|URL|-f FILE]", "check this machine, or the stores of a Dataset",
-		 doctor_command, doctor_option_specs, DOCTOR_OPTIONS},
 		{"master", "ACTION [FILE] [N] ...",
 		 "manage the masters: status, members, transfer, add, remove, remove-node, snapshot, revoke, readmit, "
 		 "backup, verify, restore",
 		 master_command, master_option_specs, MASTER_OPTIONS},
-		{"version", "", "print the version", version_command, common_option_specs, COMMON_BASIC},
 	};
 
 	memcpy(ret, all, sizeof all);
 	return LENGTH(all);
+}
+
+/* The heading of the group that begins with the command @name, or NULL. */
+static const char *heading_before(const char *name)
+{
+	static const char *const groups[][2] = {
+		{"up", "Run"},       {"status", "See what happens"}, {"ls", "Files"},     {"load", "Cache"},
+		{"flush", "Writes"}, {"versions", "Earlier states"}, {"drain", "Cluster"}};
+
+	for (size_t i = 0; i < LENGTH(groups); i++)
+		if (strcmp(groups[i][0], name) == 0)
+			return groups[i][1];
+	return NULL;
 }
 
 static int help(void)
@@ -88,9 +101,13 @@ static int help(void)
 	struct command all[COMMANDS_MAX];
 	size_t count = commands(all);
 
-	(void)puts("usage: larder COMMAND [options]\n");
-	for (size_t i = 0; i < count; i++)
-		(void)printf("  %-8s %-22s %s\n", all[i].name, all[i].operands, all[i].summary);
+	(void)puts("usage: larder COMMAND [options]");
+	for (size_t i = 0; i < count; i++) {
+		const char *heading = heading_before(all[i].name);
+		if (heading)
+			(void)printf("\n%s:\n", heading);
+		(void)printf("  %-9s %-28s %s\n", all[i].name, all[i].operands, all[i].summary);
+	}
 	(void)puts(
 		"\nRun larder COMMAND --help for options. Name a dataset as [NAMESPACE/]NAME, and a path in it as NAME:/PATH.\n"
 		"A path in a mount, a source's URL and a model's name work too. With one dataset, DATASET can be left out.");

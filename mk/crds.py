@@ -73,7 +73,7 @@ SCHEMAS = {
     "TIME": ({"type": "string", "format": "date-time"}, ""),
     "QUANTITY": ({**INT_OR_STRING, "minimum": 1, "pattern": QUANTITY}, "an amount of bytes like 500Gi or 2G"),
     "VERSION": ({**INT_OR_STRING, "minimum": 1, "maxLength": 63, "pattern": "^(Latest|[a-z0-9]+([-.][a-z0-9]+)*)$", "x-kubernetes-validations": [{
-        "rule": "type(self) == int || !self.matches('^(latest|v[0-9]+|0[0-9]*|[0-9]{20,}|[0-9]*[.][0-9.]*)$')",
+        "rule": "type(self) == int || !self.matches('^(v[0-9]+|0[0-9]*|[0-9]{20,}|[0-9]*[.][0-9.]*)$')",
         "message": "must be Latest, the number of a version or a tag"}]}, "Latest, the number of a version or a tag"),
     "DURATION": ({"type": "string", "pattern": "^(0|([0-9]+(ms|s|m|h|d))+)$"}, "a duration like 30s, 10m or 1h30m"),
     "MODE": ({"type": "string", "pattern": "^0*[1-7][0-7]{0,3}$", "maxLength": 5}, 'an octal mode like "0444"'),

@@ -434,8 +434,8 @@ static void print_mount(const Larder__V1__StatusReply *s, const Larder__V1__Moun
 		(void)printf("version %llu, ", (unsigned long long)m->version);
 	(void)fputs(m->profile, stdout);
 	if (strcmp(m->profile, "LargeFiles") == 0)
-		(void)printf(" %s, %u %s open", m->passthrough ? "with passthrough" : "without passthrough",
-			     m->opens, files_word(m->opens));
+		(void)printf("%s, %u %s open", m->passthrough ? " with passthrough" : "", m->opens,
+			     files_word(m->opens));
 	if (strcmp(m->profile, m->profile_anew) != 0)
 		(void)printf("; a new mount would use %s", m->profile_anew);
 	(void)fputc('\n', stdout);

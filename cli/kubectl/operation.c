@@ -115,7 +115,11 @@ static int put_bandwidth(cJSON *spec, const char *text, struct err *err)
 
 	if (!r && bytes > (uint64_t)most[DL_BANDWIDTH])
 		r = err_set(err, -EINVAL, "--bandwidth \"%.80s\" is too large; omit it for no limit", text);
-	return r || !bytes ? r : put(spec, "bandwidth", json_make("$s", text), err);
+	if (r || !bytes)
+		return r;
+	char quantity[32]; /* Kubernetes has no "B" or "/s" */
+	(void)snprintf(quantity, sizeof quantity, "%.*s", (int)strcspn(text, "B/"), text);
+	return put(spec, "bandwidth", json_make("$s", quantity), err);
 }
 
 static int put_backoff_limit(cJSON *spec, const char *text, struct err *err)

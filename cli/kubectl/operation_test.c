@@ -32,7 +32,7 @@ static void words_become_a_spec(void **state)
 	assert_spec("load d", &no_list, "{'dataset': 'd', 'ttlAfterFinished': '1d'}");
 	assert_spec("evict d:/a/ *.jpg / --ttl none", &no_list,
 		    "{'dataset': 'd', 'paths': ['a', 'a/**', '*.jpg', '**']}");
-	assert_spec("load d --bandwidth 2Mi --backoff-limit 0 --node-selector a.b/c=d,e= --ttl 0 --detach",
+	assert_spec("load d --bandwidth 2MiB/s --backoff-limit 0 --node-selector a.b/c=d,e= --ttl 0 --detach",
 		    &no_list,
 		    "{'dataset': 'd', 'bandwidth': '2Mi', 'backoffLimit': 0, 'nodeSelector': "
 		    "{'a.b/c': 'd', 'e': ''}, 'ttlAfterFinished': '0'}");

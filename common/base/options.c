@@ -1,6 +1,7 @@
 #include "common/base/options.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "common/base/nearest.h"
@@ -140,7 +141,12 @@ int options_output(const char *value, bool *ret_json, struct err *err)
 
 int options_bandwidth(const char *value, uint64_t *ret, struct err *err)
 {
-	if (bytes_parse(value, ret) != 0)
+	size_t len = strlen(value);
+	char size[32];
+
+	len -= len > 2 && strcmp(value + len - 2, "/s") == 0 ? 2 : 0;
+	(void)snprintf(size, sizeof size, "%.*s", (int)MIN(len, sizeof size), value);
+	if (len >= sizeof size || bytes_parse(size, ret) != 0)
 		return err_set(err, -EINVAL, "--bandwidth \"%.80s\" is not a size; write 200Mi", value);
 	return 0;
 }

@@ -42,10 +42,11 @@ int bytes_parse(const char *text, uint64_t *ret)
 
 	if (r)
 		return r;
-	if (*p) {
+	if (*p && strcmp(p, "B") != 0) {
 		const char *unit = strchr(units, *p == 'K' ? 'k' : *p);
 		uint64_t base = p[1] == 'i' ? 1024 : 1000;
-		if (!unit || p[base == 1024 ? 2 : 1] || (*p == 'K' && base == 1000) ||
+		const char *rest = p + (base == 1024 ? 2 : 1);
+		if (!unit || (*rest && strcmp(rest, "B") != 0) || (*p == 'K' && base == 1000) ||
 		    (*p == 'k' && base == 1024))
 			return -EINVAL;
 		for (const char *u = units; u <= unit; u++)

@@ -17,11 +17,15 @@ static void sizes_are_read_as_people_write_them(void **state)
 		    {"5k", 5000},
 		    {"4Ki", 4096},
 		    {"3M", 3000000},
+		    {"10MB", 10000000},
+		    {"5MiB", 5 << 20},
+		    {"7B", 7},
 		    {"2Gi", 2ULL << 30},
 		    {"1Ti", 1ULL << 40},
 		    {"15Ei", 15ULL << 60},
 		    {"1E", 1000000000000000000ULL}};
-	static const char *const bad[] = {"", "Gi", "1Kb", "1ki", "1K", "1 G", "-1", "1.5G", "1Gib", "1x"};
+	static const char *const bad[] = {"",   "Gi",   "1Kb",  "1ki", "1K",  "1 G",
+					  "-1", "1.5G", "1Gib", "1x",  "1BB", "1MBi"};
 	uint64_t v;
 
 	for (size_t i = 0; i < LENGTH(good); i++) {

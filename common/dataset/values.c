@@ -133,7 +133,7 @@ int field_duration(const char *text, int64_t *ret)
 
 static int parse_version(const char *text, int64_t *ret)
 {
-	if (strcmp(text, "Latest") == 0) {
+	if (strcmp(text, "Latest") == 0 || strcmp(text, "latest") == 0) {
 		*ret = 0;
 		return 0;
 	}

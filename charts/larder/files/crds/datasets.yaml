@@ -459,7 +459,7 @@ spec:
                   maxLength: 63
                   pattern: "^(Latest|[a-z0-9]+([-.][a-z0-9]+)*)$"
                   x-kubernetes-validations:
-                    - rule: "type(self) == int || !self.matches('^(latest|v[0-9]+|0[0-9]*|[0-9]{20,}|[0-9]*[.][0-9.]*)$')"
+                    - rule: "type(self) == int || !self.matches('^(v[0-9]+|0[0-9]*|[0-9]{20,}|[0-9]*[.][0-9.]*)$')"
                       message: must be Latest, the number of a version or a tag
                   default: Latest
                 sync:
