@@ -249,3 +249,11 @@ int node_document(const char *instance, const char *method, const ProtobufCMessa
 	(void)rpc_client_free(node);
 	return r;
 }
+
+int node_explain_timeout(struct rpc_client *c, int r, struct err *err)
+{
+	if (r != -ETIMEDOUT || node_ping(c, NODE_UNMOUNT_NS, &(struct err){0}) != 0)
+		return r;
+	return err_set(err, r,
+		       "the node is still waiting for the store or the masters; larder status says which");
+}

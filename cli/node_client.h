@@ -39,6 +39,9 @@ MUST_CHECK int node_document(const char *instance, const char *method, const Pro
 /* Whether the node answers within @timeout_ns. 0 or the error. */
 MUST_CHECK int node_ping(struct rpc_client *c, int64_t timeout_ns, struct err *err);
 
+/* Returns @r. If a call has timed out although the node responds, the message says what the node waits for. */
+MUST_CHECK int node_explain_timeout(struct rpc_client *c, int r, struct err *err);
+
 /* Whether the path of @ref is a pattern: it has special characters, and no file or directory has exactly that name. */
 bool node_path_is_pattern(struct rpc_client *c, const struct dataset_ref *ref);
 

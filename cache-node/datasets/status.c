@@ -150,7 +150,7 @@ static void add_warnings(const struct node_dataset *d, Larder__V1__DatasetStatus
 			dataset_status_warn(s, source_notice_text(d->set->read[i], kind, i));
 		}
 		if (is_silent(d->set->read[i]) || is_silent(d->set->list[i]))
-			dataset_status_recount(
+			dataset_status_warn(
 				s,
 				mem_printf(
 					"source %zu has not responded for over %d seconds, and requests wait for it; "

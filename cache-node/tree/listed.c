@@ -80,6 +80,17 @@ static int listed_stat(struct file_tree *t, const char *path, struct tree_entry 
 	return r ? r : set_entry(ret, &found.e);
 }
 
+/* In the order of a manifest, a directory's name ends in a slash. */
+static bool sorts_after(const struct vfs_attr *e, const char *after)
+{
+	const char *slash = strrchr(e->path, '/'), *name = slash ? slash + 1 : e->path;
+	size_t len = strlen(name);
+	int order = strncmp(name, after, len);
+
+	return order ? order > 0 : e->type == VFS_DIR && (unsigned char)after[len] < '/';
+}
+
+/* A sync may have removed @after. */
 static int listed_list(struct file_tree *t, const struct tree_attr *dir, const char *after,
 		       tree_visit_fn *visit, void *ctx, struct err *err)
 {
@@ -87,13 +98,14 @@ static int listed_list(struct file_tree *t, const struct tree_attr *dir, const c
 
 	(void)err;
 	int r = *after ? vfs_lookup(t->keys->tree, dir->e.ref, after, strcspn(after, "/"), &child) : 0;
-	if (r)
+	bool is_gone = r == -ENOENT;
+	if (r && !is_gone)
 		return r;
-	uint64_t from = *after ? child.e.end : dir->e.ref + 1;
+	uint64_t from = *after && !is_gone ? child.e.end : dir->e.ref + 1;
 	memset(&child, 0, sizeof child);
 	for (; (r = vfs_readdir(t->keys->tree, dir->e.ref, from, &child)) == 0; from = child.e.end) {
 		const struct tree_attr a = tree_attr_of(&child.e);
-		r = visit(ctx, &a);
+		r = !is_gone || sorts_after(&child.e, after) ? visit(ctx, &a) : 0;
 		if (r)
 			return r;
 	}

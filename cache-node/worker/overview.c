@@ -6,6 +6,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/base/escape.h"
 #include "common/base/text.h"
 #include "common/master/differing.h"
 #include "common/workload.h"
@@ -416,6 +417,25 @@ static bool did_no_work(const Larder__V1__JobSpec *spec, const Larder__V1__JobPr
 	       !p->objects_total && !p->objects_done;
 }
 
+/* The first path or pattern of a job, cut to a length that a table can show. */
+static cJSON *job_path(const Larder__V1__JobSpec *spec)
+{
+	const ProtobufCBinaryData *path = spec->n_paths ? spec->paths : NULL;
+	const char *more = spec->n_paths + spec->n_globs > 1 ? ", ..." : "";
+	char text[256];
+
+	if (path)
+		(void)snprintf(text, sizeof text, "/%.*s%s", (int)MIN(path->len, 200u),
+			       path->len ? (const char *)path->data : "", more);
+	else
+		(void)snprintf(text, sizeof text, "/%.200s%s",
+			       spec->copy      ? spec->copy->from
+			       : spec->n_globs ? spec->globs[0]
+					       : "",
+			       more);
+	return json_make("$s", escape_printable(text));
+}
+
 static void add_job(struct overview *o, const char *node, const Larder__V1__Job *job)
 {
 	const Larder__V1__JobProgress *p = job->progress;
@@ -429,7 +449,7 @@ static void add_job(struct overview *o, const char *node, const Larder__V1__Job 
 		return;
 	if (job->spec->dataset[0])
 		(void)snprintf(dataset, sizeof dataset, "%s/%s", job->spec->namespace_, job->spec->dataset);
-	(void)append(
+	cJSON *item = append(
 		o, "jobs",
 		json_make(
 			"{'id':$s,'dataset':$s,'node':$s,'kind':$s,'state':$s,'time_ms':$u,'bytes':$u,'bytes_done':$u,"
@@ -439,6 +459,7 @@ static void add_job(struct overview *o, const char *node, const Larder__V1__Job 
 			enum_name(&larder__v1__job_progress__state__descriptor, p->state),
 			to_ms(job->started_ns), p->bytes_total, p->bytes_done, p->objects_total,
 			p->objects_done, p->objects_failed));
+	(void)put(o, item, "path", job_path(job->spec));
 	(void)snprintf(failure, sizeof failure, "job %s: %s", job->spec->id,
 		       p->message[0] ? p->message : "some files failed");
 	if (!has_requester(job->spec) &&

@@ -86,7 +86,8 @@ static int node_browse(void *client, const struct dataset_ref *where, const char
 	q.after = (ProtobufCBinaryData){strlen(after), (uint8_t *)(uintptr_t)after};
 	while (q.path.len && q.path.data[q.path.len - 1] == '/')
 		q.path.len--;
-	return ask(client, "/larder.v1.Node/Browse", &q.base, seconds * NS_PER_S, ret, err);
+	return node_explain_timeout(
+		client, ask(client, "/larder.v1.Node/Browse", &q.base, seconds * NS_PER_S, ret, err), err);
 }
 
 static int parse_message(const ProtobufCMessage *m, cJSON **ret)
@@ -124,7 +125,7 @@ static int node_snapshots(void *client, const struct dataset_ref *of, uint32_t s
 		(void)message_free(last);
 		last = m;
 	}
-	return r ? r : last ? parse_message(last, ret) : -EPROTO;
+	return r ? node_explain_timeout(client, r, err) : last ? parse_message(last, ret) : -EPROTO;
 }
 
 static int run_top(const struct invocation *v, struct err *err)

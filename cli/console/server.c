@@ -2,21 +2,21 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
-#include <gnutls/crypto.h>
 #include <gnutls/gnutls.h>
 #include <microhttpd.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
-#include "cli/console/throttle.h"
+#include "cli/console/logins.h"
 #include "cli/console/view.h"
 #include "cli/host/tcp_owner.h"
-#include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
-#include "common/base/hash.h"
+#include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 #include "common/base/text_file.h"
@@ -28,6 +28,8 @@
 	(300 * NS_PER_S) /* a list of snapshots is shown again for so long, since the store bills each */
 #define SNAPSHOT_LISTS  32u
 #define CONNECTIONS_MAX 64u
+#define LISTINGS_MAX    8u /* at once, so that a store that hangs leaves connections for the figures */
+#define TOTALS_SECONDS  10
 #define PEM_MAX         ((size_t)1 << 20)
 
 #define EMBED(name, file)                                                          \
@@ -44,12 +46,20 @@ struct snapshot_list {
 	int64_t listed_ns;
 };
 
+/* Each connection has a thread. */
 struct server {
 	const struct console_config *config;
-	cJSON *overview; /* the last one */
-	int64_t overview_ns;
+	struct logins *logins; /* owned; NULL without keys */
+	atomic_uint listings;
+
+	pthread_mutex_t
+		overview_lock; /* is held while the source is asked, so that all who wait share its result */
+	cJSON *overview;       /* owned; the last one */
+	struct err failure;    /* of the last attempt */
+	int64_t overview_ns, asked_ns;
+
+	pthread_mutex_t snapshots_lock;
 	struct snapshot_list snapshots[SNAPSHOT_LISTS];
-	struct throttle logins;
 };
 
 static enum MHD_Result respond(struct MHD_Connection *c, unsigned status, const char *type, const char *text)
@@ -91,24 +101,53 @@ static enum MHD_Result respond_json(struct MHD_Connection *c, cJSON *json)
 	return result;
 }
 
-static enum MHD_Result send_overview(struct server *s, struct MHD_Connection *c, const struct access_key *key)
+static void refresh_overview(struct server *s)
 {
-	int64_t age_ns = clock_mono_ns() - s->overview_ns;
 	struct err err = {0};
 	cJSON *json;
+	int r = s->config->source.overview(s->config->source.ctx, &json, &err);
 
-	if (!s->overview || age_ns > FRESH_NS) {
-		int r = s->config->source.overview(s->config->source.ctx, &json, &err);
-		if (r)
-			return refuse(c, MHD_HTTP_SERVICE_UNAVAILABLE, err_words(&err, r));
-		view_filter(json, &s->config->scope);
-		view_derive(json, age_ns < RATES_NS ? s->overview : NULL);
-		cJSON_Delete(s->overview);
-		s->overview = json;
-		s->overview_ns = clock_mono_ns();
+	s->asked_ns = clock_mono_ns();
+	s->failure = (struct err){0};
+	if (r) {
+		(void)err_set(&s->failure, r, "%s", err_words(&err, r));
+		return;
 	}
-	json = cJSON_Duplicate(s->overview, true);
-	view_restrict(json, key);
+	view_filter(json, &s->config->scope);
+	view_derive(json, s->asked_ns - s->overview_ns < RATES_NS ? s->overview : NULL);
+	cJSON_Delete(s->overview);
+	s->overview = json;
+	s->overview_ns = s->asked_ns;
+}
+
+/* The caller frees *ret. */
+static int get_overview(struct server *s, cJSON **ret, struct err *err)
+{
+	LOCK_GUARD(&s->overview_lock);
+
+	if (!s->asked_ns || clock_mono_ns() - s->asked_ns > FRESH_NS)
+		refresh_overview(s);
+	if (s->failure.code)
+		return err_copy(err, s->failure.code, &s->failure);
+	*ret = cJSON_Duplicate(s->overview, true);
+	return *ret ? 0 : -ENOMEM;
+}
+
+static enum MHD_Result send_overview(struct server *s, struct MHD_Connection *c, const struct login *login)
+{
+	struct err err = {0};
+	cJSON *json;
+	int r = get_overview(s, &json, &err);
+
+	if (r)
+		return refuse(c, MHD_HTTP_SERVICE_UNAVAILABLE, err_words(&err, r));
+	if (login->mistake.code)
+		(void)!json_put(
+			cJSON_GetObjectItem(json, "problems"), NULL,
+			json_make("{'dataset':'','node':'','time_ms':0,'message':$s,'remedy':$s}",
+				  login->mistake.text,
+				  "Fix the console's key file. Until then, only its unchanged keys work."));
+	view_restrict(json, &login->scope);
 	return respond_json(c, json);
 }
 
@@ -118,8 +157,6 @@ static const char *value_of(struct MHD_Connection *c, enum MHD_ValueKind kind, c
 
 	return value ? value : "";
 }
-
-#define TOTALS_SECONDS 10 /* the console answers one request at a time */
 
 /* The slot of the dataset @name, or else the oldest. */
 static struct snapshot_list *slot_for(struct server *s, const char *name)
@@ -134,24 +171,34 @@ static struct snapshot_list *slot_for(struct server *s, const char *name)
 	return oldest;
 }
 
+/* A copy of a recent list, which the caller frees; or NULL. */
+static cJSON *recall_snapshots(struct server *s, const char *name)
+{
+	LOCK_GUARD(&s->snapshots_lock);
+	const struct snapshot_list *l = slot_for(s, name);
+	bool is_recent = strcmp(l->dataset, name) == 0 && clock_mono_ns() - l->listed_ns <= SNAPSHOTS_NS;
+
+	return is_recent ? cJSON_Duplicate(l->json, true) : NULL;
+}
+
 /* Returns a recent list again, unless @is_forced. The caller frees *ret. */
 static int list_snapshots(struct server *s, const struct dataset_ref *of, const char *name, bool is_forced,
 			  cJSON **ret, struct err *err)
 {
-	struct snapshot_list *l = slot_for(s, name);
-	cJSON *json = NULL;
+	*ret = is_forced ? NULL : recall_snapshots(s, name);
+	if (*ret)
+		return 0;
+	int r = s->config->source.snapshots(s->config->source.ctx, of, TOTALS_SECONDS, ret, err);
+	if (r)
+		return r;
+	(void)!json_put(*ret, "listed_ms", json_make("$u", (uint64_t)(clock_wall_ns() / NS_PER_MS)));
 
-	if (is_forced || strcmp(l->dataset, name) != 0 || clock_mono_ns() - l->listed_ns > SNAPSHOTS_NS) {
-		int r = s->config->source.snapshots(s->config->source.ctx, of, TOTALS_SECONDS, &json, err);
-		if (r)
-			return r;
-		(void)!json_put(json, "listed_ms", json_make("$u", (uint64_t)(clock_wall_ns() / NS_PER_MS)));
-		cJSON_Delete(l->json);
-		*l = (struct snapshot_list){.json = json, .listed_ns = clock_mono_ns()};
-		(void)snprintf(l->dataset, sizeof l->dataset, "%s", name);
-	}
-	*ret = cJSON_Duplicate(l->json, true);
-	return *ret ? 0 : -ENOMEM;
+	LOCK_GUARD(&s->snapshots_lock);
+	struct snapshot_list *l = slot_for(s, name);
+	cJSON_Delete(l->json);
+	*l = (struct snapshot_list){.json = cJSON_Duplicate(*ret, true), .listed_ns = clock_mono_ns()};
+	(void)snprintf(l->dataset, sizeof l->dataset, "%s", name);
+	return 0;
 }
 
 /* Sends a directory, or with @of_snapshots the dataset's snapshots. */
@@ -170,12 +217,18 @@ static enum MHD_Result send_listing(struct server *s, struct MHD_Connection *c, 
 	if (!access_key_allows(&s->config->scope, name) || !access_key_allows(key, name))
 		return refuse(c, MHD_HTTP_FORBIDDEN, "you may not read this dataset");
 	where.path = value_of(c, MHD_GET_ARGUMENT_KIND, "path");
-	int r = of_snapshots
-			? list_snapshots(s, &where, name, *value_of(c, MHD_GET_ARGUMENT_KIND, "refresh"),
-					 &json, &err)
-			: source->browse(source->ctx, &where, value_of(c, MHD_GET_ARGUMENT_KIND, "after"),
-					 *value_of(c, MHD_GET_ARGUMENT_KIND, "totals") ? TOTALS_SECONDS : 0,
-					 &json, &err);
+	int r;
+	if (atomic_fetch_add(&s->listings, 1) >= LISTINGS_MAX)
+		r = err_set(&err, -EBUSY, "%u other listings are still waiting; try again later",
+			    LISTINGS_MAX);
+	else if (of_snapshots)
+		r = list_snapshots(s, &where, name, *value_of(c, MHD_GET_ARGUMENT_KIND, "refresh"), &json,
+				   &err);
+	else
+		r = source->browse(source->ctx, &where, value_of(c, MHD_GET_ARGUMENT_KIND, "after"),
+				   *value_of(c, MHD_GET_ARGUMENT_KIND, "totals") ? TOTALS_SECONDS : 0, &json,
+				   &err);
+	atomic_fetch_sub(&s->listings, 1);
 	if (!r)
 		return respond_json(c, json);
 	bool missing = r == -ENOENT || r == -ENOTDIR || r == -ENAMETOOLONG;
@@ -187,7 +240,7 @@ static enum MHD_Result send_listing(struct server *s, struct MHD_Connection *c, 
 }
 
 static enum MHD_Result route(struct server *s, struct MHD_Connection *c, const char *url,
-			     const struct access_key *key)
+			     const struct login *login)
 {
 	if (strcmp(url, "/") == 0)
 		return respond(c, MHD_HTTP_OK, "text/html; charset=utf-8", console_html);
@@ -196,88 +249,27 @@ static enum MHD_Result route(struct server *s, struct MHD_Connection *c, const c
 	if (strcmp(url, "/console.js") == 0)
 		return respond(c, MHD_HTTP_OK, "text/javascript; charset=utf-8", console_js);
 	if (strcmp(url, "/api/overview") == 0)
-		return send_overview(s, c, key);
+		return send_overview(s, c, login);
 	if (strcmp(url, "/api/files") == 0)
-		return send_listing(s, c, key, false);
+		return send_listing(s, c, &login->scope, false);
 	if (strcmp(url, "/api/snapshots") == 0 && s->config->source.snapshots)
-		return send_listing(s, c, key, true);
+		return send_listing(s, c, &login->scope, true);
 	return refuse(c, MHD_HTTP_NOT_FOUND, "not found");
 }
 
 /* ---- who may look ---- */
 
-struct key_file {
-	char *text;
-	struct access_key *keys;
-	size_t len, count;
-};
-
-/* key_file_done() follows in either case. */
-static int key_file_read(const char *path, struct key_file *f, struct err *err)
-{
-	*f = (struct key_file){.text = NULL};
-	int r = text_file_read(path, ACCESS_KEYS_FILE_MAX, &f->text, &f->len);
-	if (r)
-		return err_set(err, r, "%s", file_error(r, ACCESS_KEYS_FILE_MAX).text);
-	r = access_keys_parse(f->text, &f->keys, &f->count, err);
-	return r || f->count
-		       ? r
-		       : err_set(err, -EINVAL, "it has no AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY lines");
-}
-
-static void key_file_done(struct key_file *f)
-{
-	if (f->text)
-		explicit_bzero(f->text, f->len);
-	(void)mem_free(f->text);
-	(void)mem_free(f->keys);
-}
-
-/* Comparing hashes keeps the time independent of where two secrets differ. */
-static const struct access_key *find_key(const struct key_file *f, const char *authorization)
-{
-	char login[4 * ACCESS_KEY_MAX], expected[4 * ACCESS_KEY_MAX];
-	size_t len;
-
-	if (strncasecmp(authorization, "Basic ", 6) != 0 || strlen(authorization) > sizeof login ||
-	    base64_decode(authorization + 6, login, &len))
-		return NULL;
-	const struct hash256 given = hash256_of(login, len);
-	for (size_t i = 0; i < f->count; i++) {
-		(void)snprintf(expected, sizeof expected, "%s:%s", f->keys[i].id, f->keys[i].secret);
-		const struct hash256 known = hash256_of(expected, strlen(expected));
-		if (hash256_compare(&given, &known) == 0)
-			return &f->keys[i];
-	}
-	return NULL;
-}
-
-/* While a client must wait, the right secret is refused too; otherwise the response would still confirm a guess. */
 static enum MHD_Result route_with_login(struct server *s, struct MHD_Connection *c, const char *url)
 {
 	const struct sockaddr *client =
 		MHD_get_connection_info(c, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr;
-	const char *login = value_of(c, MHD_HEADER_KIND, "Authorization");
-	int64_t now_ns = clock_mono_ns(), wait_ns = throttle_wait_ns(&s->logins, client, now_ns);
-	struct key_file file;
+	struct login login;
 	struct err err = {0};
-	char message[96];
+	int r = logins_admit(s->logins, client, value_of(c, MHD_HEADER_KIND, "Authorization"), &login, &err);
+	unsigned status = r == -EAGAIN ? MHD_HTTP_TOO_MANY_REQUESTS : MHD_HTTP_UNAUTHORIZED;
+	enum MHD_Result result = r ? refuse(c, status, err_words(&err, r)) : route(s, c, url, &login);
 
-	if (wait_ns) {
-		(void)snprintf(message, sizeof message,
-			       "too many failed logins from your address; try again in %d s",
-			       (int)(wait_ns / NS_PER_S) + 1);
-		return refuse(c, MHD_HTTP_TOO_MANY_REQUESTS, message);
-	}
-	int r = key_file_read(s->config->keys, &file, &err);
-	const struct access_key *key = r ? NULL : find_key(&file, login);
-	if (!r && !key && *login)
-		throttle_add_failure(&s->logins, client, login, now_ns);
-	enum MHD_Result result = key ? route(s, c, url, key)
-				     : refuse(c, MHD_HTTP_UNAUTHORIZED,
-					      r ? "the console's key file is missing or malformed"
-						: "log in with an access key id and its secret");
-	key_file_done(&file);
+	login_done(&login);
 	return result;
 }
 
@@ -322,7 +314,7 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *c, const cha
 			c, MHD_HTTP_FORBIDDEN,
 			"without access keys, this console answers only the user who started it, root and the instance's --group");
 	if (!s->config->keys)
-		return route(s, c, url, &s->config->scope);
+		return route(s, c, url, &(struct login){.scope = s->config->scope});
 	return route_with_login(s, c, url);
 }
 
@@ -345,18 +337,12 @@ static int check_certificate(const struct console_config *c, struct err *err)
 
 static int check_access(const struct console_config *c, struct err *err)
 {
-	struct key_file file;
-
 	if (!c->keys && !is_loopback(c->address))
 		return err_set(
 			err, -EINVAL,
 			"the console needs a login to listen on %s; use 127.0.0.1, or give it access keys (see --help)",
 			c->address);
-	if (!c->keys)
-		return 0;
-	int r = key_file_read(c->keys, &file, err);
-	key_file_done(&file);
-	return r ? err_wrap(err, r, "the console's key file %s", c->keys) : 0;
+	return c->keys ? logins_check_file(c->keys, err) : 0;
 }
 
 int console_listen(const struct console_config *c, struct err *err)
@@ -411,31 +397,30 @@ int console_serve(const struct console_config *c, int listen_fd, struct err *err
 {
 	CLEANUP(free_str) char *cert = NULL;
 	CLEANUP(text_wipe) char *key = NULL;
-	struct server s = {.config = c};
+	struct server s = {.config = c,
+			   .overview_lock = PTHREAD_MUTEX_INITIALIZER,
+			   .snapshots_lock = PTHREAD_MUTEX_INITIALIZER};
 	struct MHD_Daemon *daemon = NULL;
 	size_t len;
 
 	if (!c->keys && !is_bound_to_loopback(listen_fd)) /* it may be inherited */
 		return err_set(err, -EINVAL, "the console needs access keys beyond loopback");
-	if (gnutls_rnd(GNUTLS_RND_RANDOM, s.logins.key, sizeof s.logins.key) < 0)
-		return err_set(err, -EIO, "the random number generator failed");
+	int r = c->keys ? logins_new(c->keys, &s.logins) : 0;
+	if (r)
+		return r;
 	(void)signal(SIGPIPE, SIG_IGN);
 	if (!c->tls_cert || (!text_file_read(c->tls_cert, PEM_MAX, &cert, &len) &&
 			     !text_file_read(c->tls_key, PEM_MAX, &key, &len)))
 		daemon = MHD_start_daemon(
-			MHD_USE_EPOLL | (cert ? MHD_USE_TLS : 0u), 0, NULL, NULL, on_request, &s,
-			MHD_OPTION_LISTEN_SOCKET, listen_fd, MHD_OPTION_CONNECTION_LIMIT, CONNECTIONS_MAX,
-			MHD_OPTION_PER_IP_CONNECTION_LIMIT, CONNECTIONS_MAX / 2,
-			MHD_OPTION_CONNECTION_TIMEOUT, 60u, cert ? MHD_OPTION_HTTPS_MEM_CERT : MHD_OPTION_END,
-			cert, MHD_OPTION_HTTPS_MEM_KEY, key, MHD_OPTION_HTTPS_PRIORITIES,
-			"NORMAL:-VERS-TLS1.0:-VERS-TLS1.1", MHD_OPTION_END);
-	if (!daemon)
-		return err_set(err, -EIO, "cannot start the console's HTTP server");
-	while (MHD_run_wait(daemon, -1) == MHD_YES)
-		;
-	MHD_stop_daemon(daemon);
-	cJSON_Delete(s.overview);
-	for (size_t i = 0; i < SNAPSHOT_LISTS; i++)
-		cJSON_Delete(s.snapshots[i].json);
-	return err_set(err, -EIO, "the console's HTTP server failed");
+			MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_THREAD_PER_CONNECTION |
+				(cert ? MHD_USE_TLS : 0u),
+			0, NULL, NULL, on_request, &s, MHD_OPTION_LISTEN_SOCKET, listen_fd,
+			MHD_OPTION_CONNECTION_LIMIT, CONNECTIONS_MAX, MHD_OPTION_PER_IP_CONNECTION_LIMIT,
+			CONNECTIONS_MAX / 2, MHD_OPTION_CONNECTION_TIMEOUT, 60u,
+			cert ? MHD_OPTION_HTTPS_MEM_CERT : MHD_OPTION_END, cert, MHD_OPTION_HTTPS_MEM_KEY,
+			key, MHD_OPTION_HTTPS_PRIORITIES, "NORMAL:-VERS-TLS1.0:-VERS-TLS1.1", MHD_OPTION_END);
+	while (daemon)
+		(void)pause();
+	(void)logins_free(s.logins);
+	return err_set(err, -EIO, "cannot start the console's HTTP server");
 }

@@ -26,7 +26,7 @@ struct console_config {
 /* Checks @c, binds its address and prints the URL. Returns the socket, which the caller owns, or -errno with a message. */
 MUST_CHECK int console_listen(const struct console_config *c, struct err *err);
 
-/* Serves on @listen_fd, which it takes, on the calling thread. Returns only on an error: -errno with a message. */
+/* Serves on @listen_fd, which it takes. Returns only if it cannot start: -errno with a message. */
 MUST_CHECK int console_serve(const struct console_config *c, int listen_fd, struct err *err);
 
 #endif

@@ -7,7 +7,8 @@
 #include "cli/names.h"
 #include "common/kube/json.h"
 
-/* The calls return 0, and the caller frees *ret; or -errno with a message. One call runs at a time. */
+/* The calls return 0, and the caller frees *ret; or -errno with a message. One overview runs at a time, and the other calls
+ * run beside it and each other. */
 struct console_source {
 	int (*overview)(void *ctx, cJSON **ret, struct err *err);
 	/* @after: the last name of the previous page, or "". @seconds: as in BrowseRequest. */

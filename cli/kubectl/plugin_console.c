@@ -11,6 +11,7 @@
 #include "cli/kubectl/pods.h"
 #include "cli/kubectl/tenant_view.h"
 #include "common/base/clock.h"
+#include "common/base/lock.h"
 #include "common/base/mem.h"
 
 struct cluster {
@@ -209,6 +210,61 @@ static int cluster_snapshots(void *ctx, const struct dataset_ref *of, UNUSED uin
 	return good ? 0 : -ENOMEM;
 }
 
+static void cluster_done(struct cluster *c)
+{
+	cJSON_Delete(c->pods);
+	cJSON_Delete(c->claims);
+}
+
+/* The console's calls run at once, so each works on a copy of what the last overview has learned. */
+struct shared_cluster {
+	pthread_mutex_t lock;
+	struct cluster last;
+};
+
+/* cluster_done() follows. */
+static struct cluster copy_cluster(struct shared_cluster *shared)
+{
+	LOCK_GUARD(&shared->lock);
+	struct cluster c = shared->last;
+
+	c.pods = cJSON_Duplicate(c.pods, true);
+	c.claims = cJSON_Duplicate(c.claims, true);
+	return c;
+}
+
+static int shared_overview(void *ctx, cJSON **ret, struct err *err)
+{
+	struct shared_cluster *shared = ctx;
+	struct cluster c = copy_cluster(shared);
+	int r = cluster_overview(&c, ret, err);
+
+	LOCK_GUARD(&shared->lock);
+	cluster_done(&shared->last);
+	shared->last = c;
+	return r;
+}
+
+static int shared_browse(void *shared, const struct dataset_ref *where, const char *after, uint32_t seconds,
+			 cJSON **ret, struct err *err)
+{
+	struct cluster c = copy_cluster(shared);
+	int r = cluster_browse(&c, where, after, seconds, ret, err);
+
+	cluster_done(&c);
+	return r;
+}
+
+static int shared_snapshots(void *shared, const struct dataset_ref *of, uint32_t seconds, cJSON **ret,
+			    struct err *err)
+{
+	struct cluster c = copy_cluster(shared);
+	int r = cluster_snapshots(&c, of, seconds, ret, err);
+
+	cluster_done(&c);
+	return r;
+}
+
 static struct access_key scope_of(const struct words *w)
 {
 	return (struct access_key){
@@ -225,30 +281,28 @@ int plugin_top(const struct words *w)
 	if (r)
 		return plugin_fail(EXIT_USAGE, &err, r);
 	r = top_run(&(struct console_source){cluster_overview, cluster_browse, &c, NULL}, &options, &err);
-	cJSON_Delete(c.pods);
-	cJSON_Delete(c.claims);
+	cluster_done(&c);
 	return r ? plugin_fail(EXIT_FAILED, &err, r) : EXIT_GOOD;
 }
 
 int plugin_ui(const struct words *w)
 {
-	struct cluster c = {.words = w};
+	struct shared_cluster c = {.lock = PTHREAD_MUTEX_INITIALIZER, .last.words = w};
 	const struct console_config config = {
 		.address = w->given[WORD_LISTEN] ? w->given[WORD_LISTEN] : CONSOLE_ADDRESS_DEFAULT,
 		.keys = w->given[WORD_KEYS],
 		.tls_cert = w->given[WORD_TLS_CERT],
 		.tls_key = w->given[WORD_TLS_KEY],
 		.scope = scope_of(w),
-		.source = {cluster_overview, cluster_browse, &c, cluster_snapshots}};
+		.source = {shared_overview, shared_browse, &c, shared_snapshots}};
 	struct err err = {0};
 	cJSON *first = NULL;
 
-	int r = cluster_overview(&c, &first,
-				 &err); /* a wrong context or a login prompt belongs in the terminal */
+	int r = shared_overview(&c, &first,
+				&err); /* a wrong context or a login prompt belongs in the terminal */
 	cJSON_Delete(first);
 	int fd = r ? r : console_listen(&config, &err);
 	r = fd < 0 ? fd : console_serve(&config, fd, &err);
-	cJSON_Delete(c.pods);
-	cJSON_Delete(c.claims);
+	cluster_done(&c.last);
 	return plugin_fail(EXIT_FAILED, &err, r);
 }

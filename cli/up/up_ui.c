@@ -86,10 +86,11 @@ void up_ui_supervise(struct up *u)
 
 	if (!c->name)
 		return;
-	for (size_t i = 0; i < UP_UI_FILES; i++)
-		if (u->o->ui_files[i][0] &&
-		    copy_file(u, i) > 0) /* it reads a certificate only when it starts */
+	for (size_t i = 0; i < UP_UI_FILES; i++) {
+		/* It reads the keys for each request, but a certificate only when it starts. */
+		if (u->o->ui_files[i][0] && copy_file(u, i) > 0 && i > 0)
 			child_stop(c, STOP_MS);
+	}
 	if (c->pid && waitpid(c->pid, NULL, WNOHANG) == c->pid)
 		child_died(c, clock_mono_ns());
 	if (c->pid || c->restart_ns > clock_mono_ns())

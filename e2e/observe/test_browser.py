@@ -6,6 +6,7 @@ import math
 import os
 import random
 import shutil
+import signal
 import subprocess
 import time
 
@@ -214,3 +215,39 @@ def test_snapshots_are_listed_on_request(origin, instance, browser):
     browser.click("List again")
     browser.shows("#files tr", "second")
     browser.screenshot("snapshots")
+    browser.screenshot("snapshots-phone", width=390)
+    boxes = browser.run("return [...document.querySelectorAll('#health a, td:not(:empty)')].map((e) => e.getBoundingClientRect())")
+    assert all(0 < box["right"] <= 390 and box["height"] < 80 for box in boxes), boxes
+
+
+def top_of(browser, selector):
+    return browser.run("return document.querySelector(arguments[0]).getBoundingClientRect().top", selector)
+
+
+def test_a_listing_follows_its_dataset_and_old_figures_never_look_live(origin, instance, browser):
+    for n in range(105):
+        origin.put(f"logs/{n:03}", bytes(200_000))
+    instance.start(s3_dataset(origin.endpoint), UI)
+    browser.call("url", url=console_url(instance.output()) + f"#dataset=default/data&path={b'logs'.hex()}")
+    browser.shows("#files tr", "000", "0%")
+    wait_for("the list to be in view", lambda: abs(top_of(browser, "#files")) < 100)
+    assert browser.run("return document.title") == "default/data:/logs · Larder"
+    instance.cli("load", "data:/logs", check=0)
+    browser.shows("#files tr", "000", "100%")
+    browser.click("Next")
+    browser.shows("#files tr", "104")
+    browser.click("Previous")
+    browser.shows("#files tr", "000")
+    browser.run("scrollTo(0, document.body.scrollHeight)")
+
+    os.kill(instance.worker_pid(), signal.SIGSTOP)
+    try:
+        browser.shows("#banner", "No current figures", "s ago")
+        assert 0 <= top_of(browser, "#banner") < 100
+        assert browser.run("return getComputedStyle(document.querySelector('#files')).opacity") == "0.5"
+        browser.run("location.hash = '#page=activity'")
+        browser.shows("tr", "Load", "/logs")
+        assert browser.texts("#health") == ["Disconnected"]
+    finally:
+        os.kill(instance.worker_pid(), signal.SIGCONT)
+    browser.shows("#health", "No problems")

@@ -1,4 +1,5 @@
 """The console's HTTP interface, larder top and larder where, without a browser."""
+import concurrent.futures
 import os
 import pathlib
 import pty
@@ -119,7 +120,7 @@ def test_a_directory_is_paged_by_exact_names(folder, instance, mode):
     assert len(instance.cli("where", "data:/a b&c/", check=0).stdout.splitlines()) == 200
     for wrong in "/none", "/../..", "/.", "//x", "&after=a/b", "/" + "x" * 5000, "&after=" + "x" * 300:
         assert request(url + wrong)[0] == 404, wrong
-    assert request(url + "&after=none")[0] == (404 if mode == "Snapshot" else 200)  # in a store, it may just have been deleted
+    assert [bytes.fromhex(e["hex"]) for e in get(url + "&after=150")["entries"]] == names[150:]  # a name that is gone
     assert request(url.replace("a%20b%26c", "link/099%FF%2B%2541"))[0] == 404
 
 
@@ -238,3 +239,33 @@ def test_a_tenant_sees_only_their_datasets_until_the_key_is_revoked(folder, orig
     wait_for("the revocation", lambda: (ask("")[0], ask("", "admin:admin-secret")[0]) == (401, 200))
     (folder / "keys").unlink()
     wait_for("all keys to be revoked", lambda: ask("", "admin:admin-secret")[0] == 401)
+
+
+def test_a_mistake_in_the_key_file_is_named_and_leaves_the_other_keys(folder, origin, instance):
+    origin.put("f", b"x")
+    good = f"[admin]\n{ADMIN}[tenant]\n{TENANT}"
+    (folder / "keys").write_text(good)
+    instance.start(s3_dataset(origin.endpoint), [*UI, "--ui-keys", folder / "keys"])
+    url = console_url(instance.output()) + "api/overview"
+    assert get(url, login="admin:admin-secret")["problems"] == []
+    (folder / "keys").write_text(good + "[new]\nAWS_ACCESS_KEY_ID=new\nAWS_SECRET_ACCESS_KEY=new-secret\nLARDER_NAMESPAC=x\n")
+    [problem] = wait_for("the problem", lambda: get(url, login="admin:admin-secret")["problems"])
+    assert f"line {len(good.splitlines()) + 4}" in problem["message"] and "key file" in problem["remedy"]
+    assert get(url, login="tenant:tenant-secret")["problems"] == []
+    status, text = request(url, login="new:new-secret")
+    assert status == 401 and "has a mistake" in str(text)
+
+
+def test_a_store_that_hangs_is_a_problem_and_delays_no_figures(origin, instance):
+    origin.put("dir/f", b"x")
+    instance.start(s3_dataset(origin.endpoint, extra="  sync: {mode: OnDemand}\n"), UI)
+    url = console_url(instance.output())
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        origin.process.send_signal(signal.SIGSTOP)
+        try:
+            listing = pool.submit(get, url + "api/files?dataset=data&path=dir")
+            wait_for("the problem", lambda: "has not responded" in str(get(url + "api/overview")["problems"]), 60)
+            assert not listing.done()
+        finally:
+            origin.process.send_signal(signal.SIGCONT)
+        assert [e["name"] for e in listing.result()["entries"]] == ["f"]

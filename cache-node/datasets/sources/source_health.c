@@ -258,8 +258,11 @@ void dataset_health_report(struct node_dataset *d, int64_t sync_began_ns, Larder
 		dataset_status_warn(s, mem_printf("the listing is retrying: %s", h->list_retry.err.text));
 	} else if (is_outage(&h->read_retry) || is_outage(&h->list_retry)) {
 		const struct last_retry *retry = is_outage(&h->read_retry) ? &h->read_retry : &h->list_retry;
-		dataset_status_warn(s, mem_printf("requests to the store are failing and being retried: %s",
-						  retry->err.text));
+		dataset_status_warn(
+			s,
+			mem_printf(
+				"requests to the store are failing and being retried: %s; check the store, and the network to it",
+				retry->err.text));
 	}
 	(void)pthread_mutex_unlock(&h->lock);
 }

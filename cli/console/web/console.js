@@ -1,6 +1,7 @@
 // The web console. All text from the cluster enters the page as text nodes, never as markup.
 
 const POLL_MS = 2000;
+const STALE_MS = 10_000; // older figures are dimmed
 const HISTORY_MS = 300_000;
 const WORKLOADS_SHOWN = 20;
 const SERIES = {local: "Local cache", peer: "Peers", store: "Store"};
@@ -12,6 +13,9 @@ const TONES = {
 };
 
 let overview = null;
+let receivedAt = Date.now();
+let failure = ""; // of the last request for the overview
+let listing = {}; // {request: an AbortController while it loads, changes: changesOf() its dataset when it was asked for}
 let samples = []; // {time, rates: Map of dataset name, or "" for all}
 const previousPage = new Map(); // location.hash to that of the page before it
 
@@ -64,6 +68,7 @@ function duration(ms) {
 
 const rate = (bytes) => (bytes === undefined ? "–" : `${size(bytes)}/s`);
 const age = (time) => (time ? duration(overview.time_ms - time) : "–");
+const date = (ms) => new Date(ms).toLocaleString([], {dateStyle: "medium", timeStyle: "short"});
 const count = (n, noun) => `${n.toLocaleString("en")} ${noun}${n === 1 ? "" : "s"}`;
 const share = (part, whole) => (whole ? Math.min(Math.floor(100 * part / whole), 100) : 100);
 const sum = (items, value) => items.reduce((total, item) => total + value(item), 0);
@@ -80,7 +85,8 @@ const empty = (text) => el("p.empty", text);
 
 // columns: {title: item => cell}. A title that starts with # is a column of numbers.
 function table(items, columns) {
-  const row = (tag, cell) => el("tr", Object.keys(columns).map((title) => el(title[0] === "#" ? `${tag}.number` : tag, cell(title))));
+  const row = (tag, cell) => el("tr", Object.keys(columns).map((title) =>
+    el(title[0] === "#" ? `${tag}.number` : tag, {"data-label": title.replace("#", "")}, cell(title))));
   return el("div.scroll", el("table",
     el("thead", row("th", (title) => title.replace("#", ""))),
     el("tbody", items.map((item) => row("td", (title) => columns[title](item))))));
@@ -96,8 +102,9 @@ const toHex = (text) => [...new TextEncoder().encode(text)].map((byte) => byte.t
 const fromHex = (hex) => new TextDecoder().decode(Uint8Array.from(hex.match(/../g) ?? [], (pair) => parseInt(pair, 16)));
 const hexToQuery = (hex) => (hex.match(/[0-9a-f]{2}/g) ?? []).map((pair) => `%${pair}`).join("");
 
-async function get(path) {
-  const response = await fetch(new URL(path, location.origin + location.pathname), {signal: AbortSignal.timeout(40_000)});
+async function get(path, ...signals) {
+  const signal = AbortSignal.any([AbortSignal.timeout(60_000), ...signals]);
+  const response = await fetch(new URL(path, location.origin + location.pathname), {signal});
   if (!response.ok) throw new Error(await response.text());
   return response.json();
 }
@@ -143,7 +150,7 @@ function problemsCard(problems, aside) {
 function jobsCard(jobs) {
   return jobs.length > 0 && card("Jobs", null, table([...jobs].sort((a, b) => b.time_ms - a.time_ms), {
     Job: (j) => `${word(j.kind)} ${j.id}`,
-    Dataset: (j) => datasetLink(j.dataset),
+    Dataset: (j) => [datasetLink(j.dataset), j.path?.length > 1 && el("small", el("bdi", j.path))],
     Node: (j) => j.node,
     State: (j) => badge(j.state),
     Progress: (j) => j.bytes > 0 && meter(share(j.bytes_done, j.bytes), `${size(j.bytes_done)} of ${size(j.bytes)}`),
@@ -153,7 +160,7 @@ function jobsCard(jobs) {
 }
 
 function uploadsCard(datasets) {
-  const writable = datasets.filter((d) => d.uploads);
+  const writable = datasets.filter((d) => d.uploads && d.mode !== "Scratch");
   return writable.length > 0 && card("Pending uploads", null, table(writable, {
     Dataset: (d) => datasetLink(d.name),
     "#Not yet in the store": (d) => size(d.uploads.bytes),
@@ -170,7 +177,7 @@ function tagsCard({tags}) {
   return tags?.length > 0 && card("Tags", null, table(byName(tags), {
     Name: (t) => el("b", t.name),
     "#Version": (t) => String(t.version),
-    "#Set": (t) => `${age(t.created_ms)} ago`,
+    "#Set": (t) => [date(t.created_ms), el("small", `${age(t.created_ms)} ago`)],
     Kept: (t) => kinds[t.state],
   }));
 }
@@ -230,6 +237,7 @@ function trafficTiles(item, last) {
     last);
 }
 
+const cached = (d) => size(d.mode === "Scratch" ? d.uploads?.staged_bytes : d.space_bytes);
 const contents = (d) => (d.mode === "Scratch" ? "Scratch files" : d.files === undefined ? "Listed on demand"
   : `${count(d.files, "file")} · ${size(d.bytes)} · v${d.version}`);
 
@@ -247,9 +255,9 @@ function overviewPage() {
     card("Datasets", null, datasets.length === 0 ? empty("There are no datasets that you may read.") : table(byName(datasets), {
       Name: (d) => [datasetLink(d.name), d.version > 0 && el("small", contents(d))],
       State: (d) => badge(d.phase),
-      Cached: (d) => (d.cached_percent === undefined ? size(d.space_bytes) : meter(d.cached_percent)),
+      Cached: (d) => (d.cached_percent === undefined ? cached(d) : meter(d.cached_percent)),
       "#Hit ratio": hitRatio,
-      "#With 2× cache": (d) => (d.sizing ? `≈ ${d.sizing.double}%` : "–"),
+      "#With 2× cache": (d) => (d.sizing ? `≈ +${Math.max(d.sizing.double - d.sizing.current, 0)} points` : "–"),
       "#Saved": (d) => about(d) + size(d.saved_bytes),
       "#Reading": (d) => rate(d.rates?.read),
       "#From the store": (d) => rate(d.rates?.store),
@@ -266,7 +274,7 @@ function datasetPage(name) {
   if (!d) return empty("This dataset does not exist, or you may not read it.");
   return [
     el("h1.row", name, badge(d.phase)),
-    trafficTiles(d, tile("Cached", d.cached_percent === undefined ? size(d.space_bytes) : `${d.cached_percent}%`, contents(d))),
+    trafficTiles(d, tile("Cached", d.cached_percent === undefined ? cached(d) : `${d.cached_percent}%`, contents(d))),
     problemsCard(overview.problems.filter((p) => p.dataset === name)),
     el("div.split", throughputCard(d), sizingCard(d)),
     workloadsCard(name),
@@ -308,23 +316,49 @@ function activityPage() {
   ];
 }
 
+const directoryOf = ({path = ""}) => path.split(".").filter(Boolean);
+
+function renderHealth() {
+  const waited = Date.now() - receivedAt;
+  const trouble = failure || (waited > STALE_MS && "Larder has not responded");
+  const problems = overview?.problems.length;
+  $("#banner").hidden = !trouble;
+  update($("#banner"), trouble && `No current figures: ${trouble}. Retrying.${overview ? ` These are from ${duration(waited)} ago.` : ""}`);
+  update($("#health"), trouble ? el("span.badge.bad", "Disconnected") : overview && link({page: "activity"},
+    problems ? el("span.badge.bad", count(problems, "problem")) : el("span.badge.good", "No problems")));
+}
+
 function render() {
+  renderHealth();
   if (!overview) return;
   const pages = new Map([["overview", overviewPage], ["cluster", clusterPage], ["activity", activityPage]]);
   if (!overview.nodes) pages.delete("cluster");
   const {page = "overview", dataset} = route();
-  const problems = overview.problems.length;
-  document.title = dataset ? `${dataset} · Larder` : "Larder";
+  const path = directoryOf(route()).map(fromHex).join("/");
+  document.title = showBidiControls(dataset ? `${dataset}${path && `:/${path}`} · Larder` : "Larder");
   update($("nav"), [...pages.keys()].map((name) =>
     el("a", {href: address({page: name}), "aria-current": name === page && !dataset && "page"}, word(name.toUpperCase()))));
-  update($("#health"), link({page: "activity"},
-    problems ? el("span.badge.bad", count(problems, "problem")) : el("span.badge.good", "No problems")));
   update($("#page"), dataset ? datasetPage(dataset) : (pages.get(page) ?? overviewPage)());
   update($("#footnote"), overview.note ?? "Totals count since each node started. ≈ marks an estimate: the kernel serves passthrough " +
     "reads by itself, so each such open counts as one full read. Other reads from the page cache are not counted.");
 }
 
 // ---- the file browser ----
+
+function action(label, run) {
+  const node = el("a", {href: location.hash}, label);
+  node.onclick = (event) => {
+    event.preventDefault();
+    run();
+  };
+  return node;
+}
+
+// A listing may cost requests to the store, so it is repeated only when one of these figures has changed.
+function changesOf(name) {
+  const d = overview?.datasets.find((item) => item.name === name);
+  return d && JSON.stringify([d.version, d.space_bytes, d.written_bytes, d.uploads?.changes, d.uploads?.bytes]);
+}
 
 const lowerBound = (e) => (e.total.complete ? "" : "≥ ");
 
@@ -335,7 +369,7 @@ function fileTable(dataset, parts, entries) {
   return entries.length === 0 ? empty("This directory is empty.") : table(entries, {
     Name: name,
     "#Size": (e) => (e.total ? [lowerBound(e) + size(e.total.bytes), el("small", count(e.total.files, "file"))] : e.type === "file" && size(e.bytes)),
-    Modified: (e) => e.time_ms > 0 && new Date(e.time_ms).toLocaleString([], {dateStyle: "medium", timeStyle: "short"}),
+    Modified: (e) => e.time_ms > 0 && date(e.time_ms),
     Cached: (e) => (e.staged ? el("span.badge.warn", "Not in the store") : e.type === "file" ? meter(share(e.cached_bytes, e.bytes))
       : e.total && [meter(e.total.complete ? share(e.total.cached_bytes, e.total.bytes) : 0, lowerBound(e) + size(e.total.cached_bytes)),
         e.total.staged_bytes > 0 && el("small", `${size(e.total.staged_bytes)} not in the store`), e.total.error && el("small", e.total.error)]),
@@ -347,12 +381,7 @@ function fileTable(dataset, parts, entries) {
 // Listing them costs requests to the store. So it happens only on request, and a reload of the page gets the server's last list.
 async function showSnapshots(dataset, isForced) {
   const here = location.hash;
-  const time = (ms) => new Date(ms).toLocaleString([], {dateStyle: "medium", timeStyle: "short"});
-  const again = link({dataset, snapshots: 1}, "List again");
-  again.onclick = (event) => {
-    event.preventDefault();
-    showSnapshots(dataset, true);
-  };
+  const again = action("List again", () => showSnapshots(dataset, true));
   const show = (body, ...actions) => location.hash === here &&
     $("#files").replaceChildren(el("div.heading", el("h2", "Snapshots"), el("div.row", actions, link({dataset}, "Files"))), body);
   show(empty("Loading…"));
@@ -361,27 +390,31 @@ async function showSnapshots(dataset, isForced) {
     const list = snapshots.length === 0 ? empty("There are no snapshots.") : table(snapshots.toSorted((a, b) => b.created_ns - a.created_ns), {
       Name: (s) => [el("b", s.name), !s.complete && el("small", s.error || "Unfinished")],
       Of: (s) => (s.claim ? `Claim ${s.claim}` : s.dataset && el("bdi", `${s.dataset}:/${s.path}`)),
-      Taken: (s) => s.created_ns > 0 && time(s.created_ns / 1e6),
+      Taken: (s) => s.created_ns > 0 && date(s.created_ns / 1e6),
       Method: (s) => [s.method, s.expiry_days > 0 && el("small", `Versions may expire after ${count(s.expiry_days, "day")}`)],
       "#Size": (s) => [size(s.bytes), s.files !== undefined && el("small", count(s.files, "file"))],
     });
-    show(el("div", list, note && empty(note)), el("span.muted", `As of ${time(listed_ms)}`), again);
+    show(el("div", list, note && empty(note)), el("span.muted", `As of ${date(listed_ms)}`), again);
   } catch (error) {
     show(empty(error.message), again);
   }
 }
 
-async function showFiles() {
+// Without @isRepeat, the old rows give way to "Loading…" at once.
+async function showFiles(isRepeat) {
   const {dataset, path = "", after = "", totals = "", snapshots} = route();
   const here = location.hash;
   const files = $("#files");
+  const focused = files.contains(document.activeElement) && document.activeElement.rel;
+  listing.request?.abort();
+  const mine = listing = {};
   files.hidden = !dataset;
   if (!dataset) return;
   if (snapshots) {
     await showSnapshots(dataset);
     return;
   }
-  const parts = path.split(".").filter(Boolean);
+  const parts = directoryOf({path});
   const crumbs = parts.map((part, i) => [" / ", link({dataset, path: parts.slice(0, i + 1).join(".")}, el("bdi", fromHex(part)))]);
   const form = el("form", el("input", {placeholder: "Go to path", "aria-label": "Go to path"}));
   form.onsubmit = (event) => {
@@ -389,24 +422,40 @@ async function showFiles() {
     const typed = form.firstChild.value;
     location.hash = address({dataset, path: [...(typed[0] === "/" ? [] : parts), ...typed.split("/").map(toHex)].join(".")});
   };
-  const show = (body, ...pager) => location.hash === here &&
-    files.replaceChildren(el("div.heading", el("h2", link({dataset}, "Files"), crumbs),
-      el("div.row", pager, link({dataset, snapshots: 1}, "Snapshots"), form)), body);
+  const page = (where) => ({dataset, path, ...where, ...(totals && {totals})});
+  const show = (body, ...pager) => {
+    if (listing !== mine) return;
+    if (!isRepeat) files.replaceChildren();
+    update(files, el("div.heading", el("h2", link({dataset}, "Files"), crumbs),
+      el("div.row", el("div.row", pager), link({dataset, snapshots: 1}, "Snapshots"), form)), body);
+    if (focused && !isRepeat) files.querySelector(`[rel=${focused}]`)?.focus({preventScroll: true});
+  };
+  const again = action("Refresh", () => showFiles(true));
   files.style.minHeight = after && `min(${files.offsetHeight}px, 100vh)`; // keeps the pager in place
-  show(empty("Loading…"));
+  if (!isRepeat) show(empty("Loading…"));
+  Object.assign(mine, {request: new AbortController(), follows: !totals && dataset, changes: changesOf(dataset)});
   try {
     const query = `dataset=${encodeURIComponent(dataset)}&path=${parts.map(hexToQuery).join("/")}&after=${hexToQuery(after)}`
       + (totals && "&totals=1");
-    const {entries, more} = await get(`api/files?${query}`);
-    const next = more && address({dataset, path, after: entries.at(-1).hex});
+    const {entries, more} = await get(`api/files?${query}`, mine.request.signal);
+    const next = more && address(page({after: entries.at(-1).hex}));
     if (next) previousPage.set(next, here);
     const lacksTotals = !totals && entries.some((e) => e.type === "directory" && !e.total?.complete);
-    show(fileTable(dataset, parts, entries), lacksTotals && link({dataset, path, after, totals: 1}, "Add up directories"), after && link({dataset, path}, "First"),
+    show(fileTable(dataset, parts, entries), el("span.muted", `As of ${new Date().toLocaleTimeString()}`), again,
+      lacksTotals && link({dataset, path, after, totals: 1}, "Add up directories"), after && link(page(), "First"),
       previousPage.has(here) && el("a", {href: previousPage.get(here), rel: "prev"}, "Previous"),
       next && el("a", {href: next, rel: "next"}, "Next"));
   } catch (error) {
-    show(empty(error.message), after && link({dataset, path}, "First"));
+    show(empty(error.message), again, after && link(page(), "First"));
   }
+  mine.request = null;
+}
+
+// A link to a directory or to snapshots opens at that list.
+function reveal() {
+  const {path, after, snapshots} = route();
+  const {top} = $("#files").getBoundingClientRect();
+  if ((path || after || snapshots) && (top < 0 || top > innerHeight / 2)) $("#files").scrollIntoView();
 }
 
 // ---- polling ----
@@ -415,24 +464,27 @@ async function refresh() {
   try {
     overview = await get("api/overview");
   } catch (error) {
-    $("#banner").textContent = `No current figures: ${error.message}. Retrying.`;
-    $("#banner").hidden = false;
-    update($("#health"), el("span.badge.bad", "Disconnected"));
+    failure = error.message;
+    renderHealth();
     return;
   }
-  $("#banner").hidden = true;
+  [failure, receivedAt] = ["", Date.now()];
   samples = samples.filter(({time}) => time > overview.time_ms - HISTORY_MS && time < overview.time_ms);
   samples.push({time: overview.time_ms, rates: new Map([overview.total, ...overview.datasets].map((d) => [d.name ?? "", d.rates]))});
   render();
+  if (listing.follows && !listing.request && listing.changes !== changesOf(listing.follows)) showFiles(true);
 }
 
 function poll() {
-  (document.hidden && overview ? Promise.resolve() : refresh()).finally(() => setTimeout(poll, POLL_MS));
+  (document.hidden ? Promise.resolve() : refresh()).finally(() => setTimeout(poll, POLL_MS));
 }
 
 addEventListener("hashchange", () => {
   render();
-  showFiles();
+  showFiles().then(reveal);
 });
-poll();
-showFiles();
+setInterval(renderHealth, 1000);
+refresh().then(() => {
+  setTimeout(poll, POLL_MS);
+  showFiles().then(reveal);
+});
