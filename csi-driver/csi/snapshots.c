@@ -172,11 +172,17 @@ struct stored {
 	char dataset[DATASET_FULL_MAX], directory[TERMS_FOLDER_MAX];
 };
 
+/* What a restore needs of a claim's size. Nodes of 0.5.0 report only the sum of the files' sizes. */
+static uint64_t restore_size(const Larder__V1__SnapshotInfo *info)
+{
+	return info->used_bytes ? info->used_bytes : info->bytes;
+}
+
 static struct stored read_stored(struct snapshot_handle h, const Larder__V1__SnapshotInfo *info)
 {
 	struct stored one = {.exists = true,
 			     .status = {.created_ns = info->created_ns,
-					.bytes = info->complete ? info->bytes : 0,
+					.bytes = info->complete ? restore_size(info) : 0,
 					.is_ready = info->complete && !info->error[0]}};
 
 	(void)snprintf(h.name, sizeof h.name, "%s", info->name);
@@ -266,7 +272,7 @@ static void note_progress(struct capture *c, const Larder__V1__JobProgress *p)
 	c->is_captured = c->is_captured || p->captured || is_complete;
 	c->status.is_ready = is_complete;
 	/* csi-snapshotter keeps the first size above 0, so it gets no estimate. */
-	c->status.bytes = is_complete && p->n_snapshots ? p->snapshots[0]->bytes : 0;
+	c->status.bytes = is_complete && p->n_snapshots ? restore_size(p->snapshots[0]) : 0;
 	if (p->n_snapshots && p->snapshots[0]->created_ns)
 		c->status.created_ns = p->snapshots[0]->created_ns;
 	c->files_done = p->objects_done;
