@@ -25,6 +25,8 @@ struct command {
 	size_t option_count;
 };
 
+extern const struct command apply_command;
+
 /* One for each sub-command. The value is the exit status. */
 int up_command(const struct command *self, int argc, char **argv);
 int down_command(const struct command *self, int argc, char **argv);

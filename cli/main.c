@@ -18,6 +18,7 @@ static size_t commands(struct command ret[COMMANDS_MAX])
 		{"up", "URL|PATH|-f FILE --mount DIR",
 		 "mount Datasets on this machine, until Ctrl-C or larder down", up_command, up_option_specs,
 		 up_option_count},
+		apply_command,
 		{"down", "[INSTANCE|MOUNT]", "unmount and stop an instance", down_command, down_option_specs,
 		 DOWN_OPTIONS},
 		{"upgrade", "[INSTANCE]", "upgrade a running instance to this version without unmounting",

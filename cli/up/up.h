@@ -10,6 +10,7 @@
  *   up_net.c      their network
  *   up_mount.c    waiting for datasets, publishing, unmounting
  *   up_upgrade.c  other programs in the place of those that run
+ *   up_apply.c    other Datasets in the place of those that run
  *   up_holders.c  whether mounter and keeper have what the mounts live on
  *
  * One thread; signals come through a signalfd.
@@ -19,6 +20,7 @@
 
 #include <errno.h>
 
+#include "api/larder/v1/node.pb-c.h"
 #include "cli/host/instance.h"
 #include "cli/output/terminal.h"
 #include "cli/up/child.h"
@@ -39,8 +41,9 @@ enum {
 	UP_CHILDREN = UP_MEMBER + UP_NODES_MAX
 };
 
-#define UP_WRITABLE    "writable" /* an empty file in the run directory: a mount is read-write */
-#define UP_ADDRESS_MAX (INSTANCE_PATH_MAX + 8)
+#define UP_WRITABLE       "writable" /* an empty file in the run directory: a mount is read-write */
+#define UP_FILE_BYTES_MAX (64u << 20)
+#define UP_ADDRESS_MAX    (INSTANCE_PATH_MAX + 8)
 
 /* Of a cluster. */
 struct up_net {
@@ -79,12 +82,13 @@ struct up {
 	bool has_rpc;
 	int listen_fd;      /* where `larder upgrade` asks (upgrade.h); -1: not open */
 	bool renewing;      /* one of them is being served */
+	int asker_fd;       /* above 0: a wait ends when the peer of this socket closes it; borrowed */
 	bool restore;       /* a program died: mounts may have gone with it */
 	bool member_failed; /* a node of the cluster exited with an error when it was stopped */
 	bool starting;      /* a program that dies ends the start */
 	struct rpc_client *node;
-	struct up_document documents[UP_FILES_MAX + UP_SECRETS_MAX];
-	size_t document_count;
+	struct up_document documents[UP_FILES_MAX + UP_SECRETS_MAX + 1];
+	size_t document_count, file_count; /* the first file_count are of --file */
 	int64_t refresh_deadline_ns; /* until when mounting waits for a newer version than that of the last run */
 	int64_t renew_keys_ns;       /* when to renew the keys of an AWS profile, since 1970; 0: never */
 	char first_directory[PATH_MAX];        /* a daemon leaves it */
@@ -107,6 +111,10 @@ struct up {
 
 /* Checks mount point, disks, ports; makes the run folder with all in it, and the state folder. */
 MUST_CHECK int up_prepare(struct up *u, struct err *err);
+
+/* Adds the @text of the file @path, after --set, as the next document, in the directory @folder of the run directory. Borrows @path. */
+MUST_CHECK int up_add_file(struct up *u, const char *folder, const char *path, const char *text, size_t len,
+			   struct err *err);
 
 /* Runs `larder-operator --check`, prints its notes, plans the mounts. -EINVAL with no words when its own messages said it. */
 MUST_CHECK int up_read_datasets(struct up *u, struct err *err);
@@ -178,6 +186,13 @@ MUST_CHECK int up_certify(struct up *u, struct err *err);
 MUST_CHECK int up_start_masters(struct up *u, struct err *err);
 MUST_CHECK int up_start_operator(struct up *u, struct err *err);
 
+/* Stops the operator; and starts it again, with or without --discard-pending. */
+void up_stop_operator(struct up *u);
+MUST_CHECK int up_restart_operator(struct up *u, bool discards, struct err *err);
+
+/* Whether the operator has sent all Datasets to the masters since it started. */
+bool up_has_told(struct up *u, size_t which);
+
 /* Until the operator has told them all. */
 MUST_CHECK int up_wait_told(struct up *u, struct err *err);
 
@@ -231,6 +246,15 @@ void up_net_host(const struct up *u, size_t which, char ret[16]);
 /* Waits until each dataset has a version, and mounts it; prints a line for each. */
 MUST_CHECK int up_mount_all(struct up *u, struct err *err);
 
+/* The same for one more target, which is recorded only if that succeeds. */
+MUST_CHECK int up_mount_add(struct up *u, const struct record_target *t, struct err *err);
+
+/* Unmounts target @i and forgets it. 0, or -errno with a message: -EBUSY. */
+MUST_CHECK int up_mount_remove(struct up *u, size_t i, struct err *err);
+
+/* The status of the dataset "namespace/name" in @s, or NULL. */
+const Larder__V1__DatasetStatus *up_find_status(const Larder__V1__StatusReply *s, const char *name);
+
 /* Unmounts what is mounted. A busy mount is waited for, after its holders were named, until the next stop signal; @lazy: it is
  * detached at once. */
 void up_unmount_all(struct up *u, bool lazy);
@@ -243,6 +267,11 @@ size_t find_holders(int proc_fd, const struct record_target *targets, size_t cou
 
 /* Unmounts @target if a mount of the instance with the folder @run sits there. 0, -EBUSY, -errno. */
 MUST_CHECK int unmount_here(int proc_fd, const char *run, const char *target, bool lazy);
+
+/* ---- up_apply.c ---- */
+
+/* Serves a `larder apply` at @peer, whose standard output and error are @outputs. 0, or -errno with a message. */
+MUST_CHECK int up_apply(struct up *u, int peer, const int outputs[2], bool discards, struct err *err);
 
 /* ---- up_holders.c ---- */
 

@@ -21,6 +21,7 @@
 #define LIFE_S  (3600 * 86400LL) /* nobody could renew them; they end with the run folder */
 #define TOLD    "master/told"    /* the operator makes it */
 #define ASK_NS  NS_PER_S
+#define STOP_MS 10000
 #define JOIN_NS (60 * NS_PER_S)
 
 static uint32_t count_of(const struct up *u)
@@ -212,30 +213,55 @@ static int make_group(struct up *u, struct err *err)
 
 /* ---- the operator ---- */
 
-static bool has_told(struct up *u, size_t which)
+bool up_has_told(struct up *u, size_t which)
 {
 	(void)which;
 	return faccessat(u->run_fd, TOLD, F_OK, AT_SYMLINK_NOFOLLOW) == 0;
 }
 
-int up_start_operator(struct up *u, struct err *err)
+static void describe_operator(struct up *u, bool discards)
 {
 	struct child *c = &u->children[UP_OPERATOR];
-	int r = 0;
 
+	child_done(c);
+	child_arg(c, "%s", c->program);
 	c->uid = u->o->uid;
 	c->gid = u->o->gid;
 	child_arg(c, "--files=%s/files", u->run);
 	child_arg(c, "--masters=%s", u->masters);
 	child_arg(c, "--identity=%s/" INSTANCE_OPERATOR, u->run);
 	child_arg(c, "--ready=%s/" TOLD, u->run);
-	if (u->o->discard_pending)
+	if (discards)
 		child_arg(c, "--discard-pending");
 	if (u->o->nodes <= 1)
 		child_arg(c, "--nodes=1");
 	else
 		child_arg(c, "--same-identity");
 	up_log_args(u, c);
+}
+
+void up_stop_operator(struct up *u)
+{
+	child_stop(&u->children[UP_OPERATOR], STOP_MS);
+	u->children[UP_OPERATOR].restart_ns = 0;
+}
+
+int up_restart_operator(struct up *u, bool discards, struct err *err)
+{
+	up_stop_operator(u);
+	(void)unlinkat(u->run_fd, TOLD, 0);
+	describe_operator(u, discards);
+	int r = up_start_child(u, UP_OPERATOR, err);
+	if (r && !u->children[UP_OPERATOR].pid)
+		child_died(&u->children[UP_OPERATOR], clock_mono_ns());
+	return r;
+}
+
+int up_start_operator(struct up *u, struct err *err)
+{
+	int r = 0;
+
+	describe_operator(u, u->o->discard_pending);
 	for (uint32_t i = 0; !r && i < count_of(u); i++)
 		r = up_wait(u, UP_MASTER + i, up_holder_answers, "answer", err);
 	if (!r && count_of(u) > 1)
@@ -247,5 +273,5 @@ int up_start_operator(struct up *u, struct err *err)
 
 int up_wait_told(struct up *u, struct err *err)
 {
-	return up_wait(u, UP_OPERATOR, has_told, "send the Datasets to the masters", err);
+	return up_wait(u, UP_OPERATOR, up_has_told, "send the Datasets to the masters", err);
 }

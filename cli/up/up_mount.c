@@ -165,7 +165,7 @@ static int make_target(const struct up *u, const struct record_target *t, struct
 	return 0;
 }
 
-static const Larder__V1__DatasetStatus *find_status(const Larder__V1__StatusReply *s, const char *name)
+const Larder__V1__DatasetStatus *up_find_status(const Larder__V1__StatusReply *s, const char *name)
 {
 	char full[RECORD_DATASET_MAX + 4];
 
@@ -234,7 +234,7 @@ static int wait_version(struct up *u, const char *name, struct err *err)
 		}
 		if (r)
 			return err_wrap(err, r, "asking larder-node for its status");
-		const Larder__V1__DatasetStatus *d = find_status(status, name);
+		const Larder__V1__DatasetStatus *d = up_find_status(status, name);
 		r = judge(u, name, d, err);
 		const char *obstacle = status->node && status->node->masters[0] ? status->node->masters
 				       : d                                      ? obstacle_of(d)
@@ -378,6 +378,52 @@ int up_mount_all(struct up *u, struct err *err)
 	if (!r)
 		r = serve_unmounted(u, err);
 	progress_line_clear(&u->line);
+	return r;
+}
+
+/* ---- while it runs ---- */
+
+static int write_record(const struct up *u, struct err *err)
+{
+	int r = record_write(&u->record, u->run_fd);
+
+	return r ? err_set(err, r, "writing %s/instance.json: %s", u->run, err_text(r)) : 0;
+}
+
+int up_mount_remove(struct up *u, size_t i, struct err *err)
+{
+	struct record_target *t = &u->record.targets[i];
+	int r = u->published[i] ? unmount_one(u, t->target, false) : 0;
+
+	if (r)
+		return err_set(err, r, "cannot unmount %s: %s", t->target,
+			       r == -EBUSY ? "it is in use" : err_text(r));
+	remove_made(u, t);
+	size_t later = --u->record.target_count - i;
+	memmove(t, t + 1, later * sizeof *t);
+	memmove(u->published + i, u->published + i + 1, later * sizeof *u->published);
+	return write_record(u, err);
+}
+
+int up_mount_add(struct up *u, const struct record_target *t, struct err *err)
+{
+	size_t i = u->record.target_count;
+	bool *published = mem_resize(u->published, i + 1, sizeof *published);
+
+	if (!published)
+		return err_set(err, -ENOMEM, "out of memory");
+	u->published = published;
+	published[i] = false;
+	int r = record_add(&u->record, t->dataset, t->target, t->made);
+	if (r)
+		return err_set(err, r, "mount point of %s: %s", t->dataset, err_text(r));
+	u->record.targets[i].sets_access = t->sets_access;
+	u->refresh_deadline_ns = clock_mono_ns() + REFRESH_NS;
+	r = write_record(u, err);
+	if (!r)
+		r = mount_one(u, i, err);
+	if (r)
+		(void)!up_mount_remove(u, i, NULL);
 	return r;
 }
 

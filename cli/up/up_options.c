@@ -161,6 +161,15 @@ int up_files_add(const char *value, char files[UP_FILES_MAX][PATH_MAX], size_t *
 	return r;
 }
 
+static int add_file_option(struct up_options *o, const char *value, struct err *err)
+{
+	int r = up_files_add(value, o->files, &o->file_count, err);
+
+	return r ? r
+		 : add_file(strcmp(value, "-") == 0 ? "/dev/stdin" : value, o->file_options,
+			    &o->file_option_count, err);
+}
+
 /* The last colon counts, since a path may hold one. */
 static int set_disk(struct up_options *o, const char *value, struct err *err)
 {
@@ -365,7 +374,7 @@ static int take(struct up_options *o, int id, const char *value, struct err *err
 
 	switch (id) {
 	case UP_FILE:
-		return up_files_add(value, o->files, &o->file_count, err);
+		return add_file_option(o, value, err);
 	case UP_MOUNT:
 		return path_resolve_parent(value, o->mount, err);
 	case UP_NAME:

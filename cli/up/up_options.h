@@ -48,6 +48,8 @@ struct up_cache_option {
 struct up_options {
 	char files[UP_FILES_MAX][PATH_MAX];
 	size_t file_count;
+	char file_options[UP_FILES_MAX][PATH_MAX]; /* the same as given, so with directories */
+	size_t file_option_count;
 	struct url_options url; /* a Dataset without a file */
 	char mount[PATH_MAX];
 	char name[NAME_LABEL_MAX + 1]; /* of the instance */

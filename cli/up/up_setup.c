@@ -26,7 +26,6 @@
 #include "common/base/text_file.h"
 #include "common/source/web/refresher.h"
 
-#define FILE_BYTES_MAX  (64u << 20)
 #define TIER_MAX        (100ULL << 30)
 #define URL_DOCUMENT    "files/url.json"
 #define SECRET_DOCUMENT "files/secret-%03zu.json"
@@ -169,22 +168,31 @@ static int add_document(struct up *u, const char *name, const char *label, const
 	return r ? err_set(err, r, "writing %s/%s: %s", u->run, name, err_text(r)) : 0;
 }
 
+int up_add_file(struct up *u, const char *folder, const char *path, const char *text, size_t len,
+		struct err *err)
+{
+	const char *dot = strrchr(path, '.');
+	CLEANUP(text_wipe) char *changed = NULL;
+	char name[48];
+
+	(void)snprintf(name, sizeof name, "%s/%03zu.%s", folder, u->file_count++,
+		       dot && strcmp(dot, ".json") == 0 ? "json" : "yaml");
+	if (!u->o->url.overrides.count)
+		return add_document(u, name, path, text, len, err);
+	int r = overrides_apply(&u->o->url.overrides, path, text, len, &changed, err);
+	return r ? r : add_document(u, name, "(--file after --set)", changed, strlen(changed), err);
+}
+
 static int copy_file(struct up *u, size_t i, struct err *err)
 {
-	const char *path = u->o->files[i], *dot = strrchr(path, '.');
-	char name[48], *text;
+	const char *path = u->o->files[i];
+	char *text;
 	size_t len;
-	int r = fd_read_file(AT_FDCWD, path, FILE_BYTES_MAX, &text, &len);
+	int r = fd_read_file(AT_FDCWD, path, UP_FILE_BYTES_MAX, &text, &len);
 
 	if (r)
-		return err_set(err, r, "%s: %s", path, file_error(r, FILE_BYTES_MAX).text);
-	(void)snprintf(name, sizeof name, "files/%03zu.%s", i,
-		       dot && strcmp(dot, ".json") == 0 ? "json" : "yaml");
-	CLEANUP(text_wipe) char *changed = NULL;
-	if (!u->o->url.overrides.count)
-		r = add_document(u, name, path, text, len, err);
-	else if ((r = overrides_apply(&u->o->url.overrides, path, text, len, &changed, err)) == 0)
-		r = add_document(u, name, "(--file after --set)", changed, strlen(changed), err);
+		return err_set(err, r, "%s: %s", path, file_error(r, UP_FILE_BYTES_MAX).text);
+	r = up_add_file(u, "files", path, text, len, err);
 	explicit_bzero(text, len); /* Secrets may stand in it */
 	(void)mem_free(text);
 	return r;
@@ -283,7 +291,7 @@ static void refresh_secret(struct up *u, size_t i)
 			  LOG_STR("error", err_words(&err, r)), NULL);
 	(void)snprintf(name, sizeof name, SECRET_DOCUMENT, i);
 	if (r || u->secrets_seen[i] != before ||
-	    fd_read_file(u->run_fd, name, FILE_BYTES_MAX, &current, &len) != 0 ||
+	    fd_read_file(u->run_fd, name, UP_FILE_BYTES_MAX, &current, &len) != 0 ||
 	    strcmp(current, document) == 0)
 		return;
 	r = replace_document(u, name, document);
@@ -480,7 +488,7 @@ static int find_written_access(struct up *u, const struct up_document *d, struct
 {
 	CLEANUP(text_wipe) char *text = NULL;
 	size_t len;
-	int r = fd_read_file(u->run_fd, d->name, FILE_BYTES_MAX, &text, &len);
+	int r = fd_read_file(u->run_fd, d->name, UP_FILE_BYTES_MAX, &text, &len);
 
 	if (r)
 		return err_set(err, r, "%s/%s: %s", u->run, d->name, err_text(r));

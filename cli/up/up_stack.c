@@ -297,7 +297,8 @@ int up_turn(struct up *u, int timeout_ms, struct err *err)
 {
 	struct pollfd p[] = {{.fd = u->signal_fd, .events = POLLIN},
 			     {.fd = u->renewing || u->starting ? -1 : u->listen_fd, .events = POLLIN},
-			     {.fd = u->stops ? -1 : u->mounts_fd, .events = POLLPRI}};
+			     {.fd = u->stops ? -1 : u->mounts_fd, .events = POLLPRI},
+			     {.fd = u->asker_fd > 0 ? u->asker_fd : -1, .events = POLLRDHUP}};
 	struct signalfd_siginfo info;
 	int r = 0;
 
@@ -314,7 +315,8 @@ int up_turn(struct up *u, int timeout_ms, struct err *err)
 	if (p[2].revents)
 		up_nested_scan(u);
 	restart_due(u);
-	return r ? r : u->starting && u->stops ? err_set(err, -ECANCELED, "interrupted") : 0;
+	bool is_over = p[3].revents || (u->stops && (u->starting || u->asker_fd > 0));
+	return r ? r : is_over ? err_set(err, -ECANCELED, "interrupted") : 0;
 }
 
 void up_stop(struct up *u)

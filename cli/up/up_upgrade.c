@@ -289,12 +289,22 @@ void up_hear(struct up *u)
 	    setsockopt(peer, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout) < 0)
 		return;
 	ssize_t n = fd_recv(peer, &q, sizeof q, fds, &count);
+	bool is_known = n == (ssize_t)sizeof q && q.version == UPGRADE_VERSION;
+	bool applies = is_known && (q.flags & ~(uint32_t)UPGRADE_DISCARD) == UPGRADE_APPLY && count == 2;
+	if (applies) {
+		u->renewing = true;
+		int r = up_apply(u, peer, fds, q.flags & UPGRADE_DISCARD, &err);
+		u->renewing = false;
+		say(peer, r ? UPGRADE_FAILED : UPGRADE_DONE, "%s",
+		    r ? err_words(&err, r) : "applied the files");
+	}
 	for (size_t i = 0; i < count; i++)
 		(void)fd_close(fds[i]);
-	if (n != (ssize_t)sizeof q || q.version != UPGRADE_VERSION || q.flags & ~(uint32_t)UPGRADE_DRAINED ||
-	    !memchr(q.folder, 0, sizeof q.folder) || q.folder[0] != '/') {
-		say(peer, UPGRADE_FAILED,
-		    "larder up of version " LARDER_VERSION " does not support this request");
+	if (applies)
+		return;
+	if (!is_known || q.flags & ~(uint32_t)UPGRADE_DRAINED || !memchr(q.folder, 0, sizeof q.folder) ||
+	    q.folder[0] != '/') {
+		say(peer, UPGRADE_FAILED, "larder up of version " LARDER_VERSION " " UPGRADE_UNKNOWN);
 		return;
 	}
 	u->renewing = true;

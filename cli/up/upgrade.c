@@ -60,8 +60,7 @@ static int try_programs(const char *folder, struct err *err)
 	return r;
 }
 
-/* The socket of the running `larder up`, or -errno with words. */
-static int connect_up(const char *name, struct err *err)
+int upgrade_connect(const char *name, struct err *err)
 {
 	struct sockaddr_un address = {.sun_family = AF_UNIX};
 	int root_fd = instance_root_open();
@@ -113,7 +112,7 @@ static int ask(int fd, const struct upgrade_request *q, bool quiet, struct upgra
 static int ask_once(const char *name, const struct upgrade_request *q, bool quiet, struct upgrade_word *ret,
 		    struct err *err)
 {
-	CLEANUP(fd_close) int fd = connect_up(name, err);
+	CLEANUP(fd_close) int fd = upgrade_connect(name, err);
 	return fd < 0 ? fd : ask(fd, q, quiet, ret, err);
 }
 

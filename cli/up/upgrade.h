@@ -1,5 +1,5 @@
 /*
- * upgrade - what `larder upgrade` asks of the `larder up` that runs, over the socket up.sock of the instance's folder, which
+ * upgrade - what `larder upgrade` and `larder apply` ask of the `larder up` that runs, over the socket up.sock of the instance's folder, which
  * only root may use. SEQPACKET; one request, then words until one says how it ended. The two programs may be of different
  * versions: both structs only ever grow at their ends.
  */
@@ -9,15 +9,23 @@
 #include <limits.h>
 #include <stdint.h>
 
+#include "common/base/err.h"
+
 #define UPGRADE_SOCKET "up.sock"
 #define UPGRADE_VERSION \
 	2 /* raised also when programs need other words than an older `larder up` gives them */
+
+#define UPGRADE_UNKNOWN "does not support this request" /* ends the reply to one, in every release */
 
 /* Exit status of `larder-node --succeed` when it cannot read the memory of the mounts (cache-node/supervisor/supervisor.h). */
 #define UPGRADE_STATUS_OTHER_LAYOUT 4
 
 enum upgrade_flags {
 	UPGRADE_DRAINED = 1, /* after UPGRADE_OTHER_LAYOUT: nobody uses the mounts, so they are made anew */
+	/* `larder apply` in place of an upgrade. The request carries the caller's standard output and error. A message follows for
+	 * each file, with its name and a descriptor of its text, and then one with an empty name. No file: those of `larder up`. */
+	UPGRADE_APPLY = 2,
+	UPGRADE_DISCARD = 4, /* with that: --discard-pending */
 };
 
 struct upgrade_request {
@@ -38,5 +46,8 @@ struct upgrade_word {
 	uint32_t state; /* enum upgrade_state */
 	char text[512]; /* a sentence */
 };
+
+/* The socket of the `larder up` of instance @name, which the caller closes; or -errno with a message. */
+MUST_CHECK int upgrade_connect(const char *name, struct err *err);
 
 #endif

@@ -1,0 +1,86 @@
+"""larder apply on a running instance."""
+import os
+import subprocess
+
+import pytest
+
+from harness import build_dir, s3_dataset
+
+WRITE = "  write: {mode: WriteBack, replicas: 1}\n"
+
+
+@pytest.fixture
+def documents(origin):
+    origin.put("f", b"data")
+    return lambda **extras: "---\n".join(s3_dataset(origin.endpoint, name, extra=extra + "  volume: {}\n") for name, extra in extras.items())
+
+
+def apply(instance, text, *options, check=0):
+    done = subprocess.run([build_dir() / "bin/larder", "apply", "--instance", instance.name, "-f-", *options], input=text, text=True,
+                          capture_output=True, check=False, timeout=200)
+    assert done.returncode == check, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+def names(instance):
+    return sorted(one["name"] for one in instance.json("status")["datasets"])
+
+
+def test_datasets_change_while_another_has_an_open_file(instance, documents):
+    mount = instance.start(documents(kept=WRITE, gone="")).mount
+    with open(mount / "kept/log", "wb", buffering=0) as log:
+        log.write(b"before ")
+        said = apply(instance, documents(kept=WRITE + "  cache: {quota: 77Mi}\n", new=""))
+        log.write(b"after")
+    assert "default/gone: removed" in said and f"at {mount}/new" in said
+    assert sorted(os.listdir(mount)) == names(instance) == ["kept", "new"]
+    assert (mount / "kept/log").read_bytes() == b"before after" and (mount / "new/f").read_bytes() == b"data"
+    assert instance.json("status", "kept")["datasets"][0]["quota_bytes"] == 77 << 20
+
+    apply(instance, documents(kept=WRITE, new='  access: {mode: "0440"}\n'))
+    assert (mount / "new/f").stat().st_mode & 0o666 == 0o440
+    apply(instance, documents(kept=WRITE, new=WRITE))
+    (mount / "new/written").write_bytes(b"x")
+
+
+def test_a_second_dataset_moves_the_first_once_it_is_idle(instance, documents):
+    mount = instance.start(documents(first="")).mount
+    with open(mount / "f", "rb") as held:
+        said = apply(instance, documents(first="", second=""), check=1)
+        assert f"pid {os.getpid()}" in said and "nothing was changed" in said
+        assert held.read() == b"data" and names(instance) == ["first"]
+    apply(instance, documents(first="", second=""))
+    assert [(mount / name / "f").read_bytes() for name in ("first", "second")] == [b"data"] * 2
+    assert f"stays at {mount}/first" in apply(instance, documents(first=""))
+    assert os.listdir(mount) == ["first"]
+
+
+def test_nothing_is_lost_without_discard_pending(origin, instance, documents):
+    scratch = "---\napiVersion: larder.dev/v1alpha1\nkind: Dataset\nmetadata: {name: scratch}\nspec: {write: {mode: Scratch}}\n"
+    mount = instance.start(documents(plain="", tagged="", pending=WRITE) + scratch).mount
+    instance.cli("tag", "tagged", "one", check=0)
+    origin.fault(match="PUT ", status=503, code="SlowDown")
+    for name in "pending", "scratch":
+        (mount / name / "new").write_bytes(b"only copy")
+    for text, words in ((documents(tagged="", pending=WRITE), "Scratch files"), (documents(pending=WRITE) + scratch, "tags"),
+                        (documents(tagged="") + scratch, "larder flush"), (documents(tagged="", pending="") + scratch, "larder flush"),
+                        (documents(plain="  cache: {span: 128Mi}\n"), "span"), (documents(plain="  cash: {}\n"), "cash"),
+                        ("", "no Dataset")):
+        assert words in apply(instance, text, check=1)
+        assert sorted(os.listdir(mount)) == names(instance) == ["pending", "plain", "scratch", "tagged"]
+    assert [(mount / name / "new").read_bytes() for name in ("pending", "scratch")] == [b"only copy"] * 2
+    apply(instance, documents(plain="", other=""), "--discard-pending")
+    assert sorted(os.listdir(mount)) == names(instance) == ["other", "plain"]
+
+
+def test_an_edited_file_is_read_again_and_a_wrong_bucket_can_be_corrected(instance, documents):
+    mount = instance.start(documents(a="", b="")).mount
+    assert "already" in instance.cli("apply", check=0).stdout
+    good = documents(a="", b="", c="")
+    head, _, tail = good.rpartition("bucket: bucket")
+    (instance.folder / "dataset.yaml").write_text(f"{head}bucket: absent{tail}")
+    assert "default/c is not mounted" in instance.cli("apply", check=1).stderr
+    assert sorted(os.listdir(mount)) == ["a", "b"]
+    (instance.folder / "dataset.yaml").write_text(good)
+    instance.cli("apply", check=0)
+    assert (mount / "c/f").read_bytes() == b"data"
