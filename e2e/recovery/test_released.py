@@ -10,6 +10,7 @@ import pytest
 from harness import both_profiles, build_dir, random_bytes, s3_dataset, wait_for
 from loads import fill, run_load
 from masters import Group
+from releases import crash
 from test_upgrade import programs_of, upgrade
 
 RELEASES = ["f15f34a", "6b83615", *(pytest.param(one, marks=pytest.mark.slow) for one in ("88e1644", "97ca6ad1", "6ff2012f")), "34d505b1"]
@@ -182,3 +183,17 @@ def test_writes_work_with_the_mounter_of_the_release(released, instance, folder,
         instance.kill_worker()
         out.write(b"more")
     assert contents(instance) == {"large": FILES["large"] + b"more"}
+
+
+def test_tags_survive_the_kill_of_the_previous_release(released, origin, instance, monkeypatch):
+    origin.put("first", b"1")
+    with monkeypatch.context() as old:
+        old.setenv("LARDER_BUILD", str(released))
+        instance.start(s3_dataset(origin.endpoint))
+        instance.cli("tag", "data", "prod", check=0)
+        origin.put("second", b"2")
+        instance.cli("sync", "data", check=0)
+    crash(instance)
+    instance.start(s3_dataset(origin.endpoint))
+    assert [(tag["name"], tag["version"]) for tag in instance.json("tag", "data")["tags"]] == [("prod", 1)]
+    assert instance.cli("diff", "data", "prod", "2", check=0).stdout == "+ second\n"

@@ -11,10 +11,11 @@ import sys
 
 import pytest
 
-from harness import build_dir, kill_processes, random_bytes, wait_for
-from releases import copy_release
+import snapshots
+from harness import build_dir, random_bytes, wait_for
+from releases import copy_release, crash
 from test_upgrade import programs_of, upgrade
-from writable import GIVE_UP_SOON, MIB, Cluster, HeldCluster, files_of, flush, writable
+from writable import GIVE_UP_SOON, MIB, Cluster, HeldCluster, files_of, flush, restart_empty, writable
 
 BEFORE_FORMAT_3 = ["6b83615", pytest.param("88e1644", marks=pytest.mark.slow)]
 RELEASES = [*BEFORE_FORMAT_3, *(pytest.param(one, marks=pytest.mark.slow) for one in ("97ca6ad1", "6ff2012f")), "34d505b1"]
@@ -28,15 +29,6 @@ fd = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_TRUNC); os.write(fd, b
 def stop(instance):
     instance.down("--force")
     instance.up_process.wait(60)
-    instance.log.close()
-
-
-def crash(instance):
-    """Kills all programs at once, and clears away what a reboot would."""
-    kill_processes(instance, stop_first=True)
-    instance.up_process.wait()
-    subprocess.run(["umount", "-l", instance.mount], check=True)
-    shutil.rmtree(instance.run)
     instance.log.close()
 
 
@@ -308,3 +300,17 @@ def test_a_mount_that_the_previous_release_has_inherited_is_made_again(released,
     assert done.returncode == 0 and "were recreated" in done.stdout, done.stderr + instance.output()
     assert f"{root}: this mount was made by a release before 0.5.0" in instance.output()
     assert files_of(root) == {"file": DATA}
+
+
+def test_a_snapshot_of_the_previous_release_restores_whole_in_a_new_cluster(released, origin, instance, monkeypatch):
+    document = snapshots.document(origin)
+    with monkeypatch.context() as old:
+        old.setenv("LARDER_BUILD", str(released))
+        root = instance.start(document).mount
+        snapshots.make_tree(root)
+        expected = snapshots.describe(root)
+        snapshots.snapshot(instance, "create", "data", "old")
+    root = restart_empty(instance, document)
+    assert snapshots.listed(instance) == {"old": True} and not os.listdir(root)
+    snapshots.snapshot(instance, "restore", "data", "old", "data")
+    assert snapshots.describe(root) == expected

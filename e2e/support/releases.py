@@ -1,11 +1,11 @@
-"""The programs of earlier releases, which mk/released.sh builds from the git history."""
+"""The programs of earlier releases, which mk/released.sh builds from the git history, and their unclean end."""
 import pathlib
 import shutil
 import subprocess
 
 import pytest
 
-from basics import ROOT
+from harness import ROOT, Instance, kill_processes
 
 
 def copy_release(commit: str, to: pathlib.Path) -> pathlib.Path:
@@ -18,3 +18,13 @@ def copy_release(commit: str, to: pathlib.Path) -> pathlib.Path:
         shutil.copytree(pathlib.Path(done.stdout.strip(), "build", part), to / part)
     (to / "bench").symlink_to(pathlib.Path(done.stdout.strip(), "build/bench"))
     return to
+
+
+def crash(instance: Instance) -> None:
+    """Kills all programs at once, and clears away what a reboot would."""
+    kill_processes(instance, stop_first=True)
+    assert instance.up_process and instance.log
+    instance.up_process.wait()
+    subprocess.run(["umount", "-l", instance.mount], check=True)
+    shutil.rmtree(instance.run)
+    instance.log.close()
