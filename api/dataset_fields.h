@@ -148,6 +148,8 @@
 	  "Maximum requests per second that each node sends to this source, writes included.")                                     \
 	X(SOURCE_SNAPSHOT, "spec.sources[].snapshot", TEXT, NULL, 0, 0, "directory", ACTED,                                        \
 	  "Show this snapshot, where the source is its destination. For a read-only Dataset in the sync mode Snapshot.")           \
+	X(SOURCE_AT, "spec.sources[].at", TEXT, NULL, 0, 0, "time", ACTED,                                                         \
+	  "Show a versioned bucket as it was at this time. For a read-only Dataset in the sync mode Snapshot.")                    \
 	X(VERSION, "spec.version", VERSION, "Latest", 0, INT64_MAX, NULL, ACTED,                                                   \
 	  "The version that mounts show.")                                                                                         \
 	X(SYNC, "spec.sync", MAP, NULL, 0, 0, NULL, ACTED, "When the sources are listed again.")                                   \
@@ -287,6 +289,8 @@
 	  "Number of this schedule's snapshots to keep (default: all).")                                                           \
 	X(SNAPSHOT_PATH, "spec.snapshots[].path", TEXT, NULL, 0, 0, "directory", ACTED,                                            \
 	  "Directory that the schedule saves (default: the whole Dataset).")                                                       \
+	X(SNAPSHOT_ENCRYPTION_KEY, "spec.snapshots[].encryptionKey", TEXT, NULL, 0, 0, "option", ACTED,                            \
+	  "KMS key, or on Azure the encryption scope, of all that does not keep the key of its original.")                         \
 	X(ACCESS, "spec.access", MAP, NULL, 0, 0, NULL, ACTED, "Owner and mode of files in new mounts.")                           \
 	X(UID, "spec.access.uid", NUMBER, "0", 0, UINT32_MAX - 1, NULL, ACTED,                                                     \
 	  "Owner of entries that have none stored. With 0, in a writable mount, each user owns those that all may write.")         \

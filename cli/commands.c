@@ -22,6 +22,8 @@ enum {
 	OPTION_RECURSIVE,
 	OPTION_FORCE,
 	OPTION_OBJECTS,
+	OPTION_MERGE,
+	OPTION_DRY_RUN,
 	OPTION_CONFLICTS,
 	OPTION_TASKS,
 	OPTION_YES,
@@ -125,10 +127,23 @@ const struct option_spec status_option_specs[] = {
 		OPTION_CONCURRENCY, 0, "concurrency", "N", "files to copy at once (default: 32)" \
 	}
 
+#define MERGE_SPEC                                                                             \
+	{                                                                                      \
+		OPTION_MERGE, 0, "merge", NULL,                                                \
+			"add the missing files even if the target has other or different ones" \
+	}
+#define DRY_RUN_SPEC                                                               \
+	{                                                                          \
+		OPTION_DRY_RUN, 0, "dry-run", NULL,                                \
+			"compare the target and print the plan, but write nothing" \
+	}
+
 const struct option_spec cp_option_specs[] = {
 	{OPTION_RECURSIVE, 'r', "recursive", NULL, "copy a directory with all that is in it"},
 	{OPTION_CONSISTENT, 0, "consistent", NULL,
 	 "copy a state that the directory had at one moment, while programs write to it"},
+	MERGE_SPEC,
+	DRY_RUN_SPEC,
 	YES_SPEC,
 	FILES_AT_ONCE_SPEC,
 	INSTANCE_SPEC,
@@ -139,6 +154,8 @@ const struct option_spec cp_option_specs[] = {
 const struct option_spec undelete_option_specs[] = {
 	{OPTION_AT, 0, "at", "TIME", "when the files were there, like \"10m ago\" or \"2027-01-04 15:04\""},
 	{OPTION_TO, 0, "to", "DATASET:/PATH", "where to put them (default: where they were)"},
+	MERGE_SPEC,
+	DRY_RUN_SPEC,
 	YES_SPEC,
 	FILES_AT_ONCE_SPEC,
 	INSTANCE_SPEC,
@@ -150,6 +167,8 @@ const struct option_spec snapshot_option_specs[] = {
 	{OPTION_POLICY, 0, "policy", "NAME",
 	 "the item of spec.snapshots to use (default: the first for create, otherwise any)"},
 	{OPTION_PATH, 0, "path", "PATH", "restore only this file or directory of the snapshot"},
+	MERGE_SPEC,
+	DRY_RUN_SPEC,
 	YES_SPEC,
 	FILES_AT_ONCE_SPEC,
 	INSTANCE_SPEC,
@@ -399,6 +418,12 @@ static int take(struct common_options *o, int id, const char *value, int most, s
 		return 0;
 	case OPTION_POLICY:
 		o->policy = value;
+		return 0;
+	case OPTION_MERGE:
+		o->merge = true;
+		return 0;
+	case OPTION_DRY_RUN:
+		o->dry_run = true;
 		return 0;
 	case OPTION_CONSISTENT:
 		o->consistent = true;

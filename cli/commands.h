@@ -83,6 +83,7 @@ struct common_options {
 	const char *node;                    /* NULL: this one */
 	const char *from;                    /* id of a cluster; NULL: any */
 	const char *at, *to, *path, *policy; /* NULL: not given */
+	bool merge, dry_run;
 	bool retry, discard, consistent;
 	bool cluster, detach, names_only, json, long_form, recursive, force, objects, conflicts, tasks, yes,
 		help;
@@ -103,7 +104,7 @@ enum { LOAD_OPTIONS = 9, EVICT_OPTIONS = 6, SYNC_OPTIONS = 4, JOBS_OPTIONS = 4 }
 extern const struct option_spec upgrade_option_specs[], master_option_specs[];
 enum { UPGRADE_OPTIONS = 4, MASTER_OPTIONS = 6 };
 extern const struct option_spec cp_option_specs[], undelete_option_specs[], snapshot_option_specs[];
-enum { CP_OPTIONS = 7, UNDELETE_OPTIONS = 7, SNAPSHOT_OPTIONS = 7 };
+enum { CP_OPTIONS = 9, UNDELETE_OPTIONS = 9, SNAPSHOT_OPTIONS = 9 };
 extern const struct command cp_command, versions_command, undelete_command, snapshot_command;
 extern const struct option_spec tag_option_specs[];
 enum { TAG_OPTIONS = 5 };

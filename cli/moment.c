@@ -172,3 +172,14 @@ const char *moment_format(int64_t ns, bool is_exact, char out[MOMENT_TEXT_BYTES]
 		(void)snprintf(out + len, MOMENT_TEXT_BYTES - len, ".%03d", (int)(ms % 1000));
 	return out;
 }
+
+const char *moment_format_utc(int64_t ns, char out[MOMENT_TEXT_BYTES])
+{
+	int64_t ms = ns / NS_PER_MS + (ns % NS_PER_MS > 0);
+	time_t seconds = (time_t)(ms / 1000);
+	struct tm tm;
+	size_t len = gmtime_r(&seconds, &tm) ? strftime(out, MOMENT_TEXT_BYTES, "%Y-%m-%dT%H:%M:%S", &tm) : 0;
+
+	(void)snprintf(out + len, MOMENT_TEXT_BYTES - len, ms % 1000 ? ".%03dZ" : "Z", (int)(ms % 1000));
+	return out;
+}

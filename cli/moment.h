@@ -18,4 +18,7 @@ MUST_CHECK int moment_parse(const char *text, int64_t now_ns, int64_t *ret, stru
 /* With @is_exact it has milliseconds, rounded up, so that moment_parse() gives no earlier time. Returns @out. */
 const char *moment_format(int64_t ns, bool is_exact, char out[MOMENT_TEXT_BYTES]);
 
+/* The same with milliseconds, in RFC 3339, which has no blank and means the same on every machine. */
+const char *moment_format_utc(int64_t ns, char out[MOMENT_TEXT_BYTES]);
+
 #endif

@@ -45,10 +45,22 @@ static bool copy_label(const char *text, size_t len, char out[NAME_LABEL_MAX + 1
 	return name_label_valid(out);
 }
 
-int dataset_ref_parse(const char *text, struct dataset_ref *ret, struct err *err)
+/* The colons of a time follow a date, and are followed by two digits. */
+static size_t when_length(const char *when)
+{
+	bool is_time = strspn(when, "0123456789") == 4 && when[4] == '-' &&
+		       strpbrk(when, " Tt") == when + strlen("2027-01-04");
+	size_t len = strcspn(when, ":");
+
+	while (is_time && when[len] && strspn(when + len + 1, "0123456789") == 2)
+		len += 1 + strcspn(when + len + 1, ":");
+	return len;
+}
+
+int dataset_ref_parse_at(const char *text, struct dataset_ref *ret, struct err *err)
 {
 	struct dataset_ref ref = {.namespace_ = "default", .path = ""};
-	size_t len = strcspn(text, ":");
+	size_t len = strcspn(text, "@:");
 	const char *slash = memchr(text, '/', len), *name = text;
 
 	if (slash) {
@@ -68,11 +80,35 @@ int dataset_ref_parse(const char *text, struct dataset_ref *ret, struct err *err
 			       "lower-case letters, digits and \"-\"",
 			text);
 	}
+	if (text[len] == '@') {
+		size_t when_len = when_length(text + len + 1);
+
+		if (!when_len || when_len > WHEN_TEXT_MAX)
+			return err_set(err, -EINVAL,
+				       "\"%.150s\": a version, tag, snapshot or time must follow \"@\"",
+				       text);
+		memcpy(ref.when, text + len + 1, when_len);
+		len += 1 + when_len;
+	}
 	ref.has_path = text[len] == ':';
 	if (ref.has_path) {
 		size_t path_len = strlen(text + len + 1);
 		ref.path = glob_trim(text + len + 1, &path_len);
 	}
+	*ret = ref;
+	return 0;
+}
+
+int dataset_ref_parse(const char *text, struct dataset_ref *ret, struct err *err)
+{
+	struct dataset_ref ref;
+	int r = dataset_ref_parse_at(text, &ref, err);
+
+	if (r || *ref.when)
+		return r ? r
+			 : err_set(err, -EINVAL,
+				   "\"%.150s\": only ls, stat, cat, du, diff, load and the source of cp take @WHEN",
+				   text);
 	*ret = ref;
 	return 0;
 }

@@ -1,5 +1,5 @@
 /*
- * names - datasets and paths as people write them: [NAMESPACE/]NAME[:/PATH].
+ * names - datasets and paths as people write them: [NAMESPACE/]NAME[@WHEN][:/PATH].
  */
 #ifndef CLI_NAMES_H
 #define CLI_NAMES_H
@@ -10,6 +10,7 @@
 #include "common/base/attr.h"
 #include "common/base/err.h"
 
+#define WHEN_TEXT_MAX  140
 #define NAME_LABEL_MAX 63 /* bytes of a DNS label (RFC 1123) */
 
 /* Lower-case letters, digits and "-", not at the ends, 1 to 63 bytes. */
@@ -20,11 +21,15 @@ struct dataset_ref {
 	char name[NAME_LABEL_MAX + 1];
 	const char *
 		path; /* after ":", without its leading slashes; "" where none was given; points into the text */
-	bool has_path; /* there was a colon */
+	bool has_path;                /* there was a colon */
+	char when[WHEN_TEXT_MAX + 1]; /* after "@"; "" where none was given */
 };
 
 /* 0; -EINVAL with words. */
 MUST_CHECK int dataset_ref_parse(const char *text, struct dataset_ref *ret, struct err *err);
+
+/* The same, for a command that reads and so takes "@WHEN" too. */
+MUST_CHECK int dataset_ref_parse_at(const char *text, struct dataset_ref *ret, struct err *err);
 
 /* "[NAMESPACE/]NAME" of a Secret or the like, in the same form; colons are refused. 0; -EINVAL with words. */
 MUST_CHECK int dataset_ref_parse_name(const char *text, struct dataset_ref *ret, struct err *err);

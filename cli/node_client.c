@@ -202,14 +202,24 @@ bool node_path_is_pattern(struct rpc_client *c, const struct dataset_ref *ref)
 int node_cat(struct rpc_client *c, Larder__V1__DatasetName *dataset, ProtobufCBinaryData path, int fd,
 	     struct err *err)
 {
+	Larder__V1__PathRequest where = LARDER__V1__PATH_REQUEST__INIT;
+
+	where.dataset = dataset;
+	where.path = path;
+	return node_cat_at(c, &where, fd, err);
+}
+
+int node_cat_at(struct rpc_client *c, const Larder__V1__PathRequest *where, int fd, struct err *err)
+{
 	Larder__V1__CatRequest q = LARDER__V1__CAT_REQUEST__INIT;
 	CLEANUP(rpc_stream_free) struct rpc_stream *s = NULL;
 	ProtobufCMessage *m;
 
-	q.dataset = dataset;
-	q.path = path;
-	int r = rpc_stream_open(c, "/larder.v1.Node/Cat", &q.base, &larder__v1__data_chunk__descriptor, 0,
-				false, &s, err);
+	q.dataset = where->dataset;
+	q.path = where->path;
+	q.when = where->when;
+	int r = rpc_stream_open(c, q.when ? "/larder.v1.Node/CatAt" : "/larder.v1.Node/Cat", &q.base,
+				&larder__v1__data_chunk__descriptor, 0, false, &s, err);
 	while (!r && (r = rpc_stream_next(s, &m, err)) > 0) {
 		const Larder__V1__DataChunk *chunk = (const void *)m;
 		r = fd_write_full(fd, chunk->data.data, chunk->data.len);

@@ -71,4 +71,8 @@ MUST_CHECK int node_unpublish(struct rpc_client *c, const char *target, bool laz
 MUST_CHECK int node_cat(struct rpc_client *c, Larder__V1__DatasetName *dataset, ProtobufCBinaryData path,
 			int fd, struct err *err);
 
+/* As node_cat(), also for an earlier state. */
+MUST_CHECK int node_cat_at(struct rpc_client *c, const Larder__V1__PathRequest *where, int fd,
+			   struct err *err);
+
 #endif

@@ -321,7 +321,7 @@ static int find_by_word(struct search *s, struct err *err)
 	struct mount_entry m;
 	struct stat st;
 
-	if (dataset_ref_parse(s->text, &ref, NULL) == 0 &&
+	if (dataset_ref_parse_at(s->text, &ref, NULL) == 0 &&
 	    (ref.has_path || is_mounted_dataset(s->instance, full_name(ref.namespace_, ref.name, wanted))))
 		return 0;
 	int r = ask_node(s, err);

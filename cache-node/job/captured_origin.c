@@ -19,11 +19,6 @@ struct captured_origin {
 	size_t clone_count;
 };
 
-struct filling {
-	struct captured_origin *origin;
-	const struct entry_restore *request;
-};
-
 /* The key of an entry is "c" and the number of its clone, or "f" and its fingerprint. */
 static int keep(void *origin, struct tree_content **content, struct snapshot_entry *e,
 		char key[SOURCE_KEY_MAX], enum copy_method *ret, struct err *err)
@@ -34,8 +29,9 @@ static int keep(void *origin, struct tree_content **content, struct snapshot_ent
 	*ret = COPY_SHARED;
 	e->key = key;
 	(void)snprintf(key, SOURCE_KEY_MAX, "f%" PRIx64, info->fingerprint);
-	if (!info->is_cloned)
-		return 0;
+	int r = tree_content_describe(*content, e, err);
+	if (r || !info->is_cloned)
+		return r;
 	LOCK_GUARD(&o->lock);
 	struct tree_content **clones =
 		mem_resize(o->clones, o->clone_count + 1, sizeof(struct tree_content *));
@@ -61,31 +57,44 @@ static int reopen(struct file_tree *t, const char *path, uint64_t fingerprint, s
 	return r;
 }
 
-static int fill(void *filling, struct tree_draft *draft, struct err *err)
+static struct captured_origin *origin_of(struct entry_source *s)
 {
-	const struct filling *f = filling;
-	struct captured_origin *o = f->origin;
-	const struct snapshot_entry *e = f->request->entry;
-	CLEANUP(tree_content_free) struct tree_content *reopened = NULL;
-	uint64_t number = strtoull(e->key + 1, NULL, 16);
+	return CONTAINER_OF(index_source_of(s)->origin, struct captured_origin, index);
+}
 
-	if (!e->size)
-		return 0;
-	int r = *e->key == 'c' ? 0 : reopen(o->tree, e->path, number, &reopened, err);
+/* *ret is a clone, or else also in *ret_own, which the caller frees. */
+static int find_content(struct entry_source *s, struct tree_content **ret, struct tree_content **ret_own,
+			struct err *err)
+{
+	uint64_t number = strtoull(s->entry.key + 1, NULL, 16);
+	int r = *s->entry.key == 'c' ? 0 : reopen(origin_of(s)->tree, s->entry.path, number, ret_own, err);
+
+	*ret = *s->entry.key == 'c' ? origin_of(s)->clones[number] : *ret_own;
+	return r;
+}
+
+static int read_content(struct entry_source *s, tree_chunk_fn *consume, void *ctx, struct err *err)
+{
+	struct file_queue *q = origin_of(s)->index.base.queue;
+	CLEANUP(tree_content_free) struct tree_content *own = NULL;
+	struct tree_content *content;
+	int r = find_content(s, &content, &own, err);
+
 	if (!r)
-		r = tree_content_copy_to(reopened ? reopened : o->clones[number], f->request->tree, draft,
-					 o->index.queue->request.cancel, err);
-	o->index.queue->bytes_read += r ? 0 : e->size;
+		r = tree_content_each_chunk(content, q->request.cancel, tree_count_chunk,
+					    &(struct chunk_counter){consume, ctx, &q->bytes_read}, err);
 	return r == -ESTALE
 		       ? err_set(err, r, "it changed before it was copied; remove the copy, and start again")
 		       : r;
 }
 
-static int restore(struct index_origin *o, struct entry_restore *q, enum copy_method *ret, struct err *err)
+static bool share(struct entry_source *s, struct file_tree *t, struct tree_draft *draft)
 {
-	q->fill = fill;
-	q->ctx = &(struct filling){CONTAINER_OF(o, struct captured_origin, index), q};
-	return tree_restore_entry(q, ret, err);
+	CLEANUP(tree_content_free) struct tree_content *own = NULL;
+	struct tree_content *content;
+
+	return !s->entry.original.kind && find_content(s, &content, &own, NULL) == 0 &&
+	       tree_content_share(content, t, draft);
 }
 
 static void free_origin(struct copy_origin *base)
@@ -101,53 +110,36 @@ static void free_origin(struct copy_origin *base)
 	(void)mem_free(o);
 }
 
-struct rebasing {
-	struct index_file *to;
-	const char *directory;
-	struct err *err;
-};
-
-/* A copy job takes paths from the root. */
-static int add_with_directory(void *rebasing, const struct snapshot_entry *e, UNUSED uint64_t position)
-{
-	const struct rebasing *b = rebasing;
-	CLEANUP(free_str)
-	char *path = mem_printf("%s%s%s", b->directory, *b->directory && *e->path ? "/" : "", e->path);
-	struct snapshot_entry moved = *e;
-
-	moved.path = path;
-	return path ? index_file_add(b->to, &moved, NULL, b->err) : -ENOMEM;
-}
-
 static int capture(struct captured_origin *o, struct err *err)
 {
-	struct file_queue *q = o->index.queue;
-	const char *directory = q->request.spec->copy->from;
+	struct file_queue *q = o->index.base.queue;
 	const struct securing_config config = {
-		.queue = q, .tree = o->tree, .directory = directory, .save = keep, .ctx = o};
+		.queue = q, .tree = o->tree, .directory = o->index.base.from, .save = keep, .ctx = o};
 	CLEANUP(securing_free) struct securing *s = NULL;
 	CLEANUP(index_file_free) struct index_file *relative = NULL;
 	struct snapshot_header header;
 	int r = securing_new(&config, &s, err);
 
-	if (r || (r = securing_run(s, &header, &relative, err)) != 0 ||
-	    (r = index_file_new(q->request.temp_dir_fd, &o->index.entries, err)) != 0)
+	if (r || (r = securing_run(s, &header, &relative, err)) != 0)
 		return r;
 	file_queue_reset_counts(q);
-	return index_file_each(relative, add_with_directory,
-			       &(struct rebasing){o->index.entries, directory, err}, err);
+	return index_origin_add_below(&o->index, config.directory, relative, err);
 }
 
-int captured_origin_open(struct file_queue *q, struct copy_origin **ret, struct err *err)
+int captured_origin_open(const struct origin_request *q, struct copy_origin **ret, struct err *err)
 {
+	static const struct entry_source_ops ops = {NULL, read_content, share, index_source_free};
+	const struct job_request *job = &q->queue->request;
 	struct captured_origin *o = mem_calloc(1, sizeof *o);
 
 	if (!o)
 		return err_set(err, -ENOMEM, "out of memory");
-	o->index = (struct index_origin){
-		.base = {.free = free_origin, .is_live = true}, .queue = q, .restore = restore};
+	o->index = (struct index_origin){.base = {.free = free_origin, .is_live = true}, .source_ops = &ops};
 	(void)pthread_mutex_init(&o->lock, NULL);
 	*ret = &o->index.base;
-	int r = tree_open(q->request.volumes, q->request.dataset, 0, 0, &o->tree, err);
-	return r || (r = capture(o, err)) != 0 ? r : index_origin_prepare(&o->index, err);
+	int r = index_origin_init(&o->index, q, err);
+	if (r || (r = tree_open(job->volumes, job->dataset, q->version, 0, &o->tree, err)) != 0)
+		return r;
+	r = capture(o, err);
+	return r ? r : index_origin_prepare(&o->index, err);
 }

@@ -2,6 +2,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/human.h"
+#include "common/base/json.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
@@ -34,6 +35,10 @@ static void report(struct file_queue *q, bool is_over)
 	q->counts.versions = q->done[COPY_VERSION];
 	q->counts.reused = q->done[COPY_REUSED];
 	q->counts.bytes_through_node = q->bytes_read;
+	q->counts.keys_replaced = q->keys_replaced;
+	q->counts.keys_dropped = q->keys_dropped;
+	q->counts.tags_dropped = q->tags_dropped;
+	q->counts.without_checksum = q->without_checksum;
 	for (size_t i = 0; i < COPY_METHODS; i++)
 		p.objects_done += q->done[i];
 	for (size_t i = 0; i < q->failure_count; i++)
@@ -43,9 +48,9 @@ static void report(struct file_queue *q, bool is_over)
 		  : !q->failed     ? LARDER__V1__JOB_PROGRESS__STATE__COMPLETE
 		  : p.objects_done ? LARDER__V1__JOB_PROGRESS__STATE__PARTLY
 				   : LARDER__V1__JOB_PROGRESS__STATE__FAILED;
-	p.bytes_done = is_over && !q->failed && q->is_captured
-			       ? q->bytes
-			       : q->bytes_not_read + q->counts.bytes_through_node;
+	p.bytes_done = !is_over                       ? q->bytes_not_read + q->counts.bytes_through_node
+		       : !q->failed && q->is_captured ? q->bytes
+						      : q->bytes_done;
 	p.bytes_per_second =
 		(uint64_t)((double)p.bytes_done * 1e9 / (double)(q->reported_ns - q->started_ns + 1));
 	if (q->is_counted) {
@@ -165,6 +170,7 @@ void file_queue_note_done(struct file_queue *q, enum copy_method method, uint64_
 {
 	LOCK_GUARD(&q->lock);
 	q->done[method]++;
+	q->bytes_done += size;
 	q->bytes_not_read += method == COPY_THROUGH_NODE ? 0 : size;
 }
 
@@ -172,7 +178,7 @@ void file_queue_reset_counts(struct file_queue *q)
 {
 	LOCK_GUARD(&q->lock);
 	memset(q->done, 0, sizeof q->done);
-	q->bytes_not_read = 0;
+	q->bytes_not_read = q->bytes_done = 0;
 }
 
 /* Without memory, the failure is counted but not named. */
@@ -202,36 +208,38 @@ bool file_queue_has_failures(struct file_queue *q)
 int file_queue_confirm(struct file_queue *q, uint64_t bytes, bool is_confirmed, struct err *err)
 {
 	char files[HUMAN_COUNT_MAX], size[16];
+	uint64_t count = q->files - q->counts.planned_existing;
 
 	bytes_format(bytes, size);
-	if (!is_confirmed && (q->files > UNCONFIRMED_FILES || bytes > UNCONFIRMED_BYTES))
+	if (!is_confirmed && (count > UNCONFIRMED_FILES || bytes > UNCONFIRMED_BYTES))
 		return err_set(
 			err, -E2BIG,
 			"this would copy or read %s files and %s, whose storage and requests may be billed; add --yes to go on",
-			human_count(q->files, files), size);
+			human_count(count, files), size);
 	q->is_counted = true;
 	report(q, false);
 	return 0;
 }
 
-int file_queue_run(const struct job_request *request, int (*run)(struct file_queue *queue, struct err *err),
-		   struct err *err)
+struct file_queue *file_queue_new(const struct job_request *request)
 {
 	struct file_queue *q = mem_calloc(1, sizeof *q);
 
 	if (!q)
-		return err_set(err, -ENOMEM, "out of memory");
+		return NULL;
 	q->request = *request;
 	q->started_ns = q->reported_ns = clock_mono_ns();
 	larder__v1__copy_counts__init(&q->counts);
 	(void)pthread_mutex_init(&q->lock, NULL);
 	clock_cond_init(&q->step_ended);
-	int r = run(q, err);
-	if (r && q->abort.code)
-		r = err_copy(err, q->abort.code, &q->abort);
+	return q;
+}
+
+struct file_queue *file_queue_free(struct file_queue *q)
+{
+	if (!q)
+		return NULL;
 	CHECK(!q->running);
-	if (!r)
-		report(q, true);
 	for (size_t i = 0; i < q->failure_count; i++) {
 		(void)mem_free(q->failures[i].path);
 		(void)mem_free(q->failures[i].message);
@@ -241,8 +249,29 @@ int file_queue_run(const struct job_request *request, int (*run)(struct file_que
 	(void)mem_free(q->snapshots);
 	(void)pthread_cond_destroy(&q->step_ended);
 	(void)pthread_mutex_destroy(&q->lock);
-	(void)mem_free(q);
-	bool can_resume = !request->spec->copy || !request->spec->copy->consistent;
+	return mem_free(q);
+}
+
+int file_queue_run(const struct job_request *request, int (*run)(struct file_queue *queue, struct err *err),
+		   struct err *err)
+{
+	struct file_queue *q = file_queue_new(request);
+
+	if (!q)
+		return err_set(err, -ENOMEM, "out of memory");
+	int r = run(q, err);
+	if (r && q->abort.code)
+		r = err_copy(err, q->abort.code, &q->abort);
+	if (!r)
+		report(q, true);
+	(void)file_queue_free(q);
+	const Larder__V1__JobSpec *spec = request->spec;
+	bool can_resume = !spec->copy || !spec->copy->consistent;
+	int64_t at_ns = !spec->copy ? 0 : spec->when ? spec->when->time_ns : spec->copy->at_ns;
+	char time[JSON_TIME_MAX];
+	if (r == -ECANCELED && at_ns)
+		return err_set(err, r, "the job was cancelled; run it again with the time %s to do the rest",
+			       json_time_format(at_ns, true, time));
 	return r == -ECANCELED ? err_set(err, r, "the job was cancelled; %s",
 					 can_resume ? "run it again to do the rest"
 						    : "remove what it has copied, and start again")

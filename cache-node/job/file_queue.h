@@ -9,7 +9,7 @@
 #include <pthread.h>
 
 #include "cache-node/job/job.h"
-#include "cache-node/tree/entry_copy.h"
+#include "cache-node/tree/entry.h"
 
 /* More than this needs the user's confirmation. */
 #define UNCONFIRMED_FILES 10000u
@@ -29,11 +29,13 @@ struct job_request {
 struct file_queue {
 	struct job_request request;
 	_Atomic uint64_t bytes_read; /* that went through the node */
+	_Atomic uint64_t keys_replaced, keys_dropped, tags_dropped, without_checksum; /* as in CopyCounts */
 
 	/* The job's thread sets these. */
 	uint64_t files, bytes;         /* that are planned */
 	Larder__V1__CopyCounts counts; /* its planned fields */
 	bool is_counted, is_captured;
+	char target[VFS_PATH_MAX + 1];        /* for counts.target */
 	Larder__V1__SnapshotInfo **snapshots; /* owned, as each is */
 	size_t snapshot_count;
 	struct queue_watcher {
@@ -49,11 +51,17 @@ struct file_queue {
 	pthread_mutex_t lock; /* guards the rest */
 	pthread_cond_t step_ended;
 	uint32_t running;
-	uint64_t done[COPY_METHODS], failed, bytes_not_read;
+	uint64_t done[COPY_METHODS], failed, bytes_not_read, bytes_done;
 	struct err error; /* of the first step that failed */
 	Larder__V1__Failure failures[JOB_FAILURES_MAX];
 	size_t failure_count;
 };
+
+/* NULL without memory. */
+MUST_CHECK struct file_queue *file_queue_new(const struct job_request *request);
+
+/* It must be idle. Accepts NULL; returns NULL. */
+struct file_queue *file_queue_free(struct file_queue *q);
 
 /* Runs @run with a new queue, which must be idle afterwards. After a success it reports the end. */
 MUST_CHECK int file_queue_run(const struct job_request *q,
@@ -80,7 +88,8 @@ void file_queue_reset_counts(struct file_queue *q);
 /* Whether a file has failed. */
 bool file_queue_has_failures(struct file_queue *q);
 
-/* The totals are known: reports them, or fails with -E2BIG if they need a confirmation. @bytes is what would be copied. */
+/* The totals are known: reports them, or fails with -E2BIG if they need a confirmation. @bytes is what would be copied; the files
+ * in counts.planned_existing are not. */
 MUST_CHECK int file_queue_confirm(struct file_queue *q, uint64_t bytes, bool is_confirmed, struct err *err);
 
 /* Reports now. */

@@ -1,29 +1,20 @@
 #include "cache-node/job/history.h"
 
+#include <stdio.h>
+
 #include "cache-node/datasets/sync_mode.h"
 #include "cache-node/datasets/writable.h"
+#include "cache-node/job/bursts.h"
 #include "common/base/escape.h"
 #include "common/base/mem.h"
+#include "common/dataset/stores.h"
 #include "common/manifest/key.h"
 #include "common/manifest/name.h"
 #include "common/message.h"
+#include "common/namespace/messages.h"
 #include "common/namespace/paths.h"
 
 enum { LISTING_ENDS = 1 };
-
-static int check_versioning(const struct history *h, struct err *err)
-{
-	enum bucket_versioning versioning;
-	int r = source_get_versioning(&h->writer, &versioning, err);
-
-	if (r == -EACCES) /* the listing of versions will tell */
-		return 0;
-	return r || versioning != VERSIONING_NEVER
-		       ? r
-		       : err_set(err, -ERR_UNSUPPORTED,
-				 "the bucket %s keeps no versions; only a snapshot can bring files back: see larder snapshot list",
-				 h->source->s3.bucket);
-}
 
 int history_open(struct node_dataset *d, const char *path, struct cancel_token *cancel, struct history *ret,
 		 struct err *err)
@@ -37,10 +28,10 @@ int history_open(struct node_dataset *d, const char *path, struct cancel_token *
 		if (path_is_within(path, s->mount_path + 1) &&
 		    (!found || strlen(s->mount_path) > strlen(found->mount_path)))
 			found = s;
-	if (!found || found->kind != SOURCE_S3 || found->snapshot)
+	if (!found || !dataset_store_of(found->kind)->flat || found->snapshot)
 		return err_set(
 			err, -ERR_UNSUPPORTED,
-			"%s:/%.200s is not in an S3 bucket, so it has no versions; only a snapshot can bring files back: "
+			"%s:/%.200s is not in an S3 bucket, Cloud Storage or Azure, so it has no versions; only a snapshot can bring files back: "
 			"see larder snapshot list",
 			node_dataset_name(d), path);
 	*ret = (struct history){
@@ -53,7 +44,17 @@ int history_open(struct node_dataset *d, const char *path, struct cancel_token *
 		      name_to_key(rest, strlen(rest), ret->key, &len, &(bool){false}) != 0))
 		return err_set(err, -EINVAL, "/%.200s is not the path of an object", path);
 	int r = node_dataset_source(d, config, (size_t)(found - spec->sources), &ret->writer.source, err);
-	return r ? r : check_versioning(ret, err);
+	return r ? r : versions_check_bucket(&ret->writer, &ret->bucket, err);
+}
+
+bool history_path_of(const struct history *h, const char *key, size_t len,
+		     char ret[2 * (MANIFEST_PATH_MAX + 1)])
+{
+	size_t at = (size_t)snprintf(ret, MANIFEST_PATH_MAX + 1, "%s%s", h->mount_path,
+				     *h->mount_path ? "/" : "");
+
+	return at <= MANIFEST_PATH_MAX && !versions_hide_key(key, len) &&
+	       name_of_key(key, len, false, ret + at, &len) == 0 && at + len <= MANIFEST_PATH_MAX;
 }
 
 struct key_visitor {
@@ -93,12 +94,57 @@ static int add_version(void *list, const struct source_version *version)
 	m.time_ns = version->mtime_ns;
 	m.size = version->size;
 	m.latest = version->is_latest;
+	reply->undated_deletions += version->was_deleted;
 	m.deleted = version->is_deletion;
 	m.archived = version->is_archived;
 	if (!(reply->versions[reply->n_versions] = message_copy(&m.base)))
 		return -ENOMEM;
 	reply->n_versions++;
 	return 0;
+}
+
+struct change_search {
+	const struct history *history;
+	Larder__V1__FileVersionsReply *reply;
+	struct bursts *bursts;
+	char key[SOURCE_KEY_MAX +
+		 1]; /* of the version that was seen last, which is newer than the next of that key */
+	int64_t newer_ns;
+	bool is_newer_deletion;
+};
+
+static int note_change(void *search, const struct source_version *v)
+{
+	struct change_search *s = search;
+	char path[2 * (MANIFEST_PATH_MAX + 1)];
+	bool is_older = strlen(s->key) == v->key_len && memcmp(s->key, v->key, v->key_len) == 0;
+	bool is_file = v->key[v->key_len - 1] != '/' &&
+		       history_path_of(s->history, v->key, v->key_len, path) && !ns_is_marker(path) &&
+		       dataset_source_takes(s->history->source, v->key, v->key_len);
+	int r = is_file && is_older && !v->is_deletion
+			? bursts_add(s->bursts, path, s->newer_ns, s->is_newer_deletion)
+			: 0;
+
+	s->reply->directory = true;
+	s->reply->undated_deletions += is_file && v->was_deleted;
+	(void)snprintf(s->key, sizeof s->key, "%.*s", (int)v->key_len, v->key);
+	s->newer_ns = v->mtime_ns;
+	s->is_newer_deletion = v->is_deletion;
+	return r;
+}
+
+static int add_bursts(struct history *h, Larder__V1__FileVersionsReply *reply, struct err *err)
+{
+	CLEANUP(bursts_free) struct bursts *bursts = bursts_new();
+	size_t len = strlen(h->key);
+
+	if (len)
+		memcpy(h->key + len, "/", 2);
+	int r = bursts ? source_each_version(
+				 &h->writer, h->key, note_change,
+				 &(struct change_search){.history = h, .reply = reply, .bursts = bursts}, err)
+		       : -ENOMEM;
+	return r ? r : bursts_report(bursts, FILE_VERSIONS_MAX, reply);
 }
 
 int history_of_file(struct node_dataset *d, const char *path, Larder__V1__FileVersionsReply **ret,
@@ -111,16 +157,15 @@ int history_of_file(struct node_dataset *d, const char *path, Larder__V1__FileVe
 
 	if (!reply || !(reply->versions = mem_calloc(FILE_VERSIONS_MAX, sizeof(Larder__V1__FileVersion *))))
 		return err_set(err, -ENOMEM, "out of memory");
-	int r = manifest_path_valid(path, strlen(path))
+	int r = !*path || manifest_path_valid(path, strlen(path))
 			? history_open(d, path, NULL, &h, err)
 			: err_set(err, -EINVAL, "the path has an empty part, \".\" or \"..\"");
 	if (!r && *h.key && dataset_source_takes(h.source, h.key, strlen(h.key)))
 		r = history_each_of_key(&h, h.key, add_version, reply, err);
-	if (!r && !reply->n_versions)
-		r = err_set(
-			err, -ENOENT,
-			"the bucket has no version of a file /%.200s; for a directory, use larder undelete",
-			path);
+	if (!r)
+		r = add_bursts(&h, reply, err);
+	if (!r && !reply->n_versions && !reply->directory)
+		r = err_set(err, -ENOENT, "the bucket has no version of a file at or below /%.200s", path);
 	if (!r)
 		*ret = (void *)TAKE(owner);
 	return r;

@@ -1,11 +1,11 @@
 /*
- * history - the versions of a dataset's files in a versioned S3 bucket. Calls block, and return 0 or -errno with a message.
+ * history - the versions of a dataset's files in a versioned bucket. Calls block, and return 0 or -errno with a message.
  */
 #ifndef CACHE_NODE_JOB_HISTORY_H
 #define CACHE_NODE_JOB_HISTORY_H
 
 #include "cache-node/datasets/datasets.h"
-#include "common/source/versions.h"
+#include "cache-node/snapshot/versions_at.h"
 
 #define FILE_VERSIONS_MAX 1000u
 
@@ -13,6 +13,7 @@
 struct history {
 	struct source_writer writer;
 	const struct dataset_source *source;
+	struct bucket_history bucket;
 	const char *mount_path;          /* of the source, without slashes at its ends */
 	char key[MANIFEST_PATH_MAX + 2]; /* "" for the source's root */
 };
@@ -26,7 +27,12 @@ MUST_CHECK int history_each_of_key(const struct history *h, const char *key,
 				   int (*visit)(void *ctx, const struct source_version *version), void *ctx,
 				   struct err *err);
 
-/* Lists the newest FILE_VERSIONS_MAX versions of the file at @path. The caller frees *ret with message_free(). */
+/* Writes the path of the first @len bytes of @key. False if no mount shows it. */
+bool history_path_of(const struct history *h, const char *key, size_t len,
+		     char ret[2 * (MANIFEST_PATH_MAX + 1)]);
+
+/* Lists the newest FILE_VERSIONS_MAX versions of the file at @path, and as many bursts of changes below it. The caller frees *ret
+ * with message_free(). */
 MUST_CHECK int history_of_file(struct node_dataset *d, const char *path, Larder__V1__FileVersionsReply **ret,
 			       struct err *err);
 

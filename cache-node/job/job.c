@@ -15,6 +15,7 @@
 #include "cache-node/datasets/writable.h"
 #include "cache-node/job/count.h"
 #include "cache-node/job/names_job.h"
+#include "cache-node/job/when.h"
 #include "cache-node/sync/changed_keys.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
@@ -595,8 +596,12 @@ static int verify_load(struct job *j, struct err *err)
 /* A preload is of a version, so it need not ask the store for further names. */
 static int select_files(struct job *j, struct volumes *volumes, int temp_dir_fd, struct err *err)
 {
-	int r = tree_open(volumes, j->dataset, 0, j->spec->preload ? TREE_LISTED : 0, &j->tree, err);
+	uint64_t version;
+	int r = when_resolve_version(j->dataset, j->spec->when, &version, err);
 
+	if (!r)
+		r = tree_open(volumes, j->dataset, version, j->spec->preload ? TREE_LISTED : 0, &j->tree,
+			      err);
 	j->selection = (struct selection){.tree = j->tree, .spec = j->spec};
 	return r ? r : selection_prepare(&j->selection, temp_dir_fd, goes_on, j, err);
 }

@@ -64,6 +64,13 @@ static int check_kind(const Larder__V1__JobSpec *spec, struct err *err)
 		return err_set(err, -EINVAL, "the masters run the fill of a volume, and no other copy");
 	if (spec->copy && !*spec->copy->to_dataset && !spec->snapshot && !spec->copy->at_ns)
 		return err_set(err, -EINVAL, "a copy needs a destination");
+	if (spec->when && (spec->snapshot || spec->cluster || spec->lists_only ||
+			   (spec->copy ? spec->copy->at_ns || spec->copy->consistent
+				       : spec->kind != LARDER__V1__JOB_SPEC__KIND__LOAD)))
+		return err_set(err, -EINVAL,
+			       "DATASET@WHEN is for a plain copy, or for a load of data on one node");
+	if (spec->copy && spec->copy->fill && spec->copy->dry_run)
+		return err_set(err, -EINVAL, "the fill of a volume has no dry run");
 	return spec->snapshot ? check_snapshot(spec, err) : 0;
 }
 

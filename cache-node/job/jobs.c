@@ -713,3 +713,8 @@ struct jobs *jobs_free(struct jobs *all)
 	(void)pthread_cond_destroy(&all->changed);
 	return mem_free(all);
 }
+
+int jobs_temp_dir_fd(const struct jobs *all)
+{
+	return all->dir_fd;
+}

@@ -60,6 +60,9 @@ Larder__V1__Job *jobs_preload_get(struct jobs *all, const char *dataset);
 /* Cancels the jobs of a dataset ("namespace/name") and waits for their end. */
 void jobs_leaving(struct jobs *all, const char *dataset);
 
+/* The directory for the temporary files of jobs; borrowed. */
+int jobs_temp_dir_fd(const struct jobs *all);
+
 /* The process is about to exit: cancels the jobs that clients wait for, which would otherwise delay that. It does not wait. */
 void jobs_stop_attached(struct jobs *all);
 

@@ -4,6 +4,7 @@
 #include <sys/random.h>
 
 #include "cache-node/snapshot/capture.h"
+#include "cache-node/snapshot/path_map.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/lock.h"
@@ -36,6 +37,7 @@ struct securing {
 	unsigned clone_class; /* larger files are cloned, and those of this class while clones are spare */
 	uint64_t spare_clones;
 	int64_t rounds_began_ns, round_began_ns, space_mark;
+	struct path_map links; /* the ids of files with several names that the index has */
 	struct list waiting, replaced;
 	size_t waiting_count;
 	_Atomic uint32_t clones;
@@ -285,8 +287,10 @@ static int see(void *securing, const struct tree_attr *a)
 	const char *path = relative_path(s, a->e.path);
 	struct capture_entry *e = NULL;
 	int r = file_queue_poll(s->config.queue, s->err);
-	int found = r ? r : capture_see(s->capture, path, a->e.type == VFS_DIR, tree_fingerprint(a), &e);
 
+	if (r || tree_is_unfinished_commit_file(s->config.tree, a))
+		return r;
+	int found = capture_see(s->capture, path, a->e.type == VFS_DIR, tree_fingerprint(a), &e);
 	r = found < 0 ? found : e && found & CAPTURE_CHANGED ? take_version(s, a, path, e) : 0;
 	return r ? r : found & CAPTURE_DESCEND ? TREE_DESCEND : 0;
 }
@@ -421,6 +425,16 @@ static int check_space(void *securing, struct err *err)
 
 /* ---- the index ---- */
 
+static int add_used_bytes(struct securing *s, const struct snapshot_entry *e, struct snapshot_header *h)
+{
+	size_t count = s->links.count;
+
+	if (e->link && !path_map_add(&s->links, (const char *)&e->link, sizeof e->link))
+		return -ENOMEM;
+	h->used_bytes += !e->link || s->links.count > count ? e->size - e->hole_bytes : 0;
+	return 0;
+}
+
 static int add_to_index(struct securing *s, struct capture_entry *e, struct snapshot_header *h,
 			struct index_file *index)
 {
@@ -431,11 +445,18 @@ static int add_to_index(struct securing *s, struct capture_entry *e, struct snap
 		return 0;
 	if (is_present && !e->is_saved)
 		return err_set(s->err, -EBUSY, "the last version of an entry was not saved; try again");
+	CLEANUP(mem_free) void *ancestors = NULL;
 	int r = index_file_get(s->log, e->position, &saved, s->err);
+	if (!r && is_present && !*saved.path) {
+		r = tree_read_ancestors(s->config.tree, s->config.directory, &saved.ancestors,
+					&saved.ancestor_count, s->err);
+		ancestors = saved.ancestors;
+	}
 	if (!r)
 		r = is_present ? index_file_add(index, &saved, NULL, s->err)
 			       : discard(s, e, saved.path, s->err);
 	if (!r && is_present) {
+		r = add_used_bytes(s, &saved, h);
 		h->entries++;
 		h->files += !S_ISDIR(saved.mode);
 		h->bytes += saved.size;
@@ -454,7 +475,7 @@ static int make_index(struct securing *s, struct snapshot_header *h, struct inde
 	struct capture_entry *e;
 	int r = index_file_new(q->request.temp_dir_fd, &index, s->err);
 
-	h->entries = h->files = h->bytes = h->copied_bytes = 0;
+	h->entries = h->files = h->bytes = h->copied_bytes = h->used_bytes = 0;
 	file_queue_reset_counts(q);
 	for (uint32_t i = 0; !r && (e = capture_at(s->capture, i)); i++)
 		r = add_to_index(s, e, h, index);
@@ -579,6 +600,7 @@ struct securing *securing_free(struct securing *s)
 	free_all(&s->stale);
 	free_all(&s->cloned);
 	free_all(&s->saving);
+	path_map_done(&s->links);
 	(void)capture_free(s->capture);
 	(void)index_file_free(s->log);
 	(void)pthread_mutex_destroy(&s->lock);

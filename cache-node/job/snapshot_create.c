@@ -14,7 +14,7 @@
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 #include "common/dataset/snapshot_policy.h"
-#include "common/source/versions.h"
+#include "common/namespace/paths.h"
 
 #define FIXED_REQUESTS 6u /* for the record and the index */
 
@@ -65,7 +65,8 @@ static int check_versions(struct creation *c)
 	enum bucket_versioning versioning;
 	uint64_t config;
 	const struct dataset *spec = node_dataset_current_spec(c->files.dataset, &config);
-	uint32_t days;
+	struct source_expiry data, index;
+	struct history history;
 
 	if (c->files.dataset != c->store->queue->request.dataset || spec->source_count != 1 ||
 	    spec->sources->kind != SOURCE_S3)
@@ -78,15 +79,21 @@ static int check_versions(struct creation *c)
 		return err_set(c->err, -EINVAL,
 			       "the bucket %s keeps no versions; enable versioning, or use the method Copy",
 			       spec->sources->s3.bucket);
-	r = source_get_expiry_days(&w, &days, c->err);
-	if (r)
+	r = source_get_expiry(&w, "", &data, c->err);
+	if (r ||
+	    (r = source_get_expiry(&c->store->destination.writer, c->files.directory, &index, c->err)) != 0)
 		return err_wrap(c->err, r, "%s, to tell when versions expire",
 				r == -EACCES ? "the method Versions needs s3:GetLifecycleConfiguration"
 					     : "cannot read the bucket's lifecycle rules");
-	c->header.expiry_days = days;
+	c->header.expiry_days = expiry_days_min(expiry_days_min(data.version_days, data.archive_days),
+						expiry_days_min(index.object_days, index.archive_days));
 	(void)snprintf(c->header.bucket, sizeof c->header.bucket, "%s", spec->sources->s3.bucket);
 	(void)snprintf(c->header.prefix, sizeof c->header.prefix, "%s", spec->sources->s3.prefix);
-	return 0;
+	/* A directory above the source's mountPath has all its objects. */
+	const char *mount = spec->sources->mount_path + 1,
+		   *path = path_is_within(c->spec->path, mount) ? c->spec->path : mount;
+	r = history_open(c->files.dataset, path, c->store->queue->request.cancel, &history, c->err);
+	return r ? r : snapshot_files_find_unversioned(&c->files, &history, c->err);
 }
 
 static int fill_header(struct creation *c)
@@ -135,6 +142,7 @@ static int check_name(struct creation *c)
 		c->header.created_ns = other->info->created_ns;
 		c->header.files = other->info->files;
 		c->header.bytes = other->info->bytes;
+		c->header.used_bytes = other->info->used_bytes;
 		c->header.copied_bytes = other->info->copied_bytes;
 		c->header.expiry_days = other->info->expiry_days;
 		c->store->queue->is_captured = true;
@@ -160,10 +168,19 @@ static bool is_superseded(const struct creation *c, const struct listed_snapshot
 static int check_size(const struct creation *c, uint64_t bytes)
 {
 	char own[16], others[16], limit[16];
-	uint64_t used = 0;
+	uint64_t used = 0, count = 0;
 
-	for (size_t i = 0; i < c->others.count; i++)
-		used += is_superseded(c, &c->others.items[i]) ? 0 : c->others.items[i].info->copied_bytes;
+	for (size_t i = 0; i < c->others.count; i++) {
+		const struct listed_snapshot *other = &c->others.items[i];
+
+		used += is_superseded(c, other) ? 0 : other->info->copied_bytes;
+		count += !is_superseded(c, other) && !other->is_deleted;
+	}
+	if (count >= SNAPSHOTS_MAX)
+		return err_set(
+			c->err, -EDQUOT,
+			"the destination has %u snapshots already; delete some, or choose another prefix",
+			SNAPSHOTS_MAX);
 	if (used + bytes <= c->store->policy->max_bytes)
 		return 0;
 	bytes_format(bytes, own);
@@ -182,16 +199,16 @@ static void choose_earlier(struct creation *c)
 
 	for (size_t i = c->others.count; i-- > 0;) {
 		const struct listed_snapshot *other = &c->others.items[i];
-		char directory[SNAPSHOT_DIRECTORY_BYTES];
 
 		if (!has_same_files(c, other) || other->is_deleted || has_kind[other->info->complete != 0])
 			continue;
 		has_kind[other->info->complete != 0] = true;
 		if (!other->info->complete)
 			c->reused = other;
-		(void)snprintf(c->files.earlier[c->files.earlier_count++], sizeof *c->files.earlier, "%s%s",
-			       snapshot_store_directory(c->store, other->info->name, directory),
-			       other->attempt);
+		struct earlier_attempt *a = &c->files.earlier[c->files.earlier_count++];
+		(void)snapshot_store_directory(c->store, other->info->name, a->directory);
+		memcpy(a->id, other->attempt, sizeof a->id);
+		a->has_index = other->info->complete;
 	}
 }
 
@@ -276,6 +293,21 @@ static int run_attempt(struct creation *c, struct securing *securing)
 	return r;
 }
 
+/* A cluster that is about to be restored must not put an empty snapshot on top of those that it will be restored from. */
+static bool would_bury_others(const struct creation *c)
+{
+	bool has_others = false;
+
+	for (const struct listed_snapshot *other = c->others.items;
+	     other && other < c->others.items + c->others.count; other++) {
+		if (other->info->complete && strcmp(other->origin, c->header.origin) == 0)
+			return false;
+		has_others |= other->info->complete;
+	}
+	return c->spec->is_scheduled && has_others && !c->store->queue->files;
+}
+
+/* Returns 1 if there is no reason to. */
 static int take(struct creation *c)
 {
 	struct file_queue *q = c->store->queue;
@@ -291,10 +323,10 @@ static int take(struct creation *c)
 						   snapshot_files_save, snapshot_files_discard,
 						   snapshot_files_plan, &c->files},
 			 &securing, c->err);
-	if (r || (r = check_size(c, c->files.planned_bytes)) != 0)
+	if (r || (r = would_bury_others(c)) != 0 || (r = check_size(c, c->files.planned_bytes)) != 0)
 		return r;
 	c->header.files = q->files;
-	c->header.bytes = q->bytes;
+	c->header.used_bytes = c->header.bytes = q->bytes;
 	c->header.copied_bytes = c->files.planned_bytes;
 	q->counts.planned_requests += FIXED_REQUESTS;
 	snapshot_store_describe(c->store, &c->header, false);
@@ -352,7 +384,7 @@ static int create(struct creation *c)
 		(void)prune(c, false);
 		*c->err = (struct err){0};
 		if ((r = take(c)) != 0)
-			return r;
+			return MIN(r, 0);
 	}
 	snapshot_store_describe(c->store, &c->header, true);
 	return prune(c, true);
@@ -362,7 +394,7 @@ int snapshot_create(struct file_queue *q, struct err *err)
 {
 	const Larder__V1__SnapshotSpec *spec = q->request.spec->snapshot;
 	const struct snapshot_policy *policy = snapshot_next_policy(q, &(size_t){0});
-	struct creation c = {.spec = spec, .err = err};
+	struct creation c = {.spec = spec, .files.lock = PTHREAD_MUTEX_INITIALIZER, .err = err};
 	char name[DATASET_FULL_MAX];
 
 	if (!policy)
@@ -381,6 +413,7 @@ int snapshot_create(struct file_queue *q, struct err *err)
 	c.files.header = &c.header;
 	(void)snapshot_store_directory(c.store, spec->name, c.files.directory);
 	r = create(&c);
+	snapshot_files_done(&c.files);
 	snapshot_list_done(&c.others);
 	(void)snapshot_store_free(c.store);
 	return r;

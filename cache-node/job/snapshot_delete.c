@@ -135,11 +135,22 @@ static int delete_readers(struct deletion *d)
 	return r;
 }
 
-/* Reads the index, or the record of @attempt, into d->header. */
+/* Reads the index, or the record of @attempt, into d->header. Of one that is archived, the tag tells enough to delete it. */
 static int read_header(struct deletion *d, const struct stored_attempt *attempt)
 {
-	return destination_read_header(&d->store->destination, d->directory, attempt ? attempt->id : NULL,
-				       attempt ? &attempt->record : &d->has.index, &d->header, d->err);
+	const struct destination *at = &d->store->destination;
+	const char *id = attempt ? attempt->id : NULL, *name = d->directory + strlen(d->store->parent);
+	struct err why = {0};
+	int r = destination_read_header(at, d->directory, id, attempt ? &attempt->record : &d->has.index,
+					&d->header, &why);
+
+	if (r != -EACCES)
+		return r ? err_copy(d->err, r, &why) : 0;
+	d->header = (struct snapshot_header){0};
+	(void)snprintf(d->header.name, sizeof d->header.name, "%.*s", (int)strlen(name) - 1, name);
+	return destination_read_attempt_id(at, d->directory, id, d->header.attempt)
+		       ? 0
+		       : err_copy(d->err, r, &why);
 }
 
 static int mark_as_deleted(struct deletion *d)
@@ -159,7 +170,7 @@ static void remove_directory(struct deletion *d)
 
 	d->directory[strlen(d->directory) - 1] = '\0';
 	(void)!source_clean_recorded(w, &count, NULL);
-	if (source_capabilities(w->source) & SOURCE_HAS_DIRECTORIES)
+	if (source_discover(w, NULL) == 0 && source_capabilities(w->source) & SOURCE_HAS_DIRECTORIES)
 		(void)!source_rmdir(w, d->directory, SOURCE_ANY_AGE, NULL);
 }
 
@@ -206,14 +217,17 @@ int snapshot_store_delete(struct snapshot_store *s, const char *name, struct err
 		r = (r = read_header(&d, &d.has.attempts[i])) == 0 ? mark(&d, &marked)
 		    : r == -ERR_CORRUPT                            ? 0
 								   : r;
-	if (!r && (r = look(&d)) == 0 && d.has.index.size)
+	if (!r && (r = look_for_readers(&d)) == 0 && d.has.index.size)
 		r = delete_index(&d, &marked);
 	if (!r && !marked.attempt_count && d.has.attempt_count)
 		return err_set(err, -ERR_CORRUPT,
 			       "%s has no readable record of a snapshot, so nothing was deleted",
 			       d.directory);
-	if (!r)
-		r = delete_readers(&d);
+	if (!r && (r = delete_readers(&d)) == -EBUSY)
+		return err_set(
+			err, r,
+			"the snapshot %s was deleted just as a restore began, so its files stay; delete it again when that has ended",
+			name);
 	for (size_t i = 0; !r && i < marked.attempt_count; i++)
 		r = delete_files(&d, marked.attempts[i].id);
 	if (!r && has_more)

@@ -4,11 +4,12 @@
 
 #include "cache-node/datasets/sync_mode.h"
 #include "cache-node/datasets/writable.h"
+#include "cache-node/job/copy_origin.h"
+#include "cache-node/snapshot/versions_at.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/dataset/snapshot_policy.h"
 #include "common/dataset/stores.h"
-#include "common/source/versions.h"
 #include "common/source/web/response.h"
 
 #define OBJECT_KEY_MAX  1024u               /* bytes, in S3, Cloud Storage and Azure */
@@ -159,19 +160,77 @@ static int copy_from_source(struct snapshot_files *f, const struct content_info 
 	return source_is_refusal(r) ? TRY_NEXT : r ? err_copy(err, r, &why) : 0;
 }
 
-/* The tag of an object tells whether it has the same content. Whatever goes wrong, the file can still be sent. */
-static int copy_from_earlier(const struct snapshot_files *f, const struct snapshot_entry *e, const char *key,
-			     const struct source_attributes *attributes, struct source_object *ret)
+/* ---- earlier snapshots ---- */
+
+static int note_position(void *files, const struct snapshot_entry *e, uint64_t position)
+{
+	struct snapshot_files *f = files;
+
+	if (e->size < REUSE_BYTES_MIN || !(e->fields & SNAPSHOT_CHECKSUM))
+		return 0;
+	struct path_slot *slot = path_map_add(&f->positions, e->path, strlen(e->path));
+	if (slot)
+		slot->value = position;
+	return slot ? 0 : -ENOMEM;
+}
+
+/* Whether the index of @a has a checksum for @path. The caller passes *ret to snapshot_entry_done() in any case. */
+static bool find_in_index(struct snapshot_files *f, const struct earlier_attempt *a, const char *path,
+			  struct snapshot_entry *ret)
+{
+	struct snapshot_header header;
+	struct err why = {0};
+
+	if (!a->has_index)
+		return false;
+	LOCK_GUARD(&f->lock);
+	if (!f->has_read_index &&
+	    destination_fetch_index(&f->store->destination, a->directory,
+				    f->store->queue->request.temp_dir_fd, &header, &f->index, &why) == 0 &&
+	    strcmp(header.attempt, a->id) == 0)
+		(void)!index_file_each(f->index, note_position, f, &why);
+	f->has_read_index = true;
+	const struct path_slot *slot = path_map_find(&f->positions, path, strlen(path));
+	return slot && index_file_get(f->index, slot->value, ret, &why) == 0;
+}
+
+/* Finds the checksum of the file, and whether @copy still has it. Only an object store notices by itself that data has decayed. */
+static bool is_intact(struct snapshot_files *f, const struct earlier_attempt *a, struct tree_content *content,
+		      const char *path, const struct source_original *copy, uint32_t *ret_checksum)
+{
+	struct file_queue *q = f->store->queue;
+	struct snapshot_entry saved = {0};
+	struct err why = {0};
+	bool is_indexed = find_in_index(f, a, path, &saved);
+	bool is_trusted = dataset_store_of(f->store->policy->store->sources->kind)->flat &&
+			  (!is_indexed || validator_equal(&saved.validator, &copy->validator));
+	uint32_t found;
+
+	*ret_checksum = saved.checksum;
+	snapshot_entry_done(&saved);
+	if (!is_indexed && tree_content_each_chunk(content, q->request.cancel, tree_add_to_checksum,
+						   ret_checksum, &why) != 0)
+		return false;
+	return is_trusted || (origin_download(q, copy->source, copy, NULL, NULL, &found, &why) == 0 &&
+			      found == *ret_checksum);
+}
+
+/* The tag of an object tells whether it was made from the same content. Whatever goes wrong, the file can still be sent. */
+static int copy_from_earlier(struct snapshot_files *f, struct tree_content *content, struct snapshot_entry *e,
+			     const char *key, const struct source_attributes *attributes,
+			     struct source_object *ret)
 {
 	const struct source_writer *w = &f->store->destination.writer;
 	bool is_worth = attributes->tag && e->size >= REUSE_BYTES_MIN &&
 			source_capabilities(w->source) & SOURCE_CAN_COPY;
 
-	for (size_t i = 0; is_worth && i < f->earlier_count; i++) {
+	for (const struct earlier_attempt *a = f->earlier; is_worth && a < f->earlier + f->earlier_count;
+	     a++) {
 		char earlier_key[SOURCE_KEY_MAX];
 		struct source_object found;
+		uint32_t checksum;
 
-		make_key(f, f->earlier[i], "", e->path, earlier_key);
+		make_key(f, a->directory, a->id, e->path, earlier_key);
 		if (source_head(w, earlier_key, &found, NULL) != 0 || found.incomplete ||
 		    found.size != e->size || strcmp(found.tag, attributes->tag) != 0)
 			continue;
@@ -179,63 +238,177 @@ static int copy_from_earlier(const struct snapshot_files *f, const struct snapsh
 						     .size = found.size,
 						     .validator = found.validator,
 						     .source = w->source};
-		if (source_copy(w, key, &from, NULL, attributes, ret, NULL) == 0)
-			return 0;
+		if (!is_intact(f, a, content, e->path, &from, &checksum) ||
+		    source_copy(w, key, &from, NULL, attributes, ret, NULL) != 0)
+			continue;
+		e->checksum = checksum;
+		e->fields |= SNAPSHOT_CHECKSUM;
+		return 0;
 	}
 	return TRY_NEXT;
 }
 
-static int refer_to_version(const struct snapshot_files *f, const struct content_info *info,
-			    struct snapshot_entry *e, struct err *err)
-{
-	struct source_writer w = f->store->destination.writer;
-	struct validator version = {0};
+/* ---- saving ---- */
 
-	if (!f->header->by_versions || !info->object.key)
-		return TRY_NEXT;
-	int r = node_dataset_source(f->dataset, info->config, info->source, &w.source, err);
-	if (r || (r = source_find_version(&w, &info->object, &version, err)) != 0 || !version.kind)
-		return r ? r : TRY_NEXT;
-	e->key = info->object.key;
-	e->validator = version;
-	e->is_version = true;
-	return snapshot_entry_check(f->header, e, NULL) == 0 ? 0 : TRY_NEXT;
+/* Larder deletes its own objects with their versions. */
+static bool refers_to_version(const struct snapshot_files *f, const struct content_info *info,
+			      struct snapshot_entry *e)
+{
+	struct snapshot_entry reference = *e;
+
+	reference.key = info->object.key;
+	reference.validator = info->version;
+	reference.is_version = true;
+	if (!f->header->by_versions || !reference.key ||
+	    versions_hide_key(reference.key, strlen(reference.key)) ||
+	    snapshot_entry_check(f->header, &reference, NULL) != 0)
+		return false;
+	*e = reference;
+	return true;
+}
+
+/* Of @encryption, the copy gets only that. */
+static int save_copy(struct snapshot_files *f, struct tree_content *content, struct snapshot_entry *e,
+		     const char *key, const struct source_attributes *encryption, enum copy_method *ret,
+		     struct err *err)
+{
+	const struct content_info *info = tree_content_info(content);
+	char tag[HASH256_HEX];
+	struct source_attributes attributes = {.tag = hash256_is_zero(&info->identity) ? NULL : tag,
+					       .mode = 0600,
+					       .is_new = true,
+					       .guesses_type = true,
+					       .field[SOURCE_TAGS] = ""};
+	struct source_object stored = {0};
+
+	for (enum source_field i = SOURCE_ENCRYPTION; encryption && i <= SOURCE_BUCKET_KEY; i++)
+		attributes.field[i] = encryption->field[i];
+	hash256_hex(&info->identity, tag);
+	*ret = COPY_IN_STORE;
+	int r = copy_from_source(f, info, key, &attributes, &stored, err);
+	if (r == TRY_NEXT) {
+		*ret = COPY_REUSED;
+		r = copy_from_earlier(f, content, e, key, &attributes, &stored);
+	}
+	if (r == TRY_NEXT) {
+		*ret = COPY_THROUGH_NODE;
+		r = upload(f, content, key, &attributes, e, &stored, err);
+	}
+	e->validator = stored.validator;
+	return r;
+}
+
+/* The record of the attempt was written without a key of its own. Returns 1, 0 or -errno. */
+static int has_default_key(struct snapshot_files *f, struct err *err)
+{
+	LOCK_GUARD(&f->lock);
+	bool has_key = f->has_default_key == FACT_YES;
+	int r = f->has_default_key == FACT_YES || f->has_default_key == FACT_NO
+			? 0
+			: destination_record_has_key(&f->store->destination, f->directory, f->header->attempt,
+						     &has_key, err);
+
+	f->has_default_key = store_fact_of(!r, has_key);
+	return r ? r : has_key;
+}
+
+/* A copy keeps the key of its original, or else gets the destination's. */
+static int save_with_key(struct snapshot_files *f, struct tree_content *content, struct snapshot_entry *e,
+			 const char *key, enum copy_method *ret, struct err *err)
+{
+	const char *name = e->object.field[SOURCE_ENCRYPTION_KEY];
+	uint32_t id = name ? crc32c(0, name, strlen(name)) | 1 : 1;
+	bool refused_copies = f->refuses_copies;
+	struct err why = {0};
+	int r = e->store == f->store->policy->store->sources->kind && f->refused_key != id
+			? save_copy(f, content, e, key, &e->object, ret, &why)
+			: -EACCES;
+
+	if (!source_is_refusal(r))
+		return r ? err_copy(err, r, &why) : 0;
+	f->refuses_copies = refused_copies;
+	r = has_default_key(f, err);
+	if (r <= 0)
+		return r ? r
+			 : err_set(err, -EACCES,
+				   "the destination cannot use its encryption key, and has no other; set encryptionKey in spec.snapshots%s%.200s",
+				   why.code ? ": " : "", why.text);
+	if ((r = save_copy(f, content, e, key, NULL, ret, err)) != 0)
+		return r;
+	f->refused_key = id;
+	f->store->queue->keys_replaced++;
+	return 0;
+}
+
+/* The store's own encryption is kept where the destination has it, but does not override a key. */
+static int save_encrypted(struct snapshot_files *f, struct tree_content *content, struct snapshot_entry *e,
+			  const char *key, enum copy_method *ret, struct err *err)
+{
+	enum source_kind kind = f->store->policy->store->sources->kind;
+	bool has_key = snapshot_object_has_key(&e->object), refused_copies = f->refuses_copies;
+
+	if (has_key && dataset_store_of(kind)->flat)
+		return save_with_key(f, content, e, key, ret, err);
+	f->store->queue->keys_dropped += has_key;
+	if (e->object.field[SOURCE_ENCRYPTION] && e->store == kind && !f->refuses_aes256 &&
+	    has_default_key(f, NULL) == 0) {
+		struct err why = {0};
+		int r = save_copy(f, content, e, key, &e->object, ret, &why);
+
+		if (!source_is_refusal(r))
+			return r ? err_copy(err, r, &why) : 0;
+		f->refuses_aes256 = true;
+		f->refuses_copies = refused_copies;
+	}
+	return save_copy(f, content, e, key, NULL, ret, err);
 }
 
 int snapshot_files_save(void *files, struct tree_content **content, struct snapshot_entry *e,
 			char key[SOURCE_KEY_MAX], enum copy_method *ret, struct err *err)
 {
 	struct snapshot_files *f = files;
-	const struct content_info *info = tree_content_info(*content);
-	char tag[HASH256_HEX];
-	const struct source_attributes attributes = {.tag = hash256_is_zero(&info->identity) ? NULL : tag,
-						     .mode = 0600,
-						     .is_new = true,
-						     .guesses_type = true,
-						     .field[SOURCE_TAGS] = ""};
-	struct source_object stored = {0};
+	int r = tree_content_describe(*content, e, err);
 
 	*ret = COPY_VERSION;
-	e->original = info->object.validator;
-	int r = refer_to_version(f, info, e, err);
-	if (r != TRY_NEXT)
+	if (r || refers_to_version(f, tree_content_info(*content), e))
 		return r;
-	hash256_hex(&info->identity, tag);
 	make_key(f, f->directory, f->header->attempt, e->path, key);
-	*ret = COPY_IN_STORE;
-	r = copy_from_source(f, info, key, &attributes, &stored, err);
-	if (r == TRY_NEXT) {
-		*ret = COPY_REUSED;
-		r = copy_from_earlier(f, e, key, &attributes, &stored);
-	}
-	if (r == TRY_NEXT) {
-		*ret = COPY_THROUGH_NODE;
-		r = upload(f, *content, key, &attributes, e, &stored, err);
-	}
 	e->key = key + strlen(f->directory);
-	e->validator = stored.validator;
-	e->is_version = false;
-	return r;
+	return save_encrypted(f, *content, e, key, ret, err);
+}
+
+void snapshot_files_done(struct snapshot_files *f)
+{
+	path_map_done(&f->positions);
+	path_map_done(&f->unversioned);
+	f->index = index_file_free(f->index);
+}
+
+static int note_unversioned(void *files, const struct source_version *v)
+{
+	struct snapshot_files *f = files;
+	int r = file_queue_poll(f->store->queue, NULL);
+
+	return r || !v->is_latest || !v->is_unversioned || path_map_add(&f->unversioned, v->key, v->key_len)
+		       ? r
+		       : -ENOMEM;
+}
+
+/* Without the permission to list versions, the size is checked only after the files were copied. */
+int snapshot_files_find_unversioned(struct snapshot_files *f, const struct history *h, struct err *err)
+{
+	CLEANUP(free_str) char *prefix = mem_printf("%s%s", h->key, *h->key ? "/" : "");
+	struct err why = {0};
+	int r = prefix ? source_each_version(&h->writer, prefix, note_unversioned, f, &why) : -ENOMEM;
+
+	return r && !source_is_refusal(r) ? err_copy(err, r, &why) : 0;
+}
+
+static bool is_unversioned(const struct snapshot_files *f, const struct tree_attr *a)
+{
+	const char *key = a->e.key_len ? a->e.key : a->e.path;
+
+	return path_map_find(&f->unversioned, key, strlen(key)) || versions_hide_key(key, strlen(key));
 }
 
 void snapshot_files_plan(void *files, const struct tree_attr *a)
@@ -245,13 +418,15 @@ void snapshot_files_plan(void *files, const struct tree_attr *a)
 	bool is_stored = !a->is_staged && a->e.size;
 	uint64_t parts = a->e.size > SOURCE_PART_BYTES ? (a->e.size - 1) / SOURCE_PART_BYTES + 3 : 1;
 
-	if (is_stored && f->header->by_versions) {
+	if (is_stored && f->header->by_versions && !is_unversioned(f, a)) {
 		counts->planned_requests++;
 		return;
 	}
 	f->planned_bytes += a->e.size;
-	counts->planned_requests += parts + is_stored; /* the HEAD or the GET of the original */
-	if (is_stored && copies_in_store(f, a->e.config, a->e.source)) {
+	counts->planned_requests += parts + is_stored; /* the HEAD of the original */
+	if (is_stored && !copies_in_store(f, a->e.config, a->e.source)) {
+		counts->planned_requests++;
+	} else if (is_stored) {
 		counts->planned_in_store++;
 		counts->planned_bytes_in_store += a->e.size;
 	}

@@ -11,8 +11,6 @@
 #include "cache-node/job/copy_origin.h"
 #include "cache-node/job/snapshot_store.h"
 #include "common/base/mem.h"
-#include "common/base/text.h"
-#include "common/source/stream.h"
 #include "common/source/versions.h"
 #include "common/source/write/description.h"
 
@@ -27,51 +25,33 @@ struct snapshot_origin {
 	struct source *versions; /* the dataset's own source, if the snapshot refers to versions in it */
 };
 
-struct reading {
-	struct snapshot_origin *origin;
-	const struct snapshot_entry *entry;
-	struct source *source; /* that has its content, */
-	struct source_original object;
-	char key[SNAPSHOT_KEY_BYTES];
-};
-
-static void reading_init(struct reading *g, struct snapshot_origin *o, const struct snapshot_entry *e)
+static struct snapshot_origin *origin_of(const struct index_source *s)
 {
-	g->origin = o;
-	g->entry = e;
-	g->source = e->is_version ? o->versions : o->store->destination.writer.source;
-	g->object = (struct source_original){.key = g->key, .size = e->size, .validator = e->validator};
-	(void)snprintf(g->key, sizeof g->key, "%s%s", e->is_version ? "" : o->directory,
-		       e->key ? e->key : "");
+	return CONTAINER_OF(s->origin, struct snapshot_origin, index);
 }
 
-int snapshot_download(struct file_queue *q, struct source *source, const struct source_original *object,
-		      struct tree_draft *draft, uint32_t *ret_checksum, struct err *err)
+static int prepare(struct index_source *s, struct err *err)
 {
-	CLEANUP(source_stream_free) struct source_stream *stream = NULL;
-	CLEANUP(mem_free) void *buffer = mem_alloc(MIN(object->size, (uint64_t)VFS_READ_MAX) + 1);
-	int r = buffer ? source_stream_open(source, object, object->size, q->request.cancel, &stream)
-		       : -ENOMEM;
+	const struct snapshot_origin *o = origin_of(s);
+	const struct snapshot_entry *e = &s->base.entry;
 
-	*ret_checksum = 0;
-	for (uint64_t at = 0; !r && at < object->size; at += VFS_READ_MAX) {
-		uint32_t len = (uint32_t)MIN(object->size - at, (uint64_t)VFS_READ_MAX);
-
-		if ((r = source_stream_read(stream, buffer, len, err)) != 0)
-			break;
-		*ret_checksum = crc32c(*ret_checksum, buffer, len);
-		q->bytes_read += len;
-		r = draft ? tree_draft_write(draft, at, buffer, len) : 0;
-		if (r == -ESTALE || r == -ENOENT) /* these would be taken for the loss of @object */
-			return err_set(err, -EIO, "cannot write the restored file: %s", err_text(r));
-	}
-	return r;
+	if (!e->key)
+		return 0;
+	if (!(s->memory = mem_printf("%s%s", e->is_version ? "" : o->directory, e->key)))
+		return err_set(err, -ENOMEM, "out of memory");
+	s->source = e->is_version ? o->versions : o->store->destination.writer.source;
+	s->content = (struct source_original){
+		.key = s->memory, .size = e->size, .validator = e->validator, .is_version = e->is_version};
+	/* An older index has no headers, and the copy of a version replaces them all. */
+	if (e->is_version && e->store)
+		s->base.object = s->content;
+	return 0;
 }
 
 /* -ENODATA is the only error that says that the snapshot has lost the file. */
-static int explain(const struct reading *g, int r, struct err *err)
+static int explain(const struct index_source *s, int r, struct err *err)
 {
-	const struct snapshot_entry *e = g->entry;
+	const struct snapshot_entry *e = &s->base.entry;
 
 	if (r != -ESTALE && r != -ENOENT)
 		return r;
@@ -80,26 +60,27 @@ static int explain(const struct reading *g, int r, struct err *err)
 				 "the bucket no longer has %.*s of %.200s; has a lifecycle rule expired it?",
 				 e->validator.len, (const char *)e->validator.bytes, e->key)
 		       : err_set(err, -ENODATA, "the snapshot's object %.300s was changed or deleted",
-				 g->key);
+				 s->content.key);
 }
 
-static int download(const struct reading *g, struct tree_draft *draft, struct err *err)
+static int download(const struct index_source *s, tree_chunk_fn *consume, void *ctx, struct err *err)
 {
+	const struct snapshot_entry *e = &s->base.entry;
 	uint32_t checksum;
-	int r = snapshot_download(g->origin->index.queue, g->source, &g->object, draft, &checksum, err);
+	int r = origin_download(s->origin->base.queue, s->source, &s->content, consume, ctx, &checksum, err);
 
-	return !r && g->entry->fields & SNAPSHOT_CHECKSUM && checksum != g->entry->checksum ? -ENOENT : r;
+	return !r && e->fields & SNAPSHOT_CHECKSUM && checksum != e->checksum ? -ENOENT : r;
 }
 
-static int check_version(const struct reading *g, struct err *err)
+static int check_version(const struct index_source *s, struct err *err)
 {
 	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct source_description));
 	struct source_description *d = memory;
-	struct source_writer w = g->origin->store->destination.writer;
+	struct source_writer w = origin_of(s)->store->destination.writer;
 
-	w.source = g->source;
-	int r = d ? source_describe_version(&w, g->key, &g->object.validator, d, err) : -ENOMEM;
-	if (r || d->object.size != g->entry->size)
+	w.source = s->source;
+	int r = d ? source_describe_version(&w, s->content.key, &s->content.validator, d, err) : -ENOMEM;
+	if (r || d->object.size != s->content.size)
 		return r ? r : -ESTALE;
 	const char *class = d->attributes.field[SOURCE_STORAGE_CLASS];
 	return class && storage_class_is_offline(class)
@@ -108,65 +89,36 @@ static int check_version(const struct reading *g, struct err *err)
 }
 
 /* After a read that has found another validator, or no object. */
-static int download_again(struct reading *g, struct tree_draft *draft, struct err *err)
+static int download_again(struct index_source *s, tree_chunk_fn *consume, void *ctx, struct err *err)
 {
-	const struct snapshot_entry *e = g->entry;
+	const struct snapshot_entry *e = &s->base.entry;
 	struct source_object now = {0};
 
 	*err = (struct err){0};
-	int r = source_head(&g->origin->store->destination.writer, g->key, &now, err);
+	int r = source_head(&origin_of(s)->store->destination.writer, s->content.key, &now, err);
 	if (r)
 		return r;
 	bool is_unchanged = validator_equal(&now.validator, &e->validator);
 	if (now.size != e->size || !(is_unchanged || e->fields & SNAPSHOT_CHECKSUM))
 		return -ESTALE;
-	g->object.validator = now.validator;
-	r = download(g, draft, err);
-	return r == -ESTALE
-		       ? err_set(err, -EIO, "the store's responses for %.300s contradict each other", g->key)
-		       : r;
+	s->content.validator = now.validator;
+	r = download(s, consume, ctx, err);
+	return r == -ESTALE ? err_set(err, -EIO, "the store's responses for %.300s contradict each other",
+				      s->content.key)
+			    : r;
 }
 
-/* Without @draft, a version is only looked up. */
-static int read_file(void *reading, struct tree_draft *draft, struct err *err)
+/* Without @consume, a version is only looked up. */
+static int read_file(struct entry_source *base, tree_chunk_fn *consume, void *ctx, struct err *err)
 {
-	struct reading *g = reading;
+	struct index_source *s = index_source_of(base);
 
-	if (!g->entry->size)
+	if (!base->entry.size)
 		return 0;
-	int r = draft || !g->entry->is_version ? download(g, draft, err) : check_version(g, err);
-	if (r == -ESTALE && !g->entry->is_version)
-		r = download_again(g, draft, err);
-	return explain(g, r, err);
-}
-
-static int checksum_file(void *reading, uint32_t *ret, struct err *err)
-{
-	const struct reading *g = reading;
-
-	*ret = g->entry->checksum;
-	if (g->entry->fields & SNAPSHOT_CHECKSUM)
-		return 0;
-	return explain(g, snapshot_download(g->origin->index.queue, g->source, &g->object, NULL, ret, err),
-		       err);
-}
-
-static int restore(struct index_origin *index, struct entry_restore *q, enum copy_method *ret,
-		   struct err *err)
-{
-	struct snapshot_origin *o = CONTAINER_OF(index, struct snapshot_origin, index);
-	const char *rest = text_after(q->path, o->header.path);
-	struct reading g;
-
-	reading_init(&g, o, q->entry);
-	struct entry_restore whole = *q;
-	whole.is_original_path =
-		rest && (!*o->header.path || *rest++ == '/') && strcmp(rest, q->entry->path) == 0;
-	whole.fill = read_file;
-	whole.checksum = checksum_file;
-	whole.cancel = index->queue->request.cancel;
-	whole.ctx = &g;
-	return tree_restore_entry(&whole, ret, err);
+	int r = consume || !base->entry.is_version ? download(s, consume, ctx, err) : check_version(s, err);
+	if (r == -ESTALE && !base->entry.is_version)
+		r = download_again(s, consume, ctx, err);
+	return explain(s, r, err);
 }
 
 static void free_origin(struct copy_origin *base)
@@ -180,7 +132,7 @@ static void free_origin(struct copy_origin *base)
 
 static int find_versions(struct snapshot_origin *o, struct err *err)
 {
-	struct node_dataset *d = o->index.queue->request.dataset;
+	struct node_dataset *d = o->index.base.queue->request.dataset;
 	uint64_t config;
 	const struct dataset *spec = node_dataset_current_spec(d, &config);
 
@@ -194,46 +146,45 @@ static int find_versions(struct snapshot_origin *o, struct err *err)
 	return node_dataset_source(d, config, 0, &o->versions, err);
 }
 
-static int open_snapshot(struct file_queue *q, struct copy_origin **ret, struct err *err)
+static int open_snapshot(struct snapshot_origin *o, const struct origin_request *request, struct err *err)
 {
+	struct file_queue *q = request->queue;
+	const Larder__V1__JobSpec *spec = q->request.spec;
+	CLEANUP(index_file_free) struct index_file *relative = NULL;
+	const char *top = o->header.path, *from = request->from;
+	int r = snapshot_store_find(q, false, &o->store, err);
+
+	if (!r && spec->copy && !spec->copy->dry_run)
+		r = snapshot_store_protect(o->store, err);
+	if (r || (r = destination_fetch_index(
+			  &o->store->destination,
+			  snapshot_store_directory(o->store, spec->snapshot->name, o->directory),
+			  q->request.temp_dir_fd, &o->header, &relative, err)) != 0)
+		return r;
+	snapshot_store_describe(o->store, &o->header, true);
+	if (request->is_in_snapshot && snprintf(o->index.base.from, sizeof o->index.base.from, "%s%s%s", top,
+						*top && *from ? "/" : "", from) > (int)VFS_PATH_MAX)
+		return err_set(err, -ENAMETOOLONG, "the path is too long");
+	o->index.base.scope = top;
+	o->index.base.dataset = o->header.dataset;
+	r = o->header.by_versions ? find_versions(o, err) : 0;
+	return r ? r : index_origin_add_below(&o->index, top, relative, err);
+}
+
+int snapshot_origin_open(const struct origin_request *q, struct copy_origin **ret, struct err *err)
+{
+	static const struct entry_source_ops ops = {NULL, read_file, NULL, index_source_free};
 	struct snapshot_origin *o = mem_calloc(1, sizeof *o);
 
 	if (!o)
 		return err_set(err, -ENOMEM, "out of memory");
-	o->index = (struct index_origin){
-		.base = {.free = free_origin, .home = o->header.path}, .queue = q, .restore = restore};
+	o->index = (struct index_origin){.base.free = free_origin, .source_ops = &ops, .prepare = prepare};
 	*ret = &o->index.base;
-	int r = snapshot_store_find(q, false, &o->store, err);
-	if (!r && q->request.spec->copy)
-		r = snapshot_store_protect(o->store, err);
-	if (!r)
-		r = destination_fetch_index(
-			&o->store->destination,
-			snapshot_store_directory(o->store, q->request.spec->snapshot->name, o->directory),
-			q->request.temp_dir_fd, &o->header, &o->index.entries, err);
-	if (r)
+	int r = index_origin_init(&o->index, q, err);
+	if (r || (r = open_snapshot(o, q, err)) != 0 || (r = index_origin_prepare(&o->index, err)) != -ENOENT)
 		return r;
-	snapshot_store_describe(o->store, &o->header, true);
-	return o->header.by_versions ? find_versions(o, err) : 0;
-}
-
-int snapshot_origin_open(struct file_queue *q, struct copy_origin **ret, struct err *err)
-{
-	const Larder__V1__JobSpec *spec = q->request.spec;
-	int r = open_snapshot(q, ret, err);
-
-	if (r)
-		return r;
-	struct snapshot_origin *o = CONTAINER_OF(*ret, struct snapshot_origin, index.base);
-	if (!*spec->copy->to_dataset && strcmp(o->header.dataset, node_dataset_name(q->request.dataset)) != 0)
-		return err_set(err, -EINVAL, "the snapshot is of the Dataset %s; say where to restore it",
-			       o->header.dataset);
-	r = index_origin_prepare(&o->index, err);
-	return r == -ENOENT
-		       ? err_set(err, r,
-				 "the snapshot of /%.150s has no \"%.150s\"; --path is relative to that directory",
-				 o->header.path, spec->copy->from)
-		       : r;
+	return err_set(err, r, "the snapshot of /%.150s has no \"%.150s\"%s", o->header.path, q->from,
+		       q->is_in_snapshot ? "; --path is relative to that directory" : "");
 }
 
 /* ---- verifying ---- */
@@ -243,19 +194,20 @@ struct check {
 	uint64_t position;
 };
 
-static void verify_entry(struct snapshot_origin *o, const struct snapshot_entry *e)
+static void verify_entry(struct snapshot_origin *o, struct entry_source *s)
 {
-	struct file_queue *q = o->index.queue;
+	const struct snapshot_entry *e = &s->entry;
+	const char *path = e->path + strlen(o->header.path);
+	struct file_queue *q = o->index.base.queue;
 	struct err why = {0};
-	struct reading g;
+	int r = o->outages < OUTAGES_MAX ? read_file(s, NULL, NULL, &why) : -ERR_UNREACHABLE;
 
-	reading_init(&g, o, e);
-	int r = o->outages < OUTAGES_MAX ? read_file(&g, NULL, &why) : -ERR_UNREACHABLE;
 	if (r == -ERR_UNREACHABLE)
 		o->outages++;
 	else if (e->size)
 		o->outages = 0;
 	if (!r) {
+		q->without_checksum += e->size && !(e->fields & SNAPSHOT_CHECKSUM);
 		file_queue_note_done(q, e->is_version ? COPY_VERSION : COPY_THROUGH_NODE, e->size);
 		return;
 	}
@@ -265,19 +217,19 @@ static void verify_entry(struct snapshot_origin *o, const struct snapshot_entry 
 		o->unchecked++;
 		(void)err_set(&why, r, "could not be checked: %s", err_words(&cause, r));
 	}
-	file_queue_note_failure(q, e->path, r, &why);
+	file_queue_note_failure(q, path + (*path == '/'), r, &why);
 }
 
 static int check_file(void *check, struct err *err)
 {
 	CLEANUP(mem_free) void *memory = check;
 	const struct check *c = memory;
-	struct snapshot_entry e;
-	int r = index_file_get(c->origin->index.entries, c->position, &e, err);
+	struct copy_origin *o = &c->origin->index.base;
+	CLEANUP(entry_source_free) struct entry_source *s = NULL;
+	int r = o->open(o, "", c->position, &s, err);
 
 	if (!r)
-		verify_entry(c->origin, &e);
-	snapshot_entry_done(&e);
+		verify_entry(c->origin, s);
 	return r;
 }
 
@@ -293,7 +245,7 @@ static int start_check(void *verification, const struct snapshot_entry *e, uint6
 	if (S_ISDIR(e->mode))
 		return 0;
 	struct check *c = mem_dup(&(struct check){v->origin, position}, sizeof *c);
-	int r = c ? file_queue_start(v->origin->index.queue, e->path, check_file, c, v->err) : -ENOMEM;
+	int r = c ? file_queue_start(v->origin->index.base.queue, e->path, check_file, c, v->err) : -ENOMEM;
 	if (r)
 		(void)mem_free(c);
 	return r;
@@ -301,21 +253,20 @@ static int start_check(void *verification, const struct snapshot_entry *e, uint6
 
 int snapshot_verify(struct file_queue *q, struct err *err)
 {
-	struct copy_origin *base = NULL;
-	int r = open_snapshot(q, &base, err);
+	CLEANUP(copy_origin_free) struct copy_origin *base = NULL;
+	int r = snapshot_origin_open(&(struct origin_request){.queue = q, .from = ""}, &base, err);
 
-	if (!base)
+	if (r)
 		return r;
 	struct snapshot_origin *o = CONTAINER_OF(base, struct snapshot_origin, index.base);
 	q->files = q->counts.planned_requests = o->header.files;
 	q->bytes = o->header.bytes;
-	if (!r && (r = file_queue_confirm(q, o->header.copied_bytes, q->request.spec->snapshot->confirmed,
-					  err)) == 0)
+	if ((r = file_queue_confirm(q, o->header.copied_bytes, q->request.spec->snapshot->confirmed, err)) ==
+	    0)
 		r = file_queue_drain(
 			q,
 			index_file_each(o->index.entries, start_check, &(struct verification){o, err}, err),
 			err);
 	q->counts.unchecked = o->unchecked;
-	free_origin(base);
 	return r;
 }

@@ -149,6 +149,8 @@ int snapshot_store_open(struct file_queue *q, const struct snapshot_policy *poli
 					       .records_fd = s->records_fd >= 0 ? &s->records_fd : NULL,
 					       .awaits_credentials = true},
 					      q->request.cancel};
+	s->defaults.encryption_key = policy->encryption_key;
+	s->destination.writer.defaults = &s->defaults;
 	if (*scope)
 		(void)snprintf(s->parent, sizeof s->parent, "namespace=%s/", scope);
 	int r = node_dataset_open_destination(q->request.dataset, policy, &s->destination.writer.source, err);
@@ -235,6 +237,7 @@ static Larder__V1__SnapshotInfo *info_of(const struct snapshot_store *s, const c
 	info.created_ns = h.created_ns;
 	info.files = h.files;
 	info.bytes = h.bytes;
+	info.used_bytes = h.used_bytes;
 	info.copied_bytes = h.copied_bytes;
 	info.scheduled = h.schedule[0] != '\0';
 	info.expiry_days = (uint32_t)h.expiry_days;
@@ -314,7 +317,7 @@ static int list_record(const struct lookup *k, const char *directory, const char
 	}
 	if (r)
 		*h = (struct snapshot_header){0};
-	if (r == -ERR_CORRUPT || r == -ERR_UNSUPPORTED)
+	if (r == -ERR_CORRUPT || r == -ERR_UNSUPPORTED || r == -EACCES) /* such as an archived one */
 		return add_item(k->listing, k->name, h, false, err_words(err, r));
 	return r ? r : add_item(k->listing, k->name, h, !id, NULL);
 }

@@ -22,6 +22,7 @@ struct snapshot_store {
 	char parent[DATASET_LABEL_MAX +
 		    12]; /* of the snapshots' directories: "", or that of the spec's scope */
 	int records_fd;  /* private, like the rest */
+	struct source_defaults defaults;
 	uint64_t generation;
 	char reader[SNAPSHOT_ATTEMPT_BYTES]; /* the id of this restore's record; "": it has none */
 	int64_t reader_written_ns;
@@ -90,11 +91,6 @@ MUST_CHECK int snapshot_store_delete_attempt(struct snapshot_store *s, const cha
 /* Checks that each file of the spec's snapshot can be restored, and counts the others as failures. Those that could not be
  * read are also counted as unchecked. */
 MUST_CHECK int snapshot_verify(struct file_queue *q, struct err *err);
-
-/* Streams @object into @draft, which may be NULL. @ret_checksum gets its CRC32C. From any thread. */
-MUST_CHECK int snapshot_download(struct file_queue *q, struct source *source,
-				 const struct source_original *object, struct tree_draft *draft,
-				 uint32_t *ret_checksum, struct err *err);
 
 /* ---- snapshot_create.c ---- */
 

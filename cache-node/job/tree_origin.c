@@ -1,17 +1,19 @@
 /*
- * The origin of a plain copy: a tree as it is.
+ * The origin of a plain copy: a tree as it is, or one of its versions.
  */
+#include <stdio.h>
+
 #include "cache-node/job/copy_origin.h"
+#include "cache-node/tree/content.h"
 #include "common/base/mem.h"
 
 struct tree_origin {
 	struct copy_origin base;
-	struct file_queue *queue;
 	struct file_tree *tree;
 };
 
 struct walk {
-	const struct file_tree *from, *to;
+	struct tree_origin *origin;
 	copy_visit_fn *visit;
 	void *ctx;
 };
@@ -24,32 +26,40 @@ static struct tree_origin *origin_of(struct copy_origin *o)
 static int visit_entry(void *walk, const struct tree_attr *a)
 {
 	const struct walk *w = walk;
+	const struct snapshot_entry e = tree_summarize(a);
 
-	return w->visit(w->ctx,
-			&(struct copy_item){.path = a->e.path,
-					    .type = a->e.type,
-					    .size = a->e.type == VFS_FILE ? a->e.size : 0,
-					    .mtime_ns = a->e.mtime_ns,
-					    .needs_headers = tree_copy_needs_headers(a),
-					    .is_copied_in_store = tree_copies_in_store(w->from, w->to, a)});
+	if (strcmp(e.path, w->origin->base.from) != 0 && tree_is_unfinished_commit_file(w->origin->tree, a))
+		return 0;
+	return w->visit(w->ctx, &(struct copy_item){.entry = &e,
+						    .is_stored = e.size && tree_is_stored(a),
+						    .needs_describing = a->headers != NULL,
+						    .may_be_link = tree_has_expired_rights(a),
+						    .etag = a->e.etag});
 }
 
-static int walk(struct copy_origin *o, const struct copy_target *t, copy_visit_fn *visit, void *ctx,
-		struct err *err)
+static int walk(struct copy_origin *o, copy_visit_fn *visit, void *ctx, struct err *err)
 {
-	struct file_tree *tree = origin_of(o)->tree;
-
-	return tree_walk(tree, t->from, visit_entry, &(struct walk){tree, t->tree, visit, ctx}, err);
+	return tree_walk(origin_of(o)->tree, o->from, visit_entry, &(struct walk){origin_of(o), visit, ctx},
+			 err);
 }
 
-static int copy(struct copy_origin *o, const struct copy_target *t, const struct copy_item *item,
-		const char *to, enum copy_method *ret, struct err *err)
+static int get(struct copy_origin *o, const char *path, UNUSED uint64_t position, copy_visit_fn *visit,
+	       void *ctx, struct err *err)
 {
-	struct file_queue *q = origin_of(o)->queue;
+	struct tree_entry found = {0};
+	int r = tree_stat(origin_of(o)->tree, path, &found, err);
 
-	return tree_copy_entry(&(struct entry_copy){origin_of(o)->tree, t->tree, item->path, to,
-						    q->request.cancel, &q->bytes_read, t->is_new},
-			       ret, err);
+	if (!r)
+		r = visit_entry(&(struct walk){origin_of(o), visit, ctx}, &found.a);
+	tree_entry_done(&found);
+	return MIN(r, 0);
+}
+
+static int open_entry(struct copy_origin *o, const char *path, UNUSED uint64_t position,
+		      struct entry_source **ret, struct err *err)
+{
+	return tree_open_entry(origin_of(o)->tree, path, o->queue->request.cancel, &o->queue->bytes_read, ret,
+			       err);
 }
 
 static void free_origin(struct copy_origin *o)
@@ -58,20 +68,23 @@ static void free_origin(struct copy_origin *o)
 	(void)mem_free(origin_of(o));
 }
 
-int tree_origin_open(struct file_queue *q, struct copy_origin **ret, struct err *err)
+int tree_origin_open(const struct origin_request *q, struct copy_origin **ret, struct err *err)
 {
+	const struct job_request *job = &q->queue->request;
 	struct tree_origin *o = mem_calloc(1, sizeof *o);
 	struct tree_entry top = {0};
 
 	if (!o)
 		return err_set(err, -ENOMEM, "out of memory");
-	*o = (struct tree_origin){
-		{.walk = walk, .copy = copy, .free = free_origin, .is_live = true}, q, NULL};
-	int r = tree_open(q->request.volumes, q->request.dataset, 0, 0, &o->tree, err);
+	o->base = (struct copy_origin){walk,           get,      open_entry,
+				       free_origin,    q->queue, .dataset = node_dataset_name(job->dataset),
+				       .is_live = true};
+	(void)snprintf(o->base.from, sizeof o->base.from, "%s", q->from);
+	*ret = &o->base;
+	int r = tree_open(job->volumes, job->dataset, q->version, 0, &o->tree, err);
 	if (!r)
-		r = tree_stat(o->tree, q->request.spec->copy->from, &top, err);
+		r = tree_stat(o->tree, q->from, &top, err);
 	o->base.is_directory = top.a.e.type == VFS_DIR;
 	tree_entry_done(&top);
-	*ret = &o->base;
 	return r;
 }

@@ -1,57 +1,47 @@
 /*
  * The origin of an undelete: the versions that were current in the bucket at a time. A listing turns them into an index.
+ *
+ * In that index, a file without a key is one whose version is lost, and a directory without a key had no marker.
  */
-#include <search.h>
 #include <stdio.h>
 #include <unistd.h>
 
 #include "cache-node/datasets/writable.h"
 #include "cache-node/job/copy_origin.h"
 #include "cache-node/job/history.h"
-#include "cache-node/job/snapshot_store.h"
-#include "common/base/clock.h"
+#include "cache-node/job/lost_rights.h"
 #include "common/base/json.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
 #include "common/cache_options.h"
 #include "common/dataset/assign.h"
-#include "common/manifest/name.h"
 #include "common/namespace/messages.h"
-#include "common/source/kind.h"
+#include "common/source/link_object.h"
 #include "common/source/stream.h"
-#include "common/source/web/response.h"
 
 #define INCOMPLETE_MAX 10000u
-#define PRIVATE_MODE   0700u
-
-#define SHARED \
-	(-1) /* in place of a uid: a file is not known to be one user's, or a directory has files of several */
-
-struct directory_owner {
-	const char *path; /* not NUL-terminated */
-	size_t len;
-	int64_t owner;
-};
 
 struct undelete_origin {
 	struct index_origin index;
 	struct history history;
-	struct file_tree *tree;         /* not NULL: the files return to their own paths */
+	int64_t at_ns;
 	struct dataset_list incomplete; /* directories that had a marker */
-	uint64_t unchanged;             /* files that still have that version */
-	bool lacks_modes;               /* the store may have lost the mode of a directory in the index */
+	bool has_unmarked;              /* directories */
 	uint32_t default_owner;         /* spec.access.uid */
-	pthread_mutex_t lock;           /* guards the next */
-	void *owners;                   /* a tsearch tree of struct directory_owner */
+	pthread_mutex_t lock;           /* guards the next while the owners are looked up */
+	struct lost_rights rights;
 	struct err *err;
 
 	/* While the versions are listed */
-	char key[SOURCE_KEY_MAX + 1];          /* that was last seen, */
-	bool has_version;                      /* and whether its version has been found */
 	char directory[MANIFEST_PATH_MAX + 1]; /* the last that is in the index, */
-	bool has_top;                          /* if there is any */
-	struct validator marker;               /* the version that add_ancestors() has found */
+	bool has_top;                          /* if `from` is there */
+};
+
+/* What describing a version adds to its entry. */
+struct version_details {
+	struct source_description description;
+	char target[LINK_TARGET_MAX + 1];
 };
 
 static struct undelete_origin *origin_of(struct index_origin *o)
@@ -59,57 +49,62 @@ static struct undelete_origin *origin_of(struct index_origin *o)
 	return CONTAINER_OF(o, struct undelete_origin, index);
 }
 
-static const Larder__V1__CopySpec *spec_of(const struct undelete_origin *o)
+/* Gives @e the mode, owner and time in the metadata of its version, but not its type. */
+static void take_rights(const struct posix_metadata *m, struct snapshot_entry *e)
 {
-	return o->index.queue->request.spec->copy;
+	e->mode = (e->mode & S_IFMT) | (m->mode & (S_ISDIR(e->mode) ? 07777 : 0777));
+	e->uid = m->uid;
+	e->gid = m->gid;
+	if (m->fields & POSIX_MTIME)
+		e->atime_ns = e->mtime_ns = m->mtime_ns;
+	e->fields |=
+		(m->fields & POSIX_MODE ? SNAPSHOT_MODE : 0u) | (m->fields & POSIX_UID ? SNAPSHOT_UID : 0u) |
+		(m->fields & POSIX_GID ? SNAPSHOT_GID : 0u) | (m->fields & POSIX_MTIME ? SNAPSHOT_TIMES : 0u);
 }
 
 /* ---- selecting ---- */
 
-/* False if the path would be too long. */
-static bool path_of(const struct undelete_origin *o, const char *key, size_t len,
-		    char ret[2 * (MANIFEST_PATH_MAX + 1)])
+/* @v is NULL for a directory without a marker. */
+static int add_entry(struct undelete_origin *o, const char *path, uint32_t type,
+		     const struct source_version *v, bool is_lost)
 {
-	size_t at = (size_t)snprintf(ret, MANIFEST_PATH_MAX + 1, "%s%s", o->history.mount_path,
-				     *o->history.mount_path ? "/" : "");
+	CLEANUP(free_str) char *key = v && !is_lost ? mem_strndup(v->key, v->key_len) : NULL;
+	struct snapshot_entry e = {.path = path, .mode = type, .key = key, .is_version = key != NULL};
 
-	return at <= MANIFEST_PATH_MAX && name_of_key(key, len, false, ret + at, &len) == 0 &&
-	       at + len <= MANIFEST_PATH_MAX;
-}
-
-static int add_directory(struct undelete_origin *o, const char *path, size_t len)
-{
-	(void)snprintf(o->directory, sizeof o->directory, "%.*s", (int)len, path);
-	o->has_top = o->lacks_modes = true;
-	return index_file_add(o->index.entries,
-			      &(struct snapshot_entry){.path = o->directory, .mode = S_IFDIR}, NULL, o->err);
+	if (v && !is_lost && !key)
+		return -ENOMEM;
+	if (v) {
+		e.fields = S_ISREG(type) ? SNAPSHOT_TIMES : 0;
+		e.atime_ns = e.mtime_ns = v->mtime_ns;
+		e.size = v->size;
+	}
+	if (key) {
+		e.validator = v->validator;
+		e.original = v->etag;
+		take_rights(&v->posix, &e);
+	}
+	if (S_ISDIR(type))
+		(void)snprintf(o->directory, sizeof o->directory, "%s", path);
+	o->has_unmarked |= !v;
+	o->has_top |= strcmp(path, o->index.base.from) == 0;
+	return index_file_add(o->index.entries, &e, NULL, o->err);
 }
 
 /* The keys below a directory follow each other, so a parent is in the index if the last directory lies within it. */
 static int add_parents(struct undelete_origin *o, const char *path)
 {
-	size_t top_len = strlen(spec_of(o)->from);
-	int r = o->has_top || !path[top_len] ? 0 : add_directory(o, path, top_len);
+	size_t top_len = strlen(o->index.base.from);
+	int r = o->has_top || !path[top_len] ? 0 : add_entry(o, o->index.base.from, S_IFDIR, NULL, false);
 
 	for (const char *slash = path + top_len; !r && *slash && (slash = strchr(slash + 1, '/'));) {
 		size_t len = (size_t)(slash - path);
 
-		if (strncmp(o->directory, path, len) != 0 || (o->directory[len] && o->directory[len] != '/'))
-			r = add_directory(o, path, len);
+		if (strncmp(o->directory, path, len) == 0 && (!o->directory[len] || o->directory[len] == '/'))
+			continue;
+		CLEANUP(free_str) char *parent = mem_strndup(path, len);
+		r = parent ? add_entry(o, parent, S_IFDIR, NULL, false) : -ENOMEM;
 	}
 	return r;
-}
-
-/* Returns 1 if the dataset still shows the latest version, 0 if not, or -errno. */
-static int is_unchanged(struct undelete_origin *o, const char *path)
-{
-	struct tree_entry found = {0};
-	struct err why = {0};
-	int r = tree_stat(o->tree, path, &found, &why);
-	bool is_same = !r && (found.a.e.type != VFS_FILE || !found.a.is_staged);
-
-	tree_entry_done(&found);
-	return r && r != -ENOENT ? err_copy(o->err, r, &why) : is_same;
 }
 
 static int note_marker(struct undelete_origin *o, char *path, char *name)
@@ -117,80 +112,56 @@ static int note_marker(struct undelete_origin *o, char *path, char *name)
 	memmove(name, name + strlen(NS_MARKER_PREFIX), strlen(name + strlen(NS_MARKER_PREFIX)) + 1);
 	int r = dataset_list_add(&o->incomplete, path, INCOMPLETE_MAX);
 
-	o->index.queue->counts.skipped_directories += !r;
+	o->index.base.queue->counts.skipped_directories += !r;
 	return r == -E2BIG
 		       ? err_set(o->err, r, "over %u directories were incomplete then; choose a smaller one",
 				 INCOMPLETE_MAX)
 		       : r;
 }
 
-static int add_version(struct undelete_origin *o, const struct source_version *v)
+/* A marker that is lost tells nothing: stores that keep no versions of markers have only such ones. */
+static int add_version(void *origin, const struct source_version *v, bool is_lost)
 {
+	struct undelete_origin *o = origin;
 	bool is_directory = v->key[v->key_len - 1] == '/' && !v->size;
 	size_t key_len = v->key_len - is_directory;
 	char path[2 * (MANIFEST_PATH_MAX + 1)];
 
-	if (!path_of(o, v->key, key_len, path) || source_is_hidden(v->key, key_len) ||
-	    !path_is_within(path, spec_of(o)->from))
-		return 0; /* no mount shows it */
-	char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
-	if (!is_directory && text_after(name, NS_MARKER_PREFIX) && name[strlen(NS_MARKER_PREFIX)])
-		return note_marker(o, path, name);
-	if (text_after(name, ".larder-") ||
-	    (!is_directory && !dataset_source_takes(o->history.source, v->key, key_len)))
+	if (!history_path_of(&o->history, v->key, key_len, path) ||
+	    !path_is_within(path, o->index.base.from) || (is_directory && is_lost))
 		return 0;
-	int r = v->is_latest && o->tree ? is_unchanged(o, path) : 0;
-	o->unchanged += r > 0;
-	if (r || (r = add_parents(o, path)) != 0)
-		return MIN(r, 0);
-	if (is_directory) {
-		memcpy(o->directory, path, strlen(path) + 1);
-		o->has_top = true;
-	}
-	return index_file_add(
-		o->index.entries,
-		&(struct snapshot_entry){.path = path,
-					 .key = o->key,
-					 .mode = is_directory ? S_IFDIR : S_IFREG,
-					 .fields = is_directory ? 0 : SNAPSHOT_TIMES,
-					 .mtime_ns = v->mtime_ns,
-					 .atime_ns = v->mtime_ns,
-					 .size = v->size,
-					 .validator = s3_any_version_validator(v->id, v->id_len),
-					 .is_version = true},
-		NULL, o->err);
+	char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
+	if (!is_directory && ns_is_marker(name))
+		return is_lost || v->was_deleted ? 0 : note_marker(o, path, name);
+	if (!is_directory && !dataset_source_takes(o->history.source, v->key, key_len))
+		return 0;
+	o->index.base.queue->counts.deletions_undated |= v->was_deleted;
+	int r = add_parents(o, path);
+	return r ? r : add_entry(o, path, is_directory ? S_IFDIR : S_IFREG, v, is_lost);
 }
 
-/* Returns whether @v was the current version of its key at the time, and is no delete marker. */
-static bool was_current(struct undelete_origin *o, const struct source_version *v)
+static int filter_version(void *filter, const struct source_version *v)
 {
-	if (strlen(o->key) != v->key_len || memcmp(o->key, v->key, v->key_len) != 0) {
-		(void)snprintf(o->key, sizeof o->key, "%.*s", (int)v->key_len, v->key);
-		o->has_version = false;
-	}
-	if (o->has_version || v->mtime_ns > spec_of(o)->at_ns)
-		return false;
-	o->has_version = true;
-	return !v->is_deletion;
+	struct undelete_origin *o = ((struct version_filter *)filter)->ctx;
+	int r = file_queue_poll(o->index.base.queue, o->err);
+
+	return r ? r : version_filter_add(filter, v);
 }
 
-static int select_version(void *origin, const struct source_version *v)
+static int visit_key(struct undelete_origin *o, const char *key, version_at_fn *visit)
 {
-	struct undelete_origin *o = origin;
-	int r = file_queue_poll(o->index.queue, o->err);
-
-	return r || !was_current(o, v) ? r : add_version(o, v);
+	return key ? history_each_of_key(&o->history, key, filter_version,
+					 &(struct version_filter){o->at_ns, visit, o, ""}, o->err)
+		   : -ENOMEM;
 }
 
-static int refuse_marker(void *origin, const struct source_version *v)
+static int refuse_marker(void *origin, const struct source_version *v, bool is_lost)
 {
-	struct undelete_origin *o = origin;
-
-	return was_current(o, v)
-		       ? err_set(o->err, -ENOENT,
-				 "the upload of that checkpoint had not ended at that time (%.200s); choose another time",
-				 o->key)
-		       : 0;
+	return is_lost || v->was_deleted
+		       ? 0
+		       : err_set(((struct undelete_origin *)origin)->err, -ENOENT,
+				 "the upload of that checkpoint had not ended at that time (%.*s); choose another time",
+				 (int)MIN(v->key_len, (size_t)200), v->key);
 }
 
 /* The markers of the directory itself and of its parents lie outside it. */
@@ -203,33 +174,19 @@ static int check_parents(struct undelete_origin *o)
 		len = strcspn(key + at, "/");
 		CLEANUP(free_str)
 		char *marker = mem_printf("%.*s" NS_MARKER_PREFIX "%.*s", (int)at, key, (int)len, key + at);
-		r = marker ? history_each_of_key(&o->history, marker, refuse_marker, o, o->err) : -ENOMEM;
+		r = visit_key(o, marker, refuse_marker);
 	}
 	return r;
 }
 
-static int select_all(struct undelete_origin *o)
-{
-	char *key = o->history.key;
-	size_t len = strlen(key);
-	int r = check_parents(o);
-
-	if (!r && len)
-		r = history_each_of_key(&o->history, key, select_version, o, o->err);
-	if (r || o->index.entries->size) /* it was a file */
-		return r;
-	if (len)
-		memcpy(key + len, "/", 2);
-	return source_each_version(&o->history.writer, key, select_version, o, o->err);
-}
-
-static int find_marker(void *origin, const struct source_version *v)
+static int add_marked_ancestor(void *origin, const struct source_version *v, bool is_lost)
 {
 	struct undelete_origin *o = origin;
+	char path[2 * (MANIFEST_PATH_MAX + 1)];
 
-	if (was_current(o, v) && !v->size)
-		o->marker = s3_any_version_validator(v->id, v->id_len);
-	return 0;
+	return is_lost || v->size || !history_path_of(&o->history, v->key, v->key_len - 1, path)
+		       ? 0
+		       : add_entry(o, path, S_IFDIR, v, false);
 }
 
 /* Adds the directories above the selection, from the top, so that those that are missing return with their modes. */
@@ -239,22 +196,34 @@ static int add_ancestors(struct undelete_origin *o)
 	char path[2 * (MANIFEST_PATH_MAX + 1)];
 	int r = 0;
 
-	for (const char *slash = key; !r && (slash = strchr(slash, '/')) && slash[1]; slash++) {
+	for (const char *slash = key; !r && (slash = strchr(slash, '/')); slash++) {
 		CLEANUP(free_str) char *marker = mem_strndup(key, (size_t)(slash + 1 - key));
-		struct snapshot_entry e = {.path = path, .mode = S_IFDIR};
+		uint64_t size = o->index.entries->size;
 
-		o->marker = (struct validator){0};
-		*o->key = '\0';
-		r = marker ? history_each_of_key(&o->history, marker, find_marker, o, o->err) : -ENOMEM;
-		if (r || !path_of(o, key, (size_t)(slash - key), path))
-			continue;
-		e.validator = o->marker;
-		e.is_version = o->marker.kind != VALIDATOR_NONE;
-		e.key = e.is_version ? marker : NULL;
-		o->lacks_modes |= !e.is_version;
-		r = index_file_add(o->index.entries, &e, NULL, o->err);
+		r = visit_key(o, marker, add_marked_ancestor);
+		if (!r && o->index.entries->size == size &&
+		    history_path_of(&o->history, key, (size_t)(slash - key), path))
+			r = add_entry(o, path, S_IFDIR, NULL, false);
 	}
 	return r;
+}
+
+static int select_all(struct undelete_origin *o, bool with_ancestors)
+{
+	char *key = o->history.key;
+	size_t len = strlen(key);
+	int r = check_parents(o);
+
+	if (!r && with_ancestors)
+		r = add_ancestors(o);
+	if (!r && len)
+		r = visit_key(o, key, add_version);
+	if (r || o->has_top) /* it was a file */
+		return r;
+	if (len)
+		memcpy(key + len, "/", 2);
+	return source_each_version(&o->history.writer, key, filter_version,
+				   &(struct version_filter){o->at_ns, add_version, o, ""}, o->err);
 }
 
 static bool was_incomplete(struct index_origin *index, const char *path)
@@ -267,54 +236,83 @@ static bool was_incomplete(struct index_origin *index, const char *path)
 	return false;
 }
 
-/* ---- restoring ---- */
+/* ---- entries ---- */
 
-struct download {
-	struct undelete_origin *origin;
-	const struct source_original *version;
-};
-
-static int fill(void *download, struct tree_draft *draft, struct err *err)
+static int prepare(struct index_source *s, struct err *err)
 {
-	const struct download *d = download;
+	struct undelete_origin *o = origin_of(s->origin);
+	struct snapshot_entry *e = &s->base.entry;
 
-	return snapshot_download(d->origin->index.queue, d->origin->history.writer.source, d->version, draft,
-				 &(uint32_t){0}, err);
+	if (!e->key && !S_ISDIR(e->mode))
+		return err_set(
+			err, -ENODATA,
+			"it was written or deleted later, while versioning was suspended or off, so the bucket no longer has what "
+			"it was at that time");
+	if (!e->key) {
+		s->base.has_guessed_rights = lost_rights_choose(&o->rights, e);
+		if (e->uid && e->uid == o->default_owner) /* which follows the spec */
+			e->fields &= ~(unsigned)SNAPSHOT_UID;
+		return 0;
+	}
+	if (!e->validator.kind)
+		return err_set(err, -EOPNOTSUPP, "the store's version ids are too long, or not printable");
+	s->source = o->history.writer.source;
+	s->base.object = s->content = (struct source_original){
+		.key = e->key, .size = e->size, .validator = e->validator, .is_version = true};
+	return 0;
 }
 
-static int checksum_version(void *download, uint32_t *ret, struct err *err)
-{
-	const struct download *d = download;
-
-	return snapshot_download(d->origin->index.queue, d->origin->history.writer.source, d->version, NULL,
-				 ret, err);
-}
-
-static int read_target(const struct undelete_origin *o, const struct source_original *version,
-		       char ret[VFS_PATH_MAX + 1], struct err *err)
+static int read_target(struct index_source *s, char ret[LINK_TARGET_MAX + 1], struct err *err)
 {
 	CLEANUP(source_stream_free) struct source_stream *stream = NULL;
-	int r = source_stream_open(o->history.writer.source, version, version->size,
-				   o->index.queue->request.cancel, &stream);
+	int r = source_stream_open(s->source, &s->content, s->content.size,
+				   s->origin->base.queue->request.cancel, &stream);
 
-	ret[version->size] = '\0';
-	return r ? r : source_stream_read(stream, ret, version->size, err);
+	ret[s->content.size] = '\0';
+	return r ? r : source_stream_read(stream, ret, s->content.size, err);
 }
 
-/* Gives @e the mode, owner and time that the metadata of its version has. */
-static void take_metadata(const struct source_description *d, struct snapshot_entry *e)
+static int explain(int r, struct err *err)
 {
+	return r == -ENOENT || r == -ESTALE ? err_set(err, -ENODATA, "the bucket no longer has that version")
+					    : r;
+}
+
+static int describe(struct entry_source *base, struct err *err)
+{
+	struct index_source *s = index_source_of(base);
+	const struct history *h = &origin_of(s->origin)->history;
+	struct snapshot_entry *e = &base->entry;
 	struct posix_metadata m = {0};
 
-	for (size_t i = 0; i < d->attributes.metadata_count; i++)
-		posix_metadata_add(&m, d->attributes.metadata[i].name, d->attributes.metadata[i].value);
-	bool is_link = S_ISREG(e->mode) && S_ISLNK(m.mode) && e->size && e->size <= VFS_PATH_MAX;
-	e->mode = (is_link ? S_IFLNK : e->mode & S_IFMT) | (m.mode & (S_ISDIR(e->mode) ? 07777 : 0777));
-	e->uid = m.uid;
-	e->gid = m.gid;
-	e->mtime_ns = m.fields & POSIX_MTIME ? m.mtime_ns : e->mtime_ns;
-	e->fields |= (m.fields & POSIX_MODE ? SNAPSHOT_MODE : 0) | (m.fields & POSIX_UID ? SNAPSHOT_UID : 0) |
-		     (m.fields & POSIX_GID ? SNAPSHOT_GID : 0);
+	if (!e->key)
+		return 0;
+	struct version_details *d = s->memory = s->memory ? s->memory : mem_alloc(sizeof *d);
+	int r = d ? source_describe_version(&h->writer, e->key, &e->validator, &d->description, err)
+		  : -ENOMEM;
+	if (r)
+		return explain(r, err);
+	e->object = d->description.attributes;
+	e->store = h->source->kind;
+	for (size_t i = 0; i < e->object.metadata_count; i++)
+		posix_metadata_add(&m, e->object.metadata[i].name, e->object.metadata[i].value);
+	take_rights(&m, e);
+	if (!base->may_be_link || !S_ISLNK(m.mode) || (r = read_target(s, d->target, err)) != 0 ||
+	    strlen(d->target) != e->size)
+		return explain(r, err);
+	e->mode = S_IFLNK | ACCESSPERMS;
+	e->target = d->target;
+	e->size = 0;
+	return 0;
+}
+
+static int read_version(struct entry_source *base, tree_chunk_fn *consume, void *ctx, struct err *err)
+{
+	const struct index_source *s = index_source_of(base);
+
+	return explain(origin_download(s->origin->base.queue, s->source, &s->content, consume, ctx,
+				       &(uint32_t){0}, err),
+		       err);
 }
 
 /* ---- directories whose modes are lost ---- */
@@ -324,164 +322,49 @@ struct owner_lookup {
 	uint64_t position;
 };
 
-static int compare_directories(const void *first, const void *second)
-{
-	const struct directory_owner *a = first, *b = second;
-
-	return a->len != b->len ? (a->len > b->len) - (a->len < b->len) : memcmp(a->path, b->path, a->len);
-}
-
-/* NULL if no file is below the directory. */
-static struct directory_owner *find_directory(struct undelete_origin *o, const char *path, size_t len)
-{
-	struct directory_owner *const *found = (struct directory_owner *const *)tfind(
-		&(struct directory_owner){path, len, 0}, &o->owners, compare_directories);
-
-	return found ? *found : NULL;
-}
-
-/* Root can create files in anybody's private directory, so those do not make it shared. */
-static int add_owner(struct undelete_origin *o, const char *path, size_t len, int64_t owner)
-{
-	LOCK_GUARD(&o->lock);
-	struct directory_owner *d = find_directory(o, path, len);
-
-	if (d) {
-		d->owner = !d->owner ? owner : !owner || owner == d->owner ? d->owner : SHARED;
-		return 0;
-	}
-	if (!(d = mem_alloc(sizeof *d + len)))
-		return -ENOMEM;
-	*d = (struct directory_owner){memcpy(d + 1, path, len), len, owner};
-	if (tsearch(d, &o->owners, compare_directories))
-		return 0;
-	(void)mem_free(d);
-	return -ENOMEM;
-}
-
 /* An object without a mode is from another client. Without access.uid, an entry that has no owner belongs to whoever looks. */
-static int64_t owner_of(const struct undelete_origin *o, const struct snapshot_entry *e)
+static int note_owner(struct undelete_origin *o, struct snapshot_entry e)
 {
-	if (!(e->fields & SNAPSHOT_UID))
-		return e->fields & SNAPSHOT_MODE && o->default_owner ? (int64_t)o->default_owner : SHARED;
 	/* The mounts of an instance that runs without root admit only its user. */
-	return o->default_owner == geteuid() && geteuid() != RUN_AS_DEFAULT ? o->default_owner : e->uid;
+	bool has_one_user = o->default_owner == geteuid() && geteuid() != RUN_AS_DEFAULT;
+
+	if (e.fields & SNAPSHOT_UID ? has_one_user : e.fields & SNAPSHOT_MODE && o->default_owner) {
+		e.uid = o->default_owner;
+		e.fields |= SNAPSHOT_UID;
+	}
+	LOCK_GUARD(&o->lock);
+	return lost_rights_add(&o->rights, &e);
 }
 
-static int note_file(struct undelete_origin *o, struct snapshot_entry *e, struct err *err)
-{
-	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct source_description));
-	struct err why = {0};
-	int r = memory ? source_describe_version(&o->history.writer, e->key, &e->validator, memory, &why)
-		       : -ENOMEM;
-
-	if (r) /* the restore of a version that is gone reports that */
-		return r == -ENOENT || r == -ESTALE ? 0 : err_copy(err, r, &why);
-	take_metadata(memory, e);
-	r = add_owner(o, e->path, 0, owner_of(o, e));
-	for (const char *slash = e->path; !r && (slash = strchr(slash, '/')); slash++)
-		r = add_owner(o, e->path, (size_t)(slash - e->path), owner_of(o, e));
-	return r;
-}
-
-static int note_owner(void *lookup, struct err *err)
+/* The restore of a version that is gone reports that. */
+static int look_up_owner(void *lookup, struct err *err)
 {
 	CLEANUP(mem_free) void *own = lookup;
 	struct undelete_origin *o = ((struct owner_lookup *)lookup)->origin;
-	struct snapshot_entry e;
-	int r = index_file_get(o->index.entries, ((struct owner_lookup *)lookup)->position, &e, err);
+	CLEANUP(entry_source_free) struct entry_source *s = NULL;
+	struct err why = {0};
+	int r = o->index.base.open(&o->index.base, "", ((struct owner_lookup *)lookup)->position, &s, &why);
 
-	if (!r && e.validator.kind)
-		r = note_file(o, &e, err);
-	snapshot_entry_done(&e);
-	return r;
+	if (r || (r = entry_source_describe(s, &why)) != 0)
+		return r == -ENODATA || r == -EOPNOTSUPP ? 0 : err_copy(err, r, &why);
+	return note_owner(o, s->entry);
 }
 
 static int start_owner_lookup(void *origin, const struct snapshot_entry *e, uint64_t position)
 {
 	struct undelete_origin *o = origin;
 
-	if (S_ISDIR(e->mode))
-		return 0;
+	if (S_ISDIR(e->mode) || e->fields & SNAPSHOT_MODE) /* the listing had the metadata */
+		return S_ISDIR(e->mode) ? 0 : note_owner(o, *e);
 	struct owner_lookup *lookup = mem_dup(&(struct owner_lookup){o, position}, sizeof *lookup);
-	int r = lookup ? file_queue_start(o->index.queue, e->path, note_owner, lookup, o->err) : -ENOMEM;
+	int r = lookup ? file_queue_start(o->index.base.queue, e->path, look_up_owner, lookup, o->err)
+		       : -ENOMEM;
 	if (r)
 		(void)mem_free(lookup);
 	return r;
 }
 
-static int find_owners(struct undelete_origin *o)
-{
-	o->default_owner = node_dataset_current_spec(o->index.queue->request.dataset, NULL)->access.uid;
-	return file_queue_drain(o->index.queue,
-				index_file_each(o->index.entries, start_owner_lookup, o, o->err), o->err);
-}
-
-/* In most stores, a directory that had no marker had no mode either. In the others, it may have been all that kept other users from
- * the files of one owner, so it returns private to that owner. Only the job's thread restores directories. */
-static int restore_unmarked_directory(struct undelete_origin *o, const struct entry_restore *q,
-				      enum copy_method *ret, struct err *err)
-{
-	Larder__V1__CopyCounts *counts = &o->index.queue->counts;
-	struct snapshot_entry e = *q->entry;
-	struct entry_restore private = *q;
-	const struct directory_owner *d = find_directory(o, e.path, strlen(e.path));
-
-	if (!o->lacks_modes || !d || d->owner == SHARED)
-		return tree_restore_entry(q, ret, err);
-	e.mode = S_IFDIR | PRIVATE_MODE;
-	e.fields |= SNAPSHOT_MODE;
-	e.uid = counts->private_owner = (uint32_t)d->owner;
-	if (!o->index.is_in_store || !e.uid || e.uid != o->default_owner)
-		e.fields |= SNAPSHOT_UID;
-	private.entry = &e;
-	int r = tree_restore_entry(&private, ret, err);
-	counts->private_directories += !r && *ret != COPY_EXISTED;
-	return r;
-}
-
 /* ---- the origin ---- */
-
-static int restore(struct index_origin *index, struct entry_restore *q, enum copy_method *ret,
-		   struct err *err)
-{
-	struct undelete_origin *o = origin_of(index);
-	struct snapshot_entry e = *q->entry;
-	const struct source_original version = {.key = e.key, .size = e.size, .validator = e.validator};
-	CLEANUP(mem_free) void *memory = NULL;
-	char target[VFS_PATH_MAX + 1];
-
-	if (!e.key)
-		return restore_unmarked_directory(o, q, ret, err);
-	if (!e.validator.kind)
-		return err_set(err, -EOPNOTSUPP, "the store's version ids are too long, or not printable");
-	struct source_description *d = memory = mem_alloc(sizeof *d);
-	int r = d ? source_describe_version(&o->history.writer, e.key, &e.validator, d, err) : -ENOMEM;
-	if (r)
-		return r;
-	take_metadata(d, &e);
-	if (S_ISREG(e.mode) && index->is_in_store) {
-		r = tree_restore_version(q->tree, q->path, &version, &o->history.writer, d, ret, err);
-		if (r != -EOPNOTSUPP)
-			return r;
-		*err = (struct err){0};
-	}
-	if (S_ISLNK(e.mode) && (r = read_target(o, &version, target, err)) != 0)
-		return r;
-	e.target = S_ISLNK(e.mode) ? target : NULL;
-	struct entry_restore described = *q;
-	described.entry = &e;
-	described.fill = fill;
-	described.checksum = checksum_version;
-	described.cancel = index->queue->request.cancel;
-	described.ctx = &(struct download){o, &version};
-	return tree_restore_entry(&described, ret, err);
-}
-
-static void free_directory(void *directory)
-{
-	(void)mem_free(directory);
-}
 
 static void free_origin(struct copy_origin *base)
 {
@@ -489,60 +372,53 @@ static void free_origin(struct copy_origin *base)
 
 	index_origin_done(&o->index);
 	dataset_list_done(&o->incomplete);
-	(void)tree_close(o->tree);
-	tdestroy(o->owners, free_directory);
+	lost_rights_done(&o->rights);
 	(void)pthread_mutex_destroy(&o->lock);
 	(void)mem_free(o);
 }
 
-static int open_versions(struct undelete_origin *o)
+/* In most stores, a directory that had no marker had no mode either. In the others, its mode may have been all that kept other
+ * users from its files. */
+static int open_versions(struct undelete_origin *o, const struct origin_request *request)
 {
-	const struct job_request *q = &o->index.queue->request;
-	const Larder__V1__CopySpec *spec = spec_of(o);
+	struct file_queue *q = request->queue;
+	struct history *h = &o->history;
 	char time[JSON_TIME_MAX];
+	int r = history_open(q->request.dataset, request->from, q->request.cancel, h, o->err);
 
-	(void)json_time_format(spec->at_ns, false, time);
-	if (spec->at_ns > clock_wall_ns() + NS_PER_S)
-		return err_set(o->err, -EINVAL, "%s is in the future", time);
-	int r = history_open(q->dataset, spec->from, q->cancel, &o->history, o->err);
-	if (!r && !*spec->to_dataset)
-		r = tree_open(q->volumes, q->dataset, 0, 0, &o->tree, o->err);
-	if (r || (r = index_file_new(q->temp_dir_fd, &o->index.entries, o->err)) != 0 ||
-	    (r = select_all(o)) != 0)
+	if (r || (r = versions_check_time(&h->writer, h->key, o->at_ns, &h->bucket, o->err)) != 0 ||
+	    (r = select_all(o, request->is_for_copy)) != 0)
 		return r;
-	if (o->tree && o->index.entries->size && (r = add_ancestors(o)) != 0)
+	q->counts.expiry_unknown = h->bucket.is_expiry_unknown;
+	o->default_owner = node_dataset_current_spec(q->request.dataset, NULL)->access.uid;
+	if (request->is_for_copy && o->has_unmarked && h->bucket.loses_markers)
+		r = file_queue_drain(q, index_file_each(o->index.entries, start_owner_lookup, o, o->err),
+				     o->err);
+	if (r || (r = index_origin_prepare(&o->index, o->err)) != -ENOENT)
 		return r;
-	if (o->lacks_modes &&
-	    (r = source_loses_marker_versions(&o->history.writer, &o->lacks_modes, o->err)) != 0)
-		return r;
-	if (o->lacks_modes && (r = find_owners(o)) != 0)
-		return r;
-	r = index_origin_prepare(&o->index, o->err);
-	if (r == -ENOENT && !o->unchanged)
-		return err_set(
-			o->err, r,
-			"the bucket had nothing at /%.200s at %s; see larder versions for a file's times",
-			spec->from, time);
-	return r == -ENOENT ? 0 : r;
+	return err_set(
+		o->err, r,
+		"the bucket had nothing at /%.200s at %s%s; larder versions tells when files were deleted",
+		request->from, json_time_format(o->at_ns, false, time),
+		h->bucket.loses_markers ? ", or a later file of that name hides the directory" : "");
 }
 
-int undelete_origin_open(struct file_queue *q, struct copy_origin **ret, struct err *err)
+int undelete_origin_open(const struct origin_request *q, struct copy_origin **ret, struct err *err)
 {
-	const Larder__V1__JobSpec *spec = q->request.spec;
+	static const struct entry_source_ops ops = {describe, read_version, NULL, index_source_free};
 	struct undelete_origin *o = mem_calloc(1, sizeof *o);
 
 	if (!o)
 		return err_set(err, -ENOMEM, "out of memory");
 	o->index = (struct index_origin){.base.free = free_origin,
-					 .queue = q,
-					 .restore = restore,
+					 .source_ops = &ops,
+					 .prepare = prepare,
 					 .skips = was_incomplete,
-					 .is_in_store =
-						 !*spec->copy->to_dataset ||
-						 (strcmp(spec->copy->to_dataset, spec->dataset) == 0 &&
-						  strcmp(spec->copy->to_namespace, spec->namespace_) == 0)};
+					 .needs_describing = true};
+	o->at_ns = q->at_ns;
 	o->err = err;
 	(void)pthread_mutex_init(&o->lock, NULL);
 	*ret = &o->index.base;
-	return open_versions(o);
+	int r = index_origin_init(&o->index, q, err);
+	return r ? r : open_versions(o, q);
 }

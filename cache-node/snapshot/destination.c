@@ -3,13 +3,16 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "cache-node/snapshot/path_map.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 #include "common/dataset/assign.h"
 #include "common/source/stream.h"
+#include "common/source/versions.h"
 
 #define RECORD_SUFFIX   ".json"
 #define READER_PREFIX   "restore-"
+#define DIRECTORIES_MAX 1000000u
 #define INDEX_BYTES_MAX (UINT64_C(4) << 30)
 
 static const char *record_key(const char *directory, const char *attempt, char ret[SNAPSHOT_KEY_BYTES])
@@ -25,35 +28,38 @@ struct search {
 	size_t skip; /* bytes of each key */
 	struct dataset_list *names;
 	struct snapshot_directory *directory;
+	struct path_map seen;
 };
 
 static int add_name(void *search, const struct source_entry *e)
 {
-	const struct search *s = search;
+	struct search *s = search;
+	size_t count = s->seen.count;
 	char name[SNAPSHOT_NAME_MAX + 2];
 
 	(void)snprintf(name, sizeof name, "%.*s", (int)(e->key_len - s->skip), e->key + s->skip);
 	if (e->type != SOURCE_TYPE_DIR || !snapshot_name_is_valid(name))
 		return 0;
-	for (size_t i = s->names->count; i-- > 0;)
-		if (strcmp(s->names->items[i], name) == 0)
-			return 0;
-	return dataset_list_add(s->names, name, SNAPSHOTS_MAX);
+	if (!path_map_add(&s->seen, name, strlen(name)))
+		return -ENOMEM;
+	return s->seen.count > count ? dataset_list_add(s->names, name, DIRECTORIES_MAX) : 0;
 }
 
+/* With versioning, MinIO goes on listing the directories of deleted snapshots. */
 int destination_list(const struct destination *d, const char *parent, struct dataset_list *ret,
 		     struct err *err)
 {
-	int r = source_each_child(
-		&d->writer, parent,
-		(struct source_visitor){add_name, &(struct search){strlen(parent), ret, NULL}}, err);
+	struct search s = {.skip = strlen(parent), .names = ret};
+	bool is_minio = false;
+	int r = source_loses_marker_versions(&d->writer, &is_minio, err);
 
-	return r == -E2BIG
-		       ? err_set(err, r,
-				 "the destination has over %u directories; delete old snapshots by name, or choose "
-				 "another prefix",
-				 SNAPSHOTS_MAX)
-		       : r;
+	if (!r)
+		r = (is_minio ? source_each_used_directory : source_each_child)(
+			&d->writer, parent, (struct source_visitor){add_name, &s}, err);
+	path_map_done(&s.seen);
+	return r == -E2BIG ? err_set(err, r, "the destination has over %u directories; choose another prefix",
+				     DIRECTORIES_MAX)
+			   : r;
 }
 
 /* Whether the @len bytes at @name are @prefix, an id and RECORD_SUFFIX. */
@@ -110,7 +116,9 @@ int destination_look(const struct destination *d, const char *directory, struct 
 	*ret = (struct snapshot_directory){0};
 	return source_each_child(
 		&d->writer, directory,
-		(struct source_visitor){add_record, &(struct search){strlen(directory), NULL, ret}}, err);
+		(struct source_visitor){add_record,
+					&(struct search){.skip = strlen(directory), .directory = ret}},
+		err);
 }
 
 /* ---- reading ---- */
@@ -166,6 +174,33 @@ int destination_read_header(const struct destination *d, const char *directory, 
 	return !r && attempt && strcmp(attempt, ret->attempt) != 0
 		       ? err_set(err, -ERR_CORRUPT, "%.200s is the record of another attempt", key)
 		       : r;
+}
+
+bool destination_read_attempt_id(const struct destination *d, const char *directory, const char *attempt,
+				 char ret[SNAPSHOT_ATTEMPT_BYTES])
+{
+	char key[SNAPSHOT_KEY_BYTES];
+	struct source_object found;
+
+	if (source_head(&d->writer, record_key(directory, attempt, key), &found, NULL) != 0 ||
+	    !snapshot_attempt_is_valid(found.tag, strlen(found.tag)) ||
+	    (attempt && strcmp(attempt, found.tag) != 0))
+		return false;
+	memcpy(ret, found.tag, SNAPSHOT_ATTEMPT_BYTES);
+	return true;
+}
+
+int destination_record_has_key(const struct destination *d, const char *directory, const char *attempt,
+			       bool *ret, struct err *err)
+{
+	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct source_description));
+	struct source_description *found = memory;
+	char key[SNAPSHOT_KEY_BYTES];
+	int r = found ? source_describe(&d->writer, record_key(directory, attempt, key), found, err)
+		      : -ENOMEM;
+
+	*ret = !r && snapshot_object_has_key(&found->attributes);
+	return r;
 }
 
 struct tally {
@@ -305,5 +340,10 @@ int destination_delete_reader(const struct destination *d, const char *directory
 {
 	char key[SNAPSHOT_KEY_BYTES];
 
-	return source_delete_temporary(&d->writer, reader_key(directory, id, key), NULL, err);
+	int r = source_delete_temporary(&d->writer, reader_key(directory, id, key), NULL, err);
+
+	/* In a versioned bucket, that has uncovered the version before the last renewal. */
+	return r || source_head(&d->writer, key, &(struct source_object){0}, NULL) == -ENOENT
+		       ? r
+		       : source_delete(&d->writer, key, NULL, err);
 }

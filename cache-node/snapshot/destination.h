@@ -11,7 +11,7 @@
 #include "common/base/cancel.h"
 
 #define SNAPSHOT_INDEX_NAME   "index.jsonl"
-#define SNAPSHOTS_MAX         5000u /* in one directory of a destination */
+#define SNAPSHOTS_MAX         5000u /* in one directory of a destination; more are still listed */
 #define SNAPSHOT_ATTEMPTS_MAX 64u   /* of one snapshot that are looked at */
 #define SNAPSHOT_READERS_MAX  64u   /* the same of its restores; the newest are kept */
 #define SNAPSHOT_KEY_BYTES    (SOURCE_KEY_MAX + 1400)
@@ -54,6 +54,14 @@ MUST_CHECK int destination_look(const struct destination *d, const char *directo
 MUST_CHECK int destination_read_header(const struct destination *d, const char *directory,
 				       const char *attempt, const struct stored_record *record,
 				       struct snapshot_header *ret, struct err *err);
+
+/* Whether the tag of the index, or of the record of @attempt if that is not NULL, names an attempt. It needs no GET. */
+bool destination_read_attempt_id(const struct destination *d, const char *directory, const char *attempt,
+				 char ret[SNAPSHOT_ATTEMPT_BYTES]);
+
+/* Whether the record of @attempt is encrypted with a key that its owner manages. */
+MUST_CHECK int destination_record_has_key(const struct destination *d, const char *directory,
+					  const char *attempt, bool *ret, struct err *err);
 
 /* Downloads an index into a file in @temp_dir_fd, and checks all of it. The caller frees *ret. -ENOENT if there is none. */
 MUST_CHECK int destination_fetch_index(const struct destination *d, const char *directory, int temp_dir_fd,

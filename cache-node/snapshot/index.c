@@ -11,16 +11,40 @@
 #include "common/base/mem.h"
 #include "common/base/text.h"
 #include "common/base/utf8.h"
+#include "common/dataset/stores.h"
 #include "common/source/web/response.h"
 
-#define FORMAT_NAME "larder-snapshot"
-#define NUMBER_MAX  (UINT64_C(1) << 53) /* that JSON readers keep exactly */
+#define FORMAT_NAME      "larder-snapshot"
+#define HEADER_BYTES_MAX (12u << 10)
+#define NUMBER_MAX       (UINT64_C(1) << 53) /* that JSON readers keep exactly */
 
 static const struct {
 	uint32_t type;
 	const char *name;
 } types[] = {{S_IFREG, "file"},    {S_IFDIR, "directory"},  {S_IFLNK, "symlink"},    {S_IFIFO, "fifo"},
 	     {S_IFSOCK, "socket"}, {S_IFCHR, "charDevice"}, {S_IFBLK, "blockDevice"}};
+
+static const char *const field_names[SOURCE_ACL] = {[SOURCE_CACHE_CONTROL] = "cacheControl",
+						    [SOURCE_CONTENT_DISPOSITION] = "contentDisposition",
+						    [SOURCE_CONTENT_ENCODING] = "contentEncoding",
+						    [SOURCE_CONTENT_LANGUAGE] = "contentLanguage",
+						    [SOURCE_EXPIRES] = "expires",
+						    [SOURCE_REDIRECT] = "redirect",
+						    [SOURCE_CUSTOM_TIME] = "customTime",
+						    [SOURCE_TAGS] = "tags",
+						    [SOURCE_STORAGE_CLASS] = "storageClass",
+						    [SOURCE_ENCRYPTION] = "encryption",
+						    [SOURCE_ENCRYPTION_KEY] = "encryptionKey",
+						    [SOURCE_BUCKET_KEY] = "bucketKey"};
+
+static const enum source_kind stores[] = {SOURCE_S3, SOURCE_GCS, SOURCE_AZURE};
+
+bool snapshot_object_has_key(const struct source_attributes *object)
+{
+	const char *method = object->field[SOURCE_ENCRYPTION];
+
+	return object->field[SOURCE_ENCRYPTION_KEY] || (method && text_after(method, "aws:kms"));
+}
 
 bool snapshot_name_is_valid(const char *name)
 {
@@ -125,6 +149,8 @@ char *snapshot_header_format(const struct snapshot_header *h)
 	put_number(&w, "files", h->files);
 	put_number(&w, "bytes", h->bytes);
 	put_number(&w, "copiedBytes", h->copied_bytes);
+	if (h->used_bytes != h->bytes)
+		put_number(&w, "usedBytes", h->used_bytes);
 	if (h->by_versions) {
 		put_text(&w, "bucket", h->bucket);
 		put_name(&w, "prefix", h->prefix);
@@ -147,6 +173,47 @@ static void put_xattrs(struct writer *w, const struct snapshot_entry *e)
 	}
 }
 
+static void put_rights(struct writer *w, const struct snapshot_ancestor *rights)
+{
+	if (rights->fields & SNAPSHOT_MODE)
+		put_number(w, "mode", rights->mode & 07777);
+	if (rights->fields & SNAPSHOT_UID)
+		put_number(w, "uid", rights->uid);
+	if (rights->fields & SNAPSHOT_GID)
+		put_number(w, "gid", rights->gid);
+}
+
+static void put_ancestors(struct writer *w, const struct snapshot_entry *e)
+{
+	cJSON *list = cJSON_AddArrayToObject(w->object, "ancestors");
+
+	for (size_t i = 0; i < e->ancestor_count; i++) {
+		struct writer item = {cJSON_CreateObject(), false};
+
+		put_rights(&item, &e->ancestors[i]);
+		w->has_failed |= !json_put(list, NULL, item.object) || item.has_failed;
+	}
+}
+
+static void put_object(struct writer *w, const struct snapshot_entry *e)
+{
+	const struct source_attributes *a = &e->object;
+	cJSON *list = a->metadata_count ? cJSON_AddArrayToObject(w->object, "metadata") : NULL;
+
+	for (size_t i = 0; i < a->metadata_count; i++) {
+		struct writer item = {cJSON_CreateObject(), false};
+
+		put_name(&item, "name", a->metadata[i].name);
+		put_name(&item, "value", a->metadata[i].value);
+		w->has_failed |= !json_put(list, NULL, item.object) || item.has_failed;
+	}
+	put_name(w, "contentType", a->content_type);
+	for (size_t i = 0; i < LENGTH(field_names); i++)
+		put_name(w, field_names[i], a->field[i]);
+	if (e->store)
+		put_text(w, "store", dataset_store_of(e->store)->name);
+}
+
 static void put_content(struct writer *w, const struct snapshot_entry *e)
 {
 	put_number(w, "size", e->size);
@@ -161,6 +228,9 @@ static void put_content(struct writer *w, const struct snapshot_entry *e)
 		put_number(w, "crc32c", e->checksum);
 	if (e->link)
 		put_number(w, "link", e->link);
+	if (e->hole_bytes)
+		put_number(w, "holeBytes", e->hole_bytes);
+	put_object(w, e);
 }
 
 char *snapshot_entry_format(const struct snapshot_entry *e)
@@ -171,12 +241,7 @@ char *snapshot_entry_format(const struct snapshot_entry *e)
 	for (size_t i = 0; i < LENGTH(types); i++)
 		if (types[i].type == (e->mode & S_IFMT))
 			put_text(&w, "type", types[i].name);
-	if (e->fields & SNAPSHOT_MODE)
-		put_number(&w, "mode", e->mode & 07777);
-	if (e->fields & SNAPSHOT_UID)
-		put_number(&w, "uid", e->uid);
-	if (e->fields & SNAPSHOT_GID)
-		put_number(&w, "gid", e->gid);
+	put_rights(&w, &(struct snapshot_ancestor){e->mode, e->uid, e->gid, e->fields});
 	if (e->fields & SNAPSHOT_TIMES) {
 		put_time(&w, "mtimeNs", e->mtime_ns);
 		put_time(&w, "atimeNs", e->atime_ns);
@@ -188,6 +253,8 @@ char *snapshot_entry_format(const struct snapshot_entry *e)
 		put_content(&w, e);
 	if (e->xattr_count)
 		put_xattrs(&w, e);
+	if (e->ancestor_count)
+		put_ancestors(&w, e);
 	return finish(&w);
 }
 
@@ -335,6 +402,8 @@ int snapshot_header_parse(const char *line, size_t len, struct snapshot_header *
 	ret->files = take_number(&r, "files", SNAPSHOT_ENTRIES_MAX);
 	ret->bytes = take_number(&r, "bytes", NUMBER_MAX);
 	ret->copied_bytes = take_number(&r, "copiedBytes", NUMBER_MAX);
+	ret->used_bytes =
+		json_member(object, "usedBytes") ? take_number(&r, "usedBytes", NUMBER_MAX) : ret->bytes;
 	ret->expiry_days = take_number(&r, "expiryDays", UINT32_MAX);
 	ret->is_deleted = cJSON_IsTrue(json_member(object, "deleted"));
 	return verdict(&r, err);
@@ -354,6 +423,57 @@ static void take_validator(struct line_reader *r, const char *name, enum validat
 	}
 }
 
+/* It goes into a request as it is. */
+static const char *take_header(struct line_reader *r, const char *name)
+{
+	const char *text = take_name(r, name, HEADER_BYTES_MAX);
+
+	require(r, name, !text || !strpbrk(text, "\r\n"));
+	return text;
+}
+
+static void take_object(struct line_reader *r, struct source_metadata *metadata, struct snapshot_entry *e)
+{
+	const cJSON *line = r->object;
+
+	e->object.content_type = take_header(r, "contentType");
+	for (size_t i = 0; i < LENGTH(field_names); i++)
+		e->object.field[i] = take_header(r, field_names[i]);
+	for (size_t i = 0; i < LENGTH(stores); i++)
+		e->store = json_is(line, "store", dataset_store_of(stores[i])->name) ? stores[i] : e->store;
+	e->object.metadata = metadata;
+	json_for_each (item, json_member(line, "metadata")) {
+		struct source_metadata *pair = &metadata[e->object.metadata_count++];
+
+		r->object = item;
+		*pair = (struct source_metadata){take_name(r, "name", HEADER_BYTES_MAX), NULL};
+		pair->value = take_name(r, "value", HEADER_BYTES_MAX);
+		require(r, "metadata", pair->name && *pair->name && pair->value);
+	}
+	r->object = line;
+}
+
+static struct snapshot_ancestor take_rights(struct line_reader *r)
+{
+	struct snapshot_ancestor rights = {0};
+
+	rights.mode = take_optional(r, "mode", 07777, SNAPSHOT_MODE, &rights.fields);
+	rights.uid = take_optional(r, "uid", UINT32_MAX - 1, SNAPSHOT_UID, &rights.fields);
+	rights.gid = take_optional(r, "gid", UINT32_MAX - 1, SNAPSHOT_GID, &rights.fields);
+	return rights;
+}
+
+static void take_ancestors(struct line_reader *r, struct snapshot_entry *e)
+{
+	const cJSON *line = r->object;
+
+	json_for_each (item, json_member(line, "ancestors")) {
+		r->object = item;
+		e->ancestors[e->ancestor_count++] = take_rights(r);
+	}
+	r->object = line;
+}
+
 static void take_content(struct line_reader *r, struct snapshot_entry *e)
 {
 	take_validator(r, "validator",
@@ -366,6 +486,7 @@ static void take_content(struct line_reader *r, struct snapshot_entry *e)
 	e->is_version = cJSON_IsTrue(json_member(r->object, "inSource"));
 	e->checksum = take_optional(r, "crc32c", UINT32_MAX, SNAPSHOT_CHECKSUM, &e->fields);
 	e->link = take_number(r, "link", NUMBER_MAX);
+	e->hole_bytes = take_number(r, "holeBytes", e->size);
 }
 
 static void take_xattrs(struct line_reader *r, const cJSON *list, struct snapshot_entry *e)
@@ -380,27 +501,42 @@ static void take_xattrs(struct line_reader *r, const cJSON *list, struct snapsho
 	}
 }
 
+/* The length of an optional list, or SIZE_MAX if the member is something else. */
+static size_t list_length(const cJSON *object, const char *name)
+{
+	const cJSON *list = json_member(object, name);
+
+	return list && !cJSON_IsArray(list) ? SIZE_MAX : (size_t)cJSON_GetArraySize(list);
+}
+
 int snapshot_entry_parse(const char *line, size_t len, struct snapshot_entry *ret, struct err *err)
 {
 	CLEANUP(json_free) cJSON *object = len <= SNAPSHOT_LINE_MAX ? parse_line(line, len) : NULL;
-	const cJSON *xattrs = json_member(object, "xattrs");
-	size_t count = (size_t)cJSON_GetArraySize(xattrs);
+	size_t xattrs = list_length(object, "xattrs"), pairs = list_length(object, "metadata"),
+	       ancestors = list_length(object, "ancestors");
 
 	*ret = (struct snapshot_entry){0};
-	if (!object || count > SNAPSHOT_XATTRS_MAX || (xattrs && !cJSON_IsArray(xattrs)))
+	if (!object || xattrs > SNAPSHOT_XATTRS_MAX || pairs > SNAPSHOT_METADATA_MAX ||
+	    ancestors > MANIFEST_PATH_MAX)
 		return err_set(err, -ERR_CORRUPT, "it is not a valid entry");
-	ret->xattrs = ret->memory = mem_alloc(count * sizeof *ret->xattrs + len + 4);
+	ret->xattrs = ret->memory =
+		mem_alloc(xattrs * sizeof *ret->xattrs + pairs * sizeof *ret->object.metadata +
+			  ancestors * sizeof *ret->ancestors + len + 4);
 	if (!ret->memory)
 		return err_set(err, -ENOMEM, "out of memory");
-	struct line_reader r = {object, (char *)(ret->xattrs + count), NULL};
+	struct source_metadata *metadata = (void *)(ret->xattrs + xattrs);
+	ret->ancestors = (void *)(metadata + pairs);
+	struct line_reader r = {object, (char *)(ret->ancestors + ancestors), NULL};
 	for (size_t i = 0; i < LENGTH(types); i++)
 		ret->mode |= json_is(object, "type", types[i].name) ? types[i].type : 0;
 	require(&r, "type", ret->mode != 0);
 	ret->path = take_name(&r, "path", MANIFEST_PATH_MAX);
 	require(&r, "path", is_path(ret->path));
-	ret->mode |= take_optional(&r, "mode", 07777, SNAPSHOT_MODE, &ret->fields);
-	ret->uid = take_optional(&r, "uid", UINT32_MAX - 1, SNAPSHOT_UID, &ret->fields);
-	ret->gid = take_optional(&r, "gid", UINT32_MAX - 1, SNAPSHOT_GID, &ret->fields);
+	const struct snapshot_ancestor rights = take_rights(&r);
+	ret->mode |= rights.mode;
+	ret->uid = rights.uid;
+	ret->gid = rights.gid;
+	ret->fields = rights.fields;
 	if (json_member(object, "mtimeNs")) {
 		ret->fields |= SNAPSHOT_TIMES;
 		ret->mtime_ns = take_time(&r, "mtimeNs");
@@ -409,9 +545,12 @@ int snapshot_entry_parse(const char *line, size_t len, struct snapshot_entry *re
 	ret->device = (uint32_t)take_number(&r, "device", UINT32_MAX);
 	ret->target = S_ISLNK(ret->mode) ? take_name(&r, "target", MANIFEST_PATH_MAX) : NULL;
 	require(&r, "target", !S_ISLNK(ret->mode) || (ret->target && *ret->target));
-	if (S_ISREG(ret->mode) || json_member(object, "size"))
+	if (S_ISREG(ret->mode) || json_member(object, "size")) {
 		take_content(&r, ret);
-	take_xattrs(&r, xattrs, ret);
+		take_object(&r, metadata, ret);
+	}
+	take_ancestors(&r, ret);
+	take_xattrs(&r, json_member(object, "xattrs"), ret);
 	return verdict(&r, err);
 }
 

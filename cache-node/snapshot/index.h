@@ -8,6 +8,7 @@
 
 #include "common/dataset/dataset.h"
 #include "common/manifest/key.h"
+#include "common/source/write.h"
 
 #define SNAPSHOT_FORMAT        1u
 #define SNAPSHOT_NAME_MAX      128u
@@ -17,6 +18,7 @@
 #define SNAPSHOT_HEADER_MAX    (16u << 10) /* bytes of the first line, with its line feed */
 #define SNAPSHOT_LINE_MAX      (256u << 10)
 #define SNAPSHOT_XATTRS_MAX    2048u
+#define SNAPSHOT_METADATA_MAX  96u
 
 /* The first line of an index, and the content of an attempt's record. */
 struct snapshot_header {
@@ -29,6 +31,7 @@ struct snapshot_header {
 	bool is_deleted; /* only in a record: the attempt is being deleted */
 	int64_t created_ns;
 	uint64_t entries, files, bytes, copied_bytes, expiry_days;
+	uint64_t used_bytes; /* hard links count once, and holes do not */
 };
 
 enum snapshot_field {
@@ -45,6 +48,13 @@ struct snapshot_xattr {
 	size_t len;
 };
 
+/* Of a directory above the one that was saved. */
+struct snapshot_ancestor {
+	uint32_t mode, uid, gid;
+	unsigned fields;
+};
+
+/* The description of a file, directory or link, whatever it is copied from. */
 struct snapshot_entry {
 	const char *path;   /* "" for the top directory */
 	const char *target; /* of a symbolic link; else NULL */
@@ -56,12 +66,18 @@ struct snapshot_entry {
 	bool is_version;
 	int64_t mtime_ns, atime_ns;
 	uint64_t size;
-	uint64_t link; /* the same number in all hard links of a file; 0: it has one name */
+	uint64_t hole_bytes; /* of the size */
+	uint64_t link;       /* the same number in all hard links of a file; 0: it has one name */
 	struct validator validator;
 	struct validator
 		original; /* of the dataset's object that had this content, if that was a strong one */
 	struct snapshot_xattr *xattrs;
 	size_t xattr_count;
+	struct source_attributes
+		object; /* the content type, metadata and fields before SOURCE_ACL of the file's object */
+	enum source_kind store; /* in which its storage class and encryption mean something; 0: unknown */
+	struct snapshot_ancestor *ancestors; /* only of the top directory; from the root of its dataset on */
+	size_t ancestor_count;
 	void *memory; /* private */
 };
 
@@ -85,6 +101,9 @@ MUST_CHECK int snapshot_entry_parse(const char *line, size_t len, struct snapsho
 /* Checks that a parsed entry refers only to objects of the snapshot @h. 0, or -ERR_CORRUPT with a message. */
 MUST_CHECK int snapshot_entry_check(const struct snapshot_header *h, const struct snapshot_entry *e,
 				    struct err *err);
+
+/* Whether @object is encrypted with a key that its owner manages. */
+bool snapshot_object_has_key(const struct source_attributes *object);
 
 /* Frees what parsing has allocated, and zeroes @e. */
 void snapshot_entry_done(struct snapshot_entry *e);

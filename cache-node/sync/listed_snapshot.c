@@ -4,11 +4,25 @@
 
 #include "cache-node/snapshot/destination.h"
 #include "common/base/text.h"
+#include "common/source/link_object.h"
 
 struct listing {
 	const char *directory, *versions_prefix;
 	struct source_visitor visitor;
 };
+
+/* The top directory also keeps out those who could not get to it. 0 if it has no mode. */
+static uint32_t mode_of(const struct snapshot_entry *e)
+{
+	uint32_t mode = e->fields & SNAPSHOT_MODE ? e->mode & 07777 : ACCESSPERMS, closed = 0;
+
+	for (const struct snapshot_ancestor *a = e->ancestors; a < e->ancestors + e->ancestor_count; a++)
+		if (a->fields & SNAPSHOT_MODE)
+			closed |= (a->mode & S_IXGRP ? 0u : S_IRWXG) | (a->mode & S_IXOTH ? 0u : S_IRWXO);
+	if (!(e->fields & SNAPSHOT_MODE) && !closed)
+		return 0;
+	return mode & ~closed ? mode & ~closed : SOURCE_NO_ACCESS;
+}
 
 static int visit_entry(void *listing, const struct snapshot_entry *e, UNUSED uint64_t position)
 {
@@ -35,9 +49,9 @@ static int visit_entry(void *listing, const struct snapshot_entry *e, UNUSED uin
 					   .target_len = e->target ? strlen(e->target) : 0,
 					   .size = e->size,
 					   .mtime_ns = e->mtime_ns,
-					   .mode = e->mode & 07777,
+					   .mode = mode_of(e),
 					   .validator = e->validator};
-	return *e->path ? l->visitor.visit(l->visitor.ctx, &entry) : 0;
+	return *e->path || entry.mode ? l->visitor.visit(l->visitor.ctx, &entry) : 0;
 }
 
 int listed_snapshot_each(const struct sync_request *q, size_t index, struct source_visitor visitor,

@@ -12,6 +12,7 @@
 #include "cache-node/sync/filter.h"
 #include "cache-node/sync/incomplete.h"
 #include "cache-node/sync/listed_commit.h"
+#include "cache-node/sync/listed_versions.h"
 #include "cache-node/sync/look.h"
 #include "cache-node/sync/put_ahead.h"
 #include "cache-node/sync/query.h"
@@ -254,12 +255,19 @@ static int add_resolved(void *listing, const struct source_entry *e)
 	return add_listed(l, e, &l->err);
 }
 
-static int add_from_snapshot(void *listing, const struct source_entry *e)
+static int add_earlier(void *listing, const struct source_entry *e)
 {
 	struct listing *l = listing;
 
 	atomic_fetch_add(&l->build->request->progress->objects, 1);
-	return add_entry(l, e, &l->err);
+	if (!e->path || e->path_len)
+		return l->source->at ? add_listed(l, e, &l->err) : add_entry(l, e, &l->err);
+	const struct manifest_entry top = {.type = MANIFEST_DIR,
+					   .mode = (uint16_t)e->mode,
+					   .source = l->index,
+					   .path = l->path,
+					   .path_len = l->mount_len - (l->mount_len > 0)};
+	return manifest_builder_add(l->build->builder, &top, &l->err);
 }
 
 static bool is_skipped(void *ctx, const char *path, size_t len)
@@ -345,7 +353,10 @@ static int list_prefix(const struct build *b, size_t index, const char *prefix, 
 	struct err why = {0};
 	l.links.wants_modes = store->flat && q->dataset->access.stored_modes;
 	if (l.source->snapshot)
-		r = listed_snapshot_each(q, index, (struct source_visitor){add_from_snapshot, &l}, &why);
+		r = listed_snapshot_each(q, index, (struct source_visitor){add_earlier, &l}, &why);
+	else if (l.source->at)
+		r = listed_versions_each(q, index, (struct source_visitor){add_earlier, &l}, b->unmatched,
+					 &why);
 	else if (store->flat)
 		r = fanout_list(&(struct fanout_request){q->sources[index], &request, b->keys,
 							 store->seekable, q->cancel},
@@ -611,7 +622,7 @@ static int keep_conflicts(const struct keeping *k)
 	const struct conflicts *before = k->build->request->conflicts;
 	int r = 0;
 
-	for (size_t i = 0; i < LENGTH(listed_kinds); i++) {
+	for (size_t i = 0; before && i < LENGTH(listed_kinds); i++) {
 		enum conflict_kind kind = listed_kinds[i];
 		const struct conflicts_of_kind *of = &before->of[kind];
 		for (size_t j = 0; j < of->named && !r; j++) {
@@ -626,7 +637,7 @@ static int keep_conflicts(const struct keeping *k)
 /* Lists the part's roots of one source, then takes over what the version before has of its rest. */
 static int list_part(const struct build *b, size_t index, struct err *err)
 {
-	CLEANUP(mem_free) void *memory = mem_calloc(b->root_count, sizeof(struct listed_root));
+	CLEANUP(mem_free) void *memory = mem_calloc(b->root_count + 1, sizeof(struct listed_root));
 	struct listed_root *roots = memory;
 	struct keeping k = {.build = b, .source = (uint16_t)index, .roots = roots, .err = err};
 	int r = memory ? 0 : err_set(err, -ENOMEM, "out of memory");
@@ -767,7 +778,7 @@ static int open_before(struct build *b, struct err *err)
 	b->whole = r || !q->conflicts || l->newest.config != dataset_config_hash(q->dataset) ||
 		   (q->keys ? !prepare_keys(b) : !q->scope.count);
 	for (size_t i = 0; i < q->dataset->source_count; i++)
-		b->whole |= q->dataset->sources[i].snapshot != NULL;
+		b->whole |= q->dataset->sources[i].snapshot || q->dataset->sources[i].at;
 	if (b->whole || b->keys)
 		return 0;
 	b->roots = mem_calloc(q->scope.count, sizeof *b->roots);
@@ -794,6 +805,15 @@ static int probe_all(const struct sync_request *q, struct err *err)
 	return MIN(r, 0);
 }
 
+/* A time is listed once. Later, its versions may have expired without a trace. */
+static bool is_listed_for_good(const struct build *b, size_t index)
+{
+	const struct sync_request *q = b->request;
+
+	return q->dataset->sources[index].at && b->before &&
+	       q->lease->newest.config == dataset_config_hash(q->dataset);
+}
+
 static int list_all(const struct build *b, struct err *err)
 {
 	uint64_t found;
@@ -805,7 +825,8 @@ static int list_all(const struct build *b, struct err *err)
 		return list_keys(b, err);
 
 	for (size_t i = 0; i < b->request->dataset->source_count && !r; i++) {
-		r = b->whole ? list_prefix(b, i, "", &found, err) : list_part(b, i, err);
+		r = b->whole && !is_listed_for_good(b, i) ? list_prefix(b, i, "", &found, err)
+							  : list_part(b, i, err);
 		if (!r)
 			r = record_commit(b, i, err);
 	}

@@ -100,9 +100,28 @@ MUST_CHECK int volume_entry_set(const struct file_tree *t, NsReply **reply, cons
 MUST_CHECK int volume_visit(struct file_tree *t, uint64_t dir, const char *path, const char *from,
 			    tree_visit_fn *visit, void *ctx);
 
-/* entry_copy.c: like tree_stat(), with the mode, the owner and the symbolic link that an object's metadata may hold. */
+/* entry_source.c: like tree_stat(), with the mode, the owner and the symbolic link that an object's metadata may hold. */
 MUST_CHECK int tree_stat_with_rights(struct file_tree *t, const char *path, struct tree_entry *ret,
 				     struct err *err);
+
+struct entry_source;
+struct entry_target;
+struct entry_result;
+struct snapshot_entry;
+
+/* entry.c: the attributes of @e, which they borrow; and the bits of those that it has. */
+NsInode entry_attributes(const struct snapshot_entry *e);
+uint32_t entry_attribute_mask(const struct snapshot_entry *e);
+
+/* entry.c: the name of t->path in its parent. */
+const char *entry_name(const struct entry_target *t);
+
+/* entry.c: gives @inode the extended attributes of @e. 0 or -errno. */
+MUST_CHECK int entry_set_xattrs(struct file_tree *t, uint64_t inode, const struct snapshot_entry *e);
+
+/* entry_file.c: creates a regular file. -EEXIST if the name exists; -ENOENT without a message if its parent is gone. */
+MUST_CHECK int entry_create_file(const struct entry_target *t, struct entry_source *s,
+				 struct entry_result *ret, struct err *err);
 
 /* volume.c: drops the slash of a directory's marker, and says whether there was one. */
 bool volume_path_of_key(const char *key, char ret[TREE_KEY_BYTES]);

@@ -4,6 +4,7 @@
 #include "cache-node/write/committed.h"
 #include "common/base/mem.h"
 #include "common/message.h"
+#include "common/source/web/response.h"
 
 struct tree_content {
 	struct file_tree *tree;
@@ -12,7 +13,8 @@ struct tree_content {
 	bool is_open;
 	struct committed_file *committed; /* of a writable tree's regular file */
 	char *key;                        /* of its object */
-	struct tree_file file;            /* of a read-only tree; opened by the first read */
+	struct source_description *description;
+	struct tree_file file; /* of a read-only tree; opened by the first read */
 };
 
 static struct hash256 hash_object(const struct vfs_attr *e)
@@ -89,6 +91,7 @@ struct tree_content *tree_content_free(struct tree_content *c)
 	tree_entry_done(&c->seen);
 	(void)mem_free(c->info.entry.xattrs);
 	(void)mem_free(c->key);
+	(void)mem_free(c->description);
 	return mem_free(c);
 }
 
@@ -97,16 +100,11 @@ struct tree_content *tree_content_free(struct tree_content *c)
 static void open_read_only(struct tree_content *c)
 {
 	const struct vfs_attr *e = &c->seen.a.e;
-	uint32_t type = e->type == VFS_DIR ? S_IFDIR : e->type == VFS_SYMLINK ? S_IFLNK : S_IFREG;
 
-	c->info.entry = (struct snapshot_entry){.path = e->path,
-						.target = type == S_IFLNK ? e->target : NULL,
-						.mode = type | e->mode,
-						.fields = SNAPSHOT_TIMES | (e->mode ? SNAPSHOT_MODE : 0),
-						.mtime_ns = tree_mtime(c->tree, &c->seen.a),
-						.size = type == S_IFREG ? e->size : 0};
-	c->info.entry.atime_ns = c->info.entry.mtime_ns;
-	if (type != S_IFREG || !e->validator.kind)
+	c->info.entry = tree_summarize(&c->seen.a);
+	c->info.entry.fields |= SNAPSHOT_TIMES;
+	c->info.entry.atime_ns = c->info.entry.mtime_ns = tree_mtime(c->tree, &c->seen.a);
+	if (e->type != VFS_FILE || !e->validator.kind)
 		return;
 	c->info.object = (struct source_original){
 		.key = e->key_len ? e->key : e->path, .size = e->size, .validator = e->validator};
@@ -135,20 +133,11 @@ static int describe_record(struct tree_content *c)
 	const NsInode *n = c->seen.a.record;
 	struct snapshot_entry *e = &c->info.entry;
 
-	*e = (struct snapshot_entry){
-		.path = c->seen.a.e.path,
-		.target = S_ISLNK(n->mode) ? n->target : NULL,
-		.mode = n->mode,
-		.uid = n->uid,
-		.gid = n->gid,
-		.device = n->device,
-		.fields = SNAPSHOT_TIMES | (n->defaults & NS_ATTR(MODE) ? 0 : SNAPSHOT_MODE) |
-			  (n->defaults & NS_ATTR(UID) ? 0 : SNAPSHOT_UID) |
-			  (n->defaults & NS_ATTR(GID) ? 0 : SNAPSHOT_GID),
-		.mtime_ns = n->mtime,
-		.atime_ns = n->atime,
-		.link = n->link_id,
-		.xattrs = n->n_xattrs ? mem_calloc(n->n_xattrs, sizeof *e->xattrs) : NULL};
+	*e = tree_summarize(&c->seen.a);
+	e->fields |= SNAPSHOT_TIMES;
+	e->atime_ns = n->atime;
+	e->link = n->link_id;
+	e->xattrs = n->n_xattrs ? mem_calloc(n->n_xattrs, sizeof *e->xattrs) : NULL;
 	for (; e->xattrs && e->xattr_count < n->n_xattrs; e->xattr_count++) {
 		const NsXattr *x = n->xattrs[e->xattr_count];
 
@@ -167,6 +156,8 @@ static int describe_data(struct tree_content *c)
 
 	c->info.has_parallel_reads = true;
 	c->info.entry.size = n->size;
+	c->info.entry.hole_bytes = MIN(n->hole_bytes, n->size);
+	c->info.entry.original = (struct validator){0};
 	c->info.identity = hash256_of(version, sizeof version);
 	if (seen->unfinished && ns_file_id(n) != ns_file_id(seen))
 		c->info.entry.mtime_ns = n->mtime;
@@ -175,6 +166,7 @@ static int describe_data(struct tree_content *c)
 		return 0;
 	if (is_only_imported(n))
 		c->info.identity = hash_object(&a.e);
+	c->info.entry.original = a.e.validator;
 	c->info.object = (struct source_original){
 		.key = c->key = mem_strdup(key), .size = n->size, .validator = a.e.validator};
 	return c->key ? 0 : -ENOMEM;
@@ -234,22 +226,90 @@ int tree_content_read(struct tree_content *c, uint64_t offset, void *buffer, siz
 	return r || count == len ? r : -ESTALE;
 }
 
-int tree_content_copy_to(struct tree_content *c, struct file_tree *t, struct tree_draft *draft,
-			 struct cancel_token *cancel, struct err *err)
+int tree_content_each_chunk(struct tree_content *c, struct cancel_token *cancel, tree_chunk_fn *consume,
+			    void *ctx, struct err *err)
 {
 	uint64_t size = c->info.entry.size;
-
-	if (c->committed)
-		return committed_copy_to(c->committed, draft->file, t->volume == c->tree->volume, true,
-					 cancel, err);
 	CLEANUP(mem_free) void *buffer = mem_alloc(MIN(size, (uint64_t)VFS_READ_MAX) + 1);
 	int r = buffer ? 0 : -ENOMEM;
+
 	for (uint64_t at = 0; !r && at < size; at += VFS_READ_MAX) {
 		uint32_t len = (uint32_t)MIN(size - at, (uint64_t)VFS_READ_MAX);
 
 		r = cancel_is_requested(cancel) ? -ECANCELED : tree_content_read(c, at, buffer, len, err);
 		if (!r)
-			r = tree_draft_write(draft, at, buffer, len);
+			r = consume(ctx, at, buffer, len, err);
+	}
+	return r;
+}
+
+bool tree_content_share(struct tree_content *c, struct file_tree *t, struct tree_draft *draft)
+{
+	return c->committed && t->volume == c->tree->volume &&
+	       committed_copy_to(c->committed, draft->file, true, false, NULL, NULL) > 0;
+}
+
+int tree_content_describe(struct tree_content *c, struct snapshot_entry *e, struct err *err)
+{
+	char key[VFS_PATH_MAX + 1];
+	struct tree_attr a = c->seen.a;
+	size_t len;
+	int r = c->committed ? volume_attr_of(c->tree, committed_inode(c->committed), a.e.path, key, &a) : 0;
+
+	c->description = mem_free(c->description);
+	if (r || (r = tree_describe_file(c->tree, &a, &c->description, e, err)) != 0)
+		return r;
+	const char *id = c->description ? c->description->version_id : NULL;
+	c->info.version = s3_version_of(&c->info.object.validator, &len) ? c->info.object.validator
+			  : id ? s3_version_validator(id, strlen(id))
+			       : (struct validator){0};
+	return 0;
+}
+
+int tree_open_base_version(struct file_tree *t, const struct tree_attr *a, struct tree_content **ret,
+			   struct err *err)
+{
+	CLEANUP(tree_content_free) struct tree_content *c = NULL;
+	struct tree_entry committed = {0};
+
+	if (!a->record || !a->record->unfinished)
+		return 0;
+	int r = tree_stat_committed(t, a->e.path, &committed, err);
+	if (!r)
+		r = (c = tree_content_new(t, &committed.a)) ? tree_content_open(c, err) : -ENOMEM;
+	if (!r && c->committed && ns_file_id(committed_inode(c->committed)) != ns_file_id(committed.a.record))
+		*ret = TAKE(c);
+	tree_entry_done(&committed);
+	return r == -ESTALE ? err_set(err, r, "it changed while it was being copied") : r;
+}
+
+/* If it is being rewritten, its last closed version counts. */
+bool tree_is_unfinished_commit_file(struct file_tree *t, const struct tree_attr *a)
+{
+	CLEANUP(tree_content_free) struct tree_content *base = NULL;
+
+	return a->record && a->record->unfinished && tree_is_commit_file(t, a->e.path) &&
+	       tree_open_base_version(t, a, &base, NULL) == 0 && !base;
+}
+
+int tree_read_ancestors(struct file_tree *t, const char *path, struct snapshot_ancestor **ret,
+			size_t *ret_count, struct err *err)
+{
+	int r = (*ret = mem_calloc(strlen(path) / 2 + 1, sizeof **ret)) ? 0 : -ENOMEM;
+
+	*ret_count = 0;
+	for (const char *end = *path ? path : NULL; !r && end; end = strchr(end + 1, '/')) {
+		CLEANUP(free_str) char *parent = mem_strndup(path, (size_t)(end - path));
+		struct tree_entry found = {0};
+
+		r = parent ? tree_stat_with_rights(t, parent, &found, err) : -ENOMEM;
+		if (!r) {
+			const struct snapshot_entry e = tree_summarize(&found.a);
+
+			(*ret)[(*ret_count)++] =
+				(struct snapshot_ancestor){e.mode & 07777, e.uid, e.gid, e.fields};
+		}
+		tree_entry_done(&found);
 	}
 	return r;
 }

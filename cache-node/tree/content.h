@@ -7,8 +7,7 @@
 #ifndef CACHE_NODE_TREE_CONTENT_H
 #define CACHE_NODE_TREE_CONTENT_H
 
-#include "cache-node/snapshot/index.h"
-#include "cache-node/tree/change.h"
+#include "cache-node/tree/entry.h"
 
 /* Changes with the content and the attributes of @a, and with the names in a directory. */
 uint64_t tree_fingerprint(const struct tree_attr *a);
@@ -35,6 +34,7 @@ struct content_info {
 	uint64_t fingerprint;
 	struct source_original object; /* that has exactly the content; its key is NULL if there is none */
 	size_t source;                 /* of that */
+	struct validator version;      /* of that, if the store keeps versions */
 	uint64_t config;
 	struct hash256
 		identity; /* the same for the same content of this dataset; zero if that cannot be told */
@@ -54,9 +54,32 @@ MUST_CHECK int tree_content_clone(struct tree_content *c, bool may_copy, struct 
 MUST_CHECK int tree_content_read(struct tree_content *c, uint64_t offset, void *buffer, size_t len,
 				 struct err *err);
 
-/* Gives the empty @draft of @t this content. 1 if they share the data, 0 if it was copied, or -errno. */
-MUST_CHECK int tree_content_copy_to(struct tree_content *c, struct file_tree *t, struct tree_draft *draft,
-				    struct cancel_token *cancel, struct err *err);
+/* Passes all of it to @consume, in order. */
+MUST_CHECK int tree_content_each_chunk(struct tree_content *c, struct cancel_token *cancel,
+				       tree_chunk_fn *consume, void *ctx, struct err *err);
+
+/* Gives the empty @draft of @t this content without copying it. Returns whether it has. */
+bool tree_content_share(struct tree_content *c, struct file_tree *t, struct tree_draft *draft);
+
+/* Gives @e, which then borrows from @c, the headers of the regular file. The id of its object's version is in
+ * content_info.version afterwards. */
+MUST_CHECK int tree_content_describe(struct tree_content *c, struct snapshot_entry *e, struct err *err);
+
+/* If the file @a is in the middle of a rewrite, opens its last closed version, which the caller frees. Else *ret stays. */
+MUST_CHECK int tree_open_base_version(struct file_tree *t, const struct tree_attr *a,
+				      struct tree_content **ret, struct err *err);
+
+/* Whether @a is a commit file that its writer has neither closed nor synced yet. A copy of it would look finished. */
+bool tree_is_unfinished_commit_file(struct file_tree *t, const struct tree_attr *a);
+
+/* Reads the rights of the directories above @path, from the root on. The caller frees *ret, also after an error. */
+MUST_CHECK int tree_read_ancestors(struct file_tree *t, const char *path, struct snapshot_ancestor **ret,
+				   size_t *ret_count, struct err *err);
+
+/* headers.c: gives @e the headers that the regular file @a has, or will get with its upload. They lie in *ret, which the caller
+ * frees, also after an error. */
+MUST_CHECK int tree_describe_file(struct file_tree *t, const struct tree_attr *a,
+				  struct source_description **ret, struct snapshot_entry *e, struct err *err);
 
 /* Its object has changed in the store: has the tree find that out. */
 void tree_content_expire(struct tree_content *c);

@@ -74,9 +74,9 @@ uint32_t vfs_mode(const struct vfs_attr *e, uint32_t access_mode)
 	if (bits & ACCESS_EXECUTABLE && !e->mode)
 		bits |= readers;
 	switch (e->type) {
-	case VFS_DIR:
-
-		return S_IFDIR | (bits & 0777) | readers; /* who may read a folder may enter it */
+	case VFS_DIR: /* who may read a folder may enter it. The top of a snapshot may admit fewer */
+		return S_IFDIR | (((bits & 0777) | readers) &
+				  (bits & ACCESS_STORED_MODES && e->mode ? S_IRWXU | e->mode : 0777));
 	case VFS_SYMLINK:
 		return S_IFLNK | 0777;
 	case VFS_FILE:

@@ -19,7 +19,7 @@ struct view {
 };
 
 /* view_close() follows in either case. */
-static int view_open(struct view *v, struct volumes *volumes, struct node_dataset *d,
+static int view_open(struct view *v, struct volumes *volumes, struct node_dataset *d, uint64_t version,
 		     ProtobufCBinaryData path, struct err *err)
 {
 	*v = (struct view){.dataset = d,
@@ -30,7 +30,7 @@ static int view_open(struct view *v, struct volumes *volumes, struct node_datase
 		return err_set(err, -ENOMEM, "out of memory");
 	if (strlen(v->path) != path.len)
 		return err_set(err, -ENOENT, "a path cannot contain a NUL byte");
-	return tree_open(volumes, d, 0, 0, &v->tree, err);
+	return tree_open(volumes, d, version, 0, &v->tree, err);
 }
 
 static void view_close(struct view *v)
@@ -106,12 +106,12 @@ static Larder__V1__Entry *describe(struct view *v, const struct tree_attr *a)
 	return message_copy(&e.base);
 }
 
-int listing_stat(struct volumes *volumes, struct node_dataset *d, const Larder__V1__PathRequest *q,
-		 Larder__V1__Entry **ret, struct err *err)
+int listing_stat(struct volumes *volumes, struct node_dataset *d, uint64_t version,
+		 const Larder__V1__PathRequest *q, Larder__V1__Entry **ret, struct err *err)
 {
 	struct view v;
 
-	int r = view_open(&v, volumes, d, q->path, err);
+	int r = view_open(&v, volumes, d, version, q->path, err);
 	if (!r)
 		r = tree_stat(v.tree, v.path, &v.found, err);
 	if (!r && !(*ret = describe(&v, &v.found.a)))
@@ -194,12 +194,13 @@ static int visit_below(void *ctx, const struct tree_attr *a)
 	return !r && l->request->recursive ? TREE_DESCEND : r;
 }
 
-int listing_run(struct volumes *volumes, struct node_dataset *d, const Larder__V1__PathRequest *q,
+int listing_run(struct volumes *volumes, struct node_dataset *d, uint64_t version,
+		const Larder__V1__PathRequest *q,
 		bool (*send)(void *ctx, const Larder__V1__EntryBatch *batch), void *ctx, struct err *err)
 {
 	struct lister l = {.request = q, .send = send, .ctx = ctx};
 
-	int r = view_open(&l.v, volumes, d, q->path, err);
+	int r = view_open(&l.v, volumes, d, version, q->path, err);
 	if (!r)
 		r = q->glob ? list_glob(&l, err) : tree_walk(l.v.tree, l.v.path, visit_below, &l, err);
 	flush(&l);
@@ -228,13 +229,14 @@ static int send_range(struct tree_file *f, const Larder__V1__CatRequest *q,
 	return err_set(err, -ENOMEM, "out of memory");
 }
 
-int listing_cat(struct volumes *volumes, struct node_dataset *d, const Larder__V1__CatRequest *q,
-		bool (*send)(void *ctx, const Larder__V1__DataChunk *chunk), void *ctx, struct err *err)
+int listing_cat(struct volumes *volumes, struct node_dataset *d, uint64_t version,
+		const Larder__V1__CatRequest *q, bool (*send)(void *ctx, const Larder__V1__DataChunk *chunk),
+		void *ctx, struct err *err)
 {
 	struct tree_file file = {0};
 	struct view v;
 
-	int r = view_open(&v, volumes, d, q->path, err);
+	int r = view_open(&v, volumes, d, version, q->path, err);
 	if (!r)
 		r = tree_stat(v.tree, v.path, &v.found, err);
 	if (!r)

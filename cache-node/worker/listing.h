@@ -1,5 +1,6 @@
 /*
- * listing - the tree of a dataset for people: children, globs, one entry, the bytes of a file. It shows what mounts show.
+ * listing - the tree of a dataset for people: children, globs, one entry, the bytes of a file. It shows a version, or with 0
+ * what mounts show.
  */
 #ifndef CACHE_NODE_WORKER_LISTING_H
 #define CACHE_NODE_WORKER_LISTING_H
@@ -21,7 +22,8 @@ void listing_describe(const struct vfs_attr *e, const uint8_t ino_key[INO_KEY_BY
 
 /* Sends the children of a directory (or all below it), or what matches a glob. @send takes a borrowed message; false: stop.
  * 0, -ENOENT (no such path, no match), -EINVAL (bad glob), -ECANCELED. */
-MUST_CHECK int listing_run(struct volumes *volumes, struct node_dataset *d, const Larder__V1__PathRequest *q,
+MUST_CHECK int listing_run(struct volumes *volumes, struct node_dataset *d, uint64_t version,
+			   const Larder__V1__PathRequest *q,
 			   bool (*send)(void *ctx, const Larder__V1__EntryBatch *batch), void *ctx,
 			   struct err *err);
 
@@ -34,11 +36,12 @@ MUST_CHECK int listing_diff(struct node_dataset *d, const Larder__V1__DiffReques
 MUST_CHECK int listing_versions(struct node_dataset *d, Larder__V1__VersionsReply **ret, struct err *err);
 
 /* One entry, owned by the caller (free_unpacked). */
-MUST_CHECK int listing_stat(struct volumes *volumes, struct node_dataset *d, const Larder__V1__PathRequest *q,
-			    Larder__V1__Entry **ret, struct err *err);
+MUST_CHECK int listing_stat(struct volumes *volumes, struct node_dataset *d, uint64_t version,
+			    const Larder__V1__PathRequest *q, Larder__V1__Entry **ret, struct err *err);
 
 /* Sends the bytes of a file in order, through the cache. -EISDIR; what reading says. */
-MUST_CHECK int listing_cat(struct volumes *volumes, struct node_dataset *d, const Larder__V1__CatRequest *q,
+MUST_CHECK int listing_cat(struct volumes *volumes, struct node_dataset *d, uint64_t version,
+			   const Larder__V1__CatRequest *q,
 			   bool (*send)(void *ctx, const Larder__V1__DataChunk *chunk), void *ctx,
 			   struct err *err);
 

@@ -18,6 +18,7 @@
 #include "cache-node/worker/attachments.h"
 #include "cache-node/worker/console.h"
 #include "cache-node/worker/listing.h"
+#include "cache-node/worker/listing_earlier.h"
 #include "cache-node/worker/profiling.h"
 #include "cache-node/worker/service_volumes.h"
 #include "cache-node/worker/tagging.h"
@@ -443,7 +444,7 @@ static void run_list(struct rpc_task *t)
 	const Larder__V1__PathRequest *q = (const void *)t->request;
 	struct err err = {0};
 	CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), q->dataset, &err);
-	int r = d ? listing_run(service_of(t)->config.parts.volumes, d, q, send_batch, t->call, &err)
+	int r = d ? listing_run(service_of(t)->config.parts.volumes, d, 0, q, send_batch, t->call, &err)
 		  : err.code;
 
 	rpc_finish(t->call, r, &err);
@@ -457,7 +458,7 @@ static void run_stat(struct rpc_task *t)
 	struct err err = {0};
 	Larder__V1__Entry *e = NULL;
 	CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), q->dataset, &err);
-	int r = d ? listing_stat(service_of(t)->config.parts.volumes, d, q, &e, &err) : err.code;
+	int r = d ? listing_stat(service_of(t)->config.parts.volumes, d, 0, q, &e, &err) : err.code;
 
 	if (r)
 		rpc_finish(t->call, r, &err);
@@ -557,13 +558,25 @@ static void run_cat(struct rpc_task *t)
 	const Larder__V1__CatRequest *q = (const void *)t->request;
 	struct err err = {0};
 	CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), q->dataset, &err);
-	int r = d ? listing_cat(service_of(t)->config.parts.volumes, d, q, send_chunk, t->call, &err)
+	int r = d ? listing_cat(service_of(t)->config.parts.volumes, d, 0, q, send_chunk, t->call, &err)
 		  : err.code;
 
 	rpc_finish(t->call, r, &err);
 }
 
 SPAWNING_HANDLER(cat, run_cat)
+
+#define EARLIER_STATE_HANDLER(name, answer)                                              \
+	static void run_##name(struct rpc_task *t)                                       \
+	{                                                                                \
+		answer(&service_of(t)->config.parts, (const void *)t->request, t->call); \
+	}                                                                                \
+	SPAWNING_HANDLER(name, run_##name)
+
+EARLIER_STATE_HANDLER(list_at, earlier_list)
+EARLIER_STATE_HANDLER(stat_at, earlier_stat)
+EARLIER_STATE_HANDLER(cat_at, earlier_cat)
+EARLIER_STATE_HANDLER(diff_at, earlier_diff)
 
 static bool send_bench_step(void *ctx, const Larder__V1__BenchStep *step)
 {
@@ -844,6 +857,11 @@ static const struct rpc_method methods[] = {
 	METHOD("FileVersions", path_request, file_versions_reply, false, file_versions),
 	METHOD("Diff", diff_request, change_batch, true, diff),
 	METHOD("Run", job_spec, job_progress, true, run),
+	METHOD("RunAt", job_spec, job_progress, true, run),
+	METHOD("ListAt", path_request, entry_batch, true, list_at),
+	METHOD("StatAt", path_request, entry, false, stat_at),
+	METHOD("CatAt", cat_request, data_chunk, true, cat_at),
+	METHOD("DiffAt", diff_at_request, change_batch, true, diff_at),
 	METHOD("Jobs", job_request, jobs_reply, false, jobs),
 	METHOD("CancelJob", job_request, job, false, cancel_job),
 	METHOD("Overview", empty, document, false, console),

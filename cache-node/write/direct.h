@@ -22,7 +22,10 @@ struct direct_request {
 	const NsObject *copy_of;  /* an object of this dataset, which the store copies */
 	bool copies_version;      /* its validator is a version id, which need not be the current one */
 	NsHeaders *headers;
-	bool replaces_headers;  /* of copy_of */
+	bool replaces_headers; /* of copy_of */
+	const NsInode *
+		attributes; /* those in the next field go to the new file, whatever its headers say; may be NULL */
+	uint32_t attribute_mask;
 	const char *request_id; /* that the client repeats in its retries; may be NULL */
 };
 

@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 
 #include "cli/commands/du.h"
+#include "cli/commands/du_earlier.h"
 #include "cli/console/server.h"
 #include "cli/console/top.h"
 #include "cli/console/view.h"
@@ -243,7 +244,10 @@ static int run_where(const struct invocation *v, struct err *err)
 
 static int run_du(const struct invocation *v, struct err *err)
 {
-	return du_run(&v->source, &v->where, v->seconds ? v->seconds : DU_SECONDS, v->json, err);
+	const struct console_source earlier = {.browse = du_browse_earlier, .ctx = v->source.ctx};
+
+	return du_run(*v->where.when ? &earlier : &v->source, &v->where, v->seconds ? v->seconds : DU_SECONDS,
+		      v->json, err);
 }
 
 static int parse(const struct command *self, int argc, char **argv, struct invocation *v, struct err *err)
@@ -285,7 +289,9 @@ static int run(const struct command *self, int argc, char **argv)
 				     self->operands[0] ? OPERAND_NEEDED | OPERAND_COMMIT : 0);
 	if (status >= 0)
 		return status;
-	if (v.given[OPERAND] && (r = dataset_ref_parse(v.given[OPERAND], &v.where, &err)) != 0)
+	if (v.given[OPERAND] &&
+	    (r = (self->options == du_command.options ? dataset_ref_parse_at : dataset_ref_parse)(
+		     v.given[OPERAND], &v.where, &err)) != 0)
 		return command_fail(EXIT_USAGE, &err, r);
 	if (v.given[LISTEN_FD])
 		(void)prctl(PR_SET_PDEATHSIG, SIGTERM);

@@ -7,7 +7,7 @@
 
 #include "cli/commands/job_watch.h"
 #include "cli/moment.h"
-#include "cli/names.h"
+#include "cli/when.h"
 #include "common/base/clock.h"
 #include "common/dataset/dataset.h"
 #include "common/message.h"
@@ -15,6 +15,7 @@
 struct copy_operand {
 	char text[DATASET_FULL_MAX + PATH_MAX + 2], path[PATH_MAX];
 	struct dataset_ref ref;
+	bool takes_when;      /* set by the caller */
 	bool names_directory; /* its path ended in a slash */
 };
 
@@ -46,7 +47,7 @@ static int read_copy_operand(struct common_options *o, const char *operand, stru
 	if (status >= 0)
 		return status;
 	(void)snprintf(ret->text, sizeof ret->text, "%s", operand);
-	int r = dataset_ref_parse(ret->text, &ret->ref, &err);
+	int r = (ret->takes_when ? dataset_ref_parse_at : dataset_ref_parse)(ret->text, &ret->ref, &err);
 	if (!r && o->instance && instance && strcmp(o->instance, instance) != 0)
 		r = err_set(&err, -EINVAL, "both paths must belong to the same instance");
 	if (r)
@@ -72,7 +73,13 @@ static int run(const struct common_options *o, struct dataset_ref *dataset, Lard
 	       Larder__V1__SnapshotSpec *snapshot)
 {
 	Larder__V1__JobSpec q = LARDER__V1__JOB_SPEC__INIT;
+	Larder__V1__When when;
+	struct err err = {0};
+	int r = when_read(dataset->when, &when, &err);
 
+	if (r)
+		return command_fail(EXIT_USAGE, &err, r);
+	q.when = *dataset->when ? &when : NULL;
 	q.kind = copy ? LARDER__V1__JOB_SPEC__KIND__COPY : LARDER__V1__JOB_SPEC__KIND__SNAPSHOT;
 	q.namespace_ = dataset->namespace_;
 	q.dataset = dataset->name;
@@ -90,6 +97,8 @@ static Larder__V1__CopySpec copy_spec(const struct common_options *o, char *from
 	copy.from = from;
 	copy.recursive = true;
 	copy.confirmed = o->yes;
+	copy.merge = o->merge;
+	copy.dry_run = o->dry_run;
 	if (to) {
 		copy.to_namespace = to->ref.namespace_;
 		copy.to_dataset = to->ref.name;
@@ -101,7 +110,7 @@ static Larder__V1__CopySpec copy_spec(const struct common_options *o, char *from
 
 static int cp(const struct command *self, int argc, char **argv)
 {
-	struct copy_operand from, to;
+	struct copy_operand from = {.takes_when = true}, to = {0};
 	struct common_options o;
 	int status = common_options_read(self, argc, argv, 2, 2, &o);
 
@@ -116,7 +125,7 @@ static int cp(const struct command *self, int argc, char **argv)
 }
 
 const struct command cp_command = {"cp",
-				   "DATASET:/FROM DATASET:/TO",
+				   "DATASET[@WHEN]:/FROM DATASET:/TO",
 				   "copy files inside the store, without replacing any",
 				   cp,
 				   cp_option_specs,
@@ -124,29 +133,29 @@ const struct command cp_command = {"cp",
 
 static int undelete(const struct command *self, int argc, char **argv)
 {
-	struct copy_operand from, to;
+	struct copy_operand from = {0}, to = {0};
 	struct common_options o;
 	struct err err = {0};
-	int64_t at_ns;
+	Larder__V1__When when;
 	int status = common_options_read(self, argc, argv, 1, 1, &o);
 
 	if (status >= 0)
 		return status;
 	if (!o.at)
 		return refuse("undelete needs a time at which the files existed, like --at \"10m ago\"");
-	int r = moment_parse(o.at, clock_wall_ns(), &at_ns, &err);
-	if (r)
+	int r = moment_parse(o.at, clock_wall_ns(), &(int64_t){0}, &err);
+	if (r || (r = when_read(o.at, &when, &err)) != 0)
 		return command_fail(EXIT_USAGE, &err, r);
 	if ((status = read_copy_operand(&o, o.operand, &from)) >= 0 ||
 	    (o.to && (status = read_copy_operand(&o, o.to, &to)) >= 0))
 		return status;
 	Larder__V1__CopySpec copy = copy_spec(&o, from.path, o.to ? &to : NULL);
-	copy.at_ns = at_ns;
+	copy.at_ns = when.time_ns;
 	return run(&o, &from.ref, &copy, NULL);
 }
 
 const struct command undelete_command = {
-	"undelete", "DATASET:/PATH --at TIME", "bring files back from the versions of an S3 bucket",
+	"undelete", "DATASET:/PATH --at TIME", "bring files back from the versions of a bucket",
 	undelete,   undelete_option_specs,     UNDELETE_OPTIONS};
 
 /* ---- snapshots ---- */
@@ -179,8 +188,10 @@ static int find_action(const struct common_options *o, const struct action **ret
 	if (o->operand_count - 1 < a->least || o->operand_count - 1 > a->most)
 		return err_set(err, -EINVAL, "usage: larder snapshot %s %s", a->name, a->operands);
 	*ret = a;
-	return o->path && !a->restores ? err_set(err, -EINVAL, "--path is only for larder snapshot restore")
-				       : 0;
+	const char *option = o->path ? "--path" : o->merge ? "--merge" : o->dry_run ? "--dry-run" : NULL;
+	return option && !a->restores
+		       ? err_set(err, -EINVAL, "%s is only for larder snapshot restore", option)
+		       : 0;
 }
 
 /* A path in a mount only selects its Dataset. Returns -1 to go on, or else the exit status. */
@@ -216,7 +227,7 @@ static bool clean_path(const char *given, char ret[PATH_MAX])
 
 static int restore(struct common_options *o, struct dataset_ref *dataset, Larder__V1__SnapshotSpec *snapshot)
 {
-	struct copy_operand to;
+	struct copy_operand to = {0};
 	char path[PATH_MAX];
 	int status = o->more[2] ? read_copy_operand(o, o->more[2], &to) : -1;
 

@@ -1,11 +1,13 @@
 #include "cli/commands/copy_text.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "cli/moment.h"
 #include "cli/output/terminal.h"
 #include "common/base/human.h"
+#include "common/base/mem.h"
 #include "common/base/quantity.h"
 
 static bool is_action(const Larder__V1__JobSpec *spec, Larder__V1__SnapshotSpec__Action action)
@@ -30,22 +32,111 @@ static const char *activity(const Larder__V1__JobSpec *spec)
 									    : "deleting";
 }
 
-void copy_print_plan(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgress *p)
+static bool is_refused(const Larder__V1__JobProgress *p)
 {
+	return p->copy && p->copy->conflicts;
+}
+
+static void print_plan(FILE *out, const char *verb, const Larder__V1__JobProgress *p)
+{
+	const Larder__V1__CopyCounts *c = p->copy;
 	char count[HUMAN_COUNT_MAX], size[16];
 
-	(void)fprintf(stderr, "%s ", activity(spec));
-	print_amount(stderr, p->objects_total, p->bytes_total);
-	bytes_format(p->copy->planned_bytes_in_store, size);
-	if (p->copy->planned_in_store)
-		(void)fprintf(stderr, "; the store copies %s (%s)",
-			      human_count(p->copy->planned_in_store, count), size);
-	if (p->copy->planned_requests)
-		(void)fprintf(stderr, ", in roughly %s request%s",
-			      human_count(p->copy->planned_requests, count),
-			      p->copy->planned_requests == 1 ? "" : "s");
+	(void)fprintf(out, "%s ", verb);
+	print_amount(out, p->objects_total - c->planned_existing, p->bytes_total - c->planned_existing_bytes);
+	bytes_format(c->planned_bytes_in_store, size);
+	if (c->planned_in_store)
+		(void)fprintf(out, "; the store copies %s (%s)", human_count(c->planned_in_store, count),
+			      size);
+	if (c->planned_requests)
+		(void)fprintf(out, ", in roughly %s request%s", human_count(c->planned_requests, count),
+			      c->planned_requests == 1 ? "" : "s");
+	if (c->planned_existing)
+		(void)fprintf(out, "; the target has %s more already",
+			      human_count(c->planned_existing, count));
+	(void)fputc('\n', out);
+}
+
+void copy_print_plan(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgress *p)
+{
+	if (!is_refused(p) && !(spec->copy && spec->copy->dry_run))
+		print_plan(stderr, activity(spec), p);
+}
+
+/* ---- a target from another moment ---- */
+
+/* Prints a blank and one word for a shell. It takes @word, which may be NULL. */
+static void print_word(char *word)
+{
+	CLEANUP(free_str) char *own = word;
+	const char *at = own ? own : "";
+	bool is_plain =
+		!at[strspn(at, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:@=")];
+
+	(void)fputs(is_plain ? " " : " '", stderr);
+	for (size_t len; *at; at += len + (at[len] != 0)) {
+		len = strcspn(at, "'");
+		term_text(stderr, at, len);
+		(void)fputs(at[len] ? "'\\''" : "", stderr);
+	}
+	(void)fputs(is_plain ? "" : "'", stderr);
+}
+
+/* The caller frees it. */
+static char *when_text(const Larder__V1__When *w)
+{
+	char time[MOMENT_TEXT_BYTES];
+
+	return !w             ? mem_strdup("")
+	       : w->time_ns   ? mem_printf("@%s", moment_format_utc(w->time_ns, time))
+	       : w->version   ? mem_printf("@%" PRIu64, w->version)
+	       : *w->tag      ? mem_printf("@tag=%s", w->tag)
+	       : *w->snapshot ? mem_printf("@snapshot=%s", w->snapshot)
+			      : mem_printf("@%s", *w->name ? w->name : "latest");
+}
+
+static void print_other_command(const Larder__V1__JobSpec *spec, const char *target)
+{
+	const Larder__V1__CopySpec *c = spec->copy;
+	CLEANUP(free_str) char *when = when_text(spec->when);
+	char time[MOMENT_TEXT_BYTES];
+
+	(void)fputs(spec->snapshot ? "  larder snapshot restore"
+		    : c->at_ns     ? "  larder undelete"
+				   : "  larder cp -r",
+		    stderr);
+	if (spec->snapshot) {
+		print_word(mem_printf("%s/%s", spec->namespace_, spec->dataset));
+		print_word(mem_strdup(spec->snapshot->name));
+		if (*spec->snapshot->policy)
+			print_word(mem_printf("--policy=%s", spec->snapshot->policy));
+		if (*c->from)
+			print_word(mem_printf("--path=%s", c->from));
+	} else {
+		print_word(mem_printf("%s/%s%s:/%s", spec->namespace_, spec->dataset, when ? when : "",
+				      c->from));
+	}
+	if (c->at_ns)
+		(void)fprintf(stderr, " --at %s --to", moment_format_utc(c->at_ns, time));
+	print_word(mem_printf("%s/%s:/%s%s%s", *c->to_dataset ? c->to_namespace : spec->namespace_,
+			      *c->to_dataset ? c->to_dataset : spec->dataset, target, *target ? "-" : "",
+			      spec->snapshot || c->at_ns || spec->when ? "restored" : "copy"));
 	(void)fputc('\n', stderr);
 }
+
+/* It suggests no single path, because the missing file may be the one that would do harm. */
+bool copy_print_refusal(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgress *p)
+{
+	if (!is_refused(p))
+		return false;
+	term_line(
+		stderr,
+		"larder: nothing was written, because the target has entries from another moment; choose another target:");
+	print_other_command(spec, p->copy->target);
+	return true;
+}
+
+/* ---- results ---- */
 
 static void print_methods(const Larder__V1__CopyCounts *c)
 {
@@ -79,12 +170,32 @@ static void print_notes(const Larder__V1__JobSpec *spec, const Larder__V1__JobPr
 			stderr,
 			"larder: note: skipped %s checkpoint directories, whose upload had not ended at that time",
 			human_count(p->copy->skipped_directories, count));
-	if (p->copy->private_directories)
+	const struct {
+		uint64_t count;
+		const char *before, *after;
+	} notes[] = {{p->copy->private_directories, "the store has not kept the modes of directories, so ",
+		      " admit only the owners of their files; use chmod and chown to let others in"},
+		     {p->copy->keys_replaced, "the encryption key of ",
+		      " of the files cannot be used there, so they got the default encryption"},
+		     {p->copy->keys_dropped, "that place has no encryption keys, so ",
+		      " of the files are kept there without theirs"},
+		     {p->copy->tags_dropped, "the store refused the tags of ",
+		      " of the files, which therefore have none"},
+		     {p->copy->without_checksum, "the store itself had saved ",
+		      " of the files, which have no checksum and were checked only by their validators"}};
+
+	for (size_t i = 0; i < LENGTH(notes); i++)
+		if (notes[i].count)
+			term_line(stderr, "larder: note: %s%s%s", notes[i].before,
+				  human_count(notes[i].count, count), notes[i].after);
+	if (p->copy->expiry_unknown)
 		term_line(
 			stderr,
-			"larder: note: the store has not kept the modes of directories, so %s got mode 0700 "
-			"and the owner of their files; use chmod and chown to let others in",
-			human_count(p->copy->private_directories, count));
+			"larder: note: the bucket's rule for expiring versions cannot be read, so files of that time may be missing");
+	if (p->copy->deletions_undated)
+		term_line(
+			stderr,
+			"larder: note: the store does not record when files were deleted, so some may have been gone at that time");
 	if (p->copy->unprotected)
 		term_line(
 			stderr,
@@ -108,10 +219,19 @@ static void print_verdict(const Larder__V1__JobProgress *p)
 
 const char *copy_resume_advice(const Larder__V1__JobSpec *spec)
 {
+	int64_t at_ns = !spec->copy ? 0 : spec->when ? spec->when->time_ns : spec->copy->at_ns;
+	static char advice[120];
+	char time[MOMENT_TEXT_BYTES];
+
 	if (spec->copy && spec->copy->consistent)
 		return "a consistent copy cannot be resumed, so remove what it has copied and start again";
 	if (is_action(spec, LARDER__V1__SNAPSHOT_SPEC__ACTION__CREATE))
 		return "run the command again; it starts over, but does not upload finished files of 1 MiB or more again";
+	if (at_ns) { /* a relative time would mean a later one then */
+		(void)snprintf(advice, sizeof advice, "run the command again with the time %s to do the rest",
+			       moment_format_utc(at_ns, time));
+		return advice;
+	}
 	if (spec->copy || is_action(spec, LARDER__V1__SNAPSHOT_SPEC__ACTION__DELETE))
 		return "run the command again to do the rest";
 	return "run the command again; it starts over";
@@ -125,6 +245,14 @@ void copy_print_end(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgre
 	}
 	if (is_action(spec, LARDER__V1__SNAPSHOT_SPEC__ACTION__DELETE)) {
 		term_line(stdout, "snapshot %s was deleted", spec->snapshot->name);
+		return;
+	}
+	if (is_refused(p))
+		return;
+	if (spec->copy && spec->copy->dry_run && p->copy) {
+		print_plan(stdout, strcmp(activity(spec), "restoring") == 0 ? "would restore" : "would copy",
+			   p);
+		print_notes(spec, p);
 		return;
 	}
 	if (!spec->copy)

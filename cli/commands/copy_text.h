@@ -4,6 +4,8 @@
 #ifndef CLI_COMMANDS_COPY_TEXT_H
 #define CLI_COMMANDS_COPY_TEXT_H
 
+#include <stdbool.h>
+
 #include "api/larder/v1/types.pb-c.h"
 
 /* Prints the bytes and requests that the job expects on standard error. @p has its `copy`. */
@@ -17,5 +19,8 @@ void copy_print_snapshots(const Larder__V1__JobProgress *p);
 
 /* What to do after the job @spec was interrupted; a static string. */
 const char *copy_resume_advice(const Larder__V1__JobSpec *spec);
+
+/* If the job has written nothing because the target differs, says so and returns true. */
+bool copy_print_refusal(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgress *p);
 
 #endif

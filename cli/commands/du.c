@@ -194,7 +194,7 @@ int du_run(const struct console_source *source, const struct dataset_ref *where,
 			   TASK_NOW);
 	if (r)
 		return r;
-	if (before.sa_handler != SIG_IGN)
+	if (before.sa_handler != SIG_IGN && !*where->when) /* an earlier state has no partial result */
 		(void)sigaction(
 			SIGINT,
 			&(struct sigaction){.sa_handler = on_interrupt, .sa_flags = (int)SA_RESETHAND}, NULL);

@@ -9,6 +9,7 @@
 #include "cli/commands/job_watch.h"
 #include "cli/node_client.h"
 #include "cli/path_list.h"
+#include "cli/when.h"
 #include "common/base/mem.h"
 #include "common/dataset/dataset.h"
 #include "common/dataset/glob.h"
@@ -18,6 +19,7 @@ static int run(const struct common_options *o, struct dataset_ref *ref, const st
 	       Larder__V1__JobSpec__Kind kind)
 {
 	Larder__V1__JobSpec q;
+	Larder__V1__When when;
 	struct job_watch w = {.spec = &q,
 			      .json = o->json,
 			      .may_repeat =
@@ -42,7 +44,10 @@ static int run(const struct common_options *o, struct dataset_ref *ref, const st
 		q.globs = globs;
 		q.n_globs = path_globs(ref->path, below, globs);
 	}
-	int r = node_connect(o->instance, name, &c, &err);
+	int r = ref ? when_read(ref->when, &when, &err) : 0;
+	q.when = ref && *ref->when ? &when : NULL;
+	if (!r)
+		r = node_connect(o->instance, name, &c, &err);
 	if (!r && ref && path_is_glob(ref->path) && !node_path_is_pattern(c, ref)) {
 		globs[0] = literal = glob_escape(ref->path);
 		r = literal ? 0 : -ENOMEM;
@@ -98,7 +103,10 @@ int job_command(const struct command *self, int argc, char **argv)
 
 	if (status >= 0)
 		return status;
-	int r = dataset_ref_parse(o.operand, &ref, &err);
+	int r = (strcmp(self->name, "load") == 0 ? dataset_ref_parse_at : dataset_ref_parse)(o.operand, &ref,
+											     &err);
+	if (!r && *ref.when && (o.cluster || o.names_only))
+		r = err_set(&err, -EINVAL, "@WHEN cannot be combined with --cluster or --names-only");
 	if (!r && o.list && ref.has_path)
 		r = err_set(&err, -EINVAL, "\"%.150s\" has a path, which cannot be combined with --list",
 			    o.operand);

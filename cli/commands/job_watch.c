@@ -58,6 +58,14 @@ static int end_job(struct job_watch *w, const Larder__V1__JobProgress *p, struct
 		job_print_failures(stderr, "larder: ", p, w->spec->kind != LARDER__V1__JOB_SPEC__KIND__SCRUB);
 		print_end(w, p);
 	}
+	if (copy_print_refusal(w->spec, p))
+		return EXIT_FAILED;
+	const Larder__V1__CopySpec *copy = w->spec->copy;
+	if (copy && p->objects_failed && !p->objects_done && !p->message[0] &&
+	    p->objects_failed < p->objects_total)
+		return copy->merge && copy->dry_run
+			       ? EXIT_PARTLY
+			       : command_fail(EXIT_FAILED, err, err_set(err, -EIO, "nothing was copied"));
 	switch (p->state) {
 	case LARDER__V1__JOB_PROGRESS__STATE__COMPLETE:
 		return EXIT_GOOD;
@@ -164,8 +172,9 @@ int job_watch_run(struct job_watch *w, struct rpc_client *node)
 
 	w->line = progress_line_on(stderr);
 	w->started_ns = clock_mono_ns();
-	int r = rpc_stream_open(node, "/larder.v1.Node/Run", &w->spec->base,
-				&larder__v1__job_progress__descriptor, 0, false, &s, &err);
+	bool is_new = w->spec->when || (w->spec->copy && w->spec->copy->dry_run);
+	int r = rpc_stream_open(node, is_new ? "/larder.v1.Node/RunAt" : "/larder.v1.Node/Run",
+				&w->spec->base, &larder__v1__job_progress__descriptor, 0, false, &s, &err);
 	return r ? command_fail(EXIT_FAILED, &err, r) : watch(s, w);
 }
 

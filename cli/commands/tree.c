@@ -12,15 +12,34 @@
 #include "cli/output/json.h"
 #include "cli/node_client.h"
 #include "cli/output/terminal.h"
+#include "cli/when.h"
 #include "common/base/fd.h"
 #include "common/base/quantity.h"
+#include "common/message.h"
 
 struct tree {
 	struct common_options o;
 	struct dataset_ref ref;
+	struct path_at where;
 	struct rpc_client *client;
 	bool is_pattern;
 };
+
+/* Listing the versions of a bucket takes as long as it takes. */
+static int call_stat(const struct tree *t, ProtobufCMessage **ret, struct err *err)
+{
+	const Larder__V1__PathRequest *q = &t->where.request;
+
+	return rpc_unary(t->client, q->when ? "/larder.v1.Node/StatAt" : "/larder.v1.Node/Stat", &q->base,
+			 &larder__v1__entry__descriptor, q->when ? 0 : NODE_CALL_NS, false, ret, err);
+}
+
+static bool is_pattern(const struct tree *t)
+{
+	CLEANUP(message_free) ProtobufCMessage *entry = NULL;
+
+	return path_is_glob(t->ref.path) && call_stat(t, &entry, NULL) != 0;
+}
 
 /* Reads the words and connects. -1: go on; else the exit status. rpc_init() is done after -1. */
 static int tree_open(struct tree *t, const struct command *self, int argc, char **argv)
@@ -32,12 +51,14 @@ static int tree_open(struct tree *t, const struct command *self, int argc, char 
 	t->client = NULL;
 	if (status >= 0)
 		return status;
-	int r = dataset_ref_parse(t->o.operand, &t->ref, &err);
-	if (r)
+	int r = dataset_ref_parse_at(t->o.operand, &t->ref, &err);
+	if (r || (r = path_at_init(&t->where, &t->ref, &err)) != 0)
 		return command_fail(EXIT_USAGE, &err, r);
 	rpc_init();
 	r = node_connect(t->o.instance, name, &t->client, &err);
-	t->is_pattern = !r && node_path_is_pattern(t->client, &t->ref);
+	t->is_pattern = !r && is_pattern(t);
+	t->where.request.glob = t->is_pattern;
+	t->where.request.recursive = t->o.recursive;
 	if (!r)
 		return -1;
 	rpc_done();
@@ -51,21 +72,6 @@ static int tree_close(struct tree *t, int r, struct err *err)
 	if (!r && fflush(stdout) != 0)
 		r = err_set(err, -errno, "writing: %s", err_text(-errno));
 	return r ? command_fail(EXIT_FAILED, err, r) : EXIT_GOOD;
-}
-
-static void fill_path(struct tree *t, Larder__V1__DatasetName *name, Larder__V1__PathRequest *q)
-{
-	larder__v1__dataset_name__init(name);
-	larder__v1__path_request__init(q);
-	name->namespace_ = t->ref.namespace_;
-	name->name = t->ref.name;
-	q->dataset = name;
-	q->path.data = (uint8_t *)(uintptr_t)t->ref.path; /* only read */
-	q->path.len = strlen(t->ref.path);
-	while (q->path.len && q->path.data[q->path.len - 1] == '/')
-		q->path.len--;
-	q->glob = t->is_pattern;
-	q->recursive = t->o.recursive;
 }
 
 /* ---- ls ---- */
@@ -114,15 +120,13 @@ static void print_entry(const struct tree *t, const Larder__V1__PathRequest *q, 
 
 static int list(struct tree *t, struct err *err)
 {
-	Larder__V1__DatasetName name;
-	Larder__V1__PathRequest q;
+	const Larder__V1__PathRequest q = t->where.request;
 	CLEANUP(rpc_stream_free) struct rpc_stream *s = NULL;
 	ProtobufCMessage *m;
 	bool first = true;
 
-	fill_path(t, &name, &q);
-	int r = rpc_stream_open(t->client, "/larder.v1.Node/List", &q.base,
-				&larder__v1__entry_batch__descriptor, 0, false, &s, err);
+	int r = rpc_stream_open(t->client, q.when ? "/larder.v1.Node/ListAt" : "/larder.v1.Node/List",
+				&q.base, &larder__v1__entry_batch__descriptor, 0, false, &s, err);
 	if (r)
 		return r;
 	while ((r = rpc_stream_next(s, &m, err)) > 0) {
@@ -136,6 +140,8 @@ static int list(struct tree *t, struct err *err)
 			}
 			first = false;
 		}
+		if (*batch->note)
+			term_line(stderr, "larder: note: %s", batch->note);
 		protobuf_c_message_free_unpacked(m, NULL);
 	}
 	if (t->o.json && !r)
@@ -186,13 +192,9 @@ static void print_stat(const Larder__V1__Entry *e)
 
 static int stat_path(struct tree *t, struct err *err)
 {
-	Larder__V1__DatasetName name;
-	Larder__V1__PathRequest q;
 	ProtobufCMessage *m;
+	int r = call_stat(t, &m, err);
 
-	fill_path(t, &name, &q);
-	int r = rpc_unary(t->client, "/larder.v1.Node/Stat", &q.base, &larder__v1__entry__descriptor,
-			  NODE_CALL_NS, false, &m, err);
 	if (r)
 		return r;
 	if (t->o.json) {
@@ -233,11 +235,7 @@ int stat_command(const struct command *self, int argc, char **argv)
 
 static int cat(struct tree *t, struct err *err)
 {
-	Larder__V1__DatasetName name;
-	Larder__V1__PathRequest path;
-
-	fill_path(t, &name, &path);
-	return node_cat(t->client, &name, path.path, STDOUT_FILENO, err);
+	return node_cat_at(t->client, &t->where.request, STDOUT_FILENO, err);
 }
 
 int cat_command(const struct command *self, int argc, char **argv)

@@ -1,11 +1,10 @@
 /*
  * larder versions, diff - the versions of a dataset that the node keeps, and what changed between two of them.
  */
+#include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 
 #include "cli/commands.h"
 #include "common/base/human.h"
@@ -13,6 +12,7 @@
 #include "cli/moment.h"
 #include "cli/node_client.h"
 #include "cli/output/terminal.h"
+#include "cli/when.h"
 #include "common/base/quantity.h"
 #include "common/dataset/tag.h"
 #include "common/message.h"
@@ -40,45 +40,54 @@ struct question {
 	struct common_options o;
 	struct dataset_ref ref;
 	Larder__V1__DatasetName name; /* borrows from ref */
-	uint64_t from, to;            /* 0: the operand is a tag */
-	bool names_file;              /* the operand was DATASET:/FILE, and not a path in a mount */
+	bool names_file;              /* the operand was DATASET:/PATH, and not a path in a mount */
 };
 
 /* Reads the words. -1: go on; else the exit status. */
-static int read_words(struct question *q, const struct command *self, int argc, char **argv, int operands)
+static int read_words(struct question *q, const struct command *self, int argc, char **argv)
 {
 	struct err err = {0};
-	struct stat st;
-	int status = common_options_read(self, argc, argv, operands - 1, operands, &q->o);
-
-	if (status < 0 && q->o.operand_count < operands) { /* only versions are given */
-		q->o.more[1] = q->o.more[0];
-		q->o.more[0] = q->o.operand;
-		q->o.operand = NULL;
-	}
+	int status = common_options_read(self, argc, argv, 0, 1, &q->o);
 	const char *given = q->o.operand;
-	bool takes_file =
-		status < 0 && operands == 1 && given && (lstat(given, &st) != 0 || !S_ISDIR(st.st_mode));
-	if (status < 0)
-		status = operand_resolve(&q->o.instance, &q->o.operand,
-					 OPERAND_NEEDED | (takes_file ? 0 : OPERAND_WHOLE));
-	if (status >= 0)
+
+	if (status >= 0 || (status = operand_resolve(&q->o.instance, &q->o.operand, OPERAND_NEEDED)) >= 0)
 		return status;
-	int r = (takes_file ? dataset_ref_parse : dataset_ref_parse_name)(q->o.operand, &q->ref, &err);
-	q->names_file = q->o.operand == given;
+	int r = dataset_ref_parse(q->o.operand, &q->ref, &err);
+	q->names_file = !r && q->o.operand == given && q->ref.has_path;
 	larder__v1__dataset_name__init(&q->name);
 	q->name.namespace_ = q->ref.namespace_;
 	q->name.name = q->ref.name;
 	return r ? command_fail(EXIT_USAGE, &err, r) : -1;
 }
 
-/* ---- versions of a file ---- */
+/* ---- versions of a file or a directory ---- */
+
+static void print_bursts(const Larder__V1__FileVersionsReply *reply)
+{
+	char time[MOMENT_TEXT_BYTES], before[MOMENT_TEXT_BYTES], deleted[HUMAN_COUNT_MAX],
+		replaced[HUMAN_COUNT_MAX];
+
+	if (!reply->n_bursts)
+		(void)puts("the bucket has no time at which a file below it was deleted or replaced");
+	else
+		(void)printf("%-19s  %9s  %9s  %-29s  IN\n", "WHEN", "DELETED", "REPLACED", "BEFORE THAT");
+	for (size_t i = 0; i < reply->n_bursts; i++) {
+		const Larder__V1__ChangeBurst *b = reply->bursts[i];
+
+		(void)printf("%-19s  %9s  %9s  --at %-24s  /", moment_format(b->first_ns, false, time),
+			     human_count(b->deleted, deleted), human_count(b->replaced, replaced),
+			     moment_format_utc(b->before_ns, before));
+		term_text(stdout, b->path.data, b->path.len);
+		(void)putchar('\n');
+	}
+}
 
 static void print_file_versions(const Larder__V1__FileVersionsReply *reply)
 {
 	char time[MOMENT_TEXT_BYTES], size[16];
 
-	(void)printf("%-23s  %10s  VERSION ID\n", "SINCE", "SIZE");
+	if (reply->n_versions)
+		(void)printf("%-23s  %10s  VERSION ID\n", "SINCE", "SIZE");
 	for (size_t i = 0; i < reply->n_versions; i++) {
 		const Larder__V1__FileVersion *v = reply->versions[i];
 
@@ -87,19 +96,24 @@ static void print_file_versions(const Larder__V1__FileVersionsReply *reply)
 			  v->deleted ? "deleted" : size, v->id, v->latest ? "  latest" : "",
 			  v->archived ? "  archived" : "");
 	}
+	if (reply->directory)
+		print_bursts(reply);
 	if (reply->more)
 		(void)puts("and older ones");
+	if (reply->undated_deletions)
+		(void)printf("%llu deleted at a time that the store has not recorded\n",
+			     (unsigned long long)reply->undated_deletions);
 }
 
 static int ask_file_versions(struct question *q, struct rpc_client *c, struct err *err)
 {
-	Larder__V1__PathRequest request = LARDER__V1__PATH_REQUEST__INIT;
 	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
+	struct path_at where;
+	int r = path_at_init(&where, &q->ref, err);
 
-	request.dataset = &q->name;
-	request.path = (ProtobufCBinaryData){strlen(q->ref.path), (uint8_t *)(uintptr_t)q->ref.path};
-	int r = rpc_unary(c, "/larder.v1.Node/FileVersions", &request.base,
-			  &larder__v1__file_versions_reply__descriptor, 0, false, &reply, err);
+	if (!r)
+		r = rpc_unary(c, "/larder.v1.Node/FileVersions", &where.request.base,
+			      &larder__v1__file_versions_reply__descriptor, 0, false, &reply, err);
 	if (r)
 		return r;
 	if (q->o.json) {
@@ -144,10 +158,11 @@ static int ask_versions(void *ctx, struct rpc_client *c, struct err *err)
 	ProtobufCMessage *m;
 
 	/* A path in a mount selects its Dataset if that has versions of its own. */
-	if (*q->ref.path && (q->names_file || why))
+	if ((q->names_file && *q->ref.path) || (why && q->ref.has_path))
 		return ask_file_versions(q, c, err);
 	if (why && !q->o.json) {
-		term_line(stdout, "%s/%s %s, so it has no versions", q->ref.namespace_, q->ref.name, why);
+		term_line(stdout, "%s/%s %s, so it has no versions; for those of its bucket, write %s/%s:/",
+			  q->ref.namespace_, q->ref.name, why, q->ref.namespace_, q->ref.name);
 		return 0;
 	}
 	int r = rpc_unary(c, "/larder.v1.Node/Versions", &q->name.base,
@@ -171,36 +186,20 @@ static int ask_versions(void *ctx, struct rpc_client *c, struct err *err)
 static int versions(const struct command *self, int argc, char **argv)
 {
 	struct question q;
-	int status = read_words(&q, self, argc, argv, 1);
+	int status = read_words(&q, self, argc, argv);
 
 	return status >= 0 ? status : with_node(&q.o, ask_versions, &q);
 }
 
 const struct command versions_command = {
 	"versions",
-	"DATASET[:/FILE]",
-	"list the retained versions of a dataset, or a bucket's versions of a file",
+	"DATASET[:/PATH]",
+	"list the retained versions of a dataset, or what a bucket has of a file or directory",
 	versions,
 	common_option_specs,
 	COMMON_BASIC};
 
 /* ---- diff ---- */
-
-static int read_version(const char *text, uint64_t *ret, struct err *err)
-{
-	char *end;
-
-	*ret = 0;
-	if (tag_name_check(text, NULL) == 0)
-		return 0;
-	errno = 0;
-	unsigned long long v = strtoull(text, &end, 10);
-	if (errno || !v || *end || text[0] < '0' || text[0] > '9')
-		return err_set(err, -EINVAL,
-			       "\"%.80s\" is not a version number or a tag; see larder versions", text);
-	*ret = v;
-	return 0;
-}
 
 /* "+ path", "- path", "~ path (1.0 KiB -> 2.0 KiB)", a folder with a slash at its end. */
 static void print_change(const Larder__V1__Change *c)
@@ -225,50 +224,153 @@ static void print_change(const Larder__V1__Change *c)
 	(void)fputc('\n', stdout);
 }
 
-static int ask_diff(void *ctx, struct rpc_client *c, struct err *err)
-{
-	struct question *q = ctx;
-	CLEANUP(rpc_stream_free) struct rpc_stream *s = NULL;
-	Larder__V1__DiffRequest request = LARDER__V1__DIFF_REQUEST__INIT;
-	ProtobufCMessage *m;
-	bool first = true;
+struct comparison {
+	struct common_options o;
+	struct dataset_ref refs[2];
+	struct path_at sides[2];
+	bool names_versions; /* the operands were DATASET FROM TO */
+	bool has_printed;
+};
 
-	request.dataset = &q->name;
-	request.from = q->from;
-	request.to = q->to;
-	request.from_tag = q->from ? NULL : (char *)(uintptr_t)q->o.more[0]; /* both only read */
-	request.to_tag = q->to ? NULL : (char *)(uintptr_t)q->o.more[1];
-	int r = rpc_stream_open(c, "/larder.v1.Node/Diff", &request.base,
-				&larder__v1__change_batch__descriptor, 0, false, &s, err);
+static int print_changes(struct comparison *q, struct rpc_client *c, const char *method,
+			 const ProtobufCMessage *request, struct err *err)
+{
+	CLEANUP(rpc_stream_free) struct rpc_stream *s = NULL;
+	ProtobufCMessage *m;
+	int r = rpc_stream_open(c, method, request, &larder__v1__change_batch__descriptor, 0, false, &s, err);
+
 	if (r)
 		return r;
 	while ((r = rpc_stream_next(s, &m, err)) > 0) {
 		const Larder__V1__ChangeBatch *batch = (const void *)m;
-		for (size_t i = 0; i < batch->n_changes; i++, first = false) {
+		for (size_t i = 0; i < batch->n_changes; i++, q->has_printed = true) {
 			if (!q->o.json) {
 				print_change(batch->changes[i]);
 				continue;
 			}
-			(void)fputs(first ? "[\n" : ",\n", stdout);
+			(void)fputs(q->has_printed ? ",\n" : "[\n", stdout);
 			json_message(stdout, &batch->changes[i]->base);
 		}
+		if (*batch->note)
+			term_line(stderr, "larder: note: %s", batch->note);
 		protobuf_c_message_free_unpacked(m, NULL);
 	}
 	if (q->o.json && !r)
-		(void)fputs(first ? "[]\n" : "\n]\n", stdout);
+		(void)fputs(q->has_printed ? "\n]\n" : "[]\n", stdout);
 	return r;
+}
+
+static bool may_be_version(const Larder__V1__When *w)
+{
+	return w->version || tag_name_check(w->name, NULL) == 0;
+}
+
+/* Versions and tags need fewer rights than times and snapshots, and have a call of their own. */
+static int ask_diff(void *ctx, struct rpc_client *c, struct err *err)
+{
+	struct comparison *q = ctx;
+	Larder__V1__DiffAtRequest states = LARDER__V1__DIFF_AT_REQUEST__INIT;
+	Larder__V1__DiffRequest versions = LARDER__V1__DIFF_REQUEST__INIT;
+	const Larder__V1__When *from = &q->sides[0].when, *to = &q->sides[1].when;
+
+	states.from = &q->sides[0].request;
+	states.to = &q->sides[1].request;
+	if (!q->names_versions || !may_be_version(from) || !may_be_version(to))
+		return print_changes(q, c, "/larder.v1.Node/DiffAt", &states.base, err);
+	versions.dataset = &q->sides[0].name;
+	versions.from = from->version;
+	versions.to = to->version;
+	versions.from_tag = from->name;
+	versions.to_tag = to->name;
+	int r = print_changes(q, c, "/larder.v1.Node/Diff", &versions.base, err);
+	if (r != -ENOENT || q->has_printed || (from->version && to->version))
+		return r;
+	return print_changes(q, c, "/larder.v1.Node/DiffAt", &states.base, NULL) == 0 ? 0 : r;
+}
+
+static int find_dataset(void *ref, struct rpc_client *c, UNUSED struct err *err)
+{
+	Larder__V1__StatusReply *reply = NULL;
+	struct dataset_ref *wanted = ref;
+
+	wanted->has_path =
+		node_status(c, wanted, (struct node_status_more){0}, NODE_CALL_NS, &reply, NULL) == 0 &&
+		reply->n_datasets == 1;
+	larder__v1__status_reply__free_unpacked(reply, NULL);
+	return 0;
+}
+
+/* Two words without an "@" are FROM and TO of the only Dataset, unless the first names a Dataset. */
+static bool starts_with_dataset(const struct common_options *o)
+{
+	struct dataset_ref ref;
+
+	if (o->operand_count == 3 || strpbrk(o->operand, "/") || *o->operand == '.')
+		return true;
+	return !isdigit((unsigned char)*o->operand) && dataset_ref_parse_name(o->operand, &ref, NULL) == 0 &&
+	       with_node(o, find_dataset, &ref) == EXIT_GOOD && ref.has_path;
+}
+
+/* [DATASET] FROM [TO]. Returns -1 to go on, or else the exit status. */
+static int read_versions(struct comparison *q, struct err *err)
+{
+	bool has_dataset = starts_with_dataset(&q->o);
+	const char *dataset = has_dataset ? q->o.operand : NULL;
+	const char *const words[] = {q->o.operand, q->o.more[0], q->o.more[1]};
+	int status = operand_resolve(&q->o.instance, &dataset, OPERAND_NEEDED | OPERAND_WHOLE);
+
+	for (int i = 0; status < 0 && i < 2; i++) {
+		const char *word = words[has_dataset + i] ? words[has_dataset + i] : "latest";
+		int r = dataset_ref_parse_name(dataset, &q->refs[i], err);
+
+		if (!r && (!*word || strlen(word) > WHEN_TEXT_MAX))
+			r = err_set(err, -EINVAL,
+				    "\"%.80s\" is not a version number, a tag, a snapshot or a time", word);
+		if (r)
+			return command_fail(EXIT_USAGE, err, r);
+		(void)snprintf(q->refs[i].when, sizeof q->refs[i].when, "%s", word);
+	}
+	q->names_versions = true;
+	return status;
+}
+
+/* DATASET@WHEN[:/PATH] [DATASET[@WHEN][:/PATH]]. A side without a path has that of the other. */
+static int read_states(struct comparison *q, struct err *err)
+{
+	int r = dataset_ref_parse_at(q->o.operand, &q->refs[0], err);
+
+	q->refs[1] = q->refs[0];
+	*q->refs[1].when = '\0';
+	if (!r && q->o.more[0])
+		r = dataset_ref_parse_at(q->o.more[0], &q->refs[1], err);
+	for (int i = 0; !r && i < 2; i++)
+		if (!q->refs[i].has_path)
+			q->refs[i].path = q->refs[!i].path;
+	return r ? command_fail(EXIT_USAGE, err, r) : -1;
+}
+
+static bool names_state(const char *word)
+{
+	struct dataset_ref ref;
+
+	return word && dataset_ref_parse_at(word, &ref, NULL) == 0 && (*ref.when || strstr(word, ":/"));
 }
 
 int diff_command(const struct command *self, int argc, char **argv)
 {
-	struct question q;
+	struct comparison q = {0};
 	struct err err = {0};
-	int status = read_words(&q, self, argc, argv, 3);
+	int r = 0, status = common_options_read(self, argc, argv, 1, 3, &q.o);
 
 	if (status >= 0)
 		return status;
-	int r = read_version(q.o.more[0], &q.from, &err);
-	if (!r)
-		r = read_version(q.o.more[1], &q.to, &err);
+	bool has_states = q.o.operand_count < 3 && (names_state(q.o.operand) || names_state(q.o.more[0]));
+	if (!has_states && q.o.operand_count == 1)
+		return command_fail(EXIT_USAGE, &err,
+				    err_set(&err, -EINVAL, "diff needs an earlier state, like DATASET@WHEN"));
+	if ((status = (has_states ? read_states : read_versions)(&q, &err)) >= 0)
+		return status;
+	for (int i = 0; !r && i < 2; i++)
+		r = path_at_init(&q.sides[i], &q.refs[i], &err);
 	return r ? command_fail(EXIT_USAGE, &err, r) : with_node(&q.o, ask_diff, &q);
 }

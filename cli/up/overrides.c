@@ -8,6 +8,7 @@
 #include "common/base/text.h"
 #include "common/base/text_file.h"
 #include "common/dataset/fields.h"
+#include "common/dataset/tag.h"
 #include "common/dataset/yaml.h"
 #include "common/kube/json.h"
 
@@ -85,7 +86,8 @@ static int parse_value(enum field_id id, enum field_type type, const char *text,
 	bool is_list = type == FIELD_TYPE_TEXTS || type == FIELD_TYPE_ENUMS;
 	if (type == FIELD_TYPE_MAPS || (is_list && *text == '[' && text[strlen(text) - 1] == ']'))
 		return parse_yaml(text, NODE_LIST, ret, err);
-	if (!is_list && type != FIELD_TYPE_TEXT)
+	if (!is_list && type != FIELD_TYPE_TEXT &&
+	    !(type == FIELD_TYPE_VERSION && tag_name_check(text, NULL) == 0))
 		r = (type == FIELD_TYPE_ENUM ? field_enum : field_number)(id, text, &number, err);
 	if (r)
 		return r;

@@ -11,6 +11,8 @@
 
 #include "cli/doctor/checks.h"
 #include "cli/host/instance.h"
+#include "cli/when.h"
+#include "common/base/clock.h"
 #include "common/base/disk_size.h"
 #include "common/base/mem.h"
 #include "common/base/nearest.h"
@@ -52,6 +54,7 @@ enum {
 	UP_TOKEN,
 	UP_CHUNKS,
 	UP_PROFILE,
+	UP_AT,
 	UP_REGION,
 	UP_ENDPOINT,
 	UP_ANONYMOUS,
@@ -74,6 +77,7 @@ const struct option_spec up_option_specs[] = {
 	{UP_ALLOW_OTHER, 0, "allow-other", NULL,
 	 "let all users use the mounts (default: only you and root, unless spec.access is set)"},
 	{UP_PROFILE, 0, "profile", "NAME", "with an s3:// URL: profile in ~/.aws (default: $AWS_PROFILE)"},
+	{UP_AT, 0, "at", "TIME", "with a URL: show a versioned bucket as it was then, like \"1h ago\""},
 	{UP_REGION, 0, "region", "REGION",
 	 "with an s3:// URL: region (default: $AWS_REGION, or the profile's)"},
 	{UP_ENDPOINT, 0, "endpoint-url", "URL",
@@ -368,6 +372,17 @@ int up_write_parse(const char *value, const char **ret, struct err *err)
 	return err_set(err, -EINVAL, "--write \"%.80s\" must be WriteThrough, WriteBack or Scratch", value);
 }
 
+static int take_time(const char *text, int64_t *ret, struct err *err)
+{
+	Larder__V1__When when;
+	int r = moment_parse(text, clock_wall_ns(), ret, err);
+
+	if (r || (r = when_read(text, &when, err)) != 0)
+		return r;
+	*ret = when.time_ns;
+	return *ret > clock_wall_ns() ? err_set(err, -EINVAL, "%.80s is in the future", text) : 0;
+}
+
 static int take(struct up_options *o, int id, const char *value, struct err *err)
 {
 	uint64_t bytes;
@@ -464,6 +479,8 @@ static int take(struct up_options *o, int id, const char *value, struct err *err
 	case UP_PROFILE:
 		o->url.profile = value;
 		return 0;
+	case UP_AT:
+		return take_time(value, &o->url.at_ns, err);
 	case UP_REGION:
 		o->url.region = value;
 		return 0;
@@ -551,6 +568,9 @@ static int complete(struct up_options *o, struct err *err)
 		return err_set(err, -EINVAL,
 			       "\"%.80s\" cannot be combined with -f or --secret; each file needs its own -f",
 			       o->url.url);
+	if (o->url.at_ns && (!o->url.url || o->url.write))
+		return err_set(err, -EINVAL,
+			       "--at needs a URL, and no --write; with -f, set spec.sources[].at");
 	if (!o->url.url && (o->url.profile || o->url.region || o->url.endpoint || o->url.anonymous))
 		return err_set(
 			err, -EINVAL,

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "api/dataset_fields.h"
+#include "cli/moment.h"
 #include "cli/names.h"
 #include "cli/up/aws_settings.h"
 #include "cli/up/child.h"
@@ -435,11 +436,23 @@ static void describe_gateway(struct document *d, cJSON *spec)
 	if (!bucket[strspn(bucket, "abcdefghijklmnopqrstuvwxyz0123456789.-")] &&
 	    (!*d->mount || strcmp(bucket, d->name) != 0))
 		add_text(d, add_map(d, spec, "gateway"), "bucket", bucket);
-	if (*d->mount)
+	if (*d->mount || d->options->at_ns)
 		return;
 	add_text(d, add_map(d, spec, "freshness"), "preset", "Tables");
 	if (!d->options->write)
 		add_text(d, add_map(d, spec, "sync"), "mode", "OnDemand");
+}
+
+/* The name has the time, so that it does not replace the Dataset of the present. */
+static void describe_time(struct document *d)
+{
+	char time[MOMENT_TEXT_BYTES], suffix[24];
+	size_t len = MIN(strlen(d->name), NAME_LABEL_MAX - strlen("-20270104-150405"));
+
+	add_text(d, d->source, "at", moment_format_utc(d->options->at_ns, time));
+	(void)snprintf(suffix, sizeof suffix, "-%.4s%.2s%.2s-%.2s%.2s%.2s", time, time + 5, time + 8,
+		       time + 11, time + 14, time + 17);
+	memcpy(d->name + len, suffix, strlen(suffix) + 1);
 }
 
 int url_dataset_make(const struct url_options *options, const char *mount, char **ret, int64_t *ret_expiry_ns,
@@ -463,6 +476,8 @@ int url_dataset_make(const struct url_options *options, const char *mount, char 
 			(void)add(&d, d.source, "anonymous", cJSON_CreateTrue());
 		set_name(&d, options->url, strlen(options->url));
 		r = describe_source(&d, err);
+		if (options->at_ns)
+			describe_time(&d);
 		if (!r && options->serves_s3)
 			describe_gateway(&d, spec);
 	}

@@ -11,6 +11,7 @@
 #include "common/dataset/glob.h"
 #include "common/dataset/limits.h"
 #include "common/dataset/snapshot_policy.h"
+#include "common/dataset/snapshot_policy.h"
 #include "common/dataset/stores.h"
 #include "common/dataset/writable.h"
 #include "common/manifest/key.h"
@@ -205,6 +206,11 @@ static bool directory_valid(const char *text)
 	return true;
 }
 
+static bool time_valid(const char *text)
+{
+	return dataset_time_parse(text) > 0;
+}
+
 static bool region_valid(const char *text)
 {
 	return is_word(text, 63, "-_");
@@ -289,6 +295,10 @@ static char **text_slot(struct dataset *d, struct dataset_source *s, enum field_
 		return &d->write.defaults.acl;
 	case F_SOURCE_SNAPSHOT:
 		return &s->snapshot;
+	case F_SOURCE_AT:
+		return &s->at;
+	case F_SNAPSHOT_ENCRYPTION_KEY:
+		return &last_policy(d)->encryption_key;
 	case F_SNAPSHOT_NAME:
 		return &last_policy(d)->name;
 	case F_SNAPSHOT_SCHEDULE:

@@ -18,10 +18,10 @@ void dataset_list_done(struct dataset_list *l)
 
 static void source_done(struct dataset_source *s)
 {
-	char *const owned[] = {s->mount_path,     s->s3.bucket,  s->s3.prefix,    s->s3.region,
-			       s->s3.endpoint,    s->s3.profile, s->s3.ca_secret, s->s3.proxy,
-			       s->http.url,       s->file.path,  s->secret,       s->s3.role_arn,
-			       s->s3.external_id, s->snapshot};
+	char *const owned[] = {
+		s->mount_path, s->s3.bucket,    s->s3.prefix,      s->s3.region, s->s3.endpoint,
+		s->s3.profile, s->s3.ca_secret, s->s3.proxy,       s->http.url,  s->file.path,
+		s->secret,     s->s3.role_arn,  s->s3.external_id, s->snapshot,  s->at};
 	for (size_t i = 0; i < LENGTH(owned); i++)
 		(void)mem_free(owned[i]);
 	for (size_t i = 0; i < SOURCE_SETTINGS; i++)
@@ -62,6 +62,7 @@ struct dataset *dataset_free(struct dataset *d)
 		(void)dataset_free(d->snapshots[i].store);
 		(void)mem_free(d->snapshots[i].schedule);
 		(void)mem_free(d->snapshots[i].path);
+		(void)mem_free(d->snapshots[i].encryption_key);
 	}
 	(void)mem_free(d->snapshots);
 	dataset_list_done(&d->unacted);

@@ -71,6 +71,7 @@ struct dataset_source {
 	int64_t timeout_ns;          /* foreground deadline of a read, > 0 */
 	bool has_timeout;            /* the spec gives it */
 	char *snapshot;              /* the directory of a snapshot to show, with a final slash; NULL: none */
+	char *at; /* the time at which to show the bucket, for dataset_time_parse(); NULL: now */
 };
 
 #define SNAPSHOT_POLICIES_MAX 8
@@ -82,9 +83,10 @@ struct snapshot_policy {
 		*store; /* owned; a writable dataset of the same name whose only source is the destination */
 	bool by_versions, per_file;
 	uint64_t max_bytes;
-	char *schedule; /* NULL: none */
-	uint32_t keep;  /* 0: all */
-	char *path;     /* without slashes at its ends; NULL: the root */
+	char *schedule;       /* NULL: none */
+	uint32_t keep;        /* 0: all */
+	char *path;           /* without slashes at its ends; NULL: the root */
+	char *encryption_key; /* may be NULL */
 };
 
 enum sync_mode { SYNC_SNAPSHOT, SYNC_LOOKUP, SYNC_ON_DEMAND };

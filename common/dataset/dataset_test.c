@@ -464,9 +464,10 @@ static void the_parser_and_the_patterns_for_the_api_server_agree(void **state)
 		TEXT_FORMS(X)
 #undef X
 	};
-	static const char *const pieces[] = {"a",  "b", "Z",  "0",  "-",   ".",       "..",  "/",  "_",
-					     ":",  "[", "]",  "@",  "#",   "?",       "*",   "**", "https://",
-					     "\\", " ", "ab", "/a", "a/b", "http://", "1:2", ",3"};
+	static const char *const pieces[] = {
+		"a",  "b", "Z",  "0",  "-",   ".",       "..",  "/",  "_",
+		":",  "[", "]",  "@",  "#",   "?",       "*",   "**", "https://",
+		"\\", " ", "ab", "/a", "a/b", "http://", "1:2", ",3", "2027-01-04T15:04:05Z"};
 	struct rng rng = rng_seeded(8);
 	for (size_t i = 0; i < LENGTH(forms); i++) {
 		enum field_id id = field_of_form(forms[i].name);

@@ -59,7 +59,13 @@ uint32_t protocol_for_format(uint32_t format)
 	return format > NAMESPACE_FORMAT_SERVED ? PROTOCOL_CURRENT : PROTOCOL_PREVIOUS;
 }
 
-const char *dataset_new_field(UNUSED const Larder__V1__Dataset *spec)
+const char *dataset_new_field(const Larder__V1__Dataset *spec)
 {
+	for (size_t i = 0; i < spec->n_sources; i++)
+		if (*spec->sources[i]->at)
+			return "sources[].at";
+	for (size_t i = 0; i < spec->n_snapshots; i++)
+		if (*spec->snapshots[i]->encryption_key)
+			return "snapshots[].encryptionKey";
 	return NULL;
 }

@@ -138,6 +138,8 @@ static int put_source(Larder__V1__Source *m, const struct dataset_source *s)
 	if (r == 0)
 		r = put_text(&m->snapshot, s->snapshot);
 	if (r == 0)
+		r = put_text(&m->at, s->at);
+	if (r == 0)
 		r = put_list(&m->n_include, &m->include, &s->include);
 	return r == 0 ? put_list(&m->n_exclude, &m->exclude, &s->exclude) : r;
 }
@@ -181,6 +183,8 @@ static int put_snapshot_policy(Larder__V1__Dataset *m, const struct snapshot_pol
 		r = put_text(&to->name, from->name);
 	if (r == 0)
 		r = put_text(&to->schedule, from->schedule);
+	if (r == 0)
+		r = put_text(&to->encryption_key, from->encryption_key);
 	return r ? r : put_text(&to->path, from->path);
 }
 
@@ -585,6 +589,7 @@ static void take_source(struct taking *t, const Larder__V1__Source *m)
 {
 	take_store(t, m);
 	take_text(t, F_SOURCE_SNAPSHOT, m->snapshot);
+	take_text(t, F_SOURCE_AT, m->at);
 	take_text(t, F_MOUNT_PATH, m->mount_path);
 	const char *account = dataset_account_of(m->secret);
 	take_text(t, account ? F_SERVICE_ACCOUNT : F_SECRET_NAME, account ? account : m->secret);
@@ -606,6 +611,7 @@ static void take_snapshot_policy(struct taking *t, const Larder__V1__SnapshotPol
 	take_text(t, F_SNAPSHOT_SCHEDULE, m->schedule);
 	take_number(t, F_SNAPSHOT_KEEP, m->keep);
 	take_text(t, F_SNAPSHOT_PATH, m->path);
+	take_text(t, F_SNAPSHOT_ENCRYPTION_KEY, m->encryption_key);
 	if (t->status != 0 || !m->destination)
 		return;
 	struct taking inner = {.d = t->d->snapshots[t->source].store, .err = t->err};

@@ -2,13 +2,16 @@
 
 #include <errno.h>
 #include <string.h>
+#include <time.h>
 
+#include "common/base/clock.h"
 #include "common/base/cron.h"
 #include "common/base/mem.h"
 #include "common/dataset/assign.h"
 #include "common/dataset/stores.h"
 #include "common/namespace/paths.h"
 
+#define YEAR_MAX     2200 /* nanoseconds overflow in 2262 */
 #define FIRST_SOURCE "spec.sources[0]"
 
 int dataset_add_snapshot_policy(struct dataset *d, struct err *err)
@@ -107,9 +110,9 @@ static int complete_store(const struct dataset *d, struct dataset *store, struct
 
 	if (!s->kind || dataset_store_of(s->kind)->snapshot_only || s->kind == SOURCE_PVC)
 		return err_set(err, -EINVAL, FIRST_SOURCE " needs one of s3, gcs, azure, hdfs and file");
-	if (s->file.symlinks != SOURCE_SYMLINKS_KEEP || s->s3.skip_archived || s->snapshot)
+	if (s->file.symlinks != SOURCE_SYMLINKS_KEEP || s->s3.skip_archived || s->snapshot || s->at)
 		return err_set(err, -EINVAL,
-			       FIRST_SOURCE " cannot have file.symlinks, s3.skipArchived or snapshot");
+			       FIRST_SOURCE " cannot have file.symlinks, s3.skipArchived, snapshot or at");
 	for (size_t i = 0; i < d->source_count; i++)
 		if (dataset_sources_overlap(s, &d->sources[i]))
 			return err_set(
@@ -141,6 +144,9 @@ static int complete_policy(struct dataset *d, size_t i, struct err *err)
 				err, -EINVAL,
 				"spec.snapshots[%zu] and [%zu] are both called %s; give each its own name", k,
 				i, p->name);
+	if (p->encryption_key && !dataset_store_of(p->store->sources->kind)->flat)
+		return err_set(err, -EINVAL,
+			       "spec.snapshots[%zu].encryptionKey needs an s3, gcs or azure destination", i);
 	if (!p->max_bytes)
 		return err_set(err, -EINVAL, "spec.snapshots[%zu].maxBytes is missing", i);
 	if (!p->schedule && (p->keep || p->path))
@@ -158,6 +164,29 @@ static int complete_policy(struct dataset *d, size_t i, struct err *err)
 	return 0;
 }
 
+int64_t dataset_time_parse(const char *text)
+{
+	struct tm tm = {0};
+	const char *rest = strptime(text, "%Y-%m-%dT%H:%M:%S", &tm);
+	int64_t ns = 0;
+	struct tm normal = tm, zone = {0};
+	time_t seconds = timegm(&normal);
+
+	if (rest != text + strlen("2027-01-04T15:04:05") || normal.tm_mday != tm.tm_mday ||
+	    tm.tm_year > YEAR_MAX - 1900)
+		return 0;
+	size_t digits = *rest == '.' ? strspn(rest + 1, "0123456789") : 0;
+	for (size_t i = 1; i <= 9; i++)
+		ns = 10 * ns + (i <= digits ? rest[i] - '0' : 0);
+	rest += digits ? 1 + digits : 0;
+	const char *end = strcmp(rest, "Z") == 0 || strlen(rest) == strlen("+01:00")
+				  ? strptime(rest, "%z", &zone)
+				  : NULL;
+	return end && !*end && digits <= 9 && seconds > zone.tm_gmtoff
+		       ? (seconds - zone.tm_gmtoff) * NS_PER_S + ns
+		       : 0;
+}
+
 int dataset_complete_snapshots(struct dataset *d, struct err *err)
 {
 	int r = 0;
@@ -171,9 +200,19 @@ int dataset_complete_snapshots(struct dataset *d, struct err *err)
 				"spec.sources[%zu].snapshot needs a read-only Dataset in the sync mode Snapshot, without "
 				"events, on a store that can be a destination",
 				i);
-	/* An index has them at no cost, and a private file must not become public through its backup. */
 	for (size_t i = 0; i < d->source_count; i++)
-		d->access.stored_modes |= d->sources[i].snapshot && !d->access.skips_links;
+		if (d->sources[i].at &&
+		    (d->write.enabled || d->sync.mode != SYNC_SNAPSHOT || dataset_follows_events(d) ||
+		     d->sources[i].snapshot || !dataset_store_of(d->sources[i].kind)->flat))
+			return err_set(
+				err, -EINVAL,
+				"spec.sources[%zu].at needs a read-only Dataset in the sync mode Snapshot, without events or "
+				"a snapshot, on s3, gcs or azure",
+				i);
+	/* A private file must not become public through its backup or its history. */
+	for (size_t i = 0; i < d->source_count; i++)
+		d->access.stored_modes |=
+			(d->sources[i].snapshot || d->sources[i].at) && !d->access.skips_links;
 	for (size_t i = 0; !r && i < d->snapshot_count; i++)
 		r = complete_policy(d, i, err);
 	return r;

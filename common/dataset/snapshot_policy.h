@@ -25,4 +25,7 @@ bool dataset_sources_overlap(const struct dataset_source *a, const struct datase
 /* Whether both are reached at the same service with the same credentials, so that the service can copy from one to the other. */
 bool dataset_sources_share_access(const struct dataset_source *a, const struct dataset_source *b);
 
+/* Parses sources[].at, which is in RFC 3339. Returns nanoseconds since 1970, or 0 if it is no time after that. */
+int64_t dataset_time_parse(const char *text);
+
 #endif

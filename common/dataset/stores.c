@@ -359,6 +359,8 @@ uint64_t dataset_config_hash(const struct dataset *d)
 		hash_list(&h, &s->exclude);
 		if (s->snapshot)
 			hash_text(&h, s->snapshot);
+		if (s->at)
+			hash_text(&h, s->at);
 	}
 	if (d->sync.mode == SYNC_ON_DEMAND) /* its manifest is empty */
 		hash_text(&h, "OnDemand");

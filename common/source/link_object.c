@@ -10,6 +10,7 @@
 #include "common/base/text.h"
 #include "common/source/s3/s3_plain_files.h"
 #include "common/source/s3/s3_source.h"
+#include "common/source/versions.h"
 #include "common/source/write/description.h"
 #include "common/source/write/web_call.h"
 
@@ -27,7 +28,7 @@ enum {
 struct link_candidate {
 	struct link_candidate *next;
 	struct source_entry entry;
-	bool wants_mode;
+	bool wants_mode, is_version;
 	uint64_t id;
 	char *target; /* owned; NULL: it is a file */
 	bool is_gone;
@@ -117,7 +118,8 @@ static struct link_candidate *add_candidate(struct link_candidates *c, const str
 
 	if (!copy)
 		return NULL;
-	*copy = (struct link_candidate){.next = c->first, .entry = *e, .wants_mode = c->wants_modes};
+	*copy = (struct link_candidate){
+		.next = c->first, .entry = *e, .wants_mode = c->wants_modes, .is_version = c->are_versions};
 	copy->entry.key = memcpy(copy->key, e->key, e->key_len);
 	copy->key[e->key_len] = '\0';
 	c->bytes += sizeof *copy + e->key_len;
@@ -159,16 +161,25 @@ int link_candidates_offer(struct link_candidates *c, struct source *s, const str
 	return 1;
 }
 
-#define NO_ACCESS 01000u /* for the mode 0000, since 0 means that there is none */
-
-static void take_mode_and_time(struct source_entry *e, const struct posix_metadata *m)
+void source_entry_take_metadata(struct source_entry *e, const struct posix_metadata *m)
 {
-	e->mode = !(m->fields & POSIX_MODE) ? 0 : m->mode & 0777 ? m->mode & 0777 : NO_ACCESS;
+	e->mode = !(m->fields & POSIX_MODE) ? 0 : m->mode & 0777 ? m->mode & 0777 : SOURCE_NO_ACCESS;
 	if (m->fields & POSIX_MTIME)
 		e->mtime_ns = m->mtime_ns;
 }
 
-/* Makes the candidate the object that its key has now. */
+static int describe_object(const struct source_writer *w, const struct link_candidate *c,
+			   struct source_description *ret, struct err *err)
+{
+	bool is_directory = c->entry.type == SOURCE_TYPE_DIR;
+
+	if (!c->is_version)
+		return (is_directory ? source_describe_marker : source_describe)(w, c->key, ret, err);
+	CLEANUP(free_str) char *key = mem_printf("%s%s", c->key, is_directory ? "/" : "");
+	return key ? source_describe_version(w, key, &c->entry.validator, ret, err) : -ENOMEM;
+}
+
+/* Unless it is a version, makes the candidate the object that its key has now. */
 static int describe(const struct source_writer *w, struct link_candidate *c, struct err *err)
 {
 	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct source_description));
@@ -176,14 +187,14 @@ static int describe(const struct source_writer *w, struct link_candidate *c, str
 	bool is_directory = c->entry.type == SOURCE_TYPE_DIR;
 	struct posix_metadata stored = {0};
 
-	int rc = d ? (is_directory ? source_describe_marker : source_describe)(w, c->key, d, err) : -ENOMEM;
+	int rc = d ? describe_object(w, c, d, err) : -ENOMEM;
 	if (rc == -ENOENT && is_directory)
 		return 0;
 	for (size_t i = 0; !rc && i < d->attributes.metadata_count; i++)
 		posix_metadata_add(&stored, d->attributes.metadata[i].name, d->attributes.metadata[i].value);
 	stored.fields |= rc ? POSIX_MODE : 0; /* what cannot be asked stays closed */
 	if (c->wants_mode)
-		take_mode_and_time(&c->entry, &stored);
+		source_entry_take_metadata(&c->entry, &stored);
 	if (rc || is_directory)
 		return rc;
 	const char *mode = attributes_metadata(&d->attributes, "mode");
@@ -191,7 +202,7 @@ static int describe(const struct source_writer *w, struct link_candidate *c, str
 	const struct etag etag = etag_parse(d->object.validator.bytes, d->object.validator.len);
 	e->has_link_mode = mode && strcmp(mode, LINK_OBJECT_MODE) == 0 && d->object.size &&
 			   d->object.size <= LINK_TARGET_MAX;
-	if (!validator_equal(&e->validator, &d->object.validator) &&
+	if (!c->is_version && !validator_equal(&e->validator, &d->object.validator) &&
 	    (!etag_is_known(&etag) || !etag_equal(&etag, &e->etag))) {
 		e->size = d->object.size;
 		e->validator = d->object.validator;
@@ -215,7 +226,7 @@ static int ask(const struct source_writer *w, struct link_candidate *c, struct e
 						.key = c->key, .size = e->size, .validator = e->validator},
 					(struct source_range){.length = e->size}, target, err);
 	}
-	c->is_gone = rc == -ENOENT;
+	c->is_gone = rc == -ENOENT && !c->is_version;
 	/* One unreadable object must not fail the listing. It is shown as a file, whose reads report the error. */
 	if (rc == -ERR_CORRUPT || rc == -EINVAL) {
 		source_notice_add(w->source, SOURCE_NOTICE_UNCHECKED_LINKS, 1, e->key, e->key_len);
@@ -399,5 +410,5 @@ void link_candidates_done(struct link_candidates *c)
 		(void)mem_free(one->target);
 		(void)mem_free(one);
 	}
-	*c = (struct link_candidates){.wants_modes = c->wants_modes};
+	*c = (struct link_candidates){.wants_modes = c->wants_modes, .are_versions = c->are_versions};
 }

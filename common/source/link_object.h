@@ -20,12 +20,18 @@ MUST_CHECK int link_object_put(const struct source_writer *w, const char *key, c
 			       const struct source_attributes *attributes, struct source_object *ret,
 			       struct err *err);
 
+#define SOURCE_NO_ACCESS 01000u /* as source_entry.mode: 0000, since 0 means that there is none */
+
+/* Gives @e the mode and the time in @m. */
+void source_entry_take_metadata(struct source_entry *e, const struct posix_metadata *m);
+
 /* Listed objects that may be links. Starts zeroed; one thread at a time. */
 struct link_candidates {
 	struct link_candidate *first;
 	size_t count; /* that the store must be asked about */
 	size_t bytes;
 	bool wants_modes; /* set by the owner: each entry is a candidate, and gets the mode and time in its metadata */
+	bool are_versions; /* set by the owner, with wants_modes: each validator names a version that need not be current */
 	size_t mode_count; /* such candidates, which `count` leaves out */
 };
 

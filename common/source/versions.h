@@ -1,47 +1,64 @@
 /*
- * versions - the history of objects in a versioned S3 bucket. Calls block and fail as those of write.h, and need an S3 source.
+ * versions - the history of objects in a versioned bucket of S3, Cloud Storage or Azure. Calls block and fail as those of write.h.
  */
 #ifndef COMMON_SOURCE_VERSIONS_H
 #define COMMON_SOURCE_VERSIONS_H
 
 #include "common/source/write.h"
 
-/* A version of an object, or a delete marker. Its strings are borrowed, and have no NUL. */
+/* A version of an object, or a deletion. Its strings are borrowed, and have no NUL. */
 struct source_version {
 	const char *key, *id; /* the key of a directory's marker has its slash */
 	size_t key_len, id_len;
 	uint64_t size;
-	int64_t mtime_ns;
-	struct validator etag;
+	int64_t mtime_ns; /* when it became the current one */
+	struct validator
+		validator; /* with which it is read; its kind is NONE if the id is too long or not printable */
+	struct validator etag;       /* the validator that it has or had as the current object */
+	struct posix_metadata posix; /* if the listing shows metadata */
 	bool is_latest, is_deletion, is_archived;
+	bool is_unversioned; /* it was written while versioning was off, and may have replaced another such version */
+	bool was_deleted; /* it is the last one, and the store has not recorded when the object was deleted */
 	uint32_t position; /* in its page; of two versions with the same time, the newer one comes first */
 };
 
-/* Visits the versions of the keys that start with @prefix, ordered by key and then from new to old. A result other than 0 ends
- * the listing, which returns it. */
-MUST_CHECK int source_each_version(const struct source_writer *w, const char *prefix,
-				   int (*visit)(void *ctx, const struct source_version *version), void *ctx,
-				   struct err *err);
+/* A result other than 0 ends the listing, which returns it. */
+typedef int source_version_fn(void *ctx, const struct source_version *version);
 
-/* As source_describe(), without tags. @key may end in a slash. -ENOENT if there is no such version. */
+/* Visits the versions of the keys that start with @prefix, ordered by key and then from new to old. */
+MUST_CHECK int source_each_version(const struct source_writer *w, const char *prefix,
+				   source_version_fn *visit, void *ctx, struct err *err);
+
+/* As source_describe(). @key may end in a slash. -ENOENT if there is no such version. Tags that may not be read are left out. */
 MUST_CHECK int source_describe_version(const struct source_writer *w, const char *key,
 				       const struct validator *version, struct source_description *ret,
 				       struct err *err);
 
-/* The id of the current version of @object, if that is still unchanged; else -ESTALE. Its kind is NONE if it has none. */
-MUST_CHECK int source_find_version(const struct source_writer *w, const struct source_original *object,
-				   struct validator *ret, struct err *err);
-
 enum bucket_versioning { VERSIONING_NEVER, VERSIONING_SUSPENDED, VERSIONING_ENABLED };
 
-/* A store without that call has VERSIONING_NEVER. */
+/* A store without that call has VERSIONING_NEVER. -EACCES also for Azure, which tells it only to its management API. */
 MUST_CHECK int source_get_versioning(const struct source_writer *w, enum bucket_versioning *ret,
 				     struct err *err);
 
 /* Whether the store forgets the earlier versions of directory markers, as MinIO and versitygw do. It may send a HEAD. */
 MUST_CHECK int source_loses_marker_versions(const struct source_writer *w, bool *ret, struct err *err);
 
-/* The fewest days after which a lifecycle rule may remove or archive a version below the source's prefix; 0 if none does. */
-MUST_CHECK int source_get_expiry_days(const struct source_writer *w, uint32_t *ret, struct err *err);
+/* The fewest days after which a lifecycle rule may do each of these. 0: no rule does. */
+struct source_expiry {
+	uint32_t version_days; /* remove a version that is no longer current */
+	uint32_t object_days;  /* delete a current object */
+	uint32_t archive_days; /* move either into a class that cannot be read */
+	bool is_unbounded; /* a rule removes versions by their number or age, however recently they were current */
+};
+
+/* Reads the rules that may apply to keys that start with @prefix. -EACCES also for Azure, as above. */
+MUST_CHECK int source_get_expiry(const struct source_writer *w, const char *prefix, struct source_expiry *ret,
+				 struct err *err);
+
+/* The smaller of two such numbers of days. */
+static inline uint32_t expiry_days_min(uint32_t a, uint32_t b)
+{
+	return a && (!b || a < b) ? a : b;
+}
 
 #endif

@@ -336,6 +336,11 @@ MUST_CHECK int source_clean_uploads(const struct source_writer *w, int64_t age_n
 MUST_CHECK int source_each_child(const struct source_writer *w, const char *prefix,
 				 struct source_visitor visitor, struct err *err);
 
+/* Visits the directories directly below @prefix that have an object, in an S3 bucket that may also list those that have only delete
+ * markers. It takes up to one request for each. */
+MUST_CHECK int source_each_used_directory(const struct source_writer *w, const char *prefix,
+					  struct source_visitor visitor, struct err *err);
+
 /* Visits everything below @prefix, which is empty or ends with a slash, including Larder's hidden objects. */
 MUST_CHECK int source_each_entry(const struct source_writer *w, const char *prefix,
 				 struct source_visitor visitor, struct err *err);

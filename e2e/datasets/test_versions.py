@@ -226,7 +226,7 @@ def test_versions_are_listed_compared_and_pinned(folder, instance):
     spec_file(instance).write_text(yaml)
     wait_for("the newest version again", lambda: sorted(os.listdir(instance.mount)) == ["a", "d", "e"])
     for words, code, text in ((("diff", "data", "1", "99"), 1, "version 99 of default/data is not retained; the latest is 4"),
-                              (("diff", "data", "1", "X"), 2, "\"X\" is not a version number"),
+                              (("diff", "data", "1", "X!"), 2, "\"X!\" is not a version number"),
                               (("versions", "nothing"), 1, "there is no dataset default/nothing")):
         done = instance.cli(*words)
         assert done.returncode == code and text in done.stderr, done.stderr

@@ -23,7 +23,7 @@ def cp(instance, *words, check=0):
 
 def counts(instance, *words, check=0):
     found = json.loads(cp(instance, "--output=json", *words, check=check).stdout)["copy"]
-    return {name: int(count) for name, count in found.items() if int(count) and not name.startswith("planned")}
+    return {name: int(count) for name, count in found.items() if name != "target" and int(count) and not name.startswith("planned")}
 
 
 def describe(root):
@@ -130,7 +130,7 @@ def test_nothing_is_replaced_and_an_incomplete_copy_gets_no_commit_file(origin, 
         origin.put(f"a/{name}", name.encode())
     origin.put("b/part-1", b"somebody else's")
     instance.start(writable(origin))
-    done = cp(instance, "-r", "data:/a", "data:/b", check=3)
+    done = cp(instance, "-r", "--merge", "data:/a", "data:/b", check=3)
     assert "/b/part-1 exists and differs" in done.stderr and "/a/_SUCCESS: not copied" in done.stderr
     flush(instance)
     assert sorted(os.listdir(origin.root / "bucket/b")) == ["part-0", "part-1"]
@@ -201,7 +201,7 @@ def test_mistakes_are_named_and_create_nothing(origin, instance):
                            (("-r", "data:/a", "data:/x/b"), "11.0 GiB, whose storage and requests may be billed; add --yes"),
                            (("-r", "--consistent", "data:/empty", "data:/a"), "remove /a, or"),
                            (("-r", "data:/link/", "data:/b"), "link is not followed"),
-                           (("data:/file",), "needs DATASET:/FROM DATASET:/TO")]:
+                           (("data:/file",), "needs DATASET[@WHEN]:/FROM DATASET:/TO")]:
         done = cp(instance, *words, check=None)
         assert done.returncode in (1, 2) and message in done.stderr, (words, done.stderr)
     assert sorted(instance.mount.rglob("*")) == before
@@ -230,7 +230,7 @@ def test_real_servers_copy_and_keep_what_is_there(instance, name):
             store.put(f"data/{key}", data)
         text = document(source(store, "data"), write={"mode": "WriteBack"})
         instance.start(text)
-        assert "/b/taken exists and differs" in cp(instance, "-r", "data:/a", "data:/b", check=3).stderr
+        assert "/b/taken exists and differs" in cp(instance, "-r", "--merge", "data:/a", "data:/b", check=3).stderr
         flush(instance)
         assert files_of(restart_empty(instance, text) / "b") == {"large": DATA, "sub/50% +": b"odd", "taken": b"somebody else's"}
 
@@ -269,6 +269,6 @@ def test_another_file_of_the_same_size_is_not_taken_for_the_copy(origin, instanc
     if mode == "WriteBack":
         flush(instance)
     cp(instance, "-r", "data:/900", "data:/best")
-    assert "/best/model exists and differs" in cp(instance, "-r", "data:/1000", "data:/best", check=3).stderr
+    assert "/best/model exists and differs" in cp(instance, "-r", "--merge", "data:/1000", "data:/best", check=3).stderr
     assert sorted(os.listdir(root / "best")) == ["config", "model"]
     assert counts(instance, "-r", "data:/900", "data:/best") == {"existing": 2}

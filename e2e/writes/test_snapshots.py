@@ -1,11 +1,15 @@
 """larder snapshot with the method Copy: what it keeps, what it costs, and what failures and bad input leave."""
+import base64
 import contextlib
 import json
 import os
+import pathlib
 import shutil
 import signal
 import subprocess
 import time
+import urllib.parse
+import urllib.request
 
 import pytest
 from test_contract import source, start_store
@@ -19,7 +23,7 @@ MODES = ["Scratch", "WriteBack", "WriteThrough"]
 
 def counts(instance, *words):
     found = json.loads(snapshot(instance, "--output=json", *words).stdout)["copy"]
-    return {name: int(count) for name, count in found.items() if int(count)}
+    return {name: int(count) for name, count in found.items() if name != "target" and int(count)}
 
 
 def stored(origin):
@@ -102,7 +106,7 @@ def test_a_restore_replaces_nothing_and_can_take_one_path(origin, instance):
     snapshot(instance, "create", "data:/a", "first")
     (root / "a/private/key").write_bytes(b"newer and longer")
     (root / "a/nothing").unlink()
-    assert "/a/private/key exists and differs" in snapshot(instance, "restore", "data", "first", check=3).stderr
+    assert "/a/private/key exists and differs" in snapshot(instance, "restore", "data", "first", "--merge", check=3).stderr
     assert (root / "a/private/key").read_bytes() == b"newer and longer" and (root / "a/nothing").exists()
     snapshot(instance, "restore", "data", "first", "data:/old-key", "--path", "./private//key")
     assert (root / "old-key").read_bytes() == b"secret"
@@ -120,7 +124,7 @@ def test_an_existing_file_with_another_time_is_compared(origin, instance):
     (root / "a/other").write_bytes(b"edited")
     for name in "same", "staged":
         os.utime(root / "a" / name, (1, 1))
-    done = snapshot(instance, "restore", "data", "first", check=3)
+    done = snapshot(instance, "restore", "data", "first", "--merge", check=3)
     assert done.stderr.count("exists and differs") == 1 and "/a/other exists" in done.stderr and "2 already there" in done.stdout
 
 
@@ -131,7 +135,7 @@ def test_a_link_in_the_target_is_not_followed(origin, instance):
     for name in "b", "elsewhere":
         (root / name).mkdir()
     (root / "b/private").symlink_to("../elsewhere")
-    assert "/b/private exists and differs" in snapshot(instance, "restore", "data", "first", "data:/b", check=3).stderr
+    assert "/b/private exists and differs" in snapshot(instance, "restore", "data", "first", "data:/b", "--merge", check=3).stderr
     assert not os.listdir(root / "elsewhere")
 
 
@@ -149,6 +153,40 @@ def test_verify_finds_damage_that_leaves_the_validator(instance, folder):
     assert "/file: " in snapshot(instance, "verify", "data", "first", check=1).stderr
 
 
+def test_a_damaged_copy_is_not_reused(instance, folder):
+    (folder / "backups").mkdir()
+    (folder / "backups").chmod(0o777)
+    root = instance.start(dataset(write={"mode": "Scratch"}, snapshots=[policy({"file": {"path": str(folder / "backups")}})])).mount
+    (root / "file").write_bytes(LARGE)
+    snapshot(instance, "create", "data", "first")
+    [copy] = folder.glob("backups/first/*/files/file")
+    before = copy.stat()
+    with open(copy, "r+b") as f:
+        f.write(b"damage")
+    os.utime(copy, ns=(before.st_atime_ns, before.st_mtime_ns))
+    snapshot(instance, "create", "data", "second")
+    snapshot(instance, "verify", "data", "second")
+    snapshot(instance, "restore", "data", "second", "data:/b")
+    assert (root / "b/file").read_bytes() == LARGE
+
+
+def test_a_snapshot_of_release_0_5_0_is_restored(origin, instance):
+    """That release saved make_tree() with a short "large"."""
+    fixture = json.loads(pathlib.Path(__file__).with_name("snapshot-0.5.0.json").read_text())
+    root = instance.start(document(origin)).mount
+    for key, content in fixture["objects"].items():
+        origin.request("PUT", f"/backups/{key}", base64.b64decode(content))
+    index = "".join(f"{line}\n" for line in fixture["index"])
+    for entry in map(json.loads, fixture["index"]):
+        if "key" in entry:  # this store gives the same content a new ETag
+            with urllib.request.urlopen(f"{origin.endpoint}/backups/first/{urllib.parse.quote(entry['key'])}") as response:
+                index = index.replace(entry["validator"], response.headers["ETag"].strip('"'))
+    origin.request("PUT", "/backups/first/index.jsonl", index.encode())
+    assert " 0 damaged" in snapshot(instance, "verify", "data", "first").stdout
+    snapshot(instance, "restore", "data", "first")
+    assert {ascii(name): ascii(entry) for name, entry in describe(root / "a").items()} == fixture["tree"]
+
+
 @pytest.mark.parametrize("fault", [pytest.param({"status": 403, "code": "AccessDenied"}, id="refusal"),
                                    pytest.param({"wrong_etag": True}, id="contradiction"),
                                    pytest.param({"status": 503}, id="outage", marks=pytest.mark.slow)])
@@ -164,7 +202,11 @@ def test_verify_does_not_take_a_failed_request_for_damage(origin, instance, faul
 
     origin.fault(match="GET backups/first/index.jsonl", **fault)
     before = stored(origin)
-    for words in ("list", "data"), ("create", "data:/a", "second"):
+    if fault.get("status") == 403:  # it lasts, so it must not stop the others
+        assert "unreadable: " in snapshot(instance, "list", "data").stdout
+        snapshot(instance, "create", "data:/a", "second")
+        snapshot(instance, "delete", "data", "second")
+    for words in [] if fault.get("status") == 403 else [("list", "data"), ("create", "data:/a", "second")]:
         done = snapshot(instance, *words, check=1)
         assert "no snapshots" not in done.stdout and "unreadable" not in done.stdout
     assert stored(origin) == before

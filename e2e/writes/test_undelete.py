@@ -83,7 +83,7 @@ def test_a_removed_tree_returns_beside_the_objects_of_another_writer(bucket, ins
     assert not [key for key, _ in before if key.endswith("/")]  # MinIO keeps no versions of directory markers
     del original["private/empty"]
 
-    done = instance.cli("undelete", root / "a", "--at", then, check=0)
+    done = instance.cli("undelete", root / "a", "--at", then, "--merge", check=0)
     assert done.stderr.startswith("restoring 7 files, 3.0 MiB; the store copies")
     flush(instance)
     assert bucket.versions() > before
@@ -92,7 +92,8 @@ def test_a_removed_tree_returns_beside_the_objects_of_another_writer(bucket, ins
     key = (root / "a/private/key").stat()
     assert (key.st_mode & 0o777, key.st_uid) == (0o600, 1234)
     before = bucket.versions()
-    instance.cli("undelete", "data:/a", "--at", then, check=0)
+    assert "/a/theirs exists, and is not among" in instance.cli("undelete", "data:/a", "--at", then, check=1).stderr
+    instance.cli("undelete", "data:/a", "--at", then, "--merge", check=0)
     flush(instance)
     assert bucket.versions() == before
 
@@ -110,8 +111,8 @@ def test_a_directory_whose_mode_is_lost_returns_private(bucket, instance, path, 
     then = now()
     shutil.rmtree(root / "private")
     flush(instance)
-    assert "2 got mode 0700 and the owner of their files;" in instance.cli("undelete", f"data:/{path}", "--at", then, check=0).stderr
-    assert "0700" not in instance.cli("undelete", f"data:/{path}", "--at", then, check=0).stderr
+    assert "2 admit only the owners of their files" in instance.cli("undelete", f"data:/{path}", "--at", then, check=0).stderr
+    assert "admit only" not in instance.cli("undelete", f"data:/{path}", "--at", then, check=0).stderr
     flush(instance)
     root = restart_empty(instance, bucket.document())
     for directory in root / "private", root / "private/sub":
@@ -119,7 +120,7 @@ def test_a_directory_whose_mode_is_lost_returns_private(bucket, instance, path, 
 
 
 @pytest.mark.parametrize(("words", "spec"), [((), {}), (("--to", "data:/back"), {}), ((), {"access": {"uid": 65532}})])
-def test_a_directory_whose_mode_is_lost_locks_out_none_of_its_users(bucket, instance, words, spec):
+def test_a_directory_whose_mode_is_lost_admits_the_owners_of_its_files(bucket, instance, words, spec):
     bucket.put("top/foreign/file", b"1")
     root = instance.start(bucket.document(**spec)).mount
     for uid in 1234, 5678:
@@ -132,7 +133,9 @@ def test_a_directory_whose_mode_is_lost_locks_out_none_of_its_users(bucket, inst
     flush(instance)
     instance.cli("undelete", "data:/top", "--at", then, *words, check=0)
     top = root / ("back" if words else "top")
-    assert [(top / name).stat().st_mode for name in ("", "foreign", "homes")] == [default] * 3
+    assert (top / "foreign").stat().st_mode == default
+    for found in top.stat(), (top / "homes").stat():
+        assert found.st_mode & 0o777 == 0o770 and {found.st_uid, found.st_gid} == {1234, 5678}
     for uid in 1234, 5678:
         found = (top / f"homes/{uid}").stat()
         assert (found.st_mode & 0o777, found.st_uid) == (0o700, uid)

@@ -258,6 +258,14 @@ static int put_reserved(struct operation *o, const struct direct_request *q, str
 	note_result(o, NS_OUTCOME(DONE), &stored);
 	o->result.headers = q->headers;
 	o->settle.mask = NS_ATTR(HEADERS) | rights_from_headers(o->volume, q->headers, &o->result);
+	if (q->attributes) {
+		o->result.mode = q->attribute_mask & NS_ATTR(MODE) ? q->attributes->mode : o->result.mode;
+		o->result.uid = q->attribute_mask & NS_ATTR(UID) ? q->attributes->uid : o->result.uid;
+		o->result.gid = q->attribute_mask & NS_ATTR(GID) ? q->attributes->gid : o->result.gid;
+		o->result.mtime = q->attributes->mtime;
+		o->result.atime = q->attributes->atime;
+		o->settle.mask |= q->attribute_mask;
+	}
 	o->settle.inode = content ? content->reply->inode->id : 0;
 	if (content)
 		warm_in_background(content, o->result.object);

@@ -38,14 +38,27 @@ static char *page_url(struct rest_source *s, const struct rest_query *q)
 			  *prefix ? "&prefix=" : "", prefix);
 }
 
-static int read_request(struct web_op *op, struct web_fetch *f)
+/* @validator may be NULL. */
+static int blob_request(struct web_op *op, struct web_fetch *f, const struct validator *validator)
 {
+	char version[3 * VALIDATOR_BYTES_MAX + 1] = "";
+	size_t len = 0;
+	const char *id = validator ? s3_version_of(validator, &len) : NULL;
+
 	if (f->redirect)
 		return web_fetch_url(f, mem_strdup(f->redirect));
+	if (id)
+		(void)http_url_encode(id, len, 0, version);
 	CLEANUP(free_str) char *name = rest_object_name(op, true);
-	return web_fetch_url(f, name ? mem_printf("%s/%s/%s", f->source->origin,
-						  rest_of(f->source)->setting[SOURCE_CONTAINER], name)
+	return web_fetch_url(f, name ? mem_printf("%s/%s/%s%s%s", f->source->origin,
+						  rest_of(f->source)->setting[SOURCE_CONTAINER], name,
+						  id ? "?versionid=" : "", version)
 				     : NULL);
+}
+
+static int read_request(struct web_op *op, struct web_fetch *f)
+{
+	return blob_request(op, f, &op->want.read.validator);
 }
 
 /* Azure drops dots at the end of a name's components and changes slashes, so that the URL would name another blob. */
@@ -59,7 +72,7 @@ static bool survives_in_url(const char *key)
 static int object_request(struct web_op *op, struct web_fetch *f)
 {
 	f->head_only = survives_in_url(op->key);
-	return f->head_only ? read_request(op, f) : 1;
+	return f->head_only ? blob_request(op, f, NULL) : 1;
 }
 
 static int parse_properties(struct rest_page *page, struct err *err)

@@ -11,8 +11,9 @@
 #include "common/base/percent.h"
 #include "common/base/quantity.h"
 #include "common/base/text.h"
+#include "common/base/timestamp.h"
 #include "common/source/link_object.h"
-#include "common/source/rest/page.h"
+#include "common/source/rest/version_page.h"
 #include "common/source/web/response.h"
 
 #define ROOT "/EnumerationResults"
@@ -29,6 +30,10 @@ struct parser {
 	size_t text_len;
 	bool encoded, has_size, has_blobs, is_archived;
 	struct source_entry blob;
+	source_version_fn *visit; /* not NULL: the blobs are versions, and go to this in place of the page */
+	void *ctx;
+	char version[VALIDATOR_BYTES_MAX];
+	bool is_current;
 };
 
 static void fail(struct parser *p, const char *why)
@@ -77,6 +82,10 @@ static void end_field(struct parser *p, const char *field)
 		p->name[len] = '\0';
 		if (strlen(p->name) != len)
 			fail(p, "a name contains a NUL byte");
+	} else if (strcmp(field, "VersionId") == 0) {
+		(void)snprintf(p->version, sizeof p->version, "%.40s", p->text);
+	} else if (strcmp(field, "IsCurrentVersion") == 0) {
+		p->is_current = strcmp(p->text, "true") == 0;
 	} else if (strcmp(field, "Properties/Content-Length") == 0) {
 		p->has_size = number_parse(p->text, INT64_MAX, &p->blob.size) == 0;
 	} else if (strcasecmp(field, "Metadata/mode") == 0) {
@@ -91,6 +100,33 @@ static void end_field(struct parser *p, const char *field)
 	}
 }
 
+/* A blob that was last written while versioning was off has no id. */
+static int visit_version(const struct parser *p)
+{
+
+	const struct source_version v = {
+		.key = p->name,
+		.key_len = strlen(p->name),
+		.id = p->version,
+		.id_len = strlen(p->version),
+		.size = p->blob.size,
+		.mtime_ns = *p->version ? timestamp_parse(p->version, strlen(p->version)) : p->blob.mtime_ns,
+		.validator = *p->version ? s3_version_validator(p->version, strlen(p->version))
+					 : p->blob.validator,
+		.etag = p->blob.validator,
+		.posix = p->blob.posix,
+		.is_archived = p->is_archived,
+		.is_unversioned = !*p->version,
+		.was_deleted = *p->version && !p->is_current};
+
+	if (v.mtime_ns <= 0)
+		return err_set(p->err, -ERR_CORRUPT, "a version of a blob has no time");
+	/* Only an account without versions has real directories. */
+	return p->blob.type == SOURCE_TYPE_DIR && v.key_len && v.key[v.key_len - 1] != '/'
+		       ? 0
+		       : p->visit(p->ctx, &v);
+}
+
 static void end_blob(struct parser *p)
 {
 	if (p->is_archived) /* a lookup has to find out whether it can be read */
@@ -100,10 +136,11 @@ static void end_blob(struct parser *p)
 	if (p->blob.type == SOURCE_TYPE_FILE && (!p->has_size || p->blob.validator.kind == VALIDATOR_NONE))
 		fail(p, "a blob has no Content-Length or Etag");
 	else
-		p->status = rest_page_add(p->page, "", p->name, &p->blob, p->err);
+		p->status =
+			p->visit ? visit_version(p) : rest_page_add(p->page, "", p->name, &p->blob, p->err);
 	p->blob = (struct source_entry){0};
-	p->has_size = p->is_archived = false;
-	p->name[0] = '\0';
+	p->has_size = p->is_archived = p->is_current = false;
+	p->name[0] = p->version[0] = '\0';
 }
 
 static void end_prefix(struct parser *p)
@@ -149,7 +186,7 @@ static void on_doctype(void *arg, const XML_Char *name, const XML_Char *system, 
 	fail(arg, "the response is not an Azure blob listing");
 }
 
-int azure_page_parse(struct rest_page *page, struct err *err)
+int azure_versions_parse(struct rest_page *page, source_version_fn *visit, void *ctx, struct err *err)
 {
 	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct parser));
 	struct parser *p = memory;
@@ -158,6 +195,8 @@ int azure_page_parse(struct rest_page *page, struct err *err)
 		return -ENOMEM;
 	p->page = page;
 	p->err = err;
+	p->visit = visit;
+	p->ctx = ctx;
 	XML_SetUserData(p->xml, p);
 	XML_SetElementHandler(p->xml, on_start, on_end);
 	XML_SetCharacterDataHandler(p->xml, on_text);
@@ -166,4 +205,9 @@ int azure_page_parse(struct rest_page *page, struct err *err)
 		fail(p, "the response is not an Azure blob listing");
 	XML_ParserFree(p->xml);
 	return p->status;
+}
+
+int azure_page_parse(struct rest_page *page, struct err *err)
+{
+	return azure_versions_parse(page, NULL, NULL, err);
 }

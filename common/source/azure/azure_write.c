@@ -15,6 +15,7 @@
 #include "common/source/rest/rest.h"
 #include "common/source/web/http_url.h"
 #include "common/source/write/description.h"
+#include "common/source/write/version_driver.h"
 #include "common/source/write/web_call.h"
 
 enum { COPY_POLL_MS = 100, COPY_POLLS_MAX = 36000 };
@@ -161,11 +162,27 @@ static int head(struct write_job *job)
 	return head_blob(job, &call, NULL);
 }
 
-static int read_tags(const struct write_job *job, struct source_description *ret)
+/* @version may be NULL, or an ETag, which names the current version. */
+static void add_version(struct web_call *call, const struct validator *version)
+{
+	char text[VALIDATOR_BYTES_MAX + 1];
+	size_t len = 0;
+	const char *id = version ? s3_version_of(version, &len) : NULL;
+
+	if (!id)
+		return;
+	(void)snprintf(text, sizeof text, "%.*s", (int)len, id);
+	call_printf(call, &call->target, "%sversionid=", call->target.len ? "&" : "");
+	call_escape(call, &call->target, text, false);
+}
+
+static int read_tags(const struct write_job *job, const struct validator *version,
+		     struct source_description *ret)
 {
 	WEB_CALL_CLEANUP struct web_call call = {.method = "GET", .key = job->key};
 
 	call_printf(&call, &call.target, "comp=tags");
+	add_version(&call, version);
 	int rc = web_call_run(job, &call);
 	return rc || description_add_tags(ret, call_string(&call.reply))
 		       ? rc
@@ -189,17 +206,39 @@ static int read_access(const struct write_job *job, struct source_description *r
 	return rc == -EACCES ? 0 : rc;
 }
 
+/* Adds what the response @head only announces. */
+static int complete_description(const struct write_job *job, const struct web_call *head,
+				const struct validator *version, struct source_description *ret)
+{
+	if (strcmp(call_header(head, "x-ms-access-tier-inferred"), "true") == 0)
+		ret->attributes.field[SOURCE_STORAGE_CLASS] = NULL;
+	int rc = strtoul(call_header(head, "x-ms-tag-count"), NULL, 10) ? read_tags(job, version, ret) : 0;
+	return rc == -EACCES ? 0 : rc;
+}
+
 static int describe(struct write_job *job, bool all, struct source_description *ret)
 {
 	WEB_CALL_CLEANUP struct web_call call = {0};
 	int rc = head_blob(job, &call, ret);
 
-	if (strcmp(call_header(&call, "x-ms-access-tier-inferred"), "true") == 0)
-		ret->attributes.field[SOURCE_STORAGE_CLASS] = NULL;
-	if (rc == 0 && strtoul(call_header(&call, "x-ms-tag-count"), NULL, 10) &&
-	    (rc = read_tags(job, ret)) == -EACCES)
-		rc = 0;
+	if (rc == 0)
+		rc = complete_description(job, &call, NULL, ret);
 	return rc || !all ? rc : read_access(job, ret);
+}
+
+int azure_describe_version(struct write_job *job, const struct validator *version,
+			   struct source_description *ret)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "HEAD", .key = job->key};
+
+	add_version(&call, version);
+	int rc = web_call_run(job, &call);
+	if (rc == 0 && !response_has_version(&call.head, version) &&
+	    !validator_equal(&call.head.validator, version))
+		return write_fail(job, -ENOENT, "the store no longer has that version");
+	return rc || (rc = web_call_describe(job, &call, ret)) != 0
+		       ? rc
+		       : complete_description(job, &call, version, ret);
 }
 
 static int add_etag(struct write_job *job, struct web_call *call, const char *header,
@@ -314,6 +353,17 @@ static int put_blob(struct write_job *job, const struct source_body *body)
 	return rc ? rc : restore_access(job, run_conditional(job, &call));
 }
 
+/* A copy that fails leaves an empty blob, which would keep its name from being used. @head is the response that describes it. */
+static void remove_failed_copy(const struct write_job *job, const struct web_call *head)
+{
+	const struct source_writer writer = write_cleanup_writer(job->writer);
+	const char *tag = job->attributes.tag;
+
+	if (tag && strcmp(tag, call_header(head, "x-ms-meta-" WRITE_TAG_NAME)) == 0)
+		(void)!source_delete(&writer, job->key,
+				     &(struct source_condition){SOURCE_IF_MATCH, head->head.validator}, NULL);
+}
+
 /* Within one account Copy Blob usually ends before it responds, but it may go on in the background. */
 static int copy_blob(struct write_job *job, const struct source_original *from)
 {
@@ -334,9 +384,12 @@ static int copy_blob(struct write_job *job, const struct source_original *from)
 		rc = write_after_change(job, web_call_run(job, &call));
 		job->result.validator = (struct validator){0};
 	}
-	return rc || strcmp(call_header(&call, "x-ms-copy-status"), "success") == 0
-		       ? rc
-		       : write_fail(job, -ERR_UNREACHABLE, "the store did not finish the copy");
+	const char *status = call_header(&call, "x-ms-copy-status");
+	if (rc || strcmp(status, "success") == 0)
+		return rc;
+	if (job->condition.kind == SOURCE_IF_ABSENT && strcmp(status, "pending") != 0)
+		remove_failed_copy(job, &call);
+	return write_fail(job, -ERR_UNREACHABLE, "the store did not finish the copy");
 }
 
 /* Copy Blob can set neither an encryption scope nor headers. */
@@ -345,6 +398,8 @@ static int copy(struct write_job *job, const struct source_original *from)
 	const struct source_attributes *a = &job->attributes;
 	bool retyped = a->guesses_type && content_type_of(job->key) && !content_type_of(from->key);
 
+	if (from->is_version)
+		return write_fail(job, -EOPNOTSUPP, "a version is not copied inside the store");
 	if (!a->field[SOURCE_ENCRYPTION_KEY] && !a->replaces_headers && !retyped)
 		return restore_access(job, copy_blob(job, from));
 	if (from->source)

@@ -10,6 +10,7 @@
 #include "common/base/text.h"
 #include "common/source/rest/rest.h"
 #include "common/source/write/description.h"
+#include "common/source/write/version_driver.h"
 #include "common/source/write/web_call.h"
 
 enum { COMPOSE_MAX = 32, PIECE_NAME_SIZE = WRITE_NAME_SIZE + 16, REWRITES_MAX = 100000 };
@@ -212,12 +213,15 @@ static int keep_acl(const struct write_job *job, const cJSON *acl, struct source
 }
 
 /* The full projection has the ACL, unless the bucket has uniform access. It needs a permission of its own. */
-static int describe(struct write_job *job, bool all, struct source_description *ret)
+static int describe_generation(struct write_job *job, const struct validator *version, bool all,
+			       struct source_description *ret)
 {
 	WEB_CALL_CLEANUP struct web_call call = {.method = "GET"};
 	char key[1024];
 
 	add_path(&call, job->writer, "/storage/v1", job->key);
+	if (version)
+		add_generation(&call, "generation", version);
 	size_t len = call.target.len;
 	if (all)
 		add_parameter(&call, "projection", "full");
@@ -235,12 +239,23 @@ static int describe(struct write_job *job, bool all, struct source_description *
 	json_for_each (pair, json_at(json, "metadata"))
 		description_add_metadata(ret, pair->string ? pair->string : "", json_string(pair));
 	(void)snprintf(key, sizeof key, "%s", json_text(json, "kmsKeyName"));
-	char *version = strstr(key, "/cryptoKeyVersions/"); /* requests name only the key */
-	if (version)
-		*version = '\0';
+	char *suffix = strstr(key, "/cryptoKeyVersions/"); /* requests name only the key */
+	if (suffix)
+		*suffix = '\0';
 	description_set(ret, SOURCE_ENCRYPTION_KEY, key);
 	rc = keep_acl(job, json_at(json, "acl"), ret);
 	return rc ? rc : take_resource(job, json);
+}
+
+static int describe(struct write_job *job, bool all, struct source_description *ret)
+{
+	return describe_generation(job, NULL, all, ret);
+}
+
+int gcs_describe_version(struct write_job *job, const struct validator *version,
+			 struct source_description *ret)
+{
+	return describe_generation(job, version, false, ret);
 }
 
 /* Makes @call, which has its body, create the object @key. */

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 #include "common/base/text.h"
@@ -58,4 +59,14 @@ bool rest_json_count(const cJSON *object, const char *path, uint64_t *ret)
 		return false;
 	*ret = (uint64_t)item->valuedouble;
 	return true;
+}
+
+int64_t rest_json_time(const cJSON *object, const char *path)
+{
+	const char *digit = strchr(json_text(object, path), '.');
+	int64_t ns = json_time(object, path) / NS_PER_S * NS_PER_S;
+
+	for (int64_t unit = NS_PER_S / 10; ns && digit && *++digit >= '0' && *digit <= '9'; unit /= 10)
+		ns += (*digit - '0') * unit;
+	return ns;
 }

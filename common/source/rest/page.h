@@ -45,4 +45,7 @@ void rest_page_clear(struct rest_page *page);
 /* Reads a member that is a whole number below 2^63, written as a number or a string. False if it is none. */
 MUST_CHECK bool rest_json_count(const cJSON *object, const char *path, uint64_t *ret);
 
+/* Reads a member that is a time in UTC, with its fraction of a second. 0 if it is none. */
+int64_t rest_json_time(const cJSON *object, const char *path);
+
 #endif

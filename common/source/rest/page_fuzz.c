@@ -1,15 +1,35 @@
 /*
  * Each input is tried as a listing page of every store, a Link header, a connection string and a list of networks.
  *
- * Decoders: common/source/azure/azure_list.c common/source/rest/page.c
+ * Decoders: common/source/azure/azure_list.c common/source/gcs/gcs_versions.c common/source/rest/page.c
  */
 #include <string.h>
 
 #include "common/base/mem.h"
 #include "common/source/azure/azure_auth.h"
-#include "common/source/rest/page.h"
+#include "common/source/rest/version_page.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static int check_version(UNUSED void *ctx, const struct source_version *v)
+{
+	CHECK(v->mtime_ns > 0 && v->size <= INT64_MAX && strlen(v->key) == v->key_len);
+	return 0;
+}
+
+static void read_versions(const char *text, size_t size)
+{
+	static version_page_parser *const parsers[] = {gcs_versions_parse, azure_versions_parse};
+	CLEANUP(json_free) cJSON *bucket = cJSON_Parse(text);
+
+	for (size_t i = 0; i < LENGTH(parsers); i++) {
+		struct rest_page page = {.text = text, .len = size};
+
+		(void)parsers[i](&page, check_version, NULL, NULL);
+		rest_page_clear(&page);
+	}
+	(void)gcs_expiry_of(bucket, "p/");
+}
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -34,6 +54,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 				      page.entries[j].size <= INT64_MAX);
 		rest_page_clear(&page);
 	}
+	read_versions(text, size);
 	mem_free(azure_connection_value(text, "AccountKey"));
 	if (http_guard_init(&guard, text, NULL, NULL) == 0)
 		CHECK(!http_guard_allows(&guard, "fe80::1"));

@@ -114,7 +114,7 @@ static const struct {
 	{"XAdminUserNotFound", -EACCES, false,
 	 "the store does not know this access key"}, /* versitygw's, a 404 */
 	{"AccessDenied", -EACCES, false,
-	 "check the permissions of the credentials (s3:PutObject to write), and s3.requesterPays"},
+	 "check the permissions of the credentials (s3:GetObject to read, s3:PutObject to write), and s3.requesterPays"},
 	{"InvalidObjectState", -EACCES, false, "the object is archived; restore it in the store"},
 	{"RequestTimeTooSkewed", -EACCES, false, "set this machine's clock"},
 	{"ExpiredToken", -EACCES, false, "renew the session token"},

@@ -19,18 +19,27 @@ static void the_earliest_rule_that_takes_a_version_away_counts(void **state)
 {
 	static const struct {
 		const char *xml;
-		uint32_t days;
+		uint32_t version_days, object_days, archive_days;
 	} rows[] = {
-		{RULES(""), 0},
-		{RULES(RULE("Enabled", "", EXPIRES("30")) RULE("Enabled", "data/logs/", EXPIRES("7"))), 7},
-		{RULES(RULE("Disabled", "", EXPIRES("1")) RULE("Enabled", "other/", EXPIRES("2"))), 0},
-		{RULES(RULE("Enabled", "da", "<Expiration><Days>3</Days></Expiration>" EXPIRES("40"))), 40},
-		{RULES(RULE("Enabled", "", MOVES("30", "STANDARD_IA") MOVES("90", "DEEP_ARCHIVE"))), 90}};
-	uint32_t days;
+		{RULES(""), 0, 0, 0},
+		{RULES(RULE("Enabled", "", EXPIRES("30")) RULE("Enabled", "data/logs/", EXPIRES("7"))), 7, 0,
+		 0},
+		{RULES(RULE("Disabled", "", EXPIRES("1")) RULE("Enabled", "other/", EXPIRES("2"))), 0, 0, 0},
+		{RULES(RULE("Enabled", "da", "<Expiration><Days>3</Days></Expiration>" EXPIRES("40"))), 40, 3,
+		 0},
+		{RULES(RULE(
+			 "Enabled", "",
+			 "<Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>")),
+		 0, 0, 0},
+		{RULES(RULE("Enabled", "", MOVES("30", "STANDARD_IA") MOVES("90", "DEEP_ARCHIVE"))), 0, 0,
+		 90}};
+	struct source_expiry expiry;
 
 	for (size_t i = 0; i < LENGTH(rows); i++) {
-		assert_int_equal(s3_lifecycle_expiry_days(rows[i].xml, "data/", &days), 0);
-		assert_int_equal(days, rows[i].days);
+		assert_int_equal(s3_lifecycle_expiry(rows[i].xml, "data/", &expiry), 0);
+		assert_int_equal(expiry.version_days, rows[i].version_days);
+		assert_int_equal(expiry.object_days, rows[i].object_days);
+		assert_int_equal(expiry.archive_days, rows[i].archive_days);
 	}
 }
 
@@ -41,7 +50,7 @@ static void another_document_is_not_taken_for_no_rules(void **state)
 					   RULES(RULE("Enabled", "", EXPIRES("soon")))};
 
 	for (size_t i = 0; i < LENGTH(rows); i++)
-		assert_int_equal(s3_lifecycle_expiry_days(rows[i], "", &(uint32_t){0}), -ERR_CORRUPT);
+		assert_int_equal(s3_lifecycle_expiry(rows[i], "", &(struct source_expiry){0}), -ERR_CORRUPT);
 }
 
 int main(void)

@@ -511,6 +511,10 @@ static void take_version(struct s3_list *l, const struct item *item, size_t skip
 			.size = item->size,
 			.mtime_ns = item->mtime_ns,
 			.etag = etag_validator(l->arena + item->etag.at, item->etag.len),
+			.validator = s3_any_version_validator(l->arena + item->version.at, item->version.len),
+			.posix = item->posix,
+			.is_unversioned =
+				IS(((struct name){l->arena + item->version.at, item->version.len}), "null"),
 			.is_latest = !item->old,
 			.is_deletion = item->gone,
 			.is_archived = item->archived && item->size > 0,

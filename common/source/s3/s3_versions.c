@@ -1,8 +1,6 @@
 /*
- * The calls of versions.h.
+ * The versions of S3.
  */
-#include "common/source/versions.h"
-
 #include <stdlib.h>
 
 #include "common/base/mem.h"
@@ -11,6 +9,7 @@
 #include "common/source/s3/s3_source.h"
 #include "common/source/web/xml_fields.h"
 #include "common/source/write/description.h"
+#include "common/source/write/version_driver.h"
 #include "common/source/write/web_call.h"
 
 enum { EMPTY_PAGES_MAX = 1000 };
@@ -38,13 +37,15 @@ static int compare_versions(const void *first, const void *second)
 	return (a->position > b->position) - (a->position < b->position);
 }
 
-static int read_page(const struct write_job *job, const char *token, struct s3_list *parser,
-		     struct s3_list_page *ret)
+static int read_page(const struct write_job *job, const char *token, bool with_metadata,
+		     struct s3_list *parser, struct s3_list_page *ret)
 {
 	WEB_CALL_CLEANUP struct web_call call = {.method = "GET"};
 	const struct s3_place place = {.prefix = s3_source_of(job->writer->source)->prefix};
 	CLEANUP(free_str) char *query = s3_place_versions_query(&place, job->key, token);
 
+	if (with_metadata)
+		query = s3_place_with_metadata(query);
 	if (!query)
 		return write_fail(job, -ENOMEM, NULL);
 	call_printf(&call, &call.target, "%s", query);
@@ -55,22 +56,25 @@ static int read_page(const struct write_job *job, const char *token, struct s3_l
 	return rc ? rc : s3_list_finish(parser, ret, job->err);
 }
 
-int source_each_version(const struct source_writer *w, const char *prefix,
-			int (*visit)(void *ctx, const struct source_version *version), void *ctx,
-			struct err *err)
+static int each(const struct write_job *job, source_version_fn *visit, void *ctx)
 {
-	const struct write_job job = {.writer = w, .key = prefix, .err = err};
+	const struct s3_source *s = s3_source_of(job->writer->source);
 	CLEANUP(s3_list_free) struct s3_list *parser = NULL;
 	CLEANUP(free_str) char *token = NULL;
-	int rc = s3_list_new(s3_source_of(w->source)->prefix, prefix, &parser);
+	int rc = s3_list_new(s->prefix, job->key, &parser);
 
 	if (rc)
-		return write_fail(&job, rc, NULL);
+		return write_fail(job, rc, NULL);
 	s3_list_take_history(parser);
 	for (unsigned empty_pages = 0;;) {
 		struct s3_list_page page = {0};
+		bool with_metadata = s->is_minio;
 
-		if ((rc = read_page(&job, token, parser, &page)) != 0)
+		rc = read_page(job, token, with_metadata, parser, &page);
+		/* MinIO puts the names of metadata into the XML as they are, which can make it malformed. */
+		if (with_metadata && (rc == -ERR_CORRUPT || source_is_refusal(rc)))
+			rc = read_page(job, token, false, parser, &page);
+		if (rc)
 			return rc;
 		if (page.version_count)
 			qsort(page.versions, page.version_count, sizeof *page.versions, compare_versions);
@@ -80,57 +84,49 @@ int source_each_version(const struct source_writer *w, const char *prefix,
 			return rc;
 		empty_pages = page.keys ? 0 : empty_pages + 1;
 		if (empty_pages > EMPTY_PAGES_MAX || (token && strcmp(token, page.token) == 0))
-			return write_fail(&job, -ERR_CORRUPT, "the listing of versions does not advance");
+			return write_fail(job, -ERR_CORRUPT, "the listing of versions does not advance");
 		(void)mem_free(token);
 		if (!(token = mem_strdup(page.token)))
-			return write_fail(&job, -ENOMEM, NULL);
+			return write_fail(job, -ENOMEM, NULL);
 	}
 }
 
-int source_describe_version(const struct source_writer *w, const char *key, const struct validator *version,
-			    struct source_description *ret, struct err *err)
+static int read_tags(const struct write_job *job, const struct validator *version,
+		     struct source_description *ret)
 {
-	struct write_job job = {.writer = w, .key = key, .err = err};
-	WEB_CALL_CLEANUP struct web_call call = {.method = "HEAD", .key = key};
+	WEB_CALL_CLEANUP struct web_call call = {.method = "GET", .key = job->key};
 
-	description_init(ret);
+	call_printf(&call, &call.target, "tagging=&");
 	s3_add_version(&call, &call.target, version);
-	int rc = web_call_run(&job, &call);
+	int rc = web_call_run(job, &call);
+	if (rc == 0 && !description_add_tags(ret, call_string(&call.reply)))
+		return write_fail(job, -ERR_CORRUPT, "the response is not a set of tags");
+	return source_is_refusal(rc) ? 0 : rc;
+}
+
+static int describe(struct write_job *job, const struct validator *version, struct source_description *ret)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "HEAD", .key = job->key};
+
+	s3_add_version(&call, &call.target, version);
+	int rc = web_call_run(job, &call);
 	if (rc == 0 && !response_has_version(&call.head, version))
-		return write_fail(&job, -EOPNOTSUPP,
+		return write_fail(job, -EOPNOTSUPP,
 				  "the store answered with another version than was asked for");
 	if (rc == 0)
-		rc = web_call_describe(&job, &call, ret);
-	ret->object = job.result;
-	return rc;
+		rc = web_call_describe(job, &call, ret);
+	return rc || !strtoul(call_header(&call, "x-amz-tagging-count"), NULL, 10)
+		       ? rc
+		       : read_tags(job, version, ret);
 }
 
-int source_find_version(const struct source_writer *w, const struct source_original *object,
-			struct validator *ret, struct err *err)
+static int get_versioning(const struct write_job *job, enum bucket_versioning *ret)
 {
-	struct write_job job = {.writer = w, .key = object->key, .err = err};
-	WEB_CALL_CLEANUP struct web_call call = {0};
-	size_t len;
-
-	*ret = object->validator;
-	if (s3_version_of(ret, &len))
-		return 0;
-	int rc = web_call_head(&job, &call, NULL);
-	if (rc == -ENOENT || (rc == 0 && (job.result.size != object->size ||
-					  !validator_equal(&job.result.validator, &object->validator))))
-		return write_fail(&job, -ESTALE, "the object was changed or deleted");
-	*ret = job.version;
-	return rc;
-}
-
-int source_get_versioning(const struct source_writer *w, enum bucket_versioning *ret, struct err *err)
-{
-	const struct write_job job = {.writer = w, .key = "versioning", .err = err};
 	WEB_CALL_CLEANUP struct web_call call = {.method = "GET"};
 	char status[XML_FIELD_SIZE];
 
 	call_printf(&call, &call.target, "versioning=");
-	int rc = web_call_run(&job, &call);
+	int rc = web_call_run(job, &call);
 	*ret = rc || !xml_field(call_string(&call.reply), "Status", status, sizeof status) || !*status
 		       ? VERSIONING_NEVER
 	       : strcmp(status, "Enabled") == 0 ? VERSIONING_ENABLED
@@ -141,6 +137,9 @@ int source_get_versioning(const struct source_writer *w, enum bucket_versioning 
 /* Behind a proxy that replaces the Server header, only an error shows that the store is MinIO. */
 int source_loses_marker_versions(const struct source_writer *w, bool *ret, struct err *err)
 {
+	*ret = false;
+	if (w->source->writes != &s3_writes)
+		return 0;
 	struct s3_source *s = s3_source_of(w->source);
 	struct err why = {0};
 	int rc = s->is_minio ? 0 : source_head(w, "larder-absent-object", &(struct source_object){0}, &why);
@@ -149,16 +148,19 @@ int source_loses_marker_versions(const struct source_writer *w, bool *ret, struc
 	return rc && !source_is_refusal(rc) ? err_copy(err, rc, &why) : 0;
 }
 
-int source_get_expiry_days(const struct source_writer *w, uint32_t *ret, struct err *err)
+static int get_expiry(const struct write_job *rules_of, struct source_expiry *ret)
 {
-	const struct write_job job = {.writer = w, .key = "lifecycle rules", .err = err};
+	const struct write_job job = write_job_for(rules_of, "lifecycle rules");
+	CLEANUP(free_str)
+	char *prefix = mem_printf("%s%s", s3_source_of(job.writer->source)->prefix, rules_of->key);
 	WEB_CALL_CLEANUP struct web_call call = {.method = "GET"};
 
-	*ret = 0;
 	call_printf(&call, &call.target, "lifecycle=");
-	int rc = web_call_run(&job, &call);
+	int rc = prefix ? web_call_run(&job, &call) : write_fail(&job, -ENOMEM, NULL);
 	if (rc)
 		return strcmp(call.store_code, "NoSuchLifecycleConfiguration") == 0 ? 0 : rc;
-	rc = s3_lifecycle_expiry_days(call_string(&call.reply), s3_source_of(w->source)->prefix, ret);
+	rc = s3_lifecycle_expiry(call_string(&call.reply), prefix, ret);
 	return rc ? write_fail(&job, rc, "the response is not a lifecycle configuration") : 0;
 }
+
+const struct version_driver s3_versions = {each, describe, get_versioning, get_expiry};

@@ -216,7 +216,8 @@ static void take_vendor_header(struct response *r, const char *name, size_t name
 	size_t part_len;
 	uint64_t seconds;
 
-	if (named(name, name_len, "x-goog-generation") || named(name, name_len, "x-repo-commit")) {
+	if (named(name, name_len, "x-goog-generation") || named(name, name_len, "x-ms-version-id") ||
+	    named(name, name_len, "x-repo-commit")) {
 		if (!*r->version)
 			response_copy_clean(r->version, sizeof r->version, value, len);
 	} else if (named(name, name_len, "x-ms-error-code") || named(name, name_len, "x-error-code")) {

@@ -27,7 +27,7 @@ struct response {
 	int64_t date_ns;                         /* Date, the same */
 	int64_t retry_after_s;                   /* seconds from now; 0 when missing; at most 3600 */
 	char request_id[80], region[64], type[80];
-	char version[64];        /* x-amz-version-id, x-goog-generation, x-repo-commit */
+	char version[64];        /* x-amz-version-id, x-goog-generation, x-ms-version-id, x-repo-commit */
 	char error_code[64];     /* x-ms-error-code, x-error-code */
 	struct validator linked; /* of x-linked-etag */
 	char checksum

@@ -1,6 +1,7 @@
 /*
  * Lists and deletes whole directories of a store, when a user asks for it.
  */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "common/base/mem.h"
@@ -72,6 +73,63 @@ int source_each_child(const struct source_writer *w, const char *prefix, struct 
 							  .ctx = &(struct level){visitor, strlen(prefix)}});
 
 	return *prefix && (rc == -ENOENT || rc == -ENOTDIR) ? 0 : rc;
+}
+
+struct directory_scan {
+	struct level level;
+	char last[SOURCE_KEY_MAX +
+		  2]; /* the greatest key so far, or what follows all keys of its directory */
+	bool has_more;
+};
+
+static int visit_used(void *scan, const struct source_entry *entries, size_t count)
+{
+	struct directory_scan *s = scan;
+	size_t skip = s->level.prefix_len;
+	int rc = 0;
+
+	for (const struct source_entry *e = entries; rc == 0 && e < entries + count; e++) {
+		const char *slash = e->key_len > skip ? memchr(e->key + skip, '/', e->key_len - skip) : NULL;
+		int len = (int)(slash ? (size_t)(slash - e->key) : e->key_len);
+		char next[sizeof s->last];
+
+		/* The largest character of UTF-8 sorts after the names in the directory. */
+		(void)snprintf(next, sizeof next, "%.*s%s", len, e->key, slash ? "/\xf4\x8f\xbf\xbf" : "");
+		if (slash && strcmp(next, s->last) != 0)
+			rc = visit_children(&s->level, e, 1);
+		if (strcmp(next, s->last) > 0)
+			memcpy(s->last, next, sizeof next);
+	}
+	return rc;
+}
+
+static bool ends_after_page(void *scan)
+{
+	return ((struct directory_scan *)scan)->has_more = true;
+}
+
+int source_each_used_directory(const struct source_writer *w, const char *prefix,
+			       struct source_visitor visitor, struct err *err)
+{
+	const struct write_job job = {.writer = w, .key = prefix, .err = err};
+	struct directory_scan s = {{visitor, strlen(prefix)}, "", true};
+	char after[sizeof s.last];
+	int rc = 0;
+
+	while (rc == 0 && s.has_more) {
+		memcpy(after, s.last, sizeof after);
+		s.has_more = false;
+		rc = write_list(&job, &(struct source_list_request){.prefix = prefix,
+								    .start_after = *after ? after : NULL,
+								    .has_enough = ends_after_page,
+								    .continues = true,
+								    .entries = visit_used,
+								    .ctx = &s});
+		if (rc == 0 && s.has_more &&
+		    strcmp(after, s.last) == 0) /* a page can be empty, and have no key to go on from */
+			return source_each_child(w, prefix, visitor, err);
+	}
+	return rc;
 }
 
 /* write_validate() refuses the name of a temporary file, so it gets another name in the same directory. */

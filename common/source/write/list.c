@@ -31,6 +31,13 @@ static bool skips(void *ctx, const char *path, size_t len)
 	return l->request->skips(l->request->ctx, path, len);
 }
 
+static bool has_enough(void *ctx)
+{
+	const struct listing *l = ctx;
+
+	return l->request->has_enough(l->request->ctx);
+}
+
 static void on_done(void *ctx, int status, const struct err *err)
 {
 	struct listing *l = ctx;
@@ -64,6 +71,7 @@ int write_list(const struct write_job *job, const struct source_list_request *re
 	r.awaits_credentials = w->awaits_credentials;
 	r.entries = on_entries;
 	r.skips = request->skips ? skips : NULL;
+	r.has_enough = request->has_enough ? has_enough : NULL;
 	r.done = on_done;
 	r.ctx = &l;
 	(void)pthread_mutex_init(&l.lock, NULL);

@@ -431,6 +431,11 @@ spec:
                         type: string
                         maxLength: 1024
                         pattern: "^/?(([^/.]|[.][^/.]|[.][.][^/])[^/]*/)*(([^/.]|[.][^/.]|[.][.][^/])[^/]*)?$"
+                      at:
+                        description: "Show a versioned bucket as it was at this time. For a read-only Dataset in the sync mode Snapshot. It is a time like 2027-01-04T15:04:05Z."
+                        type: string
+                        maxLength: 40
+                        pattern: "^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]{1,9})?(Z|[-+][0-9]{2}:[0-9]{2})$"
                     x-kubernetes-validations:
                       - rule: "[has(self.s3), has(self.http), has(self.file), has(self.gcs), has(self.azure), has(self.hdfs), has(self.huggingFace), has(self.pvc)].filter(x, x == true).size() == 1"
                         message: "a source has exactly one store: s3, http, file, gcs, azure, hdfs, huggingFace or pvc"
@@ -1126,6 +1131,11 @@ spec:
                         type: string
                         maxLength: 1024
                         pattern: "^/?(([^/.]|[.][^/.]|[.][.][^/])[^/]*/)*(([^/.]|[.][^/.]|[.][.][^/])[^/]*)?$"
+                      encryptionKey:
+                        description: "KMS key, or on Azure the encryption scope, of all that does not keep the key of its original. It is a name of the store: letters, digits and -_./:."
+                        type: string
+                        maxLength: 1000
+                        pattern: "^[-_./:A-Za-z0-9]+$"
                   x-kubernetes-list-type: atomic
                 access:
                   description: Owner and mode of files in new mounts.

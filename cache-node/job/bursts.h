@@ -1,0 +1,27 @@
+/*
+ * bursts - groups the deletions and replacements of files by their times, as one command or one accident would cause them. Pure.
+ */
+#ifndef CACHE_NODE_JOB_BURSTS_H
+#define CACHE_NODE_JOB_BURSTS_H
+
+#include <stdbool.h>
+
+#include "api/larder/v1/node.pb-c.h"
+#include "common/base/attr.h"
+
+struct bursts;
+
+/* NULL without memory. */
+MUST_CHECK struct bursts *bursts_new(void);
+
+/* Accepts NULL; returns NULL. */
+struct bursts *bursts_free(struct bursts *b);
+DEFINE_CLEANUP(struct bursts *, bursts_free)
+
+/* Changes may come in any order. 0 or -ENOMEM. */
+MUST_CHECK int bursts_add(struct bursts *b, const char *path, int64_t time_ns, bool is_deletion);
+
+/* Gives @reply, which owns them, the newest @max bursts. 0 or -ENOMEM. */
+MUST_CHECK int bursts_report(struct bursts *b, size_t max, Larder__V1__FileVersionsReply *reply);
+
+#endif

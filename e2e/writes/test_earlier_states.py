@@ -1,0 +1,248 @@
+"""DATASET@WHEN, the changes of a directory, and a bucket that is mounted as it was.
+
+S3 is MinIO. Cloud Storage is fake-gcs-server and a stand-in. Azurite has no versions, so Azure is only a stand-in."""
+import contextlib
+import datetime
+import json
+import re
+import shutil
+import sqlite3
+import subprocess
+import time
+
+import pytest
+from test_contract import start_store
+from test_undelete import bucket, minio, now  # noqa: F401 - fixtures
+
+import fake_clouds
+from cloud_servers import send
+from fake_store import FakeStore, etag
+from harness import wait_for
+from snapshots import dataset, document, s3, secret, snapshot
+from writable import files_of, flush
+
+
+def out(instance, *words):
+    return instance.cli(*words, check=0).stdout
+
+
+def test_every_command_that_reads_takes_a_snapshot(origin, instance):
+    root = instance.start(document(origin)).mount
+    (root / "run").mkdir()
+    for name in "same", "edited", "removed":
+        (root / "run" / name).write_bytes(b"monday")
+    snapshot(instance, "create", "data:/run", "monday")
+    (root / "run/edited").write_bytes(b"friday")
+    (root / "run/removed").unlink()
+    (root / "run/added").write_bytes(b"")
+    assert out(instance, "ls", "data@monday:/run").split() == ["edited", "removed", "same"]
+    assert out(instance, "cat", "data@snapshot=monday:/run/edited") == "monday"
+    assert "removed" in out(instance, "stat", "data@monday:/run/removed")
+    assert "18 B" in out(instance, "du", "data@monday:/run")
+    for words in ("data@monday:/run", "data"), ("data", "monday"):
+        assert sorted(line.split()[:2] for line in out(instance, "diff", *words).splitlines()) == [
+            ["+", "run/added"], ["-", "run/removed"], ["~", "run/edited"]]
+    instance.cli("cp", "-r", "data@monday:/run", "data:/back", check=0)
+    assert files_of(root / "back") == dict.fromkeys(["same", "edited", "removed"], b"monday")
+    for words, message in [(("ls", "data@tuesday"), "tuesday"), (("ls", "data@"), "must follow"), (("ls", "data@a/b"), "is not a"),
+                           (("cat", "data@monday:/run/added"), "added"), (("ls", "data@1s ago"), "has no versions"),
+                           (("cp", "data:/run/same", "data@monday:/x"), "take @WHEN"), (("evict", "data@monday"), "take @WHEN")]:
+        done = instance.cli(*words)
+        assert done.returncode in (1, 2) and message in done.stderr and not done.stdout, (words, done.stderr)
+
+
+def test_a_version_or_a_tag_is_read_and_copied(origin, instance):
+    origin.put("kept", b"1")
+    instance.start(dataset(sources=[s3(origin.endpoint)]) + dataset("work", write={"mode": "Scratch"}))
+    instance.cli("tag", "data", "first", check=0)
+    origin.put("added", b"2")
+    instance.cli("sync", "data", check=0)
+    for when in "1", "first", "tag=first":
+        assert out(instance, "ls", f"data@{when}").split() == ["kept"]
+    assert out(instance, "ls", "data@latest").split() == ["added", "kept"]
+    assert out(instance, "diff", "data@first").split()[:2] == ["+", "added"]
+    instance.cli("load", "data@first", check=0)
+    instance.cli("cp", "-r", "data@first:/", "work:/old", check=0)
+    assert files_of(instance.mount / "work/old") == {"kept": b"1"}
+    assert instance.cli("ls", "data@9").returncode == 1
+
+
+def rows(path):
+    with contextlib.closing(sqlite3.connect(path)) as db:
+        return db.execute("select count(*) from t").fetchone()[0], db.execute("pragma integrity_check").fetchone()[0]
+
+
+def git(directory, *words):
+    return subprocess.run(["git", "-C", directory, "-c", "user.name=a", "-c", "user.email=a@example.com", *words], check=True,
+                          capture_output=True, text=True).stdout
+
+
+@pytest.mark.heavy
+def test_a_project_returns_from_accidents_whose_times_nobody_knows(bucket, instance):  # noqa: F811
+    project = instance.start(bucket.document()).mount / "project"
+    (project / "run/step-1").mkdir(parents=True)
+    (project / "run/step-1/weights").write_bytes(b"weights")
+    with contextlib.closing(sqlite3.connect(project / "rows.db")) as db, db:
+        db.execute("create table t as with recursive n(i) as (select 1 union select i + 1 from n where i < 1000) select i from n")
+    git(project, "init", "--template=")
+    git(project, "add", "run")
+    git(project, "commit", "-m", "first")
+    flush(instance)
+    original, head = files_of(project), git(project, "rev-parse", "HEAD")
+
+    def last_accident():
+        return re.findall(r"--at (\S+)", out(instance, "versions", "data:/project"))[0]
+
+    gap = int(time.time()) + 2  # changes in adjacent seconds count as one accident
+    wait_for("a second without changes", lambda: time.time() > gap)
+    (project / "rows.db").write_bytes(b"overwritten")
+    flush(instance)
+    then = last_accident()
+    assert out(instance, "diff", f"data@{then}:/project").split()[:2] == ["~", "project/rows.db"]
+    refused = instance.cli("undelete", "data:/project", "--at", then, check=1).stderr
+    instance.cli(*refused.splitlines()[-1].split()[1:], check=0)
+    assert rows(project.with_name("project-restored") / "rows.db") == (1000, "ok")
+
+    gap = int(time.time()) + 2
+    wait_for("a second without changes", lambda: time.time() > gap)
+    shutil.rmtree(project)
+    flush(instance)
+    assert out(instance, "cat", f"data@{last_accident()}:/project/rows.db") == "overwritten"
+    assert out(instance, "cat", f"data@{then}:/project/run/step-1/weights") == "weights"
+    instance.cli("undelete", "data:/project", "--at", then, check=0)
+    assert files_of(project) == original and rows(project / "rows.db") == (1000, "ok")
+    git(project, "fsck", "--strict")
+    assert git(project, "rev-parse", "HEAD") == head
+
+
+@pytest.mark.heavy
+def test_a_bucket_is_mounted_as_it_was(bucket, instance, monkeypatch):  # noqa: F811
+    original = {f"d{i % 3}/{i}": b"%d" % i for i in range(30)}
+    for name, content in original.items():
+        bucket.put(name, content)
+    bucket.s3.put_object(Bucket=bucket.name, Key="data/private", Body=b"1", Metadata={"mode": "33152", "uid": "1234", "gid": "1"})
+    then = now()
+    for i, name in enumerate(original):
+        bucket.put(name, b"newer") if i % 2 else bucket.delete(name)
+    bucket.put("later", b"1")
+    source = s3(bucket.store.url, bucket.name, "data/", "keys")
+
+    def spec(at, **more):
+        return secret("keys", bucket.store.secret) + dataset(sources=[{**source, "at": at}], **more)
+
+    for text, message in [(spec("2100-01-01T00:00:00Z"), "future"), (spec("1h ago"), "a time like"),
+                          (spec("2001-01-01T00:00:00Z"), "nothing"), (spec(then, write={"mode": "WriteBack"}), "read-only")]:
+        done = instance.try_up(text)
+        assert done.returncode and message in done.stderr, done.stderr
+    for name, value in {**bucket.store.secret, "AWS_ENDPOINT_URL_S3": bucket.store.url}.items():
+        monkeypatch.setenv(name, value)
+    done = instance.daemon(f"s3://{bucket.name}/data", "--at", then)
+    assert done.returncode == 0 and then[:10].replace("-", "") in done.stdout, done.stderr
+    assert files_of(instance.mount) == {**original, "private": b"1"}
+    assert (instance.mount / "private").stat().st_mode & 0o077 == 0
+
+
+@pytest.mark.heavy
+def test_no_other_content_is_shown_for_a_time(bucket, instance):  # noqa: F811
+    bucket.put("kept", b"kept")
+    bucket.put("model", b"last year")
+    bucket.s3.put_bucket_versioning(Bucket=bucket.name, VersioningConfiguration={"Status": "Suspended"})
+    bucket.put("model", b"this morning")
+    then = now()
+    bucket.delete("model")
+    instance.start(bucket.document())
+    assert out(instance, "cat", f"data@{then}:/kept") == "kept"
+    for words in ("cat", f"data@{then}:/model"), ("undelete", "data:/model", "--at", then):
+        assert "suspended" in instance.cli(*words, check=1).stderr
+    bucket.s3.put_bucket_lifecycle_configuration(Bucket=bucket.name, LifecycleConfiguration={"Rules": [
+        {"ID": "old", "Status": "Enabled", "Filter": {"Prefix": "data/"}, "NoncurrentVersionExpiration": {"NoncurrentDays": 7}}]})
+    assert "7 days" in instance.cli("ls", "data@8d ago", check=1).stderr
+
+
+HOUR = 3600
+START = time.time() - 10 * HOUR
+# Name, content, the hour of its writing, and that of its end.
+HISTORY = [("a/deleted", b"deleted", 1, 5), ("a/kept", b"kept", 1, None), ("a/later", b"later", 4, None),
+           ("a/model", b"first", 1, 2), ("a/model", b"second", 2, 4), ("a/model", b"third", 4, None)]
+
+
+def stamp(hour):
+    return datetime.datetime.fromtimestamp(int(START) + hour * HOUR, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.0000000Z")
+
+
+def one_page(r, token):
+    """Two versions, so that those of one name span pages."""
+    found, first = [v for v in HISTORY if v[0].startswith(r.query.get("prefix", ""))], int(r.query.get(token, 0))
+    return found[first:first + 2], str(first + 2) if found[first + 2:] else ""
+
+
+def gcs_versions(r):
+    def resource(name, content, start, end):
+        return {"name": name, "size": str(len(content)), "generation": str(start), "metageneration": "1", "timeCreated": stamp(start),
+                "updated": stamp(start), **({"timeDeleted": stamp(end)} if end else {})}
+
+    path = fake_clouds.path_of(r)
+    if path == "/storage/v1/b/bucket":
+        return fake_clouds.answer(r, {"versioning": {"enabled": True}, "lifecycle": {"rule": [
+            {"action": {"type": "Delete"}, "condition": {"daysSinceNoncurrentTime": 7}}]}})
+    if "versions" in r.query:
+        found, token = one_page(r, "pageToken")
+        return fake_clouds.answer(r, {"kind": "storage#objects", "items": [resource(*v) for v in found], "nextPageToken": token})
+    for v in HISTORY:
+        if path.endswith(f"/o/{v[0]}") and r.query.get("generation") == str(v[2]):
+            return r.file(v[1], x_goog_generation=v[2]) if path.startswith("/download") else fake_clouds.answer(r, resource(*v))
+    return fake_clouds.gcs(r)
+
+
+def azure_versions(r):
+    if "versions" in r.query.get("include", ""):
+        found, token = one_page(r, "marker")
+        blobs = "".join(f"<Blob><Name>{name}</Name><VersionId>{stamp(start)}</VersionId>"
+                        f"{'' if end else '<IsCurrentVersion>true</IsCurrentVersion>'}<Properties><Etag>{etag(content)[1:-1]}</Etag>"
+                        f"<Content-Length>{len(content)}</Content-Length></Properties></Blob>" for name, content, start, end in found)
+        return r.reply(200, f"<EnumerationResults><Blobs>{blobs}</Blobs><NextMarker>{token}</NextMarker></EnumerationResults>")
+    for name, content, start, _ in HISTORY:
+        if (r.key, r.query.get("versionid")) == (name, stamp(start)):
+            return r.file(content, x_ms_version_id=stamp(start))
+    return fake_clouds.azure(r)
+
+
+@pytest.mark.parametrize(("kind", "hook"), [("gcs", gcs_versions), ("azure", azure_versions)])
+def test_generations_and_blob_versions_work_as_versions_of_s3(instance, kind, hook):
+    then, expected = stamp(3), {"deleted": b"deleted", "kept": b"kept", "model": b"second"}
+    with FakeStore({name: content for name, content, _, end in HISTORY if not end}, hook) as store:
+        source = {**fake_clouds.source(kind, store.url), "anonymous": True}
+        root = instance.start(dataset(sources=[source]) + dataset("then", sources=[{**source, "at": then}]) +
+                              dataset("work", write={"mode": "Scratch"})).mount
+        assert files_of(root / "then/a") == expected
+        assert out(instance, "cat", f"data@{then}:/a/model") == "second"
+        assert len(instance.json("versions", "data:/a/model")["versions"]) == 3
+        done = instance.cli("undelete", "data:/a", "--at", then, "--to", "work:/a", check=0)
+        assert files_of(root / "work/a") == expected
+        if kind == "gcs":
+            assert out(instance, "ls", f"data@{stamp(6)}:/a").split() == ["kept", "later", "model"]
+            assert "7 days" in instance.cli("ls", "data@8d ago", check=1).stderr
+        else:
+            assert "deleted" in done.stderr
+        assert json.loads(out(instance, "versions", "data:/a", "-o", "json"))["bursts"]
+
+
+@pytest.mark.heavy
+def test_files_return_from_the_generations_of_an_emulator(instance):
+    with contextlib.ExitStack() as stack:
+        store = start_store(stack, "fake-gcs-server")
+        send("POST", f"{store.url}/storage/v1/b", b'{"name": "versioned", "versioning": {"enabled": true}}')
+
+        def put(name, content):
+            send("POST", f"{store.url}/upload/storage/v1/b/versioned/o?uploadType=media&name={name}", content)
+
+        put("a/model", b"first")
+        put("a/gone", b"gone")
+        then = now()
+        put("a/model", b"second")
+        send("DELETE", f"{store.url}/storage/v1/b/versioned/o/a%2Fgone", b"")
+        source = {"gcs": {"bucket": "versioned", "endpoint": store.url}, "anonymous": True}
+        root = instance.start(dataset(sources=[source], write={"mode": "WriteBack"}) +
+                              dataset("then", sources=[{**source, "at": then}])).mount
+        instance.cli("undelete", "data:/a", "--at", then, "--to", "data:/b", check=0)
+        assert files_of(root / "data/b") == files_of(root / "then/a") == {"model": b"first", "gone": b"gone"}
