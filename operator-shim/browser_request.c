@@ -35,7 +35,7 @@ static bool take_dataset(const char *text, char namespace_[DATASET_LABEL_MAX + 1
 	char name[DATASET_LABEL_MAX + 1];
 	const char *rest = take_label(text, "/", namespace_);
 
-	return rest && *rest && take_label(rest + 1, ":", name);
+	return rest && *rest && take_label(rest + 1, "@:", name);
 }
 
 /* None of these names a file, an instance or another dataset, or takes the next argument as its value. */
@@ -49,10 +49,11 @@ static bool is_allowed_option(const char *word)
 	       text_after(word, "--node=");
 }
 
-/* A tag or a number. */
 static bool is_version_operand(const char *command, const char *word)
 {
-	return is_among(command, (const char *const[]){"tag", "diff", NULL}) &&
+	if (strcmp(command, "diff") == 0)
+		return when_has_form(word);
+	return strcmp(command, "tag") == 0 &&
 	       (tag_name_check(word, NULL) == 0 || (*word && !word[strspn(word, "0123456789")]));
 }
 
@@ -67,8 +68,8 @@ static bool is_in_namespace(const char *operand, const char *namespace_)
  * namespace, because one without a namespace is in "default". */
 static int check_copy(const struct browser_request *q, size_t first, struct err *err)
 {
-	static const char *const flags[] = {"--output=text", "--output=json", "--recursive",
-					    "--consistent",  "--yes",         NULL};
+	static const char *const flags[] = {"--output=text", "--output=json", "--recursive", "--consistent",
+					    "--yes",         "--merge",       "--dry-run",   NULL};
 
 	if (first == 3 && !dataset_label_valid(q->argv[2]))
 		return err_set(err, -EINVAL, "\"%.40s\" is not an action of larder snapshot", q->argv[2]);
@@ -134,8 +135,11 @@ int browser_request_parse(const char *text, size_t len, struct browser_request *
 		return err_set(
 			err, -EINVAL,
 			"the request must name a command like ls or flush, and NAMESPACE/NAME[:/PATH]");
-	(void)snprintf(ret->dataset, sizeof ret->dataset, "%.*s", (int)strcspn(ret->argv[first], ":"),
+	(void)snprintf(ret->dataset, sizeof ret->dataset, "%.*s", (int)strcspn(ret->argv[first], "@:"),
 		       ret->argv[first]);
+	/* After a state or a path, diff would take its next operand for another Dataset. */
+	if (strcmp(ret->argv[1], "diff") == 0 && strcmp(ret->argv[first], ret->dataset) != 0)
+		return err_set(err, -EINVAL, "diff takes NAMESPACE/NAME, and then the states to compare");
 	ret->tenant = *json_text(ret->json, "tenant") ? json_text(ret->json, "tenant") : ret->namespace_;
 	ret->volume = json_text(ret->json, "volume");
 	if (!dataset_label_valid(ret->tenant) || (*ret->volume && !dataset_subdomain_valid(ret->volume)))
@@ -179,6 +183,10 @@ int browser_check_guest(const struct browser_request *q, const cJSON *review, co
 	if (!is_among(q->argv[1], commands))
 		return err_set(err, -EACCES, "%s needs the edit role in namespace %s, which owns the Dataset",
 			       q->argv[1], q->namespace_);
+	if (q->argv[2][strlen(q->dataset)] == '@') /* a grant does not reach what has been deleted */
+		return err_set(err, -EACCES,
+			       "@WHEN needs the edit role in namespace %s, which owns the Dataset",
+			       q->namespace_);
 	json_for_each (grant, grants)
 		if (json_is(grant, "spec.dataset", q->dataset + strlen(q->namespace_) + 1) &&
 		    grant_names(grant, q->tenant, colon ? colon + 1 : NULL) &&

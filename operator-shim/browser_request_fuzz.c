@@ -29,7 +29,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 				      ? !text_after(q.argv[i], "--save") &&
 						!text_after(q.argv[i], "--instance")
 				      : q.argv[i][0] != '-' &&
-						(!strpbrk(q.argv[i], "/:") ||
+						(!strpbrk(q.argv[i],
+							  strcmp(q.argv[1], "diff") == 0 ? "/@" : "/:") ||
 						 (q.is_copy && text_after(q.argv[i], q.namespace_))));
 	}
 	(void)!browser_check_review(q.json, "a", NULL);

@@ -8,7 +8,7 @@
 #include "common/base/mem.h"
 
 struct arguments {
-	char *items[12]; /* owned; ended by NULL */
+	char *items[16]; /* owned; ended by NULL */
 	size_t count;
 	bool is_incomplete;
 };
@@ -44,7 +44,8 @@ static int add_all(struct arguments *a, const struct words *w, const struct targ
 		int word;
 		const char *option;
 	} options[] = {{WORD_TREE, "--recursive"}, {WORD_CONSISTENT, "--consistent"}, {WORD_YES, "--yes"},
-		       {WORD_AT, "--at="},         {WORD_POLICY, "--policy="},        {WORD_PATH, "--path="}};
+		       {WORD_AT, "--at="},         {WORD_POLICY, "--policy="},        {WORD_PATH, "--path="},
+		       {WORD_MERGE, "--merge"},    {WORD_DRY_RUN, "--dry-run"}};
 
 	add(a, mem_strdup(words_verb_name(w->verb)));
 	if (w->action)
@@ -70,6 +71,7 @@ int plugin_cp(const struct words *w)
 	struct target t;
 	int r = plugin_find_target(w, w->namespace_, w->dataset, &t, &err);
 
+	t.when = w->when;
 	if (!r)
 		r = add_all(&a, w, &t, &err);
 	if (!r)

@@ -273,6 +273,7 @@ int plugin_ls(const struct words *w)
 	else if (r == -ENOENT && (w->verb == VERB_ls || w->verb == VERB_where || w->verb == VERB_du) &&
 		 plugin_claim(w, w->namespace_, w->dataset, &t))
 		r = 0;
+	t.when = w->when;
 	if (!r)
 		r = list(w, &t, &err);
 	return r ? plugin_fail(EXIT_FAILED, &err, r) : EXIT_GOOD;

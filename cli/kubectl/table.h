@@ -5,9 +5,10 @@
 #ifndef CLI_KUBECTL_TABLE_H
 #define CLI_KUBECTL_TABLE_H
 
-#define PLUGIN_ABOUT                                                                       \
-	"The plugin runs kubectl, so it uses your kubeconfig and permissions. DATASET is " \
-	"[NAMESPACE/]NAME. Give a path in the dataset as the next argument, or as NAME:/PATH."
+#define PLUGIN_ABOUT                                                                            \
+	"The plugin runs kubectl, so it uses your kubeconfig and permissions. DATASET is "      \
+	"[NAMESPACE/]NAME. Give a path in the dataset as the next argument, or as NAME:/PATH. " \
+	"For ls, du and the source of cp, NAME@WHEN is an earlier version, tag, snapshot or time."
 
 #define PLUGIN_TTL_DEFAULT       "1d"
 #define PLUGIN_NAMESPACE_DEFAULT "larder"
@@ -33,10 +34,11 @@
 	X(du, "DATASET [PATH]", 1, 2, "show the size and the cached bytes of each directory",                                         \
 	  "Adds up the files below each directory, for at most --seconds. In a writable or OnDemand Dataset it "                      \
 	  "lists the store as ls -R does. You need the same permissions as for ls.")                                                  \
-	X(versions, "DATASET [PATH]", 1, 2, "list the retained versions of a dataset, or those of a file",                            \
+	X(versions, "DATASET [PATH]", 1, 2,                                                                                           \
+	  "list the versions of a dataset or a file, or a directory's changes",                                                       \
 	  "Runs larder versions in a larder-node pod. You need the same permissions as for ls.")                                      \
-	X(diff, "DATASET FROM TO", 3, 3, "show the changes between two versions or tags",                                             \
-	  "Runs larder diff in a larder-node pod. You need the same permissions as for ls.")                                          \
+	X(diff, "DATASET FROM [TO]", 2, 3, "show the changes between versions, tags, snapshots or times",                             \
+	  "Runs larder diff in a larder-node pod. TO is the present by default. You need the same permissions as for ls.")            \
 	X(tag, "DATASET [NAME [VERSION]]", 1, 3, "keep a version under a name, or list the tags",                                     \
 	  "A tag retains a version of a read-only Dataset, by default the newest. Pods name it with the annotation "                  \
 	  "larder.dev/tag, and a Dataset with spec.version. You need the same permissions as for ls.")                                \
@@ -44,7 +46,7 @@
 	  "Runs larder cp in a larder-node pod. It creates only names that do not exist, so the same command continues an "           \
 	  "interrupted copy. You need the same permissions as for ls. With only the edit role, both Datasets must be in one "         \
 	  "namespace, and a run ends after 11 minutes. The name of a claim can stand for a DATASET.")                                 \
-	X(undelete, "DATASET:/PATH", 1, 1, "bring files back from the versions of an S3 bucket",                                      \
+	X(undelete, "DATASET:/PATH", 1, 1, "bring files back from the versions of a bucket",                                          \
 	  "Runs larder undelete in a larder-node pod. Times without a zone are UTC, like those that versions shows. "                 \
 	  "Permissions and limits are as for cp.")                                                                                    \
 	X(snapshot, "ACTION DATASET [NAME [TARGET]]", 2, 4,                                                                           \
@@ -113,7 +115,8 @@
 	X(REGION, 0, "region", "NAME", "create", "", "AWS region (default: $AWS_REGION, or the profile's)")  \
 	X(ENDPOINT, 0, "endpoint-url", "URL", "create", "",                                                  \
 	  "server, as the nodes reach it (default: $AWS_ENDPOINT_URL, or the profile's)")                    \
-	X(DRY_RUN, 0, "dry-run", NULL, "create", "", "print what would be done, and change nothing")         \
+	X(DRY_RUN, 0, "dry-run", NULL, "create cp undelete snapshot", "",                                    \
+	  "print what would be done, and change nothing")                                                    \
 	X(LONG, 'l', "long", NULL, "ls", "", "show mode, size, time and the percentage cached on one node")  \
 	X(RECURSIVE, 'R', "recursive", NULL, "ls", "", "list subdirectories too")                            \
 	X(TREE, 'r', "recursive", NULL, "cp", "", "copy a directory")                                        \
@@ -123,6 +126,7 @@
 	X(TO, 0, "to", "DATASET:/PATH", "undelete", "", "where to put them (default: where they were)")      \
 	X(POLICY, 0, "policy", "NAME", "snapshot", "", "the item of spec.snapshots to use")                  \
 	X(PATH, 0, "path", "PATH", "snapshot", "", "restore only this file or directory")                    \
+	X(MERGE, 0, "merge", NULL, "cp undelete snapshot", "", "add to a target that has other entries")     \
 	X(YES, 0, "yes", NULL, "cp undelete snapshot", "", "allow more than 10 GiB or 10,000 files")         \
 	X(REMOVE, 0, "remove", NULL, "lost leftovers", "",                                                   \
 	  "delete them, even if their node or writer might come back")                                       \

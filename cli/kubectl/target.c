@@ -35,7 +35,9 @@ bool target_of_claim(const cJSON *claim, struct target *ret)
 
 char *target_path(const struct target *t, const char *path)
 {
+	const char *when = t->when ? t->when : "";
+
 	path += strspn(path, "/");
-	return mem_printf("%s/%s:/%s%s%s", t->namespace_, t->name, t->directory,
+	return mem_printf("%s/%s%s%s:/%s%s%s", t->namespace_, t->name, *when ? "@" : "", when, t->directory,
 			  *t->directory && *path ? "/" : "", path);
 }

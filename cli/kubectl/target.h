@@ -12,6 +12,7 @@ struct target {
 	char tenant[NAME_LABEL_MAX + 1];   /* the namespace whose rights are used */
 	char account[254];                 /* the service account there */
 	char volume[254], directory[1024]; /* of a claim; else "" */
+	const char *when;                  /* borrowed; NULL or "": the present */
 };
 
 /* For the Dataset [NAMESPACE/]NAME, as seen from the namespace @tenant. False if that is no valid name. */
@@ -20,7 +21,7 @@ bool target_of_name(const char *tenant, const char *dataset, struct target *ret)
 /* By the annotations of a PersistentVolumeClaim. False if it has none of Larder. */
 bool target_of_claim(const cJSON *claim, struct target *ret);
 
-/* "NAMESPACE/NAME:/DIRECTORY/PATH", owned by the caller; NULL: out of memory. */
+/* "NAMESPACE/NAME[@WHEN]:/DIRECTORY/PATH", owned by the caller; NULL: out of memory. */
 MUST_CHECK char *target_path(const struct target *t, const char *path);
 
 #endif

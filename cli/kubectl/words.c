@@ -124,14 +124,16 @@ static bool takes_versions(enum verb verb)
 static int take_dataset(struct words *w, const char *word, struct err *err)
 {
 	struct dataset_ref ref;
+	bool takes_when = w->verb == VERB_ls || w->verb == VERB_du || w->verb == VERB_cp;
 	int r = w->verb == VERB_create || w->verb == VERB_status || w->verb == VERB_lost ||
 				w->verb == VERB_doctor || takes_versions(w->verb)
 			? dataset_ref_parse_name(word, &ref, err)
-			: dataset_ref_parse(word, &ref, err);
+			: (takes_when ? dataset_ref_parse_at : dataset_ref_parse)(word, &ref, err);
 
 	if (r)
 		return r;
 	memcpy(w->dataset, ref.name, sizeof w->dataset);
+	memcpy(w->when, ref.when, sizeof w->when);
 	if (word[strcspn(word, "/:")] == '/')
 		memcpy(w->namespace_, ref.namespace_, sizeof w->namespace_);
 	if (ref.has_path)
@@ -165,6 +167,12 @@ static int check_version_operand(enum verb verb, int number, const char *word, s
 {
 	if (verb == VERB_tag && number == 2)
 		return tag_name_check(word, err);
+	if (verb == VERB_diff)
+		return when_has_form(word)
+			       ? 0
+			       : err_set(err, -EINVAL,
+					 "\"%.80s\" is not a version number, a tag, a snapshot or a time",
+					 word);
 	if (tag_name_check(word, NULL) == 0 || (*word && !word[strspn(word, "0123456789")]))
 		return 0;
 	return err_set(err, -EINVAL, "\"%.80s\" is not a tag or the number of a version", word);

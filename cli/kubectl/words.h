@@ -37,6 +37,7 @@ struct words {
 	char namespace_[NAME_LABEL_MAX + 1]; /* by -n or by the dataset; "": that of the context */
 	char dataset[NAME_LABEL_MAX + 1];    /* "": none */
 	const char *url;                     /* of create; else NULL */
+	char when[WHEN_TEXT_MAX + 1];        /* after the dataset's "@"; "": none */
 	const char *pod;                     /* of profile; else NULL */
 	const char *file;                    /* of backup and restore; else NULL */
 	const char *action, *snapshot;       /* of snapshot; NULL: not given */

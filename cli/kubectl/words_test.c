@@ -60,7 +60,7 @@ static void wrong_words_are_refused_word_for_word(void **state)
 		 "with a single \"-\" or \".\" between them"},
 		{"tag data v1", "\"v1\" cannot be a tag, because numbers, vN and latest stand for versions"},
 		{"tag data run-1 Old", "\"Old\" is not a tag or the number of a version"},
-		{"diff data 1 run_2", "\"run_2\" is not a tag or the number of a version"},
+		{"diff data 1 run/2", "\"run/2\" is not a version number, a tag, a snapshot or a time"},
 	};
 
 	for (size_t i = 0; i < LENGTH(rows); i++) {

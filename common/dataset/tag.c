@@ -35,3 +35,9 @@ int tag_name_check(const char *name, struct err *err)
 			       name);
 	return 0;
 }
+
+bool when_has_form(const char *word)
+{
+	return *word && *word != '-' &&
+	       !word[strspn(word, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-+=: ")];
+}

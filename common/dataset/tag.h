@@ -4,6 +4,7 @@
 #ifndef COMMON_DATASET_TAG_H
 #define COMMON_DATASET_TAG_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"
@@ -20,5 +21,8 @@ static inline uint64_t tag_limit_of_guests(uint64_t limit)
 
 /* Returns 0 if @name can be a tag, or -EINVAL with a message. A tag fits into a bucket name, and cannot be taken for a number. */
 MUST_CHECK int tag_name_check(const char *name, struct err *err);
+
+/* Whether @word has the characters of a version number, a tag, a snapshot or a time. It then names no option, path or dataset. */
+bool when_has_form(const char *word);
 
 #endif
