@@ -59,6 +59,14 @@ def write_large(directory: pathlib.Path) -> None:
         writes.write_file(directory / str(i), LARGE_MIB * MIB)
 
 
+def write_small(top: pathlib.Path, count: int) -> None:
+    for i in range(count):
+        directory = top / str(i // 1000)
+        if i % 1000 == 0:
+            directory.mkdir(parents=True)
+        (directory / str(i)).write_bytes(os.urandom(100))
+
+
 def large(ctx: Context) -> Figure:
     """Each round deletes its snapshot, so that the next one has nothing to reuse."""
     pairs = []
@@ -110,11 +118,7 @@ def cost_of_files(ctx: Context, count: int) -> tuple[float, float]:
         store = programs.Origin(ctx, {}, root=root)
         try:
             with with_scratch(ctx, store, "backups") as larder:
-                for i in range(count):
-                    directory = larder.mount / f"scratch/small/{i // 1000}"
-                    if i % 1000 == 0:
-                        directory.mkdir(parents=True)
-                    (directory / str(i)).write_bytes(os.urandom(100))
+                write_small(larder.mount / "scratch/small", count)
                 worker, peak = larder.worker(), 0.0
                 job = pool.submit(copies.seconds, functools.partial(take, larder, "small", count))
                 while concurrent.futures.wait([job], 0.1).not_done:
@@ -124,10 +128,10 @@ def cost_of_files(ctx: Context, count: int) -> tuple[float, float]:
             store.stop()
 
 
-def many_files(ctx: Context) -> Figure:
+def many_files(ctx: Context, cost: Callable[[Context, int], tuple[float, float]] = cost_of_files) -> Figure:
     """One round, because it takes minutes. The figure is the worse of the two ratios."""
     few, many = 20_000, 200_000
-    costs = {count: cost_of_files(ctx, count) for count in (few, many)}
+    costs = {count: cost(ctx, count) for count in (few, many)}
     ratios = [(large_cost / many) / (small_cost / few) for small_cost, large_cost in zip(costs[few], costs[many], strict=True)]
     return Figure([max(ratios)], [f"{count:,} files: {seconds:.1f} s, {mib:.0f} MiB" for count, (seconds, mib) in costs.items()])
 

@@ -41,6 +41,7 @@ import platforms
 import pods
 import programs
 import read_costs
+import restores
 import rounds
 import smalls
 import spark
@@ -538,7 +539,8 @@ row("sql-duckdb", "warm SQL over partitioned Parquet, DuckDB through the gateway
 row("sql-trino", "warm SQL over partitioned Parquet, Trino through the gateway", "the store 20 ms away", None, None)(engines.trino)
 row("dataloader", "warm PyTorch DataLoader epoch: 2,000 JPEG files decoded by 2 workers", "local files", 0.9, 1.0)(engines.dataloader)
 
-for module in (first_reads, model_loads, far, mounts, versus, read_costs, large_nodes, background, copies, backups, hosts, platforms, spark):
+for module in (first_reads, model_loads, far, mounts, versus, read_costs, large_nodes, background, copies, backups, restores,
+               hosts, platforms, spark):
     module.register(row)
 row("tls-small", "cold over TLS: 4,000 files of 100 KiB, shuffled, 64 readers", "s5cmd with 64 workers", 1.3, 2.5)(tls.small)
 row("tls-traced", "the same with 1% of reads traced", "tracing off", 0.97, 1)(tracing.overhead)
