@@ -22,6 +22,7 @@ def test_prefetch_loads_one_directory_and_cached_counts_it(origin, instance, is_
     wait_for("the blocks to be written", lambda: larder.cached(wanted) == (3, 2 * MIB, 2 * MIB))
     assert larder.prefetch(str(wanted)) == 0
     assert larder.cached(instance.mount / "b/other") == (1, MIB, 0)
+    assert larder.prefetch(instance.mount.glob("*/o*")) == MIB
     with pytest.raises(FileNotFoundError):
         larder.prefetch(instance.mount / "missing")
     if not is_writable:
@@ -45,6 +46,17 @@ def test_a_user_flushes_and_learns_of_a_refusal(origin, instance):
     assert larder.cached(instance.mount / "refused") == (1, 6, 6)
     origin.heal()
     os.unlink(instance.mount / "refused")
+
+
+def test_a_flush_with_a_timeout_leaves_the_upload_running(origin, instance):
+    instance.start(writable(origin))
+    origin.fault(match="PUT bucket/slow", status=503, code="SlowDown")
+    (instance.mount / "slow").write_text("data")
+    with pytest.raises(TimeoutError):
+        larder.flush(instance.mount, timeout=0.2)
+    origin.heal()
+    larder.flush(instance.mount, timeout=120)
+    assert (origin.root / "bucket/slow").read_text() == "data"
 
 
 def test_other_file_systems_get_an_error(folder):

@@ -4,7 +4,7 @@ import errno
 import os
 import stat
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 Path = str | os.PathLike[str]
@@ -52,12 +52,28 @@ def _cached_bytes(path: str) -> int:
     return int(_attribute(path, "cached", "a file in a Larder mount"))
 
 
-def flush(path: Path) -> None:
+def flush(path: Path, *, timeout: float | None = None) -> None:
     """Waits until the store has everything that was written at or below `path`, on any node.
 
-    Raises OSError if something cannot be uploaded; `larder pending` shows why.
+    Raises OSError if something cannot be uploaded; `larder pending` shows why. After `timeout` seconds it raises TimeoutError, and the
+    uploads go on.
     """
-    _attribute(path, "flush", "a writable Larder mount whose Dataset has a store")
+    needs = "a writable Larder mount whose Dataset has a store"
+    if timeout is None:
+        _attribute(path, "flush", needs)
+        return
+    result: concurrent.futures.Future[bytes] = concurrent.futures.Future()
+
+    def wait() -> None:
+        try:
+            result.set_result(_attribute(path, "flush", needs))
+        except (OSError, TypeError, ValueError) as error:
+            result.set_exception(error)
+
+    threading.Thread(target=wait, daemon=True).start()  # an executor's thread would delay the exit
+    if not concurrent.futures.wait([result], timeout).done:
+        raise TimeoutError(errno.ETIMEDOUT, f"the store does not have everything after {timeout} seconds", os.fspath(path))
+    result.result()
 
 
 def cached(path: Path) -> CacheUsage:
@@ -68,14 +84,16 @@ def cached(path: Path) -> CacheUsage:
     return CacheUsage(files, total_bytes, cached_bytes)
 
 
-def prefetch(path: Path, *, threads: int = 8) -> int:
+def prefetch(path: Path | Iterable[Path], *, threads: int = 8) -> int:
     """Reads the files at or below `path` that this node has not cached, which loads them. Returns the number of bytes read.
 
+    `path` may also be several paths, such as the result of glob.glob().
     It raises the first error. The cache keeps the data as it keeps any that was read, so a later read may evict it.
     """
     if threads < 1:
         raise ValueError(f"threads must be at least 1, not {threads}")
-    files, lock, stopped = _files(path), threading.Lock(), threading.Event()
+    paths = [path] if isinstance(path, (str, bytes, os.PathLike)) else path
+    files, lock, stopped = (file for one in paths for file in _files(one)), threading.Lock(), threading.Event()
 
     def next_file() -> tuple[str, int] | None:
         with lock:
