@@ -69,17 +69,8 @@ def test_an_up_of_other_data_does_not_delete_tags(folder, instance):
     instance.start(other, ["--discard-pending"])
 
 
-def test_masters_that_hold_their_format_refuse_tags(folder, instance):
-    (folder / "src").mkdir()
-    instance.start(file_dataset(folder / "src"), ["--hold-format"])
-    assert "remove --hold-format" in instance.cli("tag", "data", "prod", check=1).stderr
-    assert instance.cli("tag", "data", check=0).stdout == "no tags\n"
-    assert "no such tag" in instance.cli("tag", "data", "prod", "--delete", check=1).stderr
-
-
 @pytest.mark.long
-@pytest.mark.parametrize("released", ["6ff2012f"], indirect=True)
-def test_a_release_starts_again_after_a_held_format_has_refused_a_tag(released, folder, instance, monkeypatch):
+def test_the_last_release_reads_a_tag_that_was_set_under_a_held_format(released, folder, instance, monkeypatch):
     (folder / "src").mkdir()
     for version, (build, options) in enumerate([(released, []), (build_dir(), ["--hold-format"]), (released, [])], 1):
         monkeypatch.setenv("LARDER_BUILD", str(build))
@@ -87,7 +78,8 @@ def test_a_release_starts_again_after_a_held_format_has_refused_a_tag(released, 
         (folder / f"src/{version}").touch()
         assert instance.json("sync", "data")["version"] == version + 1
         if options:
-            assert "remove --hold-format" in instance.cli("tag", "data", "prod", check=1).stderr
+            instance.cli("tag", "data", "prod", check=0)
+        assert ("prod" in instance.cli("tag", "data", check=0).stdout) == (version > 1)
         instance.down()
         instance.up_process.wait(60)
         instance.log.close()
