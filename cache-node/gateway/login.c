@@ -108,8 +108,8 @@ static enum s3_code issue_pod_keys(struct login *l)
 	if (r == -EACCES)
 		return S3_FAIL(
 			&x->err, S3_AccessDenied,
-			"The gateway is not enabled in the namespace of %s. Create the RoleBinding larder-s3 there, or add it "
-			"to s3.namespaces in Larder's chart; either takes up to two minutes to reach this node.",
+			"The gateway is not enabled in the namespace of %s. If that has the RoleBinding larder-s3 or is in "
+			"s3.namespaces of Larder's chart, try again: a change takes up to two minutes to reach this node.",
 			account);
 	if (r == -ENOENT || r == -ESTALE)
 		return S3_FAIL(
