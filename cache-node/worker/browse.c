@@ -5,6 +5,7 @@
 
 #include "cache-node/datasets/placement.h"
 #include "cache-node/storage/sidecar.h"
+#include "cache-node/write/holders.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
@@ -27,7 +28,41 @@ static void list_entry(void *ctx, const struct page_entry *e)
 	}
 	if (e->id)
 		put_le64(mempcpy(b->objects + b->count * BROWSE_OBJECT_BYTES, e->id, sizeof *e->id), e->size);
-	b->entries[b->count++].json = json;
+	b->entries[b->count++] =
+		(struct browse_entry){.json = json, .staged_inode = e->staged ? e->inode : 0};
+}
+
+static int add_holder(void *entry, const char *node, uint64_t bytes)
+{
+	struct browse_entry *e = entry;
+	cJSON *nodes = cJSON_GetObjectItem(e->json, "nodes");
+
+	for (cJSON *known = nodes->child; known; known = known->next) {
+		if (json_is(known, "name", node))
+			return json_put(known, "bytes", json_make("$u", json_number(known, "bytes") + bytes))
+				       ? 0
+				       : -ENOMEM;
+	}
+	e->holders++;
+	return json_put(nodes, NULL, json_make("{'name':$s,'bytes':$u}", node, bytes)) ? 0 : -ENOMEM;
+}
+
+/* A file that has gone since the listing has none. */
+static int add_holders(struct browse *b, struct volumes *volumes, struct node_dataset *d, struct err *err)
+{
+	CLEANUP(volume_unref) struct volume *v = NULL;
+	int r = 0;
+
+	for (struct browse_entry *e = b->entries; !r && e < b->entries + b->count; e++) {
+		if (!e->staged_inode || (!v && (r = volumes_get(volumes, d, &v, err)) != 0))
+			continue;
+		r = volume_each_holder(v, e->staged_inode, add_holder, e);
+		r = r == -ESTALE || r == -ENOENT ? 0 : r;
+		cJSON *nodes = cJSON_GetObjectItem(e->json, "nodes");
+		while (cJSON_GetArraySize(nodes) > (int)HOLDERS_NAMED)
+			cJSON_DeleteItemFromArray(nodes, HOLDERS_NAMED);
+	}
+	return r;
 }
 
 /* The caller frees it; NULL if memory ran out. */
@@ -53,6 +88,8 @@ int browse_init(struct browse *b, const struct status_sources *parts, const Lard
 			     .placement = ring ? ring->mark : 0,
 			     .query = LARDER__V1__PEER_QUERY__INIT};
 	int r = path && after ? directory_page_list(parts->volumes, &page, &cause) : -ENOMEM;
+	if (!r)
+		r = add_holders(b, parts->volumes, d, &cause);
 	if (r) {
 		cJSON_Delete(b->json);
 		return err_set(err, r, "cannot list that path of %s: %s", node_dataset_name(d),

@@ -17,6 +17,7 @@ struct browse {
 	size_t count;
 	struct browse_entry {
 		cJSON *json;
+		uint64_t staged_inode; /* 0: it has no written data outside the store */
 		uint64_t most, primary,
 			holders; /* bytes on the node that has most, bytes on primary owners, nodes */
 	} entries[PAGE_ENTRIES];

@@ -39,6 +39,7 @@ static int add_entry(void *ctx, const struct tree_attr *a)
 							.size = a->e.size,
 							.mtime_ns = a->e.mtime_ns,
 							.id = has_id ? &id : NULL,
+							.inode = a->inode,
 							.staged = a->e.size && a->is_staged});
 	return 0;
 }

@@ -16,6 +16,7 @@ struct page_entry {
 	uint64_t size;
 	int64_t mtime_ns;
 	const struct hash256 *id; /* of its cache object; NULL: it has none */
+	uint64_t inode;           /* of a writable dataset */
 	bool staged;              /* it has written data that is only on cache nodes */
 };
 

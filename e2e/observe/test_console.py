@@ -157,7 +157,7 @@ def test_a_writable_dataset_is_paged_and_shows_what_the_store_lacks(origin, inst
     assert [e["name"] for e in first["entries"] + second["entries"]] == names and first["more"] and not second["more"]
     assert [e.get("staged") for e in second["entries"]] == [None, True]
     assert [e["name"] for e in get(url + "&after=gone")["entries"]] == ["new"]
-    assert "new  (not in the store)" in instance.cli("where", "data", check=0).stdout
+    assert "new  on node-1 (100%)  (not in the store)" in instance.cli("where", "data", check=0).stdout
     assert {request(f"{url}&path={path}")[0] for path in ("none", "d/..", "new/x")} == {404}
     origin.heal()
     wait_for("the uploaded file in the cache", lambda: "100%  new  on " in instance.cli("where", "data:/new").stdout, 120)
