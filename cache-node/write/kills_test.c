@@ -1,5 +1,5 @@
 /*
- * In the world of simulation_test.c: what is left when a writer is killed or never closes, and when a user gives an upload up.
+ * In the world of simulation_test.c: what is left when a writer is killed or never closes, after a conflict, and when a user gives an upload up.
  */
 #include "cache-node/write/control.h"
 #include "cache-node/write/test_faults.h"
@@ -169,6 +169,43 @@ static void a_second_writer_costs_no_closed_version(void **state)
 	run_some_schedules(kill_beside_an_idle_writer, SCHEDULES / 4);
 }
 
+/* ---- conflicts ---- */
+
+static void require_winner(UNUSED const struct object *former)
+{
+	require(count_objects("theirs"), "the other writer's object is gone");
+}
+
+static void replace_a_winner(void)
+{
+	if (!has_behavior(NS_KEPT_WINNERS))
+		return;
+	store_set("f", "original", NULL, true);
+	struct volume_file *f = begin_rewrite(0, "f", "mine");
+
+	store_set("f", "theirs", NULL, true);
+	world.check = require_winner;
+	(void)enter(0);
+	(void)!volume_sync_closed(f);
+	volume_close(f, true);
+	converge();
+	if (below(2)) {
+		save(enter(0), "f", "again");
+	} else {
+		must(rename_path(enter(0), "f", "f~"));
+		must(remove_path(enter(0), "f~", false));
+	}
+	converge();
+	require(count_objects("theirs") == 1 && count_objects("mine") == 1 &&
+			count_conflicts(NS_REASON(WINNER_REPLACED)) == 1,
+		"the winner has no copy");
+}
+
+static void the_store_always_has_a_winner_that_nobody_has_read(void **state)
+{
+	run_some_schedules(replace_a_winner, SCHEDULES / 2);
+}
+
 /* ---- files that stay open ---- */
 
 static void keep_a_log_open(void)
@@ -252,6 +289,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_kill_loses_no_appended_version),
 		cmocka_unit_test(an_undo_fails_a_flush_until_the_path_is_written_again),
 		cmocka_unit_test(a_second_writer_costs_no_closed_version),
+		cmocka_unit_test(the_store_always_has_a_winner_that_nobody_has_read),
 		cmocka_unit_test(write_through_stores_a_log_that_stays_open),
 		cmocka_unit_test(discarding_an_upload_releases_what_waits_only_by_force),
 	};

@@ -112,6 +112,33 @@ static int send_change(struct volume *v, struct volume_once *once, NsRequest q, 
 	return r == -EXDEV && q.op == NS_OP(RENAME) ? rename_in_steps(v, once, q, ret) : r;
 }
 
+/* Through the gateway, a client replaces an object as it would in the store. */
+static int keep_replaced_winner(struct volume *v, const NsRequest *q)
+{
+	bool renames = q->op == NS_OP(RENAME);
+	const struct volume_name name = {renames ? q->to_inode : q->inode, renames ? q->to_path : q->path};
+
+	return name.path && !q->prefixes && !q->exclusive && !q->directory ? winner_keep(v, name) : 0;
+}
+
+/* The stored file that the caller of the rename @q has seen, or 0. WriteThrough moves what the store has there now. */
+static uint64_t seen_source(struct volume *v, const NsRequest *q)
+{
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+
+	if (q->op != NS_OP(RENAME) || !q->path || q->prefixes || !volume_writes_through(v) ||
+	    volume_lookup(v, q->inode, q->path, &found) != 0)
+		return 0;
+	return found->inode->whole && !found->inode->link_id ? found->inode->id : 0;
+}
+
+static void follow_winner(struct volume *v, const NsReply *renamed, uint64_t seen)
+{
+	winner_note_rename(v, renamed->path, renamed->to_path);
+	if (seen && renamed->inode && renamed->inode->whole && renamed->inode->id != seen)
+		winner_note(v, renamed->to_path, NULL);
+}
+
 int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret)
 {
 	bool removes = q.op == NS_OP(REMOVE) || q.op == NS_OP(RENAME);
@@ -132,8 +159,11 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 			v, q.inode); /* a later commit would overwrite the time that is being set */
 	if (!r && q.op == NS_OP(RENAME))
 		r = commit_before_rename(v, &q);
+	if (!r && removes)
+		r = keep_replaced_winner(v, &q);
 	if (r)
 		return r;
+	uint64_t seen = seen_source(v, &q);
 	r = q.op == NS_OP(RENAME) ? volume_rename_direct(v, once, q, ret) : -EOPNOTSUPP;
 	bool in_store = !r;
 	if (r == -EOPNOTSUPP)
@@ -156,6 +186,8 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 		 (*ret)->inode->few_copies) /* a temporary file is acknowledged with its name */
 		r = volume_await_stored(v, (*ret)->inode);
 	file_finish_unlink(unlinked, undone);
+	if (!r && q.op == NS_OP(RENAME))
+		follow_winner(v, *ret, seen);
 	return r;
 }
 

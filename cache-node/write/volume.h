@@ -283,6 +283,9 @@ uint64_t volume_file_version(struct volume_file *f);
 /* How often this node has learned, since it opened the file, of content that it has not written itself. */
 uint64_t volume_file_remote_changes(struct volume_file *f);
 
+/* A program opens @inode for reading. If that has won a conflict, it then needs no copy before it is replaced. */
+void volume_note_seen(struct volume *v, uint64_t inode);
+
 /* Once it has been emptied: whether a stored or closed version has data, or it is a new commit file. */
 bool volume_file_can_undo_rewrite(struct volume_file *f);
 /* Whether it is empty now, and the store has an object with data for it or it is a new commit file. */

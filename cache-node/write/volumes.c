@@ -52,7 +52,7 @@ static void stop_parts(struct volume *v)
 	base_drain(v);
 	files_close(v);
 	uploader_close(v);
-	(void)mem_free(v->mirror);
+	mirror_close(v);
 	delegations_close(v);
 	volume_staging_close(v);
 	client_close(v);

@@ -173,7 +173,8 @@ static inline bool ns_conflict_is_notice(const NsConflict *k)
 /* Whether a conflict copy for this reason is only kept in case somebody wants it. */
 static inline bool ns_reason_is_quiet(NsReason why)
 {
-	return why == NS_REASON(WRITER_KILLED) || why == NS_REASON(REPLACED_BY_KILLED);
+	return why == NS_REASON(WRITER_KILLED) || why == NS_REASON(REPLACED_BY_KILLED) ||
+	       why == NS_REASON(WINNER_REPLACED);
 }
 
 /* Whether @k fails a flush that began at @time_ns. */

@@ -20,6 +20,7 @@
 #include "common/namespace/tokens.h"
 #include "common/namespace/tree/tree.h"
 #include "common/namespace/unused.h"
+#include "common/namespace/undo/undo.h"
 #include "common/namespace/upload/upload.h"
 
 /* The leader's observer replaces this answer. */
@@ -100,6 +101,7 @@ static ns_op *const operations[] = {
 	[NS_OP(DROP_COPY)] = ns_op_drop_copy,
 	[NS_OP(SET_ACCOUNTS)] = ns_op_set_accounts,
 	[NS_OP(FILL)] = ns_op_fill,
+	[NS_OP(KEEP_WINNER)] = ns_op_keep_winner,
 };
 
 static void load_totals(struct txn *t)

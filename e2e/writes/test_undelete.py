@@ -56,6 +56,19 @@ def bucket(minio):
     return Bucket(minio).keep_versions()
 
 
+# docs/semantics.md#larder-does-not-overwrite-what-others-wrote
+def test_the_conflict_copy_of_an_append_gets_its_beginning_from_an_earlier_version(bucket, instance):
+    old = b"a line\n" * 400000
+    bucket.put("table", old)
+    root = instance.start(bucket.document()).mount
+    with open(root / "table", "ab") as f:
+        f.write(b"mine\n")
+        bucket.put("table", b"theirs")
+    instance.cli("flush", "data", check=1)
+    (copy,) = root.glob(".table.conflict-*")
+    assert copy.read_bytes() == bucket.get(copy.name) == old + b"mine\n" and bucket.get("table") == b"theirs"
+
+
 def now():
     """A time that differs from those of all earlier and later versions, which have milliseconds."""
     start = time.time()

@@ -385,9 +385,10 @@ def test_edits_and_renames_of_objects_that_others_replace_end(instance, origin):
     copies = {item["source"]: path for path, item in pending(instance).items()}
     assert files_of(bucket) == files_of(root) == {
         "blocker": b"", "small": b"theirs", "large": b"theirs", "moved": b"theirs",
-        copies["small"]: b"head\nours\n", copies["large"]: bytes(len(large)) + b"ours\n"}
+        copies["small"]: b"head\nours\n", copies["large"]: b"ours\n"}
+    assert copies["large"].endswith(f".partial-at-{len(large)}")
     assert "conflict" in instance.cli("flush", "data", check=1).stderr
-    (root / copies["small"]).rename(root / "small")
+    (root / copies["small"]).rename(root / "small")  # files_of has read theirs, so that gets no copy
     instance.cli("pending", f"data:/{copies['large']}", "--discard", check=0)
     assert "has lost its data" in instance.cli("flush", "data", check=1).stderr
     flush(instance)

@@ -129,6 +129,8 @@ int rw_open(struct rw_request *r)
 
 	if (!write && !order_window_is_active(&r->session->prefetch))
 		next_files_opened(r->session->next_files, r->inode);
+	if (!write)
+		volume_note_seen(r->session->volume, r->inode);
 	if (r->in.nodeid & RW_PASSTHROUGH_BIT)
 		return rw_open_passthrough(r, write);
 	int result = !write ? 0 : r->session->writable ? rw_admit_writer(r) : -EROFS;

@@ -446,6 +446,8 @@ int volume_truncate(struct volume_file *f, struct volume_once *once, uint64_t si
 		volume_note_write(f, file_load(f) == 0 ? file_size(f) : 0, 0, r);
 		return r;
 	}
+	if (!grow_only && (r = winner_keep(f->volume, (struct volume_name){f->id, ""})) != 0)
+		return r;
 	bool empties = !size && !grow_only;
 	CLEANUP(free_str) char *path = empties ? file_find_path(f) : NULL;
 

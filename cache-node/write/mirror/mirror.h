@@ -17,6 +17,7 @@
 
 /* Sets up v->mirror, which the caller frees with mem_free(). 0 or -ENOMEM. */
 MUST_CHECK int mirror_open(struct volume *v);
+void mirror_close(struct volume *v);
 
 /* ---- store.c ---- */
 
@@ -125,6 +126,18 @@ void rights_yield_to_original(const NsInode *n, struct send_attributes *a);
 MUST_CHECK int rights_describe(struct volume *v, const NsInode *n);
 /* -EOPNOTSUPP if @inode is shown as a file but stored as a symbolic link, which a new mode would destroy. May ask the store. */
 MUST_CHECK int rights_check_chmod(struct volume *v, uint64_t inode);
+
+/* Finds the earlier version of @key that has the bytes of @object. -ENOENT if there is none, or the store keeps no versions. */
+MUST_CHECK int store_find_version(struct volume *v, const struct source_writer *w, const char *key,
+				  const NsObject *object, struct validator *ret);
+
+/* ---- winners.c: objects of others that have won a conflict, and that nobody here has read ---- */
+
+/* Someone else has replaced @loser, which may be NULL, at @path. */
+void winner_note(struct volume *v, const char *path, const NsObject *loser);
+void winner_note_rename(struct volume *v, const char *from, const char *to);
+/* Before the file @name is deleted, replaced or cut: gives it a conflict copy if it is such an object. */
+MUST_CHECK int winner_keep(struct volume *v, struct volume_name name);
 
 /* Whether the store is known to list directories whose keys have all been deleted. */
 bool store_lists_empty_prefixes(struct volume *v);

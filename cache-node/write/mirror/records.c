@@ -17,6 +17,13 @@ int mirror_open(struct volume *v)
 	return 0;
 }
 
+void mirror_close(struct volume *v)
+{
+	for (unsigned i = 0; v->mirror && i < WINNERS_MAX; i++)
+		(void)mem_free(v->mirror->winners[i].path);
+	(void)mem_free(v->mirror);
+}
+
 struct directory_record *record_of(struct volume *v, uint64_t dir)
 {
 	struct directory_record *d = &v->mirror->records[dir % DIRECTORY_RECORDS];

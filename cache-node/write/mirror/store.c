@@ -10,6 +10,8 @@
 #include "common/manifest/name.h"
 #include "common/source/kind.h"
 #include "common/source/store_profile.h"
+#include "common/source/versions.h"
+#include "common/source/web/response.h"
 
 bool store_is_failing(const struct volume *v)
 {
@@ -43,6 +45,38 @@ int store_file_of(struct volume *v, const NsObject *object, struct store_file *r
 		.key = ret->key, .validator = ns_validator(object), .size = object->size};
 	int r = store_key_of(object->path, ret->key, err);
 	return r ? r : node_dataset_identify(v->dataset, &ret->id, err);
+}
+
+struct version_search {
+	const char *key;
+	uint64_t size;
+	struct validator etag, found;
+};
+
+/* The versions of the key itself come first. */
+static int match_version(void *search, const struct source_version *version)
+{
+	struct version_search *s = search;
+
+	if (version->key_len != strlen(s->key))
+		return -ENOENT;
+	if (version->is_deletion || version->size != s->size || !validator_equal(&version->etag, &s->etag))
+		return 0;
+	s->found = s3_any_version_validator(version->id, version->id_len);
+	return 1;
+}
+
+int store_find_version(struct volume *v, const struct source_writer *w, const char *key,
+		       const NsObject *object, struct validator *ret)
+{
+	struct version_search s = {.key = key, .size = object->size, .etag = ns_validator(object)};
+	struct err err = {0};
+
+	int r = volume_spec(v)->sources->kind == SOURCE_S3
+			? source_each_version(w, key, match_version, &s, &err)
+			: 0;
+	*ret = s.found;
+	return r < 0 ? r : s.found.len ? 0 : -ENOENT;
 }
 
 int store_writer(struct volume *v, struct source_writer *ret, struct err *err)

@@ -352,40 +352,49 @@ static int copy_extent(struct upload *u, const struct extent *x, uint8_t *buffer
 	return r;
 }
 
-/* A deleted file leaves at least half of the free room to writers. */
+/* A copy of an object leaves at least half of the free room to writers. */
 static bool fits_spare_room(const struct content *c)
 {
 	uint64_t bytes = 0;
 
 	for (size_t i = 0; i < c->extents.count; i++)
 		bytes += c->extents.items[i].blob.lease ? 0 : c->extents.items[i].length;
-	return c->reply->inode->parent ||
-	       bytes <= MIN(staging_room(volume_blobs(c->volume)), volume_quota_room(c->volume)) / 2;
+	return bytes <= MIN(staging_room(volume_blobs(c->volume)), volume_quota_room(c->volume)) / 2;
 }
 
-/* Copies the bytes that a file takes from the object into a temporary file, whose blobs the namespace then gives to that file. */
-static int detach(struct upload *u)
+/* Copies the bytes that u->content takes from its object into a temporary file, whose blobs the namespace then gives to that
+ * file. */
+static int stage_object(struct upload *u)
 {
 	CLEANUP(mem_free) void *buffer = mem_alloc(VOLUME_IO_MAX);
 	CLEANUP(ns_reply_free) NsReply *created = NULL;
 	const struct volume_name nameless = {0};
 	NsInode attributes = {NS_INIT(inode), .mode = S_IFREG};
 
-	int r = buffer ? content_fetch(u->volume, u->change->inode, &u->content) : -ENOMEM;
-	if (!r && !fits_spare_room(u->content))
-		r = err_set(&u->err, -ENOSPC,
-			    "the staging area has no room to keep this deleted file for its readers");
-	if (!r)
-		r = volume_create_file(u->volume, NULL, nameless, &attributes, &created, &u->copy);
+	int r = buffer ? volume_create_file(u->volume, NULL, nameless, &attributes, &created, &u->copy)
+		       : -ENOMEM;
 	if (r)
 		return r;
 	volume_file_make_durable(u->copy);
 	for (size_t i = 0; !r && i < u->content->extents.count; i++)
 		if (!u->content->extents.items[i].blob.lease)
 			r = copy_extent(u, &u->content->extents.items[i], buffer);
+	if (!r && (r = volume_sync(u->copy)) == 0)
+		u->finish.inode = created->inode->id;
+	return r;
+}
+
+static int detach(struct upload *u)
+{
+	int r = content_fetch(u->volume, u->change->inode, &u->content);
+
+	if (!r && !u->content->reply->inode->parent && !fits_spare_room(u->content))
+		r = err_set(&u->err, -ENOSPC,
+			    "the staging area has no room to keep this deleted file for its readers");
+	if (r)
+		return r;
 	u->finish.outcome = NS_OUTCOME(DETACHED);
-	u->finish.inode = created->inode->id;
-	return r ? r : volume_sync(u->copy);
+	return stage_object(u);
 }
 
 /* Nobody could list the files of such a directory, so it is refused. */
@@ -465,6 +474,40 @@ int upload_probe(struct volume *v, const struct source_writer *w, NsRequest *rep
 	return 0;
 }
 
+/* Stages what an edit took from its replaced object, if the bucket still has that as an earlier version. Fails only if another
+ * attempt may do better. */
+static int recover_original(struct upload *u, const char *key)
+{
+	struct content *edit = u->content;
+	NsInode n = *edit->reply->inode;
+	NsObject version = *n.object;
+	NsReply reply = {NS_INIT(reply), .inode = &n, .path = edit->reply->path,
+			 .totals = edit->reply->totals};
+	uint8_t encoded[VALIDATOR_BYTES_MAX + 1];
+	struct validator id;
+
+	if (!ns_format_has(u->volume->format, NS_WHOLE_COPIES) || u->change->action != NS_ACTION(PUT) ||
+	    u->change->claimed_version || n.whole || !fits_spare_room(edit))
+		return 0;
+	int r = store_find_version(u->volume, &u->writer, key, n.object, &id);
+	if (r)
+		return r == -ERR_UNREACHABLE ? r : 0;
+	version.validator = ns_validator_encode(&id, encoded);
+	n.object = &version;
+	const struct extents e = {mem_calloc(edit->extents.count + 1, sizeof *e.items), edit->extents.count};
+	NsReply *owned = e.items ? message_copy(&reply.base) : NULL;
+	if (!owned) {
+		(void)mem_free(e.items);
+		return -ENOMEM;
+	}
+	memcpy(e.items, edit->extents.items, e.count * sizeof *e.items);
+	u->content = content_new(u->volume, owned, e);
+	r = u->content ? stage_object(u) : -ENOMEM;
+	(void)content_unref(u->content);
+	u->content = edit;
+	return r == -ERR_UNREACHABLE || r == -ENOMEM || r == -ECANCELED ? r : 0;
+}
+
 /* After -ESTALE: finds out whether someone else has changed the object that the file takes bytes from. */
 static int inspect_source(struct upload *u)
 {
@@ -483,7 +526,7 @@ static int inspect_source(struct upload *u)
 		return inspect(u, false);
 	u->finish.outcome = NS_OUTCOME(STALE_SOURCE);
 	u->uploaded.object = u->content->reply->inode->object;
-	return 0;
+	return recover_original(u, key);
 }
 
 static bool adds_object(const NsChange *c)
@@ -757,10 +800,16 @@ static void report(struct upload *u, int result)
 		failover_note_success(u->volume, u->change);
 	}
 	if (q.outcome == NS_OUTCOME(STALE_SOURCE) ||
-	    (q.outcome == NS_OUTCOME(CONFLICT) && !u->change->replaceable && q.error != EALREADY))
+	    (q.outcome == NS_OUTCOME(CONFLICT) && !u->change->replaceable && q.error != EALREADY)) {
+		const NsObject *loser =
+			q.outcome == NS_OUTCOME(CONFLICT) ? u->change->object : u->uploaded.object;
+
+		winner_note(u->volume, q.outcome == NS_OUTCOME(CONFLICT) ? u->change->path : loser->path,
+			    loser);
 		log_write(LOG_WARN, "someone else changed an object in the store; it is left as it is",
 			  LOG_STR("dataset", node_dataset_name(u->volume->dataset)),
 			  LOG_STR("path", u->change->path), NULL);
+	}
 	/* If the masters never answer, the claim expires, and the next attempt looks at the store first. */
 	for (struct wait w = wait_begin(u->volume, EVENT_NONE, OUTAGE_TIMEOUT_NS);;) {
 		CLEANUP(ns_reply_free) NsReply *reply = NULL;

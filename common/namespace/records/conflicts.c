@@ -24,6 +24,11 @@ static NsConflict *find(struct txn *t, uint64_t inode)
 	return txn_get(t, key_id(t, TABLE_CONFLICT, inode), NS_TYPE(conflict));
 }
 
+NsConflict *conflict_of(struct txn *t, const NsInode *n)
+{
+	return n->conflict_ns ? find(t, n->id) : NULL;
+}
+
 /* A NULL @k deletes. */
 static void store(struct txn *t, uint64_t inode, const NsConflict *k)
 {

@@ -272,6 +272,9 @@ void conflict_open(struct txn *t, uint64_t inode, char *path, NsReason why);
 /* Lists a conflict that has left no data to keep. */
 void conflict_add_notice(struct txn *t, char *path, NsReason why, char *detail);
 
+/* The record of the conflict copy @n, or NULL. */
+NsConflict *conflict_of(struct txn *t, const NsInode *n);
+
 /* Lists that a killed writer's file at @path was undone. A path has one such notice, until it is written again or deleted. */
 void conflict_note_undo(struct txn *t, char *path);
 void conflict_forget_undo(struct txn *t, const char *path);

@@ -82,4 +82,6 @@ void lease_end(struct txn *t, const NsLease *lease)
 		return;
 	lease_delete(t, lease->id);
 	lease_finish_file(t, n);
+	if (t->q->op == NS_OP(RELEASE) && !t->q->still_open)
+		conflict_split_ranges(t, n);
 }

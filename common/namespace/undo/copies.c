@@ -10,21 +10,29 @@
 #include "common/namespace/records/records.h"
 #include "common/namespace/undo/undo.h"
 
+#define RANGES_MAX 32u /* of an edit, that become copies of their own */
+
 /* From format 2 on, a leading dot makes Hadoop, Spark, Arrow and their kin skip the copy when they read a table. */
-char *conflict_name(struct txn *t, const char *path, const NsInode *ours)
+static char *name_with_ending(struct txn *t, const char *path, const NsInode *ours, const char *ending)
 {
 	const char *prefix = txn_has(t, NS_CONFLICT_RECORDS) ? "." : "";
-	const char *suffix = txn_printf(t, ".conflict-%" PRIx64,
+	const char *suffix = txn_printf(t, ".conflict-%" PRIx64 "%s",
 					(uint64_t)t->now / 1000 +
 						(txn_has(t, NS_BACKGROUND_COPIES)
 							 ? t->totals->conflicts + t->totals->quiet_conflicts
-							 : 0));
+							 : 0),
+					ending);
 	size_t dir_len = strlen(path) - strlen(ours->name);
 	size_t room = t->q->path_max ? MIN(NS_NAME_MAX, t->q->path_max - MIN(dir_len, t->q->path_max))
 				     : NS_NAME_MAX;
 
 	room -= MIN(room, strlen(prefix) + strlen(suffix));
 	return txn_printf(t, "%s%.*s%s", prefix, text_prefix_len(ours->name, room), ours->name, suffix);
+}
+
+char *conflict_name(struct txn *t, const char *path, const NsInode *ours)
+{
+	return name_with_ending(t, path, ours, "");
 }
 
 static void name_as_copy(struct txn *t, char *path, uint64_t dir, NsInode *copy, NsReason why)
@@ -80,4 +88,77 @@ void conflict_give_up_with_notice(struct txn *t, const NsChange *c, NsInode *n)
 	NsInode *copy = content_clone(t, &empty, &(struct extents){0});
 	name_as_copy(t, c->path, empty.parent, copy, why);
 	change_record_move(t, NULL, inode_path(t, copy), copy);
+}
+
+void ns_op_keep_winner(struct txn *t)
+{
+	const NsInode *n = links_get(t, t->q->inode);
+	char *path = inode_path(t, n);
+
+	txn_require(t, path && S_ISREG(n->mode) && n->whole && has_stored_version(n), -EXDEV);
+	txn_require(t, borrow_is_possible(t, n), -EBUSY);
+	const struct extents e = content_get(t, n);
+	NsInode *copy = content_clone(t, n, &e);
+
+	borrow_begin(t, copy, n->object);
+	conflict_add_copy(t, path, n->parent, copy, NS_REASON(WINNER_REPLACED));
+}
+
+/* The end of the run of adjacent extents that begins at @first. */
+static size_t end_of_run(const struct extents *e, size_t first)
+{
+	size_t i = first + 1;
+
+	while (i < e->count && e->items[i].offset == extent_end(&e->items[i - 1]))
+		i++;
+	return i;
+}
+
+/* Gives the nameless @part the extents @run from offset 0 on, and a name in @dir that says where they were. */
+static void name_as_range(struct txn *t, const NsConflict *k, const NsInode *dir, NsInode *part,
+			  struct extents run)
+{
+	const char *slash = strrchr(k->path, '/');
+	uint64_t offset = run.items->offset;
+
+	for (size_t i = 0; i < run.count; i++)
+		run.items[i].offset -= offset;
+	content_set(t, part, &run, extent_end(&run.items[run.count - 1]));
+	part->version = (uint64_t)t->now;
+	part->name = ns_text(slash ? slash + 1 : k->path);
+	char *name = name_with_ending(t, txn_printf(t, "%s%s", inode_path(t, dir), part->name), part,
+				      txn_printf(t, ".partial-at-%" PRIu64, offset));
+
+	txn_require(t, !entry_find(t, dir->id, name), -EEXIST);
+	part->conflict_ns = t->now;
+	entry_add(t, dir->id, name, part);
+	conflict_open(t, part->id, k->path, NS_REASON(PARTIAL_EDIT));
+}
+
+void conflict_split_ranges(struct txn *t, NsInode *n)
+{
+	const NsConflict *k = txn_has(t, NS_WHOLE_COPIES) ? conflict_of(t, n) : NULL;
+
+	if (!k || k->reason != NS_REASON(CHANGED_DURING_EDIT) || n->lease || n->object || n->link_id)
+		return;
+	const struct extents e = content_get(t, n);
+	char *from = inode_path(t, n);
+	size_t runs = 0;
+
+	for (size_t i = 0; i < e.count; i = end_of_run(&e, i))
+		runs++;
+	if (!from || !runs || runs > RANGES_MAX)
+		return;
+	size_t first_end = end_of_run(&e, 0);
+	for (size_t i = first_end, end; i < e.count; i = end) {
+		NsInode empty = *n;
+
+		empty.size = 0;
+		end = end_of_run(&e, i);
+		NsInode *part = content_clone(t, &empty, &(struct extents){0});
+		name_as_range(t, k, inode_get(t, n->parent), part, (struct extents){e.items + i, end - i});
+		change_record_move(t, NULL, inode_path(t, part), part);
+	}
+	name_as_range(t, k, entry_remove(t, n), n, (struct extents){e.items, first_end});
+	change_record_move(t, from, inode_path(t, n), n);
 }

@@ -50,6 +50,12 @@ void undo_require_recorded_names(struct txn *t, const NsInode *n);
 /* Whether undo_unfinished() would leave @n in place, with its earlier content. */
 bool undo_keeps_file(struct txn *t, const NsInode *n);
 
+/* If @n is the conflict copy of an edit that has lost its original, and has no writer: makes each written range a copy of its
+ * own, so that no gap reads as zeros. */
+void conflict_split_ranges(struct txn *t, NsInode *n);
+
+ns_op ns_op_keep_winner;
+
 /* Whether @n keeps the line records that the killed sender of a COMMIT has written. The version that they replace is then a
  * conflict copy, unless a kill has left that too. The caller finishes and saves @n. */
 bool undo_spares_records(struct txn *t, NsInode *n);

@@ -136,9 +136,23 @@ static void conflict_of_earlier_version(struct txn *t, NsChange *c, NsInode *n)
 		rewrite_forget_object(t, c, n, replaced);
 }
 
+/* The edit @n has lost its original, unless the sender has brought those bytes from an earlier version in the store. */
+static NsReason detach_edit(struct txn *t, NsInode *n)
+{
+	const NsInode *original =
+		txn_has(t, NS_WHOLE_COPIES) && t->q->inode ? inode_find(t, t->q->inode) : NULL;
+
+	if (!original) {
+		keep_written_ranges(t, n);
+		return NS_REASON(CHANGED_DURING_EDIT);
+	}
+	content_detach(t, n, original);
+	inode_save(t, n);
+	return NS_REASON(FOREIGN_OBJECT);
+}
+
 bool conflict_at_source(struct txn *t, NsChange *c)
 {
-	const NsReason why = NS_REASON(CHANGED_DURING_EDIT);
 	NsInode *n = inode_find(t, c->inode);
 
 	if (is_for_earlier_version(t, c, n)) {
@@ -169,9 +183,11 @@ bool conflict_at_source(struct txn *t, NsChange *c)
 												      n);
 		return !is_own;
 	}
-	keep_written_ranges(t, n);
-	if (conflict_update(t, n, why))
-		return true;
-	conflict_keep_both(t, own, n, why);
-	return !is_own;
+	const NsReason why = detach_edit(t, n);
+	bool was_copy = conflict_update(t, n, why);
+
+	if (!was_copy)
+		conflict_keep_both(t, own, n, why);
+	conflict_split_ranges(t, n);
+	return was_copy || !is_own;
 }
