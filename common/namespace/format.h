@@ -110,6 +110,7 @@ enum ns_behavior {
 	NS_OPEN_LOGS,                         /* WriteThrough uploads a stream that stays open */
 	NS_KEPT_WINNERS,                      /* An object that has won a conflict can be copied aside */
 	NS_WHOLE_COPIES, /* The conflict copy of an edit has the original's bytes, or only what was written */
+	NS_STORED_XATTRS, /* Extended attributes, and tags that are set during an upload, reach the store */
 };
 
 /* The first format that has @behavior. */

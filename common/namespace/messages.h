@@ -93,7 +93,8 @@ typedef Larder__Ns__Xattr NsXattr;
 #define NS_DELEGATED_NAMES_MAX 65536u /* a larger directory is not delegated */
 
 /* Flags of an XATTR request, as those of setxattr(2). */
-enum { NS_XATTR_CREATE = 1, NS_XATTR_REPLACE = 2 };
+/* With NS_XATTR_STORABLE, format 6 refuses what an object's metadata cannot hold. */
+enum { NS_XATTR_CREATE = 1, NS_XATTR_REPLACE = 2, NS_XATTR_STORABLE = 4 };
 
 /* protobuf-c has no const strings; packing only reads them. */
 static inline char *ns_text(const char *text)

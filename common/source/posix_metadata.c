@@ -49,4 +49,6 @@ void posix_metadata_add(struct posix_metadata *m, const char *name, const char *
 		m->fields |= POSIX_GID;
 	else if (strcasecmp(name, "mtime") == 0 && parse_time(value, &m->mtime_ns))
 		m->fields |= POSIX_MTIME;
+	else if (strcasecmp(name, POSIX_XATTRS_NAME) == 0)
+		m->fields |= POSIX_XATTRS;
 }

@@ -6,12 +6,15 @@
 
 #include <stdint.h>
 
+#define POSIX_XATTRS_NAME "xattrs" /* Azure takes no hyphen, and some proxies no underscore */
+
 enum posix_field {
 	POSIX_MODE = 1,
 	POSIX_UID = 2,
 	POSIX_GID = 4,
 	POSIX_MTIME = 8,
-	POSIX_COMPLETE = 16 /* a listing has shown all metadata, so the object lacks the other fields */
+	POSIX_COMPLETE = 16, /* a listing has shown all metadata, so the object lacks the other fields */
+	POSIX_XATTRS = 32    /* it has POSIX_XATTRS_NAME, whose value is not kept here */
 };
 
 /* Starts zeroed. */

@@ -28,8 +28,9 @@
 #define SOURCE_PART_BYTES_MAX (UINT64_C(4000) << 20)
 #define SOURCE_ONE_REQUEST    UINT64_MAX /* as source_reuse.part_bytes */
 #define SOURCE_PARTS_MAX      10000
-#define SOURCE_TAG_MAX        127 /* bytes of printable ASCII without spaces */
-#define SOURCE_METADATA_MAX   32  /* pairs, of 2 KiB in all */
+#define SOURCE_TAG_MAX        127   /* bytes of printable ASCII without spaces */
+#define SOURCE_MERGED_BYTES   1800u /* of metadata that Larder adds to; S3 takes 2 KiB, with the tag */
+#define SOURCE_METADATA_MAX   32    /* pairs, of 2 KiB in all */
 
 /* Whether @code is a definite refusal: the change did not happen, and repeating it will not help until someone acts. The message
  * of such an error has the store's own code and text. */

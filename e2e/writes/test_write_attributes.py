@@ -260,5 +260,6 @@ def test_a_conflict_copy_and_a_killed_rewrite_keep_a_private_mode(instance, orig
     copy, = wait_for("the conflict copy", lambda: list((origin.root / "bucket").glob(".contested.conflict-*")))
     wait_for("the old content", lambda: (root / "killed").read_bytes() == b"old")
     (root / copy.name).rename(root / "copy")
+    instance.cli("pending", "data:/killed", "--discard", check=0)  # the notice of the kill
     root = as_new_cluster(instance, document)
     assert [stat.S_IMODE((root / name).stat().st_mode) for name in ("copy", "killed")] == [0o600, 0o600]

@@ -135,7 +135,8 @@ int rw_setxattr(struct rw_request *r)
 			     ? -EINVAL
 			     : check_name(xattr.name);
 	return result ? result
-		      : volume_set_xattr(r->session->volume, &r->slot->once, r->inode, &xattr, in->flags);
+		      : volume_set_xattr(r->session->volume, &r->slot->once, r->inode, &xattr,
+					 in->flags | NS_XATTR_STORABLE);
 }
 
 int rw_removexattr(struct rw_request *r)

@@ -129,10 +129,11 @@ static int has_marker(struct import *m, const char *name)
 		 : 1;
 }
 
-/* A link needs a request for its target anyway. */
+/* The target of a link, and extended attributes, need a request anyway. */
 static bool shows_rights(const struct vfs_attr *listed)
 {
-	return listed->posix.fields & POSIX_COMPLETE && !S_ISLNK(listed->posix.mode);
+	return (listed->posix.fields & (POSIX_COMPLETE | POSIX_XATTRS)) == POSIX_COMPLETE &&
+	       !S_ISLNK(listed->posix.mode);
 }
 
 /* For a file that was written again with the same bytes, they follow in a request of their own. */

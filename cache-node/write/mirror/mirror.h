@@ -8,6 +8,7 @@
 
 #include "cache-node/write/delegation/delegation.h"
 #include "cache-node/write/direct.h"
+#include "common/namespace/stored_xattrs.h"
 #include "common/source/write.h"
 
 /* The tag of an upload starts with its scope and its inode. */
@@ -104,6 +105,7 @@ struct send_attributes {
 	struct source_attributes attributes;
 	struct source_metadata metadata[SOURCE_METADATA_MAX];
 	char rights[4][32]; /* the values of mode, owner, group and time */
+	char xattrs[STORED_XATTRS_BYTES + 1];
 	char like[NS_PATH_MAX + 1], tags[12 << 10];
 };
 

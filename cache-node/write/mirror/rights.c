@@ -40,6 +40,17 @@ static void set_metadata(struct send_attributes *a, const char *name, const char
 	a->attributes.metadata_count += at == a->attributes.metadata_count;
 }
 
+/* An S3 client may have given the file nearly as much metadata as the store takes. */
+static bool has_room_for(const struct send_attributes *a, const char *value)
+{
+	size_t bytes = strlen(value);
+
+	for (size_t i = 0; i < a->attributes.metadata_count; i++)
+		if (strcmp(a->metadata[i].name, POSIX_XATTRS_NAME) != 0)
+			bytes += strlen(a->metadata[i].name) + strlen(a->metadata[i].value);
+	return bytes <= SOURCE_MERGED_BYTES;
+}
+
 /* Sets the mode and owner of @n that @m has, and returns their bits. */
 static uint32_t take_rights(const struct posix_metadata *m, NsInode *n)
 {
@@ -93,6 +104,8 @@ void rights_to_attributes(const NsInode *n, struct send_attributes *a)
 		(void)snprintf(a->rights[i], sizeof a->rights[i], "%u", values[i]);
 		set_metadata(a, ns_right_names[i], a->rights[i]);
 	}
+	if (n->stores_xattrs && stored_xattrs_encode(n, a->xattrs) && has_room_for(a, a->xattrs))
+		set_metadata(a, POSIX_XATTRS_NAME, a->xattrs);
 	/* An object whose metadata was not read keeps the time that it has there. */
 	if (!n->has_mtime && (unset & NS_ATTR(MODE) || (n->rights_unknown && n->whole)))
 		return;
@@ -154,6 +167,7 @@ struct question {
 	int result;
 	struct err err;
 	char target[NS_PATH_MAX + 1];
+	struct stored_xattrs xattrs;
 };
 
 NsInode rights_description(uint64_t inode, const struct posix_metadata *m)
@@ -173,6 +187,14 @@ static void take_metadata(const struct source_attributes *a, NsInode *n)
 	for (size_t k = 0; k < a->metadata_count; k++)
 		posix_metadata_add(&m, a->metadata[k].name, a->metadata[k].value);
 	*n = rights_description(n->id, &m);
+}
+
+static void take_xattrs(const struct source_attributes *a, struct question *q)
+{
+	for (size_t k = 0; k < a->metadata_count; k++)
+		if (strcmp(a->metadata[k].name, POSIX_XATTRS_NAME) == 0 &&
+		    ns_format_has(q->batch->volume->format, NS_STORED_XATTRS))
+			stored_xattrs_decode(a->metadata[k].value, &q->xattrs, &q->answer);
 }
 
 /* Reads the first @len bytes into q->target. */
@@ -251,10 +273,12 @@ static int ask_store(struct question *q, struct source_description *d)
 	/* No import would remove a file that is being changed here, so its lookups would fail. */
 	if (r == -ENOENT && n->rights_ns && !n->imported_bytes)
 		return 0;
-	if (!r)
-		take_metadata(&d->attributes, &q->answer);
-	else if (r != -ENOENT || !S_ISDIR(n->mode))
+	if (r && (r != -ENOENT || !S_ISDIR(n->mode)))
 		return r;
+	if (!r) {
+		take_metadata(&d->attributes, &q->answer);
+		take_xattrs(&d->attributes, q);
+	}
 	if (S_ISDIR(n->mode)) {
 		bool has_time = q->answer.has_mtime || n->rights_ns || !n->imported_bytes;
 

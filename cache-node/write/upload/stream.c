@@ -190,6 +190,7 @@ int stream_complete(struct content *c, const NsChange *change, const struct sour
 	    s->start->reply->inode->mode != c->reply->inode->mode)
 		return -ENOENT; /* the temporary file has the earlier mode */
 	c->sent_old_rights = !ns_same_rights(s->start->reply->inode, c->reply->inode) ||
+			     s->start->reply->inode->metadata_ns != c->reply->inode->metadata_ns ||
 			     has_chosen_time(s->start->reply->inode, c->reply->inode);
 	for (uint32_t i = s->started; i < count; i++)
 		start_part(s, i, size);

@@ -94,7 +94,7 @@ static void report_object(struct upload *u, const struct source_object *o)
 	u->uploaded.object = &u->object.message;
 }
 
-/* The object has the mode, the owner and the time of @n. */
+/* The object has the mode, the owner, the time and the other metadata of @n. */
 static void report_attributes(struct upload *u, const NsInode *n)
 {
 	u->uploaded.mode = n->mode;
@@ -102,6 +102,7 @@ static void report_attributes(struct upload *u, const NsInode *n)
 	u->uploaded.gid = n->gid;
 	u->uploaded.defaults = n->defaults;
 	u->uploaded.mtime = n->mtime;
+	u->uploaded.metadata_ns = n->metadata_ns;
 }
 
 /* Whether @o is an upload whose result was never recorded. An older tag can also be on someone else's copy or edit. */

@@ -58,7 +58,7 @@ static inline bool needs_marker(const struct txn *t, const NsInode *n)
 	if (!t->q->stores_rights || !S_ISDIR(n->mode))
 		return false;
 	if (txn_has(t, NS_STORED_ATTRIBUTES))
-		return n->defaults != ALL_DEFAULTS || n->has_mtime;
+		return n->defaults != ALL_DEFAULTS || n->has_mtime || n->stores_xattrs;
 	return is_private_directory(n);
 }
 

@@ -8,6 +8,7 @@
 #include "common/namespace/changes/changes.h"
 #include "common/namespace/mirror/mirror.h"
 #include "common/namespace/records/records.h"
+#include "common/namespace/stored_xattrs.h"
 
 static bool may_replace(struct txn *t, const NsInode *n)
 {
@@ -264,6 +265,12 @@ static void describe(struct txn *t, NsInode *n, const NsInode *stored)
 	}
 	if (txn_has(t, NS_STORED_ATTRIBUTES) && ns_follows_stored_rights(n))
 		follow_rights(n, stored);
+	if (txn_has(t, NS_STORED_XATTRS) && stored->stores_xattrs && !n->rights_pending && n->links <= 1 &&
+	    (!n->n_xattrs || (n->stores_xattrs && stored_xattrs_fit(n))) && stored_xattrs_fit(stored)) {
+		n->xattrs = stored->xattrs;
+		n->n_xattrs = stored->n_xattrs;
+		n->stores_xattrs = true;
+	}
 	n->rights_ns = txn_has(t, NS_STORED_ATTRIBUTES) ? MAX(n->rights_ns, t->q->time_ns) : 0;
 	take_rights(n, stored);
 	t->totals->stores_root |=

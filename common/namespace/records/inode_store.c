@@ -52,6 +52,8 @@ static void links_share(struct txn *t, const NsInode *n)
 		other->ctime = n->ctime;
 		other->xattrs = n->xattrs;
 		other->n_xattrs = n->n_xattrs;
+		other->stores_xattrs = n->stores_xattrs;
+		other->metadata_ns = n->metadata_ns;
 		other->links = n->links;
 		other->lease = n->lease;
 		other->edited = n->edited;

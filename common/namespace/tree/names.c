@@ -35,10 +35,16 @@ void ns_op_setattr(struct txn *t)
 	if (has_new_mtime || !ns_same_rights(&before, n))
 		tree_require_copyable(t, n);
 	n->has_mtime |= has_new_mtime;
+	/* The sender has stored the tags itself only if it found the file uploaded. */
+	bool has_new_tags = txn_has(t, NS_STORED_XATTRS) && t->q->mask == NS_ATTR(HEADERS) &&
+			    t->q->expected &&
+			    (!t->q->expected->whole || n->rights_pending ||
+			     !same_object(t->q->expected->object, n->object));
+	n->metadata_ns = has_new_tags ? t->now : n->metadata_ns;
 	if (lease && strcmp(lease->node, t->q->node) != 0)
 		n->overridden |= t->q->mask & (ALL_DEFAULTS | NS_ATTR(ATIME));
 	inode_save(t, n);
-	if (t->q->stores_rights && (has_new_mtime || !ns_same_rights(&before, n)) &&
+	if (t->q->stores_rights && (has_new_mtime || has_new_tags || !ns_same_rights(&before, n)) &&
 	    (!S_ISDIR(n->mode) || needs_marker(t, &before) || needs_marker(t, n)))
 		change_record_rights(t, n);
 	if (txn_has(t, NS_STORED_ATTRIBUTES) && t->q->stores_rights && n->id == NS_ROOT &&

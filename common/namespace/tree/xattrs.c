@@ -4,14 +4,28 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/namespace/changes/changes.h"
 #include "common/namespace/records/records.h"
-#include "common/namespace/tree/tree.h"
+#include "common/namespace/stored_xattrs.h"
+#include "common/namespace/tree/private.h"
 
 #define XATTR_OVERHEAD_BYTES 8u /* so that many empty ones count too */
 
 static size_t bytes_of(const NsXattr *x)
 {
 	return strlen(x->name) + x->value.len + XATTR_OVERHEAD_BYTES;
+}
+
+/* The root, special files and attributes that are too large stay at the masters. */
+static bool can_be_stored(struct txn *t, const NsInode *n)
+{
+	if (!txn_has(t, NS_STORED_XATTRS) || !t->q->stores_rights || n->id == NS_ROOT ||
+	    !(S_ISREG(n->mode) || S_ISDIR(n->mode)))
+		return false;
+	bool fits = stored_xattrs_fit(n);
+
+	txn_require(t, fits || !(t->q->count & NS_XATTR_STORABLE), -EOPNOTSUPP);
+	return fits;
 }
 
 void ns_op_xattr(struct txn *t)
@@ -39,6 +53,14 @@ void ns_op_xattr(struct txn *t)
 	n->xattrs = kept;
 	n->n_xattrs = count;
 	n->ctime = t->now;
+	bool stores = can_be_stored(t, n);
+	if (stores) {
+		tree_require_copyable(t, n);
+		n->stores_xattrs = true;
+		n->metadata_ns = t->now;
+	}
 	limits_keep(t, n);
 	inode_save(t, n);
+	if (stores)
+		change_record_rights(t, n);
 }

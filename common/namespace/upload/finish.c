@@ -11,10 +11,11 @@
 #include "common/namespace/undo/undo.h"
 #include "common/namespace/upload/private.h"
 
-/* Whether the object that @uploaded describes has the mode, the owner and the time of @n. */
+/* Whether the object that @uploaded describes has the mode, the owner, the time and the other metadata of @n. */
 static bool has_attributes_of(const NsInode *n, const NsInode *uploaded)
 {
-	return ns_same_rights(n, uploaded) && (!n->has_mtime || n->mtime == uploaded->mtime);
+	return ns_same_rights(n, uploaded) && (!n->has_mtime || n->mtime == uploaded->mtime) &&
+	       n->metadata_ns == uploaded->metadata_ns;
 }
 
 static void leave_other_names(struct txn *t, NsInode *n)

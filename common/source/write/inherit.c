@@ -9,7 +9,7 @@
 #include "common/base/text.h"
 #include "common/source/write/description.h"
 
-#define MERGED_BYTES_MAX 1800u /* S3 takes 2 KiB of metadata, with the tag */
+#define SHORT_VALUE_BYTES 32u /* such as a mode or a time, for which SOURCE_MERGED_BYTES leaves room */
 
 const char *content_type_of(const char *key)
 {
@@ -137,8 +137,12 @@ static void merge_metadata(struct source_attributes *a, struct source_descriptio
 		size_t at = 0;
 		while (at < *count && strcmp(d->metadata[at].name, own->name) != 0)
 			at++;
-		if (at == *count && (at == LENGTH(d->metadata) || bytes > MERGED_BYTES_MAX))
+		size_t len = strlen(own->value), former = at < *count ? strlen(d->metadata[at].value) : 0;
+		size_t growth = len > MAX(former, SHORT_VALUE_BYTES) ? len - former : 0;
+		if (at == LENGTH(d->metadata) ||
+		    ((at == *count || growth) && bytes + growth > SOURCE_MERGED_BYTES))
 			continue;
+		bytes += growth;
 		if (at == *count || !attributes_keep(a, own->name))
 			d->metadata[at] = *own;
 		*count += at == *count;

@@ -1,0 +1,45 @@
+"""Extended attributes in the metadata of objects (docs/posix.md)."""
+import errno
+import os
+
+import pytest
+
+from writable import flush, restart_empty, writable
+
+BINARY = b"\0 two&=?%\xff"
+
+
+def attributes(path):
+    return {name: os.getxattr(path, name) for name in os.listxattr(path)}
+
+
+@pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
+def test_a_new_cluster_has_the_attributes_of_files_and_directories(instance, origin, mode):
+    origin.put("prefix/stored", b"1")
+    document = writable(origin, mode)
+    root = instance.start(document).mount
+    for name in "new", "cleared", "renamed":
+        (root / name).write_bytes(b"2")
+    for name in "new", "cleared", "renamed", "prefix/stored", "prefix":
+        os.setxattr(root / name, "user.a", b"one")
+        os.setxattr(root / name, "user.b c", BINARY)
+    flush(instance)
+    os.removexattr(root / "cleared", "user.a")
+    os.removexattr(root / "cleared", "user.b c")
+    (root / "renamed").rename(root / "target")
+    (root / "new").write_bytes(b"rewritten")
+    flush(instance)
+    root = restart_empty(instance, document)
+    for name in "new", "target", "prefix/stored", "prefix":
+        assert attributes(root / name) == {"user.a": b"one", "user.b c": BINARY}, name
+    assert attributes(root / "cleared") == {} and (root / "prefix/stored").read_bytes() == b"1"
+
+
+def test_more_than_the_metadata_holds_is_not_supported(instance, origin):
+    root = instance.start(writable(origin)).mount
+    (root / "f").touch()
+    os.setxattr(root / "f", "user.a", b"x" * 1000)
+    with pytest.raises(OSError, match=os.strerror(errno.ENOTSUP)):
+        os.setxattr(root / "f", "user.b", b"x" * 100)
+    flush(instance)
+    assert os.listxattr(root / "f") == ["user.a"]
