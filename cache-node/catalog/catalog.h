@@ -151,7 +151,8 @@ struct manifest_sink catalog_chunk_sink(struct catalog *c);
 
 struct catalog_note {
 	const uint8_t *bytes;
-	size_t len; /* 1 to CATALOG_NOTE_MAX */
+	size_t len;        /* 1 to CATALOG_NOTE_MAX */
+	bool is_automatic; /* of a new version: nobody has asked for it */
 };
 
 /* Makes the manifest of @head->root, which was put, the next version, of @head->config and with @note; fills in the rest of @head.

@@ -143,7 +143,7 @@ static int give_note(struct catalog *c, const struct catalog_lease *lease, const
 }
 
 static int move(struct catalog *c, const struct catalog_lease *lease, struct catalog_head *head,
-		const struct hash256 *known, struct hash256 *note, struct err *err)
+		const struct hash256 *known, struct hash256 *note, bool is_automatic, struct err *err)
 {
 	Larder__V1__MoveHeadRequest q = LARDER__V1__MOVE_HEAD_REQUEST__INIT;
 	const struct chunks_build b = {lease->dataset, lease->build};
@@ -155,8 +155,13 @@ static int move(struct catalog *c, const struct catalog_lease *lease, struct cat
 	q.root = (ProtobufCBinaryData){HASH256_BYTES, head->root.bytes};
 	q.note = (ProtobufCBinaryData){HASH256_BYTES, note->bytes};
 	q.config = head->config;
-	return r ? r
-		 : catalog_ask(c, "MoveHead", &q.base, &larder__v1__move_head_reply__descriptor, NULL, err);
+	q.automatic = is_automatic;
+	if (!r)
+		r = catalog_ask(c, "MoveHead", &q.base, &larder__v1__move_head_reply__descriptor, NULL, err);
+	if (!is_automatic || (r != -ERR_UNSUPPORTED && r != -EAGAIN))
+		return r;
+	q.automatic = false; /* during an upgrade, it counts like any other */
+	return catalog_ask(c, "MoveHead", &q.base, &larder__v1__move_head_reply__descriptor, NULL, err);
 }
 
 int catalog_head_move(struct catalog *c, const struct catalog_lease *lease, struct catalog_head *head,
@@ -168,9 +173,10 @@ int catalog_head_move(struct catalog *c, const struct catalog_lease *lease, stru
 	int r = give_note(c, lease, &hash, note, &said);
 
 	if (!r)
-		r = move(c, lease, head, lease->is_held ? &lease->newest.root : NULL, &hash, &said);
+		r = move(c, lease, head, lease->is_held ? &lease->newest.root : NULL, &hash,
+			 note.is_automatic, &said);
 	if (r == -ENODATA && lease->is_held) /* they have lost a chunk that this node still has */
-		r = move(c, lease, head, NULL, &hash, &said);
+		r = move(c, lease, head, NULL, &hash, note.is_automatic, &said);
 	if (r)
 		return err_set(err, r, "%s", err_words(&said, r));
 	r = catalog_follow(c, lease->dataset, &done, &said);

@@ -103,7 +103,7 @@ static struct catalog_lease take(struct fixture *f)
 
 static struct catalog_note note_of(const char *text)
 {
-	return (struct catalog_note){(const uint8_t *)text, strlen(text)};
+	return (struct catalog_note){.bytes = (const uint8_t *)text, .len = strlen(text)};
 }
 
 static int move_with(struct fixture *f, const struct catalog_lease *lease, const struct hash256 *root,

@@ -932,11 +932,12 @@ static int move(const struct sync_request *q, const struct hash256 *root, struct
 	ret->moved = !q->lease->is_held || hash256_compare(&old->root, root) != 0 ||
 		     old->config != ret->head.config;
 	if (ret->moved) {
-		r = catalog_head_move(q->catalog, q->lease, &ret->head, (struct catalog_note){bytes, len},
-				      err);
+		r = catalog_head_move(q->catalog, q->lease, &ret->head,
+				      (struct catalog_note){bytes, len, q->settling != NULL}, err);
 	} else {
 		ret->head = *old;
-		r = catalog_note_move(q->catalog, q->lease, (struct catalog_note){bytes, len}, err);
+		r = catalog_note_move(q->catalog, q->lease, (struct catalog_note){.bytes = bytes, .len = len},
+				      err);
 	}
 	(void)mem_free(bytes);
 	return r;

@@ -405,7 +405,9 @@ int draft_move_head(struct draft *d, struct err *err)
 	if (!r && q->note.len)
 		r = take_hash("note", q->note, &d->c.note, err);
 	take_id(q->id, &d->c);
-	d->c.kind = q->note.len ? COMMAND_HEAD_MOVE_NOTED : COMMAND_HEAD_MOVE;
+	d->c.kind = !q->note.len   ? COMMAND_HEAD_MOVE
+		    : q->automatic ? COMMAND_HEAD_MOVE_AUTOMATIC
+				   : COMMAND_HEAD_MOVE_NOTED;
 	d->c.head_move.build = q->build;
 	d->c.head_move.expected = q->expected;
 	d->c.head_move.config = q->config;

@@ -36,7 +36,7 @@ static struct named *named_new(struct ask *a)
 	} else {
 		n->dataset = c.head_move.dataset;
 		n->head = (struct keeper_head){.build = c.head_move.build, .root = c.head_move.root};
-		if (c.kind == COMMAND_HEAD_MOVE_NOTED)
+		if (c.kind != COMMAND_HEAD_MOVE)
 			n->head.note = c.note;
 	}
 	list_init(&n->head.node);

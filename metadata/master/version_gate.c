@@ -5,6 +5,8 @@
 #include "common/dataset/features.h"
 #include "metadata/state/fields.h"
 
+#define AUTOMATIC_FORMAT 4u
+
 static int refuse_field(const Larder__V1__Dataset *spec, const Larder__V1__NodeInfo *info, struct slice node,
 			struct err *err)
 {
@@ -76,4 +78,29 @@ int version_gate_node(const struct ask *a, struct err *err)
 		larder__v1__dataset__free_unpacked(spec, NULL);
 	}
 	return r;
+}
+
+int version_gate_head(const struct ask *a, struct err *err)
+{
+	const Larder__V1__MoveHeadRequest *q = a->request;
+	CLEANUP(state_view_free) struct state_view *v = NULL;
+	struct record m = {.kind = RECORD_MEMBER};
+
+	if (!is_leader(a->service) || !q->automatic)
+		return 0;
+	int r = state_view_new(node_state(a->service->c.node), &v);
+	if (r || state_view_status(v).format >= AUTOMATIC_FORMAT)
+		return r;
+	/* The format ends the way back, so it waits for the last node. */
+	for (bool first = true; query_next(v, RECORD_ALL, first, &m); first = false) {
+		Larder__V1__NodeInfo *info =
+			larder__v1__node_info__unpack(NULL, m.member.info.len, m.member.info.p);
+		bool is_old = m.member.live && (!info || node_info_protocol(info) < PROTOCOL_CURRENT);
+
+		larder__v1__node_info__free_unpacked(info, NULL);
+		if (is_old)
+			return err_set(err, -ERR_UNSUPPORTED,
+				       "an automatic version needs all nodes to be upgraded");
+	}
+	return require_format(a->service, v, AUTOMATIC_FORMAT, "automatic version", err);
 }

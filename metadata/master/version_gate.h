@@ -13,5 +13,6 @@
 /* For struct method.admits of PutDataset and RegisterNode. 0, -ERR_UNSUPPORTED with a message, or -ENOMEM. */
 int version_gate_dataset(const struct ask *a, struct err *err);
 int version_gate_node(const struct ask *a, struct err *err);
+int version_gate_head(const struct ask *a, struct err *err);
 
 #endif

@@ -170,6 +170,7 @@ static void head_moved(struct ask *a, uint64_t value)
 
 const struct method move_head = {
 	.draft = draft_move_head,
+	.admits = version_gate_head,
 	.done = head_moved,
 	.names_chunks = true,
 	.refusals = REFUSALS(

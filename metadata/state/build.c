@@ -121,8 +121,13 @@ int do_head_move(struct state *s, const struct command *c, uint64_t *ret_value)
 	int rc = replace(s, &head);
 	if (rc == 0)
 		rc = store_put(s, &v);
-	if (rc == 0 && c->kind == COMMAND_HEAD_MOVE_NOTED)
+	if (rc == 0 && c->kind != COMMAND_HEAD_MOVE)
 		rc = set_note(s, &v, &c->note);
+	if (rc == 0 && c->kind == COMMAND_HEAD_MOVE_AUTOMATIC)
+		rc = store_put(s, &(struct record){.kind = RECORD_AUTOMATIC,
+						   .name = v.name,
+						   .number = v.number,
+						   .automatic = {c->head_move.build}});
 	head.head.version = v.number;
 	head.head.kept++;
 	head.head.build = 0;

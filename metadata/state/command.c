@@ -170,6 +170,7 @@ static const struct row rows[] = {
 	ROW(TAG_DELETE, 3, false, tag),
 	ROW(WRITABLE_MOVE, 4, false, writable_move),
 	ROW(GUEST_TAG_PUT, 4, true, guest_tag_put),
+	ROW(HEAD_MOVE_AUTOMATIC, 4, true, head_move_noted),
 };
 
 static const struct row *row_of(uint32_t kind)

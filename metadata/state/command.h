@@ -75,7 +75,8 @@ enum command_kind {
 	COMMAND_WRITABLE_MOVE = 82,
 	COMMAND_TAG_PUT = 90, /* + */
 	COMMAND_TAG_DELETE = 91,
-	COMMAND_GUEST_TAG_PUT = 92, /* + */
+	COMMAND_GUEST_TAG_PUT = 92,       /* + */
+	COMMAND_HEAD_MOVE_AUTOMATIC = 93, /* +; as HEAD_MOVE_NOTED */
 };
 
 enum job_kind { JOB_LOAD = 1, JOB_EVICT = 2, JOB_SYNC = 3 };

@@ -24,16 +24,36 @@ static bool is_held(const struct state *s, const struct record *dataset, const s
 	       store_next(kv_now(s->kv), RECORD_NUMBER, true, &tag);
 }
 
+static bool is_automatic(const struct state *s, const struct record *v)
+{
+	return store_get(kv_now(s->kv),
+			 &(struct record){.kind = RECORD_AUTOMATIC, .name = v->name, .number = v->number});
+}
+
+static uint64_t count_automatic(const struct state *s, const struct record *head)
+{
+	struct record r = {.kind = RECORD_AUTOMATIC, .name = head->name};
+	uint64_t count = 0;
+
+	while (store_next(kv_now(s->kv), RECORD_NAME, !count, &r))
+		count++;
+	return count;
+}
+
 /* The version goes, with its note. */
 static int end_version(struct state *s, const struct record *v)
 {
 	const struct record note = {.kind = RECORD_NOTE, .name = v->name, .number = v->number};
 	int rc = store_delete(s, &note);
 
+	if (rc == 0 && is_automatic(s, v))
+		rc = store_delete(
+			s, &(struct record){.kind = RECORD_AUTOMATIC, .name = v->name, .number = v->number});
 	return rc == 0 ? store_delete(s, v) : rc;
 }
 
-/* Ends what has too many newer ones or is too old, the oldest first; says when the next one will be too old. */
+/* Ends what has too many newer ones or is too old, the oldest first; says when the next one will be too old. Automatic
+ * versions push out only each other. */
 static int retire(struct state *s, const struct record *dataset, struct record *head, uint64_t *ret_due_ns)
 {
 	struct record v = {.kind = RECORD_VERSION, .name = head->name};
@@ -43,17 +63,27 @@ static int retire(struct state *s, const struct record *dataset, struct record *
 	*ret_due_ns = 0;
 	if (head->head.kept <= 1)
 		return 0; /* the newest stays */
+	uint64_t newer_automatic = count_automatic(s, head);
+	bool has_survivor = false;
+
 	for (bool first = true; rc == 0 && store_next(kv_now(s->kv), RECORD_NAME, first, &v); first = false) {
 		if (v.number == head->head.version)
 			break;
 		uint64_t old_ns = v.version.replaced_ns + keep_ns;
-		bool goes =
-			--newer >= dataset->dataset.keep_versions || (keep_ns && old_ns <= s->facts.time_ns);
+		bool automatic = newer_automatic && is_automatic(s, &v);
+
+		newer--;
+		newer_automatic -= automatic;
+		bool goes = newer - (automatic ? 0 : newer_automatic) >= dataset->dataset.keep_versions ||
+			    (keep_ns && old_ns <= s->facts.time_ns);
 		if (is_held(s, dataset, head, v.number))
 			continue; /* who lets go of it looks again */
 		if (!goes) {
-			*ret_due_ns = keep_ns ? old_ns : 0;
-			break;
+			*ret_due_ns = has_survivor || !keep_ns ? *ret_due_ns : old_ns;
+			has_survivor = true;
+			if (newer < dataset->dataset.keep_versions)
+				break;
+			continue;
 		}
 		rc = end_version(s, &v);
 		head->head.kept--;
@@ -192,9 +222,9 @@ int do_dataset_put(struct state *s, const struct command *c, uint64_t *ret_value
 
 int do_dataset_delete(struct state *s, const struct command *c, uint64_t *ret_value)
 {
-	static const enum record_kind kinds[] = {RECORD_TAG_GUEST, RECORD_TAG,      RECORD_NOTE,
-						 RECORD_VERSION,   RECORD_JOB,      RECORD_SCHEDULE,
-						 RECORD_HEAD,      RECORD_WRITABLE, RECORD_DATASET};
+	static const enum record_kind kinds[] = {
+		RECORD_TAG_GUEST, RECORD_TAG,      RECORD_NOTE, RECORD_AUTOMATIC, RECORD_VERSION,
+		RECORD_JOB,       RECORD_SCHEDULE, RECORD_HEAD, RECORD_WRITABLE,  RECORD_DATASET};
 	struct record pin = {.kind = RECORD_PIN, .name = c->dataset.dataset}, head;
 	int rc = 0;
 

@@ -36,6 +36,7 @@ static const struct field version[] = {
 static const struct field pin[] = {F(NUMBER, pin.end_ns, 0, ANY)};
 static const struct field tag[] = {F(NUMBER, tag.end_ns, 0, ANY), F(NUMBER, tag.created_ns, 0, ANY)};
 static const struct field tag_guest[] = {F(TEXT, tag_guest.namespace_, 1, STATE_NAME_MAX)};
+static const struct field automatic[] = {F(NUMBER, automatic.build, 0, ANY)};
 static const struct field note[] = {F(HASH, note.chunk, 0, 0)};
 static const struct field collection[] = {F(NUMBER, collection.count, 1, ANY),
 					  F(NUMBER, collection.horizon, 1, ANY)};
@@ -97,6 +98,7 @@ static const struct shape shapes[] = {
 	SHAPE(TAG, STATE_DATASET_MAX, 1, 1, 1, tag),
 	SHAPE(TAG_GUEST, STATE_DATASET_MAX, 1, 1, 0, tag_guest),
 	SHAPE(NOTE, STATE_DATASET_MAX, 1, 0, 0, note),
+	SHAPE(AUTOMATIC, STATE_DATASET_MAX, 1, 0, 0, automatic),
 	SHAPE(COLLECTION, 0, 0, 0, 0, collection),
 	SHAPE(JOB, STATE_DATASET_MAX, 1, 0, 0, job),
 	SHAPE(SCHEDULE, STATE_DATASET_MAX, 0, 1, 1, schedule),

@@ -22,6 +22,7 @@ enum record_kind {
 	RECORD_VERSION = 'v',    /* name of the dataset, number */
 	RECORD_PIN = 'p',        /* name of the dataset, number of the version, holder */
 	RECORD_NOTE = 'o',       /* name of the dataset, number of the version */
+	RECORD_AUTOMATIC = 'A',  /* as the version that nobody has asked for */
 	RECORD_TAG = 'T',        /* name of the dataset, number of the version, name */
 	RECORD_TAG_GUEST = 'U',  /* as the tag that another namespace has created */
 	RECORD_COLLECTION = 'C', /* the latest one */
@@ -72,6 +73,9 @@ struct record {
 		struct {
 			struct slice namespace_;
 		} tag_guest;
+		struct {
+			uint64_t build;
+		} automatic;
 		struct {
 			struct hash256 chunk;
 		} note;

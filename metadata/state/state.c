@@ -126,6 +126,7 @@ static command_handler *handler_of(enum command_kind kind)
 		return do_build_end;
 	case COMMAND_HEAD_MOVE:
 	case COMMAND_HEAD_MOVE_NOTED:
+	case COMMAND_HEAD_MOVE_AUTOMATIC:
 		return do_head_move;
 	case COMMAND_VERSION_NOTE:
 		return do_version_note;

@@ -306,6 +306,33 @@ static void test_an_automatic_tag_expires_after_its_last_use(void **state)
 	assert_true(has_version(r, 2));
 }
 
+static void move_head_as(struct rig *r, enum command_kind kind, uint64_t token, uint64_t newest)
+{
+	assert_int_equal(ASK(r, BUILD_BEGIN, build_begin, S(DATASET), token, 0), 0);
+	const struct command c = {
+		.kind = kind, .note = {{2}}, .head_move = {S(DATASET), r->value, newest, {{1}}, 7}};
+	assert_int_equal(ask(r, &c), 0);
+}
+
+static void test_automatic_versions_push_out_only_each_other(void **state)
+{
+	CLEANUP(rig_free) struct rig *r = rig_new();
+
+	assert_int_equal(ask(r, &(struct command){.kind = COMMAND_FORMAT, .format = 4}), 0);
+	assert_int_equal(put_dataset(r, DATASET, 1, 2, 0), 0);
+	assert_int_equal(ASK(r, LEASE_TAKE, lease_take, S(DATASET), S("a"), SECOND), 0);
+	uint64_t token = r->value;
+	for (uint64_t newest = 0; newest < 7; newest++)
+		move_head_as(r, newest < 2 ? COMMAND_HEAD_MOVE_NOTED : COMMAND_HEAD_MOVE_AUTOMATIC, token,
+			     newest);
+	for (uint64_t version = 1; version <= 7; version++)
+		assert_int_equal(has_version(r, version), version <= 2 || version >= 6);
+	move_head_as(r, COMMAND_HEAD_MOVE_NOTED, token, 7);
+	for (uint64_t version = 1; version <= 8; version++)
+		assert_int_equal(has_version(r, version), version == 2 || version >= 7);
+	assert_int_equal(ASK(r, DATASET_DELETE, dataset, S(DATASET)), 0);
+}
+
 static int put_guest_tag(struct rig *r, const char *guest, unsigned number, uint64_t limit)
 {
 	char name[32];
@@ -936,6 +963,7 @@ int main(void)
 		cmocka_unit_test(test_versions_that_nobody_needs_go),
 		cmocka_unit_test(test_a_tag_retains_its_version_until_it_moves),
 		cmocka_unit_test(test_an_automatic_tag_expires_after_its_last_use),
+		cmocka_unit_test(test_automatic_versions_push_out_only_each_other),
 		cmocka_unit_test(test_guests_cannot_use_up_the_tags_of_others),
 		cmocka_unit_test(test_a_moved_dataset_keeps_its_namespace),
 		cmocka_unit_test(test_versions_grow_old),

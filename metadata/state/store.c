@@ -265,6 +265,7 @@ static bool owner_valid(const struct kv_view *v, const struct record *r)
 	case RECORD_PIN:
 	case RECORD_TAG:
 	case RECORD_NOTE:
+	case RECORD_AUTOMATIC:
 		owner.kind = RECORD_VERSION;
 		return store_get(v, &owner);
 	case RECORD_TAG_GUEST:
