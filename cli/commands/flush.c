@@ -141,7 +141,7 @@ static void print_outcome(const struct flush *f, bool json)
 		return;
 	}
 	term_line(stdout, "%s/%s%s%s: %s", f->name.namespace_, f->name.name, *f->path ? ":/" : "", f->path,
-		  strcmp(s->mode, "Scratch") == 0 ? "a Scratch dataset has nothing to upload"
+		  strcmp(s->mode, "Scratch") == 0 ? "a Scratch dataset has no store, so a flush saves nothing"
 		  : s->conflicts                  ? "nothing is left to upload"
 						  : "all earlier writes are in the store");
 	if (s->conflicts)

@@ -1,10 +1,15 @@
 """Extended attributes in the metadata of objects (docs/posix.md)."""
+import contextlib
 import errno
 import os
 
 import pytest
 
-from writable import flush, restart_empty, writable
+from fake_clouds import document
+from harness import wait_for
+from test_contract import source, start_store
+from test_gateway import serve
+from writable import MIB, flush, restart_empty, writable
 
 BINARY = b"\0 two&=?%\xff"
 
@@ -16,8 +21,8 @@ def attributes(path):
 @pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
 def test_a_new_cluster_has_the_attributes_of_files_and_directories(instance, origin, mode):
     origin.put("prefix/stored", b"1")
-    document = writable(origin, mode)
-    root = instance.start(document).mount
+    yaml = writable(origin, mode)
+    root = instance.start(yaml).mount
     for name in "new", "cleared", "renamed":
         (root / name).write_bytes(b"2")
     for name in "new", "cleared", "renamed", "prefix/stored", "prefix":
@@ -29,7 +34,7 @@ def test_a_new_cluster_has_the_attributes_of_files_and_directories(instance, ori
     (root / "renamed").rename(root / "target")
     (root / "new").write_bytes(b"rewritten")
     flush(instance)
-    root = restart_empty(instance, document)
+    root = restart_empty(instance, yaml)
     for name in "new", "target", "prefix/stored", "prefix":
         assert attributes(root / name) == {"user.a": b"one", "user.b c": BINARY}, name
     assert attributes(root / "cleared") == {} and (root / "prefix/stored").read_bytes() == b"1"
@@ -43,3 +48,17 @@ def test_more_than_the_metadata_holds_is_not_supported(instance, origin):
         os.setxattr(root / "f", "user.b", b"x" * 100)
     flush(instance)
     assert os.listxattr(root / "f") == ["user.a"]
+
+
+@pytest.mark.heavy
+def test_tags_that_are_set_during_an_upload_are_stored_by_a_flush(instance):
+    with contextlib.ExitStack() as stack:
+        store = start_store(stack, "minio")
+        s3 = serve(instance, document(source(store, ""), write={"mode": "WriteBack", "bandwidth": "1Mi"}))
+        tags = [{"Key": "team", "Value": "a"}]
+        s3.put_object(Bucket="data", Key="new", Body=bytes(4 * MIB))
+        wait_for("the upload", lambda: "running" in instance.cli("pending", check=0).stdout)
+        s3.put_object_tagging(Bucket="data", Key="new", Tagging={"TagSet": tags})
+        assert "new" in instance.cli("pending", check=0).stdout
+        flush(instance)
+        assert store.call.get_object_tagging(Bucket="bucket", Key="new")["TagSet"] == tags
