@@ -65,7 +65,8 @@ struct cache {
 	struct shuffled_rows *shuffled_rows;
 	struct guesses *guesses;
 	struct prefetch_observer *prefetch_observer;
-	_Atomic uint64_t rejected[1024]; /* the first bytes of the ids of objects that failed their listed checksum */
+	_Atomic uint64_t
+		rejected[1024]; /* the first bytes of the ids of objects that failed their listed checksum */
 	const struct cache_hooks *hooks;
 	struct cache_remote local_stripes; /* serves files that are split (fill/split.c) */
 	struct cache_config config;        /* without its tiers */

@@ -53,9 +53,9 @@ struct cache_object {
 	int64_t expired_ns;   /* lock: when a wait last ran into its deadline; see EXPIRED_WINDOW_NS */
 	bool expired_patient; /* lock: that wait was patient */
 	atomic_int openers;
-	atomic_bool is_seal_deferred;  /* written under scheduler.lock */
-	bool has_checksum;             /* as in its spec, unless it is only a part of the file */
-	
+	atomic_bool is_seal_deferred; /* written under scheduler.lock */
+	bool has_checksum;            /* as in its spec, unless it is only a part of the file */
+
 	atomic_bool is_discarded;      /* cache_discard() */
 	atomic_bool packs;             /* it may lie in a pack */
 	atomic_bool awaited;           /* cache_await() */
