@@ -283,11 +283,12 @@ def test_a_tenant_sees_warnings_estimates_and_the_cause_of_a_failure(plane, pers
     person.store.fault(match="PUT copies", status=403, code="AccessDenied")
     errors = tenant("cp", "-r", "data:/train", "copies:/b", status=1)[1]
     person.store.heal()
-    assert errors.startswith("copying 2 files") and errors.endswith("/train: Permission denied\nkubectl larder: every file failed\n")
+    assert errors.startswith("copying 2 files") and errors.endswith("its directory has failed\nkubectl larder: every file failed\n")
+    assert "/train: Permission denied\n" in errors
 
     tenant("cp", "-r", "data:/typo", "copies:/c", status=1)
     seen = person.json("top", "-A")
-    assert [job["files"] for job in seen["jobs"] if job["kind"] == "COPY"] == [2, 2]
+    assert sorted(job["files"] for job in seen["jobs"] if job["kind"] == "COPY") == [2, 3]  # the directory has failed too
     assert not [one for one in seen["problems"] if one["message"].startswith("job ")]
     person.kube.ask("DELETE", path)
     slowly("it to go", lambda: len(plane.at_master(person.space)[0]) == 1)
