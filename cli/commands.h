@@ -18,8 +18,8 @@ enum { EXIT_GOOD = 0, EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_PARTLY = 3 };
 
 struct command {
 	const char *name;
-	const char *operands;                                          /* for the usage line */
-	const char *summary;                                           /* one line */
+	const char *operands; /* for the usage line */
+	const char *summary;  /* one line; --help also shows any further ones */
 	int (*run)(const struct command *self, int argc, char **argv); /* argv[0] is the command's name */
 	const struct option_spec *options;                             /* NULL: the common ones */
 	size_t option_count;

@@ -109,7 +109,8 @@ static int help(void)
 		const char *heading = heading_before(all[i].name);
 		if (heading)
 			(void)printf("\n%s:\n", heading);
-		(void)printf("  %-9s %-28s %s\n", all[i].name, all[i].operands, all[i].summary);
+		(void)printf("  %-9s %-28s %.*s\n", all[i].name, all[i].operands,
+			     (int)strcspn(all[i].summary, "\n"), all[i].summary);
 	}
 	(void)puts(
 		"\nRun larder COMMAND --help for options. Name a dataset as [NAMESPACE/]NAME, and a path in it as NAME:/PATH.\n"

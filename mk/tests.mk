@@ -91,7 +91,7 @@ TEST_CI += e2e-versions
 .PHONY: e2e-versions
 e2e-versions: build
 	@LARDER_PART=versions sh mk/e2e.sh $(B) -n 2 e2e/writes/test_undelete.py e2e/writes/test_earlier_states.py \
-		e2e/writes/test_restore_property.py -m heavy -k 'not emulator' $(ARGS)
+		e2e/writes/test_restore_property.py e2e/writes/test_restore_faults.py -m heavy -k 'not emulator' $(ARGS)
 
 # SEED=N repeats a run. Each of the tests takes RESTORE_SEEDS seeds.
 TEST_ALL += test-restores

@@ -279,7 +279,7 @@ static void free_nothing(UNUSED struct entry_source *s)
 {
 }
 
-/* Where entries return to their own paths, a missing parent returns with its rights. Otherwise it gets the dataset's. */
+/* A missing parent that was also one of the originals returns with its rights. Any other gets the dataset's. */
 static int make_parent(struct copy_job *j, const char *path, struct entry_parent *parent)
 {
 	static const struct entry_source_ops plain_ops = {.free = free_nothing};
@@ -288,7 +288,8 @@ static int make_parent(struct copy_job *j, const char *path, struct entry_parent
 	struct entry_target target = copy_target(j, path);
 	struct entry_result result;
 	struct err why = {0};
-	int r = *path && j->is_restore && strcmp(j->to, j->origin->from) == 0
+	const char *from = j->origin->from;
+	int r = *path && j->is_restore && path_is_within(from, path) && strcmp(from, path) != 0
 			? j->origin->open(j->origin, path, POSITION_UNKNOWN, &own, &why)
 			: -ENOENT;
 	struct entry_source *source = r ? &plain : own;

@@ -156,8 +156,9 @@ static int compare_step(void *step, UNUSED struct err *err)
 		copy_note_failure(j, s->path, r, &why);
 	(void)pthread_mutex_lock(&j->lock);
 	j->conflicts += r == -EEXIST;
-	j->existing += r >= 0 && !S_ISDIR(s->mode);
-	j->existing_bytes += r >= 0 ? s->size : 0;
+	j->existing +=
+		(r >= 0 || r == -EEXIST) && !S_ISDIR(s->mode); /* one that differs is not copied either */
+	j->existing_bytes += r >= 0 || r == -EEXIST ? s->size : 0;
 	(void)pthread_mutex_unlock(&j->lock);
 	return copy_remember(j, s->path,
 			     r < 0 ? KNOWN_FAILED

@@ -58,7 +58,8 @@ static int resolve_name(struct file_queue *q, char *name, struct state *s, struc
 	if (!store && !is_tag)
 		return err_set(
 			err, -ENOENT,
-			"%s has no tag or snapshot %.130s; see larder versions and larder snapshot list",
+			"%s has no tag or snapshot %.130s; see larder versions and larder snapshot list, or write a time like "
+			"\"10m ago\" or \"2027-01-04 15:04\"",
 			node_dataset_name(d), name);
 	return is_tag && tagged ? err_copy(err, tagged, &why) : 0;
 }

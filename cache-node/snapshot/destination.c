@@ -123,13 +123,15 @@ int destination_look(const struct destination *d, const char *directory, struct 
 
 /* ---- reading ---- */
 
-/* A response that breaks the protocol says nothing about the object. */
+/* A response that breaks the protocol says nothing about the object. A refusal does: Amazon's for a disabled KMS key is a 400. */
 static int read_bytes(struct source_stream *stream, char *buffer, size_t len, struct err *err)
 {
 	struct err why = {0};
 	int r = source_stream_read(stream, buffer, len, &why);
 
-	return r ? err_copy(err, r == -ERR_CORRUPT ? -EIO : r, &why) : 0;
+	if (r == -ERR_CORRUPT)
+		r = why.http_status / 100 == 4 ? -EACCES : -EIO;
+	return r ? err_copy(err, r, &why) : 0;
 }
 
 /* Parses the first line of an object, and appends the rest to @rest if that is not NULL. */

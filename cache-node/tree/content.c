@@ -277,7 +277,10 @@ int tree_open_base_version(struct file_tree *t, const struct tree_attr *a, struc
 	int r = tree_stat_committed(t, a->e.path, &committed, err);
 	if (!r)
 		r = (c = tree_content_new(t, &committed.a)) ? tree_content_open(c, err) : -ENOMEM;
-	if (!r && c->committed && ns_file_id(committed_inode(c->committed)) != ns_file_id(committed.a.record))
+	/* Until the rewrite is first committed, the masters' own record is that of the last closed version. */
+	if (!r && c->committed &&
+	    (!committed.a.record->unfinished ||
+	     ns_file_id(committed_inode(c->committed)) != ns_file_id(committed.a.record)))
 		*ret = TAKE(c);
 	tree_entry_done(&committed);
 	return r == -ESTALE ? err_set(err, r, "it changed while it was being copied") : r;

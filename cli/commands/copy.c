@@ -267,7 +267,12 @@ static int snapshot(const struct command *self, int argc, char **argv)
 const struct command snapshot_command = {
 	"snapshot",
 	"ACTION DATASET [NAME]",
-	"back files up, and bring them back: create, list, verify, delete, restore",
+	"back files up, and bring them back: create, list, verify, delete, restore\n\n"
+	"  create DATASET[:/DIR] NAME          save the directory as it is now\n"
+	"  list [DATASET [NAME]]               show the snapshots\n"
+	"  verify DATASET NAME                 read and check every copy\n"
+	"  delete DATASET NAME                 delete the snapshot and its copies\n"
+	"  restore DATASET NAME [TARGET:/DIR]  create its files where they were, or in DIR",
 	snapshot,
 	snapshot_option_specs,
 	SNAPSHOT_OPTIONS};

@@ -95,7 +95,7 @@ static char *when_text(const Larder__V1__When *w)
 			      : mem_printf("@%s", *w->name ? w->name : "latest");
 }
 
-static void print_other_command(const Larder__V1__JobSpec *spec, const char *target)
+static void print_other_command(const Larder__V1__JobSpec *spec, const char *instance, const char *target)
 {
 	const Larder__V1__CopySpec *c = spec->copy;
 	CLEANUP(free_str) char *when = when_text(spec->when);
@@ -121,18 +121,21 @@ static void print_other_command(const Larder__V1__JobSpec *spec, const char *tar
 	print_word(mem_printf("%s/%s:/%s%s%s", *c->to_dataset ? c->to_namespace : spec->namespace_,
 			      *c->to_dataset ? c->to_dataset : spec->dataset, target, *target ? "-" : "",
 			      spec->snapshot || c->at_ns || spec->when ? "restored" : "copy"));
+	if (instance)
+		print_word(mem_printf("--instance=%s", instance));
 	(void)fputc('\n', stderr);
 }
 
 /* It suggests no single path, because the missing file may be the one that would do harm. */
-bool copy_print_refusal(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgress *p)
+bool copy_print_refusal(const Larder__V1__JobSpec *spec, const char *instance,
+			const Larder__V1__JobProgress *p)
 {
 	if (!is_refused(p))
 		return false;
 	term_line(
 		stderr,
 		"larder: nothing was written, because the target has entries from another moment; choose another target:");
-	print_other_command(spec, p->copy->target);
+	print_other_command(spec, instance, p->copy->target);
 	return true;
 }
 
@@ -173,7 +176,8 @@ static void print_notes(const Larder__V1__JobSpec *spec, const Larder__V1__JobPr
 	const struct {
 		uint64_t count;
 		const char *before, *after;
-	} notes[] = {{p->copy->private_directories, "the store has not kept the modes of directories, so ",
+	} notes[] = {{p->copy->private_directories,
+		      "the store keeps no earlier directories, so empty ones are missing, and ",
 		      " admit only the owners of their files; use chmod and chown to let others in"},
 		     {p->copy->keys_replaced, "the encryption key of ",
 		      " of the files cannot be used there, so they got the default encryption"},

@@ -21,6 +21,7 @@ void copy_print_snapshots(const Larder__V1__JobProgress *p);
 const char *copy_resume_advice(const Larder__V1__JobSpec *spec);
 
 /* If the job has written nothing because the target differs, says so and returns true. */
-bool copy_print_refusal(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgress *p);
+bool copy_print_refusal(const Larder__V1__JobSpec *spec, const char *instance,
+			const Larder__V1__JobProgress *p);
 
 #endif

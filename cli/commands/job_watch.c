@@ -58,7 +58,7 @@ static int end_job(struct job_watch *w, const Larder__V1__JobProgress *p, struct
 		job_print_failures(stderr, "larder: ", p, w->spec->kind != LARDER__V1__JOB_SPEC__KIND__SCRUB);
 		print_end(w, p);
 	}
-	if (copy_print_refusal(w->spec, p))
+	if (copy_print_refusal(w->spec, w->instance, p))
 		return EXIT_FAILED;
 	const Larder__V1__CopySpec *copy = w->spec->copy;
 	if (copy && p->objects_failed && !p->objects_done && !p->message[0] &&
@@ -201,8 +201,10 @@ int job_watch_once(const struct common_options *o, const Larder__V1__JobSpec *sp
 			&(struct sigaction){.sa_handler = on_interrupt, .sa_flags = (int)SA_RESETHAND}, NULL);
 	rpc_init();
 	int r = node_connect(o->instance, name, &node, &err);
-	int status = r ? command_fail(EXIT_FAILED, &err, r)
-		       : job_watch_run(&(struct job_watch){.spec = spec, .json = o->json}, node);
+	int status =
+		r ? command_fail(EXIT_FAILED, &err, r)
+		  : job_watch_run(&(struct job_watch){.spec = spec, .instance = o->instance, .json = o->json},
+				  node);
 	(void)rpc_client_free(node);
 	rpc_done();
 	return status;

@@ -13,6 +13,7 @@
 
 struct job_watch {
 	const Larder__V1__JobSpec *spec;
+	const char *instance; /* as the user has named it; may be NULL */
 	bool json;
 	bool may_repeat; /* a job that met only replaced objects ends with JOB_REPEAT, and without a report */
 	bool is_unversioned; /* a sync then only expires what is cached of the store's listings */

@@ -105,15 +105,56 @@ static void print_file_versions(const Larder__V1__FileVersionsReply *reply)
 			     (unsigned long long)reply->undated_deletions);
 }
 
+/* The list also has conflict copies and notices, which no flush removes. */
+static bool is_change(const Larder__V1__PendingItem *item)
+{
+	static const char *const others[] = {"conflict", "fragment", "replaced",
+					     "hidden",   "undone",   "vanished"};
+
+	for (size_t i = 0; i < LENGTH(others); i++)
+		if (strcmp(item->state, others[i]) == 0)
+			return false;
+	return strcmp(item->action, "check") != 0;
+}
+
+/* The accident may be among the changes that the bucket has yet to see, and the newest line then shows another one. */
+static void warn_of_pending(struct rpc_client *c, const Larder__V1__PathRequest *where)
+{
+	Larder__V1__PendingRequest q = LARDER__V1__PENDING_REQUEST__INIT;
+	CLEANUP(message_free) ProtobufCMessage *last = NULL;
+	bool is_pending = false;
+
+	q.dataset = where->dataset;
+	q.path = where->path;
+	do {
+		CLEANUP(message_free) ProtobufCMessage *previous = TAKE(last);
+
+		if (rpc_unary(c, "/larder.v1.Node/Pending", &q.base, &larder__v1__pending_reply__descriptor,
+			      NODE_CALL_NS, false, &last, NULL) != 0)
+			return;
+		const Larder__V1__PendingReply *page = (const void *)last;
+		for (size_t i = 0; i < page->n_items; i++)
+			is_pending |= is_change(page->items[i]);
+		q.cursor = page->cursor;
+	} while (!is_pending && q.cursor.len);
+	if (is_pending)
+		term_line(
+			stderr,
+			"larder: warning: the latest changes there are not in the bucket yet, so the list lacks them; "
+			"run larder flush, and then this command again");
+}
+
 static int ask_file_versions(struct question *q, struct rpc_client *c, struct err *err)
 {
 	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
 	struct path_at where;
 	int r = path_at_init(&where, &q->ref, err);
 
-	if (!r)
-		r = rpc_unary(c, "/larder.v1.Node/FileVersions", &where.request.base,
-			      &larder__v1__file_versions_reply__descriptor, 0, false, &reply, err);
+	if (r)
+		return r;
+	warn_of_pending(c, &where.request);
+	r = rpc_unary(c, "/larder.v1.Node/FileVersions", &where.request.base,
+		      &larder__v1__file_versions_reply__descriptor, 0, false, &reply, err);
 	if (r)
 		return r;
 	if (q->o.json) {

@@ -60,6 +60,12 @@ static void every_field_of_the_spec_is_reached(UNUSED void **state)
 	}
 }
 
+static void a_version_may_be_a_tag(UNUSED void **state)
+{
+	assert_int_equal(overrides_add(&(struct overrides){0}, "version=paper", NULL), 0);
+	assert_int_equal(overrides_add(&(struct overrides){0}, "version=no tag", NULL), -EINVAL);
+}
+
 static void mistakes_are_named(UNUSED void **state)
 {
 	static const char *const rows[][2] = {{"sync.intervalx=1s", "did you mean \"interval\""},
@@ -84,6 +90,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(values_get_the_type_of_their_field),
 		cmocka_unit_test(every_field_of_the_spec_is_reached),
+		cmocka_unit_test(a_version_may_be_a_tag),
 		cmocka_unit_test(mistakes_are_named),
 	};
 

@@ -110,11 +110,15 @@ int64_t dataset_sync_interval(const struct dataset *d)
 
 bool dataset_syncs_automatically(const struct dataset *d)
 {
-	for (size_t i = 0; i < d->source_count; i++)
+	size_t past = 0;
+
+	for (size_t i = 0; i < d->source_count; i++) {
 		if (d->sources[i].snapshot)
 			return false;
-	return !d->sync.never && !dataset_sync_interval(d) && !d->write.enabled && !d->version &&
-	       !d->version_tag[0] && d->sync.mode != SYNC_ON_DEMAND;
+		past += d->sources[i].at != NULL;
+	}
+	return (!past || past < d->source_count) && !d->sync.never && !dataset_sync_interval(d) &&
+	       !d->write.enabled && !d->version && !d->version_tag[0] && d->sync.mode != SYNC_ON_DEMAND;
 }
 
 const char *dataset_gateway_prefix(const struct dataset *d)

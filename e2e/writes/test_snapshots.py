@@ -188,6 +188,7 @@ def test_a_snapshot_of_release_0_5_0_is_restored(origin, instance):
 
 
 @pytest.mark.parametrize("fault", [pytest.param({"status": 403, "code": "AccessDenied"}, id="refusal"),
+                                   pytest.param({"status": 400, "code": "KMS.DisabledException"}, id="disabled key"),
                                    pytest.param({"wrong_etag": True}, id="contradiction"),
                                    pytest.param({"status": 503}, id="outage", marks=pytest.mark.slow)])
 def test_verify_does_not_take_a_failed_request_for_damage(origin, instance, fault):
@@ -202,11 +203,11 @@ def test_verify_does_not_take_a_failed_request_for_damage(origin, instance, faul
 
     origin.fault(match="GET backups/first/index.jsonl", **fault)
     before = stored(origin)
-    if fault.get("status") == 403:  # it lasts, so it must not stop the others
+    if "code" in fault:  # it lasts, so it must not stop the others
         assert "unreadable: " in snapshot(instance, "list", "data").stdout
         snapshot(instance, "create", "data:/a", "second")
         snapshot(instance, "delete", "data", "second")
-    for words in [] if fault.get("status") == 403 else [("list", "data"), ("create", "data:/a", "second")]:
+    for words in [] if "code" in fault else [("list", "data"), ("create", "data:/a", "second")]:
         done = snapshot(instance, *words, check=1)
         assert "no snapshots" not in done.stdout and "unreadable" not in done.stdout
     assert stored(origin) == before

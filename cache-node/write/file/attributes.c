@@ -17,6 +17,8 @@ static void show_uncommitted(const struct volume_file *f, NsInode *n)
 	/* Until the commit, this may count too few holes, but never too many. */
 	uint64_t data_bytes = MIN(n->size - n->hole_bytes, f->keep_bytes) + extents_bytes(&f->overlay);
 
+	n->unfinished |=
+		!f->keep_bytes && n->size; /* it was truncated, which the masters have yet to learn */
 	n->size = f->size;
 	n->hole_bytes = f->size - MIN(f->size, data_bytes);
 	n->mtime = f->mtime;

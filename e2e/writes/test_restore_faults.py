@@ -1,0 +1,155 @@
+"""What the random trees of test_restore_property.py do not have: unfinished files, keys, lifecycle rules and uploads that are under way."""
+import contextlib
+import os
+import re
+import shutil
+import subprocess
+
+import pytest
+from test_snapshots import stalled_restore, write_parts
+from test_undelete import Bucket, bucket, minio, now  # noqa: F401 - fixtures
+
+from harness import wait_for
+from real_stores import MINIO_KMS_KEY
+from relay import Relay
+from snapshots import LARGE, dataset, document, listed, policy, s3, secret, snapshot
+from writable import files_of, flush, restart_empty
+
+
+def test_a_parent_of_another_target_returns_with_its_mode(origin, instance):
+    root = instance.start(document(origin)).mount
+    (root / "home/open").mkdir(parents=True)
+    (root / "home").chmod(0o700)
+    (root / "home/open/diary").write_bytes(b"secret")
+    snapshot(instance, "create", "data:/home/open", "first")
+    shutil.rmtree(root / "home")
+    snapshot(instance, "restore", "data", "first", "data:/home/old")
+    assert (root / "home").stat().st_mode & 0o777 == 0o700 and files_of(root) == {"home/old/diary": b"secret"}
+
+
+def test_a_refusal_prints_a_command_that_works_and_a_merge_plans_only_what_is_missing(origin, instance):
+    root = instance.start(document(origin)).mount
+    write_parts(root / "a", 3)
+    original = files_of(root / "a")
+    snapshot(instance, "create", "data:/a", "first")
+    (root / "a/part-00").unlink()
+    (root / "a/part-01").write_bytes(b"newer")
+    command = snapshot(instance, "restore", "data", "first", check=1).stderr.splitlines()[-1].split()
+    subprocess.run([instance.command_of("ls")[0], *command[1:]], check=True, capture_output=True)
+    assert f"--instance={instance.name}" in command and files_of(root / "a-restored") == original
+    assert "would restore 1 file, 1000 B" in snapshot(instance, "restore", "data", "first", "--merge", "--dry-run", check=3).stdout
+
+
+def test_a_target_that_is_removed_meanwhile_gets_no_commit_file(origin, instance):
+    root = instance.start(document(origin)).mount
+    write_parts(root / "a", 3)
+    (root / "a/_SUCCESS").touch()
+    snapshot(instance, "create", "data:/a", "first")
+    with stalled_restore(origin, instance, "first") as job:
+        (root / "b/part-00").unlink()
+    assert job.returncode and not (root / "b/_SUCCESS").exists()
+
+
+@pytest.mark.parametrize("mode", ["WriteBack", "WriteThrough"])
+def test_unfinished_files_are_not_taken_for_finished_ones(origin, instance, mode):
+    root = instance.start(document(origin, mode)).mount
+    write_parts(root / "a", 1)
+    original = files_of(root / "a")
+    with open(root / "a/_SUCCESS", "wb", buffering=0) as commit, open(root / "a/part-00", "wb", buffering=0) as rewrite:
+        commit.write(b"half")
+        rewrite.write(b"half")
+        instance.cli("cp", "-r", "data:/a", "data:/copy", check=0)
+        snapshot(instance, "create", "data:/a", "first")
+    snapshot(instance, "restore", "data", "first", "data:/back")
+    assert files_of(root / "copy") == files_of(root / "back") == original
+
+
+def test_the_schedule_of_a_new_cluster_puts_no_empty_snapshot_on_top(origin, instance):
+    write_parts(instance.start(document(origin)).mount / "a", 1)
+    snapshot(instance, "create", "data", "first")
+    restart_empty(instance, document(origin, schedule="1 0 1 1 *"))
+    wait_for("the run", lambda: re.search(r"snapshot default/data, (?!running|waiting)", instance.cli("jobs").stdout))
+    assert listed(instance) == {"first": True} and instance.metric("larder_snapshot_schedule_failing") == 0
+
+
+def test_the_help_names_the_operands_of_each_action(instance):
+    text = snapshot(instance, "--help").stdout
+    for action in "create", "verify", "delete", "restore":
+        assert snapshot(instance, action, check=2).stderr.partition("usage: larder snapshot ")[2].strip() + "  " in text
+
+
+@contextlib.contextmanager
+def relayed(instance, bucket, method="Copy"):  # noqa: F811
+    """Yields the root of a WriteBack Dataset, and the relay in front of its bucket."""
+    with Relay(bucket.store.url) as relay:
+        source, destination = (s3(relay.url, bucket.name, prefix, "keys") for prefix in ("data/", "backups/"))
+        yield instance.start(secret("keys", bucket.store.secret) + dataset(
+            sources=[source], write={"mode": "WriteBack"}, snapshots=[policy(destination, method=method)])).mount, relay
+
+
+def holds_uploads(bucket):  # noqa: F811
+    return lambda request: re.match(rf"(PUT|POST|DELETE) /{bucket.name}(/data/run/|/?\?delete)", request)
+
+
+@pytest.mark.heavy
+def test_changes_that_the_bucket_has_yet_to_see_are_not_overlooked(bucket, instance):  # noqa: F811
+    bucket.put("run/best", b"good")
+    bucket.put("run/last", b"bad!")
+    with relayed(instance, bucket) as (root, relay):
+        then, relay.throttles = now(), holds_uploads(bucket)
+        (root / "run/last").rename(root / "run/best")
+        assert "not in the bucket yet" in instance.cli("versions", "data:/run/", check=0).stderr
+        assert "exists and differs" in instance.cli("undelete", "data:/run/best", "--at", then, check=1).stderr
+        relay.throttles = None
+        flush(instance)
+        done = instance.cli("versions", "data:/run/", check=0)
+        assert "--at" in done.stdout and not done.stderr
+
+
+@pytest.mark.heavy
+def test_a_snapshot_by_versions_names_no_temporary_object(bucket, instance):  # noqa: F811
+    bucket.put("run/a", LARGE[:200_000])
+    bucket.put("run/b", LARGE[:200_001])
+    with relayed(instance, bucket, "Versions") as (root, relay):
+        relay.throttles = holds_uploads(bucket)
+        for old, new in "at", "ba", "tb":
+            (root / "run" / old).rename(root / "run" / new)
+        wait_for("a temporary object", lambda: bucket.versions("data/.larder-moved-"))
+        wait_for("its use", lambda: any(holds_uploads(bucket)(request) for request in relay.log))
+        snapshot(instance, "create", "data:/run", "first")
+        relay.throttles = None
+        flush(instance)
+        wait_for("its deletion", lambda: not bucket.versions("data/.larder-moved-"))
+        snapshot(instance, "restore", "data", "first", "data:/back")
+        assert files_of(root / "back") == {"a": LARGE[:200_001], "b": LARGE[:200_000]}
+
+
+@pytest.mark.heavy
+def test_a_key_stays_with_every_copy_and_a_deleted_snapshot_costs_nothing(bucket, instance):  # noqa: F811
+    def encryption(prefix):
+        [key] = [key for key, _ in bucket.versions(prefix) if key.endswith("/rows")]
+        return bucket.s3.head_object(Bucket=bucket.name, Key=key).get("SSEKMSKeyId")
+
+    bucket.s3.put_object(Bucket=bucket.name, Key="data/a/rows", Body=b"1", ServerSideEncryption="aws:kms", SSEKMSKeyId=MINIO_KMS_KEY)
+    bucket.put("a/.larder-like", b"2")
+    with relayed(instance, bucket) as (root, relay):
+        snapshot(instance, "create", "data:/a", "first")
+        snapshot(instance, "restore", "data", "first", "data:/restored")
+        instance.cli("undelete", "data:/a", "--at", now(), "--to", "data:/undeleted", check=0)
+        flush(instance)
+        assert [encryption(prefix) for prefix in ("backups/", "data/restored/", "data/undeleted/")] == [f"arn:aws:kms:{MINIO_KMS_KEY}"] * 3
+        assert sorted(os.listdir(root / "undeleted")) == [".larder-like", "rows"]
+        snapshot(instance, "delete", "data", "first")
+        relay.log.clear()
+        assert not listed(instance) and not [request for request in relay.log if "first" in request]
+
+
+@pytest.mark.heavy
+def test_a_snapshot_by_versions_plans_its_copies_and_names_the_rule_that_expires_its_index(minio, instance):  # noqa: F811
+    late = Bucket(minio)
+    late.put("before-versioning", LARGE)
+    late.keep_versions().s3.put_bucket_lifecycle_configuration(Bucket=late.name, LifecycleConfiguration={"Rules": [
+        {"ID": "all", "Status": "Enabled", "Filter": {"Prefix": ""}, "Expiration": {"Days": 37}}]})
+    instance.start(late.document())
+    text = snapshot(instance, "create", "data", "first").stderr
+    assert "the store copies 1 (3.0 MiB)" in text and "37 days" in text
