@@ -318,6 +318,49 @@ static int handle(struct search *s, const Larder__V1__LeftoversRequest *q, const
 	return r ? r : visit(ctx, &l);
 }
 
+struct upload_search {
+	struct search *search;
+	const Larder__V1__LeftoversRequest *request;
+	const char *path;
+	leftover_fn *visit;
+	void *ctx;
+	size_t count;
+};
+
+/* The store does not say who has begun an upload, so one is removed only by its own path. */
+static int handle_upload(void *search, const struct source_open_upload *upload)
+{
+	struct upload_search *u = search;
+	struct volume *v = u->search->volume;
+	const char *below = text_after(upload->key, u->path);
+	Larder__V1__Leftover l = LARDER__V1__LEFTOVER__INIT;
+
+	if (!below || (*below && (u->request->remove || (*u->path && *below != '/'))))
+		return 0;
+	int r = has_changes(v, upload->key);
+	if (!r && is_temporary(upload->key))
+		r = is_needed(u->search, upload->key);
+	if (r < 0)
+		return r;
+	u->count++;
+	l.kind = ns_text("upload");
+	l.modified_ns = upload->begun_ns;
+	l.in_use = r;
+	l.removed = u->request->remove && !l.in_use;
+	l.path = (ProtobufCBinaryData){strlen(upload->key), (uint8_t *)ns_text(upload->key)};
+	r = l.removed ? source_abort_upload(&u->search->writer, upload, u->search->err) : 0;
+	return r ? r : u->visit(u->ctx, &l);
+}
+
+/* Listing uploads needs a permission of its own, without which the other leftovers are still shown. */
+static int handle_uploads(struct upload_search *u)
+{
+	struct search *s = u->search;
+	int r = *u->request->cluster ? 0 : source_each_upload(&s->writer, u->path, handle_upload, u, s->err);
+
+	return !u->count && (source_is_refusal(r) || r == -EOPNOTSUPP) ? 0 : r;
+}
+
 static int check_request(struct volume *v, const Larder__V1__LeftoversRequest *q, const char *path,
 			 struct err *err)
 {
@@ -340,12 +383,15 @@ int volume_each_leftover(struct volume *v, const Larder__V1__LeftoversRequest *q
 	struct search s = {.volume = v, .err = err};
 	bool only_named = q->remove && !*q->cluster;
 	char path[NS_PATH_MAX + 1];
+	struct upload_search uploads = {&s, q, path, visit, ctx, 0};
 
 	int r = volumes_parse_path(q->path, path, err);
 	if (!r && (r = check_request(v, q, path, err)) == 0 && (r = store_writer(v, &s.writer, err)) == 0)
 		r = find_all(&s, path, only_named);
-	if (!r && only_named && !s.count)
-		r = err_set(err, -ENOENT, "%s is neither a temporary object nor an incomplete directory",
+	if (!r)
+		r = handle_uploads(&uploads);
+	if (!r && only_named && !s.count && !uploads.count)
+		r = err_set(err, -ENOENT, "%s is no temporary object, incomplete directory or open upload",
 			    path);
 	for (size_t i = 0; i < s.count; i++) {
 		r = r ? r : handle(&s, q, &s.found[i], visit, ctx);

@@ -32,7 +32,7 @@ static void print_row(const Larder__V1__Leftover *l, bool is_first)
 		     l->removed  ? "removed"
 		     : l->in_use ? "in use"
 				 : "foreign",
-		     size, human_count(l->objects, objects),
+		     l->objects ? size : "-", human_count(l->objects, objects),
 		     l->modified_ns > 0 ? human_seconds((uint64_t)(age_ns / NS_PER_S), age) : "-",
 		     *l->cluster ? l->cluster : "-");
 	term_text(stdout, (const char *)l->path.data, l->path.len);

@@ -333,6 +333,23 @@ struct source_visitor {
 MUST_CHECK int source_clean_uploads(const struct source_writer *w, int64_t age_ns,
 				    const struct source_visitor *other, uint64_t *ret_count, struct err *err);
 
+/* A multipart upload that any client has begun, and has neither completed nor aborted. */
+struct source_open_upload {
+	const char *key, *id;
+	int64_t begun_ns; /* 0: unknown */
+};
+
+/* Borrows its arguments, and may block. A result other than 0 ends the listing with it. */
+typedef int source_upload_fn(void *ctx, const struct source_open_upload *upload);
+
+/* Visits the open uploads whose keys start with @prefix. Only S3 keeps and bills them without end, so other stores have none. */
+MUST_CHECK int source_each_upload(const struct source_writer *w, const char *prefix, source_upload_fn *visit,
+				  void *ctx, struct err *err);
+
+/* Deletes the parts of @upload. 0 also if it has ended meanwhile. */
+MUST_CHECK int source_abort_upload(const struct source_writer *w, const struct source_open_upload *upload,
+				   struct err *err);
+
 /* Visits the files and directories directly below @prefix, which is empty or ends with a slash. It needs no writable source. */
 MUST_CHECK int source_each_child(const struct source_writer *w, const char *prefix,
 				 struct source_visitor visitor, struct err *err);

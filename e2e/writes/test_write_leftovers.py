@@ -1,11 +1,14 @@
 """Two clusters on one bucket: neither tears the other's checkpoint unnoticed, and what one leaves behind can be found and removed."""
+import contextlib
 import json
 import os
 import shutil
 
 import pytest
+from test_contract import start_store
 
 from harness import Instance, file_dataset, kill_processes, own_folder, wait_for
+from test_undelete import Bucket
 from test_write_progress import MARKER, save
 from test_write_safety import DENIED, await_states, error_of, pending
 from writable import GIVE_UP_SOON, MIB, files_of, flush, writable
@@ -184,3 +187,23 @@ def test_leftovers_in_a_file_system_are_removed_without_following_links(instance
     for path in "step", "outside/.larder-upload-0123":
         assert leftovers(instance, f"data:/{path}", "--remove")[path]["removed"]
     assert files_of(store) == {"outside/kept": b"2", ".larder-moved-notes": b"4"} and not (store / "step").exists()
+
+
+@pytest.mark.heavy
+def test_open_multipart_uploads_are_listed_and_removed_only_by_their_path(instance):
+    with contextlib.ExitStack() as stack:
+        bucket = Bucket(start_store(stack, "minio"))
+        keys = ["data/run/a b&c", "data/run/model", "data/run/model-2", "data/runs", "other/model"]
+        ids = {key: bucket.s3.create_multipart_upload(Bucket=bucket.name, Key=key)["UploadId"] for key in keys}
+        bucket.put("run/model", b"stored")
+        instance.start(bucket.document())
+        found = leftovers(instance, "data")
+        assert {path: item["kind"] for path, item in found.items()} == {key[5:]: "upload" for key in keys[:4]}
+        assert leftovers(instance, "data:/run").keys() == {key[5:] for key in keys[:3]}
+        assert not leftovers(instance, "data:/run", "--remove", check=1)
+        assert not leftovers(instance, "data", "--from", "0" * 8, "--remove")
+        assert leftovers(instance, "data:/run/model", "--remove").keys() == {"run/model"}
+        assert leftovers(instance, "data").keys() == found.keys() - {"run/model"}
+        assert bucket.get("run/model") == b"stored"
+        bucket.s3.list_parts(Bucket=bucket.name, Key="other/model", UploadId=ids["other/model"])
+        instance.end()

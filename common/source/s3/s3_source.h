@@ -10,6 +10,7 @@
 #include "common/source/s3/s3_error.h"
 #include "common/source/s3/s3_place.h"
 #include "common/source/web/web.h"
+#include "common/source/write.h"
 
 /* Which checksum the store verifies. Uploads try CRC32C, which is far cheaper. */
 enum s3_sums { S3_SUMS_UNKNOWN, S3_SUMS_CRC32C, S3_SUMS_MD5 };
@@ -82,6 +83,7 @@ void s3_add_version(struct web_call *call, struct call_text *text, const struct 
 int s3_remove_batch(struct write_job *job, const char *const *keys, size_t count, bool *ret_deleted);
 int s3_set_tags(struct write_job *job, const char *xml);
 int s3_patch(struct write_job *job);
+int s3_each_upload(const struct write_job *job, source_upload_fn *visit, void *ctx);
 
 static inline struct s3_source *s3_source_of(struct source *s)
 {

@@ -790,5 +790,6 @@ const struct write_driver s3_writes = {
 	.complete = complete,
 	.adapt = adapt,
 	.discard = abort_upload,
+	.each_upload = s3_each_upload,
 	.address = address,
 };

@@ -145,6 +145,8 @@ struct write_driver {
 	bool (*adapt)(struct write_job *job, const struct source_upload *u, int rc);
 	/* Removes what the upload @name to the job's key has left in the store. NULL: the store does that itself. */
 	int (*discard)(struct write_job *job, const char *name, const char *id);
+	/* As source_each_upload(), with the job's key as the prefix. May be NULL. */
+	int (*each_upload)(const struct write_job *job, source_upload_fn *visit, void *ctx);
 	bool discards_completed; /* even a completed upload may leave something */
 
 	void (*observe)(struct source *s,

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "common/base/mem.h"
+#include "common/source/web/http_url.h"
 #include "common/source/write/driver.h"
 
 enum { TREE_GROWTH = 1024, TREE_ENTRIES_MAX = 1000000 };
@@ -30,6 +31,23 @@ int source_each_entry(const struct source_writer *w, const char *prefix, struct 
 								.ctx = &visitor});
 
 	return *prefix && (rc == -ENOENT || rc == -ENOTDIR) ? 0 : rc;
+}
+
+int source_each_upload(const struct source_writer *w, const char *prefix, source_upload_fn *visit, void *ctx,
+		       struct err *err)
+{
+	const struct write_job job = {.writer = w, .key = prefix, .err = err};
+
+	return write_driver_of(&job)->each_upload ? write_driver_of(&job)->each_upload(&job, visit, ctx) : 0;
+}
+
+int source_abort_upload(const struct source_writer *w, const struct source_open_upload *upload,
+			struct err *err)
+{
+	struct write_job job = {.writer = w, .key = upload->key, .err = err};
+	CLEANUP(free_str) char *id = http_url_escape(upload->id);
+
+	return id ? write_driver_of(&job)->discard(&job, "", id) : write_fail(&job, -ENOMEM, NULL);
 }
 
 static bool skips_all(UNUSED void *ctx, UNUSED const char *path, UNUSED size_t len)
