@@ -44,7 +44,7 @@ int accounts_reload(struct gateway *g, struct err *err)
 	size_t len = 0;
 
 	int r = path && a ? text_file_read(path, ACCESS_KEYS_FILE_MAX, &text, &len) : -ENOMEM;
-	if (r && r != -ENOENT) /* an older operator writes none */
+	if (r && r != -ENOENT) /* the operator has not written it yet */
 		return err_set(err, r, "the S3 rights of service accounts: %s", err_text(r));
 	if (!r) {
 		a->file_hash = hash256_of(text, len);

@@ -329,9 +329,6 @@ static int open_session(struct volumes *v, const struct record *p, const struct 
 		return r;
 	const Larder__V1__PublishReply *published = (const void *)reply;
 	const ProtobufCBinaryData id = published->session;
-	if (id.len && p->version && !published->keeps_version)
-		return err_set(err, -ERR_UNSUPPORTED,
-			       "larder-node on this node is too old for the tag %s; upgrade it", p->tag);
 	if (id.len != MOUNTER_SESSION_BYTES)
 		return err_set(err, -EAGAIN, "%s was unmounted while it was being mounted; try again",
 			       p->dataset);

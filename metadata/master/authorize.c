@@ -99,11 +99,6 @@ static int wants_tag(const struct ask *a, const struct state_view *v, struct err
 			q->dataset);
 	if (r > 0 && tag_name_check(a->pod->tag, err) != 0)
 		return err_wrap(err, -EINVAL, "the pod's annotation");
-	if (r > 0 && !q->supports_tags)
-		return err_set(
-			err, -ERR_UNSUPPORTED,
-			"the pod names the tag %s, and Larder on node %s is too old for tags; upgrade it",
-			a->pod->tag, rpc_peer(a->call)->name);
 	return r;
 }
 
