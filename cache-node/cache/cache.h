@@ -232,6 +232,9 @@ struct cache_file_usage {
 /* Describes the file whose whole object is @o, for display. Takes time for each stripe, unless @o is complete. */
 struct cache_file_usage cache_file_usage(struct cache_object *o);
 
+/* Its bytes, with those that wait in memory to be written. A program that has just read the file expects them to count. */
+uint64_t cache_file_bytes_held(struct cache_object *o);
+
 /* Physical bytes that the tiers may hold of all its dataset: their limits, and its quota. */
 uint64_t cache_object_room(struct cache_object *o);
 

@@ -19,7 +19,7 @@ def test_prefetch_loads_one_directory_and_cached_counts_it(origin, instance, is_
     wanted = instance.mount / "a"
     assert larder.cached(wanted) == (3, 2 * MIB, 0)
     assert larder.prefetch(wanted, threads=2) == 2 * MIB
-    wait_for("the blocks to be written", lambda: larder.cached(wanted) == (3, 2 * MIB, 2 * MIB))
+    assert larder.cached(wanted) == (3, 2 * MIB, 2 * MIB)
     assert larder.prefetch(str(wanted)) == 0
     assert larder.cached(instance.mount / "b/other") == (1, MIB, 0)
     assert larder.prefetch(instance.mount.glob("*/o*")) == MIB

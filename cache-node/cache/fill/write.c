@@ -27,6 +27,7 @@ void segment_end(struct segment *s, int r)
 
 	(void)pthread_mutex_lock(&o->lock);
 	disk_unqueue(o, s->pool->bytes);
+	o->queued_bytes -= s->filled;
 	if (r) /* a full or slow disk would make them fetch the same bytes again */
 		loads_end_speculative(o, r);
 	bool postponed =
@@ -140,6 +141,7 @@ void segment_queue(struct segment *s)
 	}
 	(void)cache_ref(o);
 	s->writer = disk_queue(o, s->pool->bytes);
+	o->queued_bytes += s->filled;
 	s->job.run = segment_write;
 	(void)pthread_mutex_lock(&scheduler->lock);
 	s->full_ns = clock_mono_ns();

@@ -92,7 +92,8 @@ struct cache_object {
 	struct list segment_bucket;
 	size_t segment_count;
 	uint64_t delivered;      /* bytes that fetches have brought since it is live */
-	uint32_t queued_buffers; /* segments that a writer has */
+	uint32_t queued_buffers; /* segments that a writer has ... */
+	uint64_t queued_bytes;   /* ... and the bytes in them */
 	_Atomic uint16_t
 		queued_tier; /* number of the tier that they are queued for, or that the next is bound for; or OBJECT_NO_TIER */
 	bool long_request_expired; /* scheduler.lock: its readers pause or jump */

@@ -364,6 +364,17 @@ struct cache_file_usage cache_file_usage(struct cache_object *o)
 	return striped.bytes > whole.bytes ? striped : whole;
 }
 
+uint64_t cache_file_bytes_held(struct cache_object *o)
+{
+	/* In this order, a buffer that is written meanwhile is not missed. */
+	(void)pthread_mutex_lock(&o->lock);
+	uint64_t queued = o->queued_bytes;
+	(void)pthread_mutex_unlock(&o->lock);
+	uint64_t held = queued + cache_file_usage(o).bytes;
+
+	return MIN(held, o->size);
+}
+
 struct cache_object *cache_ref(struct cache_object *o)
 {
 	int before = atomic_fetch_add(&o->refs, 1);

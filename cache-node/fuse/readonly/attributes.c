@@ -61,7 +61,7 @@ static const char *source_of(struct asked *a, size_t *ret_len)
 
 static const char *cached_of(struct asked *a, size_t *ret_len)
 {
-	return number(a, a->object ? cache_file_usage(a->object).bytes : 0, ret_len);
+	return number(a, a->object ? cache_file_bytes_held(a->object) : 0, ret_len);
 }
 
 static const char *tier_of(struct asked *a, size_t *ret_len)

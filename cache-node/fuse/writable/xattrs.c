@@ -82,7 +82,7 @@ static int reply_cached(struct rw_request *r, const NsInode *n)
 		result = node_dataset_object(d, config, &object, &o, NULL);
 	if (result)
 		return result;
-	size_t len = (size_t)snprintf(text, sizeof text, "%" PRIu64, o ? cache_file_usage(o).bytes : n->size);
+	size_t len = (size_t)snprintf(text, sizeof text, "%" PRIu64, o ? cache_file_bytes_held(o) : n->size);
 	if ((result = begin_reply(r, len)) > 0)
 		memcpy(r->large_reply, text, len);
 	return MIN(result, 0);
