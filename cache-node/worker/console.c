@@ -8,6 +8,7 @@
 #include "cache-node/datasets/tags.h"
 #include "cache-node/datasets/writable.h"
 #include "cache-node/gateway/gateway.h"
+#include "cache-node/tree/tree.h"
 #include "cache-node/worker/browse.h"
 #include "cache-node/worker/directory_totals.h"
 #include "cache-node/worker/expiry.h"
@@ -167,21 +168,35 @@ static int ask_masters(struct masters *masters, struct overview *o, struct err *
 	}
 }
 
-struct tag_owner {
-	struct overview *overview;
-	const char *dataset;
-};
-
-static void add_tag(void *ctx, const Larder__V1__Tag *tag)
+/* Without memory, the tag is left out. */
+static void copy_tag(void *list, const Larder__V1__Tag *tag)
 {
-	const struct tag_owner *owner = ctx;
+	Larder__V1__TagsReply *l = list;
+	Larder__V1__Tag **tags = mem_resize(l->tags, l->n_tags + 1, sizeof(Larder__V1__Tag *));
 
-	overview_add_tag(owner->overview, owner->dataset, tag);
+	l->tags = tags ? tags : l->tags;
+	if (tags && (tags[l->n_tags] = message_copy(&tag->base)))
+		l->n_tags++;
+}
+
+static void add_tags(struct overview *o, struct node_dataset *d)
+{
+	Larder__V1__TagsReply list = LARDER__V1__TAGS_REPLY__INIT;
+
+	node_dataset_each_tag(d, copy_tag, &list); /* no version can be opened during that call */
+	for (size_t i = 0; i < list.n_tags; i++) {
+		struct vfs_stats stats = {0};
+
+		(void)!tree_version_stats(d, list.tags[i]->version, &stats, NULL);
+		overview_add_tag(o, node_dataset_name(d), list.tags[i], stats.bytes);
+		(void)message_free(&list.tags[i]->base);
+	}
+	(void)mem_free(list.tags);
 }
 
 static void add_spec(void *overview, struct node_dataset *d)
 {
-	node_dataset_each_tag(d, add_tag, &(struct tag_owner){overview, node_dataset_name(d)});
+	add_tags(overview, d);
 	overview_add_spec(overview, node_dataset_name(d), node_dataset_current_spec(d, NULL));
 }
 

@@ -295,7 +295,7 @@ void overview_add_spec(struct overview *o, const char *name, const struct datase
 		(void)put(o, dataset, "mode", json_make("$s", modes[spec->sync.mode]));
 }
 
-void overview_add_tag(struct overview *o, const char *name, const Larder__V1__Tag *tag)
+void overview_add_tag(struct overview *o, const char *name, const Larder__V1__Tag *tag, uint64_t bytes)
 {
 	cJSON *dataset = find(o, "datasets", name);
 
@@ -303,8 +303,8 @@ void overview_add_tag(struct overview *o, const char *name, const Larder__V1__Ta
 		(void)put(o, dataset, "tags", cJSON_CreateArray());
 	if (member_of(dataset, "tags"))
 		(void)put(o, member_of(dataset, "tags"), NULL,
-			  json_make("{'name':$s,'version':$u,'created_ms':$u,'state':$s}", tag->name,
-				    tag->version, to_ms(tag->created_ns),
+			  json_make("{'name':$s,'version':$u,'bytes':$u,'created_ms':$u,'state':$s}",
+				    tag->name, tag->version, bytes, to_ms(tag->created_ns),
 				    tag->invalid      ? "INVALID"
 				    : tag->expires_ns ? "AUTOMATIC"
 						      : "KEPT"));

@@ -22,8 +22,8 @@ void overview_init(struct overview *o, const Larder__V1__StatusReply *status, in
 /* Adds the sources and the mode of the dataset @name. */
 void overview_add_spec(struct overview *o, const char *name, const struct dataset *spec);
 
-/* Adds a tag to the dataset @name. */
-void overview_add_tag(struct overview *o, const char *name, const Larder__V1__Tag *tag);
+/* Adds a tag to the dataset @name. Its version has @bytes; 0 if that is not known. */
+void overview_add_tag(struct overview *o, const char *name, const Larder__V1__Tag *tag, uint64_t bytes);
 
 /* Adds a node's @report to a struct overview; NULL: the node did not answer. */
 void overview_add_report(void *overview, const char *name, const Larder__V1__PeerReport *report);

@@ -31,7 +31,7 @@ def test_a_tag_keeps_a_version_until_it_moves_or_the_sources_change(folder, inst
     assert [(t["name"], t["version"]) for t in instance.json("tag", "data")["tags"]] == [("prod", 1), ("v1.0-rc", 1)]
     assert instance.cli("diff", "data", "prod", "3", check=0).stdout == "+ b\n+ c\n"
     assert "tags: prod, v1.0-rc" in instance.cli("versions", "data", check=0).stdout
-    assert [t["name"] for t in instance.json("top")["datasets"][0]["tags"]] == ["prod", "v1.0-rc"]
+    assert [(t["name"], t["bytes"]) for t in instance.json("top")["datasets"][0]["tags"]] == [("prod", 1), ("v1.0-rc", 1)]
     assert [names(s3, bucket) for bucket in ("data--v1.0-rc", "default.data--prod", "data")] == [["a"], ["a"], ["a", "b", "c"]]
     assert error_of(s3.list_objects_v2, Bucket="data--missing") == "NoSuchBucket"
     for name in "v7", "7", "1.2", "latest", "Prod", "a--b", "a" * 64, "":

@@ -177,6 +177,7 @@ function tagsCard({tags}) {
   return tags?.length > 0 && card("Tags", null, table(byName(tags), {
     Name: (t) => el("b", t.name),
     "#Version": (t) => String(t.version),
+    "#Size": (t) => (t.bytes ? size(t.bytes) : "–"),
     "#Set": (t) => [date(t.created_ms), el("small", `${age(t.created_ms)} ago`)],
     Kept: (t) => kinds[t.state],
   }));
