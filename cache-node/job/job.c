@@ -597,6 +597,13 @@ static int verify_load(struct job *j, struct err *err)
 static int select_files(struct job *j, struct volumes *volumes, int temp_dir_fd, struct err *err)
 {
 	uint64_t version;
+
+	if (j->spec->kind == LARDER__V1__JOB_SPEC__KIND__EVICT &&
+	    !node_dataset_current_spec(j->dataset, NULL)->source_count)
+		return err_set(
+			err, -EINVAL,
+			"%s has no store, so its files cannot be evicted; delete them to free their space",
+			node_dataset_name(j->dataset));
 	int r = when_resolve_version(j->dataset, j->spec->when, &version, err);
 
 	if (!r)

@@ -117,13 +117,15 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 			     w->group);
 	else if (scratch)
 		(void)printf("%s %s, %s\n", human_count(w->files, count), files_word(w->files), bytes);
+	else if (w->pending_changes && !w->oldest_pending_ns)
+		(void)puts("everything is uploaded, except empty files that are still open");
 	else if (w->pending_changes)
 		(void)printf("%s changes (%s) not uploaded yet, the oldest for %s\n",
 			     human_count(w->pending_changes, count), bytes,
 			     human_seconds((uint64_t)MAX(age_s, 0), age));
 	else
 		(void)puts("everything is uploaded");
-	if (w->available && w->pending_changes && age_s > 0)
+	if (w->available && w->oldest_pending_ns && age_s > 0)
 		(void)printf("  losing the cluster now would cost the work of the last %s\n", age);
 	if (w->last_error[0])
 		say("  warning: uploads are failing: ", w->last_error);

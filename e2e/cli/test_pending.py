@@ -1,5 +1,6 @@
 """Writes that are not uploaded yet: status, larder flush, and what larder down and up do with them."""
 
+import os
 import shutil
 import subprocess
 
@@ -7,6 +8,7 @@ import pytest
 
 from harness import build_dir, kill_processes, wait_for
 from test_url import environment
+from writable import writable
 
 
 @pytest.fixture
@@ -39,6 +41,24 @@ def test_pending_writes_outlive_down_and_block_another_spec(up, origin, instance
     up()
     assert (instance.mount / "b.tmp").read_bytes() == b"6"
     assert "read-only" in instance.cli("flush", "out", check=1).stderr
+
+
+def test_an_open_lock_file_is_no_work_that_could_be_lost(origin, instance):
+    def oldest():
+        return int(instance.json("status")["datasets"][0]["write"]["oldest_pending_ns"])
+
+    root = instance.start(writable(origin)).mount
+    with open(root / "lock", "wb", 0) as lock:
+        wait_for("the lock file", lambda: "except empty files" in instance.cli("status", check=0).stdout)
+        assert oldest() == 0
+        lock.write(b"work")
+        os.fsync(lock.fileno())
+        wait_for("its content to count", lambda: oldest() or (origin.root / "bucket/lock").exists())
+
+
+def test_evict_refuses_a_dataset_without_a_store(origin, instance):
+    (instance.start(writable(origin, "Scratch")).mount / "file").write_bytes(b"only copy")
+    assert "has no store" in instance.cli("evict", "data", check=1).stderr
 
 
 def test_after_a_crash_only_pending_writes_block_another_spec(up, origin, instance):

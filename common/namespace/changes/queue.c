@@ -4,7 +4,8 @@
 #include "common/namespace/changes/private.h"
 #include "common/namespace/records/records.h"
 
-#define SCOPE_SHARE 4u /* a scope gets no claim while it has so many for each free one of the node */
+#define SCOPE_SHARE     4u   /* a scope gets no claim while it has so many for each free one of the node */
+#define EMPTY_FILES_MAX 256u /* that one poll skips */
 
 /* The queues of a node differ in their last three bytes, by scope. */
 static struct scan change_scan_own_queues(struct txn *t)
@@ -82,12 +83,31 @@ int64_t change_next_due(struct txn *t, struct scan *ret)
 	return due;
 }
 
-void ns_op_poll(struct txn *t)
+/* A lock file stays open and empty for as long as its program runs. It holds no work, unless a flush waits for it. */
+static bool is_open_and_empty(struct txn *t, const NsChange *c)
+{
+	const NsInode *n = change_target(t, c);
+
+	return n && n->lease && !n->size && !c->urgent_ns && c->since_ns > t->totals->flushed_ns;
+}
+
+/* The time of the oldest work that the store lacks; 0: none. */
+static int64_t oldest_work_ns(struct txn *t)
 {
 	struct scan s = change_scan_by_age(t);
 
+	for (unsigned skipped = 0; scan_next(t, &s); skipped++)
+		if (skipped == EMPTY_FILES_MAX || !is_open_and_empty(t, change_of_index(t, &s)))
+			return (int64_t)key_number(&s.at, 0);
+	return 0;
+}
+
+void ns_op_poll(struct txn *t)
+{
+	struct scan s;
+
 	if (t->totals->changes) { /* even a search that finds nothing visits each level of the database */
-		t->reply.oldest_ns = scan_next(t, &s) ? (int64_t)key_number(&s.at, 0) : 0;
+		t->reply.oldest_ns = oldest_work_ns(t);
 		t->reply.due_ns = change_next_due(t, &s);
 		s = change_scan_own_queues(t);
 		t->reply.pending = txn_has(t, NS_OWN_CHANGES) && scan_next(t, &s);
