@@ -37,7 +37,8 @@ def test_sync_and_versions_say_what_holds_for_a_dataset_without_versions(origin,
     origin.put("b", b"2")
     assert sync(instance) == "expired the cached listings; the next lookups show what the store has now"
     assert instance.cli("cat", "data:/b", check=0).stdout == "2"
-    assert instance.cli("versions", "data", check=0).stdout == f"default/data {why}, so it has no versions\n"
+    assert instance.cli("versions", "data", check=0).stdout == (
+        f"default/data {why}, so it has no versions; for those of its bucket, write default/data:/\n")
 
 
 def test_a_sync_says_what_came_of_it(origin, instance):

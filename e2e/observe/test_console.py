@@ -248,7 +248,8 @@ def test_a_mistake_in_the_key_file_is_named_and_leaves_the_other_keys(folder, or
     instance.start(s3_dataset(origin.endpoint), [*UI, "--ui-keys", folder / "keys"])
     url = console_url(instance.output()) + "api/overview"
     assert get(url, login="admin:admin-secret")["problems"] == []
-    (folder / "keys").write_text(good + "[new]\nAWS_ACCESS_KEY_ID=new\nAWS_SECRET_ACCESS_KEY=new-secret\nLARDER_NAMESPAC=x\n")
+    with open(folder / "keys", "a") as keys:  # a rewrite would empty the file for a moment
+        keys.write("[new]\nAWS_ACCESS_KEY_ID=new\nAWS_SECRET_ACCESS_KEY=new-secret\nLARDER_NAMESPAC=x\n")
     [problem] = wait_for("the problem", lambda: get(url, login="admin:admin-secret")["problems"])
     assert f"line {len(good.splitlines()) + 4}" in problem["message"] and "key file" in problem["remedy"]
     assert get(url, login="tenant:tenant-secret")["problems"] == []
