@@ -15,6 +15,7 @@
 #include <sys/random.h>
 #include <unistd.h>
 
+#include "cache-node/fuse/base/busy_poll.h"
 #include "cache-node/fuse/base/time_slice.h"
 #include "cache-node/fuse/writable/internal.h"
 #include "cache-node/fuse/writable/spool.h"
@@ -70,7 +71,8 @@ struct task {
 struct rw_dispatcher {
 	struct rw_session *session;
 	int state_fd;
-	unsigned buffers_max; /* by the size of the node */
+	unsigned buffers_max;  /* by the size of the node */
+	struct busy_poll poll; /* of the only reader, while requests are served in turn */
 
 	pthread_mutex_t lock; /* a leaf; guards the rest */
 	pthread_cond_t work, finished, monitor_wake;
@@ -418,8 +420,10 @@ static void read_request(struct rw_dispatcher *d)
 	bool is_faulted = d->faulted_buffers & bit;
 	d->busy_buffers |= bit;
 	d->faulted_buffers |= bit;
-	d->reading++;
+	bool polls = !d->reading++ && is_serial(d);
 	(void)pthread_mutex_unlock(&d->lock);
+	if (polls)
+		busy_poll(&d->poll, d->session->dev_fd);
 	bool is_mounted = read_device(d, slot, is_faulted);
 	(void)pthread_mutex_lock(&d->lock);
 	d->reading--;

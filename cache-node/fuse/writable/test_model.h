@@ -10,6 +10,7 @@
 #include <inttypes.h>
 #include <sys/uio.h>
 
+#include "cache-node/fuse/base/busy_poll.h"
 #include "cache-node/fuse/writable/internal.h"
 #include "cache-node/write/test_world.h"
 
@@ -101,9 +102,14 @@ WRAP(read);
 WRAP(write);
 WRAP(writev);
 WRAP(close_range);
+WRAP(busy_poll);
 WRAP(mounter_thread);
 WRAP(mounter_holds_file);
 WRAP(volume_set_waiter);
+
+void __wrap_busy_poll(UNUSED struct busy_poll *p, UNUSED int fd)
+{
+}
 
 ssize_t __wrap_read(int fd, void *buffer, size_t len)
 {
