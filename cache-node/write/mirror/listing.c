@@ -450,7 +450,9 @@ static NsReply *list_cached(struct volume *v, uint64_t dir)
 
 int volume_list_for_lookups(struct volume *v, uint64_t dir, const char *from, NsReply **ret)
 {
-	const NsRequest q = {NS_REQUEST(LIST), .inode = dir, .path = ns_text(from), .with_items = !*from};
+	CLEANUP(ns_reply_free) NsReply *known = *from ? lease_cache_last_inode(volume_cache(v), dir) : NULL;
+	const NsRequest q = {NS_REQUEST(LIST), .inode = dir, .path = ns_text(from),
+			     .with_items = !*from || (known && known->inode->entries <= LEASED_ENTRIES_MAX)};
 	int r = !*from && (*ret = list_cached(v, dir)) ? 0 : list(v, NULL, q, ret);
 
 	if (!r && !*from && (*ret)->n_items)

@@ -15,7 +15,6 @@
 #define WALK_LOOKUPS       3u
 #define WALK_NS            NS_PER_S
 #define WALKED_ENTRIES_MAX 256u
-#define LEASED_ENTRIES_MAX 16384u
 #define ENTRIES_PER_LOOKUP 16u /* of a listing that cost as much as one LOOKUP */
 
 /* Lists the directories that @reply asks for. Sets q->importing if the request can do without one that has failed. */
