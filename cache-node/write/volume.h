@@ -283,6 +283,9 @@ uint64_t volume_file_version(struct volume_file *f);
 /* How often this node has learned, since it opened the file, of content that it has not written itself. */
 uint64_t volume_file_remote_changes(struct volume_file *f);
 
+/* A number that stays the same while only @mount changes the file. 0 if the last change was not its own. */
+uint64_t volume_file_write_streak(struct volume_file *f, const struct volume_listener *mount);
+
 /* A program opens @inode for reading. If that has won a conflict, it then needs no copy before it is replaced. */
 void volume_note_seen(struct volume *v, uint64_t inode);
 

@@ -36,6 +36,7 @@ static const struct volume_hooks hooks = {
 		 [JOB_TAKE_OVER] = delegations_take_over,
 		 [JOB_SPILL] = spill_wanted_files},
 	.recall = file_recall,
+	.recall_locks = locks_recall,
 	.answer = delegation_answer,
 	.lease_end = delegation_lease_end,
 	.recall_delegation = delegation_recall_own,

@@ -107,8 +107,9 @@ enum ns_behavior {
 
 	/* Format 6, which is not released yet */
 	NS_KILL_REPORTS = FIRST_OF_FORMAT(6), /* A kill keeps line records, and any undo fails a flush */
-	NS_OPEN_LOGS,                         /* WriteThrough uploads a stream that stays open */
-	NS_KEPT_WINNERS,                      /* An object that has won a conflict can be copied aside */
+	NS_DELEGATED_LOCKS, /* A node may arbitrate the locks of a file until another asks for one */
+	NS_OPEN_LOGS,       /* WriteThrough uploads a stream that stays open */
+	NS_KEPT_WINNERS,    /* An object that has won a conflict can be copied aside */
 	NS_WHOLE_COPIES, /* The conflict copy of an edit has the original's bytes, or only what was written */
 	NS_STORED_XATTRS, /* Extended attributes, and tags that are set during an upload, reach the store */
 };

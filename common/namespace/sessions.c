@@ -108,7 +108,7 @@ struct observation {
 static bool revokes(const NsCacheItem *item)
 {
 	return item->kind != NS_ITEM(RECALL) && item->kind != NS_ITEM(SURVEY) &&
-	       item->kind != NS_ITEM(RETURN);
+	       item->kind != NS_ITEM(RETURN) && item->kind != NS_ITEM(RECALL_LOCKS);
 }
 
 static void drop_notices(struct session *n, uint64_t last)

@@ -54,6 +54,7 @@ struct rw_open {
 	uint64_t lock_handle;            /* its id in the whole cluster */
 	_Atomic uint64_t pages_version;  /* of the file when it was opened or last locked */
 	_Atomic uint64_t remote_changes; /* volume_file_remote_changes() at that time */
+	_Atomic uint64_t write_streak;   /* volume_file_write_streak() when it was last locked */
 	struct rw_node *node;            /* NULL for a directory, and with passthrough */
 };
 

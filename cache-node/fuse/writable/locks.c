@@ -52,7 +52,11 @@ static int refresh_pages(struct rw_session *s, struct rw_open *o, uint64_t nodei
 
 	if (backing->id)
 		return backing->version == version ? 0 : -ESTALE;
-	if (atomic_exchange(&o->pages_version, version) != version)
+	/* The pages have this mount's own writes. Dropping them would write a mapping back, and so change the file again. */
+	uint64_t streak = volume_file_write_streak(o->file, kernel_cache_listener(s->kernel_cache));
+	bool has_only_own_writes = atomic_exchange(&o->write_streak, streak) == streak && streak;
+
+	if (atomic_exchange(&o->pages_version, version) != version && !has_only_own_writes)
 		kernel_cache_drop_pages(s->kernel_cache, nodeid, 0, 0, true);
 	o->remote_changes = remote_changes;
 	return 0;

@@ -46,6 +46,8 @@ struct volume_hooks {
 	int (*jobs[JOB_COUNT])(struct volume *v);
 	/* Another node wants to write the file @id. */
 	void (*recall)(struct volume *v, uint64_t id);
+	/* Another node wants a lock on the file @id. */
+	void (*recall_locks)(struct volume *v, uint64_t id, uint64_t delegation);
 	/* Answers @q under a delegation. If it returns 0 without a reply, the masters are to answer. */
 	int (*answer)(struct volume *v, const NsRequest *q, bool is_repeated, NsReply **ret);
 	/* As volume_lease_end(), for such a reply. */

@@ -22,7 +22,7 @@
 #define OLD_FORMAT_PAUSE_US    1000000u
 #define REPLACEMENT_WARNING_NS (86400 * NS_PER_S)
 
-static _Atomic uint64_t request_counts[NS_OP(KEEP_WINNER) + 1];
+static _Atomic uint64_t request_counts[NS_OP(RETURN_LOCKS) + 1];
 
 void volumes_count_requests(volumes_count_fn *visit, void *ctx)
 {

@@ -170,6 +170,10 @@ static int watch_once(struct watcher *w)
 			v->hooks->recall(v, reply->items[i]->id);
 			continue;
 		}
+		if (reply->items[i]->kind == NS_ITEM(RECALL_LOCKS)) {
+			v->hooks->recall_locks(v, reply->items[i]->id, reply->items[i]->file);
+			continue;
+		}
 		if (reply->items[i]->kind == NS_ITEM(RETURN)) {
 			v->hooks->recall_delegation(v, reply->items[i]->id);
 			continue;

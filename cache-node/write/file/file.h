@@ -83,6 +83,9 @@ void locks_renew_all(struct volume *v);
 /* Whether a handle on this node may hold a lock. */
 bool locks_are_held(const struct volume *v);
 
+/* Returns the @delegation of the locks of the file @id, in the background. */
+void locks_recall(struct volume *v, uint64_t id, uint64_t delegation);
+
 /* ---- content.c: one committed state of a file; immutable and reference-counted ---- */
 struct content {
 	atomic_uint refs;

@@ -1,15 +1,23 @@
 /*
- * Locks, which the masters arbitrate. This node remembers only which handles may hold some, in order to renew them.
+ * Locks. The masters arbitrate them, and this node renews those of its handles. During a burst of requests for one file, the masters
+ * delegate its locks to this node (docs/design/leases.md#delegated-locks).
  */
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <string.h>
 
+#include "cache-node/write/file/lock_table.h"
 #include "cache-node/write/file/private.h"
 #include "common/base/mem.h"
+#include "common/message.h"
 
 #define RENEWED_MAX ((size_t)4096) /* handles in one request */
+
+#define DELEGATION_NS  (NS_LEASE_NS / 3) /* it ends long before another node could take the locks */
+#define IDLE_NS        NS_PER_S
+#define RECALL_WAIT_NS (5 * NS_PER_S) /* after that, the delegate's node counts as holding the lock */
+#define RECALLS_MAX    8u
 
 /* ---- the handles of a file ---- */
 
@@ -147,14 +155,18 @@ void locks_renew_all(struct volume *v)
 			return; /* there are five more attempts before anything expires */
 		for (size_t i = 0; i < reply->n_locks; i++) {
 			CLEANUP(file_put) struct volume_file *f = file_get(v, reply->locks[i]->inode, false);
-			if (f)
-				note_lost(f, reply->locks[i]->handle);
+			const NsLock *l = reply->locks[i];
+
+			if (f && l->type != NS_LOCK(DELEGATED))
+				note_lost(f, l->handle);
+			else if (f && l->handle != f->lock_delegation)
+				locks_recall(v, f->id, l->handle);
 		}
 	}
 }
 
 /* Handles that are known to have lost their locks count too: one may have begun this write before that became known. */
-int file_send_acquire(struct volume_file *f, NsRequest q, NsReply **ret)
+static int send_with_handles(struct volume_file *f, NsRequest q, NsReply **ret)
 {
 	CLEANUP(holder_list) struct holder_list own = {0};
 
@@ -165,46 +177,224 @@ int file_send_acquire(struct volume_file *f, NsRequest q, NsReply **ret)
 		return r;
 	q.locks = own.pointers;
 	q.n_locks = own.count;
-	r = volume_send(f->volume, NULL, q, ret);
+	return volume_send(f->volume, NULL, q, ret);
+}
+
+int file_send_acquire(struct volume_file *f, NsRequest q, NsReply **ret)
+{
+	int r = send_with_handles(f, q, ret);
+
 	if (r == -ENOLCK)
 		locks_renew_all(f->volume);
 	return r == -ENOLCK ? -EIO : r;
 }
 
-/* ---- requests ---- */
+/* ---- delegations; all under `locking` ---- */
 
-static int ask(struct volume_file *f, NsRequest q, NsLock lock, NsLock *ret_conflict)
+/* The locks come from the table's file, so this works for a former worker's delegation too. It is repeated after a failure.
+ * Returns whether this node holds any, or -errno. */
+static int return_locks(struct volume_file *f, uint64_t delegation)
 {
 	struct volume *v = f->volume;
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	NsLocks *all = NULL;
+
+	if (delegation == f->lock_delegation) {
+		f->lock_table = lock_table_free(f->lock_table);
+		f->lock_delegation = 0;
+	}
+	int r = lock_table_read(v->records_fd, f->id, delegation, &all);
+	if (!r)
+		r = volume_send(v, NULL,
+				(NsRequest){NS_REQUEST(RETURN_LOCKS), .inode = f->id, .lease = delegation,
+					    .closed = all != NULL, .locks = all ? all->locks : NULL,
+					    .n_locks = all ? all->n_locks : 0},
+				&reply);
+	(void)message_free((ProtobufCMessage *)all);
+	if (r) {
+		v->files->has_no_former_journals = false;
+		return r;
+	}
+	for (size_t i = 0; i < reply->n_locks; i++)
+		note_lost(f, reply->locks[i]->handle);
+	lock_table_delete(v->records_fd, f->id, delegation);
+	return reply->count != 0;
+}
+
+static void back_off(struct volume_file *f)
+{
+	f->lock_recalls = MIN(f->lock_recalls + 1, RECALLS_MAX);
+	f->lock_burst.count = 0;
+}
+
+/* If that fails after the grant, the next request or renewal learns of the delegation and returns it. */
+static void delegate_if_busy(struct volume_file *f)
+{
+	struct volume *v = f->volume;
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	if (write_burst_add(&f->lock_burst) <= v->all->config.burst_files << f->lock_recalls ||
+	    f->lock_table || v->all->config.without_delegation ||
+	    !ns_format_has(v->format, NS_DELEGATED_LOCKS))
+		return;
+	uint64_t delegation = random_id();
+	int64_t asked_ns = clock_boot_ns();
+
+	if (send_with_handles(f,
+			      (NsRequest){NS_REQUEST(DELEGATE_LOCKS), .inode = f->id, .lease = delegation,
+					  .count = LOCK_TABLE_MAX / 2},
+			      &reply) != 0 ||
+	    lock_table_new(v->records_fd, f->id, delegation, reply->locks, reply->n_locks, &f->lock_table) !=
+		    0) {
+		back_off(f);
+		return;
+	}
+	f->lock_table->until_ns = asked_ns + DELEGATION_NS;
+	f->locks_used_ns = clock_mono_ns();
+	f->lock_delegation = delegation;
+	volume_poll_soon(v, IDLE_NS);
+}
+
+static void run_lock_work(struct work_item *work)
+{
+	CLEANUP(file_put) struct volume_file *f = CONTAINER_OF(work, struct volume_file, lock_work);
+
+	LOCK_GUARD(&f->locking);
+	(void)pthread_mutex_lock(&f->volume->files->lock);
+	f->has_lock_work = false;
+	uint64_t delegation = atomic_exchange(&f->returning_locks, 0);
+	(void)pthread_mutex_unlock(&f->volume->files->lock);
+	if (delegation == f->lock_delegation && clock_mono_ns() - f->locks_used_ns < IDLE_NS)
+		back_off(f);
+	if (return_locks(f, delegation) == 0 && !f->lock_table)
+		remove_holders(f, 0);
+}
+
+static void schedule_return(struct volume_file *f, uint64_t delegation)
+{
+	ASSERT_LOCKED(&f->volume->files->lock);
+	f->returning_locks = delegation;
+	if (f->has_lock_work)
+		return;
+	f->has_lock_work = true;
+	f->refs++;
+	f->lock_work.run = run_lock_work;
+	blocking_pool_add(&f->volume->tasks, &f->lock_work);
+}
+
+void locks_recall(struct volume *v, uint64_t id, uint64_t delegation)
+{
+	CLEANUP(file_put) struct volume_file *f = delegation ? file_get(v, id, true) : NULL;
+
+	if (!f)
+		return;
+	LOCK_GUARD(&v->files->lock);
+	schedule_return(f, delegation);
+}
+
+void file_tend_locks(struct volume_file *f)
+{
+	uint64_t delegation = f->lock_delegation;
+
+	if (delegation && clock_mono_ns() - f->locks_used_ns >= IDLE_NS)
+		schedule_return(f, delegation);
+	else if (delegation)
+		volume_poll_soon(f->volume, IDLE_NS);
+}
+
+/* ---- requests ---- */
+
+static int report_conflict(const NsLock *l, bool is_local, NsLock *ret)
+{
+	*ret = (NsLock){.type = l->type,
+			.flock = l->flock,
+			.owner = l->owner,
+			.handle = l->handle,
+			.first = l->first,
+			.last = l->last,
+			.pid = is_local ? l->pid : 0};
+	return -EAGAIN;
+}
+
+/* As the masters would. 1 if the table cannot answer. */
+static int ask_table(struct volume_file *f, const NsRequest *q, NsLock lock, NsLock *ret_conflict)
+{
+	struct lock_table *t = f->lock_table;
+
+	if (clock_boot_ns() >= t->until_ns)
+		return 1;
+	f->locks_used_ns = clock_mono_ns();
+	if (q->closed)
+		return lock_table_close(t, lock.handle) != 0;
+	const NsLock *conflict = lock_table_conflict(t, &lock);
+	int r = conflict ? report_conflict(conflict, true, ret_conflict) : 0;
+
+	if (!ns_is_mutation(q) || (conflict && !lock.flock))
+		return r;
+	if (conflict) /* a failed conversion of flock(2) releases the lock */
+		lock.type = NS_LOCK(UNLOCKED);
+	return lock_table_set(t, lock) != 0 ? 1 : r;
+}
+
+/* 0 when a request that has met @delegate is worth repeating; -EAGAIN if that is silent. */
+static int await_delegate(struct volume_file *f, const NsLock *delegate, struct wait *w)
+{
+	if (strcmp(delegate->node, volume_node(f->volume)) == 0)
+		return MIN(return_locks(f, delegate->handle), 0);
+	int r = delegate->handle == f->silent_delegation ? -ETIMEDOUT : wait_next(w);
+
+	if (r != -ETIMEDOUT)
+		return r;
+	f->silent_delegation = delegate->handle;
+	return -EAGAIN;
+}
+
+static int ask_masters(struct volume_file *f, NsRequest q, NsLock lock, NsLock *ret_conflict)
+{
+	struct volume *v = f->volume;
 
 	lock.base.descriptor = NS_TYPE(lock);
 	q.inode = f->id;
 	q.locks = &(NsLock *){&lock};
 	q.n_locks = 1;
-	q.exclusive = client_contact_ns(v) >= NS_LEASE_NS;
-	int r = volume_send(v, NULL, q, &reply);
-	if (r == -ESTALE)
-		note_lost(f, lock.handle);
-	if (r)
-		return r == -ESTALE ? -EIO : r == -EOPNOTSUPP ? -ENOLCK : r;
-	if (ns_is_mutation(&q) && !reply->count)
-		remove_holders(f, 0);
-	if (!reply->n_locks)
-		return 0;
-	const NsLock *l = reply->locks[0];
-	*ret_conflict = (NsLock){.type = l->type,
-				 .flock = l->flock,
-				 .owner = l->owner,
-				 .handle = l->handle,
-				 .first = l->first,
-				 .last = l->last,
-				 .pid = strcmp(l->node, volume_node(v)) == 0 ? l->pid : 0};
-	return -EAGAIN;
+	for (struct wait w = wait_begin(v, EVENT_NONE, RECALL_WAIT_NS);;) {
+		CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+		q.exclusive = client_contact_ns(v) >= NS_LEASE_NS;
+		int r = volume_send(v, NULL, q, &reply);
+		if (r == -ESTALE)
+			note_lost(f, lock.handle);
+		if (r)
+			return r == -ESTALE ? -EIO : r == -EOPNOTSUPP ? -ENOLCK : r;
+		const NsLock *l = reply->n_locks ? reply->locks[0] : NULL;
+
+		if (l && l->type == NS_LOCK(DELEGATED)) {
+			*ret_conflict =
+				(NsLock){.type = NS_LOCK(EXCLUSIVE), .flock = lock.flock, .last = INT64_MAX};
+			if ((r = await_delegate(f, l, &w)) != 0)
+				return r;
+			*ret_conflict = (NsLock){0};
+			continue;
+		}
+		if (ns_is_mutation(&q) && !reply->count)
+			remove_holders(f, 0);
+		return l ? report_conflict(l, strcmp(l->node, volume_node(v)) == 0, ret_conflict) : 0;
+	}
+}
+
+static int ask(struct volume_file *f, NsRequest q, NsLock lock, NsLock *ret_conflict)
+{
+	ASSERT_LOCKED(&f->locking);
+	int r = f->lock_table ? ask_table(f, &q, lock, ret_conflict) : 1;
+
+	if (r <= 0 || (f->lock_table && (r = return_locks(f, f->lock_delegation)) < 0))
+		return r;
+	return ask_masters(f, q, lock, ret_conflict);
 }
 
 int volume_test_lock(struct volume_file *f, NsLock lock, NsLock *ret_conflict)
 {
+	LOCK_GUARD(&f->locking);
 	return ask(f, (NsRequest){NS_REQUEST(TEST_LOCK)}, lock, ret_conflict);
 }
 
@@ -229,6 +419,7 @@ int volume_lock(struct volume_file *f, NsLock lock, NsLock *ret_conflict)
 	int r = takes ? add_holder(f, lock.handle) : 0;
 	if (r || (r = ask(f, (NsRequest){NS_REQUEST(LOCK)}, lock, ret_conflict)) != 0 || !takes)
 		return r;
+	delegate_if_busy(f);
 	r = file_is_loaded(f) ? file_revalidate(f) : file_load(f);
 	return r == -ESTALE ? 0 : r;
 }
@@ -244,4 +435,6 @@ void volume_unlock_handle(struct volume_file *f, uint64_t handle)
 	/* If this fails, they are no longer renewed, and expire. */
 	(void)ask(f, (NsRequest){NS_REQUEST(LOCK), .closed = true}, (NsLock){.handle = handle}, &unused);
 	remove_holders(f, handle);
+	if (f->lock_table && !f->holder_count) /* nothing would renew the delegation */
+		(void)return_locks(f, f->lock_delegation);
 }

@@ -115,6 +115,16 @@ struct volume_file {
 	_Atomic size_t holder_count;
 	atomic_bool has_lost_lock;
 	bool only_flock; /* none of them has a lock of fcntl(2), which every close would release; `locking` */
+	struct lock_table *
+		lock_table; /* owned; NULL unless this node arbitrates the locks. This and the next three: `locking` */
+	struct write_burst lock_burst;
+	unsigned lock_recalls;            /* and refusals; each doubles the burst that a delegation needs */
+	uint64_t silent_delegation;       /* of another node, which has not returned it in time */
+	_Atomic uint64_t lock_delegation; /* the id of lock_table, or 0 */
+	_Atomic int64_t locks_used_ns;    /* when that last answered a request */
+	_Atomic uint64_t returning_locks; /* a delegation that lock_work is to return, or 0 */
+	struct work_item lock_work;
+	bool has_lock_work; /* volume_files.lock */
 
 	pthread_mutex_t op; /* serializes writes and commits, and guards the fields down to `lock` */
 	_Atomic uint64_t lease;
@@ -153,6 +163,8 @@ struct volume_file {
 	uint64_t keep_bytes, size,
 		version; /* with uncommitted writes: of the content that is left; of the file */
 	int64_t mtime, ctime;
+	const struct volume_listener *last_writer; /* of the last write; only compared */
+	uint64_t writer_changes;                   /* how often that has changed */
 	struct file_attributes {
 		uint32_t mask, mode, uid, gid;
 		int64_t atime;
@@ -202,6 +214,11 @@ static inline void file_drop_stream(struct volume_file *f)
 {
 	f->stream = f->volume->hooks->free_stream(f->stream);
 }
+
+/* ---- locks.c ---- */
+
+/* Returns the locks in the background if they were recalled, or are no longer used. Under volume_files.lock. */
+void file_tend_locks(struct volume_file *f);
 
 /* ---- table.c ---- */
 

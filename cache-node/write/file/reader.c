@@ -100,6 +100,14 @@ uint64_t volume_file_version(struct volume_file *f)
 	return f->dirty_ns ? f->version : f->content ? f->content->reply->inode->version : 0;
 }
 
+uint64_t volume_file_write_streak(struct volume_file *f, const struct volume_listener *mount)
+{
+	LOCK_GUARD(&f->lock);
+	bool is_current = f->dirty_ns || (f->content && f->content->reply->inode->version == f->version);
+
+	return f->last_writer == mount && is_current ? f->writer_changes + f->remote_changes : 0;
+}
+
 uint64_t volume_file_remote_changes(struct volume_file *f)
 {
 	return f->remote_changes;

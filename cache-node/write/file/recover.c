@@ -1,6 +1,7 @@
 /*
  * Commits and releases the files that a former worker has left, and that no process has open any more.
  */
+#include "cache-node/write/file/lock_table.h"
 #include "cache-node/write/file/private.h"
 
 /* Commits and releases a file that no process has open any more. */
@@ -51,6 +52,11 @@ static void settle_journaled(struct journal_search *s, uint64_t inode)
 
 static int settle_journal(void *search, const char *name)
 {
+	struct journal_search *s = search;
+	uint64_t inode, delegation;
+
+	if (lock_table_parse_name(name, &inode, &delegation))
+		locks_recall(s->volume, inode, delegation);
 	settle_journaled(search, file_journal_inode(name));
 	return 0;
 }

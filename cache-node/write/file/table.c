@@ -7,6 +7,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "cache-node/write/file/lock_table.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/list.h"
@@ -55,6 +56,7 @@ static void file_free(struct volume_file *f)
 	(void)content_unref(f->content);
 	(void)mem_free(f->overlay.items);
 	(void)mem_free(f->holders);
+	(void)lock_table_free(f->lock_table);
 	(void)mem_free(f->usage);
 	(void)message_free((ProtobufCMessage *)f->openers);
 	(void)mem_free(f->path);
@@ -264,6 +266,7 @@ uint64_t *files_tend(struct volume *v, size_t *ret_count)
 				leases[(*ret_count)++] = lease;
 			if (needs_work(f))
 				schedule_locked(f);
+			file_tend_locks(f);
 		}
 	}
 	return leases;

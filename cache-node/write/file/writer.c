@@ -59,6 +59,20 @@ static void begin_dirty(struct volume_file *f)
 	f->volume->files->dirty_files++;
 }
 
+static void advance_version(struct volume_file *f, const struct journal_entry *e)
+{
+	const struct volume_waiter *waiter = volume_current_waiter();
+	const struct volume_listener *writer = waiter ? waiter->listener : NULL;
+
+	ASSERT_LOCKED(&f->lock);
+	f->sequence = e->sequence;
+	f->version = e->lease + e->sequence;
+	f->mtime = e->mtime;
+	f->ctime = clock_wall_ns();
+	f->writer_changes += writer != f->last_writer;
+	f->last_writer = writer;
+}
+
 /* The entry has the access time as its offset, owner and group as its blob, and mode and mask as its offset in that. */
 static void apply_attributes(struct volume_file *f, const struct journal_entry *e)
 {
@@ -70,10 +84,7 @@ static void apply_attributes(struct volume_file *f, const struct journal_entry *
 						 .uid = (uint32_t)e->blob,
 						 .gid = (uint32_t)(e->blob >> 32),
 						 .atime = (int64_t)e->offset};
-	f->sequence = e->sequence;
-	f->version = e->lease + e->sequence;
-	f->mtime = e->mtime;
-	f->ctime = clock_wall_ns();
+	advance_version(f, e);
 }
 
 int file_append_attributes(struct volume_file *f, const NsInode *wanted, uint32_t mask)
@@ -136,10 +147,7 @@ static void apply(struct volume_file *f, const struct journal_entry *e)
 		extents_put(&f->overlay,
 			    (struct extent){e->offset + head, e->length - head, {e->lease, e->sequence}, 0});
 	f->size = e->length ? MAX(f->size, end_of(e)) : e->offset;
-	f->sequence = e->sequence;
-	f->version = e->lease + e->sequence;
-	f->mtime = e->mtime;
-	f->ctime = clock_wall_ns();
+	advance_version(f, e);
 	f->unlocked = false;
 	f->uncommitted_bytes += data_bytes(e);
 	volume_count_uncommitted(f->volume, data_bytes(e));

@@ -47,6 +47,8 @@ void locks_sweep(struct txn *t, const struct scan *s, int64_t before_ns);
 /* Scans the locks of all files. */
 struct scan locks_scan(const struct txn *t);
 
+ns_op ns_op_delegate_locks, ns_op_return_locks;
+
 /* ---- fences.c ---- */
 
 /* The sender takes the @attachment of the directory @dir from another node. */
