@@ -11,7 +11,7 @@ SPECS = {"data": "", "lookup": "  sync: {mode: Lookup}\n", "never": "  sync: {in
          "nested": "", "still": ""}
 
 
-# docs/semantics.md#a-snapshot-changes-only-by-a-sync
+# docs/semantics.md#a-listed-dataset-changes-only-by-a-sync
 @pytest.mark.slow
 def test_a_mounted_dataset_follows_its_bucket_unless_it_is_told_not_to(origin, instance):
     def versions():

@@ -13,7 +13,7 @@ def sync_every_second(endpoint):
     return s3_dataset(endpoint, extra="  sync: {interval: 1s}\n")
 
 
-# docs/semantics.md#a-snapshot-changes-only-by-a-sync
+# docs/semantics.md#a-listed-dataset-changes-only-by-a-sync
 @both_profiles
 def test_a_new_version_is_shown_under_a_live_mount(origin, instance):
     origin.put("kept", b"kept")
