@@ -209,7 +209,19 @@ struct tally {
 	const struct snapshot_header *header;
 	uint64_t entries;
 	struct err *err;
+	struct path_map directories;
 };
+
+static int check_parent(struct tally *t, const struct snapshot_entry *e)
+{
+	const char *slash = strrchr(e->path, '/');
+
+	if (*e->path && !path_map_find(&t->directories, e->path, slash ? (size_t)(slash - e->path) : 0))
+		return err_set(t->err, -ERR_CORRUPT, "its directory does not come before it");
+	return !S_ISDIR(e->mode) || path_map_add(&t->directories, e->path, strlen(e->path))
+		       ? 0
+		       : err_set(t->err, -ENOMEM, "out of memory");
+}
 
 static int check_entry(void *tally, const struct snapshot_entry *e, UNUSED uint64_t position)
 {
@@ -218,6 +230,8 @@ static int check_entry(void *tally, const struct snapshot_entry *e, UNUSED uint6
 			? err_set(t->err, -ERR_CORRUPT, "only the first entry is the top directory")
 			: snapshot_entry_check(t->header, e, t->err);
 
+	if (!r)
+		r = check_parent(t, e);
 	return r ? err_wrap(t->err, r, "entry %" PRIu64, t->entries) : 0;
 }
 
@@ -225,7 +239,7 @@ int destination_fetch_index(const struct destination *d, const char *directory, 
 			    struct snapshot_header *ret_header, struct index_file **ret, struct err *err)
 {
 	CLEANUP(index_file_free) struct index_file *entries = NULL;
-	struct tally tally = {ret_header, 0, err};
+	struct tally tally = {.header = ret_header, .err = err};
 	struct snapshot_directory found;
 	char key[SNAPSHOT_KEY_BYTES];
 	int r = destination_look(d, directory, &found, err);
@@ -239,6 +253,7 @@ int destination_fetch_index(const struct destination *d, const char *directory, 
 	    (r = download(d, record_key(directory, NULL, key), &found.index, ret_header, entries, err)) != 0)
 		return r;
 	r = index_file_each(entries, check_entry, &tally, err);
+	path_map_done(&tally.directories);
 	if (!r && (tally.entries != ret_header->entries || !tally.entries))
 		r = err_set(err, -ERR_CORRUPT, "it has %" PRIu64 " of %" PRIu64 " entries", tally.entries,
 			    ret_header->entries);

@@ -153,3 +153,23 @@ def test_a_snapshot_by_versions_plans_its_copies_and_names_the_rule_that_expires
     instance.start(late.document())
     text = snapshot(instance, "create", "data", "first").stderr
     assert "the store copies 1 (3.0 MiB)" in text and "37 days" in text
+
+
+@pytest.mark.heavy
+def test_an_object_that_is_replaced_just_before_its_copy_is_not_saved_as_the_old_one(minio, instance):  # noqa: F811
+    plain = Bucket(minio)
+    plain.put("model", b"older")
+
+    def replace(request):
+        if request.startswith("PUT") and request.endswith("/files/model") and plain.get("model") == b"older":
+            plain.put("model", b"the newer")
+
+    with relayed(instance, plain) as (root, relay):
+        relay.throttles = replace
+        snapshot(instance, "create", "data", "first")
+        snapshot(instance, "restore", "data", "first", "data:/back")
+        assert files_of(root / "back") == {"model": b"the newer"}
+        relay.log.clear()
+        flush(instance)
+        snapshot(instance, "create", "data", "second")
+        assert relay.log.count(f"HEAD /{plain.name}/data/model") == 1

@@ -13,9 +13,22 @@ static bool sets_only_metadata(const struct source_attributes *a)
 	return a->adds_metadata && !a->replaces_headers && !a->content_type;
 }
 
+/* Whoever copies from another source has just looked at the original, and a copy of S3 carries the condition itself. */
+static int check_original(const struct write_job *job, struct source_original *from)
+{
+	struct source_writer origin = *job->writer;
+
+	if (write_has_seen(job, from))
+		return 0;
+	if (!from->source || write_driver_of(job) != &s3_writes || from->size > SOURCE_PART_BYTES)
+		return write_check_original(job, from);
+	origin.source = from->source;
+	return write_validate(&(struct write_job){.writer = &origin, .key = from->key, .err = job->err});
+}
+
 static int copy_once(struct write_job *job, struct source_original *from)
 {
-	int rc = write_has_seen(job, from) ? 0 : write_check_original(job, from);
+	int rc = check_original(job, from);
 
 	job->again = false;
 	if (rc == 0 &&
