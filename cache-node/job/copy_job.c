@@ -1,6 +1,6 @@
 /*
- * After the plan, a walk creates the directories, and starts a task for each other file. Further hard links follow. The commit files
- * come last, and only if nothing has failed.
+ * After the plan, a walk creates the directories, and starts a task for each other file. Further hard links follow. The commit
+ * files come last, and only if nothing has failed.
  *
  * A commit file that appears after the plan is not copied, because the walk may have missed some of its files.
  */

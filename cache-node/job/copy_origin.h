@@ -63,8 +63,13 @@ struct origin_request {
 };
 
 /* The caller frees *ret, also after an error. -ENOENT if there is nothing at q->from. */
-typedef int origin_open_fn(const struct origin_request *q, struct copy_origin **ret, struct err *err);
-MUST_CHECK origin_open_fn tree_origin_open, captured_origin_open, snapshot_origin_open, undelete_origin_open;
+MUST_CHECK int tree_origin_open(const struct origin_request *q, struct copy_origin **ret, struct err *err);
+MUST_CHECK int captured_origin_open(const struct origin_request *q, struct copy_origin **ret,
+				    struct err *err);
+MUST_CHECK int snapshot_origin_open(const struct origin_request *q, struct copy_origin **ret,
+				    struct err *err);
+MUST_CHECK int undelete_origin_open(const struct origin_request *q, struct copy_origin **ret,
+				    struct err *err);
 
 /* ---- index_origin.c: the common part of the last three, whose entries are in an index ---- */
 

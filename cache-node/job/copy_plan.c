@@ -279,7 +279,9 @@ int copy_plan(struct copy_job *j)
 	struct file_queue *q = j->queue;
 	int r = compare_target(j);
 
-	q->files = q->bytes = q->bytes_read = 0;
+	q->files = 0;
+	q->bytes = 0;
+	q->bytes_read = 0;
 	if (!r)
 		r = j->origin->walk(j->origin, count_entry, j, j->err);
 	if (r == -EOVERFLOW)

@@ -23,7 +23,7 @@ MUST_CHECK int when_resolve(struct file_queue *q, const Larder__V1__When *when, 
 MUST_CHECK int when_resolve_version(struct node_dataset *d, const Larder__V1__When *when, uint64_t *ret,
 				    struct err *err);
 
-/* Opens @s as an origin_open_fn does. Of @q, it takes all but the version and the time. */
+/* Opens @s as tree_origin_open() does. Of @q, it takes all but the version and the time. */
 MUST_CHECK int state_open(const struct state *s, struct origin_request q, struct copy_origin **ret,
 			  struct err *err);
 

@@ -278,7 +278,7 @@ int tree_open_base_version(struct file_tree *t, const struct tree_attr *a, struc
 	if (!r)
 		r = (c = tree_content_new(t, &committed.a)) ? tree_content_open(c, err) : -ENOMEM;
 	/* Until the rewrite is first committed, the masters' own record is that of the last closed version. */
-	if (!r && c->committed &&
+	if (!r && c->committed && committed.a.record &&
 	    (!committed.a.record->unfinished ||
 	     ns_file_id(committed_inode(c->committed)) != ns_file_id(committed.a.record)))
 		*ret = TAKE(c);

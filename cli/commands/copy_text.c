@@ -193,9 +193,8 @@ static void print_notes(const Larder__V1__JobSpec *spec, const Larder__V1__JobPr
 			term_line(stderr, "larder: note: %s%s%s", notes[i].before,
 				  human_count(notes[i].count, count), notes[i].after);
 	if (p->copy->expiry_unknown)
-		term_line(
-			stderr,
-			"larder: note: the bucket's rule for expiring versions cannot be read, so files of that time may be missing");
+		term_line(stderr, "larder: note: the bucket's rule for expiring versions cannot be read, "
+				  "so files of that time may be missing");
 	if (p->copy->deletions_undated)
 		term_line(
 			stderr,

@@ -397,7 +397,7 @@ static bool names_state(const char *word)
 	return word && dataset_ref_parse_at(word, &ref, NULL) == 0 && (*ref.when || strstr(word, ":/"));
 }
 
-int diff_command(const struct command *self, int argc, char **argv)
+static int diff(const struct command *self, int argc, char **argv)
 {
 	struct comparison q = {0};
 	struct err err = {0};
@@ -415,3 +415,7 @@ int diff_command(const struct command *self, int argc, char **argv)
 		r = path_at_init(&q.sides[i], &q.refs[i], &err);
 	return r ? command_fail(EXIT_USAGE, &err, r) : with_node(&q.o, ask_diff, &q);
 }
+
+const struct command diff_command = {
+	"diff", "DATASET@WHEN [DATASET]", "show the changes between versions, tags, snapshots or times",
+	diff,   common_option_specs,      COMMON_BASIC};

@@ -5,6 +5,7 @@ import contextlib
 import itertools
 import os
 import random
+import re
 import shutil
 import stat
 import threading
@@ -167,7 +168,8 @@ class World:
             watch()
             if next(counter) == number:
                 chosen.append(request)
-                if kind == "refusal" and not request.startswith(("PUT", "POST")):  # a refused upload waits for a person
+                # A refused upload waits for a person. Whoever may not read an object's tags gets a copy without them.
+                if kind == "refusal" and not re.match(r"PUT|POST|GET \S+/upload($|\?tagging)", request):
                     self.relay.denied = (request,)
                 elif kind == "kill":
                     self.instance.kill_worker()

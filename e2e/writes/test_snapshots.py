@@ -352,7 +352,8 @@ def test_a_changed_or_missing_object_is_named_and_never_restored(origin, instanc
 
 
 @pytest.mark.parametrize("change", [{"path": "../outside"}, {"path": "/absolute"}, {"key": "../other/secret"}, {"key": "elsewhere"},
-                                    {"path": "part-00/below"}, {"path": "absent/below"}, {"size": -1}, {"type": "door"}, "cut", "newer"], ids=str)
+                                    {"path": "part-00/below"}, {"path": "absent/below"}, {"size": -1}, {"type": "door"},
+                                    "cut", "newer"], ids=str)
 def test_a_bad_index_restores_nothing(origin, instance, change):
     root = instance.start(document(origin)).mount
     write_parts(root / "a", 3)
