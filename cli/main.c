@@ -11,6 +11,10 @@
 
 #define COMMANDS_MAX 40
 
+static const char master_summary[] =
+	"manage the masters: status, members, transfer, add, remove, remove-node, snapshot, revoke, "
+	"readmit, backup, verify, restore";
+
 /* The table that dispatch, help and "did you mean" are made from. Returns how many there are. */
 static size_t commands(struct command ret[COMMANDS_MAX])
 {
@@ -74,10 +78,8 @@ static size_t commands(struct command ret[COMMANDS_MAX])
 		 drain_command, drain_option_specs, DRAIN_OPTIONS},
 		{"undrain", "", "let a drained node own stripes again", drain_command, drain_option_specs,
 		 DRAIN_OPTIONS},
-		{"master", "ACTION [FILE] [N] ...",
-		 "manage the masters: status, members, transfer, add, remove, remove-node, snapshot, revoke, readmit, "
-		 "backup, verify, restore",
-		 master_command, master_option_specs, MASTER_OPTIONS},
+		{"master", "ACTION [FILE] [N] ...", master_summary, master_command, master_option_specs,
+		 MASTER_OPTIONS},
 	};
 
 	memcpy(ret, all, sizeof all);

@@ -111,6 +111,7 @@ static inline struct index_source *index_source_of(struct entry_source *s)
 	return CONTAINER_OF(s, struct index_source, base);
 }
 
+/* Frees a source that an index origin has opened. */
 void index_source_free(struct entry_source *s);
 
 /* Streams @object to @consume, which may be NULL. @ret_checksum gets its CRC-32C. From any thread. */
