@@ -32,7 +32,7 @@
 	X(SPEC, "spec", MAP, NULL, 0, 0, NULL, NEEDED,                                                                             \
 	  "Sources, cache policy and mount options of the dataset.")                                                               \
 	X(SOURCES, "spec.sources", MAPS, NULL, 1, 32, "mountPath", ACTED,                                                          \
-	  "Stores that the dataset's files come from. Required unless write.mode is Scratch.")                                     \
+	  "Stores that the dataset's files come from. Required unless write.mode is Scratch or Cache.")                            \
 	X(MOUNT_PATH, "spec.sources[].mountPath", TEXT, "/", 0, 0, "mount_path", ACTED,                                            \
 	  "Directory in the dataset where this source appears.")                                                                   \
 	X(S3, "spec.sources[].s3", MAP, NULL, 0, 0, NULL, ACTED,                                                                   \
@@ -238,9 +238,10 @@
 	  "Maximum bytes per second to read from the sources.")                                                                    \
 	X(WRITE, "spec.write", MAP, NULL, 0, 0, NULL, ACTED,                                                                       \
 	  "Makes the dataset writable. It cannot be added or removed later.")                                                      \
-	X(WRITE_MODE, "spec.write.mode", ENUM, "WriteThrough", 0, 2, "WriteThrough|WriteBack|Scratch",                             \
+	X(WRITE_MODE, "spec.write.mode", ENUM, "WriteThrough", 0, 3, "WriteThrough|WriteBack|Scratch|Cache",                       \
 	  ACTED,                                                                                                                   \
-	  "What close and fsync wait for. WriteThrough: the store. WriteBack: copies on nodes. Scratch: the same, with no store.") \
+	  "What close and fsync wait for. WriteThrough: the store. WriteBack: copies on nodes. Scratch: the same, with no store. " \
+	  "Cache: like Scratch, but the least recently used files make room.")                                                     \
 	X(WRITE_REPLICAS, "spec.write.replicas", NUMBER, NULL, 1, 5, NULL, ACTED,                                                  \
 	  "Nodes that hold data until it is uploaded (default: 2 for WriteBack, otherwise 1).")                                    \
 	X(WRITE_CACHE, "spec.write.cache", BOOL, "true", 0, 1, NULL, ACTED,                                                        \
@@ -251,7 +252,7 @@
 	  "Read the mode, owner and link type of each file in an object store, at one HEAD request (default: true). "              \
 	  "If false, such files are regular files with the mode and owner of spec.access.")                                        \
 	X(WRITE_BANDWIDTH, "spec.write.bandwidth", QUANTITY, NULL, 1024, 8191 * FIELD_PI, NULL, ACTED,                             \
-	  "Maximum bytes per second that each node uploads, at least 1Ki. Not for Scratch.")                                       \
+	  "Maximum bytes per second that each node uploads, at least 1Ki. Not for Scratch or Cache.")                              \
 	X(WRITE_METADATA_LIMIT, "spec.write.metadataLimit", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,                       \
 	  "Maximum bytes of metadata on the masters; a file takes about 600. It can only lower the built-in limit.")               \
 	X(WRITE_COMMIT_FILES, "spec.write.commitFiles", TEXTS, NULL, 0, 256, "glob", ACTED,                                        \

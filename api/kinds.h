@@ -90,8 +90,9 @@
 	  "index: Nginx requires a url that ends in a slash")                                                          \
 	X(Dataset, "spec.sources[].http", "self.index != 'Single' || !self.url.endsWith('/')",                         \
 	  "index: Single requires a url that does not end in a slash")                                                 \
-	X(Dataset, "spec", "has(self.sources) != (has(self.write) && self.write.mode == 'Scratch')",                   \
-	  "sources is required, except with write.mode: Scratch, which has none")                                      \
+	X(Dataset, "spec",                                                                                             \
+	  "has(self.sources) != (has(self.write) && self.write.mode in ['Scratch', 'Cache'])",                         \
+	  "sources is required, except with write.mode: Scratch or Cache, which have none")                            \
 	X(Dataset, "spec",                                                                                             \
 	  "has(self.write) == has(oldSelf.write) && has(self.sources) == has(oldSelf.sources)",                        \
 	  "write cannot be added, removed, or changed to or from Scratch; create another Dataset")                     \
@@ -99,6 +100,13 @@
 	  "has(self.cache) && has(self.cache.span) ? has(oldSelf.cache) && has(oldSelf.cache.span) && "                \
 	  "self.cache.span == oldSelf.cache.span : !has(oldSelf.cache) || !has(oldSelf.cache.span)",                   \
 	  "cache.span cannot be added, removed or changed; create another Dataset")                                    \
+	X(Dataset, "spec.write", "(self.mode == 'Cache') == (oldSelf.mode == 'Cache')",                                \
+	  "write.mode cannot be changed to or from Cache; create another Dataset")                                     \
+	X(Dataset, "spec.write",                                                                                       \
+	  "self.mode != 'Cache' || !has(self.bandwidth) && (!has(self.replicas) || self.replicas == 1)",               \
+	  "write.mode: Cache keeps one copy and uploads nothing, so it cannot have write.replicas or write.bandwidth") \
+	X(Dataset, "spec", "!has(self.write) || self.write.mode != 'Cache' || !has(self.snapshots)",                   \
+	  "write.mode: Cache cannot have snapshots")                                                                   \
 	X(Dataset, "spec.write", "!has(self.bandwidth) || self.mode != 'Scratch'",                                     \
 	  "write.mode: Scratch uploads nothing, so it cannot have write.bandwidth")                                    \
 	X(Dataset, "spec", "!has(self.write) || !has(self.sources) || size(self.sources) == 1",                        \

@@ -46,7 +46,7 @@ REPLAY_HISTORIES ?= 3
 TEST_CI += replay
 TEST_ALL += replay
 .PHONY: replay
-replay: $(filter-out %/fleet_test %/scale_test,$(WRITE_SIMS))
+replay: $(filter-out %/fleet_test %/scale_test %/eviction_test,$(WRITE_SIMS))
 	@sh mk/replay.sh $(B) $(SEED) $(REPLAY_HISTORIES) $^
 
 SEED_ROUNDS ?= 10

@@ -141,7 +141,8 @@ static int try_sources(struct node_dataset *d, const struct source_caller *calle
 		return -ENOMEM;
 	if (!set->spec->source_count)
 		return err_set(
-			err, -EINVAL, "a Scratch dataset has no store to check%s",
+			err, -EINVAL, "a %s dataset has no store to check%s",
+			set->spec->write.mode == WRITE_CACHE ? "Cache" : "Scratch",
 			set->spec->snapshot_count
 				? ""
 				: "; without spec.snapshots, nothing can bring back its deleted files");

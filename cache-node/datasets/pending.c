@@ -78,6 +78,13 @@ static void store_usage(void *answers, struct node_dataset *d)
 								.hidden_directories = s->hidden_directories,
 								.marked_directories = s->marked_directories,
 								.quiet_conflicts = s->quiet_conflicts};
+		pending_of(d)->usage.cache = (struct cache_usage){.stored_files = s->stored_files,
+								  .opens = s->opens,
+								  .evicted_files = s->evicted_files,
+								  .evicted_bytes = s->evicted_bytes,
+								  .expired_files = s->expired_files,
+								  .lost_files = s->lost_files,
+								  .evicted_age_ns = s->evicted_age_ns};
 		(void)snprintf(pending_of(d)->format_obstacle, sizeof pending_of(d)->format_obstacle, "%s",
 			       s->format_obstacle);
 		(void)snprintf(pending_of(d)->usage.last_conflict, sizeof pending_of(d)->usage.last_conflict,
@@ -165,6 +172,13 @@ Larder__V1__WriteStatus *pending_describe(const struct node_dataset *d)
 	s.hidden_directories = usage.hidden_directories;
 	s.marked_directories = usage.marked_directories;
 	s.quiet_conflicts = usage.quiet_conflicts;
+	s.stored_files = usage.cache.stored_files;
+	s.opens = usage.cache.opens;
+	s.evicted_files = usage.cache.evicted_files;
+	s.evicted_bytes = usage.cache.evicted_bytes;
+	s.expired_files = usage.cache.expired_files;
+	s.lost_files = usage.cache.lost_files;
+	s.evicted_age_ns = usage.cache.evicted_age_ns;
 	s.format_obstacle = (char *)(uintptr_t)pending_of(d)->format_obstacle; /* only read */
 	s.last_conflict = escape_printable(usage.last_conflict);
 	s.last_error = escape_printable(usage.last_error);
@@ -215,7 +229,7 @@ static void check_staged(void *ctx, struct node_dataset *d)
 	const struct search *s = ctx;
 	struct namespace_channel *channel = s->found[0] ? NULL : node_dataset_channel(d);
 
-	if (!channel)
+	if (!channel || node_dataset_current_spec(d, NULL)->write.mode == WRITE_CACHE)
 		return;
 	bool holds = s->or_mounted && is_mounted(d);
 	int r = holds || !s->may_hold(s->ctx, channel->dataset)

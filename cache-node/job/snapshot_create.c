@@ -405,6 +405,11 @@ int snapshot_create(struct file_queue *q, struct err *err)
 		q->request.datasets, *spec->data_dataset ? name : node_dataset_name(q->request.dataset));
 	if (!data)
 		return err_set(err, -ENOENT, "there is no dataset %s on this node", name);
+	if (node_dataset_current_spec(data, NULL)->write.mode == WRITE_CACHE)
+		return err_set(
+			err, -EINVAL,
+			"%s has write.mode: Cache, which cannot have snapshots, because its files may disappear at any time",
+			node_dataset_name(data));
 	int r = snapshot_store_open(q, policy, &c.store, err);
 	if (r)
 		return r;

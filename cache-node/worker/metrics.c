@@ -289,6 +289,44 @@ static void put_writes(struct page *p, const struct rows *rows)
 	}
 }
 
+static void put_cache_volumes(struct page *p, const struct rows *rows)
+{
+	static const struct {
+		const char *name, *type, *help;
+	} metrics[] = {
+		{"write_cache_opens_total", "counter",
+		 "Opens for reading in a Cache volume, in the whole cluster."},
+		{"write_cache_stored_files_total", "counter",
+		 "Files that were stored in it, which programs do after a miss."},
+		{"write_cache_evicted_files_total", "counter", "Files that it has evicted to make room."},
+		{"write_cache_evicted_bytes_total", "counter", "Bytes of those files."},
+		{"write_cache_evicted_age_seconds", "gauge",
+		 "For how long the last of those files had been unused."},
+		{"write_cache_expired_files_total", "counter", "Files that it has removed after cache.ttl."},
+		{"write_cache_lost_files_total", "counter",
+		 "Files that it has removed because their node, data or writer was lost."},
+	};
+
+	for (size_t m = 0; m < LENGTH(metrics); m++) {
+		page_head(p, metrics[m].name, metrics[m].type, metrics[m].help);
+		for (size_t i = 0; i < rows->count; i++) {
+			const Larder__V1__WriteStatus *w = rows->items[i]->write;
+			if (!w || strcmp(w->mode, "Cache") != 0)
+				continue;
+			const uint64_t values[] = {w->opens,
+						   w->stored_files,
+						   w->evicted_files,
+						   w->evicted_bytes,
+						   (uint64_t)(w->evicted_age_ns / NS_PER_S),
+						   w->expired_files,
+						   w->lost_files};
+			page_put(p, "larder_%s{" LABEL ",namespace=\"%s\",dataset=\"%s\"} %" PRIu64 "\n",
+				 metrics[m].name, rows->items[i]->namespace_, rows->items[i]->name,
+				 values[m]);
+		}
+	}
+}
+
 static void put_store_requests(struct page *p, const struct rows *rows)
 {
 	static const char *const kinds[] = {"get", "head", "list", "write", "delete"};
@@ -405,6 +443,7 @@ static void put_datasets(struct page *p, struct datasets *datasets, struct volum
 	describe_writes(&rows, volumes);
 	put_dataset_reads(p, &rows);
 	put_writes(p, &rows);
+	put_cache_volumes(p, &rows);
 	put_events(p, &rows);
 	put_schedules(p, &rows);
 	dataset_rows(p, &rows, "dataset_version", "gauge",

@@ -220,6 +220,13 @@ static void add_write(struct overview *o, cJSON *dataset, const Larder__V1__Writ
 			    w->pending_bytes, w->pending_changes, to_ms(w->oldest_pending_ns), w->conflicts,
 			    w->staged_bytes));
 	(void)put(o, dataset, "mode", json_make("$s", w->mode));
+	if (strcmp(w->mode, "Cache") == 0)
+		(void)put(
+			o, dataset, "evictions",
+			json_make(
+				"{'opens':$u,'stored':$u,'files':$u,'bytes':$u,'age_ms':$u,'expired':$u,'lost':$u}",
+				w->opens, w->stored_files, w->evicted_files, w->evicted_bytes,
+				to_ms(w->evicted_age_ns), w->expired_files, w->lost_files));
 	(void)snprintf(
 		text, sizeof text,
 		"writes that were undone, or that lost against another writer: %llu; the last is %.800s",

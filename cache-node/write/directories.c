@@ -33,7 +33,7 @@ static int make_scope(struct volume *v, uint64_t dir)
 	CLEANUP(ns_reply_free) NsReply *found = NULL;
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	if (!volume_spec(v)->source_count)
+	if (!volume_spec(v)->source_count && !volume_evicts(v))
 		return 0;
 	int r = volume_lookup(v, dir, "", &found);
 	return r || found->inode->is_scope

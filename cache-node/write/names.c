@@ -13,7 +13,7 @@ void volume_space(struct volume *v, uint64_t *ret_used, uint64_t *ret_free, uint
 
 	*ret_used = totals.bytes;
 	*ret_files = totals.files;
-	*ret_free = MIN(staging_room(volume_blobs(v)), volume_quota_room(v));
+	*ret_free = MIN(volume_expected_room(v), volume_expected_quota_room(v));
 }
 
 uint64_t volume_free_files(struct volume *v)

@@ -8,6 +8,7 @@
 #include "cache-node/peer/sick_nodes.h"
 #include "cache-node/write/volumes.h"
 #include "common/base/mem.h"
+#include "common/dataset/writable.h"
 
 /* Every write of another dataset changes the share of a group. Rounding keeps that from changing every Dataset's status. */
 #define SHARE_STEP_BYTES (UINT64_C(32) << 20)
@@ -56,8 +57,8 @@ static void describe(struct volume *v, Larder__V1__WriteStatus *status)
 									      : NULL;
 	if (lost)
 		status->last_error = lost;
-	status->staging_full = staging_room(volume_blobs(v)) < VOLUME_IO_MAX;
-	status->quota_full = volume_quota_room(v) < VOLUME_IO_MAX;
+	status->staging_full = volume_expected_room(v) < VOLUME_IO_MAX;
+	status->quota_full = volume_expected_quota_room(v) < VOLUME_IO_MAX;
 }
 
 static void warn_of_sick_node(void *status, const struct sick_node *node)
@@ -85,9 +86,14 @@ void volumes_describe(struct volumes *all, Larder__V1__DatasetStatus *status)
 
 	if (!v && all && status->write)
 		describe_closed(all, status->write);
+	if (v)
+		describe(v, status->write);
+	if (status->write &&
+	    strcmp(status->write->mode, write_mode_name(WRITE_CACHE)) == 0) /* it is meant to be full */
+		status->write->staging_full = status->write->quota_full = status->write->metadata_full =
+			false;
 	if (!v)
 		return;
-	describe(v, status->write);
 	sick_nodes_each(all->config.peers, v->has_blamed ? SICK_FOR_WRITES : SICK_FOR_COPIES,
 			SICK_NODES_NAMED_MAX, warn_of_sick_node, status);
 	dataset_status_recount(status, volume_pattern_warning(v));

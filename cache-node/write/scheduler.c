@@ -89,7 +89,10 @@ static void notice_changes(struct scheduler *s, const NsReply *poll)
 		report_gone(v, name);
 	if (poll->totals->garbage != s->garbage && (volume_local_bytes(v) || write_log_has_segments(v)))
 		job_request(v, JOB_COLLECT);
-	follow_members(s, members, poll);
+	if (volume_evicts(v))
+		evictor_tend(v, poll, members != s->members);
+	else
+		follow_members(s, members, poll);
 	if (files_note_flush(v, poll->totals->flushed_ns)) {
 		delegation_recall_own(v, 0);
 		volume_poll_soon(v, 0); /* commits the open files */

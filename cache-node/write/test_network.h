@@ -85,7 +85,7 @@ void __wrap_peers_exchange_during(struct peers *p, struct peer_exchange *all, si
 struct ring *__wrap_node_dataset_ring(struct node_dataset *d)
 {
 	CLEANUP(peer_members_unref)
-	struct peer_members *members = peers_members(((struct node *)(void *)d)->peers);
+	struct peer_members *members = peers_members(node_of(d)->peers);
 
 	return members ? ring_new(members, "test/data", NULL, 0, 1, false) : NULL;
 }

@@ -118,7 +118,7 @@ static int stop_at_wanted(const char *path, UNUSED const struct stat *st, int ty
 }
 
 /* Whether node 0 has an orphan with that content. */
-static bool has_orphan(const char *text)
+UNUSED static bool has_orphan(const char *text)
 {
 	power.wanted = text;
 	int found = nftw(text_of("%s/" STAGING_ORPHANS, path_of_fd(world.nodes[0].dir_fd).s).s,

@@ -51,6 +51,7 @@ struct object {
 /* Stands in for the node's datasets, and for its one dataset. */
 struct node {
 	char name[8];
+	char neighbor; /* its address stands in for world.neighbor_spec's dataset */
 	int dir_fd;
 	struct volumes *volumes;
 	struct volume *volume;  /* with a reference, as if it were mounted */
@@ -75,7 +76,8 @@ static struct {
 	NsPolicy policy;
 	struct dataset_source source_spec;
 	struct source source;
-	struct namespace_channel channel;
+	struct namespace_channel channel, neighbor_channel;
+	struct dataset neighbor_spec; /* of a second dataset, which exists only where a test opens it */
 	struct node nodes[NODES];
 	unsigned unused_nodes; /* at the end, which are never started */
 	struct object objects[OBJECTS_MAX];
@@ -326,15 +328,15 @@ static bool await_release(const struct sessions_wait *wait, struct namespace_rep
 	return false;
 }
 
-static void serve_request(bool mutation, struct slice request, struct namespace_reply *ret,
+static void serve_request(uint64_t dataset, bool mutation, struct slice request, struct namespace_reply *ret,
 			  struct sessions_wait *ret_wait)
 {
 	sessions_advance(world.sessions, leader_clock_ns());
 	uint64_t progress = sessions_progress(world.sessions);
 	history_before_request(kv_now(world.kv), mutation, fibers.now_ns, request);
-	CHECK((mutation ? sessions_apply(world.sessions, world.kv, world.format, NAMESPACE, fibers.now_ns,
+	CHECK((mutation ? sessions_apply(world.sessions, world.kv, world.format, dataset, fibers.now_ns,
 					 request, ret, ret_wait)
-			: sessions_query(world.sessions, kv_now(world.kv), world.format, NAMESPACE,
+			: sessions_query(world.sessions, kv_now(world.kv), world.format, dataset,
 					 fibers.now_ns, request, ret, ret_wait)) == 0);
 	history_after_request(kv_now(world.kv));
 	if (mutation && !world.only_counts)
@@ -344,7 +346,7 @@ static void serve_request(bool mutation, struct slice request, struct namespace_
 }
 
 /* A mutation sometimes arrives twice, as after a lost reply. */
-static int call_namespace(UNUSED struct namespace_channel *channel, bool mutation, struct slice request,
+static int call_namespace(struct namespace_channel *channel, bool mutation, struct slice request,
 			  unsigned timeout_ms, struct namespace_reply *ret, UNUSED struct err *err)
 {
 	unsigned node = fibers.current->group - 1;
@@ -362,7 +364,7 @@ static int call_namespace(UNUSED struct namespace_channel *channel, bool mutatio
 	for (bool lost = mutation && below(world.one_lost_reply_in) == 0;; lost = false) {
 		struct sessions_wait wait;
 		fiber_sleep((int64_t)below(2 * NS_PER_MS));
-		ELSEWHERE(serve_request(mutation, request, ret, &wait));
+		ELSEWHERE(serve_request(channel->dataset, mutation, request, ret, &wait));
 		if (!lost && await_release(&wait, ret))
 			break;
 		ret->bytes = mem_free(ret->bytes);
@@ -425,9 +427,21 @@ WRAP(fsync);
 WRAP(syncfs);
 WRAP(fdatasync);
 
-struct node_dataset *__wrap_datasets_find(struct datasets *all, UNUSED const char *name)
+static struct node *node_of(const struct node_dataset *d)
 {
-	return (void *)all;
+	return &world.nodes[((uintptr_t)d - (uintptr_t)world.nodes) / sizeof *world.nodes];
+}
+
+static bool is_neighbor(const struct node_dataset *d)
+{
+	return world.neighbor_channel.call && (const void *)d == &node_of(d)->neighbor;
+}
+
+struct node_dataset *__wrap_datasets_find(struct datasets *all, const char *name)
+{
+	return world.neighbor_channel.call && strcmp(name, "test/neighbor") == 0
+		       ? (void *)&((struct node *)(void *)all)->neighbor
+		       : (void *)all;
 }
 
 void __wrap_datasets_each(struct datasets *all, void (*visit)(void *ctx, struct node_dataset *d), void *ctx)
@@ -445,21 +459,21 @@ const char *__wrap_datasets_node_name(struct datasets *all)
 	return ((struct node *)(void *)all)->name;
 }
 
-const char *__wrap_node_dataset_name(UNUSED const struct node_dataset *d)
+const char *__wrap_node_dataset_name(const struct node_dataset *d)
 {
-	return "test/data";
+	return is_neighbor(d) ? "test/neighbor" : "test/data";
 }
 
-struct namespace_channel *__wrap_node_dataset_channel(UNUSED struct node_dataset *d)
+struct namespace_channel *__wrap_node_dataset_channel(struct node_dataset *d)
 {
-	return &world.channel;
+	return is_neighbor(d) ? &world.neighbor_channel : &world.channel;
 }
 
-const struct dataset *__wrap_node_dataset_current_spec(UNUSED struct node_dataset *d, uint64_t *ret_config)
+const struct dataset *__wrap_node_dataset_current_spec(struct node_dataset *d, uint64_t *ret_config)
 {
 	if (ret_config)
 		*ret_config = 1;
-	return &world.spec;
+	return is_neighbor(d) ? &world.neighbor_spec : &world.spec;
 }
 
 int __wrap_node_dataset_source(UNUSED struct node_dataset *d, UNUSED uint64_t config, UNUSED size_t index,

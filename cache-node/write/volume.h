@@ -291,6 +291,9 @@ void volume_note_seen(struct volume *v, uint64_t inode);
 
 /* Once it has been emptied: whether a stored or closed version has data, or it is a new commit file. */
 bool volume_file_can_undo_rewrite(struct volume_file *f);
+/* Whether it belongs to a Cache volume, where the kill of any writer unlinks it. */
+bool volume_file_is_evictable(struct volume_file *f);
+
 /* Whether it is empty now, and the store has an object with data for it or it is a new commit file. */
 bool volume_file_awaits_content(struct volume_file *f);
 /* Whether it is a stream, which keeps what was written however its writer ends, and which a flush stores while it is open.

@@ -34,7 +34,8 @@ static const struct volume_hooks hooks = {
 		 [JOB_CHECKPOINT] = write_log_checkpoint,
 		 [JOB_MAKE_SPARES] = write_log_make_spares,
 		 [JOB_TAKE_OVER] = delegations_take_over,
-		 [JOB_SPILL] = spill_wanted_files},
+		 [JOB_SPILL] = spill_wanted_files,
+		 [JOB_EVICT] = evictor_run},
 	.recall = file_recall,
 	.recall_locks = locks_recall,
 	.answer = delegation_answer,
@@ -43,6 +44,7 @@ static const struct volume_hooks hooks = {
 	.needs_blob = warm_needs_blob,
 	.note_write = stream_note_write,
 	.free_stream = stream_free,
+	.await_metadata = shortage_await_metadata,
 	.open_volume = volumes_get,
 };
 

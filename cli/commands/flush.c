@@ -117,7 +117,10 @@ bool flush_before_stop(struct rpc_client *node, bool (*interrupted)(void *ctx), 
 		struct err err = {0};
 		f.name.namespace_ = d->namespace_;
 		f.name.name = d->name;
-		int r = d->write && strcmp(d->write->mode, "Scratch") != 0 ? wait_for_uploads(&f, &err) : 0;
+		int r = d->write && strcmp(d->write->mode, "Scratch") != 0 &&
+					strcmp(d->write->mode, "Cache") != 0
+				? wait_for_uploads(&f, &err)
+				: 0;
 		if (r)
 			term_line(
 				stderr, "larder: %s/%s: %s%s", d->namespace_, d->name, err.text,
@@ -142,6 +145,7 @@ static void print_outcome(const struct flush *f, bool json)
 	}
 	term_line(stdout, "%s/%s%s%s: %s", f->name.namespace_, f->name.name, *f->path ? ":/" : "", f->path,
 		  strcmp(s->mode, "Scratch") == 0 ? "a Scratch dataset has no store, so a flush saves nothing"
+		  : strcmp(s->mode, "Cache") == 0 ? "a Cache dataset has no store, so a flush saves nothing"
 		  : s->conflicts                  ? "nothing is left to upload"
 						  : "all earlier writes are in the store");
 	if (s->conflicts)

@@ -104,11 +104,30 @@ static void print_store_facts(const Larder__V1__StoreProfile *p, enum store_fact
 		(void)putchar('\n');
 }
 
+/* A program stores a file after each miss, whereas the kernel answers many lookups of missing names by itself. */
+static void print_evictions(const Larder__V1__WriteStatus *w)
+{
+	char count[HUMAN_COUNT_MAX], bytes[16], age[16];
+
+	if (w->stored_files)
+		(void)printf("  hit ratio: %.0f%% (%" PRIu64 " opens, %" PRIu64 " files stored)\n",
+			     100.0 * (double)w->opens / ((double)w->opens + (double)w->stored_files),
+			     w->opens, w->stored_files);
+	bytes_format(w->evicted_bytes, bytes);
+	if (w->evicted_files)
+		(void)printf("  evicted: %s %s, %s; the last had been unused for %s\n",
+			     human_count(w->evicted_files, count), files_word(w->evicted_files), bytes,
+			     human_seconds((uint64_t)(w->evicted_age_ns / NS_PER_S), age));
+	if (w->expired_files || w->lost_files)
+		(void)printf("  expired: %" PRIu64 "; lost with their node, data or writer: %" PRIu64 "\n",
+			     w->expired_files, w->lost_files);
+}
+
 static void print_writes(const Larder__V1__WriteStatus *w)
 {
 	char count[HUMAN_COUNT_MAX], bytes[16], age[16];
 	int64_t age_s = (clock_wall_ns() - w->oldest_pending_ns) / NS_PER_S;
-	bool scratch = strcmp(w->mode, "Scratch") == 0;
+	bool scratch = strcmp(w->mode, "Scratch") == 0 || strcmp(w->mode, "Cache") == 0;
 
 	(void)printf("  writable (%s, replicas: %u): ", w->mode, w->replicas);
 	bytes_format(scratch ? w->bytes : w->pending_bytes, bytes);
@@ -241,6 +260,8 @@ static void print_dataset(const Larder__V1__DatasetStatus *d, bool named)
 	print_listing_age(d);
 	if (d->write)
 		print_writes(d->write);
+	if (d->write && d->write->available)
+		print_evictions(d->write);
 	if (d->store) {
 		print_store_facts(d->store, FACT_YES, "  store has: ");
 		print_store_facts(d->store, FACT_NO, "  store lacks: ");

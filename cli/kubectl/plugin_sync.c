@@ -105,7 +105,9 @@ static int run(const struct words *w, bool flush)
 	if (waits && flush)
 		term_line(stdout, "%s",
 			  json_at(dataset, "spec.sources") ? "all earlier writes are in the store"
-							   : "a Scratch dataset has no store, so a flush saves nothing");
+			  : json_is(dataset, "spec.write.mode", "Cache")
+				  ? "a Cache dataset has no store, so a flush saves nothing"
+				  : "a Scratch dataset has no store, so a flush saves nothing");
 	else if (waits)
 		term_line(stdout, "sync %s; the latest version is %" PRIu64, json_text(outcome, "message"),
 			  json_number(outcome, "version"));

@@ -84,7 +84,7 @@ const struct option_spec up_option_specs[] = {
 	 "with a URL: server (default for s3://: $AWS_ENDPOINT_URL, or the profile's)"},
 	{UP_ANONYMOUS, 0, "no-sign-request", NULL, "with a URL: read a public bucket without credentials"},
 	{UP_WRITE, 0, "write", "MODE",
-	 "mount writable: WriteThrough or WriteBack with a URL, Scratch without"},
+	 "mount writable: WriteThrough or WriteBack with a URL, Scratch or Cache without"},
 	{UP_SET, 0, "set", "FIELD=VALUE", "set a field of each Dataset, like sync.interval=5m (repeatable)"},
 	{UP_OVERLAY, 0, "overlay", NULL,
 	 "pin the version, and accept writes into a layer in memory that is discarded at the end"},
@@ -360,8 +360,10 @@ static int set_chunks(struct up_options *o, const char *value, struct err *err)
 
 int up_write_parse(const char *value, const char **ret, struct err *err)
 {
-	static const char *const words[] = {
-		[WRITE_THROUGH] = "through", [WRITE_BACK] = "back", [WRITE_SCRATCH] = "scratch"};
+	static const char *const words[] = {[WRITE_THROUGH] = "through",
+					    [WRITE_BACK] = "back",
+					    [WRITE_SCRATCH] = "scratch",
+					    [WRITE_CACHE] = "cache"};
 	const char *word = strncasecmp(value, "write", 5) == 0 ? value + 5 + (value[5] == '-') : value;
 
 	for (enum write_mode mode = 0; mode < LENGTH(words); mode++)
@@ -369,7 +371,8 @@ int up_write_parse(const char *value, const char **ret, struct err *err)
 			*ret = write_mode_name(mode);
 			return 0;
 		}
-	return err_set(err, -EINVAL, "--write \"%.80s\" must be WriteThrough, WriteBack or Scratch", value);
+	return err_set(err, -EINVAL, "--write \"%.80s\" must be WriteThrough, WriteBack, Scratch or Cache",
+		       value);
 }
 
 static int take_time(const char *text, int64_t *ret, struct err *err)
@@ -552,7 +555,8 @@ static int complete(struct up_options *o, struct err *err)
 {
 	if (o->help)
 		return 0;
-	bool scratch = o->url.write && strcmp(o->url.write, write_mode_name(WRITE_SCRATCH)) == 0;
+	bool scratch = o->url.write && (strcmp(o->url.write, write_mode_name(WRITE_SCRATCH)) == 0 ||
+					strcmp(o->url.write, write_mode_name(WRITE_CACHE)) == 0);
 	if (o->overlay_bytes && (o->url.write || !o->mount[0] || geteuid() != 0))
 		return err_set(err, -EINVAL,
 			       "--overlay needs root and --mount, and cannot be combined with --write");
@@ -560,7 +564,8 @@ static int complete(struct up_options *o, struct err *err)
 		return err_set(err, -EINVAL,
 			       "--write cannot be combined with -f; set spec.write in the Dataset");
 	if (scratch && o->url.url)
-		return err_set(err, -EINVAL, "--write Scratch uploads nothing, so it takes no URL or path");
+		return err_set(err, -EINVAL, "--write %s uploads nothing, so it takes no URL or path",
+			       o->url.write);
 	if (!o->file_count && !o->url.url && !scratch)
 		return err_set(err, -EINVAL,
 			       "up needs a URL like s3://bucket/prefix, a path, or -f dataset.yaml");

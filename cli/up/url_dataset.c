@@ -483,9 +483,10 @@ int url_dataset_make(const struct url_options *options, const char *mount, char 
 	}
 	cJSON *metadata = add_map(&d, dataset, "metadata");
 	add_text(&d, metadata, "name",
-		 options->cluster_name ? options->cluster_name
-		 : options->url        ? d.name
-				       : "scratch");
+		 options->cluster_name                                    ? options->cluster_name
+		 : options->url                                           ? d.name
+		 : options->write && strcmp(options->write, "Cache") == 0 ? "cache"
+									  : "scratch");
 	if (!options->cluster_name)
 		add_text(&d, add_map(&d, metadata, "annotations"), USER_ACCESS_ANNOTATION,
 			 overrides_set_access(&options->overrides) ? "true" : "false");

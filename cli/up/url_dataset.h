@@ -15,7 +15,7 @@
 struct url_options {
 	const char *url; /* or a path */
 	const char *profile, *region, *endpoint;
-	const char *write; /* a value of spec.write.mode; Scratch has no URL */
+	const char *write; /* a value of spec.write.mode; Scratch and Cache have no URL */
 	int64_t at_ns;     /* 0: the present */
 	bool anonymous;
 	bool serves_s3;

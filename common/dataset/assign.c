@@ -890,7 +890,7 @@ int dataset_check(struct dataset *d, size_t *ret_source, struct err *err)
 	*ret_source = SIZE_MAX;
 	if (!d->name)
 		return err_set(err, -EINVAL, "metadata.name is missing");
-	if (d->source_count == 0 && d->write.mode != WRITE_SCRATCH)
+	if (d->source_count == 0 && write_mode_has_store(d->write.mode))
 		return err_set(err, -EINVAL, "spec.sources is missing; a Dataset needs at least one source");
 	if (dataset_hub_patterns(d))
 		d->sync.mode = SYNC_ON_DEMAND;

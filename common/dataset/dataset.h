@@ -108,7 +108,7 @@ struct freshness {
 	size_t rule_count;
 };
 
-enum write_mode { WRITE_THROUGH, WRITE_BACK, WRITE_SCRATCH };
+enum write_mode { WRITE_THROUGH, WRITE_BACK, WRITE_SCRATCH, WRITE_CACHE };
 #define WRITE_REPLICAS_MAX 5
 
 enum dataset_tier { DATASET_TIER_NVME = 1, DATASET_TIER_DRAM = 2 };
@@ -118,7 +118,8 @@ struct dataset {
 	char *namespace_, *name;        /* DNS labels */
 	uint64_t generation;            /* a later spec has a larger one; 0 until the operator gave one */
 	char *namespace_uid, *unfilled; /* as in larder.v1.Dataset; may be NULL */
-	struct dataset_source *sources; /* at least one, except for Scratch; their mount paths differ */
+	struct dataset_source
+		*sources; /* at least one, except for Scratch and Cache; their mount paths differ */
 	size_t source_count;
 	uint64_t version; /* 0: Latest; else the version that every reader shall see */
 	char version_tag[TAG_NAME_MAX +

@@ -40,8 +40,10 @@ void dataset_each_ineffective(const struct dataset *d,
 			      void (*visit)(void *ctx, const char *field, const char *reason), void *ctx)
 {
 	const char *writable = reason_if(d->write.enabled, "in a writable Dataset");
-	const char *scratch =
-		reason_if(d->write.mode == WRITE_SCRATCH, "in write.mode Scratch, which has no store");
+	const char *scratch = d->write.mode == WRITE_CACHE
+				      ? "in write.mode Cache, which has no store"
+				      : reason_if(d->write.mode == WRITE_SCRATCH,
+						  "in write.mode Scratch, which has no store");
 	const char *unlisted =
 		writable ? writable : reason_if(d->sync.mode == SYNC_ON_DEMAND, "in sync.mode OnDemand");
 	const char *live =
@@ -69,7 +71,8 @@ void dataset_each_ineffective(const struct dataset *d,
 		{"cache.replicas", d->cache.replicas > 1, scratch},
 		{"cache.span", d->cache.span_bytes != 0, scratch ? scratch : local},
 		{"cache.placement", d->cache.placement != 0, scratch},
-		{"cache.ttl", d->cache.ttl_ns != 0, scratch},
+		{"cache.ttl", d->cache.ttl_ns != 0 && d->write.mode != WRITE_CACHE, scratch},
+		{"cache.floor", d->cache.floor_bytes && d->write.mode == WRITE_CACHE, scratch},
 		{"cache.shareNodeSources", d->cache.share_node_sources, scratch ? scratch : local},
 		{"preload", d->preload.enabled, scratch},
 		{"write.cache", !d->write.cache, scratch},

@@ -64,14 +64,21 @@ int dataset_complete_write(struct dataset *d, struct err *err)
 {
 	const char *conflict = conflicting_field(d);
 
-	if (d->write.mode == WRITE_SCRATCH && d->source_count)
+	if (!write_mode_has_store(d->write.mode) && d->source_count)
+		return err_set(err, -EINVAL,
+			       "spec.write.mode: %s uploads nothing; remove spec.sources, or use WriteBack",
+			       write_mode_name(d->write.mode));
+	if (!write_mode_has_store(d->write.mode) && d->write.bandwidth)
+		return err_set(err, -EINVAL,
+			       "spec.write.mode: %s uploads nothing, so it cannot have spec.write.bandwidth",
+			       write_mode_name(d->write.mode));
+	if (d->write.mode == WRITE_CACHE && d->write.replicas > 1)
+		return err_set(err, -EINVAL,
+			       "spec.write.mode: Cache keeps one copy; remove spec.write.replicas");
+	if (d->write.mode == WRITE_CACHE && d->snapshot_count)
 		return err_set(
 			err, -EINVAL,
-			"spec.write.mode: Scratch uploads nothing; remove spec.sources, or use WriteBack");
-	if (d->write.mode == WRITE_SCRATCH && d->write.bandwidth)
-		return err_set(
-			err, -EINVAL,
-			"spec.write.mode: Scratch uploads nothing, so it cannot have spec.write.bandwidth");
+			"spec.write.mode: Cache cannot have spec.snapshots, because its files may disappear at any time");
 	if (d->cache.placement ==
 	    LARDER__V1__CACHE_POLICY__PLACEMENT__ZONE) /* all copies of a write would be in one zone */
 		return err_set(err, -EINVAL, "spec.cache.placement Zone is for read-only Datasets");
@@ -108,7 +115,7 @@ void dataset_fit_replicas(struct dataset *d, uint64_t nodes)
 uint64_t dataset_write_location(const struct dataset *d)
 {
 	if (!d->source_count)
-		return 0;
+		return d->write.mode == WRITE_CACHE ? WRITE_LOCATION_CACHE : 0;
 	const struct dataset_source *s = d->sources;
 	const char *texts[] = {dataset_store_of(s->kind)->name,
 			       s->s3.bucket,
@@ -129,5 +136,10 @@ uint64_t dataset_write_location(const struct dataset *d)
 
 const char *write_mode_name(enum write_mode mode)
 {
-	return mode == WRITE_THROUGH ? "WriteThrough" : mode == WRITE_BACK ? "WriteBack" : "Scratch";
+	static const char *const names[] = {[WRITE_THROUGH] = "WriteThrough",
+					    [WRITE_BACK] = "WriteBack",
+					    [WRITE_SCRATCH] = "Scratch",
+					    [WRITE_CACHE] = "Cache"};
+
+	return names[mode];
 }

@@ -19,4 +19,13 @@ uint64_t dataset_write_location(const struct dataset *d);
 /* As in a spec: "WriteBack". */
 const char *write_mode_name(enum write_mode mode);
 
+/* The dataset_write_location() of all Cache volumes. Since the masters let no location change, no Dataset can change to or from
+ * that mode. */
+#define WRITE_LOCATION_CACHE UINT64_C(1)
+
+static inline bool write_mode_has_store(enum write_mode mode)
+{
+	return mode == WRITE_THROUGH || mode == WRITE_BACK;
+}
+
 #endif

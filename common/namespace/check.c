@@ -159,9 +159,25 @@ static void visit_inode(struct visit *v)
 	needs(v, SUM_LINKS, n->link_id ? hash_pair(n->link_id, n->id) : 0);
 	needs(v, SUM_BORROWERS, *n->borrowed_from ? hash_pair(n->id, 0) : 0);
 	needs(v, SUM_EVICTION, n->cached_ns ? hash_pair((uint64_t)n->cached_ns, n->id) : 0);
+	needs(v, SUM_EVICTION, uses_cover(n) ? hash_of(n->id, n->version, "u", 1) : 0);
 	needs(v, SUM_HIDDEN, n->hidden ? hash_pair(n->id, 0) : 0);
 	if (v->txn.view)
 		follow_inode(v, n);
+}
+
+static void visit_use(struct visit *v)
+{
+	const Larder__Ns__Use *u = txn_decode(&v->txn, NS_TYPE(use), v->value);
+	uint64_t id = key_number(&v->key, 0);
+
+	provides(v, SUM_EVICTION, hash_of(id, u->version, "u", 1));
+	for (size_t i = 0; i <= u->n_holders; i++) {
+		struct key k = key_id(&v->txn, TABLE_USE_ORDER, i ? u->holders[i - 1] : 0);
+
+		key_add_number(&k, (uint64_t)u->used_ns);
+		key_add_number(&k, id);
+		needs(v, SUM_EVICTION, hash_key(k, 1));
+	}
 }
 
 static void visit_extents(struct visit *v)
@@ -367,6 +383,8 @@ static void visit_index_entry(struct visit *v, enum table table)
 		provides(v, SUM_BORROWERS, hash_pair(number, 0));
 	else if (table == TABLE_CACHED)
 		provides(v, SUM_EVICTION, hash_pair(first, second));
+	else if (table == TABLE_USE_ORDER)
+		provides(v, SUM_EVICTION, hash_key(v->key, number));
 	else if (table == TABLE_HIDDEN)
 		provides(v, SUM_HIDDEN, hash_pair(first, 0));
 }
@@ -378,6 +396,7 @@ static const struct {
 	[TABLE_INODE] = {.visit = visit_inode},
 	[TABLE_EXTENTS] = {.visit = visit_extents, .is_keyed_by_inode = true},
 	[TABLE_BASE] = {.visit = visit_base, .is_counted = true, .is_keyed_by_inode = true},
+	[TABLE_USE] = {.visit = visit_use, .is_keyed_by_inode = true},
 	[TABLE_BLOB] = {.visit = visit_blob},
 	[TABLE_LEASE] = {.visit = visit_lease},
 	[TABLE_SUSPENDED] = {.visit = visit_suspended_lease},

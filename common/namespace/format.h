@@ -112,6 +112,7 @@ enum ns_behavior {
 	NS_KEPT_WINNERS,    /* An object that has won a conflict can be copied aside */
 	NS_WHOLE_COPIES, /* The conflict copy of an edit has the original's bytes, or only what was written */
 	NS_STORED_XATTRS, /* Extended attributes, and tags that are set during an upload, reach the store */
+	NS_EVICTION,      /* The files of a Cache volume are indexed by their last use, and can be evicted */
 };
 
 /* The first format that has @behavior. */

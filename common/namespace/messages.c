@@ -160,6 +160,14 @@ void ns_usage_of(const NsReply *poll, struct namespace_usage *ret)
 					.hidden_directories = t->hidden,
 					.marked_directories = t->markers,
 					.quiet_conflicts = t->quiet_conflicts};
+	if (t->cache)
+		ret->cache = (struct cache_usage){.stored_files = t->cache->stored_files,
+						  .opens = t->cache->opens,
+						  .evicted_files = t->cache->evicted_files,
+						  .evicted_bytes = t->cache->evicted_bytes,
+						  .expired_files = t->cache->expired_files,
+						  .lost_files = t->cache->lost_files,
+						  .evicted_age_ns = t->cache->evicted_age_ns};
 	(void)snprintf(ret->last_conflict, sizeof ret->last_conflict, "%s", t->last_conflict);
 	(void)snprintf(ret->last_error, sizeof ret->last_error, "%s", t->failing ? t->last_error : "");
 }

@@ -22,6 +22,7 @@ typedef Larder__Ns__Client NsClient;
 typedef Larder__Ns__Conflict NsConflict;
 typedef Larder__Ns__Delegation NsDelegation;
 typedef Larder__Ns__Headers NsHeaders;
+typedef Larder__Ns__Eviction NsEviction;
 typedef Larder__Ns__HoldReport NsHoldReport;
 typedef Larder__Ns__Inode NsInode;
 typedef Larder__Ns__Lease NsLease;
@@ -78,6 +79,7 @@ typedef Larder__Ns__Xattr NsXattr;
 	".larder-moved-spill-" /* of temporary objects that have blobs; equals SOURCE_SPILL_PREFIX */
 #define NS_TEMPORARY_PREFIX ".larder-moved-"      /* of the objects that a change with `parks` makes */
 #define NS_REPORTED_MAX     4096u                 /* files in one HoldReport */
+#define NS_EVICTED_MAX      256u                  /* files by one request, since each revokes read leases */
 #define NS_OPENERS_MAX      32u                   /* nodes that a survey can name */
 #define NS_MARKER_PREFIX    ".larder-incomplete-" /* followed by the name of a directory beside it */
 #define NS_ROOT_RIGHTS      ".larder-root"        /* the object with the mode and owner of a private root */

@@ -104,6 +104,7 @@ static ns_op *const operations[] = {
 	[NS_OP(SET_ACCOUNTS)] = ns_op_set_accounts,
 	[NS_OP(FILL)] = ns_op_fill,
 	[NS_OP(KEEP_WINNER)] = ns_op_keep_winner,
+	[NS_OP(EVICT)] = ns_op_evict,
 };
 
 static void load_totals(struct txn *t)
@@ -197,8 +198,9 @@ static void refuse(struct txn *t)
 	int error = t->reply.error;
 
 	load_totals(t);
-	if (t->delegation || (t->kv && t->q && error != EAGAIN && error != EBUSY && error != EALREADY &&
-			      error != EINPROGRESS && error != ENOKEY))
+	if (t->delegation ||
+	    (t->kv && t->q && error != EAGAIN && error != EBUSY && error != EALREADY &&
+	     error != EINPROGRESS && error != ENOKEY && !(error == ENOSPC && t->q->evictable)))
 		save(t);
 }
 

@@ -83,6 +83,10 @@ struct namespace_usage {
 	uint64_t metadata_share;    /* that share */
 	uint64_t staged_bytes;
 	uint64_t hidden_directories, marked_directories, quiet_conflicts; /* as in WriteStatus */
+	struct cache_usage {
+		uint64_t stored_files, opens, evicted_files, evicted_bytes, expired_files, lost_files;
+		int64_t evicted_age_ns;
+	} cache; /* as in WriteStatus */
 	char last_conflict[256];
 	char last_error[256]; /* why uploads fail; "" if they do not */
 };

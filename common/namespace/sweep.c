@@ -111,6 +111,17 @@ static void sweep_inode(struct txn *t, const struct scan *s)
 		forget(t, n);
 }
 
+/* Removes an idle, empty directory of a Cache volume. Pods may have mounted that of a claim, or one directly in it. */
+static void sweep_empty_directory(struct txn *t, const struct scan *s)
+{
+	NsInode *n = txn_decode(t, NS_TYPE(inode), s->value);
+
+	if (S_ISDIR(n->mode) && !n->entries && n->parent && n->parent != NS_ROOT && n->parent != NS_UPLOADS &&
+	    t->now - n->ctime >= IDLE_NS && !n->is_scope && !n->headers && !n->filler &&
+	    !inode_get(t, n->parent)->is_scope && !locks_exist(t, n->id))
+		(void)inode_release(t, n, RELEASE_REMOVED);
+}
+
 /* Their names sort by age. */
 static void sweep_multipart_uploads(struct txn *t)
 {
@@ -165,6 +176,10 @@ void ns_op_sweep(struct txn *t)
 		sweep_table(t, inode_scan(t), &t->totals->sweep_inode,
 			    is_full ? sweep_inode : sweep_directory);
 		t->reply.more = t->totals->sweep_inode != 0;
+	}
+	if (t->q->evictable && t->totals->cache) {
+		sweep_table(t, inode_scan(t), &t->totals->sweep_inode, sweep_empty_directory);
+		t->reply.more = is_full && t->totals->sweep_inode;
 	}
 	if (t->totals->sweep_link && t->q->stores_links) {
 		sweep_table(t, inode_scan(t), &t->totals->sweep_link, sweep_link);

@@ -47,6 +47,8 @@ enum table {
 	TABLE_DELEGATION = 'd',
 	TABLE_ENDED_DELEGATION = 'e',
 	TABLE_GRANT = 'g',
+	TABLE_USE = 'l',
+	TABLE_USE_ORDER = 'o',
 
 	/* Owned by changes/ */
 	TABLE_CHANGE = 'C',

@@ -197,7 +197,8 @@ bool terms_limit_directory(const struct terms *t)
 {
 	CLEANUP(kube_json_free) cJSON *spec = t->enforces_size ? cJSON_Parse(t->spec) : NULL;
 
-	return t->enforces_size && !json_is(spec, "write.mode", "Scratch");
+	return t->enforces_size && !json_is(spec, "write.mode", "Scratch") &&
+	       !json_is(spec, "write.mode", "Cache");
 }
 
 /* Claims that share a directory could not each have a limit. */

@@ -631,6 +631,10 @@ def test_the_api_server_has_the_words_of_each_rule_and_field_and_selects_by_data
     wrong += [larder("Dataset", name, sources=sources, write={"mode": mode}) for name, mode in (("live", "WriteBack"), ("new", "Scratch"))]
     wrong += [larder("Dataset", "live", sources=sources, cache={"span": "32Mi"}, version="v1"),
               larder("Dataset", "scratch", write={"mode": "Scratch", "bandwidth": "1Mi"})]
+    paths["Dataset"] += [plane.make(home, "Dataset", "kept", write={"mode": "Scratch"})]
+    policy = {"name": "p", "method": "Copy", "maxBytes": "1Gi", "destination": {"s3": {"bucket": "b"}}}
+    wrong += [larder("Dataset", "kept", write={"mode": "Cache"}), larder("Dataset", "copies", write={"mode": "Cache", "replicas": 2}),
+              larder("Dataset", "saved", write={"mode": "Cache"}, snapshots=[policy])]
     said = kube.kubectl("-n", home, "apply", "--dry-run=server", "-f", "-", text="\n".join(map(json.dumps, wrong)), check=False)
     assert "(server dry run)" not in said
     for kind in CRDS:

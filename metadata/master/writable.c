@@ -93,6 +93,12 @@ int writable_admit_put(const struct ask *a, struct err *err)
 
 	if (r || !q->dataset->write)
 		return r;
+	bool is_cache = q->dataset->write->mode == LARDER__V1__WRITE_POLICY__MODE__CACHE;
+	if (is_cache && a->service->c.hold_format)
+		return err_set(
+			err, -ERR_UNSUPPORTED,
+			"write.mode: Cache needs a newer metadata format than the masters hold for a rollback; "
+			"remove --hold-format (master.holdFormat in the chart)");
 	r = view_as_leader(a->service, &v, err);
 	if (r)
 		return r;
@@ -114,6 +120,11 @@ int writable_admit_put(const struct ask *a, struct err *err)
 		return err_set(err, -EEXIST,
 			       "%s has never held a file, and is being moved to its new bucket or prefix",
 			       name);
+	if (is_cache != (record.writable.location == WRITE_LOCATION_CACHE))
+		return err_set(
+			err, -ERR_CONFLICT,
+			"%s cannot change to or from write.mode: Cache; delete it, or use another name",
+			name);
 	if (phase == SHARD_SEALED)
 		return err_set(err, -ERR_CONFLICT, "the deletion of %s was interrupted; delete it again",
 			       name);
@@ -164,6 +175,8 @@ int writable_admit_removal(const struct ask *a, struct err *err)
 		uint64_t id = record.writable.namespace_id;
 		const struct node *replica = shards_replica(a->service->c.shards, namespace_group(id));
 
+		if (record.writable.location == WRITE_LOCATION_CACHE)
+			continue;
 		if (!replica || node_status(replica).raft.leader == RAFT_NOBODY ||
 		    ((const struct shard_state *)node_state(replica))->format < NAMESPACE_FORMAT_SERVED)
 			return err_set(err, -EBUSY,
@@ -211,6 +224,13 @@ static bool add_write_status(struct shards *shards, const struct node *replica, 
 	m->hidden_directories = usage.hidden_directories;
 	m->marked_directories = usage.marked_directories;
 	m->quiet_conflicts = usage.quiet_conflicts;
+	m->stored_files = usage.cache.stored_files;
+	m->opens = usage.cache.opens;
+	m->evicted_files = usage.cache.evicted_files;
+	m->evicted_bytes = usage.cache.evicted_bytes;
+	m->expired_files = usage.cache.expired_files;
+	m->lost_files = usage.cache.lost_files;
+	m->evicted_age_ns = usage.cache.evicted_age_ns;
 	const char *obstacle = shards_format_obstacle(shards, m->group);
 	/* larder upgrade takes a text without this prefix for that of a 0.5.0 master, whose group is below format 5. */
 	m->format_obstacle =

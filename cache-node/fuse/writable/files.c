@@ -226,7 +226,7 @@ static int sync_handle(struct rw_request *r)
 	if (!result)
 		result = volume_await_copy(r->open->file);
 
-	if (!result)
+	if (!result && !volume_file_is_evictable(r->open->file))
 		rw_extension_of(r->session, r->open)->rewrites = false;
 	return result;
 }
@@ -397,7 +397,7 @@ static int flush(struct rw_request *r)
 	bool may_go_on = closer == RW_CLOSER_OPENER && volume_file_awaits_content(file);
 	if (may_go_on && *rewrites)
 		rw_extension_of(r->session, r->open)->was_closed_empty = true;
-	*rewrites = false;
+	*rewrites = volume_file_is_evictable(file);
 	if (may_go_on)
 		return volume_publish(file);
 	int result = volume_sync_closed(file);

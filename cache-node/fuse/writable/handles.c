@@ -324,11 +324,11 @@ static int add_handle(struct rw_request *r, uint64_t nodeid, struct volume_file 
 					   .remote_changes = file ? volume_file_remote_changes(file) : 0,
 					   .may_be_closed = !flushes,
 					   .knows_version = served && !write};
-	s->extension->handles[index] =
-		(struct rw_handle_extension){.unique = r->in.unique,
-					     .nodeid = nodeid,
-					     .writers = {.opener = r->in.pid, .complete = true},
-					     .rewrites = rewrites || r->creates_commit_file};
+	s->extension->handles[index] = (struct rw_handle_extension){
+		.unique = r->in.unique,
+		.nodeid = nodeid,
+		.writers = {.opener = r->in.pid, .complete = true},
+		.rewrites = rewrites || r->creates_commit_file || (write && volume_file_is_evictable(file))};
 	if (write) /* its pages may hold writes that are never committed */
 		cached->nodeid = 0;
 	s->memory->handles_high = MAX(s->memory->handles_high, index + 1);

@@ -102,7 +102,8 @@ static void start_job(struct background_job *j)
 	struct volume *v = j->volume;
 
 	ASSERT_LOCKED(&v->base->lock);
-	if (j->running || v->stopping || !v->all->started)
+	if (j->running || v->stopping || !v->all->started ||
+	    (j == &v->base->jobs[JOB_EVICT] && !volume_evicts(v)))
 		return;
 	j->running = true;
 	j->demand = JOB_UNWANTED;

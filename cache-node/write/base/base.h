@@ -27,6 +27,7 @@
 #define STREAMED_PARTS_MIN 16u  /* at once */
 
 struct stream;
+struct wait;
 
 /* Background work. Each job runs every ten minutes, soon after it has failed, and on request; never twice at once. */
 enum volume_job {
@@ -39,6 +40,7 @@ enum volume_job {
 	JOB_MAKE_SPARES,
 	JOB_TAKE_OVER,
 	JOB_SPILL,
+	JOB_EVICT, /* only in a Cache volume */
 	JOB_COUNT
 };
 
@@ -59,6 +61,8 @@ struct volume_hooks {
 	void (*note_write)(struct stream **s, struct volume_file *f, uint64_t offset, uint64_t end,
 			   bool may_start);
 	struct stream *(*free_stream)(struct stream *s);
+	/* As shortage_await_metadata(). */
+	int (*await_metadata)(struct wait *w);
 	/* As volumes_get(). */
 	int (*open_volume)(struct volumes *all, struct node_dataset *d, struct volume **ret, struct err *err);
 };
@@ -137,6 +141,12 @@ static inline const struct dataset *volume_spec(const struct volume *v)
 static inline bool volume_writes_through(const struct volume *v)
 {
 	return volume_spec(v)->write.mode == WRITE_THROUGH;
+}
+
+/* Whether it is a Cache volume, which never changes. */
+static inline bool volume_evicts(const struct volume *v)
+{
+	return volume_spec(v)->write.mode == WRITE_CACHE;
 }
 
 /* ---- base.c ---- */

@@ -91,8 +91,10 @@ void volume_fit_request(struct volume *v, NsRequest *q)
 	}
 	q->path_max = path_max_of(spec);
 	q->can_move = q->op == NS_OP(CLAIM) && spec->source_count && spec->sources->kind == SOURCE_GCS;
+	q->evictable |= ns_is_mutation(q) && volume_evicts(v);
 	if (ns_is_mutation(q))
-		q->boot = volume_current_waiter() || q->op == NS_OP(COMMIT) || q->op == NS_OP(RENEW)
+		q->boot = volume_current_waiter() || q->evictable || q->op == NS_OP(COMMIT) ||
+					  q->op == NS_OP(RENEW)
 				  ? v->all->boot
 				  : 0;
 	q->write_back = spec->write.mode != WRITE_THROUGH;

@@ -179,7 +179,7 @@ void delegation_consider(struct volume *v, const NsRequest *q)
 {
 	bool is_new;
 
-	if (v->all->config.without_delegation || volume_writes_through(v))
+	if (v->all->config.without_delegation || volume_writes_through(v) || volume_evicts(v))
 		return;
 	enum kind kind = wanted_kind(v, q);
 

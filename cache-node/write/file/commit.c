@@ -309,13 +309,14 @@ static int commit_for_sync(struct volume_file *f, enum commit_reason reason, boo
 			   NsRequest *progress)
 {
 	struct volume *v = f->volume;
-	const struct sync_context context = {.reason = reason,
-					     .writes_through = volume_writes_through(v),
-					     .has_writers = f->writers != 0,
-					     .has_other_readers = hands_over || volume_totals(v).readers > 1,
-					     .leases_on_demand = f->shared,
-					     .reason_is_new =
-						     f->reported < reason && volume_spec(v)->source_count};
+	const struct sync_context context = {
+		.reason = reason,
+		.writes_through = volume_writes_through(v),
+		.has_writers = f->writers != 0,
+		.has_other_readers = hands_over || volume_totals(v).readers > 1,
+		.leases_on_demand = f->shared,
+		.reason_is_new = volume_evicts(v) ? f->write_error && reason >= COMMIT_SYNC
+						  : f->reported < reason && volume_spec(v)->source_count};
 	enum file_step step = file_step_for_sync(file_state(f), context);
 
 	ASSERT_LOCKED(&f->op);

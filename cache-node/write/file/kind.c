@@ -53,6 +53,9 @@ void file_note_writer(struct volume_file *f)
 bool volume_file_is_stream(struct volume_file *f)
 {
 	char path[NS_PATH_MAX + 1], first[NS_PATH_MAX + 1];
+
+	if (volume_evicts(f->volume))
+		return false;
 	bool is_current = look_up_path(f, path);
 
 	(void)pthread_mutex_lock(&f->lock);

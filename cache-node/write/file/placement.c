@@ -6,11 +6,11 @@
 
 #include "cache-node/write/file/private.h"
 
-/* A write-through is acknowledged by its upload, so its blobs need not reach the disk. */
+/* A write-through is acknowledged by its upload, so its blobs need not reach the disk, nor those of a Cache volume. */
 static int sync_locally(struct staged *b)
 {
 	struct volume *v = b->file->volume;
-	int r = !volume_writes_through(v) || b->file->durable
+	int r = !volume_evicts(v) && (!volume_writes_through(v) || b->file->durable)
 			? blob_sync(volume_blobs(v), b->writer.header.id)
 			: 0;
 
@@ -98,6 +98,7 @@ int staged_seal(struct staged *b, struct blob_label *ret_label)
 	b->message =
 		(NsBlob){NS_INIT(blob), .lease = h->id.lease, .sequence = h->id.sequence, .size = h->size};
 	file_label(b->file, h->id, ret_label);
+	b->writer.header.boot = volume_evicts(v) ? v->all->boot : 0;
 	int r = b->writer.fd >= 0 ? blob_seal_labeled(&b->writer, ret_label) : 0;
 	return !r || r == -ENOSPC ? r : volume_fail(v, "cannot sync written data", err_text(r));
 }
@@ -122,6 +123,8 @@ int staged_make_durable(struct staged *b)
 		return r;
 	}
 	const struct pool pool = replicas_pool(v);
+	if (pool.has_self && volume_evicts(v))
+		return hold_locally(b);
 	if (pool.has_self && pool.others >= wanted && volume_is_nearly_full(v) &&
 	    replicas_spread(v, &b->message, wanted, SPREAD_IF_TIMELY, &b->holders) == 0)
 		return 0;

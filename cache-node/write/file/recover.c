@@ -29,7 +29,8 @@ static int settle_leases(struct volume *v)
 			return r;
 		int64_t young_ns = MIN(clock_mono_ns() - v->files->started_ns, 4 * STALL_TIMEOUT_NS);
 		for (size_t i = 0; i < page->n_leases; i++)
-			if (page->now_ns - page->leases[i]->renewed_ns > young_ns)
+			if (page->now_ns - page->leases[i]->renewed_ns > young_ns ||
+			    (volume_evicts(v) && page->leases[i]->boot != v->all->boot))
 				settle(v, page->leases[i]->inode);
 	} while (page->more);
 	return 0;

@@ -205,6 +205,7 @@ static int try_charge(struct volume *v, uint64_t dir, uint64_t bytes, int64_t as
 	int r = is_due && !u->is_measuring ? measure(v, u) : 0;
 	if (r)
 		return r;
+	*ret = *u;
 	if (!u->ended_ns || bytes > room_of(u))
 		return u->began_ns < asked_ns ? -EAGAIN : -ENOSPC;
 	u->charged_bytes += bytes;
@@ -224,7 +225,7 @@ static int charge(struct volume *v, uint64_t dir, uint64_t bytes, struct usage *
 
 int size_limit_charge(struct volume_file *f, uint64_t offset, uint64_t len)
 {
-	struct usage usage;
+	struct usage usage = {0};
 
 	if (!has_limits(f->volume) || file_load(f) != 0)
 		return 0;
@@ -234,6 +235,9 @@ int size_limit_charge(struct volume_file *f, uint64_t offset, uint64_t len)
 	uint64_t size = file_size(f), end = (offset == VOLUME_APPEND ? size : offset) + len;
 	uint64_t dir = end > size ? find_limited(f->volume, c->reply->inode->parent) : 0;
 	int r = dir ? charge(f->volume, dir, end - size, &usage) : 0;
+	while (r == -ENOSPC && volume_evicts(f->volume) && end <= usage.limit &&
+	       (r = evictor_free_below(f->volume, dir, end - size + usage.limit / 16)) == 0)
+		r = charge(f->volume, dir, end - size, &usage);
 	return r == -ESTALE ? 0 : r; /* the directory was deleted */
 }
 

@@ -113,7 +113,7 @@ static bool is_due(struct volume_file *f)
 	if (size / BLOB_BYTES_MAX == f->spill_checked_bytes / BLOB_BYTES_MAX || !can_spill(f))
 		return false;
 	f->spill_checked_bytes = size;
-	uint64_t disk = staging_room(volume_blobs(f->volume)), quota = volume_quota_room(f->volume);
+	uint64_t disk = volume_expected_room(f->volume), quota = volume_expected_quota_room(f->volume);
 	uint64_t staged = f->spilled_bytes || MIN(disk, quota) < size / 8 ? MIN(size, staged_bytes(f)) : 0;
 	if (staged < f->spilled_bytes) /* it was truncated or uploaded */
 		f->spilled_bytes = 0;

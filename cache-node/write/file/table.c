@@ -409,11 +409,13 @@ static int open_file(struct volume *v, uint64_t inode, bool write, unsigned flag
 	if (!r)
 		r = open_adopted(f, write && !shared);
 	if (!r)
-		r = await_restored(f, write);
+		r = volume_evicts(v) ? file_require_whole(f) : await_restored(f, write);
 	if (!r)
 		r = write && stays_failed(f) ? -EIO : check_name(f, flags);
 	if (r == -ESTALE)
 		forget_cached_inode(v, inode);
+	if (!r && !write && volume_evicts(v))
+		evictor_note_open(v, inode);
 	if (r)
 		volume_close(f, write);
 	else

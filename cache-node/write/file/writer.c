@@ -372,6 +372,7 @@ static int modify(struct volume_file *f, struct modification *m)
 	for (bool reclaiming = false; (r = try_modify(f, m)) == -EAGAIN || r == -ERESTART;) {
 		if (r == -ERESTART)
 			continue;
+		w.bytes = data_bytes(&m->entry);
 		r = room_wait_next(&w);
 		bool spills = r == -ENOSPC ? spilled != -EIO : !r && !w.expects_uploads && spilled == -ENOSPC;
 		spills &= clock_mono_ns() < last_spill_ns;
@@ -422,6 +423,8 @@ int volume_write(struct volume_file *f, struct volume_once *once, uint64_t *offs
 
 	r = modify(f, &m);
 	*offset = m.entry.offset;
+	if (!r)
+		shortage_prevent(f->volume);
 	return r;
 }
 

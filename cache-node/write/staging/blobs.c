@@ -788,6 +788,15 @@ bool blob_is_present(const struct staging *s, struct blob_id id, uint32_t size, 
 	return intact;
 }
 
+bool blob_has_survived(const struct staging *s, struct blob_id id, uint32_t boot)
+{
+	CLEANUP(fd_close) int fd = open_blob(s, id);
+	struct blob_header h;
+
+	return fd >= 0 && read_header(fd, id, &h) &&
+	       (!h.boot || h.boot == boot || blob_is_present(s, id, h.size, true));
+}
+
 /* ---- moving between places ---- */
 
 /* An intact copy in a writable place is never replaced; readers find it first. A blob that is not sealed may still have a writer,

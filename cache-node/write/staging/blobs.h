@@ -26,7 +26,8 @@ struct blob_header {
 	uint32_t checksum; /* of the rest */
 	uint32_t magic;
 	struct blob_id id;
-	uint32_t size, reserved;
+	uint32_t size;
+	uint32_t boot; /* in a Cache volume: that of the writer, which has not synced it. Else 0 */
 	uint32_t blocks[BLOB_BYTES_MAX / BLOB_BLOCK_BYTES]; /* CRC32C */
 };
 
@@ -133,6 +134,9 @@ MUST_CHECK int blob_read_summed(const struct staging *s, struct blob_id id, uint
 bool blob_read_label(const struct staging *s, struct blob_id id, struct blob_label *ret);
 /* Whether the blob is here and has @size bytes, all of them intact if @verify. */
 bool blob_is_present(const struct staging *s, struct blob_id id, uint32_t size, bool verify);
+/* Whether it is here, and is intact if it was left unsynced before the present @boot. */
+bool blob_has_survived(const struct staging *s, struct blob_id id, uint32_t boot);
+
 /* Whether a file of that name is here, in any state. */
 bool blob_exists(const struct staging *s, struct blob_id id);
 /* As staging_delete(), in all places. 0 also if it is in none. */

@@ -125,7 +125,9 @@ static int delete_if_dead(void *pass, struct blob_id id, const NsBlob *record, c
 	const struct deletion why = {
 		.reason = DELETE_UNREFERENCED,
 		.dataset = v->channel->dataset,
-		.restored_ns = orphans_are_sorted_out(v, totals->restored_ns) ? 0 : totals->restored_ns};
+		.restored_ns = volume_evicts(v) || orphans_are_sorted_out(v, totals->restored_ns)
+				       ? 0
+				       : totals->restored_ns};
 	int r = blob_delete(&v->staging->blobs, id, why);
 
 	/* Garbage on a failing disk must not stop the collection, but a disk with a possible orphan is not sorted. */

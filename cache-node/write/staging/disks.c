@@ -15,6 +15,8 @@ void staging_charge(struct staging *s, size_t place, uint64_t delta)
 	s->bytes += delta;
 	s->place_bytes[place] += delta;
 	s->space->bytes += delta;
+	if (s->is_evictable)
+		s->space->evictable_bytes += delta;
 	s->space->places[place].bytes += delta;
 }
 

@@ -12,11 +12,12 @@
 struct staging_space {
 	uint64_t bytes_max; /* of the main place */
 	struct staging_layout layout;
-	bool has_tenants;                /* no namespace may take all of the area */
-	_Atomic uint64_t bytes;          /* in all places */
-	_Atomic uint64_t progress;       /* advances while uploads or deletions make room */
-	_Atomic uint64_t orphaned_bytes; /* as of the last look */
-	atomic_bool orphans_changed;     /* they are to be counted soon */
+	bool has_tenants;                 /* no namespace may take all of the area */
+	_Atomic uint64_t bytes;           /* in all places */
+	_Atomic uint64_t evictable_bytes; /* of those, in Cache volumes */
+	_Atomic uint64_t progress;        /* advances while uploads or deletions make room */
+	_Atomic uint64_t orphaned_bytes;  /* as of the last look */
+	atomic_bool orphans_changed;      /* they are to be counted soon */
 	struct {
 		_Atomic uint64_t bytes;
 		_Atomic int64_t avoided_until_ns;
@@ -37,6 +38,7 @@ struct staging {
 	atomic_int spares
 		[STAGING_SPARES]; /* owned descriptors plus 1, on the writable places in turn; 0: none */
 	atomic_bool lacks_tmpfile;
+	bool is_evictable;
 };
 
 /* The directory of @s in @place; -1 if it has none. */

@@ -19,7 +19,37 @@ struct reclaim {
 	atomic_bool can_free;
 };
 
+/* What a Cache volume is asked to free. */
+enum shortage { SHORTAGE_DISK, SHORTAGE_QUOTA, SHORTAGE_METADATA, SHORTAGES };
+
+struct evictor {
+	_Atomic int64_t check_nodes_ns; /* when to look for lost nodes; 0: never */
+	atomic_bool has_expired_files;
+	atomic_bool is_verified; /* no blob here can have been torn by a power cut */
+	/* Under volume_staging.lock */
+	struct demand {
+		bool is_wanted;
+		uint64_t bytes_max; /* on this node, in the cluster, or of metadata */
+		int64_t futile_ns;  /* when the last attempt began, if that found nothing to evict; else 0 */
+	} demands[SHORTAGES];
+	struct id_set opened; /* since the last report, like the next */
+	uint64_t opens;
+	int64_t report_ns; /* when the next is due */
+};
+
+/* References to the open volumes. */
+struct open_volumes {
+	struct volume **items;
+	size_t count;
+};
+
 struct volume_staging {
+	struct evictor evictor;
+	_Atomic int64_t asked_ns;          /* when its writes last made a Cache volume evict */
+	_Atomic uint64_t tenant_evictable; /* of tenant_others */
+	_Atomic uint64_t quota_group;      /* the same for all datasets of a CacheQuota; 0: it has none */
+	atomic_bool is_within_floor;       /* the Cache volumes of that CacheQuota are */
+
 	struct reclaim reclaims[2]; /* of this node's disks, and of a quota */
 	struct staging blobs;
 	struct write_log *log; /* owned */
@@ -57,6 +87,40 @@ struct volume_staging {
 void blob_queue_add(struct volume *v, struct blob_queue *q, const struct blob_id *id);
 /* Empties it, and returns its blobs sorted and without duplicates. The caller frees `ids`. */
 struct blob_queue blob_queue_take(struct volume *v, struct blob_queue *q);
+/* ---- for Cache volumes ---- */
+
+/* Empty if memory is exhausted. */
+struct open_volumes take_volumes(struct volumes *all);
+
+/* For CLEANUP(open_volumes). */
+void cleanup_open_volumes(struct open_volumes *open);
+
+/* Opens the Cache volumes that have data under the same CacheQuota as @v. */
+void volume_open_evictable_siblings(struct volume *v);
+
+/* The room below the dataset's own quota; UINT64_MAX without one. */
+uint64_t volume_own_quota_room(const struct volume *v);
+
+/* Has the Cache volume @v evict until it uses at most @bytes_max. False if an attempt since @since_ns has found nothing. */
+bool evictor_demand(struct volume *v, enum shortage kind, uint64_t bytes_max, int64_t since_ns);
+
+/* Has lost nodes looked for within @ns. */
+void evictor_check_nodes_soon(struct volume *v, int64_t ns);
+
+/* Makes Cache volumes evict if @v cannot stage @bytes with room to spare. False if it can, or if none has found anything
+ * since @since_ns. */
+bool shortage_relieve(struct volume *v, uint64_t bytes, int64_t since_ns);
+
+/* The same for the disks of this node alone. */
+bool shortage_relieve_disk(struct volume *v, uint64_t bytes, int64_t since_ns);
+
+/* Unlink the files of the nodes that are lost; those whose blobs this node lacks. */
+MUST_CHECK int losses_drop_nodes(struct volume *v);
+MUST_CHECK int losses_drop_own(struct volume *v);
+
+/* The name of this node sorts before those of all other @members, which may be NULL. */
+bool volume_is_first_member(const struct volume *v, const struct peer_members *members);
+
 /* This node's copy has failed its checksum, or is missing. */
 void repair_note_damage(struct volume *v, struct blob_id id);
 /* Stores a synced copy of the blob of node @from. -ENODATA if that lacks it, or does not run. */

@@ -42,7 +42,9 @@ static bool holders_are_due(const struct volume *v)
 
 void repair_note_departure(struct volume *v)
 {
-	if (volume_totals(v).staged_bytes)
+	if (volume_evicts(v))
+		evictor_check_nodes_soon(v, 0);
+	else if (volume_totals(v).staged_bytes)
 		check_holders_soon(v, 0);
 }
 
@@ -310,13 +312,18 @@ static int each_of_others(struct repair *p, uint32_t count, int (*visit)(void *r
 		       : 0;
 }
 
+bool volume_is_first_member(const struct volume *v, const struct peer_members *members)
+{
+	for (size_t i = 0; members && i < members->list->n_nodes; i++)
+		if (strcmp(members->list->nodes[i]->name, volume_node(v)) < 0)
+			return false;
+	return true;
+}
+
 /* No holder can report a blob whose holders are all silent. The node with the first name does. */
 static bool counts_unheld(const struct repair *p)
 {
-	for (size_t i = 0; i < p->members->list->n_nodes; i++)
-		if (strcmp(p->members->list->nodes[i]->name, volume_node(p->volume)) < 0)
-			return false;
-	return true;
+	return volume_is_first_member(p->volume, p->members);
 }
 
 static int count_unheld(struct repair *p)
@@ -454,7 +461,7 @@ int volume_repair(struct volume *v)
 	bool checks_holders = holders_are_due(v) && atomic_exchange(&v->staging->check_holders_ns, 0);
 	bool is_needed = atomic_exchange(&v->staging->repaired_copies, wanted) != wanted ||
 			 (checks_holders && has_lost_a_holder(v)) || sample_is_damaged(v);
-	int r = is_needed ? repair_all(v) : 0;
+	int r = !is_needed ? 0 : volume_evicts(v) ? losses_drop_own(v) : repair_all(v);
 
 	if (is_needed) /* it has looked at all headers */
 		v->staging->sampled_ns = clock_mono_ns();
@@ -466,7 +473,8 @@ int volume_repair(struct volume *v)
 
 void repair_begin_handover(struct volume *v)
 {
-	bool has_data = volume_local_bytes(v) && volume_totals(v).staged_bytes && !volume_writes_through(v);
+	bool has_data = volume_local_bytes(v) && volume_totals(v).staged_bytes && !volume_writes_through(v) &&
+			!volume_evicts(v);
 	bool can_copy = has_data && !client_is_cut_off(v) && replicas_pool(v).others;
 
 	v->staging->sole_bytes = can_copy ? SOLE_BYTES_UNKNOWN : has_data ? volume_local_bytes(v) : 0;
@@ -493,7 +501,7 @@ void repair_check_holders(struct volume *v, const struct holders *h)
 
 	for (size_t i = 0; i < h->count; i++)
 		live += member_named(members, h->names[i]) != NULL;
-	if (members && live < wanted_copies(v))
+	if (members && live < wanted_copies(v) && !volume_evicts(v))
 		repair_request(v);
 }
 

@@ -386,6 +386,18 @@ static int pull_extent(struct volume *v, const Larder__V1__ClusterNode *node, co
 					  : blob_append(w, buffer, (uint32_t)x->length);
 }
 
+/* The sender does not wait for long. */
+static bool has_room_for_copy(struct volume *v, uint32_t size)
+{
+	struct wait w = wait_begin(v, EVENT_ROOM, NS_SESSION_NS);
+
+	while (staging_room(&v->staging->blobs) < size)
+		if (!shortage_relieve_disk(v, size, w.began_ns) || wait_next(&w) != 0)
+			return false;
+	shortage_prevent(v);
+	return true;
+}
+
 int replicas_pull(struct volume *v, const char *from, struct blob_id id, uint32_t size)
 {
 	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
@@ -395,8 +407,7 @@ int replicas_pull(struct volume *v, const char *from, struct blob_id id, uint32_
 
 	if (!node || !buffer)
 		return node ? -ENOMEM : members || !v->all->config.peers ? -ENODATA : -EHOSTUNREACH;
-	int r = staging_room(&v->staging->blobs) < size ? -ENOSPC
-							: blob_create(&w, &v->staging->blobs, id, true);
+	int r = has_room_for_copy(v, size) ? blob_create(&w, &v->staging->blobs, id, true) : -ENOSPC;
 	if (r)
 		return r;
 	while (!r && w.header.size < size) {
@@ -422,6 +433,10 @@ static enum peer_result read_local(struct volume *v, const struct extent *x, uin
 {
 	int r = blob_read_summed(&v->staging->blobs, x->blob, x->blob_offset, buffer, x->length, checksums);
 
+	/* A probe answers for the whole blob. */
+	if (!r && x->length == 1 && volume_evicts(v) && !v->staging->evictor.is_verified &&
+	    !blob_has_survived(&v->staging->blobs, x->blob, v->all->boot))
+		r = -ERR_CORRUPT;
 	if (!r || r == -ENOENT)
 		return r ? PEER_MISS : PEER_OK;
 	(void)volume_fail(v, "cannot read staged data", err_text(r));
@@ -579,6 +594,22 @@ int replicas_probe(struct volume *v, const struct extent *x)
 		       : read_from_holders(v, &holder, &first, &first, &byte);
 }
 
+int replicas_probe_evictable(struct volume *v, _Atomic uint64_t *holder, const struct extent *x)
+{
+	const struct extent first = {.length = 1, .blob = x->blob, .blob_offset = x->blob_offset};
+	struct wait w = wait_begin(v, EVENT_NONE, NS_PER_S);
+	uint8_t byte;
+	int r;
+
+	if (read_local(v, &first, &byte, NULL) == PEER_OK ||
+	    read_from_last_holder(v, holder, &first, &first, &byte))
+		return 0;
+	while ((r = read_from_holders(v, holder, &first, &first, &byte)) == -EHOSTUNREACH &&
+	       wait_next(&w) == 0)
+		;
+	return r;
+}
+
 int replicas_read(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
 		  const struct extent *whole, uint8_t *buffer)
 {
@@ -591,7 +622,9 @@ int replicas_read(struct volume *v, _Atomic uint64_t *holder, const struct exten
 
 		/* Even "no copy" can be wrong for a moment, while the blob moves or a node joins. */
 		int64_t patience_ns = r == -EHOSTUNREACH ? STALL_TIMEOUT_NS : NS_PER_S;
-		if (r != -ENODATA && volume_current_waiter())
+		if (volume_evicts(v))
+			patience_ns = MIN(patience_ns, NS_SESSION_NS);
+		else if (r != -ENODATA && volume_current_waiter())
 			patience_ns = MAX(patience_ns, v->all->config.masters_wait_ns);
 		w.deadline_ns = w.began_ns + patience_ns;
 		if ((r != -EHOSTUNREACH && r != -EHOSTDOWN && r != -ENODATA) || wait_next(&w) != 0)

@@ -10,11 +10,13 @@
 
 bool volume_is_nearly_full(struct volume *v)
 {
-	return staging_room(volume_blobs(v)) <= MIN(staging_reserve(volume_blobs(v)), TRANSIT_BYTES_MAX);
+	return volume_expected_room(v) <= MIN(staging_reserve(volume_blobs(v)), TRANSIT_BYTES_MAX);
 }
 
 bool volume_can_pass_on(struct volume *v)
 {
+	if (volume_evicts(v) && replicas_pool(v).has_self)
+		return false;
 	return volume_spec(v)->source_count || replicas_pool(v).others >= volume_spec(v)->write.replicas;
 }
 
@@ -36,7 +38,7 @@ int64_t room_outage_timeout_ns(void)
 
 struct room_wait room_wait_begin(struct volume *v)
 {
-	return (struct room_wait){.wait = wait_begin(v, EVENT_ROOM, 0)};
+	return (struct room_wait){.wait = wait_begin(v, EVENT_ROOM, 0), .bytes = VOLUME_IO_MAX};
 }
 
 /* One waiter does this for all, once a second. Until the masters have answered, there may be uploads. */
@@ -75,14 +77,38 @@ static bool has_made_progress(struct room_wait *w)
 	bool has_grown = room > w->most_room;
 
 	w->most_room = MAX(w->most_room, room);
-	return has_grown || volumes_can_upload_for(v);
+	return has_grown || (!volume_evicts(v) && volumes_can_upload_for(v));
+}
+
+/* Cache volumes give way before anything else is tried. False if they have nothing to give. */
+static bool awaits_eviction(struct room_wait *w, int *ret)
+{
+	struct volume *v = w->wait.volume;
+
+	if (!volume_evicts(v) && !v->all->space->evictable_bytes && !v->staging->tenant_evictable)
+		return false;
+	w->wait.deadline_ns = w->wait.began_ns + room_outage_timeout_ns();
+	if (clock_mono_ns() >= w->wait.deadline_ns)
+		return false;
+	bool evicts = shortage_relieve(v, w->bytes, w->wait.began_ns);
+	if (!evicts && w->has_retried)
+		return false;
+	w->has_retried = !evicts; /* the room may have been made since the caller's attempt */
+	w->expects_uploads = true;
+	*ret = evicts ? wait_next(&w->wait) : 0;
+	w->progress_ns = clock_mono_ns();
+	return true;
 }
 
 int room_wait_next(struct room_wait *w)
 {
 	struct volume *v = w->wait.volume;
+	int r;
 
-	hurry_uploads(v, clock_mono_ns());
+	if (awaits_eviction(w, &r))
+		return r == -ETIMEDOUT ? -ENOSPC : r;
+	if (!volume_evicts(v)) /* it takes room from no other mode */
+		hurry_uploads(v, clock_mono_ns());
 	bool has_uploads = v->staging->has_uploads;
 	if (has_made_progress(w) || !w->progress_ns)
 		w->progress_ns = clock_mono_ns();
@@ -105,7 +131,7 @@ int room_wait_next(struct room_wait *w)
 	/* Other writers may take all the room that is made. */
 	w->wait.deadline_ns = MIN(w->progress_ns + patience_ns,
 				  w->wait.began_ns + (has_uploads ? 4 : 1) * OUTAGE_TIMEOUT_NS);
-	int r = wait_next(&w->wait);
+	r = wait_next(&w->wait);
 
 	return r == -ETIMEDOUT ? -ENOSPC : r;
 }

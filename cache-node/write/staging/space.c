@@ -25,16 +25,18 @@
 struct share {
 	uint64_t id;
 	char tenant[DATASET_LABEL_MAX + 1], metadata_quota[DATASET_LABEL_MAX + 1];
-	bool uploads;
+	bool uploads, evicts;
 	uint64_t own_limit, own_metadata_limit, shared_metadata_limit; /* 0: none */
 	uint64_t staged_bytes, metadata_bytes;                         /* in the cluster */
 	uint64_t local_bytes;
 
 	/* What follows from the other datasets */
 	uint64_t limit_group,
-		metadata_group;  /* the id of one dataset under each shared limit; 0: it has none */
-	uint64_t limit, others;  /* of its CacheQuota (0: none), and what those stage under it */
-	uint64_t metadata_limit; /* 0: none */
+		metadata_group; /* the id of one dataset under each shared limit; 0: it has none */
+	uint64_t limit, others; /* of its CacheQuota (0: none), and what those stage under it */
+	uint64_t quota_group, evictable_others; /* as limit_group, also without a limit; of `others` */
+	bool is_within_floor;
+	uint64_t metadata_limit;                         /* 0: none */
 	uint64_t sibling_bytes, uploading_sibling_bytes; /* that those of its tenant have on this node */
 };
 
@@ -43,12 +45,6 @@ struct share_table {
 	size_t count;
 	bool has_uploads, has_neighbors; /* any dataset has a store; there are several tenants */
 	bool is_incomplete;
-};
-
-/* References to the open volumes. */
-struct open_volumes {
-	struct volume **items;
-	size_t count;
 };
 
 static uint64_t staged_by(const struct volume *v)
@@ -81,7 +77,7 @@ uint64_t volume_quota_room(const struct volume *v)
 			  v->staging->tenant_others);
 }
 
-static struct open_volumes take_volumes(struct volumes *all)
+struct open_volumes take_volumes(struct volumes *all)
 {
 	struct open_volumes open = {0};
 	size_t count = 0;
@@ -100,8 +96,7 @@ static struct open_volumes take_volumes(struct volumes *all)
 	return open;
 }
 
-/* For CLEANUP(open_volumes). */
-static void cleanup_open_volumes(struct open_volumes *open)
+void cleanup_open_volumes(struct open_volumes *open)
 {
 	for (size_t i = 0; i < open->count; i++)
 		(void)volume_unref(open->items[i]);
@@ -126,6 +121,7 @@ static void add_share(void *table, struct node_dataset *d)
 	t->items = items;
 	*one = (struct share){.id = spec->write.namespace_id,
 			      .uploads = spec->source_count != 0,
+			      .evicts = spec->write.mode == WRITE_CACHE,
 			      .own_limit = spec->cache.quota_bytes,
 			      .own_metadata_limit = spec->write.metadata_limit,
 			      .shared_metadata_limit = spec->write.quota_metadata_limit};
@@ -142,11 +138,26 @@ static struct share *find_share(const struct share_table *t, uint64_t id)
 			     : NULL;
 }
 
+static void count_evictable(const struct share_table *t, const struct quota *q)
+{
+	uint64_t total = 0, group = 0;
+
+	for (const struct share *one = t->items; one < t->items + t->count; one++)
+		total += one->evicts && quota_has(q, one->tenant) ? one->staged_bytes : 0;
+	for (struct share *one = t->items; one < t->items + t->count; one++)
+		if (quota_has(q, one->tenant)) {
+			one->quota_group = group = group ? group : one->id;
+			one->evictable_others = total - (one->evicts ? one->staged_bytes : 0);
+			one->is_within_floor = q->floor_bytes && total <= q->floor_bytes;
+		}
+}
+
 static void apply_quota(void *table, const struct quota *q, UNUSED const struct cache_group_stats *held)
 {
 	const struct share_table *t = table;
 	uint64_t total = 0, group = 0;
 
+	count_evictable(t, q);
 	for (size_t i = 0; q->limit_bytes && i < t->count; i++)
 		total += quota_has(q, t->items[i].tenant) ? t->items[i].staged_bytes : 0;
 	for (struct share *one = t->items; q->limit_bytes && one < t->items + t->count; one++)
@@ -222,7 +233,8 @@ static bool apply_share(struct volumes *all, uint64_t id, struct staging *blobs,
 		return false;
 	blobs->sibling_bytes = ret->sibling_bytes;
 	if (!ret->uploads) {
-		blobs->guaranteed_bytes = all->config.has_tenants || has_uploads ? 0 : UINT64_MAX;
+		blobs->guaranteed_bytes =
+			all->config.has_tenants || has_uploads || ret->evicts ? 0 : UINT64_MAX;
 	} else if (all->config.has_tenants && has_neighbors) {
 		uint64_t half = staging_reserve(blobs) / 2;
 		blobs->guaranteed_bytes = half - MIN(half, ret->uploading_sibling_bytes);
@@ -240,6 +252,9 @@ void volume_take_share(struct volume *v)
 		return;
 	v->staging->tenant_limit = one.limit;
 	v->staging->tenant_others = one.others;
+	v->staging->tenant_evictable = one.limit ? one.evictable_others : 0;
+	v->staging->quota_group = one.quota_group;
+	v->staging->is_within_floor = one.is_within_floor;
 	client_set_metadata_quota(v, one.metadata_limit);
 }
 
@@ -371,10 +386,22 @@ static bool reclaim(struct volume *holder, bool lacks_quota)
 }
 
 struct sibling_search {
-	const char *tenant;
+	struct volume *volume;
+	bool wants_evictable;
 	char names[SIBLINGS_MAX][DATASET_FULL_MAX];
 	size_t count;
 };
+
+static bool is_wanted_sibling(const struct sibling_search *s, const struct dataset *spec)
+{
+	struct volume *v = s->volume;
+
+	if (!s->wants_evictable)
+		return spec->source_count && strcmp(spec->namespace_, volume_spec(v)->namespace_) == 0;
+	LOCK_GUARD(&v->all->table_lock);
+	const struct share *one = find_share(v->all->shares, spec->write.namespace_id);
+	return one && one->evicts && one->quota_group == v->staging->quota_group;
+}
 
 static void add_if_staging(void *search, struct node_dataset *d)
 {
@@ -383,16 +410,15 @@ static void add_if_staging(void *search, struct node_dataset *d)
 	uint64_t staged_bytes, metadata_bytes;
 
 	pending_usage(d, &staged_bytes, &metadata_bytes);
-	if (staged_bytes && spec->source_count && strcmp(spec->namespace_, s->tenant) == 0 &&
-	    s->count < SIBLINGS_MAX)
+	if (staged_bytes && is_wanted_sibling(s, spec) && s->count < SIBLINGS_MAX)
 		(void)snprintf(s->names[s->count++], DATASET_FULL_MAX, "%s", node_dataset_name(d));
 }
 
 /* Datasets that only other nodes use may fill the tenant's quota. */
-static void open_siblings(struct volume *v)
+static void open_siblings(struct volume *v, bool wants_evictable)
 {
 	struct datasets *datasets = v->all->config.datasets;
-	struct sibling_search s = {.tenant = volume_spec(v)->namespace_};
+	struct sibling_search s = {.volume = v, .wants_evictable = wants_evictable};
 
 	datasets_each(datasets, add_if_staging, &s);
 	for (size_t i = 0; i < s.count; i++) {
@@ -402,6 +428,16 @@ static void open_siblings(struct volume *v)
 		if (d && v->hooks->open_volume(v->all, d, &sibling, NULL) == 0)
 			(void)!volume_learn_format(sibling); /* the reply has its totals */
 	}
+}
+
+void volume_open_evictable_siblings(struct volume *v)
+{
+	open_siblings(v, true);
+}
+
+uint64_t volume_own_quota_room(const struct volume *v)
+{
+	return room_below(volume_spec(v)->cache.quota_bytes, 0, staged_by(v), 0);
 }
 
 static bool is_short_of_quota(const struct volume *v)
@@ -418,7 +454,7 @@ static bool shares_quota(const struct volume *v, const struct volume *other)
 /* Nothing that other datasets free can help it then. */
 static bool is_short_of_own_quota(const struct volume *v)
 {
-	return room_below(volume_spec(v)->cache.quota_bytes, 0, staged_by(v), 0) < VOLUME_IO_MAX;
+	return volume_own_quota_room(v) < VOLUME_IO_MAX;
 }
 
 bool volumes_can_upload_for(struct volume *v)
@@ -468,7 +504,7 @@ bool volumes_reclaim_for(struct volume *v)
 	if (!volume_spec(v)->source_count)
 		return false;
 	if (lacks_quota && v->staging->tenant_limit)
-		open_siblings(v);
+		open_siblings(v, false);
 	CLEANUP(open_volumes) struct open_volumes open = take_volumes(v->all);
 	for (size_t i = 0; i < open.count; i++) {
 		struct volume *other = open.items[i];

@@ -34,7 +34,9 @@ int volume_staging_open(struct volume *v)
 		return r;
 	}
 	(void)pthread_mutex_init(&s->lock, NULL);
-	s->blobs.guaranteed_bytes = v->all->config.has_tenants ? 0 : UINT64_MAX;
+	s->blobs.is_evictable = volume_evicts(v);
+	v->all->space->evictable_bytes += s->blobs.is_evictable ? s->blobs.bytes : 0;
+	s->blobs.guaranteed_bytes = v->all->config.has_tenants || volume_evicts(v) ? 0 : UINT64_MAX;
 	s->blobs.sibling_bytes = v->all->space->bytes; /* the worst case, until the next round */
 	v->staging = s;
 	v->records_fd = s->blobs.dir_fd;
@@ -55,6 +57,7 @@ void volume_staging_close(struct volume *v)
 	(void)mem_free(s->damaged.ids);
 	(void)mem_free(s->transit.ids);
 	(void)mem_free(s->surplus.ids);
+	cleanup_id_set(&s->evictor.opened);
 	(void)mem_free(s);
 }
 

@@ -55,6 +55,8 @@ struct room_wait {
 	uint64_t progress, most_room;
 	int64_t progress_ns; /* when something last happened that makes room */
 	int64_t reclaimed_ns;
+	uint64_t bytes;       /* that the caller needs */
+	bool has_retried;     /* since Cache volumes last made room */
 	bool had_uploads;     /* on any node, at the last look */
 	bool expects_uploads; /* that make room on this node */
 };
@@ -84,6 +86,40 @@ int64_t room_outage_timeout_ns(void);
 /* A count that advances while uploads or deletions make room on this node. */
 uint64_t room_progress(const struct volume *v);
 void room_note_progress(struct volume *v);
+
+/* ---- shortage.c: Cache volumes give way ---- */
+
+/* As staging_room() and volume_quota_room(), with what the eviction of other datasets' files would add. */
+uint64_t volume_expected_room(struct volume *v);
+uint64_t volume_expected_quota_room(const struct volume *v);
+
+/* After @v has staged data: starts evictions before any writer has to wait. Hold no lock. */
+void shortage_prevent(struct volume *v);
+
+/* After the masters have refused a request for lack of room: waits for evictions as wait_next() does, or returns -ENOSPC. */
+MUST_CHECK int shortage_await_metadata(struct wait *w);
+
+/* ---- evictor.c: only for Cache volumes ---- */
+
+/* JOB_EVICT. */
+int evictor_run(struct volume *v);
+
+/* After each @poll: requests that job if it has work. */
+void evictor_tend(struct volume *v, const NsReply *poll, bool members_changed);
+
+/* The file @id was opened for reading. */
+void evictor_note_open(struct volume *v, uint64_t id);
+
+/* Evicts @bytes below the directory @dir. 0 if it has evicted any, -ENOSPC if not, or -errno. */
+MUST_CHECK int evictor_free_below(struct volume *v, uint64_t dir, uint64_t bytes);
+
+/* ---- losses.c: only for Cache volumes ---- */
+
+/* Whether the node @name does not run, and is not just restarting. It may ask the masters. */
+bool losses_node_is_lost(struct volume *v, const char *name);
+
+/* Unlinks the file @n, unless it has another version by now. */
+MUST_CHECK int losses_drop_file(struct volume *v, const NsInode *n);
 
 /* ---- replicas.c ---- */
 
@@ -146,6 +182,9 @@ MUST_CHECK int replicas_probe(struct volume *v, const struct extent *x);
 enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, uint8_t *out,
 				uint32_t *checksums);
 const Larder__V1__ClusterNode *member_named(const struct peer_members *members, const char *name);
+
+/* As replicas_probe() for a Cache volume: it waits a moment for a worker that restarts, and updates *@holder. */
+MUST_CHECK int replicas_probe_evictable(struct volume *v, _Atomic uint64_t *holder, const struct extent *x);
 
 /* ---- log.c: the write-ahead log ---- */
 

@@ -159,8 +159,22 @@ function jobsCard(jobs) {
   }));
 }
 
+const lacksStore = (d) => d.mode === "Scratch" || d.mode === "Cache";
+
+function evictionsCard(datasets) {
+  const caches = datasets.filter((d) => d.evictions);
+  return caches.length > 0 && card("Cache volumes", null, table(caches, {
+    Dataset: (d) => datasetLink(d.name),
+    "#Hit ratio": ({evictions: e}) => (e.stored ? `${Math.round(100 * e.opens / (e.opens + e.stored))}%` : ""),
+    "#Evicted": ({evictions: e}) => `${count(e.files, "file")} · ${size(e.bytes)}`,
+    "#Unused when evicted": ({evictions: e}) => (e.files ? `${Math.round(e.age_ms / 1000)} s` : ""),
+    "#Expired": (d) => d.evictions.expired,
+    "#Lost": (d) => d.evictions.lost,
+  }));
+}
+
 function uploadsCard(datasets) {
-  const writable = datasets.filter((d) => d.uploads && d.mode !== "Scratch");
+  const writable = datasets.filter((d) => d.uploads && !lacksStore(d));
   return writable.length > 0 && card("Pending uploads", null, table(writable, {
     Dataset: (d) => datasetLink(d.name),
     "#Not yet in the store": (d) => size(d.uploads.bytes),
@@ -238,8 +252,8 @@ function trafficTiles(item, last) {
     last);
 }
 
-const cached = (d) => size(d.mode === "Scratch" ? d.uploads?.staged_bytes : d.space_bytes);
-const contents = (d) => (d.mode === "Scratch" ? "Scratch files" : d.files === undefined ? "Listed on demand"
+const cached = (d) => size(lacksStore(d) ? d.uploads?.staged_bytes : d.space_bytes);
+const contents = (d) => (lacksStore(d) ? `${d.mode} files` : d.files === undefined ? "Listed on demand"
   : `${count(d.files, "file")} · ${size(d.bytes)} · v${d.version}`);
 
 // ---- pages ----
@@ -280,6 +294,7 @@ function datasetPage(name) {
     el("div.split", throughputCard(d), sizingCard(d)),
     workloadsCard(name),
     uploadsCard([d]),
+    evictionsCard([d]),
     gatewayCard(name),
     tagsCard(d),
     storesCard([d]),
@@ -313,6 +328,7 @@ function activityPage() {
     problemsCard(overview.problems) || card("Problems", null, empty("No recent errors.")),
     jobsCard(overview.jobs) || card("Jobs", null, empty("No recent loads, evictions or syncs.")),
     uploadsCard(overview.datasets),
+    evictionsCard(overview.datasets),
     storesCard(overview.datasets),
   ];
 }

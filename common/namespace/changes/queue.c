@@ -113,6 +113,7 @@ void ns_op_poll(struct txn *t)
 		t->reply.pending = txn_has(t, NS_OWN_CHANGES) && scan_next(t, &s);
 	}
 	t->reply.count = blobs_held_by(t, t->q->node);
+	t->reply.coldest_ns = uses_coldest_ns(t);
 	delegations_report(t);
 	if (t->q->n_accounts)
 		ns_op_set_accounts(t);

@@ -50,6 +50,10 @@ void ns_op_set_scope(struct txn *t)
 	const char *path = inode_path(t, dir);
 
 	txn_require(t, S_ISDIR(dir->mode), -ENOTDIR);
+	if (t->q->evictable && !dir->is_scope) { /* the sweep spares it */
+		dir->is_scope = true;
+		inode_save(t, dir);
+	}
 	if (!path || dir->is_scope)
 		return;
 	struct scan below = change_scan(t, path);

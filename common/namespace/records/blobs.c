@@ -236,6 +236,10 @@ static void list_absent(struct txn *t)
 
 void ns_op_held(struct txn *t)
 {
+	if (t->q->evictable) {
+		uses_list_held(t);
+		return;
+	}
 	t->reply.blobs = txn_alloc(t, PAGE_RECORDS * sizeof(NsBlob *));
 	if (index_is_complete(t))
 		(t->q->n_gone ? list_absent : list_own)(t);

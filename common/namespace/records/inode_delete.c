@@ -29,5 +29,6 @@ void inode_clear(struct txn *t, NsInode *n)
 void inode_delete(struct txn *t, const NsInode *n)
 {
 	usage_update(t, n->id, NULL);
+	uses_forget(t, n);
 	txn_delete(t, key_id(t, TABLE_INODE, n->id));
 }

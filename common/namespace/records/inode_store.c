@@ -26,6 +26,7 @@ void inode_save_one(struct txn *t, const NsInode *n)
 	if (!ns_is_borrowing(n) || strcmp(n->borrowed_from, n->object->path) != 0)
 		borrow_end(t, &saved);
 	usage_update(t, n->id, n);
+	uses_update(t, n);
 	txn_put(t, key_id(t, TABLE_INODE, n->id), &saved.base);
 	inode_note_change(t, n, false);
 }

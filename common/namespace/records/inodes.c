@@ -68,6 +68,7 @@ NsInode *inode_new(struct txn *t, uint32_t mode)
 			MAX(t->totals->last_inode, (uint64_t)t->now / 1000 + NS_UPLOADS) + 1;
 	}
 	n->mode = mode;
+	n->evictable = t->q->evictable && !t->q->path_max && S_ISREG(mode);
 	n->described = txn_has(t, NS_STORED_ATTRIBUTES);
 	n->rights_ns = txn_has(t, NS_STORED_ATTRIBUTES) && t->q->stores_rights ? t->now : 0;
 	n->defaults = ALL_DEFAULTS;

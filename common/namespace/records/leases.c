@@ -23,10 +23,13 @@ bool lease_is_live(struct txn *t, uint64_t id)
 void lease_grant(struct txn *t, NsInode *n)
 {
 	int64_t time_ns = MIN(shown_time(t), t->now);
-	const NsLease lease = {
-		NS_INIT(lease),         .id = t->q->lease,
-		.inode = ns_file_id(n), .node = t->q->node,
-		.renewed_ns = time_ns,  .flushed_ns = txn_has(t, NS_FLUSH_PROGRESS) ? time_ns : 0};
+	const NsLease lease = {NS_INIT(lease),
+			       .id = t->q->lease,
+			       .inode = ns_file_id(n),
+			       .node = t->q->node,
+			       .renewed_ns = time_ns,
+			       .flushed_ns = txn_has(t, NS_FLUSH_PROGRESS) ? time_ns : 0,
+			       .boot = n->evictable ? t->q->boot : 0};
 
 	txn_require(t, S_ISREG(n->mode) && lease.id && !lease_find(t, lease.id), -EINVAL);
 	lease_delete(t, n->lease);

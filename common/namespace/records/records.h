@@ -363,6 +363,33 @@ struct scan limits_scan_imports(const struct txn *t);
 /* The bytes of metadata that the other datasets of the group leave. */
 uint64_t limits_room_beside_others(const struct txn *t);
 
+/* ---- uses.c ---- */
+
+/* Whether @n is in the order of eviction. The entries of NS_UPLOADS record uploads and attachments. */
+static inline bool uses_cover(const NsInode *n)
+{
+	return n->evictable && n->parent && n->parent != NS_UPLOADS;
+}
+
+/* Keep that order in step when @n is saved, or deleted. */
+void uses_update(struct txn *t, const NsInode *n);
+void uses_forget(struct txn *t, const NsInode *n);
+
+/* Records a use of all names of @n. */
+void uses_touch(struct txn *t, const NsInode *n, int64_t used_ns);
+
+/* Scans from the least recently used file on: all, or those with data on @node. A key has a hash, the time and the inode. */
+struct scan uses_scan(const struct txn *t, const char *node);
+
+/* For Reply.coldest_ns. */
+int64_t uses_coldest_ns(struct txn *t);
+
+/* Answers a HELD request that has `evictable`. */
+void uses_list_held(struct txn *t);
+
+/* Totals.cache, which it makes if necessary. */
+Larder__Ns__CacheTotals *uses_totals(struct txn *t);
+
 /* ---- removals.c ---- */
 
 /* Records when the store has last lost @path, or returns that time or a later one. */

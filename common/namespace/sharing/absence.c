@@ -34,7 +34,7 @@ bool absence_suspend(struct txn *t, NsInode *n)
 	const char *path = n->unfinished ? inode_path(t, n) : NULL;
 	const NsChange *c = path ? change_find(t, path) : NULL;
 
-	if (!txn_has(t, NS_ABSENT_NODES) || !s.lease || !n->parent)
+	if (!txn_has(t, NS_ABSENT_NODES) || !s.lease || !n->parent || n->evictable)
 		return false;
 	undo_require_recorded_names(t, n);
 	if (c && plan_awaits_writer(t, c, n)) {

@@ -98,7 +98,8 @@ static void note_sync(struct txn *t)
 
 	if (!txn_has(t, NS_UNFINISHED_FILES) || !is_sync(t))
 		return;
-	t->reply.reverted = t->q->error && !undo_spares_records(t, n) && undo_unclosed(t, n, t->q->error);
+	t->reply.reverted = t->q->error && (eviction_drop_lost(t, n) ||
+					    (!undo_spares_records(t, n) && undo_unclosed(t, n, t->q->error)));
 	if (t->reply.reverted ||
 	    (t->q->error && n->unlinked_ns)) /* it stays unfinished, in case its name comes back */
 		return;

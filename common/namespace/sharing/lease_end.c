@@ -78,7 +78,7 @@ void lease_end(struct txn *t, const NsLease *lease)
 		return;
 	}
 	bool closed = t->q->closed || (t->q->op == NS_OP(RELEASE) && !sender_has(t, NS_UNFINISHED_FILES));
-	if (!closed && undo_unclosed(t, n, lease->write_error))
+	if (!closed && (eviction_drop_lost(t, n) || undo_unclosed(t, n, lease->write_error)))
 		return;
 	lease_delete(t, lease->id);
 	lease_finish_file(t, n);

@@ -25,6 +25,11 @@ void ns_op_acquire(struct txn *t)
 		txn_fail(t, n->parent ? -EBUSY : -ESTALE);
 	failure_admit_write(t);
 	/* The new writer would otherwise finish what a vanished one has left half written. */
+	if (held && (strcmp(held->node, t->q->node) != 0 || held->boot != t->q->boot) &&
+	    eviction_drop_lost(t, n)) {
+		t->reply.error = ESTALE; /* without failing, which would take that back */
+		return;
+	}
 	if (held && strcmp(held->node, t->q->node) != 0 && !absence_suspend(t, n) && undo_unfinished(t, n) &&
 	    !(n = t->reply.inode = links_find(t, t->q->inode))) {
 		t->reply.error = ESTALE; /* without failing, which would take the undoing back */
@@ -84,7 +89,8 @@ void ns_op_leases(struct txn *t)
 		if (!scan_next(t, &s))
 			return;
 		NsLease *lease = txn_decode(t, NS_TYPE(lease), s.value);
-		if (strcmp(lease->node, t->q->node) == 0)
+		if (t->q->evictable && t->q->n_gone ? !names_contain(t->q->gone, t->q->n_gone, lease->node)
+						    : strcmp(lease->node, t->q->node) == 0)
 			t->reply.leases[t->reply.n_leases++] = lease;
 	}
 	scan_suspend(t, &s);

@@ -57,9 +57,18 @@ void fence_raise(struct txn *t, const NsInode *attachment, uint64_t dir);
 /* Whether the inode @id is in such a volume. */
 bool fence_covers(struct txn *t, uint64_t id);
 
+/* ---- evict.c ---- */
+
+/* Takes all names from the evictable file @n, and returns the record that is left. The caller saves or releases that. */
+NsInode *eviction_remove_names(struct txn *t, const NsInode *n);
+
+/* Unlinks @n and ends its lease, because it is incomplete. False if it is not evictable, has no name, or is an empty lock file. */
+bool eviction_drop_lost(struct txn *t, NsInode *n);
+
 /* ---- operations; namespace.proto describes each ---- */
 
-ns_op ns_op_fill, ns_op_acquire, ns_op_release, ns_op_renew, ns_op_leases, ns_op_hold, ns_op_content,
-	ns_op_commit, ns_op_concat, ns_op_locate, ns_op_gone, ns_op_lock, ns_op_test_lock, ns_op_unfence;
+ns_op ns_op_evict, ns_op_fill, ns_op_acquire, ns_op_release, ns_op_renew, ns_op_leases, ns_op_hold,
+	ns_op_content, ns_op_commit, ns_op_concat, ns_op_locate, ns_op_gone, ns_op_lock, ns_op_test_lock,
+	ns_op_unfence;
 
 #endif

@@ -59,6 +59,8 @@ void restore_leases(struct txn *t)
 			return;
 		const NsLease *lease = txn_decode(t, NS_TYPE(lease), s.value);
 		NsInode *n = links_get(t, lease->inode);
+		if (uses_cover(n)) /* its writer may not have finished it */
+			n = eviction_remove_names(t, n);
 		txn_delete(t, s.at);
 		n->lease = 0;
 		n->unfinished = false; /* restore_changes() has decided what becomes of its content */

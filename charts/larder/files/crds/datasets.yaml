@@ -66,7 +66,7 @@ spec:
               type: object
               properties:
                 sources:
-                  description: Stores that the dataset's files come from. Required unless write.mode is Scratch.
+                  description: Stores that the dataset's files come from. Required unless write.mode is Scratch or Cache.
                   type: array
                   maxItems: 32
                   minItems: 1
@@ -732,12 +732,13 @@ spec:
                   type: object
                   properties:
                     mode:
-                      description: "What close and fsync wait for. WriteThrough: the store. WriteBack: copies on nodes. Scratch: the same, with no store."
+                      description: "What close and fsync wait for. WriteThrough: the store. WriteBack: copies on nodes. Scratch: the same, with no store. Cache: like Scratch, but the least recently used files make room."
                       type: string
                       enum:
                         - WriteThrough
                         - WriteBack
                         - Scratch
+                        - Cache
                       default: WriteThrough
                     replicas:
                       description: "Nodes that hold data until it is uploaded (default: 2 for WriteBack, otherwise 1)."
@@ -756,7 +757,7 @@ spec:
                       description: "Read the mode, owner and link type of each file in an object store, at one HEAD request (default: true). If false, such files are regular files with the mode and owner of spec.access."
                       type: boolean
                     bandwidth:
-                      description: Maximum bytes per second that each node uploads, at least 1Ki. Not for Scratch. It is an amount of bytes like 500Gi or 2G.
+                      description: Maximum bytes per second that each node uploads, at least 1Ki. Not for Scratch or Cache. It is an amount of bytes like 500Gi or 2G.
                       x-kubernetes-int-or-string: true
                       anyOf:
                         - type: integer
@@ -839,6 +840,10 @@ spec:
                         - rule: "self == 'private' || self == 'public-read' || self == 'authenticated-read' || self == 'bucket-owner-read' || self == 'bucket-owner-full-control'"
                           message: acl must be private, public-read, authenticated-read, bucket-owner-read or bucket-owner-full-control
                   x-kubernetes-validations:
+                    - rule: "(self.mode == 'Cache') == (oldSelf.mode == 'Cache')"
+                      message: write.mode cannot be changed to or from Cache; create another Dataset
+                    - rule: "self.mode != 'Cache' || !has(self.bandwidth) && (!has(self.replicas) || self.replicas == 1)"
+                      message: "write.mode: Cache keeps one copy and uploads nothing, so it cannot have write.replicas or write.bandwidth"
                     - rule: "!has(self.bandwidth) || self.mode != 'Scratch'"
                       message: "write.mode: Scratch uploads nothing, so it cannot have write.bandwidth"
                 snapshots:
@@ -1193,12 +1198,14 @@ spec:
                       type: boolean
                       default: false
               x-kubernetes-validations:
-                - rule: "has(self.sources) != (has(self.write) && self.write.mode == 'Scratch')"
-                  message: "sources is required, except with write.mode: Scratch, which has none"
+                - rule: "has(self.sources) != (has(self.write) && self.write.mode in ['Scratch', 'Cache'])"
+                  message: "sources is required, except with write.mode: Scratch or Cache, which have none"
                 - rule: "has(self.write) == has(oldSelf.write) && has(self.sources) == has(oldSelf.sources)"
                   message: write cannot be added, removed, or changed to or from Scratch; create another Dataset
                 - rule: "has(self.cache) && has(self.cache.span) ? has(oldSelf.cache) && has(oldSelf.cache.span) && self.cache.span == oldSelf.cache.span : !has(oldSelf.cache) || !has(oldSelf.cache.span)"
                   message: cache.span cannot be added, removed or changed; create another Dataset
+                - rule: "!has(self.write) || self.write.mode != 'Cache' || !has(self.snapshots)"
+                  message: "write.mode: Cache cannot have snapshots"
                 - rule: "!has(self.write) || !has(self.sources) || size(self.sources) == 1"
                   message: a writable Dataset has one source
                 - rule: "!has(self.write) || !has(self.cache) || !has(self.cache.placement) || self.cache.placement != 'Zone'"

@@ -1,0 +1,570 @@
+/*
+ * Cache volumes on three simulated nodes, against a model: a file that opens has its own bytes, stat and open agree, the least
+ * recently used files go first, and other datasets get the room that they need.
+ */
+#define NODES 3u
+
+#include "cache-node/write/directories.h"
+#include "cache-node/write/orphans.h"
+#include "cache-node/write/size_limit.h"
+#include "cache-node/write/test_faults.h"
+#include "cache-node/write/test_power.h"
+
+#define PIECE_BYTES ((uint32_t)20000)
+#define PIECES_MAX  4u
+#define KEYS        120u
+#define QUOTA_BYTES (UINT64_C(2) << 20)
+#define SETTLE_NS   (30 * NS_PER_S)
+
+static struct {
+	int64_t short_until_ns
+		[KEYS];        /* it is being written under its name, or its writer has just been lost */
+	unsigned writer[KEYS]; /* the node of that writer, plus 1 */
+	int64_t troubled_ns;   /* the end of the last fault */
+	bool is_down[NODES], stops;
+	uint64_t names, hits, stores;
+	struct fiber *clients[NODES];
+} model;
+
+static void start_cache(uint64_t quota_bytes, uint64_t staging_bytes)
+{
+	world.spec.write.mode = WRITE_CACHE;
+	world.spec.source_count = 0;
+	world.spec.cache.quota_bytes = quota_bytes;
+	world.on_sync = power_note_sync;
+	for (unsigned i = 0; i < NODES; i++)
+		world.nodes[i].staging_bytes = staging_bytes;
+	network_start();
+}
+
+static void pause_for(int64_t ns)
+{
+	fibers.current->group = 0;
+	fiber_sleep(ns);
+}
+
+static Larder__Ns__CacheTotals counters(void)
+{
+	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
+
+	return poll->totals->cache ? *poll->totals->cache : (Larder__Ns__CacheTotals){0};
+}
+
+/* ---- files, whose bytes and sizes follow from their keys ---- */
+
+static unsigned pieces_of(unsigned key)
+{
+	return 1 + key % PIECES_MAX;
+}
+
+static void fill(uint8_t piece[PIECE_BYTES], unsigned key, unsigned index)
+{
+	for (uint32_t i = 0; i < PIECE_BYTES; i++)
+		piece[i] = (uint8_t)(1 + (key * 31 + index * 7 + i) % 251);
+}
+
+static struct text name_of(unsigned key)
+{
+	return text_of("k%u", key);
+}
+
+static int add_piece(struct volume_file *f, unsigned key, unsigned index)
+{
+	uint8_t piece[PIECE_BYTES];
+	uint64_t offset = (uint64_t)index * PIECE_BYTES;
+
+	fill(piece, key, index);
+	int r = volume_write(f, NULL, &offset, piece, PIECE_BYTES);
+	volume_note_write(f, offset, PIECE_BYTES, r);
+	return r;
+}
+
+enum writer { WRITER_PLAIN, WRITER_SYNCS, WRITER_SLOW, WRITER_KILLED };
+
+static int write_as(struct volume *v, const char *path, unsigned key, enum writer writer)
+{
+	struct volume_file *f = NULL;
+	int r = create_file(v, path, &f);
+
+	if (r)
+		return r;
+	volume_file_share(f);
+	for (unsigned i = 0; !r && i < pieces_of(key) - (writer == WRITER_KILLED); i++) {
+		r = add_piece(f, key, i);
+		if (!r && (writer == WRITER_SYNCS || (writer == WRITER_KILLED && below(2))))
+			r = volume_sync(f);
+		if (writer == WRITER_SLOW)
+			fiber_sleep(3 * NS_PER_S);
+	}
+	if (writer == WRITER_KILLED)
+		volume_note_write(f, 0, 0, -EOWNERDEAD);
+	int closed = volume_sync_closed(f);
+	volume_close(f, true);
+	return r ? r : writer == WRITER_KILLED ? -EOWNERDEAD : closed;
+}
+
+static void store(unsigned node, unsigned key)
+{
+	must(write_as(enter(node), name_of(key).s, key, WRITER_PLAIN));
+}
+
+static bool exists(unsigned node, unsigned key)
+{
+	NsInode n;
+	int r = find(enter(node), name_of(key).s, &n);
+
+	require(!r || r == -ENOENT, "stat of k%u: %s", key, err_text(r));
+	return !r;
+}
+
+static int check_content(struct volume_file *f, unsigned key, bool may_be_short)
+{
+	uint8_t expected[PIECE_BYTES], found[PIECE_BYTES];
+
+	for (unsigned i = 0; i <= pieces_of(key); i++) {
+		uint32_t len = PIECE_BYTES;
+		int r = volume_read(f, 0, (uint64_t)i * PIECE_BYTES, found, &len);
+
+		if (r || (!len && may_be_short))
+			return r;
+		fill(expected, key, i);
+		require(len == (i < pieces_of(key) ? PIECE_BYTES : 0), "k%u has %u bytes in piece %u", key,
+			len, i);
+		require(memcmp(expected, found, len) == 0, "k%u has other bytes", key);
+	}
+	return 0;
+}
+
+/* Whether it opens. Only a fault since then can fail a read. */
+static bool load(unsigned node, unsigned key)
+{
+	struct volume_file *f = NULL;
+	int64_t began_ns = fibers.now_ns;
+	int r = open_path(enter(node), name_of(key).s, false, &f);
+
+	if (r == -ENOENT || r == -ESTALE)
+		return false;
+	require(!r, "open of k%u: %s", key, err_text(r));
+	r = check_content(f, key, model.short_until_ns[key] >= began_ns);
+	require(!r || model.troubled_ns >= began_ns || model.short_until_ns[key] >= began_ns,
+		"read of k%u: %s", key, err_text(r));
+	volume_close(f, false);
+	return true;
+}
+
+/* ---- faults ---- */
+
+static void store_somehow(unsigned node, unsigned key)
+{
+	const enum writer writer = below(4) ? WRITER_PLAIN : (enum writer)below(4);
+	bool in_place = below(2) && !model.writer[key];
+	const struct text path = in_place ? name_of(key) : text_of("tmp%" PRIu64, model.names++);
+	int64_t began_ns = fibers.now_ns, short_until_ns = model.short_until_ns[key];
+
+	if (in_place) {
+		model.writer[key] = node + 1;
+		model.short_until_ns[key] = INT64_MAX;
+	}
+	int r = write_as(enter(node), path.s, key, writer);
+	if (in_place) {
+		model.writer[key] = 0;
+		model.short_until_ns[key] = MAX(short_until_ns, fibers.now_ns);
+	}
+	if (!r && !in_place)
+		r = rename_path(enter(node), path.s, name_of(key).s);
+	/* Eviction can take a temporary file before its rename only if nothing older is left. */
+	require(!r || r == -EEXIST || r == -EOWNERDEAD || model.troubled_ns + SETTLE_NS >= began_ns,
+		"storing k%u: %s", key, err_text(r));
+	require(r != -ENOSPC, "no room for k%u", key);
+	model.stores += !r;
+}
+
+static void *run_client(UNUSED void *unused)
+{
+	unsigned node = fibers.current->group - 1;
+
+	while (!model.stops) {
+		unsigned key = (unsigned)below(1 + below(KEYS));
+
+		if (load(node, key))
+			model.hits++;
+		else
+			store_somehow(node, key);
+		fiber_sleep((int64_t)below(200 * NS_PER_MS));
+	}
+	return NULL;
+}
+
+static void lose_clients(unsigned node)
+{
+	for (unsigned key = 0; key < KEYS; key++)
+		if (model.writer[key] == node + 1) {
+			model.writer[key] = 0;
+			model.short_until_ns[key] = fibers.now_ns + SETTLE_NS;
+		}
+	fibers_kill(node + 1);
+}
+
+/* The others learn of a loss only after a while. */
+static void set_down(unsigned node, bool is_down)
+{
+	for (unsigned i = 0; i < NODES; i++)
+		network.is_cut[i][node] = is_down;
+	pause_for(is_down ? 10 * NS_PER_S : 0);
+	for (unsigned i = 0; i < NODES; i++)
+		if (i != node)
+			network_tell(i, node, 1, !is_down);
+	model.is_down[node] = is_down;
+}
+
+static void require_agreement(void)
+{
+	for (unsigned key = 0; key < KEYS; key++) {
+		unsigned node = (unsigned)below(NODES);
+
+		node = model.is_down[node] ? (node + 1) % NODES : node;
+		bool is_listed = exists(node, key);
+		require(load(node, key) == is_listed, "stat and open of k%u differ on node %u", key, node);
+	}
+}
+
+static void start_clients(void)
+{
+	model.stops = false;
+	for (unsigned i = 0; i < NODES; i++)
+		model.clients[i] = model.is_down[i] ? NULL : fiber_start(i + 1, run_client, NULL);
+}
+
+static void stop_clients(void)
+{
+	model.stops = true;
+	for (unsigned i = 0; i < NODES; i++)
+		if (model.clients[i])
+			fiber_join(model.clients[i]);
+}
+
+/* Returns the node if it stays down, else NODES. */
+static unsigned strike(void)
+{
+	unsigned node = (unsigned)below(NODES), kind = (unsigned)below(4);
+
+	model.troubled_ns = INT64_MAX - SETTLE_NS;
+	if (kind == 0) {
+		elect_leader();
+	} else {
+		lose_clients(node);
+		model.clients[node] = NULL;
+	}
+	if (kind == 1) {
+		pause_for(NS_PER_S / 4); /* a lease that is younger than the next worker counts as its own */
+		node_restart(node);
+	}
+	if (kind == 2)
+		power_cut(1u << node);
+	if (kind == 3)
+		set_down(node, true);
+	model.troubled_ns = fibers.now_ns;
+	return kind == 3 ? node : NODES;
+}
+
+static void work_through_faults(void)
+{
+	bool has_quota = below(2);
+
+	start_cache(has_quota ? QUOTA_BYTES : 0, has_quota ? 0 : QUOTA_BYTES / 2 + (256u << 10));
+	for (unsigned round = 0; round < 4; round++) {
+		start_clients();
+		pause_for((int64_t)below(40 * NS_PER_S));
+		unsigned down = strike();
+		pause_for((int64_t)below(2) * (int64_t)below(10 * NS_PER_S));
+		stop_clients();
+		pause_for(SETTLE_NS + NS_PER_S);
+		require_agreement();
+		if (down == NODES)
+			continue;
+		power_cut(1u << down);
+		set_down(down, false);
+	}
+	start_clients();
+	pause_for(40 * NS_PER_S);
+	stop_clients();
+	pause_for(SETTLE_NS);
+	require(model.hits > 50 && counters().evicted_files > 0, "%" PRIu64 " hits, and no eviction?",
+		model.hits);
+	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
+	uint64_t on_disks = 0;
+	for (unsigned i = 0; i < NODES; i++)
+		on_disks += volume_local_bytes(world.nodes[i].volume);
+	require(!has_quota || poll->totals->staged_bytes <= QUOTA_BYTES, "the quota is exceeded");
+	require(on_disks <= poll->totals->staged_bytes * 3 / 2, "evicted data is still on the disks");
+}
+
+static void files_are_whole_or_absent_after_kills_power_cuts_and_lost_nodes(void **state)
+{
+	run_some_schedules(work_through_faults, SCHEDULES / 5);
+}
+
+/* ---- the order of eviction ---- */
+
+static void outgrow_the_quota(void)
+{
+	const NsLock lock = {NS_INIT(lock), .type = NS_LOCK(EXCLUSIVE), .last = INT64_MAX, .owner = 1,
+			     .handle = 1};
+	struct volume_file *open = NULL, *locked = NULL;
+
+	start_cache(QUOTA_BYTES, 0);
+	for (unsigned key = 0; key < 3; key++)
+		store(key, key);
+	must(open_path(enter(2), "k1", false, &open));
+	must(open_path(enter(1), "k2", true, &locked));
+	must(volume_lock(locked, lock, &(NsLock){0}));
+	uint64_t flushes = power.flushes;
+	for (unsigned key = 3; key < KEYS; key++) {
+		store((unsigned)below(NODES), key);
+		require(load(2, 0), "a file in use was evicted");
+		pause_for(NS_PER_S / 4);
+	}
+	require(power.flushes == flushes, "a close has waited for a disk");
+	require(!exists(0, 1) && exists(0, 2), "only a locked file keeps its name");
+	(void)enter(2);
+	must(check_content(open, 1, false));
+	uint64_t bytes = 0;
+	for (unsigned key = 3; key < KEYS; key++) {
+		require(exists(0, key) || !bytes, "k%u went before an older file", key);
+		bytes += exists(0, key) ? pieces_of(key) * PIECE_BYTES : 0;
+	}
+	require(bytes > QUOTA_BYTES * 3 / 4 && bytes <= QUOTA_BYTES, "%" PRIu64 " bytes are left", bytes);
+	require(counters().evicted_age_ns > 5 * NS_PER_S && counters().opens >= KEYS - 10,
+		"the counters are wrong");
+}
+
+static void the_least_recently_used_files_go_first(void **state)
+{
+	run_some_schedules(outgrow_the_quota, 3);
+}
+
+static void fill_it_with_one_open_file(void)
+{
+	struct volume_file *f = NULL;
+	unsigned pieces = 0;
+	int r;
+
+	start_cache(below(2) ? QUOTA_BYTES : 0, 2 * QUOTA_BYTES);
+	store(0, 1);
+	must(create_file(enter(0), "k0", &f));
+	int64_t began_ns = fibers.now_ns;
+	while ((r = add_piece(f, 0, pieces)) == 0)
+		pieces++;
+	require(r == -ENOSPC && pieces * PIECE_BYTES > QUOTA_BYTES * 9 / 10 &&
+			fibers.now_ns - began_ns < SETTLE_NS,
+		"%s after %u pieces", err_text(r), pieces);
+	require(volume_sync_closed(f) == -ENOSPC, "the close has not failed");
+	volume_close(f, true);
+	require(!exists(1, 0) && !exists(1, 1), "a file is left");
+	store(0, 0);
+}
+
+static void only_open_files_cause_enospc(void **state)
+{
+	run_some_schedules(fill_it_with_one_open_file, 4);
+}
+
+static void outgrow_the_metadata_limit(void)
+{
+	world.spec.write.metadata_limit = 40000;
+	start_cache(0, 0);
+	for (unsigned key = 0; key < 3 * KEYS; key++)
+		store((unsigned)below(NODES), key * PIECES_MAX);
+	require(!exists(0, 0) && exists(0, (3 * KEYS - 1) * PIECES_MAX),
+		"the oldest file has not gone first");
+}
+
+static void the_metadata_limit_evicts_too(void **state)
+{
+	run_some_schedules(outgrow_the_metadata_limit, 3);
+}
+
+static void outgrow_a_claim(void)
+{
+	CLEANUP(ns_reply_free) NsReply *claim = NULL;
+
+	start_cache(0, 0);
+	world.nodes[0].volumes->config.has_tenants = true;
+	store(0, 0);
+	must(make_directory(enter(0), "claim"));
+	must(volume_lookup(enter(0), NS_ROOT, "claim", &claim));
+	must(size_limit_set(enter(0), claim->inode, "volume", QUOTA_BYTES, ""));
+	for (unsigned key = 0; key < KEYS; key++)
+		must(write_as(enter(0), text_of("claim/k%u", key).s, key, WRITER_PLAIN));
+	CLEANUP(ns_reply_free)
+	NsReply *usage = ask((NsRequest){NS_REQUEST(MEASURE), .inode = claim->inode->id});
+	require(usage->count <= QUOTA_BYTES && usage->count > QUOTA_BYTES * 3 / 4,
+		"the claim has %" PRIu64 " bytes", usage->count);
+	require(find(enter(1), "claim/k0", &(NsInode){0}) == -ENOENT && exists(1, 0),
+		"the wrong file has gone");
+}
+
+static void a_claim_evicts_only_its_own_files(void **state)
+{
+	run_some_schedules(outgrow_a_claim, 2);
+}
+
+static void let_time_pass(void)
+{
+	NsInode n;
+
+	world.spec.cache.ttl_ns = 60 * NS_PER_S;
+	start_cache(0, 0);
+	must(make_directory(enter(0), "top"));
+	must(make_directory(enter(0), "top/idle"));
+	must(volumes_make_directories(world.nodes[0].volumes, (void *)&world.nodes[0], "top/claim", NULL));
+	must(make_directory(enter(0), "top/claim/mounted"));
+	store(1, 0);
+	store(1, 1);
+	for (unsigned i = 0; i < 4; i++) {
+		pause_for(25 * NS_PER_S);
+		require(load(2, 0) && exists(0, 1) == (i < 2), "the wrong file has expired after %u pauses",
+			i + 1);
+	}
+	pause_for(70 * NS_PER_S);
+	require(!exists(0, 0) && counters().expired_files == 2, "an unused file has stayed");
+	must(find(enter(0), "top/idle", &n));
+	pause_for(3600 * NS_PER_S + 2 * NS_SWEEP_NS);
+	require(find(enter(0), "top/idle", &n) == -ENOENT, "an idle directory has stayed");
+	must(find(enter(0), "top/claim/mounted", &n));
+}
+
+static void unused_files_and_directories_expire(void **state)
+{
+	run_some_schedules(let_time_pass, 2);
+}
+
+/* ---- nodes, backups and other datasets ---- */
+
+static void restart_in_order(void)
+{
+	start_cache(0, 0);
+	store(1, 0);
+	store(1, 1);
+	for (unsigned stop = 0; stop < 2; stop++) {
+		pause_for(NS_PER_S);
+		world.nodes[1].stopped_ns = fibers.now_ns;
+		lose_clients(1);
+		set_down(1, true);
+		pause_for(100 * NS_PER_S);
+		require(exists(0, 0), "a restart has cost a file");
+		if (stop)
+			break;
+		require(!load(2, 1) && !exists(0, 1), "an open does not miss while the holder restarts");
+		node_restart(1);
+		set_down(1, false);
+		require(load(2, 0), "the file has not survived the restart");
+	}
+	pause_for(220 * NS_PER_S);
+	require(!exists(0, 0), "the file has outlasted the repair delay");
+}
+
+static void an_orderly_restart_gets_the_repair_delay(void **state)
+{
+	run_some_schedules(restart_in_order, 2);
+}
+
+static void restore_a_backup(void)
+{
+	struct volume_file *f = NULL;
+
+	start_cache(QUOTA_BYTES, 0);
+	for (unsigned key = 0; key < 20; key++)
+		store(key % NODES, key);
+	must(create_file(enter(1), "k119", &f));
+	must(add_piece(f, 119, 0));
+	must(volume_sync(f));
+	pause_for(NS_PER_S);
+	struct kv *backup = copy_of_records();
+	for (unsigned key = 20; key < 50; key++)
+		store(key % NODES, key);
+	pause_for(SETTLE_NS);
+	world.kv = backup;
+	world.only_counts = true;
+	must(namespace_restore(world.kv, NAMESPACE, fibers.now_ns));
+	elect_leader();
+	for (unsigned i = 0; i < NODES; i++)
+		node_restart(i);
+	pause_for(SETTLE_NS);
+	require_agreement();
+	require(!exists(0, 0) && exists(0, 19) && !exists(0, 119), "the wrong files are left");
+	require(!volumes_may_have_orphans(world.nodes[0].volumes), "evictable data was kept as an orphan");
+	fail_on_defect(NAMESPACE, namespace_check(kv_now(world.kv), NAMESPACE));
+}
+
+static void a_restore_leaves_only_whole_files(void **state)
+{
+	run_some_schedules(restore_a_backup, 3);
+}
+
+static void share_a_disk_with_scratch(void)
+{
+	const uint64_t staging_bytes = 4 * QUOTA_BYTES;
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	struct volume *scratch = NULL;
+	struct volume_file *f = NULL;
+	unsigned key = KEYS;
+
+	start_cache(0, staging_bytes);
+	while (!counters().evicted_files)
+		store(0, key++);
+	world.neighbor_spec = world.spec;
+	world.neighbor_spec.write.mode = WRITE_SCRATCH;
+	world.neighbor_spec.write.namespace_id = NAMESPACE + 1;
+	world.neighbor_channel = (struct namespace_channel){NAMESPACE + 1, call_namespace};
+	world.only_counts = true;
+	must(volumes_get(world.nodes[0].volumes, (void *)&world.nodes[0].neighbor, &scratch, NULL));
+	must(create_file(scratch, "k0", &f));
+	bool is_paced = world.seed % 2;
+	for (unsigned i = 0; (uint64_t)i * PIECE_BYTES < staging_bytes * 9 / 10; i++) {
+		int64_t began_ns = fibers.now_ns;
+
+		must(add_piece(f, 0, i));
+		require(!is_paced || fibers.now_ns - began_ns < NS_PER_MS / 4, "piece %u has waited", i);
+		if (is_paced)
+			fiber_sleep(50 * NS_PER_MS);
+		if (is_paced && (uint64_t)i * PIECE_BYTES < staging_bytes / 2)
+			store(0, key++);
+	}
+	int r = write_as(enter(0), "more", 0, WRITER_PLAIN);
+	/* The periodic commits of a slow writer pass its blobs on to other nodes. */
+	require(is_paced || r == -ENOSPC, "a Cache writer gets %s beside %" PRIu64 " bytes of Scratch",
+		err_text(r), volume_local_bytes(scratch));
+	must(volume_sync_closed(f));
+	volume_close(f, true);
+
+	/* Whatever a node asks for, the masters evict only files that were created as evictable. */
+	NsEviction all = {NS_INIT(eviction), .has_staged_max = true, .ttl_ns = 1};
+	must(volume_send(scratch, NULL, (NsRequest){NS_REQUEST(EVICT), .evictable = true, .eviction = &all},
+			 &reply));
+	require(!reply->count && reply->totals->files == 1, "a Scratch file was evicted");
+}
+
+static void other_modes_get_the_room(void **state)
+{
+	run_some_schedules(share_a_disk_with_scratch, 4);
+}
+
+int main(int argc, char **argv)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(files_are_whole_or_absent_after_kills_power_cuts_and_lost_nodes),
+		cmocka_unit_test(the_least_recently_used_files_go_first),
+		cmocka_unit_test(only_open_files_cause_enospc),
+		cmocka_unit_test(the_metadata_limit_evicts_too),
+		cmocka_unit_test(a_claim_evicts_only_its_own_files),
+		cmocka_unit_test(unused_files_and_directories_expire),
+		cmocka_unit_test(an_orderly_restart_gets_the_repair_delay),
+		cmocka_unit_test(a_restore_leaves_only_whole_files),
+		cmocka_unit_test(other_modes_get_the_room),
+	};
+
+	if (argc > 1)
+		cmocka_set_test_filter(argv[1]);
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,63 @@
+/*
+ * Keeps the promise of a Cache volume that a file is whole or absent: one that cannot be read is unlinked before it is opened.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "cache-node/write/file/private.h"
+
+#define ATTEMPTS 8 /* each fails only if the file is rewritten meanwhile */
+
+static bool writer_is_lost(struct volume *v, const NsLease *lease)
+{
+	return strcmp(lease->node, volume_node(v)) == 0 ? lease->boot != v->all->boot
+							: losses_node_is_lost(v, lease->node);
+}
+
+/* Returns as replicas_probe() does. */
+static int probe(struct content *c)
+{
+	int r = c->reply->lease && writer_is_lost(c->volume, c->reply->lease) ? -ENODATA : 0;
+
+	for (size_t i = 0; !r && i < c->extents.count; i++) {
+		const struct extent *x = &c->extents.items[i];
+
+		if (x->blob.lease && (!i || blob_id_compare(&x->blob, &x[-1].blob) != 0))
+			r = replicas_probe_evictable(c->volume, &c->holder, x);
+	}
+	return r;
+}
+
+bool content_drop_if_lost(const struct content *c, int *result)
+{
+	if (!volume_evicts(c->volume) ||
+	    (*result != -ENODATA && *result != -EHOSTDOWN && *result != -EHOSTUNREACH))
+		return false;
+	*result = losses_drop_file(c->volume, c->reply->inode);
+	return true;
+}
+
+int file_require_whole(struct volume_file *f)
+{
+	for (int attempt = 0; attempt < ATTEMPTS; attempt++) {
+		CLEANUP(content_unref) struct content *c = file_content(f);
+		int r = probe(c);
+		bool is_lost = content_drop_if_lost(c, &r);
+
+		if (is_lost ? r != 0 : r != -ESTALE)
+			return r;
+		if ((r = file_refresh(f)) != 0)
+			return r;
+		CLEANUP(content_unref) struct content *now = file_content(f);
+		if (!now->reply->inode->parent)
+			return -ESTALE;
+		if (!now->reply->inode->size) /* a lock file stays */
+			return 0;
+	}
+	return -ESTALE;
+}
+
+bool volume_file_is_evictable(struct volume_file *f)
+{
+	return volume_evicts(f->volume);
+}
