@@ -11,6 +11,7 @@ from typing import Any
 
 import back_pressure
 import fast_writes
+import kv_blocks
 import machine
 import progress
 import unattended
@@ -87,6 +88,7 @@ def master_cpu(ctx: Context) -> Figure:
 def register(row: Any) -> None:
     progress.register(row)
     fast_writes.register(row)
+    kv_blocks.register(row)
     unattended.register(row)
     row("write-waiting", "time of a cached read while 200 writers wait for room", "on the idle mount", 3, 1.2, False, "x")(
         back_pressure.read_beside_writers)
