@@ -121,7 +121,9 @@ static int note_change(void *search, const struct source_version *v)
 	bool is_file = v->key[v->key_len - 1] != '/' &&
 		       history_path_of(s->history, v->key, v->key_len, path) && !ns_is_marker(path) &&
 		       dataset_source_takes(s->history->source, v->key, v->key_len);
-	int r = is_file && is_older && !v->is_deletion
+	/* A shell closes a new file once before it writes, and WriteThrough stores that. Filling it loses nothing. */
+	bool is_loss = !v->is_deletion && (v->size || s->is_newer_deletion);
+	int r = is_file && is_older && is_loss
 			? bursts_add(s->bursts, path, s->newer_ns, s->is_newer_deletion)
 			: 0;
 

@@ -246,3 +246,13 @@ def test_files_return_from_the_generations_of_an_emulator(instance):
                               dataset("then", sources=[{**source, "at": then}])).mount
         instance.cli("undelete", "data:/a", "--at", then, "--to", "data:/b", check=0)
         assert files_of(root / "data/b") == files_of(root / "then/a") == {"model": b"first", "gone": b"gone"}
+
+
+# docs/quick-start.md
+def test_the_time_before_a_deletion_is_not_that_of_a_file_that_a_shell_had_yet_to_fill(bucket, instance):  # noqa: F811
+    root = instance.start(bucket.document("WriteThrough")).mount
+    subprocess.run(["bash", "-ec", "mkdir exp; echo 'step 1' > exp/log.txt; : > exp/done; sleep 0.01; rm -r exp"], cwd=root, check=True)
+    [(deleted, replaced, then)] = re.findall(r"(\d+) +(\d+) +--at (\S+)", out(instance, "versions", "data:/exp"))
+    assert (deleted, replaced) == ("2", "0")
+    instance.cli("undelete", "data:/exp", "--at", then, check=0)
+    assert files_of(root / "exp") == {"log.txt": b"step 1\n", "done": b""}
