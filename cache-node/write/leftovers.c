@@ -192,12 +192,20 @@ static void add_name(void *names, struct node_dataset *d)
 	(void)snprintf(n->items[n->count++], sizeof *n->items, "%s", node_dataset_name(d));
 }
 
-static int is_needed_by(struct volume *v, const char *key)
+/* 1 if @v needs what is at @key, else 0 or -errno. */
+typedef int need_fn(struct volume *v, const char *key);
+
+static int object_is_needed_by(struct volume *v, const char *key)
 {
 	if (marked_name(key))
 		return directory_is_needed(v, key);
 	int r = source_is_hidden(key, strlen(key)) ? 0 : is_shown(v, key);
 	return r ? r : temporary_is_needed(v, key);
+}
+
+static int upload_is_needed_by(struct volume *v, const char *key)
+{
+	return is_temporary(key) ? object_is_needed_by(v, key) : has_changes(v, key);
 }
 
 /* 1 if a source of @spec lies within the directory whose marker has the address @marker; else 0 or -ENOMEM. */
@@ -214,7 +222,7 @@ static int has_source_within(const struct dataset *spec, const char *marker)
 }
 
 /* Another dataset of this cluster may have the same prefix, or one above or below it. */
-static int is_needed_by_other(struct search *s, const char *dataset, const char *address)
+static int is_needed_by_other(struct search *s, const char *dataset, const char *address, need_fn *needs)
 {
 	CLEANUP(datasets_unref)
 	struct node_dataset *d = datasets_find(s->volume->all->config.datasets, dataset);
@@ -227,19 +235,19 @@ static int is_needed_by_other(struct search *s, const char *dataset, const char 
 	CLEANUP(free_str) char *prefix = address_of(spec->sources, "");
 	const char *key = prefix ? text_after(address, prefix) : NULL;
 	r = !prefix ? -ENOMEM : key ? volumes_get(s->volume->all, d, &v, s->err) : 0;
-	return r || !key ? r : is_needed_by(v, key);
+	return r || !key ? r : needs(v, key);
 }
 
-/* 1 if any dataset of this cluster may need the object @key or its directory, else 0 or -errno. */
-static int is_needed(struct search *s, const char *key)
+/* 1 if any dataset of this cluster may need what is at @key, else 0 or -errno. */
+static int is_needed(struct search *s, const char *key, need_fn *needs)
 {
 	CLEANUP(free_str) char *address = address_of(volume_spec(s->volume)->sources, key);
 	struct names all = {0};
 
 	datasets_each(s->volume->all->config.datasets, add_name, &all);
-	int r = all.error || !address ? -ENOMEM : is_needed_by(s->volume, key);
+	int r = all.error || !address ? -ENOMEM : needs(s->volume, key);
 	for (size_t i = 0; !r && i < all.count; i++)
-		r = is_needed_by_other(s, all.items[i], address);
+		r = is_needed_by_other(s, all.items[i], address, needs);
 	(void)mem_free(all.items);
 	return r;
 }
@@ -259,7 +267,10 @@ static int check_still_abandoned(void *removal)
 	struct source_object marker;
 
 	int r = source_head(&s->writer, m->marker, &marker, s->err);
-	r = r == -ENOENT ? 1 : r ? r : strcmp(marker.tag, m->tag) != 0 ? 1 : is_needed(s, m->marker);
+	r = r == -ENOENT                      ? 1
+	    : r                               ? r
+	    : strcmp(marker.tag, m->tag) != 0 ? 1
+					      : is_needed(s, m->marker, object_is_needed_by);
 	return r > 0 ? err_set(s->err, -EBUSY, "someone is writing %s, so only a part of it was removed",
 			       m->path)
 		     : r;
@@ -300,7 +311,7 @@ static int handle(struct search *s, const Larder__V1__LeftoversRequest *q, const
 			: 0;
 	if (directory)
 		path[strlen(path) - 1] = '\0';
-	if (r || (r = is_needed(s, f->key)) < 0)
+	if (r || (r = is_needed(s, f->key, object_is_needed_by)) < 0)
 		return r;
 	l.in_use = r;
 	/* This comes last: its writer may have finished meanwhile, or it was in a directory that is removed now. */
@@ -331,15 +342,12 @@ struct upload_search {
 static int handle_upload(void *search, const struct source_open_upload *upload)
 {
 	struct upload_search *u = search;
-	struct volume *v = u->search->volume;
 	const char *below = text_after(upload->key, u->path);
 	Larder__V1__Leftover l = LARDER__V1__LEFTOVER__INIT;
 
 	if (!below || (*below && (u->request->remove || (*u->path && *below != '/'))))
 		return 0;
-	int r = has_changes(v, upload->key);
-	if (!r && is_temporary(upload->key))
-		r = is_needed(u->search, upload->key);
+	int r = is_needed(u->search, upload->key, upload_is_needed_by);
 	if (r < 0)
 		return r;
 	u->count++;

@@ -8,6 +8,8 @@ import pytest
 from test_contract import start_store
 
 from harness import Instance, file_dataset, kill_processes, own_folder, wait_for
+from relay import Relay
+from snapshots import dataset, s3
 from test_undelete import Bucket
 from test_write_progress import MARKER, save
 from test_write_safety import DENIED, await_states, error_of, pending
@@ -206,4 +208,23 @@ def test_open_multipart_uploads_are_listed_and_removed_only_by_their_path(instan
         assert leftovers(instance, "data").keys() == found.keys() - {"run/model"}
         assert bucket.get("run/model") == b"stored"
         bucket.s3.list_parts(Bucket=bucket.name, Key="other/model", UploadId=ids["other/model"])
+        instance.end()
+
+
+@pytest.mark.heavy
+def test_an_upload_that_another_dataset_of_the_cluster_may_need_is_not_removed(instance):
+    with contextlib.ExitStack() as stack:
+        bucket = Bucket(start_store(stack, "minio"))
+        relay = stack.enter_context(Relay(bucket.store.url))
+        root = instance.start(bucket.document() + dataset(
+            "inner", sources=[s3(relay.url, bucket.name, "data/run/", "keys")], write={"mode": "WriteBack"})).mount
+        relay.throttles = lambda request: request.startswith(f"PUT /{bucket.name}/data/run/model")
+        (root / "inner/model").write_bytes(b"pending")
+        upload = bucket.s3.create_multipart_upload(Bucket=bucket.name, Key="data/run/model")["UploadId"]
+        assert leftovers(instance, "data")["run/model"]["in_use"]
+        instance.cli("leftovers", "data:/run/model", "--remove")
+        bucket.s3.list_parts(Bucket=bucket.name, Key="data/run/model", UploadId=upload)
+        relay.throttles = None
+        instance.cli("flush", "inner", check=0)
+        assert leftovers(instance, "data:/run/model", "--remove")["run/model"]["removed"]
         instance.end()
