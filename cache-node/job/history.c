@@ -31,8 +31,8 @@ int history_open(struct node_dataset *d, const char *path, struct cancel_token *
 	if (!found || !dataset_store_of(found->kind)->flat || found->snapshot)
 		return err_set(
 			err, -ERR_UNSUPPORTED,
-			"%s:/%.200s is not in an S3 bucket, Cloud Storage or Azure, so it has no versions; only a snapshot can bring files back: "
-			"see larder snapshot list",
+			"%s:/%.200s is not in an S3 bucket, Cloud Storage or Azure, so it has no versions; "
+			"only a snapshot can bring files back: see larder snapshot list",
 			node_dataset_name(d), path);
 	*ret = (struct history){
 		.writer = {.cancel = cancel ? &cancel->is_cancelled : NULL, .timeout_ns = found->timeout_ns},
