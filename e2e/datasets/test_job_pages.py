@@ -14,7 +14,7 @@ from harness import ROOT, wait_for
 @pytest.fixture
 def start(origin, instance):
     def with_page(page):
-        (text,) = re.findall(r"```yaml\n(.*?)```", (ROOT / f"docs/jobs/{page}.md").read_text(), re.S)
+        (text,) = re.findall(r"```yaml\n(apiVersion: larder.dev/.*?)```", (ROOT / f"docs/jobs/{page}.md").read_text(), re.S)
         dataset = yaml.safe_load(text)
         for one in dataset["spec"].get("sources", []):
             one.update(source("s3", origin.endpoint, one["s3"].get("prefix", "").rstrip("/")), anonymous=True)
@@ -74,3 +74,10 @@ def test_scratch(start):
         for rank, file in enumerate((first, second)):
             print(rank, file=file, flush=True)
     assert log.read_text() == "0\n1\n"
+
+
+def test_cache(instance, start):
+    block = start("cache") / "block"
+    block.write_bytes(b"keys and values")
+    assert block.read_bytes() == b"keys and values"
+    wait_for("the hit ratio", lambda: "hit ratio: 50%" in instance.cli("status", check=0).stdout)

@@ -85,6 +85,15 @@ def test_pending_uploads_are_shown_until_the_store_takes_them(origin, instance):
     wait_for("the upload", lambda: top(instance)["datasets"][0]["uploads"]["bytes"] == 0, 120)
 
 
+def test_a_cache_volume_shows_its_evictions_and_is_no_problem_when_full(instance):
+    instance.start("apiVersion: larder.dev/v1alpha1\nkind: Dataset\nmetadata: {name: data}\n"
+                   "spec: {write: {mode: Cache}, cache: {quota: 4Mi}}\n")
+    for name in range(8):
+        (instance.mount / str(name)).write_bytes(bytes(MIB))
+    seen = wait_for("the counters", lambda: top(instance), 30, lambda seen: seen["datasets"][0]["evictions"]["stored"] == 8)
+    assert seen["datasets"][0]["evictions"]["files"] >= 4 and not seen["problems"]
+
+
 def test_any_node_shows_the_cluster_and_where_stripes_are(folder, instance):
     with peer_cluster.cluster(build_dir(), folder, instance.name, 3, "256Mi", [*UI, "--without=hedging", "--peer-timeout=20"]) as c:
         (c.bucket / "model").write_bytes(bytes(70 * MIB))
