@@ -123,7 +123,7 @@ static void print_evictions(const Larder__V1__WriteStatus *w)
 			     w->expired_files, w->lost_files);
 }
 
-static void print_writes(const Larder__V1__WriteStatus *w)
+static void print_write_summary(const Larder__V1__WriteStatus *w)
 {
 	char count[HUMAN_COUNT_MAX], bytes[16], age[16];
 	int64_t age_s = (clock_wall_ns() - w->oldest_pending_ns) / NS_PER_S;
@@ -146,6 +146,13 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 		(void)puts("everything is uploaded");
 	if (w->available && w->oldest_pending_ns && age_s > 0)
 		(void)printf("  losing the cluster now would cost the work of the last %s\n", age);
+}
+
+static void print_writes(const Larder__V1__WriteStatus *w)
+{
+	char count[HUMAN_COUNT_MAX];
+
+	print_write_summary(w);
 	if (w->last_error[0])
 		say("  warning: uploads are failing: ", w->last_error);
 	if (w->missing_blobs)
