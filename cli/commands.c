@@ -1,10 +1,8 @@
 #include "cli/commands.h"
 #include "cli/output/terminal.h"
 
-#include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -15,280 +13,52 @@
 #define CONCURRENCY_MAX 256 /* as the node has it */
 
 enum {
-	OPTION_INSTANCE = 1,
-	OPTION_OUTPUT,
-	OPTION_HELP,
-	OPTION_LONG,
-	OPTION_RECURSIVE,
-	OPTION_FORCE,
-	OPTION_OBJECTS,
-	OPTION_MERGE,
-	OPTION_DRY_RUN,
-	OPTION_CONFLICTS,
-	OPTION_TASKS,
-	OPTION_YES,
-	OPTION_BANDWIDTH,
-	OPTION_CONCURRENCY,
-	OPTION_LIST,
-	OPTION_DETACH,
-	OPTION_NAMES_ONLY,
-	OPTION_CLUSTER,
-	OPTION_CANCEL,
-	OPTION_MASTERS,
-	OPTION_IDENTITY,
-	OPTION_STATE,
-	OPTION_RETRY,
-	OPTION_DISCARD,
-	OPTION_SAVE,
-	OPTION_ORPHAN,
-	OPTION_FROM,
-	OPTION_BYTES,
-	OPTION_SECONDS,
-	OPTION_NODE,
-	OPTION_AT,
-	OPTION_TO,
-	OPTION_PATH,
-	OPTION_POLICY,
-	OPTION_CONSISTENT
+	OPTION_NONE,
+#define X(id, ...) OPTION_##id,
+	COMMAND_OPTIONS(X)
+#undef X
+		OPTION_COUNT
 };
 
-#define INSTANCE_SPEC                                                                     \
-	{                                                                                 \
-		OPTION_INSTANCE, 0, "instance", "NAME",                                   \
-			"instance to use (default: the only running one, or \"default\")" \
-	}
-#define OUTPUT_SPEC                                                                        \
-	{                                                                                  \
-		OPTION_OUTPUT, 'o', "output", "text|json", "output format (default: text)" \
-	}
-#define HELP_SPEC                                                \
-	{                                                        \
-		OPTION_HELP, 'h', "help", NULL, "show this help" \
-	}
-#define BANDWIDTH_SPEC                                                              \
-	{                                                                           \
-		OPTION_BANDWIDTH, 0, "bandwidth", "SIZE",                           \
-			"maximum bytes per second, like 200Mi (default: unlimited)" \
-	}
-#define LIST_SPEC                                                                                           \
-	{                                                                                                   \
-		OPTION_LIST, 0, "list", "FILE", "read paths from FILE, one per line (- for standard input)" \
-	}
-#define DETACH_SPEC                                                                       \
-	{                                                                                 \
-		OPTION_DETACH, 0, "detach", NULL,                                         \
-			"run in the background, surviving restarts, and print the job id" \
-	}
+bool command_is_among(const char *command, const char *commands)
+{
+	size_t len = strlen(command);
 
-#define CLUSTER_SPEC                                                                  \
-	{                                                                             \
-		OPTION_CLUSTER, 0, "cluster", NULL, "run on all nodes of the cluster" \
-	}
+	for (const char *at = commands; (at = strstr(at, command)); at += len)
+		if ((at == commands || at[-1] == ' ') && (!at[len] || at[len] == ' '))
+			return true;
+	return !*commands;
+}
 
-const struct option_spec common_option_specs[] = {
-	INSTANCE_SPEC,
-	OUTPUT_SPEC,
-	HELP_SPEC,
-	{OPTION_LONG, 'l', "long", NULL, "show mode, size, time and percent cached"},
-	{OPTION_RECURSIVE, 'R', "recursive", NULL, "list subdirectories recursively"},
-};
+static size_t specs_of(const struct command *c, struct option_spec ret[OPTION_COUNT])
+{
+	static const struct {
+		struct option_spec spec;
+		const char *commands;
+	} rows[] = {
+#define X(id, letter, name, value, plugin, offer, help, commands, ...) \
+	{{OPTION_##id, letter, name, value, help}, commands},
+		COMMAND_OPTIONS(X)
+#undef X
+	};
+	size_t count = 0;
 
-const struct option_spec down_option_specs[] = {
-	{OPTION_INSTANCE, 0, "instance", "NAME", "instance to use; same as the argument"},
-	{OPTION_FORCE, 0, "force", NULL,
-	 "detach mounts even if they are in use, and do not wait for uploads"},
-	HELP_SPEC,
-};
-
-const struct option_spec upgrade_option_specs[] = {
-	{OPTION_FORCE, 0, "force", NULL, "if a remount is needed, do not wait for open files to be closed"},
-	INSTANCE_SPEC,
-	OUTPUT_SPEC,
-	HELP_SPEC,
-};
-
-const struct option_spec status_option_specs[] = {
-	{OPTION_OBJECTS, 0, "objects", NULL, "also show recent evictions and the next candidates"},
-	{OPTION_CONFLICTS, 0, "conflicts", NULL,
-	 "also list renamed, hidden and skipped keys (100 of each kind)"},
-	{OPTION_TASKS, 0, "tasks", NULL,
-	 "instead show the background tasks, and how long each has been running"},
-	INSTANCE_SPEC,
-	OUTPUT_SPEC,
-	HELP_SPEC,
-};
-
-#define YES_SPEC                                                                     \
-	{                                                                            \
-		OPTION_YES, 0, "yes", NULL, "allow more than 10 GiB or 10,000 files" \
-	}
-#define FILES_AT_ONCE_SPEC                                                                       \
-	{                                                                                        \
-		OPTION_CONCURRENCY, 0, "concurrency", "N", "files to copy at once (default: 32)" \
-	}
-
-#define MERGE_SPEC                                                                             \
-	{                                                                                      \
-		OPTION_MERGE, 0, "merge", NULL,                                                \
-			"add the missing files even if the target has other or different ones" \
-	}
-#define DRY_RUN_SPEC                                                               \
-	{                                                                          \
-		OPTION_DRY_RUN, 0, "dry-run", NULL,                                \
-			"compare the target and print the plan, but write nothing" \
-	}
-
-const struct option_spec cp_option_specs[] = {
-	{OPTION_RECURSIVE, 'r', "recursive", NULL, "copy a directory with all that is in it"},
-	{OPTION_CONSISTENT, 0, "consistent", NULL,
-	 "copy a state that the directory had at one moment, while programs write to it"},
-	MERGE_SPEC,
-	DRY_RUN_SPEC,
-	YES_SPEC,
-	FILES_AT_ONCE_SPEC,
-	INSTANCE_SPEC,
-	OUTPUT_SPEC,
-	HELP_SPEC,
-};
-
-const struct option_spec undelete_option_specs[] = {
-	{OPTION_AT, 0, "at", "TIME", "when the files were there, like \"10m ago\" or \"2027-01-04 15:04\""},
-	{OPTION_TO, 0, "to", "DATASET:/PATH", "where to put them (default: where they were)"},
-	MERGE_SPEC,
-	DRY_RUN_SPEC,
-	YES_SPEC,
-	FILES_AT_ONCE_SPEC,
-	INSTANCE_SPEC,
-	OUTPUT_SPEC,
-	HELP_SPEC,
-};
-
-const struct option_spec snapshot_option_specs[] = {
-	{OPTION_POLICY, 0, "policy", "NAME",
-	 "the item of spec.snapshots to use (default: the first for create, otherwise any)"},
-	{OPTION_PATH, 0, "path", "PATH", "restore only this file or directory of the snapshot"},
-	MERGE_SPEC,
-	DRY_RUN_SPEC,
-	YES_SPEC,
-	FILES_AT_ONCE_SPEC,
-	INSTANCE_SPEC,
-	OUTPUT_SPEC,
-	HELP_SPEC,
-};
-
-const struct option_spec drain_option_specs[] = {INSTANCE_SPEC, HELP_SPEC};
-
-const struct option_spec tag_option_specs[] = {
-	{OPTION_FORCE, 0, "force", NULL, "move the tag if it names another version"},
-	{OPTION_DISCARD, 0, "delete", NULL, "delete the tag"},
-	INSTANCE_SPEC,
-	OUTPUT_SPEC,
-	HELP_SPEC,
-};
-
-const struct option_spec lost_option_specs[] = {
-	{OPTION_FORCE, 0, "remove", NULL,
-	 "delete them from a Scratch dataset, even if their node might come back"},
-	INSTANCE_SPEC,
-	OUTPUT_SPEC,
-	HELP_SPEC,
-};
-
-const struct option_spec leftovers_option_specs[] = {
-	{OPTION_FROM, 0, "from", "CLUSTER", "only those of the cluster with this id"},
-	{OPTION_FORCE, 0, "remove", NULL,
-	 "delete the one at PATH, or with --from all below it, even if their writer is still running"},
-	INSTANCE_SPEC,
-	OUTPUT_SPEC,
-	HELP_SPEC,
-};
-
-const struct option_spec bench_option_specs[] = {
-	{OPTION_BYTES, 0, "bytes", "SIZE", "the most that each step reads or writes (default: 1Gi)"},
-	{OPTION_SECONDS, 0, "seconds", "N", "the longest that each step takes (default: 5)"},
-	INSTANCE_SPEC,
-	OUTPUT_SPEC,
-	HELP_SPEC,
-};
-
-const struct option_spec profile_option_specs[] = {
-	{OPTION_SECONDS, 0, "seconds", "N", "how long to record (default: 10)"},
-	{OPTION_NODE, 0, "node", "NAME", "record on this node of the cluster (default: this one)"},
-	INSTANCE_SPEC,
-	OUTPUT_SPEC,
-	HELP_SPEC,
-};
-
-const struct option_spec pending_option_specs[] = {
-	{OPTION_RETRY, 0, "retry", NULL, "try the change at PATH again now"},
-	{OPTION_FORCE, 0, "force", NULL,
-	 "with --retry: do not wait for earlier files; with --discard: release what waits for it"},
-	{OPTION_SAVE, 0, "save", "FILE", "copy the data to the new FILE (- for standard output)"},
-	{OPTION_DISCARD, 0, "discard", NULL,
-	 "give the change up and lose its data, after --save if that is given"},
-	{OPTION_ORPHAN, 0, "orphan", "ID",
-	 "act on staged data that has no owner: one ID, a dataset's NAMESPACE/NAME, or \"all\""},
-	INSTANCE_SPEC,
-	OUTPUT_SPEC,
-	HELP_SPEC,
-};
-
-const struct option_spec scrub_option_specs[] = {
-	BANDWIDTH_SPEC,
-	INSTANCE_SPEC,
-	OUTPUT_SPEC,
-	HELP_SPEC,
-};
-
-const struct option_spec load_option_specs[] = {
-	LIST_SPEC,
-	BANDWIDTH_SPEC,
-	{OPTION_CONCURRENCY, 0, "concurrency", "N",
-	 "files to process in parallel (default: 8 to 256, by size)"},
-	{OPTION_NAMES_ONLY, 0, "names-only", NULL,
-	 "import names and modes from the store, and fetch no data"},
-	DETACH_SPEC,
-	CLUSTER_SPEC,
-	INSTANCE_SPEC,
-	OUTPUT_SPEC,
-	HELP_SPEC,
-};
-
-const struct option_spec evict_option_specs[] = {
-	LIST_SPEC, DETACH_SPEC, CLUSTER_SPEC, INSTANCE_SPEC, OUTPUT_SPEC, HELP_SPEC,
-};
-
-const struct option_spec sync_option_specs[] = {
-	CLUSTER_SPEC,
-	INSTANCE_SPEC,
-	OUTPUT_SPEC,
-	HELP_SPEC,
-};
-
-const struct option_spec jobs_option_specs[] = {
-	{OPTION_CANCEL, 0, "cancel", "ID", "cancel this job; data that it cached is kept"},
-	INSTANCE_SPEC,
-	OUTPUT_SPEC,
-	HELP_SPEC,
-};
-
-const struct option_spec master_option_specs[] = {
-	{OPTION_MASTERS, 0, "masters", "HOST:PORT,...", "master addresses (default: " MASTERS_DEFAULT ")"},
-	{OPTION_IDENTITY, 0, "identity", "DIR",
-	 "directory with tls.crt, tls.key and ca.crt (default: " IDENTITY_DEFAULT ")"},
-	{OPTION_STATE, 0, "state", "DIR",
-	 "state directory of a stopped master to back up, or to restore into"},
-	{OPTION_INSTANCE, 0, "instance", "NAME",
-	 "use the masters of this local instance (default: the running one)"},
-	OUTPUT_SPEC,
-	HELP_SPEC,
-};
+	for (size_t i = 0; i < LENGTH(rows); i++)
+		if (command_is_among(c->name, rows[i].commands))
+			ret[count++] = rows[i].spec;
+	return count;
+}
 
 void command_help(const struct command *c)
 {
+	struct option_spec specs[OPTION_COUNT];
+
 	(void)printf("usage: larder %s%s%s%s\n%s\n\noptions:\n", c->name, c->operands[0] ? " " : "",
 		     c->operands, " [options]", c->summary);
-	options_help(c->options, c->option_count, stdout);
+	if (c->options)
+		options_help(c->options, c->option_count, stdout);
+	else
+		options_help(specs, specs_of(c, specs), stdout);
 }
 
 bool command_owns_instance(const struct command *self, const char *wanted)
@@ -324,147 +94,96 @@ int command_print_json(int status, const cJSON *json)
 	return status;
 }
 
-static int take_concurrency(struct common_options *o, const char *value, struct err *err)
+int command_print_new_json(cJSON *json)
 {
-	char *end;
-	unsigned long n = strtoul(value, &end, 10);
+	int status = command_print_json(EXIT_GOOD, json);
 
-	if (!isdigit((unsigned char)value[0]) || *end || n < 1 || n > CONCURRENCY_MAX)
-		return err_set(err, -EINVAL, "--concurrency \"%.80s\" must be a number from 1 to %d", value,
-			       CONCURRENCY_MAX);
-	o->concurrency = (uint32_t)n;
+	cJSON_Delete(json);
+	return status == EXIT_GOOD ? 0 : -ENOMEM;
+}
+
+/* ---- the types of option_table.h ---- */
+
+static int take_flag(bool *to, UNUSED const char *value, UNUSED struct err *err)
+{
+	*to = true;
 	return 0;
 }
 
+static int take_text(const char **to, const char *value, UNUSED struct err *err)
+{
+	*to = value;
+	return 0;
+}
+
+static int take_output(bool *to, const char *value, struct err *err)
+{
+	return options_output(value, to, err);
+}
+
+static int take_bandwidth(uint64_t *to, const char *value, struct err *err)
+{
+	return options_bandwidth(value, to, err);
+}
+
+static int take_bytes(uint64_t *to, const char *value, struct err *err)
+{
+	return bytes_parse(value, to) || *to < UINT64_C(1) << 20 || *to > UINT64_C(1) << 40
+		       ? err_set(err, -EINVAL, "--bytes \"%.80s\" must be a size from 1Mi to 1Ti", value)
+		       : 0;
+}
+
+static int take_count(const char *option, unsigned max, uint64_t *to, const char *value, struct err *err)
+{
+	return number_parse(value, max, to) || !*to
+		       ? err_set(err, -EINVAL, "%s \"%.80s\" must be a number from 1 to %u", option, value,
+				 max)
+		       : 0;
+}
+
+static int take_seconds(uint64_t *to, const char *value, struct err *err)
+{
+	return take_count("--seconds", 600, to, value, err);
+}
+
+static int take_long_seconds(uint64_t *to, const char *value, struct err *err)
+{
+	return take_count("--seconds", 3600, to, value, err);
+}
+
+static int take_concurrency(uint32_t *to, const char *value, struct err *err)
+{
+	uint64_t count = 0;
+	int r = take_count("--concurrency", CONCURRENCY_MAX, &count, value, err);
+
+	*to = (uint32_t)count;
+	return r;
+}
+
+/* ---- reading ---- */
+
 static int take(struct common_options *o, int id, const char *value, int most, struct err *err)
 {
-	switch (id) {
-	case OPTION_INSTANCE:
-		o->instance = value;
-		return 0;
-	case OPTION_OUTPUT:
-		return options_output(value, &o->json, err);
-	case OPTION_HELP:
-		o->help = true;
-		return 0;
-	case OPTION_LONG:
-		o->long_form = true;
-		return 0;
-	case OPTION_RECURSIVE:
-		o->recursive = true;
-		return 0;
-	case OPTION_BANDWIDTH:
-		return options_bandwidth(value, &o->bandwidth, err);
-	case OPTION_CONCURRENCY:
-		return take_concurrency(o, value, err);
-	case OPTION_BYTES:
-		return bytes_parse(value, &o->bytes) || o->bytes < UINT64_C(1) << 20 ||
-				       o->bytes > UINT64_C(1) << 40
-			       ? err_set(err, -EINVAL, "--bytes \"%.80s\" must be a size from 1Mi to 1Ti",
-					 value)
-			       : 0;
-	case OPTION_SECONDS:
-		return number_parse(value, 600, &o->seconds) || !o->seconds
-			       ? err_set(err, -EINVAL,
-					 "--seconds \"%.80s\" must be a whole number from 1 to 600", value)
-			       : 0;
-	case OPTION_NODE:
-		o->node = value;
-		return 0;
-	case OPTION_LIST:
-		o->list = value;
-		return 0;
-	case OPTION_NAMES_ONLY:
-		o->names_only = true;
-		return 0;
-	case OPTION_DETACH:
-		o->detach = true;
-		return 0;
-	case OPTION_CLUSTER:
-		o->cluster = true;
-		return 0;
-	case OPTION_CANCEL:
-		o->cancel = value;
-		return 0;
-	case OPTION_MASTERS:
-		o->masters = value;
-		return 0;
-	case OPTION_IDENTITY:
-		o->identity = value;
-		return 0;
-	case OPTION_STATE:
-		o->state = value;
-		return 0;
-	case OPTION_RETRY:
-		o->retry = true;
-		return 0;
-	case OPTION_DISCARD:
-		o->discard = true;
-		return 0;
-	case OPTION_SAVE:
-		o->save = value;
-		return 0;
-	case OPTION_FROM:
-		o->from = value;
-		return 0;
-	case OPTION_AT:
-		o->at = value;
-		return 0;
-	case OPTION_TO:
-		o->to = value;
-		return 0;
-	case OPTION_PATH:
-		o->path = value;
-		return 0;
-	case OPTION_POLICY:
-		o->policy = value;
-		return 0;
-	case OPTION_MERGE:
-		o->merge = true;
-		return 0;
-	case OPTION_DRY_RUN:
-		o->dry_run = true;
-		return 0;
-	case OPTION_CONSISTENT:
-		o->consistent = true;
-		return 0;
-	case OPTION_ORPHAN:
-		o->orphan = value;
-		return 0;
-	case OPTION_OBJECTS:
-		o->objects = true;
-		return 0;
-	case OPTION_YES:
-		o->yes = true;
-		return 0;
-	case OPTION_TASKS:
-		o->tasks = true;
-		return 0;
-	case OPTION_CONFLICTS:
-		o->conflicts = true;
-		return 0;
-	case OPTION_FORCE:
-		o->force = true;
-		return 0;
-	default:
-		if (o->operand_count == most)
-			return err_set(err, -EINVAL, "unexpected argument \"%.80s\"%s", value,
-				       most == 1 && access(value, F_OK) == 0
-					       ? "; give one path, or a pattern in quotes"
-					       : "");
-		if (o->operand_count == 0)
-			o->operand = value;
-		else
-			o->more[o->operand_count - 1] = value;
-		o->operand_count++;
-		return 0;
-	}
+#define X(option, letter, name, value_name, plugin, offer, help, commands, type, field) \
+	if (id == OPTION_##option)                                                      \
+		return take_##type(&o->field, value, err);
+	COMMAND_OPTIONS(X)
+#undef X
+	if (o->operand_count == most)
+		return err_set(err, -EINVAL, "unexpected argument \"%.80s\"%s", value,
+			       most == 1 && access(value, F_OK) == 0
+				       ? "; give one path, or a pattern in quotes"
+				       : "");
+	*(o->operand_count ? &o->more[o->operand_count - 1] : &o->operand) = value;
+	o->operand_count++;
+	return 0;
 }
 
 int common_options_read(const struct command *self, int argc, char **argv, int least, int most,
 			struct common_options *ret)
 {
-	struct options words = options_over(self->options, self->option_count, argc, argv);
+	struct option_spec specs[OPTION_COUNT];
+	struct options words = options_over(specs, specs_of(self, specs), argc, argv);
 	struct err err = {0};
 	int r = 0;
 

@@ -9,6 +9,7 @@
 #include <stdint.h>
 
 #include "cli/operand.h"
+#include "cli/option_table.h"
 #include "common/base/attr.h"
 #include "common/base/options.h"
 #include "common/kube/json.h"
@@ -21,7 +22,7 @@ struct command {
 	const char *operands; /* for the usage line */
 	const char *summary;  /* one line; --help also shows any further ones */
 	int (*run)(const struct command *self, int argc, char **argv); /* argv[0] is the command's name */
-	const struct option_spec *options;                             /* NULL: the common ones */
+	const struct option_spec *options;                             /* NULL: its rows of option_table.h */
 	size_t option_count;
 };
 
@@ -58,13 +59,13 @@ int command_fail(int status, const struct err *err, int code);
 /* Prints @json on a line. Returns @status, or EXIT_FAILED after a message. */
 int command_print_json(int status, const cJSON *json);
 
+/* Prints and frees @json, which is NULL if there was no memory for it. 0 or -ENOMEM. */
+int command_print_new_json(cJSON *json);
+
 /* False, after a message, if the instance @wanted (NULL: the default one) is root's and the caller is not root. */
 MUST_CHECK bool command_owns_instance(const struct command *self, const char *wanted);
 
 enum { COMMON_OPERANDS_MAX = 4 };
-
-#define MASTERS_DEFAULT  "127.0.0.1:7070"
-#define IDENTITY_DEFAULT "/etc/larder/identity"
 
 /* What most commands take. */
 struct common_options {
@@ -82,7 +83,9 @@ struct common_options {
 	const char *node;                    /* NULL: this one */
 	const char *from;                    /* id of a cluster; NULL: any */
 	const char *at, *to, *path, *policy; /* NULL: not given */
-	bool merge, dry_run;
+	const char *after, *interval, *updates, *namespace_, *listen, *listen_fd, *keys, *tls_cert,
+		*tls_key; /* the same */
+	bool merge, dry_run, raw;
 	bool retry, discard, consistent;
 	bool cluster, detach, names_only, json, long_form, recursive, force, objects, conflicts, tasks, yes,
 		help;
@@ -91,35 +94,13 @@ struct common_options {
 	int operand_count;
 };
 
-extern const struct option_spec
-	common_option_specs[]; /* instance, output, help; then long, recursive; then force */
-enum { COMMON_BASIC = 3, COMMON_LIST = 5 };
-extern const struct option_spec down_option_specs[], status_option_specs[], scrub_option_specs[],
-	drain_option_specs[];
-enum { DOWN_OPTIONS = 3, STATUS_OPTIONS = 6, SCRUB_OPTIONS = 4, DRAIN_OPTIONS = 2 };
-extern const struct option_spec load_option_specs[], evict_option_specs[], sync_option_specs[],
-	jobs_option_specs[];
-enum { LOAD_OPTIONS = 9, EVICT_OPTIONS = 6, SYNC_OPTIONS = 4, JOBS_OPTIONS = 4 };
-extern const struct option_spec upgrade_option_specs[], master_option_specs[];
-enum { UPGRADE_OPTIONS = 4, MASTER_OPTIONS = 6 };
-extern const struct option_spec cp_option_specs[], undelete_option_specs[], snapshot_option_specs[];
-enum { CP_OPTIONS = 9, UNDELETE_OPTIONS = 9, SNAPSHOT_OPTIONS = 9 };
-extern const struct command cp_command, versions_command, diff_command, undelete_command, snapshot_command;
-extern const struct option_spec tag_option_specs[];
-enum { TAG_OPTIONS = 5 };
-extern const struct command tag_command;
-extern const struct option_spec lost_option_specs[];
-enum { LOST_OPTIONS = 4 };
-extern const struct option_spec leftovers_option_specs[];
-enum { LEFTOVERS_OPTIONS = 5 };
-extern const struct option_spec bench_option_specs[];
-enum { BENCH_OPTIONS = 5 };
-extern const struct option_spec pending_option_specs[];
-enum { PENDING_OPTIONS = 8 };
+extern const struct command cp_command, versions_command, diff_command, undelete_command, snapshot_command,
+	tag_command;
 extern const struct option_spec doctor_option_specs[];
 enum { DOCTOR_OPTIONS = 12 };
-extern const struct option_spec profile_option_specs[];
-enum { PROFILE_OPTIONS = 5 };
+
+/* Whether @command is among the @commands of a row of option_table.h. */
+bool command_is_among(const char *command, const char *commands);
 
 /* Reads the words of @self into @ret. Returns -1: go on; otherwise the exit status (help was shown, or the words were wrong).
  * @least, @most: how many operands are needed and allowed, 0 to COMMON_OPERANDS_MAX. */

@@ -37,9 +37,10 @@ TABLES = """
 	(path, #type, fallback, min, max, words, #state, sentence),
 #define STATUS(kind, path, type, words, sentence) (#kind, (path, #type, None, 0, 0, words, "TOLD", sentence)),
 #define NAMED(name, ...) (#name, __VA_ARGS__),
+#define OPTION(id, letter, name, value, commands, offer, help, ...) (#id, letter, name, value, commands, offer, help),
 =====
 {"forms": [TEXT_FORMS(NAMED)], "kinds": [KINDS(NAMED)], "columns": [COLUMNS(NAMED)], "selectable": [SELECTABLE(NAMED)],
- "commands": [PLUGIN_COMMANDS(NAMED)], "options": [PLUGIN_OPTIONS(NAMED)], "exits": [PLUGIN_EXITS(NAMED)], "about": PLUGIN_ABOUT,
+ "commands": [PLUGIN_COMMANDS(NAMED)], "options": [PLUGIN_OPTIONS(OPTION)], "exits": [PLUGIN_EXITS(NAMED)], "about": PLUGIN_ABOUT,
  "switches": [SWITCHES(NAMED)], "reasons": [REASONS(NAMED)], "rules": [RULES(NAMED)], "conditions": [CONDITIONS(NAMED)], "status": [STATUS_FIELDS(STATUS)],
 """ + "".join(f'"{kind}": [{table}(FIELD)],\n' for kind, table in SPECS.items()) + "}\n"
 

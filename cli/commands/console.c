@@ -25,29 +25,8 @@
 
 #define GROUP_LOOKUP_SECONDS 5
 
-enum {
-	OPERAND,
-	INSTANCE,
-	OUTPUT,
-	HELP,
-	INTERVAL,
-	COUNT,
-	RAW,
-	LISTEN,
-	KEYS,
-	TLS_CERT,
-	TLS_KEY,
-	LISTEN_FD,
-	AFTER,
-	SECONDS,
-	NAMESPACE,
-	OPTION_IDS
-};
-
 struct invocation {
-	const char *given[OPTION_IDS]; /* "" for a flag; NULL: not given */
-	bool json;
-	uint32_t seconds; /* of du */
+	struct common_options o;
 	struct dataset_ref where;
 	struct top_options top;
 	struct console_source source;
@@ -133,7 +112,7 @@ static int run_top(const struct invocation *v, struct err *err)
 {
 	cJSON *json = NULL;
 
-	if (!v->given[RAW])
+	if (!v->o.raw)
 		return top_run(&v->source, &v->top, err);
 	int r = node_overview(v->source.ctx, &json, err);
 	if (!r)
@@ -169,19 +148,18 @@ static int run_ui(const struct invocation *v, const char *instance, struct err *
 {
 	const struct console_config c = {.admits = is_in_group,
 					 .admits_ctx = instance,
-					 .address = v->given[LISTEN] ? v->given[LISTEN]
-								     : CONSOLE_ADDRESS_DEFAULT,
-					 .keys = v->given[KEYS],
-					 .tls_cert = v->given[TLS_CERT],
-					 .tls_key = v->given[TLS_KEY],
+					 .address = v->o.listen ? v->o.listen : CONSOLE_ADDRESS_DEFAULT,
+					 .keys = v->o.keys,
+					 .tls_cert = v->o.tls_cert,
+					 .tls_key = v->o.tls_key,
 					 .source = v->source};
 	uint64_t inherited;
 
-	if (!v->given[LISTEN_FD]) {
+	if (!v->o.listen_fd) {
 		int fd = console_listen(&c, err);
 		return fd < 0 ? fd : console_serve(&c, fd, err);
 	}
-	if (number_parse(v->given[LISTEN_FD], INT32_MAX, &inherited) || !c.tls_cert != !c.tls_key)
+	if (number_parse(v->o.listen_fd, INT32_MAX, &inherited) || !c.tls_cert != !c.tls_key)
 		return err_set(err, -EINVAL,
 			       "--listen-fd must be a number, and --tls-cert and --tls-key go together");
 	return console_serve(&c, (int)inherited, err);
@@ -221,22 +199,22 @@ static void print_entry(const cJSON *e)
 
 static int run_where(const struct invocation *v, struct err *err)
 {
-	const char *after = v->given[AFTER] ? v->given[AFTER] : "";
+	const char *after = v->o.after ? v->o.after : "";
 	char last[NAME_MAX + 1] = "";
 	int r = 0;
 
 	for (bool more = true; more && !r; after = last) {
 		cJSON *page = NULL;
-		r = node_browse(v->source.ctx, &v->where, after, v->seconds, &page, err);
-		if (!r && v->json)
+		r = node_browse(v->source.ctx, &v->where, after, (uint32_t)v->o.seconds, &page, err);
+		if (!r && v->o.json)
 			r = top_print_json(page);
-		json_for_each (e, v->json ? NULL : json_at(page, "entries")) {
+		json_for_each (e, v->o.json ? NULL : json_at(page, "entries")) {
 			print_entry(e);
 			size_t len = MIN(strlen(json_text(e, "hex")) / 2, sizeof last - 1);
 			r = hex_decode(json_text(e, "hex"), (uint8_t *)last, len);
 			last[len] = 0;
 		}
-		more = !v->json && cJSON_IsTrue(json_at(page, "more"));
+		more = !v->o.json && cJSON_IsTrue(json_at(page, "more"));
 		cJSON_Delete(page);
 	}
 	return r;
@@ -246,29 +224,13 @@ static int run_du(const struct invocation *v, struct err *err)
 {
 	const struct console_source earlier = {.browse = du_browse_earlier, .ctx = v->source.ctx};
 
-	return du_run(*v->where.when ? &earlier : &v->source, &v->where, v->seconds ? v->seconds : DU_SECONDS,
-		      v->json, err);
+	return du_run(*v->where.when ? &earlier : &v->source, &v->where,
+		      v->o.seconds ? (uint32_t)v->o.seconds : DU_SECONDS, v->o.json, err);
 }
 
-static int parse(const struct command *self, int argc, char **argv, struct invocation *v, struct err *err)
+static bool is_command(const struct command *self, const char *name)
 {
-	struct options words = options_over(self->options, self->option_count, argc, argv);
-
-	for (int id; (id = options_next(&words, err)) != OPTIONS_END;) {
-		if (id < 0)
-			return id;
-		if (id == OPTIONS_OPERAND && (v->given[OPERAND] || !self->operands[0]))
-			return err_set(err, -EINVAL, "unexpected argument \"%.80s\"", words.value);
-		v->given[id == OPTIONS_OPERAND ? OPERAND : id] = words.value ? words.value : "";
-	}
-	int r = v->given[OUTPUT] ? options_output(v->given[OUTPUT], &v->json, err) : 0;
-	uint64_t seconds = 0;
-	if (!r && v->given[SECONDS] && (number_parse(v->given[SECONDS], 3600, &seconds) != 0 || !seconds))
-		r = err_set(err, -EINVAL, "--seconds must be 1 to 3600");
-	v->seconds = (uint32_t)seconds;
-	v->top.json = v->json;
-	v->top.scope.namespace_ = v->given[NAMESPACE];
-	return r ? r : top_options_parse(v->given[INTERVAL], v->given[COUNT], &v->top, err);
+	return strcmp(self->name, name) == 0;
 }
 
 static int run(const struct command *self, int argc, char **argv)
@@ -278,32 +240,32 @@ static int run(const struct command *self, int argc, char **argv)
 	struct rpc_client *client = NULL;
 	struct err err = {0};
 
-	int r = parse(self, argc, argv, &v, &err);
-	if (r)
-		return command_fail(EXIT_USAGE, &err, r);
-	if (v.given[HELP]) {
-		command_help(self);
-		return EXIT_GOOD;
-	}
-	int status = operand_resolve(&v.given[INSTANCE], &v.given[OPERAND],
-				     self->operands[0] ? OPERAND_NEEDED | OPERAND_COMMIT : 0);
+	int status = common_options_read(self, argc, argv, 0, self->operands[0] ? 1 : 0, &v.o);
 	if (status >= 0)
 		return status;
-	if (v.given[OPERAND] &&
-	    (r = (self->options == du_command.options ? dataset_ref_parse_at : dataset_ref_parse)(
-		     v.given[OPERAND], &v.where, &err)) != 0)
+	v.top.json = v.o.json;
+	v.top.scope.namespace_ = v.o.namespace_;
+	int r = top_options_parse(v.o.interval, v.o.updates, &v.top, &err);
+	if (r)
 		return command_fail(EXIT_USAGE, &err, r);
-	if (v.given[LISTEN_FD])
+	status = operand_resolve(&v.o.instance, &v.o.operand,
+				 self->operands[0] ? OPERAND_NEEDED | OPERAND_COMMIT : 0);
+	if (status >= 0)
+		return status;
+	if (v.o.operand && (r = (is_command(self, "du") ? dataset_ref_parse_at : dataset_ref_parse)(
+				    v.o.operand, &v.where, &err)) != 0)
+		return command_fail(EXIT_USAGE, &err, r);
+	if (v.o.listen_fd)
 		(void)prctl(PR_SET_PDEATHSIG, SIGTERM);
 	rpc_init();
-	r = node_connect(v.given[INSTANCE], instance, &client, &err);
+	r = node_connect(v.o.instance, instance, &client, &err);
 	v.source = (struct console_source){node_overview, node_browse, client, node_snapshots};
-	if (!r && self->options == ui_command.options)
+	if (!r && is_command(self, "ui"))
 		r = run_ui(&v, instance, &err);
 	else if (!r)
-		r = self->options == top_command.options  ? run_top(&v, &err)
-		    : self->options == du_command.options ? run_du(&v, &err)
-							  : run_where(&v, &err);
+		r = is_command(self, "top")  ? run_top(&v, &err)
+		    : is_command(self, "du") ? run_du(&v, &err)
+					     : run_where(&v, &err);
 	(void)rpc_client_free(client);
 	rpc_done();
 	if (!r && fflush(stdout) != 0)
@@ -311,50 +273,9 @@ static int run(const struct command *self, int argc, char **argv)
 	return r ? command_fail(EXIT_FAILED, &err, r) : EXIT_GOOD;
 }
 
-#define INSTANCE_HELP "instance to use (default: the only running one, or \"default\")"
-
-static const struct option_spec top_options[] = {
-	{INTERVAL, 0, "interval", "SECONDS", "time between updates (default: 2)"},
-	{COUNT, 0, "count", "N", "number of updates; 0: no limit (default: 0 on a terminal, otherwise 1)"},
-	{RAW, 0, "raw", NULL, "print the counters at once, as JSON, without rates or ratios"},
-	{NAMESPACE, 0, "namespace", "NAME", "show only the datasets and workloads of this namespace"},
-	{INSTANCE, 0, "instance", "NAME", INSTANCE_HELP},
-	{OUTPUT, 'o', "output", "text|json", "output format (default: text)"},
-	{HELP, 'h', "help", NULL, "show this help"},
-};
-
-static const struct option_spec ui_options[] = {
-	{LISTEN, 0, "listen", "ADDR:PORT", "address to serve on (default: " CONSOLE_ADDRESS_DEFAULT ")"},
-	{KEYS, 0, "keys", "FILE", "access keys to log in with; required beyond loopback"},
-	{TLS_CERT, 0, "tls-cert", "FILE", "serve HTTPS with this certificate"},
-	{TLS_KEY, 0, "tls-key", "FILE", "private key of that certificate"},
-	{LISTEN_FD, 0, "listen-fd", "N",
-	 "for larder up: serve on this socket, and exit with the parent process"},
-	{INSTANCE, 0, "instance", "NAME", INSTANCE_HELP},
-	{HELP, 'h', "help", NULL, "show this help"},
-};
-
-static const struct option_spec where_options[] = {
-	{AFTER, 0, "after", "NAME", "start after this entry"},
-	{SECONDS, 0, "seconds", "N", "add up directories for so long, also if that lists the store"},
-	{INSTANCE, 0, "instance", "NAME", INSTANCE_HELP},
-	{OUTPUT, 'o', "output", "text|json",
-	 "output format; json prints one page of 100 entries (default: text)"},
-	{HELP, 'h', "help", NULL, "show this help"},
-};
-
-static const struct option_spec du_options[] = {
-	{SECONDS, 0, "seconds", "N", "stop after so long, and show what was counted (default: 20)"},
-	{INSTANCE, 0, "instance", "NAME", INSTANCE_HELP},
-	{OUTPUT, 'o', "output", "text|json", "output format (default: text)"},
-	{HELP, 'h', "help", NULL, "show this help"},
-};
-
 const struct command du_command = {
-	"du", "DATASET[:/PATH]", "show the size and the cached bytes of each directory",
-	run,  du_options,        LENGTH(du_options)};
-const struct command top_command = {"top", "",          "show live rates, hit ratios and sizing advice",
-				    run,   top_options, LENGTH(top_options)};
-const struct command ui_command = {"ui", "", "serve the web console", run, ui_options, LENGTH(ui_options)};
-const struct command where_command = {"where", "DATASET[:/PATH]", "show which nodes cache each file",
-				      run,     where_options,     LENGTH(where_options)};
+	"du", "DATASET[:/PATH]", "show the size and the cached bytes of each directory", run, NULL, 0};
+const struct command top_command = {"top", "", "show live rates, hit ratios and sizing advice", run, NULL, 0};
+const struct command ui_command = {"ui", "", "serve the web console", run, NULL, 0};
+const struct command where_command = {
+	"where", "DATASET[:/PATH]", "show which nodes cache each file", run, NULL, 0};

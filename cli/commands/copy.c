@@ -128,8 +128,8 @@ const struct command cp_command = {"cp",
 				   "DATASET[@WHEN]:/FROM DATASET:/TO",
 				   "copy files inside the store, without replacing any",
 				   cp,
-				   cp_option_specs,
-				   CP_OPTIONS};
+				   NULL,
+				   0};
 
 static int undelete(const struct command *self, int argc, char **argv)
 {
@@ -154,9 +154,12 @@ static int undelete(const struct command *self, int argc, char **argv)
 	return run(&o, &from.ref, &copy, NULL);
 }
 
-const struct command undelete_command = {
-	"undelete", "DATASET:/PATH --at TIME", "bring files back from the versions of a bucket",
-	undelete,   undelete_option_specs,     UNDELETE_OPTIONS};
+const struct command undelete_command = {"undelete",
+					 "DATASET:/PATH --at TIME",
+					 "bring files back from the versions of a bucket",
+					 undelete,
+					 NULL,
+					 0};
 
 /* ---- snapshots ---- */
 
@@ -274,5 +277,5 @@ const struct command snapshot_command = {
 	"  delete DATASET NAME                 delete the snapshot and its copies\n"
 	"  restore DATASET NAME [TARGET:/DIR]  create its files where they were, or in DIR",
 	snapshot,
-	snapshot_option_specs,
-	SNAPSHOT_OPTIONS};
+	NULL,
+	0};

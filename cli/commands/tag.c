@@ -120,5 +120,4 @@ static int run(const struct command *self, int argc, char **argv)
 }
 
 const struct command tag_command = {
-	"tag", "DATASET [NAME [VERSION]]", "keep a version under a name, or list the tags",
-	run,   tag_option_specs,           TAG_OPTIONS};
+	"tag", "DATASET [NAME [VERSION]]", "keep a version under a name, or list the tags", run, NULL, 0};

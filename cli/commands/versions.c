@@ -237,8 +237,8 @@ const struct command versions_command = {
 	"DATASET[:/PATH]",
 	"list the retained versions of a dataset, or what a bucket has of a file or directory",
 	versions,
-	common_option_specs,
-	COMMON_BASIC};
+	NULL,
+	0};
 
 /* ---- diff ---- */
 
@@ -416,6 +416,9 @@ static int diff(const struct command *self, int argc, char **argv)
 	return r ? command_fail(EXIT_USAGE, &err, r) : with_node(&q.o, ask_diff, &q);
 }
 
-const struct command diff_command = {
-	"diff", "DATASET@WHEN [DATASET]", "show the changes between versions, tags, snapshots or times",
-	diff,   common_option_specs,      COMMON_BASIC};
+const struct command diff_command = {"diff",
+				     "DATASET@WHEN [DATASET]",
+				     "show the changes between versions, tags, snapshots or times",
+				     diff,
+				     NULL,
+				     0};

@@ -14,6 +14,7 @@
 #include "cli/console/logins.h"
 #include "cli/console/view.h"
 #include "cli/host/tcp_owner.h"
+#include "cli/option_table.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/lock.h"

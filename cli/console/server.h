@@ -9,8 +9,6 @@
 #include "cli/console/source.h"
 #include "common/access_keys.h"
 
-#define CONSOLE_ADDRESS_DEFAULT "127.0.0.1:7080"
-
 /* All of it is borrowed. */
 struct console_config {
 	const char *address;

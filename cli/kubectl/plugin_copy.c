@@ -40,13 +40,6 @@ static int add_target(struct arguments *a, const struct words *w, const struct t
 
 static int add_all(struct arguments *a, const struct words *w, const struct target *t, struct err *err)
 {
-	static const struct {
-		int word;
-		const char *option;
-	} options[] = {{WORD_TREE, "--recursive"}, {WORD_CONSISTENT, "--consistent"}, {WORD_YES, "--yes"},
-		       {WORD_AT, "--at="},         {WORD_POLICY, "--policy="},        {WORD_PATH, "--path="},
-		       {WORD_MERGE, "--merge"},    {WORD_DRY_RUN, "--dry-run"}};
-
 	add(a, mem_strdup(words_verb_name(w->verb)));
 	if (w->action)
 		add(a, mem_strdup(w->action));
@@ -57,11 +50,7 @@ static int add_all(struct arguments *a, const struct words *w, const struct targ
 	if (w->snapshot)
 		add(a, mem_strdup(w->snapshot));
 	int r = w->target ? add_target(a, w, t, err) : 0;
-	add(a, mem_strdup(w->json ? "--output=json" : "--output=text"));
-	for (size_t i = 0; i < LENGTH(options); i++)
-		if (w->given[options[i].word])
-			add(a, mem_printf("%s%s", options[i].option, w->given[options[i].word]));
-	return r ? r : a->is_incomplete ? -ENOMEM : 0;
+	return r ? r : a->is_incomplete ? -ENOMEM : words_for_larder(w, a->items, &a->count);
 }
 
 int plugin_cp(const struct words *w)

@@ -76,50 +76,28 @@ static int save_from(const struct words *w, const char *home, const cJSON *pod, 
 /* The arguments of larder. */
 struct command_line {
 	const char *args[16];
-	char *what, *after; /* owned */
-	char seconds[32];
+	char *what, *options[8]; /* owned */
+	size_t option_count;
 	char **output; /* takes what it prints; NULL: that is shown */
 };
 
 static int command_line_init(struct command_line *c, const struct words *w, const struct target *t)
 {
-	static const struct {
-		int word;
-		const char *option;
-	} flags[] = {{WORD_REMOVE, "--remove"},   {WORD_RETRY, "--retry"}, {WORD_FORCE, "--force"},
-		     {WORD_DISCARD, "--discard"}, {WORD_LONG, "--long"},   {WORD_RECURSIVE, "--recursive"},
-		     {WORD_DELETE, "--delete"}};
 	bool has_versions = w->verb == VERB_tag || w->verb == VERB_diff;
 	bool is_whole = has_versions || w->verb == VERB_lost || (w->verb == VERB_versions && !w->path_count);
-	size_t n = 3;
+	size_t n = 2;
 
 	c->what = is_whole ? mem_printf("%s/%s", t->namespace_, t->name)
 			   : target_path(t, w->path_count ? w->paths[0] : "");
-	c->after = mem_printf("--after=%s", w->given[WORD_AFTER] ? w->given[WORD_AFTER] : "");
 	c->args[0] = words_verb_name(w->verb);
 	c->args[1] = c->what;
-	c->args[2] = w->json ? "--output=json" : "--output=text";
 	for (size_t i = 0; has_versions && i < w->path_count; i++)
 		c->args[n++] = w->paths[i];
-	if (w->given[WORD_BYTES]) {
-		c->args[n++] = "--bytes";
-		c->args[n++] = w->given[WORD_BYTES];
-	}
-	if (w->given[WORD_SECONDS]) {
-		(void)snprintf(c->seconds, sizeof c->seconds, "--seconds=%.20s", w->given[WORD_SECONDS]);
-		c->args[n++] = c->seconds;
-	}
-	if (w->given[WORD_FROM]) {
-		c->args[n++] = "--from";
-		c->args[n++] = w->given[WORD_FROM];
-	}
-	if (w->given[WORD_AFTER])
-		c->args[n++] = c->after;
-	for (size_t i = 0; i < LENGTH(flags) && n + 1 < LENGTH(c->args); i++)
-		if (w->given[flags[i].word])
-			c->args[n++] = flags[i].option;
-	c->args[n] = NULL;
-	return c->what && c->after ? 0 : -ENOMEM;
+	int r = c->what ? words_for_larder(w, c->options, &c->option_count) : -ENOMEM;
+
+	for (size_t i = 0; i < c->option_count; i++)
+		c->args[n++] = c->options[i];
+	return r;
 }
 
 static void print_line(const struct words *w, const char *line, size_t len)
@@ -210,7 +188,8 @@ static int list(const struct words *w, const struct target *t, struct err *err)
 	if (!r)
 		r = run(w, t, &c, err);
 	(void)mem_free(c.what);
-	(void)mem_free(c.after);
+	for (size_t i = 0; i < c.option_count; i++)
+		(void)mem_free(c.options[i]);
 	return r;
 }
 

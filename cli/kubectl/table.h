@@ -5,6 +5,8 @@
 #ifndef CLI_KUBECTL_TABLE_H
 #define CLI_KUBECTL_TABLE_H
 
+#include "cli/option_table.h"
+
 #define PLUGIN_ABOUT                                                                            \
 	"The plugin runs kubectl, so it uses your kubeconfig and permissions. DATASET is "      \
 	"[NAMESPACE/]NAME. Give a path in the dataset as the next argument, or as NAME:/PATH. " \
@@ -107,7 +109,8 @@
 	  "permission for are reported as skipped. With DATASET, a node tests its store with its credentials "                        \
 	  "instead, and writes temporary objects if it is writable. That needs the same permissions as ls.")
 
-/* X(id, letter or 0, name, how help names its value or NULL, the commands that take it ("": all), what completion offers, help) */
+/* X(id, letter or 0, name, how help names its value or NULL, the commands that take it ("": all), what completion offers, help).
+ * The rows of larder's table have further columns. */
 #define PLUGIN_OPTIONS(X)                                                                                    \
 	X(WRITE, 0, "write", "MODE", "create", "", "make it writable: WriteBack or WriteThrough")            \
 	X(ANONYMOUS, 0, "anonymous", NULL, "create", "", "read a public store without credentials")          \
@@ -115,49 +118,12 @@
 	X(REGION, 0, "region", "NAME", "create", "", "AWS region (default: $AWS_REGION, or the profile's)")  \
 	X(ENDPOINT, 0, "endpoint-url", "URL", "create", "",                                                  \
 	  "server, as the nodes reach it (default: $AWS_ENDPOINT_URL, or the profile's)")                    \
-	X(DRY_RUN, 0, "dry-run", NULL, "create cp undelete snapshot", "",                                    \
-	  "print what would be done, and change nothing")                                                    \
-	X(LONG, 'l', "long", NULL, "ls", "", "show mode, size, time and the percentage cached on one node")  \
-	X(RECURSIVE, 'R', "recursive", NULL, "ls", "", "list subdirectories too")                            \
-	X(TREE, 'r', "recursive", NULL, "cp", "", "copy a directory")                                        \
-	X(CONSISTENT, 0, "consistent", NULL, "cp", "", "copy a state that the directory had at one moment")  \
-	X(AT, 0, "at", "TIME", "undelete", "",                                                               \
-	  "required: when the files were there, like 10m ago or 2027-01-04 15:04")                           \
-	X(TO, 0, "to", "DATASET:/PATH", "undelete", "", "where to put them (default: where they were)")      \
-	X(POLICY, 0, "policy", "NAME", "snapshot", "", "the item of spec.snapshots to use")                  \
-	X(PATH, 0, "path", "PATH", "snapshot", "", "restore only this file or directory")                    \
-	X(MERGE, 0, "merge", NULL, "cp undelete snapshot", "", "add to a target that has other entries")     \
-	X(YES, 0, "yes", NULL, "cp undelete snapshot", "", "allow more than 10 GiB or 10,000 files")         \
-	X(REMOVE, 0, "remove", NULL, "lost leftovers", "",                                                   \
-	  "delete them, even if their node or writer might come back")                                       \
-	X(FROM, 0, "from", "CLUSTER", "leftovers", "", "only those of the cluster with this id")             \
-	X(RETRY, 0, "retry", NULL, "pending", "", "try the change at PATH again now")                        \
-	X(FORCE, 0, "force", NULL, "pending tag", "",                                                        \
-	  "--retry out of order, --discard although others wait, or move a tag")                             \
-	X(DELETE, 0, "delete", NULL, "tag", "", "delete the tag")                                            \
-	X(SAVE, 0, "save", "FILE", "pending", "", "first copy the file at PATH to a new local FILE")         \
-	X(DISCARD, 0, "discard", NULL, "pending", "", "give up the change at PATH, and lose its data")       \
-	X(AFTER, 0, "after", "NAME", "where", "", "start after this entry")                                  \
-	X(LIST, 0, "list", "FILE", "load evict", "files",                                                    \
-	  "read paths from FILE, one per line; - is standard input")                                         \
-	X(BANDWIDTH, 0, "bandwidth", "SIZE", "load", "",                                                     \
-	  "maximum bytes per second, like 200Mi (default: no limit)")                                        \
+	COMMAND_OPTIONS(X)                                                                                   \
 	X(NODE_SELECTOR, 0, "node-selector", "KEY=VALUE,...", "load evict", "",                              \
 	  "run in full on every node with these labels")                                                     \
 	X(BACKOFF_LIMIT, 0, "backoff-limit", "N", "load evict", "", "number of retries (default: 6)")        \
 	X(TTL, 0, "ttl", "DURATION", "load evict", "",                                                       \
 	  "keep the finished object this long, or none to keep it (default: " PLUGIN_TTL_DEFAULT ")")        \
-	X(DETACH, 0, "detach", NULL, "load evict sync flush", "", "do not wait; print the object's name")    \
-	X(BYTES, 0, "bytes", "SIZE", "bench", "", "the most that each step reads or writes (default: 1Gi)")  \
-	X(SECONDS, 0, "seconds", "N", "bench profile du", "",                                                \
-	  "the longest that each step takes (default: 5; for profile 10, for du 20)")                        \
-	X(INTERVAL, 0, "interval", "SECONDS", "top", "", "time between updates (default: 2)")                \
-	X(UPDATES, 0, "count", "N", "top", "",                                                               \
-	  "number of updates; 0: no limit (default: 0 on a terminal, otherwise 1)")                          \
-	X(LISTEN, 0, "listen", "ADDR:PORT", "ui", "", "address to serve on (default: 127.0.0.1:7080)")       \
-	X(KEYS, 0, "keys", "FILE", "ui", "files", "access keys to log in with; required beyond loopback")    \
-	X(TLS_CERT, 0, "tls-cert", "FILE", "ui", "files", "serve HTTPS with this certificate")               \
-	X(TLS_KEY, 0, "tls-key", "FILE", "ui", "files", "private key of that certificate")                   \
 	X(FILE, 0, "file", "FILE", "bundle", "files",                                                        \
 	  "archive to create (default: larder-bundle-TIME.tar.gz)")                                          \
 	X(DISCARD_NEWER, 0, "discard-newer", NULL, "restore", "",                                            \
@@ -176,8 +142,6 @@
 	X(AS, 0, "as", "USER", "", "", "user to impersonate")                                                \
 	X(AS_GROUP, 0, "as-group", "GROUP", "", "", "group to impersonate (repeatable)")                     \
 	X(REQUEST_TIMEOUT, 0, "request-timeout", "DURATION", "", "", "timeout of each API request")          \
-	X(OUTPUT, 'o', "output", "text|json", "", "forms", "output format (default: text)")                  \
-	X(HELP, 'h', "help", NULL, "", "", "show help")                                                      \
 	X(VERSION, 0, "version", NULL, "", "", "show the version")
 
 /* X(exit status, meaning): those of cli/commands.h. */

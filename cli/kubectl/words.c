@@ -4,7 +4,9 @@
 #include <errno.h>
 #include <string.h>
 
+#include "cli/commands.h"
 #include "cli/output/terminal.h"
+#include "common/base/mem.h"
 #include "common/base/nearest.h"
 #include "common/base/options.h"
 #include "common/base/text.h"
@@ -26,20 +28,26 @@ static const struct {
 	struct option_spec spec;
 	const char *dashed, *commands, *offer;
 } options[WORD_COUNT] = {
-#define X(id, letter, name, value, commands, offer, help) \
+#define ROW(id, letter, name, value, commands, offer, help, ...) \
 	[WORD_##id] = {{WORD_##id, letter, name, value, help}, "--" name, commands, offer},
+#define X(...) ROW(__VA_ARGS__, 0)
 	PLUGIN_OPTIONS(X)
 #undef X
 };
 
-/* The options of @verb, and how many; of VERB_NONE those that all commands have. No name of a command is part of another. */
+static bool is_in_plugin(int id)
+{
+	return *options[id].commands != '-';
+}
+
+/* The options of @verb, and how many; of VERB_NONE those that all commands have. */
 static size_t specs_of(enum verb verb, struct option_spec ret[WORD_COUNT])
 {
 	size_t count = 0;
 
 	for (int id = 1; id < WORD_COUNT; id++)
 		if (!options[id].commands[0] ||
-		    (verb != VERB_NONE && strstr(options[id].commands, commands[verb].name)))
+		    (verb != VERB_NONE && command_is_among(commands[verb].name, options[id].commands)))
 			ret[count++] = options[id].spec;
 	return count;
 }
@@ -61,12 +69,14 @@ static int refuse_command(const char *word, struct err *err)
 /* The command is the first operand. Which options there are depends on it, so until then all are taken. */
 static int find_verb(int argc, char **argv, enum verb *ret, struct err *err)
 {
-	struct option_spec all[WORD_COUNT - 1];
+	struct option_spec all[WORD_COUNT];
+	size_t count = 0;
 	int id;
 
-	for (size_t i = 0; i < LENGTH(all); i++)
-		all[i] = options[i + 1].spec;
-	struct options o = options_over(all, LENGTH(all), argc, argv);
+	for (id = 1; id < WORD_COUNT; id++)
+		if (is_in_plugin(id))
+			all[count++] = options[id].spec;
+	struct options o = options_over(all, count, argc, argv);
 	do
 		id = options_next(&o, err);
 	while (id > 0 && id != OPTIONS_OPERAND);
@@ -114,6 +124,29 @@ static int take_option(struct words *w, int id, const char *value, struct err *e
 const char *words_verb_name(enum verb verb)
 {
 	return commands[verb].name;
+}
+
+int words_for_larder(const struct words *w, char **ret, size_t *count)
+{
+	static const int shared[] = {
+#define X(id, ...) WORD_##id,
+		COMMAND_OPTIONS(X)
+#undef X
+	};
+
+	for (size_t i = 0; i < LENGTH(shared); i++) {
+		int id = shared[i];
+		const char *value = id == WORD_OUTPUT ? w->json ? "json" : "text" : w->given[id];
+
+		if (!value || id == WORD_SAVE || id == WORD_TO)
+			continue;
+		ret[*count] =
+			mem_printf("%s%s%s", options[id].dashed, options[id].spec.value ? "=" : "", value);
+		if (!ret[*count])
+			return -ENOMEM;
+		++*count;
+	}
+	return 0;
 }
 
 static bool takes_versions(enum verb verb)
@@ -328,7 +361,7 @@ static int option_with_value(const char *word, size_t len)
 		bool is_long =
 			strlen(options[id].dashed) == len && strncmp(word, options[id].dashed, len) == 0;
 		bool is_short = len == 2 && word[0] == '-' && word[1] == options[id].spec.letter;
-		if (options[id].spec.value && (is_long || is_short))
+		if (is_in_plugin(id) && options[id].spec.value && (is_long || is_short))
 			return id;
 	}
 	return WORD_NONE;

@@ -109,7 +109,7 @@ static void words_are_completed(void **state)
 		const char *line, *written, *what, *begun;
 	} rows[] = {
 		{"-n a st", "status\tshow datasets, running loads and cache nodes\n", "", "st"},
-		{"ls --rec", "--recursive\tlist subdirectories too\n", "", "--rec"},
+		{"ls --rec", "--recursive\tlist subdirectories recursively\n", "", "--rec"},
 		{"evict --band", "", "", "--band"},
 		{"status -o ", "text\njson\n", "", ""},
 		{"status --output=j", "json\n", "", "j"},
