@@ -239,7 +239,8 @@ static int change(struct work *w, Larder__V1__ChangeMemberRequest__Kind kind, co
 static void say_done(const struct work *w, const char *what)
 {
 	if (w->o->json)
-		(void)printf("{\"master\": %llu, \"state\": \"%s\"}\n", (unsigned long long)w->number, what);
+		(void)command_print_new_json(
+			json_make("{'master': $u, 'state': $s}", (uint64_t)w->number, what));
 	else
 		(void)printf("master %llu %s\n", (unsigned long long)w->number, what);
 }
@@ -315,10 +316,11 @@ static int set_revoked(struct work *w, bool revoked, struct err *err)
 	int r = masters_tell(w->masters, "Revoke", &q.base, ASK_NS, err);
 	if (r)
 		return r;
-	if (w->o->json) /* what the masters take for a holder needs no escapes */
-		(void)printf("{\"holder\": \"%s\", \"revoked\": %s}\n", q.holder, revoked ? "true" : "false");
-	else
-		(void)printf("certificates of %s are %s\n", q.holder, revoked ? "revoked" : "accepted again");
+	if (w->o->json)
+		return command_print_new_json(json_make(revoked ? "{'holder': $s, 'revoked': true}"
+								: "{'holder': $s, 'revoked': false}",
+							q.holder));
+	(void)printf("certificates of %s are %s\n", q.holder, revoked ? "revoked" : "accepted again");
 	return 0;
 }
 
@@ -345,11 +347,9 @@ static int remove_node(struct work *w, struct err *err)
 		(void)nanosleep(&(struct timespec){.tv_nsec = 500 * NS_PER_MS}, NULL);
 	if (r)
 		return err_wrap(err, r, "cannot remove %.100s", q.node);
-	if (w->o->json) /* the name of a registered node needs no escapes */
-		(void)printf("{\"node\": \"%s\", \"state\": \"gone\"}\n", q.node);
-	else
-		(void)printf("node %s is gone; larder pending and larder lost show what only it had\n",
-			     q.node);
+	if (w->o->json)
+		return command_print_new_json(json_make("{'node': $s, 'state': 'gone'}", q.node));
+	(void)printf("node %s is gone; larder pending and larder lost show what only it had\n", q.node);
 	return 0;
 }
 

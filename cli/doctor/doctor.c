@@ -286,25 +286,30 @@ static const char *finding_name(enum finding f)
 	return names[f];
 }
 
+static bool add_row(cJSON *list, const char *name, bool required, enum finding finding, const char *detail,
+		    const char *cost)
+{
+	cJSON *row = json_make("{'name': $s, 'finding': $s, 'detail': $s, 'cost': $s}", name,
+			       finding_name(finding), detail, cost);
+
+	return json_put(list, NULL, row) && json_put(row, "required", cJSON_CreateBool(required));
+}
+
 static void print_json(const struct finding_row rows[ROWS])
 {
-	(void)putchar('[');
-	for (size_t i = 0; i < ROWS; i++) {
-		(void)printf("%s\n{\"name\": \"%s\", \"required\": %s, \"finding\": \"%s\", \"detail\": ",
-			     i ? "," : "", rows[i].name, rows[i].required ? "true" : "false",
-			     finding_name(rows[i].finding));
-		json_write_string(stdout, rows[i].detail, strlen(rows[i].detail));
-		(void)fputs(", \"cost\": ", stdout);
-		const char *cost = rows[i].finding == FINDING_OK ? "" : rows[i].cost;
-		json_write_string(stdout, cost, strlen(cost));
-		(void)putchar('}');
+	cJSON *list = cJSON_CreateArray();
+	bool good = true;
+
+	for (const struct finding_row *r = rows; good && r < rows + ROWS; r++)
+		good = add_row(list, r->name, r->required, r->finding, r->detail,
+			       r->finding == FINDING_OK ? "" : r->cost);
+	for (size_t i = 0; good && i < LENGTH(switches); i++) {
+		char name[64];
+
+		(void)snprintf(name, sizeof name, "--without=%s", switches[i].name);
+		good = add_row(list, name, false, FINDING_OK, "a switch of larder up", switches[i].cost);
 	}
-	for (size_t i = 0; i < LENGTH(switches); i++)
-		(void)printf(
-			",\n{\"name\": \"--without=%s\", \"required\": false, \"finding\": \"ok\", \"detail\": "
-			"\"a switch of larder up\", \"cost\": \"%s\"}",
-			switches[i].name, switches[i].cost);
-	(void)puts("\n]");
+	(void)command_print_new_json(good ? list : json_free(list));
 }
 
 static void print_table(const struct finding_row rows[ROWS])

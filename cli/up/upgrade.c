@@ -14,7 +14,6 @@
 
 #include "cli/commands.h"
 #include "cli/node_client.h"
-#include "cli/output/json.h"
 #include "cli/up/up.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
@@ -252,14 +251,14 @@ static int run(const struct common_options *o, struct err *err)
 		return err_set(err, -ECHILD, "%s; the previous version is still running", word.text);
 	warn_of_private_mounts(name);
 	if (o->json) {
-		(void)printf("{\"instance\": \"%s\", \"version\": \"" LARDER_VERSION "\", \"programs\": ",
-			     name);
-		json_write_string(stdout, q.folder, strlen(q.folder));
-		(void)printf(", \"mounts_kept\": %s}\n", q.flags ? "false" : "true");
-	} else {
-		(void)printf("instance %s runs version " LARDER_VERSION "; its mounts %s\n", name,
-			     q.flags ? "were recreated" : "stayed");
+		CLEANUP(json_free) cJSON *kept = cJSON_CreateBool(!q.flags);
+
+		return command_print_new_json(
+			json_make("{'instance': $s, 'version': $s, 'programs': $s, 'mounts_kept': $j}", name,
+				  LARDER_VERSION, q.folder, kept));
 	}
+	(void)printf("instance %s runs version " LARDER_VERSION "; its mounts %s\n", name,
+		     q.flags ? "were recreated" : "stayed");
 	return 0;
 }
 
