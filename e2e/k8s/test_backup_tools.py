@@ -298,5 +298,9 @@ def test_snapshots_and_scratch_files_stop_an_uninstall_and_empty_volumes_do_not(
     assert "VolumeSnapshots need Larder" in said and "last/notes has Scratch files" in said and "pvc-" not in said
     space.kubectl("delete", "volumesnapshot/kept", f"--timeout={LONG}s")
     assert "Datasets have Scratch files" in refusal()
+    cluster.home.kubectl("scale", "deployment/larder-operator", "--replicas=0")
+    wait_for("the operator to stop", lambda: not cluster.own("operator"), LONG)
+    assert "larder-operator is not running" in refusal()
+    cluster.home.kubectl("scale", "deployment/larder-operator", "--replicas=1")
     space.kubectl("annotate", "dataset/notes", "larder.dev/discard-pending=true")
     helm(cluster, "uninstall", *WAIT)

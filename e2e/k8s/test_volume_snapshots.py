@@ -273,6 +273,8 @@ class TestOneCluster:
         team.sh("data", "rm -r /data/a")
         plugin("undelete", "data:/a", "--at", when)
         assert team.sh("data", "cat /data/a/f /data/b/f /data/c/f") == "one\n" * 3
+        assert 'user "tom" cannot get' in plugin("cp", "-r", "data:/a", "platform/homes:/x", check=False)
+        world.cluster.kubectl("create", "rolebinding", "tom", "-n", "platform", "--clusterrole=view", "--user=tom")
         assert "needs pods/exec" in plugin("cp", "-r", "data:/a", "platform/homes:/x", check=False)
         world.cluster.kubectl("larder", "cp", "-r", "team/data:/a", "platform/homes:/x")
         assert store.text("platform/x/f") == "one\n"

@@ -124,8 +124,8 @@ def test_a_directory_whose_mode_is_lost_returns_private(bucket, instance, path, 
     then = now()
     shutil.rmtree(root / "private")
     flush(instance)
-    assert "2 admit only the owners of their files" in instance.cli("undelete", f"data:/{path}", "--at", then, check=0).stderr
-    assert "admit only" not in instance.cli("undelete", f"data:/{path}", "--at", then, check=0).stderr
+    assert "Only the owners of their files may enter 2 of" in instance.cli("undelete", f"data:/{path}", "--at", then, check=0).stderr
+    assert "Only the owners" not in instance.cli("undelete", f"data:/{path}", "--at", then, check=0).stderr
     flush(instance)
     root = restart_empty(instance, bucket.document())
     for directory in root / "private", root / "private/sub":

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "common/kube/quantity.h"
+#include "common/base/mem.h"
 #include "operator-shim/cluster/internal.h"
 
 #define WAIT_NS  (120 * NS_PER_S)
@@ -223,16 +224,45 @@ static int is_scratch_to_keep(UNUSED void *ctx, const cJSON *dataset)
 	return json_is(dataset, "spec.write.mode", "Scratch") && !writable_is_discarded(dataset);
 }
 
+static int read_operator_lease(struct controller *c, const char *home, cJSON **ret, struct err *err)
+{
+	CLEANUP(free_str)
+	char *path = mem_printf("/apis/coordination.k8s.io/v1/namespaces/%s/leases/larder-operator", home);
+
+	return path ? kube_ask(c->kube, &(struct kube_request){.path = path, .timeout_ns = CALL_NS}, ret, err)
+		    : -ENOMEM;
+}
+
+/* Waits until the statuses count the last files, which takes a running operator. */
+static int await_current_counts(struct controller *c, const char *home, struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *before = NULL;
+	CLEANUP(kube_json_free) cJSON *after = NULL;
+
+	int r = read_operator_lease(c, home, &before, err);
+	if (r)
+		return r;
+	(void)poll(NULL, 0, (int)(2 * REPORT_AGE_NS / NS_PER_MS));
+	r = read_operator_lease(c, home, &after, err);
+	if (r || !json_is(after, "spec.renewTime", json_text(before, "spec.renewTime")))
+		return r;
+	return err_set(
+		err, -EBUSY,
+		"uninstall refused, and nothing was deleted: larder-operator is not running, so it is unknown whether Scratch "
+		"Datasets have files. Start it, and run helm uninstall again");
+}
+
 /* 0 if the uninstall would lose nothing and disturb nobody; else -EBUSY or another -errno with a message. */
-static int check_uninstall(struct controller *c, bool *ret_has_writable, struct err *err)
+static int check_uninstall(struct controller *c, const char *home, bool *ret_has_writable, struct err *err)
 {
 	struct sweep s = {.c = c, .err = err};
 
 	await_current_orphans(c);
-	if (store_each(c->store, KIND_DATASET, NULL, is_scratch_to_keep, NULL) !=
-	    0) /* until the statuses count the last files */
-		(void)poll(NULL, 0, (int)(2 * REPORT_AGE_NS / NS_PER_MS));
-	int r = store_each(c->store, KIND_DATASET, NULL, check_unused, &s);
+	int r = store_each(c->store, KIND_DATASET, NULL, is_scratch_to_keep, NULL) != 0
+			? await_current_counts(c, home, err)
+			: 0;
+	if (!r)
+		r = store_each(c->store, KIND_DATASET, NULL, check_unused, &s);
 	*ret_has_writable = s.has_writable;
 	if (!r && s.is_used)
 		return err_set(
@@ -275,7 +305,7 @@ static int check_uninstall(struct controller *c, bool *ret_has_writable, struct 
 	return r ? r : store_each(c->store, KIND_CACHE_NODE, NULL, check_not_away, &s);
 }
 
-static int clear(struct controller *c, struct err *err)
+static int clear(struct controller *c, const char *home, struct err *err)
 {
 	static const enum kind kinds[] = {KIND_DATASET, KIND_GRANT, KIND_VOLUME, KIND_NODE};
 	int64_t until_ns = clock_mono_ns() + WAIT_NS;
@@ -286,7 +316,7 @@ static int clear(struct controller *c, struct err *err)
 			return err_set(err, -ETIMEDOUT, "timed out listing Larder's objects");
 		(void)poll(NULL, 0, LOOK_MS);
 	}
-	int r = check_uninstall(c, &s.has_writable, err);
+	int r = check_uninstall(c, home, &s.has_writable, err);
 	until_ns = clock_mono_ns() + WAIT_NS;
 	if (!r)
 		r = visit_all(&s, kinds, 2, delete_one);
@@ -335,7 +365,7 @@ int controller_uninstall(const struct kube_config *kubernetes, const char *autho
 	if (!r)
 		r = reflectors_new(c.kube, c.store, KIND_POD, "", &c.reflectors);
 	if (!r)
-		r = clear(&c, err);
+		r = clear(&c, key_of_dataset(authority).namespace_, err);
 	if (!r)
 		r = await_drain_guards(c.kube, key_of_dataset(authority).namespace_, err);
 	if (!r)

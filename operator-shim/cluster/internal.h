@@ -399,6 +399,9 @@ bool retention_applies(const cJSON *dataset);
 /* Records in @s which metadata the masters have for the dataset. */
 void retention_record(struct status *s, uint64_t namespace_id);
 
+/* Whether the metadata with @namespace_id, or with 0 none, is what @dataset has recorded, or the user has accepted its loss. */
+bool retention_expects(const cJSON *dataset, uint64_t namespace_id);
+
 /* Takes that record away while the masters advise to replace an unused dataset, which the teller waits for. */
 void retention_follow_replacement(struct controller *c, struct work *w, struct status *s);
 

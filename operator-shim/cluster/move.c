@@ -31,6 +31,23 @@ static int rename_at_masters(struct controller *c, struct work *w, const struct 
 	return r;
 }
 
+/* The old name is also free if the masters have lost the dataset. Its object must then stay, to say so and to take a backup's. */
+static int check_renamed(struct controller *c, const cJSON *old, const struct key *to, struct err *err)
+{
+	struct written_dataset found;
+	char name[DATASET_FULL_MAX];
+
+	if (resource_is_leaving(old) || retention_expects(old, 0))
+		return 0;
+	(void)snprintf(name, sizeof name, "%.63s/%.63s", to->namespace_, to->name);
+	int r = deletion_look_up(c->masters, name, CALL_NS, &found, err);
+
+	return r || retention_expects(old, found.namespace_id)
+		       ? r
+		       : err_set(err, -ENODATA,
+				 "the masters have lost its metadata; see its condition Ready");
+}
+
 /* 0 once the masters have no written data under the old name. @old is its object, or NULL. */
 static int move_data(struct controller *c, struct work *w, const cJSON *old, const struct key *to,
 		     struct err *err)
@@ -43,8 +60,10 @@ static int move_data(struct controller *c, struct work *w, const cJSON *old, con
 	if (json_at(old, "spec.write") && !resource_is_leaving(old) && !json_at(old, "status.metadataId"))
 		return err_set(err, -EAGAIN, "the masters have not accepted it yet");
 	int r = deletion_look_up(c->masters, w->dataset, CALL_NS, &found, err);
-	if (r || !found.namespace_id)
+	if (r)
 		return r;
+	if (!found.namespace_id)
+		return check_renamed(c, old, to, err);
 	if (store_has(c->store, to))
 		return err_set(err, -EEXIST, "this namespace has another Dataset of that name");
 	return rename_at_masters(c, w, to, err);

@@ -34,6 +34,15 @@ void retention_record(struct status *s, uint64_t namespace_id)
 	status_text(s, "metadataId", format_id(namespace_id, id));
 }
 
+bool retention_expects(const cJSON *dataset, uint64_t namespace_id)
+{
+	const char *recorded = json_text(dataset, "status.metadataId");
+	char id[ID_BYTES];
+
+	return !*recorded || strcmp(recorded, resource_annotation(dataset, ANNOTATION_ACCEPT_LOSS)) == 0 ||
+	       strcmp(recorded, format_id(namespace_id, id)) == 0;
+}
+
 static int check_put(void *ctx, char *dataset, struct err *err)
 {
 	struct controller *c = ctx;

@@ -25,6 +25,7 @@
 {{- if $uninstalls }}
 {{- include "larder.hook" (dict "root" . "name" "uninstall" "when" "pre-delete" "args" (list (print "--uninstall=" $namespace "/larder-ca")) "rules" `
 - {apiGroups: [""], resources: [secrets, configmaps], resourceNames: [larder-ca], verbs: [delete]}
+- {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [larder-operator], verbs: [get]}
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   resourceNames: [state-larder-master-1, state-larder-master-2, state-larder-master-3, state-larder-master-4, state-larder-master-5]
