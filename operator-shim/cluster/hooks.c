@@ -9,8 +9,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/kube/quantity.h"
 #include "common/base/mem.h"
+#include "common/kube/quantity.h"
 #include "operator-shim/cluster/internal.h"
 
 #define WAIT_NS  (120 * NS_PER_S)
