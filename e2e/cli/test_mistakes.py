@@ -77,8 +77,9 @@ def test_mount_point_stale(instance, source):
     assert leftovers(instance) == []
 
 
-@pytest.mark.parametrize("option", ["--dram=16Mi", "--port-base=7000", "--group=users", "--run-as=7"])
+@pytest.mark.parametrize("option", ["--dram=16Mi", "--port-base=7000", "--group=users", "--run-as=7", "--allow-other"])
 def test_not_root(instance, source, option):
+    instance.allows_other = False
     words = instance.command(file_dataset(source), [option])
     done = subprocess.run(words, capture_output=True, text=True, user=65534, group=65534, timeout=30, check=False)
     assert done.stderr.startswith(f"larder: {option.partition('=')[0]} needs root") and done.stderr.count("\n") == 1
