@@ -169,7 +169,8 @@ const char *moment_format(int64_t ns, bool is_exact, char out[MOMENT_TEXT_BYTES]
 	if (!len)
 		memcpy(out, "-", 2);
 	else if (is_exact)
-		(void)snprintf(out + len, MOMENT_TEXT_BYTES - len, ".%03d", (int)(ms % 1000));
+		(void)snprintf(out + len, MOMENT_TEXT_BYTES - len, tm.tm_gmtoff ? ".%03d" : ".%03dZ",
+			       (int)(ms % 1000));
 	return out;
 }
 

@@ -15,7 +15,8 @@
  * end in Z or an offset. *ret is in nanoseconds since 1970, and positive. 0, or -EINVAL with a message. */
 MUST_CHECK int moment_parse(const char *text, int64_t now_ns, int64_t *ret, struct err *err);
 
-/* With @is_exact it has milliseconds, rounded up, so that moment_parse() gives no earlier time. Returns @out. */
+/* With @is_exact it has milliseconds, rounded up, so that moment_parse() gives no earlier time. In UTC it then ends
+ * in Z, because a pod prints it for a user in another zone. Returns @out. */
 const char *moment_format(int64_t ns, bool is_exact, char out[MOMENT_TEXT_BYTES]);
 
 /* The same with milliseconds, in RFC 3339, which has no blank and means the same on every machine. */

@@ -84,7 +84,7 @@ static void a_printed_time_is_not_before_its_version(void **state)
 
 	use_zone("UTC0");
 	assert_string_equal(moment_format(NOW_S * NS_PER_S + 1, false, text), "2027-01-04 15:04:05");
-	assert_string_equal(moment_format(NOW_S * NS_PER_S + 1, true, text), "2027-01-04 15:04:05.001");
+	assert_string_equal(moment_format(NOW_S * NS_PER_S + 1, true, text), "2027-01-04 15:04:05.001Z");
 	assert_int_equal(moment_parse(text, 0, &ns, NULL), 0);
 	assert_int_equal(ns, NOW_S * NS_PER_S + NS_PER_MS);
 }

@@ -87,12 +87,12 @@ static void print_file_versions(const Larder__V1__FileVersionsReply *reply)
 	char time[MOMENT_TEXT_BYTES], size[16];
 
 	if (reply->n_versions)
-		(void)printf("%-23s  %10s  VERSION ID\n", "SINCE", "SIZE");
+		(void)printf("%-24s  %10s  VERSION ID\n", "SINCE", "SIZE");
 	for (size_t i = 0; i < reply->n_versions; i++) {
 		const Larder__V1__FileVersion *v = reply->versions[i];
 
 		bytes_format(v->size, size);
-		term_line(stdout, "%-23s  %10s  %s%s%s", moment_format(v->time_ns, true, time),
+		term_line(stdout, "%-24s  %10s  %s%s%s", moment_format(v->time_ns, true, time),
 			  v->deleted ? "deleted" : size, v->id, v->latest ? "  latest" : "",
 			  v->archived ? "  archived" : "");
 	}

@@ -49,7 +49,7 @@
 	  "interrupted copy. You need the same permissions as for ls. With only the edit role, both Datasets must be in one "         \
 	  "namespace, and a run ends after 11 minutes. The name of a claim can stand for a DATASET.")                                 \
 	X(undelete, "DATASET:/PATH", 1, 1, "bring files back from the versions of a bucket",                                          \
-	  "Runs larder undelete in a larder-node pod. Times without a zone are UTC, like those that versions shows. "                 \
+	  "Runs larder undelete in a larder-node pod. Times without a zone are in your own. "                                         \
 	  "Permissions and limits are as for cp.")                                                                                    \
 	X(snapshot, "ACTION DATASET [NAME [TARGET]]", 2, 4,                                                                           \
 	  "create, list, verify, delete or restore snapshots",                                                                        \

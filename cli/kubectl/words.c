@@ -7,6 +7,8 @@
 #include "cli/commands.h"
 #include "cli/output/terminal.h"
 #include "common/base/mem.h"
+#include "cli/when.h"
+#include "common/base/clock.h"
 #include "common/base/nearest.h"
 #include "common/base/options.h"
 #include "common/base/text.h"
@@ -154,6 +156,15 @@ static bool takes_versions(enum verb verb)
 	return verb == VERB_tag || verb == VERB_diff;
 }
 
+const char *words_time_for_pod(const char *text, char out[MOMENT_TEXT_BYTES])
+{
+	Larder__V1__When when;
+
+	if (strstr(text, "ago") || when_parse(text, clock_wall_ns(), &when, NULL) || !when.time_ns)
+		return text;
+	return moment_format_utc(when.time_ns, out);
+}
+
 static int take_dataset(struct words *w, const char *word, struct err *err)
 {
 	struct dataset_ref ref;
@@ -166,7 +177,8 @@ static int take_dataset(struct words *w, const char *word, struct err *err)
 	if (r)
 		return r;
 	memcpy(w->dataset, ref.name, sizeof w->dataset);
-	memcpy(w->when, ref.when, sizeof w->when);
+	(void)snprintf(w->when, sizeof w->when, "%s",
+		       words_time_for_pod(ref.when, (char[MOMENT_TEXT_BYTES]){0}));
 	if (word[strcspn(word, "/:")] == '/')
 		memcpy(w->namespace_, ref.namespace_, sizeof w->namespace_);
 	if (ref.has_path)

@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "cli/kubectl/table.h"
+#include "cli/moment.h"
 #include "cli/names.h"
 
 #define WORDS_PATHS_MAX  128 /* each is up to two of the globs that an object holds */
@@ -71,5 +72,8 @@ const char *words_complete(int argc, char **argv, FILE *out, struct words *ret, 
 
 /* Such a line, if @word begins with @begun. @help: NULL for none. */
 void words_offer(FILE *out, const char *begun, const char *word, const char *help);
+
+/* Returns a date and time in UTC, in @out, because the pod does not know the user's zone. Any other @text is returned as it is. */
+const char *words_time_for_pod(const char *text, char out[MOMENT_TEXT_BYTES]);
 
 #endif
