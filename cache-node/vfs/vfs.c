@@ -93,7 +93,8 @@ static int keep_newest(void *ctx, const struct vfs_attr *e)
 	return 0;
 }
 
-/* A fraction of a second that changes with the names in the directory @dir. Beyond the first few, only their number counts. */
+/* A fraction of a second that changes with the names in the directory @dir. It would take too long to read all of many
+ * names, so a large directory counts as changed in each version. */
 static int64_t fingerprint_ns(struct vfs_tree *t, const struct vfs_attr *dir)
 {
 	static const uint8_t key[16] = "larder listings";
@@ -103,7 +104,8 @@ static int64_t fingerprint_ns(struct vfs_tree *t, const struct vfs_attr *dir)
 
 	for (int i = 0; i < names_max && vfs_readdir(t, dir->ref, child.e.end, &child) == 0; i++)
 		sum += siphash24(key, child.e.path, child.e.path_len) % US_PER_S;
-	sum += dir->end - MIN(child.e.end, dir->end);
+	if (child.e.end < dir->end)
+		sum += siphash24(key, &t->version.root, sizeof t->version.root) % US_PER_S;
 	return (int64_t)(sum % US_PER_S) * 1000; /* a time in a double has no finer steps */
 }
 

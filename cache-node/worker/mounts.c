@@ -34,6 +34,7 @@
 
 #define MAX_READ    (1u << 20)
 #define UNSERVED_NS (10 * NS_PER_S) /* whoever asks there waits so long for another mount */
+#define CATCH_UP_NS (2 * NS_PER_S)
 
 struct mount_point {
 	struct list link;
@@ -56,6 +57,7 @@ struct mount_point {
 	bool busy;   /* being made or ended */
 	bool served; /* its session is told what changes, also while it is busy: an unmount may fail */
 	bool ended;  /* its mount is gone */
+	atomic_bool is_behind; /* its open files hold as many versions as it can have */
 };
 
 /* A mount that was kept and cannot be served. It stays, so that no empty folder is seen, until another is published there. */
@@ -79,7 +81,10 @@ struct mounts {
 	uint32_t threads;                   /* that end a mount or wait for its last user */
 	struct mount_table table;           /* only for mounts_note_uses() */
 	_Atomic int64_t impatient_until_ns; /* till then nobody waits for a session to end */
+	struct task catch_up;               /* of the mounts that are behind */
 };
+
+static int64_t catch_up(void *ctx);
 
 int mounts_new(const struct mounts_config *config, struct mounts **ret)
 {
@@ -87,6 +92,12 @@ int mounts_new(const struct mounts_config *config, struct mounts **ret)
 
 	if (!m)
 		return -ENOMEM;
+	const struct task_config task = {.name = "mount-catch-up", .run = catch_up, .ctx = m};
+	int r = task_start(&m->catch_up, &task, TASK_NEVER);
+	if (r) {
+		(void)mem_free(m);
+		return r;
+	}
 	m->config = *config;
 	list_init(&m->list);
 	list_init(&m->unserved);
@@ -103,6 +114,7 @@ struct mounts *mounts_free(struct mounts *m)
 {
 	if (!m)
 		return NULL;
+	task_stop(&m->catch_up);
 	(void)pthread_mutex_lock(&m->threads_lock);
 	while (m->threads)
 		(void)pthread_cond_wait(&m->threads_ended, &m->threads_lock);
@@ -776,24 +788,59 @@ int mounts_unpublish(struct mounts *m, const char *target, bool lazy, struct err
 
 /* ---- telling them ---- */
 
-static void show(struct mounts *m, const struct node_dataset *d, const struct catalog_head *head)
+static void switch_point(struct mount_point *p, const struct catalog_head *head)
 {
 	const struct vfs_version version = version_of(head);
+	struct err err = {0};
+	int r = p->live ? 0 : node_dataset_need_listing(p->dataset, head->config, &err);
+
+	if (!r)
+		r = session_switch(p->session, &version, &err);
+	bool was_behind = atomic_exchange(&p->is_behind, r == -EBUSY);
+	if (r == -EBUSY)
+		task_wake_at(&p->all->catch_up, clock_mono_ns() + CATCH_UP_NS);
+	if (r && !(r == -EBUSY && was_behind))
+		log_write(LOG_ERROR, "cannot switch a mount to the new version", LOG_STR("target", p->target),
+			  LOG_STR("error", err_words(&err, r)), NULL);
+}
+
+static void show(struct mounts *m, const struct node_dataset *d, const struct catalog_head *head)
+{
+	(void)pthread_rwlock_rdlock(&m->lock);
+	list_for_each (l, &m->list) {
+		struct mount_point *p = LIST_ENTRY(l, struct mount_point, link);
+		if (p->served && p->dataset == d && !p->volume && !p->is_pinned)
+			switch_point(p, head);
+	}
+	(void)pthread_rwlock_unlock(&m->lock);
+}
+
+/* Returns a mount's reference to the dataset of the mount number @index among those that are behind, or NULL. */
+static struct node_dataset *hold_behind(struct mounts *m, size_t index)
+{
+	struct node_dataset *d = NULL;
 
 	(void)pthread_rwlock_rdlock(&m->lock);
 	list_for_each (l, &m->list) {
 		struct mount_point *p = LIST_ENTRY(l, struct mount_point, link);
-		struct err err = {0};
-		if (!p->served || p->dataset != d || p->volume || p->is_pinned)
-			continue;
-		int r = p->live ? 0 : node_dataset_need_listing(p->dataset, head->config, &err);
-		if (!r)
-			r = session_switch(p->session, &version, &err);
-		if (r)
-			log_write(LOG_ERROR, "cannot switch a mount to the new version",
-				  LOG_STR("target", p->target), LOG_STR("error", err_words(&err, r)), NULL);
+		if (p->is_behind && index-- == 0 && node_dataset_mount(p->dataset) == 0)
+			d = p->dataset;
 	}
 	(void)pthread_rwlock_unlock(&m->lock);
+	return d;
+}
+
+/* A mount that catches up makes this skip the next one, so only a round that finds none is the last. */
+static int64_t catch_up(void *ctx)
+{
+	struct mounts *m = ctx;
+	size_t count = 0;
+
+	for (struct node_dataset *d; (d = hold_behind(m, count)); count++) {
+		mounts_follow(m, d);
+		(void)node_dataset_unmount(d);
+	}
+	return count ? clock_mono_ns() + CATCH_UP_NS : TASK_NEVER;
 }
 
 void mounts_follow(struct mounts *m, struct node_dataset *d)

@@ -228,6 +228,31 @@ def test_python_finds_the_modules_that_a_sync_has_added(origin, instance, mode):
     assert entry_times(instance)["lib"] == before
 
 
+def test_python_finds_a_module_that_is_renamed_in_a_large_directory(origin, instance):
+    for i in range(400):
+        origin.put(f"lib/m{i:03}.py", b"")
+    instance.start(s3_dataset(origin.endpoint))
+    finder = FileFinder(str(instance.mount / "lib"), (SourceFileLoader, [".py"]))
+    assert finder.find_spec("m300")
+    (origin.root / "bucket/lib/m300.py").rename(origin.root / "bucket/lib/m300b.py")
+    sync(instance)
+    wait_for("the renamed module", lambda: finder.find_spec("m300b"))
+
+
+def test_a_mount_catches_up_once_its_old_versions_are_closed(origin, instance):
+    origin.put("file", b"0")
+    path = instance.start(s3_dataset(origin.endpoint)).mount / "file"
+    listings = []
+    for number in range(1, 35):
+        listings.append(os.open(instance.mount, os.O_RDONLY))
+        origin.put("file", b"x" * (number + 1))
+        sync(instance)
+    assert path.stat().st_size < 35
+    for fd in listings:
+        os.close(fd)
+    wait_for("the latest version", lambda: path.stat().st_size == 35)
+
+
 def entry_times(instance: Instance) -> dict[str, int]:
     return {entry["path"]: entry["mtime_ns"] for entry in instance.json("ls", "data")}
 
