@@ -462,8 +462,12 @@ locality:
   toleratedTaints: ["nvidia.com/gpu", "amd.com/gpu", "google.com/tpu", "aws.amazon.com/neuron"]
 
 networkPolicy:
-  # Allow only Larder's own pods to reach its ports. Those of metrics, the gateway and the browser stay open to all.
+  # Allow only Larder's own pods to reach its ports. Those of the gateway and the browser stay open to all.
   enabled: false
+  # Namespaces, besides Larder's own, whose pods may read the metrics, which name every tenant's Datasets and access keys. This applies
+  # also without `enabled`. `["*"]` allows everybody.
+  # = {"items": {"type": "string", "minLength": 1}}
+  metricsNamespaces: ["monitoring", "prometheus", "observability", "kube-system", "gmp-system", "gke-gmp-system", "openshift-monitoring", "openshift-user-workload-monitoring", "cattle-monitoring-system"]
   # Extra ingress rules for that NetworkPolicy.
   extraIngress: []
 

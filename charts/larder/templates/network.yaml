@@ -1,5 +1,6 @@
 {{- if include "larder.enabled" . }}
-{{- if .Values.networkPolicy.enabled }}
+{{- $scrapers := .Values.networkPolicy.metricsNamespaces | default list }}
+{{- if or .Values.networkPolicy.enabled (not (has "*" $scrapers)) }}
 # What goes out is left alone: stores and the API server are anywhere.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -10,6 +11,17 @@ spec:
   policyTypes: [Ingress]
   ingress:
     - ports: [{port: 7079}]
+      {{- if not (has "*" $scrapers) }}
+      from:
+        - namespaceSelector:
+            matchExpressions:
+              - {key: kubernetes.io/metadata.name, operator: In, values: {{ prepend $scrapers .Release.Namespace | uniq | toJson }}}
+      {{- end }}
+    {{- if not .Values.networkPolicy.enabled }}
+    # All other ports stay open. Larder's own are also named singly, for network plugins that do not know ranges.
+    - ports: [{port: 7068}, {port: 7069}, {port: 7070}, {port: 7071}, {port: 7072}, {port: 7073}]
+    - ports: [{port: 1, endPort: 7078}, {port: 7080, endPort: 65535}, {protocol: UDP}]
+    {{- else }}
     {{- if (.Values.s3).enabled }}
     - ports: [{port: 7072}]
     {{- end }}
@@ -23,6 +35,7 @@ spec:
         - podSelector:
             matchExpressions:
               - {key: app.kubernetes.io/name, operator: In, values: [larder-master, larder-node, larder-pool, larder-operator, larder-backup]}
+    {{- end }}
     {{- include "larder.items" (list .Values.networkPolicy.extraIngress 4) }}
 {{- end }}
 {{- end }}
