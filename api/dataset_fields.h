@@ -243,7 +243,7 @@
 	  "What close and fsync wait for. WriteThrough: the store. WriteBack: copies on nodes. Scratch: the same, with no store. " \
 	  "Cache: like Scratch, but the least recently used files make room.")                                                     \
 	X(WRITE_REPLICAS, "spec.write.replicas", NUMBER, NULL, 1, 5, NULL, ACTED,                                                  \
-	  "Nodes that hold data until it is uploaded (default: 2 for WriteBack, otherwise 1).")                                    \
+	  "Nodes that hold data until it is uploaded (default: 2 for WriteBack; in Scratch 2 where there is room; otherwise 1).")  \
 	X(WRITE_CACHE, "spec.write.cache", BOOL, "true", 0, 1, NULL, ACTED,                                                        \
 	  "Keep written data in the cache after its upload.")                                                                      \
 	X(WRITE_EXCLUSIVE, "spec.write.exclusive", BOOL, NULL, 0, 1, NULL, ACTED,                                                  \

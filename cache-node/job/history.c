@@ -120,6 +120,7 @@ static int note_change(void *search, const struct source_version *v)
 	bool is_older = strlen(s->key) == v->key_len && memcmp(s->key, v->key, v->key_len) == 0;
 	bool is_file = v->key[v->key_len - 1] != '/' &&
 		       history_path_of(s->history, v->key, v->key_len, path) && !ns_is_marker(path) &&
+		       !ns_is_in_previous_copy(path) &&
 		       dataset_source_takes(s->history->source, v->key, v->key_len);
 	/* A shell closes a new file once before it writes, and WriteThrough stores that. Filling it loses nothing. */
 	bool is_loss = !v->is_deletion && (v->size || s->is_newer_deletion);

@@ -128,7 +128,8 @@ static int add_version(void *origin, const struct source_version *v, bool is_los
 	char path[2 * (MANIFEST_PATH_MAX + 1)];
 
 	if (!history_path_of(&o->history, v->key, key_len, path) ||
-	    !path_is_within(path, o->index.base.from) || (is_directory && is_lost))
+	    !path_is_within(path, o->index.base.from) || (is_directory && is_lost) ||
+	    ns_is_in_previous_copy(path))
 		return 0;
 	char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
 	if (!is_directory && ns_is_marker(name))

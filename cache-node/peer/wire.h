@@ -69,6 +69,8 @@ static inline bool peer_kind_is_for_blobs(unsigned kind)
 
 /* In `source` of a blob read: the sender keeps a copy, for which it may be redirected to another reader. */
 #define PEER_KEEPS_COPY 1u
+/* In `source` of a blob copy: the sender can do without it, so a node that has little room left answers PEER_BUSY. */
+#define PEER_IS_OPTIONAL 1u
 
 enum peer_result {
 	PEER_OK = 0,

@@ -265,6 +265,135 @@ static void keep_a_log_open_beside_a_bystander(void)
 	await_object("last/");
 }
 
+/* ---- Scratch with the default number of copies ---- */
+
+static void start_scratch(uint64_t staging_bytes)
+{
+	world.spec.write.mode = WRITE_SCRATCH;
+	world.spec.write.default_replicas = true;
+	world.spec.source_count = 0;
+	for (unsigned i = 0; i < NODES; i++)
+		world.nodes[i].staging_bytes = staging_bytes;
+	network_start();
+	for (unsigned i = 0; i < NODES; i++)
+		must(volume_learn_format(enter(i)));
+}
+
+static uint64_t single_bytes(void)
+{
+	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
+
+	return poll->totals->staged_bytes - poll->totals->doubled_bytes;
+}
+
+static void lose_node(unsigned node)
+{
+	fibers.current->group = 0;
+	fibers_kill(node + 1);
+	world.nodes[node].gone_ns = fibers.now_ns;
+	for (unsigned i = 0; i < NODES; i++) {
+		network.is_cut[i][node] = true;
+		if (i != node)
+			network_tell(i, node, 1, false);
+	}
+}
+
+static void lose_nodes_one_by_one(void)
+{
+	start_scratch(0);
+	if (below(2))
+		world_use_delegations();
+	must(make_directory(enter(1), "d"));
+	for (unsigned i = 0; i < 24; i++)
+		save(enter(i < 12 ? 1 : i % NODES), text_of("d/%u", i).s, text_of("%u", i).s);
+	for (unsigned node = 1; node < NODES; node++) {
+		lose_node(node);
+		fiber_sleep(STORED_NS);
+	}
+	for (unsigned i = 0; i < 24; i++)
+		require_reads(0, text_of("d/%u", i).s, text_of("%u", i).s);
+}
+
+static int write_block_file(unsigned node, unsigned number, uint8_t *block)
+{
+	struct volume_file *f = NULL;
+
+	memset(block, (int)number, WRITE_BYTES);
+	must(create_file(enter(node), text_of("%u", number).s, &f));
+	int r = volume_write(f, NULL, &(uint64_t){0}, block, WRITE_BYTES);
+
+	r = r ? r : volume_sync_closed(f);
+	volume_close(f, true);
+	return r;
+}
+
+static void require_block_file(unsigned number, uint8_t *block)
+{
+	struct volume_file *f = NULL;
+	uint32_t len = WRITE_BYTES;
+
+	must(open_path(enter((unsigned)below(NODES)), text_of("%u", number).s, false, &f));
+	must(volume_read(f, 0, 0, block, &len));
+	volume_close(f, false);
+	require(len == WRITE_BYTES && block[0] == number && memcmp(block, block + 1, len - 1) == 0,
+		"file %u does not read as it was written", number);
+}
+
+/* Both holders of a blob often give their copies up at once. Workers are killed meanwhile, and replies are lost. */
+static void fill_all_nodes(void)
+{
+	const unsigned capacity = NODES * STAGING_BYTES / WRITE_BYTES;
+	CLEANUP(mem_free) void *block = mem_alloc(WRITE_BYTES);
+	unsigned count = 0, writers = 1 + (unsigned)below(NODES);
+
+	start_scratch(STAGING_BYTES);
+	for (int r; (r = write_block_file((unsigned)below(writers), count, block)) != -ENOSPC; count++) {
+		must(r);
+		require(count > capacity / 8 || !single_bytes(),
+			"a file has one copy although there is room");
+		(void)next_client();
+	}
+	/* With replicas: 1 they take between a half and all of that. */
+	require(count >= capacity / 4 * 3 && single_bytes() >= (uint64_t)(count - NODES) * WRITE_BYTES,
+		"second copies have left room for only %u files", count);
+	fiber_sleep(STORED_NS);
+	for (unsigned i = 0; i < count; i++)
+		require_block_file(i, block);
+	for (unsigned i = capacity / 8; i < count; i++)
+		must(remove_path(enter(0), text_of("%u", i).s, false));
+	fiber_sleep(3 * NS_SWEEP_NS);
+	require(!single_bytes(), "the second copies have not come back with the room");
+}
+
+static void write_scratch_beside_a_sick_node(void)
+{
+	CLEANUP(mem_free) void *block = mem_alloc(WRITE_BYTES);
+
+	start_scratch(0);
+	for (unsigned i = 1; i < NODES; i++)
+		network.delay_ns[i] = i == SICK || world.seed % 2 ? 60 * NS_PER_S : 0;
+	for (unsigned i = 0; i < 12; i++) {
+		int64_t began_ns = fibers.now_ns;
+
+		must(write_block_file(0, i, block));
+		require(fibers.now_ns - began_ns < 2 * CLOSE_MAX_NS, "a close has waited for a second copy");
+	}
+	heal();
+	fiber_sleep(3 * NS_SWEEP_NS);
+	require(!single_bytes(), "the second copies were not made up for");
+}
+
+static void scratch_survives_the_loss_of_a_node(void **state)
+{
+	run_some_schedules(lose_nodes_one_by_one, 6);
+	run_some_schedules(write_scratch_beside_a_sick_node, 4);
+}
+
+static void second_copies_cost_no_room(void **state)
+{
+	run_some_schedules(fill_all_nodes, SCHEDULES / 10);
+}
+
 static void a_bystander_is_quiet_but_takes_over(void **state)
 {
 	run_some_schedules(keep_a_log_open_beside_a_bystander, 4);
@@ -291,6 +420,8 @@ int main(int argc, char **argv)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_checkpoint_larger_than_the_staging_areas_goes_through),
 		cmocka_unit_test(a_sick_node_holds_up_no_writer),
+		cmocka_unit_test(scratch_survives_the_loss_of_a_node),
+		cmocka_unit_test(second_copies_cost_no_room),
 		cmocka_unit_test(a_bystander_is_quiet_but_takes_over),
 		cmocka_unit_test(a_full_staging_area_keeps_the_last_closed_version),
 	};

@@ -14,7 +14,7 @@
 #define FOUND_MAX         100000u
 #define CLUSTER_ID_DIGITS 8u
 
-/* An object that Larder has made for itself: a temporary one, or the marker of an incomplete directory. */
+/* What Larder has made for itself: a temporary object, the marker of an incomplete directory, or the previous copy of one. */
 struct found {
 	char *key; /* owned */
 	uint64_t size;
@@ -44,6 +44,20 @@ static const char *marked_name(const char *key)
 	return name && *name && strcmp(name, ".") != 0 && strcmp(name, "..") != 0 ? name : NULL;
 }
 
+/* The name of the directory whose previous copy is @key, or NULL. */
+static const char *replaced_name(const char *key)
+{
+	const char *name = text_after(name_of(key), NS_PREVIOUS_PREFIX);
+
+	return name && *name ? name : NULL;
+}
+
+/* The key of that directory's marker, or NULL. */
+static char *marker_of_previous(const char *key)
+{
+	return mem_printf("%.*s" NS_MARKER_PREFIX "%s", (int)(name_of(key) - key), key, replaced_name(key));
+}
+
 /* A mount can create other names that start with NS_TEMPORARY_PREFIX. */
 static bool is_temporary(const char *key)
 {
@@ -57,6 +71,17 @@ static bool is_temporary(const char *key)
 
 /* ---- finding ---- */
 
+/* Cuts a key that lies in a previous copy off after the name of that. */
+static bool cut_at_previous(char *key)
+{
+	char *name = text_after(key, NS_PREVIOUS_PREFIX) ? key : strstr(key, "/" NS_PREVIOUS_PREFIX);
+	char *end = name ? strchr(name + 1, '/') : NULL;
+
+	if (end)
+		*end = '\0';
+	return end && replaced_name(key);
+}
+
 static int add_found(void *search, const struct source_entry *e)
 {
 	struct search *s = search;
@@ -64,7 +89,8 @@ static int add_found(void *search, const struct source_entry *e)
 	if (e->type != SOURCE_TYPE_FILE || !memmem(e->key, e->key_len, ".larder-", strlen(".larder-")))
 		return 0;
 	CLEANUP(free_str) char *key = mem_strndup(e->key, e->key_len);
-	if (key && !is_temporary(key) && !marked_name(key))
+	if (key && (cut_at_previous(key) ? s->count && strcmp(s->found[s->count - 1].key, key) == 0
+					 : !is_temporary(key) && !marked_name(key)))
 		return 0;
 	if (s->count == FOUND_MAX)
 		return -E2BIG;
@@ -105,7 +131,7 @@ static int find_all(struct search *s, const char *key, bool only_named)
 	CLEANUP(free_str) char *prefix = mem_printf("%s%s", key, *key ? "/" : "");
 	int r = !prefix ? -ENOMEM : *key ? find_named(s, key) : 0;
 
-	if (!r && !only_named && !is_temporary(key))
+	if (!r && (!only_named || replaced_name(key)) && !is_temporary(key))
 		r = source_each_entry(&s->writer, prefix, (struct source_visitor){add_found, s}, s->err);
 	if (r == -E2BIG)
 		return err_set(s->err, r, "there are more than %u leftovers; name a directory", FOUND_MAX);
@@ -199,6 +225,11 @@ static int object_is_needed_by(struct volume *v, const char *key)
 {
 	if (marked_name(key))
 		return directory_is_needed(v, key);
+	if (replaced_name(key)) {
+		CLEANUP(free_str) char *marker = marker_of_previous(key);
+
+		return marker ? has_changes(v, marker) : -ENOMEM;
+	}
 	int r = source_is_hidden(key, strlen(key)) ? 0 : is_shown(v, key);
 	return r ? r : temporary_is_needed(v, key);
 }
@@ -288,6 +319,51 @@ static int remove_leftover(struct search *s, const char *key, const char *tag, c
 	    (r = source_delete(&s->writer, key, NULL, s->err)) != 0)
 		return r;
 	return mirror_import_path(s->volume, path);
+}
+
+/* 1 if a marker names the previous copy @key, or this cluster is making it; else 0 or -errno. */
+static int previous_is_needed(struct search *s, const char *key)
+{
+	CLEANUP(free_str) char *marker = marker_of_previous(key);
+	struct source_object found;
+	int r = marker ? is_needed(s, key) : -ENOMEM;
+
+	if (r)
+		return r;
+	r = source_head(&s->writer, marker, &found, s->err);
+	return r == -ENOENT ? 0 : r ? r : found.size != 0;
+}
+
+static int check_still_unneeded(void *removal)
+{
+	const struct removal *m = removal;
+	int r = previous_is_needed(m->search, m->path);
+
+	return r > 0 ? err_set(m->search->err, -EBUSY, "someone has begun to use %s again", m->path) : r;
+}
+
+/* Its objects may be of several clusters, so only its name selects it. */
+static int handle_previous(struct search *s, const Larder__V1__LeftoversRequest *q, char *key,
+			   leftover_fn *visit, void *ctx)
+{
+	CLEANUP(free_str) char *prefix = mem_printf("%s/", key);
+	Larder__V1__Leftover l = LARDER__V1__LEFTOVER__INIT;
+
+	if (*q->cluster)
+		return 0;
+	int r = prefix ? source_each_entry(&s->writer, prefix, (struct source_visitor){add_to_sum, &l},
+					   s->err)
+		       : -ENOMEM;
+	if (r || (r = previous_is_needed(s, key)) < 0)
+		return r;
+	l.kind = ns_text("previous");
+	l.in_use = r;
+	l.removed = q->remove && !l.in_use;
+	l.path = (ProtobufCBinaryData){strlen(key), (uint8_t *)key};
+	r = l.removed ? source_delete_tree(&s->writer, key, check_still_unneeded,
+					   &(struct removal){.search = s, .path = key}, s->err)
+		      : 0;
+	return r ? r : visit(ctx, &l);
 }
 
 static int handle(struct search *s, const Larder__V1__LeftoversRequest *q, const struct found *f,
@@ -402,9 +478,14 @@ int volume_each_leftover(struct volume *v, const Larder__V1__LeftoversRequest *q
 		r = err_set(err, -ENOENT, "%s is no temporary object, incomplete directory or open upload",
 			    path);
 	for (size_t i = 0; i < s.count; i++) {
-		r = r ? r : handle(&s, q, &s.found[i], visit, ctx);
-		(void)mem_free(s.found[i].key);
+		char *key = s.found[i].key;
+
+		if (!r && (!i || strcmp(key, s.found[i - 1].key) != 0))
+			r = replaced_name(key) ? handle_previous(&s, q, key, visit, ctx)
+					       : handle(&s, q, &s.found[i], visit, ctx);
 	}
+	for (size_t i = 0; i < s.count; i++)
+		(void)mem_free(s.found[i].key);
 	(void)mem_free(s.found);
 	if (!r && (q->remove || !*path))
 		(void)!temporaries_look_again(v, &s.writer);

@@ -63,7 +63,7 @@ int volume_link(struct volume *v, struct volume_once *once, uint64_t inode, uint
 
 	*ret = NULL;
 	int r = volume_check_new_path(v, name);
-	if (r || (r = volume_lookup(v, inode, "", &source)) != 0)
+	if (r || (r = volume_end_stand_in(v, inode)) != 0 || (r = volume_lookup(v, inode, "", &source)) != 0)
 		return r;
 	if (!S_ISREG(source->inode->mode))
 		return volume_change(v, once, q, ret);

@@ -214,6 +214,10 @@ int volume_set_attributes(struct volume *v, struct volume_once *once, uint64_t i
 int volume_make_node(struct volume *v, struct volume_once *once, struct volume_name name, NsInode *attributes,
 		     NsReply **ret)
 {
+	*ret = NULL;
+	if (S_ISLNK(attributes->mode) && name.dir != NS_UPLOADS && volume_spec(v)->source_count &&
+	    !volume_stores_links(v))
+		return -EPERM; /* as on any file system without them */
 	return volume_change(v, once,
 			     (NsRequest){NS_REQUEST(CREATE), .inode = name.dir, .path = ns_text(name.path),
 					 .attributes = attributes},

@@ -167,6 +167,7 @@ static void poll_namespace(struct scheduler *s)
 	if (!s->has_claimed && (is_sorted || !job_is_running(v, JOB_COLLECT)))
 		s->has_claimed = !reply->totals->changes || uploads_claim(v, true) == 0;
 	follow_deletions(s, reply);
+	(void)second_copies_make_room(v);
 	notice_changes(s, reply);
 	holds_tend(v);
 	if (!reply->totals->changes)

@@ -87,6 +87,7 @@ static struct {
 	const char *refused_prefix;     /* of keys; NULL: none */
 	const char *conflicting_prefix; /* of keys for which every condition fails; NULL: none */
 	bool is_full;                   /* the store refuses new objects with ENOSPC */
+	const char *full_prefix;        /* the same only for these keys; NULL: none */
 	int64_t upload_ns_per_byte;
 	bool store_never_stalls;
 	uint64_t stored_bytes;                      /* by puts and copies */
@@ -164,7 +165,8 @@ static int send_request(struct write_job *job, unsigned verb)
 	}
 	if (node < NODES && world.nodes[node].store_error)
 		return write_fail(job, world.nodes[node].store_error, NULL);
-	if (world.is_full && verb & (VERB_PUT | VERB_COPY) && !strstr(job->key, SOURCE_TEMPORARY_PREFIX))
+	bool is_full = world.is_full || (world.full_prefix && text_after(job->key, world.full_prefix));
+	if (is_full && verb & (VERB_PUT | VERB_COPY) && !strstr(job->key, SOURCE_TEMPORARY_PREFIX))
 		return write_fail(job, -ENOSPC, "QuotaExceeded");
 	if (world.refused_verbs & verb ||
 	    (verb && world.refused_prefix && text_after(job->key, world.refused_prefix)))

@@ -285,6 +285,10 @@ uint64_t volume_file_remote_changes(struct volume_file *f);
 
 /* A number that stays the same while only @mount changes the file. 0 if the last change was not its own. */
 uint64_t volume_file_write_streak(struct volume_file *f, const struct volume_listener *mount);
+/* Whether its store is a file source. */
+bool volume_is_of_directory(const struct volume *v);
+/* Whether its mounts are for pods, and not made by a user of this machine. */
+bool volume_serves_tenants(const struct volume *v);
 
 /* A program opens @inode for reading. If that has won a conflict, it then needs no copy before it is replaced. */
 void volume_note_seen(struct volume *v, uint64_t inode);

@@ -35,6 +35,7 @@ static const struct volume_hooks hooks = {
 		 [JOB_MAKE_SPARES] = write_log_make_spares,
 		 [JOB_TAKE_OVER] = delegations_take_over,
 		 [JOB_SPILL] = spill_wanted_files,
+		 [JOB_SHED] = second_copies_shed,
 		 [JOB_EVICT] = evictor_run},
 	.recall = file_recall,
 	.recall_locks = locks_recall,

@@ -44,7 +44,7 @@ static struct subdirectories subdirectories_of(const struct volume_walks *w, con
 		const char *name = page->entries[i]->name;
 		size_t len = strlen(name);
 
-		if (S_ISDIR(page->entries[i]->mode) && !page->entries[i]->hidden)
+		if (S_ISDIR(page->entries[i]->mode) && !ns_is_invisible(page->entries[i]))
 			subdirectories_add(&s, name, len,
 					   w->cookie_key ? siphash24(w->cookie_key, name, len) : 0);
 	}

@@ -163,6 +163,9 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 		(void)printf("  warning: %s pieces of written data have too few copies, "
 			     "until a stopped node returns or --repair-delay has passed\n",
 			     human_count(w->delayed_blobs, count));
+	bytes_format(w->single_bytes, bytes);
+	if (w->single_bytes)
+		(void)printf("  data without a second copy: %s\n", bytes);
 	if (w->away_node[0])
 		say("  warning: reads and uploads wait for a node that is away; "
 		    "if it is gone for good, run: larder master remove-node ",

@@ -340,7 +340,9 @@ static int put_write(Larder__V1__Dataset *m, const struct dataset *d)
 		return -ENOMEM;
 	larder__v1__write_policy__init(m->write);
 	m->write->mode = (Larder__V1__WritePolicy__Mode)d->write.mode;
-	m->write->replicas = d->write.replicas;
+	/* Only the default of WriteBack depends on the cluster. */
+	m->write->replicas =
+		d->write.mode == WRITE_SCRATCH && d->write.default_replicas ? 0 : d->write.replicas;
 	m->write->drop_uploaded = !d->write.cache;
 	m->write->namespace_id = d->write.namespace_id;
 	m->write->exclusive = d->write.exclusive;

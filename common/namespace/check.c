@@ -25,6 +25,7 @@ enum sum {
 	SUM_HELD,
 	SUM_SPILLS,
 	SUM_STAGED_BYTES,
+	SUM_DOUBLED_BYTES,
 	SUM_QUEUES,
 	SUM_AGES,
 	SUM_ORDER,
@@ -58,6 +59,7 @@ static const char *const mismatches[SUM_COUNT] = {
 	[SUM_HELD] = "the index of blobs by holder is wrong",
 	[SUM_SPILLS] = "a temporary object has a wrong count of blobs",
 	[SUM_STAGED_BYTES] = "the sum of the staged bytes is wrong",
+	[SUM_DOUBLED_BYTES] = "the sum of the bytes with several holders is wrong",
 	[SUM_QUEUES] = "the upload queues and the changes differ",
 	[SUM_AGES] = "the index of changes by age is wrong",
 	[SUM_ORDER] = "the upload order and the changes differ",
@@ -142,6 +144,7 @@ static void visit_inode(struct visit *v)
 
 	require(v, n->id == key_number(&v->key, 0), "an inode is stored under another number");
 	require(v, !n->whole || (n->object && n->object->size == n->size), "a stored file lacks its object");
+	require(v, !n->stands_in || n->hidden, "a directory stands in although it has no marker");
 	if (n->parent) {
 		key_add(&entry, n->name, strnlen(n->name, NS_NAME_MAX));
 		key_add(&entry, "/", S_ISDIR(n->mode));
@@ -201,6 +204,7 @@ static void visit_blob(struct visit *v)
 		needs(v, SUM_STAGED_BYTES, b->size);
 	for (size_t i = 0; i < b->n_holders; i++)
 		needs(v, SUM_HOLDERS, hash_pair(key_hash(b->holders[i]), 0));
+	needs(v, SUM_DOUBLED_BYTES, b->is_doubled ? b->size : 0);
 	needs(v, SUM_HELD, b->is_indexed ? b->size : 0);
 	for (size_t i = 0; b->is_indexed && i < b->n_holders; i++) {
 		struct key held = key_id(&v->txn, TABLE_HELD, key_hash(b->holders[i]));
@@ -349,6 +353,7 @@ static void visit_totals(struct visit *v)
 	provides(v, SUM_FILE_BYTES, totals->bytes);
 	provides(v, SUM_IMPORTED_BYTES, totals->imported_bytes);
 	provides(v, SUM_STAGED_BYTES, totals->staged_bytes);
+	provides(v, SUM_DOUBLED_BYTES, totals->doubled_bytes);
 	provides(v, SUM_HELD, totals->indexed_bytes);
 	provides(v, SUM_CHANGES, totals->changes);
 	provides(v, SUM_CHANGE_BYTES, totals->change_bytes);

@@ -40,7 +40,8 @@ static bool is_format_4(const NsRequest *q)
 /* A request with an operation or a field that format 6 has added belongs here. */
 static bool is_format_5(const NsRequest *q)
 {
-	return q->op <= NS_OP(FILL) && !q->evictable && !q->eviction && !q->line_records;
+	return q->op <= NS_OP(FILL) && !q->evictable && !q->eviction && !q->line_records &&
+	       !q->marker_is_gone && !q->lacks_previous;
 }
 
 bool ns_format_accepts(uint32_t format, const NsRequest *q)

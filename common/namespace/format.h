@@ -111,7 +111,11 @@ enum ns_behavior {
 	NS_OPEN_LOGS,       /* WriteThrough uploads a stream that stays open */
 	NS_KEPT_WINNERS,    /* An object that has won a conflict can be copied aside */
 	NS_WHOLE_COPIES, /* The conflict copy of an edit has the original's bytes, or only what was written */
-	NS_STORED_XATTRS, /* Extended attributes, and tags that are set during an upload, reach the store */
+	NS_STORED_XATTRS,   /* Extended attributes, and tags that are set during an upload, reach the store */
+	NS_SECOND_COPIES,   /* Scratch has a second copy by default, and the totals count those */
+	NS_PREVIOUS_COPIES, /* A replaced directory is copied aside first, and other clusters show that copy */
+	NS_DIRECTORY_RIGHTS, /* A file source keeps modes and owners */
+	NS_PRIVATE_FIRST, /* Files wait for the mode of their private directory even if the store refuses that */
 	NS_EVICTION,      /* The files of a Cache volume are indexed by their last use, and can be evicted */
 };
 

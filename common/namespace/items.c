@@ -27,7 +27,7 @@ static void describe_name(struct txn *t, const NsInode *dir, NsCacheItem *item)
 {
 	const NsInode *found = entry_find(t, dir->id, item->name);
 
-	if (found && found->hidden)
+	if (found && ns_is_invisible(found))
 		found = NULL;
 	if (delegation_covers(t, found ? found : dir))
 		return;

@@ -47,6 +47,11 @@ bool ns_is_marker(const char *path)
 	return text_after(slash ? slash + 1 : path, NS_MARKER_PREFIX) || strcmp(path, NS_ROOT_RIGHTS) == 0;
 }
 
+bool ns_is_in_previous_copy(const char *path)
+{
+	return text_after(path, NS_PREVIOUS_PREFIX) || strstr(path, "/" NS_PREVIOUS_PREFIX);
+}
+
 ProtobufCBinaryData ns_validator_encode(const struct validator *v, uint8_t buffer[VALIDATOR_BYTES_MAX + 1])
 {
 	buffer[0] = v->kind;

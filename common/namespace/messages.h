@@ -54,6 +54,7 @@ typedef Larder__Ns__Xattr NsXattr;
 #define NS_OP(name)         LARDER__NS__REQUEST__OP__##name
 #define NS_REQUEST(name)    NS_INIT(request), .op = NS_OP(name)
 #define NS_OUTCOME(name)    LARDER__NS__REQUEST__OUTCOME__##name
+#define NS_PREVIOUS(name)   LARDER__NS__CHANGE__PREVIOUS__##name
 #define NS_ACTION(name)     LARDER__NS__CHANGE__ACTION__##name
 #define NS_ITEM(name)       LARDER__NS__CACHE_ITEM__KIND__##name
 #define NS_REPORT(name)     LARDER__NS__HOLD_REPORT__KIND__##name
@@ -82,10 +83,12 @@ typedef Larder__Ns__Xattr NsXattr;
 #define NS_EVICTED_MAX      256u                  /* files by one request, since each revokes read leases */
 #define NS_OPENERS_MAX      32u                   /* nodes that a survey can name */
 #define NS_MARKER_PREFIX    ".larder-incomplete-" /* followed by the name of a directory beside it */
-#define NS_ROOT_RIGHTS      ".larder-root"        /* the object with the mode and owner of a private root */
-#define NS_SCOPE_BITS       0xffffffu
-#define NS_LINKS_MAX        1000u
-#define NS_XATTR_BYTES      (16u << 10) /* of all names and values of a file */
+#define NS_PREVIOUS_PREFIX \
+	".larder-previous-"           /* likewise; a marker that is not empty says that this copy is whole */
+#define NS_ROOT_RIGHTS ".larder-root" /* the object with the mode and owner of a private root */
+#define NS_SCOPE_BITS  0xffffffu
+#define NS_LINKS_MAX   1000u
+#define NS_XATTR_BYTES (16u << 10) /* of all names and values of a file */
 
 #define NS_DELEGATION_NS (4 * NS_SECOND) /* its holder uses a delegation for at most so long after asking */
 #define LISTING_STALE    1 /* as Inode.listed_ns: complete, but to be refreshed at the next use */
@@ -171,6 +174,15 @@ static inline bool ns_conflict_is_notice(const NsConflict *k)
 {
 	return k->reason == NS_REASON(RENAME_VANISHED) || k->reason == NS_REASON(COPY_VANISHED) ||
 	       k->reason == NS_REASON(DIRECTORY_MOVED) || k->reason == NS_REASON(REWRITE_UNDONE);
+}
+
+/* Whether @path is the previous copy of a directory, or lies in one. */
+bool ns_is_in_previous_copy(const char *path);
+
+/* Whether @n is left out of lookups and listings. */
+static inline bool ns_is_invisible(const NsInode *n)
+{
+	return n->hidden && !n->stands_in;
 }
 
 /* Whether a conflict copy for this reason is only kept in case somebody wants it. */

@@ -105,6 +105,7 @@ static ns_op *const operations[] = {
 	[NS_OP(FILL)] = ns_op_fill,
 	[NS_OP(KEEP_WINNER)] = ns_op_keep_winner,
 	[NS_OP(EVICT)] = ns_op_evict,
+	[NS_OP(END_STAND_IN)] = ns_op_end_stand_in,
 };
 
 static void load_totals(struct txn *t)
@@ -222,6 +223,7 @@ static int run(struct txn *t)
 				     .delegations = t->reply.delegations,
 				     .import_name = t->reply.import_name,
 				     .check_marker = t->reply.check_marker,
+				     .stand_in = t->reply.stand_in,
 				     .import_entries = t->reply.import_entries};
 		r = txn_run(t, refuse);
 	}

@@ -1,6 +1,8 @@
 /*
  * Removes the records that nobody needs any more, a bounded number at a time.
  */
+#include <string.h>
+
 #include "common/base/bytes.h"
 #include "common/namespace/changes/changes.h"
 #include "common/namespace/mirror/mirror.h"
@@ -94,6 +96,17 @@ static void sweep_directory(struct txn *t, const struct scan *s)
 		forget(t, n);
 }
 
+/* An object store gives headers and tags back. HDFS and directories do not have them. */
+static bool has_only_copy_of_headers(const struct txn *t, const NsHeaders *h)
+{
+	if (!txn_has(t, NS_STORED_XATTRS) || t->q->has_markers)
+		return false;
+	for (size_t i = 0; i < h->n_other; i += 2)
+		if (h->other[i][0] != ':' || strcmp(h->other[i], ":tags") == 0)
+			return true;
+	return false;
+}
+
 /* Also forgets an uploaded file of an idle directory, unless importing it again would lose its permissions or S3 metadata. */
 static void sweep_inode(struct txn *t, const struct scan *s)
 {
@@ -103,8 +116,9 @@ static void sweep_inode(struct txn *t, const struct scan *s)
 	if (S_ISDIR(n->mode))
 		sweep_directory(t, s);
 	if (!n->whole || n->lease || !n->parent || !plain || n->link_id || n->n_xattrs ||
-	    (n->headers && n->headers->n_metadata) || t->now - n->ctime < IDLE_NS ||
-	    t->now - inode_get(t, n->parent)->listed_ns < IDLE_NS || change_find(t, n->object->path))
+	    (n->headers && (n->headers->n_metadata || has_only_copy_of_headers(t, n->headers))) ||
+	    t->now - n->ctime < IDLE_NS || t->now - inode_get(t, n->parent)->listed_ns < IDLE_NS ||
+	    change_find(t, n->object->path))
 		return;
 	const char *path = inode_path(t, n);
 	if (path && !change_find(t, path) && !locks_exist(t, n->id) && !borrow_first(t, path, NULL, NULL))

@@ -99,7 +99,8 @@ enum source_field {
 /* The lower-case S3 header of a field, or NULL if it has none. */
 const char *source_field_header(enum source_field field);
 
-/* Stored with an object. The pointer to it and each member may be NULL. File systems keep only the tag and the mode. */
+/* Stored with an object. The pointer to it and each member may be NULL. File systems keep only the tag and the mode, and a
+ * directory also the metadata of posix_metadata.h. */
 struct source_attributes {
 	/* Must identify the content: a write whose condition fails succeeds if the object has this tag and size already. */
 	const char *tag;
@@ -189,6 +190,10 @@ MUST_CHECK int source_describe(const struct source_writer *w, const char *key, s
 
 /* The same for the marker of the directory @key, which has no final slash. */
 MUST_CHECK int source_describe_marker(const struct source_writer *w, const char *key,
+				      struct source_description *ret, struct err *err);
+
+/* As one of those two. A file source gives the mode and owner of the file or directory as metadata. */
+MUST_CHECK int source_describe_rights(const struct source_writer *w, const char *key, bool is_directory,
 				      struct source_description *ret, struct err *err);
 
 /* Writes an object of any size, in parallel parts if it is large. Creates missing parent directories. */

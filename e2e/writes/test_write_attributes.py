@@ -11,7 +11,7 @@ import boto3
 import pytest
 
 import real_stores
-from harness import s3_dataset, wait_for
+from harness import file_dataset, s3_dataset, wait_for
 from writable import flush, writable
 
 
@@ -263,3 +263,37 @@ def test_a_conflict_copy_and_a_killed_rewrite_keep_a_private_mode(instance, orig
     instance.cli("pending", "data:/killed", "--discard", check=0)  # the notice of the kill
     root = as_new_cluster(instance, document)
     assert [stat.S_IMODE((root / name).stat().st_mode) for name in ("copy", "killed")] == [0o600, 0o600]
+
+
+def directory_dataset(instance, source=""):
+    store = instance.folder / "store"
+    store.mkdir(exist_ok=True)
+    store.chmod(0o777)
+    return store, file_dataset(f"{store}{source}", extra="  write: {mode: WriteBack, replicas: 1}\n")
+
+
+def can(uid, command, path):
+    return subprocess.run(["sh", "-c", command, path], user=uid, group=uid, extra_groups=[], capture_output=True,
+                          check=False).returncode == 0
+
+
+def test_a_new_cluster_keeps_the_files_of_a_directory_private(instance):
+    store, document = directory_dataset(instance)
+    root = instance.start(document).mount
+    assert can(1001, 'cd $0; echo a > later; umask 077; echo a > secret; mkdir home; echo a > home/file', root)
+    flush(instance)
+    assert can(1001, "chmod 600 $0", root / "later")
+    os.setxattr(root / "later", "user.a", b"1")
+    root = as_new_cluster(instance, document)
+    assert stat.S_IMODE((store / "later").stat().st_mode) == 0o600 and os.getxattr(root / "later", "user.a") == b"1"
+    for name in "secret", "later", "home/file":
+        assert not can(1002, "cat $0", root / name) and not can(1002, "echo b > $0", root / name), name
+        assert can(1001, "cat $0 && echo b >> $0", root / name), name
+    flush(instance)
+    assert (store / "home/file").read_bytes() == b"a\nb\n"
+
+
+def test_a_link_that_would_not_be_stored_is_refused(instance):
+    root = instance.start(directory_dataset(instance, ", symlinks: Skip")[1]).mount
+    with pytest.raises(PermissionError):
+        (root / "link").symlink_to("target")

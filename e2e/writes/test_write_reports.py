@@ -45,15 +45,15 @@ def test_the_rename_of_an_object_that_vanishes_fails_one_flush(instance, origin)
     assert not pending(instance)
 
 
-def test_status_warns_of_a_directory_name_that_is_used_again(instance, origin):
+def test_status_warns_of_a_directory_that_is_replaced_without_a_copy(instance, origin):
     root = instance.start(writable(origin)).mount
-    save(root / "last", "model", "optimizer")
-    flush(instance)
-    assert "used again" not in instance.cli("status").stdout
-    save(root / "last.tmp", "model", "optimizer")
-    origin.fault(match="DELETE bucket/last/", status=503)
-    shutil.rmtree(root / "last")
-    (root / "last.tmp").rename(root / "last")
-    origin.heal()
-    flush(instance)
-    assert "last/ was used again" in " ".join(instance.cli("status").stdout.split())
+    for is_refused in False, False, True:
+        assert "previous copy" not in instance.cli("status").stdout
+        if is_refused:
+            origin.fault(match="PUT bucket/.larder-previous-", **DENIED)
+        save(root / "last.tmp", "model", "optimizer")
+        shutil.rmtree(root / "last", ignore_errors=True)
+        (root / "last.tmp").rename(root / "last")
+        flush(instance)
+    assert "last/ was replaced without a previous copy" in " ".join(instance.cli("status").stdout.split())
+    assert files_of(origin.root / "bucket") == files_of(root)

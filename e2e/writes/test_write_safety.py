@@ -338,6 +338,17 @@ def test_files_wait_for_the_mode_of_a_private_directory(instance, origin):
         flushed.result()
 
 
+def test_files_wait_while_the_mode_of_their_private_directory_is_refused(instance, origin):
+    root = instance.start(writable(origin)).mount
+    origin.fault(match="PUT bucket/private/", times=1, **DENIED)
+    (root / "private").mkdir(0o700)
+    await_states(instance, **{"private/": "refused"})
+    (root / "private/secret").write_bytes(b"secret")
+    assert await_states(instance, **{"private/secret": "waiting"})["private/secret"]["waits_for"] == "private/"
+    flush(instance)
+    assert (origin.root / "bucket/private/secret").read_bytes() == b"secret"
+
+
 def test_a_file_can_be_forced_past_a_private_directory_whose_marker_keeps_failing(instance, origin):
     root = instance.start(writable(origin)).mount
     origin.fault(match="PUT bucket/private/", status=503)

@@ -167,6 +167,9 @@ void rw_send_stored(struct rw_session *s, const struct rw_slot *slot);
 /* reply.c */
 void rw_split_time(int64_t ns, uint64_t *ret_seconds, uint32_t *ret_ns);
 struct fuse_attr rw_attr_of(const struct rw_session *s, const NsInode *n);
+/* Whether @n has the mode that it has in a file source, where it belongs to the node's user and names no other owner. It then
+ * belongs to access.uid, or else to the user who made the mount. */
+bool rw_lacks_only_owner(const struct rw_session *s, const NsInode *n);
 void rw_reply_add(struct rw_request *r, const void *bytes, size_t len);
 uint8_t *rw_reply_large(struct rw_request *r); /* VOLUME_IO_MAX bytes, or NULL */
 char *rw_next_name(struct rw_request *r);

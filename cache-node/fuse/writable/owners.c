@@ -173,6 +173,9 @@ static bool belongs_to_caller(const struct rw_session *s, const NsInode *n)
 {
 	if (!applies_to(s) || !(n->defaults & NS_ATTR(UID)) || S_ISLNK(n->mode))
 		return false;
+	/* No user has made the mount of a pod, and the one who wrote the file must not be locked out. */
+	if (rw_lacks_only_owner(s, n) && volume_serves_tenants(s->volume))
+		return true;
 	const struct fuse_attr attr = rw_attr_of(s, n);
 	return is_open_to_writers(s, attr.mode, attr.gid) && !volume_may_have_stored_owner(s->volume, n);
 }

@@ -56,6 +56,12 @@ void rw_split_time(int64_t ns, uint64_t *ret_seconds, uint32_t *ret_ns)
 	*ret_ns = (uint32_t)((ns % NS_PER_S + NS_PER_S) % NS_PER_S);
 }
 
+bool rw_lacks_only_owner(const struct rw_session *s, const NsInode *n)
+{
+	return (n->defaults & (NS_ATTR(UID) | NS_ATTR(MODE))) == NS_ATTR(UID) && n->id != NS_ROOT &&
+	       volume_is_of_directory(s->volume);
+}
+
 struct fuse_attr rw_attr_of(const struct rw_session *s, const NsInode *n)
 {
 	const struct vfs_attr imported = {.type = S_ISDIR(n->mode)   ? VFS_DIR
@@ -74,6 +80,8 @@ struct fuse_attr rw_attr_of(const struct rw_session *s, const NsInode *n)
 		.blksize = 128u << 10,
 	};
 
+	if (!a.uid && rw_lacks_only_owner(s, n))
+		a.uid = s->shm.h->private_uid;
 	if (S_ISDIR(n->mode) && n->defaults & NS_ATTR(MODE))
 		a.mode |= s->view.mode & S_ISGID;
 	if (S_ISDIR(n->mode)) /* 1 tells find(1) that the number of subdirectories is not known */

@@ -40,6 +40,7 @@ enum volume_job {
 	JOB_MAKE_SPARES,
 	JOB_TAKE_OVER,
 	JOB_SPILL,
+	JOB_SHED,
 	JOB_EVICT, /* only in a Cache volume */
 	JOB_COUNT
 };

@@ -88,8 +88,8 @@ char *volume_replacement_warning(struct volume *v)
 	LOCK_GUARD(&v->client->lock);
 	return *v->client->replaced_directory
 		       ? mem_printf(
-				 "the directory name %s was used again, so the store has no complete copy of it during "
-				 "its upload; give each checkpoint a new name",
+				 "the directory %s was replaced without a previous copy, so the store has no complete version of it "
+				 "during its upload; give each checkpoint a new name",
 				 v->client->replaced_directory)
 		       : NULL;
 }
@@ -128,6 +128,7 @@ static void note_totals(struct volume_client *c, const NsReply *reply)
 					   .hidden = t->hidden,
 					   .quiet_conflicts = t->quiet_conflicts,
 					   .markers = t->markers,
+					   .doubled_bytes = t->doubled_bytes,
 					   .failing = t->failing,
 					   .fences = t->fences,
 					   .metadata_bytes = t->metadata_bytes -

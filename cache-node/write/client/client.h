@@ -11,7 +11,7 @@
 struct volume_totals {
 	uint64_t policy;
 	uint64_t staged_bytes, bytes, files, readers, unlinked, hidden, fences, failing;
-	uint64_t quiet_conflicts, markers;
+	uint64_t quiet_conflicts, markers, doubled_bytes;
 	uint64_t metadata_bytes, metadata_share; /* what was written; the dataset's share of its group */
 	int64_t clock_ns, restored_ns, survey_ns, surveyed_ns;
 	int64_t last_survey_ns; /* also of those that ask only some nodes */
@@ -65,6 +65,7 @@ uint64_t client_metadata_quota(const struct volume *v);
 void client_set_metadata_quota(struct volume *v, uint64_t bytes);
 /* Whether the store keeps modes, owners and symbolic links in the metadata of objects. */
 bool volume_stores_rights(const struct volume *v);
+bool volume_stores_links(const struct volume *v);
 
 /* ---- lifetimes.c ---- */
 /* Whether @n is a stored file that the preset Tables takes to be immutable. */

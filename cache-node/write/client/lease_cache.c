@@ -369,7 +369,7 @@ static bool add_leased_entry(const struct lease_cache *c, NsReply *page, uint64_
 	page->entries[page->n_entries++] = n;
 	const struct cached_item *name = find(c, NS_ITEM(NAME), page->inode->id, n->name);
 
-	return name && name->until_ns && name->value == id && !n->hidden;
+	return name && name->until_ns && name->value == id && !ns_is_invisible(n);
 }
 
 /* Nothing revokes the list of ids. It is complete as long as each of them still has a name there, and the directory has no more. */

@@ -105,8 +105,9 @@ void volume_fit_request(struct volume *v, NsRequest *q)
 				    ? v->client->metadata_quota
 				    : 0;
 	q->stores_rights = volume_stores_rights(v);
-	q->stores_links = q->stores_rights || (spec->source_count && spec->sources->kind == SOURCE_FILE &&
-					       spec->sources->file.symlinks == SOURCE_SYMLINKS_KEEP);
+	q->stores_links = volume_stores_links(v);
+	if (q->op == NS_OP(SWEEP) && ns_format_has(v->format, NS_STORED_XATTRS))
+		q->has_markers = spec->source_count && dataset_store_of(spec->sources->kind)->flat;
 	q->only_writer = spec->write.exclusive && (q->op == NS_OP(RENAME) || q->op == NS_OP(PREPARE_MOVE));
 	if (ns_is_mutation(q))
 		volume_add_policy(v, q);
@@ -116,5 +117,24 @@ bool volume_stores_rights(const struct volume *v)
 {
 	const struct dataset *spec = volume_spec(v);
 
-	return spec->source_count && spec->sources->kind != SOURCE_FILE && spec->sources->kind != SOURCE_HDFS;
+	return volume_is_of_directory(v) ? ns_format_has(v->format, NS_DIRECTORY_RIGHTS)
+					 : spec->source_count && spec->sources->kind != SOURCE_HDFS;
+}
+
+bool volume_stores_links(const struct volume *v)
+{
+	return volume_is_of_directory(v) ? volume_spec(v)->sources->file.symlinks == SOURCE_SYMLINKS_KEEP
+					 : volume_stores_rights(v);
+}
+
+bool volume_is_of_directory(const struct volume *v)
+{
+	const struct dataset *spec = volume_spec(v);
+
+	return spec->source_count && spec->sources->kind == SOURCE_FILE;
+}
+
+bool volume_serves_tenants(const struct volume *v)
+{
+	return v->all->config.has_tenants;
 }

@@ -136,8 +136,7 @@ static int begin_logs(struct delegation *d)
 	struct namespace_reply batch = {0};
 	struct log_range range = {0};
 	/* With one log, its directories would be unusable while this node is away. */
-	size_t logs =
-		MAX(volume_spec(v)->write.replicas, replicas_pool(v).others && !d->is_synchronous ? 2u : 1u);
+	size_t logs = MAX(volume_copies(v), replicas_pool(v).others && !d->is_synchronous ? 2u : 1u);
 	int r = replicas_choose(v, d->id, logs, &d->logs);
 
 	if (!r)

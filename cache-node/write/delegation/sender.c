@@ -139,10 +139,13 @@ static int add_with_copies(struct volume *v, const struct record *r, struct name
 	q.blobs = &(NsBlob *){&blob};
 	blob.n_holders =
 		MIN(blob.n_holders, (size_t)volume_spec(v)->write.replicas); /* there may be more logs */
-	if (make_copies(v, &blob, &h, w))
+	if (make_copies(v, &blob, &h, w)) {
+		(void)second_copy_add(v, &blob, &h);
 		blob.holders = h.names;
-	else
+		blob.n_holders = h.count;
+	} else {
 		q.few_copies = true;
+	}
 	CLEANUP(mem_free) void *bytes = mem_alloc(larder__ns__request__get_packed_size(&q));
 	int result = bytes ? batch_add(batch, (struct slice){bytes, larder__ns__request__pack(&q, bytes)})
 			   : -ENOMEM;

@@ -99,6 +99,9 @@ static int await_lease(struct volume_file *f, uint64_t lease)
 		int r = file_send_acquire(f, (NsRequest){NS_REQUEST(ACQUIRE), .inode = f->id, .lease = lease},
 					  &reply);
 
+		if (r == -EAGAIN && reply && reply->stand_in &&
+		    (r = volume_end_stand_in(f->volume, f->id)) == 0)
+			continue;
 		if (r == -ESTALE && file_import_again(f))
 			continue;
 		if (r != -EBUSY)

@@ -57,6 +57,8 @@ static int replicate(struct staged *b, size_t wanted)
 		if (r)
 			break;
 	}
+	if (!r)
+		(void)second_copy_add(v, &b->message, &b->holders);
 	if (r != -ETIMEDOUT)
 		return r;
 	if (can_wait_for_upload(v))
@@ -111,7 +113,7 @@ int staged_make_durable(struct staged *b)
 	int r = staged_seal(b, &label);
 
 	/* Other nodes keep a blob only if the masters will hear of its lease, whatever happens to this node. */
-	if (!r && wanted > 1)
+	if (!r && volume_copies(v) > 1)
 		r = delegation_sync(v, b->file->id);
 	if (r)
 		return r;
@@ -126,8 +128,10 @@ int staged_make_durable(struct staged *b)
 	if (pool.has_self && volume_evicts(v))
 		return hold_locally(b);
 	if (pool.has_self && pool.others >= wanted && volume_is_nearly_full(v) &&
-	    replicas_spread(v, &b->message, wanted, SPREAD_IF_TIMELY, &b->holders) == 0)
+	    replicas_spread(v, &b->message, wanted, SPREAD_IF_TIMELY, &b->holders) == 0) {
+		(void)second_copy_add(v, &b->message, &b->holders);
 		return 0;
+	}
 	if (pool.has_self && hold_in_logs(b, &label))
 		return 0;
 	bool stays = pool.has_self || (pool.others < wanted && !can_wait_for_upload(v));

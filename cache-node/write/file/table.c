@@ -405,6 +405,8 @@ static int open_file(struct volume *v, uint64_t inode, bool write, unsigned flag
 	int r = holds_register(v);
 
 	if (!r && write)
+		r = volume_end_stand_in(v, inode);
+	if (!r && write)
 		file_note_writer(f);
 	if (!r)
 		r = open_adopted(f, write && !shared);

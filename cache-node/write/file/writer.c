@@ -276,7 +276,8 @@ static int append_within_quota(struct volume_file *f, const struct journal_entry
 	struct volume *v = f->volume;
 	const struct dataset *spec = volume_spec(v);
 	bool too_many = f->overlay.count >= UNCOMMITTED_EXTENTS_MAX ||
-			f->blob_count * spec->write.replicas >= UNCOMMITTED_COPIES_MAX ||
+			f->blob_count * (spec->write.replicas + second_copies_are_wanted(v)) >=
+				UNCOMMITTED_COPIES_MAX ||
 			f->sequence - f->committed >= UNCOMMITTED_WRITES_MAX ||
 			f->overwritten_bytes >= MAX(f->compact_at_bytes, OVERWRITTEN_BYTES_MIN);
 

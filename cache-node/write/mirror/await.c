@@ -83,6 +83,25 @@ int volume_await(struct volume *v, NsRequest q, NsReply **ret, int64_t *ret_aske
 	return volume_fail(v, "a write timed out", err_words(err, -EIO));
 }
 
+int volume_end_stand_in(struct volume *v, uint64_t inode)
+{
+	CLEANUP(ns_reply_free) NsReply *begun = NULL;
+	CLEANUP(ns_reply_free) NsReply *ended = NULL;
+	struct err err = {0};
+	int64_t asked_ns;
+
+	if (!volume_totals(v).hidden || !ns_format_has(v->format, NS_PREVIOUS_COPIES))
+		return 0;
+	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(END_STAND_IN), .inode = inode}, &begun);
+
+	if (r || !*begun->path)
+		return r;
+	volume_claim_soon(v, 0);
+	return volume_await(v,
+			    (NsRequest){NS_REQUEST(PROGRESS), .path = begun->path, .time_ns = begun->now_ns},
+			    &ended, &asked_ns, &err);
+}
+
 int volume_await_upload(struct volume *v, NsRequest q, NsRequest undo, bool *ret_undone)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;

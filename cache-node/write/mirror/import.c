@@ -50,6 +50,7 @@ struct import {
 	bool is_by_delimiter;         /* so the listing may show directories without keys */
 	bool has_new_rights;          /* the listing has modes and owners that the namespace lacks */
 	bool was_empty;               /* the namespace had no entries of the directory */
+	uint64_t stand_in;            /* as in the reply to LIST; `path` then lies in a previous copy */
 	bool has_removals;            /* Larder has removed entries of the directory */
 	char path[NS_PATH_MAX + NS_NAME_MAX + 2]; /* the directory's, with room for a name */
 	size_t path_len;
@@ -103,30 +104,64 @@ static uint32_t type_bits(enum vfs_type type)
 	return type == VFS_DIR ? S_IFDIR : type == VFS_FILE ? S_IFREG : S_IFLNK;
 }
 
-/* 1 if the store has a marker that says that the directory @name is incomplete, else 0 or -errno. */
-static int has_marker(struct import *m, const char *name)
+enum marking { UNMARKED, MARKED, MARKED_WITH_PREVIOUS };
+
+/* One of those, or -errno. */
+static int ask_for_marker(struct volume *v, const char *key)
 {
-	CLEANUP(free_str)
-	char *path = mem_printf("%.*s" NS_MARKER_PREFIX "%s", (int)m->path_len, m->path, name);
-	char key[NS_PATH_MAX + 1];
 	struct source_writer writer;
 	struct source_object found;
 	struct err err = {0};
 
+	int r = store_writer(v, &writer, &err);
+	if (!r && ((r = source_head(&writer, key, &found, &err)) == -ENOENT || source_is_refusal(r)))
+		return UNMARKED;
+	return r            ? volume_fail(v, "cannot look for the marker of a directory", err_words(&err, r))
+	       : found.size ? MARKED_WITH_PREVIOUS
+			    : MARKED;
+}
+
+/* The same for the directory @name. */
+static int marking_of(struct import *m, const char *name)
+{
+	CLEANUP(free_str)
+	char *path = mem_printf("%.*s" NS_MARKER_PREFIX "%s", (int)m->path_len, m->path, name);
+	char key[NS_PATH_MAX + 1];
+
 	if (!path)
 		return -ENOMEM;
 	if (strlen(path) - m->path_len > NS_NAME_MAX || store_key_of(path, key, NULL) != 0)
+		return UNMARKED;
+	if (!m->one_name) {
+		const struct vfs_record *marker = directory_find(&m->listed, path, strlen(path));
+
+		return !marker ? UNMARKED : vfs_record_attr(marker).size ? MARKED_WITH_PREVIOUS : MARKED;
+	}
+	/* That shows the keys as the store has them, at one request for each page. */
+	return flat_listing_merges(m->q.flat) ? UNMARKED : ask_for_marker(m->volume, key);
+}
+
+/* A previous copy is deleted after its marker, so what was listed of it is whole if the marker is still there. Else -ESTALE. */
+static int check_previous_copy(struct import *m)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	const char *name = m->stand_in ? strstr(m->path, NS_PREVIOUS_PREFIX) : NULL;
+	char key[NS_PATH_MAX + 1];
+
+	if (!name)
 		return 0;
-	if (!m->one_name)
-		return directory_find(&m->listed, path, strlen(path)) != NULL;
-	if (flat_listing_merges(
-		    m->q.flat)) /* it shows the keys as the store has them, at one request for each page */
-		return 0;
-	int r = store_writer(m->volume, &writer, &err);
-	if (!r && ((r = source_head(&writer, key, &found, &err)) == -ENOENT || source_is_refusal(r)))
-		return 0;
-	return r ? volume_fail(m->volume, "cannot look for the marker of a directory", err_words(&err, r))
-		 : 1;
+	const char *rest = name + strlen(NS_PREVIOUS_PREFIX);
+	CLEANUP(free_str)
+	char *path = mem_printf("%.*s" NS_MARKER_PREFIX "%.*s", (int)(name - m->path), m->path,
+				(int)strcspn(rest, "/"), rest);
+	int r = path ? store_key_of(path, key, NULL) : -ENOMEM;
+
+	if (r || (r = ask_for_marker(m->volume, key)) != UNMARKED)
+		return MIN(r, 0);
+	r = volume_send(m->volume, NULL,
+			(NsRequest){NS_REQUEST(END_STAND_IN), .inode = m->stand_in, .marker_is_gone = true},
+			&reply);
+	return r ? r : -ESTALE;
 }
 
 /* The target of a link, and extended attributes, need a request anyway. */
@@ -164,10 +199,14 @@ static int add_to_batch(struct import *m, const char *name, size_t len, const st
 	if (listed && !is_directory && ns_is_marker(e->name) &&
 	    (!m->path_len || strcmp(e->name, NS_ROOT_RIGHTS) != 0))
 		return 0;
-	int marked = is_directory ? has_marker(m, e->name) : 0;
+	if (is_directory && ns_is_in_previous_copy(e->name))
+		return 0;
+	int marked = is_directory ? marking_of(m, e->name) : UNMARKED;
 	if (marked < 0)
 		return marked;
-	e->inode = (NsInode){NS_INIT(inode), .name = e->name, .hidden = marked};
+	e->inode = (NsInode){NS_INIT(inode), .name = e->name, .hidden = marked != UNMARKED,
+			     .stands_in = marked == MARKED_WITH_PREVIOUS &&
+					  ns_format_has(m->volume->format, NS_PREVIOUS_COPIES)};
 	if (listed) {
 		e->object = (NsObject){NS_INIT(object), .size = listed->size,
 				       .validator = ns_validator_encode(&listed->validator, e->validator),
@@ -413,8 +452,9 @@ static int list_store(struct import *m)
 		if (directory_budget_used() == 0) /* large directories take turns */
 			r = discover_children(&how, path, &m->listed, &err);
 	}
-	if (!r || (r == -EOVERFLOW && m->q.entries_max))
-		return r;
+	int checked = !r || r == -ENOENT ? check_previous_copy(m) : 0;
+	if (checked || !r || (r == -EOVERFLOW && m->q.entries_max))
+		return checked ? checked : r;
 	store_note_failure(v);
 	return volume_fail(v, "cannot list a directory of the store", err_words(&err, r));
 }
@@ -431,6 +471,7 @@ static int begin(struct import *m, const char *from, NsReply **ret)
 		return r;
 	m->began_ns = (*ret)->totals->clock_ns;
 	m->is_by_delimiter = true;
+	m->stand_in = (*ret)->stand_in;
 	m->was_empty = !(*ret)->inode->entries;
 	m->has_removals = (*ret)->inode->removed_ns != 0;
 	m->path_len = strnlen((*ret)->path, NS_PATH_MAX);
@@ -475,7 +516,8 @@ static int run_import(struct import *m)
 	int r = begin_or_join(m, &start);
 	if (r || (m->q.required && start->inode->listed_ns))
 		return MIN(r, 0);
-	bool is_flat = flat_listing_children(m->q.flat, start, !is_optional(m->volume, m->q.required),
+	bool is_flat = !m->stand_in &&
+		       flat_listing_children(m->q.flat, start, !is_optional(m->volume, m->q.required),
 					     &m->listed, &m->began_ns);
 	m->is_by_delimiter = !is_flat;
 	r = is_flat ? 0 : list_store(m);
@@ -678,7 +720,7 @@ static int run_name_import(struct import *m, const char *name)
 		start->n_entries && strcmp(start->entries[0]->name, name) == 0 ? start->entries[0] : NULL;
 	if (m->path_len + len >= NS_PATH_MAX || (m->q.is_object && known && S_ISDIR(known->mode)))
 		return 0;
-	if (flat_listing_entry(m->q.flat, start, m->path, &m->listed, &m->began_ns))
+	if (!m->stand_in && flat_listing_entry(m->q.flat, start, m->path, &m->listed, &m->began_ns))
 		m->is_by_delimiter = false;
 	else if ((r = list_store(m)) != 0 ||
 		 (!m->listed.count && (m->q.is_object || (r = add_empty_folder(m)) != 0)))

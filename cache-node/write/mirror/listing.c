@@ -132,6 +132,8 @@ static int fetch(struct merge *m, const NsRequest *q, const char *cursor)
 			    &m->known);
 	if (r)
 		return r;
+	if (m->flat && m->known->stand_in) /* its keys are not where the listing is */
+		return -EOPNOTSUPP;
 	key_before(cursor, after);
 	m->began_ns = m->known->totals->clock_ns;
 	m->name_prefix = flat_listing_name_prefix(m->flat, m->known->path);
@@ -220,7 +222,7 @@ static int collect_rows(struct merge *m, const char *cursor)
 		struct row *row = &m->rows[m->row_count++];
 		if (!describe_stored(m, &e, row))
 			return -ENOMEM;
-		if (!ns_is_marker(row->path))
+		if (!ns_is_marker(row->path) && !ns_is_in_previous_copy(row->stored.name))
 			add_if_in_range(m, row);
 	}
 	qsort((void *)m->sorted, m->count, sizeof *m->sorted, compare_rows);
@@ -378,7 +380,7 @@ static int make_reply(struct merge *m, NsReply **ret)
 	page.more = *m->end != '\0';
 	page.to_path = page.more ? cursor : NULL;
 	for (size_t i = 0; i < m->count; i++)
-		if (m->sorted[i]->shown && !m->sorted[i]->shown->hidden)
+		if (m->sorted[i]->shown && !ns_is_invisible(m->sorted[i]->shown))
 			page.entries[page.n_entries++] = m->sorted[i]->shown;
 	*ret = message_copy(&page.base);
 	return *ret ? 0 : -ENOMEM;

@@ -46,6 +46,18 @@ static bool is_pending_file(const NsInode *n)
 	return S_ISREG(n->mode) && !n->whole;
 }
 
+/* A notice counts only if it is later than the value. */
+static void forget_cached_name(struct volume *v, uint64_t dir, const char *path)
+{
+	const char *slash = strrchr(path, '/');
+	const NsCacheItem notice = {NS_INIT(cache_item), .kind = NS_ITEM(NAME), .id = dir,
+				    .name = ns_text(slash ? slash + 1 : path),
+				    .clock_ns = volume_totals(v).clock_ns + 1};
+
+	(void)lease_cache_put(volume_cache(v), lease_cache_session(volume_cache(v)), &notice,
+			      clock_boot_ns());
+}
+
 static int call_importing(struct volume *v, struct flat_listing *flat, const struct volume_once *once,
 			  NsRequest q, NsReply **ret)
 {
@@ -58,10 +70,17 @@ static int call_importing(struct volume *v, struct flat_listing *flat, const str
 	for (unsigned round = 0, checks = 0; round < IMPORT_ROUNDS_MAX; round++) {
 		int r = volume_send(v, once, q, ret);
 		const NsReply *reply = *ret;
+		if (r == -EAGAIN && reply && reply->stand_in && ns_is_mutation(&q)) {
+			if ((r = volume_end_stand_in(v, reply->stand_in)) != 0)
+				return r;
+			*ret = ns_reply_free(*ret);
+			continue;
+		}
 		bool has_found = !r && q.op == NS_OP(LOOKUP);
 		/* An import skips a pending file. If that has lost its name in a conflict since, the store has another. */
 		if (was_pending && r == -ENOENT) {
 			was_pending = false;
+			forget_cached_name(v, refreshed, q.path); /* that reply has leased its absence */
 			refreshed = q.n_checked = checks = 0;
 			*ret = ns_reply_free(*ret);
 			continue;

@@ -94,6 +94,8 @@ MUST_CHECK int mirror_each_file(struct volume *v, uint64_t dir, known_file_fn *v
 
 /* Lists the directory @path in the store after all, and every directory below it that the namespace has. */
 MUST_CHECK int mirror_import_tree(struct volume *v, const char *path);
+/* How an import asks the store. Unless it @is_patient, it gives up after a few seconds. */
+struct discovery import_discovery(struct volume *v, bool is_patient);
 
 /* Asks the store for @path now, however recently its parent was listed. */
 MUST_CHECK int mirror_import_path(struct volume *v, const char *path);
@@ -132,6 +134,10 @@ MUST_CHECK int rights_check_chmod(struct volume *v, uint64_t inode);
 /* Finds the earlier version of @key that has the bytes of @object. -ENOENT if there is none, or the store keeps no versions. */
 MUST_CHECK int store_find_version(struct volume *v, const struct source_writer *w, const char *key,
 				  const NsObject *object, struct validator *ret);
+
+/* If @inode is in a directory that stands in, waits until the store has the previous copy in its place. Its files then have to be
+ * looked up again. */
+MUST_CHECK int volume_end_stand_in(struct volume *v, uint64_t inode);
 
 /* ---- winners.c: objects of others that have won a conflict, and that nobody here has read ---- */
 

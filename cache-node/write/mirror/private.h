@@ -98,8 +98,6 @@ bool volume_join_import(struct volume *v, const NsReply *asked);
 MUST_CHECK int volume_import_removed(struct volume *v, uint64_t dir, const char *name);
 /* The same by one request, for a name that can only be a file. It removes nothing. */
 MUST_CHECK int volume_import_object(struct volume *v, uint64_t dir, const char *name);
-/* How an import asks the store. Unless it @is_patient, it gives up after a few seconds. */
-struct discovery import_discovery(struct volume *v, bool is_patient);
 
 /* Imports @dir for a walk that has yet to get there, from the keys of @flat where it can. Returns as volume_import_small(). */
 MUST_CHECK int volume_import_ahead(struct volume *v, struct flat_listing *flat, const NsInode *dir,

@@ -269,7 +269,7 @@ static int ask_store(struct question *q, struct source_description *d)
 	store_writer_serve(&writer, q->caller);
 	r = q->has_summary && !q->summary.has_marker
 		    ? -ENOENT
-		    : (S_ISDIR(n->mode) ? source_describe_marker : source_describe)(&writer, key, d, &q->err);
+		    : source_describe_rights(&writer, key, S_ISDIR(n->mode), d, &q->err);
 	/* No import would remove a file that is being changed here, so its lookups would fail. */
 	if (r == -ENOENT && n->rights_ns && !n->imported_bytes)
 		return 0;
@@ -280,7 +280,8 @@ static int ask_store(struct question *q, struct source_description *d)
 		take_xattrs(&d->attributes, q);
 	}
 	if (S_ISDIR(n->mode)) {
-		bool has_time = q->answer.has_mtime || n->rights_ns || !n->imported_bytes;
+		bool has_time = q->answer.has_mtime || n->rights_ns || !n->imported_bytes ||
+				volume_is_of_directory(v);
 
 		return has_time ? 0 : date_by_contents(q, key, !r);
 	}
@@ -288,7 +289,7 @@ static int ask_store(struct question *q, struct source_description *d)
 	const char *class = d->attributes.field[SOURCE_STORAGE_CLASS];
 	q->answer.archived_ns = class && storage_class_is_offline(class) && n->whole && n->size &&
 				read_start(q, 1) == -EACCES;
-	if (!S_ISLNK(q->answer.mode))
+	if (!S_ISLNK(q->answer.mode) || volume_is_of_directory(v))
 		return 0;
 	/* An entry that was changed as a file stays one. If it took the link's mode, its next rename would store it as a file. */
 	if (!n->imported_bytes)
@@ -707,7 +708,7 @@ static int fetch_root(struct volume *v, bool required, NsInode *root)
 	if (r)
 		return volume_fail(v, "cannot use the store", err_words(&err, r));
 	writer.timeout_ns = required ? writer.timeout_ns : ROOT_TIMEOUT_NS;
-	r = source_describe(&writer, NS_ROOT_RIGHTS, d, &err);
+	r = source_describe_rights(&writer, NS_ROOT_RIGHTS, false, d, &err);
 	if (!r)
 		take_metadata(&d->attributes, root);
 	return !r || r == -ENOENT ? 0
@@ -723,9 +724,11 @@ int volume_describe_root(struct volume *v, bool required)
 	CLEANUP(ns_reply_free) NsReply *known = NULL;
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	if (v->mirror->knows_root || !volume_stores_rights(v))
-		return 0;
-	int r = mirror_lookup(v, NULL, NS_ROOT, "", &known);
+	int r = volume_is_of_directory(v) ? volume_learn_format(v) : 0;
+
+	if (r || v->mirror->knows_root || !volume_stores_rights(v))
+		return r;
+	r = mirror_lookup(v, NULL, NS_ROOT, "", &known);
 	if (!r && known->inode->rights_unknown && (r = fetch_root(v, required, root)) == 0)
 		r = volume_send(v, NULL, (NsRequest){NS_REQUEST(DESCRIBE), .entries = &root, .n_entries = 1},
 				&reply);

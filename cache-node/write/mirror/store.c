@@ -141,7 +141,7 @@ int volume_check_new_path(struct volume *v, const char *path)
 	if (!len || !spec->source_count)
 		return 0;
 	if (name_is_marked(path, len) || strstr(path, SOURCE_TEMPORARY_PREFIX) ||
-	    strstr(path, NS_SPILL_PREFIX) || ns_is_marker(path) ||
+	    strstr(path, NS_SPILL_PREFIX) || ns_is_marker(path) || ns_is_in_previous_copy(path) ||
 	    (has_padded_dots(path) && store_lists_empty_prefixes(v)))
 		return -EINVAL;
 	return dataset_store_check_path(spec->sources[0].kind, path);

@@ -280,6 +280,7 @@ static int put_blob(struct volume *v, const NsLogRecord *record, bool replaces)
 
 int write_log_put_blob(struct volume *v, const NsLogRecord *record)
 {
+	v->staging->doubled_ns = clock_mono_ns();
 	return record->data.len > staging_room(volume_blobs(v)) ? -ENOSPC : put_blob(v, record, false);
 }
 

@@ -50,7 +50,7 @@ int write_log_blob(struct volume *v, NsBlob *blob, struct blob_label *label, str
 				    .label = {label->len, label->bytes}};
 	struct namespace_reply batch = {0};
 	struct log_range range = {0};
-	int r = data ? replicas_choose(v, blob->lease, volume_spec(v)->write.replicas, ret) : -ENOMEM;
+	int r = data ? replicas_choose(v, blob->lease, volume_copies(v), ret) : -ENOMEM;
 
 	if (!r)
 		r = blob_read(volume_blobs(v), (struct blob_id){blob->lease, blob->sequence}, 0, data,

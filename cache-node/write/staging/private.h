@@ -67,6 +67,11 @@ struct volume_staging {
 	_Atomic uint64_t
 		repaired_copies; /* the number of copies that all blobs had at the last repair; 0: unknown */
 
+	_Atomic int64_t doubled_ns; /* when this node last got a blob with two copies, or had room for one */
+	_Atomic int64_t shed_ns;    /* when the last JOB_SHED began that left it nearly full; 0: none has */
+	atomic_bool lacks_copies;   /* a second copy could not be made since the last repair began */
+	_Atomic uint64_t unreplaced_bytes; /* whose second copy was on an absent node at the last repair */
+
 	_Atomic int64_t check_holders_ns; /* when JOB_REPAIR is to look for absent holders; 0: never */
 
 	uint64_t sample_from; /* a lease; only for JOB_REPAIR, like the next */
@@ -140,8 +145,15 @@ MUST_CHECK int replicas_confirm(struct volume *v, const NsBlob *blob, struct id_
 				struct holders *ret);
 /* Deletes the copies in the queue `surplus` that are no longer needed for @wanted ones, and leaves the others there. */
 void surplus_drop(struct volume *v, size_t wanted);
+/* Deletes this node's copy, if the masters list no holder but those that have @confirmed theirs. Else -EAGAIN or -errno. */
+MUST_CHECK int surplus_delete(struct volume *v, struct blob_id id, struct holders *confirmed);
 /* Whether this node's copy of a blob with that @record, which may be NULL, is not among its holders. */
 bool surplus_is_unlisted(const struct volume *v, const NsBlob *record);
+
+/* Visits the blobs that the masters expect on this node, until @visit returns non-zero. Returns that, 0 or -errno. */
+MUST_CHECK int repair_each_held(struct volume *v, int (*visit)(void *ctx, const NsBlob *b), void *ctx);
+/* Whether this node takes a second copy of @bytes. */
+bool second_copy_fits(struct volume *v, uint64_t bytes);
 
 /* See collect_begin_transit(). */
 bool collect_is_in_transit(struct volume *v, struct blob_id id);

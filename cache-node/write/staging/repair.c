@@ -56,6 +56,8 @@ static bool has_surplus(struct volume *v)
 
 void repair_tend(struct volume *v, bool members_changed)
 {
+	if (members_changed && v->staging->lacks_copies) /* there may be a node for them now */
+		repair_request(v);
 	if (members_changed && v->staging->delayed_blobs) /* their holder may be back */
 		check_holders_soon(v, 0);
 	if (holders_are_due(v) || (members_changed && has_surplus(v)))
@@ -69,8 +71,19 @@ void repair_note_damage(struct volume *v, struct blob_id id)
 	volume_poll_soon(v, NS_PER_S);
 }
 
+static uint64_t single_bytes(const struct volume *v)
+{
+	const struct volume_totals totals = volume_totals(v);
+
+	return second_copies_are_wanted(v)
+		       ? totals.staged_bytes - totals.doubled_bytes +
+				 MIN((uint64_t)v->staging->unreplaced_bytes, totals.doubled_bytes)
+		       : 0;
+}
+
 void repair_describe(const struct volume *v, Larder__V1__WriteStatus *status)
 {
+	status->single_bytes = single_bytes(v);
 	LOCK_GUARD(&v->staging->lock);
 	char *node = v->staging->away_blobs ? mem_strdup(v->staging->away_node) : NULL;
 
@@ -85,6 +98,12 @@ void repair_describe(const struct volume *v, Larder__V1__WriteStatus *status)
 static size_t wanted_copies(const struct volume *v)
 {
 	return volume_writes_through(v) ? 1 : volume_spec(v)->write.replicas;
+}
+
+/* With those that may be missing without a failure. */
+static size_t desired_copies(const struct volume *v)
+{
+	return wanted_copies(v) + second_copies_are_wanted(v);
 }
 
 /* Visits the blobs that the HELD request @q lists, until @visit fails. Those are in the order of their leases, which
@@ -117,6 +136,11 @@ static int each_held(struct volume *v, uint64_t first, uint64_t last,
 		     int (*visit)(void *ctx, const NsBlob *b), void *ctx)
 {
 	return each_listed(v, (NsRequest){NS_REQUEST(HELD)}, first, last, visit, ctx, &(uint64_t){0});
+}
+
+int repair_each_held(struct volume *v, int (*visit)(void *ctx, const NsBlob *b), void *ctx)
+{
+	return each_held(v, 0, UINT64_MAX, visit, ctx);
 }
 
 static int fail_if_needed(UNUSED void *ctx, UNUSED struct blob_id id, const NsBlob *record,
@@ -182,6 +206,8 @@ struct repair {
 	uint64_t missing_blobs, short_blobs, away_blobs, delayed_blobs;
 	struct absence away; /* of one of the last */
 	int failure;
+	int second_failure; /* of the first second copy that could not be made; no further one is tried */
+	uint64_t unreplaced_bytes;
 	struct verdict {
 		char node[NS_NAME_MAX + 1];
 		bool is_restarting;
@@ -220,13 +246,20 @@ uint64_t volumes_handed_over_bytes(void)
 	return handed_over_bytes;
 }
 
+/* Whether @b has a second copy in @h now, or wants none. */
+static bool add_second_copy(struct repair *p, const NsBlob *b, struct holders *h)
+{
+	return !p->second_failure && (p->second_failure = second_copy_add(p->volume, b, h)) == 0;
+}
+
 /* Holders are dropped only once enough others have confirmed their copies. */
 static int replace_holders(struct repair *p, const NsBlob *b)
 {
 	struct volume *v = p->volume;
 	const struct peer_members *members = p->members;
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
-	size_t wanted = wanted_copies(v);
+	size_t wanted = wanted_copies(v), desired = desired_copies(v);
+	bool is_counted = desired == wanted || b->is_doubled;
 	char *gone[NS_HOLDERS_MAX];
 	NsBlob *moved = &(NsBlob){NS_INIT(blob), .lease = b->lease, .sequence = b->sequence,
 				  .dropped_copies = b->dropped_copies};
@@ -243,7 +276,8 @@ static int replace_holders(struct repair *p, const NsBlob *b)
 		if (!node || node->info->draining || (is_client && node == members->list->nodes[PEER_SELF]))
 			gone[q.n_gone++] = b->holders[i];
 	}
-	if (q.n_gone == restarting && b->n_holders >= wanted && !(p->hands_over && live == 1 && wanted > 1)) {
+	if (q.n_gone == restarting && b->n_holders >= desired && is_counted &&
+	    !(p->hands_over && live == 1 && desired > 1)) {
 		p->delayed_blobs += live < wanted;
 		p->sole_bytes += live == 1 ? b->size : 0;
 		return 0;
@@ -253,15 +287,19 @@ static int replace_holders(struct repair *p, const NsBlob *b)
 	if (!r)
 		r = drains ? spread_for_drain(v, members, b, &h)
 			   : replicas_spread(v, b, wanted, SPREAD_COPIES, &h);
+	bool stays_single = !r && !add_second_copy(p, b, &h) && !drains && !is_client;
+	bool keeps_holders = r || stays_single;
 	bool gained = h.count > b->n_holders - q.n_gone;
 	if (drains && gained) /* before the masters hear of it, which ends the drain */
 		handed_over_bytes += b->size;
 	p->short_blobs += r && MAX(live, h.count) < wanted;
-	if (r)
+	p->unreplaced_bytes += stays_single && b->is_doubled && live == 1 ? b->size : 0;
+	if (keeps_holders)
 		q.n_gone = 0;
 	moved->holders = h.names;
 	moved->n_holders = h.count;
-	if ((r ? gained : !has_holders(b, &h)) && volume_send(v, NULL, q, &reply) != 0)
+	if ((keeps_holders ? gained : !has_holders(b, &h) || !is_counted) &&
+	    volume_send(v, NULL, q, &reply) != 0)
 		r = -EIO;
 	else if (reply && reply->stale)
 		r = -EAGAIN;
@@ -367,6 +405,7 @@ static void publish_counts(struct volume_staging *s, const struct repair *p)
 	s->short_blobs = p->short_blobs;
 	s->away_blobs = p->away_blobs;
 	s->delayed_blobs = p->delayed_blobs;
+	s->unreplaced_bytes = p->unreplaced_bytes;
 	memcpy(s->away_node, p->away.node, sizeof s->away_node);
 }
 
@@ -399,6 +438,8 @@ static int repair_all(struct volume *v)
 			   .members = members,
 			   .hands_over = atomic_exchange(&v->staging->hands_over, false),
 			   .damaged = blob_queue_take(v, &v->staging->damaged)};
+
+	v->staging->lacks_copies = false;
 	int r = members || p.damaged.count || v->all->config.replaced_disk || p.damaged.is_incomplete
 			? each_held(v, 0, UINT64_MAX, repair_blob, &p)
 			: 0;
@@ -422,6 +463,8 @@ static int repair_all(struct volume *v)
 				   "start that node, or see larder lost");
 	if (p.failure)
 		return volume_fail(v, "some staged data has too few copies; retrying", err_text(p.failure));
+	if (!r && p.second_failure && p.second_failure != -ENOSPC && volume_copies(v) > 1)
+		return -EAGAIN; /* room comes slowly, but a node may answer the next time */
 	return r && r != -EBUSY ? volume_fail(v, "cannot move staged data off a former cache disk; retrying",
 					      err_text(r))
 				: r;
@@ -455,19 +498,27 @@ static bool sample_is_damaged(struct volume *v)
 	       each_held(v, first, UINT64_MAX, sample_blob, &(struct sample){.volume = v}) == -ENODATA;
 }
 
+/* The holder that has given a second copy up does not tell the other. */
+static bool retries_second_copies(struct volume *v)
+{
+	return clock_mono_ns() - v->staging->sampled_ns >= NS_SWEEP_NS && single_bytes(v) &&
+	       volume_local_bytes(v) && volume_copies(v) > 1;
+}
+
 int volume_repair(struct volume *v)
 {
-	size_t wanted = wanted_copies(v);
+	size_t desired = desired_copies(v);
 	bool checks_holders = holders_are_due(v) && atomic_exchange(&v->staging->check_holders_ns, 0);
-	bool is_needed = atomic_exchange(&v->staging->repaired_copies, wanted) != wanted ||
-			 (checks_holders && has_lost_a_holder(v)) || sample_is_damaged(v);
+	bool is_needed = atomic_exchange(&v->staging->repaired_copies, desired) != desired ||
+			 (checks_holders && has_lost_a_holder(v)) || retries_second_copies(v) ||
+			 sample_is_damaged(v);
 	int r = !is_needed ? 0 : volume_evicts(v) ? losses_drop_own(v) : repair_all(v);
 
 	if (is_needed) /* it has looked at all headers */
 		v->staging->sampled_ns = clock_mono_ns();
 	if (r)
 		v->staging->repaired_copies = 0;
-	surplus_drop(v, wanted);
+	surplus_drop(v, wanted_copies(v));
 	return r;
 }
 
@@ -501,7 +552,7 @@ void repair_check_holders(struct volume *v, const struct holders *h)
 
 	for (size_t i = 0; i < h->count; i++)
 		live += member_named(members, h->names[i]) != NULL;
-	if (members && live < wanted_copies(v) && !volume_evicts(v))
+	if (members && live < MAX(wanted_copies(v), MIN(h->count, desired_copies(v))) && !volume_evicts(v))
 		repair_request(v);
 }
 

@@ -15,6 +15,8 @@
 #include "common/base/mem.h"
 #include "common/message.h"
 
+#define SHEDDING_WAIT_NS (2 * NS_PER_S)
+
 void holders_done(struct holders *h)
 {
 	while (h->count)
@@ -42,7 +44,8 @@ const Larder__V1__ClusterNode *member_named(const struct peer_members *members, 
 /* NOLINTNEXTLINE(misc-redundant-expression): the constants belong to different formats */
 _Static_assert(BLOB_BLOCK_BYTES == PEER_BLOB_PIECE_BYTES, "a piece has the checksum of a block");
 
-/* Reads the range of @x into @e->into; or without that, asks @e->node to copy the blob. Of @e's request it keeps the node. */
+/* Reads the range of @x into @e->into; or without that, asks @e->node to copy the blob. Of @e's request it keeps the node
+ * and the source. */
 static enum peer_result exchange(struct volume *v, const struct extent *x, struct peer_exchange *e)
 {
 	const uint8_t *buffer = e->into;
@@ -56,6 +59,7 @@ static enum peer_result exchange(struct volume *v, const struct extent *x, struc
 						.validator.kind = VALIDATOR_STRONG,
 						.size = BLOB_BYTES_MAX,
 						.node = e->call.request.node,
+						.source = e->call.request.source,
 						.offset = x->blob_offset,
 						.length = (uint32_t)x->length};
 	memcpy(e->call.request.file.bytes, &x->blob, sizeof x->blob);
@@ -88,7 +92,7 @@ struct spreading {
 	bool uses_draining;
 	size_t spare_nodes; /* of the pool, beyond those that it needs */
 	bool skips_slow, has_skipped;
-	bool probes_in_background;
+	bool probes_in_background, is_optional;
 	unsigned late_count;
 	struct health_suspect late; /* the last one */
 };
@@ -151,7 +155,9 @@ static enum peer_result copy_if_timely(struct spreading *s, const Larder__V1__Cl
 		start_probe(s, node, patience_ns);
 		patience_ns = 0;
 	}
-	struct peer_exchange e = {.node = node, .call.timeout_ns = patience_ns};
+	struct peer_exchange e = {
+		.node = node,
+		.call = {.request.source = s->is_optional ? PEER_IS_OPTIONAL : 0, .timeout_ns = patience_ns}};
 	enum peer_result result = patience_ns ? exchange(s->volume, &s->whole, &e) : PEER_FAILED;
 	int64_t took_ns = clock_mono_ns() - began_ns;
 
@@ -262,8 +268,9 @@ int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, enum sp
 		return h->count >= wanted ? 0 : s.error;
 	const Larder__V1__Changes *members = ring->members->list;
 	s.spare_nodes = ring->count - MIN(ring->count, wanted);
-	s.probes_in_background = how == SPREAD_IF_TIMELY;
-	s.skips_slow = how == SPREAD_IF_TIMELY || (how == SPREAD_FOR_WRITER && s.spare_nodes);
+	s.is_optional = how == SPREAD_IF_ROOMY;
+	s.probes_in_background = how == SPREAD_IF_TIMELY || s.is_optional;
+	s.skips_slow = s.probes_in_background || (how == SPREAD_FOR_WRITER && s.spare_nodes);
 	try_ring(&s, ring, blob);
 	if (s.has_skipped && how == SPREAD_FOR_WRITER) {
 		s.skips_slow = s.has_skipped = false;
@@ -272,7 +279,7 @@ int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, enum sp
 	bool lacks_nodes = ring_only_drains(ring) || ring->count < wanted;
 	for (size_t i = 0; hands_over && lacks_nodes && i < members->n_nodes; i++)
 		try_node(&s, members->nodes[(i + blob->lease) % members->n_nodes]);
-	s.uses_draining = !hands_over;
+	s.uses_draining = !hands_over && !s.is_optional;
 	for (size_t i = 0; s.uses_draining && i < blob->n_holders; i++)
 		try_node(&s, member_named(ring->members, blob->holders[i]));
 	for (size_t i = 0; s.uses_draining && i < ring->count + ring->draining; i++)
@@ -444,6 +451,20 @@ static enum peer_result read_local(struct volume *v, const struct extent *x, uin
 	return r == -ERR_CORRUPT ? PEER_MISS : PEER_FAILED;
 }
 
+/* A copy that its sender needs takes the room of second copies, and gets a moment for that. */
+static int take_copy(struct volume *v, const struct peer_request *q, struct blob_id id)
+{
+	struct wait w = wait_begin(v, EVENT_ROOM, SHEDDING_WAIT_NS);
+	int r;
+
+	if (q->source == PEER_IS_OPTIONAL)
+		return second_copy_fits(v, q->length) ? replicas_pull(v, q->key, id, q->length) : -ENOSPC;
+	while ((r = replicas_pull(v, q->key, id, q->length)) == -ENOSPC && volumes_shed_copies(v->all) &&
+	       wait_next(&w) == 0)
+		;
+	return r;
+}
+
 enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, uint8_t *out,
 				uint32_t *checksums)
 {
@@ -462,7 +483,9 @@ enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, 
 	volume_poll_soon(v, NS_PER_S);
 	int r = blob_is_present(&v->staging->blobs, x.blob, q->length, true)
 			? blob_sync(&v->staging->blobs, x.blob)
-			: replicas_pull(v, q->key, x.blob, q->length);
+			: take_copy(v, q, x.blob);
+	if (!r && q->source == PEER_IS_OPTIONAL)
+		v->staging->doubled_ns = clock_mono_ns();
 	return r == -ENOSPC ? PEER_BUSY : r ? PEER_FAILED : PEER_OK;
 }
 

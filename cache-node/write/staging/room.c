@@ -110,7 +110,8 @@ int room_wait_next(struct room_wait *w)
 	if (!volume_evicts(v)) /* it takes room from no other mode */
 		hurry_uploads(v, clock_mono_ns());
 	bool has_uploads = v->staging->has_uploads;
-	if (has_made_progress(w) || !w->progress_ns)
+	bool sheds = volume_quota_room(v) >= VOLUME_IO_MAX && volumes_shed_copies(v->all);
+	if (has_made_progress(w) || !w->progress_ns || sheds)
 		w->progress_ns = clock_mono_ns();
 	if (w->had_uploads &&
 	    !has_uploads) /* the last one may have ended on another node, and its blobs are still here */
@@ -123,7 +124,7 @@ int room_wait_next(struct room_wait *w)
 
 	/* On a large cluster, some node always has uploads. */
 	bool is_moving = agenda_count_uploads(v, 0) || clock_mono_ns() - w->progress_ns < COLLECTION_NS;
-	w->expects_uploads = has_uploads && (totals.failing || is_moving);
+	w->expects_uploads = sheds || (has_uploads && (totals.failing || is_moving));
 	if (has_uploads && !is_moving && clock_mono_ns() - w->reclaimed_ns >= COLLECTION_NS) {
 		(void)volumes_reclaim_for(v);
 		w->reclaimed_ns = clock_mono_ns();

@@ -497,6 +497,16 @@ void volumes_announce_wait(struct volume *v)
 	}
 }
 
+bool volumes_shed_copies(struct volumes *all)
+{
+	CLEANUP(open_volumes) struct open_volumes open = take_volumes(all);
+	bool may_free = false;
+
+	for (size_t i = 0; i < open.count; i++)
+		may_free |= second_copies_make_room(open.items[i]);
+	return may_free;
+}
+
 bool volumes_reclaim_for(struct volume *v)
 {
 	bool lacks_quota = is_short_of_quota(v), can_free = false;

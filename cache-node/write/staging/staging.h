@@ -136,6 +136,7 @@ enum spread {
 	SPREAD_FOR_WRITER, /* asks slow nodes last */
 	SPREAD_IF_TIMELY,  /* gives -ETIMEDOUT rather than wait for them */
 	SPREAD_FOR_DRAIN,  /* may go beyond the dataset's selector, but never to a draining node */
+	SPREAD_IF_ROOMY,   /* as SPREAD_IF_TIMELY, but only to nodes that stay and have much room */
 };
 
 /* Copies a local blob to other nodes, those in blob->holders first, until @h has @wanted. -ENOSPC, or -EHOSTUNREACH. */
@@ -185,6 +186,20 @@ const Larder__V1__ClusterNode *member_named(const struct peer_members *members, 
 
 /* As replicas_probe() for a Cache volume: it waits a moment for a worker that restarts, and updates *@holder. */
 MUST_CHECK int replicas_probe_evictable(struct volume *v, _Atomic uint64_t *holder, const struct extent *x);
+
+/* ---- second_copies.c: the copy that Scratch has by default, as long as nothing else needs its room ---- */
+
+bool second_copies_are_wanted(const struct volume *v);
+/* How many nodes should get new data. */
+size_t volume_copies(struct volume *v);
+/* If a second copy is wanted, tries to add a holder to @h. 0 unless that leaves it with one; else as replicas_spread(). */
+int second_copy_add(struct volume *v, const NsBlob *blob, struct holders *h);
+/* JOB_SHED: while this node is nearly full, deletes its copies of blobs that another node has too. */
+int second_copies_shed(struct volume *v);
+/* Starts that job if it may free something, and returns whether it may. */
+bool second_copies_make_room(struct volume *v);
+/* The same for all datasets of the node. */
+bool volumes_shed_copies(struct volumes *all);
 
 /* ---- log.c: the write-ahead log ---- */
 

@@ -25,7 +25,7 @@ bool surplus_is_unlisted(const struct volume *v, const NsBlob *record)
 }
 
 /* From the start of the transit this node confirms the copy to no repair, and DROP_COPY voids what it has confirmed before. */
-static int drop_copy(struct volume *v, struct blob_id id, struct holders *confirmed)
+int surplus_delete(struct volume *v, struct blob_id id, struct holders *confirmed)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	NsBlob *blob = &(NsBlob){NS_INIT(blob), .lease = id.lease, .sequence = id.sequence,
@@ -54,7 +54,7 @@ static int drop_if_surplus(void *pass, struct blob_id id, const NsBlob *record, 
 			: replicas_confirm(v, record, &p->silent, &confirmed);
 
 	if (!r)
-		r = drop_copy(v, id, &confirmed);
+		r = surplus_delete(v, id, &confirmed);
 	holders_done(&confirmed);
 	if (r)
 		blob_queue_add(v, &v->staging->surplus, &id);

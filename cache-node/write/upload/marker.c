@@ -1,11 +1,29 @@
 /*
- * The empty objects that mark a directory as incomplete, or have the rights of the root (common/namespace/markers.c).
+ * The objects that mark a directory as incomplete, or have the rights of the root (common/namespace/changes/markers.c).
+ *
+ * A marker is empty, or has the name of a previous copy of its directory. That copy is made before the marker, and deleted after it.
  */
+#include <inttypes.h>
+#include <string.h>
+
 #include "cache-node/write/upload/private.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
+#include "common/namespace/paths.h"
 
-static int read_nothing(UNUSED void *ctx, UNUSED void *buffer, UNUSED size_t len, UNUSED uint64_t offset)
+struct marking {
+	struct claim *claim;
+	struct volume *volume;
+	const NsChange *change;
+	const struct source_writer *writer;
+	const char *key;
+	char *directory, *previous; /* paths without a final slash; borrowed */
+	struct err *err;
+};
+
+static int read_text(void *text, void *buffer, size_t len, uint64_t offset)
 {
+	memcpy(buffer, (const char *)text + offset, len);
 	return 0;
 }
 
@@ -24,59 +42,194 @@ static int test_deleting(struct volume *v, const struct source_writer *w, struct
 	return r ? r : source_is_refusal(err->code) ? 1 : err->code;
 }
 
+static char *name_in(char *path)
+{
+	char *slash = strrchr(path, '/');
+
+	return slash ? slash + 1 : path;
+}
+
+/* Without a @root, its tag tells larder leftovers whose marker it is. */
+static int put_marker(const struct marking *m, const NsInode *root, bool names_previous,
+		      struct source_condition condition)
+{
+	struct send_attributes a = {.attributes = {.metadata = a.metadata, .is_new = true}};
+	NsTotals totals = {NS_INIT(totals), .restored_ns = volume_totals(m->volume).restored_ns};
+	NsInode no_inode = {NS_INIT(inode)};
+	const NsReply tagged = {NS_INIT(reply), .path = m->change->path, .inode = &no_inode,
+				.totals = &totals};
+	char tag[SOURCE_TAG_MAX + 1], *text = name_in(m->previous);
+	struct source_object stored;
+
+	if (root)
+		rights_to_attributes(root, &a);
+	else
+		upload_tag(m->volume, &tagged, 0, tag);
+	a.attributes.tag = root ? NULL : tag;
+	return source_put(m->writer, m->key,
+			  &(struct source_body){names_previous ? strlen(text) : 0, read_text, text},
+			  &condition, &a.attributes, &stored, m->err);
+}
+
+static int copy_tree(const struct marking *m, const char *from, const char *to, bool only_adds)
+{
+	return tree_copy(&(struct tree_copy){m->claim, m->writer, from, to, only_adds}, m->err);
+}
+
+/* The store may have a part of a copy even if it has no marker. One that cannot be deleted is left to larder leftovers. */
+static int delete_previous(const struct marking *m)
+{
+	int r = m->change->previous ? copy_tree(m, NULL, m->previous, false) : 0;
+
+	return source_is_refusal(r) ? 0 : r;
+}
+
+/* ---- putting it ---- */
+
+/* Returns @result, after it has tried to delete what there is of the copy. */
+static int give_up_previous(struct marking m, int result)
+{
+	m.err = &(struct err){0};
+	(void)delete_previous(&m);
+	return result;
+}
+
+/* If the store cannot make the copy at all, the directory is replaced without one. If it only lacks the room, that waits. */
+static int mark_with_previous(const struct marking *m, NsRequest *finish)
+{
+	int r = copy_tree(m, m->directory, m->previous, false);
+
+	if (r == -ENOSPC || r == -EDQUOT)
+		return give_up_previous(
+			*m,
+			err_wrap(
+				m->err, r,
+				"no room to keep the stored version of %.200s until the new one is complete; "
+				"larder pending --retry --force of that directory overwrites it all the same",
+				m->directory));
+	finish->lacks_previous = source_is_refusal(r) || r == -EOVERFLOW || r == -ENAMETOOLONG;
+	if (r && !finish->lacks_previous)
+		return r;
+	if (r) {
+		log_write(LOG_WARN, "a directory is replaced without a previous copy",
+			  LOG_STR("dataset", node_dataset_name(m->volume->dataset)),
+			  LOG_STR("path", m->directory), LOG_STR("error", err_words(m->err, r)), NULL);
+		*m->err = (struct err){0};
+		if ((r = delete_previous(m)) != 0)
+			return r;
+	}
+	r = put_marker(m, NULL, !finish->lacks_previous, (struct source_condition){SOURCE_IF_ANY});
+	/* An earlier request of that call may have put it. */
+	bool is_absent = source_is_refusal(r) && !finish->lacks_previous &&
+			 source_head(m->writer, m->key, &(struct source_object){0}, NULL) == -ENOENT;
+	return is_absent ? give_up_previous(*m, r) : r;
+}
+
+/* Once the store has a marker, the directory may be a mixture, and the copy stays as it is. */
+static int mark(const struct marking *m, NsRequest *finish)
+{
+	const NsChange *c = m->change;
+	struct source_object found;
+	int r = c->uncertain ? 0 : test_deleting(m->volume, m->writer, m->err);
+
+	if (r)
+		return r;
+	r = c->previous ? source_head(m->writer, m->key, &found, NULL) : -ENOENT;
+	if (r && r != -ENOENT && !source_is_refusal(r))
+		return err_set(m->err, r, "cannot look for the marker: %s", err_text(r));
+	if (r == -ENOENT && c->previous == NS_PREVIOUS(MAKE))
+		return mark_with_previous(m, finish);
+	finish->lacks_previous = r && c->previous == NS_PREVIOUS(MAKE);
+	return put_marker(m, NULL, !r && found.size, (struct source_condition){SOURCE_IF_ANY});
+}
+
+static int store_root(const struct marking *m)
+{
+	CLEANUP(ns_reply_free) NsReply *root = NULL;
+	int r = volume_send(
+		m->volume, NULL,
+		(NsRequest){NS_REQUEST(LOOKUP), .inode = m->change->inode, .ignores_delegations = true},
+		&root);
+
+	return r ? r : put_marker(m, root->inode, false, (struct source_condition){SOURCE_IF_ANY});
+}
+
+/* ---- removing it ---- */
+
+static int delete_marker(const struct marking *m)
+{
+	int r = source_delete(m->writer, m->key, &(struct source_condition){.kind = SOURCE_IF_ANY}, m->err);
+
+	return r ? r : delete_previous(m);
+}
+
 /* Another cluster removes the marker when it moves the directory away, or puts its own there. The import then reports the files
  * that are missing. Returns 1 for such a marker, which stays. Without a time of close, the directory was never published. */
-static int remove_marker(struct volume *v, const struct source_writer *w, const char *key, const NsChange *c,
-			 struct err *err)
+static int unmark(const struct marking *m)
 {
+	struct volume *v = m->volume;
+	const NsChange *c = m->change;
 	bool checks = c->closed_ns || c->marker_is_tagged;
 	struct source_object found;
 	uint32_t cluster;
-	int r = checks ? source_head(w, key, &found, NULL) : -EOPNOTSUPP;
+	int r = checks ? source_head(m->writer, m->key, &found, NULL) : -EOPNOTSUPP;
 	bool is_taken =
 		!r && c->marker_is_tagged && upload_tag_cluster(found.tag, &cluster) &&
 		cluster != (uint32_t)((v->channel->dataset ^ (uint64_t)volume_totals(v).restored_ns) >> 32);
 
 	if (r && !source_is_refusal(r))
-		return err_set(err, r, "cannot check the marker before its removal: %s", err_text(r));
+		return err_set(m->err, r, "cannot check the marker before its removal: %s", err_text(r));
 	if (r != -ENOENT && !is_taken)
-		return source_delete(w, key, &(struct source_condition){.kind = SOURCE_IF_ANY}, err);
+		return delete_marker(m);
+	if (!is_taken && (r = delete_previous(m)) != 0)
+		return r;
 	if (!c->closed_ns)
 		return is_taken;
-	CLEANUP(free_str) char *directory = mem_strndup(c->marks, strlen(c->marks) - 1);
-	r = directory ? mirror_import_tree(v, directory) : -ENOMEM;
-	return r ? err_set(err, -EIO, "the marker is gone, and its directory cannot be listed: %s",
+	r = mirror_import_tree(v, m->directory);
+	return r ? err_set(m->err, -EIO, "the marker is gone, and its directory cannot be listed: %s",
 			   err_text(r))
 		 : is_taken;
 }
 
-int marker_store(struct volume *v, const struct source_writer *w, const char *key, const NsChange *c,
+/* The marker's writer may be alive. So the marker first becomes this cluster's, which fails that one's flush and keeps it from
+ * deleting the copy, and what it has uploaded gets a conflict name. */
+static int restore_previous(const struct marking *m)
+{
+	const char *name = name_in(m->directory);
+	CLEANUP(free_str)
+	char *aside = mem_printf("%.*s.%.*s.conflict-%" PRIx64, (int)(name - m->directory), m->directory,
+				 text_prefix_len(name, NS_NAME_MAX - 32), name,
+				 (uint64_t)m->change->since_ns / 1000);
+	struct source_object found;
+	int r = aside ? source_head(m->writer, m->key, &found, m->err) : -ENOMEM;
+
+	if (r == -ENOENT) /* its writer has finished, or an earlier attempt */
+		return m->change->uncertain || m->change->failures ? delete_previous(m) : 0;
+	if (r || !found.size)
+		return r ? r : err_set(m->err, -EINVAL, "another cluster is replacing %.300s", m->directory);
+	r = put_marker(m, NULL, true, (struct source_condition){SOURCE_IF_MATCH, found.validator});
+	if (!r)
+		r = copy_tree(m, m->directory, aside, true);
+	if (!r)
+		r = copy_tree(m, m->previous, m->directory, false);
+	return r ? r : delete_marker(m);
+}
+
+int marker_store(struct claim *claim, const struct source_writer *w, const char *key, NsRequest *finish,
 		 struct err *err)
 {
-	const struct source_condition any = {.kind = SOURCE_IF_ANY};
-	struct send_attributes a = {.attributes = {.metadata = a.metadata, .is_new = true}};
-	CLEANUP(ns_reply_free) NsReply *root = NULL;
-	struct source_object stored;
-	NsTotals totals = {NS_INIT(totals), .restored_ns = volume_totals(v).restored_ns};
-	NsInode no_inode = {NS_INIT(inode)};
-	const NsReply tagged = {NS_INIT(reply), .path = c->path, .inode = &no_inode, .totals = &totals};
-	char tag[SOURCE_TAG_MAX + 1];
+	const NsChange *c = claim->change;
+	CLEANUP(free_str) char *directory = mem_strndup(c->marks, strlen(c->marks) - 1);
+	const char *name = directory ? name_in(directory) : NULL;
+	CLEANUP(free_str)
+	char *previous =
+		name ? mem_printf("%.*s" NS_PREVIOUS_PREFIX "%s", (int)(name - directory), directory, name)
+		     : NULL;
+	const struct marking m = {claim, claim->volume, c, w, key, directory, previous, err};
 
-	if (c->action == NS_ACTION(UNMARK))
-		return remove_marker(v, w, key, c, err);
-	int r = c->inode       ? volume_send(v, NULL,
-					     (NsRequest){NS_REQUEST(LOOKUP), .inode = c->inode,
-							 .ignores_delegations = true},
-					     &root)
-		: c->uncertain ? 0
-			       : test_deleting(v, w, err);
-	if (r)
-		return r;
-	if (root)
-		rights_to_attributes(root->inode, &a);
-	else /* tells larder leftovers whose marker it is */
-		upload_tag(v, &tagged, 0, tag);
-	a.attributes.tag = root ? NULL : tag;
-	return source_put(w, key, &(struct source_body){.read = read_nothing}, &any, &a.attributes, &stored,
-			  err);
+	if (!previous)
+		return -ENOMEM;
+	if (c->previous == NS_PREVIOUS(RESTORE))
+		return restore_previous(&m);
+	return c->action == NS_ACTION(UNMARK) ? unmark(&m) : c->inode ? store_root(&m) : mark(&m, finish);
 }

@@ -113,10 +113,25 @@ DEFINE_CLEANUP(struct stored_ranges *, stored_ranges_free)
 
 /* ---- marker.c ---- */
 
-/* Carries out the MARK or UNMARK @c at @key. 1 if it has put no marker, because that could not be deleted, or has left
- * that of another cluster; else 0 or -errno. */
-MUST_CHECK int marker_store(struct volume *v, const struct source_writer *w, const char *key,
-			    const NsChange *c, struct err *err);
+/* Carries out the MARK or UNMARK of @claim at @key, and may add to the request @finish. 1 if it has put no marker, because that
+ * could not be deleted, or has left that of another cluster; else 0 or -errno. */
+MUST_CHECK int marker_store(struct claim *claim, const struct source_writer *w, const char *key,
+			    NsRequest *finish, struct err *err);
+
+/* ---- tree_copy.c: copies of whole directories inside the store ---- */
+
+#define TREE_COPY_ENTRIES_MAX 25000u /* bounds the request that forgets the files of such a copy */
+
+struct tree_copy {
+	struct claim *claim;
+	const struct source_writer *writer;
+	const char *from, *to; /* paths without a final slash; a NULL `from` deletes `to` */
+	bool only_adds;        /* what `to` has already stays as it is */
+};
+
+/* Makes one directory equal to the other, apart from the marked directories in both. It skips what an earlier attempt has
+ * copied. -EOVERFLOW if there are too many entries, or an error of write.h. */
+MUST_CHECK int tree_copy(const struct tree_copy *q, struct err *err);
 
 /* ---- unfinished.c: uploads that failed, whose parts the next attempt need not send again ---- */
 

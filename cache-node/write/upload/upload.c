@@ -199,9 +199,10 @@ static int put_link(struct upload *u)
 	if (!r)
 		link->inode->id = u->change->inode;
 	if (!r)
-		r = volume_stores_rights(u->volume) ? put_link_object(u, *link, &stored)
-						    : source_symlink(&u->writer, u->key, link->inode->target,
-								     &u->condition, &stored, &u->err);
+		r = !volume_is_of_directory(u->volume)
+			    ? put_link_object(u, *link, &stored)
+			    : source_symlink(&u->writer, u->key, link->inode->target, &u->condition, &stored,
+					     &u->err);
 	if (r)
 		return r;
 	report_object(u, &stored);
@@ -549,7 +550,7 @@ static int test_store(struct upload *u, struct err *err)
 
 static int change_marker(struct upload *u)
 {
-	int r = marker_store(u->volume, &u->writer, u->key, u->change, &u->err);
+	int r = marker_store(u->claim, &u->writer, u->key, &u->finish, &u->err);
 
 	if (r > 0)
 		u->finish.outcome = NS_OUTCOME(UNCHANGED);

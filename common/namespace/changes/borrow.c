@@ -53,7 +53,7 @@ bool borrow_is_possible(struct txn *t, const NsInode *lender)
 	const char *path = txn_has(t, NS_BORROWING) && lender->whole ? inode_path(t, lender) : NULL;
 
 	return path && (has_stored_version(lender) || ns_is_borrowing(lender)) && !reserve_covers(t, path) &&
-	       !object_is_in_flux(t, lender->object->path);
+	       !object_is_in_flux(t, lender->object->path) && !stand_in_above(t, lender);
 }
 
 struct extents borrow_for_copy(struct txn *t, NsInode *n)

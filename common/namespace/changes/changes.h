@@ -328,6 +328,15 @@ void marker_discard(struct txn *t, const NsChange *c);
 /* Shows the hidden directory @n, and has its marker removed. */
 void marker_reveal(struct txn *t, NsInode *n);
 
+/* Makes the hidden directory @n an ordinary one, and returns its new record. One that stood in is then listed anew. */
+NsInode *directory_reveal(struct txn *t, NsInode *n);
+
+/* Has the previous copy that @n shows put in its place. Returns the path of that change. */
+char *marker_restore_previous(struct txn *t, const NsInode *n);
+
+/* Lets the replacement of @directory go ahead without a previous copy. False if it does not wait for one. */
+bool marker_forgo_previous(struct txn *t, const char *directory);
+
 /* ---- borrow.c ---- */
 
 /* Whether the store may be changing the object at @path. */

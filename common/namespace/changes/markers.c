@@ -5,8 +5,10 @@
  * repeated, so they have no conditions.
  *
  * A directory that replaces another is marked in rounds. Each begins just before the first upload that disturbs what the store has,
- * and ends when the store has one version of the directory: that of a cut, or the present one.
+ * and ends when the store has one version of the directory: that of a cut, or the present one. Meanwhile the marker names
+ * a copy of what the store had before the round.
  */
+#include <errno.h>
 #include <string.h>
 
 #include "common/base/bytes.h"
@@ -152,6 +154,7 @@ static void note_new_directory(struct txn *t, char *directory, int64_t published
 		m.stored = former->stored &&
 			   !(txn_has(t, NS_MARKER_CHECKS) && former->abandoned && !former->published_ns);
 		m.is_tagged = former->is_tagged;
+		m.has_previous = former->has_previous;
 		m.began_ns = former->abandoned ? t->now : former->began_ns;
 		m.round_ns = !marker_covers_present(former)               ? former->round_ns
 			     : former->abandoned || !former->published_ns ? t->now
@@ -419,6 +422,25 @@ void marker_note_no_action(struct txn *t, const NsChange *c)
 		marker_forget(t, m);
 }
 
+/* The copy of a directory above has this one too. */
+static bool needs_previous(struct txn *t, const NsMarker *m, const NsChange *c)
+{
+	const NsMarker *outer = marker_above(t, m->directory);
+
+	while (outer && !outer->stored)
+		outer = marker_above(t, outer->directory);
+	return txn_has(t, NS_PREVIOUS_COPIES) && c->action == NS_ACTION(MARK) && m->replaced_ns &&
+	       !c->forced && !outer;
+}
+
+static Larder__Ns__Change__Previous previous_of_claim(struct txn *t, const NsMarker *m, const NsChange *c)
+{
+	return m->restores               ? NS_PREVIOUS(RESTORE)
+	       : needs_previous(t, m, c) ? NS_PREVIOUS(MAKE)
+	       : m->has_previous         ? NS_PREVIOUS(HAVE)
+					 : NS_PREVIOUS(NO_PREVIOUS);
+}
+
 void marker_note_claim(struct txn *t, NsChange *c)
 {
 	NsMarker *m = marker_find(t, c->marks);
@@ -427,8 +449,25 @@ void marker_note_claim(struct txn *t, NsChange *c)
 	c->marker_is_tagged = m && m->is_tagged;
 	if (!m)
 		return;
+	c->previous = previous_of_claim(t, m, c);
+	m->has_previous |= c->previous == NS_PREVIOUS(MAKE);
 	m->stored = false;
 	marker_save(t, m);
+}
+
+static void report_replacement(struct txn *t, const NsMarker *m)
+{
+	t->totals->replaced_directory = text_shortened(t, m->directory);
+	t->totals->replaced_ns = t->now;
+}
+
+static void end_stand_in(struct txn *t, const NsMarker *m)
+{
+	bool exists;
+	NsInode *dir = inode_nearest(t, m->directory, &exists);
+
+	if (exists && dir->stands_in)
+		(void)directory_reveal(t, dir);
 }
 
 static void wake_below(struct txn *t, const char *directory)
@@ -448,8 +487,10 @@ void marker_finish(struct txn *t, NsChange *c)
 	bool is_done = outcome == NS_OUTCOME(DONE), is_current = c->touched_ns < c->claimed_ns,
 	     puts = c->action == NS_ACTION(MARK);
 	/* Credentials may be limited to the directory itself, or may not delete. */
-	bool is_unusable = puts && (outcome == NS_OUTCOME(UNCHANGED) ||
-				    (outcome == NS_OUTCOME(REFUSED) && !t->q->refuses_all && !c->uncertain));
+	bool is_refused = outcome == NS_OUTCOME(REFUSED) && !t->q->refuses_all && !c->uncertain;
+	/* A full store keeps the directory that it has. */
+	bool awaits_room = c->previous == NS_PREVIOUS(MAKE) && t->q->error == ENOSPC;
+	bool is_unusable = puts && (outcome == NS_OUTCOME(UNCHANGED) || (is_refused && !awaits_room));
 	/* Another cluster has put its own marker in place of this one. */
 	bool is_taken = !puts && outcome == NS_OUTCOME(UNCHANGED) && txn_has(t, NS_MARKER_CHECKS);
 
@@ -458,6 +499,10 @@ void marker_finish(struct txn *t, NsChange *c)
 		report_interference(t, m);
 	c->claimed_ns = 0;
 	c->urgent_ns = 0;
+	if (m && c->previous == NS_PREVIOUS(MAKE) && (is_unusable || (is_done && t->q->lacks_previous)))
+		report_replacement(t, m);
+	if (is_done && txn_has(t, NS_PREVIOUS_COPIES))
+		c->forced = false;
 	if (is_done || is_taken)
 		failure_clear(c);
 	else
@@ -473,7 +518,10 @@ void marker_finish(struct txn *t, NsChange *c)
 	m->stored = is_done && puts;
 	if (is_done && txn_has(t, NS_MARKER_CHECKS))
 		m->is_tagged = puts;
+	m->has_previous &= puts || !is_done;
 	marker_save(t, m);
+	if (is_done && m->restores)
+		end_stand_in(t, m);
 	bool is_removed = is_done && !puts && is_current;
 	if (is_removed && !marker_covers_present(m)) {
 		c->since_ns = m->round_ns + 1;
@@ -536,10 +584,8 @@ void marker_begin_round(struct txn *t, const NsChange *c)
 		if (!needs_round(m, c))
 			continue;
 		begin_round(t, m, round_of(m, c));
-		if (txn_has(t, NS_HIDDEN_REPORTS)) {
-			t->totals->replaced_directory = text_shortened(t, m->directory);
-			t->totals->replaced_ns = t->now;
-		}
+		if (txn_has(t, NS_HIDDEN_REPORTS) && !txn_has(t, NS_PREVIOUS_COPIES))
+			report_replacement(t, m);
 	}
 }
 
@@ -584,10 +630,60 @@ bool marker_is_of_replacement(struct txn *t, const NsChange *c)
 	return m && m->replaced_ns;
 }
 
+/* As an eviction would. Directories stay, since one may be a working directory. */
+static void forget_files_below(struct txn *t, const char *top, NsInode *n)
+{
+	for (const char *path = top; path; path = entry_next_path(t, top, path, &n)) {
+		if (!S_ISDIR(n->mode)) {
+			(void)inode_release(t, n, RELEASE_STORED);
+			continue;
+		}
+		n->listed_ns = 0;
+		n->removed_ns = t->now;
+		inode_save(t, n);
+		(void)txn_note(t, NS_ITEM(NAMES), n->id, "", true);
+	}
+}
+
+NsInode *directory_reveal(struct txn *t, NsInode *n)
+{
+	bool stood_in = n->stands_in;
+
+	inode_hide(t, n, false);
+	if (!stood_in)
+		return n;
+	forget_files_below(t, inode_path(t, n), n);
+	return inode_get(t, n->id);
+}
+
 void marker_reveal(struct txn *t, NsInode *n)
 {
-	inode_hide(t, n, false);
-	take_over(t, inode_path(t, n));
+	take_over(t, inode_path(t, directory_reveal(t, n)));
+}
+
+char *marker_restore_previous(struct txn *t, const NsInode *n)
+{
+	char *directory = inode_path(t, n), *path = object_path(t, directory);
+	const NsMarker *m = marker_find(t, directory);
+
+	if (!m || !m->restores)
+		update(t, &(NsMarker){NS_INIT(marker), .directory = directory, .stored = true,
+				      .abandoned = true, .restores = true});
+	NsChange *c = change_find(t, path);
+
+	c->error = 0;
+	change_retry(t, c, false);
+	return path;
+}
+
+bool marker_forgo_previous(struct txn *t, const char *directory)
+{
+	const NsMarker *m = marker_find(t, directory);
+	NsChange *c = m && m->has_previous && !m->stored ? change_find(t, object_path(t, directory)) : NULL;
+
+	if (c)
+		change_retry(t, c, true);
+	return c != NULL;
 }
 
 /* The next listing shows a directory again if the store has no marker for it. */

@@ -113,7 +113,8 @@ NsChange *plan_private_directory_above(struct txn *t, const NsChange *c)
 	for (const char *dir = c->path;
 	     txn_has(t, NS_STORED_ATTRIBUTES) && !c->forced && *(dir = path_parent(t, dir));) {
 		NsChange *above = change_find(t, dir);
-		const NsInode *n = above && !above->refused && above->since_ns <= c->touched_ns
+		const NsInode *n = above && (!above->refused || txn_has(t, NS_PRIVATE_FIRST)) &&
+						   above->since_ns <= c->touched_ns
 					   ? change_target(t, above)
 					   : NULL;
 

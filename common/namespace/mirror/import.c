@@ -86,8 +86,10 @@ static NsInode *add(struct txn *t, const NsInode *dir, const NsInode *listed, ch
 			n->size = strlen(n->target);
 	}
 	entry_add(t, dir->id, listed->name, n);
-	if (txn_has(t, NS_INCOMPLETE_MARKERS) && S_ISDIR(n->mode) && listed->hidden)
+	if (txn_has(t, NS_INCOMPLETE_MARKERS) && S_ISDIR(n->mode) && listed->hidden) {
+		n->stands_in = txn_has(t, NS_PREVIOUS_COPIES) && listed->stands_in && !stand_in_above(t, dir);
 		inode_hide(t, n, true);
+	}
 	return n;
 }
 
@@ -141,7 +143,7 @@ static bool import_entry(struct txn *t, const NsInode *dir, NsInode *listed)
 		return false;
 	bool is_revealed = known && known->hidden && !listed->hidden && known->ctime <= t->q->time_ns;
 	if (is_revealed)
-		inode_hide(t, known, false);
+		known = directory_reveal(t, known);
 	if (!known && may_be_deleted_prefix(t, listed, path)) {
 		if (t->q->has_other_keys) {
 			(void)add(t, dir, listed, path);
@@ -175,7 +177,7 @@ static bool import_entry(struct txn *t, const NsInode *dir, NsInode *listed)
 void ns_op_import(struct txn *t)
 {
 	NsInode *dir = inode_get(t, t->q->inode);
-	const char *path = inode_path(t, dir);
+	const char *path = stand_in_store_path(t, dir);
 
 	txn_require(t, S_ISDIR(dir->mode) && path && strcmp(path, t->q->path) == 0, -ESTALE);
 	delegation_check(t, dir);

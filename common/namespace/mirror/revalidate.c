@@ -59,6 +59,7 @@ static bool matches(struct txn *t, const NsInode *dir, const NsListingDigest *li
 static bool can_renew(struct txn *t, const NsInode *dir)
 {
 	return S_ISDIR(dir->mode) && dir->listed_ns > LISTING_STALE && !delegation_covers(t, dir) &&
+	       !stand_in_above(t, dir) &&
 	       MAX(MAX(dir->changed_ns, dir->removed_ns), t->totals->expired_ns) <= t->q->time_ns;
 }
 

@@ -72,6 +72,9 @@ static void count_blob(struct txn *t, NsBlob *b, int64_t sign)
 {
 	txn_require(t, b->n_holders && b->n_holders <= NS_HOLDERS_MAX && b->size <= BLOB_BYTES_MAX, -EINVAL);
 	t->totals->staged_bytes += (uint64_t)(sign * b->size);
+	if (sign > 0)
+		b->is_doubled = txn_has(t, NS_SECOND_COPIES) && b->n_holders > 1;
+	t->totals->doubled_bytes += b->is_doubled ? (uint64_t)(sign * b->size) : 0;
 	for (size_t i = 0; i < b->n_holders; i++) {
 		const struct key k = key_id(t, TABLE_HOLDER, key_hash(b->holders[i]));
 		txn_require(t, strlen(b->holders[i]) <= NS_NAME_MAX, -EINVAL);
@@ -130,6 +133,7 @@ bool blob_move_to_spill(struct txn *t, struct blob_id id, NsObject *spill, uint6
 		return false;
 	count_blob(t, b, -1);
 	b->n_holders = 0;
+	b->is_doubled = false;
 	b->spill = spill;
 	b->spill_offset = offset;
 	(void)count_in_spill(t, spill, 1);

@@ -18,9 +18,13 @@ static bool has_doubtful_rights(const struct txn *t, const NsInode *n)
 /* Whether a sync or a restore came after the mode and owner of @n were last known to be those in the store. */
 static bool has_expired_rights(const struct txn *t, const NsInode *n)
 {
+	/* Older formats have not passed a chmod on to a file source, so its mode may be the wider one. */
+	bool is_only_known_here = txn_has(t, NS_DIRECTORY_RIGHTS) && t->q->path_max == NS_PATH_MAX &&
+				  !n->rights_ns && !(n->defaults & NS_ATTR(MODE));
+
 	return txn_has(t, NS_STORED_ATTRIBUTES) && t->q->stores_rights && !t->delegation &&
-	       n->rights_ns < t->totals->rights_expired_ns && ns_follows_stored_rights(n) &&
-	       (n->whole || S_ISDIR(n->mode));
+	       !is_only_known_here && n->rights_ns < t->totals->rights_expired_ns &&
+	       ns_follows_stored_rights(n) && (n->whole || S_ISDIR(n->mode));
 }
 
 NsInode *inode_find(struct txn *t, uint64_t id)

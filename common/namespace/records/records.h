@@ -290,6 +290,15 @@ bool conflict_update(struct txn *t, const NsInode *copy, NsReason why);
 /* Hides or shows the directory @n, and saves it. */
 void inode_hide(struct txn *t, NsInode *n, bool hidden);
 
+/* The directory at or above @n that stands in, or NULL. */
+NsInode *stand_in_above(struct txn *t, const NsInode *n);
+
+/* Fails a mutation with -EAGAIN if there is one, and names it in the reply. */
+void stand_in_check(struct txn *t, const NsInode *n);
+
+/* As inode_path(), but where the store has the entries that @dir shows. Names such a directory in the reply. */
+char *stand_in_store_path(struct txn *t, const NsInode *dir);
+
 /* ---- unlinked.c ---- */
 
 /* @n is being destroyed or gets its name back. The caller saves it. */

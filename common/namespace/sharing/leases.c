@@ -15,6 +15,7 @@ void ns_op_acquire(struct txn *t)
 	NsLease *held = lease_find(t, n->lease);
 
 	locks_check_fence(t, t->q->inode);
+	stand_in_check(t, n);
 	if (txn_has(t, NS_SHARED_FILES) && (n->parent || n->unlinked_ns) &&
 	    lease_waits_for_turn(t, n, held)) {
 		t->reply.lease = held;

@@ -111,7 +111,8 @@ void ns_op_delegate(struct txn *t)
 	txn_require(t,
 		    may_delegate(t, dir) && t->q->write_back && (!d || d->synchronous == t->q->synchronous) &&
 			    !dir->rights_unknown && dir->entries <= NS_DELEGATED_NAMES_MAX &&
-			    !fence_covers(t, dir->id) && usage_files_left(t, dir) >= INODES_MAX,
+			    !fence_covers(t, dir->id) && !stand_in_above(t, dir) &&
+			    usage_files_left(t, dir) >= INODES_MAX,
 		    -EPERM);
 	t->reply.lifetime_ns = lifetime_of_grant(t, dir);
 	txn_require(t,

@@ -64,6 +64,7 @@ void ns_op_link(struct txn *t)
 		txn_require(t, !to.found, -EEXIST);
 	txn_require(t, source && source->parent, -ENOENT);
 	txn_require(t, !S_ISDIR(source->mode), -EPERM);
+	stand_in_check(t, source);
 	claim_note_probe(t);
 	limits_admit(t);
 	if (reserved)

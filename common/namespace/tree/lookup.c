@@ -38,7 +38,9 @@ static NsInode *find_visible(struct txn *t, uint64_t dir, const char *name)
 {
 	NsInode *n = entry_find(t, dir, name);
 
-	if (!n || !n->hidden)
+	if (n && n->stands_in)
+		stand_in_check(t, n);
+	if (!n || !ns_is_invisible(n))
 		return n;
 	if (t->kv && t->q->op != NS_OP(REMOVE)) {
 		listing_need_marker(t, n);
@@ -60,6 +62,7 @@ struct place tree_resolve(struct txn *t, uint64_t start, const char *path, bool 
 	struct place p = {.dir = directory_get(t, start)};
 	char *rest = txn_printf(t, "%s", path);
 
+	stand_in_check(t, p.dir);
 	for (;; p.dir = p.found) {
 		p.name = strsep(&rest, "/");
 		p.found = find_visible(t, p.dir->id, p.name);
@@ -89,7 +92,7 @@ static void lease_entries(struct txn *t, uint64_t dir)
 
 	for (struct scan s = entry_scan(t, dir); bytes < LIST_BYTES_MAX / 2 && scan_next(t, &s);) {
 		const NsInode *n = inode_get(t, get_le64(s.value.p));
-		if (n->hidden)
+		if (ns_is_invisible(n))
 			continue;
 		bytes += larder__ns__inode__get_packed_size(n);
 		(void)txn_note(t, NS_ITEM(NAME), dir, n->name, false);
@@ -119,18 +122,18 @@ void ns_op_list(struct txn *t)
 
 	t->reply.inode = directory_get(t, t->q->inode);
 	delegation_check(t, t->reply.inode);
-	t->reply.path = inode_path(t, t->reply.inode);
+	t->reply.path = (t->q->importing ? stand_in_store_path : inode_path)(t, t->reply.inode);
 	if (!t->q->importing)
 		listing_need(t, t->reply.inode);
 	key_add(&s.at, t->q->path, strnlen(t->q->path, NS_NAME_MAX + 2));
 	t->reply.entries = txn_alloc(t, limit * sizeof(NsInode *));
 	while ((t->reply.more = scan_next(t, &s)) && t->reply.n_entries < limit && bytes < LIST_BYTES_MAX) {
 		NsInode *n = inode_get(t, get_le64(s.value.p));
-		if (n->hidden && !t->q->importing)
+		if (ns_is_invisible(n) && !t->q->importing)
 			continue;
 		bytes += larder__ns__inode__get_packed_size(n);
 		t->reply.entries[t->reply.n_entries++] = n;
-		if (t->q->with_items && !n->hidden && bytes < LIST_BYTES_MAX / 2)
+		if (t->q->with_items && !ns_is_invisible(n) && bytes < LIST_BYTES_MAX / 2)
 			items_note_name(t, n->parent, n->name, n);
 	}
 	if (t->q->with_items && t->q->session &&

@@ -27,6 +27,7 @@ void ns_op_setattr(struct txn *t)
 	const NsInode before = *n;
 	const NsLease *lease = txn_has(t, NS_STORED_ATTRIBUTES) ? lease_find(t, n->lease) : NULL;
 
+	stand_in_check(t, n);
 	if (t->q->expected)
 		tree_check_expected(t, n);
 	inode_set_attributes(t, n, t->q->mask);

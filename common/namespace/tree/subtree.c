@@ -23,6 +23,8 @@ void tree_need_for_rename(struct txn *t, const NsInode *dir)
 {
 	bool lacks_rights = dir->rights_unknown && t->q->stores_rights; /* its marker is written anew */
 
+	if (dir->stands_in)
+		stand_in_check(t, dir);
 	if (!dir->listed_ns || lacks_rights || needs_refresh(t, dir))
 		listing_request(t, dir);
 }
@@ -37,6 +39,8 @@ static void list_subtree(struct txn *t, struct move *first, bool complete)
 	for (const struct move *m = first; m; m = m->next) {
 		if (!S_ISDIR(m->inode->mode))
 			continue;
+		if (m->inode->stands_in)
+			stand_in_check(t, m->inode);
 		entries += m->inode->entries;
 		txn_require(t, m->from && m->to && entries <= RENAME_ENTRIES_MAX, -EXDEV);
 		unlisted |= !m->inode->listed_ns;

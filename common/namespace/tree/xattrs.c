@@ -50,6 +50,7 @@ void ns_op_xattr(struct txn *t)
 		limits_admit(t);
 		kept[count++] = wanted;
 	}
+	stand_in_check(t, n);
 	n->xattrs = kept;
 	n->n_xattrs = count;
 	n->ctime = t->now;

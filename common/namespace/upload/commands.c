@@ -74,10 +74,16 @@ void ns_op_retry(struct txn *t)
 	bool exists = false;
 	NsInode *dir = t->totals->hidden ? inode_nearest(t, txn_printf(t, "%s/", t->q->path), &exists) : NULL;
 
+	if (exists && dir->stands_in && !t->q->exclusive) {
+		(void)marker_restore_previous(t, dir);
+		return;
+	}
 	if (exists && dir->hidden) {
 		marker_reveal(t, dir);
 		return;
 	}
+	if (t->q->exclusive && marker_forgo_previous(t, txn_printf(t, "%s/", t->q->path)))
+		return;
 	if (marker_publish(t, txn_printf(t, "%s/", t->q->path)))
 		return;
 	NsChange *c = change_named(t);
@@ -89,6 +95,17 @@ void ns_op_retry(struct txn *t)
 		c = change_find(t, c->path);
 	}
 	change_retry(t, c, t->q->exclusive);
+}
+
+void ns_op_end_stand_in(struct txn *t)
+{
+	const NsInode *n = links_find(t, t->q->inode);
+	NsInode *top = n ? stand_in_above(t, n) : NULL;
+
+	if (top && t->q->marker_is_gone)
+		(void)directory_reveal(t, top);
+	else if (top)
+		t->reply.path = marker_restore_previous(t, top);
 }
 
 /* The deletions of one request, at or below @path. One that is under way is given up if it fails. */

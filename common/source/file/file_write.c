@@ -2,16 +2,21 @@
  * Writes to a file source: a temporary file beside the target, fsync, rename, fsync of the directory.
  *
  * Directories are opened beneath the root, and the last component of a key is never followed.
+ *
+ * The node's user cannot give a file away, so the owner and group of its own files are in extended attributes.
  */
 #include <fcntl.h>
 #include <stdio.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
 #include "common/source/file/file.h"
+#include "common/source/posix_metadata.h"
+#include "common/source/write/description.h"
 #include "common/source/write/driver.h"
 
 enum { BUFFER_BYTES = 256 << 10, XATTR_BYTES = 64 << 10 };
@@ -87,6 +92,98 @@ static int head(struct write_job *job)
 	return 0;
 }
 
+/* ---- owners and times ---- */
+
+#define UID_XATTR    "user.larder.uid"
+#define GID_XATTR    "user.larder.gid"
+#define XATTRS_XATTR "user.larder." POSIX_XATTRS_NAME
+
+static void add_number(struct source_description *d, const char *name, uint32_t value)
+{
+	char text[16];
+
+	(void)snprintf(text, sizeof text, "%u", value);
+	description_add_metadata(d, name, text);
+}
+
+/* False if @fd, which may be -1, lacks it. */
+static bool add_xattr(struct source_description *d, const char *name, int fd, const char *xattr)
+{
+	char value[2048];
+	ssize_t len = fd < 0 ? -1 : fgetxattr(fd, xattr, value, sizeof value - 1);
+
+	if (len <= 0)
+		return false;
+	value[len] = '\0';
+	description_add_metadata(d, name, value);
+	return true;
+}
+
+static int describe_rights(struct write_job *job, struct source_description *ret)
+{
+	CLEANUP(fd_close) int path = file_open(root_of(job), job->key, O_PATH, false);
+	struct stat st;
+
+	if (path < 0 || fstat(path, &st) < 0)
+		return report(job, path == -ENOTDIR ? -ENOENT : path < 0 ? path : -errno);
+	if (!S_ISREG(st.st_mode) && !S_ISDIR(st.st_mode))
+		return report(job, -ENOENT);
+	bool is_own = st.st_uid == geteuid();
+	CLEANUP(fd_close) int fd = file_open(root_of(job), job->key, 0, false);
+
+	if (is_own && (fd < 0 ? fd != -EACCES : fstat(fd, &st) < 0))
+		return report(job, fd < 0 ? fd : -errno);
+	add_number(ret, "mode", st.st_mode);
+	if (!is_own)
+		add_number(ret, "uid", st.st_uid);
+	else
+		(void)add_xattr(ret, "uid", fd, UID_XATTR);
+	if (!is_own || (!add_xattr(ret, "gid", fd, GID_XATTR) && st.st_gid != getegid()))
+		add_number(ret, "gid", st.st_gid);
+	(void)add_xattr(ret, POSIX_XATTRS_NAME, fd, XATTRS_XATTR);
+	return 0;
+}
+
+static struct posix_metadata posix_metadata_of(const struct source_attributes *a)
+{
+	struct posix_metadata m = {0};
+
+	for (size_t i = 0; i < a->metadata_count; i++)
+		posix_metadata_add(&m, a->metadata[i].name, a->metadata[i].value);
+	return m;
+}
+
+/* Not every file system has extended attributes. */
+static void record_number(int fd, const char *xattr, uint32_t value)
+{
+	char text[16];
+
+	(void)fsetxattr(fd, xattr, text, (size_t)snprintf(text, sizeof text, "%u", value), 0);
+}
+
+static void record_metadata(int fd, const struct source_attributes *a)
+{
+	const struct posix_metadata m = posix_metadata_of(a);
+	const char *xattrs = attributes_metadata(a, POSIX_XATTRS_NAME);
+
+	if (m.fields & POSIX_UID)
+		record_number(fd, UID_XATTR, m.uid);
+	if (m.fields & POSIX_GID)
+		record_number(fd, GID_XATTR, m.gid);
+	if (xattrs)
+		(void)fsetxattr(fd, XATTRS_XATTR, xattrs, strlen(xattrs), 0);
+}
+
+static void set_time(int fd, const struct source_attributes *a)
+{
+	const struct posix_metadata m = posix_metadata_of(a);
+	int64_t ns = (m.mtime_ns % NS_PER_S + NS_PER_S) % NS_PER_S;
+
+	if (m.fields & POSIX_MTIME)
+		(void)futimens(
+			fd, (struct timespec[]){{.tv_nsec = UTIME_OMIT}, {(m.mtime_ns - ns) / NS_PER_S, ns}});
+}
+
 /* ---- uploads ---- */
 
 /* Copies the user's extended attributes and the ACLs. An ACL that @to inherited from its directory is removed.
@@ -123,14 +220,21 @@ static int open_model(const struct write_job *job, const char *key, mode_t type,
 }
 
 /* As far as the file system and the node's user allow it. That user keeps the access that it needs. @model may be -1. */
-static void set_access(int fd, int model, const struct stat *st, uint32_t mode, bool directory)
+static void set_access(int fd, int model, const struct stat *st, const struct source_attributes *a,
+		       bool directory)
 {
+	const struct posix_metadata given = posix_metadata_of(a);
+	mode_t mode = given.fields & POSIX_MODE ? given.mode : a->mode;
 	mode_t needed = directory ? S_IRWXU : S_IRUSR, bits = directory ? 03777 : 0777;
 	struct stat now;
 
 	if (model >= 0) {
 		bool has_acl = copy_xattrs(model, fd);
 		mode = mode ? mode : st->st_mode;
+		if (st->st_uid != geteuid()) {
+			record_number(fd, UID_XATTR, st->st_uid);
+			record_number(fd, GID_XATTR, st->st_gid);
+		}
 		/* The rights of the old group must not go to another, nor the mask of a lost ACL to the group. */
 		if ((fchown(fd, st->st_uid, st->st_gid) < 0 && fchown(fd, (uid_t)-1, st->st_gid) < 0) ||
 		    !has_acl)
@@ -138,6 +242,7 @@ static void set_access(int fd, int model, const struct stat *st, uint32_t mode, 
 	} else if (directory && fstat(fd, &now) == 0) {
 		needed |= now.st_mode & S_ISGID;
 	}
+	record_metadata(fd, a);
 	if (mode)
 		(void)fchmod(fd, (mode & bits) | needed);
 }
@@ -157,7 +262,7 @@ static int begin(struct write_job *job, struct source_upload *u)
 		return report(job, -errno);
 	if (a->tag) /* not every file system has these */
 		(void)fsetxattr(u->fd, WRITE_TAG_XATTR, a->tag, strlen(a->tag), 0);
-	set_access(u->fd, model, &old, a->mode, false);
+	set_access(u->fd, model, &old, a, false);
 	return 0;
 }
 
@@ -218,7 +323,8 @@ static int publish(struct write_job *job, struct source_upload *u, uint64_t size
 	if (rc)
 		return report(job, rc == -EEXIST ? -ERR_CONFLICT : rc == -ENOENT ? -ESTALE : rc);
 	CLEANUP(fd_close) int fd = fd_take(&u->fd);
-	if (fstat(fd, &st) < 0) /* the rename changed its ctime */
+	set_time(fd, &job->attributes); /* a temporary file with an old time would pass for abandoned */
+	if (fstat(fd, &st) < 0)         /* the rename changed its ctime */
 		return report(job, -errno);
 	job->result.validator = file_validator(&st);
 	return report(job, sync_directory(u->dir_fd));
@@ -254,6 +360,30 @@ static int read_original(void *ctx, void *buffer, size_t len, uint64_t offset)
 	return rc == -ENODATA ? -ESTALE : rc;
 }
 
+/* A copy onto itself only sets the attributes of the file @fd, which is the node's own. */
+static int change_in_place(struct write_job *job, int fd, const struct stat *before,
+			   const struct source_original *from)
+{
+	const struct source_attributes *a = &job->attributes;
+	const struct validator now = file_validator(before);
+	struct stat st;
+	int rc = write_check_condition(job);
+
+	if (rc || !validator_equal(&now, &from->validator))
+		return rc ? rc : write_fail(job, -ESTALE, "the file to copy was changed");
+	if (!(before->st_mode & S_IWUSR) && fchmod(fd, before->st_mode | S_IWUSR) < 0)
+		return report(job, -errno);
+	if (a->tag)
+		(void)fsetxattr(fd, WRITE_TAG_XATTR, a->tag, strlen(a->tag), 0);
+	record_metadata(fd, a);
+	set_time(fd, a);
+	if (fchmod(fd, (a->mode ? a->mode : before->st_mode) & 0777) < 0 || fsync(fd) < 0 ||
+	    fstat(fd, &st) < 0)
+		return report(job, -EIO);
+	job->result.validator = file_validator(&st);
+	return 0;
+}
+
 static int copy(struct write_job *job, const struct source_original *from)
 {
 	CLEANUP(fd_close) int fd = file_open(root_of(job), from->key, 0, false);
@@ -263,6 +393,8 @@ static int copy(struct write_job *job, const struct source_original *from)
 
 	if (fd < 0 || fstat(fd, &st) < 0)
 		return report(job, fd < 0 ? fd : -errno);
+	if (strcmp(from->key, job->key) == 0 && st.st_uid == geteuid() && st.st_nlink == 1)
+		return change_in_place(job, fd, &st, from);
 	int rc = upload_begin(job, false, &u);
 	if (rc)
 		return rc;
@@ -372,14 +504,17 @@ static int make_directory(struct write_job *job)
 	struct stat st;
 	CLEANUP(fd_close) int model = open_model(job, job->attributes.like, S_IFDIR, &st);
 
-	if (fd >= 0)
-		set_access(fd, model, &st, job->attributes.mode, true);
-	return report(job, MIN(fd, 0));
+	if (fd < 0)
+		return report(job, fd);
+	set_access(fd, model, &st, &job->attributes, true);
+	set_time(fd, &job->attributes);
+	return 0;
 }
 
 const struct write_driver file_writes = {
 	.conditions = CONDITIONS_IGNORED,
 	.head = head,
+	.describe_rights = describe_rights,
 	.copy = copy,
 	.symlink = make_link,
 	.remove = remove_file,

@@ -97,6 +97,8 @@ struct write_driver {
 	int (*head)(struct write_job *job);
 	/* As head(), and fills the empty @ret. @all: also what costs further requests. NULL: the driver handles `like` itself. */
 	int (*describe)(struct write_job *job, bool all, struct source_description *ret);
+	/* For a store without that: adds what it knows of posix_metadata.h about a file or directory. May be NULL. */
+	int (*describe_rights)(struct write_job *job, struct source_description *ret);
 	int (*put)(struct write_job *job,
 		   const struct source_body *body); /* NULL: as an upload of one part */
 	int (*copy)(struct write_job *job, const struct source_original *from); /* may be NULL */

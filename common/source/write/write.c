@@ -306,6 +306,20 @@ int source_describe_marker(const struct source_writer *w, const char *key, struc
 	return w->source->writes->describe(&marker, false, ret);
 }
 
+int source_describe_rights(const struct source_writer *w, const char *key, bool is_directory,
+			   struct source_description *ret, struct err *err)
+{
+	struct write_job job = write_job_of(w, key, NULL, NULL, err);
+	int rc = write_validate(&job);
+
+	description_init(ret);
+	if (rc)
+		return rc;
+	return w->source->writes->describe_rights
+		       ? w->source->writes->describe_rights(&job, ret)
+		       : (is_directory ? source_describe_marker : source_describe)(w, key, ret, err);
+}
+
 static enum metadata_change change_of(const struct source_attributes *own,
 				      const struct source_attributes *stored)
 {
