@@ -75,7 +75,7 @@ void volume_note_seen(struct volume *v, uint64_t inode)
 	struct volume_mirror *m = v->mirror;
 	char path[NS_PATH_MAX + 1];
 
-	if (!m->winner_count || volume_lookup(v, inode, "", &found) != 0 || !found->inode->whole ||
+	if (!m->winner_count || mirror_lookup(v, NULL, inode, "", &found) != 0 || !found->inode->whole ||
 	    !may_be_winner(m, found->inode->name) || volume_path(v, inode, path) != 0)
 		return;
 	const struct validator seen = ns_validator(found->inode->object);

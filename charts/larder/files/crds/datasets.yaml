@@ -741,7 +741,7 @@ spec:
                         - Cache
                       default: WriteThrough
                     replicas:
-                      description: "Nodes that hold data until it is uploaded (default: 2 for WriteBack, otherwise 1)."
+                      description: "Nodes that hold data until it is uploaded (default: 2 for WriteBack; in Scratch 2 where there is room; otherwise 1)."
                       type: integer
                       format: int64
                       minimum: 1
