@@ -119,7 +119,8 @@ def test_read_write_once_and_the_size_of_a_claim_are_enforced(cluster, space):
 
 
 def test_lost_files_are_reported_listed_and_removed(cluster, space):
-    start(space, larder("Dataset", "tmp", **SCRATCH), pod("n1", claim("tmp"), "n1"), pod("n3", claim("tmp"), "n3"))
+    start(space, larder("Dataset", "tmp", write={"mode": "Scratch", "replicas": 1}),
+          pod("n1", claim("tmp"), "n1"), pod("n3", claim("tmp"), "n3"))
     space.sh("n1", "echo a >/data/kept")
     space.sh("n3", "mkdir /data/d; echo a >/data/d/lost")
     space.kubectl("delete", "pod/n3")
