@@ -100,7 +100,7 @@ int winner_keep(struct volume *v, struct volume_name name)
 
 	if (!may_be_winner(v->mirror, name.path) || !ns_format_has(v->format, NS_KEPT_WINNERS))
 		return 0;
-	int r = volume_lookup(v, name.dir, name.path, &found);
+	int r = mirror_lookup(v, NULL, name.dir, name.path, &found);
 	if (!r)
 		r = volume_path(v, found->inode->id, path);
 	if (r || !is_winner(v->mirror, path))
