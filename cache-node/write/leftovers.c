@@ -326,7 +326,7 @@ static int previous_is_needed(struct search *s, const char *key)
 {
 	CLEANUP(free_str) char *marker = marker_of_previous(key);
 	struct source_object found;
-	int r = marker ? is_needed(s, key) : -ENOMEM;
+	int r = marker ? is_needed(s, key, object_is_needed_by) : -ENOMEM;
 
 	if (r)
 		return r;

@@ -150,7 +150,7 @@ static void print_write_summary(const Larder__V1__WriteStatus *w)
 
 static void print_writes(const Larder__V1__WriteStatus *w)
 {
-	char count[HUMAN_COUNT_MAX];
+	char count[HUMAN_COUNT_MAX], bytes[16];
 
 	print_write_summary(w);
 	if (w->last_error[0])

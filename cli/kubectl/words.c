@@ -142,6 +142,9 @@ int words_for_larder(const struct words *w, char **ret, size_t *count)
 
 		if (!value || id == WORD_SAVE || id == WORD_TO)
 			continue;
+		char time[MOMENT_TEXT_BYTES];
+		if (id == WORD_AT)
+			value = words_time_for_pod(value, time);
 		ret[*count] =
 			mem_printf("%s%s%s", options[id].dashed, options[id].spec.value ? "=" : "", value);
 		if (!ret[*count])

@@ -97,13 +97,21 @@ static void run_job(struct work_item *work)
 		start_job(j);
 }
 
+static bool applies(const struct background_job *j)
+{
+	struct volume *v = j->volume;
+	const struct dataset *spec = j == &v->base->jobs[JOB_SHED] ? volume_spec(v) : NULL;
+
+	return spec ? spec->write.mode == WRITE_SCRATCH && spec->write.default_replicas
+		    : j != &v->base->jobs[JOB_EVICT] || volume_evicts(v);
+}
+
 static void start_job(struct background_job *j)
 {
 	struct volume *v = j->volume;
 
 	ASSERT_LOCKED(&v->base->lock);
-	if (j->running || v->stopping || !v->all->started ||
-	    (j == &v->base->jobs[JOB_EVICT] && !volume_evicts(v)))
+	if (j->running || v->stopping || !v->all->started || !applies(j))
 		return;
 	j->running = true;
 	j->demand = JOB_UNWANTED;
