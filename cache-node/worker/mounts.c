@@ -580,7 +580,8 @@ static uint32_t features_of(const struct mounts *m, const struct mount_point *p,
 	       (access.noexec ? SHM_NOEXEC : 0u) | (live ? SHM_LIVE : 0u) | (p->is_pinned ? SHM_PINNED : 0u);
 }
 
-/* With id mapping, requests would not name their user. An overlay uses its lower layer as root, and copies the root directory's mode. */
+/* With id mapping, requests would not name their user. An overlay uses its lower layer as root, and copies
+ * the root directory's mode. */
 static uint32_t privacy_features(const struct mount_point *p)
 {
 	if (!p->is_private)

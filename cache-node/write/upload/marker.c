@@ -1,7 +1,7 @@
 /*
  * The objects that mark a directory as incomplete, or have the rights of the root (common/namespace/changes/markers.c).
  *
- * A marker is empty, or has the name of a previous copy of its directory. That copy is made before the marker, and deleted after it.
+ * A marker is empty, or has the name of a previous copy of its directory. That is made before the marker and deleted after it.
  */
 #include <inttypes.h>
 #include <string.h>

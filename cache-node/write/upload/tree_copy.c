@@ -86,11 +86,10 @@ static int copy_file(struct step *s, const struct source_condition *condition, s
 	NsTotals totals = {NS_INIT(totals), .restored_ns = volume_totals(v).restored_ns};
 	char tag[SOURCE_TAG_MAX + 1];
 	struct source_object stored;
+	NsInode no_inode = {NS_INIT(inode)};
+	const NsReply tagged = {NS_INIT(reply), .path = s->to_path, .inode = &no_inode, .totals = &totals};
 
-	upload_tag(v,
-		   &(NsReply){NS_INIT(reply), .path = s->to_path, .inode = &(NsInode){NS_INIT(inode)},
-			      .totals = &totals},
-		   get_le64(original.bytes), tag);
+	upload_tag(v, &tagged, get_le64(original.bytes), tag);
 	if (has_same_content(s, tag))
 		return 0;
 	if (s->from.type == VFS_SYMLINK) {
