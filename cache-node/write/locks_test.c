@@ -13,7 +13,7 @@ static Larder__Ns__Lock__Type held[OWNERS][BYTES];
 static struct volume_file *files[OWNERS];
 static uint64_t inode;
 
-static unsigned node_of(unsigned owner)
+static unsigned node_of_owner(unsigned owner)
 {
 	return owner * NODES / OWNERS;
 }
@@ -27,7 +27,7 @@ static int set_lock(unsigned owner, Larder__Ns__Lock__Type type, uint64_t first,
 {
 	NsLock conflict;
 
-	(void)enter(node_of(owner));
+	(void)enter(node_of_owner(owner));
 	return volume_lock(files[owner], lock_of(owner, type, first, last), &conflict);
 }
 
@@ -39,7 +39,7 @@ static void open_file(void)
 	must(find(enter(0), "db", &n));
 	inode = n.id;
 	for (unsigned i = 0; i < OWNERS; i++)
-		must(volume_open_shared(enter(node_of(i)), inode, true, &files[i]));
+		must(volume_open_shared(enter(node_of_owner(i)), inode, true, &files[i]));
 }
 
 /* The mount of the next worker adopts the open files. */
@@ -48,7 +48,7 @@ static void restart(unsigned node)
 	fibers.current->group = 0;
 	node_restart(node);
 	for (unsigned i = 0; i < OWNERS; i++) {
-		if (node_of(i) != node)
+		if (node_of_owner(i) != node)
 			continue;
 		files[i] = volume_adopt(enter(node), inode, true);
 		volume_file_share(files[i]);
@@ -74,7 +74,7 @@ static void take_step(unsigned owner)
 	bool only_tests = wanted.type && below(5) == 0;
 	NsLock conflict;
 
-	(void)enter(node_of(owner));
+	(void)enter(node_of_owner(owner));
 	if (below(25) == 0) {
 		volume_unlock_handle(files[owner], wanted.handle);
 		memset(held[owner], 0, sizeof held[owner]);
@@ -95,7 +95,7 @@ static int stop_at_table(UNUSED void *ctx, const char *name)
 static void close_all(void)
 {
 	for (unsigned i = 0; i < OWNERS; i++) {
-		(void)enter(node_of(i));
+		(void)enter(node_of_owner(i));
 		volume_unlock_handle(files[i], i + 1);
 		memset(held[i], 0, sizeof held[i]);
 	}
