@@ -10,11 +10,12 @@
 #include "cache-node/write/test_faults.h"
 #include "cache-node/write/test_power.h"
 
-#define PIECE_BYTES ((uint32_t)20000)
-#define PIECES_MAX  4u
-#define KEYS        120u
-#define QUOTA_BYTES (UINT64_C(2) << 20)
-#define SETTLE_NS   (30 * NS_PER_S)
+#define PIECE_BYTES   ((uint32_t)20000)
+#define PIECES_MAX    4u
+#define KEYS          120u
+#define QUOTA_BYTES   (UINT64_C(2) << 20)
+#define SCANNED_FILES 1024u /* by one request */
+#define SETTLE_NS     (30 * NS_PER_S)
 
 static struct {
 	int64_t short_until_ns
@@ -369,6 +370,40 @@ static void only_open_files_cause_enospc(void **state)
 	run_some_schedules(fill_it_with_one_open_file, 4);
 }
 
+/* Each such file moves to the end of the order, where the next request would find it again. */
+static void keep_more_files_open_than_one_request_scans(void)
+{
+	CLEANUP(ns_reply_free) NsReply *claim = NULL;
+	bool is_claim = world.seed % 2;
+	struct volume_file *f = NULL;
+	int r;
+
+	start_cache(is_claim ? 0 : QUOTA_BYTES, 0);
+	world.only_counts = true;
+	world.nodes[0].volumes->config.has_tenants = is_claim;
+	must(make_directory(enter(0), "claim"));
+	must(volume_lookup(enter(0), NS_ROOT, "claim", &claim));
+	if (is_claim)
+		must(size_limit_set(enter(0), claim->inode, "volume", QUOTA_BYTES, ""));
+	for (unsigned i = 0; i < SCANNED_FILES + 50; i++) {
+		must(create_file(enter(0), text_of("claim/open%u", i).s, &f));
+		if (i < 10) /* so that the last one does not exceed the limit by itself */
+			must(add_piece(f, 0, 0));
+	}
+	int64_t began_ns = fibers.now_ns;
+	for (unsigned i = 0; (r = add_piece(f, 0, i)) == 0; i++)
+		;
+	require(r == -ENOSPC && fibers.now_ns - began_ns < SETTLE_NS, "%s after %lld s", err_text(r),
+		(fibers.now_ns - began_ns) / NS_PER_S);
+	pause_for(5 * NS_PER_S);
+	require(!job_is_running(world.nodes[0].volume, JOB_EVICT), "the search goes on");
+}
+
+static void the_search_for_closed_files_ends(void **state)
+{
+	run_some_schedules(keep_more_files_open_than_one_request_scans, 2);
+}
+
 static void outgrow_the_metadata_limit(void)
 {
 	world.spec.write.metadata_limit = 40000;
@@ -550,18 +585,45 @@ static void other_modes_get_the_room(void **state)
 	run_some_schedules(share_a_disk_with_scratch, 4);
 }
 
+/* A node that has missed the deletion or move of a Dataset gives its open volume the spec of the next one of that name. */
+static void reuse_the_name_for_a_cache(void)
+{
+	NsInode n;
+
+	world.spec.write.mode = WRITE_SCRATCH;
+	world.spec.source_count = 0;
+	world.on_sync = power_note_sync;
+	network_start();
+	store(0, 0);
+	world.spec.write.mode = WRITE_CACHE;
+	world.spec.cache.ttl_ns = NS_PER_S;
+	uint64_t flushes = power.flushes;
+	store(0, 1);
+	must(find(enter(0), "k1", &n));
+	require(!n.evictable && power.flushes > flushes, "a Scratch file was written as in a Cache volume");
+	pause_for(SETTLE_NS);
+	require(load(1, 0) && load(1, 1), "a Scratch file has expired");
+}
+
+static void an_open_volume_never_becomes_a_cache(void **state)
+{
+	run_some_schedules(reuse_the_name_for_a_cache, 1);
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(files_are_whole_or_absent_after_kills_power_cuts_and_lost_nodes),
 		cmocka_unit_test(the_least_recently_used_files_go_first),
 		cmocka_unit_test(only_open_files_cause_enospc),
+		cmocka_unit_test(the_search_for_closed_files_ends),
 		cmocka_unit_test(the_metadata_limit_evicts_too),
 		cmocka_unit_test(a_claim_evicts_only_its_own_files),
 		cmocka_unit_test(unused_files_and_directories_expire),
 		cmocka_unit_test(an_orderly_restart_gets_the_repair_delay),
 		cmocka_unit_test(a_restore_leaves_only_whole_files),
 		cmocka_unit_test(other_modes_get_the_room),
+		cmocka_unit_test(an_open_volume_never_becomes_a_cache),
 	};
 
 	if (argc > 1)

@@ -93,6 +93,8 @@ static int add_volume(struct volumes *all, struct node_dataset **d, struct names
 	v->dataset = TAKE(*d);
 	v->channel = channel;
 	v->hooks = &hooks;
+	const struct dataset *spec = volume_spec(v);
+	v->is_cache = spec->write.mode == WRITE_CACHE && spec->write.namespace_id == channel->dataset;
 	r = start_parts(v);
 	if (r) {
 		stop_parts(v);

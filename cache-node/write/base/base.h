@@ -109,6 +109,7 @@ struct volume {
 	struct node_dataset *dataset; /* a reference */
 	struct namespace_channel *channel;
 	const struct volume_hooks *hooks;
+	bool is_cache;
 	int records_fd;          /* the directory for journals and upload records, which staging owns */
 	_Atomic uint32_t format; /* of its data group, as the client knows it; 0: not yet */
 	atomic_bool stopping;
@@ -144,10 +145,10 @@ static inline bool volume_writes_through(const struct volume *v)
 	return volume_spec(v)->write.mode == WRITE_THROUGH;
 }
 
-/* Whether it is a Cache volume, which never changes. */
+/* Whether it is a Cache volume. The spec cannot tell, because it may be that of a later Dataset of the same name. */
 static inline bool volume_evicts(const struct volume *v)
 {
-	return volume_spec(v)->write.mode == WRITE_CACHE;
+	return v->is_cache;
 }
 
 /* ---- base.c ---- */

@@ -111,16 +111,16 @@ void evictor_tend(struct volume *v, const NsReply *poll, bool members_changed)
 static int evict(struct volume *v, NsEviction e)
 {
 	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	NsRequest q = {NS_REQUEST(EVICT), .eviction = &e};
 	bool frees = false;
 
 	do {
-		CLEANUP(ns_reply_free) NsReply *previous = TAKE(page);
-		int r = volume_send(v, NULL,
-				    (NsRequest){NS_REQUEST(EVICT), .eviction = &e,
-						.urgent = volume_totals(v).readers <= URGENT_READERS_MAX},
-				    &page);
+		page = ns_reply_free(page);
+		q.urgent = volume_totals(v).readers <= URGENT_READERS_MAX;
+		int r = volume_send(v, NULL, q, &page);
 		if (r)
 			return r;
+		q.time_ns = q.time_ns ? q.time_ns : page->now_ns;
 		frees |= page->pending;
 	} while (page->more && !v->stopping);
 	return frees;
@@ -153,6 +153,7 @@ int evictor_free_below(struct volume *v, uint64_t dir, uint64_t bytes)
 	const struct volume_waiter *own = volume_current_waiter();
 	struct volume_waiter waiter = own ? *own : (struct volume_waiter){0};
 	NsEviction e = {NS_INIT(eviction), .directory = dir, .local_bytes = bytes};
+	NsRequest q = {NS_REQUEST(EVICT), .eviction = &e};
 	CLEANUP(ns_reply_free) NsReply *page = NULL;
 	int r;
 
@@ -160,10 +161,12 @@ int evictor_free_below(struct volume *v, uint64_t dir, uint64_t bytes)
 	volume_set_waiter(own ? &waiter : NULL);
 	do {
 		CLEANUP(ns_reply_free) NsReply *previous = TAKE(page);
-		r = volume_send(v, NULL,
-				(NsRequest){NS_REQUEST(EVICT), .eviction = &e,
-					    .cursor = previous ? previous->cursor : (ProtobufCBinaryData){0}},
-				&page);
+
+		if (previous) {
+			q.cursor = previous->cursor;
+			q.time_ns = q.time_ns ? q.time_ns : previous->now_ns;
+		}
+		r = volume_send(v, NULL, q, &page);
 	} while (!r && !page->count && page->more);
 	volume_set_waiter(own);
 	return r || page->count ? r : -ENOSPC;

@@ -64,14 +64,17 @@ bool eviction_drop_lost(struct txn *t, NsInode *n)
 	return true;
 }
 
-/* False at the end of the order, and with a cursor in the reply once the request has done its share. */
+/* False at the end of the order, and with a cursor in the reply once the request has done its share. A request that continues
+ * a search has the time of its start, so that it does not return to the files that the search has moved to the end. */
 static bool next_file(struct txn *t, struct scan *s, unsigned *seen, NsInode **ret)
 {
+	int64_t began_ns = t->q->time_ns ? MIN(t->q->time_ns, t->now) : t->now;
+
 	if (++*seen > PAGE_RECORDS || t->reply.count >= NS_EVICTED_MAX) {
 		scan_suspend(t, s);
 		return false;
 	}
-	if (!scan_next(t, s) || (int64_t)key_number(&s->at, 1) >= t->now)
+	if (!scan_next(t, s) || (int64_t)key_number(&s->at, 1) >= began_ns)
 		return false;
 	*ret = inode_get(t, key_number(&s->at, 2));
 	return true;
