@@ -73,7 +73,7 @@ cluster-pool: build $(IMAGES)
 	@sh mk/e2e.sh $(B) e2e/k8s/test_claim_pool.py $(ARGS)
 cluster-tenants: build $(IMAGES)
 	@sh mk/e2e.sh $(B) e2e/k8s/test_tenants.py e2e/k8s/test_claims_and_jobs.py e2e/k8s/test_shared_class.py \
-		e2e/k8s/test_jobs_in_cluster.py e2e/k8s/test_flood.py $(ARGS)
+		e2e/k8s/test_jobs_in_cluster.py e2e/k8s/test_flood.py e2e/k8s/test_cache_claims.py $(ARGS)
 cluster-snapshots: build $(IMAGES)
 	@sh mk/deps.sh $(BROWSER_PACKAGES)
 	@sh mk/e2e.sh $(B) e2e/k8s/test_volume_snapshots.py e2e/k8s/test_backup_tools.py $(ARGS)
