@@ -297,9 +297,9 @@ static int compare_names(struct copying *c, const struct level *l, const struct 
 		if (e.path_len <= skipped)
 			continue;
 		(void)snprintf(name, sizeof name, "%.*s", (int)(e.path_len - skipped), e.path + skipped);
-		const struct vfs_attr original = is_left_out(from, l->from, name)
-							 ? (struct vfs_attr){0}
-							 : entry_of(from, l->from, "", name);
+		const struct vfs_attr none = {0};
+		const struct vfs_attr original =
+			is_left_out(from, l->from, name) ? none : entry_of(from, l->from, "", name);
 		if ((original.path != NULL) != others && !is_left_out(to, l->to, name))
 			r = compare_name(c, l, original, entry_of(to, l->to, "", name), name, ret_again);
 	}
