@@ -8,7 +8,6 @@
 #include "cli/output/terminal.h"
 #include "common/base/mem.h"
 #include "cli/when.h"
-#include "common/base/clock.h"
 #include "common/base/nearest.h"
 #include "common/base/options.h"
 #include "common/base/text.h"
@@ -163,7 +162,7 @@ const char *words_time_for_pod(const char *text, char out[MOMENT_TEXT_BYTES])
 {
 	Larder__V1__When when;
 
-	if (strstr(text, "ago") || when_parse(text, clock_wall_ns(), &when, NULL) || !when.time_ns)
+	if (strstr(text, "ago") || when_parse(text, 0, &when, NULL) || !when.time_ns)
 		return text;
 	return moment_format_utc(when.time_ns, out);
 }

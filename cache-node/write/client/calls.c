@@ -88,7 +88,7 @@ char *volume_replacement_warning(struct volume *v)
 	LOCK_GUARD(&v->client->lock);
 	return *v->client->replaced_directory
 		       ? mem_printf(
-				 "the directory %s was replaced without a previous copy, so the store has no complete version of it "
+				 "the directory %s was replaced without a previous copy, so the store has no whole version of it "
 				 "during its upload; give each checkpoint a new name",
 				 v->client->replaced_directory)
 		       : NULL;

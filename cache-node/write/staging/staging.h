@@ -189,6 +189,7 @@ MUST_CHECK int replicas_probe_evictable(struct volume *v, _Atomic uint64_t *hold
 
 /* ---- second_copies.c: the copy that Scratch has by default, as long as nothing else needs its room ---- */
 
+/* Whether this is Scratch without write.replicas, in a format that has them. */
 bool second_copies_are_wanted(const struct volume *v);
 /* How many nodes should get new data. */
 size_t volume_copies(struct volume *v);

@@ -66,8 +66,10 @@ void inode_list_hidden(struct txn *t)
 		k->time_ns = n->ctime;
 		k->message = ns_text(
 			n->stands_in
-				? "shown as it was before another cluster began to replace it; a change in it, or larder pending --retry, puts that version back in the store"
-				: "hidden, because another cluster has not finished its upload; larder pending --retry shows it as it is");
+				? "shown as it was before another cluster began to replace it; "
+				  "a change in it, or larder pending --retry, puts that version back in the store"
+				: "hidden, because another cluster has not finished its upload; "
+				  "larder pending --retry shows it as it is");
 		if (k->copy && path_is_within(k->copy, t->q->path))
 			t->reply.conflicts[t->reply.n_conflicts++] = k;
 	}
