@@ -26,7 +26,8 @@ KEY_COUNT, VERSIONS = 100_000, 3
 
 
 def with_snapshots(url: str) -> str:
-    return copies.WRITABLE + (f'  snapshots:\n    - {{method: Copy, maxBytes: 1Ti, destination: {{s3: {{bucket: backups, endpoint: "{url}", '
+    return copies.WRITABLE + (f'  snapshots:\n    - {{method: Copy, maxBytes: 1Ti, destination: {{s3: {{bucket: backups, '
+                              f'endpoint: "{url}", '
                               "region: us-east-1}, secretRef: {name: bench}}}\n")
 
 

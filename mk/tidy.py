@@ -73,7 +73,8 @@ THREAD_OWNERS = (
 # of the other files beside them. retired/ has the old algorithms of changes/, and shares its private header.
 NAMESPACE = "common/namespace/"
 NAMESPACE_PARTS = ("upload", "tree", "mirror", "sharing", "undo", "retired", "changes", "records")
-NAMESPACE_BASE = ("borrow", "change_status", "extents", "format", "messages", "paths", "policy", "reasons", "revalidate", "txn")
+NAMESPACE_BASE = ("borrow", "change_status", "extents", "format", "lock_ranges", "messages", "paths", "policy", "reasons", "revalidate",
+                  "stored_xattrs", "txn")
 # The first reads all tables, and the second has records of its own.
 NAMESPACE_ANY_TABLE = (NAMESPACE + "check.c", NAMESPACE + "delegated_tree.c", NAMESPACE + "txn.h")
 

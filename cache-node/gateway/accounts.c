@@ -2,8 +2,8 @@
  * What the temporary keys of a pod may do: all that the key of its namespace may, and what is granted to its service account alone.
  *
  * The operator writes the latter beside the key file, as {"signingKey": TEXT, "accounts": {"NAMESPACE/ACCOUNT": DATASETS},
- * "namespaces": {NAME: UID}}. Rights are looked up for each request and are not in the session token, so deleting a grant also affects
- * keys that were issued before.
+ * "namespaces": {NAME: UID}}. Rights are looked up for each request and are not in the session token, so deleting a grant
+ * also affects keys that were issued before.
  *
  * A namespace can be deleted and its name given to someone else. Sessions and Datasets therefore carry the uid of theirs, and both
  * files apply only where that matches.

@@ -21,8 +21,8 @@ struct gateway_config {
 	const char *ldap;               /* path of the LDAP settings, likewise; NULL: no logins */
 	const char *cors;               /* origins of web pages, separated by commas, or "*"; NULL: none */
 	bool audit;
-	/* Blocks until it is known whose a pod's token is. 0 with "namespace/account uid-of-namespace" in *ret, which the caller frees;
-	 * -EKEYREJECTED or another -errno with a message. NULL: pods cannot log in. */
+	/* Blocks until it is known whose a pod's token is. 0 with "namespace/account uid-of-namespace" in *ret, which the
+	 * caller frees; -EKEYREJECTED or another -errno with a message. NULL: pods cannot log in. */
 	int (*identify)(void *ctx, const char *token, char **ret, struct err *err);
 	void *identify_ctx;
 	struct datasets *datasets;

@@ -78,6 +78,7 @@ MUST_CHECK struct copy_step *copy_step_new(struct copy_job *j, const struct copy
 /* Runs @run on a task, which frees @s. Takes @s, which may be NULL. */
 MUST_CHECK int copy_step_start(struct copy_job *j, struct copy_step *s, file_step_fn *run);
 
+/* Whether the copy of @e is a commit file, which must come after the others. */
 bool copy_is_commit_file(struct copy_job *j, const struct snapshot_entry *e);
 
 /* Walks the origin, and reports the plan. Unless the job merges, any failure means that nothing may be written. */

@@ -1,5 +1,6 @@
 /*
- * lost_rights - chooses the mode and owner of a directory whose own are lost: the narrowest that admit the owners of the files below it.
+ * lost_rights - chooses the mode and owner of a directory whose own are lost: the narrowest that admit the owners of the
+ * files below it.
  *
  * Threads: one at a time.
  */
@@ -21,6 +22,7 @@ MUST_CHECK int lost_rights_add(struct lost_rights *l, const struct snapshot_entr
 /* Gives the directory @e its rights. False, and no change, if no file below it has an owner. */
 bool lost_rights_choose(const struct lost_rights *l, struct snapshot_entry *e);
 
+/* Frees what @l holds. */
 void lost_rights_done(struct lost_rights *l);
 
 #endif

@@ -224,10 +224,10 @@ int snapshot_store_delete(struct snapshot_store *s, const char *name, struct err
 			       "%s has no readable record of a snapshot, so nothing was deleted",
 			       d.directory);
 	if (!r && (r = delete_readers(&d)) == -EBUSY)
-		return err_set(
-			err, r,
-			"the snapshot %s was deleted just as a restore began, so its files stay; delete it again when that has ended",
-			name);
+		return err_set(err, r,
+			       "the snapshot %s was deleted just as a restore began, so its files "
+			       "stay; delete it again when that has ended",
+			       name);
 	for (size_t i = 0; !r && i < marked.attempt_count; i++)
 		r = delete_files(&d, marked.attempts[i].id);
 	if (!r && has_more)

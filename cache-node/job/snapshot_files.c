@@ -331,7 +331,8 @@ static int save_with_key(struct snapshot_files *f, struct tree_content *content,
 	if (r <= 0)
 		return r ? r
 			 : err_set(err, -EACCES,
-				   "the destination cannot use its encryption key, and has no other; set encryptionKey in spec.snapshots%s%.200s",
+				   "the destination cannot use its encryption key, and has no other; set "
+				   "encryptionKey in spec.snapshots%s%.200s",
 				   why.code ? ": " : "", why.text);
 	if ((r = save_copy(f, content, e, key, NULL, ret, err)) != 0)
 		return r;

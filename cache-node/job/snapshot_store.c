@@ -106,6 +106,8 @@ int snapshot_check_policy(const struct file_queue *q, struct err *err)
 
 	if (snapshot_next_policy(q, &(size_t){0}))
 		return 0;
+	if (node_dataset_current_spec(q->request.dataset, NULL)->write.mode == WRITE_CACHE)
+		return err_set(err, -ENOENT, "%s is a Cache volume, which has no snapshots", dataset);
 	return *wanted ? err_set(err, -ENOENT, "spec.snapshots of %s has no policy called %.63s", dataset,
 				 wanted)
 		       : err_set(err, -ENOENT, "%s has no destination for snapshots; add spec.snapshots",

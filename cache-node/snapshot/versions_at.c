@@ -44,7 +44,8 @@ int versions_check_time(const struct source_writer *w, const char *prefix, int64
 	history->is_expiry_unknown = r || expiry.is_unbounded;
 	return !r && expiry.version_days && age_s > expiry.version_days * DAY_S
 		       ? err_set(err, -ERANGE,
-				 "a lifecycle rule removes versions after %u days, so the bucket may no longer have what it had at %s; "
+				 "a lifecycle rule removes versions after %u days, so the bucket "
+				 "may no longer have what it had at %s; "
 				 "choose a later time, or a snapshot",
 				 expiry.version_days, time)
 		       : 0;

@@ -136,10 +136,10 @@ char *incomplete_warning(const struct incomplete *set)
 	if (all.count > 1)
 		(void)snprintf(more, sizeof more, " and %zu more", all.count - 1);
 	if (all.count)
-		text = mem_printf(
-			"syncs leave directories as they were while they are being uploaded: \"%.300s\"%s; if an upload was abandoned,"
-			" delete the object " NS_MARKER_PREFIX "NAME beside its directory",
-			all.items[0].key, more);
+		text = mem_printf("syncs leave directories as they were while they are being uploaded: "
+				  "\"%.300s\"%s; if an upload was abandoned,"
+				  " delete the object " NS_MARKER_PREFIX "NAME beside its directory",
+				  all.items[0].key, more);
 	changed_keys_done(&all);
 	return text;
 }

@@ -452,8 +452,8 @@ static enum beside look_beside(const struct build *b, size_t index, const char *
 	return r == 0 && same ? BESIDE_KEPT : BESIDE_LISTED;
 }
 
-/* Asks for the markers of the directory with the first @len bytes of @key, and of those above it from the byte @from on. A listing of
- * the directory shows none of them. A store that refuses to tell, as to credentials for one prefix, has none. */
+/* Asks for the markers of the directory with the first @len bytes of @key, and of those above it from the byte @from on. A
+ * listing of the directory shows none of them. A store that refuses to tell, as to credentials for one prefix, has none. */
 static int look_for_markers(const struct build *b, size_t index, const char *key, size_t from, size_t len,
 			    struct err *err)
 {

@@ -1,6 +1,6 @@
 /*
- * One request cannot give a directory or a link all its attributes. Until it has them, it carries a mark among its headers, by which
- * a repetition tells it from an entry that somebody else has made.
+ * One request cannot give a directory or a link all its attributes. Until it has them, it carries a mark among its headers,
+ * by which a repetition tells it from an entry that somebody else has made.
  */
 #include "cache-node/tree/entry.h"
 

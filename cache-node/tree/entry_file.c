@@ -104,7 +104,8 @@ static NsHeaders *with_empty_tags(const NsHeaders *h)
 	return message_copy(&copy.base);
 }
 
-/* The caller frees *ret, which is NULL if there are no headers. An upload adds the rights of its file, and a direct put does not. */
+/* The caller frees *ret, which is NULL if there are no headers. An upload adds the rights of its file, and a direct put
+ * does not. */
 static int make_headers(const struct creation *c, bool is_direct, unsigned omissions, ProtobufCMessage **ret)
 {
 	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct source_description));

@@ -8,6 +8,7 @@
 #include "cache-node/datasets/writable.h"
 #include "cache-node/tree/backend.h"
 #include "cache-node/write/flat_listing.h"
+#include "cache-node/write/holders.h"
 #include "cache-node/write/volume.h"
 #include "common/base/mem.h"
 
@@ -213,6 +214,15 @@ static int visit_object(void *ctx, const struct tree_attr *a)
 	tree_describe_object(a, &object);
 	int r = v->visit(v->ctx, a->stored_size && !a->is_staged ? &object : NULL);
 	return r < 0 ? r : TREE_DESCEND;
+}
+
+int tree_each_holder(struct volumes *volumes, struct node_dataset *d, uint64_t inode,
+		     int (*visit)(void *ctx, const char *node, uint64_t bytes), void *ctx, struct err *err)
+{
+	CLEANUP(volume_unref) struct volume *v = NULL;
+	int r = volumes_get(volumes, d, &v, err);
+
+	return r ? r : volume_each_holder(v, inode, visit, ctx);
 }
 
 int tree_walk_objects(void *volumes, struct node_dataset *d, const char *path,

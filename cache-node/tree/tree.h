@@ -114,6 +114,11 @@ MUST_CHECK int tree_list(struct file_tree *t, const struct tree_attr *dir, const
 MUST_CHECK int tree_walk(struct file_tree *t, const char *path, tree_visit_fn *visit, void *ctx,
 			 struct err *err);
 
+/* Visits each node that has a copy of a piece of the staged file @inode, with the bytes of that piece. 0 or -errno. */
+MUST_CHECK int tree_each_holder(struct volumes *volumes, struct node_dataset *d, uint64_t inode,
+				int (*visit)(void *ctx, const char *node, uint64_t bytes), void *ctx,
+				struct err *err);
+
 /* A dataset_walker, whose context is the node's struct volumes. Files with staged data count as other entries. */
 MUST_CHECK int tree_walk_objects(void *volumes, struct node_dataset *d, const char *path,
 				 int (*visit)(void *ctx, const struct manifest_found *object), void *ctx);

@@ -5,7 +5,7 @@
 
 #include "cache-node/datasets/placement.h"
 #include "cache-node/storage/sidecar.h"
-#include "cache-node/write/holders.h"
+#include "cache-node/tree/tree.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
@@ -50,13 +50,12 @@ static int add_holder(void *entry, const char *node, uint64_t bytes)
 /* A file that has gone since the listing has none. */
 static int add_holders(struct browse *b, struct volumes *volumes, struct node_dataset *d, struct err *err)
 {
-	CLEANUP(volume_unref) struct volume *v = NULL;
 	int r = 0;
 
 	for (struct browse_entry *e = b->entries; !r && e < b->entries + b->count; e++) {
-		if (!e->staged_inode || (!v && (r = volumes_get(volumes, d, &v, err)) != 0))
+		if (!e->staged_inode)
 			continue;
-		r = volume_each_holder(v, e->staged_inode, add_holder, e);
+		r = tree_each_holder(volumes, d, e->staged_inode, add_holder, e, err);
 		r = r == -ESTALE || r == -ENOENT ? 0 : r;
 		cJSON *nodes = cJSON_GetObjectItem(e->json, "nodes");
 		while (cJSON_GetArraySize(nodes) > (int)HOLDERS_NAMED)

@@ -7,6 +7,7 @@
 #include "cache-node/worker/node_status.h"
 #include "common/rpc/rpc.h"
 
+/* Each answers the call of that name for an earlier state, and finishes @call. They block. */
 void earlier_list(const struct status_sources *parts, const Larder__V1__PathRequest *q,
 		  struct rpc_call *call);
 void earlier_stat(const struct status_sources *parts, const Larder__V1__PathRequest *q,

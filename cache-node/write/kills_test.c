@@ -1,5 +1,6 @@
 /*
- * In the world of simulation_test.c: what is left when a writer is killed or never closes, after a conflict, and when a user gives an upload up.
+ * In the world of simulation_test.c: what is left when a writer is killed or never closes, after a conflict, and when a
+ * user gives an upload up.
  */
 #include "cache-node/write/control.h"
 #include "cache-node/write/test_faults.h"

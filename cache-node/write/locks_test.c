@@ -80,7 +80,8 @@ static void take_step(unsigned owner)
 		memset(held[owner], 0, sizeof held[owner]);
 		return;
 	}
-	int r = (only_tests ? volume_test_lock : volume_lock)(files[owner], wanted, &conflict);
+	int r = only_tests ? volume_test_lock(files[owner], wanted, &conflict)
+			   : volume_lock(files[owner], wanted, &conflict);
 	require(r == (conflicts(owner, &wanted) ? -EAGAIN : 0), "owner %u got \"%s\" for type %u at %u to %u",
 		owner, err_text(r), wanted.type, (unsigned)wanted.first, (unsigned)wanted.last);
 	for (uint64_t byte = wanted.first; !r && !only_tests && byte <= wanted.last; byte++)

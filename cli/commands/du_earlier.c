@@ -60,13 +60,12 @@ static void add_to_page(const void *node, VISIT which, void *page)
 
 	if ((which != postorder && which != leaf) || (!c->is_directory && !c->files))
 		return;
-	cJSON *entry =
-		c->is_directory
-			? json_make(
-				  "{'type':'directory','name':$s,'total':{'files':$u,'bytes':$u,'cached_bytes':$u,'staged_bytes':0,'complete':true}}",
-				  c->name, c->files, c->bytes, c->cached_bytes)
-			: json_make("{'type':'file','bytes':$u,'cached_bytes':$u}", c->bytes,
-				    c->cached_bytes);
+	cJSON *entry = c->is_directory
+			       ? json_make("{'type':'directory','name':$s,'total':{'files':$u,'bytes':$u,"
+					   "'cached_bytes':$u,'staged_bytes':0,'complete':true}}",
+					   c->name, c->files, c->bytes, c->cached_bytes)
+			       : json_make("{'type':'file','bytes':$u,'cached_bytes':$u}", c->bytes,
+					   c->cached_bytes);
 	p->has_failed |= !json_put(p->entries, NULL, entry);
 }
 

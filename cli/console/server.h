@@ -15,7 +15,8 @@ struct console_config {
 	const char *keys; /* file of access keys, read for each request; NULL: no login, and loopback only */
 	const char *tls_cert, *tls_key; /* files; NULL: plain HTTP */
 	struct access_key scope;        /* the most that is shown, whatever the login; zeroed: all */
-	/* Without keys, only root, this process's user and the one who ran sudo may connect, and those whom this accepts. May be NULL. */
+	/* Without keys, only root, this process's user and the one who ran sudo may connect, and those whom this accepts.
+	 * May be NULL. */
 	bool (*admits)(const void *ctx, uid_t user);
 	const void *admits_ctx;
 	struct console_source source;

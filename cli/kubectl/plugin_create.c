@@ -81,10 +81,10 @@ static bool complete(const struct words *w, cJSON *list)
 				metadata, "labels",
 				json_make("{$s: '', $s: $s}", KUBE_CREDENTIALS_LABEL, CREATED_BY, PLUGIN));
 		if (json_at(object, "stringData.AWS_SESSION_TOKEN"))
-			term_line(
-				stderr,
-				"kubectl larder: these keys are temporary; before they expire, update Secret %s or use serviceAccountName",
-				json_text(object, "metadata.name"));
+			term_line(stderr,
+				  "kubectl larder: these keys are temporary; before they expire, update "
+				  "Secret %s or use serviceAccountName",
+				  json_text(object, "metadata.name"));
 	}
 	return good;
 }

@@ -55,8 +55,8 @@ MUST_CHECK int words_read(int argc, char **argv, struct words *ret, struct err *
 /* The name of a command; static. */
 const char *words_verb_name(enum verb verb);
 
-/* Appends the options for the larder command of the same name to the *count items of @ret, which the caller frees. No command has more
- * than six. --save and --to are left to the caller, since they name a local file and a Dataset. 0 or -ENOMEM. */
+/* Appends the options for the larder command of the same name to the *count items of @ret, which the caller frees. No
+ * command has more than six. --save and --to are left to the caller, since they name a local file and a Dataset. 0 or -ENOMEM. */
 MUST_CHECK int words_for_larder(const struct words *w, char **ret, size_t *count);
 
 /* Whether @verb is cp, undelete or snapshot. */

@@ -112,7 +112,8 @@ struct up {
 /* Checks mount point, disks, ports; makes the run folder with all in it, and the state folder. */
 MUST_CHECK int up_prepare(struct up *u, struct err *err);
 
-/* Adds the @text of the file @path, after --set, as the next document, in the directory @folder of the run directory. Borrows @path. */
+/* Adds the @text of the file @path, after --set, as the next document, in the directory @folder of the run directory.
+ * Borrows @path. */
 MUST_CHECK int up_add_file(struct up *u, const char *folder, const char *path, const char *text, size_t len,
 			   struct err *err);
 

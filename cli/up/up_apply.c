@@ -1,6 +1,6 @@
 /*
- * The part of `larder up` in `larder apply`: check the new files, unmount what must go, exchange the operator's files, wait until the
- * node has them, and mount what is new. A failure before that last step restores the earlier files and mounts.
+ * The part of `larder up` in `larder apply`: check the new files, unmount what must go, exchange the operator's files, wait
+ * until the node has them, and mount what is new. A failure before that last step restores the earlier files and mounts.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -214,8 +214,11 @@ static int check_deletion(const struct up *u, const struct dataset *d, const cha
 static int check_changes(const struct apply *a, struct err *err)
 {
 	Larder__V1__StatusReply *status = NULL;
-	int r = node_status(a->u->node, NULL, (struct node_status_more){0}, NODE_CALL_NS, &status, err);
+	/* After a restart of the worker, only a call that waits makes the connection again. */
+	int r = node_ping(a->u->node, NODE_CALL_NS, err);
 
+	if (!r)
+		r = node_status(a->u->node, NULL, (struct node_status_more){0}, NODE_CALL_NS, &status, err);
 	for (size_t i = 0; !r && i < a->before.count; i++) {
 		const char *name = a->before.names[i];
 		enum change change = change_of(a, name);

@@ -1,6 +1,7 @@
 /*
- * upgrade - what `larder upgrade` and `larder apply` ask of the `larder up` that runs, over the socket up.sock of the instance's folder, which
- * only root may use. SEQPACKET; one request, then words until one says how it ended. The two programs may be of different
+ * upgrade - what `larder upgrade` and `larder apply` ask of the `larder up` that runs, over the socket up.sock of the
+ * instance's folder, which only root may use. SEQPACKET; one request, then words until one says how it ended. The two
+ * programs may be of different
  * versions: both structs only ever grow at their ends.
  */
 #ifndef CLI_UP_UPGRADE_H

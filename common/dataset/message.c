@@ -646,6 +646,29 @@ static void take_version(struct taking *t, const Larder__V1__Dataset *m)
 	}
 }
 
+static void take_write(struct taking *t, const Larder__V1__WritePolicy *m)
+{
+	t->d->write.enabled = true;
+	take_number(t, F_WRITE_MODE, (uint64_t)m->mode);
+	take_number(t, F_WRITE_REPLICAS, m->replicas);
+	t->d->write.cache = !m->drop_uploaded;
+	t->d->write.exclusive = m->exclusive;
+	t->d->write.skips_posix_metadata = m->skips_posix_metadata;
+	take_list(t, F_WRITE_COMMIT_FILES, m->n_commit_files, m->commit_files);
+	take_list(t, F_WRITE_COMMIT_DIRECTORIES, m->n_commit_directories, m->commit_directories);
+	take_list(t, F_WRITE_STREAM_FILES, m->n_stream_files, m->stream_files);
+	take_list(t, F_WRITE_SCOPES, m->n_scopes, m->scopes);
+	take_text(t, F_WRITE_ENCRYPTION, m->encryption);
+	take_text(t, F_WRITE_ENCRYPTION_KEY, m->encryption_key);
+	take_text(t, F_WRITE_STORAGE_CLASS, m->storage_class);
+	take_text(t, F_WRITE_ACL, m->acl);
+	take_number(t, F_WRITE_BANDWIDTH, m->bandwidth);
+	take_number(t, F_WRITE_METADATA_LIMIT, m->metadata_limit);
+	(void)snprintf(t->d->write.quota, sizeof t->d->write.quota, "%s", m->quota);
+	t->d->write.quota_metadata_limit = m->quota_metadata_limit;
+	t->d->write.namespace_id = m->namespace_id;
+}
+
 static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 {
 	if (m->sync) {
@@ -681,28 +704,8 @@ static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 		take_list(t, F_PRELOAD_PATHS, m->preload->n_paths, m->preload->paths);
 		take_number(t, F_PRELOAD_BANDWIDTH, m->preload->bandwidth);
 	}
-	if (m->write) {
-		t->d->write.enabled = true;
-		take_number(t, F_WRITE_MODE, (uint64_t)m->write->mode);
-		take_number(t, F_WRITE_REPLICAS, m->write->replicas);
-		t->d->write.cache = !m->write->drop_uploaded;
-		t->d->write.exclusive = m->write->exclusive;
-		t->d->write.skips_posix_metadata = m->write->skips_posix_metadata;
-		take_list(t, F_WRITE_COMMIT_FILES, m->write->n_commit_files, m->write->commit_files);
-		take_list(t, F_WRITE_COMMIT_DIRECTORIES, m->write->n_commit_directories,
-			  m->write->commit_directories);
-		take_list(t, F_WRITE_STREAM_FILES, m->write->n_stream_files, m->write->stream_files);
-		take_list(t, F_WRITE_SCOPES, m->write->n_scopes, m->write->scopes);
-		take_text(t, F_WRITE_ENCRYPTION, m->write->encryption);
-		take_text(t, F_WRITE_ENCRYPTION_KEY, m->write->encryption_key);
-		take_text(t, F_WRITE_STORAGE_CLASS, m->write->storage_class);
-		take_text(t, F_WRITE_ACL, m->write->acl);
-		take_number(t, F_WRITE_BANDWIDTH, m->write->bandwidth);
-		take_number(t, F_WRITE_METADATA_LIMIT, m->write->metadata_limit);
-		(void)snprintf(t->d->write.quota, sizeof t->d->write.quota, "%s", m->write->quota);
-		t->d->write.quota_metadata_limit = m->write->quota_metadata_limit;
-		t->d->write.namespace_id = m->write->namespace_id;
-	}
+	if (m->write)
+		take_write(t, m->write);
 	if (m->access) {
 		take_number(t, F_UID, m->access->uid);
 		take_number(t, F_GID, m->access->gid);

@@ -38,7 +38,8 @@ struct fill_source {
 /* Whether the PersistentVolume @volume has a source, and does not have all its files yet. */
 bool fill_is_pending(const cJSON *volume);
 
-/* Whether it is pending and may still get a claim. Tools move a retained volume between claims, so that can be Released for a while. */
+/* Whether it is pending and may still get a claim. Tools move a retained volume between claims, so that can be Released for
+ * a while. */
 bool fill_is_wanted(const cJSON *volume);
 
 /* The source of a pending volume. False if it is not pending, or its attribute is invalid. */

@@ -6,8 +6,10 @@
 
 #include "common/namespace/messages.h"
 
+/* Whether @l is shared or exclusive. */
 bool ns_lock_is_held(const NsLock *l);
 
+/* Whether @a and @b cannot both be held. */
 bool ns_locks_conflict(const NsLock *a, const NsLock *b);
 
 /* If @l is a lock of the same owner as @wanted, takes the range of @wanted out of it, or joins it to @wanted if they touch and are

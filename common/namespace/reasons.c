@@ -62,8 +62,9 @@ static const struct wording current[] = {
 		{.text = "the last closed version, which the output of a killed writer has replaced"},
 	[NS_REASON(WINNER_REPLACED)] =
 		{.text = "someone else's object, which won a conflict and was then replaced or deleted unread"},
-	[NS_REASON(PARTIAL_EDIT)] =
-		{.text = "someone else changed the object during an edit; the copy has only what was written at the offset in its name"},
+	[NS_REASON(
+		PARTIAL_EDIT)] = {.text = "someone else changed the object during an edit; the copy has only "
+					  "what was written at the offset in its name"},
 };
 
 static char *text_of(struct txn *t, struct wording w, const char *path, const char *detail)

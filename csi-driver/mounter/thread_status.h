@@ -44,8 +44,8 @@ uint32_t thread_map_id(const char *map, uint32_t id, bool inward);
 /* Whether @program, a name as in the file comm, runs scripts. */
 bool thread_is_interpreter(const char *program);
 
-/* The script or module in the @len bytes of an interpreter's file cmdline, which are followed by a NUL; NULL if there is none. Other
- * arguments may be secrets. */
+/* The script or module in the @len bytes of an interpreter's file cmdline, which are followed by a NUL; NULL if there is
+ * none. Other arguments may be secrets. */
 const char *thread_script(const char *cmdline, size_t len);
 
 #define CGROUP_NAME_BYTES 80

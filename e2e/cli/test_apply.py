@@ -12,7 +12,8 @@ WRITE = "  write: {mode: WriteBack, replicas: 1}\n"
 @pytest.fixture
 def documents(origin):
     origin.put("f", b"data")
-    return lambda **extras: "---\n".join(s3_dataset(origin.endpoint, name, extra=extra + "  volume: {}\n") for name, extra in extras.items())
+    return lambda **extras: "---\n".join(s3_dataset(origin.endpoint, name, extra=extra + "  volume: {}\n")
+                                         for name, extra in extras.items())
 
 
 def apply(instance, text, *options, check=0):
@@ -30,6 +31,7 @@ def test_datasets_change_while_another_has_an_open_file(instance, documents):
     mount = instance.start(documents(kept=WRITE, gone="")).mount
     with open(mount / "kept/log", "wb", buffering=0) as log:
         log.write(b"before ")
+        instance.kill_worker()
         said = apply(instance, documents(kept=WRITE + "  cache: {quota: 77Mi}\n", new=""))
         log.write(b"after")
     assert "default/gone: removed" in said and f"at {mount}/new" in said

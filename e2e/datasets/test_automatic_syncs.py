@@ -24,7 +24,8 @@ def test_a_mounted_dataset_follows_its_bucket_unless_it_is_told_not_to(origin, i
     for key in "labels", "busy/log", "dir/file":
         origin.put(key, b"old")
     (origin.root / "other").mkdir()
-    instance.start("---\n".join(s3_dataset(origin.endpoint, name, "other" if name == "still" else "bucket", extra) for name, extra in SPECS.items()))
+    instance.start("---\n".join(s3_dataset(origin.endpoint, name, "other" if name == "still" else "bucket", extra)
+                                for name, extra in SPECS.items()))
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", instance.mount / "nested/dir"], check=True)
     try:
         for key in "labels", "day-2/file", "step-2/rank-0/shard":

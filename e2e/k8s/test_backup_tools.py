@@ -239,7 +239,8 @@ def test_the_keys_of_a_namespace_open_nothing_of_the_next_one_or_of_its_copy(wor
         new = gateway.client("s3", *static_keys(space))
         assert gateway.until("the new key", lambda new=new: reads(new)) == b"secret"
         assert [gateway.attempt(lambda one=one: reads(one)) for one in old] == [None, None]
-        assert base64.b64decode(restored).decode() not in base64.b64decode(cluster.home.get("secret/larder-s3-keys")["data"]["keys"]).decode()
+        all_keys = cluster.home.get("secret/larder-s3-keys")["data"]["keys"]
+        assert base64.b64decode(restored) not in base64.b64decode(all_keys)
     cluster.kubectl("delete", "namespace/team", "namespace/copy")
 
 
@@ -270,7 +271,8 @@ def test_a_grant_without_a_scope_opens_only_claims_once_a_class_names_its_datase
     platform, guest = map(cluster.space, ("platform", "guest"))
     for name in "homes", "plain":
         platform.apply(larder("Dataset", name, **SCRATCH),
-                       larder("DatasetGrant", name, dataset=name, access="ReadWrite", to=[{"namespace": "guest"}], volume={"create": False}))
+                       larder("DatasetGrant", name, dataset=name, access="ReadWrite", to=[{"namespace": "guest"}],
+                              volume={"create": False}))
     platform.wait("datasetgrants", "Ready", "--all")
     assert [one["spec"].get("scope") for one in platform.all("datasetgrants")] == ["Claims", None]
     start(guest, pvc("home", "homes"), user("home"))

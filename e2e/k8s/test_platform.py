@@ -281,7 +281,8 @@ class Platform:
         with self.fault("upgrade", GATEWAY):
             before = pod_uids(self.cluster)
             missing = LINUX_5_15.removeprefix("--without=")
-            helm(self.cluster, "upgrade", CHART, "--reuse-values", f"--set=image.tag=,s3.plaintext=true,node.pools.old.without={{{missing}}}", *WAIT)
+            helm(self.cluster, "upgrade", CHART, "--reuse-values",
+                 f"--set=image.tag=,s3.plaintext=true,node.pools.old.without={{{missing}}}", *WAIT)
             self.cluster.settle()
             wait_for("the last pod of the release", lambda: not before & pod_uids(self.cluster), LONG)
             operators = [one for one in self.cluster.own("operator") if "deletionTimestamp" not in one["metadata"]]

@@ -31,7 +31,8 @@ OWN = {"subPath": "${pv.name}", "onDelete": "delete", "enforceSize": True}
 CLASSES = {"homes": {"dataset": "platform/homes", **OWN}, "local-homes": {"dataset": "homes", **OWN}, "own": {"datasetSpec": SCRATCH},
            "root": {"dataset": "platform/homes"}, "by-name": {"dataset": "platform/homes", "subPath": "${pvc.name}", "shared": True},
            "scratch": {"dataset": "pool/scratch", **OWN}, "layered": {"dataset": "data", "overlay": "128Mi", "overlayMedium": "Disk"}}
-VALUES = {"csi": {"provisionerImage": f"{REGISTRY}/csi-provisioner:1", "storageClasses": CLASSES}, "s3": {"enabled": True, "plaintext": True},
+VALUES = {"csi": {"provisionerImage": f"{REGISTRY}/csi-provisioner:1", "storageClasses": CLASSES},
+          "s3": {"enabled": True, "plaintext": True},
           "node": {"disks": [{"path": "/var/lib/larder/cache", "size": "512Mi"}], "maxUnavailable": "100%"},
           "master": {"replicas": 1}, "operator": {"replicas": 1}}
 

@@ -30,8 +30,7 @@ def api(tmp_path_factory):
     """The modules that protoc makes of api/larder/v1/*.proto for Python."""
     out = tmp_path_factory.mktemp("proto")
     subprocess.run([sys.executable, "-m", "grpc_tools.protoc", f"-I{ROOT}", f"--python_out={out}", f"--grpc_python_out={out}",
-                    "api/larder/v1/types.proto", "api/larder/v1/master.proto", "api/larder/v1/node.proto",
-                    "api/larder/v1/namespace.proto"], check=True, cwd=ROOT)
+                    *ROOT.glob("api/larder/v1/*.proto")], check=True, cwd=ROOT)
     sys.path.insert(0, str(out))
     from api.larder.v1 import master_pb2, master_pb2_grpc, types_pb2
     yield master_pb2, master_pb2_grpc, types_pb2

@@ -51,4 +51,5 @@ def test_an_option_or_an_access_that_the_user_wrote_opens_it(private, origin, wo
 
 def test_each_dataset_of_a_file_has_its_own_access(private, origin):
     private.start(s3_dataset(origin.endpoint) + "---\n" + s3_dataset(origin.endpoint, name="shared", extra="  access: {gid: 100}\n"))
-    assert {name: can(OTHER, "cat", private.mount / name / "dir/file") for name in os.listdir(private.mount)} == {"data": False, "shared": True}
+    readable = {name: can(OTHER, "cat", private.mount / name / "dir/file") for name in os.listdir(private.mount)}
+    assert readable == {"data": False, "shared": True}

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 import larder
-from harness import ROOT, random_bytes, s3_dataset, wait_for
+from harness import ROOT, random_bytes, s3_dataset
 from writable import GIVE_UP_SOON, MIB, writable
 
 

@@ -121,7 +121,8 @@ def test_a_full_node_and_a_diskless_one_write_to_the_pool(make_cluster):
     save(client.mount, {"client": b"c" * MIB})
     assert not list(client.state.glob("staging/*/????????????????-*"))
     [entry] = client.json("where", "data:/client")["entries"]
-    assert entry["nodes"] and all(one["bytes"] == MIB and one["name"] in [node.folder.name for node in c.nodes[:2]] for one in entry["nodes"])
+    assert entry["nodes"] and all(one["bytes"] == MIB and one["name"] in [node.folder.name for node in c.nodes[:2]]
+                                  for one in entry["nodes"])
     c.crash(client)
     assert files_of(c.nodes[1].mount) == files | {"client": b"c" * MIB}
 

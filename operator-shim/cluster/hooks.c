@@ -292,7 +292,8 @@ static int check_uninstall(struct controller *c, const char *home, bool *ret_has
 	if (!r && s.has_scratch)
 		return err_set(
 			err, -EBUSY,
-			"uninstall refused, and nothing was deleted: Datasets have Scratch files, which are in no store. Copy them out "
+			"uninstall refused, and nothing was deleted: Datasets have Scratch "
+			"files, which are in no store. Copy them out "
 			"and delete the Datasets or their claims, or annotate them with " ANNOTATION_DISCARD
 			"=true, and run helm uninstall again");
 	if (!r)

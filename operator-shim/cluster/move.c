@@ -1,8 +1,8 @@
 /*
  * A volume with a datasetSpec takes its Dataset along when an administrator, or a backup tool, binds it in another namespace.
  *
- * The masters rename the dataset first, so its files are never without a name. Then the old object goes, which by then has no data to
- * delete, and last the volume records its new namespace, where writable.c creates the object. Each step can be repeated.
+ * The masters rename the dataset first, so its files are never without a name. Then the old object goes, which by then has
+ * no data to delete, and last the volume records its new namespace, where writable.c creates the object. Each step can be repeated.
  */
 #include <errno.h>
 #include <stdio.h>

@@ -1,8 +1,8 @@
 /*
  * The certificate of the S3 gateway, where the administrator brings none. It is kept in the nodes' Secret.
  *
- * Tenants get its authority in a ConfigMap, together with the system's roots, because a client takes only one bundle. In their Secret
- * that text would exceed the size of an environment variable.
+ * Tenants get its authority in a ConfigMap, together with the system's roots, because a client takes only one bundle. In
+ * their Secret that text would exceed the size of an environment variable.
  */
 #include <errno.h>
 #include <stdio.h>

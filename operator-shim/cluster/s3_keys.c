@@ -3,8 +3,8 @@
  * granted to single service accounts (cache-node/gateway/accounts.c).
  *
  * The tenant's Secret holds the key, so deleting it rotates the key. As a tenant can edit it, only a well-formed secret key is
- * taken from it. The id and the permissions come from the namespace. A Secret that a backup has brought from another namespace, also
- * from an earlier one of the same name, gets a new key.
+ * taken from it. The id and the permissions come from the namespace. A Secret that a backup has brought from another
+ * namespace, also from an earlier one of the same name, gets a new key.
  */
 #include <errno.h>
 #include <stdio.h>

@@ -20,7 +20,8 @@ struct sync_cost {
 	int64_t walk_ns;
 };
 
-/* Returns the pause after a sync. *@idle_ns starts as 0, and doubles while syncs find nothing or fail; their cost then counts twice. */
+/* Returns the pause after a sync. *@idle_ns starts as 0, and doubles while syncs find nothing or fail; their cost then
+ * counts twice. */
 static inline int64_t sync_pace_next(int64_t *idle_ns, struct sync_cost cost, bool found_changes)
 {
 	int64_t budget_ns = MAX((int64_t)MIN(cost.requests, (uint64_t)1 << 24) * PACE_PER_REQUEST_NS,

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cache-node/write/staging/delete.h"
+#include "cache-node/write/staging/staging.h"
 #include "common/base/bytes.h"
 #include "common/base/fd.h"
 #include "common/base/hash.h"

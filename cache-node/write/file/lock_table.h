@@ -38,6 +38,7 @@ MUST_CHECK int lock_table_close(struct lock_table *t, uint64_t handle);
  * never used, or has not survived a power cut. 0 or -errno. */
 MUST_CHECK int lock_table_read(int dir_fd, uint64_t inode, uint64_t delegation, NsLocks **ret);
 
+/* Deletes the file, once the masters have its locks. */
 void lock_table_delete(int dir_fd, uint64_t inode, uint64_t delegation);
 
 /* Whether @name is that of such a file. */

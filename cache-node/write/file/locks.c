@@ -1,6 +1,6 @@
 /*
- * Locks. The masters arbitrate them, and this node renews those of its handles. During a burst of requests for one file, the masters
- * delegate its locks to this node (docs/design/leases.md#delegated-locks).
+ * Locks. The masters arbitrate them, and this node renews those of its handles. During a burst of requests for one file,
+ * the masters delegate its locks to this node (docs/design/leases.md#delegated-locks).
  */
 #include <errno.h>
 #include <pthread.h>

@@ -1,5 +1,6 @@
 /*
- * The generations of Cloud Storage as versions. There are no delete markers: a generation has the time at which it ceased to be live.
+ * The generations of Cloud Storage as versions. There are no delete markers: a generation has the time at which it ceased
+ * to be live.
  */
 #include "common/base/mem.h"
 #include "common/base/text.h"
