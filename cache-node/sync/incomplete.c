@@ -25,6 +25,15 @@ bool incomplete_is_marker(const char *name, size_t len)
 	return len - parent > PREFIX_LEN && memcmp(name + parent, NS_MARKER_PREFIX, PREFIX_LEN) == 0;
 }
 
+bool incomplete_is_in_copy(const char *name, size_t len, bool is_directory)
+{
+	size_t prefix_len = strlen(NS_PREVIOUS_PREFIX);
+
+	len = is_directory ? len : parent_len(name, len);
+	return (len >= prefix_len && memcmp(name, NS_PREVIOUS_PREFIX, prefix_len) == 0) ||
+	       memmem(name, len, "/" NS_PREVIOUS_PREFIX, prefix_len + 1);
+}
+
 void incomplete_add_marked(struct changed_keys *to, const char *name, size_t len)
 {
 	if (!incomplete_is_marker(name, len))

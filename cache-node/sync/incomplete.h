@@ -22,6 +22,9 @@ struct incomplete {
 /* Whether the file @name, a path or a key, is a marker. */
 bool incomplete_is_marker(const char *name, size_t len);
 
+/* Whether the directory or file @name is the previous copy of a directory, or lies in one. Filters would not cover that name. */
+bool incomplete_is_in_copy(const char *name, size_t len, bool is_directory);
+
 /* The key of the marker of the directory with the first @len bytes of @key. Owned by the caller; NULL without memory. */
 MUST_CHECK char *incomplete_marker_of(const char *key, size_t len);
 

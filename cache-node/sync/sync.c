@@ -157,7 +157,7 @@ static int add_entry(struct listing *l, const struct source_entry *e, struct err
 	const char *name = e->path ? e->path : e->key, *path;
 	size_t name_len = e->path ? e->path_len : e->key_len, len;
 
-	if (!has_name(l, e, name_len))
+	if (!has_name(l, e, name_len) || incomplete_is_in_copy(name, name_len, e->type == SOURCE_TYPE_DIR))
 		return 0;
 	if (e->type == SOURCE_TYPE_FILE)
 		note_marker(l, name, name_len);

@@ -32,6 +32,7 @@ struct asking {
 	bool finds_links; /* a writable dataset does that at the lookup, with the mode */
 	struct link_candidates links;
 	bool hides_marked; /* directories that are being uploaded; a writable dataset keeps those as hidden entries */
+	bool hides_copies;          /* of replaced directories; a writable dataset has to list those */
 	struct changed_keys marked; /* their keys, until hide_marked() */
 };
 
@@ -39,6 +40,8 @@ static bool is_shown(struct asking *a, const struct vfs_attr *e)
 {
 	const struct dataset_source *s = a->filter.source;
 
+	if (a->hides_copies && incomplete_is_in_copy(e->key, e->key_len, e->type == VFS_DIR))
+		return false;
 	if (e->type == VFS_DIR)
 		return !sync_filter_skips_directory(&a->filter, e->key, e->key_len);
 	return dataset_source_takes(s, e->key, e->key_len) &&
@@ -283,6 +286,7 @@ static int prepare_request(struct asking *a, struct err *err)
 	const struct dataset *spec = node_dataset_spec_of(a->how->dataset, a->how->config);
 	a->finds_links = !spec->write.enabled && !spec->access.skips_links;
 	a->hides_marked = !spec->write.enabled && dataset_store_of(a->filter.source->kind)->flat;
+	a->hides_copies = !spec->write.enabled;
 	a->links.wants_modes = dataset_store_of(a->filter.source->kind)->flat && spec->access.stored_modes;
 	if (a->request.timeout_ns <= 0)
 		return err_set(err, -ETIMEDOUT, "timed out behind other requests for names");

@@ -147,6 +147,23 @@ static void replace_without_the_right_to_copy(void)
 	require(strcmp(poll->totals->replaced_directory, "run/last/") == 0, "status does not say so");
 }
 
+/* The other cluster has removed the marker again before this one looks, and no file is missing. */
+static void replace_while_another_cluster_restores(void)
+{
+	begin_with_stored_step();
+	world.check = NULL;
+	world.refused_prefix = "run/last/ranks/1";
+	save_step(2, any_client);
+	fiber_sleep(100 * NS_PER_S);
+	require(object_at(MARKER) && is_stored("run/last/model", content_of(2, 1).s), "no round has begun");
+	store_step("run/last", 1, LENGTH(files) - 1);
+	store_set(MARKER, NULL, NULL, true);
+	world.refused_prefix = NULL;
+	converge();
+	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
+	require(poll->totals->conflicts == 1, "nothing says that the directory is a mixture");
+}
+
 /* ---- a new cluster, while another one's upload of step 2 has stopped ---- */
 
 static void begin_after_half_an_upload(void)
@@ -269,6 +286,11 @@ static void a_change_puts_the_previous_copy_back_first(void **state)
 	run_some_schedules(modify_what_stands_in, SCHEDULES / 5);
 }
 
+static void a_writer_learns_that_its_upload_was_undone(void **state)
+{
+	run_some_schedules(replace_while_another_cluster_restores, 6);
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
@@ -276,6 +298,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_full_store_keeps_its_checkpoint),
 		cmocka_unit_test(a_new_cluster_shows_the_previous_copy),
 		cmocka_unit_test(a_change_puts_the_previous_copy_back_first),
+		cmocka_unit_test(a_writer_learns_that_its_upload_was_undone),
 	};
 
 	if (argc > 1)

@@ -307,6 +307,9 @@ void marker_note_set_aside(struct txn *t, const NsChange *c);
 /* Someone else has deleted the object at @path. If that is in a directory which is being uploaded, the next flush fails. */
 void marker_note_missing_file(struct txn *t, const char *path);
 
+/* The same for an overwrite in a directory with a previous copy, which another cluster may have put back. */
+void marker_note_replaced_file(struct txn *t, const char *path);
+
 /* The deletion @c was canceled. */
 void marker_note_cancel(struct txn *t, const NsChange *c);
 

@@ -289,6 +289,13 @@ void marker_note_missing_file(struct txn *t, const char *path)
 		report_interference(t, m);
 }
 
+void marker_note_replaced_file(struct txn *t, const char *path)
+{
+	for (NsMarker *m = marker_above(t, path); m; m = marker_above(t, m->directory))
+		if (m->has_previous && !m->abandoned && !is_between_rounds(m))
+			report_interference(t, m);
+}
+
 void marker_note_set_aside(struct txn *t, const NsChange *c)
 {
 	marker_note_loss(t, c);

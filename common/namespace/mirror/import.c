@@ -167,6 +167,9 @@ static bool import_entry(struct txn *t, const NsInode *dir, NsInode *listed)
 	}
 	if (known && known->object && !listed->mode)
 		marker_note_missing_file(t, path);
+	else if (known && known->object && listed->object && txn_has(t, NS_PREVIOUS_COPIES) &&
+		 !ns_same_validator(known->object, listed->object))
+		marker_note_replaced_file(t, path);
 	if (known)
 		(void)inode_release(t, known, RELEASE_STORED);
 	if (listed->mode)
