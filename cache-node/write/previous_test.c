@@ -246,6 +246,29 @@ static void modify_what_stands_in(void)
 		"the change has not met the previous checkpoint");
 }
 
+static void restore_elsewhere_once_set_aside(UNUSED const struct object *former)
+{
+	if (count_below("run/.last.conflict-") <= LENGTH(files))
+		return;
+	world.check = NULL;
+	store_step("run/last", 1, LENGTH(files));
+	store_set("run/last/extra", NULL, NULL, true);
+	store_set(MARKER, NULL, NULL, true);
+	for (size_t i = 0; i < LENGTH(files); i++)
+		store_set(text_of(PREVIOUS "/%s", files[i]).s, NULL, NULL, true);
+}
+
+static void restore_while_a_third_cluster_does(void)
+{
+	begin_after_half_an_upload();
+	world.spec.write.mode = WRITE_BACK;
+	world.check = restore_elsewhere_once_set_aside;
+	modify_until_done(0);
+	require(!world.check, "the third cluster has not acted");
+	must(remove_path(any_client(), "run/last/ranks/new", false));
+	require_only_step(1);
+}
+
 static void watch_the_other_cluster_finish(void)
 {
 	NsInode n;
@@ -291,6 +314,11 @@ static void a_writer_learns_that_its_upload_was_undone(void **state)
 	run_some_schedules(replace_while_another_cluster_restores, 6);
 }
 
+static void a_deleted_copy_is_not_put_back(void **state)
+{
+	run_some_schedules(restore_while_a_third_cluster_does, 6);
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
@@ -299,6 +327,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_new_cluster_shows_the_previous_copy),
 		cmocka_unit_test(a_change_puts_the_previous_copy_back_first),
 		cmocka_unit_test(a_writer_learns_that_its_upload_was_undone),
+		cmocka_unit_test(a_deleted_copy_is_not_put_back),
 	};
 
 	if (argc > 1)

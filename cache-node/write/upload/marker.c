@@ -73,7 +73,9 @@ static int put_marker(const struct marking *m, const NsInode *root, bool names_p
 
 static int copy_tree(const struct marking *m, const char *from, const char *to, bool only_adds)
 {
-	return tree_copy(&(struct tree_copy){m->claim, m->writer, from, to, only_adds}, m->err);
+	const char *marker = from == m->previous ? m->key : NULL;
+
+	return tree_copy(&(struct tree_copy){m->claim, m->writer, from, to, only_adds, marker}, m->err);
 }
 
 /* The store may have a part of a copy even if it has no marker. One that cannot be deleted is left to larder leftovers. */
@@ -212,7 +214,7 @@ static int restore_previous(const struct marking *m)
 		r = copy_tree(m, m->directory, aside, true);
 	if (!r)
 		r = copy_tree(m, m->previous, m->directory, false);
-	return r ? r : delete_marker(m);
+	return r ? MIN(r, 0) : delete_marker(m); /* 1: another cluster has finished first */
 }
 
 int marker_store(struct claim *claim, const struct source_writer *w, const char *key, NsRequest *finish,

@@ -127,10 +127,11 @@ struct tree_copy {
 	const struct source_writer *writer;
 	const char *from, *to; /* paths without a final slash; a NULL `from` deletes `to` */
 	bool only_adds;        /* what `to` has already stays as it is */
+	const char *marker;    /* the key of the marker that vouches for `from`; may be NULL */
 };
 
 /* Makes one directory equal to the other, apart from the marked directories in both. It skips what an earlier attempt has
- * copied. -EOVERFLOW if there are too many entries, or an error of write.h. */
+ * copied. 1 if it has stopped because the marker is gone, -EOVERFLOW if there are too many entries, or an error of write.h. */
 MUST_CHECK int tree_copy(const struct tree_copy *q, struct err *err);
 
 /* ---- unfinished.c: uploads that failed, whose parts the next attempt need not send again ---- */

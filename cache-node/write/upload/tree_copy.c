@@ -307,6 +307,17 @@ static int compare_names(struct copying *c, const struct level *l, const struct 
 	return r ? r : ended;
 }
 
+/* A previous copy is deleted after its marker, so what was listed of it is whole if the marker is still there. Else 1. */
+static int check_marker(struct copying *c)
+{
+	struct source_object found;
+	int r = source_head(c->q->writer, c->q->marker, &found, NULL);
+
+	if (r && r != -ENOENT)
+		return err_set(c->err, r, "cannot look for the marker: %s", err_text(r));
+	return r || !found.size;
+}
+
 static int compare_level(struct copying *c, struct level *l, bool *ret_again)
 {
 	struct directory from = {0}, to = {0};
@@ -317,6 +328,8 @@ static int compare_level(struct copying *c, struct level *l, bool *ret_again)
 		r = -EOVERFLOW;
 	if (!r)
 		r = list_level(c, l->to, 0, &to);
+	if (!r && c->q->marker)
+		r = check_marker(c);
 	if (!r)
 		r = l->from ? make_directory(c, l, from.count != 0) : push_level(c, NULL, 0, l->to, true);
 	if (!r)
