@@ -1,6 +1,13 @@
 {{- if include "larder.enabled" . }}
 {{- $scrapers := .Values.networkPolicy.metricsNamespaces | default list }}
-{{- if or .Values.networkPolicy.enabled (not (has "*" $scrapers)) }}
+{{- $guardsMetrics := not (has "*" $scrapers) }}
+{{- if and $guardsMetrics (not .Values.networkPolicy.enabled) }}
+{{- /* Policies add up, so the default one would open ports that the namespace's own policies have closed. */}}
+{{- range (lookup "networking.k8s.io/v1" "NetworkPolicy" .Release.Namespace "").items }}
+{{- if and (ne .metadata.name "larder") (has "Ingress" .spec.policyTypes) }}{{ $guardsMetrics = false }}{{ end }}
+{{- end }}
+{{- end }}
+{{- if or .Values.networkPolicy.enabled $guardsMetrics }}
 # What goes out is left alone: stores and the API server are anywhere.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
