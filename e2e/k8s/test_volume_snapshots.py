@@ -271,6 +271,10 @@ class TestOneCluster:
         when = max(re.findall(r"\d{4}-\d\d-\d\d [\d:.]+", plugin("versions", "data:/a/f")))
         time.sleep(1)
         team.sh("data", "rm -r /data/a")
+        assert plugin("ls", f"data@{when}:/a").split() == ["f"]
+        start(team, larder("Dataset", "earlier", sources=[{**data["spec"]["sources"][0], "at": when.replace(" ", "T") + "Z"}],
+                           access={"uid": 1000}), user("earlier"))
+        assert team.sh("earlier", "cat /data/a/f") == "one\n"
         plugin("undelete", "data:/a", "--at", when)
         assert team.sh("data", "cat /data/a/f /data/b/f /data/c/f") == "one\n" * 3
         assert 'user "tom" cannot get' in plugin("cp", "-r", "data:/a", "platform/homes:/x", check=False)

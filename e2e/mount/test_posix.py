@@ -112,7 +112,8 @@ def test_what_is_known_of_a_file_is_in_its_attributes(origin, instance):
     with pytest.raises(OSError, match="No data available"):
         attribute("tier")
     (instance.mount / "a").read_bytes()
-    wait_for("the file is cached", lambda: attribute("cached") == b"200000")
+    wait_for("the file is on a tier", lambda: instance.json("stat", "data:/a")["cache_state"] == "complete")
+    assert attribute("cached") == b"200000"
     assert attribute("tier").decode() == instance.json("stat", "data:/a")["tier"]
     assert os.listxattr(instance.mount / "a") == []  # nothing that a copy should keep
     whole = os.statvfs(instance.mount)

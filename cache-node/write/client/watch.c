@@ -100,7 +100,9 @@ void watch_note_reply(struct volume *v, const NsRequest *q, const NsReply *reply
 		invalidate(v, item, is_known ? origin : NULL);
 		any = true;
 	}
-	if (any && (is_what_was_asked(q, reply) || q->op == NS_OP(SETTLE) || q->op == NS_OP(XATTR)))
+	if (any && reply->reverted) /* the kernel that has asked does not expect it either */
+		(void)await_listeners(v, await_listeners(v, 0, NULL), NULL);
+	else if (any && (is_what_was_asked(q, reply) || q->op == NS_OP(SETTLE) || q->op == NS_OP(XATTR)))
 		(void)await_listeners(v, await_listeners(v, 0, origin), origin);
 }
 
