@@ -297,7 +297,7 @@ def test_a_tenant_sees_warnings_estimates_and_the_cause_of_a_failure(plane, pers
 def test_a_store_error_that_recurs_is_counted_in_one_event(plane, person):  # noqa: F811
     def events():
         person.run("sync", "broken", "-n", person.elsewhere, status=1)
-        return [one for one in plane.all(f"/apis/events.k8s.io/v1/namespaces/{person.elsewhere}/events") if "(request id " in one["note"]
+        return [one for one in plane.all(f"/apis/events.k8s.io/v1/namespaces/{person.elsewhere}/events") if "(request id " in one.get("note", "")
                 and one["regarding"]["name"] == "broken"]
 
     found = slowly("three failures", events, lambda found: sum(one.get("series", {}).get("count", 1) for one in found) >= 3)
