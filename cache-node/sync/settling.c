@@ -100,7 +100,8 @@ bool settling_decide(struct settling *s)
 	changed_keys_done(&s->found);
 	changed_keys_done(&s->waiting);
 	changed_keys_sort(&now);
-	s->waiting = now.all ? (struct changed_keys){0} : now;
+	if (!now.all)
+		s->waiting = now;
 	int64_t since_ns = s->root_since_ns ? s->root_since_ns : s->began_ns;
 	s->root_since_ns = s->found_in_root && s->began_ns - since_ns < SETTLE_MAX_NS ? since_ns : 0;
 	return s->waiting.count || s->root_since_ns;

@@ -117,7 +117,7 @@ static NsHeaders *mark_init(struct mark *m, const struct snapshot_entry *e, enum
 static enum lack lack_of(const NsInode *n, const struct snapshot_entry *e)
 {
 	const NsHeaders *h = n->headers;
-	struct mark m;
+	struct mark m = {0};
 
 	if (!h || h->n_other != LENGTH(m.pair) || strcmp(h->other[0], MARK_NAME) != 0)
 		return LACKS_NOTHING;
@@ -248,7 +248,7 @@ static int complete_node(const struct entry_target *t, const struct snapshot_ent
 {
 	NsInode wanted = entry_attributes(e);
 	uint32_t mask = entry_attribute_mask(e) & (S_ISDIR(e->mode) ? RIGHTS : RIGHTS | TIMES);
-	struct mark m;
+	struct mark m = {0};
 
 	if (S_ISLNK(e->mode))
 		mask &= ~(uint32_t)NS_ATTR(MODE);
@@ -268,7 +268,7 @@ static int create_node(const struct entry_target *t, const struct snapshot_entry
 	bool has_rights = e->fields & (SNAPSHOT_MODE | SNAPSHOT_GID),
 	     inherits = t->parent.is_setgid && has_rights;
 	bool lacks_all = inherits || e->xattr_count || (!S_ISDIR(e->mode) && e->fields & SNAPSHOT_TIMES);
-	struct mark m;
+	struct mark m = {0};
 
 	if (inherits && !S_ISLNK(e->mode))
 		attributes.mode &= ~(uint32_t)(S_IRWXG | S_IRWXO);

@@ -103,8 +103,8 @@ int job_command(const struct command *self, int argc, char **argv)
 
 	if (status >= 0)
 		return status;
-	int r = (strcmp(self->name, "load") == 0 ? dataset_ref_parse_at : dataset_ref_parse)(o.operand, &ref,
-											     &err);
+	int r = strcmp(self->name, "load") == 0 ? dataset_ref_parse_at(o.operand, &ref, &err)
+						: dataset_ref_parse(o.operand, &ref, &err);
 	if (!r && *ref.when && (o.cluster || o.names_only))
 		r = err_set(&err, -EINVAL, "@WHEN cannot be combined with --cluster or --names-only");
 	if (!r && o.list && ref.has_path)

@@ -18,7 +18,7 @@ struct rules {
 
 static void end_rule(struct rules *r)
 {
-	const struct source_expiry rule = r->is_ignored ? (struct source_expiry){0} : r->rule;
+	const struct source_expiry none = {0}, rule = r->is_ignored ? none : r->rule;
 
 	*r = (struct rules){
 		.prefix = r->prefix,
