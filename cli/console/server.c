@@ -137,7 +137,7 @@ static int get_overview(struct server *s, cJSON **ret, struct err *err)
 static enum MHD_Result send_overview(struct server *s, struct MHD_Connection *c, const struct login *login)
 {
 	struct err err = {0};
-	cJSON *json;
+	cJSON *json = NULL;
 	int r = get_overview(s, &json, &err);
 
 	if (r)

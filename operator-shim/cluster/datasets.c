@@ -109,7 +109,7 @@ static int hand_on(struct controller *c, const struct key *k, const cJSON *objec
 		return 0;
 	(void)name_file(k, file);
 	int r = object ? datasets_parse(k, json_at(object, "spec"), &content, err) : 0;
-	if (!r && has_gateway) {
+	if (!r && content && has_gateway) {
 		content->datasets[0]->unfilled = TAKE(unfilled);
 		content->datasets[0]->namespace_uid = mem_strdup(memo->namespace_uid);
 		r = content->datasets[0]->namespace_uid ? 0 : -ENOMEM;

@@ -10,14 +10,14 @@ struct holding {
 	int64_t first_expiry_ns;
 };
 
-/* @guest: as in larder.v1.Tag; NULL for all guests. */
-static struct holding count_tags(const Larder__V1__KeptDataset *kept, const char *guest)
+/* Counts those with the same guest as @like, or with NULL those of all guests. */
+static struct holding count_tags(const Larder__V1__KeptDataset *kept, const Larder__V1__Tag *like)
 {
 	struct holding h = {.first_expiry_ns = INT64_MAX};
 
 	for (size_t i = 0; i < kept->n_tags; i++) {
 		const Larder__V1__Tag *tag = kept->tags[i];
-		if (!tag->expires_ns || (guest ? strcmp(tag->guest, guest) != 0 : !tag->guest[0]))
+		if (!tag->expires_ns || (like ? strcmp(tag->guest, like->guest) != 0 : !tag->guest[0]))
 			continue;
 		h.count++;
 		h.first_expiry_ns = MIN(h.first_expiry_ns, tag->expires_ns);
@@ -43,8 +43,8 @@ void tags_report(const Larder__V1__KeptDataset *kept, struct status *s)
 
 	for (size_t i = 0; i < kept->n_tags; i++) {
 		const char *guest = kept->tags[i]->guest;
-		const struct holding h =
-			is_first_of_namespace(kept, i) ? count_tags(kept, guest) : (struct holding){0};
+		const struct holding h = is_first_of_namespace(kept, i) ? count_tags(kept, kept->tags[i])
+									: (struct holding){0};
 		size_t len = strlen(holders);
 
 		if (!h.count || (h.count < limit && !(*guest && guests_are_full)))

@@ -137,8 +137,10 @@ static int get_expiry(const struct write_job *job, struct source_expiry *ret)
 {
 	CLEANUP(free_str) char *prefix = mem_printf("%s%s", setting(job, SOURCE_PREFIX), job->key);
 	CLEANUP(json_free) cJSON *bucket = NULL;
-	int rc = prefix ? get_bucket(job, &bucket) : write_fail(job, -ENOMEM, NULL);
 
+	if (!prefix)
+		return write_fail(job, -ENOMEM, NULL);
+	int rc = get_bucket(job, &bucket);
 	if (rc == 0)
 		*ret = gcs_expiry_of(bucket, prefix);
 	return rc;

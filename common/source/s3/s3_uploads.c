@@ -90,7 +90,9 @@ int s3_each_upload(const struct write_job *job, source_upload_fn *visit, void *c
 	CLEANUP(free_str) char *prefix = mem_printf("%s%s", s->prefix, job->key);
 	struct listing l = {.job = job, .visit = visit, .ctx = ctx};
 
-	int rc = prefix ? read_pages(&l, prefix) : write_fail(job, -ENOMEM, NULL);
+	if (!prefix)
+		return write_fail(job, -ENOMEM, NULL);
+	int rc = read_pages(&l, prefix);
 	/* MinIO takes a prefix for a whole key. */
 	return rc || l.count || !s->is_minio || !*prefix ? rc : read_pages(&l, "");
 }
