@@ -86,7 +86,8 @@ int64_t change_next_due(struct txn *t, struct scan *ret)
 /* A lock file stays open and empty for as long as its program runs. It holds no work, unless a flush waits for it. */
 static bool is_open_and_empty(struct txn *t, const NsChange *c)
 {
-	const NsInode *n = txn_has(t, NS_KILL_REPORTS) ? change_target(t, c) : NULL;
+	/* A query may run without knowing the format. */
+	const NsInode *n = !t->format || txn_has(t, NS_KILL_REPORTS) ? change_target(t, c) : NULL;
 
 	return n && n->lease && !n->size && !c->urgent_ns && c->since_ns > t->totals->flushed_ns;
 }
