@@ -12,15 +12,6 @@
 
 #define SUCCESSOR_NS (3 * NS_PER_S)
 
-/* One that takes a dead one's place answers readers before it listens for commands. If none comes, the next call says so. */
-static void wait_for_worker(struct rpc_client *c)
-{
-	int64_t end_ns = clock_mono_ns() + SUCCESSOR_NS, left_ns = SUCCESSOR_NS;
-
-	while (left_ns > 0 && node_ping(c, left_ns, NULL) == -ERR_UNREACHABLE) /* it died in the call */
-		left_ns = end_ns - clock_mono_ns();
-}
-
 int node_connect(const char *instance, char ret_name[NAME_LABEL_MAX + 1], struct rpc_client **ret,
 		 struct err *err)
 {
@@ -56,8 +47,9 @@ int node_connect(const char *instance, char ret_name[NAME_LABEL_MAX + 1], struct
 			ret_name, ret_name);
 	(void)snprintf(address, sizeof address, "unix:%s", socket);
 	r = rpc_client_new(address, ret, err);
+	/* A restarted worker answers readers before it listens for commands. If none comes, the next call says so. */
 	if (!r && state == INSTANCE_RUNNING)
-		wait_for_worker(*ret);
+		(void)!node_ping(*ret, SUCCESSOR_NS, NULL);
 	return r;
 }
 
@@ -90,13 +82,22 @@ int node_ping(struct rpc_client *c, int64_t timeout_ns, struct err *err)
 {
 	Larder__V1__Empty q;
 	ProtobufCMessage *reply;
+	const int64_t end_ns = clock_mono_ns() + timeout_ns;
+	struct err why;
+	int r;
 
 	larder__v1__empty__init(&q);
-	int r = rpc_unary(c, "/larder.v1.Node/Incarnation", &q.base,
-			  &larder__v1__incarnation_reply__descriptor, timeout_ns, true, &reply, err);
-	if (!r)
-		protobuf_c_message_free_unpacked(reply, NULL);
-	return r;
+	/* The call waits for a connection, but fails if it is sent on that of a worker that has just died. */
+	do {
+		why = (struct err){0};
+		r = rpc_unary(c, "/larder.v1.Node/Incarnation", &q.base,
+			      &larder__v1__incarnation_reply__descriptor, timeout_ns, true, &reply, &why);
+		timeout_ns = end_ns - clock_mono_ns();
+	} while (r == -ERR_UNREACHABLE && timeout_ns > 0);
+	if (r)
+		return err_set(err, r, "%s", why.text);
+	protobuf_c_message_free_unpacked(reply, NULL);
+	return 0;
 }
 
 int node_make_overlay_room(struct rpc_client *c, const char *dataset, uint64_t bytes, char *ret_disk,

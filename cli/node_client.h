@@ -36,7 +36,7 @@ const char *node_why_unversioned(struct rpc_client *c, const struct dataset_ref 
 MUST_CHECK int node_document(const char *instance, const char *method, const ProtobufCMessage *request,
 			     int64_t timeout_ns, cJSON **ret, struct err *err);
 
-/* Whether the node answers within @timeout_ns. 0 or the error. */
+/* Whether the node's worker, or its successor, answers within @timeout_ns. 0 or the error. */
 MUST_CHECK int node_ping(struct rpc_client *c, int64_t timeout_ns, struct err *err);
 
 /* Returns @r. If a call has timed out although the node responds, the message says what the node waits for. */
