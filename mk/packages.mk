@@ -1,7 +1,7 @@
 # What a Debian machine needs: to build and run, and what only the tests want.
 BUILD_PACKAGES := gcc make pkg-config libgrpc-dev libprotobuf-c-dev protobuf-c-compiler libfuse3-dev \
 	libcjson-dev libyaml-dev libssl-dev libcurl4-openssl-dev libexpat1-dev zlib1g-dev libmicrohttpd-dev liburing-dev ca-certificates \
-	libnghttp2-dev libkrb5-dev libgnutls28-dev libldap-dev librocksdb-dev libfabric-dev
+	libnghttp2-dev libkrb5-dev libgnutls28-dev libunistring-dev libldap-dev librocksdb-dev libfabric-dev
 RUN_PACKAGES := python3 python3-venv iproute2 fuse3
 TEST_PACKAGES := libcmocka-dev fio curl git e2fsprogs xfsprogs nginx-light openssl rsync iproute2 nftables libfaketime \
 	libltdl7 libwrap0 util-linux-extra mold

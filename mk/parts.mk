@@ -28,7 +28,7 @@ PKGS := liburing libcurl libcjson fuse3 openssl zlib yaml-0.1 expat libprotobuf-
 # Headers of others are not ours to warn about (those of libfuse 3.17 fail -Wpedantic).
 PKG_CFLAGS := $(patsubst -I%,-isystem %,$(call pkg,cflags,$(PKGS)))
 # With --as-needed, only programs that call RocksDB (larder-master) load it.
-LIBS = -Wl,--as-needed $(call pkg,libs,$(PKGS)) -lgrpc -lgpr -lgssapi_krb5 -lkrb5 -lrocksdb
+LIBS = -Wl,--as-needed $(call pkg,libs,$(PKGS)) -lgrpc -lgpr -lgssapi_krb5 -lkrb5 -lrocksdb -lunistring
 
 LIBEXEC := $(B)/libexec/larder
 PROGRAMS := $(B)/bin/larder $(B)/bin/kubectl-larder $(B)/bin/kubectl_complete-larder \

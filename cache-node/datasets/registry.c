@@ -60,8 +60,7 @@ static int add(struct datasets *all, struct source_set *set, struct err *err)
 		return err_set(err, r, "%s", r == -ENOMEM ? "out of memory" : err_text(r));
 	}
 	list_push_back(&all->list, &d->link);
-	d->next = *datasets_bucket(all, d->name);
-	*datasets_bucket(all, d->name) = d;
+	hash_table_add(&all->by_name, &d->by_name, datasets_name_hash(d->name));
 	all->count++;
 	(void)pthread_cond_broadcast(&all->changed);
 	LOCK_GUARD(&d->lock);
@@ -88,7 +87,7 @@ static void replace(struct node_dataset *d, struct source_set *set)
 /* datasets.lock is held. */
 static bool is_being_deleted(struct datasets *all, const char *name)
 {
-	for (const struct node_dataset *d = *datasets_bucket(all, name); d; d = d->next)
+	hash_table_for_each_with (struct node_dataset, d, by_name, &all->by_name, datasets_name_hash(name))
 		if (d->deleting && strcmp(d->name, name) == 0)
 			return true;
 	return false;

@@ -148,6 +148,7 @@ struct datasets *datasets_free(struct datasets *all)
 		dataset_destroy(LIST_ENTRY(l, struct node_dataset, link));
 	list_for_each_safe (l, next, &all->secrets)
 		stored_secret_free(LIST_ENTRY(l, struct stored_secret, link));
+	hash_table_done(&all->by_name);
 	quotas_done(all);
 	members_done(all);
 	(void)pthread_mutex_destroy(&all->lock);

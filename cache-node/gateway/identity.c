@@ -10,6 +10,7 @@
 
 #include "cache-node/gateway/internal.h"
 #include "cache-node/gateway/signature.h"
+#include "common/base/base64.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/lock.h"

@@ -8,6 +8,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/hash.h"
+#include "common/base/hash_table.h"
 #include "common/base/list.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
@@ -15,7 +16,7 @@
 #include "common/dataset/dataset.h"
 #include "common/kube/kube.h"
 
-enum { RECORDINGS_MAX = 6, ROWS_MAX = 8192, BUCKETS = 4096, NAME_BYTES = 400, SHOWN_ROWS = 10 };
+enum { RECORDINGS_MAX = 6, ROWS_MAX = 8192, NAME_BYTES = 400, SHOWN_ROWS = 10 };
 #define COLLECT_GRACE_NS (10 * NS_PER_S)
 
 enum row_kind { ROW_DATASET, ROW_OPERATION, ROW_DIRECTORY, ROW_FILE };
@@ -26,7 +27,7 @@ struct cost {
 };
 
 struct row {
-	struct row *next;          /* in its bucket */
+	struct hash_link link;
 	const struct row *dataset; /* NULL in a dataset's own */
 	enum row_kind kind;
 	struct cost cost;
@@ -40,7 +41,8 @@ struct recording {
 	int64_t until_ns;
 	char dataset[DATASET_FULL_MAX], directory[NAME_BYTES]; /* "/a/b", or "" for all */
 	size_t count;
-	struct row *buckets[BUCKETS], *rows[ROWS_MAX];
+	struct row *rows[ROWS_MAX];
+	struct hash_table by_name;
 };
 
 struct profile_op {
@@ -64,28 +66,39 @@ static struct recording *recording_free(struct recording *r)
 {
 	while (r && r->count)
 		(void)mem_free(r->rows[--r->count]);
+	if (r)
+		hash_table_done(&r->by_name);
 	return mem_free(r);
 }
 DEFINE_CLEANUP(struct recording *, recording_free)
 
 /* NULL if there is no room. Files leave room for directories, and those for the totals. */
+static struct row *get_row(struct recording *r, const struct row *dataset, enum row_kind kind,
+			   const char *name)
+{
+	size_t limit = kind == ROW_FILE ? ROWS_MAX / 2 : kind == ROW_DIRECTORY ? ROWS_MAX / 8 * 7 : ROWS_MAX;
+	const uint32_t hash = crc32c(kind, name, strlen(name));
+
+	hash_table_for_each_with (struct row, old, link, &r->by_name, hash)
+		if (old->dataset == dataset && old->kind == kind && strcmp(old->name, name) == 0)
+			return old;
+	struct row *row = r->count < limit ? mem_calloc(1, sizeof *row + strlen(name) + 1) : NULL;
+	if (!row)
+		return NULL;
+	row->dataset = dataset;
+	row->kind = kind;
+	memcpy(row->name, name, strlen(name) + 1);
+	hash_table_add(&r->by_name, &row->link, hash);
+	return r->rows[r->count++] = row;
+}
+
 static struct row *add_to_row(struct recording *r, const struct row *dataset, enum row_kind kind,
 			      const char *name, const struct cost *cost)
 {
-	struct row **at = &r->buckets[crc32c(kind, name, strlen(name)) % BUCKETS];
-	size_t limit = kind == ROW_FILE ? ROWS_MAX / 2 : kind == ROW_DIRECTORY ? ROWS_MAX / 8 * 7 : ROWS_MAX;
+	struct row *row = get_row(r, dataset, kind, name);
 
-	while (*at && ((*at)->dataset != dataset || (*at)->kind != kind || strcmp((*at)->name, name) != 0))
-		at = &(*at)->next;
-	if (!*at) {
-		if (r->count >= limit || !(*at = mem_calloc(1, sizeof **at + strlen(name) + 1)))
-			return NULL;
-		(*at)->dataset = dataset;
-		(*at)->kind = kind;
-		memcpy((*at)->name, name, strlen(name) + 1);
-		r->rows[r->count++] = *at;
-	}
-	struct row *row = *at;
+	if (!row)
+		return NULL;
 	row->cost.calls += cost->calls;
 	for (size_t i = 0; i < WAIT_KINDS; i++) {
 		row->cost.waited_ns[i] += cost->waited_ns[i];

@@ -12,7 +12,7 @@
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 
-enum { CACHE_BYTES = 48 << 20, BUCKETS = 1 << 16, POLL_MS = 100 };
+enum { CACHE_BYTES = 48 << 20, POLL_MS = 100 };
 #define BUDGET_WAIT_NS (300 * NS_PER_S)
 #define IN_USE_NS      NS_PER_S /* a reader between two READDIRs holds no reference */
 
@@ -22,7 +22,7 @@ static struct {
 	struct list by_age; /* the least recently used first */
 	size_t bytes;
 } cache = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER, {&cache.by_age, &cache.by_age}, 0};
-static struct live_item *buckets[BUCKETS]; /* guarded by cache.lock */
+static struct hash_table items; /* guarded by cache.lock */
 
 __attribute__((constructor)) static void init_condition(void)
 {
@@ -42,11 +42,11 @@ static size_t stem_of(const struct live_key *k)
 	return k->path_len - (k->path_len && k->path[k->path_len - 1] == '/');
 }
 
-static struct live_item **bucket_of(const struct live_key *k)
+static uint64_t hash_of(const struct live_key *k)
 {
 	static const uint8_t seed[16] = "larder listings";
 
-	return &buckets[(siphash24(seed, k->path, stem_of(k)) + k->dataset) % BUCKETS];
+	return siphash24(seed, k->path, stem_of(k)) + k->dataset;
 }
 
 static bool is_neighbor(const struct live_key *a, const struct live_key *b)
@@ -57,12 +57,11 @@ static bool is_neighbor(const struct live_key *a, const struct live_key *b)
 
 static struct live_item *find_same(const struct live_key *k)
 {
-	struct live_item *c = *bucket_of(k);
-
-	while (c && !(is_neighbor(&c->key, k) && c->key.kind == k->kind && c->key.path_len == k->path_len &&
-		      c->key.whole == k->whole && strcmp(c->key.after, k->after) == 0))
-		c = c->next;
-	return c;
+	hash_table_for_each_with (struct live_item, c, link, &items, hash_of(k))
+		if (is_neighbor(&c->key, k) && c->key.kind == k->kind && c->key.path_len == k->path_len &&
+		    c->key.whole == k->whole && strcmp(c->key.after, k->after) == 0)
+			return c;
+	return NULL;
 }
 
 static void unref(struct live_item *c)
@@ -78,11 +77,7 @@ static void unref(struct live_item *c)
 
 static void evict(struct live_item *c)
 {
-	struct live_item **at = bucket_of(&c->key);
-
-	while (*at != c)
-		at = &(*at)->next;
-	*at = c->next;
+	hash_table_remove(&items, &c->link);
 	list_remove(&c->age);
 	cache.bytes -= c->bytes;
 	unref(c);
@@ -125,8 +120,7 @@ static struct live_item *insert(const struct live_key *k, struct live_item *old,
 	if (old)
 		evict(old);
 	shrink();
-	c->next = *bucket_of(k);
-	*bucket_of(k) = c;
+	hash_table_add(&items, &c->link, hash_of(k));
 	list_push_back(&cache.by_age, &c->age);
 	return c;
 }
@@ -143,10 +137,11 @@ static void charge(struct live_item *c)
 
 struct live_item *live_cache_find(const struct live_key *key, live_accept_fn *accepts, const void *ctx)
 {
-	struct live_item **bucket = bucket_of(key), *best = NULL;
+	const uint64_t hash = hash_of(key);
+	struct live_item *best = NULL;
 
 	LOCK_GUARD(&cache.lock);
-	for (struct live_item *c = *bucket; c; c = c->next)
+	hash_table_for_each_with (struct live_item, c, link, &items, hash)
 		if (!c->loading && is_neighbor(&c->key, key) && c->key.config == key->config &&
 		    (!best || c->began_ns > best->began_ns) && accepts(ctx, c))
 			best = c;
@@ -160,7 +155,7 @@ struct live_item *live_cache_find(const struct live_key *key, live_accept_fn *ac
 void live_cache_expire(const struct live_key *key, live_accept_fn *accepts, const void *ctx)
 {
 	LOCK_GUARD(&cache.lock);
-	for (struct live_item *c = *bucket_of(key); c; c = c->next)
+	hash_table_for_each_with (struct live_item, c, link, &items, hash_of(key))
 		if (!c->loading && is_neighbor(&c->key, key) && accepts(ctx, c))
 			c->began_ns = LIVE_EXPIRED;
 }
@@ -184,7 +179,7 @@ void vfs_live_expire(struct node_dataset *d, const char *path)
 	expired_ns[k.dataset % LENGTH(expired_ns)] = clock_mono_ns();
 	for (; k.path_len <= len; k.path_len++) {
 		bool is_on_path = !k.path_len || k.path_len == len || path[k.path_len] == '/';
-		for (struct live_item *c = *bucket_of(&k); c; c = c->next)
+		hash_table_for_each_with (struct live_item, c, link, &items, hash_of(&k))
 			if (is_neighbor(&c->key, &k) && (is_on_path || c->key.kind >= LIVE_KEYS_LEVEL))
 				c->began_ns = LIVE_EXPIRED;
 	}

@@ -12,6 +12,7 @@
 #include "cache-node/vfs/live.h"
 #include "cache-node/vfs/packed_names.h"
 #include "common/base/cancel.h"
+#include "common/base/hash_table.h"
 #include "common/base/list.h"
 
 #define LIVE_NAME_BYTES (VFS_PATH_MAX + 3) /* of a name or key with a slash, one more byte and a NUL */
@@ -53,8 +54,8 @@ struct live_item {
 	const struct vfs_record **_Atomic ordered; /* owned; see live_item_order() */
 
 	/* The cache's lock guards the rest. */
-	struct live_item *next; /* in its bucket */
-	struct list age;        /* empty once it is evicted */
+	struct hash_link link;
+	struct list age; /* empty once it is evicted */
 	int64_t used_ns;
 	size_t bytes;
 	unsigned refs; /* one is the cache's, until it is evicted */

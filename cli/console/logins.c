@@ -8,6 +8,7 @@
 
 #include "cli/console/throttle.h"
 #include "cli/output/terminal.h"
+#include "common/base/base64.h"
 #include "common/base/bytes.h"
 #include "common/base/hash.h"
 #include "common/base/lock.h"

@@ -1,5 +1,5 @@
 /*
- * base64 - encoding (RFC 4648). The decoder is in bytes.h, which does not need OpenSSL.
+ * base64 - RFC 4648, by OpenSSL.
  */
 #ifndef COMMON_BASE_BASE64_H
 #define COMMON_BASE_BASE64_H
@@ -11,5 +11,9 @@
 
 /* With @url, the URL-safe form without padding. Owned by the caller; NULL: out of memory. */
 MUST_CHECK char *base64_encode(const void *bytes, size_t len, bool url);
+
+/* Ignores blanks and line breaks. @out holds BASE64_DECODED_MAX of the length of @text. 0, -EINVAL or -ENOMEM. */
+#define BASE64_DECODED_MAX(len) ((len) / 4 * 3 + 3)
+MUST_CHECK int base64_decode(const char *text, char *out, size_t *ret_len);
 
 #endif

@@ -1,7 +1,6 @@
 #include "common/base/bytes.h"
 
 #include <errno.h>
-#include <string.h>
 
 size_t put_varint(uint8_t *p, uint64_t v)
 {
@@ -57,19 +56,6 @@ const uint8_t *varint_decode(const uint8_t *p, const uint8_t *end, uint64_t *ret
 	return after ? after : decode_slowly(p, end, ret);
 }
 
-size_t put_utf8(uint32_t c, char out[4])
-{
-	if (c < 0x80) {
-		out[0] = (char)c;
-		return 1;
-	}
-	size_t len = c < 0x800 ? 2 : c < 0x10000 ? 3 : 4;
-	for (size_t i = len; i-- > 1; c >>= 6)
-		out[i] = (char)(0x80 | (c & 0x3f));
-	out[0] = (char)((0xf00u >> len) | c);
-	return len;
-}
-
 void hex_encode(const uint8_t *bytes, size_t len, char *out)
 {
 	static const char digits[] = "0123456789abcdef";
@@ -99,34 +85,4 @@ int hex_decode(const char *hex, uint8_t *ret, size_t len)
 		ret[i] = (uint8_t)(high << 4 | low);
 	}
 	return hex[2 * len] ? -EINVAL : 0;
-}
-
-static int base64_digit(char c)
-{
-	static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-	const char *at = c ? strchr(digits, c) : NULL;
-	return at ? (int)(at - digits) : -1;
-}
-
-/* RFC 4648 section 4, line breaks and blanks ignored. @out holds 3/4 of the text. 0 or -EINVAL. */
-int base64_decode(const char *text, char *out, size_t *ret_len)
-{
-	uint32_t bits = 0;
-	size_t digits = 0, pads = 0, n = 0;
-
-	for (; *text; text++) {
-		if (strchr(" \r\n\t", *text))
-			continue;
-		int v = *text == '=' ? 0 : base64_digit(*text);
-		pads += *text == '=';
-		if (v < 0 || pads > 2 || (pads > 0 && *text != '='))
-			return -EINVAL;
-		bits = bits << 6 | (uint32_t)v;
-		if (++digits % 4 != 0)
-			continue;
-		for (size_t i = 0; i < 3 - pads; i++)
-			out[n++] = (char)(bits >> (16 - 8 * i) & 255);
-	}
-	*ret_len = n;
-	return digits % 4 == 0 ? 0 : -EINVAL;
 }

@@ -137,9 +137,6 @@ static inline uint64_t read_varint(struct reader *r)
 	return v;
 }
 
-/* Writes a character of Unicode (at most 0x10ffff) as UTF-8; returns the bytes used, 1 to 4. */
-size_t put_utf8(uint32_t c, char out[4]);
-
 /* The value of a hexadecimal digit of either case; -1: it is none. */
 int hex_digit(char c);
 
@@ -148,9 +145,5 @@ void hex_encode(const uint8_t *bytes, size_t len, char *out);
 
 /* Decodes exactly 2 * @len digits of @hex. 0 or -EINVAL. */
 MUST_CHECK int hex_decode(const char *hex, uint8_t *ret, size_t len);
-
-/* Decodes base64 (RFC 4648) into @out, which holds BASE64_DECODED_MAX of its length. 0 or -EINVAL. */
-#define BASE64_DECODED_MAX(len) ((len) / 4 * 3 + 3)
-MUST_CHECK int base64_decode(const char *text, char *out, size_t *ret_len);
 
 #endif

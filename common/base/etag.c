@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/base64.h"
 #include "common/base/bytes.h"
 
 bool etag_equal(const struct etag *a, const struct etag *b)

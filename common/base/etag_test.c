@@ -4,7 +4,9 @@
 #include <stdint.h>
 #include <string.h>
 #include <cmocka.h>
+#include <errno.h>
 
+#include "common/base/base64.h"
 #include "common/base/etag.h"
 
 #define MD5 "d41d8cd98f00b204e9800998ecf8427e"
@@ -39,11 +41,28 @@ static void base64_must_hold_an_md5(void **state)
 	assert_false(etag_is_known(&too_long));
 }
 
+static void base64_is_decoded_whole_or_refused(void **state)
+{
+	static const char *const bad[] = {
+		"QQ", "QQ=", "Q===", "QQ==QQ==", "QUJD-QUJD", "QU_D", "QUJ\xc3", "=QUJ"};
+	char out[BASE64_DECODED_MAX(16)];
+	size_t len;
+
+	assert_int_equal(base64_decode(" QU\r\nJD\tRA==\n", out, &len), 0);
+	assert_int_equal(len, 4);
+	assert_memory_equal(out, "ABCD", 4);
+	assert_int_equal(base64_decode("", out, &len), 0);
+	assert_int_equal(len, 0);
+	for (size_t i = 0; i < LENGTH(bad); i++)
+		assert_int_equal(base64_decode(bad[i], out, &len), -EINVAL);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(only_exact_forms_are_kept),
 		cmocka_unit_test(base64_must_hold_an_md5),
+		cmocka_unit_test(base64_is_decoded_whole_or_refused),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -5,34 +5,28 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
+#include <unistr.h>
 
-#include "common/base/bytes.h"
 #include "common/base/err.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 
-/* The byte order mark at in[0] gives the byte order. */
-static uint32_t code_unit(const uint8_t *in, size_t at)
+/* @in begins with a byte order mark. @out holds 2 * @len bytes. */
+static int from_utf16(const char *in, size_t len, char *out, size_t *ret_len)
 {
-	return in[0] == 0xff ? in[at] + 256u * in[at + 1] : 256u * in[at] + in[at + 1];
-}
+	CLEANUP(mem_free) void *memory = mem_alloc(len);
+	const uint16_t *units = memory;
 
-static int from_utf16(const uint8_t *in, size_t len, char *out, size_t *ret_len)
-{
-	*ret_len = 0;
-	for (size_t i = 2; i + 1 < len; i += 2) {
-		uint32_t c = code_unit(in, i);
-		if (c >= 0xd800 && c < 0xe000) {
-			i += 2;
-			uint32_t low = i + 1 < len ? code_unit(in, i) : 0;
-			if (c >= 0xdc00 || low < 0xdc00 || low >= 0xe000)
-				return -EILSEQ;
-			c = 0x10000 + ((c - 0xd800) << 10) + (low - 0xdc00);
-		}
-		*ret_len += put_utf8(c, out + *ret_len);
-	}
-	return len % 2 ? -EILSEQ : 0;
+	if (!memory)
+		return -ENOMEM;
+	memcpy(memory, in, len);
+	if (len >= 2 && units[0] != 0xfeff)
+		swab(in, memory, (ssize_t)len);
+	*ret_len = 2 * len;
+	int r = len % 2 || !u16_to_u8(units + 1, len / 2 - 1, (uint8_t *)out, ret_len) ? -EILSEQ : 0;
+	explicit_bzero(memory, len);
+	return r;
 }
 
 /* In place; returns the new length. */
@@ -63,8 +57,9 @@ int text_decode(const char *bytes, size_t len, char **ret, size_t *ret_len)
 
 	if (!text)
 		return -ENOMEM;
-	if (utf16 && from_utf16((const uint8_t *)bytes, len, text, &len))
-		return -EILSEQ;
+	int r = utf16 ? from_utf16(bytes, len, text, &len) : 0;
+	if (r)
+		return r;
 	if (!utf16 && len)
 		memcpy(text, bytes, len);
 	*ret_len = strlen(text) == len ? normalize_lines(text, len) : len;

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "common/base/base64.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"

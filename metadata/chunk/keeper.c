@@ -42,9 +42,8 @@ int keeper_new(const struct keeper_config *c, const struct shelf *shelf, int64_t
 	list_init(&k->heads);
 	list_init(&k->released);
 	list_init(&k->doomed);
-	int r = ledger_init(&k->ledger, rng_next(&k->rng));
-	if (!r)
-		r = shelf_open(shelf, on_found, k);
+	ledger_init(&k->ledger, rng_next(&k->rng));
+	int r = shelf_open(shelf, on_found, k);
 	if (r)
 		return r;
 	keeper_follow(k);

@@ -5,80 +5,48 @@
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
 
-#define FIRST_SIZE 16u
-
-int ledger_init(struct ledger *l, uint64_t seed)
+void ledger_init(struct ledger *l, uint64_t seed)
 {
-	*l = (struct ledger){.table = mem_calloc(FIRST_SIZE, sizeof(struct chunk *))};
+	*l = (struct ledger){0};
 	put_le64(l->key, seed);
 	for (uint32_t i = 0; i < PLACES; i++)
 		list_init(&l->places[i]);
-	l->size = l->table ? FIRST_SIZE : 0;
-	return l->table ? 0 : -ENOMEM;
 }
 
 void ledger_done(struct ledger *l)
 {
-	for (size_t i = 0; i < l->size; i++)
-		while (l->table[i]) {
-			struct chunk *c = l->table[i];
-			l->table[i] = c->next;
-			(void)mem_free(c->names);
-			(void)mem_free(c);
-		}
-	l->table = mem_free(l->table);
-	l->size = l->count = 0;
+	hash_table_for_each (struct chunk, c, by_hash, &l->chunks) {
+		(void)mem_free(c->names);
+		(void)mem_free(c);
+	}
+	hash_table_done(&l->chunks);
 }
 
 /* ---- the table ---- */
 
-/* What points, or would point, to the chunk. */
-static struct chunk **slot_of(const struct ledger *l, const struct hash256 *hash)
+static uint64_t hash_of(const struct ledger *l, const struct hash256 *hash)
 {
-	struct chunk **at = &l->table[siphash24(l->key, hash->bytes, HASH256_BYTES) & (l->size - 1)];
-
-	while (*at && hash256_compare(&(*at)->hash, hash) != 0)
-		at = &(*at)->next;
-	return at;
-}
-
-/* Without memory the chains get longer. */
-static void grow(struct ledger *l)
-{
-	struct chunk **old = l->table, **more = mem_calloc(2 * l->size, sizeof(struct chunk *));
-	size_t old_size = l->size;
-
-	if (!more)
-		return;
-	l->table = more;
-	l->size *= 2;
-	for (size_t i = 0; i < old_size; i++)
-		while (old[i]) {
-			struct chunk *c = old[i];
-			old[i] = TAKE(c->next);
-			*slot_of(l, &c->hash) = c;
-		}
-	(void)mem_free(old);
+	return siphash24(l->key, hash->bytes, HASH256_BYTES);
 }
 
 struct chunk *ledger_find(const struct ledger *l, const struct hash256 *hash)
 {
-	return *slot_of(l, hash);
+	hash_table_for_each_with (struct chunk, c, by_hash, &l->chunks, hash_of(l, hash))
+		if (hash256_compare(&c->hash, hash) == 0)
+			return c;
+	return NULL;
 }
 
 struct chunk *ledger_get(struct ledger *l, const struct hash256 *hash)
 {
-	if (l->count > l->size)
-		grow(l);
-	struct chunk **at = slot_of(l, hash);
-	struct chunk *new = *at ? NULL : mem_calloc(1, sizeof *new);
-	if (new) {
-		list_init(&new->node);
-		new->hash = *hash;
-		l->count++;
-		*at = new;
+	struct chunk *c = ledger_find(l, hash);
+
+	if (!c && (c = mem_calloc(1, sizeof *c))) {
+		list_init(&c->node);
+		c->hash = *hash;
+		hash_table_add(&l->chunks, &c->by_hash, hash_of(l, hash));
 	}
-	return *at;
+	return c;
 }
 
 /* ---- places ---- */
@@ -114,8 +82,7 @@ void ledger_settle(struct ledger *l, struct chunk *c)
 	count(&l->lacking, &c->counts_lacking, c->uses && c->state != CHUNK_HELD);
 	count(&l->unread, &c->counts_unread, c->root_uses && !c->is_read);
 	if (c->state == CHUNK_LACKING && !c->uses && !c->is_fetched) {
-		*slot_of(l, &c->hash) = c->next;
-		l->count--;
+		hash_table_remove(&l->chunks, &c->by_hash);
 		list_remove(&c->node);
 		(void)mem_free(c);
 	} else if (c->place != place) {

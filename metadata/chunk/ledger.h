@@ -13,6 +13,7 @@
 
 #include "common/base/attr.h"
 #include "common/base/hash.h"
+#include "common/base/hash_table.h"
 #include "common/base/list.h"
 
 enum chunk_state {
@@ -34,7 +35,7 @@ enum chunk_place {
 
 struct chunk {
 	struct list node;
-	struct chunk *next; /* in the table */
+	struct hash_link by_hash;
 	struct hash256 hash;
 	uint64_t life;      /* of the copy that is here */
 	uint64_t claim;     /* the latest build that put it or counts on it */
@@ -52,16 +53,15 @@ struct chunk {
 };
 
 struct ledger {
-	struct chunk **table;
-	size_t size, count;
-	uint8_t key[16]; /* anybody can write a root whose names begin alike */
+	struct hash_table chunks; /* owned */
+	uint8_t key[16];          /* anybody can write a root whose names begin alike */
 	struct list places[PLACES];
 	uint64_t lacking; /* chunks that are used, and not durable here */
 	uint64_t unread;  /* roots that are used, and whose names are not known */
 };
 
 /* An empty one. 0 or -ENOMEM; ledger_done() ends it in both cases. */
-MUST_CHECK int ledger_init(struct ledger *l, uint64_t seed);
+void ledger_init(struct ledger *l, uint64_t seed);
 void ledger_done(struct ledger *l);
 
 /* NULL: it is not known. */

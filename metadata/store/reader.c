@@ -4,10 +4,10 @@
 
 #include "common/base/clock.h"
 #include "common/base/hash.h"
+#include "common/base/hash_table.h"
 #include "common/base/mem.h"
 #include "metadata/store/key.h"
 
-#define BUCKETS         8192u
 #define CACHE_BYTES_MAX (1u << 20)
 #define CURSOR_NS       (10 * NS_PER_S) /* a cursor keeps compacted tables on the disk, so it is renewed */
 
@@ -17,7 +17,7 @@ struct query {
 };
 
 struct result {
-	struct result *next; /* in its bucket */
+	struct hash_link link;
 	struct query query;
 	struct kv_record record; /* an empty key: none was found */
 	size_t size;
@@ -39,7 +39,7 @@ struct db_reader {
 	struct db_cursor *cursor;     /* DB_CACHED; NULL until it is needed */
 	int64_t cursor_ns;            /* when it was made */
 	int64_t budget_ns;
-	struct result *buckets[BUCKETS];
+	struct hash_table results; /* owned */
 	size_t cache_bytes;
 
 	pthread_t thread;
@@ -95,39 +95,32 @@ static int run_blocking(struct db_snapshot *s, struct query q, struct result **r
 	return r;
 }
 
-static struct result **bucket_of(struct db_reader *r, struct query q)
+static uint32_t hash_of(struct query q)
 {
-	return &r->buckets[crc32c((uint32_t)q.end.len, q.from.p, q.from.len) % BUCKETS];
+	return crc32c((uint32_t)q.end.len, q.from.p, q.from.len);
 }
 
 static struct result *find(struct db_reader *r, struct query q)
 {
-	struct result *at = *bucket_of(r, q);
-
-	while (at && (slice_compare(at->query.from, q.from) != 0 || slice_compare(at->query.end, q.end) != 0))
-		at = at->next;
-	return at;
+	hash_table_for_each_with (struct result, at, link, &r->results, hash_of(q))
+		if (slice_compare(at->query.from, q.from) == 0 && slice_compare(at->query.end, q.end) == 0)
+			return at;
+	return NULL;
 }
 
 /* Takes @result. */
 static void remember(struct db_reader *r, struct result *result)
 {
-	struct result **bucket = bucket_of(r, result->query);
-
-	result->next = *bucket;
-	*bucket = result;
+	hash_table_add(&r->results, &result->link, hash_of(result->query));
 	r->cache_bytes += result->size;
 }
 
 static void forget_all(struct db_reader *r)
 {
-	for (size_t i = 0; r->cache_bytes && i < BUCKETS; i++)
-		while (r->buckets[i]) {
-			struct result *gone = r->buckets[i];
-			r->buckets[i] = gone->next;
-			r->cache_bytes -= gone->size;
-			(void)mem_free(gone);
-		}
+	hash_table_for_each (struct result, gone, link, &r->results)
+		(void)mem_free(gone);
+	hash_table_done(&r->results);
+	r->cache_bytes = 0;
 }
 
 /* ---- the thread ---- */

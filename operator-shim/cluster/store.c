@@ -10,18 +10,19 @@
 #include "common/base/backoff.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
+#include "common/base/hash_table.h"
 #include "common/base/list.h"
 #include "common/base/mem.h"
 #include "common/kube/volume_members.h"
 
-#define BUCKETS          4096u
 #define NEVER            INT64_MAX
 #define BACKOFF_FIRST_NS (100 * NS_PER_MS)
 #define BACKOFF_LAST_NS  (30 * NS_PER_S)
 #define PODS_NS          NS_PER_S /* those of one job end together */
 
 struct entry {
-	struct list of_bucket, of_kind, queued;
+	struct hash_link link;
+	struct list of_kind, queued;
 	struct key key;
 	char dataset[DATASET_FULL_MAX];
 	char *members; /* owned: of a volume over several datasets, its attribute; `home` is its claim's namespace */
@@ -38,8 +39,9 @@ struct entry {
 struct store {
 	int wake_fd;
 	pthread_mutex_t lock; /* of all below, but for memos */
-	struct list buckets[BUCKETS], kinds[KINDS], queue;
-	size_t count, complaints;
+	struct hash_table entries;
+	struct list kinds[KINDS], queue;
+	size_t complaints;
 	bool whole[KINDS];
 };
 
@@ -49,8 +51,6 @@ int store_new(struct store **ret)
 
 	if (!s)
 		return -ENOMEM;
-	for (size_t i = 0; i < BUCKETS; i++)
-		list_init(&s->buckets[i]);
 	for (size_t i = 0; i < KINDS; i++)
 		list_init(&s->kinds[i]);
 	list_init(&s->queue);
@@ -68,10 +68,9 @@ int store_new(struct store **ret)
 
 static void entry_free(struct store *s, struct entry *e)
 {
-	list_remove(&e->of_bucket);
+	hash_table_remove(&s->entries, &e->link);
 	list_remove(&e->of_kind);
 	list_remove(&e->queued);
-	s->count--;
 	s->complaints -= e->key.kind == KIND_COMPLAINT;
 	cJSON_free(e->text);
 	(void)mem_free(e->members);
@@ -87,6 +86,7 @@ struct store *store_free(struct store *s)
 	for (size_t i = 0; i < KINDS; i++)
 		list_for_each_safe (at, next, &s->kinds[i])
 			entry_free(s, LIST_ENTRY(at, struct entry, of_kind));
+	hash_table_done(&s->entries);
 	(void)fd_close(s->wake_fd);
 	(void)pthread_mutex_destroy(&s->lock);
 	return mem_free(s);
@@ -99,37 +99,31 @@ int store_fd(const struct store *s)
 
 /* ---- with the lock ---- */
 
-static struct list *bucket_of(struct store *s, const struct key *k)
+static uint32_t hash_of(const struct key *k)
 {
-	uint32_t hash =
-		crc32c(crc32c(k->kind, k->namespace_, strlen(k->namespace_)), k->name, strlen(k->name));
-
-	return &s->buckets[hash % BUCKETS];
+	return crc32c(crc32c(k->kind, k->namespace_, strlen(k->namespace_)), k->name, strlen(k->name));
 }
 
 static struct entry *find(struct store *s, const struct key *k)
 {
-	list_for_each (at, bucket_of(s, k)) {
-		struct entry *e = LIST_ENTRY(at, struct entry, of_bucket);
+	hash_table_for_each_with (struct entry, e, link, &s->entries, hash_of(k))
 		if (e->key.kind == k->kind && strcmp(e->key.name, k->name) == 0 &&
 		    strcmp(e->key.namespace_, k->namespace_) == 0)
 			return e;
-	}
 	return NULL;
 }
 
 static int add(struct store *s, const struct key *k, struct entry **ret)
 {
-	struct entry *e = s->count < STORE_OBJECTS_MAX ? mem_calloc(1, sizeof *e) : NULL;
+	struct entry *e = s->entries.count < STORE_OBJECTS_MAX ? mem_calloc(1, sizeof *e) : NULL;
 
 	if (!e)
-		return s->count < STORE_OBJECTS_MAX ? -ENOMEM : -ENOSPC;
+		return s->entries.count < STORE_OBJECTS_MAX ? -ENOMEM : -ENOSPC;
 	e->key = *k;
 	e->due_ns = NEVER;
 	list_init(&e->queued);
-	list_push_back(bucket_of(s, k), &e->of_bucket);
+	hash_table_add(&s->entries, &e->link, hash_of(k));
 	list_push_back(&s->kinds[k->kind], &e->of_kind);
-	s->count++;
 	s->complaints += k->kind == KIND_COMPLAINT;
 	*ret = e;
 	return 0;

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/base64.h"
 #include "common/base/bytes.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"

@@ -547,7 +547,8 @@ static bool fill_buckets(struct cache *c, size_t tier, size_t from, size_t to)
 	size_t n = 0;
 	bool good = true;
 	for (size_t i = from; i < to; i++)
-		for (struct cache_object *o = c->table->buckets[i]; o; o = o->next) {
+		for (struct hash_link *l = hash_table_bucket(&c->table->live, i); l; l = l->next) {
+			struct cache_object *o = CONTAINER_OF(l, struct cache_object, by_key);
 			(void)pthread_mutex_lock(&o->lock);
 			if (o->body && o->body->tier == t)
 				records[n++] = record_of_live(o);
@@ -567,14 +568,15 @@ static bool fill_live(struct cache *c, size_t tier)
 	bool good = true, end = false;
 	for (size_t at = 0; good && !end && !atomic_load(&c->quit);) {
 		(void)pthread_mutex_lock(&c->table->lock);
-		if (seen != c->table->bucket_count) { /* the table grew: all of it again */
-			seen = c->table->bucket_count;
+		const size_t buckets = (size_t)1 << c->table->live.bits;
+		if (seen != buckets) { /* the table grew: all of it again */
+			seen = buckets;
 			at = 0;
 		}
-		size_t to = MIN(at + BATCH, c->table->bucket_count);
+		size_t to = MIN(at + BATCH, buckets);
 		good = fill_buckets(c, tier, at, to);
 		at = to;
-		end = at == c->table->bucket_count;
+		end = at == buckets;
 		(void)pthread_mutex_unlock(&c->table->lock);
 	}
 	return good && end;

@@ -165,7 +165,7 @@ static inline void rig_wait_for_nobody(struct rig *rig)
 {
 	for (size_t live = 1; live; sched_yield()) {
 		pthread_mutex_lock(&rig->cache->table->lock);
-		live = rig->cache->table->live;
+		live = rig->cache->table->live.count;
 		pthread_mutex_unlock(&rig->cache->table->lock);
 	}
 }

@@ -47,16 +47,17 @@ int cache_changes_begin(struct cache *c, uint64_t *ret_position)
 static int list_live(struct object_table *t, struct change **ret, size_t *ret_count, uint64_t *ret_end)
 {
 	LOCK_GUARD(&t->lock);
-	*ret = mem_resize(NULL, t->live, sizeof **ret);
+	*ret = mem_resize(NULL, t->live.count, sizeof **ret);
 	*ret_end = t->changes.count;
-	for (size_t i = 0; *ret && i < t->bucket_count; i++)
-		for (struct cache_object *o = t->buckets[i]; o; o = o->next) {
-			(void)pthread_mutex_lock(&o->lock);
-			if (has_changed(o))
-				(*ret)[(*ret_count)++] = (struct change){o->id, o->share};
-			(void)pthread_mutex_unlock(&o->lock);
-		}
-	return *ret ? 0 : -ENOMEM;
+	if (!*ret)
+		return -ENOMEM;
+	hash_table_for_each (struct cache_object, o, by_key, &t->live) {
+		(void)pthread_mutex_lock(&o->lock);
+		if (has_changed(o))
+			(*ret)[(*ret_count)++] = (struct change){o->id, o->share};
+		(void)pthread_mutex_unlock(&o->lock);
+	}
+	return 0;
 }
 
 /* False if they have been overwritten. */

@@ -151,12 +151,11 @@ static void migrate(struct cache *c, struct migrants *m, bool scans_index)
 {
 	if (scans_index)
 		find_indexed(c, m);
-	for (size_t i = 0; i < c->table->bucket_count; i++)
-		for (struct cache_object *o = c->table->buckets[i]; o; o = o->next)
-			if (o->listed && o->share == m->migration.share)
-				add_migrant(c, m,
-					    (struct migrant){index_key(&o->id), atomic_load(&o->used_ns),
-							     o->listed - 1u});
+	hash_table_for_each (struct cache_object, o, by_key, &c->table->live)
+		if (o->listed && o->share == m->migration.share)
+			add_migrant(c, m,
+				    (struct migrant){index_key(&o->id), atomic_load(&o->used_ns),
+						     o->listed - 1u});
 	if (m->in_slices)
 		(void)pthread_mutex_unlock(&c->table->lock);
 	qsort(m->all, m->count, sizeof *m->all, younger_first);
@@ -187,7 +186,7 @@ static int change_pool(struct cache *c, uint16_t share, bool in_slices)
 	uint64_t objects = share_get(&c->storage.shares, share).objects;
 	struct migrants m = {.migration = {share, l->pools[number].policies},
 			     .in_slices = in_slices,
-			     .room = MIN(objects, c->table->index.count) + c->table->live + 1};
+			     .room = MIN(objects, c->table->index.count) + c->table->live.count + 1};
 
 	m.all = mem_resize(NULL, m.room, sizeof *m.all);
 	int r = !m.all ? -ENOMEM : number ? 0 : pool_add(c, share);

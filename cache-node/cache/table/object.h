@@ -9,6 +9,7 @@
 #include "cache-node/cache/internal.h"
 #include "cache-node/cache/table/plan.h"
 #include "cache-node/storage/body.h"
+#include "common/base/hash_table.h"
 
 #define OBJECT_LOSSES_MAX 3 /* failed attempts to store an object, after which it bypasses the cache */
 
@@ -30,8 +31,8 @@ struct reservation {
 
 struct cache_object {
 	struct cache *cache;
-	struct cache_object *next; /* in its bucket; table.lock */
-	atomic_int refs;           /* 0 is reached under table.lock only */
+	struct hash_link by_key; /* table.lock */
+	atomic_int refs;         /* 0 is reached under table.lock only */
 	struct hash256 id;
 	uint64_t size;
 	uint64_t base, source_size; /* where it lies in the source's object */

@@ -28,9 +28,8 @@ struct ledger {
 };
 
 struct object_table {
-	pthread_mutex_t lock; /* guards all fields */
-	struct cache_object **buckets;
-	size_t bucket_count, live;
+	pthread_mutex_t lock;   /* guards all fields */
+	struct hash_table live; /* by index_key() */
 	struct index index;
 	size_t objects_max; /* index entries above which eviction starts */
 	struct change_log changes;

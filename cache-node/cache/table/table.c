@@ -14,7 +14,6 @@
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 
-#define BUCKETS_FIRST   256
 #define TIMEOUT_DEFAULT (30 * NS_PER_S)
 #define USE_NOTED_NS    (600 * NS_PER_S)
 
@@ -30,9 +29,7 @@ int table_init(struct cache *c)
 	list_init(&t->evicting);
 	t->objects_max = c->config.objects_max;
 	t->index.count_max = t->objects_max + t->objects_max / 20; /* further objects are not kept */
-	t->bucket_count = BUCKETS_FIRST;
-	t->buckets = mem_calloc(t->bucket_count, sizeof(struct cache_object *));
-	return t->buckets ? ledger_init(c) : -ENOMEM;
+	return ledger_init(c);
 }
 
 void table_done(struct cache *c)
@@ -41,11 +38,11 @@ void table_done(struct cache *c)
 
 	if (!t)
 		return;
-	CHECK(t->live == 0);
+	CHECK(t->live.count == 0);
 	ledger_done(c);
 	index_done(&t->index);
 	(void)mem_free(t->changes.items);
-	(void)mem_free(t->buckets);
+	hash_table_done(&t->live);
 	(void)pthread_mutex_destroy(&t->lock);
 	(void)pthread_cond_destroy(&t->evicted);
 	c->table = mem_free(t);
@@ -67,13 +64,13 @@ int cache_live_objects(struct cache *c, struct cache_object ***ret, size_t *ret_
 	struct cache_object **all = NULL;
 	size_t n = 0;
 	(void)pthread_mutex_lock(&c->table->lock);
-	if (c->table->live) {
-		all = mem_calloc(c->table->live, sizeof(struct cache_object *));
-		for (size_t i = 0; all && i < c->table->bucket_count; i++)
-			for (struct cache_object *o = c->table->buckets[i]; o; o = o->next)
+	if (c->table->live.count) {
+		all = mem_calloc(c->table->live.count, sizeof(struct cache_object *));
+		if (all)
+			hash_table_for_each (struct cache_object, o, by_key, &c->table->live)
 				all[n++] = cache_ref(o);
 	}
-	bool failed = c->table->live && !all;
+	bool failed = c->table->live.count && !all;
 	(void)pthread_mutex_unlock(&c->table->lock);
 	if (failed)
 		return -ENOMEM;
@@ -113,18 +110,13 @@ struct hash256 cache_object_id(const char *trust_domain, const char *key, size_t
 	return hash256_of_parts(parts, LENGTH(parts));
 }
 
-static struct cache_object **bucket_of(struct cache *c, const struct hash256 *id)
-{
-	return &c->table->buckets[index_key(id) & (c->table->bucket_count - 1)];
-}
-
 struct cache_object *cache_find(struct cache *c, const struct hash256 *id)
 {
 	ASSERT_LOCKED(&c->table->lock);
-	struct cache_object *o = *bucket_of(c, id);
-	while (o && hash256_compare(&o->id, id) != 0)
-		o = o->next;
-	return o;
+	hash_table_for_each_with (struct cache_object, o, by_key, &c->table->live, index_key(id))
+		if (hash256_compare(&o->id, id) == 0)
+			return o;
+	return NULL;
 }
 
 void table_evicting_begin(struct cache *c, struct evicting *e, const struct hash256 *id)
@@ -160,10 +152,8 @@ struct cache_object *cache_find_settled(struct cache *c, const struct hash256 *i
 struct cache_object *cache_find_key(struct cache *c, uint64_t key)
 {
 	ASSERT_LOCKED(&c->table->lock);
-	struct cache_object *o = c->table->buckets[key & (c->table->bucket_count - 1)];
-	while (o && index_key(&o->id) != key)
-		o = o->next;
-	return o;
+	return hash_link_item(hash_table_find(&c->table->live, key, NULL),
+			      offsetof(struct cache_object, by_key));
 }
 
 struct whereabouts cache_where(struct cache *c, const struct hash256 *id)
@@ -182,25 +172,6 @@ struct whereabouts cache_where(struct cache *c, const struct hash256 *id)
 		w.place = e->place;
 	}
 	return w;
-}
-
-static void table_grow(struct cache *c)
-{
-	size_t old_count = c->table->bucket_count;
-	struct cache_object **old = c->table->buckets,
-			    **fresh = mem_calloc(2 * old_count, sizeof(struct cache_object *));
-	if (!fresh)
-		return; /* longer chains will do */
-	c->table->buckets = fresh;
-	c->table->bucket_count = 2 * old_count;
-	for (size_t i = 0; i < old_count; i++)
-		for (struct cache_object *o = old[i], *next; o; o = next) {
-			next = o->next;
-			struct cache_object **b = bucket_of(c, &o->id);
-			o->next = *b;
-			*b = o;
-		}
-	(void)mem_free(old);
 }
 
 static struct cache_object *object_free(struct cache_object *o)
@@ -270,12 +241,7 @@ static struct cache_object *find_or_add(struct cache *c, const struct hash256 *i
 	if (o) {
 		(void)atomic_fetch_add(&o->refs, 1);
 	} else if (fresh) {
-		if (c->table->live >= c->table->bucket_count)
-			table_grow(c);
-		struct cache_object **b = bucket_of(c, id);
-		fresh->next = *b;
-		*b = fresh;
-		c->table->live++;
+		hash_table_add(&c->table->live, &fresh->by_key, index_key(id));
 	}
 	(void)pthread_mutex_unlock(&c->table->lock);
 	return o;
@@ -411,11 +377,7 @@ struct placement_key object_placement(const struct cache_object *o)
 static void table_remove(struct cache *c, struct cache_object *o)
 {
 	ASSERT_LOCKED(&c->table->lock);
-	struct cache_object **at = bucket_of(c, &o->id);
-	while (*at != o)
-		at = &(*at)->next;
-	*at = o->next;
-	c->table->live--;
+	hash_table_remove(&c->table->live, &o->by_key);
 	admission_note_reads(o);
 	changes_note_put(o);
 	if (!o->body)

@@ -125,15 +125,14 @@ static int collect(struct object_table *t, uint64_t first, uint64_t limit, struc
 		first + MIN(UINT64_MAX / (t->index.count / STEP_OBJECTS + 1), limit - first);
 	if (index_visit_range(&t->index, first, last, add_indexed, s))
 		return -ENOMEM;
-	for (size_t i = 0; i < t->bucket_count; i++)
-		for (struct cache_object *o = t->buckets[i]; o; o = o->next) {
-			if (index_position(index_key(&o->id)) - first > last - first)
-				continue;
-			struct found *f = step_add(s);
-			if (!f)
-				return -ENOMEM;
-			f->live = cache_ref(o);
-		}
+	hash_table_for_each (struct cache_object, o, by_key, &t->live) {
+		if (index_position(index_key(&o->id)) - first > last - first)
+			continue;
+		struct found *f = step_add(s);
+		if (!f)
+			return -ENOMEM;
+		f->live = cache_ref(o);
+	}
 	return 0;
 }
 

@@ -18,6 +18,7 @@
 #include "cache-node/datasets/warning.h"
 #include "cache-node/datasets/writable.h"
 #include "common/base/clock.h"
+#include "common/base/hash_table.h"
 #include "common/base/lock.h"
 #include "common/base/task.h"
 
@@ -56,7 +57,7 @@ struct node_dataset {
 
 	/* Guarded by datasets.lock. */
 	struct list link;
-	struct node_dataset *next; /* in its bucket */
+	struct hash_link by_name;
 	uint32_t refs;
 	int mounts;
 	bool deleted;   /* lookups no longer find it */
@@ -98,7 +99,7 @@ struct datasets {
 	pthread_mutex_t lock;   /* guards the rest */
 	pthread_cond_t changed; /* a dataset was added, or a reference was released */
 	struct list list, secrets;
-	struct node_dataset *buckets[4096]; /* the datasets of the list, by the hash of their names */
+	struct hash_table by_name; /* the datasets of the list */
 	uint32_t count, next_number;
 	struct removed_nodes removed;
 	bool restoring;                 /* the specs that arrive come from a former worker's memory */
@@ -109,7 +110,7 @@ struct datasets {
 /* ---- lookup.c ---- */
 
 /* The chain of datasets that may have that name, deleted ones included. datasets.lock is held. */
-struct node_dataset **datasets_bucket(struct datasets *all, const char *name);
+uint32_t datasets_name_hash(const char *name);
 
 /* Returns the dataset of that name without a reference, or NULL. datasets.lock is held. */
 struct node_dataset *datasets_find_locked(struct datasets *all, const char *name);

@@ -7,14 +7,14 @@
 #include "cache-node/datasets/catch_up.h"
 #include "cache-node/datasets/sync_mode.h"
 
-struct node_dataset **datasets_bucket(struct datasets *all, const char *name)
+uint32_t datasets_name_hash(const char *name)
 {
-	return &all->buckets[crc32c(0, name, strlen(name)) % LENGTH(all->buckets)];
+	return crc32c(0, name, strlen(name));
 }
 
 struct node_dataset *datasets_find_locked(struct datasets *all, const char *name)
 {
-	for (struct node_dataset *d = *datasets_bucket(all, name); d; d = d->next)
+	hash_table_for_each_with (struct node_dataset, d, by_name, &all->by_name, datasets_name_hash(name))
 		if (!d->deleted && strcmp(d->name, name) == 0)
 			return d;
 	return NULL;
@@ -33,11 +33,7 @@ struct node_dataset *datasets_find(struct datasets *all, const char *full_name)
 /* datasets.lock is held. */
 static void unlink_dataset(struct node_dataset *d)
 {
-	struct node_dataset **at = datasets_bucket(d->all, d->name);
-
-	while (*at != d)
-		at = &(*at)->next;
-	*at = d->next;
+	hash_table_remove(&d->all->by_name, &d->by_name);
 	list_remove(&d->link);
 }
 

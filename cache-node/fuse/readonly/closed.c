@@ -74,7 +74,7 @@ static int32_t let_go(struct session *s, struct open_file *f)
 		atomic_store(&node->backing_id, 0);
 	f->refs++;
 	open_file_let_go(s, f);
-	bool last = open_file_drop(f);
+	bool last = open_file_drop(s, f);
 	(void)pthread_mutex_unlock(&s->opens_lock);
 	if (last)
 		open_file_free(f);

@@ -144,7 +144,7 @@ void open_now(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file
 	else
 		session_reply_error(s, req, -ESTALE);
 	prefetch_note(s, f->object, 0, 0);
-	bool last = open_file_drop(f);
+	bool last = open_file_drop(s, f);
 	(void)pthread_mutex_unlock(&s->opens_lock);
 	if (last)
 		open_file_free(f);
@@ -236,7 +236,7 @@ void op_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 	bool fresh = atomic_exchange(session_current_effect(s), SHM_EFFECT_COUNTED) == SHM_EFFECT_NONE;
 	if (node && fresh)
 		backing = release_locked(s, node, f, fi->fh);
-	bool last = f && open_file_drop(f);
+	bool last = f && open_file_drop(s, f);
 	(void)pthread_mutex_unlock(&s->opens_lock);
 	if (last)
 		open_file_free(f);

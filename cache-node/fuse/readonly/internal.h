@@ -22,6 +22,7 @@
 #include "cache-node/fuse/base/shm.h"
 #include "cache-node/fuse/readonly/nodes.h"
 #include "cache-node/fuse/readonly/session.h"
+#include "common/base/hash_table.h"
 #include "common/base/list.h"
 
 #define SESSION_TIMEOUT_S 3600.0 /* of attributes and names: changes are pushed */
@@ -34,10 +35,14 @@ enum handle_kind {
 	HANDLE_DIRECT = 3 /* counts as cached, because it can be mapped */
 };
 
+/* Guarded by opens_lock. The hashes are a node id, and the first 8 bytes of an object's hash. */
+struct open_table {
+	struct hash_table by_node, by_object;
+};
+
 /* A file that is open, in this process: found again by its node id; made anew by the first use after a restart. */
 struct open_file {
-	struct list link;      /* in opens.buckets */
-	struct list same_hash; /* in opens.by_object */
+	struct hash_link by_node, by_object; /* in those of struct open_table */
 	uint64_t node_id;
 	struct cache_object *object; /* NULL: an empty file */
 	uint64_t size;
@@ -102,7 +107,7 @@ struct session {
 	struct request_threads *threads;
 	struct slots *slots;
 	struct notifier *notify;
-	struct open_table *opens;
+	struct open_table opens;
 	struct promotions *promotions;
 	struct closed_files *closed;
 	struct unopened_files *unopened;
@@ -276,22 +281,19 @@ MUST_CHECK bool open_waits(struct session *s, fuse_req_t req, fuse_ino_t id, str
 /* ---- open_file.c ---- */
 
 /* opens_lock is held. True: it was the last one, and the caller frees the file without the lock. */
-MUST_CHECK bool open_file_drop(struct open_file *f);
+MUST_CHECK bool open_file_drop(struct session *s, struct open_file *f);
 void open_file_free(struct open_file *f);
 /* Drops a reference, and frees the file with the last. No lock is held. */
 void open_file_put(struct session *s, struct open_file *f);
 
 /* ---- opens.c ---- */
-int opens_init(struct session *s, const struct cache *cache);
+void opens_init(struct session *s, const struct cache *cache);
 void opens_done(struct session *s);
 
 /* The file of a node, with one reference more. 0, -ESTALE, -EISDIR, what the view says. */
 MUST_CHECK int open_file_get(struct session *s, uint64_t id, struct open_file **ret);
 /* The same of one that is there already; NULL: none is. opens_lock is held. */
 struct open_file *open_file_find(struct session *s, uint64_t node_id);
-/* The list, by open_file.same_hash, that has the files of @object among others. opens_lock is held. */
-struct list *open_files_by_object(struct session *s, const struct hash256 *object);
-
 /* The file has openers: its object is no victim, and the record stays found. The caller has a reference. */
 void open_file_hold(struct open_file *f);
 void open_file_let_go(struct session *s, struct open_file *f);

@@ -11,19 +11,19 @@ void open_file_free(struct open_file *f)
 	(void)mem_free(f);
 }
 
-bool open_file_drop(struct open_file *f)
+bool open_file_drop(struct session *s, struct open_file *f)
 {
 	if (--f->refs)
 		return false;
-	list_remove(&f->link);
-	list_remove(&f->same_hash);
+	hash_table_remove(&s->opens.by_node, &f->by_node);
+	hash_table_remove(&s->opens.by_object, &f->by_object);
 	return true;
 }
 
 void open_file_put(struct session *s, struct open_file *f)
 {
 	(void)pthread_mutex_lock(&s->opens_lock);
-	bool last = open_file_drop(f);
+	bool last = open_file_drop(s, f);
 	(void)pthread_mutex_unlock(&s->opens_lock);
 	if (last)
 		open_file_free(f);

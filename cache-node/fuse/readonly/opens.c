@@ -10,42 +10,23 @@
 #include "common/base/log.h"
 #include "common/base/mem.h"
 
-#define BUCKETS 1024
-
-/* Guarded by opens_lock. */
-struct open_table {
-	struct list buckets[BUCKETS];   /* by node */
-	struct list by_object[BUCKETS]; /* those that have one */
-};
-
-static struct list *bucket_of(struct session *s, uint64_t node_id)
-{
-	return &s->opens->buckets[(node_id ^ node_id >> 32) % BUCKETS];
-}
-
-struct list *open_files_by_object(struct session *s, const struct hash256 *object)
-{
-	return &s->opens->by_object[get_le64(object->bytes) % BUCKETS];
-}
-
 /* opens_lock is held. */
 static void file_add(struct session *s, struct open_file *f)
 {
-	list_push_back(bucket_of(s, f->node_id), &f->link);
+	hash_table_add(&s->opens.by_node, &f->by_node, f->node_id);
 	if (f->object)
-		list_push_back(open_files_by_object(s, cache_object_hash(f->object)), &f->same_hash);
+		hash_table_add(&s->opens.by_object, &f->by_object,
+			       get_le64(cache_object_hash(f->object)->bytes));
 }
 
 struct open_file *open_file_find(struct session *s, uint64_t node_id)
 {
-	list_for_each (l, bucket_of(s, node_id)) {
-		struct open_file *f = LIST_ENTRY(l, struct open_file, link);
-		if (f->node_id == node_id) {
-			f->refs++;
-			return f;
-		}
-	}
-	return NULL;
+	struct open_file *f = hash_link_item(hash_table_find(&s->opens.by_node, node_id, NULL),
+					     offsetof(struct open_file, by_node));
+
+	if (f)
+		f->refs++;
+	return f;
 }
 
 static int file_make(struct session *s, uint16_t version, const struct vfs_entry *entry, uint64_t node_id,
@@ -57,8 +38,6 @@ static int file_make(struct session *s, uint16_t version, const struct vfs_entry
 		return -ENOMEM;
 	*f = (struct open_file){
 		.node_id = node_id, .size = entry->e.size, .ordinal = entry->e.ref, .version = version};
-	list_init(&f->link);
-	list_init(&f->same_hash);
 	list_init(&f->unopened);
 	list_init(&f->closed);
 	list_init(&f->store);
@@ -161,35 +140,25 @@ static void adopt_open(void *adoption, struct shm_node *node)
 	(void)pthread_mutex_lock(&s->opens_lock);
 	open_file_hold(f);
 	store_adopt(s, node, f);
-	(void)!open_file_drop(f); /* not the last: it is resident */
+	(void)!open_file_drop(s, f); /* not the last: it is resident */
 	(void)pthread_mutex_unlock(&s->opens_lock);
 }
 
-int opens_init(struct session *s, const struct cache *cache)
+void opens_init(struct session *s, const struct cache *cache)
 {
-	s->opens = mem_calloc(1, sizeof *s->opens);
-	if (!s->opens)
-		return -ENOMEM;
-	for (size_t i = 0; i < BUCKETS; i++) {
-		list_init(&s->opens->buckets[i]);
-		list_init(&s->opens->by_object[i]);
-	}
 	nodes_each(s->nodes, adopt_open, &(struct adoption){s, cache});
 	if (atomic_load(&s->shm.h->unused_count))
 		notify_at(s, clock_mono_ns());
-	return 0;
 }
 
 void opens_done(struct session *s)
 {
-	for (size_t i = 0; s->opens && i < BUCKETS; i++) {
-		list_for_each_safe (l, next, &s->opens->buckets[i]) {
-			struct open_file *f = LIST_ENTRY(l, struct open_file, link);
-			open_file_let_go(s, f);
-			list_remove(&f->link);
-			list_remove(&f->same_hash);
-			open_file_free(f);
-		}
+	hash_table_for_each (struct open_file, f, by_node, &s->opens.by_node) {
+		open_file_let_go(s, f);
+		hash_table_remove(&s->opens.by_node, &f->by_node);
+		hash_table_remove(&s->opens.by_object, &f->by_object);
+		open_file_free(f);
 	}
-	s->opens = mem_free(s->opens);
+	hash_table_done(&s->opens.by_node);
+	hash_table_done(&s->opens.by_object);
 }

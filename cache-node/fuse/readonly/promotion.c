@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cache-node/fuse/readonly/internal.h"
+#include "common/base/bytes.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 
@@ -55,8 +56,8 @@ static void renew_object(struct session *s, const struct hash256 *object, bool a
 {
 	(void)pthread_rwlock_rdlock(&s->tree);
 	(void)pthread_mutex_lock(&s->opens_lock);
-	list_for_each (l, open_files_by_object(s, object)) {
-		struct open_file *f = LIST_ENTRY(l, struct open_file, same_hash);
+	hash_table_for_each_with (struct open_file, f, by_object, &s->opens.by_object,
+				  get_le64(object->bytes)) {
 		if (hash256_compare(cache_object_hash(f->object), object) != 0)
 			continue;
 		struct shm_node *node = nodes_get(s->nodes, f->node_id);

@@ -263,10 +263,9 @@ static int build(struct session *s, const struct session_config *c, struct err *
 	r = notify_start(s, &chores);
 	if (r)
 		return err_set(err, r, "cannot start a thread for a mount: %s", err_text(r));
-	r = opens_init(s, c->cache);
-	if (!r)
-		switch_tell_again(s);
-	return r;
+	opens_init(s, c->cache);
+	switch_tell_again(s);
+	return 0;
 }
 
 int session_new(const struct session_config *config, struct session **ret, struct err *err)

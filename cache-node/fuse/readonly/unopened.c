@@ -39,7 +39,7 @@ static void let_go(struct session *s, struct open_file *f)
 	s->unopened->count--;
 	f->refs++;
 	open_file_let_go(s, f);
-	bool last = open_file_drop(f);
+	bool last = open_file_drop(s, f);
 	(void)pthread_mutex_unlock(&s->opens_lock);
 	if (last)
 		open_file_free(f);

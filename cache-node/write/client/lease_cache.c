@@ -11,13 +11,11 @@
 
 #define PROCESS_BYTES_MAX ((size_t)48 << 20)
 #define OWN_BYTES_MIN     ((size_t)256 << 10) /* that each cache may have beyond that */
-#define BUCKETS_MIN       ((size_t)256)
-#define LISTING_NAME      "/" /* in the key of a listing; no entry has it */
-#define OVERHEAD_BYTES    32u /* of the allocator and the table */
+#define LISTING_NAME      "/"                 /* in the key of a listing; no entry has it */
+#define OVERHEAD_BYTES    32u                 /* of the allocator and the table */
 
 struct cached_item {
-	struct cached_item *next;
-	uint64_t key;
+	struct hash_link link;
 	int64_t clock_ns;
 	int64_t until_ns;  /* 0: it was revoked */
 	uint64_t value;    /* of a name: its inode. Of an inode: a hash of what stat(2) shows */
@@ -35,14 +33,11 @@ void lease_cache_init(struct lease_cache *c, _Atomic size_t *node_bytes)
 
 static void empty(struct lease_cache *c)
 {
-	for (size_t i = 0; i < c->bucket_count; i++)
-		for (struct cached_item *next, *e = c->buckets[i]; e; e = next) {
-			next = e->next;
-			(void)mem_free(e);
-		}
+	hash_table_for_each (struct cached_item, e, link, &c->items)
+		(void)mem_free(e);
+	hash_table_done(&c->items);
 	*c->node_bytes -= c->bytes;
-	c->buckets = mem_free(c->buckets);
-	c->bucket_count = c->count = c->bytes = 0;
+	c->bytes = 0;
 	c->session = 0;
 }
 
@@ -78,36 +73,14 @@ bool lease_cache_renew(struct lease_cache *c, uint64_t named, uint64_t session, 
 
 /* ---- adding ---- */
 
-/* Where the item with @key is linked, or would be. There must be buckets. */
-static struct cached_item **place_of(const struct lease_cache *c, uint64_t key)
+static struct cached_item *item_of(const struct lease_cache *c, uint64_t key)
 {
-	struct cached_item **at = &c->buckets[key & (c->bucket_count - 1)];
-
-	while (*at && (*at)->key != key)
-		at = &(*at)->next;
-	return at;
+	return hash_link_item(hash_table_find(&c->items, key, NULL), offsetof(struct cached_item, link));
 }
 
-static bool make_room(struct lease_cache *c)
+static bool is_full(const struct lease_cache *c)
 {
-	struct lease_cache larger = {.bucket_count = MAX(4 * c->bucket_count, BUCKETS_MIN)};
-
-	if (c->bytes > OWN_BYTES_MIN && *c->node_bytes > PROCESS_BYTES_MAX)
-		return false;
-	if (c->count < c->bucket_count)
-		return true;
-	larger.buckets = mem_calloc(larger.bucket_count, sizeof(struct cached_item *));
-	if (!larger.buckets)
-		return false;
-	for (size_t i = 0; i < c->bucket_count; i++)
-		for (struct cached_item *e; (e = c->buckets[i]);) {
-			c->buckets[i] = TAKE(e->next);
-			*place_of(&larger, e->key) = e;
-		}
-	(void)mem_free(c->buckets);
-	c->buckets = larger.buckets;
-	c->bucket_count = larger.bucket_count;
-	return true;
+	return c->bytes > OWN_BYTES_MIN && *c->node_bytes > PROCESS_BYTES_MAX;
 }
 
 static uint64_t hash_of_attributes(const NsInode *n)
@@ -128,7 +101,7 @@ static uint64_t hash_of_attributes(const NsInode *n)
 	return siphash24((const uint8_t[16]){0}, shown, sizeof shown);
 }
 
-static struct cached_item *item_new(const NsCacheItem *item, uint64_t key, int64_t asked_ns)
+static struct cached_item *item_new(const NsCacheItem *item, int64_t asked_ns)
 {
 	bool is_inode = item->lifetime_ns && item->inode;
 	size_t len = is_inode ? item->extents.len + larder__ns__inode__get_packed_size(item->inode)
@@ -138,7 +111,6 @@ static struct cached_item *item_new(const NsCacheItem *item, uint64_t key, int64
 	if (!e)
 		return NULL;
 	*e = (struct cached_item){
-		.key = key,
 		.clock_ns = item->clock_ns,
 		.until_ns = item->lifetime_ns ? asked_ns + MIN(item->lifetime_ns, INT64_MAX - asked_ns) : 0,
 		.value = is_inode ? hash_of_attributes(item->inode) : item->file,
@@ -160,43 +132,41 @@ static void count_item(struct lease_cache *c, const struct cached_item *e, size_
 {
 	size_t bytes = sign * (sizeof *e + e->len + OVERHEAD_BYTES);
 
-	c->count += sign;
 	c->bytes += bytes;
 	*c->node_bytes += bytes;
 }
 
-/* Takes @e, and frees the item at @at. */
-static void replace_item(struct lease_cache *c, struct cached_item **at, struct cached_item *e)
+/* Takes @e, and frees @old, which may be NULL. */
+static void replace_item(struct lease_cache *c, uint64_t key, struct cached_item *old, struct cached_item *e)
 {
-	struct cached_item *old = *at;
-
-	e->next = old ? old->next : NULL;
-	*at = e;
-	count_item(c, e, 1);
-	if (old)
+	if (old) {
+		hash_table_remove(&c->items, &old->link);
 		count_item(c, old, SIZE_MAX);
+	}
 	(void)mem_free(old);
+	hash_table_add(&c->items, &e->link, key);
+	count_item(c, e, 1);
 }
 
 bool lease_cache_put(struct lease_cache *c, uint64_t session, const NsCacheItem *item, int64_t asked_ns)
 {
 	uint64_t key = ns_item_key(item->kind, item->id, item->name);
-	CLEANUP(mem_free) void *unused = item_new(item, key, asked_ns);
+	CLEANUP(mem_free) void *unused = item_new(item, asked_ns);
 	struct cached_item *e = unused;
 
 	LOCK_GUARD(&c->lock);
 	if (!session || session != c->session)
 		return true;
-	if (!e || !make_room(c)) {
+	if (!e || is_full(c)) {
 		empty(c);
 		return true;
 	}
-	struct cached_item **at = place_of(c, key), *old = *at;
+	struct cached_item *old = item_of(c, key);
 	/* At the same clock, a value was read after the change that a notice is about. */
 	if (old && (old->clock_ns > e->clock_ns || (old->clock_ns == e->clock_ns && !e->until_ns)))
 		return true;
 	bool differs = !old || !old->until_ns || !e->until_ns || old->value != e->value;
-	replace_item(c, at, TAKE(unused));
+	replace_item(c, key, old, TAKE(unused));
 	return differs;
 }
 
@@ -205,7 +175,7 @@ bool lease_cache_put(struct lease_cache *c, uint64_t session, const NsCacheItem 
 static const struct cached_item *find(const struct lease_cache *c, Larder__Ns__CacheItem__Kind kind,
 				      uint64_t id, const char *name)
 {
-	return c->count ? *place_of(c, ns_item_key(kind, id, name)) : NULL;
+	return item_of(c, ns_item_key(kind, id, name));
 }
 
 /* 0 if @e, which may be NULL, does not hold now. */
@@ -349,13 +319,13 @@ void lease_cache_note_listing(struct lease_cache *c, const NsReply *page)
 
 	if (!e)
 		return;
-	*e = (struct cached_item){.key = ns_item_key(NS_ITEM(NAMES), page->inode->id, LISTING_NAME),
-				  .len = (uint32_t)len};
+	*e = (struct cached_item){.len = (uint32_t)len};
 	for (size_t i = 0; i < page->n_entries; i++)
 		put_le64(e->bytes + i * sizeof(uint64_t), page->entries[i]->id);
 	LOCK_GUARD(&c->lock);
-	if (c->session && make_room(c))
-		replace_item(c, place_of(c, e->key), TAKE(unused));
+	const uint64_t key = ns_item_key(NS_ITEM(NAMES), page->inode->id, LISTING_NAME);
+	if (c->session && !is_full(c))
+		replace_item(c, key, item_of(c, key), TAKE(unused));
 }
 
 /* Adds the inode @id to @page, which has room. False unless it is leased, and so is its name in that directory. */

@@ -11,6 +11,7 @@
 
 #include <pthread.h>
 
+#include "common/base/hash_table.h"
 #include "common/namespace/messages.h"
 
 #define LEASE_CACHE_AHEAD_NS (3 * NS_SECOND)
@@ -19,8 +20,8 @@ struct lease_cache {
 	pthread_mutex_t lock; /* a leaf; guards the rest */
 	uint64_t session;     /* 0: none, and the cache is empty */
 	int64_t valid_until_ns;
-	struct cached_item **buckets; /* owned */
-	size_t bucket_count, count, bytes;
+	struct hash_table items; /* owned, by their keys */
+	size_t bytes;
 	_Atomic size_t *node_bytes; /* of all caches of the node; borrowed */
 };
 

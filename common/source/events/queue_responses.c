@@ -6,6 +6,7 @@
 #include <limits.h>
 #include <string.h>
 
+#include "common/base/base64.h"
 #include "common/base/bytes.h"
 #include "common/base/json.h"
 #include "common/base/mem.h"

@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <unistr.h>
 
-#include "common/base/bytes.h"
 #include "common/base/mem.h"
 
 #define SPACE " \t\r\n\f"
@@ -99,7 +99,7 @@ static uint32_t take_character_reference(const char **p)
 		return 0;
 	bool hex = (*p)[2] == 'x' || (*p)[2] == 'X';
 	unsigned long code = strtoul(*p + 2 + hex, &end, hex ? 16 : 10);
-	if (*end != ';' || code == 0 || code > 0x10ffff)
+	if (*end != ';' || code == 0 || code > 0x10ffff || (code >= 0xd800 && code < 0xe000))
 		return 0;
 	*p = end + 1;
 	return (uint32_t)code;
@@ -121,10 +121,10 @@ static char *put_byte(char *out, uint32_t byte)
 
 static char *put_character(char *out, uint32_t code)
 {
-	char bytes[4];
+	uint8_t bytes[4];
 
-	for (size_t i = 0, len = put_utf8(code, bytes); i < len; i++)
-		out = put_byte(out, (unsigned char)bytes[i]);
+	for (int i = 0, len = u8_uctomb(bytes, code, sizeof bytes); i < len; i++)
+		out = put_byte(out, bytes[i]);
 	return out;
 }
 

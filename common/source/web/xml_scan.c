@@ -9,6 +9,7 @@
 #include <stdint.h>
 #include <string.h>
 #include <strings.h>
+#include <unistr.h>
 
 #include "common/base/bytes.h"
 #include "common/base/err.h"
@@ -117,22 +118,12 @@ static bool is_character(uint32_t c)
 /* The character beyond ASCII at @p: its bytes, 0 when more are needed, SIZE_MAX when there is none. */
 static size_t utf8(const char *p, const char *stop)
 {
-	static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
-	uint8_t lead = (uint8_t)*p;
-	size_t len = lead >= 0xf0 ? 4 : lead >= 0xe0 ? 3 : 2;
-	uint32_t c = lead & (0x7fu >> len);
+	ucs4_t c;
+	int len = u8_mbtoucr(&c, (const uint8_t *)p, (size_t)(stop - p));
 
-	if (lead < 0xc2 || lead > 0xf4)
-		return SIZE_MAX;
-	for (size_t i = 1; i < len; i++) {
-		if (p + i == stop)
-			return 0;
-		uint8_t b = (uint8_t)p[i];
-		if ((b & 0xc0) != 0x80)
-			return SIZE_MAX;
-		c = c << 6 | (b & 0x3f);
-	}
-	return c >= least[len] && is_character(c) ? len : SIZE_MAX;
+	if (len == -2)
+		return 0;
+	return len > 0 && is_character(c) ? (size_t)len : SIZE_MAX;
 }
 
 /* Eight at a time: in each mask the lowest byte that is marked is one of them (B. Mycroft's test for a zero byte, and the same
@@ -232,7 +223,9 @@ static const char *take_special(struct xml_scan *x, const char *p, const char *s
 
 	if (*p == '&') {
 		const char *end = take_reference(x, p, stop, &c);
-		return end == more || end == bad ? end : give(x, bytes, put_utf8(c, bytes), end);
+		if (end == more || end == bad)
+			return end;
+		return give(x, bytes, (size_t)u8_uctomb((uint8_t *)bytes, c, sizeof bytes), end);
 	}
 	if (*p == ']') {
 		if (stop - p < 3 && memcmp(p, "]]", (size_t)(stop - p)) == 0)
