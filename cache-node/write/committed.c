@@ -140,7 +140,7 @@ int committed_copy_to(struct committed_file *f, struct volume_file *to, bool may
 int committed_clone(struct committed_file *f, bool may_copy, struct cancel_token *cancel, struct err *err)
 {
 	CLEANUP(ns_reply_free) NsReply *created = NULL;
-	NsInode attributes = {NS_INIT(inode), .mode = S_IFREG};
+	NsInode attributes = {NS_INIT(inode), .mode = S_IFREG, .is_clone = true};
 	struct volume_file *clone = NULL;
 	struct content *c = NULL;
 	int r = volume_create_file(f->volume, NULL, (struct volume_name){0}, &attributes, &created, &clone);

@@ -156,8 +156,8 @@ static void visit_inode(struct visit *v)
 	}
 	provides(v, SUM_ENTRY_COUNTS,
 		 n->entries * hash_pair(n->id, 0) + n->subdirectories * hash_pair(n->id, 1));
-	needs(v, SUM_FILES, S_ISREG(n->mode));
-	needs(v, SUM_FILE_BYTES, S_ISREG(n->mode) ? n->size : 0);
+	needs(v, SUM_FILES, S_ISREG(n->mode) && !n->is_clone);
+	needs(v, SUM_FILE_BYTES, S_ISREG(n->mode) && !n->is_clone ? n->size : 0);
 	needs(v, SUM_IMPORTED_BYTES, n->imported_bytes);
 	needs(v, SUM_LINKS, n->link_id ? hash_pair(n->link_id, n->id) : 0);
 	needs(v, SUM_BORROWERS, *n->borrowed_from ? hash_pair(n->id, 0) : 0);

@@ -195,6 +195,26 @@ def test_writes_after_the_moment_are_not_in_the_snapshot_and_do_not_wait(origin,
     assert [path.read_bytes() == LARGE for path in (root / "b").iterdir()] == [True, True]
 
 
+def test_a_snapshot_does_not_add_to_the_size_of_its_dataset(origin, instance):
+    def usage():
+        (root / "file").touch(exist_ok=False)  # the reply to a change has the totals
+        (root / "file").unlink()
+        space = os.statvfs(root)
+        return (space.f_blocks - space.f_bfree) * space.f_frsize // len(LARGE)
+
+    root = instance.start(document(origin)).mount
+    (root / "a").mkdir()
+    (root / "a/large").write_bytes(LARGE)
+    origin.fault(match="/files/", status=503)
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        job = pool.submit(snapshot, instance, "create", "data:/a", "first")
+        await_moment(instance)
+        during = usage()
+        origin.heal()
+        job.result()
+    assert during == usage() == 1
+
+
 def test_a_writer_that_lacks_space_ends_the_snapshot(origin, instance):
     root = instance.start(document(origin), disk="128Mi").mount
     room = os.statvfs(root).f_bavail * os.statvfs(root).f_frsize

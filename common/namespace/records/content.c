@@ -47,7 +47,7 @@ void content_set(struct txn *t, NsInode *n, const struct extents *e, uint64_t si
 			blob_unref(t, before[i]);
 	txn_put_bytes(t, key_id(t, TABLE_EXTENTS, n->id),
 		      (struct slice){e->items, e->count * sizeof *e->items});
-	t->totals->bytes += size - n->size;
+	t->totals->bytes += n->is_clone ? 0 : size - n->size;
 	t->totals->garbage++;
 	n->size = size;
 	n->whole = false;

@@ -21,7 +21,7 @@ void inode_clear(struct txn *t, NsInode *n)
 	if (S_ISREG(n->mode)) {
 		txn_delete(t, key_id(t, TABLE_NEXT_WRITER, n->id));
 		content_set(t, n, &(struct extents){0}, 0);
-		t->totals->files--;
+		t->totals->files -= !n->is_clone;
 		lease_delete(t, n->lease);
 	}
 }

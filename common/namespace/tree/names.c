@@ -118,6 +118,8 @@ void ns_op_create(struct txn *t)
 		inode_begin_writing(t, n);
 	}
 	if (!t->q->inode) {
+		n->is_clone = txn_has(t, NS_CLONES) && a->is_clone && S_ISREG(n->mode);
+		t->totals->files -= n->is_clone != 0;
 		inode_save(t, n);
 		return;
 	}
