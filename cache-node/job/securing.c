@@ -108,6 +108,7 @@ static int save(struct version *v, struct err *err)
 		return r;
 	v->entry->method = (uint8_t)method;
 	v->entry->is_saved = true;
+	s->config.queue->tags_dropped += e.lacks_tags;
 	if (!S_ISDIR(e.mode))
 		file_queue_note_done(s->config.queue, method, e.size);
 	return 0;
@@ -435,6 +436,31 @@ static int add_used_bytes(struct securing *s, const struct snapshot_entry *e, st
 	return 0;
 }
 
+/* An entry that is not saved yet has a clone. */
+static int count_used_bytes(struct securing *s, struct snapshot_header *h)
+{
+	const struct capture_entry *e;
+	int r = 0;
+
+	h->used_bytes = 0;
+	for (uint32_t i = 0; !r && (e = capture_at(s->capture, i)); i++) {
+		const struct version *clone = e->held;
+		struct snapshot_entry saved = {0};
+
+		if (!capture_is_present(s->capture, e))
+			continue;
+		if (e->is_saved)
+			r = index_file_get(s->log, e->position, &saved, s->err);
+		if (!r)
+			r = add_used_bytes(
+				s, !e->is_saved && clone ? &tree_content_info(clone->content)->entry : &saved,
+				h);
+		snapshot_entry_done(&saved);
+	}
+	path_map_done(&s->links);
+	return r;
+}
+
 static int add_to_index(struct securing *s, struct capture_entry *e, struct snapshot_header *h,
 			struct index_file *index)
 {
@@ -523,8 +549,10 @@ int securing_run(struct securing *s, struct snapshot_header *header, struct inde
 	(void)tree_lacks_space(s->config.tree, &s->space_mark); /* earlier waits do not count */
 	q->watchers[1] = (struct queue_watcher){check_space, s};
 	int r = capture_run(s->capture, s->config.per_file || tree_is_immutable(s->config.tree), err);
+	header->created_ns = clock_wall_ns();
+	if (!r && s->config.captured && (r = count_used_bytes(s, header)) == 0)
+		s->config.captured(s->config.ctx);
 	if (!r) {
-		header->created_ns = clock_wall_ns();
 		q->is_captured = true;
 		file_queue_report(q);
 		r = save_clones(s);

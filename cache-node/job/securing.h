@@ -26,6 +26,8 @@ struct securing_config {
 	int (*discard)(void *ctx, const char *path, struct err *err);
 	void (*plan)(void *ctx,
 		     const struct tree_attr *file); /* for each regular file that is counted; may be NULL */
+	/* The state is found, and the header has its time and used_bytes. On the job's thread; may be NULL. */
+	void (*captured)(void *ctx);
 	void *ctx;
 };
 

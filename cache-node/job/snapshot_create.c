@@ -307,6 +307,14 @@ static bool would_bury_others(const struct creation *c)
 	return c->spec->is_scheduled && has_others && !c->store->queue->files;
 }
 
+/* Kubernetes keeps the first size that it is told. */
+static void describe_capture(void *files)
+{
+	const struct snapshot_files *f = files;
+
+	snapshot_store_describe(f->store, f->header, false);
+}
+
 /* Returns 1 if there is no reason to. */
 static int take(struct creation *c)
 {
@@ -321,7 +329,8 @@ static int take(struct creation *c)
 		return r;
 	r = securing_new(&(struct securing_config){q, tree, c->spec->path, c->header.per_file,
 						   snapshot_files_save, snapshot_files_discard,
-						   snapshot_files_plan, &c->files},
+						   snapshot_files_plan,
+						   *c->spec->scope ? describe_capture : NULL, &c->files},
 			 &securing, c->err);
 	if (r || (r = would_bury_others(c)) != 0 || (r = check_size(c, c->files.planned_bytes)) != 0)
 		return r;

@@ -64,6 +64,7 @@ struct snapshot_entry {
 	uint32_t uid, gid, device, checksum;
 	unsigned fields; /* bits of enum snapshot_field. The mount decides what is missing */
 	bool is_version;
+	bool lacks_tags; /* the store would not tell those of its object. Not in an index */
 	int64_t mtime_ns, atime_ns;
 	uint64_t size;
 	uint64_t hole_bytes; /* of the size */

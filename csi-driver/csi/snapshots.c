@@ -271,8 +271,11 @@ static void note_progress(struct capture *c, const Larder__V1__JobProgress *p)
 	LOCK_GUARD(&c->all->lock);
 	c->is_captured = c->is_captured || p->captured || is_complete;
 	c->status.is_ready = is_complete;
-	/* csi-snapshotter keeps the first size above 0, so it gets no estimate. */
-	c->status.bytes = is_complete && p->n_snapshots ? restore_size(p->snapshots[0]) : 0;
+	/* csi-snapshotter keeps the first size above 0, so it gets no estimate. used_bytes is exact from the capture on. */
+	c->status.bytes = !p->n_snapshots ? 0
+			  : is_complete   ? restore_size(p->snapshots[0])
+			  : p->captured   ? p->snapshots[0]->used_bytes
+					  : 0;
 	if (p->n_snapshots && p->snapshots[0]->created_ns)
 		c->status.created_ns = p->snapshots[0]->created_ns;
 	c->files_done = p->objects_done;

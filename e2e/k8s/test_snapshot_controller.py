@@ -112,7 +112,7 @@ def controller(request, instance, origin, folder):
 def test_the_call_returns_after_the_capture_and_a_restart_does_not_undo_a_ready_snapshot(controller):
     controller.origin.fault(match="/files/", delay_ms=1500)
     first = controller.create()
-    assert (first.snapshot_id, first.ready_to_use) == ("default/data/default/s", False)
+    assert (first.snapshot_id, first.ready_to_use, first.size_bytes) == ("default/data/default/s", False, 5)
     (controller.instance.mount / "pvc-1/file").write_text("later")
     controller.set_content(age_s=600, handle=first.snapshot_id)
     wait_for("the upload", lambda: controller.create().ready_to_use)
