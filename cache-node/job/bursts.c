@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <search.h>
+#include <stdbool.h>
 #include <string.h>
 
 #include "common/base/clock.h"
@@ -17,7 +18,8 @@
 struct second {
 	int64_t number, first_ns, last_ns;
 	uint64_t deleted, replaced;
-	char path[]; /* that contains all its files */
+	bool has_deletions; /* of files or directories */
+	char path[];        /* that contains all its files */
 };
 
 struct bursts {
@@ -101,7 +103,7 @@ static int drop_older_half(struct bursts *b)
 	return r;
 }
 
-int bursts_add(struct bursts *b, const char *path, int64_t time_ns, bool is_deletion)
+int bursts_add(struct bursts *b, const char *path, int64_t time_ns, enum burst_change change)
 {
 	const struct second key = {.number = time_ns / NS_PER_S, .first_ns = time_ns, .last_ns = time_ns};
 	int r = b->count == SECONDS_MAX ? drop_older_half(b) : 0;
@@ -120,15 +122,16 @@ int bursts_add(struct bursts *b, const char *path, int64_t time_ns, bool is_dele
 		return -ENOMEM;
 	s->first_ns = MIN(s->first_ns, time_ns);
 	s->last_ns = MAX(s->last_ns, time_ns);
-	s->deleted += is_deletion;
-	s->replaced += !is_deletion;
+	s->deleted += change == FILE_DELETED;
+	s->replaced += change == FILE_REPLACED;
+	s->has_deletions |= change != FILE_REPLACED;
 	widen(s->path, path);
 	return 0;
 }
 
 static bool continues(const struct second *older, const struct second *newer)
 {
-	return older->number + 1 == newer->number && !older->deleted == !newer->deleted;
+	return older->number + 1 == newer->number && older->has_deletions == newer->has_deletions;
 }
 
 int bursts_report(struct bursts *b, size_t max, Larder__V1__FileVersionsReply *reply)
@@ -149,6 +152,8 @@ int bursts_report(struct bursts *b, size_t max, Larder__V1__FileVersionsReply *r
 			m.replaced += (*next)->replaced;
 			widen(path, (*next++)->path);
 		} while (*next && continues(*next, next[-1]));
+		if (!m.deleted && !m.replaced)
+			continue;
 		m.before_ns =
 			(m.first_ns - 1) / NS_PER_MS * NS_PER_MS; /* times are typed with milliseconds */
 		m.path = (ProtobufCBinaryData){strlen(path), (uint8_t *)path};

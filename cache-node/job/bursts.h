@@ -4,8 +4,6 @@
 #ifndef CACHE_NODE_JOB_BURSTS_H
 #define CACHE_NODE_JOB_BURSTS_H
 
-#include <stdbool.h>
-
 #include "api/larder/v1/node.pb-c.h"
 #include "common/base/attr.h"
 
@@ -18,8 +16,10 @@ MUST_CHECK struct bursts *bursts_new(void);
 struct bursts *bursts_free(struct bursts *b);
 DEFINE_CLEANUP(struct bursts *, bursts_free)
 
-/* Changes may come in any order. 0 or -ENOMEM. */
-MUST_CHECK int bursts_add(struct bursts *b, const char *path, int64_t time_ns, bool is_deletion);
+enum burst_change { FILE_REPLACED, FILE_DELETED, DIRECTORY_DELETED };
+
+/* Changes may come in any order. A directory only extends the time of a burst of files. 0 or -ENOMEM. */
+MUST_CHECK int bursts_add(struct bursts *b, const char *path, int64_t time_ns, enum burst_change change);
 
 /* Gives @reply, which owns them, the newest @max bursts. 0 or -ENOMEM. */
 MUST_CHECK int bursts_report(struct bursts *b, size_t max, Larder__V1__FileVersionsReply *reply);

@@ -43,6 +43,8 @@ static int apply(const struct copy_step *s, struct entry_result *ret, struct err
 		s->first_link && copy_target_path(j, s->first_link, first_link) ? first_link : NULL;
 	target.is_first_link_checked = target.first_link && !file_queue_has_failures(j->queue);
 	r = tree_apply_entry(&target, source, ret, err);
+	if (!r && ret->method != COPY_EXISTED)
+		ret->dropped_tags |= source->entry.lacks_tags;
 	if (!r && source->has_guessed_rights &&
 	    ret->method != COPY_EXISTED) { /* only the job's thread makes directories */
 		j->queue->counts.private_directories++;

@@ -113,6 +113,20 @@ struct change_search {
 	bool is_newer_deletion;
 };
 
+/* An empty directory may be the first thing that `rm -r` deletes. */
+static int note_directory(const struct change_search *s, const struct source_version *v, bool is_older)
+{
+	struct marker_record record = {v->key_len, 0, is_older && s->is_newer_deletion && !v->is_deletion};
+	bool is_record = marker_record_parse(v, &record);
+	char path[2 * (MANIFEST_PATH_MAX + 1)];
+
+	return record.is_removal && v->key[record.key_len - 1] == '/' &&
+			       history_path_of(s->history, v->key, record.key_len - 1, path) &&
+			       !ns_is_in_previous_copy(path)
+		       ? bursts_add(s->bursts, path, is_record ? v->mtime_ns : s->newer_ns, DIRECTORY_DELETED)
+		       : 0;
+}
+
 static int note_change(void *search, const struct source_version *v)
 {
 	struct change_search *s = search;
@@ -125,8 +139,9 @@ static int note_change(void *search, const struct source_version *v)
 	/* A shell closes a new file once before it writes, and WriteThrough stores that. Filling it loses nothing. */
 	bool is_loss = !v->is_deletion && (v->size || s->is_newer_deletion);
 	int r = is_file && is_older && is_loss
-			? bursts_add(s->bursts, path, s->newer_ns, s->is_newer_deletion)
-			: 0;
+			? bursts_add(s->bursts, path, s->newer_ns,
+				     s->is_newer_deletion ? FILE_DELETED : FILE_REPLACED)
+			: note_directory(s, v, is_older);
 
 	s->reply->directory = true;
 	s->reply->undated_deletions += is_file && v->was_deleted;

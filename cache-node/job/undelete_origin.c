@@ -1,7 +1,8 @@
 /*
  * The origin of an undelete: the versions that were current in the bucket at a time. A listing turns them into an index.
  *
- * In that index, a file without a key is one whose version is lost, and a directory without a key had no marker.
+ * In that index, a file without a key is one whose version is lost, and a directory without a key has no marker
+ * in the store. A record may tell its rights.
  */
 #include <stdio.h>
 #include <unistd.h>
@@ -21,6 +22,7 @@
 #include "common/source/stream.h"
 
 #define INCOMPLETE_MAX 10000u
+#define FIELDS_SHIFT   16
 
 struct undelete_origin {
 	struct index_origin index;
@@ -28,6 +30,7 @@ struct undelete_origin {
 	int64_t at_ns;
 	struct dataset_list incomplete; /* directories that had a marker */
 	bool has_unmarked;              /* directories */
+	struct path_map recorded;       /* the rights of those that have a record; see note_record() */
 	uint32_t default_owner;         /* spec.access.uid */
 	pthread_mutex_t lock;           /* guards the next while the owners are looked up */
 	struct lost_rights rights;
@@ -119,6 +122,41 @@ static int note_marker(struct undelete_origin *o, char *path, char *name)
 		       : r;
 }
 
+/* Its rights are known only if the listing has the metadata. */
+static int note_record(struct undelete_origin *o, const char *path, const struct posix_metadata *m)
+{
+	struct path_slot *slot =
+		m->fields & POSIX_COMPLETE ? path_map_add(&o->recorded, path, strlen(path)) : NULL;
+
+	if (!slot)
+		return m->fields & POSIX_COMPLETE ? -ENOMEM : 0;
+	slot->value = (uint64_t)m->uid << 32 | m->gid;
+	slot->flags =
+		(m->fields & (POSIX_MODE | POSIX_UID | POSIX_GID)) << FIELDS_SHIFT | (m->mode & ALLPERMS);
+	return 0;
+}
+
+static bool take_recorded_rights(const struct undelete_origin *o, struct snapshot_entry *e)
+{
+	const struct path_slot *slot = path_map_find(&o->recorded, e->path, strlen(e->path));
+
+	if (slot)
+		take_rights(&(struct posix_metadata){.fields = slot->flags >> FIELDS_SHIFT,
+						     .mode = slot->flags & ALLPERMS,
+						     .uid = (uint32_t)(slot->value >> 32),
+						     .gid = (uint32_t)slot->value},
+			    e);
+	return slot != NULL;
+}
+
+static int add_recorded_directory(struct undelete_origin *o, const char *path, const struct source_version *v)
+{
+	CLEANUP(free_str) char *inside = mem_printf("%s/", path);
+	int r = inside ? note_record(o, path, &v->posix) : -ENOMEM;
+
+	return r ? r : add_parents(o, inside);
+}
+
 /* A marker that is lost tells nothing: stores that keep no versions of markers have only such ones. */
 static int add_version(void *origin, const struct source_version *v, bool is_lost)
 {
@@ -131,6 +169,8 @@ static int add_version(void *origin, const struct source_version *v, bool is_los
 	    !path_is_within(path, o->index.base.from) || (is_directory && is_lost) ||
 	    ns_is_in_previous_copy(path))
 		return 0;
+	if (v->is_record)
+		return add_recorded_directory(o, path, v);
 	char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
 	if (!is_directory && ns_is_marker(name))
 		return is_lost || v->was_deleted ? 0 : note_marker(o, path, name);
@@ -185,9 +225,22 @@ static int add_marked_ancestor(void *origin, const struct source_version *v, boo
 	struct undelete_origin *o = origin;
 	char path[2 * (MANIFEST_PATH_MAX + 1)];
 
-	return is_lost || v->size || !history_path_of(&o->history, v->key, v->key_len - 1, path)
-		       ? 0
-		       : add_entry(o, path, S_IFDIR, v, false);
+	if (is_lost || v->size || v->key[v->key_len - 1] != '/' ||
+	    !history_path_of(&o->history, v->key, v->key_len - 1, path))
+		return 0;
+	return v->is_record ? note_record(o, path, &v->posix) : add_entry(o, path, S_IFDIR, v, false);
+}
+
+static int add_unmarked_ancestor(struct undelete_origin *o, const char *path, const char *marker)
+{
+	CLEANUP(free_str) char *records = mem_printf("%s" MARKER_RECORD_PREFIX, marker);
+	int r = records ? add_entry(o, path, S_IFDIR, NULL, false) : -ENOMEM;
+
+	return r || !o->history.bucket.loses_markers
+		       ? r
+		       : source_each_version(&o->history.writer, records, filter_version,
+					     &(struct version_filter){o->at_ns, add_marked_ancestor, o, ""},
+					     o->err);
 }
 
 /* Adds the directories above the selection, from the top, so that those that are missing return with their modes. */
@@ -204,7 +257,7 @@ static int add_ancestors(struct undelete_origin *o)
 		r = visit_key(o, marker, add_marked_ancestor);
 		if (!r && o->index.entries->size == size &&
 		    history_path_of(&o->history, key, (size_t)(slash - key), path))
-			r = add_entry(o, path, S_IFDIR, NULL, false);
+			r = add_unmarked_ancestor(o, path, marker);
 	}
 	return r;
 }
@@ -249,6 +302,8 @@ static int prepare(struct index_source *s, struct err *err)
 			err, -ENODATA,
 			"it was written or deleted later, while versioning was suspended or off, so the bucket no longer has what "
 			"it was at that time");
+	if (!e->key && take_recorded_rights(o, e))
+		return 0;
 	if (!e->key) {
 		s->base.has_guessed_rights = lost_rights_choose(&o->rights, e);
 		if (e->uid && e->uid == o->default_owner) /* which follows the spec */
@@ -284,13 +339,14 @@ static int describe(struct entry_source *base, struct err *err)
 	struct index_source *s = index_source_of(base);
 	const struct history *h = &origin_of(s->origin)->history;
 	struct snapshot_entry *e = &base->entry;
+	struct source_writer w = h->writer;
 	struct posix_metadata m = {0};
 
 	if (!e->key)
 		return 0;
+	w.lacks_tags = S_ISDIR(e->mode) ? NULL : &e->lacks_tags;
 	struct version_details *d = s->memory = s->memory ? s->memory : mem_alloc(sizeof *d);
-	int r = d ? source_describe_version(&h->writer, e->key, &e->validator, &d->description, err)
-		  : -ENOMEM;
+	int r = d ? source_describe_version(&w, e->key, &e->validator, &d->description, err) : -ENOMEM;
 	if (r)
 		return explain(r, err);
 	e->object = d->description.attributes;
@@ -374,8 +430,23 @@ static void free_origin(struct copy_origin *base)
 	index_origin_done(&o->index);
 	dataset_list_done(&o->incomplete);
 	lost_rights_done(&o->rights);
+	path_map_done(&o->recorded);
 	(void)pthread_mutex_destroy(&o->lock);
 	(void)mem_free(o);
+}
+
+/* A file that was deleted before that time would come back among the others, such as an old write-ahead log. */
+static int refuse_undated(const struct undelete_origin *o, const struct origin_request *request)
+{
+	const Larder__V1__CopySpec *copy = request->queue->request.spec->copy;
+
+	return request->is_for_copy && !copy->merge && o->index.base.is_directory &&
+			       request->queue->counts.deletions_undated
+		       ? err_set(o->err, -ERR_UNSUPPORTED,
+				 "the store does not record when files were deleted, so some of those below /%.200s may have "
+				 "been gone at that time; name a single file, or add --merge to restore all of them",
+				 request->from)
+		       : 0;
 }
 
 /* In most stores, a directory that had no marker had no mode either. In the others, its mode may have been all that kept other
@@ -396,7 +467,7 @@ static int open_versions(struct undelete_origin *o, const struct origin_request 
 		r = file_queue_drain(q, index_file_each(o->index.entries, start_owner_lookup, o, o->err),
 				     o->err);
 	if (r || (r = index_origin_prepare(&o->index, o->err)) != -ENOENT)
-		return r;
+		return r ? r : refuse_undated(o, request);
 	return err_set(
 		o->err, r,
 		"the bucket had nothing at /%.200s at %s%s; larder versions tells when files were deleted",

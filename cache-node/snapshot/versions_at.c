@@ -51,12 +51,26 @@ int versions_check_time(const struct source_writer *w, const char *prefix, int64
 		       : 0;
 }
 
+static int add_record(const struct version_filter *f, struct source_version v,
+		      const struct marker_record *record)
+{
+	bool was_current = record->since_ns <= f->at_ns && f->at_ns < v.mtime_ns;
+
+	v.key_len = record->key_len;
+	v.mtime_ns = record->since_ns;
+	v.is_record = true;
+	return was_current ? f->visit(f->ctx, &v, false) : 0;
+}
+
 /* A key has one version at most that was written without versioning, so that may have replaced an earlier one of any age. */
 int version_filter_add(void *filter, const struct source_version *v)
 {
 	struct version_filter *f = filter;
 	bool is_later = v->mtime_ns > f->at_ns;
+	struct marker_record record;
 
+	if (marker_record_parse(v, &record))
+		return add_record(f, *v, &record);
 	if ((is_later && !v->is_unversioned) ||
 	    (strlen(f->key) == v->key_len && memcmp(f->key, v->key, v->key_len) == 0))
 		return 0;

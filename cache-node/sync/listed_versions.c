@@ -67,7 +67,7 @@ static int add_parents(struct listing *l, const struct source_version *v)
 	return r;
 }
 
-/* A file whose version is lost gets one that no store has, so that reading it fails. */
+/* A file whose version is lost gets one that no store has, so that reading it fails. Lost rights are private. */
 static struct source_entry entry_of(const struct listing *l, const struct source_version *v, bool is_lost)
 {
 	bool is_directory = v->key[v->key_len - 1] == '/' && !v->size;
@@ -84,13 +84,18 @@ static struct source_entry entry_of(const struct listing *l, const struct source
 
 	if (l->unasked.wants_modes)
 		source_entry_take_metadata(&e, &v->posix);
+	if (l->unasked.wants_modes && v->is_record && !(v->posix.fields & POSIX_COMPLETE))
+		e.mode = S_IRWXU;
 	e.has_link_mode = !is_lost && S_ISLNK(v->posix.mode) && v->size && v->size <= LINK_TARGET_MAX;
 	return e;
 }
 
+/* A file that was deleted at an unknown time counts as lost, since it may have been gone by then. */
 static int add_version(void *listing, const struct source_version *v, bool is_lost)
 {
 	struct listing *l = listing;
+
+	is_lost |= v->was_deleted && v->key[v->key_len - 1] != '/';
 	const struct source_entry e = entry_of(l, v, is_lost);
 	bool is_directory = e.type == SOURCE_TYPE_DIR, wants_modes = l->unasked.wants_modes;
 	int r = 0;
@@ -105,7 +110,7 @@ static int add_version(void *listing, const struct source_version *v, bool is_lo
 	}
 	if (r || (is_directory && is_lost))
 		return r;
-	if (!is_directory && (is_lost || v->was_deleted)) { /* the marker of an upload that has ended */
+	if (!is_directory && is_lost) { /* the marker of an upload that has ended */
 		CLEANUP(free_str) char *key = mem_strndup(v->key, v->key_len);
 
 		if (!key || ns_is_marker(key))
@@ -113,7 +118,8 @@ static int add_version(void *listing, const struct source_version *v, bool is_lo
 	}
 	l->has_entries = true;
 	l->has_undated |= v->was_deleted;
-	if (!wants_modes || is_lost || (v->posix.fields & POSIX_COMPLETE && !e.has_link_mode) ||
+	if (!wants_modes || is_lost || v->is_record ||
+	    (v->posix.fields & POSIX_COMPLETE && !e.has_link_mode) ||
 	    (!is_directory && !dataset_source_takes(l->source, e.key, e.key_len)))
 		return l->visitor.visit(l->visitor.ctx, &e);
 	struct source_entry version = e;
@@ -158,7 +164,7 @@ int listed_versions_each(const struct sync_request *q, size_t index, struct sour
 	if (!r && l->has_undated)
 		r = dataset_list_add(
 			    warnings,
-			    "the store does not record when files were deleted, so some may have been gone at that time",
+			    "the store does not record when files were deleted, so deleted files cannot be read",
 			    DATASET_LIST_MAX) == -ENOMEM
 			    ? -ENOMEM
 			    : 0;

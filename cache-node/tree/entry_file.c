@@ -173,17 +173,19 @@ static int put_once(const struct creation *c, unsigned omissions, struct err *er
 
 	if (r || (!inherits && (r = make_headers(c, true, omissions, &headers)) != 0))
 		return r;
-	r = volume_put_direct(t->tree->volume,
-			      &(struct direct_request){.key = t->path,
-						       .if_absent = true,
-						       .file = c->draft.file,
-						       .copy_of = c->draft.file ? NULL : &object,
-						       .copies_version = s->object.is_version,
-						       .headers = (void *)headers,
-						       .replaces_headers = !c->draft.file && !inherits,
-						       .attributes = &attributes,
-						       .attribute_mask = entry_attribute_mask(&s->entry)},
-			      &reply, err);
+	r = volume_put_direct(
+		t->tree->volume,
+		&(struct direct_request){.key = t->path,
+					 .if_absent = true,
+					 .file = c->draft.file,
+					 .copy_of = c->draft.file ? NULL : &object,
+					 .copies_version = s->object.is_version,
+					 .headers = (void *)headers,
+					 .replaces_headers = !c->draft.file && !inherits,
+					 .lacks_tags = inherits ? &c->result->dropped_tags : NULL,
+					 .attributes = &attributes,
+					 .attribute_mask = entry_attribute_mask(&s->entry)},
+		&reply, err);
 	bool is_misplaced =
 		!r && t->parent.is_own && reply && reply->inode && reply->inode->parent != t->parent.inode;
 	return is_misplaced ? withdraw(c, reply->inode) : r;
@@ -234,7 +236,7 @@ static int put_direct(const struct creation *c, struct err *err)
 		if (is_refused)
 			continue;
 		c->result->replaced_key = !r && omissions & OMITS_KEY;
-		c->result->dropped_tags = !r && omissions & OMITS_TAGS;
+		c->result->dropped_tags |= !r && omissions & OMITS_TAGS;
 		break;
 	}
 	return r;

@@ -48,9 +48,9 @@ static int take_own_headers(struct source_description *d, const NsHeaders *h)
 
 /* -ESTALE if the object is no longer that of @a. */
 static int ask_store(struct file_tree *t, const struct tree_attr *a, const struct dataset_source *from,
-		     struct source_description *d, struct err *err)
+		     struct source_description *d, struct snapshot_entry *e, struct err *err)
 {
-	struct source_writer w = {.timeout_ns = from->timeout_ns};
+	struct source_writer w = {.timeout_ns = from->timeout_ns, .lacks_tags = &e->lacks_tags};
 	const char *key = a->e.key_len ? a->e.key : a->e.path;
 	size_t len;
 	bool is_version = !t->volume && s3_version_of(&a->e.validator, &len);
@@ -64,6 +64,8 @@ static int ask_store(struct file_tree *t, const struct tree_attr *a, const struc
 		return 0;
 	if (r)
 		return r == -ENOENT ? -ESTALE : err_copy(err, r, &why);
+	if (d->hides_tags)
+		return err_set(err, -EACCES, SOURCE_HIDDEN_TAGS);
 	const struct validator version = d->version_id
 						 ? s3_version_validator(d->version_id, strlen(d->version_id))
 						 : (struct validator){0};
@@ -89,7 +91,7 @@ int tree_describe_file(struct file_tree *t, const struct tree_attr *a, struct so
 	if (!d)
 		return -ENOMEM;
 	description_init(d);
-	int r = asks ? ask_store(t, a, from, d, err) : take_own_headers(d, a->headers);
+	int r = asks ? ask_store(t, a, from, d, e, err) : take_own_headers(d, a->headers);
 	if (asks &&
 	    !is_whole) { /* an edited file takes what does not describe the old content from its object, if that is there */
 		struct source_attributes inherited = {0};

@@ -23,6 +23,7 @@ struct direct_request {
 	bool copies_version;      /* its validator is a version id, which need not be the current one */
 	NsHeaders *headers;
 	bool replaces_headers; /* of copy_of */
+	bool *lacks_tags;      /* as in struct source_writer */
 	const NsInode *
 		attributes; /* those in the next field go to the new file, whatever its headers say; may be NULL */
 	uint32_t attribute_mask;

@@ -178,14 +178,14 @@ static void print_notes(const Larder__V1__JobSpec *spec, const Larder__V1__JobPr
 		const char *before, *after;
 	} notes[] = {
 		{p->copy->private_directories,
-		 "the store keeps no earlier directories, so empty ones are missing. Only the owners of their files may enter ",
+		 "the store has lost some directories, so empty ones may be missing. Only the owners of their files may enter ",
 		 " of the others; use chmod and chown to let others in"},
 		{p->copy->keys_replaced, "the encryption key of ",
 		 " of the files cannot be used there, so they got the default encryption"},
 		{p->copy->keys_dropped, "that place has no encryption keys, so ",
 		 " of the files are kept there without theirs"},
-		{p->copy->tags_dropped, "the store refused the tags of ",
-		 " of the files, which therefore have none"},
+		{p->copy->tags_dropped, "the store refused to read or write the tags of ",
+		 " of the files, so their copies have none, and may have an older time; allow the actions for tags"},
 		{p->copy->without_checksum, "the store itself had saved ",
 		 " of the files, which have no checksum and were checked only by their validators"}};
 

@@ -19,6 +19,7 @@ struct source_version {
 	bool is_latest, is_deletion, is_archived;
 	bool is_unversioned; /* it was written while versioning was off, and may have replaced another such version */
 	bool was_deleted; /* it is the last one, and the store has not recorded when the object was deleted */
+	bool is_record;   /* it stands for a marker that the store has forgotten, and cannot be read */
 	uint32_t position; /* in its page; of two versions with the same time, the newer one comes first */
 };
 
@@ -42,6 +43,23 @@ MUST_CHECK int source_get_versioning(const struct source_writer *w, enum bucket_
 
 /* Whether the store forgets the earlier versions of directory markers, as MinIO and versitygw do. It may send a HEAD. */
 MUST_CHECK int source_loses_marker_versions(const struct source_writer *w, bool *ret, struct err *err);
+
+#define MARKER_RECORD_PREFIX ".larder-upload-marker-" /* listings hide it, as a temporary object */
+
+/* Call this before the marker of the directory @key, which has no final slash, is replaced or removed. In a versioned bucket of MinIO it
+ * leaves a record of that marker among the versions in the directory. A refusal is no error. */
+MUST_CHECK int source_record_marker(const struct source_writer *w, const char *key, bool is_removal,
+				    struct err *err);
+
+/* The marker was the current one from since_ns until the time of the record, which has its metadata. */
+struct marker_record {
+	size_t key_len; /* of the marker's key, with which that of the record starts */
+	int64_t since_ns;
+	bool is_removal;
+};
+
+/* Whether @v is such a record. Pure. */
+bool marker_record_parse(const struct source_version *v, struct marker_record *ret);
 
 /* The fewest days after which a lifecycle rule may do each of these. 0: no rule does. */
 struct source_expiry {

@@ -56,6 +56,9 @@ struct source_writer {
 	const int *records_fd; /* a local directory in which unfinished uploads are recorded; may be NULL */
 	const struct source_caller *caller; /* may be NULL; otherwise only its thread may use the writer */
 	bool awaits_credentials; /* an expired token is retried like an outage, and is no refusal */
+	/* For a caller that wants an object's tags; may be NULL. It is set if a description or a copy goes without tags that the
+	 * object has or may have. A copy then fails if its original hides_tags. */
+	bool *lacks_tags;
 };
 
 struct source_body {
@@ -172,6 +175,9 @@ void source_trust_conditions(struct source *s);
 MUST_CHECK int source_head(const struct source_writer *w, const char *key, struct source_object *ret,
 			   struct err *err);
 
+#define SOURCE_HIDDEN_TAGS \
+	"it has tags that may not be read; allow s3:GetObjectTagging and s3:GetObjectVersionTagging, or on Azure blobs/tags/read"
+
 /* An object with its attributes, which point into it. */
 struct source_description {
 	struct source_object object;
@@ -179,6 +185,7 @@ struct source_description {
 	struct source_metadata metadata[96];
 	const char *version_id; /* of S3; NULL if it has none */
 	bool overflows;         /* some attributes did not fit */
+	bool hides_tags;        /* the store has announced tags, and refused to show them */
 	size_t text_len;
 	char text[24 << 10];
 };

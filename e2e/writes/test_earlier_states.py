@@ -87,6 +87,7 @@ def test_a_project_returns_from_accidents_whose_times_nobody_knows(bucket, insta
     git(project, "init", "--template=")
     git(project, "add", "run")
     git(project, "commit", "-m", "first")
+    git(project, "gc")  # leaves .git/refs without a file
     flush(instance)
     original, head = files_of(project), git(project, "rev-parse", "HEAD")
 
@@ -214,16 +215,23 @@ def test_generations_and_blob_versions_work_as_versions_of_s3(instance, kind, ho
         source = {**fake_clouds.source(kind, store.url), "anonymous": True}
         root = instance.start(dataset(sources=[source]) + dataset("then", sources=[{**source, "at": then}]) +
                               dataset("work", write={"mode": "Scratch"})).mount
-        assert files_of(root / "then/a") == expected
         assert out(instance, "cat", f"data@{then}:/a/model") == "second"
         assert len(instance.json("versions", "data:/a/model")["versions"]) == 3
-        done = instance.cli("undelete", "data:/a", "--at", then, "--to", "work:/a", check=0)
-        assert files_of(root / "work/a") == expected
+        undelete = "undelete", "data:/a", "--at", then, "--to", "work:/a"
         if kind == "gcs":
+            instance.cli(*undelete, check=0)
+            assert files_of(root / "then/a") == expected
             assert out(instance, "ls", f"data@{stamp(6)}:/a").split() == ["kept", "later", "model"]
             assert "7 days" in instance.cli("ls", "data@8d ago", check=1).stderr
-        else:
-            assert "deleted" in done.stderr
+        else:  # nothing tells whether "deleted" was still there
+            for words in undelete, ("cp", "-r", f"data@{then}:/a", "work:/a"):
+                assert "add --merge" in instance.cli(*words, check=1).stderr and not files_of(root / "work")
+            assert [(root / "then/a" / name).read_bytes() for name in ("kept", "model")] == [b"kept", b"second"]
+            with pytest.raises(OSError, match="Input/output|Stale"):
+                (root / "then/a/deleted").read_bytes()
+            instance.cli("undelete", "data:/a/deleted", "--at", then, "--to", "work:/named", check=0)
+            assert "may have been gone" in instance.cli(*undelete, "--merge", check=0).stderr
+        assert files_of(root / "work/a") == expected
         assert json.loads(out(instance, "versions", "data:/a", "-o", "json"))["bursts"]
 
 

@@ -3,17 +3,23 @@ import contextlib
 import os
 import re
 import shutil
+import signal
 import subprocess
+import time
 
 import pytest
 from test_snapshots import stalled_restore, write_parts
 from test_undelete import Bucket, bucket, minio, now  # noqa: F401 - fixtures
 
+import fake_clouds
+from fake_store import etag
 from harness import wait_for
 from real_stores import MINIO_KMS_KEY
 from relay import Relay
+from s3_front import S3Front
 from snapshots import LARGE, dataset, document, listed, policy, s3, secret, snapshot
 from writable import files_of, flush, restart_empty
+from writable_clouds import Blob, DataLake
 
 
 def test_a_parent_of_another_target_returns_with_its_mode(origin, instance):
@@ -76,6 +82,25 @@ def test_the_help_names_the_operands_of_each_action(instance):
     text = snapshot(instance, "--help").stdout
     for action in "create", "verify", "delete", "restore":
         assert snapshot(instance, action, check=2).stderr.partition("usage: larder snapshot ")[2].strip() + "  " in text
+
+
+def test_a_copy_that_azure_fails_leaves_no_empty_blob(instance):
+    def fail_once(r):
+        """Copy Blob makes an empty blob at once, which stays if the copy fails."""
+        if not r.headers["x-ms-copy-source"] or failed:
+            return store.respond(r)
+        failed.append(r.key)
+        store.add(r.key, Blob(headers={"x-ms-copy-status": "failed", **{k.lower(): v for k, v in r.headers.items() if "-meta-" in k}}))
+        return r.reply(202, etag=etag(b""), x_ms_copy_status="pending")
+
+    with DataLake() as store:
+        failed, store.hook = [], fail_once
+        store.add("model", Blob(b"weights"))
+        instance.start(dataset(sources=[{**fake_clouds.source("azure", store.url), "anonymous": True}], write={"mode": "WriteThrough"}))
+        instance.cli("cp", "data:/model", "data:/best", check=1)
+        assert failed == ["best"] and "best" not in store.blobs
+        instance.cli("cp", "data:/model", "data:/best", check=0)
+        assert store.blobs["best"].data == b"weights"
 
 
 @contextlib.contextmanager
@@ -173,3 +198,103 @@ def test_an_object_that_is_replaced_just_before_its_copy_is_not_saved_as_the_old
         flush(instance)
         snapshot(instance, "create", "data", "second")
         assert relay.log.count(f"HEAD /{plain.name}/data/model") == 1
+
+
+@contextlib.contextmanager
+def fronted(instance, bucket, server):  # noqa: F811
+    """Yields a proxy that enforces permissions for a WriteThrough Dataset, and calls itself @server."""
+    with S3Front(bucket.store.url) as front:
+        front.server_header = server
+        front.actions |= {"GetLifecycleConfiguration"}
+
+        def respond(r):
+            r.key = r.path.partition("?")[0].partition(f"/{bucket.name}/")[2]
+            return front.respond(r)
+
+        front.hook = respond
+        source, destination = (s3(front.url, bucket.name, prefix, "keys") for prefix in ("data/", "backups/"))
+        instance.start(secret("keys", bucket.store.secret) + dataset(
+            sources=[source], write={"mode": "WriteThrough"}, snapshots=[policy(destination)]))
+        yield front
+
+
+def copies(then):
+    return [("cp", "data:/a/rows", "data:/copy"), ("cp", "-r", "--consistent", "data:/a", "data:/clone"),
+            ("snapshot", "create", "data:/a", "first"), ("undelete", "data:/a/rows", "--at", then, "--to", "data:/back")]
+
+
+TAG_ACTIONS = {f"{verb}Object{version}Tagging" for verb in ("Get", "Put") for version in ("", "Version")}
+WITHOUT_TAGS = "refused to read or write the tags of 1 of the files"
+
+
+@pytest.mark.heavy
+def test_tags_that_may_not_be_read_fail_a_copy_but_no_undelete(bucket, instance):  # noqa: F811
+    bucket.s3.put_object(Bucket=bucket.name, Key="data/a/rows", Body=b"1", Tagging="class=secret")
+    *strict, undelete = copies(now())
+    with fronted(instance, bucket, "MinIO") as front:
+        front.actions -= TAG_ACTIONS
+        for words in strict:
+            assert "allow s3:GetObjectTagging" in instance.cli(*words, check=1).stderr
+        assert WITHOUT_TAGS in instance.cli(*undelete, check=0).stderr
+        assert sorted(os.listdir(instance.mount)) == ["a", "back"] and not listed(instance)
+        (instance.mount / "a/rows").rename(instance.mount / "renamed")
+        flush(instance)
+
+
+@pytest.mark.heavy
+def test_on_amazon_a_copy_without_permissions_for_tags_says_so_and_is_not_archived(bucket, instance):  # noqa: F811
+    def as_amazon(r):
+        """It counts no tags for such a caller. The object was restored from Glacier."""
+        send = r.reply
+        archived = {"x-amz-storage-class": "GLACIER", "x-amz-restore": 'ongoing-request="false"'} if r.key == "data/a/rows" else {}
+        r.reply = lambda *args, **headers: send(*args, **{**headers, "x-amz-tagging-count": None, **archived})
+        classes.add(r.headers["x-amz-storage-class"])
+        takes_tags = r.headers["x-amz-copy-source"] and not r.headers["x-amz-tagging-directive"] and "uploadId" not in r.query
+        return takes_tags and r.error(403, "AccessDenied")
+
+    bucket.s3.put_object(Bucket=bucket.name, Key="data/a/rows", Body=b"1", Tagging="class=secret")
+    classes = set()
+    with fronted(instance, bucket, "AmazonS3") as front:
+        front.actions -= TAG_ACTIONS
+        front.refuses = as_amazon
+        for words in copies(now()):
+            assert WITHOUT_TAGS in instance.cli(*words, check=0).stderr, words
+        assert classes == {None} and bucket.get("back") == bucket.get("copy") == b"1"
+
+
+@pytest.mark.heavy
+def test_a_restore_that_has_renewed_its_record_does_not_block_the_deletion(bucket, instance):  # noqa: F811
+    def renew(request):
+        """As the restore does after a minute."""
+        if request.startswith("GET") and "/files/" in request:
+            [(key, _)] = bucket.versions("backups/first/restore-")
+            renewals.append(bucket.s3.put_object(Bucket=bucket.name, Key=key, Body=b"{}"))
+
+    bucket.put("a/rows", b"1")
+    with relayed(instance, bucket) as (_, relay):
+        snapshot(instance, "create", "data:/a", "first")
+        renewals, relay.throttles = [], renew
+        snapshot(instance, "restore", "data", "first", "data:/back")
+        snapshot(instance, "delete", "data", "first")
+        assert renewals and not listed(instance)
+
+
+@pytest.mark.heavy
+def test_an_interrupted_undelete_advises_its_absolute_time(bucket, instance):  # noqa: F811
+    def is_copy(request):
+        return request.startswith(f"PUT /{bucket.name}/data/b/rows")
+
+    bucket.put("a/rows", b"1")
+    written = time.time()
+    wait_for("the version to be older than the time", lambda: time.time() > written + 2)
+    with relayed(instance, bucket) as (root, relay):
+        relay.throttles = is_copy
+        command = instance.command_of("undelete", "data:/a", "--at", "1s ago", "--to", "data:/b")
+        with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as job:
+            wait_for("the copy", lambda: any(is_copy(request) for request in relay.log))
+            job.send_signal(signal.SIGINT)
+            [then] = re.findall(r"again with the time (\S+)", job.communicate()[1])
+        relay.throttles = None
+        bucket.put("a/rows", b"2")
+        instance.cli("undelete", "data:/a", "--at", then, "--to", "data:/b", check=0)
+        assert files_of(root / "b") == {"rows": b"1"}

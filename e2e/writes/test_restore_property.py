@@ -2,10 +2,10 @@
 
 SEED=N repeats a run, and LARDER_RESTORE_SEEDS is the number of seeds in each test. `make test-restores` runs many."""
 import contextlib
+import functools
 import itertools
 import os
 import random
-import re
 import shutil
 import stat
 import threading
@@ -34,12 +34,12 @@ STORES = [pytest.param(("Scratch", False), id="Scratch"), pytest.param(("WriteBa
 def seeds():
     first = int(os.environ.get("SEED") or random.randrange(10**9))
     for seed in range(first, first + int(os.environ.get("LARDER_RESTORE_SEEDS", "1"))):
-        print(f"SEED={seed}")
+        print(f"SEED={seed}", flush=True)
         yield seed, random.Random(seed)
 
 
-def make_tree(rng, top, is_scratch):
-    """Every directory has a file, because a versioned bucket of MinIO forgets empty ones."""
+def make_tree(rng, top, is_scratch, may_be_empty):
+    """Without @may_be_empty, every directory has a file."""
     top.mkdir(parents=True)
     directories, files = [top], []
     for _ in range(12):
@@ -57,11 +57,12 @@ def make_tree(rng, top, is_scratch):
         else:
             path.write_bytes(rng.randbytes(rng.choice([0, 10, 70_000, (1 << 20) + 1] if kind == "file" else [10])))
             if kind == "sparse":
-                os.truncate(path, 9 << 20)
+                os.truncate(path, 3 << 20)
             files.append(path)
     for directory in directories:
-        (directory / "kept").write_bytes(rng.randbytes(4))
-        files.append(directory / "kept")
+        if directory == top or not may_be_empty or rng.random() < 0.5:
+            (directory / "kept").write_bytes(rng.randbytes(4))
+            files.append(directory / "kept")
     for path in [*files, *directories, top.parent]:
         os.chown(path, rng.choice([1001, 1002]), rng.choice([500, 501]))
         path.chmod(rng.choice([0o600, 0o640, 0o644, 0o755] if path in files else [0o700, 0o750, 0o755, 0o2770]))
@@ -70,12 +71,14 @@ def make_tree(rng, top, is_scratch):
         os.utime(path, (10**9, 10**9 + rng.randrange(10**8)))
 
 
-def statuses(top):
-    """By the path below @top. Entries may come and go meanwhile."""
-    found = {}
-    for path in [top, *(os.path.join(d, name) for d, directories, files in os.walk(top) for name in directories + files)]:
-        with contextlib.suppress(FileNotFoundError):
-            found[os.path.relpath(path, top)] = os.lstat(path)
+def statuses(top, names=None):
+    """By the path below @top, of which only @names count if they are given. Entries may come and go meanwhile."""
+    found, paths = {}, ["."]
+    for path in paths:
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError):
+            found[path] = os.lstat(f"{top}/{path}")
+            if stat.S_ISDIR(found[path].st_mode):
+                paths += (names or os.listdir(top)) if path == "." else [f"{path}/{name}" for name in os.listdir(f"{top}/{path}")]
     return found
 
 
@@ -84,19 +87,31 @@ def rights(found, users):
     def allows(s, user, bit):
         return s.st_mode >> (6 if s.st_uid == user[0] else 3 if s.st_gid == user[1] else 0) & bit
 
-    def reaches(path, user):
-        parent = os.path.dirname(path) or "."
-        return path == "." or (parent in found and allows(found[parent], user, 1) and reaches(parent, user))
+    @functools.cache
+    def entering(path):
+        """The users who reach the entries of the directory @path."""
+        return [user for user in reaching(path) if allows(found[path], user, 1)] if path in found else []
+
+    def reaching(path):
+        return users if path == "." else entering(os.path.dirname(path) or ".")
 
     # An owner can always give itself a right.
-    return {(path, user, bit) for path, s in found.items() for user in users for bit in (4, 2)
-            if not stat.S_ISLNK(s.st_mode) and (s.st_uid == user[0] or allows(s, user, bit)) and reaches(path, user)}
+    return {(path, user, bit) for path, s in found.items() if not stat.S_ISLNK(s.st_mode) for user in reaching(path) for bit in (4, 2)
+            if s.st_uid == user[0] or allows(s, user, bit)}
+
+
+def only(description, keeps):
+    def is_lost(name, key):
+        return "lost directories" in keeps and key != "type" and description[name, "type"] == stat.S_IFDIR
+
+    return {(name, key): value for (name, key), value in description.items() if key in keeps and not is_lost(name, key)}
 
 
 class World:
     """The Dataset "data", and a relay in front of its store and of its snapshots."""
 
-    def __init__(self, instance, relay, mode, bucket):
+    def __init__(self, instance, viewer, relay, mode, bucket):
+        self.viewer = viewer
         self.instance, self.relay, self.bucket, self.is_scratch = instance, relay, bucket, mode == "Scratch"
         name, keys = (bucket.name, "keys") if bucket else ("bucket", "")
         self.backups = s3(relay.url, name, "", keys)
@@ -117,10 +132,10 @@ class World:
         if not self.is_scratch:
             flush(self.instance)
 
-    def make(self, seed, rng):
+    def make(self, seed, rng, may_be_empty=True):
         """Returns the path of a new tree in a new parent."""
         path = f"{seed}/tree"
-        make_tree(rng, self.root / path, self.is_scratch)
+        make_tree(rng, self.root / path, self.is_scratch, may_be_empty)
         if self.bucket:
             self.run("cp", "data:/upload", f"data:/{path}/upload")
         self.settle()
@@ -142,7 +157,7 @@ class World:
             path, e = top / name, {"type": stat.S_IFMT(s.st_mode)}
             if stat.S_ISLNK(s.st_mode):
                 e["content"] = os.readlink(path)
-            elif stat.S_ISREG(s.st_mode) or "lost directories" not in keeps:
+            else:
                 e.update(mode=oct(stat.S_IMODE(s.st_mode)), owner=(s.st_uid, s.st_gid))
                 e["permissions"] = name == "upload" or s.st_mode & 0o777
                 if "xattrs" in keeps:
@@ -156,8 +171,8 @@ class World:
                 if name == "upload" and "headers" in keeps:
                     e["headers"] = self.headers(path)
                     del e["mtime"]  # it has none of its own
-            found.update({(name, key): value for key, value in e.items() if key in keeps})
-        return found
+            found.update({(name, key): value for key, value in e.items()})
+        return only(found, keeps)
 
     @contextlib.contextmanager
     def fault(self, kind, number, watch, intrude):
@@ -168,8 +183,7 @@ class World:
             watch()
             if next(counter) == number:
                 chosen.append(request)
-                # A refused upload waits for a person. Whoever may not read an object's tags gets a copy without them.
-                if kind == "refusal" and not re.match(r"PUT|POST|GET \S+/upload($|\?tagging)", request):
+                if kind == "refusal" and not request.startswith(("PUT", "POST")):  # a refused upload waits for a person
                     self.relay.denied = (request,)
                 elif kind == "kill":
                     self.instance.kill_worker()
@@ -193,9 +207,8 @@ class World:
         rng.shuffle(names)
 
         def watch():
-            found = rights(statuses(top.parent), users)
-            exposed.update(right for right in found - allowed if right[0].partition("/")[0] in (".", top.name) and
-                           right[0] not in [f"{top.name}/{name}" for name in theirs] and
+            found = rights(statuses(top.parent, [top.name]), users)
+            exposed.update(right for right in found - allowed if right[0] not in [f"{top.name}/{name}" for name in theirs] and
                            ("lost directories" not in keeps or os.path.isfile(top.parent / right[0])))
 
         def watch_scratch():
@@ -219,6 +232,9 @@ class World:
         for name in theirs:
             assert (top / name).read_bytes() == b"theirs" and first.returncode
             (top / name).unlink()
+        if words[0] == "undelete" and "refused to read or write the tags of 1 " in first.stderr:
+            assert kind == "refusal"
+            (top / "upload").unlink()
         if "--consistent" in words and os.path.lexists(top):  # it cannot be resumed
             self.remove(path)
         self.run(*words)
@@ -228,24 +244,31 @@ class World:
         assert self.describe(top, keeps) == expected, first.stderr
 
     def describe_mounted(self, method, name):
-        folder = self.instance.folder / name
-        folder.mkdir()
-        other = Instance(folder)
-        try:
-            text = self.secret + dataset(sources=[{**self.backups, "snapshot": f"{method.title()}/{name}"}])
-            return self.describe(other.start(text).mount, MOUNTED)
-        finally:
-            other.end()
-            shutil.rmtree(folder)
+        """In another instance, which faults do not hit. With a second Dataset, each has its own directory."""
+        (self.viewer.folder / "empty").mkdir(exist_ok=True)
+        text = (self.secret + dataset(name, sources=[{**self.backups, "snapshot": f"{method.title()}/{name}"}]) +
+                dataset("empty", sources=[{"file": {"path": str(self.viewer.folder / "empty")}}]))
+        if self.viewer.up_process:
+            (self.viewer.folder / "dataset.yaml").write_text(text)
+            self.viewer.cli("apply", check=0)
+        else:
+            self.viewer.start(text)
+        return self.describe(self.viewer.mount / name, MOUNTED)
 
 
 @pytest.fixture(params=STORES)
-def world(request, origin, instance):
+def world(request, origin, instance, place):
     mode, has_versions = request.param
     (origin.root / "bucket").mkdir(exist_ok=True)
     bucket = Bucket(request.getfixturevalue("minio")).keep_versions() if has_versions else None
-    with Relay(bucket.store.url if bucket else origin.endpoint) as relay:
-        yield World(instance, relay, mode, bucket)
+    viewer = Instance(place)
+    with Relay(bucket.store.url if bucket else origin.endpoint) as relay, contextlib.ExitStack() as stack:
+        stack.callback(viewer.end)
+        yield World(instance, viewer, relay, mode, bucket)
+
+
+def rights_of(status):
+    return status.st_mode, status.st_uid, status.st_gid
 
 
 def renamed(allowed, name):
@@ -254,30 +277,34 @@ def renamed(allowed, name):
 
 def test_what_comes_back_is_exact_and_is_never_open_to_others(world):
     for seed, rng in seeds():
-        path = world.make(seed, rng)
+        loses_directories = world.bucket and rng.random() < 0.3  # as if another client had deleted them
+        path = world.make(seed, rng, not loses_directories)
         top, name = world.root / path, f"s{seed}"
         allowed, method = rights(statuses(top.parent), USERS), rng.choice(world.policies)
-        saved, undeleted = EVERYTHING | OBJECT, BASICS | OBJECT | {"mtime", "lost directories"}
-        original = {frozenset(keeps): world.describe(top, keeps) for keeps in (BASICS | OBJECT, saved, undeleted, MOUNTED)}
+        saved, undeleted = EVERYTHING | OBJECT, BASICS | OBJECT | {"mtime", *["lost directories"] * bool(loses_directories)}
+        original = world.describe(top, saved | MOUNTED)
         parent, then = top.parent.stat(), now()
 
         def check(words, to, keeps, users=USERS, rng=rng, original=original, allowed=allowed):
-            world.check_copy(rng, words, to, original[frozenset(keeps)], keeps, renamed(allowed, os.path.basename(to)), users)
+            world.check_copy(rng, words, to, only(original, keeps), keeps, renamed(allowed, os.path.basename(to)), users)
 
         check(("cp", "-r", f"data:/{path}", f"data:/{seed}/copy"), f"{seed}/copy", BASICS | OBJECT)
         check(("cp", "-r", "--consistent", f"data:/{path}", f"data:/{seed}/clone"), f"{seed}/clone", saved)
         for one in f"{name}-before", name:  # the second reuses the copies of the first
             world.run("snapshot", "create", f"data:/{path}", one, "--policy", method)
         world.run("snapshot", "delete", "data", f"{name}-before", "--policy", method)
-        mounted, shown = world.describe_mounted(method, name), original[frozenset(MOUNTED)]
+        mounted, shown = world.describe_mounted(method, name), only(original, MOUNTED)
         assert not mounted.pop((".", "permissions")) & ~shown.pop((".", "permissions"))  # its parents narrow it
         assert mounted == shown
         world.remove(str(seed))
         check(("snapshot", "restore", "data", name, "--policy", method), path, saved)
-        assert top.parent.stat()[stat.ST_MODE] == parent.st_mode and top.parent.stat()[4:6] == parent[4:6]
+        assert rights_of(top.parent.stat()) == rights_of(parent)
         world.remove(str(seed))
+        if loses_directories:
+            world.bucket.forget_directories(f"{seed}/")
         if world.bucket:
-            check(("undelete", f"data:/{path}", "--at", then), path, undeleted, OUTSIDERS)
+            check(("undelete", f"data:/{path}", "--at", then), path, undeleted, OUTSIDERS if loses_directories else USERS)
+            assert loses_directories or rights_of(top.parent.stat()) == rights_of(parent)
             world.remove(str(seed))
         world.run("snapshot", "delete", "data", name, "--policy", method)
 

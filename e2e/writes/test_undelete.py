@@ -44,6 +44,12 @@ class Bucket:
     def versions(self, prefix="data/"):
         return {(v["Key"], v["VersionId"]) for v in self.s3.list_object_versions(Bucket=self.name, Prefix=prefix).get("Versions", [])}
 
+    def forget_directories(self, path=""):
+        """Leaves the bucket as if another client had removed the directories below @path."""
+        for key, version in self.versions(f"data/{path}"):
+            if "/.larder-upload-marker-" in key:
+                self.s3.delete_object(Bucket=self.name, Key=key, VersionId=version)
+
 
 @pytest.fixture(scope="module")
 def minio():
@@ -94,7 +100,6 @@ def test_a_removed_tree_returns_beside_the_objects_of_another_writer(bucket, ins
     bucket.put("a/theirs", b"theirs")
     before = bucket.versions()
     assert not [key for key, _ in before if key.endswith("/")]  # MinIO keeps no versions of directory markers
-    del original["private/empty"]
 
     done = instance.cli("undelete", root / "a", "--at", then, "--merge", check=0)
     assert done.stderr.startswith("restoring 7 files, 3.0 MiB; the store copies")
@@ -124,6 +129,7 @@ def test_a_directory_whose_mode_is_lost_returns_private(bucket, instance, path, 
     then = now()
     shutil.rmtree(root / "private")
     flush(instance)
+    bucket.forget_directories()
     assert "Only the owners of their files may enter 2 of" in instance.cli("undelete", f"data:/{path}", "--at", then, check=0).stderr
     assert "Only the owners" not in instance.cli("undelete", f"data:/{path}", "--at", then, check=0).stderr
     flush(instance)
@@ -144,6 +150,7 @@ def test_a_directory_whose_mode_is_lost_admits_the_owners_of_its_files(bucket, i
     then, default = now(), (root / "top/foreign").stat().st_mode
     shutil.rmtree(root / "top")
     flush(instance)
+    bucket.forget_directories()
     instance.cli("undelete", "data:/top", "--at", then, *words, check=0)
     top = root / ("back" if words else "top")
     assert (top / "foreign").stat().st_mode == default
@@ -152,6 +159,37 @@ def test_a_directory_whose_mode_is_lost_admits_the_owners_of_its_files(bucket, i
     for uid in 1234, 5678:
         found = (top / f"homes/{uid}").stat()
         assert (found.st_mode & 0o777, found.st_uid) == (0o700, uid)
+
+
+@pytest.mark.parametrize("mode", ["WriteBack", "WriteThrough"])
+def test_directories_return_as_they_were_at_that_time(bucket, instance, mode):
+    def modes(top):
+        return {str(path.relative_to(top)): path.stat().st_mode & 0o777 for path in top.rglob("*")}
+
+    root = instance.start(bucket.document(mode)).mount
+    for name in "empty", "changed", "used", "full/.git", "gone-before":
+        (root / "a" / name).mkdir(0o750, parents=True)
+    (root / "a/full/.git/file").touch()
+    flush(instance)
+    (root / "a/gone-before").rmdir()
+    flush(instance)
+    original, then = modes(root / "a"), now()
+    (root / "a/changed").chmod(0o777)
+    (root / "a/made-later").mkdir()
+    (root / "a/used/file").touch()
+    flush(instance)
+    (root / "a/used/file").unlink()
+    flush(instance)
+    root = restart_empty(instance, bucket.document(mode))
+    shutil.rmtree(root / "a")
+    flush(instance)
+    assert not bucket.s3.list_objects_v2(Bucket=bucket.name)["KeyCount"]
+    earlier = dataset("then", sources=[{**s3(bucket.store.url, bucket.name, "data/", "keys"), "at": then}])
+    root = restart_empty(instance, bucket.document(mode) + earlier)
+    assert not os.listdir(root / "data")
+    assert "note" not in instance.cli("undelete", "data:/a", "--at", then, check=0).stderr
+    assert modes(root / "data/a") == modes(root / "then/a") == original
+    assert "warning" not in instance.output()
 
 
 def test_a_deletion_that_is_not_uploaded_yet_is_undone(bucket, instance):

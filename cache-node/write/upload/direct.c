@@ -238,6 +238,7 @@ static int put_reserved(struct operation *o, const struct direct_request *q, str
 	PROFILE_WAIT(WAIT_UPLOAD);
 	volume_direct_tag(q, tag);
 	int r = headers || !q->headers ? open_store(o) : -ENOMEM;
+	o->writer.lacks_tags = q->lacks_tags;
 	if (!r)
 		r = check_condition(o, q, tag, size, &stored);
 	if (!r)

@@ -79,6 +79,11 @@ struct call_text;
 /* Appends "versionId=ID" to a text of @call. */
 void s3_add_version(struct web_call *call, struct call_text *text, const struct validator *version);
 
+/* Adds the tags of the object, or of its @version unless that is NULL, to what the response @head has said of it. @all: also if the
+ * store does not announce tags. What it does not implement or refuses is left out. */
+MUST_CHECK int s3_describe_tags(const struct write_job *job, const struct web_call *head,
+				const struct validator *version, bool all, struct source_description *ret);
+
 /* For struct write_driver. */
 int s3_remove_batch(struct write_job *job, const char *const *keys, size_t count, bool *ret_deleted);
 int s3_set_tags(struct write_job *job, const char *xml);

@@ -1,12 +1,47 @@
 /*
- * Changes the tags of S3 objects.
+ * Reads and changes the tags of S3 objects.
  */
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "common/source/s3/s3_source.h"
 #include "common/source/web/xml_fields.h"
 #include "common/source/write/description.h"
 #include "common/source/write/web_call.h"
+
+/* Amazon counts no tags for a caller who may not read them, so only a request for them shows whether a count of none is true. */
+int s3_describe_tags(const struct write_job *job, const struct web_call *head,
+		     const struct validator *version, bool all, struct source_description *ret)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "GET", .key = job->key};
+	struct s3_source *s = s3_source_of(job->writer->source);
+	bool has_tags = strtoul(call_header(head, "x-amz-tagging-count"), NULL, 10) != 0,
+	     is_amazon = strcmp(call_header(head, "server"), "AmazonS3") == 0;
+	bool doubts_count = is_amazon && job->writer->lacks_tags && !s->may_read_tags;
+
+	if (has_tags || s->is_minio || is_amazon)
+		s->counts_tags = true;
+	if (job->original)
+		job->original->is_untagged = !has_tags && s->counts_tags && s->may_read_tags;
+	if (s->no_tags || !(has_tags || doubts_count || (all && !s->counts_tags)))
+		return 0;
+	call_printf(&call, &call.target, version ? "tagging=&" : "tagging=");
+	if (version)
+		s3_add_version(&call, &call.target, version);
+	int rc = web_call_run(job, &call);
+	if (rc == 0 && !description_add_tags(ret, call_string(&call.reply)))
+		rc = write_fail(job, -ERR_CORRUPT, "the response is not a set of tags");
+	if (rc == -ERR_CORRUPT && has_tags && job->writer->lacks_tags)
+		return rc;
+	if (!version && (rc == -EOPNOTSUPP || rc == -ERR_CORRUPT))
+		s->no_tags = true;
+	if (!version && rc == 0 && doubts_count)
+		s->may_read_tags = true;
+	ret->hides_tags = rc == -EACCES && has_tags;
+	if (rc == -EACCES && (has_tags || doubts_count))
+		write_note_lacking_tags(job);
+	return source_is_refusal(rc) || rc == -ERR_CORRUPT ? 0 : rc;
+}
 
 /* A store that does not know ?tagging would replace or delete the object, so it must first answer a GET with a tag set. */
 static int get_tags(const struct write_job *job, struct web_call *call)

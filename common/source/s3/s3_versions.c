@@ -91,19 +91,6 @@ static int each(const struct write_job *job, source_version_fn *visit, void *ctx
 	}
 }
 
-static int read_tags(const struct write_job *job, const struct validator *version,
-		     struct source_description *ret)
-{
-	WEB_CALL_CLEANUP struct web_call call = {.method = "GET", .key = job->key};
-
-	call_printf(&call, &call.target, "tagging=&");
-	s3_add_version(&call, &call.target, version);
-	int rc = web_call_run(job, &call);
-	if (rc == 0 && !description_add_tags(ret, call_string(&call.reply)))
-		return write_fail(job, -ERR_CORRUPT, "the response is not a set of tags");
-	return source_is_refusal(rc) ? 0 : rc;
-}
-
 static int describe(struct write_job *job, const struct validator *version, struct source_description *ret)
 {
 	WEB_CALL_CLEANUP struct web_call call = {.method = "HEAD", .key = job->key};
@@ -115,9 +102,7 @@ static int describe(struct write_job *job, const struct validator *version, stru
 				  "the store answered with another version than was asked for");
 	if (rc == 0)
 		rc = web_call_describe(job, &call, ret);
-	return rc || !strtoul(call_header(&call, "x-amz-tagging-count"), NULL, 10)
-		       ? rc
-		       : read_tags(job, version, ret);
+	return rc ? rc : s3_describe_tags(job, &call, version, false, ret);
 }
 
 static int get_versioning(const struct write_job *job, enum bucket_versioning *ret)

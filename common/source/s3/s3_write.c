@@ -204,6 +204,7 @@ static bool drops_tags(struct write_job *job, int rc, bool copies)
 	    *tags != job->original->description.attributes.field[SOURCE_TAGS] || (*tags ? !**tags : !copies))
 		return false;
 	*tags = "";
+	write_note_lacking_tags(job);
 	return true;
 }
 
@@ -551,20 +552,20 @@ static int head(struct write_job *job)
 }
 
 /* What the store does not implement or lets us not read is left out. */
-static int read_subresource(const struct write_job *job, const char *name, atomic_bool *unknown,
-			    bool (*parse)(struct source_description *, const char *),
-			    struct source_description *ret)
+static int read_grants(const struct write_job *job, struct source_description *ret)
 {
 	WEB_CALL_CLEANUP struct web_call call = {.method = "GET", .key = job->key};
+	struct s3_source *s = s3_source_of(job->writer->source);
 
-	if (atomic_load(unknown))
+	if (s->no_acls)
 		return 0;
-	call_printf(&call, &call.target, "%s=", name);
+	call_printf(&call, &call.target, "acl=");
 	int rc = web_call_run(job, &call);
-	if (rc == -EOPNOTSUPP || rc == -ERR_CORRUPT || (rc == 0 && !parse(ret, call_string(&call.reply))))
-		atomic_store(unknown, true);
+	if (rc == -EOPNOTSUPP || rc == -ERR_CORRUPT ||
+	    (rc == 0 && !description_add_grants(ret, call_string(&call.reply))))
+		s->no_acls = true;
 	if (strstr(call_string(&call.reply), MINIO_GRANTEE))
-		s3_source_of(job->writer->source)->is_minio = true;
+		s->is_minio = true;
 	return source_is_refusal(rc) || rc == -ERR_CORRUPT ? 0 : rc;
 }
 
@@ -621,16 +622,8 @@ static int describe(struct write_job *job, bool all, struct source_description *
 	if (rc || (all && (rc = yield_to_bucket_key(job, ret)) != 0))
 		return rc;
 	bool is_minio = s->is_minio; /* which has no ACLs */
-	bool has_tags = strtoul(call_header(&call, "x-amz-tagging-count"), NULL, 10) != 0;
-	if (has_tags || is_minio || strcmp(call_header(&call, "server"), "AmazonS3") == 0)
-		s->counts_tags = true;
-	if (job->original)
-		job->original->is_untagged = !has_tags && s->counts_tags && s->may_read_tags;
-	if (has_tags || (all && !s->counts_tags))
-		rc = read_subresource(job, "tagging", &s->no_tags, description_add_tags, ret);
-	return rc || !all || is_minio
-		       ? rc
-		       : read_subresource(job, "acl", &s->no_acls, description_add_grants, ret);
+	rc = s3_describe_tags(job, &call, NULL, all, ret);
+	return rc || !all || is_minio ? rc : read_grants(job, ret);
 }
 
 /* R2 and Garage give each write a version id, but keep no versions. Knowing MinIO only saves the probes for what it does. */

@@ -34,7 +34,7 @@ void description_init(struct source_description *d)
 	d->object = (struct source_object){0};
 	d->attributes = (struct source_attributes){.metadata = d->metadata};
 	d->version_id = NULL;
-	d->overflows = false;
+	d->overflows = d->hides_tags = false;
 	d->text_len = 0;
 }
 

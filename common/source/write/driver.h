@@ -177,6 +177,13 @@ static inline struct write_job write_job_for(const struct write_job *job, const 
 	return (struct write_job){.writer = job->writer, .key = key, .err = job->err};
 }
 
+/* The job goes on without tags that its object has or may have. */
+static inline void write_note_lacking_tags(const struct write_job *job)
+{
+	if (job->writer->lacks_tags)
+		*job->writer->lacks_tags = true;
+}
+
 /* The key of the file whose access rights a file system gives to the job's file, or NULL. */
 static inline const char *write_model_key(const struct write_job *job)
 {

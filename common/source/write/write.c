@@ -361,6 +361,8 @@ int write_resolve(struct write_job *job, const struct source_original *copy_of, 
 		if (o->description.overflows)
 			return write_fail(&like, -EFBIG,
 					  "the object has more metadata or grants than can be kept");
+		if (o->description.hides_tags && job->writer->lacks_tags)
+			return write_fail(&like, -EACCES, SOURCE_HIDDEN_TAGS);
 		job->original = rc || like.result.type == SOURCE_TYPE_DIR ? NULL : o;
 	}
 	attributes_inherit(&job->attributes, job->key, job->original ? &job->original->description : NULL,
