@@ -272,11 +272,14 @@ class TestOneCluster:
         time.sleep(1)
         team.sh("data", "rm -r /data/a")
         assert plugin("ls", f"data@{when}:/a").split() == ["f"]
+        assert plugin("cat", f"data@{when}:/a/f") == plugin("cat", "data@first:/a/f") == "one\n"
+        assert "a/f" in plugin("diff", "data@first", "data") and "4 B" in plugin("du", f"data@{when}:/a")
+        plugin("cp", f"data@{when}:/a/f", "data:/then")
         start(team, larder("Dataset", "earlier", sources=[{**data["spec"]["sources"][0], "at": when.replace(" ", "T") + "Z"}],
                            access={"uid": 1000}), user("earlier"))
         assert team.sh("earlier", "cat /data/a/f") == "one\n"
         plugin("undelete", "data:/a", "--at", when)
-        assert team.sh("data", "cat /data/a/f /data/b/f /data/c/f") == "one\n" * 3
+        assert team.sh("data", "cat /data/a/f /data/b/f /data/c/f /data/then") == "one\n" * 4
         assert 'user "tom" cannot get' in plugin("cp", "-r", "data:/a", "platform/homes:/x", check=False)
         world.cluster.kubectl("create", "rolebinding", "tom", "-n", "platform", "--clusterrole=view", "--user=tom")
         assert "needs pods/exec" in plugin("cp", "-r", "data:/a", "platform/homes:/x", check=False)
