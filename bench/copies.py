@@ -38,8 +38,9 @@ def store_with(ctx: Context, count: int, size: int) -> Iterator[Minio]:
         for i in range(count):
             (folder / f"from/f{i:05}").write_bytes(os.urandom(size))
         minio = Minio("minio", ctx.watch, ctx.work / "minio.log")
+        minio.drive = folder / "minio"
         stack.callback(minio.stop)
-        minio.start([programs.minio(), "server", "--quiet", "--address", minio.address, folder / "minio"],
+        minio.start([programs.minio(), "server", "--quiet", "--address", minio.address, minio.drive],
                     {"MINIO_ROOT_USER": KEYS[0], "MINIO_ROOT_PASSWORD": KEYS[1], "MINIO_BROWSER": "off", "MINIO_UPDATE": "off",
                      "MINIO_CI_CD": "1", "HOME": name})
         s5cmd(minio.url, "cp", f"{folder}/from/", f"s3://{BUCKET}/from/")

@@ -69,6 +69,7 @@ def get(address: str, path: str, query: str = "") -> bytes:
 
 class Minio(programs.Server):
     keys = KEYS
+    drive: pathlib.Path  # set by who needs its files
 
 
 @contextlib.contextmanager

@@ -3,7 +3,10 @@
 import concurrent.futures
 import datetime
 import functools
+import json
 import os
+import pathlib
+import shutil
 import statistics
 import subprocess
 import tempfile
@@ -94,18 +97,27 @@ def rclone(url: str, *words: str) -> bytes:
                                    env={"PATH": os.environ["PATH"], "RCLONE_CONFIG": "/dev/null", "no_proxy": "*"})
 
 
+def fill_versions(url: str, bucket: pathlib.Path, sample: pathlib.Path) -> str:
+    """Returns a time before the last version of each key. Uploading all would take a quarter of an hour, so MinIO stores one key, and
+    the others are copies of its file in @bucket."""
+    sample.write_bytes(b"1")
+    for _ in range(VERSIONS):
+        time.sleep(1)
+        then = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+        copies.s5cmd(url, "cp", str(sample), f"s3://{BUCKET}/keys/0/0")
+    versions = (bucket / "keys/0/0/xl.meta").read_bytes()
+    for i in range(1, KEY_COUNT - 1):
+        (bucket / f"keys/{i // 1000}/{i}").mkdir(parents=True)
+        (bucket / f"keys/{i // 1000}/{i}/xl.meta").write_bytes(versions)
+    os.sync()
+    return then
+
+
 def listing_at(ctx: Context) -> Figure:
     """The time lies before the last version of each key. Ours counts from the start of `larder up` until it is ready."""
     with copies.store_with(ctx, 1, 1) as minio, tempfile.TemporaryDirectory(dir=ctx.work) as folder:
         rclone(minio.url, "backend", "versioning", "BUCKET", "Enabled")
-        for i in range(KEY_COUNT - 1):
-            os.makedirs(f"{folder}/{i // 1000}", exist_ok=True)
-            with open(f"{folder}/{i // 1000}/{i}", "wb") as f:
-                f.write(b"1")
-        for _ in range(VERSIONS):
-            time.sleep(1)
-            then = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-            copies.s5cmd(minio.url, "cp", f"{folder}/", f"s3://{BUCKET}/keys/")
+        then = fill_versions(minio.url, minio.drive / BUCKET, pathlib.Path(folder, "sample"))
 
         def ours() -> float:
             began = time.monotonic()
@@ -124,6 +136,22 @@ def listing_at(ctx: Context) -> Figure:
         return speeds(KEY_COUNT, [in_turns(i, ours, theirs) for i in range(ctx.rounds)], "keys/s", [])
 
 
+def multiply(snapshot: pathlib.Path, times: int) -> None:
+    """Gives a snapshot of the directory "0" so many such directories. Their objects are hard links, which have the same ETags."""
+    header, top, *entries = map(json.loads, (snapshot / "index.jsonl").read_text().splitlines())
+    files = snapshot / header["attempt"] / "files"
+    header |= {name: header[name] * times for name in ("files", "bytes", "copiedBytes")} | {"entries": 1 + len(entries) * times}
+    with open(snapshot / "index.jsonl", "w") as index:
+        print(json.dumps(header), json.dumps(top), sep="\n", file=index)
+        for i in range(times):
+            if i:
+                shutil.copytree(files / "0", files / str(i), copy_function=os.link)
+            for entry in entries:
+                path = f"{i}{entry['path'][1:]}"
+                key = {"key": f"{header['attempt']}/files/{path}"} if "key" in entry else {}
+                print(json.dumps(entry | {"path": path} | key), file=index)
+
+
 def cost_of_files(ctx: Context, count: int) -> tuple[float, float]:
     """Returns the seconds of a restore of so many small files into Scratch, and the worker's peak anonymous MiB meanwhile."""
     with writes.directory(ctx) as root, concurrent.futures.ThreadPoolExecutor(1) as pool:
@@ -131,14 +159,18 @@ def cost_of_files(ctx: Context, count: int) -> tuple[float, float]:
         store = programs.Origin(ctx, {}, root=root)
         try:
             with backups.with_scratch(ctx, store, "backups") as larder:
-                backups.write_small(larder.mount / "scratch/small", count)
-                backups.take(larder, "small", count)
+                backups.write_small(larder.mount / "scratch/small", 1000)
+                backups.take(larder, "small", 1000)
+            multiply(root / "backups/small", count // 1000)
             with backups.with_scratch(ctx, store, "backups") as larder:
                 worker, peak = larder.worker(), 0.0
                 job = pool.submit(copies.seconds, functools.partial(run, larder, "restore", "scratch", "small"))
                 while concurrent.futures.wait([job], 0.1).not_done:
                     peak = max(peak, background.anonymous_mib(worker))
-                return job.result(), peak
+                seconds = job.result()
+                if sum(len(files) for _, _, files in os.walk(larder.mount / "scratch")) != count:
+                    raise RuntimeError("the restore did not bring back all files")
+                return seconds, peak
         finally:
             store.stop()
 
