@@ -13,7 +13,7 @@ import threading
 import pytest
 from test_undelete import Bucket, minio, now  # noqa: F401 - a fixture
 
-from harness import Instance, wait_for
+from harness import Instance, free_port, wait_for
 from relay import Relay
 from snapshots import dataset, listed, policy, s3, secret
 from writable import flush
@@ -252,6 +252,7 @@ class World:
             (self.viewer.folder / "dataset.yaml").write_text(text)
             self.viewer.cli("apply", check=0)
         else:
+            self.viewer.metrics_port = free_port()  # the first may be taken by now
             self.viewer.start(text)
         return self.describe(self.viewer.mount / name, MOUNTED)
 
