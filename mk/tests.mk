@@ -100,6 +100,11 @@ RESTORE_SEEDS ?= 300
 test-restores: build
 	@LARDER_RESTORE_SEEDS=$(RESTORE_SEEDS) sh mk/e2e.sh $(B) -n 2 e2e/writes/test_restore_property.py $(ARGS)
 
+TEST_ALL += test-restore-programs
+.PHONY: test-restore-programs
+test-restore-programs: build
+	@sh mk/e2e.sh $(B) e2e/writes/test_restore_programs.py $(ARGS)
+
 TEST_ALL += test-fleet
 .PHONY: test-fleet
 test-fleet: build
