@@ -160,6 +160,26 @@ def test_no_other_content_is_shown_for_a_time(bucket, instance):  # noqa: F811
     assert "7 days" in instance.cli("ls", "data@8d ago", check=1).stderr
 
 
+@pytest.mark.parametrize(("padding", "sizes"), [(0, [1000, 5000, 5000]), (2000, [1000, 5000, *[1000] * 6])])
+def test_minio_is_asked_for_large_pages_of_versions_unless_they_are_too_large(instance, padding, sizes):
+    def minio_like(r):
+        if "versions" not in r.query:
+            return "versioning" in r.query and r.reply(200, "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")
+        asked.append(int(r.query["max-keys"]))
+        first = int(r.query.get("key-marker", -1)) + 1
+        end = min(first + asked[-1], 7000)
+        versions = "".join(f"<Version><Key>{i:04}</Key><VersionId>v</VersionId><IsLatest>true</IsLatest><Size>1</Size><ETag>e</ETag>"
+                           f"<LastModified>2020-01-01T00:00:00Z</LastModified>{' ' * padding}</Version>" for i in range(first, end))
+        more = f"<IsTruncated>true</IsTruncated><NextKeyMarker>{end - 1:04}</NextKeyMarker>" if end < 7000 else ""
+        return r.reply(200, f"<ListVersionsResult>{more}{versions}</ListVersionsResult>")
+
+    asked = []
+    with FakeStore({}, lambda r: ("lifecycle" in r.query and r.error(404, "NoSuchLifecycleConfiguration")) or minio_like(r)) as store:
+        store.server_header = "MinIO"
+        instance.start(dataset(sources=[s3(store.url)], sync={"mode": "OnDemand"}))
+        assert out(instance, "ls", "data@1s ago").split() == [f"{i:04}" for i in range(7000)] and asked == sizes
+
+
 HOUR = 3600
 START = time.time() - 10 * HOUR
 # Name, content, the hour of its writing, and that of its end.

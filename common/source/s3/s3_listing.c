@@ -171,7 +171,7 @@ static int page_request(struct web_fetch *f)
 	CLEANUP(free_str) char *query = NULL;
 
 	if (c == &listing_of(f)->versions)
-		query = s3_place_versions_query(place, op->key, c->token);
+		query = s3_place_versions_query(place, op->key, c->token, 1000);
 	else if (op->want.list.shallow)
 		query = s3_place_level_query(place, op->key, c->token, op->want.list.first_only ? 1 : 1000);
 	else if (op->want.list.first_only && !c->token)

@@ -290,7 +290,7 @@ char *s3_place_start_after(const struct s3_place *place, char *query, const char
 	return before && value ? mem_printf("%s&start-after=%s", before, value) : NULL;
 }
 
-char *s3_place_versions_query(const struct s3_place *place, const char *prefix, const char *token)
+char *s3_place_versions_query(const struct s3_place *place, const char *prefix, const char *token, int keys)
 {
 	CLEANUP(free_str) char *p = encoded(place->prefix, prefix, 0);
 
@@ -299,6 +299,6 @@ char *s3_place_versions_query(const struct s3_place *place, const char *prefix, 
 	/* In order of name: "version-id-marker", the end of a token, comes after "prefix". */
 	const char *second = token ? strstr(token, "&version-id-marker=") : NULL;
 	size_t first_len = second ? (size_t)(second - token) : token ? strlen(token) : 0;
-	return mem_printf("encoding-type=url&%.*s%smax-keys=1000&prefix=%s%s&versions=", (int)first_len,
-			  token ? token : "", token ? "&" : "", p, second ? second : "");
+	return mem_printf("encoding-type=url&%.*s%smax-keys=%d&prefix=%s%s&versions=", (int)first_len,
+			  token ? token : "", token ? "&" : "", keys, p, second ? second : "");
 }

@@ -34,8 +34,9 @@ MUST_CHECK int s3_place_move(struct s3_place *place, const char *region);
 /* The encoded path of a key below the prefix; owned by the caller, NULL when out of memory. */
 MUST_CHECK char *s3_place_key_path(const struct s3_place *place, const char *key);
 
-/* The query of one page of ListObjectVersions; @token: as s3_list gives it. */
-MUST_CHECK char *s3_place_versions_query(const struct s3_place *place, const char *prefix, const char *token);
+/* The query of one page of ListObjectVersions, of up to @keys entries; @token: as s3_list gives it. */
+MUST_CHECK char *s3_place_versions_query(const struct s3_place *place, const char *prefix, const char *token,
+					 int keys);
 
 /* The query of one page of a listing below @prefix (itself below the place's), parameters in order. @token NULL: the
  * first page. Owned by the caller, NULL when out of memory. */

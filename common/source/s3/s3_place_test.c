@@ -156,8 +156,9 @@ static void a_bucket_moves_to_its_region(void **state)
 	assert_int_equal(s3_place_move(&p, "garage"), 0);
 	assert_string_equal(p.region, "garage");
 	assert_string_equal(p.origin, "http://h:9000");
-	CLEANUP(free_str) char *first = s3_place_versions_query(&p, "a b/", NULL);
-	CLEANUP(free_str) char *next = s3_place_versions_query(&p, "a/", "key-marker=k&version-id-marker=v");
+	CLEANUP(free_str) char *first = s3_place_versions_query(&p, "a b/", NULL, 1000);
+	CLEANUP(free_str)
+	char *next = s3_place_versions_query(&p, "a/", "key-marker=k&version-id-marker=v", 1000);
 	assert_string_equal(first, "encoding-type=url&max-keys=1000&prefix=a%20b%2F&versions=");
 	assert_string_equal(
 		next,

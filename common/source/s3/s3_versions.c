@@ -12,7 +12,8 @@
 #include "common/source/write/version_driver.h"
 #include "common/source/write/web_call.h"
 
-enum { EMPTY_PAGES_MAX = 1000 };
+/* For any page, MinIO reads all versions of 1,000 keys. It returns as many of those as were asked for. */
+enum { EMPTY_PAGES_MAX = 1000, PAGE_ENTRIES = 1000, MINIO_PAGE_ENTRIES = 5000 };
 
 void s3_add_version(struct web_call *call, struct call_text *text, const struct validator *version)
 {
@@ -37,12 +38,12 @@ static int compare_versions(const void *first, const void *second)
 	return (a->position > b->position) - (a->position < b->position);
 }
 
-static int read_page(const struct write_job *job, const char *token, bool with_metadata,
+static int read_page(const struct write_job *job, const char *token, int entries, bool with_metadata,
 		     struct s3_list *parser, struct s3_list_page *ret)
 {
 	WEB_CALL_CLEANUP struct web_call call = {.method = "GET"};
 	const struct s3_place place = {.prefix = s3_source_of(job->writer->source)->prefix};
-	CLEANUP(free_str) char *query = s3_place_versions_query(&place, job->key, token);
+	CLEANUP(free_str) char *query = s3_place_versions_query(&place, job->key, token, entries);
 
 	if (with_metadata)
 		query = s3_place_with_metadata(query);
@@ -66,14 +67,17 @@ static int each(const struct write_job *job, source_version_fn *visit, void *ctx
 	if (rc)
 		return write_fail(job, rc, NULL);
 	s3_list_take_history(parser);
+	int entries = PAGE_ENTRIES;
 	for (unsigned empty_pages = 0;;) {
 		struct s3_list_page page = {0};
 		bool with_metadata = s->is_minio;
 
-		rc = read_page(job, token, with_metadata, parser, &page);
+		rc = read_page(job, token, entries, with_metadata, parser, &page);
+		if (entries > PAGE_ENTRIES && (rc == -ERR_CORRUPT || source_is_refusal(rc))) /* too large */
+			rc = read_page(job, token, entries = PAGE_ENTRIES, with_metadata, parser, &page);
 		/* MinIO puts the names of metadata into the XML as they are, which can make it malformed. */
 		if (with_metadata && (rc == -ERR_CORRUPT || source_is_refusal(rc)))
-			rc = read_page(job, token, false, parser, &page);
+			rc = read_page(job, token, entries, false, parser, &page);
 		if (rc)
 			return rc;
 		if (page.version_count)
@@ -85,6 +89,8 @@ static int each(const struct write_job *job, source_version_fn *visit, void *ctx
 		empty_pages = page.keys ? 0 : empty_pages + 1;
 		if (empty_pages > EMPTY_PAGES_MAX || (token && strcmp(token, page.token) == 0))
 			return write_fail(job, -ERR_CORRUPT, "the listing of versions does not advance");
+		if (!token && s->is_minio) /* many callers want only the start of the first page */
+			entries = MINIO_PAGE_ENTRIES;
 		(void)mem_free(token);
 		if (!(token = mem_strdup(page.token)))
 			return write_fail(job, -ENOMEM, NULL);
