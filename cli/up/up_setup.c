@@ -24,6 +24,7 @@
 #include "common/base/mem.h"
 #include "common/base/text.h"
 #include "common/base/text_file.h"
+#include "common/dataset/dataset.h"
 #include "common/source/web/refresher.h"
 
 #define TIER_MAX        (100ULL << 30)
@@ -484,7 +485,22 @@ static int take_lines(struct up *u, char *text, struct err *err)
 	return 0;
 }
 
-static int find_written_access(struct up *u, const struct up_document *d, struct err *err)
+/* The masters refuse it too, but the operator would go on trying. */
+static int check_held_format(const char *label, const char *text, size_t len, struct err *err)
+{
+	CLEANUP(dataset_file_free) struct dataset_file *f = NULL;
+	int r = dataset_file_parse(label, text, len, &f, err);
+
+	for (size_t i = 0; !r && i < f->dataset_count; i++)
+		if (f->datasets[i]->write.mode == WRITE_CACHE)
+			r = err_set(
+				err, -ERR_UNSUPPORTED,
+				"Dataset %s: write.mode: Cache needs the newest metadata format; remove --hold-format",
+				f->datasets[i]->name);
+	return r;
+}
+
+static int examine_document(struct up *u, const struct up_document *d, struct err *err)
 {
 	CLEANUP(text_wipe) char *text = NULL;
 	size_t len;
@@ -495,7 +511,7 @@ static int find_written_access(struct up *u, const struct up_document *d, struct
 	for (size_t i = 0; strstr(text, "access") && i < u->record.target_count; i++)
 		u->record.targets[i].sets_access |=
 			documents_set_access(text, len, u->record.targets[i].dataset);
-	return 0;
+	return u->o->hold_format ? check_held_format(d->label, text, len, err) : 0;
 }
 
 int up_read_datasets(struct up *u, struct err *err)
@@ -530,7 +546,7 @@ int up_read_datasets(struct up *u, struct err *err)
 	if (!r)
 		r = take_lines(u, text, err);
 	for (size_t i = 0; !r && i < u->document_count; i++)
-		r = find_written_access(u, &u->documents[i], err);
+		r = examine_document(u, &u->documents[i], err);
 	(void)mem_free(text);
 	return r;
 }

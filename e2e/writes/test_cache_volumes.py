@@ -171,6 +171,7 @@ def test_no_edit_makes_scratch_files_evictable(instance):
 
 
 def test_masters_that_hold_their_format_refuse_it(instance):
+    assert "remove --hold-format" in instance.try_up(cache(), ["--hold-format"], timeout=20).stderr
     instance.start(cache("kept", mode="Scratch"), ["--hold-format"])
     instance.edit(cache("kept", mode="Scratch") + cache())
     wait_for("the refusal", lambda: "write.mode: Cache needs a newer metadata format" in instance.output())
