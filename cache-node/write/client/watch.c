@@ -15,7 +15,9 @@
 #define RECORD_NS          (600 * NS_PER_S) /* the log's record of it is renewed so often */
 #define KERNEL_WAIT_NS     (5 * NS_PER_MS)  /* before notices are acknowledged as only dropped, */
 #define KERNEL_WAIT_MAX_NS (50 * NS_PER_MS) /* and what that grows to while no further ones come */
-#define RETRY_US           200000
+#define CACHE_DIRECTORY_NS \
+	(30 * NS_PER_S) /* for so long, the times of a directory can lack its newest files */
+#define RETRY_US 200000
 
 /* ---- listeners ---- */
 
@@ -92,7 +94,9 @@ void watch_note_reply(struct volume *v, const NsRequest *q, const NsReply *reply
 		invalidate(v, NULL, NULL);
 	}
 	for (size_t i = 0; reply && q->op != NS_OP(WATCH) && i < reply->n_items; i++) {
-		const NsCacheItem *item = reply->items[i];
+		NsCacheItem *item = reply->items[i];
+		if (volume_evicts(v) && item->inode && S_ISDIR(item->inode->mode))
+			item->lifetime_ns = MIN(item->lifetime_ns, CACHE_DIRECTORY_NS);
 		if (!lease_cache_put(&v->client->cache, q->session, item, asked_ns) || !item->changed)
 			continue;
 		bool is_known =

@@ -239,7 +239,7 @@ int file_publish_if_open(struct volume *v, uint64_t id)
 	struct room_wait w = room_wait_begin(v);
 	int r = f ? file_load(f) : 0;
 
-	if (!f || r)
+	if (!f || r || !f->dirty_ns) /* after a close, `op` is held while the RELEASE waits for a batch */
 		return r;
 	do {
 		LOCK_GUARD(&f->op);

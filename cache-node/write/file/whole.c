@@ -19,6 +19,8 @@ static int probe(struct content *c)
 {
 	int r = c->reply->lease && writer_is_lost(c->volume, c->reply->lease) ? -ENODATA : 0;
 
+	if (!c->holder)
+		c->holder = replicas_find_maker(c->volume, c->reply->inode);
 	for (size_t i = 0; !r && i < c->extents.count; i++) {
 		const struct extent *x = &c->extents.items[i];
 

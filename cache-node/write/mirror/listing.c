@@ -438,6 +438,8 @@ static int list(struct volume *v, struct flat_listing *flat, NsRequest q, NsRepl
 /* The whole directory, if the read leases have it; else NULL. */
 static NsReply *list_cached(struct volume *v, uint64_t dir)
 {
+	if (volume_evicts(v)) /* a lease does not show how many entries its directory has now */
+		return NULL;
 	CLEANUP(ns_reply_free) NsReply *page = lease_cache_listing(volume_cache(v), dir);
 	char path[NS_PATH_MAX + 1];
 

@@ -617,6 +617,16 @@ int replicas_probe(struct volume *v, const struct extent *x)
 		       : read_from_holders(v, &holder, &first, &first, &byte);
 }
 
+uint64_t replicas_find_maker(struct volume *v, const NsInode *n)
+{
+	CLEANUP(peer_members_unref) struct peer_members *m = peers_members(v->all->config.peers);
+
+	for (size_t i = 0; m && i < m->list->n_nodes; i++)
+		if (ns_maker(m->list->nodes[i]->name) == n->maker)
+			return i == PEER_SELF ? 0 : m->list->nodes[i]->id;
+	return 0;
+}
+
 int replicas_probe_evictable(struct volume *v, _Atomic uint64_t *holder, const struct extent *x)
 {
 	const struct extent first = {.length = 1, .blob = x->blob, .blob_offset = x->blob_offset};

@@ -184,6 +184,9 @@ enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, 
 				uint32_t *checksums);
 const Larder__V1__ClusterNode *member_named(const struct peer_members *members, const char *name);
 
+/* The id of the other node that has the newest data of the evictable file @n; else 0. */
+uint64_t replicas_find_maker(struct volume *v, const NsInode *n);
+
 /* As replicas_probe() for a Cache volume: it waits a moment for a worker that restarts, and updates *@holder. */
 MUST_CHECK int replicas_probe_evictable(struct volume *v, _Atomic uint64_t *holder, const struct extent *x);
 

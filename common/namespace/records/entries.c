@@ -39,6 +39,18 @@ NsInode *entry_find(struct txn *t, uint64_t dir, const char *name)
 	return id ? inode_get(t, id) : NULL;
 }
 
+/* All nodes add to the directories of a Cache volume, and none could keep a lease on them. So its files revoke none, and nodes
+ * let those leases expire instead. */
+static void save_directory(struct txn *t, const NsInode *dir, const NsInode *entry)
+{
+	NsCacheItem *item = entry->evictable ? txn_note(t, NS_ITEM(INODE), dir->id, "", false) : NULL;
+	bool has_other_changes = item && item->changed;
+
+	inode_save(t, dir);
+	if (item)
+		item->changed = has_other_changes;
+}
+
 static NsInode *count_entry(struct txn *t, const NsInode *n, int64_t delta)
 {
 	NsInode *dir = inode_get(t, n->parent);
@@ -49,7 +61,7 @@ static NsInode *count_entry(struct txn *t, const NsInode *n, int64_t delta)
 	dir->subdirectories += S_ISDIR(n->mode) ? (uint64_t)delta : 0;
 	if (t->q->op != NS_OP(IMPORT) && t->q->op != NS_OP(SWEEP) && t->q->op != NS_OP(DESCRIBE))
 		dir->mtime = dir->ctime = shown_time(t);
-	inode_save(t, dir);
+	save_directory(t, dir, n);
 	return dir;
 }
 
@@ -87,6 +99,8 @@ void items_note_name(struct txn *t, uint64_t dir, const char *name, const NsInod
 	(void)txn_note(t, NS_ITEM(NAME), dir, name, false);
 	if (found)
 		(void)txn_note(t, NS_ITEM(INODE), found->id, "", false);
+	if (t->totals->cache) /* the store that follows each miss would have to revoke the names elsewhere */
+		return;
 	if (!t->kv && (!found || (t->q->op == NS_OP(LOOKUP) && t->q->with_items && !S_ISDIR(found->mode))))
 		(void)txn_note(t, NS_ITEM(NAMES), dir, "", false);
 }

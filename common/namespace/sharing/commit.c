@@ -72,6 +72,8 @@ static void end_write(struct txn *t, NsInode *n, const struct extents *e, uint64
 	n->few_copies = t->q->few_copies || (n->few_copies && (t->q->path_max || t->q->keep_bytes));
 	n->rights_unknown &= !n->archived_ns;
 	n->archived_ns = 0;
+	if (n->evictable && t->q->n_blobs && t->q->blobs[0]->n_holders) /* it saves readers a LOCATE */
+		n->maker = ns_maker(t->q->blobs[0]->holders[0]);
 	n->version = t->q->lease + t->q->sequence;
 	n->mtime = t->q->attributes->mtime;
 	n->ctime = shown_time(t);
