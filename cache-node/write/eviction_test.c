@@ -5,7 +5,9 @@
 #define NODES 3u
 
 #include "cache-node/write/directories.h"
+#include "cache-node/write/file/private.h"
 #include "cache-node/write/orphans.h"
+#include "cache-node/write/report.h"
 #include "cache-node/write/size_limit.h"
 #include "cache-node/write/test_faults.h"
 #include "cache-node/write/test_power.h"
@@ -16,6 +18,8 @@
 #define QUOTA_BYTES   (UINT64_C(2) << 20)
 #define SCANNED_FILES 1024u /* by one request */
 #define SETTLE_NS     (30 * NS_PER_S)
+#define SLOW_NS       (3 * NS_PER_S)  /* between the pieces of a slow writer */
+#define STALL_NS      (20 * NS_PER_S) /* no fault delays a writer for so long */
 
 static struct {
 	int64_t short_until_ns
@@ -23,8 +27,10 @@ static struct {
 	unsigned writer[KEYS]; /* the node of that writer, plus 1 */
 	int64_t troubled_ns;   /* the end of the last fault */
 	bool is_down[NODES], stops;
+	bool is_committing; /* the open Scratch file, in the background */
 	uint64_t names, hits, stores;
-	struct fiber *clients[NODES];
+	uint64_t room_waits; /* of other modes */
+	struct fiber *clients[NODES], *scratch_writer;
 } model;
 
 static void start_cache(uint64_t quota_bytes, uint64_t staging_bytes)
@@ -95,7 +101,7 @@ static int write_as(struct volume *v, const char *path, unsigned key, enum write
 		if (!r && (writer == WRITER_SYNCS || (writer == WRITER_KILLED && below(2))))
 			r = volume_sync(f);
 		if (writer == WRITER_SLOW)
-			fiber_sleep(3 * NS_PER_S);
+			fiber_sleep(SLOW_NS);
 	}
 	if (writer == WRITER_KILLED)
 		volume_note_write(f, 0, 0, -EOWNERDEAD);
@@ -173,6 +179,9 @@ static void store_somehow(unsigned node, unsigned key)
 	}
 	if (!r && !in_place)
 		r = rename_path(enter(node), path.s, name_of(key).s);
+	int64_t took_ns = fibers.now_ns - began_ns - (writer == WRITER_SLOW ? pieces_of(key) * SLOW_NS : 0);
+	require(took_ns < STALL_NS, "storing k%u on node %u has stalled for %lld s", key, node,
+		took_ns / NS_PER_S);
 	/* Eviction can take a temporary file before its rename only if nothing older is left. */
 	require(!r || r == -EEXIST || r == -EOWNERDEAD || model.troubled_ns + SETTLE_NS >= began_ns,
 		"storing k%u: %s", key, err_text(r));
@@ -272,6 +281,7 @@ static void work_through_faults(void)
 {
 	bool has_quota = below(2);
 
+	world.only_counts = world.seed % 4; /* checking the tables takes most of the time */
 	start_cache(has_quota ? QUOTA_BYTES : 0, has_quota ? 0 : QUOTA_BYTES / 2 + (256u << 10));
 	for (unsigned round = 0; round < 4; round++) {
 		start_clients();
@@ -305,7 +315,140 @@ static void files_are_whole_or_absent_after_kills_power_cuts_and_lost_nodes(void
 	run_some_schedules(work_through_faults, SCHEDULES / 5);
 }
 
+/* ---- what stores and reads cost ---- */
+
+struct requests {
+	uint64_t lookups, locates, reports, others; /* the last two are logged */
+};
+
+static void add_requests(void *requests, const char *operation, uint64_t count)
+{
+	struct requests *sum = requests;
+	const ProtobufCEnumValue *op =
+		protobuf_c_enum_descriptor_get_value_by_name(&larder__ns__request__op__descriptor, operation);
+
+	if (op->value == NS_OP(LOOKUP) || op->value == NS_OP(CONTENT))
+		sum->lookups += count;
+	else if (op->value == NS_OP(LOCATE))
+		sum->locates += count;
+	else if (op->value == NS_OP(EVICT) || op->value == NS_OP(HOLD) || op->value == NS_OP(RENEW))
+		sum->reports += count;
+	else if (ns_is_mutation(&(NsRequest){.op = (Larder__Ns__Request__Op)op->value}))
+		sum->others += count;
+}
+
+static struct requests requests_since(struct requests start)
+{
+	struct requests now = {-start.lookups, -start.locates, -start.reports, -start.others};
+
+	volumes_count_requests(add_requests, &now);
+	return now;
+}
+
+static NsReply *list_directory(unsigned node, uint64_t dir)
+{
+	NsReply *page = NULL;
+
+	must(volume_list(enter(node), dir, "", 0, &page));
+	return page;
+}
+
+static int64_t time_of(unsigned node, uint64_t dir)
+{
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+
+	must(volume_lookup(enter(node), dir, "", &found));
+	return found->inode->mtime;
+}
+
+static void take_turns_in_one_directory(void)
+{
+	NsInode dir, n;
+
+	world.delegates = true; /* then each call looks the directory up, as the kernel does */
+	world.one_lost_reply_in = UINT64_MAX;
+	start_cache(0, 0);
+	must(make_directory(enter(0), "d"));
+	for (unsigned node = 0; node < NODES; node++)
+		store(node, node);
+	pause_for(2 * NS_SESSION_NS);
+	must(find(enter(0), "d", &dir));
+	struct requests start = requests_since((struct requests){0});
+	uint64_t flushes = power.flushes;
+
+	for (unsigned key = 0; key < KEYS; key++) {
+		struct volume *v = enter(key % NODES);
+		const struct text path = text_of("d/k%u", key), temporary = text_of("d/t%u", key);
+
+		require(find(v, path.s, &n) == -ENOENT && find(v, temporary.s, &n) == -ENOENT, "no miss");
+		must(write_as(v, temporary.s, key, WRITER_PLAIN));
+		must(rename_path(v, temporary.s, path.s));
+	}
+	struct requests cost = requests_since(start);
+	require(power.flushes == flushes && !network.read_bytes, "a store has waited for a disk or a copy");
+	require(cost.others == 4 * KEYS && cost.lookups < 2 * KEYS + 10,
+		"the stores took %" PRIu64 " logged requests and %" PRIu64 " lookups", cost.others,
+		cost.lookups);
+
+	pause_for(NS_SESSION_NS);
+	start = requests_since((struct requests){0});
+	int64_t began_ns = fibers.now_ns;
+	for (unsigned i = 0; i < 5 * KEYS; i++) {
+		struct volume_file *f = NULL;
+
+		must(open_path(enter((i + 1) % NODES), text_of("d/k%u", i % KEYS).s, false, &f));
+		must(check_content(f, i % KEYS, false));
+		volume_close(f, false);
+	}
+	cost = requests_since(start);
+	require(!cost.others && !cost.locates && cost.lookups <= KEYS &&
+			cost.reports <= 2 * NODES * (uint64_t)(1 + (fibers.now_ns - began_ns) / NS_PER_S),
+		"the reads took %" PRIu64 " lookups, %" PRIu64 " reports and %" PRIu64 " other requests",
+		cost.lookups, cost.reports, cost.others + cost.locates);
+
+	/* Only the times of a directory can be late. */
+	(void)ns_reply_free(list_directory(1, dir.id));
+	int64_t before_ns = time_of(1, dir.id);
+	must(write_as(enter(0), "d/last", 0, WRITER_PLAIN));
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	require(time_of(0, dir.id) > before_ns && find(enter(1), "d/absent", &n) == -ENOENT, "no change");
+	pause_for(world.seed % 2 ? 30 * NS_PER_S : 0);
+	require(world.seed % 2 == 0 || time_of(1, dir.id) == time_of(0, dir.id), "the time stays behind");
+	page = list_directory(1, dir.id);
+	require(page->n_entries == KEYS + 1, "the listing lacks a file");
+}
+
+static void stores_and_reads_in_a_shared_directory_are_cheap(void **state)
+{
+	run_some_schedules(take_turns_in_one_directory, 2);
+}
+
 /* ---- the order of eviction ---- */
+
+static void close_long_after_the_last_write(void)
+{
+	struct volume_file *f = NULL;
+	unsigned key = 1;
+
+	start_cache(QUOTA_BYTES, 0);
+	must(create_file(enter(0), "k0", &f));
+	must(add_piece(f, 0, 0));
+	must(volume_sync(f));
+	for (; key < 20; key++)
+		store(1, key);
+	pause_for(2 * NS_PER_S);
+	(void)enter(0);
+	must(volume_sync_closed(f));
+	volume_close(f, true);
+	while (!counters().evicted_files)
+		store(1, key++);
+	require(exists(2, 0) && !exists(2, 1), "a file was evicted just after its close");
+}
+
+static void a_close_counts_as_a_use(void **state)
+{
+	run_some_schedules(close_long_after_the_last_write, 1);
+}
 
 static void outgrow_the_quota(void)
 {
@@ -444,6 +587,62 @@ static void a_claim_evicts_only_its_own_files(void **state)
 	run_some_schedules(outgrow_a_claim, 2);
 }
 
+static void make_claim(const char *path, const char *tenant)
+{
+	CLEANUP(ns_reply_free) NsReply *claim = NULL;
+
+	must(make_directory(enter(0), path));
+	must(volume_lookup(enter(0), NS_ROOT, path, &claim));
+	must(size_limit_set(enter(0), claim->inode, path, 100 * QUOTA_BYTES, tenant));
+}
+
+static void *fill_the_second_claim(UNUSED void *unused)
+{
+	unsigned node = fibers.current->group - 1;
+
+	for (unsigned i = 0; i < KEYS; i++)
+		must(write_as(enter(node), text_of("second/%u-%u", node, i).s, 0, WRITER_PLAIN));
+	return NULL;
+}
+
+static void outgrow_the_file_limit_of_a_tenant(void)
+{
+	NsAccount *a = &(NsAccount){NS_INIT(account), .tenant = ns_text("a"), .files_max = 40};
+	struct volume_file *f = NULL;
+	unsigned open = 0;
+	int r;
+
+	world.delegates = world.seed % 2; /* then a request names its directory, as the kernel's do */
+	start_cache(0, 0);
+	for (unsigned i = 0; i < NODES; i++)
+		world.nodes[i].volumes->config.has_tenants = true;
+	make_claim("first", "a");
+	make_claim("second", "a");
+	make_claim("other", "b");
+	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(SET_ACCOUNTS), .accounts = &a, .n_accounts = 1}));
+	must(write_as(enter(0), "other/k", 0, WRITER_PLAIN));
+	for (unsigned i = 0; i < a->files_max; i++)
+		must(write_as(enter(0), text_of("first/k%u", i).s, 0, WRITER_PLAIN));
+	for (unsigned i = 0; i < NODES; i++)
+		model.clients[i] = fiber_start(i + 1, fill_the_second_claim, NULL);
+	stop_clients();
+	CLEANUP(ns_reply_free)
+	NsReply *sums = ask((NsRequest){NS_REQUEST(POLL), .accounts = &a, .n_accounts = 1});
+	require(sums->accounts[0]->files <= a->files_max && sums->accounts[0]->files > a->files_max * 3 / 4,
+		"the tenant has %" PRIu64 " files", sums->accounts[0]->files);
+	require(find(enter(1), "first/k39", &(NsInode){0}) == -ENOENT &&
+			find(enter(1), "other/k", &(NsInode){0}) == 0,
+		"the wrong files have gone");
+	while ((r = create_file(enter(0), text_of("first/open%u", open).s, &f)) == 0)
+		open++;
+	require(r == -ENOSPC && open == a->files_max, "%s with %u open files", err_text(r), open);
+}
+
+static void the_file_limit_of_a_tenant_evicts_only_its_own_files(void **state)
+{
+	run_some_schedules(outgrow_the_file_limit_of_a_tenant, 4);
+}
+
 static void let_time_pass(void)
 {
 	NsInode n;
@@ -537,6 +736,29 @@ static void a_restore_leaves_only_whole_files(void **state)
 	run_some_schedules(restore_a_backup, 3);
 }
 
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
+/* Each is observed below. */
+WRAP(room_wait_next);
+WRAP(file_commit);
+
+int __wrap_room_wait_next(struct room_wait *w)
+{
+	model.room_waits += !volume_evicts(w->wait.volume);
+	return __real_room_wait_next(w);
+}
+
+int __wrap_file_commit(struct volume_file *f, NsRequest *progress)
+{
+	bool is_periodic = fibers.current != model.scratch_writer && !volume_file_is_evictable(f);
+
+	model.is_committing |= is_periodic;
+	int r = __real_file_commit(f, progress);
+
+	model.is_committing &= !is_periodic;
+	return r;
+}
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
 static void share_a_disk_with_scratch(void)
 {
 	const uint64_t staging_bytes = 4 * QUOTA_BYTES;
@@ -556,11 +778,16 @@ static void share_a_disk_with_scratch(void)
 	must(volumes_get(world.nodes[0].volumes, (void *)&world.nodes[0].neighbor, &scratch, NULL));
 	must(create_file(scratch, "k0", &f));
 	bool is_paced = world.seed % 2;
+	model.scratch_writer = fibers.current;
 	for (unsigned i = 0; (uint64_t)i * PIECE_BYTES < staging_bytes * 9 / 10; i++) {
 		int64_t began_ns = fibers.now_ns;
+		bool meets_commit = model.is_committing; /* which delays a write also on an empty disk */
 
 		must(add_piece(f, 0, i));
-		require(!is_paced || fibers.now_ns - began_ns < NS_PER_MS / 4, "piece %u has waited", i);
+		require(!is_paced || (!model.room_waits &&
+				      (meets_commit || fibers.now_ns - began_ns < NS_PER_MS / 4)),
+			"piece %u has waited for %lld us, and %" PRIu64 " times for room", i,
+			(fibers.now_ns - began_ns) / 1000LL, model.room_waits);
 		if (is_paced)
 			fiber_sleep(50 * NS_PER_MS);
 		if (is_paced && (uint64_t)i * PIECE_BYTES < staging_bytes / 2)
@@ -614,11 +841,14 @@ int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(files_are_whole_or_absent_after_kills_power_cuts_and_lost_nodes),
+		cmocka_unit_test(stores_and_reads_in_a_shared_directory_are_cheap),
+		cmocka_unit_test(a_close_counts_as_a_use),
 		cmocka_unit_test(the_least_recently_used_files_go_first),
 		cmocka_unit_test(only_open_files_cause_enospc),
 		cmocka_unit_test(the_search_for_closed_files_ends),
 		cmocka_unit_test(the_metadata_limit_evicts_too),
 		cmocka_unit_test(a_claim_evicts_only_its_own_files),
+		cmocka_unit_test(the_file_limit_of_a_tenant_evicts_only_its_own_files),
 		cmocka_unit_test(unused_files_and_directories_expire),
 		cmocka_unit_test(an_orderly_restart_gets_the_repair_delay),
 		cmocka_unit_test(a_restore_leaves_only_whole_files),

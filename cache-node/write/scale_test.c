@@ -149,6 +149,74 @@ static void delete_a_checkpoint_in_write_through(void)
 	require(count_objects(NULL) == 1, "the checkpoint is still stored");
 }
 
+/* ---- a full Cache volume ---- */
+
+#define CACHE_STAGING_BYTES (UINT64_C(1) << 20)
+#define CACHED_FILE_BYTES   (2u * BLOB_DATA_OFFSET) /* on the disk */
+#define EVICTING_NS         (60 * NS_PER_S)
+
+static void *fill_own_disk(void *number)
+{
+	unsigned node = *(unsigned *)number;
+
+	for (unsigned i = 0; i < CACHE_STAGING_BYTES * 5 / 8 / CACHED_FILE_BYTES; i++)
+		put_file(enter(node), text_of("%u-old%u", node, i).s);
+	return NULL;
+}
+
+/* Half a margin lasts for longer than the period of the rounds, which grows with the cluster. */
+static void *go_on_storing(void *number)
+{
+	unsigned node = *(unsigned *)number;
+	int64_t pause_ns = MAX(rig.size, 100u) * 4 * NS_PER_MS, end_ns = fibers.now_ns + EVICTING_NS;
+
+	for (unsigned i = 0; fibers.now_ns < end_ns; i++) {
+		fiber_sleep(pause_ns + (int64_t)below((uint64_t)pause_ns));
+		put_file(enter(node), text_of("%u-new%u", node, i).s);
+	}
+	return NULL;
+}
+
+static struct {
+	unsigned early, late;
+} surveys;
+
+/* With up to 107 readers, the period is 2^29 ns. */
+static void *watch_surveys(UNUSED void *unused)
+{
+	for (int64_t last_ns = 0;; fiber_sleep(20 * NS_PER_MS)) {
+		CLEANUP(ns_reply_free) NsReply *poll = poll_from(0);
+		bool is_early = poll->totals->survey_ns % (1 << 29) < 1 << 27;
+
+		if (poll->totals->survey_ns != last_ns)
+			++*(is_early ? &surveys.early : &surveys.late);
+		last_ns = poll->totals->survey_ns;
+	}
+	return NULL;
+}
+
+static void evict_on_every_node(void)
+{
+	for (unsigned i = 0; i < rig.size; i++)
+		world.nodes[i].staging_bytes = CACHE_STAGING_BYTES;
+	world.spec.write.mode = WRITE_CACHE;
+	world.spec.source_count = 0;
+	world.one_lost_reply_in = UINT64_MAX;
+	world.only_counts = true;
+	network_start();
+	in_parallel(rig.size, fill_own_disk);
+	const struct counts start = counts_now();
+
+	(void)fiber_start(1, watch_surveys, NULL);
+	in_parallel(rig.size, go_on_storing);
+	report("cache-evict", counts_since(start));
+	require(surveys.early > 20 && surveys.early > 5 * surveys.late,
+		"%u surveys began with a period, and %u later", surveys.early, surveys.late);
+	for (unsigned i = 0; i < rig.size; i++)
+		require(volume_local_bytes(world.nodes[i].volume) > CACHE_STAGING_BYTES / 2,
+			"node %u has evicted too many of its small files", i);
+}
+
 /* ---- deleting open files ---- */
 
 static void *read_shared_file(void *number)
@@ -795,6 +863,11 @@ static void write_through_deletes_at_the_cost_of_files_plus_nodes(void **state)
 				15 * small.calls);
 }
 
+static void many_nodes_share_the_surveys_of_their_evictions(void **state)
+{
+	(void)run_at(34, evict_on_every_node, 1);
+}
+
 static void a_survey_asks_only_who_may_have_the_file_open(void **state)
 {
 	(void)run_at(4, delete_beside_other_readers, 8);
@@ -880,6 +953,7 @@ int main(int argc, char **argv)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_checkpoint_costs_files_plus_nodes),
 		cmocka_unit_test(write_through_deletes_at_the_cost_of_files_plus_nodes),
+		cmocka_unit_test(many_nodes_share_the_surveys_of_their_evictions),
 		cmocka_unit_test(a_survey_asks_only_who_may_have_the_file_open),
 		cmocka_unit_test(no_open_file_is_destroyed),
 		cmocka_unit_test(a_report_waits_for_the_notices_of_its_node),

@@ -63,7 +63,7 @@ struct volume_hooks {
 			   bool may_start);
 	struct stream *(*free_stream)(struct stream *s);
 	/* As shortage_await_metadata(). */
-	int (*await_metadata)(struct wait *w);
+	int (*await_metadata)(struct wait *w, const NsRequest *refused);
 	/* As volumes_get(). */
 	int (*open_volume)(struct volumes *all, struct node_dataset *d, struct volume **ret, struct err *err);
 };

@@ -363,7 +363,7 @@ int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, N
 			r = send_once(v, once, q, ret);
 	}
 	for (struct wait w = wait_begin(v, EVENT_ROOM, 0);
-	     r == -ENOSPC && volume_evicts(v) && (r = v->hooks->await_metadata(&w)) == 0;) {
+	     r == -ENOSPC && volume_evicts(v) && (r = v->hooks->await_metadata(&w, &q)) == 0;) {
 		*ret = ns_reply_free(*ret);
 		r = send_once(v, once, q, ret);
 	}

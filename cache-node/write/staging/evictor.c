@@ -34,19 +34,33 @@ void evictor_note_open(struct volume *v, uint64_t id)
 		volume_poll_soon(v, interval_ns);
 }
 
-bool evictor_demand(struct volume *v, enum shortage kind, uint64_t bytes_max, int64_t since_ns)
+/* Each round surveys all readers, so on a large cluster the nodes begin theirs together. The period is a power of two, on which
+ * they agree also while readers come and go. */
+static int64_t next_round_delay_ns(const struct volume *v)
+{
+	int64_t period_ns = INT64_C(1) << (63 - __builtin_clzll((uint64_t)report_interval_ns(v)));
+
+	return volume_totals(v).readers <= URGENT_READERS_MAX ? 0 : period_ns - clock_wall_ns() % period_ns;
+}
+
+bool evictor_demand(struct volume *v, enum shortage kind, uint64_t used, struct lack lack, int64_t since_ns)
 {
 	struct demand *d = &v->staging->evictor.demands[kind];
+	uint64_t bytes_max = used - MIN(used, lack.bytes);
+	int64_t delay_ns = lack.can_wait ? next_round_delay_ns(v) : 0, due_ns = clock_mono_ns() + delay_ns;
 
 	(void)pthread_mutex_lock(&v->staging->lock);
 	bool may_help = !d->futile_ns || d->futile_ns < since_ns;
 	bool is_due = may_help || clock_mono_ns() - d->futile_ns >= RETRY_NS;
 	if (is_due) {
 		d->bytes_max = d->is_wanted ? MIN(d->bytes_max, bytes_max) : bytes_max;
+		d->due_ns = d->is_wanted ? MIN(d->due_ns, due_ns) : due_ns;
 		d->is_wanted = true;
 	}
 	(void)pthread_mutex_unlock(&v->staging->lock);
-	if (is_due)
+	if (is_due && delay_ns)
+		volume_poll_soon(v, delay_ns);
+	else if (is_due)
 		job_run_now(v, JOB_EVICT);
 	return may_help;
 }
@@ -76,6 +90,18 @@ static int64_t report_delay_ns(struct volume *v)
 	return e->opens ? e->report_ns - clock_mono_ns() : INT64_MAX;
 }
 
+/* For how long the job can wait with its report and its rounds. */
+static int64_t job_delay_ns(struct volume *v)
+{
+	const struct demand *all = v->staging->evictor.demands;
+	int64_t delay_ns = report_delay_ns(v);
+
+	LOCK_GUARD(&v->staging->lock);
+	for (const struct demand *d = all; d < all + SHORTAGES; d++)
+		delay_ns = d->is_wanted ? MIN(delay_ns, d->due_ns - clock_mono_ns()) : delay_ns;
+	return delay_ns;
+}
+
 /* Writers keep a margin free. A limit may also be lowered, or be used up by something else. */
 static bool is_full(struct volume *v)
 {
@@ -87,7 +113,7 @@ static bool is_full(struct volume *v)
 
 void evictor_tend(struct volume *v, const NsReply *poll, bool members_changed)
 {
-	int64_t ttl_ns = volume_spec(v)->cache.ttl_ns, report_ns = report_delay_ns(v);
+	int64_t ttl_ns = volume_spec(v)->cache.ttl_ns, delay_ns = job_delay_ns(v);
 	/* Other nodes may not have reported their last opens yet. */
 	int64_t expiry_ns = ttl_ns && poll->coldest_ns
 				    ? ttl_ns - (poll->now_ns - poll->coldest_ns) + report_interval_ns(v)
@@ -97,10 +123,10 @@ void evictor_tend(struct volume *v, const NsReply *poll, bool members_changed)
 		evictor_check_nodes_soon(v, 0);
 	if (expiry_ns <= 0)
 		v->staging->evictor.has_expired_files = true;
-	if (MIN(expiry_ns, report_ns) <= 0 || nodes_are_due(v))
+	if (MIN(expiry_ns, delay_ns) <= 0 || nodes_are_due(v))
 		job_run_now(v, JOB_EVICT);
-	else if (MIN(expiry_ns, report_ns) < NS_SWEEP_NS)
-		volume_poll_soon(v, MIN(expiry_ns, report_ns));
+	else if (MIN(expiry_ns, delay_ns) < NS_SWEEP_NS)
+		volume_poll_soon(v, MIN(expiry_ns, delay_ns));
 	if (poll->coldest_ns && is_full(v))
 		shortage_prevent(v);
 }
@@ -148,12 +174,11 @@ static int report_opens(struct volume *v)
 }
 
 /* The caller's kernel does not know which names go, so it has to be told like any other. */
-int evictor_free_below(struct volume *v, uint64_t dir, uint64_t bytes)
+static int evict_within_call(struct volume *v, NsEviction e, char *path)
 {
 	const struct volume_waiter *own = volume_current_waiter();
 	struct volume_waiter waiter = own ? *own : (struct volume_waiter){0};
-	NsEviction e = {NS_INIT(eviction), .directory = dir, .local_bytes = bytes};
-	NsRequest q = {NS_REQUEST(EVICT), .eviction = &e};
+	NsRequest q = {NS_REQUEST(EVICT), .eviction = &e, .path = path};
 	CLEANUP(ns_reply_free) NsReply *page = NULL;
 	int r;
 
@@ -169,7 +194,25 @@ int evictor_free_below(struct volume *v, uint64_t dir, uint64_t bytes)
 		r = volume_send(v, NULL, q, &page);
 	} while (!r && !page->count && page->more);
 	volume_set_waiter(own);
-	return r || page->count ? r : -ENOSPC;
+	return r || page->count ? r : page->pending ? -EAGAIN : -ENOSPC;
+}
+
+int evictor_free_below(struct volume *v, uint64_t dir, uint64_t bytes)
+{
+	return evict_within_call(v, (NsEviction){NS_INIT(eviction), .directory = dir, .local_bytes = bytes},
+				 NULL);
+}
+
+int evictor_free_names(struct volume *v, const NsRequest *q)
+{
+	bool creates = q->op == NS_OP(CREATE);
+	const NsEviction e = {NS_INIT(eviction), .directory = creates ? q->inode : q->to_inode};
+
+	if (!v->all->config.has_tenants || !e.directory)
+		return -ENOSPC;
+	int r = evict_within_call(v, e, creates ? q->path : q->to_path);
+
+	return r == -EAGAIN && !creates ? -ENOSPC : r; /* others can be refused for their bytes */
 }
 
 /* ---- rounds ---- */
@@ -213,6 +256,8 @@ static struct demand take_demand(struct volume *v, enum shortage kind)
 	LOCK_GUARD(&v->staging->lock);
 	const struct demand d = v->staging->evictor.demands[kind];
 
+	if (d.due_ns > clock_mono_ns())
+		return (struct demand){0};
 	v->staging->evictor.demands[kind].is_wanted = false;
 	return d;
 }

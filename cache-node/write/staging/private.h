@@ -29,6 +29,7 @@ struct evictor {
 	/* Under volume_staging.lock */
 	struct demand {
 		bool is_wanted;
+		int64_t due_ns;
 		uint64_t bytes_max; /* on this node, in the cluster, or of metadata */
 		int64_t futile_ns;  /* when the last attempt began, if that found nothing to evict; else 0 */
 	} demands[SHORTAGES];
@@ -106,8 +107,17 @@ void volume_open_evictable_siblings(struct volume *v);
 /* The room below the dataset's own quota; UINT64_MAX without one. */
 uint64_t volume_own_quota_room(const struct volume *v);
 
-/* Has the Cache volume @v evict until it uses at most @bytes_max. False if an attempt since @since_ns has found nothing. */
-bool evictor_demand(struct volume *v, enum shortage kind, uint64_t bytes_max, int64_t since_ns);
+struct lack {
+	uint64_t bytes; /* that have to go */
+	bool can_wait;  /* for the next round of the whole cluster */
+};
+
+/* Has the Cache volume @v evict what is lacking, out of @used bytes. False if an attempt since @since_ns has found nothing. */
+bool evictor_demand(struct volume *v, enum shortage kind, uint64_t used, struct lack lack, int64_t since_ns);
+
+/* Evicts files of the tenant in whose claim @q adds a name, if that is near its limit on files. 0 if it has evicted any,
+ * -EAGAIN if the tenant has room below such a limit already, else -ENOSPC or -errno. */
+MUST_CHECK int evictor_free_names(struct volume *v, const NsRequest *q);
 
 /* Has lost nodes looked for within @ns. */
 void evictor_check_nodes_soon(struct volume *v, int64_t ns);

@@ -8,7 +8,7 @@
 #include "cache-node/write/space.h"
 #include "cache-node/write/staging/private.h"
 
-#define QUOTA_MARGIN_MAX (UINT64_C(1) << 30)
+#define QUOTA_MARGIN_MAX (UINT64_C(1) << 30) /* for each node that uses the volume */
 #define ASK_INTERVAL_NS  (5 * NS_PER_MS)
 
 static uint64_t less(uint64_t a, uint64_t b)
@@ -31,9 +31,10 @@ uint64_t volume_expected_quota_room(const struct volume *v)
 }
 
 /* How much has to go before @bytes fit into @room with two margins; 0 while they fit with one. */
-static uint64_t lack_of(uint64_t room, uint64_t bytes, uint64_t margin)
+static struct lack lack_of(uint64_t room, uint64_t bytes, uint64_t margin)
 {
-	return room < bytes + margin ? bytes + 2 * margin - room : 0;
+	return (struct lack){.bytes = room < bytes + margin ? bytes + 2 * margin - room : 0,
+			     .can_wait = room > bytes + margin / 2};
 }
 
 /* What the volume @victim has that could relieve that shortage of @v. */
@@ -50,7 +51,7 @@ static uint64_t holding(const struct volume *v, const struct volume *victim, enu
 }
 
 /* The largest volume that has something to evict goes first, so in the end all are of one size. */
-static bool ask_largest(struct volume *v, enum shortage kind, uint64_t lack, int64_t since_ns)
+static bool ask_largest(struct volume *v, enum shortage kind, struct lack lack, int64_t since_ns)
 {
 	CLEANUP(open_volumes) struct open_volumes open = take_volumes(v->all);
 
@@ -67,7 +68,7 @@ static bool ask_largest(struct volume *v, enum shortage kind, uint64_t lack, int
 			open.items[i] = open.items[asked];
 			open.items[asked] = victim;
 		}
-		if (!most || evictor_demand(open.items[asked], kind, less(most, lack), since_ns))
+		if (!most || evictor_demand(open.items[asked], kind, most, lack, since_ns))
 			return most != 0;
 	}
 	return false;
@@ -76,36 +77,43 @@ static bool ask_largest(struct volume *v, enum shortage kind, uint64_t lack, int
 bool shortage_relieve_disk(struct volume *v, uint64_t bytes, int64_t since_ns)
 {
 	const struct staging *blobs = volume_blobs(v);
-	uint64_t lack = v->all->space->evictable_bytes
-				? lack_of(staging_room(blobs), bytes + (bytes ? 2 * BLOB_DATA_OFFSET : 0),
-					  staging_reserve(blobs) / 4)
-				: 0;
 
-	return lack && ask_largest(v, SHORTAGE_DISK, lack, since_ns);
+	if (!v->all->space->evictable_bytes)
+		return false;
+	const struct lack lack = lack_of(staging_room(blobs), bytes + (bytes ? 2 * BLOB_DATA_OFFSET : 0),
+					 staging_reserve(blobs) / 4);
+
+	return lack.bytes && ask_largest(v, SHORTAGE_DISK, lack, since_ns);
 }
 
 static bool relieve_quota(struct volume *v, uint64_t bytes, int64_t since_ns)
 {
-	uint64_t margin = MIN(volume_quota(v) / 32, QUOTA_MARGIN_MAX), room = volume_quota_room(v);
-	uint64_t lack = lack_of(room, bytes, margin);
+	uint64_t margin = MIN(volume_quota(v) / 32, QUOTA_MARGIN_MAX * MAX(volume_totals(v).readers, 1u));
+	uint64_t room = volume_quota_room(v);
+	struct lack lack = lack_of(room, bytes, margin);
 
-	if (!lack)
+	if (!lack.bytes)
 		return false;
 	if (room == volume_own_quota_room(v) || !v->staging->tenant_evictable)
 		return volume_evicts(v) &&
-		       evictor_demand(v, SHORTAGE_QUOTA, less(volume_totals(v).staged_bytes, lack), since_ns);
+		       evictor_demand(v, SHORTAGE_QUOTA, volume_totals(v).staged_bytes, lack, since_ns);
 	volume_open_evictable_siblings(v);
 	volumes_share_space(v->all); /* they may have evicted since its last round */
 	lack = lack_of(volume_quota_room(v), bytes, margin);
-	return lack && ask_largest(v, SHORTAGE_QUOTA, lack, since_ns);
+	return lack.bytes && ask_largest(v, SHORTAGE_QUOTA, lack, since_ns);
+}
+
+static uint64_t metadata_room(struct volume *v)
+{
+	return less(volume_metadata_limit(v), volume_totals(v).metadata_bytes);
 }
 
 static bool relieve_metadata(struct volume *v, int64_t since_ns)
 {
-	uint64_t limit = volume_metadata_limit(v), used = volume_totals(v).metadata_bytes;
-	uint64_t lack = limit ? lack_of(less(limit, used), NAMESPACE_FILE_BYTES, limit / 32) : 0;
+	uint64_t limit = volume_metadata_limit(v), room = metadata_room(v);
+	const struct lack lack = lack_of(room, NAMESPACE_FILE_BYTES, limit / 32);
 
-	return lack && evictor_demand(v, SHORTAGE_METADATA, less(MIN(used, limit), lack), since_ns);
+	return limit && lack.bytes && evictor_demand(v, SHORTAGE_METADATA, less(limit, room), lack, since_ns);
 }
 
 bool shortage_relieve(struct volume *v, uint64_t bytes, int64_t since_ns)
@@ -133,14 +141,19 @@ void shortage_prevent(struct volume *v)
 }
 
 /* Room may have been made since the refusal, so it allows one more attempt, which it marks with a deadline of INT64_MIN. */
-int shortage_await_metadata(struct wait *w)
+int shortage_await_metadata(struct wait *w, const NsRequest *refused)
 {
 	bool may_retry = w->deadline_ns != INT64_MIN;
 
 	w->deadline_ns = w->began_ns + room_outage_timeout_ns();
-	if (relieve_metadata(w->volume, w->began_ns)) {
-		int r = wait_next(w);
+	int r = metadata_room(w->volume) && clock_mono_ns() < w->deadline_ns
+			? evictor_free_names(w->volume, refused)
+			: -ENOSPC;
 
+	if (r != -EAGAIN && r != -ENOSPC)
+		return r;
+	if (r == -EAGAIN || relieve_metadata(w->volume, w->began_ns)) {
+		r = wait_next(w);
 		return r == -ETIMEDOUT ? -ENOSPC : r;
 	}
 	w->deadline_ns = INT64_MIN;

@@ -96,8 +96,8 @@ uint64_t volume_expected_quota_room(const struct volume *v);
 /* After @v has staged data: starts evictions before any writer has to wait. Hold no lock. */
 void shortage_prevent(struct volume *v);
 
-/* After the masters have refused a request for lack of room: waits for evictions as wait_next() does, or returns -ENOSPC. */
-MUST_CHECK int shortage_await_metadata(struct wait *w);
+/* After the masters have @refused a request for lack of room: waits for evictions as wait_next() does, or returns -ENOSPC. */
+MUST_CHECK int shortage_await_metadata(struct wait *w, const NsRequest *refused);
 
 /* ---- evictor.c: only for Cache volumes ---- */
 

@@ -465,6 +465,9 @@ void delegation_deactivate(struct txn *t, uint64_t id);
 /* Fails a create, link or rename that has taken a tenant beyond its limits. */
 void accounts_admit(struct txn *t);
 
+/* The account of the tenant of @dir, or NULL. */
+const NsAccount *usage_account(struct txn *t, const NsInode *dir);
+
 /* How many more files the tenant of @dir may have. */
 uint64_t usage_files_left(struct txn *t, const NsInode *dir);
 

@@ -117,13 +117,19 @@ void usage_update(struct txn *t, uint64_t id, const NsInode *after)
 		usage_delete(t, id);
 }
 
-uint64_t usage_files_left(struct txn *t, const NsInode *dir)
+const NsAccount *usage_account(struct txn *t, const NsInode *dir)
 {
 	const NsUsage *u = t->totals->has_usage ? usage_find(t, dir->id) : NULL;
 
 	for (; u && !*u->tenant && dir->parent; dir = inode_get(t, dir->parent))
 		u = usage_find(t, dir->parent);
-	const NsAccount *a = u && *u->tenant ? account_get(t, u->tenant) : NULL;
+	return u && *u->tenant ? account_get(t, u->tenant) : NULL;
+}
+
+uint64_t usage_files_left(struct txn *t, const NsInode *dir)
+{
+	const NsAccount *a = usage_account(t, dir);
+
 	return a && a->files_max ? a->files_max - MIN(a->files_max, a->files) : UINT64_MAX;
 }
 

@@ -9,9 +9,12 @@
 #include "common/namespace/records/records.h"
 #include "common/namespace/sharing/private.h"
 
+#define DISK_BLOCK_BYTES 4096u /* a blob takes whole blocks, and one more for its header */
+
 /* What is still to be freed. */
 struct shortage {
 	uint64_t bytes, local_bytes, files;
+	const char *tenant; /* whose files are to go; NULL: anybody's */
 };
 
 static uint64_t less(uint64_t a, uint64_t b)
@@ -123,14 +126,16 @@ static bool expire(struct txn *t, int64_t ttl_ns)
 static uint64_t bytes_on_sender(struct txn *t, const NsInode *n)
 {
 	const struct extents e = content_get(t, n);
-	uint64_t bytes = 0;
+	struct blob_id *ids = txn_alloc(t, (e.count + 1) * sizeof *ids);
+	uint64_t blocks = 0;
 
-	for (size_t i = 0; i < e.count; i++) {
-		const NsBlob *b = e.items[i].blob.lease ? blob_find(t, e.items[i].blob) : NULL;
+	for (size_t i = extents_blobs(&e, ids); i--;) {
+		const NsBlob *b = blob_find(t, ids[i]);
 
-		bytes += b && names_contain(b->holders, b->n_holders, t->q->node) ? e.items[i].length : 0;
+		if (b && names_contain(b->holders, b->n_holders, t->q->node))
+			blocks += 1 + (b->size + DISK_BLOCK_BYTES - 1) / DISK_BLOCK_BYTES;
 	}
-	return bytes;
+	return blocks * DISK_BLOCK_BYTES;
 }
 
 static void count_as_freed(struct txn *t, struct shortage *s, const NsInode *n)
@@ -166,6 +171,26 @@ static void count_leaving_files(struct txn *t, struct shortage *s)
 	}
 }
 
+/* The tenant keeps a sixteenth of its limit on files free. `pending` says that it has room now. */
+static struct shortage find_shortage_of_tenant(struct txn *t, uint64_t dir)
+{
+	const NsAccount *a = usage_account(t, dir == NS_ROOT ? inode_nearest(t, t->q->path, &(bool){false})
+							     : inode_get(t, dir));
+
+	if (!a || !a->files_max)
+		return (struct shortage){0};
+	t->reply.pending = a->files < a->files_max;
+	return (struct shortage){.files = less(a->files + a->files_max / 16 + 1, a->files_max),
+				 .tenant = a->tenant};
+}
+
+static bool belongs_to(struct txn *t, const NsInode *n, const char *tenant)
+{
+	const NsAccount *a = usage_account(t, inode_get(t, n->parent));
+
+	return a && strcmp(a->tenant, tenant) == 0;
+}
+
 static struct shortage find_shortage(struct txn *t, const NsEviction *e)
 {
 	const NsTotals *totals = t->totals;
@@ -174,6 +199,8 @@ static struct shortage find_shortage(struct txn *t, const NsEviction *e)
 			     .local_bytes = e->local_bytes,
 			     .files = (metadata_bytes + NAMESPACE_FILE_BYTES - 1) / NAMESPACE_FILE_BYTES};
 
+	if (e->directory && !e->local_bytes)
+		return find_shortage_of_tenant(t, e->directory);
 	if (e->directory) /* its size falls with the unlink */
 		return (struct shortage){.bytes = e->local_bytes};
 	count_leaving_files(t, &s);
@@ -193,7 +220,8 @@ static void make_room(struct txn *t, const NsEviction *e)
 		s = scan_resume(t, s);
 	for (NsInode *n;
 	     (is_local ? lack.local_bytes : lack.bytes || lack.files) && next_file(t, &s, &seen, &n);) {
-		if (e->directory && !inode_is_within(t, n->parent, e->directory))
+		if (lack.tenant ? !belongs_to(t, n, lack.tenant)
+				: e->directory && !inode_is_within(t, n->parent, e->directory))
 			continue;
 		if (must_keep_name(t, n)) {
 			uses_touch(t, n, t->now);
