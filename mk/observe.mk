@@ -14,4 +14,5 @@ test-observe: build
 # The same in Kubernetes, with the support bundle, and the dashboard against Prometheus.
 .PHONY: cluster-observe
 cluster-observe: build $(IMAGES)
-	@sh mk/e2e.sh $(B) e2e/k8s/test_observe_cluster.py $(ARGS)
+	@sh mk/deps.sh $(BROWSER_PACKAGES)
+	@sh mk/e2e.sh $(B) e2e/k8s/test_observe_cluster.py e2e/k8s/test_console_in_cluster.py $(ARGS)
