@@ -129,7 +129,8 @@ MUST_CHECK int spilled_or_staged_probe(struct volume *v, const struct extent *x)
 /* ---- warm.c: fills the cache with an uploaded object from the data that was uploaded ---- */
 struct warming {
 	struct list link;
-	struct content *content; /* borrowed */
+	struct content *content;     /* borrowed */
+	struct cache_object *source; /* owned, or NULL: the cached object that the content reads from */
 	struct store_file file;
 	unsigned users;
 	atomic_bool failed;

@@ -121,6 +121,24 @@ static void cancel_transfer(void *handle)
 	resume_transfer(handle);
 }
 
+static struct cache_remote remote = {
+	.read = start_transfer, .cancel = cancel_transfer, .resume = resume_transfer};
+
+/* The object that a renamed or changed file reads from may still be warming. Its upload discards that object, which must stay. */
+static void hold_source(struct warming *w)
+{
+	const struct content *c = w->content;
+	struct store_file file;
+
+	for (size_t i = 0; !c->object && i < c->extents.count; i++)
+		if (!c->extents.items[i].blob.lease) {
+			if (store_file_of(c->volume, c->reply->inode->object, &file, NULL) == 0)
+				(void)!node_dataset_key_object(c->volume->dataset, &file.id, &remote,
+							       &w->source, NULL);
+			return;
+		}
+}
+
 bool warm_begin(struct warming *w, struct content *c, const NsObject *object)
 {
 	struct volume *v = c->volume;
@@ -131,7 +149,9 @@ bool warm_begin(struct warming *w, struct content *c, const NsObject *object)
 	    cache_bytes_needed(size) > node_dataset_room(v->dataset) || !content_is_at_hand(c) ||
 	    (object && store_file_of(v, object, &w->file, NULL) != 0))
 		return false;
-	if (!object)
+	if (object)
+		hold_source(w);
+	else
 		scratch_file_of(v, c->reply->inode, &w->file);
 	LOCK_GUARD(&lock);
 	if (!object && find(&w->file.id.file))
@@ -149,8 +169,6 @@ static void on_loaded(struct cache_load *load, int status, const struct err *err
 
 static bool load_object(struct warming *w)
 {
-	static struct cache_remote remote = {
-		.read = start_transfer, .cancel = cancel_transfer, .resume = resume_transfer};
 	CLEANUP(cache_put) struct cache_object *o = NULL;
 	sem_t loaded;
 	struct cache_load load = {.done = on_loaded, .ctx = &loaded};
@@ -176,6 +194,7 @@ void warm_finish(struct warming *w)
 	while (w->users)
 		(void)pthread_cond_wait(&unused, &lock);
 	(void)pthread_mutex_unlock(&lock);
+	w->source = cache_put(w->source);
 	job_request(v, JOB_COLLECT);
 }
 
