@@ -1,9 +1,11 @@
 """write.mode: Cache: the coldest files make room, a file is whole or absent, and a lost node is a miss."""
+import collections
 import concurrent.futures
 import contextlib
 import errno
 import fcntl
 import os
+import pathlib
 import random
 import shutil
 import signal
@@ -12,8 +14,10 @@ import sys
 
 import pytest
 
+from engine_programs import conda
 from harness import random_bytes, s3_dataset, wait_for
 from test_gateway import error_of, get, serve
+from versus import PYTORCH
 from writable import MIB, Cluster, blobs
 
 SEED = int(os.environ.get("SEED", "20270105"))
@@ -235,3 +239,25 @@ def test_ccache_on_three_nodes_through_several_quotas_while_one_is_removed(clust
         counts = dict(line.split("\t") for line in counts.splitlines())
         assert int(counts["remote_storage_hit"]) > 5, counts
     wait_for("the counters", lambda: int(write_status(c.nodes[0])["evicted_bytes"]) > 4 * quota)
+
+
+def test_torch_compile_on_three_nodes_through_several_quotas_while_one_is_removed(cluster, folder):
+    if not shutil.which("micromamba"):
+        pytest.skip("PyTorch is installed with micromamba")
+    print("SEED", SEED)
+    python, quota, kernels, builds = conda("pytorch-cpu", PYTORCH) / "bin/python", 2 * MIB, 200, 24
+    c = cluster(nodes=3, extra=f"  cache: {{quota: {quota}}}\n")
+    plans = [f"{node.mount}/inductor:{builds // 3 if node is c.nodes[2] else builds}" for node in c.nodes]
+    settings = {"PATH": "/usr/bin:/bin", "TMPDIR": str(folder), "HOME": str(folder), "OMP_NUM_THREADS": "1",
+                "TORCHINDUCTOR_COMPILE_THREADS": "1", "TORCHINDUCTOR_VEC_ISA_OK": "1"}
+    results = collections.Counter()
+    with subprocess.Popen([python, pathlib.Path(__file__).with_name("torch_builds.py"), str(SEED), str(kernels), *plans],
+                          env=settings, stdout=subprocess.PIPE, text=True) as program:
+        for line in program.stdout:
+            results[line.split()[0]] += 1
+            if line == f"ended {c.nodes[2].mount}/inductor\n":
+                c.crash(c.nodes[2], lose_disk=True)
+                c.group.run("remove-node", "n13")
+    print(results, write_status(c.nodes[0]))
+    assert results["hit"] + results["miss"] == 2 * builds + builds // 3 and results["hit"] > 5
+    wait_for("the counters", lambda: int(write_status(c.nodes[0])["evicted_bytes"]) > 3 * quota)
