@@ -794,9 +794,10 @@ static void share_a_disk_with_scratch(void)
 			store(0, key++);
 	}
 	int r = write_as(enter(0), "more", 0, WRITER_PLAIN);
-	/* The periodic commits of a slow writer pass its blobs on to other nodes. */
-	require(is_paced || r == -ENOSPC, "a Cache writer gets %s beside %" PRIu64 " bytes of Scratch",
-		err_text(r), volume_local_bytes(scratch));
+	/* A commit on a nearly full node passes its blob on to other nodes, which can leave room outside the reserve. */
+	require(r == -ENOSPC || (!r && volume_local_bytes(scratch) < staging_bytes * 3 / 4),
+		"a Cache writer gets %s beside %" PRIu64 " bytes of Scratch", err_text(r),
+		volume_local_bytes(scratch));
 	must(volume_sync_closed(f));
 	volume_close(f, true);
 
