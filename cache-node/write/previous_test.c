@@ -64,13 +64,22 @@ static void remove_step(const char *dir, struct volume *(*client)(void))
 	must(remove_path(client(), dir, true));
 }
 
+static void make_open_or_private(struct volume *v, const char *path)
+{
+	const struct volume_name name = name_at(v, path);
+	NsInode attributes = {NS_INIT(inode), .mode = S_IFDIR | (below(2) ? 0755 : 0700)};
+
+	must(change(v, (NsRequest){NS_REQUEST(CREATE), .inode = name.dir, .path = ns_text(name.path),
+				   .attributes = &attributes, .mask = NS_ATTR(MODE)}));
+}
+
 /* Its last calls follow each other at once, since a job that pauses between them has no run/last itself. */
 static void save_step(unsigned step, struct volume *(*client)(void))
 {
 	bool moves_aside = below(2);
 
-	must(make_directory(client(), "run/next.tmp"));
-	must(make_directory(client(), "run/next.tmp/ranks"));
+	make_open_or_private(client(), "run/next.tmp");
+	make_open_or_private(client(), "run/next.tmp/ranks");
 	for (size_t i = 0; i < LENGTH(files); i++)
 		save(client(), text_of("run/next.tmp/%s", files[i]).s, content_of(step, i).s);
 	if (moves_aside)
@@ -117,6 +126,25 @@ static void replace_again_and_again(void)
 			converge();
 	}
 	require_only_step(STEPS);
+}
+
+/* The objects of the directories have their modes, and the store has none for step 1. */
+static void require_modes_after_copy(const struct object *former)
+{
+	require_whole_checkpoint(former);
+	require(object_at(MARKER) || shown_step() > 1 ||
+			(!object_at("run/last/") && !object_at("run/last/ranks/")),
+		"the old directory has the mode of the new one");
+}
+
+static void replace_once(void)
+{
+	begin_with_stored_step();
+	world.check = require_modes_after_copy;
+	save_step(2, any_client);
+	world.one_fault_in = below(2) * 12;
+	require_only_step(2);
+	require(object_at("run/last/") && object_at("run/last/ranks/"), "the new modes are not stored");
 }
 
 static void replace_in_full_store(void)
@@ -292,6 +320,11 @@ static void a_new_cluster_always_finds_a_whole_checkpoint(void **state)
 	run_some_schedules(replace_again_and_again, SCHEDULES / 5);
 }
 
+static void a_new_mode_waits_for_the_previous_copy(void **state)
+{
+	run_some_schedules(replace_once, SCHEDULES / 10);
+}
+
 static void a_full_store_keeps_its_checkpoint(void **state)
 {
 	run_some_schedules(replace_in_full_store, 6);
@@ -323,6 +356,7 @@ int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_new_cluster_always_finds_a_whole_checkpoint),
+		cmocka_unit_test(a_new_mode_waits_for_the_previous_copy),
 		cmocka_unit_test(a_full_store_keeps_its_checkpoint),
 		cmocka_unit_test(a_new_cluster_shows_the_previous_copy),
 		cmocka_unit_test(a_change_puts_the_previous_copy_back_first),

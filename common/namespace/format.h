@@ -114,7 +114,9 @@ enum ns_behavior {
 	NS_STORED_XATTRS,   /* Extended attributes, and tags that are set during an upload, reach the store */
 	NS_SECOND_COPIES,   /* Scratch has a second copy by default, and the totals count those */
 	NS_PREVIOUS_COPIES, /* A replaced directory is copied aside first, and other clusters show that copy */
-	NS_DIRECTORY_RIGHTS, /* A file source keeps modes and owners */
+	NS_REPLACED_MODES,  /* The mode of a directory is not stored over the objects of its predecessor */
+	NS_IDLE_FILES,      /* A file that is open and empty does not count as the oldest pending work */
+	NS_DIRECTORY_RIGHTS, /* A file source and HDFS keep modes and owners */
 	NS_PRIVATE_FIRST, /* Files wait for the mode of their private directory even if the store refuses that */
 	NS_EVICTION,      /* The files of a Cache volume are indexed by their last use, and can be evicted */
 	NS_CLONES,        /* The clones of a snapshot do not count as files */

@@ -6,13 +6,13 @@ import shutil
 import pytest
 from test_contract import start_store
 
-from harness import s3_dataset, wait_for
+from harness import file_dataset, s3_dataset, wait_for
 from relay import Relay
 from test_undelete import Bucket
 from test_write_leftovers import leftovers, other  # noqa: F401
 from test_write_progress import save
 from test_write_safety import DENIED, await_states
-from writable import files_of, flush, writable
+from writable import files_of, flush, restart_empty, writable
 
 OLD, NEW = ({name: f"{age} {name}".encode() for name in ("model", "sub/optimizer")} for age in ("old", "new"))
 
@@ -58,6 +58,76 @@ def test_a_job_that_resumes_in_another_cluster_saves_again(half_replaced, instan
     flush(other)
     assert files_of(root / "last") == files_of(half_replaced / "last") == third
     assert not [name for name in files_of(half_replaced) if name.startswith(".larder-")] and not leftovers(other, "data")
+
+
+def rights_of(root):
+    return {name: (s.st_mode & 0o777, s.st_uid, s.st_gid, {k: os.getxattr(root / name, k) for k in os.listxattr(root / name)})
+            for name in (".", "sub", *OLD) for s in [(root / name).stat()]}
+
+
+def save_as(root, files, mode, owner):
+    save(root, files)
+    for name in ".", "sub", *files:
+        (root / name).chmod(mode)
+        os.chown(root / name, owner, owner)
+        os.setxattr(root / name, "user.owner", b"%d" % owner)
+    return rights_of(root)
+
+
+@pytest.mark.parametrize(("old_mode", "new_mode", "end"), [(0o700, 0o755, "finished"), (0o700, 0o755, "restored"),
+                                                           (0o755, 0o700, "finished"), (0o700, 0o700, "restored")])
+def test_the_previous_copy_has_the_rights_of_the_old_directory(instance, other, origin, old_mode, new_mode, end):  # noqa: F811
+    root = instance.start(writable(origin)).mount
+    old = save_as(root / "last", OLD, old_mode, 1234)
+    flush(instance)
+    origin.fault(match="PUT bucket/last/sub/optimizer", **DENIED)
+    new = save_as(root / "save.tmp", NEW, new_mode, 5678)
+    replace(root, {})
+    await_states(instance, **{"last/sub/optimizer": "refused"})
+    wait_for("the new model", lambda: (origin.root / "bucket/last/model").read_bytes() == NEW["model"])
+    seen = other.start(writable(origin)).mount
+    assert files_of(seen / "last") == OLD and rights_of(seen / "last") == old
+    if end == "restored":
+        instance.cli("down", "--force")
+    origin.heal()
+    if end == "restored":
+        other.cli("pending", "data:/last", "--retry", check=0)
+    flush(other if end == "restored" else instance)
+    other.cli("sync", "data", check=0)
+    assert rights_of(seen / "last") == (old if end == "restored" else new)
+    seen = restart_empty(other, writable(origin))
+    assert rights_of(seen / "last") == (old if end == "restored" else new)
+    assert [path.stat().st_mode & 0o777 for path in seen.glob(".last.conflict-*")] == [0o700] * (end == "restored")
+
+
+def test_a_directory_stays_private_until_the_deletions_in_it_are_stored(instance, other, origin):  # noqa: F811
+    root = instance.start(writable(origin)).mount
+    (root / "d").mkdir(0o700)
+    save(root / "d", {"secret": b"1", "result": b"2"})
+    flush(instance)
+    origin.fault(match="DELETE bucket/d/secret", **DENIED)
+    (root / "d/secret").unlink()
+    (root / "d").chmod(0o755)
+    await_states(instance, **{"d/secret": "refused", "d/": "waiting"})
+    assert (other.start(writable(origin)).mount / "d").stat().st_mode & 0o777 == 0o700
+    origin.heal()
+    flush(instance)
+    assert (restart_empty(other, writable(origin)) / "d").stat().st_mode & 0o777 == 0o755
+
+
+@pytest.mark.parametrize(("old_mode", "new_mode"), [(0o700, 0o755), (0o755, 0o700)], ids=oct)
+def test_a_directory_of_a_file_source_is_replaced_with_its_mode(instance, folder, old_mode, new_mode):
+    store = folder / "store"
+    store.mkdir()
+    store.chmod(0o777)
+    root = instance.start(file_dataset(store, extra="  write: {mode: WriteBack, replicas: 1}\n")).mount
+    save_as(root / "last", OLD, old_mode, 1234)
+    flush(instance)
+    (root / "save.tmp").mkdir(new_mode)
+    replace(root, NEW)
+    flush(instance)
+    assert files_of(store) == {f"last/{name}": data for name, data in NEW.items()}
+    assert (store / "last").stat().st_mode & 0o777 == new_mode
 
 
 @pytest.mark.heavy

@@ -256,10 +256,11 @@ static int ask_store(struct question *q, struct source_description *d)
 {
 	struct volume *v = q->batch->volume;
 	const NsInode *n = q->entry;
-	char path[NS_PATH_MAX + NS_NAME_MAX + 2], key[NS_PATH_MAX + 1];
+	char path[NS_PATH_MAX + sizeof NS_PREVIOUS_PREFIX + NS_NAME_MAX + 1], key[NS_PATH_MAX + 1];
 	struct source_writer writer;
 
-	(void)snprintf(path, sizeof path, "%s%s", q->batch->dir_path, n->name);
+	(void)snprintf(path, sizeof path, "%s%s%s", q->batch->dir_path,
+		       n->stands_in ? NS_PREVIOUS_PREFIX : "", n->name);
 	if (store_key_of(n->object ? n->object->path : path, key, NULL) != 0) /* a piece of a long name */
 		return 0;
 	int r = store_writer(v, &writer, &q->err);
@@ -394,7 +395,8 @@ static bool answer_from_keys(struct question *q)
 {
 	const NsInode *n = q->entry;
 	struct batch *b = q->batch;
-	CLEANUP(free_str) char *path = b->keys ? mem_printf("%s%s/", b->dir_path, n->name) : NULL;
+	CLEANUP(free_str)
+	char *path = b->keys && !n->stands_in ? mem_printf("%s%s/", b->dir_path, n->name) : NULL;
 
 	q->has_summary = path && flat_listing_summarize(b->keys, path, &q->summary);
 	if (!q->has_summary)

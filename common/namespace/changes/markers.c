@@ -345,6 +345,17 @@ NsChange *marker_before(struct txn *t, const char *path)
 	return m ? change_find(t, object_path(t, m->directory)) : NULL;
 }
 
+NsChange *marker_of_next_round(struct txn *t, const NsChange *c)
+{
+	bool is_directory = txn_has(t, NS_REPLACED_MODES) && path_ends_with(c->path, "/") && !c->forced;
+	NsChange *found = NULL;
+
+	for (const NsMarker *m = is_directory ? marker_around(t, c->path) : NULL; m && !found;
+	     m = marker_above(t, m->directory))
+		found = is_between_rounds(m) ? change_find(t, object_path(t, m->directory)) : NULL;
+	return found;
+}
+
 NsChange *marker_after(struct txn *t, const char *path)
 {
 	const NsMarker *m = marker_around(t, path_ends_with(path, "/") ? path : txn_printf(t, "%s/", path));
@@ -647,7 +658,14 @@ static void forget_files_below(struct txn *t, const char *top, NsInode *n)
 		}
 		n->listed_ns = 0;
 		n->removed_ns = t->now;
+		if (t->q->stores_rights) { /* it has had those of the copy */
+			n->rights_unknown = true;
+			n->rights_ns = 0;
+			n->defaults = ALL_DEFAULTS;
+			n->n_xattrs = 0;
+		}
 		inode_save(t, n);
+		(void)txn_note(t, NS_ITEM(NAME), n->parent, n->name, true);
 		(void)txn_note(t, NS_ITEM(NAMES), n->id, "", true);
 	}
 }

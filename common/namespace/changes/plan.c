@@ -91,13 +91,20 @@ static NsChange *change_of_user(struct txn *t, const NsChange *c, const NsInode 
 	return parking ? parking : change_or_large_rename(t, path);
 }
 
+/* Whether @c opens a directory that the store may have as a private one. The files below it need not wait for that. */
+static bool opens_directory(const NsChange *c, const NsInode *dir)
+{
+	return c->private_until_ns && !is_private_directory(dir);
+}
+
 NsChange *plan_change_in_the_way(struct txn *t, const char *path)
 {
 	for (const char *slash = path; (slash = strchr(slash, '/')); slash++) {
 		NsChange *c = change_find(t, txn_printf(t, "%.*s", (int)(slash - path), path));
 		if (!c && slash[1] && has_real_directories(t))
 			c = change_find(t, txn_printf(t, "%.*s", (int)(slash + 1 - path), path));
-		if (c && (!path_ends_with(c->path, "/") || change_target(t, c)))
+		const NsInode *dir = c && path_ends_with(c->path, "/") ? change_target(t, c) : NULL;
+		if (c && (!path_ends_with(c->path, "/") || (dir && !opens_directory(c, dir))))
 			return c;
 	}
 	if (path_ends_with(path, "/"))
@@ -136,6 +143,37 @@ static NsChange *change_inside(struct txn *t, const NsChange *c)
 	return inner;
 }
 
+/* A change below @c whose object only the private mode may be protecting, or the last of a page of others. */
+static NsChange *change_of_protected_object(struct txn *t, const NsChange *c)
+{
+	struct scan s = change_scan(t, c->path);
+	NsChange *inner = NULL;
+
+	s.after = true;
+	for (unsigned i = 0; i < PAGE_RECORDS && (inner = change_next(t, &s, c->path)); i++)
+		if ((inner->object || inner->claimed_ns || inner->uncertain) &&
+		    inner->since_ns <= c->private_until_ns)
+			break;
+	return inner;
+}
+
+/* The mode of a new directory must not apply to the objects of the old one, nor reach the copy that a round makes of them. */
+static struct dependency dependency_of_mode(struct txn *t, const NsChange *c, const NsInode *dir)
+{
+	NsChange *on = marker_of_next_round(t, c);
+
+	if (!on && opens_directory(c, dir) && !c->forced)
+		on = change_of_protected_object(t, c);
+	return (struct dependency){on, NS_WAIT(FOR_STRUCTURE)};
+}
+
+/* A directory that waits for a round holds back no file, since it takes a file to begin one. That is then planned again. */
+static NsChange *unless_after_round(struct txn *t, const NsChange *c, NsChange *on)
+{
+	return on && change_is_of_object(c) && marker_of_next_round(t, on) && change_target(t, on) ? NULL
+												   : on;
+}
+
 static bool makes_way(struct txn *t, const NsChange *c)
 {
 	return t->totals->markers && !c->removed && marker_needs_deletion(t, c, change_target(t, c));
@@ -162,11 +200,13 @@ static struct dependency dependency_of(struct txn *t, const NsChange *c, const N
 
 	if (on)
 		return (struct dependency){on, NS_WAIT(FOR_READER)};
-	on = target ? plan_change_in_the_way(t, c->path) : change_inside(t, c);
+	on = target ? unless_after_round(t, c, plan_change_in_the_way(t, c->path)) : change_inside(t, c);
 	if (!on && target)
 		on = marker_before(t, c->path);
 	if (!on && target)
-		on = plan_private_directory_above(t, c);
+		on = unless_after_round(t, c, plan_private_directory_above(t, c));
+	if (!on && target && S_ISDIR(target->mode) && txn_has(t, NS_REPLACED_MODES))
+		return dependency_of_mode(t, c, target);
 	if (on || (!target && makes_way(t, c)))
 		return (struct dependency){on, NS_WAIT(FOR_STRUCTURE)};
 	on = order_blocker(t, c);

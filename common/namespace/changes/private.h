@@ -224,6 +224,9 @@ bool marker_waits_for(const NsMarker *m, const NsChange *c);
 
 /* ---- markers.c ---- */
 
+/* If @c is of a directory at or below a replaced one whose round has not begun: the change of that marker. Else NULL. */
+NsChange *marker_of_next_round(struct txn *t, const NsChange *c);
+
 /* The directory @path was just made. */
 void marker_note_mkdir(struct txn *t, char *path);
 

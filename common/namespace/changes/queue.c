@@ -87,7 +87,7 @@ int64_t change_next_due(struct txn *t, struct scan *ret)
 static bool is_open_and_empty(struct txn *t, const NsChange *c)
 {
 	/* A query may run without knowing the format. */
-	const NsInode *n = !t->format || txn_has(t, NS_KILL_REPORTS) ? change_target(t, c) : NULL;
+	const NsInode *n = !t->format || txn_has(t, NS_IDLE_FILES) ? change_target(t, c) : NULL;
 
 	return n && n->lease && !n->size && !c->urgent_ns && c->since_ns > t->totals->flushed_ns;
 }

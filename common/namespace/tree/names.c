@@ -45,6 +45,9 @@ void ns_op_setattr(struct txn *t)
 	if (lease && strcmp(lease->node, t->q->node) != 0)
 		n->overridden |= t->q->mask & (ALL_DEFAULTS | NS_ATTR(ATIME));
 	inode_save(t, n);
+	if (txn_has(t, NS_REPLACED_MODES) && t->q->stores_rights && S_ISDIR(n->mode) && n->parent &&
+	    is_private_directory(&before) && !is_private_directory(n))
+		change_record(t, inode_path(t, n), &before, n);
 	if (t->q->stores_rights && (has_new_mtime || has_new_tags || !ns_same_rights(&before, n)) &&
 	    (!S_ISDIR(n->mode) || needs_marker(t, &before) || needs_marker(t, n)))
 		change_record_rights(t, n);
