@@ -25,7 +25,7 @@ def test_a_new_cluster_has_the_attributes_of_files_and_directories(instance, ori
     root = instance.start(yaml).mount
     for name in "new", "cleared", "renamed":
         (root / name).write_bytes(b"2")
-    for name in "new", "cleared", "renamed", "prefix/stored", "prefix":
+    for name in "new", "cleared", "renamed", "prefix/stored", "prefix", ".":
         os.setxattr(root / name, "user.a", b"one")
         os.setxattr(root / name, "user.b c", BINARY)
     flush(instance)
@@ -35,7 +35,7 @@ def test_a_new_cluster_has_the_attributes_of_files_and_directories(instance, ori
     (root / "new").write_bytes(b"rewritten")
     flush(instance)
     root = restart_empty(instance, yaml)
-    for name in "new", "target", "prefix/stored", "prefix":
+    for name in "new", "target", "prefix/stored", "prefix", ".":
         assert attributes(root / name) == {"user.a": b"one", "user.b c": BINARY}, name
     assert attributes(root / "cleared") == {} and (root / "prefix/stored").read_bytes() == b"1"
 

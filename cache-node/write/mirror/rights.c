@@ -189,12 +189,14 @@ static void take_metadata(const struct source_attributes *a, NsInode *n)
 	*n = rights_description(n->id, &m);
 }
 
-static void take_xattrs(const struct source_attributes *a, struct question *q)
+/* @n borrows from @room. */
+static void take_xattrs(const struct volume *v, const struct source_attributes *a, struct stored_xattrs *room,
+			NsInode *n)
 {
 	for (size_t k = 0; k < a->metadata_count; k++)
 		if (strcmp(a->metadata[k].name, POSIX_XATTRS_NAME) == 0 &&
-		    ns_format_has(q->batch->volume->format, NS_STORED_XATTRS))
-			stored_xattrs_decode(a->metadata[k].value, &q->xattrs, &q->answer);
+		    ns_format_has(v->format, NS_STORED_XATTRS))
+			stored_xattrs_decode(a->metadata[k].value, room, n);
 }
 
 /* Reads the first @len bytes into q->target. */
@@ -278,7 +280,7 @@ static int ask_store(struct question *q, struct source_description *d)
 		return r;
 	if (!r) {
 		take_metadata(&d->attributes, &q->answer);
-		take_xattrs(&d->attributes, q);
+		take_xattrs(v, &d->attributes, &q->xattrs, &q->answer);
 	}
 	if (S_ISDIR(n->mode)) {
 		bool has_time = q->answer.has_mtime || n->rights_ns || !n->imported_bytes ||
@@ -699,7 +701,7 @@ int rights_check_chmod(struct volume *v, uint64_t inode)
 			    : r; /* a pending rename may just have moved the object */
 }
 
-static int fetch_root(struct volume *v, bool required, NsInode *root)
+static int fetch_root(struct volume *v, bool required, struct stored_xattrs *room, NsInode *root)
 {
 	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct source_description));
 	struct source_description *d = memory;
@@ -711,8 +713,10 @@ static int fetch_root(struct volume *v, bool required, NsInode *root)
 		return volume_fail(v, "cannot use the store", err_words(&err, r));
 	writer.timeout_ns = required ? writer.timeout_ns : ROOT_TIMEOUT_NS;
 	r = source_describe_rights(&writer, NS_ROOT_RIGHTS, false, d, &err);
-	if (!r)
+	if (!r) {
 		take_metadata(&d->attributes, root);
+		take_xattrs(v, &d->attributes, room, root);
+	}
 	return !r || r == -ENOENT ? 0
 	       : r == -EACCES
 		       ? r
@@ -725,13 +729,14 @@ int volume_describe_root(struct volume *v, bool required)
 				   .defaults = NS_ATTR(MODE) | NS_ATTR(UID) | NS_ATTR(GID)};
 	CLEANUP(ns_reply_free) NsReply *known = NULL;
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	struct stored_xattrs xattrs;
 
 	int r = volume_is_of_directory(v) ? volume_learn_format(v) : 0;
 
 	if (r || v->mirror->knows_root || !volume_stores_rights(v))
 		return r;
 	r = mirror_lookup(v, NULL, NS_ROOT, "", &known);
-	if (!r && known->inode->rights_unknown && (r = fetch_root(v, required, root)) == 0)
+	if (!r && known->inode->rights_unknown && (r = fetch_root(v, required, &xattrs, root)) == 0)
 		r = volume_send(v, NULL, (NsRequest){NS_REQUEST(DESCRIBE), .entries = &root, .n_entries = 1},
 				&reply);
 	/* Where the store lists the root, a refusal concerns only that key, which the same credentials have not written either. */

@@ -16,13 +16,13 @@ static size_t bytes_of(const NsXattr *x)
 	return strlen(x->name) + x->value.len + XATTR_OVERHEAD_BYTES;
 }
 
-/* The root, special files and attributes that are too large stay at the masters. */
+/* Special files and attributes that are too large stay at the masters. */
 static bool can_be_stored(struct txn *t, const NsInode *n)
 {
-	if (!txn_has(t, NS_STORED_XATTRS) || !t->q->stores_rights || n->id == NS_ROOT ||
-	    !(S_ISREG(n->mode) || S_ISDIR(n->mode)))
+	if (!txn_has(t, NS_STORED_XATTRS) || !t->q->stores_rights || !(S_ISREG(n->mode) || S_ISDIR(n->mode)))
 		return false;
-	bool fits = stored_xattrs_fit(n);
+	/* The object of the root is replaced as a whole, and may have a private mode. */
+	bool fits = stored_xattrs_fit(n) && !(n->id == NS_ROOT && n->rights_unknown);
 
 	txn_require(t, fits || !(t->q->count & NS_XATTR_STORABLE), -EOPNOTSUPP);
 	return fits;
@@ -62,6 +62,8 @@ void ns_op_xattr(struct txn *t)
 	}
 	limits_keep(t, n);
 	inode_save(t, n);
-	if (stores)
+	if (stores && n->id == NS_ROOT)
+		change_record_root_rights(t);
+	else if (stores)
 		change_record_rights(t, n);
 }
