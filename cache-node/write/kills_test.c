@@ -191,10 +191,10 @@ static void replace_a_winner(void)
 	volume_close(f, true);
 	converge();
 	if (below(2)) {
-		save(enter(0), "f", "again");
+		save(enter((unsigned)below(NODES)), "f", "again");
 	} else {
-		must(rename_path(enter(0), "f", "f~"));
-		must(remove_path(enter(0), "f~", false));
+		must(rename_path(enter((unsigned)below(NODES)), "f", "f~"));
+		must(remove_path(enter((unsigned)below(NODES)), "f~", false));
 	}
 	converge();
 	require(count_objects("theirs") == 1 && count_objects("mine") == 1 &&

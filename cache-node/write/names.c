@@ -132,13 +132,6 @@ static uint64_t seen_source(struct volume *v, const NsRequest *q)
 	return found->inode->whole && !found->inode->link_id ? found->inode->id : 0;
 }
 
-static void follow_winner(struct volume *v, const NsReply *renamed, uint64_t seen)
-{
-	winner_note_rename(v, renamed->path, renamed->to_path);
-	if (seen && renamed->inode && renamed->inode->whole && renamed->inode->id != seen)
-		winner_note(v, renamed->to_path, NULL);
-}
-
 int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret)
 {
 	bool removes = q.op == NS_OP(REMOVE) || q.op == NS_OP(RENAME);
@@ -186,8 +179,8 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 		 (*ret)->inode->few_copies) /* a temporary file is acknowledged with its name */
 		r = volume_await_stored(v, (*ret)->inode);
 	file_finish_unlink(unlinked, undone);
-	if (!r && q.op == NS_OP(RENAME))
-		follow_winner(v, *ret, seen);
+	if (!r && seen && (*ret)->inode && (*ret)->inode->whole && (*ret)->inode->id != seen)
+		winner_note(v, (*ret)->inode->id, "");
 	return r;
 }
 

@@ -343,6 +343,7 @@ static void visit_totals(struct visit *v)
 				      {TABLE_UNLINKED, totals->unlinked},
 				      {TABLE_MARKER, totals->markers},
 				      {TABLE_HIDDEN, totals->hidden},
+				      {TABLE_WINNER, totals->winners},
 				      {TABLE_FENCE, totals->fences},
 				      {TABLE_SPILL, totals->spills},
 				      {TABLE_DELEGATION, totals->delegations}};
@@ -414,6 +415,7 @@ static const struct {
 	[TABLE_UNLINKED] = {.is_counted = true, .is_keyed_by_inode = true},
 	[TABLE_CONFLICT] = {.visit = visit_conflict, .is_counted = true},
 	[TABLE_HIDDEN] = {.is_counted = true},
+	[TABLE_WINNER] = {.is_counted = true},
 	[TABLE_READER] = {.is_counted = true},
 	[TABLE_MARKER] = {.is_counted = true},
 	[TABLE_FENCE] = {.is_counted = true},

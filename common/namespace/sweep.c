@@ -115,7 +115,7 @@ static void sweep_inode(struct txn *t, const struct scan *s)
 
 	if (S_ISDIR(n->mode))
 		sweep_directory(t, s);
-	if (!n->whole || n->lease || !n->parent || !plain || n->link_id || n->n_xattrs ||
+	if (!n->whole || n->lease || !n->parent || !plain || n->link_id || n->n_xattrs || n->is_winner ||
 	    (n->headers && (n->headers->n_metadata || has_only_copy_of_headers(t, n->headers))) ||
 	    t->now - n->ctime < IDLE_NS || t->now - inode_get(t, n->parent)->listed_ns < IDLE_NS ||
 	    change_find(t, n->object->path))
@@ -181,6 +181,7 @@ void ns_op_sweep(struct txn *t)
 	sweep_sessions(t);
 	delegations_sweep(t);
 	conflicts_sweep(t);
+	winners_sweep(t);
 	blobs_sweep_contacts(t);
 	absence_forget_before(t, t->now - MULTIPART_NS);
 	limits_evict(t);

@@ -41,6 +41,7 @@ enum table {
 	TABLE_HOLD = 'P',
 	TABLE_UNLINKED = 'V',
 	TABLE_CONFLICT = 'K',
+	TABLE_WINNER = 'w',
 	TABLE_HIDDEN = 'h',
 	TABLE_CACHED = 'U',
 	TABLE_REMOVAL = 'Z',

@@ -128,6 +128,7 @@ static void note_totals(struct volume_client *c, const NsReply *reply)
 					   .hidden = t->hidden,
 					   .quiet_conflicts = t->quiet_conflicts,
 					   .markers = t->markers,
+					   .winners = t->winners,
 					   .doubled_bytes = t->doubled_bytes,
 					   .failing = t->failing,
 					   .fences = t->fences,

@@ -40,13 +40,6 @@ struct revalidation {
 	unsigned skipped;     /* directories since the last attempt */
 };
 
-#define WINNERS_MAX 64u
-
-struct winner {
-	char *path; /* owned; NULL: the slot is free */
-	struct validator loser;
-};
-
 struct volume_mirror {
 	atomic_bool knows_root; /* its rights */
 	_Atomic int64_t failing_until_ns;
@@ -60,9 +53,6 @@ struct volume_mirror {
 	struct list imports;
 	struct list selections; /* of rights.c: the entries whose rights the store is being asked for */
 	struct revalidation revalidation;
-	struct winner winners[WINNERS_MAX];
-	unsigned next_winner;     /* the slot to take if none is free */
-	atomic_uint winner_count; /* also read without the lock */
 	struct directory_record records[DIRECTORY_RECORDS];
 };
 

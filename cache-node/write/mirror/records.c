@@ -19,8 +19,6 @@ int mirror_open(struct volume *v)
 
 void mirror_close(struct volume *v)
 {
-	for (unsigned i = 0; v->mirror && i < WINNERS_MAX; i++)
-		(void)mem_free(v->mirror->winners[i].path);
 	(void)mem_free(v->mirror);
 }
 

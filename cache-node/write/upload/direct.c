@@ -611,8 +611,7 @@ int volume_rename_direct(struct volume *v, struct volume_once *once, NsRequest q
 		if (r != -EOPNOTSUPP)
 			(void)volume_fail(v, "the store did not take a rename", err_words(&err, r));
 		if (r == -ESTALE || r == -ERR_CONFLICT)
-			winner_note(v, o.claimed[r == -ERR_CONFLICT]->path,
-				    o.claimed[r == -ERR_CONFLICT]->object);
+			winner_note(v, 0, o.claimed[r == -ERR_CONFLICT]->path);
 		(void)settle(&o, r, &released);
 		if (r == -ERR_CONFLICT || r == -ESTALE || r == -EOPNOTSUPP)
 			return r == -ERR_CONFLICT ? -EEXIST : r;

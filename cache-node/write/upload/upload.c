@@ -806,16 +806,10 @@ static void report(struct upload *u, int result)
 		failover_note_success(u->volume, u->change);
 	}
 	if (q.outcome == NS_OUTCOME(STALE_SOURCE) ||
-	    (q.outcome == NS_OUTCOME(CONFLICT) && !u->change->replaceable && q.error != EALREADY)) {
-		const NsObject *loser =
-			q.outcome == NS_OUTCOME(CONFLICT) ? u->change->object : u->uploaded.object;
-
-		winner_note(u->volume, q.outcome == NS_OUTCOME(CONFLICT) ? u->change->path : loser->path,
-			    loser);
+	    (q.outcome == NS_OUTCOME(CONFLICT) && !u->change->replaceable && q.error != EALREADY))
 		log_write(LOG_WARN, "someone else changed an object in the store; it is left as it is",
 			  LOG_STR("dataset", node_dataset_name(u->volume->dataset)),
 			  LOG_STR("path", u->change->path), NULL);
-	}
 	/* If the masters never answer, the claim expires, and the next attempt looks at the store first. */
 	for (struct wait w = wait_begin(u->volume, EVENT_NONE, OUTAGE_TIMEOUT_NS);;) {
 		CLEANUP(ns_reply_free) NsReply *reply = NULL;

@@ -17,7 +17,7 @@
 
 static bool evict_file(struct txn *t, NsInode *n)
 {
-	const char *path = n->imported_bytes && n->whole ? inode_path(t, n) : NULL;
+	const char *path = n->imported_bytes && n->whole && !n->is_winner ? inode_path(t, n) : NULL;
 
 	if (!path || t->now - n->object->seen_ns < SETTLE_NS || locks_exist(t, n->id) ||
 	    change_find(t, path) || change_find(t, n->object->path) || borrow_first(t, path, NULL, NULL))

@@ -79,6 +79,7 @@ static NsInode *add(struct txn *t, const NsInode *dir, const NsInode *listed, ch
 			limits_note_import(t, n, path);
 			inode_await_rights(t, n);
 			take_description(t, n, listed);
+			winner_note_import(t, n, path);
 		}
 		if (S_ISREG(n->mode))
 			content_set_object(t, n, n->object);
@@ -170,6 +171,8 @@ static bool import_entry(struct txn *t, const NsInode *dir, NsInode *listed)
 	else if (known && known->object && listed->object && txn_has(t, NS_PREVIOUS_COPIES) &&
 		 !ns_same_validator(known->object, listed->object))
 		marker_note_replaced_file(t, path);
+	if (known && known->is_winner && S_ISREG(listed->mode))
+		winner_expect(t, path);
 	if (known)
 		(void)inode_release(t, known, RELEASE_STORED);
 	if (listed->mode)

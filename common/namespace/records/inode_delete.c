@@ -9,6 +9,7 @@ void inode_clear(struct txn *t, NsInode *n)
 		inode_hide(t, n, false);
 	inode_note_change(t, n, true);
 	borrow_end(t, n);
+	winner_set(t, n, false);
 	unlinked_remove(t, n);
 	limits_keep(t, n);
 	if (n->link_id)

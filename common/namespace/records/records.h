@@ -285,6 +285,20 @@ void conflicts_sweep(struct txn *t);
 /* Gives the conflict of @copy another reason. False if it has none. */
 bool conflict_update(struct txn *t, const NsInode *copy, NsReason why);
 
+/* ---- winners.c ---- */
+
+/* The caller saves @n. */
+void winner_set(struct txn *t, NsInode *n, bool is_winner);
+
+/* The next file that is imported at @path has won a conflict. */
+void winner_expect(struct txn *t, const char *path);
+
+/* The file @n is being imported at @path, and is not saved yet. */
+void winner_note_import(struct txn *t, NsInode *n, const char *path);
+
+/* Forgets the paths at which nothing was imported for a week. */
+void winners_sweep(struct txn *t);
+
 /* ---- hidden.c ---- */
 
 /* Hides or shows the directory @n, and saves it. */

@@ -92,16 +92,34 @@ void conflict_give_up_with_notice(struct txn *t, const NsChange *c, NsInode *n)
 
 void ns_op_keep_winner(struct txn *t)
 {
-	const NsInode *n = links_get(t, t->q->inode);
+	NsInode *n = links_get(t, t->q->inode);
 	char *path = inode_path(t, n);
 
-	txn_require(t, path && S_ISREG(n->mode) && n->whole && has_stored_version(n), -EXDEV);
+	if (!n->is_winner)
+		return;
+	winner_set(t, n, false);
+	inode_save(t, n);
+	if (!path || !n->whole || !has_stored_version(n))
+		return;
 	txn_require(t, borrow_is_possible(t, n), -EBUSY);
 	const struct extents e = content_get(t, n);
 	NsInode *copy = content_clone(t, n, &e);
 
 	borrow_begin(t, copy, n->object);
 	conflict_add_copy(t, path, n->parent, copy, NS_REASON(WINNER_REPLACED));
+}
+
+void ns_op_note_winner(struct txn *t)
+{
+	if (!t->q->inode) {
+		winner_expect(t, t->q->path);
+		return;
+	}
+	NsInode *n = links_get(t, t->q->inode);
+
+	txn_require(t, S_ISREG(n->mode), -EINVAL);
+	winner_set(t, n, !t->q->closed);
+	inode_save(t, n);
 }
 
 /* The end of the run of adjacent extents that begins at @first. */

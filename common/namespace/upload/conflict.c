@@ -69,6 +69,8 @@ bool conflict_at_target(struct txn *t, NsChange *c, NsInode *ours)
 	}
 	const NsInode *base = base_pending(t, c, ours);
 
+	if (theirs)
+		winner_expect(t, c->path);
 	if (change_is_unmodified(c, ours) || (!ours && !c->object))
 		change_yield(t, c);
 	else if (ours && fails_rename(t, c, base ? base : ours, EEXIST, NS_REASON(RENAME_TARGET_TAKEN)))
@@ -136,6 +138,20 @@ static void conflict_of_earlier_version(struct txn *t, NsChange *c, NsInode *n)
 		rewrite_forget_object(t, c, n, replaced);
 }
 
+/* What has replaced @loser may have been imported already. */
+static void note_winner_over(struct txn *t, const NsObject *loser)
+{
+	bool exists = false;
+	NsInode *n = loser && txn_has(t, NS_KEPT_WINNERS) ? inode_nearest(t, loser->path, &exists) : NULL;
+
+	if (exists && n->whole && n->imported_bytes && !ns_same_validator(n->object, loser)) {
+		winner_set(t, n, true);
+		inode_save(t, n);
+	} else if (loser) {
+		winner_expect(t, loser->path);
+	}
+}
+
 /* The edit @n has lost its original, unless the sender has brought those bytes from an earlier version in the store. */
 static NsReason detach_edit(struct txn *t, NsInode *n)
 {
@@ -170,6 +186,7 @@ bool conflict_at_source(struct txn *t, NsChange *c)
 		attempt_repeat_later(t, c);
 		return true;
 	}
+	note_winner_over(t, n->object);
 	if (is_own && fails_rename(t, c, n, ESTALE, NS_REASON(RENAME_SOURCE_CHANGED)))
 		return true;
 	if (ns_is_borrowing(n) && borrow_from_next_name(t, c, n))
