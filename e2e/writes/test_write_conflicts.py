@@ -45,6 +45,24 @@ def test_an_unread_winner_is_copied_before_it_goes(instance, origin, mode, end):
     assert ".conflict-" in kept and stored == files_of(root) and "replaced" in instance.cli("pending", check=0).stdout
 
 
+def test_many_winners_are_remembered_across_a_restart_of_the_worker(instance, origin):
+    names = [f"f{i}" for i in range(70)]
+    for name in names:
+        origin.put(f"d/{name}", b"original")
+    root = instance.start(writable(origin)).mount
+    with contextlib.ExitStack() as stack:
+        for name in names:
+            stack.enter_context(open(root / "d" / name, "wb")).write(b"mine")
+        for name in names:
+            replace(origin, f"d/{name}", THEIRS)
+    instance.cli("flush", "data", check=1)
+    instance.kill_worker()
+    for name in names:
+        (root / "d" / name).unlink()
+    instance.cli("flush", "data", check=1)
+    assert list(files_of(origin.root / "bucket").values()).count(THEIRS) == len(names)
+
+
 def test_a_winner_that_was_read_gets_no_copy(instance, origin):
     root, ours = lose_a_conflict(instance, origin, "WriteThrough")
     assert (root / "d/f").read_bytes() == THEIRS
@@ -77,3 +95,16 @@ def test_the_copy_of_an_edit_invents_no_bytes(instance, origin, mode):
     instance.cli("flush", "data", check=1)
     for files in files_of(root), files_of(origin.root / "bucket"):
         assert {name.split("-")[-1]: data for name, data in files.items()} == {"f": THEIRS, "100": b"one", str(2 * MIB): b"two"}
+
+
+def test_each_of_many_ranges_gets_a_copy_of_its_own(instance, origin):
+    origin.put("f", b"x" * (3 * MIB))
+    root, ranges = instance.start(writable(origin)).mount, {str(i * 20_000): b"range %d" % i for i in range(100)}
+    with open(root / "f", "r+b", 0) as f:
+        for offset, data in ranges.items():
+            os.pwrite(f.fileno(), data, int(offset))
+        replace(origin, "f", THEIRS)
+    wait_for("the parts", lambda: len(list(root.glob(".f.conflict-*.partial-at-*"))) == len(ranges))
+    instance.cli("flush", "data", check=1)
+    for files in files_of(root), files_of(origin.root / "bucket"):
+        assert {name.split("-")[-1]: data for name, data in files.items()} == {"f": THEIRS, **ranges}

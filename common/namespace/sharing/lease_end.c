@@ -85,5 +85,5 @@ void lease_end(struct txn *t, const NsLease *lease)
 		uses_touch(t, n, t->now);
 	lease_finish_file(t, n);
 	if (t->q->op == NS_OP(RELEASE) && !t->q->still_open)
-		conflict_split_ranges(t, n);
+		(void)conflict_split_ranges(t, n);
 }

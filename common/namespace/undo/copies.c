@@ -10,7 +10,7 @@
 #include "common/namespace/records/records.h"
 #include "common/namespace/undo/undo.h"
 
-#define RANGES_MAX 32u /* of an edit, that become copies of their own */
+#define RANGES_MAX 32u /* of an edit, that one request makes copies of their own */
 
 /* From format 2 on, a leading dot makes Hadoop, Spark, Arrow and their kin skip the copy when they read a table. */
 static char *name_with_ending(struct txn *t, const char *path, const NsInode *ours, const char *ending)
@@ -153,22 +153,24 @@ static void name_as_range(struct txn *t, const NsConflict *k, const NsInode *dir
 	conflict_open(t, part->id, k->path, NS_REASON(PARTIAL_EDIT));
 }
 
-void conflict_split_ranges(struct txn *t, NsInode *n)
+bool conflict_split_ranges(struct txn *t, NsInode *n)
 {
-	const NsConflict *k = txn_has(t, NS_WHOLE_COPIES) ? conflict_of(t, n) : NULL;
+	const NsConflict *k = n && txn_has(t, NS_WHOLE_COPIES) ? conflict_of(t, n) : NULL;
 
 	if (!k || k->reason != NS_REASON(CHANGED_DURING_EDIT) || n->lease || n->object || n->link_id)
-		return;
-	const struct extents e = content_get(t, n);
+		return false;
+	struct extents e = content_get(t, n);
 	char *from = inode_path(t, n);
 	size_t runs = 0;
 
 	for (size_t i = 0; i < e.count; i = end_of_run(&e, i))
 		runs++;
-	if (!from || !runs || runs > RANGES_MAX)
-		return;
-	size_t first_end = end_of_run(&e, 0);
-	for (size_t i = first_end, end; i < e.count; i = end) {
+	if (!from || !runs)
+		return false;
+	size_t kept = end_of_run(&e, 0);
+	for (size_t left = runs; left > RANGES_MAX; left--)
+		kept = end_of_run(&e, kept);
+	for (size_t i = kept, end; i < e.count; i = end) {
 		NsInode empty = *n;
 
 		empty.size = 0;
@@ -177,6 +179,14 @@ void conflict_split_ranges(struct txn *t, NsInode *n)
 		name_as_range(t, k, inode_get(t, n->parent), part, (struct extents){e.items + i, end - i});
 		change_record_move(t, NULL, inode_path(t, part), part);
 	}
-	name_as_range(t, k, entry_remove(t, n), n, (struct extents){e.items, first_end});
+	e.count = kept;
+	if (runs > RANGES_MAX) {
+		content_set(t, n, &e, extent_end(&e.items[kept - 1]));
+		n->version = (uint64_t)t->now;
+		inode_save(t, n);
+		return true;
+	}
+	name_as_range(t, k, entry_remove(t, n), n, e);
 	change_record_move(t, from, inode_path(t, n), n);
+	return true;
 }

@@ -51,8 +51,9 @@ void undo_require_recorded_names(struct txn *t, const NsInode *n);
 bool undo_keeps_file(struct txn *t, const NsInode *n);
 
 /* If @n is the conflict copy of an edit that has lost its original, and has no writer: makes each written range a copy of its
- * own, so that no gap reads as zeros. */
-void conflict_split_ranges(struct txn *t, NsInode *n);
+ * own, so that no gap reads as zeros. Of many ranges, it takes only the last ones. Returns whether it has done anything.
+ * Accepts NULL. */
+bool conflict_split_ranges(struct txn *t, NsInode *n);
 
 ns_op ns_op_keep_winner, ns_op_note_winner;
 

@@ -39,6 +39,19 @@ static bool gives_up_on_writer(struct txn *t, NsChange *c)
 	return n && (txn_has(t, NS_ABSENT_NODES) ? absence_suspend : undo_unfinished)(t, n);
 }
 
+/* The partial copy of an edit is not uploaded with its gaps. The next request goes on with it. */
+static bool splits_ranges(struct txn *t, const NsChange *c)
+{
+	if (!t->totals->open_conflicts || !txn_has(t, NS_WHOLE_COPIES) || c->claimed_ns || c->sealed ||
+	    !conflict_split_ranges(t, change_target(t, c)))
+		return false;
+	NsChange *rest = change_find(t, c->path);
+
+	if (rest)
+		change_wait(t, rest, 1);
+	return true;
+}
+
 static void consider(struct txn *t, NsChange *c)
 {
 	if (delegation_postpones(t, c))
@@ -51,6 +64,8 @@ static void consider(struct txn *t, NsChange *c)
 		(void)large_rename_step(t, c);
 		return;
 	}
+	if (splits_ranges(t, c))
+		return;
 	cut_update(t, c);
 	if (!c->claimed_ns && gives_up_on_writer(t, c))
 		return;

@@ -205,6 +205,6 @@ bool conflict_at_source(struct txn *t, NsChange *c)
 
 	if (!was_copy)
 		conflict_keep_both(t, own, n, why);
-	conflict_split_ranges(t, n);
+	(void)conflict_split_ranges(t, n);
 	return was_copy || !is_own;
 }
