@@ -47,6 +47,8 @@ struct build {
 	struct hub_listing *hub;        /* one for each source */
 	struct incomplete *incomplete;
 	struct settling *settling; /* NULL: nothing waits */
+	int64_t began_ns;          /* by the wall clock */
+	struct changed_keys *late; /* for each source: the directories that have got an object since */
 };
 
 /* One listing on its way: its pages come on the source's thread, the caller waits. */
@@ -148,6 +150,22 @@ static void note_marker(struct listing *l, const char *name, size_t name_len)
 		incomplete_add_marked(&l->build->incomplete->paths[l->index], path, len);
 }
 
+/* The listing may have passed the place of the marker before that upload began. */
+static void note_late_object(const struct listing *l, const struct source_entry *e)
+{
+	const struct build *b = l->build;
+	const char *slash = e->mtime_ns > b->began_ns ? memrchr(e->key, '/', e->key_len) : NULL;
+	struct changed_keys *late = &b->late[l->index];
+
+	if (!slash || b->keys || b->settling || e->mtime_ns > clock_wall_ns() + SETTLE_NS)
+		return;
+	size_t len = (size_t)(slash - e->key);
+	const char *last = late->count ? late->items[late->count - 1].key : "";
+
+	if (strlen(last) != len || memcmp(last, e->key, len) != 0)
+		changed_keys_add(late, e->key, len, false);
+}
+
 static int add_entry(struct listing *l, const struct source_entry *e, struct err *err)
 {
 	static const enum manifest_type types[] = {[SOURCE_TYPE_FILE] = MANIFEST_FILE,
@@ -168,6 +186,7 @@ static int add_entry(struct listing *l, const struct source_entry *e, struct err
 	if (e->type != SOURCE_TYPE_DIR && !sync_scope_has(&l->build->scope, path, len))
 		return 0;
 	l->found++;
+	note_late_object(l, e);
 	if (!shown)
 		return manifest_builder_leave_out(l->build->builder, path, len, l->index, err);
 	if (e->type == SOURCE_TYPE_FILE)
@@ -764,6 +783,21 @@ static int list_keys(const struct build *b, struct err *err)
 	return r;
 }
 
+static int look_for_late_markers(const struct build *b, size_t index, struct err *err)
+{
+	struct changed_keys *late = &b->late[index];
+	int r = 0;
+
+	changed_keys_sort(late);
+	for (size_t i = 0; !r && i < late->count; i++) {
+		const struct changed_key *dir = &late->items[i];
+
+		r = look_for_markers(b, index, dir->key, i ? shared_directory(dir[-1].key, dir->key) : 0,
+				     strlen(dir->key), err);
+	}
+	return r;
+}
+
 /* ---- building ---- */
 
 /* Opens the version before, if there is one that can be read: little that changed is written as a delta over it, and it has what
@@ -886,6 +920,8 @@ static int run_build(struct build *b, struct sync_result *ret, struct hash256 *r
 		r = keep_unnamed_conflicts(b, err);
 	if (!r)
 		r = list_all(b, err);
+	for (size_t i = 0; !r && i < q->dataset->source_count; i++)
+		r = look_for_late_markers(b, i, err);
 	ret->has_held_back = !r && b->settling && settling_decide(b->settling);
 	b->incomplete->settling = ret->has_held_back ? b->settling : NULL;
 	if (!r)
@@ -897,7 +933,13 @@ static int build(const struct sync_request *q, struct sync_result *ret, struct h
 {
 	struct hub_listing hub[DATASET_SOURCES_MAX] = {0};
 	struct incomplete incomplete = {0};
-	struct build b = {.request = q, .unmatched = &ret->unmatched, .hub = hub, .incomplete = &incomplete};
+	struct changed_keys late[DATASET_SOURCES_MAX] = {0};
+	struct build b = {.request = q,
+			  .unmatched = &ret->unmatched,
+			  .hub = hub,
+			  .incomplete = &incomplete,
+			  .began_ns = clock_wall_ns(),
+			  .late = late};
 
 	atomic_store(&q->progress->objects, 0);
 	atomic_store(&q->progress->bytes, 0);
@@ -912,6 +954,8 @@ static int build(const struct sync_request *q, struct sync_result *ret, struct h
 	(void)manifest_free(b.before);
 	(void)mem_free(b.roots);
 	incomplete_done(&incomplete);
+	for (size_t i = 0; i < LENGTH(late); i++)
+		changed_keys_done(&late[i]);
 	return r;
 }
 

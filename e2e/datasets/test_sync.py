@@ -9,6 +9,7 @@ from importlib.machinery import FileFinder, SourceFileLoader
 import pytest
 
 from harness import Instance, file_dataset, s3_dataset, wait_for
+from relay import Relay
 
 SYNC_KILLS = int(os.environ.get("LARDER_SYNC_KILLS", "6"))
 SEED = int(os.environ.get("SEED", "20261125"))
@@ -278,6 +279,23 @@ def test_a_sync_leaves_out_the_directories_that_are_being_uploaded(origin, insta
     sync(instance)
     wait_for("the last directory", (instance.mount / "-first/sub/part").exists)
     assert "being uploaded" not in instance.cli("status").stdout
+
+
+def test_a_sync_leaves_out_a_directory_whose_upload_begins_during_the_listing(origin, instance):
+    def begin_upload(request):
+        if "continuation-token" in request and not (origin.root / "bucket/step").exists():
+            time.sleep(1)  # listings have whole seconds
+            for key in ".larder-incomplete-step", "step/sub/part", "unmarked/part":
+                origin.put(key, b"")
+            origin.request("GET", "/bucket?list-type=2")  # its later pages show what the latest first page has found
+
+    for i in range(1001):
+        write(origin.root / f"bucket/{i}", b"")
+    with Relay(f"http://127.0.0.1:{origin.port}") as relay:
+        relay.throttles = begin_upload
+        instance.start(s3_dataset(relay.url))
+        assert (instance.mount / "unmarked/part").exists() and not (instance.mount / "step").exists()
+        assert 'being uploaded: "step";' in instance.cli("status").stdout
 
 
 def test_a_marker_hides_no_file_of_its_name_and_nothing_outside_the_synced_part(origin, instance):
