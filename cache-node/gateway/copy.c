@@ -144,8 +144,8 @@ static bool share_extents(struct exchange *x, struct copy *c)
 	const NsHeaders *h = c->object.headers;
 
 	if (put_is_part(m) || !c->to || c->bucket.dataset != x->bucket.dataset ||
-	    tree_is_stored(&c->object.entry.a) || m->payload.checksum.kind != metadata_algorithm(h) ||
-	    metadata_is_composite(h) || put_open(x))
+	    c->object.entry.a.e.type != VFS_FILE || tree_is_stored(&c->object.entry.a) ||
+	    m->payload.checksum.kind != metadata_algorithm(h) || metadata_is_composite(h) || put_open(x))
 		return false;
 	const struct tree_part original = tree_part_of(&c->object.entry.a);
 	if (tree_draft_join(&m->draft, &original, 1) != 0)

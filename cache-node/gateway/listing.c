@@ -17,7 +17,7 @@ enum { PAGE_ENDS = 1, PAGE_SEEKS };
 void object_facts_of(const struct tree_attr *a, struct object_facts *ret)
 {
 	tree_etag(a, ret->etag);
-	ret->size = a->e.type == VFS_FILE ? a->e.size : 0;
+	ret->size = a->e.type == VFS_FILE ? a->e.size : a->e.type == VFS_SYMLINK ? a->e.target_len : 0;
 	ret->mtime_s = MAX(a->e.mtime_ns / NS_PER_S, 0);
 }
 

@@ -10,6 +10,7 @@
 #include "cache-node/gateway/metadata.h"
 #include "common/dataset/freshness.h"
 #include "common/message.h"
+#include "common/source/link_object.h"
 #include "common/source/web/response.h"
 
 #define OPEN_ATTEMPTS 16 /* while the key is being overwritten */
@@ -65,6 +66,16 @@ static bool needs_stored_headers(const struct s3_bucket *b, unsigned flags, cons
 	return !spec->gateway.hides_headers || (!(flags & OBJECT_ANY_HEADERS) && tree_is_writable(b->tree));
 }
 
+/* The metadata by which clients know a symbolic link, and which a copy has to keep. */
+static NsHeaders *link_headers(void)
+{
+	static char name[] = "mode", value[] = LINK_OBJECT_MODE, none[] = "", *metadata[] = {name, value};
+	static NsHeaders headers = {NS_INIT(headers), .etag = none, .content_type = none,
+				    .n_metadata = LENGTH(metadata), .metadata = metadata};
+
+	return &headers;
+}
+
 static int open_once(const struct s3_bucket *b, unsigned flags, struct object *o, struct err *err)
 {
 	int r = tree_find_object(b->tree, b->key, flags & OBJECT_NOWAIT ? TREE_NOWAIT : 0, &o->entry, err);
@@ -72,11 +83,13 @@ static int open_once(const struct s3_bucket *b, unsigned flags, struct object *o
 	if (r)
 		return r;
 	object_facts_of(&o->entry.a, &o->facts);
-	o->headers = o->entry.a.headers;
-	r = needs_stored_headers(b, flags, o) ? use_stored_headers(b->tree, flags, o, err) : 0;
+	bool is_link = o->entry.a.e.type == VFS_SYMLINK;
+
+	o->headers = is_link ? link_headers() : o->entry.a.headers;
+	r = !is_link && needs_stored_headers(b, flags, o) ? use_stored_headers(b->tree, flags, o, err) : 0;
 	if (r || !(flags & OBJECT_CONTENT) || !o->facts.size)
 		return r;
-	return tree_file_open(b->tree, &o->entry.a, TREE_EXACT, &o->file, err);
+	return tree_file_open(b->tree, &o->entry.a, TREE_EXACT | TREE_LINK_TEXT, &o->file, err);
 }
 
 int object_open(const struct s3_bucket *b, unsigned flags, struct object *ret, struct err *err)

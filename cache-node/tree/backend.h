@@ -35,7 +35,7 @@ struct file_tree_ops {
 struct tree_file_ops {
 	int (*read)(struct tree_file *f, uint64_t offset, uint8_t *buffer, uint32_t *len, struct err *err);
 	int (*descriptor)(struct tree_file *f);
-	void (*close)(struct tree_file *f);
+	void (*close)(struct tree_file *f); /* may be NULL */
 };
 
 extern const struct file_tree_ops listed_tree_ops, live_tree_ops, volume_tree_ops;

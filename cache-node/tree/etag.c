@@ -47,6 +47,8 @@ void tree_etag(const struct tree_attr *a, char ret[TREE_ETAG_BYTES])
 
 	if (a->headers && *a->headers->etag)
 		(void)snprintf(ret, TREE_ETAG_BYTES, "%s", a->headers->etag);
+	else if (e->type == VFS_SYMLINK)
+		from_validator(&(struct validator){0}, e->target, e->target_len, e->target_len, ret);
 	else if (e->type != VFS_FILE || (a->record && !e->size))
 		memcpy(ret, EMPTY_MD5, sizeof EMPTY_MD5);
 	else if (a->record)

@@ -190,7 +190,7 @@ static int find_by_path(struct file_tree *t, const char *key, unsigned flags, st
 								: find_path(t, path, flags, ret, err);
 	if (!r && !marker && ret->a.e.type == VFS_DIR)
 		r = vfs_key_to_path(key, len, true, path) ? -ENOENT : find_path(t, path, flags, ret, err);
-	if (!r && ret->a.e.type != (marker ? VFS_DIR : VFS_FILE))
+	if (!r && (ret->a.e.type == VFS_DIR) != marker)
 		return -ENOENT;
 	if (r || !marker)
 		return r;
@@ -220,8 +220,6 @@ static int scan_child(void *ctx, const char *name, const struct vfs_record *reco
 	char key[TREE_KEY_BYTES];
 
 	s->has_children = true;
-	if (record->type == VFS_SYMLINK)
-		return 0;
 	if (snprintf(key, sizeof key, "%s%s", s->dir, name) >= (int)sizeof key)
 		return -ENAMETOOLONG;
 	return record->type == VFS_DIR ? s->scan->visit(s->scan->ctx, key, NULL) : offer(s, key, record);

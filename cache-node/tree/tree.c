@@ -7,6 +7,8 @@
 #include "cache-node/datasets/channel.h"
 #include "cache-node/datasets/writable.h"
 #include "cache-node/tree/backend.h"
+#include "common/dataset/stores.h"
+#include "cache-node/datasets/sync_mode.h"
 #include "cache-node/write/flat_listing.h"
 #include "cache-node/write/holders.h"
 #include "cache-node/write/volume.h"
@@ -301,15 +303,44 @@ void tree_prefetch_names(void *volumes, struct node_dataset *d, const char *pref
 
 /* ---- by key ---- */
 
+static bool is_link_without_key(const struct file_tree *t, const struct tree_attr *a)
+{
+	if (a->e.type != VFS_SYMLINK)
+		return false;
+	const struct dataset *spec = node_dataset_spec_of(t->dataset, a->e.config);
+
+	return !spec || a->e.source >= spec->source_count ||
+	       !dataset_store_of(spec->sources[a->e.source].kind)->flat;
+}
+
 int tree_find_object(struct file_tree *t, const char *key, unsigned flags, struct tree_entry *ret,
 		     struct err *err)
 {
-	return *key ? t->ops->find_object(t, key, flags, ret, err) : -ENOENT;
+	int r = *key ? t->ops->find_object(t, key, flags, ret, err) : -ENOENT;
+
+	return !r && is_link_without_key(t, &ret->a) ? -ENOENT : r;
+}
+
+struct key_filter {
+	const struct file_tree *tree;
+	const struct tree_scan *scan;
+};
+
+static int visit_key(void *ctx, const char *key, const struct tree_attr *a)
+{
+	const struct key_filter *f = ctx;
+
+	return a && is_link_without_key(f->tree, a) ? 0 : f->scan->visit(f->scan->ctx, key, a);
 }
 
 int tree_scan(struct file_tree *t, const struct tree_scan *scan, struct err *err)
 {
-	return tree_name_cause(t, t->ops->scan(t, scan, err), err);
+	struct key_filter filter = {t, scan};
+	struct tree_scan filtered = *scan;
+
+	filtered.visit = visit_key;
+	filtered.ctx = &filter;
+	return tree_name_cause(t, t->ops->scan(t, &filtered, err), err);
 }
 
 /* Lists the rest of the directory in which the position lies, and then moves on to what follows that directory. */
@@ -347,9 +378,29 @@ void tree_invalidate(struct file_tree *t, const struct tree_attr *a)
 
 /* ---- content ---- */
 
+static int link_read(struct tree_file *f, uint64_t offset, uint8_t *buffer, uint32_t *len,
+		     UNUSED struct err *err)
+{
+	offset = MIN(offset, f->size);
+	*len = (uint32_t)MIN((uint64_t)*len, f->size - offset);
+	memcpy(buffer, f->target + offset, *len);
+	return 0;
+}
+
+static int link_descriptor(UNUSED struct tree_file *f)
+{
+	return -EAGAIN;
+}
+
 int tree_file_open(struct file_tree *t, const struct tree_attr *a, unsigned flags, struct tree_file *ret,
 		   struct err *err)
 {
+	static const struct tree_file_ops link_ops = {link_read, link_descriptor, NULL};
+
+	if (a->e.type == VFS_SYMLINK && flags & TREE_LINK_TEXT) {
+		*ret = (struct tree_file){.ops = &link_ops, .size = a->e.target_len, .target = a->e.target};
+		return 0;
+	}
 	if (a->e.type != VFS_FILE || a->is_special)
 		return err_set(err, -EISDIR, "\"%.200s\" is not a file", a->e.path);
 	ret->size = a->e.size;
@@ -369,7 +420,7 @@ int tree_file_descriptor(struct tree_file *f)
 
 void tree_file_close(struct tree_file *f)
 {
-	if (f->ops)
+	if (f->ops && f->ops->close)
 		f->ops->close(f);
 	*f = (struct tree_file){0};
 }

@@ -56,6 +56,7 @@ enum tree_flags {
 	TREE_EXACT = 16,      /* a file fails with -ESTALE once its content is not that of its entry */
 	TREE_WITH_MODES =
 		32, /* a walk of a writable dataset also has the modes of its entries read from the store */
+	TREE_LINK_TEXT = 64, /* a symbolic link opens as its object does, with the target as its content */
 };
 
 /* ---- trees ---- */
@@ -135,7 +136,7 @@ void tree_prefetch_names(void *volumes, struct node_dataset *d, const char *pref
 /* The modification time that mounts show, which for a directory of an object store is derived from its content. */
 int64_t tree_mtime(struct file_tree *t, const struct tree_attr *a);
 
-/* ---- by key. A key that ends in a slash is a directory's marker, and symbolic links have none ---- */
+/* ---- by key. A key that ends in a slash is a directory's marker. A symbolic link has a key only in an object store ---- */
 
 /* Finds the object @key. It takes TREE_NOWAIT; *ret is as for tree_stat(). -ENOENT if there is none. */
 MUST_CHECK int tree_find_object(struct file_tree *t, const char *key, unsigned flags, struct tree_entry *ret,
@@ -179,11 +180,12 @@ struct tree_file {
 		object; /* not NULL: all of the content, which cache_read_start() may read without blocking */
 	uint64_t size;  /* of its entry */
 	struct volume_file *written; /* private */
+	const char *target;          /* private */
 	uint64_t version;            /* private */
 	bool exact;                  /* private */
 };
 
-/* Opens the file @a. It takes TREE_EXACT. The caller passes *ret to tree_file_close() in any case. */
+/* Opens the file @a. It takes TREE_EXACT, and TREE_LINK_TEXT if @a outlives *ret. The caller passes *ret to tree_file_close() in any case. */
 MUST_CHECK int tree_file_open(struct file_tree *t, const struct tree_attr *a, unsigned flags,
 			      struct tree_file *ret, struct err *err);
 

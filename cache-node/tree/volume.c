@@ -180,7 +180,7 @@ bool volume_path_of_key(const char *key, char ret[TREE_KEY_BYTES])
 	return marker;
 }
 
-/* Finds the file, or the directory if @key ends in a slash. With @tells_empty, is_marker() may be asked about the latter. */
+/* Finds the file or link, or the directory if @key ends in a slash. With @tells_empty, is_marker() may be asked about the latter. */
 static int find_inode(struct file_tree *t, struct flat_listing *flat, const char *key, bool tells_empty,
 		      struct tree_entry *ret)
 {
@@ -189,7 +189,8 @@ static int find_inode(struct file_tree *t, struct flat_listing *flat, const char
 	uint32_t type = volume_path_of_key(key, path) ? S_IFDIR : S_IFREG;
 
 	int r = volume_lookup_flat(t->volume, flat, NS_ROOT, path, &found);
-	if (volume_lacks_path(r) || (!r && (found->inode->mode & S_IFMT) != type))
+	if (volume_lacks_path(r) ||
+	    (!r && (S_ISLNK(found->inode->mode) ? S_IFREG : found->inode->mode & S_IFMT) != type))
 		return -ENOENT;
 	if (!r && type == S_IFDIR && tells_empty && (!found->inode->listed_ns || flat_listing_merges(flat))) {
 		uint64_t id = found->inode->id;
@@ -216,7 +217,7 @@ static int volume_find_object(struct file_tree *t, const char *key, unsigned fla
 {
 	(void)err;
 	int r = flags & TREE_NOWAIT ? -EWOULDBLOCK : find_inode(t, NULL, key, true, ret);
-	return r || ret->a.e.type == VFS_FILE || is_marker(NULL, ret) ? r : -ENOENT;
+	return r || ret->a.e.type != VFS_DIR || is_marker(NULL, ret) ? r : -ENOENT;
 }
 
 struct scanner {
@@ -237,7 +238,7 @@ static int scan_child(void *ctx, const struct tree_attr *a)
 	char key[TREE_KEY_BYTES];
 
 	if (a->e.type != VFS_DIR)
-		return a->e.type == VFS_FILE && !a->is_special ? offer(s, a->e.path, a) : 0;
+		return a->is_special ? 0 : offer(s, a->e.path, a);
 	(void)snprintf(key, sizeof key, "%s/", a->e.path);
 	return s->scan->visit(s->scan->ctx, key, NULL);
 }

@@ -76,8 +76,6 @@ static int add_resolved(void *ctx, const struct source_entry *from)
 	if (MAX(e.key_len, e.target_len) > VFS_PATH_MAX || !is_shown(a, &e))
 		return 0;
 	if (a->keeps_keys) {
-		if (e.type == VFS_SYMLINK)
-			return 0;
 		e.path = e.key;
 		e.path_len = e.key_len;
 	} else if (name_of_key(e.key, e.key_len, false, a->path + a->mount_len, &e.path_len) != 0) {

@@ -20,7 +20,7 @@ struct escaped_key {
 
 static bool is_object(const struct vfs_attr *e)
 {
-	return e->type == VFS_FILE || (e->type == VFS_DIR && e->ref != VFS_ROOT && e->end == e->ref + 1);
+	return e->type != VFS_DIR || (e->ref != VFS_ROOT && e->end == e->ref + 1);
 }
 
 /* The text by which a tree is sorted: the path, with a slash after a directory's. */
@@ -68,7 +68,7 @@ int vfs_keys_find(struct vfs_keys *k, const char *key, struct vfs_entry *ret)
 	if (!r && ret->e.type == VFS_DIR)
 		r = resolve(k, key, len, true, ret);
 	if (r != -ENOENT || !len || key[len - 1] != '/')
-		return r || ret->e.type == VFS_FILE ? r : -ENOENT;
+		return r || ret->e.type != VFS_DIR ? r : -ENOENT;
 	r = resolve(k, key, len - 1, false, ret);
 	return r || (ret->e.type == VFS_DIR && is_object(&ret->e)) ? r : -ENOENT;
 }

@@ -131,7 +131,7 @@ static bool page_differs(const struct news *n, const struct live_item *page)
 	struct vfs_attr known;
 
 	if (!packed_names_find(page->packed, n->search->q->path, n->search->len, &known) ||
-	    (n->search->wants_object && known.type != VFS_FILE))
+	    (n->search->wants_object && known.type == VFS_DIR))
 		return false;
 	const struct vfs_attr now = n->record ? vfs_record_attr(n->record) : (struct vfs_attr){0};
 	return now.type != known.type || !validator_equal(&now.validator, &known.validator);
@@ -144,7 +144,7 @@ static bool contradicts(const void *ctx, const struct live_item *c)
 
 	if (c->key.kind == LIVE_PAGE)
 		return page_differs(n, c);
-	if (c->key.kind < LIVE_DIRECTORY || (n->search->wants_object && known && known->type != VFS_FILE))
+	if (c->key.kind < LIVE_DIRECTORY || (n->search->wants_object && known && known->type == VFS_DIR))
 		return false;
 	if (!known)
 		return n->record && is_complete(c) && c->key.kind != LIVE_KEYS_BELOW;
@@ -185,7 +185,7 @@ static int from_cache(const struct search *s, struct vfs_record **ret, int64_t *
 	CLEANUP(live_item_unref) struct live_item *own = live_cache_find(&s->own, is_about_name, s);
 	CLEANUP(live_item_unref) struct live_item *listing = live_cache_find(&s->parent, covers_name, s);
 	const struct vfs_record *listed = listing ? record_in(s, listing) : NULL;
-	bool by_listing = listing && !(s->wants_object && listed && listed->type != VFS_FILE) &&
+	bool by_listing = listing && !(s->wants_object && listed && listed->type == VFS_DIR) &&
 			  (!own || listing->began_ns > own->began_ns);
 
 	int r = from_page(s, own, listing, ret, ret_expires_ns);
@@ -194,7 +194,7 @@ static int from_cache(const struct search *s, struct vfs_record **ret, int64_t *
 	const struct vfs_record *record = by_listing ? listed : record_in(s, own);
 	int64_t expires_ns = (by_listing ? listing : own)->began_ns +
 			     (record ? live_record_lifetime(s->freshness, record) : miss_lifetime(s));
-	if (expires_ns < s->q->asked_ns || (s->wants_object && record && record->type != VFS_FILE))
+	if (expires_ns < s->q->asked_ns || (s->wants_object && record && record->type == VFS_DIR))
 		return -EWOULDBLOCK;
 	*ret_expires_ns = expires_ns;
 	return copy_record(record, ret);
