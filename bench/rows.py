@@ -17,6 +17,7 @@ import changes
 import clouds
 import colds
 import copies
+import default_costs
 import disks
 import engines
 import far
@@ -540,7 +541,7 @@ row("sql-trino", "warm SQL over partitioned Parquet, Trino through the gateway",
 row("dataloader", "warm PyTorch DataLoader epoch: 2,000 JPEG files decoded by 2 workers", "local files", 0.9, 1.0)(engines.dataloader)
 
 for module in (first_reads, model_loads, far, mounts, versus, read_costs, large_nodes, background, copies, backups, restores,
-               hosts, platforms, spark):
+               default_costs, hosts, platforms, spark):
     module.register(row)
 row("tls-small", "cold over TLS: 4,000 files of 100 KiB, shuffled, 64 readers", "s5cmd with 64 workers", 1.3, 2.5)(tls.small)
 row("tls-traced", "the same with 1% of reads traced", "tracing off", 0.97, 1)(tracing.overhead)
