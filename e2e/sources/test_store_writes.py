@@ -19,7 +19,7 @@ from real_stores import MINIO_KMS_KEY
 from relay import Relay
 from s3_front import S3Front
 from test_contract import doctor, source, start_store, stores  # noqa: F401
-from writable import MIB, flush, writable
+from writable import MIB, flush, restart_empty, writable
 from writable_clouds import Blob, CloudStorage, DataLake
 
 THROUGH = {"mode": "WriteThrough", "cache": False}
@@ -306,6 +306,46 @@ def test_hdfs_keeps_permissions_and_the_data_of_an_open_file(instance):
         wait_for("the upload to wait", lambda: "open for writing" in instance.cli("status").stdout)
         writer.communicate(b"")
         assert writer.returncode == 0 and store.call("GET", "log", "GETFILESTATUS")["FileStatus"]["length"] == 15
+
+
+@pytest.mark.heavy
+def test_a_new_cluster_has_the_modes_owners_and_attributes_of_hdfs_files(instance):
+    def rights():
+        return {name: (s.st_mode & 0o777, s.st_uid, s.st_gid, {k: os.getxattr(root / name, k) for k in os.listxattr(root / name)})
+                for name in (".", "d", "d/later", "d/read-only", "d/edited", "foreign", "theirs") for s in [(root / name).stat()]}
+
+    def status(key):
+        return store.call("GET", key, "GETFILESTATUS")["FileStatus"]
+
+    with contextlib.ExitStack() as stack:
+        store = start_store(stack, "hadoop")
+        store.put("foreign", b"1")
+        store.put("theirs/file", b"1")
+        for key in "", "foreign", "theirs":
+            store.call("PUT", key, "SETPERMISSION&permission=777")
+        yaml = document(source(store, ""), write={"mode": "WriteBack", "replicas": 1})
+        root = instance.start(yaml).mount
+        (root / "d").mkdir(0o700)
+        for name, mode in ("later", 0o644), ("read-only", 0o444), ("edited", 0o600):
+            (root / "d" / name).write_bytes(b"data")
+            (root / "d" / name).chmod(mode)
+        flush(instance)
+        files = {key: status(key)["fileId"] for key in ("d/later", "d/read-only", "foreign")}
+        for name in "d/later", "foreign", "theirs":
+            (root / name).chmod(0o700)
+        for name in "d", "d/read-only", "d/edited":
+            os.chown(root / name, 1234, 5678)
+        for name in ".", "d", "d/edited":
+            os.setxattr(root / name, "user.a", b"one\ntwo")
+        flush(instance)
+        append(root / "d/edited", b"+")
+        flush(instance)
+        assert files == {key: status(key)["fileId"] for key in files}, "a change of attributes has sent the data again"
+        assert [status(key)["permission"] for key in ("d", "d/later", "d/read-only", "d/edited")] == ["700", "700", "444", "600"]
+        before = rights()
+        restart_empty(instance, yaml)
+        assert rights() == before
+        instance.end()
 
 
 @pytest.mark.parametrize("may_read_container", [True, False])

@@ -106,6 +106,8 @@ def hdfs(r: Request) -> bool:
         return remote_exception(r, "FileNotFoundException", 404)
     if r.query["op"] == "GETFILESTATUS":
         return answer(r, {"FileStatus": status(r.key)})
+    if r.query["op"] == "GETXATTRS":
+        return answer(r, {"XAttrs": []})
     if "namenoderpcaddress" not in r.query:
         return r.reply(307, location=f"{r.server.url}{r.path}&namenoderpcaddress=nn")
     return r.reply(200, objects[r.key][int(r.query["offset"]):][:int(r.query["length"])])

@@ -65,6 +65,9 @@ uint64_t client_metadata_quota(const struct volume *v);
 void client_set_metadata_quota(struct volume *v, uint64_t bytes);
 /* Whether the store keeps modes, owners and symbolic links in the metadata of objects. */
 bool volume_stores_rights(const struct volume *v);
+
+/* Whether its store is a directory or HDFS. */
+bool volume_is_of_file_system(const struct volume *v);
 bool volume_stores_links(const struct volume *v);
 
 /* ---- lifetimes.c ---- */

@@ -115,16 +115,14 @@ void volume_fit_request(struct volume *v, NsRequest *q)
 
 bool volume_stores_rights(const struct volume *v)
 {
-	const struct dataset *spec = volume_spec(v);
-
-	return volume_is_of_directory(v) ? ns_format_has(v->format, NS_DIRECTORY_RIGHTS)
-					 : spec->source_count && spec->sources->kind != SOURCE_HDFS;
+	return volume_is_of_file_system(v) ? ns_format_has(v->format, NS_DIRECTORY_RIGHTS)
+					   : volume_spec(v)->source_count != 0;
 }
 
 bool volume_stores_links(const struct volume *v)
 {
 	return volume_is_of_directory(v) ? volume_spec(v)->sources->file.symlinks == SOURCE_SYMLINKS_KEEP
-					 : volume_stores_rights(v);
+					 : volume_spec(v)->source_count && !volume_is_of_file_system(v);
 }
 
 bool volume_is_of_directory(const struct volume *v)
@@ -132,6 +130,13 @@ bool volume_is_of_directory(const struct volume *v)
 	const struct dataset *spec = volume_spec(v);
 
 	return spec->source_count && spec->sources->kind == SOURCE_FILE;
+}
+
+bool volume_is_of_file_system(const struct volume *v)
+{
+	const struct dataset *spec = volume_spec(v);
+
+	return volume_is_of_directory(v) || (spec->source_count && spec->sources->kind == SOURCE_HDFS);
 }
 
 bool volume_serves_tenants(const struct volume *v)

@@ -284,7 +284,7 @@ static int ask_store(struct question *q, struct source_description *d)
 	}
 	if (S_ISDIR(n->mode)) {
 		bool has_time = q->answer.has_mtime || n->rights_ns || !n->imported_bytes ||
-				volume_is_of_directory(v);
+				volume_is_of_file_system(v);
 
 		return has_time ? 0 : date_by_contents(q, key, !r);
 	}
@@ -292,7 +292,7 @@ static int ask_store(struct question *q, struct source_description *d)
 	const char *class = d->attributes.field[SOURCE_STORAGE_CLASS];
 	q->answer.archived_ns = class && storage_class_is_offline(class) && n->whole && n->size &&
 				read_start(q, 1) == -EACCES;
-	if (!S_ISLNK(q->answer.mode) || volume_is_of_directory(v))
+	if (!S_ISLNK(q->answer.mode) || volume_is_of_file_system(v))
 		return 0;
 	/* An entry that was changed as a file stays one. If it took the link's mode, its next rename would store it as a file. */
 	if (!n->imported_bytes)
@@ -731,7 +731,7 @@ int volume_describe_root(struct volume *v, bool required)
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	struct stored_xattrs xattrs;
 
-	int r = volume_is_of_directory(v) ? volume_learn_format(v) : 0;
+	int r = volume_is_of_file_system(v) ? volume_learn_format(v) : 0;
 
 	if (r || v->mirror->knows_root || !volume_stores_rights(v))
 		return r;

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "common/base/text.h"
+#include "common/source/hdfs/hdfs_metadata.h"
 #include "common/source/write/web_call.h"
 
 int hdfs_request(const struct write_job *job, const char *method, const char *operation, cJSON **ret)
@@ -107,6 +108,8 @@ static int follow_model(const struct write_job *job, const struct hdfs_access *a
 		   *group = json_text(a->status, "FileStatus.group");
 	int rc = set_xattrs(job, json_at(a->xattrs, "XAttrs"));
 
+	if (rc == 0)
+		rc = hdfs_metadata_write(job, a->xattrs);
 	if (rc == 0 && !json_is(now, "FileStatus.group", group) && *group &&
 	    (rc = set_owner(job, "group", group)) == -EACCES) {
 		*mode &= ~070u | (*mode & 07) << 3; /* the rights of the old group must not go to another */
@@ -122,16 +125,35 @@ static int follow_model(const struct write_job *job, const struct hdfs_access *a
 	return rc;
 }
 
-int hdfs_access_apply(const struct write_job *job, const struct hdfs_access *a)
+/* With a @mode of 0, it stays as it is. */
+static int set_mode(const struct write_job *job, uint32_t mode)
 {
-	cJSON *now = NULL;
-	uint32_t mode = a->mode;
 	char operation[40];
-	int rc = a->status ? hdfs_request(job, "GET", "GETFILESTATUS", &now) : 0;
+
+	(void)snprintf(operation, sizeof operation, "SETPERMISSION&permission=%o", mode);
+	return mode ? hdfs_request(job, "PUT", operation, NULL) : 0;
+}
+
+int hdfs_access_apply(const struct write_job *job, const struct hdfs_access *a, uint32_t present_mode)
+{
+	CLEANUP(json_free) cJSON *now = NULL;
+	uint32_t mode = a->mode;
+	int rc = a->status ? hdfs_request(job, "GET", "GETFILESTATUS", &now) : hdfs_metadata_write(job, NULL);
 
 	if (rc == 0 && a->status)
 		rc = follow_model(job, a, now, &mode);
-	cJSON_Delete(now);
-	(void)snprintf(operation, sizeof operation, "SETPERMISSION&permission=%o", mode);
-	return rc || !mode ? rc : hdfs_request(job, "PUT", operation, NULL);
+	return rc || (!a->status && mode == present_mode) ? rc : set_mode(job, mode);
+}
+
+int hdfs_access_change(const struct write_job *job, const struct hdfs_access *a)
+{
+	uint32_t present = (uint32_t)strtoul(json_text(a->status, "FileStatus.permission"), NULL, 8);
+	uint32_t writable = a->mode | 0200;
+	int rc = writable == present ? 0 : set_mode(job, writable);
+	/* Only its owner can set the permissions of a file. Mounts show the mode all the same if Larder may write to it. */
+	bool is_foreign = rc == -EACCES;
+
+	if (rc == 0 || is_foreign)
+		rc = hdfs_metadata_write(job, a->xattrs);
+	return rc || is_foreign || writable == a->mode ? rc : set_mode(job, a->mode);
 }

@@ -20,8 +20,12 @@ int hdfs_request(const struct write_job *job, const char *method, const char *op
 MUST_CHECK int hdfs_access_read(const struct write_job *job, const char *model, bool directory,
 				struct hdfs_access *ret);
 
-/* Sets @a on the job's key. */
-MUST_CHECK int hdfs_access_apply(const struct write_job *job, const struct hdfs_access *a);
+/* Sets @a and the job's metadata on its key, which is new and writable. @present_mode is 0 if that is not known. */
+MUST_CHECK int hdfs_access_apply(const struct write_job *job, const struct hdfs_access *a,
+				 uint32_t present_mode);
+
+/* Sets the job's mode and metadata on its key, which is the model of @a. */
+MUST_CHECK int hdfs_access_change(const struct write_job *job, const struct hdfs_access *a);
 
 /* Frees what @a holds. */
 void hdfs_access_done(struct hdfs_access *a);

@@ -9,6 +9,7 @@
 #include "common/base/text.h"
 #include "common/source/hdfs/hdfs.h"
 #include "common/source/hdfs/hdfs_access.h"
+#include "common/source/hdfs/hdfs_metadata.h"
 #include "common/source/write/web_call.h"
 
 /* A call's target is the operation and its parameters. */
@@ -88,6 +89,12 @@ static int expect_type(const struct write_job *job, bool directory)
 	return rc;
 }
 
+/* Setting an attribute takes the right to write. */
+static uint32_t first_mode(const struct hdfs_access *access)
+{
+	return !access->mode ? 0 : access->status ? 0600 : access->mode | 0200;
+}
+
 static int create(struct write_job *temporary, const struct source_body *body,
 		  const struct hdfs_access *access)
 {
@@ -96,7 +103,7 @@ static int create(struct write_job *temporary, const struct source_body *body,
 
 	call_printf(&call, &call.target, "CREATE&overwrite=true&createflag=CREATE,OVERWRITE,SYNC_BLOCK");
 	if (access->mode)
-		call_printf(&call, &call.target, "&permission=%o", access->status ? 0600 : access->mode);
+		call_printf(&call, &call.target, "&permission=%o", first_mode(access));
 	call_printf(&call, &call.headers, "Content-Type: application/octet-stream\n");
 	int rc = web_call_run(temporary, &call);
 	if (rc == 0)
@@ -174,8 +181,9 @@ static int put(struct write_job *job, const struct source_body *body)
 	bool settled = rc == 0 || source_is_refusal(rc); /* else a DataNode may yet create the file */
 	if (rc == 0 && tag && *tag)
 		rc = set_tag(&temporary, tag);
-	if (rc == 0 && access.status)
-		rc = hdfs_access_apply(&temporary, &access);
+	temporary.attributes = job->attributes;
+	if (rc == 0)
+		rc = hdfs_access_apply(&temporary, &access, first_mode(&access));
 	if (rc == 0)
 		rc = write_check_condition(job);
 	if (rc == 0)
@@ -186,6 +194,21 @@ static int put(struct write_job *job, const struct source_body *body)
 	record_close(job->writer, name, record_fd, settled && removed == 0);
 	job->result = temporary.result; /* a rename keeps inode and mtime */
 	return rc;
+}
+
+static int patch(struct write_job *job)
+{
+	HDFS_ACCESS_CLEANUP struct hdfs_access access = {0};
+	struct source_entry e;
+	int rc = hdfs_access_read(job, job->key, false, &access);
+
+	if (rc)
+		return rc;
+	if (!hdfs_parse_status(json_at(access.status, "FileStatus"), &e) ||
+	    !validator_equal(&e.validator, &job->condition.validator))
+		return write_fail(job, -ERR_CONFLICT, NULL);
+	job->result.validator = e.validator;
+	return hdfs_access_change(job, &access);
 }
 
 static int remove_file(struct write_job *job)
@@ -216,15 +239,20 @@ static int make_directory(struct write_job *job)
 
 	if (rc == 0) /* its permission parameter would also apply to missing parents */
 		rc = hdfs_request(job, "PUT", "MKDIRS", NULL);
-	if (rc == 0 && access.mode)
-		rc = hdfs_access_apply(job, &access);
+	if (rc == 0 && (access.status || !access.mode))
+		rc = hdfs_access_apply(job, &access, 0);
+	else if (rc == 0) /* it may be someone else's */
+		rc = hdfs_access_change(job, &access);
 	return rc == -ERR_CONFLICT ? write_fail(job, -ENOTDIR, NULL) : rc;
 }
 
 const struct write_driver hdfs_writes = {
 	.conditions = CONDITIONS_IGNORED,
 	.head = head,
+	.describe_rights = hdfs_metadata_read,
 	.put = put,
+	.patch = patch,
+	.merges_patches = true,
 	.remove = remove_file,
 	.rename = rename_key,
 	.mkdir = make_directory,

@@ -81,13 +81,15 @@ int source_copy(const struct source_writer *w, const char *key, const struct sou
 
 	job.attributes.like = from->source || from->is_version ? NULL : from->key;
 	int rc = write_validate(&job);
-	if (rc || !d->copy)
-		return rc ? rc : write_fail(&job, -EOPNOTSUPP, "this kind of store cannot copy");
+	if (rc)
+		return rc;
 	bool patches = d->patch && job.attributes.like && strcmp(key, from->key) == 0 &&
 		       sets_only_metadata(&job.attributes) && job.condition.kind == SOURCE_IF_MATCH &&
 		       validator_equal(&job.condition.validator, &from->validator);
 	if (patches && d->merges_patches && try_patch(&job, from->size, ret, &rc, &refusal))
 		return rc;
+	if (!d->copy)
+		return write_fail(&job, -EOPNOTSUPP, "this kind of store cannot copy");
 	rc = write_resolve(&job, from, &inherited);
 	if (rc || (patches && !d->merges_patches && write_has_seen(&job, from) &&
 		   try_patch(&job, from->size, ret, &rc, &refusal)))
