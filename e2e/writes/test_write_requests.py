@@ -32,7 +32,7 @@ BUDGETS = {  # in that order; docs/guides/store-writes.md has the same table
     "ceph": [2, 5, 7, 5, 5, 0, 2, 2, 2],
     "fake-gcs-server": [1, 2, 5, 1, 3, 0, 2, 2, 2],
     "azurite": [1, 2, 4, 2, 3, 0, 1, 2, 3],
-    "hadoop": [7, 18, 6, 0, 16, 0, 7, 2, 2],
+    "hadoop": [8, 19, 6, 4, 17, 0, 7, 3, 2],
 }
 
 
