@@ -10,6 +10,7 @@ import struct
 import subprocess
 import sys
 import threading
+import time
 
 import pytest
 
@@ -123,6 +124,15 @@ def test_a_thread_follows_one_renamed_working_directory_after_another(roots):
         with contextlib.chdir(b / name):
             (a / name).rename(a / f"{name}.new")
             assert os.listdir(b / f"{name}.new") == [] and os.getcwd() == str(b / f"{name}.new")
+
+
+def test_a_working_directory_is_followed_after_the_grant_of_its_name_has_expired(roots):
+    a, b = roots
+    (a / "old").mkdir()
+    with contextlib.chdir(b / "old"):
+        (a / "old").rename(a / "new")
+        time.sleep(3.1)
+        assert os.listdir(b / "new") == [] and os.getcwd() == str(b / "new")
 
 
 def test_a_lock_is_free_when_its_close_has_returned(roots):

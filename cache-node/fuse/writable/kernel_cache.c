@@ -268,22 +268,25 @@ static uint64_t key_of(const struct kernel_entry *e)
 }
 
 /* The kernel gets @entry, with or without a grant. */
-static void note_shown(struct kernel_cache *k, const struct kernel_entry *entry, int64_t now_ns)
+static void note_shown(struct kernel_cache *k, const struct kernel_entry *entry)
 {
-	struct grant *g = entry ? find_grant(k, key_of(entry), now_ns) : NULL;
+	uint64_t key = entry ? key_of(entry) : 0;
 
-	if (g)
-		g->revoked_by = 0;
+	for (struct grant *set = k->grants[key % GRANT_SETS], *g = set; entry && g < set + GRANT_WAYS; g++)
+		if (g->key == key)
+			g->revoked_by = 0;
 }
 
+/* An expired grant counts until its slot is taken: a name is presumed to be in use for longer than its grant lasts. */
 bool kernel_cache_has_revoked(struct kernel_cache *k, uint64_t dir_nodeid, uint64_t name_key,
 			      bool was_revalidated)
 {
 	LOCK_GUARD(&k->lock);
-	const struct grant *g = find_grant(k, name_key, clock_boot_ns());
-
-	return g && g->nodeid == dir_nodeid && g->revoked_by && g->revoked_by <= k->sent &&
-	       !(was_revalidated && g->was_fresh);
+	for (const struct grant *set = k->grants[name_key % GRANT_SETS], *g = set; g < set + GRANT_WAYS; g++)
+		if (g->key == name_key && g->revoked_by)
+			return g->nodeid == dir_nodeid && g->revoked_by <= k->sent &&
+			       !(was_revalidated && g->was_fresh);
+	return false;
 }
 
 static int64_t lease_end(const struct kernel_cache *k, const struct kernel_entry *e, uint64_t id,
@@ -301,7 +304,7 @@ struct kernel_timeouts kernel_cache_grant(struct kernel_cache *k, const struct k
 	uint64_t key = ns_item_key(NS_ITEM(INODE), ns_file_id(reply->inode), "");
 
 	(void)pthread_mutex_lock(&k->lock);
-	note_shown(k, entry, now_ns);
+	note_shown(k, entry);
 	bool granted =
 		timeout_ns > 0 &&
 		add_grant(k,
@@ -331,7 +334,7 @@ void kernel_cache_rename(struct kernel_cache *k, const struct kernel_entry *from
 	int64_t now_ns = clock_boot_ns();
 
 	(void)pthread_mutex_lock(&k->lock);
-	note_shown(k, to, now_ns);
+	note_shown(k, to);
 	const struct grant *old = find_grant(k, key_of(from), now_ns);
 	int64_t until_ns = old ? old->until_ns : 0;
 	bool granted = old && add_grant(k,
