@@ -144,6 +144,8 @@ static int store_tags(struct exchange *x, const char *tags, const char *xml)
 	struct tree_entry found = {0};
 
 	int r = tree_find_object(x->bucket.tree, x->bucket.key, 0, &found, &x->err);
+	if (!r && found.a.e.type == VFS_SYMLINK)
+		r = -EPROTOTYPE;
 	if (!r) {
 		metadata_init_all(m, found.a.headers);
 		metadata_replace(m, FIELD_TAGS, tags);
@@ -164,6 +166,8 @@ enum s3_code tagging_change(struct exchange *x)
 		return code;
 	for (int i = 0; r == -EBUSY && i < RACE_ATTEMPTS; i++)
 		r = store_tags(x, tags, put ? (const char *)x->buffer : NULL);
+	if (r == -EPROTOTYPE)
+		return S3_FAIL(&x->err, S3_NotImplemented, "A symbolic link cannot have tags.");
 	if (!r)
 		(void)respond_empty(x, put ? 200 : 204);
 	return exchange_error(x, r);

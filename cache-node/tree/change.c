@@ -321,8 +321,6 @@ int tree_set_tags(struct file_tree *t, const struct tree_attr *a, NsHeaders *hea
 {
 	NsInode expected = *a->record;
 
-	if (a->e.type == VFS_SYMLINK)
-		return err_set(err, -EOPNOTSUPP, "a symbolic link cannot have tags");
 	int r = volume_store_tags(t->volume, a->record, xml, err);
 	if (r)
 		return r;

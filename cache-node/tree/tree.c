@@ -307,7 +307,7 @@ static bool is_link_without_key(const struct file_tree *t, const struct tree_att
 {
 	if (a->e.type != VFS_SYMLINK)
 		return false;
-	const struct dataset *spec = node_dataset_spec_of(t->dataset, a->e.config);
+	const struct dataset *spec = node_dataset_spec_of(t->dataset, t->config);
 
 	return !spec || a->e.source >= spec->source_count ||
 	       !dataset_store_of(spec->sources[a->e.source].kind)->flat;
