@@ -377,6 +377,9 @@ static bool waits(struct txn *t, NsChange *c, const NsInode *target)
 	wait_for(t, c, d.on->path, d.reason);
 	if (c->spills && c->object) /* the file is still being written */
 		return true;
+	/* Nothing waits for such a mode, and a file that is hurried is uploaded even while it is open. */
+	if (target && !change_is_urgent(c) && (marker_of_next_round(t, c) || opens_directory(c, target)))
+		return true;
 	if (d.reason == NS_WAIT(FOR_ORDER))
 		order_hurry(t, c);
 	if (chain.end)
