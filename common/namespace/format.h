@@ -115,6 +115,7 @@ enum ns_behavior {
 	NS_SECOND_COPIES,   /* Scratch has a second copy by default, and the totals count those */
 	NS_PREVIOUS_COPIES, /* A replaced directory is copied aside first, and other clusters show that copy */
 	NS_REPLACED_MODES,  /* The mode of a directory is not stored over the objects of its predecessor */
+	NS_SPENT_URGENCY,   /* A file is not hurried because the deletion of its predecessor was */
 	NS_IDLE_FILES,      /* A file that is open and empty does not count as the oldest pending work */
 	NS_DIRECTORY_RIGHTS, /* A file source and HDFS keep modes and owners */
 	NS_PRIVATE_FIRST, /* Files wait for the mode of their private directory even if the store refuses that */

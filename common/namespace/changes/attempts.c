@@ -48,7 +48,10 @@ void attempt_found_object(struct txn *t, NsChange *c)
 
 	if (returned && returned->whole)
 		blocking_note_return(t, c);
-	if (made_way)
+	/* If one request has hurried and claimed the deletion, a file that has taken its path since would count as urgent too. */
+	bool is_spent = txn_has(t, NS_SPENT_URGENCY) && c->action == NS_ACTION(DELETE) && !c->removed &&
+			t->q->outcome == NS_OUTCOME(DONE) && c->urgent_ns == c->claimed_ns;
+	if (made_way || is_spent)
 		c->urgent_ns = t->totals->flushed_ns;
 	bool has_blobs = false;
 	if (a->object && c->spills)
