@@ -45,6 +45,17 @@ void incomplete_add_marked(struct changed_keys *to, const char *name, size_t len
 	changed_keys_add(to, directory ? directory : "", directory ? strlen(directory) : 0, true);
 }
 
+void incomplete_add_late(struct incomplete *set, uint16_t source, const char *key, size_t len)
+{
+	struct changed_keys *late = &set->late[source];
+	const char *last = late->count ? late->items[late->count - 1].key : "";
+	size_t parent = parent_len(key, len);
+
+	if (parent > 1 && (strlen(last) != parent - 1 || memcmp(last, key, parent - 1) != 0))
+		changed_keys_add(late, key, parent - 1,
+				 false); /* as a directory it would cover those below it */
+}
+
 char *incomplete_marker_of(const char *key, size_t len)
 {
 	size_t parent = parent_len(key, len);
@@ -156,6 +167,8 @@ char *incomplete_warning(const struct incomplete *set)
 void incomplete_done(struct incomplete *set)
 {
 	changed_keys_done(&set->unlisted);
-	for (size_t i = 0; i < LENGTH(set->paths); i++)
+	for (size_t i = 0; i < LENGTH(set->paths); i++) {
 		changed_keys_done(&set->paths[i]);
+		changed_keys_done(&set->late[i]);
+	}
 }

@@ -14,7 +14,9 @@
 /* Starts zeroed. The last two are set before incomplete_hold(), and borrowed. */
 struct incomplete {
 	struct changed_keys paths[DATASET_SOURCES_MAX]; /* of the directories, for each source */
-	struct changed_keys unlisted; /* whose markers a partial sync has taken over; only for the warning */
+	struct changed_keys late
+		[DATASET_SOURCES_MAX]; /* keys of the directories that have got an object during the sync */
+	struct changed_keys unlisted;  /* whose markers a partial sync has taken over; only for the warning */
 	const struct settling *settling; /* further directories; may be NULL */
 	struct manifest *before;         /* the previous version; NULL if there is none of the same sources */
 };
@@ -37,6 +39,9 @@ static inline bool is_implied_directory(const struct manifest_entry *e)
 
 /* If @name is a marker, adds its directory to @to. */
 void incomplete_add_marked(struct changed_keys *to, const char *name, size_t len);
+
+/* The object @key of @source is younger than the sync, whose listing may have passed the place of a marker before that was put. */
+void incomplete_add_late(struct incomplete *set, uint16_t source, const char *key, size_t len);
 
 /* After the listing, gives those directories in @builder their previous entries. It borrows @set. 0, or -errno with a message. */
 MUST_CHECK int incomplete_hold(struct incomplete *set, struct manifest_builder *builder, struct err *err);

@@ -48,7 +48,6 @@ struct build {
 	struct incomplete *incomplete;
 	struct settling *settling; /* NULL: nothing waits */
 	int64_t began_ns;          /* by the wall clock */
-	struct changed_keys *late; /* for each source: the directories that have got an object since */
 };
 
 /* One listing on its way: its pages come on the source's thread, the caller waits. */
@@ -150,22 +149,6 @@ static void note_marker(struct listing *l, const char *name, size_t name_len)
 		incomplete_add_marked(&l->build->incomplete->paths[l->index], path, len);
 }
 
-/* The listing may have passed the place of the marker before that upload began. */
-static void note_late_object(const struct listing *l, const struct source_entry *e)
-{
-	const struct build *b = l->build;
-	const char *slash = e->mtime_ns > b->began_ns ? memrchr(e->key, '/', e->key_len) : NULL;
-	struct changed_keys *late = &b->late[l->index];
-
-	if (!slash || b->keys || b->settling || e->mtime_ns > clock_wall_ns() + SETTLE_NS)
-		return;
-	size_t len = (size_t)(slash - e->key);
-	const char *last = late->count ? late->items[late->count - 1].key : "";
-
-	if (strlen(last) != len || memcmp(last, e->key, len) != 0)
-		changed_keys_add(late, e->key, len, false);
-}
-
 static int add_entry(struct listing *l, const struct source_entry *e, struct err *err)
 {
 	static const enum manifest_type types[] = {[SOURCE_TYPE_FILE] = MANIFEST_FILE,
@@ -186,7 +169,9 @@ static int add_entry(struct listing *l, const struct source_entry *e, struct err
 	if (e->type != SOURCE_TYPE_DIR && !sync_scope_has(&l->build->scope, path, len))
 		return 0;
 	l->found++;
-	note_late_object(l, e);
+	if (!l->build->keys && !l->build->settling && e->mtime_ns > l->build->began_ns &&
+	    e->mtime_ns <= clock_wall_ns() + SETTLE_NS)
+		incomplete_add_late(l->build->incomplete, l->index, e->key, e->key_len);
 	if (!shown)
 		return manifest_builder_leave_out(l->build->builder, path, len, l->index, err);
 	if (e->type == SOURCE_TYPE_FILE)
@@ -785,7 +770,7 @@ static int list_keys(const struct build *b, struct err *err)
 
 static int look_for_late_markers(const struct build *b, size_t index, struct err *err)
 {
-	struct changed_keys *late = &b->late[index];
+	struct changed_keys *late = &b->incomplete->late[index];
 	int r = 0;
 
 	changed_keys_sort(late);
@@ -933,13 +918,11 @@ static int build(const struct sync_request *q, struct sync_result *ret, struct h
 {
 	struct hub_listing hub[DATASET_SOURCES_MAX] = {0};
 	struct incomplete incomplete = {0};
-	struct changed_keys late[DATASET_SOURCES_MAX] = {0};
 	struct build b = {.request = q,
 			  .unmatched = &ret->unmatched,
 			  .hub = hub,
 			  .incomplete = &incomplete,
-			  .began_ns = clock_wall_ns(),
-			  .late = late};
+			  .began_ns = clock_wall_ns()};
 
 	atomic_store(&q->progress->objects, 0);
 	atomic_store(&q->progress->bytes, 0);
@@ -954,8 +937,6 @@ static int build(const struct sync_request *q, struct sync_result *ret, struct h
 	(void)manifest_free(b.before);
 	(void)mem_free(b.roots);
 	incomplete_done(&incomplete);
-	for (size_t i = 0; i < LENGTH(late); i++)
-		changed_keys_done(&late[i]);
 	return r;
 }
 

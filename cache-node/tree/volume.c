@@ -180,7 +180,7 @@ bool volume_path_of_key(const char *key, char ret[TREE_KEY_BYTES])
 	return marker;
 }
 
-/* Finds the file or link, or the directory if @key ends in a slash. With @tells_empty, is_marker() may be asked about the latter. */
+/* Finds the file or link, or the directory if @key ends in a slash. With @tells_empty, is_marker() may be asked about that. */
 static int find_inode(struct file_tree *t, struct flat_listing *flat, const char *key, bool tells_empty,
 		      struct tree_entry *ret)
 {
