@@ -76,14 +76,14 @@ static int save_from(const struct words *w, const char *home, const cJSON *pod, 
 /* The arguments of larder. */
 struct command_line {
 	const char *args[16];
-	char *what, *options[8]; /* owned */
+	char *what, *later, *options[8]; /* owned */
 	size_t option_count;
 	char **output; /* takes what it prints; NULL: that is shown */
 };
 
 static int command_line_init(struct command_line *c, const struct words *w, const struct target *t)
 {
-	bool has_versions = w->verb == VERB_tag || w->verb == VERB_diff;
+	bool has_versions = w->verb == VERB_tag || (w->verb == VERB_diff && !*w->when);
 	bool is_whole = has_versions || w->verb == VERB_lost || (w->verb == VERB_versions && !w->path_count);
 	size_t n = 2;
 
@@ -93,6 +93,9 @@ static int command_line_init(struct command_line *c, const struct words *w, cons
 	c->args[1] = c->what;
 	for (size_t i = 0; has_versions && i < w->path_count; i++)
 		c->args[n++] = w->paths[i];
+	if (*w->later &&
+	    !(c->args[n++] = c->later = mem_printf("%s/%s@%s", t->namespace_, t->name, w->later)))
+		return -ENOMEM;
 	int r = c->what ? words_for_larder(w, c->options, &c->option_count) : -ENOMEM;
 
 	for (size_t i = 0; i < c->option_count; i++)
@@ -188,6 +191,7 @@ static int list(const struct words *w, const struct target *t, struct err *err)
 	if (!r)
 		r = run(w, t, &c, err);
 	(void)mem_free(c.what);
+	(void)mem_free(c.later);
 	for (size_t i = 0; i < c.option_count; i++)
 		(void)mem_free(c.options[i]);
 	return r;

@@ -170,12 +170,18 @@ const char *words_time_for_pod(const char *text, char out[MOMENT_TEXT_BYTES])
 static int take_dataset(struct words *w, const char *word, struct err *err)
 {
 	struct dataset_ref ref;
-	bool takes_when = w->verb == VERB_ls || w->verb == VERB_du || w->verb == VERB_cp;
-	int r = w->verb == VERB_create || w->verb == VERB_status || w->verb == VERB_lost ||
-				w->verb == VERB_doctor || takes_versions(w->verb)
-			? dataset_ref_parse_name(word, &ref, err)
-			: (takes_when ? dataset_ref_parse_at : dataset_ref_parse)(word, &ref, err);
+	int r = dataset_ref_parse_at(word, &ref, err);
 
+	if (!r && *ref.when && w->verb != VERB_ls && w->verb != VERB_du && w->verb != VERB_cp &&
+	    w->verb != VERB_diff)
+		r = err_set(
+			err, -EINVAL, "\"%.150s\": only ls, du, diff and the source of cp take @WHEN%s", word,
+			w->verb == VERB_load ? "; load a Dataset that has spec.version or a source with at"
+					     : "");
+	else if ((r || !*ref.when) &&
+		 (w->verb == VERB_create || w->verb == VERB_status || w->verb == VERB_lost ||
+		  w->verb == VERB_doctor || takes_versions(w->verb)))
+		r = dataset_ref_parse_name(word, &ref, err);
 	if (r)
 		return r;
 	memcpy(w->dataset, ref.name, sizeof w->dataset);
@@ -225,6 +231,23 @@ static int check_version_operand(enum verb verb, int number, const char *word, s
 	return err_set(err, -EINVAL, "\"%.80s\" is not a tag or the number of a version", word);
 }
 
+/* The second operand of diff DATASET@WHEN. */
+static int take_later_state(struct words *w, int number, const char *word, struct err *err)
+{
+	struct dataset_ref ref;
+
+	if (number > 2 || dataset_ref_parse_at(word, &ref, NULL) != 0 || ref.has_path ||
+	    strcmp(ref.name, w->dataset) != 0 ||
+	    (word[strcspn(word, "/@")] == '/' && strcmp(ref.namespace_, w->namespace_) != 0))
+		return err_set(
+			err, -EINVAL,
+			"\"%.80s\": compare with %s or %s@WHEN, and give a path only in the first argument",
+			word, w->dataset, w->dataset);
+	(void)snprintf(w->later, sizeof w->later, "%s",
+		       words_time_for_pod(ref.when, (char[MOMENT_TEXT_BYTES]){0}));
+	return 0;
+}
+
 /* @number: 0 is the command, 1 the dataset. */
 static int take_operand(struct words *w, int number, const char *word, struct err *err)
 {
@@ -233,6 +256,8 @@ static int take_operand(struct words *w, int number, const char *word, struct er
 	int most = commands[w->verb].most;
 	if (words_is_copy(w->verb) && number <= most)
 		return take_copy_operand(w, number, word, err);
+	if (w->verb == VERB_diff && *w->when)
+		return take_later_state(w, number, word, err);
 	if (number > most || (number > 1 && (int)w->path_count == MIN(most - 1, WORDS_PATHS_MAX)))
 		return err_set(err, -EINVAL, "unexpected argument \"%.80s\"; %s", word,
 			       most > WORDS_PATHS_MAX ? "use --list for this many paths" : "see --help");
@@ -287,7 +312,7 @@ static int check_together(const struct words *w, int operands, struct err *err)
 	if (w->verb == VERB_NONE)
 		return err_set(err, -EINVAL, "a command is missing; kubectl larder --help lists them");
 	const char *name = commands[w->verb].name;
-	if (operands <= commands[w->verb].least)
+	if (operands <= commands[w->verb].least + (w->verb == VERB_diff && !*w->when))
 		return err_set(err, -EINVAL, "%s needs %s; see: kubectl larder %s --help", name,
 			       commands[w->verb].operands, name);
 	if (w->given[WORD_NAMESPACE] && strcmp(w->given[WORD_NAMESPACE], w->namespace_) != 0)
@@ -345,7 +370,7 @@ void words_help(enum verb verb, FILE *out)
 	if (verb == VERB_NONE) {
 		(void)fputs("usage: kubectl larder COMMAND [options]\n\n", out);
 		for (size_t i = 0; i < LENGTH(commands); i++)
-			(void)fprintf(out, "  %-7s %-24s %s\n", commands[i].name, commands[i].operands,
+			(void)fprintf(out, "  %-9s %-24s %s\n", commands[i].name, commands[i].operands,
 				      commands[i].summary);
 		(void)fputc('\n', out);
 		print_wrapped(out, PLUGIN_ABOUT " See kubectl larder COMMAND --help for details.");

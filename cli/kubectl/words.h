@@ -39,6 +39,7 @@ struct words {
 	char dataset[NAME_LABEL_MAX + 1];    /* "": none */
 	const char *url;                     /* of create; else NULL */
 	char when[WHEN_TEXT_MAX + 1];        /* after the dataset's "@"; "": none */
+	char later[WHEN_TEXT_MAX + 1];       /* the same in the second operand of diff */
 	const char *pod;                     /* of profile; else NULL */
 	const char *file;                    /* of backup and restore; else NULL */
 	const char *action, *snapshot;       /* of snapshot; NULL: not given */

@@ -34,6 +34,24 @@ static void a_dataset_without_a_namespace_is_of_the_context(void **state)
 	assert_string_equal(w.namespace_, "default");
 }
 
+static void diff_takes_two_states_of_one_dataset(void **state)
+{
+	struct words w;
+
+	assert_int_equal(test_words("diff vision/data@first:/a data@7", &w, NULL), 0);
+	assert_string_equal(w.when, "first");
+	assert_string_equal(w.later, "7");
+	assert_string_equal(w.paths[0], "a");
+	assert_int_equal(test_words("diff data@first", &w, NULL), 0);
+	assert_string_equal(w.later, "");
+	assert_int_equal(test_words("diff data 1 2", &w, NULL), 0);
+	assert_int_equal(w.path_count, 2);
+	assert_int_equal(test_words("diff data", &w, NULL), -EINVAL);
+	assert_int_equal(test_words("diff data@1 other@2", &w, NULL), -EINVAL);
+	assert_int_equal(test_words("diff a/data@1 b/data@2", &w, NULL), -EINVAL);
+	assert_int_equal(test_words("evict data@1", &w, NULL), -EINVAL);
+}
+
 static void wrong_words_are_refused_word_for_word(void **state)
 {
 	static const struct {
@@ -140,6 +158,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(options_stand_anywhere_and_some_are_passed_on),
 		cmocka_unit_test(a_dataset_without_a_namespace_is_of_the_context),
+		cmocka_unit_test(diff_takes_two_states_of_one_dataset),
 		cmocka_unit_test(wrong_words_are_refused_word_for_word),
 		cmocka_unit_test(lists_of_words_have_their_ends),
 		cmocka_unit_test(help_has_the_options_of_its_command_and_no_others),
