@@ -67,6 +67,12 @@ def test_a_version_or_a_tag_is_read_and_copied(origin, instance):
     assert instance.cli("ls", "data@9").returncode == 1
 
 
+def time_before_accident(instance, path, quiet_second):
+    """On a slow machine, the accident after @quiet_second can take several lines of larder versions."""
+    start = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(quiet_second - 1))
+    return min(at for at in re.findall(r"--at (\S+)", out(instance, "versions", path)) if at > start)
+
+
 def rows(path):
     with contextlib.closing(sqlite3.connect(path)) as db:
         return db.execute("select count(*) from t").fetchone()[0], db.execute("pragma integrity_check").fetchone()[0]
@@ -92,7 +98,7 @@ def test_a_project_returns_from_accidents_whose_times_nobody_knows(bucket, insta
     original, head = files_of(project), git(project, "rev-parse", "HEAD")
 
     def last_accident():
-        return re.findall(r"--at (\S+)", out(instance, "versions", "data:/project"))[0]
+        return time_before_accident(instance, "data:/project", gap)
 
     gap = int(time.time()) + 2  # changes in adjacent seconds count as one accident
     wait_for("a second without changes", lambda: time.time() > gap)

@@ -5,13 +5,12 @@ import hashlib
 import json
 import os
 import random
-import re
 import sqlite3
 import subprocess
 import time
 
 import pytest
-from test_earlier_states import git, out, rows
+from test_earlier_states import git, out, rows, time_before_accident
 from test_undelete import bucket, minio, now  # noqa: F401 - fixtures
 
 import versus
@@ -34,7 +33,7 @@ def test_a_training_run_a_repository_and_a_database_return_by_the_guide(bucket, 
         wait_for("a second without changes", lambda: time.time() > gap)
         subprocess.run(command, shell=True, cwd=root, check=True)
         flush(instance)
-        return re.findall(r"--at (\S+)", out(instance, "versions", "data:/project"))[0]
+        return time_before_accident(instance, "data:/project", gap)
 
     def check_and_resume(step):
         """The job itself compares its weights with those of a run that was never interrupted."""
