@@ -35,5 +35,6 @@ int base64_decode(const char *text, char *out, size_t *ret_len)
 			EVP_DecodeFinal(ctx, (uint8_t *)out + first, &rest) == 1;
 	EVP_ENCODE_CTX_free(ctx);
 	*ret_len = (size_t)first + (size_t)rest;
+	out[*ret_len] = '\0'; /* OpenSSL decodes the padding too */
 	return is_valid ? 0 : -EINVAL;
 }

@@ -325,6 +325,10 @@ def test_a_new_cluster_has_the_modes_owners_and_attributes_of_hdfs_files(instanc
             store.call("PUT", key, "SETPERMISSION&permission=777")
         yaml = document(source(store, ""), write={"mode": "WriteBack", "replicas": 1})
         root = instance.start(yaml).mount
+        (root / "closed").write_bytes(b"1")
+        flush(instance)
+        store.call("PUT", "closed", "SETPERMISSION&permission=600")
+        (root / "closed").chmod(0o744)
         (root / "d").mkdir(0o700)
         for name, mode in ("later", 0o644), ("read-only", 0o444), ("edited", 0o600):
             (root / "d" / name).write_bytes(b"data")
@@ -342,6 +346,7 @@ def test_a_new_cluster_has_the_modes_owners_and_attributes_of_hdfs_files(instanc
         flush(instance)
         assert files == {key: status(key)["fileId"] for key in files}, "a change of attributes has sent the data again"
         assert [status(key)["permission"] for key in ("d", "d/later", "d/read-only", "d/edited")] == ["700", "700", "444", "600"]
+        assert status("closed")["permission"] == "700"
         before = rights()
         restart_empty(instance, yaml)
         assert rights() == before

@@ -40,6 +40,21 @@ def test_a_new_cluster_has_the_attributes_of_files_and_directories(instance, ori
     assert attributes(root / "cleared") == {} and (root / "prefix/stored").read_bytes() == b"1"
 
 
+def test_an_attribute_of_the_root_keeps_the_mode_that_another_cluster_has_stored(instance, origin):
+    yaml = writable(origin)
+    root = instance.start(yaml).mount
+    os.setxattr(root, "user.a", b"one")
+    flush(instance)
+    origin.request("PUT", "/bucket/.larder-root", b"", {"x-amz-meta-mode": str(0o40700)})
+    os.setxattr(root, "user.a", b"two")
+    flush(instance)
+    root = restart_empty(instance, yaml)
+    assert (root.stat().st_mode & 0o777, attributes(root)) == (0o700, {"user.a": b"two"})
+    os.removexattr(root, "user.a")
+    flush(instance)
+    assert attributes(restart_empty(instance, yaml)) == {}
+
+
 def test_more_than_the_metadata_holds_is_not_supported(instance, origin):
     root = instance.start(writable(origin)).mount
     (root / "f").touch()

@@ -146,7 +146,7 @@ int shortage_await_metadata(struct wait *w, const NsRequest *refused)
 	bool may_retry = w->deadline_ns != INT64_MIN;
 
 	w->deadline_ns = w->began_ns + room_outage_timeout_ns();
-	int r = metadata_room(w->volume) && clock_mono_ns() < w->deadline_ns
+	int r = may_retry && metadata_room(w->volume) && clock_mono_ns() < w->deadline_ns
 			? evictor_free_names(w->volume, refused)
 			: -ENOSPC;
 

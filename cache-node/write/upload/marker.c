@@ -53,7 +53,7 @@ static char *name_in(char *path)
 static int put_marker(const struct marking *m, const NsInode *root, bool names_previous,
 		      struct source_condition condition)
 {
-	struct send_attributes a = {.attributes = {.metadata = a.metadata, .is_new = true}};
+	struct send_attributes a = {.attributes = {.metadata = a.metadata}};
 	NsTotals totals = {NS_INIT(totals), .restored_ns = volume_totals(m->volume).restored_ns};
 	NsInode no_inode = {NS_INIT(inode)};
 	const NsReply tagged = {NS_INIT(reply), .path = m->change->path, .inode = &no_inode,
@@ -66,6 +66,8 @@ static int put_marker(const struct marking *m, const NsInode *root, bool names_p
 	else
 		upload_tag(m->volume, &tagged, 0, tag);
 	a.attributes.tag = root ? NULL : tag;
+	a.attributes.is_new = !root;
+	a.attributes.like = root ? m->key : NULL; /* keeps the rights that another cluster has set */
 	return source_put(m->writer, m->key,
 			  &(struct source_body){names_previous ? strlen(text) : 0, read_text, text},
 			  &condition, &a.attributes, &stored, m->err);

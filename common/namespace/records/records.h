@@ -401,6 +401,9 @@ void uses_forget(struct txn *t, const NsInode *n);
 /* Records a use of all names of @n. */
 void uses_touch(struct txn *t, const NsInode *n, int64_t used_ns);
 
+/* Whether @n is in the order, and was last used more than @ns ago. */
+bool uses_is_older(struct txn *t, const NsInode *n, int64_t ns);
+
 /* Scans from the least recently used file on: all, or those with data on @node. A key has a hash, the time and the inode. */
 struct scan uses_scan(const struct txn *t, const char *node);
 

@@ -104,6 +104,13 @@ void uses_touch(struct txn *t, const NsInode *n, int64_t used_ns)
 	}
 }
 
+bool uses_is_older(struct txn *t, const NsInode *n, int64_t ns)
+{
+	const NsUse *u = uses_cover(n) ? use_find(t, n->id) : NULL;
+
+	return u && t->now - u->used_ns > ns;
+}
+
 struct scan uses_scan(const struct txn *t, const char *node)
 {
 	return scan_prefix(key_id(t, TABLE_USE_ORDER, node ? key_hash(node) : ALL_NODES));

@@ -81,7 +81,7 @@ void lease_end(struct txn *t, const NsLease *lease)
 	if (!closed && (eviction_drop_lost(t, n) || undo_unclosed(t, n, lease->write_error)))
 		return;
 	lease_delete(t, lease->id);
-	if (uses_cover(n) && t->now - n->ctime > NS_SECOND) /* it was in use since its last commit too */
+	if (uses_is_older(t, n, NS_SECOND)) /* it was in use since its last commit too */
 		uses_touch(t, n, t->now);
 	lease_finish_file(t, n);
 	if (t->q->op == NS_OP(RELEASE) && !t->q->still_open)

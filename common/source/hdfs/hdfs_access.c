@@ -148,12 +148,13 @@ int hdfs_access_apply(const struct write_job *job, const struct hdfs_access *a, 
 int hdfs_access_change(const struct write_job *job, const struct hdfs_access *a)
 {
 	uint32_t present = (uint32_t)strtoul(json_text(a->status, "FileStatus.permission"), NULL, 8);
-	uint32_t writable = a->mode | 0200;
+	/* A mount does not show the permissions of HDFS, so a mode that it sets must open nothing there. */
+	uint32_t mode = (a->mode & (present | 01700)) | (present & 01000), writable = mode | 0200;
 	int rc = writable == present ? 0 : set_mode(job, writable);
 	/* Only its owner can set the permissions of a file. Mounts show the mode all the same if Larder may write to it. */
 	bool is_foreign = rc == -EACCES;
 
 	if (rc == 0 || is_foreign)
 		rc = hdfs_metadata_write(job, a->xattrs);
-	return rc || is_foreign || writable == a->mode ? rc : set_mode(job, a->mode);
+	return rc || is_foreign || writable == mode ? rc : set_mode(job, mode);
 }
