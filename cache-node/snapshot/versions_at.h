@@ -20,8 +20,8 @@ MUST_CHECK int versions_check_bucket(const struct source_writer *w, struct bucke
 MUST_CHECK int versions_check_time(const struct source_writer *w, const char *prefix, int64_t at_ns,
 				   struct bucket_history *history, struct err *err);
 
-/* Gets the version of a key that was current. With @is_lost it gets one that may have replaced that version without a trace. A marker
- * that is_record may come after keys below it. A result other than 0 ends the listing, which returns it. */
+/* Gets the version of a key that was current. With @is_lost it gets one that may have replaced that version without a trace. A
+ * marker that is_record may come after keys below it. A result other than 0 ends the listing, which returns it. */
 typedef int version_at_fn(void *ctx, const struct source_version *v, bool is_lost);
 
 /* Is fed the versions of a listing. Set the first three, and zero the rest. */

@@ -185,7 +185,8 @@ struct tree_file {
 	bool exact;                  /* private */
 };
 
-/* Opens the file @a. It takes TREE_EXACT, and TREE_LINK_TEXT if @a outlives *ret. The caller passes *ret to tree_file_close() in any case. */
+/* Opens the file @a. It takes TREE_EXACT, and TREE_LINK_TEXT if @a outlives *ret. The caller passes *ret to tree_file_close() in
+ * any case. */
 MUST_CHECK int tree_file_open(struct file_tree *t, const struct tree_attr *a, unsigned flags,
 			      struct tree_file *ret, struct err *err);
 

@@ -16,100 +16,101 @@
 #define PLUGIN_NAMESPACE_DEFAULT "larder"
 
 /* X(name, operands, least of them, most, summary, description) */
-#define PLUGIN_COMMANDS(X)                                                                                                                                                  \
-	X(create, "DATASET URL", 2, 2, "create a Dataset for a bucket, with your credentials",                                                                              \
-	  "Creates the Dataset for a URL like s3://bucket/prefix, gs://, az://, hf://, webhdfs:// or https://. "                                                            \
-	  "It takes the region, endpoint and keys from where larder up takes them, "                                                                                        \
-	  "stores the keys in a Secret, and lets the operator read that. "                                                                                                  \
-	  "You need the admin role in the namespace, or edit if it has the RoleBinding larder-credentials.")                                                                \
-	X(status, "[DATASET]", 0, 1, "show datasets, running loads and cache nodes",                                                                                        \
-	  "Shows the Datasets of the namespace, or one Dataset, with their conditions and unfinished "                                                                      \
-	  "DataLoads and DataEvicts, and the CacheNodes. Anything that you may not read is reported as "                                                                    \
-	  "skipped.")                                                                                                                                                       \
-	X(ls, "DATASET [PATH|GLOB]", 1, 2, "list the files of a dataset",                                                                                                   \
-	  "Runs larder ls in a larder-node pod, preferably on a node that caches the dataset. You need "                                                                    \
-	  "the edit role in the Dataset's namespace, or permission to get and list pods and to create "                                                                     \
-	  "pods/exec in Larder's namespace. --node and --save need the latter. "                                                                                            \
-	  "The name of a claim can stand for DATASET; the edit role in its namespace is then enough.")                                                                      \
-	X(where, "DATASET [PATH]", 1, 2, "show which nodes cache each file",                                                                                                \
-	  "Lists a directory or file with the percentage that is cached in the whole cluster and on each "                                                                  \
-	  "node. JSON output is one page of 100 entries. You need the same permissions as for ls.")                                                                         \
-	X(du, "DATASET [PATH]", 1, 2, "show the size and the cached bytes of each directory",                                                                               \
-	  "Adds up the files below each directory, for at most --seconds. In a writable or OnDemand Dataset it "                                                            \
-	  "lists the store as ls -R does. You need the same permissions as for ls.")                                                                                        \
-	X(versions, "DATASET [PATH]", 1, 2,                                                                                                                                 \
-	  "list the versions of a dataset or a file, or a directory's changes",                                                                                             \
-	  "Runs larder versions in a larder-node pod. You need the same permissions as for ls.")                                                                            \
-	X(diff, "DATASET@WHEN [DATASET]", 1, 3,                                                                                                                             \
-	  "show the changes between versions, tags, snapshots or times",                                                                                                    \
-	  "Runs larder diff in a larder-node pod. The second state is the present, or DATASET@WHEN; DATASET FROM [TO] works too. You need the same permissions as for ls.") \
-	X(tag, "DATASET [NAME [VERSION]]", 1, 3, "keep a version under a name, or list the tags",                                                                           \
-	  "A tag retains a version of a read-only Dataset, by default the newest. Pods name it with the annotation "                                                        \
-	  "larder.dev/tag, and a Dataset with spec.version. You need the same permissions as for ls.")                                                                      \
-	X(cp, "DATASET:/FROM DATASET:/TO", 2, 2, "copy files, inside the store where possible",                                                                             \
-	  "Runs larder cp in a larder-node pod. It creates only names that do not exist, so the same command "                                                              \
-	  "continues an interrupted copy. You need the same permissions as for ls. "                                                                                        \
-	  "With only the edit role, both Datasets must be in one "                                                                                                          \
-	  "namespace, and a run ends after 11 minutes. The name of a claim can stand for a DATASET.")                                                                       \
-	X(undelete, "DATASET:/PATH", 1, 1, "bring files back from the versions of a bucket",                                                                                \
-	  "Runs larder undelete in a larder-node pod. Times without a zone are in your own. "                                                                               \
-	  "Permissions and limits are as for cp.")                                                                                                                          \
-	X(snapshot, "ACTION DATASET [NAME [TARGET]]", 2, 4,                                                                                                                 \
-	  "create, list, verify, delete or restore snapshots",                                                                                                              \
-	  "Runs larder snapshot in a larder-node pod, for a Dataset with spec.snapshots. ACTION is create, list, verify, "                                                  \
-	  "delete or restore. Permissions and limits are as for cp. For a claim, create a VolumeSnapshot instead.")                                                         \
-	X(load, "DATASET [PATH|GLOB...]", 1, 129, "load files into the cache",                                                                                              \
-	  "Creates a DataLoad for all files or the given ones, and shows its progress until it completes or"                                                                \
-	  " fails. A path selects a file or a whole directory. The load continues after Ctrl-C; delete the "                                                                \
-	  "DataLoad to stop it.")                                                                                                                                           \
-	X(evict, "DATASET [PATH|GLOB...]", 1, 129, "remove files from the cache",                                                                                           \
-	  "Creates a DataEvict for all files or the given ones, and shows its progress. The sources are not"                                                                \
-	  " changed. The file count includes each file once for each node, even if it was not cached there.")                                                               \
-	X(sync, "DATASET", 1, 1, "list the sources again to pick up changes",                                                                                               \
-	  "Sets the annotation larder.dev/sync-request on the Dataset and waits for the result. If the "                                                                    \
-	  "sources have changed, the sync creates a new version. You need permission to patch the Dataset.")                                                                \
-	X(flush, "DATASET", 1, 1, "wait until all pending writes are in the store",                                                                                         \
-	  "Requests a sync, which for a writable Dataset uploads all earlier writes. It fails after a "                                                                     \
-	  "minute of errors; the uploads are still retried. You need permission to patch the Dataset. "                                                                     \
-	  "With the name of a claim, it waits for that claim's files, and needs the same permissions as ls.")                                                               \
-	X(pending, "DATASET [PATH]", 1, 2, "list, retry, save or discard writes that are not in the store",                                                                 \
-	  "Runs larder pending in a larder-node pod. It lists pending changes and conflict copies with their "                                                              \
-	  "reasons. You need the same permissions as for ls.")                                                                                                              \
-	X(lost, "DATASET", 1, 1, "list the files whose written data no running node has",                                                                                   \
-	  "Reading these files of a writable Dataset fails with EIO, until their node or disk comes back. You "                                                             \
-	  "need the same permissions as for ls.")                                                                                                                           \
-	X(leftovers, "DATASET [PATH]", 1, 2, "list or remove temporary objects and incomplete directories",                                                                 \
-	  "Runs larder leftovers in a larder-node pod. Another cluster that is still running may need what it "                                                             \
-	  "has left in the store. You need the same permissions as for ls.")                                                                                                \
-	X(bench, "DATASET [PATH]", 1, 2, "measure one node and name its bottleneck",                                                                                        \
-	  "Runs larder bench in a larder-node pod: the rates of its disks, the store and other nodes, and cold "                                                            \
-	  "and warm reads. It evicts nothing and writes nothing to the store. You need permission to get and "                                                              \
-	  "list pods and to create pods/exec in Larder's namespace.")                                                                                                       \
-	X(profile, "POD", 1, 1, "show what a pod waits for, and the store requests",                                                                                        \
-	  "Records the calls to each of the pod's Datasets on its node, one Dataset after the other, and "                                                                  \
-	  "names the setting to change. Other pods that use the same Dataset on that node count too. You "                                                                  \
-	  "need the same permissions as for ls.")                                                                                                                           \
-	X(top, "", 0, 0, "show live rates, hit ratios and sizing advice",                                                                                                   \
-	  "Shows the whole cluster, or with --namespace the datasets of one namespace. Without permission "                                                                 \
-	  "to create pods/exec in Larder's namespace, it shows the totals from your Datasets' status, "                                                                     \
-	  "and with the edit role your workloads.")                                                                                                                         \
-	X(ui, "", 0, 0, "serve the web console on this machine",                                                                                                            \
-	  "Serves what top shows, with charts and a file browser, until Ctrl-C. It reads the cluster with "                                                                 \
-	  "your permissions.")                                                                                                                                              \
-	X(bundle, "", 0, 0, "collect a support archive",                                                                                                                    \
-	  "Writes Larder's objects, pods, events, logs and node status to a tar.gz file. It reads no "                                                                      \
-	  "Secrets, and removes environment values and credentials in URLs.")                                                                                               \
-	X(backup, "FILE", 1, 1, "save the masters' state to a file",                                                                                                        \
-	  "Saves versions, manifests and the metadata of writable Datasets, and verifies the file's checksum. "                                                             \
-	  "File data is not included. You need permission to create pods/exec in Larder's namespace.")                                                                      \
-	X(restore, "FILE", 1, 1, "replace the masters' state with a backup",                                                                                                \
-	  "Stops the masters, restores the file on the first one's volume, and restarts masters and nodes. "                                                                \
-	  "Whatever was written after the backup and is not in a store is lost. If it is interrupted, run it "                                                              \
-	  "again. You need to be an administrator of Larder's namespace.")                                                                                                  \
-	X(doctor, "[DATASET]", 0, 1, "diagnose the installation, or a dataset's store",                                                                                     \
-	  "Checks the CRDs, the CSIDriver, Larder's pods, driver registration, CacheNodes, Datasets and "                                                                   \
-	  "pods with lost mounts, and runs larder doctor in each larder-node pod. Checks that you lack "                                                                    \
-	  "permission for are reported as skipped. With DATASET, a node tests its store with its credentials "                                                              \
+#define PLUGIN_COMMANDS(X)                                                                                                         \
+	X(create, "DATASET URL", 2, 2, "create a Dataset for a bucket, with your credentials",                                     \
+	  "Creates the Dataset for a URL like s3://bucket/prefix, gs://, az://, hf://, webhdfs:// or https://. "                   \
+	  "It takes the region, endpoint and keys from where larder up takes them, "                                               \
+	  "stores the keys in a Secret, and lets the operator read that. "                                                         \
+	  "You need the admin role in the namespace, or edit if it has the RoleBinding larder-credentials.")                       \
+	X(status, "[DATASET]", 0, 1, "show datasets, running loads and cache nodes",                                               \
+	  "Shows the Datasets of the namespace, or one Dataset, with their conditions and unfinished "                             \
+	  "DataLoads and DataEvicts, and the CacheNodes. Anything that you may not read is reported as "                           \
+	  "skipped.")                                                                                                              \
+	X(ls, "DATASET [PATH|GLOB]", 1, 2, "list the files of a dataset",                                                          \
+	  "Runs larder ls in a larder-node pod, preferably on a node that caches the dataset. You need "                           \
+	  "the edit role in the Dataset's namespace, or permission to get and list pods and to create "                            \
+	  "pods/exec in Larder's namespace. --node and --save need the latter. "                                                   \
+	  "The name of a claim can stand for DATASET; the edit role in its namespace is then enough.")                             \
+	X(where, "DATASET [PATH]", 1, 2, "show which nodes cache each file",                                                       \
+	  "Lists a directory or file with the percentage that is cached in the whole cluster and on each "                         \
+	  "node. JSON output is one page of 100 entries. You need the same permissions as for ls.")                                \
+	X(du, "DATASET [PATH]", 1, 2, "show the size and the cached bytes of each directory",                                      \
+	  "Adds up the files below each directory, for at most --seconds. In a writable or OnDemand Dataset it "                   \
+	  "lists the store as ls -R does. You need the same permissions as for ls.")                                               \
+	X(versions, "DATASET [PATH]", 1, 2,                                                                                        \
+	  "list the versions of a dataset or a file, or a directory's changes",                                                    \
+	  "Runs larder versions in a larder-node pod. You need the same permissions as for ls.")                                   \
+	X(diff, "DATASET@WHEN [DATASET]", 1, 3,                                                                                    \
+	  "show the changes between versions, tags, snapshots or times",                                                           \
+	  "Runs larder diff in a larder-node pod. The second state is the present, or DATASET@WHEN; DATASET FROM [TO] works too. " \
+	  "You need the same permissions as for ls.")                                                                              \
+	X(tag, "DATASET [NAME [VERSION]]", 1, 3, "keep a version under a name, or list the tags",                                  \
+	  "A tag retains a version of a read-only Dataset, by default the newest. Pods name it with the annotation "               \
+	  "larder.dev/tag, and a Dataset with spec.version. You need the same permissions as for ls.")                             \
+	X(cp, "DATASET:/FROM DATASET:/TO", 2, 2, "copy files, inside the store where possible",                                    \
+	  "Runs larder cp in a larder-node pod. It creates only names that do not exist, so the same command "                     \
+	  "continues an interrupted copy. You need the same permissions as for ls. "                                               \
+	  "With only the edit role, both Datasets must be in one "                                                                 \
+	  "namespace, and a run ends after 11 minutes. The name of a claim can stand for a DATASET.")                              \
+	X(undelete, "DATASET:/PATH", 1, 1, "bring files back from the versions of a bucket",                                       \
+	  "Runs larder undelete in a larder-node pod. Times without a zone are in your own. "                                      \
+	  "Permissions and limits are as for cp.")                                                                                 \
+	X(snapshot, "ACTION DATASET [NAME [TARGET]]", 2, 4,                                                                        \
+	  "create, list, verify, delete or restore snapshots",                                                                     \
+	  "Runs larder snapshot in a larder-node pod, for a Dataset with spec.snapshots. ACTION is create, list, verify, "         \
+	  "delete or restore. Permissions and limits are as for cp. For a claim, create a VolumeSnapshot instead.")                \
+	X(load, "DATASET [PATH|GLOB...]", 1, 129, "load files into the cache",                                                     \
+	  "Creates a DataLoad for all files or the given ones, and shows its progress until it completes or"                       \
+	  " fails. A path selects a file or a whole directory. The load continues after Ctrl-C; delete the "                       \
+	  "DataLoad to stop it.")                                                                                                  \
+	X(evict, "DATASET [PATH|GLOB...]", 1, 129, "remove files from the cache",                                                  \
+	  "Creates a DataEvict for all files or the given ones, and shows its progress. The sources are not"                       \
+	  " changed. The file count includes each file once for each node, even if it was not cached there.")                      \
+	X(sync, "DATASET", 1, 1, "list the sources again to pick up changes",                                                      \
+	  "Sets the annotation larder.dev/sync-request on the Dataset and waits for the result. If the "                           \
+	  "sources have changed, the sync creates a new version. You need permission to patch the Dataset.")                       \
+	X(flush, "DATASET", 1, 1, "wait until all pending writes are in the store",                                                \
+	  "Requests a sync, which for a writable Dataset uploads all earlier writes. It fails after a "                            \
+	  "minute of errors; the uploads are still retried. You need permission to patch the Dataset. "                            \
+	  "With the name of a claim, it waits for that claim's files, and needs the same permissions as ls.")                      \
+	X(pending, "DATASET [PATH]", 1, 2, "list, retry, save or discard writes that are not in the store",                        \
+	  "Runs larder pending in a larder-node pod. It lists pending changes and conflict copies with their "                     \
+	  "reasons. You need the same permissions as for ls.")                                                                     \
+	X(lost, "DATASET", 1, 1, "list the files whose written data no running node has",                                          \
+	  "Reading these files of a writable Dataset fails with EIO, until their node or disk comes back. You "                    \
+	  "need the same permissions as for ls.")                                                                                  \
+	X(leftovers, "DATASET [PATH]", 1, 2, "list or remove temporary objects and incomplete directories",                        \
+	  "Runs larder leftovers in a larder-node pod. Another cluster that is still running may need what it "                    \
+	  "has left in the store. You need the same permissions as for ls.")                                                       \
+	X(bench, "DATASET [PATH]", 1, 2, "measure one node and name its bottleneck",                                               \
+	  "Runs larder bench in a larder-node pod: the rates of its disks, the store and other nodes, and cold "                   \
+	  "and warm reads. It evicts nothing and writes nothing to the store. You need permission to get and "                     \
+	  "list pods and to create pods/exec in Larder's namespace.")                                                              \
+	X(profile, "POD", 1, 1, "show what a pod waits for, and the store requests",                                               \
+	  "Records the calls to each of the pod's Datasets on its node, one Dataset after the other, and "                         \
+	  "names the setting to change. Other pods that use the same Dataset on that node count too. You "                         \
+	  "need the same permissions as for ls.")                                                                                  \
+	X(top, "", 0, 0, "show live rates, hit ratios and sizing advice",                                                          \
+	  "Shows the whole cluster, or with --namespace the datasets of one namespace. Without permission "                        \
+	  "to create pods/exec in Larder's namespace, it shows the totals from your Datasets' status, "                            \
+	  "and with the edit role your workloads.")                                                                                \
+	X(ui, "", 0, 0, "serve the web console on this machine",                                                                   \
+	  "Serves what top shows, with charts and a file browser, until Ctrl-C. It reads the cluster with "                        \
+	  "your permissions.")                                                                                                     \
+	X(bundle, "", 0, 0, "collect a support archive",                                                                           \
+	  "Writes Larder's objects, pods, events, logs and node status to a tar.gz file. It reads no "                             \
+	  "Secrets, and removes environment values and credentials in URLs.")                                                      \
+	X(backup, "FILE", 1, 1, "save the masters' state to a file",                                                               \
+	  "Saves versions, manifests and the metadata of writable Datasets, and verifies the file's checksum. "                    \
+	  "File data is not included. You need permission to create pods/exec in Larder's namespace.")                             \
+	X(restore, "FILE", 1, 1, "replace the masters' state with a backup",                                                       \
+	  "Stops the masters, restores the file on the first one's volume, and restarts masters and nodes. "                       \
+	  "Whatever was written after the backup and is not in a store is lost. If it is interrupted, run it "                     \
+	  "again. You need to be an administrator of Larder's namespace.")                                                         \
+	X(doctor, "[DATASET]", 0, 1, "diagnose the installation, or a dataset's store",                                            \
+	  "Checks the CRDs, the CSIDriver, Larder's pods, driver registration, CacheNodes, Datasets and "                          \
+	  "pods with lost mounts, and runs larder doctor in each larder-node pod. Checks that you lack "                           \
+	  "permission for are reported as skipped. With DATASET, a node tests its store with its credentials "                     \
 	  "instead, and writes temporary objects if it is writable. That needs the same permissions as ls.")
 
 /* X(id, letter or 0, name, how help names its value or NULL, the commands that take it ("": all), what completion offers, help).

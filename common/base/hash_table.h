@@ -25,6 +25,7 @@ struct hash_table {
 	unsigned bits; /* there are 2^bits buckets */
 };
 
+/* Items may share a @hash. */
 void hash_table_add(struct hash_table *t, struct hash_link *link, uint64_t hash);
 
 /* Does nothing if @link is not in @t. */

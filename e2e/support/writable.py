@@ -22,7 +22,8 @@ def writable(origin, mode="WriteBack", replicas=1, extra="", source="", cache="t
     (origin.root / "bucket").mkdir(exist_ok=True)
     if mode == "Cache":
         return f"{SCRATCH}  write: {{mode: Cache}}\n{extra}"
-    more = ("" if mode == "WriteThrough" or not replicas else f", replicas: {replicas}") + ("" if mode == "Scratch" else f", cache: {cache}")
+    more = "" if mode == "WriteThrough" or not replicas else f", replicas: {replicas}"
+    more += "" if mode == "Scratch" else f", cache: {cache}"
     return (SCRATCH if mode == "Scratch" else s3_dataset(origin.endpoint, source=source)) + f"  write: {{mode: {mode}{more}}}\n{extra}"
 
 
