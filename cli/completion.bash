@@ -3,7 +3,7 @@
 
 # Whether an option of a command is followed by a value.
 _larder_takes_value() { # PROGRAM COMMAND OPTION
-	"$1" "$2" --help 2>/dev/null | grep -qE -- "(^| )$3,? (--[a-z-]* )?[A-Za-z[]+"
+	"$1" "$2" --help 2>/dev/null | grep -qE -- "(^| )$3,? (--[a-z0-9-]* )?[A-Za-z[]+"
 }
 
 _larder() {
@@ -15,8 +15,10 @@ _larder() {
 		words=$(cd /run/larder 2>/dev/null && echo *)
 	elif [[ $before == --output || $before == -o ]]; then
 		words="text json"
+	elif [[ $before == --write ]]; then
+		words="WriteThrough WriteBack Scratch Cache"
 	elif [[ ${COMP_WORDS[1]} == master && $word != -* && $before != -* ]]; then
-		((COMP_CWORD == 2)) && words=$("$larder" master --help 2>/dev/null | sed -n 's/^the masters of a cluster: //p' | tr -d ,)
+		((COMP_CWORD == 2)) && words=$("$larder" master --help 2>/dev/null | sed -n 's/^manage the masters: //p' | tr -d ,)
 		if ((COMP_CWORD == 3)) && [[ $before =~ ^(backup|verify|restore)$ ]]; then
 			mapfile -t COMPREPLY < <(compgen -f -- "$word")
 			return
@@ -29,7 +31,7 @@ _larder() {
 		mapfile -t COMPREPLY < <(compgen -f -- "$word")
 		return
 	elif [[ $word == -* || ${COMP_WORDS[1]} == doctor ]]; then
-		words=$("$larder" "${COMP_WORDS[1]}" --help 2>/dev/null | grep -oE -- '(^|[ ,])--?[a-z][a-z-]*' | tr -d ' ,')
+		words=$("$larder" "${COMP_WORDS[1]}" --help 2>/dev/null | grep -oE -- '(^|[ ,])--?[a-z][a-z0-9-]*' | tr -d ' ,')
 	elif [[ ${COMP_WORDS[1]} == up ]]; then
 		mapfile -t COMPREPLY < <(compgen -f -- "$word")
 		return

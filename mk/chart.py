@@ -60,11 +60,23 @@ def pools(node: Schema) -> Schema:
     }
 
 
-def made(switches: list[str]) -> dict[str, str]:
+def names_and_choices(field: Schema) -> Schema:
+    """What Helm can check of a field of a Dataset. Other values may have placeholders, like ${pv.name}."""
+    result = {"enum": field["enum"]} if "enum" in field else {}
+    if "properties" in field:
+        result |= closed({name: names_and_choices(child) for name, child in field["properties"].items()})
+    if "items" in field:
+        result |= {"type": "array", "items": names_and_choices(field["items"])}
+    return result
+
+
+def made(switches: list[str], dataset_spec: Schema) -> dict[str, str]:
     """Returns the text of each generated file by its path."""
+    spec = names_and_choices(dataset_spec)
+    policy = spec["properties"]["snapshots"]["items"]
     top: Schema = {"global": {"type": "object"}}  # Helm passes it to every subchart
     rows = []
-    for section, key, default, schema in values({**SHORTHANDS, "switches": switches}):
+    for section, key, default, schema in values({**SHORTHANDS, "switches": switches, "spec": spec, "policy": policy}):
         (top.setdefault(section, closed({}))["properties"] if section else top)[key] = schema
         rows.append(f"| `{section}{'.' if section else ''}{key}` | `{json.dumps(default)}` | {schema['description']} |")
     node = top["node"]["properties"]

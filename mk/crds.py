@@ -363,7 +363,7 @@ def made():
     """Path -> text of all that is made."""
     tables = read_tables()
     kinds = [Kind(tables, *row) for row in tables["kinds"]]
-    files = chart.made([name for _, name, _ in tables["switches"]])
+    files = chart.made([name for _, name, _ in tables["switches"]], at(kinds[0].schema(), "spec"))
     for kind in kinds:
         files[f"deploy/crds/{kind.plural}.yaml"] = "\n".join(["# Made by `make crds` from the tables in api/.", *yaml_lines(kind.crd()), ""])
     rows = [f"| {'**' * warns}`{name}`{'**' * warns} | {meaning} | {remedy} |" for name, warns, meaning, remedy in tables["reasons"]]

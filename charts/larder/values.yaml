@@ -274,9 +274,9 @@ csi:
   # Let pods mount a dataset of their namespace as an inline `csi` volume.
   inlineVolumes: false
   # Turns on VolumeSnapshots and clones, like {"destination": {"s3": {"bucket": "backups"}, "secretRef": {"name": "keys"}}}. It is an
-  # item of a Dataset's `spec.snapshots`, with `method` Copy and `maxBytes` 1Ti for each namespace by default. The chart then adds the
+  # item of a Dataset's `spec.snapshots`, with `method` Copy, and by default `maxBytes` 1Ti for each namespace. The chart then adds the
   # VolumeSnapshotClass larder and the StorageClass larder-scratch.
-  # = {"propertyNames": {"enum": ["destination", "method", "maxBytes", "consistency", "encryptionKey"]}, "anyOf": [{"maxProperties": 0}, {"required": ["destination"]}], "properties": {"destination": {"type": "object", "minProperties": 1}, "method": {"enum": ["Copy", "Versions"]}, "maxBytes": {"type": "string", "pattern": "^[0-9]+([.][0-9]+)?[MGTP]i?$"}}}
+  # = {"allOf": [@policy], "propertyNames": {"enum": ["destination", "method", "maxBytes", "consistency", "encryptionKey"]}, "anyOf": [{"maxProperties": 0}, {"required": ["destination"]}], "properties": {"destination": {"type": "object", "minProperties": 1}, "method": {"enum": ["Copy"]}, "maxBytes": {"type": "string", "pattern": "^[0-9]+([.][0-9]+)?[MGTP]i?$"}}}
   snapshots: {}
   # Image of the Kubernetes external-provisioner. If empty, Kubernetes' usual image where `storageClasses` or snapshots need it.
   provisionerImage: ""
@@ -285,7 +285,7 @@ csi:
   snapshotterImage: ""
   # StorageClasses by name, each with `dataset`, `datasets` or `datasetSpec`, and optionally `subPath`, `readOnly`, `profile`,
   # `overlay`, `overlayMedium`, `onDelete`, `reclaimPolicy`, `enforceSize` and `shared` (claims of different namespaces may get the same files).
-  # = {"additionalProperties": {"oneOf": [{"required": ["dataset"]}, {"required": ["datasets"]}, {"required": ["datasetSpec"]}], "properties": {"datasetSpec": {"type": "object"}, "enforceSize": {"type": "boolean"}, "shared": {"type": "boolean"}, "overlayMedium": {"enum": ["Memory", "Disk"]}, "reclaimPolicy": {"enum": ["Delete", "Retain"]}}, "propertyNames": {"enum": ["dataset", "datasets", "datasetSpec", "subPath", "readOnly", "profile", "overlay", "overlayMedium", "onDelete", "reclaimPolicy", "enforceSize", "shared"]}, "additionalProperties": {"type": "string"}}}
+  # = {"additionalProperties": {"oneOf": [{"required": ["dataset"]}, {"required": ["datasets"]}, {"required": ["datasetSpec"]}], "properties": {"datasetSpec": @spec, "enforceSize": {"type": "boolean"}, "shared": {"type": "boolean"}, "overlayMedium": {"enum": ["Memory", "Disk"]}, "reclaimPolicy": {"enum": ["Delete", "Retain"]}}, "propertyNames": {"enum": ["dataset", "datasets", "datasetSpec", "subPath", "readOnly", "profile", "overlay", "overlayMedium", "onDelete", "reclaimPolicy", "enforceSize", "shared"]}, "additionalProperties": {"type": "string"}}}
   storageClasses: {}
   # Resource requests and limits of each CSI container.
   resources: {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": {"memory": "256Mi"}}
@@ -331,6 +331,7 @@ master:
   # that need the new format stay off until this is false.
   holdFormat: false
   # Maximum metadata of one writable Dataset, like 40Gi; a file takes about 700 bytes. If empty, 8Gi. Raise `storage` with it.
+  # = {"pattern": "^([0-9]+([.][0-9]+)?(Mi?|Gi?|Ti?)|[0-9]{7,}|[0-9]{4,}(Ki|k))?$"}
   metadataLimit: ""
   # Node selector for the masters.
   nodeSelector: {}

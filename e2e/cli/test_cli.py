@@ -159,6 +159,8 @@ def test_bash_completes_what_the_program_has(up):
     larder = str(build_dir() / "bin/larder")
     assert sorted(complete(up.folder, larder, "ver")) == ["version", "versions"]
     assert complete(up.folder, larder, "sync", "--o") == ["--output"]
+    assert "--s3-keys" in complete(up.folder, larder, "up", "--s")
+    assert complete(up.folder, larder, "master", "st") == ["status"] and complete(up.folder, larder, "up", "--write", "C") == ["Cache"]
     assert up.name in complete(up.folder, larder, "status", "--instance", "e2e-")
 
 

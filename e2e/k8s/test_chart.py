@@ -61,6 +61,11 @@ def test_a_strict_lint_finds_nothing(helm, values):
     ("log.level=verbose", "/log/level"),
     ("locality.enabled=no", "/locality/enabled"),
     ("image.digests.nod=sha256:0", "'nod'"),
+    ("master.metadataLimit=lots", "/master/metadataLimit"),
+    ("csi.snapshots.destination.s3.prefx=x", "'prefx' not allowed"),
+    ("csi.snapshots.destination.s3.bucket=b,csi.snapshots.consistency=Foo", "/csi/snapshots/consistency"),
+    ("csi.snapshots.destination.s3.bucket=b,csi.snapshots.method=Versions", "/csi/snapshots/method"),
+    ("csi.storageClasses.kv.datasetSpec.write.mode=Cach", "/datasetSpec/write/mode"),
     ("csi.storageClasses.parts.dataset=data,csi.storageClasses.parts.subpath=a", "'subpath'")])
 def test_a_typo_in_the_values_is_refused_by_its_name(helm, value, words):
     status, said = helm("template", "--set", value)
@@ -275,6 +280,7 @@ def test_one_value_turns_volume_snapshots_on(helm):
     ("csi.snapshots.maxBytes=1Ti", "destination"),
     ("node.memory=128Mi", "node.memory is 128Mi but must be at least"),
     ("node.memory=256Mi,peerCache.rdma=true", "must be at least 320Mi"),
+    ("csi.storageClasses.homes.dataset=h,csi.storageClasses.homes.enforceSize=true", "enforceSize needs"),
     ("node.retiredDisks={/var/lib/larder/cache}", "/var/lib/larder/cache is listed twice"),
     ("node.pools.a.values={x},node.pools.b.values={x}", "a node can be in only one pool")])
 def test_values_that_cannot_work_are_refused(helm, value, words):

@@ -26,7 +26,7 @@ spec:
 ---
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
-metadata: {{- include "larder.meta" (list $ "csi" $name) | nindent 2 }}
+metadata: {{- include "larder.meta" (list $ "csi" (quote $name)) | nindent 2 }}
   {{- if $parameters.shared }}
   annotations: {larder.dev/shared: "true"}
   {{- end }}

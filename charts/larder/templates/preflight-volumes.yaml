@@ -20,6 +20,9 @@
 {{- if and (eq (get $p "onDelete") "delete") (not (and $p.dataset (contains "${pv.name}" (get $p "subPath")))) }}
 {{- fail (printf "csi.storageClasses.%s: onDelete: delete needs dataset and a subPath with ${pv.name}" $name) }}
 {{- end }}
+{{- if and (eq (get $p "enforceSize") "true") (not (or $p.overlay $p.subPath (contains `"write"` $spec))) }}
+{{- fail (printf "csi.storageClasses.%s: enforceSize needs a writable datasetSpec, or a subPath" $name) }}
+{{- end }}
 {{- if or (and $p.overlay (or $readOnly (eq (get $p "enforceSize") "true"))) (and $p.overlayMedium (not $p.overlay)) }}
 {{- fail (printf "csi.storageClasses.%s: an overlay needs a size, and cannot be combined with readOnly or enforceSize" $name) }}
 {{- end }}
