@@ -105,6 +105,13 @@ static bool take_top(struct browser_request *q, size_t count)
 	return true;
 }
 
+static bool has_only_options(const struct browser_request *q, size_t from, size_t count)
+{
+	while (from < count && is_allowed_option(q->argv[from]))
+		from++;
+	return from == count;
+}
+
 int browser_request_parse(const char *text, size_t len, struct browser_request *ret, struct err *err)
 {
 	static const char *const commands[] = {"ls",      "where",  "du",       "pending", "lost", "flush",
@@ -138,8 +145,11 @@ int browser_request_parse(const char *text, size_t len, struct browser_request *
 	(void)snprintf(ret->dataset, sizeof ret->dataset, "%.*s", (int)strcspn(ret->argv[first], "@:"),
 		       ret->argv[first]);
 	/* After a state or a path, diff would take its next operand for another Dataset. */
-	if (strcmp(ret->argv[1], "diff") == 0 && strcmp(ret->argv[first], ret->dataset) != 0)
-		return err_set(err, -EINVAL, "diff takes NAMESPACE/NAME, and then the states to compare");
+	if (strcmp(ret->argv[1], "diff") == 0 && strcmp(ret->argv[first], ret->dataset) != 0 &&
+	    !has_only_options(ret, first + 1, count))
+		return err_set(
+			err, -EINVAL,
+			"a diff of a path between two earlier states needs pods/exec; leave out the path");
 	ret->tenant = *json_text(ret->json, "tenant") ? json_text(ret->json, "tenant") : ret->namespace_;
 	ret->volume = json_text(ret->json, "volume");
 	if (!dataset_label_valid(ret->tenant) || (*ret->volume && !dataset_subdomain_valid(ret->volume)))

@@ -40,6 +40,8 @@ static void a_request_is_about_one_dataset_and_names_no_file(UNUSED void **state
 		{"'ls', 'a/data@2027-01-04 15:04:/x'", "a"},
 		{"'cp', 'a/data@daily-1:/x', 'a/data:/y', '--merge', '--dry-run'", "a"},
 		{"'diff', 'a/data', '2027-01-04T15:04:05Z', 'snapshot=Daily'", "a"},
+		{"'diff', 'a/data@1:/x', '--output=json'", "a"},
+		{"'diff', 'a/data@1', '--output=json', 'other'", NULL},
 		{"'diff', 'a/data@1', 'other'", NULL},
 		{"'diff', 'a/data:/', 'other'", NULL},
 		{"'diff', 'a/data', 'other@1'", NULL},

@@ -84,7 +84,9 @@ struct command_line {
 static int command_line_init(struct command_line *c, const struct words *w, const struct target *t)
 {
 	bool has_versions = w->verb == VERB_tag || (w->verb == VERB_diff && !*w->when);
-	bool is_whole = has_versions || w->verb == VERB_lost || (w->verb == VERB_versions && !w->path_count);
+	bool has_two_states = *w->later && !w->path_count; /* as FROM and TO, which larder-browser takes */
+	bool is_whole = has_versions || has_two_states || w->verb == VERB_lost ||
+			(w->verb == VERB_versions && !w->path_count);
 	size_t n = 2;
 
 	c->what = is_whole ? mem_printf("%s/%s", t->namespace_, t->name)
@@ -93,7 +95,11 @@ static int command_line_init(struct command_line *c, const struct words *w, cons
 	c->args[1] = c->what;
 	for (size_t i = 0; has_versions && i < w->path_count; i++)
 		c->args[n++] = w->paths[i];
-	if (*w->later &&
+	if (has_two_states) {
+		c->args[n++] = w->when;
+		c->args[n++] = w->later;
+	}
+	if (*w->later && !has_two_states &&
 	    !(c->args[n++] = c->later = mem_printf("%s/%s@%s", t->namespace_, t->name, w->later)))
 		return -ENOMEM;
 	int r = c->what ? words_for_larder(w, c->options, &c->option_count) : -ENOMEM;

@@ -274,7 +274,7 @@ class TestOneCluster:
         assert plugin("ls", f"data@{when}:/a").split() == ["f"]
         assert plugin("ls", "data@first:/a").split() == ["f"]
         assert "a/f" in plugin("diff", "data@first", "data") and "4 B" in plugin("du", f"data@{when}:/a")
-        assert "a/f" not in plugin("diff", "data@first:/a", f"data@{when}")
+        assert "a/f" not in plugin("diff", "data@first", f"data@{when}") and "a/f" in plugin("diff", f"data@{when}:/a")
         plugin("cp", f"data@{when}:/a/f", "data:/then")
         start(team, larder("Dataset", "earlier", sources=[{**data["spec"]["sources"][0], "at": when.replace(" ", "T") + "Z"}],
                            access={"uid": 1000}), user("earlier"))
