@@ -65,7 +65,7 @@ static void await_idle_cache(void)
 
 	for (;; (void)usleep(100)) {
 		LOCK_GUARD(&table->lock);
-		if (!table->live)
+		if (!table->live.count)
 			return;
 	}
 }
