@@ -290,7 +290,8 @@ def test_an_interrupted_undelete_advises_its_absolute_time(bucket, instance):  #
     with relayed(instance, bucket) as (root, relay):
         relay.throttles = is_copy
         command = instance.command_of("undelete", "data:/a", "--at", "1s ago", "--to", "data:/b")
-        with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as job:
+        # A test run in the background ignores SIGINT, and larder would inherit that.
+        with subprocess.Popen(["env", "--default-signal=INT", *command], stderr=subprocess.PIPE, text=True) as job:
             wait_for("the copy", lambda: any(is_copy(request) for request in relay.log))
             job.send_signal(signal.SIGINT)
             [then] = re.findall(r"again with the time (\S+)", job.communicate()[1])
