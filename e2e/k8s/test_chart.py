@@ -65,7 +65,7 @@ def test_a_strict_lint_finds_nothing(helm, values):
     ("csi.snapshots.destination.s3.prefx=x", "'prefx' not allowed"),
     ("csi.snapshots.destination.s3.bucket=b,csi.snapshots.consistency=Foo", "/csi/snapshots/consistency"),
     ("csi.snapshots.destination.s3.bucket=b,csi.snapshots.method=Versions", "/csi/snapshots/method"),
-    ("csi.storageClasses.kv.datasetSpec.write.mode=Cach", "/datasetSpec/write/mode"),
+    ("csi.storageClasses.kv.datasetSpec.write.mode=Evicting", "/datasetSpec/write/mode"),
     ("csi.storageClasses.parts.dataset=data,csi.storageClasses.parts.subpath=a", "'subpath'")])
 def test_a_typo_in_the_values_is_refused_by_its_name(helm, value, words):
     status, said = helm("template", "--set", value)
