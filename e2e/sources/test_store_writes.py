@@ -326,9 +326,14 @@ def test_a_new_cluster_has_the_modes_owners_and_attributes_of_hdfs_files(instanc
         yaml = document(source(store, ""), write={"mode": "WriteBack", "replicas": 1})
         root = instance.start(yaml).mount
         (root / "closed").write_bytes(b"1")
+        for name in "shared", "closed-directory":
+            (root / name).mkdir(0o750)
         flush(instance)
+        assert status("shared")["permission"] == "750"
         store.call("PUT", "closed", "SETPERMISSION&permission=600")
+        store.call("PUT", "closed-directory", "SETPERMISSION&permission=1700")
         (root / "closed").chmod(0o744)
+        (root / "closed-directory").chmod(0o770)
         (root / "d").mkdir(0o700)
         for name, mode in ("later", 0o644), ("read-only", 0o444), ("edited", 0o600):
             (root / "d" / name).write_bytes(b"data")
@@ -346,7 +351,7 @@ def test_a_new_cluster_has_the_modes_owners_and_attributes_of_hdfs_files(instanc
         flush(instance)
         assert files == {key: status(key)["fileId"] for key in files}, "a change of attributes has sent the data again"
         assert [status(key)["permission"] for key in ("d", "d/later", "d/read-only", "d/edited")] == ["700", "700", "444", "600"]
-        assert status("closed")["permission"] == "700"
+        assert [status(key)["permission"] for key in ("closed", "closed-directory")] == ["700", "1700"]
         before = rights()
         restart_empty(instance, yaml)
         assert rights() == before

@@ -20,7 +20,7 @@ int hdfs_request(const struct write_job *job, const char *method, const char *op
 MUST_CHECK int hdfs_access_read(const struct write_job *job, const char *model, bool directory,
 				struct hdfs_access *ret);
 
-/* Sets @a and the job's metadata on its key, which is new and writable. @present_mode is 0 if that is not known. */
+/* Sets @a and the job's metadata on its key, which is new and writable. It was created with @present_mode. */
 MUST_CHECK int hdfs_access_apply(const struct write_job *job, const struct hdfs_access *a,
 				 uint32_t present_mode);
 

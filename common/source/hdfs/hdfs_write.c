@@ -12,6 +12,8 @@
 #include "common/source/hdfs/hdfs_metadata.h"
 #include "common/source/write/web_call.h"
 
+#define MKDIRS_MODE 0755u /* the default of WebHDFS */
+
 /* A call's target is the operation and its parameters. */
 static int address(const struct web_call *call, struct web_fetch *f)
 {
@@ -237,12 +239,15 @@ static int make_directory(struct write_job *job)
 	HDFS_ACCESS_CLEANUP struct hdfs_access access = {0};
 	int rc = hdfs_access_read(job, job->attributes.like, true, &access);
 
+	if (rc == 0 && !access.status && access.mode) { /* it may exist, and be someone else's */
+		rc = hdfs_access_read(job, job->key, true, &access);
+		if (rc == 0 && access.status)
+			return hdfs_access_change(job, &access);
+	}
 	if (rc == 0) /* its permission parameter would also apply to missing parents */
 		rc = hdfs_request(job, "PUT", "MKDIRS", NULL);
-	if (rc == 0 && (access.status || !access.mode))
-		rc = hdfs_access_apply(job, &access, 0);
-	else if (rc == 0) /* it may be someone else's */
-		rc = hdfs_access_change(job, &access);
+	if (rc == 0)
+		rc = hdfs_access_apply(job, &access, MKDIRS_MODE);
 	return rc == -ERR_CONFLICT ? write_fail(job, -ENOTDIR, NULL) : rc;
 }
 
