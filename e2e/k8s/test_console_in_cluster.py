@@ -63,7 +63,9 @@ def test_a_hung_store_is_a_problem_that_a_phone_shows(cluster, page):
     cluster.store.process.send_signal(signal.SIGSTOP)
     try:
         cluster.vision.sh("reader", "cat /data/cold </dev/null >/dev/shm/cold 2>&1 &")
-        page.shows(".problem", "vision/data", "store")  # that it does not respond, or on a new connection cannot be reached
+        page.shows(".problem", "vision/data", "store")
+        # The wording depends on whether the read had a connection already.
+        assert any("has not responded" in text or "cannot reach the store" in text for text in page.texts(".problem"))
         assert "No problems" not in page.texts("#health")
         page.screenshot("cluster-phone", width=390)
         assert 0 < page.run("return document.querySelector('#health a').getBoundingClientRect().right") <= 390
