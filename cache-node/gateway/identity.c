@@ -11,7 +11,6 @@
 #include "cache-node/gateway/internal.h"
 #include "cache-node/gateway/signature.h"
 #include "common/base/base64.h"
-#include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"

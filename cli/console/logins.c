@@ -9,7 +9,6 @@
 #include "cli/console/throttle.h"
 #include "cli/output/terminal.h"
 #include "common/base/base64.h"
-#include "common/base/bytes.h"
 #include "common/base/hash.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"

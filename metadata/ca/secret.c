@@ -7,7 +7,6 @@
 #include <sys/stat.h>
 
 #include "common/base/base64.h"
-#include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"

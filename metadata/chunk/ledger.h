@@ -60,7 +60,7 @@ struct ledger {
 	uint64_t unread;  /* roots that are used, and whose names are not known */
 };
 
-/* An empty one. 0 or -ENOMEM; ledger_done() ends it in both cases. */
+/* Makes an empty ledger, which ledger_done() frees. */
 void ledger_init(struct ledger *l, uint64_t seed);
 void ledger_done(struct ledger *l);
 

@@ -109,7 +109,7 @@ struct datasets {
 
 /* ---- lookup.c ---- */
 
-/* The chain of datasets that may have that name, deleted ones included. datasets.lock is held. */
+/* The hash in datasets.by_name, which also has deleted datasets. */
 uint32_t datasets_name_hash(const char *name);
 
 /* Returns the dataset of that name without a reference, or NULL. datasets.lock is held. */

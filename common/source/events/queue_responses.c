@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "common/base/base64.h"
-#include "common/base/bytes.h"
 #include "common/base/json.h"
 #include "common/base/mem.h"
 #include "common/source/events/queue.h"

@@ -11,7 +11,6 @@
 #include <strings.h>
 #include <unistr.h>
 
-#include "common/base/bytes.h"
 #include "common/base/err.h"
 #include "common/base/mem.h"
 
