@@ -207,7 +207,7 @@ static int put_draft(struct file_tree *t, const struct tree_change *q, NsReply *
 
 	request.is_commit = q->if_absent || q->matches;
 	if (!request.is_commit)
-		request.replaceable = volume_observe(t->volume, q->key, &observed);
+		request.replaceable = volume_observe_for_put(t->volume, q->key, request.file, &observed);
 	return change_if_match(t, q, request, ret);
 }
 

@@ -77,4 +77,8 @@ struct volume_object {
  * has nothing, does not answer soon, or has no other writers. The result lies in @buffer and borrows @path. */
 NsObject *volume_observe(struct volume *v, const char *path, struct volume_object *buffer);
 
+/* The same for a PUT of the file @inode. It asks the store only if the upload would not notice an object that is not known. */
+NsObject *volume_observe_for_put(struct volume *v, const char *path, uint64_t inode,
+				 struct volume_object *buffer);
+
 #endif

@@ -207,6 +207,39 @@ static void the_store_always_has_a_winner_that_nobody_has_read(void **state)
 	run_some_schedules(replace_a_winner, SCHEDULES / 2);
 }
 
+static void put_over_an_unseen_object(void)
+{
+	if (!has_behavior(NS_KEPT_WINNERS))
+		return;
+	world.spec.write.mode = WRITE_BACK;
+	if (below(2))
+		store_set("f", "original", NULL, true);
+	must(put_object(enter(0), "first", "first", false));
+	converge();
+	must(put_object(enter(0), "f", "earlier", false));
+	if (below(2))
+		converge();
+	must(put_object(enter(0), "f", "mine", false));
+	store_set("f", "theirs", NULL, true);
+	world.check = require_winner;
+	converge();
+	require(is_stored("f", "mine") && count_objects("theirs") == 1 &&
+			count_conflicts(NS_REASON(WINNER_REPLACED)) == 1,
+		"the PUT has not won, or the unseen object has no copy");
+
+	/* What is written through a mount afterwards has no such right. */
+	save(enter(0), "f", "edit");
+	store_set("f", "later", NULL, true);
+	converge();
+	require(is_stored("f", "later") && count_objects("edit") == 1,
+		"an edit has replaced an unseen object");
+}
+
+static void a_put_keeps_a_copy_of_an_object_that_it_has_not_seen(void **state)
+{
+	run_some_schedules(put_over_an_unseen_object, SCHEDULES / 2);
+}
+
 /* ---- files that stay open ---- */
 
 static void keep_a_log_open(void)
@@ -291,6 +324,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(an_undo_fails_a_flush_until_the_path_is_written_again),
 		cmocka_unit_test(a_second_writer_costs_no_closed_version),
 		cmocka_unit_test(the_store_always_has_a_winner_that_nobody_has_read),
+		cmocka_unit_test(a_put_keeps_a_copy_of_an_object_that_it_has_not_seen),
 		cmocka_unit_test(write_through_stores_a_log_that_stays_open),
 		cmocka_unit_test(discarding_an_upload_releases_what_waits_only_by_force),
 	};

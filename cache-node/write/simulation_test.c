@@ -250,12 +250,14 @@ static void race_commits(void)
 static const char *const shared[] = {"p", "q", "r", "latest"};
 static int64_t meant_until_ns[LENGTH(
 	shared)]; /* a user has meant to replace or delete what was at the path until then */
+static int unseen_allowed[LENGTH(shared)];       /* each PUT may replace one later object, after copying it */
 static struct text last_written[LENGTH(shared)]; /* and acknowledged; "": nothing that still has to exist */
 
 static void check_only_what_was_meant(const struct object *former)
 {
 	for (size_t i = 0; former && former->foreign && i < LENGTH(shared); i++)
-		require(strcmp(former->key, shared[i]) != 0 || former->written_ns <= meant_until_ns[i],
+		require(strcmp(former->key, shared[i]) != 0 || former->written_ns <= meant_until_ns[i] ||
+				(unseen_allowed[i]-- > 0 && count_objects(former->text)),
 			"%s = %s was newer than anything that a user did there", former->key, former->text);
 }
 
@@ -269,6 +271,7 @@ static void act_as_user(unsigned number)
 
 	k = dice == 4 ? k : i;
 	meant_until_ns[i] = meant_until_ns[k] = INT64_MAX;
+	unseen_allowed[i] += dice == 2;
 	if (dice < 2)
 		r = write_file(v, shared[i], text.s, dice == 0);
 	else if (dice == 2)
@@ -337,6 +340,7 @@ static void share_the_bucket(void)
 	const struct fiber *backing_up = fiber_start(0, back_up_soon, &backup);
 	unsigned restores_at = 20 + (unsigned)below(30), others_in = below(2) ? 4 : 40;
 
+	memset(unseen_allowed, 0, sizeof unseen_allowed);
 	world.check = check_only_what_was_meant;
 	for (unsigned i = 0; i < 35; i++) {
 		if (i == restores_at && backup.kv) {

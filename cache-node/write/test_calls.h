@@ -179,9 +179,10 @@ UNUSED static int put_object(struct volume *v, const char *key, const char *text
 				.key = key, .if_absent = if_absent, .file = f, .request_id = text},
 			&reply, &err);
 	else if (!r)
-		r = change(v, (NsRequest){NS_REQUEST(RENAME), .inode = file_id(f), .to_inode = NS_ROOT,
-					  .to_path = ns_text(key), .prefixes = true,
-					  .replaceable = volume_observe(v, key, &observed)});
+		r = change(v,
+			   (NsRequest){NS_REQUEST(RENAME), .inode = file_id(f), .to_inode = NS_ROOT,
+				       .to_path = ns_text(key), .prefixes = true,
+				       .replaceable = volume_observe_for_put(v, key, file_id(f), &observed)});
 	volume_close(f, true);
 	return traced(r, "put", key, text);
 }

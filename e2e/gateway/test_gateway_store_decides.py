@@ -33,7 +33,29 @@ def test_conditions_are_the_stores_and_plain_writes_win(origin, instance, mode):
     for key in ("t/deleted", "t/unseen"):
         s3.delete_object(Bucket="data", Key=key)
     flush(instance)
-    assert files_of(bucket) == {"t/commit": b"theirs", "t/changed": b"theirs", "t/kept": b"next", "t/won": b"first", "t/replaced": b"plain"}
+    stored = files_of(bucket)
+    copies = [stored.pop(key) for key in list(stored) if key.startswith("t/.replaced.conflict-")]
+    assert stored == {"t/commit": b"theirs", "t/changed": b"theirs", "t/kept": b"next", "t/won": b"first", "t/replaced": b"plain"}
+    assert not copies or (mode, copies) == ("WriteBack", [b"theirs"])  # if no listing had shown it
+
+
+def test_a_write_back_put_does_not_wait_for_the_store(origin, instance):
+    origin.put("t/listed", b"theirs")
+    s3, bucket = serve(instance, writable(origin) + "  freshness: {attributes: 1h, listings: 1h, misses: 1h}\n"), origin.root / "bucket"
+    for _ in range(3):  # the node learns that the store enforces conditions
+        put(s3, "t/first")
+        flush(instance)
+    origin.request("PUT", "/bucket/t/private", b"theirs", {"x-amz-meta-mode": str(0o100600)})
+    before = origin.stats()["requests"]
+    put(s3, "t/new")
+    flush(instance)
+    assert origin.stats()["requests"] == before + 1
+    put(s3, "t/listed", b"ours")
+    put(s3, "t/private", b"ours")
+    flush(instance)
+    (copy,) = instance.mount.glob("t/.private.conflict-*")
+    assert files_of(bucket) == {"t/first": b"", "t/new": b"", "t/listed": b"ours", "t/private": b"ours", f"t/{copy.name}": b"theirs"}
+    assert copy.stat().st_mode & 0o777 == 0o600 and "replaced" in instance.cli("pending", check=0).stdout
 
 
 def test_a_conditional_put_waits_for_earlier_files_unless_the_dataset_is_exclusive(origin, instance):

@@ -37,6 +37,7 @@ MUST_CHECK int store_writer(struct volume *v, struct source_writer *ret, struct 
 void store_writer_serve(struct source_writer *w, const struct source_caller *caller);
 /* Takes in what the namespace knows about the store's support for conditions. */
 void store_note_probe(struct volume *v, const NsTotals *totals);
+bool store_enforces_conditions(struct volume *v); /* false until this node has claimed an upload */
 /* The condition that the store has @known, or nothing if that is NULL. */
 struct source_condition store_condition(const NsObject *known);
 /* Whether the store has failed lately. Requests that a caller can do without are then left out. */

@@ -29,6 +29,14 @@ void store_note_probe(struct volume *v, const NsTotals *totals)
 		v->mirror->enforcing_store = totals->probed_store;
 }
 
+bool store_enforces_conditions(struct volume *v)
+{
+	uint64_t config;
+
+	return node_dataset_current_spec(v->dataset, &config)->source_count &&
+	       v->mirror->enforcing_store == config;
+}
+
 int store_key_of(const char *path, char ret[NS_PATH_MAX + 1], struct err *err)
 {
 	size_t len = strnlen(path, NS_PATH_MAX);

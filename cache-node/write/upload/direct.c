@@ -12,6 +12,7 @@
 #include "common/base/mem.h"
 #include "common/dataset/stores.h"
 #include "common/message.h"
+#include "common/namespace/unseen.h"
 
 #define OBSERVE_TIMEOUT_NS (3 * NS_PER_S)
 #define UNCHECKED_BYTES    (UINT64_C(1) << 20) /* a larger body is not sent before its condition was looked at */
@@ -551,6 +552,21 @@ NsObject *volume_observe(struct volume *v, const char *path, struct volume_objec
 	if (r || found.type != SOURCE_TYPE_FILE)
 		return NULL;
 	volume_object_set(v, buffer, path, &found);
+	return &buffer->message;
+}
+
+NsObject *volume_observe_for_put(struct volume *v, const char *path, uint64_t inode,
+				 struct volume_object *buffer)
+{
+	CLEANUP(ns_reply_free) NsReply *known = NULL;
+
+	if (!ns_format_has(v->format, NS_KEPT_WINNERS) || volume_spec(v)->write.exclusive ||
+	    !store_enforces_conditions(v))
+		return volume_observe(v, path, buffer);
+	int r = mirror_lookup(v, NULL, NS_ROOT, path, &known); /* refreshes an expired listing */
+	if (r && r != -ENOENT)
+		return volume_observe(v, path, buffer);
+	buffer->message = ns_unseen_object(inode);
 	return &buffer->message;
 }
 

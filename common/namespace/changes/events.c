@@ -6,6 +6,7 @@
 
 #include "common/namespace/changes/private.h"
 #include "common/namespace/records/records.h"
+#include "common/namespace/unseen.h"
 
 /* Keeps what ordering and undoing need to know of a modification. */
 static void note_modification(struct txn *t, NsChange *c, const NsInode *before, bool has_data, bool has_base)
@@ -273,7 +274,7 @@ void change_note_replaceable(struct txn *t, char *path, const NsInode *n)
 	if (!c)
 		c = change_new(t, path, NULL);
 	c->replaceable = t->q->replaceable;
-	c->uncertain = true;
+	c->uncertain |= !ns_is_unseen(c->replaceable);
 	c->node = *c->node ? c->node : t->q->node;
 	change_save(t, c);
 	if (!n)

@@ -10,6 +10,7 @@
 #include "common/namespace/records/records.h"
 #include "common/namespace/sharing/sharing.h"
 #include "common/namespace/undo/undo.h"
+#include "common/namespace/unseen.h"
 #include "common/namespace/upload/private.h"
 
 /* A rename that nobody has been told of yet fails instead, and its caller undoes it. If there is none, the next attempt ends it. */
@@ -51,6 +52,20 @@ static void replace_with_object(struct txn *t, NsInode *ours, char *path, NsObje
 	entry_add(t, dir, name, n);
 }
 
+/* Nothing shows whether @theirs is older than the PUT of @ours, so it gets a conflict name, as by a rename. */
+static void move_unseen_aside(struct txn *t, NsChange *c, const NsInode *ours, NsObject *theirs)
+{
+	NsInode *n = inode_new(t, S_IFREG);
+
+	attempt_found_replaceable(t, c, theirs);
+	n->name = ours->name;
+	n->atime = n->mtime = theirs->written_ns ? theirs->written_ns : ours->mtime;
+	inode_await_rights(t, n);
+	content_set_object(t, n, theirs);
+	c->user = n->id;
+	conflict_add_copy(t, c->path, ours->parent, n, NS_REASON(WINNER_REPLACED));
+}
+
 bool conflict_at_target(struct txn *t, NsChange *c, NsInode *ours)
 {
 	const NsReason why = NS_REASON(FOREIGN_OBJECT);
@@ -58,6 +73,11 @@ bool conflict_at_target(struct txn *t, NsChange *c, NsInode *ours)
 
 	if (theirs && c->replaceable && ns_same_validator(theirs, c->replaceable)) {
 		attempt_found_replaceable(t, c, theirs);
+		return true;
+	}
+	if (theirs && ours && ns_is_unseen(c->replaceable) && c->replaceable->version == ours->id &&
+	    !has_stored_version(ours)) {
+		move_unseen_aside(t, c, ours, theirs);
 		return true;
 	}
 	if (is_superseded_since_backup(t, c, ours)) {
