@@ -142,12 +142,21 @@ static int check_content(struct volume_file *f, unsigned key, bool may_be_short)
 	return 0;
 }
 
+static int open_to_read(struct volume *v, const char *path, struct volume_file **ret)
+{
+	NsInode n;
+	int r = find(v, path, &n);
+
+	return r ? r : volume_open_to_read(v, n.id, ret);
+}
+
 /* Whether it opens. Only a fault since then can fail a read. */
 static bool load(unsigned node, unsigned key)
 {
 	struct volume_file *f = NULL;
 	int64_t began_ns = fibers.now_ns;
-	int r = open_path(enter(node), name_of(key).s, false, &f);
+	int r = below(2) ? open_to_read(enter(node), name_of(key).s, &f)
+			 : open_path(enter(node), name_of(key).s, false, &f);
 
 	if (r == -ENOENT || r == -ESTALE)
 		return false;
@@ -405,6 +414,14 @@ static void take_turns_in_one_directory(void)
 			cost.reports <= 2 * NODES * (uint64_t)(1 + (fibers.now_ns - began_ns) / NS_PER_S),
 		"the reads took %" PRIu64 " lookups, %" PRIu64 " reports and %" PRIu64 " other requests",
 		cost.lookups, cost.reports, cost.others + cost.locates);
+
+	struct volume_file *small = NULL;
+	must(open_to_read(enter(1), "d/k0", &small));
+	uint64_t read_bytes = network.read_bytes;
+	must(check_content(small, 0, false));
+	require(network.read_bytes == read_bytes, "the open has not brought the bytes of a small file");
+	volume_close(small, false);
+	require(!enter(1)->all->fetched_bytes, "they are kept after the close");
 
 	/* Only the times of a directory can be late. */
 	(void)ns_reply_free(list_directory(1, dir.id));

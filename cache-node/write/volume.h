@@ -263,6 +263,9 @@ MUST_CHECK int volume_open_shared(struct volume *v, uint64_t inode, bool write, 
 
 /* The same, also if the file has lost its name since the caller's lookup. -ESTALE once it has been destroyed. */
 MUST_CHECK int volume_open_unlinked(struct volume *v, uint64_t inode, bool write, struct volume_file **ret);
+
+/* The same, for a reader that has none of the file's bytes yet. */
+MUST_CHECK int volume_open_to_read(struct volume *v, uint64_t inode, struct volume_file **ret);
 /* Makes a file that was created or adopted behave so too. */
 void volume_file_share(struct volume_file *f);
 

@@ -121,6 +121,15 @@ int rw_create(struct rw_request *r)
 	return -ESTALE;
 }
 
+static bool may_read_pages(struct rw_request *r)
+{
+	const struct fuse_open_in *in = r->arg;
+
+	LOCK_GUARD(&r->session->lock);
+	return !(in->flags & O_DIRECT) &&
+	       rw_cached_version_of(r->session, r->in.nodeid)->nodeid == r->in.nodeid;
+}
+
 int rw_open(struct rw_request *r)
 {
 	const struct fuse_open_in *in = r->arg;
@@ -135,7 +144,9 @@ int rw_open(struct rw_request *r)
 		return rw_open_passthrough(r, write);
 	int result = !write ? 0 : r->session->writable ? rw_admit_writer(r) : -EROFS;
 	if (!result)
-		result = volume_open_unlinked(r->session->volume, r->inode, write, &file);
+		result = write || may_read_pages(r)
+				 ? volume_open_unlinked(r->session->volume, r->inode, write, &file)
+				 : volume_open_to_read(r->session->volume, r->inode, &file);
 	if (result)
 		return result;
 	if (in->flags & O_TRUNC && (result = truncate_on_open(r, file)) != 0) {

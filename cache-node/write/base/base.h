@@ -80,6 +80,7 @@ struct volumes {
 	uint32_t boot;                   /* a hash of the boot id */
 	_Atomic uint64_t unpruned_bytes; /* still reported while a stopped volume is pruned */
 	_Atomic size_t leased_bytes;     /* of their lease caches */
+	_Atomic size_t fetched_bytes;    /* that opens have read ahead */
 	atomic_uint delegation_count;    /* that the volumes hold */
 	atomic_bool started;             /* the mounts of a former worker have adopted their files */
 

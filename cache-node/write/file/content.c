@@ -58,6 +58,7 @@ struct content *content_unref(struct content *c)
 	if (c->object)
 		cache_close(c->object);
 	(void)cache_put(c->object);
+	content_free_fetched(c);
 	spilled_blobs_free(c->spilled);
 	(void)ns_reply_free(c->reply);
 	(void)mem_free(c->extents.items);
@@ -146,6 +147,12 @@ static int read_object(struct content *c, uint64_t stream, const struct extent *
 static int read_blob(struct content *c, uint64_t stream, const struct extent *x, const struct extent *whole,
 		     uint8_t *buffer, struct err *err)
 {
+	const uint8_t *fetched = c->fetched;
+
+	if (fetched) {
+		memcpy(buffer, fetched + (x->offset - whole->offset), x->length);
+		return 0;
+	}
 	int r = spilled_is_known(c, x) ? -EREMOTE : replicas_read(c->volume, &c->holder, x, whole, buffer);
 
 	if (r == -EREMOTE)

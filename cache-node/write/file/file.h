@@ -95,7 +95,8 @@ struct content {
 	bool sent_old_rights;   /* its upload had begun before its mode or owner changed */
 	bool has_spills;        /* its upload has found blobs in temporary objects */
 	struct cache_object *_Atomic object;
-	_Atomic uint64_t holder;              /* id of the node that had the last remote blob */
+	_Atomic uint64_t holder;  /* id of the node that had the last remote blob */
+	uint8_t *_Atomic fetched; /* owned; the bytes of its only extent, if an open has read them */
 	struct spilled_blob *_Atomic spilled; /* owned; NULL until one has been read */
 };
 

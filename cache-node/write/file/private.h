@@ -289,7 +289,8 @@ uint64_t file_journal_inode(const char *name); /* 0 if that is no journal's name
 /* ---- whole.c ---- */
 
 /* Before a file of a Cache volume is opened. -ESTALE if its data or its writer is lost; it then has no name any more. */
-MUST_CHECK int file_require_whole(struct volume_file *f);
+MUST_CHECK int file_require_whole(struct volume_file *f, bool will_read);
+void content_free_fetched(struct content *c);
 
 /* If *@result says that a Cache volume has lost data of @c, unlinks that file, sets *@result anew and returns true. */
 bool content_drop_if_lost(const struct content *c, int *result);

@@ -330,7 +330,7 @@ static int open_adopted(struct volume_file *f, bool takes_lease)
 	return file_is_loaded(f) ? file_revalidate(f) : file_load(f);
 }
 
-enum { OPEN_SHARED = 1, OPEN_UNLINKED = 2 };
+enum { OPEN_SHARED = 1, OPEN_UNLINKED = 2, OPEN_TO_READ = 4 };
 
 /* The survey for a file that has lost its name since the caller's lookup may have passed this node already. */
 static int check_name(struct volume_file *f, unsigned flags)
@@ -411,7 +411,7 @@ static int open_file(struct volume *v, uint64_t inode, bool write, unsigned flag
 	if (!r)
 		r = open_adopted(f, write && !shared);
 	if (!r)
-		r = volume_evicts(v) ? file_require_whole(f) : await_restored(f, write);
+		r = volume_evicts(v) ? file_require_whole(f, flags & OPEN_TO_READ) : await_restored(f, write);
 	if (!r)
 		r = write && stays_failed(f) ? -EIO : check_name(f, flags);
 	if (r == -ESTALE)
@@ -433,6 +433,11 @@ int volume_open(struct volume *v, uint64_t inode, bool write, struct volume_file
 int volume_open_shared(struct volume *v, uint64_t inode, bool write, struct volume_file **ret)
 {
 	return open_file(v, inode, write, OPEN_SHARED, ret);
+}
+
+int volume_open_to_read(struct volume *v, uint64_t inode, struct volume_file **ret)
+{
+	return open_file(v, inode, false, OPEN_UNLINKED | OPEN_TO_READ, ret);
 }
 
 int volume_open_unlinked(struct volume *v, uint64_t inode, bool write, struct volume_file **ret)

@@ -2,11 +2,15 @@
  * Keeps the promise of a Cache volume that a file is whole or absent: one that cannot be read is unlinked before it is opened.
  */
 #include <errno.h>
+#include <stdatomic.h>
 #include <string.h>
 
 #include "cache-node/write/file/private.h"
+#include "common/base/mem.h"
 
-#define ATTEMPTS 8 /* each fails only if the file is rewritten meanwhile */
+#define ATTEMPTS          8            /* each fails only if the file is rewritten meanwhile */
+#define FETCHED_FILE_MAX  (512u << 10) /* beside the transfer of a larger file, a probe costs little */
+#define FETCHED_BYTES_MAX (16u << 20)  /* of all open files */
 
 static bool writer_is_lost(struct volume *v, const NsLease *lease)
 {
@@ -14,18 +18,44 @@ static bool writer_is_lost(struct volume *v, const NsLease *lease)
 							: losses_node_is_lost(v, lease->node);
 }
 
+/* Probes a small file of another node by reading it, which saves its reader the second request. */
+static int fetch(struct content *c)
+{
+	const struct extent *x = c->extents.items;
+	_Atomic size_t *total = &c->volume->all->fetched_bytes;
+	CLEANUP(mem_free)
+	void *bytes = (*total += x->length) <= FETCHED_BYTES_MAX ? mem_alloc(x->length) : NULL;
+	int r = replicas_probe_evictable(c->volume, &c->holder, x, bytes);
+
+	if (!r && bytes && atomic_compare_exchange_strong(&c->fetched, &(uint8_t *){NULL}, bytes))
+		bytes = NULL;
+	else
+		*total -= x->length;
+	return r;
+}
+
+void content_free_fetched(struct content *c)
+{
+	if (c->fetched)
+		c->volume->all->fetched_bytes -= c->extents.items->length;
+	(void)mem_free(c->fetched);
+}
+
 /* Returns as replicas_probe() does. */
-static int probe(struct content *c)
+static int probe(struct content *c, bool will_read)
 {
 	int r = c->reply->lease && writer_is_lost(c->volume, c->reply->lease) ? -ENODATA : 0;
 
 	if (!c->holder)
 		c->holder = replicas_find_maker(c->volume, c->reply->inode);
+	if (!r && will_read && c->holder && !c->fetched && c->extents.count == 1 &&
+	    c->extents.items->blob.lease && c->extents.items->length <= FETCHED_FILE_MAX)
+		return fetch(c);
 	for (size_t i = 0; !r && i < c->extents.count; i++) {
 		const struct extent *x = &c->extents.items[i];
 
 		if (x->blob.lease && (!i || blob_id_compare(&x->blob, &x[-1].blob) != 0))
-			r = replicas_probe_evictable(c->volume, &c->holder, x);
+			r = replicas_probe_evictable(c->volume, &c->holder, x, NULL);
 	}
 	return r;
 }
@@ -39,11 +69,11 @@ bool content_drop_if_lost(const struct content *c, int *result)
 	return true;
 }
 
-int file_require_whole(struct volume_file *f)
+int file_require_whole(struct volume_file *f, bool will_read)
 {
 	for (int attempt = 0; attempt < ATTEMPTS; attempt++) {
 		CLEANUP(content_unref) struct content *c = file_content(f);
-		int r = probe(c);
+		int r = probe(c, will_read);
 		bool is_lost = content_drop_if_lost(c, &r);
 
 		if (is_lost ? r != 0 : r != -ESTALE)

@@ -627,17 +627,19 @@ uint64_t replicas_find_maker(struct volume *v, const NsInode *n)
 	return 0;
 }
 
-int replicas_probe_evictable(struct volume *v, _Atomic uint64_t *holder, const struct extent *x)
+int replicas_probe_evictable(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
+			     uint8_t *buffer)
 {
-	const struct extent first = {.length = 1, .blob = x->blob, .blob_offset = x->blob_offset};
+	const struct extent first = {
+		.length = buffer ? x->length : 1, .blob = x->blob, .blob_offset = x->blob_offset};
 	struct wait w = wait_begin(v, EVENT_NONE, NS_PER_S);
-	uint8_t byte;
+	uint8_t byte, *into = buffer ? buffer : &byte;
 	int r;
 
-	if (read_local(v, &first, &byte, NULL) == PEER_OK ||
-	    read_from_last_holder(v, holder, &first, &first, &byte))
+	if (read_local(v, &first, into, NULL) == PEER_OK ||
+	    read_from_last_holder(v, holder, &first, &first, into))
 		return 0;
-	while ((r = read_from_holders(v, holder, &first, &first, &byte)) == -EHOSTUNREACH &&
+	while ((r = read_from_holders(v, holder, &first, &first, into)) == -EHOSTUNREACH &&
 	       wait_next(&w) == 0)
 		;
 	return r;

@@ -187,8 +187,10 @@ const Larder__V1__ClusterNode *member_named(const struct peer_members *members, 
 /* The id of the other node that has the newest data of the evictable file @n; else 0. */
 uint64_t replicas_find_maker(struct volume *v, const NsInode *n);
 
-/* As replicas_probe() for a Cache volume: it waits a moment for a worker that restarts, and updates *@holder. */
-MUST_CHECK int replicas_probe_evictable(struct volume *v, _Atomic uint64_t *holder, const struct extent *x);
+/* As replicas_probe() for a Cache volume: it waits a moment for a worker that restarts, and updates *@holder. Unless @buffer is
+ * NULL, it reads all of @x into that. */
+MUST_CHECK int replicas_probe_evictable(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
+					uint8_t *buffer);
 
 /* ---- second_copies.c: the copy that Scratch has by default, as long as nothing else needs its room ---- */
 
