@@ -109,6 +109,18 @@ def test_a_lock_file_outlives_a_killed_holder_and_damaged_data_is_a_miss(instanc
     assert not load(root, 0) and not (root / "0").exists()
 
 
+def test_files_that_were_closed_just_before_a_crash_of_the_worker_stay(instance):
+    root = instance.start(cache()).mount
+    with concurrent.futures.ThreadPoolExecutor(32) as pool:
+        for turn in range(4):
+            paths = [root / f"{turn}-{i}" for i in range(64)]
+            list(pool.map(lambda path: path.write_bytes(b"x"), paths))
+            instance.kill_worker()
+            assert [path.read_bytes() for path in paths] == [b"x"] * len(paths)
+    instance.cli("flush", "data", check=0)
+    assert len(list(root.iterdir())) == 4 * 64
+
+
 def test_it_gives_way_to_other_modes_and_shares_with_other_caches(instance):
     instance.start(cache("first") + cache("second") + cache("scratch", mode="Scratch"), disk="64Mi")
     first, second, scratch = (instance.mount / name for name in ("first", "second", "scratch"))

@@ -206,7 +206,8 @@ bool rw_find_backing(struct rw_session *s, uint64_t nodeid, struct rw_backing *r
 static void drop_reference(struct rw_session *s, struct rw_open *o)
 {
 	(void)pthread_mutex_lock(&s->lock);
-	bool last = --o->refs == 0, write = rw_handle_of(s, o)->flags & RW_HANDLE_WRITE;
+	bool last = --o->refs == 0,
+	     write = rw_handle_of(s, o)->flags & RW_HANDLE_WRITE && !o->has_stopped_writing;
 	struct volume_file *file = o->file;
 	struct rw_listing *listing = o->listing;
 	if (last) {
@@ -254,6 +255,18 @@ static void end_rewrite(struct rw_session *s, struct rw_open *o)
 	}
 }
 
+/* The next worker takes an evictable file with a lease but without a handle for incomplete, so the lease has to end first. */
+static void stop_writing(struct rw_session *s, struct rw_open *o)
+{
+	const struct rw_handle *h = rw_handle_of(s, o);
+
+	if (!(h->flags & RW_HANDLE_WRITE) || !volume_file_is_evictable(o->file) ||
+	    !volume_adopt(s->volume, h->inode, false))
+		return;
+	o->has_stopped_writing = true;
+	volume_close(o->file, true);
+}
+
 /* The file is closed after the reply, when the request drops its own reference. */
 int rw_release(struct rw_request *r)
 {
@@ -261,6 +274,7 @@ int rw_release(struct rw_request *r)
 		order_window_note(&r->session->prefetch, r->inode, 0, 0);
 	end_rewrite(r->session, r->open);
 	rw_unlock_handle(r->session, r->open);
+	stop_writing(r->session, r->open);
 	rw_handle_of(r->session, r->open)->unique = 0;
 	rw_handle_put(r->session, r->open);
 	return 0;

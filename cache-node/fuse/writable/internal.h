@@ -50,6 +50,7 @@ struct rw_open {
 	uint64_t version; /* of the file when it was opened */
 	bool knows_version;
 	bool is_rewriter;                /* its file counts it as one */
+	bool has_stopped_writing;        /* its file counts it as a reader */
 	atomic_bool may_be_closed;       /* a descriptor of it was closed, or the kernel would not say so */
 	uint64_t lock_handle;            /* its id in the whole cluster */
 	_Atomic uint64_t pages_version;  /* of the file when it was opened or last locked */
