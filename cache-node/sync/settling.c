@@ -34,9 +34,12 @@ static size_t waiting_len(struct manifest *before, const struct manifest_entry *
 	return len;
 }
 
-void settling_note(struct settling *s, struct manifest *before, const struct manifest_entry *e)
+void settling_note(struct settling *s, struct manifest *before, const struct manifest_entry *e,
+		   int64_t skew_ns)
 {
-	if (e->mtime_ns <= s->began_ns - SETTLE_NS || e->mtime_ns > s->began_ns + SKEW_MAX_NS ||
+	int64_t began_ns = s->began_ns + skew_ns;
+
+	if (e->mtime_ns <= began_ns - SETTLE_NS || e->mtime_ns > began_ns + SKEW_MAX_NS ||
 	    is_unchanged(before, e))
 		return;
 	size_t len = waiting_len(before, e);

@@ -28,8 +28,9 @@ struct settling {
 /* A sync begins at @now_ns. */
 void settling_begin(struct settling *s, int64_t now_ns);
 
-/* It has listed the file @e. @before is the previous version. */
-void settling_note(struct settling *s, struct manifest *before, const struct manifest_entry *e);
+/* It has listed the file @e. @before is the previous version, and the store's clock is @skew_ns ahead. */
+void settling_note(struct settling *s, struct manifest *before, const struct manifest_entry *e,
+		   int64_t skew_ns);
 
 /* It has listed everything. Decides what waits, and returns whether anything does. */
 bool settling_decide(struct settling *s);

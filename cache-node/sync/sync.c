@@ -22,6 +22,7 @@
 #include "common/dataset/stores.h"
 #include "common/manifest/key.h"
 #include "common/manifest/name.h"
+#include "common/source/contact.h"
 #include "common/source/link_object.h"
 
 #define PAGE_TIMEOUT_NS (30 * NS_PER_S) /* a page of a listing, with its retries */
@@ -57,6 +58,8 @@ struct listing {
 	struct sync_filter filter;
 	uint16_t index;
 	uint64_t found;   /* entries that were taken */
+	uint64_t listed;  /* those and the others, before the ones at hand */
+	int64_t skew_ns;  /* from the node's clock to the store's */
 	char *path;       /* where the entry at hand is shown: begins with the mount path */
 	size_t mount_len; /* its length, with the "/" at its end unless it is the root's */
 	struct link_candidates links;
@@ -149,6 +152,19 @@ static void note_marker(struct listing *l, const char *name, size_t name_len)
 		incomplete_add_marked(&l->build->incomplete->paths[l->index], path, len);
 }
 
+/* Whether @e was written after the listing may have passed the place of its marker. A store tells the time in whole seconds. So
+ * the doubtful second counts only after the first page, which has the markers of its own objects. */
+static bool is_late(const struct listing *l, const struct source_entry *e)
+{
+	const struct build *b = l->build;
+	int64_t began_ns = b->began_ns + l->skew_ns;
+	bool is_first_page = dataset_store_of(l->source->kind)->flat && l->listed < KEYS_PER_PAGE;
+
+	return !b->keys && !b->settling &&
+	       e->mtime_ns >= (is_first_page ? began_ns + NS_PER_S : began_ns - began_ns % NS_PER_S) &&
+	       e->mtime_ns <= clock_wall_ns() + l->skew_ns + SETTLE_NS;
+}
+
 static int add_entry(struct listing *l, const struct source_entry *e, struct err *err)
 {
 	static const enum manifest_type types[] = {[SOURCE_TYPE_FILE] = MANIFEST_FILE,
@@ -169,8 +185,7 @@ static int add_entry(struct listing *l, const struct source_entry *e, struct err
 	if (e->type != SOURCE_TYPE_DIR && !sync_scope_has(&l->build->scope, path, len))
 		return 0;
 	l->found++;
-	if (!l->build->keys && !l->build->settling && e->mtime_ns > l->build->began_ns &&
-	    e->mtime_ns <= clock_wall_ns() + SETTLE_NS)
+	if (is_late(l, e))
 		incomplete_add_late(l->build->incomplete, l->index, e->key, e->key_len);
 	if (!shown)
 		return manifest_builder_leave_out(l->build->builder, path, len, l->index, err);
@@ -195,7 +210,7 @@ static int add_entry(struct listing *l, const struct source_entry *e, struct err
 	if (l->source->kind == SOURCE_HF)
 		m.mtime_ns = mtime_in_repository(l->build, &m);
 	else if (l->build->settling && e->type != SOURCE_TYPE_DIR && !incomplete_is_marker(path, len))
-		settling_note(l->build->settling, l->build->before, &m);
+		settling_note(l->build->settling, l->build->before, &m, l->skew_ns);
 	return manifest_builder_add(l->build->builder, &m, err);
 }
 
@@ -302,6 +317,7 @@ static int on_entries(void *ctx, const struct source_entry *entries, size_t coun
 
 	if (cancel_is_requested(l->build->request->cancel))
 		return -ECANCELED;
+	l->skew_ns = source_skew_ns(l->build->request->sources[l->index]);
 	for (size_t i = 0; i < count; i++) {
 		int r = add_or_defer(l, &entries[i], &err);
 		if (r) {
@@ -311,6 +327,7 @@ static int on_entries(void *ctx, const struct source_entry *entries, size_t coun
 			return r;
 		}
 	}
+	l->listed += count;
 	atomic_fetch_add(&l->build->request->progress->objects, count);
 	return 0;
 }
@@ -464,14 +481,14 @@ static int look_for_markers(const struct build *b, size_t index, const char *key
 	const struct sync_request *q = b->request;
 	CLEANUP(free_str) char *path = mem_alloc(PATH_ROOM);
 	struct listing l = {.build = b, .index = (uint16_t)index, .path = path};
-	bool same;
+	const enum source_kind kind = q->dataset->sources[index].kind;
+	bool same, asks = dataset_store_of(kind)->flat || kind == SOURCE_FILE || kind == SOURCE_PVC;
 
 	if (!path || shown_mount(&q->dataset->sources[index], path, &l.mount_len) != 0)
 		return err_set(err, -ENOMEM, "out of memory");
 	if (l.mount_len)
 		path[l.mount_len++] = '/';
-	for (size_t end = from + 1; end <= len && dataset_store_of(q->dataset->sources[index].kind)->flat;
-	     end++) {
+	for (size_t end = from + 1; end <= len && asks; end++) {
 		if (end < len && key[end] != '/')
 			continue;
 		CLEANUP(free_str) char *marker = incomplete_marker_of(key, end);

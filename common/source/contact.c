@@ -165,6 +165,11 @@ int source_contact(struct source *s, struct cancel_token *cancel, struct source_
 	}
 }
 
+int64_t source_skew_ns(struct source *s)
+{
+	return s->primary->skew_ns;
+}
+
 void source_refusal_take(struct source *s, struct source_refusal *ret)
 {
 	struct web_source *web = web_source_cast(s);

@@ -28,6 +28,9 @@ struct source_contact {
 MUST_CHECK int source_contact(struct source *s, struct cancel_token *cancel, struct source_contact *ret,
 			      struct err *err);
 
+/* How far the server's clock is ahead of ours at least, by the date of its last listing; 0 if that had none. Any thread. */
+int64_t source_skew_ns(struct source *s);
+
 /* What the server last said no with. */
 struct source_refusal {
 	int status;         /* of HTTP */

@@ -115,6 +115,7 @@ struct source {
 	struct source_notice
 		*notices; /* guarded by lock; owned, one of each kind, or NULL before the first */
 	uint64_t noticed[SOURCE_NOTICE_KINDS]; /* the same; counts of the latest listing alone */
+	_Atomic int64_t skew_ns;               /* see source_skew_ns() */
 	_Atomic int64_t denied_ns;             /* see source_denied_ns() */
 	_Atomic uint64_t requests, retries, hedges, errors, bytes, denied, first_byte_ns_sum,
 		first_byte_count;

@@ -1,5 +1,6 @@
 """Syncs on request, of all and of a part: only the part is listed, and the tree is what a whole sync would have made of it."""
 
+import email.utils
 import os
 import random
 import subprocess
@@ -8,6 +9,7 @@ from importlib.machinery import FileFinder, SourceFileLoader
 
 import pytest
 
+from fake_store import FakeStore
 from harness import Instance, file_dataset, s3_dataset, wait_for
 from relay import Relay
 
@@ -296,6 +298,31 @@ def test_a_sync_leaves_out_a_directory_whose_upload_begins_during_the_listing(or
         instance.start(s3_dataset(relay.url))
         assert (instance.mount / "unmarked/part").exists() and not (instance.mount / "step").exists()
         assert 'being uploaded: "step";' in instance.cli("status").stdout
+
+
+@pytest.mark.parametrize("skew", [-600, 0, 600])
+def test_the_clock_of_the_store_says_which_uploads_are_late(instance, skew):
+    def begin_upload(r):
+        r.date_time_string = lambda: email.utils.formatdate(time.time() + skew, usegmt=True)
+        if "continuation-token" in r.query:
+            store.objects.update({".larder-incomplete-step": b"", "step/part": b"", "unmarked/part": b""})
+        times = {True: time.time() + skew, False: time.time() + skew - 60}
+        return "list-type" in r.query and r.listing(extra=lambda key: time.strftime(
+            "<LastModified>%Y-%m-%dT%H:%M:%S.000Z</LastModified>", time.gmtime(times[key.endswith("part")])))
+
+    with FakeStore({f"old/{i}": b"" for i in range(1001)}, begin_upload) as store:
+        instance.start(s3_dataset(store.url))
+        assert sorted(os.listdir(instance.mount)) == ["old", "unmarked"]
+        assert not [path for path, _ in store.log if "incomplete-old" in path]
+
+
+def test_a_partial_sync_of_a_directory_source_honors_the_marker_above(instance, folder):
+    write(folder / "store/model/sub/a", b"old")
+    instance.start(file_dataset(folder / "store"))
+    write(folder / "store/.larder-incomplete-model", b"")
+    write(folder / "store/model/sub/b", b"new")
+    assert '"model"' in instance.cli("sync", "data:/model/sub", check=0).stderr
+    assert os.listdir(instance.mount / "model/sub") == ["a"]
 
 
 def test_a_marker_hides_no_file_of_its_name_and_nothing_outside_the_synced_part(origin, instance):

@@ -505,6 +505,8 @@ static int on_head(struct http_transfer *t)
 	note_sign_of_life(f);
 	if (f->method) /* its duration says nothing about the latency of reads */
 		return 0;
+	if (f->is_listing && f->head.date_ns > 0)
+		s->primary->skew_ns = f->head.date_ns - clock_wall_ns();
 	int64_t took_ns = clock_mono_ns() - f->sent_ns;
 	atomic_fetch_add(&s->first_byte_count, 1);
 	atomic_fetch_add(&s->first_byte_ns_sum, (uint64_t)took_ns);
