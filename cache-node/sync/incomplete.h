@@ -40,6 +40,13 @@ static inline bool is_implied_directory(const struct manifest_entry *e)
 /* If @name is a marker, adds its directory to @to. */
 void incomplete_add_marked(struct changed_keys *to, const char *name, size_t len);
 
+/* Whether an object of @mtime_ns is younger than a sync that began no earlier than @began_ns by the store's clock. A store tells
+ * whole seconds. The doubtful one does not count on the first page, which has the markers of its own objects. */
+static inline bool incomplete_is_late(int64_t mtime_ns, int64_t began_ns, bool is_first_page)
+{
+	return mtime_ns >= (is_first_page ? began_ns + NS_PER_S : began_ns - began_ns % NS_PER_S);
+}
+
 /* The object @key of @source is younger than the sync, whose listing may have passed the place of a marker before that was put. */
 void incomplete_add_late(struct incomplete *set, uint16_t source, const char *key, size_t len);
 

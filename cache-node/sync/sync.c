@@ -152,19 +152,6 @@ static void note_marker(struct listing *l, const char *name, size_t name_len)
 		incomplete_add_marked(&l->build->incomplete->paths[l->index], path, len);
 }
 
-/* Whether @e was written after the listing may have passed the place of its marker. A store tells the time in whole seconds. So
- * the doubtful second counts only after the first page, which has the markers of its own objects. */
-static bool is_late(const struct listing *l, const struct source_entry *e)
-{
-	const struct build *b = l->build;
-	int64_t began_ns = b->began_ns + l->skew_ns;
-	bool is_first_page = dataset_store_of(l->source->kind)->flat && l->listed < KEYS_PER_PAGE;
-
-	return !b->keys && !b->settling &&
-	       e->mtime_ns >= (is_first_page ? began_ns + NS_PER_S : began_ns - began_ns % NS_PER_S) &&
-	       e->mtime_ns <= clock_wall_ns() + l->skew_ns + SETTLE_NS;
-}
-
 static int add_entry(struct listing *l, const struct source_entry *e, struct err *err)
 {
 	static const enum manifest_type types[] = {[SOURCE_TYPE_FILE] = MANIFEST_FILE,
@@ -185,7 +172,10 @@ static int add_entry(struct listing *l, const struct source_entry *e, struct err
 	if (e->type != SOURCE_TYPE_DIR && !sync_scope_has(&l->build->scope, path, len))
 		return 0;
 	l->found++;
-	if (is_late(l, e))
+	bool is_first_page = l->listed < KEYS_PER_PAGE && dataset_store_of(l->source->kind)->flat;
+	if (!l->build->keys && !l->build->settling &&
+	    incomplete_is_late(e->mtime_ns, l->build->began_ns + l->skew_ns, is_first_page) &&
+	    e->mtime_ns - l->skew_ns <= clock_wall_ns() + SETTLE_NS)
 		incomplete_add_late(l->build->incomplete, l->index, e->key, e->key_len);
 	if (!shown)
 		return manifest_builder_leave_out(l->build->builder, path, len, l->index, err);

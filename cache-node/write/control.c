@@ -84,7 +84,7 @@ static int report_conflict(const NsConflict *k, int notices, Larder__V1__FlushRe
 {
 	CLEANUP(free_str)
 	char *text =
-		k->reason == NS_REASON(DIRECTORY_MOVED)
+		k->reason == NS_REASON(DIRECTORY_MOVED) || ns_conflict_is_of_attributes(k)
 			? mem_printf("%s. Later flushes do not fail for this", k->message)
 		: k->reason == NS_REASON(REWRITE_UNDONE)
 			? mem_printf(
@@ -316,6 +316,8 @@ static const char *state_of_conflict(const NsConflict *k)
 {
 	if (!*k->path)
 		return "hidden";
+	if (ns_conflict_is_of_attributes(k))
+		return "unstored";
 	if (ns_conflict_is_notice(k))
 		return k->reason == NS_REASON(REWRITE_UNDONE) ? "undone" : "vanished";
 	if (ns_reason_is_quiet(k->reason))

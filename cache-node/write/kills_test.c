@@ -240,6 +240,84 @@ static void a_put_keeps_a_copy_of_an_object_that_it_has_not_seen(void **state)
 	run_some_schedules(put_over_an_unseen_object, SCHEDULES / 2);
 }
 
+/* No worker runs meanwhile, which would take the simulation long. */
+static void sweep_after_days(int64_t days)
+{
+	fibers.current->group = 0;
+	for (unsigned node = 0; node < NODES; node++)
+		fibers.frozen_until_ns[1 + node] = fibers.now_ns + days * 86400 * NS_PER_S;
+	fiber_sleep((days * 86400 + 60) * NS_PER_S);
+	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(SWEEP)}));
+}
+
+static void leave_a_winner_alone(void)
+{
+	NsInode n;
+
+	if (!has_behavior(NS_KEPT_WINNERS))
+		return;
+	world.spec.write.mode = WRITE_BACK;
+	world.store_never_stalls = true;
+	store_set("d/f", "original", NULL, true);
+	struct volume_file *f = begin_rewrite(0, "d/f", "mine");
+
+	store_set("d/f", "theirs", NULL, true);
+	must(volume_sync_closed(f));
+	volume_close(f, true);
+	fiber_sleep(60 * NS_PER_S);
+	sweep_after_days(30);
+	if (world.seed % 2) {
+		world.check = require_winner;
+		save(enter(1), "d/f", "again");
+		converge();
+		require(is_stored("d/f", "again"), "the new file is not stored");
+		return;
+	}
+	store_set("d/f", NULL, NULL, true);
+	must(find(enter(1), "d", &n));
+	CLEANUP(ns_reply_free) NsReply *listed = NULL;
+	must(volume_call(enter(1), NULL, (NsRequest){NS_REQUEST(LIST), .inode = n.id}, &listed));
+	CLEANUP(ns_reply_free) NsReply *swept = ask((NsRequest){NS_REQUEST(SWEEP)});
+	require(!swept->totals->winners, "the record has outlived its object");
+}
+
+static void a_winner_is_remembered_for_as_long_as_the_store_has_it(void **state)
+{
+	run_some_schedules(leave_a_winner_alone, 4);
+}
+
+static void read_an_edit_that_loses_its_original(void)
+{
+	struct volume_file *writer = NULL, *reader = NULL;
+	unsigned node = (unsigned)below(NODES);
+	uint8_t first[4];
+	uint32_t len = sizeof first;
+
+	if (!has_behavior(NS_WHOLE_COPIES))
+		return;
+	world.spec.write.mode = WRITE_BACK;
+	store_set("f", "original", NULL, true);
+	must(open_path(enter(node), "f", false, &reader));
+	must(open_path(enter(0), "f", true, &writer));
+	must(append(writer, "mine"));
+	store_set("f", "theirs", NULL, true);
+	must(volume_sync_closed(writer));
+	volume_close(writer, true);
+	converge();
+	require(count_objects("mine") == 1 && count_conflicts(NS_REASON(PARTIAL_EDIT)) == 1,
+		"the written range has no copy");
+	(void)enter(node);
+	int r = volume_read(reader, 0, 0, first, &len);
+
+	require(r == -ESTALE, "the open file gives %s", r ? err_text(r) : "bytes of another offset");
+	volume_close(reader, false);
+}
+
+static void the_ranges_of_an_edit_do_not_move_under_an_open_file(void **state)
+{
+	run_some_schedules(read_an_edit_that_loses_its_original, SCHEDULES / 10);
+}
+
 /* ---- files that stay open ---- */
 
 static void keep_a_log_open(void)
@@ -325,6 +403,8 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_second_writer_costs_no_closed_version),
 		cmocka_unit_test(the_store_always_has_a_winner_that_nobody_has_read),
 		cmocka_unit_test(a_put_keeps_a_copy_of_an_object_that_it_has_not_seen),
+		cmocka_unit_test(a_winner_is_remembered_for_as_long_as_the_store_has_it),
+		cmocka_unit_test(the_ranges_of_an_edit_do_not_move_under_an_open_file),
 		cmocka_unit_test(write_through_stores_a_log_that_stays_open),
 		cmocka_unit_test(discarding_an_upload_releases_what_waits_only_by_force),
 	};

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cache-node/write/volumes.h"
+#include "common/message.h"
 
 void volume_space(struct volume *v, uint64_t *ret_used, uint64_t *ret_free, uint64_t *ret_files)
 {
@@ -129,7 +130,9 @@ static uint64_t seen_source(struct volume *v, const NsRequest *q)
 	if (q->op != NS_OP(RENAME) || !q->path || q->prefixes || !volume_writes_through(v) ||
 	    volume_lookup(v, q->inode, q->path, &found) != 0)
 		return 0;
-	return found->inode->whole && !found->inode->link_id ? found->inode->id : 0;
+	return ns_format_has(v->format, NS_KEPT_WINNERS) && found->inode->whole && !found->inode->link_id
+		       ? found->inode->id
+		       : 0;
 }
 
 int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret)
@@ -156,7 +159,7 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 		r = keep_replaced_winner(v, &q);
 	if (r)
 		return r;
-	uint64_t seen = seen_source(v, &q);
+	q.seen_inode = seen_source(v, &q);
 	r = q.op == NS_OP(RENAME) ? volume_rename_direct(v, once, q, ret) : -EOPNOTSUPP;
 	bool in_store = !r;
 	if (r == -EOPNOTSUPP)
@@ -179,8 +182,6 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 		 (*ret)->inode->few_copies) /* a temporary file is acknowledged with its name */
 		r = volume_await_stored(v, (*ret)->inode);
 	file_finish_unlink(unlinked, undone);
-	if (!r && seen && (*ret)->inode && (*ret)->inode->whole && (*ret)->inode->id != seen)
-		winner_note(v, (*ret)->inode->id, "");
 	return r;
 }
 
@@ -234,10 +235,26 @@ int volume_rename(struct volume *v, struct volume_once *once, struct volume_name
 			     ret);
 }
 
+/* The metadata that the next upload of @inode takes from its object. Owned by the caller. NULL if there is none, or if the store
+ * does not answer; that upload then reports a lack of room. */
+static NsHeaders *inherited_headers(struct volume *v, uint64_t inode)
+{
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+	NsHeaders *h = NULL;
+
+	if (!ns_format_has(v->format, NS_STORED_XATTRS) || !volume_stores_rights(v) || store_is_failing(v) ||
+	    volume_lookup(v, inode, "", &found) != 0 ||
+	    (found->inode->headers && found->inode->headers->n_metadata))
+		return NULL;
+	return volume_stored_headers(v, found->inode, true, &h, &(struct err){0}) == 0 ? h : NULL;
+}
+
 int volume_set_xattr(struct volume *v, struct volume_once *once, uint64_t inode, NsXattr *xattr,
 		     uint32_t flags)
 {
-	NsInode attributes = {NS_INIT(inode), .xattrs = &xattr, .n_xattrs = 1};
+	CLEANUP(message_free)
+	ProtobufCMessage *headers = flags & NS_XATTR_STORABLE ? (void *)inherited_headers(v, inode) : NULL;
+	NsInode attributes = {NS_INIT(inode), .xattrs = &xattr, .n_xattrs = 1, .headers = (void *)headers};
 
 	return change(
 		v, once,

@@ -192,6 +192,51 @@ static void replace_while_another_cluster_restores(void)
 	require(poll->totals->conflicts == 1, "nothing says that the directory is a mixture");
 }
 
+static bool has_stored_mode;
+
+static void note_stored_mode(const struct object *former)
+{
+	has_stored_mode |= former && strcmp(former->key, "d/") == 0;
+}
+
+static void set_mode(const char *path, uint32_t mode)
+{
+	NsInode n;
+
+	must(find(enter(0), path, &n));
+	must(volume_set_attributes(enter(0), NULL, n.id, &(NsInode){NS_INIT(inode), .mode = mode},
+				   NS_ATTR(MODE)));
+}
+
+/* The store refuses more new files than the masters look at in one step. The deletion sorts after them. */
+static void open_a_directory_with_a_backlog(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	world.store_never_stalls = world.only_counts = true;
+	world_store_metadata();
+	must(make_directory(enter(0), "d"));
+	set_mode("d", 0700);
+	save(enter(0), "d/fz", "1");
+	converge();
+	world.refused_prefix = "d/f";
+	world.check = note_stored_mode;
+	must(remove_path(enter(0), "d/fz", false));
+	set_mode("d", 0755);
+	for (unsigned i = 0; i < 1100; i++) {
+		struct volume_file *f = NULL;
+
+		must(create_file(enter(0), text_of("d/f-%u", i).s, &f));
+		must(volume_sync_closed(f));
+		volume_close(f, true);
+	}
+	fiber_sleep(10 * NS_PER_S);
+	require(!has_stored_mode, "the mode has not waited for the deletion");
+	world.refused_prefix = "d/f-";
+	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(RETRY), .path = ns_text("d/fz")}));
+	fiber_sleep(15 * NS_PER_S);
+	require(has_stored_mode, "the mode waits for new files");
+}
+
 /* ---- a new cluster, while another one's upload of step 2 has stopped ---- */
 
 static void begin_after_half_an_upload(void)
@@ -325,6 +370,11 @@ static void a_new_mode_waits_for_the_previous_copy(void **state)
 	run_some_schedules(replace_once, SCHEDULES / 10);
 }
 
+static void a_mode_does_not_wait_for_a_backlog_of_new_files(void **state)
+{
+	run_some_schedules(open_a_directory_with_a_backlog, 1);
+}
+
 static void a_full_store_keeps_its_checkpoint(void **state)
 {
 	run_some_schedules(replace_in_full_store, 6);
@@ -357,6 +407,7 @@ int main(int argc, char **argv)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_new_cluster_always_finds_a_whole_checkpoint),
 		cmocka_unit_test(a_new_mode_waits_for_the_previous_copy),
+		cmocka_unit_test(a_mode_does_not_wait_for_a_backlog_of_new_files),
 		cmocka_unit_test(a_full_store_keeps_its_checkpoint),
 		cmocka_unit_test(a_new_cluster_shows_the_previous_copy),
 		cmocka_unit_test(a_change_puts_the_previous_copy_back_first),

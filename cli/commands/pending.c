@@ -66,7 +66,8 @@ static void print_item(struct pending *p, const Larder__V1__PendingItem *item)
 		       strcmp(item->state, "replaced") == 0;
 
 	p->has_stuck |= item->reason[0] && !is_copy && strcmp(item->state, "hidden") != 0 &&
-			strcmp(item->state, "vanished") != 0 && strcmp(item->state, "undone") != 0;
+			strcmp(item->state, "vanished") != 0 && strcmp(item->state, "undone") != 0 &&
+			strcmp(item->state, "unstored") != 0;
 	print_row(p, item->state, item->action, item->bytes, item->since_ns);
 	(void)printf("%s/%s:", p->name.namespace_, p->name.name);
 	print_path("/", item->path, "\n");

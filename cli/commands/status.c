@@ -181,7 +181,7 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 			     "; see larder pending\n",
 			     w->marked_directories);
 	if (w->quiet_conflicts)
-		(void)printf("  copies left by killed rewrites, and reported losses: %" PRIu64
+		(void)printf("  copies left by killed rewrites, and notices: %" PRIu64
 			     "; see larder pending\n",
 			     w->quiet_conflicts);
 	if (w->failed_changes && w->pending_changes > w->failed_changes)

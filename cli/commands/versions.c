@@ -108,8 +108,8 @@ static void print_file_versions(const Larder__V1__FileVersionsReply *reply)
 /* The list also has conflict copies and notices, which no flush removes. */
 static bool is_change(const Larder__V1__PendingItem *item)
 {
-	static const char *const others[] = {"conflict", "fragment", "replaced",
-					     "hidden",   "undone",   "vanished"};
+	static const char *const others[] = {"conflict", "fragment", "replaced", "hidden",
+					     "undone",   "vanished", "unstored"};
 
 	for (size_t i = 0; i < LENGTH(others); i++)
 		if (strcmp(item->state, others[i]) == 0)

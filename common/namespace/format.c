@@ -41,7 +41,8 @@ static bool is_format_4(const NsRequest *q)
 static bool is_format_5(const NsRequest *q)
 {
 	return q->op <= NS_OP(FILL) && !ns_is_unseen(q->replaceable) && !q->evictable && !q->eviction &&
-	       !q->line_records && !q->marker_is_gone && !q->lacks_previous;
+	       !q->line_records && !q->marker_is_gone && !q->lacks_previous && !q->lacks_metadata &&
+	       !q->seen_inode;
 }
 
 bool ns_format_accepts(uint32_t format, const NsRequest *q)

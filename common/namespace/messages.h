@@ -169,11 +169,18 @@ static inline bool ns_is_plain_object(const NsInode *n)
 	return n->whole && !n->lease && !n->link_id;
 }
 
+/* Whether @k says that only the masters have some attributes of a file. */
+static inline bool ns_conflict_is_of_attributes(const NsConflict *k)
+{
+	return k->reason == NS_REASON(METADATA_DROPPED) || k->reason == NS_REASON(XATTRS_UNSTORED);
+}
+
 /* Whether @k is about a rename, link or copy that has lost all its data, so that there is no conflict copy. */
 static inline bool ns_conflict_is_notice(const NsConflict *k)
 {
-	return k->reason == NS_REASON(RENAME_VANISHED) || k->reason == NS_REASON(COPY_VANISHED) ||
-	       k->reason == NS_REASON(DIRECTORY_MOVED) || k->reason == NS_REASON(REWRITE_UNDONE);
+	return ns_conflict_is_of_attributes(k) || k->reason == NS_REASON(RENAME_VANISHED) ||
+	       k->reason == NS_REASON(COPY_VANISHED) || k->reason == NS_REASON(DIRECTORY_MOVED) ||
+	       k->reason == NS_REASON(REWRITE_UNDONE);
 }
 
 /* Whether @path is the previous copy of a directory, or lies in one. */
@@ -189,7 +196,7 @@ static inline bool ns_is_invisible(const NsInode *n)
 static inline bool ns_reason_is_quiet(NsReason why)
 {
 	return why == NS_REASON(WRITER_KILLED) || why == NS_REASON(REPLACED_BY_KILLED) ||
-	       why == NS_REASON(WINNER_REPLACED);
+	       why == NS_REASON(WINNER_REPLACED) || why == NS_REASON(XATTRS_UNSTORED);
 }
 
 /* Whether @k fails a flush that began at @time_ns. */

@@ -104,7 +104,7 @@ static ns_op *const operations[] = {
 	[NS_OP(SET_ACCOUNTS)] = ns_op_set_accounts,
 	[NS_OP(FILL)] = ns_op_fill,
 	[NS_OP(KEEP_WINNER)] = ns_op_keep_winner,
-	[NS_OP(NOTE_WINNER)] = ns_op_note_winner,
+	[NS_OP(READ_WINNER)] = ns_op_read_winner,
 	[NS_OP(EVICT)] = ns_op_evict,
 	[NS_OP(END_STAND_IN)] = ns_op_end_stand_in,
 };

@@ -65,6 +65,12 @@ static const struct wording current[] = {
 	[NS_REASON(
 		PARTIAL_EDIT)] = {.text = "someone else changed the object during an edit; the copy has only "
 					  "what was written at the offset in its name"},
+	[NS_REASON(METADATA_DROPPED)] =
+		{.text = "the store has no room for its mode, owner or extended attributes, so only the masters "
+			 "have them; other files of its directory may be affected too"},
+	[NS_REASON(XATTRS_UNSTORED)] =
+		{.text = "only the masters have its extended attributes, which exceed 1 KiB or were set before "
+			 "format 6; other files of its directory may be affected too"},
 };
 
 static char *text_of(struct txn *t, struct wording w, const char *path, const char *detail)

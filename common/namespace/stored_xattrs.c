@@ -7,6 +7,10 @@
 #define PREFIX     "user."
 #define NONE       "-" /* some stores drop an empty value */
 #define NAME_BYTES 255u
+/* Of an object's metadata, which leaves room for a mode, an owner, a time and a tag. They decide replies too. */
+#define METADATA_NAME  "xattrs"
+#define METADATA_BYTES 1728u
+#define METADATA_PAIRS 28u
 
 struct output {
 	char *text;
@@ -52,6 +56,23 @@ bool stored_xattrs_encode(const NsInode *n, char ret[STORED_XATTRS_BYTES + 1])
 		put(&o, *NONE);
 	ret[MIN(o.len, STORED_XATTRS_BYTES)] = '\0';
 	return o.len <= STORED_XATTRS_BYTES && n->n_xattrs <= STORED_XATTRS_MAX;
+}
+
+bool stored_xattrs_fit_beside(const NsInode *n, const NsHeaders *h)
+{
+	char text[STORED_XATTRS_BYTES + 1];
+
+	if (!stored_xattrs_encode(n, text))
+		return false;
+	size_t bytes = strlen(text), pairs = 1;
+
+	for (size_t i = 0; h && i + 1 < h->n_metadata; i += 2) {
+		if (strcmp(h->metadata[i], METADATA_NAME) == 0)
+			continue;
+		bytes += strlen(h->metadata[i]) + strlen(h->metadata[i + 1]);
+		pairs++;
+	}
+	return bytes <= METADATA_BYTES && pairs <= METADATA_PAIRS;
 }
 
 static bool has_name(NsXattr *const *list, size_t count, const char *name)

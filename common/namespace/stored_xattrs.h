@@ -18,6 +18,9 @@ static inline bool stored_xattrs_fit(const NsInode *n)
 	return stored_xattrs_encode(n, (char[STORED_XATTRS_BYTES + 1]){0});
 }
 
+/* Whether they also fit into an object that has the metadata in @h, which may be NULL. */
+bool stored_xattrs_fit_beside(const NsInode *n, const NsHeaders *h);
+
 /* It points into itself. */
 struct stored_xattrs {
 	NsXattr items[STORED_XATTRS_MAX], *list[STORED_XATTRS_MAX];

@@ -123,6 +123,7 @@ struct source_attributes {
 	bool guesses_type;     /* without a content type, it gets that of the key's extension */
 	bool is_short_lived;   /* it gets the standard class in place of one that bills a minimum duration */
 	const char *field[SOURCE_FIELDS];
+	bool *lacks_metadata; /* is set if the store has no room for a pair of `metadata`, other than the time */
 };
 
 struct source_object {

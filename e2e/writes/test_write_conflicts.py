@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from harness import wait_for
+from harness import file_dataset, wait_for
 from writable import MIB, files_of, writable
 
 THEIRS = b"an hour of work"
@@ -81,6 +81,20 @@ def test_a_rename_of_a_replaced_object_does_not_doom_it(instance, origin):
     (root / "f~").unlink()
     instance.cli("flush", "data", check=0)
     assert sorted(files_of(origin.root / "bucket").values()) == [THEIRS, b"mine"]
+
+
+def test_a_winner_that_a_rename_in_the_store_has_met_is_kept(instance, folder):
+    store = folder / "store"
+    store.mkdir()
+    store.chmod(0o777)
+    root = instance.start(file_dataset(store, extra="  write: {mode: WriteThrough}\n")).mount
+    (root / "new").write_bytes(b"mine")
+    (store / "f").write_bytes(THEIRS)
+    with pytest.raises(FileExistsError):
+        (root / "new").rename(root / "f")
+    (root / "new").rename(root / "f")
+    instance.cli("flush", "data", check=0)
+    assert (store / "f").read_bytes() == b"mine" and THEIRS in files_of(store).values()
 
 
 @pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])

@@ -7,6 +7,7 @@ import pytest
 
 from fake_clouds import document
 from harness import wait_for
+from relay import Relay
 from test_contract import source, start_store
 from test_gateway import serve
 from writable import MIB, flush, restart_empty, writable
@@ -53,6 +54,48 @@ def test_an_attribute_of_the_root_keeps_the_mode_that_another_cluster_has_stored
     os.removexattr(root, "user.a")
     flush(instance)
     assert attributes(restart_empty(instance, yaml)) == {}
+
+
+@pytest.mark.parametrize("exists", [False, True])
+def test_an_attribute_of_the_root_keeps_a_mode_that_is_stored_during_its_upload(instance, origin, exists):
+    def make_private(request):
+        if request.startswith("PUT /bucket/.larder-root"):
+            relay.throttles = None
+            origin.request("PUT", "/bucket/.larder-root", b"theirs", {"x-amz-meta-mode": str(0o40700)})
+
+    with Relay(f"http://127.0.0.1:{origin.port}") as relay:
+        yaml = writable(origin).replace(origin.endpoint, relay.url)
+        root = instance.start(yaml).mount
+        if exists:
+            os.setxattr(root, "user.a", b"one")
+            flush(instance)
+        relay.throttles = make_private
+        os.setxattr(root, "user.a", b"two")
+        flush(instance)
+        root = restart_empty(instance, yaml)
+        assert (root.stat().st_mode & 0o777, attributes(root)) == (0o700, {"user.a": b"two"})
+        instance.end()
+
+
+def test_an_object_with_much_metadata_takes_only_what_fits(instance, origin):
+    origin.put("other", b"")
+    origin.request("PUT", "/bucket/f", b"1", {"x-amz-meta-notes": "n" * 1500})
+    yaml = writable(origin)
+    root = instance.start(yaml).mount
+    os.setxattr(root / "f", "user.a", b"x" * 100)
+    with pytest.raises(OSError, match=os.strerror(errno.ENOTSUP)):
+        os.setxattr(root / "f", "user.b", b"x" * 500)
+    flush(instance)
+    assert attributes(restart_empty(instance, yaml) / "f") == {"user.a": b"x" * 100}
+
+
+def test_a_mode_that_the_object_has_no_room_for_fails_one_flush(instance, origin):
+    origin.put("other", b"")
+    origin.request("PUT", "/bucket/f", b"1", {"x-amz-meta-notes": "n" * 1900})
+    (instance.start(writable(origin)).mount / "f").chmod(0o600)
+    assert "f: the store has no room for its mode" in instance.cli("flush", "data", check=1).stderr
+    assert "unstored" in instance.cli("pending", check=0).stdout
+    flush(instance)
 
 
 def test_more_than_the_metadata_holds_is_not_supported(instance, origin):

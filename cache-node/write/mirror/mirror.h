@@ -142,8 +142,6 @@ MUST_CHECK int volume_end_stand_in(struct volume *v, uint64_t inode);
 
 /* ---- winners.c: objects of others that have won a conflict, and that nobody here has read ---- */
 
-/* A rename has met such an object: that of @inode, or with 0 the one at @path. The masters note those that uploads meet. */
-void winner_note(struct volume *v, uint64_t inode, const char *path);
 /* Before the file @name is deleted, replaced or cut: gives it a conflict copy if it is such an object. */
 MUST_CHECK int winner_keep(struct volume *v, struct volume_name name);
 

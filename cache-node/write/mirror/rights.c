@@ -34,8 +34,10 @@ static void set_metadata(struct send_attributes *a, const char *name, const char
 
 	while (at < a->attributes.metadata_count && strcmp(a->metadata[at].name, name) != 0)
 		at++;
-	if (at == SOURCE_METADATA_MAX)
+	if (at == SOURCE_METADATA_MAX) {
+		attributes_note_dropped(&a->attributes, name);
 		return;
+	}
 	a->metadata[at] = (struct source_metadata){name, value};
 	a->attributes.metadata_count += at == a->attributes.metadata_count;
 }
@@ -104,8 +106,12 @@ void rights_to_attributes(const NsInode *n, struct send_attributes *a)
 		(void)snprintf(a->rights[i], sizeof a->rights[i], "%u", values[i]);
 		set_metadata(a, ns_right_names[i], a->rights[i]);
 	}
-	if (n->stores_xattrs && stored_xattrs_encode(n, a->xattrs) && has_room_for(a, a->xattrs))
+	bool has_xattrs = n->stores_xattrs && stored_xattrs_encode(n, a->xattrs);
+
+	if (has_xattrs && has_room_for(a, a->xattrs))
 		set_metadata(a, POSIX_XATTRS_NAME, a->xattrs);
+	else if (has_xattrs && n->n_xattrs)
+		attributes_note_dropped(&a->attributes, POSIX_XATTRS_NAME);
 	/* An object whose metadata was not read keeps the time that it has there. */
 	if (!n->has_mtime && (unset & NS_ATTR(MODE) || (n->rights_unknown && n->whole)))
 		return;

@@ -6,26 +6,16 @@
 
 #include "cache-node/write/mirror/private.h"
 
-static void note(struct volume *v, NsRequest q)
-{
-	CLEANUP(ns_reply_free) NsReply *reply = NULL;
-
-	if (ns_format_has(v->format, NS_KEPT_WINNERS))
-		(void)!volume_send(v, NULL, q, &reply);
-}
-
-void winner_note(struct volume *v, uint64_t inode, const char *path)
-{
-	note(v, (NsRequest){NS_REQUEST(NOTE_WINNER), .inode = inode, .path = ns_text(path)});
-}
-
+/* If this fails, the object only gets a copy that it does not need. */
 void volume_note_seen(struct volume *v, uint64_t inode)
 {
 	CLEANUP(ns_reply_free) NsReply *found = NULL;
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
 	if (volume_totals(v).winners && mirror_lookup(v, NULL, inode, "", &found) == 0 &&
 	    found->inode->is_winner)
-		note(v, (NsRequest){NS_REQUEST(NOTE_WINNER), .inode = found->inode->id, .closed = true});
+		(void)!volume_send(v, NULL, (NsRequest){NS_REQUEST(READ_WINNER), .inode = found->inode->id},
+				   &reply);
 }
 
 int winner_keep(struct volume *v, struct volume_name name)

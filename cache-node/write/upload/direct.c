@@ -627,8 +627,10 @@ int volume_rename_direct(struct volume *v, struct volume_once *once, NsRequest q
 		if (r != -EOPNOTSUPP)
 			(void)volume_fail(v, "the store did not take a rename", err_words(&err, r));
 		if (r == -ESTALE || r == -ERR_CONFLICT)
-			winner_note(v, 0, o.claimed[r == -ERR_CONFLICT]->path);
-		(void)settle(&o, r, &released);
+			o.settle.path = o.claimed[r == -ERR_CONFLICT]->path;
+		/* No program is told of a conflict whose winner the masters do not know. */
+		if (settle(&o, r, &released) != 0 && o.settle.path)
+			return -EIO;
 		if (r == -ERR_CONFLICT || r == -ESTALE || r == -EOPNOTSUPP)
 			return r == -ERR_CONFLICT ? -EEXIST : r;
 		return source_is_refusal(r) ? upload_refusal_code(r) : -EIO;

@@ -4,6 +4,7 @@
  * A marker is empty, or has the name of a previous copy of its directory. That is made before the marker and deleted after it.
  */
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "cache-node/write/upload/private.h"
@@ -49,11 +50,9 @@ static char *name_in(char *path)
 	return slash ? slash + 1 : path;
 }
 
-/* Without a @root, its tag tells larder leftovers whose marker it is. */
-static int put_marker(const struct marking *m, const NsInode *root, bool names_previous,
-		      struct source_condition condition)
+/* Its tag tells larder leftovers whose marker it is. */
+static int put_marker(const struct marking *m, bool names_previous, struct source_condition condition)
 {
-	struct send_attributes a = {.attributes = {.metadata = a.metadata}};
 	NsTotals totals = {NS_INIT(totals), .restored_ns = volume_totals(m->volume).restored_ns};
 	NsInode no_inode = {NS_INIT(inode)};
 	const NsReply tagged = {NS_INIT(reply), .path = m->change->path, .inode = &no_inode,
@@ -61,16 +60,10 @@ static int put_marker(const struct marking *m, const NsInode *root, bool names_p
 	char tag[SOURCE_TAG_MAX + 1], *text = name_in(m->previous);
 	struct source_object stored;
 
-	if (root)
-		rights_to_attributes(root, &a);
-	else
-		upload_tag(m->volume, &tagged, 0, tag);
-	a.attributes.tag = root ? NULL : tag;
-	a.attributes.is_new = !root;
-	a.attributes.like = root ? m->key : NULL; /* keeps the rights that another cluster has set */
-	return source_put(m->writer, m->key,
-			  &(struct source_body){names_previous ? strlen(text) : 0, read_text, text},
-			  &condition, &a.attributes, &stored, m->err);
+	upload_tag(m->volume, &tagged, 0, tag);
+	return source_put(
+		m->writer, m->key, &(struct source_body){names_previous ? strlen(text) : 0, read_text, text},
+		&condition, &(struct source_attributes){.tag = tag, .is_new = true}, &stored, m->err);
 }
 
 static int copy_tree(const struct marking *m, const char *from, const char *to, bool only_adds)
@@ -122,7 +115,7 @@ static int mark_with_previous(const struct marking *m, NsRequest *finish)
 		if ((r = delete_previous(m)) != 0)
 			return r;
 	}
-	r = put_marker(m, NULL, !finish->lacks_previous, (struct source_condition){SOURCE_IF_ANY});
+	r = put_marker(m, !finish->lacks_previous, (struct source_condition){SOURCE_IF_ANY});
 	/* An earlier request of that call may have put it. */
 	bool is_absent = source_is_refusal(r) && !finish->lacks_previous &&
 			 source_head(m->writer, m->key, &(struct source_object){0}, NULL) == -ENOENT;
@@ -144,10 +137,35 @@ static int mark(const struct marking *m, NsRequest *finish)
 	if (r == -ENOENT && c->previous == NS_PREVIOUS(MAKE))
 		return mark_with_previous(m, finish);
 	finish->lacks_previous = r && c->previous == NS_PREVIOUS(MAKE);
-	return put_marker(m, NULL, !r && found.size, (struct source_condition){SOURCE_IF_ANY});
+	return put_marker(m, !r && found.size, (struct source_condition){SOURCE_IF_ANY});
 }
 
-static int store_root(const struct marking *m)
+/* Keeps the rights that another cluster has set. The content is random, since an ETag does not cover the metadata. */
+static int put_root(const struct marking *m, const NsInode *root, NsRequest *finish)
+{
+	bool lacks_metadata = false;
+	struct send_attributes a = {
+		.attributes = {.metadata = a.metadata, .like = m->key, .lacks_metadata = &lacks_metadata}};
+	struct source_object found = {0};
+	char text[20];
+	int r = source_head(m->writer, m->key, &found, NULL);
+
+	if (r && r != -ENOENT && !source_is_refusal(r))
+		return err_set(m->err, r, "cannot look for %s: %s", m->key, err_text(r));
+	const struct source_condition condition = {r == -ENOENT                             ? SOURCE_IF_ABSENT
+						   : found.validator.kind != VALIDATOR_NONE ? SOURCE_IF_MATCH
+											    : SOURCE_IF_ANY,
+						   found.validator};
+	size_t len = (size_t)snprintf(text, sizeof text, "%016" PRIx64 "\n", random_id());
+
+	rights_to_attributes(root, &a);
+	r = source_put(m->writer, m->key, &(struct source_body){len, read_text, text}, &condition,
+		       &a.attributes, &found, m->err);
+	finish->lacks_metadata = lacks_metadata;
+	return r;
+}
+
+static int store_root(const struct marking *m, NsRequest *finish)
 {
 	CLEANUP(ns_reply_free) NsReply *root = NULL;
 	int r = volume_send(
@@ -155,7 +173,10 @@ static int store_root(const struct marking *m)
 		(NsRequest){NS_REQUEST(LOOKUP), .inode = m->change->inode, .ignores_delegations = true},
 		&root);
 
-	return r ? r : put_marker(m, root->inode, false, (struct source_condition){SOURCE_IF_ANY});
+	if (r || (r = put_root(m, root->inode, finish)) != -ERR_CONFLICT)
+		return r;
+	*m->err = (struct err){0};
+	return put_root(m, root->inode, finish); /* a second conflict counts as a failed attempt */
 }
 
 /* ---- removing it ---- */
@@ -211,7 +232,7 @@ static int restore_previous(const struct marking *m)
 		return m->change->uncertain || m->change->failures ? delete_previous(m) : 0;
 	if (r || !found.size)
 		return r ? r : err_set(m->err, -EINVAL, "another cluster is replacing %.300s", m->directory);
-	r = put_marker(m, NULL, true, (struct source_condition){SOURCE_IF_MATCH, found.validator});
+	r = put_marker(m, true, (struct source_condition){SOURCE_IF_MATCH, found.validator});
 	if (!r)
 		r = copy_tree(m, m->directory, aside, true);
 	if (!r)
@@ -235,5 +256,7 @@ int marker_store(struct claim *claim, const struct source_writer *w, const char 
 		return -ENOMEM;
 	if (c->previous == NS_PREVIOUS(RESTORE))
 		return restore_previous(&m);
-	return c->action == NS_ACTION(UNMARK) ? unmark(&m) : c->inode ? store_root(&m) : mark(&m, finish);
+	return c->action == NS_ACTION(UNMARK) ? unmark(&m)
+	       : c->inode                     ? store_root(&m, finish)
+					      : mark(&m, finish);
 }

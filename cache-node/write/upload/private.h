@@ -88,6 +88,7 @@ struct send_request {
 	/* Inherits no headers, metadata or tags from the original. A file that an S3 client has put never inherits. */
 	bool replaces_headers;
 	bool is_short_lived;          /* as in source_attributes */
+	bool *lacks_metadata;         /* the same */
 	_Atomic uint64_t *sent_bytes; /* counts what is read for sending; may be NULL */
 };
 /* Copies what the store has already, and sends the rest. Errors are those of write.h and content_read(). */

@@ -46,6 +46,7 @@ void send_attributes_init(struct send_attributes *a, const struct send_request *
 						   .metadata = a->metadata,
 						   .replaces_headers = q->replaces_headers,
 						   .is_short_lived = q->is_short_lived,
+						   .lacks_metadata = q->lacks_metadata,
 						   .guesses_type = !is_put && !q->headers};
 	if (h)
 		headers_to_attributes(h, a);

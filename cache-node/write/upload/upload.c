@@ -52,6 +52,7 @@ struct upload {
 	struct volume_object object;
 	int64_t restored_ns; /* as of the claim, like the next */
 	bool store_is_probed;
+	bool lacks_metadata;     /* as in source_attributes */
 	bool is_refused_wrongly; /* on a condition that holds */
 	bool found_own_object;   /* its tag names this file, or this dataset and path before any restore */
 };
@@ -229,6 +230,7 @@ static int send_file(struct upload *u)
 						    .tag = tag,
 						    .change = u->change,
 						    .is_short_lived = u->change->spills && u->change->n_blobs,
+						    .lacks_metadata = &u->lacks_metadata,
 						    .sent_bytes = &u->claim->sent_bytes},
 			     &stored, &u->err);
 	if (r)
@@ -411,7 +413,8 @@ static int check_listable(struct upload *u)
 static int make_directory(struct upload *u)
 {
 	CLEANUP(ns_reply_free) NsReply *dir = NULL;
-	struct send_attributes a = {.attributes.metadata = a.metadata};
+	struct send_attributes a = {
+		.attributes = {.metadata = a.metadata, .lacks_metadata = &u->lacks_metadata}};
 	bool is_real = source_capabilities(u->writer.source) & SOURCE_HAS_DIRECTORIES;
 
 	int r = volume_send(
@@ -789,6 +792,8 @@ static void report(struct upload *u, int result)
 	q.changes = &claim;
 	q.n_changes = 1;
 	q.attributes = &u->uploaded;
+	q.lacks_metadata =
+		(q.lacks_metadata || u->lacks_metadata) && ns_format_has(u->volume->format, NS_STORED_XATTRS);
 	if (!result && q.outcome == NS_OUTCOME(CONFLICT))
 		result = describe_conflict(u, &q);
 	if (result) {

@@ -19,6 +19,7 @@ enum release_reason {
 	RELEASE_DISCARDED,      /* by a user's command, or with a call that fails */
 	RELEASE_RESTORED,       /* it comes from a backup, and the store takes precedence */
 	RELEASE_MULTIPART,      /* a multipart upload, or one of its parts */
+	RELEASE_SPLIT,          /* a conflict copy whose data a new file has */
 };
 
 enum modification { MODIFY_EDIT, MODIFY_REWRITE, MODIFY_CLOSE, MODIFY_MOVE, MODIFY_UNLINK };

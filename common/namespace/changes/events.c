@@ -77,8 +77,11 @@ static void record(struct txn *t, char *path, const NsInode *before, const NsIno
 		base && before; /* a write to a rewrite changes nothing that the store is to get next */
 	if (txn_has(t, NS_UPLOAD_ORDER))
 		note_modification(t, c, before, has_data, keeps_base);
-	if (txn_has(t, NS_REPLACED_MODES) && before && S_ISDIR(before->mode) && is_private_directory(before))
+	if (txn_has(t, NS_REPLACED_MODES) && before && S_ISDIR(before->mode) &&
+	    is_private_directory(before)) {
 		c->private_until_ns = t->now;
+		c->cursor = ns_text("");
+	}
 	scope_assign(t, c, path, NULL);
 	if (is_delegated_request(t))
 		since_ns = t->delegation->granted_ns;

@@ -143,18 +143,38 @@ static NsChange *change_inside(struct txn *t, const NsChange *c)
 	return inner;
 }
 
-/* A change below @c whose object only the private mode may be protecting, or the last of a page of others. */
+/* Whether only the private mode that @c ends may be protecting the object of @inner. */
+static bool is_protected(const NsChange *c, const NsChange *inner)
+{
+	return (inner->object || inner->claimed_ns || inner->uncertain) &&
+	       inner->since_ns <= c->private_until_ns;
+}
+
+/* The first such change below @c, or the last of a page of others; NULL if there is none. */
 static NsChange *change_of_protected_object(struct txn *t, const NsChange *c)
 {
 	struct scan s = change_scan(t, c->path);
 	NsChange *inner = NULL;
 
-	s.after = true;
-	for (unsigned i = 0; i < PAGE_RECORDS && (inner = change_next(t, &s, c->path)); i++)
-		if ((inner->object || inner->claimed_ns || inner->uncertain) &&
-		    inner->since_ns <= c->private_until_ns)
-			break;
+	s.after = !*c->cursor;
+	if (*c->cursor)
+		s.at = key_with_path(key_table(t, TABLE_CHANGE), c->cursor);
+	for (unsigned i = 0;
+	     i < PAGE_RECORDS && (inner = change_next(t, &s, c->path)) && !is_protected(c, inner);)
+		i++;
 	return inner;
+}
+
+/* Skips a page of the changes that the mode of @target, which may be NULL, does not wait for. Says whether there are more. */
+static bool skips_unprotected(struct txn *t, NsChange *c, const NsInode *target)
+{
+	const NsChange *found =
+		target && opens_directory(c, target) ? change_of_protected_object(t, c) : NULL;
+
+	if (!found || is_protected(c, found))
+		return false;
+	c->cursor = found->path;
+	return true;
 }
 
 /* The mode of a new directory must not apply to the objects of the old one, nor reach the copy that a round makes of them. */
@@ -481,6 +501,8 @@ int64_t plan_change(struct txn *t, NsChange *c)
 	int64_t delay_ns = MAX(c->sealed ? 0 : c->not_before_ns - t->now, delay_for_cost(t, c, target));
 	if (delay_ns)
 		return delay_ns;
+	if (skips_unprotected(t, c, target))
+		return 1;
 	marker_follow(t, c);
 	if (waits(t, c, target))
 		return retry_ns;

@@ -3,6 +3,7 @@
  */
 #include <string.h>
 
+#include "common/namespace/paths.h"
 #include "common/namespace/records/private.h"
 
 #define NOTICE_KEPT_NS (7 * 86400 * NS_SECOND) /* after a flush has reported it */
@@ -86,6 +87,17 @@ void conflict_forget_undo(struct txn *t, const char *path)
 {
 	if (txn_has(t, NS_KILL_REPORTS) && (t->totals->open_conflicts || t->totals->quiet_conflicts))
 		store(t, undo_id(path), NULL);
+}
+
+void conflict_note_attributes(struct txn *t, char *path, NsReason why)
+{
+	if (!path)
+		return;
+	NsConflict record = {
+		NS_INIT(conflict), .inode = undo_id(txn_printf(t, "/%u/%s", why, path_parent(t, path))),
+		.path = path, .time_ns = t->now, .reported_ns = ns_reason_is_quiet(why) ? t->now : 0};
+
+	store_with_reason(t, &record, why, ns_text(""));
 }
 
 bool conflict_update(struct txn *t, const NsInode *copy, NsReason why)

@@ -279,6 +279,9 @@ NsConflict *conflict_of(struct txn *t, const NsInode *n);
 void conflict_note_undo(struct txn *t, char *path);
 void conflict_forget_undo(struct txn *t, const char *path);
 
+/* The store lacks attributes of the file at @path, which may be NULL. A directory has one such notice for each reason. */
+void conflict_note_attributes(struct txn *t, char *path, NsReason why);
+
 /* Deletes the notices that were reported long ago. */
 void conflicts_sweep(struct txn *t);
 
@@ -296,7 +299,7 @@ void winner_expect(struct txn *t, const char *path);
 /* The file @n is being imported at @path, and is not saved yet. */
 void winner_note_import(struct txn *t, NsInode *n, const char *path);
 
-/* Forgets the paths at which nothing was imported for a week. */
+/* Forgets the paths whose objects are gone. */
 void winners_sweep(struct txn *t);
 
 /* ---- hidden.c ---- */

@@ -111,6 +111,9 @@ void ns_op_rename(struct txn *t)
 	const NsChange *superseded = replaced ? change_find(t, replaced) : NULL;
 	if (r.to.found)
 		tree_unlink(t, r.to.found, S_ISDIR(r.inode->mode));
+	if (txn_has(t, NS_KEPT_WINNERS) && t->q->seen_inode && r.inode->whole &&
+	    r.inode->id != t->q->seen_inode)
+		winner_set(t, r.inode, true);
 	struct move m = move_entry(t, r.inode, &r.to);
 	if (in_store) {
 		txn_require(t,

@@ -23,8 +23,13 @@ static bool can_be_stored(struct txn *t, const NsInode *n)
 		return false;
 	/* The object of the root is replaced as a whole, and may have a private mode. */
 	bool fits = stored_xattrs_fit(n) && !(n->id == NS_ROOT && n->rights_unknown);
+	const NsHeaders *beside = t->q->attributes->headers ? t->q->attributes->headers : n->headers;
 
-	txn_require(t, fits || !(t->q->count & NS_XATTR_STORABLE), -EOPNOTSUPP);
+	txn_require(t, !(t->q->count & NS_XATTR_STORABLE) || (fits && stored_xattrs_fit_beside(n, beside)),
+		    -EOPNOTSUPP);
+	if (!fits && n->n_xattrs)
+		conflict_note_attributes(t, n->id == NS_ROOT ? ns_text(NS_ROOT_RIGHTS) : inode_path(t, n),
+					 NS_REASON(XATTRS_UNSTORED));
 	return fits;
 }
 

@@ -109,16 +109,11 @@ void ns_op_keep_winner(struct txn *t)
 	conflict_add_copy(t, path, n->parent, copy, NS_REASON(WINNER_REPLACED));
 }
 
-void ns_op_note_winner(struct txn *t)
+void ns_op_read_winner(struct txn *t)
 {
-	if (!t->q->inode) {
-		winner_expect(t, t->q->path);
-		return;
-	}
 	NsInode *n = links_get(t, t->q->inode);
 
-	txn_require(t, S_ISREG(n->mode), -EINVAL);
-	winner_set(t, n, !t->q->closed);
+	winner_set(t, n, false);
 	inode_save(t, n);
 }
 
@@ -153,6 +148,17 @@ static void name_as_range(struct txn *t, const NsConflict *k, const NsInode *dir
 	conflict_open(t, part->id, k->path, NS_REASON(PARTIAL_EDIT));
 }
 
+/* Puts a new file in the place of the copy @n. Whoever still has that open gets ESTALE, and never meets bytes at other offsets. */
+static NsInode *renew_copy(struct txn *t, const NsConflict *k, NsInode *n, const struct extents *e)
+{
+	NsInode *copy = content_clone(t, n, e);
+
+	copy->conflict_ns = n->conflict_ns;
+	entry_add(t, inode_release(t, n, RELEASE_SPLIT)->id, copy->name, copy);
+	conflict_open(t, copy->id, k->path, k->reason);
+	return copy;
+}
+
 bool conflict_split_ranges(struct txn *t, NsInode *n)
 {
 	const NsConflict *k = n && txn_has(t, NS_WHOLE_COPIES) ? conflict_of(t, n) : NULL;
@@ -167,6 +173,7 @@ bool conflict_split_ranges(struct txn *t, NsInode *n)
 		runs++;
 	if (!from || !runs)
 		return false;
+	n = renew_copy(t, k, n, &e);
 	size_t kept = end_of_run(&e, 0);
 	for (size_t left = runs; left > RANGES_MAX; left--)
 		kept = end_of_run(&e, kept);

@@ -55,7 +55,7 @@ bool undo_keeps_file(struct txn *t, const NsInode *n);
  * Accepts NULL. */
 bool conflict_split_ranges(struct txn *t, NsInode *n);
 
-ns_op ns_op_keep_winner, ns_op_note_winner;
+ns_op ns_op_keep_winner, ns_op_read_winner;
 
 /* Whether @n keeps the line records that the killed sender of a COMMIT has written. The version that they replace is then a
  * conflict copy, unless a kill has left that too. The caller finishes and saves @n. */

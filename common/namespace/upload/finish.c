@@ -8,6 +8,7 @@
 #include "common/namespace/records/records.h"
 #include "common/namespace/retired/retired.h"
 #include "common/namespace/sharing/sharing.h"
+#include "common/namespace/stored_xattrs.h"
 #include "common/namespace/undo/undo.h"
 #include "common/namespace/upload/private.h"
 
@@ -223,6 +224,21 @@ static bool apply_outcome(struct txn *t, NsChange *c, NsInode *target)
 	return true;
 }
 
+static void report_unstored_attributes(struct txn *t, const NsChange *c)
+{
+	bool is_stored = t->q->outcome == NS_OUTCOME(DONE) &&
+			 (c->action == NS_ACTION(PUT) || c->action == NS_ACTION(MKDIR) ||
+			  c->action == NS_ACTION(MARK));
+	const NsInode *n = is_stored && txn_has(t, NS_STORED_XATTRS) && t->q->stores_rights
+				   ? inode_find(t, c->inode)
+				   : NULL;
+
+	if (n && t->q->lacks_metadata)
+		conflict_note_attributes(t, c->path, NS_REASON(METADATA_DROPPED));
+	else if (n && n->n_xattrs && !(n->stores_xattrs && stored_xattrs_fit(n)))
+		conflict_note_attributes(t, c->path, NS_REASON(XATTRS_UNSTORED));
+}
+
 void ns_op_finish(struct txn *t)
 {
 	NsChange *c = attempt_of_request(t);
@@ -230,6 +246,7 @@ void ns_op_finish(struct txn *t)
 
 	if (failure_awaits_confirmation(t, c))
 		return;
+	report_unstored_attributes(t, c);
 	if (*c->marks)
 		marker_finish(t, c);
 	else if (attempt_gave_up_version(t, c) || attempt_gave_up_parking(t, c) ||

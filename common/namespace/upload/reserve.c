@@ -120,6 +120,8 @@ void ns_op_settle(struct txn *t)
 	if (outcome != NS_OUTCOME(DONE) && outcome != NS_OUTCOME(FOUND)) {
 		for (size_t i = 0; i < t->q->n_changes; i++)
 			reserve_cancel(t, reserve_end(t, i), outcome != NS_OUTCOME(UNCHANGED));
+		if (*t->q->path)
+			winner_expect(t, t->q->path);
 		return;
 	}
 	txn_require(t, t->q->n_changes == 1, -EINVAL);

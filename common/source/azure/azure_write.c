@@ -469,7 +469,8 @@ static int patch_directory(const struct write_job *job)
 	own.condition = (struct source_condition){SOURCE_IF_MATCH, own.result.validator};
 	own.attributes = (struct source_attributes){.metadata = job->attributes.metadata,
 						    .metadata_count = job->attributes.metadata_count,
-						    .adds_metadata = true};
+						    .adds_metadata = true,
+						    .lacks_metadata = job->attributes.lacks_metadata};
 	attributes_inherit(&own.attributes, own.key, d, false, NULL);
 	rc = patch(&own);
 	return rc == -ERR_CONFLICT ? -EBUSY : rc;

@@ -170,8 +170,8 @@ static void record_metadata(int fd, const struct source_attributes *a)
 		record_number(fd, UID_XATTR, m.uid);
 	if (m.fields & POSIX_GID)
 		record_number(fd, GID_XATTR, m.gid);
-	if (xattrs)
-		(void)fsetxattr(fd, XATTRS_XATTR, xattrs, strlen(xattrs), 0);
+	if (xattrs && fsetxattr(fd, XATTRS_XATTR, xattrs, strlen(xattrs), 0) < 0)
+		attributes_note_dropped(a, POSIX_XATTRS_NAME);
 }
 
 static void set_time(int fd, const struct source_attributes *a)

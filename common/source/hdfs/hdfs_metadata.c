@@ -80,5 +80,7 @@ int hdfs_metadata_write(const struct write_job *job, const cJSON *former)
 	call_printf(&call, &call.target,
 		    "SETXATTR&flag=CREATE,REPLACE&xattr.name=" XATTR_NAME "&xattr.value=0x%s", hex);
 	int rc = web_call_run(job, &call);
+	if (rc == -EOPNOTSUPP && attributes_metadata(&job->attributes, POSIX_XATTRS_NAME))
+		attributes_note_dropped(&job->attributes, POSIX_XATTRS_NAME);
 	return rc == -EOPNOTSUPP ? 0 : rc;
 }

@@ -12,6 +12,9 @@
 /* The value of the metadata @name, borrowed from @a, or NULL. */
 const char *attributes_metadata(const struct source_attributes *a, const char *name);
 
+/* The store goes without the metadata @name of @a. */
+void attributes_note_dropped(const struct source_attributes *a, const char *name);
+
 /* Makes @d empty. */
 void description_init(struct source_description *d);
 

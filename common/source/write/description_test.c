@@ -81,11 +81,36 @@ static void an_edit_drops_what_would_make_the_object_unusable(void **state)
 	assert_string_equal(a.content_type, "text/html");
 }
 
+static void only_added_metadata_can_lack_room_and_that_is_reported(void **state)
+{
+	char notes[SOURCE_MERGED_BYTES + 100] = "";
+	const struct source_metadata own = {"notes", memset(notes, 'n', sizeof notes - 1)};
+	const char *kept = "mode";
+
+	for (size_t adds = 0; adds < 2; adds++) {
+		bool lacks = false;
+
+		description_init(&d);
+		description_add_header(&d, "x-amz-meta-mode", "33152");
+		const struct source_attributes a =
+			inherited((struct source_attributes){.metadata = &own,
+							     .metadata_count = 1,
+							     .kept_names = &kept,
+							     .kept_count = 1,
+							     .adds_metadata = adds,
+							     .lacks_metadata = &lacks},
+				  true);
+		assert_int_equal(a.metadata_count, 2 - adds);
+		assert_int_equal(lacks, adds);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(tags_and_grants_become_headers),
 		cmocka_unit_test(defaults_never_weaken_an_existing_object),
+		cmocka_unit_test(only_added_metadata_can_lack_room_and_that_is_reported),
 		cmocka_unit_test(an_edit_drops_what_would_make_the_object_unusable)};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

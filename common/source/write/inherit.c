@@ -126,8 +126,14 @@ static void drop_unkept_metadata(const struct source_attributes *a, struct sourc
 	d->attributes.metadata_count = count;
 }
 
-/* Sets the pairs of @a in @d, if there is room, and lets @a have the result. */
-static void merge_metadata(struct source_attributes *a, struct source_description *d)
+void attributes_note_dropped(const struct source_attributes *a, const char *name)
+{
+	if (a->lacks_metadata && strcmp(name, "mtime") != 0)
+		*a->lacks_metadata = true;
+}
+
+/* Sets the pairs of @a in @d, if that stays within @max_bytes, and lets @a have the result. */
+static void merge_metadata(struct source_attributes *a, struct source_description *d, size_t max_bytes)
 {
 	size_t *count = &d->attributes.metadata_count, bytes = 0;
 
@@ -139,9 +145,10 @@ static void merge_metadata(struct source_attributes *a, struct source_descriptio
 			at++;
 		size_t len = strlen(own->value), former = at < *count ? strlen(d->metadata[at].value) : 0;
 		size_t growth = len > MAX(former, SHORT_VALUE_BYTES) ? len - former : 0;
-		if (at == LENGTH(d->metadata) ||
-		    ((at == *count || growth) && bytes + growth > SOURCE_MERGED_BYTES))
+		if (at == LENGTH(d->metadata) || ((at == *count || growth) && bytes + growth > max_bytes)) {
+			attributes_note_dropped(a, own->name);
 			continue;
+		}
 		bytes += growth;
 		if (at == *count || !attributes_keep(a, own->name))
 			d->metadata[at] = *own;
@@ -223,10 +230,10 @@ void attributes_inherit(struct source_attributes *a, const char *key, struct sou
 		drop_content_metadata(original);
 	if (original && a->kept_count && a->metadata_count && !a->adds_metadata && !a->replaces_headers) {
 		drop_unkept_metadata(a, original);
-		merge_metadata(a, original);
+		merge_metadata(a, original, SIZE_MAX); /* it only takes a mode and an owner */
 	}
 	if (original && a->adds_metadata && !a->replaces_headers)
-		merge_metadata(a, original);
+		merge_metadata(a, original, SOURCE_MERGED_BYTES);
 	if (!a->replaces_headers)
 		inherit_headers(a, key, from);
 	else if (!a->field[SOURCE_TAGS] && from->field[SOURCE_TAGS])
