@@ -46,12 +46,8 @@ MUST_CHECK int source_loses_marker_versions(const struct source_writer *w, bool 
 
 #define MARKER_RECORD_PREFIX ".larder-upload-marker-" /* listings hide it, as a temporary object */
 
-/* Call this before the marker of the directory @key, which has no final slash, is replaced or removed. In a versioned bucket of
- * MinIO it leaves a record of that marker among the versions in the directory. A refusal is no error. */
-MUST_CHECK int source_record_marker(const struct source_writer *w, const char *key, bool is_removal,
-				    struct err *err);
-
-/* The marker was the current one from since_ns until the time of the record, which has its metadata. */
+/* In a versioned bucket of MinIO, a marker that Larder replaces or removes leaves a record among the versions in its directory. It
+ * was the current one from since_ns until the time of the record, which has its metadata. */
 struct marker_record {
 	size_t key_len; /* of the marker's key, with which that of the record starts */
 	int64_t since_ns;

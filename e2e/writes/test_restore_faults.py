@@ -14,7 +14,7 @@ from test_undelete import Bucket, bucket, minio, now  # noqa: F401 - fixtures
 import fake_clouds
 from fake_store import etag
 from harness import wait_for
-from real_stores import MINIO_KMS_KEY
+from real_stores import MINIO_KMS_KEY, nginx
 from relay import Relay
 from s3_front import S3Front
 from snapshots import LARGE, dataset, document, listed, policy, s3, secret, snapshot
@@ -260,6 +260,54 @@ def test_on_amazon_a_copy_without_permissions_for_tags_says_so_and_is_not_archiv
         for words in copies(now()):
             assert WITHOUT_TAGS in instance.cli(*words, check=0).stderr, words
         assert classes == {None} and bucket.get("back") == bucket.get("copy") == b"1"
+
+
+@pytest.mark.heavy
+def test_announced_tags_are_asked_for_although_the_store_has_once_not_known_the_request(bucket, instance):  # noqa: F811
+    bucket.s3.put_object(Bucket=bucket.name, Key="data/a/rows", Body=b"1", Tagging="class=secret")
+    with fronted(instance, bucket, "AmazonS3") as front:
+        front.refuses = lambda r: "tagging" in r.query and r.error(501, "NotImplemented")
+        for words in copies(now())[:3]:
+            assert "has tags that may not be read" in instance.cli(*words, check=1).stderr
+        front.refuses = lambda _: False
+        instance.cli("cp", "data:/a/rows", "data:/copy", check=0)
+    assert bucket.s3.get_object_tagging(Bucket=bucket.name, Key="data/copy")["TagSet"] == [{"Key": "class", "Value": "secret"}]
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("is_marker_gone", [False, True])
+def test_a_record_of_a_marker_that_was_not_deleted_goes_with_its_directory(bucket, instance, is_marker_gone):  # noqa: F811
+    with relayed(instance, bucket) as (root, relay):
+        (root / "a").mkdir(0o700)
+        flush(instance)
+        relay.denied = (f"DELETE /{bucket.name}/data/a/.larder-upload-marker-",)
+        (root / "a").chmod(0o750)
+        flush(instance)
+        relay.denied = ()
+        assert bucket.s3.list_objects_v2(Bucket=bucket.name, Prefix="data/a/.larder-")["KeyCount"] == 1
+        if is_marker_gone:
+            bucket.delete("a/")
+        (root / "a").rmdir()
+        flush(instance)
+        assert not bucket.s3.list_objects_v2(Bucket=bucket.name, Prefix="data/a")["KeyCount"]
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("is_behind_nginx", [False, True])
+def test_the_first_change_of_a_new_worker_leaves_a_record_of_its_marker(bucket, instance, place, is_behind_nginx):  # noqa: F811
+    with nginx(place, bucket.store.url) if is_behind_nginx else contextlib.nullcontext(bucket.store.url) as url:
+        root = instance.start(secret("keys", bucket.store.secret) + dataset(
+            sources=[s3(url, bucket.name, "data/", "keys")], write={"mode": "WriteThrough"})).mount
+        (root / "a/empty").mkdir(0o750, parents=True)
+        flush(instance)
+        then = now()
+        for change in lambda path: path.chmod(0o777), os.rmdir:
+            instance.kill_worker()
+            change(root / "a/empty")
+            flush(instance)
+        assert len(bucket.versions("data/a/empty/.larder-")) == 2
+        instance.cli("undelete", "data:/a", "--at", then, check=0)
+        assert (root / "a/empty").stat().st_mode & 0o777 == 0o750
 
 
 @pytest.mark.heavy

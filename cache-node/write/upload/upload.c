@@ -16,7 +16,6 @@
 #include "common/base/mem.h"
 #include "common/message.h"
 #include "common/source/link_object.h"
-#include "common/source/versions.h"
 
 #define TAG_FORMAT UPLOAD_TAG_START "-%" PRIx64 "-%" PRIx64 /* scope, inode, version, start time */
 
@@ -448,10 +447,7 @@ static int change_directory(struct upload *u)
 	if (store_key_of(u->change->path, u->key, NULL) != 0) /* a piece of a long name */
 		return 0;
 	bool makes = u->change->action == NS_ACTION(MKDIR);
-	int r = source_record_marker(&u->writer, u->key, !makes, &u->err);
-	if (!r)
-		r = makes ? make_directory(u)
-			  : source_rmdir(&u->writer, u->key, deletion_asked_ns(u), &u->err);
+	int r = makes ? make_directory(u) : source_rmdir(&u->writer, u->key, deletion_asked_ns(u), &u->err);
 	if (r == -ERR_CONFLICT)
 		log_write(LOG_WARN, "an object in the place of a directory marker is left as it is",
 			  LOG_STR("dataset", node_dataset_name(u->volume->dataset)),

@@ -38,6 +38,7 @@ struct s3_source {
 	atomic_bool no_part_conditions;  /* it rejects a condition on the original of a copied part */
 	atomic_int copy_replaces;        /* enum store_fact: CopyObject changes headers and drops metadata */
 	atomic_bool has_found_object;    /* a HEAD has found one that Larder wrote */
+	atomic_bool has_missed_object;   /* a HEAD has found none, so is_minio is known */
 	atomic_bool has_put, put_made_version, took_unequal_parts;
 	char *bucket, *prefix; /* those of the place, for other threads */
 	enum s3_versions {
@@ -87,6 +88,8 @@ MUST_CHECK int s3_describe_tags(const struct write_job *job, const struct web_ca
 /* For struct write_driver. */
 int s3_remove_batch(struct write_job *job, const char *const *keys, size_t count, bool *ret_deleted);
 int s3_set_tags(struct write_job *job, const char *xml);
+bool s3_may_record_markers(struct source *source);
+int s3_record_marker(const struct write_job *head, bool exists, bool is_removal);
 int s3_patch(struct write_job *job);
 int s3_each_upload(const struct write_job *job, source_upload_fn *visit, void *ctx);
 

@@ -23,7 +23,7 @@ int s3_describe_tags(const struct write_job *job, const struct web_call *head,
 		s->counts_tags = true;
 	if (job->original)
 		job->original->is_untagged = !has_tags && s->counts_tags && s->may_read_tags;
-	if (s->no_tags || !(has_tags || doubts_count || (all && !s->counts_tags)))
+	if (!has_tags && (s->no_tags || !(doubts_count || (all && !s->counts_tags))))
 		return 0;
 	call_printf(&call, &call.target, version ? "tagging=&" : "tagging=");
 	if (version)
@@ -37,8 +37,8 @@ int s3_describe_tags(const struct write_job *job, const struct web_call *head,
 		s->no_tags = true;
 	if (!version && rc == 0 && doubts_count)
 		s->may_read_tags = true;
-	ret->hides_tags = rc == -EACCES && has_tags;
-	if (rc == -EACCES && (has_tags || doubts_count))
+	ret->hides_tags = has_tags && rc != -ENOENT && source_is_refusal(rc);
+	if (ret->hides_tags || (rc == -EACCES && doubts_count))
 		write_note_lacking_tags(job);
 	return source_is_refusal(rc) || rc == -ERR_CORRUPT ? 0 : rc;
 }

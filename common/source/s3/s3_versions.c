@@ -133,7 +133,9 @@ int source_loses_marker_versions(const struct source_writer *w, bool *ret, struc
 		return 0;
 	struct s3_source *s = s3_source_of(w->source);
 	struct err why = {0};
-	int rc = s->is_minio ? 0 : source_head(w, "larder-absent-object", &(struct source_object){0}, &why);
+	int rc = s->is_minio || s->has_missed_object
+			 ? 0
+			 : source_head(w, "larder-absent-object", &(struct source_object){0}, &why);
 
 	*ret = s->is_minio || s->is_versitygw;
 	return rc && !source_is_refusal(rc) ? err_copy(err, rc, &why) : 0;

@@ -187,7 +187,7 @@ static int send_object(struct write_job *job, const struct source_body *body, bo
 	job->result.validator = call.head.validator;
 	note_version(job, &call);
 	note_write_time(job, &call, 0);
-	if (rc == 0 && body->size) {
+	if (rc == 0 && job->key[strlen(job->key) - 1] != '/') { /* MinIO gives a marker no version */
 		s3_source_of(job->writer->source)->put_made_version = job->version.len != 0;
 		s3_source_of(job->writer->source)->has_put = true;
 	}
@@ -637,6 +637,8 @@ static void observe(struct source *source, const struct web_call *call)
 		s->is_minio = source->knows_marker_modes = true;
 	if (is_head && call->head.status == 200 && *call_header(call, "x-amz-meta-" WRITE_TAG_NAME))
 		s->has_found_object = true;
+	if (is_head && call->head.status == 404 && !*call_header(call, "x-amz-delete-marker"))
+		s->has_missed_object = true;
 	if ((*call->head.version && s->is_minio) ||
 	    (has_version && (is_head || strcmp(call->method, "DELETE") == 0)))
 		source->has_versions = true;
@@ -770,6 +772,8 @@ const struct write_driver s3_writes = {
 	.copy = copy,
 	.remove = remove_object,
 	.rmdir = remove_directory,
+	.may_record_markers = s3_may_record_markers,
+	.record_marker = s3_record_marker,
 	.set_tags = s3_set_tags,
 	.remove_batch = s3_remove_batch,
 	.patch = s3_patch,

@@ -124,6 +124,9 @@ struct write_driver {
 	int (*mark_directory)(
 		struct write_job *job);      /* replaces write_change_marker() for a mkdir; may be NULL */
 	int (*rmdir)(struct write_job *job); /* NULL: deletes the marker */
+	/* For a store that forgets markers; both may be NULL. The second runs after a head() of one that is about to change. */
+	bool (*may_record_markers)(struct source *s);
+	int (*record_marker)(const struct write_job *head, bool exists, bool is_removal);
 
 	/* Multipart uploads need complete(), and part_call() or write_part(). */
 	int (*begin)(struct write_job *job, struct source_upload *u);

@@ -593,18 +593,28 @@ int source_delete_temporary(const struct source_writer *w, const char *key,
 
 /* ---- directories ---- */
 
+static int record_marker(const struct write_job *head, bool exists, bool is_removal)
+{
+	const struct write_driver *d = write_driver_of(head);
+
+	return d->record_marker ? d->record_marker(head, exists, is_removal) : 0;
+}
+
 /* All markers have the same ETag in S3, so only its age tells that someone has made one again. */
 static int delete_marker(struct write_job *marker, int64_t asked_ns)
 {
-	int rc = write_driver_of(marker)->head(marker);
+	int found = write_driver_of(marker)->head(marker);
 
-	if (rc)
-		return rc;
-	if (marker->result.size)
+	if (found && found != -ENOENT)
+		return found;
+	if (!found && marker->result.size)
 		return write_fail(marker, -ERR_CONFLICT, HAS_DATA);
-	if (marker->age_ns && clock_boot_ns() - marker->age_ns - AGE_ERROR_NS > asked_ns)
+	if (!found && marker->age_ns && clock_boot_ns() - marker->age_ns - AGE_ERROR_NS > asked_ns)
 		return write_fail(marker, -ERR_CONFLICT,
 				  "the marker was written after its deletion was requested");
+	int rc = record_marker(marker, !found, true);
+	if (rc || found)
+		return rc ? rc : found;
 	if (marker->result.validator.len)
 		marker->condition = (struct source_condition){SOURCE_IF_MATCH, marker->result.validator};
 	rc = write_driver_of(marker)->remove(marker);
@@ -620,18 +630,22 @@ static int delete_marker(struct write_job *marker, int64_t asked_ns)
 /* A marker with metadata may be for a directory that exists already. */
 static int put_marker(struct write_job *marker)
 {
+	const struct write_driver *d = write_driver_of(marker);
 	struct write_job there = write_job_for(marker, marker->key);
 	bool is_kept;
 	int rc = write_keeps_markers(marker, &is_kept);
 
 	if (rc || !is_kept) /* a file of that name would keep out everything below it */
 		return rc;
-	rc = marker->attributes.metadata_count ? write_driver_of(marker)->head(&there) : -ENOENT;
+	bool may_record = d->may_record_markers && d->may_record_markers(marker->writer->source);
+	rc = marker->attributes.metadata_count || may_record ? d->head(&there) : -ENOENT;
 	if (rc == 0 && there.result.size)
 		return write_fail(marker, -ERR_CONFLICT, HAS_DATA);
 	if (rc && rc != -ENOENT && !source_is_refusal(rc))
 		return rc;
-	rc = write_driver_of(marker)->put(marker, &(struct source_body){0});
+	if (rc == 0 && (rc = record_marker(&there, true, false)) != 0)
+		return rc;
+	rc = d->put(marker, &(struct source_body){0});
 	if (rc == 0)
 		write_check_marker_mode(marker);
 	return rc == -ERR_CONFLICT ? -EBUSY : rc; /* it had no condition */
