@@ -93,4 +93,6 @@ def test_the_permissions_of_the_manual_are_enough(folder, with_optional):
         [report] = doctor(folder, document(source(store, "data", secret=secret), write={}), code=0)
         assert ("fallback" in problems(report)) != with_optional
         assert set(problems(report, {"fallback"})) == {"deletes", "versioning", "retention", "renewal"}, report
-        assert not with_optional or not [v for v in store.call.list_object_versions(Bucket="bucket").get("Versions", []) if v["Size"]]
+        versions = store.call.list_object_versions(Bucket="bucket").get("Versions", [])
+        assert not with_optional or not [v for v in versions if v["Size"]]
+        assert not [v for v in versions if "/.larder-upload-marker-" in v["Key"]]

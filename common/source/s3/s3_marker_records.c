@@ -9,6 +9,7 @@
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 #include "common/base/text.h"
+#include "common/doctor/events.h"
 #include "common/source/s3/s3_list.h"
 #include "common/source/s3/s3_source.h"
 #include "common/source/write/description.h"
@@ -104,7 +105,7 @@ int s3_record_marker(const struct write_job *head, bool exists, bool is_removal)
 	struct err why = {0};
 	const struct write_job marker = {.writer = head->writer, .key = head->key, .err = &why};
 
-	if (!s3_may_record_markers(source))
+	if (!s3_may_record_markers(source) || text_after(head->key, DOCTOR_PREFIX))
 		return 0;
 	int rc = source_loses_marker_versions(head->writer, &(bool){false}, &why);
 	if (rc == 0 && !s3_source_of(source)->is_minio)
