@@ -1,7 +1,7 @@
 /*
  * Which requests each format takes.
  */
-#include "common/namespace/unseen.h"
+#include "common/namespace/messages.h"
 
 /* A master that knows only format 1 refuses what came later, so a replica of that format must do the same. */
 static bool is_format_1(const NsRequest *q)
@@ -40,9 +40,8 @@ static bool is_format_4(const NsRequest *q)
 /* A request with an operation or a field that format 6 has added belongs here. */
 static bool is_format_5(const NsRequest *q)
 {
-	return q->op <= NS_OP(FILL) && !ns_is_unseen(q->replaceable) && !q->evictable && !q->eviction &&
-	       !q->line_records && !q->marker_is_gone && !q->lacks_previous && !q->lacks_metadata &&
-	       !q->seen_inode;
+	return q->op <= NS_OP(FILL) && !q->evictable && !q->eviction && !q->line_records &&
+	       !q->marker_is_gone && !q->lacks_previous && !q->lacks_metadata && !q->seen_inode;
 }
 
 bool ns_format_accepts(uint32_t format, const NsRequest *q)

@@ -277,7 +277,7 @@ void change_note_replaceable(struct txn *t, char *path, const NsInode *n)
 	if (!c)
 		c = change_new(t, path, NULL);
 	c->replaceable = t->q->replaceable;
-	c->uncertain |= !ns_is_unseen(c->replaceable);
+	c->uncertain |= !txn_has(t, NS_KEPT_WINNERS) || !ns_is_unseen(c->replaceable);
 	c->node = *c->node ? c->node : t->q->node;
 	change_save(t, c);
 	if (!n)

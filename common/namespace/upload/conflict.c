@@ -75,8 +75,8 @@ bool conflict_at_target(struct txn *t, NsChange *c, NsInode *ours)
 		attempt_found_replaceable(t, c, theirs);
 		return true;
 	}
-	if (theirs && ours && ns_is_unseen(c->replaceable) && c->replaceable->version == ours->id &&
-	    !has_stored_version(ours)) {
+	if (txn_has(t, NS_KEPT_WINNERS) && theirs && ours && ns_is_unseen(c->replaceable) &&
+	    c->replaceable->version == ours->id && !has_stored_version(ours)) {
 		move_unseen_aside(t, c, ours, theirs);
 		return true;
 	}
