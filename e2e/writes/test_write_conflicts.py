@@ -87,7 +87,7 @@ def test_a_winner_that_a_rename_in_the_store_has_met_is_kept(instance, folder):
     store = folder / "store"
     store.mkdir()
     store.chmod(0o777)
-    root = instance.start(file_dataset(store, extra="  write: {mode: WriteThrough}\n")).mount
+    root = instance.start(file_dataset(store, extra="  write: {mode: WriteThrough, exclusive: true}\n")).mount  # lists once
     (root / "new").write_bytes(b"mine")
     (store / "f").write_bytes(THEIRS)
     with pytest.raises(FileExistsError):
