@@ -82,6 +82,13 @@ mutant delegation-not-synchronous 'an_existing_directory_outlives*' $node/sender
 mutant delegation-no-flush 'closed_files*' cache-node/write/staging/log.c 's/fdatasync(l->fd)/fsync(l->fd)/'
 mutant delegation-no-checkpoint 'closed_files*' cache-node/write/staging/log.c 's/syncfs(fd)/fsync(fd)/'
 
+simulation=$build/cache-node/write/adoption_test.o
+mutant adoption-old-content 'a_lock*' common/namespace/sharing/commit.c 's/if (delegation_adopter(t, file))/if (delegation_adopter(t, file) \&\& false)/'
+mutant adoption-old-listing 'every_node*' common/namespace/tree/lookup.c '/delegation_check_listed/d'
+mutant adoption-stale-lease 'appends*' common/namespace/sharing/leases.c 's/t->q->expected->version == n->version/n->version/'
+mutant adoption-commit-overtakes 'commit_files*' common/namespace/changes/order.c 's/if (c->commit)$/if (false)/'
+mutant adoption-never-uploaded 'a_file_that_stays*' common/namespace/changes/placeholders.c 's/return change_is_held(t, c, n) &&/return/'
+
 simulation="$build/cache-node/fuse/writable/requests_test.o $fuse_wraps"
 fuse=cache-node/fuse/writable
 mutant fuse-no-o-sync 'only_its*' $fuse/files.c 's/!(in->flags & O_DSYNC)/in->size/'

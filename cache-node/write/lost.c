@@ -10,7 +10,17 @@ struct search {
 	bool remove;
 	lost_visit_fn *visit;
 	void *ctx;
+	const NsReply *poll; /* has the delegations that are overdue */
 };
+
+/* Such a file cannot be opened, and its delegation names it. */
+static bool is_in_lost_log(const struct search *s, const NsInode *n)
+{
+	for (size_t i = 0; !s->remove && i < s->poll->n_delegations; i++)
+		if (s->poll->delegations[i]->id == n->delegation && s->poll->delegations[i]->adoptions)
+			return true;
+	return false;
+}
 
 /* -ENODATA if no running node has a blob of @c. */
 static int probe(struct content *c)
@@ -32,7 +42,7 @@ static int check_file(void *search, const char *prefix, const NsInode *listed)
 	CLEANUP(content_unref) struct content *c = NULL;
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	if (listed->whole || !listed->size)
+	if (listed->whole || !listed->size || is_in_lost_log(s, listed))
 		return 0;
 	int r = content_fetch(s->volume, listed->id, &c);
 	if (r || (r = probe(c)) != -ENODATA)
@@ -59,11 +69,11 @@ static bool has_running_log(struct volume *v, const NsDelegation *d)
 	return false;
 }
 
-/* The directories whose newest files are in no log that could be sent. */
+/* The directories and files whose newest changes are in no log that could be sent. */
 static int check_delegations(const struct search *s)
 {
-	CLEANUP(ns_reply_free) NsReply *poll = NULL;
-	int r = volume_send(s->volume, NULL, (NsRequest){NS_REQUEST(POLL), .directory = true}, &poll);
+	const NsReply *poll = s->poll;
+	int r = 0;
 
 	for (size_t i = 0; !r && i < poll->n_delegations; i++) {
 		CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -90,7 +100,12 @@ int volume_each_lost(struct volume *v, bool remove, lost_visit_fn *visit, void *
 			err, -EINVAL,
 			"--remove works only in a Scratch dataset, because it would also delete older versions from the "
 			"store; rewrite or delete the files through a mount");
-	int r = check_delegations(&s);
+	CLEANUP(ns_reply_free) NsReply *poll = NULL;
+	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(POLL), .directory = true}, &poll);
+
+	s.poll = poll;
+	if (!r)
+		r = check_delegations(&s);
 	if (!r)
 		r = mirror_each_file(v, NS_ROOT, check_file, &s);
 

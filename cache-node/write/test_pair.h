@@ -15,6 +15,7 @@ WRAP(replicas_choose);
 WRAP(replicas_push);
 WRAP(replicas_spread);
 WRAP(replicas_absence);
+WRAP(replicas_node_is_alone);
 WRAP(volume_repair);
 
 struct ring *__wrap_node_dataset_ring(UNUSED struct node_dataset *d)
@@ -145,6 +146,12 @@ struct absence __wrap_replicas_absence(UNUSED struct volume *v, const NsBlob *bl
 					 : n->is_away ? HOLDER_AWAY
 						      : HOLDER_PRESENT,
 				.gone_for_ns = fibers.now_ns - n->gone_ns};
+}
+
+/* The pool has no other node, so with one copy there is one log. */
+bool __wrap_replicas_node_is_alone(UNUSED struct volume *v)
+{
+	return !world.knows_other_nodes;
 }
 
 int __wrap_volume_repair(UNUSED struct volume *v)

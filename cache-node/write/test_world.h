@@ -98,6 +98,7 @@ static struct {
 	bool only_counts;                           /* the tables are not checked after each mutation */
 	void (*on_call)(void);
 	bool verbose, delegates, is_starting;
+	bool knows_other_nodes;    /* in test_pair.h: with one log, a node does not count as alone */
 	bool mixes_in_delegations; /* every fourth schedule uses them */
 	void (*on_sync)(int fd);
 	/* Called after each change that Larder makes to the store, with the object that was there or NULL. */

@@ -1,5 +1,6 @@
 /*
  * The records are those of a dataset without a store. Each granted directory also has its path and the hashes of its older names.
+ * An adopted file has its path, name, extents and lease, but its directory may be missing.
  * The clock advances by one for each mutation, so it stays behind that of the masters once they have applied it.
  */
 #include "common/namespace/delegated_tree.h"
@@ -18,8 +19,10 @@
 #include "common/namespace/tree/tree.h"
 
 #define BYTES_MAX         (UINT64_C(6) << 20)
+#define LEASES_MAX        65535u /* see next_lease() */
 #define CHANGE_SLOTS      1024u
-#define TABLE_OLDER_NAMES TABLE_CACHED /* which has no other use here */
+#define TABLE_OLDER_NAMES TABLE_CACHED /* which has no other use here, like the next */
+#define TABLE_ADOPTED     TABLE_DELEGATION
 
 struct delegated_tree {
 	struct kv *kv;           /* owned */
@@ -27,6 +30,7 @@ struct delegated_tree {
 	NsTotals totals;         /* the same */
 	uint32_t format;         /* of the grant */
 	uint32_t made;           /* inodes */
+	uint32_t leases;
 	uint64_t record_bytes;
 	int64_t changed_ns[CHANGE_SLOTS]; /* by inode */
 };
@@ -58,6 +62,7 @@ static struct txn txn_of(struct delegated_tree *tree, const NsRequest *q, NsTota
 			    .now = totals->clock_ns,
 			    .q = q,
 			    .totals = totals,
+			    .omits_blobs = true,
 			    .reply = {NS_INIT(reply), .totals = totals, .now_ns = totals->clock_ns,
 				      .answered_by = tree->delegation.id}};
 }
@@ -72,16 +77,23 @@ static int compare_hashes(const void *left, const void *right)
 static void add_grant(struct txn *t)
 {
 	const NsReply *grant = CONTAINER_OF(t, struct local_txn, txn)->grant;
-	const NsInode *dir = grant->inode;
-	struct key entry = key_id(t, TABLE_ENTRY, dir->parent);
+	const NsInode *n = grant->inode;
+	struct key entry = key_id(t, TABLE_ENTRY, n->parent);
 
-	key_add(&entry, dir->name, strnlen(dir->name, NS_NAME_MAX));
-	key_add(&entry, "/", 1);
-	txn_put_number(t, entry, dir->id);
-	txn_put(t, key_id(t, TABLE_INODE, dir->id), &dir->base);
-	txn_put_bytes(t, key_id(t, TABLE_GRANT, dir->id),
-		      (struct slice){grant->path, strlen(grant->path) + 1});
-	txn_put_bytes(t, key_id(t, TABLE_OLDER_NAMES, dir->id),
+	key_add(&entry, n->name, strnlen(n->name, NS_NAME_MAX));
+	if (S_ISDIR(n->mode))
+		key_add(&entry, "/", 1);
+	txn_put_number(t, entry, n->id);
+	txn_put(t, key_id(t, TABLE_INODE, n->id), &n->base);
+	txn_put_bytes(t, key_id(t, TABLE_GRANT, n->id), (struct slice){grant->path, strlen(grant->path) + 1});
+	if (grant->lease) {
+		txn_put_number(t, key_id(t, TABLE_ADOPTED, n->id), 1);
+		lease_save(t, grant->lease);
+		txn_put_bytes(t, key_id(t, TABLE_EXTENTS, n->id),
+			      (struct slice){grant->extents.data, grant->extents.len});
+		return;
+	}
+	txn_put_bytes(t, key_id(t, TABLE_OLDER_NAMES, n->id),
 		      (struct slice){grant->name_hashes, grant->n_name_hashes * sizeof(uint32_t)});
 }
 
@@ -102,6 +114,8 @@ int delegated_tree_add(struct delegated_tree *tree, NsReply *grant)
 					  .restored_ns = grant->totals->restored_ns,
 					  .policy = grant->totals->policy};
 	}
+	if (grant->lease) /* its replies must count as newer than those that the masters have given about the file */
+		tree->totals.clock_ns = MAX(tree->totals.clock_ns, grant->totals->clock_ns);
 	if (grant->n_name_hashes)
 		qsort(grant->name_hashes, grant->n_name_hashes, sizeof(uint32_t), compare_hashes);
 	local.txn.kv = tree->kv;
@@ -117,19 +131,33 @@ bool delegated_tree_has_made(const struct delegated_tree *tree, uint64_t id)
 	return id - tree->delegation.first_inode < tree->made;
 }
 
-bool delegated_tree_has(const struct delegated_tree *tree, uint64_t id)
+static bool has_record(const struct delegated_tree *tree, enum table table, uint64_t id)
 {
 	static const struct txn no_dataset;
-	const struct key k = key_id(&no_dataset, TABLE_GRANT, id);
-	struct slice path;
+	const struct key k = key_id(&no_dataset, table, id);
+	struct slice value;
 
-	return delegated_tree_has_made(tree, id) ||
-	       kv_get(kv_now(tree->kv), (struct slice){k.bytes, k.len}, &path) == 0;
+	return id && kv_get(kv_now(tree->kv), (struct slice){k.bytes, k.len}, &value) == 0;
+}
+
+bool delegated_tree_has(const struct delegated_tree *tree, uint64_t id)
+{
+	return delegated_tree_has_made(tree, id) || has_record(tree, TABLE_GRANT, id);
+}
+
+bool delegated_tree_has_adopted(const struct delegated_tree *tree, uint64_t id)
+{
+	return has_record(tree, TABLE_ADOPTED, id);
+}
+
+bool delegated_tree_has_lease(const struct delegated_tree *tree, uint64_t lease)
+{
+	return has_record(tree, TABLE_LEASE, lease);
 }
 
 bool delegated_tree_is_full(const struct delegated_tree *tree)
 {
-	return (tree->made && tree->made == tree->delegation.inodes) ||
+	return (tree->made && tree->made == tree->delegation.inodes) || tree->leases == LEASES_MAX ||
 	       MAX(kv_bytes(kv_now(tree->kv)), tree->record_bytes) > BYTES_MAX;
 }
 
@@ -146,6 +174,11 @@ static NsInode *own_inode(struct txn *t, uint64_t id)
 	return inode_get(t, id);
 }
 
+static bool is_adopted(struct txn *t, const NsInode *n)
+{
+	return txn_get_number(t, key_id(t, TABLE_ADOPTED, n->id)) != 0;
+}
+
 /* As inode_path() at the masters. */
 static char *path_of(struct txn *t, const NsInode *n)
 {
@@ -153,6 +186,10 @@ static char *path_of(struct txn *t, const NsInode *n)
 
 	if (!CONTAINER_OF(t, struct local_txn, txn)->asked->path_max)
 		return NULL;
+	if (is_adopted(t, n)) {
+		top = txn_get_bytes(t, key_id(t, TABLE_GRANT, n->id));
+		return txn_printf(t, "%.*s", (int)(top.len - sizeof "/"), (const char *)top.p);
+	}
 	char *path = txn_printf(t, "%s%s", n->name, S_ISDIR(n->mode) ? "/" : "");
 	while (!(top = txn_get_bytes(t, key_id(t, TABLE_GRANT, n->parent))).len) {
 		n = own_inode(t, n->parent);
@@ -198,7 +235,7 @@ static void require_own_file(struct txn *t)
 {
 	const NsInode *n = entry_find(t, t->q->inode, t->q->path);
 
-	txn_require(t, n && !S_ISDIR(n->mode), -EREMOTE);
+	txn_require(t, n && !S_ISDIR(n->mode) && !is_adopted(t, n), -EREMOTE);
 }
 
 static void run_query(struct txn *t)
@@ -221,8 +258,8 @@ NsReply *delegated_tree_query(struct delegated_tree *tree, const NsRequest *q)
 {
 	const NsRequest bare = {.op = q->op, .inode = q->inode, .path = q->path ? q->path : ns_text("")};
 	struct local_txn local = {.txn = txn_of(tree, &bare, &tree->totals), .asked = q};
-	bool is_known =
-		q->op == NS_OP(LOOKUP) || q->op == NS_OP(CONTENT) || (q->op == NS_OP(RESERVE) && q->to_inode);
+	bool is_known = q->op == NS_OP(LOOKUP) || (q->op == NS_OP(CONTENT) && !q->prefers_base) ||
+			(q->op == NS_OP(RESERVE) && q->to_inode);
 	NsReply *reply =
 		is_known && txn_run(&local.txn, run_query) == 0 ? ns_reply_copy(&local.txn.reply) : NULL;
 
@@ -263,8 +300,12 @@ static void run_mutation(struct txn *t)
 		t->reply.to_path = check_new_path(t, t->reply.inode);
 		break;
 	case NS_OP(SETATTR):
-		(void)own_inode(t, q->inode);
+		txn_require(t, !is_adopted(t, own_inode(t, q->inode)), -EREMOTE);
 		ns_op_setattr(t);
+		break;
+	case NS_OP(ACQUIRE): /* only the masters know whether a lock was lost */
+		txn_require(t, is_adopted(t, own_inode(t, q->inode)) && !q->n_locks, -EREMOTE);
+		ns_op_acquire(t);
 		break;
 	default:
 		txn_require(t,
@@ -279,13 +320,23 @@ static void run_mutation(struct txn *t)
 /* Leases have to look random, because scrubbing goes by their order. An odd factor keeps them distinct. */
 static uint64_t next_lease(const struct delegated_tree *tree)
 {
-	return tree->delegation.id | (tree->delegation.id + tree->made) * 40503 << 48;
+	return tree->delegation.id | (tree->delegation.id + tree->leases) * 40503 << 48;
+}
+
+/* 0 if the copy lacks the file @id. */
+static uint64_t version_of(struct delegated_tree *tree, uint64_t id)
+{
+	CLEANUP(ns_reply_free)
+	NsReply *found = delegated_tree_query(tree, &(NsRequest){NS_REQUEST(LOOKUP), .inode = id});
+
+	return found && found->inode ? found->inode->version : 0;
 }
 
 NsReply *delegated_tree_apply(struct delegated_tree *tree, NsRequest q,
 			      uint8_t ret_record[DELEGATED_REQUEST_MAX], size_t *ret_len)
 {
 	NsInode attributes = q.attributes ? *q.attributes : (NsInode){NS_INIT(inode)};
+	NsInode expected = {NS_INIT(inode)};
 	NsTotals totals = tree->totals;
 	const NsPolicy *policy = TAKE(q.policy);
 
@@ -294,11 +345,18 @@ NsReply *delegated_tree_apply(struct delegated_tree *tree, NsRequest q,
 	q.delegation = tree->delegation.id;
 	q.attributes = &attributes;
 	q.exclusive |= q.op == NS_OP(RENAME);
-	if (q.op == NS_OP(COMMIT) || q.op == NS_OP(RELEASE)) /* repeating them is harmless */
+	if (q.op == NS_OP(ACQUIRE) || q.op == NS_OP(COMMIT) ||
+	    q.op == NS_OP(RELEASE)) /* repeating them is harmless */
 		q.client = q.client_sequence = 0;
-	if (q.op == NS_OP(CREATE)) {
+	bool takes_lease = q.lease && (q.op == NS_OP(CREATE) || q.op == NS_OP(ACQUIRE));
+
+	if (takes_lease)
+		q.lease = next_lease(tree);
+	if (q.op == NS_OP(CREATE))
 		attributes.id = tree->delegation.first_inode + tree->made;
-		q.lease = q.lease ? next_lease(tree) : 0;
+	if (q.op == NS_OP(ACQUIRE)) {
+		expected.version = version_of(tree, q.inode);
+		q.expected = &expected;
 	}
 	if (larder__ns__request__get_packed_size(&q) > DELEGATED_REQUEST_MAX)
 		return NULL;
@@ -321,6 +379,7 @@ NsReply *delegated_tree_apply(struct delegated_tree *tree, NsRequest q,
 
 	tree->totals.clock_ns = totals.clock_ns;
 	tree->made += q.op == NS_OP(CREATE);
+	tree->leases += takes_lease;
 	tree->record_bytes += *ret_len;
 	for (size_t i = 0; i < reply->n_items; i++)
 		tree->changed_ns[reply->items[i]->id % CHANGE_SLOTS] = totals.clock_ns;

@@ -17,13 +17,17 @@ MUST_CHECK struct delegated_tree *delegated_tree_new(void);
 /* Accepts NULL; returns NULL. */
 struct delegated_tree *delegated_tree_free(struct delegated_tree *tree);
 
-/* Adds the directory of a reply to DELEGATE, and sorts its name_hashes. 0 or -ENOMEM. */
+/* Adds the directory or file of a reply to DELEGATE, and sorts its name_hashes. 0 or -ENOMEM. */
 MUST_CHECK int delegated_tree_add(struct delegated_tree *tree, NsReply *grant);
 
 /* Whether it has the inode @id; whether it has made it; whether it can take no more. */
 bool delegated_tree_has(const struct delegated_tree *tree, uint64_t id);
 bool delegated_tree_has_made(const struct delegated_tree *tree, uint64_t id);
 bool delegated_tree_is_full(const struct delegated_tree *tree);
+
+/* Whether @id is an older file that it has got from the masters; whether @lease is the present one of any of its files. */
+bool delegated_tree_has_adopted(const struct delegated_tree *tree, uint64_t id);
+bool delegated_tree_has_lease(const struct delegated_tree *tree, uint64_t lease);
 
 /* The reply to a query, which the caller frees; NULL if the masters have to answer. */
 MUST_CHECK NsReply *delegated_tree_query(struct delegated_tree *tree, const NsRequest *q);

@@ -35,6 +35,11 @@ static const struct wording released[] = {
 		 100},
 	[NS_REASON(LOG_AWAY)] = {"new files in this directory are only in the log of node ",
 				 ", which is away", 0},
+	[NS_REASON(FILE_LOG_LOST)] =
+		{"the newest writes to this file may be lost with their nodes; larder pending --discard of FILE/. accepts that",
+		 "", 100},
+	[NS_REASON(FILE_LOG_AWAY)] = {"the newest writes to this file are only in the log of node ",
+				      ", which is away", 0},
 	[NS_REASON(TOO_MANY_HOLES)] =
 		{"not uploaded, because it has ",
 		 " GiB of holes; larder pending --retry or larder flush sends them as zeros", 100},

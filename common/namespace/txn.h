@@ -106,7 +106,8 @@ struct txn {
 	size_t item_count;
 	struct txn_garbage *garbage;
 	struct txn_charge *charges;
-	bool replayed; /* the reply is that to an earlier delivery */
+	bool replayed;    /* the reply is that to an earlier delivery */
+	bool omits_blobs; /* the records are the copy of a delegation's holder, which has none for blobs */
 	NsReply reply;
 	NsTotals *totals;
 	const NsPolicy *policy; /* NULL until policy_of() has read it */

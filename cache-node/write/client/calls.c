@@ -313,8 +313,8 @@ static int fail_for_delegation(struct volume *v, const NsDelegation *d)
 {
 	struct err err = {0};
 
-	(void)err_set(&err, -EIO, "its newest files are only on node %s; see larder lost", d->node);
-	return volume_fail(v, "a directory is unavailable", err.text);
+	(void)err_set(&err, -EIO, "its newest changes are only on node %s; see larder lost", d->node);
+	return volume_fail(v, "a directory or file is unavailable", err.text);
 }
 
 int volume_end_synchronous(struct volume *v, uint64_t id)

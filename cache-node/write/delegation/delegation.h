@@ -1,10 +1,17 @@
 /*
- * delegation - lets a node answer the requests for new files in its own directories (docs/design/delegation.md).
+ * delegation - lets a node answer the requests for new files in its own directories, and for files that it keeps writing
+ * (docs/design/delegation.md).
  */
 #ifndef CACHE_NODE_WRITE_DELEGATION_DELEGATION_H
 #define CACHE_NODE_WRITE_DELEGATION_DELEGATION_H
 
 #include "cache-node/write/staging/staging.h"
+
+/* ---- grant.c ---- */
+
+/* A small COMMIT under @lease has taken the file @id from the version @base to @version. Asks for the file if that happens often.
+ * The caller keeps other commits of it out. */
+void delegation_note_commit(struct volume *v, uint64_t id, uint64_t lease, uint64_t base, uint64_t version);
 
 /* ---- holder.c ---- */
 
@@ -17,7 +24,7 @@ MUST_CHECK int delegation_answer(struct volume *v, const NsRequest *q, bool is_r
 void delegation_recall_own(struct volume *v, uint64_t id);
 int64_t delegation_lease_end(struct volume *v, uint64_t id, const NsReply *reply);
 
-/* Whether the current delegation has issued @lease. */
+/* Whether the current delegation has issued or adopted @lease. */
 bool delegation_has_lease(struct volume *v, uint64_t lease);
 
 /* A reply with the inode @id from the current delegation, which may be outdated; else NULL. The caller frees it. */
@@ -28,7 +35,7 @@ MUST_CHECK NsReply *delegation_inode(struct volume *v, uint64_t id);
 MUST_CHECK NsReply *delegation_commit(struct volume *v, NsRequest q, void *data, struct blob_label *label,
 				      bool *ret_recorded);
 
-/* Waits until the creation and the attributes of the file @id are durable, or with 0 those of all files. */
+/* Waits until the creation, the lease and the attributes of the file @id are durable, or with 0 those of all files. */
 MUST_CHECK int delegation_sync(struct volume *v, uint64_t id);
 
 /* Waits until the masters have all that this node has answered itself. */

@@ -6,16 +6,30 @@
 #include "cache-node/write/delegation/private.h"
 #include "common/base/mem.h"
 
-#define HELD_MAX        4u /* by all volumes of a worker, each with up to 12 MiB of memory */
-#define DIRECTORIES_MAX 128u
-#define MISSES_MAX      6u /* each doubles the burst that the next delegation needs */
+#define HELD_MAX   4u /* by all volumes of a worker, each with up to 12 MiB of memory */
+#define GRANTS_MAX 128u
+#define MISSES_MAX 6u /* each doubles the burst that the next delegation needs */
 
 enum kind { KIND_NONE, KIND_LOGGED, KIND_SYNCHRONOUS };
 
 static void note_miss(struct delegation_demand *demand)
 {
 	demand->misses = MIN(demand->misses + 1, MISSES_MAX);
-	demand->creates.count = 0;
+	demand->requests.count = 0;
+}
+
+/* A recall costs the other node a wait, so one that comes early counts against the file however busy it was. */
+static void note_end_for_file(const struct delegation *d, struct busy_file *b)
+{
+	bool was_short = d->was_recalled && clock_boot_ns() - d->began_ns < NS_PER_S;
+
+	if (was_short || b->commits < d->volume->all->config.burst_files)
+		note_miss(&b->demand);
+	else
+		b->demand.misses = 0;
+	if (d->was_recalled)
+		b->demand.requests.count = 0;
+	b->delegation = 0;
 }
 
 void delegation_note_end(struct delegation *d)
@@ -26,20 +40,26 @@ void delegation_note_end(struct delegation *d)
 
 	ASSERT_LOCKED(&v->delegations->lock);
 	/* Others use that directory too, and must not have to recall it again and again. */
-	if (d->creates < v->all->config.burst_files || (d->is_synchronous && d->was_recalled))
+	bool is_miss = d->creates < v->all->config.burst_files || (d->is_synchronous && d->was_recalled);
+
+	if (d->has_directories && is_miss)
 		note_miss(demand);
-	else
+	else if (d->has_directories)
 		demand->misses = 0;
+	for (size_t i = 0; i < BUSY_FILES_MAX; i++)
+		if (v->delegations->busy_files[i].delegation == d->id)
+			note_end_for_file(d, &v->delegations->busy_files[i]);
 	d->state = DELEGATION_ENDED;
 	v->delegations->current = NULL;
 	v->all->delegation_count--;
 }
 
-static bool is_burst(const struct volume *v, struct delegation_demand *demand)
+/* Counts a request. Returns whether more than @least have come in quick succession, or more after misses. */
+static bool is_burst(struct delegation_demand *demand, unsigned least)
 {
-	if (clock_mono_ns() - demand->creates.last_ns > NS_PER_S)
+	if (clock_mono_ns() - demand->requests.last_ns > NS_PER_S)
 		demand->misses = 0;
-	return write_burst_add(&demand->creates) > v->all->config.burst_files << demand->misses;
+	return write_burst_add(&demand->requests) > least << demand->misses;
 }
 
 /* The kernel has just looked the directory up, so it is cached unless it was delegated, or other nodes keep changing it. */
@@ -69,19 +89,19 @@ static enum kind wanted_kind(struct volume *v, const NsRequest *q)
 	bool is_covered = d && delegated_tree_has(d->tree, q->inode);
 	enum kind held = !d ? KIND_NONE : d->is_synchronous ? KIND_SYNCHRONOUS : KIND_LOGGED;
 	enum kind kind = is_covered ? held : kind_for(v, q->inode);
-	bool pays = is_burst(v, &all->logged_demand);
+	bool pays = is_burst(&all->logged_demand, v->all->config.burst_files);
 
 	if (kind == KIND_SYNCHRONOUS && S_ISDIR(q->attributes->mode))
 		kind = KIND_NONE;
 	if (kind == KIND_SYNCHRONOUS)
-		pays = is_burst(v, &all->synchronous_demand);
+		pays = is_burst(&all->synchronous_demand, v->all->config.burst_files);
 	else
-		all->synchronous_demand.creates.count = 0;
+		all->synchronous_demand.requests.count = 0;
 	if (!d)
 		return pays ? kind : KIND_NONE;
 	if (held == KIND_SYNCHRONOUS && kind == KIND_LOGGED && pays)
 		delegation_stop(d);
-	return kind == held && d->state == DELEGATION_OPEN && !is_covered &&
+	return kind == held && d->state == DELEGATION_OPEN && !is_covered && (pays || d->has_directories) &&
 			       d->refused[q->inode % REFUSALS_MAX] != q->inode
 		       ? kind
 		       : KIND_NONE;
@@ -105,6 +125,7 @@ static struct delegation *delegation_new(struct volume *v, bool is_synchronous)
 				 .is_synchronous = is_synchronous,
 				 .refs = 1,
 				 .tree = tree,
+				 .began_ns = clock_boot_ns(),
 				 .until_ns = clock_boot_ns() + NS_DELEGATION_NS,
 				 .used_ns = clock_boot_ns(),
 				 .clock_offset_ns = INT64_MIN};
@@ -112,18 +133,48 @@ static struct delegation *delegation_new(struct volume *v, bool is_synchronous)
 	return d;
 }
 
-/* A reference to the delegation that is to get a directory, or NULL. */
-static struct delegation *join_or_make(struct volume *v, bool is_synchronous, bool *ret_is_new)
+static struct busy_file *find_busy_file(struct volume_delegations *all, uint64_t id)
+{
+	struct busy_file *oldest = all->busy_files;
+
+	ASSERT_LOCKED(&all->lock);
+	for (struct busy_file *b = all->busy_files; b < all->busy_files + BUSY_FILES_MAX; b++) {
+		if (b->id == id)
+			return b;
+		if (b->demand.requests.last_ns < oldest->demand.requests.last_ns)
+			oldest = b;
+	}
+	*oldest = (struct busy_file){.id = id};
+	return oldest;
+}
+
+/* What to ask for. */
+struct wanted_grant {
+	uint64_t inode;
+	uint64_t lease; /* 0: it is a directory */
+	bool is_synchronous;
+};
+
+/* A reference to the delegation that is to get @g, or NULL. */
+static struct delegation *join_or_make(struct volume *v, struct wanted_grant g, bool *ret_is_new)
 {
 	struct volume_delegations *all = v->delegations;
 
 	LOCK_GUARD(&all->lock);
 	*ret_is_new = !all->current;
-	struct delegation *d = all->current = all->current ? all->current : delegation_new(v, is_synchronous);
-	if (d && ++d->directories > DIRECTORIES_MAX)
+	struct delegation *d = all->current =
+		all->current ? all->current : delegation_new(v, g.is_synchronous);
+	if (d && ++d->grants > GRANTS_MAX)
 		delegation_stop(d);
-	if (!d || d->is_synchronous != is_synchronous || (!*ret_is_new && d->state != DELEGATION_OPEN))
+	if (!d || d->is_synchronous != g.is_synchronous || (!*ret_is_new && d->state != DELEGATION_OPEN))
 		return NULL;
+	if (g.lease) {
+		struct busy_file *b = find_busy_file(all, g.inode);
+
+		b->delegation = d->id;
+		b->commits = 0;
+	}
+	d->has_directories |= !g.lease;
 	d->refs++;
 	return d;
 }
@@ -135,7 +186,7 @@ static int begin_logs(struct delegation *d)
 	NsLogRecord begin = {NS_INIT(log_record), .delegation = d->id};
 	struct namespace_reply batch = {0};
 	struct log_range range = {0};
-	/* With one log, its directories would be unusable while this node is away. */
+	/* With one log, what it covers would be unusable while this node is away. */
 	size_t logs = MAX(volume_copies(v), replicas_pool(v).others && !d->is_synchronous ? 2u : 1u);
 	int r = replicas_choose(v, d->id, logs, &d->logs);
 
@@ -151,20 +202,20 @@ static int begin_logs(struct delegation *d)
 	return r;
 }
 
-static void ask_for(struct delegation *d, uint64_t dir)
+static void ask_for(struct delegation *d, struct wanted_grant g)
 {
 	CLEANUP(ns_reply_free) NsReply *grant = NULL;
 	int64_t asked_ns = clock_boot_ns();
 	int r = volume_send(d->volume, &(struct volume_once){0},
-			    (NsRequest){NS_REQUEST(DELEGATE), .delegation = d->id, .inode = dir,
-					.logs = d->logs.names,
+			    (NsRequest){NS_REQUEST(DELEGATE), .delegation = d->id, .inode = g.inode,
+					.lease = g.lease, .logs = d->logs.names,
 					.n_logs = d->is_synchronous ? 1 : d->logs.count,
 					.synchronous = d->is_synchronous},
 			    &grant);
 
 	LOCK_GUARD(&d->volume->delegations->lock);
 	if (r && grant && d->state == DELEGATION_OPEN) {
-		d->refused[dir % REFUSALS_MAX] = dir;
+		d->refused[g.inode % REFUSALS_MAX] = g.inode;
 	} else if (r || delegated_tree_add(d->tree, grant) != 0) {
 		delegation_stop(d);
 	} else if (d->state < DELEGATION_ENDING) {
@@ -174,26 +225,70 @@ static void ask_for(struct delegation *d, uint64_t dir)
 	}
 }
 
-void delegation_consider(struct volume *v, const NsRequest *q)
+static void obtain(struct volume *v, struct wanted_grant g)
 {
 	bool is_new;
 
-	if (v->all->config.without_delegation || volume_writes_through(v) || volume_evicts(v))
+	if (!lease_cache_session(volume_cache(v)) || !replicas_pool(v).has_self || volume_is_nearly_full(v))
 		return;
-	enum kind kind = wanted_kind(v, q);
-
-	if (kind == KIND_NONE || !lease_cache_session(volume_cache(v)) || !replicas_pool(v).has_self ||
-	    volume_is_nearly_full(v))
-		return;
-	CLEANUP(delegation_unref) struct delegation *d = join_or_make(v, kind == KIND_SYNCHRONOUS, &is_new);
+	CLEANUP(delegation_unref) struct delegation *d = join_or_make(v, g, &is_new);
 	if (!d)
 		return;
 	if (is_new)
 		write_log_pin(v, &d->pin, false);
 	if (!is_new || begin_logs(d) == 0)
-		ask_for(d, q->inode);
+		ask_for(d, g);
 	else
 		delegation_recall_own(v, d->id);
 	if (is_new)
 		blocking_pool_add(&v->sender, &d->sender);
+}
+
+static bool may_delegate(const struct volume *v)
+{
+	return !v->all->config.without_delegation && !volume_writes_through(v) && !volume_evicts(v);
+}
+
+/* What this node has not made must stay usable for the others if it is lost, which takes a second log. */
+static bool may_adopt(struct volume *v)
+{
+	return ns_format_has(v->format, NS_ADOPTIONS) &&
+	       (volume_copies(v) > 1 || replicas_pool(v).others || replicas_node_is_alone(v));
+}
+
+void delegation_consider(struct volume *v, const NsRequest *q)
+{
+	enum kind kind = may_delegate(v) ? wanted_kind(v, q) : KIND_NONE;
+
+	if (kind != KIND_NONE)
+		obtain(v, (struct wanted_grant){q->inode, .is_synchronous = kind == KIND_SYNCHRONOUS});
+}
+
+/* Only this node's commits in a row count, so nodes that take turns stay with the masters. A synchronous delegation makes way. */
+static bool wants_file(struct volume *v, uint64_t id, uint64_t base, uint64_t version)
+{
+	struct volume_delegations *all = v->delegations;
+
+	LOCK_GUARD(&all->lock);
+	struct delegation *d = all->current;
+	struct busy_file *b = find_busy_file(all, id);
+
+	if (b->version != base)
+		b->demand.requests.count = 0;
+	b->version = version;
+	bool pays = is_burst(&b->demand, MAX(v->all->config.burst_files, 1u));
+
+	if (!d)
+		return pays;
+	if (d->is_synchronous && pays)
+		delegation_stop(d);
+	b->commits += delegated_tree_has_adopted(d->tree, id);
+	return pays && d->state == DELEGATION_OPEN && !delegated_tree_has(d->tree, id) &&
+	       d->refused[id % REFUSALS_MAX] != id;
+}
+
+void delegation_note_commit(struct volume *v, uint64_t id, uint64_t lease, uint64_t base, uint64_t version)
+{
+	if (may_delegate(v) && may_adopt(v) && wants_file(v, id, base, version))
+		obtain(v, (struct wanted_grant){id, .lease = lease});
 }

@@ -136,7 +136,8 @@ int delegation_return_own(struct volume *v)
 
 static bool owns_lease(const struct delegation *d, uint64_t lease)
 {
-	return (lease & NS_DELEGATION_BITS) == d->id;
+	ASSERT_LOCKED(&d->volume->delegations->lock);
+	return (lease & NS_DELEGATION_BITS) == d->id || delegated_tree_has_lease(d->tree, lease);
 }
 
 static bool has_room(void *delegation)
@@ -217,12 +218,12 @@ static NsReply *apply_and_enqueue(struct delegation *d, const NsRequest *q, NsLo
 	return reply;
 }
 
-/* Nothing is promised for a new file before its first close or fsync, and nobody waits for a RELEASE. */
+/* Nothing is promised for a new file or a write before the next close or fsync, and nobody waits for a RELEASE. */
 static bool needs_flush(const NsRequest *q, const NsReply *reply)
 {
 	if (q->op == NS_OP(CREATE) || q->op == NS_OP(SETATTR))
 		return !reply->inode->unfinished;
-	return q->op != NS_OP(RELEASE);
+	return q->op != NS_OP(ACQUIRE) && q->op != NS_OP(RELEASE);
 }
 
 static bool is_logged(struct delegation *d)
@@ -239,7 +240,7 @@ static NsReply *mutate(struct delegation *d, const NsRequest *q, NsLogRecord ent
 	if (!reply)
 		return NULL;
 	bool is_safe = needs_flush(q, reply) ? delegation_make_durable(d, entry.sequence) : is_logged(d);
-	if (q->op != NS_OP(RELEASE))
+	if (q->op != NS_OP(ACQUIRE) && q->op != NS_OP(RELEASE))
 		watch_note_own_change(d->volume, reply);
 	return is_safe ? reply : ns_reply_free(reply);
 }
@@ -259,7 +260,7 @@ NsReply *delegation_commit(struct volume *v, NsRequest q, void *data, struct blo
 				   .label = {label->len, label->bytes}};
 
 	*ret_recorded = false;
-	if (!d || !owns_lease(d, q.lease) || d->logs.count < volume_spec(v)->write.replicas)
+	if (!d || !delegation_has_lease(v, q.lease) || d->logs.count < volume_spec(v)->write.replicas)
 		return NULL;
 	held.holders = d->logs.names;
 	held.n_holders = d->logs.count;
@@ -277,7 +278,9 @@ NsReply *delegation_commit(struct volume *v, NsRequest q, void *data, struct blo
 static uint64_t last_record_for(struct delegation *d, uint64_t id)
 {
 	LOCK_GUARD(&d->volume->delegations->lock);
-	return !id || delegated_tree_has_made(d->tree, id) ? d->queued : 0;
+	return !id || delegated_tree_has_made(d->tree, id) || delegated_tree_has_adopted(d->tree, id)
+		       ? d->queued
+		       : 0;
 }
 
 int delegation_sync(struct volume *v, uint64_t id)
@@ -291,15 +294,27 @@ int delegation_sync(struct volume *v, uint64_t id)
 
 /* ---- routing ---- */
 
-/* The masters recall a delegation for its directories, but not for files that they have yet to hear of. */
+static bool is_about_locks(const NsRequest *q)
+{
+	return q->op == NS_OP(LOCK) || q->op == NS_OP(TEST_LOCK) || q->op == NS_OP(DELEGATE_LOCKS) ||
+	       q->op == NS_OP(RETURN_LOCKS);
+}
+
+/* The masters recall a delegation for its directories, but not for files that they have yet to hear of. Locks are no part of an
+ * inode. */
+static bool must_end_for_inode(struct delegation *d, const NsRequest *q, uint64_t id)
+{
+	if (delegated_tree_has_adopted(d->tree, id))
+		return !is_about_locks(q);
+	return is_open(d) ? delegated_tree_has_made(d->tree, id) : delegated_tree_has(d->tree, id);
+}
+
 static bool must_end_for(struct delegation *d, const NsRequest *q)
 {
 	LOCK_GUARD(&d->volume->delegations->lock);
-	bool (*covers)(const struct delegated_tree *, uint64_t) =
-		is_open(d) ? delegated_tree_has_made : delegated_tree_has;
-
-	return q->op == NS_OP(MEASURE) || covers(d->tree, q->inode) || covers(d->tree, q->to_inode) ||
-	       owns_lease(d, q->lease) || (q->n_entries && covers(d->tree, q->entries[0]->id)) ||
+	return q->op == NS_OP(MEASURE) || must_end_for_inode(d, q, q->inode) ||
+	       must_end_for_inode(d, q, q->to_inode) || owns_lease(d, q->lease) ||
+	       (q->n_entries && must_end_for_inode(d, q, q->entries[0]->id)) ||
 	       (q->n_leases && owns_lease(d, q->leases[0]));
 }
 
@@ -323,7 +338,8 @@ NsReply *delegation_inode(struct volume *v, uint64_t id)
 static bool may_apply(struct delegation *d, const NsRequest *q)
 {
 	LOCK_GUARD(&d->volume->delegations->lock);
-	return !q->filler && (owns_lease(d, q->lease) || delegated_tree_has(d->tree, q->inode));
+	return !q->filler && !is_about_locks(q) &&
+	       (owns_lease(d, q->lease) || delegated_tree_has(d->tree, q->inode));
 }
 
 static bool is_about_files(const NsRequest *q)

@@ -10,7 +10,8 @@
 #include "common/namespace/batch.h"
 #include "common/namespace/delegated_tree.h"
 
-#define REFUSALS_MAX 64u
+#define REFUSALS_MAX   64u
+#define BUSY_FILES_MAX 128u
 
 /* A request that the masters lack. */
 struct record {
@@ -39,23 +40,32 @@ struct delegation {
 	enum { LOGS_IDLE, LOGS_SYNCING, LOGS_FAILED } logs_state;
 	bool is_sending; /* a writer has taken records from the queue, and may put them back */
 	bool was_recalled;
-	struct delegated_tree *tree; /* owned */
-	int64_t until_ns, used_ns;   /* by clock_boot_ns() */
-	int64_t clock_offset_ns;     /* from there to the masters' clock, or a little less */
-	int64_t stamp_ns;            /* of the last record */
+	struct delegated_tree *tree;         /* owned */
+	int64_t began_ns, until_ns, used_ns; /* by clock_boot_ns() */
+	int64_t clock_offset_ns;             /* from there to the masters' clock, or a little less */
+	int64_t stamp_ns;                    /* of the last record */
 	struct list queue;
 	uint64_t queued, durable,
 		sent; /* the last record that is in this node's log; synced in all; at the masters */
 	struct log_range range; /* of the queued ones */
-	unsigned creates, directories;
+	unsigned creates, grants;
+	bool has_directories;             /* it has asked for one */
 	uint8_t pushed[PEER_RECORDS_MAX]; /* only for the thread that syncs the logs */
-	uint64_t refused[REFUSALS_MAX];   /* directories, by their ids */
+	uint64_t refused[REFUSALS_MAX];   /* directories and files, by their ids */
 };
 
-/* For one kind of delegation. */
+/* For one kind of delegation, or for one file. */
 struct delegation_demand {
-	struct write_burst creates;
-	unsigned misses; /* delegations in a row that were not worth their cost */
+	struct write_burst requests; /* creates, or commits */
+	unsigned misses;             /* delegations in a row that were not worth their cost */
+};
+
+/* A file that this node has committed lately. */
+struct busy_file {
+	uint64_t id, version;
+	struct delegation_demand demand;
+	uint64_t delegation; /* for which it was last wanted, until that ends */
+	unsigned commits;    /* since then */
 };
 
 struct volume_delegations {
@@ -73,6 +83,7 @@ struct volume_delegations {
 	struct delegation *current;  /* a reference, or NULL */
 	struct delegation_demand logged_demand, synchronous_demand;
 	uint64_t synchronous_dir; /* the last one that was found to need that kind */
+	struct busy_file busy_files[BUSY_FILES_MAX];
 };
 
 /* ---- holder.c ---- */

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cache-node/write/file/compaction.h"
 #include "cache-node/write/file/private.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
@@ -198,11 +199,16 @@ static int commit_writes(struct volume_file *f, enum commit_reason reason, NsReq
 		       .attributes = &(NsInode){NS_INIT(inode), .size = f->size, .mtime = f->mtime,
 						.mode = f->attributes.mode, .uid = f->attributes.uid,
 						.gid = f->attributes.gid, .atime = f->attributes.atime}};
-	int r = !blobs ? -ENOMEM : commit_to_log(f, q, &reply) ? 0 : sync_blobs(f, &q);
-	if (r)
-		return r;
-	if (!reply)
+	bool is_logged = blobs && commit_to_log(f, q, &reply);
+	int r = is_logged && !reply ? volume_send(f->volume, NULL, q, &reply) : 0;
+
+	/* If the masters have refused the record, they lack its blob. */
+	if (!is_logged || r == -EINVAL) {
+		reply = ns_reply_free(reply);
+		if ((r = blobs ? sync_blobs(f, &q) : -ENOMEM) != 0)
+			return r;
 		r = volume_send(f->volume, NULL, q, &reply);
+	}
 	/* The lease has ended, but a sync has acknowledged every write. */
 	if (r == -ESTALE && !f->dirty_ns && f->reported >= COMMIT_SYNC && !progress) {
 		file_apply(f, FILE_COMMITTED);
@@ -261,17 +267,34 @@ static int compact(struct volume_file *f, enum commit_reason reason, bool has_de
 	return commit_writes(f, reason, NULL);
 }
 
+/* Looking for dead data takes a request to the masters, so under a delegation some is left to gather first. */
+static bool has_data_to_compact(struct volume_file *f, uint64_t overwritten_bytes)
+{
+	f->uncompacted_bytes += overwritten_bytes;
+	if (!f->uncompacted_bytes ||
+	    (f->uncompacted_bytes < COMPACTION_SLACK_BYTES && delegation_has_lease(f->volume, f->lease)))
+		return false;
+	f->uncompacted_bytes = 0;
+	return true;
+}
+
 static int commit(struct volume_file *f, enum commit_reason reason, NsRequest *progress)
 {
 	bool is_dirty = file_state(f).data == DATA_DIRTY;
 
 	if (is_dirty)
 		file_stage_small_object(f);
-	bool has_dead_data = f->overwritten_bytes != 0;
+	uint64_t base = f->base_version, overwritten_bytes = f->overwritten_bytes;
+	bool is_small = f->uncommitted_bytes <= BLOB_BLOCK_BYTES;
 	int r = commit_writes(f, reason, progress);
 
 	/* An upload that follows makes compaction needless. */
-	return r || !is_dirty || progress || file_has_failed(f) ? r : compact(f, reason, has_dead_data);
+	if (r || !is_dirty || progress || file_has_failed(f))
+		return r;
+	r = compact(f, reason, has_data_to_compact(f, overwritten_bytes));
+	if (!r && is_small && file_is_linked(f) && !f->recalled)
+		delegation_note_commit(f->volume, f->id, f->lease, base, volume_file_version(f));
+	return r;
 }
 
 int file_commit(struct volume_file *f, NsRequest *progress)

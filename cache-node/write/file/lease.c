@@ -87,9 +87,10 @@ void file_begin_lease(struct volume_file *f, uint64_t lease)
 }
 
 /* Each attempt asks the holder to hand the file over, which may upload it first. A signal ends only a long wait, since many
- * programs do not expect that. */
-static int await_lease(struct volume_file *f, uint64_t lease)
+ * programs do not expect that. A delegation chooses the lease itself. */
+static int await_lease(struct volume_file *f, uint64_t *ret_lease)
 {
+	uint64_t lease = random_id();
 	const struct volume_waiter *waiter = volume_current_waiter();
 	int64_t timeout_ns = f->shared ? OUTAGE_TIMEOUT_NS : LEASE_WAIT_NS;
 	struct wait w = wait_begin(f->volume, EVENT_NONE, timeout_ns);
@@ -104,6 +105,8 @@ static int await_lease(struct volume_file *f, uint64_t lease)
 			continue;
 		if (r == -ESTALE && file_import_again(f))
 			continue;
+		if (!r)
+			*ret_lease = reply->answered_by ? reply->inode->lease : lease;
 		if (r != -EBUSY)
 			return r;
 		if (reply->lease && reply->lease->id != holder) {
@@ -120,10 +123,10 @@ static int await_lease(struct volume_file *f, uint64_t lease)
 
 static int acquire(struct volume_file *f)
 {
-	uint64_t lease = random_id();
+	uint64_t lease = 0;
 
 	watch_use(f->volume);
-	int r = await_lease(f, lease);
+	int r = await_lease(f, &lease);
 
 	if (r)
 		return r;

@@ -149,7 +149,9 @@ struct volume_file {
 	int64_t leased_ns;            /* when it got the lease */
 	uint64_t overwritten_bytes;   /* staged bytes that the uncommitted writes have replaced or removed */
 	uint64_t compact_at_bytes;    /* so many of those cause a commit */
-	struct blob_usage *usage;     /* owned; as of the last compaction */
+	uint64_t
+		uncompacted_bytes; /* the same of earlier commits, whose compaction a delegation has put off */
+	struct blob_usage *usage;  /* owned; as of the last compaction */
 	size_t usage_count;
 
 	pthread_mutex_t lock; /* guards the rest; those after `content` are changed under both locks */

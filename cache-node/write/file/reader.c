@@ -72,9 +72,19 @@ bool file_import_again(struct volume_file *f)
 	       found->inode->id == f->id;
 }
 
+static bool is_current_in_delegation(struct volume_file *f)
+{
+	CLEANUP(content_unref) struct content *c = file_content(f);
+
+	return c && c->reply->answered_by && file_is_loaded(f) &&
+	       volume_lease_end(f->volume, 0, NULL, f->id, c->reply);
+}
+
 int file_revalidate(struct volume_file *f)
 {
 	watch_use(f->volume);
+	if (is_current_in_delegation(f))
+		return 0;
 	CLEANUP(ns_reply_free) NsReply *cached = lease_cache_inode(volume_cache(f->volume), f->id, true);
 	if (!cached || cached->inode->suspended_lease ||
 	    (cached->inode->lease && !file_is_loaded(f))) /* it may be that of a former worker */
@@ -196,6 +206,10 @@ static int relocate(struct volume_file *f, const struct content *stale, struct w
 	CLEANUP(content_unref) struct content *now = file_content(f);
 	if (!has_same_location(now, stale))
 		return 0;
+	if (now->reply->answered_by) { /* only the masters know of uploads and of the store */
+		r = delegation_return_own(f->volume);
+		return r ? r : wait_next(w) == 0 ? 0 : -EIO;
+	}
 	if (now->reply->pending)
 		return wait_next(w) == 0 ? 0 : -EIO;
 	if (now->reply->inode->parent) /* someone else changed the object; the next open finds the new one */

@@ -253,6 +253,13 @@ struct pool replicas_pool(struct volume *v)
 	return (struct pool){count - has_self, has_self || !count};
 }
 
+bool replicas_node_is_alone(struct volume *v)
+{
+	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
+
+	return !members || members->list->n_nodes == 1;
+}
+
 /* A copy on a draining node is better than none: that node hands it on before it goes. */
 int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, enum spread how, struct holders *h)
 {

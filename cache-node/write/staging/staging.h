@@ -163,6 +163,9 @@ struct pool {
 /* As this node knows it now. */
 struct pool replicas_pool(struct volume *v);
 
+/* Whether it knows of no other running node, with or without a tier. */
+bool replicas_node_is_alone(struct volume *v);
+
 /* What has become of the holders of a blob that cannot be read. */
 struct absence {
 	enum { HOLDER_PRESENT, HOLDERS_GONE, HOLDER_AWAY } state; /* away also if that is unknown */

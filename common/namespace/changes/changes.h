@@ -537,13 +537,20 @@ bool delegation_postpones(struct txn *t, NsChange *c);
 /* The request has taken @path, which may be NULL, out of the directory @dir. */
 void delegation_note_removal(struct txn *t, uint64_t dir, const char *path);
 
-/* Makes a change that stands for the unsent files of @d in @directory. */
-void change_add_placeholder(struct txn *t, const NsDelegation *d, const char *directory);
+/* Whether the store can do without the file @n for the time of a delegation, and nothing that it is doing depends on it. */
+bool change_allows_adoption(struct txn *t, const NsInode *n);
+
+/* Makes a change that stands for the unsent records of @d about @granted, whose @path ends in a slash. */
+void change_add_placeholder(struct txn *t, const NsDelegation *d, const NsInode *granted, const char *path);
+
+/* Before something at @path takes the place of a commit file in the order: recalls the adopted files that it has to wait for,
+ * and fails with -EINPROGRESS if there are any. */
+void delegations_check_commit(struct txn *t, char *path);
 
 /* Drops the placeholder @c, and wakes what has waited for it. */
 void change_end_placeholder(struct txn *t, const NsChange *c);
 
-/* Saves the placeholder @c after loss_record(). */
+/* Saves the placeholder @c, or the change of an adopted file, after loss_record(). */
 void change_lose_placeholder(struct txn *t, NsChange *c);
 
 /* ---- progress.c ---- */

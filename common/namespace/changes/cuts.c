@@ -233,6 +233,9 @@ void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modi
 
 	if (!c || c->removed || (!c->closed_ns && !c->sealed))
 		return;
+	if (is_delegated_request(t) &&
+	    delegation_adopter(t, n)) /* a cut gets the version that is left in the end */
+		return;
 	if (!c->n_scopes)
 		scope_assign(t, c, path, NULL);
 	bool is_deleted = how == MODIFY_UNLINK && t->q->op == NS_OP(REMOVE);
@@ -248,7 +251,7 @@ void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modi
 		return;
 	int64_t cut_ns = c->synchronous ? 0 : note_modification(t, c, how);
 	/* A delegated file counts as closed at the grant, with the content and the name that the delegation leaves it. */
-	bool is_backdated = n->delegation && !n->edited && !c->object && !c->commit;
+	bool is_backdated = c->is_backdated || (n->delegation && !n->edited && !c->object && !c->commit);
 	bool is_in_cut =
 		(is_backdated && !is_delegated_request(t) ? c->first_closed_ns : c->closed_ns) <= cut_ns;
 	NsVersion *v = is_in_cut && !is_left_out && !c->sealed && may_seal(t, c, how)

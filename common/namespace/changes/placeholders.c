@@ -1,15 +1,31 @@
 /*
  * Changes that stand for the files that only the logs of a delegation have yet.
  */
+#include <string.h>
+
 #include "common/namespace/changes/private.h"
 #include "common/namespace/records/records.h"
 
-/* It counts as a new file that was closed at the grant, so all that waits for earlier files waits for the delegation too. */
-void change_add_placeholder(struct txn *t, const NsDelegation *d, const char *directory)
+/* Its change stays pending during the delegation, which keeps imports away from it and makes flushes wait. An upload that is due
+ * goes first, or one delegation after the other would put it off for ever. */
+bool change_allows_adoption(struct txn *t, const NsInode *n)
 {
-	NsChange *c = change_new(t, txn_printf(t, "%s.", directory), NULL);
+	const char *path = inode_path(t, n);
+	const NsChange *c = path ? change_find(t, path) : NULL;
 
-	scope_assign(t, c, c->path, NULL);
+	if (!c)
+		return !t->q->path_max;
+	return change_is_held(t, c, n) && !c->claimed_ns && !c->uncertain && !c->error && !c->spill_wanted &&
+	       c->since_ns > t->totals->restored_ns && (!n->object || same_object(n->object, c->object)) &&
+	       !c->commit && !policy_is_commit_file(t, path);
+}
+
+/* It counts as a new file that was closed at the grant, so all that waits for earlier files waits for the delegation too. */
+void change_add_placeholder(struct txn *t, const NsDelegation *d, const NsInode *granted, const char *path)
+{
+	NsChange *c = change_new(t, txn_printf(t, "%s.", path), NULL);
+
+	scope_assign(t, c, S_ISDIR(granted->mode) ? c->path : inode_path(t, granted), NULL);
 	c->delegation = d->id;
 	c->node = d->node;
 	c->since_ns = c->touched_ns = d->granted_ns;
@@ -18,22 +34,87 @@ void change_add_placeholder(struct txn *t, const NsDelegation *d, const char *di
 	change_save(t, c);
 }
 
+/* The first file of @d that is ordered in one of the scopes @reached, or NULL. */
+static const NsInode *adopted_file_in(struct txn *t, const NsDelegation *d, const struct reach *reached)
+{
+	for (struct scan s = grant_scan(t, d->id); scan_next(t, &s);) {
+		const NsInode *n = grant_file(t, &s);
+		const NsChange *c = n ? change_find(t, grant_placeholder_path(t, &s)) : NULL;
+
+		for (const struct reach *r = reached; c && r; r = r->next)
+			if (strcmp(r->scope, scope_path(c)) == 0)
+				return n;
+	}
+	return NULL;
+}
+
+/* An overwrite and a commit file each wait for the other if that was closed first, and a record does not tell when its close was.
+ * The records of an overdue delegation are known to be older than the request. */
+void delegations_check_commit(struct txn *t, char *path)
+{
+	NsChange waiter = {NS_INIT(change), .path = path, .commit = true};
+	const struct reach *reached = NULL;
+	const NsInode *awaited = NULL;
+
+	if (!t->totals->delegations || t->delegation || t->rename_ns)
+		return;
+	for (struct scan s = delegation_scan(t); scan_next(t, &s);) {
+		const NsDelegation *d = txn_decode(t, NS_TYPE(delegation), s.value);
+
+		if (!d->adoptions || delegation_is_overdue(t, d))
+			continue;
+		if (!reached) {
+			scope_assign(t, &waiter, path, NULL);
+			reached = scopes_reached_by(t, &waiter);
+		}
+		const NsInode *n = adopted_file_in(t, d, reached);
+
+		if (n)
+			delegation_recall(t, d->id);
+		awaited = n ? n : awaited;
+	}
+	if (awaited)
+		delegation_check(t, awaited);
+}
+
+/* The change of the adopted file that the placeholder @c stands for, or NULL. */
+static NsChange *change_of_adopted(struct txn *t, const NsChange *c)
+{
+	NsChange *own = txn_has(t, NS_ADOPTIONS)
+				? change_find(t, txn_printf(t, "%.*s", (int)(strlen(c->path) - strlen("/.")),
+							    c->path))
+				: NULL;
+
+	return own && change_target(t, own) ? own : NULL;
+}
+
+/* The file whose delegation may hold @c back, or NULL. */
+static const NsInode *file_of_change(struct txn *t, const NsChange *c)
+{
+	const NsInode *n = change_target(t, c);
+
+	if (!c->sealed || delegation_covers(t, n))
+		return n;
+	n = inode_find(t, c->sealed->origin);
+	return delegation_adopter(t, n) ? NULL : n; /* that version is older than the grant */
+}
+
 bool delegation_postpones(struct txn *t, NsChange *c)
 {
-	const NsInode *n = t->totals->delegations && !c->claimed_ns ? change_target(t, c) : NULL;
-	if (t->totals->delegations && !c->claimed_ns && c->sealed && !delegation_covers(t, n))
-		n = inode_find(t, c->sealed->origin);
+	const NsInode *n = t->totals->delegations && !c->claimed_ns ? file_of_change(t, c) : NULL;
 	const NsDelegation *d =
 		delegation_find_active(t, n && !S_ISDIR(n->mode) ? n->delegation : c->delegation);
 
 	/* Without any log, the files that did arrive are uploaded or found to be lost, so that their scope advances. */
-	if (!d || (!d->n_logs && !c->delegation))
+	if (!d || (!d->n_logs && !c->delegation && !delegation_adopter(t, n)))
 		return false;
 	int64_t expected_ns = change_is_urgent(c) ? c->urgent_ns : d->granted_ns + NS_DELEGATION_NS;
 	if (change_is_urgent(c))
 		delegation_recall(t, d->id);
 	if (delegation_is_overdue(t, d) && c->delegation && !c->lost)
-		failure_explain(t, c, NS_REASON(LOG_AWAY), d->node);
+		failure_explain(t, c,
+				change_of_adopted(t, c) ? NS_REASON(FILE_LOG_AWAY) : NS_REASON(LOG_AWAY),
+				d->node);
 	c->failed_ns = c->lost ? t->now : c->failed_ns;
 	c->node = delegation_is_overdue(t, d) ? t->q->node : c->node;
 	c->due_ns =
@@ -63,11 +144,17 @@ void change_end_placeholder(struct txn *t, const NsChange *c)
 		blocking_note_return(t, c);
 	change_drop(t, c->path);
 	order_wake_next(t, scope_path(c));
+	const NsChange *file = change_of_adopted(t, c);
+
+	if (file)
+		change_wake(t, file->path, MAX(t->now, file->touched_ns + policy_of(t)->settle_ns));
 }
 
 void change_lose_placeholder(struct txn *t, NsChange *c)
 {
-	failure_explain(t, c, NS_REASON(LOG_LOST), ns_text(""));
+	bool is_of_file = !c->delegation || change_of_adopted(t, c);
+
+	failure_explain(t, c, is_of_file ? NS_REASON(FILE_LOG_LOST) : NS_REASON(LOG_LOST), ns_text(""));
 	failure_publish(t, c);
 	change_save(t, c);
 }

@@ -35,7 +35,7 @@ static inline bool change_is_urgent(const NsChange *c)
 
 /* ---- table.c ---- */
 
-/* The placeholder of a delegated directory above @path, or NULL. */
+/* The placeholder of the adopted file @path or of a delegated directory above it, or NULL. */
 NsChange *delegation_placeholder_above(struct txn *t, const char *path);
 
 /* The content of @v, which may be NULL, under the id of its file; NULL if there is none. Do not save it. */

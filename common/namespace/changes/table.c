@@ -140,7 +140,9 @@ NsChange cut_next_step(const NsChange *c)
 
 NsChange *delegation_placeholder_above(struct txn *t, const char *path)
 {
-	NsChange *oldest = NULL;
+	NsChange *oldest = t->totals->delegations && txn_has(t, NS_ADOPTIONS)
+				   ? change_find(t, txn_printf(t, "%s/.", path))
+				   : NULL;
 
 	for (const char *slash = path; t->totals->delegations && (slash = strchr(slash, '/')); slash++) {
 		NsChange *c = change_find(t, txn_printf(t, "%.*s/.", (int)(slash - path), path));

@@ -31,20 +31,57 @@ struct extents content_get(struct txn *t, const NsInode *n)
 	return e;
 }
 
+/* Calls @visit with each blob of @part that @other lacks, in the order of their ids. */
+static void each_blob_not_in(struct txn *t, struct extents part, const struct extents *other,
+			     void (*visit)(struct txn *t, struct blob_id id))
+{
+	struct blob_id *ids = txn_alloc(t, part.count * sizeof *ids);
+	size_t count = extents_blobs(&part, ids);
+	bool *is_shared = txn_alloc(t, count * sizeof *is_shared);
+
+	for (size_t i = 0; count && i < other->count; i++) {
+		const struct blob_id *found =
+			bsearch(&other->items[i].blob, ids, count, sizeof *ids, blob_id_compare);
+
+		if (found)
+			is_shared[found - ids] = true;
+	}
+	for (size_t i = 0; i < count; i++)
+		if (!is_shared[i])
+			visit(t, ids[i]);
+}
+
+static bool have_same_blob(const struct extent *a, const struct extent *b)
+{
+	return a->blob.lease == b->blob.lease && a->blob.sequence == b->blob.sequence;
+}
+
+/* A commit usually changes few extents of many, so only those between the common start and the common end are sorted. */
+static void update_references(struct txn *t, const struct extents *old, const struct extents *e)
+{
+	size_t common = MIN(old->count, e->count), start = 0, end = 0;
+
+	while (start < common && have_same_blob(&old->items[start], &e->items[start]))
+		start++;
+	while (start + end < common &&
+	       have_same_blob(&old->items[old->count - 1 - end], &e->items[e->count - 1 - end]))
+		end++;
+	if (start + end < e->count)
+		each_blob_not_in(t, (struct extents){e->items + start, e->count - start - end}, old,
+				 blob_ref);
+	if (start + end < old->count)
+		each_blob_not_in(t, (struct extents){old->items + start, old->count - start - end}, e,
+				 blob_unref);
+}
+
 void content_set(struct txn *t, NsInode *n, const struct extents *e, uint64_t size)
 {
-	const struct extents old = content_get(t, n);
-	struct blob_id *before = txn_alloc(t, old.count * sizeof *before),
-		       *after = txn_alloc(t, e->count * sizeof *after);
-	size_t before_count = extents_blobs(&old, before), after_count = extents_blobs(e, after);
-
 	txn_require(t, e->count <= EXTENTS_MAX, -EFBIG);
-	for (size_t i = 0; i < after_count; i++)
-		if (!bsearch(&after[i], before, before_count, sizeof *before, blob_id_compare))
-			blob_ref(t, after[i]);
-	for (size_t i = 0; i < before_count; i++)
-		if (!bsearch(&before[i], after, after_count, sizeof *after, blob_id_compare))
-			blob_unref(t, before[i]);
+	if (!t->omits_blobs) {
+		const struct extents old = content_get(t, n);
+
+		update_references(t, &old, e);
+	}
 	txn_put_bytes(t, key_id(t, TABLE_EXTENTS, n->id),
 		      (struct slice){e->items, e->count * sizeof *e->items});
 	t->totals->bytes += n->is_clone ? 0 : size - n->size;

@@ -1,5 +1,5 @@
 /*
- * The records of delegations, and the check that keeps other nodes out of a delegated directory.
+ * The records of delegations, and the check that keeps other nodes out of what they cover.
  */
 #include <errno.h>
 #include <string.h>
@@ -53,6 +53,13 @@ bool delegation_covers(struct txn *t, const NsInode *n)
 	return n && delegation_find_active(t, n->delegation);
 }
 
+NsDelegation *delegation_adopter(struct txn *t, const NsInode *n)
+{
+	NsDelegation *d = n && S_ISREG(n->mode) ? delegation_find_active(t, n->delegation) : NULL;
+
+	return d && d->adoptions && n->id - d->first_inode >= d->inodes ? d : NULL;
+}
+
 void delegation_recall(struct txn *t, uint64_t id)
 {
 	const NsDelegation *d = delegation_find_active(t, id);
@@ -77,6 +84,9 @@ void delegation_check(struct txn *t, const NsInode *n)
 			 (q->ignores_delegations && !t->kv) || (q->op == NS_OP(IMPORT) && n->id != q->inode);
 	NsDelegation *d = is_exempt ? NULL : delegation_find_active(t, n->delegation);
 
+	/* The upload of an earlier version under a former name can move the data, which the holder's copy does not follow. */
+	if (q->op == NS_OP(FINISH) && delegation_adopter(t, n))
+		delegation_recall(t, n->delegation);
 	if (!d)
 		return;
 	delegation_recall(t, d->id);
@@ -92,6 +102,15 @@ void delegation_check_found(struct txn *t, const NsInode *n)
 	if (d && d->synchronous && n->delegation != t->q->delegation)
 		delegation_recall(t, d->id);
 	else if (!d || !delegation_is_overdue(t, d))
+		delegation_check(t, n);
+}
+
+/* A file whose logs are away must not keep its directory from being listed. It cannot be looked up or opened. */
+void delegation_check_listed(struct txn *t, const NsInode *n)
+{
+	const NsDelegation *d = delegation_adopter(t, n);
+
+	if (d && !delegation_is_overdue(t, d))
 		delegation_check(t, n);
 }
 
@@ -165,11 +184,18 @@ struct scan grant_scan(const struct txn *t, uint64_t id)
 	return scan_prefix(key_id(t, TABLE_GRANT, id));
 }
 
-void grant_add(struct txn *t, uint64_t id, uint64_t dir, const char *path)
+NsInode *grant_file(struct txn *t, const struct scan *s)
+{
+	NsInode *n = inode_find(t, key_number(&s->at, 1));
+
+	return n && S_ISREG(n->mode) ? n : NULL;
+}
+
+void grant_add(struct txn *t, uint64_t id, uint64_t inode, const char *path)
 {
 	struct key k = key_id(t, TABLE_GRANT, id);
 
-	key_add_number(&k, dir);
+	key_add_number(&k, inode);
 	txn_put_bytes(t, k, (struct slice){path, strlen(path)});
 }
 

@@ -73,6 +73,13 @@ int lease_write_error(struct txn *t, const NsInode *n)
 	return lease ? lease->write_error : 0;
 }
 
+bool lease_is_wanted(struct txn *t, const NsInode *n)
+{
+	const NsLease *next = txn_get(t, key_id(t, TABLE_NEXT_WRITER, n->id), NS_TYPE(lease));
+
+	return next && t->now - next->renewed_ns < TURN_NS;
+}
+
 /* Whether the requesting node has to wait. The first that waits is next, or a busy writer would take the file back at once. */
 bool lease_waits_for_turn(struct txn *t, const NsInode *n, const NsLease *held)
 {

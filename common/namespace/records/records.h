@@ -235,6 +235,9 @@ int lease_write_error(struct txn *t, const NsInode *n);
 /* Whether the sender has to wait for @n, whose lease is @held or NULL. */
 bool lease_waits_for_turn(struct txn *t, const NsInode *n, const NsLease *held);
 
+/* Whether a node is waiting for its turn to write @n. */
+bool lease_is_wanted(struct txn *t, const NsInode *n);
+
 /* Scans all leases. */
 struct scan lease_scan(const struct txn *t);
 
@@ -430,12 +433,18 @@ int64_t listing_removed_ns(struct txn *t, const char *path);
 /* Whether the holder of a delegation may know more about @n. Accepts NULL. */
 bool delegation_covers(struct txn *t, const NsInode *n);
 
-/* If so, recalls it and fails with -EINPROGRESS. The second does so for the directories at or below @dir. */
+/* The same, if @n is a file that this delegation has not made. Returns the delegation, or NULL. */
+NsDelegation *delegation_adopter(struct txn *t, const NsInode *n);
+
+/* Recalls a delegation that covers @n, and fails with -EINPROGRESS. The second does so for the grants at or below @dir. */
 void delegation_check(struct txn *t, const NsInode *n);
 void delegation_check_below(struct txn *t, const NsInode *dir);
 
 /* The same for a lookup that has found @n. An overdue one does not keep callers from the older files below its directories. */
 void delegation_check_found(struct txn *t, const NsInode *n);
+
+/* The same for an entry of a listing, which matters only if it is an adopted file. */
+void delegation_check_listed(struct txn *t, const NsInode *n);
 
 /* Asks the holder to return the active delegation @id. */
 void delegation_recall(struct txn *t, uint64_t id);
@@ -471,11 +480,14 @@ bool delegation_is_overdue(const struct txn *t, const NsDelegation *d);
 /* The path of the placeholder for the grant at @s. */
 char *grant_placeholder_path(struct txn *t, const struct scan *s);
 
-/* Scans the directories of the delegation @id. The second number of each key is the inode. */
+/* Scans the directories and adopted files of the delegation @id. The second number of each key is the inode. */
 struct scan grant_scan(const struct txn *t, uint64_t id);
 
-/* Adds the directory @dir at @path to the delegation @id. */
-void grant_add(struct txn *t, uint64_t id, uint64_t dir, const char *path);
+/* The file of the grant at @s; NULL if that is of a directory. */
+NsInode *grant_file(struct txn *t, const struct scan *s);
+
+/* Adds @inode to the delegation @id. Its @path ends in a slash, also that of a file. */
+void grant_add(struct txn *t, uint64_t id, uint64_t inode, const char *path);
 
 /* Takes the delegation @id out of the active ones. */
 void delegation_deactivate(struct txn *t, uint64_t id);

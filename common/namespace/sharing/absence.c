@@ -26,10 +26,27 @@ const NsLease *absence_find(struct txn *t, uint64_t id)
 	return s ? s->lease : NULL;
 }
 
+static NsInode place_and_rights_of(const NsInode *n)
+{
+	return (NsInode){NS_INIT(inode), .parent = n->parent, .name = n->name,        .mode = n->mode,
+			 .uid = n->uid,  .gid = n->gid,       .defaults = n->defaults};
+}
+
+void absence_grant_suspended(struct txn *t, const NsInode *n)
+{
+	NsInode file = place_and_rights_of(n);
+	NsLease lease = {NS_INIT(lease), .id = t->q->lease, .inode = ns_file_id(n), .node = t->q->node,
+			 .renewed_ns = t->now};
+	const NsSuspendedLease s = {NS_INIT(suspended_lease), .lease = &lease, .file = &file};
+
+	txn_require(t, S_ISREG(n->mode) && lease.id && !lease_find(t, lease.id) && !find(t, lease.id),
+		    -EINVAL);
+	txn_put(t, key_id(t, TABLE_SUSPENDED, lease.id), &s.base);
+}
+
 bool absence_suspend(struct txn *t, NsInode *n)
 {
-	NsInode file = {NS_INIT(inode), .parent = n->parent, .name = n->name,        .mode = n->mode,
-			.uid = n->uid,  .gid = n->gid,       .defaults = n->defaults};
+	NsInode file = place_and_rights_of(n);
 	NsSuspendedLease s = {NS_INIT(suspended_lease), .lease = lease_find(t, n->lease), .file = &file};
 	const char *path = n->unfinished ? inode_path(t, n) : NULL;
 	const NsChange *c = path ? change_find(t, path) : NULL;
@@ -177,6 +194,11 @@ bool absence_resume_commit(struct txn *t, struct extents *top)
 {
 	if (!sender_has(t, NS_ABSENT_NODES) || lease_find(t, t->q->lease))
 		return true;
+	/* An abandoned log can have further commits, which would not follow this one to the new end of the file. */
+	txn_require(t,
+		    !t->delegation || !t->delegation->adoptions ||
+			    t->delegation->state != NS_DELEGATION(ABANDONED),
+		    -ESTALE);
 	absence_resume(t, t->q->lease);
 	t->reply.stale = true;
 	const NsSuspendedLease *s = find(t, t->q->lease);

@@ -9,14 +9,30 @@
 #include "common/namespace/sharing/private.h"
 #include "common/namespace/undo/undo.h"
 
+/* Whether @n is as the holder of a delegation had it when it gave itself the lease. */
+static bool is_as_recorded(struct txn *t, const NsInode *n, const NsLease *held)
+{
+	return t->q->expected && t->q->expected->version == n->version &&
+	       (!held || strcmp(held->node, t->q->node) == 0) &&
+	       (n->delegation == t->q->delegation || !delegation_covers(t, n));
+}
+
 void ns_op_acquire(struct txn *t)
 {
 	NsInode *n = t->reply.inode = links_get(t, t->q->inode);
 	NsLease *held = lease_find(t, n->lease);
 
+	if (t->delegation && !is_as_recorded(t, n, held)) {
+		txn_require(t, t->delegation->state == NS_DELEGATION(TAKEN_OVER), -ESTALE);
+		absence_grant_suspended(t, n);
+		return;
+	}
+	if (delegation_adopter(t, n))
+		delegation_check(t, n);
 	locks_check_fence(t, t->q->inode);
-	stand_in_check(t, n);
-	if (txn_has(t, NS_SHARED_FILES) && (n->parent || n->unlinked_ns) &&
+	if (!is_delegated_request(t))
+		stand_in_check(t, n);
+	if (txn_has(t, NS_SHARED_FILES) && !t->delegation && (n->parent || n->unlinked_ns) &&
 	    lease_waits_for_turn(t, n, held)) {
 		t->reply.lease = held;
 		t->reply.error = EBUSY; /* without failing, which would forget who is next */

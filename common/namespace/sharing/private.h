@@ -11,6 +11,9 @@
 /* The lease @id if it is suspended, else NULL. */
 const NsLease *absence_find(struct txn *t, uint64_t id);
 
+/* Gives the sender a lease on @n that is suspended from the start, because it was away before the masters heard of it. */
+void absence_grant_suspended(struct txn *t, const NsInode *n);
+
 /* The sender is back. Gives it the suspended lease @id again, if nobody has touched its rewrite. */
 void absence_resume(struct txn *t, uint64_t id);
 

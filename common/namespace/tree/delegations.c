@@ -1,17 +1,20 @@
 /*
  * The masters' side of delegations (docs/design/delegation.md). While one is active, only its records change the names in its
- * directories and the inodes that it has made, so they apply here as they did on the holder.
+ * directories and the inodes that it has made or adopted, so they apply here as they did on the holder.
  */
 #include <errno.h>
 #include <string.h>
 
 #include "common/base/hash.h"
+#include "common/namespace/borrow.h"
 #include "common/namespace/changes/changes.h"
 #include "common/namespace/mirror/mirror.h"
 #include "common/namespace/records/records.h"
 #include "common/namespace/sharing/sharing.h"
 #include "common/namespace/tree/tree.h"
 #include "common/namespace/undo/undo.h"
+
+#define ADOPTED_EXTENTS_MAX 4096u /* each commit rewrites all, and a recall waits for a full queue of them */
 
 #define INODES_MAX 8192u
 #define INODES_MIN 64u
@@ -102,12 +105,61 @@ static bool may_delegate(const struct txn *t, const NsInode *dir)
 				 : dir->maker == ns_maker(t->q->node) && !dir->implicit;
 }
 
+/* The reply has the grant's path. */
+static void grant(struct txn *t, const NsDelegation *d, NsInode *n)
+{
+	grant_add(t, d->id, n->id, t->reply.path);
+	if (t->q->path_max)
+		change_add_placeholder(t, d, n, t->reply.path);
+	n->delegation = d->id;
+	inode_save(t, n);
+	items_note_name(t, n->parent, n->name, n);
+}
+
+/* Whether commits under @lease change nothing but @n and its own change. */
+static bool may_adopt(struct txn *t, const NsInode *n, const NsLease *lease)
+{
+	return n->parent && !n->link_id && !n->whole && !n->evictable && !n->few_copies && !n->conflict_ns &&
+	       !n->rights_unknown && !ns_is_borrowing(n) && !lease->write_error && !lease->linked_unsynced &&
+	       content_extent_count(t, n) <= ADOPTED_EXTENTS_MAX && !fence_covers(t, n->id) &&
+	       !stand_in_above(t, n);
+}
+
+/* @d is NULL if the file is its first grant. */
+static void adopt_file(struct txn *t, NsDelegation *d, NsInode *n)
+{
+	NsLease *lease = t->reply.lease = lease_find(t, n->lease);
+
+	txn_require(t, lease && lease->id == t->q->lease && strcmp(lease->node, t->q->node) == 0, -ESTALE);
+	txn_require(
+		t, t->q->write_back && !t->q->synchronous && !(d && d->synchronous) && may_adopt(t, n, lease),
+		-EPERM);
+	txn_require(t,
+		    !t->totals->reservations && !t->totals->moves && !delegation_covers(t, n) &&
+			    !lease_is_wanted(t, n) && change_allows_adoption(t, n),
+		    -EBUSY);
+	failure_admit_write(t);
+	const struct extents e = content_get(t, n);
+
+	delegation_add_to_reply(t, d = d ? d : begin(t));
+	d->adoptions++;
+	delegation_save(t, d);
+	t->reply.extents = (ProtobufCBinaryData){e.count * sizeof *e.items, (uint8_t *)e.items};
+	t->reply.lifetime_ns = NS_DELEGATION_NS;
+	t->reply.path = path_of(t, n);
+	grant(t, d, n);
+}
+
 void ns_op_delegate(struct txn *t)
 {
 	NsInode *dir = t->reply.inode = inode_get(t, t->q->inode);
 	NsDelegation *d = delegation_find(t, t->q->delegation);
 
 	txn_require(t, !d || (d->state == NS_DELEGATION(ACTIVE) && !delegation_is_overdue(t, d)), -ESTALE);
+	if (t->q->lease && txn_has(t, NS_ADOPTIONS)) {
+		adopt_file(t, d, t->reply.inode);
+		return;
+	}
 	txn_require(t,
 		    may_delegate(t, dir) && t->q->write_back && (!d || d->synchronous == t->q->synchronous) &&
 			    !dir->rights_unknown && dir->entries <= NS_DELEGATED_NAMES_MAX &&
@@ -126,12 +178,7 @@ void ns_op_delegate(struct txn *t)
 	t->reply.name_hashes = items_hash_names(t, dir, &t->reply.n_name_hashes);
 	if (d->synchronous && t->q->path_max)
 		add_changed_names(t, t->reply.path);
-	grant_add(t, d->id, dir->id, t->reply.path);
-	if (t->q->path_max)
-		change_add_placeholder(t, d, t->reply.path);
-	dir->delegation = d->id;
-	inode_save(t, dir);
-	items_note_name(t, dir->parent, dir->name, dir);
+	grant(t, d, dir);
 	(void)txn_note(t, NS_ITEM(ABSENCES), dir->id, "", true);
 }
 
@@ -161,7 +208,8 @@ bool delegation_begin_record(struct txn *t)
 
 	txn_require(t,
 		    op == NS_OP(CREATE) || op == NS_OP(COMMIT) || op == NS_OP(RELEASE) ||
-			    op == NS_OP(SETATTR) || op == NS_OP(RENAME),
+			    op == NS_OP(SETATTR) || op == NS_OP(RENAME) ||
+			    (op == NS_OP(ACQUIRE) && txn_has(t, NS_ADOPTIONS)),
 		    -EINVAL);
 	t->reply.lost = !d || d->state == NS_DELEGATION(RETURNED);
 	if (d && !t->reply.lost && t->q->delegation_sequence == d->sequence + 1)
@@ -220,13 +268,17 @@ void delegation_abandon(struct txn *t, uint64_t id)
 	end(t, d, NS_DELEGATION(ABANDONED));
 }
 
-/* It stays active, so that its directories do not look complete, and so that a log that comes back can still be sent. */
+/* It stays active, so that what it covers does not look complete, and so that a log that comes back can still be sent. */
 static void record_loss(struct txn *t, const NsDelegation *d)
 {
 	for (struct scan s = grant_scan(t, d->id); scan_next(t, &s);) {
 		NsChange *c = change_find(t, grant_placeholder_path(t, &s));
 		if (c && loss_record(t, c, inode_get(t, key_number(&s.at, 1))))
 			change_lose_placeholder(t, c);
+		NsInode *file = c ? grant_file(t, &s) : NULL;
+		NsChange *own = file ? change_find(t, inode_path(t, file)) : NULL;
+		if (own && loss_record(t, own, file))
+			change_lose_placeholder(t, own);
 	}
 }
 
@@ -271,6 +323,17 @@ void ns_op_return(struct txn *t)
 		end(t, d, NS_DELEGATION(TAKEN_OVER));
 }
 
+/* A commit file has waited for the records of adopted files, unless those were overdue. */
+static bool may_precede_commit_files(struct txn *t, const NsDelegation *d)
+{
+	uint32_t grants = 0;
+
+	for (struct scan s = grant_scan(t, d->id); scan_next(t, &s);)
+		grants++;
+	return !d->synchronous && (!d->adoptions || grants > d->adoptions ||
+				   t->totals->clock_ns - d->granted_ns >= DELEGATION_OVERDUE_NS);
+}
+
 /* The backup lacks their last files, as it does all later writes. A pending commit file may refer to those. */
 void restore_delegations(struct txn *t)
 {
@@ -278,7 +341,7 @@ void restore_delegations(struct txn *t)
 	for (struct scan s = delegation_scan(t); scan_next(t, &s);) {
 		const NsDelegation *d = txn_decode(t, NS_TYPE(delegation), s.value);
 
-		t->totals->restore_lost_files |= !d->synchronous;
+		t->totals->restore_lost_files |= may_precede_commit_files(t, d);
 		remove_grants(t, d->id);
 	}
 	for (struct scan s = delegation_scan_ended(t); scan_next(t, &s);)

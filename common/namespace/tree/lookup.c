@@ -131,6 +131,7 @@ void ns_op_list(struct txn *t)
 		NsInode *n = inode_get(t, get_le64(s.value.p));
 		if (ns_is_invisible(n) && !t->q->importing)
 			continue;
+		delegation_check_listed(t, n);
 		bytes += larder__ns__inode__get_packed_size(n);
 		t->reply.entries[t->reply.n_entries++] = n;
 		if (t->q->with_items && !ns_is_invisible(n) && bytes < LIST_BYTES_MAX / 2)

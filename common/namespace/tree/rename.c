@@ -115,6 +115,8 @@ void ns_op_rename(struct txn *t)
 	    r.inode->id != t->q->seen_inode)
 		winner_set(t, r.inode, true);
 	struct move m = move_entry(t, r.inode, &r.to);
+	if (m.to && S_ISDIR(r.inode->mode) && !in_store) /* for its marker and its commit files */
+		delegations_check_commit(t, m.to);
 	if (in_store) {
 		txn_require(t,
 			    m.from && m.to && strcmp(m.from, reserved_from) == 0 &&

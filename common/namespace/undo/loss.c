@@ -54,7 +54,8 @@ bool loss_record(struct txn *t, NsChange *c, NsInode *n)
 		loss_note_period(t, c);
 		cancel_waiting_deletions(t);
 	}
-	if (c->object && !change_reader(t, c, n)) {
+	/* An adopted file stays as it is, so that its records still apply if a log returns. */
+	if (c->object && !change_reader(t, c, n) && !delegation_adopter(t, n)) {
 		set_aside(t, c, n, NS_REASON(CONTENT_LOST));
 		return false;
 	}

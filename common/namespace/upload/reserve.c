@@ -39,6 +39,8 @@ static void reserve_key(struct txn *t, int64_t since_ns)
 	if (!c)
 		c = plan_private_directory_above(t, &waiter);
 	bool is_ordered = t->q->commit || (t->q->write_back && (n || policy_is_commit_file(t, path)));
+	if (is_ordered && !t->q->time_ns)
+		delegations_check_commit(t, path);
 	if (!c && is_ordered && (c = order_commit_blocker(t, path, since_ns))) {
 		scope_assign(t, &waiter, path, NULL);
 		order_hurry(t, &waiter);

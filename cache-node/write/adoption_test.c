@@ -1,0 +1,768 @@
+/*
+ * Files that a delegation has adopted, in the simulated world: node 0 syncs or closes one file again and again, and node 1 has its
+ * second log. A model has every content that the file may have.
+ */
+#include "cache-node/write/lost.h"
+#include "cache-node/write/test_faults.h"
+#include "cache-node/write/test_power.h"
+
+#define PATH       "dir/busy"
+#define STATES_MAX 8192u
+#define LENGTH_MAX 150u
+
+enum edit { EDIT_APPEND, EDIT_OVERWRITE, EDIT_REWRITE, EDITS };
+
+static struct {
+	struct text states[STATES_MAX];
+	unsigned first, count; /* the states before `first` were replaced by an acknowledged one */
+	unsigned begun, ended, limit;
+	unsigned edits; /* bits of enum edit */
+	bool keeps_open, must_succeed;
+	int64_t pause_ns;
+	const char *path;
+	struct fiber *writer;
+} job = {.path = PATH};
+
+/* ---- the model ---- */
+
+static void add_state(struct text state)
+{
+	CHECK(job.count < STATES_MAX);
+	job.states[job.count++] = state;
+}
+
+static struct text edited(struct text state, enum edit how, const char *token)
+{
+	if (how == EDIT_OVERWRITE && strlen(state.s) > strlen(token))
+		return text_of("%s%s", token, state.s + strlen(token));
+	return text_of("%s%s", how == EDIT_APPEND ? state.s : "", token);
+}
+
+/* Returns what `first` becomes if the edit is acknowledged. */
+static unsigned expect_edit(enum edit how, const char *token)
+{
+	unsigned end = job.count;
+
+	if (how == EDIT_REWRITE)
+		add_state((struct text){""});
+	unsigned first = job.count;
+
+	for (unsigned i = how == EDIT_REWRITE ? end - 1 : job.first; i < end; i++)
+		add_state(edited(job.states[i], how, token));
+	return first;
+}
+
+static bool is_state_since(unsigned first, const char *text)
+{
+	while (first < job.count && strcmp(job.states[first].s, text) != 0)
+		first++;
+	return first < job.count;
+}
+
+static bool is_size_since(unsigned first, uint64_t size)
+{
+	while (first < job.count && strlen(job.states[first].s) != size)
+		first++;
+	return first < job.count;
+}
+
+/* ---- writing ---- */
+
+static enum edit choose_edit(void)
+{
+	enum edit how;
+
+	do
+		how = (enum edit)below(EDITS);
+	while (!(job.edits & 1u << how));
+	for (unsigned i = job.first; i < job.count; i++)
+		if (strlen(job.states[i].s) > LENGTH_MAX)
+			return EDIT_REWRITE;
+	return how;
+}
+
+static int apply_edit(struct volume_file *f, enum edit how, const char *token)
+{
+	uint64_t offset = how == EDIT_APPEND ? VOLUME_APPEND : 0;
+	int r = how == EDIT_REWRITE ? volume_truncate(f, NULL, 0, false) : 0;
+
+	return r ? r : volume_write(f, NULL, &offset, (const uint8_t *)token, (uint32_t)strlen(token));
+}
+
+static int open_for_writing(struct volume *v, struct volume_file **ret)
+{
+	NsInode n;
+	int r = find(v, job.path, &n);
+
+	return r ? r : volume_open_shared(v, n.id, true, ret);
+}
+
+/* *@f stays open if the job keeps it so, and the edit succeeds. */
+static void edit_once(struct volume *v, struct volume_file **f)
+{
+	const struct text token = text_of("%x.", ++job.begun);
+	enum edit how = choose_edit();
+	int r = *f ? 0 : open_for_writing(v, f);
+	unsigned first = r ? 0 : expect_edit(how, token.s);
+
+	if (!r)
+		r = apply_edit(*f, how, token.s);
+	fiber_sleep((int64_t)below(NS_PER_MS / 2));
+	if (!r)
+		r = job.keeps_open ? volume_sync(*f) : volume_sync_closed(*f);
+	job.first = r ? job.first : first;
+	if (*f && (r || !job.keeps_open))
+		volume_close(TAKE(*f), true);
+	require(!traced(r, "edit", job.path, token.s) || !job.must_succeed, "an edit failed: %s",
+		err_text(r));
+	job.ended = job.begun;
+}
+
+static void close_if_open(struct volume_file *f)
+{
+	if (!f)
+		return;
+	int r = volume_sync_closed(f);
+
+	require(!r || !job.must_succeed, "the close failed: %s", err_text(r));
+	volume_close(f, true);
+}
+
+static void *edit_file(UNUSED void *arg)
+{
+	struct volume *v = enter(0);
+	struct volume_file *f = NULL;
+
+	for (; job.begun < job.limit; fiber_sleep(job.pause_ns))
+		edit_once(v, &f);
+	close_if_open(f);
+	return NULL;
+}
+
+static void start_writer(unsigned edits)
+{
+	fibers.current->group = 0;
+	job.limit = job.begun + edits;
+	if (!job.writer || !job.writer->alive)
+		job.writer = fiber_start(1, edit_file, NULL);
+}
+
+static void edit_and_stop(unsigned edits)
+{
+	start_writer(edits);
+	fiber_join(job.writer);
+}
+
+/* Returns somewhere within the next few edits. */
+static void keep_writing(void)
+{
+	start_writer(20);
+	for (unsigned until = job.begun + 5 + (unsigned)below(8); job.writer->alive && job.begun < until;)
+		fiber_sleep((int64_t)below(world.nodes[0].cut_off_until_ns > fibers.now_ns ? NS_PER_S
+											   : 3 * NS_PER_MS));
+}
+
+/* ---- looking ---- */
+
+static NsReply *ask_replica(NsRequest q)
+{
+	NsReply *reply = NULL;
+
+	require(volume_send(enter(1), NULL, q, &reply) == 0, "a request failed");
+	return reply;
+}
+
+static bool is_adopted(void)
+{
+	CLEANUP(ns_reply_free) NsReply *poll = NULL;
+	struct namespace_reply bytes;
+
+	ELSEWHERE(CHECK(namespace_query(kv_now(world.kv), world.format, NAMESPACE, fibers.now_ns,
+					(struct slice){"", 0}, &bytes) == 0));
+	poll = larder__ns__reply__unpack(NULL, bytes.len, bytes.bytes);
+	(void)mem_free(bytes.bytes);
+	return poll->totals->delegations != 0;
+}
+
+static void write_until_adopted(void)
+{
+	do {
+		require(job.begun < 500, "the file is never adopted");
+		keep_writing();
+	} while (!is_adopted());
+}
+
+static void require_content(unsigned node)
+{
+	unsigned first = job.first;
+	struct text read = {""};
+	int r = read_file(enter(node), job.path, &read);
+
+	require(!r && is_state_since(first, read.s), "node %u reads \"%s\" after \"%s\" was acknowledged: %s",
+		node, read.s, job.states[first].s, err_text(r));
+}
+
+static void require_size(unsigned node)
+{
+	unsigned first = job.first;
+	NsInode n;
+
+	must(find(enter(node), job.path, &n));
+	require(is_size_since(first, n.size), "node %u finds an old size", node);
+}
+
+static void require_listed_size(unsigned node)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	unsigned first = job.first;
+	NsInode dir;
+
+	must(find(enter(node), "dir", &dir));
+	must(volume_list(enter(node), dir.id, "", 0, &page));
+	require(page->n_entries && is_size_since(first, page->entries[0]->size), "node %u lists an old size",
+		node);
+}
+
+static void require_stored_since(unsigned first)
+{
+	const struct object *o = object_at(job.path);
+
+	require(o && is_state_since(first, o->text), "the store lacks \"%s\"", job.states[first].s);
+}
+
+static void flush(void)
+{
+	CLEANUP(ns_reply_free) NsReply *begun = ask_replica((NsRequest){NS_REQUEST(FLUSH)});
+
+	for (bool pending = true; pending; fiber_sleep(NS_PER_S / 2)) {
+		CLEANUP(ns_reply_free)
+		NsReply *now = ask_replica((NsRequest){NS_REQUEST(FLUSHED), .time_ns = begun->now_ns});
+		pending = now->pending;
+		require(fibers.now_ns - begun->now_ns < 300 * NS_PER_S, "the flush never ends: %s",
+			now->n_changes ? now->changes[0]->message : "");
+	}
+}
+
+static void flush_and_verify(void)
+{
+	unsigned first = job.first;
+
+	if (!world.spec.source_count)
+		return;
+	flush();
+	require_stored_since(first);
+}
+
+/* The file is new or stored, and its writer does one kind of edit or all. */
+static void start(uint32_t replicas)
+{
+	NsInode n;
+
+	world.spec.write.mode = world.spec.source_count ? WRITE_BACK : WRITE_SCRATCH;
+	world.spec.write.replicas = replicas;
+	world.one_lost_reply_in = 200;
+	world.on_sync = power_note_sync;
+	for (unsigned i = 0; i < NODES; i++)
+		(void)find(enter(i), "dir", &n);
+	fiber_sleep(NS_PER_S); /* both have a session by then */
+	must(make_directory(enter(1), "dir"));
+	save(enter(0), PATH, "first");
+	add_state((struct text){"first"});
+	if (below(2))
+		flush_and_verify();
+	job.edits = below(2) ? (1u << EDITS) - 1 : 1u << below(EDITS);
+	job.keeps_open = below(2);
+	world_use_delegations();
+}
+
+static void finish(void)
+{
+	fibers.current->group = 0;
+	fiber_join(job.writer);
+	require_content(1);
+	fiber_sleep(3 * NS_LEASE_NS); /* for a rewrite whose writer is gone */
+	flush_and_verify();
+	require_content(world.nodes[0].is_away);
+}
+
+static void lose_holder(void)
+{
+	fibers_kill(1);
+	world.nodes[0].is_away = true;
+}
+
+/* ---- scenarios ---- */
+
+static void undisturbed_edits(void)
+{
+	const unsigned edits = 100;
+
+	start(1 + (uint32_t)below(2));
+	fiber_sleep(3 * NS_PER_S); /* the directory has just changed too often for a lease */
+	world.one_lost_reply_in = UINT64_MAX;
+	job.must_succeed = true;
+	start_writer(edits + 30);
+	while (job.ended < 30)
+		fiber_sleep(NS_PER_MS);
+	uint64_t calls = world.calls, flushes = power.flushes;
+
+	fiber_join(job.writer);
+	calls = world.calls - calls;
+	flushes = (power.flushes - flushes) / world.spec.write.replicas;
+	require(calls <= edits / 5, "%" PRIu64 " calls to the masters", calls);
+	require(flushes <= edits * 6 / 5, "%" PRIu64 " flushes for each copy", flushes);
+	world.store_never_stalls = true;
+	fiber_sleep(2 * NS_PER_S);
+	require(!is_adopted(), "an idle holder keeps the file");
+	require_stored_since(job.first);
+	fiber_sleep(30 * NS_PER_S);
+	require(!volume_local_bytes(enter(0)) && !volume_local_bytes(enter(1)), "blobs or logs are left");
+}
+
+static void others_look(void)
+{
+	static void (*const looks[])(unsigned node) = {require_content, require_size, require_listed_size};
+	struct volume_file *reader = NULL;
+
+	world.spec.source_count = below(4) != 0;
+	start(2);
+	job.must_succeed = true;
+	must(open_path(enter(1), PATH, false, &reader));
+	for (unsigned round = 0; round < 6; round++) {
+		fiber_sleep(1100 * NS_PER_MS); /* earlier recalls are forgotten */
+		keep_writing();
+		if (below(6) == 0)
+			elect_leader();
+		looks[below(LENGTH(looks))](below(4) != 0);
+		if (below(8) == 0)
+			flush_and_verify();
+	}
+	finish();
+}
+
+/* A node that has the file open needs no lookup. */
+static void reader_takes_a_lock(void)
+{
+	const NsLock lock = {.type = NS_LOCK(SHARED), .owner = 1, .handle = 1, .last = INT64_MAX};
+	uint32_t len = TEXT_BYTES - 1;
+	struct volume_file *reader = NULL;
+	struct text read = {""};
+
+	start(2);
+	job.must_succeed = true;
+	must(open_path(enter(1), PATH, false, &reader));
+	write_until_adopted();
+	unsigned first = job.first;
+
+	(void)enter(1);
+	must(volume_lock(reader, lock, &(NsLock){0}));
+	job.limit = 0;
+	must(volume_read(reader, 0, 0, (uint8_t *)read.s, &len));
+	require(is_state_since(first, read.s), "it reads \"%s\" under its lock", read.s);
+}
+
+static void cause_fault(void)
+{
+	unsigned node = below(3) == 0;
+
+	switch (below(6)) {
+	case 0:
+		node_restart(node);
+		break;
+	case 1:
+		power_cut(1u << node);
+		break;
+	case 2:
+		power_cut(3);
+		break;
+	case 3:
+		fibers.frozen_until_ns[1 + node] = fibers.now_ns + (int64_t)below(20 * NS_PER_S);
+		break;
+	case 4:
+		world.nodes[0].cut_off_until_ns = fibers.now_ns + (int64_t)below(20 * NS_PER_S);
+		break;
+	default:
+		elect_leader();
+	}
+}
+
+static void faults_during_edits(void)
+{
+	world.spec.source_count = below(4) != 0;
+	start(1 + (below(3) != 0));
+	for (unsigned round = 0; round < 5; round++) {
+		keep_writing();
+		cause_fault();
+		fiber_sleep((int64_t)below(below(2) ? 20 * NS_PER_MS : 10 * NS_PER_S));
+		if (below(2))
+			require_content(1);
+	}
+	finish();
+}
+
+/* It may first stall, and come back after the takeover, with only its replica in reach. */
+static void holder_never_returns(void)
+{
+	start(2);
+	write_until_adopted();
+	if (below(2)) {
+		world.nodes[0].cut_off_until_ns = INT64_MAX;
+		fibers.frozen_until_ns[1] = fibers.now_ns + 5 * NS_PER_S + (int64_t)below(10 * NS_PER_S);
+		fiber_sleep(16 * NS_PER_S);
+	}
+	lose_holder();
+	int64_t lost_ns = fibers.now_ns;
+
+	require_content(1);
+	require(fibers.now_ns - lost_ns < NS_TAKE_OVER_NS + 2 * NS_PER_S, "the takeover was late");
+	job.keeps_open = false;
+	job.must_succeed = true;
+	edit_once(enter(1), &(struct volume_file *){NULL});
+	finish();
+}
+
+/* The holder may have given itself a lease that no other log knows. */
+static void second_node_appends_during_a_stall(void)
+{
+	struct volume_file *own = NULL, *other = NULL;
+	struct text read = {""};
+
+	start(2);
+	job.must_succeed = true;
+	job.keeps_open = false;
+	job.edits = 1u << EDIT_APPEND;
+	edit_and_stop(8);
+	fiber_sleep((int64_t)below(200 * NS_PER_MS));
+	must(open_for_writing(enter(0), &own));
+	must(append(own, "own"));
+	fibers.current->group = 0;
+	fiber_sleep((int64_t)below(2) * (int64_t)below(100 * NS_PER_MS));
+	fibers.frozen_until_ns[1] = fibers.now_ns + 7 * NS_PER_S + (int64_t)below(40 * NS_PER_S);
+	must(open_for_writing(enter(1), &other));
+	must(append(other, "other"));
+	bool closes_first = below(2);
+
+	if (closes_first)
+		close_if_open(other);
+	(void)enter(0);
+	fiber_sleep(NS_PER_MS);
+	close_if_open(own);
+	(void)enter(1);
+	if (!closes_first)
+		close_if_open(other);
+	for (unsigned node = 0; node < NODES; node++) {
+		must(read_file(enter(node), PATH, &read));
+		const char *rest = text_after(read.s, job.states[job.first].s);
+
+		require(rest && (strcmp(rest, "ownother") == 0 || strcmp(rest, "otherown") == 0),
+			"node %u reads \"%s\"", node, read.s);
+	}
+}
+
+static void rewrite_is_killed(void)
+{
+	struct volume_file *f = NULL;
+
+	start(2);
+	job.must_succeed = true;
+	job.keeps_open = false;
+	edit_and_stop(8);
+	must(open_for_writing(enter(0), &f));
+	must(apply_edit(f, EDIT_REWRITE, "half"));
+	if (below(2))
+		must(volume_publish(f));
+	if (below(2)) {
+		volume_note_write(f, 0, 0, -EOWNERDEAD);
+		require(volume_sync_closed(f) == -EIO, "the killed writer's close succeeded");
+		volume_close(f, true);
+	} else {
+		fibers.current->group = 0;
+		power_cut(1);
+		fiber_sleep(NS_SWEEP_NS + NS_LEASE_NS);
+	}
+	require_content(1);
+	require_content(0);
+}
+
+/* Any node changes the file in a way that the holder cannot decide, between the edits. */
+static void change_otherwise(unsigned round)
+{
+	static struct text path;
+	struct volume *v = enter((unsigned)below(NODES));
+	NsInode n;
+
+	must(find(v, job.path, &n));
+	switch (below(5)) {
+	case 0:
+		must(rename_path(v, job.path,
+				 text_of("%.*s/f%u", (int)strcspn(job.path, "/"), job.path, round).s));
+		path = text_of("%.*s/f%u", (int)strcspn(job.path, "/"), job.path, round);
+		job.path = path.s;
+		break;
+	case 1:
+		must(rename_path(v, text_of("%.*s", (int)strcspn(job.path, "/"), job.path).s,
+				 text_of("d%u", round).s));
+		path = text_of("d%u%s", round, strchr(job.path, '/'));
+		job.path = path.s;
+		break;
+	case 2:
+		must(remove_path(v, job.path, false));
+		save(v, job.path, "new");
+		job.first = job.count;
+		add_state((struct text){"new"});
+		break;
+	case 3:
+		must(volume_set_attributes(v, NULL, n.id, &(NsInode){NS_INIT(inode), .mode = 0600 + round},
+					   NS_ATTR(MODE)));
+		for (unsigned node = 0; node < NODES; node++)
+			require(find(enter(node), job.path, &n) == 0 && (n.mode & 0777) == 0600 + round,
+				"node %u has an old mode", node);
+		break;
+	default: {
+		struct volume_file *f = NULL;
+
+		edit_once(v, &f);
+		close_if_open(f);
+	}
+	}
+}
+
+static void other_changes_between_edits(void)
+{
+	start(1 + (uint32_t)below(2));
+	job.must_succeed = true;
+	for (unsigned round = 0; round < 8; round++) {
+		fiber_sleep((int64_t)below(2) * 1100 * NS_PER_MS);
+		edit_and_stop(3 + (unsigned)below(8));
+		change_otherwise(round);
+		if (below(2))
+			require_content((unsigned)below(NODES));
+	}
+	finish();
+}
+
+static void nodes_take_turns(void)
+{
+	start(2);
+	job.must_succeed = true;
+	for (unsigned i = 0; i < NODES; i++)
+		world.nodes[i].volume->all->config.burst_files = VOLUME_BURST_FILES;
+	for (unsigned turn = 0; turn < 10; turn++) {
+		struct volume_file *f = NULL;
+
+		for (uint64_t left = 1 + below(VOLUME_BURST_FILES - 1); left; left--) {
+			edit_once(enter(turn % NODES), &f);
+			require(!is_adopted(), "a file that two nodes write was adopted");
+		}
+		close_if_open(f);
+	}
+	require_content(0);
+}
+
+static void cluster_has_one_log(void)
+{
+	world.knows_other_nodes = true;
+	start(1);
+	job.must_succeed = true;
+	edit_and_stop(10);
+	require(!is_adopted(), "the file depends on the log of one node");
+}
+
+/* The state that the store must have before it gets the commit file or loses the old checkpoint. */
+static unsigned awaited_state;
+
+static void check_order(UNUSED const struct object *former)
+{
+	if (object_at("_SUCCESS") || !object_at("old"))
+		require_stored_since(awaited_state);
+}
+
+static void checkpoint_follows_edits(void)
+{
+	start(2);
+	save(enter(1), "old", "old");
+	flush();
+	job.must_succeed = true;
+	job.keeps_open = false;
+	world.check = check_order;
+	edit_and_stop(4 + (unsigned)below(8));
+	awaited_state = job.first;
+	world.nodes[0].cut_off_until_ns = fibers.now_ns + (int64_t)below(2) * (int64_t)below(20 * NS_PER_S);
+	struct volume *v = enter(below(4) != 0);
+	uint64_t how = below(3);
+
+	must(how == 0   ? remove_path(v, "old", false)
+	     : how == 1 ? write_file(v, "_SUCCESS", "done", true)
+			: put_object(v, "_SUCCESS", "done", true));
+	fiber_sleep(60 * NS_PER_S);
+	require(object_at("_SUCCESS") || !object_at("old"), "the bucket does not advance");
+	finish();
+}
+
+static void check_overwrite(UNUSED const struct object *former)
+{
+	require(!is_state_since(awaited_state, object_at(PATH)->text) || object_at("data"),
+		"the overwrite was stored before an earlier file");
+}
+
+static void edit_follows_a_new_file(void)
+{
+	start(2);
+	flush();
+	job.must_succeed = true;
+	job.keeps_open = false;
+	job.edits = 1u << EDIT_REWRITE;
+	edit_and_stop(6);
+	world.upload_ns_per_byte = 100 * NS_PER_MS;
+	struct volume_file *f = NULL;
+
+	must(create_file(enter(1), "data", &f));
+	must(append(f, "a new file that takes longer to upload"));
+	close_if_open(f);
+	edit_and_stop(1);
+	awaited_state = job.first;
+	world.check = check_overwrite;
+	finish();
+}
+
+static void edits_never_pause(void)
+{
+	world.policy.hold_ns = 20 * NS_PER_S;
+	for (unsigned i = 0; i < NODES; i++) /* a worker makes its policy once */
+		node_restart(i);
+	start(1);
+	world.only_counts = true;
+	world.on_sync = NULL;
+	job.must_succeed = true;
+	job.pause_ns = 100 * NS_PER_MS;
+	start_writer(STATES_MAX / 4);
+	for (unsigned round = 0; round < 2; round++) {
+		unsigned first = job.first;
+
+		fiber_sleep(2 * world.policy.hold_ns);
+		require_stored_since(first);
+	}
+}
+
+static int note_lost(void *found, const char *path, UNUSED uint64_t size, UNUSED bool removed)
+{
+	*(bool *)found |= strcmp(path, PATH "/.") == 0;
+	return 0;
+}
+
+/* The holder may come back after all. */
+static void only_log_is_lost(void)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	struct volume_file *f = NULL;
+	bool is_named = false;
+	NsInode dir, n;
+
+	start(1);
+	world.one_lost_reply_in = UINT64_MAX;
+	save(enter(1), "dir/other", "other");
+	must(find(enter(1), PATH, &n));
+	write_until_adopted();
+	lose_holder();
+	require(volume_open(enter(1), n.id, false, &f) == -EIO, "an older version was opened");
+	must(find(enter(1), "dir", &dir));
+	must(volume_list(enter(1), dir.id, "", 0, &page));
+	require_reads(1, "dir/other", "other");
+	world.nodes[0].gone_ns = fibers.now_ns;
+	fiber_sleep(60 * NS_PER_S);
+	require(find(enter(1), PATH, &n) == -EIO, "an older version was found");
+	require(volume_each_lost(enter(1), false, note_lost, &is_named, NULL) == 0 && is_named,
+		"the file is not listed as lost");
+	must(make_directory(enter(1), "next"));
+	save(enter(1), "next/_SUCCESS", "done");
+	fiber_sleep(60 * NS_PER_S);
+	require(object_at("next/_SUCCESS"), "the bucket does not advance");
+	if (below(2)) {
+		world.nodes[0].is_away = false;
+		world.nodes[0].gone_ns = 0;
+		node_restart(0);
+		fiber_sleep(60 * NS_PER_S);
+		unsigned stored = 0; /* the rewrite of a stored file has become a conflict copy */
+
+		for (unsigned i = job.first; i < job.count; i++)
+			stored += (unsigned)count_objects(job.states[i].s);
+		require(stored, "the returning node's writes are not stored");
+		return;
+	}
+	(void)ns_reply_free(ask_replica((NsRequest){NS_REQUEST(DISCARD), .path = ns_text(PATH "/.")}));
+	save(enter(1), PATH, "again");
+	fiber_sleep(60 * NS_PER_S);
+	require(is_stored(PATH, "again"), "the file stays unusable");
+}
+
+static void restore_during_edits(void)
+{
+	struct text read = {""};
+
+	start(2);
+	job.edits = 1u << EDIT_REWRITE;
+	write_until_adopted();
+	struct kv *backup = copy_of_records();
+
+	keep_writing();
+	job.limit = 0;
+	CHECK(namespace_restore(backup, NAMESPACE, fibers.now_ns) == 0);
+	world.kv = backup;
+	elect_leader();
+	fiber_join(job.writer);
+	fiber_sleep(60 * NS_PER_S);
+	const char *last = job.states[job.first].s;
+
+	require(count_objects(last) || has_orphan(last), "\"%s\" is neither stored nor an orphan", last);
+	int r = read_file(enter(1), PATH, &read);
+
+	require(r == -ENOENT || (!r && is_state_since(0, read.s)), "it reads \"%s\": %s", read.s,
+		err_text(r));
+}
+
+#define SCENARIO(name, scenario, count)              \
+	static void name(UNUSED void **state)        \
+	{                                            \
+		run_some_schedules(scenario, count); \
+	}
+
+SCENARIO(a_sync_or_close_needs_one_flush_and_no_call, undisturbed_edits, SCHEDULES / 10)
+SCENARIO(every_node_sees_each_sync_and_close, others_look, SCHEDULES / 7)
+SCENARIO(a_lock_brings_the_logged_writes, reader_takes_a_lock, SCHEDULES / 15)
+SCENARIO(logged_syncs_survive_kills_power_cuts_and_partitions, faults_during_edits, SCHEDULES / 3)
+SCENARIO(the_replica_takes_over_from_a_lost_holder, holder_never_returns, SCHEDULES / 7)
+SCENARIO(appends_of_a_stalled_holder_go_to_the_end, second_node_appends_during_a_stall, SCHEDULES / 5)
+SCENARIO(a_killed_rewrite_returns_to_the_last_close, rewrite_is_killed, SCHEDULES / 10)
+SCENARIO(other_changes_recall_the_file, other_changes_between_edits, SCHEDULES / 7)
+SCENARIO(nodes_that_take_turns_stay_with_the_masters, nodes_take_turns, SCHEDULES / 15)
+SCENARIO(a_cluster_needs_a_second_log, cluster_has_one_log, 2)
+SCENARIO(commit_files_and_deletions_wait_for_logged_closes, checkpoint_follows_edits, SCHEDULES / 5)
+SCENARIO(a_logged_overwrite_waits_for_earlier_files, edit_follows_a_new_file, SCHEDULES / 15)
+SCENARIO(a_file_that_stays_busy_is_uploaded, edits_never_pause, SCHEDULES / 15)
+SCENARIO(a_file_without_a_log_is_never_silently_older, only_log_is_lost, SCHEDULES / 10)
+SCENARIO(a_restore_keeps_the_logged_data, restore_during_edits, SCHEDULES / 15)
+
+int main(int argc, char **argv)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(a_sync_or_close_needs_one_flush_and_no_call),
+		cmocka_unit_test(every_node_sees_each_sync_and_close),
+		cmocka_unit_test(a_lock_brings_the_logged_writes),
+		cmocka_unit_test(logged_syncs_survive_kills_power_cuts_and_partitions),
+		cmocka_unit_test(the_replica_takes_over_from_a_lost_holder),
+		cmocka_unit_test(appends_of_a_stalled_holder_go_to_the_end),
+		cmocka_unit_test(a_killed_rewrite_returns_to_the_last_close),
+		cmocka_unit_test(other_changes_recall_the_file),
+		cmocka_unit_test(nodes_that_take_turns_stay_with_the_masters),
+		cmocka_unit_test(a_cluster_needs_a_second_log),
+		cmocka_unit_test(commit_files_and_deletions_wait_for_logged_closes),
+		cmocka_unit_test(a_logged_overwrite_waits_for_earlier_files),
+		cmocka_unit_test(a_file_that_stays_busy_is_uploaded),
+		cmocka_unit_test(a_file_without_a_log_is_never_silently_older),
+		cmocka_unit_test(a_restore_keeps_the_logged_data),
+	};
+
+	if (argc > 1)
+		cmocka_set_test_filter(argv[1]);
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,152 @@
+"""Files that one node syncs or closes in quick succession, so that its delegation adopts them."""
+import contextlib
+import os
+import sqlite3
+import subprocess
+import sys
+
+import pytest
+
+from harness import own_folder, wait_for
+from test_write_bursts import requests
+from writable import Cluster, flush
+
+# Prints the counter after each commit, and ends with its input. It retries as long as another node has the database locked.
+COUNTER = """
+import select, sqlite3, sys, time
+db = sqlite3.connect(sys.argv[1], timeout=300, isolation_level=None)
+db.execute(f"pragma journal_mode={sys.argv[2]}")
+while not select.select([sys.stdin], [], [], 0)[0]:
+    db.execute("begin immediate")
+    db.execute("update counter set n = n + 1")
+    n, = db.execute("select n from counter").fetchone()
+    db.execute("insert into history values (?, zeroblob(300))", (n,))
+    db.execute("commit")
+    print(n, flush=True)
+    time.sleep(0.003 if sys.argv[2] == "delete" else 0)  # SQLite's waiters poll, and would starve
+db.close()
+"""
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with own_folder() as folder, contextlib.ExitStack() as stack:
+        yield Cluster(folder, stack, replicas=2)
+
+
+def until_adopted(node, edit):
+    """Repeats @edit until 20 in a row have sent no COMMIT."""
+    def sends_none():
+        before = requests(node, "COMMIT")
+        for _ in range(20):
+            edit()
+        return requests(node, "COMMIT") == before
+    wait_for("the file to be adopted", sends_none, 120)
+
+
+# docs/semantics.md#every-node-sees-a-closed-file
+@pytest.mark.parametrize("mode", ["ab", "wb", "fsync"])
+def test_another_node_and_the_store_get_what_only_the_logs_had(cluster, mode):
+    writer, reader = cluster.nodes
+    name, lines = f"seen-{mode}", []
+    with open(writer.mount / name, "ab", 0) if mode == "fsync" else contextlib.nullcontext() as kept:
+        def edit():
+            lines.append(b"%d\n" % len(lines))
+            if kept:
+                kept.write(lines[-1])
+                os.fsync(kept.fileno())
+                return
+            with open(writer.mount / name, mode) as f:
+                f.write(lines[-1])
+
+        def content():
+            return lines[-1] if mode == "wb" else b"".join(lines)
+
+        until_adopted(writer, edit)
+        assert (reader.mount / name).read_bytes() == content()
+        until_adopted(writer, edit)
+        assert next(e for e in os.scandir(reader.mount) if e.name == name).stat().st_size == len(content())
+        until_adopted(writer, edit)
+        writer.kill_worker()
+        edit()
+        flush(reader)
+        assert (cluster.bucket / name).read_bytes() == content()
+
+
+class Counter:
+    """The program's output goes to a file, so that it never waits for the test."""
+
+    def __init__(self, stack, node, journal_mode, output):
+        self.node, self.journal_mode, self.output = node, journal_mode, output
+        self.process = stack.enter_context(subprocess.Popen([sys.executable, "-c", COUNTER, node.mount / "db", journal_mode],
+                                                            stdin=subprocess.PIPE, stdout=stack.enter_context(output.open("w"))))
+        stack.callback(self.process.kill)
+
+    def seen(self):
+        return [int(line) for line in self.output.read_text().split("\n")[:-1]]
+
+    def await_commits(self, count):
+        goal = len(self.seen()) + count
+        wait_for("further commits", lambda: len(self.seen()) >= goal or self.process.poll() is not None, 180)
+        assert self.process.returncode is None
+
+    def await_logged_commits(self):
+        """Until batches of records go to the masters. On a busy machine, commits with a rollback journal are too far apart for that."""
+        if self.journal_mode != "wal":
+            self.await_commits(25)
+            return
+        before = requests(self.node, "DELEGATE")
+        wait_for("commits to go to the logs", lambda: self.await_commits(5) or requests(self.node, "DELEGATE") > before + 3, 180)
+
+    def end(self):
+        self.process.stdin.close()
+        assert self.process.wait() == 0
+
+
+def is_readable(path):
+    with contextlib.suppress(sqlite3.OperationalError), contextlib.closing(sqlite3.connect(path)) as db:
+        return db.execute("select n from counter").fetchone()
+    return False
+
+
+def assert_has_all(path, acknowledged):
+    """The lost node's last commit may have arrived without an acknowledgment."""
+    with contextlib.closing(sqlite3.connect(path, timeout=300)) as db:
+        count, integrity = db.execute("select n, integrity_check from counter, pragma_integrity_check").fetchone()
+        assert integrity == "ok"
+        assert [n for n, in db.execute("select n from history order by n")] == list(range(1, count + 1))
+    assert len(set(acknowledged)) == len(acknowledged) >= count - 1
+    assert max(acknowledged) <= count
+
+
+# docs/semantics.md#another-copy-takes-over
+@pytest.mark.long
+@pytest.mark.parametrize("journal_mode", ["delete", "wal"])
+def test_sqlite_on_three_nodes_loses_no_commit_to_killed_workers_and_a_lost_node(folder, journal_mode):
+    """A database in WAL mode works on one mount at a time, so there the nodes follow each other."""
+    with contextlib.ExitStack() as stack:
+        c = Cluster(folder, stack, nodes=3, replicas=2)
+        with contextlib.closing(sqlite3.connect(c.nodes[0].mount / "db", isolation_level=None)) as db:
+            db.executescript("create table counter(n); insert into counter values(0); create table history(n primary key, filler);")
+        counters = []
+        for node in c.nodes:
+            if counters and journal_mode == "wal":
+                counters[-1].end()
+            counters.append(Counter(stack, node, journal_mode, folder / f"commits-{node.number}"))
+            if len(counters) == 1 or journal_mode == "wal":
+                counters[-1].await_logged_commits()
+            counters[-1].await_commits(1)
+            node.kill_worker()
+            counters[-1].await_commits(2)
+        for counter in counters[:-1]:
+            counter.end()
+        counters[-1].await_logged_commits()
+        c.crash(c.nodes[-1], lose_disk=True)
+        counters[-1].process.kill()
+        counters[-1].process.wait()
+
+        acknowledged = [n for counter in counters for n in counter.seen()]
+        wait_for("the lost node's locks to expire", lambda: is_readable(c.nodes[0].mount / "db"), 180)
+        assert_has_all(c.nodes[0].mount / "db", acknowledged)
+        flush(c.nodes[1])
+        assert_has_all(c.bucket / "db", acknowledged)
