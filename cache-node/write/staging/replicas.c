@@ -640,7 +640,7 @@ int replicas_probe_evictable(struct volume *v, _Atomic uint64_t *holder, const s
 	const struct extent first = {
 		.length = buffer ? x->length : 1, .blob = x->blob, .blob_offset = x->blob_offset};
 	struct wait w = wait_begin(v, EVENT_NONE, NS_PER_S);
-	uint8_t byte, *into = buffer ? buffer : &byte;
+	uint8_t byte = 0, *into = buffer ? buffer : &byte;
 	int r;
 
 	if (read_local(v, &first, into, NULL) == PEER_OK ||
