@@ -297,6 +297,7 @@ static void undisturbed_edits(void)
 {
 	const unsigned edits = 100;
 
+	world.store_never_stalls = true; /* a file is not adopted during its upload */
 	start(1 + (uint32_t)below(2));
 	fiber_sleep(3 * NS_PER_S); /* the directory has just changed too often for a lease */
 	world.one_lost_reply_in = UINT64_MAX;
@@ -311,7 +312,6 @@ static void undisturbed_edits(void)
 	flushes = (power.flushes - flushes) / world.spec.write.replicas;
 	require(calls <= edits / 5, "%" PRIu64 " calls to the masters", calls);
 	require(flushes <= edits * 6 / 5, "%" PRIu64 " flushes for each copy", flushes);
-	world.store_never_stalls = true;
 	fiber_sleep(2 * NS_PER_S);
 	require(!is_adopted(), "an idle holder keeps the file");
 	require_stored_since(job.first);

@@ -34,14 +34,16 @@ def cluster():
         yield Cluster(folder, stack, replicas=2)
 
 
-def until_adopted(node, edit):
-    """Repeats @edit until 20 in a row have sent no COMMIT."""
-    def sends_none():
+def after_logged_edits(node, edit, check):
+    """Runs @check right after a burst of edits, until some of those have sent no COMMIT. Each recall calls for a longer burst."""
+    for count in 40, 80, 160, 320, 640, 1280, 2560:
         before = requests(node, "COMMIT")
-        for _ in range(20):
+        for _ in range(count):
             edit()
-        return requests(node, "COMMIT") == before
-    wait_for("the file to be adopted", sends_none, 120)
+        check()
+        if requests(node, "COMMIT") - before < count:
+            return
+    pytest.fail("the file was never adopted")
 
 
 # docs/semantics.md#every-node-sees-a-closed-file
@@ -62,12 +64,18 @@ def test_another_node_and_the_store_get_what_only_the_logs_had(cluster, mode):
         def content():
             return lines[-1] if mode == "wb" else b"".join(lines)
 
-        until_adopted(writer, edit)
-        assert (reader.mount / name).read_bytes() == content()
-        until_adopted(writer, edit)
-        assert next(e for e in os.scandir(reader.mount) if e.name == name).stat().st_size == len(content())
-        until_adopted(writer, edit)
+        def read():
+            assert (reader.mount / name).read_bytes() == content()
+
+        def list_directory():
+            assert next(e for e in os.scandir(reader.mount) if e.name == name).stat().st_size == len(content())
+
+        after_logged_edits(writer, edit, read)
+        after_logged_edits(writer, edit, list_directory)
+        for _ in range(100):
+            edit()
         writer.kill_worker()
+        read()
         edit()
         flush(reader)
         assert (cluster.bucket / name).read_bytes() == content()
