@@ -301,11 +301,17 @@ static void read_an_edit_that_loses_its_original(void)
 	must(open_path(enter(0), "f", true, &writer));
 	must(append(writer, "mine"));
 	store_set("f", "theirs", NULL, true);
+	must(volume_set_xattr(enter(0), NULL, file_id(writer),
+			      &(NsXattr){NS_INIT(xattr), .name = ns_text("user.a")}, 0));
 	must(volume_sync_closed(writer));
 	volume_close(writer, true);
 	converge();
 	require(count_objects("mine") == 1 && count_conflicts(NS_REASON(PARTIAL_EDIT)) == 1,
 		"the written range has no copy");
+	CLEANUP(ns_reply_free) NsReply *listed = ask((NsRequest){NS_REQUEST(CONFLICTS)});
+	CLEANUP(ns_reply_free)
+	NsReply *copy = ask((NsRequest){NS_REQUEST(LOOKUP), .inode = listed->conflicts[0]->inode});
+	require(copy->inode->n_xattrs == 1, "the copy has lost its attributes");
 	(void)enter(node);
 	int r = volume_read(reader, 0, 0, first, &len);
 

@@ -72,7 +72,7 @@ static const struct wording current[] = {
 					  "what was written at the offset in its name"},
 	[NS_REASON(METADATA_DROPPED)] =
 		{.text = "the store has no room for its mode, owner or extended attributes, so only the masters "
-			 "have them; other files of its directory may be affected too"},
+			 "have them"},
 	[NS_REASON(XATTRS_UNSTORED)] =
 		{.text = "only the masters have its extended attributes, which exceed 1 KiB or were set before "
 			 "format 6; other files of its directory may be affected too"},

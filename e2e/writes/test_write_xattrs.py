@@ -77,6 +77,24 @@ def test_an_attribute_of_the_root_keeps_a_mode_that_is_stored_during_its_upload(
         instance.end()
 
 
+def test_the_root_keeps_all_that_another_cluster_has_changed_since(instance, origin):
+    yaml = writable(origin)
+    root = instance.start(yaml).mount
+    root.chmod(0o750)
+    for name in "user.a", "user.b", "user.c":
+        os.setxattr(root, name, b"ours")
+    flush(instance)
+    origin.request("PUT", "/bucket/.larder-root", b"theirs", {"x-amz-meta-mode": str(0o40700), "x-amz-meta-xattrs": "a=theirs&b=ours&d=new"})
+    os.removexattr(root, "user.b")
+    os.setxattr(root, "user.e", b"ours")
+    flush(instance)
+    root = restart_empty(instance, yaml)
+    assert (root.stat().st_mode & 0o777, attributes(root)) == (0o700, {"user.a": b"theirs", "user.d": b"new", "user.e": b"ours"})
+    root.chmod(0o710)
+    flush(instance)
+    assert restart_empty(instance, yaml).stat().st_mode & 0o777 == 0o710
+
+
 def test_an_object_with_much_metadata_takes_only_what_fits(instance, origin):
     origin.put("other", b"")
     origin.request("PUT", "/bucket/f", b"1", {"x-amz-meta-notes": "n" * 1500})
@@ -91,9 +109,13 @@ def test_an_object_with_much_metadata_takes_only_what_fits(instance, origin):
 
 def test_a_mode_that_the_object_has_no_room_for_fails_one_flush(instance, origin):
     origin.put("other", b"")
-    origin.request("PUT", "/bucket/f", b"1", {"x-amz-meta-notes": "n" * 1900})
-    (instance.start(writable(origin)).mount / "f").chmod(0o600)
-    assert "f: the store has no room for its mode" in instance.cli("flush", "data", check=1).stderr
+    for name in "fg":
+        origin.request("PUT", f"/bucket/{name}", b"1", {"x-amz-meta-notes": "n" * 1900})
+    root = instance.start(writable(origin)).mount
+    for name in "fg":
+        (root / name).chmod(0o600)
+    for name in "fg":
+        assert f"{name}: the store has no room for its mode" in instance.cli("flush", f"data:/{name}", check=1).stderr
     assert "unstored" in instance.cli("pending", check=0).stdout
     flush(instance)
 

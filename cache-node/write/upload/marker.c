@@ -11,6 +11,7 @@
 #include "common/base/mem.h"
 #include "common/base/text.h"
 #include "common/namespace/paths.h"
+#include "common/source/write/description.h"
 
 struct marking {
 	struct claim *claim;
@@ -140,7 +141,53 @@ static int mark(const struct marking *m, NsRequest *finish)
 	return put_marker(m, !r && found.size, (struct source_condition){SOURCE_IF_ANY});
 }
 
-/* Keeps the rights that another cluster has set. The content is random, since an ETag does not cover the metadata. */
+/* The root as it is to be stored. It points into itself, and into this cluster's root. */
+struct merged_root {
+	struct source_description stored;
+	struct stored_xattrs theirs;
+	NsXattr *xattrs[2 * STORED_XATTRS_MAX];
+	NsInode inode;
+};
+
+static bool has_xattr(const NsInode *n, const char *name)
+{
+	for (size_t i = 0; i < n->n_xattrs; i++)
+		if (strcmp(n->xattrs[i]->name, name) == 0)
+			return true;
+	return false;
+}
+
+/* Takes from m->stored whatever @changed does not name. False if the attributes of both sides do not fit together. */
+static bool merge_root(struct merged_root *m, const NsInode *changed)
+{
+	const struct source_attributes *a = &m->stored.attributes;
+	const char *text = attributes_metadata(a, POSIX_XATTRS_NAME);
+	NsInode theirs = {NS_INIT(inode)}, *n = &m->inode;
+	struct posix_metadata p = {0};
+	size_t count = 0;
+
+	for (size_t i = 0; i < a->metadata_count; i++)
+		posix_metadata_add(&p, a->metadata[i].name, a->metadata[i].value);
+	if (p.fields & POSIX_MODE && !(changed->overridden & NS_ATTR(MODE)))
+		n->mode = S_IFDIR | (p.mode & 07777);
+	n->uid = p.fields & POSIX_UID && !(changed->overridden & NS_ATTR(UID)) ? p.uid : n->uid;
+	n->gid = p.fields & POSIX_GID && !(changed->overridden & NS_ATTR(GID)) ? p.gid : n->gid;
+	if (text)
+		stored_xattrs_decode(text, &m->theirs, &theirs);
+	if (!theirs.stores_xattrs || !stored_xattrs_fit(n))
+		return true;
+	for (size_t i = 0; i < theirs.n_xattrs; i++)
+		if (!has_xattr(changed, theirs.xattrs[i]->name))
+			m->xattrs[count++] = theirs.xattrs[i];
+	for (size_t i = 0; i < n->n_xattrs; i++)
+		if (has_xattr(changed, n->xattrs[i]->name))
+			m->xattrs[count++] = n->xattrs[i];
+	n->xattrs = m->xattrs;
+	n->n_xattrs = count;
+	return stored_xattrs_fit(n);
+}
+
+/* Keeps what another cluster has set. The content is random, since an ETag does not cover the metadata. */
 static int put_root(const struct marking *m, const NsInode *root, NsRequest *finish)
 {
 	bool lacks_metadata = false;
@@ -158,7 +205,19 @@ static int put_root(const struct marking *m, const NsInode *root, NsRequest *fin
 						   found.validator};
 	size_t len = (size_t)snprintf(text, sizeof text, "%016" PRIx64 "\n", random_id());
 
-	rights_to_attributes(root, &a);
+	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct merged_root));
+	struct merged_root *merged = memory;
+
+	if (!merged)
+		return -ENOMEM;
+	merged->inode = *root;
+	if (!r && m->change->former) {
+		r = source_describe_rights(m->writer, m->key, false, &merged->stored, m->err);
+		if (r)
+			return r == -ENOENT ? -ERR_CONFLICT : r;
+		lacks_metadata = !merge_root(merged, m->change->former);
+	}
+	rights_to_attributes(&merged->inode, &a);
 	r = source_put(m->writer, m->key, &(struct source_body){len, read_text, text}, &condition,
 		       &a.attributes, &found, m->err);
 	finish->lacks_metadata = lacks_metadata;

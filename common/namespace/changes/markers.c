@@ -14,6 +14,7 @@
 #include "common/base/bytes.h"
 #include "common/namespace/changes/private.h"
 #include "common/namespace/records/records.h"
+#include "common/namespace/stored_xattrs.h"
 
 #define ROOT_MARK          "/"
 #define ROUND_DELAY_MAX_NS (30 * NS_SECOND) /* for each version of a directory */
@@ -330,10 +331,39 @@ void marker_note_cancel(struct txn *t, const NsChange *c)
 			marker_forget(t, m);
 }
 
+/* Adds what the request sets to @changed: to its `overridden`, or as the name of an attribute. NULL stands for everything. */
+static NsInode *note_root_change(struct txn *t, NsInode *changed)
+{
+	if (!changed || changed->n_xattrs == STORED_XATTRS_MAX)
+		return NULL;
+	if (t->q->op != NS_OP(XATTR)) {
+		changed->overridden |= t->q->mask & ALL_DEFAULTS;
+		return changed;
+	}
+	NsXattr *x = txn_new(t, NS_TYPE(xattr)),
+		**list = txn_alloc(t, (changed->n_xattrs + 1) * sizeof(NsXattr *));
+	size_t count = 0;
+
+	x->name = t->q->attributes->xattrs[0]->name;
+	for (size_t i = 0; i < changed->n_xattrs; i++)
+		if (strcmp(changed->xattrs[i]->name, x->name) != 0)
+			list[count++] = changed->xattrs[i];
+	list[count++] = x;
+	changed->xattrs = list;
+	changed->n_xattrs = count;
+	return changed;
+}
+
+/* Its `former` says what this cluster has changed. For the rest, the upload keeps what another one has stored. */
 void change_record_root_rights(struct txn *t)
 {
+	bool is_new = !change_find(t, NS_ROOT_RIGHTS);
+	NsChange *c = touch_change(t, ns_text(NS_ROOT_RIGHTS), ns_text(ROOT_MARK));
+
 	t->totals->stores_root = true;
-	change_save(t, touch_change(t, ns_text(NS_ROOT_RIGHTS), ns_text(ROOT_MARK)));
+	if (txn_has(t, NS_STORED_XATTRS))
+		c->former = note_root_change(t, is_new ? txn_new(t, NS_TYPE(inode)) : c->former);
+	change_save(t, c);
 }
 
 NsChange *marker_before(struct txn *t, const char *path)

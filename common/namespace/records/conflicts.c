@@ -94,7 +94,9 @@ void conflict_note_attributes(struct txn *t, char *path, NsReason why)
 	if (!path)
 		return;
 	NsConflict record = {
-		NS_INIT(conflict), .inode = undo_id(txn_printf(t, "/%u/%s", why, path_parent(t, path))),
+		NS_INIT(conflict),
+		.inode = undo_id(
+			txn_printf(t, "/%u/%s", why, ns_reason_is_quiet(why) ? path_parent(t, path) : path)),
 		.path = path, .time_ns = t->now, .reported_ns = ns_reason_is_quiet(why) ? t->now : 0};
 
 	store_with_reason(t, &record, why, ns_text(""));

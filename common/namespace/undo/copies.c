@@ -154,6 +154,9 @@ static NsInode *renew_copy(struct txn *t, const NsConflict *k, NsInode *n, const
 	NsInode *copy = content_clone(t, n, e);
 
 	copy->conflict_ns = n->conflict_ns;
+	copy->xattrs = n->xattrs;
+	copy->n_xattrs = n->n_xattrs;
+	copy->stores_xattrs = n->stores_xattrs;
 	entry_add(t, inode_release(t, n, RELEASE_SPLIT)->id, copy->name, copy);
 	conflict_open(t, copy->id, k->path, k->reason);
 	return copy;
