@@ -400,6 +400,47 @@ static void discarding_an_upload_releases_what_waits_only_by_force(void **state)
 	run_some_schedules(discard_a_refused_checkpoint, SCHEDULES / 5);
 }
 
+static void give_up_the_copy_of_an_unseen_object(void)
+{
+	char copy[NS_PATH_MAX + 1] = "";
+	struct err err = {0};
+	uint64_t how = below(3);
+
+	if (!has_behavior(NS_KEPT_WINNERS))
+		return;
+	world.spec.write.mode = WRITE_BACK;
+	must(put_object(enter(0), "first", "first", false));
+	converge();
+	must(put_object(enter(0), "first", "again", false));
+	converge();
+	world.refused_prefix = ".f.conflict-";
+	must(put_object(enter(0), "f", "mine", false));
+	store_set("f", "theirs", NULL, true);
+	world.check = require_winner;
+	fiber_sleep(60 * NS_PER_S);
+	CLEANUP(ns_reply_free) NsReply *page = ask((NsRequest){NS_REQUEST(LIST), .inode = NS_ROOT});
+	for (size_t i = 0; i < page->n_entries; i++)
+		if (page->entries[i]->conflict_ns)
+			(void)snprintf(copy, sizeof copy, "%s", page->entries[i]->name);
+	require(*copy && is_stored("f", "theirs"), "the PUT does not wait for the copy");
+	if (how == 2) {
+		ELSEWHERE(must(namespace_restore(world.kv, NAMESPACE, fibers.now_ns)));
+		elect_leader();
+	} else {
+		must(discard(how ? copy : "f", true, &err));
+	}
+	world.refused_prefix = NULL;
+	converge();
+	require(is_stored("f", "theirs") && count_objects("theirs") == 1 &&
+			count_objects("mine") == (how != 0),
+		"an object has the wrong fate");
+}
+
+static void an_unseen_object_stays_if_its_copy_is_given_up(void **state)
+{
+	run_some_schedules(give_up_the_copy_of_an_unseen_object, SCHEDULES / 2);
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
@@ -413,6 +454,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(the_ranges_of_an_edit_do_not_move_under_an_open_file),
 		cmocka_unit_test(write_through_stores_a_log_that_stays_open),
 		cmocka_unit_test(discarding_an_upload_releases_what_waits_only_by_force),
+		cmocka_unit_test(an_unseen_object_stays_if_its_copy_is_given_up),
 	};
 
 	if (argc > 1)

@@ -53,8 +53,13 @@ def test_a_write_back_put_does_not_wait_for_the_store(origin, instance):
     put(s3, "t/listed", b"ours")
     put(s3, "t/private", b"ours")
     flush(instance)
+    origin.put("t/deleted", b"theirs")
+    s3.delete_object(Bucket="data", Key="t/deleted")
+    put(s3, "t/deleted")
+    flush(instance)
     (copy,) = instance.mount.glob("t/.private.conflict-*")
-    assert files_of(bucket) == {"t/first": b"", "t/new": b"", "t/listed": b"ours", "t/private": b"ours", f"t/{copy.name}": b"theirs"}
+    assert files_of(bucket) == {"t/first": b"", "t/new": b"", "t/deleted": b"",
+                                "t/listed": b"ours", "t/private": b"ours", f"t/{copy.name}": b"theirs"}
     assert copy.stat().st_mode & 0o777 == 0o600 and "replaced" in instance.cli("pending", check=0).stdout
 
 

@@ -146,6 +146,8 @@ static int inspect(struct upload *u, bool refused)
 		report_object(u, &found);
 	if (absent ? expected : !is_unrecorded_upload(u, &found))
 		u->finish.outcome = refused || !expected ? NS_OUTCOME(CONFLICT) : NS_OUTCOME(UNCHANGED);
+	if (!absent && found.type == SOURCE_TYPE_DIR)
+		u->uploaded.mode = S_IFDIR;
 	if (!absent && found.incomplete) /* no file may adopt it, so the next attempt replaces it */
 		u->uploaded.id = 0;
 	return 0;

@@ -506,6 +506,9 @@ bool change_abandon(struct txn *t, NsChange *c);
 /* To QUEUED: an upload from a backup, which first looks at the store. */
 void change_resume_restored(struct txn *t, NsChange *c);
 
+/* Whatever the store has at the path counts as someone else's from now on. */
+void change_forget_object(struct txn *t, NsChange *c);
+
 /* Tells the cut, the markers and the order that @c will never be stored. Returns its new record. */
 NsChange *change_prepare_discard(struct txn *t, const NsChange *c);
 

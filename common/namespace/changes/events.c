@@ -274,6 +274,9 @@ void change_note_replaceable(struct txn *t, char *path, const NsInode *n)
 	if (!path || !t->q->replaceable ||
 	    (c && c->object && ns_same_validator(c->object, t->q->replaceable)))
 		return;
+	if (txn_has(t, NS_KEPT_WINNERS) && ns_is_unseen(t->q->replaceable) && c && c->replaceable &&
+	    !ns_is_unseen(c->replaceable))
+		return; /* an earlier request has deleted or replaced that object */
 	if (!c)
 		c = change_new(t, path, NULL);
 	c->replaceable = t->q->replaceable;

@@ -75,6 +75,15 @@ void change_resume_restored(struct txn *t, NsChange *c)
 	change_save(t, c);
 }
 
+void change_forget_object(struct txn *t, NsChange *c)
+{
+	c->object = c->replaceable = NULL;
+	c->user = 0;
+	c->uncertain = true;
+	change_save(t, c);
+	change_wake(t, c->path, t->now);
+}
+
 NsChange *change_prepare_discard(struct txn *t, const NsChange *c)
 {
 	(void)txn_expect(t, !c->claimed_ns, "a running change is discarded");

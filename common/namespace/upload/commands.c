@@ -10,6 +10,7 @@
 #include "common/namespace/records/records.h"
 #include "common/namespace/tree/tree.h"
 #include "common/namespace/undo/undo.h"
+#include "common/namespace/upload/private.h"
 #include "common/namespace/upload/upload.h"
 
 /* The source of a rename gets its file back, unless another file has taken its name. */
@@ -28,6 +29,10 @@ static void discard(struct txn *t, const NsChange *c)
 {
 	NsInode *n = change_target(t, c);
 
+	if (conflict_drop_copy(t, n, false)) {
+		change_yield(t, c);
+		return;
+	}
 	if (n && S_ISREG(n->mode) && same_object(n->object, c->object)) {
 		undo_edits(t, n);
 		change_yield(t, c);
@@ -48,10 +53,22 @@ static NsChange *change_named(struct txn *t)
 	return c;
 }
 
+/* A PUT that has met an unseen object waits for its copy, which would otherwise count as a rename of that object. */
+static void discard_copy_of_theirs(struct txn *t, NsInode *user)
+{
+	const char *path = user && user->conflict_ns ? inode_path(t, user) : NULL;
+	const NsChange *c = path ? change_find(t, path) : NULL;
+
+	if (!c || !conflict_drop_copy(t, user, false))
+		return;
+	txn_require(t, !c->claimed_ns, -EBUSY);
+	change_yield(t, change_prepare_discard(t, c));
+}
+
 void ns_op_discard(struct txn *t)
 {
 	NsChange *c = change_named(t);
-	const NsInode *target = change_target(t, c), *user = change_other_user(t, c, target);
+	NsInode *target = change_target(t, c), *user = change_other_user(t, c, target);
 
 	txn_require(t, !(txn_has(t, NS_CANCELED_DELETIONS) && t->q->directory && (target || c->delegation)),
 		    -ECANCELED);
@@ -66,6 +83,7 @@ void ns_op_discard(struct txn *t)
 		marker_discard(t, c);
 		return;
 	}
+	discard_copy_of_theirs(t, user);
 	discard(t, change_prepare_discard(t, c));
 }
 

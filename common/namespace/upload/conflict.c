@@ -66,6 +66,25 @@ static void move_unseen_aside(struct txn *t, NsChange *c, const NsInode *ours, N
 	conflict_add_copy(t, c->path, ours->parent, n, NS_REASON(WINNER_REPLACED));
 }
 
+static bool is_copy_of_theirs(struct txn *t, const NsInode *n)
+{
+	const NsConflict *k = n && n->object ? conflict_of(t, n) : NULL;
+
+	return k && k->reason == NS_REASON(WINNER_REPLACED) && strcmp(n->object->path, k->path) == 0;
+}
+
+bool conflict_drop_copy(struct txn *t, NsInode *n, bool is_restore)
+{
+	if (!is_copy_of_theirs(t, n))
+		return false;
+	NsChange *source = change_find(t, n->object->path);
+
+	if (source && same_object(source->object, n->object))
+		change_forget_object(t, source);
+	(void)inode_release(t, n, is_restore ? RELEASE_RESTORED : RELEASE_DISCARDED);
+	return true;
+}
+
 bool conflict_at_target(struct txn *t, NsChange *c, NsInode *ours)
 {
 	const NsReason why = NS_REASON(FOREIGN_OBJECT);
@@ -76,7 +95,8 @@ bool conflict_at_target(struct txn *t, NsChange *c, NsInode *ours)
 		return true;
 	}
 	if (txn_has(t, NS_KEPT_WINNERS) && theirs && ours && ns_is_unseen(c->replaceable) &&
-	    c->replaceable->version == ours->id && !has_stored_version(ours)) {
+	    c->replaceable->version == ours->id && !has_stored_version(ours) &&
+	    !S_ISDIR(t->q->attributes->mode)) {
 		move_unseen_aside(t, c, ours, theirs);
 		return true;
 	}

@@ -5,6 +5,7 @@
 #include "common/namespace/records/records.h"
 #include "common/namespace/sharing/sharing.h"
 #include "common/namespace/undo/undo.h"
+#include "common/namespace/upload/private.h"
 #include "common/namespace/upload/upload.h"
 
 /* Whatever else was pending may have been done and superseded since, and an object with the same bytes has the same validator. */
@@ -24,6 +25,10 @@ static void restore_change(struct txn *t, NsChange *c)
 	NsInode *n = change_target(t, c);
 
 	cut_release(t, c);
+	if (conflict_drop_copy(t, n, true)) {
+		change_yield(t, c);
+		return;
+	}
 	if (is_worth_uploading(c, n) && !(n->object && n->object->spilled)) {
 		change_resume_restored(t, c);
 		return;
