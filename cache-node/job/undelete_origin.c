@@ -122,14 +122,12 @@ static int note_marker(struct undelete_origin *o, char *path, char *name)
 		       : r;
 }
 
-/* Its rights are known only if the listing has the metadata. */
 static int note_record(struct undelete_origin *o, const char *path, const struct posix_metadata *m)
 {
-	struct path_slot *slot =
-		m->fields & POSIX_COMPLETE ? path_map_add(&o->recorded, path, strlen(path)) : NULL;
+	struct path_slot *slot = path_map_add(&o->recorded, path, strlen(path));
 
 	if (!slot)
-		return m->fields & POSIX_COMPLETE ? -ENOMEM : 0;
+		return -ENOMEM;
 	slot->value = (uint64_t)m->uid << 32 | m->gid;
 	slot->flags =
 		(m->fields & (POSIX_MODE | POSIX_UID | POSIX_GID)) << FIELDS_SHIFT | (m->mode & ALLPERMS);

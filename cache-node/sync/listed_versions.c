@@ -84,8 +84,6 @@ static struct source_entry entry_of(const struct listing *l, const struct source
 
 	if (l->unasked.wants_modes)
 		source_entry_take_metadata(&e, &v->posix);
-	if (l->unasked.wants_modes && v->is_record && !(v->posix.fields & POSIX_COMPLETE))
-		e.mode = S_IRWXU;
 	e.has_link_mode = !is_lost && S_ISLNK(v->posix.mode) && v->size && v->size <= LINK_TARGET_MAX;
 	return e;
 }

@@ -161,11 +161,14 @@ def test_a_directory_whose_mode_is_lost_admits_the_owners_of_its_files(bucket, i
         assert (found.st_mode & 0o777, found.st_uid) == (0o700, uid)
 
 
-@pytest.mark.parametrize("mode", ["WriteBack", "WriteThrough"])
-def test_directories_return_as_they_were_at_that_time(bucket, instance, mode):
+@pytest.mark.parametrize(("mode", "lists_metadata"), [("WriteBack", True), ("WriteThrough", True), ("WriteBack", False)])
+def test_directories_return_as_they_were_at_that_time(bucket, instance, mode, lists_metadata):
     def modes(top):
         return {str(path.relative_to(top)): path.stat().st_mode & 0o777 for path in top.rglob("*")}
 
+    if not lists_metadata:  # this name makes MinIO's XML malformed
+        bucket.s3.put_object(Bucket=bucket.name, Key="data/a/odd", Metadata={"x&y": "1"})
+        bucket.s3.delete_object(Bucket=bucket.name, Key="data/a/odd")
     root = instance.start(bucket.document(mode)).mount
     for name in "empty", "changed", "used", "full/.git", "gone-before":
         (root / "a" / name).mkdir(0o750, parents=True)

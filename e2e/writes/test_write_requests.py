@@ -28,7 +28,7 @@ OPERATIONS = {
 BUDGETS = {  # in that order; docs/guides/store-writes.md has the same table
     "s3": [1, 2, 3, 2, 2, 0, 1, 2, 2],
     "data-lake": [1, 6, 4, 3, 7, 1, 1, 2, 3],
-    "minio": [1, 2, 4, 2, 2, 0, 2, 2, 2],
+    "minio": [1, 2, 4, 2, 2, 0, 2, 2, 3],
     "ceph": [2, 5, 7, 5, 5, 0, 2, 2, 2],
     "fake-gcs-server": [1, 2, 5, 1, 3, 0, 2, 2, 2],
     "azurite": [1, 2, 4, 2, 3, 0, 1, 2, 3],

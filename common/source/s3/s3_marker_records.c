@@ -89,14 +89,19 @@ static int delete_live_records(const struct write_job *marker)
 	return rc;
 }
 
+static bool may_have_records(struct source *source)
+{
+	const struct s3_source *s = s3_source_of(source);
+
+	return (s->is_minio || !s->has_missed_object) && source->deletes != DELETES_REFUSED;
+}
+
 /* No response about a marker shows whether the bucket has versions. A worker that has put nothing yet learns it from a record. */
 bool s3_may_record_markers(struct source *source)
 {
 	const struct s3_source *s = s3_source_of(source);
 
-	return (s->is_minio || !s->has_missed_object) &&
-	       (source->has_versions || s->put_made_version || !s->has_put) &&
-	       source->deletes != DELETES_REFUSED;
+	return may_have_records(source) && (source->has_versions || s->put_made_version || !s->has_put);
 }
 
 int s3_record_marker(const struct write_job *head, bool exists, bool is_removal)
@@ -104,13 +109,14 @@ int s3_record_marker(const struct write_job *head, bool exists, bool is_removal)
 	struct source *source = head->writer->source;
 	struct err why = {0};
 	const struct write_job marker = {.writer = head->writer, .key = head->key, .err = &why};
+	bool records = s3_may_record_markers(source);
 
-	if (!s3_may_record_markers(source) || text_after(head->key, DOCTOR_PREFIX))
+	if (!(records || (is_removal && may_have_records(source))) || text_after(head->key, DOCTOR_PREFIX))
 		return 0;
 	int rc = source_loses_marker_versions(head->writer, &(bool){false}, &why);
 	if (rc == 0 && !s3_source_of(source)->is_minio)
 		return 0;
-	if (rc == 0 && exists)
+	if (rc == 0 && exists && records)
 		rc = leave_record(&marker, is_removal);
 	if (rc == 0 || source_is_refusal(rc))
 		rc = is_removal ? delete_live_records(&marker) : 0;

@@ -57,6 +57,41 @@ static int read_page(const struct write_job *job, const char *token, int entries
 	return rc ? rc : s3_list_finish(parser, ret, job->err);
 }
 
+static int describe(struct write_job *job, const struct validator *version, struct source_description *ret)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "HEAD", .key = job->key};
+
+	s3_add_version(&call, &call.target, version);
+	int rc = web_call_run(job, &call);
+	if (rc == 0 && !response_has_version(&call.head, version))
+		return write_fail(job, -EOPNOTSUPP,
+				  "the store answered with another version than was asked for");
+	if (rc == 0)
+		rc = web_call_describe(job, &call, ret);
+	return rc ? rc : s3_describe_tags(job, &call, version, false, ret);
+}
+
+/* A record is all that is left of its directory's rights, so it is asked for those if the listing lacks the metadata. */
+static int complete_record(const struct write_job *listing, struct source_version *v)
+{
+	if (v->posix.fields & POSIX_COMPLETE || !marker_record_parse(v, &(struct marker_record){0}))
+		return 0;
+	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct source_description));
+	CLEANUP(free_str) char *key = mem_strndup(v->key, v->key_len);
+	struct source_description *d = memory;
+	struct write_job job = write_job_for(listing, key);
+
+	if (!d || !key)
+		return write_fail(listing, -ENOMEM, NULL);
+	description_init(d);
+	int rc = describe(&job, &v->validator, d);
+	for (size_t i = 0; rc == 0 && i < d->attributes.metadata_count; i++)
+		posix_metadata_add(&v->posix, d->attributes.metadata[i].name,
+				   d->attributes.metadata[i].value);
+	v->posix.fields |= POSIX_COMPLETE;
+	return rc;
+}
+
 static int each(const struct write_job *job, source_version_fn *visit, void *ctx)
 {
 	const struct s3_source *s = s3_source_of(job->writer->source);
@@ -83,7 +118,8 @@ static int each(const struct write_job *job, source_version_fn *visit, void *ctx
 		if (page.version_count)
 			qsort(page.versions, page.version_count, sizeof *page.versions, compare_versions);
 		for (size_t i = 0; rc == 0 && i < page.version_count; i++)
-			rc = visit(ctx, &page.versions[i]);
+			if ((rc = complete_record(job, &page.versions[i])) == 0)
+				rc = visit(ctx, &page.versions[i]);
 		if (rc || !page.token)
 			return rc;
 		empty_pages = page.keys ? 0 : empty_pages + 1;
@@ -95,20 +131,6 @@ static int each(const struct write_job *job, source_version_fn *visit, void *ctx
 		if (!(token = mem_strdup(page.token)))
 			return write_fail(job, -ENOMEM, NULL);
 	}
-}
-
-static int describe(struct write_job *job, const struct validator *version, struct source_description *ret)
-{
-	WEB_CALL_CLEANUP struct web_call call = {.method = "HEAD", .key = job->key};
-
-	s3_add_version(&call, &call.target, version);
-	int rc = web_call_run(job, &call);
-	if (rc == 0 && !response_has_version(&call.head, version))
-		return write_fail(job, -EOPNOTSUPP,
-				  "the store answered with another version than was asked for");
-	if (rc == 0)
-		rc = web_call_describe(job, &call, ret);
-	return rc ? rc : s3_describe_tags(job, &call, version, false, ret);
 }
 
 static int get_versioning(const struct write_job *job, enum bucket_versioning *ret)
