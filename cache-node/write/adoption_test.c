@@ -625,6 +625,42 @@ static void edit_follows_a_new_file(void)
 	finish();
 }
 
+static unsigned stored_pointers;
+
+static void check_pointer(const struct object *former)
+{
+	const struct object *o = object_at(PATH);
+
+	require(strcmp(o->text, "first") == 0 || object_at(o->text), "the pointer names the missing %s",
+		o->text);
+	stored_pointers += former && strcmp(former->key, PATH) == 0;
+}
+
+/* Only cuts get anything into the store. */
+static void checkpoints_rotate(void)
+{
+	start(2);
+	flush();
+	world.store_never_stalls = true;
+	world.upload_ns_per_byte = (int64_t)below(600 * NS_PER_MS);
+	world.check = check_pointer;
+	for (unsigned i = 0; i < 400 && stored_pointers < 2; i++) {
+		const struct text path = text_of("c%u", i);
+		struct volume_file *f = NULL;
+
+		must(create_file(enter(0), path.s, &f));
+		must(append(f, "checkpoint"));
+		close_if_open(f);
+		must(open_for_writing(enter(0), &f));
+		must(apply_edit(f, EDIT_REWRITE, path.s));
+		close_if_open(f);
+		if (i)
+			must(remove_path(enter(0), text_of("c%u", i - 1).s, false));
+		fiber_sleep(100 * NS_PER_MS + (int64_t)below(140 * NS_PER_MS));
+	}
+	require(stored_pointers >= 2, "the bucket does not advance");
+}
+
 static void edits_never_pause(void)
 {
 	world.policy.hold_ns = 20 * NS_PER_S;
@@ -738,6 +774,7 @@ SCENARIO(nodes_that_take_turns_stay_with_the_masters, nodes_take_turns, SCHEDULE
 SCENARIO(a_cluster_needs_a_second_log, cluster_has_one_log, 2)
 SCENARIO(commit_files_and_deletions_wait_for_logged_closes, checkpoint_follows_edits, SCHEDULES / 5)
 SCENARIO(a_logged_overwrite_waits_for_earlier_files, edit_follows_a_new_file, SCHEDULES / 15)
+SCENARIO(a_busy_pointer_names_only_stored_checkpoints, checkpoints_rotate, SCHEDULES / 10)
 SCENARIO(a_file_that_stays_busy_is_uploaded, edits_never_pause, SCHEDULES / 15)
 SCENARIO(a_file_without_a_log_is_never_silently_older, only_log_is_lost, SCHEDULES / 10)
 SCENARIO(a_restore_keeps_the_logged_data, restore_during_edits, SCHEDULES / 15)
@@ -757,6 +794,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_cluster_needs_a_second_log),
 		cmocka_unit_test(commit_files_and_deletions_wait_for_logged_closes),
 		cmocka_unit_test(a_logged_overwrite_waits_for_earlier_files),
+		cmocka_unit_test(a_busy_pointer_names_only_stored_checkpoints),
 		cmocka_unit_test(a_file_that_stays_busy_is_uploaded),
 		cmocka_unit_test(a_file_without_a_log_is_never_silently_older),
 		cmocka_unit_test(a_restore_keeps_the_logged_data),

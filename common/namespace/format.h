@@ -121,7 +121,7 @@ enum ns_behavior {
 	NS_PRIVATE_FIRST, /* Files wait for the mode of their private directory even if the store refuses that */
 	NS_EVICTION,      /* The files of a Cache volume are indexed by their last use, and can be evicted */
 	NS_CLONES,        /* The clones of a snapshot do not count as files */
-	NS_ADOPTIONS,     /* A delegation can cover a file that existed before it */
+	NS_ADOPTIONS,     /* A delegation can cover what its holder has not made under it */
 };
 
 /* The first format that has @behavior. */

@@ -63,6 +63,7 @@ NsVersion *cut_version_of(struct txn *t, const NsChange *c, const NsInode *n, en
 static void seal_version(NsChange *c, NsVersion *v, int64_t cut_ns, int64_t next_since_ns)
 {
 	c->sealed = v;
+	c->awaits_cut = false;
 	v->cut_ns = cut_ns;
 	c->next_since_ns = next_since_ns;
 	c->kept = NULL;
@@ -226,6 +227,16 @@ static void seal_for_replacement(struct txn *t, const NsChange *c)
 	scope_save(t, s);
 }
 
+/* If the file of @c were adopted again at once, it would cost the next cut too, and the store might never advance. */
+static void dissolve_for(struct txn *t, NsChange *c, const NsInode *n)
+{
+	if (txn_has(t, NS_ADOPTIONS) && n->delegation && scope_get(t, scope_path(c))->sealed_cost) {
+		c->awaits_cut = true;
+		change_save(t, c);
+	}
+	cut_dissolve(t, scope_path(c));
+}
+
 void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modification how)
 {
 	NsChange *c = path && txn_has(t, NS_CUTS) && !S_ISDIR(n->mode) ? change_find(t, path) : NULL;
@@ -233,8 +244,8 @@ void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modi
 
 	if (!c || c->removed || (!c->closed_ns && !c->sealed))
 		return;
-	if (is_delegated_request(t) &&
-	    delegation_adopter(t, n)) /* a cut gets the version that is left in the end */
+	/* It is unknown which of its records came before a cut. The first change after the delegation dissolves such a cut. */
+	if (is_delegated_request(t) && delegation_adopter(t, n))
 		return;
 	if (!c->n_scopes)
 		scope_assign(t, c, path, NULL);
@@ -251,7 +262,7 @@ void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modi
 		return;
 	int64_t cut_ns = c->synchronous ? 0 : note_modification(t, c, how);
 	/* A delegated file counts as closed at the grant, with the content and the name that the delegation leaves it. */
-	bool is_backdated = c->is_backdated || (n->delegation && !n->edited && !c->object && !c->commit);
+	bool is_backdated = n->delegation && !n->edited && !c->object && !c->commit;
 	bool is_in_cut =
 		(is_backdated && !is_delegated_request(t) ? c->first_closed_ns : c->closed_ns) <= cut_ns;
 	NsVersion *v = is_in_cut && !is_left_out && !c->sealed && may_seal(t, c, how)
@@ -263,7 +274,7 @@ void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modi
 		return;
 	}
 	if (c->first_closed_ns <= cut_ns && how != MODIFY_EDIT && (is_in_cut || !is_delegated_request(t)))
-		cut_dissolve(t, scope_path(c));
+		dissolve_for(t, c, n);
 	if (how == MODIFY_MOVE || is_deleted)
 		marker_note_drop(t, c);
 	if (is_deleted)

@@ -15,9 +15,10 @@ bool change_allows_adoption(struct txn *t, const NsInode *n)
 
 	if (!c)
 		return !t->q->path_max;
-	return change_is_held(t, c, n) && !c->claimed_ns && !c->uncertain && !c->error && !c->spill_wanted &&
-	       c->since_ns > t->totals->restored_ns && (!n->object || same_object(n->object, c->object)) &&
-	       !c->commit && !policy_is_commit_file(t, path);
+	return change_is_held(t, c, n) && !c->claimed_ns && !c->uncertain && !c->error && !c->awaits_cut &&
+	       !c->spill_wanted && c->since_ns > t->totals->restored_ns &&
+	       (!n->object || same_object(n->object, c->object)) && !c->commit &&
+	       !policy_is_commit_file(t, path);
 }
 
 /* It counts as a new file that was closed at the grant, so all that waits for earlier files waits for the delegation too. */
