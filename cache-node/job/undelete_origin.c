@@ -17,9 +17,10 @@
 #include "common/base/text.h"
 #include "common/cache_options.h"
 #include "common/dataset/assign.h"
-#include "common/namespace/messages.h"
+#include "common/namespace/stored_xattrs.h"
 #include "common/source/link_object.h"
 #include "common/source/stream.h"
+#include "common/source/write/description.h"
 
 #define INCOMPLETE_MAX 10000u
 #define FIELDS_SHIFT   16
@@ -28,11 +29,13 @@ struct undelete_origin {
 	struct index_origin index;
 	struct history history;
 	int64_t at_ns;
-	struct dataset_list incomplete; /* directories that had a marker */
-	bool has_unmarked;              /* directories */
-	struct path_map recorded;       /* the rights of those that have a record; see note_record() */
-	uint32_t default_owner;         /* spec.access.uid */
-	pthread_mutex_t lock;           /* guards the next while the owners are looked up */
+	struct dataset_list incomplete;  /* directories that had a marker */
+	bool has_unmarked;               /* directories */
+	struct path_map recorded;        /* the rights of those that have a record; see note_record() */
+	struct path_map recorded_xattrs; /* the indexes in `xattrs` of those that have any */
+	struct dataset_list xattrs;
+	uint32_t default_owner; /* spec.access.uid */
+	pthread_mutex_t lock;   /* guards the next while the owners are looked up */
 	struct lost_rights rights;
 	struct err *err;
 
@@ -45,6 +48,8 @@ struct undelete_origin {
 struct version_details {
 	struct source_description description;
 	char target[LINK_TARGET_MAX + 1];
+	struct stored_xattrs stored;
+	struct snapshot_xattr xattrs[STORED_XATTRS_MAX];
 };
 
 static struct undelete_origin *origin_of(struct index_origin *o)
@@ -122,8 +127,19 @@ static int note_marker(struct undelete_origin *o, char *path, char *name)
 		       : r;
 }
 
-static int note_record(struct undelete_origin *o, const char *path, const struct posix_metadata *m)
+static int note_xattrs(struct undelete_origin *o, const char *path, const char *text)
 {
+	struct path_slot *slot = path_map_add(&o->recorded_xattrs, path, strlen(path));
+
+	if (!slot)
+		return -ENOMEM;
+	slot->value = o->xattrs.count;
+	return dataset_list_add(&o->xattrs, text, SIZE_MAX);
+}
+
+static int note_record(struct undelete_origin *o, const char *path, const struct source_version *v)
+{
+	const struct posix_metadata *m = &v->posix;
 	struct path_slot *slot = path_map_add(&o->recorded, path, strlen(path));
 
 	if (!slot)
@@ -131,7 +147,7 @@ static int note_record(struct undelete_origin *o, const char *path, const struct
 	slot->value = (uint64_t)m->uid << 32 | m->gid;
 	slot->flags =
 		(m->fields & (POSIX_MODE | POSIX_UID | POSIX_GID)) << FIELDS_SHIFT | (m->mode & ALLPERMS);
-	return 0;
+	return v->xattrs ? note_xattrs(o, path, v->xattrs) : 0;
 }
 
 static bool take_recorded_rights(const struct undelete_origin *o, struct snapshot_entry *e)
@@ -150,7 +166,7 @@ static bool take_recorded_rights(const struct undelete_origin *o, struct snapsho
 static int add_recorded_directory(struct undelete_origin *o, const char *path, const struct source_version *v)
 {
 	CLEANUP(free_str) char *inside = mem_printf("%s/", path);
-	int r = inside ? note_record(o, path, &v->posix) : -ENOMEM;
+	int r = inside ? note_record(o, path, v) : -ENOMEM;
 
 	return r ? r : add_parents(o, inside);
 }
@@ -226,7 +242,7 @@ static int add_marked_ancestor(void *origin, const struct source_version *v, boo
 	if (is_lost || v->size || v->key[v->key_len - 1] != '/' ||
 	    !history_path_of(&o->history, v->key, v->key_len - 1, path))
 		return 0;
-	return v->is_record ? note_record(o, path, &v->posix) : add_entry(o, path, S_IFDIR, v, false);
+	return v->is_record ? note_record(o, path, v) : add_entry(o, path, S_IFDIR, v, false);
 }
 
 static int add_unmarked_ancestor(struct undelete_origin *o, const char *path, const char *marker)
@@ -332,18 +348,38 @@ static int explain(int r, struct err *err)
 					    : r;
 }
 
+/* @e borrows from @d. @text may be NULL. */
+static void take_xattrs(const char *text, struct version_details *d, struct snapshot_entry *e)
+{
+	NsInode n = {NS_INIT(inode)};
+
+	if (text)
+		stored_xattrs_decode(text, &d->stored, &n);
+	for (size_t i = 0; i < n.n_xattrs; i++)
+		d->xattrs[i] = (struct snapshot_xattr){n.xattrs[i]->name, n.xattrs[i]->value.data,
+						       n.xattrs[i]->value.len};
+	e->xattrs = d->xattrs;
+	e->xattr_count = n.n_xattrs;
+}
+
 static int describe(struct entry_source *base, struct err *err)
 {
 	struct index_source *s = index_source_of(base);
-	const struct history *h = &origin_of(s->origin)->history;
+	const struct undelete_origin *o = origin_of(s->origin);
+	const struct history *h = &o->history;
 	struct snapshot_entry *e = &base->entry;
+	const struct path_slot *recorded = path_map_find(&o->recorded_xattrs, e->path, strlen(e->path));
 	struct source_writer w = h->writer;
 	struct posix_metadata m = {0};
 
-	if (!e->key)
+	if (!e->key && !recorded)
 		return 0;
 	w.lacks_tags = S_ISDIR(e->mode) ? NULL : &e->lacks_tags;
 	struct version_details *d = s->memory = s->memory ? s->memory : mem_alloc(sizeof *d);
+	if (d && !e->key) {
+		take_xattrs(o->xattrs.items[recorded->value], d, e);
+		return 0;
+	}
 	int r = d ? source_describe_version(&w, e->key, &e->validator, &d->description, err) : -ENOMEM;
 	if (r)
 		return explain(r, err);
@@ -352,6 +388,7 @@ static int describe(struct entry_source *base, struct err *err)
 	for (size_t i = 0; i < e->object.metadata_count; i++)
 		posix_metadata_add(&m, e->object.metadata[i].name, e->object.metadata[i].value);
 	take_rights(&m, e);
+	take_xattrs(attributes_metadata(&e->object, POSIX_XATTRS_NAME), d, e);
 	if (!base->may_be_link || !S_ISLNK(m.mode) || (r = read_target(s, d->target, err)) != 0 ||
 	    strlen(d->target) != e->size)
 		return explain(r, err);
@@ -429,6 +466,8 @@ static void free_origin(struct copy_origin *base)
 	dataset_list_done(&o->incomplete);
 	lost_rights_done(&o->rights);
 	path_map_done(&o->recorded);
+	path_map_done(&o->recorded_xattrs);
+	dataset_list_done(&o->xattrs);
 	(void)pthread_mutex_destroy(&o->lock);
 	(void)mem_free(o);
 }

@@ -45,6 +45,7 @@ struct entry_source {
 	bool copy_inherits; /* such a copy takes the headers of that object, so it needs no describe() */
 	bool may_be_link;   /* only describe() tells whether this regular file is a symbolic link */
 	bool has_guessed_rights; /* the store has lost the mode and owner of this directory */
+	bool omits_xattrs;       /* also those in the metadata of its object */
 	bool is_described;       /* private */
 };
 

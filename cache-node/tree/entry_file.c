@@ -118,7 +118,8 @@ static int make_headers(const struct creation *c, bool is_direct, unsigned omiss
 	if (is_direct)
 		add_rights(d, e);
 	for (size_t i = 0; i < e->object.metadata_count; i++)
-		if (!is_superseded(e, e->object.metadata[i].name))
+		if (!is_superseded(e, e->object.metadata[i].name) &&
+		    !(c->source->omits_xattrs && strcmp(e->object.metadata[i].name, POSIX_XATTRS_NAME) == 0))
 			description_add_metadata(d, e->object.metadata[i].name, e->object.metadata[i].value);
 	d->attributes.content_type = e->object.content_type;
 	choose_fields(c, omissions, d->attributes.field);

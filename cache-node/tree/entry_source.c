@@ -145,7 +145,10 @@ int tree_open_entry(struct file_tree *t, const char *path, struct cancel_token *
 
 	if (!s)
 		return err_set(err, -ENOMEM, "out of memory");
-	*s = (struct tree_source){.base.ops = &ops, .tree = t, .cancel = cancel, .bytes_read = bytes_read};
+	*s = (struct tree_source){.base = {.ops = &ops, .omits_xattrs = true},
+				  .tree = t,
+				  .cancel = cancel,
+				  .bytes_read = bytes_read};
 	*ret = &s->base;
 	const struct tree_attr *a = &s->found.a;
 	int r = tree_stat_with_rights(t, path, &s->found, err);
@@ -160,7 +163,7 @@ int tree_open_entry(struct file_tree *t, const char *path, struct cancel_token *
 	} else if (S_ISREG(s->base.entry.mode) && tree_is_stored(a)) {
 		s->base.object = (struct source_original){
 			.key = a->record->object->path, .size = a->e.size, .validator = a->e.validator};
-		s->base.copy_inherits = !a->record->rights_pending && !a->headers;
+		s->base.copy_inherits = !a->record->rights_pending && !a->headers && !a->record->n_xattrs;
 	}
 	return 0;
 }

@@ -168,15 +168,16 @@ static int list_item(void *lister, const struct copy_item *item)
 {
 	struct lister *l = lister;
 	struct copy_origin *o = l->view.origin;
-	CLEANUP(entry_source_free) struct entry_source *link = NULL;
+	CLEANUP(entry_source_free) struct entry_source *opened = NULL;
 
 	if (!is_listed(l, item->entry))
 		return 0;
 	bool is_link = item->may_be_link && item->entry->fields & SNAPSHOT_MODE;
-	int r = is_link ? o->open(o, item->entry->path, item->position, &link, l->err) : 0;
-	if (r || (is_link && (r = entry_source_describe(link, l->err)) != 0))
+	bool lacks_marker = item->needs_describing && S_ISDIR(item->entry->mode) && !item->entry->key;
+	int r = is_link || lacks_marker ? o->open(o, item->entry->path, item->position, &opened, l->err) : 0;
+	if (r || (is_link && (r = entry_source_describe(opened, l->err)) != 0))
 		return r;
-	const Larder__V1__Entry entry = describe(&l->view, link ? &link->entry : item->entry);
+	const Larder__V1__Entry entry = describe(&l->view, opened ? &opened->entry : item->entry);
 	if (!(l->entries[l->count] = message_copy(&entry.base)))
 		return -ENOMEM;
 	l->has_match = true;

@@ -214,7 +214,7 @@ static void wrong_options_of_up_are_refused_word_for_word(void **state)
 		{"--secret x", "--secret \"x\" must be [NAMESPACE/]NAME=FILE"},
 		{"--port-base 99999", "--port-base \"99999\" must be a port from 1 to 65500"},
 		{"x y", "up takes one URL or path; for several, write Datasets and use -f"},
-		{"-f /a x", "\"x\" cannot be combined with -f or --secret; each file needs its own -f"},
+		{"-f /a x", "\"x\" cannot be combined with -f; each file needs its own -f"},
 	};
 	struct up_options *o;
 	struct err err;

@@ -569,9 +569,13 @@ static int complete(struct up_options *o, struct err *err)
 	if (!o->file_count && !o->url.url && !scratch)
 		return err_set(err, -EINVAL,
 			       "up needs a URL like s3://bucket/prefix, a path, or -f dataset.yaml");
-	if (o->url.url && (o->file_count || o->secret_count))
+	if (o->url.url && o->secret_count && !o->file_count)
+		return err_set(
+			err, -EINVAL,
+			"--secret needs -f; a URL takes its keys from the environment, also for its snapshots");
+	if (o->url.url && o->file_count)
 		return err_set(err, -EINVAL,
-			       "\"%.80s\" cannot be combined with -f or --secret; each file needs its own -f",
+			       "\"%.80s\" cannot be combined with -f; each file needs its own -f",
 			       o->url.url);
 	if (o->url.at_ns && (!o->url.url || o->url.write))
 		return err_set(err, -EINVAL,

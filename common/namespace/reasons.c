@@ -66,7 +66,7 @@ static const struct wording current[] = {
 	[NS_REASON(REPLACED_BY_KILLED)] =
 		{.text = "the last closed version, which the output of a killed writer has replaced"},
 	[NS_REASON(WINNER_REPLACED)] =
-		{.text = "someone else's object, which won a conflict and was then replaced or deleted unread"},
+		{.text = "someone else's object, which was replaced or deleted before anybody here had read it"},
 	[NS_REASON(
 		PARTIAL_EDIT)] = {.text = "someone else changed the object during an edit; the copy has only "
 					  "what was written at the offset in its name"},

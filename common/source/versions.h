@@ -16,6 +16,7 @@ struct source_version {
 		validator; /* with which it is read; its kind is NONE if the id is too long or not printable */
 	struct validator etag;       /* the validator that it has or had as the current object */
 	struct posix_metadata posix; /* if the listing shows metadata */
+	const char *xattrs;          /* of a marker's record: the value of POSIX_XATTRS_NAME; may be NULL */
 	bool is_latest, is_deletion, is_archived;
 	bool is_unversioned; /* it was written while versioning was off, and may have replaced another such version */
 	bool was_deleted; /* it is the last one, and the store has not recorded when the object was deleted */

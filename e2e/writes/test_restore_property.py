@@ -282,7 +282,7 @@ def test_what_comes_back_is_exact_and_is_never_open_to_others(world):
         path = world.make(seed, rng, not loses_directories)
         top, name = world.root / path, f"s{seed}"
         allowed, method = rights(statuses(top.parent), USERS), rng.choice(world.policies)
-        saved, undeleted = EVERYTHING | OBJECT, BASICS | OBJECT | {"mtime", *["lost directories"] * bool(loses_directories)}
+        saved, undeleted = EVERYTHING | OBJECT, BASICS | OBJECT | {"mtime", "xattrs", *["lost directories"] * bool(loses_directories)}
         original = world.describe(top, saved | MOUNTED)
         parent, then = top.parent.stat(), now()
 

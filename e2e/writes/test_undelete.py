@@ -161,6 +161,28 @@ def test_a_directory_whose_mode_is_lost_admits_the_owners_of_its_files(bucket, i
         assert (found.st_mode & 0o777, found.st_uid) == (0o700, uid)
 
 
+def test_extended_attributes_return_and_a_copy_has_none(bucket, instance):
+    def attributes(top):
+        return [{key: os.getxattr(path, key) for key in os.listxattr(path)} for path in (top, top / "file")]
+
+    root = instance.start(bucket.document()).mount
+    (root / "a").mkdir()
+    (root / "a/file").write_bytes(b"1")
+    os.setxattr(root / "a", "user.d", b"\0&")
+    os.setxattr(root / "a/file", "user.f", b"v")
+    flush(instance)
+    original, then = attributes(root / "a"), now()
+    instance.cli("cp", "-r", "data:/a", "data:/copy", check=0)
+    shutil.rmtree(root / "a")
+    flush(instance)
+    instance.cli("undelete", "data:/a", "--at", then, check=0)
+    flush(instance)
+    assert (attributes(root / "a"), attributes(root / "copy")) == (original, [{}, {}])
+    root = restart_empty(instance, bucket.document())
+    assert os.listdir(root / "a") == ["file"]  # a listing that has the modes does not have these
+    assert (attributes(root / "a"), attributes(root / "copy")) == (original, [{}, {}])
+
+
 @pytest.mark.parametrize(("mode", "lists_metadata"), [("WriteBack", True), ("WriteThrough", True), ("WriteBack", False)])
 def test_directories_return_as_they_were_at_that_time(bucket, instance, mode, lists_metadata):
     def modes(top):
@@ -190,6 +212,7 @@ def test_directories_return_as_they_were_at_that_time(bucket, instance, mode, li
     earlier = dataset("then", sources=[{**s3(bucket.store.url, bucket.name, "data/", "keys"), "at": then}])
     root = restart_empty(instance, bucket.document(mode) + earlier)
     assert not os.listdir(root / "data")
+    assert instance.cli("ls", "-l", f"data@{then}:/a", check=0).stdout.count("drwxr-x---") == 3
     assert "note" not in instance.cli("undelete", "data:/a", "--at", then, check=0).stderr
     assert modes(root / "data/a") == modes(root / "then/a") == original
     assert "warning" not in instance.output()

@@ -151,8 +151,8 @@ static enum field field_of(struct name n, size_t depth, bool in_contents)
 static enum field field_of_metadata(struct s3_list *l, struct name n)
 {
 	static const char prefix[] = "x-amz-meta-";
-	static const char *const names[] = {"content-type", "x-amz-meta-mode", "x-amz-meta-uid",
-					    "x-amz-meta-gid", "x-amz-meta-mtime"};
+	static const char *const names[] = {"content-type",   "x-amz-meta-mode",  "x-amz-meta-uid",
+					    "x-amz-meta-gid", "x-amz-meta-mtime", "x-amz-meta-xattrs"};
 
 	for (size_t i = 0; i < LENGTH(names); i++) {
 		if (n.len != strlen(names[i]) || strncasecmp(n.text, names[i], n.len) != 0)

@@ -71,11 +71,13 @@ static int describe(struct write_job *job, const struct validator *version, stru
 	return rc ? rc : s3_describe_tags(job, &call, version, false, ret);
 }
 
-/* A record is all that is left of its directory's rights, so it is asked for those if the listing lacks the metadata. */
-static int complete_record(const struct write_job *listing, struct source_version *v)
+/* A record is all that is left of its directory's attributes, so it is asked for those that the listing lacks. */
+static int visit_version(const struct write_job *listing, const struct source_version *v,
+			 source_version_fn *visit, void *ctx)
 {
-	if (v->posix.fields & POSIX_COMPLETE || !marker_record_parse(v, &(struct marker_record){0}))
-		return 0;
+	if ((v->posix.fields & (POSIX_COMPLETE | POSIX_XATTRS)) == POSIX_COMPLETE ||
+	    !marker_record_parse(v, &(struct marker_record){0}))
+		return visit(ctx, v);
 	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct source_description));
 	CLEANUP(free_str) char *key = mem_strndup(v->key, v->key_len);
 	struct source_description *d = memory;
@@ -85,11 +87,15 @@ static int complete_record(const struct write_job *listing, struct source_versio
 		return write_fail(listing, -ENOMEM, NULL);
 	description_init(d);
 	int rc = describe(&job, &v->validator, d);
-	for (size_t i = 0; rc == 0 && i < d->attributes.metadata_count; i++)
-		posix_metadata_add(&v->posix, d->attributes.metadata[i].name,
+	if (rc)
+		return rc;
+	struct source_version whole = *v;
+	for (size_t i = 0; i < d->attributes.metadata_count; i++)
+		posix_metadata_add(&whole.posix, d->attributes.metadata[i].name,
 				   d->attributes.metadata[i].value);
-	v->posix.fields |= POSIX_COMPLETE;
-	return rc;
+	whole.posix.fields |= POSIX_COMPLETE;
+	whole.xattrs = attributes_metadata(&d->attributes, POSIX_XATTRS_NAME);
+	return visit(ctx, &whole);
 }
 
 static int each(const struct write_job *job, source_version_fn *visit, void *ctx)
@@ -118,8 +124,7 @@ static int each(const struct write_job *job, source_version_fn *visit, void *ctx
 		if (page.version_count)
 			qsort(page.versions, page.version_count, sizeof *page.versions, compare_versions);
 		for (size_t i = 0; rc == 0 && i < page.version_count; i++)
-			if ((rc = complete_record(job, &page.versions[i])) == 0)
-				rc = visit(ctx, &page.versions[i]);
+			rc = visit_version(job, &page.versions[i], visit, ctx);
 		if (rc || !page.token)
 			return rc;
 		empty_pages = page.keys ? 0 : empty_pages + 1;
