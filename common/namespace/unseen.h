@@ -6,7 +6,8 @@
 
 #include "common/namespace/messages.h"
 
-/* Stands for any object that the first upload of the file @inode meets. Format 6. */
+/* Stands for any object that the first upload of the file @inode meets. In a Change, that right stays with
+ * `version`, also beside an object that was seen. Format 6. */
 static inline NsObject ns_unseen_object(uint64_t inode)
 {
 	return (NsObject){NS_INIT(object), .size = UINT64_MAX, .version = inode};

@@ -274,13 +274,15 @@ void change_note_replaceable(struct txn *t, char *path, const NsInode *n)
 	if (!path || !t->q->replaceable ||
 	    (c && c->object && ns_same_validator(c->object, t->q->replaceable)))
 		return;
-	if (txn_has(t, NS_KEPT_WINNERS) && ns_is_unseen(t->q->replaceable) && c && c->replaceable &&
-	    !ns_is_unseen(c->replaceable))
-		return; /* an earlier request has deleted or replaced that object */
 	if (!c)
 		c = change_new(t, path, NULL);
-	c->replaceable = t->q->replaceable;
-	c->uncertain |= !txn_has(t, NS_KEPT_WINNERS) || !ns_is_unseen(c->replaceable);
+	bool is_unseen = txn_has(t, NS_KEPT_WINNERS) && ns_is_unseen(t->q->replaceable);
+
+	if (is_unseen && c->replaceable) /* an object that an earlier request has seen still needs no copy */
+		c->replaceable->version = t->q->replaceable->version;
+	else
+		c->replaceable = t->q->replaceable;
+	c->uncertain |= !is_unseen;
 	c->node = *c->node ? c->node : t->q->node;
 	change_save(t, c);
 	if (!n)

@@ -10,7 +10,6 @@
 #include "common/namespace/records/records.h"
 #include "common/namespace/sharing/sharing.h"
 #include "common/namespace/undo/undo.h"
-#include "common/namespace/unseen.h"
 #include "common/namespace/upload/private.h"
 
 /* A rename that nobody has been told of yet fails instead, and its caller undoes it. If there is none, the next attempt ends it. */
@@ -94,7 +93,7 @@ bool conflict_at_target(struct txn *t, NsChange *c, NsInode *ours)
 		attempt_found_replaceable(t, c, theirs);
 		return true;
 	}
-	if (txn_has(t, NS_KEPT_WINNERS) && theirs && ours && ns_is_unseen(c->replaceable) &&
+	if (txn_has(t, NS_KEPT_WINNERS) && theirs && ours && c->replaceable &&
 	    c->replaceable->version == ours->id && !has_stored_version(ours) &&
 	    !S_ISDIR(t->q->attributes->mode)) {
 		move_unseen_aside(t, c, ours, theirs);
