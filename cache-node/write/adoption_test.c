@@ -756,6 +756,12 @@ static void restore_during_edits(void)
 		err_text(r));
 }
 
+static void logged_syncs_survive_kills_power_cuts_and_partitions(UNUSED void **state)
+{
+	run_some_schedules(faults_during_edits, SCHEDULES / 3);
+	run_regression_seed(faults_during_edits, 5150017);
+}
+
 #define SCENARIO(name, scenario, count)              \
 	static void name(UNUSED void **state)        \
 	{                                            \
@@ -765,7 +771,6 @@ static void restore_during_edits(void)
 SCENARIO(a_sync_or_close_needs_one_flush_and_no_call, undisturbed_edits, SCHEDULES / 10)
 SCENARIO(every_node_sees_each_sync_and_close, others_look, SCHEDULES / 7)
 SCENARIO(a_lock_brings_the_logged_writes, reader_takes_a_lock, SCHEDULES / 15)
-SCENARIO(logged_syncs_survive_kills_power_cuts_and_partitions, faults_during_edits, SCHEDULES / 3)
 SCENARIO(the_replica_takes_over_from_a_lost_holder, holder_never_returns, SCHEDULES / 7)
 SCENARIO(appends_of_a_stalled_holder_go_to_the_end, second_node_appends_during_a_stall, SCHEDULES / 5)
 SCENARIO(a_killed_rewrite_returns_to_the_last_close, rewrite_is_killed, SCHEDULES / 10)

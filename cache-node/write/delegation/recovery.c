@@ -160,6 +160,19 @@ static int send_from_log(struct volume *v, const struct logged *d, uint64_t appl
 	return !r && (!s.has_begun || s.is_damaged || s.acknowledged > s.sequence) ? -ERR_CORRUPT : r;
 }
 
+/* No writer has outlived a reboot, so its last writes must not follow those that others have made since the takeover. The masters
+ * apply the records of an abandoned delegation only to files that are unchanged. */
+static int abandon_after_reboot(struct volume *v, const struct logged *d, const NsDelegation *known)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	if (d->role != ROLE_HOLDER_BEFORE_REBOOT || known->state != NS_DELEGATION(TAKEN_OVER) ||
+	    !known->adoptions)
+		return 0;
+	return volume_send(v, NULL, (NsRequest){NS_REQUEST(RETURN), .delegation = d->id, .exclusive = true},
+			   &reply);
+}
+
 /* A holder sends its further records also after a takeover: callers may wait for them, or the replica's last one was damaged. */
 static int settle(struct volume *v, struct logged *d)
 {
@@ -169,7 +182,7 @@ static int settle(struct volume *v, struct logged *d)
 	bool lacks_records = known && known->state != NS_DELEGATION(RETURNED) &&
 			     (known->state != NS_DELEGATION(TAKEN_OVER) || d->role != ROLE_REPLICA);
 
-	if (lacks_records)
+	if (lacks_records && (r = abandon_after_reboot(v, d, known)) == 0)
 		r = send_from_log(v, d, known->sequence);
 	if (!r && (lacks_records || d->role != ROLE_REPLICA))
 		r = delegation_send_return(v, d->id, d->sequence);

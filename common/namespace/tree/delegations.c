@@ -305,6 +305,11 @@ static void end_synchronous(struct txn *t)
 		end(t, d, NS_DELEGATION(TAKEN_OVER));
 }
 
+static bool is_taken_from_sender(const struct txn *t, const NsDelegation *d)
+{
+	return d && d->state == NS_DELEGATION(TAKEN_OVER) && strcmp(d->node, t->q->node) == 0;
+}
+
 /* Returning an unknown one keeps a DELEGATE that is still on its way from beginning it. */
 void ns_op_return(struct txn *t)
 {
@@ -313,6 +318,8 @@ void ns_op_return(struct txn *t)
 	txn_require(t, !d || d->state == NS_DELEGATION(RETURNED) || d->sequence >= t->q->sequence, -ENODATA);
 	if (t->q->synchronous)
 		end_synchronous(t);
+	else if (t->q->exclusive && is_taken_from_sender(t, d) && d->adoptions)
+		end(t, d, NS_DELEGATION(ABANDONED));
 	else if (t->q->exclusive)
 		delegation_abandon(t, t->q->delegation);
 	else if (t->q->n_gone && d)
