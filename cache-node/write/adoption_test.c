@@ -459,6 +459,46 @@ static void second_node_appends_during_a_stall(void)
 	}
 }
 
+/* The first write comes before the lock, as with O_TRUNC. */
+static void lock_is_taken_during_a_stall(void)
+{
+	NsLock lock = {.type = NS_LOCK(EXCLUSIVE), .owner = 1, .handle = 1, .last = INT64_MAX},
+	       conflict = {0};
+	struct volume_file *own = NULL, *other = NULL;
+
+	start(2);
+	job.must_succeed = true;
+	job.keeps_open = false;
+	edit_and_stop(8);
+	fiber_sleep(100 * NS_PER_MS);
+	must(open_for_writing(enter(0), &own));
+	must(append(own, "own"));
+	must(volume_lock(own, lock, &conflict));
+	fibers.current->group = 0;
+	fibers.frozen_until_ns[1] = fibers.now_ns + 2 * NS_LEASE_NS;
+	fiber_sleep(NS_LEASE_NS + 5 * NS_PER_S);
+	must(open_for_writing(enter(1), &other));
+	lock.owner = lock.handle = 2;
+	must(volume_lock(other, lock, &conflict));
+	(void)enter(0);
+	fiber_sleep(NS_PER_MS);
+	require(volume_sync_closed(own) != 0, "a write under a lost lock was committed");
+	require_content(1);
+}
+
+static void listing_meets_a_busy_file(void)
+{
+	start(2);
+	job.must_succeed = true;
+	write_until_adopted();
+	start_writer(1000);
+	require_listed_size(1);
+	fiber_sleep(100 * NS_PER_MS);
+	require(!is_adopted(), "the file was adopted again at once");
+	job.limit = 0;
+	finish();
+}
+
 static void rewrite_is_killed(void)
 {
 	struct volume_file *f = NULL;
@@ -773,6 +813,8 @@ SCENARIO(every_node_sees_each_sync_and_close, others_look, SCHEDULES / 7)
 SCENARIO(a_lock_brings_the_logged_writes, reader_takes_a_lock, SCHEDULES / 15)
 SCENARIO(the_replica_takes_over_from_a_lost_holder, holder_never_returns, SCHEDULES / 7)
 SCENARIO(appends_of_a_stalled_holder_go_to_the_end, second_node_appends_during_a_stall, SCHEDULES / 5)
+SCENARIO(a_lost_lock_fences_a_lease_of_the_delegation, lock_is_taken_during_a_stall, SCHEDULES / 15)
+SCENARIO(a_recalled_file_stays_free_for_a_while, listing_meets_a_busy_file, SCHEDULES / 15)
 SCENARIO(a_killed_rewrite_returns_to_the_last_close, rewrite_is_killed, SCHEDULES / 10)
 SCENARIO(other_changes_recall_the_file, other_changes_between_edits, SCHEDULES / 7)
 SCENARIO(nodes_that_take_turns_stay_with_the_masters, nodes_take_turns, SCHEDULES / 15)
@@ -793,6 +835,8 @@ int main(int argc, char **argv)
 		cmocka_unit_test(logged_syncs_survive_kills_power_cuts_and_partitions),
 		cmocka_unit_test(the_replica_takes_over_from_a_lost_holder),
 		cmocka_unit_test(appends_of_a_stalled_holder_go_to_the_end),
+		cmocka_unit_test(a_lost_lock_fences_a_lease_of_the_delegation),
+		cmocka_unit_test(a_recalled_file_stays_free_for_a_while),
 		cmocka_unit_test(a_killed_rewrite_returns_to_the_last_close),
 		cmocka_unit_test(other_changes_recall_the_file),
 		cmocka_unit_test(nodes_that_take_turns_stay_with_the_masters),

@@ -485,6 +485,84 @@ static void only_the_latest_attempt_fills_a_directory_and_none_after_the_end(voi
 	}
 }
 
+/* @node makes a file with its own name in @dir, and adopts it under the delegation @id. */
+static void adopt_new_file(uint64_t dir, char *node, uint64_t id)
+{
+	uint64_t file = ask((NsRequest){NS_REQUEST(CREATE), .node = node, .inode = dir, .path = node,
+					.lease = id << 48, .attributes = INODE(.mode = S_IFREG)})
+				->inode->id;
+
+	assert_int_equal(ask((NsRequest){NS_REQUEST(DELEGATE), .node = node, .inode = file, .lease = id << 48,
+					 .delegation = id, .write_back = true, .logs = &node, .n_logs = 1})
+				 ->error,
+			 0);
+}
+
+static void recalls_every_holder(NsRequest q)
+{
+	char *nodes[] = {ns_text("a"), ns_text("b"), ns_text("c")};
+	uint64_t sessions[LENGTH(nodes)];
+	uint64_t dir = ask((NsRequest){NS_REQUEST(CREATE), .inode = NS_ROOT, .path = ns_text("logs"),
+				       .attributes = INODE(.mode = S_IFDIR)})
+			       ->inode->id;
+
+	for (size_t i = 0; i < LENGTH(nodes); i++)
+		adopt_new_file(dir, nodes[i], i + 1);
+	w.sessions = sessions_new(0);
+	for (size_t i = 0; i < LENGTH(nodes); i++) {
+		(void)ask((NsRequest){NS_REQUEST(SESSION), .node = nodes[i]});
+		sessions[i] = ask((NsRequest){NS_REQUEST(WATCH), .node = nodes[i]})->session;
+	}
+	q.inode = q.inode ? q.inode : dir;
+	assert_int_equal(ask(q)->error, EINPROGRESS);
+	for (size_t i = 0; i < LENGTH(nodes); i++) {
+		const NsReply *notices =
+			ask((NsRequest){NS_REQUEST(WATCH), .node = nodes[i], .session = sessions[i]});
+
+		assert_int_equal(notices->n_items, 1);
+		assert_int_equal(notices->items[0]->kind, NS_ITEM(RETURN));
+	}
+}
+
+static void a_listing_recalls_all_adopted_files_at_once(void **state)
+{
+	recalls_every_holder((NsRequest){NS_REQUEST(LIST)});
+}
+
+static void a_rename_recalls_all_adopted_files_at_once(void **state)
+{
+	recalls_every_holder((NsRequest){NS_REQUEST(RENAME), .inode = NS_ROOT, .path = ns_text("logs"),
+					 .to_inode = NS_ROOT, .to_path = ns_text("old")});
+}
+
+static void a_poll_reports_an_overdue_delegation_among_younger_ones(void **state)
+{
+	char node[16];
+
+	for (unsigned i = 0; i < 20; i++, w.now += NS_SECOND) {
+		(void)snprintf(node, sizeof node, "n%u", i);
+		adopt_new_file(NS_ROOT, node, 100 - i);
+		const NsReply *poll = ask((NsRequest){NS_REQUEST(POLL), .node = node});
+
+		assert_int_not_equal(poll->count, 0);
+		assert_int_equal(poll->n_delegations, i < 12 ? 0 : i - 11);
+	}
+}
+
+static void one_sweep_removes_all_old_delegations(void **state)
+{
+	const uint64_t count = 70000;
+
+	for (uint64_t id = 1; id <= count; id++)
+		assert_int_equal(ask((NsRequest){NS_REQUEST(RETURN), .delegation = id})->error, 0);
+	assert_int_equal(ask((NsRequest){NS_REQUEST(POLL), .delegation = count})->n_delegations, 1);
+	w.now += 3601 * NS_SECOND;
+	while (ask((NsRequest){NS_REQUEST(SWEEP)})->more)
+		;
+	for (uint64_t id = count; id; id -= 100)
+		assert_int_equal(ask((NsRequest){NS_REQUEST(POLL), .delegation = id})->n_delegations, 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -500,6 +578,13 @@ int main(void)
 						tear_down),
 		cmocka_unit_test_setup_teardown(
 			only_the_latest_attempt_fills_a_directory_and_none_after_the_end, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(a_listing_recalls_all_adopted_files_at_once, set_up,
+						tear_down),
+		cmocka_unit_test_setup_teardown(a_rename_recalls_all_adopted_files_at_once, set_up,
+						tear_down),
+		cmocka_unit_test_setup_teardown(a_poll_reports_an_overdue_delegation_among_younger_ones,
+						set_up, tear_down),
+		cmocka_unit_test_setup_teardown(one_sweep_removes_all_old_delegations, set_up, tear_down),
 		cmocka_unit_test(a_key_set_agrees_with_an_array),
 		cmocka_unit_test_setup_teardown(a_quota_stops_one_dataset_until_it_deletes_something, set_up,
 						tear_down),

@@ -63,6 +63,15 @@ static void sweep_sessions(struct txn *t)
 			txn_delete(t, s.at);
 }
 
+/* Before format 6, there is no cursor for them. */
+static void sweep_first_delegations(struct txn *t)
+{
+	struct scan s = delegation_scan_ended(t);
+
+	for (unsigned i = 0; i < 64 * PAGE_RECORDS && scan_next(t, &s); i++)
+		delegation_sweep(t, &s);
+}
+
 static void sweep_link(struct txn *t, const struct scan *s)
 {
 	NsInode *n = txn_decode(t, NS_TYPE(inode), s->value);
@@ -169,7 +178,7 @@ bool sweep_is_overdue(const struct txn *t)
 		((totals->files || totals->imported_bytes) && group_is_nearly_full(t)));
 }
 
-void ns_op_sweep(struct txn *t)
+static void sweep_tables(struct txn *t)
 {
 	sweep_multipart_uploads(t);
 	sweep_table(t, scan_table(t, TABLE_CLIENT), &t->totals->sweep_client, sweep_client);
@@ -179,7 +188,8 @@ void ns_op_sweep(struct txn *t)
 	if (t->totals->unlinked) /* finds readers that have died with such a file open */
 		holds_start_survey(t);
 	sweep_sessions(t);
-	delegations_sweep(t);
+	if (!txn_has(t, NS_ADOPTIONS))
+		sweep_first_delegations(t);
 	conflicts_sweep(t);
 	winners_sweep(t);
 	blobs_sweep_contacts(t);
@@ -201,6 +211,17 @@ void ns_op_sweep(struct txn *t)
 		t->reply.more |= t->totals->sweep_link != 0;
 	}
 	t->reply.more |= blobs_sweep_index(t);
+}
+
+/* Each busy node ends a delegation every few seconds, so every sweep ends with a pass over all of those. */
+void ns_op_sweep(struct txn *t)
+{
+	if (!t->totals->sweep_delegation)
+		sweep_tables(t);
+	if (!t->reply.more && txn_has(t, NS_ADOPTIONS)) {
+		sweep_table(t, delegation_scan_ended(t), &t->totals->sweep_delegation, delegation_sweep);
+		t->reply.more = t->totals->sweep_delegation != 0;
+	}
 	if (!t->reply.more)
 		t->totals->swept_ns = t->now;
 }

@@ -340,6 +340,9 @@ static int await_turn(struct volume *v, struct wait *w, const NsReply *reply)
 		w->deadline_ns =
 			clock_mono_ns() - silent_ns +
 			MAX(STALL_TIMEOUT_NS, volume_current_waiter() ? v->all->config.masters_wait_ns : 0);
+		if (d->adoptions) /* there may always be a younger one */
+			w->deadline_ns = MIN(w->deadline_ns, w->began_ns + OUTAGE_TIMEOUT_NS +
+								     v->all->config.masters_wait_ns);
 	}
 	int r = wait_next(w);
 	if (r != -ETIMEDOUT)

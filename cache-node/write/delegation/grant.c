@@ -2,13 +2,18 @@
  * Decides when a delegation pays, and asks for it. Nothing here can fail a request, which then goes to the masters.
  */
 #include <errno.h>
+#include <string.h>
 
 #include "cache-node/write/delegation/private.h"
+#include "common/base/hash.h"
 #include "common/base/mem.h"
 
 #define HELD_MAX   4u /* by all volumes of a worker, each with up to 12 MiB of memory */
 #define GRANTS_MAX 128u
 #define MISSES_MAX 6u /* each doubles the burst that the next delegation needs */
+#define PAUSE_NS \
+	(250 *   \
+	 NS_PER_MS) /* after the recall of a file. Misses double it too, so a request for many finds all free */
 
 enum kind { KIND_NONE, KIND_LOGGED, KIND_SYNCHRONOUS };
 
@@ -27,8 +32,10 @@ static void note_end_for_file(const struct delegation *d, struct busy_file *b)
 		note_miss(&b->demand);
 	else
 		b->demand.misses = 0;
-	if (d->was_recalled)
+	if (d->was_recalled) {
 		b->demand.requests.count = 0;
+		b->recalled_ns = clock_mono_ns();
+	}
 	b->delegation = 0;
 }
 
@@ -179,6 +186,14 @@ static struct delegation *join_or_make(struct volume *v, struct wanted_grant g, 
 	return d;
 }
 
+/* The same for all delegations of a node, so that the second copies of a busy file stay together. */
+static uint64_t placement_key(struct volume *v)
+{
+	const char *node = volume_node(v), *dataset = node_dataset_name(v->dataset);
+
+	return crc32c(crc32c(0, node, strlen(node)), dataset, strlen(dataset));
+}
+
 /* All logs learn of it before the masters do, so a log that lacks it has been lost. */
 static int begin_logs(struct delegation *d)
 {
@@ -188,7 +203,7 @@ static int begin_logs(struct delegation *d)
 	struct log_range range = {0};
 	/* With one log, what it covers would be unusable while this node is away. */
 	size_t logs = MAX(volume_copies(v), replicas_pool(v).others && !d->is_synchronous ? 2u : 1u);
-	int r = replicas_choose(v, d->id, logs, &d->logs);
+	int r = replicas_choose(v, placement_key(v), logs, &d->logs);
 
 	if (!r)
 		r = write_log_add(v, &begin, &batch, NULL);
@@ -276,7 +291,8 @@ static bool wants_file(struct volume *v, uint64_t id, uint64_t base, uint64_t ve
 	if (b->version != base)
 		b->demand.requests.count = 0;
 	b->version = version;
-	bool pays = is_burst(&b->demand, MAX(v->all->config.burst_files, 1u));
+	bool pays = is_burst(&b->demand, MAX(v->all->config.burst_files, 1u)) &&
+		    clock_mono_ns() - b->recalled_ns >= PAUSE_NS << b->demand.misses;
 
 	if (!d)
 		return pays;

@@ -62,6 +62,7 @@ struct delegation_demand {
 
 /* A file that this node has committed lately. */
 struct busy_file {
+	int64_t recalled_ns;
 	uint64_t id, version;
 	struct delegation_demand demand;
 	uint64_t delegation; /* for which it was last wanted, until that ends */

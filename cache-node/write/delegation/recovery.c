@@ -184,7 +184,7 @@ static int settle(struct volume *v, struct logged *d)
 
 	if (lacks_records && (r = abandon_after_reboot(v, d, known)) == 0)
 		r = send_from_log(v, d, known->sequence);
-	if (!r && (lacks_records || d->role != ROLE_REPLICA))
+	if (!r && (lacks_records || !known || d->role != ROLE_REPLICA))
 		r = delegation_send_return(v, d->id, d->sequence);
 	if (r == -ERR_CORRUPT)
 		(void)volume_fail(v, "the log of staged data is damaged",

@@ -406,6 +406,13 @@ static void publish_before_unlock(struct volume_file *f)
 	f->unlocked = true;
 }
 
+/* Whoever takes over a lock ends the lease of its holder. So one that a delegation has issued must be in the logs first.
+ * The record of a later lease names the handle itself. */
+static int make_lease_known(struct volume_file *f, uint64_t handle)
+{
+	return f->lease && !find_holder(f, handle) ? delegation_sync(f->volume, f->id) : 0;
+}
+
 int volume_lock(struct volume_file *f, NsLock lock, NsLock *ret_conflict)
 {
 	bool takes = lock.type != NS_LOCK(UNLOCKED);
@@ -416,7 +423,9 @@ int volume_lock(struct volume_file *f, NsLock lock, NsLock *ret_conflict)
 	f->only_flock = lock.flock && (f->only_flock || !f->holder_count);
 	if (lock.type != NS_LOCK(EXCLUSIVE) && f->holder_count)
 		publish_before_unlock(f);
-	int r = takes ? add_holder(f, lock.handle) : 0;
+	int r = takes ? make_lease_known(f, lock.handle) : 0;
+	if (!r && takes)
+		r = add_holder(f, lock.handle);
 	if (r || (r = ask(f, (NsRequest){NS_REQUEST(LOCK)}, lock, ret_conflict)) != 0 || !takes)
 		return r;
 	delegate_if_busy(f);

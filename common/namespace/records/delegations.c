@@ -76,7 +76,8 @@ static bool is_background(const NsRequest *q)
 	       q->op == NS_OP(RENEW) || q->op == NS_OP(EXPIRE) || q->op == NS_OP(RETURN);
 }
 
-void delegation_check(struct txn *t, const NsInode *n)
+/* Recalls and returns the delegation that the request has to wait for because of @n, if there is one. */
+static NsDelegation *recall_covering(struct txn *t, const NsInode *n)
 {
 	const NsRequest *q = t->q;
 	/* An import may also evict older files from other directories. */
@@ -87,9 +88,17 @@ void delegation_check(struct txn *t, const NsInode *n)
 	/* The upload of an earlier version under a former name can move the data, which the holder's copy does not follow. */
 	if (q->op == NS_OP(FINISH) && delegation_adopter(t, n))
 		delegation_recall(t, n->delegation);
+	if (d)
+		delegation_recall(t, d->id);
+	return d;
+}
+
+void delegation_check(struct txn *t, const NsInode *n)
+{
+	NsDelegation *d = recall_covering(t, n);
+
 	if (!d)
 		return;
-	delegation_recall(t, d->id);
 	delegation_add_to_reply(t, d);
 	txn_fail(t, d->n_logs ? -EINPROGRESS : -EIO);
 }
@@ -106,19 +115,27 @@ void delegation_check_found(struct txn *t, const NsInode *n)
 }
 
 /* A file whose logs are away must not keep its directory from being listed. It cannot be looked up or opened. */
-void delegation_check_listed(struct txn *t, const NsInode *n)
+bool delegation_recall_listed(struct txn *t, const NsInode *n)
 {
 	const NsDelegation *d = delegation_adopter(t, n);
 
-	if (d && !delegation_is_overdue(t, d))
-		delegation_check(t, n);
+	return d && !delegation_is_overdue(t, d) && recall_covering(t, n);
 }
 
 void delegation_check_below(struct txn *t, const NsInode *dir)
 {
-	for (struct scan s = scan_table(t, TABLE_GRANT); t->totals->delegations && scan_next(t, &s);)
-		if (inode_is_within(t, key_number(&s.at, 1), dir->id))
-			delegation_check(t, inode_get(t, key_number(&s.at, 1)));
+	const NsInode *first = NULL;
+
+	for (struct scan s = scan_table(t, TABLE_GRANT);
+	     t->totals->delegations && (!first || txn_has(t, NS_ADOPTIONS)) && scan_next(t, &s);) {
+		uint64_t id = key_number(&s.at, 1);
+		const NsInode *n = inode_is_within(t, id, dir->id) ? inode_get(t, id) : NULL;
+
+		if (n && recall_covering(t, n) && !first)
+			first = n;
+	}
+	if (first)
+		delegation_check(t, first);
 }
 
 bool delegation_keeps_blobs(struct txn *t, uint64_t lease)
@@ -137,6 +154,25 @@ static void add_paths(struct txn *t, NsDelegation *d)
 		d->paths[d->n_paths++] = grant_placeholder_path(t, &s);
 }
 
+void delegations_note_oldest(struct txn *t)
+{
+	if (t->now - t->totals->delegated_ns < DELEGATION_OVERDUE_NS - NS_DELEGATION_NS)
+		return;
+	t->totals->delegated_ns = t->now;
+	for (struct scan s = delegation_scan(t); scan_next(t, &s);) {
+		const NsDelegation *d = txn_decode(t, NS_TYPE(delegation), s.value);
+
+		t->totals->delegated_ns = MIN(t->totals->delegated_ns, d->granted_ns);
+	}
+}
+
+/* Every worker polls, and every worker may have a delegation. Of the count, it matters only whether it is 0. */
+static bool may_have_to_report(const struct txn *t)
+{
+	return t->totals->delegations && !t->q->delegation &&
+	       (!t->reply.count || t->now - t->totals->delegated_ns >= DELEGATION_OVERDUE_NS);
+}
+
 /* A drain waits for the logs of its node as it does for blobs. Lost delegations are reported only with their directories. */
 void delegations_report(struct txn *t)
 {
@@ -144,8 +180,7 @@ void delegations_report(struct txn *t)
 
 	if (d)
 		delegation_add_to_reply(t, d);
-	for (struct scan s = delegation_scan(t);
-	     t->totals->delegations && !t->q->delegation && scan_next(t, &s);) {
+	for (struct scan s = delegation_scan(t); may_have_to_report(t) && scan_next(t, &s);) {
 		d = txn_decode(t, NS_TYPE(delegation), s.value);
 		t->reply.count += names_contain(d->logs, d->n_logs, t->q->node);
 		if (!delegation_is_overdue(t, d) || t->reply.n_delegations == REPORTED_MAX ||
@@ -157,16 +192,13 @@ void delegations_report(struct txn *t)
 	}
 }
 
-void delegations_sweep(struct txn *t)
+void delegation_sweep(struct txn *t, const struct scan *s)
 {
-	struct scan s = delegation_scan_ended(t);
+	const NsDelegation *d = txn_decode(t, NS_TYPE(delegation), s->value);
 
-	for (unsigned i = 0; i < 64 * PAGE_RECORDS && scan_next(t, &s); i++) {
-		const NsDelegation *d = txn_decode(t, NS_TYPE(delegation), s.value);
-		if (t->now - d->granted_ns >
-		    (d->state == NS_DELEGATION(RETURNED) ? RETURNED_KEPT_NS : UNRETURNED_KEPT_NS))
-			txn_delete(t, s.at);
-	}
+	if (t->now - d->granted_ns >
+	    (d->state == NS_DELEGATION(RETURNED) ? RETURNED_KEPT_NS : UNRETURNED_KEPT_NS))
+		txn_delete(t, s->at);
 }
 
 struct scan delegation_scan(const struct txn *t)

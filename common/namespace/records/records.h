@@ -443,8 +443,8 @@ void delegation_check_below(struct txn *t, const NsInode *dir);
 /* The same for a lookup that has found @n. An overdue one does not keep callers from the older files below its directories. */
 void delegation_check_found(struct txn *t, const NsInode *n);
 
-/* The same for an entry of a listing, which matters only if it is an adopted file. */
-void delegation_check_listed(struct txn *t, const NsInode *n);
+/* Recalls the entry @n of a listing if it is an adopted file. Returns whether the listing has to wait for that. */
+bool delegation_recall_listed(struct txn *t, const NsInode *n);
 
 /* Asks the holder to return the active delegation @id. */
 void delegation_recall(struct txn *t, uint64_t id);
@@ -454,7 +454,12 @@ bool delegation_keeps_blobs(struct txn *t, uint64_t lease);
 
 /* Their parts of a POLL and of a SWEEP. */
 void delegations_report(struct txn *t);
-void delegations_sweep(struct txn *t);
+
+/* Keeps Totals.delegated_ns recent. Call it before a delegation begins. */
+void delegations_note_oldest(struct txn *t);
+
+/* Deletes the ended delegation at @s if it is old enough. */
+void delegation_sweep(struct txn *t, const struct scan *s);
 
 /* Scans the active delegations. */
 struct scan delegation_scan(const struct txn *t);

@@ -18,6 +18,8 @@
 
 #define INODES_MAX 8192u
 #define INODES_MIN 64u
+#define INODES_FEW \
+	512u /* if it begins with a file, so that the ids of many busy nodes do not outrun the clock */
 #define INODE_BYTES \
 	(16u << 10) /* of free metadata for each, since paths can be long and other nodes write too */
 
@@ -33,19 +35,21 @@ static NsDelegation *new_delegation(struct txn *t)
 	return d;
 }
 
-static NsDelegation *begin(struct txn *t)
+static NsDelegation *begin(struct txn *t, uint32_t inodes_max)
 {
 	NsDelegation *d = new_delegation(t);
 
 	limits_admit(t);
 	uint64_t room = t->totals->imported_bytes + limits_of_dataset(t) - t->totals->metadata_bytes;
-	d->inodes = (uint32_t)MIN(room / INODE_BYTES, INODES_MAX);
+	d->inodes = (uint32_t)MIN(room / INODE_BYTES, inodes_max);
 	txn_require(t, d->inodes >= INODES_MIN, -ENOSPC);
 	txn_require(t, t->q->n_logs && t->q->n_logs <= NS_HOLDERS_MAX, -EINVAL);
 	d->logs = t->q->logs;
 	d->n_logs = t->q->n_logs;
 	d->first_inode = MAX(t->totals->last_inode, (uint64_t)t->now / 1000 + NS_UPLOADS) + 1;
 	t->totals->last_inode = d->first_inode + d->inodes;
+	if (txn_has(t, NS_ADOPTIONS))
+		delegations_note_oldest(t);
 	t->totals->delegations++;
 	delegation_save(t, d);
 	return d;
@@ -141,7 +145,7 @@ static void adopt_file(struct txn *t, NsDelegation *d, NsInode *n)
 	failure_admit_write(t);
 	const struct extents e = content_get(t, n);
 
-	delegation_add_to_reply(t, d = d ? d : begin(t));
+	delegation_add_to_reply(t, d = d ? d : begin(t, INODES_FEW));
 	d->adoptions++;
 	delegation_save(t, d);
 	t->reply.extents = (ProtobufCBinaryData){e.count * sizeof *e.items, (uint8_t *)e.items};
@@ -173,7 +177,7 @@ void ns_op_delegate(struct txn *t)
 		    -EBUSY);
 	failure_admit_write(t);
 
-	delegation_add_to_reply(t, d = d ? d : begin(t));
+	delegation_add_to_reply(t, d = d ? d : begin(t, INODES_MAX));
 	t->reply.path = path_of(t, dir);
 	t->reply.name_hashes = items_hash_names(t, dir, &t->reply.n_name_hashes);
 	if (d->synchronous && t->q->path_max)

@@ -119,6 +119,7 @@ void ns_op_list(struct txn *t)
 {
 	struct scan s = entry_scan(t, t->q->inode);
 	size_t limit = t->q->count ? MIN(t->q->count, PAGE_RECORDS) : PAGE_RECORDS, bytes = 0;
+	const NsInode *adopted = NULL;
 
 	t->reply.inode = directory_get(t, t->q->inode);
 	delegation_check(t, t->reply.inode);
@@ -131,12 +132,14 @@ void ns_op_list(struct txn *t)
 		NsInode *n = inode_get(t, get_le64(s.value.p));
 		if (ns_is_invisible(n) && !t->q->importing)
 			continue;
-		delegation_check_listed(t, n);
+		adopted = delegation_recall_listed(t, n) ? n : adopted;
 		bytes += larder__ns__inode__get_packed_size(n);
 		t->reply.entries[t->reply.n_entries++] = n;
 		if (t->q->with_items && !ns_is_invisible(n) && bytes < LIST_BYTES_MAX / 2)
 			items_note_name(t, n->parent, n->name, n);
 	}
+	if (adopted)
+		delegation_check(t, adopted);
 	if (t->q->with_items && t->q->session &&
 	    !t->reply.more) { /* the node can then list it from its leases */
 		(void)txn_note(t, NS_ITEM(INODE), t->q->inode, "", false);
