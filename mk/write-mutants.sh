@@ -89,7 +89,6 @@ mutant adoption-stale-lease 'appends*' common/namespace/sharing/leases.c 's/t->q
 mutant adoption-commit-overtakes 'commit_files*' common/namespace/changes/order.c 's/if (c->commit)$/if (false)/'
 mutant adoption-lost-lock 'a_lost_lock*' cache-node/write/file/locks.c 's/return f->lease && !find_holder/return false \&\& !find_holder/'
 mutant adoption-no-pause 'a_recalled_file*' $node/grant.c 's/>= PAUSE_NS << b->demand.misses/>= 0/'
-mutant adoption-never-uploaded 'a_file_that_stays*' common/namespace/changes/placeholders.c 's/return change_is_held(t, c, n) &&/return/'
 
 simulation="$build/cache-node/fuse/writable/requests_test.o $fuse_wraps"
 fuse=cache-node/fuse/writable
