@@ -347,3 +347,27 @@ def test_an_interrupted_undelete_advises_its_absolute_time(bucket, instance):  #
         bucket.put("a/rows", b"2")
         instance.cli("undelete", "data:/a", "--at", then, "--to", "data:/b", check=0)
         assert files_of(root / "b") == {"rows": b"1"}
+
+
+@pytest.mark.heavy
+def test_a_failed_request_does_not_bring_back_removed_directories(minio, instance):  # noqa: F811
+    """MinIO goes on listing them, so each costs a request that finds out whether it has keys."""
+    def refuses_that_request(request):
+        relay.denied = (request,) if "max-keys=1&" in request + "&" else ()
+        return False
+
+    with relayed(instance, Bucket(minio).keep_versions()) as (root, relay):
+        (root / "home/a/b").mkdir(parents=True)
+        (root / "home/a/b/diary").write_bytes(b"secret")
+        (root / "home").chmod(0o700)
+        flush(instance)
+        snapshot(instance, "create", "data:/home", "first")
+        shutil.rmtree(root / "home")
+        flush(instance)
+        relay.throttles = refuses_that_request
+        instance.cli("sync", "data", check=None)
+        assert "home" not in instance.cli("ls", "-R", "data:/", check=None).stdout
+        assert relay.denied_count
+        relay.throttles, relay.denied = None, ()
+        snapshot(instance, "restore", "data", "first")
+        assert (root / "home").stat().st_mode & 0o777 == 0o700

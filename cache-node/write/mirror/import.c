@@ -258,11 +258,13 @@ static bool empty_directory(struct import *m, const NsInode *dir)
 	       import_directory(m->volume, (struct import_request){.flat = m->q.flat, .dir = dir->id}) == 0;
 }
 
-static bool is_phantom(struct import *m, const struct vfs_attr *listed)
+/* Returns as import_is_phantom() does. */
+static int is_phantom(struct import *m, const struct vfs_attr *listed)
 {
 	return m->is_by_delimiter && listed->type == VFS_DIR &&
-	       (m->has_removals || store_probe_empty_prefixes(m->volume)) &&
-	       import_is_phantom(m->volume, listed->path, listed->path_len);
+			       (m->has_removals || store_probe_empty_prefixes(m->volume))
+		       ? import_is_phantom(m->volume, listed->path, listed->path_len)
+		       : 0;
 }
 
 /* Finds out, once, whether the listing is empty only because the store hides the directory's keys. */
@@ -309,7 +311,10 @@ static int compare_known(void *import, const NsInode *known)
 	struct vfs_record *record = (void *)(uintptr_t)directory_find(&m->listed, m->path, m->path_len + len);
 	const struct vfs_attr listed = record ? vfs_record_attr(record) : (struct vfs_attr){0};
 	/* It may have been imported before the store was known to list such directories. */
-	if (record && m->one_name && known->rights_unknown && is_phantom(m, &listed))
+	int phantom = record && m->one_name && known->rights_unknown ? is_phantom(m, &listed) : 0;
+	if (phantom < 0)
+		return phantom;
+	if (phantom)
 		record = NULL;
 	if (record && known->hidden && listed.type == VFS_DIR &&
 	    !flat_listing_merges(m->q.flat)) /* its marker may be gone */
@@ -325,7 +330,20 @@ static int compare_known(void *import, const NsInode *known)
 	return removable && !record ? remove_unlisted(m, known->name, len) : 0;
 }
 
-bool import_is_phantom(struct volume *v, const char *path, size_t len)
+static bool refuses_listing(struct volume *v, const char *prefix)
+{
+	const struct discovery how = import_discovery(v, false);
+	CLEANUP(free_str) char *last = NULL;
+	struct directory keys = {0};
+	int r = discover_keys(&how, &(struct discover_range){prefix, "", true, 1}, &keys, &last,
+			      &(struct err){0});
+
+	directory_done(&keys);
+	return source_is_refusal(r);
+}
+
+/* A directory that the credentials may not list is shown, so that it does not fail the listing of its parent. */
+int import_is_phantom(struct volume *v, const char *path, size_t len)
 {
 	char directory[NS_PATH_MAX + 1], key[NS_PATH_MAX + 1];
 	struct source_writer writer;
@@ -333,10 +351,18 @@ bool import_is_phantom(struct volume *v, const char *path, size_t len)
 	bool has_keys = true;
 
 	if (volume_spec(v)->sources[0].kind != SOURCE_S3)
-		return false;
+		return 0;
 	(void)snprintf(directory, sizeof directory, "%.*s/", (int)len, path);
-	return store_key_of(directory, key, &err) == 0 && store_writer(v, &writer, &err) == 0 &&
-	       source_has_keys(&writer, key, &has_keys, &err) == 0 && !has_keys;
+	if (store_key_of(directory, key, &err) != 0 || store_writer(v, &writer, &err) != 0)
+		return 0;
+	int r = source_has_keys(&writer, key, &has_keys, &err);
+	if (!r)
+		return !has_keys;
+	(void)snprintf(directory, sizeof directory, "%s/", key);
+	return r != -ERR_UNREACHABLE && r != -ECANCELED &&
+			       (!source_is_refusal(r) || refuses_listing(v, directory))
+		       ? 0
+		       : volume_fail(v, "cannot list a directory of the store", err_words(&err, r));
 }
 
 static int send_descriptions(struct import *m)
@@ -381,8 +407,10 @@ static int send_differences(struct import *m)
 
 	for (size_t i = 0; !r && i < m->listed.count; i++) {
 		const struct vfs_attr e = vfs_record_attr(m->listed.items[i].record);
-		if (e.source != UNCHANGED && e.path_len > m->path_len && !is_phantom(m, &e))
-			r = add_to_batch(m, e.path + m->path_len, e.path_len - m->path_len, &e);
+		if (e.source == UNCHANGED || e.path_len <= m->path_len)
+			continue;
+		r = is_phantom(m, &e);
+		r = r ? MIN(r, 0) : add_to_batch(m, e.path + m->path_len, e.path_len - m->path_len, &e);
 	}
 	if (!r && (r = send_batch(m, false)) == 0)
 		describe_listed(m);
@@ -729,8 +757,10 @@ static int run_name_import(struct import *m, const char *name)
 		r = compare_known(m, known);
 	const struct vfs_record *record = r ? NULL : directory_find(&m->listed, m->path, m->path_len + len);
 	const struct vfs_attr found = record ? vfs_record_attr(record) : (struct vfs_attr){0};
-	if (record && found.source != UNCHANGED && !is_phantom(m, &found))
-		r = add_to_batch(m, name, len, &found);
+	if (record && found.source != UNCHANGED) {
+		r = is_phantom(m, &found);
+		r = r ? MIN(r, 0) : add_to_batch(m, name, len, &found);
+	}
 	return r || !m->count ? r : send_batch(m, false);
 }
 

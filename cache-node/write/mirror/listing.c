@@ -359,8 +359,9 @@ static int hide_deleted_among(struct merge *m, struct row **rows, size_t count)
 		if (verdict && verdict->mode)
 			r = hide_unless_found(m, row);
 		else if (verdict || (!m->flat && S_ISDIR(row->stored.mode) && m->known->inode->removed_ns &&
-				     import_is_phantom(m->volume, row->path, strlen(row->path))))
+				     (r = import_is_phantom(m->volume, row->path, strlen(row->path))) > 0))
 			row->shown = NULL;
+		r = MIN(r, 0);
 	}
 	return r;
 }
