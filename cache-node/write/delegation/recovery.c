@@ -145,15 +145,19 @@ static int collect_record(void *reading, const NsLogRecord *record, UNUSED struc
 }
 
 /* -ERR_CORRUPT if this log lacks a record that may have been acknowledged. */
-static int send_from_log(struct volume *v, const struct logged *d, uint64_t applied)
+static int send_from_log(struct volume *v, const struct logged *d, const NsDelegation *known)
 {
-	struct reading s = {.id = d->id, .sequence = applied, .acknowledged = d->sequence};
+	/* The last record does not say whether it was acknowledged, and the replica's copy may have been damaged. */
+	bool keeps_all =
+		d->role == ROLE_REPLICA || (d->role == ROLE_HOLDER_BEFORE_REBOOT && known->adoptions &&
+					    known->state != NS_DELEGATION(ACTIVE));
+	struct reading s = {.id = d->id, .sequence = known->sequence, .acknowledged = d->sequence};
 
 	list_init(&s.records);
 	(void)!write_log_sync(v, d->range); /* if that fails, its last records were not acknowledged */
 	int r = write_log_each(v, &d->pin, collect_record, &s);
 	if (!r)
-		r = records_send(v, &s.records, d->role != ROLE_REPLICA ? s.acknowledged : UINT64_MAX);
+		r = records_send(v, &s.records, keeps_all ? UINT64_MAX : s.acknowledged);
 	list_for_each_safe (l, next, &s.records)
 		record_free(v, LIST_ENTRY(l, struct record, link));
 	repair_request(v);
@@ -183,7 +187,7 @@ static int settle(struct volume *v, struct logged *d)
 			     (known->state != NS_DELEGATION(TAKEN_OVER) || d->role != ROLE_REPLICA);
 
 	if (lacks_records && (r = abandon_after_reboot(v, d, known)) == 0)
-		r = send_from_log(v, d, known->sequence);
+		r = send_from_log(v, d, known);
 	if (!r && (lacks_records || !known || d->role != ROLE_REPLICA))
 		r = delegation_send_return(v, d->id, d->sequence);
 	if (r == -ERR_CORRUPT)

@@ -330,7 +330,8 @@ void ns_op_return(struct txn *t)
 		remove_logs(t, d);
 	else if (!d || strcmp(d->node, t->q->node) == 0)
 		end(t, d ? d : new_delegation(t), NS_DELEGATION(RETURNED));
-	else if (d->state != NS_DELEGATION(RETURNED))
+	else if (d->state != NS_DELEGATION(RETURNED) &&
+		 !(d->adoptions && d->state == NS_DELEGATION(ABANDONED)))
 		end(t, d, NS_DELEGATION(TAKEN_OVER));
 }
 
