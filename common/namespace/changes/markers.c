@@ -360,9 +360,12 @@ void change_record_root_rights(struct txn *t)
 	bool is_new = !change_find(t, NS_ROOT_RIGHTS);
 	NsChange *c = touch_change(t, ns_text(NS_ROOT_RIGHTS), ns_text(ROOT_MARK));
 
-	t->totals->stores_root = true;
 	if (txn_has(t, NS_STORED_XATTRS))
 		c->former = note_root_change(t, is_new ? txn_new(t, NS_TYPE(inode)) : c->former);
+	if (txn_has(t, NS_STORED_XATTRS) && c->former &&
+	    !t->totals->stores_root) /* earlier changes were not recorded */
+		c->former->overridden |= ~inode_get(t, NS_ROOT)->defaults & ALL_DEFAULTS;
+	t->totals->stores_root = true;
 	change_save(t, c);
 }
 
