@@ -11,13 +11,14 @@
 #include "cache-node/job/copy_origin.h"
 #include "cache-node/job/history.h"
 #include "cache-node/job/lost_rights.h"
+#include "cache-node/tree/entry_xattrs.h"
 #include "common/base/json.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
 #include "common/cache_options.h"
 #include "common/dataset/assign.h"
-#include "common/namespace/stored_xattrs.h"
+#include "common/namespace/messages.h"
 #include "common/source/link_object.h"
 #include "common/source/stream.h"
 #include "common/source/write/description.h"
@@ -48,8 +49,7 @@ struct undelete_origin {
 struct version_details {
 	struct source_description description;
 	char target[LINK_TARGET_MAX + 1];
-	struct stored_xattrs stored;
-	struct snapshot_xattr xattrs[STORED_XATTRS_MAX];
+	struct entry_xattrs xattrs;
 };
 
 static struct undelete_origin *origin_of(struct index_origin *o)
@@ -348,20 +348,6 @@ static int explain(int r, struct err *err)
 					    : r;
 }
 
-/* @e borrows from @d. @text may be NULL. */
-static void take_xattrs(const char *text, struct version_details *d, struct snapshot_entry *e)
-{
-	NsInode n = {NS_INIT(inode)};
-
-	if (text)
-		stored_xattrs_decode(text, &d->stored, &n);
-	for (size_t i = 0; i < n.n_xattrs; i++)
-		d->xattrs[i] = (struct snapshot_xattr){n.xattrs[i]->name, n.xattrs[i]->value.data,
-						       n.xattrs[i]->value.len};
-	e->xattrs = d->xattrs;
-	e->xattr_count = n.n_xattrs;
-}
-
 static int describe(struct entry_source *base, struct err *err)
 {
 	struct index_source *s = index_source_of(base);
@@ -377,7 +363,7 @@ static int describe(struct entry_source *base, struct err *err)
 	w.lacks_tags = S_ISDIR(e->mode) ? NULL : &e->lacks_tags;
 	struct version_details *d = s->memory = s->memory ? s->memory : mem_alloc(sizeof *d);
 	if (d && !e->key) {
-		take_xattrs(o->xattrs.items[recorded->value], d, e);
+		entry_take_xattrs(e, o->xattrs.items[recorded->value], &d->xattrs);
 		return 0;
 	}
 	int r = d ? source_describe_version(&w, e->key, &e->validator, &d->description, err) : -ENOMEM;
@@ -388,7 +374,7 @@ static int describe(struct entry_source *base, struct err *err)
 	for (size_t i = 0; i < e->object.metadata_count; i++)
 		posix_metadata_add(&m, e->object.metadata[i].name, e->object.metadata[i].value);
 	take_rights(&m, e);
-	take_xattrs(attributes_metadata(&e->object, POSIX_XATTRS_NAME), d, e);
+	entry_take_xattrs(e, attributes_metadata(&e->object, POSIX_XATTRS_NAME), &d->xattrs);
 	if (!base->may_be_link || !S_ISLNK(m.mode) || (r = read_target(s, d->target, err)) != 0 ||
 	    strlen(d->target) != e->size)
 		return explain(r, err);

@@ -84,7 +84,8 @@ def test_the_root_keeps_all_that_another_cluster_has_changed_since(instance, ori
     for name in "user.a", "user.b", "user.c":
         os.setxattr(root, name, b"ours")
     flush(instance)
-    origin.request("PUT", "/bucket/.larder-root", b"theirs", {"x-amz-meta-mode": str(0o40700), "x-amz-meta-xattrs": "a=theirs&b=ours&d=new"})
+    origin.request("PUT", "/bucket/.larder-root", b"theirs",
+                   {"x-amz-meta-mode": str(0o40700), "x-amz-meta-xattrs": "a=theirs&b=ours&d=new"})
     os.removexattr(root, "user.b")
     os.setxattr(root, "user.e", b"ours")
     flush(instance)

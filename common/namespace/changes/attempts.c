@@ -159,6 +159,12 @@ void attempt_found_replaceable(const struct txn *t, NsChange *c, NsObject *their
 	c->uncertain = false;
 }
 
+void attempt_found_unseen(const struct txn *t, NsChange *c, NsObject *theirs, const NsInode *copy)
+{
+	attempt_found_replaceable(t, c, theirs);
+	c->user = copy->id;
+}
+
 void attempt_changed_nothing(NsChange *c)
 {
 	c->uncertain = c->action == NS_ACTION(PUT);

@@ -449,6 +449,8 @@ void attempt_repeat_later(struct txn *t, NsChange *c);
 
 /* The store has @theirs, which @c is allowed to replace. */
 void attempt_found_replaceable(const struct txn *t, NsChange *c, NsObject *theirs);
+/* The same, but only once the file @copy, which reads that object, is stored. */
+void attempt_found_unseen(const struct txn *t, NsChange *c, NsObject *theirs, const NsInode *copy);
 
 /* The store has the object of the request, or nothing. A file has adopted its own upload already. */
 void attempt_found_object(struct txn *t, NsChange *c);

@@ -56,12 +56,11 @@ static void move_unseen_aside(struct txn *t, NsChange *c, const NsInode *ours, N
 {
 	NsInode *n = inode_new(t, S_IFREG);
 
-	attempt_found_replaceable(t, c, theirs);
+	attempt_found_unseen(t, c, theirs, n);
 	n->name = ours->name;
 	n->atime = n->mtime = theirs->written_ns ? theirs->written_ns : ours->mtime;
 	inode_await_rights(t, n);
 	content_set_object(t, n, theirs);
-	c->user = n->id;
 	conflict_add_copy(t, c->path, ours->parent, n, NS_REASON(WINNER_REPLACED));
 }
 
