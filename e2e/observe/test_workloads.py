@@ -98,10 +98,10 @@ def test_scripts_of_two_users_have_rows_of_their_own(origin, instance):
         origin.put(name, DATA)
     instance.start(s3_dataset(origin.endpoint))
     script = instance.folder / "train.sh"
-    script.write_text('read -r line < "$1"; true')
+    script.write_text('read -r line < "$1"; read -r line')  # A caller's name is looked up after the response, so it has to stay.
     script.chmod(0o644)
-    subprocess.run(["sh", script, instance.mount / "a"], check=True)
-    subprocess.run(["sh", "-x", script, instance.mount / "b"], check=True, user="nobody")
-    subprocess.run(["sh", "-c", script.read_text(), "secret", instance.mount / "c"], check=True, user=54321)
-    wait_for("the rows", lambda: set(workloads(instance.json("top", "--raw"))),
-             holds=lambda rows: rows >= {"sh train.sh", "sh train.sh (nobody)", "sh (uid 54321)"})
+    with (subprocess.Popen(["sh", script, instance.mount / "a"], stdin=subprocess.PIPE),
+          subprocess.Popen(["sh", "-x", script, instance.mount / "b"], stdin=subprocess.PIPE, user="nobody"),
+          subprocess.Popen(["sh", "-c", script.read_text(), "secret", instance.mount / "c"], stdin=subprocess.PIPE, user=54321)):
+        wait_for("the rows", lambda: set(workloads(instance.json("top", "--raw"))),
+                 holds=lambda rows: rows >= {"sh train.sh", "sh train.sh (nobody)", "sh (uid 54321)"})
