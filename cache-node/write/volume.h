@@ -85,6 +85,8 @@ struct volume_listener {
 	void (*invalidate)(struct volume_listener *l, const NsCacheItem *item);
 	/* Waits until that is done or @until_ns has come. Returns 0, or when the rest has expired by itself. */
 	int64_t (*await)(struct volume_listener *l, int64_t until_ns);
+	/* Waits until the kernel has no negative entry that was invalidated, which takes a fifth of a second at most. */
+	void (*await_negative)(struct volume_listener *l);
 };
 
 /* @l is borrowed until the second call, which waits for calls to it. */
@@ -94,6 +96,9 @@ void volume_remove_listener(struct volume *v, struct volume_listener *l);
 /* Until when the listeners will be told if the inode @id differs from what @reply shows; 0 if they may not be. With a @name,
  * that has to lead from the directory @dir to it as well. */
 int64_t volume_lease_end(struct volume *v, uint64_t dir, const char *name, uint64_t id, const NsReply *reply);
+
+/* Until when they will be told if @name appears in @dir. 0 if they may not be, or if @dir has just changed. Does not block. */
+int64_t volume_absence_end(struct volume *v, uint64_t dir, const char *name);
 
 /* Says whether the caller of a request has been interrupted. */
 struct volume_waiter {

@@ -115,10 +115,10 @@ int rw_create(struct rw_request *r)
 		int result = create_new(r, name);
 		if (result != -EEXIST || in->flags & O_EXCL || !name ||
 		    (result = open_existing(r, name)) != -EEXIST)
-			return result;
+			return rw_end_creation(r, name, result);
 		r->slot->once.sequence++; /* or the masters would repeat their answer */
 	}
-	return -ESTALE;
+	return rw_end_creation(r, name, -ESTALE);
 }
 
 static bool may_read_pages(struct rw_request *r)

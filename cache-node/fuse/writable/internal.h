@@ -206,6 +206,8 @@ void rw_report(struct rw_request *r, enum rw_incident_kind kind);
 uint64_t rw_reply_entry(struct rw_request *r, const char *name, const NsReply *reply);
 /* The same entry for a listing. */
 struct fuse_entry_out rw_entry_of(struct rw_request *r, const char *name, const NsReply *reply);
+/* kernel_cache_end_creation() for @name in the request's directory, which may be NULL as above. */
+MUST_CHECK int rw_end_creation(struct rw_request *r, const char *name, int result);
 /* The group of a new file: the pod's fsGroup if the mount has one, else the caller's. */
 uint32_t rw_new_gid(const struct rw_request *r);
 

@@ -1,7 +1,8 @@
 /*
  * Dropping a name takes the lock of its directory, which a request to this worker may hold. So it is done by a thread of its own,
  * like that of readonly/notify.c, and counts as done at the latest when the name has timed out. Pages have further threads, since
- * dropping one waits for its read or write, and that must not hold up the writers of other files.
+ * dropping one waits for its read or write, and that must not hold up the writers of other files. Negative entries have one too,
+ * so that neither kind of name waits behind the other.
  */
 #include "cache-node/fuse/writable/kernel_cache.h"
 
@@ -12,6 +13,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "cache-node/fuse/writable/negative_entries.h"
 #include "common/base/clock.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
@@ -58,7 +60,7 @@ struct kernel_cache {
 	uint32_t entry_flags;
 	pthread_t thread;
 
-	pthread_mutex_t lock; /* a leaf; guards the rest */
+	pthread_mutex_t lock; /* guards the rest; only volume_absence_end() is called under it */
 	pthread_cond_t work, progress;
 	bool stopping;
 	bool paused;      /* no further notification is begun */
@@ -72,6 +74,10 @@ struct kernel_cache {
 	int64_t granted_until_ns; /* the end of all grants */
 	int64_t queued_until_ns;  /* of those that the queue revokes */
 	int64_t blind_until_ns;   /* of those that cannot be revoked */
+	pthread_cond_t negative_work;
+	pthread_t negative_thread;
+	bool has_negative_thread;
+	struct negative_entries negative;
 	struct grant grants[GRANT_SETS][GRANT_WAYS];
 };
 
@@ -92,17 +98,17 @@ static int send_attributes(const struct kernel_cache *k, uint64_t nodeid)
 	return send_range(k, (struct fuse_notify_inval_inode_out){.ino = nodeid, .off = -1});
 }
 
-static void send_entry(const struct kernel_cache *k, struct notification *n)
+/* Returns whether the kernel has found the name. */
+static bool send_entry(const struct kernel_cache *k, uint64_t dir_nodeid, char *name)
 {
-	size_t len = strlen(n->name);
+	size_t len = strlen(name);
 	struct fuse_notify_inval_entry_out body = {
-		.parent = n->nodeid, .namelen = (uint32_t)len, .flags = k->entry_flags};
+		.parent = dir_nodeid, .namelen = (uint32_t)len, .flags = k->entry_flags};
 	struct fuse_out_header header = {.len = (uint32_t)(sizeof header + sizeof body + len + 1),
 					 .error = FUSE_NOTIFY_INVAL_ENTRY};
+	const struct iovec parts[] = {{&header, sizeof header}, {&body, sizeof body}, {name, len + 1}};
 
-	(void)!writev(k->dev_fd,
-		      (struct iovec[]){{&header, sizeof header}, {&body, sizeof body}, {n->name, len + 1}},
-		      3);
+	return writev(k->dev_fd, parts, LENGTH(parts)) > 0;
 }
 
 static void wait_until(struct kernel_cache *k, int64_t boot_ns)
@@ -146,7 +152,7 @@ static void *run_notifier(void *arg)
 
 	become_notifier(k);
 	for (struct notification *n = NULL; (n = next_notification(k, n));)
-		send_entry(k, n);
+		(void)send_entry(k, n->nodeid, n->name);
 	return NULL;
 }
 
@@ -234,6 +240,96 @@ void kernel_cache_prepare_exit(struct kernel_cache *k, int64_t until_ns)
 	k->paused = true;
 	while (k->sending && clock_mono_ns() < until_ns)
 		clock_cond_wait_until(&k->progress, &k->lock, until_ns);
+}
+
+/* ---- negative entries ---- */
+
+/* Some kernels since 6.19 cannot drop a negative entry, and report that as if they had none. */
+static void *run_negative_drops(void *arg)
+{
+	struct kernel_cache *k = arg;
+	struct negative_notification n;
+
+	become_notifier(k);
+	LOCK_GUARD(&k->lock);
+	while (!k->stopping) {
+		if (k->paused || !negative_entries_next(&k->negative, clock_boot_ns(), &n)) {
+			(void)pthread_cond_wait(&k->negative_work, &k->lock);
+			continue;
+		}
+		k->sending++;
+		(void)pthread_mutex_unlock(&k->lock);
+		bool is_dropped = send_entry(k, n.dir_nodeid, n.name);
+		(void)pthread_mutex_lock(&k->lock);
+		k->sending--;
+		if (is_dropped)
+			negative_entries_confirm(&k->negative, &n);
+		(void)pthread_cond_broadcast(&k->progress);
+	}
+	return NULL;
+}
+
+/* A notice reaches the lease cache first, and then needs the lock. So it either prevents this grant or finds it. */
+int64_t kernel_cache_grant_negative(struct kernel_cache *k, const struct kernel_entry *entry)
+{
+	LOCK_GUARD(&k->lock);
+	int64_t now_ns = clock_boot_ns();
+	struct negative_entry *e =
+		negative_entries_note_miss(&k->negative, entry->dir, entry->dir_nodeid, entry->name, now_ns);
+	int64_t end_ns = e ? volume_absence_end(k->volume, entry->dir, entry->name) : 0;
+	int64_t timeout_ns = MIN(end_ns - MARGIN_NS - now_ns, NEGATIVE_TIMEOUT_NS);
+
+	if (!e || timeout_ns <= 0 ||
+	    (!k->has_negative_thread &&
+	     pthread_create(&k->negative_thread, NULL, run_negative_drops, k) != 0))
+		return 0;
+	k->has_negative_thread = true;
+	negative_entries_grant(&k->negative, e, now_ns + timeout_ns + MARGIN_NS);
+	return timeout_ns;
+}
+
+/* Any notice about a directory but that of one name may stand for new names in it. */
+static void revoke_negative(struct kernel_cache *k, const NsCacheItem *item)
+{
+	if (negative_entries_revoke(&k->negative, item ? item->id : 0,
+				    item && item->kind == NS_ITEM(NAME) ? item->name : NULL, clock_boot_ns()))
+		(void)pthread_cond_signal(&k->negative_work);
+}
+
+static void wait_for_negative_drops(struct kernel_cache *k)
+{
+	int64_t until_ns = negative_entries_revoked_until(&k->negative, clock_boot_ns());
+
+	for (int64_t last_ns = until_ns; last_ns;) {
+		wait_until(k, MIN(until_ns, last_ns));
+		int64_t now_ns = clock_boot_ns();
+		if (now_ns >= MIN(until_ns, last_ns))
+			negative_entries_pause(&k->negative, now_ns);
+		last_ns = now_ns < until_ns ? negative_entries_revoked_until(&k->negative, now_ns) : 0;
+	}
+}
+
+static void await_negative(struct volume_listener *listener)
+{
+	struct kernel_cache *k = CONTAINER_OF(listener, struct kernel_cache, listener);
+
+	LOCK_GUARD(&k->lock);
+	wait_for_negative_drops(k);
+}
+
+/* After a failure the kernel keeps its negative entry, although the name may exist, as EEXIST even tells the caller. */
+int kernel_cache_end_creation(struct kernel_cache *k, const struct kernel_entry *entry, int result)
+{
+	LOCK_GUARD(&k->lock);
+	struct negative_entries *t = &k->negative;
+	int64_t now_ns = clock_boot_ns();
+
+	if (result ? negative_entries_revoke(t, entry->dir, entry->name, now_ns)
+		   : negative_entries_note_created(t, entry->dir, entry->dir_nodeid, entry->name, now_ns))
+		(void)pthread_cond_signal(&k->negative_work);
+	if (negative_entries_is_revoked(t, entry->dir, entry->name, now_ns))
+		wait_for_negative_drops(k);
+	return result;
 }
 
 /* ---- grants ---- */
@@ -400,6 +496,7 @@ static void invalidate(struct volume_listener *listener, const NsCacheItem *item
 		return;
 	}
 	LOCK_GUARD(&k->lock);
+	revoke_negative(k, item);
 	struct grant *g =
 		item ? find_grant(k, ns_item_key(item->kind, item->id, item->name), clock_boot_ns()) : NULL;
 	if (g && item->is_early && must_time_out(k, g))
@@ -443,7 +540,8 @@ struct kernel_cache *kernel_cache_new(struct volume *volume, int dev_fd, const s
 
 	if (!k)
 		return NULL;
-	k->listener = (struct volume_listener){.invalidate = invalidate, .await = await};
+	k->listener = (struct volume_listener){
+		.invalidate = invalidate, .await = await, .await_negative = await_negative};
 	k->volume = volume;
 	k->dev_fd = dev_fd;
 	/* Otherwise a name that turns out to be unchanged is still cut off from processes that have it as their directory. */
@@ -455,6 +553,7 @@ struct kernel_cache *kernel_cache_new(struct volume *volume, int dev_fd, const s
 	(void)pthread_cond_init(&k->work, NULL);
 	clock_cond_init(&k->progress);
 	(void)pthread_cond_init(&k->page_work, NULL);
+	(void)pthread_cond_init(&k->negative_work, NULL);
 	list_init(&k->page_drops);
 	list_init(&k->queue);
 	if (pthread_create(&k->thread, NULL, run_notifier, k) != 0)
@@ -472,8 +571,12 @@ struct kernel_cache *kernel_cache_free(struct kernel_cache *k)
 	k->stopping = true;
 	(void)pthread_cond_broadcast(&k->page_work);
 	(void)pthread_cond_signal(&k->work);
+	(void)pthread_cond_signal(&k->negative_work);
 	(void)pthread_mutex_unlock(&k->lock);
 	(void)pthread_join(k->thread, NULL);
+	if (k->has_negative_thread)
+		(void)pthread_join(k->negative_thread, NULL);
+	negative_entries_done(&k->negative);
 	for (unsigned i = 0; i < k->page_thread_count; i++)
 		(void)pthread_join(k->page_threads[i], NULL);
 	return mem_free(k);

@@ -1,7 +1,7 @@
 /*
  * kernel_cache - lets the kernel of one writable mount cache names and attributes, and revokes them (docs/design/leases.md).
  *
- * It grants at most a second, and only within the volume's read lease. Absent names are never cached there.
+ * It grants at most a second, and only within the volume's read lease.
  *
  * Threads: all calls from any thread.
  */
@@ -38,6 +38,14 @@ struct volume_listener *kernel_cache_listener(struct kernel_cache *k);
 /* How long the kernel may keep the attributes of @nodeid, which @reply has for the inode @id, and @entry unless that is NULL. */
 struct kernel_timeouts kernel_cache_grant(struct kernel_cache *k, const struct kernel_entry *entry,
 					  uint64_t nodeid, uint64_t id, const NsReply *reply);
+
+/* A lookup has not found @entry. Returns how long the kernel may cache that, which is often 0. */
+int64_t kernel_cache_grant_negative(struct kernel_cache *k, const struct kernel_entry *entry);
+
+/* A request of this kernel to make @entry ends with @result, which is returned. Waits until the kernel has no negative entry for it
+ * but one that the reply replaces. */
+MUST_CHECK int kernel_cache_end_creation(struct kernel_cache *k, const struct kernel_entry *entry,
+					 int result);
 
 /* Whether the kernel has surely dropped the name with the ns_item_key() @name_key since it last got it. That takes the lock of its
  * directory, so no rename still holds it. A lookup by which a name @was_revalidated runs without that lock. */

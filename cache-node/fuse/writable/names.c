@@ -62,6 +62,20 @@ uint64_t rw_reply_entry(struct rw_request *r, const char *name, const NsReply *r
 	return out.nodeid;
 }
 
+/* The node id 0 is an ENOENT that the kernel caches. */
+static int reply_missing(struct rw_request *r, const char *name)
+{
+	const struct kernel_entry entry = {r->in.nodeid, r->inode, .name = name};
+	int64_t timeout_ns = kernel_cache_grant_negative(r->session->kernel_cache, &entry);
+	struct fuse_entry_out out = {0};
+
+	if (!timeout_ns)
+		return -ENOENT;
+	rw_split_time(timeout_ns, &out.entry_valid, &out.entry_valid_nsec);
+	rw_reply_add(r, &out, sizeof out);
+	return 0;
+}
+
 int rw_lookup(struct rw_request *r)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -69,7 +83,7 @@ int rw_lookup(struct rw_request *r)
 	const char *name = rw_next_name(r);
 	int result = r->inode == NS_ROOT ? volume_describe_root(r->session->volume, true) : 0;
 	if (result || (result = volume_walks_lookup(r->session->walks, r->inode, name, &reply)) != 0)
-		return result;
+		return result == -ENOENT ? reply_missing(r, name) : result;
 	(void)rw_reply_entry(r, name, reply);
 	return 0;
 }
@@ -195,6 +209,13 @@ uint32_t rw_new_gid(const struct rw_request *r)
 	return r->session->view.mode & S_ISGID ? r->session->view.gid : r->in.gid;
 }
 
+int rw_end_creation(struct rw_request *r, const char *name, int result)
+{
+	const struct kernel_entry entry = {r->in.nodeid, r->inode, .name = name};
+
+	return name ? kernel_cache_end_creation(r->session->kernel_cache, &entry, result) : result;
+}
+
 static int make_node(struct rw_request *r, uint32_t mode, uint32_t device)
 {
 	char *name = rw_next_name(r);
@@ -207,7 +228,7 @@ static int make_node(struct rw_request *r, uint32_t mode, uint32_t device)
 				      (struct volume_name){r->inode, name}, &attributes, &reply);
 	if (!result)
 		(void)rw_reply_entry(r, name, reply);
-	return result;
+	return rw_end_creation(r, name, result);
 }
 
 int rw_link(struct rw_request *r)
@@ -220,7 +241,7 @@ int rw_link(struct rw_request *r)
 				 name, &reply);
 	if (!result)
 		(void)rw_reply_entry(r, name, reply);
-	return result;
+	return rw_end_creation(r, name, result);
 }
 
 int rw_symlink(struct rw_request *r)
@@ -267,7 +288,7 @@ int rw_rename(struct rw_request *r)
 	int result =
 		volume_rename(r->session->volume, &r->slot->once, (struct volume_name){from.dir, from.name},
 			      (struct volume_name){to.dir, to.name}, flags == RENAME_NOREPLACE, &reply);
-	if (result)
+	if (kernel_cache_end_creation(r->session->kernel_cache, &to, result) != 0)
 		return result;
 	rw_node_renamed(r, &to, reply->inode);
 	kernel_cache_drop_twin(r->session->kernel_cache, &from);

@@ -16,7 +16,8 @@
 #define KERNEL_WAIT_NS     (5 * NS_PER_MS)  /* before notices are acknowledged as only dropped, */
 #define KERNEL_WAIT_MAX_NS (50 * NS_PER_MS) /* and what that grows to while no further ones come */
 #define CACHE_DIRECTORY_NS \
-	(30 * NS_PER_S) /* for so long, the times of a directory can lack its newest files */
+	(30 * NS_PER_S)   /* for so long, the times of a directory can lack its newest files */
+#define QUIET_NS NS_PER_S /* since the last change of a directory, before kernels cache its missing names */
 #define RETRY_US 200000
 
 /* ---- listeners ---- */
@@ -62,6 +63,37 @@ static int64_t await_listeners(struct volume *v, int64_t until_ns, const struct 
 	return expiry_ns;
 }
 
+static void await_negative(struct volume *v, const struct volume_listener *except)
+{
+	(void)pthread_rwlock_rdlock(&v->client->listeners_lock);
+	list_for_each (at, &v->client->listeners) {
+		struct volume_listener *l = LIST_ENTRY(at, struct volume_listener, link);
+		if (!except || l != except)
+			l->await_negative(l);
+	}
+	(void)pthread_rwlock_unlock(&v->client->listeners_lock);
+}
+
+/* The masters' clock may differ from this node's, which only costs time. */
+static bool is_about_now(int64_t time_ns)
+{
+	int64_t now_ns = clock_wall_ns();
+
+	return time_ns > now_ns - QUIET_NS && time_ns < now_ns + QUIET_NS;
+}
+
+int64_t volume_absence_end(struct volume *v, uint64_t dir, const char *name)
+{
+	CLEANUP(ns_reply_free) NsReply *known = lease_cache_inode(&v->client->cache, dir, false);
+	uint64_t found;
+
+	if (!known || is_about_now(known->inode->ctime) || is_about_now(known->inode->mtime))
+		return 0;
+	int64_t end_ns = lease_cache_name(&v->client->cache, dir, name, &found);
+
+	return found ? 0 : end_ns;
+}
+
 int64_t volume_lease_end(struct volume *v, uint64_t dir, const char *name, uint64_t id, const NsReply *reply)
 {
 	if (reply->answered_by)
@@ -87,7 +119,7 @@ void watch_note_reply(struct volume *v, const NsRequest *q, const NsReply *reply
 {
 	const struct volume_waiter *waiter = volume_current_waiter();
 	const struct volume_listener *origin = waiter ? waiter->listener : NULL;
-	bool any = false;
+	bool any = false, any_name = false;
 
 	if (!reply && q->session && ns_is_mutation(q)) { /* it may have changed anything */
 		lease_cache_done(&v->client->cache);
@@ -97,13 +129,18 @@ void watch_note_reply(struct volume *v, const NsRequest *q, const NsReply *reply
 		NsCacheItem *item = reply->items[i];
 		if (volume_evicts(v) && item->inode && S_ISDIR(item->inode->mode))
 			item->lifetime_ns = MIN(item->lifetime_ns, CACHE_DIRECTORY_NS);
-		if (!lease_cache_put(&v->client->cache, q->session, item, asked_ns) || !item->changed)
+		bool differs = lease_cache_put(&v->client->cache, q->session, item, asked_ns);
+		/* The reply to a listing may have brought a changed name first, and has told no kernel. */
+		if (!item->changed || (!differs && item->kind != NS_ITEM(NAME)))
 			continue;
 		bool is_known =
 			is_what_was_asked(q, reply) && (item->lifetime_ns || item->kind == NS_ITEM(NAME));
 		invalidate(v, item, is_known ? origin : NULL);
 		any = true;
+		any_name |= item->kind == NS_ITEM(NAME);
 	}
+	if (any_name)
+		await_negative(v, is_what_was_asked(q, reply) ? origin : NULL);
 	if (any && reply->reverted) /* the kernel that has asked does not expect it either */
 		(void)await_listeners(v, await_listeners(v, 0, NULL), NULL);
 	else if (any && (is_what_was_asked(q, reply) || q->op == NS_OP(SETTLE) || q->op == NS_OP(XATTR)))
@@ -117,6 +154,7 @@ void watch_note_own_change(struct volume *v, const NsReply *reply)
 
 	for (size_t i = 0; i < reply->n_items; i++)
 		invalidate(v, reply->items[i], origin);
+	await_negative(v, origin);
 	(void)await_listeners(v, await_listeners(v, 0, origin), origin);
 }
 
@@ -207,6 +245,8 @@ static int watch_once(struct watcher *w)
 	if (reply->totals->survey_ns > volume_totals(v).survey_ns) /* a reset drops notices */
 		volume_poll_soon(v, 0);
 	bool has_new_notices = reply->n_items || reply->session != q.session;
+	if (has_new_notices) /* no node may see a new file while this one denies it */
+		await_negative(v, NULL);
 	w->dropped = reply->sequence;
 	settle(w, has_new_notices);
 	return clock_mono_ns() - w->recorded_ns > RECORD_NS ? record_session(w, false) : 0;
