@@ -73,6 +73,20 @@ def test_a_long_listing_reads_each_mode_once_and_then_needs_no_lookups(instance,
     wait_for("a warm walk to get attributes with its listings", walks_without_lookups)
 
 
+def test_a_warm_walk_looks_up_no_directory(instance, origin):
+    directories = [f"t/{a}/{b}" for a in range(10) for b in range(40)]
+    fill(origin, [f"{directory}/{i}" for directory in directories for i in range(3)])
+    root = instance.start(writable(origin)).mount
+
+    def requests_for_each_directory():
+        time.sleep(KERNEL_CACHE_S)
+        before = instance.metric("larder_fuse_requests_total")
+        run("ls", "-lRn", root / "t")
+        return (instance.metric("larder_fuse_requests_total") - before) / len(directories)
+    run("ls", "-lRn", root / "t")
+    wait_for("OPENDIR, two READDIRPLUS and RELEASEDIR", requests_for_each_directory, 60, lambda count: count < 4.8)
+
+
 def calls(instance, operation):
     return instance.metric("larder_namespace_requests_total", operation=operation)
 

@@ -153,7 +153,7 @@ int rw_opendir(struct rw_request *r)
 	return rw_handle_open(r, r->inode, NULL, false, 0);
 }
 
-/* What a lookup of the file @e would give now, if that needs no request. Else the node id is 0, and the kernel looks it up. */
+/* What a lookup of @e would give now, if that needs no request. Else the node id is 0, and the kernel looks it up. */
 static struct fuse_entry_out entry_of(struct rw_request *r, const struct fuse_dirent *e)
 {
 	struct volume *v = r->session->volume;
@@ -161,9 +161,8 @@ static struct fuse_entry_out entry_of(struct rw_request *r, const struct fuse_di
 
 	*(char *)mempcpy(name, e->name, MIN(e->namelen, NS_NAME_MAX)) = '\0';
 	CLEANUP(ns_reply_free)
-	NsReply *found = e->type == DT_DIR ? NULL : volume_lookup_cached(v, r->inode, name);
-	if (!found || S_ISDIR(found->inode->mode) || volume_needs_rights(v, found->inode) ||
-	    ns_file_id(found->inode) != e->ino)
+	NsReply *found = e->off < FIRST_HASHED ? NULL : volume_lookup_cached(v, r->inode, name);
+	if (!found || volume_needs_rights(v, found->inode) || ns_file_id(found->inode) != e->ino)
 		return (struct fuse_entry_out){0};
 	return rw_entry_of(r, name, found);
 }

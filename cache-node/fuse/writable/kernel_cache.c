@@ -23,8 +23,8 @@
 #define MARGIN_NS        (100 * NS_PER_MS) /* the kernel starts a timeout when the caller runs again */
 #define REMEMBERED_NS    (2 * NS_PER_S) /* beyond that, a grant is still revoked but no longer waited for */
 #define PAGES_WAIT_NS    (30 * NS_PER_S)
-#define GRANT_SETS       32768u
-#define GRANT_WAYS       4u
+#define GRANT_SETS       16384u
+#define GRANT_WAYS       8u
 #define PAGE_THREADS_MAX 64u
 
 /* That the kernel may cache a name or the attributes of an inode. */

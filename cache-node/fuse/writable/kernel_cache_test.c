@@ -131,6 +131,23 @@ static void a_notice_does_not_overtake_a_revalidation(UNUSED void **state)
 	(void)close(fd);
 }
 
+/* Each refusal costs a walk a LOOKUP, or one for each file if it concerns a directory. */
+static void a_second_of_a_walk_fits_the_table(UNUSED void **state)
+{
+	struct kernel_cache *k = kernel_cache_new(NULL, -1, &(struct fuse_init_in){0}, false);
+	unsigned refused = 0;
+
+	assert_non_null(k);
+	for (uint64_t id = 2; id < 20000; id++) {
+		const struct kernel_entry entry = {id / 2, id / 2, .name = id % 2 ? "a" : "b"};
+		const NsReply reply = {NS_INIT(reply), .inode = &(NsInode){NS_INIT(inode), .id = id}};
+
+		refused += !kernel_cache_grant(k, &entry, id, id, &reply).entry_ns;
+	}
+	assert_in_range(refused, 0, 40);
+	(void)kernel_cache_free(k);
+}
+
 static int64_t miss(struct kernel_cache *k, const char *name)
 {
 	return kernel_cache_grant_negative(k, &(struct kernel_entry){DIRECTORY, DIRECTORY, .name = name});
@@ -278,6 +295,7 @@ int main(void)
 		cmocka_unit_test_setup(an_early_notice_outlasts_a_lookup_in_flight, with_short_leases),
 		cmocka_unit_test_setup(a_notice_does_not_overtake_a_revalidation, with_long_leases),
 		cmocka_unit_test_setup(a_notice_does_not_overtake_a_revalidation, with_short_leases),
+		cmocka_unit_test_setup(a_second_of_a_walk_fits_the_table, with_long_leases),
 		cmocka_unit_test_setup(a_failed_creation_outlasts_its_negative_entry, with_long_leases),
 		cmocka_unit_test_setup(only_a_name_that_is_often_missed_is_cached, with_long_leases),
 		cmocka_unit_test_setup(a_notice_about_its_directory_drops_a_negative_entry, with_long_leases),
