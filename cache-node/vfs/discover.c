@@ -491,6 +491,13 @@ static struct source_entry entry_of(const struct directory *keys, size_t i)
 				     .etag = e.etag};
 }
 
+/* A walk asks this of a whole page for each directory in it, so it does not decode the record. */
+static bool key_has_prefix(const struct vfs_record *r, const char *prefix, size_t len)
+{
+	return (r->key_len ? r->key_len : r->path_len) >= len &&
+	       memcmp(r->text + (r->key_len ? r->path_len : 0), prefix, len) == 0;
+}
+
 int discover_children_in(const struct discovery *how, const struct directory *keys, const char *prefix,
 			 struct directory *ret, struct err *err)
 {
@@ -499,9 +506,10 @@ int discover_children_in(const struct discovery *how, const struct directory *ke
 
 	int r = ranging_new(how, prefix, ret, &memory, err);
 	for (size_t i = 0; !r && i < keys->count; i++) {
+		if (!key_has_prefix(keys->items[i].record, prefix, len))
+			continue;
 		const struct source_entry e = entry_of(keys, i);
-		if (e.key_len >= len && memcmp(e.key, prefix, len) == 0)
-			r = add_child(memory, &e);
+		r = add_child(memory, &e);
 	}
 	return r ? r : directory_merge(ret);
 }
