@@ -39,6 +39,17 @@ def test_a_large_node_sends_more_parts_at_once(origin, instance, mode):
         assert [piece == block for piece in iter(lambda: f.read(len(block)), b"")] == [True] * count
 
 
+def test_two_cpus_send_more_small_files_at_once_to_a_distant_store(origin, instance):
+    start(origin, instance, "WriteBack", ["--cpus", "2"])
+    origin.fault(match="PUT", delay_ms=500)
+    (instance.mount / "d").mkdir()
+    for i in range(200):
+        (instance.mount / f"d/{i}").write_bytes(b"1")
+    instance.cli("flush", "data", check=0)
+    assert 40 < origin.stats()["inflight_max"] <= 80
+    assert len(list((origin.root / "bucket/d").iterdir())) == 200
+
+
 def test_a_refused_part_fails_an_upload_of_several_threads_until_it_is_accepted(origin, instance):
     start(origin, instance, "WriteBack", ["--cpus", "32"])
     origin.fault(match="partNumber=2&", status=403, code="AccessDenied")

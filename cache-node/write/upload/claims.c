@@ -19,9 +19,11 @@ int uploader_open(struct volume *v)
 		return -ENOMEM;
 	(void)pthread_mutex_init(&v->uploader->lock, NULL);
 	list_init(&v->uploader->claims);
-	v->uploader->window = (struct upload_window){.size = UPLOADS_MIN,
-						     .least = UPLOADS_MIN,
-						     .most = upload_scale(10, UPLOADS_MIN, UPLOADS_MAX)};
+	/* Small files mostly wait for the store, so two CPUs already keep up with twice the first window. */
+	uint32_t most = MAX(upload_scale(UPLOADS_MIN, UPLOADS_MIN, 2 * UPLOADS_MIN),
+			    upload_scale(10, UPLOADS_MIN, UPLOADS_MAX));
+
+	v->uploader->window = (struct upload_window){.size = UPLOADS_MIN, .least = UPLOADS_MIN, .most = most};
 	return 0;
 }
 
