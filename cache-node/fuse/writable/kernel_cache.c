@@ -70,10 +70,11 @@ struct kernel_cache {
 	unsigned page_drop_count, page_thread_count; /* the first includes those in progress */
 	pthread_t page_threads[PAGE_THREADS_MAX];
 	struct list queue;
-	uint64_t queued, sent;    /* counts of notifications */
-	int64_t granted_until_ns; /* the end of all grants */
-	int64_t queued_until_ns;  /* of those that the queue revokes */
-	int64_t blind_until_ns;   /* of those that cannot be revoked */
+	uint64_t queued, sent;      /* counts of notifications */
+	int64_t granted_until_ns;   /* the end of all grants */
+	int64_t queued_until_ns;    /* of those that the queue revokes */
+	int64_t blind_until_ns;     /* of those that cannot be revoked */
+	int64_t inherited_until_ns; /* of the negative entries that a former worker may have granted */
 	pthread_cond_t negative_work;
 	pthread_t negative_thread;
 	bool has_negative_thread;
@@ -298,6 +299,8 @@ static void revoke_negative(struct kernel_cache *k, const NsCacheItem *item)
 
 static void wait_for_negative_drops(struct kernel_cache *k)
 {
+	while (clock_boot_ns() < k->inherited_until_ns)
+		wait_until(k, k->inherited_until_ns);
 	int64_t until_ns = negative_entries_revoked_until(&k->negative, clock_boot_ns());
 
 	for (int64_t last_ns = until_ns; last_ns;) {
@@ -327,7 +330,7 @@ int kernel_cache_end_creation(struct kernel_cache *k, const struct kernel_entry 
 	if (result ? negative_entries_revoke(t, entry->dir, entry->name, now_ns)
 		   : negative_entries_note_created(t, entry->dir, entry->dir_nodeid, entry->name, now_ns))
 		(void)pthread_cond_signal(&k->negative_work);
-	if (negative_entries_is_revoked(t, entry->dir, entry->name, now_ns))
+	if (now_ns < k->inherited_until_ns || negative_entries_is_revoked(t, entry->dir, entry->name, now_ns))
 		wait_for_negative_drops(k);
 	return result;
 }
@@ -549,6 +552,7 @@ struct kernel_cache *kernel_cache_new(struct volume *volume, int dev_fd, const s
 				 ? FUSE_EXPIRE_ONLY
 				 : 0;
 	k->granted_until_ns = k->blind_until_ns = inherited ? clock_boot_ns() + TIMEOUT_NS + MARGIN_NS : 0;
+	k->inherited_until_ns = inherited ? clock_boot_ns() + NEGATIVE_TIMEOUT_NS + MARGIN_NS : 0;
 	(void)pthread_mutex_init(&k->lock, NULL);
 	(void)pthread_cond_init(&k->work, NULL);
 	clock_cond_init(&k->progress);

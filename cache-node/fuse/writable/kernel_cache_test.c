@@ -275,6 +275,23 @@ static void a_failed_creation_outlasts_its_negative_entry(UNUSED void **state)
 	(void)close(fd);
 }
 
+static void a_new_worker_outlasts_the_negative_entries_of_the_former(UNUSED void **state)
+{
+	int fd = open("/dev/full", O_WRONLY | O_CLOEXEC);
+	int64_t timeout_ns = now_ns + NS_PER_S / 10;
+	struct kernel_cache *k = kernel_cache_new(NULL, fd, &(struct fuse_init_in){0}, true);
+	atomic_bool is_done = false;
+	pthread_t clock;
+
+	assert_true(fd >= 0 && k);
+	assert_int_equal(pthread_create(&clock, NULL, run_clock, &is_done), 0);
+	assert_true(*(int64_t *)await_and_read_clock(kernel_cache_listener(k)) >= timeout_ns);
+	is_done = true;
+	assert_int_equal(pthread_join(clock, NULL), 0);
+	(void)kernel_cache_free(k);
+	(void)close(fd);
+}
+
 static int with_long_leases(UNUSED void **state)
 {
 	lease_ns = 5 * NS_PER_S;
@@ -297,6 +314,7 @@ int main(void)
 		cmocka_unit_test_setup(a_notice_does_not_overtake_a_revalidation, with_short_leases),
 		cmocka_unit_test_setup(a_second_of_a_walk_fits_the_table, with_long_leases),
 		cmocka_unit_test_setup(a_failed_creation_outlasts_its_negative_entry, with_long_leases),
+		cmocka_unit_test(a_new_worker_outlasts_the_negative_entries_of_the_former),
 		cmocka_unit_test_setup(only_a_name_that_is_often_missed_is_cached, with_long_leases),
 		cmocka_unit_test_setup(a_notice_about_its_directory_drops_a_negative_entry, with_long_leases),
 		cmocka_unit_test_setup(a_negative_entry_that_the_kernel_keeps_has_to_time_out,

@@ -94,7 +94,8 @@ static void send_reply(struct rw_request *r, int result)
 	s->errors += out.error == -EIO;
 	if (!r->large_reply) {
 		memcpy(r->slot->reply, &out, sizeof out);
-		r->slot->state = RW_ANSWERED;
+		if (r->in.opcode != FUSE_LOOKUP) /* the kernel would cache what may be outdated by then */
+			r->slot->state = RW_ANSWERED;
 		rw_send_stored(s, r->slot);
 		return;
 	}
