@@ -1,43 +1,68 @@
 /*
- * Changes are added up for each second. Seconds that follow each other without a gap form a burst, unless that would put deletions
- * together with the replacements of a program that writes all the time.
+ * Changes in adjacent seconds form a burst, as long as all the versions that it loses existed before it began. So the time before a
+ * burst brings all of them back.
+ *
+ * A program that writes all the time loses versions that are only a second or two old. Those *recent* versions never divide a
+ * burst of older ones, and the rest of them share one burst, so that they do not fill the list.
  */
 #include "cache-node/job/bursts.h"
 
 #include <errno.h>
 #include <search.h>
 #include <stdbool.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/message.h"
 
-#define SECONDS_MAX 200000u /* that are kept; the oldest go first */
+#define GROUPS_MAX 100000u /* of each kind; the oldest go first */
 
-struct second {
-	int64_t number, first_ns, last_ns;
+enum group_kind { DELETIONS, REPLACEMENTS, RECENT, GROUP_KINDS };
+
+/* The deletions or the replacements of one second, or those to recent versions in one millisecond. */
+struct group {
+	int64_t slot, first_ns, last_ns;
+	int64_t written_ns; /* of the newest version that it loses */
 	uint64_t deleted, replaced;
-	bool has_deletions; /* of files or directories */
-	char path[];        /* that contains all its files */
+	enum group_kind kind;
+	bool is_taken;
+	char path[]; /* that contains all its files */
+};
+
+struct group_tree {
+	void *root; /* of tsearch() */
+	size_t count;
+	int64_t dropped; /* the newest slot that was dropped, or 0 */
 };
 
 struct bursts {
-	void *seconds; /* a tsearch tree, the newest first */
-	size_t count;
-	int64_t dropped; /* the newest second that was dropped, or 0 */
+	struct group_tree trees[GROUP_KINDS];
 };
+
+static int newest_slot_first(const void *first, const void *second)
+{
+	const struct group *a = first, *b = second;
+
+	return (a->slot < b->slot) - (a->slot > b->slot);
+}
 
 static int newest_first(const void *first, const void *second)
 {
-	const struct second *a = first, *b = second;
+	const struct group *a = *(struct group *const *)first, *b = *(struct group *const *)second;
 
-	return (a->number < b->number) - (a->number > b->number);
+	return (a->first_ns < b->first_ns) - (a->first_ns > b->first_ns);
 }
 
-static void free_second(void *second)
+static bool is_adjacent(int64_t older_ns, int64_t newer_ns)
 {
-	(void)mem_free(second);
+	return older_ns / NS_PER_S + 1 >= newer_ns / NS_PER_S;
+}
+
+static void free_group(void *group)
+{
+	(void)mem_free(group);
 }
 
 struct bursts *bursts_new(void)
@@ -47,8 +72,8 @@ struct bursts *bursts_new(void)
 
 struct bursts *bursts_free(struct bursts *b)
 {
-	if (b)
-		tdestroy(b->seconds, free_second);
+	for (size_t i = 0; b && i < LENGTH(b->trees); i++)
+		tdestroy(b->trees[i].root, free_group);
 	return mem_free(b);
 }
 
@@ -64,103 +89,165 @@ static void widen(char *top, const char *path)
 	top[i] = '\0';
 }
 
-struct ordering {
-	struct second **items;
+static void absorb(struct group *into, const struct group *g, const char *path)
+{
+	into->first_ns = MIN(into->first_ns, g->first_ns);
+	into->last_ns = MAX(into->last_ns, g->last_ns);
+	into->written_ns = MAX(into->written_ns, g->written_ns);
+	into->deleted += g->deleted;
+	into->replaced += g->replaced;
+	widen(into->path, path);
+}
+
+struct group_list {
+	struct group **items;
 	size_t count;
 };
 
-static void collect(const void *node, VISIT which, void *ordering)
+static void collect(const void *node, VISIT which, void *list)
 {
-	struct ordering *o = ordering;
+	struct group_list *l = list;
 
 	if (which == postorder || which == leaf)
-		o->items[o->count++] = *(struct second *const *)node;
+		l->items[l->count++] = *(struct group *const *)node;
 }
 
-/* The caller frees the array; NULL without memory. */
-static struct second **in_order(const struct bursts *b)
+static int drop_older_half(struct group_tree *t)
 {
-	struct ordering o = {(struct second **)mem_calloc(b->count + 1, sizeof(struct second *)), 0};
+	CLEANUP(mem_free) void *memory = mem_calloc(t->count, sizeof(struct group *));
+	struct group_list all = {(struct group **)memory, 0};
 
-	if (o.items)
-		twalk_r(b->seconds, collect, &o);
-	return o.items;
-}
-
-static int drop_older_half(struct bursts *b)
-{
-	struct second **all = in_order(b);
-
-	while (all && b->count > SECONDS_MAX / 2) {
-		struct second *s = all[--b->count];
-
-		b->dropped = s->number;
-		(void)tdelete(s, &b->seconds, newest_first);
-		(void)mem_free(s);
-	}
-	int r = all ? 0 : -ENOMEM;
-	(void)mem_free((void *)all);
-	return r;
-}
-
-int bursts_add(struct bursts *b, const char *path, int64_t time_ns, enum burst_change change)
-{
-	const struct second key = {.number = time_ns / NS_PER_S, .first_ns = time_ns, .last_ns = time_ns};
-	int r = b->count == SECONDS_MAX ? drop_older_half(b) : 0;
-
-	if (r || key.number <= b->dropped)
-		return r;
-	struct second *const *found = (struct second *const *)tfind(&key, &b->seconds, newest_first);
-	struct second *s = found ? *found : mem_alloc(sizeof *s + strlen(path) + 1);
-	if (s && !found) {
-		*s = key;
-		memcpy(s->path, path, strlen(path) + 1);
-		s = tsearch(s, &b->seconds, newest_first) ? s : mem_free(s);
-		b->count += s != NULL;
-	}
-	if (!s)
+	if (!memory)
 		return -ENOMEM;
-	s->first_ns = MIN(s->first_ns, time_ns);
-	s->last_ns = MAX(s->last_ns, time_ns);
-	s->deleted += change == FILE_DELETED;
-	s->replaced += change == FILE_REPLACED;
-	s->has_deletions |= change != FILE_REPLACED;
-	widen(s->path, path);
+	twalk_r(t->root, collect, &all);
+	while (t->count > GROUPS_MAX / 2) {
+		struct group *g = all.items[--t->count];
+
+		t->dropped = g->slot;
+		(void)tdelete(g, &t->root, newest_slot_first);
+		(void)mem_free(g);
+	}
 	return 0;
 }
 
-static bool continues(const struct second *older, const struct second *newer)
+int bursts_add(struct bursts *b, const char *path, int64_t written_ns, int64_t time_ns,
+	       enum burst_change change)
 {
-	return older->number + 1 == newer->number && older->has_deletions == newer->has_deletions;
+	enum group_kind kind = is_adjacent(written_ns, time_ns) ? RECENT
+			       : change == FILE_REPLACED        ? REPLACEMENTS
+								: DELETIONS;
+	struct group_tree *t = &b->trees[kind];
+	const struct group one = {.slot = time_ns / (kind == RECENT ? NS_PER_MS : NS_PER_S),
+				  .first_ns = time_ns,
+				  .last_ns = time_ns,
+				  .written_ns = written_ns,
+				  .deleted = change == FILE_DELETED,
+				  .replaced = change == FILE_REPLACED,
+				  .kind = kind};
+	int r = t->count == GROUPS_MAX ? drop_older_half(t) : 0;
+
+	if (r || one.slot <= t->dropped)
+		return r;
+	struct group *const *found = (struct group *const *)tfind(&one, &t->root, newest_slot_first);
+	if (found) {
+		absorb(*found, &one, path);
+		return 0;
+	}
+	struct group *g = mem_alloc(sizeof *g + strlen(path) + 1);
+	if (g) {
+		*g = one;
+		memcpy(g->path, path, strlen(path) + 1);
+		g = tsearch(g, &t->root, newest_slot_first) ? g : mem_free(g);
+	}
+	t->count += g != NULL;
+	return g ? 0 : -ENOMEM;
+}
+
+static void take(struct group *burst, struct group *g)
+{
+	absorb(burst, g, g->path);
+	g->is_taken = true;
+}
+
+/* Adds the groups of one kind from @next on that fit @burst. A @steady one takes all that are adjacent. */
+static void extend(struct group *burst, struct group **next, enum group_kind kind, bool steady)
+{
+	for (; *next && is_adjacent((*next)->first_ns, burst->first_ns); next++) {
+		struct group *g = *next;
+
+		if (g == burst || g->is_taken || g->kind != kind)
+			continue;
+		if (steady || MAX(g->written_ns, burst->written_ns) < MIN(g->first_ns, burst->first_ns))
+			take(burst, g);
+		else if (g->first_ns < burst->first_ns)
+			return;
+	}
+}
+
+/* Replacements come last, so that an earlier overwrite does not move a removal's time before its newest files. */
+static void form_bursts_of(struct group **all, enum group_kind kind)
+{
+	for (struct group **at = all; *at; at++) {
+		struct group *burst = *at, **newest = at;
+
+		if (burst->is_taken || burst->kind != kind)
+			continue;
+		while (newest > all && is_adjacent(burst->last_ns, newest[-1]->last_ns))
+			newest--;
+		extend(burst, at, kind, false);
+		extend(burst, newest, RECENT, false);
+		if (kind == DELETIONS)
+			extend(burst, newest, REPLACEMENTS, false);
+	}
+}
+
+/* Leaves each burst in one of its groups, and marks the others as taken. @all is the newest first, and ends with NULL. */
+static void form_bursts(struct group **all)
+{
+	form_bursts_of(all, DELETIONS);
+	form_bursts_of(all, REPLACEMENTS);
+	for (struct group **at = all; *at; at++)
+		if (!(*at)->is_taken && (*at)->kind == RECENT)
+			extend(*at, at, RECENT, at > all && is_adjacent((*at)->last_ns, at[-1]->first_ns));
 }
 
 int bursts_report(struct bursts *b, size_t max, Larder__V1__FileVersionsReply *reply)
 {
-	CLEANUP(mem_free) void *memory = (void *)in_order(b);
-	struct second **next = (struct second **)memory;
+	CLEANUP(mem_free)
+	void *memory = mem_calloc(b->trees[DELETIONS].count + b->trees[REPLACEMENTS].count +
+					  b->trees[RECENT].count + 1,
+				  sizeof(struct group *));
+	struct group_list all = {(struct group **)memory, 0};
 
-	if (!next || !(reply->bursts = mem_calloc(max, sizeof(Larder__V1__ChangeBurst *))))
+	if (!memory || !(reply->bursts = mem_calloc(max, sizeof(Larder__V1__ChangeBurst *))))
 		return -ENOMEM;
-	while (*next && reply->n_bursts < max) {
+	for (size_t i = 0; i < LENGTH(b->trees); i++) {
+		twalk_r(b->trees[i].root, collect, &all);
+		reply->more |= b->trees[i].dropped != 0;
+	}
+	qsort(memory, all.count, sizeof(struct group *), newest_first);
+	form_bursts(all.items);
+	qsort(memory, all.count, sizeof(struct group *), newest_first);
+	for (struct group **next = all.items; *next; next++) {
+		struct group *g = *next;
 		Larder__V1__ChangeBurst m = LARDER__V1__CHANGE_BURST__INIT;
-		char *path = (*next)->path;
 
-		m.last_ns = (*next)->last_ns;
-		do {
-			m.first_ns = (*next)->first_ns;
-			m.deleted += (*next)->deleted;
-			m.replaced += (*next)->replaced;
-			widen(path, (*next++)->path);
-		} while (*next && continues(*next, next[-1]));
-		if (!m.deleted && !m.replaced)
+		if (g->is_taken || (!g->deleted && !g->replaced))
 			continue;
+		if (reply->n_bursts == max) {
+			reply->more = true;
+			break;
+		}
+		m.first_ns = g->first_ns;
+		m.last_ns = g->last_ns;
+		m.deleted = g->deleted;
+		m.replaced = g->replaced;
 		m.before_ns =
 			(m.first_ns - 1) / NS_PER_MS * NS_PER_MS; /* times are typed with milliseconds */
-		m.path = (ProtobufCBinaryData){strlen(path), (uint8_t *)path};
+		m.path = (ProtobufCBinaryData){strlen(g->path), (uint8_t *)g->path};
 		if (!(reply->bursts[reply->n_bursts] = message_copy(&m.base)))
 			return -ENOMEM;
 		reply->n_bursts++;
 	}
-	reply->more |= *next || b->dropped;
 	return 0;
 }

@@ -18,10 +18,12 @@ DEFINE_CLEANUP(struct bursts *, bursts_free)
 
 enum burst_change { FILE_REPLACED, FILE_DELETED, DIRECTORY_DELETED };
 
-/* Changes may come in any order. A directory only extends the time of a burst of files. 0 or -ENOMEM. */
-MUST_CHECK int bursts_add(struct bursts *b, const char *path, int64_t time_ns, enum burst_change change);
+/* The version from @written_ns (0: unknown) was lost at @time_ns. Changes may come in any order. A directory only extends the
+ * time of a burst of files. 0 or -ENOMEM. */
+MUST_CHECK int bursts_add(struct bursts *b, const char *path, int64_t written_ns, int64_t time_ns,
+			  enum burst_change change);
 
-/* Gives @reply, which owns them, the newest @max bursts. 0 or -ENOMEM. */
+/* Gives @reply, which owns them, the newest @max bursts. Only once. 0 or -ENOMEM. */
 MUST_CHECK int bursts_report(struct bursts *b, size_t max, Larder__V1__FileVersionsReply *reply);
 
 #endif

@@ -123,7 +123,8 @@ static int note_directory(const struct change_search *s, const struct source_ver
 	return record.is_removal && v->key[record.key_len - 1] == '/' &&
 			       history_path_of(s->history, v->key, record.key_len - 1, path) &&
 			       !ns_is_in_previous_copy(path)
-		       ? bursts_add(s->bursts, path, is_record ? v->mtime_ns : s->newer_ns, DIRECTORY_DELETED)
+		       ? bursts_add(s->bursts, path, 0, is_record ? v->mtime_ns : s->newer_ns,
+				    DIRECTORY_DELETED)
 		       : 0;
 }
 
@@ -139,7 +140,7 @@ static int note_change(void *search, const struct source_version *v)
 	/* A shell closes a new file once before it writes, and WriteThrough stores that. Filling it loses nothing. */
 	bool is_loss = !v->is_deletion && (v->size || s->is_newer_deletion);
 	int r = is_file && is_older && is_loss
-			? bursts_add(s->bursts, path, s->newer_ns,
+			? bursts_add(s->bursts, path, v->mtime_ns, s->newer_ns,
 				     s->is_newer_deletion ? FILE_DELETED : FILE_REPLACED)
 			: note_directory(s, v, is_older);
 
