@@ -485,8 +485,10 @@ static int copy_to(struct copy_job *j, struct node_dataset *target, struct state
 	if (r)
 		return r;
 	if (!tree_is_writable(j->tree))
-		return err_set(j->err, -EROFS, "%s is read-only; copy to a Dataset that has spec.write",
-			       node_dataset_name(target));
+		return err_set(
+			j->err, -EROFS,
+			"%s is read-only; name a target in a Dataset that has spec.write (for undelete, with --to)",
+			node_dataset_name(target));
 	const struct dataset *spec = node_dataset_current_spec(target, NULL);
 	j->store = spec->source_count ? spec->sources : NULL;
 	return q->spec->copy->fill ? fill_claim(j, target, state) : copy_all(j, target, state);

@@ -33,6 +33,7 @@ struct undelete_origin {
 	struct dataset_list incomplete;  /* directories that had a marker */
 	bool has_unmarked;               /* directories */
 	struct path_map recorded;        /* the rights of those that have a record; see note_record() */
+	struct path_map recorded_times;  /* of those that have one */
 	struct path_map recorded_xattrs; /* the indexes in `xattrs` of those that have any */
 	struct dataset_list xattrs;
 	uint32_t default_owner; /* spec.access.uid */
@@ -141,24 +142,30 @@ static int note_record(struct undelete_origin *o, const char *path, const struct
 {
 	const struct posix_metadata *m = &v->posix;
 	struct path_slot *slot = path_map_add(&o->recorded, path, strlen(path));
+	struct path_slot *time =
+		m->fields & POSIX_MTIME ? path_map_add(&o->recorded_times, path, strlen(path)) : NULL;
 
-	if (!slot)
+	if (!slot || (!time && m->fields & POSIX_MTIME))
 		return -ENOMEM;
+	if (time)
+		time->value = (uint64_t)m->mtime_ns;
 	slot->value = (uint64_t)m->uid << 32 | m->gid;
-	slot->flags =
-		(m->fields & (POSIX_MODE | POSIX_UID | POSIX_GID)) << FIELDS_SHIFT | (m->mode & ALLPERMS);
+	slot->flags = (m->fields & (POSIX_MODE | POSIX_UID | POSIX_GID | POSIX_MTIME)) << FIELDS_SHIFT |
+		      (m->mode & ALLPERMS);
 	return v->xattrs ? note_xattrs(o, path, v->xattrs) : 0;
 }
 
 static bool take_recorded_rights(const struct undelete_origin *o, struct snapshot_entry *e)
 {
 	const struct path_slot *slot = path_map_find(&o->recorded, e->path, strlen(e->path));
+	const struct path_slot *time = path_map_find(&o->recorded_times, e->path, strlen(e->path));
 
 	if (slot)
 		take_rights(&(struct posix_metadata){.fields = slot->flags >> FIELDS_SHIFT,
 						     .mode = slot->flags & ALLPERMS,
 						     .uid = (uint32_t)(slot->value >> 32),
-						     .gid = (uint32_t)slot->value},
+						     .gid = (uint32_t)slot->value,
+						     .mtime_ns = time ? (int64_t)time->value : 0},
 			    e);
 	return slot != NULL;
 }
@@ -452,6 +459,7 @@ static void free_origin(struct copy_origin *base)
 	dataset_list_done(&o->incomplete);
 	lost_rights_done(&o->rights);
 	path_map_done(&o->recorded);
+	path_map_done(&o->recorded_times);
 	path_map_done(&o->recorded_xattrs);
 	dataset_list_done(&o->xattrs);
 	(void)pthread_mutex_destroy(&o->lock);

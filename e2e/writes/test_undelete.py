@@ -195,6 +195,7 @@ def test_directories_return_as_they_were_at_that_time(bucket, instance, mode, li
     for name in "empty", "changed", "used", "full/.git", "gone-before":
         (root / "a" / name).mkdir(0o750, parents=True)
     (root / "a/full/.git/file").touch()
+    os.utime(root / "a/empty", (10**9, 10**9))
     flush(instance)
     (root / "a/gone-before").rmdir()
     flush(instance)
@@ -215,7 +216,24 @@ def test_directories_return_as_they_were_at_that_time(bucket, instance, mode, li
     assert instance.cli("ls", "-l", f"data@{then}:/a", check=0).stdout.count("drwxr-x---") == 3
     assert "note" not in instance.cli("undelete", "data:/a", "--at", then, check=0).stderr
     assert modes(root / "data/a") == modes(root / "then/a") == original
+    assert (root / "data/a/empty").stat().st_mtime == 10**9
     assert "warning" not in instance.output()
+
+
+def test_the_time_of_a_removal_follows_a_job_that_renames_all_the_time(bucket, instance):
+    job = instance.start(bucket.document("WriteThrough")).mount / "job"
+    job.mkdir()
+    for i in range(20):
+        (job / "temporary").write_text(str(i))
+        (job / "temporary").rename(job / "status")
+        (job / f"result-{i}").write_text(str(i))
+    written = {path.name: path.read_text() for path in job.iterdir()}
+    now()
+    shutil.rmtree(job)
+    flush(instance)
+    newest = instance.cli("versions", "data:/job", check=0).stdout.split("--at ")[1].split()[0]
+    instance.cli("undelete", "data:/job", "--at", newest, check=0)
+    assert {path.name: path.read_text() for path in job.iterdir()} == written
 
 
 def test_a_deletion_that_is_not_uploaded_yet_is_undone(bucket, instance):
