@@ -223,10 +223,11 @@ static bool names_owner_or_mode(const cJSON *dataset)
 	       json_at(dataset, "spec.access.mode");
 }
 
-bool overrides_set_access(const struct overrides *o)
+bool overrides_set_access(const struct overrides *o, bool has_owner)
 {
 	cJSON *empty = cJSON_CreateObject(),
-	      *given = cJSON_Parse("{\"spec\": {\"access\": {\"mode\": \"0644\"}}}");
+	      *given = has_owner ? cJSON_Parse("{\"spec\": {\"access\": {\"uid\": 1, \"mode\": \"0644\"}}}")
+				 : NULL;
 	bool sets = (set_all(o, empty, NULL) == 0 && names_owner_or_mode(empty)) ||
 		    (given && set_all(o, given, NULL) == 0 && !names_owner_or_mode(given));
 

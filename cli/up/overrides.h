@@ -24,8 +24,8 @@ bool overrides_make_writable(const struct overrides *o);
 /* On the Dataset for a URL, whose spec.access larder up fills in: "true" or "false", for what the next two return. */
 #define USER_ACCESS_ANNOTATION "larder.dev/user-set-access"
 
-/* Whether one of them sets or removes the owner, group or mode in spec.access. */
-bool overrides_set_access(const struct overrides *o);
+/* Whether one of them sets the owner, group or mode in spec.access, or removes them from a Dataset that @has_owner. */
+bool overrides_set_access(const struct overrides *o, bool has_owner);
 
 /* Whether the documents in @text have the Dataset @name ("namespace/name"), with an owner, group or mode that the user wrote. */
 bool documents_set_access(const char *text, size_t len, const char *name);

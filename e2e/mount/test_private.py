@@ -42,7 +42,8 @@ def test_only_the_caller_and_root_may_use_a_mount(private, origin, monkeypatch, 
 
 @pytest.mark.parametrize(("words", "is_open"), [
     (["--allow-other"], True), (["--set", "access.mode=0444"], True), (["--write", "WriteBack", "--set", "access="], True),
-    (["--write", "WriteBack"], False), (["--set", "access.readPosixMetadata=true"], False)])
+    (["--write", "WriteBack"], False), (["--set", "access.readPosixMetadata=true"], False), (["--set", "access="], False),
+    (["--write", "WriteBack", "--set", "access.mode="], False)])
 def test_an_option_or_an_access_that_the_user_wrote_opens_it(private, origin, words, is_open):
     done = private.daemon("s3://bucket", "--endpoint-url", origin.endpoint, "--no-sign-request", *words)
     assert done.returncode == 0, done.stderr
