@@ -24,7 +24,7 @@ struct doctor {
 static int read_files(struct doctor *d)
 {
 	const struct doctor_options *o = d->options;
-	size_t sources = 0;
+	size_t sources = 0, datasets = 0;
 
 	d->files = mem_calloc(o->input.count, sizeof(struct dataset_file *));
 	if (!d->files)
@@ -33,15 +33,16 @@ static int read_files(struct doctor *d)
 		d->files[i] = check_read(&o->input, i, d->errors);
 		if (!d->files[i])
 			return -EINVAL;
+		datasets += d->files[i]->dataset_count;
 		for (size_t j = 0; j < d->files[i]->dataset_count; j++)
 			sources += d->files[i]->datasets[j]->source_count;
 	}
 	d->roots = mem_calloc(MAX(sources, (size_t)1), sizeof(int));
 	if (!d->roots)
 		return -ENOMEM;
-	if (!sources)
+	if (!datasets)
 		(void)fprintf(d->errors, "there is no Dataset in the files given\n");
-	return sources ? 0 : -EINVAL;
+	return datasets ? 0 : -EINVAL;
 }
 
 /* As whoever started us: in an instance the mounter does it, which is root. */
@@ -95,6 +96,9 @@ static bool try_dataset(const struct doctor *d, struct source_loop *loop, const 
 {
 	bool good = true;
 
+	if (!set->source_count)
+		(void)fprintf(d->errors, "note: %s/%s is valid, and has no source to check\n",
+			      set->namespace_, set->name);
 	for (size_t i = 0; i < set->source_count; i++) {
 		struct doctor_report r = {.source = i};
 		const struct dataset_source *s = &set->sources[i];
@@ -132,7 +136,7 @@ static bool try_all(const struct doctor *d, struct source_loop *loop)
 		for (size_t j = 0; j < d->files[i]->dataset_count; j++) {
 			const struct dataset *set = d->files[i]->datasets[j];
 			good = try_dataset(d, loop, set, roots, first) && good;
-			first = false;
+			first = first && !set->source_count;
 			roots += set->source_count;
 		}
 	}

@@ -413,3 +413,7 @@ def test_a_proxy_that_wants_a_credential(folder):
     last = report["steps"][-1]
     assert last["finding"] == "failed" and "407" in last["detail"], report
     assert "the proxy requires credentials" in last["remedy"], last
+
+
+def test_a_dataset_without_a_source_is_valid(folder):
+    assert doctor(folder, "{apiVersion: larder.dev/v1alpha1, kind: Dataset, metadata: {name: a}, spec: {write: {mode: Scratch}}}", code=0) == []
