@@ -77,7 +77,7 @@ mutant delegation-no-takeover 'the_replica*' $node/recovery.c 's/= send_from_log
 mutant delegation-no-order 'commit_files*' common/namespace/changes/placeholders.c '/c->closed_ns = c->first_closed_ns/d'
 mutant delegation-late-closes 'commit_files*' common/namespace/changes/order.c 's/t->delegation->granted_ns/t->now/'
 mutant delegation-blobs-collected 'the_replica*' common/namespace/records/delegations.c 's/lease & NS_DELEGATION_BITS/lease/'
-mutant delegation-deleted-names 'the_masters_create*' common/namespace/tree/delegations.c 's/d->synchronous && t->q->path_max/& == 1/'
+mutant delegation-deleted-names 'the_masters_create*' common/namespace/tree/delegations.c 's/dir)) && t->q->path_max/& == 1/'
 mutant delegation-not-synchronous 'an_existing_directory_outlives*' $node/sender.c 's/d->is_synchronous ? send_queued/d->id == 0 ? send_queued/'
 mutant delegation-no-flush 'closed_files*' cache-node/write/staging/log.c 's/fdatasync(l->fd)/fsync(l->fd)/'
 mutant delegation-no-checkpoint 'closed_files*' cache-node/write/staging/log.c 's/syncfs(fd)/fsync(fd)/'

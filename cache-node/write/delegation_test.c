@@ -11,7 +11,7 @@
 static struct {
 	bool acknowledged[FILES_MAX];
 	unsigned begun, ended, limit;
-	bool must_succeed;
+	bool must_succeed, has_temporaries;
 	bool is_guest; /* the directory is from the store, and gets all files */
 	struct fiber *writer;
 } job;
@@ -47,7 +47,15 @@ static int write_new(struct volume *v, const char *path, const char *text)
 	return traced(r, "write", path, text);
 }
 
-/* Every third file is written as rsync does it. */
+/* As a database does with its journal. */
+static int write_and_remove(struct volume *v, const char *path)
+{
+	int r = write_new(v, path, "temporary");
+
+	return r ? r : remove_path(v, path, false);
+}
+
+/* Every third file is written as rsync does it. With temporary files, some names have had one before. */
 static void *write_files(UNUSED void *arg)
 {
 	struct volume *v = enter(0);
@@ -58,6 +66,10 @@ static void *write_files(UNUSED void *arg)
 		const struct text path = path_of(i), first = i % 3 ? path : text_of("%s.new", path.s);
 		int r = find(v, directory_of(i).s, &dir) == -ENOENT ? make_directory(v, directory_of(i).s)
 								    : 0;
+		if (!r && job.has_temporaries && i % 2)
+			r = write_and_remove(v, first.s);
+		if (!r && job.has_temporaries && i % 6 == 0)
+			r = write_new(v, path.s, "replaced");
 		if (!r)
 			r = write_new(v, first.s, content_of(i).s);
 		if (!r && i % 3 == 0)
@@ -228,6 +240,8 @@ static void cause_fault(void)
 
 static void faults_during_burst(void)
 {
+	job.has_temporaries = below(2);
+	world.knows_other_nodes = below(2);
 	start(1 + (below(3) != 0));
 	for (unsigned round = 0; round < 5; round++) {
 		keep_writing();
@@ -495,8 +509,8 @@ static void neighbor_of_silent_holder(void)
 
 static void guest_burst(void)
 {
-	job.is_guest = job.must_succeed = true;
-	start(1 + (uint32_t)below(2));
+	job.is_guest = job.must_succeed = world.knows_other_nodes = true;
+	start(1);
 	world.one_lost_reply_in = UINT64_MAX;
 	job.limit = 3;
 	(void)write_files(NULL);
@@ -517,7 +531,7 @@ static void guest_is_lost(void)
 	struct text old;
 	NsInode dir, n;
 
-	job.is_guest = true;
+	job.is_guest = world.knows_other_nodes = true;
 	start(1);
 	world.one_lost_reply_in = UINT64_MAX;
 	keep_writing();
@@ -544,6 +558,111 @@ static void guest_is_lost(void)
 		"the directory is listed as lost");
 }
 
+static void logged_guest_burst(void)
+{
+	job.is_guest = job.must_succeed = job.has_temporaries = true;
+	start(1 + (uint32_t)below(2));
+	world.one_lost_reply_in = UINT64_MAX;
+	job.limit = 3;
+	(void)write_files(NULL);
+	uint64_t calls = world.calls;
+	job.limit = FILES_MAX;
+	fiber_join(job.writer = fiber_start(1, write_files, NULL));
+	calls = world.calls - calls;
+	require(calls <= FILES_MAX / 4, "%" PRIu64 " calls to the masters", calls);
+	finish();
+	require(!count_objects("temporary") && !count_objects("replaced"), "a removed file was stored");
+	fiber_sleep(30 * NS_PER_S);
+	require(!volume_local_bytes(enter(0)) && !volume_local_bytes(enter(1)), "blobs or logs are left");
+}
+
+/* It takes no changes until the loss is discarded. */
+static void logs_of_guest_are_lost(void)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	struct volume_file *f = NULL;
+	NsInode dir;
+
+	job.is_guest = true;
+	start(1);
+	world.one_lost_reply_in = UINT64_MAX;
+	keep_writing();
+	lose_holder();
+	fiber_sleep(20 * NS_PER_S);
+	must(find(enter(1), "out", &dir));
+	require(volume_list(enter(1), dir.id, "", 0, &page) == -EIO, "the directory looks complete");
+	world.nodes[0].gone_ns = fibers.now_ns;
+	fiber_sleep(60 * NS_PER_S);
+	page = ns_reply_free(page);
+	must(volume_list(enter(1), dir.id, "", 0, &page));
+	require_reads(1, "out/stored", "stored");
+	require(create_file(enter(1), "out/next", &f) == -EIO, "the directory takes changes");
+	(void)ns_reply_free(ask_replica((NsRequest){NS_REQUEST(DISCARD), .path = ns_text("out/.")}));
+	must(write_new(enter(1), "out/next", "next"));
+}
+
+static void removal_is_seen_and_survives(void)
+{
+	struct volume_file *reader = NULL;
+	struct text read = {""};
+	NsInode n;
+
+	job.is_guest = below(2);
+	start(2);
+	write_burst_and_stop();
+	must(write_new(enter(0), "out/gone", "gone"));
+	if (below(2))
+		must(open_path(enter(0), "out/gone", false, &reader));
+	must(remove_path(enter(0), "out/gone", false));
+	fibers.current->group = 0;
+	if (reader) {
+		fiber_sleep((int64_t)below(2) * 30 * NS_PER_S);
+		(void)enter(0);
+		must(volume_read(reader, 0, 0, (uint8_t *)read.s, &(uint32_t){4}));
+		require(strcmp(read.s, "gone") == 0, "the open file reads \"%s\"", read.s);
+	} else if (below(4)) {
+		cause_fault();
+	} else {
+		lose_holder();
+	}
+	require(find(enter(1), "out/gone", &n) == -ENOENT, "a removed file is back");
+	finish();
+	require(!object_at("out/gone"), "a removed file is stored");
+}
+
+static void check_pointer(UNUSED const struct object *former)
+{
+	const struct object *o = object_at("pointer");
+
+	require(strcmp(o->text, "none") == 0 || object_at(o->text), "the pointer names the missing %s",
+		o->text);
+}
+
+/* The cuts keep what the job has deleted, although the masters learn of the file and its deletion at once. */
+static void checkpoints_rotate(void)
+{
+	job.is_guest = below(2);
+	start(2);
+	save(enter(0), "pointer", "none");
+	fiber_sleep(10 * NS_PER_S);
+	world.upload_ns_per_byte = (int64_t)below(50 * NS_PER_MS);
+	world.check = check_pointer;
+	for (unsigned i = 0; i < 60; i++) {
+		struct volume_file *f = NULL;
+
+		must(write_new(enter(0), text_of("out/c%u", i).s, "checkpoint"));
+		must(open_path(enter(0), "pointer", true, &f));
+		must(volume_truncate(f, NULL, 0, false));
+		must(append(f, text_of("out/c%u", i).s));
+		must(volume_sync_closed(f));
+		volume_close(f, true);
+		if (i)
+			must(remove_path(enter(0), text_of("out/c%u", i - 1).s, false));
+		fiber_sleep((int64_t)below(400 * NS_PER_MS));
+	}
+	require(strcmp(object_at("pointer")->text, "none") != 0, "the bucket does not advance");
+}
+
 static void guest_is_lost_unnoticed(void)
 {
 	job.is_guest = true;
@@ -559,7 +678,7 @@ static void guest_loses_a_name(void)
 	struct volume_file *first, *second;
 	struct text read = {""};
 
-	job.is_guest = job.must_succeed = true;
+	job.is_guest = job.must_succeed = world.knows_other_nodes = true;
 	start(1 + (uint32_t)below(2));
 	write_burst_and_stop();
 	require(create_file(enter(0), "out/lock", &first) == 0 && append(first, "first") == 0,
@@ -644,6 +763,10 @@ SCENARIO(quotas_hold_in_a_burst, burst_beyond_quota, 1)
 SCENARIO(close_fails_without_the_name_or_the_copies, scratch_reports_failures, SCHEDULES / 15)
 SCENARIO(a_restore_ends_delegations_and_keeps_their_data, restore_during_burst, SCHEDULES / 15)
 SCENARIO(a_file_in_an_existing_directory_needs_one_call, guest_burst, SCHEDULES / 15)
+SCENARIO(an_adopted_directory_needs_few_calls, logged_guest_burst, SCHEDULES / 15)
+SCENARIO(an_adopted_directory_without_a_log_stays_readable, logs_of_guest_are_lost, SCHEDULES / 15)
+SCENARIO(a_logged_removal_is_seen_and_survives_faults, removal_is_seen_and_survives, SCHEDULES / 5)
+SCENARIO(cuts_keep_files_that_a_delegation_has_removed, checkpoints_rotate, SCHEDULES / 10)
 SCENARIO(an_existing_directory_outlives_its_only_writer, guest_is_lost, SCHEDULES / 7)
 SCENARIO(files_in_an_existing_directory_are_stored_without_their_writer, guest_is_lost_unnoticed,
 	 SCHEDULES / 15)
@@ -675,6 +798,10 @@ int main(int argc, char **argv)
 		cmocka_unit_test(close_fails_without_the_name_or_the_copies),
 		cmocka_unit_test(a_restore_ends_delegations_and_keeps_their_data),
 		cmocka_unit_test(a_file_in_an_existing_directory_needs_one_call),
+		cmocka_unit_test(an_adopted_directory_needs_few_calls),
+		cmocka_unit_test(an_adopted_directory_without_a_log_stays_readable),
+		cmocka_unit_test(a_logged_removal_is_seen_and_survives_faults),
+		cmocka_unit_test(cuts_keep_files_that_a_delegation_has_removed),
 		cmocka_unit_test(an_existing_directory_outlives_its_only_writer),
 		cmocka_unit_test(files_in_an_existing_directory_are_stored_without_their_writer),
 		cmocka_unit_test(close_fails_if_the_name_in_an_existing_directory_was_taken),

@@ -72,13 +72,11 @@ UNUSED static int make_directory(struct volume *v, const char *path)
 
 UNUSED static int remove_path(struct volume *v, const char *path, bool directory)
 {
+	const struct volume_name name = name_at(v, path);
 	NsInode n;
 	int r = find(v, path, &n);
 
-	return traced(r ? r
-			: change(v, (NsRequest){NS_REQUEST(REMOVE), .inode = NS_ROOT, .path = ns_text(path),
-						.directory = directory}),
-		      "remove", path, "");
+	return traced(r ? r : volume_remove(v, NULL, name, directory), "remove", path, "");
 }
 
 UNUSED static int rename_path(struct volume *v, const char *from, const char *to)

@@ -184,7 +184,7 @@ static char *path_of(struct txn *t, const NsInode *n)
 {
 	struct slice top;
 
-	if (!CONTAINER_OF(t, struct local_txn, txn)->asked->path_max)
+	if (!CONTAINER_OF(t, struct local_txn, txn)->asked->path_max || n->unlinked_ns)
 		return NULL;
 	if (is_adopted(t, n)) {
 		top = txn_get_bytes(t, key_id(t, TABLE_GRANT, n->id));
@@ -231,9 +231,9 @@ static char *check_new_path(struct txn *t, const NsInode *n)
 	return path;
 }
 
-static void require_own_file(struct txn *t)
+static void require_own_file(struct txn *t, uint64_t dir, const char *name)
 {
-	const NsInode *n = entry_find(t, t->q->inode, t->q->path);
+	const NsInode *n = entry_find(t, dir, name);
 
 	txn_require(t, n && !S_ISDIR(n->mode) && !is_adopted(t, n), -EREMOTE);
 }
@@ -246,12 +246,14 @@ static void run_query(struct txn *t)
 		ns_op_content(t);
 		t->reply.path = path_of(t, t->reply.inode);
 	} else if (q->op == NS_OP(RESERVE)) { /* the store cannot rename a file that it lacks */
-		require_own_file(t);
+		require_own_file(t, q->inode, q->path);
 		t->reply.error = EXDEV;
 	} else if (!(t->reply.inode = *q->path ? entry_find(t, q->inode, q->path) : own_inode(t, q->inode))) {
 		require_absent(t, q->inode, q->path);
 		t->reply.error = ENOENT;
 	}
+	/* The masters destroy an unlinked file without a record, once it has no lease and is not open. */
+	txn_require(t, !t->reply.inode || !t->reply.inode->unlinked_ns || t->reply.inode->lease, -EREMOTE);
 }
 
 NsReply *delegated_tree_query(struct delegated_tree *tree, const NsRequest *q)
@@ -275,6 +277,25 @@ static void list_changed_items(struct txn *t)
 			t->reply.items[t->reply.n_items++] = &i->item;
 }
 
+/* The mode of a directory that others have made stays with the masters. */
+static bool may_set_attributes(struct txn *t, const NsInode *n)
+{
+	return t->delegation->synchronous || is_made_by_delegation(t, n) ||
+	       (n->maker == ns_maker(t->q->node) && S_ISDIR(n->mode) && !n->implicit);
+}
+
+/* The end of a lease without a close may undo a rewrite. */
+static bool may_release(struct txn *t, const NsLease *lease)
+{
+	return t->q->closed || inode_get(t, lease->inode)->unlinked_ns;
+}
+
+/* A synchronous delegation would gain nothing. */
+static bool may_remove(const struct txn *t)
+{
+	return txn_has(t, NS_ADOPTIONS) && !t->delegation->synchronous;
+}
+
 static void run_mutation(struct txn *t)
 {
 	NsRequest *q = txn_decode(t, NS_TYPE(request), t->request);
@@ -294,13 +315,22 @@ static void run_mutation(struct txn *t)
 		t->reply.path = check_new_path(t, t->reply.inode);
 		break;
 	case NS_OP(RENAME):
-		require_own_file(t);
-		require_absent(t, q->to_inode, q->to_path);
+		require_own_file(t, q->inode, q->path);
+		if (q->exclusive)
+			require_absent(t, q->to_inode, q->to_path);
+		else
+			require_own_file(t, q->to_inode, q->to_path);
+		txn_require(t, q->exclusive || may_remove(t), -EREMOTE);
 		ns_op_rename(t);
 		t->reply.to_path = check_new_path(t, t->reply.inode);
 		break;
+	case NS_OP(REMOVE):
+		txn_require(t, may_remove(t), -EREMOTE);
+		require_own_file(t, q->inode, q->path);
+		ns_op_remove(t);
+		break;
 	case NS_OP(SETATTR):
-		txn_require(t, !is_adopted(t, own_inode(t, q->inode)), -EREMOTE);
+		txn_require(t, may_set_attributes(t, own_inode(t, q->inode)), -EREMOTE);
 		ns_op_setattr(t);
 		break;
 	case NS_OP(ACQUIRE): /* only the masters know whether a lock was lost */
@@ -310,7 +340,8 @@ static void run_mutation(struct txn *t)
 	default:
 		txn_require(t,
 			    lease_find(t, q->lease) &&
-				    (q->op == NS_OP(COMMIT) || (q->op == NS_OP(RELEASE) && q->closed)),
+				    (q->op == NS_OP(COMMIT) ||
+				     (q->op == NS_OP(RELEASE) && may_release(t, lease_find(t, q->lease)))),
 			    -EREMOTE);
 		(q->op == NS_OP(COMMIT) ? ns_op_commit : ns_op_release)(t);
 	}
@@ -323,13 +354,17 @@ static uint64_t next_lease(const struct delegated_tree *tree)
 	return tree->delegation.id | (tree->delegation.id + tree->leases) * 40503 << 48;
 }
 
-/* 0 if the copy lacks the file @id. */
-static uint64_t version_of(struct delegated_tree *tree, uint64_t id)
+/* Whether the copy has the entry @name of @id, or with NULL that inode. If so, it sets *@ret_version. */
+static bool find_version(struct delegated_tree *tree, uint64_t id, char *name, uint64_t *ret_version)
 {
 	CLEANUP(ns_reply_free)
-	NsReply *found = delegated_tree_query(tree, &(NsRequest){NS_REQUEST(LOOKUP), .inode = id});
+	NsReply *found =
+		delegated_tree_query(tree, &(NsRequest){NS_REQUEST(LOOKUP), .inode = id, .path = name});
 
-	return found && found->inode ? found->inode->version : 0;
+	if (!found || !found->inode)
+		return false;
+	*ret_version = found->inode->version;
+	return true;
 }
 
 NsReply *delegated_tree_apply(struct delegated_tree *tree, NsRequest q,
@@ -344,7 +379,7 @@ NsReply *delegated_tree_apply(struct delegated_tree *tree, NsRequest q,
 		return NULL;
 	q.delegation = tree->delegation.id;
 	q.attributes = &attributes;
-	q.exclusive |= q.op == NS_OP(RENAME);
+	q.exclusive |= q.op == NS_OP(RENAME) && !find_version(tree, q.to_inode, q.to_path, &(uint64_t){0});
 	if (q.op == NS_OP(ACQUIRE) || q.op == NS_OP(COMMIT) ||
 	    q.op == NS_OP(RELEASE)) /* repeating them is harmless */
 		q.client = q.client_sequence = 0;
@@ -354,10 +389,8 @@ NsReply *delegated_tree_apply(struct delegated_tree *tree, NsRequest q,
 		q.lease = next_lease(tree);
 	if (q.op == NS_OP(CREATE))
 		attributes.id = tree->delegation.first_inode + tree->made;
-	if (q.op == NS_OP(ACQUIRE)) {
-		expected.version = version_of(tree, q.inode);
+	if (q.op == NS_OP(ACQUIRE) && find_version(tree, q.inode, NULL, &expected.version))
 		q.expected = &expected;
-	}
 	if (larder__ns__request__get_packed_size(&q) > DELEGATED_REQUEST_MAX)
 		return NULL;
 	*ret_len = larder__ns__request__pack(&q, ret_record);

@@ -1,4 +1,4 @@
-"""Files that one node syncs or closes in quick succession, so that its delegation adopts them."""
+"""Files and directories that one node changes in quick succession, so that its delegation adopts them."""
 import contextlib
 import os
 import sqlite3
@@ -9,7 +9,7 @@ import pytest
 
 from harness import own_folder, wait_for
 from test_write_bursts import requests
-from writable import Cluster, flush
+from writable import Cluster, differences, flush
 
 # Prints the counter after each commit, and ends with its input. It retries as long as another node has the database locked.
 COUNTER = """
@@ -34,16 +34,16 @@ def cluster():
         yield Cluster(folder, stack, replicas=2)
 
 
-def after_logged_edits(node, edit, check):
-    """Runs @check right after a burst of edits, until some of those have sent no COMMIT. Each recall calls for a longer burst."""
+def after_logged_edits(node, edit, check, operation="COMMIT"):
+    """Runs @check right after a burst of edits, until some of those have not sent @operation. Each recall calls for a longer burst."""
     for count in 40, 80, 160, 320, 640, 1280, 2560:
-        before = requests(node, "COMMIT")
+        before = requests(node, operation)
         for _ in range(count):
             edit()
         check()
-        if requests(node, "COMMIT") - before < count:
+        if requests(node, operation) - before < count:
             return
-    pytest.fail("the file was never adopted")
+    pytest.fail("nothing was adopted")
 
 
 # docs/semantics.md#every-node-sees-a-closed-file
@@ -79,6 +79,32 @@ def test_another_node_and_the_store_get_what_only_the_logs_had(cluster, mode):
         edit()
         flush(reader)
         assert (cluster.bucket / name).read_bytes() == content()
+
+
+# docs/semantics.md#every-node-sees-a-closed-file
+def test_journals_in_an_existing_directory_come_and_go_without_the_masters(cluster):
+    writer, reader = cluster.nodes
+    cluster.origin.put("existing/old", b"old")
+    wait_for("the directory", (writer.mount / "existing/old").exists)
+    directory, states = writer.mount / "existing", []
+
+    def edit():
+        states.append(b"%d" % len(states))
+        (directory / "journal").write_bytes(b"journal")
+        (directory / "journal").unlink()
+        (directory / f"state-{len(states)}.tmp").write_bytes(states[-1])
+        (directory / f"state-{len(states)}.tmp").rename(directory / f"state-{len(states) // 4}")
+
+    def check():
+        assert (reader.mount / f"existing/state-{len(states) // 4}").read_bytes() == states[-1]
+        assert not [name for name in os.listdir(reader.mount / "existing") if name == "journal" or name.endswith(".tmp")]
+
+    after_logged_edits(writer, edit, check, "REMOVE")
+    writer.kill_worker()
+    edit()
+    check()
+    flush(reader)
+    assert differences(reader.mount / "existing", cluster.bucket / "existing") == []
 
 
 class Counter:

@@ -15,7 +15,8 @@
 	(250 *   \
 	 NS_PER_MS) /* after the recall of a file. Misses double it too, so a request for many finds all free */
 
-enum kind { KIND_NONE, KIND_LOGGED, KIND_SYNCHRONOUS };
+/* Of a directory: this node has made it, or has not. */
+enum kind { KIND_NONE, KIND_OWN, KIND_EXISTING };
 
 static void note_miss(struct delegation_demand *demand)
 {
@@ -39,20 +40,24 @@ static void note_end_for_file(const struct delegation *d, struct busy_file *b)
 	b->delegation = 0;
 }
 
+static void note_outcome(struct delegation_demand *demand, bool is_miss)
+{
+	if (is_miss)
+		note_miss(demand);
+	else
+		demand->misses = 0;
+}
+
 void delegation_note_end(struct delegation *d)
 {
 	struct volume *v = d->volume;
-	struct delegation_demand *demand =
-		d->is_synchronous ? &v->delegations->synchronous_demand : &v->delegations->logged_demand;
+	bool was_idle = d->creates < v->all->config.burst_files;
 
 	ASSERT_LOCKED(&v->delegations->lock);
-	/* Others use that directory too, and must not have to recall it again and again. */
-	bool is_miss = d->creates < v->all->config.burst_files || (d->is_synchronous && d->was_recalled);
-
-	if (d->has_directories && is_miss)
-		note_miss(demand);
-	else if (d->has_directories)
-		demand->misses = 0;
+	if (d->has_own)
+		note_outcome(&v->delegations->own_demand, was_idle);
+	if (d->has_existing) /* others use that directory too, and must not have to recall it again and again */
+		note_outcome(&v->delegations->existing_demand, was_idle || d->was_recalled);
 	for (size_t i = 0; i < BUSY_FILES_MAX; i++)
 		if (v->delegations->busy_files[i].delegation == d->id)
 			note_end_for_file(d, &v->delegations->busy_files[i]);
@@ -76,39 +81,42 @@ static enum kind kind_for(struct volume *v, uint64_t dir)
 	CLEANUP(ns_reply_free) NsReply *known = lease_cache_inode(volume_cache(v), dir, false);
 
 	if (!known)
-		return dir == all->synchronous_dir ? KIND_SYNCHRONOUS : KIND_LOGGED;
+		return dir == all->existing_dir ? KIND_EXISTING : KIND_OWN;
 	if (known->inode->entries > NS_DELEGATED_NAMES_MAX || known->inode->rights_unknown)
 		return KIND_NONE;
 	if (known->inode->maker == ns_maker(volume_node(v)))
-		return KIND_LOGGED;
-	all->synchronous_dir = dir;
-	return KIND_SYNCHRONOUS;
+		return KIND_OWN;
+	all->existing_dir = dir;
+	return KIND_EXISTING;
 }
 
-/* A node has one delegation at a time, and a logged one is faster. So it asks for a synchronous one only after a burst that has
- * neither made a directory nor used one of its own, and gives that up for them. */
-static enum kind wanted_kind(struct volume *v, const NsRequest *q)
+/* Unless it @adopts one, an existing directory needs a synchronous delegation. A node has one delegation at a time, and a logged
+ * one is faster. So it asks for a synchronous one only after a burst that has neither made a directory nor used one of its own,
+ * and gives that up for them. */
+static enum kind wanted_kind(struct volume *v, const NsRequest *q, bool adopts)
 {
 	struct volume_delegations *all = v->delegations;
 
 	LOCK_GUARD(&all->lock);
 	struct delegation *d = all->current;
 	bool is_covered = d && delegated_tree_has(d->tree, q->inode);
-	enum kind held = !d ? KIND_NONE : d->is_synchronous ? KIND_SYNCHRONOUS : KIND_LOGGED;
-	enum kind kind = is_covered ? held : kind_for(v, q->inode);
-	bool pays = is_burst(&all->logged_demand, v->all->config.burst_files);
+	enum kind kind = !is_covered ? kind_for(v, q->inode) : d->has_existing ? KIND_EXISTING : KIND_OWN;
+	bool is_synchronous = kind == KIND_EXISTING && !adopts;
+	bool pays = is_burst(&all->own_demand, v->all->config.burst_files);
 
-	if (kind == KIND_SYNCHRONOUS && S_ISDIR(q->attributes->mode))
+	if (is_synchronous && S_ISDIR(q->attributes->mode))
 		kind = KIND_NONE;
-	if (kind == KIND_SYNCHRONOUS)
-		pays = is_burst(&all->synchronous_demand, v->all->config.burst_files);
-	else
-		all->synchronous_demand.requests.count = 0;
-	if (!d)
+	if (kind == KIND_EXISTING)
+		pays = is_burst(&all->existing_demand, v->all->config.burst_files);
+	else if (!adopts)
+		all->existing_demand.requests.count = 0;
+	if (!d || kind == KIND_NONE)
 		return pays ? kind : KIND_NONE;
-	if (held == KIND_SYNCHRONOUS && kind == KIND_LOGGED && pays)
+	if (d->is_synchronous && !is_synchronous && pays)
 		delegation_stop(d);
-	return kind == held && d->state == DELEGATION_OPEN && !is_covered && (pays || d->has_directories) &&
+	bool joins = pays || (kind == KIND_EXISTING ? d->has_existing : d->has_own);
+
+	return joins && is_synchronous == d->is_synchronous && d->state == DELEGATION_OPEN && !is_covered &&
 			       d->refused[q->inode % REFUSALS_MAX] != q->inode
 		       ? kind
 		       : KIND_NONE;
@@ -159,6 +167,7 @@ static struct busy_file *find_busy_file(struct volume_delegations *all, uint64_t
 struct wanted_grant {
 	uint64_t inode;
 	uint64_t lease; /* 0: it is a directory */
+	enum kind kind; /* of that */
 	bool is_synchronous;
 };
 
@@ -181,7 +190,8 @@ static struct delegation *join_or_make(struct volume *v, struct wanted_grant g, 
 		b->delegation = d->id;
 		b->commits = 0;
 	}
-	d->has_directories |= !g.lease;
+	d->has_own |= g.kind == KIND_OWN;
+	d->has_existing |= g.kind == KIND_EXISTING;
 	d->refs++;
 	return d;
 }
@@ -221,12 +231,13 @@ static void ask_for(struct delegation *d, struct wanted_grant g)
 {
 	CLEANUP(ns_reply_free) NsReply *grant = NULL;
 	int64_t asked_ns = clock_boot_ns();
-	int r = volume_send(d->volume, &(struct volume_once){0},
-			    (NsRequest){NS_REQUEST(DELEGATE), .delegation = d->id, .inode = g.inode,
-					.lease = g.lease, .logs = d->logs.names,
-					.n_logs = d->is_synchronous ? 1 : d->logs.count,
-					.synchronous = d->is_synchronous},
-			    &grant);
+	int r = volume_send(
+		d->volume, &(struct volume_once){0},
+		(NsRequest){NS_REQUEST(DELEGATE), .delegation = d->id, .inode = g.inode, .lease = g.lease,
+			    .directory = g.kind == KIND_EXISTING && !d->is_synchronous, .logs = d->logs.names,
+			    .n_logs = d->is_synchronous ? 1 : d->logs.count,
+			    .synchronous = d->is_synchronous},
+		&grant);
 
 	LOCK_GUARD(&d->volume->delegations->lock);
 	if (r && grant && d->state == DELEGATION_OPEN) {
@@ -273,10 +284,12 @@ static bool may_adopt(struct volume *v)
 
 void delegation_consider(struct volume *v, const NsRequest *q)
 {
-	enum kind kind = may_delegate(v) ? wanted_kind(v, q) : KIND_NONE;
+	bool adopts = may_adopt(v);
+	enum kind kind = may_delegate(v) ? wanted_kind(v, q, adopts) : KIND_NONE;
 
 	if (kind != KIND_NONE)
-		obtain(v, (struct wanted_grant){q->inode, .is_synchronous = kind == KIND_SYNCHRONOUS});
+		obtain(v, (struct wanted_grant){q->inode, .kind = kind,
+						.is_synchronous = kind == KIND_EXISTING && !adopts});
 }
 
 /* Only this node's commits in a row count, so nodes that take turns stay with the masters. A synchronous delegation makes way. */

@@ -49,12 +49,12 @@ struct delegation {
 		sent; /* the last record that is in this node's log; synced in all; at the masters */
 	struct log_range range; /* of the queued ones */
 	unsigned creates, grants;
-	bool has_directories;             /* it has asked for one */
+	bool has_own, has_existing; /* it has asked for a directory that this node has made; for another */
 	uint8_t pushed[PEER_RECORDS_MAX]; /* only for the thread that syncs the logs */
 	uint64_t refused[REFUSALS_MAX];   /* directories and files, by their ids */
 };
 
-/* For one kind of delegation, or for one file. */
+/* For one kind of directory, or for one file. */
 struct delegation_demand {
 	struct write_burst requests; /* creates, or commits */
 	unsigned misses;             /* delegations in a row that were not worth their cost */
@@ -82,8 +82,8 @@ struct volume_delegations {
 	pthread_mutex_t lock;        /* guards the rest */
 	pthread_cond_t work, synced; /* for the sender; for writers */
 	struct delegation *current;  /* a reference, or NULL */
-	struct delegation_demand logged_demand, synchronous_demand;
-	uint64_t synchronous_dir; /* the last one that was found to need that kind */
+	struct delegation_demand own_demand, existing_demand;
+	uint64_t existing_dir; /* the last one that was found to be of that kind */
 	struct busy_file busy_files[BUSY_FILES_MAX];
 };
 

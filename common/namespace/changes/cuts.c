@@ -263,9 +263,12 @@ void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modi
 	int64_t cut_ns = c->synchronous ? 0 : note_modification(t, c, how);
 	/* A delegated file counts as closed at the grant, with the content and the name that the delegation leaves it. */
 	bool is_backdated = n->delegation && !n->edited && !c->object && !c->commit;
-	bool is_in_cut =
-		(is_backdated && !is_delegated_request(t) ? c->first_closed_ns : c->closed_ns) <= cut_ns;
-	NsVersion *v = is_in_cut && !is_left_out && !c->sealed && may_seal(t, c, how)
+	bool may_change_again = is_delegated_request(t) && how != MODIFY_UNLINK;
+	bool is_in_cut = (is_backdated && !may_change_again ? c->first_closed_ns : c->closed_ns) <= cut_ns;
+	/* Otherwise the temporary files of a delegation would dissolve every cut. Deletions wait for their successors. */
+	bool is_unneeded = is_in_cut && how == MODIFY_UNLINK && is_made_by_delegation(t, n) &&
+			   !order_has_waiters(t, scope_path(c), c->first_closed_ns, cut_ns);
+	NsVersion *v = is_in_cut && !is_left_out && !is_unneeded && !c->sealed && may_seal(t, c, how)
 			       ? cut_version_of(t, c, n, how)
 			       : NULL;
 	if (v && v->inode) {
@@ -273,7 +276,8 @@ void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modi
 		change_save(t, c);
 		return;
 	}
-	if (c->first_closed_ns <= cut_ns && how != MODIFY_EDIT && (is_in_cut || !is_delegated_request(t)))
+	if (c->first_closed_ns <= cut_ns && how != MODIFY_EDIT && !is_unneeded &&
+	    (is_in_cut || !may_change_again))
 		dissolve_for(t, c, n);
 	if (how == MODIFY_MOVE || is_deleted)
 		marker_note_drop(t, c);

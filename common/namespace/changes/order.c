@@ -152,6 +152,19 @@ NsChange *order_first_file(struct txn *t, const char *scope, int64_t time_ns)
 	return first_blocker(t, scope, commit_delete_waits, time_ns, false);
 }
 
+bool order_has_waiters(struct txn *t, const char *scope, int64_t from_ns, int64_t until_ns)
+{
+	static const unsigned waiting[] = {CLASS_OVERWRITE, CLASS_NEW_COMMIT, CLASS_COMMIT_OVERWRITE};
+
+	for (size_t i = 0; i < LENGTH(waiting); i++) {
+		struct scan s = order_scan(t, scope, waiting[i], from_ns);
+
+		if (order_next(t, &s, until_ns))
+			return true;
+	}
+	return false;
+}
+
 static void note_drop_in(struct txn *t, char *scope, const NsChange *c)
 {
 	NsScope *s = scope_get(t, scope);

@@ -35,16 +35,15 @@ void change_add_placeholder(struct txn *t, const NsDelegation *d, const NsInode 
 	change_save(t, c);
 }
 
-/* The first file of @d that is ordered in one of the scopes @reached, or NULL. */
-static const NsInode *adopted_file_in(struct txn *t, const NsDelegation *d, const struct reach *reached)
+/* The first grant of @d that is ordered in one of the scopes @reached, or NULL. */
+static const NsInode *grant_in(struct txn *t, const NsDelegation *d, const struct reach *reached)
 {
 	for (struct scan s = grant_scan(t, d->id); scan_next(t, &s);) {
-		const NsInode *n = grant_file(t, &s);
-		const NsChange *c = n ? change_find(t, grant_placeholder_path(t, &s)) : NULL;
+		const NsChange *c = change_find(t, grant_placeholder_path(t, &s));
 
 		for (const struct reach *r = reached; c && r; r = r->next)
 			if (strcmp(r->scope, scope_path(c)) == 0)
-				return n;
+				return inode_find(t, key_number(&s.at, 1));
 	}
 	return NULL;
 }
@@ -68,7 +67,7 @@ void delegations_check_commit(struct txn *t, char *path)
 			scope_assign(t, &waiter, path, NULL);
 			reached = scopes_reached_by(t, &waiter);
 		}
-		const NsInode *n = adopted_file_in(t, d, reached);
+		const NsInode *n = grant_in(t, d, reached);
 
 		if (n)
 			delegation_recall(t, d->id);

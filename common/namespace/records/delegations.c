@@ -114,6 +114,14 @@ void delegation_check_found(struct txn *t, const NsInode *n)
 		delegation_check(t, n);
 }
 
+void delegation_check_listing(struct txn *t, const NsInode *dir)
+{
+	const NsDelegation *d = delegation_find_active(t, dir->delegation);
+
+	if (!d || d->n_logs || !d->adoptions || (dir->maker == ns_maker(d->node) && !dir->implicit))
+		delegation_check(t, dir);
+}
+
 /* A file whose logs are away must not keep its directory from being listed. It cannot be looked up or opened. */
 bool delegation_recall_listed(struct txn *t, const NsInode *n)
 {

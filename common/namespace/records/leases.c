@@ -22,7 +22,8 @@ bool lease_is_live(struct txn *t, uint64_t id)
 
 void lease_grant(struct txn *t, NsInode *n)
 {
-	int64_t time_ns = MIN(shown_time(t), t->now);
+	/* A lease that comes with an unlink is recognized by having its time. */
+	int64_t time_ns = n->unlinked_ns == t->now ? t->now : MIN(shown_time(t), t->now);
 	const NsLease lease = {NS_INIT(lease),
 			       .id = t->q->lease,
 			       .inode = ns_file_id(n),

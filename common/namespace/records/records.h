@@ -24,6 +24,12 @@ static inline bool is_delegated_request(const struct txn *t)
 	return t->delegation && t->delegation->state == NS_DELEGATION(ACTIVE);
 }
 
+/* Whether that delegation has made @n, so that no other node has seen it. */
+static inline bool is_made_by_delegation(const struct txn *t, const NsInode *n)
+{
+	return is_delegated_request(t) && n->id - t->delegation->first_inode < t->delegation->inodes;
+}
+
 /* The time that files show for the request. */
 static inline int64_t shown_time(const struct txn *t)
 {
@@ -442,6 +448,9 @@ void delegation_check_below(struct txn *t, const NsInode *dir);
 
 /* The same for a lookup that has found @n. An overdue one does not keep callers from the older files below its directories. */
 void delegation_check_found(struct txn *t, const NsInode *n);
+
+/* The same for a listing of @dir. An adopted directory whose logs are all gone shows what is left. */
+void delegation_check_listing(struct txn *t, const NsInode *dir);
 
 /* Recalls the entry @n of a listing if it is an adopted file. Returns whether the listing has to wait for that. */
 bool delegation_recall_listed(struct txn *t, const NsInode *n);

@@ -19,7 +19,7 @@ static void holds_retain(struct txn *t, NsInode *n, const NsLease *ended)
 	bool names_readers = txn_has(t, NS_NAMED_SURVEYS) && t->q->op == NS_OP(RELEASE) && openers &&
 			     openers->unlinked_ns == n->unlinked_ns && openers->n_nodes <= NS_OPENERS_MAX;
 	bool may_be_open = names_readers ? holds_start_named_survey(t, n, openers, !sender_has_closed)
-					 : holds_have_other_readers(t);
+					 : holds_have_other_readers(t) && !is_made_by_delegation(t, n);
 
 	if (sender_has_closed && !may_be_open && !holds_exist(t, n)) {
 		(void)inode_release(t, n, RELEASE_UNUSED);

@@ -102,11 +102,22 @@ static void add_changed_names(struct txn *t, const char *path)
 	t->reply.n_name_hashes = count;
 }
 
-/* Only a directory that the holder has made may depend on its logs. */
+static bool is_own_directory(const struct txn *t, const NsInode *dir)
+{
+	return dir->maker == ns_maker(t->q->node) && !dir->implicit;
+}
+
+/* The sender asks for that only if it has a second log, or no other node could miss the directory. */
+static bool adopts_directory(const struct txn *t, const NsInode *dir)
+{
+	return txn_has(t, NS_ADOPTIONS) && t->q->directory && !t->q->synchronous && !is_own_directory(t, dir);
+}
+
 static bool may_delegate(const struct txn *t, const NsInode *dir)
 {
-	return t->q->synchronous ? S_ISDIR(dir->mode) && dir->id != NS_ROOT && !dir->hidden
-				 : dir->maker == ns_maker(t->q->node) && !dir->implicit;
+	return t->q->synchronous || adopts_directory(t, dir)
+		       ? S_ISDIR(dir->mode) && dir->id != NS_ROOT && !dir->hidden
+		       : is_own_directory(t, dir);
 }
 
 /* The reply has the grant's path. */
@@ -180,8 +191,12 @@ void ns_op_delegate(struct txn *t)
 	delegation_add_to_reply(t, d = d ? d : begin(t, INODES_MAX));
 	t->reply.path = path_of(t, dir);
 	t->reply.name_hashes = items_hash_names(t, dir, &t->reply.n_name_hashes);
-	if (d->synchronous && t->q->path_max)
+	if ((d->synchronous || adopts_directory(t, dir)) && t->q->path_max)
 		add_changed_names(t, t->reply.path);
+	if (adopts_directory(t, dir) && dir->delegation != d->id) {
+		d->adoptions++;
+		delegation_save(t, d);
+	}
 	grant(t, d, dir);
 	(void)txn_note(t, NS_ITEM(ABSENCES), dir->id, "", true);
 }
@@ -213,7 +228,7 @@ bool delegation_begin_record(struct txn *t)
 	txn_require(t,
 		    op == NS_OP(CREATE) || op == NS_OP(COMMIT) || op == NS_OP(RELEASE) ||
 			    op == NS_OP(SETATTR) || op == NS_OP(RENAME) ||
-			    (op == NS_OP(ACQUIRE) && txn_has(t, NS_ADOPTIONS)),
+			    ((op == NS_OP(ACQUIRE) || op == NS_OP(REMOVE)) && txn_has(t, NS_ADOPTIONS)),
 		    -EINVAL);
 	t->reply.lost = !d || d->state == NS_DELEGATION(RETURNED);
 	if (d && !t->reply.lost && t->q->delegation_sequence == d->sequence + 1)
@@ -335,7 +350,7 @@ void ns_op_return(struct txn *t)
 		end(t, d, NS_DELEGATION(TAKEN_OVER));
 }
 
-/* A commit file has waited for the records of adopted files, unless those were overdue. */
+/* A commit file has waited for the records about what was adopted, unless those were overdue. */
 static bool may_precede_commit_files(struct txn *t, const NsDelegation *d)
 {
 	uint32_t grants = 0;

@@ -122,7 +122,7 @@ void ns_op_list(struct txn *t)
 	const NsInode *adopted = NULL;
 
 	t->reply.inode = directory_get(t, t->q->inode);
-	delegation_check(t, t->reply.inode);
+	delegation_check_listing(t, t->reply.inode);
 	t->reply.path = (t->q->importing ? stand_in_store_path : inode_path)(t, t->reply.inode);
 	if (!t->q->importing)
 		listing_need(t, t->reply.inode);
