@@ -576,6 +576,37 @@ static void logged_guest_burst(void)
 	require(!volume_local_bytes(enter(0)) && !volume_local_bytes(enter(1)), "blobs or logs are left");
 }
 
+/* It lasts for one delegation, and long enough for a cut. */
+static void database_commits(void)
+{
+	const unsigned commits = 120;
+	struct volume_file *db = NULL;
+
+	job.is_guest = true;
+	start(1);
+	world.one_lost_reply_in = UINT64_MAX;
+	world.on_sync = NULL;
+	must(create_file(enter(0), "out/db", &db));
+	uint64_t calls = world.calls;
+
+	for (unsigned i = 0; i < commits; i++) {
+		struct volume_file *journal = NULL;
+
+		must(create_file(enter(0), "out/db-journal", &journal));
+		must(append(journal, "old page"));
+		must(volume_sync(journal));
+		must(volume_write(db, NULL, &(uint64_t){0}, (const uint8_t *)"page", 4));
+		must(volume_sync(db));
+		fiber_sleep(20 * NS_PER_MS);
+		must(volume_sync_closed(journal));
+		volume_close(journal, true);
+		must(remove_path(enter(0), "out/db-journal", false));
+	}
+	calls = world.calls - calls;
+	require(calls <= commits, "%" PRIu64 " calls to the masters", calls);
+	require(!count_objects("old page"), "a journal was stored");
+}
+
 /* It takes no changes until the loss is discarded. */
 static void logs_of_guest_are_lost(void)
 {
@@ -767,6 +798,7 @@ SCENARIO(an_adopted_directory_needs_few_calls, logged_guest_burst, SCHEDULES / 1
 SCENARIO(an_adopted_directory_without_a_log_stays_readable, logs_of_guest_are_lost, SCHEDULES / 15)
 SCENARIO(a_logged_removal_is_seen_and_survives_faults, removal_is_seen_and_survives, SCHEDULES / 5)
 SCENARIO(cuts_keep_files_that_a_delegation_has_removed, checkpoints_rotate, SCHEDULES / 10)
+SCENARIO(a_rollback_journal_needs_few_calls, database_commits, SCHEDULES / 15)
 SCENARIO(an_existing_directory_outlives_its_only_writer, guest_is_lost, SCHEDULES / 7)
 SCENARIO(files_in_an_existing_directory_are_stored_without_their_writer, guest_is_lost_unnoticed,
 	 SCHEDULES / 15)
@@ -802,6 +834,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(an_adopted_directory_without_a_log_stays_readable),
 		cmocka_unit_test(a_logged_removal_is_seen_and_survives_faults),
 		cmocka_unit_test(cuts_keep_files_that_a_delegation_has_removed),
+		cmocka_unit_test(a_rollback_journal_needs_few_calls),
 		cmocka_unit_test(an_existing_directory_outlives_its_only_writer),
 		cmocka_unit_test(files_in_an_existing_directory_are_stored_without_their_writer),
 		cmocka_unit_test(close_fails_if_the_name_in_an_existing_directory_was_taken),
