@@ -507,23 +507,21 @@ static void neighbor_of_silent_holder(void)
 
 /* ---- in a directory that the writer has not made ---- */
 
-static void guest_burst(void)
+/* As a worker of release 0.5 does. */
+static void delegate_synchronously(const char *path)
 {
-	job.is_guest = job.must_succeed = world.knows_other_nodes = true;
-	start(1);
-	world.one_lost_reply_in = UINT64_MAX;
-	job.limit = 3;
-	(void)write_files(NULL);
-	uint64_t calls = world.calls;
-	job.limit = FILES_MAX;
-	fiber_join(job.writer = fiber_start(1, write_files, NULL));
-	calls = world.calls - calls;
-	require(calls <= FILES_MAX * 3 / 2, "%" PRIu64 " calls to the masters",
-		calls); /* a close, and some renames */
-	finish();
+	CLEANUP(ns_reply_free) NsReply *grant = NULL;
+	NsInode dir;
+
+	must(find(enter(0), path, &dir));
+	must(volume_send(enter(0), NULL,
+			 (NsRequest){NS_REQUEST(DELEGATE), .delegation = 1, .inode = dir.id,
+				     .synchronous = true, .logs = &(char *){world.nodes[0].name},
+				     .n_logs = 1},
+			 &grant));
 }
 
-/* Neither a listing nor a new file needs the holder or any log, and every closed file has its name. */
+/* There is no second log. Neither a listing nor a new file needs the writer, and every closed file has its name. */
 static void guest_is_lost(void)
 {
 	CLEANUP(ns_reply_free) NsReply *page = NULL;
@@ -535,14 +533,13 @@ static void guest_is_lost(void)
 	start(1);
 	world.one_lost_reply_in = UINT64_MAX;
 	keep_writing();
+	if (below(2))
+		delegate_synchronously("out");
 	lose_holder();
 	int64_t lost_ns = fibers.now_ns;
 
 	if (below(2))
 		world.nodes[0].gone_ns = lost_ns;
-	CLEANUP(ns_reply_free) NsReply *poll = ask_replica((NsRequest){NS_REQUEST(POLL)});
-
-	require(poll->totals->delegations, "nothing was delegated");
 	require(find(enter(1), "out", &dir) == 0 && read_file(enter(1), "out/stored", &old) == 0 &&
 			fibers.now_ns - lost_ns < NS_PER_S,
 		"an older file was held up");
@@ -709,8 +706,8 @@ static void guest_loses_a_name(void)
 	struct volume_file *first, *second;
 	struct text read = {""};
 
-	job.is_guest = job.must_succeed = world.knows_other_nodes = true;
-	start(1 + (uint32_t)below(2));
+	job.is_guest = job.must_succeed = true;
+	start(2);
 	write_burst_and_stop();
 	require(create_file(enter(0), "out/lock", &first) == 0 && append(first, "first") == 0,
 		"the first create failed");
@@ -793,7 +790,6 @@ SCENARIO(a_silent_holder_delays_no_other_directory, neighbor_of_silent_holder, S
 SCENARIO(quotas_hold_in_a_burst, burst_beyond_quota, 1)
 SCENARIO(close_fails_without_the_name_or_the_copies, scratch_reports_failures, SCHEDULES / 15)
 SCENARIO(a_restore_ends_delegations_and_keeps_their_data, restore_during_burst, SCHEDULES / 15)
-SCENARIO(a_file_in_an_existing_directory_needs_one_call, guest_burst, SCHEDULES / 15)
 SCENARIO(an_adopted_directory_needs_few_calls, logged_guest_burst, SCHEDULES / 15)
 SCENARIO(an_adopted_directory_without_a_log_stays_readable, logs_of_guest_are_lost, SCHEDULES / 15)
 SCENARIO(a_logged_removal_is_seen_and_survives_faults, removal_is_seen_and_survives, SCHEDULES / 5)
@@ -829,7 +825,6 @@ int main(int argc, char **argv)
 		cmocka_unit_test(quotas_hold_in_a_burst),
 		cmocka_unit_test(close_fails_without_the_name_or_the_copies),
 		cmocka_unit_test(a_restore_ends_delegations_and_keeps_their_data),
-		cmocka_unit_test(a_file_in_an_existing_directory_needs_one_call),
 		cmocka_unit_test(an_adopted_directory_needs_few_calls),
 		cmocka_unit_test(an_adopted_directory_without_a_log_stays_readable),
 		cmocka_unit_test(a_logged_removal_is_seen_and_survives_faults),

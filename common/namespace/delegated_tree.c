@@ -1,6 +1,6 @@
 /*
  * The records are those of a dataset without a store. Each granted directory also has its path and the hashes of its older names.
- * An adopted file has its path, name, extents and lease, but its directory may be missing.
+ * An adopted file has its path, name, extents and lease, but its directory may be missing. A stored file has only its record.
  * The clock advances by one for each mutation, so it stays behind that of the masters once they have applied it.
  */
 #include "common/namespace/delegated_tree.h"
@@ -21,8 +21,10 @@
 #define BYTES_MAX         (UINT64_C(6) << 20)
 #define LEASES_MAX        65535u /* see next_lease() */
 #define CHANGE_SLOTS      1024u
-#define TABLE_OLDER_NAMES TABLE_CACHED /* which has no other use here, like the next */
+#define TABLE_OLDER_NAMES TABLE_CACHED /* which has no other use here, like the next three */
 #define TABLE_ADOPTED     TABLE_DELEGATION
+#define TABLE_REMOVABLE   TABLE_ENDED_DELEGATION /* the older files and directories that it may remove */
+#define TABLE_FREED_NAMES TABLE_REMOVAL          /* with the type of what they have named */
 
 struct delegated_tree {
 	struct kv *kv;           /* owned */
@@ -32,6 +34,8 @@ struct delegated_tree {
 	uint32_t made;           /* inodes */
 	uint32_t leases;
 	uint64_t record_bytes;
+	uint64_t openers[NS_OPENERS_MAX]; /* the other nodes that may have one of its stored files open */
+	size_t opener_count;              /* SIZE_MAX: they are unknown, or too many */
 	int64_t changed_ns[CHANGE_SLOTS]; /* by inode */
 };
 
@@ -39,6 +43,7 @@ struct local_txn {
 	struct txn txn;
 	const NsRequest *asked; /* with the path_max of the store */
 	const NsReply *grant;
+	bool has_inode, may_remove; /* of the grant: the copy has it already; it comes with that right */
 };
 
 struct delegated_tree *delegated_tree_new(void)
@@ -74,17 +79,28 @@ static int compare_hashes(const void *left, const void *right)
 	return (a > b) - (a < b);
 }
 
-static void add_grant(struct txn *t)
+static struct key name_key(struct txn *t, enum table table, uint64_t dir, const char *name)
 {
-	const NsReply *grant = CONTAINER_OF(t, struct local_txn, txn)->grant;
-	const NsInode *n = grant->inode;
-	struct key entry = key_id(t, TABLE_ENTRY, n->parent);
+	struct key k = key_id(t, table, dir);
 
-	key_add(&entry, n->name, strnlen(n->name, NS_NAME_MAX));
-	if (S_ISDIR(n->mode))
-		key_add(&entry, "/", 1);
+	key_add(&k, name, strnlen(name, NS_NAME_MAX));
+	return k;
+}
+
+static void add_entry(struct txn *t, const NsInode *n)
+{
+	struct key entry = name_key(t, TABLE_ENTRY, n->parent, n->name);
+
+	key_add(&entry, "/", S_ISDIR(n->mode));
 	txn_put_number(t, entry, n->id);
 	txn_put(t, key_id(t, TABLE_INODE, n->id), &n->base);
+}
+
+static void add_granted_inode(struct txn *t, const NsReply *grant)
+{
+	const NsInode *n = grant->inode;
+
+	add_entry(t, n);
 	txn_put_bytes(t, key_id(t, TABLE_GRANT, n->id), (struct slice){grant->path, strlen(grant->path) + 1});
 	if (grant->lease) {
 		txn_put_number(t, key_id(t, TABLE_ADOPTED, n->id), 1);
@@ -97,25 +113,60 @@ static void add_grant(struct txn *t)
 		      (struct slice){grant->name_hashes, grant->n_name_hashes * sizeof(uint32_t)});
 }
 
-int delegated_tree_add(struct delegated_tree *tree, NsReply *grant)
+/* The masters grant each stored file once. */
+static void add_grant(struct txn *t)
+{
+	const struct local_txn *local = CONTAINER_OF(t, struct local_txn, txn);
+	const NsReply *grant = local->grant;
+
+	if (!local->has_inode)
+		add_granted_inode(t, grant);
+	if (local->may_remove)
+		txn_put_number(t, key_id(t, TABLE_REMOVABLE, grant->inode->id), 1);
+	for (size_t i = 0; i < grant->n_entries; i++) {
+		add_entry(t, grant->entries[i]);
+		txn_put_number(t, key_id(t, TABLE_REMOVABLE, grant->entries[i]->id), 1);
+	}
+}
+
+static void add_openers(struct delegated_tree *tree, const NsOpeners *more)
+{
+	if (!more)
+		tree->opener_count = SIZE_MAX;
+	for (size_t i = 0; tree->opener_count != SIZE_MAX && i < more->n_nodes; i++) {
+		size_t at = 0;
+
+		while (at < tree->opener_count && tree->openers[at] != more->nodes[i])
+			at++;
+		if (at == NS_OPENERS_MAX)
+			tree->opener_count = SIZE_MAX;
+		else if (at == tree->opener_count)
+			tree->openers[tree->opener_count++] = more->nodes[i];
+	}
+}
+
+int delegated_tree_add(struct delegated_tree *tree, NsReply *grant, bool may_remove)
 {
 	const NsDelegation *d = grant->delegations[0];
-	struct local_txn local = {.txn = txn_of(tree, NULL, &tree->totals), .grant = grant};
+	struct local_txn local = {.txn = txn_of(tree, NULL, &tree->totals),
+				  .grant = grant,
+				  .has_inode = delegated_tree_has(tree, grant->inode->id),
+				  .may_remove = may_remove};
 
-	if (delegated_tree_has(tree, grant->inode->id))
-		return 0;
 	if (!tree->delegation.id) {
 		tree->format = grant->format;
-		tree->delegation = (NsDelegation){.id = d->id,
-						  .first_inode = d->first_inode,
-						  .inodes = d->inodes,
-						  .synchronous = d->synchronous};
+		tree->delegation =
+			(NsDelegation){.id = d->id, .first_inode = d->first_inode, .inodes = d->inodes};
 		tree->totals = (NsTotals){NS_INIT(totals), .clock_ns = d->granted_ns,
 					  .restored_ns = grant->totals->restored_ns,
 					  .policy = grant->totals->policy};
 	}
-	if (grant->lease) /* its replies must count as newer than those that the masters have given about the file */
+	tree->delegation.adoptions = MAX(tree->delegation.adoptions, d->adoptions);
+	/* Its replies must count as newer than those that the masters have given about these files. */
+	if (grant->lease || grant->n_entries)
 		tree->totals.clock_ns = MAX(tree->totals.clock_ns, grant->totals->clock_ns);
+	if (grant->n_entries)
+		add_openers(tree, grant->openers);
 	if (grant->n_name_hashes)
 		qsort(grant->name_hashes, grant->n_name_hashes, sizeof(uint32_t), compare_hashes);
 	local.txn.kv = tree->kv;
@@ -142,7 +193,18 @@ static bool has_record(const struct delegated_tree *tree, enum table table, uint
 
 bool delegated_tree_has(const struct delegated_tree *tree, uint64_t id)
 {
-	return delegated_tree_has_made(tree, id) || has_record(tree, TABLE_GRANT, id);
+	return delegated_tree_has_made(tree, id) || has_record(tree, TABLE_GRANT, id) ||
+	       has_record(tree, TABLE_REMOVABLE, id);
+}
+
+bool delegated_tree_may_remove(const struct delegated_tree *tree, uint64_t id)
+{
+	return delegated_tree_has_made(tree, id) || has_record(tree, TABLE_REMOVABLE, id);
+}
+
+bool delegated_tree_has_stored_file(const struct delegated_tree *tree, uint64_t id)
+{
+	return has_record(tree, TABLE_REMOVABLE, id) && !has_record(tree, TABLE_GRANT, id);
 }
 
 bool delegated_tree_has_adopted(const struct delegated_tree *tree, uint64_t id)
@@ -179,6 +241,17 @@ static bool is_adopted(struct txn *t, const NsInode *n)
 	return txn_get_number(t, key_id(t, TABLE_ADOPTED, n->id)) != 0;
 }
 
+static bool is_older_and_removable(struct txn *t, const NsInode *n)
+{
+	return txn_get_number(t, key_id(t, TABLE_REMOVABLE, n->id)) != 0;
+}
+
+/* The type of the older file or the directory that has last lost @name, or 0. */
+static uint64_t freed_type(struct txn *t, uint64_t dir, const char *name)
+{
+	return txn_get_number(t, name_key(t, TABLE_FREED_NAMES, dir, name));
+}
+
 /* As inode_path() at the masters. */
 static char *path_of(struct txn *t, const NsInode *n)
 {
@@ -207,9 +280,18 @@ static void require_absent(struct txn *t, uint64_t dir, const char *name)
 		t, S_ISDIR(own_inode(t, dir)->mode) && !entry_id(t, dir, name) && !strstr(name, ".conflict-"),
 		-EREMOTE);
 	txn_require(t,
-		    !older.len ||
+		    !older.len || freed_type(t, dir, name) ||
 			    !bsearch(&hash, older.p, older.len / sizeof hash, sizeof hash, compare_hashes),
 		    -EREMOTE);
+}
+
+/* A file may follow a file. Where a directory is involved, deletions have to go first, and a removal may be refused. */
+static void require_free(struct txn *t, uint64_t dir, const char *name, uint32_t mode)
+{
+	uint64_t former = freed_type(t, dir, name);
+
+	require_absent(t, dir, name);
+	txn_require(t, !former || (!S_ISDIR(former) && !S_ISDIR(mode)), -EREMOTE);
 }
 
 /* The path of @n, which has just got its name. The placeholder can stand only for ordinary files of its own scope that sort
@@ -231,11 +313,20 @@ static char *check_new_path(struct txn *t, const NsInode *n)
 	return path;
 }
 
-static void require_own_file(struct txn *t, uint64_t dir, const char *name)
+/* The entry that is to lose its name. */
+static const NsInode *movable_entry(struct txn *t, uint64_t dir, const char *name)
 {
 	const NsInode *n = entry_find(t, dir, name);
 
-	txn_require(t, n && !S_ISDIR(n->mode) && !is_adopted(t, n), -EREMOTE);
+	txn_require(t, n && (is_made_by_delegation(t, n) || is_older_and_removable(t, n)), -EREMOTE);
+	return n;
+}
+
+static void note_freed_name(struct txn *t, const NsInode *former)
+{
+	if (S_ISDIR(former->mode) || !is_made_by_delegation(t, former))
+		txn_put_number(t, name_key(t, TABLE_FREED_NAMES, former->parent, former->name),
+			       former->mode & S_IFMT);
 }
 
 static void run_query(struct txn *t)
@@ -246,7 +337,9 @@ static void run_query(struct txn *t)
 		ns_op_content(t);
 		t->reply.path = path_of(t, t->reply.inode);
 	} else if (q->op == NS_OP(RESERVE)) { /* the store cannot rename a file that it lacks */
-		require_own_file(t, q->inode, q->path);
+		const NsInode *n = entry_find(t, q->inode, q->path);
+
+		txn_require(t, n && !S_ISDIR(n->mode) && !n->object && !is_adopted(t, n), -EREMOTE);
 		t->reply.error = EXDEV;
 	} else if (!(t->reply.inode = *q->path ? entry_find(t, q->inode, q->path) : own_inode(t, q->inode))) {
 		require_absent(t, q->inode, q->path);
@@ -280,7 +373,7 @@ static void list_changed_items(struct txn *t)
 /* The mode of a directory that others have made stays with the masters. */
 static bool may_set_attributes(struct txn *t, const NsInode *n)
 {
-	return t->delegation->synchronous || is_made_by_delegation(t, n) ||
+	return is_made_by_delegation(t, n) ||
 	       (n->maker == ns_maker(t->q->node) && S_ISDIR(n->mode) && !n->implicit);
 }
 
@@ -290,10 +383,27 @@ static bool may_release(struct txn *t, const NsLease *lease)
 	return t->q->closed || inode_get(t, lease->inode)->unlinked_ns;
 }
 
-/* A synchronous delegation would gain nothing. */
-static bool may_remove(const struct txn *t)
+/* A name that was freed can lead to an overwrite. Commit files keep their order with that only if they recall the delegation. */
+static void require_right_to_remove(struct txn *t)
 {
-	return txn_has(t, NS_ADOPTIONS) && !t->delegation->synchronous;
+	txn_require(t, t->delegation->adoptions, -EREMOTE);
+}
+
+static void run_rename(struct txn *t)
+{
+	const NsRequest *q = t->q;
+	const NsInode *n = movable_entry(t, q->inode, q->path);
+
+	txn_require(t, !S_ISDIR(n->mode), -EREMOTE);
+	if (q->exclusive) {
+		require_free(t, q->to_inode, q->to_path, n->mode);
+	} else {
+		require_right_to_remove(t);
+		note_freed_name(t, movable_entry(t, q->to_inode, q->to_path));
+	}
+	ns_op_rename(t);
+	note_freed_name(t, n);
+	t->reply.to_path = check_new_path(t, t->reply.inode);
 }
 
 static void run_mutation(struct txn *t)
@@ -308,25 +418,16 @@ static void run_mutation(struct txn *t)
 		    -EREMOTE);
 	switch (q->op) {
 	case NS_OP(CREATE):
-		/* A new directory can get a delegation that waits only for the logs. */
-		txn_require(t, !t->delegation->synchronous || !S_ISDIR(q->attributes->mode), -EREMOTE);
-		require_absent(t, q->inode, q->path);
+		require_free(t, q->inode, q->path, q->attributes->mode);
 		ns_op_create(t);
 		t->reply.path = check_new_path(t, t->reply.inode);
 		break;
 	case NS_OP(RENAME):
-		require_own_file(t, q->inode, q->path);
-		if (q->exclusive)
-			require_absent(t, q->to_inode, q->to_path);
-		else
-			require_own_file(t, q->to_inode, q->to_path);
-		txn_require(t, q->exclusive || may_remove(t), -EREMOTE);
-		ns_op_rename(t);
-		t->reply.to_path = check_new_path(t, t->reply.inode);
+		run_rename(t);
 		break;
 	case NS_OP(REMOVE):
-		txn_require(t, may_remove(t), -EREMOTE);
-		require_own_file(t, q->inode, q->path);
+		require_right_to_remove(t);
+		note_freed_name(t, movable_entry(t, q->inode, q->path));
 		ns_op_remove(t);
 		break;
 	case NS_OP(SETATTR):
@@ -354,24 +455,44 @@ static uint64_t next_lease(const struct delegated_tree *tree)
 	return tree->delegation.id | (tree->delegation.id + tree->leases) * 40503 << 48;
 }
 
-/* Whether the copy has the entry @name of @id, or with NULL that inode. If so, it sets *@ret_version. */
-static bool find_version(struct delegated_tree *tree, uint64_t id, char *name, uint64_t *ret_version)
+/* Fills in and returns @ret if the copy has the entry @name of @id, or with NULL that inode; else returns NULL. */
+static NsInode *identify(struct delegated_tree *tree, uint64_t id, char *name, NsInode *ret)
 {
 	CLEANUP(ns_reply_free)
 	NsReply *found =
 		delegated_tree_query(tree, &(NsRequest){NS_REQUEST(LOOKUP), .inode = id, .path = name});
 
 	if (!found || !found->inode)
-		return false;
-	*ret_version = found->inode->version;
-	return true;
+		return NULL;
+	*ret = (NsInode){NS_INIT(inode), .id = found->inode->id, .mode = found->inode->mode & S_IFMT,
+			 .version = found->inode->version};
+	return ret;
+}
+
+/* A record that arrives after the delegation must not touch what others have written since. @found has room for two. */
+static void add_conditions(struct delegated_tree *tree, NsRequest *q, NsInode *found)
+{
+	NsInode *named = q->op == NS_OP(ACQUIRE) || q->op == NS_OP(REMOVE) || q->op == NS_OP(RENAME)
+				 ? identify(tree, q->inode, q->path, found)
+				 : NULL;
+
+	if (q->op != NS_OP(RENAME)) {
+		q->expected = q->expected ? q->expected : named;
+		return;
+	}
+	NsInode *replaced = identify(tree, q->to_inode, q->to_path, found + 1);
+
+	q->exclusive |= !replaced;
+	q->expected = q->expected ? q->expected : replaced;
+	if (tree->delegation.adoptions && !q->expected_source)
+		q->expected_source = named;
 }
 
 NsReply *delegated_tree_apply(struct delegated_tree *tree, NsRequest q,
 			      uint8_t ret_record[DELEGATED_REQUEST_MAX], size_t *ret_len)
 {
 	NsInode attributes = q.attributes ? *q.attributes : (NsInode){NS_INIT(inode)};
-	NsInode expected = {NS_INIT(inode)};
+	NsInode found[2];
 	NsTotals totals = tree->totals;
 	const NsPolicy *policy = TAKE(q.policy);
 
@@ -379,7 +500,7 @@ NsReply *delegated_tree_apply(struct delegated_tree *tree, NsRequest q,
 		return NULL;
 	q.delegation = tree->delegation.id;
 	q.attributes = &attributes;
-	q.exclusive |= q.op == NS_OP(RENAME) && !find_version(tree, q.to_inode, q.to_path, &(uint64_t){0});
+	add_conditions(tree, &q, found);
 	if (q.op == NS_OP(ACQUIRE) || q.op == NS_OP(COMMIT) ||
 	    q.op == NS_OP(RELEASE)) /* repeating them is harmless */
 		q.client = q.client_sequence = 0;
@@ -389,8 +510,6 @@ NsReply *delegated_tree_apply(struct delegated_tree *tree, NsRequest q,
 		q.lease = next_lease(tree);
 	if (q.op == NS_OP(CREATE))
 		attributes.id = tree->delegation.first_inode + tree->made;
-	if (q.op == NS_OP(ACQUIRE) && find_version(tree, q.inode, NULL, &expected.version))
-		q.expected = &expected;
 	if (larder__ns__request__get_packed_size(&q) > DELEGATED_REQUEST_MAX)
 		return NULL;
 	*ret_len = larder__ns__request__pack(&q, ret_record);
@@ -403,7 +522,13 @@ NsReply *delegated_tree_apply(struct delegated_tree *tree, NsRequest q,
 	t->delegation = &tree->delegation;
 	t->observe = list_changed_items;
 	t->request = (struct slice){ret_record, *ret_len};
-	NsReply *reply = txn_run(t, run_mutation) == 0 ? ns_reply_copy(&t->reply) : NULL;
+	int r = txn_run(t, run_mutation);
+	NsOpeners openers = {NS_INIT(openers), .nodes = tree->openers, .n_nodes = tree->opener_count};
+
+	if (!r && t->reply.lease && tree->opener_count != SIZE_MAX &&
+	    delegated_tree_has_stored_file(tree, t->reply.lease->inode))
+		t->reply.openers = &openers;
+	NsReply *reply = r ? NULL : ns_reply_copy(&t->reply);
 	txn_done(t);
 	if (!reply || kv_commit(tree->kv) != 0) {
 		kv_abort(tree->kv);

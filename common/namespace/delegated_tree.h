@@ -6,9 +6,20 @@
 #ifndef COMMON_NAMESPACE_DELEGATED_TREE_H
 #define COMMON_NAMESPACE_DELEGATED_TREE_H
 
+#include <sys/stat.h>
+
 #include "common/namespace/messages.h"
 
-#define DELEGATED_REQUEST_MAX 7000u /* bytes; a full batch of them fits into one request */
+#define NS_DELEGATED_FILES_MAX 128u  /* stored files of one grant; each can cost every node two notices */
+#define DELEGATED_REQUEST_MAX  7000u /* bytes; a full batch of them fits into one request */
+
+/* As far as its record tells, whether @n can be granted for its removal. */
+static inline bool ns_is_plain_stored_file(const NsInode *n)
+{
+	return (n->whole || S_ISLNK(n->mode)) && n->object && !n->object->spilled && !n->lease &&
+	       !n->suspended_lease && !n->link_id && !n->conflict_ns && !n->is_winner && !n->archived_ns &&
+	       !n->rights_unknown && !n->rights_pending;
+}
 
 struct delegated_tree;
 
@@ -17,15 +28,19 @@ MUST_CHECK struct delegated_tree *delegated_tree_new(void);
 /* Accepts NULL; returns NULL. */
 struct delegated_tree *delegated_tree_free(struct delegated_tree *tree);
 
-/* Adds the directory or file of a reply to DELEGATE, and sorts its name_hashes. 0 or -ENOMEM. */
-MUST_CHECK int delegated_tree_add(struct delegated_tree *tree, NsReply *grant);
+/* Adds what a reply to DELEGATE grants, and sorts its name_hashes. @may_remove: the request had a count. 0 or -ENOMEM. */
+MUST_CHECK int delegated_tree_add(struct delegated_tree *tree, NsReply *grant, bool may_remove);
 
 /* Whether it has the inode @id; whether it has made it; whether it can take no more. */
 bool delegated_tree_has(const struct delegated_tree *tree, uint64_t id);
 bool delegated_tree_has_made(const struct delegated_tree *tree, uint64_t id);
 bool delegated_tree_is_full(const struct delegated_tree *tree);
 
-/* Whether @id is an older file that it has got from the masters; whether @lease is the present one of any of its files. */
+/* Whether it may take the name of @id away; whether that is a stored file, with which it may do nothing else. */
+bool delegated_tree_may_remove(const struct delegated_tree *tree, uint64_t id);
+bool delegated_tree_has_stored_file(const struct delegated_tree *tree, uint64_t id);
+
+/* Whether @id is an older file that it may write; whether @lease is the present one of any of its files. */
 bool delegated_tree_has_adopted(const struct delegated_tree *tree, uint64_t id);
 bool delegated_tree_has_lease(const struct delegated_tree *tree, uint64_t lease);
 

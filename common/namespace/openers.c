@@ -116,7 +116,7 @@ static void observe_report(struct openers *o, struct txn *t, uint64_t sender)
 	remove_former_readers(o, t);
 }
 
-/* The holder of a delegation opens its files without asking, and nobody else can unlink them before it has ended. */
+/* The holder of a delegation opens its files without asking, and no other node can unlink them before it has ended. */
 static void observe_end_of_delegation(struct openers *o, struct txn *t)
 {
 	const NsDelegation *d = t->q->op == NS_OP(RETURN) ? delegation_find(t, t->q->delegation) : NULL;
@@ -162,7 +162,15 @@ void openers_observe(struct openers **o, struct txn *t)
 	t->observer = observer;
 }
 
-void openers_add_to_reply(const struct openers *o, struct txn *t, uint64_t file)
+static bool may_have_opened(const struct opener *one, const uint64_t *files, size_t count)
+{
+	for (size_t i = 0; i < count; i++)
+		if (one->reported_ns <= MAX(one->any_file_ns, one->file_ns[openers_slot_of(files[i])]))
+			return true;
+	return false;
+}
+
+void openers_add_to_reply(const struct openers *o, struct txn *t, const uint64_t *files, size_t count)
 {
 	NsOpeners *list = txn_new(t, NS_TYPE(openers));
 	uint64_t sender = key_hash(t->q->node);
@@ -170,8 +178,7 @@ void openers_add_to_reply(const struct openers *o, struct txn *t, uint64_t file)
 	list->unlinked_ns = t->now;
 	list->nodes = txn_alloc(t, NS_OPENERS_MAX * sizeof *list->nodes);
 	for (const struct opener *one = o->items; one < o->items + o->count; one++) {
-		if (one->node == sender ||
-		    one->reported_ns > MAX(one->any_file_ns, one->file_ns[openers_slot_of(file)]))
+		if (one->node == sender || !may_have_opened(one, files, count))
 			continue;
 		if (list->n_nodes == NS_OPENERS_MAX)
 			return;

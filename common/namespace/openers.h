@@ -26,7 +26,7 @@ size_t openers_slot_of(uint64_t file);
 void openers_note_file(struct openers *o, uint64_t node, uint64_t file);
 void openers_note_any_file(struct openers *o, uint64_t node);
 
-/* Sets Reply.openers for the @file that the request has unlinked, unless there are too many. */
-void openers_add_to_reply(const struct openers *o, struct txn *t, uint64_t file);
+/* Sets Reply.openers for the @files that the request has unlinked or delegated, unless there are too many. */
+void openers_add_to_reply(const struct openers *o, struct txn *t, const uint64_t *files, size_t count);
 
 #endif

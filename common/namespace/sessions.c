@@ -482,18 +482,33 @@ static bool may_use_lease(const struct session *n, uint64_t file, uint64_t key)
 static void list_openers(struct txn *t)
 {
 	const struct dataset_sessions *d = ((const struct observation *)t->observer)->dataset;
-	uint64_t file = t->reply.lease->inode, key = ns_item_key(NS_ITEM(INODE), file, "");
+	size_t count = t->reply.lease ? 1 : t->reply.n_entries;
+	uint64_t *files = txn_alloc(t, count * sizeof *files), *keys = txn_alloc(t, count * sizeof *keys);
 
-	for (const struct session *n = d->items; n < d->items + d->count; n++)
-		if (n->node && may_use_lease(n, file, key))
-			openers_note_file(d->openers, n->node, file);
-	openers_add_to_reply(d->openers, t, file);
+	for (size_t i = 0; i < count; i++) {
+		files[i] = t->reply.lease ? t->reply.lease->inode : t->reply.entries[i]->id;
+		keys[i] = ns_item_key(NS_ITEM(INODE), files[i], "");
+	}
+	for (const struct session *n = d->items; n < d->items + d->count; n++) {
+		size_t i = 0;
+
+		while (n->node && i < count && !may_use_lease(n, files[i], keys[i]))
+			i++;
+		if (n->node && i < count) /* one is enough to be listed */
+			openers_note_file(d->openers, n->node, files[i]);
+	}
+	openers_add_to_reply(d->openers, t, files, count);
 }
 
 static bool has_unlinked_a_file(const struct txn *t)
 {
 	return (t->q->op == NS_OP(REMOVE) || t->q->op == NS_OP(RENAME)) && t->reply.lease &&
 	       !t->reply.error && !t->replayed && !t->q->delegation;
+}
+
+static bool has_granted_stored_files(const struct txn *t)
+{
+	return t->q->op == NS_OP(DELEGATE) && t->reply.n_entries && !t->reply.error;
 }
 
 /* A node lists its open files after this reply. By then it must not have a lease on a file that was unlinked before. */
@@ -650,10 +665,11 @@ static void list_garbage(struct txn *t)
 	garbage_log_answer(&o->dataset->garbage, t);
 }
 
-/* The items are the purpose of a REVALIDATE, which has limits of its own and is not batched. */
+/* A REVALIDATE and a DELEGATE need their items. They have limits of their own, and are not batched. */
 static bool fits_reply(const struct txn *t)
 {
-	return !t->kv || t->q->op == NS_OP(REVALIDATE) || t->item_count <= OWN_ITEMS_MAX;
+	return !t->kv || t->q->op == NS_OP(REVALIDATE) || t->q->op == NS_OP(DELEGATE) ||
+	       t->item_count <= OWN_ITEMS_MAX;
 }
 
 static void observe(struct txn *t)
@@ -685,7 +701,7 @@ static void observe(struct txn *t)
 	    (t->q->delegation_sequence ? is_delegated_request(t) : fits_reply(t)))
 		o->own = sender;
 	bool changed = notify_others(t, o);
-	if (d->openers && has_unlinked_a_file(t))
+	if (d->openers && (has_unlinked_a_file(t) || has_granted_stored_files(t)))
 		(void)!txn_run(t, list_openers); /* without them, the survey asks all */
 	anticipate_removals(t, o);
 	/* The first reply, which had the sender's own changes, may have been lost. */

@@ -81,9 +81,11 @@ static void sweep_link(struct txn *t, const struct scan *s)
 		change_record_link(t, n);
 }
 
-/* Removes @n, which the store has, so that the next use imports it again. */
+/* Removes @n, which the store has, so that the next use imports it again. The holder of a delegation relies on its entries. */
 static void forget(struct txn *t, NsInode *n)
 {
+	if (txn_has(t, NS_ADOPTIONS) && delegation_covers(t, inode_get(t, n->parent)))
+		return;
 	NsInode *dir = inode_release(t, n, RELEASE_STORED);
 
 	dir->listed_ns = 0;

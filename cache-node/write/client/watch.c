@@ -133,6 +133,9 @@ void watch_note_reply(struct volume *v, const NsRequest *q, const NsReply *reply
 		/* The reply to a listing may have brought a changed name first, and has told no kernel. */
 		if (!item->changed || (!differs && item->kind != NS_ITEM(NAME)))
 			continue;
+		/* The kernels keep what this node is granted. It tells them of its own changes, and the masters of later ones. */
+		if (q->op == NS_OP(DELEGATE) && q->count && item->kind != NS_ITEM(ABSENCES))
+			continue;
 		bool is_known =
 			is_what_was_asked(q, reply) && (item->lifetime_ns || item->kind == NS_ITEM(NAME));
 		invalidate(v, item, is_known ? origin : NULL);

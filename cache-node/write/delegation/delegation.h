@@ -1,5 +1,5 @@
 /*
- * delegation - lets a node answer the requests for new files in its own directories, and for files that it keeps writing
+ * delegation - lets a node answer the requests of a burst of changes to names, and those for files that it keeps writing
  * (docs/design/delegation.md).
  */
 #ifndef CACHE_NODE_WRITE_DELEGATION_DELEGATION_H

@@ -12,57 +12,42 @@
 #define GRANTS_MAX 128u
 #define MISSES_MAX 6u /* each doubles the burst that the next delegation needs */
 #define PAUSE_NS \
-	(250 *   \
-	 NS_PER_MS) /* after the recall of a file. Misses double it too, so a request for many finds all free */
+	(250 * NS_PER_MS) /* after a recall. Misses double it too, so a request for many finds all free */
 
-/* Of a directory: this node has made it, or has not. */
-enum kind { KIND_NONE, KIND_OWN, KIND_EXISTING };
-
-static void note_miss(struct delegation_demand *demand)
+/* A recall costs another node a wait, so one that comes early counts against the grant however busy it was. */
+static void note_outcome(struct delegation_demand *demand, const struct delegation *d, bool was_idle,
+			 bool was_recalled)
 {
-	demand->misses = MIN(demand->misses + 1, MISSES_MAX);
-	demand->requests.count = 0;
-}
+	bool is_miss = was_idle || (was_recalled && clock_boot_ns() - d->began_ns < NS_PER_S);
 
-/* A recall costs the other node a wait, so one that comes early counts against the file however busy it was. */
-static void note_end_for_file(const struct delegation *d, struct busy_file *b)
-{
-	bool was_short = d->was_recalled && clock_boot_ns() - d->began_ns < NS_PER_S;
-
-	if (was_short || b->commits < d->volume->all->config.burst_files)
-		note_miss(&b->demand);
-	else
-		b->demand.misses = 0;
-	if (d->was_recalled) {
-		b->demand.requests.count = 0;
-		b->recalled_ns = clock_mono_ns();
-	}
-	b->delegation = 0;
-}
-
-static void note_outcome(struct delegation_demand *demand, bool is_miss)
-{
-	if (is_miss)
-		note_miss(demand);
-	else
-		demand->misses = 0;
+	demand->misses = is_miss ? MIN(demand->misses + 1, MISSES_MAX) : 0;
+	if (is_miss || was_recalled)
+		demand->requests.count = 0;
+	if (was_recalled)
+		demand->recalled_ns = clock_mono_ns();
 }
 
 void delegation_note_end(struct delegation *d)
 {
 	struct volume *v = d->volume;
-	bool was_idle = d->creates < v->all->config.burst_files;
+	struct volume_delegations *all = v->delegations;
+	unsigned least = v->all->config.burst_files;
 
-	ASSERT_LOCKED(&v->delegations->lock);
-	if (d->has_own)
-		note_outcome(&v->delegations->own_demand, was_idle);
-	if (d->has_existing) /* others use that directory too, and must not have to recall it again and again */
-		note_outcome(&v->delegations->existing_demand, was_idle || d->was_recalled);
-	for (size_t i = 0; i < BUSY_FILES_MAX; i++)
-		if (v->delegations->busy_files[i].delegation == d->id)
-			note_end_for_file(d, &v->delegations->busy_files[i]);
+	ASSERT_LOCKED(&all->lock);
+	for (enum grant_kind kind = 0; kind < GRANT_KINDS; kind++)
+		if (d->has_kind[kind]) /* others rarely wait for a directory that this node has made */
+			note_outcome(&all->demands[kind], d,
+				     d->changes <
+					     (kind == GRANT_REMOVALS ? MAX(least, 2 * d->grants) : least),
+				     d->was_recalled && kind != GRANT_OWN);
+	for (struct busy_file *b = all->busy_files; b < all->busy_files + BUSY_FILES_MAX; b++) {
+		if (b->delegation != d->id)
+			continue;
+		note_outcome(&b->demand, d, b->commits < least, d->was_recalled);
+		b->delegation = 0;
+	}
 	d->state = DELEGATION_ENDED;
-	v->delegations->current = NULL;
+	all->current = NULL;
 	v->all->delegation_count--;
 }
 
@@ -71,59 +56,24 @@ static bool is_burst(struct delegation_demand *demand, unsigned least)
 {
 	if (clock_mono_ns() - demand->requests.last_ns > NS_PER_S)
 		demand->misses = 0;
-	return write_burst_add(&demand->requests) > least << demand->misses;
+	return write_burst_add(&demand->requests) > least << demand->misses &&
+	       clock_mono_ns() - demand->recalled_ns >= PAUSE_NS << demand->misses;
 }
 
-/* The kernel has just looked the directory up, so it is cached unless it was delegated, or other nodes keep changing it. */
-static enum kind kind_for(struct volume *v, uint64_t dir)
+/* Counts a request. Returns whether a grant of that @kind is worth asking for. */
+static bool pays(struct volume *v, enum grant_kind kind)
 {
 	struct volume_delegations *all = v->delegations;
-	CLEANUP(ns_reply_free) NsReply *known = lease_cache_inode(volume_cache(v), dir, false);
+	const struct delegation *d = all->current;
 
-	if (!known)
-		return dir == all->existing_dir ? KIND_EXISTING : KIND_OWN;
-	if (known->inode->entries > NS_DELEGATED_NAMES_MAX || known->inode->rights_unknown)
-		return KIND_NONE;
-	if (known->inode->maker == ns_maker(volume_node(v)))
-		return KIND_OWN;
-	all->existing_dir = dir;
-	return KIND_EXISTING;
-}
+	ASSERT_LOCKED(&all->lock);
+	bool is_in_burst = is_burst(&all->demands[kind], v->all->config.burst_files);
 
-/* Unless it @adopts one, an existing directory needs a synchronous delegation. A node has one delegation at a time, and a logged
- * one is faster. So it asks for a synchronous one only after a burst that has neither made a directory nor used one of its own,
- * and gives that up for them. */
-static enum kind wanted_kind(struct volume *v, const NsRequest *q, bool adopts)
-{
-	struct volume_delegations *all = v->delegations;
-
-	LOCK_GUARD(&all->lock);
-	struct delegation *d = all->current;
-	bool is_covered = d && delegated_tree_has(d->tree, q->inode);
-	enum kind kind = !is_covered ? kind_for(v, q->inode) : d->has_existing ? KIND_EXISTING : KIND_OWN;
-	bool is_synchronous = kind == KIND_EXISTING && !adopts;
-	bool pays = is_burst(&all->own_demand, v->all->config.burst_files);
-
-	if (is_synchronous && S_ISDIR(q->attributes->mode))
-		kind = KIND_NONE;
-	if (kind == KIND_EXISTING)
-		pays = is_burst(&all->existing_demand, v->all->config.burst_files);
-	else if (!adopts)
-		all->existing_demand.requests.count = 0;
-	if (!d || kind == KIND_NONE)
-		return pays ? kind : KIND_NONE;
-	if (d->is_synchronous && !is_synchronous && pays)
-		delegation_stop(d);
-	bool joins = pays || (kind == KIND_EXISTING ? d->has_existing : d->has_own);
-
-	return joins && is_synchronous == d->is_synchronous && d->state == DELEGATION_OPEN && !is_covered &&
-			       d->refused[q->inode % REFUSALS_MAX] != q->inode
-		       ? kind
-		       : KIND_NONE;
+	return d ? d->state == DELEGATION_OPEN && (is_in_burst || d->has_kind[kind]) : is_in_burst;
 }
 
 /* It has one reference, for its sender. */
-static struct delegation *delegation_new(struct volume *v, bool is_synchronous)
+static struct delegation *delegation_new(struct volume *v)
 {
 	struct delegation *d = v->all->delegation_count++ < HELD_MAX ? mem_alloc(sizeof *d) : NULL;
 	struct delegated_tree *tree = d ? delegated_tree_new() : NULL;
@@ -137,7 +87,6 @@ static struct delegation *delegation_new(struct volume *v, bool is_synchronous)
 				 .id = (random_id() & NS_DELEGATION_BITS) | 1,
 				 .session = lease_cache_session(volume_cache(v)),
 				 .restored_ns = volume_totals(v).restored_ns,
-				 .is_synchronous = is_synchronous,
 				 .refs = 1,
 				 .tree = tree,
 				 .began_ns = clock_boot_ns(),
@@ -166,10 +115,20 @@ static struct busy_file *find_busy_file(struct volume_delegations *all, uint64_t
 /* What to ask for. */
 struct wanted_grant {
 	uint64_t inode;
-	uint64_t lease; /* 0: it is a directory */
-	enum kind kind; /* of that */
-	bool is_synchronous;
+	uint64_t lease;       /* 0: it is a directory */
+	enum grant_kind kind; /* of that */
+	char *name;           /* for removals: the stored file to begin with; may be NULL */
 };
+
+static uint64_t hash_of_grant(struct wanted_grant g)
+{
+	return g.inode * GRANT_KINDS + g.kind;
+}
+
+static bool was_refused(const struct delegation *d, struct wanted_grant g)
+{
+	return d->refused[hash_of_grant(g) % REFUSALS_MAX] == hash_of_grant(g);
+}
 
 /* A reference to the delegation that is to get @g, or NULL. */
 static struct delegation *join_or_make(struct volume *v, struct wanted_grant g, bool *ret_is_new)
@@ -178,20 +137,23 @@ static struct delegation *join_or_make(struct volume *v, struct wanted_grant g, 
 
 	LOCK_GUARD(&all->lock);
 	*ret_is_new = !all->current;
-	struct delegation *d = all->current =
-		all->current ? all->current : delegation_new(v, g.is_synchronous);
-	if (d && ++d->grants > GRANTS_MAX)
+	struct delegation *d = all->current = all->current ? all->current : delegation_new(v);
+	if (!d || was_refused(d, g))
+		return NULL;
+	if (++d->grants > GRANTS_MAX)
 		delegation_stop(d);
-	if (!d || d->is_synchronous != g.is_synchronous || (!*ret_is_new && d->state != DELEGATION_OPEN))
+	if (!*ret_is_new && d->state != DELEGATION_OPEN)
 		return NULL;
 	if (g.lease) {
 		struct busy_file *b = find_busy_file(all, g.inode);
 
 		b->delegation = d->id;
 		b->commits = 0;
+	} else {
+		d->has_kind[g.kind] = true;
 	}
-	d->has_own |= g.kind == KIND_OWN;
-	d->has_existing |= g.kind == KIND_EXISTING;
+	if (!g.lease && g.kind != GRANT_OWN)
+		all->existing_dir = g.inode;
 	d->refs++;
 	return d;
 }
@@ -212,7 +174,7 @@ static int begin_logs(struct delegation *d)
 	struct namespace_reply batch = {0};
 	struct log_range range = {0};
 	/* With one log, what it covers would be unusable while this node is away. */
-	size_t logs = MAX(volume_copies(v), replicas_pool(v).others && !d->is_synchronous ? 2u : 1u);
+	size_t logs = MAX(volume_copies(v), replicas_pool(v).others ? 2u : 1u);
 	int r = replicas_choose(v, placement_key(v), logs, &d->logs);
 
 	if (!r)
@@ -221,28 +183,35 @@ static int begin_logs(struct delegation *d)
 	begin.boot = v->all->boot;
 	if (!r)
 		r = write_log_add(v, &begin, NULL, &range);
-	if (!r && !d->is_synchronous)
+	if (!r)
 		r = write_log_replicate(v, &d->logs, (struct slice){batch.bytes, batch.len}, range);
 	(void)mem_free(batch.bytes);
 	return r;
 }
 
+static bool has_inode(struct delegation *d, uint64_t id)
+{
+	LOCK_GUARD(&d->volume->delegations->lock);
+	return delegated_tree_has(d->tree, id);
+}
+
 static void ask_for(struct delegation *d, struct wanted_grant g)
 {
 	CLEANUP(ns_reply_free) NsReply *grant = NULL;
+	bool removes = g.kind == GRANT_REMOVALS;
 	int64_t asked_ns = clock_boot_ns();
-	int r = volume_send(
-		d->volume, &(struct volume_once){0},
-		(NsRequest){NS_REQUEST(DELEGATE), .delegation = d->id, .inode = g.inode, .lease = g.lease,
-			    .directory = g.kind == KIND_EXISTING && !d->is_synchronous, .logs = d->logs.names,
-			    .n_logs = d->is_synchronous ? 1 : d->logs.count,
-			    .synchronous = d->is_synchronous},
-		&grant);
+	int r = volume_send(d->volume, &(struct volume_once){0},
+			    (NsRequest){NS_REQUEST(DELEGATE), .delegation = d->id, .inode = g.inode,
+					.lease = g.lease, .directory = g.kind != GRANT_OWN, .path = g.name,
+					.count = removes ? NS_DELEGATED_FILES_MAX : 0,
+					.more = removes && has_inode(d, g.inode), .logs = d->logs.names,
+					.n_logs = d->logs.count},
+			    &grant);
 
 	LOCK_GUARD(&d->volume->delegations->lock);
 	if (r && grant && d->state == DELEGATION_OPEN) {
-		d->refused[g.inode % REFUSALS_MAX] = g.inode;
-	} else if (r || delegated_tree_add(d->tree, grant) != 0) {
+		d->refused[hash_of_grant(g) % REFUSALS_MAX] = hash_of_grant(g);
+	} else if (r || delegated_tree_add(d->tree, grant, removes) != 0) {
 		delegation_stop(d);
 	} else if (d->state < DELEGATION_ENDING) {
 		d->state = DELEGATION_OPEN;
@@ -282,17 +251,127 @@ static bool may_adopt(struct volume *v)
 	       (volume_copies(v) > 1 || replicas_pool(v).others || replicas_node_is_alone(v));
 }
 
-void delegation_consider(struct volume *v, const NsRequest *q)
-{
-	bool adopts = may_adopt(v);
-	enum kind kind = may_delegate(v) ? wanted_kind(v, q, adopts) : KIND_NONE;
+/* ---- for new names ---- */
 
-	if (kind != KIND_NONE)
-		obtain(v, (struct wanted_grant){q->inode, .kind = kind,
-						.is_synchronous = kind == KIND_EXISTING && !adopts});
+/* GRANT_KINDS if @dir cannot be granted. The kernel has just looked it up, so it is cached unless it was delegated, or other
+ * nodes keep changing it. */
+static enum grant_kind kind_for(struct volume *v, uint64_t dir)
+{
+	struct volume_delegations *all = v->delegations;
+	CLEANUP(ns_reply_free) NsReply *known = lease_cache_inode(volume_cache(v), dir, false);
+
+	if (!known)
+		return dir == all->existing_dir ? GRANT_EXISTING : GRANT_OWN;
+	if (known->inode->entries > NS_DELEGATED_NAMES_MAX || known->inode->rights_unknown)
+		return GRANT_KINDS;
+	if (known->inode->maker == ns_maker(volume_node(v)))
+		return GRANT_OWN;
+	all->existing_dir = dir;
+	return GRANT_EXISTING;
 }
 
-/* Only this node's commits in a row count, so nodes that take turns stay with the masters. A synchronous delegation makes way. */
+/* GRANT_KINDS if nothing is to be asked for. Every new name counts for the node's own directories, which may follow a mkdir. */
+static enum grant_kind wanted_for_create(struct volume *v, uint64_t dir, bool adopts)
+{
+	struct volume_delegations *all = v->delegations;
+
+	LOCK_GUARD(&all->lock);
+	const struct delegation *d = all->current;
+	bool is_covered = d && delegated_tree_has(d->tree, dir);
+	enum grant_kind kind = !is_covered                                                  ? kind_for(v, dir)
+			       : d->has_kind[GRANT_EXISTING] || d->has_kind[GRANT_REMOVALS] ? GRANT_EXISTING
+											    : GRANT_OWN;
+	bool wants_own = pays(v, GRANT_OWN);
+	bool is_wanted = kind == GRANT_EXISTING ? pays(v, kind) && adopts : wants_own;
+
+	return is_wanted && !is_covered ? kind : GRANT_KINDS;
+}
+
+/* ---- for removals and renames ---- */
+
+/* What the holder and the read leases know of a name. */
+struct known_name {
+	bool is_held;        /* the holder answers for it, also if it is absent */
+	bool is_removable;   /* by the holder */
+	bool may_be_granted; /* it is absent or a stored file, as far as is known */
+	uint64_t directory;  /* that it names, or 0 */
+	bool is_in_held_parent;
+};
+
+static struct known_name inspect_name(struct volume *v, uint64_t dir, char *name)
+{
+	LOCK_GUARD(&v->delegations->lock);
+	struct delegation *d = v->delegations->current;
+	CLEANUP(ns_reply_free)
+	NsReply *found = d ? delegated_tree_query(
+				     d->tree, &(NsRequest){NS_REQUEST(LOOKUP), .inode = dir, .path = name})
+			   : NULL;
+	struct known_name known = {.is_held = found != NULL,
+				   .is_in_held_parent = d && delegated_tree_has(d->tree, dir)};
+	uint64_t id;
+
+	if (!found && lease_cache_name(volume_cache(v), dir, name, &id) && id)
+		found = lease_cache_inode(volume_cache(v), id, false);
+	const NsInode *n = found ? found->inode : NULL;
+
+	known.is_removable = known.is_held && n && delegated_tree_may_remove(d->tree, n->id);
+	known.may_be_granted = !known.is_held && (!n || ns_is_plain_stored_file(n));
+	known.directory = n && S_ISDIR(n->mode) ? n->id : 0;
+	return known;
+}
+
+static void obtain_removals(struct volume *v, uint64_t dir, char *name)
+{
+	if (dir > NS_UPLOADS)
+		obtain(v, (struct wanted_grant){dir, .kind = GRANT_REMOVALS, .name = name});
+}
+
+/* That needs both the directory and its parent, and is worth one further grant. */
+static void consider_rmdir(struct volume *v, const NsRequest *q)
+{
+	const struct known_name known = inspect_name(v, q->inode, q->path);
+
+	if (known.is_removable && !known.is_in_held_parent)
+		obtain_removals(v, q->inode, NULL);
+	else if (!known.is_removable && known.is_in_held_parent)
+		obtain_removals(v, known.directory, NULL);
+}
+
+static void consider_unlink_or_rename(struct volume *v, const NsRequest *q)
+{
+	if (inspect_name(v, q->inode, q->path).may_be_granted)
+		obtain_removals(v, q->inode, q->path);
+	if (q->op != NS_OP(RENAME))
+		return;
+	const struct known_name from = inspect_name(v, q->inode, q->path);
+
+	if (from.is_removable && !from.directory && inspect_name(v, q->to_inode, q->to_path).may_be_granted)
+		obtain_removals(v, q->to_inode, q->to_path);
+}
+
+static bool wants_removals(struct volume *v, const NsRequest *q)
+{
+	LOCK_GUARD(&v->delegations->lock);
+	return q->path && !q->n_changes && !q->filler && q->path_max && pays(v, GRANT_REMOVALS);
+}
+
+void delegation_consider(struct volume *v, const NsRequest *q)
+{
+	if (!may_delegate(v))
+		return;
+	if (q->op == NS_OP(CREATE)) {
+		enum grant_kind kind = wanted_for_create(v, q->inode, may_adopt(v));
+
+		if (kind != GRANT_KINDS)
+			obtain(v, (struct wanted_grant){q->inode, .kind = kind});
+	} else if (may_adopt(v) && wants_removals(v, q)) {
+		(q->directory ? consider_rmdir : consider_unlink_or_rename)(v, q);
+	}
+}
+
+/* ---- for busy files ---- */
+
+/* Only this node's commits in a row count, so nodes that take turns stay with the masters. */
 static bool wants_file(struct volume *v, uint64_t id, uint64_t base, uint64_t version)
 {
 	struct volume_delegations *all = v->delegations;
@@ -304,16 +383,12 @@ static bool wants_file(struct volume *v, uint64_t id, uint64_t base, uint64_t ve
 	if (b->version != base)
 		b->demand.requests.count = 0;
 	b->version = version;
-	bool pays = is_burst(&b->demand, MAX(v->all->config.burst_files, 1u)) &&
-		    clock_mono_ns() - b->recalled_ns >= PAUSE_NS << b->demand.misses;
+	bool is_busy = is_burst(&b->demand, MAX(v->all->config.burst_files, 1u));
 
 	if (!d)
-		return pays;
-	if (d->is_synchronous && pays)
-		delegation_stop(d);
+		return is_busy;
 	b->commits += delegated_tree_has_adopted(d->tree, id);
-	return pays && d->state == DELEGATION_OPEN && !delegated_tree_has(d->tree, id) &&
-	       d->refused[id % REFUSALS_MAX] != id;
+	return is_busy && d->state == DELEGATION_OPEN && !delegated_tree_has(d->tree, id);
 }
 
 void delegation_note_commit(struct volume *v, uint64_t id, uint64_t lease, uint64_t base, uint64_t version)

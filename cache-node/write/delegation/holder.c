@@ -148,6 +148,11 @@ static bool has_room(void *delegation)
 	return d->queued - d->sent < QUEUED_MAX || d->state != DELEGATION_OPEN;
 }
 
+static bool changes_names(const NsRequest *q)
+{
+	return q->op == NS_OP(CREATE) || q->op == NS_OP(REMOVE) || q->op == NS_OP(RENAME);
+}
+
 /* Fills in @r and @entry if it returns a reply. */
 static NsReply *apply(struct delegation *d, NsRequest q, struct record *r, NsLogRecord *entry)
 {
@@ -161,22 +166,8 @@ static NsReply *apply(struct delegation *d, NsRequest q, struct record *r, NsLog
 	q.delegation_sequence = entry->sequence = r->sequence = d->queued + 1;
 	q.stamp_ns = d->stamp_ns = MAX(MAX(d->stamp_ns, known_ns) + 1, d->used_ns + d->clock_offset_ns);
 	entry->acknowledged = d->durable;
-	d->creates += q.op == NS_OP(CREATE);
+	d->changes += changes_names(&q);
 	return delegated_tree_apply(d->tree, q, r->request, &r->len);
-}
-
-static int append_to_log(struct delegation *d, struct record *r, const NsLogRecord *entry,
-			 struct log_range *range)
-{
-	const NsLogRecord blob = {NS_INIT(log_record), .blob = entry->blob, .data = entry->data,
-				  .label = entry->label};
-	bool has_replicas = d->logs.count > 1;
-	int result =
-		write_log_add(d->volume, entry, has_replicas && !d->is_synchronous ? &r->batch : NULL, range);
-
-	return !result && has_replicas && d->is_synchronous && entry->blob
-		       ? write_log_add(d->volume, &blob, &r->batch, NULL)
-		       : result;
 }
 
 /* Takes @r. */
@@ -184,13 +175,13 @@ static void enqueue(struct delegation *d, struct record *r, const NsLogRecord *e
 {
 	struct volume_delegations *all = d->volume->delegations;
 	struct log_range range = d->range;
-	int logged = append_to_log(d, r, entry, &range);
+	int logged = write_log_add(d->volume, entry, d->logs.count > 1 ? &r->batch : NULL, &range);
 	struct record *smaller = mem_resize(r, 1, sizeof *r + r->len);
 
 	r = smaller ? smaller : r;
 	volume_count_uncommitted(d->volume, r->staged_bytes);
 	LOCK_GUARD(&all->lock);
-	if (list_empty(&d->queue) && !d->is_synchronous)
+	if (list_empty(&d->queue))
 		(void)pthread_cond_signal(&all->work);
 	list_push_back(&d->queue, &r->link);
 	d->queued = r->sequence;
@@ -267,12 +258,7 @@ NsReply *delegation_commit(struct volume *v, NsRequest q, void *data, struct blo
 	q.blobs = &(NsBlob *){&held};
 	q.node = ns_text(volume_node(v));
 	volume_fit_request(v, &q);
-	NsReply *reply = mutate(d, &q, entry, ret_recorded);
-
-	/* The masters may have refused it for its blob, so the writer has to copy that and send it anew. */
-	if (!reply && *ret_recorded && d->is_synchronous && end(d) == 0)
-		*ret_recorded = false;
-	return reply;
+	return mutate(d, &q, entry, ret_recorded);
 }
 
 static uint64_t last_record_for(struct delegation *d, uint64_t id)
@@ -300,13 +286,24 @@ static bool is_about_locks(const NsRequest *q)
 	       q->op == NS_OP(RETURN_LOCKS);
 }
 
-/* The masters recall a delegation for its directories, but not for files that they have yet to hear of. Locks are no part of an
- * inode. */
+/* The masters would recall the delegation too, but not for files that they have yet to hear of. They can look up the older names
+ * of its directories, and locks are no part of an inode. */
 static bool must_end_for_inode(struct delegation *d, const NsRequest *q, uint64_t id)
 {
-	if (delegated_tree_has_adopted(d->tree, id))
+	if (delegated_tree_has_adopted(d->tree, id) || delegated_tree_has_stored_file(d->tree, id))
 		return !is_about_locks(q);
-	return is_open(d) ? delegated_tree_has_made(d->tree, id) : delegated_tree_has(d->tree, id);
+	return is_open(d) && !changes_names(q) && q->op != NS_OP(LIST) ? delegated_tree_has_made(d->tree, id)
+								       : delegated_tree_has(d->tree, id);
+}
+
+/* The directory of a granted entry need not be granted. */
+static bool must_end_for_entry(struct delegation *d, const NsRequest *q)
+{
+	const NsRequest lookup = {NS_REQUEST(LOOKUP), .inode = q->inode, .path = q->path};
+	CLEANUP(ns_reply_free)
+	NsReply *found = changes_names(q) ? delegated_tree_query(d->tree, &lookup) : NULL;
+
+	return found != NULL;
 }
 
 static bool must_end_for(struct delegation *d, const NsRequest *q)
@@ -315,7 +312,7 @@ static bool must_end_for(struct delegation *d, const NsRequest *q)
 	return q->op == NS_OP(MEASURE) || must_end_for_inode(d, q, q->inode) ||
 	       must_end_for_inode(d, q, q->to_inode) || owns_lease(d, q->lease) ||
 	       (q->n_entries && must_end_for_inode(d, q, q->entries[0]->id)) ||
-	       (q->n_leases && owns_lease(d, q->leases[0]));
+	       (q->n_leases && owns_lease(d, q->leases[0])) || must_end_for_entry(d, q);
 }
 
 static NsReply *query(struct delegation *d, const NsRequest *q)
@@ -356,7 +353,7 @@ int delegation_answer(struct volume *v, const NsRequest *q, bool is_repeated, Ns
 	if (!is_about_files(q))
 		return 0;
 	int r = await(v, has_recovered, v->delegations);
-	if (!r && q->op == NS_OP(CREATE) && q->inode > NS_UPLOADS && !q->prefixes && !is_repeated)
+	if (!r && changes_names(q) && q->inode > NS_UPLOADS && !q->prefixes && !is_repeated)
 		delegation_consider(v, q);
 	CLEANUP(delegation_unref) struct delegation *d = r ? NULL : current_of(v);
 	if (!d)

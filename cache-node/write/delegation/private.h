@@ -13,6 +13,14 @@
 #define REFUSALS_MAX   64u
 #define BUSY_FILES_MAX 128u
 
+/* Why a directory is wanted. */
+enum grant_kind {
+	GRANT_OWN,      /* for new files, and this node has made it */
+	GRANT_EXISTING, /* for new files */
+	GRANT_REMOVALS, /* also for removing and renaming its stored files */
+	GRANT_KINDS
+};
+
 /* A request that the masters lack. */
 struct record {
 	struct list link;
@@ -31,14 +39,12 @@ struct delegation {
 	struct volume *volume;
 	uint64_t id, session;
 	int64_t restored_ns;
-	bool is_synchronous; /* a record is durable once the masters have it; other logs get only blobs */
 	struct holders logs; /* this node first */
 	struct log_pin pin;
 
 	unsigned refs;
 	enum { DELEGATION_STARTING, DELEGATION_OPEN, DELEGATION_ENDING, DELEGATION_ENDED } state;
 	enum { LOGS_IDLE, LOGS_SYNCING, LOGS_FAILED } logs_state;
-	bool is_sending; /* a writer has taken records from the queue, and may put them back */
 	bool was_recalled;
 	struct delegated_tree *tree;         /* owned */
 	int64_t began_ns, until_ns, used_ns; /* by clock_boot_ns() */
@@ -47,22 +53,22 @@ struct delegation {
 	struct list queue;
 	uint64_t queued, durable,
 		sent; /* the last record that is in this node's log; synced in all; at the masters */
-	struct log_range range; /* of the queued ones */
-	unsigned creates, grants;
-	bool has_own, has_existing; /* it has asked for a directory that this node has made; for another */
+	struct log_range range;           /* of the queued ones */
+	unsigned changes, grants;         /* of names; that it has asked for */
+	bool has_kind[GRANT_KINDS];       /* among those */
 	uint8_t pushed[PEER_RECORDS_MAX]; /* only for the thread that syncs the logs */
-	uint64_t refused[REFUSALS_MAX];   /* directories and files, by their ids */
+	uint64_t refused[REFUSALS_MAX];   /* hashes of what it has asked for in vain */
 };
 
-/* For one kind of directory, or for one file. */
+/* For one kind of grant, or for one file. */
 struct delegation_demand {
-	struct write_burst requests; /* creates, or commits */
+	struct write_burst requests; /* changes of names, or commits */
 	unsigned misses;             /* delegations in a row that were not worth their cost */
+	int64_t recalled_ns;
 };
 
 /* A file that this node has committed lately. */
 struct busy_file {
-	int64_t recalled_ns;
 	uint64_t id, version;
 	struct delegation_demand demand;
 	uint64_t delegation; /* for which it was last wanted, until that ends */
@@ -82,7 +88,7 @@ struct volume_delegations {
 	pthread_mutex_t lock;        /* guards the rest */
 	pthread_cond_t work, synced; /* for the sender; for writers */
 	struct delegation *current;  /* a reference, or NULL */
-	struct delegation_demand own_demand, existing_demand;
+	struct delegation_demand demands[GRANT_KINDS];
 	uint64_t existing_dir; /* the last one that was found to be of that kind */
 	struct busy_file busy_files[BUSY_FILES_MAX];
 };
@@ -98,7 +104,7 @@ void delegation_stop(struct delegation *d);
 
 /* ---- grant.c ---- */
 
-/* Before the CREATE @q: asks for its directory, if this node is creating many files. */
+/* Before the CREATE, REMOVE or RENAME @q: asks for what it needs, if this node is making many such changes. */
 void delegation_consider(struct volume *v, const NsRequest *q);
 
 /* Under the lock: @d is no longer the current one. */

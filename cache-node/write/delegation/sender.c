@@ -87,8 +87,6 @@ static void sync_logs(struct delegation *d)
 		(void)pthread_cond_signal(&all->work);
 }
 
-static void send_queued(struct delegation *d);
-
 static bool make_durable(struct delegation *d, uint64_t sequence)
 {
 	struct volume_delegations *all = d->volume->delegations;
@@ -97,14 +95,14 @@ static bool make_durable(struct delegation *d, uint64_t sequence)
 		if (d->logs_state == LOGS_SYNCING)
 			(void)pthread_cond_wait(&all->synced, &all->lock);
 		else
-			(d->is_synchronous ? send_queued : sync_logs)(d);
+			sync_logs(d);
 	}
 	return d->durable >= sequence;
 }
 
 bool delegation_make_durable(struct delegation *d, uint64_t sequence)
 {
-	PROFILE_WAIT(d->is_synchronous ? WAIT_MASTERS : WAIT_LOCAL); /* the log is synced and replicated */
+	PROFILE_WAIT(WAIT_LOCAL); /* the log is synced and replicated */
 	LOCK_GUARD(&d->volume->delegations->lock);
 	return make_durable(d, sequence);
 }
@@ -176,8 +174,6 @@ struct sending {
 	struct list *records;
 	uint64_t durable;
 	struct wait for_copies;
-	bool is_awaited,
-		has_diverged; /* nothing is acknowledged yet; a result may differ from the holder's */
 };
 
 static int note_reply(void *sending, const NsReply *reply)
@@ -188,8 +184,8 @@ static int note_reply(void *sending, const NsReply *reply)
 	if (!r || (!reply->lost && reply->sequence < r->sequence))
 		return volume_fail(s->volume, "the masters did not take a logged change",
 				   err_text(-reply->error));
-	s->has_diverged |= reply->error || reply->lost || reply->stale;
-	if (reply->error && r->sequence <= s->durable && !s->is_awaited)
+	/* A directory stays if the deletion of one of its files was canceled. */
+	if (reply->error && reply->error != ENOTEMPTY && r->sequence <= s->durable)
 		keep_refused(s->volume, r, reply);
 	record_free(s->volume, r);
 	return 0;
@@ -214,19 +210,14 @@ static int send_batch(struct sending *s)
 	return result;
 }
 
-static int send_all(struct sending *s)
-{
-	int r = 0;
-
-	while (!r && !list_empty(s->records))
-		r = send_batch(s);
-	return r;
-}
-
 int records_send(struct volume *v, struct list *records, uint64_t durable)
 {
-	return send_all(&(struct sending){v, records, durable,
-					  .for_copies = wait_begin(v, EVENT_NONE, REPLICA_WAIT_NS)});
+	struct sending s = {v, records, durable, wait_begin(v, EVENT_NONE, REPLICA_WAIT_NS)};
+	int r = 0;
+
+	while (!r && !list_empty(records))
+		r = send_batch(&s);
+	return r;
 }
 
 int delegation_send_return(struct volume *v, uint64_t id, uint64_t sequence)
@@ -250,46 +241,6 @@ static void take_records(struct delegation *d, uint64_t last, struct list *ret)
 	d->sent = last;
 }
 
-static bool have_blob(struct list *records)
-{
-	list_for_each (l, records)
-		if (record_at(l)->has_blob)
-			return true;
-	return false;
-}
-
-/* As sync_logs(), for a synchronous delegation. The logs are flushed only for blobs, before the masters hear of those. */
-static void send_queued(struct delegation *d)
-{
-	struct volume_delegations *all = d->volume->delegations;
-	const struct log_range range = d->range;
-	struct list records;
-	struct sending s = {d->volume, &records, UINT64_MAX, .is_awaited = true};
-	size_t len;
-	uint64_t last = take_unpushed(d, d->pushed, &len);
-
-	list_init(&records);
-	take_records(d, last, &records);
-	d->logs_state = LOGS_SYNCING;
-	d->is_sending = true;
-	(void)pthread_mutex_unlock(&all->lock);
-	int r = have_blob(&records)
-			? write_log_replicate(d->volume, &d->logs, (struct slice){d->pushed, len}, range)
-			: 0;
-
-	if (!r)
-		r = send_all(&s);
-	(void)pthread_mutex_lock(&all->lock);
-	while (!list_empty(&records)) {
-		struct list *l = records.prev;
-
-		list_remove(l);
-		list_push_front(&d->queue, l);
-	}
-	d->is_sending = false;
-	end_sync(d, !r && !s.has_diverged, last);
-}
-
 /* Waits for a batch of durable records. False once the delegation ends. */
 static bool next_batch(struct delegation *d, struct list *ret)
 {
@@ -298,10 +249,9 @@ static bool next_batch(struct delegation *d, struct list *ret)
 	LOCK_GUARD(&all->lock);
 	while (d->state == DELEGATION_OPEN) {
 		int64_t now_ns = clock_boot_ns(), end_ns = MIN(d->until_ns, d->used_ns + IDLE_NS);
-		/* Each close empties the queue of a synchronous one, so its writers do not wake this thread. */
-		int64_t due_ns = !list_empty(&d->queue) ? record_at(d->queue.next)->queued_ns + BATCH_NS
-				 : d->is_synchronous    ? now_ns + BATCH_NS
-							: INT64_MAX;
+		int64_t due_ns =
+			list_empty(&d->queue) ? INT64_MAX : record_at(d->queue.next)->queued_ns + BATCH_NS;
+
 		if (now_ns >= end_ns) {
 			delegation_stop(d);
 		} else if (now_ns < due_ns && d->durable < d->sent + BATCH_PARTS_MAX) {
@@ -324,8 +274,6 @@ static uint64_t take_rest(struct delegation *d, struct list *ret)
 	LOCK_GUARD(&all->lock);
 	(void)pthread_mutex_unlock(&all->order);
 	(void)make_durable(d, d->queued);
-	while (d->is_sending)
-		(void)pthread_cond_wait(&all->synced, &all->lock);
 	take_records(d, d->queued, ret);
 	return d->durable;
 }

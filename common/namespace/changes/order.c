@@ -56,7 +56,7 @@ void order_note_close(struct txn *t, NsChange *c, const NsInode *n, int64_t firs
 	c->first_closed_ns =
 		c->first_closed_ns && !edited_in_place ? MIN(c->first_closed_ns, first_ns) : first_ns;
 	c->next_closed_ns = c->next_closed_ns ? MIN(c->next_closed_ns, first_ns) : first_ns;
-	bool is_logged = is_delegated_request(t) && delegation_adopter(t, n);
+	bool is_logged = is_delegated_request(t) && t->delegation->adoptions;
 	/* The commit files that have not waited for its record are later than that; see delegations_check_commit(). */
 	c->closed_ns = is_logged ? MIN(t->now, t->delegation->granted_ns + DELEGATION_OVERDUE_NS - 1)
 				 : event_time(t);

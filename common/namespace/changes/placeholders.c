@@ -35,17 +35,17 @@ void change_add_placeholder(struct txn *t, const NsDelegation *d, const NsInode 
 	change_save(t, c);
 }
 
-/* The first grant of @d that is ordered in one of the scopes @reached, or NULL. */
-static const NsInode *grant_in(struct txn *t, const NsDelegation *d, const struct reach *reached)
+/* Whether a grant of @d is ordered in one of the scopes @reached. */
+static bool has_grant_in(struct txn *t, const NsDelegation *d, const struct reach *reached)
 {
 	for (struct scan s = grant_scan(t, d->id); scan_next(t, &s);) {
 		const NsChange *c = change_find(t, grant_placeholder_path(t, &s));
 
 		for (const struct reach *r = reached; c && r; r = r->next)
 			if (strcmp(r->scope, scope_path(c)) == 0)
-				return inode_find(t, key_number(&s.at, 1));
+				return true;
 	}
-	return NULL;
+	return false;
 }
 
 /* An overwrite and a commit file each wait for the other if that was closed first, and a record does not tell when its close was.
@@ -54,7 +54,7 @@ void delegations_check_commit(struct txn *t, char *path)
 {
 	NsChange waiter = {NS_INIT(change), .path = path, .commit = true};
 	const struct reach *reached = NULL;
-	const NsInode *awaited = NULL;
+	NsInode awaited = {NS_INIT(inode)}; /* the holder may have removed the granted one */
 
 	if (!t->totals->delegations || t->delegation || t->rename_ns)
 		return;
@@ -67,14 +67,13 @@ void delegations_check_commit(struct txn *t, char *path)
 			scope_assign(t, &waiter, path, NULL);
 			reached = scopes_reached_by(t, &waiter);
 		}
-		const NsInode *n = grant_in(t, d, reached);
-
-		if (n)
-			delegation_recall(t, d->id);
-		awaited = n ? n : awaited;
+		if (!has_grant_in(t, d, reached))
+			continue;
+		delegation_recall(t, d->id);
+		awaited.delegation = d->id;
 	}
-	if (awaited)
-		delegation_check(t, awaited);
+	if (awaited.delegation)
+		delegation_check(t, &awaited);
 }
 
 /* The change of the adopted file that the placeholder @c stands for, or NULL. */
@@ -99,11 +98,26 @@ static const NsInode *file_of_change(struct txn *t, const NsChange *c)
 	return delegation_adopter(t, n) ? NULL : n; /* that version is older than the grant */
 }
 
+/* The delegation whose record has begun @c, which then dates from its grant; else 0. */
+static uint64_t origin_of_change(struct txn *t, const NsChange *c)
+{
+	for (const char *dir = c->path; txn_has(t, NS_ADOPTIONS) && *(dir = path_parent(t, dir));) {
+		const NsChange *placeholder = change_find(t, txn_printf(t, "%s.", dir));
+
+		if (placeholder && placeholder->since_ns == c->since_ns)
+			return placeholder->delegation;
+	}
+	return 0;
+}
+
+/* A logged deletion waits too: undoing it would bring back a name that the holder may have used again. */
 bool delegation_postpones(struct txn *t, NsChange *c)
 {
-	const NsInode *n = t->totals->delegations && !c->claimed_ns ? file_of_change(t, c) : NULL;
+	bool may_wait = t->totals->delegations && !c->claimed_ns;
+	const NsInode *n = may_wait ? file_of_change(t, c) : NULL;
+	uint64_t id = n && !S_ISDIR(n->mode) ? n->delegation : c->delegation;
 	const NsDelegation *d =
-		delegation_find_active(t, n && !S_ISDIR(n->mode) ? n->delegation : c->delegation);
+		delegation_find_active(t, may_wait && !n && !id ? origin_of_change(t, c) : id);
 
 	/* Without any log, the files that did arrive are uploaded or found to be lost, so that their scope advances. */
 	if (!d || (!d->n_logs && !c->delegation && !delegation_adopter(t, n)))

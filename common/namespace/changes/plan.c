@@ -143,10 +143,12 @@ static NsChange *change_inside(struct txn *t, const NsChange *c)
 	return inner;
 }
 
-/* Whether only the private mode that @c ends may be protecting the object of @inner. */
-static bool is_protected(const NsChange *c, const NsChange *inner)
+/* Whether only the private mode that @c ends may be protecting the object of @inner, or one that it stands for. */
+static bool is_protected(struct txn *t, const NsChange *c, const NsChange *inner)
 {
-	return (inner->object || inner->claimed_ns || inner->uncertain) &&
+	const NsDelegation *d = delegation_find_active(t, inner->delegation);
+
+	return (inner->object || inner->claimed_ns || inner->uncertain || (d && d->adoptions)) &&
 	       inner->since_ns <= c->private_until_ns;
 }
 
@@ -160,7 +162,7 @@ static NsChange *change_of_protected_object(struct txn *t, const NsChange *c)
 	if (*c->cursor)
 		s.at = key_with_path(key_table(t, TABLE_CHANGE), c->cursor);
 	for (unsigned i = 0;
-	     i < PAGE_RECORDS && (inner = change_next(t, &s, c->path)) && !is_protected(c, inner);)
+	     i < PAGE_RECORDS && (inner = change_next(t, &s, c->path)) && !is_protected(t, c, inner);)
 		i++;
 	return inner;
 }
@@ -171,7 +173,7 @@ static bool skips_unprotected(struct txn *t, NsChange *c, const NsInode *target)
 	const NsChange *found =
 		target && opens_directory(c, target) ? change_of_protected_object(t, c) : NULL;
 
-	if (!found || is_protected(c, found))
+	if (!found || is_protected(t, c, found))
 		return false;
 	c->cursor = found->path;
 	return true;

@@ -33,6 +33,8 @@ static void evict_directory(struct txn *t, const struct scan *order, unsigned *b
 	struct scan s = entry_scan(t, id);
 	bool evicted = false, more;
 
+	if (txn_has(t, NS_ADOPTIONS) && delegation_covers(t, inode_get(t, id)))
+		return; /* its holder relies on the entries */
 	key_add(&s.at, (const char *)order->value.p + 1, order->value.len - 1);
 	for (; (more = scan_next(t, &s)) && *budget; --*budget)
 		evicted |= evict_file(t, inode_get(t, get_le64(s.value.p)));

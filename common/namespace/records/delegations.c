@@ -53,11 +53,26 @@ bool delegation_covers(struct txn *t, const NsInode *n)
 	return n && delegation_find_active(t, n->delegation);
 }
 
-NsDelegation *delegation_adopter(struct txn *t, const NsInode *n)
+NsDelegation *delegation_of_older_file(struct txn *t, const NsInode *n)
 {
-	NsDelegation *d = n && S_ISREG(n->mode) ? delegation_find_active(t, n->delegation) : NULL;
+	NsDelegation *d = n && !S_ISDIR(n->mode) ? delegation_find_active(t, n->delegation) : NULL;
 
 	return d && d->adoptions && n->id - d->first_inode >= d->inodes ? d : NULL;
+}
+
+static struct key grant_key(const struct txn *t, uint64_t id, uint64_t inode)
+{
+	struct key k = key_id(t, TABLE_GRANT, id);
+
+	key_add_number(&k, inode);
+	return k;
+}
+
+NsDelegation *delegation_adopter(struct txn *t, const NsInode *n)
+{
+	NsDelegation *d = delegation_of_older_file(t, n);
+
+	return d && txn_get_bytes(t, grant_key(t, d->id, n->id)).len ? d : NULL;
 }
 
 void delegation_recall(struct txn *t, uint64_t id)
@@ -86,7 +101,7 @@ static NsDelegation *recall_covering(struct txn *t, const NsInode *n)
 	NsDelegation *d = is_exempt ? NULL : delegation_find_active(t, n->delegation);
 
 	/* The upload of an earlier version under a former name can move the data, which the holder's copy does not follow. */
-	if (q->op == NS_OP(FINISH) && delegation_adopter(t, n))
+	if (q->op == NS_OP(FINISH) && delegation_of_older_file(t, n))
 		delegation_recall(t, n->delegation);
 	if (d)
 		delegation_recall(t, d->id);
@@ -103,6 +118,20 @@ void delegation_check(struct txn *t, const NsInode *n)
 	txn_fail(t, d->n_logs ? -EINPROGRESS : -EIO);
 }
 
+/* A stored file can be read again once all logs are gone, although they may have had its removal. */
+static bool has_outlived_logs(struct txn *t, const NsInode *n)
+{
+	const NsDelegation *d = delegation_of_older_file(t, n);
+
+	return d && !d->n_logs && !delegation_adopter(t, n);
+}
+
+void delegation_check_content(struct txn *t, const NsInode *n)
+{
+	if (delegation_of_older_file(t, n) && !has_outlived_logs(t, n))
+		delegation_check(t, n);
+}
+
 void delegation_check_found(struct txn *t, const NsInode *n)
 {
 	const NsDelegation *d = S_ISDIR(n->mode) ? delegation_find_active(t, n->delegation) : NULL;
@@ -110,7 +139,7 @@ void delegation_check_found(struct txn *t, const NsInode *n)
 	/* Every path below the directory leads through it. Its attributes lack only files that are still open. */
 	if (d && d->synchronous && n->delegation != t->q->delegation)
 		delegation_recall(t, d->id);
-	else if (!d || !delegation_is_overdue(t, d))
+	else if (d ? !delegation_is_overdue(t, d) : !has_outlived_logs(t, n))
 		delegation_check(t, n);
 }
 
@@ -233,10 +262,7 @@ NsInode *grant_file(struct txn *t, const struct scan *s)
 
 void grant_add(struct txn *t, uint64_t id, uint64_t inode, const char *path)
 {
-	struct key k = key_id(t, TABLE_GRANT, id);
-
-	key_add_number(&k, inode);
-	txn_put_bytes(t, k, (struct slice){path, strlen(path)});
+	txn_put_bytes(t, grant_key(t, id, inode), (struct slice){path, strlen(path)});
 }
 
 void delegation_deactivate(struct txn *t, uint64_t id)

@@ -440,6 +440,9 @@ int64_t listing_removed_ns(struct txn *t, const char *path);
 bool delegation_covers(struct txn *t, const NsInode *n);
 
 /* The same, if @n is a file that this delegation has not made. Returns the delegation, or NULL. */
+NsDelegation *delegation_of_older_file(struct txn *t, const NsInode *n);
+
+/* The same, if its holder may also write @n. */
 NsDelegation *delegation_adopter(struct txn *t, const NsInode *n);
 
 /* Recalls a delegation that covers @n, and fails with -EINPROGRESS. The second does so for the grants at or below @dir. */
@@ -448,6 +451,9 @@ void delegation_check_below(struct txn *t, const NsInode *dir);
 
 /* The same for a lookup that has found @n. An overdue one does not keep callers from the older files below its directories. */
 void delegation_check_found(struct txn *t, const NsInode *n);
+
+/* The same for reading the file @n. Accepts NULL. */
+void delegation_check_content(struct txn *t, const NsInode *n);
 
 /* The same for a listing of @dir. An adopted directory whose logs are all gone shows what is left. */
 void delegation_check_listing(struct txn *t, const NsInode *dir);

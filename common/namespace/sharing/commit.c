@@ -10,10 +10,7 @@
 
 void ns_op_content(struct txn *t)
 {
-	const NsInode *file = t->totals->delegations ? inode_find(t, t->q->inode) : NULL;
-
-	if (delegation_adopter(t, file))
-		delegation_check(t, file);
+	delegation_check_content(t, t->totals->delegations ? inode_find(t, t->q->inode) : NULL);
 	NsInode *base = t->q->prefers_base ? base_find(t, inode_find(t, t->q->inode)) : NULL;
 	NsInode *n = t->reply.inode = base ? base : links_get(t, t->q->inode);
 	const struct extents e = content_get(t, n);

@@ -8,17 +8,29 @@
 #include "common/namespace/sharing/sharing.h"
 #include "common/namespace/undo/undo.h"
 
+/* Whether the list of the request is still complete for @n. */
+static bool knows_openers(struct txn *t, const NsInode *n)
+{
+	const NsOpeners *openers = t->q->openers;
+
+	if (!txn_has(t, NS_NAMED_SURVEYS) || t->q->op != NS_OP(RELEASE) || !openers ||
+	    openers->n_nodes > NS_OPENERS_MAX)
+		return false;
+	/* No other node can open a stored file between its grant and this record, unless the logs were lost. */
+	if (txn_has(t, NS_ADOPTIONS) && is_delegated_request(t) && n->delegation == t->delegation->id)
+		return !delegation_is_overdue(t, t->delegation);
+	/* The unlink may have been undone and repeated since the list was made. */
+	return openers->unlinked_ns == n->unlinked_ns;
+}
+
 /* The lease of the unlinked file @n has ended. Destroys it, or saves it until no node has it open. */
 static void holds_retain(struct txn *t, NsInode *n, const NsLease *ended)
 {
 	/* Only the RELEASE of a lease that came with the unlink is sure to have been sent after the file's last open. */
 	bool sender_has_closed =
 		t->q->op == NS_OP(RELEASE) && !t->q->still_open && ended->renewed_ns == n->unlinked_ns;
-	const NsOpeners *openers = t->q->openers;
-	/* The unlink may have been undone and repeated since the list was made. */
-	bool names_readers = txn_has(t, NS_NAMED_SURVEYS) && t->q->op == NS_OP(RELEASE) && openers &&
-			     openers->unlinked_ns == n->unlinked_ns && openers->n_nodes <= NS_OPENERS_MAX;
-	bool may_be_open = names_readers ? holds_start_named_survey(t, n, openers, !sender_has_closed)
+	bool names_readers = knows_openers(t, n);
+	bool may_be_open = names_readers ? holds_start_named_survey(t, n, t->q->openers, !sender_has_closed)
 					 : holds_have_other_readers(t) && !is_made_by_delegation(t, n);
 
 	if (sender_has_closed && !may_be_open && !holds_exist(t, n)) {

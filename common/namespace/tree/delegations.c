@@ -1,13 +1,15 @@
 /*
  * The masters' side of delegations (docs/design/delegation.md). While one is active, only its records change the names in its
- * directories and the inodes that it has made or adopted, so they apply here as they did on the holder.
+ * directories and the inodes that it has made or been granted, so they apply here as they did on the holder.
  */
 #include <errno.h>
 #include <string.h>
 
+#include "common/base/bytes.h"
 #include "common/base/hash.h"
 #include "common/namespace/borrow.h"
 #include "common/namespace/changes/changes.h"
+#include "common/namespace/delegated_tree.h"
 #include "common/namespace/mirror/mirror.h"
 #include "common/namespace/records/records.h"
 #include "common/namespace/sharing/sharing.h"
@@ -15,6 +17,8 @@
 #include "common/namespace/undo/undo.h"
 
 #define ADOPTED_EXTENTS_MAX 4096u /* each commit rewrites all, and a recall waits for a full queue of them */
+
+#define STORED_BYTES_MAX (256u << 10) /* of the records of stored files in one reply */
 
 #define INODES_MAX 8192u
 #define INODES_MIN 64u
@@ -165,6 +169,77 @@ static void adopt_file(struct txn *t, NsDelegation *d, NsInode *n)
 	grant(t, d, n);
 }
 
+/* The holder may change the name of @n without a notice. */
+static void revoke_name(struct txn *t, const NsInode *n)
+{
+	NsCacheItem *item = txn_note(t, NS_ITEM(NAME), n->parent, n->name, true);
+
+	if (item)
+		item->is_early = true;
+}
+
+/* Whether no work of the masters or the store concerns the entry @n of the directory at @dir_path, or can come to. */
+static bool may_grant_stored_file(struct txn *t, const NsInode *n, const char *dir_path)
+{
+	if (!ns_is_plain_stored_file(n) || strcmp(n->name, ".") < 0 || delegation_covers(t, n))
+		return false;
+	const char *path = txn_printf(t, "%s%s", dir_path, n->name);
+
+	return strcmp(n->object->path, path) == 0 && !change_find(t, path) &&
+	       !policy_is_commit_file(t, path) && !borrow_first(t, path, NULL, NULL);
+}
+
+/* Grants up to Request.count stored files of @dir, beginning with @first. The holder's count of the entries lacks any file whose
+ * deletion was undone since it got the directory, so none may have changed after @until_ns. */
+static void grant_stored_files(struct txn *t, const NsDelegation *d, const NsInode *first, int64_t until_ns)
+{
+	size_t limit = MIN(t->q->count, NS_DELEGATED_FILES_MAX), bytes = 0;
+	uint64_t entries = MIN(t->reply.inode->entries, PAGE_RECORDS);
+	struct scan s = entry_scan(t, first->parent);
+
+	txn_require(t, first->ctime <= until_ns && may_grant_stored_file(t, first, t->reply.path), -EBUSY);
+	t->reply.entries = txn_alloc(t, limit * sizeof(NsInode *));
+	key_add(&s.at, first->name, strlen(first->name));
+	for (uint64_t i = 0; i < entries && t->reply.n_entries < limit && bytes < STORED_BYTES_MAX; i++) {
+		if (!scan_next(t, &s)) {
+			s = entry_scan(t, first->parent);
+			txn_require(t, scan_next(t, &s), -EIO);
+		}
+		NsInode *n = inode_get(t, get_le64(s.value.p));
+
+		if (n->ctime > until_ns || !may_grant_stored_file(t, n, t->reply.path))
+			continue;
+		n->delegation = d->id;
+		inode_save(t, n);
+		revoke_name(t, n);
+		bytes += larder__ns__inode__get_packed_size(n);
+		t->reply.entries[t->reply.n_entries++] = n;
+	}
+}
+
+/* Lets the holder remove @dir, and the stored files from the request's name on. */
+static void grant_removals(struct txn *t, const NsDelegation *d, const NsInode *dir, bool was_granted)
+{
+	const NsInode *first = *t->q->path ? entry_find(t, dir->id, t->q->path) : NULL;
+
+	revoke_name(t, dir);
+	if (first && !S_ISDIR(first->mode))
+		grant_stored_files(t, d, first, was_granted ? d->granted_ns : INT64_MAX);
+}
+
+static void grant_directory(struct txn *t, NsDelegation *d, NsInode *dir)
+{
+	t->reply.name_hashes = items_hash_names(t, dir, &t->reply.n_name_hashes);
+	if ((d->synchronous || adopts_directory(t, dir)) && t->q->path_max)
+		add_changed_names(t, t->reply.path);
+	if (adopts_directory(t, dir) && dir->delegation != d->id) {
+		d->adoptions++;
+		delegation_save(t, d);
+	}
+	grant(t, d, dir);
+	(void)txn_note(t, NS_ITEM(ABSENCES), dir->id, "", true);
+}
+
 void ns_op_delegate(struct txn *t)
 {
 	NsInode *dir = t->reply.inode = inode_get(t, t->q->inode);
@@ -175,6 +250,13 @@ void ns_op_delegate(struct txn *t)
 		adopt_file(t, d, t->reply.inode);
 		return;
 	}
+	bool removes = txn_has(t, NS_ADOPTIONS) && t->q->count, was_granted = d && dir->delegation == d->id;
+
+	if (removes && !was_granted) /* it is about to lose stored files */
+		dir->maker = 0;
+	txn_require(t,
+		    !removes || (adopts_directory(t, dir) && t->q->path_max && (was_granted || !t->q->more)),
+		    -EPERM);
 	txn_require(t,
 		    may_delegate(t, dir) && t->q->write_back && (!d || d->synchronous == t->q->synchronous) &&
 			    !dir->rights_unknown && dir->entries <= NS_DELEGATED_NAMES_MAX &&
@@ -190,15 +272,12 @@ void ns_op_delegate(struct txn *t)
 
 	delegation_add_to_reply(t, d = d ? d : begin(t, INODES_MAX));
 	t->reply.path = path_of(t, dir);
-	t->reply.name_hashes = items_hash_names(t, dir, &t->reply.n_name_hashes);
-	if ((d->synchronous || adopts_directory(t, dir)) && t->q->path_max)
-		add_changed_names(t, t->reply.path);
-	if (adopts_directory(t, dir) && dir->delegation != d->id) {
-		d->adoptions++;
-		delegation_save(t, d);
+	if (!removes || !t->q->more)
+		grant_directory(t, d, dir);
+	if (removes) {
+		txn_require(t, d->adoptions, -EPERM);
+		grant_removals(t, d, dir, was_granted);
 	}
-	grant(t, d, dir);
-	(void)txn_note(t, NS_ITEM(ABSENCES), dir->id, "", true);
 }
 
 /* A replica has sent this COMMIT without knowing whether all its holders have the blob. The writer's node does know. */
@@ -292,7 +371,8 @@ static void record_loss(struct txn *t, const NsDelegation *d)
 {
 	for (struct scan s = grant_scan(t, d->id); scan_next(t, &s);) {
 		NsChange *c = change_find(t, grant_placeholder_path(t, &s));
-		if (c && loss_record(t, c, inode_get(t, key_number(&s.at, 1))))
+		NsInode *granted = inode_find(t, key_number(&s.at, 1)); /* a record may have removed it */
+		if (c && loss_record(t, c, granted ? granted : inode_get(t, NS_ROOT)))
 			change_lose_placeholder(t, c);
 		NsInode *file = c ? grant_file(t, &s) : NULL;
 		NsChange *own = file ? change_find(t, inode_path(t, file)) : NULL;

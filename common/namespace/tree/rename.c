@@ -22,8 +22,8 @@ static void check_source_key(struct txn *t)
 		    -ENOENT);
 	txn_require(t, !e->id || (n->id == e->id && n->version == e->version), -ECANCELED);
 	txn_require(t, !is_claim(t, n), -EBADR);
-	/* A rename finishes a file, and this caller is not its writer. */
-	txn_require(t, !n->unfinished || !base_record(t, n), -ETXTBSY);
+	/* A rename finishes a file, and an S3 client is not its writer. */
+	txn_require(t, t->delegation || !n->unfinished || !base_record(t, n), -ETXTBSY);
 }
 
 struct rename tree_check_rename(struct txn *t)

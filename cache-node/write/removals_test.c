@@ -1,0 +1,529 @@
+/*
+ * Logged removals and renames of stored files in the simulated world: node 0 changes a tree that the store has, and node 1 is its
+ * replica.
+ */
+#include "cache-node/write/test_faults.h"
+#include "cache-node/write/test_power.h"
+
+#define DIRECTORIES 4u
+#define NAMES       12u /* of each; a third of them are free at first */
+#define PATHS       (DIRECTORIES * NAMES)
+
+static struct {
+	struct text files[PATHS]; /* "": absent */
+	bool is_unsure[PATHS];    /* a call on it has not returned, or has failed */
+	bool is_removed[DIRECTORIES];
+	unsigned changes, limit;
+	struct fiber *writer;
+} model;
+
+static struct text directory_of(unsigned file)
+{
+	return text_of("top/d%u", file / NAMES);
+}
+
+static struct text path_of(unsigned file)
+{
+	return text_of("%s/f%u", directory_of(file).s, file % NAMES);
+}
+
+/* As the kernel does before any call. */
+static int look_up(struct volume *v, const char *path)
+{
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+	const struct volume_name name = name_at(v, path);
+
+	return volume_lookup_with_rights(v, name.dir, name.path, &found);
+}
+
+static int list(struct volume *v, const char *path, size_t *ret_count)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	NsInode dir;
+	int r = find(v, path, &dir);
+
+	if (!r && (r = volume_list(v, dir.id, "", 0, &page)) == 0)
+		*ret_count = page->n_entries;
+	return r;
+}
+
+static void walk(unsigned node)
+{
+	must(look_up(enter(node), "top"));
+	must(list(enter(node), "top", &(size_t){0}));
+	for (unsigned i = 0; i < PATHS; i++) {
+		if (i % NAMES == 0 && look_up(enter(node), directory_of(i).s) == 0)
+			must(list(enter(node), directory_of(i).s, &(size_t){0}));
+		(void)look_up(enter(node), path_of(i).s);
+	}
+}
+
+static void start(uint32_t replicas)
+{
+	world.spec.write.mode = WRITE_BACK;
+	world.spec.write.replicas = replicas;
+	world.one_lost_reply_in = UINT64_MAX;
+	world.on_sync = power_note_sync;
+	world.store_never_stalls = true; /* or listings would expire before the first grant */
+	world_use_delegations();
+	world_store_metadata();
+	for (unsigned i = 0; i < PATHS; i++) {
+		model.files[i] = i % 3 == 2 ? text_of("%s", "") : text_of("old %u", i);
+		if (*model.files[i].s)
+			store_set(path_of(i).s, model.files[i].s, NULL, true);
+	}
+	for (unsigned i = 0; i < NODES; i++)
+		(void)look_up(enter(i), "top");
+	fiber_sleep(NS_PER_S); /* both have a session by then */
+	walk(0);
+	walk(1);
+}
+
+static int write_new(struct volume *v, const char *path, const char *text)
+{
+	struct volume_file *f = NULL;
+	int r = create_file(v, path, &f);
+
+	if (r)
+		return traced(r, "create", path, "");
+	r = append(f, text);
+	if (!r)
+		r = volume_sync_closed(f);
+	volume_close(f, true);
+	return traced(r, "write", path, text);
+}
+
+static void unlink_file(struct volume *v, unsigned file)
+{
+	model.is_unsure[file] = true;
+	must(remove_path(v, path_of(file).s, false));
+	model.files[file].s[0] = '\0';
+	model.is_unsure[file] = false;
+}
+
+static void create(struct volume *v, unsigned file)
+{
+	const struct text content = text_of("new %u", model.changes);
+
+	model.is_unsure[file] = true;
+	if (write_new(v, path_of(file).s, content.s) != 0)
+		return;
+	model.files[file] = content;
+	model.is_unsure[file] = false;
+}
+
+static void move(struct volume *v, unsigned from, unsigned to)
+{
+	model.is_unsure[from] = model.is_unsure[to] = true;
+	must(rename_path(v, path_of(from).s, path_of(to).s));
+	model.files[to] = model.files[from];
+	model.files[from].s[0] = '\0';
+	model.is_unsure[from] = model.is_unsure[to] = false;
+}
+
+static void remove_directory(struct volume *v, unsigned dir)
+{
+	bool is_sure = true;
+
+	for (unsigned i = dir * NAMES; i < (dir + 1) * NAMES; i++) {
+		is_sure &= !model.is_unsure[i];
+		if (!*model.files[i].s || model.is_unsure[i])
+			continue;
+		if (below(30) == 0)
+			require(remove_path(v, directory_of(i).s, true) == -ENOTEMPTY,
+				"a directory was removed with its files");
+		unlink_file(v, i);
+	}
+	if (!is_sure)
+		return;
+	model.is_removed[dir] = true;
+	must(remove_path(v, directory_of(dir * NAMES).s, true));
+}
+
+static void change_something(struct volume *v)
+{
+	unsigned file = (unsigned)below(PATHS), other = (unsigned)below(PATHS);
+
+	if (model.is_removed[file / NAMES]) {
+		int r = below(4) ? -ENOENT : make_directory(v, directory_of(file).s);
+
+		model.is_removed[file / NAMES] = r && r != -EEXIST;
+	} else if (model.is_unsure[file]) {
+		return;
+	} else if (!*model.files[file].s) {
+		create(v, file);
+	} else if (below(25) == 0) {
+		remove_directory(v, file / NAMES);
+	} else if (below(2) && other != file && !model.is_removed[other / NAMES] && !model.is_unsure[other]) {
+		move(v, file, other);
+	} else {
+		unlink_file(v, file);
+		if (below(2))
+			create(v, file);
+	}
+}
+
+static void *change_tree(UNUSED void *arg)
+{
+	for (; model.changes < model.limit; model.changes++) {
+		change_something(enter(0));
+		fiber_sleep((int64_t)below(NS_PER_MS));
+	}
+	return NULL;
+}
+
+/* The writer may change it meanwhile. */
+static void require_as_modeled(unsigned node, unsigned file)
+{
+	const struct text expected = model.files[file];
+	struct text read = {""};
+	unsigned changes = model.changes;
+	bool was_unsure = model.is_unsure[file];
+	int r = read_file(enter(node), path_of(file).s, &read);
+
+	if (was_unsure || (model.writer && model.writer->alive &&
+			   (changes != model.changes || model.is_unsure[file] ||
+			    strcmp(expected.s, model.files[file].s) != 0)))
+		return;
+	require(*expected.s ? !r && strcmp(read.s, expected.s) == 0 : r == -ENOENT,
+		"node %u reads %s as \"%s\" instead of \"%s\": %s", node, path_of(file).s, read.s, expected.s,
+		err_text(r));
+}
+
+static NsReply *ask_replica(NsRequest q)
+{
+	NsReply *reply = NULL;
+
+	must(volume_send(enter(1), NULL, q, &reply));
+	return reply;
+}
+
+static void flush(void)
+{
+	CLEANUP(ns_reply_free) NsReply *begun = ask_replica((NsRequest){NS_REQUEST(FLUSH)});
+
+	for (bool pending = true; pending; fiber_sleep(NS_PER_S / 2)) {
+		CLEANUP(ns_reply_free)
+		NsReply *now = ask_replica((NsRequest){NS_REQUEST(FLUSHED), .time_ns = begun->now_ns});
+
+		pending = now->pending;
+		require(fibers.now_ns - begun->now_ns < 600 * NS_PER_S, "the flush never ends: %s",
+			now->path);
+	}
+}
+
+static void require_stored_as_modeled(void)
+{
+	flush();
+	for (unsigned i = 0; i < PATHS; i++)
+		require(model.is_unsure[i] || (*model.files[i].s ? is_stored(path_of(i).s, model.files[i].s)
+								 : !object_at(path_of(i).s)),
+			"the store does not have \"%s\" at %s", model.files[i].s, path_of(i).s);
+}
+
+static void require_all_as_modeled(void)
+{
+	unsigned first = (unsigned)below(PATHS);
+
+	for (unsigned i = 0; i < PATHS; i++)
+		require_as_modeled(world.nodes[0].is_away ? 1 : (unsigned)below(NODES), (first + i) % PATHS);
+}
+
+static uint64_t delegations(void)
+{
+	CLEANUP(ns_reply_free) NsReply *poll = ask_replica((NsRequest){NS_REQUEST(POLL)});
+
+	return poll->totals->delegations;
+}
+
+static void lose_holder(void)
+{
+	fibers.current->group = 0;
+	fibers_kill(1);
+	world.nodes[0].is_away = true;
+}
+
+static void cause_fault(void)
+{
+	unsigned node = below(3) == 0;
+
+	fibers.current->group = 0;
+	switch (below(6)) {
+	case 0:
+		node_restart(node);
+		break;
+	case 1:
+		power_cut(below(2) ? 1u << node : 3);
+		break;
+	case 2:
+		fibers.frozen_until_ns[1 + node] = fibers.now_ns + (int64_t)below(20 * NS_PER_S);
+		break;
+	case 3:
+		world.nodes[0].cut_off_until_ns = fibers.now_ns + (int64_t)below(20 * NS_PER_S);
+		break;
+	case 4:
+		elect_leader();
+		break;
+	default:
+		require_as_modeled(1, (unsigned)below(PATHS));
+	}
+}
+
+/* Returns somewhere within the next changes. */
+static void begin_burst(void)
+{
+	fibers.current->group = 0;
+	model.limit = model.changes + 20;
+	model.writer = fiber_start(1, change_tree, NULL);
+	for (unsigned until = model.changes + (unsigned)below(20);
+	     model.writer->alive && model.changes < until;)
+		fiber_sleep((int64_t)below(5 * NS_PER_MS));
+}
+
+/* ---- scenarios ---- */
+
+static void random_changes(void)
+{
+	start(2);
+	world.one_lost_reply_in = below(2) ? 20 : UINT64_MAX;
+	for (unsigned round = 0; round < 4; round++) {
+		world.store_never_stalls = false;
+		begin_burst();
+		cause_fault();
+		fibers.current->group = 0;
+		fiber_join(model.writer);
+		if (below(2))
+			require_all_as_modeled();
+		require_stored_as_modeled();
+		require_all_as_modeled();
+		fiber_sleep(20 * NS_PER_S); /* longer than the pause after a recall */
+		world.store_never_stalls = true;
+		walk(0);
+		walk(1);
+	}
+	begin_burst();
+	lose_holder();
+	require_all_as_modeled();
+	require_stored_as_modeled();
+}
+
+static void tree_is_removed(void)
+{
+	size_t left = 0;
+
+	start(1 + (uint32_t)below(2));
+	uint64_t calls = world.nodes[0].calls;
+
+	for (unsigned i = 0; i < PATHS; i++) {
+		if (*model.files[i].s)
+			unlink_file(enter(0), i);
+		if (i % NAMES == NAMES - 1)
+			must(remove_path(enter(0), directory_of(i).s, true));
+	}
+	calls = world.nodes[0].calls - calls;
+	require(calls <= 5 * DIRECTORIES, "%" PRIu64 " calls to the masters", calls);
+	if (world.spec.write.replicas > 1 && below(2))
+		lose_holder();
+	must(list(enter(1), "top", &left));
+	require(!left, "%zu directories are left", left);
+	require_stored_as_modeled();
+	require(!object_at("top/d0/") && !count_objects(NULL), "objects are left");
+}
+
+/* The masters hear nothing of what follows for a while. */
+static void cut_off_holder(void)
+{
+	unlink_file(enter(0), 0);
+	require(delegations(), "nothing was delegated");
+	world.nodes[0].cut_off_until_ns = fibers.now_ns + (int64_t)below(20 * NS_PER_S);
+}
+
+static void check_commit_file(UNUSED const struct object *former)
+{
+	require(!object_at("_SUCCESS") || is_stored(path_of(1).s, model.files[1].s),
+		"the commit file has overtaken an overwrite");
+}
+
+static void commit_follows_overwrite(void)
+{
+	start(2);
+	cut_off_holder();
+	if (below(2)) {
+		move(enter(0), 3, 1);
+	} else {
+		unlink_file(enter(0), 1);
+		create(enter(0), 1);
+	}
+	if (below(3) == 0)
+		lose_holder();
+	world.check = check_commit_file;
+	world.upload_ns_per_byte = (int64_t)below(NS_PER_S);
+	must(write_new(enter(1), "_SUCCESS", "done"));
+	require_stored_as_modeled();
+	require(object_at("_SUCCESS"), "the commit file is not stored");
+}
+
+static void check_checkpoint(UNUSED const struct object *former)
+{
+	require(is_stored(path_of(1).s, "old 1") || object_at("next"),
+		"the old checkpoint went before the new one came");
+}
+
+/* The new checkpoint is closed after the grant. */
+static void deletion_follows_checkpoint(void)
+{
+	start(2);
+	unlink_file(enter(0), 0);
+	world.upload_ns_per_byte = NS_PER_S;
+	world.check = check_checkpoint;
+	must(write_new(enter(1), "next", "checkpoint"));
+	if (below(2))
+		unlink_file(enter(0), 1);
+	else
+		move(enter(0), 3, 1);
+	require_stored_as_modeled();
+}
+
+static int64_t private_since_ns;
+
+static void check_mode(UNUSED const struct object *former)
+{
+	const struct object *marker = object_at("top/");
+
+	require(!object_at(path_of(1).s) || (marker && marker->written_ns == private_since_ns),
+		"the directory was opened while the store had a deleted file");
+}
+
+static void set_mode_of_top(uint32_t mode)
+{
+	NsInode top;
+
+	must(find(enter(1), "top", &top));
+	must(volume_set_attributes(enter(1), NULL, top.id, &(NsInode){NS_INIT(inode), .mode = mode},
+				   NS_ATTR(MODE)));
+}
+
+/* The masters have no pending change below it yet. */
+static void directory_is_opened(void)
+{
+	start(2);
+	set_mode_of_top(0700);
+	flush();
+	private_since_ns = object_at("top/")->written_ns;
+	fiber_sleep(2 * NS_PER_S);
+	walk(0);
+	world.check = check_mode;
+	unlink_file(enter(0), 1);
+	world.nodes[0].cut_off_until_ns = fibers.now_ns + 20 * NS_PER_S;
+	set_mode_of_top(0755);
+	require_stored_as_modeled();
+}
+
+static void open_file_is_removed(void)
+{
+	struct volume_file *reader = NULL;
+	struct text read = {""};
+	unsigned node = (unsigned)below(NODES);
+
+	start(2);
+	if (!node)
+		unlink_file(enter(0), 0);
+	must(open_path(enter(node), path_of(1).s, false, &reader));
+	fiber_sleep((int64_t)below(2) * node * 6 * NS_PER_S); /* the open may be reported */
+	if (below(2))
+		unlink_file(enter(0), 1);
+	else
+		move(enter(0), 3, 1);
+	require(delegations(), "nothing was delegated");
+	require_stored_as_modeled();
+	fiber_sleep(30 * NS_PER_S);
+	(void)enter(node);
+	must(volume_read(reader, 0, 0, (uint8_t *)read.s, &(uint32_t){5}));
+	require(strcmp(read.s, "old 1") == 0, "the open file reads \"%s\"", read.s);
+}
+
+/* The holder comes back after the loss of its only log was accepted. */
+static void logs_are_lost(void)
+{
+	size_t count = 0;
+
+	start(1);
+	unlink_file(enter(0), 0);
+	for (unsigned i = NAMES; i < 2 * NAMES; i++)
+		if (*model.files[i].s)
+			unlink_file(enter(0), i);
+	must(remove_path(enter(0), directory_of(NAMES).s, true));
+	fiber_sleep(NS_PER_S / 2);
+	world.nodes[0].cut_off_until_ns = INT64_MAX;
+	must(remove_path(enter(0), path_of(1).s, false));
+	must(rename_path(enter(0), path_of(3).s, path_of(4).s));
+	lose_holder();
+	require(look_up(enter(1), path_of(1).s) == -EIO,
+		"a removed file is shown while the log is only away");
+	require_as_modeled(1, 2 * NAMES);
+	world.nodes[0].gone_ns = fibers.now_ns;
+	fiber_sleep(60 * NS_PER_S);
+	must(list(enter(1), "top/d0", &count));
+	require_as_modeled(1, 6);
+	require(remove_path(enter(1), path_of(6).s, false) == -EIO, "the directory takes changes");
+	(void)ns_reply_free(ask_replica((NsRequest){NS_REQUEST(DISCARD), .path = ns_text("top/d0/.")}));
+	save(enter(1), path_of(1).s, "newer");
+	save(enter(1), path_of(4).s, "newer");
+	fibers.current->group = 0;
+	world.nodes[0].cut_off_until_ns = world.nodes[0].gone_ns = 0;
+	world.nodes[0].is_away = false;
+	node_restart(0);
+	fiber_sleep(30 * NS_PER_S);
+	require_reads(0, path_of(1).s, "newer");
+	require_reads(1, path_of(4).s, "newer");
+}
+
+/* Their object stays, whether the holder has deleted or replaced the file that it knew. */
+static void others_write_the_store(void)
+{
+	start(2);
+	unlink_file(enter(0), 0);
+	for (unsigned i = 3; i <= 4; i++)
+		store_set(path_of(i).s, "theirs", NULL, true);
+	unlink_file(enter(0), 3);
+	unlink_file(enter(0), 4);
+	create(enter(0), 4);
+	converge();
+	require_reads(0, path_of(3).s, "theirs");
+	require_reads(1, path_of(4).s, "theirs");
+	require(count_objects(model.files[4].s) == 1, "the new file has no conflict copy");
+}
+
+#define SCENARIO(name, scenario, count)              \
+	static void name(UNUSED void **state)        \
+	{                                            \
+		run_some_schedules(scenario, count); \
+	}
+
+SCENARIO(all_nodes_and_the_store_follow_the_model, random_changes, SCHEDULES / 2)
+SCENARIO(removing_a_tree_needs_few_calls, tree_is_removed, SCHEDULES / 15)
+SCENARIO(a_commit_file_waits_for_a_logged_overwrite, commit_follows_overwrite, SCHEDULES / 7)
+SCENARIO(a_logged_deletion_waits_for_files_closed_since_the_grant, deletion_follows_checkpoint,
+	 SCHEDULES / 15)
+SCENARIO(a_wider_mode_waits_for_logged_deletions, directory_is_opened, SCHEDULES / 15)
+SCENARIO(an_open_file_outlives_a_logged_removal, open_file_is_removed, SCHEDULES / 7)
+SCENARIO(stored_files_outlive_the_logs_and_late_records, logs_are_lost, SCHEDULES / 15)
+SCENARIO(the_objects_of_other_writers_stay, others_write_the_store, SCHEDULES / 15)
+
+int main(int argc, char **argv)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(all_nodes_and_the_store_follow_the_model),
+		cmocka_unit_test(removing_a_tree_needs_few_calls),
+		cmocka_unit_test(a_commit_file_waits_for_a_logged_overwrite),
+		cmocka_unit_test(a_logged_deletion_waits_for_files_closed_since_the_grant),
+		cmocka_unit_test(a_wider_mode_waits_for_logged_deletions),
+		cmocka_unit_test(an_open_file_outlives_a_logged_removal),
+		cmocka_unit_test(stored_files_outlive_the_logs_and_late_records),
+		cmocka_unit_test(the_objects_of_other_writers_stay),
+	};
+
+	if (argc > 1)
+		cmocka_set_test_filter(argv[1]);
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
