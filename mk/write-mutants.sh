@@ -78,17 +78,25 @@ mutant delegation-no-order 'commit_files*' common/namespace/changes/placeholders
 mutant delegation-late-closes 'commit_files*' common/namespace/changes/order.c 's/t->delegation->granted_ns/t->now/'
 mutant delegation-blobs-collected 'the_replica*' common/namespace/records/delegations.c 's/lease & NS_DELEGATION_BITS/lease/'
 mutant delegation-deleted-names 'the_masters_create*' common/namespace/tree/delegations.c 's/dir)) && t->q->path_max/& == 1/'
-mutant delegation-not-synchronous 'an_existing_directory_outlives*' $node/sender.c 's/d->is_synchronous ? send_queued/d->id == 0 ? send_queued/'
+mutant delegation-one-log 'an_existing_directory_outlives*' $node/grant.c 's/|| replicas_node_is_alone(v)/|| v/'
 mutant delegation-no-flush 'closed_files*' cache-node/write/staging/log.c 's/fdatasync(l->fd)/fsync(l->fd)/'
 mutant delegation-no-checkpoint 'closed_files*' cache-node/write/staging/log.c 's/syncfs(fd)/fsync(fd)/'
 
 simulation=$build/cache-node/write/adoption_test.o
-mutant adoption-old-content 'a_lock*' common/namespace/sharing/commit.c 's/if (delegation_adopter(t, file))/if (delegation_adopter(t, file) \&\& false)/'
+mutant adoption-old-content 'a_lock*' common/namespace/sharing/commit.c '/delegation_check_content/d'
 mutant adoption-old-listing 'every_node*' common/namespace/tree/lookup.c '/delegation_recall_listed/d'
 mutant adoption-stale-lease 'appends*' common/namespace/sharing/leases.c 's/t->q->expected->version == n->version/n->version/'
 mutant adoption-commit-overtakes 'commit_files*' common/namespace/changes/order.c 's/if (c->commit)$/if (false)/'
 mutant adoption-lost-lock 'a_lost_lock*' cache-node/write/file/locks.c 's/return f->lease && !find_holder/return false \&\& !find_holder/'
-mutant adoption-no-pause 'a_recalled_file*' $node/grant.c 's/>= PAUSE_NS << b->demand.misses/>= 0/'
+mutant adoption-no-pause 'a_recalled_file*' $node/grant.c 's/>= PAUSE_NS << demand->misses/>= 0/'
+
+simulation=$build/cache-node/write/removals_test.o
+mutant removal-old-names 'all_nodes*' common/namespace/tree/delegations.c 's/n->name, true);/n->name, false);/'
+mutant removal-any-file 'stored_files*' common/namespace/delegated_tree.c 's/q->expected : named;/q->expected : NULL;/'
+mutant removal-backdated 'a_logged_deletion*' common/namespace/changes/order.c 's/^\tc->closed_ns = event_time(t);/\tc->closed_ns = c->since_ns;/'
+mutant removal-late-overwrite 'a_commit*' common/namespace/changes/placeholders.c 's/if (awaited.delegation)/if (false)/'
+mutant removal-opens-early 'a_wider*' common/namespace/changes/plan.c 's/(d && d->adoptions)/(d \&\& false)/'
+mutant removal-no-survey 'an_open*' common/namespace/delegated_tree.c 's/add_openers(tree, grant->openers)/add_openers(tree, \&(NsOpeners){0})/'
 
 simulation="$build/cache-node/fuse/writable/requests_test.o $fuse_wraps"
 fuse=cache-node/fuse/writable

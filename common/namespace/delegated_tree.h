@@ -11,6 +11,7 @@
 #include "common/namespace/messages.h"
 
 #define NS_DELEGATED_FILES_MAX 128u  /* stored files of one grant; each can cost every node two notices */
+#define NS_RELISTED_NAMES_MAX  4096u /* a larger directory is not listed again for the sake of a grant */
 #define DELEGATED_REQUEST_MAX  7000u /* bytes; a full batch of them fits into one request */
 
 /* As far as its record tells, whether @n can be granted for its removal. */

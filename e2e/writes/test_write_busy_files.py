@@ -9,7 +9,7 @@ import pytest
 
 from harness import own_folder, wait_for
 from test_write_bursts import requests
-from writable import Cluster, differences, flush
+from writable import Cluster, differences, files_of, flush
 
 # Prints the counter after each commit, and ends with its input. It retries as long as another node has the database locked.
 COUNTER = """
@@ -105,6 +105,42 @@ def test_journals_in_an_existing_directory_come_and_go_without_the_masters(clust
     check()
     flush(reader)
     assert differences(reader.mount / "existing", cluster.bucket / "existing") == []
+
+
+# docs/semantics.md#every-node-sees-a-closed-file
+def test_stored_files_are_renamed_replaced_and_removed_without_the_masters(cluster):
+    writer, reader = cluster.nodes
+
+    def rename(path):
+        path.rename(path.with_name(f"r{path.name}"))
+
+    def replace(path):
+        path.unlink()
+        path.write_bytes(b"new")
+
+    def calls():
+        return sum(requests(writer, operation) for operation in ("CREATE", "REMOVE", "RENAME"))
+
+    def is_mostly_logged(top, count, change, left):
+        """A busy machine can break a burst, so it gets several attempts."""
+        (writer.mount / top).mkdir()
+        for i in range(count):
+            (writer.mount / top / str(i)).write_bytes(b"old")
+        flush(writer)
+        assert len(files_of(reader.mount / top)) == count
+        before = calls()
+        for i in range(count):
+            change(writer.mount / top / str(i))
+        expected = {f"{prefix}{i}": content for i in range(count) for prefix, content in left}
+        assert [i for i in reversed(range(count)) if (reader.mount / top / str(i)).exists() != (str(i) in expected)] == []
+        used = calls() - before
+        assert files_of(reader.mount / top) == files_of(writer.mount / top) == expected
+        flush(reader)
+        assert files_of(cluster.bucket / top) == expected
+        return used <= count // 2
+
+    for change, left in (rename, [("r", b"old")]), (replace, [("", b"new")]), (os.unlink, []):
+        assert any(is_mostly_logged(f"{change.__name__}-{count}", count, change, left) for count in (80, 160, 320, 640))
 
 
 class Counter:

@@ -56,6 +56,8 @@ struct volume_hooks {
 	/* As volume_lease_end(), for such a reply. */
 	int64_t (*lease_end)(struct volume *v, uint64_t id, const NsReply *reply);
 	void (*recall_delegation)(struct volume *v, uint64_t id);
+	/* As volume_import_small(). */
+	int (*import)(struct volume *v, uint64_t dir, bool required, size_t entries_max);
 	/* Whether a blob that no file refers to is still being read. */
 	bool (*needs_blob)(struct blob_id id);
 	/* As stream_note_write() and stream_free(). */

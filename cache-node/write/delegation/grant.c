@@ -195,23 +195,35 @@ static bool has_inode(struct delegation *d, uint64_t id)
 	return delegated_tree_has(d->tree, id);
 }
 
+static int send_request(struct delegation *d, struct wanted_grant g, NsReply **ret)
+{
+	bool removes = g.kind == GRANT_REMOVALS;
+
+	return volume_send(d->volume, &(struct volume_once){0},
+			   (NsRequest){NS_REQUEST(DELEGATE), .delegation = d->id, .inode = g.inode,
+				       .lease = g.lease, .directory = g.kind != GRANT_OWN, .path = g.name,
+				       .count = removes ? NS_DELEGATED_FILES_MAX : 0,
+				       .more = removes && has_inode(d, g.inode), .logs = d->logs.names,
+				       .n_logs = d->logs.count},
+			   ret);
+}
+
 static void ask_for(struct delegation *d, struct wanted_grant g)
 {
 	CLEANUP(ns_reply_free) NsReply *grant = NULL;
-	bool removes = g.kind == GRANT_REMOVALS;
 	int64_t asked_ns = clock_boot_ns();
-	int r = volume_send(d->volume, &(struct volume_once){0},
-			    (NsRequest){NS_REQUEST(DELEGATE), .delegation = d->id, .inode = g.inode,
-					.lease = g.lease, .directory = g.kind != GRANT_OWN, .path = g.name,
-					.count = removes ? NS_DELEGATED_FILES_MAX : 0,
-					.more = removes && has_inode(d, g.inode), .logs = d->logs.names,
-					.n_logs = d->logs.count},
-			    &grant);
+	int r = send_request(d, g, &grant);
 
+	if (r && grant && grant->n_imports &&
+	    d->volume->hooks->import(d->volume, g.inode, false, NS_RELISTED_NAMES_MAX) == 0) {
+		grant = ns_reply_free(grant);
+		asked_ns = clock_boot_ns();
+		r = send_request(d, g, &grant);
+	}
 	LOCK_GUARD(&d->volume->delegations->lock);
 	if (r && grant && d->state == DELEGATION_OPEN) {
 		d->refused[hash_of_grant(g) % REFUSALS_MAX] = hash_of_grant(g);
-	} else if (r || delegated_tree_add(d->tree, grant, removes) != 0) {
+	} else if (r || delegated_tree_add(d->tree, grant, g.kind == GRANT_REMOVALS) != 0) {
 		delegation_stop(d);
 	} else if (d->state < DELEGATION_ENDING) {
 		d->state = DELEGATION_OPEN;

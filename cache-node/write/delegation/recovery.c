@@ -119,7 +119,7 @@ int delegations_receive(struct volume *v, struct slice batch)
 struct reading {
 	uint64_t id, sequence; /* up to which the masters or `records` have all */
 	uint64_t acknowledged;
-	bool has_begun, is_damaged;
+	bool has_begun, is_damaged, follows_reboot;
 	struct list records;
 };
 
@@ -134,10 +134,13 @@ static int collect_record(void *reading, const NsLogRecord *record, UNUSED struc
 	s->acknowledged = MAX(s->acknowledged, record->acknowledged);
 	if (record->sequence != s->sequence + 1 || !record->request.len)
 		return 0;
-	struct record *r = record_new(record->request.len);
+	/* Two encoded messages in a row decode as one. */
+	const NsRequest more = {NS_INIT(request), .restarted = s->follows_reboot};
+	struct record *r = record_new(record->request.len + larder__ns__request__get_packed_size(&more));
 	if (!r)
 		return -ENOMEM;
-	memcpy(r->request, record->request.data, r->len);
+	(void)larder__ns__request__pack(&more,
+					mempcpy(r->request, record->request.data, record->request.len));
 	r->sequence = ++s->sequence;
 	r->has_blob = record->blob != NULL;
 	list_push_back(&s->records, &r->link);
@@ -151,7 +154,10 @@ static int send_from_log(struct volume *v, const struct logged *d, const NsDeleg
 	bool keeps_all =
 		d->role == ROLE_REPLICA || (d->role == ROLE_HOLDER_BEFORE_REBOOT && known->adoptions &&
 					    known->state != NS_DELEGATION(ACTIVE));
-	struct reading s = {.id = d->id, .sequence = known->sequence, .acknowledged = d->sequence};
+	struct reading s = {.id = d->id,
+			    .sequence = known->sequence,
+			    .acknowledged = d->sequence,
+			    .follows_reboot = d->role == ROLE_HOLDER_BEFORE_REBOOT && known->adoptions};
 
 	list_init(&s.records);
 	(void)!write_log_sync(v, d->range); /* if that fails, its last records were not acknowledged */
@@ -164,19 +170,6 @@ static int send_from_log(struct volume *v, const struct logged *d, const NsDeleg
 	return !r && (!s.has_begun || s.is_damaged || s.acknowledged > s.sequence) ? -ERR_CORRUPT : r;
 }
 
-/* No writer has outlived a reboot, so its last writes must not follow those that others have made since the takeover. The masters
- * apply the records of an abandoned delegation only to files that are unchanged. */
-static int abandon_after_reboot(struct volume *v, const struct logged *d, const NsDelegation *known)
-{
-	CLEANUP(ns_reply_free) NsReply *reply = NULL;
-
-	if (d->role != ROLE_HOLDER_BEFORE_REBOOT || known->state != NS_DELEGATION(TAKEN_OVER) ||
-	    !known->adoptions)
-		return 0;
-	return volume_send(v, NULL, (NsRequest){NS_REQUEST(RETURN), .delegation = d->id, .exclusive = true},
-			   &reply);
-}
-
 /* A holder sends its further records also after a takeover: callers may wait for them, or the replica's last one was damaged. */
 static int settle(struct volume *v, struct logged *d)
 {
@@ -186,7 +179,7 @@ static int settle(struct volume *v, struct logged *d)
 	bool lacks_records = known && known->state != NS_DELEGATION(RETURNED) &&
 			     (known->state != NS_DELEGATION(TAKEN_OVER) || d->role != ROLE_REPLICA);
 
-	if (lacks_records && (r = abandon_after_reboot(v, d, known)) == 0)
+	if (lacks_records)
 		r = send_from_log(v, d, known);
 	if (!r && (lacks_records || !known || d->role != ROLE_REPLICA))
 		r = delegation_send_return(v, d->id, d->sequence);

@@ -252,7 +252,12 @@ struct volume_file *file_note_unlink(struct volume *v, const NsReply *reply, boo
 	(void)message_free((ProtobufCMessage *)atomic_exchange(&f->openers, openers));
 	f->unused_lease = is_new ? lease->id : 0;
 	f->orphan_lease = lease->id;
-	file_schedule(f);
+	if (reply->answered_by && is_new && !f->users) { /* that record costs less than waking a thread */
+		LOCK_GUARD(&f->op);
+		file_release_if_closed(f);
+	} else {
+		file_schedule(f);
+	}
 	return may_be_undone ? f : file_put(f);
 }
 

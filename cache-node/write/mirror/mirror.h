@@ -83,6 +83,8 @@ void volume_upload_ended(struct volume *v, const char *path);
 
 /* Lists a directory of the store. A refresh that is not @required gives up soon. */
 MUST_CHECK int volume_import(struct volume *v, uint64_t dir, bool required);
+/* As volume_import(), but -EOVERFLOW without any change if it has more than @entries_max entries. */
+MUST_CHECK int volume_import_small(struct volume *v, uint64_t dir, bool required, size_t entries_max);
 /* Brings only the entry @name of @dir up to date, from the keys of @flat where it can. Returns as volume_import_name(). */
 MUST_CHECK int volume_import_entry(struct volume *v, struct flat_listing *flat, uint64_t dir,
 				   const char *name, bool required);

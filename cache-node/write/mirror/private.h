@@ -74,8 +74,6 @@ bool store_probe_empty_prefixes(struct volume *v);
 MUST_CHECK int volume_call_flat(struct volume *v, struct flat_listing *flat, NsRequest q, NsReply **ret);
 
 /* ---- import.c ---- */
-/* As volume_import(), but -EOVERFLOW without any change if it has more than @entries_max entries. */
-MUST_CHECK int volume_import_small(struct volume *v, uint64_t dir, bool required, size_t entries_max);
 /* Brings the name that @asked is about up to date, by the cheaper of asking for it and listing its directory. 1 if it was only that
  * name, else 0 or -errno. */
 MUST_CHECK int volume_import_name(struct volume *v, struct flat_listing *flat, const NsRequest *q,

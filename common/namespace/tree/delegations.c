@@ -70,14 +70,18 @@ static char *path_of(struct txn *t, const NsInode *dir)
 	return path;
 }
 
-/* For how long the holder may deny names, here and in new directories below, without a look at the store. */
+/* For how long the holder may deny names, here and in new directories below, without a look at the store. Asks for a new
+ * listing if that would make a grant possible. */
 static int64_t lifetime_of_grant(struct txn *t, const NsInode *dir)
 {
-	int64_t ns = MIN(listing_lifetime(t, dir, NULL, NULL), NS_DELEGATION_NS);
+	int64_t listing_ns = listing_lifetime(t, dir, NULL, NULL), most_ns = NS_DELEGATION_NS;
 
 	for (size_t i = 0; i < t->q->n_lifetimes; i++)
-		ns = MIN(ns, t->q->lifetimes[i]->ns);
-	return ns;
+		most_ns = MIN(most_ns, t->q->lifetimes[i]->ns);
+	if (txn_has(t, NS_ADOPTIONS) && listing_ns < NS_SECOND && most_ns == NS_DELEGATION_NS &&
+	    dir->listed_ns && dir->entries <= NS_RELISTED_NAMES_MAX && !delegation_covers(t, dir))
+		listing_request(t, dir);
+	return MIN(listing_ns, most_ns);
 }
 
 /* A new file at a path whose deletion is pending is an overwrite, which is ordered by the exact time of its close. So the holder
@@ -309,6 +313,9 @@ bool delegation_begin_record(struct txn *t)
 			    op == NS_OP(SETATTR) || op == NS_OP(RENAME) ||
 			    ((op == NS_OP(ACQUIRE) || op == NS_OP(REMOVE)) && txn_has(t, NS_ADOPTIONS)),
 		    -EINVAL);
+	/* No writer has outlived its node's reboot, so its last writes must not follow those that others have made since. */
+	if (d && d->adoptions && d->state == NS_DELEGATION(TAKEN_OVER) && t->q->restarted)
+		d->state = NS_DELEGATION(ABANDONED);
 	t->reply.lost = !d || d->state == NS_DELEGATION(RETURNED);
 	if (d && !t->reply.lost && t->q->delegation_sequence == d->sequence + 1)
 		t->delegation = d;
@@ -404,11 +411,6 @@ static void end_synchronous(struct txn *t)
 		end(t, d, NS_DELEGATION(TAKEN_OVER));
 }
 
-static bool is_taken_from_sender(const struct txn *t, const NsDelegation *d)
-{
-	return d && d->state == NS_DELEGATION(TAKEN_OVER) && strcmp(d->node, t->q->node) == 0;
-}
-
 /* Returning an unknown one keeps a DELEGATE that is still on its way from beginning it. */
 void ns_op_return(struct txn *t)
 {
@@ -417,8 +419,6 @@ void ns_op_return(struct txn *t)
 	txn_require(t, !d || d->state == NS_DELEGATION(RETURNED) || d->sequence >= t->q->sequence, -ENODATA);
 	if (t->q->synchronous)
 		end_synchronous(t);
-	else if (t->q->exclusive && is_taken_from_sender(t, d) && d->adoptions)
-		end(t, d, NS_DELEGATION(ABANDONED));
 	else if (t->q->exclusive)
 		delegation_abandon(t, t->q->delegation);
 	else if (t->q->n_gone && d)
