@@ -96,6 +96,7 @@ mutant removal-any-file 'stored_files*' common/namespace/delegated_tree.c 's/q->
 mutant removal-backdated 'a_logged_deletion*' common/namespace/changes/order.c 's/^\tc->closed_ns = event_time(t);/\tc->closed_ns = c->since_ns;/'
 mutant removal-late-overwrite 'a_commit*' common/namespace/changes/placeholders.c 's/if (awaited.delegation)/if (false)/'
 mutant removal-opens-early 'a_wider*' common/namespace/changes/plan.c 's/(d && d->adoptions)/(d \&\& false)/'
+mutant removal-swept 'granted*' common/namespace/sweep.c 's/inode_get(t, n->parent)))$/NULL))/'
 mutant removal-no-survey 'an_open*' common/namespace/delegated_tree.c 's/add_openers(tree, grant->openers)/add_openers(tree, \&(NsOpeners){0})/'
 
 simulation="$build/cache-node/fuse/writable/requests_test.o $fuse_wraps"

@@ -478,6 +478,36 @@ static void logs_are_lost(void)
 	require_reads(1, path_of(4).s, "newer");
 }
 
+/* The records of idle files are swept while the masters are short of room. */
+static void masters_run_full(void)
+{
+	start(1);
+	unlink_file(enter(0), 0);
+	world.nodes[0].cut_off_until_ns = fibers.now_ns + 3 * NS_SWEEP_NS + 3600 * NS_PER_S;
+	move(enter(0), 1, 2);
+	uint64_t files = volume_totals(enter(1)).files;
+
+	must(namespace_set_limit(world.kv, 1));
+	fiber_sleep(world.nodes[0].cut_off_until_ns - fibers.now_ns);
+	must(namespace_set_limit(world.kv, NAMESPACE_BYTES_MAX));
+	require(volume_totals(enter(1)).files < files / 2, "nothing was swept");
+	fiber_sleep(STALL_TIMEOUT_NS);
+	require_stored_as_modeled();
+}
+
+/* Each file was confirmed by its upload, so no lookup lists the directory. */
+static void listing_has_expired(void)
+{
+	start(2);
+	fiber_sleep(7 * NS_PER_S);
+	create(enter(0), 2);
+	flush();
+	fiber_sleep(4 * NS_PER_S);
+	unlink_file(enter(0), 2);
+	require(delegations(), "nothing was delegated");
+	require_stored_as_modeled();
+}
+
 /* Their object stays, whether the holder has deleted or replaced the file that it knew. */
 static void others_write_the_store(void)
 {
@@ -508,6 +538,8 @@ SCENARIO(a_logged_deletion_waits_for_files_closed_since_the_grant, deletion_foll
 SCENARIO(a_wider_mode_waits_for_logged_deletions, directory_is_opened, SCHEDULES / 15)
 SCENARIO(an_open_file_outlives_a_logged_removal, open_file_is_removed, SCHEDULES / 7)
 SCENARIO(stored_files_outlive_the_logs_and_late_records, logs_are_lost, SCHEDULES / 15)
+SCENARIO(granted_files_are_not_swept, masters_run_full, 1)
+SCENARIO(a_listing_is_renewed_for_a_grant, listing_has_expired, SCHEDULES / 15)
 SCENARIO(the_objects_of_other_writers_stay, others_write_the_store, SCHEDULES / 15)
 
 int main(int argc, char **argv)
@@ -520,6 +552,8 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_wider_mode_waits_for_logged_deletions),
 		cmocka_unit_test(an_open_file_outlives_a_logged_removal),
 		cmocka_unit_test(stored_files_outlive_the_logs_and_late_records),
+		cmocka_unit_test(granted_files_are_not_swept),
+		cmocka_unit_test(a_listing_is_renewed_for_a_grant),
 		cmocka_unit_test(the_objects_of_other_writers_stay),
 	};
 
