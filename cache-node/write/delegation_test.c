@@ -2,6 +2,7 @@
  * Delegations and the write-ahead log in the simulated world: node 0 writes small files without pause, and node 1 is its replica.
  */
 #include "cache-node/write/lost.h"
+#include "cache-node/write/report.h"
 #include "cache-node/write/test_faults.h"
 #include "cache-node/write/test_power.h"
 
@@ -573,6 +574,13 @@ static void logged_guest_burst(void)
 	require(!volume_local_bytes(enter(0)) && !volume_local_bytes(enter(1)), "blobs or logs are left");
 }
 
+/* Reports of open files depend on their timing, and no commit waits for them. */
+static void count_awaited(void *sum, const char *operation, uint64_t count)
+{
+	if (strstr("CREATE COMMIT RELEASE REMOVE DELEGATE RETURN", operation))
+		*(uint64_t *)sum += count;
+}
+
 /* It lasts for one delegation, and long enough for a cut. */
 static void database_commits(void)
 {
@@ -584,7 +592,7 @@ static void database_commits(void)
 	world.one_lost_reply_in = UINT64_MAX;
 	world.on_sync = NULL;
 	must(create_file(enter(0), "out/db", &db));
-	uint64_t calls = world.calls;
+	uint64_t calls = 0;
 
 	for (unsigned i = 0; i < commits; i++) {
 		struct volume_file *journal = NULL;
@@ -599,8 +607,8 @@ static void database_commits(void)
 		volume_close(journal, true);
 		must(remove_path(enter(0), "out/db-journal", false));
 	}
-	calls = world.calls - calls;
-	require(calls <= commits, "%" PRIu64 " calls to the masters", calls);
+	volumes_count_requests(count_awaited, &calls);
+	require(calls <= commits / 2, "%" PRIu64 " calls to the masters", calls);
 	require(!count_objects("old page"), "a journal was stored");
 }
 
