@@ -74,7 +74,7 @@ THREAD_OWNERS = (
 NAMESPACE = "common/namespace/"
 NAMESPACE_PARTS = ("upload", "tree", "mirror", "sharing", "undo", "retired", "changes", "records")
 NAMESPACE_BASE = ("borrow", "change_status", "extents", "format", "lock_ranges", "messages", "paths", "policy", "reasons", "revalidate",
-                  "stored_xattrs", "txn", "unseen")
+                  "grants", "stored_xattrs", "txn", "unseen")
 # The first reads all tables, and the second has records of its own.
 NAMESPACE_ANY_TABLE = (NAMESPACE + "check.c", NAMESPACE + "delegated_tree.c", NAMESPACE + "txn.h")
 

@@ -92,8 +92,10 @@ mutant adoption-no-pause 'a_recalled_file*' $node/grant.c 's/>= PAUSE_NS << dema
 
 simulation=$build/cache-node/write/removals_test.o
 mutant removal-old-names 'all_nodes*' common/namespace/tree/delegations.c 's/n->name, true);/n->name, false);/'
-mutant removal-any-file 'stored_files*' common/namespace/delegated_tree.c 's/q->expected : named;/q->expected : NULL;/'
+mutant removal-any-file 'stored_files*' common/namespace/delegated_tree.c 's/q->expected_source = named;/q->expected_source = NULL;/'
 mutant removal-backdated 'a_logged_deletion*' common/namespace/changes/order.c 's/^\tc->closed_ns = event_time(t);/\tc->closed_ns = c->since_ns;/'
+mutant removal-dated-late 'a_late*' common/namespace/changes/order.c 's/? shown_time(t) : 0/? t->now : 0/'
+mutant removal-after-discard 'stored_files*' common/namespace/tree/delegations.c 's/!d->has_refusal && d->state != NS_DELEGATION(ABANDONED)/true/'
 mutant removal-late-overwrite 'a_commit*' common/namespace/changes/placeholders.c 's/if (awaited.delegation)/if (false)/'
 mutant removal-opens-early 'a_wider*' common/namespace/changes/plan.c 's/(d && d->adoptions)/(d \&\& false)/'
 mutant removal-swept 'granted*' common/namespace/sweep.c 's/inode_get(t, n->parent)))$/NULL))/'

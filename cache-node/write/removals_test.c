@@ -457,6 +457,8 @@ static void logs_are_lost(void)
 	world.nodes[0].cut_off_until_ns = INT64_MAX;
 	must(remove_path(enter(0), path_of(1).s, false));
 	must(rename_path(enter(0), path_of(3).s, path_of(4).s));
+	must(remove_path(enter(0), path_of(7).s, false));
+	must(rename_path(enter(0), path_of(9).s, path_of(11).s));
 	lose_holder();
 	require(look_up(enter(1), path_of(1).s) == -EIO,
 		"a removed file is shown while the log is only away");
@@ -467,15 +469,58 @@ static void logs_are_lost(void)
 	require_as_modeled(1, 6);
 	require(remove_path(enter(1), path_of(6).s, false) == -EIO, "the directory takes changes");
 	(void)ns_reply_free(ask_replica((NsRequest){NS_REQUEST(DISCARD), .path = ns_text("top/d0/.")}));
-	save(enter(1), path_of(1).s, "newer");
-	save(enter(1), path_of(4).s, "newer");
+	save(enter(1), path_of(9).s, "newer");
 	fibers.current->group = 0;
 	world.nodes[0].cut_off_until_ns = world.nodes[0].gone_ns = 0;
 	world.nodes[0].is_away = false;
 	node_restart(0);
 	fiber_sleep(30 * NS_PER_S);
-	require_reads(0, path_of(1).s, "newer");
-	require_reads(1, path_of(4).s, "newer");
+	require_reads(0, path_of(9).s, "newer");
+	for (unsigned i = 1; i <= 7; i += 3) /* the administrator has got these back */
+		require_as_modeled((unsigned)below(NODES), i);
+}
+
+/* The log arrives after the loss of the new checkpoint was recorded. It has the deletion of the old one. */
+static void checkpoint_is_lost(void)
+{
+	start(2);
+	world.spec.write.replicas = 1;
+	world.nodes[0].store_error = -ERR_UNREACHABLE;
+	must(write_new(enter(0), "next", "checkpoint"));
+	world.spec.write.replicas = 2;
+	unlink_file(enter(0), 0);
+	world.nodes[0].cut_off_until_ns = INT64_MAX;
+	unlink_file(enter(0), 1);
+	lose_holder();
+	world.nodes[1].cut_off_until_ns = fibers.now_ns + (int64_t)below(2) * 100 * NS_PER_S;
+	fiber_sleep((int64_t)below(2) * 50 * NS_PER_S);
+	world.nodes[0].gone_ns = fibers.now_ns;
+	fiber_sleep(300 * NS_PER_S);
+	require_reads(1, path_of(1).s, "old 1");
+}
+
+static void write_journal(void)
+{
+	must(write_new(enter(0), "top/d0/journal", "old page"));
+	fiber_sleep(100 * NS_PER_MS);
+	must(remove_path(enter(0), "top/d0/journal", false));
+}
+
+/* Each dropped file makes the deletions that have waited for it wait for its successors. */
+static void deletion_beside_journal(void)
+{
+	start(2);
+	for (unsigned i = 0, until = 5 + (unsigned)below(40); i < until; i++)
+		write_journal();
+	unlink_file(enter(1), NAMES);
+	int64_t deleted_ns = fibers.now_ns;
+
+	for (unsigned i = 0; object_at(path_of(NAMES).s); i++) {
+		write_journal();
+		if (i % 10 == 0)
+			must(write_new(enter(0), text_of("top/d0/result%u", i).s, "result"));
+		require(fibers.now_ns - deleted_ns < 30 * NS_PER_S, "the deletion starves");
+	}
 }
 
 /* The records of idle files are swept while the masters are short of room. */
@@ -540,6 +585,8 @@ SCENARIO(an_open_file_outlives_a_logged_removal, open_file_is_removed, SCHEDULES
 SCENARIO(stored_files_outlive_the_logs_and_late_records, logs_are_lost, SCHEDULES / 15)
 SCENARIO(granted_files_are_not_swept, masters_run_full, 1)
 SCENARIO(a_listing_is_renewed_for_a_grant, listing_has_expired, SCHEDULES / 15)
+SCENARIO(a_late_deletion_is_canceled_by_a_loss, checkpoint_is_lost, SCHEDULES / 15)
+SCENARIO(temporary_files_hold_no_deletion_back, deletion_beside_journal, SCHEDULES / 15)
 SCENARIO(the_objects_of_other_writers_stay, others_write_the_store, SCHEDULES / 15)
 
 int main(int argc, char **argv)
@@ -554,6 +601,8 @@ int main(int argc, char **argv)
 		cmocka_unit_test(stored_files_outlive_the_logs_and_late_records),
 		cmocka_unit_test(granted_files_are_not_swept),
 		cmocka_unit_test(a_listing_is_renewed_for_a_grant),
+		cmocka_unit_test(a_late_deletion_is_canceled_by_a_loss),
+		cmocka_unit_test(temporary_files_hold_no_deletion_back),
 		cmocka_unit_test(the_objects_of_other_writers_stay),
 	};
 

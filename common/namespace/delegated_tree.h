@@ -6,21 +6,9 @@
 #ifndef COMMON_NAMESPACE_DELEGATED_TREE_H
 #define COMMON_NAMESPACE_DELEGATED_TREE_H
 
-#include <sys/stat.h>
-
 #include "common/namespace/messages.h"
 
-#define NS_DELEGATED_FILES_MAX 128u  /* stored files of one grant; each can cost every node two notices */
-#define NS_RELISTED_NAMES_MAX  4096u /* a larger directory is not listed again for the sake of a grant */
-#define DELEGATED_REQUEST_MAX  7000u /* bytes; a full batch of them fits into one request */
-
-/* As far as its record tells, whether @n can be granted for its removal. */
-static inline bool ns_is_plain_stored_file(const NsInode *n)
-{
-	return (n->whole || S_ISLNK(n->mode)) && n->object && !n->object->spilled && !n->lease &&
-	       !n->suspended_lease && !n->link_id && !n->conflict_ns && !n->is_winner && !n->archived_ns &&
-	       !n->rights_unknown && !n->rights_pending;
-}
+#define DELEGATED_REQUEST_MAX 7000u /* bytes; a full batch of them fits into one request */
 
 struct delegated_tree;
 

@@ -7,6 +7,7 @@
 #include "cache-node/write/delegation/private.h"
 #include "common/base/hash.h"
 #include "common/base/mem.h"
+#include "common/namespace/grants.h"
 
 #define HELD_MAX   4u /* by all volumes of a worker, each with up to 12 MiB of memory */
 #define GRANTS_MAX 128u
@@ -199,6 +200,9 @@ static int send_request(struct delegation *d, struct wanted_grant g, NsReply **r
 {
 	bool removes = g.kind == GRANT_REMOVALS;
 
+	/* The cluster may have grown since the logs were chosen. */
+	if ((g.lease || g.kind != GRANT_OWN) && d->logs.count < 2 && !replicas_node_is_alone(d->volume))
+		return -EPERM;
 	return volume_send(d->volume, &(struct volume_once){0},
 			   (NsRequest){NS_REQUEST(DELEGATE), .delegation = d->id, .inode = g.inode,
 				       .lease = g.lease, .directory = g.kind != GRANT_OWN, .path = g.name,

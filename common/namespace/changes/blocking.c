@@ -17,7 +17,7 @@ static bool is_in_period(struct txn *t, const NsChange *step)
 		/* A directory that has been replaced since counts as a newer change of all its old paths. */
 		for (size_t i = 0; i < s->n_blocking; i++)
 			if (s->blocking[i]->from_ns <= MIN(order_time(t, step), r->until_ns) &&
-			    MAX(step->closed_ns, step->removed ? marker_round_of(t, step) : 0) <=
+			    MAX(change_made_ns(step), step->removed ? marker_round_of(t, step) : 0) <=
 				    s->blocking[i]->until_ns)
 				return true;
 	}

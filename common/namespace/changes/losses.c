@@ -38,7 +38,7 @@ bool loss_period_covers(struct txn *t, const NsChange *c)
 		const NsScope *s = scope_get(t, r->scope);
 		for (size_t i = 0; i + 1 < s->n_losses; i += 2)
 			if (s->losses[i] <= MIN(order_time(t, c), r->until_ns) &&
-			    c->closed_ns <= s->losses[i + 1])
+			    change_made_ns(c) <= s->losses[i + 1])
 				return true;
 	}
 	return false;

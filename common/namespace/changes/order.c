@@ -40,6 +40,11 @@ static int64_t event_time(const struct txn *t)
 	return t->rename_ns ? t->rename_ns : t->now;
 }
 
+static int64_t logged_time(const struct txn *t)
+{
+	return t->delegation && t->delegation->adoptions ? shown_time(t) : 0;
+}
+
 /* A conditional rename of a key waits for the store in WriteBack too. */
 static bool is_synchronous(const struct txn *t)
 {
@@ -60,6 +65,7 @@ void order_note_close(struct txn *t, NsChange *c, const NsInode *n, int64_t firs
 	/* The commit files that have not waited for its record are later than that; see delegations_check_commit(). */
 	c->closed_ns = is_logged ? MIN(t->now, t->delegation->granted_ns + DELEGATION_OVERDUE_NS - 1)
 				 : event_time(t);
+	c->logged_ns = logged_time(t);
 	c->kept = NULL;
 	c->lost = false;
 	c->commit = t->q->commit || policy_is_commit_file(t, c->path);
@@ -73,6 +79,7 @@ void order_note_removal(struct txn *t, NsChange *c)
 {
 	c->removed = true;
 	c->closed_ns = event_time(t);
+	c->logged_ns = logged_time(t);
 	c->kept = NULL;
 	c->lost = false;
 	c->first_closed_ns = c->next_closed_ns = 0;

@@ -98,6 +98,12 @@ NsChange *order_next(struct txn *t, struct scan *s, int64_t until_ns);
 /* @first_ns: when the file was first closed under another name, or 0. */
 void order_note_close(struct txn *t, NsChange *c, const NsInode *n, int64_t first_ns);
 
+/* When the program made @c at the earliest. A record can arrive long after the loss of its node. */
+static inline int64_t change_made_ns(const NsChange *c)
+{
+	return c->logged_ns ? MIN(c->logged_ns, c->closed_ns) : c->closed_ns;
+}
+
 /* Whether @scope has a pending overwrite or commit file that was closed between those times. */
 bool order_has_waiters(struct txn *t, const char *scope, int64_t from_ns, int64_t until_ns);
 void order_note_removal(struct txn *t, NsChange *c);

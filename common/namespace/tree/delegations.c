@@ -9,7 +9,7 @@
 #include "common/base/hash.h"
 #include "common/namespace/borrow.h"
 #include "common/namespace/changes/changes.h"
-#include "common/namespace/delegated_tree.h"
+#include "common/namespace/grants.h"
 #include "common/namespace/mirror/mirror.h"
 #include "common/namespace/records/records.h"
 #include "common/namespace/sharing/sharing.h"
@@ -326,6 +326,10 @@ bool delegation_begin_record(struct txn *t)
 	txn_require(
 		t, !t->delegation || !t->delegation->synchronous || is_delegated_request(t) || !t->q->n_blobs,
 		-ESTALE);
+	/* What was to succeed the file may not have arrived, and others may have come to rely on it. */
+	if (d && t->delegation && d->adoptions &&
+	    (op == NS_OP(REMOVE) || (op == NS_OP(RENAME) && !t->q->exclusive)))
+		txn_require(t, !d->has_refusal && d->state != NS_DELEGATION(ABANDONED), -ECANCELED);
 	if (!t->delegation && d && !t->reply.lost && op == NS_OP(COMMIT))
 		correct_copies(t);
 	return t->delegation != NULL;
@@ -334,7 +338,9 @@ bool delegation_begin_record(struct txn *t)
 void delegation_end_record(struct txn *t)
 {
 	t->delegation->sequence = t->q->delegation_sequence;
-	t->delegation->has_refusal |= t->delegation->synchronous && t->reply.error;
+	t->delegation->has_refusal |=
+		t->reply.error &&
+		(t->delegation->synchronous || (t->delegation->adoptions && t->reply.error != ENOTEMPTY));
 	delegation_save(t, t->delegation);
 	t->reply = (NsReply){NS_INIT(reply),
 			     .error = t->reply.error,
