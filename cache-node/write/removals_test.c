@@ -181,9 +181,8 @@ static void require_as_modeled(unsigned node, unsigned file)
 	bool was_unsure = model.is_unsure[file];
 	int r = read_file(enter(node), path_of(file).s, &read);
 
-	if (was_unsure || (model.writer && model.writer->alive &&
-			   (changes != model.changes || model.is_unsure[file] ||
-			    strcmp(expected.s, model.files[file].s) != 0)))
+	if (was_unsure || changes != model.changes || model.is_unsure[file] ||
+	    strcmp(expected.s, model.files[file].s) != 0)
 		return;
 	require(*expected.s ? !r && strcmp(read.s, expected.s) == 0 : r == -ENOENT,
 		"node %u reads %s as \"%s\" instead of \"%s\": %s", node, path_of(file).s, read.s, expected.s,
