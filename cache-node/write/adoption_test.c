@@ -766,6 +766,7 @@ static void only_log_is_lost(void)
 		return;
 	}
 	(void)ns_reply_free(ask_replica((NsRequest){NS_REQUEST(DISCARD), .path = ns_text(PATH "/.")}));
+	fiber_sleep(60 * NS_PER_S); /* the return to its stored version fails a writer that has just begun */
 	save(enter(1), PATH, "again");
 	fiber_sleep(60 * NS_PER_S);
 	require(is_stored(PATH, "again"), "the file stays unusable");
