@@ -29,13 +29,18 @@ static struct negative_entry *find(struct negative_entries *t, uint64_t key)
 	return NULL;
 }
 
+static bool is_remembered(int64_t until_ns, int64_t now_ns)
+{
+	return until_ns && now_ns < until_ns + REMEMBERED_NS;
+}
+
 /* NULL if the kernel may have all entries of the set. */
 static struct negative_entry *add(struct negative_entries *t, uint64_t key, uint64_t dir, int64_t now_ns)
 {
 	struct negative_entry *oldest = NULL;
 
 	for (struct negative_entry *set = set_of(t, key), *e = set; e < set + NEGATIVE_WAYS; e++)
-		if (e->until_ns <= now_ns && (!oldest || e->missed_ns < oldest->missed_ns))
+		if (!is_remembered(e->until_ns, now_ns) && (!oldest || e->missed_ns < oldest->missed_ns))
 			oldest = e;
 	if (!oldest)
 		return NULL;
@@ -72,11 +77,6 @@ void negative_entries_grant(struct negative_entries *t, struct negative_entry *e
 void negative_entries_pause(struct negative_entries *t, int64_t now_ns)
 {
 	t->paused_until_ns = now_ns + PAUSE_NS;
-}
-
-static bool is_remembered(int64_t until_ns, int64_t now_ns)
-{
-	return until_ns && now_ns < until_ns + REMEMBERED_NS;
 }
 
 static bool revoke_entry(struct negative_entries *t, struct negative_entry *e, int64_t now_ns)
