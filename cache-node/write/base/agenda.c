@@ -32,6 +32,7 @@ unsigned agenda_count_uploads(struct volume *v, int delta)
 	LOCK_GUARD(&v->base->lock);
 	if (delta < 0)
 		(void)pthread_cond_signal(&v->base->wake);
+	v->all->upload_count += (unsigned)delta;
 	return v->base->upload_count += (unsigned)delta;
 }
 

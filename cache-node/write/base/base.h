@@ -84,6 +84,7 @@ struct volumes {
 	_Atomic size_t leased_bytes;     /* of their lease caches */
 	_Atomic size_t fetched_bytes;    /* that opens have read ahead */
 	atomic_uint delegation_count;    /* that the volumes hold */
+	atomic_uint upload_count;        /* of all volumes */
 	atomic_bool started;             /* the mounts of a former worker have adopted their files */
 
 	pthread_mutex_t lock;      /* guards the next; held while a volume opens its directories */

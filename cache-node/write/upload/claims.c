@@ -12,6 +12,21 @@
 
 #define RENEWED_MAX 64u /* in one request, which has their paths */
 
+static uint32_t scaled_uploads(void)
+{
+	return upload_scale(10, UPLOADS_MIN, UPLOADS_MAX);
+}
+
+/* Each upload has buffers, so only a dataset that uploads alone may go beyond the usual number. */
+uint32_t claims_update_limit(struct volume *v)
+{
+	bool is_alone = v->all->upload_count <= agenda_count_uploads(v, 0);
+	uint32_t most = is_alone ? UINT32_MAX : scaled_uploads();
+
+	LOCK_GUARD(&v->uploader->lock);
+	return v->upload_limit = MIN(v->uploader->window.size, most);
+}
+
 int uploader_open(struct volume *v)
 {
 	v->uploader = mem_calloc(1, sizeof *v->uploader);
@@ -20,8 +35,7 @@ int uploader_open(struct volume *v)
 	(void)pthread_mutex_init(&v->uploader->lock, NULL);
 	list_init(&v->uploader->claims);
 	/* Small files mostly wait for the store, so two CPUs already keep up with twice the first window. */
-	uint32_t most = MAX(upload_scale(UPLOADS_MIN, UPLOADS_MIN, 2 * UPLOADS_MIN),
-			    upload_scale(10, UPLOADS_MIN, UPLOADS_MAX));
+	uint32_t most = MAX(upload_scale(UPLOADS_MIN, UPLOADS_MIN, 2 * UPLOADS_MIN), scaled_uploads());
 
 	v->uploader->window = (struct upload_window){.size = UPLOADS_MIN, .least = UPLOADS_MIN, .most = most};
 	return 0;

@@ -38,6 +38,10 @@ MUST_CHECK int temporaries_sweep(struct volume *v, const struct source_writer *w
 				 struct err *err);
 
 /* ---- claims.c ---- */
+
+/* Sets v->upload_limit from the window, and returns it. */
+uint32_t claims_update_limit(struct volume *v);
+
 struct claim {
 	struct list link;               /* volume_uploader.claims */
 	atomic_bool cancel;             /* the claim is lost, or its result is not wanted any more */

@@ -835,7 +835,6 @@ static void adapt_limit(const struct upload *u, int result, int64_t began_ns)
 	else if (!result && u->change->bytes <= SMALL_UPLOAD_BYTES &&
 		 (v->uploader->has_backlog || 2 * running > w->size))
 		upload_window_note(w, began_ns, clock_mono_ns(), 1);
-	v->upload_limit = w->size;
 }
 
 static void refill(struct volume *v)
@@ -920,7 +919,7 @@ int uploads_claim(struct volume *v, bool restarted)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	int64_t asked_ns = clock_boot_ns();
-	uint32_t limit = v->upload_limit, running = agenda_busy_uploads(v);
+	uint32_t limit = claims_update_limit(v), running = agenda_busy_uploads(v);
 
 	NsRequest q = {NS_REQUEST(CLAIM), .count = MIN(limit - MIN(running, limit), CLAIMED_MAX),
 		       .restarted = restarted};
