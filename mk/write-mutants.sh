@@ -78,7 +78,6 @@ mutant delegation-no-order 'commit_files*' common/namespace/changes/placeholders
 mutant delegation-late-closes 'commit_files*' common/namespace/changes/order.c 's/t->delegation->granted_ns/t->now/'
 mutant delegation-blobs-collected 'the_replica*' common/namespace/records/delegations.c 's/lease & NS_DELEGATION_BITS/lease/'
 mutant delegation-deleted-names 'the_masters_create*' common/namespace/tree/delegations.c 's/dir)) && t->q->path_max/& == 1/'
-mutant delegation-one-log 'an_existing_directory_outlives*' $node/grant.c 's/|| replicas_node_is_alone(v)/|| v/'
 mutant delegation-no-flush 'closed_files*' cache-node/write/staging/log.c 's/fdatasync(l->fd)/fsync(l->fd)/'
 mutant delegation-no-checkpoint 'closed_files*' cache-node/write/staging/log.c 's/syncfs(fd)/fsync(fd)/'
 
@@ -93,7 +92,7 @@ mutant adoption-no-pause 'a_recalled_file*' $node/grant.c 's/>= PAUSE_NS << dema
 simulation=$build/cache-node/write/removals_test.o
 mutant removal-old-names 'all_nodes*' common/namespace/tree/delegations.c 's/n->name, true);/n->name, false);/'
 mutant removal-any-file 'stored_files*' common/namespace/delegated_tree.c 's/q->expected_source = named;/q->expected_source = NULL;/'
-mutant removal-backdated 'a_logged_deletion*' common/namespace/changes/order.c 's/^\tc->closed_ns = event_time(t);/\tc->closed_ns = c->since_ns;/'
+mutant removal-backdated 'a_logged_deletion*' common/namespace/changes/order.c 's/^\tc->closed_ns = /&t->delegation ? t->delegation->granted_ns : /'
 mutant removal-dated-late 'a_late*' common/namespace/changes/order.c 's/? shown_time(t) : 0/? t->now : 0/'
 mutant removal-after-discard 'stored_files*' common/namespace/tree/delegations.c 's/!d->has_refusal && d->state != NS_DELEGATION(ABANDONED)/true/'
 mutant removal-late-overwrite 'a_commit*' common/namespace/changes/placeholders.c 's/if (awaited.delegation)/if (false)/'

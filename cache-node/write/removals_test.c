@@ -425,6 +425,7 @@ static void open_file_is_removed(void)
 	unsigned node = (unsigned)below(NODES);
 
 	start(2);
+	require_as_modeled(node, NAMES); /* a node reports its first open at once */
 	if (!node)
 		unlink_file(enter(0), 0);
 	must(open_path(enter(node), path_of(1).s, false, &reader));
