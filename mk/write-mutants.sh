@@ -91,10 +91,12 @@ mutant adoption-no-pause 'a_recalled_file*' $node/grant.c 's/>= PAUSE_NS << dema
 
 simulation=$build/cache-node/write/removals_test.o
 mutant removal-old-names 'all_nodes*' common/namespace/tree/delegations.c 's/n->name, true);/n->name, false);/'
-mutant removal-any-file 'stored_files*' common/namespace/delegated_tree.c 's/q->expected_source = named;/q->expected_source = NULL;/'
 mutant removal-backdated 'a_logged_deletion*' common/namespace/changes/order.c 's/^\tc->closed_ns = /&t->delegation ? t->delegation->granted_ns : /'
-mutant removal-dated-late 'a_late*' common/namespace/changes/order.c 's/? shown_time(t) : 0/? t->now : 0/'
-mutant removal-after-discard 'stored_files*' common/namespace/tree/delegations.c 's/!d->has_refusal && d->state != NS_DELEGATION(ABANDONED)/true/'
+mutant removal-dated-late 'a_late_deletion*' common/namespace/changes/order.c 's/? shown_time(t) : 0/? t->now : 0/'
+mutant removal-after-discard 'stored_files*' common/namespace/tree/delegations.c 's/if (!d->adoptions || op == NS_OP(RELEASE))/if (d)/'
+mutant removal-holes 'a_late_log*' common/namespace/tree/delegations.c 's/return !d->has_refusal && (/return (/'
+mutant removal-loses-mode 'a_late_deletion*' common/namespace/undo/loss.c 's/ || txn_has(t, NS_ADOPTIONS)//'
+mutant removal-unlinked-chmod 'the_holder*' common/namespace/delegated_tree.c 's/return is_kept(n);/return true;/'
 mutant removal-late-overwrite 'a_commit*' common/namespace/changes/placeholders.c 's/if (awaited.delegation)/if (false)/'
 mutant removal-opens-early 'a_wider*' common/namespace/changes/plan.c 's/(d && d->adoptions)/(d \&\& false)/'
 mutant removal-swept 'granted*' common/namespace/sweep.c 's/inode_get(t, n->parent)))$/NULL))/'

@@ -121,6 +121,8 @@ static int visit_pages(struct visitor *v, struct flat_listing *flat, uint64_t di
 	for (uint32_t count = FIRST_PAGE;; count = 0, from = next) {
 		CLEANUP(ns_reply_free) NsReply *page = NULL;
 		int r = volume_list_flat(v->tree->volume, flat, dir, from, count, &page);
+		if (!r)
+			r = volume_list_require_whole(v->tree->volume, page);
 		for (size_t i = 0; !r && i < page->n_entries; i++)
 			r = visit_child(v, path, page->entries[i]);
 		if (r || !volume_list_next(page, next))

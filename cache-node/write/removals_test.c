@@ -4,6 +4,7 @@
  */
 #include "cache-node/write/test_faults.h"
 #include "cache-node/write/test_power.h"
+#include "cache-node/write/walk.h"
 
 #define DIRECTORIES 4u
 #define NAMES       12u /* of each; a third of them are free at first */
@@ -393,12 +394,12 @@ static void check_mode(UNUSED const struct object *former)
 		"the directory was opened while the store had a deleted file");
 }
 
-static void set_mode_of_top(uint32_t mode)
+static void set_mode(const char *path, uint32_t mode)
 {
-	NsInode top;
+	NsInode n;
 
-	must(find(enter(1), "top", &top));
-	must(volume_set_attributes(enter(1), NULL, top.id, &(NsInode){NS_INIT(inode), .mode = mode},
+	must(find(enter(1), path, &n));
+	must(volume_set_attributes(enter(1), NULL, n.id, &(NsInode){NS_INIT(inode), .mode = mode},
 				   NS_ATTR(MODE)));
 }
 
@@ -406,7 +407,7 @@ static void set_mode_of_top(uint32_t mode)
 static void directory_is_opened(void)
 {
 	start(2);
-	set_mode_of_top(0700);
+	set_mode("top", 0700);
 	flush();
 	private_since_ns = object_at("top/")->written_ns;
 	fiber_sleep(2 * NS_PER_S);
@@ -414,7 +415,7 @@ static void directory_is_opened(void)
 	world.check = check_mode;
 	unlink_file(enter(0), 1);
 	world.nodes[0].cut_off_until_ns = fibers.now_ns + 20 * NS_PER_S;
-	set_mode_of_top(0755);
+	set_mode("top", 0755);
 	require_stored_as_modeled();
 }
 
@@ -442,6 +443,28 @@ static void open_file_is_removed(void)
 	require(strcmp(read.s, "old 1") == 0, "the open file reads \"%s\"", read.s);
 }
 
+static void empty_and_remove(unsigned dir)
+{
+	for (unsigned i = dir * NAMES; i < (dir + 1) * NAMES; i++)
+		if (*model.files[i].s)
+			must(remove_path(enter(0), path_of(i).s, false));
+	must(remove_path(enter(0), directory_of(dir * NAMES).s, true));
+}
+
+static void bring_holder_back(void)
+{
+	fibers.current->group = 0;
+	world.nodes[0].cut_off_until_ns = world.nodes[0].gone_ns = 0;
+	world.nodes[0].is_away = false;
+	node_restart(0);
+	fiber_sleep(30 * NS_PER_S);
+}
+
+static int descend(UNUSED void *ctx, UNUSED const char *path, UNUSED const NsInode *n)
+{
+	return WALK_DESCEND;
+}
+
 /* The holder comes back after the loss of its only log was accepted. */
 static void logs_are_lost(void)
 {
@@ -449,12 +472,11 @@ static void logs_are_lost(void)
 
 	start(1);
 	unlink_file(enter(0), 0);
-	for (unsigned i = NAMES; i < 2 * NAMES; i++)
-		if (*model.files[i].s)
-			unlink_file(enter(0), i);
-	must(remove_path(enter(0), directory_of(NAMES).s, true));
+	empty_and_remove(1);
 	fiber_sleep(NS_PER_S / 2);
 	world.nodes[0].cut_off_until_ns = INT64_MAX;
+	if (below(2))
+		must(rename_path(enter(0), path_of(10).s, path_of(8).s));
 	must(remove_path(enter(0), path_of(1).s, false));
 	must(rename_path(enter(0), path_of(3).s, path_of(4).s));
 	must(remove_path(enter(0), path_of(7).s, false));
@@ -467,16 +489,18 @@ static void logs_are_lost(void)
 	fiber_sleep(60 * NS_PER_S);
 	must(list(enter(1), "top/d0", &count));
 	require_as_modeled(1, 6);
+	must(list(enter(1), "top", &count));
+	require(count == DIRECTORIES, "a directory whose deletion was canceled is not listed");
+	require_as_modeled(1, NAMES);
+	require(volume_walk(enter(1), (ProtobufCBinaryData){0}, false, descend, NULL, &(struct err){0}) ==
+			-EIO,
+		"a job takes the tree for complete");
 	require(remove_path(enter(1), path_of(6).s, false) == -EIO, "the directory takes changes");
 	(void)ns_reply_free(ask_replica((NsRequest){NS_REQUEST(DISCARD), .path = ns_text("top/d0/.")}));
 	save(enter(1), path_of(9).s, "newer");
-	fibers.current->group = 0;
-	world.nodes[0].cut_off_until_ns = world.nodes[0].gone_ns = 0;
-	world.nodes[0].is_away = false;
-	node_restart(0);
-	fiber_sleep(30 * NS_PER_S);
+	bring_holder_back();
 	require_reads(0, path_of(9).s, "newer");
-	for (unsigned i = 1; i <= 7; i += 3) /* the administrator has got these back */
+	for (unsigned i = 1; i <= 10; i += 3) /* the administrator has got these back */
 		require_as_modeled((unsigned)below(NODES), i);
 }
 
@@ -484,19 +508,26 @@ static void logs_are_lost(void)
 static void checkpoint_is_lost(void)
 {
 	start(2);
+	set_mode("top/d1", 0700);
+	flush();
+	walk(0);
 	world.spec.write.replicas = 1;
 	world.nodes[0].store_error = -ERR_UNREACHABLE;
 	must(write_new(enter(0), "next", "checkpoint"));
 	world.spec.write.replicas = 2;
-	unlink_file(enter(0), 0);
+	empty_and_remove(0); /* which gets the parent granted */
+	must(remove_path(enter(0), path_of(NAMES).s, false));
+	model.files[NAMES].s[0] = '\0';
 	world.nodes[0].cut_off_until_ns = INT64_MAX;
-	unlink_file(enter(0), 1);
+	empty_and_remove(1);
 	lose_holder();
 	world.nodes[1].cut_off_until_ns = fibers.now_ns + (int64_t)below(2) * 100 * NS_PER_S;
 	fiber_sleep((int64_t)below(2) * 50 * NS_PER_S);
 	world.nodes[0].gone_ns = fibers.now_ns;
 	fiber_sleep(300 * NS_PER_S);
-	require_reads(1, path_of(1).s, "old 1");
+	require_as_modeled(1, 1);
+	require_as_modeled(1, NAMES + 1);
+	require(object_at("top/d1/"), "the store has lost the mode of the old checkpoint");
 }
 
 static void write_journal(void)
@@ -504,6 +535,63 @@ static void write_journal(void)
 	must(write_new(enter(0), "top/d0/journal", "old page"));
 	fiber_sleep(100 * NS_PER_MS);
 	must(remove_path(enter(0), "top/d0/journal", false));
+}
+
+/* The log returns after a discard, or after a deletion was canceled, so that the masters refuse one of its records. */
+static void late_log_has_a_journal(void)
+{
+	NsInode n;
+
+	start(1);
+	require_as_modeled(0, NAMES); /* a node's first open needs the masters */
+	unlink_file(enter(0), 0);
+	fiber_sleep(NS_PER_S / 2);
+	world.nodes[0].cut_off_until_ns = INT64_MAX;
+	bool is_discarded = below(2);
+
+	if (!is_discarded)
+		create(enter(0), 0);
+	write_journal();
+	write_journal();
+	must(remove_path(enter(0), path_of(1).s, false));
+	must(write_new(enter(0), path_of(2).s, "last"));
+	lose_holder();
+	world.nodes[0].gone_ns = fibers.now_ns;
+	fiber_sleep(60 * NS_PER_S);
+	if (is_discarded)
+		(void)ns_reply_free(
+			ask_replica((NsRequest){NS_REQUEST(DISCARD), .path = ns_text("top/d0/.")}));
+	bring_holder_back();
+	require(find(enter(1), "top/d0/journal", &n) == -ENOENT, "a journal has come without its removal");
+	require(is_discarded || has_orphan(model.files[0].s), "a closed file is lost");
+	require_as_modeled(1, 1);
+	require_as_modeled(1, 2);
+}
+
+/* As through an O_PATH descriptor. A refusal of its record would take the later ones along. */
+static void destroyed_file_is_changed(void)
+{
+	struct volume_file *reader = NULL;
+	NsInode n;
+
+	start(2);
+	unlink_file(enter(0), 0);
+	create(enter(0), 2);
+	must(find(enter(0), path_of(2).s, &n));
+	must(open_path(enter(0), path_of(2).s, false, &reader));
+	unlink_file(enter(0), 2);
+	fiber_sleep(NS_PER_S / 10);
+	volume_close(reader, false);
+	for (unsigned i = NAMES; i < NAMES + 10; i += 3) { /* the delegation stays busy */
+		fiber_sleep(NS_PER_S * 3 / 5);
+		unlink_file(enter(0), i);
+	}
+	int r = volume_set_attributes(enter(0), NULL, n.id, &(NsInode){NS_INIT(inode), .mode = 0600},
+				      NS_ATTR(MODE));
+
+	require(!r || r == -ESTALE, "chmod fails: %s", err_text(r));
+	unlink_file(enter(0), 1);
+	require_stored_as_modeled();
 }
 
 /* Each dropped file makes the deletions that have waited for it wait for its successors. */
@@ -587,6 +675,8 @@ SCENARIO(granted_files_are_not_swept, masters_run_full, 1)
 SCENARIO(a_listing_is_renewed_for_a_grant, listing_has_expired, SCHEDULES / 15)
 SCENARIO(a_late_deletion_is_canceled_by_a_loss, checkpoint_is_lost, SCHEDULES / 15)
 SCENARIO(temporary_files_hold_no_deletion_back, deletion_beside_journal, SCHEDULES / 15)
+SCENARIO(a_late_log_is_applied_without_holes, late_log_has_a_journal, SCHEDULES / 10)
+SCENARIO(the_holder_leaves_unlinked_files_to_the_masters, destroyed_file_is_changed, SCHEDULES / 10)
 SCENARIO(the_objects_of_other_writers_stay, others_write_the_store, SCHEDULES / 15)
 
 int main(int argc, char **argv)
@@ -603,6 +693,8 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_listing_is_renewed_for_a_grant),
 		cmocka_unit_test(a_late_deletion_is_canceled_by_a_loss),
 		cmocka_unit_test(temporary_files_hold_no_deletion_back),
+		cmocka_unit_test(a_late_log_is_applied_without_holes),
+		cmocka_unit_test(the_holder_leaves_unlinked_files_to_the_masters),
 		cmocka_unit_test(the_objects_of_other_writers_stay),
 	};
 

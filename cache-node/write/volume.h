@@ -153,6 +153,9 @@ MUST_CHECK int volume_list_for_lookups(struct volume *v, uint64_t dir, const cha
 /* Whether another page follows @page. It then writes the @from for that. */
 bool volume_list_next(const NsReply *page, char ret[VOLUME_CURSOR_BYTES]);
 
+/* -EIO if the directory of @page has lost changes with their nodes. Only mounts show what is left of it. */
+MUST_CHECK int volume_list_require_whole(struct volume *v, const NsReply *page);
+
 /* Whether the directory of the first @page is too long to keep all its names in memory. */
 bool volume_list_is_long(const NsReply *page);
 

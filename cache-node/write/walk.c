@@ -63,7 +63,7 @@ static void leave(struct walker *w)
 }
 
 /* -ENOENT after the last page, or if the directory was removed. */
-static int next_page(struct volume_walks *walks, struct level *l)
+static int next_page(struct walker *w, struct level *l)
 {
 	char from[VOLUME_CURSOR_BYTES] = "";
 
@@ -71,7 +71,9 @@ static int next_page(struct volume_walks *walks, struct level *l)
 		return -ENOENT;
 	l->page = ns_reply_free(l->page);
 	l->next = 0;
-	return volume_walks_list(walks, l->dir, from, &l->page);
+	int r = volume_walks_list(w->walks, l->dir, from, &l->page);
+
+	return r ? r : volume_list_require_whole(w->volume, l->page);
 }
 
 static int step(struct walker *w)
@@ -85,7 +87,7 @@ static int step(struct walker *w)
 		return (size_t)len < room ? enter(w, n) : -ENAMETOOLONG;
 	}
 	w->path[l->path_len] = '\0';
-	int r = next_page(w->walks, l);
+	int r = next_page(w, l);
 	if (r != -ENOENT)
 		return r;
 	leave(w);

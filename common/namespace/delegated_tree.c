@@ -329,6 +329,12 @@ static void note_freed_name(struct txn *t, const NsInode *former)
 			       former->mode & S_IFMT);
 }
 
+/* The masters destroy an unlinked file without a record, once it has no lease and is not open. */
+static bool is_kept(const NsInode *n)
+{
+	return !n->unlinked_ns || n->lease;
+}
+
 static void run_query(struct txn *t)
 {
 	const NsRequest *q = t->q;
@@ -345,8 +351,7 @@ static void run_query(struct txn *t)
 		require_absent(t, q->inode, q->path);
 		t->reply.error = ENOENT;
 	}
-	/* The masters destroy an unlinked file without a record, once it has no lease and is not open. */
-	txn_require(t, !t->reply.inode || !t->reply.inode->unlinked_ns || t->reply.inode->lease, -EREMOTE);
+	txn_require(t, !t->reply.inode || is_kept(t->reply.inode), -EREMOTE);
 }
 
 NsReply *delegated_tree_query(struct delegated_tree *tree, const NsRequest *q)
@@ -373,8 +378,9 @@ static void list_changed_items(struct txn *t)
 /* The mode of a directory that others have made stays with the masters. */
 static bool may_set_attributes(struct txn *t, const NsInode *n)
 {
-	return is_made_by_delegation(t, n) ||
-	       (n->maker == ns_maker(t->q->node) && S_ISDIR(n->mode) && !n->implicit);
+	if (is_made_by_delegation(t, n))
+		return is_kept(n);
+	return n->maker == ns_maker(t->q->node) && S_ISDIR(n->mode) && !n->implicit;
 }
 
 /* The end of a lease without a close may undo a rewrite. */

@@ -152,7 +152,7 @@ static int add_with_copies(struct volume *v, const struct record *r, struct name
 	return result;
 }
 
-/* This can happen to an acknowledged record only after an administrator has abandoned its delegation. */
+/* This can happen to an acknowledged record only after its logs were given up. */
 static void keep_refused(struct volume *v, const struct record *r, const NsReply *reply)
 {
 	NsRequest *q = larder__ns__request__unpack(NULL, r->len, r->request);
@@ -162,6 +162,8 @@ static void keep_refused(struct volume *v, const struct record *r, const NsReply
 	(void)volume_fail(v,
 			  "the masters refused a logged change; larder pending lists its data as an orphan",
 			  err_text(-reply->error));
+	if (q) /* its further records would be refused too */
+		delegation_recall_own(v, q->delegation);
 	for (size_t i = 0; q && i < q->n_blobs; i++)
 		(void)blob_delete(volume_blobs(v),
 				  (struct blob_id){q->blobs[i]->lease, q->blobs[i]->sequence}, orphaned);

@@ -493,6 +493,13 @@ bool volume_list_next(const NsReply *page, char ret[VOLUME_CURSOR_BYTES])
 	return page->more && (*page->to_path || page->n_entries);
 }
 
+int volume_list_require_whole(struct volume *v, const NsReply *page)
+{
+	return page->lost ? volume_fail(v, "a directory is incomplete",
+					"its newest changes were lost with their nodes; see larder lost")
+			  : 0;
+}
+
 bool volume_list_is_long(const NsReply *page)
 {
 	return page->more && (*page->to_path || page->inode->entries > VOLUME_IMPORTED_MAX);

@@ -548,6 +548,9 @@ bool change_allows_adoption(struct txn *t, const NsInode *n);
 /* Makes a change that stands for the unsent records of @d about @granted, whose @path ends in a slash. */
 void change_add_placeholder(struct txn *t, const NsDelegation *d, const NsInode *granted, const char *path);
 
+/* A record has removed the directory at the path @dir, which may have a placeholder. */
+void change_end_removed_placeholder(struct txn *t, const char *dir);
+
 /* Before something at @path takes the place of a commit file in the order: recalls the delegations with adoptions that it has
  * to wait for, and fails with -EINPROGRESS if there are any. */
 void delegations_check_commit(struct txn *t, char *path);

@@ -164,6 +164,15 @@ void change_end_placeholder(struct txn *t, const NsChange *c)
 		change_wake(t, file->path, MAX(t->now, file->touched_ns + policy_of(t)->settle_ns));
 }
 
+/* No further record concerns that directory. A lost one has a period to end, which takes the RETURN. */
+void change_end_removed_placeholder(struct txn *t, const char *dir)
+{
+	const NsChange *c = change_find(t, txn_printf(t, "%s.", dir));
+
+	if (c && !c->lost)
+		change_end_placeholder(t, c);
+}
+
 void change_lose_placeholder(struct txn *t, NsChange *c)
 {
 	bool is_of_file = !c->delegation || change_of_adopted(t, c);

@@ -186,7 +186,7 @@ void ns_op_import(struct txn *t)
 	const char *path = stand_in_store_path(t, dir);
 
 	txn_require(t, S_ISDIR(dir->mode) && path && strcmp(path, t->q->path) == 0, -ESTALE);
-	delegation_check(t, dir);
+	delegation_check_listing(t, dir);
 	reserve_check(t, path);
 	t->reply.omitted_directories = txn_alloc(t, (t->q->n_entries + 1) * sizeof(NsInode *));
 	bool has_other_names = false, was_listed = dir->listed_ns != 0;

@@ -95,9 +95,10 @@ static bool is_background(const NsRequest *q)
 static NsDelegation *recall_covering(struct txn *t, const NsInode *n)
 {
 	const NsRequest *q = t->q;
-	/* An import may also evict older files from other directories. */
+	/* An import has checked its own directory. Before format 6, it may also evict older files from others. */
 	bool is_exempt = n->delegation == q->delegation || is_delegated_request(t) || is_background(q) ||
-			 (q->ignores_delegations && !t->kv) || (q->op == NS_OP(IMPORT) && n->id != q->inode);
+			 (q->ignores_delegations && !t->kv) ||
+			 (q->op == NS_OP(IMPORT) && (n->id != q->inode || t->reply.lost));
 	NsDelegation *d = is_exempt ? NULL : delegation_find_active(t, n->delegation);
 
 	/* The upload of an earlier version under a former name can move the data, which the holder's copy does not follow. */
@@ -147,7 +148,8 @@ void delegation_check_listing(struct txn *t, const NsInode *dir)
 {
 	const NsDelegation *d = delegation_find_active(t, dir->delegation);
 
-	if (!d || d->n_logs || !d->adoptions || (dir->maker == ns_maker(d->node) && !dir->implicit))
+	t->reply.lost = d && !d->n_logs && d->adoptions && (dir->maker != ns_maker(d->node) || dir->implicit);
+	if (!t->reply.lost)
 		delegation_check(t, dir);
 }
 
@@ -188,7 +190,8 @@ static void add_paths(struct txn *t, NsDelegation *d)
 {
 	d->paths = txn_alloc(t, LISTED_MAX * sizeof *d->paths);
 	for (struct scan s = grant_scan(t, d->id); d->n_paths < LISTED_MAX && scan_next(t, &s);)
-		d->paths[d->n_paths++] = grant_placeholder_path(t, &s);
+		if (!d->adoptions || inode_find(t, key_number(&s.at, 1)))
+			d->paths[d->n_paths++] = grant_placeholder_path(t, &s);
 }
 
 void delegations_note_oldest(struct txn *t)

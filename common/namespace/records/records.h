@@ -455,7 +455,7 @@ void delegation_check_found(struct txn *t, const NsInode *n);
 /* The same for reading the file @n. Accepts NULL. */
 void delegation_check_content(struct txn *t, const NsInode *n);
 
-/* The same for a listing of @dir. An adopted directory whose logs are all gone shows what is left. */
+/* The same for a listing or an import of @dir. An adopted directory whose logs are all gone passes, with Reply.lost. */
 void delegation_check_listing(struct txn *t, const NsInode *dir);
 
 /* Recalls the entry @n of a listing if it is an adopted file. Returns whether the listing has to wait for that. */

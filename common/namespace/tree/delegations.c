@@ -302,6 +302,21 @@ static bool may_have_diverged(const NsDelegation *d)
 	return d->synchronous && (d->has_refusal || d->state != NS_DELEGATION(ACTIVE));
 }
 
+/* A log with holes would give a state that its program never had, such as a journal without its removal, or the deletion of a
+ * file without its successor. Names stay as they are once others may have come to rely on them. After a mere takeover, the callers
+ * are still waiting, and repeat what is refused. */
+static bool continues_prefix(const struct txn *t, const NsDelegation *d)
+{
+	Larder__Ns__Request__Op op = t->q->op;
+
+	if (!d->adoptions || op == NS_OP(RELEASE))
+		return true;
+	if (d->state == NS_DELEGATION(TAKEN_OVER))
+		return !d->has_refusal || (op != NS_OP(REMOVE) && op != NS_OP(RENAME));
+	return !d->has_refusal && (d->state == NS_DELEGATION(ACTIVE) ||
+				   (op != NS_OP(CREATE) && op != NS_OP(REMOVE) && op != NS_OP(RENAME)));
+}
+
 /* After a takeover the holder may still have records that it has not acknowledged. They are checked like any request. */
 bool delegation_begin_record(struct txn *t)
 {
@@ -326,10 +341,7 @@ bool delegation_begin_record(struct txn *t)
 	txn_require(
 		t, !t->delegation || !t->delegation->synchronous || is_delegated_request(t) || !t->q->n_blobs,
 		-ESTALE);
-	/* What was to succeed the file may not have arrived, and others may have come to rely on it. */
-	if (d && t->delegation && d->adoptions &&
-	    (op == NS_OP(REMOVE) || (op == NS_OP(RENAME) && !t->q->exclusive)))
-		txn_require(t, !d->has_refusal && d->state != NS_DELEGATION(ABANDONED), -ECANCELED);
+	txn_require(t, !t->delegation || continues_prefix(t, t->delegation), -ECANCELED);
 	if (!t->delegation && d && !t->reply.lost && op == NS_OP(COMMIT))
 		correct_copies(t);
 	return t->delegation != NULL;
@@ -355,7 +367,7 @@ static void remove_grants(struct txn *t, uint64_t id)
 	for (struct scan s = grant_scan(t, id); scan_next(t, &s);) {
 		const NsChange *c = change_find(t, grant_placeholder_path(t, &s));
 		txn_delete(t, s.at);
-		if (c)
+		if (c && c->delegation == id) /* its directory may have been removed, and made again */
 			change_end_placeholder(t, c);
 	}
 	delegation_deactivate(t, id);
@@ -384,8 +396,7 @@ static void record_loss(struct txn *t, const NsDelegation *d)
 {
 	for (struct scan s = grant_scan(t, d->id); scan_next(t, &s);) {
 		NsChange *c = change_find(t, grant_placeholder_path(t, &s));
-		NsInode *granted = inode_find(t, key_number(&s.at, 1)); /* a record may have removed it */
-		if (c && loss_record(t, c, granted ? granted : inode_get(t, NS_ROOT)))
+		if (c && loss_record(t, c, inode_get(t, key_number(&s.at, 1))))
 			change_lose_placeholder(t, c);
 		NsInode *file = c ? grant_file(t, &s) : NULL;
 		NsChange *own = file ? change_find(t, inode_path(t, file)) : NULL;

@@ -124,8 +124,7 @@ void ns_op_list(struct txn *t)
 	t->reply.inode = directory_get(t, t->q->inode);
 	delegation_check_listing(t, t->reply.inode);
 	t->reply.path = (t->q->importing ? stand_in_store_path : inode_path)(t, t->reply.inode);
-	/* A directory whose logs are gone cannot be imported. */
-	if (!t->q->importing && !(txn_has(t, NS_ADOPTIONS) && delegation_covers(t, t->reply.inode)))
+	if (!t->q->importing)
 		listing_need(t, t->reply.inode);
 	key_add(&s.at, t->q->path, strnlen(t->q->path, NS_NAME_MAX + 2));
 	t->reply.entries = txn_alloc(t, limit * sizeof(NsInode *));

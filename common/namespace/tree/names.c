@@ -244,6 +244,8 @@ void ns_op_remove(struct txn *t)
 		change_record_marker_deletion(t, t->reply.path);
 	change_note_unlinked(t, t->reply.path, p.found);
 	change_note_replaceable(t, t->reply.path, NULL);
+	if (t->q->directory && is_delegated_request(t) && t->reply.path)
+		change_end_removed_placeholder(t, t->reply.path);
 	delegation_note_removal(t, p.dir->id, t->reply.path);
 	tree_after_removal(t, p.dir->id);
 }

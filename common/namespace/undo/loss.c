@@ -30,7 +30,9 @@ static void cancel_deletion(struct txn *t, const NsChange *c)
 		return;
 	for (const char *path = path_parent(t, c->path); *path; path = path_parent(t, path)) {
 		const NsChange *dir = change_find(t, path);
-		if (dir && dir->action == NS_ACTION(RMDIR) && !dir->claimed_ns && !change_target(t, dir))
+		/* A logged removal has not been planned yet. */
+		if (dir && (dir->action == NS_ACTION(RMDIR) || txn_has(t, NS_ADOPTIONS)) &&
+		    !dir->claimed_ns && !change_target(t, dir))
 			change_yield(t, dir);
 	}
 }
