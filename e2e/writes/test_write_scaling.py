@@ -41,7 +41,7 @@ def test_a_large_node_sends_more_parts_at_once(origin, instance, mode):
 
 def test_two_cpus_send_more_small_files_at_once_to_a_distant_store(origin, instance):
     start(origin, instance, "WriteBack", ["--cpus", "2"])
-    origin.fault(match="PUT", delay_ms=500)
+    origin.fault(match="PUT", delay_ms=1000)
     (instance.mount / "d").mkdir()
     for i in range(200):
         (instance.mount / f"d/{i}").write_bytes(b"1")
