@@ -827,6 +827,12 @@ SCENARIO(a_file_that_stays_busy_is_uploaded, edits_never_pause, SCHEDULES / 15)
 SCENARIO(a_file_without_a_log_is_never_silently_older, only_log_is_lost, SCHEDULES / 10)
 SCENARIO(a_restore_keeps_the_logged_data, restore_during_edits, SCHEDULES / 15)
 
+static void seeds_that_have_failed(UNUSED void **state)
+{
+	run_regression_seed(second_node_appends_during_a_stall, 1783828544);
+	run_regression_seed(rewrite_is_killed, 1783828539);
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
@@ -848,6 +854,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_file_that_stays_busy_is_uploaded),
 		cmocka_unit_test(a_file_without_a_log_is_never_silently_older),
 		cmocka_unit_test(a_restore_keeps_the_logged_data),
+		cmocka_unit_test(seeds_that_have_failed),
 	};
 
 	if (argc > 1)

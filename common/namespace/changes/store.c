@@ -144,8 +144,12 @@ void change_note_sync(struct txn *t, const NsInode *n)
 	const char *path = n->few_copies ? inode_path(t, n) : NULL;
 	NsChange *c = path ? change_find(t, path) : NULL;
 
-	if (c && n->few_copies)
-		change_hurry(t, c, t->now);
+	if (!c)
+		return;
+	/* An urgent upload that is under way lacks these writes, and would leave the next one without urgency. */
+	if (txn_has(t, NS_ADOPTIONS) && c->claimed_ns && !c->error)
+		c->urgent_ns = 0;
+	change_hurry(t, c, t->now);
 }
 
 void version_release(struct txn *t, const NsVersion *v)

@@ -72,13 +72,23 @@ void ns_op_release(struct txn *t)
 		absence_forget(t, t->q->lease);
 }
 
+/* No writer outlives the reboot of its node, so what it had begun is undone before a reader there sees it. */
+static void resume_or_end(struct txn *t, uint64_t id)
+{
+	absence_resume(t, id);
+	const NsLease *lease = txn_has(t, NS_KILL_REPORTS) ? lease_find(t, id) : NULL;
+
+	if (lease && lease->boot && t->q->boot && lease->boot != t->q->boot)
+		lease_end(t, lease);
+}
+
 void ns_op_renew(struct txn *t)
 {
 	t->reply.changes = txn_alloc(t, t->q->n_changes * sizeof(NsChange *));
 	for (size_t i = 0; i < t->q->n_leases; i++) {
 		NsLease *lease = lease_find(t, t->q->leases[i]);
 		if (!lease) {
-			absence_resume(t, t->q->leases[i]);
+			resume_or_end(t, t->q->leases[i]);
 			continue;
 		}
 		lease->renewed_ns = t->now;
