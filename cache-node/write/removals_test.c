@@ -540,11 +540,15 @@ static void write_journal(void)
 /* The log returns after a discard, or after a deletion was canceled, so that the masters refuse one of its records. */
 static void late_log_has_a_journal(void)
 {
+	struct volume_file *torn = NULL;
 	NsInode n;
 
 	start(1);
 	require_as_modeled(0, NAMES); /* a node's first open needs the masters */
 	unlink_file(enter(0), 0);
+	must(create_file(enter(0), "top/d0/torn", &torn));
+	must(append(torn, "first half"));
+	must(volume_publish(torn));
 	fiber_sleep(NS_PER_S / 2);
 	world.nodes[0].cut_off_until_ns = INT64_MAX;
 	bool is_discarded = below(2);
@@ -552,6 +556,9 @@ static void late_log_has_a_journal(void)
 	if (!is_discarded)
 		create(enter(0), 0);
 	write_journal();
+	must(append(torn, ", second half"));
+	must(volume_sync_closed(torn));
+	volume_close(torn, true);
 	write_journal();
 	must(remove_path(enter(0), path_of(1).s, false));
 	must(write_new(enter(0), path_of(2).s, "last"));
@@ -566,6 +573,7 @@ static void late_log_has_a_journal(void)
 	require(is_discarded || has_orphan(model.files[0].s), "a closed file is lost");
 	require_as_modeled(1, 1);
 	require_as_modeled(1, 2);
+	require(has_orphan(", second half"), "the end of a closed file is lost");
 }
 
 /* As through an O_PATH descriptor. A refusal of its record would take the later ones along. */

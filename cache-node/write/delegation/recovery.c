@@ -153,7 +153,7 @@ static int send_from_log(struct volume *v, const struct logged *d, const NsDeleg
 	/* The last record does not say whether it was acknowledged, and the replica's copy may have been damaged. */
 	bool keeps_all =
 		d->role == ROLE_REPLICA || (d->role == ROLE_HOLDER_BEFORE_REBOOT && known->adoptions &&
-					    known->state != NS_DELEGATION(ACTIVE));
+					    (known->state != NS_DELEGATION(ACTIVE) || !known->n_logs));
 	struct reading s = {.id = d->id,
 			    .sequence = known->sequence,
 			    .acknowledged = d->sequence,

@@ -154,7 +154,10 @@ void delegation_note_removal(struct txn *t, uint64_t dir, const char *path)
 
 void change_end_placeholder(struct txn *t, const NsChange *c)
 {
-	if (c->lost && t->q->op == NS_OP(RETURN) && !t->q->exclusive)
+	const NsDelegation *d = c->lost ? delegation_find(t, c->delegation) : NULL;
+	bool stays_lost = d && d->adoptions && d->has_refusal;
+
+	if (c->lost && t->q->op == NS_OP(RETURN) && !t->q->exclusive && !stays_lost)
 		blocking_note_return(t, c);
 	change_drop(t, c->path);
 	order_wake_next(t, scope_path(c));

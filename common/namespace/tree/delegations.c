@@ -297,13 +297,24 @@ static void correct_copies(struct txn *t)
 	inode_save(t, n);
 }
 
+/* The sender may have missed its refusal, and has to keep the data as an orphan. */
+static void repeat_commit(struct txn *t, const NsDelegation *d)
+{
+	const NsBlob *b = t->q->n_blobs ? t->q->blobs[0] : NULL;
+
+	if (d->adoptions && d->has_refusal && b && !blob_find(t, (struct blob_id){b->lease, b->sequence}))
+		t->reply.error = ECANCELED;
+	else
+		correct_copies(t);
+}
+
 static bool may_have_diverged(const NsDelegation *d)
 {
 	return d->synchronous && (d->has_refusal || d->state != NS_DELEGATION(ACTIVE));
 }
 
 /* A log with holes would give a state that its program never had, such as a journal without its removal, or the deletion of a
- * file without its successor. Names stay as they are once others may have come to rely on them. After a mere takeover, the callers
+ * file without its successor. Names and modes stay once others may have come to rely on them. After a mere takeover, the callers
  * are still waiting, and repeat what is refused. */
 static bool continues_prefix(const struct txn *t, const NsDelegation *d)
 {
@@ -313,8 +324,8 @@ static bool continues_prefix(const struct txn *t, const NsDelegation *d)
 		return true;
 	if (d->state == NS_DELEGATION(TAKEN_OVER))
 		return !d->has_refusal || (op != NS_OP(REMOVE) && op != NS_OP(RENAME));
-	return !d->has_refusal && (d->state == NS_DELEGATION(ACTIVE) ||
-				   (op != NS_OP(CREATE) && op != NS_OP(REMOVE) && op != NS_OP(RENAME)));
+	return !d->has_refusal &&
+	       (d->state == NS_DELEGATION(ACTIVE) || op == NS_OP(ACQUIRE) || op == NS_OP(COMMIT));
 }
 
 /* After a takeover the holder may still have records that it has not acknowledged. They are checked like any request. */
@@ -343,7 +354,7 @@ bool delegation_begin_record(struct txn *t)
 		-ESTALE);
 	txn_require(t, !t->delegation || continues_prefix(t, t->delegation), -ECANCELED);
 	if (!t->delegation && d && !t->reply.lost && op == NS_OP(COMMIT))
-		correct_copies(t);
+		repeat_commit(t, d);
 	return t->delegation != NULL;
 }
 
@@ -396,6 +407,8 @@ static void record_loss(struct txn *t, const NsDelegation *d)
 {
 	for (struct scan s = grant_scan(t, d->id); scan_next(t, &s);) {
 		NsChange *c = change_find(t, grant_placeholder_path(t, &s));
+		if (c && c->delegation != d->id)
+			continue;
 		if (c && loss_record(t, c, inode_get(t, key_number(&s.at, 1))))
 			change_lose_placeholder(t, c);
 		NsInode *file = c ? grant_file(t, &s) : NULL;

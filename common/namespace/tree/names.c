@@ -236,6 +236,11 @@ void ns_op_remove(struct txn *t)
 		change_record_marker_deletion(t, t->reply.path);
 		return;
 	}
+	/* A deletion below it was canceled since its holder saw it empty. Those files need its mode. */
+	txn_require(t,
+		    !is_delegated_request(t) || p.found->listed_ns != LISTING_STALE ||
+			    !delegation_is_overdue(t, t->delegation),
+		    -ENOTEMPTY);
 	tree_need_for_removal(t, &p);
 	t->reply.path = inode_path(t, p.found);
 	change_prepare_removal(t, t->reply.path, p.found);
