@@ -530,6 +530,35 @@ static void checkpoint_is_lost(void)
 	require(object_at("top/d1/"), "the store has lost the mode of the old checkpoint");
 }
 
+/* The deletions below the directory have arrived, and are canceled. Only its own removal is late. */
+static void removal_of_parent_is_late(void)
+{
+	store_set("top/step/a/model", "model", NULL, true);
+	start(1);
+	must(look_up(enter(1), "top/step"));
+	set_mode("top/step", 0700);
+	flush();
+	walk(0);
+	must(look_up(enter(0), "top/step"));
+	must(list(enter(0), "top/step", &(size_t){0}));
+	must(look_up(enter(0), "top/step/a"));
+	must(list(enter(0), "top/step/a", &(size_t){0}));
+	must(look_up(enter(0), "top/step/a/model"));
+	must(remove_path(enter(0), "top/step/a/model", false));
+	must(remove_path(enter(0), "top/step/a", true));
+	empty_and_remove(0); /* which gets the parent granted */
+	fiber_sleep(NS_PER_S / 2);
+	world.nodes[0].cut_off_until_ns = INT64_MAX;
+	must(remove_path(enter(0), "top/step", true));
+	lose_holder();
+	world.nodes[0].gone_ns = fibers.now_ns;
+	fiber_sleep(60 * NS_PER_S);
+	bring_holder_back();
+	flush();
+	require(!object_at("top/step/a/model") || object_at("top/step/"),
+		"the old checkpoint has lost its mode");
+}
+
 static void write_journal(void)
 {
 	must(write_new(enter(0), "top/d0/journal", "old page"));
@@ -685,6 +714,7 @@ SCENARIO(a_late_deletion_is_canceled_by_a_loss, checkpoint_is_lost, SCHEDULES / 
 SCENARIO(temporary_files_hold_no_deletion_back, deletion_beside_journal, SCHEDULES / 15)
 SCENARIO(a_late_log_is_applied_without_holes, late_log_has_a_journal, SCHEDULES / 10)
 SCENARIO(the_holder_leaves_unlinked_files_to_the_masters, destroyed_file_is_changed, SCHEDULES / 10)
+SCENARIO(a_late_rmdir_keeps_the_mode_of_what_is_back, removal_of_parent_is_late, SCHEDULES / 15)
 SCENARIO(the_objects_of_other_writers_stay, others_write_the_store, SCHEDULES / 15)
 
 int main(int argc, char **argv)
@@ -703,6 +733,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(temporary_files_hold_no_deletion_back),
 		cmocka_unit_test(a_late_log_is_applied_without_holes),
 		cmocka_unit_test(the_holder_leaves_unlinked_files_to_the_masters),
+		cmocka_unit_test(a_late_rmdir_keeps_the_mode_of_what_is_back),
 		cmocka_unit_test(the_objects_of_other_writers_stay),
 	};
 
