@@ -1,6 +1,5 @@
 # Larder. `make help` lists the targets. Everything is built below $(B); V=1 shows the commands.
 B ?= build
-CC := $(if $(filter default,$(origin CC)),gcc,$(CC))
 PREFIX ?= /usr/local
 DESTDIR ?=
 SANITIZE ?=
@@ -23,9 +22,10 @@ export CCACHE_NOHASHDIR := 1
 endif
 
 include mk/packages.mk
+CC := $(if $(filter default,$(origin CC)),$(COMPILER),$(CC))
 
 # Why this host cannot build Larder itself, if it cannot. NATIVE=1 tries anyway.
-HOST_PROBLEM := $(if $(NATIVE),,$(shell sh mk/host-problem.sh))
+HOST_PROBLEM := $(if $(NATIVE),,$(shell sh mk/host-problem.sh $(CC)))
 ifneq ($(and $(HOST_PROBLEM),$(filter-out help clean,$(or $(MAKECMDGOALS),build))),)
 include mk/other-host.mk
 else
@@ -39,7 +39,7 @@ endif
 CPPFLAGS += -D_GNU_SOURCE -I. -isystem $(B)/gen
 # -g1 is enough for backtraces and profiles, and compiles a fifth faster than -g. The machine code is the same.
 CFLAGS ?= -O2 -g1
-BASE_CFLAGS = -std=c17 -pthread -fPIE -fno-common -ffile-prefix-map=$(CURDIR)=. $(HARDEN_CC)
+BASE_CFLAGS = -std=c23 -pthread -fPIE -fno-common -ffile-prefix-map=$(CURDIR)=. $(HARDEN_CC)
 # Developers export WERROR=1. For everyone else, a new compiler's warning must not stop the build.
 WERROR ?= $(filter true,$(CI))
 WARNINGS = $(WARN_PROBED) $(if $(filter-out 0,$(WERROR)),-Werror)

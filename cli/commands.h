@@ -4,7 +4,6 @@
 #ifndef CLI_COMMANDS_H
 #define CLI_COMMANDS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,7 +4,6 @@
 #ifndef CLI_MOMENT_H
 #define CLI_MOMENT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/err.h"

@@ -5,7 +5,6 @@
 #define CLI_NAMES_H
 
 #include <limits.h>
-#include <stdbool.h>
 
 #include "common/base/attr.h"
 #include "common/base/err.h"

@@ -8,7 +8,6 @@
 #define COMMON_ACCESS_KEYS_H
 
 #include <errno.h>
-#include <stdbool.h>
 
 #include "common/base/err.h"
 

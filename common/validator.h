@@ -7,7 +7,6 @@
 #ifndef COMMON_VALIDATOR_H
 #define COMMON_VALIDATOR_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 

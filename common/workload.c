@@ -25,8 +25,8 @@ struct row {
 	int64_t used_ns;
 };
 
-_Thread_local uint64_t workload_current;
-_Thread_local uint64_t workload_unnamed;
+thread_local uint64_t workload_current;
+thread_local uint64_t workload_unnamed;
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards the rest; a leaf */
 static struct caller callers[CALLER_SETS][CALLER_WAYS];

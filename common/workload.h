@@ -9,7 +9,6 @@
 #ifndef COMMON_WORKLOAD_H
 #define COMMON_WORKLOAD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -40,9 +39,9 @@ struct workload_row {
 };
 
 /* For whom this thread works: a number for the pair of a caller and a dataset; 0: nobody. */
-extern _Thread_local uint64_t workload_current;
+extern thread_local uint64_t workload_current;
 /* The caller whose name this thread should look up. Only workload.c uses it; the simulator needs its address. */
-extern _Thread_local uint64_t workload_unnamed;
+extern thread_local uint64_t workload_unnamed;
 
 static inline void workload_restore(const uint64_t *outer)
 {

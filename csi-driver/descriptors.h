@@ -4,7 +4,6 @@
 #ifndef CSI_DRIVER_DESCRIPTORS_H
 #define CSI_DRIVER_DESCRIPTORS_H
 
-#include <stdbool.h>
 #include <sys/stat.h>
 
 #include "common/base/attr.h"

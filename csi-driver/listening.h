@@ -4,7 +4,6 @@
 #ifndef CSI_DRIVER_LISTENING_H
 #define CSI_DRIVER_LISTENING_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "common/base/attr.h"

@@ -9,7 +9,6 @@
 #ifndef CSI_DRIVER_MOUNTER_CLIENT_H
 #define CSI_DRIVER_MOUNTER_CLIENT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

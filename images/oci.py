@@ -32,7 +32,9 @@ def libraries(path: str) -> list[str]:
     """What the loader of this machine would load for it; nothing for a static program, or a file that is none."""
     if SYSROOT:
         return cross_libraries(path)
-    found = subprocess.run(["ldd", path], capture_output=True, text=True, check=False, env={"PATH": os.environ["PATH"]})
+    # A newer compiler may have put its own libstdc++ before Debian's.
+    environment = {"PATH": os.environ["PATH"], "LD_LIBRARY_PATH": f"/lib/{os.uname().machine}-linux-gnu"}
+    found = subprocess.run(["ldd", path], capture_output=True, text=True, check=False, env=environment)
     if "=> not found" in found.stdout:
         sys.exit(f"{path}: {found.stdout}")
     return re.findall(r"(?:=> |^\s+)(/\S+) \(", found.stdout, re.M)

@@ -1,6 +1,6 @@
 # On a host that cannot build Larder, every target runs in a Debian root. `make`, `make run` and `make install` build the
 # self-contained installation there, and use it on the host.
-IN_DEBIAN = sh mk/debian-root.sh '$(BUILD_PACKAGES) $(RUN_PACKAGES) git' make $(PARALLEL) $(filter -j%,$(MAKEFLAGS)) $(MAKEOVERRIDES)
+IN_DEBIAN = sh mk/debian-root.sh '$(BUILD_PACKAGES) $(CLANG) $(RUN_PACKAGES) git' make $(PARALLEL) $(filter -j%,$(MAKEFLAGS)) $(MAKEOVERRIDES)
 FORWARDED := $(filter-out build run install uninstall,$(MAKECMDGOALS))
 .PHONY: explain build run install uninstall $(FORWARDED)
 .NOTPARALLEL:

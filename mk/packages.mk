@@ -1,13 +1,16 @@
 # What a Debian machine needs: to build and run, and what only the tests want.
-BUILD_PACKAGES := gcc make pkg-config libgrpc-dev libprotobuf-c-dev protobuf-c-compiler libfuse3-dev \
+# Larder is C23, and needs GCC 16. Debian's is older, so where that is the only one, as in the images' build, Debian's clang compiles it.
+CLANG := clang-22
+COMPILER := $(shell [ "$$(gcc -dumpversion 2>/dev/null | cut -d. -f1)" -ge 16 ] 2>/dev/null && echo gcc || echo $(CLANG))
+BUILD_PACKAGES := $(sort gcc $(COMPILER)) make pkg-config libgrpc-dev libprotobuf-c-dev protobuf-c-compiler libfuse3-dev \
 	libcjson-dev libyaml-dev libssl-dev libcurl4-openssl-dev libexpat1-dev zlib1g-dev libmicrohttpd-dev liburing-dev ca-certificates \
 	libnghttp2-dev libkrb5-dev libgnutls28-dev libunistring-dev libldap-dev librocksdb-dev libfabric-dev
 RUN_PACKAGES := python3 python3-venv iproute2 fuse3
 TEST_PACKAGES := libcmocka-dev fio curl git e2fsprogs xfsprogs nginx-light openssl rsync iproute2 nftables libfaketime \
 	libltdl7 libwrap0 util-linux-extra mold
 # Lint, and the parts of `make test-all`.
-DEVELOPER_PACKAGES := ccache clang clang-tidy clang-format cppcheck shellcheck codespell universal-ctags libclang-rt-dev debootstrap \
-	python3-pytest python3-boto3 buildah
+DEVELOPER_PACKAGES := ccache $(CLANG) clang-tidy-22 clang-format-22 cppcheck shellcheck codespell universal-ctags libclang-rt-22-dev \
+	debootstrap python3-pytest python3-boto3 buildah
 # Only the benchmarks: a peer to stand beside.
 BENCH_PACKAGES := iperf3 wrk iproute2 curl nginx-light openssl s3fs fuse3 util-linux-extra
 # And one more in the long proofs: Alluxio, whose jars Maven fetches.

@@ -93,7 +93,7 @@ TEST_SRCS := $(wildcard common/*/*/*_test.c cache-node/*/*/*_test.c \
 TESTS := $(TEST_SRCS:%.c=$(B)/%)
 part_of = $(B)/$(firstword $(subst /, ,$(patsubst $(B)/%,%,$(1)))).a
 # mold links the many test programs three times as fast as GNU ld. The shipped programs keep the default linker.
-TEST_LINKER := $(and $(filter gcc,$(CC)),$(shell command -v ld.mold),-fuse-ld=mold -Xlinker --no-threads)
+TEST_LINKER := $(and $(if $(SYSROOT),,1),$(shell command -v ld.mold),-fuse-ld=mold -Xlinker --no-threads)
 .SECONDEXPANSION:
 $(TESTS): $(B)/%: $(B)/%.o $$(call part_of,$$@) $(B)/common.a
 	$(call link,$(TEST_LINKER) $(WRAPS) -lcmocka -lm)

@@ -6,13 +6,13 @@ HOST_ARCH := $(if $(filter aarch64,$(shell uname -m)),arm64,amd64)
 ARM64_ROOT := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/larder/sysroot-arm64
 ARM64_MAKE = SYSROOT=$(ARM64_ROOT) PKG_CONFIG_SYSROOT_DIR=$(ARM64_ROOT) \
 	PKG_CONFIG_LIBDIR=$(ARM64_ROOT)/usr/lib/aarch64-linux-gnu/pkgconfig:$(ARM64_ROOT)/usr/share/pkgconfig \
-	$(MAKE) $(PARALLEL) B=$(B)/arm64 CC=aarch64-linux-gnu-gcc
+	$(MAKE) $(PARALLEL) B=$(B)/arm64 CC='$(CLANG) --target=aarch64-linux-gnu'
 ifneq ($(SYSROOT),)
 BASE_CFLAGS += --sysroot=$(SYSROOT)
 endif
 
 arm64-tools:
-	@sh mk/deps.sh $(BUILD_PACKAGES) gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user
+	@sh mk/deps.sh $(BUILD_PACKAGES) $(CLANG) gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user
 	@sh mk/sysroot.sh $(ARM64_ROOT) arm64 $(filter %-dev,$(BUILD_PACKAGES)) libcmocka-dev
 images-arm64: arm64-tools
 	+@$(ARM64_MAKE) images

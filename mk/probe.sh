@@ -10,8 +10,8 @@ echo 'int main(void) { return 0; }' >"$dir/t.c"
 
 try() { # KIND FLAG: 0 when the compiler takes FLAG without a word
 	case $1 in
-	cc) "$cc" -Werror "$2" -c -o "$dir/t.o" "$dir/t.c" 2>/dev/null ;;
-	ld) "$cc" -Werror "$2" -o "$dir/t" "$dir/t.c" 2>/dev/null ;;
+	cc) $cc -Werror "$2" -c -o "$dir/t.o" "$dir/t.c" 2>/dev/null ;;
+	ld) $cc -Werror "$2" -o "$dir/t" "$dir/t.c" 2>/dev/null ;;
 	esac
 }
 
@@ -33,7 +33,7 @@ collect() { # KIND FLAG...: prints those taken, notes the others
 	collect cc -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wsign-conversion -Wstrict-prototypes \
 		-Wmissing-prototypes -Wold-style-definition -Wwrite-strings -Wcast-align \
 		-Wpointer-arith -Wformat=2 -Wundef -Wvla -Wimplicit-fallthrough -Wnull-dereference -Wdouble-promotion
-	case $("$cc" --version | head -n 1) in
+	case $($cc --version | head -n 1) in
 	*clang*) collect cc -Wcomma -Wshorten-64-to-32 -Wno-gnu-zero-variadic-macro-arguments ;;
 	# Not by clang: it looks into the macros of protobuf-c 1.5, whose empty strings drop a const.
 	*) collect cc -Wcast-qual -Wlogical-op -Wduplicated-cond -Wduplicated-branches -Wformat-signedness -Wno-format-truncation ;;

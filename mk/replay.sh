@@ -13,7 +13,7 @@ rm -rf "$dir"
 mkdir -p "$dir"
 
 compile() { # SOURCE-TREE BUILD PROGRAM
-	gcc -O1 -D_GNU_SOURCE -I"$1" -o "$3" mk/replay_main.c "$2/common.a" -lprotobuf-c -lcrypto -lz -pthread
+	"$CC" -std=c23 -O1 -D_GNU_SOURCE -I"$1" -o "$3" mk/replay_main.c "$2/common.a" -lprotobuf-c -lcrypto -lz -pthread
 }
 
 record() { # FORMAT SIMULATION...

@@ -2,7 +2,7 @@
 PROBE_NOTES ?= 1
 $(B)/config.mk: mk/probe.sh Makefile
 	@mkdir -p $(@D)
-	$(Q)sh mk/probe.sh $(CC) $@ $(if $(PROBE_NOTES),,>/dev/null)
+	$(Q)sh mk/probe.sh '$(CC)' $@ $(if $(PROBE_NOTES),,>/dev/null)
 
 # Objects: headers are tracked by the compiler; a change of flags rebuilds by $(B)/flags.
 FLAGS_NOW = $(CC) $(CPPFLAGS) $(CFLAGS) $(BASE_CFLAGS) $(WARNINGS) $(BASE_LDFLAGS)

@@ -37,8 +37,8 @@ run_make() { # TARGET and variables
 }
 
 planted() {
-	run_make fuzzers B="$build/fuzz" CC=clang FUZZER=1
-	run_make planted B="$build/fuzz" CC=clang FUZZER=1 PLANTED_SECONDS=120
+	run_make fuzzers B="$build/fuzz" CC=clang-22 FUZZER=1
+	run_make planted B="$build/fuzz" CC=clang-22 FUZZER=1 PLANTED_SECONDS=120
 }
 
 restart() {

@@ -101,7 +101,7 @@ ONLY ?=
 FUZZERS := $(if $(ONLY),$(foreach n,$(ONLY),$(filter %/$(n)_fuzz,$(FUZZ_REPLAYS))),$(FUZZ_REPLAYS))
 FUZZ_JOBS ?= 1
 fuzz:
-	@$(MAKE) --no-print-directory fuzzers CC=clang B=$(B)/fuzz FUZZER=1
+	@$(MAKE) --no-print-directory fuzzers CC=$(CLANG) B=$(B)/fuzz FUZZER=1
 	@sh mk/fuzz.sh $(B)/fuzz $(SECONDS) $(SEED) $(FUZZ_JOBS) $(FUZZERS:$(B)/%=$(B)/fuzz/%)
 fuzzers: $(FUZZERS)
 

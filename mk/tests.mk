@@ -33,7 +33,7 @@ check-asan planted-asan: %-asan:
 check-tsan:
 	@TEST_SECONDS=1500 $(MAKE) $(PARALLEL) check B=$(B)/tsan SANITIZE=thread
 check-clang:
-	@$(MAKE) $(PARALLEL) check B=$(B)/clang CC=clang
+	@$(MAKE) $(PARALLEL) check B=$(B)/clang CC=$(CLANG)
 
 # `check` runs only a quarter of the seeds of these simulations.
 WRITE_SIMS := $(VOLUME_SIMS) $(B)/cache-node/fuse/writable/requests_test
@@ -47,7 +47,7 @@ TEST_CI += replay
 TEST_ALL += replay
 .PHONY: replay
 replay: $(filter-out %/fleet_test %/scale_test %/eviction_test,$(WRITE_SIMS))
-	@sh mk/replay.sh $(B) $(SEED) $(REPLAY_HISTORIES) $^
+	@CC=$(CC) sh mk/replay.sh $(B) $(SEED) $(REPLAY_HISTORIES) $^
 
 SEED_ROUNDS ?= 10
 .PHONY: write-sim-fresh
@@ -112,10 +112,10 @@ test-fleet: build
 
 tidy: $(PB_HEADERS)
 	@python3 mk/tidy_test.py 2>$(B)/tidy_test.log || { cat $(B)/tidy_test.log; exit 1; }
-	@python3 mk/tidy.py --build $(B)
+	@CC=$(CC) python3 mk/tidy.py --build $(B)
 SINCE ?= origin/main
 tidy-changed: $(PB_HEADERS)
-	@python3 mk/tidy.py --build $(B) $(or $(FILES),--since $(SINCE))
+	@CC=$(CC) python3 mk/tidy.py --build $(B) $(or $(FILES),--since $(SINCE))
 
 # Sources against real servers, emulators and the Hugging Face Hub. SEED=N repeats a run.
 TEST_ALL += test-stores

@@ -13,8 +13,9 @@ import subprocess
 import sys
 
 PKGS = "libcurl libcjson fuse3 openssl yaml-0.1 expat libprotobuf-c libmicrohttpd".split()
-# What they find differs between versions, so they are judged where their answers were looked at: on Debian 12.
-JUDGES = {"clang-format": "14.", "clang-tidy": "14.", "cppcheck": "2.10"}
+CLANG, CLANG_FORMAT, CLANG_TIDY = "clang-22", "clang-format-22", "clang-tidy-22"
+# What it finds differs between versions, so it is judged where its answers were looked at: on Debian 12.
+JUDGES = {"cppcheck": "2.10"}
 JOBS = os.cpu_count() or 2
 FINDING = re.compile(r"^((?:[\w.-]+/)*[\w.-]+\.[ch]):(\d+):(?:\d+:)? (?:warning|error|style|performance|portability"
                      r"|information|fatal error): (.*)$", re.M)
@@ -46,7 +47,7 @@ def c_files(files):
 def compile_flags(build):
     """What rules.mk gives the compiler, as far as a reader of the code needs it."""
     pkg = run(["pkg-config", "--cflags"] + PKGS).stdout
-    return (["-std=c17", "-pthread", "-D_GNU_SOURCE", "-I.", "-isystem", f"{build}/gen"]
+    return (["-std=c23", "-pthread", "-D_GNU_SOURCE", "-I.", "-isystem", f"{build}/gen"]
             + shlex.split(pkg))
 
 
@@ -121,7 +122,7 @@ def check_headers(files, build, found):
     """Each header compiles alone, by both compilers."""
     notes = []
     flags = compile_flags(build) + ["-Wall", "-Wextra", "-Werror", "-Wno-unused-function", "-Wno-unused-parameter", "-fsyntax-only", "-x", "c"]
-    for compiler in ("gcc", "clang"):
+    for compiler in sorted({os.environ.get("CC", "gcc"), CLANG}):
         note = missing(compiler)
         if note:
             notes.append(note)
@@ -141,13 +142,13 @@ def check_headers(files, build, found):
 
 
 def check_format(files, _build, found):
-    note = missing("clang-format")
+    note = missing(CLANG_FORMAT)
     if note:
         return [note]
-    if not c_files(files) or not is_judge("clang-format"):
+    if not c_files(files):
         return []
-    result = run(["clang-format", "--dry-run", "-Werror"] + c_files(files))
-    seen = add_findings(result.stderr, found, "clang-format -i")
+    result = run([CLANG_FORMAT, "--dry-run", "-Werror"] + c_files(files))
+    seen = add_findings(result.stderr, found, f"{CLANG_FORMAT} -i")
     if result.returncode != 0 and not seen:
         found.add(".clang-format", 1, result.stderr.strip()[:200], "a style that clang-format reads")
     return []
@@ -191,18 +192,16 @@ def check_shell(files, _build, found):
 
 
 def check_clang_tidy(files, build, found):
-    note = missing("clang-tidy")
+    note = missing(CLANG_TIDY)
     if note:
         return [note]
-    if not is_judge("clang-tidy"):
-        return []
     flags = compile_flags(build)
     with open(".clang-tidy", encoding="utf-8") as f:
         checks = f.read()
-    memory = Memory("clang-tidy", run(["clang-tidy", "--version"]).stdout, checks, " ".join(flags))
+    memory = Memory("clang-tidy", run([CLANG_TIDY, "--version"]).stdout, checks, " ".join(flags))
 
     def work(path):
-        result = run(["clang-tidy", "--quiet", path, "--"] + flags)
+        result = run([CLANG_TIDY, "--quiet", path, "--"] + flags)
         bad = result.returncode != 0 or "warning:" in result.stdout
         return [(path, result.stdout, result.stderr)] if bad else []
 

@@ -10,7 +10,6 @@
 #ifndef OPERATOR_SHIM_CREDENTIAL_PUSHER_H
 #define OPERATOR_SHIM_CREDENTIAL_PUSHER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/dataset/dataset.h"

@@ -5,7 +5,6 @@
 #ifndef OPERATOR_SHIM_DOCTOR_H
 #define OPERATOR_SHIM_DOCTOR_H
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <sys/types.h>
 

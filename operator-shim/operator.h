@@ -4,8 +4,6 @@
 #ifndef OPERATOR_SHIM_OPERATOR_H
 #define OPERATOR_SHIM_OPERATOR_H
 
-#include <stdbool.h>
-
 #include "common/base/attr.h"
 #include "common/base/err.h"
 #include "common/kube/kube.h"

@@ -4,7 +4,6 @@
 #ifndef BENCH_FILES_TREE_H
 #define BENCH_FILES_TREE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "bench/reader/latency.h"

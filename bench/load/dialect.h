@@ -5,7 +5,6 @@
 #ifndef BENCH_LOAD_DIALECT_H
 #define BENCH_LOAD_DIALECT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,7 +4,6 @@
 #include <limits.h>
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
-#include <stdbool.h>
 #include <stdio.h>
 
 static const char *in_folder(const char *folder, const char *name, char out[PATH_MAX])

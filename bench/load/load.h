@@ -6,7 +6,6 @@
 #define BENCH_LOAD_LOAD_H
 
 #include <signal.h>
-#include <stdbool.h>
 
 #include "bench/load/channel.h"
 #include "bench/load/dialect.h"

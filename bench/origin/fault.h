@@ -15,7 +15,6 @@
 #ifndef BENCH_ORIGIN_FAULT_H
 #define BENCH_ORIGIN_FAULT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
 #ifndef BENCH_ORIGIN_REQUEST_H
 #define BENCH_ORIGIN_REQUEST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

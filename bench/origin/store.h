@@ -6,7 +6,6 @@
 #ifndef BENCH_ORIGIN_STORE_H
 #define BENCH_ORIGIN_STORE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

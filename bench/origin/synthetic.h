@@ -12,7 +12,6 @@
 #ifndef BENCH_ORIGIN_SYNTHETIC_H
 #define BENCH_ORIGIN_SYNTHETIC_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>

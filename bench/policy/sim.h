@@ -7,7 +7,6 @@
 #ifndef BENCH_POLICY_SIM_H
 #define BENCH_POLICY_SIM_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "bench/policy/trace.h"

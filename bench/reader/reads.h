@@ -8,7 +8,6 @@
 #ifndef BENCH_READER_READS_H
 #define BENCH_READER_READS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "bench/reader/latency.h"

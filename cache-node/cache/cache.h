@@ -17,7 +17,6 @@
 #define CACHE_NODE_CACHE_CACHE_H
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/uio.h>

@@ -12,7 +12,6 @@
 #ifndef CACHE_NODE_CATALOG_CATALOG_H
 #define CACHE_NODE_CATALOG_CATALOG_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -8,7 +8,6 @@
 #ifndef CACHE_NODE_DATASETS_DATASETS_H
 #define CACHE_NODE_DATASETS_DATASETS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

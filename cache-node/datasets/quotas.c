@@ -10,7 +10,7 @@
 #include "common/base/mem.h"
 #include "common/source/links.h"
 
-_Static_assert(QUOTAS_MAX < CACHE_GROUPS_MAX, "group 0 is that of no quota");
+static_assert(QUOTAS_MAX < CACHE_GROUPS_MAX, "group 0 is that of no quota");
 
 /* Guarded by datasets.lock, like the struct cache_limits of each dataset, which holds what the cache was given last. */
 struct quotas {

@@ -11,8 +11,8 @@
 #include "common/dataset/limits.h"
 #include "common/source/links.h"
 
-_Static_assert(DATASETS_MAX < CACHE_DATASETS_MAX, "deleted datasets keep their numbers for a while");
-_Static_assert(CACHE_DATASETS_MAX < SHARE_BACKGROUND, "each number has a party");
+static_assert(DATASETS_MAX < CACHE_DATASETS_MAX, "deleted datasets keep their numbers for a while");
+static_assert(CACHE_DATASETS_MAX < SHARE_BACKGROUND, "each number has a party");
 
 static _Atomic uint64_t changes; /* raised under datasets.lock */
 

@@ -5,7 +5,6 @@
 #ifndef CACHE_NODE_DATASETS_REMOVED_NODES_H
 #define CACHE_NODE_DATASETS_REMOVED_NODES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

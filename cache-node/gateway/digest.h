@@ -5,7 +5,6 @@
 #define CACHE_NODE_GATEWAY_DIGEST_H
 
 #include <gnutls/crypto.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

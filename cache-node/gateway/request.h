@@ -5,7 +5,6 @@
 #define CACHE_NODE_GATEWAY_REQUEST_H
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/err.h"

@@ -4,7 +4,6 @@
 #ifndef CACHE_NODE_JOB_JOB_H
 #define CACHE_NODE_JOB_JOB_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "api/larder/v1/types.pb-c.h"

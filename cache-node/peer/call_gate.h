@@ -10,7 +10,6 @@
 #define CACHE_NODE_PEER_CALL_GATE_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/list.h"

@@ -7,7 +7,6 @@
 #ifndef CACHE_NODE_PEER_HEALTH_H
 #define CACHE_NODE_PEER_HEALTH_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

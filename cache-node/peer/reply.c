@@ -16,7 +16,7 @@
 #define STEP_COST_LEAST ((size_t)32 << 10) /* of the window, however little a step reads */
 
 /* NOLINTNEXTLINE(misc-redundant-expression): the constants belong to different formats */
-_Static_assert(PEER_CHUNK_BYTES == SIDECAR_BLOCK_BYTES, "a piece has the checksum of a block");
+static_assert(PEER_CHUNK_BYTES == SIDECAR_BLOCK_BYTES, "a piece has the checksum of a block");
 
 /* A reply is runnable, with a worker or the cache, or ready. While `busy`, the loop touches only the fields above `work`. */
 struct reply {
@@ -50,7 +50,7 @@ struct reply {
 	uint8_t encoded[];
 };
 
-static _Thread_local struct reply
+static thread_local struct reply
 	*issuing; /* whose step this thread is starting; NULL once that has finished inline */
 
 static size_t chunk_bytes(const struct reply *r)

@@ -5,7 +5,6 @@
 #ifndef CACHE_NODE_PEER_TREE_H
 #define CACHE_NODE_PEER_TREE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/clock.h"

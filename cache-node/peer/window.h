@@ -7,7 +7,6 @@
 #ifndef CACHE_NODE_PEER_WINDOW_H
 #define CACHE_NODE_PEER_WINDOW_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/attr.h"

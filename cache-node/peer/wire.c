@@ -10,7 +10,7 @@
 #define TRACE_BYTES 24u
 #define FOR_JOB     0x80u /* added to the kind */
 
-_Static_assert(FIXED_BYTES + VALIDATOR_BYTES_MAX + PEER_DATASET_MAX + SOURCE_KEY_MAX + 2 + TRACE_BYTES <=
+static_assert(FIXED_BYTES + VALIDATOR_BYTES_MAX + PEER_DATASET_MAX + SOURCE_KEY_MAX + 2 + TRACE_BYTES <=
 		       PEER_REQUEST_MAX,
 	       "the longest request fits");
 

@@ -8,7 +8,6 @@
 #ifndef CACHE_NODE_PREFETCH_ORDER_H
 #define CACHE_NODE_PREFETCH_ORDER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define ORDER_STREAMS   8   /* told apart; the one that opened longest ago is forgotten */

@@ -1,7 +1,6 @@
 #include "cache-node/prefetch/order_list.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <string.h>
 
 #define DIGITS_MAX 18 /* so that the sum of two numbers cannot overflow */

@@ -54,7 +54,7 @@ struct profile_op {
 };
 
 atomic_bool profile_is_on;
-_Thread_local struct profile_op *profile_current;
+thread_local struct profile_op *profile_current;
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards the next two and what they hold; a leaf */
 static struct recording *recordings[RECORDINGS_MAX];

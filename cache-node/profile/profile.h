@@ -29,7 +29,7 @@ enum profile_wait {
 struct profile_op;
 
 extern atomic_bool profile_is_on;
-extern _Thread_local struct profile_op *profile_current; /* what this thread works on */
+extern thread_local struct profile_op *profile_current; /* what this thread works on */
 
 /* Whether the operations of @dataset are being recorded. Test profile_is_on first. */
 bool profile_covers(const char *dataset);

@@ -9,7 +9,6 @@
 #ifndef CACHE_NODE_SNAPSHOT_CAPTURE_H
 #define CACHE_NODE_SNAPSHOT_CAPTURE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/err.h"

@@ -4,7 +4,6 @@
 #ifndef CACHE_NODE_STORAGE_CONFIG_H
 #define CACHE_NODE_STORAGE_CONFIG_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/hash.h"

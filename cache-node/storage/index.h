@@ -7,7 +7,6 @@
 #ifndef CACHE_NODE_STORAGE_INDEX_H
 #define CACHE_NODE_STORAGE_INDEX_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -14,7 +14,6 @@
 #define CACHE_NODE_STORAGE_JOURNAL_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

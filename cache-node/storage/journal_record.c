@@ -20,7 +20,7 @@ enum {
 	AT_KIND = AT_PLACE + 8, /* of a record; the id is at 0 */
 	AT_CRC = AT_KIND + 4,   /* of both */
 };
-_Static_assert(AT_CRC + 4 == JOURNAL_RECORD_BYTES, "a record ends with its checksum");
+static_assert(AT_CRC + 4 == JOURNAL_RECORD_BYTES, "a record ends with its checksum");
 
 static uint32_t checksum(const uint8_t *bytes, uint64_t salt)
 {

@@ -13,7 +13,6 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/uio.h>
 
@@ -78,7 +77,7 @@ static inline uint64_t pack_record_bytes(uint64_t size)
  */
 #define PACK_MARK_BYTES 16
 #define PACK_ORIGIN_AT  (SIDECAR_ONE_BYTES + PACK_MARK_BYTES) /* in the head of a record */
-_Static_assert(PACK_ORIGIN_AT + SIDECAR_ORIGIN_MAX <= PACK_BLOCK, "an origin fits the head of a record");
+static_assert(PACK_ORIGIN_AT + SIDECAR_ORIGIN_MAX <= PACK_BLOCK, "an origin fits the head of a record");
 #define PACK_CELLS_HEAD (PACK_ORIGIN_AT + 2) /* bytes before the object's, in a record in cells */
 
 /* Offset of the object's bytes in its pack. */

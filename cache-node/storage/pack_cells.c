@@ -12,7 +12,7 @@
 
 #define ORIGIN_BYTES_AT PACK_ORIGIN_AT
 
-_Static_assert(PACK_BLOCK / PACK_CELL < 1u << (64 - PACK_CELL_SHIFT), "a place can name every cell");
+static_assert(PACK_BLOCK / PACK_CELL < 1u << (64 - PACK_CELL_SHIFT), "a place can name every cell");
 
 static const uint8_t zeros[PACK_BLOCK];
 

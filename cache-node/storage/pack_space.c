@@ -11,7 +11,7 @@
 
 #define BLOCKS (PACK_BYTES_MAX / PACK_BLOCK)
 
-_Static_assert(TIER_UNIT_MAX / PACK_BLOCK < 64, "the bits of a unit are in one word");
+static_assert(TIER_UNIT_MAX / PACK_BLOCK < 64, "the bits of a unit are in one word");
 
 struct bitmap {
 	uint64_t number; /* of the pack; the key, so it comes first */

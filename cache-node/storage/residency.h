@@ -6,7 +6,6 @@
 #ifndef CACHE_NODE_STORAGE_RESIDENCY_H
 #define CACHE_NODE_STORAGE_RESIDENCY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -10,7 +10,6 @@
 #ifndef CACHE_NODE_STORAGE_SIDECAR_H
 #define CACHE_NODE_STORAGE_SIDECAR_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

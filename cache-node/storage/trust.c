@@ -58,7 +58,7 @@ int trust_mark(int dir_fd, const uint8_t boot[SIDECAR_BOOT_BYTES], uint8_t ret[S
 
 int trust_try(int dir_fd, bool write)
 {
-	_Alignas(TRUST_BYTES) uint8_t file[TRUST_BYTES];
+	alignas(TRUST_BYTES) uint8_t file[TRUST_BYTES];
 	int flags = (write ? O_RDWR | O_DSYNC : O_RDONLY) | O_CLOEXEC | O_NOFOLLOW;
 	CLEANUP(fd_close) int fd = openat(dir_fd, file_name, flags | O_DIRECT);
 	if (fd < 0 && errno == EINVAL)

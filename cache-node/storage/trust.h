@@ -9,7 +9,6 @@
 #ifndef CACHE_NODE_STORAGE_TRUST_H
 #define CACHE_NODE_STORAGE_TRUST_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "cache-node/storage/sidecar.h"

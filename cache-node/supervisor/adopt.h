@@ -6,7 +6,6 @@
 #ifndef CACHE_NODE_SUPERVISOR_ADOPT_H
 #define CACHE_NODE_SUPERVISOR_ADOPT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "csi-driver/mounter_client.h"

@@ -6,7 +6,6 @@
 #define CACHE_NODE_SUPERVISOR_CONTROL_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "cache-node/fuse/base/shm.h"

@@ -5,7 +5,6 @@
 #define CACHE_NODE_SYNC_ANSWER_H
 
 #include <pthread.h>
-#include <stdbool.h>
 
 #include "common/base/attr.h"
 #include "common/base/cancel.h"

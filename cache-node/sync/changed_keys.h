@@ -4,7 +4,6 @@
 #ifndef CACHE_NODE_SYNC_CHANGED_KEYS_H
 #define CACHE_NODE_SYNC_CHANGED_KEYS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,8 +4,6 @@
 #ifndef CACHE_NODE_SYNC_LOOK_H
 #define CACHE_NODE_SYNC_LOOK_H
 
-#include <stdbool.h>
-
 #include "common/base/attr.h"
 #include "common/base/cancel.h"
 #include "common/manifest/manifest.h"

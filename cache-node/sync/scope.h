@@ -7,7 +7,6 @@
 #ifndef CACHE_NODE_SYNC_SCOPE_H
 #define CACHE_NODE_SYNC_SCOPE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/attr.h"

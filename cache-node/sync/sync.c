@@ -947,7 +947,7 @@ static int build(const struct sync_request *q, struct sync_result *ret, struct h
 	return r;
 }
 
-_Static_assert(CONFLICTS_ENCODED_MAX <= CATALOG_NOTE_MAX, "any conflicts fit a note");
+static_assert(CONFLICTS_ENCODED_MAX <= CATALOG_NOTE_MAX, "any conflicts fit a note");
 
 /* Conflicts are the note of a version: they may be others although the tree is the same. */
 static int move(const struct sync_request *q, const struct hash256 *root, struct sync_result *ret,

@@ -12,7 +12,6 @@
 #define CACHE_NODE_SYNC_SYNC_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "cache-node/catalog/catalog.h"

@@ -294,7 +294,7 @@ int tree_delete(struct file_tree *t, const struct tree_change *q, struct err *er
 }
 
 /* NOLINTNEXTLINE(misc-redundant-expression): they are defined apart */
-_Static_assert(TREE_DELETE_BATCH == VOLUME_DELETE_BATCH, "the same limit for batches");
+static_assert(TREE_DELETE_BATCH == VOLUME_DELETE_BATCH, "the same limit for batches");
 
 struct batched_delete *tree_delete_begin(struct file_tree *t, const char *key)
 {

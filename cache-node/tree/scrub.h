@@ -4,7 +4,6 @@
 #ifndef CACHE_NODE_TREE_SCRUB_H
 #define CACHE_NODE_TREE_SCRUB_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -15,9 +15,9 @@
 
 #define FIRST_PAGE 32 /* entries; a recursive scan leaves a directory at its first subdirectory */
 
-_Static_assert(NS_PATH_MAX == VFS_PATH_MAX, "the same limit for paths");
+static_assert(NS_PATH_MAX == VFS_PATH_MAX, "the same limit for paths");
 /* NOLINTNEXTLINE(misc-redundant-expression): they are defined apart */
-_Static_assert(VOLUME_IO_MAX == VFS_READ_MAX, "the same limit for reads");
+static_assert(VOLUME_IO_MAX == VFS_READ_MAX, "the same limit for reads");
 
 /* ---- attributes ---- */
 

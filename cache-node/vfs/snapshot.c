@@ -5,10 +5,10 @@
 
 #include "common/base/mem.h"
 
-_Static_assert(sizeof(struct manifest_found) <= sizeof((struct vfs_entry *)0)->backend,
+static_assert(sizeof(struct manifest_found) <= sizeof((struct vfs_entry *)0)->backend,
 	       "an entry holds a manifest_found");
-_Static_assert(VFS_NAME_MAX == MANIFEST_NAME_MAX, "the same limit for names");
-_Static_assert(VFS_PATH_MAX == MANIFEST_PATH_MAX, "the same limit for paths");
+static_assert(VFS_NAME_MAX == MANIFEST_NAME_MAX, "the same limit for names");
+static_assert(VFS_PATH_MAX == MANIFEST_PATH_MAX, "the same limit for paths");
 
 struct snapshot_tree {
 	struct vfs_tree tree;

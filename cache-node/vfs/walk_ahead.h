@@ -9,7 +9,6 @@
 #ifndef CACHE_NODE_VFS_WALK_AHEAD_H
 #define CACHE_NODE_VFS_WALK_AHEAD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -25,7 +25,7 @@
 #define MASTERS_NS        (2 * NS_PER_S)
 #define REPORT_MEMORY_MAX ((size_t)4 << 20)
 
-_Static_assert(DATASET_FULL_MAX + PAGE_ENTRIES * BROWSE_OBJECT_BYTES + 16 < PEER_REQUEST_MAX,
+static_assert(DATASET_FULL_MAX + PAGE_ENTRIES * BROWSE_OBJECT_BYTES + 16 < PEER_REQUEST_MAX,
 	       "a page must fit in one query");
 
 /* ---- this node's report ---- */

@@ -6,7 +6,6 @@
 #define CACHE_NODE_WORKER_LISTING_H
 
 #include <errno.h>
-#include <stdbool.h>
 
 #include "api/larder/v1/node.pb-c.h"
 #include "cache-node/datasets/datasets.h"

@@ -4,7 +4,6 @@
 #ifndef CACHE_NODE_WORKER_MOUNT_TABLE_H
 #define CACHE_NODE_WORKER_MOUNT_TABLE_H
 
-#include <stdbool.h>
 #include <stdio.h>
 
 /* Starts zeroed. */

@@ -4,7 +4,6 @@
 #ifndef CACHE_NODE_WORKER_MOUNTS_H
 #define CACHE_NODE_WORKER_MOUNTS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

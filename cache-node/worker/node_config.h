@@ -4,7 +4,6 @@
 #ifndef CACHE_NODE_WORKER_NODE_CONFIG_H
 #define CACHE_NODE_WORKER_NODE_CONFIG_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

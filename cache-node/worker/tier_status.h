@@ -4,8 +4,6 @@
 #ifndef CACHE_NODE_WORKER_TIER_STATUS_H
 #define CACHE_NODE_WORKER_TIER_STATUS_H
 
-#include <stdbool.h>
-
 #include "api/larder/v1/node.pb-c.h"
 #include "cache-node/cache/cache.h"
 #include "cache-node/datasets/datasets.h"

@@ -12,7 +12,6 @@
 
 #include <errno.h>
 #include <pthread.h>
-#include <stdbool.h>
 #include <sys/mman.h>
 #include <sys/random.h>
 #include <ucontext.h>
@@ -34,7 +33,7 @@
 #endif
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp,bugprone-macro-parentheses): the linker's names */
-#define WRAP(name) __typeof__(name) __wrap_##name, __real_##name
+#define WRAP(name) typeof(name) __wrap_##name, __real_##name
 
 #ifdef FIBERS_WITH_TSAN
 /* Parts of its runtime that the header lacks. */

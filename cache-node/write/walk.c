@@ -8,7 +8,7 @@
 #include "cache-node/write/walks.h"
 #include "common/base/mem.h"
 
-_Static_assert(NS_PATH_MAX == MANIFEST_PATH_MAX, "an entry holds any path");
+static_assert(NS_PATH_MAX == MANIFEST_PATH_MAX, "an entry holds any path");
 
 /* A directory that is being listed. */
 struct level {

@@ -4,8 +4,6 @@
 #ifndef CLI_COMMANDS_COPY_TEXT_H
 #define CLI_COMMANDS_COPY_TEXT_H
 
-#include <stdbool.h>
-
 #include "api/larder/v1/types.pb-c.h"
 
 /* Prints the bytes and requests that the job expects on standard error. @p has its `copy`. */

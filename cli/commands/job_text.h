@@ -4,7 +4,6 @@
 #ifndef CLI_COMMANDS_JOB_TEXT_H
 #define CLI_COMMANDS_JOB_TEXT_H
 
-#include <stdbool.h>
 #include <stdio.h>
 
 #include "api/larder/v1/types.pb-c.h"

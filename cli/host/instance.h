@@ -9,7 +9,6 @@
 #ifndef CLI_HOST_INSTANCE_H
 #define CLI_HOST_INSTANCE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/types.h>
 

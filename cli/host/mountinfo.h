@@ -6,7 +6,6 @@
 #define CLI_HOST_MOUNTINFO_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -6,7 +6,6 @@
 #ifndef CLI_HOST_PROC_H
 #define CLI_HOST_PROC_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "cli/host/mountinfo.h"

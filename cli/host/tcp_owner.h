@@ -4,7 +4,6 @@
 #ifndef CLI_HOST_TCP_OWNER_H
 #define CLI_HOST_TCP_OWNER_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* Finds the owner of the other end of the connected socket @fd. False if the kernel does not say. */

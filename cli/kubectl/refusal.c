@@ -1,7 +1,6 @@
 #include "cli/kubectl/refusal.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 

@@ -6,7 +6,6 @@
 #ifndef CLI_KUBECTL_WORDS_H
 #define CLI_KUBECTL_WORDS_H
 
-#include <stdbool.h>
 #include <stdio.h>
 
 #include "cli/kubectl/table.h"

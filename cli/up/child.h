@@ -8,7 +8,6 @@
 #define CLI_UP_CHILD_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -4,7 +4,6 @@
 #ifndef CLI_UP_OVERRIDES_H
 #define CLI_UP_OVERRIDES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/attr.h"

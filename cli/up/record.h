@@ -5,7 +5,6 @@
 #define CLI_UP_RECORD_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -256,7 +256,7 @@ static int renew_all(struct up *u, int peer, const struct upgrade_request *q, st
 	static const size_t order[] = {UP_NODE,       UP_MASTER,     UP_MASTER + 1,
 				       UP_MASTER + 2, UP_MASTER + 3, UP_MASTER + 4,
 				       UP_OPERATOR,   UP_KEEPER,     UP_MOUNTER};
-	_Static_assert(UP_MASTERS_MAX == 5, "all are in the order");
+	static_assert(UP_MASTERS_MAX == 5, "all are in the order");
 	char program[PATH_MAX + 32];
 
 	wait_settled(u);

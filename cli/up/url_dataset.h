@@ -4,7 +4,6 @@
 #ifndef CLI_UP_URL_DATASET_H
 #define CLI_UP_URL_DATASET_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "cli/up/overrides.h"

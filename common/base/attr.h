@@ -26,7 +26,7 @@
 /* Moves a pointer out of a CLEANUP variable: the caller of TAKE owns it from here on. */
 #define TAKE(p)                             \
 	(__extension__({                    \
-		__typeof__(p) taken_ = (p); \
+		typeof(p) taken_ = (p);     \
 		(p) = NULL;                 \
 		taken_;                     \
 	}))

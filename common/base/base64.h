@@ -4,7 +4,6 @@
 #ifndef COMMON_BASE_BASE64_H
 #define COMMON_BASE_BASE64_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/attr.h"

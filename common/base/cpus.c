@@ -24,7 +24,7 @@ void cpus_override(unsigned count)
 unsigned thread_number(void)
 {
 	static atomic_uint threads;
-	static _Thread_local unsigned number;
+	static thread_local unsigned number;
 
 	if (!number)
 		number = atomic_fetch_add(&threads, 1) + 1;

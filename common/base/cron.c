@@ -1,7 +1,6 @@
 #include "common/base/cron.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <string.h>
 #include <strings.h>
 #include <time.h>

@@ -1,6 +1,5 @@
 #include "common/base/escape.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 

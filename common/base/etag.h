@@ -5,7 +5,6 @@
 #ifndef COMMON_BASE_ETAG_H
 #define COMMON_BASE_ETAG_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,7 +4,6 @@
 #ifndef COMMON_BASE_FD_H
 #define COMMON_BASE_FD_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stddef.h>
 #include <sys/types.h>

@@ -6,7 +6,6 @@
 #define COMMON_BASE_FUSERMOUNT_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -1,6 +1,5 @@
 #include "common/base/ini.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 

@@ -8,7 +8,6 @@
 #define COMMON_BASE_JSON_H
 
 #include <cjson/cJSON.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

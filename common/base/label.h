@@ -4,7 +4,6 @@
 #ifndef COMMON_BASE_LABEL_H
 #define COMMON_BASE_LABEL_H
 
-#include <stdbool.h>
 #include <string.h>
 
 #define LABELS_PER_NODE_MAX 32 /* on a command line or in a selector */

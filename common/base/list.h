@@ -4,8 +4,6 @@
 #ifndef COMMON_BASE_LIST_H
 #define COMMON_BASE_LIST_H
 
-#include <stdbool.h>
-
 #include "common/base/attr.h"
 
 /* Without may_alias, GCC 12 moves the load of head->next out of a counted loop that removes the first node in each round. */

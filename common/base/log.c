@@ -17,7 +17,7 @@ static const char *log_program = "larder"; /* set once in main, before threads *
 static enum log_level log_least = LOG_INFO;
 static bool log_json;
 
-_Thread_local struct trace_context trace_current;
+thread_local struct trace_context trace_current;
 
 struct line {
 	char text[4096];

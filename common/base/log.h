@@ -10,7 +10,6 @@
 #define COMMON_BASE_LOG_H
 
 #include <stdint.h>
-#include <stdbool.h>
 
 #include "common/base/attr.h"
 

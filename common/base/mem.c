@@ -2,6 +2,7 @@
 
 #include <stdarg.h>
 #include <stdatomic.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -61,7 +62,7 @@ void *mem_alloc(size_t size)
 void *mem_resize(void *p, size_t count, size_t size)
 {
 	size_t bytes;
-	if (fault() || __builtin_mul_overflow(count, size, &bytes))
+	if (fault() || ckd_mul(&bytes, count, size))
 		return NULL;
 	return realloc(p, bytes ? bytes : 1);
 }

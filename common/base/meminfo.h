@@ -6,7 +6,6 @@
 #ifndef COMMON_BASE_MEMINFO_H
 #define COMMON_BASE_MEMINFO_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Bytes that nobody uses; with @could that could be had without swapping, most of the page cache among them. No more than the

@@ -5,7 +5,6 @@
 #ifndef COMMON_BASE_OVERLAY_H
 #define COMMON_BASE_OVERLAY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

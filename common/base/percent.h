@@ -4,7 +4,6 @@
 #ifndef COMMON_BASE_PERCENT_H
 #define COMMON_BASE_PERCENT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Decodes @len bytes in place, and returns how many are left. A '%' without two hex digits stays, and "%00" becomes a NUL. */

@@ -1,7 +1,6 @@
 #include "common/base/plug.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 struct deferred {
@@ -9,7 +8,7 @@ struct deferred {
 	void *arg;
 };
 
-static _Thread_local struct {
+static thread_local struct {
 	bool plugged;
 	size_t count;
 	struct deferred calls[PLUG_CALLS_MAX];

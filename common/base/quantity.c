@@ -1,6 +1,7 @@
 #include "common/base/quantity.h"
 
 #include <errno.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,8 +13,8 @@ static int digits(const char *text, uint64_t *ret, const char **ret_end)
 
 	*ret = 0;
 	for (; *p >= '0' && *p <= '9'; p++)
-		if (__builtin_mul_overflow(*ret, 10u, ret) ||
-		    __builtin_add_overflow(*ret, (uint64_t)(*p - '0'), ret))
+		if (ckd_mul(ret, *ret, 10u) ||
+		    ckd_add(ret, *ret, (uint64_t)(*p - '0')))
 			return -ERANGE;
 	*ret_end = p;
 	return p == text ? -EINVAL : 0;
@@ -50,7 +51,7 @@ int bytes_parse(const char *text, uint64_t *ret)
 		    (*p == 'k' && base == 1024))
 			return -EINVAL;
 		for (const char *u = units; u <= unit; u++)
-			if (__builtin_mul_overflow(value, base, &value))
+			if (ckd_mul(&value, value, base))
 				return -ERANGE;
 	}
 	*ret = value;

@@ -4,8 +4,6 @@
 #ifndef COMMON_BASE_STAGED_DATA_H
 #define COMMON_BASE_STAGED_DATA_H
 
-#include <stdbool.h>
-
 #define STAGING_ORPHANS "orphans" /* the directory beside "staging" for data that the masters do not know */
 
 /* The file in a node's state directory that lists the disks that may have such data, one path on each line. */

@@ -10,7 +10,6 @@
 #include <limits.h>
 #include <linux/loop.h>
 #include <spawn.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>

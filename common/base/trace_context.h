@@ -18,6 +18,6 @@ struct trace_context {
 };
 
 /* Change it with TRACE_SCOPE(). */
-extern _Thread_local struct trace_context trace_current;
+extern thread_local struct trace_context trace_current;
 
 #endif

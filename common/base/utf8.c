@@ -1,7 +1,5 @@
 #include "common/base/utf8.h"
 
-#include <stdbool.h>
-
 static size_t length_by_lead(uint8_t lead)
 {
 	if (lead < 0x80)

@@ -2,8 +2,6 @@
 #ifndef COMMON_BASE_VERSION_H
 #define COMMON_BASE_VERSION_H
 
-#include <stdbool.h>
-
 /* The release number. The Makefile reads it from this line; charts/larder/Chart.yaml must agree. */
 #define LARDER_VERSION "0.6.0"
 

@@ -8,7 +8,6 @@
 #define COMMON_BASE_WORKQUEUE_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -10,7 +10,6 @@
 #ifndef COMMON_DATASET_DATASET_H
 #define COMMON_DATASET_DATASET_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,7 +4,6 @@
 #ifndef COMMON_DATASET_FIELDS_H
 #define COMMON_DATASET_FIELDS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -14,7 +14,6 @@
 #ifndef COMMON_DATASET_GLOB_H
 #define COMMON_DATASET_GLOB_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/attr.h"

@@ -1,7 +1,6 @@
 #include "common/dataset/keyring.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <string.h>
 
 #include "common/base/mem.h"

@@ -7,7 +7,6 @@
 #ifndef COMMON_DATASET_TABLE_ROOTS_H
 #define COMMON_DATASET_TABLE_ROOTS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 struct table_roots;

@@ -1,7 +1,6 @@
 #include "common/dataset/tag.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <string.h>
 
 #define DIGITS       "0123456789"

@@ -4,7 +4,6 @@
 #ifndef COMMON_DATASET_TAG_H
 #define COMMON_DATASET_TAG_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -1,5 +1,6 @@
 /* Numbers as people write them: 500Gi, 1h30m, 0444. */
 #include <errno.h>
+#include <stdckdint.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
@@ -18,7 +19,7 @@ static int take_digits(const char **text, int64_t *ret, int *ret_count)
 	int count = 0;
 
 	for (; is_digit(**text); ++*text, count++)
-		if (__builtin_mul_overflow(v, 10, &v) || __builtin_add_overflow(v, **text - '0', &v))
+		if (ckd_mul(&v, v, 10) || ckd_add(&v, v, **text - '0'))
 			return -ERANGE;
 	*ret = v;
 	*ret_count = count;
@@ -78,8 +79,8 @@ static int parse_quantity(const char *text, int64_t *ret)
 		int64_t factor = suffixes[i].factor, sum;
 		if (part && factor == 1)
 			return -EINVAL;
-		if (__builtin_mul_overflow(whole, factor, &sum) ||
-		    __builtin_add_overflow(sum, factor / scale * part + factor % scale * part / scale, &sum))
+		if (ckd_mul(&sum, whole, factor) ||
+		    ckd_add(&sum, sum, factor / scale * part + factor % scale * part / scale))
 			return -ERANGE;
 		*ret = sum;
 		return 0;
@@ -123,7 +124,7 @@ int field_duration(const char *text, int64_t *ret)
 		r = take_digits(&text, &v, &count);
 		if (r == 0)
 			r = take_unit(&text, &unit);
-		if (r == 0 && (__builtin_mul_overflow(v, unit, &v) || __builtin_add_overflow(sum, v, &sum)))
+		if (r == 0 && (ckd_mul(&v, v, unit) || ckd_add(&sum, sum, v)))
 			r = -ERANGE;
 	} while (r == 0 && *text);
 	if (r == 0)

@@ -5,7 +5,6 @@
 #ifndef COMMON_DATASET_YAML_H
 #define COMMON_DATASET_YAML_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/attr.h"

@@ -5,7 +5,6 @@
 #define COMMON_DOCTOR_EVENTS_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 #include "common/base/list.h"
 

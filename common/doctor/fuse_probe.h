@@ -5,7 +5,6 @@
 #ifndef COMMON_DOCTOR_FUSE_PROBE_H
 #define COMMON_DOCTOR_FUSE_PROBE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -5,7 +5,6 @@
 #ifndef COMMON_DOCTOR_REPORT_H
 #define COMMON_DOCTOR_REPORT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

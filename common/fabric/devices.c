@@ -5,7 +5,6 @@
 #include <netinet/in.h>
 #include <rdma/fabric.h>
 #include <rdma/fi_domain.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,8 +14,8 @@
 #define API_VERSION FI_VERSION(1, 11)
 
 struct library {
-	__typeof__(fi_getinfo) *get_info;
-	__typeof__(fi_dupinfo) *copy_info;
+	typeof(fi_getinfo) *get_info;
+	typeof(fi_dupinfo) *copy_info;
 };
 
 void fabric_prepare_process(void)

@@ -20,7 +20,7 @@
 #define DRAIN_NS  (100 * NS_PER_MS) /* for which a broken endpoint may complete its writes to other peers */
 #define READS_MAX 16                /* of the completion queue in one turn of the loop */
 
-_Static_assert(sizeof(struct fi_context2) <= sizeof((struct fabric_write){0}).provider_context,
+static_assert(sizeof(struct fi_context2) <= sizeof((struct fabric_write){0}).provider_context,
 	       "the provider's context fits");
 
 struct endpoint {

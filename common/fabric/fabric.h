@@ -7,7 +7,6 @@
 #ifndef COMMON_FABRIC_FABRIC_H
 #define COMMON_FABRIC_FABRIC_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/fabric/devices.h"

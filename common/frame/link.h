@@ -16,7 +16,6 @@
 #ifndef COMMON_FRAME_LINK_H
 #define COMMON_FRAME_LINK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/socket.h>
 

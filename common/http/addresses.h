@@ -9,7 +9,6 @@
 #ifndef COMMON_HTTP_ADDRESSES_H
 #define COMMON_HTTP_ADDRESSES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/clock.h"

@@ -8,7 +8,6 @@
 
 #include <errno.h>
 #include <netinet/in.h>
-#include <stdbool.h>
 
 #include "common/base/attr.h"
 #include "common/base/err.h"

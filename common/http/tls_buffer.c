@@ -6,7 +6,6 @@
 
 #include <openssl/ssl.h>
 #include <pthread.h>
-#include <stdbool.h>
 #include <string.h>
 #include <sys/socket.h>
 

@@ -9,7 +9,6 @@
 #define COMMON_HTTP_TRUST_H
 
 #include <curl/curl.h>
-#include <stdbool.h>
 
 #include "common/base/attr.h"
 

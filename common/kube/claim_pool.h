@@ -4,7 +4,6 @@
 #ifndef COMMON_KUBE_CLAIM_POOL_H
 #define COMMON_KUBE_CLAIM_POOL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "api/claim_pool.h"

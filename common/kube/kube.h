@@ -10,7 +10,6 @@
 #define COMMON_KUBE_KUBE_H
 
 #include <cjson/cJSON.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

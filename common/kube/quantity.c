@@ -1,7 +1,7 @@
 #include "common/kube/quantity.h"
 
 #include <errno.h>
-#include <stdbool.h>
+#include <stdckdint.h>
 #include <string.h>
 
 #include "common/base/quantity.h"
@@ -23,8 +23,8 @@ static int read_digits(const char **text, struct number *n)
 			has_point = true;
 			continue;
 		}
-		if (__builtin_mul_overflow(n->digits, 10u, &n->digits) ||
-		    __builtin_add_overflow(n->digits, (unsigned)(**text - '0'), &n->digits) ||
+		if (ckd_mul(&n->digits, n->digits, 10u) ||
+		    ckd_add(&n->digits, n->digits, (unsigned)(**text - '0')) ||
 		    n->decimal < -38)
 			return -ERANGE;
 		n->decimal -= has_point;
@@ -65,7 +65,7 @@ int kube_quantity_parse(const char *text, enum quantity_rounding rounding, uint6
 	int r = read_digits(&text, &n);
 	if (r || (r = read_suffix(text, &n)) != 0)
 		return r;
-	if (__builtin_mul_overflow(n.digits, UINT64_C(1) << n.binary, &n.digits))
+	if (ckd_mul(&n.digits, n.digits, UINT64_C(1) << n.binary))
 		return -ERANGE;
 	for (; n.decimal > 0 && n.digits <= INT64_MAX; n.decimal--)
 		n.digits *= 10;

@@ -11,7 +11,6 @@
 #ifndef COMMON_KV_KV_H
 #define COMMON_KV_KV_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -1,3 +1,4 @@
+#include <stdckdint.h>
 #include <string.h>
 
 #include "common/base/bytes.h"
@@ -29,8 +30,8 @@ static const uint8_t *read_plain(const uint8_t *p, struct manifest_cursor *c, st
 	int64_t seconds;
 
 	p = plain_varint(p, &delta);
-	if (!p || __builtin_add_overflow(c->seconds, unzigzag(delta), &seconds) ||
-	    __builtin_mul_overflow(seconds, (int64_t)1000000000, &x->mtime_ns))
+	if (!p || ckd_add(&seconds, c->seconds, unzigzag(delta)) ||
+	    ckd_mul(&x->mtime_ns, seconds, (int64_t)1000000000))
 		return NULL;
 	x->shape = (struct validator_shape){c->shape[0], c->shape[1], c->shape[2]};
 	x->validator = p;

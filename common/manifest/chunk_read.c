@@ -1,4 +1,5 @@
 #include <errno.h>
+#include <stdckdint.h>
 #include <string.h>
 
 #include "common/base/bytes.h"
@@ -127,8 +128,8 @@ static void read_shape(struct reader *in, struct manifest_cursor *c)
 
 static void read_mtime(struct reader *in, struct manifest_cursor *c, uint8_t flags, struct chunk_entry *x)
 {
-	if (__builtin_add_overflow(c->seconds, unzigzag(read_varint(in)), &c->seconds) ||
-	    __builtin_mul_overflow(c->seconds, (int64_t)1000000000, &x->mtime_ns)) {
+	if (ckd_add(&c->seconds, c->seconds, unzigzag(read_varint(in))) ||
+	    ckd_mul(&x->mtime_ns, c->seconds, (int64_t)1000000000)) {
 		/* The least times have seconds that overflow before their nanoseconds are added; no writer makes those. */
 		in->bad = true;
 		return;
@@ -136,7 +137,7 @@ static void read_mtime(struct reader *in, struct manifest_cursor *c, uint8_t fla
 	if (!(flags & FLAG_NSEC))
 		return;
 	int64_t nsec = (int64_t)(read_varint(in) & INT64_MAX);
-	if (nsec >= 1000000000 || nsec == 0 || __builtin_add_overflow(x->mtime_ns, nsec, &x->mtime_ns))
+	if (nsec >= 1000000000 || nsec == 0 || ckd_add(&x->mtime_ns, x->mtime_ns, nsec))
 		in->bad = true;
 }
 

@@ -99,7 +99,7 @@ int conflicts_keep(struct conflicts *c, enum conflict_kind kind, const struct co
 
 /* ---- bytes ---- */
 
-_Static_assert(MAGIC_BYTES + SUM_BYTES +
+static_assert(MAGIC_BYTES + SUM_BYTES +
 			       CONFLICT_KINDS *
 				       (1 + 2 * VARINT_MAX +
 					CONFLICTS_NAMED_MAX * (2 * VARINT_MAX + CONFLICTS_PATH_MAX)) <=

@@ -5,7 +5,6 @@
 #ifndef COMMON_MANIFEST_CONFLICTS_H
 #define COMMON_MANIFEST_CONFLICTS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,7 +6,6 @@
 #define COMMON_MANIFEST_HANDOFF_H
 
 #include <pthread.h>
-#include <stdbool.h>
 
 #include "common/base/attr.h"
 

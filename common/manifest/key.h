@@ -5,7 +5,6 @@
 #ifndef COMMON_MANIFEST_KEY_H
 #define COMMON_MANIFEST_KEY_H
 
-#include <stdbool.h>
 #include <string.h>
 
 #include "common/manifest/manifest.h"

@@ -15,7 +15,6 @@
 #ifndef COMMON_MANIFEST_MANIFEST_H
 #define COMMON_MANIFEST_MANIFEST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -13,7 +13,6 @@
 #ifndef COMMON_MANIFEST_NAME_H
 #define COMMON_MANIFEST_NAME_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/attr.h"

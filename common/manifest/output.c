@@ -1,6 +1,7 @@
 #include "common/manifest/output.h"
 
 #include <errno.h>
+#include <stdckdint.h>
 #include <string.h>
 
 #include "common/base/mem.h"
@@ -115,7 +116,7 @@ void output_count(struct manifest_stats *s, const struct manifest_entry *e)
 		return;
 	s->files++;
 	s->no_validator += e->validator.kind == VALIDATOR_NONE;
-	if (__builtin_add_overflow(s->bytes, e->size, &s->bytes))
+	if (ckd_add(&s->bytes, s->bytes, e->size))
 		s->bytes = UINT64_MAX;
 	size_t bits = e->size ? 64 - (size_t)__builtin_clzll(e->size) : 0;
 	s->size_histogram[MIN(bits, LENGTH(s->size_histogram) - 1)]++;

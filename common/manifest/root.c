@@ -1,6 +1,7 @@
 #include "common/manifest/root.h"
 
 #include <errno.h>
+#include <stdckdint.h>
 #include <string.h>
 
 #include "common/base/bytes.h"
@@ -139,8 +140,8 @@ static void read_stats(struct reader *in, struct manifest_stats *s)
 		*numbers[i] = read_varint(in);
 	for (size_t i = 0; i < HISTOGRAM; i++)
 		s->size_histogram[i] = read_varint(in);
-	if (__builtin_add_overflow(s->files, s->dirs, &sum) ||
-	    __builtin_add_overflow(sum, s->symlinks, &sum) || sum != s->entries || s->entries > INT64_MAX ||
+	if (ckd_add(&sum, s->files, s->dirs) ||
+	    ckd_add(&sum, sum, s->symlinks) || sum != s->entries || s->entries > INT64_MAX ||
 	    s->dirs == 0)
 		in->bad = true;
 }

@@ -6,7 +6,6 @@
 #include "common/manifest/tree.h"
 
 #include <errno.h>
-#include <stdalign.h>
 #include <unistd.h>
 
 #include "common/base/fd.h"

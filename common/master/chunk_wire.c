@@ -1,6 +1,5 @@
 #include "common/master/chunk_wire.h"
 
-#include <stdbool.h>
 #include <string.h>
 
 #include "common/base/bytes.h"

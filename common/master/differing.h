@@ -4,8 +4,6 @@
 #ifndef COMMON_MASTER_DIFFERING_H
 #define COMMON_MASTER_DIFFERING_H
 
-#include <stdbool.h>
-
 #include "api/larder/v1/master.pb-c.h"
 
 #define MASTERS_DIFFER "the state differs between masters"

@@ -2,8 +2,6 @@
 #ifndef COMMON_MASTER_INTERNAL_H
 #define COMMON_MASTER_INTERNAL_H
 
-#include <stdbool.h>
-
 #include "common/master/masters.h"
 #include "common/rpc/rpc.h"
 

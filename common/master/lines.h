@@ -5,8 +5,6 @@
 #ifndef COMMON_MASTER_LINES_H
 #define COMMON_MASTER_LINES_H
 
-#include <stdbool.h>
-
 #include "common/base/list.h"
 #include "common/frame/resolve.h"
 #include "common/master/chunk_wire.h"

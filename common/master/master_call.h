@@ -7,7 +7,6 @@
 #ifndef COMMON_MASTER_MASTER_CALL_H
 #define COMMON_MASTER_MASTER_CALL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/cancel.h"

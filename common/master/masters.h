@@ -9,7 +9,6 @@
 #ifndef COMMON_MASTER_MASTERS_H
 #define COMMON_MASTER_MASTERS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "api/larder/v1/master.pb-c.h"

@@ -5,7 +5,6 @@
 #ifndef COMMON_MASTER_WAY_BACK_H
 #define COMMON_MASTER_WAY_BACK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "api/larder/v1/master.pb-c.h"

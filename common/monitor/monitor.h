@@ -7,7 +7,6 @@
 #ifndef COMMON_MONITOR_MONITOR_H
 #define COMMON_MONITOR_MONITOR_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -41,7 +41,7 @@ enum sum {
 	SUM_COUNT,
 };
 
-_Static_assert(SUM_COUNT <= NAMESPACE_CHECK_SUMS, "the checker has room for all sums");
+static_assert(SUM_COUNT <= NAMESPACE_CHECK_SUMS, "the checker has room for all sums");
 
 static const char *const mismatches[SUM_COUNT] = {
 	[SUM_ENTRIES] = "directory entries and inodes differ",

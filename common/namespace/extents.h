@@ -6,7 +6,6 @@
 #ifndef COMMON_NAMESPACE_EXTENTS_H
 #define COMMON_NAMESPACE_EXTENTS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -24,7 +23,7 @@ struct extent {
 	uint64_t blob_offset;
 };
 /* Arrays of it are stored and sent as they are. */
-_Static_assert(sizeof(struct extent) == 40 && __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
+static_assert(sizeof(struct extent) == 40 && __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
 	       "this is the stored format");
 
 struct extents {

@@ -7,7 +7,6 @@
 #ifndef COMMON_NAMESPACE_FORMAT_H
 #define COMMON_NAMESPACE_FORMAT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define NAMESPACE_FORMAT 6u /* the newest; the host says which one applies */

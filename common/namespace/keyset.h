@@ -4,7 +4,6 @@
 #ifndef COMMON_NAMESPACE_KEYSET_H
 #define COMMON_NAMESPACE_KEYSET_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

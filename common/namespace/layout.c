@@ -98,7 +98,7 @@ __attribute__((constructor)) static void make_layouts(void)
 	struct field *f = fields;
 	const struct field **owner = owners;
 
-	_Static_assert(sizeof(void *) == sizeof f->mask, "a word holds a pointer, and a message whole words");
+	static_assert(sizeof(void *) == sizeof f->mask, "a word holds a pointer, and a message whole words");
 	for (size_t i = 0; i < LENGTH(roots); i++)
 		(void)add_type(roots[i]);
 	for (struct layout *l = layouts; l->type; l++, owner++) {

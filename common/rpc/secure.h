@@ -7,7 +7,6 @@
 
 #include <grpc/grpc_security.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

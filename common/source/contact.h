@@ -4,7 +4,6 @@
 #ifndef COMMON_SOURCE_CONTACT_H
 #define COMMON_SOURCE_CONTACT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

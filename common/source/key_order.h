@@ -4,8 +4,6 @@
 #ifndef COMMON_SOURCE_KEY_ORDER_H
 #define COMMON_SOURCE_KEY_ORDER_H
 
-#include <stdbool.h>
-
 struct source;
 
 /* Whether the store promises to list in byte order from any key: Cloud Storage, and Amazon S3 once it has answered a listing.

@@ -8,7 +8,6 @@
 #ifndef COMMON_SOURCE_LIMIT_H
 #define COMMON_SOURCE_LIMIT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -7,7 +7,6 @@
 #ifndef COMMON_SOURCE_LINKS_H
 #define COMMON_SOURCE_LINKS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

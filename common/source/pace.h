@@ -9,7 +9,6 @@
 #ifndef COMMON_SOURCE_PACE_H
 #define COMMON_SOURCE_PACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

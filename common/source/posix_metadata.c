@@ -1,6 +1,5 @@
 #include "common/source/posix_metadata.h"
 
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>

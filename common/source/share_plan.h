@@ -8,7 +8,6 @@
 #ifndef COMMON_SOURCE_SHARE_PLAN_H
 #define COMMON_SOURCE_SHARE_PLAN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -30,7 +30,6 @@
 #ifndef COMMON_SOURCE_SOURCE_H
 #define COMMON_SOURCE_SOURCE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

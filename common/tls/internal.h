@@ -3,7 +3,6 @@
 #define COMMON_TLS_INTERNAL_H
 
 #include <openssl/ssl.h>
-#include <stdbool.h>
 
 #include "common/tls/tls.h"
 

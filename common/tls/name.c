@@ -1,7 +1,6 @@
 #include "common/tls/name.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 

@@ -1,7 +1,6 @@
 /* An identity as text, for gRPC, which has a TLS of its own. */
 #include <errno.h>
 #include <openssl/pem.h>
-#include <stdbool.h>
 #include <string.h>
 
 #include "common/base/mem.h"

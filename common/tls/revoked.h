@@ -7,7 +7,6 @@
 #ifndef COMMON_TLS_REVOKED_H
 #define COMMON_TLS_REVOKED_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/attr.h"

@@ -15,7 +15,6 @@
 #ifndef COMMON_TLS_TLS_H
 #define COMMON_TLS_TLS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

@@ -4,7 +4,6 @@
 #ifndef COMMON_TRACE_SETTINGS_H
 #define COMMON_TRACE_SETTINGS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/err.h"

@@ -38,7 +38,7 @@ static bool enabled;
 
 static uint64_t random_id(void)
 {
-	static _Thread_local struct rng rng;
+	static thread_local struct rng rng;
 
 	if (!rng.s[0] && getrandom(&rng, sizeof rng, GRND_NONBLOCK) != sizeof rng)
 		rng = rng_seeded((uint64_t)clock_wall_ns() ^ (uintptr_t)&rng);

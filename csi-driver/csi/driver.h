@@ -4,8 +4,6 @@
 #ifndef CSI_DRIVER_CSI_DRIVER_H
 #define CSI_DRIVER_CSI_DRIVER_H
 
-#include <stdbool.h>
-
 #include "common/base/attr.h"
 #include "common/base/err.h"
 #include "common/kube/kube.h"

@@ -21,7 +21,6 @@
 #define CSI_DRIVER_MOUNTER_STATE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/stat.h>

@@ -4,7 +4,6 @@
 #ifndef CSI_DRIVER_MOUNTER_THREAD_STATUS_H
 #define CSI_DRIVER_MOUNTER_THREAD_STATUS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -40,7 +40,8 @@ def install_programs(root: pathlib.Path, programs: Mapping[Any, str]) -> None:
     """Copies each program or library to its path below root, with the libraries that it loads."""
     for program, path in programs.items():
         install(program, root / path)
-        for library in re.findall(r"/(\S+) \(", output("ldd", program)):
+        # The guest searches only Debian's directories, and a newer compiler may have put its own libstdc++ before them here.
+        for library in re.findall(r"/(\S+) \(", output("env", "LD_LIBRARY_PATH=/lib/x86_64-linux-gnu", "ldd", program)):
             install(f"/{library}", root / library)
 
 

@@ -2,8 +2,6 @@
 #ifndef METADATA_BACKUP_COMMAND_H
 #define METADATA_BACKUP_COMMAND_H
 
-#include <stdbool.h>
-
 /* Whether @word is one of the three. */
 bool backup_is_command(const char *word);
 

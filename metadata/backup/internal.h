@@ -2,8 +2,6 @@
 #ifndef METADATA_BACKUP_INTERNAL_H
 #define METADATA_BACKUP_INTERNAL_H
 
-#include <stdbool.h>
-
 #include "common/base/hash.h"
 #include "metadata/backup/backup.h"
 

@@ -7,7 +7,6 @@
 #ifndef METADATA_CA_ADMISSION_H
 #define METADATA_CA_ADMISSION_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define ADMISSION_BURST_S  10 /* a bucket holds this many seconds of its rate */

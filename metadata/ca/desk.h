@@ -11,7 +11,6 @@
 #define METADATA_CA_DESK_H
 
 #include <protobuf-c/protobuf-c.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -11,7 +11,6 @@
 #ifndef METADATA_CHUNK_KEEPER_H
 #define METADATA_CHUNK_KEEPER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

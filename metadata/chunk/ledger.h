@@ -7,7 +7,6 @@
 #ifndef METADATA_CHUNK_LEDGER_H
 #define METADATA_CHUNK_LEDGER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

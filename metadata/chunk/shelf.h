@@ -9,7 +9,6 @@
 #ifndef METADATA_CHUNK_SHELF_H
 #define METADATA_CHUNK_SHELF_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -7,7 +7,6 @@
 #ifndef METADATA_MASTER_MASTER_H
 #define METADATA_MASTER_MASTER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

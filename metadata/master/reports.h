@@ -7,7 +7,6 @@
 #ifndef METADATA_MASTER_REPORTS_H
 #define METADATA_MASTER_REPORTS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

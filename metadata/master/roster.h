@@ -9,7 +9,6 @@
 #ifndef METADATA_MASTER_ROSTER_H
 #define METADATA_MASTER_ROSTER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

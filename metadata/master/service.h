@@ -9,8 +9,6 @@
 #ifndef METADATA_MASTER_SERVICE_H
 #define METADATA_MASTER_SERVICE_H
 
-#include <stdbool.h>
-
 #include "common/base/attr.h"
 #include "common/base/err.h"
 #include "common/frame/loop.h"

@@ -8,7 +8,6 @@
 #ifndef METADATA_MASTER_SYNC_TURNS_H
 #define METADATA_MASTER_SYNC_TURNS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

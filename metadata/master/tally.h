@@ -7,7 +7,6 @@
 #ifndef METADATA_MASTER_TALLY_H
 #define METADATA_MASTER_TALLY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "api/larder/v1/types.pb-c.h"

@@ -59,7 +59,7 @@ static uint64_t write_some(uint64_t from)
 }
 
 /* Until it is killed. Every second round a member is away for so long that it needs a snapshot. */
-static _Noreturn void run(char **dirs, enum failpoint p, uint32_t times)
+static NORETURN void run(char **dirs, enum failpoint p, uint32_t times)
 {
 	start_all(dirs);
 	uint64_t value = numbers(leader())->n[7] + BATCH;

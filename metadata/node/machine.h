@@ -5,7 +5,6 @@
 #ifndef METADATA_NODE_MACHINE_H
 #define METADATA_NODE_MACHINE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

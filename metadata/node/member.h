@@ -2,7 +2,6 @@
 #ifndef METADATA_NODE_MEMBER_H
 #define METADATA_NODE_MEMBER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -13,7 +13,6 @@
 #ifndef METADATA_NODE_NODE_H
 #define METADATA_NODE_NODE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

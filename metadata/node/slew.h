@@ -5,7 +5,6 @@
 #ifndef METADATA_NODE_SLEW_H
 #define METADATA_NODE_SLEW_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

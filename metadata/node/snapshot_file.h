@@ -7,7 +7,6 @@
 #ifndef METADATA_NODE_SNAPSHOT_FILE_H
 #define METADATA_NODE_SNAPSHOT_FILE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

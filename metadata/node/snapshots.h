@@ -7,7 +7,6 @@
 #ifndef METADATA_NODE_SNAPSHOTS_H
 #define METADATA_NODE_SNAPSHOTS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -5,7 +5,6 @@
 #ifndef METADATA_RAFT_INTERNAL_H
 #define METADATA_RAFT_INTERNAL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -8,7 +8,6 @@
 #ifndef METADATA_RAFT_LOG_H
 #define METADATA_RAFT_LOG_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -8,7 +8,6 @@
 #ifndef METADATA_RAFT_PROGRESS_H
 #define METADATA_RAFT_PROGRESS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "metadata/raft/raft.h"

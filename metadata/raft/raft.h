@@ -27,7 +27,6 @@
 #ifndef METADATA_RAFT_RAFT_H
 #define METADATA_RAFT_RAFT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -309,7 +309,7 @@ int shard_loader_end(void *loader, void **ret_state, struct err *err)
 
 /* ---- checkpoints: the label is the stream's header, followed by the caller's label ---- */
 
-_Static_assert(MACHINE_STORE_NAME_BYTES == DATABASE_NAME_BYTES, "a store is named after its database");
+static_assert(MACHINE_STORE_NAME_BYTES == DATABASE_NAME_BYTES, "a store is named after its database");
 
 static bool store_is_used(const void *state)
 {

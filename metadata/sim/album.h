@@ -5,7 +5,6 @@
 #ifndef METADATA_SIM_ALBUM_H
 #define METADATA_SIM_ALBUM_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/rng.h"

@@ -8,7 +8,6 @@
 #ifndef METADATA_SIM_CENSUS_H
 #define METADATA_SIM_CENSUS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/hash.h"

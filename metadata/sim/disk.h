@@ -5,7 +5,6 @@
 #ifndef METADATA_SIM_DISK_H
 #define METADATA_SIM_DISK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -9,7 +9,6 @@
 #ifndef METADATA_SIM_HISTORY_H
 #define METADATA_SIM_HISTORY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -5,7 +5,6 @@
 #ifndef METADATA_SIM_ORACLE_H
 #define METADATA_SIM_ORACLE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "metadata/raft/raft.h"

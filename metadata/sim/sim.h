@@ -20,7 +20,6 @@
 #ifndef METADATA_SIM_SIM_H
 #define METADATA_SIM_SIM_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -8,7 +8,6 @@
 #ifndef METADATA_STATE_FIELDS_H
 #define METADATA_STATE_FIELDS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

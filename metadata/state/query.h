@@ -11,7 +11,6 @@
 #ifndef METADATA_STATE_QUERY_H
 #define METADATA_STATE_QUERY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -8,7 +8,6 @@
 #ifndef METADATA_STATE_RECORD_H
 #define METADATA_STATE_RECORD_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -193,7 +193,7 @@ static void unfinished_files_and_spares_of_another_size_are_removed(void **state
 /* ---- kills ---- */
 
 /* Appends and syncs for ever, and tells after each sync how far all is durable. */
-static _Noreturn void writer(const char *dir, int tell)
+static NORETURN void writer(const char *dir, int tell)
 {
 	struct rig rig;
 	int event = eventfd(0, EFD_CLOEXEC);

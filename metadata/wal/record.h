@@ -5,7 +5,6 @@
 #ifndef METADATA_WAL_RECORD_H
 #define METADATA_WAL_RECORD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

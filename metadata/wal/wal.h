@@ -19,7 +19,6 @@
 #ifndef METADATA_WAL_WAL_H
 #define METADATA_WAL_WAL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

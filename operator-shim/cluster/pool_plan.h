@@ -4,7 +4,6 @@
 #ifndef OPERATOR_SHIM_CLUSTER_POOL_PLAN_H
 #define OPERATOR_SHIM_CLUSTER_POOL_PLAN_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct pool_size {

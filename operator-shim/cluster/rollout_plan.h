@@ -4,7 +4,6 @@
 #ifndef OPERATOR_SHIM_CLUSTER_ROLLOUT_PLAN_H
 #define OPERATOR_SHIM_CLUSTER_ROLLOUT_PLAN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/kube/json.h"

@@ -276,7 +276,7 @@ static void what_a_killed_process_wrote_and_did_not_note_is_verified_or_goes(voi
 /* Appends a record of a block, of which the cache is not told. */
 static void append_unnoted(struct tier *t, size_t end, const struct hash256 *id)
 {
-	_Alignas(PACK_BLOCK) static uint8_t head[PACK_BLOCK], bytes[PACK_BLOCK];
+	alignas(PACK_BLOCK) static uint8_t head[PACK_BLOCK], bytes[PACK_BLOCK];
 	struct body_spec spec = {.id = *id, .size = sizeof bytes, .key = "unnoted"};
 	body_encode_packed(t, &spec, crc32c(0, bytes, sizeof bytes), head);
 	struct pack_record r = {.head = head, .bytes = bytes, .size = sizeof bytes};
@@ -315,7 +315,7 @@ static void an_unknown_record_whose_object_is_being_looked_for_does_not_stay_unc
 /* Objects are other people's bytes: one may hold what looks like the record of somebody else's. */
 static void bytes_that_look_like_a_record_are_not_taken_for_one(void **state)
 {
-	_Alignas(PACK_BLOCK) static uint8_t head[PACK_BLOCK], forged[2 * PACK_BLOCK], other[PACK_BLOCK];
+	alignas(PACK_BLOCK) static uint8_t head[PACK_BLOCK], forged[2 * PACK_BLOCK], other[PACK_BLOCK];
 	struct rig *rig = *state;
 	struct tier *t = &rig->cache->storage.tiers[0];
 	struct body_spec spec = {.size = PACK_BLOCK, .key = "victim"},

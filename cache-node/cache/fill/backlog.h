@@ -7,7 +7,6 @@
 #ifndef CACHE_NODE_CACHE_FILL_BACKLOG_H
 #define CACHE_NODE_CACHE_FILL_BACKLOG_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Starts zeroed. Private to one writer. */

@@ -13,7 +13,7 @@
 #define WRITERS_MAX  8u  /* of one disk */
 #define PACK_WRITERS 2u  /* the first writers of a disk, which also take its small objects */
 /* Each of those writers has two packs that only it appends to. */
-_Static_assert(2 * PACK_WRITERS == PACK_ENDS, "two packs for each writer");
+static_assert(2 * PACK_WRITERS == PACK_ENDS, "two packs for each writer");
 
 /* Small objects on their way to a pack. Private to one writer. */
 struct packing {

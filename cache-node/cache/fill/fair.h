@@ -12,7 +12,6 @@
 #ifndef CACHE_NODE_CACHE_FILL_FAIR_H
 #define CACHE_NODE_CACHE_FILL_FAIR_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -7,7 +7,6 @@
 #ifndef CACHE_NODE_CACHE_FILL_LOAD_WINDOW_H
 #define CACHE_NODE_CACHE_FILL_LOAD_WINDOW_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define LOAD_WINDOW_MIN (UINT64_C(1) << 20)

@@ -70,7 +70,7 @@ static void pack_staged(struct packing *p)
 	struct segment *segments[PACK_BATCH];
 	int count = 0;
 	uint8_t *heads = scratch_take(writer_of(p)->disk->cache);
-	_Static_assert(PACK_BATCH * PACK_BLOCK <= SCRATCH_BYTES,
+	static_assert(PACK_BATCH * PACK_BLOCK <= SCRATCH_BYTES,
 		       "a scratch buffer holds the heads of a batch");
 	list_for_each_safe (l, next, &p->staged) {
 		struct segment *s = LIST_ENTRY(l, struct segment, queued);

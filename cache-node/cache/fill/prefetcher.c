@@ -29,7 +29,7 @@ static const struct {
 	[PREFETCH_OPEN_WAIT] = {.is_requested = true},
 };
 
-_Static_assert(LENGTH(kinds) <= GUESS_KINDS, "each kind has a debt");
+static_assert(LENGTH(kinds) <= GUESS_KINDS, "each kind has a debt");
 
 void prefetcher_release(struct prefetcher *p)
 {

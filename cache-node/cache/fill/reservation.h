@@ -11,7 +11,6 @@
 #ifndef CACHE_NODE_CACHE_FILL_RESERVATION_H
 #define CACHE_NODE_CACHE_FILL_RESERVATION_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -1,6 +1,5 @@
 #include "cache-node/cache/table/code_name.h"
 
-#include <stdbool.h>
 #include <string.h>
 
 #include "common/base/attr.h"

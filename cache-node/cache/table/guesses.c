@@ -26,7 +26,7 @@ struct guesses {
 	struct unread objects[SLOTS];
 };
 
-_Static_assert(CACHE_DATASETS_MAX <= UINT16_MAX, "struct unread has room for the number of a dataset");
+static_assert(CACHE_DATASETS_MAX <= UINT16_MAX, "struct unread has room for the number of a dataset");
 
 int guesses_init(struct cache *c)
 {

@@ -6,7 +6,6 @@
 #ifndef CACHE_NODE_CACHE_TABLE_JUMPS_H
 #define CACHE_NODE_CACHE_TABLE_JUMPS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define JUMPS_MIN    32u /* to uncached blocks, before a shuffle is believed ... */

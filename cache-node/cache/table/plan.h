@@ -16,7 +16,6 @@
 #ifndef CACHE_NODE_CACHE_TABLE_PLAN_H
 #define CACHE_NODE_CACHE_TABLE_PLAN_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

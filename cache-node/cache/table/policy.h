@@ -21,7 +21,6 @@
 #ifndef CACHE_NODE_CACHE_TABLE_POLICY_H
 #define CACHE_NODE_CACHE_TABLE_POLICY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -4,7 +4,6 @@
 #ifndef CACHE_NODE_CACHE_TABLE_WEIGHTS_NAME_H
 #define CACHE_NODE_CACHE_TABLE_WEIGHTS_NAME_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

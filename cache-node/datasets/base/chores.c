@@ -1,7 +1,6 @@
 /*
  * Runs the chores of a dataset on its task, and passes its events and its end on to the parts (parts.h).
  */
-#include <stdalign.h>
 
 #include "cache-node/datasets/base/base.h"
 #include "common/base/mem.h"

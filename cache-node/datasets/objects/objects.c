@@ -136,7 +136,7 @@ static void narrow_to_stripe(const struct node_dataset *d, struct cache_object_s
 }
 
 /* NOLINTNEXTLINE(misc-redundant-expression): they are defined apart */
-_Static_assert(DATASET_STRIPE_BYTES == CACHE_STRIPE_BYTES, "a span consists of whole stripes");
+static_assert(DATASET_STRIPE_BYTES == CACHE_STRIPE_BYTES, "a span consists of whole stripes");
 
 static bool owns_a_span(const struct ring *ring, const struct cache_object_spec *file)
 {

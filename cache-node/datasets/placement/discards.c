@@ -21,7 +21,7 @@
 #define INBOX_MAX      4096u                /* requests, of 4 KiB at most */
 #define BYTES_PER_CALL (UINT64_C(64) << 10) /* that make a broadcast worthwhile for a pin or a floor */
 
-_Static_assert(1 + PEER_DATASET_MAX + 1 + BATCH * RECORD_BYTES <= PEER_REQUEST_MAX, "a batch fits a request");
+static_assert(1 + PEER_DATASET_MAX + 1 + BATCH * RECORD_BYTES <= PEER_REQUEST_MAX, "a batch fits a request");
 
 /* The files that other nodes have not been sent yet. Only the sender changes anything but the log. */
 struct discards {

@@ -28,7 +28,7 @@
 #define CONFIRM_TRIES   8                /* to hear that pulled ranges have reached a tier */
 #define CONFIRM_NS      (10 * NS_PER_MS) /* before the first of those; it doubles */
 
-_Static_assert(RUNS_MAX <= BATCH, "the offers of a stripe to one node fit a batch");
+static_assert(RUNS_MAX <= BATCH, "the offers of a stripe to one node fit a batch");
 
 /* Only the rebalancer's task uses it, except that tests watch the atomic members. */
 struct rebalance_state {

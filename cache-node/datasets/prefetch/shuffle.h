@@ -5,7 +5,6 @@
 #ifndef CACHE_NODE_DATASETS_PREFETCH_SHUFFLE_H
 #define CACHE_NODE_DATASETS_PREFETCH_SHUFFLE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/clock.h"

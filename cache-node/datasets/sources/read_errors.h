@@ -4,7 +4,6 @@
 #ifndef CACHE_NODE_DATASETS_SOURCES_READ_ERRORS_H
 #define CACHE_NODE_DATASETS_SOURCES_READ_ERRORS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -7,7 +7,6 @@
 #ifndef CACHE_NODE_DATASETS_VERSIONS_RESYNC_H
 #define CACHE_NODE_DATASETS_VERSIONS_RESYNC_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

@@ -4,7 +4,6 @@
 #ifndef CACHE_NODE_DATASETS_VERSIONS_SYNC_PACE_H
 #define CACHE_NODE_DATASETS_VERSIONS_SYNC_PACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"

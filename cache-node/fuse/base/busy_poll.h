@@ -6,7 +6,6 @@
 #ifndef CACHE_NODE_FUSE_BASE_BUSY_POLL_H
 #define CACHE_NODE_FUSE_BASE_BUSY_POLL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* All zero at first. One thread uses it at a time. */

@@ -5,7 +5,6 @@
 #include <poll.h>
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <unistd.h>
@@ -58,7 +57,7 @@ static bool wants_no_answer(uint32_t opcode)
 /* False when the mount has gone. */
 static bool answer_one(struct farewell *f)
 {
-	_Alignas(8) uint8_t request[RW_BUFFER_BYTES]; /* the kernel insists on room for the largest WRITE */
+	alignas(8) uint8_t request[RW_BUFFER_BYTES]; /* the kernel insists on room for the largest WRITE */
 	struct fuse_in_header in;
 	ssize_t n = read(f->dev_fd, request, sizeof request);
 

@@ -5,7 +5,6 @@
 #define CACHE_NODE_FUSE_BASE_MOUNT_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

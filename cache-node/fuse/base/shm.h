@@ -16,7 +16,6 @@
 
 #include <linux/fuse.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -51,7 +50,7 @@
 
 struct shm_waiting {
 	_Atomic uint32_t state; /* enum shm_slot_state; stored last */
-	_Alignas(8) uint8_t request[312];
+	alignas(8) uint8_t request[312];
 };
 
 /* What the node has switched on for this session. */
@@ -94,7 +93,7 @@ struct shm_slot {
 	_Atomic uint32_t effect;
 	_Atomic uint32_t noted; /* node ids at SHM_NOTES_AT: each was counted for this request (lookups.c) */
 	uint8_t pad[52];
-	_Alignas(64) uint8_t request[SHM_SLOT_BYTES]; /* begins with struct fuse_in_header */
+	alignas(64) uint8_t request[SHM_SLOT_BYTES]; /* begins with struct fuse_in_header */
 };
 
 /* A READ whose bytes are not there yet, or an OPEN that waits for them. */

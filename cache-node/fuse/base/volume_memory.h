@@ -31,7 +31,7 @@ struct rw_slot {
 	_Atomic uint32_t state;
 	uint32_t buffer;
 	struct volume_once once;
-	_Alignas(8) uint8_t reply[224];
+	alignas(8) uint8_t reply[224];
 	uint8_t request[12032];
 };
 
@@ -95,7 +95,7 @@ struct rw_handle_extension {
 	_Atomic uint8_t close_state;  /* enum rw_close_state */
 };
 /* Live mounts have this layout. */
-_Static_assert(sizeof(struct rw_handle_extension) == 256, "the layout has changed");
+static_assert(sizeof(struct rw_handle_extension) == 256, "the layout has changed");
 
 enum rw_mount_flags {
 	RW_MOUNT_STABLE_DIRECTORIES = 1, /* the node id of a directory does not depend on its name */
@@ -118,9 +118,9 @@ struct rw_extension {
 	_Atomic uint32_t flags; /* enum rw_mount_flags */
 	uint32_t slots_high;    /* slots from here on were never used */
 	struct rw_incident incidents[RW_INCIDENT_KINDS];
-	_Alignas(4096) struct rw_slot slots[RW_ALL_SLOTS - RW_SLOTS];
+	alignas(4096) struct rw_slot slots[RW_ALL_SLOTS - RW_SLOTS];
 	struct rw_handle_extension handles[RW_HANDLES];
-	_Alignas(4096) uint8_t buffers[RW_ALL_BUFFERS - RW_BUFFERS][RW_BUFFER_BYTES];
+	alignas(4096) uint8_t buffers[RW_ALL_BUFFERS - RW_BUFFERS][RW_BUFFER_BYTES];
 };
 
 #endif

@@ -7,7 +7,6 @@
 #ifndef CACHE_NODE_FUSE_BASE_WRITERS_H
 #define CACHE_NODE_FUSE_BASE_WRITERS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define RW_WRITERS_MAX   8u

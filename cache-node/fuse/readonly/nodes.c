@@ -209,7 +209,7 @@ bool nodes_peek(struct nodes *n, uint64_t id, struct shm_node *ret)
 	return node != NULL;
 }
 
-_Static_assert(VFS_RECORD_MAX <= (size_t)SHM_RECORD_PIECES * SHM_RECORD_PIECE, "any record fits");
+static_assert(VFS_RECORD_MAX <= (size_t)SHM_RECORD_PIECES * SHM_RECORD_PIECE, "any record fits");
 
 int nodes_record(struct nodes *n, uint64_t id, struct vfs_record **ret)
 {

@@ -13,7 +13,6 @@
 #ifndef CACHE_NODE_FUSE_READONLY_NODES_H
 #define CACHE_NODE_FUSE_READONLY_NODES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

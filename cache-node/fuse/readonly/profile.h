@@ -8,8 +8,6 @@
 #ifndef CACHE_NODE_FUSE_READONLY_PROFILE_H
 #define CACHE_NODE_FUSE_READONLY_PROFILE_H
 
-#include <stdbool.h>
-
 #include "cache-node/vfs/vfs.h"
 
 #define PROFILE_FILES_MIN   1000u /* fewer are opened in no time */

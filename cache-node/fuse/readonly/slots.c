@@ -38,7 +38,7 @@ struct slots {
 
 /* libfuse hands its callbacks a request and nothing of the thread: what holds the request being processed is remembered
  * here. */
-static _Thread_local uint32_t current_holder = NO_HOLDER;
+static thread_local uint32_t current_holder = NO_HOLDER;
 
 uint32_t slots_take_holder(void)
 {

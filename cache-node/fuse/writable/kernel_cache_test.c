@@ -22,7 +22,7 @@ static _Atomic int64_t now_ns = NS_PER_S;
 static int64_t lease_ns; /* what is left of every lease */
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's name */
-__typeof__(clock_gettime) __wrap_clock_gettime;
+typeof(clock_gettime) __wrap_clock_gettime;
 
 int __wrap_clock_gettime(UNUSED clockid_t clock, struct timespec *ret)
 {

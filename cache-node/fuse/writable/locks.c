@@ -22,7 +22,7 @@ struct lock_request {
 	struct fuse_in_header in;
 	struct fuse_lk_in arg;
 };
-_Static_assert(sizeof(struct lock_request) <= SHM_PARKED_BYTES, "it can be parked");
+static_assert(sizeof(struct lock_request) <= SHM_PARKED_BYTES, "it can be parked");
 
 static NsLock lock_of(const struct rw_session *s, const struct rw_open *o, const struct fuse_lk_in *in)
 {

@@ -14,7 +14,7 @@
 #include "common/base/mem.h"
 #include "common/doctor/kernel.h"
 
-_Static_assert(sizeof(struct rw_extension) <= SHM_NODES_MAX * sizeof(struct shm_node),
+static_assert(sizeof(struct rw_extension) <= SHM_NODES_MAX * sizeof(struct shm_node),
 	       "it replaces the node table");
 
 /* The version is kept in the memory, so that a successor needs no master to find it. */

@@ -10,7 +10,6 @@
 #ifndef CACHE_NODE_STORAGE_IO_IO_H
 #define CACHE_NODE_STORAGE_IO_IO_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -10,7 +10,7 @@
 #define KILLED_WAIT_NS \
 	NS_PER_S /* even a dying process sees a quick upload through, and undoes a refused one */
 
-static _Thread_local const struct volume_waiter *current_waiter;
+static thread_local const struct volume_waiter *current_waiter;
 
 void volume_set_waiter(const struct volume_waiter *waiter)
 {

@@ -22,7 +22,7 @@ struct cached_item {
 	uint16_t ahead_ms; /* so long before until_ns, it expires soon */
 	bool has_extents, omits_names;
 	uint32_t len, extents_len;
-	_Alignas(4) uint8_t
+	alignas(4) uint8_t
 		bytes[]; /* extents and the encoded inode, or the hashes of names, or the ids of a listing */
 };
 

@@ -63,7 +63,7 @@ static uint32_t path_max_of(const struct dataset *spec)
 	return (uint32_t)(OBJECT_KEY_MAX - (prefix ? strnlen(prefix, OBJECT_KEY_MAX - 1) : 0));
 }
 
-static _Thread_local struct filler {
+static thread_local struct filler {
 	const struct volume *volume;
 	uint64_t directory, id;
 } filler;

@@ -11,7 +11,7 @@
 #define BATCH_NS (50 * NS_PER_MS) /* that a record waits for its batch to fill */
 #define IDLE_NS  NS_PER_S
 
-_Static_assert(BLOB_BLOCK_BYTES + DELEGATED_REQUEST_MAX + BLOB_LABEL_MAX + 1024 <= PEER_RECORDS_MAX,
+static_assert(BLOB_BLOCK_BYTES + DELEGATED_REQUEST_MAX + BLOB_LABEL_MAX + 1024 <= PEER_RECORDS_MAX,
 	       "any record can be pushed");
 
 struct record *record_new(size_t len)

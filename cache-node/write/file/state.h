@@ -4,7 +4,6 @@
 #ifndef CACHE_NODE_WRITE_FILE_STATE_H
 #define CACHE_NODE_WRITE_FILE_STATE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum file_lease {
@@ -32,7 +31,7 @@ enum file_name {
 
 /* All zero at first. It fits into an atomic word. */
 struct file_state {
-	_Alignas(4) uint8_t lease;
+	alignas(4) uint8_t lease;
 	uint8_t data, name, unused;
 };
 

@@ -490,7 +490,7 @@ struct labeled_header {
 	uint32_t checksum, len;
 	uint8_t label[BLOB_LABEL_MAX];
 };
-_Static_assert(sizeof(struct labeled_header) == BLOB_DATA_OFFSET, "the data follows it");
+static_assert(sizeof(struct labeled_header) == BLOB_DATA_OFFSET, "the data follows it");
 
 /* It continues the header's checksum, so that a label is valid only for its own blob. */
 static uint32_t label_checksum(const struct labeled_header *h)

@@ -4,7 +4,6 @@
 #ifndef CACHE_NODE_WRITE_STAGING_DELETE_H
 #define CACHE_NODE_WRITE_STAGING_DELETE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -20,8 +20,8 @@ struct range {
 	};
 };
 
-_Static_assert(sizeof(struct head) == 32 && sizeof(struct range) == 16, "this is the stored format");
-_Static_assert(LABEL_RANGES_MAX == (BLOB_LABEL_MAX - sizeof(struct head)) / sizeof(struct range),
+static_assert(sizeof(struct head) == 32 && sizeof(struct range) == 16, "this is the stored format");
+static_assert(LABEL_RANGES_MAX == (BLOB_LABEL_MAX - sizeof(struct head)) / sizeof(struct range),
 	       "the length of a label bounds its ranges");
 
 /* The finalizer of SplitMix64. It is part of the stored format. */

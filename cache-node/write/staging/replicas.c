@@ -42,7 +42,7 @@ const Larder__V1__ClusterNode *member_named(const struct peer_members *members, 
 }
 
 /* NOLINTNEXTLINE(misc-redundant-expression): the constants belong to different formats */
-_Static_assert(BLOB_BLOCK_BYTES == PEER_BLOB_PIECE_BYTES, "a piece has the checksum of a block");
+static_assert(BLOB_BLOCK_BYTES == PEER_BLOB_PIECE_BYTES, "a piece has the checksum of a block");
 
 /* Reads the range of @x into @e->into; or without that, asks @e->node to copy the blob. Of @e's request it keeps the node
  * and the source. */
@@ -500,7 +500,7 @@ enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, 
 #define SHARING_NODES_LEAST 4u
 #define SHARED_BYTES_LEAST  (1u << 20)
 
-_Static_assert(sizeof(struct blob_id) == PEER_BLOB_ID_BYTES, "the holder's id follows it in a request");
+static_assert(sizeof(struct blob_id) == PEER_BLOB_ID_BYTES, "the holder's id follows it in a request");
 
 static bool read_through_copy(struct volume *v, uint64_t holder, const struct extent *x,
 			      const struct extent *whole, uint8_t *buffer)

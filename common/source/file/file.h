@@ -6,7 +6,6 @@
 #ifndef COMMON_SOURCE_FILE_FILE_H
 #define COMMON_SOURCE_FILE_FILE_H
 
-#include <stdbool.h>
 #include <sys/stat.h>
 
 #include "common/base/attr.h"

@@ -8,7 +8,6 @@
 #ifndef COMMON_SOURCE_HF_HUB_NAMES_H
 #define COMMON_SOURCE_HF_HUB_NAMES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #define HUB_COMMIT_LEN       40

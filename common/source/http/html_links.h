@@ -2,7 +2,6 @@
 #ifndef COMMON_SOURCE_HTTP_HTML_LINKS_H
 #define COMMON_SOURCE_HTTP_HTML_LINKS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/attr.h"

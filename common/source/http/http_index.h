@@ -7,7 +7,6 @@
 #ifndef COMMON_SOURCE_HTTP_HTTP_INDEX_H
 #define COMMON_SOURCE_HTTP_HTTP_INDEX_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

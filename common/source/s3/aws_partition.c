@@ -1,6 +1,5 @@
 #include "common/source/s3/aws_partition.h"
 
-#include <stdbool.h>
 #include <string.h>
 #include <strings.h>
 

@@ -6,7 +6,6 @@
 #ifndef COMMON_SOURCE_S3_AWS_TEXT_H
 #define COMMON_SOURCE_S3_AWS_TEXT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,7 +4,6 @@
 #ifndef COMMON_SOURCE_S3_S3_ERROR_H
 #define COMMON_SOURCE_S3_S3_ERROR_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/err.h"

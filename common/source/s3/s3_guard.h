@@ -9,7 +9,6 @@
 #ifndef COMMON_SOURCE_S3_S3_GUARD_H
 #define COMMON_SOURCE_S3_S3_GUARD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -7,7 +7,6 @@
 #ifndef COMMON_SOURCE_S3_S3_LIST_H
 #define COMMON_SOURCE_S3_S3_LIST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -5,7 +5,6 @@
 #ifndef COMMON_SOURCE_S3_S3_PLACE_H
 #define COMMON_SOURCE_S3_S3_PLACE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/attr.h"

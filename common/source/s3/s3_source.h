@@ -5,7 +5,6 @@
 #define COMMON_SOURCE_S3_S3_SOURCE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 #include "common/source/s3/s3_error.h"
 #include "common/source/s3/s3_place.h"

@@ -2,7 +2,6 @@
 #ifndef COMMON_SOURCE_WEB_CHECKSUM_H
 #define COMMON_SOURCE_WEB_CHECKSUM_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

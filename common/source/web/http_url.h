@@ -5,7 +5,6 @@
 #ifndef COMMON_SOURCE_WEB_HTTP_URL_H
 #define COMMON_SOURCE_WEB_HTTP_URL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/attr.h"

@@ -4,7 +4,6 @@
 #ifndef COMMON_SOURCE_WEB_RESPONSE_H
 #define COMMON_SOURCE_WEB_RESPONSE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -9,7 +9,6 @@
 #ifndef COMMON_SOURCE_WEB_WEB_FETCH_H
 #define COMMON_SOURCE_WEB_WEB_FETCH_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

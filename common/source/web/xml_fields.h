@@ -5,7 +5,6 @@
 #define COMMON_SOURCE_WEB_XML_FIELDS_H
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/attr.h"

@@ -8,7 +8,6 @@
 #ifndef COMMON_SOURCE_WEB_XML_SCAN_H
 #define COMMON_SOURCE_WEB_XML_SCAN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/attr.h"

@@ -23,7 +23,7 @@ static struct source_config config;
 static struct source_loop *loop;
 static struct source_writer w;
 static atomic_bool cancel;
-static _Thread_local struct err err;
+static thread_local struct err err;
 static char *directory;
 static unsigned port;
 static int records_fd;

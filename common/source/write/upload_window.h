@@ -7,7 +7,6 @@
 #ifndef COMMON_SOURCE_WRITE_UPLOAD_WINDOW_H
 #define COMMON_SOURCE_WRITE_UPLOAD_WINDOW_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The owner sets the first three, and zeroes the rest. */
