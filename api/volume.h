@@ -12,9 +12,9 @@
 #define ANNOTATION_SYNC "larder.dev/sync-request" /* of a Dataset: a new value asks for a sync */
 #define SYNC_LISTS_ONLY \
 	"/list" /* ends such a value if writes that cannot be uploaded are not to fail the sync */
-#define ANNOTATION_DISCARD     "larder.dev/discard-pending" /* "true": its deletion does not wait for uploads */
-#define ANNOTATION_RETAINED_BY "larder.dev/retained-by"     /* the volume whose policy has set the next one */
-#define ANNOTATION_RETAIN      "larder.dev/retain"          /* "true": its Scratch files outlive the object */
+#define ANNOTATION_DISCARD "larder.dev/discard-pending" /* "true": its deletion does not wait for uploads */
+#define ANNOTATION_RETAINED_BY "larder.dev/retained-by" /* the volume whose policy has set the next one */
+#define ANNOTATION_RETAIN      "larder.dev/retain"      /* "true": its Scratch files outlive the object */
 #define ANNOTATION_ACCEPT_LOSS \
 	"larder.dev/accept-loss" /* its status.metadataId: start again without that metadata */
 

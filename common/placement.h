@@ -20,7 +20,7 @@
 
 #define PLACEMENT_NODES_MAX    16384
 #define PLACEMENT_REPLICAS_MAX 16
-#define PLACEMENT_SPAN_BYTES   (UINT64_C(64) << 20) /* what is spread over homes of an object that is spread */
+#define PLACEMENT_SPAN_BYTES (UINT64_C(64) << 20) /* what is spread over homes of an object that is spread */
 
 struct placement_node {
 	uint64_t id;          /* of the member, the same in its whole life; no two alike */

@@ -14,7 +14,7 @@
 
 #include "common/base/attr.h"
 
-#define WORKLOAD_ROWS_MAX       256u /* beyond, the one that has been idle longest becomes part of WORKLOAD_OTHER */
+#define WORKLOAD_ROWS_MAX 256u /* beyond, the one that has been idle longest becomes part of WORKLOAD_OTHER */
 #define WORKLOAD_NAMESPACES_MAX 128u /* with totals of their own */
 #define WORKLOAD_OTHER          "(other)"
 

@@ -13,7 +13,7 @@
 
 #define FRAME_BYTES 64u
 #define PRINT_NS    (250 * NS_PER_MS)
-#define ARRIVING    32u /* nodes that start at a time: machines of their own would not wait for one processor */
+#define ARRIVING 32u /* nodes that start at a time: machines of their own would not wait for one processor */
 #define HEADS_TIMED 1024u /* the first versions of the one dataset that has any */
 
 struct errand {

@@ -28,18 +28,10 @@ static void on_signal(int number)
 	ends = 1;
 }
 
-#define NUMBER(name, field, least, most)                                                 \
-	{                                                                                \
-		name, offsetof(struct load, field), required_argument, true, least, most \
-	}
-#define TEXT(name, field)                                                          \
-	{                                                                          \
-		name, offsetof(struct load, field), required_argument, false, 0, 0 \
-	}
-#define FLAG(name, field)                                                    \
-	{                                                                    \
-		name, offsetof(struct load, field), no_argument, false, 0, 0 \
-	}
+#define NUMBER(name, field, least, most) \
+	{name, offsetof(struct load, field), required_argument, true, least, most}
+#define TEXT(name, field) {name, offsetof(struct load, field), required_argument, false, 0, 0}
+#define FLAG(name, field) {name, offsetof(struct load, field), no_argument, false, 0, 0}
 
 static const struct word {
 	const char *name;

@@ -21,7 +21,7 @@ struct others {
 	struct other {
 		struct hash256 name; /* hashed */
 		uint64_t eligibility;
-	} * facts;
+	} *facts;
 	size_t count;
 	bool changed;
 };

@@ -20,8 +20,8 @@
 #include "common/message.h"
 #include "common/rpc/rpc.h"
 
-#define FIRST_NS      (500 * NS_PER_MS) /* to register before the watch begins, so that it includes this node */
-#define DRAINING_FILE "draining"        /* in the state directory; empty */
+#define FIRST_NS (500 * NS_PER_MS) /* to register before the watch begins, so that it includes this node */
+#define DRAINING_FILE "draining"   /* in the state directory; empty */
 #define ASK_NS        (3 * NS_PER_S)
 #define AGAIN_NS      NS_PER_S
 #define SHARES_NS     (500 * NS_PER_MS) /* between two heartbeats while a job of the cluster runs */

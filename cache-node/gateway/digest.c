@@ -41,7 +41,7 @@ static void fill_crc64_table(void)
 static uint64_t crc64(uint64_t crc, const uint8_t *p, size_t len)
 {
 	static pthread_once_t once = PTHREAD_ONCE_INIT;
-	uint64_t(*t)[256] = crc64_table;
+	uint64_t (*t)[256] = crc64_table;
 
 	(void)pthread_once(&once, fill_crc64_table);
 	for (crc = ~crc; len >= 8; p += 8, len -= 8) {

@@ -8,7 +8,7 @@
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 
-#define MS(count) ((int64_t)(count)*NS_PER_MS)
+#define MS(count) ((int64_t)(count) * NS_PER_MS)
 
 struct fixture {
 	struct bursts *bursts;

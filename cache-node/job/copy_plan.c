@@ -6,8 +6,8 @@
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 
-#define COMMIT_FILES_MAX    100000u
-#define EXTRAS_MAX          1000u /* entries that only the target has, after which it is not searched for more */
+#define COMMIT_FILES_MAX 100000u
+#define EXTRAS_MAX       1000u /* entries that only the target has, after which it is not searched for more */
 #define REQUESTS_PER_UPLOAD 2u
 #define SMALL_COPY_BYTES    (64u << 10) /* up to which MinIO gets a GET and a PUT */
 #define CHECKED_BYTES       (1u << 20)  /* above which the new name is looked up first */

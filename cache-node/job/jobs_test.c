@@ -39,8 +39,8 @@ static int setup(void **state)
 		jobs_new(f->node->datasets, NULL, f->node->cache, f->node->state_fd, false, &f->jobs), 0);
 	larder__v1__job_spec__init(&f->spec);
 	f->spec.kind = LARDER__V1__JOB_SPEC__KIND__LOAD;
-	f->spec.namespace_ = (char *)(uintptr_t) "default";
-	f->spec.dataset = (char *)(uintptr_t) "x";
+	f->spec.namespace_ = (char *)(uintptr_t)"default";
+	f->spec.dataset = (char *)(uintptr_t)"x";
 	*state = f;
 	return 0;
 }
@@ -301,7 +301,7 @@ static void nodes_that_do_a_job_together_take_each_file_once(void **state)
 	test_head(d);
 	f->spec.kind = LARDER__V1__JOB_SPEC__KIND__LOAD;
 	f->spec.cluster = true;
-	f->spec.dataset = (char *)(uintptr_t) "many";
+	f->spec.dataset = (char *)(uintptr_t)"many";
 	work_together(f, d, FILES * BYTES / 2 - 1,
 		      done); /* nodes that cannot share files do not split them */
 	assert_int_equal(done[0] + done[1] + done[2], FILES);

@@ -67,7 +67,7 @@ struct upload {
 	pthread_mutex_t lock; /* guards the rest */
 	struct segment {
 		uint32_t len, checksum; /* of its first bytes */
-	} * segments;                   /* one for each SOURCE_PART_BYTES */
+	} *segments;                    /* one for each SOURCE_PART_BYTES */
 	struct err error;               /* of the first read that failed */
 };
 

@@ -7,13 +7,13 @@
 #include "cache-node/peer/buffers.h"
 #include "cache-node/peer/wire.h"
 
-#define PEER_PIECE_BYTES         8u
-#define PEER_WRITTEN_BYTES       16u
-#define PEER_SLOTS_MAX           16u /* buffers of one offer, which cover a stripe */
-#define PEER_SLOT_BYTES          16u
-#define PEER_OFFER_MAX           (3u + FABRIC_PROVIDER_MAX + FABRIC_ADDRESS_MAX + PEER_SLOTS_MAX * PEER_SLOT_BYTES)
-#define PEER_ADDRESSES_MAX       16u
-#define PEER_ADDRESS_MAX         55u /* bytes of "[IPv6 address]:PORT" */
+#define PEER_PIECE_BYTES   8u
+#define PEER_WRITTEN_BYTES 16u
+#define PEER_SLOTS_MAX     16u /* buffers of one offer, which cover a stripe */
+#define PEER_SLOT_BYTES    16u
+#define PEER_OFFER_MAX     (3u + FABRIC_PROVIDER_MAX + FABRIC_ADDRESS_MAX + PEER_SLOTS_MAX * PEER_SLOT_BYTES)
+#define PEER_ADDRESSES_MAX 16u
+#define PEER_ADDRESS_MAX   55u /* bytes of "[IPv6 address]:PORT" */
 #define PEER_ADDRESSES_BYTES_MAX (1u + PEER_ADDRESSES_MAX * (1u + PEER_ADDRESS_MAX))
 
 /* The next bytes of an answer. */

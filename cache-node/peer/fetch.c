@@ -22,9 +22,9 @@
 #define LOAD_TIMEOUT_NS  (60 * NS_PER_S)
 #define FIRST_PATIENCE_NS \
 	(2 * NS_PER_S) /* before any answer is known to compare with, or the timeout of links */
-#define PROBE_TIMEOUT_NS   (3 * NS_PER_S)
-#define PROBE_MISSES       64u /* after so many vain searches in a row, only one fetch in PROBE_EVERY searches */
-#define PROBE_EVERY        16u
+#define PROBE_TIMEOUT_NS (3 * NS_PER_S)
+#define PROBE_MISSES 64u /* after so many vain searches in a row, only one fetch in PROBE_EVERY searches */
+#define PROBE_EVERY  16u
 #define SPREAD_GROUP_NODES 8u
 #define LANES_LEAST        4u /* loops that connect to one node, however large the cluster */
 

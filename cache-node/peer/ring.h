@@ -92,7 +92,7 @@ struct ring_change {
 		const struct ring *ring;
 		uint32_t
 			node; /* is eligible in that ring, and not with the same weight and zone in the other */
-	} * nodes;            /* owned; NULL: any stripe may have other owners */
+	} *nodes;             /* owned; NULL: any stripe may have other owners */
 	size_t count;
 };
 

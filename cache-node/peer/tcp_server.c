@@ -18,12 +18,14 @@
 #define STALL_MAX_NS \
 	(5 * NS_PER_S) /* of an RDMA write: the fallback must come before the client's call times out */
 
-#define LIMITS(ping)                                                                                \
-	{                                                                                           \
-		.body_max = PEER_CALL_BYTES + PEER_OFFER_MAX + PEER_REQUEST_MAX + PEER_RECORDS_MAX, \
-		.queue_bytes_max = 64u << 10, .greet_ns = 5 * NS_PER_S, .frame_ns = 10 * NS_PER_S,  \
-		.silence_ns = PEER_QUIET_SILENCE_NS, .bulk = true, .ping_ns = (ping)                \
-	}
+#define LIMITS(ping)                                                                         \
+	{.body_max = PEER_CALL_BYTES + PEER_OFFER_MAX + PEER_REQUEST_MAX + PEER_RECORDS_MAX, \
+	 .queue_bytes_max = 64u << 10,                                                       \
+	 .greet_ns = 5 * NS_PER_S,                                                           \
+	 .frame_ns = 10 * NS_PER_S,                                                          \
+	 .silence_ns = PEER_QUIET_SILENCE_NS,                                                \
+	 .bulk = true,                                                                       \
+	 .ping_ns = (ping)}
 
 static const struct link_limits limits = LIMITS(150 * NS_PER_MS), quiet_limits = LIMITS(PEER_QUIET_PING_NS);
 

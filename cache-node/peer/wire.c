@@ -11,8 +11,8 @@
 #define FOR_JOB     0x80u /* added to the kind */
 
 static_assert(FIXED_BYTES + VALIDATOR_BYTES_MAX + PEER_DATASET_MAX + SOURCE_KEY_MAX + 2 + TRACE_BYTES <=
-		       PEER_REQUEST_MAX,
-	       "the longest request fits");
+		      PEER_REQUEST_MAX,
+	      "the longest request fits");
 
 size_t peer_request_encode(const struct peer_request *q, uint8_t out[PEER_REQUEST_MAX])
 {

@@ -5,9 +5,9 @@
 #include "cache-node/cache/fill/prefetcher.h"
 #include "common/base/mem.h"
 
-#define SHARD_BYTES_MIN  (UINT64_C(32) << 20)
-#define LEAD_BYTES       (UINT64_C(64) << 20) /* before a file's end, where read-ahead has asked for all of it */
-#define ENTRIES_SEARCHED 8                    /* shards may have indexes or checksums between them */
+#define SHARD_BYTES_MIN (UINT64_C(32) << 20)
+#define LEAD_BYTES (UINT64_C(64) << 20) /* before a file's end, where read-ahead has asked for all of it */
+#define ENTRIES_SEARCHED 8              /* shards may have indexes or checksums between them */
 
 struct shard_fetch {
 	struct prefetcher prefetcher;

@@ -19,8 +19,8 @@
 
 #define BLOCKS_AT_ONCE 16
 #define DIRECT_LEAST   (UINT64_C(4) << 20) /* smaller objects go through the page cache */
-#define DIRECT_UNIT    65536u /* of the lengths of direct writes: no device or file system has larger blocks */
-#define DIRECT_ALIGN   4096u  /* of their bytes in memory */
+#define DIRECT_UNIT  65536u /* of the lengths of direct writes: no device or file system has larger blocks */
+#define DIRECT_ALIGN 4096u  /* of their bytes in memory */
 
 static struct body *body_alloc(struct tier *t, const struct body_spec *spec)
 {

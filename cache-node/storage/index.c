@@ -15,8 +15,7 @@
 enum { UNKNOWN = 0, OWN_ID, FIRST_STORED };
 #define PLACEMENT_MAX 0xfffffffu
 
-static_assert(UINT64_MAX >> SEGMENT_SHIFT == INDEX_SEGMENTS - 1,
-	       "the top bits of a position name a segment");
+static_assert(UINT64_MAX >> SEGMENT_SHIFT == INDEX_SEGMENTS - 1, "the top bits of a position name a segment");
 static_assert(sizeof(struct index_entry) == 64, "an entry fills a cache line");
 
 uint64_t index_key(const struct hash256 *id)

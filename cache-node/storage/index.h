@@ -36,7 +36,7 @@ struct index {
 	struct index_segment {
 		struct index_entry *slots;
 		uint32_t slot_count, count;
-	} * segments; /* INDEX_SEGMENTS of them, or NULL */
+	} *segments; /* INDEX_SEGMENTS of them, or NULL */
 	size_t count, count_max;
 	struct placement_key *keys; /* of entries that are not placed by their own id */
 	uint32_t key_count, key_room, free_key;

@@ -17,7 +17,7 @@
 
 #define FILE_BYTES_MIN (UINT64_C(4) << 20) /* smaller files are written through the page cache */
 #define SECTOR_BYTES   4096u               /* a device with larger sectors refuses the read */
-#define FOLIO_BYTES    (UINT64_C(2) << 20) /* the kernel keeps a large folio that a range covers only in part */
+#define FOLIO_BYTES (UINT64_C(2) << 20) /* the kernel keeps a large folio that a range covers only in part */
 #define DROP_BYTES_MIN (64u << 10) /* a shorter read would drop many pages that its reader does not have */
 
 static bool applies_to(const struct body *b)

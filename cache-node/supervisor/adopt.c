@@ -13,7 +13,7 @@
 /* All ids are asked for before any session is touched: taking one away would shift those not yet listed. */
 int adopt_list(struct mounter_client *c, struct id_list *ret, struct err *err)
 {
-	uint8_t(*ids)[MOUNTER_SESSION_BYTES] =
+	uint8_t (*ids)[MOUNTER_SESSION_BYTES] =
 		mem_calloc(SUPERVISOR_SESSIONS_MAX + MOUNTER_LIST_MAX, sizeof *ids);
 	size_t total = 0, at = 0;
 	int r = ids ? 0 : err_set(err, -ENOMEM, "out of memory");

@@ -20,7 +20,7 @@ struct changed_keys {
 		uint64_t
 			state; /* this and the next as in struct notified_key; meaningless once the keys are sorted */
 		int64_t time_ns;
-	} * items;
+	} *items;
 	size_t count, capacity, bytes;
 	bool all; /* then there are no items */
 };

@@ -19,7 +19,7 @@ struct directory {
 	struct directory_item {
 		uint64_t cookie;           /* 3 to 2^62 + 2 */
 		struct vfs_record *record; /* owned */
-	} * items;
+	} *items;
 	size_t count, capacity, bytes;
 };
 

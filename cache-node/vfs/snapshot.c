@@ -6,7 +6,7 @@
 #include "common/base/mem.h"
 
 static_assert(sizeof(struct manifest_found) <= sizeof((struct vfs_entry *)0)->backend,
-	       "an entry holds a manifest_found");
+	      "an entry holds a manifest_found");
 static_assert(VFS_NAME_MAX == MANIFEST_NAME_MAX, "the same limit for names");
 static_assert(VFS_PATH_MAX == MANIFEST_PATH_MAX, "the same limit for paths");
 

@@ -26,7 +26,7 @@
 #define REPORT_MEMORY_MAX ((size_t)4 << 20)
 
 static_assert(DATASET_FULL_MAX + PAGE_ENTRIES * BROWSE_OBJECT_BYTES + 16 < PEER_REQUEST_MAX,
-	       "a page must fit in one query");
+	      "a page must fit in one query");
 
 /* ---- this node's report ---- */
 

@@ -9,7 +9,7 @@
 
 #define MOMENT_NS   (NS_PER_S / 2)
 #define SECONDS_MAX 3600u
-#define SLICES      4u /* a directory gets this part of the time that is left, so that a large one leaves some */
+#define SLICES 4u /* a directory gets this part of the time that is left, so that a large one leaves some */
 
 struct total {
 	uint64_t files, bytes, cached_bytes, staged_bytes;

@@ -98,8 +98,8 @@ static void the_container_runtime_is_no_workload_unless_it_moves_data(UNUSED voi
 		    {"", "crunch", 0, 1},        {"team", "containerd", 0, 1}};
 
 	for (size_t i = 0; i < LENGTH(rows); i++) {
-		uint64_t counters[WORKLOAD_COUNTERS] = {
-			[WORKLOAD_STORE_BYTES] = rows[i].bytes, [WORKLOAD_STORE_REQUESTS] = 1};
+		uint64_t counters[WORKLOAD_COUNTERS] = {[WORKLOAD_STORE_BYTES] = rows[i].bytes,
+							[WORKLOAD_STORE_REQUESTS] = 1};
 		Larder__V1__WorkloadUse use = LARDER__V1__WORKLOAD_USE__INIT, *all[] = {&use};
 		Larder__V1__PeerReport report = LARDER__V1__PEER_REPORT__INIT;
 		use.namespace_ = message_text(rows[i].namespace_);

@@ -834,11 +834,12 @@ SPAWNING_HANDLER(lost, run_lost)
 
 /* ---- the service ---- */
 
-#define METHOD(name, in, out, is_stream, handler)                                                      \
-	{                                                                                              \
-		.path = "/larder.v1.Node/" name, .request = &larder__v1__##in##__descriptor,           \
-		.reply = &larder__v1__##out##__descriptor, .streams = (is_stream), .handle = (handler) \
-	}
+#define METHOD(name, in, out, is_stream, handler)    \
+	{.path = "/larder.v1.Node/" name,            \
+	 .request = &larder__v1__##in##__descriptor, \
+	 .reply = &larder__v1__##out##__descriptor,  \
+	 .streams = (is_stream),                     \
+	 .handle = (handler)}
 
 static const struct rpc_method methods[] = {
 	METHOD("Incarnation", empty, incarnation_reply, false, incarnation),

@@ -116,7 +116,7 @@ static Larder__V1__DatasetName name_of(const char *name)
 {
 	Larder__V1__DatasetName n = LARDER__V1__DATASET_NAME__INIT;
 
-	n.namespace_ = (char *)(uintptr_t) "default";
+	n.namespace_ = (char *)(uintptr_t)"default";
 	n.name = (char *)(uintptr_t)name;
 	return n;
 }
@@ -142,7 +142,7 @@ static int put(struct fixture *f, const char *name, const char *folder, struct e
 	source.mount_path = root;
 	source.store_case = LARDER__V1__SOURCE__STORE_FILE;
 	source.file = &file;
-	m.namespace_ = (char *)(uintptr_t) "default";
+	m.namespace_ = (char *)(uintptr_t)"default";
 	m.name = (char *)(uintptr_t)name;
 	m.generation = 1;
 	m.sources = sources;
@@ -308,14 +308,14 @@ static void a_tree_is_listed_looked_at_and_read(void **state)
 	assert_int_equal(stream(f, "List", &q.base, &larder__v1__entry_batch__descriptor, &last, NULL), 1);
 	assert_int_equal(((Larder__V1__EntryBatch *)last)->n_entries, 2);
 	protobuf_c_message_free_unpacked(last, NULL);
-	q.path = (ProtobufCBinaryData){.data = (uint8_t *)(uintptr_t) "f", .len = 1};
+	q.path = (ProtobufCBinaryData){.data = (uint8_t *)(uintptr_t)"f", .len = 1};
 	Larder__V1__Entry *entry = must_call(f, "Stat", &q.base, &larder__v1__entry__descriptor);
 	assert_int_equal(entry->size, 5);
 	larder__v1__entry__free_unpacked(entry, NULL);
-	q.path = (ProtobufCBinaryData){.data = (uint8_t *)(uintptr_t) "none", .len = 4};
+	q.path = (ProtobufCBinaryData){.data = (uint8_t *)(uintptr_t)"none", .len = 4};
 	assert_int_equal(try_call(f, "Stat", &q.base, &larder__v1__entry__descriptor, &err), -ENOENT);
 	c.dataset = &n;
-	c.path = (ProtobufCBinaryData){.data = (uint8_t *)(uintptr_t) "f", .len = 1};
+	c.path = (ProtobufCBinaryData){.data = (uint8_t *)(uintptr_t)"f", .len = 1};
 	c.offset = 1;
 	assert_int_equal(stream(f, "Cat", &c.base, &larder__v1__data_chunk__descriptor, &last, NULL), 1);
 	assert_int_equal(((Larder__V1__DataChunk *)last)->data.len, 4);
@@ -329,9 +329,9 @@ static Larder__V1__JobProgress *run_job(struct fixture *f, Larder__V1__JobSpec__
 	Larder__V1__JobSpec q = LARDER__V1__JOB_SPEC__INIT;
 	ProtobufCMessage *last;
 
-	q.id = (char *)(uintptr_t) "job";
-	q.namespace_ = (char *)(uintptr_t) "default";
-	q.dataset = (char *)(uintptr_t) "x";
+	q.id = (char *)(uintptr_t)"job";
+	q.namespace_ = (char *)(uintptr_t)"default";
+	q.dataset = (char *)(uintptr_t)"x";
 	q.kind = kind;
 	*ret = stream(f, "Run", &q.base, &larder__v1__job_progress__descriptor, &last, err);
 	return (Larder__V1__JobProgress *)last;

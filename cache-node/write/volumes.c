@@ -72,7 +72,7 @@ static void volume_free(struct volume *v)
 
 static int start_parts(struct volume *v)
 {
-	static int (*const steps[])(struct volume * v) = {
+	static int (*const steps[])(struct volume *v) = {
 		base_open,  client_open,   volume_staging_open, mirror_open,
 		files_open, uploader_open, delegations_open,    volume_start_thread};
 	int r = 0;
@@ -201,7 +201,7 @@ struct needed {
 	struct needed_dataset {
 		char name[DATASET_FULL_MAX];
 		bool is_woken;
-	} * items; /* owned */
+	} *items; /* owned */
 	size_t count;
 	int error;
 	bool has_unread_place;

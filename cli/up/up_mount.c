@@ -237,7 +237,7 @@ static int wait_version(struct up *u, const char *name, struct err *err)
 		const Larder__V1__DatasetStatus *d = up_find_status(status, name);
 		r = judge(u, name, d, err);
 		const char *obstacle = status->node && status->node->masters[0] ? status->node->masters
-				       : d                                      ? obstacle_of(d)
+				       : d ? obstacle_of(d)
 					   : "the masters have not sent this Dataset yet";
 		if (!r && obstacle[0] && clock_mono_ns() > explain_ns) {
 			progress_line_clear(&u->line);

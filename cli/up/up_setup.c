@@ -453,7 +453,7 @@ void up_clean(struct up *u)
 static int take_lines(struct up *u, char *text, struct err *err)
 {
 	CLEANUP(mem_free) void *memory = mem_calloc(RECORD_TARGETS_MAX, RECORD_DATASET_MAX);
-	char(*names)[RECORD_DATASET_MAX] = memory;
+	char (*names)[RECORD_DATASET_MAX] = memory;
 	size_t count = 0;
 
 	if (!names)

@@ -11,7 +11,7 @@
 #define NORETURN                        __attribute__((noreturn))
 #define UNUSED                          __attribute__((unused))
 #define LENGTH(a)                       (sizeof(a) / sizeof *(a))
-#define CONTAINER_OF(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
+#define CONTAINER_OF(ptr, type, member) ((type *)(void *)((char *)(ptr) - offsetof(type, member)))
 
 /* DEFINE_CLEANUP(struct x *, x_free) makes CLEANUP(x_free) usable: `CLEANUP(x_free) struct x *p = ...;`.
  * The function takes the value and returns NULL (see style: destructors accept NULL). */
@@ -24,11 +24,11 @@
 	__attribute__((cleanup(cleanup_##fn), unused)) /* clang 14 does not count the cleanup as a use */
 
 /* Moves a pointer out of a CLEANUP variable: the caller of TAKE owns it from here on. */
-#define TAKE(p)                             \
-	(__extension__({                    \
-		typeof(p) taken_ = (p);     \
-		(p) = NULL;                 \
-		taken_;                     \
+#define TAKE(p)                         \
+	(__extension__({                \
+		typeof(p) taken_ = (p); \
+		(p) = NULL;             \
+		taken_;                 \
 	}))
 
 #define MIN(a, b) ((a) < (b) ? (a) : (b))

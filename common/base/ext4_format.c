@@ -41,7 +41,7 @@ static void put_bitmap(struct image *m, uint32_t block, uint32_t first, uint32_t
 		return;
 	memset(bits, 0xff, sizeof bits);
 	for (uint32_t i = first; i < end; i++)
-		bits[i / 8] &= (uint8_t) ~(1u << i % 8);
+		bits[i / 8] &= (uint8_t)~(1u << i % 8);
 	put(m, block, 0, bits, sizeof bits);
 }
 

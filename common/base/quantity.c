@@ -13,8 +13,7 @@ static int digits(const char *text, uint64_t *ret, const char **ret_end)
 
 	*ret = 0;
 	for (; *p >= '0' && *p <= '9'; p++)
-		if (ckd_mul(ret, *ret, 10u) ||
-		    ckd_add(ret, *ret, (uint64_t)(*p - '0')))
+		if (ckd_mul(ret, *ret, 10u) || ckd_add(ret, *ret, (uint64_t)(*p - '0')))
 			return -ERANGE;
 	*ret_end = p;
 	return p == text ? -EINVAL : 0;

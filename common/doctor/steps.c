@@ -208,7 +208,7 @@ static bool try_list(struct source *source, const struct doctor_target *t, struc
 				 !t->source->secret && !dataset_source_uses_node_identity(t->source)
 					 ? "anonymous"
 				 : dataset_account_of(t->source->secret) ? "using the service account"
-				 : t->source->secret                     ? "using the Secret"
+				 : t->source->secret ? "using the Secret"
 						     : "using this machine's credentials");
 	bool more = w->status == SEEN_ENOUGH;
 	(void)doctor_add(r, DOCTOR_LIST, DOCTOR_OK, "", "%s%llu entries", more ? "at least " : "",

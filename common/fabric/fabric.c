@@ -14,14 +14,14 @@
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 
-#define SPIN_NS   (2 * NS_PER_MS)  /* without a wait object: of busy polling after the last activity */
-#define POLL_NS   NS_PER_MS        /* then between polls; also between attempts to post a write */
-#define TICK_NS   (10 * NS_PER_MS) /* with a wait object: between polls, because it misses connection events */
-#define DRAIN_NS  (100 * NS_PER_MS) /* for which a broken endpoint may complete its writes to other peers */
-#define READS_MAX 16                /* of the completion queue in one turn of the loop */
+#define SPIN_NS  (2 * NS_PER_MS)  /* without a wait object: of busy polling after the last activity */
+#define POLL_NS  NS_PER_MS        /* then between polls; also between attempts to post a write */
+#define TICK_NS  (10 * NS_PER_MS) /* with a wait object: between polls, because it misses connection events */
+#define DRAIN_NS (100 * NS_PER_MS) /* for which a broken endpoint may complete its writes to other peers */
+#define READS_MAX 16               /* of the completion queue in one turn of the loop */
 
 static_assert(sizeof(struct fi_context2) <= sizeof((struct fabric_write){0}).provider_context,
-	       "the provider's context fits");
+	      "the provider's context fits");
 
 struct endpoint {
 	struct fabric *fabric;

@@ -166,8 +166,7 @@ static void a_pool_without_connections_or_patience_is_refused(void **state)
 
 /* ---- a transfer whose request cannot be built, then one to a closed port ---- */
 
-struct
-try {
+struct try {
 	struct probe probe;
 	struct http_pool *pool;
 	struct http_transfer t;

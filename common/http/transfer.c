@@ -23,8 +23,8 @@
 enum { RECEIVE_BYTES = 128 * 1024, SEND_BYTES = 128 * 1024, EXPECT_BYTES = 1 << 20 };
 
 /* OpenSSL's suites, but the cheapest first, as browsers and the Go SDKs order them. */
-#define TLS13_CIPHERS    "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
-#define BATCH_WAIT_NS    (200 * NS_PER_MS) /* a connection that fills no batch in this time would look silent */
+#define TLS13_CIPHERS "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
+#define BATCH_WAIT_NS (200 * NS_PER_MS) /* a connection that fills no batch in this time would look silent */
 #define IDLE_DEFAULT_NS  (20 * NS_PER_S)
 #define NAME_POLL_MAX_NS (16 * NS_PER_MS)
 

@@ -24,8 +24,7 @@ static int read_digits(const char **text, struct number *n)
 			continue;
 		}
 		if (ckd_mul(&n->digits, n->digits, 10u) ||
-		    ckd_add(&n->digits, n->digits, (unsigned)(**text - '0')) ||
-		    n->decimal < -38)
+		    ckd_add(&n->digits, n->digits, (unsigned)(**text - '0')) || n->decimal < -38)
 			return -ERANGE;
 		n->decimal -= has_point;
 		has_digit = true;

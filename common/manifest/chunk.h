@@ -11,7 +11,7 @@
 
 #define CHUNK_BLOCK_ENTRIES 32
 #define CHUNK_BYTES_MAX     (160u << 20)
-#define CHUNK_ENTRY_MAX     (3 * MANIFEST_PATH_MAX + VALIDATOR_BYTES_MAX + 128) /* bytes of the longest entry */
+#define CHUNK_ENTRY_MAX (3 * MANIFEST_PATH_MAX + VALIDATOR_BYTES_MAX + 128) /* bytes of the longest entry */
 
 /* How a validator is stored: kind and quotes, pairs of hex digits kept as bytes, bytes kept as they are. */
 struct validator_shape {

@@ -29,7 +29,7 @@ static void random_entry(struct rng *rng, unsigned i, char *path, char *key, str
 	e->validator.kind = VALIDATOR_STRONG;
 	e->validator.len = (uint8_t)(rng_below(rng, 50) ? 32 : rng_below(rng, VALIDATOR_BYTES_MAX + 1));
 	for (size_t k = 0; k < e->validator.len; k++)
-		e->validator.bytes[k] = (uint8_t) "0123456789abcdef"[rng_below(rng, 16)];
+		e->validator.bytes[k] = (uint8_t)"0123456789abcdef"[rng_below(rng, 16)];
 	if (!odd)
 		return;
 	e->etag.md5[0] = (uint8_t)rng_next(rng);

@@ -140,9 +140,8 @@ static void read_stats(struct reader *in, struct manifest_stats *s)
 		*numbers[i] = read_varint(in);
 	for (size_t i = 0; i < HISTOGRAM; i++)
 		s->size_histogram[i] = read_varint(in);
-	if (ckd_add(&sum, s->files, s->dirs) ||
-	    ckd_add(&sum, sum, s->symlinks) || sum != s->entries || s->entries > INT64_MAX ||
-	    s->dirs == 0)
+	if (ckd_add(&sum, s->files, s->dirs) || ckd_add(&sum, sum, s->symlinks) || sum != s->entries ||
+	    s->entries > INT64_MAX || s->dirs == 0)
 		in->bad = true;
 }
 

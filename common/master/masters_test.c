@@ -131,12 +131,13 @@ static void watch(void *ctx, struct rpc_call *call, const ProtobufCMessage *requ
 	rpc_reply(call, &m.base);
 }
 
-#define METHOD(name, in, out, is_stream, handler)                                                       \
-	{                                                                                               \
-		.path = "/larder.v1.Master/" name, .request = &larder__v1__##in##__descriptor,          \
-		.reply = &larder__v1__##out##__descriptor, .streams = (is_stream), .roles = TLS_CLIENT, \
-		.handle = (handler)                                                                     \
-	}
+#define METHOD(name, in, out, is_stream, handler)    \
+	{.path = "/larder.v1.Master/" name,          \
+	 .request = &larder__v1__##in##__descriptor, \
+	 .reply = &larder__v1__##out##__descriptor,  \
+	 .streams = (is_stream),                     \
+	 .roles = TLS_CLIENT,                        \
+	 .handle = (handler)}
 
 static const struct rpc_method methods[] = {
 	METHOD("OpenSession", open_session_request, open_session_reply, false, open_session),

@@ -24,7 +24,7 @@ struct extent {
 };
 /* Arrays of it are stored and sent as they are. */
 static_assert(sizeof(struct extent) == 40 && __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
-	       "this is the stored format");
+	      "this is the stored format");
 
 struct extents {
 	struct extent *items;

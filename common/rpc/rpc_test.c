@@ -226,7 +226,7 @@ static void a_request_that_does_not_parse_is_einval(void **state)
 	Larder__V1__DataChunk q = LARDER__V1__DATA_CHUNK__INIT;
 	ProtobufCMessage *reply;
 
-	q.data.data = (uint8_t *)(uintptr_t) "\xff\xff\xff";
+	q.data.data = (uint8_t *)(uintptr_t)"\xff\xff\xff";
 	q.data.len = 3;
 	assert_int_equal(rpc_unary(s->client, "/larder.v1.Node/Stat", &q.base, &larder__v1__entry__descriptor,
 				   10 * SECOND, true, &reply, NULL),

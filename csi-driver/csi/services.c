@@ -622,11 +622,11 @@ static void on_call(void *ctx, struct rpc_call *call, const ProtobufCMessage *re
 	rpc_tasks_spawn(&((struct services *)ctx)->tasks, call, request, run);
 }
 
-#define METHOD(name, in, handler_, node)                                           \
-	{                                                                          \
-		.path = (name), .request = &in##__descriptor,                      \
-		.more = &(const struct handler){handler_, node}, .handle = on_call \
-	}
+#define METHOD(name, in, handler_, node)                  \
+	{.path = (name),                                  \
+	 .request = &in##__descriptor,                    \
+	 .more = &(const struct handler){handler_, node}, \
+	 .handle = on_call}
 
 const struct rpc_method services_methods[SERVICES_METHODS] = {
 	METHOD("/csi.v1.Identity/GetPluginInfo", csi__v1__nothing, plugin_info, false),

@@ -6,7 +6,7 @@
 
 #include "common/base/attr.h"
 
-#define BIT_OF(signal) (UINT64_C(1) << ((signal)-1))
+#define BIT_OF(signal) (UINT64_C(1) << ((signal) - 1))
 
 /* What does not end a process by default: signal(7). */
 #define HARMLESS                                                                                   \

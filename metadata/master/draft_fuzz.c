@@ -16,10 +16,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-#define ROW(maker, type)                                         \
-	{                                                        \
-		draft_##maker, &larder__v1__##type##__descriptor \
-	}
+#define ROW(maker, type) {draft_##maker, &larder__v1__##type##__descriptor}
 
 /* The corpus knows their places. */
 static const struct {

@@ -247,10 +247,7 @@ extern const size_t service_method_count;
 			0, NULL, false \
 		}                      \
 	}
-#define NO_DATASET                                         \
-	{                                                  \
-		-ENOENT, "there is no such dataset", false \
-	}
+#define NO_DATASET {-ENOENT, "there is no such dataset", false}
 
 extern const struct method open_session, put_dataset, move_dataset, delete_dataset, put_quotas, take_lease,
 	renew_lease, drop_lease, begin_build, end_build, move_head, note_version, pin_version, unpin_version,

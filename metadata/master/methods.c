@@ -5,20 +5,23 @@
 #define ALL    (TLS_MASTER | TLS_NODE | TLS_OPERATOR | TLS_CLIENT)
 #define PEOPLE (TLS_OPERATOR | TLS_CLIENT)
 
-#define METHOD(name, in, out, who, how)                                                        \
-	{                                                                                      \
-		.path = "/larder.v1.Master/" name, .request = &larder__v1__##in##__descriptor, \
-		.reply = &larder__v1__##out##__descriptor, .roles = (who), .more = &(how),     \
-		.handle = service_on_call                                                      \
-	}
+#define METHOD(name, in, out, who, how)              \
+	{.path = "/larder.v1.Master/" name,          \
+	 .request = &larder__v1__##in##__descriptor, \
+	 .reply = &larder__v1__##out##__descriptor,  \
+	 .roles = (who),                             \
+	 .more = &(how),                             \
+	 .handle = service_on_call}
 
 /* @kind: the field that says which side streams. */
-#define VAULT(name, in, out, kind, who, how)                                                             \
-	{                                                                                                \
-		.path = "/larder.v1.Vault/" name, .request = &larder__v1__##in##__descriptor,            \
-		.reply = &larder__v1__##out##__descriptor, .kind = true, .roles = (who), .more = &(how), \
-		.handle = service_on_call                                                                \
-	}
+#define VAULT(name, in, out, kind, who, how)         \
+	{.path = "/larder.v1.Vault/" name,           \
+	 .request = &larder__v1__##in##__descriptor, \
+	 .reply = &larder__v1__##out##__descriptor,  \
+	 .kind = true,                               \
+	 .roles = (who),                             \
+	 .more = &(how),                             \
+	 .handle = service_on_call}
 
 /* Needs nothing of the group, and so not its loop. */
 static void renew_certificate(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)

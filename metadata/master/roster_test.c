@@ -11,7 +11,7 @@
 #include "metadata/master/roster.h"
 #include "metadata/state/fields.h"
 
-#define S(seconds) ((seconds)*NS_PER_S)
+#define S(seconds) ((seconds) * NS_PER_S)
 #define LOST       S(20)
 
 static void who_is_silent_is_lost_unless_the_leader_is_new(void **state)

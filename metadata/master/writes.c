@@ -116,10 +116,7 @@ const struct method put_quotas = {
 
 /* ---- leases and builds ---- */
 
-#define LEASE_LOST                                                                        \
-	{                                                                                 \
-		-ERR_LEASE_LOST, "the lease has expired, or another node holds it", false \
-	}
+#define LEASE_LOST {-ERR_LEASE_LOST, "the lease has expired, or another node holds it", false}
 
 static void lease_taken(struct ask *a, uint64_t value)
 {

@@ -42,8 +42,8 @@
 #define RAFT_CONTEXT_MAX  256u            /* bytes of a change's context */
 #define RAFT_CONF_BYTES   (3u * 11u + 3u) /* the longest encoded change without context */
 #define RAFT_ENTRIES_MAX  1024u           /* entries of one append */
-#define RAFT_FORCED       1ULL /* .context of a vote request after TIMEOUT_NOW: no lease holds it back [O 4.2.3] */
-#define RAFT_LOST         1ULL /* .context of a rejection: this member lost entries it once acknowledged */
+#define RAFT_FORCED 1ULL /* .context of a vote request after TIMEOUT_NOW: no lease holds it back [O 4.2.3] */
+#define RAFT_LOST   1ULL /* .context of a rejection: this member lost entries it once acknowledged */
 
 /* ---- entries and membership ---- */
 

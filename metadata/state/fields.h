@@ -38,10 +38,8 @@ struct layout {
 };
 
 /* A row of a table. */
-#define FIELD_OF(type, kind_, name, min_, max_)                               \
-	{                                                                     \
-		FIELD_##kind_, (uint32_t)offsetof(type, name), (min_), (max_) \
-	}
+#define FIELD_OF(type, kind_, name, min_, max_) \
+	{FIELD_##kind_, (uint32_t)offsetof(type, name), (min_), (max_)}
 
 /* The bytes that @from takes. */
 size_t fields_size(const struct layout *l, const void *from);

@@ -2,14 +2,8 @@
 #include "common/base/bytes.h"
 #include "metadata/state/test_rig.h"
 
-#define D                   \
-	{                   \
-		"ns/set", 6 \
-	}
-#define N                   \
-	{                   \
-		"node-1", 6 \
-	}
+#define D {"ns/set", 6}
+#define N {"node-1", 6}
 #define T 1767225600000000000 /* 2026-01-01 */
 
 /* Of the state after all of them, and SHA-256 of what it saves. */

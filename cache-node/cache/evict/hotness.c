@@ -10,10 +10,10 @@
 #include "cache-node/storage/residency.h"
 #include "common/base/fd.h"
 
-#define MOST       (RESIDENCY_ALL / 2) /* of an object's pages that are in memory: it is read */
-#define USUAL_MAX  (RESIDENCY_ALL / 4) /* where victims usually have more of theirs there, that says nothing */
-#define WEIGHT     8                   /* victims that make up what is usual */
-#define SPARE_EACH 4                   /* of so many victims one is spared at most: room has to come */
+#define MOST      (RESIDENCY_ALL / 2) /* of an object's pages that are in memory: it is read */
+#define USUAL_MAX (RESIDENCY_ALL / 4) /* where victims usually have more of theirs there, that says nothing */
+#define WEIGHT    8                   /* victims that make up what is usual */
+#define SPARE_EACH 4                  /* of so many victims one is spared at most: room has to come */
 
 /* The part of an object's file that is in memory, in thousandths. False: not known. */
 static bool look(struct cache *c, size_t tier, const struct hash256 *id, uint32_t *ret)

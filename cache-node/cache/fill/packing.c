@@ -71,7 +71,7 @@ static void pack_staged(struct packing *p)
 	int count = 0;
 	uint8_t *heads = scratch_take(writer_of(p)->disk->cache);
 	static_assert(PACK_BATCH * PACK_BLOCK <= SCRATCH_BYTES,
-		       "a scratch buffer holds the heads of a batch");
+		      "a scratch buffer holds the heads of a batch");
 	list_for_each_safe (l, next, &p->staged) {
 		struct segment *s = LIST_ENTRY(l, struct segment, queued);
 		list_remove(l);

@@ -13,7 +13,7 @@
 
 #define SLOW_NS              (60 * NS_PER_S) /* for which a disk counts as slow */
 #define WAITERS_EXAMINED_MAX 64              /* of those that lack read-ahead budget */
-#define SLOW_PART            8 /* of scheduler.late_ns, for which a disk may hold buffers that other disks could use */
+#define SLOW_PART 8 /* of scheduler.late_ns, for which a disk may hold buffers that other disks could use */
 
 void segment_end(struct segment *s, int r)
 {

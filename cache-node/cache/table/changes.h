@@ -13,7 +13,7 @@ struct change_log {
 	struct change {
 		struct hash256 id;
 		uint16_t share;
-	} * items; /* owned */
+	} *items; /* owned */
 	size_t room;
 	uint64_t count; /* since the first */
 };

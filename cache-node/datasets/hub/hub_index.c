@@ -21,7 +21,7 @@
 #include "common/source/web/http_url.h"
 
 #define REF_LIFETIME_NS (60 * NS_PER_S)
-#define FIRST_TRY_NS    (3 * NS_PER_S) /* before saved answers are considered, unless the source has a timeout */
+#define FIRST_TRY_NS (3 * NS_PER_S) /* before saved answers are considered, unless the source has a timeout */
 #define DENIAL_LIFETIME_NS \
 	(10 * NS_PER_S) /* short, since a user who accepts a repository's terms tries again */
 #define POLL_NS (100 * NS_PER_MS)

@@ -30,7 +30,7 @@ struct discards {
 	/* The nodes that have missed a record, and are to get all from there on. Owned. */
 	struct laggard {
 		uint64_t node, delivered; /* its id, and the last record before that one */
-	} * laggards;
+	} *laggards;
 	size_t laggard_count;
 };
 
@@ -163,7 +163,7 @@ struct sending {
 		bool is_chosen;      /* for the batch */
 		bool lags;           /* in this dataset, */
 		uint64_t delivered;  /* as struct laggard says */
-	} * nodes;                   /* owned; by member */
+	} *nodes;                    /* owned; by member */
 	struct peer_exchange *calls; /* owned */
 	bool has_records;            /* some dataset had any, so another round follows */
 

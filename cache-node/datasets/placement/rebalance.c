@@ -17,10 +17,10 @@
 #include "common/base/mem.h"
 #include "common/cache_options.h"
 
-#define TICK_NS         (500 * NS_PER_MS)     /* at least, between rounds */
-#define RATE_LEAST      (UINT64_C(128) << 20) /* bytes a second that a node hands over or restores by default */
-#define RATE_PER_CPU    (UINT64_C(32) << 20)
-#define BATCH           64 /* offers at once */
+#define TICK_NS      (500 * NS_PER_MS)     /* at least, between rounds */
+#define RATE_LEAST   (UINT64_C(128) << 20) /* bytes a second that a node hands over or restores by default */
+#define RATE_PER_CPU (UINT64_C(32) << 20)
+#define BATCH        64 /* offers at once */
 #define PULL_TIMEOUT_NS (120 * NS_PER_S)
 #define RETRY_MAX_NS    (3600 * NS_PER_S)
 #define RUNS_MAX        (CACHE_STRIPE_BYTES / SIDECAR_BLOCK_BYTES / 2) /* of cached blocks in one stripe */

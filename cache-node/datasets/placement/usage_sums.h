@@ -14,7 +14,7 @@
 struct usage_map {
 	struct usage_slot {
 		uint64_t key, value;
-	} * slots;
+	} *slots;
 	size_t slot_count, count;
 };
 

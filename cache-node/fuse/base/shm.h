@@ -46,7 +46,7 @@
 #define SHM_RECORD_PIECE \
 	64u /* piece k of all nodes' records lies together, so short records touch few pages */
 #define SHM_RECORD_PIECES 194u
-#define SHM_HAS_RECORD    (UINT64_C(1) << 63) /* in a node's ordinal; the rest is the identity of its record */
+#define SHM_HAS_RECORD (UINT64_C(1) << 63) /* in a node's ordinal; the rest is the identity of its record */
 
 struct shm_waiting {
 	_Atomic uint32_t state; /* enum shm_slot_state; stored last */

@@ -211,8 +211,8 @@ static const struct notify_chores chores = {.expire = expire, .trim = trim_step}
 
 static int make_parts(struct session *s, const struct session_config *c)
 {
-	static int (*const parts[])(struct session * s) = {
-		slots_init, prefetch_new, backing_new, killed_new, closed_new, promotions_new, live_ops_new};
+	static int (*const parts[])(struct session *s) = {slots_init, prefetch_new,   backing_new, killed_new,
+							  closed_new, promotions_new, live_ops_new};
 
 	s->threads = mem_calloc(1, sizeof *s->threads);
 	int r = s->threads ? 0 : -ENOMEM;

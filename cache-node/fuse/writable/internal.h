@@ -132,7 +132,7 @@ struct rw_request {
 	struct rw_signal_poll {
 		int64_t next_ns;
 		bool is_fatal, is_unkillable;
-	} * signal_poll;
+	} *signal_poll;
 	size_t reply_len;
 	uint8_t *large_reply; /* instead of the slot's */
 	bool parked;          /* another thread sends the reply */

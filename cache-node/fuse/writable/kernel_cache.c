@@ -33,8 +33,8 @@ struct grant {
 	uint64_t nodeid;    /* of the inode, or of the name's directory */
 	int64_t granted_ns; /* the last time */
 	int64_t until_ns;
-	uint64_t
-		revoked_by : 62; /* the number of a notification; 0 if none was queued since the kernel last got the name */
+	uint64_t revoked_by
+		: 62; /* the number of a notification; 0 if none was queued since the kernel last got the name */
 	bool was_fresh : 1; /* the kernel may have taken in that reply only after the notification */
 	bool was_revalidated : 1;
 };

@@ -15,7 +15,7 @@
 #include "common/doctor/kernel.h"
 
 static_assert(sizeof(struct rw_extension) <= SHM_NODES_MAX * sizeof(struct shm_node),
-	       "it replaces the node table");
+	      "it replaces the node table");
 
 /* The version is kept in the memory, so that a successor needs no master to find it. */
 static void pin_version(struct rw_session *s, const struct vfs_version *head)

@@ -14,7 +14,7 @@
 #define PREFIX "user."
 
 static_assert((int)NS_XATTR_CREATE == (int)XATTR_CREATE && (int)NS_XATTR_REPLACE == (int)XATTR_REPLACE,
-	       "the flags are passed on");
+	      "the flags are passed on");
 
 static int check_name(const char *name)
 {

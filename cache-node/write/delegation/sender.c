@@ -12,7 +12,7 @@
 #define IDLE_NS  NS_PER_S
 
 static_assert(BLOB_BLOCK_BYTES + DELEGATED_REQUEST_MAX + BLOB_LABEL_MAX + 1024 <= PEER_RECORDS_MAX,
-	       "any record can be pushed");
+	      "any record can be pushed");
 
 struct record *record_new(size_t len)
 {

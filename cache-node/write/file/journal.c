@@ -20,8 +20,7 @@
 #define SLOT_ENTRIES 63u
 #define NAME_BYTES   32
 
-static_assert(sizeof(struct journal_entry) == 64,
-	       "an entry never crosses a page, so kill -9 cannot tear it");
+static_assert(sizeof(struct journal_entry) == 64, "an entry never crosses a page, so kill -9 cannot tear it");
 
 static const char *name_of(uint64_t inode, char ret[NAME_BYTES])
 {

@@ -111,7 +111,7 @@ struct volume_file {
 	struct lock_holder {
 		uint64_t handle;
 		bool lost;
-	} * holders; /* owned; this and the next are changed under `locking` and volume_files.lock, `lost` under the second */
+	} *holders; /* owned; this and the next are changed under `locking` and volume_files.lock, `lost` under the second */
 	_Atomic size_t holder_count;
 	atomic_bool has_lost_lock;
 	bool only_flock; /* none of them has a lock of fcntl(2), which every close would release; `locking` */

@@ -13,8 +13,8 @@
 #define HEADER_VOLUME "larder-volume" /* the root has it, perhaps empty, if any directory has a limit */
 #define SLOTS         256u
 #define REMEMBER_NS   (30 * NS_PER_S) /* which directory has a limit */
-#define MEASURE_NS    (10 * NS_PER_S) /* between measurements, unless they take more than a twentieth of that */
-#define DEPTH_MAX     (NS_PATH_MAX / 2)
+#define MEASURE_NS (10 * NS_PER_S) /* between measurements, unless they take more than a twentieth of that */
+#define DEPTH_MAX  (NS_PATH_MAX / 2)
 
 struct usage {
 	uint64_t dir; /* 0: the slot is free */

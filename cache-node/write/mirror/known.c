@@ -36,7 +36,7 @@ struct file_walk {
 	struct unlisted {
 		uint64_t id;
 		char *prefix; /* owned */
-	} * stack;            /* owned */
+	} *stack;             /* owned */
 	size_t count;
 };
 

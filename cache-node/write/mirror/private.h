@@ -6,10 +6,10 @@
 
 #include "cache-node/write/mirror/mirror.h"
 
-#define DIRECTORY_RECORDS       509u
-#define IMPORT_JOIN_NS          NS_PER_S       /* that a lookup waits for another thread's import */
-#define REFRESH_TIMEOUT_NS      (3 * NS_PER_S) /* that a caller with an expired answer waits */
-#define LEASED_ENTRIES_MAX      16384u /* of a directory whose names are all leased; more could fill the cache */
+#define DIRECTORY_RECORDS  509u
+#define IMPORT_JOIN_NS     NS_PER_S       /* that a lookup waits for another thread's import */
+#define REFRESH_TIMEOUT_NS (3 * NS_PER_S) /* that a caller with an expired answer waits */
+#define LEASED_ENTRIES_MAX 16384u /* of a directory whose names are all leased; more could fill the cache */
 #define REVALIDATED_ENTRIES_MAX 400u /* a page of keys has room for more than one such directory */
 
 /* Events since `first_ns`. */

@@ -22,7 +22,7 @@ struct range {
 
 static_assert(sizeof(struct head) == 32 && sizeof(struct range) == 16, "this is the stored format");
 static_assert(LABEL_RANGES_MAX == (BLOB_LABEL_MAX - sizeof(struct head)) / sizeof(struct range),
-	       "the length of a label bounds its ranges");
+	      "the length of a label bounds its ranges");
 
 /* The finalizer of SplitMix64. It is part of the stored format. */
 static uint64_t mix(uint64_t x)

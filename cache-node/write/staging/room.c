@@ -5,7 +5,7 @@
 
 #include "cache-node/write/staging/private.h"
 
-#define COLLECTION_NS     (3 * NS_PER_S) /* in which all nodes have deleted the blobs that were dead already */
+#define COLLECTION_NS (3 * NS_PER_S) /* in which all nodes have deleted the blobs that were dead already */
 #define TRANSIT_BYTES_MAX (UINT64_C(1) << 30) /* stay free for the blobs that a full node passes on */
 
 bool volume_is_nearly_full(struct volume *v)

@@ -15,7 +15,7 @@
 #include "common/namespace/unseen.h"
 
 #define OBSERVE_TIMEOUT_NS (3 * NS_PER_S)
-#define UNCHECKED_BYTES    (UINT64_C(1) << 20) /* a larger body is not sent before its condition was looked at */
+#define UNCHECKED_BYTES (UINT64_C(1) << 20) /* a larger body is not sent before its condition was looked at */
 
 struct operation {
 	struct volume *volume;

@@ -115,7 +115,7 @@ static NsChange *next_accepted(struct txn *t, struct scan *s, int64_t until_ns, 
 static NsChange *first_accepted(struct txn *t, const char *scope, const wait_rule rule, int64_t time_ns,
 				bool synchronous, struct filter f)
 {
-	for (unsigned class = CLASS_NEW; class < CLASS_COUNT; class ++) {
+	for (unsigned class = CLASS_NEW; class < CLASS_COUNT; class++) {
 		int64_t until_ns = time_ns - (rule[class] == IF_OLDER);
 		if (rule[class] == NEVER)
 			continue;
@@ -138,7 +138,7 @@ static NsChange *first_blocker(struct txn *t, const char *scope, const wait_rule
  * that doubt alive. */
 static void postpone_commits(struct txn *t, const char *scope, const NsChange *deleted, bool is_sealed)
 {
-	for (unsigned class = CLASS_NEW_COMMIT; class <= CLASS_COMMIT_OVERWRITE; class ++) {
+	for (unsigned class = CLASS_NEW_COMMIT; class <= CLASS_COMMIT_OVERWRITE; class++) {
 		struct scan s = order_scan(t, scope, class, deleted->first_closed_ns);
 		NsChange *c;
 		for (unsigned i = 0; i < COMMITS_POSTPONED_MAX && (c = order_next(t, &s, INT64_MAX)); i++) {
@@ -285,7 +285,7 @@ void order_hurry(struct txn *t, const NsChange *waiter)
 	const NsChange step = cut_next_step(waiter);
 	int64_t time_ns = order_time(t, &step);
 
-	for (unsigned class = CLASS_NEW; class <= CLASS_SUPERSEDED; class ++) {
+	for (unsigned class = CLASS_NEW; class <= CLASS_SUPERSEDED; class++) {
 		struct scan s = order_scan(t, scope_path(&step), class, 0);
 		NsChange *c;
 		for (unsigned i = 0;
@@ -297,7 +297,7 @@ void order_hurry(struct txn *t, const NsChange *waiter)
 
 void order_wake_files(struct txn *t, const char *scope, int64_t time_ns)
 {
-	for (unsigned class = CLASS_NEW; class <= CLASS_COMMIT_OVERWRITE; class ++) {
+	for (unsigned class = CLASS_NEW; class <= CLASS_COMMIT_OVERWRITE; class++) {
 		struct scan s = order_scan(t, scope, class, 0);
 		const NsChange *c;
 		for (unsigned i = 0; i < LISTED_MAX && (c = order_next(t, &s, time_ns)); i++)
@@ -308,7 +308,7 @@ void order_wake_files(struct txn *t, const char *scope, int64_t time_ns)
 
 void order_wake_next(struct txn *t, const char *scope)
 {
-	for (unsigned class = CLASS_OVERWRITE; class <= CLASS_COMMIT_OVERWRITE; class ++) {
+	for (unsigned class = CLASS_OVERWRITE; class <= CLASS_COMMIT_OVERWRITE; class++) {
 		struct scan s = order_scan(t, scope, class, 0);
 		const NsChange *c = order_next(t, &s, INT64_MAX);
 		if (c && *c->waits_for && !c->error && !order_blocker(t, c))

@@ -13,7 +13,7 @@
 #define IMPORTED_BYTES_MAX (UINT64_C(160) << 20)
 #define IMPORTED_BYTES_MIN (UINT64_C(8) << 20)
 #define EVICTED_MAX        (2 * PAGE_RECORDS) /* entries that one request looks at */
-#define SETTLE_NS          (10 * NS_SECOND) /* since the last import; its caller has yet to read the entries */
+#define SETTLE_NS (10 * NS_SECOND) /* since the last import; its caller has yet to read the entries */
 
 static bool evict_file(struct txn *t, NsInode *n)
 {

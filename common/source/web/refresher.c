@@ -11,7 +11,7 @@
 
 #define RENEW_BEFORE_NS (300 * NS_PER_S)
 #define RETRY_NS        (30 * NS_PER_S) /* a renewal failed, the old keys are still good */
-#define FRESH_NS        (10 * NS_PER_S) /* after a search none follows because the store refuses what there is */
+#define FRESH_NS (10 * NS_PER_S) /* after a search none follows because the store refuses what there is */
 
 /* The last lookup of any shard of a source, so that a token service is asked once for all of them. */
 struct shared_lookup {
