@@ -1,31 +1,34 @@
 #!/bin/sh
 # venv.sh BUILD [NAME REQUIREMENTS] - links BUILD/NAME to a Python environment with the pinned packages (default: those of the
 # end-to-end tests). The environment is in the user's cache directory, so a fresh clone reuses it.
+# It has the Python of .python-version, unless REQUIREMENTS names another in a line "# Python 3.N: reason".
 set -eu
 name=${2:-venv}
 requirements=${3:-e2e/requirements.txt}
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/larder
-# Debian's Python is preferred if it has python3-venv, because it is optimized. One from pyenv usually is not.
-python=python3
-if [ -d /usr/share/python-wheels ]; then
-	python=/usr/bin/python3
-fi
-venv=$cache/$name-$("$python" -c 'import platform; print(platform.python_version())')
-
-# uv is much faster, if the requirements list it. It fails where only pip is configured for a mirror.
-install_with_uv() {
-	uv=$(grep '^uv==' "$requirements") &&
-		"$venv/bin/pip" -q install --disable-pip-version-check "$uv" &&
-		"$venv/bin/uv" -q --system-certs pip install --python "$venv/bin/python" -r "$requirements"
-}
+version=$(sed -n 's/^# Python \(3\.[0-9]*\):.*/\1/p' "$requirements" | grep . || cat "$(dirname "$0")/../.python-version")
+venv=$cache/$name-$version
+uv_version=0.14.1
+uv_home=$cache/uv-$uv_version
+export UV_SYSTEM_CERTS=1
 
 mkdir -p "$1" "$cache"
 exec 9>"$venv.lock"
 flock 9
-if ! cmp -s "$requirements" "$venv/requirements.txt"; then
+if [ ! -x "$venv/bin/python" ] || ! cmp -s "$requirements" "$venv/requirements.txt"; then
 	echo "larder: installing $requirements into $venv"
-	[ -x "$venv/bin/pip" ] || "$python" -m venv "$venv"
-	install_with_uv || "$venv/bin/pip" -q install --disable-pip-version-check -r "$requirements"
+	(
+		flock 8
+		[ ! -x "$uv_home/bin/uv" ] || exit 0
+		python3 -m venv "$uv_home"
+		"$uv_home/bin/pip" -q install --disable-pip-version-check "uv==$uv_version"
+	) 8>"$uv_home.lock"
+	# uv downloads the interpreter if the machine has none. Tests mount its prefix into pods, where a link from elsewhere would dangle.
+	python=$("$uv_home/bin/uv" run --no-project --python "$version" python -c 'import os, sys; print(os.path.realpath(sys.executable))')
+	"$venv/bin/pip" --version >/dev/null 2>&1 || "$python" -m venv --clear "$venv"
+	# uv is much faster, but fails where only pip is configured for a mirror.
+	"$uv_home/bin/uv" -q pip install --python "$venv/bin/python" -r "$requirements" ||
+		"$venv/bin/pip" -q install --disable-pip-version-check -r "$requirements"
 	cp "$requirements" "$venv/requirements.txt"
 fi
 if [ "$(readlink "$1/$name")" != "$venv" ]; then

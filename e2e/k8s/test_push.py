@@ -45,7 +45,7 @@ def test_the_published_chart_names_images_that_run_on_each_architecture(registry
             run("skopeo", f"--override-arch={architecture}", "copy", "--src-tls-verify=false", f"docker://{image}", f"dir:{pulled}")
             (layer,) = json.loads((pulled / "manifest.json").read_text())["layers"]
             with tarfile.open(pulled / layer["digest"].removeprefix("sha256:")) as files:
-                files.extractall(root := pulled / "root")
+                files.extractall(root := pulled / "root", filter="tar")  # the default refuses absolute links
             program = f"/usr/libexec/larder/larder-{name}"
             emulated = architecture == "arm64" and os.uname().machine != "aarch64"
             command = ["qemu-aarch64", "-L", root, f"{root}{program}"] if emulated else ["chroot", root, program]

@@ -15,6 +15,7 @@ import pytest
 
 from harness import NODE_UID, Instance, build_dir, file_dataset, leftovers, random_bytes, s3_dataset, wait_for
 from masters import Group
+from syscalls import pidfd_open, pidfd_send_signal
 from test_certificates import OwnAuthority
 from test_survival import Readers
 from truth import Files
@@ -114,10 +115,10 @@ def without_masters(instance, names=("master-1", "master-2", "master-3")):
     os.kill(instance.up_process.pid, signal.SIGSTOP)  # it would start them again
     try:
         with contextlib.ExitStack() as stack:
-            ends = [os.pidfd_open(pid_in(instance, name)) for name in names]
+            ends = [pidfd_open(pid_in(instance, name)) for name in names]
             for end in ends:
                 stack.callback(os.close, end)
-                signal.pidfd_send_signal(end, signal.SIGKILL)
+                pidfd_send_signal(end, signal.SIGKILL)
             for end in ends:  # a thread may still be making a file
                 poll = select.poll()
                 poll.register(end)

@@ -16,6 +16,7 @@ import time
 import pytest
 
 from harness import NODE_UID, build_dir, wait_for
+from syscalls import MFD_ALLOW_SEALING, MFD_CLOEXEC, memfd_create
 
 REQUEST = struct.Struct("=IIQ16sQQII4096s4096s")
 REPLY = struct.Struct("=IiQQ4096s256s2048s")
@@ -261,7 +262,7 @@ def test_a_file_of_another_owner_is_refused(mounter):
 
 
 def test_a_file_of_another_device_is_refused(mounter):
-    fd = os.memfd_create("elsewhere")
+    fd = memfd_create("elsewhere")
     os.write(fd, b"x")
     os.fchown(fd, NODE_UID, NODE_UID)
     read_only = os.open(f"/proc/self/fd/{fd}", os.O_RDONLY)
@@ -465,7 +466,7 @@ def test_a_dram_tier_behind_a_link_gets_no_second_tmpfs_from_the_next_mounter(fo
 
 
 def memory():
-    return os.memfd_create("memory", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
+    return memfd_create("memory", MFD_CLOEXEC | MFD_ALLOW_SEALING)
 
 
 def test_a_new_mounter_knows_the_mounts_of_the_killed_one_and_takes_back_their_descriptors(mounter):

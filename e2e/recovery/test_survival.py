@@ -15,6 +15,7 @@ import time
 import pytest
 
 from harness import Instance, Origin, both_profiles, file_dataset, leftovers, s3_dataset, sha256, wait_for
+from syscalls import pidfd_open
 from test_switches import SWITCHES
 from truth import crowd
 
@@ -360,7 +361,7 @@ def stop(pid):
 def take_device(pid):
     """A copy of the worker's own /dev/fuse: what is read there, no worker ever sees."""
     fd = next(int(entry.name) for entry in pathlib.Path(f"/proc/{pid}/fd").iterdir() if os.readlink(entry) == "/dev/fuse")
-    process = os.pidfd_open(pid)
+    process = pidfd_open(pid)
     copy = ctypes.CDLL(None, use_errno=True).syscall(PIDFD_GETFD, process, fd, 0)
     os.close(process)
     assert copy >= 0, ctypes.get_errno()

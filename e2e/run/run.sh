@@ -6,7 +6,7 @@ set -eu
 cd "$(dirname "$0")/../.."
 build=${B:-build}
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/larder
-rclone_version=1.75.2
+rclone_version=1.76.1
 venv=$cache/rclone-$rclone_version
 name=run
 as_root=

@@ -24,6 +24,7 @@ LIBC = ctypes.CDLL(None, use_errno=True)
 NAME_255, NAME_256 = "n" * 255, "n" * 256
 TEXT = bytes(range(256)) * 801  # 205,056 bytes: enough to be passed through, and a tail within a page
 SMALL = b"#!/bin/sh\necho run\n"
+RWF_HIPRI = 1
 TIME = 1_600_000_000_123_456_789
 
 
@@ -82,6 +83,16 @@ def libc(name, *args):
     if value == -1:
         raise OSError(ctypes.get_errno(), name)
     return value
+
+
+def preadv2(fd, buffers, offset, flags):
+    words = [word for one in buffers for word in (ctypes.addressof((ctypes.c_char * len(one)).from_buffer(one)), len(one))]
+    return libc("preadv2", fd, (ctypes.c_size_t * len(words))(*words), len(buffers), ctypes.c_int64(offset), flags)
+
+
+def copy_file_range(source, target, count):
+    """From and to offset 0."""
+    return libc("copy_file_range", source, ctypes.byref(ctypes.c_int64()), target, ctypes.byref(ctypes.c_int64()), ctypes.c_size_t(count), 0)
 
 
 # ---- names ----
@@ -182,7 +193,7 @@ def reads():
     call("lseek nowhere", libc, "lseek", fd, 0, 77)
     os.lseek(fd, 0, 0)
     call("readv", scattered, lambda into: os.readv(fd, into))
-    call("preadv RWF_HIPRI", scattered, lambda into: os.preadv(fd, into, 7, os.RWF_HIPRI))
+    call("preadv RWF_HIPRI", scattered, lambda into: preadv2(fd, into, 7, RWF_HIPRI))
     call("fstatfs", lambda: os.fstatvfs(fd).f_namemax)
     call("fgetxattr", os.getxattr, fd, "user.none")
     call("flistxattr", os.listxattr, fd)
@@ -230,9 +241,9 @@ def copies():
     call("sendfile", os.sendfile, out, fd, 0, len(TEXT))
     call("what sendfile copied", os.pread, out, 1 << 20, 0)
     os.ftruncate(out, 0)
-    call("copy_file_range", os.copy_file_range, fd, out, len(TEXT), 0, 0)
+    call("copy_file_range", copy_file_range, fd, out, len(TEXT))
     call("what copy_file_range copied", os.pread, out, 1 << 20, 0)
-    call("copy_file_range into it", os.copy_file_range, out, fd, 10, 0, 0)
+    call("copy_file_range into it", copy_file_range, out, fd, 10)
     call("sendfile into it", os.sendfile, fd, out, 0, 10)
     call("clone", fcntl.ioctl, out, 0x40049409, fd)
     reader, writer = os.pipe()

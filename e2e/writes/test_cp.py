@@ -12,6 +12,7 @@ from test_contract import source, start_store
 from fake_clouds import document
 from harness import random_bytes, s3_dataset, wait_for
 from relay import Relay
+from syscalls import copy_file_range
 from writable import blobs, files_of, flush, restart_empty, writable
 
 DATA = random_bytes(3 << 20, 1)
@@ -78,7 +79,7 @@ def test_copy_file_range_shares_staged_data(origin, instance, mode):
     (root / "replaced").write_bytes(b"old")
     with open(root / "a", "rb") as original, open(root / "b", "wb") as copy:
         os.fsync(original.fileno())
-        assert [os.copy_file_range(original.fileno(), copy.fileno(), 1 << 30) for _ in range(2)] == [len(DATA), 0]
+        assert [copy_file_range(original.fileno(), copy.fileno(), 1 << 30) for _ in range(2)] == [len(DATA), 0]
         assert sum(blob.stat().st_blocks * 512 for blob in blobs(instance)) < 2 * len(DATA)
         os.write(copy.fileno(), b"more")
     subprocess.run(["cp", root / "a", root / "replaced"], check=True)

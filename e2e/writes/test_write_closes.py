@@ -12,6 +12,7 @@ import sys
 import pytest
 
 from harness import LINUX_5_15, WITHOUT, Instance, Origin, own_folder, wait_for
+from syscalls import RWF_DSYNC, RWF_SYNC, pwrite
 from writable import MIB, writable
 
 GOOD = b"the last good checkpoint"
@@ -34,11 +35,11 @@ def host(request):
 
 def test_a_synchronous_write_is_in_the_store_when_it_returns(host):
     for access in os.O_WRONLY, os.O_RDWR, os.O_WRONLY | os.O_APPEND, os.O_RDWR | os.O_APPEND, os.O_RDWR | os.O_DIRECT:
-        for open_flag, call_flag in (os.O_SYNC, 0), (os.O_DSYNC, 0), (0, os.RWF_SYNC), (0, os.RWF_DSYNC):
+        for open_flag, call_flag in (os.O_SYNC, 0), (os.O_DSYNC, 0), (0, RWF_SYNC), (0, RWF_DSYNC):
             name = f"sync-{access}-{open_flag}-{call_flag}"
             for text in b"new", b"rewritten":
                 with open(os.open(host.mount / name, access | open_flag | os.O_CREAT | os.O_TRUNC), "wb", 0) as f:
-                    os.pwritev(f.fileno(), [text], 0, call_flag)
+                    pwrite(f.fileno(), text, 0, call_flag)
                     assert (host.bucket / name).read_bytes() == text
 
 

@@ -194,11 +194,11 @@ def test_sqlite_readers_follow_a_writer(roots):
     python(roots[0], "import sqlite3; sqlite3.connect('sqlite').execute('create table t (x blob)')")
     assert on_all(roots, """if True:
         import os, sqlite3, time
-        reader = sqlite3.connect('file:sqlite?mode=ro', 120, uri=True)
+        reader = sqlite3.connect('file:sqlite?mode=ro', timeout=120, uri=True)
         while reader.execute('select count(*) from t').fetchall() != [(5,)]:
             time.sleep(0.2)
             if os.environ['RANK'] == '0':
-                with sqlite3.connect('sqlite', 120) as writer:
+                with sqlite3.connect('sqlite', timeout=120) as writer:
                     writer.execute('insert into t values (randomblob(100000))')
         print(*reader.execute('pragma integrity_check').fetchone())""") == ["ok\n"] * 3
 

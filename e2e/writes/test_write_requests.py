@@ -8,6 +8,7 @@ from fake_clouds import document
 from fake_clouds import source as fake_source
 from harness import random_bytes, wait_for
 from relay import Relay
+from syscalls import copy_file_range
 from test_contract import source, start_store
 from test_gateway import get, serve
 from writable import MIB, files_of, flush, writable
@@ -113,7 +114,7 @@ def test_a_large_copy_stays_in_the_store(instance, origin):
     with Relay(origin.endpoint) as relay:
         root = instance.start(document(fake_source("s3", relay.url), write={"mode": "WriteBack"})).mount
         with open(root / "a", "rb") as old, open(root / "b", "wb") as new:
-            while os.copy_file_range(old.fileno(), new.fileno(), 1 << 30):
+            while copy_file_range(old.fileno(), new.fileno(), 1 << 30):
                 pass
         flush(instance)
         assert relay.response_bytes < MIB
