@@ -16,7 +16,6 @@ import re
 import shutil
 import signal
 import subprocess
-import sys
 import threading
 import time
 import urllib.request
@@ -50,16 +49,16 @@ GATEWAY = {("tables", "gateway"), ("tables", "query")}
 
 
 def workload(role, journal, claims, **spec):
-    """The pods run this machine's Python, from host directories."""
-    prefix = pathlib.Path(sys.base_prefix).resolve()
-    python = pathlib.Path("/python") / pathlib.Path(sys.executable).resolve().relative_to(prefix)
+    """The pods run the Python of the tables environment, from host directories."""
+    interpreter = (build_dir() / "tables/bin/python").resolve()
+    prefix, python = interpreter.parents[1], f"/python/bin/{interpreter.name}"
     paths = {"python": prefix, "lib": "/usr/lib", "lib64": "/usr/lib64", "job": ROOT / "e2e/k8s", "journal": journal,
              "packages": next((build_dir() / "tables").resolve().glob("lib/*/site-packages"))}
     volumes = [{"name": name, "hostPath": {"path": str(path)}} for name, path in paths.items()]
     volumes += [{"name": name, **claim(name)} for name in claims]
     template = pod(role, {}, volumes=volumes, terminationGracePeriodSeconds=30, **spec)["spec"]
     template["containers"][0].update(
-        command=[str(python), "-B", "/job/platform_tenants.py", role, str(SEED)],
+        command=[python, "-B", "/job/platform_tenants.py", role, str(SEED)],
         env=[{"name": "LD_LIBRARY_PATH", "value": "/python/lib"}, {"name": "PYTHONPATH", "value": "/packages"}],
         envFrom=[{"secretRef": {"name": "larder-s3"}}] * (role == "tables"),
         volumeMounts=[{"name": one["name"], "mountPath": f"/{one['name']}", "readOnly": one["name"] not in ("journal", "checkpoints")}
