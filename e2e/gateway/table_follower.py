@@ -73,7 +73,7 @@ def parquet_table(endpoint: str) -> Table:
         if mode == "overwrite":
             files.delete_dir_contents(directory, missing_dir_ok=True)
         pyarrow.parquet.write_table(rows, f"{directory}/{uuid.uuid4()}.parquet", filesystem=files)
-    return write, lambda: pa.table(session.execute("SELECT * FROM read_parquet(?)", [f"{URL}/*.parquet"]).arrow())
+    return write, lambda: session.execute("SELECT * FROM read_parquet(?)", [f"{URL}/*.parquet"]).to_arrow_table()
 
 
 if __name__ == "__main__":
