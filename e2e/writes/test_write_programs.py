@@ -75,7 +75,7 @@ def test_a_hugging_face_cache_that_all_nodes_fill_downloads_once(roots):
             import hashlib, huggingface_hub
             path = huggingface_hub.hf_hub_download("team/model", "model.safetensors", cache_dir="hub")
             print(hashlib.sha256(open(path, "rb").read()).hexdigest())""",
-                      HF_ENDPOINT=f"http://127.0.0.1:{hub.server_port}", HF_HUB_DISABLE_TELEMETRY="1")
+                      HF_ENDPOINT=f"http://127.0.0.1:{hub.server_port}", HF_HUB_DISABLE_TELEMETRY="1", HF_HUB_ETAG_TIMEOUT="60")
         hub.shutdown()
     assert hub.downloads == 1 and set(sums) == {hashlib.sha256(WEIGHTS).hexdigest() + "\n"}
 
