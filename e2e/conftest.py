@@ -1,7 +1,9 @@
 """Fixtures of the end-to-end tests: real programs, real mounts, everything taken away afterwards."""
 
+import errno
 import gc
 import os
+import pathlib
 
 import pytest
 
@@ -11,6 +13,22 @@ from releases import copy_release
 
 # Libraries of hundreds of MiB, which only the long proofs install (mk/programs.sh).
 collect_ignore = [] if (build_dir() / "programs").exists() else ["programs/test_programs.py"]
+
+
+def exists_or_raises(path, *, follow_symlinks=True):
+    """Path.exists() takes any error for absence, so `assert not path.exists()` would pass on EIO."""
+    try:
+        path.stat(follow_symlinks=follow_symlinks)
+    except OSError as e:
+        if e.errno not in (errno.ENOENT, errno.ENOTDIR, errno.EBADF, errno.ELOOP):
+            raise
+        return False
+    except ValueError:
+        return False
+    return True
+
+
+pathlib.Path.exists = exists_or_raises
 
 
 def why_not():
