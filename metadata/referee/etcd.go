@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // A member that is etcd's raft, driven as its documentation says: a Ready is written, then sent, then applied.
@@ -16,7 +17,7 @@ type etcdMember struct {
 	disk    *raft.MemoryStorage
 	node    *raft.RawNode
 	applied state
-	members pb.ConfState
+	members *pb.ConfState
 }
 
 // newEtcd makes one of a new group, or with no founders one that waits to be told.
@@ -24,21 +25,21 @@ func newEtcd(w *world, id uint64, founders []uint64) member {
 	m := &etcdMember{w: w, id: id, disk: raft.NewMemoryStorage()}
 	if founders != nil {
 		must(m.disk.ApplySnapshot(birth(founders)))
-		must(m.disk.SetHardState(pb.HardState{Term: 1, Commit: 1}))
+		must(m.disk.SetHardState(&pb.HardState{Term: new(uint64(1)), Commit: new(uint64(1))}))
 	}
 	m.restart()
 	return m
 }
 
-func (m *etcdMember) kind() kind          { return etcds }
-func (m *etcdMember) state() state        { return m.applied }
-func (m *etcdMember) group() pb.ConfState { return m.members }
-func (m *etcdMember) close()              {}
+func (m *etcdMember) kind() kind           { return etcds }
+func (m *etcdMember) state() state         { return m.applied }
+func (m *etcdMember) group() *pb.ConfState { return m.members }
+func (m *etcdMember) close()               {}
 
 func (m *etcdMember) restart() {
 	snapshot, err := m.disk.Snapshot()
 	must(err)
-	m.applied, m.members = stateOf(snapshot), snapshot.Metadata.ConfState
+	m.applied, m.members = stateOf(snapshot), snapshot.GetMetadata().GetConfState()
 	m.node, err = raft.NewRawNode(&raft.Config{
 		ID: m.id, Storage: m.disk, Applied: m.applied.index,
 		ElectionTick: electionTicks, HeartbeatTick: 1,
@@ -51,9 +52,9 @@ func (m *etcdMember) restart() {
 
 func (m *etcdMember) tick() { m.node.Tick() }
 
-func (m *etcdMember) receive(msg pb.Message) {
-	// Answers of who is no member any more are refused.
-	if err := m.node.Step(msg); err != nil && err != raft.ErrStepPeerNotFound {
+func (m *etcdMember) receive(msg *pb.Message) {
+	// Answers of who is no member any more are refused. Step may change the message, which can be delivered twice.
+	if err := m.node.Step(proto.CloneOf(msg)); err != nil && err != raft.ErrStepPeerNotFound {
 		fail("etcd member %d refuses %s: %v", m.id, describe(msg), err)
 	}
 }
@@ -65,7 +66,7 @@ func (m *etcdMember) persist() bool {
 	ready := m.node.Ready()
 	if !raft.IsEmptySnap(ready.Snapshot) {
 		must(m.disk.ApplySnapshot(ready.Snapshot))
-		m.applied, m.members = stateOf(ready.Snapshot), ready.Snapshot.Metadata.ConfState
+		m.applied, m.members = stateOf(ready.Snapshot), ready.Snapshot.GetMetadata().GetConfState()
 		m.w.restored(m.id, m.applied, m.members)
 	}
 	must(m.disk.Append(ready.Entries))
@@ -73,7 +74,7 @@ func (m *etcdMember) persist() bool {
 		must(m.disk.SetHardState(ready.HardState))
 	}
 	for _, msg := range ready.Messages {
-		if msg.From == m.id { // a follower passes another's read on under that one's name, which no wire of ours would carry
+		if msg.GetFrom() == m.id { // a follower passes another's read on under that one's name, which no wire of ours would carry
 			m.w.send(msg)
 		}
 	}
@@ -88,11 +89,11 @@ func (m *etcdMember) persist() bool {
 	return true
 }
 
-func (m *etcdMember) apply(e pb.Entry) {
-	if e.Type == pb.EntryConfChange {
-		var c pb.ConfChange
-		must(c.Unmarshal(e.Data))
-		m.members = *m.node.ApplyConfChange(c)
+func (m *etcdMember) apply(e *pb.Entry) {
+	if e.GetType() == pb.EntryConfChange {
+		c := &pb.ConfChange{}
+		must(proto.Unmarshal(e.Data, c))
+		m.members = m.node.ApplyConfChange(c)
 	}
 	m.applied = m.w.applies(m.id, m.applied, e, m.members)
 }
@@ -100,24 +101,24 @@ func (m *etcdMember) apply(e pb.Entry) {
 func (m *etcdMember) takeSnapshot() {
 	last, err := m.disk.Snapshot()
 	must(err)
-	if m.applied.index < last.Metadata.Index+snapshotEvery {
+	if m.applied.index < last.GetMetadata().GetIndex()+snapshotEvery {
 		return
 	}
-	_, err = m.disk.CreateSnapshot(m.applied.index, &m.members, bytesOf(m.applied.sum))
+	_, err = m.disk.CreateSnapshot(m.applied.index, m.members, bytesOf(m.applied.sum))
 	must(err)
 	must(m.disk.Compact(m.applied.index - entriesKept))
 }
 
 func (m *etcdMember) leads() uint64 {
 	if status := m.node.BasicStatus(); status.RaftState == raft.StateLeader {
-		return status.Term
+		return status.GetTerm()
 	}
 	return 0
 }
 
 func (m *etcdMember) read(name uint64)        { m.node.ReadIndex(bytesOf(name)) }
 func (m *etcdMember) propose(data []byte)     { _ = m.node.Propose(data) }
-func (m *etcdMember) change(c pb.ConfChange)  { _ = m.node.ProposeConfChange(c) }
+func (m *etcdMember) change(c *pb.ConfChange) { _ = m.node.ProposeConfChange(c) }
 func (m *etcdMember) transfer(to uint64)      { m.node.TransferLeader(to) }
 func (m *etcdMember) unreachable(peer uint64) { m.node.ReportUnreachable(peer) }
 

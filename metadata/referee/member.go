@@ -30,18 +30,18 @@ type member interface {
 	// restart loses all that is not on the disk.
 	restart()
 	tick()
-	receive(m pb.Message)
+	receive(m *pb.Message)
 	// persist ends the oldest write that is under way; false: there is none.
 	persist() bool
 	// leads is the term in which it leads; 0: it does not.
 	leads() uint64
 	// state is how far it has applied, and the sum of all that.
 	state() state
-	group() pb.ConfState
+	group() *pb.ConfState
 	read(name uint64)
 	// Only of a leader; what it cannot do now is dropped.
 	propose(data []byte)
-	change(c pb.ConfChange)
+	change(c *pb.ConfChange)
 	transfer(to uint64)
 	unreachable(peer uint64)
 	snapshotSent(peer uint64, failed bool)

@@ -13,18 +13,18 @@ import (
 // All that was applied up to an index, summed up in its order: equal sums are equal logs.
 type state struct{ index, sum uint64 }
 
-func (s state) after(e pb.Entry) state {
+func (s state) after(e *pb.Entry) state {
 	h := fnv.New64a()
-	for _, part := range [][]byte{bytesOf(s.sum), bytesOf(e.Index), bytesOf(e.Term), bytesOf(uint64(e.Type)), e.Data} {
+	for _, part := range [][]byte{bytesOf(s.sum), bytesOf(e.GetIndex()), bytesOf(e.GetTerm()), bytesOf(uint64(e.GetType())), e.Data} {
 		h.Write(part)
 	}
-	return state{e.Index, h.Sum64()}
+	return state{e.GetIndex(), h.Sum64()}
 }
 
 // What the first member that got so far had there.
 type agreed struct {
 	sum     uint64
-	members pb.ConfState
+	members *pb.ConfState
 	by      uint64
 }
 
@@ -36,14 +36,14 @@ type oracle struct {
 }
 
 func newOracle(founders []uint64) oracle {
-	return oracle{log: []agreed{{}, {members: pb.ConfState{Voters: founders}}}, leaders: map[uint64]uint64{}, reads: []uint64{0}}
+	return oracle{log: []agreed{{}, {members: &pb.ConfState{Voters: founders}}}, leaders: map[uint64]uint64{}, reads: []uint64{0}}
 }
 
-func (o *oracle) last() uint64        { return uint64(len(o.log) - 1) }
-func (o *oracle) group() pb.ConfState { return o.log[o.last()].members }
+func (o *oracle) last() uint64         { return uint64(len(o.log) - 1) }
+func (o *oracle) group() *pb.ConfState { return o.log[o.last()].members }
 
 // has fails unless all members who were at this index had the same log, and the same group.
-func (o *oracle) has(id uint64, s state, members pb.ConfState) {
+func (o *oracle) has(id uint64, s state, members *pb.ConfState) {
 	if s.index == o.last()+1 {
 		o.log = append(o.log, agreed{s.sum, members, id})
 	}
@@ -54,7 +54,7 @@ func (o *oracle) has(id uint64, s state, members pb.ConfState) {
 	if first.sum != s.sum {
 		fail("members %d and %d have committed different logs up to entry %d", first.by, id, s.index)
 	}
-	if !slices.Equal(first.members.Voters, members.Voters) || !slices.Equal(first.members.Learners, members.Learners) {
+	if !slices.Equal(first.members.GetVoters(), members.GetVoters()) || !slices.Equal(first.members.GetLearners(), members.GetLearners()) {
 		fail("at entry %d the group is %v for member %d, and %v for %d", s.index, first.members, first.by, members, id)
 	}
 }
@@ -81,25 +81,26 @@ func (o *oracle) answered(id, name, index uint64) {
 }
 
 // birth is the snapshot that the first disks of a group have.
-func birth(founders []uint64) pb.Snapshot {
-	return pb.Snapshot{Data: bytesOf(0), Metadata: pb.SnapshotMetadata{Index: 1, Term: 1, ConfState: pb.ConfState{Voters: founders}}}
+func birth(founders []uint64) *pb.Snapshot {
+	return &pb.Snapshot{Data: bytesOf(0), Metadata: &pb.SnapshotMetadata{
+		Index: new(uint64(1)), Term: new(uint64(1)), ConfState: &pb.ConfState{Voters: founders}}}
 }
 
-func stateOf(s pb.Snapshot) state {
+func stateOf(s *pb.Snapshot) state {
 	if raft.IsEmptySnap(s) {
 		return state{}
 	}
-	return state{s.Metadata.Index, numberOf(s.Data)}
+	return state{s.GetMetadata().GetIndex(), numberOf(s.Data)}
 }
 
 // idsOf are voters and learners, rising.
-func idsOf(members pb.ConfState) []uint64 {
-	return slices.Sorted(slices.Values(slices.Concat(members.Voters, members.Learners)))
+func idsOf(members *pb.ConfState) []uint64 {
+	return slices.Sorted(slices.Values(slices.Concat(members.GetVoters(), members.GetLearners())))
 }
 
-func bytesOf(n uint64) []byte      { return binary.BigEndian.AppendUint64(nil, n) }
-func numberOf(b []byte) uint64     { return binary.BigEndian.Uint64(b) }
-func describe(m pb.Message) string { return raft.DescribeMessage(m, nil) }
+func bytesOf(n uint64) []byte       { return binary.BigEndian.AppendUint64(nil, n) }
+func numberOf(b []byte) uint64      { return binary.BigEndian.Uint64(b) }
+func describe(m *pb.Message) string { return raft.DescribeMessage(m, nil) }
 
 // fail ends a history as etcd's raft does where it finds something that cannot be.
 func fail(format string, words ...any) { panic(fmt.Sprintf(format, words...)) }

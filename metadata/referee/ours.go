@@ -50,7 +50,7 @@ type write struct {
 	batch   C.struct_raft_batch
 	hard    C.struct_raft_hard
 	first   uint64 // the log is cut before it
-	entries []pb.Entry
+	entries []*pb.Entry
 	restore *pb.Snapshot
 }
 
@@ -61,15 +61,15 @@ type ourMember struct {
 
 	// The disk.
 	hard     C.struct_raft_hard
-	snapshot pb.Snapshot
-	entries  []pb.Entry // behind the snapshot
+	snapshot *pb.Snapshot
+	entries  []*pb.Entry // behind the snapshot
 
 	core    *C.struct_raft
 	clock   C.int64_t // ns
 	ready   C.struct_raft_ready
 	writes  []write
 	applied state
-	newest  pb.Snapshot  // that the core knows, on the disk or not
+	newest  *pb.Snapshot // that the core knows, on the disk or not
 	handed  *pb.Snapshot // with the message that is being stepped
 }
 
@@ -87,7 +87,7 @@ func (m *ourMember) kind() kind   { return ours }
 func (m *ourMember) state() state { return m.applied }
 func (m *ourMember) close()       { m.core = C.raft_free(m.core) }
 
-func (m *ourMember) group() pb.ConfState {
+func (m *ourMember) group() *pb.ConfState {
 	var members C.struct_raft_members
 	C.raft_members(m.core, &members)
 	return membersOut(&members)
@@ -127,7 +127,7 @@ func (m *ourMember) stepped(what string, status C.int, fine ...syscall.Errno) {
 	ready := m.ready
 	m.ready = C.struct_raft_ready{}
 	if ready.restore != nil {
-		m.newest, m.applied = *m.handed, stateOf(*m.handed)
+		m.newest, m.applied = m.handed, stateOf(m.handed)
 		m.w.restored(m.id, m.applied, m.group())
 	}
 	if ready.batch.number != 0 {
@@ -151,7 +151,7 @@ func (m *ourMember) stepNumber(what string, event C.int, n uint64, fine ...sysca
 	m.stepped(what, C.step_number(m.core, event, m.clock, C.uint64_t(n), &m.ready), fine...)
 }
 
-func (m *ourMember) groupAt(index C.uint64_t) pb.ConfState {
+func (m *ourMember) groupAt(index C.uint64_t) *pb.ConfState {
 	var members C.struct_raft_members
 	m.expect("to say who its members were", C.raft_members_at(m.core, index, &members))
 	return membersOut(&members)
@@ -175,23 +175,23 @@ func (m *ourMember) persist() bool {
 	w := m.writes[0]
 	m.writes = m.writes[1:]
 	if w.restore != nil {
-		m.snapshot, m.entries = *w.restore, nil
+		m.snapshot, m.entries = w.restore, nil
 	}
 	m.hard = w.hard
-	m.entries = append(slices.DeleteFunc(m.entries, func(e pb.Entry) bool { return e.Index >= w.first }), w.entries...)
+	m.entries = append(slices.DeleteFunc(m.entries, func(e *pb.Entry) bool { return e.GetIndex() >= w.first }), w.entries...)
 	m.stepped("a write that ended", C.step_persisted(m.core, m.clock, w.batch, &m.ready))
 	return true
 }
 
 func (m *ourMember) takeSnapshot() {
 	index := m.applied.index
-	if index < m.newest.Metadata.Index+snapshotEvery {
+	if index < m.newest.GetMetadata().GetIndex()+snapshotEvery {
 		return
 	}
-	m.newest = pb.Snapshot{Data: bytesOf(m.applied.sum), Metadata: pb.SnapshotMetadata{
-		Index: index, Term: uint64(C.raft_entry(m.core, C.uint64_t(index)).term), ConfState: m.groupAt(C.uint64_t(index))}}
+	m.newest = &pb.Snapshot{Data: bytesOf(m.applied.sum), Metadata: &pb.SnapshotMetadata{
+		Index: &index, Term: new(uint64(C.raft_entry(m.core, C.uint64_t(index)).term)), ConfState: m.groupAt(C.uint64_t(index))}}
 	m.snapshot = m.newest
-	m.entries = slices.DeleteFunc(m.entries, func(e pb.Entry) bool { return e.Index <= index })
+	m.entries = slices.DeleteFunc(m.entries, func(e *pb.Entry) bool { return e.GetIndex() <= index })
 	m.stepNumber("its snapshot", C.RAFT_SNAPSHOT_TAKEN, index)
 	m.stepNumber("to forget entries", C.RAFT_COMPACT, index-entriesKept)
 }
@@ -203,7 +203,7 @@ func (m *ourMember) tick() {
 	}
 }
 
-func (m *ourMember) receive(msg pb.Message) {
+func (m *ourMember) receive(msg *pb.Message) {
 	var pins runtime.Pinner
 	defer pins.Unpin()
 	in := messageIn(msg, &pins)
@@ -226,12 +226,12 @@ func (m *ourMember) leads() uint64 {
 func (m *ourMember) propose(data []byte) {
 	var pins runtime.Pinner
 	defer pins.Unpin()
-	entry := entryIn(pb.Entry{Data: data}, &pins)
+	entry := entryIn(&pb.Entry{Data: data}, &pins)
 	m.stepped("a proposal", C.step_propose(m.core, m.clock, &entry, &m.ready), syscall.EBUSY)
 }
 
-func (m *ourMember) change(c pb.ConfChange) {
-	change := C.struct_raft_change{kind: C.uint32_t(c.Type), member: C.uint64_t(c.NodeID)}
+func (m *ourMember) change(c *pb.ConfChange) {
+	change := C.struct_raft_change{kind: C.uint32_t(c.GetType()), member: C.uint64_t(c.GetNodeId())}
 	m.stepped("a change", C.step_change(m.core, m.clock, change, &m.ready), syscall.EBUSY)
 }
 

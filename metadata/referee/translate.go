@@ -19,8 +19,10 @@ const forced = "CampaignTransfer" // RAFT_FORCED
 func isVote(t pb.MessageType) bool { return t == pb.MsgVote || t == pb.MsgPreVote }
 func isRead(t pb.MessageType) bool { return t == pb.MsgReadIndex || t == pb.MsgReadIndexResp }
 
-func entryIn(e pb.Entry, pins *runtime.Pinner) C.struct_raft_entry {
-	in := C.struct_raft_entry{index: C.uint64_t(e.Index), term: C.uint64_t(e.Term), kind: C.uint32_t(e.Type), len: C.uint32_t(len(e.Data))}
+func entryIn(e *pb.Entry, pins *runtime.Pinner) C.struct_raft_entry {
+	in := C.struct_raft_entry{
+		index: C.uint64_t(e.GetIndex()), term: C.uint64_t(e.GetTerm()), kind: C.uint32_t(e.GetType()), len: C.uint32_t(len(e.Data)),
+	}
 	if len(e.Data) > 0 {
 		pins.Pin(&e.Data[0])
 		in.data = unsafe.Pointer(&e.Data[0])
@@ -28,11 +30,14 @@ func entryIn(e pb.Entry, pins *runtime.Pinner) C.struct_raft_entry {
 	return in
 }
 
-func entryOut(e *C.struct_raft_entry) pb.Entry {
-	return pb.Entry{Index: uint64(e.index), Term: uint64(e.term), Type: pb.EntryType(e.kind), Data: C.GoBytes(e.data, C.int(e.len))}
+func entryOut(e *C.struct_raft_entry) *pb.Entry {
+	return &pb.Entry{
+		Index: new(uint64(e.index)), Term: new(uint64(e.term)), Type: new(pb.EntryType(e.kind)), Data: C.GoBytes(e.data, C.int(e.len)),
+	}
 }
 
-func membersOut(members *C.struct_raft_members) (out pb.ConfState) {
+func membersOut(members *C.struct_raft_members) *pb.ConfState {
+	out := &pb.ConfState{}
 	for _, m := range members.m[:members.count] {
 		if m.learner {
 			out.Learners = append(out.Learners, uint64(m.id))
@@ -43,27 +48,29 @@ func membersOut(members *C.struct_raft_members) (out pb.ConfState) {
 	return out
 }
 
-func snapshotIn(s pb.Snapshot) C.struct_raft_snapshot {
-	in := C.struct_raft_snapshot{index: C.uint64_t(s.Metadata.Index), term: C.uint64_t(s.Metadata.Term)}
-	for i, id := range idsOf(s.Metadata.ConfState) {
-		in.members.m[i] = C.struct_raft_member{id: C.uint64_t(id), learner: C.bool(slices.Contains(s.Metadata.ConfState.Learners, id))}
+func snapshotIn(s *pb.Snapshot) C.struct_raft_snapshot {
+	in := C.struct_raft_snapshot{index: C.uint64_t(s.GetMetadata().GetIndex()), term: C.uint64_t(s.GetMetadata().GetTerm())}
+	members := s.GetMetadata().GetConfState()
+	for i, id := range idsOf(members) {
+		in.members.m[i] = C.struct_raft_member{id: C.uint64_t(id), learner: C.bool(slices.Contains(members.GetLearners(), id))}
 		in.members.count++
 	}
 	return in
 }
 
-func messageIn(m pb.Message, pins *runtime.Pinner) C.struct_raft_message {
+func messageIn(m *pb.Message, pins *runtime.Pinner) C.struct_raft_message {
 	in := C.struct_raft_message{
-		kind: C.uint32_t(m.Type), reject: C.bool(m.Reject), from: C.uint64_t(m.From), to: C.uint64_t(m.To), term: C.uint64_t(m.Term),
-		log_term: C.uint64_t(m.LogTerm), index: C.uint64_t(m.Index), commit: C.uint64_t(m.Commit), reject_hint: C.uint64_t(m.RejectHint),
+		kind: C.uint32_t(m.GetType()), reject: C.bool(m.GetReject()),
+		from: C.uint64_t(m.GetFrom()), to: C.uint64_t(m.GetTo()), term: C.uint64_t(m.GetTerm()), log_term: C.uint64_t(m.GetLogTerm()),
+		index: C.uint64_t(m.GetIndex()), commit: C.uint64_t(m.GetCommit()), reject_hint: C.uint64_t(m.GetRejectHint()),
 	}
 	switch {
-	case isRead(m.Type):
+	case isRead(m.GetType()):
 		in.context = C.uint64_t(numberOf(m.Entries[0].Data))
-	case isVote(m.Type) && string(m.Context) == forced:
+	case isVote(m.GetType()) && string(m.Context) == forced:
 		in.context = C.RAFT_FORCED
 	case m.Snapshot != nil:
-		snapshot := snapshotIn(*m.Snapshot)
+		snapshot := snapshotIn(m.Snapshot)
 		pins.Pin(&snapshot)
 		in.snapshot = &snapshot
 	case len(m.Entries) > 0:
@@ -80,22 +87,23 @@ func messageIn(m pb.Message, pins *runtime.Pinner) C.struct_raft_message {
 }
 
 // messageOut has newest, the sender's snapshot, for the state that goes with a message about it.
-func messageOut(m *C.struct_raft_message, newest pb.Snapshot) pb.Message {
-	out := pb.Message{
-		Type: pb.MessageType(m.kind), Reject: bool(m.reject), From: uint64(m.from), To: uint64(m.to), Term: uint64(m.term),
-		LogTerm: uint64(m.log_term), Index: uint64(m.index), Commit: uint64(m.commit), RejectHint: uint64(m.reject_hint),
+func messageOut(m *C.struct_raft_message, newest *pb.Snapshot) *pb.Message {
+	out := &pb.Message{
+		Type: new(pb.MessageType(m.kind)), Reject: new(bool(m.reject)),
+		From: new(uint64(m.from)), To: new(uint64(m.to)), Term: new(uint64(m.term)), LogTerm: new(uint64(m.log_term)),
+		Index: new(uint64(m.index)), Commit: new(uint64(m.commit)), RejectHint: new(uint64(m.reject_hint)),
 	}
 	for _, e := range unsafe.Slice(m.entries, m.count) {
 		out.Entries = append(out.Entries, entryOut(&e))
 	}
 	switch {
-	case isRead(out.Type):
-		out.Entries = []pb.Entry{{Data: bytesOf(uint64(m.context))}}
-	case isVote(out.Type) && m.context == C.RAFT_FORCED:
+	case isRead(out.GetType()):
+		out.Entries = []*pb.Entry{{Data: bytesOf(uint64(m.context))}}
+	case isVote(out.GetType()) && m.context == C.RAFT_FORCED:
 		out.Context = []byte(forced)
 	case m.snapshot != nil:
-		out.Snapshot = &pb.Snapshot{Data: newest.Data, Metadata: pb.SnapshotMetadata{
-			Index: uint64(m.snapshot.index), Term: uint64(m.snapshot.term), ConfState: membersOut(&m.snapshot.members)}}
+		out.Snapshot = &pb.Snapshot{Data: newest.GetData(), Metadata: &pb.SnapshotMetadata{
+			Index: new(uint64(m.snapshot.index)), Term: new(uint64(m.snapshot.term)), ConfState: membersOut(&m.snapshot.members)}}
 	case m.context != 0:
 		out.Context = bytesOf(uint64(m.context))
 	}

@@ -28,7 +28,7 @@ type host struct {
 }
 
 type letter struct {
-	pb.Message
+	*pb.Message
 	due int // a tick
 }
 
@@ -100,10 +100,9 @@ func (w *world) running() (hosts []*host) {
 
 // ---- what members tell ----
 
-func (w *world) send(m pb.Message) {
+func (w *world) send(m *pb.Message) {
 	copies := 1
-	// Of a read that is asked twice etcd's raft takes old answers to heartbeats for new ones.
-	if !w.calm && m.Type != pb.MsgReadIndex && w.oneIn(50) {
+	if !w.calm && w.oneIn(50) {
 		copies++
 	}
 	for range copies {
@@ -115,11 +114,11 @@ func (w *world) send(m pb.Message) {
 	}
 }
 
-func (w *world) applies(id uint64, before state, e pb.Entry, members pb.ConfState) state {
-	if e.Index != before.index+1 {
-		fail("member %d applies entry %d after %d", id, e.Index, before.index)
+func (w *world) applies(id uint64, before state, e *pb.Entry, members *pb.ConfState) state {
+	if e.GetIndex() != before.index+1 {
+		fail("member %d applies entry %d after %d", id, e.GetIndex(), before.index)
 	}
-	if e.Type == pb.EntryConfChange && e.Index > w.oracle.last() {
+	if e.GetType() == pb.EntryConfChange && e.GetIndex() > w.oracle.last() {
 		w.saw("changes of the group committed by %v", w.hosts[id-1].kind())
 	}
 	after := before.after(e)
@@ -127,7 +126,7 @@ func (w *world) applies(id uint64, before state, e pb.Entry, members pb.ConfStat
 	return after
 }
 
-func (w *world) restored(id uint64, s state, members pb.ConfState) {
+func (w *world) restored(id uint64, s state, members *pb.ConfState) {
 	w.oracle.has(id, s, members)
 	w.saw("snapshots taken over by %v", w.hosts[id-1].kind())
 }
@@ -150,23 +149,23 @@ func (w *world) stepped(h *host) {
 	}
 }
 
-func (w *world) deliver(m pb.Message) {
-	from, to := w.hosts[m.From-1], w.up(m.To)
+func (w *world) deliver(m *pb.Message) {
+	from, to := w.hosts[m.GetFrom()-1], w.up(m.GetTo())
 	lost := to == nil || w.rng.IntN(1000) < w.loss || (from != nil && (from.mute || from.side != to.side))
 	if !lost {
 		if from != nil && from.kind() != to.kind() {
-			w.seen[crossing(m.Type, from.kind())]++
+			w.seen[crossing(m.GetType(), from.kind())]++
 		}
 		to.receive(m)
 		w.stepped(to)
 	}
-	if from == nil || from.leads() != m.Term || m.Term == 0 {
+	if from == nil || from.leads() != m.GetTerm() || m.GetTerm() == 0 {
 		return
 	}
-	if m.Type == pb.MsgSnap {
-		from.snapshotSent(m.To, lost)
+	if m.GetType() == pb.MsgSnap {
+		from.snapshotSent(m.GetTo(), lost)
 	} else if lost && w.oneIn(10) {
-		from.unreachable(m.To)
+		from.unreachable(m.GetTo())
 	}
 }
 
@@ -235,7 +234,7 @@ func (w *world) people() {
 		if h.leads() == 0 {
 			continue
 		}
-		if to := pick(w, h.group().Voters); to != h.id && w.oneIn(60) {
+		if to := pick(w, h.group().GetVoters()); to != h.id && w.oneIn(60) {
 			h.transfer(to)
 		} else if w.oneIn(60) {
 			h.change(w.nextChange(h.group()))
@@ -244,15 +243,15 @@ func (w *world) people() {
 }
 
 // nextChange keeps both kinds among the voters, as far as this leader knows them.
-func (w *world) nextChange(group pb.ConfState) pb.ConfChange {
-	if len(group.Learners) > 0 {
-		if len(group.Voters) < votersMost && !w.oneIn(5) {
-			return pb.ConfChange{Type: pb.ConfChangeAddNode, NodeID: group.Learners[0]}
+func (w *world) nextChange(group *pb.ConfState) *pb.ConfChange {
+	if len(group.GetLearners()) > 0 {
+		if len(group.GetVoters()) < votersMost && !w.oneIn(5) {
+			return &pb.ConfChange{Type: new(pb.ConfChangeAddNode), NodeId: new(group.GetLearners()[0])}
 		}
-		return pb.ConfChange{Type: pb.ConfChangeRemoveNode, NodeID: group.Learners[0]}
+		return &pb.ConfChange{Type: new(pb.ConfChangeRemoveNode), NodeId: new(group.GetLearners()[0])}
 	}
 	var byKind [2][]uint64
-	for _, id := range group.Voters {
+	for _, id := range group.GetVoters() {
 		if h := w.hosts[id-1]; h != nil {
 			byKind[h.kind()] = append(byKind[h.kind()], id)
 		}
@@ -262,10 +261,10 @@ func (w *world) nextChange(group pb.ConfState) pb.ConfChange {
 		fewer = 1 - fewer
 	}
 	if len(byKind[ours])+len(byKind[etcds]) > votersLeast && w.oneIn(2) {
-		return pb.ConfChange{Type: pb.ConfChangeRemoveNode, NodeID: pick(w, byKind[1-fewer])}
+		return &pb.ConfChange{Type: new(pb.ConfChangeRemoveNode), NodeId: new(pick(w, byKind[1-fewer]))}
 	}
 	w.addHost(fewer, nil)
-	return pb.ConfChange{Type: pb.ConfChangeAddLearnerNode, NodeID: uint64(len(w.hosts))}
+	return &pb.ConfChange{Type: new(pb.ConfChangeAddLearnerNode), NodeId: new(uint64(len(w.hosts)))}
 }
 
 func (w *world) harm(h *host) {
