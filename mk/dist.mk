@@ -15,7 +15,7 @@ dist:
 	@sh mk/deps.sh $(BUILD_PACKAGES) python3 rpm
 	@rm -rf $(B)/dist
 	@if command -v mvn >/dev/null && command -v javac >/dev/null && $(MAKE) -s hadoop; then install -D -m 644 -t $(DIST) $(HADOOP_JAR); \
-	else echo 'larder: the Hadoop connector is left out; it needs Maven, a JDK and access to Maven Central' >&2; fi
+	else echo 'larder: the Hadoop connector is left out; it needs JDK 25, Maven 3.10 and access to Maven Central' >&2; fi
 	@$(MAKE) $(PARALLEL) -s packages
 # Cross-compiles, and adds to the files of `make dist`.
 dist-arm64: arm64-tools

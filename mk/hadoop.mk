@@ -1,11 +1,10 @@
-# The connector for Spark and MapReduce. Only these targets need Java.
+# The connector for Spark and MapReduce. Only these targets need JDK 25 and Maven 3.10.
 TEST_ALL += hadoop-lint test-hadoop
 .PHONY: hadoop hadoop-lint test-hadoop
 HADOOP_JAR := $(B)/hadoop/larder-hadoop-$(VERSION).jar
 MAVEN = mvn -q -B -f hadoop/pom.xml -Drevision=$(VERSION) -Doutput=$(abspath $(B))/hadoop
 
 $(HADOOP_JAR): hadoop/pom.xml $(wildcard hadoop/src/main/java/dev/larder/hadoop/*.java)
-	@command -v mvn >/dev/null && command -v javac >/dev/null || sh mk/deps.sh maven default-jdk-headless
 	$(call say,MAVEN,$@)
 	$(Q)$(MAVEN) -Dmaven.test.skip package
 	@touch $@

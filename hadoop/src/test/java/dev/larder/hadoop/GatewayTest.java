@@ -1,27 +1,26 @@
 package dev.larder.hadoop;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
-import static org.junit.Assert.assertEquals;
-import static org.junit.Assert.assertThrows;
-import static org.junit.Assert.assertTrue;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetSocketAddress;
-import java.util.Arrays;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.CopyOnWriteArrayList;
 import org.apache.hadoop.conf.Configuration;
-import org.junit.After;
-import org.junit.Before;
-import org.junit.Test;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
 
 /** Sequences of responses that a real gateway gives only by chance. */
-public class GatewayTest {
+class GatewayTest {
   // Each is a status, a space and an error code; "drop" closes the connection.
   private final Queue<String> script = new ConcurrentLinkedQueue<>();
   private final List<String> tokens = new CopyOnWriteArrayList<>();
@@ -29,8 +28,8 @@ public class GatewayTest {
   private Gateway gateway;
 
   /** Starts a server that follows the script. */
-  @Before
-  public void start() throws IOException {
+  @BeforeEach
+  void start() throws IOException {
     server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
     server.createContext("/", this::respond);
     server.start();
@@ -41,8 +40,8 @@ public class GatewayTest {
     gateway = new Gateway(conf, "data", () -> new Signer.Keys("id", "secret", null));
   }
 
-  @After
-  public void stop() {
+  @AfterEach
+  void stop() {
     server.stop(0);
   }
 
@@ -61,19 +60,19 @@ public class GatewayTest {
   }
 
   private Gateway.Outcome rename(String... steps) throws IOException {
-    script.addAll(Arrays.asList(steps));
+    script.addAll(List.of(steps));
     return gateway.rename("a", "b", false);
   }
 
   @Test
-  public void anUnknownOutcomeIsRepeatedWithItsToken() throws IOException {
+  void anUnknownOutcomeIsRepeatedWithItsToken() throws IOException {
     assertEquals(Gateway.Outcome.RENAMED, rename("drop", "503 ServiceUnavailable", "200 OK"));
     assertEquals(3, tokens.size());
     assertEquals(1, new HashSet<>(tokens).size());
   }
 
   @Test
-  public void anOlderGatewayDeclinesOnlyTheFirstAttempt() throws IOException {
+  void anOlderGatewayDeclinesOnlyTheFirstAttempt() throws IOException {
     assertEquals(Gateway.Outcome.DECLINED, rename("501 NotImplemented"));
     IOException failure =
         assertThrows(
@@ -82,7 +81,7 @@ public class GatewayTest {
   }
 
   @Test
-  public void anUploadIsNotTakenForRenaming() {
+  void anUploadIsNotTakenForRenaming() {
     assertThrows(IOException.class, () -> rename("200 Stored"));
   }
 }

@@ -1,22 +1,21 @@
 package dev.larder.hadoop;
 
-import static org.junit.Assert.assertArrayEquals;
-import static org.junit.Assert.assertEquals;
-import static org.junit.Assert.assertThrows;
-import static org.junit.Assert.assertTrue;
+import static org.junit.jupiter.api.Assertions.assertArrayEquals;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
-import java.util.Collections;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Random;
 import java.util.Set;
-import org.junit.Test;
+import org.junit.jupiter.api.Test;
 
 /** The choice of pods, and the parser of their list. */
-public class PodsTest {
+class PodsTest {
   private static final String LIST =
       ("{'items': [{'spec': {'nodeName': 'a'}, 'status': {'podIP': '1'}, 'x': [1e-3, null, {}]},"
               + "{'spec': {'nodeName': '%s'}, 'status': {'podIP': '2'}, 'y': 'a\\'}\\n'},"
@@ -35,17 +34,16 @@ public class PodsTest {
   }
 
   @Test
-  public void anOwnerBecomesItsPods() throws IOException {
+  void anOwnerBecomesItsPods() throws IOException {
     assertArrayEquals(new String[] {"1", "2"}, Pods.choose(Pods.parse(LIST), "f", ownedBy("a")));
-    assertArrayEquals(
-        new String[] {"address", "a"}, Pods.choose(Collections.emptyMap(), "f", ownedBy("a")));
+    assertArrayEquals(new String[] {"address", "a"}, Pods.choose(Map.of(), "f", ownedBy("a")));
   }
 
   @Test
-  public void filesOfOwnersWithoutPodsAreSpreadAndStay() throws IOException {
+  void filesOfOwnersWithoutPodsAreSpreadAndStay() throws IOException {
     Map<String, List<String>> before = Pods.parse(LIST);
     Map<String, List<String>> after = new HashMap<>(before);
-    after.put("new", Collections.singletonList("5"));
+    after.put("new", List.of("5"));
     Set<String> chosen = new HashSet<>();
     for (int i = 0; i < 100; i++) {
       String first = Pods.choose(before, "f" + i, ownedBy("c"))[0];
@@ -57,12 +55,12 @@ public class PodsTest {
   }
 
   @Test
-  public void damagedListsOnlyThrowIoExceptions() {
+  void damagedListsOnlyThrowIoExceptions() {
     for (int length = 0; length < LIST.length(); length++) {
       String start = LIST.substring(0, length);
       assertThrows(IOException.class, () -> Pods.parse(start));
     }
-    String deep = String.join("", Collections.nCopies(99_999, "["));
+    String deep = "[".repeat(99_999);
     assertThrows(IOException.class, () -> Pods.parse(deep));
     Random random = new Random(1);
     int refused = 0;
@@ -71,7 +69,7 @@ public class PodsTest {
       text[random.nextInt(text.length)] = text[random.nextInt(text.length)];
       try {
         Pods.parse(new String(text));
-      } catch (IOException e) {
+      } catch (IOException _) {
         refused++;
       }
     }
