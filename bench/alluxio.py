@@ -17,7 +17,7 @@ POM = """<project xmlns="http://maven.apache.org/POM/4.0.0">
 """
 DEPENDENCY = """<dependency><groupId>org.alluxio</groupId><artifactId>alluxio-{}</artifactId><version>{}</version>
   <exclusions><exclusion><groupId>org.apache.logging.log4j</groupId><artifactId>log4j-slf4j-impl</artifactId></exclusion></exclusions></dependency>"""
-COPY = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
+COPY = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
 OPENED = ("java.lang", "java.util", "java.nio", "sun.nio.ch")  # packages of java.base that it reaches into, closed since Java 17
 LOGGING = """log4j.rootLogger=WARN, out
 log4j.appender.out=org.apache.log4j.ConsoleAppender
@@ -34,9 +34,8 @@ def jars():
     target = programs.cache_folder() / f"alluxio-{VERSION}"
     if target.exists():
         return target
-    for program in "java", "mvn":
-        if not shutil.which(program):
-            raise programs.Missing(f"{program} is not installed (apt-get install default-jre-headless maven)")
+    if not shutil.which("mvn"):
+        raise programs.Missing("mvn is not installed (apt-get install maven)")
     print("bench: fetching Alluxio (once)", flush=True)
     made = target.with_suffix(".new")
     shutil.rmtree(made, ignore_errors=True)
@@ -81,7 +80,8 @@ class Alluxio(programs.Peer):
 
     def java(self, role, main, *words):
         opened = [f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in OPENED]
-        return ["java", *opened, f"-Xmx{HEAP[role]}", "-XX:+UseG1GC", f"-XX:MaxDirectMemorySize={HEAP[role]}", f"-Dalluxio.conf.dir={self.folder}",
+        return [f"{programs.debian_jdk()}/bin/java", *opened, f"-Xmx{HEAP[role]}", "-XX:+UseG1GC",
+                f"-XX:MaxDirectMemorySize={HEAP[role]}", f"-Dalluxio.conf.dir={self.folder}",
                 f"-Dalluxio.logs.dir={self.folder}", "-cp", f"{self.folder}:{jars()}/*", f"alluxio.{main}", *map(str, words)]
 
     def start(self, role, main, port):

@@ -21,7 +21,7 @@ from typing import Any
 import programs
 from ports import free_port
 
-AZURITE = "azurite@3.35.0"
+AZURITE = "azurite@3.38.0"
 AZURE_KEY = base64.b64encode(b"the key of a test server on loopback").decode()
 HADOOP_POM = """<project><modelVersion>4.0.0</modelVersion>
 <groupId>dev.larder</groupId><artifactId>hdfs</artifactId><version>1</version>
@@ -185,7 +185,7 @@ def hdfs(folder: pathlib.Path, krb5: pathlib.Path | None = None) -> Iterator[Sto
     rows = "".join(f"<property><name>{k}</name><value>{v}</value></property>" for k, v in hadoop_settings(folder, port, krb5).items())
     for name in ("core-site.xml", "hdfs-site.xml"):
         (folder / name).write_text(f"<configuration>{rows}</configuration>")
-    java = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dfile.encoding=UTF-8",
+    java = [f"{programs.debian_jdk()}/bin/java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dfile.encoding=UTF-8",
             "--add-opens=java.base/java.lang=ALL-UNNAMED", f"-Djava.security.krb5.conf={krb5}", "-cp", f"{folder}:{home}/lib/*"]
     server, url, login = "org.apache.hadoop.hdfs.server", f"http://localhost:{port}", f"user.name={getpass.getuser()}"
 

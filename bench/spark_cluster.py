@@ -14,6 +14,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 import peer_cluster
+import programs
 from engine_programs import ROOT, maven, python_environment
 from peer_cluster import Cluster, until
 
@@ -103,6 +104,7 @@ class Spark:
     def __init__(self, build: pathlib.Path, artifacts: Sequence[str] = ()) -> None:
         self.python = python_environment(build, "spark") / "bin/python"
         self.home = next(self.python.parents[1].glob("lib/*/site-packages/pyspark"))
+        self.jdk = programs.debian_jdk()
         self.jars = [connector_jar(build), *map(maven, (*S3A, *artifacts))]
         self.seconds = 0.0  # of the last statement
 
@@ -114,7 +116,7 @@ class Spark:
         def spawn(node: peer_cluster.Node, words: Sequence[object], **more: Any) -> "subprocess.Popen[str]":
             env = {"PATH": os.defpath, "HOME": str(self.folder), "SPARK_HOME": str(self.home), "SPARK_SCALA_VERSION": "2.12",
                    "SPARK_LOCAL_IP": node.host, "SPARK_LOCAL_HOSTNAME": node.host, "SPARK_LOCAL_DIRS": str(self.folder),
-                   "PYSPARK_PYTHON": str(self.python), "AWS_EC2_METADATA_DISABLED": "true",
+                   "JAVA_HOME": str(self.jdk), "PYSPARK_PYTHON": str(self.python), "AWS_EC2_METADATA_DISABLED": "true",
                    "JAVA_TOOL_OPTIONS": f"{jvm_options} -Djava.io.tmpdir={self.folder}"}
             with open(self.folder / "log", "a") as log:
                 process = subprocess.Popen([*node.inside(), *map(str, words)], env=env, cwd=self.folder, text=True, stderr=log,
@@ -123,7 +125,7 @@ class Spark:
             c.stack.callback(os.killpg, process.pid, signal.SIGKILL)
             return process
 
-        daemon = ["java", *QUICK_JVM.split(), "-cp", f"{self.home}/jars/*"]
+        daemon = [f"{self.jdk}/bin/java", *QUICK_JVM.split(), "-cp", f"{self.home}/jars/*"]
         spawn(first, [*daemon, "org.apache.spark.deploy.master.Master", "--host", first.host, "--port", MASTER_PORT])
         for node in c.nodes:
             spawn(node, [*daemon, "org.apache.spark.deploy.worker.Worker", "--cores", 1, "--memory", "2g", "--work-dir",

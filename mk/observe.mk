@@ -8,7 +8,7 @@ BROWSER_PACKAGES := chromium chromium-driver fonts-inter
 TEST_ALL += test-observe
 .PHONY: test-observe
 test-observe: build
-	@sh mk/deps.sh $(BROWSER_PACKAGES) rsyslog rsyslog-elasticsearch default-jre-headless
+	@sh mk/deps.sh $(BROWSER_PACKAGES) rsyslog rsyslog-elasticsearch
 	@sh mk/e2e.sh $(B) -m heavy e2e/observe $(ARGS)
 
 # The same in Kubernetes, with the support bundle, and the dashboard against Prometheus.

@@ -13,6 +13,7 @@ import pytest
 
 from engine_programs import class_path, maven
 from harness import build_dir, random_bytes
+from programs import debian_jdk
 from spark_cluster import QUICK_JVM, connector_jar
 from test_gateway import KEYS, get
 from test_gateway_buckets import BUCKET, dataset, start, store  # noqa: F401
@@ -21,7 +22,7 @@ from writable import MIB, flush
 
 pytestmark = pytest.mark.heavy
 HERE = pathlib.Path(__file__).parent
-JUNIT = "org.junit.platform:junit-platform-console-standalone:1.13.3"
+JUNIT = "org.junit.platform:junit-platform-console-standalone:6.1.3"
 HIVE = ("org.apache.hive:hive-exec:4.0.1", "org.apache.hive:hive-standalone-metastore-server:4.0.1", "-org.pentaho:*",
         "org.apache.hadoop:hadoop-hdfs:3.3.4", "org.apache.hadoop:hadoop-hdfs-client:3.3.4",
         "-org.apache.hadoop:hadoop-client-api", "-org.apache.hadoop:hadoop-client-runtime")
@@ -53,13 +54,14 @@ def write_site(folder, endpoint, more, name="core-site.xml"):
     (folder / name).write_text(f"<configuration>{''.join(properties)}</configuration>")
 
 
-def java(folder, jars, sources, *arguments):
-    """Compiles the files @sources and runs Java. Returns the finished process."""
+def java(jdk, folder, jars, sources, *arguments):
+    """Compiles the files @sources and runs Java, from @jdk or else from the PATH. Returns the finished process."""
+    search = f"{jdk}/bin:{os.environ['PATH']}" if jdk else os.environ["PATH"]
     path = ":".join(map(str, [folder, *jars]))
     subprocess.run(["javac", *(f"-J{option}" for option in QUICK_JVM.split()), "-proc:none", "-nowarn", "-encoding", "UTF-8", "-cp", path,
-                    "-d", folder, *(HERE / name for name in sources)], check=True)
+                    "-d", folder, *(HERE / name for name in sources)], env={**os.environ, "PATH": search}, check=True)
     return subprocess.run(["java", *QUICK_JVM.split(), *OPENS, f"-Djava.io.tmpdir={folder}", "-cp", path, *arguments], cwd=folder,
-                          env={"PATH": os.environ["PATH"], "LANG": "C.UTF-8", "AWS_EC2_METADATA_DISABLED": "true"},
+                          env={"PATH": search, "LANG": "C.UTF-8", "AWS_EC2_METADATA_DISABLED": "true"},
                           capture_output=True, text=True, timeout=1200, check=False)
 
 
@@ -75,6 +77,7 @@ def printed(done, prefix):
 
 @pytest.mark.parametrize("version, mode", [("3.3.4", "WriteBack"), ("3.5.0", "WriteThrough")])
 def test_the_rename_contract_and_mapreduce(folder, version, mode):
+    jdk = debian_jdk() if version == "3.3.4" else None  # it cannot be installed from inside the cluster's network
     jars = [connector_jar(build_dir()), maven(JUNIT),
             class_path(*hadoop(version), f"org.apache.hadoop:hadoop-common:{version}:tests", "org.assertj:assertj-core:3.12.2")]
     (work := folder / "java").mkdir()
@@ -87,7 +90,7 @@ def test_the_rename_contract_and_mapreduce(folder, version, mode):
         write_site(work, cluster.nodes[0].s3.meta.endpoint_url,
                    {**{f"fs.contract.{option}": "true" for option in options}, "fs.s3a.retry.limit": 1, **temporary_keys(),
                     **{f"fs.contract.test.fs.{scheme}": f"{scheme}://data/" for scheme in ("s3a", "s3")}})
-        done = java(work, jars, ["RenameContract.java", "Jobs.java"], "org.junit.platform.console.ConsoleLauncher", "execute",
+        done = java(jdk, work, jars, ["RenameContract.java", "Jobs.java"], "org.junit.platform.console.ConsoleLauncher", "execute",
                     "--reports-dir=reports", *(f"--select-class={name}" for name in ("RenameContract", "RenameContract$Plain", "Jobs")))
         results = {}
         for report in work.glob("reports/*.xml"):
@@ -117,7 +120,7 @@ def test_hive_reads_a_table_and_writes_another(store, instance, folder):
         "hive.exec.submit.local.task.via.child": "false", "hive.stats.autogather": "false", "hive.stats.column.autogather": "false",
         "hive.cbo.enable": "false", "hive.query.results.cache.enabled": "false"}, "hive-site.xml")
     columns = "(id INT, amount INT) PARTITIONED BY (year INT)"
-    done = java(work, jars, ["HiveQueries.java"], "HiveQueries",
+    done = java(debian_jdk(), work, jars, ["HiveQueries.java"], "HiveQueries",
                 f"CREATE EXTERNAL TABLE sales {columns} ROW FORMAT DELIMITED FIELDS TERMINATED BY ',' LOCATION 's3a://data/sales'",
                 "MSCK REPAIR TABLE sales", f"CREATE EXTERNAL TABLE copied {columns} STORED AS ORC LOCATION 's3a://data/copied'",
                 "INSERT OVERWRITE TABLE copied PARTITION (year) SELECT * FROM sales",
@@ -135,7 +138,7 @@ def test_nifi_puts_lists_fetches_and_deletes(store, instance, folder):
     (work := folder / "java").mkdir()
     (work / "conf/state").mkdir(parents=True)
     (work / "large").write_bytes(large := random_bytes(51 * MIB, 1))  # NiFi's smallest part has 50 MiB
-    done = java(work, jars, ["NifiFlow.java"], "NifiFlow", instance.endpoint, *KEYS, work / "large")
+    done = java(debian_jdk(), work, jars, ["NifiFlow.java"], "NifiFlow", instance.endpoint, *KEYS, work / "large")
     assert printed(done, "listed: ") == ["flow/large", "flow/small", "stored"]
     is_right = objects_of(store, "") == {"flow/large": large, "stored": b"from the store"}
     assert is_right

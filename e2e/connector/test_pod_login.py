@@ -13,6 +13,7 @@ import pytest
 from engine_programs import class_path, maven, python_environment
 from harness import ROOT, build_dir, file_dataset
 from pod_world import pod_world
+from programs import debian_jdk
 from relay import Relay
 from spark_cluster import QUICK_JVM, S3A
 from test_cluster import write
@@ -100,6 +101,7 @@ def test_hadoop_with_sdk_2_logs_in_and_gets_only_its_grants(api, folder):
 
 def test_spark_with_sdk_1_logs_in_over_tls_and_gets_only_its_grants(api, folder):
     python, (connector, sdk) = python_environment(build_dir(), "spark") / "bin/python", map(maven, S3A)
+    jdk = debian_jdk()
     make_certificates(folder)
     (folder / "server.key").chmod(0o644)
     tls = "--s3-tls-cert", folder / "server.pem", "--s3-tls-key", folder / "server.key"
@@ -123,7 +125,8 @@ def test_spark_with_sdk_1_logs_in_over_tls_and_gets_only_its_grants(api, folder)
                       "CREATE TEMPORARY VIEW secret USING text OPTIONS (path 's3a://vision.secret/a')",
                       "INSERT OVERWRITE DIRECTORY 's3a://vision.out/new' USING text SELECT 'written'")
         done = job.run(python, ROOT / "bench/spark_sql.py", *(f"{key}={value}" for key, value in options.items()),
-                       text="\n".join(statements), SPARK_LOCAL_IP="127.0.0.1", SPARK_LOCAL_HOSTNAME="localhost", PYSPARK_PYTHON=python)
+                       text="\n".join(statements), SPARK_LOCAL_IP="127.0.0.1", SPARK_LOCAL_HOSTNAME="localhost", PYSPARK_PYTHON=python,
+                       JAVA_HOME=jdk)
         replies = [json.loads(line) for line in done.stdout.splitlines() if line.startswith(('{"rows"', '{"error"'))]
         assert len(replies) == 3, done.stderr[-4000:]
         assert replies[0].get("rows") == [["in set"]], replies[0]

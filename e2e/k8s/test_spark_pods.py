@@ -1,6 +1,6 @@
 """Spark's own Kubernetes scheduler with the connector jar, on the pod network (make cluster-spark).
 
-The cluster has no registry, so the pods are BusyBox with this machine's Java, Python and Spark mounted into them.
+The cluster has no registry, so the pods are BusyBox with Debian's Java, and this machine's Python and Spark mounted into them.
 """
 import contextlib
 import json
@@ -26,7 +26,6 @@ EXECUTOR = ('env | sed -n "s/^SPARK_JAVA_OPT_[0-9]*=//p" >/data/options; exec $J
 
 def spark_pod(spark, name, **spec):
     made = pod(name, {"emptyDir": {}}, securityContext={"runAsUser": 0}, **spec)
-    java = subprocess.check_output("readlink -f $(command -v java)", shell=True, text=True).strip().removesuffix("/bin/java")
     paths = {"/usr": "/usr", "/lib": "/usr/lib", "/lib64": "/usr/lib64", "/etc/passwd": "/etc/passwd",
              "/etc/java-17-openjdk": "/etc/java-17-openjdk", "/site": spark.home.parent, "/driver.py": ROOT / "bench/spark_sql.py",
              **{f"/jars/{jar.name}": jar for jar in spark.jars}}
@@ -34,7 +33,7 @@ def spark_pod(spark, name, **spec):
     for number, (inside, outside) in enumerate(paths.items()):
         made["spec"]["volumes"].append({"name": f"host-{number}", "hostPath": {"path": str(outside)}})
         container["volumeMounts"].append({"name": f"host-{number}", "mountPath": inside, "readOnly": True})
-    env = {"JAVA_HOME": java, "SPARK_HOME": "/site/pyspark", "JARS": "/jars/*", "HOME": "/data", "PATH": "/usr/bin:/bin",
+    env = {"JAVA_HOME": str(spark.jdk), "SPARK_HOME": "/site/pyspark", "JARS": "/jars/*", "HOME": "/data", "PATH": "/usr/bin:/bin",
            "PYTHONPATH": "/site", "PYSPARK_PYTHON": "/usr/bin/python3", "AWS_EC2_METADATA_DISABLED": "true",
            "JAVA_TOOL_OPTIONS": f"{spark_cluster.QUICK_JVM} -Djava.io.tmpdir=/data"}
     container.update(env=[{"name": key, "value": value} for key, value in env.items()], workingDir="/data",

@@ -292,8 +292,8 @@ def test_hdfs_keeps_permissions_and_the_data_of_an_open_file(instance):
         folder = stack.enter_context(own_folder())
         (folder / "Hold.java").write_text(HOLD_OPEN)
         writer = stack.enter_context(subprocess.Popen(
-            ["java", "-cp", f"{store.folder}:{programs.cache_folder()}/hadoop/lib/*", folder / "Hold.java", "/bucket/log"],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+            [programs.debian_jdk() / "bin/java", "-cp", f"{store.folder}:{programs.cache_folder()}/hadoop/lib/*", folder / "Hold.java",
+             "/bucket/log"], stdin=subprocess.PIPE, stdout=subprocess.PIPE))
         assert b"synced\n" in writer.stdout
         root = instance.start(document(source(store, ""), write={"mode": "WriteBack", "replicas": 1})).mount
         append(root / "private", b"2")

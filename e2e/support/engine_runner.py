@@ -59,11 +59,13 @@ class Engine:
         """The packages have the engines' jars, but not their start scripts."""
         path = self.folder / "bin" / name
         path.parent.mkdir()
-        path.write_text(f'#!/bin/sh\n{before}\nexec java -cp {shlex.quote(":".join(map(str, jars)))} {main} "$@"\n')
+        path.write_text(f'#!/bin/sh\n{before}\nexec "$JAVA_HOME/bin/java" -cp {shlex.quote(":".join(map(str, jars)))} {main} "$@"\n')
         path.chmod(0o755)
 
     def _install(self):
         packages = next(self.tools.glob("lib/*/site-packages"))
+        if self.name in ("spark", "mapreduce", "flink"):
+            self.env["JAVA_HOME"] = str(programs.debian_jdk())
         if self.name in ("trino", "presto"):
             self.server = SqlServer(self.name)
         elif self.name == "spark":

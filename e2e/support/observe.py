@@ -160,7 +160,7 @@ def opensearch(folder):
     shutil.copytree(installed / "libexec/opensearch", home)
     (home / "plugins").mkdir(exist_ok=True)
     subprocess.run(["chown", "-R", "nobody", home], check=True)
-    env = {"PATH": "/usr/bin:/bin", "OPENSEARCH_JAVA_HOME": os.path.realpath(shutil.which("java")).removesuffix("/bin/java"),
+    env = {"PATH": "/usr/bin:/bin", "OPENSEARCH_JAVA_HOME": str(programs.debian_jdk()),
            "OPENSEARCH_JAVA_OPTS": "-Xms512m -Xmx512m -XX:TieredStopAtLevel=1", "OPENSEARCH_TMPDIR": str(home / "logs")}
     with running([home / "bin/opensearch", "-q", "-Ediscovery.type=single-node", "-Enetwork.host=127.0.0.1", f"-Ehttp.port={port}",
                   f"-Etransport.port={free_port()}", "-Ecluster.routing.allocation.disk.threshold_enabled=false"],
