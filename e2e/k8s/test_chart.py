@@ -86,7 +86,7 @@ def test_the_chart_fits_the_schemas_of_kubernetes(helm, minor):
         assert [mistake for one in objects for mistake in schemas.mistakes(one)] == []
     kinds, text = {one["kind"] for one in objects}, json.dumps(objects)
     assert {"CustomResourceDefinition", "NetworkPolicy", "PodMonitor", "PrometheusRule", "ServiceMonitor"} <= kinds
-    assert ("MutatingAdmissionPolicy" in kinds) == ("serviceAccountTokenInSecrets" in text) == (minor == "1.36")
+    assert ("MutatingAdmissionPolicy" in kinds) == ("serviceAccountTokenInSecrets" in text) == (minor >= "1.36")
     assert ("selectableFields" in text) == ("ValidatingAdmissionPolicy" in kinds) == (minor != "1.29")
     [operator] = [one["spec"]["template"]["spec"] for one in rendered(helm, *schemas.helm_words())
                   if (one["kind"], one["metadata"]["name"]) == ("Deployment", "larder-operator")]

@@ -39,9 +39,9 @@ def load_images(cluster, folder):
     busybox = CACHE / "debian/bin/busybox"
     shell = [f"bin/{name}=->busybox" for name in subprocess.check_output([busybox, "--list"], text=True).split() if name != "busybox"]
     shell.append(f"bin/busybox={busybox}")
-    images = {"busybox:1.37.0-1": ["", *shell], "glibc-dns-testing:2.0.0": ["", *shell], "nginx:1.15-4": ["", *shell],
+    images = {"busybox:1.37.0-2": ["", *shell], "glibc-dns-testing:2.1.1": ["", *shell], "nginx:1.27.0-2": ["", *shell],
               "pause:3.10.2": ["/pause", f"pause={BIN}/pause"],
-              "agnhost:2.63.0": ["/agnhost", f"agnhost={BIN}/agnhost", *shell]}
+              "agnhost:2.66.1": ["/agnhost", f"agnhost={BIN}/agnhost", *shell]}
     for number, (name, (program, *files)) in enumerate(images.items()):
         subprocess.run([sys.executable, "-B", ROOT / "images/oci.py", folder / f"{number}.tar", f"{REGISTRY}/{name}",
                         program or "/bin/sh", *files], check=True)

@@ -227,8 +227,9 @@ def test_metadata_is_limited_for_a_dataset_and_for_a_quota(cluster, space):
     space.reason("dataset/own", "Degraded", "MetadataFull")
     assert_reported(cluster, space, "own", "MetadataFull", "its metadata has reached its limit", r"write_metadata_limit_bytes\{.*\} 102400",
                     "LarderMetadataNearlyFull")
-    wait_for("the kubelet to see an abnormal volume", lambda: abnormal("n1", "own"), LONG, lambda values: values == ["1"])
-    assert abnormal("n2", "rest") == ["0"]
+    if int(json.loads(cluster.kubectl("get", "--raw", "/version"))["minor"].rstrip("+")) < 37:  # later kubelets ignore VolumeCondition
+        wait_for("the kubelet to see an abnormal volume", lambda: abnormal("n1", "own"), LONG, lambda values: values == ["1"])
+        assert abnormal("n2", "rest") == ["0"]
     wait_for("the other node to hear of it", lambda: free_inodes("rest") < 2.2 * promised, LONG)
     fill("rest")
     space.reason("dataset/rest", "Degraded", "MetadataFull")

@@ -13,8 +13,8 @@ from test_crds import CRDS
 
 import programs  # of bench/, which basics has put on the path
 
-KUBERNETES = {"1.29": "1.29.6", "1.33": "1.33.13", "1.36": "1.36.3"}
-MONITORING = "github.com/prometheus-operator/prometheus-operator@v0.92.1"
+KUBERNETES = {"1.29": "1.29.6", "1.33": "1.33.13", "1.36": "1.36.3", "1.37": "1.37.3"}
+MONITORING = "github.com/prometheus-operator/prometheus-operator@v0.96.0"
 MONITORS = "servicemonitors", "podmonitors", "prometheusrules"
 
 

@@ -222,10 +222,10 @@ spec:
 
 {{/* ROOT: the image of each CSI sidecar, or nothing if it does not run. */}}
 {{- define "larder.snapshotter" -}}
-{{ .Values.csi.snapshotterImage | default (empty .Values.csi.snapshots | ternary "" "registry.k8s.io/sig-storage/csi-snapshotter:v8.6.0") }}
+{{ .Values.csi.snapshotterImage | default (empty .Values.csi.snapshots | ternary "" "registry.k8s.io/sig-storage/csi-snapshotter:v8.7.1") }}
 {{- end }}
 
 {{- define "larder.provisioner" -}}
 {{- $needed := or .Values.csi.storageClasses (include "larder.snapshotter" .) -}}
-{{ .Values.csi.provisionerImage | default (empty $needed | ternary "" "registry.k8s.io/sig-storage/csi-provisioner:v6.3.0") }}
+{{ .Values.csi.provisionerImage | default (empty $needed | ternary "" "registry.k8s.io/sig-storage/csi-provisioner:v6.4.1") }}
 {{- end }}
