@@ -56,8 +56,8 @@ def main(build: pathlib.Path, root: pathlib.Path) -> None:
     glibc = next(os.path.dirname(path) for path in libraries if path.endswith("/libc.so.6"))
     libraries.update(f"{glibc}/{name}" for name in GLIBC_STUBS)
     for path in libraries:
-        copy(path, root / "lib/larder" / os.path.basename(path))
-    add_licenses(root / "share/doc/larder/licenses", libraries)
+        copy(oci.packaged(path), root / "lib/larder" / os.path.basename(path))
+    add_licenses(root / "share/doc/larder/licenses", set(map(oci.packaged, libraries)))
 
 
 if __name__ == "__main__":

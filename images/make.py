@@ -59,7 +59,8 @@ def files_of(build, name, folder):
             built = path if name in IMAGES else f"bench/{name}"
             subprocess.run(["aarch64-linux-gnu-strip" if oci.SYSROOT else "strip", "-o", made, os.path.join(build, built)], check=True)
         files[path if path == BUNDLE else f"usr/{path}"] = made
-    return (rdma_files() if name == "larder-node" else {}) | oci.with_libraries(files)
+    files = (rdma_files() if name == "larder-node" else {}) | oci.with_libraries(files)
+    return {path: oci.packaged(source) for path, source in files.items()}
 
 
 def sysroot_packages(paths: Iterable[str]) -> list[tuple[str, ...]]:

@@ -4,6 +4,7 @@
 PROGRAM is its entry point; SOURCE a file, or ->TARGET for a symbolic link. The libraries of a program come along.
 The same files give the same bytes: there is no time, owner or order of this machine in it (OCI image specification 1.1).
 """
+import glob
 import gzip
 import hashlib
 import io
@@ -38,6 +39,15 @@ def libraries(path: str) -> list[str]:
     if "=> not found" in found.stdout:
         sys.exit(f"{path}: {found.stdout}")
     return re.findall(r"(?:=> |^\s+)(/\S+) \(", found.stdout, re.M)
+
+
+def packaged(path: str) -> str:
+    """Debian's file for the library @path. ldconfig links that name to the newest version, which a newer compiler may have added."""
+    versions = glob.glob(f"{glob.escape(path)}.*")
+    if SYSROOT or not os.path.islink(path) or len(versions) < 2:
+        return path
+    return next((version for version in versions if subprocess.run(
+        ["dpkg-query", "-S", f"*/{os.path.basename(version)}"], capture_output=True, check=False).returncode == 0), path)
 
 
 def with_libraries(files):
