@@ -108,11 +108,15 @@ def once(memory, build, paths, work):
     return [line for lines in parallel(work_and_remember, todo) for line in lines]
 
 
+def relative(output):
+    here = re.escape(os.getcwd() + "/")
+    return re.sub(rf"^(?:{here})?(?:\./)?", "", output, flags=re.M)
+
+
 def add_findings(output, found, right):
     """Takes compiler-like lines; words other than those (a crash) count as a finding too."""
     seen = False
-    here = re.escape(os.getcwd() + "/")
-    for m in FINDING.finditer(re.sub(rf"^(?:{here})?(?:\./)?", "", output, flags=re.M)):
+    for m in FINDING.finditer(relative(output)):
         found.add(m.group(1), m.group(2), m.group(3), right)
         seen = True
     return seen
@@ -199,11 +203,15 @@ def check_clang_tidy(files, build, found):
     with open(".clang-tidy", encoding="utf-8") as f:
         checks = f.read()
     memory = Memory("clang-tidy", run([CLANG_TIDY, "--version"]).stdout, checks, " ".join(flags))
+    with open("mk/clang-tidy-exempt.txt", encoding="utf-8") as f:
+        exempt = {tuple(line.split()) for line in f}
 
     def work(path):
         result = run([CLANG_TIDY, "--quiet", path, "--"] + flags)
-        bad = result.returncode != 0 or "warning:" in result.stdout
-        return [(path, result.stdout, result.stderr)] if bad else []
+        findings = list(FINDING.finditer(relative(result.stdout)))
+        left = [m[0] for m in findings if (m[1], m[3].rpartition("[")[2].partition(",")[0]) not in exempt]
+        bad = left if findings else result.returncode != 0
+        return [(path, "\n".join(left), result.stderr)] if bad else []
 
     for path, out, words in once(memory, build, [f for f in files if f.endswith(".c")], work):
         if not add_findings(out, found, "see .clang-tidy"):

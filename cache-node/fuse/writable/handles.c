@@ -353,7 +353,8 @@ static int add_handle(struct rw_request *r, uint64_t nodeid, struct volume_file 
 	h->unique = r->in.unique;
 	s->opens[index].lock_handle = fh_of(s, index) ^ s->mount_id;
 	count_handle(s, &s->opens[index], 1);
-	s->opened += served;
+	if (served)
+		s->opened++;
 	s->opened_passthrough += r->backing.id != 0;
 	const struct fuse_open_reply out = {
 		.fh = fh_of(s, index),
