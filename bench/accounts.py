@@ -19,7 +19,6 @@ from first_reads import Register
 from pods import ROOT, installed
 from rounds import Figure
 
-RELEASE = "6ff2012f"
 SMALL_COUNT, SMALL_BYTES, SMALL_JOBS = 8_000, 100 << 10, 32
 HUGE_BYTES, READERS, WRITERS, FIRST_BYTE_MS, WINDOW_S = 1024 * GIB, 16, 4, 50, 3
 PODS, MEMORY_MAX_MIB = 10_000, 256
@@ -34,23 +33,6 @@ for number in range(int(sys.argv[2])):
     if os.wait()[1]:
         sys.exit("a process failed")
 """
-
-
-def small_files(ctx: Context) -> Figure:
-    ctx.drop_hot()
-    origin = programs.Origin(ctx, {"small/f": f"{SMALL_BYTES}x{SMALL_COUNT}"})
-
-    def one_pass(side: Context) -> tuple[float, int]:
-        with programs.Larder(side, origin) as larder:
-            result = ctx.tool("larder-files", "--folder", larder.mount, "--jobs", SMALL_JOBS)
-            if result["bytes"] != SMALL_COUNT * SMALL_BYTES:
-                raise RuntimeError(f"{result['bytes']} bytes were read")
-            return result["seconds"], machine.peak_memory(larder.worker())
-    try:
-        with machine.BackedMemory(3 * SMALL_COUNT * SMALL_BYTES):
-            return writes.against_release(ctx, one_pass, SMALL_COUNT, "files/s", RELEASE)
-    finally:
-        origin.stop()
 
 
 def read_at_random(folder: pathlib.Path, number: int) -> Iterator[int]:
@@ -119,8 +101,6 @@ def operator_memory(ctx: Context) -> Figure:
 
 
 def register(row: Register) -> None:
-    row("accounts-small", f"{SMALL_COUNT:,} files of 100 KiB, cold, with the accounts of workloads", f"release {RELEASE}", 0.95, 1,
-        by_name=True)(small_files)
     row("throttled-writer", "cold random reads beside writers that the store throttles", "the same without writers", 0.9, 1,
         by_name=True)(beside_throttled_writer)
     for name, run in ("worker", worker_memory), ("operator", operator_memory):

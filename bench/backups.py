@@ -11,7 +11,6 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-import background
 import copies
 import machine
 import programs
@@ -32,6 +31,10 @@ spec:
   snapshots:
     - {{method: Copy, maxBytes: 1Ti, destination: {{s3: {{bucket: {bucket}, endpoint: "{url}", region: us-east-1}}, {access}}}}}
 """
+
+
+def anonymous_mib(pid: int) -> float:
+    return int(pathlib.Path(f"/proc/{pid}/status").read_text().split("RssAnon:")[1].split()[0]) / 1024
 
 
 def with_scratch(ctx: Context, store: Any, bucket: str = BUCKET, spec: str = "") -> programs.Larder:
@@ -122,7 +125,7 @@ def cost_of_files(ctx: Context, count: int) -> tuple[float, float]:
                 worker, peak = larder.worker(), 0.0
                 job = pool.submit(copies.seconds, functools.partial(take, larder, "small", count))
                 while concurrent.futures.wait([job], 0.1).not_done:
-                    peak = max(peak, background.anonymous_mib(worker))
+                    peak = max(peak, anonymous_mib(worker))
                 return job.result(), peak
         finally:
             store.stop()

@@ -12,7 +12,7 @@ import machine
 import programs
 import writes
 from context import Context, op_rate
-from restores import RELEASE, in_turns
+from restores import in_turns
 from rounds import Figure
 from writes import MIB
 
@@ -81,7 +81,7 @@ def scratch_default(ctx: Context) -> Figure:
 
 
 def scratch_single(ctx: Context) -> Figure:
-    with writes.released_context(ctx, RELEASE) as released:
+    with writes.released_context(ctx) as released:
         return compare(ctx, functools.partial(scratch_pass, ctx, 1), functools.partial(scratch_pass, released, 1))
 
 

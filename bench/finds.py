@@ -1,12 +1,10 @@
-"""Trees of small files, looked through by `find` or read: ours beside the mounts of rclone and s3fs, all three of one store."""
+"""Trees of small files, read through our mount and another of the same store."""
 
 import contextlib
 import hashlib
 import os
-import resource
 import shutil
 import statistics
-import subprocess
 import time
 
 import machine
@@ -14,18 +12,11 @@ import programs
 import rounds
 from rounds import Figure
 
-FOLDERS, FILES_A_FOLDER = 100, 1000
-COUNT = FOLDERS * FILES_A_FOLDER
+FILES_A_FOLDER = 1000
 HOT_COUNT, HOT_BYTES, HOT_JOBS, HOT_TIMES = 4000, 100 << 10, 32, 5  # files; readers; ours reads them so often in one pass
 SETTLED_S, QUIET_S = 20, 0.3
-PEERS = (programs.Rclone, programs.S3fs)
 
 
-def size_of(i):
-    return 100 + i * 7919 % 900
-
-
-BYTES = sum(size_of(i) for i in range(COUNT))
 
 
 def fill(bucket, sizes):
@@ -36,19 +27,6 @@ def fill(bucket, sizes):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(bytes(size))
         os.setxattr(path, "user.etag", hashlib.md5(path.name.encode()).hexdigest().encode())
-
-
-def find(mount):
-    """Seconds of a `find` that asks for the size of every file."""
-    before = resource.getrusage(resource.RUSAGE_CHILDREN)
-    start = time.monotonic()
-    done = subprocess.run(["find", str(mount), "-type", "f", "-printf", "%s\\n"], stdout=subprocess.PIPE, timeout=600, check=True)
-    seconds = time.monotonic() - start
-    after = resource.getrusage(resource.RUSAGE_CHILDREN)
-    sizes = [int(line) for line in done.stdout.split()]
-    if len(sizes) != COUNT or sum(sizes) != BYTES:
-        raise RuntimeError(f"find saw {len(sizes)} files of {sum(sizes)} bytes in {mount}, not {COUNT} of {BYTES}")
-    return {"seconds": seconds, "cpu_seconds": after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime}
 
 
 def drop_names(watch):
@@ -91,7 +69,7 @@ class Mounts:
 
 
 @contextlib.contextmanager
-def mounted(ctx, sizes, look, kinds=PEERS):
+def mounted(ctx, sizes, look, kinds):
     """Ours and the peers over a store of its own with files of these sizes."""
     with contextlib.ExitStack() as stack:
         store = programs.Versitygw(ctx, "versitygw-tree")
@@ -102,17 +80,7 @@ def mounted(ctx, sizes, look, kinds=PEERS):
         yield Mounts(ctx, ours, [stack.enter_context(kind(ctx, store)) for kind in kinds], look, store.folder / programs.BUCKET)
 
 
-def figure(ctx):
-    def rate(one_pass):
-        drop_names(ctx.watch)
-        return COUNT / one_pass()
-
-    with mounted(ctx, map(size_of, range(COUNT)), find) as m:
-        done = rounds.run(ctx.rounds, lambda: rate(m.ours_pass), lambda: rate(m.peers_pass))
-        return Figure.beside(done, "k files/s", 1e3, m.notes("find"))
-
-
-def hot_files(ctx, kinds=PEERS):
+def hot_files(ctx, kinds):
     """Small files that ours and the peers hold, read by many readers."""
 
     def read(mount):

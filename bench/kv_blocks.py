@@ -140,9 +140,7 @@ def speeds_of_larder(ctx: Context) -> dict[str, float]:
                 "memory": max(machine.peak_memory(node.worker_pid()) for node in c.nodes)}
 
 
-class WriteBackJuiceFS(other_mounts.JuiceFS):
-    options = [*other_mounts.JuiceFS.options, "--writeback"]
-
+class WriteBackJuiceFS(other_mounts.WriteBackJuiceFS):
     def __init__(self, ctx: Context, store: Any, folder: pathlib.Path) -> None:
         super().__init__(ctx, store)
         self.name = f"JuiceFS-{folder.name}"
@@ -152,12 +150,11 @@ class WriteBackJuiceFS(other_mounts.JuiceFS):
 def speeds_of_juicefs(ctx: Context) -> dict[str, float]:
     """Other clients can read a block only after its upload, so the reads wait for that first."""
     with contextlib.ExitStack() as stack:
-        minio = versus.Store(ctx, stack, versus.Workload("none", lambda path: path.mkdir(parents=True), lambda _: {}, ()), True)
+        minio = versus.Store(ctx, stack, versus.Workload("none", lambda path: path.mkdir(parents=True), (), ()), True)
         store = types.SimpleNamespace(url=f"http://127.0.0.1:{minio.port}", metadata=minio.metadata)
         folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(dir=ctx.work)))
         clients = [stack.enter_context(WriteBackJuiceFS(ctx, store, folder / str(n))) for n in range(NODES)]
-        return first_passes([client.mount for client in clients], lambda: not any(
-            path.is_file() for client in clients for path in client.cache.glob("*/rawstaging/**/*")))
+        return first_passes([client.mount for client in clients], lambda: all(client.has_uploaded() for client in clients))
 
 
 @functools.cache

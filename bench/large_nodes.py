@@ -2,28 +2,15 @@
 
 import concurrent.futures
 import json
-import statistics
 from collections.abc import Callable
 
 import programs
 import tls
-import writes
 from context import GIB, Context
 from rounds import Figure
 
 MIB = 1 << 20
 READERS = 16
-
-
-def store_cpu(ctx: Context) -> Figure:
-    """From open to the last byte. The two builds take turns at going first."""
-    pairs = []
-    with tls.tls_store(ctx, {"large": str(GIB)}, GIB) as store, writes.released_context(ctx) as released:
-        for i in range(ctx.rounds):
-            seconds = {side: tls.read_large(side, store).cpu_seconds for side in ((released, ctx) if i % 2 else (ctx, released))}
-            pairs.append((seconds[ctx], seconds[released]))
-    medians = [f"{statistics.median(side):.2f} s/GiB" for side in zip(*pairs, strict=True)]
-    return Figure([ours / theirs for ours, theirs in pairs], [], *medians)
 
 
 def in_flight(ctx: Context) -> Figure:
@@ -58,7 +45,6 @@ def thread_share(ctx: Context) -> Figure:
 
 
 def register(row: Callable[..., Callable[[Callable[[Context], Figure]], object]]) -> None:
-    row("store-cpu", "cold over TLS: the worker's CPU time for 1 GiB", "release 6b83615", 0.8, 0.5, False)(store_cpu)
     row("in-flight", "one reader of a large file, store 2 s away, `--memory 2Gi`: bytes in flight", "", 750, 1536,
         unit="MiB")(in_flight)
     row("thread-share", "configured for 64 CPUs, 16 cold readers over TLS: the busiest thread's share of the worker's CPU time", "",

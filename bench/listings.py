@@ -3,8 +3,6 @@ import contextlib
 import functools
 import json
 import statistics
-import subprocess
-import sys
 import time
 import urllib.parse
 import urllib.request
@@ -86,29 +84,3 @@ def event_seconds(ctx: Context) -> Figure:
 
 def event_requests(ctx: Context) -> Figure:
     return Figure([requests for _, requests in events(ctx)])
-
-
-def import_requests(ctx: Context) -> Figure:
-    """The packages are namespace packages, in which Python first looks for each kind of __init__ file."""
-    modules = [f"package{i}.module{k}" for i in range(40) for k in range(3)]
-
-    def one_pass(side: Context) -> int:
-        with programs.Larder(side, origin, spec="  sync: {mode: Lookup}\n") as larder:
-            for _ in ("cold", "warm"):
-                time.sleep(2)  # misses are remembered for a second
-                before = requests_of(origin)
-                subprocess.run([sys.executable, "-B", "-c", f"import {', '.join(modules)}"], cwd=larder.mount, check=True)
-            return requests_of(origin) - before
-
-    with writes.directory(ctx) as root:
-        for module in modules:
-            path = root / programs.BUCKET / f"{module.replace('.', '/')}.py"
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text("value = 1\n")
-        origin = programs.Origin(ctx, {}, first_byte_ms=PAGE_MS, root=root)
-        try:
-            with writes.released_context(ctx) as released:
-                pairs = [(one_pass(ctx), one_pass(released)) for _ in range(ctx.rounds)]
-        finally:
-            origin.stop()
-    return Figure([ours / theirs for ours, theirs in pairs], [], *(f"{statistics.median(side):g}" for side in zip(*pairs, strict=True)))

@@ -1,20 +1,15 @@
 """What writable Datasets cost on many nodes. The large clusters are those of cache-node/write/scale_test.c, in virtual time."""
-import concurrent.futures
 import contextlib
-import shutil
-import statistics
 import subprocess
 import time
 from typing import Any
 
 import growth
-import machine
 import programs
 import writes
 from context import Context
 from rounds import Figure
 
-LAST_RELEASE = "97ca6ad1"
 ACTIVE_DATASETS, IDLE_DATASETS = 20, 1000
 WINDOW_SECONDS = 120
 SMALL_FILES, WRITERS = 3000, 8
@@ -68,37 +63,6 @@ def bystander_calls(ctx: Context) -> Figure:
     return Figure([rate / without], ["real nodes"], f"{rate:.2f} calls/s", f"{without:.2f} calls/s")
 
 
-def leader_seconds(ctx: Context) -> float:
-    """From the creation of a file to its upload, and from its deletion to that of its object."""
-    with writes.directory(ctx) as root, writes.store_at(ctx, root) as store, \
-            programs.Larder(ctx, store, spec="  write: {mode: WriteBack, replicas: 1}\n") as larder:
-        masters = [pid for pid, name in machine.processes(larder.name).items() if name == "larder-master"]
-        directories = [larder.mount / str(i) for i in range(WRITERS)]
-
-        def fill(index: int) -> None:
-            directories[index].mkdir()
-            for i in range(SMALL_FILES // WRITERS):
-                (directories[index] / str(i)).write_bytes(writes.BLOCK[:4096])
-
-        before = machine.cpu_seconds(masters)
-        with concurrent.futures.ThreadPoolExecutor(WRITERS) as pool:
-            list(pool.map(fill, range(WRITERS)))
-            writes.flush(larder)
-            list(pool.map(shutil.rmtree, directories))
-            writes.flush(larder)
-        return float(machine.cpu_seconds(masters) - before) / SMALL_FILES
-
-
-def leader_cpu(ctx: Context) -> Figure:
-    pairs = []
-    with writes.released_context(ctx, LAST_RELEASE) as released:
-        for i in range(ctx.rounds):
-            seconds = {side: leader_seconds(side) for side in ((released, ctx) if i % 2 else (ctx, released))}
-            pairs.append((seconds[ctx], seconds[released]))
-    return Figure([ours / theirs for ours, theirs in pairs], [],
-                  *(f"{statistics.median(side) * 1000:.2f} ms" for side in zip(*pairs, strict=True)))
-
-
 def register(row: Any) -> None:
     row("write-bystander", "a bystander's calls to the masters with 20 active and 1,000 idle writable Datasets", "with none", 1.2, 1,
         False, "x", by_name=True)(bystander_calls)
@@ -106,5 +70,3 @@ def register(row: Any) -> None:
         "26 nodes", 20, 10, False, "x", by_name=True)(checkpoint_calls)
     row("write-join-reads", "records and headers read when a node joins 999 with 32,000 staged copies", "", 5, 1, False,
         by_name=True)(join_reads)
-    row("write-leader-cpu", "the master's CPU time for a small file and its deletion, by 8 writers", f"release {LAST_RELEASE}", 0.6, 0.2,
-        False, by_name=True)(leader_cpu)

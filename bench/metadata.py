@@ -1,6 +1,5 @@
 """Names and small files on a writable mount: 2,000 files of 4 KiB, three levels deep."""
 import contextlib
-import functools
 import http.client
 import itertools
 import os
@@ -13,7 +12,6 @@ from typing import Any
 
 import clouds
 import machine
-import moosefs
 import programs
 import writes
 from context import GIB, Context
@@ -121,18 +119,6 @@ def steady_opens(ctx: Context) -> Figure:
         return writes.figure(pairs, 1, "files/s", machine.peak_memory(larder.worker()))
 
 
-def busy_opens(ctx: Context) -> Figure:
-    with (writes.released_context(ctx, "88e1644") as released, stored_trees(ctx) as (larder, (ours,)), contextlib.ExitStack() as stack):
-        released.instances = ctx.instances  # both run at once, so they need different names
-        _, (theirs,) = stack.enter_context(stored_trees(released))
-        for root in ours, theirs:
-            seconds_per_call(root, read_file, 0)
-        for _cpu in 2 * list(os.sched_getaffinity(0)):
-            stack.callback(stack.enter_context(subprocess.Popen(["sh", "-c", "while :; do :; done"])).kill)
-        pairs = [(seconds_per_call(ours, read_file), seconds_per_call(theirs, read_file)) for _ in range(ctx.rounds)]
-        return writes.figure(pairs, 1, "files/s", machine.peak_memory(larder.worker()))
-
-
 def opens_after_pause(ctx: Context) -> Figure:
     """Each round has its own tree, so they share one pause."""
     with stored_trees(ctx, ctx.rounds) as (larder, trees):
@@ -144,53 +130,8 @@ def opens_after_pause(ctx: Context) -> Figure:
 def register(row: Any) -> None:
     row("write-open", "warm open, read and close of those 4 KiB files", "native", 0.15, 0.36)(warm_read)
     row("write-open-steady", "warm opens on a writable mount", "an empty FUSE server", 0.8, 1, by_name=True)(steady_opens)
-    row("write-open-busy", "warm opens beside two busy loops for each CPU", "release 88e1644", 1.5, 2, unit="x", by_name=True)(busy_opens)
     row("write-open-pause", "the first open of each file after a pause of a minute", "steady opens", 0.4, 0.9, by_name=True)(
         opens_after_pause)
-
-
-def tar_of_release(ctx: Context, release: str = writes.RELEASE) -> Figure:
-    def one_pass(side: Context) -> tuple[float, int]:
-        with mounted(side) as larder:
-            seconds = extract(archive, larder.mount)
-            writes.flush(larder)
-            return seconds, machine.peak_memory(larder.worker())
-    with writes.directory(ctx) as native:
-        archive = make_archive(native)
-        return writes.against_release(ctx, one_pass, len(NAMES), "files/s", release)
-
-
-def workload_seconds(root: pathlib.Path, archive: pathlib.Path, flush: Callable[[], object]) -> dict[str, float]:
-    """For each file, in a new file system."""
-    seconds = {"tar": extract(archive, root) / len(NAMES)}
-    flush()
-    for name, call in (("stat", stat_file), ("open", read_file)):
-        seconds_per_call(root, call)
-        seconds[name] = seconds_per_call(root, call)
-    return seconds | {"small": writes.seconds_per_file(root / "small", 64)}
-
-
-@functools.cache
-def rounds_with_peers(ctx: Context) -> list[dict[str, dict[str, float]]]:
-    results = []
-    with writes.directory(ctx) as native:
-        archive = make_archive(native)
-        for _ in range(ctx.rounds):
-            with mounted(ctx) as larder:
-                one = workload_seconds(larder.mount, archive, functools.partial(writes.flush, larder))
-                writes.flush(larder)
-            with writes.two_nodes(ctx, "--first-byte-ms", "20") as cluster:
-                node = cluster.nodes[0]
-                two = workload_seconds(node.mount, archive, functools.partial(node.cli, "flush", "data", check=0))
-            with moosefs.mounted(ctx) as root:
-                results.append({"one": one, "two": two, "moosefs": workload_seconds(root, archive, os.sync)})
-    return results
-
-
-def compared(workload: str, ours: str, theirs: str, ctx: Context) -> Figure:
-    pairs = [(result[ours][workload], result[theirs][workload]) for result in rounds_with_peers(ctx)]
-    medians = (f"{1 / statistics.median(side):.0f} files/s" for side in zip(*pairs, strict=True))
-    return Figure([other / own for own, other in pairs], [], *medians)
 
 
 def first_open(ctx: Context) -> Figure:

@@ -1,10 +1,11 @@
-"""JuiceFS, GeeseFS and Mountpoint, tuned by their own documentation. They are used only if they are on the PATH."""
+"""The other tools of the benchmark page, tuned by their own documentation. All but rclone are used only if they are on the PATH."""
 import contextlib
+import os
 import pathlib
 import shutil
 import socket
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import programs
@@ -20,7 +21,16 @@ def words(options: list[str]) -> list[str]:
     return " ".join(options).split()
 
 
-class GeeseFS(programs.Peer):
+class Tool(programs.Peer):
+    needs: Sequence[str] = ()  # on the PATH
+    is_plain = True  # the bucket has the files as objects
+    waits_for_store = False  # each close or deletion does
+
+    def drain(self) -> None:
+        """Hurries the uploads. Unless the tool is plain, it also waits for them."""
+
+
+class GeeseFS(Tool):
     name, needs = "GeeseFS", ["geesefs"]
     options = ["--no-detect", "--list-type 2", "--no-checksum", "--memory-limit 4000", "--max-flushers 32", "--max-parallel-parts 32",
                "--part-sizes 25", "--stat-cache-ttl 1h"]
@@ -29,21 +39,35 @@ class GeeseFS(programs.Peer):
         return [*WITH_KEYS, "geesefs", "-f", "--endpoint", self.store.url, "--region", "us-east-1", "--cache", self.cache,
                 *words(self.options), programs.BUCKET, self.mount]
 
+    def drain(self) -> None:
+        fd = os.open(self.mount, os.O_RDONLY)
+        try:
+            os.fsync(fd)
+        finally:
+            os.close(fd)
 
-class Mountpoint(programs.Peer):
-    name, needs = "Mountpoint", ["mount-s3"]
-    options = ["--maximum-throughput-gbps 25", "--max-threads 64", "--metadata-ttl indefinite"]
+
+class Rclone(programs.Rclone, Tool):
+    waits_for_store = True
+    options = [*(option for option in programs.Rclone.options if option != "--read-only"),
+               "--s3-no-check-bucket", "--vfs-write-back 1ms", "--transfers 16"]
+
+
+class Mountpoint(Tool):
+    name, needs, waits_for_store = "Mountpoint", ["mount-s3"], True
+    options = ["--maximum-throughput-gbps 25", "--max-threads 64", "--metadata-ttl indefinite", "--allow-delete", "--allow-overwrite"]
 
     def command(self) -> list[Any]:
         return [*WITH_KEYS, "mount-s3", "-f", programs.BUCKET, self.mount, "--endpoint-url", self.store.url, "--region", "us-east-1",
                 "--force-path-style", "--cache", self.cache, *words(self.options)]
 
 
-class JuiceFS(programs.Peer):
+class JuiceFS(Tool):
     """Its store also has `metadata`, the URL of a formatted volume."""
 
     name, needs = "JuiceFS", ["juicefs", "redis-server"]
-    promise = "close waits for the bucket, and Redis syncs each change"
+    is_plain, waits_for_store = False, True
+    redis_syncs = "always"
     options = ["--no-usage-report", "--no-syslog", "--backup-meta 0", "--metrics 127.0.0.1:0", "--free-space-ratio 0.01",
                "--buffer-size 1024", "--max-uploads 50", "--max-fuse-io 1M"]
 
@@ -52,7 +76,24 @@ class JuiceFS(programs.Peer):
                 *words(self.options), self.store.metadata, self.mount]
 
 
-PEERS: dict[str, Any] = {peer.name: peer for peer in (JuiceFS, GeeseFS, Mountpoint)}
+class WriteBackJuiceFS(JuiceFS):
+    waits_for_store = False
+    options = [*JuiceFS.options, "--writeback"]
+
+    def has_uploaded(self) -> bool:
+        return not any(names for top in self.cache.glob("*/rawstaging") for _, _, names in os.walk(top))
+
+    def drain(self) -> None:
+        programs.wait_until("the uploads of JuiceFS", self.has_uploaded, 300)
+
+
+class FastJuiceFS(WriteBackJuiceFS):
+    name, redis_syncs = "JuiceFS-fast", "everysec"
+    options = [*WriteBackJuiceFS.options, "--readdir-cache",
+               *(f"--{kind}-cache 1h" for kind in ("attr", "entry", "dir-entry", "negative-entry", "open"))]
+
+
+PEERS: dict[str, Any] = {peer.name: peer for peer in (JuiceFS, FastJuiceFS, GeeseFS, Rclone, Mountpoint)}
 
 
 def is_installed(name: str) -> bool:

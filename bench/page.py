@@ -12,29 +12,10 @@ import results
 DOCS = pathlib.Path(__file__).resolve().parent.parent / "docs"
 BEGIN, END = "<!-- make bench writes from here -->", "<!-- make bench writes up to here -->"
 UNCLEAR = "no clear difference"
-# Workloads that users recognize, in which both sides stop their clocks at the same event. The second text names the other side,
-# unless the row's baseline names several tools.
-WORKLOADS = {
-    "hot-seq": ("Cached sequential reads", "local ext4"),
-    "mounts-seq-daemon": ("The same without FUSE passthrough", ""),
-    "mounts-epoch-cold": ("First training epoch, 100 KiB files", ""),
-    "mounts-epoch": ("Later training epochs", ""),
-    "mounts-dlio-cold": ("DLIO UNet3D, accelerator use in epoch 1", "rclone"),
-    "mounts-dlio-warm": ("The same in epoch 2", "rclone"),
-    "far-model": ("Cold model load, far store", "Run:ai streamer"),
-    "mounts-cold": ("First read of a 256 MiB file from S3", ""),
-    "gcs-large": ("First read of 512 MiB, GCS emulator", "rclone copy"),
-    "versus-small": ("First read of 2,000 small files, writable", ""),
-    "versus-import": ("Cold `import torch`, read-only", ""),
-    "versus-import-writable": ("Cold `import torch`, writable", ""),
-    "versus-find": ("Cold `find` of 20,000 files, writable", ""),
-    "versus-ls-warm": ("Warm `ls -lR` of those files", ""),
-    "versus-creates": ("Creating empty files, WriteBack", ""),
-    "mounts-small": ("Small files until stored, WriteBack", ""),
-    "mounts-checkpoint": ("A checkpoint until stored, WriteThrough", ""),
-    "far-upload": ("1 GiB until stored, far store, WriteBack", "AWS CRT client"),
-    "s3-4k": ("Cached 4 KiB GETs by the S3 API", "MinIO"),
-}
+# The rows of the page. Each has a result for all tools, and all stop their clocks at the same event.
+ROWS = [f"versus-{name}" for name in (
+    "large", "large-again", "small", "small-again", "import", "find", "ls-first", "ls-warm", "missing", "create", "rename", "unlink", "append",
+    "rewrite", "sqlite-wal", "sqlite", "tar", "tar-stored", "rm", "git", "checkpoint")]
 WIDTH, LEFT, RIGHT, TOP, STEP = 860, 420, 790, 50, 28
 GREY, BOLD = 'fill="#5f6b7c"', 'font-weight="bold"'
 
@@ -43,11 +24,10 @@ GREY, BOLD = 'fill="#5f6b7c"', 'font-weight="bold"'
 class Comparison:
     workload: str
     ours: str
-    tool: str
-    theirs: str
-    speed: float  # Larder's over the tool's, from the two medians
+    others: dict[str, str]  # in Larder's unit
+    tool: str  # the fastest of them
+    speed: float  # Larder's over that tool's, from the two medians
     is_clear: bool  # every round has the same winner
-    result: results.Result
 
     @property
     def verdict(self) -> str:
@@ -60,19 +40,18 @@ def speed_of(text: str, unit: str) -> float:
 
 
 def compare(result: results.Result) -> Comparison:
-    """A baseline is "VALUE UNIT", or "TOOL VALUE, ..." with the tool first to which the range of the rounds refers."""
-    workload, tool = WORKLOADS[result.row]
+    """The baseline is "TOOL VALUE, ...", with the tool first to which the range of the rounds refers."""
     ours, _, unit = result.larder.partition(" ")
-    others = {tool: result.baseline.split()[0]} if tool else dict(re.findall(r"([A-Za-z]\w*) ([\d.]+)", result.baseline))
+    others = dict(re.findall(r"([\w-]+) ([\d.]+)", result.baseline))
     speeds = {name: speed_of(ours, unit) / speed_of(value, unit) for name, value in others.items()}
     best = min(speeds, key=speeds.__getitem__)
     low, high = (float(bound) * speeds[best] / next(iter(speeds.values())) for bound in (result.low, result.high))
-    return Comparison(workload, result.larder, best, f"{others[best]} {unit}", speeds[best], low > 1 or high < 1, result)
+    return Comparison(result.workload, result.larder, others, best, speeds[best], low > 1 or high < 1)
 
 
 def comparisons(measured: dict[str, results.Result]) -> list[Comparison]:
     """Of the rows that have a range, and so more than one round."""
-    return [compare(measured[name]) for name in WORKLOADS if name in measured and measured[name].low]
+    return [compare(measured[name]) for name in ROWS if name in measured and measured[name].low]
 
 
 def update(page: str, rows: list[Comparison]) -> str:
@@ -80,10 +59,12 @@ def update(page: str, rows: list[Comparison]) -> str:
     _, found, after = rest.partition(END)
     if not found:
         raise ValueError(f"the page lacks the lines {BEGIN} and {END}")
-    lines = [f"| {c.workload} | {c.ours} | {c.tool}: {c.theirs} | {c.verdict} | {c.result.release}, {c.result.rounds} rounds |"
-             for c in rows]
-    return "\n".join([before + BEGIN, "", "| Workload | Larder | Other tool | Larder's speed | Measured |", "|---" * 5 + "|", *lines,
-                      "", END + after])
+    tools = sorted({tool for c in rows for tool in c.others}, key=str.lower)
+    table = [["Workload", "Larder", *tools, "Larder's speed"], ["---"] * (len(tools) + 3)]
+    for c in rows:
+        values = [f"**{c.others[tool]}**" if tool == c.tool else c.others.get(tool, "fails") for tool in tools]
+        table.append([c.workload, c.ours, *values, c.verdict])
+    return "\n".join([before + BEGIN, "", *(f"| {' | '.join(line)} |" for line in table), "", END + after])
 
 
 def draw(rows: list[Comparison]) -> str:
@@ -96,7 +77,7 @@ def draw(rows: list[Comparison]) -> str:
 
     parts = [f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {bottom + 36}" font-family="sans-serif" font-size="13">',
              '<rect width="100%" height="100%" rx="8" fill="#fff"/>',
-             f'<text x="20" y="30"><tspan font-weight="bold">Larder\'s speed relative to another tool</tspan> <tspan {GREY}>'
+             f'<text x="20" y="30"><tspan font-weight="bold">Larder\'s speed relative to the fastest other tool</tspan> <tspan {GREY}>'
              "(medians, logarithmic scale; right of 1× Larder is faster)</tspan></text>"]
     for tick in (2.0 ** power for power in range(low, high + 1)):
         parts += [f'<path d="M{x(tick)} {TOP}V{bottom}" stroke="{"#18202c" if tick == 1 else "#e3e6eb"}"/>',

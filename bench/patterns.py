@@ -6,14 +6,12 @@ import mmap
 import os
 import pathlib
 import random
-import runpy
-import shutil
 import statistics
 import subprocess
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 import peer_cluster
 import peers
@@ -26,9 +24,7 @@ KIB, MIB = 1 << 10, 1 << 20
 FILES, FILE_BYTES = 3000, 100 * KIB
 MEMORY_MAX_MIB = 256
 NO_LOAD = {"backgroundLoad": "Never"}
-RELEASE = "6b83615"
 ROOT = pathlib.Path(__file__).resolve().parents[1]
-SAMPLER = ROOT / "python/larder/sampler.py"
 COLUMNS = """
 import sys, random, pyarrow, pyarrow.parquet as parquet
 path, wanted = sys.argv[2], ["c17", "c71"]
@@ -120,33 +116,6 @@ def load_beside_reader(ctx: Context) -> Figure:
 
 def reader_beside_load(ctx: Context) -> Figure:
     return Figure(reader for _, reader in loads_beside_reader(ctx))
-
-
-def epoch_seconds(ctx: Context, with_order: bool, build: pathlib.Path | None = None) -> float:
-    with started(ctx, 1, "2Gi", [f"d/f:{FILE_BYTES}x{FILES}"], build=build) as c, concurrent.futures.ThreadPoolExecutor(4) as pool:
-        node = c.nodes[0]
-        names, began = shuffled(node, "d"), time.monotonic()
-        order: Iterable[int] = range(len(names))
-        if with_order:
-            order = runpy.run_path(str(SAMPLER))["LarderSampler"](order, str(node.mount), names.__getitem__)
-        list(pool.map(lambda i: read_file(node, names[i]), order))
-        return time.monotonic() - began
-
-
-@functools.cache
-def release_epoch_seconds(ctx: Context) -> float:
-    """Measured once: the release waits for the store file by file, so its time hardly varies."""
-    built = pathlib.Path(subprocess.check_output(["sh", ROOT / "mk/released.sh", RELEASE], text=True).strip(), "build")
-    folder = ctx.work / "release"
-    for part in ("bin", "libexec"):  # the daemons cannot start from a private home directory
-        shutil.copytree(built / part, folder / part)
-    (folder / "bench").symlink_to(ctx.build / "bench")
-    return epoch_seconds(ctx, False, folder)
-
-
-def shuffled_epoch(ctx: Context, with_order: bool) -> Figure:
-    release, ours = release_epoch_seconds(ctx), [epoch_seconds(ctx, with_order) for _ in range(ctx.rounds)]
-    return Figure([release / seconds for seconds in ours], [], f"{statistics.median(ours):.1f} s", f"{release:.1f} s")
 
 
 # ---- hit ratios ----

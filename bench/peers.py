@@ -15,7 +15,6 @@ from collections.abc import Iterator, Sequence
 import machine
 import peer_cluster
 import tls
-import writes
 from context import GIB, Context
 from peer_cluster import Cluster, Node
 from rounds import Figure
@@ -182,13 +181,6 @@ def warm_read(ctx: Context, *options: str) -> tuple[float, float]:
         if rdma_bytes() - before < 0.99 * GIB:
             raise RuntimeError("a peer read did not use libfabric")
         return result
-
-
-def cpu_of_release(ctx: Context) -> Figure:
-    with writes.released_context(ctx) as released:
-        pairs = [(warm_read(ctx)[1], warm_read(released)[1]) for _ in range(ctx.rounds)]
-    return Figure([now / before for now, before in pairs], [],
-                  *(f"{statistics.median(side):.2f} s/GiB" for side in zip(*pairs, strict=True)))
 
 
 def fabric(ctx: Context) -> Figure:

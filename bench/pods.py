@@ -13,11 +13,10 @@ import subprocess
 import sys
 import time
 import types
-import typing
 
 import hots
 import programs
-from context import HOT, HOT_BYTES, Context, forget
+from context import HOT, HOT_BYTES, forget
 from rounds import Figure
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
@@ -33,13 +32,6 @@ STARTS = 3  # of each kind in a round
 READ_ROUNDS = 3  # for each that is asked for: single ones differ by a tenth, and the worst of three medians is judged
 CROWD = 50
 REST_S = 120
-RELEASE = "6b83615"
-RELEASE_REST_S = 20
-
-
-class Costs(typing.NamedTuple):
-    start_s: list[float]
-    mib: dict[str, float]  # by component
 
 
 class Installation:
@@ -271,57 +263,6 @@ def requests_a_minute(ctx):
 
 
 # ---- compared with the last release ----
-
-
-def costs_of(ctx: Context, is_release: bool) -> Costs:
-    """On a cluster of its own, with default values and two Datasets: the starts of each round, then the anonymous memory at rest."""
-    folder = ctx.work / ("release" if is_release else "current")
-    folder.mkdir()
-    there = Installation(ctx)
-    cluster = there.cluster
-    try:
-        cluster.up()
-        chart = [installed.released_chart(cluster, folder, RELEASE), "--set=image.tag=released"] if is_release else ["charts/larder"]
-        cluster.command("helm", "install", "larder", *chart, "-n", "larder", "--create-namespace", "--wait")
-        there.origin = programs.Origin(ctx, {"file": 1 << 20}, host=installed.HERE)
-        there.space = cluster.space("bench")
-        source = {"s3": {"bucket": programs.BUCKET, "endpoint": there.origin.url}, "anonymous": True}
-        there.space.apply(installed.larder("Dataset", "data-1", sources=[source]), installed.larder("Dataset", "out", write={"mode": "Scratch"}),
-                          installed.pod("writer", installed.claim("out"), NODE))
-        there.space.wait("datasets", "Ready", "--all")
-        there.space.wait("pod/writer")
-        there.space.sh("writer", "echo a >/data/file")
-        there.space.kubectl("delete", "pod/writer")
-        seconds = [statistics.mean(first_byte_s(there, installed.claim(name), "/data/file") for name in ("data-1", "out")) for _ in range(ctx.rounds)]
-        time.sleep(RELEASE_REST_S)
-        mib = dict.fromkeys(("node", "csi", "mounter", "operator", "browser", "drain-guard", "master"), 0.0)
-        for name in mib:
-            mib[name] = sum(anonymous_mib(pid) for pod in cluster.own(name) for pid in cluster.pids(pod))
-        return Costs(seconds, mib)
-    finally:
-        there.down()
-
-
-@functools.cache
-def release_and_current(ctx: Context) -> tuple[Costs, Costs]:
-    if ctx.installation:
-        ctx.installation.down()
-        ctx.installation = None
-    return costs_of(ctx, True), costs_of(ctx, False)
-
-
-def start_of_release(ctx: Context) -> Figure:
-    theirs, ours = release_and_current(ctx)
-    limit = statistics.median(theirs.start_s)
-    return Figure([one / limit for one in ours.start_s], ["each round is the mean of a read-only and a Scratch claim, neither mounted before"],
-                  f"{statistics.median(ours.start_s):.3g} s", f"{limit:.3g} s")
-
-
-def memory_of_release(ctx: Context) -> Figure:
-    both = release_and_current(ctx)
-    theirs, ours = (sum(mib for name, mib in costs.mib.items() if name != "master") for costs in both)
-    parts = ", ".join(f"{name} {both[1].mib[name]:.1f} beside {both[0].mib[name]:.1f}" for name in both[0].mib)
-    return Figure([ours / theirs], [f"RssAnon in MiB, summed over the pods of three nodes: {parts}"], f"{ours:.1f} MiB", f"{theirs:.1f} MiB")
 
 
 def image_size(names, ctx):

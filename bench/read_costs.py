@@ -1,7 +1,6 @@
 """What reads cost in disk bytes, memory, CPU time and waits for the store, above all on kernels without FUSE passthrough."""
 
 import contextlib
-import functools
 import os
 import pathlib
 import random
@@ -11,9 +10,8 @@ from collections.abc import Iterator
 
 import machine
 import programs
-import writes
 from context import GIB, Context, forget
-from first_reads import MIB, RELEASE, Register, ratios, take_turns
+from first_reads import MIB, Register
 from rounds import Figure
 
 ROW_BYTES, DELAY_MS = 4096, 30
@@ -65,28 +63,15 @@ def random_reads(ctx: Context) -> Figure:
         return Figure(map(once, range(ctx.rounds)))
 
 
-@functools.cache
-def mappings(ctx: Context) -> dict[str, list[dict[str, float]]]:
-    """Passes over a mapped GiB that is on the cache disk and not in memory."""
-    def once(larder: programs.Larder) -> dict[str, float]:
-        forget_both_copies(larder)
-        worker = [larder.worker()]
-        before = machine.cpu_seconds(worker)
-        read = ctx.read(larder.mount / "large", "--mode", "mmapseq")
-        return {"s": read["cpu_seconds"] + machine.cpu_seconds(worker) - before, "MB/s": GIB / 1e6 / read["seconds"],
-                "GiB": resident_bytes(larder.mount / "large", larder.tier_file(GIB)) / GIB}
-
-    with machine.BackedMemory(5 * GIB), loaded(ctx) as ours, writes.released_context(ctx, RELEASE) as released, loaded(released) as theirs:
-        return take_turns(ctx.rounds, {"ours": lambda: once(ours), "release": lambda: once(theirs)})
-
-
-def mapping_ratio(unit: str, ctx: Context) -> Figure:
-    ours, theirs = ([one[unit] for one in side] for side in mappings(ctx).values())
-    return ratios(ours, theirs, unit)
-
-
 def mapping_memory(ctx: Context) -> Figure:
-    return Figure(one["GiB"] for one in mappings(ctx)["ours"])
+    """After a pass over a mapped GiB that is on the cache disk and not in memory."""
+    def once(larder: programs.Larder) -> float:
+        forget_both_copies(larder)
+        ctx.read(larder.mount / "large", "--mode", "mmapseq")
+        return resident_bytes(larder.mount / "large", larder.tier_file(GIB)) / GIB
+
+    with machine.BackedMemory(3 * GIB), loaded(ctx) as larder:
+        return Figure(once(larder) for _ in range(ctx.rounds))
 
 
 def memory_after_seal(ctx: Context) -> Figure:
@@ -115,11 +100,7 @@ def shuffled_rows(ctx: Context) -> Figure:
 
 
 def register(row: Register) -> None:
-    release = f"release {RELEASE}"
     row("daemon-rand4k", "without passthrough: disk bytes of random 4 KiB reads", "the bytes read", 4, 1, False)(random_reads)
     row("daemon-mmap-memory", "without passthrough: page cache for a mapped GiB", "", 1.15, 1, False, "GiB")(mapping_memory)
-    row("daemon-mmap-cpu", "without passthrough: CPU time of worker and reader for a mapped GiB", release, 0.7, 0.5, False)(
-        functools.partial(mapping_ratio, "s"))
-    row("daemon-mmap", "without passthrough: a mapped GiB from the cache disk", release, 0.95, 1)(functools.partial(mapping_ratio, "MB/s"))
     row("memory-sealed", "page cache after a cold GiB is sealed", "", 1.1, 1, False, "GiB")(memory_after_seal)
     row("shuffle-rows", "1,500 random rows of a cold 256 MiB file: waits for the store", "", 150, 50, False)(shuffled_rows)

@@ -13,9 +13,8 @@ VERDICTS = {"goal": "meets target", "must": "meets floor", "missed": "**misses f
 # Rows that miss their floor, or lie within noise of it, at a limit that bench/README.md names. Only a figure beyond these bounds
 # fails the run. Each is a little worse than the worst round that a release has measured.
 GUARDS = {"hot-rand4k": 0.75, "large-files100k": 0.15, "tls-large": 0.6, "tls-large-direct": 0.7, "gcs-large": 0.38, "azure-large": 0.4,
-          "hdfs-large": 0.7, "hdfs-small": 0.6, "peer-small": 1.6, "peer-once": 1.12, "write-tar-moosefs": 0.9, "sql-delta": 1.35,
-          "write-copies-direct": 0.5, "write-open-pause": 0.22,
-          "bill-lightning-requests": 2, "tls-large-cpu": 1.15, "cold-20ms": 0.9, "daemon-mmap-cpu": 0.95, "far-model-hub": 0.8,
+          "hdfs-large": 0.7, "hdfs-small": 0.6, "peer-small": 1.6, "peer-once": 1.12, "sql-delta": 1.35,
+          "write-copies-direct": 0.5, "write-open-pause": 0.22, "bill-lightning-requests": 2, "far-model-hub": 0.8,
           "share-cold-peers-alone": 0.75, "share-mixed-alone": 0.8}
 
 

@@ -13,7 +13,6 @@ import tempfile
 import time
 from collections.abc import Callable
 
-import background
 import backups
 import copies
 import machine
@@ -24,7 +23,6 @@ from copies import SMALL_FILES
 from programs import BUCKET, KEYS
 from rounds import Figure
 
-RELEASE = "34d505b1"
 KEY_COUNT, VERSIONS = 100_000, 3
 
 
@@ -70,7 +68,7 @@ def restore_small(ctx: Context) -> Figure:
 
 def against_release(ctx: Context, action: Callable[[programs.Larder, str], None]) -> Figure:
     """Each pass has a new instance, and gives @action a new name."""
-    with copies.store_with(ctx, SMALL_FILES, 4096) as minio, writes.released_context(ctx, RELEASE) as released:
+    with copies.store_with(ctx, SMALL_FILES, 4096) as minio, writes.released_context(ctx) as released:
         copies.s5cmd(minio.url, "mb", "s3://backups")
 
         def one_pass(side: Context, name: str) -> float:
@@ -166,7 +164,7 @@ def cost_of_files(ctx: Context, count: int) -> tuple[float, float]:
                 worker, peak = larder.worker(), 0.0
                 job = pool.submit(copies.seconds, functools.partial(run, larder, "restore", "scratch", "small"))
                 while concurrent.futures.wait([job], 0.1).not_done:
-                    peak = max(peak, background.anonymous_mib(worker))
+                    peak = max(peak, backups.anonymous_mib(worker))
                 seconds = job.result()
                 if sum(len(files) for _, _, files in os.walk(larder.mount / "scratch")) != count:
                     raise RuntimeError("the restore did not bring back all files")

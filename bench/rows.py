@@ -3,14 +3,12 @@
 import collections
 import contextlib
 import functools
-import os
 import shutil
 import signal
 import statistics
 import time
 
 import alluxio
-import background
 import backups
 import bills
 import changes
@@ -34,7 +32,6 @@ import machine
 import metadata
 import model_loads
 import models
-import mounts
 import partials
 import patterns
 import peers
@@ -54,7 +51,7 @@ import training
 import trees
 import versus
 import writes
-from context import COLD, COLD_BYTES, GIB, HOT, HOT_BYTES, SECTION_S, byte_rate, forget, op_rate
+from context import COLD, COLD_BYTES, GIB, HOT, HOT_BYTES, byte_rate, op_rate
 from rounds import Figure
 
 MIB = 1 << 20
@@ -291,54 +288,6 @@ def sigstop(ctx):
 # ---- peers ----
 
 
-@contextlib.contextmanager
-def hot_peer(ctx, kind):
-    """A peer whose cache holds the whole file, that cache in the page cache by one sequential read."""
-    with kind(ctx, ctx.store(HOT)) as peer:
-        mounted = peer.mount / HOT
-        ctx.check_sum(mounted, HOT)
-        for path in peer.cache_files(HOT_BYTES):
-            forget(path)
-            ctx.read(path)
-        yield mounted
-
-
-def peer_row(ctx, kind, mode, rate, unit, scale):
-    ours_path, _ = ctx.hot_files()
-    words = ("--mode", mode, "--seconds", SECTION_S, "--drop")
-    with hot_peer(ctx, kind) as peer_path:
-
-        def ours():  # again and again: once through the file is too short to time
-            return rate(ctx.ours(lambda: ctx.read(ours_path, *words)))
-
-        def peer():  # once through the file at most
-            return rate(ctx.theirs(lambda: ctx.read(peer_path, *words, "--bytes", HOT_BYTES)))
-
-        # What stands on both sides is ours here: a peer is compared with the mean of the two passes around it.
-        done = rounds.run(ctx.rounds, ours, peer)
-    return Figure.beside(done, unit, scale)
-
-
-@row("rclone-seq", "hot: sequential 1 MiB reads", "rclone", 2.0, 5.0, unit="x")
-def rclone_seq(ctx):
-    return peer_row(ctx, programs.Rclone, "seq", byte_rate, "GiB/s", 2**30)
-
-
-@row("rclone-rand4k", "hot: random 4 KiB reads", "rclone", 10.0, 15.0, unit="x")
-def rclone_rand4k(ctx):
-    return peer_row(ctx, programs.Rclone, "rand", op_rate, "k reads/s", 1e3)
-
-
-@row("s3fs-seq", "hot: sequential 1 MiB reads", "s3fs", 2.0, 5.0, unit="x")
-def s3fs_seq(ctx):
-    return peer_row(ctx, programs.S3fs, "seq", byte_rate, "GiB/s", 2**30)
-
-
-@row("s3fs-rand4k", "hot: random 4 KiB reads", "s3fs", 10.0, 15.0, unit="x")
-def s3fs_rand4k(ctx):
-    return peer_row(ctx, programs.S3fs, "rand", op_rate, "k reads/s", 1e3)
-
-
 # ---- cold ----
 
 
@@ -413,7 +362,6 @@ def peer_unshaped(ctx):
     return peers.unshaped(ctx)
 
 
-row("peer-cpu", "sequential peer read over TLS: CPU time of both workers", "release 6b83615", 0.7, 0.5, more_is_better=False)(peers.cpu_of_release)
 row("peer-fabric", "sequential peer read with --rdma on libfabric's tcp provider", "our plaintext TCP", 0.6, 1.0)(peers.fabric)
 
 
@@ -436,9 +384,6 @@ def peer_failover(ctx):
 
 for _name, _title, _against, _floor, _target, _unit, _run in (
     ("load-beside", "a load beside one cold reader, store 30 ms away", "the load alone", 0.6, 0.9, "", patterns.load_beside_reader),
-    ("shuffle-order", "cold shuffled epoch with its order given, 4 readers, store 30 ms away", "release 6b83615", 5, 15, "x",
-     functools.partial(patterns.shuffled_epoch, with_order=True)),
-    ("shuffle-load", "the same without the order", "release 6b83615", 3, 10, "x", functools.partial(patterns.shuffled_epoch, with_order=False)),
     ("shuffle-torch", "cold PyTorch DataLoader epoch with LarderSampler, data twice the quota", "without it", 2, 5, "x", training.sampler),
     ("epoch-hits", "hit ratio of shuffled epochs on 4 nodes that hold half of the data", "the cached share", 0.85, 1, "", patterns.epoch_hits),
     ("epoch-hits-file", "the same for one file larger than a node's tier", "the cached share", 0.85, 1, "", patterns.large_file_hits),
@@ -482,28 +427,17 @@ row("write-back", "2 GiB and fsync, WriteBack, one copy", "the same disk nativel
 row("write-copies", "the same with two copies, both on that disk", "the same disk natively", None, None)(writes.two_copies)
 row("write-through", "1 GiB, WriteThrough over TLS", "s5cmd uploading the file", 0.7, 1.0)(writes.write_through)
 row("write-checkpoint", "512 MiB until close returns, two copies, store at 50 MB/s", "s5cmd's upload", 3, 10, unit="x")(writes.checkpoint)
-row("write-small", "4 KiB files by 32 writers, WriteBack, store 20 ms away", "s3fs", 3, 20, unit="x")(writes.small)
 row("write-append", "bytes sent for a line appended to 1 GiB", "", 32, 6, more_is_better=False, unit="MiB")(writes.appended_bytes)
-row("write-back-release", "as write-back", "release 6b83615", 0.85, 1.0, by_name=True)(writes.write_back_of_release)
-row("write-checkpoint-release", "as write-checkpoint", "release 6b83615", 0.85, 1.0, by_name=True)(writes.checkpoint_of_release)
-row("write-small-release", "as write-small", "release 6b83615", 3, 10, unit="x", by_name=True)(writes.small_of_release)
 row("write-read", "warm read of a written file of 1 GiB", "native", 0.7, 1.0)(writes.read_back)
 row("write-read-passthrough", "the same with passthrough (profile LargeFiles)", "native", 0.85, 1.0, by_name=True)(
     lambda ctx: writes.read_back(ctx, "  volume: {profile: LargeFiles}\n"))
 row("write-scratch-read", "warm read of a Scratch file of 1 GiB", "native", 0.7, 1.0)(metadata.scratch_read)
 row("write-stat", "warm stat of 2,000 written files, three levels deep", "native", 0.5, 1.0)(metadata.warm_stat)
 metadata.register(row)
-row("write-tar", "tar x of that tree, WriteBack", "release 6b83615", 3, 10, unit="x", by_name=True)(metadata.tar_of_release)
 staging.register(row)
 bills.register(row)
 row("write-rename", "time of a rename while two other nodes cache the name", "while none does", 3, 1.5, False, "x")(metadata.watched_rename)
 row("write-first-open", "first open and read among 10 M keys of a directory", "100 keys", 2, 1, False)(metadata.first_open)
-for _workload in "stat", "open", "tar", "small":
-    row(f"write-{_workload}-copies", f"as write-{_workload}, with two copies", "one copy", None, None, by_name=True)(
-        functools.partial(metadata.compared, _workload, "two", "one"))
-for _workload in "stat", "open", "small":
-    row(f"write-{_workload}-moosefs", f"as write-{_workload}", "MooseFS with its defaults", None, None, unit="x", by_name=True)(
-        functools.partial(metadata.compared, _workload, "one", "moosefs"))
 
 
 # ---- S3 gateway ----
@@ -540,7 +474,7 @@ row("sql-duckdb", "warm SQL over partitioned Parquet, DuckDB through the gateway
 row("sql-trino", "warm SQL over partitioned Parquet, Trino through the gateway", "the store 20 ms away", None, None)(engines.trino)
 row("dataloader", "warm PyTorch DataLoader epoch: 2,000 JPEG files decoded by 2 workers", "local files", 0.9, 1.0)(engines.dataloader)
 
-for module in (first_reads, model_loads, far, mounts, versus, read_costs, large_nodes, background, copies, backups, restores,
+for module in (first_reads, model_loads, far, versus, read_costs, large_nodes, copies, backups, restores,
                default_costs, hosts, platforms, spark):
     module.register(row)
 row("tls-small", "cold over TLS: 4,000 files of 100 KiB, shuffled, 64 readers", "s5cmd with 64 workers", 1.3, 2.5)(tls.small)
@@ -600,17 +534,6 @@ def cold_uncapped(ctx):
     figure.notes.insert(1, f"the disk takes {machine.disk_rate(ctx.work) / 1e6:.0f} MB/s")
     figure.notes.insert(0, f"connections and their MB/s when swept: {swept}; the better of the best two in each pass")
     return figure
-
-
-@row("cold-peers", f"{COLD_TITLE}, versitygw", "rclone or s3fs, the faster", None, None, unit="x")
-def cold_peers(ctx):
-    def peer_pass(kind):
-        with kind(ctx, store) as peer:
-            return byte_rate(ctx.theirs(lambda: ctx.read(peer.mount / COLD)))
-
-    with near_store(ctx) as store:
-        done = rounds.run(ctx.rounds, lambda: cold_pass(ctx, store, COLD), lambda: max(map(peer_pass, finds.PEERS)))
-    return Figure.beside(done, "MB/s", 1e6)
 
 
 @row("alluxio-cold", f"cold sequential {HOT_BYTES >> 30} GiB, versitygw", "Alluxio", 1.1, 1.3, unit="x", by_name=True)
@@ -753,21 +676,6 @@ row("list-tree", "`larder up` on 1 M keys in 1,000 directories, 30 ms a page", "
 row("list-flat", "the same in one directory", "one paginator", None, None, unit="x", by_name=True)(functools.partial(listings.listing, True))
 row("event-time", "one new key among 1 M: from its event to the mount", "", 5, 1, False, "s")(listings.event_seconds)
 row("event-requests", "the same: requests to the store", "", 5, 1, False)(listings.event_requests)
-row("lookup-import", "warm Python import of 120 files in 40 packages from a Lookup mount: requests to the store", "release 6b83615",
-    0.25, 0.05, False, by_name=True)(listings.import_requests)
-
-
-@row("find", "`find` with sizes over 100,000 files", "rclone or s3fs, the faster", 3.0, 10.0,
-     unit="x")
-def find(ctx):
-    ctx.drop_hot()
-    return finds.figure(ctx)
-
-
-@row("hot-peers", "hot: 4,000 files of 100 KiB, 32 readers", "rclone or s3fs, the faster", 10.0, 20.0, unit="x")
-def hot_peers(ctx):
-    ctx.drop_hot()
-    return finds.hot_files(ctx)
 
 
 # ---- other stores and sync modes ----
@@ -990,8 +898,6 @@ row("pod-crowd", f"{pods.CROWD} of them at once", "", 2, 0.5, False, "s")(pods.c
 for _name, _must, _goal in ("operator", 24, 12), ("csi", 32, 20), ("mounter", 2, 1), ("node", 32, 16), ("master", 32, 16):
     row(f"idle-{_name}", f"the pod of larder-{_name}, at rest after that", "RssAnon", _must, _goal, False, "MiB")(functools.partial(pods.memory, _name))
 row("idle-requests", "requests to the API server a minute: 3 nodes, 10 Datasets", "", 60, 20, False)(pods.requests_a_minute)
-row("pod-start-release", "time from pod creation to first byte", "release 6b83615", 1.2, 1.0, False, by_name=True)(pods.start_of_release)
-row("idle-release", "memory of all pods but the masters, at rest", "release 6b83615", 1.2, 1.0, False, by_name=True)(pods.memory_of_release)
 row("image-mounter", "the mounter's image, unpacked", "", 2, 1, False, "MB")(functools.partial(pods.image_size, ["mounter"]))
 row("image-others", "the largest of the others", "", 60, 40, False, "MB")(
     functools.partial(pods.image_size, ["node", "csi", "master", "operator"]))

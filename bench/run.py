@@ -22,16 +22,7 @@ import rows
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 
 # What `make bench` runs without ROW=: the questions that users ask. Shell patterns.
-DEFAULT_ROWS = [
-    "mounts-*", "versus-*", "without-uring", "dlio-cold", "dlio-warm",
-    "hot-seq", "hot-rand4k", "hot-files100k", "large-files100k", "hot-model", "load-model", "peer-model",
-    "load-model-wait", "far-model*", "far-upload", "hub-resolves",
-    "tls-large", "tls-small", "gcs-large", "azure-large", "hdfs-large", "peer-once", "peer-unshaped",
-    "write-checkpoint", "write-copies-direct", "write-*-moosefs", "write-tar-copies", "write-open-steady", "write-open-pause",
-    "s3-large", "s3-4k", "sql-delta", "bill-parquet-*", "bill-iceberg-*", "bill-lightning-*", "memory-serving",
-]
-# Long rows that count bytes or requests, or that a fixed delay dominates. The default run gives them one round.
-ONE_ROUND = {"peer-once"}
+DEFAULT_ROWS = ["hot-seq", "versus-*", "copies-*", "s3-put", "kv-hits", "kv-stores", "kv-reads", "kv-evicting", "kv-slowest"]
 
 
 def is_selected(row, names):
@@ -83,16 +74,18 @@ def say(done):
 
 
 def record(ctx, done, note):
-    """Writes the results after each row, so that an interrupted run keeps what it has measured."""
+    """Writes the results after each row, so that an interrupted run keeps what it has measured. Those of other releases go."""
     titles = {row.name: row.title for row in rows.ROWS}
-    recorded.write(recorded.read() | {done.row.name: report.result_of(ctx, ROOT, done, titles, note)})
+    result = report.result_of(ctx, ROOT, done, titles, note)
+    kept = {name: old for name, old in recorded.read().items() if old.release == result.release and name in titles}
+    recorded.write(kept | {result.row: result})
     page.main()
 
 
 def parse():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--row", action="append", help="only these rows (a pattern; repeatable): all, " + ", ".join(r.name for r in rows.ROWS))
-    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--build", type=pathlib.Path, default=ROOT / "build")
     parser.add_argument("--larder", type=pathlib.Path, help="the program (default: of the build)")
     parser.add_argument("--work", type=pathlib.Path, help="folder for caches and copies (default: below the build)")
@@ -125,12 +118,10 @@ def main():
     try:
         with contextlib.suppress(KeyboardInterrupt):  # the finished rows are still reported
             for row in selected:
-                ctx.rounds = 1 if row.name in ONE_ROUND and not options.row else options.rounds
                 results.append(run_row(ctx, row, options.verbose))
                 say(results[-1])
                 if results[-1].figure and (options.update or not (options.row or options.out)):
                     record(ctx, results[-1], options.note)
-        ctx.rounds = options.rounds
         text = report.render(ctx, ROOT, results)
     finally:
         ctx.close()

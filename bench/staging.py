@@ -1,7 +1,6 @@
 """What staged data costs in space while it is overwritten, and in the master's time while it lies still."""
 import concurrent.futures
 import contextlib
-import functools
 import os
 import pathlib
 import random
@@ -92,9 +91,6 @@ def register(row: Any) -> None:
     unattended.register(row)
     row("write-waiting", "time of a cached read while 200 writers wait for room", "on the idle mount", 3, 1.2, False, "x")(
         back_pressure.read_beside_writers)
-    for workload, compare in (("back", writes.write_back_of_release), ("checkpoint", writes.checkpoint_of_release)):
-        row(f"write-{workload}-previous", f"as write-{workload}", "release 88e1644", 0.95, 1.0, by_name=True)(
-            functools.partial(compare, release="88e1644"))
     row("write-overwrite", "most staged bytes while a Scratch file is overwritten in place", "its size", 2, 1.3, False, "x", by_name=True)(
         overwritten_space)
     row("write-master-cpu", "the master's CPU for a write a second beside 200,000 staged files", "beside none", 1.2, 1, False, "x",

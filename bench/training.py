@@ -13,7 +13,6 @@ from collections.abc import Iterator
 import machine
 import programs
 from context import Context
-from first_reads import ratios
 from rounds import Figure
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
@@ -123,10 +122,6 @@ def utilization(ctx: Context, epoch: int) -> Figure:
     ours, rclone, local = (statistics.median(one[place][epoch] for one in rounds) for place in ("larder", "rclone", "local"))
     return Figure([one["larder"][epoch] for one in rounds], [f"peak memory of the worker: {memory} MiB"],
                   f"{ours:.1f} %", f"{local:.1f} %; {rclone:.1f} %")
-
-
-def beside_rclone(epoch: int, ctx: Context) -> Figure:
-    return ratios([one["larder"][epoch] for one in utilizations(ctx)[0]], [one["rclone"][epoch] for one in utilizations(ctx)[0]], "%")
 
 
 def sampler(ctx: Context) -> Figure:

@@ -1,5 +1,4 @@
 """Writes through a mount. Each pass ends with fsync and close; what reached the store is checked outside the timed part."""
-import concurrent.futures
 import contextlib
 import copy
 import importlib
@@ -12,7 +11,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 import machine
@@ -23,13 +22,8 @@ from rounds import Figure
 
 MIB = 1 << 20
 BLOCK = os.urandom(MIB)
-WRITERS = 32
-RELEASE = "6b83615"
+RELEASE = "34d505b1"
 WRITE_BACK = "  write: {mode: WriteBack, replicas: 1}\n"
-
-
-class WritableS3fs(programs.S3fs):
-    options = [option for option in programs.S3fs.options if option != "ro"]  # noqa: RUF012
 
 
 @contextlib.contextmanager
@@ -173,43 +167,6 @@ def checkpoint(ctx: Context) -> Figure:
         return figure(pairs, size / 1e6, "MB/s", machine.peak_memory(c.nodes[0].worker_pid()))
 
 
-def seconds_per_file(top: pathlib.Path, each: int) -> float:
-    """Each writer has a directory of its own, because the kernel creates one file at a time in a directory."""
-    def create(own: pathlib.Path) -> None:
-        for i in range(each):
-            fd = os.open(f"{own}/{i}", os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o644)
-            os.write(fd, BLOCK[:4096])
-            os.close(fd)
-    directories = [top / str(writer) for writer in range(WRITERS)]
-    for one in directories:
-        one.mkdir(parents=True)
-    os.sync()
-    began = time.monotonic()
-    with concurrent.futures.ThreadPoolExecutor(WRITERS) as pool:
-        list(pool.map(create, directories))
-    return (time.monotonic() - began) / (WRITERS * each)
-
-
-def small_pass(ctx: Context, store: programs.Origin, each: int) -> tuple[float, int]:
-    with programs.Larder(ctx, store, spec=WRITE_BACK) as larder:
-        seconds = seconds_per_file(larder.mount / "larder", each)
-        flush(larder)
-        return seconds, machine.peak_memory(larder.worker())
-
-
-def small(ctx: Context) -> Figure:
-    each, pairs, memory = 64, [], 0
-    for _ in range(ctx.rounds):
-        with directory(ctx) as root, store_at(ctx, root) as store:
-            ours, peak = small_pass(ctx, store, each)
-            memory = max(memory, peak)
-            with WritableS3fs(ctx, store) as s3fs:
-                pairs.append((ours, seconds_per_file(s3fs.mount / "s3fs", each)))
-            if sum(path.read_bytes() == BLOCK[:4096] for path in root.glob(f"{programs.BUCKET}/*/*/[0-9]*")) != 2 * WRITERS * each:
-                raise RuntimeError("the store lacks files")
-    return figure(pairs, 1, "files/s", memory)
-
-
 def read_back(ctx: Context, volume: str = "") -> Figure:
     with machine.BackedMemory(5 * GIB), directory(ctx) as root, store_at(ctx, root) as store, \
             programs.Larder(ctx, store, spec=WRITE_BACK + volume) as larder:
@@ -244,10 +201,10 @@ def appended_bytes(ctx: Context) -> Figure:
 
 
 @contextlib.contextmanager
-def released_context(ctx: Context, release: str = RELEASE) -> Iterator[Context]:
+def released_context(ctx: Context) -> Iterator[Context]:
     """A copy of @ctx that runs the programs of the release."""
     script = pathlib.Path(__file__).resolve().parents[1] / "mk/released.sh"
-    built = pathlib.Path(subprocess.check_output(["sh", script, release], text=True).strip(), "build")
+    built = pathlib.Path(subprocess.check_output(["sh", script, RELEASE], text=True).strip(), "build")
     with directory(ctx) as root:
         folder = root / "release"
         released = copy.copy(ctx)
@@ -256,38 +213,3 @@ def released_context(ctx: Context, release: str = RELEASE) -> Iterator[Context]:
             shutil.copytree(built / part, folder / part)
         (folder / "bench").symlink_to(ctx.build.resolve() / "bench")
         yield released
-
-
-def against_release(ctx: Context, one_pass: Callable[[Context], tuple[float, int]], amount: float, unit: str,
-                    release: str = RELEASE) -> Figure:
-    """Each round runs @one_pass with this build and with the release, and they take turns at going first."""
-    pairs, memory = [], 0
-    with released_context(ctx, release) as released:
-        for i in range(ctx.rounds):
-            results = {side: one_pass(side) for side in ((released, ctx) if i % 2 else (ctx, released))}
-            pairs.append((results[ctx][0], results[released][0]))
-            memory = max(memory, results[ctx][1])
-    return figure(pairs, amount, unit, memory)
-
-
-def write_back_of_release(ctx: Context, release: str = RELEASE) -> Figure:
-    size = 2 * GIB
-    with machine.BackedMemory(3 * size), directory(ctx) as root, store_at(ctx, root) as store:
-        return against_release(ctx, lambda side: write_back_pass(side, root, store, size), size / 1e6, "MB/s", release)
-
-
-def checkpoint_of_release(ctx: Context, release: str = RELEASE) -> Figure:
-    size = 512 * MIB
-
-    def one_pass(side: Context) -> tuple[float, int]:
-        with two_nodes(side, "--rate", "50000000") as c:
-            return checkpoint_pass(c, "step", size), machine.peak_memory(c.nodes[0].worker_pid())
-    with machine.BackedMemory(8 * size):
-        return against_release(ctx, one_pass, size / 1e6, "MB/s", release)
-
-
-def small_of_release(ctx: Context, release: str = RELEASE) -> Figure:
-    def one_pass(side: Context) -> tuple[float, int]:
-        with directory(ctx) as root, store_at(ctx, root) as store:
-            return small_pass(side, store, 64)
-    return against_release(ctx, one_pass, 1, "files/s", release)

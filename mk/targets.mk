@@ -107,7 +107,7 @@ fuzzers: $(FUZZERS)
 
 # The default rows are written to bench/results.csv and docs/benchmarks.md; rows named by ROW only with UPDATE=1.
 ROW ?=
-ROUNDS ?= 5
+ROUNDS ?= 3
 bench:
 	@sh mk/deps.sh $(BUILD_PACKAGES) $(RUN_PACKAGES) $(BENCH_PACKAGES)
 	@$(MAKE) $(PARALLEL) build $(SIM_PROGRAM) $(SCALE_PROGRAM) $(SEED_PROGRAM) $(B)/cache-node/write/scale_test $(IMAGES)

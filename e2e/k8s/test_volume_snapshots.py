@@ -9,7 +9,7 @@ import types
 
 import pytest
 
-import versus
+import workloads
 from harness import ROOT, own_folder
 from installed import LONG, REGISTRY, claim, larder, need_cluster_tools, pod, wait_for
 from lifecycle import CHART, WAIT, dataset, helm, own_cluster, own_store
@@ -340,7 +340,7 @@ TRAIN = "USER=job TMPDIR=/dev/shm /torch/bin/python /job/training.py /data"
 
 
 def with_pytorch(one):
-    for name, path in {"torch": versus.torch_prefix(), "job": ROOT / "e2e/k8s"}.items():
+    for name, path in {"torch": workloads.torch_prefix(), "job": ROOT / "e2e/k8s"}.items():
         one["spec"]["volumes"].append({"name": name, "hostPath": {"path": str(path)}})
         one["spec"]["containers"][0]["volumeMounts"].append({"name": name, "mountPath": f"/{name}", "readOnly": True})
     return with_python(one)

@@ -14,15 +14,15 @@ def test_the_page_and_the_chart_show_the_recorded_results():
     assert len(xml.etree.ElementTree.fromstring(chart).findall("*[@stroke-width]")) == len(rows) > 10
 
 
-@pytest.mark.parametrize(("row", "larder", "baseline", "low", "high", "tool", "verdict"), [
-    ("mounts-cold", "257 MB/s", "s3fs 323, rclone 153", "0.7", "0.9", "s3fs", "0.8×"),
-    ("mounts-cold", "151 MB/s", "s3fs 177, rclone 151", "0.7", "1.6", "s3fs", page.UNCLEAR),
-    ("far-model", "5.39 s", "4.54 s", "0.76", "0.84", "Run:ai streamer", "0.84×"),
-    ("s3-4k", "122 k requests/s", "1 k requests/s", "100", "130", "MinIO", "120×"),
-    ("versus-find", "200 files/s", "GeeseFS 100 files/s, JuiceFS 800 files/s", "1.9", "2.1", "JuiceFS", "0.25×"),
-    ("versus-import", "2 s", "JuiceFS 8 s, GeeseFS 2.1 s", "3.5", "4.5", "GeeseFS", page.UNCLEAR)])
-def test_a_ratio_is_that_of_the_medians_beside_the_best_tool(row, larder, baseline, low, high, tool, verdict):
-    found = page.compare(results.Result(row, "", larder=larder, baseline=baseline, low=low, high=high))
+@pytest.mark.parametrize(("larder", "baseline", "low", "high", "tool", "verdict"), [
+    ("257 MB/s", "JuiceFS-fast 323, rclone 153", "0.7", "0.9", "JuiceFS-fast", "0.8×"),
+    ("151 MB/s", "GeeseFS 177, rclone 151", "0.7", "1.6", "GeeseFS", page.UNCLEAR),
+    ("5.39 s", "JuiceFS 4.54", "0.76", "0.84", "JuiceFS", "0.84×"),
+    ("122 calls/s", "rclone 1", "100", "130", "rclone", "120×"),
+    ("200 files/s", "GeeseFS 100, JuiceFS 800", "1.9", "2.1", "JuiceFS", "0.25×"),
+    ("2 s", "JuiceFS 8, GeeseFS 2.1", "3.5", "4.5", "GeeseFS", page.UNCLEAR)])
+def test_a_ratio_is_that_of_the_medians_beside_the_best_tool(larder, baseline, low, high, tool, verdict):
+    found = page.compare(results.Result("", "", larder=larder, baseline=baseline, low=low, high=high))
     assert (found.tool, found.verdict) == (tool, verdict)
 
 

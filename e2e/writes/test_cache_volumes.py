@@ -17,7 +17,7 @@ import pytest
 from engine_programs import conda
 from harness import random_bytes, s3_dataset, wait_for
 from test_gateway import error_of, get, serve
-from versus import PYTORCH
+from workloads import PYTORCH
 from writable import MIB, Cluster, blobs
 
 SEED = int(os.environ.get("SEED", "20270105"))

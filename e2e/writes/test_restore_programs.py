@@ -13,7 +13,7 @@ import pytest
 from test_earlier_states import git, out, rows, time_before_accident
 from test_undelete import bucket, minio, now  # noqa: F401 - fixtures
 
-import versus
+import workloads
 from harness import ROOT, wait_for
 from writable import files_of, flush
 
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.heavy
 
 
 def pytorch(script, *words):
-    return subprocess.check_output([versus.torch_prefix() / "bin/python", ROOT / "e2e" / script, *words], text=True, timeout=600)
+    return subprocess.check_output([workloads.torch_prefix() / "bin/python", ROOT / "e2e" / script, *words], text=True, timeout=600)
 
 
 @pytest.mark.parametrize("mode", ["WriteBack", "WriteThrough"])
