@@ -13,11 +13,12 @@ import time
 from collections.abc import Callable, Iterable
 
 import engine_programs
+import programs
 import writes
 from context import GIB, Context, byte_rate
 
 TREE_FILES, SMALL_FILES, SMALL_BYTES, READERS = 20_000, 2000, 100 << 10, 32
-CALLS_MAX, LOOP_S = 2000, 1.5
+CALLS_MAX, LOOP_S, QUIET_S = 2000, 1.5, 0.3
 CHECKPOINT_BYTES = 256 * writes.MIB
 PASSES_MAX = 200
 PYTORCH = "2.14.1"
@@ -36,6 +37,16 @@ class Mount:
     await_stored: Callable[[Iterable[pathlib.Path]], object]
     requests: Callable[[], int] = int  # to the store so far
     tree_files: int = 1000  # fewer where each takes a round trip to the store
+
+    def settle(self, paths: Iterable[pathlib.Path] = ()) -> None:
+        """Between timed parts. A tool's flush need not wait for its deletions, which would slow the next part."""
+        def is_quiet() -> bool:
+            before = self.requests()
+            time.sleep(QUIET_S)
+            return self.requests() == before
+
+        self.await_stored(paths)
+        programs.wait_until("the end of the requests to the store", is_quiet, 300)
 
 
 def seconds_of(work: Callable[[], object]) -> float:
@@ -173,11 +184,11 @@ def put(path: str, data: bytes, flags: int) -> None:
 def change_names(mount: Mount) -> Results:
     top = mount.directory
     creates, made = repeat(lambda i: put(f"{top}/{i}", b"", os.O_EXCL))
-    mount.await_stored(top / str(i) for i in range(made))
+    mount.settle(top / str(i) for i in range(made))
     renames, renamed = repeat(lambda i: os.rename(f"{top}/{i}", f"{top}/r{i}"), made)
-    mount.await_stored(top / f"r{i}" for i in range(renamed))
+    mount.settle(top / f"r{i}" for i in range(renamed))
     unlinks, removed = repeat(lambda i: os.unlink(f"{top}/r{i}"), renamed)
-    mount.await_stored([])
+    mount.settle()
     require(len(os.listdir(top)) == 1 + made - removed, f"wrong names in {top}")
     return {"create": creates, "rename": renames, "unlink": unlinks}
 
@@ -187,7 +198,7 @@ def reopen(mount: Mount) -> Results:
     appends, count = repeat(lambda _: put(str(appended), PAGE[:100], os.O_APPEND), 20_000)
     rewrites, _ = repeat(lambda _: put(str(rewritten), PAGE, os.O_TRUNC), 20_000)
     require(appended.read_bytes() == PAGE[:100] * count and rewritten.read_bytes() == PAGE, f"wrong bytes in {mount.directory}")
-    mount.await_stored([appended, rewritten])
+    mount.settle([appended, rewritten])
     return {"append": appends, "rewrite": rewrites}
 
 
@@ -198,7 +209,7 @@ def commit_rows(mount: Mount) -> Results:
             db.executescript(f"pragma journal_mode={mode}; pragma synchronous=FULL; create table t(x)")
             rate, count = repeat(lambda _: db.execute("insert into t values (?)", (PAGE[:200],)), 20_000)
             require(db.execute("select count(*) from t").fetchone() == (count,), f"{path} lacks rows")
-        mount.await_stored([path])
+        mount.settle([path])
         return rate
 
     return {"sqlite-wal": commits("WAL"), "sqlite": commits("DELETE")}
@@ -221,7 +232,7 @@ def extract_and_remove(mount: Mount) -> Results:
     stored = closed + seconds_of(lambda: mount.await_stored(mount.directory / name for name in names))
     require(all((mount.directory / name).read_bytes() == PAGE for name in names[::10]), f"wrong bytes in {mount.directory}")
     removed = seconds_of(lambda: shell("rm -r t", mount.directory))
-    mount.await_stored([])
+    mount.settle()
     return {"tar": len(names) / closed, "tar-stored": len(names) / stored, "rm": len(names) / removed}
 
 
@@ -236,10 +247,10 @@ def switch_branches(mount: Mount) -> Results:
             shell(f"{GIT} {command} {branch} && {GIT} add t && {GIT} commit -qm {branch}", origin)
         shell(f"{GIT} clone -qb one file://{origin} git", mount.directory)
     paths = [mount.directory / "git" / file for file in names]
-    mount.await_stored(paths)
+    mount.settle(paths)
     seconds = seconds_of(lambda: shell(f"{GIT} -C git checkout -q two", mount.directory))
     require(all(path.read_bytes().startswith(b"two ") for path in paths[::10]), f"wrong bytes in {mount.directory}")
-    mount.await_stored(paths)
+    mount.settle(paths)
     return {"git": len(names) / seconds}
 
 
@@ -247,5 +258,5 @@ def write_checkpoint(mount: Mount) -> Results:
     path = mount.directory / "checkpoint"
     seconds = writes.write_file(path, CHECKPOINT_BYTES) + seconds_of(lambda: mount.await_stored([path]))
     writes.check_file(path, CHECKPOINT_BYTES)
-    mount.await_stored([])
+    mount.settle()
     return {"checkpoint": CHECKPOINT_BYTES / 1e6 / seconds}
