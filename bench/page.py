@@ -14,8 +14,8 @@ BEGIN, END = "<!-- make bench writes from here -->", "<!-- make bench writes up 
 UNCLEAR = "no clear difference"
 # The rows of the page. Each has a result for all tools, and all stop their clocks at the same event.
 ROWS = [f"versus-{name}" for name in (
-    "large", "large-again", "small", "small-again", "import", "find", "ls-first", "ls-warm", "missing", "create", "rename", "unlink", "append",
-    "rewrite", "sqlite-wal", "sqlite", "tar", "tar-stored", "rm", "git", "checkpoint")]
+    "large", "large-again", "small", "small-again", "import", "find", "ls-first", "ls-warm", "missing", "create", "rename", "unlink",
+    "append", "rewrite", "sqlite-wal", "sqlite", "tar", "tar-stored", "rm", "git", "checkpoint")]
 WIDTH, LEFT, RIGHT, TOP, STEP = 860, 420, 790, 50, 28
 GREY, BOLD = 'fill="#5f6b7c"', 'font-weight="bold"'
 

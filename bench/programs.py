@@ -562,11 +562,6 @@ class Peer:
                 end(process)
         shutil.rmtree(self.folder, ignore_errors=True)
 
-    def cache_files(self, size):
-        """Its copies of objects of this size; s3fs keeps links to those in use below hidden folders."""
-        return [p for p in self.cache.glob("**/[!.]*") if p.is_file() and p.stat().st_size == size and
-                not any(part.startswith(".") for part in p.relative_to(self.cache).parts)]
-
 
 class Rclone(Peer):
     name = "rclone"
@@ -580,28 +575,3 @@ class Rclone(Peer):
         words = [word for option in self.options for word in option.split()]
         return [rclone(), "mount", f"s3:{BUCKET}", str(self.mount), "--config", str(config),
                 "--cache-dir", str(self.cache), *words]
-
-    @staticmethod
-    def version():
-        return machine.first_line(rclone(), "version")
-
-
-class S3fs(Peer):
-    name = "s3fs"
-    options = ["use_path_request_style", "use_cache", "parallel_count=16", "multipart_size=64", "stat_cache_expire=3600",
-               "max_stat_cache_size=200000", "enable_noobj_cache", "ro"]
-
-    def command(self):
-        if not shutil.which("s3fs"):
-            raise Missing("s3fs is not installed (apt-get install s3fs fuse3)")
-        secret = self.folder / "passwd"
-        secret.write_text(":".join(KEYS) + "\n", encoding="utf-8")
-        secret.chmod(0o600)
-        words = [f"use_cache={self.cache}" if option == "use_cache" else option for option in self.options]
-        words += [f"url={self.store.url}", f"passwd_file={secret}"]
-        return ["s3fs", BUCKET, str(self.mount), "-f", "-o", ",".join(words)]
-
-    @staticmethod
-    def version():
-        found = re.search(r"V[\d.]+", machine.first_line("s3fs", "--version"))
-        return f"s3fs {found.group(0)}" if found else "not installed"

@@ -1,6 +1,7 @@
 """The table, as Markdown."""
 
 import datetime
+import shutil
 import subprocess
 
 import machine
@@ -104,8 +105,8 @@ def versions(ctx):
     larder = machine.first_line(str(ctx.larder), "version")
     compiler = machine.first_line("gcc", "--version")
     return [("larder", larder), ("compiler", compiler), ("versitygw", programs.VERSITYGW.rpartition("@")[2]),
-            ("rclone", f"{programs.RCLONE.rpartition('=')[2]}: {', '.join(f'`{o}`' for o in programs.Rclone.options)}"),
-            ("s3fs", f"{programs.S3fs.version()}: {', '.join(f'`{o}`' for o in programs.S3fs.options)}")]
+            ("rclone", programs.RCLONE.rpartition("=")[2]),
+            *((name, machine.first_line(name, "--version")) for name in ("juicefs", "geesefs", "mount-s3") if shutil.which(name))]
 
 
 def result_of(ctx, root, done, titles, note):

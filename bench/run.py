@@ -22,7 +22,7 @@ import rows
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 
 # What `make bench` runs without ROW=: the questions that users ask. Shell patterns.
-DEFAULT_ROWS = ["hot-seq", "versus-*", "copies-*", "s3-put", "kv-hits", "kv-stores", "kv-reads", "kv-evicting", "kv-slowest"]
+DEFAULT_ROWS = ["hot-seq", "versus-*", "copies-*", "far-model", "s3-4k", "s3-put", "kv-hits", "kv-stores", "kv-reads", "kv-evicting", "kv-slowest"]
 
 
 def is_selected(row, names):

@@ -116,7 +116,8 @@ class Store:
         counter.write_bytes(bytes(8))
         with socket.create_server(("127.0.0.1", 0), backlog=1024) as listener:
             url = f"http://127.0.0.1:{listener.getsockname()[1]}"
-            relay = subprocess.Popen([self.ctx.build / "bench/larder-relay", str(self.port), str(DELAY_MS), counter], stdin=listener.fileno())
+            relay = subprocess.Popen([self.ctx.build / "bench/larder-relay", str(self.port), str(DELAY_MS), counter],
+                                     stdin=listener.fileno())
         try:
             yield types.SimpleNamespace(url=url, keys=programs.KEYS, metadata=self.metadata,
                                         requests=lambda: int.from_bytes(counter.read_bytes(), sys.byteorder))
@@ -135,7 +136,8 @@ class Store:
     def mounted(self, side: str) -> Iterator[Mount]:
         """A new mount with an empty cache."""
         with self.relayed() as store:
-            mount: Any = programs.Larder(self.ctx, store, spec=SPECS[side]) if side in SPECS else other_mounts.PEERS[side](self.ctx, store)
+            kind = functools.partial(programs.Larder, spec=SPECS[side]) if side in SPECS else other_mounts.PEERS[side]
+            mount: Any = kind(self.ctx, store)
             if isinstance(mount, other_mounts.JuiceFS):
                 other_mounts.set_redis_syncs(self.metadata, mount.redis_syncs)
             with mount:
@@ -197,7 +199,8 @@ def register(row: Register) -> None:
             ("small-writable", "Second epoch, writable", READS, "small-again", "files/s", "writable", fast, 1.3, 3),
             ("import", "Cold `import torch`", IMPORTS, "import", "s", "listed", "JuiceFS", 2.2, 4),
             ("import-writable", "Cold `import torch`, writable", IMPORTS, "import", "s", "writable", "JuiceFS", 1, 2.5),
-            ("import-requests", "Store requests of a cold `import torch`", IMPORTS, "import-requests", "requests", "listed", "JuiceFS", 6, 3),
+            ("import-requests", "Store requests of a cold `import torch`", IMPORTS, "import-requests", "requests", "listed",
+             "JuiceFS", 6, 3),
             ("find", "Cold `find` of 20,000 files, writable", WALKS, "find", "files/s", "writable", "GeeseFS", 2.5, 5),
             ("ls-first", "First `ls -lR` after that", WALKS, "ls-first", "files/s", "writable", "GeeseFS", 1, 2),
             ("ls-warm", "Warm `ls -lR`", WALKS, "ls-warm", "files/s", "writable", fast, 0.7, 1.2),

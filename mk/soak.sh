@@ -122,10 +122,9 @@ step alluxio "beside Alluxio 2.9.4: a cold file in order, small files hot; round
 	run_make bench B="$build" ROUNDS="$PEER_ROUNDS" ROW="alluxio-cold alluxio-hot alluxio-kept"
 step hedging "what second requests gain, and what they cost the store and the rows that fetch" run_make bench B="$build" \
 	ROW="single-flight cold-slow cold-far cold-ramp cold-capped cold-small cold-first-byte cold-rand4k cold-crowd disk-written disk-used"
-step cache-speed "the rows of the cache engine but cold-peers: fills, tiers, policy, memory" run_make bench B="$build" \
+step cache-speed "the rows of the cache engine: fills, tiers, policy, memory" run_make bench B="$build" \
 	ROW="cold-capped cold-far cold-ramp cold-uncapped without-uring single-flight cold-small cold-first-byte cold-slow \
-cold-rand4k cold-crowd hot-peers larger-seq larger-rand4k disk-written disk-used policy-hits policy-speed memory-idle memory-serving"
-step cold-peers "a cold file beside rclone and s3fs" run_make bench B="$build" ROW=cold-peers
+cold-rand4k cold-crowd larger-seq larger-rand4k disk-written disk-used policy-hits policy-speed memory-idle memory-serving"
 step far "a cold file from a store that is far, and what the disk did meanwhile" run_make bench B="$build" ROW=cold-far
 step mount-speed "all rows of the mount; of reads the worst of 1, 2 and 4 readers" run_make bench B="$build" \
 	ROW="hot-seq hot-seq128k hot-rand4k hot-rand4k-p99 hot-uring4k hot-mmapseq hot-mmaprand hot-cpu hot-switches hot-open dram-seq \
