@@ -6,6 +6,7 @@ import dataclasses
 import functools
 import hashlib
 import mmap
+import multiprocessing
 import os
 import pathlib
 import random
@@ -90,7 +91,7 @@ def work(root: pathlib.Path, keys: list[int]) -> list[Access]:
 def spread(mounts: list[pathlib.Path], keys: list[int], shift: int = 0) -> list[Access]:
     """In the order in which they began. With another @shift, each key goes to another node."""
     roots = [mounts[(worker + shift) % len(mounts)] / "kv" for worker in range(WORKERS)]
-    with concurrent.futures.ProcessPoolExecutor(WORKERS) as pool:
+    with concurrent.futures.ProcessPoolExecutor(WORKERS, multiprocessing.get_context("fork")) as pool:  # so that they begin together
         parts = pool.map(work, roots, [keys[worker::WORKERS] for worker in range(WORKERS)])
         return sorted((access for part in parts for access in part), key=lambda access: access.began)
 
