@@ -606,6 +606,8 @@ int blob_seal_labeled(struct blob_writer *w, const struct blob_label *label)
 		if (fsync(dir_fd) != 0)
 			return -errno;
 	}
+	if (s->is_evictable) /* written back all at once, they would stall every sync on this disk */
+		(void)sync_file_range(w->fd, 0, 0, SYNC_FILE_RANGE_WRITE);
 	w->fd = fd_close(w->fd);
 	return 0;
 }
