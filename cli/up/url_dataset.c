@@ -489,8 +489,9 @@ int url_dataset_make(const struct url_options *options, const char *mount, char 
 									  : "scratch");
 	if (!options->cluster_name)
 		add_text(&d, add_map(&d, metadata, "annotations"), USER_ACCESS_ANNOTATION,
-			 overrides_set_access(&options->overrides, options->write != NULL) ? "true"
-											   : "false");
+			 overrides_set_access(&options->overrides, json_at(spec, "access.uid") != NULL)
+				 ? "true"
+				 : "false");
 	char *text = r || d.out_of_memory ? NULL : cJSON_PrintUnformatted(list);
 	*ret = text && !options->overrides.count ? mem_strdup(text) : NULL;
 	if (text && options->overrides.count)
