@@ -147,7 +147,7 @@ static double mean_us(struct writer *w, NsRequest q)
 
 	for (int i = 0; i < PROBES; i++)
 		request(w, q);
-	return (double)(clock_mono_ns() - began_ns) / PROBES / 1e3;
+	return (double)(clock_mono_ns() - began_ns) / (double)PROBES / 1e3;
 }
 
 static uint64_t count_files(struct writer *w)

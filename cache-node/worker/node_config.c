@@ -182,7 +182,7 @@ static int parse(const struct daemon_option *own, size_t count, int argc, char *
 				    .level = LOG_INFO};
 	enum daemon_parsed parsed = daemon_options_parse(&usage, argc, argv);
 	if (parsed)
-		return parsed;
+		return (int)parsed;
 	cpus_override(ret->cache.cpus);
 	uint64_t group = meminfo_limit(); /* the in-memory tier counts against it */
 	ret->memory_limit = MIN(group - MIN(group, ret->dram_bytes), ret->memory_limit);

@@ -56,7 +56,7 @@ static void end_series(struct pace *p, int64_t now_ns)
 {
 	double factor = p->queued.factors / p->queued.count;
 
-	if (factor < UNQUEUED_FACTOR) {
+	if (factor < (double)UNQUEUED_FACTOR) {
 		p->doublings -= p->doublings > 0;
 	} else if (factor >= (p->doublings ? STILL_QUEUED_FACTOR : QUEUED_FACTOR) &&
 		   p->doublings < DOUBLINGS_MAX && now_ns >= p->hold_until_ns) {
@@ -73,7 +73,7 @@ static void note_queueing(struct pace *p, int64_t now_ns, uint64_t bytes, int64_
 		(double)whole_ns / ((double)shortest_first(p) + (double)bytes * NS_PER_S / (double)rate);
 	bool judges = p->before.count > 0;
 
-	if (judges && bytes <= p->before.bytes / p->before.count && factor >= UNQUEUED_FACTOR)
+	if (judges && bytes <= p->before.bytes / p->before.count && factor >= (double)UNQUEUED_FACTOR)
 		return; /* it was sent before the doubling */
 	p->queued =
 		(struct pace_series){p->queued.count + 1, p->queued.bytes + bytes, p->queued.ns + whole_ns,

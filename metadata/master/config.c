@@ -63,7 +63,7 @@ static int parse(struct daemon_usage *usage, int argc, char **argv, struct maste
 				      .level = LOG_INFO};
 	enum daemon_parsed parsed = daemon_options_parse(usage, argc, argv);
 	if (parsed)
-		return parsed;
+		return (int)parsed;
 	if (ret->pool && !ret->nodes)
 		return daemon_refuse(usage, "pool", ret->pool, "needs --nodes");
 	if (ret->kubernetes.account && !ret->kubernetes.server)

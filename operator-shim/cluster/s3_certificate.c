@@ -23,7 +23,7 @@ static int generate(const struct controller *c, cJSON *values, struct err *err)
 	static const char *const suffixes[] = {"", ".svc", ".svc.cluster.local"};
 	char names[LENGTH(suffixes)][DATASET_LABEL_MAX + 32];
 	const char *hosts[LENGTH(suffixes) + 1] = {NULL};
-	struct server_identity made = {NULL};
+	struct server_identity made = {};
 
 	for (size_t i = 0; i < LENGTH(suffixes); i++) {
 		(void)snprintf(names[i], sizeof names[i], "larder-s3.%s%s",

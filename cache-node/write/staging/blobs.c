@@ -593,7 +593,8 @@ int blob_seal_labeled(struct blob_writer *w, const struct blob_label *label)
 	int dir_fd = staging_place_fd(s, w->place);
 
 	w->header.checksum = checksum_of(&w->header);
-	int r = fd_pwrite_full(w->fd, &first, encode_header(&w->header, label, &first), 0);
+	size_t header_bytes = encode_header(&w->header, label, &first);
+	int r = fd_pwrite_full(w->fd, &first, header_bytes, 0);
 	if (r)
 		return r;
 	if (strcmp(w->name, name.text) != 0) {

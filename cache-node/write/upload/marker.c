@@ -116,7 +116,7 @@ static int mark_with_previous(const struct marking *m, NsRequest *finish)
 		if ((r = delete_previous(m)) != 0)
 			return r;
 	}
-	r = put_marker(m, !finish->lacks_previous, (struct source_condition){SOURCE_IF_ANY});
+	r = put_marker(m, !finish->lacks_previous, (struct source_condition){.kind = SOURCE_IF_ANY});
 	/* An earlier request of that call may have put it. */
 	bool is_absent = source_is_refusal(r) && !finish->lacks_previous &&
 			 source_head(m->writer, m->key, &(struct source_object){0}, NULL) == -ENOENT;
@@ -138,7 +138,7 @@ static int mark(const struct marking *m, NsRequest *finish)
 	if (r == -ENOENT && c->previous == NS_PREVIOUS(MAKE))
 		return mark_with_previous(m, finish);
 	finish->lacks_previous = r && c->previous == NS_PREVIOUS(MAKE);
-	return put_marker(m, !r && found.size, (struct source_condition){SOURCE_IF_ANY});
+	return put_marker(m, !r && found.size, (struct source_condition){.kind = SOURCE_IF_ANY});
 }
 
 /* The root as it is to be stored. It points into itself, and into this cluster's root. */

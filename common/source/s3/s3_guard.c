@@ -48,7 +48,7 @@ int s3_guard_page(struct s3_guard *g, const char *token, bool new_key, uint32_t 
 	if (g->stride > 0 && now == g->mark)
 		return err_set(err, -ERR_CORRUPT, "the continuation tokens repeat in a loop of %u pages",
 			       g->steps + 1);
-	if (g->keys > KEYS_FREE && (double)g->keys > KEYS_TIMES * different_keys(g))
+	if (g->keys > KEYS_FREE && (double)g->keys > (double)KEYS_TIMES * different_keys(g))
 		return err_set(
 			err, -ERR_CORRUPT,
 			"the listing returns the same keys again and again: %llu keys, about %.0f distinct",
