@@ -14,8 +14,7 @@ import sys
 
 PKGS = "libcurl libcjson fuse3 openssl yaml-0.1 expat libprotobuf-c libmicrohttpd".split()
 CLANG, CLANG_FORMAT, CLANG_TIDY = "clang-22", "clang-format-22", "clang-tidy-22"
-# What it finds differs between versions, so it is judged where its answers were looked at: on Debian 12.
-JUDGES = {"cppcheck": "2.10"}
+CPPCHECK_VERSION = "2.10"  # Debian 12's. Other versions report other findings.
 JOBS = os.cpu_count() or 2
 FINDING = re.compile(r"^((?:[\w.-]+/)*[\w.-]+\.[ch]):(\d+):(?:\d+:)? (?:warning|error|style|performance|portability"
                      r"|information|fatal error): (.*)$", re.M)
@@ -29,15 +28,6 @@ def missing(program, package=None):
     if shutil.which(program):
         return None
     return f"no {program}: not checked; apt-get install {package or program}"
-
-
-def is_judge(program):
-    """Whether this is the version whose findings count; says so if not."""
-    version = " ".join(run([program, "--version"]).stdout.split())
-    if re.search(r"(?:version|Cppcheck) " + re.escape(JUDGES[program]), version):
-        return True
-    print(f"  ({program} {JUDGES[program].rstrip('.')} of Debian 12 is the judge; this one is not: {version[:60]})")
-    return False
 
 
 def c_files(files):
@@ -223,7 +213,9 @@ def check_cppcheck(files, build, found):
     note = missing("cppcheck")
     if note:
         return [note]
-    if not is_judge("cppcheck"):
+    version = run(["cppcheck", "--version"]).stdout.strip()
+    if f"Cppcheck {CPPCHECK_VERSION}" not in version:
+        print(f"  (cppcheck did not run: the check needs version {CPPCHECK_VERSION}, and this is {version[:60]})")
         return []
     command = ["cppcheck", "--quiet", "--std=c11", "--enable=warning,performance,portability", "--inline-suppr",
                "--suppressions-list=mk/cppcheck.txt", "-D_GNU_SOURCE", "-I.", "--error-exitcode=3",
