@@ -1,5 +1,5 @@
 # What a Debian machine needs: to build and run, and what only the tests want.
-# Larder is C23, and needs GCC 16. Debian's is older, so where that is the only one, as in the images' build, Debian's clang compiles it.
+# Larder is C23, and needs GCC 16. Where gcc is older, as in Debian 12 and 13, Debian's clang 22 compiles it instead.
 CLANG := clang-22
 COMPILER := $(shell [ "$$(gcc -dumpversion 2>/dev/null | cut -d. -f1)" -ge 16 ] 2>/dev/null && echo gcc || echo $(CLANG))
 BUILD_PACKAGES := $(sort gcc $(COMPILER)) make pkg-config libgrpc-dev libprotobuf-c-dev protobuf-c-compiler libfuse3-dev \
