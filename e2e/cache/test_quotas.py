@@ -45,6 +45,11 @@ def test_a_quota_of_namespaces_bounds_their_datasets_and_a_neighbour_keeps_its_o
     def cached():
         return {d["name"]: d["cached_bytes"] for d in instance.json("status")["datasets"]}
 
+    def team_has_what_its_datasets_have():
+        """Eviction goes on after the last read, so both figures come from one reply, and agree once it has ended."""
+        status = instance.json("status")
+        return status["quotas"][0]["used_bytes"] == sum(d["cached_bytes"] for d in status["datasets"] if d["name"] != "kept")
+
     most = 1 << 40
     instance.start(limited, disk="200Mi")
     read("kept")
@@ -57,7 +62,7 @@ def test_a_quota_of_namespaces_bounds_their_datasets_and_a_neighbour_keeps_its_o
     assert cached()["kept"] == kept
     assert {"name": "team", "namespaces": ["nlp", "vision"], "floor_bytes": 4 << 20,
             "limit_bytes": LIMIT}.items() <= team().items()
-    assert team()["used_bytes"] == sum(cached()[name] for name in ("cats", "dogs", "books"))
+    wait_for("the quota to count the bytes of its datasets", team_has_what_its_datasets_have)
     assert team()["used_bytes"] >= LIMIT // 2
     assert instance.metric("larder_quota_limit_bytes", quota="team") == LIMIT
     text = instance.cli("status", check=0).stdout
