@@ -10,6 +10,7 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 sys.dont_write_bytecode = True
 
 import tidy  # noqa: E402
+import tidy_tools  # noqa: E402
 
 GOOD_HEADER = """#ifndef COMMON_BASE_A_H
 #define COMMON_BASE_A_H
@@ -111,6 +112,15 @@ class Tidy(unittest.TestCase):
     def test_a_flat_switch_may_be_long(self):
         text = "int f(int x)\n{\n\tswitch (x) {\n" + "".join(f"\tcase {i}:\n\t\treturn {i};\n" for i in range(50)) + "\t}\n}\n"
         self.assertEqual(findings({**GOOD, "common/base/b.c": text}), [])
+
+    def test_a_remembered_result_depends_on_the_exemptions_of_its_own_files(self):
+        source, header = __file__, tidy.__file__
+
+        def key(*exempt):
+            return tidy_tools.Memory("test", exempt=exempt).key(source, {header})
+
+        self.assertEqual(len({key(), key((source, "check")), key((header, "check"))}), 3)
+        self.assertEqual(key(("other.c", "check")), key())
 
 
 if __name__ == "__main__":

@@ -49,11 +49,13 @@ def parallel(work, items):
 class Memory:
     """Remembers which contents were found clean: one empty file a digest, shared by all clones."""
 
-    def __init__(self, *what):
+    def __init__(self, *what, exempt=()):
+        """@exempt: pairs of a file and a check whose findings there do not count."""
         self.folder = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "larder/tidy")
         os.makedirs(self.folder, exist_ok=True)
         self.what = "\0".join(what)
         self.digests = {}
+        self.exempt = sorted(exempt)
 
     def file_digest(self, path):
         if path not in self.digests:
@@ -64,6 +66,7 @@ class Memory:
     def key(self, path, others):
         """By the file and all that it includes from us, and what was asked of it."""
         parts = [self.what, path] + [f"{p} {self.file_digest(p)}" for p in sorted(others | {path})]
+        parts += [f"{p} {check}" for p, check in self.exempt if p == path or p in others]
         return os.path.join(self.folder, hashlib.sha256("\0".join(parts).encode()).hexdigest())
 
 
@@ -192,9 +195,9 @@ def check_clang_tidy(files, build, found):
     flags = compile_flags(build)
     with open(".clang-tidy", encoding="utf-8") as f:
         checks = f.read()
-    memory = Memory("clang-tidy", run([CLANG_TIDY, "--version"]).stdout, checks, " ".join(flags))
     with open("mk/clang-tidy-exempt.txt", encoding="utf-8") as f:
-        exempt = {tuple(line.split()) for line in f}
+        exempt = {tuple(line.split()) for line in f if not line.startswith("#")}
+    memory = Memory("clang-tidy", run([CLANG_TIDY, "--version"]).stdout, checks, " ".join(flags), exempt=exempt)
 
     def work(path):
         result = run([CLANG_TIDY, "--quiet", path, "--"] + flags)
