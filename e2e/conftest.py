@@ -4,6 +4,7 @@ import errno
 import gc
 import os
 import pathlib
+import stat
 
 import pytest
 
@@ -15,20 +16,24 @@ from releases import copy_release
 collect_ignore = [] if (build_dir() / "programs").exists() else ["programs/test_programs.py"]
 
 
-def exists_or_raises(path, *, follow_symlinks=True):
-    """Path.exists() takes any error for absence, so `assert not path.exists()` would pass on EIO."""
-    try:
-        path.stat(follow_symlinks=follow_symlinks)
-    except OSError as e:
-        if e.errno not in (errno.ENOENT, errno.ENOTDIR, errno.EBADF, errno.ELOOP):
-            raise
+def has_mode_or_raises(is_wanted):
+    """Path.exists(), is_file() and their like take any error for absence, so `assert not path.exists()` would pass on EIO."""
+    def check(path, *, follow_symlinks=True):
+        try:
+            return is_wanted(path.stat(follow_symlinks=follow_symlinks).st_mode)
+        except OSError as e:
+            if e.errno not in (errno.ENOENT, errno.ENOTDIR, errno.EBADF, errno.ELOOP):
+                raise
+        except ValueError:
+            pass
         return False
-    except ValueError:
-        return False
-    return True
+
+    return check
 
 
-pathlib.Path.exists = exists_or_raises
+pathlib.Path.exists = has_mode_or_raises(lambda _: True)
+pathlib.Path.is_file = has_mode_or_raises(stat.S_ISREG)
+pathlib.Path.is_dir = has_mode_or_raises(stat.S_ISDIR)
 
 
 def why_not():
