@@ -580,6 +580,12 @@ int blob_append_summed(struct blob_writer *w, const uint8_t *bytes, uint32_t len
 	return 0;
 }
 
+/* A later sync reports errors. */
+static void start_writeback(int fd)
+{
+	(void)sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE);
+}
+
 int blob_seal(struct blob_writer *w)
 {
 	return blob_seal_labeled(w, NULL);
@@ -608,7 +614,7 @@ int blob_seal_labeled(struct blob_writer *w, const struct blob_label *label)
 			return -errno;
 	}
 	if (s->is_evictable) /* written back all at once, they would stall every sync on this disk */
-		(void)sync_file_range(w->fd, 0, 0, SYNC_FILE_RANGE_WRITE);
+		start_writeback(w->fd);
 	w->fd = fd_close(w->fd);
 	return 0;
 }
@@ -637,7 +643,7 @@ void blob_start_sync(const struct staging *s, struct blob_id id)
 {
 	CLEANUP(fd_close) int fd = open_blob(s, id);
 
-	(void)sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE); /* blob_sync() reports errors */
+	start_writeback(fd);
 }
 
 void blob_drop_pages(const struct staging *s, struct blob_id id)
