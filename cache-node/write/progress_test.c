@@ -568,6 +568,68 @@ static void lose_a_checkpoint(void)
 	require(is_stored("2/model", "two") && count_objects("2") == 1, "data that has returned was erased");
 }
 
+/* The next job has taken the leases, and has committed nothing yet, when the loss is found. */
+static void rewrite_during_a_loss(void)
+{
+	static const char *const paths[] = {"model", "latest"};
+	struct volume_file *files[LENGTH(paths)] = {};
+
+	world.spec.write.mode = WRITE_BACK;
+	world.store_never_stalls = true;
+	for (size_t i = 0; i < LENGTH(paths); i++)
+		store_set(paths[i], "old", NULL, true);
+	world.upload_ns_per_byte = 10 * NS_PER_S;
+	save(enter(1), "model", "lost");
+	save(enter(0), "latest", "lost");
+	leave(3 * AWAY_NS);
+	world.upload_ns_per_byte = 0;
+	if (below(2)) /* otherwise a lease puts off the next attempt */
+		(void)ns_reply_free(ask((NsRequest){NS_REQUEST(FLUSH)}));
+	fiber_sleep(AWAY_NS / 2);
+	for (size_t i = 0; i < LENGTH(paths); i++) {
+		must(open_path(enter(0), paths[i], true, &files[i]));
+		must(volume_truncate(files[i], NULL, 0, false));
+	}
+	world.nodes[1].gone_ns = fibers.now_ns;
+	fiber_sleep((int64_t)below(10 * NS_PER_S));
+	for (size_t i = 0; i < LENGTH(paths); i++) {
+		must(append(files[i], "new"));
+		must(volume_sync_closed(files[i]));
+		volume_close(files[i], true);
+	}
+	fiber_sleep(AWAY_NS / 2);
+	require(is_stored("model", "new") && is_stored("latest", "new"), "the next job is not stored");
+}
+
+static void *save_model(UNUSED void *arg)
+{
+	save(enter(1), "model", "lost");
+	return NULL;
+}
+
+/* The same while the lost writer still waits for its upload. */
+static void rewrite_during_a_rollback(void)
+{
+	struct volume_file *f = NULL;
+
+	world.spec.write.mode = WRITE_THROUGH;
+	world.store_never_stalls = true;
+	store_set("model", "old", NULL, true);
+	world.upload_ns_per_byte = 10 * NS_PER_S;
+	(void)fiber_start(2, save_model, NULL);
+	fiber_sleep(15 * NS_PER_S);
+	leave(3 * AWAY_NS);
+	world.upload_ns_per_byte = 0;
+	fiber_sleep(AWAY_NS / 2);
+	must(open_path(enter(0), "model", true, &f));
+	must(volume_truncate(f, NULL, 0, false));
+	world.nodes[1].gone_ns = fibers.now_ns;
+	fiber_sleep((int64_t)below(10 * NS_PER_S));
+	must(append(f, "new"));
+	must(volume_sync_closed(f));
+	require(is_stored("model", "new"), "the rewrite is not stored");
+}
+
 static bool never(UNUSED const void *unused)
 {
 	return false;
@@ -675,6 +737,12 @@ static void later_work_uploads_after_a_loss(void **state)
 	run_some_schedules(lose_a_checkpoint, SCHEDULES / 5);
 }
 
+static void a_loss_fails_no_rewrite(void **state)
+{
+	run_some_schedules(rewrite_during_a_loss, SCHEDULES / 5);
+	run_some_schedules(rewrite_during_a_rollback, SCHEDULES / 5);
+}
+
 static void a_fenced_mount_changes_nothing(void **state)
 {
 	run_some_schedules(take_over_a_volume, 6);
@@ -696,6 +764,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_stuck_scope_delays_only_what_it_must),
 		cmocka_unit_test(silence_destroys_nothing),
 		cmocka_unit_test(later_work_uploads_after_a_loss),
+		cmocka_unit_test(a_loss_fails_no_rewrite),
 		cmocka_unit_test(a_fenced_mount_changes_nothing),
 	};
 

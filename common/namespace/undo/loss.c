@@ -50,6 +50,11 @@ static void cancel_waiting_deletions(struct txn *t)
 	}
 }
 
+bool loss_awaits_writer(struct txn *t, const NsInode *n)
+{
+	return txn_has(t, NS_ADOPTIONS) && lease_is_live(t, n->lease) && !lease_find(t, n->lease)->sequence;
+}
+
 bool loss_record(struct txn *t, NsChange *c, NsInode *n)
 {
 	if (!c->lost && !n->conflict_ns && c->first_closed_ns) {
@@ -57,7 +62,7 @@ bool loss_record(struct txn *t, NsChange *c, NsInode *n)
 		cancel_waiting_deletions(t);
 	}
 	/* An adopted file stays as it is, so that its records still apply if a log returns. */
-	if (c->object && !change_reader(t, c, n) && !delegation_adopter(t, n)) {
+	if (c->object && !change_reader(t, c, n) && !delegation_adopter(t, n) && !loss_awaits_writer(t, n)) {
 		set_aside(t, c, n, NS_REASON(CONTENT_LOST));
 		return false;
 	}
@@ -87,6 +92,8 @@ bool loss_ends_dependent(struct txn *t, NsChange *c)
 		return false;
 	} else if (base_pending(t, c, n)) {
 		change_refuse_base(t, c, n, NS_REASON(REFERS_TO_LOST));
+	} else if (loss_awaits_writer(t, n)) {
+		change_wait(t, c, policy_of(t)->settle_ns);
 	} else {
 		set_aside(t, c, n, NS_REASON(REFERS_TO_LOST));
 	}

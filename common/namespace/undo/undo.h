@@ -75,6 +75,10 @@ void lease_finish_file(struct txn *t, NsInode *n);
 
 /* ---- loss.c ---- */
 
+/* Whether a writer has the lease of @n, and has committed nothing yet. Undoing @n would end that lease, and so fail a rewrite that
+ * needs none of the lost data. */
+bool loss_awaits_writer(struct txn *t, const NsInode *n);
+
 /* Applies the outcome HOLDERS_GONE to the file @n. True if the caller still has to save @c. */
 bool loss_record(struct txn *t, NsChange *c, NsInode *n);
 

@@ -205,7 +205,7 @@ static bool apply_outcome(struct txn *t, NsChange *c, NsInode *target)
 	if (outcome == NS_OUTCOME(STALE_SOURCE) && current)
 		return conflict_at_source(t, c);
 	if (lost && is_of_target && !target->must_keep && !t->q->write_back)
-		return roll_back(t, c, target);
+		return loss_awaits_writer(t, target) ? record_failure(t, c, target) : roll_back(t, c, target);
 	if (is_gone && is_of_target)
 		return loss_record(t, c, target);
 	bool knows_store = outcome == NS_OUTCOME(DONE) || outcome == NS_OUTCOME(FOUND);
