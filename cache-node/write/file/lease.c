@@ -131,7 +131,11 @@ static int acquire(struct volume_file *f)
 	if (r)
 		return r;
 	file_begin_lease(f, lease);
-	r = file_revalidate(f);
+	/* A handle may have taken its first lock while a delegation was issuing this lease. */
+	if (volume_has_locks(f) && delegation_has_lease(f->volume, lease))
+		r = delegation_sync(f->volume, f->id);
+	if (!r)
+		r = file_revalidate(f);
 	if (!r)
 		file_apply(f, FILE_LEASE_READY);
 	return r;

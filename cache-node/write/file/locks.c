@@ -407,10 +407,15 @@ static void publish_before_unlock(struct volume_file *f)
 }
 
 /* Whoever takes over a lock ends the lease of its holder. So one that a delegation has issued must be in the logs first.
- * The record of a later lease names the handle itself. */
-static int make_lease_known(struct volume_file *f, uint64_t handle)
+ * The request for a later lease names the handle itself, and acquire() sees to one that is under way. */
+static int add_holder_of_lease(struct volume_file *f, uint64_t handle)
 {
-	return f->lease && !find_holder(f, handle) ? delegation_sync(f->volume, f->id) : 0;
+	bool is_new = !find_holder(f, handle);
+	int r = add_holder(f, handle);
+
+	if (!r && is_new && f->lease && (r = delegation_sync(f->volume, f->id)) != 0)
+		remove_holders(f, handle);
+	return r;
 }
 
 int volume_lock(struct volume_file *f, NsLock lock, NsLock *ret_conflict)
@@ -423,9 +428,7 @@ int volume_lock(struct volume_file *f, NsLock lock, NsLock *ret_conflict)
 	f->only_flock = lock.flock && (f->only_flock || !f->holder_count);
 	if (lock.type != NS_LOCK(EXCLUSIVE) && f->holder_count)
 		publish_before_unlock(f);
-	int r = takes ? make_lease_known(f, lock.handle) : 0;
-	if (!r && takes)
-		r = add_holder(f, lock.handle);
+	int r = takes ? add_holder_of_lease(f, lock.handle) : 0;
 	if (r || (r = ask(f, (NsRequest){NS_REQUEST(LOCK)}, lock, ret_conflict)) != 0 || !takes)
 		return r;
 	delegate_if_busy(f);

@@ -89,12 +89,14 @@ static bool has_lost(const NsLocks *all, uint64_t handle)
 	return false;
 }
 
-/* What the silent node has written under its lock must not arrive after the next holder has read the file. */
+/* What the silent node has written under its lock must not arrive after the next holder has read the file. So its logs, which may
+ * have commits and a lease, come first. */
 static void take_over(struct txn *t, NsLock *silent)
 {
 	const NsInode *n = links_find(t, t->q->inode);
 	const NsLease *lease = n ? lease_find(t, n->lease) : NULL;
 
+	delegation_check_content(t, n);
 	silent->type = NS_LOCK(LOST);
 	absence_forget_node(t, silent->node, t->q->inode);
 	if (lease && strcmp(lease->node, silent->node) == 0 && strcmp(lease->node, t->q->node) != 0)
