@@ -1,166 +1,11 @@
 /*
  * Files that a delegation has adopted, in the simulated world: node 0 syncs or closes one file again and again, and node 1 has its
- * second log. A model has every content that the file may have.
+ * second log.
  */
 #include "cache-node/write/lost.h"
+#include "cache-node/write/test_edits.h"
 #include "cache-node/write/test_faults.h"
 #include "cache-node/write/test_power.h"
-
-#define PATH       "dir/busy"
-#define STATES_MAX 8192u
-#define LENGTH_MAX 150u
-
-enum edit { EDIT_APPEND, EDIT_OVERWRITE, EDIT_REWRITE, EDITS };
-
-static struct {
-	struct text states[STATES_MAX];
-	unsigned first, count; /* the states before `first` were replaced by an acknowledged one */
-	unsigned begun, ended, limit;
-	unsigned edits; /* bits of enum edit */
-	bool keeps_open, must_succeed;
-	int64_t pause_ns;
-	const char *path;
-	struct fiber *writer;
-} job = {.path = PATH};
-
-/* ---- the model ---- */
-
-static void add_state(struct text state)
-{
-	CHECK(job.count < STATES_MAX);
-	job.states[job.count++] = state;
-}
-
-static struct text edited(struct text state, enum edit how, const char *token)
-{
-	if (how == EDIT_OVERWRITE && strlen(state.s) > strlen(token))
-		return text_of("%s%s", token, state.s + strlen(token));
-	return text_of("%s%s", how == EDIT_APPEND ? state.s : "", token);
-}
-
-/* Returns what `first` becomes if the edit is acknowledged. */
-static unsigned expect_edit(enum edit how, const char *token)
-{
-	unsigned end = job.count;
-
-	if (how == EDIT_REWRITE)
-		add_state((struct text){""});
-	unsigned first = job.count;
-
-	for (unsigned i = how == EDIT_REWRITE ? end - 1 : job.first; i < end; i++)
-		add_state(edited(job.states[i], how, token));
-	return first;
-}
-
-static bool is_state_since(unsigned first, const char *text)
-{
-	while (first < job.count && strcmp(job.states[first].s, text) != 0)
-		first++;
-	return first < job.count;
-}
-
-static bool is_size_since(unsigned first, uint64_t size)
-{
-	while (first < job.count && strlen(job.states[first].s) != size)
-		first++;
-	return first < job.count;
-}
-
-/* ---- writing ---- */
-
-static enum edit choose_edit(void)
-{
-	enum edit how;
-
-	do
-		how = (enum edit)below(EDITS);
-	while (!(job.edits & 1u << how));
-	for (unsigned i = job.first; i < job.count; i++)
-		if (strlen(job.states[i].s) > LENGTH_MAX)
-			return EDIT_REWRITE;
-	return how;
-}
-
-static int apply_edit(struct volume_file *f, enum edit how, const char *token)
-{
-	uint64_t offset = how == EDIT_APPEND ? VOLUME_APPEND : 0;
-	int r = how == EDIT_REWRITE ? volume_truncate(f, NULL, 0, false) : 0;
-
-	return r ? r : volume_write(f, NULL, &offset, (const uint8_t *)token, (uint32_t)strlen(token));
-}
-
-static int open_for_writing(struct volume *v, struct volume_file **ret)
-{
-	NsInode n;
-	int r = find(v, job.path, &n);
-
-	return r ? r : volume_open_shared(v, n.id, true, ret);
-}
-
-/* *@f stays open if the job keeps it so, and the edit succeeds. */
-static void edit_once(struct volume *v, struct volume_file **f)
-{
-	const struct text token = text_of("%x.", ++job.begun);
-	enum edit how = choose_edit();
-	int r = *f ? 0 : open_for_writing(v, f);
-	unsigned first = r ? 0 : expect_edit(how, token.s);
-
-	if (!r)
-		r = apply_edit(*f, how, token.s);
-	fiber_sleep((int64_t)below(NS_PER_MS / 2));
-	if (!r)
-		r = job.keeps_open ? volume_sync(*f) : volume_sync_closed(*f);
-	job.first = r ? job.first : first;
-	if (*f && (r || !job.keeps_open))
-		volume_close(TAKE(*f), true);
-	require(!traced(r, "edit", job.path, token.s) || !job.must_succeed, "an edit failed: %s",
-		err_text(r));
-	job.ended = job.begun;
-}
-
-static void close_if_open(struct volume_file *f)
-{
-	if (!f)
-		return;
-	int r = volume_sync_closed(f);
-
-	require(!r || !job.must_succeed, "the close failed: %s", err_text(r));
-	volume_close(f, true);
-}
-
-static void *edit_file(UNUSED void *arg)
-{
-	struct volume *v = enter(0);
-	struct volume_file *f = NULL;
-
-	for (; job.begun < job.limit; fiber_sleep(job.pause_ns))
-		edit_once(v, &f);
-	close_if_open(f);
-	return NULL;
-}
-
-static void start_writer(unsigned edits)
-{
-	fibers.current->group = 0;
-	job.limit = job.begun + edits;
-	if (!job.writer || !job.writer->alive)
-		job.writer = fiber_start(1, edit_file, NULL);
-}
-
-static void edit_and_stop(unsigned edits)
-{
-	start_writer(edits);
-	fiber_join(job.writer);
-}
-
-/* Returns somewhere within the next few edits. */
-static void keep_writing(void)
-{
-	start_writer(20);
-	for (unsigned until = job.begun + 5 + (unsigned)below(8); job.writer->alive && job.begun < until;)
-		fiber_sleep((int64_t)below(world.nodes[0].cut_off_until_ns > fibers.now_ns ? NS_PER_S
-											   : 3 * NS_PER_MS));
-}
 
 /* ---- looking ---- */
 
@@ -486,6 +331,41 @@ static void lock_is_taken_during_a_stall(void)
 	require_content(1);
 }
 
+/* The masters have the lock, but only the stalled log has the lease and a commit under it. */
+static void lock_is_wanted_while_all_logs_stall(void)
+{
+	NsLock lock = {.type = NS_LOCK(EXCLUSIVE), .owner = 1, .handle = 1, .last = INT64_MAX}, conflict = {};
+	struct volume_file *own = NULL, *other = NULL;
+	int r;
+
+	start(1);
+	job.must_succeed = true;
+	job.keeps_open = false;
+	must(open_for_writing(enter(1), &other));
+	edit_and_stop(8);
+	fiber_sleep(100 * NS_PER_MS);
+	must(open_for_writing(enter(0), &own));
+	unsigned first = expect_edit(EDIT_APPEND, "own");
+
+	must(append(own, "own"));
+	must(volume_lock(own, lock, &conflict));
+	must(volume_sync(own));
+	job.first = first;
+	fibers.current->group = 0;
+	fibers.frozen_until_ns[1] = fibers.now_ns + 2 * NS_LEASE_NS;
+	fiber_sleep(NS_LEASE_NS + 5 * NS_PER_S);
+	lock.owner = lock.handle = 2;
+	(void)enter(1);
+	while ((r = volume_lock(other, lock, &conflict)) == -EIO)
+		fiber_sleep(NS_PER_S / 10);
+	require(!r || r == -EAGAIN, "the lock fails: %s", err_text(r));
+	require_content(1);
+	(void)enter(0);
+	fiber_sleep(NS_PER_MS);
+	require((append(own, "late") == 0 && volume_sync(own) == 0) == (r != 0),
+		"the lock has not exactly one owner");
+}
+
 static void listing_meets_a_busy_file(void)
 {
 	start(2);
@@ -521,6 +401,26 @@ static void rewrite_is_killed(void)
 		fiber_sleep(NS_SWEEP_NS + NS_LEASE_NS);
 	}
 	require_content(1);
+	require_content(0);
+}
+
+/* The masters have suspended its lease by then, and a reader on its node is the first to ask for that. */
+static void rewriter_reboots_late(void)
+{
+	struct volume_file *f = NULL;
+
+	start(2);
+	job.must_succeed = true;
+	job.keeps_open = false;
+	edit_and_stop(8);
+	must(open_for_writing(enter(0), &f));
+	must(apply_edit(f, EDIT_REWRITE, "half"));
+	must(volume_publish(f));
+	fibers.current->group = 0;
+	lose_holder();
+	fiber_sleep(AWAY_NS);
+	world.nodes[0].is_away = false;
+	power_cut(1);
 	require_content(0);
 }
 
@@ -766,10 +666,106 @@ static void only_log_is_lost(void)
 		return;
 	}
 	(void)ns_reply_free(ask_replica((NsRequest){NS_REQUEST(DISCARD), .path = ns_text(PATH "/.")}));
-	fiber_sleep(60 * NS_PER_S); /* the return to its stored version fails a writer that has just begun */
 	save(enter(1), PATH, "again");
 	fiber_sleep(60 * NS_PER_S);
 	require(is_stored(PATH, "again"), "the file stays unusable");
+}
+
+/* The next upload finds its data gone while the writer has the lease. */
+static void rewrite_follows_a_discard(void)
+{
+	struct volume_file *f = NULL;
+
+	start(1);
+	flush_and_verify();
+	write_until_adopted();
+	lose_holder();
+	world.nodes[0].gone_ns = fibers.now_ns;
+	fiber_sleep(60 * NS_PER_S);
+	(void)ns_reply_free(ask_replica((NsRequest){NS_REQUEST(DISCARD), .path = ns_text(PATH "/.")}));
+	fiber_sleep((int64_t)below(2) * (int64_t)below(100 * NS_PER_MS));
+	must(open_for_writing(enter(1), &f));
+	must(apply_edit(f, EDIT_REWRITE, "again"));
+	if (below(3) == 0)
+		must(volume_publish(f));
+	fiber_sleep((int64_t)below(10 * NS_PER_S));
+	must(volume_sync_closed(f));
+	volume_close(f, true);
+	fiber_sleep(60 * NS_PER_S);
+	require(is_stored(PATH, "again"), "the rewrite is not stored");
+}
+
+/* Cuts the holder off for 20 s. False if the sync has waited for that, as it does just after the end of a delegation. */
+static bool sync_only_to_log(struct volume_file *f, bool closes)
+{
+	world.nodes[0].cut_off_until_ns = fibers.now_ns + 20 * NS_PER_S;
+	must(append(f, "logged"));
+	must(closes ? volume_sync_closed(f) : volume_sync(f));
+	return fibers.now_ns < world.nodes[0].cut_off_until_ns;
+}
+
+/* Others have been shown the file without the last writes. Its writer has only stalled, and may have closed it. */
+static void discarded_log_returns(void)
+{
+	bool rewrites = below(2), closes = below(2);
+	struct volume_file *f = NULL;
+	struct text shown = {""};
+
+	world.store_never_stalls = true; /* a file is not adopted during its upload */
+	start(1);
+	world.one_lost_reply_in = UINT64_MAX;
+	job.must_succeed = true;
+	do
+		edit_and_stop(8);
+	while (!is_adopted());
+	must(open_for_writing(enter(0), &f));
+	must(apply_edit(f, rewrites ? EDIT_REWRITE : EDIT_APPEND, "half"));
+	must(volume_publish(f));
+	fiber_sleep(NS_PER_S / 4);
+	if (!sync_only_to_log(f, closes))
+		return;
+	if (closes)
+		volume_close(TAKE(f), true);
+	fiber_sleep(15 * NS_PER_S);
+	(void)ns_reply_free(ask_replica((NsRequest){NS_REQUEST(DISCARD), .path = ns_text(PATH "/.")}));
+	must(read_file(enter(1), PATH, &shown));
+	fibers.current->group = 0;
+	if (closes && below(2))
+		power_cut(1);
+	fiber_sleep(30 * NS_PER_S);
+	(void)enter(0);
+	require(!f || append(f, "later") != 0 || volume_sync(f) != 0, "the writer goes on after a gap");
+	require_reads(1, PATH, rewrites ? job.states[job.first].s : shown.s);
+	require(has_orphan("logged"), "synced data is lost");
+}
+
+/* The masters have given the lease before the grant, and have ended it since, so they know nothing of the logged blobs. */
+static void discarded_log_has_an_older_lease(void)
+{
+	struct volume_file *f = NULL;
+
+	world.store_never_stalls = true; /* a file is not adopted during its upload */
+	start(1);
+	flush_and_verify();
+	job.must_succeed = job.keeps_open = true;
+	do
+		edit_once(enter(0), &f);
+	while (!is_adopted());
+	if (!sync_only_to_log(f, false))
+		return;
+	fibers.current->group = 0;
+	lose_holder();
+	world.nodes[0].gone_ns = fibers.now_ns;
+	fiber_sleep(60 * NS_PER_S);
+	(void)ns_reply_free(ask_replica((NsRequest){NS_REQUEST(DISCARD), .path = ns_text(PATH "/.")}));
+	fiber_sleep(60 * NS_PER_S);
+	fibers.current->group = 0;
+	world.nodes[0].gone_ns = 0;
+	world.nodes[0].is_away = false;
+	world.nodes[0].reboots += (uint32_t)below(2);
+	node_restart(0);
+	fiber_sleep(30 * NS_PER_S);
+	require(has_orphan("logged"), "synced data is lost");
 }
 
 static void restore_during_edits(void)
@@ -815,8 +811,10 @@ SCENARIO(a_lock_brings_the_logged_writes, reader_takes_a_lock, SCHEDULES / 15)
 SCENARIO(the_replica_takes_over_from_a_lost_holder, holder_never_returns, SCHEDULES / 7)
 SCENARIO(appends_of_a_stalled_holder_go_to_the_end, second_node_appends_during_a_stall, SCHEDULES / 5)
 SCENARIO(a_lost_lock_fences_a_lease_of_the_delegation, lock_is_taken_during_a_stall, SCHEDULES / 15)
+SCENARIO(a_lock_is_taken_over_only_after_the_logs, lock_is_wanted_while_all_logs_stall, SCHEDULES / 7)
 SCENARIO(a_recalled_file_stays_free_for_a_while, listing_meets_a_busy_file, SCHEDULES / 15)
 SCENARIO(a_killed_rewrite_returns_to_the_last_close, rewrite_is_killed, SCHEDULES / 10)
+SCENARIO(a_reader_resumes_no_rewrite_from_before_a_reboot, rewriter_reboots_late, SCHEDULES / 10)
 SCENARIO(other_changes_recall_the_file, other_changes_between_edits, SCHEDULES / 7)
 SCENARIO(nodes_that_take_turns_stay_with_the_masters, nodes_take_turns, SCHEDULES / 15)
 SCENARIO(a_cluster_needs_a_second_log, cluster_has_one_log, 2)
@@ -825,6 +823,9 @@ SCENARIO(a_logged_overwrite_waits_for_earlier_files, edit_follows_a_new_file, SC
 SCENARIO(a_busy_pointer_names_only_stored_checkpoints, checkpoints_rotate, SCHEDULES / 10)
 SCENARIO(a_file_that_stays_busy_is_uploaded, edits_never_pause, SCHEDULES / 15)
 SCENARIO(a_file_without_a_log_is_never_silently_older, only_log_is_lost, SCHEDULES / 10)
+SCENARIO(a_file_can_be_rewritten_right_after_a_discard, rewrite_follows_a_discard, SCHEDULES / 4)
+SCENARIO(a_discarded_log_changes_no_content, discarded_log_returns, SCHEDULES / 4)
+SCENARIO(the_data_of_a_discarded_log_is_not_collected, discarded_log_has_an_older_lease, SCHEDULES / 4)
 SCENARIO(a_restore_keeps_the_logged_data, restore_during_edits, SCHEDULES / 15)
 
 static void seeds_that_have_failed(UNUSED void **state)
@@ -843,8 +844,10 @@ int main(int argc, char **argv)
 		cmocka_unit_test(the_replica_takes_over_from_a_lost_holder),
 		cmocka_unit_test(appends_of_a_stalled_holder_go_to_the_end),
 		cmocka_unit_test(a_lost_lock_fences_a_lease_of_the_delegation),
+		cmocka_unit_test(a_lock_is_taken_over_only_after_the_logs),
 		cmocka_unit_test(a_recalled_file_stays_free_for_a_while),
 		cmocka_unit_test(a_killed_rewrite_returns_to_the_last_close),
+		cmocka_unit_test(a_reader_resumes_no_rewrite_from_before_a_reboot),
 		cmocka_unit_test(other_changes_recall_the_file),
 		cmocka_unit_test(nodes_that_take_turns_stay_with_the_masters),
 		cmocka_unit_test(a_cluster_needs_a_second_log),
@@ -853,6 +856,9 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_busy_pointer_names_only_stored_checkpoints),
 		cmocka_unit_test(a_file_that_stays_busy_is_uploaded),
 		cmocka_unit_test(a_file_without_a_log_is_never_silently_older),
+		cmocka_unit_test(a_file_can_be_rewritten_right_after_a_discard),
+		cmocka_unit_test(a_discarded_log_changes_no_content),
+		cmocka_unit_test(the_data_of_a_discarded_log_is_not_collected),
 		cmocka_unit_test(a_restore_keeps_the_logged_data),
 		cmocka_unit_test(seeds_that_have_failed),
 	};

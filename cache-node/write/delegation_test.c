@@ -459,6 +459,42 @@ static void write_burst_and_stop(void)
 	fiber_join(job.writer = fiber_start(1, write_files, NULL));
 }
 
+static int damage_last_record(const char *path, UNUSED const struct stat *st, UNUSED int type,
+			      struct FTW *position)
+{
+	CLEANUP(free_str) char *bytes = NULL;
+	size_t len = 0;
+
+	if (!text_after(path + position->base, STAGING_LOG_PREFIX))
+		return 0;
+	CHECK(fd_read_file(AT_FDCWD, path, SIZE_MAX / 2, &bytes, &len) == 0);
+	const char *found = memmem(bytes, len, "last record", strlen("last record"));
+	CLEANUP(fd_close) int fd = open(path, O_WRONLY | O_CLOEXEC);
+
+	return found ? fd_pwrite_full(fd, "damage", 6, (uint64_t)(found - bytes)) : 0;
+}
+
+/* It looks like one that was never synced, so that log seems complete. */
+static void last_record_is_damaged(void)
+{
+	const struct text dir = path_of_fd(world.nodes[below(NODES)].dir_fd);
+	struct volume_file *f = NULL;
+
+	start(2);
+	write_burst_and_stop();
+	must(create_file(enter(0), "out/last", &f));
+	must(append(f, "last record"));
+	must(volume_sync(f));
+	fibers.current->group = 0;
+	fibers_kill(1);
+	fibers_kill(2);
+	CHECK(nftw(dir.s, damage_last_record, 4, FTW_PHYS) == 0);
+	CHECK(nftw(dir.s, keep_content, 4, FTW_PHYS) == 0);
+	power_cut(3);
+	fiber_sleep(30 * NS_PER_S);
+	require_reads(1, "out/last", "last record");
+}
+
 static void parent_is_renamed(void)
 {
 	NsInode n;
@@ -504,6 +540,99 @@ static void neighbor_of_silent_holder(void)
 		"another job was held up");
 	fiber_sleep(60 * NS_PER_S);
 	require(object_at("other/f"), "another job's file is not stored");
+}
+
+/* ---- records that arrive after the end of their delegation ---- */
+
+static int set_mode(struct volume *v, const char *path, uint32_t mode)
+{
+	NsInode n;
+	int r = find(v, path, &n);
+
+	return r ? r
+		 : volume_set_attributes(v, NULL, n.id, &(NsInode){NS_INIT(inode), .mode = mode},
+					 NS_ATTR(MODE));
+}
+
+static uint32_t mode_of(const char *path)
+{
+	NsInode n;
+
+	must(find(enter(1), path, &n));
+	return n.mode & 07777;
+}
+
+static bool has_closed_journal;
+
+static void *change_mode_or_name(UNUSED void *arg)
+{
+	uint64_t what = below(3);
+
+	(void)(what == 0   ? set_mode(enter(0), "out", 0777)
+	       : what == 1 ? rename_path(enter(0), "out/a", "out/b")
+			   : write_new(enter(0), "out/journal", "old page"));
+	has_closed_journal = what == 2;
+	return NULL;
+}
+
+/* Only the holder's log has its last record. A worker that was only killed may still have the caller of that. */
+static void log_of_own_directory_is_late(void)
+{
+	enum { DISCARDED, REBOOTED, KILLED, FATES } fate = below(FATES);
+	bool is_changed = fate == KILLED || below(2);
+
+	start(fate == DISCARDED ? 1 : 2);
+	world.one_lost_reply_in = UINT64_MAX;
+	write_burst_and_stop();
+	must(write_new(enter(0), "out/a", "own"));
+	fibers.current->group = 0;
+	fiber_sleep(NS_PER_S / 4);
+	world.nodes[0].cut_off_until_ns = INT64_MAX;
+	world.nodes[1].is_down = true;
+	(void)fiber_start(1, change_mode_or_name, NULL);
+	fiber_sleep(NS_PER_S / 10);
+	lose_holder();
+	world.nodes[1].is_down = false;
+	fiber_sleep(20 * NS_PER_S);
+	if (fate == DISCARDED)
+		(void)ns_reply_free(ask_replica((NsRequest){NS_REQUEST(DISCARD), .path = ns_text("out/.")}));
+	if (is_changed) {
+		must(set_mode(enter(1), "out", 0700));
+		must(write_new(enter(1), "out/theirs", "theirs"));
+		must(rename_path(enter(1), "out/theirs", "out/a"));
+	}
+	fibers.current->group = 0;
+	world.nodes[0].cut_off_until_ns = 0;
+	world.nodes[0].is_away = false;
+	world.nodes[0].reboots += fate == REBOOTED;
+	node_restart(0);
+	fiber_sleep(30 * NS_PER_S);
+	require(mode_of("out") == (is_changed ? 0700 : 0755), "a late record has changed the mode");
+	require_reads(1, "out/a", is_changed ? "theirs" : "own");
+	require(fate == KILLED || find(enter(1), "out/journal", &(NsInode){}) == -ENOENT,
+		"a late record has made a name");
+	require(!has_closed_journal || has_orphan("old page"), "a closed file is lost");
+}
+
+/* The holder has answered the chmod of an open file from its memory. */
+static void chmod_is_late(void)
+{
+	bool is_changed = below(2);
+	struct volume_file *f = NULL;
+
+	start(2);
+	write_burst_and_stop();
+	must(create_file(enter(0), "out/open", &f));
+	must(write_new(enter(0), "out/closed", "closed"));
+	must(set_mode(enter(0), "out/open", 0666));
+	fibers.frozen_until_ns[1] = fibers.now_ns + 20 * NS_PER_S;
+	(void)mode_of("out/open");
+	if (is_changed)
+		must(set_mode(enter(1), "out/open", 0600));
+	(void)enter(0);
+	fiber_sleep(NS_PER_S);
+	must(volume_sync_closed(f));
+	require(mode_of("out/open") == (is_changed ? 0600 : 0666), "the earlier chmod has won");
 }
 
 /* ---- in a directory that the writer has not made ---- */
@@ -791,10 +920,13 @@ SCENARIO(a_stalled_holder_goes_on_after_a_takeover, holder_stalls, SCHEDULES / 7
 SCENARIO(commit_files_and_flushes_wait_for_queued_files, commit_by_second_node, SCHEDULES / 7)
 SCENARIO(a_directory_without_a_log_never_looks_complete, only_log_is_lost, SCHEDULES / 15)
 SCENARIO(a_damaged_log_is_made_up_for_by_the_other, one_log_is_damaged, SCHEDULES / 15)
+SCENARIO(a_damaged_last_record_comes_from_the_other_log, last_record_is_damaged, SCHEDULES / 10)
 SCENARIO(the_holder_checks_names_as_the_masters_do, names_in_a_burst, SCHEDULES / 15)
 SCENARIO(a_renamed_parent_takes_the_queued_files_along, parent_is_renamed, SCHEDULES / 15)
 SCENARIO(a_deletion_waits_for_queued_files, old_checkpoint_is_deleted, SCHEDULES / 15)
 SCENARIO(a_silent_holder_delays_no_other_directory, neighbor_of_silent_holder, SCHEDULES / 15)
+SCENARIO(a_late_record_changes_no_name_or_mode, log_of_own_directory_is_late, SCHEDULES / 3)
+SCENARIO(the_chmod_of_a_stalled_holder_yields_to_a_later_one, chmod_is_late, SCHEDULES / 10)
 SCENARIO(quotas_hold_in_a_burst, burst_beyond_quota, 1)
 SCENARIO(close_fails_without_the_name_or_the_copies, scratch_reports_failures, SCHEDULES / 15)
 SCENARIO(a_restore_ends_delegations_and_keeps_their_data, restore_during_burst, SCHEDULES / 15)
@@ -826,10 +958,13 @@ int main(int argc, char **argv)
 		cmocka_unit_test(commit_files_and_flushes_wait_for_queued_files),
 		cmocka_unit_test(a_directory_without_a_log_never_looks_complete),
 		cmocka_unit_test(a_damaged_log_is_made_up_for_by_the_other),
+		cmocka_unit_test(a_damaged_last_record_comes_from_the_other_log),
 		cmocka_unit_test(the_holder_checks_names_as_the_masters_do),
 		cmocka_unit_test(a_renamed_parent_takes_the_queued_files_along),
 		cmocka_unit_test(a_deletion_waits_for_queued_files),
 		cmocka_unit_test(a_silent_holder_delays_no_other_directory),
+		cmocka_unit_test(a_late_record_changes_no_name_or_mode),
+		cmocka_unit_test(the_chmod_of_a_stalled_holder_yields_to_a_later_one),
 		cmocka_unit_test(quotas_hold_in_a_burst),
 		cmocka_unit_test(close_fails_without_the_name_or_the_copies),
 		cmocka_unit_test(a_restore_ends_delegations_and_keeps_their_data),

@@ -605,6 +605,34 @@ static void late_log_has_a_journal(void)
 	require(has_orphan(", second half"), "the end of a closed file is lost");
 }
 
+/* The masters refuse the log from its first record on, since the deletion before that was canceled. */
+static void refused_log_ends_no_loss(void)
+{
+	struct volume_file *last = NULL;
+
+	start(1);
+	require_as_modeled(0, NAMES); /* a node's first open needs the masters */
+	unlink_file(enter(0), 0);
+	fiber_sleep(NS_PER_S / 2);
+	world.nodes[0].cut_off_until_ns = INT64_MAX;
+	create(enter(0), 0);
+	must(create_file(enter(0), "top/d0/last", &last));
+	must(append(last, "last"));
+	must(volume_sync(last));
+	lose_holder();
+	fiber_sleep(60 * NS_PER_S);
+	unlink_file(enter(1), NAMES);
+	world.nodes[0].gone_ns = fibers.now_ns;
+	fiber_sleep(60 * NS_PER_S);
+	world.nodes[0].reboots += (uint32_t)below(2);
+	world.one_lost_reply_in = below(2) ? 1 : UINT64_MAX;
+	bring_holder_back();
+	require(!delegations(), "the log was not sent");
+	require(object_at(path_of(NAMES).s), "a deletion has gone ahead of lost files");
+	require(has_orphan(model.files[0].s), "a closed file is lost");
+	require(has_orphan("last"), "the last record's data is lost");
+}
+
 /* As through an O_PATH descriptor. A refusal of its record would take the later ones along. */
 static void destroyed_file_is_changed(void)
 {
@@ -713,6 +741,7 @@ SCENARIO(a_listing_is_renewed_for_a_grant, listing_has_expired, SCHEDULES / 15)
 SCENARIO(a_late_deletion_is_canceled_by_a_loss, checkpoint_is_lost, SCHEDULES / 15)
 SCENARIO(temporary_files_hold_no_deletion_back, deletion_beside_journal, SCHEDULES / 15)
 SCENARIO(a_late_log_is_applied_without_holes, late_log_has_a_journal, SCHEDULES / 10)
+SCENARIO(a_refused_log_stays_lost_and_keeps_its_data, refused_log_ends_no_loss, SCHEDULES / 5)
 SCENARIO(the_holder_leaves_unlinked_files_to_the_masters, destroyed_file_is_changed, SCHEDULES / 10)
 SCENARIO(a_late_rmdir_keeps_the_mode_of_what_is_back, removal_of_parent_is_late, SCHEDULES / 15)
 SCENARIO(the_objects_of_other_writers_stay, others_write_the_store, SCHEDULES / 15)
@@ -732,6 +761,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_late_deletion_is_canceled_by_a_loss),
 		cmocka_unit_test(temporary_files_hold_no_deletion_back),
 		cmocka_unit_test(a_late_log_is_applied_without_holes),
+		cmocka_unit_test(a_refused_log_stays_lost_and_keeps_its_data),
 		cmocka_unit_test(the_holder_leaves_unlinked_files_to_the_masters),
 		cmocka_unit_test(a_late_rmdir_keeps_the_mode_of_what_is_back),
 		cmocka_unit_test(the_objects_of_other_writers_stay),

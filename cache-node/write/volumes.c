@@ -42,6 +42,7 @@ static const struct volume_hooks hooks = {
 	.answer = delegation_answer,
 	.lease_end = delegation_lease_end,
 	.recall_delegation = delegation_recall_own,
+	.has_late_log = delegations_have_late_log,
 	.import = volume_import_small,
 	.needs_blob = warm_needs_blob,
 	.note_write = stream_note_write,

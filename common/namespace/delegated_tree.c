@@ -475,6 +475,19 @@ static NsInode *identify(struct delegated_tree *tree, uint64_t id, char *name, N
 	return ret;
 }
 
+/* Fills in and returns @ret if the copy has the inode @id; else returns NULL. */
+static NsInode *rights_of(struct delegated_tree *tree, uint64_t id, NsInode *ret)
+{
+	CLEANUP(ns_reply_free)
+	NsReply *found = delegated_tree_query(tree, &(NsRequest){NS_REQUEST(LOOKUP), .inode = id});
+
+	if (!found || !found->inode)
+		return NULL;
+	*ret = (NsInode){NS_INIT(inode), .mode = found->inode->mode, .uid = found->inode->uid,
+			 .gid = found->inode->gid};
+	return ret;
+}
+
 /* A record that arrives after the delegation must not touch what others have written since. @found has room for two. */
 static void add_conditions(struct delegated_tree *tree, NsRequest *q, NsInode *found)
 {
@@ -482,6 +495,8 @@ static void add_conditions(struct delegated_tree *tree, NsRequest *q, NsInode *f
 				 ? identify(tree, q->inode, q->path, found)
 				 : NULL;
 
+	if (q->op == NS_OP(SETATTR) && ns_format_has(tree->format, NS_ADOPTIONS))
+		q->expected_source = rights_of(tree, q->inode, found);
 	if (q->op != NS_OP(RENAME)) {
 		q->expected = q->expected ? q->expected : named;
 		return;
@@ -490,7 +505,7 @@ static void add_conditions(struct delegated_tree *tree, NsRequest *q, NsInode *f
 
 	q->exclusive |= !replaced;
 	q->expected = q->expected ? q->expected : replaced;
-	if (tree->delegation.adoptions && !q->expected_source)
+	if (ns_format_has(tree->format, NS_ADOPTIONS) && !q->expected_source)
 		q->expected_source = named;
 }
 

@@ -6,6 +6,7 @@
 
 #include <sys/stat.h>
 
+#include "common/namespace/format.h"
 #include "common/namespace/messages.h"
 
 #define NS_DELEGATED_FILES_MAX 128u  /* stored files of one grant; each can cost every node two notices */
@@ -17,6 +18,12 @@ static inline bool ns_is_plain_stored_file(const NsInode *n)
 	return (n->whole || S_ISLNK(n->mode)) && n->object && !n->object->spilled && !n->lease &&
 	       !n->suspended_lease && !n->link_id && !n->conflict_ns && !n->is_winner && !n->archived_ns &&
 	       !n->rights_unknown && !n->rights_pending;
+}
+
+/* Whether the masters apply only a prefix of the log of @d, and nothing once that was abandoned. */
+static inline bool ns_takes_prefix(uint32_t format, const NsDelegation *d)
+{
+	return ns_format_has(format, NS_ADOPTIONS) && !d->synchronous;
 }
 
 #endif

@@ -56,6 +56,8 @@ struct volume_hooks {
 	/* As volume_lease_end(), for such a reply. */
 	int64_t (*lease_end)(struct volume *v, uint64_t id, const NsReply *reply);
 	void (*recall_delegation)(struct volume *v, uint64_t id);
+	/* As delegations_have_late_log(). */
+	bool (*has_late_log)(struct volume *v);
 	/* As volume_import_small(). */
 	int (*import)(struct volume *v, uint64_t dir, bool required, size_t entries_max);
 	/* Whether a blob that no file refers to is still being read. */

@@ -46,6 +46,9 @@ MUST_CHECK int delegation_return_own(struct volume *v);
 /* Serves a PEER_LOG_APPEND. */
 MUST_CHECK int delegations_receive(struct volume *v, struct slice batch);
 
+/* Whether the log has records that the masters may refuse, after which their blobs have to become orphans. */
+bool delegations_have_late_log(struct volume *v);
+
 /* After a @poll: requests the next job if that is due. */
 void delegations_schedule_takeover(struct volume *v, const NsReply *poll);
 

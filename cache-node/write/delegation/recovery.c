@@ -8,6 +8,9 @@
 #include "cache-node/datasets/removed_nodes.h"
 #include "cache-node/write/delegation/private.h"
 #include "common/base/mem.h"
+#include "common/namespace/grants.h"
+
+#define OVERDUE_NS (3 * NS_DELEGATION_NS) /* the masters let no younger delegation be discarded */
 
 struct logged {
 	struct list link;
@@ -15,7 +18,9 @@ struct logged {
 	enum { ROLE_REPLICA, ROLE_HOLDER, ROLE_HOLDER_BEFORE_REBOOT } role;
 	bool is_fenced; /* it takes no more records. All that a worker finds at its start are, so this needs no record */
 	int64_t take_over_ns;
-	uint64_t sequence; /* of the last record that this worker has taken */
+	int64_t overdue_ns; /* by clock_boot_ns(); from then on, it may have been abandoned */
+	int64_t return_ns;  /* until then it sends its records, but leaves the delegation to the replicas */
+	uint64_t sequence;  /* of the last record that this worker has taken */
 	struct log_range range;
 	struct log_pin pin;
 };
@@ -43,8 +48,10 @@ static struct logged *add(struct volume *v, uint64_t id, bool is_found)
 
 	if (!d)
 		return NULL;
-	*d = (struct logged){
-		.id = id, .is_fenced = is_found, .take_over_ns = clock_mono_ns() + NS_TAKE_OVER_NS};
+	*d = (struct logged){.id = id,
+			     .is_fenced = is_found,
+			     .overdue_ns = is_found ? 0 : clock_boot_ns() + OVERDUE_NS,
+			     .take_over_ns = clock_mono_ns() + NS_TAKE_OVER_NS};
 	write_log_pin(v, &d->pin, is_found);
 	list_push_back(&v->delegations->logged, &d->link);
 	note_first(v->delegations);
@@ -150,14 +157,15 @@ static int collect_record(void *reading, const NsLogRecord *record, UNUSED struc
 /* -ERR_CORRUPT if this log lacks a record that may have been acknowledged. */
 static int send_from_log(struct volume *v, const struct logged *d, const NsDelegation *known)
 {
+	bool follows_reboot = d->role == ROLE_HOLDER_BEFORE_REBOOT && ns_takes_prefix(v->format, known);
+	bool was_given_up = known->state == NS_DELEGATION(ABANDONED) || !known->n_logs ||
+			    (known->state == NS_DELEGATION(TAKEN_OVER) && follows_reboot);
 	/* The last record does not say whether it was acknowledged, and the replica's copy may have been damaged. */
-	bool keeps_all =
-		d->role == ROLE_REPLICA || (d->role == ROLE_HOLDER_BEFORE_REBOOT && known->adoptions &&
-					    (known->state != NS_DELEGATION(ACTIVE) || !known->n_logs));
+	bool keeps_all = d->role == ROLE_REPLICA || (was_given_up && ns_takes_prefix(v->format, known));
 	struct reading s = {.id = d->id,
 			    .sequence = known->sequence,
 			    .acknowledged = d->sequence,
-			    .follows_reboot = d->role == ROLE_HOLDER_BEFORE_REBOOT && known->adoptions};
+			    .follows_reboot = follows_reboot};
 
 	list_init(&s.records);
 	(void)!write_log_sync(v, d->range); /* if that fails, its last records were not acknowledged */
@@ -168,6 +176,13 @@ static int send_from_log(struct volume *v, const struct logged *d, const NsDeleg
 		record_free(v, LIST_ENTRY(l, struct record, link));
 	repair_request(v);
 	return !r && (!s.has_begun || s.is_damaged || s.acknowledged > s.sequence) ? -ERR_CORRUPT : r;
+}
+
+static void postpone_return(struct volume *v, struct logged *d)
+{
+	LOCK_GUARD(&v->delegations->intake);
+	d->take_over_ns = d->return_ns;
+	note_first(v->delegations);
 }
 
 /* A holder sends its further records also after a takeover: callers may wait for them, or the replica's last one was damaged. */
@@ -181,6 +196,10 @@ static int settle(struct volume *v, struct logged *d)
 
 	if (lacks_records)
 		r = send_from_log(v, d, known);
+	if (!r && clock_mono_ns() < d->return_ns) {
+		postpone_return(v, d);
+		return 0;
+	}
 	if (!r && (lacks_records || !known || d->role != ROLE_REPLICA))
 		r = delegation_send_return(v, d->id, d->sequence);
 	if (r == -ERR_CORRUPT)
@@ -231,6 +250,25 @@ static bool has_log_of(struct volume_delegations *all, uint64_t id)
 
 	LOCK_GUARD(&all->lock);
 	return is_logged || (all->current && all->current->id == id);
+}
+
+static bool has_overdue_log(struct volume_delegations *all)
+{
+	LOCK_GUARD(&all->intake);
+	list_for_each (l, &all->logged)
+		if (clock_boot_ns() >= LIST_ENTRY(l, struct logged, link)->overdue_ns)
+			return true;
+	return false;
+}
+
+bool delegations_have_late_log(struct volume *v)
+{
+	struct volume_delegations *all = v->delegations;
+
+	if (has_overdue_log(all))
+		return true;
+	LOCK_GUARD(&all->lock);
+	return all->current && clock_boot_ns() - all->current->began_ns >= OVERDUE_NS;
 }
 
 static int report_missing_logs(struct volume *v, const NsDelegation *d)
@@ -298,9 +336,11 @@ static int note_found(void *volume, const NsLogRecord *record, UNUSED struct sli
 	d = add(v, record->delegation, true);
 	if (d && record->is_holder)
 		d->role = record->boot == v->all->boot ? ROLE_HOLDER : ROLE_HOLDER_BEFORE_REBOOT;
-	/* After a power cut, a damaged last record looks like an unsynced one, so a replica gets the first turn. */
-	if (d && d->role == ROLE_HOLDER_BEFORE_REBOOT)
-		d->take_over_ns += volume_spec(v)->write.replicas > 1 ? NS_DELEGATION_NS : -NS_TAKE_OVER_NS;
+	/* After a power cut, a damaged last record looks like an unsynced one, so all logs are sent before it ends. */
+	if (d && d->role == ROLE_HOLDER_BEFORE_REBOOT) {
+		d->return_ns = volume_spec(v)->write.replicas > 1 ? d->take_over_ns + NS_DELEGATION_NS : 0;
+		d->take_over_ns = clock_mono_ns();
+	}
 	note_first(v->delegations);
 	return d ? 0 : -ENOMEM;
 }

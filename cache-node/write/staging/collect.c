@@ -128,6 +128,13 @@ static int delete_if_dead(void *pass, struct blob_id id, const NsBlob *record, c
 		.restored_ns = volume_evicts(v) || orphans_are_sorted_out(v, totals->restored_ns)
 				       ? 0
 				       : totals->restored_ns};
+
+	/* The masters may only have yet to hear of it. */
+	if (!why.restored_ns && v->hooks->has_late_log(v)) {
+		collect_watch(v, id);
+		job_request(v, JOB_COLLECT);
+		return 0;
+	}
 	int r = blob_delete(&v->staging->blobs, id, why);
 
 	/* Garbage on a failing disk must not stop the collection, but a disk with a possible orphan is not sorted. */

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/namespace/changes/private.h"
+#include "common/namespace/grants.h"
 #include "common/namespace/records/records.h"
 
 /* Its change stays pending during the delegation, which keeps imports away from it and makes flushes wait. An upload that is due
@@ -155,7 +156,7 @@ void delegation_note_removal(struct txn *t, uint64_t dir, const char *path)
 void change_end_placeholder(struct txn *t, const NsChange *c)
 {
 	const NsDelegation *d = c->lost ? delegation_find(t, c->delegation) : NULL;
-	bool stays_lost = d && d->adoptions && d->has_refusal;
+	bool stays_lost = d && ns_takes_prefix(t->format, d) && d->has_refusal;
 
 	if (c->lost && t->q->op == NS_OP(RETURN) && !t->q->exclusive && !stays_lost)
 		blocking_note_return(t, c);

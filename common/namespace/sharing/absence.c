@@ -194,11 +194,6 @@ bool absence_resume_commit(struct txn *t, struct extents *top)
 {
 	if (!sender_has(t, NS_ABSENT_NODES) || lease_find(t, t->q->lease))
 		return true;
-	/* An abandoned log can have further commits, which would not follow this one to the new end of the file. */
-	txn_require(t,
-		    !t->delegation || !t->delegation->adoptions ||
-			    t->delegation->state != NS_DELEGATION(ABANDONED),
-		    -ESTALE);
 	absence_resume(t, t->q->lease);
 	t->reply.stale = true;
 	const NsSuspendedLease *s = find(t, t->q->lease);

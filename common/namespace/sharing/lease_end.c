@@ -73,14 +73,6 @@ void ns_op_hold(struct txn *t)
 		destroy_unused(t);
 }
 
-/* The last COMMIT before such a record may have been refused. */
-static bool follows_refusal(const struct txn *t)
-{
-	const NsDelegation *d = t->delegation;
-
-	return d && d->adoptions && d->has_refusal && d->state != NS_DELEGATION(TAKEN_OVER);
-}
-
 void lease_end(struct txn *t, const NsLease *lease)
 {
 	NsInode *n = links_get(t, lease->inode);
@@ -98,8 +90,7 @@ void lease_end(struct txn *t, const NsLease *lease)
 		return;
 	}
 	bool closed = t->q->closed || (t->q->op == NS_OP(RELEASE) && !sender_has(t, NS_UNFINISHED_FILES));
-	if ((!closed || follows_refusal(t)) &&
-	    (eviction_drop_lost(t, n) || undo_unclosed(t, n, lease->write_error)))
+	if (!closed && (eviction_drop_lost(t, n) || undo_unclosed(t, n, lease->write_error)))
 		return;
 	lease_delete(t, lease->id);
 	if (uses_is_older(t, n, NS_SECOND)) /* it was in use since its last commit too */

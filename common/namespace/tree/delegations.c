@@ -302,7 +302,8 @@ static void repeat_commit(struct txn *t, const NsDelegation *d)
 {
 	const NsBlob *b = t->q->n_blobs ? t->q->blobs[0] : NULL;
 
-	if (d->adoptions && d->has_refusal && b && !blob_find(t, (struct blob_id){b->lease, b->sequence}))
+	if (ns_takes_prefix(t->format, d) && d->has_refusal && b &&
+	    !blob_find(t, (struct blob_id){b->lease, b->sequence}))
 		t->reply.error = ECANCELED;
 	else
 		correct_copies(t);
@@ -314,18 +315,35 @@ static bool may_have_diverged(const NsDelegation *d)
 }
 
 /* A log with holes would give a state that its program never had, such as a journal without its removal, or the deletion of a
- * file without its successor. Names and modes stay once others may have come to rely on them. After a mere takeover, the callers
+ * file without its successor. An abandoned one would change what others have come to rely on. After a mere takeover, the callers
  * are still waiting, and repeat what is refused. */
 static bool continues_prefix(const struct txn *t, const NsDelegation *d)
 {
-	Larder__Ns__Request__Op op = t->q->op;
-
-	if (!d->adoptions || op == NS_OP(RELEASE))
+	if (!ns_takes_prefix(t->format, d))
 		return true;
 	if (d->state == NS_DELEGATION(TAKEN_OVER))
-		return !d->has_refusal || (op != NS_OP(REMOVE) && op != NS_OP(RENAME));
-	return !d->has_refusal &&
-	       (d->state == NS_DELEGATION(ACTIVE) || op == NS_OP(ACQUIRE) || op == NS_OP(COMMIT));
+		return !d->has_refusal || (t->q->op != NS_OP(REMOVE) && t->q->op != NS_OP(RENAME));
+	return d->state == NS_DELEGATION(ACTIVE) && !d->has_refusal;
+}
+
+/* A record beyond the prefix only ends the lease that it writes under, as if its writer had died. Otherwise that writer could go
+ * on after the gap, or its close could finish half a rewrite. */
+static void cancel_record(struct txn *t)
+{
+	NsRequest *q = memcpy(txn_alloc(t, sizeof *q), t->q, sizeof *q);
+
+	txn_require(t, q->op == NS_OP(COMMIT) || q->op == NS_OP(RELEASE), -ECANCELED);
+	if (q->op == NS_OP(COMMIT)) {
+		const NsLease *lease = lease_find(t, q->lease);
+
+		t->reply.error = ECANCELED; /* without failing, which would keep the lease */
+		q->op = NS_OP(RELEASE);
+		/* An unlinked file stays for its readers. A temporary one must not get a name with the gap. */
+		q->still_open = lease && links_get(t, lease->inode)->unlinked_ns;
+		q->n_blobs = 0;
+	}
+	q->closed = false;
+	t->q = q;
 }
 
 /* After a takeover the holder may still have records that it has not acknowledged. They are checked like any request. */
@@ -340,7 +358,7 @@ bool delegation_begin_record(struct txn *t)
 			    ((op == NS_OP(ACQUIRE) || op == NS_OP(REMOVE)) && txn_has(t, NS_ADOPTIONS)),
 		    -EINVAL);
 	/* No writer has outlived its node's reboot, so its last writes must not follow those that others have made since. */
-	if (d && d->adoptions && d->state == NS_DELEGATION(TAKEN_OVER) && t->q->restarted)
+	if (d && ns_takes_prefix(t->format, d) && d->state == NS_DELEGATION(TAKEN_OVER) && t->q->restarted)
 		d->state = NS_DELEGATION(ABANDONED);
 	t->reply.lost = !d || d->state == NS_DELEGATION(RETURNED);
 	if (d && !t->reply.lost && t->q->delegation_sequence == d->sequence + 1)
@@ -352,7 +370,8 @@ bool delegation_begin_record(struct txn *t)
 	txn_require(
 		t, !t->delegation || !t->delegation->synchronous || is_delegated_request(t) || !t->q->n_blobs,
 		-ESTALE);
-	txn_require(t, !t->delegation || continues_prefix(t, t->delegation), -ECANCELED);
+	if (t->delegation && !continues_prefix(t, t->delegation))
+		cancel_record(t);
 	if (!t->delegation && d && !t->reply.lost && op == NS_OP(COMMIT))
 		repeat_commit(t, d);
 	return t->delegation != NULL;
@@ -363,7 +382,7 @@ void delegation_end_record(struct txn *t)
 	t->delegation->sequence = t->q->delegation_sequence;
 	t->delegation->has_refusal |=
 		t->reply.error &&
-		(t->delegation->synchronous || (t->delegation->adoptions && t->reply.error != ENOTEMPTY));
+		(t->delegation->synchronous || (txn_has(t, NS_ADOPTIONS) && t->reply.error != ENOTEMPTY));
 	delegation_save(t, t->delegation);
 	t->reply = (NsReply){NS_INIT(reply),
 			     .error = t->reply.error,
@@ -456,7 +475,7 @@ void ns_op_return(struct txn *t)
 	else if (!d || strcmp(d->node, t->q->node) == 0)
 		end(t, d ? d : new_delegation(t), NS_DELEGATION(RETURNED));
 	else if (d->state != NS_DELEGATION(RETURNED) &&
-		 !(d->adoptions && d->state == NS_DELEGATION(ABANDONED)))
+		 !(ns_takes_prefix(t->format, d) && d->state == NS_DELEGATION(ABANDONED)))
 		end(t, d, NS_DELEGATION(TAKEN_OVER));
 }
 

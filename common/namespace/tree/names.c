@@ -17,6 +17,18 @@ static bool is_private(const NsInode *n)
 	return !(n->defaults & NS_ATTR(MODE)) && (n->mode & 0555) != 0555;
 }
 
+/* A record that arrives after a takeover leaves out what others have set since its holder saw @n. */
+static uint32_t mask_to_set(const struct txn *t, const NsInode *n)
+{
+	const NsInode *seen = t->q->expected_source;
+
+	if (!txn_has(t, NS_ADOPTIONS) || !t->delegation || is_delegated_request(t) || !seen)
+		return t->q->mask;
+	return t->q->mask &
+	       ~(n->overridden | (n->mode != seen->mode ? NS_ATTR(MODE) : 0u) |
+		 (n->uid != seen->uid ? NS_ATTR(UID) : 0u) | (n->gid != seen->gid ? NS_ATTR(GID) : 0u));
+}
+
 void ns_op_setattr(struct txn *t)
 {
 	if (txn_has(t, NS_SELF_COPY) && t->q->prefixes) {
@@ -30,7 +42,7 @@ void ns_op_setattr(struct txn *t)
 	stand_in_check(t, n);
 	if (t->q->expected)
 		tree_check_expected(t, n);
-	inode_set_attributes(t, n, t->q->mask);
+	inode_set_attributes(t, n, mask_to_set(t, n));
 	bool has_new_mtime = t->q->stores_mtime && n->mtime != before.mtime;
 
 	if (has_new_mtime || !ns_same_rights(&before, n))
