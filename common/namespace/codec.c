@@ -274,8 +274,10 @@ static const uint8_t *decode_value(const uint8_t *p, const uint8_t *end, const s
 		return NULL;
 	if (f->layout)
 		return (*(void **)at = decode_message(f->layout, arena, s)) ? p : NULL;
-	uint8_t *copy = memcpy(allocate(arena, s.len + 1), s.p, s.len);
-	copy[s.len] = 0;
+	uint8_t *copy = allocate(arena, s.len + 1);
+	if (!copy)
+		return NULL;
+	*(uint8_t *)mempcpy(copy, s.p, s.len) = 0;
 	if (f->type == PROTOBUF_C_TYPE_STRING)
 		*(void **)at = copy;
 	else
@@ -302,7 +304,7 @@ static const uint8_t *decode_numbers(const uint8_t *p, const uint8_t *end, const
 	if (!count)
 		return NULL;
 	char *items = make_items(f, arena, m, count);
-	p = s.p;
+	p = items ? s.p : NULL;
 	for (size_t i = 0; p && i < count; i++)
 		p = decode_number(p, end, f, items + i * f->element_bytes);
 	return p == end ? p : NULL;
@@ -321,6 +323,8 @@ static const uint8_t *decode_values(const uint8_t *p, const uint8_t *end, const 
 		next = next && next < end ? get_tag(next, end, &tag) : NULL;
 	}
 	char *items = make_items(f, arena, m, count);
+	if (!items)
+		return NULL;
 	for (size_t i = 0; p && i < count; i++)
 		p = decode_value(i ? get_tag(p, end, &tag) : p, end, f, arena, items + i * f->element_bytes);
 	return p;
@@ -333,6 +337,8 @@ static void *decode_message(const struct layout *l, ProtobufCAllocator *arena, s
 	const uint8_t *p = bytes.p, *end = bytes.len ? p + bytes.len : p;
 	const struct field *lowest = l->fields;
 
+	if (!m)
+		return NULL;
 	l->type->message_init(m);
 	while (p != end) {
 		unsigned tag;

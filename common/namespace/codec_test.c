@@ -117,6 +117,15 @@ static bool decodes_alike(const ProtobufCMessageDescriptor *type, struct slice b
 	return true;
 }
 
+static void assert_unpacks(const ProtobufCMessageDescriptor *type, struct slice bytes)
+{
+	ProtobufCMessage *m = codec_unpack(type, bytes);
+
+	assert_non_null(m);
+	assert_same_bytes(pack(m), bytes);
+	protobuf_c_message_free_unpacked(m, NULL);
+}
+
 static struct slice damage(struct slice bytes)
 {
 	uint8_t *copy = memcpy(txn_alloc(&memory, 2 * bytes.len), bytes.p, bytes.len);
@@ -156,11 +165,27 @@ static void results_are_those_of_protobuf_c(void **state)
 
 		assert_same_bytes(txn_encode(&memory, m), bytes);
 		assert_true(decodes_alike(m->descriptor, bytes));
+		assert_unpacks(m->descriptor, bytes);
 		for (unsigned i = 0; bytes.len && i < 10; i++)
 			outcomes[decodes_alike(m->descriptor, damage(bytes))]++;
 		txn_done(&memory);
 	}
 	assert_true(outcomes[false] > 5000 && outcomes[true] > 5000);
+}
+
+/* Each size runs out of the decoder's stack space at another field. */
+static void unpacks_inodes_of_any_size(void **state)
+{
+	static char target[6000];
+	NsObject object = {NS_INIT(object), .path = ns_text("path"), .size = 1};
+
+	for (size_t len = 0; len < sizeof target; target[len++] = 'x') {
+		const NsInode n = {NS_INIT(inode), .name = ns_text("name"), .target = target,
+				   .object = &object};
+
+		assert_unpacks(NS_TYPE(inode), pack(&n.base));
+		txn_done(&memory);
+	}
 }
 
 static void encoding_fails_cleanly_without_memory(void **state)
@@ -187,6 +212,7 @@ static void encoding_fails_cleanly_without_memory(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {cmocka_unit_test(results_are_those_of_protobuf_c),
+					   cmocka_unit_test(unpacks_inodes_of_any_size),
 					   cmocka_unit_test(encoding_fails_cleanly_without_memory)};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

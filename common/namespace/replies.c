@@ -1,10 +1,11 @@
 /*
- * Copies and frees replies. A small file needs a dozen of them, and most of their fields are numbers, so this visits only the
- * fields that own memory. The result is laid out as protobuf-c would decode it.
+ * Unpacks, copies and frees replies and their parts. A small file needs a dozen of them, and most of their fields are numbers, so
+ * this visits only the fields that own memory. The result is laid out as protobuf-c would decode it.
  */
 #include <string.h>
 
 #include "common/base/mem.h"
+#include "common/namespace/codec.h"
 #include "common/namespace/layout.h"
 #include "common/namespace/messages.h"
 
@@ -111,4 +112,43 @@ NsReply *ns_reply_copy(const NsReply *reply)
 	NsReply *copy = copy_message(layout_of(NS_TYPE(reply)), &reply->base, &is_whole);
 
 	return is_whole ? copy : ns_reply_free(copy);
+}
+
+/* ---- unpacking ---- */
+
+struct stack_arena {
+	size_t used;
+	max_align_t cells[4096 / sizeof(max_align_t)];
+};
+
+static void *stack_alloc(void *arena, size_t size)
+{
+	struct stack_arena *a = arena;
+	size_t count = size / sizeof *a->cells + 1;
+
+	if (count > LENGTH(a->cells) - a->used)
+		return NULL;
+	a->used += count;
+	return &a->cells[a->used - count];
+}
+
+static void stack_free(UNUSED void *arena, UNUSED void *p)
+{
+}
+
+void *codec_unpack(const ProtobufCMessageDescriptor *type, struct slice bytes)
+{
+	const struct layout *l = layout_of(type);
+	struct stack_arena arena;
+	bool is_whole = true;
+
+	arena.used = 0;
+	const ProtobufCMessage *m =
+		l ? codec_decode(type, &(ProtobufCAllocator){stack_alloc, stack_free, &arena}, bytes) : NULL;
+	if (!m)
+		return protobuf_c_message_unpack(type, NULL, bytes.len, bytes.p);
+	ProtobufCMessage *copy = copy_message(l, m, &is_whole);
+	if (copy && !is_whole)
+		free_message(l, TAKE(copy));
+	return copy;
 }

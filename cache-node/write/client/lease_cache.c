@@ -8,6 +8,7 @@
 #include "common/base/hash.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
+#include "common/namespace/codec.h"
 
 #define PROCESS_BYTES_MAX ((size_t)48 << 20)
 #define OWN_BYTES_MIN     ((size_t)256 << 10) /* that each cache may have beyond that */
@@ -269,7 +270,8 @@ bool lease_cache_has_fresh_listing(struct lease_cache *c, uint64_t dir, int64_t 
 
 static NsInode *inode_of(const struct cached_item *e)
 {
-	return larder__ns__inode__unpack(NULL, e->len - e->extents_len, e->bytes + e->extents_len);
+	return codec_unpack(NS_TYPE(inode),
+			    (struct slice){e->bytes + e->extents_len, e->len - e->extents_len});
 }
 
 static NsReply *reply_of(const struct cached_item *e)
