@@ -160,6 +160,9 @@ static struct fuse_entry_out entry_of(struct rw_request *r, const struct fuse_di
 	char name[NS_NAME_MAX + 1];
 
 	*(char *)mempcpy(name, e->name, MIN(e->namelen, NS_NAME_MAX)) = '\0';
+	rw_node_id_prefetch(r->session, e->ino);
+	kernel_cache_prefetch(r->session->kernel_cache, &(struct kernel_entry){.dir = r->inode, .name = name},
+			      e->ino);
 	CLEANUP(ns_reply_free)
 	NsReply *found = e->off < FIRST_HASHED ? NULL : volume_lookup_cached(v, r->inode, name);
 	if (!found || volume_needs_rights(v, found->inode) || ns_file_id(found->inode) != e->ino)

@@ -182,6 +182,8 @@ MUST_CHECK struct rw_node_ids *rw_node_ids_new(void); /* for mem_free() */
 /* The node id under which the kernel gets @n as @name (NULL: none) in the request's directory. *ret_is_known: it last got
  * @n under that name too. */
 uint64_t rw_node_id(struct rw_request *r, const char *name, const NsInode *n, bool *ret_is_known);
+/* Loads the memory that this is about to need for a file into the processor's cache. */
+void rw_node_id_prefetch(struct rw_session *s, uint64_t file_id);
 /* The request has renamed @n to @to. */
 void rw_node_renamed(struct rw_request *r, const struct kernel_entry *to, const NsInode *n);
 /* Remember the mode and owner of a directory, and recall them once it is removed. False: they were forgotten. */

@@ -366,6 +366,15 @@ static uint64_t key_of(const struct kernel_entry *e)
 	return ns_item_key(NS_ITEM(NAME), e->dir, e->name);
 }
 
+void kernel_cache_prefetch(const struct kernel_cache *k, const struct kernel_entry *entry, uint64_t file_id)
+{
+	const uint64_t keys[] = {key_of(entry), ns_item_key(NS_ITEM(INODE), file_id, "")};
+
+	for (size_t i = 0; i < LENGTH(keys); i++)
+		for (size_t way = 0; way < GRANT_WAYS; way++)
+			__builtin_prefetch(&k->grants[keys[i] % GRANT_SETS][way]);
+}
+
 /* The kernel gets @entry, with or without a grant. */
 static void note_shown(struct kernel_cache *k, const struct kernel_entry *entry)
 {

@@ -39,6 +39,9 @@ struct volume_listener *kernel_cache_listener(struct kernel_cache *k);
 struct kernel_timeouts kernel_cache_grant(struct kernel_cache *k, const struct kernel_entry *entry,
 					  uint64_t nodeid, uint64_t id, const NsReply *reply);
 
+/* Loads the memory that such a call is about to need into the processor's cache. */
+void kernel_cache_prefetch(const struct kernel_cache *k, const struct kernel_entry *entry, uint64_t file_id);
+
 /* A lookup has not found @entry. Returns how long the kernel may cache that, which is often 0. */
 int64_t kernel_cache_grant_negative(struct kernel_cache *k, const struct kernel_entry *entry);
 

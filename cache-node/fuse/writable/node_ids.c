@@ -131,6 +131,12 @@ static void keep_directory_id(struct rw_session *s, uint64_t from_nodeid, uint64
 
 /* ---- all inodes ---- */
 
+void rw_node_id_prefetch(struct rw_session *s, uint64_t file_id)
+{
+	for (size_t way = 0; way < WAYS; way++)
+		__builtin_prefetch(set_of(s, file_id, S_IFREG) + way);
+}
+
 uint64_t rw_node_id(struct rw_request *r, const char *name, const NsInode *n, bool *ret_is_known)
 {
 	uint64_t name_key = name_key_of(r->inode, name, n);

@@ -13,7 +13,8 @@
 #define PROCESS_BYTES_MAX ((size_t)48 << 20)
 #define OWN_BYTES_MIN     ((size_t)256 << 10) /* that each cache may have beyond that */
 #define LISTING_NAME      "/"                 /* in the key of a listing; no entry has it */
-#define OVERHEAD_BYTES    32u                 /* of the allocator and the table */
+#define FOUND_AT_ONCE     ((size_t)32)
+#define OVERHEAD_BYTES    32u /* of the allocator and the table */
 
 struct cached_item {
 	struct hash_link link;
@@ -330,18 +331,37 @@ void lease_cache_note_listing(struct lease_cache *c, const NsReply *page)
 		replace_item(c, key, item_of(c, key), TAKE(unused));
 }
 
-/* Adds the inode @id to @page, which has room. False unless it is leased, and so is its name in that directory. */
-static bool add_leased_entry(const struct lease_cache *c, NsReply *page, uint64_t id, int64_t now_ns)
+/* Looking up many keys in a row lets the processor wait for their memory at once. */
+static void find_all(const struct lease_cache *c, const uint64_t *keys, size_t count,
+		     const struct cached_item **ret)
 {
-	const struct cached_item *e = find(c, NS_ITEM(INODE), id, "");
-	NsInode *n = e && e->until_ns > now_ns ? inode_of(e) : NULL;
+	for (size_t i = 0; i < count; i++)
+		ret[i] = item_of(c, keys[i]);
+}
 
-	if (!n)
-		return false;
-	page->entries[page->n_entries++] = n;
-	const struct cached_item *name = find(c, NS_ITEM(NAME), page->inode->id, n->name);
+/* Adds @count of the inodes at @ids to @page, which has room. False unless they are leased, and so are their names there. */
+static bool add_leased_entries(const struct lease_cache *c, NsReply *page, const uint8_t *ids, size_t count,
+			       int64_t now_ns)
+{
+	NsInode **entries = page->entries + page->n_entries;
+	const struct cached_item *found[FOUND_AT_ONCE];
+	uint64_t keys[FOUND_AT_ONCE];
 
-	return name && name->until_ns && name->value == id && !ns_is_invisible(n);
+	for (size_t i = 0; i < count; i++)
+		keys[i] = ns_item_key(NS_ITEM(INODE), get_le64(ids + i * sizeof(uint64_t)), "");
+	find_all(c, keys, count, found);
+	for (size_t i = 0; i < count; i++) {
+		if (!found[i] || found[i]->until_ns <= now_ns || !(entries[i] = inode_of(found[i])))
+			return false;
+		page->n_entries++;
+		keys[i] = ns_item_key(NS_ITEM(NAME), page->inode->id, entries[i]->name);
+	}
+	find_all(c, keys, count, found);
+	for (size_t i = 0; i < count; i++)
+		if (!found[i] || !found[i]->until_ns ||
+		    found[i]->value != get_le64(ids + i * sizeof(uint64_t)) || ns_is_invisible(entries[i]))
+			return false;
+	return true;
 }
 
 /* Nothing revokes the list of ids. It is complete as long as each of them still has a name there, and the directory has no more. */
@@ -360,9 +380,9 @@ NsReply *lease_cache_listing(struct lease_cache *c, uint64_t dir)
 	    page->inode->listed_ns <= MAX(page->inode->changed_ns, LISTING_STALE))
 		return NULL;
 	page->entries = count ? mem_calloc(count, sizeof(NsInode *)) : NULL;
-	for (size_t i = 0; i < count; i++)
-		if (!page->entries ||
-		    !add_leased_entry(c, page, get_le64(ids->bytes + i * sizeof(uint64_t)), now_ns))
+	for (size_t i = 0; i < count; i += FOUND_AT_ONCE)
+		if (!page->entries || !add_leased_entries(c, page, ids->bytes + i * sizeof(uint64_t),
+							  MIN(count - i, FOUND_AT_ONCE), now_ns))
 			return NULL;
 	return TAKE(page);
 }
