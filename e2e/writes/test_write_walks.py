@@ -92,12 +92,13 @@ def calls(instance, operation):
 
 
 def test_a_listing_from_the_leases_follows_each_change(instance, origin):
-    fill(origin, ["d/a", "d/b", "d/sub/c"])
+    others = [f"z{i:02}" for i in range(70)]  # the leases are looked up in batches
+    fill(origin, ["d/a", "d/b", "d/sub/c", *(f"d/{name}" for name in others)])
     d = instance.start(writable(origin, extra="  freshness: {listings: 1h, attributes: 1h}\n")).mount / "d"
 
     def lists_without_the_masters(*names):
         before = calls(instance, "LIST")
-        assert sorted(os.listdir(d)) == list(names)
+        assert sorted(os.listdir(d)) == [*names, *others]
         return calls(instance, "LIST") == before
 
     def expect(*names):
@@ -112,6 +113,9 @@ def test_a_listing_from_the_leases_follows_each_change(instance, origin):
     expect("f", "sub")
     origin.put("d/g", b"x")
     instance.cli("sync", "data", check=0)
+    expect("f", "g", "sub")
+    (d / others[-1]).rename(d / "zz")
+    others[-1] = "zz"
     expect("f", "g", "sub")
 
 
