@@ -31,8 +31,9 @@ struct segment {
 /* A position is LOG_SEGMENT_BYTES times the number of a segment, plus an offset. */
 struct write_log {
 	atomic_bool has_segments;
-	atomic_int spare_fd;  /* the next segment, which has no name yet; or -1 */
-	pthread_mutex_t lock; /* a leaf, held while appending; guards the rest */
+	atomic_int spare_fd;     /* the next segment, which has no name yet; or -1 */
+	atomic_bool lacks_spare; /* a segment was begun since the last one was asked for */
+	pthread_mutex_t lock;    /* a leaf, held while appending; guards the rest */
 	pthread_cond_t sync_ended;
 	struct segment *segments; /* owned; the oldest first */
 	size_t count;
@@ -134,6 +135,7 @@ static int begin_segment(struct volume *v)
 		return -ENOSPC;
 	CLEANUP(fd_close) int fd = spares_link(atomic_exchange(&l->spare_fd, -1), v->records_fd, name.text);
 	bool is_filled = fd >= 0;
+	l->lacks_spare = true;
 	if (!is_filled)
 		fd = openat(v->records_fd, name.text, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (fd < 0)
@@ -162,7 +164,7 @@ int write_log_append(struct volume *v, struct slice record, struct log_range *ra
 	int r = 0;
 
 	CHECK(len <= LOG_SEGMENT_BYTES);
-	if (spares_are_low(volume_blobs(v)))
+	if (atomic_exchange(&l->lacks_spare, false) || spares_are_low(volume_blobs(v)))
 		job_run_now(v, JOB_MAKE_SPARES);
 	LOCK_GUARD(&l->lock);
 	while (!r && l->end + len > end_of_segments(l)) {
