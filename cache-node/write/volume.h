@@ -119,6 +119,9 @@ struct volume_waiter {
  * 30 s, an interrupted call fails with -EINTR or -EIO, and may still take effect. @waiter is borrowed. */
 void volume_set_waiter(const struct volume_waiter *waiter);
 
+/* How many requests this thread has sent to the masters. */
+uint64_t volumes_count_own_requests(void);
+
 /* ---- names ---- */
 
 /* Finds @path below the directory @inode, or with "" that inode. Size and mtime include this node's uncommitted writes. */

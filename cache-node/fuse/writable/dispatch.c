@@ -80,6 +80,7 @@ struct rw_dispatcher {
 	uint32_t last_caller, streak;
 	int64_t serial_began_ns;    /* when a request last began without another reader */
 	bool was_slow[CLASS_COUNT]; /* the last request of the class */
+	bool has_asked_masters; /* the last request of all. Polling would then take the CPU from their threads */
 	unsigned threads, reading, idle;
 	uint64_t busy_buffers, faulted_buffers; /* bits */
 	int64_t trim_ns;                        /* when trim_buffers() is due; INT64_MAX: never */
@@ -420,7 +421,7 @@ static void read_request(struct rw_dispatcher *d)
 	bool is_faulted = d->faulted_buffers & bit;
 	d->busy_buffers |= bit;
 	d->faulted_buffers |= bit;
-	bool polls = !d->reading++ && is_serial(d);
+	bool polls = !d->reading++ && is_serial(d) && !d->has_asked_masters;
 	(void)pthread_mutex_unlock(&d->lock);
 	if (polls)
 		busy_poll(&d->poll, d->session->dev_fd);
@@ -460,6 +461,7 @@ static void run(struct rw_dispatcher *d, struct task *t)
 {
 	int64_t began_ns = clock_mono_ns();
 	enum request_class class = t->class;
+	uint64_t asked = volumes_count_own_requests();
 
 	list_remove(&t->link);
 	d->running[t->class]++;
@@ -469,6 +471,7 @@ static void run(struct rw_dispatcher *d, struct task *t)
 	(void)pthread_mutex_lock(&d->lock);
 	d->running[t->class]--;
 	d->was_slow[class] = clock_mono_ns() - began_ns > SLOW_NS;
+	d->has_asked_masters = volumes_count_own_requests() != asked;
 	if (t->keeps_buffer) {
 		release_buffer(d, slot_of(d, t)->buffer);
 		if (--d->kept_buffers == 0)

@@ -23,6 +23,12 @@
 #define REPLACEMENT_WARNING_NS (86400 * NS_PER_S)
 
 static _Atomic uint64_t request_counts[NS_OP(RETURN_LOCKS) + 1];
+static thread_local uint64_t own_requests;
+
+uint64_t volumes_count_own_requests(void)
+{
+	return own_requests;
+}
 
 void volumes_count_requests(volumes_count_fn *visit, void *ctx)
 {
@@ -159,8 +165,8 @@ static void note_reply(struct volume *v, const NsRequest *q, const NsReply *repl
 		volume_claim_soon(v, wait_ns > 0 && q->write_back ? MAX(wait_ns, CLAIM_PAUSE_NS) : wait_ns);
 }
 
-/* Nobody waits for the end of a lease after a close, nor for the result of a write-back. */
-static struct namespace_channel *channel_for(struct volume *v, const NsRequest *q)
+/* Nobody waits for the result of a write-back. */
+static struct namespace_channel *channel_for(struct volume *v, const NsRequest *q, bool is_lazy)
 {
 	if (q->op == NS_OP(WATCH) || q->op == NS_OP(SESSION) || q->op == NS_OP(LIST) ||
 	    q->op == NS_OP(DELETED) || q->op == NS_OP(DELEGATE) || q->op == NS_OP(POLL) ||
@@ -168,16 +174,15 @@ static struct namespace_channel *channel_for(struct volume *v, const NsRequest *
 		return v->channel;
 	if (q->op == NS_OP(FINISH) && q->write_back && agenda_count_ending(v, 0)) /* a CLAIM follows */
 		return &v->client->batcher.patient;
-	bool is_lazy =
-		q->write_back && (q->op == NS_OP(FINISH) || (q->op == NS_OP(RELEASE) && !q->still_open));
-	return is_lazy ? &v->client->batcher.lazy : &v->client->batcher.prompt;
+	return q->write_back && (is_lazy || q->op == NS_OP(FINISH)) ? &v->client->batcher.lazy
+								    : &v->client->batcher.prompt;
 }
 
 /* Masters of the previous release may hold a format that this node does not serve. That is waited out like an outage. */
-static int call_once(struct volume *v, const NsRequest *q, unsigned timeout_ms, NsReply **ret,
+static int call_once(struct volume *v, const NsRequest *q, bool is_lazy, unsigned timeout_ms, NsReply **ret,
 		     struct err *err)
 {
-	int r = ns_call(v->format ? channel_for(v, q) : v->channel, q, timeout_ms, ret, err);
+	int r = ns_call(v->format ? channel_for(v, q, is_lazy) : v->channel, q, timeout_ms, ret, err);
 
 	if (!*ret || volume_note_format(v, *ret, err) == 0)
 		return r;
@@ -188,7 +193,7 @@ static int call_once(struct volume *v, const NsRequest *q, unsigned timeout_ms, 
 }
 
 /* A signal does not end a short outage: the caller could not tell whether its change was made. */
-static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, struct err *err)
+static int call_patiently(struct volume *v, const NsRequest *q, bool is_lazy, NsReply **ret, struct err *err)
 {
 	const struct volume_waiter *waiter = volume_current_waiter();
 	int64_t began_ns = clock_mono_ns();
@@ -200,7 +205,7 @@ static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, s
 		unsigned attempt_ms = is_long ? 2 * ATTEMPT_MS : ATTEMPT_MS,
 			 stall_ms = STALL_TIMEOUT_NS / NS_PER_MS;
 		unsigned timeout_ms = v->replaced ? REPLACED_MS : waiter ? attempt_ms : stall_ms;
-		int r = call_once(v, q, timeout_ms, ret, err);
+		int r = call_once(v, q, is_lazy, timeout_ms, ret, err);
 		if (!*ret && r == -ENOENT)
 			v->client->deleted = true;
 		if (v->replaced || v->client->unanswered)
@@ -224,16 +229,16 @@ static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, s
 }
 
 /* The masters usually have the policy already. */
-static int call_with_policy(struct volume *v, NsRequest *q, NsReply **ret, struct err *err)
+static int call_with_policy(struct volume *v, NsRequest *q, bool is_lazy, NsReply **ret, struct err *err)
 {
 	NsPolicy *omitted = q->policy && q->policy_id == volume_totals(v).policy ? TAKE(q->policy) : NULL;
-	int r = call_patiently(v, q, ret, err);
+	int r = call_patiently(v, q, is_lazy, ret, err);
 
 	if (r != -ENOKEY || !omitted)
 		return r;
 	*ret = ns_reply_free(*ret);
 	q->policy = omitted;
-	return call_patiently(v, q, ret, err);
+	return call_patiently(v, q, is_lazy, ret, err);
 }
 
 static bool may_cause_work(const NsRequest *q, const NsTotals *after)
@@ -243,7 +248,8 @@ static bool may_cause_work(const NsRequest *q, const NsTotals *after)
 	return ns_is_mutation(q) && q->op != NS_OP(SESSION);
 }
 
-static int send_once(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
+static int send_once(struct volume *v, const struct volume_once *once, NsRequest q, bool is_lazy,
+		     NsReply **ret)
 {
 	bool pooled = !once && ns_is_mutation(&q);
 	struct sender client = {0};
@@ -268,10 +274,11 @@ static int send_once(struct volume *v, const struct volume_once *once, NsRequest
 	}
 	CHECK((size_t)q.op < LENGTH(request_counts));
 	request_counts[q.op]++;
+	own_requests++;
 	if (q.op != NS_OP(WATCH))
 		q.session = lease_cache_session(&v->client->cache);
 	int64_t asked_ns = clock_boot_ns();
-	r = call_with_policy(v, &q, ret, &err);
+	r = call_with_policy(v, &q, is_lazy, ret, &err);
 	watch_note_reply(v, &q, *ret, asked_ns);
 	if (pooled)
 		return_sender(v, client);
@@ -322,7 +329,7 @@ int volume_end_synchronous(struct volume *v, uint64_t id)
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
 	return send_once(v, NULL, (NsRequest){NS_REQUEST(RETURN), .delegation = id, .synchronous = true},
-			 &reply);
+			 false, &reply);
 }
 
 /* Waits before the request is sent again to which @reply says EINPROGRESS. */
@@ -353,24 +360,35 @@ static int await_turn(struct volume *v, struct wait *w, const NsReply *reply)
 }
 
 /* A reservation ends with its operation, or expires with its node. */
-int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
+static int send_request(struct volume *v, const struct volume_once *once, NsRequest q, bool is_lazy,
+			NsReply **ret)
 {
 	int r = ns_is_mutation(&q) ? volume_learn_format(v) : 0;
 
 	*ret = NULL;
 	if (!r)
-		r = send_once(v, once, q, ret);
+		r = send_once(v, once, q, is_lazy, ret);
 	for (struct wait w = wait_begin(v, EVENT_NONE, OUTAGE_TIMEOUT_NS); r == -EINPROGRESS;) {
 		r = await_turn(v, &w, *ret);
 		*ret = ns_reply_free(*ret);
 		if (!r)
-			r = send_once(v, once, q, ret);
+			r = send_once(v, once, q, is_lazy, ret);
 	}
 	for (struct wait w = wait_begin(v, EVENT_ROOM, 0);
 	     r == -ENOSPC && volume_evicts(v) && (r = v->hooks->await_metadata(&w, &q)) == 0;) {
 		*ret = ns_reply_free(*ret);
-		r = send_once(v, once, q, ret);
+		r = send_once(v, once, q, is_lazy, ret);
 	}
 	return r == -EIO && *ret && (*ret)->n_delegations ? fail_for_delegation(v, (*ret)->delegations[0])
 							  : r;
+}
+
+int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
+{
+	return send_request(v, once, q, false, ret);
+}
+
+int volume_send_lazily(struct volume *v, NsRequest q, NsReply **ret)
+{
+	return send_request(v, NULL, q, true, ret);
 }

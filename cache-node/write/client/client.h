@@ -24,6 +24,8 @@ MUST_CHECK int client_open(struct volume *v);
 void client_close(struct volume *v);
 /* Sends a request. */
 MUST_CHECK int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret);
+/* The same for one that nobody waits for. Except in WriteThrough, it waits a few milliseconds for another to go with. */
+MUST_CHECK int volume_send_lazily(struct volume *v, NsRequest q, NsReply **ret);
 /* Sends encoded mutations once. @visit gets their replies in order, until it fails. */
 MUST_CHECK int volume_send_batch(struct volume *v, struct slice batch,
 				 int (*visit)(void *ctx, const NsReply *reply), void *ctx);

@@ -156,6 +156,15 @@ int file_prepare_write(struct volume_file *f)
 
 /* ---- returning it ---- */
 
+/* Whether anyone is likely to wait for the end of the lease. The masters give no read lease on a file that other nodes keep asking
+ * for, and those would otherwise poll for their turn. */
+static bool release_is_awaited(struct volume_file *f)
+{
+	if (f->users || f->is_draft)
+		return true;
+	return file_is_linked(f) && !lease_cache_inode_end(volume_cache(f->volume), f->id, INT64_MAX);
+}
+
 /* Without a lease of its own, it releases the one that came with an unlink. If the masters do not answer, it is called again. */
 static void release(struct volume_file *f, bool closed, bool urgent)
 {
@@ -168,12 +177,12 @@ static void release(struct volume_file *f, bool closed, bool urgent)
 	if (!lease)
 		return;
 	CLEANUP(message_free) ProtobufCMessage *openers = (void *)atomic_exchange(&f->openers, NULL);
+	const NsRequest q = {NS_REQUEST(RELEASE), .lease = lease,   .still_open = f->users != 0,
+			     .closed = closed,    .urgent = urgent, .openers = (void *)openers};
 
 	file_apply(f, FILE_LEASE_UNUSABLE);
-	if (volume_send(f->volume, NULL,
-			(NsRequest){NS_REQUEST(RELEASE), .lease = lease, .still_open = f->users != 0,
-				    .closed = closed, .urgent = urgent, .openers = (void *)openers},
-			&reply) != 0)
+	if ((release_is_awaited(f) ? volume_send(f->volume, NULL, q, &reply)
+				   : volume_send_lazily(f->volume, q, &reply)) != 0)
 		return;
 	/* A temporary file lives only as long as its lease. */
 	if (!reply->lease) {

@@ -128,7 +128,8 @@ struct volume_file {
 
 	pthread_mutex_t op; /* serializes writes and commits, and guards the fields down to `lock` */
 	_Atomic uint64_t lease;
-	bool durable; /* see volume_file_make_durable() */
+	bool durable;  /* see volume_file_make_durable() */
+	bool is_draft; /* it was created without a name, so whoever closes it has a caller to answer */
 	uint64_t sequence, committed;
 	uint64_t base_version;       /* that the uncommitted writes build on; 0: unknown */
 	bool only_appends;           /* all of those had VOLUME_APPEND */

@@ -455,7 +455,8 @@ static int open_created(struct volume *v, const NsReply *created, struct volume_
 		return -ENOMEM;
 	*ret = f;
 	LOCK_GUARD(&f->op);
-	if (!created->inode->parent)
+	f->is_draft = !created->inode->parent;
+	if (f->is_draft)
 		file_apply(f, FILE_CREATED_TEMPORARY);
 	else if (*created->path)
 		file_set_first_path(f, mem_strdup(created->path));
