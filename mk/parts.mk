@@ -102,7 +102,7 @@ $(B)/metadata/store/store_test: private WRAPS := -Xlinker --wrap=rocksdb_cache_c
 wraps_without = $(shell sed -n 's/^WRAP(\(.*\));$$/\1/p' $(filter-out %/$(1),$(wildcard cache-node/write/test_*.h)))
 WRITE_SIM_WRAPS := $(call wraps_without,test_network.h)
 FLEET_SIM_WRAPS := $(call wraps_without,test_pair.h)
-VOLUME_SIMS := $(patsubst %,$(B)/cache-node/write/%_test,simulation progress delegation adoption removals outcomes rollback rewrites kills locks previous jobs histories failover fleet scale eviction)
+VOLUME_SIMS := $(patsubst %,$(B)/cache-node/write/%_test,simulation progress delegation adoption removals puts outcomes rollback rewrites kills locks previous jobs histories failover fleet scale eviction)
 $(VOLUME_SIMS): private WRAPS := $(WRITE_SIM_WRAPS:%=-Xlinker --wrap=%)
 $(B)/cache-node/write/fleet_test: private WRAPS := $(FLEET_SIM_WRAPS:%=-Xlinker --wrap=%)
 $(B)/cache-node/write/eviction_test: private WRAPS := $(patsubst %,-Xlinker --wrap=%,$(FLEET_SIM_WRAPS) room_wait_next file_commit)

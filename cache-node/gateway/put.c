@@ -36,15 +36,28 @@ bool put_is_part(const struct mutation *m)
 	return m->part_name[0] != 0;
 }
 
+static enum tree_draft_kind kind_of_draft(const struct exchange *x)
+{
+	const struct request *r = &x->request;
+
+	if (put_is_part(x->mutation))
+		return DRAFT_PART;
+	return strcmp(r->method, "PUT") != 0 || request_header(r, "x-amz-copy-source") ||
+			       request_header(r, "if-match") || request_header(r, "if-none-match")
+		       ? DRAFT_OTHER
+		       : DRAFT_PLAIN_PUT;
+}
+
 enum s3_code put_open(struct exchange *x)
 {
 	struct mutation *m = x->mutation;
 
 	if (m->draft.file)
 		return S3_OK;
-	return writes_marker(x) ? marker_has_data(x)
-				: exchange_error(x, tree_draft_open(x->bucket.tree, x->bucket.key,
-								    put_is_part(m), &m->draft));
+	return writes_marker(x)
+		       ? marker_has_data(x)
+		       : exchange_error(x, tree_draft_open(x->bucket.tree, x->bucket.key, kind_of_draft(x),
+							   m->payload.expected_length, &m->draft));
 }
 
 enum s3_code put_append(struct exchange *x, size_t len)

@@ -13,7 +13,9 @@
 #include "common/base/mem.h"
 #include "common/manifest/name.h"
 
-#define RACE_ATTEMPTS          8
+#define RACE_ATTEMPTS 8
+#define SMALL_BYTES_MAX \
+	(64u << 10) /* what a record of the log takes; a delegation would only delay the upload of more */
 #define DEFAULT_OWNER_AND_MODE (NS_ATTR(MODE) | NS_ATTR(UID) | NS_ATTR(GID))
 
 bool tree_is_writable(const struct file_tree *t)
@@ -65,17 +67,19 @@ void tree_rights_of(const struct tree_attr *a, struct tree_rights *ret)
 
 /* ---- drafts ---- */
 
-int tree_draft_open(struct file_tree *t, const char *key, bool is_part, struct tree_draft *ret)
+int tree_draft_open(struct file_tree *t, const char *key, enum tree_draft_kind kind, uint64_t size,
+		    struct tree_draft *ret)
 {
 	NsInode attributes = {NS_INIT(inode), .mode = S_IFREG, .defaults = DEFAULT_OWNER_AND_MODE};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	const struct volume_name name = {0, kind == DRAFT_PLAIN_PUT && size <= SMALL_BYTES_MAX ? key : NULL};
 
-	int r = volume_create_file(t->volume, NULL, (struct volume_name){0}, &attributes, &reply, &ret->file);
+	int r = volume_create_file(t->volume, NULL, name, &attributes, &reply, &ret->file);
 	if (r)
 		return r;
 	ret->inode = reply->inode->id;
 	volume_file_note_path(ret->file, key);
-	if (is_part)
+	if (kind == DRAFT_PART)
 		volume_file_make_durable(ret->file);
 	return 0;
 }

@@ -27,8 +27,15 @@ struct tree_draft {
 	uint64_t inode;
 };
 
-/* Creates an empty draft for @key. One that @is_part of a multipart upload gets synced copies in every write mode. */
-MUST_CHECK int tree_draft_open(struct file_tree *t, const char *key, bool is_part, struct tree_draft *ret);
+enum tree_draft_kind {
+	DRAFT_OTHER,
+	DRAFT_PLAIN_PUT, /* it is written, and then published without a condition */
+	DRAFT_PART,      /* of a multipart upload; it gets synced copies in every write mode */
+};
+
+/* Creates an empty draft for @key, of @size bytes if that is known. */
+MUST_CHECK int tree_draft_open(struct file_tree *t, const char *key, enum tree_draft_kind kind, uint64_t size,
+			       struct tree_draft *ret);
 
 /* Writes at most VFS_READ_MAX bytes. */
 MUST_CHECK int tree_draft_write(struct tree_draft *d, uint64_t offset, const uint8_t *bytes, uint32_t len);

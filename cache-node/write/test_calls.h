@@ -159,12 +159,14 @@ static int read_file(struct volume *v, const char *path, struct text *ret)
 
 UNUSED static int put_object(struct volume *v, const char *key, const char *text, bool if_absent)
 {
+	CLEANUP(ns_reply_free) NsReply *created = NULL;
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	struct volume_object observed;
 	struct volume_file *f = NULL;
 	struct err err = {0};
 
-	int r = create_file(v, NULL, &f);
+	int r = volume_create_file(v, NULL, (struct volume_name){0, if_absent ? NULL : key},
+				   &(NsInode){NS_INIT(inode), .mode = S_IFREG | 0644}, &created, &f);
 	if (r)
 		return traced(r, "put", key, text);
 	r = append(f, text);

@@ -262,7 +262,7 @@ uint64_t volume_free_files(struct volume *v);
 /* ---- files: all users of an inode on this node share one struct volume_file ---- */
 
 /* Creates a file and opens it for writing. With name.dir 0 it is temporary: it vanishes on close, unless it was synced and
- * given a name. */
+ * given a name. A name.path is then the key at which a plain PUT will publish it, which lets a delegation answer. */
 MUST_CHECK int volume_create_file(struct volume *v, struct volume_once *once, struct volume_name name,
 				  NsInode *attributes, NsReply **ret, struct volume_file **ret_file);
 

@@ -44,6 +44,7 @@ static const struct volume_hooks hooks = {
 	.recall_delegation = delegation_recall_own,
 	.has_late_log = delegations_have_late_log,
 	.import = volume_import_small,
+	.describe = rights_describe_directory,
 	.needs_blob = warm_needs_blob,
 	.note_write = stream_note_write,
 	.free_stream = stream_free,

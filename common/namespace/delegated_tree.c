@@ -17,6 +17,7 @@
 #include "common/namespace/records/records.h"
 #include "common/namespace/sharing/sharing.h"
 #include "common/namespace/tree/tree.h"
+#include "common/namespace/unseen.h"
 
 #define BYTES_MAX         (UINT64_C(6) << 20)
 #define LEASES_MAX        65535u /* see next_lease() */
@@ -217,6 +218,19 @@ bool delegated_tree_has_lease(const struct delegated_tree *tree, uint64_t lease)
 	return has_record(tree, TABLE_LEASE, lease);
 }
 
+uint64_t delegated_tree_parent_of(const struct delegated_tree *tree, const char *path)
+{
+	struct txn t = {.view = kv_now(tree->kv)};
+	const char *slash = strrchr(path, '/');
+	size_t len = slash ? (size_t)(slash + 1 - path) : 0;
+
+	for (struct scan s = scan_table(&t, TABLE_GRANT); len && scan_next(&t, &s);)
+		if (s.value.len == len + 1 && memcmp(s.value.p, path, len) == 0 &&
+		    !delegated_tree_has_adopted(tree, key_number(&s.at, 0)))
+			return key_number(&s.at, 0);
+	return 0;
+}
+
 bool delegated_tree_is_full(const struct delegated_tree *tree)
 {
 	return (tree->made && tree->made == tree->delegation.inodes) || tree->leases == LEASES_MAX ||
@@ -257,7 +271,7 @@ static char *path_of(struct txn *t, const NsInode *n)
 {
 	struct slice top;
 
-	if (!CONTAINER_OF(t, struct local_txn, txn)->asked->path_max || n->unlinked_ns)
+	if (!CONTAINER_OF(t, struct local_txn, txn)->asked->path_max || !n->parent)
 		return NULL;
 	if (is_adopted(t, n)) {
 		top = txn_get_bytes(t, key_id(t, TABLE_GRANT, n->id));
@@ -395,6 +409,21 @@ static void require_right_to_remove(struct txn *t)
 	txn_require(t, t->delegation->adoptions, -EREMOTE);
 }
 
+/* A temporary file takes only a free name. Replacing an object that was seen in the store is an overwrite too. */
+static void run_publication(struct txn *t)
+{
+	const NsRequest *q = t->q;
+	const NsInode *n = own_inode(t, q->inode);
+
+	txn_require(t,
+		    is_made_by_delegation(t, n) && !n->parent && q->exclusive &&
+			    (!q->replaceable || ns_is_unseen(q->replaceable)),
+		    -EREMOTE);
+	require_free(t, q->to_inode, q->to_path, n->mode);
+	ns_op_rename(t);
+	t->reply.to_path = check_new_path(t, t->reply.inode);
+}
+
 static void run_rename(struct txn *t)
 {
 	const NsRequest *q = t->q;
@@ -420,16 +449,17 @@ static void run_mutation(struct txn *t)
 	t->q = q;
 	txn_require(t,
 		    q->write_back && !q->urgent && !q->prefixes && !q->error && !q->few_copies &&
-			    !q->commit && !q->replaceable && !q->n_changes,
+			    !q->commit && !q->n_changes && (!q->replaceable || !*q->path),
 		    -EREMOTE);
 	switch (q->op) {
 	case NS_OP(CREATE):
-		require_free(t, q->inode, q->path, q->attributes->mode);
+		if (q->inode)
+			require_free(t, q->inode, q->path, q->attributes->mode);
 		ns_op_create(t);
-		t->reply.path = check_new_path(t, t->reply.inode);
+		t->reply.path = q->inode ? check_new_path(t, t->reply.inode) : NULL;
 		break;
 	case NS_OP(RENAME):
-		run_rename(t);
+		(*q->path ? run_rename : run_publication)(t);
 		break;
 	case NS_OP(REMOVE):
 		require_right_to_remove(t);
@@ -509,6 +539,19 @@ static void add_conditions(struct delegated_tree *tree, NsRequest *q, NsInode *f
 		q->expected_source = named;
 }
 
+/* A PUT names its key from the root. Its record names the directory, since the delegation does not cover those above. */
+static void address_by_directory(const struct delegated_tree *tree, NsRequest *q)
+{
+	bool is_plain_put = q->op == NS_OP(RENAME) && !q->path && q->prefixes && q->to_inode == NS_ROOT;
+	uint64_t dir = is_plain_put ? delegated_tree_parent_of(tree, q->to_path) : 0;
+
+	if (!dir)
+		return;
+	q->to_inode = dir;
+	q->to_path = strrchr(q->to_path, '/') + 1;
+	q->prefixes = false;
+}
+
 NsReply *delegated_tree_apply(struct delegated_tree *tree, NsRequest q,
 			      uint8_t ret_record[DELEGATED_REQUEST_MAX], size_t *ret_len)
 {
@@ -521,6 +564,7 @@ NsReply *delegated_tree_apply(struct delegated_tree *tree, NsRequest q,
 		return NULL;
 	q.delegation = tree->delegation.id;
 	q.attributes = &attributes;
+	address_by_directory(tree, &q);
 	add_conditions(tree, &q, found);
 	if (q.op == NS_OP(ACQUIRE) || q.op == NS_OP(COMMIT) ||
 	    q.op == NS_OP(RELEASE)) /* repeating them is harmless */

@@ -33,6 +33,9 @@ bool delegated_tree_has_stored_file(const struct delegated_tree *tree, uint64_t 
 bool delegated_tree_has_adopted(const struct delegated_tree *tree, uint64_t id);
 bool delegated_tree_has_lease(const struct delegated_tree *tree, uint64_t lease);
 
+/* The granted directory in which the last name of @path lies, or 0. @path begins at the root. */
+uint64_t delegated_tree_parent_of(const struct delegated_tree *tree, const char *path);
+
 /* The reply to a query, which the caller frees; NULL if the masters have to answer. */
 MUST_CHECK NsReply *delegated_tree_query(struct delegated_tree *tree, const NsRequest *q);
 

@@ -59,6 +59,21 @@ def answer(connection):
         return response.read().decode().partition("<Code>")[2].partition("<")[0] or response.status
 
 
+def test_a_burst_of_small_puts_needs_few_calls_and_survives_a_kill(origin, instance):
+    origin.put("out/old", b"old")
+    s3 = serve(instance, writable(origin, "WriteBack"))
+    bodies = {f"out/{i}": DATA[:i * 100] for i in range(200)}
+    etags = {key: put(s3, key, body, Metadata={"key": key}) for key, body in bodies.items()}
+    assert instance.metric("larder_namespace_requests_total", operation="RENAME") < len(bodies) / 2
+    instance.kill_worker()
+    assert files_of(instance.mount) == bodies | {"out/old": b"old"}
+    flush(instance)
+    assert files_of(origin.root / "bucket") == bodies | {"out/old": b"old"}
+    for key in ("out/0", "out/199"):
+        head = s3.head_object(Bucket="data", Key=key)
+        assert (head["ETag"], head["Metadata"]["key"]) == (etags[key], key)
+
+
 @pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
 def test_gateway_mount_and_store_agree(origin, instance, mode):
     origin.put("old/f", b"old")

@@ -60,6 +60,8 @@ struct volume_hooks {
 	bool (*has_late_log)(struct volume *v);
 	/* As volume_import_small(). */
 	int (*import)(struct volume *v, uint64_t dir, bool required, size_t entries_max);
+	/* As rights_describe_directory(). */
+	int (*describe)(struct volume *v, uint64_t dir);
 	/* Whether a blob that no file refers to is still being read. */
 	bool (*needs_blob)(struct blob_id id);
 	/* As stream_note_write() and stream_free(). */

@@ -2,6 +2,7 @@
  * Decides when a delegation pays, and asks for it. Nothing here can fail a request, which then goes to the masters.
  */
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "cache-node/write/delegation/private.h"
@@ -269,16 +270,15 @@ static bool may_adopt(struct volume *v)
 
 /* ---- for new names ---- */
 
-/* GRANT_KINDS if @dir cannot be granted. The kernel has just looked it up, so it is cached unless it was delegated, or other
+/* GRANT_KINDS if @dir cannot be granted. The kernel has just looked it up, so it is @known unless it was delegated, or other
  * nodes keep changing it. */
-static enum grant_kind kind_for(struct volume *v, uint64_t dir)
+static enum grant_kind kind_for(struct volume *v, uint64_t dir, const NsReply *known)
 {
 	struct volume_delegations *all = v->delegations;
-	CLEANUP(ns_reply_free) NsReply *known = lease_cache_inode(volume_cache(v), dir, false);
 
 	if (!known)
 		return dir == all->existing_dir ? GRANT_EXISTING : GRANT_OWN;
-	if (known->inode->entries > NS_DELEGATED_NAMES_MAX || known->inode->rights_unknown)
+	if (known->inode->entries > NS_DELEGATED_NAMES_MAX)
 		return GRANT_KINDS;
 	if (known->inode->maker == ns_maker(volume_node(v)))
 		return GRANT_OWN;
@@ -286,21 +286,61 @@ static enum grant_kind kind_for(struct volume *v, uint64_t dir)
 	return GRANT_EXISTING;
 }
 
-/* GRANT_KINDS if nothing is to be asked for. Every new name counts for the node's own directories, which may follow a mkdir. */
-static enum grant_kind wanted_for_create(struct volume *v, uint64_t dir, bool adopts)
+/* GRANT_KINDS if nothing is to be asked for. Every new name counts for the node's own directories, which may follow a mkdir.
+ * After a miss, a change by another node ends the burst, so nodes that take turns stay with the masters. */
+static enum grant_kind wanted_for_create(struct volume *v, uint64_t dir, const NsReply *known, bool adopts)
 {
 	struct volume_delegations *all = v->delegations;
 
 	LOCK_GUARD(&all->lock);
 	const struct delegation *d = all->current;
 	bool is_covered = d && delegated_tree_has(d->tree, dir);
-	enum grant_kind kind = !is_covered                                                  ? kind_for(v, dir)
+	enum grant_kind kind = !is_covered ? kind_for(v, dir, known)
 			       : d->has_kind[GRANT_EXISTING] || d->has_kind[GRANT_REMOVALS] ? GRANT_EXISTING
 											    : GRANT_OWN;
+
+	if (!is_covered && !known && all->demands[kind].misses)
+		all->demands[kind].requests.count = 0;
 	bool wants_own = pays(v, GRANT_OWN);
 	bool is_wanted = kind == GRANT_EXISTING ? pays(v, kind) && adopts : wants_own;
 
 	return is_wanted && !is_covered ? kind : GRANT_KINDS;
+}
+
+/* The directory in which @key would be a new name, as far as the holder and the read leases know; else 0. */
+static uint64_t directory_for_key(struct volume *v, const char *key)
+{
+	LOCK_GUARD(&v->delegations->lock);
+	const struct delegation *d = v->delegations->current;
+	uint64_t dir = d ? delegated_tree_parent_of(d->tree, key) : 0, found;
+	char name[NS_NAME_MAX + 1];
+
+	if (dir)
+		return dir;
+	dir = NS_ROOT;
+	for (size_t len; dir && key[len = strcspn(key, "/")]; key += len + 1) {
+		(void)snprintf(name, sizeof name, "%.*s", (int)len, key);
+		dir = lease_cache_last_name(volume_cache(v), dir, name);
+	}
+	return dir > NS_UPLOADS && !(lease_cache_name(volume_cache(v), dir, key, &found) && found) ? dir : 0;
+}
+
+static void consider_create(struct volume *v, const NsRequest *q)
+{
+	bool adopts = may_adopt(v);
+	uint64_t dir = q->inode ? q->inode : adopts ? directory_for_key(v, q->path) : 0;
+
+	if (!dir)
+		return;
+	CLEANUP(ns_reply_free) NsReply *known = lease_cache_inode(volume_cache(v), dir, false);
+	enum grant_kind kind = wanted_for_create(v, dir, known, adopts);
+	bool lacks_rights = known && known->inode->rights_unknown;
+
+	if (kind == GRANT_KINDS || (lacks_rights && q->inode))
+		return;
+	if (lacks_rights) /* no kernel has asked for them. After a failure the grant is refused, which is a miss */
+		(void)v->hooks->describe(v, dir);
+	obtain(v, (struct wanted_grant){dir, .kind = kind});
 }
 
 /* ---- for removals and renames ---- */
@@ -375,14 +415,10 @@ void delegation_consider(struct volume *v, const NsRequest *q)
 {
 	if (!may_delegate(v))
 		return;
-	if (q->op == NS_OP(CREATE)) {
-		enum grant_kind kind = wanted_for_create(v, q->inode, may_adopt(v));
-
-		if (kind != GRANT_KINDS)
-			obtain(v, (struct wanted_grant){q->inode, .kind = kind});
-	} else if (may_adopt(v) && wants_removals(v, q)) {
+	if (q->op == NS_OP(CREATE))
+		consider_create(v, q);
+	else if (may_adopt(v) && wants_removals(v, q))
 		(q->directory ? consider_rmdir : consider_unlink_or_rename)(v, q);
-	}
 }
 
 /* ---- for busy files ---- */

@@ -153,6 +153,12 @@ static bool changes_names(const NsRequest *q)
 	return q->op == NS_OP(CREATE) || q->op == NS_OP(REMOVE) || q->op == NS_OP(RENAME);
 }
 
+/* A temporary file that is to be published at q->path. */
+static bool creates_draft(const NsRequest *q)
+{
+	return q->op == NS_OP(CREATE) && !q->inode && q->path;
+}
+
 /* Fills in @r and @entry if it returns a reply. */
 static NsReply *apply(struct delegation *d, NsRequest q, struct record *r, NsLogRecord *entry)
 {
@@ -335,6 +341,9 @@ NsReply *delegation_inode(struct volume *v, uint64_t id)
 static bool may_apply(struct delegation *d, const NsRequest *q)
 {
 	LOCK_GUARD(&d->volume->delegations->lock);
+	if (creates_draft(q))
+		return !q->filler && ns_format_has(q->format, NS_ADOPTIONS) &&
+		       delegated_tree_parent_of(d->tree, q->path);
 	return !q->filler && !is_about_locks(q) &&
 	       (owns_lease(d, q->lease) || delegated_tree_has(d->tree, q->inode));
 }
@@ -353,7 +362,8 @@ int delegation_answer(struct volume *v, const NsRequest *q, bool is_repeated, Ns
 	if (!is_about_files(q))
 		return 0;
 	int r = await(v, has_recovered, v->delegations);
-	if (!r && changes_names(q) && q->inode > NS_UPLOADS && !q->prefixes && !is_repeated)
+	if (!r && changes_names(q) && (q->inode > NS_UPLOADS || creates_draft(q)) && !q->prefixes &&
+	    !is_repeated)
 		delegation_consider(v, q);
 	CLEANUP(delegation_unref) struct delegation *d = r ? NULL : current_of(v);
 	if (!d)

@@ -289,6 +289,11 @@ MUST_CHECK int journals_open(struct volume *v);
 uint64_t journals_slot_inode(struct volume *v, unsigned index);
 uint64_t file_journal_inode(const char *name); /* 0 if that is no journal's name */
 
+/* ---- size_limit.c ---- */
+
+/* Whether a directory of the volume has a size limit. It may ask the masters. */
+bool size_limits_exist(struct volume *v);
+
 /* ---- whole.c ---- */
 
 /* Before a file of a Cache volume is opened. -ESTALE if its data or its writer is lost; it then has no name any more. */

@@ -54,7 +54,7 @@ static int get_inode(struct volume *v, uint64_t id, NsReply **ret)
 /* ---- finding the limit ---- */
 
 /* Whether the volume may have limits. Without any, that costs one request every REMEMBER_NS. */
-static bool has_limits(struct volume *v)
+bool size_limits_exist(struct volume *v)
 {
 	CLEANUP(ns_reply_free) NsReply *root = NULL;
 
@@ -227,7 +227,7 @@ int size_limit_charge(struct volume_file *f, uint64_t offset, uint64_t len)
 {
 	struct usage usage = {0};
 
-	if (!has_limits(f->volume) || file_load(f) != 0)
+	if (!size_limits_exist(f->volume) || file_load(f) != 0)
 		return 0;
 	CLEANUP(content_unref) struct content *c = file_content(f);
 	if (!c)
@@ -244,7 +244,7 @@ int size_limit_charge(struct volume_file *f, uint64_t offset, uint64_t len)
 /* Of the nearest directory with a limit at or above @inode. False if there is none, or it cannot be measured. */
 static bool find_usage(struct volume *v, uint64_t inode, struct usage *ret)
 {
-	uint64_t dir = has_limits(v) ? find_limited(v, inode) : 0;
+	uint64_t dir = size_limits_exist(v) ? find_limited(v, inode) : 0;
 
 	return dir && charge(v, dir, 0, ret) == 0;
 }
@@ -325,5 +325,5 @@ int size_limit_set(struct volume *v, const NsInode *dir, const char *id, uint64_
 		r = set_headers(v, dir, id, MAX(kept, bytes), tenant);
 	forget(v, dir->id);
 	/* A directory joins its account when it is measured, which empty files would never cause. */
-	return r || !*tenant || !has_limits(v) ? r : charge(v, dir->id, 0, &usage);
+	return r || !*tenant || !size_limits_exist(v) ? r : charge(v, dir->id, 0, &usage);
 }

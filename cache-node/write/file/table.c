@@ -475,9 +475,11 @@ static int open_created(struct volume *v, const NsReply *created, struct volume_
 int volume_create_file(struct volume *v, struct volume_once *once, struct volume_name name,
 		       NsInode *attributes, NsReply **ret, struct volume_file **ret_file)
 {
-	const NsRequest q = {NS_REQUEST(CREATE), .inode = name.dir, .path = ns_text(name.path),
+	/* The limits of a tenant apply when a temporary file gets its name, and only the masters check them then. */
+	const char *path = name.dir || (name.path && !size_limits_exist(v)) ? name.path : NULL;
+	const NsRequest q = {NS_REQUEST(CREATE), .inode = name.dir, .path = ns_text(path),
 			     .attributes = attributes, .lease = random_id()};
-	int r = volume_check_new_path(v, name.path);
+	int r = name.dir ? volume_check_new_path(v, path) : 0;
 
 	*ret = NULL;
 	if (r || (r = holds_register(v)) != 0 || (r = volume_call(v, once, q, ret)) != 0)

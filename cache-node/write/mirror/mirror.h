@@ -131,6 +131,8 @@ void rights_yield_to_original(const NsInode *n, struct send_attributes *a);
 /* Has the namespace learn those of @n, and of the entries that are likely to be looked up next. After a success the caller
  * looks again, since the name may have changed or gone. -ENOENT: its object is gone. -EACCES: the store refuses. */
 MUST_CHECK int rights_describe(struct volume *v, const NsInode *n);
+/* Has the namespace learn the mode and owner of @dir from its marker, unless it knows them. */
+MUST_CHECK int rights_describe_directory(struct volume *v, uint64_t dir);
 /* -EOPNOTSUPP if @inode is shown as a file but stored as a symbolic link, which a new mode would destroy. May ask the store. */
 MUST_CHECK int rights_check_chmod(struct volume *v, uint64_t inode);
 

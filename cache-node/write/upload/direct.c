@@ -563,7 +563,9 @@ NsObject *volume_observe_for_put(struct volume *v, const char *path, uint64_t in
 	if (!ns_format_has(v->format, NS_KEPT_WINNERS) || volume_spec(v)->write.exclusive ||
 	    !store_enforces_conditions(v))
 		return volume_observe(v, path, buffer);
-	int r = mirror_lookup(v, NULL, NS_ROOT, path, &known); /* refreshes an expired listing */
+	/* That refreshes an expired listing. A delegation ends before the listings of its directories expire. */
+	CLEANUP(ns_reply_free) NsReply *delegated = delegation_inode(v, inode);
+	int r = delegated ? 0 : mirror_lookup(v, NULL, NS_ROOT, path, &known);
 	if (r && r != -ENOENT)
 		return volume_observe(v, path, buffer);
 	buffer->message = ns_unseen_object(inode);

@@ -16,7 +16,10 @@ static bool is_claim(const struct txn *t, const NsInode *n)
 /* An S3 client sees only files and directories. */
 static void check_source_key(struct txn *t)
 {
-	const NsInode *e = t->q->expected_source, *n = tree_resolve(t, t->q->inode, t->q->path, false).found;
+	const NsInode *e = t->q->expected_source;
+	const NsInode *n = txn_has(t, NS_ADOPTIONS) && t->delegation && !*t->q->path
+				   ? inode_get(t, t->q->inode)
+				   : tree_resolve(t, t->q->inode, t->q->path, false).found;
 
 	txn_require(t, n && (e->mode ? (n->mode & S_IFMT) == e->mode : S_ISREG(n->mode) || S_ISDIR(n->mode)),
 		    -ENOENT);
