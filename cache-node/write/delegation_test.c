@@ -615,14 +615,17 @@ static void creates_in_turn(void)
 	for (unsigned i = 0; i < NODES; i++)
 		enter(i)->all->config.burst_files = VOLUME_BURST_FILES;
 	uint64_t returns = 0;
+	NsInode dir;
 
 	for (unsigned i = 0; i < FILES_MAX; i++) {
-		must(find(enter(i % NODES), "out", &(NsInode){NS_INIT(inode)}));
+		must(find(enter(i % NODES), "out", &dir));
+		require(i < 10 || !lease_cache_inode_end(volume_cache(enter(i % NODES)), dir.id, INT64_MAX),
+			"the directory is leased again at turn %u", i);
 		must(write_new(enter(i % NODES), path_of(i).s, ""));
-		fiber_sleep(10 * NS_PER_MS);
+		fiber_sleep(20 * NS_PER_MS);
 	}
 	volumes_count_requests(count_returns, &returns);
-	require(returns <= NODES, "%" PRIu64 " delegations", returns);
+	require(!returns, "%" PRIu64 " delegations", returns);
 }
 
 #define GUEST_SCENARIO(name, scenario, count) \

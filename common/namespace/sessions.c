@@ -86,7 +86,7 @@ struct sessions {
 	struct list datasets, buckets[DATASET_BUCKETS];
 	/* A key that is revoked again and again is not worth a lease. */
 	struct contended {
-		uint64_t key;
+		uint64_t key, node; /* that has last changed it */
 		int64_t revoked_ns;
 		bool repeatedly;
 	} contended[CONTENDED_SLOTS];
@@ -332,11 +332,12 @@ uint64_t sessions_progress(const struct sessions *s)
 
 /* ---- revoking and granting ---- */
 
-static void note_revocation(struct sessions *s, uint64_t key)
+static void note_revocation(struct sessions *s, uint64_t key, uint64_t node)
 {
 	struct contended *c = &s->contended[key % CONTENDED_SLOTS];
 
-	*c = (struct contended){key, s->now_ns, c->key == key && s->now_ns - c->revoked_ns < CONTENDED_NS};
+	*c = (struct contended){key, node, s->now_ns,
+				c->key == key && s->now_ns - c->revoked_ns < CONTENDED_NS};
 }
 
 static bool is_contended(const struct sessions *s, uint64_t key)
@@ -359,8 +360,12 @@ static bool revoke_key(const struct observation *o, const struct txn_item *chang
 		send_notice(o->all, d, &d->items[i], &changed->item);
 		any = true;
 	}
-	if (any && !changed->item.is_early)
-		note_revocation(o->all, changed->key);
+	/* Nodes that take turns keep it contended, although none has a lease to lose. */
+	bool is_next_turn = is_contended(o->all, changed->key) &&
+			    o->all->contended[changed->key % CONTENDED_SLOTS].node != o->wait->node;
+
+	if ((any || is_next_turn) && !changed->item.is_early)
+		note_revocation(o->all, changed->key, o->wait->node);
 	return any;
 }
 

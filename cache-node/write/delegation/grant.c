@@ -23,6 +23,7 @@ static void note_outcome(struct delegation_demand *demand, const struct delegati
 	bool is_miss = was_idle || (was_recalled && clock_boot_ns() - d->began_ns < NS_PER_S);
 
 	demand->misses = is_miss ? MIN(demand->misses + 1, MISSES_MAX) : 0;
+	demand->has_paid = !is_miss;
 	if (is_miss || was_recalled)
 		demand->requests.count = 0;
 	if (was_recalled)
@@ -56,8 +57,10 @@ void delegation_note_end(struct delegation *d)
 /* Counts a request. Returns whether more than @least have come in quick succession, or more after misses. */
 static bool is_burst(struct delegation_demand *demand, unsigned least)
 {
-	if (clock_mono_ns() - demand->requests.last_ns > NS_PER_S)
+	if (clock_mono_ns() - demand->requests.last_ns > NS_PER_S) {
 		demand->misses = 0;
+		demand->has_paid = false;
+	}
 	return write_burst_add(&demand->requests) > least << demand->misses &&
 	       clock_mono_ns() - demand->recalled_ns >= PAUSE_NS << demand->misses;
 }
@@ -287,7 +290,7 @@ static enum grant_kind kind_for(struct volume *v, uint64_t dir, const NsReply *k
 }
 
 /* GRANT_KINDS if nothing is to be asked for. Every new name counts for the node's own directories, which may follow a mkdir.
- * After a miss, a change by another node ends the burst, so nodes that take turns stay with the masters. */
+ * Nodes that take turns get no read lease on their directory, and stay with the masters. One that was merely looked at goes on. */
 static enum grant_kind wanted_for_create(struct volume *v, uint64_t dir, const NsReply *known, bool adopts)
 {
 	struct volume_delegations *all = v->delegations;
@@ -299,7 +302,7 @@ static enum grant_kind wanted_for_create(struct volume *v, uint64_t dir, const N
 			       : d->has_kind[GRANT_EXISTING] || d->has_kind[GRANT_REMOVALS] ? GRANT_EXISTING
 											    : GRANT_OWN;
 
-	if (!is_covered && !known && all->demands[kind].misses)
+	if (!is_covered && !known && !all->demands[kind].has_paid)
 		all->demands[kind].requests.count = 0;
 	bool wants_own = pays(v, GRANT_OWN);
 	bool is_wanted = kind == GRANT_EXISTING ? pays(v, kind) && adopts : wants_own;

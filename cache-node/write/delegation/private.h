@@ -64,6 +64,7 @@ struct delegation {
 struct delegation_demand {
 	struct write_burst requests; /* changes of names, or commits */
 	unsigned misses;             /* delegations in a row that were not worth their cost */
+	bool has_paid;               /* the last one of this burst was */
 	int64_t recalled_ns;
 };
 
