@@ -107,6 +107,64 @@ static void put_outlives_its_log(void)
 		"an object was published without its data");
 }
 
+static struct volume_file *begin_put(const char *key, uint64_t *ret_delegation)
+{
+	CLEANUP(ns_reply_free) NsReply *created = NULL;
+	struct volume_file *f = NULL;
+
+	must(volume_create_file(enter(0), NULL, (struct volume_name){0, key},
+				&(NsInode){NS_INIT(inode), .mode = S_IFREG | 0644}, &created, &f));
+	require(created->answered_by, "nothing was delegated");
+	*ret_delegation = created->answered_by;
+	return f;
+}
+
+static int publish(struct volume_file *f, const char *key)
+{
+	return change(enter(0), (NsRequest){NS_REQUEST(RENAME), .inode = file_id(f), .to_inode = NS_ROOT,
+					    .to_path = ns_text(key), .prefixes = true});
+}
+
+/* An acknowledged PUT is only in a log that is given up. The masters may have its CREATE. */
+static void acknowledged_put_is_canceled(void)
+{
+	bool is_put_again = below(2);
+	uint64_t delegation;
+
+	job.is_guest = job.puts = true;
+	start(1);
+	world.one_lost_reply_in = UINT64_MAX;
+	write_burst_and_stop();
+	struct volume_file *f = begin_put("out/late", &delegation);
+
+	fiber_sleep(below(2) ? NS_PER_S / 2 : 0);
+	world.nodes[0].cut_off_until_ns = fibers.now_ns + 25 * NS_PER_S;
+	must(append(f, "late"));
+	must(volume_sync(f));
+	must(publish(f, "out/late"));
+	volume_close(f, true);
+	require(fibers.now_ns < world.nodes[0].cut_off_until_ns, "the PUT has waited for the masters");
+	fibers.current->group = 0;
+	fiber_sleep(20 * NS_PER_S);
+	(void)ns_reply_free(
+		ask_replica((NsRequest){NS_REQUEST(RETURN), .delegation = delegation, .exclusive = true}));
+	if (is_put_again)
+		must(put_object(enter(1), "out/late", "newer", false));
+	if (below(2))
+		power_cut(1);
+	fibers.current->group = 0;
+	fiber_sleep(120 * NS_PER_S);
+
+	if (is_put_again)
+		require_reads(0, "out/late", "newer");
+	else
+		require(find(enter(0), "out/late", &(NsInode){NS_INIT(inode)}) == -ENOENT,
+			"a canceled PUT has appeared");
+	require(is_put_again ? is_stored("out/late", "newer") : !object_at("out/late"),
+		"a canceled PUT has changed the store");
+	require(has_orphan("late"), "the data of a canceled PUT is no orphan");
+}
+
 #define PUT_SCENARIO(name, scenario, count) \
 	static void name##_with_puts(void)  \
 	{                                   \
@@ -120,6 +178,7 @@ SCENARIO(a_burst_of_puts_needs_few_calls, burst_of_puts, SCHEDULES / 15)
 SCENARIO(a_single_put_releases_its_file_at_once, single_put, 1)
 SCENARIO(an_abandoned_put_leaves_nothing, put_is_abandoned, SCHEDULES / 15)
 SCENARIO(a_put_fails_if_its_log_was_given_up, put_outlives_its_log, SCHEDULES / 15)
+SCENARIO(a_canceled_put_leaves_only_an_orphan, acknowledged_put_is_canceled, SCHEDULES / 15)
 PUT_SCENARIO(another_node_sees_each_put, second_node_looks, SCHEDULES / 15)
 PUT_SCENARIO(puts_survive_faults, faults_during_burst, SCHEDULES / 5)
 PUT_SCENARIO(puts_survive_their_node, holder_never_returns, SCHEDULES / 7)
@@ -136,6 +195,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_single_put_releases_its_file_at_once),
 		cmocka_unit_test(an_abandoned_put_leaves_nothing),
 		cmocka_unit_test(a_put_fails_if_its_log_was_given_up),
+		cmocka_unit_test(a_canceled_put_leaves_only_an_orphan),
 		cmocka_unit_test(another_node_sees_each_put),
 		cmocka_unit_test(puts_survive_faults),
 		cmocka_unit_test(puts_survive_their_node),
