@@ -165,6 +165,45 @@ static void acknowledged_put_is_canceled(void)
 	require(has_orphan("late"), "the data of a canceled PUT is no orphan");
 }
 
+static void *publish_late(void *file)
+{
+	must(publish(file, "out/late"));
+	volume_close(file, true);
+	return NULL;
+}
+
+/* Only the holder has the RENAME when its replica takes over, and another node then renames the directory. */
+static void directory_moves_before_late_put(void)
+{
+	NsInode n;
+
+	job.is_guest = below(2);
+	job.puts = true;
+	start(2);
+	world.one_lost_reply_in = UINT64_MAX;
+	write_burst_and_stop();
+	struct volume_file *f = begin_put("out/late", &(uint64_t){0});
+
+	must(append(f, "late"));
+	must(volume_sync(f));
+	fibers.current->group = 0;
+	world.nodes[0].cut_off_until_ns = fibers.now_ns + 9 * NS_PER_S + (int64_t)below(5 * NS_PER_S);
+	world.nodes[1].is_away = true;
+	struct fiber *client = fiber_start(1, publish_late, f);
+
+	fiber_sleep(NS_PER_S);
+	world.nodes[1].is_away = false;
+	must(rename_path(enter(1), "out", "done"));
+	require(find(enter(1), "done/late", &n) == -ENOENT, "the replica had the RENAME");
+	fiber_join(client);
+	require(find(enter(1), "done/late", &n) == -ENOENT, "the PUT has landed on another key");
+	require_reads(1, "out/late", "late");
+	memset(job.acknowledged, 0, sizeof job.acknowledged);
+	flush_and_verify();
+	require(is_stored("out/late", "late") && count_objects("late") == 1,
+		"the PUT is not stored at its key");
+}
+
 #define PUT_SCENARIO(name, scenario, count) \
 	static void name##_with_puts(void)  \
 	{                                   \
@@ -179,6 +218,7 @@ SCENARIO(a_single_put_releases_its_file_at_once, single_put, 1)
 SCENARIO(an_abandoned_put_leaves_nothing, put_is_abandoned, SCHEDULES / 15)
 SCENARIO(a_put_fails_if_its_log_was_given_up, put_outlives_its_log, SCHEDULES / 15)
 SCENARIO(a_canceled_put_leaves_only_an_orphan, acknowledged_put_is_canceled, SCHEDULES / 15)
+SCENARIO(a_late_put_keeps_its_key, directory_moves_before_late_put, SCHEDULES / 15)
 PUT_SCENARIO(another_node_sees_each_put, second_node_looks, SCHEDULES / 15)
 PUT_SCENARIO(puts_survive_faults, faults_during_burst, SCHEDULES / 5)
 PUT_SCENARIO(puts_survive_their_node, holder_never_returns, SCHEDULES / 7)
@@ -196,6 +236,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(an_abandoned_put_leaves_nothing),
 		cmocka_unit_test(a_put_fails_if_its_log_was_given_up),
 		cmocka_unit_test(a_canceled_put_leaves_only_an_orphan),
+		cmocka_unit_test(a_late_put_keeps_its_key),
 		cmocka_unit_test(another_node_sees_each_put),
 		cmocka_unit_test(puts_survive_faults),
 		cmocka_unit_test(puts_survive_their_node),

@@ -13,12 +13,21 @@ static bool is_claim(const struct txn *t, const NsInode *n)
 	return n && S_ISDIR(n->mode) && (n->is_scope || tree_has_own_headers(t, n));
 }
 
+/* The temporary file that a record publishes. The record names only its directory, which may have another path after a takeover.
+ * Its caller is then still waiting, and repeats the request with the whole key. */
+static const NsInode *file_of_logged_put(struct txn *t)
+{
+	txn_require(t, is_delegated_request(t) || t->totals->directory_moved_ns < t->delegation->granted_ns,
+		    -ECANCELED);
+	return inode_get(t, t->q->inode);
+}
+
 /* An S3 client sees only files and directories. */
 static void check_source_key(struct txn *t)
 {
 	const NsInode *e = t->q->expected_source;
 	const NsInode *n = txn_has(t, NS_ADOPTIONS) && t->delegation && !*t->q->path
-				   ? inode_get(t, t->q->inode)
+				   ? file_of_logged_put(t)
 				   : tree_resolve(t, t->q->inode, t->q->path, false).found;
 
 	txn_require(t, n && (e->mode ? (n->mode & S_IFMT) == e->mode : S_ISREG(n->mode) || S_ISDIR(n->mode)),
