@@ -5,6 +5,7 @@
 #include "cache-node/snapshot/versions_at.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
+#include "common/dataset/assign.h"
 
 #define COMMIT_FILES_MAX 100000u
 #define EXTRAS_MAX       1000u /* entries that only the target has, after which it is not searched for more */
@@ -121,6 +122,20 @@ bool copy_is_commit_file(struct copy_job *j, const struct snapshot_entry *e)
 
 /* ---- comparing ---- */
 
+struct plan {
+	struct copy_job *job;
+	struct dataset_list extras; /* paths in the target that the comparison has not found */
+	struct path_map
+		in_origin; /* the same by their paths in the origin; the value says whether that has them */
+};
+
+/* For CLEANUP(plan). */
+static void cleanup_plan(struct plan *p)
+{
+	dataset_list_done(&p->extras);
+	path_map_done(&p->in_origin);
+}
+
 static bool merges(const struct copy_job *j)
 {
 	return j->spec->merge || j->spec->fill;
@@ -184,25 +199,25 @@ static int start_comparison(void *job, const struct copy_item *item)
 }
 
 /* The absence of a file has a meaning too: an old write-ahead log damages a newer database, and a newer one an old database. */
-static int find_extra(void *job, const struct tree_attr *a)
+static int find_extra(void *plan, const struct tree_attr *a)
 {
-	struct copy_job *j = job;
+	struct plan *p = plan;
+	struct copy_job *j = p->job;
 	char path[VFS_PATH_MAX + 1];
-	struct err why = {0};
 	int r = file_queue_poll(j->queue, j->err);
-	unsigned flags = copy_origin_path(j, a->e.path, path) ? copy_known(j, path).flags : 0;
+	bool fits = copy_origin_path(j, a->e.path, path);
+	unsigned flags = fits ? copy_known(j, path).flags : 0;
 
 	if (r || flags || versions_hide_key(a->e.path, a->e.path_len))
 		return r ? r : flags & KNOWN_EXISTS ? TREE_DESCEND : 0;
-	copy_note_failure(j, path,
-			  err_set(&why, -EEXIST, "/%.300s exists, and is not among the files to %s",
-				  a->e.path, j->is_restore ? "restore" : "copy"),
-			  &why);
-	return ++j->conflicts < EXTRAS_MAX ? 0 : -E2BIG;
+	if (fits && !path_map_add(&p->in_origin, path, strlen(path)))
+		return -ENOMEM;
+	return dataset_list_add(&p->extras, a->e.path, EXTRAS_MAX);
 }
 
-static int compare_target(struct copy_job *j)
+static int compare_target(struct plan *p)
 {
+	struct copy_job *j = p->job;
 	const char *top = copy_origin_top(j->origin);
 	char to[VFS_PATH_MAX + 1];
 	struct err why = {0};
@@ -211,8 +226,31 @@ static int compare_target(struct copy_job *j)
 	if (r || merges(j) || !j->origin->is_directory || !(copy_known(j, top).flags & KNOWN_EXISTS) ||
 	    !copy_target_path(j, top, to))
 		return r;
-	r = tree_walk(j->tree, to, find_extra, j, &why);
+	r = tree_walk(j->tree, to, find_extra, p, &why);
 	return !r || r == -E2BIG ? 0 : err_copy(j->err, r, &why);
+}
+
+/* One that the origin has too has arrived since the comparison, as the last files of a canceled run do. Its copy compares it. */
+static int report_extras(const struct plan *p)
+{
+	struct copy_job *j = p->job;
+
+	for (size_t i = 0; i < p->extras.count; i++) {
+		char path[VFS_PATH_MAX + 1];
+		struct err why = {0};
+
+		if (copy_origin_path(j, p->extras.items[i], path) &&
+		    path_map_find(&p->in_origin, path, strlen(path))->value)
+			continue;
+		copy_note_failure(j, path,
+				  err_set(&why, -EEXIST, "/%.300s exists, and is not among the files to %s",
+					  p->extras.items[i], j->is_restore ? "restore" : "copy"),
+				  &why);
+		j->conflicts++;
+	}
+	return p->extras.count < EXTRAS_MAX || j->conflicts
+		       ? 0
+		       : err_set(j->err, -EBUSY, "something else is writing these files to /%.300s", j->to);
 }
 
 /* ---- counting ---- */
@@ -258,12 +296,16 @@ static void count_missing(struct copy_job *j, const struct copy_item *item)
 		j->queue->keys_dropped++;
 }
 
-static int count_entry(void *job, const struct copy_item *item)
+static int count_entry(void *plan, const struct copy_item *item)
 {
-	struct copy_job *j = job;
+	struct plan *p = plan;
+	struct copy_job *j = p->job;
 	const struct snapshot_entry *e = item->entry;
+	struct path_slot *extra = path_map_find(&p->in_origin, e->path, strlen(e->path));
 	int r = file_queue_poll(j->queue, j->err);
 
+	if (extra)
+		extra->value = true;
 	if (r || S_ISDIR(e->mode))
 		return r ? r : TREE_DESCEND;
 	j->queue->files++;
@@ -276,14 +318,17 @@ static int count_entry(void *job, const struct copy_item *item)
 
 int copy_plan(struct copy_job *j)
 {
+	CLEANUP(plan) struct plan p = {.job = j};
 	struct file_queue *q = j->queue;
-	int r = compare_target(j);
+	int r = compare_target(&p);
 
 	q->files = 0;
 	q->bytes = 0;
 	q->bytes_read = 0;
 	if (!r)
-		r = j->origin->walk(j->origin, count_entry, j, j->err);
+		r = j->origin->walk(j->origin, count_entry, &p, j->err);
+	if (!r)
+		r = report_extras(&p);
 	if (r == -EOVERFLOW)
 		return err_set(j->err, r,
 			       "more than %u of the files are commit files; copy smaller directories",

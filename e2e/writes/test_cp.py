@@ -172,6 +172,27 @@ def test_an_interrupted_copy_has_no_commit_file_and_can_be_repeated(origin, inst
     assert describe(instance.mount / "b") == describe(instance.mount / "a")
 
 
+def test_a_file_of_the_source_that_arrives_during_the_comparison_is_no_conflict(origin, instance):
+    """As do the last files of a run that was just interrupted."""
+    origin.put("a/last", DATA)
+    origin.put("a/first", b"first")
+    instance.start(writable(origin))
+    b = instance.mount / "b"
+    b.mkdir()
+    with open(b / "last", "wb") as unfinished:  # it has no ETag, so its bytes are compared
+        unfinished.write(DATA)
+        unfinished.flush()
+        os.fsync(unfinished.fileno())
+        origin.fault(match="GET bucket/a/last", status=503)
+        with subprocess.Popen(instance.command_of("cp", "-r", "data:/a", "data:/b"), stderr=subprocess.PIPE, text=True) as copy:
+            wait_for("the comparison", lambda: "503" in origin.stats()["by_status"])
+            (b / "first").write_bytes(b"first")
+            origin.heal()
+            errors = copy.stderr.read()
+    assert copy.returncode == 0, errors
+    assert (b / "first").read_bytes() == b"first"
+
+
 @pytest.mark.parametrize("how", ["interrupt", "kill"])
 def test_an_interrupted_consistent_copy_does_not_promise_to_resume(origin, instance, how):
     origin.put("a/file", DATA)
