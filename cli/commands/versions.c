@@ -41,6 +41,7 @@ struct question {
 	struct dataset_ref ref;
 	Larder__V1__DatasetName name; /* borrows from ref */
 	bool names_file;              /* the operand was DATASET:/PATH, and not a path in a mount */
+	bool is_in_mount;
 };
 
 /* Reads the words. -1: go on; else the exit status. */
@@ -54,6 +55,7 @@ static int read_words(struct question *q, const struct command *self, int argc, 
 		return status;
 	int r = dataset_ref_parse(q->o.operand, &q->ref, &err);
 	q->names_file = !r && q->o.operand == given && q->ref.has_path;
+	q->is_in_mount = given && q->o.operand != given && (*given == '/' || *given == '.');
 	larder__v1__dataset_name__init(&q->name);
 	q->name.namespace_ = q->ref.namespace_;
 	q->name.name = q->ref.name;
@@ -199,7 +201,7 @@ static int ask_versions(void *ctx, struct rpc_client *c, struct err *err)
 	ProtobufCMessage *m;
 
 	/* A path in a mount selects its Dataset if that has versions of its own. */
-	if ((q->names_file && *q->ref.path) || (why && q->ref.has_path))
+	if ((q->names_file && *q->ref.path) || (why && (q->ref.has_path || q->is_in_mount)))
 		return ask_file_versions(q, c, err);
 	if (why && !q->o.json) {
 		term_line(stdout, "%s/%s %s, so it has no versions; for those of its bucket, write %s/%s:/",
