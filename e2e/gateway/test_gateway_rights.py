@@ -104,7 +104,7 @@ def test_objects_from_the_gateway_have_the_rights_of_their_metadata(store, insta
 
 
 @pytest.mark.parametrize("reads", [True, False])
-def test_a_sync_has_rights_read_again_once(store, instance, reads):
+def test_a_sync_has_rights_read_again_from_the_listing(store, instance, reads):
     def heads():
         return sum(request.startswith("HEAD") and request.endswith("/file") for request in store.relay.log)
 
@@ -121,7 +121,7 @@ def test_a_sync_has_rights_read_again_once(store, instance, reads):
     assert heads() == before
     for _ in range(2):
         assert (rights_of(root / "file"), rights_of(root / "dir")) == (PRIVATE if reads else shown, directory)
-    assert heads() == before + reads
+    assert heads() == before  # MinIO lists the metadata
     (root / "file").chmod(0o640)
     instance.cli("sync", "data", check=0)
     assert (root / "file").stat().st_mode == int(metadata_of(store, "file")["mode"]) == 0o100640
