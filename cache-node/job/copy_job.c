@@ -432,10 +432,12 @@ static int copy_all(struct copy_job *j, const struct node_dataset *target, struc
 {
 	const Larder__V1__CopySpec *spec = j->spec;
 	struct pass p = {.job = j};
-	int r = open_origin(j, state);
 
-	if (!r)
-		r = choose_target(j, target);
+	if (spec->at_ns && target == j->queue->request.dataset) /* the versions that it lists must stay */
+		tree_await_removed_directories(j->tree, spec->from);
+	int r = open_origin(j, state);
+	if (!r && (r = choose_target(j, target)) == 0)
+		tree_await_removed_directories(j->tree, j->to);
 	if (!r && (spec->fill || spec->consistent))
 		r = spec->fill ? prepare_claim(j) : require_empty_target(j);
 	if (r || (r = copy_plan(j)) != 0 || spec->dry_run ||

@@ -337,6 +337,11 @@ int tree_await_stored(struct file_tree *t, const struct tree_attr *a)
 	return volume_await_stored(t->volume, a->record);
 }
 
+void tree_await_removed_directories(struct file_tree *t, const char *path)
+{
+	volume_await_removed_directories(t->volume, path);
+}
+
 /* ---- multipart uploads ---- */
 
 int tree_upload_create(struct file_tree *t, const char *id, NsHeaders *headers)

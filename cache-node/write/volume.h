@@ -225,6 +225,9 @@ MUST_CHECK int volume_describe_root(struct volume *v, bool required);
 /* In WriteThrough, or if it has too few copies, waits until the store has the file @n. */
 MUST_CHECK int volume_await_stored(struct volume *v, const NsInode *n);
 
+/* Waits until the store has lost the directories at or below @path that were removed. It gives up at the first that is stuck. */
+void volume_await_removed_directories(struct volume *v, const char *path);
+
 /* Readers with passthrough keep the content that they opened, so it is not for small files, nor for those that are edited. */
 static inline bool volume_suits_passthrough(const NsInode *n)
 {

@@ -116,6 +116,21 @@ def test_a_removed_tree_returns_beside_the_objects_of_another_writer(bucket, ins
     assert bucket.versions() == before
 
 
+@pytest.mark.parametrize("removed", ["a", "a/3"])
+def test_an_undelete_right_after_the_accident_waits_for_its_deletions(bucket, instance, removed):
+    root = instance.start(bucket.document()).mount
+    for i in range(40):
+        (root / f"a/{i % 7}/{i % 3}").mkdir(0o750, parents=True, exist_ok=True)
+        (root / f"a/{i % 7}/{i % 3}/{i}").write_bytes(b"%d" % i)
+    flush(instance)
+    original, then = describe(root / "a", is_exact=False), now()
+    shutil.rmtree(root / removed)
+    instance.cli("undelete", "data:/a", "--at", then, check=0)
+    flush(instance)
+    assert "BEFORE THAT" in instance.cli("versions", root, check=0).stdout
+    assert describe(restart_empty(instance, bucket.document()) / "a", is_exact=False) == original
+
+
 @pytest.mark.parametrize(("owners", "owner"), [((1234, 1234), 1234), ((1234, 0), 1234)])
 @pytest.mark.parametrize("path", ["private", "private/sub"])
 def test_a_directory_whose_mode_is_lost_returns_private(bucket, instance, path, owners, owner):

@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <string.h>
 
+#include "cache-node/write/delegation/delegation.h"
 #include "cache-node/write/mirror/private.h"
 
 #define IDLE_TIMEOUT_NS (STALL_TIMEOUT_NS + NS_LEASE_NS / 2)
@@ -100,6 +101,38 @@ int volume_end_stand_in(struct volume *v, uint64_t inode)
 	return volume_await(v,
 			    (NsRequest){NS_REQUEST(PROGRESS), .path = begun->path, .time_ns = begun->now_ns},
 			    &ended, &asked_ns, &err);
+}
+
+/* Returns whether the store has done all of them. */
+static bool await_removals_in(struct volume *v, const NsReply *page, int64_t time_ns)
+{
+	for (size_t i = 0; i < page->n_changes; i++) {
+		CLEANUP(ns_reply_free) NsReply *ended = NULL;
+		const NsChange *c = page->changes[i];
+		const NsRequest q = {NS_REQUEST(PROGRESS), .path = c->path, .time_ns = time_ns};
+
+		if (c->action == NS_ACTION(RMDIR) &&
+		    (c->error || volume_await(v, q, &ended, &(int64_t){0}, &(struct err){0}) != 0))
+			return false;
+	}
+	return true;
+}
+
+void volume_await_removed_directories(struct volume *v, const char *path)
+{
+	CLEANUP(ns_reply_free) NsReply *last = NULL;
+	NsRequest q = {NS_REQUEST(PENDING), .path = ns_text(path)};
+	int64_t time_ns = 0;
+
+	for (bool more = volume_spec(v)->source_count && delegation_return_own(v) == 0; more;) {
+		CLEANUP(ns_reply_free) NsReply *previous = TAKE(last); /* it has the cursor */
+
+		if (volume_send(v, NULL, q, &last) != 0)
+			return;
+		time_ns = time_ns ? time_ns : last->now_ns;
+		q.cursor = last->cursor;
+		more = await_removals_in(v, last, time_ns) && last->more;
+	}
 }
 
 int volume_await_upload(struct volume *v, NsRequest q, NsRequest undo, bool *ret_undone)
