@@ -16,7 +16,8 @@ VERDICTS = {"goal": "meets target", "must": "meets floor", "missed": "**misses f
 GUARDS = {"hot-rand4k": 0.75, "large-files100k": 0.15, "tls-large": 0.6, "tls-large-direct": 0.7, "gcs-large": 0.38, "azure-large": 0.4,
           "hdfs-large": 0.7, "hdfs-small": 0.6, "peer-small": 1.6, "peer-once": 1.12, "sql-delta": 1.35,
           "write-copies-direct": 0.5, "write-open-pause": 0.22, "bill-lightning-requests": 2, "far-model-hub": 0.8,
-          "share-cold-peers-alone": 0.75, "share-mixed-alone": 0.8}
+          "share-cold-peers-alone": 0.75, "share-mixed-alone": 0.8, "versus-large": 1.1, "versus-large-again": 0.55,
+          "versus-find": 1.4, "versus-ls-warm": 0.5, "copies-unlink": 0.85}
 
 
 def number(value):
