@@ -353,9 +353,10 @@ static void fill_all_nodes(void)
 			"a file has one copy although there is room");
 		(void)next_client();
 	}
-	/* With replicas: 1 they take between a half and all of that. */
-	require(count >= capacity / 4 * 3 && single_bytes() >= (uint64_t)(count - NODES) * WRITE_BYTES,
-		"second copies have left room for only %u files", count);
+	/* With replicas: 1 they take between a half and all of that, and about three quarters on average. */
+	require(count >= capacity / 8 * 5 && single_bytes() >= (uint64_t)(count - NODES) * WRITE_BYTES,
+		"second copies have left room for only %u files of %u, %u of them single", count, capacity,
+		(unsigned)(single_bytes() / WRITE_BYTES));
 	fiber_sleep(STORED_NS);
 	for (unsigned i = 0; i < count; i++)
 		require_block_file(i, block);

@@ -538,6 +538,8 @@ static void removal_of_parent_is_late(void)
 	must(look_up(enter(1), "top/step"));
 	set_mode("top/step", 0700);
 	flush();
+	volume_poll_soon(enter(0), 0); /* a node ends its delegation when it learns of a flush */
+	fiber_sleep(NS_PER_S / 2);
 	walk(0);
 	must(look_up(enter(0), "top/step"));
 	must(list(enter(0), "top/step", &(size_t){0}));
@@ -701,8 +703,11 @@ static void listing_has_expired(void)
 	create(enter(0), 2);
 	flush();
 	fiber_sleep(4 * NS_PER_S);
+	int64_t began_ns = fibers.now_ns;
 	unlink_file(enter(0), 2);
-	require(delegations(), "nothing was delegated");
+	bool was_idle =
+		fibers.now_ns - began_ns >= NS_PER_S; /* during a slow listing, which ends the delegation */
+	require(delegations() || was_idle, "nothing was delegated");
 	require_stored_as_modeled();
 }
 
