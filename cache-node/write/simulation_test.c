@@ -510,12 +510,22 @@ static int increment(struct volume_file *f, uint64_t handle)
 	return volume_sync(f);
 }
 
+/* These nodes have no peers, so a delegation has one log, and what it covers is unavailable while its holder stalls. */
+static bool may_be_unavailable(void)
+{
+	return world.delegates && MAX(fibers.frozen_until_ns[1], fibers.frozen_until_ns[2]) > fibers.now_ns;
+}
+
 static struct volume_file *open_shared(struct volume *v, const char *path)
 {
 	struct volume_file *f = NULL;
 	NsInode n;
+	int r;
 
-	require(find(v, path, &n) == 0 && volume_open_shared(v, n.id, true, &f) == 0, "cannot open %s", path);
+	while (((r = find(v, path, &n)) || (r = volume_open_shared(v, n.id, true, &f))) && r == -EIO &&
+	       may_be_unavailable())
+		fiber_sleep(NS_PER_S);
+	require(!r, "cannot open %s", path);
 	return f;
 }
 
