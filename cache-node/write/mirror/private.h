@@ -128,7 +128,8 @@ MUST_CHECK int each_known_entry(struct volume *v, uint64_t dir, int (*visit)(voi
 /* The entry of a DESCRIBE request for @inode. */
 NsInode rights_description(uint64_t inode, const struct posix_metadata *m);
 
-/* As rights_describe_directory(), for a walk that has yet to get there, so an entry about which the store fails is left as it is. @keys may be NULL. */
+/* As rights_describe_directory(), for a walk that has yet to get there, so an entry about which the store fails is left as it is.
+ * @keys may be NULL. */
 /* The directory that the LIST reply @dir describes. */
 MUST_CHECK int rights_describe_ahead(struct volume *v, const struct flat_listing *keys, const NsReply *dir);
 /* The subdirectories in the LIST reply @page that @keys cover. */
