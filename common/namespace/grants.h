@@ -9,7 +9,7 @@
 #include "common/namespace/format.h"
 #include "common/namespace/messages.h"
 
-#define NS_DELEGATED_FILES_MAX 128u  /* stored files of one grant; each can cost every node two notices */
+#define NS_DELEGATED_FILES_MAX 512u  /* stored files of one grant; each can cost every node two notices */
 #define NS_RELISTED_NAMES_MAX  4096u /* a larger directory is not listed again for the sake of a grant */
 
 /* As far as its record tells, whether @n can be granted for its removal. */

@@ -143,6 +143,26 @@ def test_stored_files_are_renamed_replaced_and_removed_without_the_masters(clust
         assert any(is_mostly_logged(f"{change.__name__}-{count}", count, change, left) for count in (80, 160, 320, 640))
 
 
+def test_a_burst_of_several_grants_touches_only_its_own_files(cluster):
+    writer, reader = cluster.nodes
+    files = {f"{i:04}": b"%d" % i for i in range(900)}
+    (cluster.bucket / "long").mkdir()
+    for name, content in files.items():
+        (cluster.bucket / "long" / name).write_bytes(content)
+    writer.cli("sync", "data", check=0)
+    assert files_of(reader.mount / "long") == files
+    for i, name in enumerate(list(files)):
+        if i % 50 == 1:
+            (writer.mount / "long" / name).rename(writer.mount / "long" / f"r{name}")
+            files[f"r{name}"] = files.pop(name)
+        elif i % 50:
+            (writer.mount / "long" / name).unlink()
+            del files[name]
+    assert files_of(reader.mount / "long") == files_of(writer.mount / "long") == files
+    flush(reader)
+    assert files_of(cluster.bucket / "long") == files
+
+
 class Counter:
     """The program's output goes to a file, so that it never waits for the test."""
 

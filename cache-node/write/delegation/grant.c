@@ -5,13 +5,17 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cache-node/peer/peers.h"
 #include "cache-node/write/delegation/private.h"
 #include "common/base/hash.h"
 #include "common/base/mem.h"
 #include "common/namespace/grants.h"
 
-#define HELD_MAX   4u /* by all volumes of a worker, each with up to 12 MiB of memory */
-#define GRANTS_MAX 128u
+#define HELD_MAX    4u /* by all volumes of a worker, each with up to 12 MiB of memory */
+#define GRANTS_MAX  128u
+#define FIRST_FILES 128u /* stored ones, that the first grant of a directory asks for */
+#define NOTICES_MAX \
+	(1u << 18)    /* that a larger grant may cost in all sessions, which the masters make at once */
 #define MISSES_MAX 6u /* each doubles the burst that the next delegation needs */
 #define PAUSE_NS \
 	(250 * NS_PER_MS) /* after a recall. Misses double it too, so a request for many finds all free */
@@ -200,9 +204,18 @@ static bool has_inode(struct delegation *d, uint64_t id)
 	return delegated_tree_has(d->tree, id);
 }
 
+/* A burst that has outlasted one grant is likely to go on, and waits for each further one. */
+static uint32_t stored_files_wanted(struct volume *v, bool has_grant)
+{
+	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
+	size_t affordable = NOTICES_MAX / 2 / MAX(members ? members->list->n_nodes : 0, (size_t)1);
+
+	return has_grant ? (uint32_t)MAX(MIN(affordable, NS_DELEGATED_FILES_MAX), FIRST_FILES) : FIRST_FILES;
+}
+
 static int send_request(struct delegation *d, struct wanted_grant g, NsReply **ret)
 {
-	bool removes = g.kind == GRANT_REMOVALS;
+	bool removes = g.kind == GRANT_REMOVALS, has_grant = removes && has_inode(d, g.inode);
 
 	/* The cluster may have grown since the logs were chosen. */
 	if ((g.lease || g.kind != GRANT_OWN) && d->logs.count < 2 && !replicas_node_is_alone(d->volume))
@@ -210,9 +223,8 @@ static int send_request(struct delegation *d, struct wanted_grant g, NsReply **r
 	return volume_send(d->volume, &(struct volume_once){0},
 			   (NsRequest){NS_REQUEST(DELEGATE), .delegation = d->id, .inode = g.inode,
 				       .lease = g.lease, .directory = g.kind != GRANT_OWN, .path = g.name,
-				       .count = removes ? NS_DELEGATED_FILES_MAX : 0,
-				       .more = removes && has_inode(d, g.inode), .logs = d->logs.names,
-				       .n_logs = d->logs.count},
+				       .count = removes ? stored_files_wanted(d->volume, has_grant) : 0,
+				       .more = has_grant, .logs = d->logs.names, .n_logs = d->logs.count},
 			   ret);
 }
 
