@@ -379,7 +379,7 @@ static void listing_meets_a_busy_file(void)
 	finish();
 }
 
-static void rewrite_is_killed(void)
+static struct volume_file *start_with_unfinished_rewrite(void)
 {
 	struct volume_file *f = NULL;
 
@@ -389,6 +389,13 @@ static void rewrite_is_killed(void)
 	edit_and_stop(8);
 	must(open_for_writing(enter(0), &f));
 	must(apply_edit(f, EDIT_REWRITE, "half"));
+	return f;
+}
+
+static void rewrite_is_killed(void)
+{
+	struct volume_file *f = start_with_unfinished_rewrite();
+
 	if (below(2))
 		must(volume_publish(f));
 	if (below(2)) {
@@ -407,14 +414,8 @@ static void rewrite_is_killed(void)
 /* The masters have suspended its lease by then, and a reader on its node is the first to ask for that. */
 static void rewriter_reboots_late(void)
 {
-	struct volume_file *f = NULL;
+	struct volume_file *f = start_with_unfinished_rewrite();
 
-	start(2);
-	job.must_succeed = true;
-	job.keeps_open = false;
-	edit_and_stop(8);
-	must(open_for_writing(enter(0), &f));
-	must(apply_edit(f, EDIT_REWRITE, "half"));
 	must(volume_publish(f));
 	fibers.current->group = 0;
 	lose_holder();
@@ -798,12 +799,6 @@ static void logged_syncs_survive_kills_power_cuts_and_partitions(UNUSED void **s
 	run_some_schedules(faults_during_edits, SCHEDULES / 3);
 	run_regression_seed(faults_during_edits, 5150017);
 }
-
-#define SCENARIO(name, scenario, count)              \
-	static void name(UNUSED void **state)        \
-	{                                            \
-		run_some_schedules(scenario, count); \
-	}
 
 SCENARIO(a_sync_or_close_needs_one_flush_and_no_call, undisturbed_edits, SCHEDULES / 10)
 SCENARIO(every_node_sees_each_sync_and_close, others_look, SCHEDULES / 7)

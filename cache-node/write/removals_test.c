@@ -727,12 +727,6 @@ static void others_write_the_store(void)
 	require(count_objects(model.files[4].s) == 1, "the new file has no conflict copy");
 }
 
-#define SCENARIO(name, scenario, count)              \
-	static void name(UNUSED void **state)        \
-	{                                            \
-		run_some_schedules(scenario, count); \
-	}
-
 SCENARIO(all_nodes_and_the_store_follow_the_model, random_changes, SCHEDULES / 2)
 SCENARIO(removing_a_tree_needs_few_calls, tree_is_removed, SCHEDULES / 15)
 SCENARIO(a_commit_file_waits_for_a_logged_overwrite, commit_follows_overwrite, SCHEDULES / 7)

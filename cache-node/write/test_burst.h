@@ -378,10 +378,4 @@ static void old_checkpoint_is_deleted(void)
 	require(!object_at("old"), "the old checkpoint stays");
 }
 
-#define SCENARIO(name, scenario, count)              \
-	static void name(UNUSED void **state)        \
-	{                                            \
-		run_some_schedules(scenario, count); \
-	}
-
 #endif

@@ -122,4 +122,10 @@ static void run_some_schedules(void (*scenario)(void), unsigned usual_count)
 			fail_msg("SEED=%" PRIu64, s.seed);
 }
 
+#define SCENARIO(name, scenario, count)              \
+	static void name(UNUSED void **state)        \
+	{                                            \
+		run_some_schedules(scenario, count); \
+	}
+
 #endif
