@@ -238,5 +238,8 @@ def test_sqlite_on_three_nodes_loses_no_commit_to_killed_workers_and_a_lost_node
         acknowledged = [n for counter in counters for n in counter.seen()]
         wait_for("the lost node's locks to expire", lambda: is_readable(c.nodes[0].mount / "db"), 180)
         assert_has_all(c.nodes[0].mount / "db", acknowledged)
+        # SQLite ignores a journal that was never synced, and a flush reports it as unfinished. The next commit deletes it.
+        with contextlib.closing(sqlite3.connect(c.nodes[0].mount / "db", timeout=300, isolation_level=None)) as db:
+            db.execute("create table survivor(n)")
         flush(c.nodes[1])
         assert_has_all(c.bucket / "db", acknowledged)
