@@ -416,6 +416,15 @@ static bool proceeds(void *queue)
 	return file_queue_poll(queue, &(struct err){0}) == 0;
 }
 
+static int await_removed_directories(struct copy_job *j, const char *path)
+{
+	j->queue->awaited =
+		"the store to finish the pending deletions of directories there; see larder pending";
+	tree_await_removed_directories(j->tree, path, proceeds, j->queue);
+	j->queue->awaited = NULL;
+	return file_queue_poll(j->queue, j->err);
+}
+
 /* A restore continues an earlier attempt. A clone has captured another state, so it starts from nothing. */
 static int prepare_claim(struct copy_job *j)
 {
@@ -433,11 +442,12 @@ static int copy_all(struct copy_job *j, const struct node_dataset *target, struc
 	const Larder__V1__CopySpec *spec = j->spec;
 	struct pass p = {.job = j};
 
-	if (spec->at_ns && target == j->queue->request.dataset) /* the versions that it lists must stay */
-		tree_await_removed_directories(j->tree, spec->from);
-	int r = open_origin(j, state);
-	if (!r && (r = choose_target(j, target)) == 0)
-		tree_await_removed_directories(j->tree, j->to);
+	/* The versions that an undelete lists must stay. */
+	int r = spec->at_ns && target == j->queue->request.dataset ? await_removed_directories(j, spec->from)
+								   : 0;
+
+	if (!r && (r = open_origin(j, state)) == 0 && (r = choose_target(j, target)) == 0)
+		r = await_removed_directories(j, j->to);
 	if (!r && (spec->fill || spec->consistent))
 		r = spec->fill ? prepare_claim(j) : require_empty_target(j);
 	if (r || (r = copy_plan(j)) != 0 || spec->dry_run ||

@@ -62,6 +62,8 @@ static void report(struct file_queue *q, bool is_over)
 	p.failures = failures;
 	p.n_failures = q->failure_count;
 	p.captured = q->is_captured;
+	if (q->awaited)
+		p.message = message_text(q->awaited);
 	p.snapshots = q->snapshots;
 	p.n_snapshots = q->snapshot_count;
 	q->is_cancelled |= !q->request.progress(q->request.ctx, &p);

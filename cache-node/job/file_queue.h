@@ -35,6 +35,7 @@ struct file_queue {
 	uint64_t files, bytes;         /* that are planned */
 	Larder__V1__CopyCounts counts; /* its planned fields */
 	bool is_counted, is_captured;
+	const char *awaited;                  /* static; what the job is waiting for, or NULL */
 	char target[VFS_PATH_MAX + 1];        /* for counts.target */
 	Larder__V1__SnapshotInfo **snapshots; /* owned, as each is */
 	size_t snapshot_count;

@@ -74,6 +74,7 @@ int tree_draft_open(struct file_tree *t, const char *key, enum tree_draft_kind k
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	const struct volume_name name = {0, kind == DRAFT_PLAIN_PUT && size <= SMALL_BYTES_MAX ? key : NULL};
 
+	volume_recheck_refusal(t->volume);
 	int r = volume_create_file(t->volume, NULL, name, &attributes, &reply, &ret->file);
 	if (r)
 		return r;
@@ -337,9 +338,10 @@ int tree_await_stored(struct file_tree *t, const struct tree_attr *a)
 	return volume_await_stored(t->volume, a->record);
 }
 
-void tree_await_removed_directories(struct file_tree *t, const char *path)
+void tree_await_removed_directories(struct file_tree *t, const char *path, bool (*proceeds)(void *ctx),
+				    void *ctx)
 {
-	volume_await_removed_directories(t->volume, path);
+	volume_await_removed_directories(t->volume, path, proceeds, ctx);
 }
 
 /* ---- multipart uploads ---- */

@@ -123,7 +123,8 @@ MUST_CHECK int tree_set_tags(struct file_tree *t, const struct tree_attr *a, NsH
 MUST_CHECK int tree_await_stored(struct file_tree *t, const struct tree_attr *a);
 
 /* As volume_await_removed_directories(). Until then, the store's listing changes, and it refuses copies to those paths. */
-void tree_await_removed_directories(struct file_tree *t, const char *path);
+void tree_await_removed_directories(struct file_tree *t, const char *path, bool (*proceeds)(void *ctx),
+				    void *ctx);
 
 /* Deletes the directory @path, which is not the root, and all that is in it. One that does not exist is no error. @proceeds is
  * asked before each entry; false gives -ECANCELED. */

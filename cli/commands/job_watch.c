@@ -110,6 +110,13 @@ static void show(struct job_watch *w, const Larder__V1__JobProgress *p)
 
 	if (w->json || w->spec->detached || p->state == LARDER__V1__JOB_PROGRESS__STATE__WAITING)
 		return;
+	if (w->spec->copy && p->state == LARDER__V1__JOB_PROGRESS__STATE__RUNNING && p->message[0]) {
+		progress_line_clear(&w->line);
+		if (!w->has_shown_wait)
+			term_line(stderr, "larder: waiting for %s", p->message);
+		w->has_shown_wait = true;
+		return;
+	}
 	if (p->copy && !w->has_shown_plan) {
 		progress_line_clear(&w->line);
 		copy_print_plan(w->spec, p);

@@ -20,7 +20,7 @@ struct job_watch {
 
 	/* Private */
 	struct progress_line line;
-	bool has_shown_plan;
+	bool has_shown_wait, has_shown_plan;
 	int64_t started_ns;
 };
 

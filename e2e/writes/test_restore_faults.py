@@ -5,6 +5,7 @@ import re
 import shutil
 import signal
 import subprocess
+import threading
 import time
 
 import pytest
@@ -44,6 +45,33 @@ def test_a_refusal_prints_a_command_that_works_and_a_merge_plans_only_what_is_mi
     subprocess.run([instance.command_of("ls")[0], *command[1:]], check=True, capture_output=True)
     assert f"--instance={instance.name}" in command and files_of(root / "a-restored") == original
     assert "would restore 1 file, 1000 B" in snapshot(instance, "restore", "data", "first", "--merge", "--dry-run", check=3).stdout
+
+
+def test_a_copy_says_that_it_waits_for_deletions_and_can_be_interrupted(origin, instance):
+    def holds_deletion(request):
+        return request.startswith("DELETE /bucket/b/") and not released.wait(120)
+
+    def runs_job():
+        return "Node/Run" in instance.cli("status", "--tasks", check=0).stdout
+
+    released = threading.Event()
+    with Relay(origin.endpoint) as relay:
+        root = instance.start(document(origin, mode="WriteBack").replace(origin.endpoint, relay.url)).mount
+        write_parts(root / "a", 1)
+        (root / "b").mkdir()
+        flush(instance)
+        relay.throttles = holds_deletion
+        (root / "b").rmdir()
+        command = instance.command_of("cp", "-r", "data:/a", "data:/b")
+        with subprocess.Popen(["env", "--default-signal=INT", *command], stderr=subprocess.PIPE, text=True) as job:
+            assert any("waiting for the store to finish the pending deletions" in line for line in job.stderr) and runs_job()
+            job.send_signal(signal.SIGINT)
+            assert "interrupted" in job.communicate()[1]
+        wait_for("the end of the job", lambda: not runs_job())
+        assert not instance.json("status")["datasets"][0]["write"]["last_error"], "the deletion has timed out first"
+        released.set()
+        flush(instance)
+        assert not (root / "b").exists()
 
 
 def test_a_target_that_is_removed_meanwhile_gets_no_commit_file(origin, instance):

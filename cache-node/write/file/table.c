@@ -404,6 +404,8 @@ static int open_file(struct volume *v, uint64_t inode, bool write, unsigned flag
 		f->shared = true;
 	int r = holds_register(v);
 
+	if (!r && write && volume_current_waiter())
+		volume_recheck_refusal(v);
 	if (!r && write)
 		r = volume_end_stand_in(v, inode);
 	if (!r && write)

@@ -38,7 +38,9 @@ static bool caller_misses_errors(void)
 	return waiter && waiter->misses_errors && waiter->misses_errors(waiter->ctx);
 }
 
-int volume_await(struct volume *v, NsRequest q, NsReply **ret, int64_t *ret_asked_ns, struct err *err)
+/* As volume_await(), but -EINTR once @proceeds, which may be NULL, returns false. */
+static int await_while(struct volume *v, NsRequest q, bool (*proceeds)(void *ctx), void *ctx, NsReply **ret,
+		       int64_t *ret_asked_ns, struct err *err)
 {
 	uint64_t fewest = UINT64_MAX;
 	struct wait w = wait_begin(v, EVENT_NONE, IDLE_TIMEOUT_NS);
@@ -71,7 +73,8 @@ int volume_await(struct volume *v, NsRequest q, NsReply **ret, int64_t *ret_aske
 			w.deadline_ns = clock_mono_ns() + IDLE_TIMEOUT_NS;
 		fewest = MIN(fewest, reply->totals->changes);
 		w.event = wait_event_of_path(reply->path);
-		r = failed && caller_is_unkillable() ? -EINTR : wait_next(&w);
+		r = (failed && caller_is_unkillable()) || (proceeds && !proceeds(ctx)) ? -EINTR
+										       : wait_next(&w);
 		if (r == -EINTR)
 			return err_set(err, r, "the caller was interrupted");
 		if (r)
@@ -82,6 +85,11 @@ int volume_await(struct volume *v, NsRequest q, NsReply **ret, int64_t *ret_aske
 	}
 	(void)err_set(err, -EIO, "it waits for the upload of %s, which makes no progress", (*ret)->path);
 	return volume_fail(v, "a write timed out", err_words(err, -EIO));
+}
+
+int volume_await(struct volume *v, NsRequest q, NsReply **ret, int64_t *ret_asked_ns, struct err *err)
+{
+	return await_while(v, q, NULL, NULL, ret, ret_asked_ns, err);
 }
 
 int volume_end_stand_in(struct volume *v, uint64_t inode)
@@ -103,36 +111,99 @@ int volume_end_stand_in(struct volume *v, uint64_t inode)
 			    &ended, &asked_ns, &err);
 }
 
-/* Returns whether the store has done all of them. */
-static bool await_removals_in(struct volume *v, const NsReply *page, int64_t time_ns)
-{
-	for (size_t i = 0; i < page->n_changes; i++) {
-		CLEANUP(ns_reply_free) NsReply *ended = NULL;
-		const NsChange *c = page->changes[i];
-		const NsRequest q = {NS_REQUEST(PROGRESS), .path = c->path, .time_ns = time_ns};
-
-		if (c->action == NS_ACTION(RMDIR) &&
-		    (c->error || volume_await(v, q, &ended, &(int64_t){0}, &(struct err){0}) != 0))
-			return false;
-	}
-	return true;
-}
-
-void volume_await_removed_directories(struct volume *v, const char *path)
+/* Visits the pending changes at or below @path until @visit returns false. @time_ns is the namespace's time of the first page. */
+static void each_pending(struct volume *v, const char *path,
+			 bool (*visit)(void *ctx, const NsChange *c, int64_t time_ns), void *ctx)
 {
 	CLEANUP(ns_reply_free) NsReply *last = NULL;
 	NsRequest q = {NS_REQUEST(PENDING), .path = ns_text(path)};
 	int64_t time_ns = 0;
 
-	for (bool more = volume_spec(v)->source_count && delegation_return_own(v) == 0; more;) {
+	do {
 		CLEANUP(ns_reply_free) NsReply *previous = TAKE(last); /* it has the cursor */
 
 		if (volume_send(v, NULL, q, &last) != 0)
 			return;
 		time_ns = time_ns ? time_ns : last->now_ns;
 		q.cursor = last->cursor;
-		more = await_removals_in(v, last, time_ns) && last->more;
+		for (size_t i = 0; i < last->n_changes; i++)
+			if (!visit(ctx, last->changes[i], time_ns))
+				return;
+	} while (last->more);
+}
+
+struct removal_wait {
+	struct volume *volume;
+	bool (*proceeds)(void *ctx);
+	void *ctx;
+};
+
+static bool await_removal(void *wait, const NsChange *c, int64_t time_ns)
+{
+	CLEANUP(ns_reply_free) NsReply *ended = NULL;
+	const struct removal_wait *w = wait;
+	const NsRequest q = {NS_REQUEST(PROGRESS), .path = c->path, .time_ns = time_ns};
+
+	return c->action != NS_ACTION(RMDIR) ||
+	       (!c->error &&
+		await_while(w->volume, q, w->proceeds, w->ctx, &ended, &(int64_t){0}, &(struct err){0}) == 0);
+}
+
+void volume_await_removed_directories(struct volume *v, const char *path, bool (*proceeds)(void *ctx),
+				      void *ctx)
+{
+	if (volume_spec(v)->source_count && delegation_return_own(v) == 0)
+		each_pending(v, path, await_removal, &(struct removal_wait){v, proceeds, ctx});
+}
+
+static bool refuses_writes(void *volume)
+{
+	return volume_totals(volume).refuses_writes;
+}
+
+/* Returns whether the next one is worth a try. A FLUSH, unlike a RETRY, releases nothing that is blocked or unfinished. */
+static bool retry_refused_upload(void *volume, const NsChange *c, UNUSED int64_t time_ns)
+{
+	CLEANUP(ns_reply_free) NsReply *ended = NULL;
+	struct volume *v = volume;
+	NsRequest flush = {NS_REQUEST(FLUSH), .path = c->path};
+	bool uploads = c->action == NS_ACTION(PUT) || c->action == NS_ACTION(MKDIR) ||
+		       (c->action == NS_ACTION(CHECK) && !c->removed);
+
+	if (!c->refused || !uploads || !refuses_writes(v))
+		return refuses_writes(v);
+	volume_fit_request(v, &flush);
+	if (ns_flush(v->channel, &flush, STALL_TIMEOUT_NS / NS_PER_MS, &(uint64_t){0}, NULL) != 0)
+		return false;
+	volume_claim_soon(v, 0);
+	const NsRequest q = {NS_REQUEST(PROGRESS), .path = c->path, .time_ns = flush.time_ns,
+			     .only_marker = true};
+
+	return await_while(v, q, refuses_writes, v, &ended, &(int64_t){0}, &(struct err){0}) == 0;
+}
+
+/* Only the outcome of an upload ends the refusal, and the masters wait up to a minute between those. Callers share one test. */
+void volume_recheck_refusal(struct volume *v)
+{
+	struct source_writer writer;
+
+	if (!refuses_writes(v) || volume_writes_through(v) || store_writer(v, &writer, NULL) != 0)
+		return;
+	unsigned seen = v->mirror->rechecks;
+
+	if (atomic_exchange(&v->mirror->is_rechecking, true)) {
+		struct wait w = wait_begin(v, EVENT_UPLOADS, OUTAGE_TIMEOUT_NS);
+
+		while (v->mirror->is_rechecking && v->mirror->rechecks == seen && wait_next(&w) == 0)
+			;
+		return;
 	}
+	writer.timeout_ns = MIN(writer.timeout_ns, STORE_CHECK_TIMEOUT_NS);
+	if (source_check_writable(&writer, random_id(), &(struct err){0}) == 0)
+		each_pending(v, "", retry_refused_upload, v);
+	v->mirror->rechecks++;
+	v->mirror->is_rechecking = false;
+	wait_signal(v, EVENT_UPLOADS);
 }
 
 int volume_await_upload(struct volume *v, NsRequest q, NsRequest undo, bool *ret_undone)
