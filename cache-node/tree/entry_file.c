@@ -12,6 +12,7 @@
 #include "cache-node/tree/backend.h"
 #include "cache-node/tree/entry.h"
 #include "cache-node/write/direct.h"
+#include "cache-node/write/size_limit.h"
 #include "common/base/mem.h"
 #include "common/message.h"
 #include "common/source/store_profile.h"
@@ -335,6 +336,8 @@ int entry_create_file(const struct entry_target *t, struct entry_source *s, stru
 
 	ret->method = COPY_IN_STORE;
 	int r = volume_check_new_path(t->tree->volume, t->path);
+	if (!r && (r = size_limit_admit(t->tree->volume, s->entry.size)) != 0)
+		return err_set(err, r, "it is larger than the quota of the Cache volume");
 	if (r || (r = copy_in_store(&c, err)) != TRY_DRAFT || (r = entry_source_describe(s, err)) != 0 ||
 	    (r = volume_create_file(t->tree->volume, NULL, (struct volume_name){0}, &attributes, &created,
 				    &c.draft.file)) != 0)

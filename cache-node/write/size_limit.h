@@ -14,6 +14,9 @@
 MUST_CHECK int size_limit_set(struct volume *v, const NsInode *dir, const char *id, uint64_t bytes,
 			      const char *tenant);
 
+/* -ENOSPC if @v is a Cache volume whose quota is less than @file_bytes, so that no eviction could make room for such a file. */
+MUST_CHECK int size_limit_admit(struct volume *v, uint64_t file_bytes);
+
 /* Counts a write of @len bytes at @offset, which may be VOLUME_APPEND. -ENOSPC if it does not fit. No lock of @f may be held. */
 MUST_CHECK int size_limit_charge(struct volume_file *f, uint64_t offset, uint64_t len);
 

@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 
 #include "cache-node/write/file/private.h"
+#include "cache-node/write/space.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 
@@ -223,10 +224,17 @@ static int charge(struct volume *v, uint64_t dir, uint64_t bytes, struct usage *
 	return r == -ETIMEDOUT ? -EIO : r;
 }
 
+int size_limit_admit(struct volume *v, uint64_t file_bytes)
+{
+	return volume_evicts(v) && file_bytes > volume_quota(v) ? -ENOSPC : 0;
+}
+
 int size_limit_charge(struct volume_file *f, uint64_t offset, uint64_t len)
 {
 	struct usage usage = {0};
 
+	if (size_limit_admit(f->volume, (offset == VOLUME_APPEND ? 0 : offset) + len) != 0)
+		return -ENOSPC;
 	if (!size_limits_exist(f->volume) || file_load(f) != 0)
 		return 0;
 	CLEANUP(content_unref) struct content *c = file_content(f);
