@@ -91,11 +91,24 @@ static const struct secret *find_secret(const struct doctor *d, const char *name
 	return NULL;
 }
 
+static void print_failures(const struct doctor_report *r, FILE *out)
+{
+	for (const struct doctor_row *row = r->rows; row < r->rows + r->row_count; row++)
+		if (row->finding == DOCTOR_FAILED)
+			(void)fprintf(out, "%s source %zu: %s%s%s\n", r->dataset, r->source, row->detail,
+				      *row->remedy ? "; " : "", row->remedy);
+}
+
 static bool try_dataset(const struct doctor *d, struct source_loop *loop, const struct dataset *set,
 			const int *roots, bool first)
 {
+	const char *listed = d->options->listed;
+	char name[DATASET_FULL_MAX];
 	bool good = true;
 
+	dataset_full_name(set, name);
+	if (listed && strcmp(listed, name) != 0)
+		return true;
 	if (!set->source_count)
 		(void)fprintf(d->errors, "note: %s/%s is valid, and has no source to check\n",
 			      set->namespace_, set->name);
@@ -109,14 +122,17 @@ static bool try_dataset(const struct doctor *d, struct source_loop *loop, const 
 			.writes = set->write.enabled ? &set->write.defaults : NULL,
 			.queue = i == 0 && dataset_follows_events(set) ? set->sync.queue : NULL,
 			.has_snapshots = set->snapshot_count != 0,
+			.lists_only = listed != NULL,
 			.root_fd = roots[i]};
 		dataset_full_name(set, r.dataset);
 		(void)dataset_source_text(s, r.text, sizeof r.text);
 		doctor_try(loop, &t, &r);
-		if (first && i == 0 && !doctor_failed(&r))
+		if (first && i == 0 && !listed && !doctor_failed(&r))
 			doctor_add_kernel(&r);
 		good = good && !doctor_failed(&r);
-		if (d->options->json)
+		if (listed)
+			print_failures(&r, d->out);
+		else if (d->options->json)
 			doctor_print_json(&r, first && i == 0, d->out);
 		else
 			doctor_print_text(&r, d->out);
@@ -162,8 +178,9 @@ int doctor_run(const struct doctor_options *o, FILE *out, FILE *errors)
 	int rc = read_files(&d);
 
 	if (rc == 0) {
-		struct fuse_offer offer;
-		fuse_probe(&offer);
+		struct fuse_offer offer = {0};
+		if (!o->listed)
+			fuse_probe(&offer);
 		if (offer.asked)
 			doctor_note_kernel(offer.flags2);
 		open_roots(&d);

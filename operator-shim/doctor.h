@@ -14,6 +14,8 @@
 struct doctor_options {
 	struct check_input input; /* files of Datasets and Secrets */
 	bool json;
+	const char *
+		listed; /* NAMESPACE/NAME: only lists the sources of that Dataset, and prints only failures. May be NULL */
 	uid_t uid; /* whom to be before a source is tried; 0: who we are */
 	gid_t gid;
 };

@@ -258,6 +258,8 @@ static const struct daemon_option options[] = {
 	{"label", "NAME", "what messages call the next FILE (repeatable)", .parse = parse_label,
 	 .to = &words},
 	{"probe", NULL, "test each source in the files, step by step", .flag = &words.try},
+	{"list", "NS/NAME", "with --probe: only list the sources of this Dataset, and print only failures",
+	 .text = &words.probe.listed},
 	{"run-as", "UID:GID", "user to probe as", .parse = parse_run_as, .to = &words.probe},
 	{"output", "text|json", "with --probe: output format (default: text)",
 	 .is_second = &words.probe.json},

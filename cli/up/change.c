@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "common/base/mem.h"
 #include "common/dataset/limits.h"
 #include "common/dataset/writable.h"
 
@@ -36,4 +37,36 @@ enum change change_between(const struct dataset *now, const struct dataset *next
 			       (now->write.enabled || shows_same_tree(now, next))
 		       ? CHANGE_LIVE
 		       : CHANGE_REMOUNT;
+}
+
+static bool has_same_bytes(const ProtobufCMessage *a, const ProtobufCMessage *b)
+{
+	size_t len = protobuf_c_message_get_packed_size(a);
+	CLEANUP(mem_free)
+	void *memory = len == protobuf_c_message_get_packed_size(b) ? mem_alloc(2 * len + 1) : NULL;
+	uint8_t *bytes = memory;
+
+	return bytes && protobuf_c_message_pack(a, bytes) == protobuf_c_message_pack(b, bytes + len) &&
+	       memcmp(bytes, bytes + len, len) == 0;
+}
+
+bool sources_are_equal(const struct dataset *a, const struct dataset *b)
+{
+	Larder__V1__Dataset *first = NULL, *second = NULL;
+	bool is_equal = a->source_count == b->source_count && dataset_to_message(a, &first) == 0 &&
+			dataset_to_message(b, &second) == 0;
+
+	for (size_t i = 0; is_equal && i < first->n_sources; i++)
+		is_equal = has_same_bytes(&first->sources[i]->base, &second->sources[i]->base);
+	larder__v1__dataset__free_unpacked(first, NULL);
+	larder__v1__dataset__free_unpacked(second, NULL);
+	return is_equal;
+}
+
+bool secrets_are_equal(const struct secret *a, const struct secret *b)
+{
+	for (size_t i = 0; a && b && i < SECRET_KEY_COUNT; i++)
+		if (strcmp(a->value[i] ? a->value[i] : "", b->value[i] ? b->value[i] : "") != 0)
+			return false;
+	return !a == !b;
 }

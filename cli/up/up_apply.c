@@ -232,6 +232,71 @@ static int check_changes(const struct apply *a, struct err *err)
 	return r;
 }
 
+/* ---- sources ---- */
+
+static const struct secret *find_secret(const struct specs *s, const char *namespace_, const char *name)
+{
+	for (size_t i = 0; name && i < s->file_count; i++)
+		for (size_t k = 0; k < s->files[i]->secret_count; k++) {
+			const struct secret *secret = s->files[i]->secrets[k];
+			if (strcmp(secret->namespace_, namespace_) == 0 && strcmp(secret->name, name) == 0)
+				return secret;
+		}
+	return NULL;
+}
+
+static bool keeps_secret(const struct apply *a, const struct dataset *d, const char *name)
+{
+	return secrets_are_equal(find_secret(&a->before, d->namespace_, name),
+				 find_secret(&a->after, d->namespace_, name));
+}
+
+static bool keeps_sources(const struct apply *a, const struct dataset *now, const struct dataset *next)
+{
+	bool is_kept = now && sources_are_equal(now, next);
+
+	for (size_t i = 0; is_kept && i < next->source_count; i++)
+		is_kept = keeps_secret(a, next, next->sources[i].secret) &&
+			  keeps_secret(a, next, next->sources[i].s3.ca_secret);
+	return is_kept;
+}
+
+static int list_sources(const struct up *u, const char *name, struct err *err)
+{
+	struct child c = {.name = "larder-operator"};
+	CLEANUP(free_str) char *failure = NULL;
+	int status = 0;
+
+	child_arg(&c, "%s", u->children[UP_OPERATOR].program);
+	child_arg(&c, "--probe");
+	child_arg(&c, "--list=%s", name);
+	if (geteuid() == 0)
+		child_arg(&c, "--run-as=%u:%u", (unsigned)u->o->uid, (unsigned)u->o->gid);
+	for (size_t i = 0; i < u->document_count; i++)
+		child_arg(&c, "%s/%s", u->run, u->documents[i].name);
+	int r = c.truncated ? -ENOMEM : child_output(c.args, 0, &failure, &status);
+	child_done(&c);
+	if (r || (status && !*failure))
+		return err_set(err, r ? r : -ECHILD,
+			       "nothing was changed: the sources of %s could not be tested", name);
+	return status ? err_set(err, -EIO, "nothing was changed: %.*s", (int)strcspn(failure, "\n"), failure)
+		      : 0;
+}
+
+/* Afterwards a wrong key would fail the reads of open files, and a wrong bucket could have deleted the Dataset. A source that stays
+ * as it is may be down. */
+static int check_sources(const struct apply *a, struct err *err)
+{
+	int r = 0;
+
+	for (size_t i = 0; !r && i < a->after.count; i++) {
+		const struct dataset *next = a->after.all[i];
+		if (next->source_count && !keeps_sources(a, find_spec(&a->before, a->after.names[i]), next))
+			r = list_sources(&a->next, a->after.names[i], err);
+	}
+	return r;
+}
+
 /* ---- mounts ---- */
 
 /* Why the mount @t cannot stay, or NULL. */
@@ -416,6 +481,8 @@ static int change(struct apply *a, int peer, struct err *err)
 			       : err_set(err, -ERR_UNSUPPORTED,
 					 "an instance with --nodes needs a restart to change its Datasets");
 	int r = u->o->join || is_same ? 0 : check_changes(a, err);
+	if (!r && !u->o->join && !is_same)
+		r = check_sources(a, err);
 	if (!r)
 		r = unmount_changed(a, err);
 	if (!r && !is_same && (r = exchange(a, false, err)) != 0)

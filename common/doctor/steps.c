@@ -454,7 +454,7 @@ void doctor_try_source(struct source *source, struct source *queue, const struct
 
 	if (!w)
 		(void)doctor_add(r, DOCTOR_LIST, DOCTOR_FAILED, "", "out of memory");
-	if (!w || !try_list(source, t, w, r))
+	if (!w || !try_list(source, t, w, r) || t->lists_only)
 		return;
 	if (w->key || !t->writes) /* a new output directory is empty */
 		try_get(source, t, w, r);

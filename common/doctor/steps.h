@@ -16,6 +16,7 @@ struct doctor_target {
 	const struct source_caller *caller;   /* may be NULL */
 	bool has_snapshots;                   /* the Dataset has spec.snapshots */
 	bool gets_events; /* this process calls doctor_note_event() for the store's events */
+	bool lists_only;  /* it ends after the listing, and writes nothing */
 };
 
 /* Adds what it finds to @r, whose dataset, source and text are set. Takes up to some 40 s where nothing answers. */

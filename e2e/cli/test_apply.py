@@ -81,8 +81,28 @@ def test_an_edited_file_is_read_again_and_a_wrong_bucket_can_be_corrected(instan
     good = documents(a="", b="", c="")
     head, _, tail = good.rpartition("bucket: bucket")
     (instance.folder / "dataset.yaml").write_text(f"{head}bucket: absent{tail}")
+    assert "nothing was changed: default/c source 0" in instance.cli("apply", check=1).stderr
+    assert sorted(os.listdir(mount)) == names(instance) == ["a", "b"]
+    (instance.folder / "dataset.yaml").write_text(documents(a="", b="", c="  version: absent\n"))
     assert "default/c is not mounted" in instance.cli("apply", check=1).stderr
     assert sorted(os.listdir(mount)) == ["a", "b"]
     (instance.folder / "dataset.yaml").write_text(good)
     instance.cli("apply", check=0)
     assert (mount / "c/f").read_bytes() == b"data"
+
+
+def test_a_changed_bucket_or_key_is_tested_before_anything_changes(origin, instance, documents):
+    def with_key(key, extra=""):
+        return (documents(data=WRITE + extra).replace("anonymous: true", "secretRef: {name: key}") +
+                "---\napiVersion: v1\nkind: Secret\nmetadata: {name: key}\n"
+                f"stringData: {{AWS_ACCESS_KEY_ID: id, AWS_SECRET_ACCESS_KEY: {key}}}\n")
+
+    mount = instance.start(with_key("right")).mount
+    assert "NoSuchBucket" in apply(instance, with_key("right").replace("bucket: bucket", "bucket: absent"), check=1)
+    origin.fault(match="GET ", status=403, code="SignatureDoesNotMatch")
+    said = apply(instance, with_key("wrong"), check=1)
+    assert "nothing was changed" in said and "SignatureDoesNotMatch" in said
+    apply(instance, with_key("right", "  cache: {quota: 77Mi}\n"))  # a source that stays is not tested
+    origin.heal()
+    apply(instance, with_key("rotated"))
+    assert (mount / "f").read_bytes() == b"data"
