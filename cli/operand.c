@@ -313,7 +313,7 @@ static bool is_mounted_dataset(const char *instance, const char *dataset)
 	return found;
 }
 
-/* A Dataset's name comes first, then a relative path that exists, then a model. */
+/* A Dataset's name comes first, then a relative path that exists, then a model, then a path that may have existed. */
 static int find_by_word(struct search *s, struct err *err)
 {
 	char wanted[RECORD_DATASET_MAX] = "", name[RECORD_DATASET_MAX], path[PATH_MAX];
@@ -329,11 +329,16 @@ static int find_by_word(struct search *s, struct err *err)
 		if (strcmp(full_name(s->status->datasets[i]->namespace_, s->status->datasets[i]->name, name),
 			   wanted) == 0)
 			return 0;
-	if (find_mount(s->text, path, &m) && (path_is_glob(s->text) || lstat(path, &st) == 0))
+	bool is_in_mount = find_mount(s->text, path, &m);
+	bool is_past_path = is_in_mount && s->flags & OPERAND_PAST && !strchr(s->text, '@');
+
+	if ((is_in_mount && (path_is_glob(s->text) || lstat(path, &st) == 0)) || (r && is_past_path))
 		return find_by_path(s, err);
 	if (r)
 		return *wanted ? r : 0; /* the command says what is wrong with a name */
 	r = match_url(s, "hf://", s->text);
+	if (!r && !s->count && is_past_path)
+		return find_by_path(s, err);
 	if (!r && !s->count && s->has_models) /* no failure: a job may wait for a Dataset of that name */
 		term_line(stderr, "larder: note: no Dataset's huggingFace.repos covers a model %.200s",
 			  s->text);

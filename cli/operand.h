@@ -12,6 +12,7 @@ enum operand_flags {
 	OPERAND_WRITABLE =
 		1 << 2, /* without an argument, read-only Datasets do not count beside writable ones */
 	OPERAND_COMMIT = 1 << 3, /* a model's name means the directory of its current commit */
+	OPERAND_PAST = 1 << 4,   /* a relative path in a mount need not exist any more */
 };
 
 /* Rewrites *@operand as NAMESPACE/NAME[:/PATH], and sets *@instance if a mount tells it. Both may be NULL, and then point to static

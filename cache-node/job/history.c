@@ -111,6 +111,7 @@ struct change_search {
 		 1]; /* of the version that was seen last, which is newer than the next of that key */
 	int64_t newer_ns;
 	bool is_newer_deletion;
+	struct validator newer_etag;
 };
 
 /* An empty directory may be the first thing that `rm -r` deletes. */
@@ -138,7 +139,10 @@ static int note_change(void *search, const struct source_version *v)
 		       !ns_is_in_previous_copy(path) &&
 		       dataset_source_takes(s->history->source, v->key, v->key_len);
 	/* A shell closes a new file once before it writes, and WriteThrough stores that. Filling it loses nothing. */
-	bool is_loss = !v->is_deletion && (v->size || s->is_newer_deletion);
+	bool is_filled = !v->size;
+	/* A change of times, mode or owner writes the object again, as `cp -a` does right after it has made a link. */
+	bool is_kept = v->etag.kind == VALIDATOR_STRONG && validator_equal(&v->etag, &s->newer_etag);
+	bool is_loss = !v->is_deletion && (s->is_newer_deletion || (!is_filled && !is_kept));
 	int r = is_file && is_older && is_loss
 			? bursts_add(s->bursts, path, v->mtime_ns, s->newer_ns,
 				     s->is_newer_deletion ? FILE_DELETED : FILE_REPLACED)
@@ -148,6 +152,7 @@ static int note_change(void *search, const struct source_version *v)
 	s->reply->undated_deletions += is_file && v->was_deleted;
 	(void)snprintf(s->key, sizeof s->key, "%.*s", (int)v->key_len, v->key);
 	s->newer_ns = v->mtime_ns;
+	s->newer_etag = v->etag;
 	s->is_newer_deletion = v->is_deletion;
 	return r;
 }

@@ -51,7 +51,8 @@ static int read_words(struct question *q, const struct command *self, int argc, 
 	int status = common_options_read(self, argc, argv, 0, 1, &q->o);
 	const char *given = q->o.operand;
 
-	if (status >= 0 || (status = operand_resolve(&q->o.instance, &q->o.operand, OPERAND_NEEDED)) >= 0)
+	if (status >= 0 ||
+	    (status = operand_resolve(&q->o.instance, &q->o.operand, OPERAND_NEEDED | OPERAND_PAST)) >= 0)
 		return status;
 	int r = dataset_ref_parse(q->o.operand, &q->ref, &err);
 	q->names_file = !r && q->o.operand == given && q->ref.has_path;

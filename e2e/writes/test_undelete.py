@@ -260,6 +260,16 @@ def test_a_deletion_that_is_not_uploaded_yet_is_undone(bucket, instance):
     assert bucket.get("a/model") == (root / "a/model").read_bytes() == LARGE
 
 
+def test_versions_takes_a_deleted_relative_path_and_counts_only_lost_content(bucket, instance):
+    for name, content in ("exp/d/touched", b"same"), ("exp/d/touched", b"same"), ("exp/d/edited", b"one"), ("exp/d/edited", b"two"):
+        bucket.put(name, content)
+    root = instance.start(bucket.document()).mount
+    shutil.rmtree(root / "exp/d")
+    flush(instance)
+    bursts = json.loads(instance.cli("versions", "exp/d", "-o", "json", check=0, cwd=root).stdout)["bursts"]
+    assert [sum(int(burst.get(kind, 0)) for burst in bursts) for kind in ("deleted", "replaced")] == [2, 1]
+
+
 def test_an_overwritten_file_returns_only_under_another_name(bucket, instance):
     ids = [bucket.put("model", content) for content in (b"first", b"the second") if now()]
     bucket.put("model-beside", b"1")
