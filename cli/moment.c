@@ -68,14 +68,21 @@ static bool parse_relative(const char *at, int64_t now_ns, int64_t *ret)
 	return true;
 }
 
-static bool take_date_and_time(const char **at, struct tm *tm, int64_t *ret_fraction_ns)
+static bool take_date(const char **at, struct tm *tm)
 {
 	if (!take_digits(at, 4, &tm->tm_year) || !take_char(at, "-") || !take_digits(at, 2, &tm->tm_mon) ||
-	    !take_char(at, "-") || !take_digits(at, 2, &tm->tm_mday) || !take_char(at, " Tt") ||
-	    !take_digits(at, 2, &tm->tm_hour) || !take_char(at, ":") || !take_digits(at, 2, &tm->tm_min))
+	    !take_char(at, "-") || !take_digits(at, 2, &tm->tm_mday))
 		return false;
 	tm->tm_year -= 1900;
 	tm->tm_mon--;
+	return true;
+}
+
+static bool take_time(const char **at, struct tm *tm, int64_t *ret_fraction_ns)
+{
+	if (!take_char(at, " Tt") || !take_digits(at, 2, &tm->tm_hour) || !take_char(at, ":") ||
+	    !take_digits(at, 2, &tm->tm_min))
+		return false;
 	if (!take_char(at, ":"))
 		return true;
 	if (!take_digits(at, 2, &tm->tm_sec))
@@ -137,7 +144,13 @@ int moment_parse(const char *text, int64_t now_ns, int64_t *ret, struct err *err
 
 	if (parse_relative(text, now_ns, ret))
 		return 0;
-	bool is_valid = take_date_and_time(&at, &wanted, &fraction_ns), has_zone = *at != '\0';
+	bool has_date = take_date(&at, &wanted);
+	if (has_date && !*at)
+		return err_set(
+			err, -EINVAL,
+			"%s can mean the start or the end of that day; write \"%s 00:00\" or \"%s 23:59:59\"",
+			text, text, text);
+	bool is_valid = has_date && take_time(&at, &wanted, &fraction_ns), has_zone = *at != '\0';
 	if (!is_valid || (has_zone && !parse_zone(at + (*at == ' '), &offset)))
 		return err_set(
 			err, -EINVAL,

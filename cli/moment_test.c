@@ -75,6 +75,10 @@ static void anything_unclear_is_refused(void **state)
 		assert_int_equal(moment_parse(rows[i], NOW_S * NS_PER_S, &(int64_t){0}, &err), -EINVAL);
 		assert_non_null(strstr(err.text, rows[i]));
 	}
+	struct err err = {0};
+
+	assert_int_equal(moment_parse("2027-01-08", NOW_S * NS_PER_S, &(int64_t){0}, &err), -EINVAL);
+	assert_non_null(strstr(err.text, "write \"2027-01-08 00:00\" or \"2027-01-08 23:59:59\""));
 }
 
 static void a_printed_time_is_not_before_its_version(void **state)

@@ -186,8 +186,25 @@ static void done(struct up *u)
 		(void)fd_close(fds[i]);
 }
 
+/* Sets @err to the reason that a program has given in the text log @lines for its exit. False if none has. */
+static bool take_fatal_error(char *lines, struct err *err)
+{
+	static const char start[] = " exiting after a fatal error error=\"";
+	char *found = strstr(lines, start), *reason = found ? found + strlen(start) : NULL, *to = reason;
+
+	if (!found)
+		return false;
+	for (const char *at = reason; *at && !strchr("\"\n", *at); at++) {
+		at += at[0] == '\\' && (at[1] == '"' || at[1] == '\\');
+		*to++ = *at;
+	}
+	*err = (struct err){0};
+	(void)err_set(err, -ECHILD, "%.*s", (int)(to - reason), reason);
+	return true;
+}
+
 /* With --daemon the programs log to a file, which is about to be removed with the run directory. */
-static void print_log_tail(const struct up *u)
+static void explain_from_log(const struct up *u, struct err *err)
 {
 	enum { LOG_MAX = 16 << 20, TAIL_LINES = 10 };
 	CLEANUP(free_str) char *text = NULL;
@@ -197,7 +214,8 @@ static void print_log_tail(const struct up *u)
 		return;
 	for (int lines = 0; at && (text[at - 1] != '\n' || lines++ < TAIL_LINES);)
 		at--;
-	(void)fputs(text + at, stderr);
+	if (!take_fatal_error(text + at, err))
+		(void)fputs(text + at, stderr);
 }
 
 /* From here on nobody looks at our terminal. */
@@ -270,7 +288,7 @@ static int run(struct up_options *o, int ready_fd)
 	if (r) {
 		progress_line_clear(&u.line);
 		if (r == -ECHILD || r == -ETIMEDOUT)
-			print_log_tail(&u);
+			explain_from_log(&u, &err);
 		if (err.text[0])
 			(void)command_fail(EXIT_FAILED, &err, r);
 	} else {

@@ -64,6 +64,8 @@ def test_an_up_of_other_data_does_not_delete_tags(folder, instance):
     instance.down()
     refused = instance.try_up(other)
     assert refused.returncode == 1 and "default/data of an earlier run has 1 tag" in refused.stderr
+    refused = instance.try_up(other, ["--daemon"])
+    assert refused.returncode == 1 and refused.stderr.startswith("larder: default/data of an earlier run has 1 tag"), refused.stderr
     assert "paper" in instance.start(first).cli("tag", "data", check=0).stdout
     instance.down()
     instance.start(other, ["--discard-pending"])
