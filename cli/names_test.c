@@ -96,6 +96,10 @@ static void numbers_read_as_people_write_them(void **state)
 				   .bytes_total = 3ULL << 30,
 				   .bytes_per_second = 1ULL << 29};
 
+	assert_string_equal(human_amount(1, "file").text, "1 file");
+	assert_string_equal(human_amount(1281, "failed change").text, "1,281 failed changes");
+	assert_string_equal(human_amount(0, "entry").text, "0 entries");
+	assert_string_equal(human_amount(2, "key").text, "2 keys");
 	assert_string_equal(human_count(0, count), "0");
 	assert_string_equal(human_count(999, count), "999");
 	assert_string_equal(human_count(1281167, count), "1,281,167");

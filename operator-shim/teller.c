@@ -6,6 +6,7 @@
 
 #include "common/base/backoff.h"
 #include "common/base/clock.h"
+#include "common/base/human.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/base/rng.h"
@@ -175,9 +176,9 @@ static int delete_dataset(struct teller *t, const struct reconcile_action *a, st
 	if (!t->guard && found.tags) {
 		(void)err_set(
 			&t->obstacle, -ENOTEMPTY,
-			"%s of an earlier run has %zu %s, which would be deleted with it. Keep it among the Datasets, "
+			"%s of an earlier run has %s, which would be deleted with it. Keep it among the Datasets, "
 			"use another --name, or add --discard-pending",
-			name, found.tags, found.tags == 1 ? "tag" : "tags");
+			name, human_amount(found.tags, "tag").text);
 		return err_set(err, -ENOTEMPTY, "it has tags");
 	}
 	r = found.is_scratch ? err_set(err, -ENOTEMPTY, "its Scratch files are in no store")

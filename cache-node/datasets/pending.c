@@ -154,6 +154,7 @@ Larder__V1__WriteStatus *pending_describe(const struct node_dataset *d)
 		return NULL;
 	s.mode = (char *)(uintptr_t)write_mode_name(spec->write.mode); /* only read */
 	s.replicas = spec->write.replicas;
+	s.second_copies = spec->write.mode == WRITE_SCRATCH && spec->write.default_replicas;
 	s.namespace_id = spec->write.namespace_id;
 	s.group = namespace_group(s.namespace_id);
 	s.available = pending_of(d)->is_available;

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "common/base/attr.h"
+#include "common/base/human.h"
 #include "common/base/quantity.h"
 
 #define KIND(name)  LARDER__V1__BENCH_STEP__KIND__##name
@@ -58,7 +59,7 @@ void bench_step_text(const Larder__V1__BenchStep *s, char ret[BENCH_TEXT_BYTES])
 		(void)snprintf(more, sizeof more, ", first byte after %.1f ms",
 			       (double)s->first_byte_ns / 1e6);
 	else if (s->files && s->finished)
-		(void)snprintf(more, sizeof more, ", %" PRIu64 " file%s", s->files, s->files == 1 ? "" : "s");
+		(void)snprintf(more, sizeof more, ", %s", human_amount(s->files, "file").text);
 	(void)snprintf(ret, BENCH_TEXT_BYTES, "%-10s  %10s/s  %.200s (%s in %.2f s, %u at once%s)", name,
 		       size_text(rate_of(s)).text, s->subject, size_text((double)s->bytes).text, seconds,
 		       s->parallel, more);
@@ -141,9 +142,9 @@ static size_t explain_cold(const Larder__V1__BenchStep *cold, const Larder__V1__
 			peers.slowest->subject, size_text(rate_of(peers.slowest)).text);
 	return say(
 		f, topic, "latency",
-		"%u reader%s reached %.0f%% of the store's rate, because reads wait for its first byte (%.0f ms). Read "
+		"%s reached %.0f%% of the store's rate, because reads wait for its first byte (%.0f ms). Read "
 		"more files at once, or load them ahead with spec.preload.",
-		cold->parallel, cold->parallel == 1 ? "" : "s", 100 * rate / rate_of(store),
+		human_amount(cold->parallel, "reader").text, 100 * rate / rate_of(store),
 		(double)store->first_byte_ns / 1e6);
 }
 

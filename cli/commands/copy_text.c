@@ -17,10 +17,10 @@ static bool is_action(const Larder__V1__JobSpec *spec, Larder__V1__SnapshotSpec_
 
 static void print_amount(FILE *out, uint64_t files, uint64_t bytes)
 {
-	char count[HUMAN_COUNT_MAX], size[16];
+	char size[16];
 
 	bytes_format(bytes, size);
-	(void)fprintf(out, "%s %s, %s", human_count(files, count), files_word(files), size);
+	(void)fprintf(out, "%s, %s", human_amount(files, "file").text, size);
 }
 
 static const char *activity(const Larder__V1__JobSpec *spec)
@@ -49,8 +49,7 @@ static void print_plan(FILE *out, const char *verb, const Larder__V1__JobProgres
 		(void)fprintf(out, "; the store copies %s (%s)", human_count(c->planned_in_store, count),
 			      size);
 	if (c->planned_requests)
-		(void)fprintf(out, ", in roughly %s request%s", human_count(c->planned_requests, count),
-			      c->planned_requests == 1 ? "" : "s");
+		(void)fprintf(out, ", in roughly %s", human_amount(c->planned_requests, "request").text);
 	if (c->planned_existing)
 		(void)fprintf(out, "; the target has %s more already",
 			      human_count(c->planned_existing, count));

@@ -8,6 +8,7 @@
 #include "cli/commands.h"
 #include "cli/output/json.h"
 #include "cli/output/terminal.h"
+#include "common/base/human.h"
 #include "common/base/quantity.h"
 
 #define CALL_INTERVAL_NS \
@@ -59,8 +60,8 @@ static void show_progress(struct progress_line *line, const struct flush *f)
 	char text[256], bytes[16];
 
 	bytes_format(f->last->status->pending_bytes, bytes);
-	(void)snprintf(text, sizeof text, "uploading %s: %" PRIu64 " changes (%s) left%s", f->name.name,
-		       f->last->status->pending_changes, bytes,
+	(void)snprintf(text, sizeof text, "uploading %s: %s (%s) left%s", f->name.name,
+		       human_amount(f->last->status->pending_changes, "change").text, bytes,
 		       f->last->status->last_error[0] ? "; retrying after an error" : "");
 	progress_line_show(line, text, clock_mono_ns());
 }

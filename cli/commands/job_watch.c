@@ -15,33 +15,30 @@
 
 static void print_end(const struct job_watch *w, const Larder__V1__JobProgress *p)
 {
-	char bytes[16], rate[16], files[HUMAN_COUNT_MAX];
+	char bytes[16], rate[16];
 
 	bytes_format(w->spec->kind == LARDER__V1__JOB_SPEC__KIND__EVICT ? p->bytes_freed : p->bytes_done,
 		     bytes);
 	bytes_format(p->bytes_per_second, rate);
 	if (w->spec->kind == LARDER__V1__JOB_SPEC__KIND__SCRUB)
-		(void)printf("%s objects, %s verified (%s/s), %llu damaged\n",
-			     human_count(p->objects_done, files), bytes, rate,
+		(void)printf("%s, %s verified (%s/s), %llu damaged\n",
+			     human_amount(p->objects_done, "object").text, bytes, rate,
 			     (unsigned long long)p->objects_failed);
 	else if (w->spec->copy || w->spec->snapshot)
 		copy_print_end(w->spec, p);
 	else if (w->is_unversioned)
 		(void)puts("expired the cached listings; the next lookups show what the store has now");
 	else if (w->spec->kind == LARDER__V1__JOB_SPEC__KIND__SYNC)
-		(void)printf("%s %llu: %s %s, %s\n",
-			     p->changed ? "new version" : "nothing changed in version",
-			     (unsigned long long)p->version, human_count(p->objects_done, files),
-			     files_word(p->objects_done), bytes);
+		(void)printf("%s %llu: %s, %s\n", p->changed ? "new version" : "nothing changed in version",
+			     (unsigned long long)p->version, human_amount(p->objects_done, "file").text,
+			     bytes);
 	else if (w->spec->lists_only)
-		(void)printf("%s %s listed\n", human_count(p->objects_done, files),
-			     files_word(p->objects_done));
+		(void)printf("%s listed\n", human_amount(p->objects_done, "file").text);
 	else if (w->spec->kind == LARDER__V1__JOB_SPEC__KIND__LOAD)
-		(void)printf(p->bytes_per_second ? "%s %s, %s cached (%s/s)\n" : "%s %s, %s cached\n",
-			     human_count(p->objects_done, files), files_word(p->objects_done), bytes, rate);
+		(void)printf(p->bytes_per_second ? "%s, %s cached (%s/s)\n" : "%s, %s cached\n",
+			     human_amount(p->objects_done, "file").text, bytes, rate);
 	else
-		(void)printf("%s %s, %s evicted\n", human_count(p->objects_done, files),
-			     files_word(p->objects_done), bytes);
+		(void)printf("%s, %s evicted\n", human_amount(p->objects_done, "file").text, bytes);
 	if (w->spec->kind == LARDER__V1__JOB_SPEC__KIND__SYNC &&
 	    p->state == LARDER__V1__JOB_PROGRESS__STATE__COMPLETE && p->message[0])
 		term_line(stderr, "larder: warning: %s", p->message);

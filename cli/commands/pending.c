@@ -180,8 +180,8 @@ static int list_everything(struct pending *p, struct err *err)
 	p->request.dataset = NULL;
 	r = list(p, err);
 	return r || !failed ? r
-			    : err_set(err, -EIO, "the list lacks the pending changes of %zu %s", failed,
-				      failed == 1 ? "dataset" : "datasets");
+			    : err_set(err, -EIO, "the list lacks the pending changes of %s",
+				      human_amount(failed, "dataset").text);
 }
 
 /* ---- saving ---- */

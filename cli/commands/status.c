@@ -107,16 +107,16 @@ static void print_store_facts(const Larder__V1__StoreProfile *p, enum store_fact
 /* A program stores a file after each miss, whereas the kernel answers many lookups of missing names by itself. */
 static void print_evictions(const Larder__V1__WriteStatus *w)
 {
-	char count[HUMAN_COUNT_MAX], bytes[16], age[16];
+	char bytes[16], age[16];
 
 	if (w->stored_files)
-		(void)printf("  hit ratio: %.0f%% (%" PRIu64 " opens, %" PRIu64 " files stored)\n",
+		(void)printf("  hit ratio: %.0f%% (%s, %s stored)\n",
 			     100.0 * (double)w->opens / ((double)w->opens + (double)w->stored_files),
-			     w->opens, w->stored_files);
+			     human_amount(w->opens, "open").text, human_amount(w->stored_files, "file").text);
 	bytes_format(w->evicted_bytes, bytes);
 	if (w->evicted_files)
-		(void)printf("  evicted: %s %s, %s; the last had been unused for %s\n",
-			     human_count(w->evicted_files, count), files_word(w->evicted_files), bytes,
+		(void)printf("  evicted: %s, %s; the last had been unused for %s\n",
+			     human_amount(w->evicted_files, "file").text, bytes,
 			     human_seconds((uint64_t)(w->evicted_age_ns / NS_PER_S), age));
 	if (w->expired_files || w->lost_files)
 		(void)printf("  expired: %" PRIu64 "; lost with their node, data or writer: %" PRIu64 "\n",
@@ -125,22 +125,25 @@ static void print_evictions(const Larder__V1__WriteStatus *w)
 
 static void print_write_summary(const Larder__V1__WriteStatus *w)
 {
-	char count[HUMAN_COUNT_MAX], bytes[16], age[16];
+	char bytes[16], age[16];
 	int64_t age_s = (clock_wall_ns() - w->oldest_pending_ns) / NS_PER_S;
 	bool scratch = strcmp(w->mode, "Scratch") == 0 || strcmp(w->mode, "Cache") == 0;
 
-	(void)printf("  writable (%s, replicas: %u): ", w->mode, w->replicas);
+	if (w->second_copies)
+		(void)printf("  writable (%s, a second copy where another node has room): ", w->mode);
+	else
+		(void)printf("  writable (%s, replicas: %u): ", w->mode, w->replicas);
 	bytes_format(scratch ? w->bytes : w->pending_bytes, bytes);
 	if (!w->available)
 		(void)printf("data group %u of the masters is unavailable; see larder master status\n",
 			     w->group);
 	else if (scratch)
-		(void)printf("%s %s, %s\n", human_count(w->files, count), files_word(w->files), bytes);
+		(void)printf("%s, %s\n", human_amount(w->files, "file").text, bytes);
 	else if (w->pending_changes && !w->oldest_pending_ns)
 		(void)puts("everything is uploaded, except empty files that are still open");
 	else if (w->pending_changes)
-		(void)printf("%s changes (%s) not uploaded yet, the oldest for %s\n",
-			     human_count(w->pending_changes, count), bytes,
+		(void)printf("%s (%s) not uploaded yet, the oldest for %s\n",
+			     human_amount(w->pending_changes, "change").text, bytes,
 			     human_seconds((uint64_t)MAX(age_s, 0), age));
 	else
 		(void)puts("everything is uploaded");
@@ -194,15 +197,15 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 		(void)puts("  warning: this node's staging area or disk is full, "
 			   "so its writes wait, go to other nodes or fail");
 	if (w->failed_changes || w->open_conflicts)
-		(void)printf("  warning: %" PRIu64 " failed changes and %" PRIu64
-			     " conflicts or undone files; see larder pending\n",
-			     w->failed_changes, w->open_conflicts);
+		(void)printf("  warning: %s and %s or undone files; see larder pending\n",
+			     human_amount(w->failed_changes, "failed change").text,
+			     human_amount(w->open_conflicts, "conflict").text);
 	if (w->format_obstacle[0])
 		say("  warning: the metadata has an older format, so some features are off (see docs/releases.md): ",
 		    w->format_obstacle);
 	if (w->conflicts) {
-		(void)printf("  %s", human_count(w->conflicts, count));
-		say(" conflicts or unfinished writes so far; the last: ", w->last_conflict);
+		(void)printf("  %s", human_amount(w->conflicts, "conflict").text);
+		say(" or unfinished writes so far; the last: ", w->last_conflict);
 	}
 }
 
@@ -233,7 +236,7 @@ static void print_listing_age(const Larder__V1__DatasetStatus *d)
 /* The size of a pinned version is 0 until the node has counted it. */
 static void print_version(const Larder__V1__DatasetStatus *d)
 {
-	char files[HUMAN_COUNT_MAX], bytes[16], shown[16];
+	char bytes[16], shown[16];
 	bool is_pinned = d->shown_version && d->shown_version != d->version;
 
 	bytes_format(d->bytes, bytes);
@@ -242,13 +245,13 @@ static void print_version(const Larder__V1__DatasetStatus *d)
 		(void)printf(", version %llu%s%s (pinned; the latest is",
 			     (unsigned long long)d->shown_version, d->shown_bytes ? ", " : "",
 			     d->shown_bytes ? shown : "");
-	(void)printf("%s version %llu, %s %s, %s%s", is_pinned ? "" : ",", (unsigned long long)d->version,
-		     human_count(d->files, files), files_word(d->files), bytes, is_pinned ? ")" : "");
+	(void)printf("%s version %llu, %s, %s%s", is_pinned ? "" : ",", (unsigned long long)d->version,
+		     human_amount(d->files, "file").text, bytes, is_pinned ? ")" : "");
 }
 
 static void print_dataset(const Larder__V1__DatasetStatus *d, bool named)
 {
-	char files[HUMAN_COUNT_MAX], cached[16], charged[16], source[16];
+	char cached[16], charged[16], source[16];
 
 	uint64_t available = d->shown_version ? d->available_bytes : d->cached_bytes; /* it has no versions */
 	bytes_format(available, cached);
@@ -265,7 +268,7 @@ static void print_dataset(const Larder__V1__DatasetStatus *d, bool named)
 			     cached, d->charged_bytes < d->cached_bytes ? ", shared: counts as " : "",
 			     d->charged_bytes < d->cached_bytes ? charged : "", source);
 	else if (d->sync_objects)
-		(void)printf(", %s objects found", human_count(d->sync_objects, files));
+		(void)printf(", %s found", human_amount(d->sync_objects, "object").text);
 	(void)fputc('\n', stdout);
 	print_listing_age(d);
 	if (d->write)
@@ -300,8 +303,8 @@ static void print_tier(const Larder__V1__TierStatus *t)
 
 	bytes_format(t->bytes_used, used);
 	bytes_format(t->bytes_max, most);
-	(void)printf("tier %s %s: %s of %s (%u%%), %s objects", t->kind, t->name, used, most,
-		     human_percent(t->bytes_used, t->bytes_max), human_count(t->objects, objects));
+	(void)printf("tier %s %s: %s of %s (%u%%), %s", t->kind, t->name, used, most,
+		     human_percent(t->bytes_used, t->bytes_max), human_amount(t->objects, "object").text);
 	if (t->bytes_usable < t->bytes_max) {
 		bytes_format(t->bytes_usable, most);
 		(void)printf(", warning: limited to %s to leave free space on its file system (--keep-free)",
@@ -421,8 +424,8 @@ static void print_node(const Larder__V1__NodeStatus *n)
 		     human_seconds(seconds > 0 ? (uint64_t)seconds : 0, up), n->worker_pid,
 		     n->supervisor_pid);
 	if (n->worker_restarts)
-		(void)printf(", %u restarts (%u requests replayed)", n->worker_restarts,
-			     n->requests_recovered);
+		(void)printf(", %s (%s replayed)", human_amount(n->worker_restarts, "restart").text,
+			     human_amount(n->requests_recovered, "request").text);
 	for (size_t i = 0; i < n->n_without; i++)
 		(void)printf("%s%s", i ? ", " : "; without ", n->without[i]);
 	(void)fputc('\n', stdout);
@@ -467,8 +470,8 @@ static void print_mount(const Larder__V1__StatusReply *s, const Larder__V1__Moun
 		(void)printf("version %llu, ", (unsigned long long)m->version);
 	(void)fputs(m->profile, stdout);
 	if (strcmp(m->profile, "LargeFiles") == 0)
-		(void)printf("%s, %u %s open", m->passthrough ? " with passthrough" : "", m->opens,
-			     files_word(m->opens));
+		(void)printf("%s, %s open", m->passthrough ? " with passthrough" : "",
+			     human_amount(m->opens, "file").text);
 	if (strcmp(m->profile, m->profile_anew) != 0)
 		(void)printf("; a new mount would use %s", m->profile_anew);
 	(void)fputc('\n', stdout);

@@ -173,15 +173,14 @@ static int ask_file_versions(struct question *q, struct rpc_client *c, struct er
 
 static void print_version(const Larder__V1__Version *v)
 {
-	char files[HUMAN_COUNT_MAX], bytes[16], date[MOMENT_TEXT_BYTES], mounts[24] = "";
+	char bytes[16], date[MOMENT_TEXT_BYTES], mounts[sizeof(struct human_amount) + 2] = "";
 
 	bytes_format(v->bytes, bytes);
 	(void)moment_format(v->committed_ns, false, date);
 	if (v->mounts)
-		(void)snprintf(mounts, sizeof mounts, ", %u %s", v->mounts,
-			       v->mounts == 1 ? "mount" : "mounts");
-	(void)printf("%8llu  %s  %12s files  %10s%s%s%s", (unsigned long long)v->version, date,
-		     human_count(v->files, files), bytes, v->latest ? "  latest" : "",
+		(void)snprintf(mounts, sizeof mounts, ", %s", human_amount(v->mounts, "mount").text);
+	(void)printf("%8llu  %s  %18s  %10s%s%s%s", (unsigned long long)v->version, date,
+		     human_amount(v->files, "file").text, bytes, v->latest ? "  latest" : "",
 		     v->pinned ? "  pinned" : "", mounts);
 	for (size_t i = 0; i < v->n_tags; i++) {
 		(void)fputs(i ? ", " : "  tags: ", stdout);

@@ -40,10 +40,4 @@ void term_line(FILE *out, const char *fmt, ...) PRINTF(2, 3);
  * means the same. */
 void term_json(FILE *out, const void *text, size_t len);
 
-/* The noun that follows @count. */
-static inline const char *files_word(uint64_t count)
-{
-	return count == 1 ? "file" : "files";
-}
-
 #endif

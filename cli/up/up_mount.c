@@ -199,7 +199,7 @@ static const char *obstacle_of(const Larder__V1__DatasetStatus *d)
 /* 1: has a version; 0: not yet; -EIO with words: its source was asked and said no. */
 static int judge(struct up *u, const char *name, const Larder__V1__DatasetStatus *d, struct err *err)
 {
-	char line[256], count[HUMAN_COUNT_MAX];
+	char line[256];
 
 	if (d && d->version &&
 	    (!d->syncing || d->sync_retry[0] || clock_mono_ns() > u->refresh_deadline_ns)) {
@@ -209,8 +209,8 @@ static int judge(struct up *u, const char *name, const Larder__V1__DatasetStatus
 	if (d && d->phase == LARDER__V1__DATASET_STATUS__PHASE__FAILED)
 		return strstr(d->message, name) ? err_set(err, -EIO, "%s", d->message) /* it names itself */
 						: err_set(err, -EIO, "%s: %s", name, d->message);
-	(void)snprintf(line, sizeof line, d && d->sync_objects ? "listing %s: %s objects" : "listing %s",
-		       name, human_count(d ? d->sync_objects : 0, count));
+	(void)snprintf(line, sizeof line, d && d->sync_objects ? "listing %s: %s" : "listing %s", name,
+		       human_amount(d ? d->sync_objects : 0, "object").text);
 	if (d)
 		progress_line_show(&u->line, line, clock_mono_ns());
 	return 0;
@@ -307,7 +307,7 @@ static int mount_one(struct up *u, size_t i, struct err *err)
 	const struct record_target *t = &u->record.targets[i];
 	const char *url = u->o->url.url;
 	struct node_published p;
-	char files[HUMAN_COUNT_MAX], bytes[16];
+	char bytes[16];
 
 	int r = wait_version(u, t->dataset, err);
 	if (!r)
@@ -329,8 +329,8 @@ static int mount_one(struct up *u, size_t i, struct err *err)
 		(void)printf("%s: repositories are fetched on demand; set HF_HUB_CACHE=%s\n", t->dataset,
 			     t->target);
 	else
-		(void)printf("%s: version %llu, %s %s, %s at %s\n", t->dataset, (unsigned long long)p.version,
-			     human_count(p.files, files), files_word(p.files), bytes, t->target);
+		(void)printf("%s: version %llu, %s, %s at %s\n", t->dataset, (unsigned long long)p.version,
+			     human_amount(p.files, "file").text, bytes, t->target);
 	bytes_format(u->o->overlay_bytes, bytes);
 	if (u->o->overlay_bytes)
 		(void)printf("%s: up to %s of writes stay %s, and are discarded at the end\n", t->dataset,

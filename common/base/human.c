@@ -20,6 +20,21 @@ const char *human_count(uint64_t n, char out[HUMAN_COUNT_MAX])
 	return out;
 }
 
+struct human_amount human_amount(uint64_t n, const char *noun)
+{
+	struct human_amount amount;
+	char count[HUMAN_COUNT_MAX];
+	size_t len = strlen(noun);
+	bool takes_ies = n != 1 && len > 1 && noun[len - 1] == 'y' && !strchr("aeiou", noun[len - 2]);
+
+	(void)snprintf(amount.text, sizeof amount.text, "%s %.*s%s", human_count(n, count),
+		       (int)(len - takes_ies), noun,
+		       n == 1      ? ""
+		       : takes_ies ? "ies"
+				   : "s");
+	return amount;
+}
+
 const char *human_seconds(uint64_t s, char out[16])
 {
 	unsigned long long t = s;

@@ -14,6 +14,13 @@
 /* 1281167 -> "1,281,167". */
 const char *human_count(uint64_t n, char out[HUMAN_COUNT_MAX]);
 
+/* "1 file", "1,281 files", "0 entries". @noun is the singular, and has a regular plural. The text lasts to the end of the caller's
+ * full expression. */
+struct human_amount {
+	char text[HUMAN_COUNT_MAX + 36];
+};
+struct human_amount human_amount(uint64_t n, const char *noun);
+
 /* Seconds as "45s", "3m20s", "2h05m", "4d03h"; @out holds at least 16 bytes. */
 const char *human_seconds(uint64_t seconds, char out[16]);
 

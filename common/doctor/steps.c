@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/base/clock.h"
+#include "common/base/human.h"
 #include "common/base/mem.h"
 #include "common/doctor/events.h"
 #include "common/doctor/paging.h"
@@ -211,8 +212,8 @@ static bool try_list(struct source *source, const struct doctor_target *t, struc
 				 : t->source->secret ? "using the Secret"
 						     : "using this machine's credentials");
 	bool more = w->status == SEEN_ENOUGH;
-	(void)doctor_add(r, DOCTOR_LIST, DOCTOR_OK, "", "%s%llu entries", more ? "at least " : "",
-			 (unsigned long long)w->entries);
+	(void)doctor_add(r, DOCTOR_LIST, DOCTOR_OK, "", "%s%s", more ? "at least " : "",
+			 human_amount(w->entries, "entry").text);
 	return true;
 }
 

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "common/base/human.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
@@ -68,8 +69,8 @@ char *source_fallback_text(struct source *s, enum source_fallback kind)
 	(void)pthread_mutex_unlock(&s->lock);
 	bytes_format(r.bytes, bytes);
 	if (r.bytes)
-		(void)snprintf(cost, sizeof cost, " (%s in %" PRIu64 " file%s so far)", bytes, r.count,
-			       r.count == 1 ? "" : "s");
+		(void)snprintf(cost, sizeof cost, " (%s in %s so far)", bytes,
+			       human_amount(r.count, "file").text);
 	return r.count ? mem_printf("the store %s%s, so %s%s", texts[kind].cause, r.response,
 				    texts[kind].effect, cost)
 		       : NULL;

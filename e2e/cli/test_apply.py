@@ -70,6 +70,7 @@ def test_nothing_is_lost_without_discard_pending(origin, instance, documents):
                         ("", "no Dataset")):
         assert words in apply(instance, text, check=1)
         assert sorted(os.listdir(mount)) == names(instance) == ["pending", "plain", "scratch", "tagged"]
+    assert "replicas" not in instance.cli("status", "scratch", check=0).stdout
     assert [(mount / name / "new").read_bytes() for name in ("pending", "scratch")] == [b"only copy"] * 2
     apply(instance, documents(plain="", other=""), "--discard-pending")
     assert sorted(os.listdir(mount)) == names(instance) == ["other", "plain"]

@@ -37,7 +37,7 @@ def test_a_working_store_passes_and_is_left_as_it_was(folder, name):
         print(*first["steps"], *second["steps"], sep="\n")
         assert set(problems(first)) == LACKS[name] and not problems(second)
         assert {"read-back", "rename", "directories"} <= {step["step"] for step in first["steps"]}
-        assert [step["detail"] for step in second["steps"] if step["step"] == "list"] == ["1 entries"]
+        assert [step["detail"] for step in second["steps"] if step["step"] == "list"] == ["1 entry"]
 
 
 @pytest.mark.parametrize(("fault", "step", "code", "remedy"), [

@@ -27,7 +27,7 @@ def test_pending_writes_outlive_down_and_block_another_spec(up, origin, instance
     assert "WriteBack keeps one copy" in up("--write", "WriteBack")
     origin.fault(match="PUT ", status=403, code="AccessDenied")
     (instance.mount / "a").write_bytes(b"12345")
-    assert "1 changes (5 B) not uploaded yet" in instance.cli("status", check=0).stdout
+    assert "1 change (5 B) not uploaded yet" in instance.cli("status", check=0).stdout
     assert instance.metric("larder_write_pending_bytes") == 5
     assert "Pending writes stay on disk" in instance.down(check=1).stderr
     assert "--discard-pending" in up(status=1)

@@ -175,7 +175,7 @@ def test_pending_changes_block_deletion_unless_discarded(single, api):  # noqa: 
     out.mkdir("a", path_max=1024, write_back=True)
     with pytest.raises(grpc.RpcError, match="seal its namespace first"):
         out.delete()
-    with pytest.raises(grpc.RpcError, match="1 changes"):
+    with pytest.raises(grpc.RpcError, match="1 change "):
         out.send(out.operator, "SealNamespace")
     assert out.has("a")
     out.delete(discard_writes=True)

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "common/base/human.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 #include "common/namespace/unused.h"
@@ -332,8 +333,9 @@ static int check_sealed(const struct ask *a, struct err *err)
 	if (seals_only_unused(a))
 		return err_set(err, -ENOTEMPTY, "the dataset has held files");
 	bytes_format(usage.pending_bytes, bytes);
-	return err_set(err, -ENOTEMPTY, "%" PRIu64 " changes (%s) are not uploaded yet",
-		       usage.pending_changes, bytes);
+	return err_set(err, -ENOTEMPTY, "%s (%s) %s not uploaded yet",
+		       human_amount(usage.pending_changes, "change").text, bytes,
+		       usage.pending_changes == 1 ? "is" : "are");
 }
 
 static void on_seal_done(struct node_request *request, int status, const struct machine_answer *answer)
