@@ -99,6 +99,30 @@ def test_a_killed_writer_leaves_no_file(instance, name, steps):
     assert not path.exists()
 
 
+def test_a_killed_shell_leaves_no_file_that_its_children_wrote(instance):
+    root = instance.start(cache()).mount
+    for children in 1, 40:
+        writes = f"for i in $(seq {children}); do head -c 100k /dev/zero; done"
+        subprocess.run(["sh", "-c", f"exec >opened; {writes}; kill -9 $$"], cwd=root, check=False)
+        assert not (root / "opened").exists()
+        with open(root / "inherited", "wb") as file:
+            shell = subprocess.Popen(["sh", "-c", f"read _; {writes}; kill -9 $$"], stdin=subprocess.PIPE, stdout=file)
+        shell.communicate()
+        wait_for("the file to go", lambda: not (root / "inherited").exists())
+
+
+def test_a_killed_process_that_only_inherited_a_finished_file_leaves_it(instance):
+    root = instance.start(cache()).mount
+    with open(root / "own", "wb", 0) as file:
+        bystander = subprocess.Popen(["sleep", "600"], stdout=file)
+        file.write(b"whole")
+    bystander.kill()
+    bystander.wait()
+    subprocess.run(["bash", "-c", "(yes | head -n 1; head -c 1 /dev/zero) >piped 2>&1"], cwd=root, check=True)
+    store(root, 0)
+    assert (root / "own").read_bytes() == b"whole" and (root / "piped").read_bytes() == b"y\n\0"
+
+
 def test_a_lock_file_outlives_a_killed_holder_and_damaged_data_is_a_miss(instance):
     root = instance.start(cache()).mount
     program = "import fcntl, os, sys\nf = open(sys.argv[1], 'w')\nfcntl.flock(f, fcntl.LOCK_EX)\nos.kill(os.getpid(), 9)"

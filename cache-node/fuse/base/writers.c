@@ -34,6 +34,14 @@ void rw_writers_add(struct rw_writers *w, struct rw_caller caller)
 		w->known_threads[caller.thread % RW_KNOWN_THREADS] = caller.thread;
 }
 
+bool rw_writers_are_others(const struct rw_writers *w)
+{
+	for (unsigned i = 0; i < w->count && i < RW_WRITERS_MAX; i++)
+		if (w->callers[i].thread == w->opener)
+			return false;
+	return w->count != 0;
+}
+
 enum rw_closer rw_writers_classify(const struct rw_writers *w, struct rw_caller closer,
 				   uint32_t (*process_of)(void *ctx, uint32_t thread), void *ctx)
 {

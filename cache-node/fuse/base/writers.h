@@ -39,6 +39,9 @@ bool rw_writers_need_process(const struct rw_writers *w, struct rw_caller caller
 /* Records that @caller writes through the handle. */
 void rw_writers_add(struct rw_writers *w, struct rw_caller caller);
 
+/* Whether something was written, and none of it is known to come from the thread that opened the handle. */
+bool rw_writers_are_others(const struct rw_writers *w);
+
 /* Calls @process_of, which returns 0 for an unknown thread, only where the owner and the thread of @closer do not decide. */
 enum rw_closer rw_writers_classify(const struct rw_writers *w, struct rw_caller closer,
 				   uint32_t (*process_of)(void *ctx, uint32_t thread), void *ctx);

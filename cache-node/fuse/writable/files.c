@@ -371,6 +371,8 @@ static enum rw_closer closer_of(struct rw_request *r)
 	if (closer != RW_CLOSER_HEIR || !handle->rewrites ||
 	    process_of(r->session, r->in.pid) != process_of(r->session, writers.opener))
 		return closer;
+	if (volume_file_is_evictable(r->open->file) && rw_thread_state(r->session, r->in.pid).was_killed)
+		return RW_CLOSER_WRITER; /* such as a shell whose commands have written a part */
 	return settle_opener(handle, RW_OPENER_CLOSED) ? RW_CLOSER_WRITER : RW_CLOSER_HEIR;
 }
 
@@ -388,6 +390,17 @@ static bool closes_duplicate(struct rw_request *r)
 	       mounter_holds_file(s->mounter, s->shm.h->session, r->in.pid, r->inode) == 1;
 }
 
+/* Whether the caller was killed while it held an evictable file that the opener has left to other processes to write. */
+static bool abandons_file(struct rw_request *r)
+{
+	if (!volume_file_is_evictable(r->open->file))
+		return false;
+	(void)pthread_mutex_lock(&r->session->lock);
+	bool is_left = rw_writers_are_others(&rw_extension_of(r->session, r->open)->writers);
+	(void)pthread_mutex_unlock(&r->session->lock);
+	return is_left && rw_thread_state(r->session, r->in.pid).was_killed;
+}
+
 /* A child process closes what it has inherited in the middle of its parent's work. The last close of all ends in a RELEASE. */
 static int flush(struct rw_request *r)
 {
@@ -395,6 +408,7 @@ static int flush(struct rw_request *r)
 	atomic_bool *rewrites = &rw_extension_of(r->session, r->open)->rewrites;
 	enum rw_closer closer = closer_of(r);
 
+	r->open->is_abandoned = closer == RW_CLOSER_HEIR && abandons_file(r);
 	if (closer == RW_CLOSER_HEIR) /* it may be the parent of a writer whose exit has hidden an error */
 		return volume_sync_result(file);
 	if (closer == RW_CLOSER_WRITER && closes_duplicate(r))

@@ -245,7 +245,7 @@ static void end_rewrite(struct rw_session *s, struct rw_open *o)
 {
 	const struct rw_handle_extension *handle = rw_extension_of(s, o);
 
-	if (handle->opener_state == RW_OPENER_DECIDES && handle->rewrites) {
+	if ((handle->opener_state == RW_OPENER_DECIDES || o->is_abandoned) && handle->rewrites) {
 		volume_note_write(o->file, 0, 0, -EOWNERDEAD);
 		(void)!volume_sync_closed(o->file); /* keeps the fragment */
 	} else if (handle->was_closed_empty && rw_has_other_writers(s, o) &&

@@ -51,6 +51,7 @@ struct rw_open {
 	bool knows_version;
 	bool is_rewriter;                /* its file counts it as one */
 	bool has_stopped_writing;        /* its file counts it as a reader */
+	atomic_bool is_abandoned;        /* abandons_file() held at its latest close */
 	atomic_bool may_be_closed;       /* a descriptor of it was closed, or the kernel would not say so */
 	uint64_t lock_handle;            /* its id in the whole cluster */
 	_Atomic uint64_t pages_version;  /* of the file when it was opened or last locked */
