@@ -13,6 +13,7 @@
 
 #define NAMES_SHOWN 6
 #define TEXT_MAX    1400
+#define PROVISIONER "larder-provisioner"
 #define INSTALL     "Install Larder's chart, or run helm upgrade to recreate it."
 
 /* @of: NULL, or a name. */
@@ -171,16 +172,32 @@ void findings_pods(struct findings *f, const cJSON *pods)
 {
 	static const char *const on_hosts[] = {"larder-node", "larder-csi", "larder-mounter"};
 
-	json_for_each (pod, pods)
+	json_for_each (pod, pods) {
+		f->has_provisioner |= pod_is_of(pod, PROVISIONER);
 		json_for_each (container, json_at(pod, "spec.containers"))
 			f->uses_rdma |= json_lists(json_at(container, "args"), "--rdma");
+	}
 	look_at_component(f, pods, "larder-master", true);
 	look_at_component(f, pods, "larder-operator", true);
 	for (size_t i = 0; i < LENGTH(on_hosts); i++)
 		look_at_component(f, pods, on_hosts[i], !f->is_restricted);
 	look_at_component(f, pods, POOL_NAME, f->is_restricted);
-	look_at_component(f, pods, "larder-provisioner", false);
+	look_at_component(f, pods, PROVISIONER, false);
 	look_at_component(f, pods, BROWSER_NAME, false);
+}
+
+/* A class without parameters can serve only static volumes. */
+void findings_storage_classes(struct findings *f, const cJSON *classes)
+{
+	json_for_each (one, classes)
+		if (!f->has_provisioner && json_is(one, "provisioner", VOLUME_DRIVER) &&
+		    json_at(one, "parameters"))
+			add(f, "failed", "classes", json_text(one, "metadata.name"),
+			    "new claims of this StorageClass stay Pending, because " PROVISIONER
+			    " does not run",
+			    f->is_restricted
+				    ? "Use the S3 gateway, or install without podSecurity.restricted."
+				    : "Run helm upgrade with a class in csi.storageClasses, or with csi.provisionerImage.");
 }
 
 void findings_daemon_sets(struct findings *f, const cJSON *sets)

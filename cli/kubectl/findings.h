@@ -13,11 +13,12 @@
 #include "common/kube/json.h"
 
 struct findings {
-	cJSON *list;        /* they are added to it; borrowed */
-	bool lacks_memory;  /* then some are missing */
-	bool uses_rdma;     /* set by findings_pods() */
-	bool is_restricted; /* installed without the DaemonSets */
-	const char *home;   /* the namespace of Larder; borrowed */
+	cJSON *list;          /* they are added to it; borrowed */
+	bool lacks_memory;    /* then some are missing */
+	bool uses_rdma;       /* set by findings_pods() */
+	bool has_provisioner; /* likewise */
+	bool is_restricted;   /* installed without the DaemonSets */
+	const char *home;     /* the namespace of Larder; borrowed */
 };
 
 /* A check that could not be made: skipped for want of a right or of a kind, else failed. @of: NULL, or a name. */
@@ -36,6 +37,9 @@ void findings_csi_nodes(struct findings *f, const cJSON *csi_nodes);
 void findings_cache_nodes(struct findings *f, const cJSON *cache_nodes);
 void findings_grants(struct findings *f, const cJSON *grants);
 void findings_datasets(struct findings *f, const cJSON *datasets);
+
+/* Of a list of StorageClasses, after findings_pods(): those of Larder whose claims nothing would provision. */
+void findings_storage_classes(struct findings *f, const cJSON *classes);
 
 /* Whether @event reports a lost mount; and a finding if a container of its @pod has not been restarted since. */
 bool findings_is_lost_mount(const cJSON *event);

@@ -63,6 +63,26 @@ static void pods_that_are_missing_or_not_ready_say_why(void **state)
 		   "-> See kubectl -n home get events. If the workload was deleted, run helm upgrade.");
 }
 
+static void judge_classes(struct findings *f, const cJSON *cluster)
+{
+	findings_pods(f, json_at(cluster, "pods"));
+	findings_storage_classes(f, json_at(cluster, "classes"));
+}
+
+#define CLASSES                                                                                        \
+	"'classes': [{'metadata': {'name': 'kv'}, 'provisioner': 'csi.larder.dev', 'parameters': {}}," \
+	"{'metadata': {'name': 'static'}, 'provisioner': 'csi.larder.dev'},"                           \
+	"{'metadata': {'name': 'ebs'}, 'provisioner': 'other', 'parameters': {}}]"
+
+static void a_class_needs_the_provisioner(void **state)
+{
+	assert_has(judged(judge_classes, "{'pods': [], " CLASSES "}"),
+		   "failed   classes     kv: new claims of this StorageClass stay Pending");
+	assert_null(strstr(
+		judged(judge_classes, "{'pods': [" POD("p", "provisioner", "a", READY) "], " CLASSES "}"),
+		"StorageClass"));
+}
+
 static void a_node_without_the_driver_is_a_warning_while_another_has_it(void **state)
 {
 	assert_has(
@@ -149,6 +169,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(pods_that_are_missing_or_not_ready_say_why),
+		cmocka_unit_test(a_class_needs_the_provisioner),
 		cmocka_unit_test(a_node_without_the_driver_is_a_warning_while_another_has_it),
 		cmocka_unit_test(conditions_bring_the_remedy_of_their_reason),
 		cmocka_unit_test(orphans_are_a_warning),

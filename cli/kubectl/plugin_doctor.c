@@ -173,9 +173,12 @@ static int look(const struct words *w, struct findings *f, struct err *err)
 				  findings_datasets));
 	cJSON_Delete(look_at_list(w, f, "grants", "datasetgrants.larder.dev", plugin_scope(w), NULL,
 				  findings_grants));
-	if (pods)
+	if (pods) {
+		cJSON_Delete(look_at_list(w, f, "classes", "storageclasses.storage.k8s.io", NULL, NULL,
+					  findings_storage_classes));
 		cJSON_Delete(look_at_list(w, f, "rollout", "daemonsets.apps", f->home, PODS_OF_LARDER,
 					  findings_daemon_sets));
+	}
 	look_at_mounts(w, f);
 	const cJSON *pod = pods_choose(pods, NULL, w->given[WORD_NODE]);
 	if (pod) {

@@ -22,7 +22,10 @@ pytestmark = pytest.mark.cluster
 SECONDS = int(os.environ.get("LARDER_SOAK_SECONDS", "60"))
 TENANTS = "red", "blue"
 CLAIM_MIB, DISK_MIB, CHECKPOINT_MIB = 96, 256, 32
-VALUES = {"csi": {"provisionerImage": f"{REGISTRY}/csi-provisioner:1"}, "master": {"replicas": 1}, "operator": {"replicas": 1},
+BLOCKS = map(yaml.safe_load, re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/jobs/cache.md").read_text(), re.S))
+(CLASSES,) = [one["csi"]["storageClasses"] for one in BLOCKS if "csi" in one]
+VALUES = {"csi": {"provisionerImage": f"{REGISTRY}/csi-provisioner:1", "storageClasses": CLASSES},
+          "master": {"replicas": 1}, "operator": {"replicas": 1},
           "node": {"disks": [{"path": "/var/lib/larder/cache", "size": f"{DISK_MIB}Mi"}]}}
 
 # Each stores file number $n and reads it back. The first call that fails ends the job.
@@ -47,12 +50,10 @@ def store(cluster):
 
 @pytest.fixture(scope="module")
 def tenants(cluster):
-    blocks = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/jobs/cache.md").read_text(), re.S)
-    (storage_class,) = [one for one in map(yaml.safe_load, blocks) if one["kind"] == "StorageClass"]
-    cluster.home.apply(storage_class)
+    (storage_class,) = CLASSES
     spaces = [cluster.space(name) for name in TENANTS]
     for space in spaces:
-        start(space, pvc("data", storage_class["metadata"]["name"], size=f"{CLAIM_MIB}Mi"), writer())
+        start(space, pvc("data", storage_class, size=f"{CLAIM_MIB}Mi"), writer())
     return spaces
 
 
