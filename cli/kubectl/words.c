@@ -59,6 +59,11 @@ static int refuse_command(const char *word, struct err *err)
 {
 	const char *names[VERB_NONE];
 
+	if (strcmp(word, "cat") == 0)
+		return err_set(
+			err, -EINVAL,
+			"cat is only a command of larder; copy the file with kubectl larder cp DATASET@WHEN:/FILE "
+			"DATASET:/COPY, and read it in a pod");
 	for (size_t i = 0; i < LENGTH(names); i++)
 		names[i] = commands[i].name;
 	const char *meant = nearest_word(word, names, LENGTH(names));

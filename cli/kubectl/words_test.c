@@ -58,6 +58,9 @@ static void wrong_words_are_refused_word_for_word(void **state)
 		const char *line, *sentence;
 	} rows[] = {
 		{"-n a", "a command is missing; kubectl larder --help lists them"},
+		{"cat data:/a",
+		 "cat is only a command of larder; copy the file with kubectl larder cp DATASET@WHEN:/FILE "
+		 "DATASET:/COPY, and read it in a pod"},
 		{"stauts", "unknown command \"stauts\"; did you mean \"status\"?"},
 		{"frobnicate", "unknown command \"frobnicate\"; kubectl larder --help lists them"},
 		{"load data --bandwith 1", "unknown option \"--bandwith\"; did you mean \"--bandwidth\"?"},

@@ -124,7 +124,7 @@ static int add_aws_settings(struct document *d, cJSON *s3, const struct aws_sett
 		add_text(d, data, "AWS_SECRET_ACCESS_KEY", aws->keys.secret_key);
 		add_text(d, data, "AWS_SESSION_TOKEN", aws->keys.session_token);
 	}
-	if (!aws->ca_bundle)
+	if (!aws->ca_bundle || (aws->endpoint && text_after(aws->endpoint, "http://")))
 		return 0;
 	int r = text_file_read(aws->ca_bundle, CA_BUNDLE_MAX, &certificates, &len);
 	if (r)

@@ -3,10 +3,11 @@
 import contextlib
 import json
 import os
+import subprocess
 
 import pytest
 
-from harness import free_port, leftovers
+from harness import build_dir, free_port, leftovers
 from test_s3_real import KEYS, store  # noqa: F401
 from test_sync import write
 from web import Web
@@ -57,6 +58,16 @@ def test_a_public_bucket_behind_a_private_ca_and_a_web_url(origin, instance, fol
         done = instance.daemon(f"{web.url}/html/é b/#top", env=settings)
         assert done.returncode == 0, done.stderr
         assert (instance.mount / "c").read_bytes() == b"2"
+
+
+@pytest.mark.parametrize("scheme, has_ca", [("https", True), ("http", False)])
+def test_only_an_https_endpoint_gets_the_ca_bundle(folder, scheme, has_ca):
+    (folder / "ca.pem").write_text("certificates")
+    command = [build_dir() / "bin/kubectl-larder", "create", "data", "s3://bucket", f"--endpoint-url={scheme}://127.0.0.1:{free_port()}",
+               "--region=r", "--anonymous", "--dry-run", "--larder-namespace=larder"]
+    settings = environment(folder, AWS_CA_BUNDLE=str(folder / "ca.pem"))
+    done = subprocess.run(command, env=settings, capture_output=True, text=True, check=True)
+    assert ("caSecretRef" in done.stdout) == has_ca
 
 
 @pytest.mark.parametrize("path, names", [(".", ["[a]", "a"]), ("[a]", ["[a]"])])
