@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "api/volume.h"
-#include "cli/output/terminal.h"
+#include "cli/kubectl/refusal.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
@@ -42,32 +42,6 @@ static char *format_request(const struct target *t, const char *token, const cha
 	return text;
 }
 
-static const char *next_line(const char *line)
-{
-	size_t len = strcspn(line, "\n");
-
-	return line + len + (line[len] != 0);
-}
-
-/* The last line of @said that starts with the program's name, or else its last line. */
-static const char *find_error(const char *said)
-{
-	const char *found = said;
-
-	for (const char *line = said; *line; line = next_line(line))
-		if (text_after(line, "larder: ") || !text_after(found, "larder: "))
-			found = line;
-	return found;
-}
-
-static int command_failed(const char *line, struct err *err)
-{
-	line = text_after(line, "larder: ") ? text_after(line, "larder: ")
-	       : *line                      ? line
-					    : "larder has failed";
-	return err_set(err, -EREMOTE, "%.*s", (int)strcspn(line, "\n"), line);
-}
-
 /* A refused request, and any request to an older browser, gets a response without the length of the standard error. */
 int browser_read_response(const char *response, FILE *errors, char **ret, struct err *err)
 {
@@ -77,18 +51,17 @@ int browser_read_response(const char *response, FILE *errors, char **ret, struct
 	if (text_after(response, "0\n"))
 		return (*ret = mem_strdup(response + 2)) ? 0 : -ENOMEM;
 	if (text_after(response, "1\n"))
-		return command_failed(response + 2, err);
+		return refusal_relay(errors, response + 2, 0, err);
 	size_t len = text_after(response, has_failed ? "1 " : "0 ") ? strtoul(response + 2, &end, 10) : 0;
 	if (!end || *end != '\n' || len > strlen(end + 1))
 		return err_set(err, -EPROTO, BROWSER_NAME " returned \"%.80s\"", response);
 	CLEANUP(free_str) char *said = mem_strndup(end + 1, len);
 	if (!said || !(*ret = mem_strdup(end + 1 + len)))
 		return -ENOMEM;
-	const char *error = has_failed ? find_error(said) : NULL;
-	for (const char *line = said; *line; line = next_line(line))
-		if (line != error)
-			term_line(errors, "%.*s", (int)strcspn(line, "\n"), line);
-	return error ? command_failed(error, err) : 0;
+	if (has_failed)
+		return refusal_relay(errors, said, 0, err);
+	refusal_show(errors, said, len);
+	return 0;
 }
 
 int browser_ask(const struct words *w, const char *home, const struct target *t, const char *const *args,

@@ -8,7 +8,7 @@
 #include "cli/kubectl/target.h"
 
 /* Runs @args (NULL-ended), which are about @t, as its tenant. @home is Larder's namespace. Shows the command's standard
- * error. 0; -EREMOTE with the command's error; errors of kubectl_text(). The caller frees the output in *ret, which a command that
+ * error. 0; errors of refusal_relay() and kubectl_text(). The caller frees the output in *ret, which a command that
  * has failed may have too. */
 MUST_CHECK int browser_ask(const struct words *w, const char *home, const struct target *t,
 			   const char *const *args, char **ret, struct err *err);

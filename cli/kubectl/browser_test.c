@@ -1,4 +1,5 @@
 #include "cli/kubectl/browser.h"
+#include "cli/kubectl/refusal.h"
 #include "cli/kubectl/test_words.h"
 #include "common/base/mem.h"
 
@@ -10,10 +11,13 @@ static void a_response_has_output_warnings_and_an_error(void **state)
 		const char *output, *shown, *error;
 	} rows[] = {
 		{"0\nout\n", 0, "out\n", "", ""},
-		{"1\nlarder: no\nmore", -EREMOTE, NULL, "", "no"},
+		{"1\nlarder: no\nmore\n", REFUSAL_SHOWN, NULL, "kubectl larder: no\nmore\n", "no"},
 		{"0 0\nout\n", 0, "out\n", "", ""},
 		{"0 6\nwarn\x1b\nout\n", 0, "out\n", "warn?\n", ""},
-		{"1 21\nplan\nlarder: no\nhint\nout\n", -EREMOTE, "out\n", "plan\nhint\n", "no"},
+		{"1 21\nplan\nlarder: no\nhint\nout\n", REFUSAL_SHOWN, "out\n",
+		 "plan\nkubectl larder: no\nhint\n", "no"},
+		{"1 24\nlarder: no:\n  larder cp\n", REFUSAL_SHOWN, "",
+		 "kubectl larder: no:\n  kubectl larder cp\n", "no:"},
 		{"1 7\nplan\nno", -EREMOTE, "", "plan\n", "no"},
 		{"1 0\n", -EREMOTE, "", "", "larder has failed"},
 		{"0 9\nshort", -EPROTO, NULL, "", "larder-browser returned \"0 9\nshort\""},

@@ -10,8 +10,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "cli/commands.h"
 #include "cli/kubectl/refusal.h"
-#include "cli/output/terminal.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
@@ -140,14 +140,8 @@ struct kubectl *kubectl_free(struct kubectl *k)
 
 static void show_said(struct kubectl *k)
 {
-	while (!k->quiet && k->shown < k->said_len) {
-		const char *line = k->said + k->shown;
-		size_t len = strcspn(line, "\n");
-		term_text(stderr, line, len);
-		if (line[len])
-			(void)fputc('\n', stderr);
-		k->shown += len + 1;
-	}
+	if (!k->quiet)
+		refusal_show(stderr, k->said + k->shown, k->said_len - k->shown);
 	k->shown = k->said_len;
 }
 
@@ -229,11 +223,13 @@ static int reap(struct kubectl *k, struct err *err)
 	k->pid = 0;
 	while (k->error_fd >= 0 && poll(&(struct pollfd){.fd = k->error_fd, .events = POLLIN}, 1, 0) > 0)
 		read_said(k);
-	if (status)
-		return refusal_read(k->said, WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status),
-				    err);
+	status = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+	if (status && (k->quiet || !refusal_is_remote(k->said)))
+		return refusal_read(k->said, status, err);
+	if (status && status <= EXIT_PARTLY)
+		return refusal_relay(stderr, k->said, k->shown, err);
 	show_said(k);
-	return 0;
+	return status ? err_set(err, -EREMOTE, "larder has failed with exit status %d", status) : 0;
 }
 
 int kubectl_line(struct kubectl *k, int64_t deadline_ns, const char **ret, size_t *ret_len, struct err *err)
@@ -247,6 +243,7 @@ int kubectl_line(struct kubectl *k, int64_t deadline_ns, const char **ret, size_
 	}
 	if (k->taken == k->len)
 		return reap(k, err);
+	show_said(k); /* what came first */
 	*ret = k->out + k->taken;
 	*ret_len = end ? (size_t)(end - *ret) : k->len - k->taken;
 	k->taken += *ret_len + (end != NULL);

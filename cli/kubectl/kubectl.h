@@ -2,7 +2,7 @@
  * kubectl - the one way to the cluster: kubectl as a child, never through a shell (docs/design/kubernetes.md).
  *
  * It has our standard input, for a login that asks. What it writes to standard error is held, to become the words of its failure;
- * but if it runs on after that it may be waiting for the person, and the text is shown.
+ * but if it runs on after that it may be waiting for the person, and the text is shown. So it is before a line of output.
  */
 #ifndef CLI_KUBECTL_KUBECTL_H
 #define CLI_KUBECTL_KUBECTL_H
@@ -48,7 +48,7 @@ struct kubectl *kubectl_free(struct kubectl *k);
 DEFINE_CLEANUP(struct kubectl *, kubectl_free)
 
 /* 1 and its next line, without its end, borrowed until the next call; 0: it has ended well. With words: -ETIMEDOUT (it runs on,
- * and may be asked again), those of refusal_read(), -EFBIG, -errno. @deadline_ns is of clock_mono_ns(). */
+ * and may be asked again), those of refusal.h, -EFBIG, -errno. @deadline_ns is of clock_mono_ns(). */
 MUST_CHECK int kubectl_line(struct kubectl *k, int64_t deadline_ns, const char **ret, size_t *ret_len,
 			    struct err *err);
 

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "cli/kubectl/refusal.h"
 #include "cli/kubectl/test_words.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
@@ -90,6 +91,47 @@ static void one_that_waits_for_the_person_is_heard_and_can_be_ended(void **state
 	assert_int_equal(close(before) | close(fds[0]) | close(fds[1]), 0);
 }
 
+/* What the plugin would print for @script, with both streams in one. */
+static const char *transcript(const char *script, int expected, struct err *err)
+{
+	static char text[8192];
+	struct kubectl *k = started(script);
+	int before = dup(STDERR_FILENO), fds[2], r;
+	const char *line;
+	size_t len;
+
+	assert_int_equal(pipe2(fds, O_NONBLOCK), 0);
+	assert_int_equal(dup2(fds[1], STDERR_FILENO), STDERR_FILENO);
+	while ((r = kubectl_line(k, KUBECTL_NEVER, &line, &len, err)) > 0)
+		(void)fprintf(stderr, "%.*s\n", (int)len, line);
+	assert_int_equal(dup2(before, STDERR_FILENO), STDERR_FILENO);
+	ssize_t n = read(fds[0], text, sizeof text - 1);
+	text[MAX(n, 0)] = 0;
+	(void)kubectl_free(k);
+	assert_int_equal(close(before) | close(fds[0]) | close(fds[1]), 0);
+	assert_int_equal(r, expected);
+	return text;
+}
+
+#define FAILS(status) "echo 'command terminated with exit code " #status "' >&2; exit " #status
+
+static void the_lines_of_a_command_in_a_pod_keep_their_order(void **state)
+{
+	struct err err = {0};
+
+	assert_string_equal(transcript("echo plan >&2; echo result", 0, &err), "plan\nresult\n");
+	const char *text = transcript(
+		"printf 'larder: /%02000d: differs\\nlarder: try:\\n  larder cp\\n' 0 >&2; " FAILS(1),
+		REFUSAL_SHOWN, &err);
+	assert_non_null(strstr(text, "0: differs\nkubectl larder: try:\n  kubectl larder cp\n"));
+	assert_null(strstr(text, "terminated"));
+	assert_string_equal(transcript("echo 'larder: no' >&2; echo result; " FAILS(3), REFUSAL_SHOWN, &err),
+			    "kubectl larder: no\nresult\n");
+	assert_string_equal(transcript("echo 'larder: note' >&2; " FAILS(137), -EREMOTE, &err),
+			    "kubectl larder: note\n");
+	assert_string_equal(err.text, "larder has failed with exit status 137");
+}
+
 static void a_missing_kubectl_is_told(void **state)
 {
 	cJSON *json = NULL;
@@ -105,6 +147,7 @@ int main(void)
 		cmocka_unit_test(words_and_input_reach_it_as_they_are),
 		cmocka_unit_test(lines_of_any_length_come_whole_and_then_its_failure),
 		cmocka_unit_test(one_that_waits_for_the_person_is_heard_and_can_be_ended),
+		cmocka_unit_test(the_lines_of_a_command_in_a_pod_keep_their_order),
 		cmocka_unit_test(a_missing_kubectl_is_told),
 	};
 	return cmocka_run_group_tests(tests, set_up, tear_down);

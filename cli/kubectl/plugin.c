@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "api/volume.h"
+#include "cli/kubectl/refusal.h"
 #include "cli/output/terminal.h"
 #include "common/base/nearest.h"
 
@@ -13,7 +14,8 @@
 int plugin_fail(int status, const struct err *err, int code)
 {
 	(void)fflush(stdout);
-	term_line(stderr, "kubectl larder: %s", err_words(err, code));
+	if (code != REFUSAL_SHOWN)
+		term_line(stderr, "kubectl larder: %s", err_words(err, code));
 	return status;
 }
 

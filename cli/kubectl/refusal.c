@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cli/output/terminal.h"
 #include "common/base/text.h"
 
 #define REMOTE_END "command terminated with exit code "
@@ -14,6 +15,20 @@ static bool is_of_log(const char *line)
 	return line[0] && strchr("IWEF", line[0]) && strspn(line + 1, "0123456789") == 4 && line[5] == ' ';
 }
 
+/* Whether @line says nothing about the cause. */
+static bool is_noise(const char *line)
+{
+	return !*line || *line == '\n' || is_of_log(line) || text_after(line, "Warning: ") ||
+	       text_after(line, REMOTE_END);
+}
+
+static const char *next_line(const char *line)
+{
+	size_t len = strcspn(line, "\n");
+
+	return line + len + (line[len] != 0);
+}
+
 /* The lines that tell why, as one. */
 static void join(const char *said, char *out, size_t size)
 {
@@ -22,7 +37,7 @@ static void join(const char *said, char *out, size_t size)
 	out[0] = 0;
 	for (size_t len; *said; said += len + (said[len] != 0)) {
 		len = strcspn(said, "\n");
-		if (!len || is_of_log(said) || text_after(said, "Warning: ") || text_after(said, REMOTE_END))
+		if (is_noise(said))
 			continue;
 		if (text_after(said, "error: ") || text_after(said, "Error from server"))
 			used = 0; /* what came before is of a login */
@@ -30,6 +45,43 @@ static void join(const char *said, char *out, size_t size)
 			used += (size_t)snprintf(out + used, size - used, "%s%.*s", used ? " " : "",
 						 (int)MIN(len, size), said);
 	}
+}
+
+bool refusal_is_remote(const char *said)
+{
+	return strstr(said, REMOTE_END) != NULL;
+}
+
+void refusal_show(FILE *out, const char *said, size_t len)
+{
+	for (const char *line = said; line < said + len; line = next_line(line)) {
+		size_t indent = text_after(line, "  larder ") ? 2 : 0, line_len = strcspn(line, "\n");
+		if (text_after(line, REMOTE_END))
+			continue;
+		if (indent || text_after(line, "larder: "))
+			(void)fputs(indent ? "  kubectl " : "kubectl ", out);
+		term_text(out, line + indent, line_len - indent);
+		if (line[line_len])
+			(void)fputc('\n', out);
+	}
+}
+
+int refusal_relay(FILE *out, const char *said, size_t shown, struct err *err)
+{
+	const char *error = NULL, *last = NULL, *rest = said + shown;
+
+	for (const char *line = said; *line; line = next_line(line)) {
+		last = is_noise(line) ? last : line;
+		error = text_after(line, "larder: ") ? line : error;
+	}
+	if (!error && (!last || last < rest))
+		return err_set(err, -EREMOTE, "larder has failed");
+	const char *words = error ? text_after(error, "larder: ") : last;
+	size_t len = strcspn(words, "\n");
+	error = error ? error : last;
+	bool is_left = error == last && error >= rest && len < sizeof err->text;
+	refusal_show(out, rest, is_left ? (size_t)(error - rest) : strlen(rest));
+	return err_set(err, is_left ? -EREMOTE : REFUSAL_SHOWN, "%.*s", (int)len, words);
 }
 
 int refusal_read(const char *said, int exit_status, struct err *err)
@@ -40,7 +92,7 @@ int refusal_read(const char *said, int exit_status, struct err *err)
 	const char *words = text_after(all, "error: ") ? text_after(all, "error: ") : all;
 	const char *forbidden = strstr(words, " is forbidden: User "), *rest;
 
-	if (strstr(said, REMOTE_END))
+	if (refusal_is_remote(said))
 		return err_set(err, -EREMOTE, "%s",
 			       text_after(all, "larder: ") ? text_after(all, "larder: ")
 			       : all[0]                    ? all
