@@ -65,6 +65,11 @@ static int end_job(struct job_watch *w, const Larder__V1__JobProgress *p, struct
 			       : command_fail(EXIT_FAILED, err, err_set(err, -EIO, "nothing was copied"));
 	switch (p->state) {
 	case LARDER__V1__JOB_PROGRESS__STATE__COMPLETE:
+		if (p->copy && p->copy->skipped_directories && !p->objects_total)
+			return command_fail(
+				EXIT_FAILED, err,
+				err_set(err, -ENOENT,
+					"nothing else was there at that time; choose another time"));
 		return EXIT_GOOD;
 	case LARDER__V1__JOB_PROGRESS__STATE__PARTLY:
 		return EXIT_PARTLY;
@@ -118,8 +123,10 @@ static void show(struct job_watch *w, const Larder__V1__JobProgress *p)
 		progress_line_clear(&w->line);
 		copy_print_plan(w->spec, p);
 		w->has_shown_plan = true;
+		w->line.told_ns =
+			clock_mono_ns(); /* in a log, the plan stands for the first line of progress */
 	}
-	if (w->spec->kind == LARDER__V1__JOB_SPEC__KIND__SNAPSHOT && !p->copy)
+	if ((w->spec->copy || w->spec->snapshot) && (!p->copy || (w->spec->copy && w->spec->copy->dry_run)))
 		return;
 	if (w->spec->kind == LARDER__V1__JOB_SPEC__KIND__SYNC)
 		human_sync_line(&h, clock_mono_ns() - w->started_ns, line, sizeof line);

@@ -305,7 +305,7 @@ def test_the_files_of_a_read_only_dataset_return_into_another(bucket, instance):
 
 
 def test_a_checkpoint_that_was_incomplete_then_is_skipped(bucket, instance):
-    paths = ["run/step-1/weights", "run/.larder-incomplete-step-2", "run/step-2/half"]
+    paths = ["run/step-1/weights", "run/.larder-incomplete-step-2", "run/step-2/half", "new/.larder-incomplete-a", "new/a/half"]
     for path in paths:
         bucket.put(path, b"1")
     then = now()
@@ -313,6 +313,8 @@ def test_a_checkpoint_that_was_incomplete_then_is_skipped(bucket, instance):
         bucket.delete(path)
     root = instance.start(bucket.document()).mount
     assert "had not ended" in instance.cli("undelete", "data:/run/step-2", "--at", then, check=1).stderr
+    assert "choose another time" in instance.cli("undelete", "data:/new", "--at", then, check=1).stderr
+    assert "%" not in instance.cli("undelete", "data:/run", "--at", then, "--dry-run", check=0).stderr
     assert "skipped 1 checkpoint" in instance.cli("undelete", "data:/run", "--at", then, check=0).stderr
     assert list(describe(root / "run")) == ["step-1", "step-1/weights"]
 
