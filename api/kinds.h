@@ -92,7 +92,7 @@
 	  "index: Single requires a url that does not end in a slash")                                                 \
 	X(Dataset, "spec",                                                                                             \
 	  "has(self.sources) != (has(self.write) && self.write.mode in ['Scratch', 'Cache'])",                         \
-	  "sources is required, except with write.mode: Scratch or Cache, which have none")                            \
+	  "write.mode Scratch and Cache cannot have sources, and any other Dataset needs them")                        \
 	X(Dataset, "spec",                                                                                             \
 	  "has(self.write) == has(oldSelf.write) && has(self.sources) == has(oldSelf.sources)",                        \
 	  "write cannot be added, removed, or changed to or from Scratch; create another Dataset")                     \

@@ -1199,7 +1199,7 @@ spec:
                       default: false
               x-kubernetes-validations:
                 - rule: "has(self.sources) != (has(self.write) && self.write.mode in ['Scratch', 'Cache'])"
-                  message: "sources is required, except with write.mode: Scratch or Cache, which have none"
+                  message: write.mode Scratch and Cache cannot have sources, and any other Dataset needs them
                 - rule: "has(self.write) == has(oldSelf.write) && has(self.sources) == has(oldSelf.sources)"
                   message: write cannot be added, removed, or changed to or from Scratch; create another Dataset
                 - rule: "has(self.cache) && has(self.cache.span) ? has(oldSelf.cache) && has(oldSelf.cache.span) && self.cache.span == oldSelf.cache.span : !has(oldSelf.cache) || !has(oldSelf.cache.span)"
