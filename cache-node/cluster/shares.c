@@ -119,11 +119,12 @@ int member_shares_apply(struct member *m, const Larder__V1__Changes *c, struct j
 
 /* ---- as the heartbeat tells ---- */
 
-static Larder__V1__JobProgress *ended_as(Larder__V1__JobProgress__State state, const char *why)
+static Larder__V1__JobProgress *ended_as(Larder__V1__JobProgress__State state, int code, const char *why)
 {
 	Larder__V1__JobProgress p = LARDER__V1__JOB_PROGRESS__INIT;
 
 	p.state = state;
+	p.code = code;
 	p.message = (char *)(uintptr_t)why; /* only read */
 	return message_copy(&p.base);
 }
@@ -150,12 +151,12 @@ static void begin(struct member *m, struct share *s)
 	if (is_for_builder(s) && (!d || !node_dataset_is_builder(d)))
 		return;
 	if (!is_for(s->job->spec, tls_self(m->tls).name)) {
-		s->end = ended_as(LARDER__V1__JOB_PROGRESS__STATE__COMPLETE, "");
+		s->end = ended_as(LARDER__V1__JOB_PROGRESS__STATE__COMPLETE, 0, "");
 		return;
 	}
 	int r = jobs_share(m->c.jobs, s->job->spec, s->id, &err);
 	if (r && r != -EAGAIN)
-		s->end = ended_as(LARDER__V1__JOB_PROGRESS__STATE__FAILED, err_words(&err, r));
+		s->end = ended_as(LARDER__V1__JOB_PROGRESS__STATE__FAILED, r, err_words(&err, r));
 	if (!r)
 		log_write(LOG_INFO, "starting this node's part of a cluster job",
 			  LOG_INT("cluster-job", s->job->job), LOG_STR("job", s->id), NULL);

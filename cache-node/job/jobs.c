@@ -171,6 +171,7 @@ static void note_end(struct entry *e, int r, const struct err *err)
 					: LARDER__V1__JOB_PROGRESS__STATE__FAILED;
 	if (message)
 		p->message = message; /* it had none before */
+	p->code = r;
 	e->job->ended_ns = clock_wall_ns();
 	e->code = r;
 	drop_paths(e->job->spec);

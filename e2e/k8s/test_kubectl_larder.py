@@ -120,6 +120,16 @@ def test_who_may_edit_a_namespace_loads_and_evicts(person):
     assert (evicted["spec"]["list"], evicted["spec"]["ttlAfterFinished"], evicted["status"]["bytesFreed"]) == (["train/a"], "1d", 1 << 20)
 
 
+def test_an_eviction_that_cannot_work_fails_at_once(plane, person):  # noqa: F811
+    space = plane.namespace()
+    path = plane.make(space, "Dataset", "kv", write={"mode": "Cache"})
+    plane.until(path, "Ready")
+    errors = person.run("evict", "kv", "-n", space, "--backoff-limit=1", status=1)[1]
+    assert f"has failed: Rejected: {space}/kv has no store" in errors and "BackOff" not in errors
+    person.kube.ask("DELETE", path)
+    slowly("it to go", lambda: not plane.at_master(space)[0])
+
+
 def test_loads_that_fail_tell_status_and_key(person):
     person.store.fault(match="mixed/bad", status=403, code="AccessDenied")
     with (person.start("load", "denied:/mixed", "--backoff-limit=0", "-n", person.elsewhere) as partly,

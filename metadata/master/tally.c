@@ -191,6 +191,7 @@ static bool add(Larder__V1__JobProgress *sum, Larder__V1__JobProgress *p, bool s
 		char *mine = sum->message;
 		sum->message = p->message;
 		p->message = mine;
+		sum->code = p->code;
 	}
 	return take_failures(sum, p, bytes);
 }

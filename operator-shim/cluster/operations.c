@@ -397,7 +397,10 @@ static void tell_attempt_failed(struct operation *o, const Larder__V1__ClusterJo
 		       p && p->message[0]   ? p->message
 		       : p && p->n_failures ? p->failures[0]->message
 					    : "it was cancelled");
-	if (attempts > json_number(o->spec, "backoffLimit")) {
+	if (p && p->code == -EINVAL) {
+		tell_failed(o, REASON_Rejected, p->message);
+		finish(o);
+	} else if (attempts > json_number(o->spec, "backoffLimit")) {
 		tell_failed(o, REASON_BackOffLimitExceeded, words);
 		finish(o);
 	} else if (can_never_fit(o, p)) {
@@ -408,6 +411,7 @@ static void tell_attempt_failed(struct operation *o, const Larder__V1__ClusterJo
 		work_again(o->w, MAX(wait_ns, WAIT_NS));
 	} else {
 		status_number(o->s, "attempts", attempts + 1);
+		tell_busy(o, REASON_Running, "starting");
 	}
 }
 
