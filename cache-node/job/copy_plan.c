@@ -127,6 +127,7 @@ struct plan {
 	struct dataset_list extras; /* paths in the target that the comparison has not found */
 	struct path_map
 		in_origin; /* the same by their paths in the origin; the value says whether that has them */
+	bool has_late_directory; /* among those, which was not searched for extra entries */
 };
 
 /* For CLEANUP(plan). */
@@ -230,7 +231,15 @@ static int compare_target(struct plan *p)
 	return !r || r == -E2BIG ? 0 : err_copy(j->err, r, &why);
 }
 
-/* One that the origin has too has arrived since the comparison, as the last files of a canceled run do. Its copy compares it. */
+/* An entry of the origin that has reached the target since the comparison, as the last files of a canceled run do. */
+static int compare_late_entry(struct plan *p, const struct copy_item *item)
+{
+	struct copy_step *s = copy_step_new(p->job, item);
+
+	p->has_late_directory |= S_ISDIR(item->entry->mode);
+	return s ? compare_step(s, p->job->err) : -ENOMEM;
+}
+
 static int report_extras(const struct plan *p)
 {
 	struct copy_job *j = p->job;
@@ -248,9 +257,10 @@ static int report_extras(const struct plan *p)
 				  &why);
 		j->conflicts++;
 	}
-	return p->extras.count < EXTRAS_MAX || j->conflicts
-		       ? 0
-		       : err_set(j->err, -EBUSY, "something else is writing these files to /%.300s", j->to);
+	if (j->conflicts || (p->extras.count < EXTRAS_MAX && !p->has_late_directory))
+		return 0;
+	return err_set(j->err, -EBUSY, "something else is writing these files to /%.300s; try again later",
+		       j->to);
 }
 
 /* ---- counting ---- */
@@ -304,8 +314,10 @@ static int count_entry(void *plan, const struct copy_item *item)
 	struct path_slot *extra = path_map_find(&p->in_origin, e->path, strlen(e->path));
 	int r = file_queue_poll(j->queue, j->err);
 
-	if (extra)
+	if (!r && extra) {
 		extra->value = true;
+		r = compare_late_entry(p, item);
+	}
 	if (r || S_ISDIR(e->mode))
 		return r ? r : TREE_DESCEND;
 	j->queue->files++;

@@ -172,9 +172,12 @@ def test_an_interrupted_copy_has_no_commit_file_and_can_be_repeated(origin, inst
     assert describe(instance.mount / "b") == describe(instance.mount / "a")
 
 
-def test_a_file_of_the_source_that_arrives_during_the_comparison_is_no_conflict(origin, instance):
+@pytest.mark.parametrize(("name", "content", "error"), [
+    ("first", b"first", None), ("first", b"other", "first"), ("db/main-wal", b"foreign", "something else is writing")])
+def test_what_arrives_during_the_comparison_is_compared_too(origin, instance, name, content, error):
     """As do the last files of a run that was just interrupted."""
     origin.put("a/last", DATA)
+    origin.put("a/db/main", b"main")
     origin.put("a/first", b"first")
     instance.start(writable(origin))
     b = instance.mount / "b"
@@ -186,11 +189,12 @@ def test_a_file_of_the_source_that_arrives_during_the_comparison_is_no_conflict(
         origin.fault(match="GET bucket/a/last", status=503)
         with subprocess.Popen(instance.command_of("cp", "-r", "data:/a", "data:/b"), stderr=subprocess.PIPE, text=True) as copy:
             wait_for("the comparison", lambda: "503" in origin.stats()["by_status"])
-            (b / "first").write_bytes(b"first")
+            (b / name).parent.mkdir(exist_ok=True)
+            (b / name).write_bytes(content)
             origin.heal()
             errors = copy.stderr.read()
-    assert copy.returncode == 0, errors
-    assert (b / "first").read_bytes() == b"first"
+    assert error in errors and copy.returncode if error else copy.returncode == 0, errors
+    assert files_of(b) == {"last": DATA, name: content} | ({} if error else {"db/main": b"main"})
 
 
 @pytest.mark.parametrize("how", ["interrupt", "kill"])
