@@ -12,6 +12,12 @@
 #define NS_DELEGATED_FILES_MAX 512u  /* stored files of one grant; each can cost every node two notices */
 #define NS_RELISTED_NAMES_MAX  4096u /* a larger directory is not listed again for the sake of a grant */
 
+/* How many entries one request may revoke. Each costs every session two notices, which the masters have to make at once. */
+static inline size_t ns_revocable_entries(size_t sessions)
+{
+	return ((size_t)1 << 17) / (sessions ? sessions : 1);
+}
+
 /* As far as its record tells, whether @n can be granted for its removal. */
 static inline bool ns_is_plain_stored_file(const NsInode *n)
 {

@@ -11,6 +11,7 @@
 #include "common/base/mem.h"
 #include "common/namespace/execute.h"
 #include "common/namespace/garbage_log.h"
+#include "common/namespace/grants.h"
 #include "common/namespace/id.h"
 #include "common/namespace/items.h"
 #include "common/namespace/records/records.h"
@@ -27,14 +28,12 @@
 	64u /* that the reply to a mutation carries; with more, its sender gets notices like the others */
 #define CONTENDED_SLOTS   4096u
 #define CONTENDED_NS      (2 * NS_SECOND)
-#define EARLY_ENTRIES_MAX ((size_t)1024) /* that one deletion revokes in advance, */
-#define EARLY_NOTICES_MAX \
-	((size_t)1 << 18) /* and their notices in all sessions, which the loop has to make at once */
-#define DATASET_BUCKETS 1024u
-#define UNUSED_NS       (600 * NS_SECOND) /* then a dataset is forgotten, since it may have been deleted */
-#define INODE_SLOTS     1024u
-#define IMPORT_SLOTS    64u
-#define IMPORT_WAIT_NS  NS_SECOND /* for another node's import, which may never come */
+#define EARLY_ENTRIES_MAX ((size_t)1024) /* that one deletion revokes in advance */
+#define DATASET_BUCKETS   1024u
+#define UNUSED_NS         (600 * NS_SECOND) /* then a dataset is forgotten, since it may have been deleted */
+#define INODE_SLOTS       1024u
+#define IMPORT_SLOTS      64u
+#define IMPORT_WAIT_NS    NS_SECOND /* for another node's import, which may never come */
 
 struct notice {
 	struct list link;
@@ -449,7 +448,7 @@ static void revoke_entry_early(struct txn *t, const NsInode *n)
 static void revoke_following(struct txn *t)
 {
 	const struct observation *o = t->observer;
-	size_t limit = MIN(EARLY_ENTRIES_MAX, EARLY_NOTICES_MAX / 2 / o->dataset->count);
+	size_t limit = MIN(EARLY_ENTRIES_MAX, ns_revocable_entries(o->dataset->count));
 
 	removal_runs_note(&o->dataset->sharing->removals, t, o->all->now_ns, o->has_revoked ? limit : 0,
 			  revoke_entry_early);
@@ -470,17 +469,27 @@ static void anticipate_removals(struct txn *t, struct observation *o)
 
 /* ---- who may have a file open ---- */
 
-static bool may_use_lease(const struct session *n, uint64_t file, uint64_t key)
+/* The files that a reply unlinks or grants. */
+struct file_set {
+	uint64_t *ids, *keys;
+	size_t count;
+	struct keyset set; /* of the keys */
+	bool is_set_whole;
+};
+
+/* The id of one of @files on which @n may still use a lease, or 0. */
+static uint64_t find_leased_file(const struct session *n, const struct file_set *files)
 {
-	if (n->reset > n->dropped || keyset_has(&n->keys, key))
-		return true;
+	for (size_t i = 0; i < files->count; i++)
+		if (n->reset > n->dropped || !files->is_set_whole || keyset_has(&n->keys, files->keys[i]))
+			return files->ids[i];
 	list_for_each (l, n->notices) {
 		const struct notice *notice = LIST_ENTRY(l, struct notice, link);
 		if (notice->sequence > n->dropped && notice->item.kind == NS_ITEM(INODE) &&
-		    notice->item.id == file)
-			return true;
+		    keyset_has(&files->set, ns_item_key(NS_ITEM(INODE), notice->item.id, "")))
+			return notice->item.id;
 	}
-	return false;
+	return 0;
 }
 
 /* The reply to an unlink waits until these leases are dropped, and whoever opens the file after that reports it at once. */
@@ -488,21 +497,22 @@ static void list_openers(struct txn *t)
 {
 	const struct dataset_sessions *d = ((const struct observation *)t->observer)->dataset;
 	size_t count = t->reply.lease ? 1 : t->reply.n_entries;
-	uint64_t *files = txn_alloc(t, count * sizeof *files), *keys = txn_alloc(t, count * sizeof *keys);
+	struct file_set files = {txn_alloc(t, count * sizeof *files.ids),
+				 txn_alloc(t, count * sizeof *files.keys), count, .is_set_whole = true};
 
 	for (size_t i = 0; i < count; i++) {
-		files[i] = t->reply.lease ? t->reply.lease->inode : t->reply.entries[i]->id;
-		keys[i] = ns_item_key(NS_ITEM(INODE), files[i], "");
+		files.ids[i] = t->reply.lease ? t->reply.lease->inode : t->reply.entries[i]->id;
+		files.keys[i] = ns_item_key(NS_ITEM(INODE), files.ids[i], "");
+		files.is_set_whole &= keyset_add(&files.set, files.keys[i]);
 	}
 	for (const struct session *n = d->items; n < d->items + d->count; n++) {
-		size_t i = 0;
+		uint64_t id = n->node ? find_leased_file(n, &files) : 0;
 
-		while (n->node && i < count && !may_use_lease(n, files[i], keys[i]))
-			i++;
-		if (n->node && i < count) /* one is enough to be listed */
-			openers_note_file(d->openers, n->node, files[i]);
+		if (id) /* one is enough to be listed */
+			openers_note_file(d->openers, n->node, id);
 	}
-	openers_add_to_reply(d->openers, t, files, count);
+	keyset_clear(&files.set);
+	openers_add_to_reply(d->openers, t, files.ids, count);
 }
 
 static bool has_unlinked_a_file(const struct txn *t)

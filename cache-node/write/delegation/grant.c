@@ -14,9 +14,7 @@
 #define HELD_MAX    4u /* by all volumes of a worker, each with up to 12 MiB of memory */
 #define GRANTS_MAX  128u
 #define FIRST_FILES 128u /* stored ones, that the first grant of a directory asks for */
-#define NOTICES_MAX \
-	(1u << 18)    /* that a larger grant may cost in all sessions, which the masters make at once */
-#define MISSES_MAX 6u /* each doubles the burst that the next delegation needs */
+#define MISSES_MAX  6u   /* each doubles the burst that the next delegation needs */
 #define PAUSE_NS \
 	(250 * NS_PER_MS) /* after a recall. Misses double it too, so a request for many finds all free */
 
@@ -208,7 +206,8 @@ static bool has_inode(struct delegation *d, uint64_t id)
 static uint32_t stored_files_wanted(struct volume *v, bool has_grant)
 {
 	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
-	size_t affordable = NOTICES_MAX / 2 / MAX(members ? members->list->n_nodes : 0, (size_t)1);
+	size_t affordable =
+		ns_revocable_entries(members ? members->list->n_nodes + members->absent->n_nodes : 0);
 
 	return has_grant ? (uint32_t)MAX(MIN(affordable, NS_DELEGATED_FILES_MAX), FIRST_FILES) : FIRST_FILES;
 }
