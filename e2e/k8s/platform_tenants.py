@@ -1,4 +1,4 @@
-"""platform_tenants.py training|tuning|serving|tables SEED: the workloads of `make soak-platform`, each of which runs in a pod.
+"""platform_tenants.py training|tuning|serving|caching|tables SEED: the workloads of `make soak-platform`, each of which runs in a pod.
 
 A workload appends events to /journal/ROLE.jsonl, a directory of the host that outlives pods and nodes:
 "ack" for an acknowledged write, "progress" for a verified cycle, "error" for a failed call, and "wrong" for wrong or missing data.
@@ -32,6 +32,7 @@ SOURCES = [f"code/{number // 20}/{number}.py" for number in range(80)]  # enough
 JOBS = ["training", "tuning"]  # each has a directory in one Dataset
 KEPT_CHECKPOINTS = 3
 CYCLES_PER_TABLE = 12
+BLOCKS = [f"{number % 8}/{number}.bin" for number in range(200)]  # about 25 MiB
 
 
 def content(seed: int, name: str) -> bytes:
@@ -176,6 +177,24 @@ def serving(journal: Journal, seed: int) -> None:
             return
 
 
+def caching(journal: Journal, seed: int) -> None:
+    """Loads blocks from a Cache volume that is too small for all of them, and stores each that is missing."""
+    pod = os.uname().nodename
+    rng = random.Random(f"{seed}/{pod}")
+    while journal.pause(1):
+        name = rng.choice(BLOCKS)
+        path = pathlib.Path("/blocks", name)
+        with journal.attempt("load"), contextlib.suppress(FileNotFoundError):
+            journal.expect(read_uncached(path) == content(seed, name), f"the bytes of {name}")
+            journal.add("progress")
+            continue
+        with journal.attempt("store"):
+            path.parent.mkdir(exist_ok=True)
+            path.with_suffix(f".{pod}").write_bytes(content(seed, name))
+            with contextlib.suppress(FileNotFoundError):  # it may have been evicted already
+                path.with_suffix(f".{pod}").rename(path)
+
+
 def delta_options(endpoint: str, key: str, secret: str) -> dict[str, str]:
     return {"aws_endpoint": endpoint, "aws_access_key_id": key, "aws_secret_access_key": secret, "aws_region": "us-east-1",
             "aws_allow_http": "true", "max_retries": "4", "retry_timeout": "20s"}
@@ -240,7 +259,8 @@ def main() -> None:
     role, seed = sys.argv[1:]
     journal = Journal(pathlib.Path(os.environ.get("JOURNAL", "/journal")), role.removeprefix("audit-"))
     signal.signal(signal.SIGTERM, lambda *_: journal.terminated.set())
-    {"training": training, "tuning": training, "serving": serving, "tables": tables, "audit-tables": audit_tables}[role](journal, int(seed))
+    {"training": training, "tuning": training, "serving": serving, "caching": caching, "tables": tables,
+     "audit-tables": audit_tables}[role](journal, int(seed))
     os._exit(0)  # the threads of deltalake can abort the interpreter's shutdown
 
 

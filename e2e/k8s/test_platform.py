@@ -3,6 +3,7 @@
 The run starts on release 34d505b1. Each fault must show in status and then clear, and excuses only the errors that it names.
 No fault excuses a wrong byte or a lost write. The last third has no restarts, so that leaks can show.
 From the upgrade on, a schedule takes a snapshot of one job's checkpoints every minute. Each must be a state that the job had.
+Three pods then also share a Cache volume, in which a block must be whole or absent.
 n2 and n3 are spot nodes, and n3 has only the FUSE features of Linux 5.15 after the upgrade.
 """
 
@@ -39,13 +40,16 @@ KEPT_SNAPSHOTS = 3
 STAGING_MIB = 256  # of each node
 WRITE_BACK = {"mode": "WriteBack", "scopes": ["*"]}
 HOSTNAME = "kubernetes.io/hostname"
-REPLICAS = {"training": 1, "tuning": 1, "serving": 3, "tables": 1}
+REPLICAS = {"training": 1, "tuning": 1, "serving": 3, "caching": 3, "tables": 1}
 VALUES = {"image": {"tag": "released"}, "s3": {"enabled": True, "namespaces": ["tables"]},
           "node": {"disks": [{"path": "/var/lib/larder/cache", "size": f"{STAGING_MIB}Mi"}], "poolLabel": HOSTNAME,
                    "keepFree": 1,  # the nodes share this machine's disk, however full that is
                    "pools": {"old": {"values": ["n3"]}}}}
 # A gateway's connections end with its pod, and it answers 503 while it cannot reach the masters or the store.
 GATEWAY = {("tables", "gateway"), ("tables", "query")}
+# A block that is open gives EIO if its only copy becomes unreachable.
+NODE_LOSS = GATEWAY | {("caching", "load")}
+WRITABLE = "journal", "checkpoints", "blocks"
 
 
 def workload(role, journal, claims, **spec):
@@ -61,7 +65,7 @@ def workload(role, journal, claims, **spec):
         command=[python, "-B", "/job/platform_tenants.py", role, str(SEED)],
         env=[{"name": "LD_LIBRARY_PATH", "value": "/python/lib"}, {"name": "PYTHONPATH", "value": "/packages"}],
         envFrom=[{"secretRef": {"name": "larder-s3"}}] * (role == "tables"),
-        volumeMounts=[{"name": one["name"], "mountPath": f"/{one['name']}", "readOnly": one["name"] not in ("journal", "checkpoints")}
+        volumeMounts=[{"name": one["name"], "mountPath": f"/{one['name']}", "readOnly": one["name"] not in WRITABLE}
                       for one in volumes])
     labels = {"role": role}
     return {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": role},  # which never runs two pods of one name
@@ -77,6 +81,10 @@ def on_spot_nodes(preferred):
                              "preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 100, "preference": among(preferred)}]}}
 
 
+def one_on_each_node(role):
+    return [{"maxSkew": 1, "topologyKey": HOSTNAME, "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {"matchLabels": {"role": role}}}]
+
+
 def metric(found, name, label=""):
     """The sum of that metric's series in a pod of Larder, of those whose labels contain @label."""
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -90,7 +98,7 @@ class Platform:
         self.cluster, self.folder, self.rng = cluster, folder, random.Random(SEED)
         self.store = Minio(folder, stack)
         self.relay = stack.enter_context(Relay(self.store.endpoint, host=HERE))
-        self.spaces = {role: cluster.space(role) for role in REPLICAS if role != "tuning"}
+        self.spaces = {role: cluster.space(role) for role in REPLICAS if role not in ("tuning", "caching")}
         self.journals = {}  # of the workloads that have been started
         (folder / "journal").mkdir()
         self.excuses = []  # (start, end, the pairs of role and operation that may fail in between)
@@ -138,10 +146,8 @@ class Platform:
         self.let_the_direct_writer_in()
         for space in self.spaces.values():
             space.wait("datasets", "Ready", "--all")
-        spread = [{"maxSkew": 1, "topologyKey": HOSTNAME, "whenUnsatisfiable": "DoNotSchedule",
-                   "labelSelector": {"matchLabels": {"role": "serving"}}}]
         self.start("training", "training", ["samples", "checkpoints"], affinity=on_spot_nodes("n2"))
-        self.start("serving", "serving", ["models"], topologySpreadConstraints=spread)
+        self.start("serving", "serving", ["models"], topologySpreadConstraints=one_on_each_node("serving"))
         self.start("tables", "tables", [])
         with self.fault(f"start on {RELEASE}", GATEWAY):  # the gateway's key takes a while to reach the nodes
             pass
@@ -289,6 +295,8 @@ class Platform:
             self.cluster.home.until("cachenode/n3", lambda one: set(one["status"].get("without", ())) >= set(missing.split(",")))
             self.schedule_snapshots()
             self.start("training", "tuning", ["samples", "checkpoints"], affinity=on_spot_nodes("n3"))
+            self.spaces["serving"].apply(larder("Dataset", "blocks", write={"mode": "Cache"}, cache={"quota": "8Mi"}))
+            self.start("serving", "caching", ["blocks"], topologySpreadConstraints=one_on_each_node("caching"))
         assert [self.node_of(job) for job in JOBS] == ["n2", "n3"]
         nodes = self.cluster.own("node")
         wait_for("tar to get a delegation", lambda: any(metric(one, "namespace_requests_total", '"DELEGATE"') for one in nodes), LONG)
@@ -326,7 +334,7 @@ class Platform:
 
     def drain_a_node(self):
         node = self.node_of("training")
-        with self.fault(f"drain and replace {node}", GATEWAY):
+        with self.fault(f"drain and replace {node}", NODE_LOSS):
             self.cluster.kubectl("drain", node, "--ignore-daemonsets", "--delete-emptydir-data", f"--timeout={LONG}s")
             self.cluster.home.reason(f"cachenode/{node}", "Drained", "Drained")
             self.replace(node)
@@ -334,7 +342,7 @@ class Platform:
     def lose_a_node(self):
         """Uploads are held back first, so the node takes acknowledged data with it that the store lacks."""
         node = self.node_of("training")
-        with self.fault(f"lose {node} with its disks", GATEWAY):
+        with self.fault(f"lose {node} with its disks", NODE_LOSS):
             self.relay.throttles = lambda request: request.startswith("PUT /bucket/checkpoints/")
             acknowledged = len(self.journals["training"].events("ack"))
             wait_for("a checkpoint", lambda: len(self.journals["training"].events("ack")) > acknowledged, LONG)
@@ -347,7 +355,7 @@ class Platform:
     def reclaim_a_spot_node(self):
         """The node vanishes during a job's tar, and is deleted at once. The jobs and their uploads must go on without a replacement."""
         node, journal = self.node_of("tuning"), self.journals["tuning"]
-        with self.fault(f"reclaim the spot node {node}", GATEWAY):
+        with self.fault(f"reclaim the spot node {node}", NODE_LOSS):
             bursts = len(journal.events("untar"))
             harness.wait_for("a run of tar", lambda: len(journal.events("untar")) > bursts, LONG)
             self.power_off(node)
@@ -421,7 +429,7 @@ class Platform:
     def cut_a_node_off_its_peers(self):
         """The node still reaches the masters and the store, but what its peers send to it is dropped."""
         node = self.rng.choice(["n2", "n3"])
-        with self.fault(f"{node} does not answer its peers", GATEWAY):
+        with self.fault(f"{node} does not answer its peers", NODE_LOSS):
             rule = f"ip daddr {self.cluster.own('node', node)[0]['status']['podIP']} tcp dport 7071 drop"
             self.cluster.inside(node, "nft", f"table ip sick {{ chain in {{ type filter hook prerouting priority 0; {rule}; }}; }}")
             wait_for("a peer to notice", lambda: any(metric(one, "peer_sick") for one in self.cluster.own("node")), LONG)
@@ -469,6 +477,9 @@ class Platform:
                      lambda last: last[-1]["step"] - last[0]["step"] == KEPT_CHECKPOINTS - 1)
         for space in self.spaces.values():
             space.kubectl("delete", "statefulsets", "--all", "--cascade=foreground")
+        evicted = sum(metric(one, "write_cache_evicted_files_total", "blocks") for one in self.cluster.own("node"))
+        assert evicted > 0
+        self.spaces["serving"].kubectl("delete", "dataset", "blocks")
         for name in "training/checkpoints", "tables/lake":
             self.cluster.kubectl("larder", "flush", name)
         checkpoints = sum(map(self.audit_job, JOBS))
@@ -483,7 +494,8 @@ class Platform:
         wait_for("the fetch buffers to be free", lambda: [metric(one, "fetch_buffer_used_bytes") for one in self.cluster.own("node")], LONG,
                  lambda used: not any(used))
         errors = {role: len(journal.events("error")) for role, journal in self.journals.items()}
-        self.say(f"verified {checkpoints} checkpoints, {len(self.snapshots)} snapshots and {len(rows)} commits; excused errors: {errors}")
+        self.say(f"verified {checkpoints} checkpoints, {len(self.snapshots)} snapshots, {len(rows)} commits and "
+                 f"{len(self.journals['caching'].events('progress'))} cache hits; excused errors: {errors}")
 
     @contextlib.contextmanager
     def sampling(self):
