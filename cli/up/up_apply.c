@@ -22,6 +22,7 @@
 #define APPLY_NS (90 * NS_PER_S) /* the gateway keeps a version open for a minute, which delays a deletion */
 #define ASK_NS   (5 * NS_PER_S)
 #define POLL_MS  50
+#define PROBE_S  60u /* a file source can hang */
 
 struct specs {
 	struct dataset_file *files[UP_FILES_MAX + UP_SECRETS_MAX + 1]; /* owned */
@@ -274,7 +275,7 @@ static int list_sources(const struct up *u, const char *name, struct err *err)
 		child_arg(&c, "--run-as=%u:%u", (unsigned)u->o->uid, (unsigned)u->o->gid);
 	for (size_t i = 0; i < u->document_count; i++)
 		child_arg(&c, "%s/%s", u->run, u->documents[i].name);
-	int r = c.truncated ? -ENOMEM : child_output(c.args, 0, &failure, &status);
+	int r = c.truncated ? -ENOMEM : child_output(c.args, PROBE_S, &failure, &status);
 	child_done(&c);
 	if (r || (status && !*failure))
 		return err_set(err, r ? r : -ECHILD,
