@@ -446,7 +446,7 @@ static int copy_all(struct copy_job *j, const struct node_dataset *target, struc
 	int r = spec->at_ns && target == j->queue->request.dataset ? await_removed_directories(j, spec->from)
 								   : 0;
 
-	if (!r && (r = open_origin(j, state)) == 0 && (r = choose_target(j, target)) == 0)
+	if (!r && (r = open_origin(j, state)) == 0 && (r = choose_target(j, target)) == 0 && !spec->dry_run)
 		r = await_removed_directories(j, j->to);
 	if (!r && (spec->fill || spec->consistent))
 		r = spec->fill ? prepare_claim(j) : require_empty_target(j);
