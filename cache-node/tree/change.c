@@ -74,7 +74,6 @@ int tree_draft_open(struct file_tree *t, const char *key, enum tree_draft_kind k
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	const struct volume_name name = {0, kind == DRAFT_PLAIN_PUT && size <= SMALL_BYTES_MAX ? key : NULL};
 
-	volume_recheck_refusal(t->volume);
 	int r = volume_create_file(t->volume, NULL, name, &attributes, &reply, &ret->file);
 	if (r)
 		return r;

@@ -363,8 +363,6 @@ int tree_apply_entry(const struct entry_target *t, struct entry_source *s, struc
 		     struct err *err)
 {
 	struct err why = {0};
-
-	volume_recheck_refusal(t->tree->volume);
 	int r = t->expects_absent && *t->path ? -ENOENT : adopt(t, s, ret, &why);
 
 	if (r == -ENOENT &&

@@ -230,10 +230,6 @@ MUST_CHECK int volume_await_stored(struct volume *v, const NsInode *n);
 void volume_await_removed_directories(struct volume *v, const char *path, bool (*proceeds)(void *ctx),
 				      void *ctx);
 
-/* Before a new write. If the masters would fail it because the store has refused all uploads, but the store accepts them again,
- * retries the refused uploads until the masters know that. An upload must not call it, and no lock of a file may be held. */
-void volume_recheck_refusal(struct volume *v);
-
 /* Readers with passthrough keep the content that they opened, so it is not for small files, nor for those that are edited. */
 static inline bool volume_suits_passthrough(const NsInode *n)
 {

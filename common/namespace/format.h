@@ -121,6 +121,7 @@ enum ns_behavior {
 	NS_EVICTION,      /* The files of a Cache volume are indexed by their last use, and can be evicted */
 	NS_CLONES,        /* The clones of a snapshot do not count as files */
 	NS_ADOPTIONS,     /* A delegation can cover what its holder has not made under it */
+	NS_CREATED_STREAMS, /* A file can be a stream before its first commit */
 };
 
 /* The first format that has @behavior. */

@@ -209,6 +209,44 @@ def assert_has_all(path, acknowledged):
     assert max(acknowledged) <= count
 
 
+# Commits a transaction whose journal it has had stored, and waits in the next one.
+TWO_TRANSACTIONS = """
+import sqlite3, sys
+db = sqlite3.connect(sys.argv[1], isolation_level=None)
+db.executescript("create table t(x); pragma cache_size=1; begin; insert into t values (zeroblob(200000));")
+print(flush=True)
+input()
+db.commit()
+db.executescript("begin; insert into t values (1);")
+print(flush=True)
+input()
+"""
+
+
+# docs/semantics.md#a-log-keeps-what-was-written
+@pytest.mark.long
+def test_a_deleted_journal_does_not_return_when_a_node_is_lost_with_the_next_one(folder):
+    with contextlib.ExitStack() as stack:
+        c = Cluster(folder, stack, nodes=3, replicas=2)
+        survivor, _, writer = c.nodes
+        program = stack.enter_context(subprocess.Popen([sys.executable, "-c", TWO_TRANSACTIONS, writer.mount / "db"],
+                                                       stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0))
+        stack.callback(program.kill)
+        assert program.stdout.readline()
+        flush(writer)
+        assert (c.bucket / "db-journal").read_bytes()[0], "SQLite would ignore this journal"
+        c.origin.fault(match="PUT bucket/db", status=503)  # which the journal's deletion waits for
+        program.stdin.write(b"\n")
+        assert program.stdout.readline()
+        c.crash(writer, lose_disk=True)
+        program.kill()
+        program.wait()
+        with contextlib.closing(sqlite3.connect(survivor.mount / "db", timeout=300, isolation_level=None)) as db:
+            db.execute("insert into t values ('abc')")
+            assert db.execute("select length(x) from t").fetchall() == [(200000,), (3,)]
+        c.origin.heal()
+
+
 # docs/semantics.md#another-copy-takes-over
 @pytest.mark.long
 @pytest.mark.parametrize("journal_mode", ["delete", "wal"])
@@ -238,7 +276,6 @@ def test_sqlite_on_three_nodes_loses_no_commit_to_killed_workers_and_a_lost_node
         acknowledged = [n for counter in counters for n in counter.seen()]
         wait_for("the lost node's locks to expire", lambda: is_readable(c.nodes[0].mount / "db"), 180)
         assert_has_all(c.nodes[0].mount / "db", acknowledged)
-        # SQLite ignores a journal that was never synced, and a flush reports it as unfinished. The next commit deletes it.
         with contextlib.closing(sqlite3.connect(c.nodes[0].mount / "db", timeout=300, isolation_level=None)) as db:
             db.execute("create table survivor(n)")
         flush(c.nodes[1])

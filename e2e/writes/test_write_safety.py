@@ -126,20 +126,6 @@ def test_a_full_bucket_refuses_new_files_early_and_can_be_emptied(instance, orig
     (root / "later").write_bytes(b"x")
 
 
-# docs/semantics.md#a-refused-write-is-reported
-@pytest.mark.parametrize("write", [lambda root: (root / "directory").mkdir(), lambda root: (root / "first").write_bytes(b"again")],
-                         ids=["mkdir", "rewrite"])
-def test_the_first_write_after_the_store_is_repaired_succeeds(instance, origin, write):
-    root = instance.start(writable(origin)).mount
-    origin.fault(match="PUT ", **DENIED)
-    (root / "first").write_bytes(b"acknowledged")
-    instance.cli("flush", "data", check=1)
-    assert error_of(write, root) == "EACCES"
-    origin.heal()
-    write(root)
-    flush(instance)
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize("stays_refused", [False, True])
 def test_new_files_are_accepted_soon_after_the_store_stops_denying_everything(instance, origin, stays_refused):

@@ -125,28 +125,27 @@ static void note_totals(struct volume_client *c, const NsReply *reply)
 		return;
 	(void)snprintf(c->replaced_directory, sizeof c->replaced_directory, "%s",
 		       reply->now_ns - t->replaced_ns < REPLACEMENT_WARNING_NS ? t->replaced_directory : "");
-	c->totals = (struct volume_totals){
-		.policy = t->policy,
-		.staged_bytes = t->staged_bytes,
-		.bytes = t->bytes,
-		.files = t->files,
-		.readers = t->readers,
-		.unlinked = t->unlinked,
-		.hidden = t->hidden,
-		.quiet_conflicts = t->quiet_conflicts,
-		.markers = t->markers,
-		.winners = t->winners,
-		.doubled_bytes = t->doubled_bytes,
-		.failing = t->failing,
-		.fences = t->fences,
-		.metadata_bytes = t->metadata_bytes - MIN(t->metadata_bytes, t->imported_bytes),
-		.metadata_share = ns_metadata_share(reply),
-		.clock_ns = t->clock_ns,
-		.restored_ns = t->restored_ns,
-		.survey_ns = t->survey_ns,
-		.surveyed_ns = t->surveyed_ns,
-		.last_survey_ns = ns_last_survey_ns(t),
-		.refuses_writes = t->refusal && !ns_refusal_is_outage(t, reply->now_ns)};
+	c->totals = (struct volume_totals){.policy = t->policy,
+					   .staged_bytes = t->staged_bytes,
+					   .bytes = t->bytes,
+					   .files = t->files,
+					   .readers = t->readers,
+					   .unlinked = t->unlinked,
+					   .hidden = t->hidden,
+					   .quiet_conflicts = t->quiet_conflicts,
+					   .markers = t->markers,
+					   .winners = t->winners,
+					   .doubled_bytes = t->doubled_bytes,
+					   .failing = t->failing,
+					   .fences = t->fences,
+					   .metadata_bytes = t->metadata_bytes -
+							     MIN(t->metadata_bytes, t->imported_bytes),
+					   .metadata_share = ns_metadata_share(reply),
+					   .clock_ns = t->clock_ns,
+					   .restored_ns = t->restored_ns,
+					   .survey_ns = t->survey_ns,
+					   .surveyed_ns = t->surveyed_ns,
+					   .last_survey_ns = ns_last_survey_ns(t)};
 }
 
 int64_t volume_report_wanted_ns(const struct volume *v)

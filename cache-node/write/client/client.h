@@ -15,7 +15,6 @@ struct volume_totals {
 	uint64_t metadata_bytes, metadata_share; /* what was written; the dataset's share of its group */
 	int64_t clock_ns, restored_ns, survey_ns, surveyed_ns;
 	int64_t last_survey_ns; /* also of those that ask only some nodes */
-	bool refuses_writes;    /* new writes fail, because the store refuses all uploads */
 };
 
 /* ---- calls.c ---- */

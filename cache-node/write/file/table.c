@@ -12,6 +12,7 @@
 #include "common/base/fd.h"
 #include "common/base/list.h"
 #include "common/base/mem.h"
+#include "common/dataset/write_patterns.h"
 #include "common/message.h"
 
 #define COMMIT_INTERVAL_NS (5 * NS_PER_S)
@@ -404,8 +405,6 @@ static int open_file(struct volume *v, uint64_t inode, bool write, unsigned flag
 		f->shared = true;
 	int r = holds_register(v);
 
-	if (!r && write && volume_current_waiter())
-		volume_recheck_refusal(v);
 	if (!r && write)
 		r = volume_end_stand_in(v, inode);
 	if (!r && write)
@@ -479,8 +478,13 @@ int volume_create_file(struct volume *v, struct volume_once *once, struct volume
 {
 	/* The limits of a tenant apply when a temporary file gets its name, and only the masters check them then. */
 	const char *path = name.dir || (name.path && !size_limits_exist(v)) ? name.path : NULL;
-	const NsRequest q = {NS_REQUEST(CREATE), .inode = name.dir, .path = ns_text(path),
-			     .attributes = attributes, .lease = random_id()};
+	const NsRequest q = {NS_REQUEST(CREATE),
+			     .inode = name.dir,
+			     .path = ns_text(path),
+			     .attributes = attributes,
+			     .lease = random_id(),
+			     .stream = name.dir && volume_spec(v)->source_count &&
+				       write_patterns_match_database_log(path)};
 	int r = name.dir ? volume_check_new_path(v, path) : 0;
 
 	*ret = NULL;

@@ -156,56 +156,6 @@ void volume_await_removed_directories(struct volume *v, const char *path, bool (
 		each_pending(v, path, await_removal, &(struct removal_wait){v, proceeds, ctx});
 }
 
-static bool refuses_writes(void *volume)
-{
-	return volume_totals(volume).refuses_writes;
-}
-
-/* Returns whether the next one is worth a try. A FLUSH, unlike a RETRY, releases nothing that is blocked or unfinished. */
-static bool retry_refused_upload(void *volume, const NsChange *c, UNUSED int64_t time_ns)
-{
-	CLEANUP(ns_reply_free) NsReply *ended = NULL;
-	struct volume *v = volume;
-	NsRequest flush = {NS_REQUEST(FLUSH), .path = c->path};
-	bool uploads = c->action == NS_ACTION(PUT) || c->action == NS_ACTION(MKDIR) ||
-		       (c->action == NS_ACTION(CHECK) && !c->removed);
-
-	if (!c->refused || !uploads || !refuses_writes(v))
-		return refuses_writes(v);
-	volume_fit_request(v, &flush);
-	if (ns_flush(v->channel, &flush, STALL_TIMEOUT_NS / NS_PER_MS, &(uint64_t){0}, NULL) != 0)
-		return false;
-	volume_claim_soon(v, 0);
-	const NsRequest q = {NS_REQUEST(PROGRESS), .path = c->path, .time_ns = flush.time_ns,
-			     .only_marker = true};
-
-	return await_while(v, q, refuses_writes, v, &ended, &(int64_t){0}, &(struct err){0}) == 0;
-}
-
-/* Only the outcome of an upload ends the refusal, and the masters wait up to a minute between those. Callers share one test. */
-void volume_recheck_refusal(struct volume *v)
-{
-	struct source_writer writer;
-
-	if (!refuses_writes(v) || volume_writes_through(v) || store_writer(v, &writer, NULL) != 0)
-		return;
-	unsigned seen = v->mirror->rechecks;
-
-	if (atomic_exchange(&v->mirror->is_rechecking, true)) {
-		struct wait w = wait_begin(v, EVENT_UPLOADS, OUTAGE_TIMEOUT_NS);
-
-		while (v->mirror->is_rechecking && v->mirror->rechecks == seen && wait_next(&w) == 0)
-			;
-		return;
-	}
-	writer.timeout_ns = MIN(writer.timeout_ns, STORE_CHECK_TIMEOUT_NS);
-	if (source_check_writable(&writer, random_id(), &(struct err){0}) == 0)
-		each_pending(v, "", retry_refused_upload, v);
-	v->mirror->rechecks++;
-	v->mirror->is_rechecking = false;
-	wait_signal(v, EVENT_UPLOADS);
-}
-
 int volume_await_upload(struct volume *v, NsRequest q, NsRequest undo, bool *ret_undone)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;

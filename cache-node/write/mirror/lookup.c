@@ -65,8 +65,6 @@ static int call_importing(struct volume *v, struct flat_listing *flat, const str
 	bool was_pending = false;
 
 	watch_use(v);
-	if ((q.op == NS_OP(CREATE) || q.op == NS_OP(LINK)) && volume_current_waiter())
-		volume_recheck_refusal(v);
 	q.checked = checked;
 	q.checks_markers = ns_is_mutation(&q);
 	for (unsigned round = 0, checks = 0; round < IMPORT_ROUNDS_MAX; round++) {

@@ -28,8 +28,6 @@ struct store_file {
 	char key[NS_PATH_MAX + 1];
 };
 
-#define STORE_CHECK_TIMEOUT_NS (3 * NS_PER_S) /* for a test object that a caller waits for */
-
 /* The key of @path, the name of @object, and access to the store. 0, or -errno with a message. */
 MUST_CHECK int store_key_of(const char *path, char ret[NS_PATH_MAX + 1], struct err *err);
 MUST_CHECK int store_file_of(struct volume *v, const NsObject *object, struct store_file *ret,

@@ -41,9 +41,7 @@ struct revalidation {
 };
 
 struct volume_mirror {
-	atomic_bool knows_root;    /* its rights */
-	atomic_bool is_rechecking; /* a thread is in volume_recheck_refusal() */
-	atomic_uint rechecks;      /* that have ended */
+	atomic_bool knows_root; /* its rights */
 	_Atomic int64_t failing_until_ns;
 	_Atomic uint64_t enforcing_store; /* hash of the source, if that enforces conditional writes */
 	_Atomic uint64_t uploads_ended;

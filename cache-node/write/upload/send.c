@@ -11,6 +11,7 @@
 #include "common/source/store_profile.h"
 #include "common/trace/trace.h"
 
+#define CHECK_TIMEOUT_NS           (3 * NS_PER_S)
 #define LARGE_REQUEST_FAILURES_MAX 3u
 
 struct sending {
@@ -203,7 +204,7 @@ void volume_check_store(struct volume *v, struct err *err)
 
 	if (store_writer(v, &writer, NULL) != 0)
 		return;
-	writer.timeout_ns = MIN(writer.timeout_ns, STORE_CHECK_TIMEOUT_NS);
+	writer.timeout_ns = MIN(writer.timeout_ns, CHECK_TIMEOUT_NS);
 	int r = source_check_writable(&writer, v->channel->dataset, err);
 	if (source_is_refusal(err->code))
 		(void)err_wrap(err, err->code, "the store refuses %s", r ? "writes" : "deletes");

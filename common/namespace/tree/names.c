@@ -131,6 +131,7 @@ void ns_op_create(struct txn *t)
 	if (t->q->lease) {
 		lease_grant(t, n);
 		inode_begin_writing(t, n);
+		n->is_stream = txn_has(t, NS_CREATED_STREAMS) && t->q->stream;
 	}
 	if (!t->q->inode) {
 		n->is_clone = txn_has(t, NS_CLONES) && a->is_clone && S_ISREG(n->mode);
