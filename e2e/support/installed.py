@@ -71,7 +71,8 @@ def readme_blocks():
 
 
 def released_chart(cluster, folder, commit):
-    """Loads the images of that release, with the tag `released`, and returns its chart. @folder gets their files."""
+    """Loads the images of that release, with the tag `released`, and returns its chart. @folder gets their files.
+    Today's script packs them, because the release's refuses the libraries that a newer compiler has added."""
     found = subprocess.run(["sh", ROOT / "mk/released.sh", commit], stdout=subprocess.PIPE, text=True, check=False)
     if found.returncode == 3:
         raise unittest.SkipTest("this clone lacks the released commit")
@@ -80,7 +81,7 @@ def released_chart(cluster, folder, commit):
     for name in "bin", "libexec":
         (folder / name).symlink_to(tree / "build" / name)
     for name in "mounter", "node", "csi", "master", "operator":
-        subprocess.run([sys.executable, "-B", tree / "images/make.py", folder, "released", f"larder-{name}"], check=True)
+        subprocess.run([sys.executable, "-B", ROOT / "images/make.py", folder, "released", f"larder-{name}"], check=True)
     cluster.script("load-image", *folder.glob("images/*.tar"))
     return tree / "charts/larder"
 
