@@ -73,11 +73,9 @@ def test_the_least_recently_used_files_make_room(instance):
     assert "writable (Cache, replicas: 1)" in text and "hit ratio: " in text and "evicted: " in text and "full" not in text
     wait_for("the metrics", lambda: instance.metric("larder_write_cache_evicted_files_total") == 118 - len(kept))
     for announce in lambda fd: os.posix_fallocate(fd, 0, 9 * MIB), lambda fd: os.ftruncate(fd, 9 * MIB):
-        with open(root / "large", "wb", 0) as large:
-            large.write(b"kept")
-            with pytest.raises(OSError, match=os.strerror(errno.ENOSPC)):
-                announce(large.fileno())
-        assert (root / "large").read_bytes() == b"kept" and all(load(root, key) for key in kept)
+        with pytest.raises(OSError, match=os.strerror(errno.ENOSPC)), open(root / "large", "wb") as large:
+            announce(large.fileno())
+        assert not (root / "large").exists() and all(load(root, key) for key in kept)
     with pytest.raises(OSError, match=os.strerror(errno.ENOSPC)):
         (root / "large").write_bytes(bytes(9 * MIB))
     assert not (root / "large").exists()

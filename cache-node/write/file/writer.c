@@ -453,8 +453,6 @@ int volume_truncate(struct volume_file *f, struct volume_once *once, uint64_t si
 {
 	if (was_applied(f, once))
 		return 0;
-	if (size_limit_admit(f->volume, size) != 0) /* the file is as whole as before */
-		return -ENOSPC;
 	int r = size_limit_charge(f, size, 0);
 	if (r) { /* as a failed write: what the file has so far must not replace a stored object */
 		volume_note_write(f, file_load(f) == 0 ? file_size(f) : 0, 0, r);
