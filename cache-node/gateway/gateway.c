@@ -283,13 +283,10 @@ static int (*const reloaders[])(struct gateway *, struct err *) = {identity_relo
 								   login_reload, accounts_reload};
 static pthread_mutex_t file_errors_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct err file_errors[LENGTH(reloaders)];
-static atomic_bool awaits_files;
 
 /* An error is logged once and is not fatal: mounts must not depend on these files. One thread at a time. */
-static void reload_files(struct gateway *g, bool is_first)
+static void reload_files(struct gateway *g)
 {
-	bool lacks_file = false;
-
 	for (size_t i = 0; i < LENGTH(reloaders); i++) {
 		struct err err = {0};
 		if (reloaders[i](g, &err) == 0)
@@ -299,15 +296,7 @@ static void reload_files(struct gateway *g, bool is_first)
 				  NULL);
 		LOCK_GUARD(&file_errors_lock);
 		file_errors[i] = err;
-		if (reloaders[i] == identity_reload || reloaders[i] == certificate_reload)
-			lacks_file |= err.code == -ENOENT;
 	}
-	awaits_files = lacks_file && (is_first || awaits_files);
-}
-
-bool gateway_awaits_files(void)
-{
-	return awaits_files;
 }
 
 struct err gateway_file_error(void)
@@ -321,7 +310,7 @@ struct err gateway_file_error(void)
 
 static int64_t housekeeping(void *gateway)
 {
-	reload_files(gateway, false);
+	reload_files(gateway);
 	buckets_expire(gateway);
 	keepalive_tick(gateway);
 	return clock_mono_ns() + NS_PER_S;
@@ -386,7 +375,7 @@ int gateway_start(const struct gateway_config *config, struct err *err)
 			LOG_WARN,
 			"the S3 gateway cannot listen on loopback, so kubectl port-forward does not reach it",
 			NULL);
-	reload_files(g, true);
+	reload_files(g);
 	return task_start(&g->housekeeping,
 			  &(struct task_config){.name = "s3-reload", .run = housekeeping, .ctx = g},
 			  clock_mono_ns() + NS_PER_S);

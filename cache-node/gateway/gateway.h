@@ -41,9 +41,6 @@ MUST_CHECK int gateway_report(Larder__V1__PeerReport *report);
 /* What is wrong with the key file, the certificate or the LDAP settings; its text is empty if nothing is. */
 struct err gateway_file_error(void);
 
-/* Whether the key file or the certificate has been missing since the gateway started. */
-bool gateway_awaits_files(void);
-
 /* A sentence on the requests that have failed, if one did in the last minute, or on a stalled read; else it is empty. */
 struct err gateway_recent_failures(void);
 

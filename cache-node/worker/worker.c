@@ -405,15 +405,14 @@ static int start_gateway(struct worker *w, struct err *err)
 	return r == -EADDRINUSE && w->start->session_count ? start_gateway_later(&c, err) : r;
 }
 
-/* A node that is not ready serves its mounts. It is left out of the gateway's Service, rollouts wait for it, and the operator keeps
- * its mounter, which still offers a removed disk. */
+/* While the node is not ready, the operator keeps the mounter that still offers the disk. */
 static const char *why_unready(void *figures)
 {
 	const struct metrics_config *c = figures;
 
-	if (*stranded_disk_path(c->stranded))
-		return "a removed cache disk has written data; add it to node.retiredDisks";
-	return gateway_awaits_files() ? "the S3 gateway waits for its key file or its certificate" : NULL;
+	return *stranded_disk_path(c->stranded)
+		       ? "a removed cache disk has written data; add it to node.retiredDisks"
+		       : NULL;
 }
 
 static int start_service(struct worker *w, struct err *err)

@@ -1,5 +1,4 @@
 """What an operator sees of the S3 gateway: audit log, metrics, problems and the health check. Also CORS."""
-import contextlib
 import json
 import socket
 import urllib.parse
@@ -92,25 +91,6 @@ def test_a_broken_key_file_is_a_problem_and_fails_the_health_check(instance):
     assert "line 3: LARDER_DATASETS takes NAMESPACE/NAME" in problems(instance)
     instance.keys.write_text(KEY_FILE)
     wait_for("the problem to go", lambda: not problems(instance))
-
-
-def test_a_node_is_not_ready_until_its_first_key_file_has_arrived_and_serves_mounts_meanwhile(instance):
-    def readiness():
-        with contextlib.suppress(requests.ConnectionError):
-            return requests.get(f"http://127.0.0.1:{instance.metrics_port}/readyz").text
-        return None
-
-    s3 = serve(instance, SCRATCH)
-    (instance.run / "node/s3-keys").unlink()  # the copy that larder up gives the node
-    wait_for("the problem", lambda: "S3 key file" in problems(instance))
-    assert readiness() == "ok\n"
-    instance.kill_worker()
-    assert "waits for its key file" in wait_for("the new worker", readiness)
-    (instance.mount / "file").write_text("served")
-    (instance.folder / "new").write_text(f"{KEY_FILE}# changed\n")
-    (instance.folder / "new").rename(instance.keys)
-    wait_for("readiness", lambda: readiness() == "ok\n")
-    assert s3.get_object(Bucket="data", Key="file")["Body"].read() == b"served"
 
 
 def test_a_mistake_in_one_section_leaves_the_other_keys(instance):
