@@ -57,13 +57,15 @@ def workload(role, journal, claims, **spec):
     interpreter = (build_dir() / "tables/bin/python").resolve()
     prefix, python = interpreter.parents[1], f"/python/bin/{interpreter.name}"
     paths = {"python": prefix, "lib": "/usr/lib", "lib64": "/usr/lib64", "job": ROOT / "e2e/k8s", "journal": journal,
+             "certificates": "/etc/ssl/certs",  # deltalake needs some even without TLS
              "packages": next((build_dir() / "tables").resolve().glob("lib/*/site-packages"))}
     volumes = [{"name": name, "hostPath": {"path": str(path)}} for name, path in paths.items()]
     volumes += [{"name": name, **claim(name)} for name in claims]
     template = pod(role, {}, volumes=volumes, terminationGracePeriodSeconds=30, **spec)["spec"]
     template["containers"][0].update(
         command=[python, "-B", "/job/platform_tenants.py", role, str(SEED)],
-        env=[{"name": "LD_LIBRARY_PATH", "value": "/python/lib"}, {"name": "PYTHONPATH", "value": "/packages"}],
+        env=[{"name": "LD_LIBRARY_PATH", "value": "/python/lib"}, {"name": "PYTHONPATH", "value": "/packages"},
+             {"name": "SSL_CERT_FILE", "value": "/certificates/ca-certificates.crt"}],
         envFrom=[{"secretRef": {"name": "larder-s3"}}] * (role == "tables"),
         volumeMounts=[{"name": one["name"], "mountPath": f"/{one['name']}", "readOnly": one["name"] not in WRITABLE}
                       for one in volumes])
