@@ -568,6 +568,29 @@ static void lose_a_checkpoint(void)
 	require(is_stored("2/model", "two") && count_objects("2") == 1, "data that has returned was erased");
 }
 
+/* The store has an earlier log of two databases. One has deleted its log after an unrelated file, and the other's next log is lost. */
+static void lose_data_beside_databases(void)
+{
+	struct text content;
+
+	world.spec.write.mode = WRITE_BACK;
+	store_set("a-journal", "old", NULL, true);
+	store_set("b-wal", "old", NULL, true);
+	world.upload_ns_per_byte = 10 * NS_PER_S;
+	save(enter(1), "b-wal", "lost");
+	must(remove_path(enter(0), "a-journal", false));
+	leave(3 * AWAY_NS);
+	world.upload_ns_per_byte = 0;
+	fiber_sleep((int64_t)below(AWAY_NS) + 20 * NS_PER_S);
+	world.nodes[1].gone_ns = fibers.now_ns;
+	fiber_sleep(AWAY_NS / 2);
+	require(read_file(enter(0), "a-journal", &content) == -ENOENT, "a deleted journal has returned");
+	require(read_file(enter(0), "b-wal", &content) == -EIO, "an earlier log has returned");
+	(void)come_back();
+	converge();
+	require(!object_at("a-journal") && is_stored("b-wal", "lost"), "the logs have not caught up");
+}
+
 /* The next job has taken the leases, and has committed nothing yet, when the loss is found. */
 static void rewrite_during_a_loss(void)
 {
@@ -737,6 +760,11 @@ static void later_work_uploads_after_a_loss(void **state)
 	run_some_schedules(lose_a_checkpoint, SCHEDULES / 5);
 }
 
+static void a_loss_brings_back_no_database_log(void **state)
+{
+	run_some_schedules(lose_data_beside_databases, SCHEDULES / 5);
+}
+
 static void a_loss_fails_no_rewrite(void **state)
 {
 	run_some_schedules(rewrite_during_a_loss, SCHEDULES / 5);
@@ -764,6 +792,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_stuck_scope_delays_only_what_it_must),
 		cmocka_unit_test(silence_destroys_nothing),
 		cmocka_unit_test(later_work_uploads_after_a_loss),
+		cmocka_unit_test(a_loss_brings_back_no_database_log),
 		cmocka_unit_test(a_loss_fails_no_rewrite),
 		cmocka_unit_test(a_fenced_mount_changes_nothing),
 	};

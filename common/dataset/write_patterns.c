@@ -1,7 +1,6 @@
 #include "common/dataset/write_patterns.h"
 
 #include <errno.h>
-#include <fnmatch.h>
 #include <string.h>
 
 #include "common/base/mem.h"
@@ -149,17 +148,11 @@ static bool matches(struct glob_cache *cache, struct dataset_list list, const ch
 	return glob_cache_match(cache, list.items, list.count, path, len);
 }
 
-bool write_patterns_match_database_log(const char *path)
-{
-	return fnmatch("*-journal", path, 0) == 0 || fnmatch("*[-.]wal", path, 0) == 0;
-}
-
 bool write_patterns_match_stream(const struct dataset *d, struct glob_cache *cache, const char *path)
 {
 	const struct dataset_list defaults = {.items = (char *[]){default_stream_files}, .count = 1};
 
-	return write_patterns_match_database_log(path) ||
-	       matches(cache, d->write.stream_files.count ? d->write.stream_files : defaults, path,
+	return matches(cache, d->write.stream_files.count ? d->write.stream_files : defaults, path,
 		       strlen(path));
 }
 

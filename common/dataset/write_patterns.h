@@ -18,10 +18,7 @@ MUST_CHECK int write_patterns_resolve(struct dataset *d);
 
 /* The others take a resolved spec, and a cache or NULL. */
 
-/* Whether @path, or its last name, is that of a log of SQLite or DuckDB. An earlier one would damage the newer database. */
-bool write_patterns_match_database_log(const char *path);
-
-/* Whether @path is such a log, or matches write.streamFiles or its default. */
+/* Whether @path matches write.streamFiles, or its default. */
 bool write_patterns_match_stream(const struct dataset *d, struct glob_cache *cache, const char *path);
 
 /* Whether the name at @path is that of a file with one record on each line. */

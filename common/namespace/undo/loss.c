@@ -3,6 +3,7 @@
  * referenced, so it is uploaded after all if a holder returns.
  */
 #include "common/namespace/changes/changes.h"
+#include "common/namespace/database_logs.h"
 #include "common/namespace/records/records.h"
 #include "common/namespace/undo/undo.h"
 
@@ -55,6 +56,11 @@ bool loss_awaits_writer(struct txn *t, const NsInode *n)
 	return txn_has(t, NS_ADOPTIONS) && lease_is_live(t, n->lease) && !lease_find(t, n->lease)->sequence;
 }
 
+static bool is_database_log(const struct txn *t, const NsChange *c)
+{
+	return txn_has(t, NS_CREATED_STREAMS) && ns_is_database_log(c->path);
+}
+
 bool loss_record(struct txn *t, NsChange *c, NsInode *n)
 {
 	if (!c->lost && !n->conflict_ns && c->first_closed_ns) {
@@ -62,7 +68,8 @@ bool loss_record(struct txn *t, NsChange *c, NsInode *n)
 		cancel_waiting_deletions(t);
 	}
 	/* An adopted file stays as it is, so that its records still apply if a log returns. */
-	if (c->object && !change_reader(t, c, n) && !delegation_adopter(t, n) && !loss_awaits_writer(t, n)) {
+	if (c->object && !change_reader(t, c, n) && !delegation_adopter(t, n) && !loss_awaits_writer(t, n) &&
+	    !is_database_log(t, c)) {
 		set_aside(t, c, n, NS_REASON(CONTENT_LOST));
 		return false;
 	}
@@ -76,7 +83,7 @@ bool loss_ends_dependent(struct txn *t, NsChange *c)
 		c->action == NS_ACTION(DELETE) || (c->action == NS_ACTION(PUT) && (c->commit || c->object));
 
 	if (!txn_has(t, NS_ABSENT_NODES) || !is_ordered || (!c->closed_ns && !c->sealed) || c->forced ||
-	    c->lost || c->synchronous)
+	    c->lost || c->synchronous || is_database_log(t, c))
 		return false;
 	const NsChange step = cut_next_step(c);
 	if (!loss_period_covers(t, &step))
