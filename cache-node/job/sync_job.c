@@ -1,6 +1,7 @@
 #include "cache-node/job/sync_job.h"
 
 #include <errno.h>
+#include <stdio.h>
 
 #include "cache-node/tree/change.h"
 #include "cache-node/tree/tree.h"
@@ -56,6 +57,10 @@ int sync_job_run(struct node_dataset *d, struct volumes *volumes, const Larder__
 			: tree_refresh(volumes, d, spec->lists_only, proceeds, &w, err);
 	if (!r && !removes)
 		r = node_dataset_sync(d, &request, &done, err);
+	if (!removes && !tree_refresh_mounts(d, cancel) && !*done.warning)
+		(void)snprintf(
+			done.warning, sizeof done.warning,
+			"a mount may show old files until its pending lookups in the store have ended");
 	if (r)
 		return r;
 	p.id = spec->id;

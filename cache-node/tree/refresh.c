@@ -58,6 +58,11 @@ int tree_refresh(struct volumes *volumes, struct node_dataset *d, bool lists_onl
 	return r || !flushed || (lists_only && flushed == -EIO) ? r : err_set(err, flushed, "%s", why.text);
 }
 
+bool tree_refresh_mounts(struct node_dataset *d, struct cancel_token *cancel)
+{
+	return vfs_live_expire_mounts(d, cancel, clock_mono_ns() + EXPIRE_TIMEOUT_MS * NS_PER_MS);
+}
+
 /* Whether each of @keys is a file whose path is its key. */
 static bool are_plain_files(const struct changed_keys *keys)
 {

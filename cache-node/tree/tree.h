@@ -212,4 +212,9 @@ MUST_CHECK int tree_expire(struct node_dataset *d, const struct changed_keys *ke
 /* Has this node ask the store of a read-only dataset again about the paths that start with @prefix. */
 void tree_expire_below(struct node_dataset *d, const char *prefix);
 
+/* After tree_refresh(): makes the Lookup and OnDemand mounts of @d look up their names again. False if one has not done so
+ * within ten seconds. */
+struct cancel_token;
+MUST_CHECK bool tree_refresh_mounts(struct node_dataset *d, struct cancel_token *cancel);
+
 #endif

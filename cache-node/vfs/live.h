@@ -14,6 +14,7 @@
 #include "cache-node/vfs/discover.h"
 #include "common/base/cancel.h"
 #include "common/base/clock.h"
+#include "common/base/list.h"
 
 #define LIVE_TTL_NS      (60 * NS_PER_S) /* the default lifetime of listings and attributes */
 #define LIVE_MISS_TTL_NS NS_PER_S        /* the default lifetime of a miss in a mount */
@@ -121,6 +122,33 @@ void vfs_live_forget(struct node_dataset *d);
 
 /* The same for the paths that start with @prefix, and the listings that have them. */
 void vfs_live_expire_below(struct node_dataset *d, const char *prefix);
+
+/* ---- the kernel's names ---- */
+
+/* A mount whose kernel caches answers. Set the first three. */
+struct live_mount {
+	const struct node_dataset *dataset;
+	/* Begins to expire the kernel's names and does not wait. Then it calls vfs_live_mount_expired() with @round. */
+	void (*expire)(void *ctx, uint64_t round);
+	void *ctx;
+	struct list link;
+	uint64_t asked, expired; /* rounds */
+	int64_t fresh_ns;
+};
+
+/* `expire` is called only between these two. Removing a zeroed mount does nothing. */
+void vfs_live_mount_add(struct live_mount *m);
+void vfs_live_mount_remove(struct live_mount *m);
+
+/* The names that cannot be revoked time out at @fresh_ns (CLOCK_MONOTONIC). */
+void vfs_live_mount_expired(struct live_mount *m, uint64_t round, int64_t fresh_ns);
+
+/* Makes the kernel look up the names in all mounts of @d again, and waits for that. False if @until_ns or the cancellation came
+ * first; the names still expire later. */
+MUST_CHECK bool vfs_live_expire_mounts(const struct node_dataset *d, struct cancel_token *cancel,
+				       int64_t until_ns);
+
+/* ---- memory ---- */
 
 /* Drops the large listings that nobody is reading, to make room after -ENOBUFS from directory_add(). */
 void vfs_live_reclaim(void);

@@ -128,6 +128,29 @@ def test_a_sync_changes_and_removes_listed_names_in_lookup(store, instance):
     assert contents(instance) == store.objects
 
 
+@both_modes
+def test_a_sync_ends_the_lifetimes_of_the_names_in_the_kernel(store, instance, mode):
+    instance.start(dataset(store, mode))
+    root = instance.mount
+    store.objects.update({"top": b"0", "d/replaced": b"0", "d/deleted": b"0", "gone/file": b"0"})
+    assert [read_or_none(root / key) for key in store.objects] == list(store.objects.values())
+    assert not (root / "d/new").exists()
+    store.objects = {"d/old": b"old", "top": b"1", "d/replaced": b"1", "d/new": b"1"}
+    instance.cli("sync", "data", check=0)
+    assert [read_or_none(root / key) for key in store.objects] == list(store.objects.values())
+    assert not (root / "d/deleted").exists() and not (root / "gone").exists()
+    store.objects["top"] = b"second"
+    instance.cli("sync", "data:/top", check=0)
+    assert (root / "top").read_bytes() == b"second"
+
+
+def test_a_sync_keeps_the_working_directory_of_a_program(store, instance):
+    instance.start(dataset(store, "OnDemand"))
+    with contextlib.chdir(instance.mount / "d"):
+        instance.cli("sync", "data", check=0)
+        assert pathlib.Path.cwd() == instance.mount / "d"
+
+
 def test_on_demand_lists_nothing_and_claims_nothing(store, instance):
     store.objects.update({f"{i}/file": b"x" for i in range(100)})
     instance.start(dataset(store, "OnDemand"))

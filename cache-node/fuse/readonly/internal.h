@@ -233,6 +233,9 @@ void live_ops_free(struct session *s);
 /* Fails the requests that wait, and ends their threads. */
 void live_ops_stop(struct session *s);
 
+/* From here on a sync makes the kernel's names expire. After notify_start(). */
+void live_follow_syncs(struct session *s);
+
 /* Processes the requests that a former worker left waiting. After slots_answer_leftovers(). */
 void live_answer_leftovers(struct session *s);
 
@@ -434,6 +437,14 @@ typedef void notify_stored_fn(struct session *s, uint64_t length, bool failed);
 /* Gives the kernel bytes of a node to keep; they stay the caller's until @stored is called. False: out of memory. */
 MUST_CHECK bool notify_store(struct session *s, uint64_t node_id, const uint8_t *bytes, uint64_t offset,
 			     uint64_t length, notify_stored_fn *stored);
+
+/* The teller runs @call after the notices before it, unless the session ends or memory is short. */
+typedef void notify_call_fn(struct session *s, uint64_t argument);
+void notify_call(struct session *s, notify_call_fn *call, uint64_t argument);
+
+/* Only for such a call, under no lock: the kernel looks the name up again at its next use. A kernel without FUSE_EXPIRE_ONLY drops
+ * the name, as with notify_entry(). */
+void notify_expire_now(struct session *s, uint64_t parent, char *name);
 
 /* Most of the node table is taken: names are to leave (trim.c). */
 void notify_crowded(struct session *s);

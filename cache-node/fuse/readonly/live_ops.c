@@ -21,21 +21,26 @@
 #include "common/base/lock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/fuse_kernel.h"
 #include "common/source/blocking.h"
 #include "common/workload.h"
 
 enum { THREADS = 64, LISTINGS_AHEAD = 32, DOT_COOKIES = 2 };
-#define SIGNAL_POLL_NS     (NS_PER_S / 2)
+#define KERNEL_TIMEOUT_MARGIN_NS (100 * NS_PER_MS) /* as in writable/kernel_cache.c */
+#define SIGNAL_POLL_NS           (NS_PER_S / 2)
 #define SIGNAL_PATIENCE_NS (30 * NS_PER_S) /* until a signal that the program handles ends its wait too */
-#define EVENTS_ENTRY_NS \
-	NS_PER_S /* the kernel is not told of change events, so it asks the node's cache again */
+/* The kernel is not told of change events, nor of names that were missing, so it asks the node's cache again. */
+#define UNTOLD_ENTRY_NS NS_PER_S
 
 struct live_ops {
 	struct blocking_pool pool;
 	struct workqueue fallback;
 	struct ahead *by_name; /* for readers that sort; prefetch_ahead() follows the order of READDIR */
 	struct walk_ahead *walk;
-	pthread_mutex_t lock; /* guards the rest */
+	struct live_mount mount;
+	int64_t expired_ns; /* when a sync last made the kernel's names expire; guarded by session.tree */
+	_Atomic int64_t missed_ns; /* when the kernel last got a negative entry */
+	pthread_mutex_t lock;      /* guards the rest */
 	uint16_t free[SHM_WAITING];
 	uint32_t free_count;
 	bool left_over[SHM_WAITING];
@@ -136,6 +141,57 @@ void live_opened(struct session *s, uint64_t id)
 	}
 }
 
+/* ---- syncs ---- */
+
+/* Dropping the name of a directory would detach the mounts below it and make getcwd fail. */
+static void expire_name(struct session *s, uint32_t place)
+{
+	const struct fuse_init_in *kernel = &s->shm.h->offered;
+	bool only_expires = kernel->flags & FUSE_INIT_EXT && kernel->flags2 & FUSE_INIT2_HAS_EXPIRE_ONLY;
+	struct vfs_entry f;
+	char name[VFS_NAME_MAX + 1];
+
+	(void)pthread_rwlock_rdlock(&s->tree);
+	const struct shm_node *node = nodes_at(s->nodes, place);
+	bool found = node && session_entry(s, node, &f) == 0 && f.e.path_len &&
+		     (only_expires || f.e.type != VFS_DIR);
+	uint64_t parent = found ? node->parent : 0;
+	if (found) {
+		const char *slash = strrchr(f.e.path, '/');
+		(void)snprintf(name, sizeof name, "%s", slash ? slash + 1 : f.e.path);
+	}
+	(void)pthread_rwlock_unlock(&s->tree);
+	if (found)
+		notify_expire_now(s, parent, name);
+}
+
+/* Runs on the teller. A reply from before the write lock has its node in the table, and a later one sees expired_ns. */
+static void expire_names(struct session *s, uint64_t round)
+{
+	(void)pthread_rwlock_wrlock(&s->tree);
+	s->live->expired_ns = clock_mono_ns();
+	int64_t fresh_ns = s->live->missed_ns + UNTOLD_ENTRY_NS + KERNEL_TIMEOUT_MARGIN_NS;
+	(void)pthread_rwlock_unlock(&s->tree);
+	for (uint32_t place = 0, places = nodes_places(s->nodes); place < places; place++)
+		expire_name(s, place);
+	vfs_live_mount_expired(&s->live->mount, round, fresh_ns);
+}
+
+static void begin_expiry(void *session, uint64_t round)
+{
+	notify_call(session, expire_names, round);
+}
+
+void live_follow_syncs(struct session *s)
+{
+	if (s->shm.h->features & SHM_PINNED)
+		return;
+	s->live->missed_ns = s->taken_over ? clock_mono_ns() : 0;
+	s->live->mount =
+		(struct live_mount){.dataset = s->view.live->dataset, .expire = begin_expiry, .ctx = s};
+	vfs_live_mount_add(&s->live->mount);
+}
+
 /* ---- walks ---- */
 
 /* Those that follow @cursor in the listing of @path. */
@@ -184,11 +240,14 @@ static void note_listing(const struct call *c)
 
 /* ---- replies; session.tree is held ---- */
 
-static double entry_seconds(const struct call *c)
+/* A request from before a sync may have an answer from before it. */
+static double entry_seconds(const struct call *c, bool exists)
 {
-	int64_t ns = MAX(c->expires_ns - clock_mono_ns(), (int64_t)0);
+	int64_t ns = c->arrived_ns <= c->s->live->expired_ns
+			     ? 0
+			     : MAX(c->expires_ns - clock_mono_ns(), (int64_t)0);
 
-	return (double)(c->follows_events ? MIN(ns, EVENTS_ENTRY_NS) : ns) / (double)NS_PER_S;
+	return (double)(c->follows_events || !exists ? MIN(ns, UNTOLD_ENTRY_NS) : ns) / (double)NS_PER_S;
 }
 
 /* With @lookups the entry also gets a node, if the table has room. */
@@ -208,7 +267,7 @@ static struct fuse_entry_param describe(const struct call *c, const struct vfs_r
 	const struct shm_node *node = lookups ? nodes_intern(s->nodes, &key) : NULL;
 	struct fuse_entry_param p = {.ino = node ? node->id : 0,
 				     .attr_timeout = SESSION_TIMEOUT_S,
-				     .entry_timeout = entry_seconds(c)};
+				     .entry_timeout = entry_seconds(c, true)};
 
 	if (node)
 		lookups_note(lookups, p.ino);
@@ -218,10 +277,12 @@ static struct fuse_entry_param describe(const struct call *c, const struct vfs_r
 
 static int reply_entry(const struct call *c, struct lookups *lookups)
 {
-	struct fuse_entry_param p = {.entry_timeout = entry_seconds(c)};
+	struct fuse_entry_param p = {.entry_timeout = entry_seconds(c, false)};
 
 	if (c->record)
 		p = describe(c, c->record, lookups);
+	else if (p.entry_timeout > 0)
+		c->s->live->missed_ns = clock_mono_ns();
 	if (nodes_eighths(c->s->nodes) >= NODES_CROWDED)
 		notify_crowded(c->s);
 	if (c->record && !p.ino)
@@ -507,6 +568,7 @@ int live_ops_new(struct session *s)
 
 void live_ops_stop(struct session *s)
 {
+	vfs_live_mount_remove(&s->live->mount);
 	vfs_live_stop(s->view.live);
 	blocking_pool_done(&s->live->pool);
 	workqueue_done(&s->live->fallback);

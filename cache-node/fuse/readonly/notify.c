@@ -12,11 +12,13 @@
 #include <errno.h>
 #include <linux/close_range.h>
 #include <string.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include "cache-node/fuse/readonly/internal.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/fuse_kernel.h"
 
 /* Something to tell the kernel off the request threads. */
 struct notice {
@@ -27,6 +29,8 @@ struct notice {
 	const uint8_t *bytes; /* not NULL: of the node, to be kept, from there on; the caller's */
 	uint64_t offset, length;
 	notify_stored_fn *stored;
+	notify_call_fn *call; /* not NULL: it sends the messages */
+	uint64_t argument;
 	size_t name_len;
 	char name[];
 };
@@ -110,6 +114,27 @@ bool notify_store(struct session *s, uint64_t node_id, const uint8_t *bytes, uin
 	return true;
 }
 
+void notify_call(struct session *s, notify_call_fn *call, uint64_t argument)
+{
+	struct notice *n = mem_dup(&(struct notice){.call = call, .argument = argument}, sizeof *n);
+
+	if (n)
+		push(s, n);
+}
+
+/* libfuse's function for this has different parameters in 3.14 and 3.17. */
+void notify_expire_now(struct session *s, uint64_t parent, char *name)
+{
+	size_t len = strlen(name);
+	struct fuse_notify_inval_entry_out body = {
+		.parent = parent, .namelen = (uint32_t)len, .flags = FUSE_EXPIRE_ONLY};
+	struct fuse_out_header header = {.len = (uint32_t)(sizeof header + sizeof body + len + 1),
+					 .error = FUSE_NOTIFY_INVAL_ENTRY};
+	const struct iovec parts[] = {{&header, sizeof header}, {&body, sizeof body}, {name, len + 1}};
+
+	(void)!writev(fuse_session_fd(s->fuse), parts, LENGTH(parts));
+}
+
 static void end_change(struct session *s, uint64_t change)
 {
 	(void)pthread_mutex_lock(&s->notify->lock);
@@ -142,6 +167,8 @@ static void send_notice(struct session *s, const struct notice *n)
 {
 	if (n->end_of)
 		end_change(s, n->end_of);
+	else if (n->call)
+		n->call(s, n->argument);
 	else if (n->bytes)
 		n->stored(s, n->length, send_bytes(s, n) != 0);
 	else if (n->entry)

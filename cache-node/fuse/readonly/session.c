@@ -265,6 +265,8 @@ static int build(struct session *s, const struct session_config *c, struct err *
 		return err_set(err, r, "cannot start a thread for a mount: %s", err_text(r));
 	opens_init(s, c->cache);
 	switch_tell_again(s);
+	if (s->live)
+		live_follow_syncs(s);
 	return 0;
 }
 
@@ -310,9 +312,9 @@ struct session *session_free(struct session *s)
 			notify_cancel(s, op);
 	if (served)
 		slots_wait_for_reads(s);
-	live_ops_free(s);
 	store_stop(s);
 	notify_stop(s);
+	live_ops_free(s); /* the teller uses it */
 	opens_done(s);
 	store_done(s);
 	if (s->fuse)
