@@ -4,6 +4,8 @@
  *
  * A program that writes all the time loses versions that are only a second or two old. Those *recent* versions never divide a
  * burst of older ones, and the rest of them share one burst, so that they do not fill the list.
+ *
+ * A directory is marked as incomplete before its files are replaced, so the time before such a burst is that before the marker.
  */
 #include "cache-node/job/bursts.h"
 
@@ -15,6 +17,7 @@
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/message.h"
+#include "common/namespace/paths.h"
 
 #define GROUPS_MAX 100000u /* of each kind; the oldest go first */
 
@@ -36,8 +39,14 @@ struct group_tree {
 	int64_t dropped; /* the newest slot that was dropped, or 0 */
 };
 
+struct marker {
+	int64_t from_ns, until_ns;
+	char path[];
+};
+
 struct bursts {
 	struct group_tree trees[GROUP_KINDS];
+	void *markers; /* of tsearch(), the newest first */
 };
 
 static int newest_slot_first(const void *first, const void *second)
@@ -73,6 +82,8 @@ struct bursts *bursts_free(struct bursts *b)
 {
 	for (size_t i = 0; b && i < LENGTH(b->trees); i++)
 		tdestroy(b->trees[i].root, free_group);
+	if (b)
+		tdestroy(b->markers, free_group);
 	return mem_free(b);
 }
 
@@ -162,6 +173,65 @@ int bursts_add(struct bursts *b, const char *path, int64_t written_ns, int64_t t
 	return g ? 0 : -ENOMEM;
 }
 
+static int newest_marker_first(const void *first, const void *second)
+{
+	const struct marker *a = first, *b = second;
+
+	return a->from_ns != b->from_ns ? (a->from_ns < b->from_ns) - (a->from_ns > b->from_ns)
+					: strcmp(a->path, b->path);
+}
+
+int bursts_add_marker(struct bursts *b, const char *path, int64_t from_ns, int64_t until_ns)
+{
+	struct marker *m = mem_alloc(sizeof *m + strlen(path) + 1);
+
+	if (!m)
+		return -ENOMEM;
+	*m = (struct marker){from_ns, until_ns};
+	memcpy(m->path, path, strlen(path) + 1);
+	struct marker *const *found = (struct marker *const *)tsearch(m, &b->markers, newest_marker_first);
+	if (found)
+		(*found)->until_ns = MAX((*found)->until_ns, until_ns);
+	if (!found || *found != m)
+		(void)mem_free(m);
+	return found ? 0 : -ENOMEM;
+}
+
+/* Times are typed with milliseconds. */
+static int64_t just_before(int64_t ns)
+{
+	return (ns - 1) / NS_PER_MS * NS_PER_MS;
+}
+
+struct time_search {
+	const char *path;
+	int64_t at_ns;
+	int64_t written_ns; /* a marker below the path moves the time only if it stays at or after this */
+};
+
+static void avoid_marker(const void *node, VISIT which, void *search)
+{
+	const struct marker *m = *(struct marker *const *)node;
+	struct time_search *s = search;
+
+	if ((which != postorder && which != leaf) || s->at_ns < m->from_ns || s->at_ns >= m->until_ns)
+		return;
+	if (path_is_within(s->path, m->path) ||
+	    (path_is_within(m->path, s->path) && s->written_ns <= just_before(m->from_ns)))
+		s->at_ns = just_before(m->from_ns);
+}
+
+static int64_t avoid_markers(const struct bursts *b, struct time_search s)
+{
+	twalk_r(b->markers, avoid_marker, &s);
+	return s.at_ns;
+}
+
+int64_t bursts_unmarked_time(struct bursts *b, const char *path, int64_t at_ns)
+{
+	return avoid_markers(b, (struct time_search){path, at_ns, INT64_MAX});
+}
+
 static void take(struct group *burst, struct group *g)
 {
 	absorb(burst, g, g->path);
@@ -241,8 +311,8 @@ int bursts_report(struct bursts *b, size_t max, Larder__V1__FileVersionsReply *r
 		m.last_ns = g->last_ns;
 		m.deleted = g->deleted;
 		m.replaced = g->replaced;
-		m.before_ns =
-			(m.first_ns - 1) / NS_PER_MS * NS_PER_MS; /* times are typed with milliseconds */
+		m.before_ns = avoid_markers(
+			b, (struct time_search){g->path, just_before(g->first_ns), g->written_ns});
 		m.path = (ProtobufCBinaryData){strlen(g->path), (uint8_t *)g->path};
 		if (!(reply->bursts[reply->n_bursts] = message_copy(&m.base)))
 			return -ENOMEM;

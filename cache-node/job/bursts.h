@@ -23,6 +23,12 @@ enum burst_change { FILE_REPLACED, FILE_DELETED, DIRECTORY_DELETED };
 MUST_CHECK int bursts_add(struct bursts *b, const char *path, int64_t written_ns, int64_t time_ns,
 			  enum burst_change change);
 
+/* The directory @path had a marker from @from_ns until just before @until_ns, so it cannot be restored to those times. 0 or -ENOMEM. */
+MUST_CHECK int bursts_add_marker(struct bursts *b, const char *path, int64_t from_ns, int64_t until_ns);
+
+/* The latest time up to @at_ns at which neither @path nor a directory above it had a marker. */
+int64_t bursts_unmarked_time(struct bursts *b, const char *path, int64_t at_ns);
+
 /* Gives @reply, which owns them, the newest @max bursts. Only once. 0 or -ENOMEM. */
 MUST_CHECK int bursts_report(struct bursts *b, size_t max, Larder__V1__FileVersionsReply *reply);
 

@@ -122,6 +122,29 @@ static void pruning_does_not_move_the_time_of_a_removal_before_its_files(void **
 	assert_true(newest(f, 10)->before_ns >= MS(119000));
 }
 
+static void the_time_of_a_replaced_directory_precedes_its_markers(void **state)
+{
+	struct fixture *f = *state;
+
+	lose(f, "run/site/a", 1000, 50000, FILE_REPLACED);
+	lose(f, "run/log", 1000, 50001, FILE_REPLACED);
+	assert_int_equal(bursts_add_marker(f->bursts, "run/site", MS(40000), MS(45000)), 0);
+	assert_int_equal(bursts_add_marker(f->bursts, "run/site", MS(45000), INT64_MAX), 0);
+	assert_int_equal(bursts_add_marker(f->bursts, "run/site", MS(20000), MS(39999)), 0);
+	assert_int_equal(bursts_add_marker(f->bursts, "run-2", MS(10000), INT64_MAX), 0);
+	assert_int_equal(newest(f, 1)->before_ns, MS(39999));
+}
+
+static void a_marker_below_a_removal_does_not_move_its_time_before_its_files(void **state)
+{
+	struct fixture *f = *state;
+
+	lose(f, "run/log", 45000, 50000, FILE_DELETED);
+	lose(f, "run/step-1/a", 1000, 50001, FILE_DELETED);
+	assert_int_equal(bursts_add_marker(f->bursts, "run/step-2", MS(40000), MS(50002)), 0);
+	assert_int_equal(newest(f, 1)->before_ns, MS(49999));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -134,6 +157,10 @@ int main(void)
 						tear_down),
 		cmocka_unit_test_setup_teardown(pruning_does_not_move_the_time_of_a_removal_before_its_files,
 						set_up, tear_down),
+		cmocka_unit_test_setup_teardown(the_time_of_a_replaced_directory_precedes_its_markers, set_up,
+						tear_down),
+		cmocka_unit_test_setup_teardown(
+			a_marker_below_a_removal_does_not_move_its_time_before_its_files, set_up, tear_down),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

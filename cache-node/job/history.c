@@ -15,6 +15,7 @@
 #include "common/namespace/paths.h"
 
 enum { LISTING_ENDS = 1 };
+#define MARKERS_MAX 100000u /* versions of markers that one listing remembers */
 
 int history_open(struct node_dataset *d, const char *path, struct cancel_token *cancel, struct history *ret,
 		 struct err *err)
@@ -81,6 +82,20 @@ int history_each_of_key(const struct history *h, const char *key,
 	return MIN(r, 0);
 }
 
+int history_each_marker_key(const struct history *h, int (*visit)(void *ctx, const char *key), void *ctx)
+{
+	const char *key = h->key;
+	int r = 0;
+
+	for (size_t at = 0, len; !r && key[at]; at += len + (key[at + len] != 0)) {
+		len = strcspn(key + at, "/");
+		CLEANUP(free_str)
+		char *marker = mem_printf("%.*s" NS_MARKER_PREFIX "%.*s", (int)at, key, (int)len, key + at);
+		r = marker ? visit(ctx, marker) : -ENOMEM;
+	}
+	return r;
+}
+
 static int add_version(void *list, const struct source_version *version)
 {
 	Larder__V1__FileVersionsReply *reply = list;
@@ -112,6 +127,8 @@ struct change_search {
 	int64_t newer_ns;
 	bool is_newer_deletion;
 	struct validator newer_etag;
+	uint32_t markers;
+	struct err *err;
 };
 
 /* An empty directory may be the first thing that `rm -r` deletes. */
@@ -127,6 +144,57 @@ static int note_directory(const struct change_search *s, const struct source_ver
 		       ? bursts_add(s->bursts, path, 0, is_record ? v->mtime_ns : s->newer_ns,
 				    DIRECTORY_DELETED)
 		       : 0;
+}
+
+/* Notes @v if it is a version of the marker of an incomplete directory, which lasted until @until_ns. */
+static int note_marker(struct change_search *s, const struct source_version *v, int64_t until_ns)
+{
+	const char *slash = memrchr(v->key, '/', v->key_len);
+	size_t start = slash ? (size_t)(slash + 1 - v->key) : 0, name = start + strlen(NS_MARKER_PREFIX);
+	char path[2 * (MANIFEST_PATH_MAX + 1)];
+
+	if (v->is_deletion || v->was_deleted || s->markers == MARKERS_MAX || v->key_len <= name ||
+	    memcmp(v->key + start, NS_MARKER_PREFIX, name - start) != 0)
+		return 0;
+	CLEANUP(free_str)
+	char *key = mem_printf("%.*s%.*s", (int)start, v->key, (int)(v->key_len - name), v->key + name);
+	if (!key)
+		return -ENOMEM;
+	s->markers++;
+	return history_path_of(s->history, key, strlen(key), path)
+		       ? bursts_add_marker(s->bursts, path, v->mtime_ns, until_ns)
+		       : 0;
+}
+
+static int note_outer_marker(void *search, const struct source_version *v)
+{
+	struct change_search *s = search;
+	int r = note_marker(s, v, s->newer_ns);
+
+	s->newer_ns = v->mtime_ns;
+	return r;
+}
+
+static int list_outer_marker(void *search, const char *key)
+{
+	struct change_search *s = search;
+
+	s->newer_ns = INT64_MAX;
+	s->markers = 0;
+	return history_each_of_key(s->history, key, note_outer_marker, s, s->err);
+}
+
+int history_unmarked_time(const struct history *h, int64_t *at_ns, struct err *err)
+{
+	CLEANUP(bursts_free) struct bursts *bursts = bursts_new();
+	struct change_search s = {.history = h, .bursts = bursts, .err = err};
+	char path[2 * (MANIFEST_PATH_MAX + 1)];
+	int r = bursts ? history_each_marker_key(h, list_outer_marker, &s) : -ENOMEM;
+
+	if (r || !history_path_of(h, h->key, strlen(h->key), path))
+		return r ? r : -EINVAL;
+	*at_ns = bursts_unmarked_time(bursts, path, *at_ns);
+	return 0;
 }
 
 static int note_change(void *search, const struct source_version *v)
@@ -148,6 +216,8 @@ static int note_change(void *search, const struct source_version *v)
 				     s->is_newer_deletion ? FILE_DELETED : FILE_REPLACED)
 			: note_directory(s, v, is_older);
 
+	if (!r)
+		r = note_marker(s, v, is_older ? s->newer_ns : INT64_MAX);
 	s->reply->directory = true;
 	s->reply->undated_deletions += is_file && v->was_deleted;
 	(void)snprintf(s->key, sizeof s->key, "%.*s", (int)v->key_len, v->key);
@@ -160,14 +230,14 @@ static int note_change(void *search, const struct source_version *v)
 static int add_bursts(struct history *h, Larder__V1__FileVersionsReply *reply, struct err *err)
 {
 	CLEANUP(bursts_free) struct bursts *bursts = bursts_new();
+	struct change_search s = {.history = h, .reply = reply, .bursts = bursts, .err = err};
 	size_t len = strlen(h->key);
 
 	if (len)
 		memcpy(h->key + len, "/", 2);
-	int r = bursts ? source_each_version(
-				 &h->writer, h->key, note_change,
-				 &(struct change_search){.history = h, .reply = reply, .bursts = bursts}, err)
-		       : -ENOMEM;
+	int r = bursts ? source_each_version(&h->writer, h->key, note_change, &s, err) : -ENOMEM;
+	if (!r && reply->directory)
+		r = history_each_marker_key(h, list_outer_marker, &s);
 	return r ? r : bursts_report(bursts, FILE_VERSIONS_MAX, reply);
 }
 

@@ -27,6 +27,13 @@ MUST_CHECK int history_each_of_key(const struct history *h, const char *key,
 				   int (*visit)(void *ctx, const struct source_version *version), void *ctx,
 				   struct err *err);
 
+/* Calls @visit with the key that the marker of h->key would have, and that of each directory above it. These lie outside h->key. */
+MUST_CHECK int history_each_marker_key(const struct history *h, int (*visit)(void *ctx, const char *key),
+				       void *ctx);
+
+/* Moves *at_ns back to the latest time at which none of those markers existed. */
+MUST_CHECK int history_unmarked_time(const struct history *h, int64_t *at_ns, struct err *err);
+
 /* Writes the path of the first @len bytes of @key. False if no mount shows it. */
 bool history_path_of(const struct history *h, const char *key, size_t len,
 		     char ret[2 * (MANIFEST_PATH_MAX + 1)]);

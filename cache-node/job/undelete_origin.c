@@ -31,6 +31,7 @@ struct undelete_origin {
 	struct history history;
 	int64_t at_ns;
 	struct dataset_list incomplete;  /* directories that had a marker */
+	bool was_marked;                 /* the selection, or a directory above it */
 	bool has_unmarked;               /* directories */
 	struct path_map recorded;        /* the rights of those that have a record; see note_record() */
 	struct path_map recorded_times;  /* of those that have one */
@@ -219,26 +220,35 @@ static int visit_key(struct undelete_origin *o, const char *key, version_at_fn *
 
 static int refuse_marker(void *origin, const struct source_version *v, bool is_lost)
 {
-	return is_lost || v->was_deleted
-		       ? 0
-		       : err_set(((struct undelete_origin *)origin)->err, -ENOENT,
-				 "the upload of that checkpoint had not ended at that time (%.*s); choose another time",
-				 (int)MIN(v->key_len, (size_t)200), v->key);
+	struct undelete_origin *o = origin;
+
+	if (is_lost || v->was_deleted)
+		return 0;
+	o->was_marked = true;
+	return err_set(o->err, -ENOENT,
+		       "the upload of that directory had not ended at that time (%.*s); choose another time",
+		       (int)MIN(v->key_len, (size_t)200), v->key);
 }
 
-/* The markers of the directory itself and of its parents lie outside it. */
+static int check_marker(void *origin, const char *key)
+{
+	return visit_key(origin, key, refuse_marker);
+}
+
+/* Fails if the directory itself or one of its parents had a marker. */
 static int check_parents(struct undelete_origin *o)
 {
-	const char *key = o->history.key;
-	int r = 0;
+	int r = history_each_marker_key(&o->history, check_marker, o);
+	int64_t before_ns = o->at_ns;
+	char time[JSON_TIME_MAX];
 
-	for (size_t at = 0, len; !r && key[at]; at += len + (key[at + len] != 0)) {
-		len = strcspn(key + at, "/");
-		CLEANUP(free_str)
-		char *marker = mem_printf("%.*s" NS_MARKER_PREFIX "%.*s", (int)at, key, (int)len, key + at);
-		r = visit_key(o, marker, refuse_marker);
-	}
-	return r;
+	if (!o->was_marked || !o->err ||
+	    history_unmarked_time(&o->history, &before_ns, &(struct err){0}) != 0)
+		return r;
+	const struct err why = *o->err;
+	*o->err = (struct err){0};
+	return err_set(o->err, r, "%s, such as %s, just before the upload began", why.text,
+		       json_time_format(before_ns, true, time));
 }
 
 static int add_marked_ancestor(void *origin, const struct source_version *v, bool is_lost)

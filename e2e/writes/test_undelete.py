@@ -319,6 +319,21 @@ def test_a_checkpoint_that_was_incomplete_then_is_skipped(bucket, instance):
     assert list(describe(root / "run")) == ["step-1", "step-1/weights"]
 
 
+@pytest.mark.parametrize("asked", ["run", "run/site", "run/site/pages"])
+def test_the_time_before_a_replaced_directory_precedes_its_marker(bucket, instance, asked):
+    marker = "run/.larder-incomplete-site"
+    for path, content in ("run/site/pages/a", b"old"), (marker, b""), ("run/site/pages/a", b"new"):
+        during = now()
+        bucket.put(path, content)
+    bucket.delete(marker)
+    instance.start(bucket.document())
+    printed = instance.cli("versions", f"data:/{asked}", check=0).stdout.split("--at ")[1].split()[0]
+    assert instance.cli("cat", f"data@{printed}:/run/site/pages/a", check=0).stdout == "old"
+    refusal = instance.cli("undelete", "data:/run/site/pages", "--at", during, "--to", "data:/back", check=1).stderr
+    instance.cli("undelete", "data:/run/site/pages", "--at", refusal.split("such as ")[1].split(",")[0], "--to", "data:/back", check=0)
+    assert (instance.mount / "back/a").read_bytes() == b"old"
+
+
 def test_mistakes_are_named(minio, bucket, instance):
     plain = Bucket(minio)
     plain.put("file", b"1")
