@@ -23,7 +23,7 @@ enum burst_change { FILE_REPLACED, FILE_DELETED, DIRECTORY_DELETED };
 MUST_CHECK int bursts_add(struct bursts *b, const char *path, int64_t written_ns, int64_t time_ns,
 			  enum burst_change change);
 
-/* The directory @path had a marker from @from_ns until just before @until_ns, so it cannot be restored to those times. 0 or -ENOMEM. */
+/* The directory @path was marked as incomplete from @from_ns until just before @until_ns. 0 or -ENOMEM. */
 MUST_CHECK int bursts_add_marker(struct bursts *b, const char *path, int64_t from_ns, int64_t until_ns);
 
 /* The latest time up to @at_ns at which neither @path nor a directory above it had a marker. */
