@@ -601,9 +601,10 @@ static int select_files(struct job *j, struct volumes *volumes, int temp_dir_fd,
 	if (j->spec->kind == LARDER__V1__JOB_SPEC__KIND__EVICT &&
 	    !node_dataset_current_spec(j->dataset, NULL)->source_count)
 		return err_set(
-			err, -EINVAL,
-			"%s has no store, so its files cannot be evicted; delete them to free their space",
-			node_dataset_name(j->dataset));
+			err, -EINVAL, "%s has no store, so %s", node_dataset_name(j->dataset),
+			node_dataset_current_spec(j->dataset, NULL)->write.mode == WRITE_CACHE
+				? "larder evict does not apply; its files are evicted automatically when space is needed"
+				: "its files cannot be evicted; delete them to free their space");
 	int r = when_resolve_version(j->dataset, j->spec->when, &version, err);
 
 	if (!r)

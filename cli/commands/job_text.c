@@ -6,14 +6,20 @@
 #include "cli/output/terminal.h"
 #include "common/base/attr.h"
 #include "common/base/clock.h"
+#include "common/base/text.h"
 
 void job_print_failures(FILE *out, const char *before, const Larder__V1__JobProgress *p, bool files)
 {
 	for (size_t i = 0; i < p->n_failures; i++) {
 		const Larder__V1__Failure *f = p->failures[i];
-		(void)fprintf(out, files ? "%s/" : "%s", before);
-		term_text(out, f->path, strlen(f->path));
-		(void)fputs(": ", out);
+		const char *rest = files && *f->message == '/' ? text_after(f->message + 1, f->path) : NULL;
+
+		(void)fputs(before, out);
+		if (!rest || *rest != ' ') { /* else the message begins with the path */
+			(void)fputs(files ? "/" : "", out);
+			term_text(out, f->path, strlen(f->path));
+			(void)fputs(": ", out);
+		}
 		term_text(out, f->message, strlen(f->message));
 		if (f->key[0] && files) {
 			(void)fputs(" (key ", out);

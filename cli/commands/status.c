@@ -217,7 +217,7 @@ static const char *following_text(const Larder__V1__DatasetStatus *d)
 		return "; spec.sync.interval is 0s, so only larder sync picks up later changes";
 	if (d->following == LARDER__V1__DATASET_STATUS__FOLLOWING__SUSPENDED)
 		return "; a mount inside it suspends automatic syncs, so only larder sync picks up later changes";
-	return d->follows_events ? "" : "; larder sync picks up later changes";
+	return ""; /* it has an interval, or shows a pinned version, a snapshot or an earlier time */
 }
 
 /* A listing that finds no change makes no version, and only the node that made it knows its time. */

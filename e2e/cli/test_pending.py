@@ -61,6 +61,11 @@ def test_evict_refuses_a_dataset_without_a_store(origin, instance):
     assert "has no store" in instance.cli("evict", "data", check=1).stderr
 
 
+def test_evict_says_that_a_cache_dataset_evicts_by_itself(origin, instance):
+    instance.start(writable(origin, "Cache"))
+    assert "evicted automatically" in instance.cli("evict", "data", check=1).stderr
+
+
 def test_after_a_crash_only_pending_writes_block_another_spec(up, origin, instance):
     up("--write", "WriteBack")
     origin.fault(match="PUT ", status=503)
@@ -113,7 +118,7 @@ def test_pending_writes_are_uploaded_after_the_masters_are_restored(up, origin, 
     up("--write", "WriteBack")
     origin.fault(match="PUT ", status=503)
     (instance.mount / "a").write_bytes(b"12345")
-    instance.cli("master", "backup", folder / "backup", check=0)
+    assert " 1 version, " in instance.cli("master", "backup", folder / "backup", check=0).stdout
     instance.down("--force")
     state = instance.state / "master"
     shutil.rmtree(state)

@@ -147,6 +147,7 @@ def test_a_bucket_is_mounted_as_it_was(bucket, instance, monkeypatch):  # noqa: 
     assert done.returncode == 0 and then[:10].replace("-", "") in done.stdout, done.stderr
     assert files_of(instance.mount) == {**original, "private": b"1"}
     assert (instance.mount / "private").stat().st_mode & 0o077 == 0
+    assert "later changes" not in instance.cli("status", check=0).stdout
 
 
 @pytest.mark.heavy

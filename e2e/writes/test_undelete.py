@@ -276,7 +276,7 @@ def test_an_overwritten_file_returns_only_under_another_name(bucket, instance):
     root = instance.start(bucket.document()).mount
     _, newer, older = instance.cli("versions", root / "model", check=0).stdout.splitlines()
     assert newer.endswith(f"{ids[1]}  latest") and older.endswith(ids[0])
-    assert "exists and differs" in instance.cli("undelete", "data:/model", "--at", older[:23], check=1).stderr
+    assert "larder: /model exists and differs" in instance.cli("undelete", "data:/model", "--at", older[:23], check=1).stderr
     instance.cli("undelete", "data:/model", "--at", older[:23], "--to", "data:/old", check=0)
     assert ((root / "model").read_bytes(), (root / "old").read_bytes()) == (b"the second", b"first")
 

@@ -12,6 +12,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/fd.h"
+#include "common/base/human.h"
 #include "common/base/log.h"
 #include "common/base/options.h"
 #include "common/base/quantity.h"
@@ -196,8 +197,9 @@ static void print(const struct words *w, const struct backup_summary *s)
 	(void)strftime(when, sizeof when, "%Y-%m-%d %H:%M:%S UTC", &tm);
 	bytes_format(s->chunk_bytes, bytes);
 	(void)printf("entry %" PRIu64 " (specs and versions last changed at %s), state %016" PRIx64
-		     ": %" PRIu64 " records, %" PRIu64 " versions, %" PRIu64 " chunks of %s\n",
-		     s->state.index, when, s->state.hash, s->state.records, s->versions, s->chunks, bytes);
+		     ": %s, %s, %s of %s\n",
+		     s->state.index, when, s->state.hash, human_amount(s->state.records, "record").text,
+		     human_amount(s->versions, "version").text, human_amount(s->chunks, "chunk").text, bytes);
 	if (s->incomplete)
 		(void)printf("%" PRIu64 " of the versions lack chunks and cannot be read, the first of %s: "
 			     "delete such datasets and declare them again\n",
