@@ -568,7 +568,7 @@ static void lose_a_checkpoint(void)
 	require(is_stored("2/model", "two") && count_objects("2") == 1, "data that has returned was erased");
 }
 
-/* The store has an earlier log of two databases. One has deleted its log after an unrelated file, and the other's next log is lost. */
+/* The store has earlier logs of two databases. One has deleted its log, and the other's next log is lost. */
 static void lose_data_beside_databases(void)
 {
 	struct text content;

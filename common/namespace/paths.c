@@ -52,6 +52,12 @@ bool path_ends_with(const char *path, const char *end)
 	return len >= end_len && strcmp(path + len - end_len, end) == 0;
 }
 
+bool path_is_database_log(const char *path)
+{
+	return path_ends_with(path, "-journal") || path_ends_with(path, "-wal") ||
+	       path_ends_with(path, ".wal");
+}
+
 char *path_parent(struct txn *t, const char *path)
 {
 	const char *slash = *path ? memrchr(path, '/', strlen(path) - 1) : NULL;

@@ -16,6 +16,10 @@ struct scan scan_paths(struct txn *t, enum table table,
 /* Whether @end is a suffix of @path. */
 bool path_ends_with(const char *path, const char *end);
 
+/* Whether @path, or its last name alone, is a log of SQLite or DuckDB. No undo may bring an earlier one back, since the newer
+ * database would replay it. The state machine depends on the answer, so further names need a new format. */
+bool path_is_database_log(const char *path);
+
 /* The directory of @path with a final slash, or "". */
 char *path_parent(struct txn *t, const char *path);
 

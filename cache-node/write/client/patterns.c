@@ -6,7 +6,7 @@
 #include "cache-node/write/client/private.h"
 #include "common/base/mem.h"
 #include "common/dataset/write_patterns.h"
-#include "common/namespace/database_logs.h"
+#include "common/namespace/paths.h"
 
 bool volume_is_commit_file(struct volume *v, const char *path)
 {
@@ -25,7 +25,7 @@ bool volume_is_stream(struct volume *v, const char *path, bool appends)
 	if (volume_is_commit_file(v, path))
 		return false;
 	LOCK_GUARD(&p->lock);
-	return appends || ns_is_database_log(path) || write_patterns_match_stream(spec, &p->cache, path);
+	return appends || path_is_database_log(path) || write_patterns_match_stream(spec, &p->cache, path);
 }
 
 void volume_check_patterns(struct volume *v, const char *path)

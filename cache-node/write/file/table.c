@@ -12,7 +12,7 @@
 #include "common/base/fd.h"
 #include "common/base/list.h"
 #include "common/base/mem.h"
-#include "common/namespace/database_logs.h"
+#include "common/namespace/paths.h"
 #include "common/message.h"
 
 #define COMMIT_INTERVAL_NS (5 * NS_PER_S)
@@ -483,8 +483,8 @@ int volume_create_file(struct volume *v, struct volume_once *once, struct volume
 			     .path = ns_text(path),
 			     .attributes = attributes,
 			     .lease = random_id(),
-			     .stream = name.dir && volume_spec(v)->source_count && ns_is_database_log(path) &&
-				       !volume_is_commit_file(v, path)};
+			     .stream = name.dir && volume_spec(v)->source_count &&
+				       path_is_database_log(path) && !volume_is_commit_file(v, path)};
 	int r = name.dir ? volume_check_new_path(v, path) : 0;
 
 	*ret = NULL;

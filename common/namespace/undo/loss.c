@@ -3,7 +3,7 @@
  * referenced, so it is uploaded after all if a holder returns.
  */
 #include "common/namespace/changes/changes.h"
-#include "common/namespace/database_logs.h"
+#include "common/namespace/paths.h"
 #include "common/namespace/records/records.h"
 #include "common/namespace/undo/undo.h"
 
@@ -58,7 +58,7 @@ bool loss_awaits_writer(struct txn *t, const NsInode *n)
 
 static bool is_database_log(const struct txn *t, const NsChange *c)
 {
-	return txn_has(t, NS_CREATED_STREAMS) && ns_is_database_log(c->path);
+	return txn_has(t, NS_CREATED_STREAMS) && path_is_database_log(c->path);
 }
 
 bool loss_record(struct txn *t, NsChange *c, NsInode *n)
