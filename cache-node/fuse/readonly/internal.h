@@ -442,8 +442,7 @@ MUST_CHECK bool notify_store(struct session *s, uint64_t node_id, const uint8_t 
 typedef void notify_call_fn(struct session *s, uint64_t argument);
 void notify_call(struct session *s, notify_call_fn *call, uint64_t argument);
 
-/* Only for such a call, under no lock: the kernel looks the name up again at its next use. A kernel without FUSE_EXPIRE_ONLY drops
- * the name, as with notify_entry(). */
+/* Only for such a call, under no lock: the kernel looks the name up again at its next use. It needs FUSE_EXPIRE_ONLY. */
 void notify_expire_now(struct session *s, uint64_t parent, char *name);
 
 /* Most of the node table is taken: names are to leave (trim.c). */

@@ -143,18 +143,22 @@ void live_opened(struct session *s, uint64_t id)
 
 /* ---- syncs ---- */
 
-/* Dropping the name of a directory would detach the mounts below it and make getcwd fail. */
-static void expire_name(struct session *s, uint32_t place)
+/* Other kernels would drop the name, which detaches what is mounted on or below it and makes getcwd fail. */
+static bool can_expire_names(const struct session *s)
 {
 	const struct fuse_init_in *kernel = &s->shm.h->offered;
-	bool only_expires = kernel->flags & FUSE_INIT_EXT && kernel->flags2 & FUSE_INIT2_HAS_EXPIRE_ONLY;
+
+	return kernel->flags & FUSE_INIT_EXT && kernel->flags2 & FUSE_INIT2_HAS_EXPIRE_ONLY;
+}
+
+static void expire_name(struct session *s, uint32_t place)
+{
 	struct vfs_entry f;
 	char name[VFS_NAME_MAX + 1];
 
 	(void)pthread_rwlock_rdlock(&s->tree);
 	const struct shm_node *node = nodes_at(s->nodes, place);
-	bool found = node && session_entry(s, node, &f) == 0 && f.e.path_len &&
-		     (only_expires || f.e.type != VFS_DIR);
+	bool found = node && session_entry(s, node, &f) == 0 && f.e.path_len;
 	uint64_t parent = found ? node->parent : 0;
 	if (found) {
 		const char *slash = strrchr(f.e.path, '/');
@@ -172,7 +176,8 @@ static void expire_names(struct session *s, uint64_t round)
 	s->live->expired_ns = clock_mono_ns();
 	int64_t fresh_ns = s->live->missed_ns + UNTOLD_ENTRY_NS + KERNEL_TIMEOUT_MARGIN_NS;
 	(void)pthread_rwlock_unlock(&s->tree);
-	for (uint32_t place = 0, places = nodes_places(s->nodes); place < places; place++)
+	for (uint32_t place = 0, places = nodes_places(s->nodes); place < places && can_expire_names(s);
+	     place++)
 		expire_name(s, place);
 	vfs_live_mount_expired(&s->live->mount, round, fresh_ns);
 }
