@@ -111,49 +111,39 @@ int volume_end_stand_in(struct volume *v, uint64_t inode)
 			    &ended, &asked_ns, &err);
 }
 
-/* Visits the pending changes at or below @path until @visit returns false. @time_ns is the namespace's time of the first page. */
-static void each_pending(struct volume *v, const char *path,
-			 bool (*visit)(void *ctx, const NsChange *c, int64_t time_ns), void *ctx)
+/* Returns whether the store has done all of them. */
+static bool await_removals_in(struct volume *v, const NsReply *page, int64_t time_ns,
+			      bool (*proceeds)(void *ctx), void *ctx)
+{
+	for (size_t i = 0; i < page->n_changes; i++) {
+		CLEANUP(ns_reply_free) NsReply *ended = NULL;
+		const NsChange *c = page->changes[i];
+		const NsRequest q = {NS_REQUEST(PROGRESS), .path = c->path, .time_ns = time_ns};
+
+		if (c->action == NS_ACTION(RMDIR) &&
+		    (c->error ||
+		     await_while(v, q, proceeds, ctx, &ended, &(int64_t){0}, &(struct err){0}) != 0))
+			return false;
+	}
+	return true;
+}
+
+void volume_await_removed_directories(struct volume *v, const char *path, bool (*proceeds)(void *ctx),
+				      void *ctx)
 {
 	CLEANUP(ns_reply_free) NsReply *last = NULL;
 	NsRequest q = {NS_REQUEST(PENDING), .path = ns_text(path)};
 	int64_t time_ns = 0;
 
-	do {
+	for (bool more = volume_spec(v)->source_count && delegation_return_own(v) == 0; more;) {
 		CLEANUP(ns_reply_free) NsReply *previous = TAKE(last); /* it has the cursor */
 
 		if (volume_send(v, NULL, q, &last) != 0)
 			return;
 		time_ns = time_ns ? time_ns : last->now_ns;
 		q.cursor = last->cursor;
-		for (size_t i = 0; i < last->n_changes; i++)
-			if (!visit(ctx, last->changes[i], time_ns))
-				return;
-	} while (last->more);
-}
-
-struct removal_wait {
-	struct volume *volume;
-	bool (*proceeds)(void *ctx);
-	void *ctx;
-};
-
-static bool await_removal(void *wait, const NsChange *c, int64_t time_ns)
-{
-	CLEANUP(ns_reply_free) NsReply *ended = NULL;
-	const struct removal_wait *w = wait;
-	const NsRequest q = {NS_REQUEST(PROGRESS), .path = c->path, .time_ns = time_ns};
-
-	return c->action != NS_ACTION(RMDIR) ||
-	       (!c->error &&
-		await_while(w->volume, q, w->proceeds, w->ctx, &ended, &(int64_t){0}, &(struct err){0}) == 0);
-}
-
-void volume_await_removed_directories(struct volume *v, const char *path, bool (*proceeds)(void *ctx),
-				      void *ctx)
-{
-	if (volume_spec(v)->source_count && delegation_return_own(v) == 0)
-		each_pending(v, path, await_removal, &(struct removal_wait){v, proceeds, ctx});
+		more = await_removals_in(v, last, time_ns, proceeds, ctx) && last->more;
+	}
 }
 
 int volume_await_upload(struct volume *v, NsRequest q, NsRequest undo, bool *ret_undone)
