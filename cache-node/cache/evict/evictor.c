@@ -356,6 +356,7 @@ void evictor_stop(struct cache *c)
 	if (!e)
 		return;
 	task_stop(&e->task);
+	evictor_restored(c); /* the task may never have run */
 	for (size_t i = 0; e->tiers && i < c->storage.tier_count; i++)
 		task_stop(&e->tiers[i].task);
 	e->tiers = mem_free(e->tiers);

@@ -51,6 +51,21 @@ static void fill(struct rig *rig, const char *prefix, int count)
 	}
 }
 
+/* Now and then the evictor has not run yet when the cache closes, and a writer waits for it. */
+static void a_cache_that_is_closed_right_after_its_first_read_ends(void **state)
+{
+	struct rig *rig = *state;
+	for (uint64_t i = 0; i < 200; i++) {
+		rig_close(rig);
+		rig_open(rig);
+		const char *key = rig_name("o", i);
+		struct cache_object *o = rig_get(rig, key, KB);
+		rig_read(o, key, 0, KB);
+		cache_put(o);
+	}
+	(void)assert_same_without_log(rig);
+}
+
 static void what_a_process_held_is_known_to_the_next_before_it_looks_at_a_file(void **state)
 {
 	enum { N = 300 };
@@ -394,6 +409,7 @@ int main(void)
 {
 #define T(f) cmocka_unit_test_setup_teardown(f, rig_setup, rig_teardown)
 	const struct CMUnitTest tests[] = {
+		T(a_cache_that_is_closed_right_after_its_first_read_ends),
 		T(what_a_process_held_is_known_to_the_next_before_it_looks_at_a_file),
 		T(a_log_that_is_damaged_costs_a_look_at_all_files_and_no_more),
 		T(limits_hold_from_the_first_byte_on_after_a_reboot),
