@@ -129,7 +129,8 @@
 	  "`status.failures` lists the first objects that failed.")                                                              \
 	X(BackOffLimitExceeded, 1, "All attempts failed.",                                                                       \
 	  "Fix the cause, then delete and recreate the object.")                                                                 \
-	X(Rejected, 1, "The nodes reject the request itself, so it is not retried.", "")                                         \
+	X(Rejected, 1, "The nodes reject the request itself, so it is not retried.",                                             \
+	  "Correct what the message names, and create it again.")                                                                \
 	X(TooLarge, 1,                                                                                                           \
 	  "The files of a load are larger than the whole cache or the Dataset's quota, so it is not retried.",                   \
 	  "Select fewer files, or enlarge the cache or the quota.")                                                              \

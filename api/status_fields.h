@@ -100,6 +100,18 @@
 	  "Files that were renamed because someone else changed their object.")                               \
 	X(Dataset, "status.write.lastConflict", TEXT, NULL, "The last of those files.")                       \
 	X(Dataset, "status.write.lastError", TEXT, NULL, "Why uploads are failing.")                          \
+	X(Dataset, "status.write.cache", MAP, NULL, "Totals of a Cache volume.")                              \
+	X(Dataset, "status.write.cache.opens", NUMBER, NULL, "Opens that found their file.")                  \
+	X(Dataset, "status.write.cache.storedFiles", NUMBER, NULL,                                            \
+	  "Files that were stored, each after a miss.")                                                       \
+	X(Dataset, "status.write.cache.evictedFiles", NUMBER, NULL, "Files that were evicted to make room.")  \
+	X(Dataset, "status.write.cache.evictedBytes", NUMBER, NULL, "Size of those files.")                   \
+	X(Dataset, "status.write.cache.evictedAgeSeconds", NUMBER, NULL,                                      \
+	  "How long the last of them had been unused.")                                                       \
+	X(Dataset, "status.write.cache.expiredFiles", NUMBER, NULL,                                           \
+	  "Files that were unused for longer than cache.ttl.")                                                \
+	X(Dataset, "status.write.cache.lostFiles", NUMBER, NULL,                                              \
+	  "Files that were lost with their node, data or writer.")                                            \
 	X(Dataset, "status.sync", MAP, NULL,                                                                  \
 	  "Outcome of the last sync requested with the annotation larder.dev/sync-request.")                  \
 	X(Dataset, "status.sync.request", TEXT, NULL, "The annotation value that this outcome belongs to.")   \

@@ -7,6 +7,7 @@
 #include "cli/commands/job_text.h"
 #include "cli/commands/status_tasks.h"
 #include "cli/node_client.h"
+#include "cli/output/cache_totals.h"
 #include "cli/output/json.h"
 #include "cli/output/terminal.h"
 #include "common/base/human.h"
@@ -104,25 +105,6 @@ static void print_store_facts(const Larder__V1__StoreProfile *p, enum store_fact
 		(void)putchar('\n');
 }
 
-/* A program stores a file after each miss, whereas the kernel answers many lookups of missing names by itself. */
-static void print_evictions(const Larder__V1__WriteStatus *w)
-{
-	char bytes[16], age[16];
-
-	if (w->stored_files)
-		(void)printf("  hit ratio: %.0f%% (%s, %s stored)\n",
-			     100.0 * (double)w->opens / ((double)w->opens + (double)w->stored_files),
-			     human_amount(w->opens, "open").text, human_amount(w->stored_files, "file").text);
-	bytes_format(w->evicted_bytes, bytes);
-	if (w->evicted_files)
-		(void)printf("  evicted: %s, %s; the last had been unused for %s\n",
-			     human_amount(w->evicted_files, "file").text, bytes,
-			     human_seconds((uint64_t)(w->evicted_age_ns / NS_PER_S), age));
-	if (w->expired_files || w->lost_files)
-		(void)printf("  expired: %" PRIu64 "; lost with their node, data or writer: %" PRIu64 "\n",
-			     w->expired_files, w->lost_files);
-}
-
 static void print_write_summary(const Larder__V1__WriteStatus *w)
 {
 	char bytes[16], age[16];
@@ -197,9 +179,9 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 		(void)puts("  warning: this node's staging area or disk is full, "
 			   "so its writes wait, go to other nodes or fail");
 	if (w->failed_changes || w->open_conflicts)
-		(void)printf("  warning: %s and %s or undone files; see larder pending\n",
+		(void)printf("  warning: %s, and %s in conflict or undone; see larder pending\n",
 			     human_amount(w->failed_changes, "failed change").text,
-			     human_amount(w->open_conflicts, "conflict").text);
+			     human_amount(w->open_conflicts, "file").text);
 	if (w->format_obstacle[0])
 		say("  warning: the metadata has an older format, so some features are off (see docs/releases.md): ",
 		    w->format_obstacle);
@@ -274,7 +256,7 @@ static void print_dataset(const Larder__V1__DatasetStatus *d, bool named)
 	if (d->write)
 		print_writes(d->write);
 	if (d->write && d->write->available)
-		print_evictions(d->write);
+		cache_totals_print(stdout, d->write);
 	if (d->store) {
 		print_store_facts(d->store, FACT_YES, "  store has: ");
 		print_store_facts(d->store, FACT_NO, "  store lacks: ");

@@ -214,7 +214,8 @@ const char *operation_progress(const cJSON *object, char out[OPERATION_LINE_MAX]
 	bytes_format(is_load ? h.bytes_done : json_number(status, "bytesFreed"), bytes);
 	(void)human_count(h.objects_done, done);
 	if (operation_outcome(object) >= 0)
-		(void)snprintf(out, OPERATION_LINE_MAX, "%s files, %s %s", done, bytes,
+		(void)snprintf(out, OPERATION_LINE_MAX, "%s, %s %s",
+			       human_amount(h.objects_done, "file").text, bytes,
 			       is_load ? "cached" : "evicted");
 	else if (h.objects_total && is_load)
 		human_progress_line(&h, out, OPERATION_LINE_MAX);

@@ -5,7 +5,9 @@
 
 #include "api/reasons.h"
 #include "cli/kubectl/operation.h"
+#include "cli/output/cache_totals.h"
 #include "cli/output/terminal.h"
+#include "common/base/clock.h"
 #include "common/base/human.h"
 #include "common/base/quantity.h"
 
@@ -58,20 +60,33 @@ static void describe_writes(const cJSON *dataset, char *out, size_t len)
 
 	bytes_format(json_number(dataset, scratch ? "status.bytes" : "status.write.pendingBytes"), bytes);
 	if (scratch)
-		(void)snprintf(out, len, "%s, %" PRIu64 " files, %s", mode,
-			       json_number(dataset, "status.files"), bytes);
+		(void)snprintf(out, len, "%s, %s, %s", mode,
+			       human_amount(json_number(dataset, "status.files"), "file").text, bytes);
 	else
-		(void)snprintf(out, len, "%s, %" PRIu64 " changes (%s) to upload%s%s, %" PRIu64 " conflicts",
-			       mode, json_number(write, "pendingChanges"), bytes,
+		(void)snprintf(out, len, "%s, %s (%s) to upload%s%s, %s", mode,
+			       human_amount(json_number(write, "pendingChanges"), "change").text, bytes,
 			       json_at(write, "oldestPendingTime") ? " since " : "",
-			       json_text(write, "oldestPendingTime"), json_number(write, "conflicts"));
+			       json_text(write, "oldestPendingTime"),
+			       human_amount(json_number(write, "conflicts"), "conflict").text);
+}
+
+static void print_cache_totals(FILE *out, const cJSON *cache)
+{
+	cache_totals_print(
+		out, &(Larder__V1__WriteStatus){
+			     .opens = json_number(cache, "opens"),
+			     .stored_files = json_number(cache, "storedFiles"),
+			     .evicted_files = json_number(cache, "evictedFiles"),
+			     .evicted_bytes = json_number(cache, "evictedBytes"),
+			     .evicted_age_ns = (int64_t)json_number(cache, "evictedAgeSeconds") * NS_PER_S,
+			     .expired_files = json_number(cache, "expiredFiles"),
+			     .lost_files = json_number(cache, "lostFiles")});
 }
 
 void report_dataset(FILE *out, const cJSON *dataset)
 {
 	const cJSON *status = json_at(dataset, "status");
-	char figures[160] = "no version yet", files[HUMAN_COUNT_MAX], size[16], source[16], peer[16],
-	     local[16], cached[16];
+	char figures[160] = "no version yet", size[16], source[16], peer[16], local[16], cached[16];
 
 	bytes_format(json_number(status, "bytes"), size);
 	bytes_format(json_number(status, "cachedBytes"), cached);
@@ -83,10 +98,10 @@ void report_dataset(FILE *out, const cJSON *dataset)
 	else if (json_number(status, "version") && !json_at(status, "files"))
 		(void)snprintf(figures, sizeof figures, "size unknown, %s cached", cached);
 	else if (json_number(status, "version"))
-		(void)snprintf(
-			figures, sizeof figures, "version %" PRIu64 ", %s files, %s, %" PRIu64 "%% cached",
-			json_number(status, "version"), human_count(json_number(status, "files"), files),
-			size, json_number(status, "cachedPercent"));
+		(void)snprintf(figures, sizeof figures, "version %" PRIu64 ", %s, %s, %" PRIu64 "%% cached",
+			       json_number(status, "version"),
+			       human_amount(json_number(status, "files"), "file").text, size,
+			       json_number(status, "cachedPercent"));
 	term_line(out, "%s/%s: %s%s", json_text(dataset, "metadata.namespace"),
 		  json_text(dataset, "metadata.name"), status ? figures : REPORT_UNSEEN,
 		  json_at(dataset, "metadata.deletionTimestamp") ? "; it is being deleted" : "");
@@ -94,6 +109,7 @@ void report_dataset(FILE *out, const cJSON *dataset)
 	    json_number(status, "bytesFrom.local"))
 		term_line(out, "  %s came from the sources, %s from peers, %s from the cache", source, peer,
 			  local);
+	print_cache_totals(out, json_at(status, "write.cache"));
 	json_for_each (c, json_at(status, "conditions"))
 		print_condition(out, dataset, c);
 }

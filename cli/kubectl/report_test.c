@@ -31,6 +31,21 @@ static void a_dataset_has_figures_and_conditions(void **state)
 		"  Synced      False SourceDenied: a?[2J?b? (of an earlier spec)\n");
 }
 
+static void a_cache_volume_shows_its_hits_and_evictions(void **state)
+{
+	assert_string_equal(
+		reported(
+			report_dataset,
+			"{'metadata': {'namespace': 'v', 'name': 'd'}, 'spec': {'write': {'mode': 'Cache'}},"
+			" 'status': {'files': 1, 'bytes': 5, 'write': {'cache': {'opens': 3, 'storedFiles': 9,"
+			" 'evictedFiles': 5, 'evictedBytes': 2048, 'evictedAgeSeconds': 200, 'expiredFiles': 2,"
+			" 'lostFiles': 1}}}}"),
+		"v/d: Cache, 1 file, 5 B\n"
+		"  hit ratio: 25% (3 opens, 9 files stored)\n"
+		"  evicted: 5 files, 2.0 KiB; the last had been unused for 3m20s\n"
+		"  expired: 2; lost with their node, data or writer: 1\n");
+}
+
 static void a_load_names_what_failed_with_status_and_key(void **state)
 {
 	assert_string_equal(
@@ -87,6 +102,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_dataset_has_figures_and_conditions),
+		cmocka_unit_test(a_cache_volume_shows_its_hits_and_evictions),
 		cmocka_unit_test(a_load_names_what_failed_with_status_and_key),
 		cmocka_unit_test(a_node_tells_what_is_wrong),
 		cmocka_unit_test(objects_of_any_shape_are_borne),

@@ -84,6 +84,8 @@ def test_two_tenants_and_a_checkpoint_job_write_through_several_times_their_room
     for space in tenants:
         names = space.sh("job", "find /data -type f").split()
         assert 0 < len(names) <= CLAIM_MIB and "/data/d0/0" not in names
+        dataset = f"{space.name}/{await_bound(space, 'data')}"
+        wait_for("the evictions", lambda name=dataset: "  evicted: " in cluster.kubectl("larder", "status", name), LONG)
     cluster.kubectl("larder", "flush", "data", "-n", training.name)
     assert sorted(store.keys("training/step-")) == sorted(f"training/step-{n}" for n in (steps - 2, steps - 1))
     cluster.kubectl("delete", "namespace/training")

@@ -135,7 +135,7 @@ def test_loads_that_fail_tell_status_and_key(person):
     with (person.start("load", "denied:/mixed", "--backoff-limit=0", "-n", person.elsewhere) as partly,
           person.start("load", "data", "none/*") as nothing):
         out, errors = partly.communicate(timeout=LONG)
-        assert (partly.returncode, out) == (3, "1 files, 4 B cached\n"), errors
+        assert (partly.returncode, out) == (3, "1 file, 4 B cached\n"), errors
         assert re.search(r"^kubectl larder: /mixed/bad: .*HTTP 403.* \(key \S*mixed/bad, node n1\)$", errors, re.M), errors
         assert "has failed: BackOffLimitExceeded" in errors
         out, errors = nothing.communicate(timeout=LONG)

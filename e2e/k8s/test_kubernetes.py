@@ -488,10 +488,10 @@ def test_the_plugin_loads_lists_and_examines(cluster, store, space):
     def plugin(*words, **more):
         return cluster.kubectl("larder", *words, "-n", space.name, **more)
 
-    assert plugin("load", "data", "train") == "1 files, 4.0 KiB cached\n"
+    assert plugin("load", "data", "train") == "1 file, 4.0 KiB cached\n"
     wait_for("a label", lambda: space.all("nodes", f"-l{space.name}.home.larder.dev/data"), LONG)
     assert re.fullmatch(r"-\S+ +4,096 .* 100% a\n", plugin("ls", "-l", "data", "train"))  # only its home has it
-    assert plugin("load", "spread", "train") == "1 files, 4.0 KiB cached\n"
+    assert plugin("load", "spread", "train") == "1 file, 4.0 KiB cached\n"
     for node in cluster.nodes:
         assert re.fullmatch(r" +4.0 KiB 100%  a  on \S+ \(100%\)\n", plugin("where", "spread", "train", "--node", node))
     space.kubectl("create", "rolebinding", "ann", "--clusterrole=view", "--user=ann")

@@ -203,7 +203,7 @@ def test_deletion_and_uninstall_wait_for_uploads(cluster, store, space):
         space.sh(name, "echo data >/data/a")
     space.kubectl("delete", "pods", "--all")
     assert "403" in space.reason("dataset/kept", "Degraded", "UploadFailed")["message"]
-    assert "WriteBack, 1 changes (5 B) to upload since" in cluster.kubectl("larder", "status", f"{space.name}/kept")
+    assert "WriteBack, 1 change (5 B) to upload since" in cluster.kubectl("larder", "status", f"{space.name}/kept")
     said = helm(cluster, "uninstall", check=False) + cluster.home.kubectl("logs", "job/larder-uninstall")
     assert "kept has writes that are not uploaded" in said
 

@@ -106,8 +106,8 @@ static void report_progress(const struct fill *f, const Larder__V1__JobProgress 
 	if (!p || percent < PROGRESS_STEP || percent >= 100)
 		return;
 	bytes_format(p->bytes_total, size);
-	api_claim_event(f->c, f->volume->object, "Filling", "copied %" PRIu64 "%% of %" PRIu64 " files (%s)",
-			percent - percent % PROGRESS_STEP, p->objects_total, size);
+	api_claim_event(f->c, f->volume->object, "Filling", "copied %" PRIu64 "%% of %s (%s)",
+			percent - percent % PROGRESS_STEP, human_amount(p->objects_total, "file").text, size);
 }
 
 static int mark_filled(const struct fill *f, const Larder__V1__JobProgress *p, struct err *err)
@@ -116,8 +116,8 @@ static int mark_filled(const struct fill *f, const Larder__V1__JobProgress *p, s
 
 	bytes_format(p ? p->bytes_total : 0, size);
 	if (p && p->objects_total)
-		api_claim_event(f->c, f->volume->object, "Filled",
-				"the volume has its %" PRIu64 " files (%s)", p->objects_total, size);
+		api_claim_event(f->c, f->volume->object, "Filled", "the volume has its %s (%s)",
+				human_amount(p->objects_total, "file").text, size);
 	else
 		api_claim_event(f->c, f->volume->object, "Filled",
 				"no file was copied: the source is empty, or the volume already had files");
@@ -137,8 +137,8 @@ static void retry_later(struct fill *f, const Larder__V1__ClusterJob *job)
 
 	if (result && result->n_failures)
 		api_claim_event(f->c, f->volume->object, "FillFailed",
-				"%" PRIu64 " files failed; the first is \"%.300s\": %s",
-				result->objects_failed, result->failures[0]->path,
+				"%s failed; the first is \"%.300s\": %s",
+				human_amount(result->objects_failed, "file").text, result->failures[0]->path,
 				result->failures[0]->message);
 	else
 		warn(f, result && *result->message ? result->message

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/human.h"
 #include "common/base/text.h"
 #include "operator-shim/cluster/internal.h"
 #include "operator-shim/deletion.h"
@@ -130,6 +131,14 @@ struct written_totals writable_totals(const struct fleet *fleet, const cJSON *na
 	return sum;
 }
 
+static cJSON *cache_totals(const Larder__V1__WriteStatus *w)
+{
+	return json_make("{'opens': $u, 'storedFiles': $u, 'evictedFiles': $u, 'evictedBytes': $u,"
+			 " 'evictedAgeSeconds': $u, 'expiredFiles': $u, 'lostFiles': $u}",
+			 w->opens, w->stored_files, w->evicted_files, w->evicted_bytes,
+			 (uint64_t)(w->evicted_age_ns / NS_PER_S), w->expired_files, w->lost_files);
+}
+
 void writable_report(const struct controller *c, const struct work *w, struct status *s)
 {
 	const Larder__V1__WriteStatus *now =
@@ -155,6 +164,8 @@ void writable_report(const struct controller *c, const struct work *w, struct st
 		s->failed |=
 			!json_put(write, "oldestPendingTime",
 				  json_make("$s", json_time_format(now->oldest_pending_ns, false, time)));
+	if (json_is(w->object, "spec.write.mode", "Cache"))
+		s->failed |= !json_put(write, "cache", cache_totals(now));
 	status_put(s, "write", write);
 	/* The masters do not count files that exist only in the store, so their totals are complete only for Scratch. */
 	if (!json_at(w->object, "spec.sources")) {
@@ -182,8 +193,8 @@ void writable_report(const struct controller *c, const struct work *w, struct st
 				 now->replicas, c->fleet.live);
 	else if (now->open_conflicts)
 		status_condition(s, "Degraded", true, REASON_WriteConflict,
-				 "%llu files are stored under another name, or were undone; the last: %s",
-				 (unsigned long long)now->open_conflicts, now->last_conflict);
+				 "%s stored under another name, or undone; the last: %s",
+				 human_amount(now->open_conflicts, "file").text, now->last_conflict);
 }
 
 bool writable_is_discarded(const cJSON *dataset)

@@ -1386,6 +1386,38 @@ spec:
                     lastError:
                       description: Why uploads are failing.
                       type: string
+                    cache:
+                      description: Totals of a Cache volume.
+                      type: object
+                      properties:
+                        opens:
+                          description: Opens that found their file.
+                          type: integer
+                          format: int64
+                        storedFiles:
+                          description: Files that were stored, each after a miss.
+                          type: integer
+                          format: int64
+                        evictedFiles:
+                          description: Files that were evicted to make room.
+                          type: integer
+                          format: int64
+                        evictedBytes:
+                          description: Size of those files.
+                          type: integer
+                          format: int64
+                        evictedAgeSeconds:
+                          description: How long the last of them had been unused.
+                          type: integer
+                          format: int64
+                        expiredFiles:
+                          description: Files that were unused for longer than cache.ttl.
+                          type: integer
+                          format: int64
+                        lostFiles:
+                          description: Files that were lost with their node, data or writer.
+                          type: integer
+                          format: int64
                 sync:
                   description: Outcome of the last sync requested with the annotation larder.dev/sync-request.
                   type: object
