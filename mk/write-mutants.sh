@@ -57,6 +57,8 @@ mutant progress-loss-commits 'later_work*' common/namespace/changes/losses.c 's/
 mutant progress-loss-ends-lease 'a_loss_fails*' common/namespace/undo/loss.c 's/!loss_awaits_writer(t, n)/true/'
 mutant progress-dependent-ends-lease 'a_loss_fails*' common/namespace/undo/loss.c 's/if (loss_awaits_writer(t, n))/if (false)/'
 mutant progress-rollback-ends-lease 'a_loss_fails*' common/namespace/upload/finish.c 's/loss_awaits_writer(t, target)/false/'
+mutant progress-database-returns 'a_loss_never*' common/namespace/changes/databases.c 's/return exists || change_find(t, log);/return false;/'
+mutant progress-database-loses-log 'a_loss_never*' common/namespace/changes/databases.c 's/c && c->lost/c \&\& false/'
 mutant progress-no-fence 'a_fenced*' common/namespace/sharing/fence_check.c 's/!t->q->boot/t->q->boot/'
 
 simulation=$build/cache-node/write/rollback_test.o
@@ -148,7 +150,7 @@ mutant scale-readers-do-not-wait 'no_node*' common/namespace/sessions.c 's/if (i
 mutant scale-early-notices-do-not-count 'no_node*' common/namespace/sessions.c 's/widen(o, &d->sharing->early, /widen(o, \&o->wait->depends, /'
 mutant scale-same-node-is-named 'work_finds*' common/namespace/wakeups.c 's/ + w->round//'
 mutant scale-survey-misses-checks 'no_open*' common/namespace/openers.c 's/t->q->op == NS_OP(CONTENT)/false/'
-mutant scale-survey-misses-leases 'no_open*' common/namespace/sessions.c 's/n->node && may_use_lease/false \&\& may_use_lease/'
+mutant scale-survey-misses-leases 'no_open*' common/namespace/sessions.c 's/n->node ? find_leased_file/false ? find_leased_file/'
 mutant scale-survey-misses-revoked 'no_open*' common/namespace/sessions.c 's/openers_note_file(openers, n->node, notice->item.id)/(void)0/'
 mutant scale-survey-misses-resets 'no_open*' common/namespace/sessions.c 's/openers_note_any_file(openers, n->node)/(void)0/'
 mutant scale-report-overtakes-notices 'a_report*' common/namespace/sessions.c 's/o->own && may_begin_report/false \&\& may_begin_report/'

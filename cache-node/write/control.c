@@ -9,9 +9,11 @@
 #include "cache-node/write/orphans.h"
 #include "common/base/escape.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "common/dataset/glob.h"
 #include "common/message.h"
 #include "common/namespace/change_status.h"
+#include "common/namespace/paths.h"
 
 #define CALL_MS       5000u
 #define OPEN_FILE_NS  (10 * NS_PER_S) /* that a flush waits for a writer to finish a file */
@@ -509,6 +511,13 @@ static const char *scope_of(const NsChange *c)
 	return c->n_scopes ? c->scopes[0] : "";
 }
 
+static bool is_log_of(const char *path, const char *database)
+{
+	const char *rest = text_after(path, database), *suffix = path_database_log_suffix(path);
+
+	return rest && suffix && strcmp(rest, suffix) == 0;
+}
+
 /* Whether @c is a deletion or a commit file that comes after @upload. It names only one of the changes that it waits for, and
  * none until it is due. */
 static bool is_held_by(const NsChange *c, const NsChange *upload)
@@ -517,6 +526,8 @@ static bool is_held_by(const NsChange *c, const NsChange *upload)
 	const char *name = strrchr(c->path, '/');
 	size_t dir_len = name ? (size_t)(name + 1 - c->path) : 0;
 
+	if (upload->lost) /* it holds only the log of a database; other blocked changes stay blocked */
+		return is_removal && is_log_of(c->path, upload->path);
 	if ((!is_removal && !c->commit) || *c->marks || c->forced || c->claimed_ns || c->blocked ||
 	    strcmp(c->path, upload->path) == 0 || strcmp(c->path, upload->like) == 0)
 		return false;
@@ -538,7 +549,7 @@ static int check_nothing_waits(struct volume *v, char *path, struct err *err)
 	int r = ask(v, (NsRequest){NS_REQUEST(PENDING), .path = path}, &own, err);
 	const NsChange *upload = !r && own->n_changes ? own->changes[0] : NULL;
 	if (!upload || strcmp(upload->path, path) != 0 || !upload->first_closed_ns || upload->synchronous ||
-	    upload->lost || upload->blocked || change_status(upload).kind != CHANGE_OF_FILE)
+	    upload->blocked || change_status(upload).kind != CHANGE_OF_FILE)
 		return r;
 	do {
 		if ((r = ask_next(v, (NsRequest){NS_REQUEST(PENDING)}, &page, err)) != 0)

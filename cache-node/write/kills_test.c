@@ -355,20 +355,6 @@ static void write_through_stores_a_log_that_stays_open(void **state)
 
 /* ---- discarding ---- */
 
-static int discard(const char *path, bool force, struct err *err)
-{
-	Larder__V1__PendingRequest q = LARDER__V1__PENDING_REQUEST__INIT;
-	Larder__V1__PendingReply *reply = NULL;
-	struct volume *v = enter(0);
-
-	q.action = LARDER__V1__PENDING_REQUEST__ACTION__DISCARD;
-	q.path = (ProtobufCBinaryData){strlen(path), (uint8_t *)ns_text(path)};
-	q.force = force;
-	int r = volumes_pending(v->all, v->dataset, &q, &reply, err);
-	larder__v1__pending_reply__free_unpacked(reply, NULL);
-	return r;
-}
-
 static void discard_a_refused_checkpoint(void)
 {
 	bool deletes = below(2), forces = below(2);
@@ -386,10 +372,10 @@ static void discard_a_refused_checkpoint(void)
 	else
 		save(enter(1), waiter, "done");
 	fiber_sleep((int64_t)below(below(2) ? NS_PER_S : 60 * NS_PER_S));
-	require(discard("new", false, &err) == -EBUSY && strstr(err_words(&err, -EBUSY), waiter),
+	require(discard_pending("new", false, &err) == -EBUSY && strstr(err_words(&err, -EBUSY), waiter),
 		"the discard does not name what waits");
-	must(forces ? 0 : discard(waiter, false, &err));
-	must(discard("new", forces, &err));
+	must(forces ? 0 : discard_pending(waiter, false, &err));
+	must(discard_pending("new", forces, &err));
 	converge();
 	require(!object_at("new") && (object_at(waiter) != NULL) == (deletes != forces),
 		"the waiting change has the wrong fate");
@@ -427,7 +413,7 @@ static void give_up_the_copy_of_an_unseen_object(void)
 		ELSEWHERE(must(namespace_restore(world.kv, NAMESPACE, fibers.now_ns)));
 		elect_leader();
 	} else {
-		must(discard(how ? copy : "f", true, &err));
+		must(discard_pending(how ? copy : "f", true, &err));
 	}
 	world.refused_prefix = NULL;
 	converge();

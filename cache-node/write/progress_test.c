@@ -591,6 +591,47 @@ static void lose_data_beside_databases(void)
 	require(!object_at("a-journal") && is_stored("b-wal", "lost"), "the logs have not caught up");
 }
 
+/* The store has the state of a database in the middle of a transaction, and its next state is lost. */
+static void lose_a_database(void)
+{
+	const char *log = below(2) ? "db-journal" : "db-wal";
+	bool deletes_log = below(2), discards = below(2);
+	unsigned log_writer = (unsigned)below(2);
+	struct err err = {};
+	struct text content;
+
+	world.spec.write.mode = WRITE_BACK;
+	store_set("db", "old", NULL, true);
+	store_set(log, "old", NULL, true);
+	world.upload_ns_per_byte = 10 * NS_PER_S;
+	save(enter(1), "db", "lost");
+	if (deletes_log)
+		must(remove_path(enter(log_writer), log, false));
+	else
+		save(enter(log_writer), log, "next");
+	leave(3 * AWAY_NS);
+	world.upload_ns_per_byte = 0;
+	fiber_sleep((int64_t)below(AWAY_NS) + 20 * NS_PER_S);
+	world.nodes[1].gone_ns = fibers.now_ns;
+	fiber_sleep(AWAY_NS / 2);
+	require(read_file(enter(0), "db", &content) == -EIO, "an earlier database has returned");
+	require(!deletes_log || is_stored(log, "old"), "the stored database has lost its log");
+	if (deletes_log && discards) {
+		require(discard_pending("db", false, &err) == -EBUSY,
+			"the database was discarded without its log");
+		must(discard_pending(log, false, &err));
+		must(discard_pending("db", false, &err));
+		require_reads(0, "db", "old");
+		require_reads(0, log, "old");
+		(void)come_back();
+		return;
+	}
+	(void)come_back();
+	converge();
+	require(is_stored("db", "lost") && (deletes_log ? !object_at(log) : is_stored(log, "next")),
+		"the database and its log do not fit");
+}
+
 /* The next job has taken the leases, and has committed nothing yet, when the loss is found. */
 static void rewrite_during_a_loss(void)
 {
@@ -765,6 +806,11 @@ static void a_loss_brings_back_no_database_log(void **state)
 	run_some_schedules(lose_data_beside_databases, SCHEDULES / 5);
 }
 
+static void a_loss_never_separates_a_database_from_its_log(void **state)
+{
+	run_some_schedules(lose_a_database, SCHEDULES / 5);
+}
+
 static void a_loss_fails_no_rewrite(void **state)
 {
 	run_some_schedules(rewrite_during_a_loss, SCHEDULES / 5);
@@ -793,6 +839,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(silence_destroys_nothing),
 		cmocka_unit_test(later_work_uploads_after_a_loss),
 		cmocka_unit_test(a_loss_brings_back_no_database_log),
+		cmocka_unit_test(a_loss_never_separates_a_database_from_its_log),
 		cmocka_unit_test(a_loss_fails_no_rewrite),
 		cmocka_unit_test(a_fenced_mount_changes_nothing),
 	};

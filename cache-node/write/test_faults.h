@@ -4,6 +4,7 @@
 #ifndef CACHE_NODE_WRITE_TEST_FAULTS_H
 #define CACHE_NODE_WRITE_TEST_FAULTS_H
 
+#include "cache-node/write/control.h"
 #include "cache-node/write/test_calls.h"
 
 #if defined(__SANITIZE_ADDRESS__) || defined(FIBERS_WITH_TSAN)
@@ -155,6 +156,21 @@ UNUSED static struct volume *come_back(void)
 	world.nodes[1].gone_ns = 0;
 	fiber_sleep((int64_t)below(2) * 10 * NS_PER_S);
 	return enter(1);
+}
+
+/* As `larder pending --discard`. */
+static inline int discard_pending(const char *path, bool force, struct err *err)
+{
+	Larder__V1__PendingRequest q = LARDER__V1__PENDING_REQUEST__INIT;
+	Larder__V1__PendingReply *reply = NULL;
+	struct volume *v = enter(0);
+
+	q.action = LARDER__V1__PENDING_REQUEST__ACTION__DISCARD;
+	q.path = (ProtobufCBinaryData){strlen(path), (uint8_t *)ns_text(path)};
+	q.force = force;
+	int r = volumes_pending(v->all, v->dataset, &q, &reply, err);
+	larder__v1__pending_reply__free_unpacked(reply, NULL);
+	return r;
 }
 
 #endif

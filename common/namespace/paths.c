@@ -52,10 +52,15 @@ bool path_ends_with(const char *path, const char *end)
 	return len >= end_len && strcmp(path + len - end_len, end) == 0;
 }
 
-bool path_is_database_log(const char *path)
+const char *const database_log_suffixes[] = {"-journal", "-wal", ".wal", NULL};
+
+const char *path_database_log_suffix(const char *path)
 {
-	return path_ends_with(path, "-journal") || path_ends_with(path, "-wal") ||
-	       path_ends_with(path, ".wal");
+	const char *const *suffix = database_log_suffixes;
+
+	while (*suffix && !path_ends_with(path, *suffix))
+		suffix++;
+	return *suffix;
 }
 
 char *path_parent(struct txn *t, const char *path)

@@ -16,9 +16,12 @@ struct scan scan_paths(struct txn *t, enum table table,
 /* Whether @end is a suffix of @path. */
 bool path_ends_with(const char *path, const char *end);
 
-/* Whether @path, or its last name alone, is a log of SQLite or DuckDB. No undo may bring an earlier one back, since the newer
- * database would replay it. The state machine depends on the answer, so further names need a new format. */
-bool path_is_database_log(const char *path);
+/* What SQLite and DuckDB append to a database's name for its logs; ends with NULL. The state machine depends on the list, so
+ * further names need a new format. */
+extern const char *const database_log_suffixes[];
+
+/* The one of those that @path ends with, or NULL. */
+const char *path_database_log_suffix(const char *path);
 
 /* The directory of @path with a final slash, or "". */
 char *path_parent(struct txn *t, const char *path);

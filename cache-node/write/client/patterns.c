@@ -25,7 +25,8 @@ bool volume_is_stream(struct volume *v, const char *path, bool appends)
 	if (volume_is_commit_file(v, path))
 		return false;
 	LOCK_GUARD(&p->lock);
-	return appends || path_is_database_log(path) || write_patterns_match_stream(spec, &p->cache, path);
+	return appends || path_database_log_suffix(path) ||
+	       write_patterns_match_stream(spec, &p->cache, path);
 }
 
 void volume_check_patterns(struct volume *v, const char *path)

@@ -484,7 +484,7 @@ int volume_create_file(struct volume *v, struct volume_once *once, struct volume
 			     .attributes = attributes,
 			     .lease = random_id(),
 			     .stream = name.dir && volume_spec(v)->source_count &&
-				       path_is_database_log(path) && !volume_is_commit_file(v, path)};
+				       path_database_log_suffix(path) && !volume_is_commit_file(v, path)};
 	int r = name.dir ? volume_check_new_path(v, path) : 0;
 
 	*ret = NULL;

@@ -126,8 +126,11 @@ static const NsChange *obstacle_of(struct txn *t, const NsChange *c)
 	const NsChange step = cut_next_step(c);
 
 	if (!txn_has(t, NS_BLOCKED_CHANGES) || !t->totals->failing || !step.closed_ns || c->forced ||
-	    c->lost || c->synchronous || loss_period_covers(t, &step))
+	    c->lost || c->synchronous)
 		return NULL;
+	const NsChange *database = database_lost_before(t, &step);
+	if (database || loss_period_covers(t, &step))
+		return database;
 	if (*c->marks)
 		return c->wait == NS_WAIT(FOR_CONTENTS) && waits_for_blocked(t, c)
 			       ? change_find(t, c->waits_for)

@@ -392,6 +392,14 @@ void loss_note_period(struct txn *t, const NsChange *c);
 /* Whether @c was made in such a period. */
 bool loss_period_covers(struct txn *t, const NsChange *c);
 
+/* ---- databases.c ---- */
+
+/* Whether @path is the log of a database, or a database that has one. A loss must not take either back to its stored version. */
+bool database_includes(struct txn *t, const char *path);
+
+/* If @step deletes a log, the change of its database if that is lost; otherwise NULL. */
+const NsChange *database_lost_before(struct txn *t, const NsChange *step);
+
 /* ---- plan.c ---- */
 
 /* Sets the action of @c, and returns how long it has to wait; 0 if it can start. */

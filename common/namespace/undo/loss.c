@@ -3,7 +3,6 @@
  * referenced, so it is uploaded after all if a holder returns.
  */
 #include "common/namespace/changes/changes.h"
-#include "common/namespace/paths.h"
 #include "common/namespace/records/records.h"
 #include "common/namespace/undo/undo.h"
 
@@ -56,11 +55,6 @@ bool loss_awaits_writer(struct txn *t, const NsInode *n)
 	return txn_has(t, NS_ADOPTIONS) && lease_is_live(t, n->lease) && !lease_find(t, n->lease)->sequence;
 }
 
-static bool is_database_log(const struct txn *t, const NsChange *c)
-{
-	return txn_has(t, NS_CREATED_STREAMS) && path_is_database_log(c->path);
-}
-
 bool loss_record(struct txn *t, NsChange *c, NsInode *n)
 {
 	if (!c->lost && !n->conflict_ns && c->first_closed_ns) {
@@ -69,7 +63,7 @@ bool loss_record(struct txn *t, NsChange *c, NsInode *n)
 	}
 	/* An adopted file stays as it is, so that its records still apply if a log returns. */
 	if (c->object && !change_reader(t, c, n) && !delegation_adopter(t, n) && !loss_awaits_writer(t, n) &&
-	    !is_database_log(t, c)) {
+	    !database_includes(t, c->path)) {
 		set_aside(t, c, n, NS_REASON(CONTENT_LOST));
 		return false;
 	}
@@ -83,10 +77,10 @@ bool loss_ends_dependent(struct txn *t, NsChange *c)
 		c->action == NS_ACTION(DELETE) || (c->action == NS_ACTION(PUT) && (c->commit || c->object));
 
 	if (!txn_has(t, NS_ABSENT_NODES) || !is_ordered || (!c->closed_ns && !c->sealed) || c->forced ||
-	    c->lost || c->synchronous || is_database_log(t, c))
+	    c->lost || c->synchronous)
 		return false;
 	const NsChange step = cut_next_step(c);
-	if (!loss_period_covers(t, &step))
+	if (!loss_period_covers(t, &step) || database_includes(t, c->path))
 		return false;
 	NsInode *n = change_target(t, c);
 	if (!c->sealed && c->object && borrow_first(t, c->path, c->object, n))
