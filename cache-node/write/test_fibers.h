@@ -21,14 +21,13 @@
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/rng.h"
-#include "common/trace/trace.h"
-#include "common/workload.h"
 
 #ifdef __SANITIZE_ADDRESS__
 #include <sanitizer/asan_interface.h>
 #include <sanitizer/common_interface_defs.h>
 #endif
 #ifdef FIBERS_WITH_TSAN
+#include <link.h>
 #include <sanitizer/tsan_interface.h>
 #endif
 
@@ -45,6 +44,16 @@ void AnnotateBenignRaceSized(const char *file, int line, const void *p, size_t s
 const char *__tsan_default_options(void)
 {
 	return "ignore_interceptors_accesses=1:halt_on_error=1:report_thread_leaks=0";
+}
+
+/* All fibers share the thread-local variables of their one thread. */
+static int ignore_thread_locals(struct dl_phdr_info *module, UNUSED size_t size, UNUSED void *ctx)
+{
+	for (size_t i = 0; module->dlpi_tls_data && i < module->dlpi_phnum; i++)
+		if (module->dlpi_phdr[i].p_type == PT_TLS)
+			AnnotateBenignRaceSized(__FILE__, __LINE__, module->dlpi_tls_data,
+						module->dlpi_phdr[i].p_memsz, "thread-local");
+	return 0;
 }
 #else
 #define __tsan_ignore_thread_begin() ((void)0)
@@ -243,12 +252,7 @@ static void fibers_run(uint64_t seed, void *(*run)(void *arg), void *arg)
 	fibers.now_ns = FIBERS_START_NS;
 	fibers.current = &origin;
 #ifdef FIBERS_WITH_TSAN
-	AnnotateBenignRaceSized(__FILE__, __LINE__, &errno, sizeof errno, "thread-local");
-	AnnotateBenignRaceSized(__FILE__, __LINE__, &trace_current, sizeof trace_current, "thread-local");
-	AnnotateBenignRaceSized(__FILE__, __LINE__, &workload_current, sizeof workload_current,
-				"thread-local");
-	AnnotateBenignRaceSized(__FILE__, __LINE__, &workload_unnamed, sizeof workload_unnamed,
-				"thread-local");
+	(void)dl_iterate_phdr(ignore_thread_locals, NULL);
 	AnnotateBenignRaceSized(__FILE__, __LINE__, &fibers.rng, sizeof fibers.rng,
 				"one fiber runs at a time");
 #endif
