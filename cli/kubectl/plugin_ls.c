@@ -84,9 +84,10 @@ struct command_line {
 static int command_line_init(struct command_line *c, const struct words *w, const struct target *t)
 {
 	bool has_versions = w->verb == VERB_tag || (w->verb == VERB_diff && !*w->when);
-	bool has_two_states = *w->later && !w->path_count; /* as FROM and TO, which larder-browser takes */
+	bool has_path = w->path_count || *t->directory || (w->verb == VERB_versions && *t->volume);
+	bool has_two_states = *w->later && !has_path; /* as FROM and TO, which larder-browser takes */
 	bool is_whole = has_versions || has_two_states || w->verb == VERB_lost ||
-			(w->verb == VERB_versions && !w->path_count);
+			(w->verb == VERB_versions && !has_path);
 	size_t n = 2;
 
 	c->what = is_whole ? mem_printf("%s/%s", t->namespace_, t->name)
@@ -248,6 +249,12 @@ int plugin_flush_claim(const struct words *w, const struct target *t)
 	return EXIT_GOOD;
 }
 
+static bool reads_paths(const struct words *w)
+{
+	return w->verb == VERB_ls || w->verb == VERB_where || w->verb == VERB_du ||
+	       w->verb == VERB_versions || (w->verb == VERB_diff && *w->when);
+}
+
 int plugin_ls(const struct words *w)
 {
 	CLEANUP(cJSON_Delete) cJSON *dataset = NULL;
@@ -259,8 +266,7 @@ int plugin_ls(const struct words *w)
 	if (!r) /* a Dataset may be waiting for the tag that its spec names */
 		r = w->verb == VERB_tag || w->verb == VERB_versions ? 0 : check_listed(dataset, &err);
 	/* A tenant can edit a claim's annotations, so they must not steer an administrator's command that deletes. */
-	else if (r == -ENOENT && (w->verb == VERB_ls || w->verb == VERB_where || w->verb == VERB_du) &&
-		 plugin_claim(w, w->namespace_, w->dataset, &t))
+	else if (r == -ENOENT && reads_paths(w) && plugin_claim(w, w->namespace_, w->dataset, &t))
 		r = 0;
 	t.when = w->when;
 	if (!r)

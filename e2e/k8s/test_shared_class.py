@@ -188,6 +188,9 @@ def check_plugin(cluster, store, b, own, theirs):
     assert "mine" in plugin("ls", "home") and "mine" in plugin("where", "home")
     b.sh("p", "echo -n late >/data/late")
     plugin("flush", "home")
+    for words in ("versions", "home"), ("diff", "home@1s ago"):
+        assert "needs the edit role in namespace platform" in plugin(*words, check=False)
+        assert "keeps no versions" in cluster.kubectl("larder", *words, "-n", b.name, check=False)
     assert store.keys(f"platform/{own}/late")
     profile = plugin("profile", "p", "--seconds=3", "-ojson")
     assert f"{own}/mine" in profile and theirs not in profile
