@@ -362,6 +362,19 @@ static uint64_t whole_version(const struct status_sources *parts, const struct v
 		       : 0;
 }
 
+/* A time shows the bucket itself, whereas the present of a read-only Dataset may lag behind it. */
+static char *note_of_diff(const struct status_sources *parts, const struct differ *d)
+{
+	char *note = note_of(*note_of(&d->from) ? &d->from : &d->to);
+	CLEANUP(tree_close) struct file_tree *t = NULL;
+
+	if (*note || !d->from.state.at_ns || !is_tree(&d->to) || d->to.state.version ||
+	    tree_open(parts->volumes, d->to.dataset, 0, 0, &t, NULL) != 0 || !tree_is_immutable(t))
+		return note;
+	return message_text(
+		"compared with the dataset as of its last sync; run larder sync to see later changes too");
+}
+
 /* What the present lacks was removed. In any other state, a missing path is a mistake. */
 static int diff_views(const struct status_sources *parts, struct differ *d, struct err *err)
 {
@@ -383,7 +396,7 @@ static int diff_views(const struct status_sources *parts, struct differ *d, stru
 		return r;
 	*err = (struct err){0};
 	r = state_diff(d->from.origin, d->to.origin, add_change, d, err);
-	int sent = flush_changes(d, note_of(*note_of(&d->from) ? &d->from : &d->to));
+	int sent = flush_changes(d, note_of_diff(parts, d));
 	return r ? r : sent;
 }
 

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "cli/commands.h"
+#include "common/base/clock.h"
 #include "common/base/human.h"
 #include "cli/output/json.h"
 #include "cli/moment.h"
@@ -65,6 +66,34 @@ static int read_words(struct question *q, const struct command *self, int argc, 
 
 /* ---- versions of a file or a directory ---- */
 
+#define REMOVAL_PAUSE_NS (60 * NS_PER_S) /* a failed deletion is retried within half of this */
+
+/* A bucket cannot tell one removal with a pause from two removals, so the user has to decide. */
+static void note_divided_removal(const Larder__V1__FileVersionsReply *reply)
+{
+	const Larder__V1__ChangeBurst *earliest = NULL;
+	size_t lines = 0;
+	char time[MOMENT_TEXT_BYTES];
+
+	for (size_t i = 0; i < reply->n_bursts; i++) {
+		const Larder__V1__ChangeBurst *b = reply->bursts[i];
+
+		if (earliest && earliest->first_ns - b->last_ns > REMOVAL_PAUSE_NS)
+			break;
+		if (b->deleted) {
+			earliest = b;
+			lines++;
+		}
+	}
+	if (lines < 2)
+		return;
+	(void)fflush(stdout);
+	term_line(stderr,
+		  "larder: note: the newest %zu lines with deletions follow each other within a minute. "
+		  "If they are one slow removal, only its earliest time brings everything back: %s",
+		  lines, moment_format_utc(earliest->before_ns, time));
+}
+
 static void print_bursts(const Larder__V1__FileVersionsReply *reply)
 {
 	char time[MOMENT_TEXT_BYTES], before[MOMENT_TEXT_BYTES], deleted[HUMAN_COUNT_MAX],
@@ -106,6 +135,7 @@ static void print_file_versions(const Larder__V1__FileVersionsReply *reply)
 	if (reply->undated_deletions)
 		(void)printf("%llu deleted at a time that the store has not recorded\n",
 			     (unsigned long long)reply->undated_deletions);
+	note_divided_removal(reply);
 }
 
 /* The list also has conflict copies and notices, which no flush removes. */

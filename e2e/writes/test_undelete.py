@@ -270,6 +270,27 @@ def test_versions_takes_a_deleted_relative_path_and_counts_only_lost_content(buc
     assert [sum(int(burst.get(kind, 0)) for burst in bursts) for kind in ("deleted", "replaced")] == [2, 1]
 
 
+def test_versions_gives_the_time_before_a_removal_that_has_paused(bucket, instance):
+    for name in "ab":
+        bucket.put(f"job/{name}", b"1")
+    root = instance.start(bucket.document()).mount
+    for name in "ab":
+        second = int(time.time()) + 3
+        wait_for("a pause", lambda until=second: time.time() > until)
+        (root / "job" / name).unlink()
+        flush(instance)
+    note = instance.cli("versions", "data:/job", check=0).stderr
+    assert "one slow removal" in note
+    instance.cli("undelete", "data:/job", "--at", note.split()[-1], check=0)
+    assert sorted(path.name for path in (root / "job").iterdir()) == ["a", "b"]
+
+
+def test_a_diff_says_that_a_read_only_dataset_may_be_behind_its_bucket(bucket, instance):
+    bucket.put("a", b"1")
+    instance.start(bucket.document(mode=None))
+    assert "last sync" in instance.cli("diff", f"data@{now()}", check=0).stderr
+
+
 def test_an_overwritten_file_returns_only_under_another_name(bucket, instance):
     ids = [bucket.put("model", content) for content in (b"first", b"the second") if now()]
     bucket.put("model-beside", b"1")
