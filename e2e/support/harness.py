@@ -251,7 +251,6 @@ class Instance:
         return subprocess.run([*command, "--daemon"], capture_output=True, text=True, timeout=90, check=False, **more)
 
     def output(self):
-        self.log.flush()
         return (self.folder / "up.log").read_text()
 
     def edit(self, yaml):
