@@ -126,23 +126,23 @@ $(FAILPOINT_OBJS): $(B)/failpoints/%.o: %.c $(B)/flags | $(PB_HEADERS)
 $(B)/metadata/node/kill_test: $(FAILPOINT_OBJS)
 
 # What the live proofs of the masters need (e2e/support/live.py): our checker of histories, a disk with faults, a master that answers
-# reads when it has stepped down, one that knows the next format of entries, one with failpoints, and one with the clock seam.
+# reads when it has stepped down, one that lacks the newest format of entries, one with failpoints, and one with the clock seam.
 LIVE := $(B)/live
-LIVE_TOOLS := $(addprefix $(LIVE)/,larder-judge disk_faults.so master-stale master-next master-failing master-clocks)
+LIVE_TOOLS := $(addprefix $(LIVE)/,larder-judge disk_faults.so master-stale master-previous master-failing master-clocks)
 FORMAT_NOW := $(shell sed -n 's/^.define STATE_FORMAT \([0-9]*\)u.*/\1/p' metadata/state/state.h)
 STALE_OBJS := $(LIVE)/stale/metadata/raft/reads.o
-NEXT_OBJS := $(patsubst %.c,$(LIVE)/next/%.o,$(shell grep -lw STATE_FORMAT $(call sources,metadata/*)))
+PREVIOUS_OBJS := $(patsubst %.c,$(LIVE)/previous/%.o,$(shell grep -lw STATE_FORMAT $(call sources,metadata/*)))
 $(STALE_OBJS): OTHERWISE := -DLARDER_MUTANT=MUTANT_READ_AFTER_STEP_DOWN
-$(NEXT_OBJS): OTHERWISE := '-DSTATE_FORMAT=($(FORMAT_NOW)u + 1)'
+$(PREVIOUS_OBJS): OTHERWISE := '-DSTATE_FORMAT=($(FORMAT_NOW)u - 1)'
 $(STALE_OBJS): $(LIVE)/stale/%.o: %.c
-$(NEXT_OBJS): $(LIVE)/next/%.o: %.c
-$(STALE_OBJS) $(NEXT_OBJS): $(B)/flags | $(PB_HEADERS)
+$(PREVIOUS_OBJS): $(LIVE)/previous/%.o: %.c
+$(STALE_OBJS) $(PREVIOUS_OBJS): $(B)/flags | $(PB_HEADERS)
 	@mkdir -p $(@D)
 	$(call say,CC,$@)
 	$(Q)$(CC) $(CPPFLAGS) $(OTHERWISE) $(PKG_CFLAGS) $(CFLAGS) $(BASE_CFLAGS) $(WARNINGS) -MD -MP -c -o $@ $(filter %.c,$^)
 $(LIVE)/larder-judge: $(B)/metadata/judge/main.o
 $(LIVE)/master-stale: $(B)/metadata/main.o $(STALE_OBJS)
-$(LIVE)/master-next: $(B)/metadata/main.o $(NEXT_OBJS)
+$(LIVE)/master-previous: $(B)/metadata/main.o $(PREVIOUS_OBJS)
 $(LIVE)/master-failing: $(B)/metadata/main.o $(B)/e2e/support/failpoints.o $(FAILPOINT_OBJS)
 $(LIVE)/master-clocks: $(B)/metadata/main.o $(B)/e2e/support/clock_seam.o
 $(LIVE)/master-clocks: WRAPS := -Wl,--wrap=clock_gettime,--wrap=pthread_cond_timedwait

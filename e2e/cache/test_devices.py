@@ -92,7 +92,8 @@ def test_a_disk_that_gives_errors_costs_itself_alone(loaded, disk, below):
 @both_profiles
 @pytest.mark.parametrize("fault", ["errors", "read-only", "full"])
 def test_no_read_that_the_node_answers_fails_with_its_disk(origin, instance, disk, below, fault):
-    files = Files(origin.root / "bucket", 200, (1, 250 << 10), 7)  # more than the tier holds: it is read and written all the time
+    # More than the tier holds, so it is read and written all the time. Smaller files would be packed in both profiles.
+    files = Files(origin.root / "bucket", 200, (4 << 10, 250 << 10), 7)
     instance.start(s3_dataset(origin.endpoint), options=["--disk", f"{disk}:16Mi", "--without=passthrough"], disk=None)
     with crowd(7) as readers:
         for _ in range(4):

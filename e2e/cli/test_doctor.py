@@ -192,7 +192,7 @@ def test_a_body_after_the_first_head_does_not_spoil_the_next_step(folder):
 
 @pytest.mark.parametrize("keys, words, remedy", [
     ((KEYS[0], "n0t-th3-key"), "SignatureDoesNotMatch", "AWS_SECRET_ACCESS_KEY"),
-    (("nobody", "n0t-th3-key"), "XAdminUserNotFound", "AWS_ACCESS_KEY_ID"),
+    (("nobody", "n0t-th3-key"), "InvalidAccessKeyId", "AWS_ACCESS_KEY_ID"),
 ])
 def test_wrong_keys(store, folder, keys, words, remedy):
     report, = doctor(folder, s3(store.endpoint, keys=keys), code=1)

@@ -205,7 +205,9 @@ def test_m19_the_next_format_is_used_when_all_know_it(group, api):  # noqa: F811
         return {group.of(number)["format"] for number in group.masters}
 
     one, two, three = group.masters.values()
-    old, new, now = one.program, build_dir() / "live/master-next", group.of(1)["format_known"]
+    old, new, newest = build_dir() / "live/master-previous", one.program, group.of(1)["format_known"]
+    for master in one, two, three:
+        restart(master, old)
     with judged(group) as load:
         wait_for("this format", lambda: formats() == {1}, PATIENCE_S)
         restart(one, new)
@@ -216,18 +218,23 @@ def test_m19_the_next_format_is_used_when_all_know_it(group, api):  # noqa: F811
         load.goes_on(size(100, 1000))
         group.caught_up(three.start())
         restart(two, old)
-        assert formats() == {1} and group.of(1)["format_known"] == now + 1
+        assert formats() == {1} and group.of(1)["format_known"] == newest
         restart(two, new)
-        restart(three, new)
         writable = dataset(api, "first-use")
         writable.dataset.write.SetInParent()
         operator = Client(group, api, "operator", "o")
         operator.change("PutDataset", writable)
         wait_for("the format that it needs, and no later one", lambda: formats() == {2}, PATIENCE_S)
         operator.change("PutDataset", dataset(api, "listed"))
+        tag = api[0].PutTagRequest(dataset=f"{writable.dataset.namespace}/listed", name="first", guest="other",
+                                   automatic={"limit": 1, "ttl_ns": 10**12})  # needs the newest format
+        with pytest.raises(grpc.RpcError, match="needs all masters to be running and upgraded"):
+            operator.change("PutTag", tag)
+        assert formats() == {2}
+        restart(three, new)
         with pytest.raises(grpc.RpcError, match="not retained"):
-            operator.change("PutTag", api[0].PutTagRequest(dataset=f"{writable.dataset.namespace}/listed", name="first"))
-        wait_for("the next format", lambda: formats() == {now + 1}, PATIENCE_S)
+            operator.change("PutTag", tag)
+        wait_for("the next format", lambda: formats() == {newest}, PATIENCE_S)
         three.end()
         three.program = old
         assert three.start().died() == 1 and "a newer larder-master" in three.log.read_text().splitlines()[-1]

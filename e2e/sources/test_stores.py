@@ -333,9 +333,11 @@ class Gate(http.server.BaseHTTPRequestHandler):
 
 
 def test_keys_that_expire_while_a_file_is_read_are_renewed_and_the_read_goes_on(folder, instance, no_keys):
-    data = random_bytes(24 << 20, 21)
+    pages = {n << 28: random_bytes(4096, n) for n in (5, 1, 3)}  # so far apart that no read-ahead gets the next one
     (folder / "s3/bucket").mkdir(parents=True)
-    (folder / "s3/bucket/big").write_bytes(data)
+    with open(folder / "s3/bucket/big", "wb") as f:
+        for offset, page in pages.items():
+            os.pwrite(f.fileno(), page, offset)
     origin = Origin(folder / "s3", "--require-auth", ":".join(KEYS))  # versitygw takes no session token
     gate = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Gate)
     gate.tokens, gate.used, gate.refused = {}, set(), 0
@@ -348,8 +350,11 @@ def test_keys_that_expire_while_a_file_is_read_are_renewed_and_the_read_goes_on(
         no_keys.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", url)
         no_keys.setenv("HOME", str(instance.folder))
         no_keys.setenv("no_proxy", "127.0.0.1")
-        instance.start(bare(url, ', bandwidth: "2Mi"'))
-        assert hashlib.sha256((instance.mount / "big").read_bytes()).digest() == hashlib.sha256(data).digest()
+        instance.start(bare(url))
+        with open(instance.mount / "big", "rb") as f:
+            for offset, page in pages.items():
+                wait_for("the used keys to expire", lambda: time.time() > max(gate.tokens[token] for token in list(gate.used)) + 1)
+                assert os.pread(f.fileno(), len(page), offset) == page
         assert len(gate.used) >= 3, gate.used
         assert gate.refused == 0
     finally:
