@@ -79,6 +79,14 @@ static int poll_queue(void *queue)
 	return file_queue_poll(queue, NULL);
 }
 
+static int abort_upload(void *store, const struct source_open_upload *upload)
+{
+	struct snapshot_store *s = store;
+	int r = poll_queue(s->queue);
+
+	return r ? r : source_abort_upload(&s->destination.writer, upload, NULL);
+}
+
 static int delete_files(struct deletion *d, const char *attempt)
 {
 	const struct source_writer *w = &d->store->destination.writer;
@@ -95,6 +103,9 @@ static int delete_files(struct deletion *d, const char *attempt)
 			r = delete_keys(d->store, &keys, d->err);
 		dataset_list_done(&keys);
 	}
+	/* No local record names the uploads of a lost node, or one whose first reply was lost. The store may refuse to list them. */
+	if (!r)
+		(void)!source_each_upload(w, prefix, abort_upload, d->store, NULL);
 	prefix[len - 1] = '\0';
 	if (!r) /* directories and temporary files */
 		r = source_delete_tree(w, prefix, poll_queue, d->store->queue, d->err);
