@@ -59,6 +59,7 @@ mutant progress-dependent-ends-lease 'a_loss_fails*' common/namespace/undo/loss.
 mutant progress-rollback-ends-lease 'a_loss_fails*' common/namespace/upload/finish.c 's/loss_awaits_writer(t, target)/false/'
 mutant progress-database-returns 'a_loss_never*' common/namespace/changes/databases.c 's/return exists || change_find(t, log);/return false;/'
 mutant progress-database-loses-log 'a_loss_never*' common/namespace/changes/databases.c 's/c && c->lost/c \&\& false/'
+mutant progress-database-returns-alone 'a_loss_never*' common/namespace/undo/loss.c 's/^\t\tcancel_deletions_of_logs(t, c);//'
 mutant progress-no-fence 'a_fenced*' common/namespace/sharing/fence_check.c 's/!t->q->boot/t->q->boot/'
 
 simulation=$build/cache-node/write/rollback_test.o

@@ -538,6 +538,24 @@ static bool is_held_by(const NsChange *c, const NsChange *upload)
 		(!is_removal && strncmp(upload->path, c->path, dir_len) == 0));
 }
 
+/* SQLite would replay a log on the stored version of its lost database. */
+static int check_has_no_log(struct volume *v, const char *path, struct err *err)
+{
+	for (const char *const *suffix = database_log_suffixes; *suffix; suffix++) {
+		CLEANUP(ns_reply_free) NsReply *found = NULL;
+		CLEANUP(free_str) char *log = mem_printf("%s%s", path, *suffix);
+
+		if (!log)
+			return -ENOMEM;
+		if (volume_lookup(v, NS_ROOT, log, &found) == 0)
+			return err_set(err, -EBUSY,
+				       "its %s file may not fit the stored database, and would damage it. "
+				       "Move that file away first, or add --force to keep it",
+				       *suffix);
+	}
+	return 0;
+}
+
 /* Fails if the store would lose a file, or get a commit file, because the upload at @path is given up. */
 static int check_nothing_waits(struct volume *v, char *path, struct err *err)
 {
@@ -560,7 +578,7 @@ static int check_nothing_waits(struct volume *v, char *path, struct err *err)
 					       *names ? ", " : "", HELD_NAME_MAX, page->changes[i]->path);
 	} while (page->more);
 	if (!count)
-		return 0;
+		return upload->lost ? check_has_no_log(v, path, err) : 0;
 	return err_set(
 		err, -EBUSY,
 		"deletions or commit files wait for this upload, and would go ahead without it (%u): %s%s. "

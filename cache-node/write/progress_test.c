@@ -616,11 +616,14 @@ static void lose_a_database(void)
 	fiber_sleep(AWAY_NS / 2);
 	require(read_file(enter(0), "db", &content) == -EIO, "an earlier database has returned");
 	require(!deletes_log || is_stored(log, "old"), "the stored database has lost its log");
+	if (!deletes_log)
+		require(discard_pending("db", false, &err) == -EBUSY,
+			"an earlier database has got a later log");
 	if (deletes_log && discards) {
 		require(discard_pending("db", false, &err) == -EBUSY,
 			"the database was discarded without its log");
 		must(discard_pending(log, false, &err));
-		must(discard_pending("db", false, &err));
+		must(discard_pending("db", true, &err));
 		require_reads(0, "db", "old");
 		require_reads(0, log, "old");
 		(void)come_back();
@@ -630,6 +633,30 @@ static void lose_a_database(void)
 	converge();
 	require(is_stored("db", "lost") && (deletes_log ? !object_at(log) : is_stored(log, "next")),
 		"the database and its log do not fit");
+}
+
+/* A checkpoint with a database is deleted after the next one, which is lost. */
+static void lose_the_successor_of_a_database(void)
+{
+	static const char *const paths[] = {"1/db", "1/db-wal"};
+	size_t first = below(2);
+
+	world.spec.write.mode = WRITE_BACK;
+	for (size_t i = 0; i < LENGTH(paths); i++)
+		store_set(paths[i], "old", NULL, true);
+	must(make_directory(enter(1), "2"));
+	world.upload_ns_per_byte = 10 * NS_PER_S;
+	save(enter(1), "2/db", "lost");
+	for (size_t i = 0; i < LENGTH(paths); i++)
+		must(remove_path(enter(0), paths[i ^ first], false));
+	leave(3 * AWAY_NS);
+	world.upload_ns_per_byte = 0;
+	fiber_sleep((int64_t)below(AWAY_NS) + 20 * NS_PER_S);
+	world.nodes[1].gone_ns = fibers.now_ns;
+	fiber_sleep(AWAY_NS / 2);
+	for (size_t i = 0; i < LENGTH(paths); i++)
+		require_reads(0, paths[i], "old");
+	(void)come_back();
 }
 
 /* The next job has taken the leases, and has committed nothing yet, when the loss is found. */
@@ -809,6 +836,7 @@ static void a_loss_brings_back_no_database_log(void **state)
 static void a_loss_never_separates_a_database_from_its_log(void **state)
 {
 	run_some_schedules(lose_a_database, SCHEDULES / 5);
+	run_some_schedules(lose_the_successor_of_a_database, SCHEDULES / 5);
 }
 
 static void a_loss_fails_no_rewrite(void **state)

@@ -29,13 +29,28 @@ bool database_includes(struct txn *t, const char *path)
 	return false;
 }
 
-const NsChange *database_lost_before(struct txn *t, const NsChange *step)
+/* If @step deletes a log, the change of its database, if any. */
+static const NsChange *database_change(struct txn *t, const NsChange *step)
 {
 	const char *suffix = path_database_log_suffix(step->path);
 
-	if (!txn_has(t, NS_CREATED_STREAMS) || !suffix || !step->removed || !step->object || step->unblocked)
+	if (!txn_has(t, NS_CREATED_STREAMS) || !suffix || !step->removed || !step->object)
 		return NULL;
-	const NsChange *c =
-		change_find(t, txn_printf(t, "%.*s", (int)(strlen(step->path) - strlen(suffix)), step->path));
+	return change_find(t, txn_printf(t, "%.*s", (int)(strlen(step->path) - strlen(suffix)), step->path));
+}
+
+const NsChange *database_lost_before(struct txn *t, const NsChange *step)
+{
+	const NsChange *c = database_change(t, step);
+
 	return c && c->lost && c->object ? c : NULL;
+}
+
+bool database_keeps_change(struct txn *t, const NsChange *c)
+{
+	if (!c->removed)
+		return database_includes(t, c->path);
+	const NsChange *database = database_change(t, c);
+	return txn_has(t, NS_CREATED_STREAMS) && path_database_log_suffix(c->path) &&
+	       !(database && database->removed);
 }

@@ -3,6 +3,7 @@
  * referenced, so it is uploaded after all if a holder returns.
  */
 #include "common/namespace/changes/changes.h"
+#include "common/namespace/paths.h"
 #include "common/namespace/records/records.h"
 #include "common/namespace/undo/undo.h"
 
@@ -37,6 +38,23 @@ static void cancel_deletion(struct txn *t, const NsChange *c)
 	}
 }
 
+static bool can_cancel(const NsChange *c)
+{
+	return c->removed && !c->sealed && !c->claimed_ns && !c->uncertain;
+}
+
+/* Afterwards nothing would tell that they were deleted together with the @database. */
+static void cancel_deletions_of_logs(struct txn *t, const NsChange *database)
+{
+	for (const char *const *suffix = database_log_suffixes; txn_has(t, NS_CREATED_STREAMS) && *suffix;
+	     suffix++) {
+		const NsChange *c = change_find(t, txn_printf(t, "%s%s", database->path, *suffix));
+		if (c && can_cancel(c) && c->object && !c->forced && !change_target(t, c) &&
+		    loss_period_covers(t, c))
+			cancel_deletion(t, c);
+	}
+}
+
 /* A job that resumes from the stored pointer needs the files behind it at once. Beyond a page, they return when they are due. */
 static void cancel_waiting_deletions(struct txn *t)
 {
@@ -44,8 +62,7 @@ static void cancel_waiting_deletions(struct txn *t)
 
 	for (unsigned i = 0; !t->totals->moves && i < PAGE_RECORDS && scan_next(t, &s); i++) {
 		NsChange *c = change_of_index(t, &s);
-		if (c->removed && c->action == NS_ACTION(DELETE) && *c->waits_for && !c->sealed &&
-		    !c->claimed_ns && !c->uncertain)
+		if (can_cancel(c) && c->action == NS_ACTION(DELETE) && *c->waits_for)
 			(void)loss_ends_dependent(t, c);
 	}
 }
@@ -80,7 +97,7 @@ bool loss_ends_dependent(struct txn *t, NsChange *c)
 	    c->lost || c->synchronous)
 		return false;
 	const NsChange step = cut_next_step(c);
-	if (!loss_period_covers(t, &step) || database_includes(t, c->path))
+	if (!loss_period_covers(t, &step) || database_keeps_change(t, c))
 		return false;
 	NsInode *n = change_target(t, c);
 	if (!c->sealed && c->object && borrow_first(t, c->path, c->object, n))
@@ -88,6 +105,7 @@ bool loss_ends_dependent(struct txn *t, NsChange *c)
 	if (c->sealed) {
 		change_release_versions(t, c);
 	} else if (!n) {
+		cancel_deletions_of_logs(t, c);
 		cancel_deletion(t, c);
 	} else if (n->conflict_ns || change_reader(t, c, n) || (n->edited && !c->commit)) {
 		return false;
