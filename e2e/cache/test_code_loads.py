@@ -31,6 +31,7 @@ def test_a_few_cold_modules_bring_the_rest_of_their_package(origin, instance, ki
 
 
 @pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.long
 def test_an_import_brings_subpackages_but_no_data_or_sources(origin, instance, kind):
     def bytecode(directory, count):
         return [f"{directory}/__pycache__/{name}.pyc" for name in ("__init__", *(f"m{i:02}" for i in range(count)))]

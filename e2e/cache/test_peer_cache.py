@@ -76,6 +76,7 @@ def frozen(pid):
 
 
 @pytest.mark.parametrize("options", [(), ("--peer-plaintext", "--memory", "16Mi")], ids=["tls", "plaintext-least-memory"])
+@pytest.mark.long
 def test_nodes_that_read_at_once_fetch_each_byte_once_and_keep_copies(start, options):
     c = start(MODEL | SMALL, options=options)
     read_everywhere(c)
@@ -430,6 +431,7 @@ def test_a_node_fetches_a_large_manifest_only_when_it_uses_the_dataset(start):
     wait_for("its bytes to go", lambda: not any(t["bytes_used"] for t in json.loads(other.cli("status", "--output", "json"))["tiers"]))
 
 
+@pytest.mark.long
 def test_a_corrupt_stripe_is_fetched_again(start):
     c = start(MODEL)
     c.nodes[0].cli("load", "data", "--cluster")

@@ -40,6 +40,7 @@ def fetched_once(origin, instance, request_size):
 
 
 @pytest.mark.parametrize(("kind", "profile"), [("Snapshot", "LargeFiles"), ("Snapshot", "SmallFiles"), ("writable", None)])
+@pytest.mark.long
 def test_the_window_stays_ahead_of_a_job_whose_data_exceeds_the_cache(origin, instance, kind, profile):
     instance.profile = profile
     size = 200 * KIB
@@ -124,6 +125,7 @@ def test_bad_and_oversized_lists_are_refused(origin, instance, kind):
                                                       *(pytest.param(KINDS[kind], "64Mi", True, marks=pytest.mark.slow)
                                                         for kind in ("OnDemand", "writable"))],
                          ids=["fits", "never", "too-large", "on-demand", "writable"])
+@pytest.mark.long
 def test_shuffled_reads_start_a_bounded_load_of_a_dataset_that_fits(origin, instance, extra, disk, loads):
     size = 16 * KIB
     files, names = shuffled_files(origin, 800, size)
@@ -180,6 +182,7 @@ def test_files_are_fetched_whole_only_for_readers_of_whole_files(origin, instanc
 
 @pytest.mark.parametrize(("extra", "disk", "loads"), [*((extra, "1Gi", True) for extra in KINDS.values()), (NEVER, "1Gi", False),
                                                       ("", "32Mi", False)], ids=[*KINDS, "never", "too-large"])
+@pytest.mark.long
 def test_shuffled_rows_load_their_file_even_if_it_is_reopened(origin, instance, extra, disk, loads):
     print("seed", SEED)
     data = random_bytes(48 * MIB, SEED)

@@ -58,6 +58,7 @@ def test_errors_name_the_users_own_file_and_line(folder, instance):
     assert done.returncode == 1 and f"{folder}/dataset.yaml: Dataset data needs Secret default/keys" in done.stderr
 
 
+@pytest.mark.long
 def test_every_name_works_in_every_command(folder, instance):
     names = ["img[1].jpg", "img1.jpg", "open[", "{a,b}", "back\\slash", "what?", "*", "a:b c", "d[0]/x", "d[0]-x", "new\nline"]
     for name in names:

@@ -66,6 +66,7 @@ def test_evict_says_that_a_cache_dataset_evicts_by_itself(origin, instance):
     assert "evicted automatically" in instance.cli("evict", "data", check=1).stderr
 
 
+@pytest.mark.long
 def test_after_a_crash_only_pending_writes_block_another_spec(up, origin, instance):
     up("--write", "WriteBack")
     origin.fault(match="PUT ", status=503)

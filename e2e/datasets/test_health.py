@@ -52,6 +52,7 @@ def test_a_denied_lookup_shows_in_status_until_one_is_granted(origin, instance):
 
 
 @both_profiles
+@pytest.mark.long
 def test_changed_and_deleted_objects_heal_without_a_command(origin, instance):
     origin.put("changed", b"old")
     origin.put("deleted", b"old")

@@ -212,6 +212,7 @@ def shown(instance):
 
 
 @pytest.mark.parametrize("mode", ["Snapshot", "Lookup"])
+@pytest.mark.long
 def test_python_finds_the_modules_that_a_sync_has_added(origin, instance, mode):
     """Its importer lists a directory again only if the time has changed. The first module is added, and then renamed."""
     for i in range(100):
@@ -242,6 +243,7 @@ def test_python_finds_a_module_that_is_renamed_in_a_large_directory(origin, inst
     wait_for("the renamed module", lambda: finder.find_spec("m300b"))
 
 
+@pytest.mark.long
 def test_a_mount_catches_up_once_its_old_versions_are_closed(origin, instance):
     origin.put("file", b"0")
     path = instance.start(s3_dataset(origin.endpoint)).mount / "file"

@@ -232,6 +232,7 @@ def test_versions_are_listed_compared_and_pinned(folder, instance):
         assert done.returncode == code and text in done.stderr, done.stderr
 
 
+@pytest.mark.long
 def test_old_versions_leave_and_their_chunks_with_them(folder, instance):
     (folder / "src").mkdir()
     (folder / "src/a").write_bytes(b"0")

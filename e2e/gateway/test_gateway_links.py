@@ -36,6 +36,7 @@ def test_a_link_is_listed_read_copied_and_deleted(instance, origin):
     assert s3.head_object(Bucket="data", Key="d/copy")["Metadata"]["mode"] == "41471"
 
 
+@pytest.mark.long
 def test_read_only_datasets_have_the_link(instance, origin):
     origin.put("d/target", b"1")
     (instance.start(writable(origin)).mount / "d/link").symlink_to("target")

@@ -88,6 +88,7 @@ def test_bad_requests_change_nothing(origin, instance):
 
 
 @pytest.mark.parametrize("mode", MODES)
+@pytest.mark.long
 def test_conditions_are_the_stores(origin, instance, mode):
     s3, bucket = serve(instance, writable(origin, mode)), origin.root / "bucket"
     source, target = put(s3, "source", b"source"), put(s3, "target", b"target")
@@ -119,6 +120,7 @@ def test_conditions_are_the_stores(origin, instance, mode):
 
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("is_cached", [False, True])
+@pytest.mark.long
 def test_a_source_that_is_replaced_during_the_rename_is_never_a_false_success(origin, instance, mode, is_cached):
     """A small file that the node has is uploaded instead of copied, so its rename may still succeed."""
     if not is_cached:

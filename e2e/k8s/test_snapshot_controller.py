@@ -157,6 +157,7 @@ def test_a_capture_outlasts_calls_and_restarts_whatever_its_age(controller):
 
 @pytest.mark.parametrize("controller", ["WriteBack"], indirect=True)
 @pytest.mark.parametrize("how", ["deleted", "removed by force", "deleted during a restart"])
+@pytest.mark.long
 def test_an_abandoned_capture_leaves_nothing(controller, how):
     start_slow_capture(controller)
     if how == "deleted during a restart":

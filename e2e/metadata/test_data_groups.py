@@ -186,6 +186,7 @@ def test_pending_changes_block_deletion_unless_discarded(single, api):  # noqa: 
 
 
 @pytest.mark.parametrize("online", [True, False])
+@pytest.mark.long
 def test_a_restored_backup_moves_to_a_new_master(single, api, folder, online):  # noqa: F811
     announce_node(single, api)
     out, first = Namespace(single, api, "out"), single.masters[1]

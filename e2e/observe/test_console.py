@@ -94,6 +94,7 @@ def test_a_cache_volume_shows_its_evictions_and_is_no_problem_when_full(instance
     assert seen["datasets"][0]["evictions"]["files"] >= 4 and not seen["problems"]
 
 
+@pytest.mark.long
 def test_any_node_shows_the_cluster_and_where_stripes_are(folder, instance):
     with peer_cluster.cluster(build_dir(), folder, instance.name, 3, "256Mi", [*UI, "--without=hedging", "--peer-timeout=20"]) as c:
         (c.bucket / "model").write_bytes(bytes(70 * MIB))
@@ -134,6 +135,7 @@ def test_a_directory_is_paged_by_exact_names(folder, instance, mode):
 
 
 @pytest.mark.parametrize("mode", ["Lookup", "OnDemand"])
+@pytest.mark.long
 def test_files_outside_the_version_show_the_nodes_that_cache_them(folder, instance, mode):
     with peer_cluster.cluster(build_dir(), folder, instance.name, 2, "256Mi", [*UI, "--peer-timeout=20"], sync={"mode": mode}) as c:
         (c.bucket / "old").write_bytes(b"x")

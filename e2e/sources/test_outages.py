@@ -74,6 +74,7 @@ def outlasts(instance, call, heal):
 
 @pytest.mark.parametrize(("spec", "call"), [(WRITABLE, "read"), (WRITABLE, "write"), (WRITABLE, "lookup"), (ON_DEMAND, "lookup"),
                                             (ON_DEMAND, "list")])
+@pytest.mark.long
 def test_every_call_outlasts_an_expired_token(origin, instance, spec, call):
     origin.put("d/shard", b"1")
     path = instance.start(fake_clouds.document({**fake_clouds.source("s3", origin.endpoint), "secret": SESSION}, **spec)).mount / "d/shard"
@@ -85,6 +86,7 @@ def test_every_call_outlasts_an_expired_token(origin, instance, spec, call):
 
 @pytest.mark.parametrize(("kind", "line", "status"), [("gcs", "GOOGLE_OAUTH_ACCESS_TOKEN=", 401),
                                                       ("azure", "AZURE_STORAGE_SAS_TOKEN=se=2020-01-01T00%3A00Z&sig=", 403)])
+@pytest.mark.long
 def test_a_read_gets_the_new_token_of_a_secret_file(instance, folder, monkeypatch, kind, line, status):
     def respond(r):
         return HOOKS[kind](r) if valid in f"{r.path} {r.headers['Authorization']}" else r.error(status, "AuthenticationFailed")

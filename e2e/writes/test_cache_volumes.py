@@ -166,6 +166,7 @@ def test_it_gives_way_to_other_modes_and_shares_with_other_caches(instance):
     assert (scratch / "kept").read_bytes() == data
 
 
+@pytest.mark.long
 def test_it_gives_way_under_the_limit_of_a_cache_quota(instance):
     limit = "---\napiVersion: larder.dev/v1alpha1\nkind: CacheQuota\nmetadata: {name: q}\nspec: {namespaces: [default], limit: 8Mi}\n"
     instance.start(cache("cache") + cache("scratch", mode="Scratch") + limit)

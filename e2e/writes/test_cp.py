@@ -153,6 +153,7 @@ def test_an_object_that_larder_has_not_seen_yet_is_not_replaced(origin, instance
 
 
 @pytest.mark.parametrize("how", ["interrupt", "kill"])
+@pytest.mark.long
 def test_an_interrupted_copy_has_no_commit_file_and_can_be_repeated(origin, instance, how):
     for name in "_SUCCESS", *(f"part-{i:02}" for i in range(40)):
         origin.put(f"a/{name}", name.encode())

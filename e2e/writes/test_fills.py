@@ -71,6 +71,7 @@ def use(volume: pathlib.Path) -> dict[str, bytes]:
     return files_of(volume)
 
 
+@pytest.mark.long
 def test_an_attempt_that_starts_late_leaves_a_filled_volume_alone(cluster: Fills) -> None:
     for is_clone, name in (True, "clone"), (False, "restored"):
         volume = cluster.nodes[0].mount / name

@@ -47,6 +47,7 @@ def states(instance):
 
 
 @pytest.mark.parametrize("mode", ["Scratch", "WriteBack"])
+@pytest.mark.long
 def test_logs_that_grow_in_turn_are_from_one_moment(origin, instance, mode):
     root = instance.start(document(origin, mode)).mount
     for i in range(8):

@@ -53,6 +53,7 @@ def test_a_new_cluster_restores_everything_that_scratch_had(origin, instance):
 
 
 @pytest.mark.parametrize("mode", MODES)
+@pytest.mark.long
 def test_a_snapshot_is_plain_objects_and_its_deletion_leaves_only_what_others_put_there(origin, instance, mode):
     root = instance.start(document(origin, mode)).mount
     make_tree(root / "a", mode == "Scratch")
@@ -354,6 +355,7 @@ def test_a_changed_or_missing_object_is_named_and_never_restored(origin, instanc
 @pytest.mark.parametrize("change", [{"path": "../outside"}, {"path": "/absolute"}, {"key": "../other/secret"}, {"key": "elsewhere"},
                                     {"path": "part-00/below"}, {"path": "absent/below"}, {"size": -1}, {"type": "door"},
                                     "cut", "newer"], ids=str)
+@pytest.mark.long
 def test_a_bad_index_restores_nothing(origin, instance, change):
     root = instance.start(document(origin)).mount
     write_parts(root / "a", 3)
@@ -373,6 +375,7 @@ def test_a_bad_index_restores_nothing(origin, instance, change):
 
 @pytest.mark.parametrize("at", ["files/part-20", "index.jsonl"])
 @pytest.mark.parametrize("how", ["interrupt", "kill"])
+@pytest.mark.long
 def test_an_interrupted_snapshot_does_not_exist_and_can_be_repeated(origin, instance, how, at):
     root = instance.start(document(origin)).mount
     write_parts(root / "a")

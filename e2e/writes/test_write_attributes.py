@@ -66,6 +66,7 @@ def test_the_head_request_for_each_file_can_be_turned_off(instance, origin, read
 
 
 @pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
+@pytest.mark.long
 def test_metadata_that_is_not_read_is_not_lost(instance, origin, mode):
     document = writable(origin, mode)
     root = instance.start(document).mount

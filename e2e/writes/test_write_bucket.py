@@ -95,6 +95,7 @@ def test_a_file_can_be_larger_than_the_staging_area(instance, origin, mode):
     assert origin.stats()["copied"] <= len(data)
 
 
+@pytest.mark.long
 def test_a_name_is_found_without_listing_its_directory(instance, origin):
     for i in range(1100):
         origin.put(f"large/{i:04}", b"x")

@@ -71,6 +71,7 @@ def assert_whole(directory, closed):
     assert [i for i in closed if (directory / str(i // 50) / str(i)).read_bytes() != b"%d," % i * (i % 900)] == []
 
 
+@pytest.mark.long
 def test_tar_git_and_rsync_are_seen_at_once_and_stored(make_cluster, folder):
     source = make_tree(folder / "source", 100)
     subprocess.run(["tar", "-cf", folder / "tree.tar", "-C", source, "package"], check=True)
@@ -121,6 +122,7 @@ def test_pip_install_is_seen_at_once_and_stored(make_cluster, folder):
 
 
 @pytest.mark.parametrize("existing", [0, 200])
+@pytest.mark.long
 def test_killing_the_worker_fails_no_call(instance, origin, existing):
     print("SEED", SEED)
     rng, closed = random.Random(SEED), []
@@ -140,6 +142,7 @@ def test_killing_the_worker_fails_no_call(instance, origin, existing):
     assert len(files_of(origin.root / "bucket")) == len(closed) + existing
 
 
+@pytest.mark.long
 def test_two_nodes_create_each_name_of_an_existing_directory_once(make_cluster):
     c = make_cluster()
     c.origin.put("locks/old", b"old")

@@ -48,6 +48,7 @@ def after_logged_edits(node, edit, check, operation="COMMIT"):
 
 # docs/semantics.md#every-node-sees-a-closed-file
 @pytest.mark.parametrize("mode", ["ab", "wb", "fsync"])
+@pytest.mark.long
 def test_another_node_and_the_store_get_what_only_the_logs_had(cluster, mode):
     writer, reader = cluster.nodes
     name, lines = f"seen-{mode}", []
@@ -108,6 +109,7 @@ def test_journals_in_an_existing_directory_come_and_go_without_the_masters(clust
 
 
 # docs/semantics.md#every-node-sees-a-closed-file
+@pytest.mark.long
 def test_stored_files_are_renamed_replaced_and_removed_without_the_masters(cluster):
     writer, reader = cluster.nodes
 
@@ -143,6 +145,7 @@ def test_stored_files_are_renamed_replaced_and_removed_without_the_masters(clust
         assert any(is_mostly_logged(f"{change.__name__}-{count}", count, change, left) for count in (80, 160, 320, 640))
 
 
+@pytest.mark.long
 def test_a_burst_of_several_grants_touches_only_its_own_files(cluster):
     writer, reader = cluster.nodes
     files = {f"{i:04}": b"%d" % i for i in range(900)}

@@ -73,6 +73,7 @@ def test_a_node_follows_the_datasets_that_share_a_quota_with_its_own(cluster, fo
 
 
 @pytest.mark.parametrize("age", [0, 0.1])
+@pytest.mark.long
 def test_deleting_a_directory_costs_other_nodes_a_few_watches(cluster, age):
     c = cluster(mode="Scratch", replicas=1)
     deleter, other = c.nodes

@@ -79,6 +79,7 @@ def test_a_load_fails_if_a_directory_cannot_be_listed(instance, origin):
     assert "data:/d:" in instance.cli("load", "data", check=1).stderr
 
 
+@pytest.mark.long
 def test_a_cluster_load_serves_every_node(folder):
     with contextlib.ExitStack() as stack:
         cluster = Cluster(folder, stack)

@@ -35,6 +35,7 @@ ENDS = {"rewrite": lambda d, ours: (d / "f").write_bytes(b"again"),
 
 @pytest.mark.parametrize("end", ENDS)
 @pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
+@pytest.mark.long
 def test_an_unread_winner_is_copied_before_it_goes(instance, origin, mode, end):
     root, ours = lose_a_conflict(instance, origin, mode)
     ENDS[end](root / "d", ours)

@@ -101,6 +101,7 @@ def test_refusals(instance, origin):
 
 
 @pytest.mark.parametrize("mode", MODES)
+@pytest.mark.long
 def test_an_open_file_outlives_its_name_and_its_object(instance, origin, mode):
     root = instance.start(writable(origin, mode, cache="false")).mount
     data = random_bytes(MIB, 2)
@@ -174,6 +175,7 @@ def test_a_writer_cannot_reach_the_cache_file_that_readers_pass_through(instance
 
 
 @pytest.mark.parametrize("limit", [{"disk": "24Mi"}, {"extra": "  cache: {quota: 24Mi}\n"}], ids=["disk", "quota"])
+@pytest.mark.long
 def test_full_scratch_space_is_enospc_and_loses_nothing(instance, origin, limit):
     root = instance.start(writable(origin, "Scratch", extra=limit.get("extra", "")), disk=limit.get("disk", "1Gi")).mount
     data = random_bytes(10 * MIB, 4)
@@ -185,6 +187,7 @@ def test_full_scratch_space_is_enospc_and_loses_nothing(instance, origin, limit)
 
 
 @pytest.mark.parametrize("limit", [{"disk": "24Mi"}, {"extra": "  cache: {quota: 24Mi}\n"}], ids=["disk", "quota"])
+@pytest.mark.long
 def test_small_uploads_of_another_dataset_do_not_keep_a_full_scratch_writer_waiting(instance, origin, limit):
     other = writable(origin).replace("name: data", "name: other")
     root = instance.start(writable(origin, "Scratch", extra=limit.get("extra", "")) + f"---\n{other}", disk=limit.get("disk", "1Gi")).mount

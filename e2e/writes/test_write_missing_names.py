@@ -78,6 +78,7 @@ def cached_as_missing(node, path):
 # docs/semantics.md#every-node-sees-a-closed-file
 @pytest.mark.parametrize("how", CREATORS)
 @pytest.mark.parametrize("creator", [0, 1], ids=["same-mount", "other-node"])
+@pytest.mark.long
 def test_a_new_name_is_seen_at_once(cluster, how, creator):
     name, reader = f"{how}-{creator}", cluster.nodes[0]
     with cached_as_missing(reader, reader.mount / name / "new"):

@@ -56,6 +56,7 @@ def test_a_directory_can_be_renamed_on_each_node_in_turn(cluster):
 
 
 # docs/semantics.md#another-copy-takes-over
+@pytest.mark.long
 def test_another_node_uploads_what_a_lost_one_acknowledged(cluster):
     c = cluster(replicas=2)
     lost, survivor = c.nodes

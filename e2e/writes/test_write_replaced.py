@@ -76,6 +76,7 @@ def save_as(root, files, mode, owner):
 
 @pytest.mark.parametrize(("old_mode", "new_mode", "end"), [(0o700, 0o755, "finished"), (0o700, 0o755, "restored"),
                                                            (0o755, 0o700, "finished"), (0o700, 0o700, "restored")])
+@pytest.mark.long
 def test_the_previous_copy_has_the_rights_of_the_old_directory(instance, other, origin, old_mode, new_mode, end):  # noqa: F811
     root = instance.start(writable(origin)).mount
     old = save_as(root / "last", OLD, old_mode, 1234)
@@ -100,6 +101,7 @@ def test_the_previous_copy_has_the_rights_of_the_old_directory(instance, other, 
     assert [path.stat().st_mode & 0o777 for path in seen.glob(".last.conflict-*")] == [0o700] * (end == "restored")
 
 
+@pytest.mark.long
 def test_a_directory_stays_private_until_the_deletions_in_it_are_stored(instance, other, origin):  # noqa: F811
     root = instance.start(writable(origin)).mount
     (root / "d").mkdir(0o700)

@@ -42,6 +42,7 @@ def requests(instance):
 
 
 @pytest.mark.parametrize("name", [pytest.param(n, marks=() if n in ("s3", "data-lake") else pytest.mark.heavy) for n in BUDGETS])
+@pytest.mark.long
 def test_each_operation_keeps_its_budget(instance, name):
     with contextlib.ExitStack() as stack:
         if name == "data-lake":
@@ -66,6 +67,7 @@ def test_each_operation_keeps_its_budget(instance, name):
     assert all(cost <= budget for cost, budget in zip(least, BUDGETS[name], strict=True)), str(least)
 
 
+@pytest.mark.long
 def test_one_page_of_keys_renews_the_unchanged_directories(instance, origin):
     expected = {f"tree/{i:02}/{name}": b"old" for i in range(50) for name in "ab"}
     for key, data in expected.items():
@@ -190,6 +192,7 @@ def test_a_silent_data_lake_is_not_taken_for_flat(instance, given, found):
 
 
 @pytest.mark.parametrize("spec", [{"write": {}}, {"sync": {"mode": "OnDemand"}}], ids=["writable", "read-only"])
+@pytest.mark.long
 def test_parquet_ranges_are_checked_unless_the_client_compares_etags(instance, origin, spec):
     def set_agent(request, **_):
         request.headers["User-Agent"] = agent

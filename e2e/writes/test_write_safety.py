@@ -207,6 +207,7 @@ def test_mv_of_a_directory_that_cannot_be_deleted_leaves_two_names(instance, ori
 
 
 @pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
+@pytest.mark.long
 def test_a_file_whose_write_failed_does_not_replace_the_object(instance, origin, mode):
     origin.put("model", b"good")
     root = instance.start(writable(origin, mode), disk="16Mi").mount
@@ -271,6 +272,7 @@ def python_in(directory):
 
 # docs/semantics.md#a-successful-flush-means-that-the-store-has-everything
 @pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
+@pytest.mark.long
 def test_flush_includes_a_rotated_log_but_no_unfinished_rewrite(instance, origin, mode):
     origin.put("model", b"good")
     root, bucket = instance.start(writable(origin, mode)).mount, origin.root / "bucket"
@@ -305,6 +307,7 @@ def test_flush_includes_a_rotated_log_but_no_unfinished_rewrite(instance, origin
 
 @pytest.mark.parametrize("empties, restarts", [("m = open('model', 'wb', 0)", False), ("m = open('model', 'wb', 0)", True),
                                                ("m = open('model', 'r+b', 0); m.truncate(0)", False)], ids=["open", "restart", "ftruncate"])
+@pytest.mark.long
 def test_an_appender_does_not_let_a_flush_store_an_open_rewrite(instance, origin, empties, restarts):
     origin.put("model", b"good")
     root, bucket = instance.start(writable(origin)).mount, origin.root / "bucket"
@@ -472,6 +475,7 @@ def test_after_a_restore_the_store_wins_and_newer_staged_data_is_kept(instance, 
 
 
 @pytest.mark.parametrize("mode", ["WriteBack", "Scratch"])
+@pytest.mark.long
 def test_orphans_show_the_paths_that_were_written(instance, origin, folder, mode):
     document = writable(origin) if mode == "WriteBack" else SCRATCH + "  write: {mode: Scratch, replicas: 1}\n"
     root = instance.start(document).mount
@@ -542,6 +546,7 @@ def test_written_data_follows_a_change_of_the_disk(instance, folder):
     assert (instance.mount / "only").read_bytes() == data
 
 
+@pytest.mark.long
 def test_a_disk_that_was_absent_after_a_restore_keeps_its_orphans(instance, folder):
     scratch, new = SCRATCH + "  write: {mode: Scratch, replicas: 1}\n", folder / "new"
     instance.start(scratch).cli("master", "backup", folder / "backup", check=0)
@@ -602,6 +607,7 @@ def start_nodes(instance, document, count):
     return instance
 
 
+@pytest.mark.long
 def test_other_instances_respect_written_data(instance, folder):
     scratch = SCRATCH + "  write: {mode: Scratch, replicas: 1}\n"
     (instance.start(scratch).mount / "only").write_bytes(b"only copy")
@@ -653,6 +659,7 @@ def test_a_disk_that_is_named_by_two_paths_keeps_its_data(instance, folder):
         subprocess.run(["umount", "-l", alias], check=True)
 
 
+@pytest.mark.long
 def test_a_disk_that_has_missed_a_restore_and_the_deletion_keeps_orphans(instance, origin, folder):
     root = instance.start(writable(origin, "Scratch")).mount
     (root / "early").touch()

@@ -191,6 +191,7 @@ def test_a_node_that_was_cut_off_loses_its_lock_and_cannot_write(folder):
 
 # docs/semantics.md#hard-links-are-one-file-on-the-mount
 @pytest.mark.parametrize("mode", MODES)
+@pytest.mark.long
 def test_hard_links_attributes_and_temporary_files(instance, origin, mode):
     origin.put("stored", b"in the bucket")
     root = instance.start(writable(origin, mode)).mount

@@ -19,6 +19,7 @@ def cluster(folder):
 
 # docs/semantics.md#an-open-file-outlives-its-name
 @pytest.mark.parametrize("mode", ["Scratch", "WriteThrough"])
+@pytest.mark.long
 def test_a_file_outlives_its_name_on_another_node(cluster, mode):
     c = cluster(mode=mode, cache="false")
     nodes = c.nodes

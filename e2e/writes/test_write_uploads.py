@@ -83,6 +83,7 @@ def test_an_upload_whose_reply_was_lost_is_no_conflict(instance, origin):
 # docs/semantics.md#larder-does-not-overwrite-what-others-wrote
 @pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
 @pytest.mark.parametrize("existed", [False, True])
+@pytest.mark.long
 def test_what_someone_else_wrote_is_kept_beside_ours(instance, origin, mode, existed):
     if existed:
         origin.put("f", b"first")
@@ -101,6 +102,7 @@ def test_what_someone_else_wrote_is_kept_beside_ours(instance, origin, mode, exi
     wait_for("the status", lambda: pending(instance)["conflicts"] == 1)
 
 
+@pytest.mark.long
 def test_changes_in_the_store_appear(instance, origin):
     for name in ("changed", "deleted/deep/file"):
         origin.put(name, b"old")

@@ -20,6 +20,7 @@ def attributes(path):
 
 
 @pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
+@pytest.mark.long
 def test_a_new_cluster_has_the_attributes_of_files_and_directories(instance, origin, mode):
     origin.put("prefix/stored", b"1")
     yaml = writable(origin, mode)
@@ -57,6 +58,7 @@ def test_an_attribute_of_the_root_keeps_the_mode_that_another_cluster_has_stored
 
 
 @pytest.mark.parametrize("exists", [False, True])
+@pytest.mark.long
 def test_an_attribute_of_the_root_keeps_a_mode_that_is_stored_during_its_upload(instance, origin, exists):
     def make_private(request):
         if request.startswith("PUT /bucket/.larder-root"):
