@@ -103,7 +103,7 @@ static int delete_files(struct deletion *d, const char *attempt)
 			r = delete_keys(d->store, &keys, d->err);
 		dataset_list_done(&keys);
 	}
-	/* No local record names the uploads of a lost node, or one whose first reply was lost. The store may refuse to list them. */
+	/* No record names the uploads of a lost node, or one whose first reply was lost. The store may refuse the list. */
 	if (!r)
 		(void)!source_each_upload(w, prefix, abort_upload, d->store, NULL);
 	prefix[len - 1] = '\0';

@@ -397,7 +397,7 @@ bool loss_period_covers(struct txn *t, const NsChange *c);
 /* Whether @path is the log of a database, or a database that has one. A loss must not take either back to its stored version. */
 bool database_includes(struct txn *t, const char *path);
 
-/* Whether a loss must not undo the dependent change @c for that reason. A database that was deleted with its log returns with it. */
+/* Whether a loss must not undo the dependent change @c for that reason. A deleted database returns with its log. */
 bool database_keeps_change(struct txn *t, const NsChange *c);
 
 /* If @step deletes a log, the change of its database if that is lost; otherwise NULL. */
