@@ -111,8 +111,10 @@ def test_guards_pass_webhooks_and_refusals_are_reported(cluster, folder):
         assert "host paths" in found["guards"][1] and "a cost center is required" in found["operator"][1]
         assert "RDMA" not in str(found)
         operator = cluster.own("operator")[0]["metadata"]["name"]
-        metrics = cluster.kubectl("get", "--raw", f"/api/v1/namespaces/larder/pods/{operator}:7079/proxy/metrics")
-        assert 'unguarded{program="larder-operator"} 3' in metrics and 'refused_writes{program="larder-operator"} 1' in metrics
+        url = f"/api/v1/namespaces/larder/pods/{operator}:7079/proxy/metrics"
+        metrics = wait_for("the reports of all nodes", lambda: cluster.kubectl("get", "--raw", url), LONG,
+                           lambda text: 'unguarded{program="larder-operator"} 3' in text)
+        assert 'refused_writes{program="larder-operator"} 1' in metrics
         volumes.pop()
         wait_for("running guards", lambda: [one["status"]["phase"] for one in cluster.own("drain-guard")] == ["Running"] * 3, LONG)
     wait_for("the failures to end", lambda: not {"guards", "operator"} & set(doctor(cluster)), LONG)
@@ -170,7 +172,8 @@ def check_gateway(cluster, b, own, theirs):
     wait_for("the nodes to get the key", writes, LONG)
     assert b.sh("p", "cat /data/by-s3") == "s3" and status(s3.head_bucket) == 200
     listed = s3.list_objects_v2(Bucket="platform.homes", Prefix=f"{own}/", StartAfter="a")["Contents"]
-    assert {one["Key"] for one in listed} - {f"{own}/"} == {f"{own}/by-s3", f"{own}/mine"}
+    assert {one["Key"] for one in listed} - {f"{own}/"} == {f"{own}/by-s3", f"{own}/link", f"{own}/mine"}
+    assert s3.get_object(Bucket="platform.homes", Key=f"{own}/link")["Body"].read().decode() == f"../{theirs}"
     for key in f"{theirs}/secret", f"{own}/../{theirs}/secret", f"{own}x/a":
         for call in s3.get_object, s3.put_object, s3.delete_object, s3.get_object_tagging, s3.create_multipart_upload:
             assert status(call, Key=key) == 403, (call, key)
