@@ -82,6 +82,7 @@ e2e-slow: build $(LIVE_TOOLS)
 e2e-mixed: build
 	@LARDER_MIXED_SECONDS=180 sh mk/e2e.sh $(B) -s e2e/cache/test_mixed_load.py
 e2e-cluster: build $(LIVE_TOOLS) $(IMAGES)
+	@sh mk/deps.sh $(BROWSER_PACKAGES)
 	@sh mk/e2e.sh $(B) -s -m 'cluster and not heavy' $(ARGS)
 e2e: build $(LIVE_TOOLS) $(IMAGES)
 	@sh mk/e2e.sh $(B) -m 'not heavy' $(ARGS)

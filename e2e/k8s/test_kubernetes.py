@@ -153,8 +153,9 @@ def test_the_quick_start_of_the_readme(cluster, versity):
 
 def test_helm_test_and_the_nodes(cluster):
     cluster.command("helm", "test", "larder", "-n", "larder", f"--timeout={LONG}s")
-    first = re.search(r"<<END\n(.*)\nEND\n", cluster.command("helm", "get", "notes", "larder", "-n", "larder"), re.S)[1]
-    assert "dry run" in cluster.kubectl("apply", "--dry-run=server", "-f", "-", text=first.replace("YOUR-BUCKET", "bucket"))
+    create = re.search(r"kubectl (larder create [^#]*)#", cluster.command("helm", "get", "notes", "larder", "-n", "larder"))[1]
+    first = cluster.kubectl(*create.replace("YOUR-BUCKET", "bucket").split(), "--anonymous", "--dry-run")
+    assert "dry run" in cluster.kubectl("apply", "--dry-run=server", "-f", "-", text=first)
     cluster.home.wait("cachenodes", "Ready", "--all")
     wait_for("all nodes to tell their sizes", lambda: cluster.kubectl("get", "cachenodes"), LONG,
              lambda table: len(re.findall(r"^\S+ +True +20Gi +\d+ ", table, re.M)) == len(cluster.nodes))

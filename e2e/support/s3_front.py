@@ -50,7 +50,7 @@ class S3Front(FakeStore):
 
     def listings(self) -> int:
         """Without the one search for leftovers that follows a node's first upload."""
-        return sum("list-type" in path and "prefix=.larder-upload-" not in path for path, _ in self.log)
+        return sum("list-type" in path and not path.endswith("prefix=.larder-") for path, _ in self.log)
 
     def respond(self, r: Request) -> object:
         if r.headers["x-amz-target"]:
