@@ -14,7 +14,7 @@ from fake_store import FakeStore
 from harness import ROOT, s3_dataset
 from writable import files_of, writable
 
-LACKS = {"s3": {"checksum", "links", "abort-rule"}, "file": set(), "minio": {"deletes"}, "azurite": {"fallback"}, "hadoop": set(),
+LACKS = {"s3": {"checksum", "links", "abort-rule"}, "file": set(), "minio": {"deletes"}, "azurite": set(), "hadoop": set(),
          "ceph": {"conditions", "deletes", "attributes", "abort-rule"}, "fake-gcs-server": {"conditions", "deletes", "fallback"},
          "minio-behind-nginx": {"deletes"}, "garage": {"conditions", "deletes", "retention", "abort-rule"},
          "seaweedfs": {"directories", "fallback", "abort-rule"}}

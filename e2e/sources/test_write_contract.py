@@ -10,7 +10,7 @@ import pytest
 from harness import build_dir
 from test_contract import start_store
 
-# unenforced: ignores some conditions. no-range-copies: lacks Put Block From URL.
+# unenforced: ignores some conditions.
 # missing-500: answers the completion of a dropped upload with status 500.
 # few-headers: drops some headers of an object. keeps-prefixes: lists the prefix of deleted objects.
 # directory-times: a marker has the time of the last change below it.
@@ -19,7 +19,7 @@ from test_contract import start_store
 QUIRKS = {"versitygw": "directory-times", "versitygw+versions": "keeps-prefixes directory-times", "minio": "",
           "ceph": "unenforced missing-500", "minio-behind-nginx": "",
           "garage": "unenforced no-double-spaces no-empty-parts", "seaweedfs": "no-large-copies",
-          "fake-gcs-server": "missing-500 few-headers", "azurite": "no-range-copies",
+          "fake-gcs-server": "missing-500 few-headers", "azurite": "",
           "hadoop": "", "hadoop-kerberos": "", "cephfs": "", "glusterfs": ""}
 
 

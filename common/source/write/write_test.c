@@ -406,7 +406,6 @@ static void copies_and_edits_keep_attributes(void **state)
 							  [SOURCE_CONTENT_LANGUAGE] = "de",
 							  [SOURCE_CONTENT_DISPOSITION] = "inline"}};
 	const struct source_attributes other = {.content_type = "text/x-other", .replaces_headers = true};
-	int refusal = told("no-range-copies") ? -EOPNOTSUPP : 0;
 	struct source_object o;
 	if (!w.source->writes->describe)
 		return;
@@ -419,9 +418,8 @@ static void copies_and_edits_keep_attributes(void **state)
 			      &(struct source_attributes){.like = "attr/b"}, &o, &err));
 		check_attributes("attr/b", &first);
 	}
-	EXPECT(source_copy(&w, "attr/c", &from, ABSENT, &other, &o, &err), refusal);
-	if (!refusal)
-		check_attributes("attr/c", &other);
+	OK(source_copy(&w, "attr/c", &from, ABSENT, &other, &o, &err));
+	check_attributes("attr/c", &other);
 	OK(source_put(&w, "attr/d.HTML", BODY(1, 0), NULL, &(struct source_attributes){.guesses_type = true},
 		      &o, &err));
 	check_attributes("attr/d.HTML", &(struct source_attributes){.content_type = "text/html"});
@@ -456,7 +454,7 @@ static uint64_t edit(struct source_object *o, uint64_t size, const struct source
 static void edits_send_only_what_has_changed(void **state)
 {
 	const uint64_t mib = 1 << 20, size = 12 * mib;
-	bool copies = config.kind != SOURCE_HDFS && !told("no-range-copies");
+	bool copies = config.kind != SOURCE_HDFS;
 	struct source_object o, outdated;
 
 	OK(source_put(&w, "edit", BODY(size, 0), NULL, NULL, &o, &err));
@@ -493,7 +491,7 @@ static void an_object_is_assembled_from_several_others(void **state)
 			      &(struct source_reuse){.ranges = ranges, .range_count = LENGTH(ranges)}, NULL,
 			      NULL, &o, &err));
 	check_object("assembled", &o, size, 0);
-	assert_int_equal(counted.bytes <= 18, config.kind != SOURCE_HDFS && !told("no-range-copies"));
+	assert_int_equal(counted.bytes <= 18, config.kind != SOURCE_HDFS);
 	for (size_t i = 0; i < LENGTH(pieces); i++)
 		OK(source_head(&w, pieces[i].key, &o, &err));
 	assert_int_equal(cleaned(-5), 0);
