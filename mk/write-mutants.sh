@@ -64,7 +64,6 @@ mutant progress-no-fence 'a_fenced*' common/namespace/sharing/fence_check.c 's/!
 
 simulation=$build/cache-node/write/rollback_test.o
 mutant links-split-stays-open 'names_that*' common/namespace/undo/rollback.c 's/ && rest->lease)/ \&\& !rest)/'
-mutant links-differ-after-upload 'a_late*' common/namespace/upload/finish.c 's/n->links > 1 && n->version/n->links > 9 \&\& n->version/'
 mutant links-stay-held 'an_open*' common/namespace/changes/store.c 's/n->links < 2/n->links < 9/'
 mutant links-gap-is-copied 'a_link_that*' cache-node/write/upload/direct.c 's/lease->write_error)/lease->write_error < 0)/'
 mutant links-never-return-together 'all_names*' common/namespace/undo/rollback.c 's/stay_linked = version != NO_VERSION/stay_linked = false/'
@@ -143,7 +142,7 @@ simulation=$build/cache-node/write/fleet_test.o wraps=$fleet_wraps
 mutant fleet-full-peer-blocks 'a_checkpoint*' cache-node/write/file/placement.c 's/(r != -ENOSPC || can_wait_for_upload(v))/r != -ENOSPC/'
 mutant fleet-upload-stays 'a_sick*' cache-node/write/upload/failover.c 's/asked < ASKED_MAX/false/'
 mutant fleet-copy-waits 'a_sick*' cache-node/write/staging/replicas.c 's/return s->skips_slow ? copy_if/return false ? copy_if/'
-mutant fleet-version-dropped 'a_full*' common/namespace/changes/flush.c 's/if (txn_has(t, NS_BLOB_SPILLS))/if (false)/'
+mutant fleet-version-dropped 'a_full*' $rewrites 's/^\tbase_create(t, name, name, since_ns);//'
 
 simulation=$build/cache-node/write/scale_test.o
 wraps="$fleet_wraps -Xlinker --wrap=kv_get -Xlinker --wrap=kv_next_within -Xlinker --wrap=blob_is_present"

@@ -740,7 +740,7 @@ static void *delete_or_look(void *number)
 	return NULL;
 }
 
-static void look_during_deletions(void)
+static void make_watched_files(void)
 {
 	start_cluster(true);
 	must(make_directory(enter(0), "top"));
@@ -749,7 +749,54 @@ static void look_during_deletions(void)
 			must(make_directory(enter(0), text_of("top/%u", file / 8).s));
 		put_file(enter(0), watched_path(file).s);
 	}
+}
+
+static void look_during_deletions(void)
+{
+	make_watched_files();
 	in_parallel(rig.size, delete_or_look);
+}
+
+#define FORESEEN_FILE 16u /* the first of its directory */
+
+/* A series in two directories, after which the masters expect the deletion of all three. */
+static void *begin_series(UNUSED void *arg)
+{
+	for (unsigned i = 0; i < 4; i++)
+		must(remove_path(enter(2), watched_path(i % 2 * 8 + i / 2).s, false));
+	return NULL;
+}
+
+static void *delete_foreseen_file(UNUSED void *arg)
+{
+	must(remove_path(enter(3), watched_path(FORESEEN_FILE).s, false));
+	is_known_deleted[FORESEEN_FILE] = true;
+	return NULL;
+}
+
+/* One node's series revokes the lease of a silent node early, so another node's deletion of that file has none to revoke. */
+static void delete_ahead_of_a_series(void)
+{
+	const struct text path = watched_path(FORESEEN_FILE);
+	bool looks = below(2);
+	NsInode n;
+
+	make_watched_files();
+	pause_for(SETTLED_NS);
+	for (unsigned round = 0; round < 2; round++, pause_for(NS_PER_S / 4)) {
+		for (unsigned file = 0; file < FORESEEN_FILE; file++)
+			must(find(enter(0), watched_path(file).s, &n));
+		must(find(enter(1), path.s, &n));
+	}
+	world.nodes[1].cut_off_until_ns = fibers.now_ns + SETTLED_NS;
+	pause_for(NS_PER_S + NS_PER_S / 4); /* its WATCH has returned */
+	(void)fiber_start(2, begin_series, NULL);
+	pause_for(NS_PER_S / 4);
+	(void)fiber_start(3, delete_foreseen_file, NULL);
+	do
+		pause_for(NS_PER_S / 4);
+	while (!is_known_deleted[FORESEEN_FILE] && (!looks || find(enter(0), path.s, &n) == 0));
+	require(find(enter(1), path.s, &n) != 0, "a file is seen after its deletion");
 }
 
 static void *list_stored_directory(void *number)
@@ -935,6 +982,7 @@ static void a_silent_node_delays_only_what_it_has_seen(void **state)
 
 static void no_node_sees_a_file_that_another_has_found_deleted(void **state)
 {
+	(void)run_at(4, delete_ahead_of_a_series, 8);
 	(void)run_at(6, look_during_deletions, 40);
 }
 
