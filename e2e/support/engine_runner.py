@@ -37,6 +37,7 @@ class Engine:
                     "JAVA_TOOL_OPTIONS": f"-XX:TieredStopAtLevel=1 -Djava.io.tmpdir={folder} -Duser.home={folder}",
                     "HF_HUB_OFFLINE": "1", "RAY_USAGE_STATS_ENABLED": "0", "OMP_NUM_THREADS": "1"}
         try:
+            programs.minio()  # before the test loses the network
             self._install()
         except programs.Missing as missing:
             pytest.fail(f"{missing}; install it, or leave this engine out with ARGS=\"-k 'not {self.name}'\"", pytrace=False)
@@ -86,7 +87,8 @@ class Engine:
         elif self.name == "airflow":
             connection = {"conn_type": "aws", "extra": {"endpoint_url": self.env.pop("AWS_ENDPOINT_URL")}}
             self.env.update(AIRFLOW_CONN_LARDER=json.dumps(connection), AIRFLOW__CORE__LOAD_EXAMPLES="false",
-                            AIRFLOW__CORE__DAGS_FOLDER=str(EXAMPLES))
+                            AIRFLOW__CORE__DAGS_FOLDER=str(EXAMPLES),
+                            AIRFLOW__LOGGING__NAMESPACE_LEVELS="sqlalchemy=CRITICAL")  # it logs an error at exit, after the result
             self.command("airflow", "db", "migrate")
 
     def command(self, *words):
