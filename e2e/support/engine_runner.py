@@ -87,8 +87,7 @@ class Engine:
         elif self.name == "airflow":
             connection = {"conn_type": "aws", "extra": {"endpoint_url": self.env.pop("AWS_ENDPOINT_URL")}}
             self.env.update(AIRFLOW_CONN_LARDER=json.dumps(connection), AIRFLOW__CORE__LOAD_EXAMPLES="false",
-                            AIRFLOW__CORE__DAGS_FOLDER=str(EXAMPLES),
-                            AIRFLOW__LOGGING__NAMESPACE_LEVELS="sqlalchemy=CRITICAL")  # it logs an error at exit, after the result
+                            AIRFLOW__CORE__DAGS_FOLDER=str(EXAMPLES))
             self.command("airflow", "db", "migrate")
 
     def command(self, *words):
