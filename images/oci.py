@@ -38,7 +38,7 @@ def libraries(path: str) -> list[str]:
     found = subprocess.run(["ldd", path], capture_output=True, text=True, check=False, env=environment)
     if "=> not found" in found.stdout:
         sys.exit(f"{path}: {found.stdout}")
-    return re.findall(r"(?:=> |^\s+)(/\S+) \(", found.stdout, re.M)
+    return [os.path.normpath(name) for name in re.findall(r"(?:=> |^\s+)(/\S+) \(", found.stdout, re.M)]
 
 
 def packaged(path: str) -> str:
