@@ -10,7 +10,6 @@
 #include "common/namespace/openers.h"
 
 #define FILES_PER_NODE 16u
-#define SETTLED_NS     (60 * NS_PER_S)
 #define CLOSED_NS      (900 * NS_PER_S) /* in which a node without a use closes its volume */
 #define DAY_NS         (86400 * NS_PER_S)
 

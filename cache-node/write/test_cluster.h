@@ -14,6 +14,7 @@
 #define RANKS_PER_NODE 8u
 #define FILE_BYTES     100
 #define HEARTBEAT_NS   (5 * NS_PER_S)
+#define SETTLED_NS     (60 * NS_PER_S)
 
 struct counts {
 	uint64_t calls, log_entries, records, headers, moved_bytes;

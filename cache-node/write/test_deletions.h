@@ -6,7 +6,6 @@
 
 #include "cache-node/write/test_cluster.h"
 
-#define LEASES_END_NS (60 * NS_PER_S) /* longer than any lease */
 #define WATCHED_FILES 24u
 
 /* Whether a call that has returned has shown each to be deleted. */
@@ -88,13 +87,13 @@ static void delete_ahead_of_a_series(void)
 	NsInode n;
 
 	make_watched_files();
-	pause_for(LEASES_END_NS);
+	pause_for(SETTLED_NS);
 	for (unsigned round = 0; round < 2; round++, pause_for(NS_PER_S / 4)) {
 		for (unsigned file = 0; file < FORESEEN_FILE; file++)
 			must(find(enter(0), watched_path(file).s, &n));
 		must(find(enter(1), path.s, &n));
 	}
-	world.nodes[1].cut_off_until_ns = fibers.now_ns + LEASES_END_NS;
+	world.nodes[1].cut_off_until_ns = fibers.now_ns + SETTLED_NS;
 	pause_for(NS_PER_S + NS_PER_S / 4); /* its WATCH has returned */
 	(void)fiber_start(2, begin_series, NULL);
 	pause_for(NS_PER_S / 4);
