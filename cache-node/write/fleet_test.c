@@ -3,6 +3,7 @@
  */
 #define NODES 4u
 #include "cache-node/peer/write_health.h"
+#include "cache-node/write/lost.h"
 #include "cache-node/write/test_faults.h"
 
 #define SICK           (NODES - 1)
@@ -384,6 +385,84 @@ static void write_scratch_beside_a_sick_node(void)
 	require(!single_bytes(), "the second copies were not made up for");
 }
 
+static int count_lost(void *count, UNUSED const char *path, UNUSED uint64_t size, UNUSED bool removed)
+{
+	++*(unsigned *)count;
+	return 0;
+}
+
+static void start_single_copies(void)
+{
+	world.spec.write.mode = WRITE_SCRATCH;
+	world.spec.write.replicas = 1;
+	world.spec.source_count = 0;
+	network_start();
+}
+
+static void remove_lost_files_of_silent_nodes(void)
+{
+	const unsigned survivor = NODES - 1;
+	unsigned removed = 0;
+
+	start_single_copies();
+	save(enter(survivor), "here", "h");
+	if (world.seed % 2) /* the last names are then only in the logs of two nodes */
+		world_use_delegations();
+	must(make_directory(enter(1), "d"));
+	for (unsigned i = 0; i < 12; i++)
+		save(enter(1), text_of("d/%u", i).s, "t");
+	for (unsigned i = 0; i < survivor; i++) {
+		lose_node(i);
+		world.nodes[i].gone_ns = 0;
+	}
+	fiber_sleep(STORED_NS);
+	int r = volume_each_lost(enter(survivor), true, count_lost, &removed, NULL);
+	require(r == -EBUSY && !removed, "silence has deleted %u files, with result %d", removed, r);
+	for (unsigned i = 0; i < survivor; i++)
+		world.nodes[i].gone_ns = fibers.now_ns;
+	must(volume_each_lost(enter(survivor), true, count_lost, &removed, NULL));
+	require(removed, "nothing was removed");
+	removed = 0;
+	must(volume_each_lost(enter(survivor), false, count_lost, &removed, NULL));
+	require(!removed, "%u lost files are left", removed);
+	require_reads(survivor, "here", "h");
+}
+
+static void *pause_the_search_and_drain(UNUSED void *unused)
+{
+	fiber_sleep(NS_PER_S / 2);
+	fibers.frozen_until_ns[2 + 1] = fibers.now_ns + 3 * NS_SWEEP_NS;
+	network.delay_ns[1] = 0;
+	network.is_draining[1] = true;
+	for (unsigned i = 0; i < NODES; i++)
+		network_tell(i, 0, NODES, true);
+	return NULL;
+}
+
+/* Node 1 has given the file away by the time that the question of node 2 arrives. */
+static void remove_lost_files_during_a_drain(void)
+{
+	unsigned removed = 0;
+
+	start_single_copies();
+	save(enter(1), "moves", "m");
+	fiber_sleep(STORED_NS);
+	network.delay_ns[1] = NS_PER_S;
+	struct fiber *drain = fiber_start(0, pause_the_search_and_drain, NULL);
+	int r = volume_each_lost(enter(2), true, count_lost, &removed, NULL);
+
+	fiber_join(drain);
+	require(!volume_local_bytes(enter(1)), "the drain has not ended");
+	require(r == -EAGAIN && !removed, "a file that has moved was taken for lost");
+	require_reads(0, "moves", "m");
+}
+
+static void only_files_that_cannot_return_are_removed(void **state)
+{
+	run_some_schedules(remove_lost_files_of_silent_nodes, 4);
+	run_some_schedules(remove_lost_files_during_a_drain, 2);
+}
+
 static void scratch_survives_the_loss_of_a_node(void **state)
 {
 	run_some_schedules(lose_nodes_one_by_one, 6);
@@ -422,6 +501,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_checkpoint_larger_than_the_staging_areas_goes_through),
 		cmocka_unit_test(a_sick_node_holds_up_no_writer),
 		cmocka_unit_test(scratch_survives_the_loss_of_a_node),
+		cmocka_unit_test(only_files_that_cannot_return_are_removed),
 		cmocka_unit_test(second_copies_cost_no_room),
 		cmocka_unit_test(a_bystander_is_quiet_but_takes_over),
 		cmocka_unit_test(a_full_staging_area_keeps_the_last_closed_version),

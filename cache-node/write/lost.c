@@ -2,6 +2,7 @@
 
 #include <sys/stat.h>
 
+#include "cache-node/datasets/removed_nodes.h"
 #include "cache-node/write/volumes.h"
 #include "common/base/mem.h"
 
@@ -11,6 +12,7 @@ struct search {
 	lost_visit_fn *visit;
 	void *ctx;
 	const NsReply *poll; /* has the delegations that are overdue */
+	bool has_kept;       /* something was not removed, because its node is only away */
 };
 
 /* Such a file cannot be opened, and its delegation names it. */
@@ -22,7 +24,7 @@ static bool is_in_lost_log(const struct search *s, const NsInode *n)
 	return false;
 }
 
-/* -ENODATA if no running node has a blob of @c. */
+/* For the first blob of @c that no running node has: -EHOSTDOWN if a node with it is away, or else -ENODATA. */
 static int probe(struct content *c)
 {
 	int r = 0;
@@ -32,21 +34,25 @@ static int probe(struct content *c)
 		if (x->blob.lease && (!i || blob_id_compare(&x->blob, &x[-1].blob) != 0))
 			r = spilled_or_staged_probe(c->volume, x);
 	}
-	return r == -EHOSTDOWN ? -ENODATA : r;
+	return r;
 }
 
 /* A file that changes or disappears meanwhile is left out. */
 static int check_file(void *search, const char *prefix, const NsInode *listed)
 {
-	const struct search *s = search;
+	struct search *s = search;
 	CLEANUP(content_unref) struct content *c = NULL;
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
 	if (listed->whole || !listed->size || is_in_lost_log(s, listed))
 		return 0;
 	int r = content_fetch(s->volume, listed->id, &c);
-	if (r || (r = probe(c)) != -ENODATA)
+	if (r || ((r = probe(c)) != -ENODATA && r != -EHOSTDOWN))
 		return r == -ESTALE || r == -ENOENT ? 0 : r;
+	if (s->remove && r == -EHOSTDOWN) {
+		s->has_kept = true;
+		return 0;
+	}
 	NsInode *n = c->reply->inode;
 	r = s->remove ? volume_change(s->volume, NULL,
 				      (NsRequest){NS_REQUEST(REMOVE), .inode = n->parent, .path = n->name,
@@ -69,8 +75,16 @@ static bool has_running_log(struct volume *v, const NsDelegation *d)
 	return false;
 }
 
+static bool has_log_on_away_node(struct volume *v, const NsDelegation *d)
+{
+	for (size_t i = 0; i < d->n_logs; i++)
+		if (datasets_node_is_gone(v->all->config.datasets, d->logs[i], &(int64_t){0}) != 1)
+			return true;
+	return false;
+}
+
 /* The directories and files whose newest changes are in no log that could be sent. */
-static int check_delegations(const struct search *s)
+static int check_delegations(struct search *s)
 {
 	const NsReply *poll = s->poll;
 	int r = 0;
@@ -80,6 +94,10 @@ static int check_delegations(const struct search *s)
 		const NsDelegation *d = poll->delegations[i];
 		if (has_running_log(s->volume, d))
 			return -EHOSTUNREACH;
+		if (s->remove && has_log_on_away_node(s->volume, d)) {
+			s->has_kept = true;
+			continue;
+		}
 		if (s->remove)
 			r = volume_send(
 				s->volume, NULL,
@@ -106,9 +124,14 @@ int volume_each_lost(struct volume *v, bool remove, lost_visit_fn *visit, void *
 	s.poll = poll;
 	if (!r)
 		r = check_delegations(&s);
-	if (!r)
+	if (!r && !s.has_kept) /* the search would wait for those logs */
 		r = mirror_each_file(v, NS_ROOT, check_file, &s);
 
+	if (!r && s.has_kept)
+		return err_set(
+			err, -EBUSY,
+			"files were kept, because a node with their data is only away. The dataset's status names it. If it "
+			"will not come back, delete its Node or run \"larder master remove-node NAME\", and try again");
 	if (r == -EHOSTUNREACH)
 		return err_set(err, -EAGAIN, "a node that has written data does not respond; try again");
 	return r ? err_set(err, r, "searching %s: %s", node_dataset_name(v->dataset), err_text(r)) : 0;

@@ -10,6 +10,7 @@
 
 static struct {
 	bool is_cut[NODES][NODES]; /* requests from the first node never reach the second */
+	bool is_draining[NODES];   /* as network_tell() says */
 	int64_t delay_ns[NODES];   /* of each request that a node serves */
 	uint64_t read_bytes;       /* that nodes have asked others for */
 	uint64_t unanswered;       /* requests */
@@ -113,6 +114,7 @@ static void network_tell(unsigned to, unsigned first, unsigned count, bool live)
 		m->node.id = index + 1;
 		m->node.live = live;
 		m->node.capacity_bytes = UINT64_C(1) << 30;
+		m->info.draining = network.is_draining[index];
 		m->node.info = &m->info;
 		changes.nodes[changes.n_nodes] = &m->node;
 	}

@@ -574,19 +574,45 @@ static size_t own_rank(const struct peer_members *members)
 	return rank;
 }
 
-/* -EHOSTUNREACH: a holder that counts as live did not answer. */
+/* The caller frees *@ret, also after an error. */
+static int locate_holders(struct volume *v, struct blob_id id, NsReply **ret)
+{
+	NsBlob *wanted = &(NsBlob){NS_INIT(blob), .lease = id.lease, .sequence = id.sequence};
+	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(LOCATE), .blobs = &wanted, .n_blobs = 1}, ret);
+
+	if (r || !(*ret)->n_blobs)
+		return r ? r : -ESTALE;
+	return (*ret)->blobs[0]->spill ? -EREMOTE : 0;
+}
+
+/* The holders in @asked lack the blob. It is missing only if no other node has taken it over meanwhile. */
+static int confirm_missing(struct volume *v, struct blob_id id, const NsBlob *asked)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	int r = locate_holders(v, id, &reply);
+
+	if (r)
+		return r;
+	for (size_t i = 0; i < reply->blobs[0]->n_holders; i++) {
+		bool was_asked = false;
+		for (size_t k = 0; k < asked->n_holders; k++)
+			was_asked |= strcmp(asked->holders[k], reply->blobs[0]->holders[i]) == 0;
+		if (!was_asked)
+			return -EHOSTUNREACH;
+	}
+	return -ENODATA;
+}
+
+/* -EHOSTUNREACH: a holder that counts as live did not answer, or is new. */
 static int read_from_holders(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
 			     const struct extent *whole, uint8_t *buffer)
 {
 	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
-	NsBlob *wanted = &(NsBlob){NS_INIT(blob), .lease = x->blob.lease, .sequence = x->blob.sequence};
+	int r = locate_holders(v, x->blob, &reply);
 
-	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(LOCATE), .blobs = &wanted, .n_blobs = 1}, &reply);
-	if (r || !reply->n_blobs)
-		return r ? r : -ESTALE;
-	if (reply->blobs[0]->spill)
-		return -EREMOTE;
+	if (r)
+		return r;
 	r = v->all->config.peers && !members ? -EHOSTUNREACH : -ENODATA;
 	size_t count = reply->blobs[0]->n_holders;
 	size_t first = own_rank(members); /* readers share the holders */
@@ -610,7 +636,7 @@ static int read_from_holders(struct volume *v, _Atomic uint64_t *holder, const s
 		    datasets_node_is_gone(v->all->config.datasets, name, &age_ns) != 1)
 			r = -EHOSTDOWN;
 	}
-	return r;
+	return r == -ENODATA ? confirm_missing(v, x->blob, reply->blobs[0]) : r;
 }
 
 int replicas_probe(struct volume *v, const struct extent *x)

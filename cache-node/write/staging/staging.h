@@ -177,7 +177,8 @@ struct absence {
 struct absence replicas_absence(struct volume *v, const NsBlob *blob);
 /* Reads from this node's copy or another's, first from the node with the id *@holder, which it updates. -ESTALE: no file
  * has the blob any more. -ENODATA: its holders lack it, or are gone. -EHOSTDOWN: one is away. -EHOSTUNREACH: a live holder
- * does not answer. -EREMOTE: it has moved to a temporary object. A mount waits for a holder as it does for the masters.
+ * does not answer, or the blob has just moved to another. -EREMOTE: it has moved to a temporary object. A mount waits for a
+ * holder as it does for the masters.
  * @x is a part of the file's extent @whole, whose sending many readers may share. */
 MUST_CHECK int replicas_read(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
 			     const struct extent *whole, uint8_t *buffer);
