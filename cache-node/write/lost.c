@@ -1,5 +1,7 @@
 #include "cache-node/write/lost.h"
 
+#include <stdio.h>
+#include <string.h>
 #include <sys/stat.h>
 
 #include "cache-node/datasets/removed_nodes.h"
@@ -11,8 +13,8 @@ struct search {
 	bool remove;
 	lost_visit_fn *visit;
 	void *ctx;
-	const NsReply *poll; /* has the delegations that are overdue */
-	bool has_kept;       /* something was not removed, because its node is only away */
+	const NsReply *poll;        /* has the delegations that are overdue */
+	char away[NS_NAME_MAX + 1]; /* a node for which something was not removed, or empty */
 };
 
 /* Such a file cannot be opened, and its delegation names it. */
@@ -25,16 +27,29 @@ static bool is_in_lost_log(const struct search *s, const NsInode *n)
 }
 
 /* For the first blob of @c that no running node has: -EHOSTDOWN if a node with it is away, or else -ENODATA. */
-static int probe(struct content *c)
+static int probe(struct content *c, struct blob_id *ret_blob)
 {
 	int r = 0;
 
 	for (size_t i = 0; !r && i < c->extents.count; i++) {
 		const struct extent *x = &c->extents.items[i];
+		*ret_blob = x->blob;
 		if (x->blob.lease && (!i || blob_id_compare(&x->blob, &x[-1].blob) != 0))
 			r = spilled_or_staged_probe(c->volume, x);
 	}
 	return r;
+}
+
+static int note_away_holder(void *search, UNUSED struct blob_id id, const NsBlob *record,
+			    UNUSED const NsTotals *totals)
+{
+	struct search *s = search;
+	const struct absence a = record ? replicas_absence(s->volume, record) : (struct absence){};
+
+	if (a.state != HOLDER_AWAY) /* it has just come back or gone */
+		return -EHOSTUNREACH;
+	memcpy(s->away, a.node, sizeof s->away);
+	return 0;
 }
 
 /* A file that changes or disappears meanwhile is left out. */
@@ -43,16 +58,15 @@ static int check_file(void *search, const char *prefix, const NsInode *listed)
 	struct search *s = search;
 	CLEANUP(content_unref) struct content *c = NULL;
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	struct blob_id missing = {};
 
 	if (listed->whole || !listed->size || is_in_lost_log(s, listed))
 		return 0;
 	int r = content_fetch(s->volume, listed->id, &c);
-	if (r || ((r = probe(c)) != -ENODATA && r != -EHOSTDOWN))
+	if (r || ((r = probe(c, &missing)) != -ENODATA && r != -EHOSTDOWN))
 		return r == -ESTALE || r == -ENOENT ? 0 : r;
-	if (s->remove && r == -EHOSTDOWN) {
-		s->has_kept = true;
-		return 0;
-	}
+	if (s->remove && r == -EHOSTDOWN)
+		return *s->away ? 0 : blobs_locate(s->volume, &missing, 1, note_away_holder, s);
 	NsInode *n = c->reply->inode;
 	r = s->remove ? volume_change(s->volume, NULL,
 				      (NsRequest){NS_REQUEST(REMOVE), .inode = n->parent, .path = n->name,
@@ -75,12 +89,13 @@ static bool has_running_log(struct volume *v, const NsDelegation *d)
 	return false;
 }
 
-static bool has_log_on_away_node(struct volume *v, const NsDelegation *d)
+/* NULL if all nodes with a log of @d are gone. */
+static const char *find_away_log(struct volume *v, const NsDelegation *d)
 {
 	for (size_t i = 0; i < d->n_logs; i++)
 		if (datasets_node_is_gone(v->all->config.datasets, d->logs[i], &(int64_t){0}) != 1)
-			return true;
-	return false;
+			return d->logs[i];
+	return NULL;
 }
 
 /* The directories and files whose newest changes are in no log that could be sent. */
@@ -94,8 +109,9 @@ static int check_delegations(struct search *s)
 		const NsDelegation *d = poll->delegations[i];
 		if (has_running_log(s->volume, d))
 			return -EHOSTUNREACH;
-		if (s->remove && has_log_on_away_node(s->volume, d)) {
-			s->has_kept = true;
+		const char *away = s->remove ? find_away_log(s->volume, d) : NULL;
+		if (away) {
+			(void)snprintf(s->away, sizeof s->away, "%s", away);
 			continue;
 		}
 		if (s->remove)
@@ -124,14 +140,15 @@ int volume_each_lost(struct volume *v, bool remove, lost_visit_fn *visit, void *
 	s.poll = poll;
 	if (!r)
 		r = check_delegations(&s);
-	if (!r && !s.has_kept) /* the search would wait for those logs */
+	if (!r && !*s.away) /* the search would wait for those logs */
 		r = mirror_each_file(v, NS_ROOT, check_file, &s);
 
-	if (!r && s.has_kept)
+	if (!r && *s.away)
 		return err_set(
 			err, -EBUSY,
-			"files were kept, because a node with their data is only away. The dataset's status names it. If it "
-			"will not come back, delete its Node or run \"larder master remove-node NAME\", and try again");
+			"not all files were removed, because node %s is only away. If it will not come back, delete its Node or "
+			"run \"larder master remove-node %s\", and try again",
+			s.away, s.away);
 	if (r == -EHOSTUNREACH)
 		return err_set(err, -EAGAIN, "a node that has written data does not respond; try again");
 	return r ? err_set(err, r, "searching %s: %s", node_dataset_name(v->dataset), err_text(r)) : 0;

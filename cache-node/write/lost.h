@@ -11,7 +11,7 @@ typedef int lost_visit_fn(void *ctx, const char *path, uint64_t size, bool remov
 
 /* Visits each such file, without listing the store. With @remove it deletes them first, which only a Scratch dataset allows:
  * elsewhere that would also delete an older object from the store. What a node that is only away may bring back is kept, with
- * -EBUSY at the end. 0, or -errno with a message. */
+ * -EBUSY at the end. While such a node has a log, no file is looked at. 0, or -errno with a message. */
 MUST_CHECK int volume_each_lost(struct volume *v, bool remove, lost_visit_fn *visit, void *ctx,
 				struct err *err);
 

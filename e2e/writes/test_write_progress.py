@@ -156,7 +156,7 @@ def test_readers_wait_for_a_node_until_it_is_declared_gone(make_cluster):
         c.start(holder)
         assert read.result(60) == b"1"
         stop_holder()
-        assert "only away" in reader.cli("lost", "data", "--remove", check=1).stderr
+        assert "n12 is only away" in reader.cli("lost", "data", "--remove", check=1).stderr
         read = pool.submit(error_of, (reader.mount / "lost").read_bytes)
         c.group.run("remove-node", "n12")
         assert read.result(60) == "EIO"

@@ -585,7 +585,7 @@ static int locate_holders(struct volume *v, struct blob_id id, NsReply **ret)
 	return (*ret)->blobs[0]->spill ? -EREMOTE : 0;
 }
 
-/* The holders in @asked lack the blob. It is missing only if no other node has taken it over meanwhile. */
+/* The holders in @asked lack the blob. It is missing only if no copy has moved while they were asked. */
 static int confirm_missing(struct volume *v, struct blob_id id, const NsBlob *asked)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -593,17 +593,15 @@ static int confirm_missing(struct volume *v, struct blob_id id, const NsBlob *as
 
 	if (r)
 		return r;
-	for (size_t i = 0; i < reply->blobs[0]->n_holders; i++) {
-		bool was_asked = false;
-		for (size_t k = 0; k < asked->n_holders; k++)
-			was_asked |= strcmp(asked->holders[k], reply->blobs[0]->holders[i]) == 0;
-		if (!was_asked)
-			return -EHOSTUNREACH;
-	}
-	return -ENODATA;
+	const NsBlob *now = reply->blobs[0];
+	bool is_same = now->n_holders == asked->n_holders && now->dropped_copies == asked->dropped_copies;
+
+	for (size_t i = 0; is_same && i < now->n_holders; i++)
+		is_same = strcmp(now->holders[i], asked->holders[i]) == 0;
+	return is_same ? -ENODATA : -EHOSTUNREACH;
 }
 
-/* -EHOSTUNREACH: a holder that counts as live did not answer, or is new. */
+/* -EHOSTUNREACH: a holder that counts as live did not answer, or the holders have just changed. */
 static int read_from_holders(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
 			     const struct extent *whole, uint8_t *buffer)
 {
