@@ -44,8 +44,10 @@ static int note_away_holder(void *search, UNUSED struct blob_id id, const NsBlob
 			    UNUSED const NsTotals *totals)
 {
 	struct search *s = search;
-	const struct absence a = record ? replicas_absence(s->volume, record) : (struct absence){};
 
+	if (!record)
+		return 0;
+	const struct absence a = replicas_absence(s->volume, record);
 	if (a.state != HOLDER_AWAY) /* it has just come back or gone */
 		return -EHOSTUNREACH;
 	memcpy(s->away, a.node, sizeof s->away);

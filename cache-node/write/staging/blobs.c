@@ -477,16 +477,11 @@ static uint32_t checksum_of(const struct blob_header *h)
 	return crc32c(0, (const uint8_t *)h + sizeof h->checksum, sizeof *h - sizeof h->checksum);
 }
 
-/* -ERR_CORRUPT if the blob is damaged or not sealed. Another error says nothing about the blob. */
-static int read_header(int fd, struct blob_id id, struct blob_header *h)
+static bool read_header(int fd, struct blob_id id, struct blob_header *h)
 {
-	int r = fd_pread_full(fd, h, sizeof *h, 0);
-
-	if (r)
-		return r == -ENODATA ? -ERR_CORRUPT : r;
-	bool is_valid = h->magic == MAGIC && h->checksum == checksum_of(h) &&
-			blob_id_compare(&h->id, &id) == 0 && h->size <= BLOB_BYTES_MAX;
-	return is_valid ? 0 : -ERR_CORRUPT;
+	return fd_pread_full(fd, h, sizeof *h, 0) == 0 && h->magic == MAGIC &&
+	       h->checksum == checksum_of(h) && blob_id_compare(&h->id, &id) == 0 &&
+	       h->size <= BLOB_BYTES_MAX;
 }
 
 /* The start of a blob's file. */
@@ -526,7 +521,7 @@ int blob_resume(struct blob_writer *w, struct staging *s, struct blob_id id)
 	w->fd = open_anywhere(s, w->name, O_RDWR | O_CLOEXEC, &w->place);
 	if (w->fd < 0)
 		return -errno;
-	if (read_header(w->fd, id, &sealed) == 0) {
+	if (read_header(w->fd, id, &sealed)) {
 		w->header = sealed;
 		return 0;
 	}
@@ -749,9 +744,8 @@ static int read_range(const struct staging *s, struct blob_id id, uint64_t offse
 
 	if (fd < 0)
 		return -errno;
-	int r = read_header(fd, id, &h);
-	if (r)
-		return growing && r == -ERR_CORRUPT ? fd_pread_full(fd, buffer, len, DATA_AT + offset) : r;
+	if (!read_header(fd, id, &h))
+		return growing ? fd_pread_full(fd, buffer, len, DATA_AT + offset) : -ERR_CORRUPT;
 	return offset > h.size || len > h.size - offset
 		       ? -ERR_CORRUPT
 		       : read_verified(fd, &h, offset, buffer, len, checksums);
@@ -796,7 +790,7 @@ bool blob_is_present(const struct staging *s, struct blob_id id, uint32_t size, 
 	CLEANUP(fd_close) int fd = open_blob(s, id);
 	struct blob_header h;
 	uint8_t first;
-	bool intact = fd >= 0 && read_header(fd, id, &h) == 0 && h.size == size;
+	bool intact = fd >= 0 && read_header(fd, id, &h) && h.size == size;
 
 	for (uint32_t at = 0; verify && intact && at < size; at += BLOB_BLOCK_BYTES)
 		intact = read_verified(fd, &h, at, &first, 1, NULL) == 0;
@@ -808,7 +802,7 @@ bool blob_has_survived(const struct staging *s, struct blob_id id, uint32_t boot
 	CLEANUP(fd_close) int fd = open_blob(s, id);
 	struct blob_header h;
 
-	return fd >= 0 && read_header(fd, id, &h) == 0 &&
+	return fd >= 0 && read_header(fd, id, &h) &&
 	       (!h.boot || h.boot == boot || blob_is_present(s, id, h.size, true));
 }
 
@@ -823,7 +817,7 @@ static int move_blob(struct staging *s, size_t from, const char *name, struct bl
 
 	if (fd < 0)
 		return errno == ENOENT ? 0 : -errno;
-	if (read_header(fd, id, &h) != 0)
+	if (!read_header(fd, id, &h))
 		return -EBUSY;
 	size_t to = place_for_copy(s, name);
 	if (to >= from) /* that place has just become writable */

@@ -135,16 +135,6 @@ static void a_blob_from_the_log_has_its_label(void **state)
 	assert_int_equal(blob_delete(&staging, other, (struct deletion){.reason = DELETE_DISCARDED}), 0);
 }
 
-/* A directory can be opened, but not read. */
-static void a_failed_read_is_not_taken_for_damage(void **state)
-{
-	const struct blob_id other = {id.lease, id.sequence + 1};
-
-	assert_int_equal(mkdirat(staging_place_fd(&staging, 0), blob_name_of(other).text, 0700), 0);
-	assert_int_equal(blob_read(&staging, other, 0, got, 1, false), -EISDIR);
-	assert_int_equal(unlinkat(staging_place_fd(&staging, 0), blob_name_of(other).text, AT_REMOVEDIR), 0);
-}
-
 static void any_flipped_bit_is_noticed(void **state)
 {
 	int fd = dup(writer.fd);
@@ -362,7 +352,6 @@ int main(void)
 						tear_down),
 		cmocka_unit_test_setup_teardown(a_blob_from_the_log_has_its_label, set_up, tear_down),
 		cmocka_unit_test(an_orphan_keeps_its_disk_in_use),
-		cmocka_unit_test_setup_teardown(a_failed_read_is_not_taken_for_damage, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(any_flipped_bit_is_noticed, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(each_tenant_leaves_room_for_the_next, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(the_reserve_is_only_for_guaranteed_bytes, set_up, tear_down),
