@@ -11,7 +11,6 @@ import results
 
 DOCS = pathlib.Path(__file__).resolve().parent.parent / "docs"
 BEGIN, END = "<!-- make bench writes from here -->", "<!-- make bench writes up to here -->"
-UNCLEAR = "no clear difference"
 # The rows of the page. Each has a result for all tools, and all stop their clocks at the same event.
 ROWS = [f"versus-{name}" for name in (
     "large", "large-again", "small", "small-again", "import", "find", "ls-first", "ls-warm", "missing", "create", "rename", "unlink",
@@ -27,11 +26,11 @@ class Comparison:
     others: dict[str, str]  # in Larder's unit
     tool: str  # the fastest of them
     speed: float  # Larder's over that tool's, from the two medians
-    is_clear: bool  # every round has the same winner
+    is_clear: bool  # the difference is larger than the spread of the rounds
 
     @property
     def verdict(self) -> str:
-        return f"{float(f'{self.speed:.2g}'):g}×" if self.is_clear else UNCLEAR
+        return f"{float(f'{self.speed:.2g}'):g}×" + ("" if self.is_clear else ", within the noise")
 
 
 def speed_of(text: str, unit: str) -> float:
@@ -68,7 +67,7 @@ def update(page: str, rows: list[Comparison]) -> str:
 
 
 def draw(rows: list[Comparison]) -> str:
-    speeds = [c.speed for c in rows if c.is_clear]
+    speeds = [c.speed for c in rows]
     low, high = math.floor(math.log2(min([0.5, *speeds]))), math.ceil(math.log2(max([2, *speeds])))
     bottom = TOP + STEP * len(rows)
 
@@ -83,10 +82,11 @@ def draw(rows: list[Comparison]) -> str:
         parts += [f'<path d="M{x(tick)} {TOP}V{bottom}" stroke="{"#18202c" if tick == 1 else "#e3e6eb"}"/>',
                   f'<text x="{x(tick)}" y="{bottom + 18}" text-anchor="middle" {GREY}>{tick:g}×</text>']
     for index, c in enumerate(rows):
-        y, speed = TOP + STEP * index + STEP // 2, c.speed if c.is_clear else 1
+        y, speed = TOP + STEP * index + STEP // 2, c.speed
+        color = "#c3c9d4" if not c.is_clear else "#12a17b" if speed >= 1 else "#ee9a2b"
         workload, tool = html.escape(c.workload.replace("`", "")), html.escape(c.tool)
         parts += [f'<text x="20" y="{y + 4}">{workload} <tspan {GREY}>vs {tool}</tspan></text>',
-                  f'<path d="M{x(1)} {y}H{x(speed)}" stroke-width="16" stroke="{"#12a17b" if speed >= 1 else "#ee9a2b"}"/>',
+                  f'<path d="M{x(1)} {y}H{x(speed)}" stroke-width="16" stroke="{color}"/>',
                   f'<text x="{x(max(speed, 1)) + 7}" y="{y + 4}" {BOLD if c.is_clear else GREY}>{c.verdict}</text>']
     return "\n".join([*parts, "</svg>\n"])
 
