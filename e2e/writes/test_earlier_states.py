@@ -284,6 +284,7 @@ def test_files_return_from_the_generations_of_an_emulator(instance):
 
 
 # docs/quick-start.md
+@pytest.mark.heavy
 def test_the_time_before_a_deletion_is_not_that_of_a_file_that_a_shell_had_yet_to_fill(bucket, instance):  # noqa: F811
     root = instance.start(bucket.document("WriteThrough")).mount
     subprocess.run(["bash", "-ec", "mkdir exp; echo 'step 1' > exp/log.txt; : > exp/done; sleep 0.01; rm -r exp"], cwd=root, check=True)

@@ -145,7 +145,8 @@ void writable_report(const struct controller *c, const struct work *w, struct st
 		json_at(w->object, "spec.write") ? find_status(&c->fleet, &w->key) : NULL;
 	char time[JSON_TIME_MAX];
 
-	if (c->masters_away.code && json_at(s->json, "write")) { /* the reports are old */
+	/* The reports are old. A Dataset can be mounted before the first of them has arrived. */
+	if (c->masters_away.code && json_at(w->object, "spec.write") && json_at(s->json, "metadataId")) {
 		status_condition(s, "Degraded", true, REASON_WritesUnavailable,
 				 "the masters are unreachable, so calls on its mounts wait");
 		return;
