@@ -54,6 +54,18 @@ static void read_one(const uint8_t *bytes, size_t len)
 	larder__v1__job__free_unpacked(job, NULL);
 }
 
+/* Copies and snapshots have no record, but their requests are checked by the same code. */
+static void check_as_request(const uint8_t *data, size_t size)
+{
+	Larder__V1__Job *job = larder__v1__job__unpack(NULL, size, data);
+	struct err err = {0};
+
+	if (!job)
+		return;
+	CHECK(!job->spec || job_spec_check(job->spec, &err) == 0 || *err.text);
+	larder__v1__job__free_unpacked(job, NULL);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	uint8_t *bytes = mem_alloc(size + 12);
@@ -65,6 +77,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	put_le32(bytes + 8 + size, crc32c(0, bytes, size + 8));
 	read_one(bytes, size + 12);
 	read_one(data, size);
+	check_as_request(data, size);
 	(void)mem_free(bytes);
 	return 0;
 }

@@ -48,9 +48,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	as_token((const char *)data + 2, size - 2);
 	as_event((const char *)data + 2, size - 2);
 	if (kube_answer_read(get_le16(data), (const char *)data + 2, size - 2, &answer, &err) != 0) {
+		kube_answer_explain(get_le16(data), (const char *)data + 2, size - 2, &err);
 		CHECK(err.text[0]);
 		return 0;
 	}
+	kube_pod_read_tag(answer, "data", &pod);
 	if (kube_review_read(answer, TOKEN, &pod, &err) == 0)
 		CHECK(dataset_label_valid(pod.namespace_) && pod.account[0] && !strchr(pod.account, '/'));
 	else

@@ -93,6 +93,7 @@ static void run(uint32_t format, const uint8_t *data, size_t size)
 	struct namespace_usage usage;
 	namespace_usage(kv_now(a), 1, &usage);
 	CHECK(namespace_is_unused(kv_now(a), 1) == 0 || (!usage.files && !usage.pending_changes));
+	CHECK(namespace_has_holder(kv_now(a), 1, "n1") >= 0);
 	CHECK(namespace_upgrade(a, 1, 1, NAMESPACE_FORMAT) != -ENOMEM &&
 	      namespace_restore(a, 1, now_ns) != -ENOMEM);
 	CHECK(namespace_keep_last_restore(a, 1) == 0);

@@ -52,19 +52,25 @@ static const struct {
 	ROW(move_dataset, move_dataset_request),
 };
 
-/* The entry is applied to an empty state, which must neither refuse its form nor stop. */
+/* The entry is applied to an empty state of the newest format, which must neither refuse its form nor stop. */
 static void apply(uint8_t *entry, size_t len)
 {
 	CLEANUP(state_free) struct state *s = NULL;
 	struct state_answer bytes;
 	struct answer a;
+	uint8_t upgrade[STATE_TICK_MAX];
+	size_t upgrade_len;
 
 	if (state_new(&s) != 0)
 		return;
+	CHECK(command_encode(&(struct command){.kind = COMMAND_FORMAT, .format = STATE_FORMAT}, upgrade,
+			     sizeof upgrade, &upgrade_len) == 0);
+	state_stamp(upgrade, upgrade_len, 1);
+	CHECK(state_apply(s, 1, upgrade, upgrade_len, &bytes) == 0);
 	if (state_admits(s, entry, len) != 0)
 		abort();
 	state_stamp(entry, len, 1);
-	if (state_apply(s, 1, entry, len, &bytes) != 0 || answer_decode(bytes.bytes, bytes.len, &a) != 0)
+	if (state_apply(s, 2, entry, len, &bytes) != 0 || answer_decode(bytes.bytes, bytes.len, &a) != 0)
 		abort();
 }
 

@@ -1,7 +1,7 @@
 /*
  * Each input is tried as a listing page of every store, a Link header, a connection string and a list of networks.
  *
- * Decoders: common/source/azure/azure_list.c common/source/gcs/gcs_versions.c common/source/rest/page.c
+ * Decoders: common/source/azure/azure_list.c common/source/gcs/gcs_generations.c common/source/rest/page.c
  */
 #include <string.h>
 
