@@ -339,7 +339,7 @@ static void *decode_message(const struct layout *l, ProtobufCAllocator *arena, s
 
 	if (!m)
 		return NULL;
-	l->type->message_init(m);
+	protobuf_c_message_init(l->type, m);
 	while (p != end) {
 		unsigned tag;
 		if (!(p = get_tag(p, end, &tag)))

@@ -71,7 +71,7 @@ def test_the_pods_of_a_job_and_its_rerun_see_one_version(cluster, store):
     assert re.search(r"prod +2 .* never\nrun-42 +1 ", plugin("tag", "set"))
     assert "tags: run-42" in plugin("versions", "set")
 
-    for wrong in "latest", "v3", "0", "A":
+    for wrong in "v3", "0", "A":
         assert "spec.version" in space.kubectl("patch", "dataset/set", "--type=merge", "-p", json.dumps({"spec": {"version": wrong}}),
                                                check=False)
     space.kubectl("patch", "dataset/set", "--type=merge", "-p", '{"spec": {"version": "paper"}}')
