@@ -16,7 +16,7 @@ from volumes import SCRATCH, Minio, binding, pvc, start, with_python
 pytestmark = pytest.mark.cluster
 CLASSES = {"work": {"datasets": "in=inputs/raw:ro, results=inputs/results, logs"}}
 VALUES = {"csi": {"provisionerImage": f"{REGISTRY}/csi-provisioner:1", "storageClasses": CLASSES, "inlineVolumes": True},
-          "s3": {"enabled": True, "plaintext": True}, "node": {"disks": [{"path": "/var/lib/larder/cache", "size": "512Mi"}]},
+          "s3": {"enabled": True, "generateCertificate": True}, "node": {"disks": [{"path": "/var/lib/larder/cache", "size": "512Mi"}]},
           "master": {"replicas": 1}, "operator": {"replicas": 1}}
 
 
@@ -127,9 +127,10 @@ def test_boto3_gets_what_the_service_account_of_its_pod_may_mount(cluster):
     owner.apply(larder("Dataset", "shared", **SCRATCH),
                 larder("DatasetGrant", "shared", dataset="shared", access="ReadWrite",
                        to=[{"namespace": "jobs", "serviceAccounts": ["etl"]}]))
+    jobs.apply(binding("larder-s3"))
     job(jobs, "etl")
     job(jobs, "other")
-    wait_for("the refusal", lambda: put(jobs, "etl"), LONG, lambda said: "not enabled in the namespace of jobs/etl" in said)
-    jobs.apply(binding("larder-s3"))
     wait_for("the write", lambda: put(jobs, "etl"), LONG, lambda said: said == "written\n")
     wait_for("the refusal", lambda: put(jobs, "other"), LONG, lambda said: "This key may not read Dataset owner/shared" in said)
+    jobs.kubectl("delete", "rolebinding/larder-s3")
+    wait_for("the refusal", lambda: put(jobs, "etl"), LONG, lambda said: "not enabled in the namespace of jobs/etl" in said)
