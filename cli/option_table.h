@@ -42,7 +42,7 @@
 	X(MOVE, 0, "force", NULL, "tag", "", "move the tag if it names another version", "tag", flag, force) \
 	X(DELETE, 0, "delete", NULL, "tag", "", "delete the tag", "tag", flag, discard)                      \
 	X(REMOVE_LOST, 0, "remove", NULL, "lost", "",                                                        \
-	  "delete them from a Scratch dataset, except while their node is only away", "lost", flag, force)   \
+	  "delete them from a Scratch dataset, unless their node may still come back", "lost", flag, force)  \
 	X(FROM, 0, "from", "CLUSTER", "leftovers", "", "only those of the cluster with this id",             \
 	  "leftovers", text, from)                                                                           \
 	X(REMOVE, 0, "remove", NULL, "leftovers", "",                                                        \

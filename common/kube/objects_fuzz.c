@@ -48,8 +48,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	as_token((const char *)data + 2, size - 2);
 	as_event((const char *)data + 2, size - 2);
 	if (kube_answer_read(get_le16(data), (const char *)data + 2, size - 2, &answer, &err) != 0) {
-		kube_answer_explain(get_le16(data), (const char *)data + 2, size - 2, &err);
 		CHECK(err.text[0]);
+		kube_answer_explain(get_le16(data), (const char *)data + 2, size - 2, &err);
 		return 0;
 	}
 	kube_pod_read_tag(answer, "data", &pod);
