@@ -359,6 +359,9 @@ static void lock_is_wanted_while_all_logs_stall(void)
 	while ((r = volume_lock(other, lock, &conflict)) == -EIO)
 		fiber_sleep(NS_PER_S / 10);
 	require(!r || r == -EAGAIN, "the lock fails: %s", err_text(r));
+	/* The holder may have defended its lock just after the stall, and not yet have returned the file. */
+	for (int64_t end_ns = fibers.now_ns + 5 * NS_PER_S; r && is_adopted(); fiber_sleep(NS_PER_S / 10))
+		require(fibers.now_ns < end_ns, "the holder keeps the file");
 	require_content(1);
 	(void)enter(0);
 	fiber_sleep(NS_PER_MS);
@@ -827,6 +830,7 @@ static void seeds_that_have_failed(UNUSED void **state)
 {
 	run_regression_seed(second_node_appends_during_a_stall, 1783828544);
 	run_regression_seed(rewrite_is_killed, 1783828539);
+	run_regression_seed(lock_is_wanted_while_all_logs_stall, 663446645);
 }
 
 int main(int argc, char **argv)
