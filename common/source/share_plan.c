@@ -52,7 +52,9 @@ static void adjust(const struct share_plan *p, struct share_sample *samples, siz
 		double cut = (1 - lowest / level) * (s->limit > 0 && lowest > level / 2 ? 0.4 : 0.75);
 		s->limit = MAX(most * (1 - cut / (1 + p->failures)), s->can_pause ? LIMIT_LEAST : 1.0);
 	} else if (s->limit > 0 && level_of(last) > level) {
-		s->limit *= 1 + 0.4 * MIN(level_of(last) / MAX(level, 1.0) - 1, 2.0);
+		/* A higher limit applies only once a request ends. Until then it must not grow in every period. */
+		double most = s->is_busy ? MAX(s->limit, 2.0 * MAX(s->running, 1u) + 0.4) : LIMIT_MAX + 1;
+		s->limit = MIN(s->limit * (1 + 0.4 * MIN(level_of(last) / MAX(level, 1.0) - 1, 2.0)), most);
 	}
 }
 
@@ -75,14 +77,12 @@ static void scale_limits(struct share_sample *samples, size_t count, double fact
  * drain. So they stay for a while, and rise only as far as the link has room. Returns whether that is all for this period. */
 static bool outlasts_pause(struct share_plan *p, struct share_sample *samples, size_t count, double total)
 {
-	bool has_limit = false, is_contested = false;
+	bool is_alone = false;
 	double full = MAX(p->capacity, p->total);
 
-	for (const struct share_sample *s = samples; s < samples + count; s++) {
-		has_limit |= s->limit > 0;
-		is_contested |= s->limit > 0 && find_lowest(samples, count, s, false);
-	}
-	p->uncontested = has_limit && !is_contested ? p->uncontested + 1 : 0;
+	for (const struct share_sample *s = samples; s < samples + count; s++)
+		is_alone |= s->limit > 0 && !find_lowest(samples, count, s, false);
+	p->uncontested = is_alone ? p->uncontested + 1 : 0;
 	if (!p->uncontested || p->uncontested > GRACE_PERIODS)
 		return false;
 	if (p->is_probing)

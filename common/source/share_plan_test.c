@@ -127,6 +127,102 @@ static void a_limit_outlasts_a_pause_of_the_other_dataset_but_not_its_end(UNUSED
 	assert_int_equal(share_plan_requests(greedy.limit), UINT32_MAX);
 }
 
+static void a_limit_outlasts_the_pause_of_a_dataset_that_has_a_limit_too(UNUSED void **state)
+{
+	struct share_sample samples[] = {{.rate = 95, .weight = 1, .running = 2, .is_busy = true, .limit = 2},
+					 {.rate = 5, .weight = 1, .limit = 10}};
+
+	share_plan_step(&(struct share_plan){.capacity = 100}, samples, 2);
+	assert_int_equal(share_plan_requests(samples[0].limit), 2);
+}
+
+enum { TICKS = 30, FLOOD_REQUESTS = 32, FILE_REQUESTS = 4 }; /* a period has TICKS */
+
+/* A dataset whose requests last for several periods. As in a pool of connections, a new limit applies when one starts or ends. */
+struct slow_reader {
+	double left[FLOOD_REQUESTS], speed[FLOOD_REQUESTS]; /* of each request; TCP divides a link unevenly */
+	uint32_t running, waiting, busy_ticks;
+	double got; /* in this period */
+};
+
+static void start_requests(struct slow_reader *r, double limit, struct rng *rng)
+{
+	for (; r->waiting && r->running < share_plan_requests(limit); r->waiting--) {
+		r->left[r->running] = 50; /* the link carries 100 in a period */
+		r->speed[r->running++] = 1 + (double)rng_below(rng, 300) / 100;
+	}
+}
+
+/* Returns how many requests have ended. */
+static uint32_t receive(struct slow_reader *r, double bytes_per_speed)
+{
+	uint32_t before = r->running;
+
+	r->busy_ticks += r->running > 0;
+	for (uint32_t i = r->running; i--;) {
+		r->got += r->speed[i] * bytes_per_speed;
+		r->left[i] -= r->speed[i] * bytes_per_speed;
+		if (r->left[i] <= 0) {
+			r->left[i] = r->left[--r->running];
+			r->speed[i] = r->speed[r->running];
+		}
+	}
+	return before - r->running;
+}
+
+/* What a job that pauses for about a period after each file gets of the link beside a flood, in percent. */
+static double job_beside_flood(struct rng *rng)
+{
+	struct slow_reader readers[2] = {{.waiting = FLOOD_REQUESTS}}, *flood = &readers[0],
+			   *job = &readers[1];
+	struct share_sample s[2] = {{.weight = 1}, {.weight = 1}};
+	struct share_plan plan = {0};
+	uint64_t pause = 1;
+	double sum = 0;
+
+	start_requests(flood, 0, rng);
+	for (int period = 0; period < PERIODS; period++) {
+		for (int tick = 0; tick < TICKS; tick++) {
+			double speeds = 0;
+
+			if (!job->running && !job->waiting && !--pause) {
+				job->waiting = FILE_REQUESTS;
+				pause = TICKS / 2 + rng_below(rng, TICKS * 3 / 2);
+				start_requests(job, s[1].limit, rng);
+			}
+			for (int i = 0; i < 2; i++)
+				for (uint32_t k = 0; k < readers[i].running; k++)
+					speeds += readers[i].speed[k];
+			for (int i = 0; i < 2; i++)
+				if (receive(&readers[i], 100.0 / TICKS / speeds)) {
+					flood->waiting = FLOOD_REQUESTS - flood->running;
+					start_requests(&readers[i], s[i].limit, rng);
+				}
+		}
+		sum += job->got;
+		size_t count = job->busy_ticks ? 2 : 1;
+		for (int i = 0; i < 2; i++) {
+			s[i].rate = readers[i].got;
+			s[i].running = readers[i].running;
+			s[i].is_busy = readers[i].busy_ticks > TICKS / 2;
+			readers[i].got = readers[i].busy_ticks = 0;
+		}
+		s[1].limit = count == 2 ? s[1].limit : 0;
+		share_plan_step(&plan, s, count);
+	}
+	return sum / PERIODS;
+}
+
+static void a_job_that_pauses_between_files_keeps_its_share_beside_a_flood(UNUSED void **state)
+{
+	for (uint64_t seed = 0; seed < SEEDS; seed++) {
+		struct rng rng = rng_seeded(seed);
+
+		assert_in_range(job_beside_flood(&rng), 35,
+				50); /* half of the link while it reads would give 38 */
+	}
+}
+
 /* The background could use @link alone. A writer then fills its socket buffers, and takes what is left, up to @wanted.
  * Returns the background's mean rate from then on. */
 static double pace_beside_writer(double link, double wanted)
@@ -164,6 +260,8 @@ int main(void)
 		cmocka_unit_test(a_burst_before_the_first_limit_lifts_no_limit),
 		cmocka_unit_test(a_dataset_that_its_limit_holds_back_limits_no_other),
 		cmocka_unit_test(a_limit_outlasts_a_pause_of_the_other_dataset_but_not_its_end),
+		cmocka_unit_test(a_limit_outlasts_the_pause_of_a_dataset_that_has_a_limit_too),
+		cmocka_unit_test(a_job_that_pauses_between_files_keeps_its_share_beside_a_flood),
 		cmocka_unit_test(a_paced_background_leaves_a_writer_the_link_but_uses_what_is_idle),
 		cmocka_unit_test(a_short_pause_of_the_store_lifts_no_limit),
 		cmocka_unit_test(a_full_link_is_divided_by_weight_and_an_idle_share_is_used),
