@@ -9,6 +9,8 @@ ARM64_MAKE = SYSROOT=$(ARM64_ROOT) PKG_CONFIG_SYSROOT_DIR=$(ARM64_ROOT) \
 	$(MAKE) $(PARALLEL) B=$(B)/arm64 CC='$(CLANG) --target=aarch64-linux-gnu'
 ifneq ($(SYSROOT),)
 BASE_CFLAGS += --sysroot=$(SYSROOT)
+# The start files and libgcc are those of the cross compiler, which clang would seek only in the sysroot.
+BASE_LDFLAGS += --gcc-toolchain=/usr
 endif
 
 arm64-tools:
