@@ -113,6 +113,7 @@ def test_every_panel_and_every_metric_of_an_alert_has_data(cluster, folder):
     queries += [selector for rule in rules for selector in re.findall(r"larder_\w+(?:\{.*?\})?", rule["expr"])]
     queries.remove("larder_backup_behind")  # exported only with scheduled backups; test_durability.py has those
     queries.remove("larder_peer_sick")  # exported only while a node is sick
+    queries.remove("larder_snapshot_schedule_failing")  # exported only for a schedule; test_snapshots.py has those
     targets = [f"{one['status']['podIP']}:{port['containerPort']}" for one in cluster.home.all("pods")
                for container in one["spec"]["containers"] for port in container.get("ports", []) if port.get("name") == "metrics"]
     with observe.prometheus(folder, targets) as ask:
