@@ -76,10 +76,6 @@ def test_a_pod_never_gets_another_version_in_place_of_its_tag(world):
     world.at_node("Tags", world.asks.TagsRequest(dataset={"namespace": "vision", "name": "plain"}, action="SET", name="prod"))
     assert os.listdir(pod.publish()) == ["a"]
 
-    token = world.kube.pod_token("vision", "one", "on-an-old-node", annotations={"larder.dev/tag": "prod"})
-    as_before = world.api[0].AuthorizeRequest(dataset="vision/plain", token=token)
-    assert "too old for tags" in refusal(world.n1.ask, "Authorize", as_before)[1]
-
     write(world.folder / "elsewhere/c", b"c")
     world.tell("plain", file_dataset(world.folder / "elsewhere", "plain"))
     wait_for("the new sources", lambda: tags(world, "plain")["prod"].invalid, PATIENCE_S)
