@@ -150,6 +150,8 @@ def test_a_pod_that_is_deleted_while_it_saves_keeps_its_logs_and_checkpoint(envi
             interrupted += lines[-1][0] == "saving"
         print("deleted during a save:", interrupted)
         assert interrupted
+        first = cluster.kubectl("larder", "flush", f"{space.name}/out", check=None)  # fails once if the last save was undone
+        assert "failed" not in first or "last.pt: its writer was killed" in first
         cluster.kubectl("larder", "flush", f"{space.name}/out")
         space.kubectl("wait", "dataset/out", '--for=jsonpath={.status.conditions[?(@.type=="Degraded")].reason}=Healthy', "--timeout=60s")
         assert {"runs/last.pt", "runs/train.log", "runs/metrics.csv"} <= store.keys()
