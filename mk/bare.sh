@@ -16,10 +16,10 @@ die() {
 }
 
 # The mirror this machine uses for Debian itself, whatever file its sources stand in.
-mirror() {
+mirror() { # LABEL
 	# shellcheck disable=SC2016 # a format of apt's
-	uri=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Label: Debian' | head -n 1)
-	[ -n "$uri" ] || die "no Debian mirror among this machine's apt sources; run apt-get update first"
+	uri=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' "Label: $1" | head -n 1)
+	[ -n "$uri" ] || die "no $1 mirror among this machine's apt sources; run apt-get update first"
 	echo "$uri"
 }
 
@@ -40,7 +40,7 @@ make_base() { # SUITE: $cache/SUITE.tar
 	[ ! -f "$cache/$1.tar" ] || return 0
 	tree=$(mktemp -d "$cache/base-$1-XXXXXX")
 	echo "larder: debootstrap $1, once"
-	debootstrap --variant=minbase "$1" "$tree" "$(mirror)" >"$cache/$1.log" 2>&1 ||
+	debootstrap --variant=minbase "$1" "$tree" "$(mirror Debian)" >"$cache/$1.log" 2>&1 ||
 		die "debootstrap of $1 failed; see $cache/$1.log"
 	rm -f "$tree"/var/cache/apt/archives/*.deb
 	tar -C "$tree" --numeric-owner -cf "$cache/$1.tar.new" .
@@ -104,6 +104,7 @@ if [ "${1:-}" = --tree ]; then
 	fill_tree "$2" "$3"
 	exit
 fi
+security=$(mirror Debian-Security)
 failed=0 tree=
 trap '[ -z "$tree" ] || rm -rf --one-file-system "$tree"' EXIT
 trap 'exit 1' INT TERM
@@ -111,6 +112,8 @@ summary=
 for suite; do
 	tree=$(mktemp -d "$cache/tree-$suite-XXXXXX")
 	fill_tree "$tree" "$suite"
+	# The installer and Debian's images have this source, debootstrap does not. Debian 12 has clang 22 only there.
+	echo "deb $security $suite-security main" >>"$tree/etc/apt/sources.list"
 	git clone -q --bare --no-local . "$tree/larder.git" # also copies objects that this clone only borrows
 	git -C "$tree/larder.git" update-ref --no-deref HEAD "$(git rev-parse HEAD)"
 	status=0
