@@ -73,6 +73,14 @@ def test_a_long_listing_reads_each_mode_once_and_then_needs_no_lookups(instance,
     wait_for("a warm walk to get attributes with its listings", walks_without_lookups)
 
 
+def long_listing(directory):
+    """As `ls -lR`, whose newer versions also send a LISTXATTR for each entry."""
+    with os.scandir(directory) as entries:
+        below = [entry.path for entry in entries if stat.S_ISDIR(os.lstat(entry.path).st_mode)]
+    for path in below:
+        long_listing(path)
+
+
 def test_a_warm_walk_looks_up_no_directory(instance, origin):
     directories = [f"t/{a}/{b}" for a in range(10) for b in range(40)]
     fill(origin, [f"{directory}/{i}" for directory in directories for i in range(3)])
@@ -81,9 +89,9 @@ def test_a_warm_walk_looks_up_no_directory(instance, origin):
     def requests_for_each_directory():
         time.sleep(KERNEL_CACHE_S)
         before = instance.metric("larder_fuse_requests_total")
-        run("ls", "-lRn", root / "t")
+        long_listing(root / "t")
         return (instance.metric("larder_fuse_requests_total") - before) / len(directories)
-    run("ls", "-lRn", root / "t")
+    long_listing(root / "t")
     wait_for("OPENDIR, two READDIRPLUS and RELEASEDIR", requests_for_each_directory, 60, lambda count: count < 4.8)
 
 
