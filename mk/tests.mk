@@ -76,6 +76,7 @@ e2e-quick: build $(B)/common/source/write/write_test
 	@sh mk/e2e.sh $(B) -n $(E2E_JOBS) --dist worksteal -m 'not (slow or cluster or heavy or long)' $(ARGS)
 # These compute more, and start several nodes each.
 e2e-long: build
+	@sh mk/deps.sh $(RUN_PACKAGES) $(TEST_PACKAGES)
 	@LARDER_PART=long sh mk/e2e.sh $(B) -n 4 --dist worksteal -m 'long and not (slow or cluster or heavy)' $(ARGS)
 e2e-slow: build $(LIVE_TOOLS)
 	@sh mk/e2e.sh $(B) -m 'slow and not (cluster or heavy)' --ignore=e2e/cache/test_mixed_load.py $(ARGS)
