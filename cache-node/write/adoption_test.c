@@ -359,7 +359,7 @@ static void lock_is_wanted_while_all_logs_stall(void)
 	while ((r = volume_lock(other, lock, &conflict)) == -EIO)
 		fiber_sleep(NS_PER_S / 10);
 	require(!r || r == -EAGAIN, "the lock fails: %s", err_text(r));
-	/* The holder may have defended its lock just after the stall, and not yet have returned the file. */
+	/* The holder may have renewed its lock just after the stall, and not yet have returned the file. */
 	for (int64_t end_ns = fibers.now_ns + 5 * NS_PER_S; r && is_adopted(); fiber_sleep(NS_PER_S / 10))
 		require(fibers.now_ns < end_ns, "the holder keeps the file");
 	require_content(1);

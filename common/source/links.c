@@ -88,7 +88,7 @@ static void end_period(enum share_link link, int64_t now_ns)
 		f->running_before = f->running;
 		f->busy_ns = 0;
 		f->busy_since_ns = now_ns;
-		/* One with a limit may only seem idle, while requests without data take its few connections. */
+		/* A limited dataset can look idle while HEAD or list requests use its few connections. */
 		f->is_listed =
 			f->running || ((busy_ns > 0 || f->limit > 0) && period_ns < 4 * LINKS_PERIOD_NS);
 		f->limit = 0;

@@ -52,7 +52,7 @@ static void adjust(const struct share_plan *p, struct share_sample *samples, siz
 		double cut = (1 - lowest / level) * (s->limit > 0 && lowest > level / 2 ? 0.4 : 0.75);
 		s->limit = MAX(most * (1 - cut / (1 + p->failures)), s->can_pause ? LIMIT_LEAST : 1.0);
 	} else if (s->limit > 0 && level_of(last) > level) {
-		/* A higher limit applies only once a request ends. Until then it must not grow in every period. */
+		/* A higher limit applies only once a request ends, so it stops at what rounds to twice the running requests. */
 		double most = s->is_busy ? MAX(s->limit, 2.0 * MAX(s->running, 1u) + 0.4) : LIMIT_MAX + 1;
 		s->limit = MIN(s->limit * (1 + 0.4 * MIN(level_of(last) / MAX(level, 1.0) - 1, 2.0)), most);
 	}

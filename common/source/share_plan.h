@@ -32,7 +32,7 @@ struct share_plan {
 	uint32_t failures;        /* in a row; each makes the next attempt gentler */
 	uint32_t low;             /* periods in a row in which limits have cost too much of the capacity */
 	uint32_t good;            /* periods with limits since the last one */
-	uint32_t uncontested;     /* periods in a row in which a limit was for the sake of no busy dataset */
+	uint32_t uncontested;     /* periods in a row in which a limited dataset had no busy competitor */
 	bool is_probing;          /* the limits are raised for this period */
 };
 

@@ -218,8 +218,8 @@ static void a_job_that_pauses_between_files_keeps_its_share_beside_a_flood(UNUSE
 	for (uint64_t seed = 0; seed < SEEDS; seed++) {
 		struct rng rng = rng_seeded(seed);
 
-		assert_in_range(job_beside_flood(&rng), 35,
-				50); /* half of the link while it reads would give 38 */
+		/* With half of the link while it reads, the job would get 38. */
+		assert_in_range(job_beside_flood(&rng), 35, 50);
 	}
 }
 
