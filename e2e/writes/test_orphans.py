@@ -1,10 +1,13 @@
 """What larder pending lists and saves of staged data that the masters do not know."""
+import contextlib
 import os
 import subprocess
 
-from harness import random_bytes, wait_for
+import pytest
+
+from harness import build_dir, random_bytes, wait_for
 from test_write_safety import pending, restore_masters
-from writable import MIB, SCRATCH, blobs, writable
+from writable import MIB, SCRATCH, Cluster, blobs, writable
 
 DOCUMENT = SCRATCH + "  write: {mode: Scratch, replicas: 1}\n"
 
@@ -127,3 +130,23 @@ def test_missing_ranges_are_reported_and_holes_are_not_written(instance, origin,
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as piped:
         assert b"including the zeros of a sparse file" in piped.stderr.readline()
         piped.kill()
+
+
+@pytest.mark.long
+def test_a_backup_from_before_the_first_mount_leaves_orphans(folder):
+    with contextlib.ExitStack() as stack:
+        c = Cluster(folder, stack, nodes=0, mode="Scratch")
+        wait_for("the Dataset", lambda: "dataset told" in (folder / "operator.log").read_text())
+        c.group.run("backup", folder / "backup")
+        node = c.add_node(c.document)
+        (node.mount / "late").write_bytes(b"only copy")
+        node.down()
+        c.restore_masters(folder / "backup")
+        c.start(node)
+        wait_for("the collection", lambda: not blobs(node))
+        orphan, = pending(node)
+        assert node.cli("pending", "--orphan", orphan, "--save", "-", check=0).stdout == "only copy"
+        (node.mount / "next").write_bytes(b"new")
+        assert os.listdir(node.mount) == ["next"]
+        c.group.run("backup", folder / "second")
+        subprocess.run([build_dir() / "bin/larder", "master", "verify", folder / "second"], check=True)

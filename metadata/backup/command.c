@@ -126,6 +126,23 @@ static int backup(const struct words *w, struct backup_summary *ret, struct err 
 	return r ? r : verify(w, ret, err);
 }
 
+/* A namespace that was unused at the backup may have been written since. Without the time of the restore, nodes would take that
+ * data for garbage. */
+static int open_registered_namespaces(struct state *registry, const struct backup_groups *groups)
+{
+	CLEANUP(state_view_free) struct state_view *v = nullptr;
+	struct record record = {.kind = RECORD_WRITABLE};
+	int r = state_view_new(registry, &v);
+
+	for (bool first = true; !r && query_next(v, RECORD_ALL, first, &record); first = false) {
+		const uint64_t id = record.writable.namespace_id;
+		struct shard_state *state = groups->states[namespace_group(id) - 1];
+
+		r = state ? shard_open_namespace(state, id) : -ERR_CORRUPT;
+	}
+	return r;
+}
+
 /* The file `member` is written last: until then the folder is nobody's, and this may be done again. */
 static int restore(const struct words *w, struct backup_summary *ret, struct err *err)
 {
@@ -151,6 +168,8 @@ static int restore(const struct words *w, struct backup_summary *ret, struct err
 	db_remove_others(dir, ""); /* of an interrupted restore */
 	groups.stores_fd = &dir;
 	int r = chunks < 0 ? chunks : read_file(w, chunks, ret, &s, &groups, err);
+	if (!r)
+		r = open_registered_namespaces(s, &groups);
 	for (uint32_t i = 0; !r && i < DATA_GROUPS_MAX && groups.states[i]; i++) {
 		struct shard_state *state = groups.states[i];
 		r = shard_restore(state, clock_wall_ns());

@@ -144,6 +144,11 @@ static int raise_format(struct shard_state *s, uint32_t format)
 	return r;
 }
 
+int shard_open_namespace(struct shard_state *s, uint64_t id)
+{
+	return has_mark(s, MARK_SEALED, id) ? 0 : set_mark(s, MARK_HAS_RECORDS, id, true);
+}
+
 int shard_restore(struct shard_state *s, int64_t now_ns)
 {
 	int r = raise_format(s, SHARD_FORMAT);

@@ -48,7 +48,10 @@ extern const struct machine shard_machine;
 void shard_entry_head(uint32_t format, enum shard_command command, uint64_t id, int64_t time_ns,
 		      uint8_t out[SHARD_ENTRY_HEAD]);
 
-/* Prepares a state that was loaded from a backup, as namespace_restore() says, and raises its format. 0 or -errno. */
+/* Makes an unused namespace SHARD_OPEN, outside the log. 0 or -errno. */
+MUST_CHECK int shard_open_namespace(struct shard_state *s, uint64_t id);
+
+/* Prepares the open namespaces of a state from a backup, as namespace_restore() says, and raises its format. 0 or -errno. */
 MUST_CHECK int shard_restore(struct shard_state *s, int64_t now_ns);
 
 /* Forgets the read leases. Their successor first waits until all nodes have dropped theirs. */
