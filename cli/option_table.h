@@ -42,7 +42,10 @@
 	X(MOVE, 0, "force", NULL, "tag", "", "move the tag if it names another version", "tag", flag, force) \
 	X(DELETE, 0, "delete", NULL, "tag", "", "delete the tag", "tag", flag, discard)                      \
 	X(REMOVE_LOST, 0, "remove", NULL, "lost", "",                                                        \
-	  "delete them from a Scratch dataset, unless their node may still come back", "lost", flag, force)  \
+	  "delete them from a Scratch dataset, unless their node or disk may come back", "lost", flag,       \
+	  discard)                                                                                           \
+	X(FORCE_LOST, 0, "force", NULL, "lost", "",                                                          \
+	  "with --remove: also those on a missing or failing disk", "lost", flag, force)                     \
 	X(FROM, 0, "from", "CLUSTER", "leftovers", "", "only those of the cluster with this id",             \
 	  "leftovers", text, from)                                                                           \
 	X(REMOVE, 0, "remove", NULL, "leftovers", "",                                                        \

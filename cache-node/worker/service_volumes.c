@@ -56,9 +56,10 @@ void service_lost(struct volumes *all, struct node_dataset *d, const Larder__V1_
 	CLEANUP(volume_unref) struct volume *v = NULL;
 	struct err err = {0};
 
+	const enum lost_action removal = q->force ? LOST_REMOVE_FORCED : LOST_REMOVE;
 	int r = volumes_get(all, d, &v, &err);
 	if (!r)
-		r = volume_each_lost(v, q->remove, send_lost, call, &err);
+		r = volume_each_lost(v, q->remove ? removal : LOST_LIST, send_lost, call, &err);
 	rpc_finish(call, r, &err);
 }
 

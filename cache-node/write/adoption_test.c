@@ -651,7 +651,7 @@ static void only_log_is_lost(void)
 	world.nodes[0].gone_ns = fibers.now_ns;
 	fiber_sleep(60 * NS_PER_S);
 	require(find(enter(1), PATH, &n) == -EIO, "an older version was found");
-	require(volume_each_lost(enter(1), false, note_lost, &is_named, NULL) == 0 && is_named,
+	require(volume_each_lost(enter(1), LOST_LIST, note_lost, &is_named, NULL) == 0 && is_named,
 		"the file is not listed as lost");
 	must(make_directory(enter(1), "next"));
 	save(enter(1), "next/_SUCCESS", "done");

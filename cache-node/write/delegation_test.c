@@ -54,7 +54,7 @@ static void only_log_is_lost(void)
 	fiber_sleep(60 * NS_PER_S);
 	require(find(enter(1), "out/absent", &n) == -EIO && !object_at("_SUCCESS"), "the job looks complete");
 	require(read_file(enter(1), "out/old", &old) == 0, "an older file is unavailable");
-	require(volume_each_lost(enter(1), false, note_lost, &is_named, NULL) == 0 && is_named,
+	require(volume_each_lost(enter(1), LOST_LIST, note_lost, &is_named, NULL) == 0 && is_named,
 		"the directory is not listed as lost");
 
 	require(make_directory(enter(1), "next") == 0 && write_new(enter(1), "next/_SUCCESS", "done") == 0,
@@ -334,7 +334,7 @@ static void guest_is_lost(void)
 		require(!job.acknowledged[i] || find(enter(1), path_of(i).s, &n) == 0,
 			"the closed file %s has no name", path_of(i).s);
 	fiber_sleep(60 * NS_PER_S);
-	require(volume_each_lost(enter(1), false, note_lost, &is_named, NULL) == 0 && !is_named,
+	require(volume_each_lost(enter(1), LOST_LIST, note_lost, &is_named, NULL) == 0 && !is_named,
 		"the directory is listed as lost");
 }
 

@@ -416,14 +416,14 @@ static void remove_lost_files_of_silent_nodes(void)
 		world.nodes[i].gone_ns = 0;
 	}
 	fiber_sleep(STORED_NS);
-	int r = volume_each_lost(enter(survivor), true, count_lost, &removed, NULL);
+	int r = volume_each_lost(enter(survivor), LOST_REMOVE, count_lost, &removed, NULL);
 	require(r == -EBUSY && !removed, "silence has deleted %u files, with result %d", removed, r);
 	for (unsigned i = 0; i < survivor; i++)
 		world.nodes[i].gone_ns = fibers.now_ns;
-	must(volume_each_lost(enter(survivor), true, count_lost, &removed, NULL));
+	must(volume_each_lost(enter(survivor), LOST_REMOVE, count_lost, &removed, NULL));
 	require(removed, "nothing was removed");
 	removed = 0;
-	must(volume_each_lost(enter(survivor), false, count_lost, &removed, NULL));
+	must(volume_each_lost(enter(survivor), LOST_LIST, count_lost, &removed, NULL));
 	require(!removed, "%u lost files are left", removed);
 	require_reads(survivor, "here", "h");
 }
@@ -449,7 +449,7 @@ static void remove_lost_files_during_a_drain(void)
 	fiber_sleep(STORED_NS);
 	network.delay_ns[1] = NS_PER_S;
 	struct fiber *drain = fiber_start(0, pause_the_search_and_drain, NULL);
-	int r = volume_each_lost(enter(2), true, count_lost, &removed, NULL);
+	int r = volume_each_lost(enter(2), LOST_REMOVE, count_lost, &removed, NULL);
 
 	fiber_join(drain);
 	require(!volume_local_bytes(enter(1)), "the drain has not ended");

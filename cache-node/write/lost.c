@@ -10,11 +10,13 @@
 
 struct search {
 	struct volume *volume;
-	bool remove;
+	bool remove, force;
 	lost_visit_fn *visit;
 	void *ctx;
-	const NsReply *poll;        /* has the delegations that are overdue */
-	char away[NS_NAME_MAX + 1]; /* a node for which something was not removed, or empty */
+	const NsReply *poll;              /* has the delegations that are overdue */
+	char away[NS_NAME_MAX + 1];       /* a node for which something was not removed, or empty */
+	char unreadable[NS_NAME_MAX + 1]; /* the same, for a running node that cannot read its copy */
+	int probed;                       /* the result of probe() for the current file */
 };
 
 /* Such a file cannot be opened, and its delegation names it. */
@@ -40,17 +42,24 @@ static int probe(struct content *c, struct blob_id *ret_blob)
 	return r;
 }
 
-static int note_away_holder(void *search, UNUSED struct blob_id id, const NsBlob *record,
-			    UNUSED const NsTotals *totals)
+/* 1 if the file of this missing blob may be removed, 0 if not, or -errno. */
+static int decide_removal(void *search, UNUSED struct blob_id id, const NsBlob *record,
+			  UNUSED const NsTotals *totals)
 {
 	struct search *s = search;
 
 	if (!record)
 		return 0;
 	const struct absence a = replicas_absence(s->volume, record);
-	if (a.state != HOLDER_AWAY) /* it has just come back or gone */
+	if (a.state == HOLDER_AWAY) {
+		memcpy(s->away, a.node, sizeof s->away);
+		return 0;
+	}
+	if (s->probed == -EHOSTDOWN) /* it has just come back or gone */
 		return -EHOSTUNREACH;
-	memcpy(s->away, a.node, sizeof s->away);
+	if (!*a.node || s->force)
+		return 1;
+	memcpy(s->unreadable, a.node, sizeof s->unreadable);
 	return 0;
 }
 
@@ -67,8 +76,9 @@ static int check_file(void *search, const char *prefix, const NsInode *listed)
 	int r = content_fetch(s->volume, listed->id, &c);
 	if (r || ((r = probe(c, &missing)) != -ENODATA && r != -EHOSTDOWN))
 		return r == -ESTALE || r == -ENOENT ? 0 : r;
-	if (s->remove && r == -EHOSTDOWN)
-		return *s->away ? 0 : blobs_locate(s->volume, &missing, 1, note_away_holder, s);
+	s->probed = r;
+	if (s->remove && (r = blobs_locate(s->volume, &missing, 1, decide_removal, s)) != 1)
+		return r;
 	NsInode *n = c->reply->inode;
 	r = s->remove ? volume_change(s->volume, NULL,
 				      (NsRequest){NS_REQUEST(REMOVE), .inode = n->parent, .path = n->name,
@@ -127,11 +137,16 @@ static int check_delegations(struct search *s)
 	return r;
 }
 
-int volume_each_lost(struct volume *v, bool remove, lost_visit_fn *visit, void *ctx, struct err *err)
+int volume_each_lost(struct volume *v, enum lost_action action, lost_visit_fn *visit, void *ctx,
+		     struct err *err)
 {
-	struct search s = {.volume = v, .remove = remove, .visit = visit, .ctx = ctx};
+	struct search s = {.volume = v,
+			   .remove = action != LOST_LIST,
+			   .force = action == LOST_REMOVE_FORCED,
+			   .visit = visit,
+			   .ctx = ctx};
 
-	if (remove && volume_spec(v)->source_count)
+	if (s.remove && volume_spec(v)->source_count)
 		return err_set(
 			err, -EINVAL,
 			"--remove works only in a Scratch dataset, because it would also delete older versions from the "
@@ -151,6 +166,12 @@ int volume_each_lost(struct volume *v, bool remove, lost_visit_fn *visit, void *
 			"not all files were removed, because node %s is only away. If it will not come back, delete its Node or "
 			"run \"larder master remove-node %s\", and try again",
 			s.away, s.away);
+	if (!r && *s.unreadable)
+		return err_set(
+			err, -EBUSY,
+			"not all files were removed, because node %s may still have them on a disk that is missing or failing. "
+			"Bring that disk back, or add --force to give them up",
+			s.unreadable);
 	if (r == -EHOSTUNREACH)
 		return err_set(err, -EAGAIN, "a node that has written data does not respond; try again");
 	return r ? err_set(err, r, "searching %s: %s", node_dataset_name(v->dataset), err_text(r)) : 0;

@@ -9,10 +9,16 @@
 /* Borrows its arguments. Returns 0 to go on, or -errno to stop. */
 typedef int lost_visit_fn(void *ctx, const char *path, uint64_t size, bool removed);
 
-/* Visits each such file, without listing the store. With @remove it deletes them first, which only a Scratch dataset allows:
- * elsewhere that would also delete an older object from the store. What a node that is only away may bring back is kept, with
- * -EBUSY at the end. While such a node has a log, no file is looked at. 0, or -errno with a message. */
-MUST_CHECK int volume_each_lost(struct volume *v, bool remove, lost_visit_fn *visit, void *ctx,
+enum lost_action {
+	LOST_LIST,
+	LOST_REMOVE,        /* those whose nodes are all gone */
+	LOST_REMOVE_FORCED, /* also those that a running node cannot read, although its disk may come back */
+};
+
+/* Visits each such file, without listing the store. A removal deletes it first, which only a Scratch dataset allows: elsewhere
+ * that would also delete an older object from the store. If it keeps a file, it ends with -EBUSY. It always keeps what a node
+ * that is only away may bring back, and looks at no file while such a node has a log. 0, or -errno with a message. */
+MUST_CHECK int volume_each_lost(struct volume *v, enum lost_action action, lost_visit_fn *visit, void *ctx,
 				struct err *err);
 
 #endif

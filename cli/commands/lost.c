@@ -1,6 +1,7 @@
 /*
  * larder lost: lists, and can delete, the files of a writable dataset whose data no running node has.
  */
+#include <errno.h>
 #include <stdio.h>
 
 #include "cli/commands.h"
@@ -32,7 +33,8 @@ static int search(struct rpc_client *c, struct dataset_ref *ref, const struct co
 	name.namespace_ = ref->namespace_;
 	name.name = ref->name;
 	q.dataset = &name;
-	q.remove = o->force;
+	q.remove = o->discard;
+	q.force = o->force;
 	int r = rpc_stream_open(c, "/larder.v1.Node/Lost", &q.base, &larder__v1__lost_file__descriptor,
 				SEARCH_NS, false, &stream, err);
 	if (r)
@@ -55,10 +57,11 @@ int lost_command(const struct command *self, int argc, char **argv)
 
 	if (status < 0) /* --remove acts on the whole Dataset, so a part must not stand for it */
 		status = operand_resolve(&o.instance, &o.operand,
-					 OPERAND_NEEDED | OPERAND_WRITABLE | (o.force ? 0 : OPERAND_WHOLE));
+					 OPERAND_NEEDED | OPERAND_WRITABLE | (o.discard ? 0 : OPERAND_WHOLE));
 	if (status >= 0)
 		return status;
-	int r = dataset_ref_parse_name(o.operand, &ref, &err);
+	int r = o.force && !o.discard ? err_set(&err, -EINVAL, "--force needs --remove")
+				      : dataset_ref_parse_name(o.operand, &ref, &err);
 	if (r)
 		return command_fail(EXIT_USAGE, &err, r);
 	rpc_init();

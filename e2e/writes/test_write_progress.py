@@ -165,6 +165,18 @@ def test_readers_wait_for_a_node_until_it_is_declared_gone(make_cluster):
     assert (reader.mount / "lost").read_bytes() == b"2"
 
 
+def test_a_file_that_a_running_node_lacks_is_removed_only_by_force(make_cluster):
+    c = make_cluster(nodes=2, mode="Scratch")
+    reader, holder = c.nodes
+    save(reader.mount, {"kept": b"1"})
+    save(holder.mount, {"lost": b"2"})
+    for blob in blobs(holder):
+        blob.unlink()
+    assert "node n12 may still have them" in reader.cli("lost", "data", "--remove", check=1).stderr
+    assert reader.cli("lost", "data", "--remove", "--force", check=0).stdout == "removed lost\n"
+    assert files_of(reader.mount) == {"kept": b"1"}
+
+
 # docs/semantics.md#a-file-that-is-lost-does-not-take-the-last-checkpoint-with-it
 @pytest.mark.slow
 def test_later_checkpoints_are_committed_after_a_loss(make_cluster):

@@ -547,6 +547,32 @@ def test_written_data_follows_a_change_of_the_disk(instance, folder):
 
 
 @pytest.mark.long
+def test_the_files_of_an_absent_disk_are_removed_only_by_force(instance, folder):
+    scratch, new = SCRATCH + "  write: {mode: Scratch, replicas: 1}\n", folder / "new"
+    (instance.start(scratch).mount / "only").write_bytes(b"copy")
+    new.mkdir()
+
+    def restart(disk, renamed):
+        instance.down()
+        instance.log.close()
+        disk.rename(renamed)
+        instance.start(scratch, ["--disk", f"{new}:1Gi"], disk=None)
+    restart(instance.tier, folder / "absent")
+    assert instance.cli("lost", "data", check=0).stdout == "only\n"
+    assert "needs --remove" in instance.cli("lost", "data", "--force", check=2).stderr
+    refused = instance.cli("lost", "data", "--remove", check=1)
+    assert "add --force" in refused.stderr and not refused.stdout
+    restart(folder / "absent", instance.tier)
+    assert (instance.mount / "only").read_bytes() == b"copy"
+
+    wait_for("the move", lambda: not blobs(instance))
+    (instance.mount / "kept").touch()
+    restart(new / "larder", folder / "absent")
+    assert instance.cli("lost", "data", "--remove", "--force", check=0).stdout == "removed only\n"
+    assert os.listdir(instance.mount) == ["kept"]
+
+
+@pytest.mark.long
 def test_a_disk_that_was_absent_after_a_restore_keeps_its_orphans(instance, folder):
     scratch, new = SCRATCH + "  write: {mode: Scratch, replicas: 1}\n", folder / "new"
     instance.start(scratch).cli("master", "backup", folder / "backup", check=0)

@@ -555,6 +555,7 @@ struct absence replicas_absence(struct volume *v, const NsBlob *blob)
 		int64_t age_ns = 0;
 		if (strcmp(name, volume_node(v)) == 0 || member_named(members, name)) {
 			a.state = HOLDER_PRESENT;
+			(void)snprintf(a.node, sizeof a.node, "%s", name);
 		} else if (datasets_node_is_gone(v->all->config.datasets, name, &age_ns) != 1) {
 			a.state = HOLDER_AWAY;
 			(void)snprintf(a.node, sizeof a.node, "%s", name);

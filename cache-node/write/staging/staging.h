@@ -170,7 +170,7 @@ bool replicas_node_is_alone(struct volume *v);
 struct absence {
 	enum { HOLDER_PRESENT, HOLDERS_GONE, HOLDER_AWAY } state; /* away also if that is unknown */
 	int64_t gone_for_ns;                                      /* at least */
-	char node[NS_NAME_MAX + 1];                               /* the one that is away */
+	char node[NS_NAME_MAX + 1]; /* the one that is away, else a running one, or empty */
 };
 
 /* It may ask the masters. */

@@ -700,7 +700,7 @@ static struct absence find_absence(struct upload *u)
 	struct holder_search s = {.volume = u->volume};
 
 	if (!ids || blobs_locate(u->volume, ids, extents_blobs(e, ids), note_absence, &s) != 0)
-		s.found.state = HOLDER_AWAY;
+		s.found = (struct absence){.state = HOLDER_AWAY};
 	u->missing = (NsBlob){NS_INIT(blob), .lease = s.missing.lease, .sequence = s.missing.sequence};
 	return s.found;
 }
