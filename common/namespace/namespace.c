@@ -387,13 +387,19 @@ int namespace_restore(struct kv *kv, uint64_t dataset, int64_t now_ns)
 	return r;
 }
 
-int namespace_keep_last_restore(struct kv *kv, uint64_t dataset)
+static void find_last_restore(struct txn *t)
+{
+	load_totals(t);
+	ns_op_last_restore(t);
+}
+
+int namespace_keep_last_restore(struct kv *kv, uint64_t dataset, int64_t least_ns)
 {
 	struct txn t = {.view = kv_now(kv), .dataset = dataset};
 	const struct key k = last_restore_key(dataset);
 	uint8_t value[8];
-	int r = txn_run(&t, load_totals);
-	int64_t restored_ns = r ? 0 : t.totals->restored_ns;
+	int r = txn_run(&t, find_last_restore);
+	int64_t restored_ns = r ? 0 : MAX(t.reply.oldest_ns, least_ns);
 
 	txn_done(&t);
 	if (!restored_ns)

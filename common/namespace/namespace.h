@@ -46,8 +46,9 @@ MUST_CHECK int namespace_upgrade(struct kv *kv, uint64_t dataset, uint32_t from,
  * and cancels the pending changes except uploads of acknowledged data. Takes several transactions. 0 or -errno. */
 MUST_CHECK int namespace_restore(struct kv *kv, uint64_t dataset, int64_t now_ns);
 
-/* Before the first namespace_drop() in format 3: keeps the time of the last restore under the key 'R' and the id. 0 or -errno. */
-MUST_CHECK int namespace_keep_last_restore(struct kv *kv, uint64_t dataset);
+/* Keeps the time of the last restore, or @least_ns if that is later, under the key 'R' and the id. From format 3 on, that comes
+ * before the first namespace_drop(), and at each restore of a sealed namespace. 0 or -errno. */
+MUST_CHECK int namespace_keep_last_restore(struct kv *kv, uint64_t dataset, int64_t least_ns);
 /* Whether @request is the query that asks for that time, which the host answers also for a deleted dataset. */
 bool namespace_asks_last_restore(struct slice request);
 

@@ -96,7 +96,7 @@ static void run(uint32_t format, const uint8_t *data, size_t size)
 	CHECK(namespace_has_holder(kv_now(a), 1, "n1") >= 0);
 	CHECK(namespace_upgrade(a, 1, 1, NAMESPACE_FORMAT) != -ENOMEM &&
 	      namespace_restore(a, 1, now_ns) != -ENOMEM);
-	CHECK(namespace_keep_last_restore(a, 1) == 0);
+	CHECK(namespace_keep_last_restore(a, 1, 0) == 0);
 	CHECK(namespace_drop(a, 1, UINT32_MAX) == 0);
 	namespace_usage(kv_now(a), 1, &usage);
 	CHECK(!usage.files && !usage.pending_changes);

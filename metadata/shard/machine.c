@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "common/base/bytes.h"
+#include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/namespace/unused.h"
 #include "metadata/shard/snapshot.h"
@@ -65,15 +66,20 @@ uint64_t shard_sealed_by_key(struct slice key)
 	return key.len == MARK_BYTES && *bytes == MARK_SEALED ? __builtin_bswap64(get_le64(bytes + 1)) : 0;
 }
 
-uint64_t shard_next_namespace(const struct shard_state *s, uint64_t after)
+static uint64_t next_marked(const struct shard_state *s, enum mark mark, uint64_t after)
 {
 	uint8_t from[MARK_BYTES];
 	struct kv_record found;
 
-	if (kv_next_within(kv_now(s->kv), mark_key(MARK_HAS_RECORDS, after, from), 1, true, &found) != 0)
+	if (kv_next_within(kv_now(s->kv), mark_key(mark, after, from), 1, true, &found) != 0)
 		return 0;
 	const uint8_t *key = found.key.p;
 	return found.key.len == MARK_BYTES ? __builtin_bswap64(get_le64(key + 1)) : 0;
+}
+
+uint64_t shard_next_namespace(const struct shard_state *s, uint64_t after)
+{
+	return next_marked(s, MARK_HAS_RECORDS, after);
 }
 
 /* ---- entries ---- */
@@ -127,7 +133,7 @@ static int drop(struct shard_state *s, uint64_t id)
 	int r = set_mark(s, MARK_SEALED, id, true);
 
 	if (!r && ns_format_has(s->format, NS_RESTORE_CHECKS))
-		r = namespace_keep_last_restore(s->kv, id);
+		r = namespace_keep_last_restore(s->kv, id, 0);
 	if (!r)
 		r = namespace_drop(s->kv, id, DROP_RECORDS);
 	return r ? MIN(r, 0) : set_mark(s, MARK_HAS_RECORDS, id, false);
@@ -153,9 +159,13 @@ int shard_restore(struct shard_state *s, int64_t now_ns)
 {
 	int r = raise_format(s, SHARD_FORMAT);
 
-	s->time_ns = MAX(s->time_ns, now_ns);
+	/* Nodes tell restores apart by their times, which must differ even if this clock is behind the backup's. */
+	s->time_ns = now_ns > s->time_ns ? now_ns : s->time_ns + now_ns % NS_PER_S;
 	for (uint64_t id = 0; !r && (id = shard_next_namespace(s, id)) != 0;)
 		r = has_mark(s, MARK_SEALED, id) ? 0 : namespace_restore(s->kv, id, s->time_ns);
+	/* The restore of an older backup may have brought a deleted namespace back, and nodes may have written to it. */
+	for (uint64_t id = 0; !r && (id = next_marked(s, MARK_SEALED, id)) != 0;)
+		r = namespace_keep_last_restore(s->kv, id, s->time_ns);
 	return r ? r : kv_error(kv_now(s->kv));
 }
 

@@ -51,7 +51,7 @@ void shard_entry_head(uint32_t format, enum shard_command command, uint64_t id, 
 /* Makes an unused namespace SHARD_OPEN, outside the log. 0 or -errno. */
 MUST_CHECK int shard_open_namespace(struct shard_state *s, uint64_t id);
 
-/* Prepares the open namespaces of a state from a backup, as namespace_restore() says, and raises its format. 0 or -errno. */
+/* Raises the format of a state from a backup, and prepares its open and sealed namespaces for the restore. 0 or -errno. */
 MUST_CHECK int shard_restore(struct shard_state *s, int64_t now_ns);
 
 /* Forgets the read leases. Their successor first waits until all nodes have dropped theirs. */

@@ -1,5 +1,5 @@
 /*
- * The raise of a group of format 1 with many pending files. LARDER_RAISED_FILES sets their number; the test prints what it cost.
+ * Raises and restores of a whole group. LARDER_RAISED_FILES sets the number of pending files in the raise, which prints its cost.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "common/base/mem.h"
 #include "common/namespace/extents.h"
 #include "common/namespace/messages.h"
 #include "metadata/shard/machine.h"
@@ -108,9 +109,44 @@ static void one_entry_raises_all_pending_files_in_memory(void **state)
 	(void)shard_machine.free(s);
 }
 
+/* What nodes are told after a backup of the time NS_SECOND is restored, and its sealed namespace is dropped. */
+static int64_t last_restore_of_sealed(int64_t now_ns)
+{
+	const uint8_t request[] = {1u << 3, NS_OP(LAST_RESTORE)};
+	uint8_t entry[SHARD_ENTRY_HEAD];
+	struct namespace_reply answer = {};
+	struct shard_state *s = nullptr;
+
+	assert_int_equal(shard_state_new(nullptr, &s), 0);
+	assert_int_equal(shard_open_namespace(s, ID), 0);
+	assert_int_equal(shard_restore(s, 1), 0);
+	shard_entry_head(s->format, SHARD_SEAL, ID, NS_SECOND, entry);
+	apply(s, entry, sizeof entry);
+
+	assert_int_equal(shard_restore(s, now_ns), 0);
+	shard_entry_head(s->format, SHARD_DROP, ID, 0, entry);
+	apply(s, entry, sizeof entry);
+	assert_int_equal(namespace_query(shard_records(s), s->format, ID, now_ns,
+					 (struct slice){request, sizeof request}, &answer),
+			 0);
+	CLEANUP(ns_reply_free) NsReply *reply = larder__ns__reply__unpack(nullptr, answer.len, answer.bytes);
+	(void)mem_free(answer.bytes);
+	(void)shard_machine.free(s);
+	return reply->oldest_ns;
+}
+
+static void each_restore_of_a_deleted_namespace_has_its_own_time(void **state)
+{
+	assert_int_equal(last_restore_of_sealed(5 * NS_SECOND), 5 * NS_SECOND);
+	assert_true(last_restore_of_sealed(100) >= NS_SECOND);
+	assert_int_not_equal(last_restore_of_sealed(100), last_restore_of_sealed(200));
+}
+
 int main(void)
 {
-	const struct CMUnitTest tests[] = {cmocka_unit_test(one_entry_raises_all_pending_files_in_memory)};
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(one_entry_raises_all_pending_files_in_memory),
+		cmocka_unit_test(each_restore_of_a_deleted_namespace_has_its_own_time)};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
