@@ -294,7 +294,9 @@ static void on_end(struct peer_receiver *r, uint64_t number, struct peer_call *c
 				 : 0;
 	r->answered = true;
 	list_remove(&call->link);
-	uint8_t result = bytes[0] == PEER_DENIED ? bytes[0] : MIN(bytes[0], (uint8_t)PEER_FAILED);
+	uint8_t result = bytes[0] == PEER_DENIED || bytes[0] == PEER_UNREADABLE
+				 ? bytes[0]
+				 : MIN(bytes[0], (uint8_t)PEER_FAILED);
 	call->done(call, redirects ? PEER_REDIRECT : result);
 }
 

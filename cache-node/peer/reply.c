@@ -67,7 +67,11 @@ static void close_object(struct reply *r)
 
 static void reply_free(struct reply *r)
 {
-	span_end(r->trace, r->result == PEER_FAILED ? -EIO : r->result == PEER_DENIED ? -EACCES : 0, NULL);
+	span_end(r->trace,
+		 r->result == PEER_FAILED || r->result == PEER_UNREADABLE ? -EIO
+		 : r->result == PEER_DENIED                               ? -EACCES
+									  : 0,
+		 NULL);
 	close_object(r);
 	(void)peer_chunk_free(r->chunk);
 	(void)mem_free(r);

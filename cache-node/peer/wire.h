@@ -83,7 +83,8 @@ enum peer_result {
 	PEER_UNREACHABLE, /* never sent: there is no connection */
 	PEER_REDIRECT,    /* ask the node whose id follows, with PEER_READ_COPY */
 	PEER_RDMA_FAILED, /* writes to the offered buffers may still arrive; ask for the rest without an offer */
-	PEER_DENIED /* a read: the store denied the node's request. Older readers take it for PEER_FAILED */
+	PEER_DENIED, /* a read: the store denied the node's request. Older readers take it for PEER_FAILED */
+	PEER_UNREADABLE /* a blob read: the holder's disk gave an error. Older readers do the same */
 };
 
 /* PEER_USAGE and PEER_PROBE have only the kind, and PEER_QUERY and PEER_DISCARD only the query. */

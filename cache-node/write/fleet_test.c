@@ -428,6 +428,34 @@ static void remove_lost_files_of_silent_nodes(void)
 	require_reads(survivor, "here", "h");
 }
 
+static int note_directory(void *found, const char *path, UNUSED uint64_t size, UNUSED bool removed)
+{
+	*(bool *)found |= strcmp(path, "d/.") == 0;
+	return 0;
+}
+
+/* The masters know of no log, as when its nodes have come back without their disks. */
+static void remove_the_log_of_a_node_that_is_not_gone(void)
+{
+	const unsigned survivor = NODES - 1;
+	bool is_removed = false;
+
+	start_single_copies();
+	save(enter(survivor), "here", "h");
+	world_use_delegations();
+	must(make_directory(enter(1), "d"));
+	for (unsigned i = 0; i < 12; i++)
+		save(enter(1), text_of("d/%u", i).s, "t");
+	for (unsigned i = 0; i < survivor; i++)
+		lose_node(i);
+	fiber_sleep(STORED_NS);
+	world.nodes[1].gone_ns = 0;
+	int r = volume_each_lost(enter(survivor), LOST_REMOVE, note_directory, &is_removed, NULL);
+	require(r == -EBUSY && !is_removed, "a log that may come back was given up, with result %d", r);
+	(void)!volume_each_lost(enter(survivor), LOST_REMOVE_FORCED, note_directory, &is_removed, NULL);
+	require(is_removed, "the log cannot be given up");
+}
+
 static void *pause_the_search_and_drain(UNUSED void *unused)
 {
 	fiber_sleep(NS_PER_S / 2);
@@ -460,6 +488,7 @@ static void remove_lost_files_during_a_drain(void)
 static void only_files_that_cannot_return_are_removed(void **state)
 {
 	run_some_schedules(remove_lost_files_of_silent_nodes, 4);
+	run_some_schedules(remove_the_log_of_a_node_that_is_not_gone, 2);
 	run_some_schedules(remove_lost_files_during_a_drain, 2);
 }
 

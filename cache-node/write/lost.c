@@ -28,7 +28,7 @@ static bool is_in_lost_log(const struct search *s, const NsInode *n)
 	return false;
 }
 
-/* For the first blob of @c that no running node has: -EHOSTDOWN if a node with it is away, or else -ENODATA. */
+/* For the first blob of @c that no running node can read: -EHOSTDOWN if a node with it is away, or else -ENODATA. */
 static int probe(struct content *c, struct blob_id *ret_blob)
 {
 	int r = 0;
@@ -37,6 +37,8 @@ static int probe(struct content *c, struct blob_id *ret_blob)
 		const struct extent *x = &c->extents.items[i];
 		*ret_blob = x->blob;
 		if (x->blob.lease && (!i || blob_id_compare(&x->blob, &x[-1].blob) != 0))
+			r = replicas_probe_readable(c->volume, x);
+		if (r == -EREMOTE)
 			r = spilled_or_staged_probe(c->volume, x);
 	}
 	return r;
@@ -126,6 +128,12 @@ static int check_delegations(struct search *s)
 			(void)snprintf(s->away, sizeof s->away, "%s", away);
 			continue;
 		}
+		/* A running node leaves d->logs if it cannot find its log. */
+		if (s->remove && !s->force &&
+		    datasets_node_is_gone(s->volume->all->config.datasets, d->node, &(int64_t){0}) != 1) {
+			(void)snprintf(s->unreadable, sizeof s->unreadable, "%s", d->node);
+			continue;
+		}
 		if (s->remove)
 			r = volume_send(
 				s->volume, NULL,
@@ -157,7 +165,7 @@ int volume_each_lost(struct volume *v, enum lost_action action, lost_visit_fn *v
 	s.poll = poll;
 	if (!r)
 		r = check_delegations(&s);
-	if (!r && !*s.away) /* the search would wait for those logs */
+	if (!r && !*s.away && !*s.unreadable) /* the search would wait for those logs */
 		r = mirror_each_file(v, NS_ROOT, check_file, &s);
 
 	if (!r && *s.away)
@@ -169,8 +177,8 @@ int volume_each_lost(struct volume *v, enum lost_action action, lost_visit_fn *v
 	if (!r && *s.unreadable)
 		return err_set(
 			err, -EBUSY,
-			"not all files were removed, because node %s may still have them on a disk that is missing or failing. "
-			"Bring that disk back, or add --force to give them up",
+			"not all files were removed, because node %s cannot read their data but is not gone. If it has a "
+			"missing or failing disk that can come back, repair that. Otherwise add --force",
 			s.unreadable);
 	if (r == -EHOSTUNREACH)
 		return err_set(err, -EAGAIN, "a node that has written data does not respond; try again");

@@ -141,7 +141,7 @@ def test_lost_files_are_reported_listed_and_removed(cluster, space):
                     "LarderWrittenDataLost")
     assert_reported(cluster, Space(cluster, "default"), "n3", "DrainWaiting", f"the drain of n3 waits for {space.name}/tmp",
                     r"operator_nodes_drain_waiting\{.*\} 1", "LarderDrainWaiting")
-    assert "node n3 may still have them" in cluster.kubectl("larder", "lost", f"{space.name}/tmp", "--remove", check=False)
+    assert "node n3 cannot read their data" in cluster.kubectl("larder", "lost", f"{space.name}/tmp", "--remove", check=False)
     assert cluster.kubectl("larder", "lost", f"{space.name}/tmp", "--remove", "--force") == "removed d/lost\n"
     cluster.home.reason("cachenode/n3", "Drained", "Drained")
     space.reason("dataset/tmp", "Degraded", "Healthy")

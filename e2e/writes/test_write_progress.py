@@ -165,14 +165,21 @@ def test_readers_wait_for_a_node_until_it_is_declared_gone(make_cluster):
     assert (reader.mount / "lost").read_bytes() == b"2"
 
 
-def test_a_file_that_a_running_node_lacks_is_removed_only_by_force(make_cluster):
-    c = make_cluster(nodes=2, mode="Scratch")
+@pytest.mark.long
+@pytest.mark.parametrize("disk", ["empty", "failing"])
+def test_a_file_that_a_running_node_cannot_read_is_removed_only_by_force(make_cluster, disk):
+    c = make_cluster(nodes=2, mode="Scratch", disks=True)
     reader, holder = c.nodes
     save(reader.mount, {"kept": b"1"})
     save(holder.mount, {"lost": b"2"})
-    for blob in blobs(holder):
-        blob.unlink()
-    assert "node n12 may still have them" in reader.cli("lost", "data", "--remove", check=1).stderr
+    if disk == "failing":
+        power.shut_down(holder.tier)
+    else:
+        for blob in blobs(holder):
+            blob.unlink()
+    for node in c.nodes:
+        assert node.cli("lost", "data", check=0).stdout == "lost\n"
+        assert "node n12 cannot read their data" in node.cli("lost", "data", "--remove", check=1).stderr
     assert reader.cli("lost", "data", "--remove", "--force", check=0).stdout == "removed lost\n"
     assert files_of(reader.mount) == {"kept": b"1"}
 

@@ -455,7 +455,9 @@ static enum peer_result read_local(struct volume *v, const struct extent *x, uin
 		return r ? PEER_MISS : PEER_OK;
 	(void)volume_fail(v, "cannot read staged data", err_text(r));
 	repair_note_damage(v, x->blob);
-	return r == -ERR_CORRUPT ? PEER_MISS : PEER_FAILED;
+	if (r == -EMFILE || r == -ENFILE || r == -ENOMEM)
+		return PEER_FAILED;
+	return r == -ERR_CORRUPT ? PEER_MISS : PEER_UNREADABLE;
 }
 
 /* A copy that its sender needs takes the room of second copies, and gets a moment for that. */
@@ -602,9 +604,10 @@ static int confirm_missing(struct volume *v, struct blob_id id, const NsBlob *as
 	return is_same ? -ENODATA : -EHOSTUNREACH;
 }
 
-/* -EHOSTUNREACH: a holder that counts as live did not answer, or the holders have just changed. */
+/* -EHOSTUNREACH: a holder that counts as live did not answer, or the holders have just changed. An error of a holder's disk
+ * counts as no answer, or with @errors_are_final as a missing copy. */
 static int read_from_holders(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
-			     const struct extent *whole, uint8_t *buffer)
+			     const struct extent *whole, uint8_t *buffer, bool errors_are_final)
 {
 	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -628,7 +631,7 @@ static int read_from_holders(struct volume *v, _Atomic uint64_t *holder, const s
 		}
 		if (is_self)
 			repair_note_damage(v, x->blob);
-		if (result != PEER_MISS)
+		if (result != PEER_MISS && (result != PEER_UNREADABLE || !errors_are_final))
 			r = -EHOSTUNREACH;
 		int64_t age_ns;
 		if (r == -ENODATA && !is_self && !node &&
@@ -638,7 +641,7 @@ static int read_from_holders(struct volume *v, _Atomic uint64_t *holder, const s
 	return r == -ENODATA ? confirm_missing(v, x->blob, reply->blobs[0]) : r;
 }
 
-int replicas_probe(struct volume *v, const struct extent *x)
+static int probe_holders(struct volume *v, const struct extent *x, bool errors_are_final)
 {
 	const struct extent first = {.length = 1, .blob = x->blob, .blob_offset = x->blob_offset};
 	_Atomic uint64_t holder = 0;
@@ -646,7 +649,17 @@ int replicas_probe(struct volume *v, const struct extent *x)
 
 	return read_local(v, &first, &byte, NULL) == PEER_OK
 		       ? 0
-		       : read_from_holders(v, &holder, &first, &first, &byte);
+		       : read_from_holders(v, &holder, &first, &first, &byte, errors_are_final);
+}
+
+int replicas_probe(struct volume *v, const struct extent *x)
+{
+	return probe_holders(v, x, false);
+}
+
+int replicas_probe_readable(struct volume *v, const struct extent *x)
+{
+	return probe_holders(v, x, true);
 }
 
 uint64_t replicas_find_maker(struct volume *v, const NsInode *n)
@@ -671,7 +684,7 @@ int replicas_probe_evictable(struct volume *v, _Atomic uint64_t *holder, const s
 	if (read_local(v, &first, into, NULL) == PEER_OK ||
 	    read_from_last_holder(v, holder, &first, &first, into))
 		return 0;
-	while ((r = read_from_holders(v, holder, &first, &first, into)) == -EHOSTUNREACH &&
+	while ((r = read_from_holders(v, holder, &first, &first, into, false)) == -EHOSTUNREACH &&
 	       wait_next(&w) == 0)
 		;
 	return r;
@@ -685,7 +698,7 @@ int replicas_read(struct volume *v, _Atomic uint64_t *holder, const struct exten
 	if (read_local(v, x, buffer, NULL) == PEER_OK || read_from_last_holder(v, holder, x, whole, buffer))
 		return 0;
 	for (;;) {
-		int r = read_from_holders(v, holder, x, whole, buffer);
+		int r = read_from_holders(v, holder, x, whole, buffer, false);
 
 		/* Even "no copy" can be wrong for a moment, while the blob moves or a node joins. */
 		int64_t patience_ns = r == -EHOSTUNREACH ? STALL_TIMEOUT_NS : NS_PER_S;

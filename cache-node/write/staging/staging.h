@@ -184,6 +184,8 @@ MUST_CHECK int replicas_read(struct volume *v, _Atomic uint64_t *holder, const s
 			     const struct extent *whole, uint8_t *buffer);
 /* The same for one byte of @x, without retrying. */
 MUST_CHECK int replicas_probe(struct volume *v, const struct extent *x);
+/* The same, but a holder that reports an error of its disk counts as lacking the blob. */
+MUST_CHECK int replicas_probe_readable(struct volume *v, const struct extent *x);
 enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, uint8_t *out,
 				uint32_t *checksums);
 const Larder__V1__ClusterNode *member_named(const struct peer_members *members, const char *name);
