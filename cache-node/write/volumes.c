@@ -109,15 +109,6 @@ static int add_volume(struct volumes *all, struct node_dataset **d, struct names
 	return 0;
 }
 
-static struct volume *find_volume(struct volumes *all, uint64_t id)
-{
-	ASSERT_LOCKED(&all->lock);
-	list_for_each (l, &all->list)
-		if (LIST_ENTRY(l, struct volume, link)->channel->dataset == id)
-			return LIST_ENTRY(l, struct volume, link);
-	return NULL;
-}
-
 static int get_named(struct volumes *all, const char *name, struct volume **ret, struct err *err)
 {
 	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(all->config.datasets, name);
@@ -128,10 +119,10 @@ static int get_named(struct volumes *all, const char *name, struct volume **ret,
 	int64_t until_ns = clock_mono_ns() + STALL_TIMEOUT_NS;
 	LOCK_GUARD(&all->lock);
 	for (const struct volume *old;
-	     (old = find_volume(all, channel->dataset)) && old->stopping && clock_mono_ns() < until_ns;)
+	     (old = volumes_find(all, channel->dataset)) && old->stopping && clock_mono_ns() < until_ns;)
 		clock_cond_wait_until(&all->closed, &all->lock, until_ns);
-	int r = find_volume(all, channel->dataset) ? 0 : add_volume(all, &d, channel);
-	struct volume *v = r ? NULL : find_volume(all, channel->dataset);
+	int r = volumes_find(all, channel->dataset) ? 0 : add_volume(all, &d, channel);
+	struct volume *v = r ? NULL : volumes_find(all, channel->dataset);
 	if (!v || v->stopping)
 		return err_set(err, r ? r : -EAGAIN, "cannot open the staging directory of %s: %s", name,
 			       err_text(r ? r : -EAGAIN));
@@ -281,8 +272,7 @@ static bool is_open(struct volumes *all, const char *name)
 	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(all->config.datasets, name);
 	const struct namespace_channel *channel = d ? node_dataset_channel(d) : NULL;
 
-	LOCK_GUARD(&all->lock);
-	return channel && find_volume(all, channel->dataset);
+	return channel && volumes_has_open(all, channel->dataset);
 }
 
 /* Each open volume has a directory, which is therefore no reason to keep it. */
@@ -437,14 +427,15 @@ static bool is_deleted(void *ctx, uint64_t id, int64_t *ret_restored_ns)
 	struct namespace_usage usage;
 	struct err err = {0};
 
-	(void)pthread_mutex_lock(&all->lock);
-	bool running = find_volume(all, id) != NULL;
-	(void)pthread_mutex_unlock(&all->lock);
-	if (running || namespace_get_usage(&channel.base, PRUNE_CALL_MS, &usage, &err) != -ENOENT)
+	if (volumes_has_open(all, id) ||
+	    namespace_get_usage(&channel.base, PRUNE_CALL_MS, &usage, &err) != -ENOENT)
 		return false;
 	int r = ns_call(&channel.base, &(NsRequest){NS_REQUEST(LAST_RESTORE)}, PRUNE_CALL_MS, &reply, &err);
 
 	*ret_restored_ns = r ? 0 : reply->oldest_ns;
+	if (*ret_restored_ns && write_log_is_left(all, id, *ret_restored_ns) &&
+	    write_log_salvage(all, id, true) != 0)
+		return false;
 	return !r || r == -ENOENT || r == -EOPNOTSUPP; /* older formats do not keep that time */
 }
 

@@ -132,21 +132,82 @@ def test_missing_ranges_are_reported_and_holes_are_not_written(instance, origin,
         piped.kill()
 
 
-@pytest.mark.long
-def test_a_backup_from_before_the_first_mount_leaves_orphans(folder):
+@pytest.fixture
+def cluster(folder):
+    """It has no nodes yet, so nothing has used its Dataset."""
     with contextlib.ExitStack() as stack:
-        c = Cluster(folder, stack, nodes=0, mode="Scratch")
+        c = Cluster(folder, stack, nodes=0, disks=True, mode="Scratch")
         wait_for("the Dataset", lambda: "dataset told" in (folder / "operator.log").read_text())
-        c.group.run("backup", folder / "backup")
-        node = c.add_node(c.document)
-        (node.mount / "late").write_bytes(b"only copy")
-        node.down()
-        c.restore_masters(folder / "backup")
-        c.start(node)
-        wait_for("the collection", lambda: not blobs(node))
-        orphan, = pending(node)
-        assert node.cli("pending", "--orphan", orphan, "--save", "-", check=0).stdout == "only copy"
-        (node.mount / "next").write_bytes(b"new")
-        assert os.listdir(node.mount) == ["next"]
-        c.group.run("backup", folder / "second")
-        subprocess.run([build_dir() / "bin/larder", "master", "verify", folder / "second"], check=True)
+        yield c
+
+
+def change_other(folder, document):
+    """Declares the Dataset `other`, or deletes it."""
+    event = f"dataset {'told' if document else 'deleted'} namespace=default name=other"
+    before = (folder / "operator.log").read_text().count(event)
+    if document:
+        (folder / "draft").write_text(document)
+        (folder / "draft").rename(folder / "files/other.yaml")
+    else:
+        (folder / "files/other.yaml").unlink()
+    wait_for(event, lambda: (folder / "operator.log").read_text().count(event) > before, 60)
+
+
+def saved(node):
+    return {node.cli("pending", "--orphan", orphan, "--save", "-", check=0).stdout for orphan in pending(node)}
+
+
+@pytest.mark.long
+def test_a_backup_from_before_the_first_mount_leaves_orphans(cluster, folder):
+    cluster.group.run("backup", folder / "backup")
+    node = cluster.add_node(cluster.document)
+    (node.mount / "late").write_bytes(b"only copy")
+    node.down()
+    cluster.restore_masters(folder / "backup")
+    cluster.start(node)
+    wait_for("the collection", lambda: not blobs(node))
+    assert saved(node) == {"only copy"}
+    (node.mount / "next").write_bytes(b"new")
+    assert os.listdir(node.mount) == ["next"]
+    cluster.group.run("backup", folder / "second")
+    subprocess.run([build_dir() / "bin/larder", "master", "verify", folder / "second"], check=True)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("in_backup", ["unknown", "deleted", "deleted afterwards"])
+def test_the_orphans_of_a_dataset_that_is_gone_survive_a_power_cut(cluster, folder, in_backup):
+    other, backup = cluster.dataset().replace("name: data", "name: other"), folder / "backup"
+    if in_backup == "unknown":
+        cluster.group.run("backup", backup)
+    change_other(folder, other)
+    if in_backup != "unknown":
+        cluster.group.run("backup", backup)
+    if in_backup == "deleted":
+        change_other(folder, None)
+        cluster.group.run("backup", folder / "without")
+        cluster.restore_masters(backup)
+        change_other(folder, other)
+        backup = folder / "without"
+
+    node, contents = cluster.add_node(other), {f"file {i}" for i in range(30)}
+    cluster.origin.fault(match="PUT ", status=503)
+    for content in contents:
+        with open(node.mount / content, "w") as f:
+            f.write(content)
+            f.flush()
+            os.fsync(f.fileno())
+    cluster.crash(node)
+    cluster.restore_masters(backup)
+    if in_backup == "deleted afterwards":
+        change_other(folder, None)
+    node.own_document = None
+    cluster.start(node)
+
+    if in_backup != "unknown":
+        wait_for("the pruning", lambda: not blobs(node) and not list(node.tier.glob("larder/staging/*/log-*")))
+    wait_for("the orphans", lambda: pending(node))
+    assert saved(node) == contents
+    node.cli("pending", "--orphan", next(iter(pending(node))), "--discard", check=0)
+    node.kill_worker()
+    wait_for("the orphans of the next worker", lambda: node.cli("pending").stdout)
+    assert len(saved(node) & contents) == len(contents) - 1

@@ -52,6 +52,21 @@ void base_drain(struct volume *v)
 		blocking_pool_done(pools[i]);
 }
 
+struct volume *volumes_find(struct volumes *all, uint64_t id)
+{
+	ASSERT_LOCKED(&all->lock);
+	list_for_each (l, &all->list)
+		if (LIST_ENTRY(l, struct volume, link)->channel->dataset == id)
+			return LIST_ENTRY(l, struct volume, link);
+	return NULL;
+}
+
+bool volumes_has_open(struct volumes *all, uint64_t id)
+{
+	LOCK_GUARD(&all->lock);
+	return volumes_find(all, id) != NULL;
+}
+
 uint64_t random_id(void)
 {
 	uint64_t id = 0;

@@ -100,6 +100,7 @@ struct volumes {
 	struct id_set woken;        /* as in the last HeartbeatReply, like the next */
 	uint32_t unwatched_groups;
 	struct share_table *shares; /* owned; NULL until volumes_share_space() has run */
+	struct id_set salvaged;     /* datasets without a volume whose logged blobs have their files */
 	struct id_set reported;     /* see volumes_report_on() */
 	uint32_t refreshed;         /* a hash of the ids whose status was last fetched, */
 	int64_t refreshed_ns;       /* and when; 0 unless all were available */
@@ -169,6 +170,9 @@ void base_drain(struct volume *v);
 int volume_fail(struct volume *v, const char *message, const char *cause);
 /* The name of this node; NULL until it has a certificate. */
 const char *volume_node(const struct volume *v);
+/* The open volume of a dataset, or NULL, under all->lock; whether there is one, without. It may be stopping. */
+struct volume *volumes_find(struct volumes *all, uint64_t id);
+bool volumes_has_open(struct volumes *all, uint64_t id);
 uint64_t random_id(void); /* not 0 */
 
 /* Adds to a set that is being built (0 or -ENOMEM); sorts it and drops duplicates; searches it. */

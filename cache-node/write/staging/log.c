@@ -57,6 +57,14 @@ static struct segment_name name_of(uint64_t generation)
 	return n;
 }
 
+static bool parse_name(const char *name, uint64_t *ret_generation)
+{
+	const char *number = text_after(name, STAGING_LOG_PREFIX);
+
+	*ret_generation = number ? strtoull(number, NULL, 16) : 0;
+	return number && strcmp(name, name_of(*ret_generation).text) == 0;
+}
+
 static uint64_t end_of_segments(const struct write_log *l)
 {
 	return (l->first + l->count) * LOG_SEGMENT_BYTES;
@@ -236,20 +244,30 @@ int write_log_decode(struct slice bytes, log_visit_fn *visit, void *ctx)
 	return r;
 }
 
-static int read_segment(struct volume *v, const struct segment *s, log_visit_fn *visit, void *ctx)
+/* If the segment is lost, it visits NULL, and *@ret_loss says why. */
+static int read_segment_in(int dir_fd, uint64_t generation, log_visit_fn *visit, void *ctx, int *ret_loss)
 {
 	CLEANUP(free_str) char *bytes = NULL;
 	struct slice record;
 	size_t len = 0;
-	int r = fd_read_file(v->records_fd, name_of(s->generation).text, LOG_SEGMENT_BYTES, &bytes, &len);
+	int r = fd_read_file(dir_fd, name_of(generation).text, LOG_SEGMENT_BYTES, &bytes, &len);
 
-	if (r == -EIO || r == -EFBIG || r == -ENOENT || r == -EUCLEAN) {
-		(void)volume_fail(v, "cannot read the log of staged data", err_text(r));
+	*ret_loss = r == -EIO || r == -EFBIG || r == -ENOENT || r == -EUCLEAN ? r : 0;
+	if (*ret_loss)
 		return visit(ctx, NULL, (struct slice){0});
-	}
 	for (size_t offset = 0;
-	     !r && log_next_record(s->generation, (struct slice){bytes, len}, &offset, &record);)
+	     !r && log_next_record(generation, (struct slice){bytes, len}, &offset, &record);)
 		r = write_log_decode(record, visit, ctx);
+	return r;
+}
+
+static int read_segment(struct volume *v, const struct segment *s, log_visit_fn *visit, void *ctx)
+{
+	int loss;
+	int r = read_segment_in(v->records_fd, s->generation, visit, ctx, &loss);
+
+	if (loss)
+		(void)volume_fail(v, "cannot read the log of staged data", err_text(loss));
 	return r;
 }
 
@@ -263,19 +281,24 @@ int write_log_each(struct volume *v, const struct log_pin *from, log_visit_fn *v
 	return r;
 }
 
-static int put_blob(struct volume *v, const NsLogRecord *record, bool replaces)
+static int write_blob_file(struct staging *s, const NsLogRecord *record, bool replaces)
 {
-	if (!record || !record->blob) /* repair and scrubbing find the blobs of an unreadable segment */
-		return 0;
 	const struct blob_id id = {record->blob->lease, record->blob->sequence};
 	struct blob_label label;
 
 	label.len = record->label.len <= BLOB_LABEL_MAX ? (uint32_t)record->label.len : 0;
 	if (label.len)
 		memcpy(label.bytes, record->label.data, label.len);
-	int r = blob_put(volume_blobs(v), id, record->data.data, record->blob->size, &label, replaces);
+	return blob_put(s, id, record->data.data, record->blob->size, &label, replaces);
+}
 
-	collect_watch(v, id);
+static int put_blob(struct volume *v, const NsLogRecord *record, bool replaces)
+{
+	if (!record || !record->blob) /* repair and scrubbing find the blobs of an unreadable segment */
+		return 0;
+	int r = write_blob_file(volume_blobs(v), record, replaces);
+
+	collect_watch(v, (struct blob_id){record->blob->lease, record->blob->sequence});
 	job_request(v, JOB_COLLECT);
 	return r;
 }
@@ -295,6 +318,21 @@ static int restore_blob(void *volume, const NsLogRecord *record, UNUSED struct s
 static int rewrite_blob(void *volume, const NsLogRecord *record, UNUSED struct slice bytes)
 {
 	return put_blob(volume, record, true);
+}
+
+static int unpack_blob(void *staging, const NsLogRecord *record, UNUSED struct slice bytes)
+{
+	return record && record->blob ? write_blob_file(staging, record, false) : 0;
+}
+
+int write_log_unpack_segment(void *staging, const char *name)
+{
+	const struct staging *s = staging;
+	uint64_t generation;
+
+	return parse_name(name, &generation)
+		       ? read_segment_in(s->dir_fd, generation, unpack_blob, staging, &(int){0})
+		       : 0;
 }
 
 /* ---- checkpoints ---- */
@@ -406,10 +444,9 @@ int write_log_make_spares(struct volume *v)
 static int adopt_segment(void *volume, const char *name)
 {
 	struct volume *v = volume;
-	const char *number = text_after(name, STAGING_LOG_PREFIX);
-	const struct segment s = {.generation = number ? strtoull(number, NULL, 16) : 0, .is_suspect = true};
+	struct segment s = {.is_suspect = true};
 
-	if (!number || strcmp(name, name_of(s.generation).text) != 0)
+	if (!parse_name(name, &s.generation))
 		return 0;
 	CLEANUP(fd_close) int fd = openat(v->records_fd, name, O_RDONLY | O_CLOEXEC);
 	int r = fd < 0 || fdatasync(fd) != 0 ? -errno : read_segment(v, &s, restore_blob, v);

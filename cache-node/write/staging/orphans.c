@@ -105,13 +105,15 @@ struct orphan_blob {
 	struct blob_id id;
 	uint64_t bytes;
 	int64_t written_ns;
-	int dir_fd; /* one of search.fds */
+	int dir_fd;         /* one of search.fds */
+	uint64_t staged_by; /* the dataset, if that is its staging directory; else 0 */
 };
 
 struct search {
 	struct volumes *all;
 	int parent_fd, dir_fd;
 	bool in_staging;
+	uint64_t staged_by;        /* for the blobs in dir_fd */
 	const char *dataset;       /* not NULL: only the directories that have this label */
 	struct orphan_blob *blobs; /* owned, as the next; sorted in the end */
 	int *fds;
@@ -143,7 +145,7 @@ static int add_blob(void *search, const char *name)
 		s->capacity = 2 * s->capacity + 64;
 	}
 	s->blobs[s->count++] = (struct orphan_blob){id, (uint64_t)MAX(st.st_size - BLOB_DATA_OFFSET, 0),
-						    st.st_mtim.tv_sec * NS_PER_S, s->dir_fd};
+						    st.st_mtim.tv_sec * NS_PER_S, s->dir_fd, s->staged_by};
 	return 0;
 }
 
@@ -161,10 +163,9 @@ static void note_owner(void *search, struct node_dataset *d)
 }
 
 /* Until this node has heard of all datasets, any directory may have an owner. */
-static bool may_have_owner(struct volumes *all, const char *name)
+static bool may_have_owner(struct volumes *all, uint64_t id)
 {
-	struct owner_search s = {.id = strtoull(name, NULL, 16),
-				 .found = !datasets_caught_up(all->config.datasets)};
+	struct owner_search s = {.id = id, .found = !datasets_caught_up(all->config.datasets)};
 
 	datasets_each(all->config.datasets, note_owner, &s);
 	return s.found;
@@ -192,7 +193,8 @@ static int add_directory(void *search, const char *name)
 {
 	struct search *s = search;
 
-	if (s->in_staging && may_have_owner(s->all, name))
+	s->staged_by = s->in_staging ? strtoull(name, NULL, 16) : 0;
+	if (s->in_staging && may_have_owner(s->all, s->staged_by))
 		return 0;
 	int *fds = mem_resize(s->fds, s->fd_count + 1, sizeof *fds);
 	if (!fds)
@@ -226,10 +228,34 @@ static int compare_blobs(const void *a, const void *b)
 	return (x.sequence > y.sequence) - (x.sequence < y.sequence);
 }
 
+static bool is_salvaged(struct volumes *all, uint64_t id)
+{
+	LOCK_GUARD(&all->table_lock);
+	return id_set_has(&all->salvaged, id);
+}
+
+/* The log stays, since masters that know the dataset may come back. After a failure the next search tries again. */
+static int salvage_log(void *volumes, uint64_t id)
+{
+	struct volumes *all = volumes;
+
+	if (may_have_owner(all, id) || is_salvaged(all, id) || !write_log_is_left(all, id, 0))
+		return 0;
+	int r = write_log_salvage(all, id, false);
+	if (r)
+		return if_transient(r);
+	LOCK_GUARD(&all->table_lock);
+	r = id_set_add(&all->salvaged, id);
+	id_set_sort(&all->salvaged);
+	return r;
+}
+
 static int search_all(struct search *s)
 {
 	int r = 0;
 
+	for (size_t i = 0; !r && i <= s->all->space->layout.other_count; i++)
+		r = if_transient(staging_each_dataset(volumes_place_fd(s->all, i), salvage_log, s->all));
 	for (size_t i = 0; !r && i <= s->all->space->layout.other_count; i++) {
 		int place_fd = volumes_place_fd(s->all, i);
 		r = search_below(s, place_fd, true);
@@ -291,7 +317,8 @@ static int stop_at_lost(void *search, const char *name)
 	struct err err = {0};
 
 	CLEANUP(fd_close)
-	int fd = may_have_owner(all, name) ? -1 : openat(s->parent_fd, name, OPEN_DIRECTORY);
+	int fd = may_have_owner(all, strtoull(name, NULL, 16)) ? -1
+							       : openat(s->parent_fd, name, OPEN_DIRECTORY);
 	if (fd < 0 || staging_each_name(fd, staging_stop_at_blob, NULL) != 1 ||
 	    (fgetxattr(fd, STAGING_NAME_XATTR, label, sizeof label - 1) > 0 &&
 	     strcmp(label, node_dataset_name(s->current->dataset)) != 0))
@@ -509,8 +536,30 @@ static int read_at(const struct search *s, const struct orphan_blob *first,
 	return r;
 }
 
+/* A log would bring the discarded blobs back. One that cannot be salvaged stays, so that a full disk can still be emptied. */
+static int delete_logs(const struct search *s, const char *id)
+{
+	CLEANUP(id_set) struct id_set done = {};
+
+	for (const struct orphan_blob *b = s->blobs; b < s->blobs + s->count; b++) {
+		if (!b->staged_by || !is_selected(s, b, id) || id_set_has(&done, b->staged_by))
+			continue;
+		int r = write_log_is_left(s->all, b->staged_by, 0)
+				? if_transient(write_log_salvage(s->all, b->staged_by, true))
+				: 0;
+		if (r || (r = id_set_add(&done, b->staged_by)) != 0)
+			return r;
+		id_set_sort(&done);
+	}
+	return 0;
+}
+
 static int discard(const struct search *s, const char *id)
 {
+	int deleted = delete_logs(s, id);
+
+	if (deleted)
+		return deleted;
 	for (const struct orphan_blob *b = s->blobs; b < s->blobs + s->count; b++) {
 		if (!is_selected(s, b, id))
 			continue;

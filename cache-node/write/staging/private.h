@@ -148,6 +148,8 @@ MUST_CHECK int orphans_note_sorted_out(struct volume *v, int64_t restored_ns);
 /* Set up v->staging->log, and restore the blobs that a power cut has torn; free it, or NULL. */
 MUST_CHECK int write_log_open(struct volume *v);
 void write_log_free(struct write_log *l);
+/* A visitor for the main directory of a struct staging: writes the files of a segment's blobs, unsynced. 0 or -errno. */
+int write_log_unpack_segment(void *staging, const char *name);
 
 /* Has each holder of @blob verify and sync its copy, and fills the empty @ret. -EAGAIN if one does not, is not a running node
  * of the pool that stays, or is among the @silent ones, to which it adds a node that has kept it waiting in vain; or -ENOMEM. */

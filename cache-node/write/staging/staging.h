@@ -248,6 +248,11 @@ bool write_log_has_segments(const struct volume *v);
 /* JOB_MAKE_SPARES: keeps files ready for the next blobs while it has segments. */
 int write_log_make_spares(struct volume *v);
 
+/* Whether a dataset has a log but no volume. With @unsorted_since_ns, only on a disk that is not sorted for that restore. */
+bool write_log_is_left(struct volumes *all, uint64_t dataset, int64_t unsorted_since_ns);
+/* Writes the files of that log's blobs. With @deletes it then syncs them and deletes the log. 0 or -errno. */
+MUST_CHECK int write_log_salvage(struct volumes *all, uint64_t dataset, bool deletes);
+
 /* ---- log_copies.c ---- */
 
 /* Encodes @record, and adds it to @batch and to this node's log. Either of @batch and @range may be NULL. */
