@@ -45,7 +45,7 @@
 	  "delete them from a Scratch dataset, unless their node or disk may come back", "lost", flag,       \
 	  discard)                                                                                           \
 	X(FORCE_LOST, 0, "force", NULL, "lost", "",                                                          \
-	  "with --remove: also those that a running node cannot read", "lost", flag, force)                  \
+	  "with --remove: also those that a missing disk may still have", "lost", flag, force)               \
 	X(FROM, 0, "from", "CLUSTER", "leftovers", "", "only those of the cluster with this id",             \
 	  "leftovers", text, from)                                                                           \
 	X(REMOVE, 0, "remove", NULL, "leftovers", "",                                                        \

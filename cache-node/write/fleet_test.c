@@ -420,7 +420,8 @@ static void remove_lost_files_of_silent_nodes(void)
 	require(r == -EBUSY && !removed, "silence has deleted %u files, with result %d", removed, r);
 	for (unsigned i = 0; i < survivor; i++)
 		world.nodes[i].gone_ns = fibers.now_ns;
-	must(volume_each_lost(enter(survivor), LOST_REMOVE, count_lost, &removed, NULL));
+	must(volume_each_lost(enter(survivor), world.seed % 2 ? LOST_REMOVE_FORCED : LOST_REMOVE, count_lost,
+			      &removed, NULL));
 	require(removed, "nothing was removed");
 	removed = 0;
 	must(volume_each_lost(enter(survivor), LOST_LIST, count_lost, &removed, NULL));
@@ -434,8 +435,8 @@ static int note_directory(void *found, const char *path, UNUSED uint64_t size, U
 	return 0;
 }
 
-/* The masters know of no log, as when its nodes have come back without their disks. */
-static void remove_the_log_of_a_node_that_is_not_gone(void)
+/* The masters cannot tell this from nodes that have come back without their disks. */
+static void remove_a_lost_log(void)
 {
 	const unsigned survivor = NODES - 1;
 	bool is_removed = false;
@@ -449,7 +450,6 @@ static void remove_the_log_of_a_node_that_is_not_gone(void)
 	for (unsigned i = 0; i < survivor; i++)
 		lose_node(i);
 	fiber_sleep(STORED_NS);
-	world.nodes[1].gone_ns = 0;
 	int r = volume_each_lost(enter(survivor), LOST_REMOVE, note_directory, &is_removed, NULL);
 	require(r == -EBUSY && !is_removed, "a log that may come back was given up, with result %d", r);
 	(void)!volume_each_lost(enter(survivor), LOST_REMOVE_FORCED, note_directory, &is_removed, NULL);
@@ -488,7 +488,7 @@ static void remove_lost_files_during_a_drain(void)
 static void only_files_that_cannot_return_are_removed(void **state)
 {
 	run_some_schedules(remove_lost_files_of_silent_nodes, 4);
-	run_some_schedules(remove_the_log_of_a_node_that_is_not_gone, 2);
+	run_some_schedules(remove_a_lost_log, 2);
 	run_some_schedules(remove_lost_files_during_a_drain, 2);
 }
 

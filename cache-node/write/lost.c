@@ -16,7 +16,8 @@ struct search {
 	const NsReply *poll;              /* has the delegations that are overdue */
 	char away[NS_NAME_MAX + 1];       /* a node for which something was not removed, or empty */
 	char unreadable[NS_NAME_MAX + 1]; /* the same, for a running node that cannot read its copy */
-	int probed;                       /* the result of probe() for the current file */
+	bool has_kept_log;
+	int probed; /* the result of probe() for the current file */
 };
 
 /* Such a file cannot be opened, and its delegation names it. */
@@ -128,10 +129,8 @@ static int check_delegations(struct search *s)
 			(void)snprintf(s->away, sizeof s->away, "%s", away);
 			continue;
 		}
-		/* A running node leaves d->logs if it cannot find its log. */
-		if (s->remove && !s->force &&
-		    datasets_node_is_gone(s->volume->all->config.datasets, d->node, &(int64_t){0}) != 1) {
-			(void)snprintf(s->unreadable, sizeof s->unreadable, "%s", d->node);
+		if (s->remove && !s->force) { /* a node also leaves d->logs while its disk is missing */
+			s->has_kept_log = true;
 			continue;
 		}
 		if (s->remove)
@@ -165,7 +164,7 @@ int volume_each_lost(struct volume *v, enum lost_action action, lost_visit_fn *v
 	s.poll = poll;
 	if (!r)
 		r = check_delegations(&s);
-	if (!r && !*s.away && !*s.unreadable) /* the search would wait for those logs */
+	if (!r && !*s.away && !s.has_kept_log) /* the search would wait for those logs */
 		r = mirror_each_file(v, NS_ROOT, check_file, &s);
 
 	if (!r && *s.away)
@@ -174,6 +173,11 @@ int volume_each_lost(struct volume *v, enum lost_action action, lost_visit_fn *v
 			"not all files were removed, because node %s is only away. If it will not come back, delete its Node or "
 			"run \"larder master remove-node %s\", and try again",
 			s.away, s.away);
+	if (!r && s.has_kept_log)
+		return err_set(
+			err, -EBUSY,
+			"not all files were removed, because no node can read the log of some recent changes. If a node or a disk "
+			"can come back with it, repair that. Otherwise add --force");
 	if (!r && *s.unreadable)
 		return err_set(
 			err, -EBUSY,

@@ -434,7 +434,7 @@ static bool is_deleted(void *ctx, uint64_t id, int64_t *ret_restored_ns)
 
 	*ret_restored_ns = r ? 0 : reply->oldest_ns;
 	if (*ret_restored_ns && write_log_is_left(all, id, *ret_restored_ns) &&
-	    write_log_salvage(all, id, true) != 0)
+	    write_log_retire(all, id) != 0)
 		return false;
 	return !r || r == -ENOENT || r == -EOPNOTSUPP; /* older formats do not keep that time */
 }

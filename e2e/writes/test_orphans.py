@@ -185,8 +185,8 @@ def test_the_orphans_of_a_dataset_that_is_gone_survive_a_power_cut(cluster, fold
     if in_backup == "deleted":
         change_other(folder, None)
         cluster.group.run("backup", folder / "without")
-        cluster.restore_masters(backup)
         change_other(folder, other)
+        cluster.restore_masters(backup)
         backup = folder / "without"
 
     node, contents = cluster.add_node(other), {f"file {i}" for i in range(30)}
@@ -209,5 +209,19 @@ def test_the_orphans_of_a_dataset_that_is_gone_survive_a_power_cut(cluster, fold
     assert saved(node) == contents
     node.cli("pending", "--orphan", next(iter(pending(node))), "--discard", check=0)
     node.kill_worker()
-    wait_for("the orphans of the next worker", lambda: node.cli("pending").stdout)
+    wait_for("the orphans of the next worker", lambda: "orphaned" in node.cli("pending").stdout)
     assert len(saved(node) & contents) == len(contents) - 1
+
+
+def test_orphans_are_discarded_although_their_log_cannot_be_salvaged(instance):
+    directory = instance.start(DOCUMENT).tier / "larder/staging/00000000000000aa"
+    directory.mkdir()
+    (directory / f"{7:016x}-1").write_bytes(bytes(4096) + b"x")
+    segment = directory / f"log-{1:016x}"
+    segment.touch()
+    subprocess.run(["chown", "-R", "--reference", directory.parent, directory], check=True)
+    segment.chmod(0)
+    orphan, = wait_for("the orphan", lambda: pending(instance))
+    assert "Permission denied" in instance.cli("pending", "--orphan", orphan, "--discard", check=1).stderr
+    instance.cli("pending", "--orphan", "all", "--discard", check=0)
+    assert not pending(instance) and not segment.exists()

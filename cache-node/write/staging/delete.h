@@ -14,10 +14,10 @@ enum deletion_reason {
 	DELETE_JOURNAL,        /* its writes were committed, or reported as failed */
 	DELETE_MOVED,          /* needs `copy_fd` */
 	DELETE_UNREFERENCED, /* the masters say that no file can read it from here; needs `dataset` and `restored_ns` */
-	DELETE_DATASET,   /* they say that its dataset was deleted; needs the same */
-	DELETE_DISCARDED, /* by an administrator */
-	DELETE_FORWARDED, /* the masters have recorded other nodes as its holders; needs `other_copies` */
-	DELETE_CHECKPOINTED, /* a log segment whose blobs are synced, and whose requests the masters have or cannot use */
+	DELETE_DATASET,      /* they say that its dataset was deleted; needs the same */
+	DELETE_DISCARDED,    /* by an administrator; or the salvaged log of a deleted dataset */
+	DELETE_FORWARDED,    /* the masters have recorded other nodes as its holders; needs `other_copies` */
+	DELETE_CHECKPOINTED, /* a log segment whose blobs are synced, and whose requests the masters have */
 	DELETION_REASONS
 };
 

@@ -241,7 +241,7 @@ static int salvage_log(void *volumes, uint64_t id)
 
 	if (may_have_owner(all, id) || is_salvaged(all, id) || !write_log_is_left(all, id, 0))
 		return 0;
-	int r = write_log_salvage(all, id, false);
+	int r = write_log_salvage(all, id);
 	if (r)
 		return if_transient(r);
 	LOCK_GUARD(&all->table_lock);
@@ -360,9 +360,14 @@ static bool belongs_to(const struct orphan_blob *b, const char *id)
 	return strcmp(own, id) == 0;
 }
 
+static bool selects_all(const struct search *s, const char *id)
+{
+	return s->dataset || strcmp(id, "all") == 0;
+}
+
 static bool is_selected(const struct search *s, const struct orphan_blob *b, const char *id)
 {
-	return s->dataset || strcmp(id, "all") == 0 || belongs_to(b, id);
+	return selects_all(s, id) || belongs_to(b, id);
 }
 
 /* The blob after the last one of the orphan that starts at @first. */
@@ -536,22 +541,28 @@ static int read_at(const struct search *s, const struct orphan_blob *first,
 	return r;
 }
 
-/* A log would bring the discarded blobs back. One that cannot be salvaged stays, so that a full disk can still be emptied. */
+static int delete_log(struct volumes *all, uint64_t dataset, bool discards_all)
+{
+	if (!write_log_is_left(all, dataset, 0))
+		return 0;
+	return discards_all ? if_transient(write_log_discard(all, dataset)) : write_log_retire(all, dataset);
+}
+
+/* A log would bring the discarded blobs back. */
 static int delete_logs(const struct search *s, const char *id)
 {
 	CLEANUP(id_set) struct id_set done = {};
+	int r = 0;
 
-	for (const struct orphan_blob *b = s->blobs; b < s->blobs + s->count; b++) {
+	for (const struct orphan_blob *b = s->blobs; !r && b < s->blobs + s->count; b++) {
 		if (!b->staged_by || !is_selected(s, b, id) || id_set_has(&done, b->staged_by))
 			continue;
-		int r = write_log_is_left(s->all, b->staged_by, 0)
-				? if_transient(write_log_salvage(s->all, b->staged_by, true))
-				: 0;
-		if (r || (r = id_set_add(&done, b->staged_by)) != 0)
-			return r;
+		r = delete_log(s->all, b->staged_by, selects_all(s, id));
+		if (!r)
+			r = id_set_add(&done, b->staged_by);
 		id_set_sort(&done);
 	}
-	return 0;
+	return r;
 }
 
 static int discard(const struct search *s, const char *id)
@@ -578,8 +589,7 @@ int orphans_handle(struct volumes *all, const Larder__V1__PendingRequest *q, Lar
 	CLEANUP(search) struct search s = {.all = all, .dataset = strchr(q->orphan, '/') ? q->orphan : NULL};
 	CLEANUP(mem_free) void *buffer = mem_alloc(VOLUME_IO_MAX);
 	Larder__V1__PendingReply reply = LARDER__V1__PENDING_REPLY__INIT;
-	bool names_many =
-		s.dataset || strcmp(q->orphan, "all") == 0 || (q->action == ACTION(LIST) && !*q->orphan);
+	bool names_many = selects_all(&s, q->orphan) || (q->action == ACTION(LIST) && !*q->orphan);
 
 	int r = buffer ? search_all(&s) : -ENOMEM;
 	const struct orphan_blob *first = r ? NULL : find_orphan(&s, q->orphan);

@@ -250,8 +250,10 @@ int write_log_make_spares(struct volume *v);
 
 /* Whether a dataset has a log but no volume. With @unsorted_since_ns, only on a disk that is not sorted for that restore. */
 bool write_log_is_left(struct volumes *all, uint64_t dataset, int64_t unsorted_since_ns);
-/* Writes the files of that log's blobs. With @deletes it then syncs them and deletes the log. 0 or -errno. */
-MUST_CHECK int write_log_salvage(struct volumes *all, uint64_t dataset, bool deletes);
+/* Write the files of that log's blobs; delete the log; do both, with a sync in between. 0, -EBUSY if it has a volume, or -errno. */
+MUST_CHECK int write_log_salvage(struct volumes *all, uint64_t dataset);
+MUST_CHECK int write_log_discard(struct volumes *all, uint64_t dataset);
+MUST_CHECK int write_log_retire(struct volumes *all, uint64_t dataset);
 
 /* ---- log_copies.c ---- */
 
