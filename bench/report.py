@@ -18,7 +18,7 @@ GUARDS = {"hot-rand4k": 0.75, "large-files100k": 0.15, "tls-large": 0.6, "tls-la
           "write-copies-direct": 0.5, "write-open-pause": 0.22, "bill-lightning-requests": 2, "far-model-hub": 0.8,
           "share-cold-peers-alone": 0.75, "share-mixed-alone": 0.8, "versus-large": 1.1, "versus-large-again": 0.55,
           "versus-find": 1.4, "versus-ls-warm": 0.5, "copies-unlink": 0.85, "versus-create": 1.4, "versus-rm": 0.3, "versus-git": 0.65,
-          "versus-tar-stored": 0.44, "copies-create": 0.6, "copies-turns-directory": 0.8}
+          "versus-tar-stored": 0.44, "copies-create": 0.6, "copies-turns-directory": 0.8, "versus-rename": 2.5}
 
 
 def number(value):
