@@ -186,5 +186,10 @@ int volume_each_lost(struct volume *v, enum lost_action action, lost_visit_fn *v
 			s.unreadable);
 	if (r == -EHOSTUNREACH)
 		return err_set(err, -EAGAIN, "a node that has written data does not respond; try again");
-	return r ? err_set(err, r, "searching %s: %s", node_dataset_name(v->dataset), err_text(r)) : 0;
+	if (!r)
+		return 0;
+	(void)err_set(err, r, "%s", err_text(r));
+	if (r == -EIO)
+		volume_name_cause(v, err);
+	return err_wrap(err, r, "searching %s", node_dataset_name(v->dataset));
 }
