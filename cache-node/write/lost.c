@@ -176,13 +176,13 @@ int volume_each_lost(struct volume *v, enum lost_action action, lost_visit_fn *v
 	if (!r && s.has_kept_log)
 		return err_set(
 			err, -EBUSY,
-			"not all files were removed, because no node can read the log of some recent changes. If a node or a disk "
-			"can come back with it, repair that. Otherwise add --force");
+			"not all files were removed, because no node can read the write-ahead log of some recent changes. "
+			"Bring back the node or disk that has it, or add --force to discard those changes");
 	if (!r && *s.unreadable)
 		return err_set(
 			err, -EBUSY,
-			"not all files were removed, because node %s cannot read their data but is not gone. If it has a "
-			"missing or failing disk that can come back, repair that. Otherwise add --force",
+			"not all files were removed, because node %s cannot read their data. If one of its disks is missing "
+			"or failing, repair it. To delete the files anyway, add --force",
 			s.unreadable);
 	if (r == -EHOSTUNREACH)
 		return err_set(err, -EAGAIN, "a node that has written data does not respond; try again");

@@ -170,8 +170,9 @@ void base_drain(struct volume *v);
 int volume_fail(struct volume *v, const char *message, const char *cause);
 /* The name of this node; NULL until it has a certificate. */
 const char *volume_node(const struct volume *v);
-/* The open volume of a dataset, or NULL, under all->lock; whether there is one, without. It may be stopping. */
+/* The open volume of a dataset, which may be stopping, or NULL. The caller holds all->lock. */
 struct volume *volumes_find(struct volumes *all, uint64_t id);
+/* Whether a dataset has an open volume. Takes all->lock. */
 bool volumes_has_open(struct volumes *all, uint64_t id);
 uint64_t random_id(void); /* not 0 */
 

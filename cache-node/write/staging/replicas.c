@@ -10,6 +10,7 @@
 #include "cache-node/datasets/staged.h"
 #include "cache-node/peer/write_health.h"
 #include "cache-node/vfs/vfs.h"
+#include "cache-node/write/orphans.h"
 #include "cache-node/write/staging/private.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
@@ -455,7 +456,7 @@ static enum peer_result read_local(struct volume *v, const struct extent *x, uin
 		return r ? PEER_MISS : PEER_OK;
 	(void)volume_fail(v, "cannot read staged data", err_text(r));
 	repair_note_damage(v, x->blob);
-	if (r == -EMFILE || r == -ENFILE || r == -ENOMEM)
+	if (orphans_error_is_transient(r)) /* the disk is not at fault */
 		return PEER_FAILED;
 	return r == -ERR_CORRUPT ? PEER_MISS : PEER_UNREADABLE;
 }

@@ -250,9 +250,11 @@ int write_log_make_spares(struct volume *v);
 
 /* Whether a dataset has a log but no volume. With @unsorted_since_ns, only on a disk that is not sorted for that restore. */
 bool write_log_is_left(struct volumes *all, uint64_t dataset, int64_t unsorted_since_ns);
-/* Write the files of that log's blobs; delete the log; do both, with a sync in between. 0, -EBUSY if it has a volume, or -errno. */
+/* Writes the blobs in that log to their files. Returns 0, -EBUSY if the dataset has an open volume, or -errno. */
 MUST_CHECK int write_log_salvage(struct volumes *all, uint64_t dataset);
+/* Deletes that log without reading it. Returns as write_log_salvage(). */
 MUST_CHECK int write_log_discard(struct volumes *all, uint64_t dataset);
+/* Salvages that log, syncs the files, and deletes the log. Returns as write_log_salvage(). */
 MUST_CHECK int write_log_retire(struct volumes *all, uint64_t dataset);
 
 /* ---- log_copies.c ---- */
