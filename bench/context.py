@@ -5,7 +5,6 @@ import os
 import shutil
 import statistics
 import subprocess
-import tempfile
 
 import machine
 import programs
@@ -36,11 +35,6 @@ class Context:
         self.sums = {}  # CRC32C of each object, as hexadecimal
         self.costs = {"ours": [], "theirs": []}  # of the passes in the row that runs
         self.peak_node = 0  # bytes: the most that larder-node held in any row
-        self.tables = []  # of tables_runs()
-        self.folders = {}  # of folders.figures(), by how many ran at once
-        self.models = {}  # of models.figures(), likewise
-        self.failovers = []  # of groups.failovers()
-        self.installation = None  # of pods.installation()
         self._store = self._hot = None
         self._stored = set()
         self.copies = work / "copies"
@@ -59,11 +53,6 @@ class Context:
 
     def read(self, path, *words):
         return self.tool("larder-reader", "--file", path, *words)
-
-    def make_tables(self, *words):
-        """What larder-tables says of manifests in a folder that is gone afterwards."""
-        with tempfile.TemporaryDirectory(dir=self.work) as folder:
-            return self.tool("larder-tables", "--folder", folder, *words, timeout=900)
 
     def sum_of(self, path):
         return self.read(path, "--crc")["crc"][0]
@@ -126,19 +115,10 @@ class Context:
             os.sync()
         return self._store
 
-    def warm_store(self, key):
-        """The server's file into the page cache, so that its disk is not what is measured."""
-        self.read(self.work / "s3" / programs.BUCKET / key)
-
-    def hot(self, tier="NVMe"):
-        """An instance that holds the hot file complete, in this tier."""
-        if self._hot and self._hot.tier != tier:
-            self.drop_hot()
+    def hot(self):
+        """An instance that holds the hot file complete."""
         if not self._hot:
-            options = ("--dram", 2 * HOT_BYTES) if tier == "DRAM" else ()
-            larder = programs.Larder(self, self.store(HOT), *options, spec=f"  cache: {{tiers: [{tier}]}}\n")
-            larder.tier = tier
-            self._hot = larder
+            larder = self._hot = programs.Larder(self, self.store(HOT), spec="  cache: {tiers: [NVMe]}\n")
             larder.up()
             self.check_sum(larder.mount / HOT, HOT)
             larder.wait_sealed(HOT_BYTES)
@@ -153,23 +133,7 @@ class Context:
         self.check_sum(mounted, HOT)
         return mounted, native
 
-    def dram_files(self):
-        """(mount's file, a copy on a tmpfs that always makes huge pages)."""
-        larder = self.hot("DRAM")
-        folder = self.work / "tmpfs"
-        copy = folder / HOT
-        if not copy.exists():
-            folder.mkdir()
-            subprocess.run(["mount", "-t", "tmpfs", "-o", f"huge=always,size={2 * HOT_BYTES}", "tmpfs", folder], check=True)
-            shutil.copyfile(self.copy(HOT), copy)
-        self.check_sum(copy, HOT)
-        self.check_sum(larder.mount / HOT, HOT)
-        return larder.mount / HOT, copy
-
     def drop_hot(self):
-        if (self.work / "tmpfs").exists():
-            programs.unmount(self.work / "tmpfs")
-            (self.work / "tmpfs").rmdir()
         if self._hot:
             larder, self._hot = self._hot, None
             larder.down()
@@ -177,8 +141,6 @@ class Context:
     def close(self):
         try:
             self.drop_hot()
-            if self.installation:
-                self.installation.down()
         finally:
             if self._store:
                 self._store.stop()

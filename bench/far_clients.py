@@ -6,23 +6,17 @@ It prints its seconds, without imports, and a checksum of what it has loaded. A 
 import concurrent.futures
 import json
 import multiprocessing
-import pathlib
 import sys
 import time
-import urllib.parse
 import zlib
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from typing import Any
 
-import awscrt.auth
-import awscrt.http
-import awscrt.s3
-import safetensors
 import torch
 from runai_model_streamer import SafetensorsStreamer
 from transformers import LlamaConfig, LlamaModel
 
-HIDDEN, INNER, LAYERS, RANKS = 2048, 8192, 6, 4  # the layers of a Llama with a billion parameters
+HIDDEN, INNER, LAYERS = 2048, 8192, 6  # the layers of a Llama with a billion parameters
 FORK = multiprocessing.get_context("fork")
 
 
@@ -50,26 +44,8 @@ def copy_all(tensors: Iterable[Any]) -> int:
     return checksum
 
 
-def pretrained(name: str, hub_cache: str | None = None) -> int:
-    return copy_all(LlamaModel.from_pretrained(name, cache_dir=hub_cache, dtype=torch.bfloat16).state_dict().values())
-
-
-def slices(directory: str, rank: int) -> Iterator[Any]:
-    """Tensor parallelism splits the output projections by columns, and the others by rows."""
-    for path in sorted(pathlib.Path(directory).glob("*.safetensors")):
-        with safetensors.safe_open(path, "pt") as shard:
-            for name in sorted(shard.keys()):
-                yield shard.get_tensor(name).chunk(RANKS, int("o_proj" in name or "down_proj" in name))[rank]
-
-
-def one_rank(directory: str, rank: int) -> int:
-    torch.set_num_threads(1)
-    return copy_all(slices(directory, rank))
-
-
-def ranks(directory: str) -> int:
-    with concurrent.futures.ProcessPoolExecutor(RANKS, FORK) as pool:
-        return sum(pool.map(one_rank, [directory] * RANKS, range(RANKS)))
+def pretrained(name: str) -> int:
+    return copy_all(LlamaModel.from_pretrained(name, dtype=torch.bfloat16).state_dict().values())
 
 
 def streamer(*urls: str) -> int:
@@ -78,20 +54,7 @@ def streamer(*urls: str) -> int:
         return copy_all(tensor for _, tensor in files.get_tensors())
 
 
-def upload(path: str, url: str) -> int:
-    """With the client's defaults, which s3torchconnector has too."""
-    target = urllib.parse.urlsplit(url)
-    signing = awscrt.s3.create_default_s3_signing_config(
-        region="us-east-1", credential_provider=awscrt.auth.AwsCredentialsProvider.new_environment())
-    client = awscrt.s3.S3Client(region="us-east-1", tls_mode=awscrt.s3.S3RequestTlsMode.DISABLED, signing_config=signing)
-    headers = awscrt.http.HttpHeaders([("Host", target.netloc), ("Content-Length", str(pathlib.Path(path).stat().st_size))])
-    request = client.make_request(type=awscrt.s3.S3RequestType.PUT_OBJECT, request=awscrt.http.HttpRequest("PUT", target.path, headers),
-                                  send_filepath=path)
-    request.finished_future.result()
-    return 0
-
-
-CLIENTS: dict[str, Callable[..., int]] = {"save": save, "pretrained": pretrained, "ranks": ranks, "streamer": streamer, "upload": upload}
+CLIENTS: dict[str, Callable[..., int]] = {"save": save, "pretrained": pretrained, "streamer": streamer}
 
 
 def timed(name: str, *arguments: str) -> tuple[float, int]:

@@ -1,33 +1,25 @@
-"""The S3 gateway, warm, beside nginx and MinIO on the same disk. wrk sends requests that were signed beforehand."""
+"""The S3 gateway, warm, beside MinIO on the same disk. wrk sends requests that were signed beforehand."""
 import contextlib
 import datetime
 import http.client
 import json
 import os
 import pathlib
-import re
 import shutil
 import statistics
 import subprocess
 import tempfile
-import time
-import urllib.parse
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 import programs
 import s3
-from context import GIB, Context
+from context import Context
 from ports import free_port
 from programs import BUCKET, KEYS
 from rounds import Figure
 
 SECONDS = 3
-NGINX = """daemon off; user root; worker_processes auto; pid nginx.pid; events {}
-http { access_log off; client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp;
-       scgi_temp_path tmp; proxy_cache_path cache keys_zone=cache:1m;
-       sendfile on; server { listen LISTEN reuseport; root .; DIRECTIVES } }
-"""
 WRK = """local requests, n = {REQUESTS}, 0
 function request() n = n % #requests + 1; return requests[n] end
 function done(s, latency)
@@ -122,53 +114,9 @@ def ratio(pairs: Sequence[tuple[float, float]], unit: str, scale: float, *notes:
     return Figure([ours / other for ours, other in pairs], notes, *medians)
 
 
-def start_nginx(ctx: Context, stack: contextlib.ExitStack, folder: pathlib.Path, directives: str = "") -> programs.Server:
-    program = shutil.which("nginx") or shutil.which("/usr/sbin/nginx")
-    if not program:
-        raise programs.Missing("nginx is not installed (apt-get install nginx-light)")
-    nginx = programs.Server("nginx", ctx.watch, ctx.work / "nginx.log")
-    stack.callback(nginx.stop)
-    (folder / "nginx.conf").write_text(NGINX.replace("LISTEN", nginx.address).replace("DIRECTIVES", directives))
-    nginx.start([program, "-p", folder, "-e", "stderr", "-c", "nginx.conf"])
-    return nginx
-
-
-def large(ctx: Context) -> Figure:
-    with serving(ctx, 1, GIB // 4) as s, contextlib.ExitStack() as stack:
-        s.larder.wait_sealed(GIB // 4)
-        nginx = start_nginx(ctx, stack, s.folder)
-        return ratio([(wrk(s, s.gateway, 1).bytes, wrk(s, nginx.address, 1).bytes) for _ in range(ctx.rounds)], "GiB/s", GIB)
-
-
 def small(ctx: Context, size: int) -> Figure:
     with serving(ctx, 1000, size) as s:
         pairs = [(wrk(s, s.gateway, 64), wrk(s, s.minio, 64)) for _ in range(ctx.rounds)]
     p99 = [statistics.median(r.p99_ms for r in side) for side in zip(*pairs, strict=True)]
     return ratio([(ours.requests, other.requests) for ours, other in pairs], "k requests/s", 1e3,
                  f"p99: {p99[0]:.1f} ms, against {p99[1]:.1f} ms")
-
-
-def listing_rate(s: Servers, address: str) -> float:
-    began, keys, query = time.monotonic(), [], ""
-    while True:
-        page = get(address, f"/{BUCKET}", f"{query}list-type=2").decode()
-        keys += re.findall("<Key>([^<]*)", page)
-        token = re.search("<NextContinuationToken>([^<]+)", page)
-        if not token:
-            break
-        query = f"continuation-token={urllib.parse.quote(token[1], safe='')}&"
-    if keys != s.keys:
-        raise RuntimeError(f"wrong listing from {address}")
-    return len(keys) / (time.monotonic() - began)
-
-
-def listing(ctx: Context) -> Figure:
-    with serving(ctx, 100_000, 0) as s:
-        return ratio([(listing_rate(s, s.gateway), listing_rate(s, s.minio)) for _ in range(ctx.rounds)], "k keys/s", 1e3)
-
-
-def memory(ctx: Context) -> Figure:
-    with serving(ctx, 1000, 100 << 10) as s:
-        wrk(s, s.gateway, 500)
-        status = pathlib.Path(f"/proc/{s.larder.worker()}/status").read_text()
-    return Figure([int(re.findall(r"VmHWM:\s*(\d+)", status)[0]) / 1024])

@@ -23,7 +23,7 @@ import programs
 import versus
 import writes
 from context import Context
-from first_reads import take_turns
+from turns import take_turns
 from rounds import Figure
 from writes import MIB
 
@@ -33,7 +33,6 @@ SMALL, LARGE, LARGE_ONE_IN = 256 << 10, 4 * MIB, 16
 FITTING = QUOTA * LARGE_ONE_IN // (LARGE + (LARGE_ONE_IN - 1) * SMALL)  # blocks
 FIRST = FITTING * 3 // 4  # so many go into the empty volume
 ZIPF_EXPONENT, REQUESTS = 0.9, 12_000
-MANY_FILES, MANY_FILES_THREADS = 1_000_000, 32
 
 
 @dataclasses.dataclass
@@ -188,38 +187,12 @@ def hit_ratio(ctx: Context) -> Figure:
     return Figure([a - b for a, b in zip(ours, exact, strict=True)], [], *(f"{statistics.median(side):.1f}%" for side in (ours, exact)))
 
 
-def fill_directory(directory: pathlib.Path, count: int) -> None:
-    directory.mkdir(parents=True)
-    for key in range(count):
-        (directory / hashlib.sha256(f"{directory} {key}".encode()).hexdigest()).write_bytes(b"x")
-
-
-def read_directory(directory: pathlib.Path) -> int:
-    return sum(len(path.read_bytes()) for path in directory.iterdir())
-
-
-def peak_memory(ctx: Context) -> Figure:
-    """One worker stores all files, and the next one finds and reads them."""
-    with writes.writable_nodes(ctx, 1, mode="Cache", tier="32Gi") as c, concurrent.futures.ThreadPoolExecutor(MANY_FILES_THREADS) as pool:
-        (node,) = c.nodes
-        directories = [node.mount / f"{number // 100}/{number % 100}" for number in range(MANY_FILES // 100)]
-        list(pool.map(functools.partial(fill_directory, count=100), directories))
-        peaks = {"stored": machine.peak_memory(node.worker_pid())}
-        node.kill_worker()
-        if sum(pool.map(read_directory, directories)) != MANY_FILES:
-            raise RuntimeError("files are missing")
-        peaks["restarted and read"] = machine.peak_memory(node.worker_pid())
-    return Figure([max(peaks.values())], [f"{step}: {peak} MiB" for step, peak in peaks.items()])
-
-
 def register(row: Any) -> None:
-    row("kv-hits", "Cache volume: hit ratio, less the baseline's", "an exact LRU cache of its size", -5, 0, True, "points", by_name=True)(
+    row("kv-hits", "Cache volume: hit ratio, less the baseline's", "an exact LRU cache of its size", -5, 0, True, "points")(
         hit_ratio)
-    row("kv-memory", "Cache volume: peak memory of a worker with a million files", "", 256, 256, False, "MiB", by_name=True)(peak_memory)
     for name, title, against, key, side, baseline, floor, target in (
             ("stores", "blocks stored a second", "JuiceFS with --writeback", "stores", "JuiceFS", "stores", 1.2, 3),
             ("reads", "blocks read a second from other nodes", "JuiceFS", "reads", "JuiceFS", "reads", 1.5, 3),
             ("evicting", "blocks stored a second while evicting", "into an empty volume", "evicting", "Larder", "stores", 0.8, 1)):
-        row(f"kv-{name}", f"Cache volume: {title}", against, floor, target, by_name=True)(functools.partial(compare, key, side, baseline))
-    row("kv-slowest", "Cache volume: the slowest hundredth of stores while evicting", "into an empty volume", 3, 1, False, "x",
-        by_name=True)(functools.partial(compare, "slowest evicting", "Larder", "slowest"))
+        row(f"kv-{name}", f"Cache volume: {title}", against, floor, target)(functools.partial(compare, key, side, baseline))
+    row("kv-slowest", "Cache volume: the slowest hundredth of stores while evicting", "into an empty volume", 3, 1, False, "x")(functools.partial(compare, "slowest evicting", "Larder", "slowest"))

@@ -89,53 +89,6 @@ def own_memory(pids):
 MADV_POPULATE_WRITE = 23  # Linux 5.14; Python 3.11 has no name for it
 
 
-def drop(what):
-    with open("/proc/sys/vm/drop_caches", "w", encoding="ascii") as f:
-        f.write(what)
-
-
-def drop_names():
-    """Has the kernel forget the names and inodes of all file systems that nobody holds open."""
-    drop("2")
-
-
-def drop_pages():
-    """Has it write back and forget the pages of all files."""
-    os.sync()
-    drop("1")
-
-
-def device_counter(folder, field):
-    """Of the device of this folder, since boot; fields from 0, as in the kernel's Documentation/block/stat.rst."""
-    device = os.stat(folder).st_dev
-    return int(read(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").split()[field])
-
-
-def bytes_written(folder):
-    return device_counter(folder, 6) * 512
-
-
-def flush_seconds(folder):
-    """For how long the device has been emptying its own cache, whoever asked for it. A virtual one may take no write meanwhile."""
-    return device_counter(folder, 16) / 1e3
-
-
-def disk_rate(folder, size=2 << 30, piece=16 << 20):
-    """Bytes a second that the disk below @folder takes. Bare clients leave theirs in the page cache; a cache has to put them there."""
-    path = folder / "disk-rate.tmp"
-    fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_DIRECT, 0o600)
-    try:
-        with mmap.mmap(-1, piece, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS) as memory:
-            memory.madvise(mmap.MADV_HUGEPAGE)
-            memory.write(os.urandom(piece))
-            start = time.monotonic()
-            written = sum(os.write(fd, memory) for _ in range(size // piece))
-            return written / (time.monotonic() - start)
-    finally:
-        os.close(fd)
-        path.unlink()
-
-
 class BackedMemory:
     """Free memory that the hypervisor backs and cannot take back while this is held.
 
@@ -256,7 +209,6 @@ class Costs:
         steal, total = steal_and_total()
         self.steal = (steal - self.steal_start[0]) / max(1, total - self.steal_start[1])
         self.load = os.getloadavg()[0]
-
 
 
 def peak_memory(pid: int) -> int:

@@ -13,12 +13,9 @@ VERDICTS = {"goal": "meets target", "must": "meets floor", "missed": "**misses f
             "guard": "**misses floor**, no regression"}
 # Rows that miss their floor, or lie within noise of it, at a limit that bench/README.md names. Only a figure beyond these bounds
 # fails the run. Each is a little worse than the worst round that a release has measured.
-GUARDS = {"hot-rand4k": 0.75, "large-files100k": 0.15, "tls-large": 0.6, "tls-large-direct": 0.7, "gcs-large": 0.38, "azure-large": 0.4,
-          "hdfs-large": 0.7, "hdfs-small": 0.6, "peer-small": 1.6, "peer-once": 1.12, "sql-delta": 1.35,
-          "write-copies-direct": 0.5, "write-open-pause": 0.22, "bill-lightning-requests": 2, "far-model-hub": 0.8,
-          "share-cold-peers-alone": 0.75, "share-mixed-alone": 0.8, "versus-large": 1.1, "versus-large-again": 0.55,
-          "versus-find": 1.4, "versus-ls-warm": 0.5, "copies-unlink": 0.85, "versus-create": 1.4, "versus-rm": 0.3, "versus-git": 0.65,
-          "versus-tar-stored": 0.44, "copies-create": 0.6, "copies-turns-directory": 0.8, "versus-rename": 2.5}
+GUARDS = {"peer-once": 1.12, "versus-large": 1.1, "versus-large-again": 0.55, "versus-find": 1.4, "versus-ls-warm": 0.5,
+          "versus-create": 1.4, "versus-rm": 0.3, "versus-git": 0.65, "versus-tar-stored": 0.44, "versus-rename": 2.5,
+          "copies-unlink": 0.85, "copies-create": 0.6, "copies-turns-directory": 0.8}
 
 
 def number(value):

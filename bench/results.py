@@ -5,15 +5,6 @@ import dataclasses
 import pathlib
 
 PATH = pathlib.Path(__file__).resolve().parent / "results.csv"
-# Workloads for rows whose own title makes sense only beside a row that the page may lack.
-WORKLOADS = {
-    "list-flat": "`larder up` on 1 M keys in one directory, 30 ms a page",
-    "event-requests": "one new key among 1 M, announced by an event: requests to the store",
-    "write-copies": "2 GiB and fsync, WriteBack, two copies (the default), both on one disk",
-    "bill-parquet-warm": "store requests of DuckDB on plain Parquet files through the gateway, warm",
-    "bill-parquet-writable": "store requests of DuckDB on plain Parquet files through the gateway, warm and writable",
-    "tls-traced": "cold over TLS: 4,000 files of 100 KiB, with 1% of reads traced",
-}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -41,8 +32,8 @@ class Result:
 
 def workload_of(name: str, titles: dict[str, str]) -> str:
     """`titles` has all rows in their order. In a title, "the same" refers to the last row before it that has a title of its own."""
-    if name in WORKLOADS or not titles[name].startswith("the same"):
-        return WORKLOADS.get(name, titles[name])
+    if not titles[name].startswith("the same"):
+        return titles[name]
     earlier = list(titles.values())[:list(titles).index(name)]
     return next((f"{title}; " for title in reversed(earlier) if not title.startswith("the same")), "") + titles[name]
 

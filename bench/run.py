@@ -28,7 +28,7 @@ DEFAULT_ROWS = ["hot-seq", "versus-*", "copies-*", "far-model", "s3-4k", "s3-put
 def is_selected(row, names):
     if not names:
         return any(fnmatch.fnmatchcase(row.name, pattern) for pattern in DEFAULT_ROWS)
-    return any(fnmatch.fnmatchcase(row.name, name) for name in names) or ("all" in names and not row.by_name)
+    return any(fnmatch.fnmatchcase(row.name, name) for name in names) or "all" in names
 
 
 class Done:

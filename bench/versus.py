@@ -26,7 +26,7 @@ import s3
 import workloads
 import writes
 from context import GIB, Context
-from first_reads import Register, take_turns
+from turns import Register, take_turns
 from ports import free_port
 from rounds import Figure
 from workloads import Mount, Results, save
@@ -34,21 +34,6 @@ from workloads import Mount, Results, save
 DELAY_MS = 20
 SLOW_TREE_FILES = 100
 SPECS = {"listed": "", "writable": writes.WRITE_BACK}
-
-
-def walk_memory(ctx: Context) -> Figure:
-    """On the stand-in for S3, which lists no modes. Reading them would take a million HEAD requests."""
-    ctx.drop_hot()
-    origin = programs.Origin(ctx, {f"a{i // 40}/b{i}/f": "1x1000" for i in range(1000)})
-    try:
-        with programs.Larder(ctx, origin, spec="  write: {mode: WriteBack, replicas: 1, readPosixMetadata: false}\n") as larder:
-            ctx.watch.take_peaks()
-            found = subprocess.check_output(["find", larder.mount, "-type", "f", "-size", "1c", "-printf", "."], timeout=1800)
-            if len(found) != 1_000_000:
-                raise RuntimeError(f"find shows {len(found)} files")
-            return Figure([ctx.watch.take_peaks()["larder-node"] / (1 << 20)])
-    finally:
-        origin.stop()
 
 
 @dataclasses.dataclass(frozen=True)
@@ -188,8 +173,6 @@ def beside(work: Workload, key: str, unit: str, side: str, peer: str | None, ctx
 
 
 def register(row: Register) -> None:
-    row("walk-memory", "larder-node memory while `find` reads the sizes of a million files, writable", "", 256, 128, False, "MiB",
-        by_name=True)(walk_memory)
     fast = other_mounts.FastJuiceFS.name
     for name, title, work, key, unit, side, peer, floor, target in (
             ("large", "First read of 1 GiB", READS, "large", "MB/s", "listed", "JuiceFS", 1.6, 2.5),
@@ -217,5 +200,5 @@ def register(row: Register) -> None:
             ("rm", "`rm -r` of those files", WRITES, "rm", "files/s", "writable", "GeeseFS", 0.7, 1.5),
             ("git", "Switching git branches", WRITES, "git", "files/s", "writable", "GeeseFS", 1, 2),
             ("checkpoint", "A checkpoint of 256 MiB until stored", WRITES, "checkpoint", "MB/s", "writable", None, None, None)):
-        row(f"versus-{name}", title, peer or "the fastest tool", floor, target, unit != "requests", by_name=True)(
+        row(f"versus-{name}", title, peer or "the fastest tool", floor, target, unit != "requests")(
             functools.partial(beside, work, key, unit, side, peer))

@@ -12,9 +12,7 @@ TEST_PACKAGES := libcmocka-dev fio curl git e2fsprogs xfsprogs nginx-light opens
 DEVELOPER_PACKAGES := ccache $(CLANG) clang-tidy-22 clang-format-22 cppcheck shellcheck codespell universal-ctags libclang-rt-22-dev \
 	debootstrap python3-pytest python3-boto3 buildah
 # Only the benchmarks: a peer to stand beside.
-BENCH_PACKAGES := iperf3 wrk iproute2 curl nginx-light openssl fuse3 util-linux-extra
-# And one more in the long proofs: Alluxio, whose jars Maven fetches.
-SOAK_PACKAGES := maven
+BENCH_PACKAGES := wrk iproute2 curl openssl fuse3 util-linux-extra
 # Only `make test-stores`.
 STORE_PACKAGES := radosgw ceph-mon ceph-osd ceph-mds ceph-fuse glusterfs-server glusterfs-client krb5-kdc krb5-admin-server maven libacl1-dev \
 	samba samba-ad-provision samba-dsdb-modules samba-vfs-modules \

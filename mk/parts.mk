@@ -34,8 +34,7 @@ LIBEXEC := $(B)/libexec/larder
 PROGRAMS := $(B)/bin/larder $(B)/bin/kubectl-larder $(B)/bin/kubectl_complete-larder \
 	$(LIBEXEC)/larder-node $(LIBEXEC)/larder-operator $(LIBEXEC)/larder-mounter \
 	$(LIBEXEC)/larder-keeper $(LIBEXEC)/larder-master $(LIBEXEC)/larder-csi
-BENCH_PROGRAMS := $(addprefix $(B)/bench/larder-,origin relay reader ranges files memory through names tables policy load namespace emptyfs)
-SCALE_PROGRAM := $(B)/bench/larder-scale
+BENCH_PROGRAMS := $(addprefix $(B)/bench/larder-,origin relay reader ranges files names load namespace)
 
 # Under any umask: the daemons run as another user.
 open_to_all = @chmod a+rx $@ $(@D)
@@ -64,13 +63,6 @@ $(LIBEXEC)/larder-master: $(B)/metadata/main.o $(B)/metadata.a $(B)/common.a
 	$(call link)
 $(BENCH_PROGRAMS): $(B)/bench/larder-%: $(B)/bench/%/main.o $(B)/bench.a $(B)/common.a
 	$(call link,-lm)
-SEED_PROGRAM := $(B)/bench/larder-seed
-$(SEED_PROGRAM): $(B)/bench/seed/main.o $(B)/metadata.a $(B)/common.a
-	$(call link)
-$(SCALE_PROGRAM): $(B)/bench/scale/main.o $(B)/cache-node.a $(B)/common.a
-	$(call link)
-# The simulator runs the node's own policy.
-$(B)/bench/larder-policy $(B)/bench/policy/sim_test: $(B)/cache-node/cache/table/policy.o
 SIM_PROGRAM := $(B)/metadata/larder-sim
 $(SIM_PROGRAM): $(B)/metadata/sim/main.o $(B)/metadata.a $(B)/common.a
 	$(call link)

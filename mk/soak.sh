@@ -27,7 +27,7 @@ step() { # NAME WORDS COMMAND...
 		echo "$name: $words"
 		echo "$(date -u +%Y-%m-%dT%H:%MZ), commit $(git rev-parse --short HEAD)$(git diff --quiet HEAD || echo ' and changes'), seed $seed, $(uname -sr), $(nproc) cores"
 		echo "$word in $(($(date +%s) - started)) s"
-		grep -E '^[|]|^- alluxio|^- hot-|^- partial-|^- large-|^- [a-z-]*-jobs|^bare: |^- dram-|^- cold-|^- disk-|^- larger-|^- single-|^- master|^- pod-|^- idle-|^- image-|^without |masters: |kubernetes: |seed|kills, |upgrades, |longest call|cuts: |chunks: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|worker Size|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|^PASSED |FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 100
+		grep -E '^bare: |^without |masters: |kubernetes: |seed|kills, |upgrades, |longest call|cuts: |chunks: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|worker Size|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|^PASSED |FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 100
 	} | tee "$logs/$name.log"
 	echo
 }
@@ -42,8 +42,8 @@ planted() {
 }
 
 restart() {
-	run_make B="$build" "$build/cache-node/cache/restore_test" &&
-		LARDER_OBJECTS=1000000 "$build/cache-node/cache/restore_test"
+	run_make B="$build" "$build/cache-node/cache/evict/restore_test" &&
+		LARDER_OBJECTS=1000000 "$build/cache-node/cache/evict/restore_test"
 }
 
 scrub() {
@@ -118,23 +118,6 @@ step cluster "three masters and three nodes; credentials back within 10 s of all
 step no-masters "ten minutes without a master: what is pinned stays beside scans" \
 	proof what_is_pinned_stays_beside LARDER_MASTERS_ABSENT_S=600
 step many-keys "10 M keys, 1,000 changes among them" proof many_keys LARDER_KEYS=10000000
-step alluxio "beside Alluxio 2.9.4: a cold file in order, small files hot; rounds: ${PEER_ROUNDS:=5}" \
-	run_make bench B="$build" ROUNDS="$PEER_ROUNDS" ROW="alluxio-cold alluxio-hot alluxio-kept"
-step hedging "what second requests gain, and what they cost the store and the rows that fetch" run_make bench B="$build" \
-	ROW="single-flight cold-slow cold-far cold-ramp cold-capped cold-small cold-first-byte cold-rand4k cold-crowd disk-written disk-used"
-step cache-speed "the rows of the cache engine: fills, tiers, policy, memory" run_make bench B="$build" \
-	ROW="cold-capped cold-far cold-ramp cold-uncapped without-uring single-flight cold-small cold-first-byte cold-slow \
-cold-rand4k cold-crowd larger-seq larger-rand4k disk-written disk-used policy-hits policy-speed memory-idle memory-serving"
-step far "a cold file from a store that is far, and what the disk did meanwhile" run_make bench B="$build" ROW=cold-far
-step mount-speed "all rows of the mount; of reads the worst of 1, 2 and 4 readers" run_make bench B="$build" \
-	ROW="hot-seq hot-seq128k hot-rand4k hot-rand4k-p99 hot-uring4k hot-mmapseq hot-mmaprand hot-cpu hot-switches hot-open dram-seq \
-dram-rand4k dram-mmapseq dram-mmaprand hot-files100k hot-files4k large-files100k large-files4k ls-first ls-again names-again stat-warm \
-partial-seq partial-direct model-cold model-again restart"
-step more-listers "a folder listed, and its files asked for, by 2 and 4 at once" \
-	run_make bench B="$build" ROW="ls-first-jobs ls-again-jobs names-again-jobs stat-warm-jobs"
-step more-models "a model mapped by 2 and 4 at once" run_make bench B="$build" ROW="model-cold-jobs model-again-jobs"
-step small-cold "many cold small files, the first byte of one, and the memory of an idle node" \
-	run_make bench B="$build" ROW="cold-small cold-first-byte memory-idle"
 step restart "a million objects on a disk, used by the next process and in the next boot" restart
 step overwrites "1,000 objects replaced, deleted or closed while they are read, four stores" proof test_overwrites LARDER_OVERWRITES=1000
 step hostile-keys "1 M keys that are no file names, 100,000 of those that a file system takes; 10,000 files read of each" \
@@ -151,11 +134,6 @@ step master-changes "members, programs and clocks change under load, and there i
 step master-builds "builders die at each step of a new version, and race: M23 of docs/design/master-tests.md" scenarios test_m23_
 step master-certificates "certificates end, and are replaced every 30 s, under load: M24 of docs/design/master-tests.md" scenarios test_m24_
 step master-scale "100,000 datasets, 5,000 nodes, backups under load" scenarios "test_master_scale or test_master_backups"
-step master-speed "three masters beside etcd; rounds: ${PEER_ROUNDS:=5}" run_make bench B="$build" ROUNDS="$PEER_ROUNDS" \
-	ROW="master-commits master-sync master-one master-reads master-heads master-sim"
-step master-means "what masters take: memory, a start, 5,000 watchers" run_make bench B="$build" ROUNDS=3 \
-	ROW="master-heads5k master-empty master-full master-restart"
-step master-failover "100 leaders killed" run_make bench B="$build" ROW="master-fail master-fail-p99"
 step failpoints "masters that die at each point where a disk is between two states, 50 times" failpoints
 step chunks "two builders, collections, kill -9 and replaced masters for 600 s: a majority holds every chunk of every version" \
 	proof two_builders_collections LARDER_CHUNK_SECONDS=600
@@ -168,8 +146,6 @@ step planted "off-by-ones planted in decoders, found by libFuzzer within 120 s" 
 step mutants "defects planted in the consensus" run_make mutants B="$build"
 step referee "our core and etcd's raft in the same groups, 30 histories of 1,000,000 steps" \
 	run_make referee B="$build" SEED="$seed" REFEREE_SEEDS=30
-step pod-speed "the rows of Kubernetes" run_make bench B="$build" ROW="pod-seq pod-rand4k pod-mmap pod-start pod-publish pod-crowd \
-idle-operator idle-csi idle-mounter idle-node idle-master idle-requests image-mounter image-others"
 step writes "random writes on two nodes under 1,000 faults" proof test_write_model.py LARDER_WRITE_FAULTS=500
 step kubernetes "the chart on a cluster of three nodes" proof test_kubernetes.py LARDER_KUBERNETES_FULL=1
 step operator "the operator with 1,000 Datasets, and while things go wrong" proof test_operator.py LARDER_KUBERNETES_FULL=1

@@ -110,7 +110,7 @@ ROW ?=
 ROUNDS ?= 3
 bench:
 	@sh mk/deps.sh $(BUILD_PACKAGES) $(RUN_PACKAGES) $(BENCH_PACKAGES)
-	@$(MAKE) $(PARALLEL) build $(SIM_PROGRAM) $(SCALE_PROGRAM) $(SEED_PROGRAM) $(B)/cache-node/write/scale_test $(IMAGES)
+	@$(MAKE) $(PARALLEL) build
 	@python3 bench/run.py --build $(B) --rounds $(ROUNDS) $(ROW:%=--row '%') $(if $(filter 1,$(UPDATE)),--update)
 
 # SUITES and BARE_COMMANDS narrow it; git and make are all the trees get before `make run`.
@@ -183,7 +183,7 @@ branches: $(SIM_PROGRAM) $(filter $(B)/metadata/raft/%,$(TESTS))
 STEP ?=
 soak: SECONDS = 600
 soak:
-	@sh mk/deps.sh $(BUILD_PACKAGES) $(RUN_PACKAGES) $(TEST_PACKAGES) $(DEVELOPER_PACKAGES) $(SOAK_PACKAGES)
+	@sh mk/deps.sh $(BUILD_PACKAGES) $(RUN_PACKAGES) $(TEST_PACKAGES) $(DEVELOPER_PACKAGES)
 	@$(MAKE) --no-print-directory build $(SIM_PROGRAM)
 	@sh mk/soak.sh $(MAKE) $(B) $(SECONDS) $(STEP)
 

@@ -29,9 +29,6 @@ LAYER_EXCEPTIONS = {
     ("cache-node/*", "csi-driver/mounter_client.h"): "its client, which the CSI driver has too",
     ("cli/*", "csi-driver/mounter.h"): "the wire contract with the mounter",
     ("common/base/task_test.c", "cache-node/write/test_fibers.h"): "tasks must run on the simulator's fibers too",
-    ("bench/policy/*", "cache-node/cache/table/policy.h"): "the simulator runs the node's own policy",
-    ("bench/scale/*", "cache-node/*"): "it measures the node's own background work",
-    ("bench/seed/*", "metadata/store/store.h"): "it fills the store of a stopped master",
     ("bench/load/heads.c", "metadata/chunk/test_roots.h"): "the smallest manifests that masters take",
     ("common/source/*_test.c", "bench/origin/synthetic.h"): "what the test origin serves",
     ("common/http/*_test.c", "bench/origin/synthetic.h"): "what the test origin serves",
@@ -102,7 +99,7 @@ NODE_PRIVATE = {
 ONLY_IN = [
     (r"grpc(pp)?/", ("common/rpc/*",)),
     (r"curl/", ("common/http/*", "common/source/*", "common/trace/exporter.c", "bench/ranges/*", "bench/files/*")),  # what to compare with
-    (r"fuse_lowlevel\.h|fuse3?/|fuse_common\.h", ("cache-node/fuse/*", "bench/memory/*", "bench/emptyfs/*")),  # what to compare with
+    (r"fuse_lowlevel\.h|fuse3?/|fuse_common\.h", ("cache-node/fuse/*",)),
     (r"linux/fuse\.h", ("cache-node/fuse/*", "cache-node/worker/listing.c", "csi-driver/mounter/*", "common/fuse_kernel.h", "cli/doctor*",
                         "common/doctor/*")),
     (r"rocksdb/", ("metadata/store/database.c", "metadata/store/store_test.c")),
@@ -182,12 +179,7 @@ TESTED_ELSEWHERE = {
     "common/fabric": "cache-node/peer/transfer_test.c",
     "cache-node/benchmark": "e2e/cache/test_bench_command.py: it needs a store, disks and peers",
     "bench/namespace": "e2e/metadata/test_data_groups.py",
-    "bench/scale": "make bench ROW=scale-work: it only times the node's code",
-    "bench/seed": "make bench ROW=write-files: it only prepares that row",
-    "bench/memory": "e2e/tooling/test_bench.py: it is a mount",
     "bench/relay": "the versus rows send every request to the store through it",
-    "bench/emptyfs": "the row write-open-steady checks every read: it is a mount",
-    "bench/through": "e2e/tooling/test_bench.py: it is a mount",
     "cache-node": "e2e: it puts the modules together",
     **{f"cache-node/write/{part}": "cache-node/write/simulation_test.c" for part in ("base", "client", "delegation", "mirror", "upload")},
     **{NAMESPACE + part: "common/namespace/*_test.c, and the simulations of cache-node/write" for part in NAMESPACE_PARTS},
@@ -335,7 +327,7 @@ def check_namespace_include(path: str, line: int, what: str, found: Findings) ->
 
     if height(what) > height(path):
         found.add(path, line, f"includes {what}", "include only lower parts of the namespace")
-    elif other and (what != f"{NAMESPACE}{other}/{other}.h" or not path.startswith((NAMESPACE, "bench/seed/"))):
+    elif other and (what != f"{NAMESPACE}{other}/{other}.h" or not path.startswith(NAMESPACE)):
         found.add(path, line, f"includes the private header {what}", f"include namespace.h, or from another part {other}/{other}.h")
 
 

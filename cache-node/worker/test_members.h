@@ -1,6 +1,5 @@
 /*
- * test_members - one node's datasets, cache and peer cache among simulated members, with a synthetic store. For tests and for
- * larder-scale.
+ * test_members - one node's datasets, cache and peer cache among simulated members, with a synthetic store.
  *
  * The members hold nothing, and accept every offer without pulling it. The store serves files of zeros over HTTP on loopback.
  * There are no masters. A process has one such node, whose threads live as long as it does. Any failure ends the process.

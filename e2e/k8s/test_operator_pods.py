@@ -37,7 +37,7 @@ def test_a_pod_hears_that_it_waits_behind_one_without_a_grant(plane, start):  # 
 
 
 def test_short_lived_pods_cost_no_memory(plane, start, record_testsuite_property):  # noqa: F811
-    """The operator sees each pod until it is scheduled. The row accounts-operator-memory of `make bench` runs this in full."""
+    """The operator sees each pod until it is scheduled."""
     home, wave = plane.namespace(), 200
     operator = start()
     plane.until(plane.dataset(home, "data"), "Ready")

@@ -21,7 +21,7 @@ from fake_hub import FakeHub, client_environment
 from harness import free_port, own_folder
 from installed import HERE, LONG, REGISTRY, claim, condition, larder, need_cluster_tools, pod, wait_for
 from lifecycle import CHART, WAIT, helm, own_cluster
-from pods import Kubelet
+from csi_calls import Kubelet
 from test_claims_and_jobs import read_only, refusal
 from test_smoke import s3_secret
 from volumes import SCRATCH, Minio, binding, pvc, start

@@ -1,4 +1,4 @@
-"""Limits on a Dataset's requests and bytes slow its calls down, and fail none. Rates are measured by `make bench ROW=limit-...`."""
+"""Limits on a Dataset's requests and bytes slow its calls down, and fail none."""
 import concurrent.futures
 import itertools
 import json

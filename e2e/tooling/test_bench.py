@@ -1,29 +1,22 @@
 """The benchmarks' arithmetic: rounds that drift are repeated, medians are of ratios, verdicts follow must and goal."""
 
-import itertools
 import os
 import pathlib
-import random
-import re
 import socket
 import sys
 import threading
 import types
 
 import pytest
-from harness import build_dir
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "bench"))
 
-import colds  # noqa: E402 # pylint: disable=wrong-import-position
 import machine  # noqa: E402 # pylint: disable=wrong-import-position
-import programs  # noqa: E402 # pylint: disable=wrong-import-position
 import report  # noqa: E402 # pylint: disable=wrong-import-position
 import results  # noqa: E402 # pylint: disable=wrong-import-position
 import rounds  # noqa: E402 # pylint: disable=wrong-import-position
 import s3  # noqa: E402 # pylint: disable=wrong-import-position
-import trees  # noqa: E402 # pylint: disable=wrong-import-position
 
 
 def passes(*rates):
@@ -55,18 +48,12 @@ def test_a_peer_between_two_passes_of_ours_is_so_many_times_slower():
 
 
 @pytest.mark.parametrize(("name", "floor", "is_higher_better", "verdicts"), [
-    ("tls-large", 0.9, True, {0.95: "must", 0.74: "guard", 0.5: "missed"}),
+    ("versus-git", 0.9, True, {0.95: "must", 0.74: "guard", 0.5: "missed"}),
     ("peer-once", 1.05, False, {1.02: "must", 1.07: "guard", 1.2: "missed"}), ("hot-seq", 0.85, True, {0.84: "missed"})])
 def test_a_row_at_a_known_limit_fails_only_if_it_gets_worse(name, floor, is_higher_better, verdicts):
     row = types.SimpleNamespace(name=name, must=floor, goal=1, more_is_better=is_higher_better)
     for value, verdict in verdicts.items():
         assert report.verdict_of(types.SimpleNamespace(row=row, error=None, figure=rounds.Figure([value]))) == verdict
-
-
-def test_a_ramp_ends_where_the_rate_is_held():
-    sent = [(10 + i / 100, max(0, i - 20) * 10) for i in range(60)]  # 1,000 a second from 0.2 s on
-    assert colds.reach(sent, 900) == pytest.approx(0.19)
-    assert colds.reach(sent, 1100) is None
 
 
 @pytest.mark.parametrize("value, more, expected", [(0.97, True, "goal"), (0.8, True, "must"), (0.79, True, "missed"),
@@ -80,16 +67,6 @@ def test_a_row_of_which_nothing_is_asked_only_shows_its_figure():
     assert rounds.verdict(rounds.Figure([1e9]), None, None, False) == "shown"
 
 
-@pytest.mark.parametrize("tree, sample", [(trees.imagenet, r"n\d{8}/n\d{8}_\d+\.JPEG"),
-                                          (trees.lake, r"year=\d+/month=\d+/day=\d+/part-\d{5}-[0-9a-f-]{36}-c000\.snappy\.parquet"),
-                                          (trees.hub, r"models--[\w-]+/(refs|snapshots|blobs)/[\w./-]+"), (trees.uuids, "[0-9a-f-]{36}")])
-def test_made_up_trees_are_the_same_every_time_and_name_nothing_twice(tree, sample):
-    some = list(itertools.islice(tree(random.Random(trees.SEED)), 50_000))
-    assert some == list(itertools.islice(tree(random.Random(trees.SEED)), 50_000))
-    assert len(set(some)) == len(some)
-    assert all(re.fullmatch(sample, path) for path in some)
-
-
 def test_a_figure_is_the_median_with_its_spread():
     figure = rounds.Figure([3, 1, 2])
     assert (figure.value, figure.low, figure.high) == (2, 1, 3)
@@ -101,22 +78,6 @@ def test_own_memory_counts_what_this_process_holds():
     assert machine.own_memory([os.getpid()]) - before > 30 << 20
     assert machine.own_memory([-1]) == 0 and machine.cpu_seconds([-1]) == 0
     del held
-
-
-def test_files_of_memory_are_there_until_they_are_not_wanted(tmp_path):
-    ctx = types.SimpleNamespace(work=tmp_path, build=build_dir())
-    with programs.files_of_memory(ctx, 1500, 100_000) as folder:
-        assert sorted(os.listdir(folder)) == [f"x-{i:07d}" for i in range(1500)]
-        assert (folder / "x-0000000").read_bytes() == (folder / "x-0001499").read_bytes() == bytes(100_000)
-        assert not (folder / "x-0001500").exists()
-    assert not folder.exists()
-
-
-def test_a_file_that_is_passed_through_has_the_bytes_of_the_one_below(folder):
-    (folder / "below").write_bytes(os.urandom(100_000))
-    with programs.file_passed_through(types.SimpleNamespace(work=folder, build=build_dir()), folder / "below") as path:
-        assert path.read_bytes() == (folder / "below").read_bytes()
-    assert not path.parent.exists()
 
 
 def test_a_refused_upload_is_an_error_with_the_servers_words():

@@ -392,6 +392,42 @@ static void what_is_foretold_is_what_goes(void **state)
 	assert_int_equal(key, next[0]);
 }
 
+/* Reads every file once in each epoch, in a new order, through a cache of @room files. */
+static uint64_t hits_of_shuffled_epochs(uint64_t room, unsigned epochs, uint64_t *order, uint64_t files)
+{
+	CLEANUP(policy_free) struct policy *p = fresh();
+	struct rng rng = rng_seeded(4);
+	uint64_t hits = 0, cached = 0, victim;
+
+	for (uint64_t i = 0; i < files; i++)
+		order[i] = i;
+	for (uint64_t read = 0; read < epochs * files; read++) {
+		uint64_t at = read % files, other = at + rng_below(&rng, files - at), key = order[other];
+		order[other] = order[at];
+		order[at] = key;
+		if (policy_touch(p, key)) {
+			hits++;
+			continue;
+		}
+		while (cached >= room)
+			cached -= policy_evict(p, all_go, NULL, 64, &victim) == 0;
+		assert_int_equal(policy_put(p, key, 1), 0);
+		cached++;
+	}
+	return hits;
+}
+
+static void shuffled_epochs_hit_most_of_the_cached_share_at_every_size(void **state)
+{
+	enum { FILES = 2000, EPOCHS = 5 };
+	uint64_t order[FILES];
+
+	for (uint64_t room = FILES / 5; room < FILES; room += FILES / 20) {
+		uint64_t best = (EPOCHS - 1) * room;
+		assert_in_range(hits_of_shuffled_epochs(room, EPOCHS, order, FILES), best * 85 / 100, best);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -400,6 +436,7 @@ int main(void)
 		cmocka_unit_test(wrong_settings_are_refused),
 		cmocka_unit_test(random_histories_keep_the_books_whatever_fails),
 		cmocka_unit_test(a_scan_does_not_push_out_what_is_read_again_and_again),
+		cmocka_unit_test(shuffled_epochs_hit_most_of_the_cached_share_at_every_size),
 		cmocka_unit_test(ghosts_are_bounded_and_counted),
 		cmocka_unit_test(one_call_looks_at_no_more_than_it_is_told),
 		cmocka_unit_test(what_is_foretold_is_what_goes),
