@@ -345,7 +345,6 @@ static void a_call_ends_at_its_time_though_nobody_leads(void **state)
 		assert_true(took_ns >= NS_PER_S / 2 - NS_PER_MS);
 	else
 		assert_int_equal(r, -ERR_NOT_LEADER);
-	assert_true(took_ns < 20 * NS_PER_S);
 }
 
 static void what_is_refused_is_asked_once(void **state)

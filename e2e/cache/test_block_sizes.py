@@ -4,13 +4,13 @@ import random
 import subprocess
 
 import pytest
-from harness import file_dataset, wait_for
+from harness import file_dataset, first_seed, wait_for
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("block", [4096, 16384, 65536])
 def test_packs_are_counted_and_freed_in_the_blocks_of_the_disk(folder, instance, block, request):
-    seed = int(os.environ.get("SEED", random.randrange(1 << 32)))
+    seed = first_seed()
     print("seed", seed)
     chance = random.Random(seed)
     subprocess.run(f"truncate -s 1500M image && mkfs.xfs -q -b size={block} image", shell=True, cwd=folder, check=True)

@@ -1,5 +1,6 @@
 """A source's timeout measures the store alone: stalled peers and a stalled worker delay a read, but do not fail it."""
 import concurrent.futures
+import contextlib
 import os
 import pathlib
 import signal
@@ -37,6 +38,15 @@ def test_a_read_outlasts_peers_that_stall_for_longer_than_its_timeout(folder, in
             os.kill(stalled, signal.SIGCONT)
 
 
+def is_asleep(pid):
+    """Whether no thread is runnable or stopped."""
+    states = set()
+    for stat in pathlib.Path(f"/proc/{pid}/task").glob("*/stat"):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            states.add(stat.read_text().rpartition(") ")[2][0])
+    return not states & {"R", "T"}
+
+
 def read_during_stall(origin, instance, is_waiting, pause):
     """Reads "file", and stalls the worker for @pause seconds while that waits for the store."""
     worker, store = instance.worker_pid(), origin.process.pid
@@ -48,7 +58,7 @@ def read_during_stall(origin, instance, is_waiting, pause):
             os.kill(worker, signal.SIGSTOP)
             time.sleep(pause)
             os.kill(worker, signal.SIGCONT)
-            time.sleep(0.2)  # the worker's timers run before the response arrives
+            wait_for("the worker's timers to have run", lambda: is_asleep(worker))
         finally:
             os.kill(worker, signal.SIGCONT)
             os.kill(store, signal.SIGCONT)

@@ -1,18 +1,17 @@
 """On real S3 servers, a mount shows what boto3's paginator lists. `make test-stores`; SEED=N repeats a run."""
 
 import concurrent.futures
-import os
 import random
 
 import pytest
 
 import real_stores
-from harness import own_folder
+from harness import first_seed, own_folder
 from test_stores import KEYS, dataset, s3_client
 
 pytestmark = pytest.mark.heavy
 
-SEED = int(os.environ.get("SEED") or random.randrange(1 << 30))
+SEED = first_seed()
 # Siblings that sort on both sides of "/", and characters that URL and XML encoding change.
 SUFFIXES = ["", "-extra", ".old", " 2", "+", "0", "_", "%7A", "=&<", "é", "!"]
 

@@ -12,11 +12,12 @@ import pytest
 
 from fake_clouds import document, source
 from fake_store import FakeStore
+from harness import first_seed
 from s3_front import S3Front
 from test_contract import REAL_S3, start_store
 
 pytestmark = pytest.mark.long
-SEED = int(os.environ.get("SEED") or random.randrange(1 << 30))
+SEED = first_seed()
 PAGE = 20
 
 

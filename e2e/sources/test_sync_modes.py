@@ -13,7 +13,7 @@ import pytest
 import fake_clouds
 from fake_clouds import document, source
 from fake_store import FakeStore
-from harness import Origin, random_bytes, s3_dataset, wait_for
+from harness import Origin, first_seed, random_bytes, s3_dataset, wait_for
 from test_store_quirks import contents
 
 both_modes = pytest.mark.parametrize("mode", ["Lookup", "OnDemand"])
@@ -39,7 +39,7 @@ def tree(root):
 
 
 def test_random_keys_give_the_tree_of_a_snapshot(store, instance):
-    seed = int(os.environ.get("SEED") or random.randrange(1 << 32))
+    seed = first_seed()
     print(f"SEED={seed}")
     rng, parts = random.Random(seed), ["a", "a", "b", "b", "m", "", ".", "..", "a%~f", "é", "x" * 254, "y" * 600, "skip"]
     for i in range(90):

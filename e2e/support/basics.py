@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import random
 import subprocess
 import sys
 import time
@@ -15,6 +16,11 @@ FAKETIME = f"LD_PRELOAD={next(pathlib.Path('/usr/lib').glob('*/faketime/libfaket
 
 def build_dir():
     return pathlib.Path(os.environ.get("LARDER_BUILD", ROOT / "build"))
+
+
+def first_seed() -> int:
+    """SEED, or a new seed in the long suites. Otherwise it is fixed, so that an old fault cannot stop an unrelated change."""
+    return int(os.environ.get("SEED") or (random.randrange(1 << 30) if os.environ.get("LARDER_NEW_SEEDS") else 1))
 
 
 def openssl(folder, *words, before=()):

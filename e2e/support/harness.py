@@ -16,7 +16,7 @@ import time
 
 import pytest
 
-from basics import ROOT, ago, build_dir, free_port, wait_for  # noqa: F401
+from basics import ROOT, ago, build_dir, first_seed, free_port, wait_for  # noqa: F401
 
 NODE_UID = 65532
 OWN_BUILD = build_dir()

@@ -3,7 +3,6 @@ import concurrent.futures
 import contextlib
 import hashlib
 import json
-import os
 import random
 import sqlite3
 import subprocess
@@ -14,7 +13,7 @@ from test_earlier_states import git, out, rows, time_before_accident
 from test_undelete import bucket, minio, now  # noqa: F401 - fixtures
 
 import workloads
-from harness import ROOT, wait_for
+from harness import ROOT, first_seed, wait_for
 from writable import files_of, flush
 
 pytestmark = pytest.mark.heavy
@@ -75,7 +74,7 @@ def test_a_training_run_a_repository_and_a_database_return_by_the_guide(bucket, 
 
 
 def test_a_dataloader_reads_an_epoch_from_before_10000_changes(bucket, instance, monkeypatch):  # noqa: F811
-    seed = int(os.environ.get("SEED") or random.randrange(10**9))
+    seed = first_seed()
     print(f"SEED={seed}")
     rng, names = random.Random(seed), [f"class-{i % 10}/{i}.bin" for i in range(3000)]
     original = {name: rng.randbytes(3072) for name in names[:2000]}

@@ -13,7 +13,7 @@ import threading
 import pytest
 from test_undelete import Bucket, minio, now  # noqa: F401 - a fixture
 
-from harness import Instance, free_port, wait_for
+from harness import Instance, first_seed, free_port, wait_for
 from relay import Relay
 from snapshots import dataset, listed, policy, s3, secret
 from writable import flush
@@ -32,7 +32,7 @@ STORES = [pytest.param(("Scratch", False), id="Scratch"), pytest.param(("WriteBa
 
 
 def seeds():
-    first = int(os.environ.get("SEED") or random.randrange(10**9))
+    first = first_seed()
     for seed in range(first, first + int(os.environ.get("LARDER_RESTORE_SEEDS", "1"))):
         print(f"SEED={seed}", flush=True)
         yield seed, random.Random(seed)

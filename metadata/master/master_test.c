@@ -631,15 +631,17 @@ static void a_watcher_hears_when_everything_was_told(void **state)
 		(void)add_large_job();
 	wants.jobs = true;
 	assert_int_equal(masters_watch_new(n1.masters, &wants, &w), 0);
-	int64_t began_ns = clock_mono_ns();
-	while (!revision) {
+	/* If the master left that to its next heartbeat, the revision would come with a later job. */
+	for (uint64_t later = 0; !revision;) {
 		assert_int_equal(masters_watch_next(w, &c, &why), 0);
+		later = later ? later : add_large_job();
+		for (size_t i = 0; i < c->n_jobs; i++)
+			assert_int_not_equal(c->jobs[i]->job, later);
 		jobs += c->n_jobs;
 		revision = c->revision;
 		larder__v1__changes__free_unpacked(c, NULL);
 	}
 	assert_true(jobs >= 2);
-	assert_true(clock_mono_ns() - began_ns < 8 * NS_PER_S); /* a sign of life would say so after 10 s */
 	(void)masters_watch_free(w);
 }
 

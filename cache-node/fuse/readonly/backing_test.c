@@ -127,6 +127,16 @@ static int count_opens(struct fake *f)
 	return n;
 }
 
+/* While the mounter hangs, each call that waits for it leaves one connection in the backlog. */
+static int count_waiting_calls(struct fake *f)
+{
+	int count = 0;
+
+	for (struct pollfd p = {.fd = f->listener, .events = POLLIN}; poll(&p, 1, 0) > 0; count++)
+		fd_close(accept4(f->listener, NULL, NULL, SOCK_CLOEXEC));
+	return count;
+}
+
 static void fake_free(struct fake *f)
 {
 	set_hang(f, false);
@@ -552,7 +562,6 @@ static void a_mounter_that_hangs_costs_one_open_a_second_and_names_nothing(void 
 
 	set_hang(f, true);
 	assert_int_equal(lookup(k, 1, "small", &e), 0);
-	int64_t begin = clock_mono_ns();
 	size_t n = make_request(k, buf, FUSE_OPEN, e.nodeid, &in, sizeof in);
 	uint64_t opening = k->unique;
 	assert_int_equal(send(k->kernel, buf, n, 0), n);
@@ -571,15 +580,14 @@ static void a_mounter_that_hangs_costs_one_open_a_second_and_names_nothing(void 
 	assert_int_equal(h.error, 0);
 	memcpy(&out, buf + sizeof h, sizeof out);
 	assert_false(out.open_flags & FOPEN_PASSTHROUGH);
-	assert_true(clock_mono_ns() - begin < 4 * NS_PER_S);
 	release(k, e.nodeid, out.fh);
 	/* Then nobody waits for it, for a while. */
-	begin = clock_mono_ns();
+	assert_in_range(count_waiting_calls(f), 0, 1);
 	for (int i = 0; i < 20; i++) {
 		assert_int_equal(open_small(k, &node, &fh), 0);
 		release(k, node, fh);
 	}
-	assert_true(clock_mono_ns() - begin < 10 * NS_PER_S); /* a second each would be 20 */
+	assert_int_equal(count_waiting_calls(f), 0);
 	assert_int_equal(count_opens(f), 1);
 }
 
@@ -594,12 +602,11 @@ static void a_mounter_that_hangs_while_an_id_is_closed_holds_up_nobody(void **st
 	set_hang(f, true);
 	release(k, node, fh);
 	(void)wait_closed(f); /* it was asked, and does not answer */
-	int64_t begin = clock_mono_ns();
 	for (int i = 0; i < 20; i++)
 		assert_int_equal(lookup(k, 1, "a", &e), 0);
 	assert_int_equal(open_small(k, &node, &fh), 0);
 	release(k, node, fh);
-	assert_true(clock_mono_ns() - begin < 4 * NS_PER_S);
+	assert_in_range(count_waiting_calls(f), 0, 2); /* the open, and the close once more */
 }
 
 /* ---- opens that wait ---- */

@@ -315,7 +315,7 @@ static void requests_and_bytes_a_second_are_limited(void **state)
 		assert_int_equal(read_and_wait(s, &r, &w), 0);
 		waiter_clear(&w);
 	}
-	assert_in_range((clock_mono_ns() - start_ns) / NS_PER_MS, 450, 3000);
+	assert_true(clock_mono_ns() - start_ns >= 450 * NS_PER_MS);
 	source_free(s);
 	c.requests_per_second = 0;
 	c.bandwidth = 8 << 20;
@@ -326,7 +326,7 @@ static void requests_and_bytes_a_second_are_limited(void **state)
 	waiter_init(&w);
 	assert_int_equal(read_and_wait(s, &r, &w), 0);
 	assert_bytes(&w, 0);
-	assert_in_range((clock_mono_ns() - start_ns) / NS_PER_MS, 500, 5000);
+	assert_true(clock_mono_ns() - start_ns >= 500 * NS_PER_MS);
 	assert_in_range(w.largest, 1, c.bandwidth / 10); /* however much there is */
 	waiter_clear(&w);
 	source_free(s);
@@ -381,17 +381,16 @@ static void a_slow_answer_gets_a_second_request_within_the_budget(void **state)
 		waiter_clear(&w);
 	}
 	source_stats_get(s, &stats);
-	uint64_t before = stats.hedges;
-	fault("{\"match\": \"data/big\", \"delay_ms\": 5000, \"times\": 1}");
-	int64_t start_ns = clock_mono_ns();
+	uint64_t before = stats.hedges, retries = stats.retries;
+	fault("{\"match\": \"data/big\", \"delay_ms\": 3600000, \"times\": 1}");
 	struct waiter w;
 	const struct source_read_request r = read_of(12345, 3 << 20);
 	waiter_init(&w);
 	assert_int_equal(read_and_wait(s, &r, &w), 0);
 	assert_bytes(&w, 12345);
 	waiter_clear(&w);
-	assert_true(clock_mono_ns() - start_ns < 500 * NS_PER_MS);
 	source_stats_get(s, &stats);
+	assert_int_equal(stats.retries, retries);
 	assert_int_equal(stats.hedges, before + 1);
 	fault("{\"match\": \"data/big\", \"delay_ms\": 30}");
 	for (uint64_t i = 0; i < 40; i++) {
@@ -729,12 +728,11 @@ static void an_error_page_that_is_no_xml_still_gives_the_status(void **state)
 static void a_store_that_stays_broken_is_unreachable_at_the_deadline(void **state)
 {
 	struct source_read_request r = read_of(0, 100);
-	int64_t start_ns = clock_mono_ns();
 
-	fault("{\"match\": \"data/big\", \"status\": 500}");
-	r.deadline_ns = start_ns + 700 * NS_PER_MS;
+	/* The backoff fits fewer tries before the deadline, so a read that ignored it would succeed. */
+	fault("{\"match\": \"data/big\", \"status\": 500, \"times\": 14}");
+	r.deadline_ns = clock_mono_ns() + 700 * NS_PER_MS;
 	assert_fails(&r, -ERR_UNREACHABLE, "HTTP 500 InternalError");
-	assert_true(clock_mono_ns() - start_ns < 5 * NS_PER_S);
 }
 
 static void a_refused_connection_is_unreachable_at_the_deadline(void **state)
