@@ -31,7 +31,7 @@ include mk/other-host.mk
 else
 
 # Targets that need no compiler flags must not wait for (or fail in) the probe.
-PLAIN := cluster-down help crds deps docs run test ci ci-checks test-all fuzz soak bench bare dist clean uninstall
+PLAIN := cluster-down help crds deps docs run test fuzz bench bare dist clean uninstall
 ifneq ($(filter-out $(PLAIN),$(or $(MAKECMDGOALS),build)),)
 -include $(B)/config.mk
 endif
@@ -74,9 +74,8 @@ include mk/parts.mk
 include mk/rules.mk
 include mk/targets.mk
 include mk/tests.mk
-include mk/engines.mk
 include mk/hadoop.mk
-include mk/observe.mk
 include mk/dist.mk
 include mk/portable.mk
+include mk/suites.mk
 endif

@@ -6,8 +6,8 @@
 set -eu
 commands=${BARE_COMMANDS:-"make run RUN_ONCE=1
 make test
-make e2e-long
-make mount-suite WITHOUT=all"}
+make test SUITE=long
+sh mk/mount-suite.sh build all"}
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/larder-bare
 
 die() {

@@ -1,6 +1,5 @@
-# Release files, and their tests on other distributions and kernels.
-TEST_ALL += test-dist test-slurm page-size-test
-.PHONY: portable packages dist dist-arm64 test-dist test-slurm page-size-test
+# Release files.
+.PHONY: portable packages dist dist-arm64
 DIST := $(B)/dist
 
 # An installation that brings its libraries. Only `make run` and the tests use its bench/.
@@ -21,15 +20,3 @@ dist:
 dist-arm64: arm64-tools
 	@sh mk/deps.sh python3 rpm
 	+@$(ARM64_MAKE) -s packages DIST=$(DIST)
-
-test-dist: dist
-	@sh mk/deps.sh debootstrap systemd-container iproute2
-	@sh mk/e2e.sh $(B) e2e/packaging/test_archive.py e2e/packaging/test_package.py $(ARGS)
-test-slurm: build
-	@sh mk/deps.sh fuse3 iproute2 slurmctld slurmd slurm-client munge
-	@sh mk/venv.sh $(B)
-	@unshare --net sh -ec 'ip link set lo up; ip address add 10.70.0.1/32 dev lo; sh mk/e2e.sh $(B) e2e/packaging/test_slurm.py $(ARGS)'
-page-size-test: build arm64-tools
-	+@$(ARM64_MAKE) portable
-	@sh mk/deps.sh qemu-system-arm cpio xfsprogs
-	@sh mk/e2e.sh $(B) e2e/packaging/test_large_pages.py e2e/cache/test_block_sizes.py $(ARGS)

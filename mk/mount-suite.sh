@@ -1,6 +1,6 @@
 #!/bin/sh
 # mount-suite.sh BUILD [SWITCHES...] - the tests of what a mount shows and answers, once without each list of SWITCHES ("all": without
-# any of them; "none": with all); by default without each switch alone, then without all. With all of them on they are part of `make test-all`.
+# any of them; "none": with all); by default without each switch alone, then without all.
 set -u
 build=$1
 shift

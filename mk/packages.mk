@@ -8,12 +8,14 @@ BUILD_PACKAGES := $(sort gcc $(COMPILER)) make pkg-config libgrpc-dev libprotobu
 RUN_PACKAGES := python3 python3-venv iproute2 fuse3
 TEST_PACKAGES := libcmocka-dev fio curl git e2fsprogs xfsprogs nginx-light openssl rsync iproute2 nftables libfaketime \
 	libltdl7 libwrap0 util-linux-extra mold
-# Lint, and the parts of `make test-all`.
+# Lint, and the long suites.
 DEVELOPER_PACKAGES := ccache $(CLANG) clang-tidy-22 clang-format-22 cppcheck shellcheck codespell universal-ctags libclang-rt-22-dev \
 	debootstrap python3-pytest python3-boto3 buildah
+# What a test needs to open the console in a browser.
+BROWSER_PACKAGES := chromium chromium-driver fonts-inter
 # Only the benchmarks: a peer to stand beside.
 BENCH_PACKAGES := wrk iproute2 curl openssl fuse3 util-linux-extra
-# Only `make test-stores`.
+# Only the suite `stores`.
 STORE_PACKAGES := radosgw ceph-mon ceph-osd ceph-mds ceph-fuse glusterfs-server glusterfs-client krb5-kdc krb5-admin-server maven libacl1-dev \
 	samba samba-ad-provision samba-dsdb-modules samba-vfs-modules \
 	$(if $(shell command -v npm),,npm)

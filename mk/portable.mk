@@ -1,6 +1,5 @@
-# Other architectures and kernels, and publishing: docs/guides/kubernetes-install.md, docs/testing.md.
-.PHONY: images-arm64 check-arm64 check-emulated old-kernel-test old-kernel-writes e2e-old-features rdma-test push push-test arm64-tools
-TEST_ALL += cluster-try cluster-cgroup2 check-arm64 old-kernel-test old-kernel-writes e2e-old-features rdma-test push-test
+# Other architectures, and publishing: docs/guides/kubernetes-install.md, docs/testing.md.
+.PHONY: images-arm64 check-emulated push arm64-tools
 
 HOST_ARCH := $(if $(filter aarch64,$(shell uname -m)),arm64,amd64)
 ARM64_ROOT := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/larder/sysroot-arm64
@@ -18,8 +17,6 @@ arm64-tools:
 	@sh mk/sysroot.sh $(ARM64_ROOT) arm64 $(filter %-dev,$(BUILD_PACKAGES)) libcmocka-dev
 images-arm64: arm64-tools
 	+@$(ARM64_MAKE) images
-check-arm64: arm64-tools
-	+@$(ARM64_MAKE) images check-emulated
 
 # qemu-user has no io_uring, seccomp or file system shutdown, and cannot exec another arm64 program, so tests of servers are left out.
 # So are the last two here, which take many minutes under emulation.
@@ -31,22 +28,6 @@ EMULATED := $(filter-out $(NOT_EMULATED:%=$(B)/%),$(TESTS)) \
 check-emulated: $(EMULATED) $(FUZZ_REPLAYS)
 	@QEMU_LD_PREFIX=$(SYSROOT) TEST_SECONDS=1800 EMULATOR=qemu-aarch64 sh mk/run-tests.sh $(B) $(EMULATED) -- $(FUZZ_REPLAYS)
 
-old-kernel-test: build
-	@sh mk/deps.sh qemu-system-x86 cpio e2fsprogs
-	@sh mk/e2e.sh $(B) e2e/mount/test_old_kernel.py
-
-old-kernel-writes: build
-	@sh mk/deps.sh qemu-system-x86 cpio e2fsprogs
-	@sh mk/e2e.sh $(B) e2e/writes/test_write_old_kernel.py
-
-e2e-old-features: build
-	@LARDER_WITHOUT=passthrough,resend,direct-mmap,expire-only,no-flush,idmap \
-		sh mk/e2e.sh $(B) -n $(E2E_JOBS) -m 'not (slow or cluster or heavy)' e2e/writes $(ARGS)
-
-rdma-test: build $(B)/cache-node/peer/transfer_test
-	@sh mk/deps.sh qemu-system-x86 cpio e2fsprogs iproute2
-	@sh mk/e2e.sh $(B) e2e/cache/test_soft_roce.py
-
 # An amd64 machine also cross-compiles for arm64.
 ARCHES ?= $(sort $(HOST_ARCH) arm64)
 CROSS_ARCHES := $(filter-out $(HOST_ARCH),$(ARCHES))
@@ -56,6 +37,3 @@ push: $(if $(REGISTRY),$(IMAGE_TARGETS))
 	$(if $(REGISTRY),,$(error usage: make push REGISTRY=HOST/PATH [TAG=$(VERSION)] [ARCHES="$(ARCHES)"] [PLAIN_HTTP=1]))
 	@sh mk/deps.sh skopeo
 	@python3 -B images/push.py $(if $(PLAIN_HTTP),--plain-http) --tag '$(or $(TAG),$(VERSION))' '$(REGISTRY)' $(IMAGE_DIRS)
-push-test: build $(IMAGE_TARGETS)
-	@sh mk/deps.sh skopeo
-	@LARDER_IMAGE_DIRS='$(IMAGE_DIRS)' sh mk/e2e.sh $(B) e2e/k8s/test_push.py

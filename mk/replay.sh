@@ -38,7 +38,7 @@ compare() { # RELEASE FORMAT FORMAT-OF-HISTORIES SKIP
 		rm "$out.released" "$out.current"
 	else
 		failed=$((failed + 1))
-		echo "  FAILED  $1: requests of format $3 at format $2, skip $4 (repeat: make replay SEED=$seed)"
+		echo "  FAILED  $1: requests of format $3 at format $2, skip $4 (repeat: make test SUITE=replay SEED=$seed)"
 		diff "$out.released" "$out.current" | head -n 4
 	fi
 }

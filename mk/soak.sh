@@ -64,11 +64,11 @@ programs() {
 proof() { # TESTS-FOR-PYTEST VARIABLE=VALUE...
 	tests=$1
 	shift
-	env SEED="$seed" "$@" "$make" --no-print-directory e2e B="$build" ARGS="-s -k '$tests'"
+	env SEED="$seed" "$@" "$make" --no-print-directory e2e B="$build" ARGS="-m 'not heavy' -s -k '$tests'"
 }
 
 scenarios() { # TESTS-FOR-PYTEST of the masters; the log names each with its outcome
-	SEED="$seed" LARDER_FULL_FAULTS=1 "$make" --no-print-directory e2e B="$build" ARGS="-s -rpfEs -k '$1'"
+	SEED="$seed" LARDER_FULL_FAULTS=1 "$make" --no-print-directory e2e B="$build" ARGS="-m 'not heavy' -s -rpfEs -k '$1'"
 }
 
 simulate() { # FIRST-SEED HISTORIES STEPS: each processor takes a part of the seeds
@@ -89,9 +89,9 @@ step kills "kill -9 of the worker, 300 times an instance, three instances, fourt
 	proof kill_9_under LARDER_KILLS=300
 step switches "the same with each switch alone and with all of them off: 102 kills at rest and 102 with changes" \
 	proof kill_9_under LARDER_KILLS=34 LARDER_SWITCH_SETS=1
-step mount-suite "what a mount shows and answers, with each switch alone and with all of them off" run_make mount-suite B="$build"
+step mount-suite "what a mount shows and answers, with each switch alone and with all of them off" sh mk/mount-suite.sh "$build"
 step debian13 "a bare Debian 13 (libfuse 3.17): make run, and the tests of a mount with all switches on and all off" \
-	run_make bare SUITES=trixie BARE_COMMANDS="$(printf '%s\n' 'make run RUN_ONCE=1' 'make deps' 'make mount-suite WITHOUT="none all"')"
+	run_make bare DEBIANS=trixie BARE_COMMANDS="$(printf '%s\n' 'make run RUN_ONCE=1' 'make deps' 'sh mk/mount-suite.sh build none all')"
 step upgrades "200 upgrades in place under seven readers" proof test_upgrade LARDER_UPGRADES=200
 step survival "worker, supervisor, mounter and keeper killed in all combinations, 10 times; each stopped for 60 s" \
 	proof test_survival_table LARDER_SURVIVAL_ROUNDS=10 LARDER_STOPPED_SECONDS=60
@@ -143,9 +143,8 @@ step fuzz-node "the decoders of tiers and of the mounter alone, $seconds s" \
 step fuzz-masters "the decoders of the masters alone, $seconds s" \
 	run_make fuzz B="$build" SECONDS="$seconds" SEED="$seed" FUZZ_JOBS="$(nproc)" ONLY="frame wire wal snapshot load entry keeper draft service request backup capability"
 step planted "off-by-ones planted in decoders, found by libFuzzer within 120 s" planted
-step mutants "defects planted in the consensus" run_make mutants B="$build"
-step referee "our core and etcd's raft in the same groups, 30 histories of 1,000,000 steps" \
-	run_make referee B="$build" SEED="$seed" REFEREE_SEEDS=30
+step raft "defects planted in the consensus; our core and etcd's raft in the same groups, 30 histories of 1,000,000 steps" \
+	run_make suite-raft B="$build" SEED="$seed" REFEREE_SEEDS=30
 step writes "random writes on two nodes under 1,000 faults" proof test_write_model.py LARDER_WRITE_FAULTS=500
 step kubernetes "the chart on a cluster of three nodes" proof test_kubernetes.py LARDER_KUBERNETES_FULL=1
 step operator "the operator with 1,000 Datasets, and while things go wrong" proof test_operator.py LARDER_KUBERNETES_FULL=1

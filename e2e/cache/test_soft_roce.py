@@ -1,4 +1,4 @@
-"""Peer reads on libfabric's verbs provider, over soft RoCE under Debian's kernel in QEMU: make rdma-test."""
+"""Peer reads on libfabric's verbs provider, over soft RoCE under Debian's kernel in QEMU: make test SUITE=hosts."""
 
 import glob
 import hashlib

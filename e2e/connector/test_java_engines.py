@@ -1,4 +1,4 @@
-"""Hadoop's contract tests, MapReduce, Hive and NiFi against the gateway (make test-hadoop)."""
+"""Hadoop's contract tests, MapReduce, Hive and NiFi against the gateway (make test SUITE=engines)."""
 import contextlib
 import hashlib
 import hmac

@@ -1,4 +1,4 @@
-"""Real Spark on three nodes, with and without the connector jar (make test-hadoop). One session serves all tests."""
+"""Real Spark on three nodes, with and without the connector jar (make test SUITE=engines). One session serves all tests."""
 import contextlib
 import os
 import pathlib

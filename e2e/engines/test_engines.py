@@ -1,4 +1,4 @@
-"""Runs examples/engines against Larder, with a real MinIO as the store (make test-engines)."""
+"""Runs examples/engines against Larder, with a real MinIO as the store (make test SUITE=engines)."""
 import contextlib
 import json
 import os

@@ -1,4 +1,4 @@
-"""What backup tools and populators do to volumes, namespaces and Secrets, on a chart with csi.snapshots (make cluster-snapshots).
+"""What backup tools and populators do to volumes, namespaces and Secrets, on a chart with csi.snapshots (make test SUITE=cluster).
 
 The tests run in order on one cluster, and the last uninstalls Larder.
 """

@@ -1,4 +1,4 @@
-"""Claims of the StorageClass in docs/jobs/cache.md, beside a WriteBack job on the same disks (make cluster-tenants).
+"""Claims of the StorageClass in docs/jobs/cache.md, beside a WriteBack job on the same disks (make test SUITE=cluster).
 
 The tests run in order on one cluster, and the last uninstalls Larder. LARDER_SOAK_SECONDS sets how long the jobs write.
 """

@@ -1,4 +1,4 @@
-"""The test cluster on cgroup v2 (make cluster-cgroup2). It runs in QEMU, because a host's controllers may be bound to v1."""
+"""The test cluster on cgroup v2 (make test SUITE=hosts). It runs in QEMU, because a host's controllers may be bound to v1."""
 
 import json
 

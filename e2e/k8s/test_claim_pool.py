@@ -1,4 +1,4 @@
-"""The pool of cache nodes on claims, beside diskless nodes and in an installation without privileges (make cluster-pool)."""
+"""The pool of cache nodes on claims, beside diskless nodes and in an installation without privileges (make test SUITE=cluster-heavy)."""
 
 import http.client
 import os

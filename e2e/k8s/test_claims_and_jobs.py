@@ -1,4 +1,4 @@
-"""Directory claims, overlays, the Hub by name and warm starts, with a real scheduler and provisioner (make cluster-tenants)."""
+"""Directory claims, overlays, the Hub by name and warm starts, with a real scheduler and provisioner (make test SUITE=cluster)."""
 
 import contextlib
 import json

@@ -1,4 +1,4 @@
-"""The console behind kubectl larder ui, in headless Chromium, as a tenant sees it (make cluster-observe)."""
+"""The console behind kubectl larder ui, in headless Chromium, as a tenant sees it (make test SUITE=cluster)."""
 import signal
 
 import pytest

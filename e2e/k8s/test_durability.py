@@ -1,4 +1,4 @@
-"""Written data survives what administrators do (make cluster-durability), with MinIO as the store.
+"""Written data survives what administrators do (make test SUITE=cluster), with MinIO as the store.
 
 The tests share one installation, and the last one destroys and restores it.
 """

@@ -1,4 +1,4 @@
-"""One tenant floods MinIO through a node with a narrow link, beside another tenant's job (make cluster-tenants)."""
+"""One tenant floods MinIO through a node with a narrow link, beside another tenant's job (make test SUITE=cluster)."""
 
 import contextlib
 import json

@@ -1,6 +1,6 @@
 """The chart on a real cluster of three nodes, from its installation to its end. The tests share it, each in a namespace of its own, and run in order.
 
-LARDER_KUBERNETES_FULL=1 (make soak) has the long ones at their full size, and holds them to their bounds of time.
+LARDER_KUBERNETES_FULL=1 (make test SUITE=soak) has the long ones at their full size, and holds them to their bounds of time.
 """
 
 import contextlib

@@ -1,4 +1,4 @@
-"""Ways to install, change and remove Larder on a real cluster (make cluster-lifecycle). Each class has its own cluster."""
+"""Ways to install, change and remove Larder on a real cluster (make test SUITE=cluster). Each class has its own cluster."""
 
 import hashlib
 import json

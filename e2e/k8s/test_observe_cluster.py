@@ -1,4 +1,4 @@
-"""kubectl larder top, ui and bundle, traces and the dashboard, on a real cluster (make cluster-observe)."""
+"""kubectl larder top, ui and bundle, traces and the dashboard, on a real cluster (make test SUITE=cluster)."""
 import base64
 import contextlib
 import json

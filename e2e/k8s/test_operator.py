@@ -1,7 +1,7 @@
 """The operator, with the rights that the chart gives it, against a real API server, a master and a node, while things go wrong.
 
 No kubelet and no controller runs: claims are not bound, and what Kubernetes protects stays, marked as deleted.
-LARDER_KUBERNETES_FULL=1 (make soak) has the many Datasets at their full number, and the Lease at its full duration.
+LARDER_KUBERNETES_FULL=1 (make test SUITE=soak) has the many Datasets at their full number, and the Lease at its full duration.
 """
 
 import base64

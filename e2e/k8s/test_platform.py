@@ -1,4 +1,4 @@
-"""One day of a platform in an hour (make soak-platform): three tenants work while Larder is upgraded and faults are injected.
+"""One day of a platform in an hour (make test SUITE=soak-platform): three tenants work while Larder is upgraded and faults are injected.
 
 The run starts on release 34d505b1. Each fault must show in status and then clear, and excuses only the errors that it names.
 No fault excuses a wrong byte or a lost write. The last third has no restarts, so that leaks can show.

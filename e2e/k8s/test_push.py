@@ -1,4 +1,4 @@
-"""images/push.py against Debian's docker-registry on loopback (make push-test)."""
+"""images/push.py against Debian's docker-registry on loopback (make test SUITE=packages)."""
 
 import json
 import os

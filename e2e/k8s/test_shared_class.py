@@ -1,4 +1,4 @@
-"""Two tenants of one StorageClass, and protections that must not fail silently (make cluster-tenants)."""
+"""Two tenants of one StorageClass, and protections that must not fail silently (make test SUITE=cluster)."""
 
 import base64
 import contextlib

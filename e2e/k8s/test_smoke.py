@@ -1,4 +1,4 @@
-"""The main path on a real cluster (make cluster-smoke): install, read, sync, upgrade under readers, write, uninstall."""
+"""The main path on a real cluster (make test SUITE=smoke): install, read, sync, upgrade under readers, write, uninstall."""
 
 import base64
 import contextlib

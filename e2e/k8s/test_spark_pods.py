@@ -1,4 +1,4 @@
-"""Spark's own Kubernetes scheduler with the connector jar, on the pod network (make cluster-spark).
+"""Spark's own Kubernetes scheduler with the connector jar, on the pod network (make test SUITE=cluster).
 
 The cluster has no registry, so the pods are BusyBox with Debian's Java, and this machine's Python and Spark mounted into them.
 """

@@ -1,4 +1,4 @@
-"""Kubernetes' external storage suite against the chart, for every capability that the driver declares (make cluster-conformance).
+"""Kubernetes' external storage suite against the chart, for every capability that the driver declares (make test SUITE=cluster-heavy).
 
 It prints what is skipped, and why. LARDER_FOCUS=REGEX runs only some of its tests.
 """

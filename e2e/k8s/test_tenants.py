@@ -1,4 +1,4 @@
-"""What a tenant can do and what limits it (make cluster-tenants): claims as sources, sizes, quotas, and the plugin without exec.
+"""What a tenant can do and what limits it (make test SUITE=cluster): claims as sources, sizes, quotas, and the plugin without exec.
 
 A directory of this machine, which all nodes see, stands in for a network file system.
 """

@@ -1,4 +1,4 @@
-"""deploy/try on the test cluster (make cluster-try). kind and minikube are stand-ins that import the archive with ctr."""
+"""deploy/try on the test cluster (make test SUITE=packages). kind and minikube are stand-ins that import the archive with ctr."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Snapshots, restores and clones of claims through Kubernetes' own controller and sidecars (make cluster-snapshots)."""
+"""Snapshots, restores and clones of claims through Kubernetes' own controller and sidecars (make test SUITE=cluster)."""
 
 import contextlib
 import json

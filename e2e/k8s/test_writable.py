@@ -1,4 +1,4 @@
-"""Writable Datasets on a real cluster (make cluster-writes). The tests share one installation, and the last one removes it."""
+"""Writable Datasets on a real cluster (make test SUITE=cluster). The tests share one installation, and the last one removes it."""
 
 import concurrent.futures
 import json

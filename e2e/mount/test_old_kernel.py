@@ -1,4 +1,4 @@
-"""A mount under Debian's own kernel (6.1 on Debian 12, without FUSE passthrough) and cgroup v2, in QEMU: make old-kernel-test."""
+"""A mount under Debian's own kernel (6.1 on Debian 12, without FUSE passthrough) and cgroup v2, in QEMU: make test SUITE=hosts."""
 
 import hashlib
 import json

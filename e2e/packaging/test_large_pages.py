@@ -1,4 +1,4 @@
-"""The main job from the arm64 installation, on XFS under Debian 13's kernel with 16 KiB pages, in QEMU: make page-size-test."""
+"""The main job from the arm64 installation, on XFS under Debian 13's kernel with 16 KiB pages, in QEMU: make test SUITE=hosts."""
 import lzma
 import pathlib
 import re

@@ -1,6 +1,6 @@
 """Libraries that people read datasets with: what they get of a mount is what they get of a folder, cold, and again when all of it is here.
 
-Runs where `mk/programs.sh` has installed them (make soak STEP=programs).
+Runs where `mk/programs.sh` has installed them (make test SUITE=soak STEP=programs).
 """
 
 import os

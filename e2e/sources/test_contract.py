@@ -1,4 +1,4 @@
-"""What every kind of source must do, against stand-ins and (make test-stores) against real servers."""
+"""What every kind of source must do, against stand-ins and (make test SUITE=stores) against real servers."""
 
 import contextlib
 import functools

@@ -1,4 +1,4 @@
-"""On real S3 servers, a mount shows what boto3's paginator lists. `make test-stores`; SEED=N repeats a run."""
+"""On real S3 servers, a mount shows what boto3's paginator lists. `make test SUITE=stores`; SEED=N repeats a run."""
 
 import concurrent.futures
 import random

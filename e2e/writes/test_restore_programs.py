@@ -1,4 +1,4 @@
-"""docs/guides/undo.md with PyTorch, git and SQLite, on a versioned bucket of MinIO (make test-restore-programs)."""
+"""docs/guides/undo.md with PyTorch, git and SQLite, on a versioned bucket of MinIO (make test SUITE=writes)."""
 import concurrent.futures
 import contextlib
 import hashlib

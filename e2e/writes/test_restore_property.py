@@ -1,6 +1,6 @@
 """Seeded random trees go through each origin of a copy, and meet a refusal, a lost reply, a kill or a second writer at some request.
 
-SEED=N repeats a run, and LARDER_RESTORE_SEEDS is the number of seeds in each test. `make test-restores` runs many."""
+SEED=N repeats a run, and LARDER_RESTORE_SEEDS is the number of seeds in each test. `make test SUITE=writes` runs many."""
 import contextlib
 import functools
 import itertools

@@ -1,4 +1,4 @@
-"""Five nodes that nobody looks after: real training jobs on MinIO beside a sick node, and an overloaded master (make test-fleet)."""
+"""Five nodes that nobody looks after: real training jobs on MinIO beside a sick node, and an overloaded master (make test SUITE=writes)."""
 import concurrent.futures
 import contextlib
 import os

@@ -1,4 +1,4 @@
-"""Writes, locks and kills under Debian's own kernel (6.1 on Debian 12), in QEMU: make old-kernel-writes."""
+"""Writes, locks and kills under Debian's own kernel (6.1 on Debian 12), in QEMU: make test SUITE=hosts."""
 import pathlib
 import re
 import shutil

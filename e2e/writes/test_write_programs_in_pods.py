@@ -1,4 +1,4 @@
-"""The programs that share files between nodes, run in pods of a real cluster with the chart's defaults (make cluster-writes)."""
+"""The programs that share files between nodes, run in pods of a real cluster with the chart's defaults (make test SUITE=cluster)."""
 import shlex
 import subprocess
 import sys

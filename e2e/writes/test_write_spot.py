@@ -1,4 +1,4 @@
-"""Real training jobs on MinIO, which is slower than they save, while nodes and whole clusters vanish (make cluster-spot)."""
+"""Real training jobs on MinIO, which is slower than they save, while nodes and whole clusters vanish (make test SUITE=cluster)."""
 import contextlib
 import json
 import os

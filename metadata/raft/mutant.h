@@ -1,6 +1,6 @@
 /*
  * mutant - planted defects, to prove that the simulator finds them. A build has none unless LARDER_MUTANT names one;
- * `make mutants` makes one build for each row. No check and no simulator may look at this.
+ * `make test SUITE=raft` makes one build for each row. No check and no simulator may look at this.
  */
 #ifndef METADATA_RAFT_MUTANT_H
 #define METADATA_RAFT_MUTANT_H
