@@ -19,6 +19,8 @@ PARALLEL = --no-print-directory $(if $(filter -j%,$(MAKEFLAGS)),,-j$(shell nproc
 ifneq ($(wildcard /usr/lib/ccache),)
 export PATH := /usr/lib/ccache:$(PATH)
 export CCACHE_NOHASHDIR := 1
+# A miss then costs no extra run of the preprocessor.
+export CCACHE_DEPEND := 1
 endif
 
 include mk/packages.mk

@@ -195,4 +195,5 @@ def register(row: Any) -> None:
             ("reads", "blocks read a second from other nodes", "JuiceFS", "reads", "JuiceFS", "reads", 1.5, 3),
             ("evicting", "blocks stored a second while evicting", "into an empty volume", "evicting", "Larder", "stores", 0.8, 1)):
         row(f"kv-{name}", f"Cache volume: {title}", against, floor, target)(functools.partial(compare, key, side, baseline))
-    row("kv-slowest", "Cache volume: the slowest hundredth of stores while evicting", "into an empty volume", 3, 1, False, "x")(functools.partial(compare, "slowest evicting", "Larder", "slowest"))
+    row("kv-slowest", "Cache volume: the slowest hundredth of stores while evicting", "into an empty volume", 3, 1, False, "x")(
+        functools.partial(compare, "slowest evicting", "Larder", "slowest"))

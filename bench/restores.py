@@ -180,4 +180,5 @@ def register(row: Callable[..., Callable[[Callable[[Context], Figure]], object]]
     row("snapshot-release", "a snapshot of 2,000 stored files of 4 KiB", "release 0.5.0", 0.9, 1.5)(snapshot_small)
     row("listing-at", "the first listing at a time, of 100,000 keys with three versions each, on MinIO", "rclone's `--s3-version-at`",
         1, 4)(listing_at)
-    row("restore-files", "time or memory for each file of a restore of 200,000", "one of 20,000", 1.5, 1, False)(lambda ctx: backups.many_files(ctx, cost_of_files))
+    row("restore-files", "time or memory for each file of a restore of 200,000", "one of 20,000", 1.5, 1, False)(
+        lambda ctx: backups.many_files(ctx, cost_of_files))

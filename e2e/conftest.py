@@ -94,6 +94,14 @@ def pytest_runtest_makereport(item):
         report.sections.append(("the instance's log", given["instance"].last_words()))
 
 
+@pytest.fixture(autouse=True)
+def cpu_seconds(request):
+    """Puts the CPU time of a test and of the processes that it has waited for into the report, for the choice of long.txt."""
+    before = sum(os.times()[:4])
+    yield
+    request.node.user_properties.append(("cpu_seconds", round(sum(os.times()[:4]) - before, 2)))
+
+
 @pytest.fixture
 def folder():
     with own_folder() as path:

@@ -91,7 +91,7 @@ step switches "the same with each switch alone and with all of them off: 102 kil
 	proof kill_9_under LARDER_KILLS=34 LARDER_SWITCH_SETS=1
 step mount-suite "what a mount shows and answers, with each switch alone and with all of them off" sh mk/mount-suite.sh "$build"
 step debian13 "a bare Debian 13 (libfuse 3.17): make run, and the tests of a mount with all switches on and all off" \
-	run_make bare DEBIANS=trixie BARE_COMMANDS="$(printf '%s\n' 'make run RUN_ONCE=1' 'make deps' 'sh mk/mount-suite.sh build none all')"
+	run_make bare DISTRIBUTIONS=trixie BARE_COMMANDS="$(printf '%s\n' 'make run RUN_ONCE=1' 'make deps' 'sh mk/mount-suite.sh build none all')"
 step upgrades "200 upgrades in place under seven readers" proof test_upgrade LARDER_UPGRADES=200
 step survival "worker, supervisor, mounter and keeper killed in all combinations, 10 times; each stopped for 60 s" \
 	proof test_survival_table LARDER_SURVIVAL_ROUNDS=10 LARDER_STOPPED_SECONDS=60

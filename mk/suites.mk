@@ -17,7 +17,7 @@ suite-long: build ## end-to-end tests that need much CPU time, MinIO or the last
 suite-asan: ## the unit tests under AddressSanitizer and UBSan (in CI)
 	@$(MAKE) $(PARALLEL) check B=$(B)/asan SANITIZE=address
 
-suite-write-sim: $(WRITE_SIMS) ## the simulations of the write path, with the seeds that `make check` leaves out (in CI)
+suite-write-sim: $(WRITE_SIMS) ## the simulations of the write path, with all their seeds (in CI)
 	@sh mk/run-tests.sh $(B) $^
 
 REPLAY_HISTORIES ?= 3
@@ -44,7 +44,8 @@ suite-switches: build ## mounts with each fast path off (WITHOUT=), and writes w
 
 # Under ThreadSanitizer, some simulations of the write path exceed the usual time limit.
 suite-compilers: ## the unit tests under ThreadSanitizer, and built by clang
-	@TEST_SECONDS=1500 $(MAKE) $(PARALLEL) check B=$(B)/tsan SANITIZE=thread
+	@TEST_SECONDS=1500 $(MAKE) $(PARALLEL) check B=$(B)/tsan SANITIZE=thread ALL_SEEDS=1
+	@$(MAKE) $(PARALLEL) check B=$(B)/asan SANITIZE=address ALL_SEEDS=1
 	@$(MAKE) $(PARALLEL) check B=$(B)/clang CC=$(CLANG)
 
 SEED_ROUNDS ?= 10

@@ -71,10 +71,10 @@ bench:
 	@$(MAKE) $(PARALLEL) build
 	@python3 bench/run.py --build $(B) --rounds $(ROUNDS) $(ROW:%=--row '%') $(if $(filter 1,$(UPDATE)),--update)
 
-# DEBIANS and BARE_COMMANDS narrow it; git and make are all the trees get before `make run`.
-DEBIANS ?= bookworm trixie
+# DISTRIBUTIONS and BARE_COMMANDS narrow it; git and make are all the trees get before `make run`.
+DISTRIBUTIONS ?= bookworm trixie
 bare:
-	@sh mk/bare.sh $(DEBIANS)
+	@sh mk/bare.sh $(DISTRIBUTIONS)
 
 INSTALL_BIN := $(DESTDIR)$(PREFIX)/bin
 INSTALL_LIBEXEC := $(DESTDIR)$(PREFIX)/libexec/larder

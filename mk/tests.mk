@@ -31,11 +31,12 @@ THREADED := common/base/task% common/frame/% common/kube/% common/rpc/% common/h
 CHECKED := $(if $(filter thread,$(SANITIZE)),$(filter-out %/ring_test,$(filter $(THREADED:%=$(B)/%),$(TESTS))),$(TESTS))
 REPLAYED := $(if $(filter thread,$(SANITIZE)),,$(FUZZ_REPLAYS))
 checkable: build $(CHECKED) $(REPLAYED)
+# The simulations of the write path run a quarter of their seeds, unless ALL_SEEDS is set.
 # The long programs start first, so that none runs alone at the end.
 LONG_TESTS := $(addprefix $(B)/,cache-node/write/% metadata/% common/source/s3/% common/manifest/%)
 check:
 	@$(MAKE) $(PARALLEL) checkable
-	@$(if $(SANITIZE),,LARDER_FEW_SEEDS=1) sh mk/run-tests.sh $(B) $(filter $(LONG_TESTS),$(CHECKED)) $(filter-out $(LONG_TESTS),$(CHECKED)) -- $(REPLAYED)
+	@$(if $(ALL_SEEDS),,LARDER_FEW_SEEDS=1) sh mk/run-tests.sh $(B) $(filter $(LONG_TESTS),$(CHECKED)) $(filter-out $(LONG_TESTS),$(CHECKED)) -- $(REPLAYED)
 
 sim-quick: $(SIM_PROGRAM)
 	@sh mk/sim.sh $(SIM_PROGRAM) 10 $(or $(SEED),1) mixed

@@ -1,5 +1,6 @@
 """What an operator sees of the S3 gateway: audit log, metrics, problems and the health check. Also CORS."""
 import json
+import shutil
 import socket
 import urllib.parse
 
@@ -93,9 +94,16 @@ def test_a_broken_key_file_is_a_problem_and_fails_the_health_check(instance):
     wait_for("the problem to go", lambda: not problems(instance))
 
 
+def replace_keys(instance, text):
+    """In one step, because a file that is read while it is empty has no keys."""
+    new = shutil.copy(instance.keys, instance.folder / "keys.new")
+    new.write_text(text)
+    new.replace(instance.keys)
+
+
 def test_a_mistake_in_one_section_leaves_the_other_keys(instance):
     s3 = serve(instance, SCRATCH)
-    instance.keys.write_text(KEY_FILE + "[new]\nAWS_ACCESS_KEY_ID=new\nAWS_SECRET_ACCESS_KEY=s\nLARDER_DATASET=a/b\n")
+    replace_keys(instance, KEY_FILE + "[new]\nAWS_ACCESS_KEY_ID=new\nAWS_SECRET_ACCESS_KEY=s\nLARDER_DATASET=a/b\n")
     wait_for("the problem", lambda: "line 6: unknown name" in problems(instance))
     assert error_of(s3.list_buckets) is None and requests.get(f"{instance.endpoint}/healthz").status_code == 200
     assert error_of(client(instance.endpoint, ("new", "s")).list_buckets) == "InvalidAccessKeyId"
@@ -105,7 +113,7 @@ def test_a_worker_that_starts_with_a_mistake_accepts_the_intact_sections(instanc
     s3 = serve(instance, SCRATCH)
     section = "[{0}]\nAWS_ACCESS_KEY_ID={0}\nAWS_SECRET_ACCESS_KEY=s\n{1}=a/b\n".format
     intact = KEY_FILE + section("team", "LARDER_DATASETS")
-    instance.keys.write_text(intact + section("new", "LARDER_DATASET"))
+    replace_keys(instance, intact + section("new", "LARDER_DATASET"))
     wait_for("the problem", lambda: "accepts only 1 of its keys" in problems(instance))
     instance.kill_worker()
     wait_for("the log message", lambda: "line 10: unknown name; until that is fixed, the gateway accepts only 2" in instance.output())

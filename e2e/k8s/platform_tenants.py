@@ -1,4 +1,4 @@
-"""platform_tenants.py training|tuning|serving|caching|tables SEED: the workloads of `make test SUITE=soak-platform`, each of which runs in a pod.
+"""platform_tenants.py training|tuning|serving|caching|tables SEED: the workloads of the suite soak-platform, each of which runs in a pod.
 
 A workload appends events to /journal/ROLE.jsonl, a directory of the host that outlives pods and nodes:
 "ack" for an acknowledged write, "progress" for a verified cycle, "error" for a failed call, and "wrong" for wrong or missing data.

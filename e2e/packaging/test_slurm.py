@@ -35,7 +35,7 @@ PartitionName=all Nodes=ALL Default=YES
 
 
 def test_the_nodes_of_a_job_share_one_cache(folder, origin):
-    assert not any(name.startswith(("eth", "en", "wl")) for _, name in socket.if_nameindex()), "Slurm listens on all: use the suite packages"
+    assert not any(name.startswith(("eth", "en", "wl")) for _, name in socket.if_nameindex()), "Slurm listens on all: use SUITE=packages"
     model = random_bytes(64 << 20, 1)
     origin.put("model", model)
     origin.reset()

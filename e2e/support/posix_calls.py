@@ -123,8 +123,13 @@ def statx(path):
 
 
 def open_resolving(path, how):
-    os.close(libc("syscall", OPENAT2, AT_FDCWD, path, struct.pack("=QQQ", os.O_RDONLY, 0, how), ctypes.c_size_t(24)))
-    return "opened"
+    for _ in range(1000):
+        try:
+            os.close(libc("syscall", OPENAT2, AT_FDCWD, path, struct.pack("=QQQ", os.O_RDONLY, 0, how), ctypes.c_size_t(24)))
+            return "opened"
+        except BlockingIOError:  # a rename or a mount anywhere on the machine met the ".."
+            pass
+    return "EAGAIN"
 
 
 def handle_of(path):

@@ -50,6 +50,13 @@ static void start_origin(const char *extra, const char *value, pid_t *ret_pid, u
 	start_origin_at("127.0.0.1:0", extra, value, ret_pid, ret_port);
 }
 
+static void replace_origin(void)
+{
+	assert_int_equal(kill(fx.pid, SIGKILL), 0);
+	assert_int_equal(waitpid(fx.pid, NULL, 0), fx.pid);
+	start_origin_at(fx.endpoint + strlen("http://"), NULL, NULL, &fx.pid, &fx.port);
+}
+
 static int ask(const char *method, const char *path, const char *body, char *ret, size_t size)
 {
 	return origin_ask(fx.port, method, path, body, ret, size);
@@ -402,6 +409,7 @@ static void a_slow_answer_gets_a_second_request_within_the_budget(void **state)
 	source_stats_get(s, &stats);
 	assert_in_range(stats.hedges, 2, 5); /* 2 % of 241 */
 	source_free(s);
+	replace_origin(); /* it still holds the first request back */
 }
 
 static void a_stalled_body_is_requested_again_from_where_it_stopped(void **state)
