@@ -11,8 +11,7 @@ static const struct {
 	[SOURCE_NOTICE_SPECIAL] = {"special files or links", "were left out"},
 	[SOURCE_NOTICE_TOO_LONG] = {"names", "are longer than a path may be and were left out"},
 	[SOURCE_NOTICE_BAD_NAME] = {"entries", "are not files with a usable name and were left out"},
-	[SOURCE_NOTICE_FOREIGN_LINK] =
-		{"index links", "point outside their directory or to another page of it and were left out"},
+	[SOURCE_NOTICE_FOREIGN_LINK] = {"index links", "point outside their directory and were left out"},
 	[SOURCE_NOTICE_BROKEN_LINK] = {"index links", "returned HTTP 404 or 410 and were left out"},
 	[SOURCE_NOTICE_NOT_AN_INDEX] = {"directories",
 					"are shown as empty because their page is not a directory index"},

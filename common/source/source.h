@@ -292,8 +292,8 @@ struct source_list_request {
 	bool shallow, first_only;
 	/* For S3 and Cloud Storage: a hint that only greater keys are wanted, or NULL. With it, the prefix may end anywhere. */
 	const char *start_after;
-	/* For the same stores: asked after each page but the last; true ends the listing with success. With it, entries are pinned
-	 * by ETag. May be NULL. */
+	/* For the same stores and the Hub: asked after each page but the last; true ends the listing with success. With it,
+	 * entries are pinned by ETag. May be NULL. */
 	bool (*has_enough)(void *ctx);
 	bool pins_versions; /* with has_enough(): pins as a listing without it does */
 	bool continues; /* it is one of many: it adds to the notices of the last listing, and relies on what that found out */
@@ -305,6 +305,8 @@ struct source_list_request {
 	bool (*wanted)(void *ctx, const char *path, size_t len);
 	/* Whether a directory need not be read, for stores that list one directory at a time. NULL: all are read. */
 	bool (*skips)(void *ctx, const char *path, size_t len);
+	/* Whether the last version had that file, or files below that directory. NULL: it had none. */
+	bool (*had_files)(void *ctx, const char *path, size_t len);
 	/* Some entries, in no order, one call at a time: parts of the store may be listed side by side. Where keys come and go
 	 * meanwhile an entry may be given twice, the later one counts. A non-zero return ends the listing with that code. */
 	int (*entries)(void *ctx, const struct source_entry *entries, size_t count);

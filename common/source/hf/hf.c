@@ -162,13 +162,6 @@ static void note_listed_commit(struct rest_source *rest, const char *commit)
 	(void)snprintf(hf_of(&rest->web)->listed.id, HF_COMMIT_SIZE, "%s", commit);
 }
 
-static char *next_page_url(struct rest_source *s, const struct rest_query *q)
-{
-	if (*q->commit)
-		note_listed_commit(s, q->commit);
-	return page_url(s, q);
-}
-
 struct hf_commit hf_listed_commit(struct source *s)
 {
 	LOCK_GUARD(&s->lock);
@@ -530,7 +523,8 @@ static const struct rest_kind hub = {
 		.whole_ok = true},
 	.size = sizeof(struct hf_source),
 	.layout = REST_TREE,
-	.page_url = next_page_url,
+	.page_url = page_url,
+	.note_commit = note_listed_commit,
 	.parse_page = hf_page_parse,
 	.parse_error = parse_error,
 	.remedies = remedies,

@@ -55,6 +55,7 @@ static const char *scan_attributes(const char *p, const char *end, struct html_l
 			ret->href = skip_while(value, p, SPACE);
 			ret->len = (size_t)(p - ret->href);
 		}
+		ret->is_next |= is_word(name, name_end, "rel") && find(value, p, "next") < p;
 		p += quoted && p < end;
 	}
 	return p;
@@ -73,7 +74,7 @@ bool html_next_link(const char **cursor, const char *end, struct html_link *ret)
 		p = scan_attributes(name_end, end, ret);
 		if (is_word(name, name_end, "script"))
 			p = find(p, end, "</script");
-		if (p < end && ret->href && (ret->is_base || is_word(name, name_end, "a"))) {
+		if (p < end && ret->href && (ret->is_base || ret->is_next || is_word(name, name_end, "a"))) {
 			*cursor = p;
 			return true;
 		}

@@ -10,6 +10,7 @@ struct html_link {
 	const char *href; /* as written; borrowed from the page */
 	size_t len;
 	bool is_base;
+	bool is_next; /* rel="next"; such a <link> tag is found too */
 };
 
 /* Finds the next link from *@cursor on and moves the cursor past it. False: there is none before @end. */

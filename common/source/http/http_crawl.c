@@ -8,6 +8,7 @@
  */
 #include <errno.h>
 #include <search.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "common/base/clock.h"
@@ -42,6 +43,7 @@ struct worker {
 	struct http_list *list;  /* LIST */
 	struct http_index *page; /* PAGE: parsed, while a file of it is asked for */
 	const struct http_index_entry *probe;
+	bool has_next; /* the response has a Link header to a next page */
 };
 
 struct crawl {
@@ -249,7 +251,7 @@ static int take_page(struct worker *w)
 
 	notice(w, SOURCE_NOTICE_BAD_NAME, page->bad_names.count, page->bad_names.first);
 	notice(w, SOURCE_NOTICE_FOREIGN_LINK, page->foreign_links.count, page->foreign_links.first);
-	notice(w, SOURCE_NOTICE_NOT_AN_INDEX, page->doubtful, w->trip.clean);
+	notice(w, SOURCE_NOTICE_NOT_AN_INDEX, page->doubtful && !page->count, w->trip.clean);
 	/* Of several links to one name, the one without a query wins. */
 	for (int with_query = 0; with_query < 2; with_query++)
 		for (size_t i = 0; rc == 0 && i < page->count; i++)
@@ -301,12 +303,20 @@ static int on_request(struct web_fetch *f)
 	struct worker *w = CONTAINER_OF(f, struct worker, fetch);
 
 	w->len = 0;
+	w->has_next = false;
 	if (w->job->kind == JOB_LIST) {
 		w->list = http_list_free(w->list);
 		if (http_list_new(on_list_entry, w->crawl, &w->list) < 0)
 			return -ENOMEM;
 	}
 	return http_trip_request(site_of(w->crawl), &w->trip, f, url_of(w));
+}
+
+static void on_header(struct web_fetch *f, const char *name, size_t name_len, const char *value, size_t len)
+{
+	if (name_len == 4 && strncasecmp(name, "link", 4) == 0)
+		CONTAINER_OF(f, struct worker, fetch)->has_next |=
+			memmem(value, len, "rel=\"next\"", 10) || memmem(value, len, "rel=next", 8);
 }
 
 static int on_head(struct web_fetch *f)
@@ -398,13 +408,56 @@ static const struct http_index_entry *find_probe(const struct worker *w)
 	return NULL;
 }
 
+/* Adds to the worker's error how to do without its part of the tree. */
+static int advise_exclude(struct worker *w, int code)
+{
+	const struct err cause = w->fetch.err;
+
+	if (!*w->job->path || site_of(w->crawl)->index == SOURCE_INDEX_SINGLE)
+		return code;
+	(void)snprintf(w->fetch.err.text, sizeof w->fetch.err.text,
+		       "%.330s; to list the rest, add \"%.100s\" to the source's exclude", cause.text,
+		       w->job->path);
+	return code;
+}
+
+/* Whether the last version had files in the page's directory, and none of those that the page names. */
+static bool has_lost_files(const struct worker *w)
+{
+	const struct source_list_request *r = &w->crawl->op->want.list;
+
+	if (!r->had_files || !r->had_files(r->ctx, w->job->path, strlen(w->job->path)))
+		return false;
+	for (size_t i = 0; i < w->page->count; i++) {
+		CLEANUP(free_str) char *path = join(w->job->path, w->page->entries[i].name);
+		if (path && r->had_files(r->ctx, path, strlen(path)))
+			return false;
+	}
+	return true;
+}
+
+static int check_whole(struct worker *w)
+{
+	if (w->page->has_more || w->has_next)
+		return fail(
+			w, -ERR_UNSUPPORTED,
+			"the directory index has further pages, which Larder does not follow; use http.index: List");
+	if (w->page->doubtful && has_lost_files(w))
+		return fail(w, -ERR_CORRUPT,
+			    "the page is not a directory index, but the last version has files there; "
+			    "the server may be showing a maintenance or login page");
+	return 0;
+}
+
 /* The page came: parsed, and taken unless a file of it must be asked for first. *ret_more: a fetch was started. */
 static int end_page(struct worker *w, bool *ret_more)
 {
 	struct err why = {0};
 	int rc = http_index_parse(w->body ? w->body : "", w->len, w->trip.url, &w->page, &why);
 	if (rc < 0)
-		return rc == -ENOMEM ? rc : fail(w, rc, err_words(&why, rc));
+		return rc == -ENOMEM ? rc : advise_exclude(w, fail(w, rc, err_words(&why, rc)));
+	if ((rc = check_whole(w)) != 0)
+		return advise_exclude(w, rc);
 	w->crawl->read_off = true;
 	w->probe = w->crawl->dates == DATES_UNKNOWN ? find_probe(w) : NULL;
 	*ret_more = w->probe != NULL;
@@ -488,7 +541,7 @@ static int take_result(struct worker *w, int status, bool *ret_more)
 		return 0;
 	}
 	if (status < 0)
-		return status;
+		return status == -EACCES && w->crawl->read_off ? advise_exclude(w, status) : status;
 	switch (w->job->kind) {
 	case JOB_PAGE:
 		return end_page(w, ret_more);
@@ -537,6 +590,7 @@ static void on_done(struct web_fetch *f, int status)
 
 static const struct web_fetch_ops crawl_ops = {
 	.request = on_request,
+	.header = on_header,
 	.head = on_head,
 	.body = on_body,
 	.refused = on_refused,

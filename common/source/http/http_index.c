@@ -125,15 +125,47 @@ static bool same_host(const char *a, const char *b)
 	       http_url_same_origin(a, b);
 }
 
-/* Whether the query of a link to the page itself selects more entries, not just their order. */
+static bool ends_with(const char *text, size_t len, const char *word)
+{
+	return len >= strlen(word) && strncasecmp(text + len - strlen(word), word, strlen(word)) == 0;
+}
+
+/* Whether "NAME=VALUE" of @len bytes selects a later page. A token beside other parameters is more likely a credential. */
+static bool selects_later_page(const char *parameter, size_t len, bool is_only_one)
+{
+	static const char *const positions[] = {
+		"offset",           "marker",     "cursor",    "start",      "after",
+		"pagetoken",        "page_token", "nexttoken", "next_token", "continuation-token",
+		"continuationtoken"};
+	size_t name_len = strcspn(parameter, "=&");
+	const char *value = parameter + MIN(name_len + 1, len);
+	size_t value_len = (size_t)(parameter + len - value);
+
+	if (!value_len || (value_len == 1 && *value == '0'))
+		return false;
+	if ((name_len == 4 && ends_with(parameter, 4, "page")) || (name_len == 1 && *parameter == 'p'))
+		return value_len > 1 || *value != '1';
+	for (size_t i = 0; i < LENGTH(positions); i++)
+		if (ends_with(parameter, name_len, positions[i]))
+			return true;
+	return is_only_one && ends_with(parameter, name_len, "token");
+}
+
+/* Whether the query of a link to the page itself selects more entries, not just their order. @query may be NULL. */
 static bool is_pagination(const char *query)
 {
-	static const char *const words[] = {"page=", "offset=", "marker=", "cursor=", "token=", "start="};
-
-	for (size_t i = 0; query && i < LENGTH(words); i++)
-		if (strcasestr(query, words[i]))
+	for (const char *at = query; at && *at; at += 1 + strcspn(at + 1, "&;"))
+		if (selects_later_page(at + 1, strcspn(at + 1, "&;"), !strpbrk(query, "&;")))
 			return true;
 	return false;
+}
+
+/* Error and login pages link to other pages, too. */
+static bool may_be_page(const struct http_index_entry *e)
+{
+	const char *slash = strrchr(e->name, '/'), *extension = strrchr(slash ? slash : e->name, '.');
+
+	return !e->dir && (!extension || strcasestr(extension, "htm") || strcasecmp(extension, ".php") == 0);
 }
 
 struct page {
@@ -163,8 +195,10 @@ static int add_target(const struct page *page, char *target, struct err *err)
 	    (len < own && !dir && page->directory[len] != '/'))
 		return skip(&x->foreign_links, target);
 	if (len <= own) {
-		x->doubtful = false; /* it links to its parent, or has sort orders */
-		return is_pagination(strchr(target, '?')) ? skip(&x->foreign_links, target) : 0;
+		const char *query = len + 1 >= own ? strchr(target, '?') : NULL;
+		x->doubtful &= !query || !strcasestr(query, "sort");
+		x->has_more |= is_pagination(query);
+		return 0;
 	}
 	if (encoded_slash)
 		return skip(&x->bad_names, encoded);
@@ -191,6 +225,8 @@ static int take_link(const struct page *page, const struct html_link *link, char
 		return -ENOMEM;
 	if (names_no_file(reference))
 		return 0;
+	page->index->doubtful &= strcmp(reference, "..") != 0 && strcmp(reference, "../") != 0;
+	page->index->has_more |= link->is_next;
 	/* Servers leave the colon of a name like "12:00.log" unescaped. It starts a scheme only before "//". */
 	const char *colon = reference + strcspn(reference, ":/?");
 	CLEANUP(free_str)
@@ -225,7 +261,8 @@ static int parse_html(struct http_index *x, const char *text, size_t len, const 
 		      !memmem(text, len, "<pre>", 5);
 	while (rc == 0 && html_next_link(&cursor, text + len, &link))
 		rc = take_link(&page, &link, &base, err);
-	x->doubtful &= x->count == 0;
+	for (size_t i = 0; i < x->count; i++)
+		x->doubtful &= may_be_page(&x->entries[i]);
 	return rc;
 }
 

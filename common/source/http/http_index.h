@@ -34,7 +34,8 @@ struct http_index {
 	struct http_index_entry *entries; /* in the page's order, no name twice in a row */
 	size_t count, room;
 	struct http_index_skipped bad_names, foreign_links;
-	bool doubtful; /* HTML without entries that does not look like a directory index */
+	bool doubtful; /* HTML that does not look like a directory index, and links to no data file or directory */
+	bool has_more; /* it links to a further page of the index */
 };
 
 /* Reads a page; links are resolved against its @url. JSON is what starts with "[". 0 with *ret

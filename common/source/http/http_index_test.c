@@ -89,10 +89,41 @@ static void links_are_found_however_they_are_spelt(void **state)
 	      "f a,");
 }
 
+static struct http_index verdict_on(const char *page)
+{
+	CLEANUP(http_index_free) struct http_index *x = NULL;
+
+	assert_int_equal(http_index_parse(page, strlen(page), "http://own/d/", &x, NULL), 0);
+	return (struct http_index){.doubtful = x->doubtful, .has_more = x->has_more};
+}
+
+static void further_pages_are_told_from_sort_orders(void **state)
+{
+	assert_true(verdict_on("<a href='?page=2'>").has_more);
+	assert_true(verdict_on("<a href='/d?sort=name&amp;offset=100'>").has_more);
+	assert_true(verdict_on("<a href='?token=abc'>").has_more);
+	assert_true(verdict_on("<link rel=next href='index2.html'>").has_more);
+	assert_false(
+		verdict_on("<a href='?page=1'><a href='?offset=0&limit=9'><a href='?per_page=50'>").has_more);
+	assert_false(
+		verdict_on("<a href='?sort=size&token=abc'><a href='../?token=abc'><a href='?'>").has_more);
+}
+
+static void error_pages_are_told_from_empty_indexes(void **state)
+{
+	assert_true(verdict_on("<h1>We are back soon</h1><a href='/'>Home</a>").doubtful);
+	assert_true(verdict_on("<form></form><a href='reset'></a><a href='?lang=de'>").doubtful);
+	assert_false(verdict_on("<h1>Index of /d/</h1>").doubtful);
+	assert_false(verdict_on("<a href='../'>up</a>").doubtful);
+	assert_false(verdict_on("<a href='a.bin'>").doubtful);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(links_are_found_however_they_are_spelt),
+		cmocka_unit_test(further_pages_are_told_from_sort_orders),
+		cmocka_unit_test(error_pages_are_told_from_empty_indexes),
 		cmocka_unit_test(nginx_html_is_read),
 		cmocka_unit_test(nginx_json_is_read),
 		cmocka_unit_test(pages_of_other_servers_are_read_as_far_as_they_link_names),

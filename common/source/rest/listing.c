@@ -281,6 +281,8 @@ static void on_done(struct web_fetch *f, int status)
 		web_op_end(op, status, found.key ? &found : NULL, &f->err);
 		return;
 	}
+	if (*c->page.commit)
+		rest_of(f->source)->kind->note_commit(rest_of(f->source), c->page.commit);
 	mem_free(c->token);
 	c->token = TAKE(c->page.next);
 	rest_page_clear(&c->page);

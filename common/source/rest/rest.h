@@ -54,6 +54,7 @@ struct rest_kind {
 	size_t size;         /* of the kind's struct, which starts with a struct rest_source */
 	enum rest_layout layout;
 	char *(*page_url)(struct rest_source *s, const struct rest_query *q); /* NULL: out of memory */
+	void (*note_commit)(struct rest_source *s, const char *commit); /* for kinds whose pages have one */
 	rest_page_parser *parse_page;
 	/* Sets the URL and the method that ask for the object of the stat @op. 0; 1 if only a listing finds that key; -ENOMEM.
 	 * May be NULL. */
