@@ -156,7 +156,7 @@
 	X(SYNC_MODE, "spec.sync.mode", ENUM, NULL, 0, 2, "Snapshot|Lookup|OnDemand", ACTED,                                        \
 	  "Snapshot (default): the last listing. Lookup: also ask the store for other names. OnDemand: no full listing.")          \
 	X(SYNC_INTERVAL, "spec.sync.interval", DURATION, NULL, 0, 8760 * FIELD_H, NULL, ACTED,                                     \
-	  "Time between listings (default: automatic, while in use). With 0s, only on request and when the spec changes.")         \
+	  "Time between listings (default: automatic, while in use). With 0s, only on request and for new sources.")               \
 	X(SYNC_PATHS, "spec.sync.paths", TEXTS, NULL, 0, 256, "glob", ACTED,                                                       \
 	  "Glob patterns that limit periodic listings.")                                                                           \
 	X(SYNC_EVENTS, "spec.sync.events", MAP, NULL, 0, 0, NULL, ACTED,                                                           \
@@ -310,6 +310,8 @@
 	  "The workload that new mounts are tuned for. Auto chooses by file sizes.")                                               \
 	X(OPEN_WAIT, "spec.volume.openWait", DURATION, "0s", 0, FIELD_H, NULL, ACTED,                                              \
 	  "How long open() may wait for a file to be fully cached, which makes mmap faster. Applies to new mounts.")               \
+	X(PIN_VERSION, "spec.volume.pin", BOOL, NULL, 0, 1, NULL, ACTED,                                                           \
+	  "Each pod keeps its first version, and the pods of a Job share one. A pod's larder.dev/pin overrides it.")               \
 	X(DIRECT_READS, "spec.volume.directReads", BOOL, NULL, 0, 1, NULL, ACTED,                                                  \
 	  "Read uncached files of 64 MiB and more without the page cache. Faster for large reads, slower for small ones.")         \
 	X(NOEXEC, "spec.volume.noexec", BOOL, "false", 0, 1, NULL, ACTED,                                                          \

@@ -21,6 +21,9 @@
 /* Of a pod: the tag that its volumes show. The second, followed by the name of a Dataset, overrides the first. */
 #define ANNOTATION_TAG    "larder.dev/tag"
 #define ANNOTATION_TAG_OF "tag.larder.dev/"
+/* Of a pod: "true" or "false", in place of spec.volume.pin. */
+#define ANNOTATION_PIN "larder.dev/pin"
+#define PIN_OF_JOB     "pin-job-" /* followed by the uid of a Job: the automatic tag that its pods share */
 
 /* Of a claim: its Dataset as "namespace/name", and its directory there. A tenant can edit them, so they give no access. */
 #define ANNOTATION_SHOWS     "larder.dev/dataset"

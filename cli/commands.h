@@ -25,7 +25,7 @@ struct command {
 	size_t option_count;
 };
 
-extern const struct command apply_command;
+extern const struct command apply_command, mount_command, unmount_command;
 
 /* One for each sub-command. The value is the exit status. */
 int up_command(const struct command *self, int argc, char **argv);
@@ -84,7 +84,7 @@ struct common_options {
 	const char *at, *to, *path, *policy; /* NULL: not given */
 	const char *after, *interval, *updates, *namespace_, *listen, *listen_fd, *keys, *tls_cert,
 		*tls_key; /* the same */
-	bool merge, dry_run, raw;
+	bool merge, dry_run, raw, pin;
 	bool retry, discard, consistent;
 	bool cluster, detach, names_only, json, long_form, recursive, force, objects, conflicts, tasks, yes,
 		help;

@@ -23,6 +23,8 @@ static size_t commands(struct command ret[COMMANDS_MAX])
 		 "mount Datasets on this machine, until Ctrl-C or larder down", up_command, up_option_specs,
 		 up_option_count},
 		apply_command,
+		mount_command,
+		unmount_command,
 		{"down", "[INSTANCE|MOUNT]", "unmount and stop an instance", down_command, NULL, 0},
 		{"upgrade", "[INSTANCE]", "upgrade a running instance to this version without unmounting",
 		 upgrade_command, NULL, 0},

@@ -144,6 +144,7 @@ int node_publish(struct rpc_client *c, const char *dataset, const char *target,
 	q.dataset = &name;
 	q.target = path;
 	q.writable = true;
+	q.version = o->version;
 	q.check_store = o->check_store;
 	q.is_private = o->is_private;
 	q.private_uid = o->user;

@@ -60,6 +60,7 @@ struct node_mount_options {
 	bool has_overlay; /* to which `user` is to write */
 	bool is_private;  /* only root and `user` may use it */
 	uint32_t user;
+	uint64_t version; /* that the mount keeps; 0: none */
 };
 
 /* @dataset: "namespace/name". */

@@ -39,6 +39,8 @@
 	  "cp undelete snapshot", flag, yes)                                                                 \
 	X(COPIES, 0, "concurrency", "N", "-", "", "files to copy at once (default: 32)",                     \
 	  "cp undelete snapshot", concurrency, concurrency)                                                  \
+	X(PIN, 0, "pin", NULL, "-", "", "keep the newest version, whatever later syncs find", "mount", flag, \
+	  pin)                                                                                               \
 	X(MOVE, 0, "force", NULL, "tag", "", "move the tag if it names another version", "tag", flag, force) \
 	X(DELETE, 0, "delete", NULL, "tag", "", "delete the tag", "tag", flag, discard)                      \
 	X(REMOVE_LOST, 0, "remove", NULL, "lost", "",                                                        \

@@ -13,6 +13,10 @@
 
 #include <stdint.h>
 
+/* An environment variable: a file of paths, each ended by a NUL, at which the mounter may mount too. It is read for each request.
+ * It is no option, so that a larder up can still start the mounter of the release before. */
+#define MOUNTER_POINTS_VARIABLE "LARDER_MOUNT_POINTS"
+
 #define MOUNTER_VERSION       1
 #define MOUNTER_PATH_MAX      4096
 #define MOUNTER_SESSIONS_MAX  1024

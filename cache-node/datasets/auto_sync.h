@@ -10,7 +10,7 @@
 enum dataset_use {
 	USE_MOUNT, /* that follows new versions; to be noted just before each heartbeat, as is the next */
 	USE_NESTED_MOUNT, /* one with another mount inside it, which a new version could detach */
-	USE_GATEWAY,      /* a request for the newest version */
+	USE_REQUEST, /* for the newest version: to the gateway, or of a first use that has stopped waiting */
 	USE_KINDS
 };
 

@@ -19,7 +19,7 @@
 #define RETRY_FACTOR   10
 #define CHECK_MAX_NS   (600 * NS_PER_S) /* for a wall clock that was set, and a node that has taken over */
 
-struct schedule {
+struct policy_schedule {
 	const struct snapshot_policy *policy; /* of the spec that the rest is about */
 	int64_t time_s, succeeded_s;          /* in the schedule */
 	int64_t retry_ns;                     /* 0: never */
@@ -29,8 +29,8 @@ struct schedule {
 };
 
 struct schedules {
-	int64_t due_ns;         /* 0: never */
-	struct schedule *items; /* SNAPSHOT_POLICIES_MAX, from the first schedule on */
+	int64_t due_ns;                /* 0: never */
+	struct policy_schedule *items; /* SNAPSHOT_POLICIES_MAX, from the first schedule on */
 };
 
 static struct schedules *schedules_of(const struct node_dataset *d)
@@ -45,9 +45,9 @@ void node_dataset_origin(struct node_dataset *d, char ret[SNAPSHOT_ORIGIN_BYTES]
 	(void)snprintf(ret, SNAPSHOT_ORIGIN_BYTES, "%" PRIx64 "-%" PRIx64, life.cluster, life.dataset);
 }
 
-static struct schedule *find(const struct node_dataset *d, const char *name)
+static struct policy_schedule *find(const struct node_dataset *d, const char *name)
 {
-	struct schedule *items = schedules_of(d)->items;
+	struct policy_schedule *items = schedules_of(d)->items;
 
 	for (size_t i = 0; items && i < SNAPSHOT_POLICIES_MAX; i++)
 		if (items[i].policy && strcmp(items[i].policy->name, name) == 0)
@@ -64,17 +64,17 @@ static bool has_schedule(const struct dataset *spec, const char *name)
 }
 
 /* Returns NULL without memory. A change of the spec may have corrected what made a run fail. */
-static struct schedule *state_of(struct node_dataset *d, const struct snapshot_policy *policy)
+static struct policy_schedule *state_of(struct node_dataset *d, const struct snapshot_policy *policy)
 {
 	struct schedules *all = schedules_of(d);
-	struct schedule *s = find(d, policy->name);
+	struct policy_schedule *s = find(d, policy->name);
 
 	if (!all->items)
 		all->items = mem_calloc(SNAPSHOT_POLICIES_MAX, sizeof *all->items);
 	for (size_t i = 0; all->items && !s && i < SNAPSHOT_POLICIES_MAX; i++) {
 		if (all->items[i].policy && has_schedule(d->set->spec, all->items[i].policy->name))
 			continue;
-		all->items[i] = (struct schedule){0};
+		all->items[i] = (struct policy_schedule){0};
 		s = &all->items[i];
 	}
 	if (s && s->policy != policy && !s->is_running) {
@@ -84,7 +84,7 @@ static struct schedule *state_of(struct node_dataset *d, const struct snapshot_p
 	return s;
 }
 
-static void note_end(struct node_dataset *d, struct schedule *s, const char *error)
+static void note_end(struct node_dataset *d, struct policy_schedule *s, const char *error)
 {
 	int64_t delay_ns = s->tries > 1 ? RETRY_FACTOR * FIRST_RETRY_NS : FIRST_RETRY_NS;
 
@@ -99,7 +99,7 @@ void node_dataset_note_scheduled(struct node_dataset *d, const Larder__V1__Snaps
 				 const char *error)
 {
 	LOCK_GUARD(&d->lock);
-	struct schedule *s = find(d, job->policy);
+	struct policy_schedule *s = find(d, job->policy);
 
 	if (s && s->is_running)
 		note_end(d, s, error);
@@ -133,7 +133,7 @@ static int start_job(struct node_dataset *d, const struct snapshot_policy *polic
 }
 
 /* Returns when to look at @s again. node_dataset.lock is held, and released meanwhile. */
-static int64_t advance(struct node_dataset *d, struct schedule *s)
+static int64_t advance(struct node_dataset *d, struct policy_schedule *s)
 {
 	const struct snapshot_policy *policy = s->policy;
 	int64_t now_ns = clock_wall_ns(), next_s = INT32_MAX,
@@ -165,14 +165,15 @@ static void run_schedules(struct node_dataset *d)
 	bool is_builder = node_dataset_is_builder(d);
 	(void)pthread_mutex_lock(&d->lock);
 	for (size_t i = 0; i < spec->snapshot_count; i++) {
-		struct schedule *s = spec->snapshots[i].schedule ? state_of(d, &spec->snapshots[i]) : NULL;
+		struct policy_schedule *s =
+			spec->snapshots[i].schedule ? state_of(d, &spec->snapshots[i]) : NULL;
 
 		if (s && is_builder) {
 			int64_t next_ns = advance(d, s);
 
 			all->due_ns = MIN(all->due_ns, next_ns);
 		} else if (s && !s->is_running) {
-			*s = (struct schedule){0};
+			*s = (struct policy_schedule){0};
 		}
 	}
 }
@@ -192,11 +193,12 @@ static void on_event(struct node_dataset *d, enum dataset_event event)
 
 void schedules_report(const struct node_dataset *d, Larder__V1__DatasetStatus *status)
 {
-	const struct schedule *items = schedules_of(d)->items;
+	const struct policy_schedule *items = schedules_of(d)->items;
 
 	status->schedules =
 		items ? mem_calloc(SNAPSHOT_POLICIES_MAX, sizeof(Larder__V1__ScheduleStatus *)) : NULL;
-	for (const struct schedule *s = items; status->schedules && s < items + SNAPSHOT_POLICIES_MAX; s++) {
+	for (const struct policy_schedule *s = items; status->schedules && s < items + SNAPSHOT_POLICIES_MAX;
+	     s++) {
 		Larder__V1__ScheduleStatus m = LARDER__V1__SCHEDULE_STATUS__INIT;
 		char error[DATASET_ERROR_TEXT];
 

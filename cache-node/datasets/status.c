@@ -340,7 +340,7 @@ int node_dataset_status(struct node_dataset *d, bool named, Larder__V1__DatasetS
 	s->version = d->head.version;
 	s->committed_ns = d->head.committed_ns;
 	s->synced_ns = sync.synced_ns;
-	s->following = auto_sync_state(d);
+	auto_sync_report(d, sync.due_ns, s);
 	s->files = d->stats.files;
 	s->bytes = d->stats.bytes;
 	s->quota_bytes = members_dataset_share(d, d->set->spec, d->set->spec->cache.quota_bytes);

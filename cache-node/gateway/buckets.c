@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "cache-node/datasets/auto_sync.h"
+#include "cache-node/datasets/fresh.h"
 #include "cache-node/datasets/catch_up.h"
 #include "cache-node/datasets/tags.h"
 #include "cache-node/datasets/writable.h"
@@ -119,7 +120,8 @@ static enum s3_code open_tree(struct exchange *x, struct s3_bucket *b, uint64_t 
 			&x->err, S3_ServiceUnavailable,
 			"This node has not received the keys of a new namespace from the operator yet.");
 	if (!version)
-		node_dataset_note_use(b->dataset, USE_GATEWAY);
+		node_dataset_note_use(b->dataset, USE_REQUEST);
+	b->must_wait = !version && node_dataset_gateway_must_wait(b->dataset);
 	int r = tree_open(x->gateway->config.volumes, b->dataset, version, flags, &b->tree, &x->err);
 	if (r == -ERR_UNSUPPORTED) /* a version of OnDemand; a 503 would be retried in vain */
 		return S3_NotImplemented;

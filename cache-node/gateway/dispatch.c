@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "cache-node/datasets/fresh.h"
 #include "cache-node/gateway/internal.h"
 #include "cache-node/gateway/listing.h"
 
@@ -70,6 +71,12 @@ static enum MHD_Result dispatch_read(struct exchange *x)
 	return exchange_defer(x, request_query(r, "uploads") ? multipart_list_uploads : list_objects);
 }
 
+static enum s3_code await_sync(struct exchange *x)
+{
+	node_dataset_gateway_wait(x->bucket.dataset, x->began_ns);
+	return S3_OK;
+}
+
 enum MHD_Result dispatch_request(struct exchange *x)
 {
 	const struct request *r = &x->request;
@@ -92,6 +99,9 @@ enum MHD_Result dispatch_request(struct exchange *x)
 		code = request_check_version(request_query(r, "versionId"), &x->err);
 	if (code)
 		return respond_error(x, code);
+	x->awaits_sync = read && x->bucket.must_wait;
+	if (x->awaits_sync)
+		return exchange_defer(x, await_sync);
 	if (!x->bucket.key)
 		return dispatch_parent(x);
 	audit_profile(x);

@@ -176,6 +176,12 @@ static enum MHD_Result continue_request(struct exchange *x, const char *body, si
 {
 	if (keepalive_is_running(x))
 		return keepalive_respond(x);
+	if (x->awaits_sync) {
+		x->awaits_sync = x->holds_response = false;
+		bucket_release(x->gateway, &x->bucket);
+		x->bucket = (struct s3_bucket){0};
+		return dispatch_request(x);
+	}
 	if (x->status && (len || !x->holds_response))
 		return MHD_YES;
 	if (x->login)

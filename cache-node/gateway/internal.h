@@ -66,6 +66,7 @@ struct s3_bucket {
 	struct dataset_threads *threads; /* a reference */
 	const char *key; /* in the dataset. NULL: it names the dataset's prefix or a directory above that */
 	bool is_shared;  /* the bucket was named by spec.gateway.bucket */
+	bool must_wait;  /* for a sync that is due, and then be opened again */
 };
 
 struct object {
@@ -109,7 +110,8 @@ struct exchange {
 	struct login *login;      /* private to login.c */
 	struct hub_exchange *hub; /* private to hub.c; NULL in an S3 request */
 	bool is_webhook;
-	char *event; /* owned: its body so far */
+	bool awaits_sync; /* it is dispatched again when its job has ended */
+	char *event;      /* owned: its body so far */
 	const struct access_key *key;
 	struct s3_bucket bucket;
 	struct mutation *mutation;

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cache-node/datasets/fresh.h"
 #include "cache-node/gateway/internal.h"
 #include "cache-node/gateway/locations.h"
 #include "common/base/mem.h"
@@ -77,6 +78,12 @@ static int scan_route(struct shared_scan *s, const struct route *route, const ch
 	if (s->route != route) {
 		bucket_release(s->exchange->gateway, &s->bucket);
 		s->route = route;
+		if (bucket_open_route(s->exchange, route, &s->bucket))
+			return -EIO;
+	}
+	if (s->bucket.must_wait) {
+		node_dataset_gateway_wait(s->bucket.dataset, s->exchange->began_ns);
+		bucket_release(s->exchange->gateway, &s->bucket);
 		if (bucket_open_route(s->exchange, route, &s->bucket))
 			return -EIO;
 	}

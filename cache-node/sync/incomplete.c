@@ -69,8 +69,7 @@ static bool is_held(const struct incomplete *set, uint16_t source, const struct 
 	size_t len = key->dir ? key->len : parent_len(key->path, key->len);
 
 	len -= len && !key->dir;
-	return (len && changed_keys_cover(&set->paths[source], key->path, len, true)) ||
-	       (set->settling && settling_holds(set->settling, key->path, len, !key->dir));
+	return len && changed_keys_cover(&set->paths[source], key->path, len, true);
 }
 
 /* Whether keep_previous() adds an entry in the place of this one. */
@@ -118,7 +117,7 @@ static int keep_previous(void *ctx, const struct manifest_found *f)
 
 int incomplete_hold(struct incomplete *set, struct manifest_builder *builder, struct err *err)
 {
-	bool holds = set->settling != NULL;
+	bool holds = false;
 
 	for (size_t i = 0; i < LENGTH(set->paths); i++) {
 		if (set->paths[i].all)

@@ -7,18 +7,17 @@
 #define CACHE_NODE_SYNC_INCOMPLETE_H
 
 #include "cache-node/sync/changed_keys.h"
-#include "cache-node/sync/settling.h"
+#include "common/base/clock.h"
 #include "common/dataset/dataset.h"
 #include "common/manifest/omit.h"
 
-/* Starts zeroed. The last two are set before incomplete_hold(), and borrowed. */
+/* Starts zeroed. The last one is set before incomplete_hold(), and borrowed. */
 struct incomplete {
 	struct changed_keys paths[DATASET_SOURCES_MAX]; /* of the directories, for each source */
 	struct changed_keys late
 		[DATASET_SOURCES_MAX]; /* keys of the directories that have got an object during the sync */
 	struct changed_keys unlisted;  /* whose markers a partial sync has taken over; only for the warning */
-	const struct settling *settling; /* further directories; may be NULL */
-	struct manifest *before;         /* the previous version; NULL if there is none of the same sources */
+	struct manifest *before;       /* the previous version; NULL if there is none of the same sources */
 };
 
 /* Whether the file @name, a path or a key, is a marker. */

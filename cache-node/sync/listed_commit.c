@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "common/base/bytes.h"
 #include "common/base/mem.h"
 #include "common/manifest/name.h"
 #include "common/source/web/response.h"
@@ -62,4 +63,19 @@ bool listed_commit_has_file(struct manifest *m, const struct dataset *spec, size
 	struct manifest_found file;
 
 	return find(m, spec, index, key, &file) && validator_equal(&file.e.validator, content);
+}
+
+uint64_t listed_commit_hash(struct source *source)
+{
+	const struct hf_commit commit = hf_listed_commit(source);
+
+	return get_le64(hash256_of(commit.id, strlen(commit.id)).bytes) | 1;
+}
+
+void listed_commits_note(const struct sync_request *q, const struct hash256 *root)
+{
+	*q->commits = (struct sync_commits){.root = *root, .config = dataset_config_hash(q->dataset)};
+	for (size_t i = 0; i < q->dataset->source_count; i++)
+		if (q->dataset->sources[i].kind == SOURCE_HF && !dataset_hub_patterns(q->dataset))
+			q->commits->hashes[i] = listed_commit_hash(q->sources[i]);
 }

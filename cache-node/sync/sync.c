@@ -14,6 +14,7 @@
 #include "cache-node/sync/listed_commit.h"
 #include "cache-node/sync/listed_versions.h"
 #include "cache-node/sync/look.h"
+#include "cache-node/sync/publish.h"
 #include "cache-node/sync/put_ahead.h"
 #include "cache-node/sync/query.h"
 #include "common/base/clock.h"
@@ -26,12 +27,14 @@
 #include "common/source/link_object.h"
 
 #define PAGE_TIMEOUT_NS (30 * NS_PER_S) /* a page of a listing, with its retries */
+#define AHEAD_MAX_NS    (30 * NS_PER_S) /* an object that is dated further ahead is not being uploaded */
 #define KEYS_PER_PAGE   1000u
 #define KEYS_LISTED_MIN 16u /* so many changed keys are listed singly even in a small dataset */
 
 /* What the listing of a Hugging Face source has found. */
 struct hub_listing {
 	bool has_files, has_new_content;
+	bool is_unchanged; /* the previous version has that commit in full, so no tree was requested */
 };
 
 /* A tree while it is built. */
@@ -47,8 +50,8 @@ struct build {
 	struct dataset_list *unmatched; /* of the result */
 	struct hub_listing *hub;        /* one for each source */
 	struct incomplete *incomplete;
-	struct settling *settling; /* NULL: nothing waits */
-	int64_t began_ns;          /* by the wall clock */
+	struct listing_changes *changes; /* of the result */
+	int64_t began_ns;                /* by the wall clock */
 };
 
 /* One listing on its way: its pages come on the source's thread, the caller waits. */
@@ -124,7 +127,8 @@ static int record_commit(const struct build *b, size_t index, struct err *err)
 	const struct sync_request *q = b->request;
 	struct hf_commit commit = {""};
 
-	if (q->dataset->sources[index].kind != SOURCE_HF || (b->whole && !b->hub[index].has_files))
+	if (q->dataset->sources[index].kind != SOURCE_HF ||
+	    (b->whole && !b->hub[index].has_files && !b->hub[index].is_unchanged))
 		return 0;
 	if (b->before && !b->hub[index].has_new_content &&
 	    q->lease->newest.config == dataset_config_hash(q->dataset))
@@ -173,9 +177,11 @@ static int add_entry(struct listing *l, const struct source_entry *e, struct err
 		return 0;
 	l->found++;
 	bool is_first_page = l->listed < KEYS_PER_PAGE && dataset_store_of(l->source->kind)->flat;
-	if (!l->build->keys && !l->build->settling &&
+	if (!l->build->incomplete->before && e->type != SOURCE_TYPE_DIR)
+		listing_changes_add_age(l->build->changes, e->mtime_ns, l->build->began_ns + l->skew_ns);
+	if (!l->build->keys &&
 	    incomplete_is_late(e->mtime_ns, l->build->began_ns + l->skew_ns, is_first_page) &&
-	    e->mtime_ns - l->skew_ns <= clock_wall_ns() + SETTLE_NS)
+	    e->mtime_ns - l->skew_ns <= clock_wall_ns() + AHEAD_MAX_NS)
 		incomplete_add_late(l->build->incomplete, l->index, e->key, e->key_len);
 	if (!shown)
 		return manifest_builder_leave_out(l->build->builder, path, len, l->index, err);
@@ -199,8 +205,6 @@ static int add_entry(struct listing *l, const struct source_entry *e, struct err
 	};
 	if (l->source->kind == SOURCE_HF)
 		m.mtime_ns = mtime_in_repository(l->build, &m);
-	else if (l->build->settling && e->type != SOURCE_TYPE_DIR && !incomplete_is_marker(path, len))
-		settling_note(l->build->settling, l->build->before, &m, l->skew_ns);
 	return manifest_builder_add(l->build->builder, &m, err);
 }
 
@@ -300,6 +304,30 @@ static bool is_wanted(void *ctx, const char *path, size_t len)
 	return sync_scope_has(&l->build->scope, shown, shown_len);
 }
 
+static bool had_files(void *ctx, const char *name, size_t len)
+{
+	struct listing *l = ctx;
+	struct manifest *before = l->build->incomplete->before;
+	const char *path = l->path;
+	size_t path_len = l->mount_len - (l->mount_len > 0);
+
+	return before && (!len || place(l, name, len, &path, &path_len)) &&
+	       changes_had_files(before, l->index, path, path_len);
+}
+
+/* A commit never changes. */
+static bool has_listed_commit(void *ctx)
+{
+	const struct listing *l = ctx;
+	const struct sync_request *q = l->build->request;
+
+	return l->build->hub[l->index].is_unchanged =
+		       l->build->whole && l->build->incomplete->before && q->conflicts &&
+		       hash256_compare(&q->commits->root, &q->lease->newest.root) == 0 &&
+		       q->commits->config == q->lease->newest.config &&
+		       q->commits->hashes[l->index] == listed_commit_hash(q->sources[l->index]);
+}
+
 static int on_entries(void *ctx, const struct source_entry *entries, size_t count)
 {
 	struct listing *l = ctx;
@@ -344,6 +372,9 @@ static int list_prefix(const struct build *b, size_t index, const char *prefix, 
 					      .patient = true,
 					      .wanted = is_wanted,
 					      .skips = is_skipped,
+					      .had_files = had_files,
+					      .has_enough =
+						      l.source->kind == SOURCE_HF ? has_listed_commit : NULL,
 					      .entries = on_entries,
 					      .done = on_done,
 					      .ctx = &l};
@@ -383,7 +414,7 @@ static int list_prefix(const struct build *b, size_t index, const char *prefix, 
 	if (r)
 		(void)err_set(err, r, "%s", err_words(l.err.code ? &l.err : &why, r));
 	answer_over(&l.answer);
-	if (!r && b->whole)
+	if (!r && b->whole && !b->hub[index].is_unchanged)
 		sync_filter_report(&l.filter, index, b->unmatched);
 	*ret_found = l.found;
 	return r;
@@ -853,6 +884,8 @@ static int list_all(const struct build *b, struct err *err)
 	for (size_t i = 0; i < b->request->dataset->source_count && !r; i++) {
 		r = b->whole && !is_listed_for_good(b, i) ? list_prefix(b, i, "", &found, err)
 							  : list_part(b, i, err);
+		if (!r && b->hub[i].is_unchanged)
+			r = list_part(b, i, err);
 		if (!r)
 			r = record_commit(b, i, err);
 	}
@@ -902,9 +935,6 @@ static int run_build(struct build *b, struct sync_result *ret, struct hash256 *r
 		return r;
 	config.before = b->before;
 	b->incomplete->before = q->lease->newest.config == dataset_config_hash(q->dataset) ? b->before : NULL;
-	b->settling = b->incomplete->before ? q->settling : NULL;
-	if (b->settling)
-		settling_begin(b->settling, clock_wall_ns());
 	r = manifest_builder_new(&config, &b->builder);
 	if (r)
 		return err_set(err, r, "manifest builder: %s", err_text(r));
@@ -914,11 +944,11 @@ static int run_build(struct build *b, struct sync_result *ret, struct hash256 *r
 		r = list_all(b, err);
 	for (size_t i = 0; !r && i < q->dataset->source_count; i++)
 		r = look_for_late_markers(b, i, err);
-	ret->has_held_back = !r && b->settling && settling_decide(b->settling);
-	b->incomplete->settling = ret->has_held_back ? b->settling : NULL;
 	if (!r)
 		r = incomplete_hold(b->incomplete, b->builder, err);
-	return r ? r : finish(b, ret, root, err);
+	if (!r)
+		r = finish(b, ret, root, err);
+	return r || !b->incomplete->before ? r : sync_review(q, b->before, root, b->began_ns, ret, err);
 }
 
 static int build(const struct sync_request *q, struct sync_result *ret, struct hash256 *root, struct err *err)
@@ -929,6 +959,7 @@ static int build(const struct sync_request *q, struct sync_result *ret, struct h
 			  .unmatched = &ret->unmatched,
 			  .hub = hub,
 			  .incomplete = &incomplete,
+			  .changes = &ret->changes,
 			  .began_ns = clock_wall_ns()};
 
 	atomic_store(&q->progress->objects, 0);
@@ -936,6 +967,10 @@ static int build(const struct sync_request *q, struct sync_result *ret, struct h
 	int r = run_build(&b, ret, root, err);
 
 	ret->whole = b.whole;
+	for (size_t i = 0; i < q->dataset->source_count; i++)
+		ret->whole &= !hub[i].is_unchanged;
+	if (!r && b.whole && !ret->is_held)
+		listed_commits_note(q, root);
 	if (r)
 		dataset_list_done(&ret->unmatched);
 	else
@@ -947,43 +982,15 @@ static int build(const struct sync_request *q, struct sync_result *ret, struct h
 	return r;
 }
 
-static_assert(CONFLICTS_ENCODED_MAX <= CATALOG_NOTE_MAX, "any conflicts fit a note");
-
-/* Conflicts are the note of a version: they may be others although the tree is the same. */
-static int move(const struct sync_request *q, const struct hash256 *root, struct sync_result *ret,
-		struct err *err)
-{
-	const struct catalog_head *old = &q->lease->newest;
-	uint8_t *bytes;
-	size_t len;
-	int r = conflicts_encode(ret->conflicts, &bytes, &len);
-
-	if (r)
-		return err_set(err, r, "conflicts of a version: %s", err_text(r));
-	ret->head = (struct catalog_head){.root = *root, .config = dataset_config_hash(q->dataset)};
-	ret->moved = !q->lease->is_held || hash256_compare(&old->root, root) != 0 ||
-		     old->config != ret->head.config;
-	if (ret->moved) {
-		r = catalog_head_move(q->catalog, q->lease, &ret->head,
-				      (struct catalog_note){bytes, len, q->settling != NULL}, err);
-	} else {
-		ret->head = *old;
-		r = catalog_note_move(q->catalog, q->lease, (struct catalog_note){.bytes = bytes, .len = len},
-				      err);
-	}
-	(void)mem_free(bytes);
-	return r;
-}
-
 int sync_run(const struct sync_request *request, struct sync_result *ret, struct err *err)
 {
 	struct hash256 root;
 
-	*ret = (struct sync_result){.moved = false};
+	*ret = (struct sync_result){.changes = LISTING_UNCHANGED};
 	int r = build(request, ret, &root, err);
-	if (!r)
-		r = move(request, &root, ret, err);
-	if (r) {
+	if (!r && !ret->is_held)
+		r = sync_publish(request, &root, ret, err);
+	if (r || ret->is_held) {
 		ret->conflicts = conflicts_free(ret->conflicts);
 		dataset_list_done(&ret->unmatched);
 		ret->incomplete = mem_free(ret->incomplete);

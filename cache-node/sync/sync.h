@@ -16,8 +16,8 @@
 
 #include "cache-node/catalog/catalog.h"
 #include "cache-node/sync/changed_keys.h"
+#include "cache-node/sync/changes.h"
 #include "cache-node/sync/scope.h"
-#include "cache-node/sync/settling.h"
 #include "common/base/attr.h"
 #include "common/base/cancel.h"
 #include "common/base/err.h"
@@ -32,6 +32,13 @@ struct sync_progress {
 	_Atomic uint64_t expected; /* about how many there may be: as in the version before; 0: not known */
 };
 
+/* The commits at which the Hugging Face sources were last listed in full, and the version that resulted. Starts zeroed. */
+struct sync_commits {
+	struct hash256 root;
+	uint64_t config;
+	uint64_t hashes[DATASET_SOURCES_MAX]; /* 0: not known */
+};
+
 struct sync_request {
 	struct catalog *catalog;
 	const struct catalog_lease *lease;
@@ -44,9 +51,13 @@ struct sync_request {
 	/* Of the version at the head, borrowed; NULL: not known, then the sync is of the whole, as a part lists none of what is
 	 * outside it. */
 	const struct conflicts *conflicts;
-	struct settling *settling; /* of an automatic sync, else NULL; borrowed, and changed */
-	int temp_dir_fd;           /* for the builder's runs */
-	uint64_t memory_max;       /* bytes for sorting */
+	/* Asked before a listing with changes becomes a version. NULL: it always does, and the changes are not computed. */
+	bool (*publishes)(void *ctx, const struct listing_changes *changes);
+	void *ctx;
+	bool is_automatic; /* nobody has asked for it, so its version pushes no other out of the retention */
+	struct sync_commits *commits; /* borrowed, and updated */
+	int temp_dir_fd;              /* for the builder's runs */
+	uint64_t memory_max;          /* bytes for sorting */
 	struct sync_progress *progress;
 	struct cancel_token *cancel;
 };
@@ -54,9 +65,10 @@ struct sync_request {
 struct sync_result {
 	struct catalog_head head; /* the one that stands now */
 	struct manifest_stats stats;
-	bool moved;                    /* false: nothing changed */
-	struct conflicts *conflicts;   /* of that version, the caller's */
-	bool has_held_back;            /* an automatic sync has left a change for a later one */
+	bool moved;                  /* false: nothing changed */
+	struct conflicts *conflicts; /* of that version, the caller's */
+	bool is_held;                /* the listing was dropped, and only the next field is set */
+	struct listing_changes changes;
 	bool whole;                    /* everything was listed */
 	struct dataset_list unmatched; /* then: warnings about prefixes and patterns; the caller's */
 	char *incomplete; /* a warning about directories that are being uploaded, or NULL; the caller's */

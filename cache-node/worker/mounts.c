@@ -668,6 +668,7 @@ int mounts_publish(struct mounts *m, struct node_dataset *d, const char *target,
 	p->writable = permit->writable;
 	p->is_private = permit->is_private;
 	p->private_uid = permit->private_uid;
+	mounts_follow(m, d); /* a pod that joins a mount must not begin with the version before */
 	r = reserve(m, p, &version, err);
 	if (r)
 		return r < 0 ? r : permit->allows(permit->ctx, node_dataset_name(d), version, err);

@@ -196,7 +196,7 @@ static uint64_t listed_version(struct node_dataset *d)
 
 static void reply_admitted(const struct service *s, struct rpc_call *call, struct node_dataset *d,
 			   const Larder__V1__AuthorizeReply *granted, const struct overlay_layer *layer,
-			   struct pod_version tagged)
+			   struct pod_version tagged, char *notice)
 {
 	const ProtobufCBinaryData capability = granted ? granted->capability : (ProtobufCBinaryData){0};
 	Larder__V1__AdmitReply reply = LARDER__V1__ADMIT_REPLY__INIT;
@@ -212,6 +212,7 @@ static void reply_admitted(const struct service *s, struct rpc_call *call, struc
 	volume.open_wait_ns = now.open_wait_ns;
 	volume.noexec = now.noexec;
 	reply.capability = capability;
+	reply.notice = notice;
 	reply.is_filled = granted && granted->is_filled;
 	reply.writable = node_dataset_channel(d) && may_write(s, capability);
 	reply.listed_version = tagged.tag ? tagged.version : listed_version(d);
@@ -258,7 +259,7 @@ static void run_admit(struct rpc_task *t)
 	CLEANUP(datasets_unref) struct node_dataset *d = NULL;
 	CLEANUP(message_free) ProtobufCMessage *authorized = NULL;
 	struct pod_version tagged = {0};
-	struct err err = {0};
+	struct err err = {0}, notice = {0};
 	char full[DATASET_FULL_MAX];
 
 	int r = full_name(q->dataset, full, &err);
@@ -275,9 +276,14 @@ static void run_admit(struct rpc_task *t)
 	if (!r && ((r = wait_for_version(t, d, until_ns, &err)) != 0 ||
 		   (r = wait_for_claims(t, d, until_ns, &err)) != 0))
 		r = err_wrap(&err, r == -ETIMEDOUT ? -ERR_UNREACHABLE : r, "dataset %s is not ready", full);
+	struct fresh_request fresh = {.began_ns = now_ns - MIN(MAX(q->waited_ns, 0), PUBLISH_WAIT_NS),
+				      .until_ns = until_ns,
+				      .is_abandoned = call_is_gone,
+				      .ctx = t->call};
+	if (!r && tagging_needs_fresh(d, q, granted, &fresh))
+		r = node_dataset_await_fresh(d, &fresh, &notice, &err);
 	if (!r)
-		r = tagging_admit(masters_of(t), d, q, granted ? granted->tag : NULL, until_ns, &tagged,
-				  &err);
+		r = tagging_admit(masters_of(t), d, q, granted, until_ns, &tagged, &err);
 	/* An administrator may have declared it filled while an attempt is running. */
 	if (!r && granted && granted->is_filled && node_dataset_channel(d) &&
 	    may_write(service_of(t), capability))
@@ -286,11 +292,15 @@ static void run_admit(struct rpc_task *t)
 	if (!r && layer.bytes && (tagged.tag || listed_version(d)))
 		r = cache_make_overlay_room(service_of(t)->config.parts.cache, &layer, until_ns, &err);
 	(void)atomic_fetch_sub(&service_of(t)->admitting, 1);
-	if (r) {
+	if (r == -EINPROGRESS) {
+		Larder__V1__AdmitReply reply = LARDER__V1__ADMIT_REPLY__INIT;
+		reply.is_waiting = true;
+		rpc_reply(t->call, &reply.base);
+	} else if (r) {
 		rpc_finish(t->call, r, &err);
 	} else {
 		node_dataset_note_admit(d);
-		reply_admitted(service_of(t), t->call, d, granted, &layer, tagged);
+		reply_admitted(service_of(t), t->call, d, granted, &layer, tagged, notice.text);
 	}
 }
 

@@ -7,6 +7,7 @@
 #include "cache-node/datasets/sync_mode.h"
 #include "cache-node/datasets/tags.h"
 #include "cache-node/datasets/writable.h"
+#include "cache-node/job/when.h"
 #include "cache-node/tree/tree.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
@@ -16,6 +17,9 @@
 #include "common/source/web/response.h"
 
 #define ASK_NS        (5 * NS_PER_S)
+#define PINS_MAX      128u /* of Jobs of one namespace, without spec.automaticTags */
+#define PIN_TTL_NS    (7 * 86400 * NS_PER_S)
+#define OWN_PIN       "pin"   /* in place of a tag, for a version that only its mount keeps */
 #define FILES_CHECKED 100000u /* for version ids, so that tagging a huge dataset stays quick */
 
 static int ask(struct masters *masters, const char *method, ProtobufCMessage *request,
@@ -170,16 +174,26 @@ void tagging_answer(struct masters *masters, struct node_dataset *d, const Larde
 
 /* ---- pods ---- */
 
+/* The operator deletes the pin of a Job when that ends, so its TTL matters only to a Job that has no running pod. */
+static Larder__V1__AutomaticTags policy_of(struct node_dataset *d)
+{
+	const struct dataset *spec = node_dataset_current_spec(d, NULL);
+	Larder__V1__AutomaticTags policy = LARDER__V1__AUTOMATIC_TAGS__INIT;
+
+	policy.limit = spec->automatic_tags.enabled ? spec->automatic_tags.limit : PINS_MAX;
+	policy.ttl_ns = spec->automatic_tags.enabled ? spec->automatic_tags.ttl_ns : PIN_TTL_NS;
+	return policy;
+}
+
 /* Creates or renews a tag. It gets an eighth more than its TTL, so that most uses need not renew it. */
 static int put_automatic(struct masters *masters, struct node_dataset *d, const Larder__V1__Tag *tag,
 			 uint64_t *ret_version, struct err *err)
 {
 	const struct dataset *spec = node_dataset_current_spec(d, NULL);
 	Larder__V1__PutTagRequest request = LARDER__V1__PUT_TAG_REQUEST__INIT;
-	Larder__V1__AutomaticTags automatic = LARDER__V1__AUTOMATIC_TAGS__INIT;
+	Larder__V1__AutomaticTags automatic = policy_of(d);
 
-	automatic.limit = spec->automatic_tags.limit;
-	automatic.ttl_ns = spec->automatic_tags.ttl_ns + spec->automatic_tags.ttl_ns / 8;
+	automatic.ttl_ns += automatic.ttl_ns / 8;
 	request.automatic = &automatic;
 	request.name = tag->name;
 	request.version = tag->version ? tag->version : spec->version;
@@ -193,7 +207,7 @@ static int put_automatic(struct masters *masters, struct node_dataset *d, const 
 
 static void renew_if_due(struct masters *masters, struct node_dataset *d, const Larder__V1__Tag *tag)
 {
-	int64_t ttl_ns = node_dataset_current_spec(d, NULL)->automatic_tags.ttl_ns;
+	int64_t ttl_ns = policy_of(d).ttl_ns;
 	struct err err = {0};
 	uint64_t version;
 
@@ -203,12 +217,12 @@ static void renew_if_due(struct masters *masters, struct node_dataset *d, const 
 }
 
 static int find_or_create(struct masters *masters, struct node_dataset *d, const Larder__V1__Tag *tag,
-			  uint64_t *ret_version, struct err *err)
+			  bool is_pin, uint64_t *ret_version, struct err *err)
 {
 	*ret_version = tag->version;
 	if (tag->version)
 		return node_dataset_check_tag(d, tag, err);
-	if (node_dataset_current_spec(d, NULL)->automatic_tags.enabled)
+	if (is_pin || node_dataset_current_spec(d, NULL)->automatic_tags.enabled)
 		return put_automatic(masters, d, tag, ret_version, err);
 	return err_set(
 		err, -ENOENT,
@@ -216,24 +230,60 @@ static int find_or_create(struct masters *masters, struct node_dataset *d, const
 		node_dataset_name(d), tag->name);
 }
 
-int tagging_admit(struct masters *masters, struct node_dataset *d, const Larder__V1__AdmitRequest *q,
-		  const Larder__V1__Tag *named, int64_t deadline_ns, struct pod_version *ret, struct err *err)
+/* Reruns keep a tag that the user has named, so it is not made of an outdated version. */
+bool tagging_needs_fresh(struct node_dataset *d, const Larder__V1__AdmitRequest *q,
+			 const Larder__V1__AuthorizeReply *granted, struct fresh_request *fresh)
 {
+	const Larder__V1__Tag *tag = granted ? granted->tag : NULL;
+	bool pins = q->pins || (granted && granted->pins);
+
+	fresh->is_pin = pins || tag;
+	fresh->must_succeed = tag && !pins;
+	if (!q->begins_use || q->when || (tag && tag->version))
+		return false;
+	return !fresh->must_succeed || node_dataset_current_spec(d, NULL)->automatic_tags.enabled;
+}
+
+/* The version that `larder mount` or a pod outside of a Job keeps. The masters retain it while it is mounted. */
+static int choose_own_pin(struct node_dataset *d, const Larder__V1__When *when, uint64_t *ret,
+			  struct err *err)
+{
+	const struct dataset *spec = node_dataset_current_spec(d, NULL);
+	struct catalog_head head = {0};
+
+	if (spec->write.enabled || spec->sync.mode == SYNC_ON_DEMAND)
+		return err_set(err, -EINVAL, "%s is writable or OnDemand, so it has no version to keep",
+			       node_dataset_name(d));
+	int r = when ? when_resolve_version(d, when, &head.version, err) : node_dataset_head(d, &head, err);
+	*ret = head.version;
+	return r || !when ? r : node_dataset_version(d, *ret, &head, err);
+}
+
+int tagging_admit(struct masters *masters, struct node_dataset *d, const Larder__V1__AdmitRequest *q,
+		  const Larder__V1__AuthorizeReply *granted, int64_t deadline_ns, struct pod_version *ret,
+		  struct err *err)
+{
+	const Larder__V1__Tag *named = granted ? granted->tag : NULL;
+	bool pins = q->pins || q->when || (granted && granted->pins);
 	struct catalog_head head;
 	int r = 0;
 
 	*ret = (struct pod_version){q->tagged_version ? q->tag
 				    : named           ? named->name
+				    : pins            ? OWN_PIN
 						      : NULL,
 				    q->tagged_version};
 	if (!ret->tag)
 		return 0;
-	if (named && !ret->version && (r = find_or_create(masters, d, named, &ret->version, err)) != 0)
+	if (!ret->version)
+		r = named ? find_or_create(masters, d, named, pins, &ret->version, err)
+			  : choose_own_pin(d, q->when, &ret->version, err);
+	if (r)
 		return r;
 	if (named && named->version == ret->version)
 		renew_if_due(masters, d, named);
 	r = node_dataset_await_version(d, ret->version, deadline_ns, &head, err);
 	if (!r)
 		r = node_dataset_need_listing(d, head.config, err);
-	return r ? err_wrap(err, r, "tag %.63s", ret->tag) : 0;
+	return r && strcmp(ret->tag, OWN_PIN) != 0 ? err_wrap(err, r, "tag %.63s", ret->tag) : r;
 }

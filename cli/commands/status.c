@@ -193,13 +193,42 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 
 static const char *following_text(const Larder__V1__DatasetStatus *d)
 {
-	if (d->following == LARDER__V1__DATASET_STATUS__FOLLOWING__AUTOMATIC)
-		return "; it syncs by itself while in use, and larder sync picks up changes at once";
 	if (d->following == LARDER__V1__DATASET_STATUS__FOLLOWING__NEVER)
 		return "; spec.sync.interval is 0s, so only larder sync picks up later changes";
 	if (d->following == LARDER__V1__DATASET_STATUS__FOLLOWING__SUSPENDED)
 		return "; a mount inside it suspends automatic syncs, so only larder sync picks up later changes";
-	return ""; /* it has an interval, or shows a pinned version, a snapshot or an earlier time */
+	return "";
+}
+
+static const char *delay_text(const Larder__V1__DatasetStatus *d)
+{
+	static const char *const texts[] = {
+		[LARDER__V1__DATASET_STATUS__SYNC_DELAY__NO_DELAY] = "",
+		[LARDER__V1__DATASET_STATUS__SYNC_DELAY__UPLOAD] =
+			"; the store is changing, and its changes show once it has been unchanged for 30s",
+		[LARDER__V1__DATASET_STATUS__SYNC_DELAY__BUDGET] =
+			"; automatic syncs are limited to 360 requests an hour",
+		[LARDER__V1__DATASET_STATUS__SYNC_DELAY__UNCHANGED] = "; the last syncs found no change",
+		[LARDER__V1__DATASET_STATUS__SYNC_DELAY__LISTING_FAILED] = "; the last listing failed",
+	};
+
+	return (size_t)d->sync_delay < LENGTH(texts) ? texts[d->sync_delay] : "";
+}
+
+static void print_next_sync(const Larder__V1__DatasetStatus *d)
+{
+	bool is_automatic = d->following == LARDER__V1__DATASET_STATUS__FOLLOWING__AUTOMATIC;
+	int64_t left_s = (d->next_sync_ns - clock_wall_ns()) / NS_PER_S;
+	char left[16];
+
+	if (!d->next_sync_ns || d->following == LARDER__V1__DATASET_STATUS__FOLLOWING__SUSPENDED)
+		return;
+	if (left_s > 0)
+		(void)printf("  next sync in %s%s%s; larder sync starts one at once\n",
+			     human_seconds((uint64_t)left_s, left), is_automatic ? " if it is in use" : "",
+			     delay_text(d));
+	else
+		(void)printf("  next sync: %s\n", is_automatic && !d->syncing ? "at its next use" : "now");
 }
 
 /* A listing that finds no change makes no version, and only the node that made it knows its time. */
@@ -213,6 +242,7 @@ static void print_listing_age(const Larder__V1__DatasetStatus *d)
 	(void)printf("  listed %s%s ago%s\n", d->synced_ns ? "" : "at most ",
 		     human_seconds((uint64_t)MAX((clock_wall_ns() - listed_ns) / NS_PER_S, 0), age),
 		     following_text(d));
+	print_next_sync(d);
 }
 
 /* The size of a pinned version is 0 until the node has counted it. */

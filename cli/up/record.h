@@ -19,6 +19,8 @@ struct record_target {
 	char target[PATH_MAX];
 	bool made;        /* the folder is ours to remove */
 	bool sets_access; /* the user has written the Dataset's spec.access; not stored */
+	bool is_added;    /* by larder mount; not stored, as the next */
+	uint64_t version; /* that it keeps; 0: it follows the Dataset */
 };
 
 struct record {

@@ -11,6 +11,7 @@
  *   up_mount.c    waiting for datasets, publishing, unmounting
  *   up_upgrade.c  other programs in the place of those that run
  *   up_apply.c    other Datasets in the place of those that run
+ *   up_added.c    the mounts of `larder mount`
  *   up_holders.c  whether mounter and keeper have what the mounts live on
  *
  * One thread; signals come through a signalfd.
@@ -89,8 +90,8 @@ struct up {
 	struct rpc_client *node;
 	struct up_document documents[UP_FILES_MAX + UP_SECRETS_MAX + 1];
 	size_t document_count, file_count; /* the first file_count are of --file */
-	int64_t refresh_deadline_ns; /* until when mounting waits for a newer version than that of the last run */
-	int64_t renew_keys_ns;       /* when to renew the keys of an AWS profile, since 1970; 0: never */
+	int64_t refresh_began_ns; /* since when mounting waits for a newer version than that of the last run */
+	int64_t renew_keys_ns;    /* when to renew the keys of an AWS profile, since 1970; 0: never */
 	char first_directory[PATH_MAX];        /* a daemon leaves it */
 	uint32_t secrets_seen[UP_SECRETS_MAX]; /* checksums of their documents or errors at the last turn */
 	uint64_t aws_files_read,
@@ -273,6 +274,14 @@ MUST_CHECK int unmount_here(int proc_fd, const char *run, const char *target, bo
 
 /* Serves a `larder apply` at @peer, whose standard output and error are @outputs. 0, or -errno with a message. */
 MUST_CHECK int up_apply(struct up *u, int peer, const int outputs[2], bool discards, struct err *err);
+
+/* ---- up_added.c ---- */
+
+/* Tells later mounters where they find the mount points of `larder mount`. Before any thread starts. 0 or -errno. */
+MUST_CHECK int up_added_announce(const struct up *u);
+
+/* Serves a `larder mount` or `larder unmount` of @target at @peer. */
+void up_added_answer(struct up *u, int peer, bool mounts, const char *target);
 
 /* ---- up_holders.c ---- */
 

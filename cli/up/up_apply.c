@@ -165,7 +165,7 @@ static const struct dataset *find_spec(const struct specs *s, const char *name)
 static const struct record_target *find_target(const struct record *r, const char *name)
 {
 	for (size_t i = 0; i < r->target_count; i++)
-		if (strcmp(r->targets[i].dataset, name) == 0)
+		if (!r->targets[i].is_added && strcmp(r->targets[i].dataset, name) == 0)
 			return &r->targets[i];
 	return NULL;
 }
@@ -305,6 +305,8 @@ static const char *reason_to_unmount(const struct apply *a, const struct record_
 {
 	const struct record_target *planned = find_target(&a->next.record, t->dataset);
 
+	if (t->is_added)
+		return NULL;
 	if (!planned)
 		return "it is removed";
 	if (!t->made && planned->made)
@@ -322,6 +324,11 @@ static int unmount_changed(struct apply *a, struct err *err)
 	for (size_t i = 0; i < u->record.target_count; i++) {
 		const struct record_target *t = &u->record.targets[i];
 		const char *reason = reason_to_unmount(a, t);
+		enum change change = t->is_added ? change_of(a, t->dataset) : CHANGE_LIVE;
+		if (change == CHANGE_DELETE || (change != CHANGE_LIVE && !t->version))
+			return err_set(err, -EBUSY,
+				       "nothing was changed: the change of %s needs larder unmount %s first",
+				       t->dataset, t->target);
 		if (reason && find_holders(u->proc_fd, t, 1, true))
 			return err_set(
 				err, -EBUSY,

@@ -21,8 +21,10 @@
 
 #define TOLD_NS (30 * NS_PER_S) /* a node hears from the masters within a second, or after an election */
 #define REFRESH_NS \
-	(5 * NS_PER_S)         /* for the listing after a restart, before the previous version is mounted */
-#define STATUS_TIMEOUTS_MAX 6u /* a node responds late while many others start on the same machine */
+	(60 * NS_PER_S) /* for the listing after a restart, before the previous version is mounted */
+#define REFRESH_BRIEF_NS    (5 * NS_PER_S)
+#define REFRESH_FILES_MAX   600000u /* a listing of more takes over a minute */
+#define STATUS_TIMEOUTS_MAX 6u      /* a node responds late while many others start on the same machine */
 #define EXPLAIN_FIRST_NS    (2 * NS_PER_S)
 #define EXPLAIN_AGAIN_NS    (10 * NS_PER_S)
 #define POLL_MS             20
@@ -196,13 +198,21 @@ static const char *obstacle_of(const Larder__V1__DatasetStatus *d)
 	return d->sync_retry[0] ? d->sync_retry : d->message;
 }
 
+/* Only a listing that will soon be the newest version is worth the whole wait. */
+static int64_t refresh_deadline_ns(const struct up *u, const Larder__V1__DatasetStatus *d)
+{
+	bool is_worth_it = !d->write && !d->on_demand && !d->message[0] && d->files <= REFRESH_FILES_MAX;
+
+	return u->refresh_began_ns + (is_worth_it ? REFRESH_NS : REFRESH_BRIEF_NS);
+}
+
 /* 1: has a version; 0: not yet; -EIO with words: its source was asked and said no. */
 static int judge(struct up *u, const char *name, const Larder__V1__DatasetStatus *d, struct err *err)
 {
 	char line[256];
 
 	if (d && d->version &&
-	    (!d->syncing || d->sync_retry[0] || clock_mono_ns() > u->refresh_deadline_ns)) {
+	    (!d->syncing || d->sync_retry[0] || clock_mono_ns() > refresh_deadline_ns(u, d))) {
 		print_warnings(u, name, d);
 		return 1;
 	}
@@ -276,7 +286,8 @@ static int publish(struct up *u, const struct record_target *t, bool check_store
 {
 	/* Without root, the kernel admits only this user anyway. */
 	const struct node_mount_options o = {.check_store = check_store,
-					     .has_overlay = u->o->overlay_bytes != 0,
+					     .has_overlay = u->o->overlay_bytes && !t->is_added,
+					     .version = t->version,
 					     .is_private =
 						     geteuid() == 0 && !u->o->allow_other && !t->sets_access,
 					     .user = sudo_caller_uid()};
@@ -309,7 +320,7 @@ static int mount_one(struct up *u, size_t i, struct err *err)
 	struct node_published p;
 	char bytes[16];
 
-	int r = wait_version(u, t->dataset, err);
+	int r = t->is_added ? 0 : wait_version(u, t->dataset, err);
 	if (!r)
 		r = make_target(u, t, err);
 	progress_line_clear(&u->line);
@@ -332,7 +343,7 @@ static int mount_one(struct up *u, size_t i, struct err *err)
 		(void)printf("%s: version %llu, %s, %s at %s\n", t->dataset, (unsigned long long)p.version,
 			     human_amount(p.files, "file").text, bytes, t->target);
 	bytes_format(u->o->overlay_bytes, bytes);
-	if (u->o->overlay_bytes)
+	if (u->o->overlay_bytes && !t->is_added)
 		(void)printf("%s: up to %s of writes stay %s, and are discarded at the end\n", t->dataset,
 			     bytes, u->o->overlay_on_disk ? "on the cache disk" : "in memory");
 	(void)fflush(stdout);
@@ -372,7 +383,7 @@ int up_mount_all(struct up *u, struct err *err)
 {
 	int r = up_cache_option(u->o, OPTION_S3) ? check_gateway(u, err) : 0;
 
-	u->refresh_deadline_ns = clock_mono_ns() + REFRESH_NS;
+	u->refresh_began_ns = clock_mono_ns();
 	for (size_t i = 0; !r && i < u->record.target_count; i++)
 		r = mount_one(u, i, err);
 	if (!r)
@@ -417,8 +428,8 @@ int up_mount_add(struct up *u, const struct record_target *t, struct err *err)
 	int r = record_add(&u->record, t->dataset, t->target, t->made);
 	if (r)
 		return err_set(err, r, "mount point of %s: %s", t->dataset, err_text(r));
-	u->record.targets[i].sets_access = t->sets_access;
-	u->refresh_deadline_ns = clock_mono_ns() + REFRESH_NS;
+	u->record.targets[i] = *t;
+	u->refresh_began_ns = clock_mono_ns();
 	r = write_record(u, err);
 	if (!r)
 		r = mount_one(u, i, err);

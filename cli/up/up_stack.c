@@ -204,8 +204,10 @@ static int start_node(struct up *u, struct err *err)
 int up_start(struct up *u, struct err *err)
 {
 	const struct up_options *o = u->o;
-	int r = o->nodes ? up_net_make(u, err) : 0;
+	int r = up_added_announce(u);
 
+	if (!r && o->nodes)
+		r = up_net_make(u, err);
 	if (!r && !o->join)
 		r = up_certify(u, err);
 	if (!r && !o->join)

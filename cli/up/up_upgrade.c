@@ -302,6 +302,13 @@ void up_hear(struct up *u)
 		(void)fd_close(fds[i]);
 	if (applies)
 		return;
+	if (is_known && (q.flags == UPGRADE_MOUNT || q.flags == UPGRADE_UNMOUNT) &&
+	    memchr(q.folder, 0, sizeof q.folder)) {
+		u->renewing = true;
+		up_added_answer(u, peer, q.flags == UPGRADE_MOUNT, q.folder);
+		u->renewing = false;
+		return;
+	}
 	if (!is_known || q.flags & ~(uint32_t)UPGRADE_DRAINED || !memchr(q.folder, 0, sizeof q.folder) ||
 	    q.folder[0] != '/') {
 		say(peer, UPGRADE_FAILED, "larder up of version " LARDER_VERSION " " UPGRADE_UNKNOWN);

@@ -27,12 +27,20 @@ enum upgrade_flags {
 	 * each file, with its name and a descriptor of its text, and then one with an empty name. No file: those of `larder up`. */
 	UPGRADE_APPLY = 2,
 	UPGRADE_DISCARD = 4, /* with that: --discard-pending */
+	UPGRADE_MOUNT =
+		8, /* `larder mount` in place of an upgrade, on `folder`. A struct mount_wish follows */
+	UPGRADE_UNMOUNT = 16, /* `larder unmount` of `folder` */
 };
 
 struct upgrade_request {
 	uint32_t version;
 	uint32_t flags;        /* enum upgrade_flags */
 	char folder[PATH_MAX]; /* of the new programs */
+};
+
+struct mount_wish {
+	char dataset[128]; /* "namespace/name" */
+	uint64_t version;  /* 0: the mount follows the Dataset */
 };
 
 enum upgrade_state {

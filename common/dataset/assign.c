@@ -510,6 +510,9 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 	case F_OPEN_WAIT:
 		d->volume.open_wait_ns = v;
 		break;
+	case F_PIN_VERSION:
+		d->volume.pin = v != 0;
+		break;
 	case F_DIRECT_READS:
 		d->volume.direct_reads = v != 0;
 		break;

@@ -198,7 +198,7 @@ struct dataset {
 	struct {
 		Larder__V1__Volume__Profile profile;
 		int64_t open_wait_ns;
-		bool noexec, direct_reads;
+		bool noexec, direct_reads, pin;
 	} volume;
 	struct dataset_list
 		unacted; /* paths of fields that were given and that this version does not act on */

@@ -63,6 +63,8 @@ const char *dataset_new_field(const Larder__V1__Dataset *spec)
 {
 	if (spec->write && spec->write->mode == LARDER__V1__WRITE_POLICY__MODE__CACHE)
 		return "write.mode: Cache";
+	if (spec->volume && spec->volume->pin)
+		return "volume.pin";
 	for (size_t i = 0; i < spec->n_sources; i++)
 		if (*spec->sources[i]->at)
 			return "sources[].at";

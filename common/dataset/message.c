@@ -330,6 +330,7 @@ static int put_access_and_volume(Larder__V1__Dataset *m, const struct dataset *d
 	m->volume->open_wait_ns = d->volume.open_wait_ns;
 	m->volume->noexec = d->volume.noexec;
 	m->volume->direct_reads = d->volume.direct_reads;
+	m->volume->pin = d->volume.pin;
 	return 0;
 }
 
@@ -718,6 +719,7 @@ static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 		take_duration(t, F_OPEN_WAIT, m->volume->open_wait_ns);
 		t->d->volume.noexec = m->volume->noexec;
 		t->d->volume.direct_reads = m->volume->direct_reads;
+		t->d->volume.pin = m->volume->pin;
 	}
 }
 

@@ -188,6 +188,15 @@ void kube_pod_read_tag(const cJSON *pod, const char *name, struct kube_pod *ret)
 	ret->is_tag_of_dataset = json_member(annotations, key) != NULL;
 	(void)snprintf(ret->tag, sizeof ret->tag, "%s",
 		       json_string(json_member(annotations, ret->is_tag_of_dataset ? key : ANNOTATION_TAG)));
+	const char *pin = json_string(json_member(annotations, ANNOTATION_PIN));
+	ret->pin = !*pin                       ? PIN_UNSET
+		   : strcmp(pin, "true") == 0  ? PIN_TRUE
+		   : strcmp(pin, "false") == 0 ? PIN_FALSE
+					       : PIN_INVALID;
+	json_for_each (owner, json_at(pod, "metadata.ownerReferences"))
+		if (json_is(owner, "apiVersion", "batch/v1") && json_is(owner, "kind", "Job") &&
+		    cJSON_IsTrue(json_member(owner, "controller")))
+			(void)snprintf(ret->job, sizeof ret->job, "%s", json_text(owner, "uid"));
 }
 
 /* ---- Secrets ---- */

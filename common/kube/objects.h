@@ -33,7 +33,9 @@ struct kube_pod {
 	/* The token does not tell these: */
 	char tag[TAG_NAME_MAX + 2]; /* that its annotations name for a dataset, unchecked; "": none */
 	bool is_tag_of_dataset;     /* the annotation is that for this dataset alone */
-	int annotations_error;      /* why they could not be read, or 0 */
+	enum pod_pin : uint8_t { PIN_UNSET, PIN_TRUE, PIN_FALSE, PIN_INVALID } pin; /* by its annotation */
+	char job[40];          /* the uid of the Job that controls it; "": none does */
+	int annotations_error; /* why they could not be read, or 0 */
 };
 
 /* The question who has @token, from anybody. 0 and hands *ret to the caller; with words: -EKEYREJECTED (that is no token),
@@ -50,7 +52,7 @@ MUST_CHECK int kube_review_new_for(const char *audience, const char *token, cJSO
 MUST_CHECK int kube_review_read_for(const char *audience, const cJSON *answer, const char *token,
 				    struct kube_pod *ret, struct err *err);
 
-/* Sets the tag in *ret from the object @pod, for the dataset @name (without its namespace). */
+/* Sets the tag, the pin and the Job in *ret from the object @pod, for the dataset @name (without its namespace). */
 void kube_pod_read_tag(const cJSON *pod, const char *name, struct kube_pod *ret);
 
 /* ---- Secrets ---- */

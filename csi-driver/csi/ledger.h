@@ -32,6 +32,7 @@ struct record {
 	char tag[TAG_NAME_MAX + 1]; /* that the pod named at its first publish; "": none */
 	uint64_t version;           /* of that tag, which the volume keeps; 0: it follows the dataset */
 	int64_t tag_renew_ns; /* when to tell the masters that it is still in use, CLOCK_MONOTONIC; not saved */
+	char notice[256];     /* as in AdmitReply, until the pod has got it as an event; not saved */
 	bool exclusive;
 	char tenant[DATASET_LABEL_MAX + 1]; /* whose CacheQuota caps that limit; not stored */
 	bool knows_limit; /* this process has seen a publish of it, and so the next field is valid; not saved */

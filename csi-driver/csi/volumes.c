@@ -10,6 +10,7 @@
 
 #include "api/larder/v1/node.pb-c.h"
 #include "api/volume.h"
+#include "common/admit.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
@@ -56,6 +57,14 @@ static void unlock(struct volumes *v)
 
 /* ---- the node and the mounter ---- */
 
+static int explain_silence(int r, struct err *err)
+{
+	if (r != -ETIMEDOUT)
+		return r;
+	return err_set(err, -ERR_UNREACHABLE,
+		       "larder-node is not responding on this node; check that its pod is running here");
+}
+
 /* A short call does not wait for a node that is away. */
 static int ask_node(struct volumes *v, const char *method, const ProtobufCMessage *q,
 		    const ProtobufCMessageDescriptor *type, int64_t timeout_ns, ProtobufCMessage **ret,
@@ -64,11 +73,8 @@ static int ask_node(struct volumes *v, const char *method, const ProtobufCMessag
 	char path[48];
 
 	(void)snprintf(path, sizeof path, "/larder.v1.Node/%s", method);
-	int r = rpc_unary(v->node, path, q, type, timeout_ns, timeout_ns == CALL_NS, ret, err);
-	if (r != -ETIMEDOUT)
-		return r;
-	return err_set(err, -ERR_UNREACHABLE,
-		       "larder-node is not responding on this node; check that its pod is running here");
+	return explain_silence(rpc_unary(v->node, path, q, type, timeout_ns, timeout_ns == CALL_NS, ret, err),
+			       err);
 }
 
 static int of_mounter(int r, struct err *err)
@@ -592,7 +598,7 @@ static void note_limit(struct record *p, const struct terms *t)
 static int admit_once(struct volumes *v, const Larder__V1__AdmitRequest *q, ProtobufCMessage **ret,
 		      struct err *err)
 {
-	return ask_node(v, "Admit", &q->base, &larder__v1__admit_reply__descriptor, CALL_NS, ret, err);
+	return explain_silence(admit_call(v->node, q, CALL_NS, ret, err), err);
 }
 
 /* The Dataset of a datasetSpec follows its volume to another namespace, but the attributes still name the first. So the pod's own
@@ -671,6 +677,7 @@ static int publish(struct volumes *v, struct record *p, const struct volume_wish
 
 	q.overlay_bytes = w->terms->overlay_on_disk ? w->terms->overlay_bytes : 0;
 	q.wait_ns = READY_NS;
+	q.begins_use = !p->session[0];
 	bool must_be_filled = w->terms->has_source && !p->done;
 	q.filled_volume = (char *)(uintptr_t)(must_be_filled ? w->terms->volume : ""); /* only read */
 	q.filled_directory = (char *)(uintptr_t)(must_be_filled ? w->terms->folder : "");
@@ -680,6 +687,7 @@ static int publish(struct volumes *v, struct record *p, const struct volume_wish
 	Larder__V1__AdmitReply *admitted = (void *)reply;
 	if (!admitted->access || !admitted->volume)
 		return err_set(err, -EPROTO, "larder-node returned no mount options for %s", p->dataset);
+	(void)snprintf(p->notice, sizeof p->notice, "%s", admitted->notice);
 	if (must_be_filled && !admitted->is_filled)
 		return err_set(
 			err, -ERR_UNREACHABLE,
@@ -777,6 +785,10 @@ static int publish_record(struct volumes *v, struct record *p, const struct volu
 		note_limit(p, w->terms);
 	if (!r)
 		r = track_session(v, p, err);
+	if (!r && !has_work && p->notice[0]) { /* it becomes an event in the same way */
+		r = err_set(err, -ERR_UNREACHABLE, "the volume is mounted, but %s", p->notice);
+		p->notice[0] = 0;
+	}
 	if (goes)
 		ledger_remove(&v->ledger, p);
 	unlock(v);

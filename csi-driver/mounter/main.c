@@ -114,7 +114,8 @@ static int serve(int argc, char **argv)
 {
 	static struct session sessions[MOUNTER_SESSIONS_MAX];
 	CLEANUP(mem_free) void *tiers = mem_calloc((size_t)argc, sizeof(struct tier));
-	struct mounter m = {.sessions = sessions, .tiers = tiers};
+	struct mounter m = {
+		.sessions = sessions, .tiers = tiers, .mounts.list = getenv(MOUNTER_POINTS_VARIABLE)};
 	enum log_level level = LOG_INFO;
 	struct rlimit files;
 	bool json = false;

@@ -7,6 +7,7 @@
 #include <fnmatch.h>
 #include <linux/openat2.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
 #include <sys/socket.h>
@@ -66,6 +67,22 @@ static bool has_shape(const char *shape, const char *path)
 	return fnmatch(shape, parent, FNM_PATHNAME) == 0 && tree_is_at(parent);
 }
 
+static bool is_listed(const struct roots *roots, const char *path)
+{
+	FILE *file = roots->list ? fopen(roots->list, "re") : NULL;
+	char *item = NULL;
+	size_t room = 0;
+	bool found = false;
+
+	if (!file)
+		return false;
+	while (!found && getdelim(&item, &room, 0, file) > 0)
+		found = strcmp(item, path) == 0;
+	free(item);
+	(void)fclose(file);
+	return found;
+}
+
 int open_below(const struct mounter *m, const struct roots *roots, const char *path, const char **ret_name,
 	       struct exchange *x)
 {
@@ -90,6 +107,10 @@ int open_below(const struct mounter *m, const struct roots *roots, const char *p
 		CLEANUP(fd_close) int fd = open(rest ? root : folder, O_PATH | O_DIRECTORY | O_CLOEXEC);
 		return fd < 0 ? -errno : open_beneath(fd, rest ? rest : "");
 	}
+	if (is_listed(roots, path)) {
+		CLEANUP(fd_close) int fd = open("/", O_PATH | O_DIRECTORY | O_CLOEXEC);
+		return fd < 0 ? -errno : open_beneath(fd, folder + 1);
+	}
 	return refuse(x, -EXDEV,
 		      "the path is outside the directories that larder-mounter allows (in the chart: "
 		      "node.fileRoots, csi.kubeletDir)");
@@ -100,7 +121,7 @@ bool may_hold_session(const struct mounter *m, const char *path)
 	for (size_t i = 0; i < m->mounts.count; i++)
 		if (!m->mounts.shapes[i] && path_below(m->mounts.paths[i], path))
 			return true;
-	return false;
+	return is_listed(&m->mounts, path);
 }
 
 int open_file_root(struct mounter *m, struct exchange *x)

@@ -77,6 +77,7 @@ struct roots {
 	size_t count;
 	const char *shapes
 		[MOUNTER_ROOTS_MAX]; /* NULL, or fnmatch(3): below it these places alone, and no session */
+	const char *list;            /* NULL, or a file as for MOUNTER_POINTS_VARIABLE */
 };
 
 struct mounter {

@@ -123,6 +123,39 @@ def test_a_gated_pod_starts_warm_and_is_told_of_its_nested_mount(cluster, store)
     space.kubectl("delete", "pods", "--all", "--wait=false")
 
 
+def test_the_pods_of_a_job_share_a_pin_that_ends_with_it(cluster, store):
+    def tags():
+        return cluster.kubectl("larder", "tag", "pinned/data")
+
+    def rank(number):
+        name = wait_for("a rank", lambda: [one["metadata"]["name"] for one in space.all("pods", "-l", "job-name=train")
+                                           if one["metadata"]["name"] not in ranks], SOON)[0]
+        ranks.append(name)
+        space.wait(f"pod/{name}")
+        return space.sh(ranks[number], "ls /data").split()
+
+    space, ranks = cluster.space("pinned"), []
+    dataset = read_only(store, space, {"a": "1"})
+    dataset["spec"] |= {"sync": {"interval": "0s"}, "volume": {"pin": True}}
+    follower = pod("follower", claim("data"), "n2")
+    follower["metadata"]["annotations"] = {"larder.dev/pin": "false"}
+    start(space, dataset, pod("server", claim("data"), "n2"), follower)
+    space.apply({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "train"},
+                 "spec": {"template": {"spec": pod("", claim("data"), restartPolicy="Never")["spec"]}}})
+    assert rank(0) == ["a"]
+    read_only(store, space, {"b": "2"})
+    cluster.kubectl("larder", "sync", "pinned/data")
+    wait_for("the pod that follows", lambda: space.sh("follower", "ls /data").split() == ["a", "b"], SOON)
+    space.kubectl("patch", "job/train", "-p", json.dumps({"spec": {"parallelism": 2}}))
+    assert rank(1) == space.sh("server", "ls /data").split() == ["a"]
+    start(space, pod("later", claim("data"), "n2"))
+    assert space.sh("later", "ls /data").split() == ["a", "b"]
+    assert tags().count("pin-job-") == 1
+    space.kubectl("delete", "job/train")
+    wait_for("the pin to end", lambda: "pin-job-" not in tags(), 3 * SOON)
+    space.kubectl("delete", "pods", "--all", "--wait=false")
+
+
 def test_a_claim_is_read_as_the_stated_user(cluster):
     space = cluster.space("team")
     root = share(cluster, space, "nfs", {"group/a": "a", "own": "b", "foreign": "c"})

@@ -53,6 +53,22 @@ def test_the_pods_of_a_job_get_one_version_and_keep_it(world):
     assert os.listdir(first.publish()) == ["a"]
 
 
+def test_a_pinned_pod_keeps_its_version_without_a_tag(world):
+    def pod(pin):
+        return Pod(world, {"dataset": "pins"}, {"larder.dev/pin": pin})
+
+    create(world, "pins")
+    pinned, follower = pod("true"), pod("false")
+    assert os.listdir(pinned.publish()) == os.listdir(follower.publish()) == ["a"]
+    for name in "bc":
+        write(world.folder / "pins" / name, b"new")
+        wait_for("the next version", (follower.path / name).exists, PATIENCE_S)
+    world.start_driver()
+    subprocess.run(["umount", pinned.path], check=True)
+    assert os.listdir(pinned.publish()) == ["a"] and not tags(world, "pins")
+    assert is_refused(refusal(pod("yes").publish), CODE.INVALID_ARGUMENT, "larder.dev/pin")
+
+
 def test_each_namespace_has_its_own_automatic_tags(world):
     def publish(account, tag):
         return Pod(world, {"dataset": "vision/shared"}, {"larder.dev/tag": tag}, account).publish

@@ -76,6 +76,12 @@ static int decide(const struct ask *a, const struct state_view *v, struct capabi
 	return 0;
 }
 
+static const char *explain_unreadable(const struct kube_pod *pod)
+{
+	return pod->annotations_error == -EACCES ? "the masters' service account needs permission to get pods"
+						 : err_text(pod->annotations_error);
+}
+
 /* Whether the pod's tag applies to this dataset: 1, 0, or a negative code with a message. */
 static int wants_tag(const struct ask *a, const struct state_view *v, struct err *err)
 {
@@ -86,9 +92,7 @@ static int wants_tag(const struct ask *a, const struct state_view *v, struct err
 	if (a->pod->annotations_error && query_next(v, RECORD_NAME, true, &any_tag))
 		return err_set(err, -ERR_UNREACHABLE,
 			       "%s has tags, and the pod's annotations cannot be read: %s", q->dataset,
-			       a->pod->annotations_error == -EACCES
-				       ? "the masters' service account needs permission to get pods"
-				       : err_text(a->pod->annotations_error));
+			       explain_unreadable(a->pod));
 	if (!a->pod->tag[0] || !query_get(v, &d))
 		return 0;
 	int r = dataset_can_have_tags(&d);
@@ -102,19 +106,49 @@ static int wants_tag(const struct ask *a, const struct state_view *v, struct err
 	return r;
 }
 
-/* Hands *ret to the caller if the pod names a tag. Its volume keeps its version if the tag moves, so @c must allow any. */
-static int add_tag(const struct ask *a, const struct state_view *v, struct capability *c,
-		   Larder__V1__Tag **ret, struct err *err)
+/* The same for a pin, where the pod names no tag. A dataset without versions is not pinned. */
+static int wants_pin(const struct ask *a, const struct state_view *v, struct err *err)
 {
+	const Larder__V1__AuthorizeRequest *q = a->request;
+	struct record d = {.kind = RECORD_DATASET, .name = slice_of(q->dataset)};
+
+	if (a->pod->pin == PIN_INVALID)
+		return err_set(err, -EINVAL,
+			       "the pod's annotation " ANNOTATION_PIN " must be \"true\" or \"false\"");
+	if (a->pod->pin == PIN_FALSE || !query_get(v, &d))
+		return 0;
+	int r = a->pod->pin == PIN_TRUE ? 1 : dataset_pins_pods(&d);
+	if (r > 0)
+		r = dataset_can_have_tags(&d);
+	if (r > 0 && a->pod->annotations_error)
+		return err_set(err, -ERR_UNREACHABLE,
+			       "%s has spec.volume.pin, and the pod cannot be read: %s", q->dataset,
+			       explain_unreadable(a->pod));
+	return r;
+}
+
+/* Hands reply->tag to the caller if the pod names a tag, or shares the pin of a Job. Its volume keeps its version if the tag
+ * moves, so @c must allow any. */
+static int add_tag(const struct ask *a, const struct state_view *v, struct capability *c,
+		   Larder__V1__AuthorizeReply *reply, struct err *err)
+{
+	Larder__V1__Tag **ret = &reply->tag;
+	char of_job[sizeof PIN_OF_JOB + sizeof a->pod->job];
 	struct record tag;
 	int r = wants_tag(a, v, err);
 
+	if (!r)
+		reply->pins = (r = wants_pin(a, v, err)) > 0;
 	if (r <= 0)
 		return r;
-	if (!query_tag(v, slice_of(c->dataset), slice_of(a->pod->tag), &tag))
-		tag = (struct record){.name = slice_of(c->dataset), .second = slice_of(a->pod->tag)};
 	c->first_version = 1;
 	c->last_version = UINT64_MAX;
+	if (reply->pins && !a->pod->job[0])
+		return 0;
+	(void)snprintf(of_job, sizeof of_job, PIN_OF_JOB "%s", a->pod->job);
+	const struct slice name = slice_of(reply->pins ? of_job : a->pod->tag);
+	if (!query_tag(v, slice_of(c->dataset), name, &tag))
+		tag = (struct record){.name = slice_of(c->dataset), .second = name};
 	*ret = tell_tag(v, &tag);
 	if (!*ret)
 		return -ENOMEM;
@@ -134,7 +168,7 @@ static int give(struct ask *a, const struct state_view *v, struct err *err)
 	int r = decide(a, v, &c, err);
 
 	if (!r)
-		r = add_tag(a, v, &c, &reply.tag, err);
+		r = add_tag(a, v, &c, &reply, err);
 	CLEANUP(message_free) ProtobufCMessage *tag = reply.tag ? &reply.tag->base : NULL;
 	if (!r)
 		r = capability_sign(a->service->signer, &c, &reply.capability.data, &reply.capability.len);

@@ -279,6 +279,9 @@ extern const struct method put_tag, delete_tag;
 /* Whether the dataset of @record has versions that a tag could name. 1, 0 or -ENOMEM. */
 MUST_CHECK int dataset_can_have_tags(const struct record *record);
 
+/* The same for spec.volume.pin. */
+MUST_CHECK int dataset_pins_pods(const struct record *record);
+
 /* ---- revoking.c ---- */
 
 extern const struct method revoke_holder;
@@ -301,7 +304,7 @@ extern const struct method datasets, kept_versions, nodes, homes;
 
 /* ---- nodes.c ---- */
 
-extern const struct method heartbeat, node_reports;
+extern const struct method heartbeat, share_schedule, node_reports;
 
 /* Notes that a node has registered here. */
 void node_registered(struct service *s, struct slice name, uint64_t incarnation);

@@ -61,6 +61,7 @@ const struct rpc_method service_methods[] = {
 	METHOD("PinVersion", pin_version_request, pin_version_reply, TLS_NODE, pin_version),
 	METHOD("UnpinVersion", unpin_version_request, empty, TLS_NODE, unpin_version),
 	METHOD("DropVersion", drop_version_request, empty, TLS_OPERATOR, drop_version),
+	METHOD("ShareSchedule", share_schedule_request, share_schedule_reply, TLS_NODE, share_schedule),
 	METHOD("PutTag", put_tag_request, put_tag_reply, TLS_NODE | TLS_OPERATOR, put_tag),
 	METHOD("DeleteTag", delete_tag_request, empty, TLS_NODE | TLS_OPERATOR, delete_tag),
 	METHOD("RegisterNode", register_request, register_reply, TLS_NODE, register_node),

@@ -100,6 +100,73 @@ static uint64_t hear_report(struct service *s, struct slice name, const Larder__
 	return r ? 0 : s->reports_life;
 }
 
+/* A schedule of a reply, with the memory of its bytes. */
+struct schedule_reply {
+	Larder__V1__SharedSchedule message;
+	uint8_t bytes[SYNC_SCHEDULE_MAX];
+};
+
+/* Returns whether the leader has a newer schedule than @offered, and then sets *ret. */
+static bool exchange_schedule(struct service *s, const Larder__V1__SharedSchedule *offered,
+			      struct schedule_reply *ret)
+{
+	struct shared_schedule own = {
+		.life = offered->life, .stamp = offered->stamp, .at_ns = loop_now_ns(s->c.loop)};
+
+	if (offered->schedule.len && offered->schedule.len <= sizeof own.bytes) {
+		own.len = offered->schedule.len;
+		memcpy(own.bytes, offered->schedule.data, own.len);
+	}
+	const struct shared_schedule *newer = sync_turns_share(&s->sync_turns, offered->dataset, &own);
+	if (!newer)
+		return false;
+	larder__v1__shared_schedule__init(&ret->message);
+	ret->message.dataset = offered->dataset;
+	ret->message.life = newer->life;
+	ret->message.stamp = newer->stamp;
+	ret->message.age_ns = own.at_ns - newer->at_ns;
+	ret->message.schedule =
+		(ProtobufCBinaryData){newer->len, memcpy(ret->bytes, newer->bytes, newer->len)};
+	return true;
+}
+
+static int answer_share_schedule(struct ask *a, struct err *err)
+{
+	const Larder__V1__ShareScheduleRequest *q = a->request;
+	Larder__V1__ShareScheduleReply reply = LARDER__V1__SHARE_SCHEDULE_REPLY__INIT;
+	struct service *s = a->service;
+	struct schedule_reply newer;
+
+	if (!leads(s))
+		return not_leader(s, err);
+	if (!q->schedule)
+		return err_set(err, -EINVAL, "the request has no schedule");
+	if (exchange_schedule(s, q->schedule, &newer))
+		reply.newer = &newer.message;
+	else if (q->runner)
+		reply.may_run = sync_turns_may_run(&s->sync_turns, q->schedule->dataset, q->runner,
+						   loop_now_ns(s->c.loop));
+	ask_reply(a, &reply.base);
+	return 0;
+}
+
+const struct method share_schedule = {.act = answer_share_schedule};
+
+/* The caller frees reply->schedules with one mem_free(). Without memory there are none. */
+static void give_schedules(struct service *s, const Larder__V1__HeartbeatRequest *q,
+			   Larder__V1__HeartbeatReply *reply)
+{
+	size_t count = MIN(q->n_followed, FOLLOWED_MAX);
+
+	reply->schedules = count ? mem_calloc(count, sizeof(void *) + sizeof(struct schedule_reply)) : NULL;
+	if (!reply->schedules)
+		return;
+	struct schedule_reply *next = (void *)(reply->schedules + count);
+	for (size_t i = 0; i < count; i++)
+		if (q->followed[i]->schedule && exchange_schedule(s, q->followed[i]->schedule, next))
+			reply->schedules[reply->n_schedules++] = &(next++)->message;
+}
+
 /* The reply borrows the turns from the request. Without memory the node gets none. */
 static void give_turns(struct service *s, const Larder__V1__HeartbeatRequest *q,
 		       Larder__V1__HeartbeatReply *reply)
@@ -140,9 +207,11 @@ static int beat(struct ask *a, struct err *err)
 	reply.reports_life = hear_report(s, m.name, q);
 	waking_add_to_reply(s, rpc_peer(a->call)->name, &reply);
 	give_turns(s, q, &reply);
+	give_schedules(s, q, &reply);
 	ask_reply(a, &reply.base);
 	(void)mem_free(reply.wakeups);
 	(void)mem_free(reply.turns);
+	(void)mem_free(reply.schedules);
 	return 0;
 }
 

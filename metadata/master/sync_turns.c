@@ -6,11 +6,15 @@
 #include "common/base/mem.h"
 
 #define TURNS_MAX   (1u << 17)
+#define KEEP_NS     (86400 * NS_PER_S) /* a schedule that no node replaces */
 #define WAIT_MAX_NS (30 * 86400 * NS_PER_S)
 
 struct sync_turn {
 	uint64_t dataset, node;
 	int64_t held_until_ns, suspended_until_ns, due_ns;
+	uint64_t runner;
+	int64_t runs_until_ns, kept_until_ns;
+	struct shared_schedule schedule;
 };
 
 void sync_turns_done(struct sync_turns *t)
@@ -45,8 +49,8 @@ static void make_room(struct sync_turns *t, int64_t now_ns)
 	size_t kept = 0, capacity = 2 * t->capacity + 16;
 
 	for (size_t i = 0; i < t->count; i++)
-		if (MAX(MAX(t->items[i].held_until_ns, t->items[i].suspended_until_ns), t->items[i].due_ns) >
-		    now_ns)
+		if (MAX(MAX(t->items[i].held_until_ns, t->items[i].suspended_until_ns),
+			MAX(t->items[i].due_ns, t->items[i].kept_until_ns)) > now_ns)
 			t->items[kept++] = t->items[i];
 	t->count = kept;
 	struct sync_turn *items = 2 * kept >= t->capacity && capacity <= TURNS_MAX
@@ -99,4 +103,34 @@ void sync_turns_suspend(struct sync_turns *t, uint64_t dataset, int64_t now_ns, 
 
 	if (turn)
 		turn->suspended_until_ns = MAX(turn->suspended_until_ns, now_ns + duration_ns);
+}
+
+const struct shared_schedule *sync_turns_share(struct sync_turns *t, uint64_t dataset,
+					       const struct shared_schedule *offered)
+{
+	struct sync_turn *turn = find_or_add(t, dataset, offered->at_ns);
+
+	if (!turn)
+		return NULL;
+	uint64_t stamp = turn->schedule.life == offered->life ? turn->schedule.stamp : 0;
+	if (offered->len && offered->stamp > stamp) {
+		turn->schedule = *offered;
+		turn->kept_until_ns = offered->at_ns + KEEP_NS;
+		turn->runs_until_ns = 0;
+	}
+	return stamp > offered->stamp ? &turn->schedule : NULL;
+}
+
+bool sync_turns_may_run(struct sync_turns *t, uint64_t dataset, uint64_t runner, int64_t now_ns)
+{
+	struct sync_turn *turn = find_or_add(t, dataset, now_ns);
+
+	if (!turn)
+		return true;
+	if (turn->runner != runner && turn->runs_until_ns > now_ns)
+		return false;
+	turn->runner = runner;
+	turn->runs_until_ns = now_ns + SYNC_RUN_NS;
+	turn->kept_until_ns = MAX(turn->kept_until_ns, turn->runs_until_ns);
+	return true;
 }

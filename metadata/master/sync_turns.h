@@ -1,5 +1,5 @@
 /*
- * sync_turns - which node runs the automatic syncs of a dataset. Pure.
+ * sync_turns - which node runs the automatic syncs of a dataset, and the schedule that the nodes share. Pure.
  *
  * Nodes name the datasets that they use in their heartbeats. The first gets the turn, and keeps it while it goes on naming the
  * dataset. Its successor inherits the time of the next sync, so that nodes which come and go cause no further listings. Only the
@@ -15,6 +15,17 @@
 
 #define SYNC_TURN_NS    (12 * NS_PER_S) /* outlasts one lost heartbeat */
 #define SYNC_SUSPEND_NS (60 * NS_PER_S) /* outlasts the restart of a worker */
+
+#define SYNC_RUN_NS       (3 * NS_PER_S) /* for a node that may start a sync to take the lease */
+#define SYNC_SCHEDULE_MAX 192
+
+/* As SharedSchedule in master.proto. */
+struct shared_schedule {
+	uint64_t life, stamp;
+	int64_t at_ns; /* when it was encoded */
+	size_t len;
+	uint8_t bytes[SYNC_SCHEDULE_MAX];
+};
 
 /* Starts zeroed. */
 struct sync_turns {
@@ -32,6 +43,13 @@ bool sync_turns_claim(struct sync_turns *t, uint64_t dataset, uint64_t node, int
 
 /* Nobody has the turn for the next @duration_ns. */
 void sync_turns_suspend(struct sync_turns *t, uint64_t dataset, int64_t now_ns, int64_t duration_ns);
+
+/* Keeps the schedule @offered if it has bytes and is the newest. Returns a newer one, valid until the next call; or NULL. */
+const struct shared_schedule *sync_turns_share(struct sync_turns *t, uint64_t dataset,
+					       const struct shared_schedule *offered);
+
+/* Whether @runner may start a sync now. It keeps all other nodes from asking for the lease, which costs an entry of the log. */
+bool sync_turns_may_run(struct sync_turns *t, uint64_t dataset, uint64_t runner, int64_t now_ns);
 
 /* Frees the table, and zeroes @t. */
 void sync_turns_done(struct sync_turns *t);

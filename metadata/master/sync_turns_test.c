@@ -53,10 +53,38 @@ static void datasets_that_are_no_longer_used_leave_the_table(UNUSED void **state
 	sync_turns_done(&t);
 }
 
+static uint64_t newer_than(struct sync_turns *t, uint64_t life, uint64_t stamp, size_t len)
+{
+	const struct shared_schedule *newer =
+		sync_turns_share(t, 7, &(struct shared_schedule){.life = life, .stamp = stamp, .len = len});
+
+	return newer ? newer->stamp : 0;
+}
+
+static void the_newest_schedule_is_shared_and_one_node_at_a_time_may_run(UNUSED void **state)
+{
+	struct sync_turns t = {0};
+
+	assert_int_equal(newer_than(&t, 1, 5, 10), 0);
+	assert_int_equal(newer_than(&t, 1, 0, 0), 5);
+	assert_int_equal(newer_than(&t, 1, 4, 10), 5);
+	assert_int_equal(newer_than(&t, 1, 9, 0), 0);
+	assert_int_equal(newer_than(&t, 1, 0, 0), 5);
+	assert_true(sync_turns_may_run(&t, 7, 1, S));
+	assert_false(sync_turns_may_run(&t, 7, 2, 2 * S));
+	assert_true(sync_turns_may_run(&t, 7, 2, S + SYNC_RUN_NS));
+	assert_int_equal(newer_than(&t, 1, 6, 10), 0);
+	assert_true(sync_turns_may_run(&t, 7, 1, S + SYNC_RUN_NS));
+	assert_int_equal(newer_than(&t, 2, 1, 10), 0);
+	assert_int_equal(newer_than(&t, 2, 0, 0), 1);
+	sync_turns_done(&t);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(one_node_has_the_turn_and_its_successor_inherits_the_wait),
+		cmocka_unit_test(the_newest_schedule_is_shared_and_one_node_at_a_time_may_run),
 		cmocka_unit_test(datasets_that_are_no_longer_used_leave_the_table),
 	};
 

@@ -25,6 +25,14 @@ int dataset_can_have_tags(const struct record *record)
 	return !spec->write && !(spec->sync && spec->sync->mode == LARDER__V1__SYNC__MODE__ON_DEMAND);
 }
 
+int dataset_pins_pods(const struct record *record)
+{
+	CLEANUP(message_free) ProtobufCMessage *message = unpack_spec(record);
+	const Larder__V1__Dataset *spec = (const void *)message;
+
+	return spec ? spec->volume && spec->volume->pin : -ENOMEM;
+}
+
 static int admit_put(const struct ask *a, struct err *err)
 {
 	const Larder__V1__PutTagRequest *q = a->request;

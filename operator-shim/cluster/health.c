@@ -499,6 +499,7 @@ void health_tell(struct controller *c, struct work *w, struct status *s)
 		return;
 	}
 	tags_report(v.kept, s);
+	pins_release(c, w, v.kept);
 	if (v.kept->spec->write) {
 		retention_record(s, v.kept->spec->write->namespace_id);
 		accounts_reconcile(c, w, v.kept->spec->write->namespace_id);

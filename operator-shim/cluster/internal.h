@@ -348,6 +348,11 @@ MUST_CHECK int scope_apply_default(struct controller *c, const struct work *w, s
 /* Sets or removes the condition TagLimitReached. */
 void tags_report(const Larder__V1__KeptDataset *kept, struct status *s);
 
+/* ---- pins.c ---- */
+
+/* Deletes the pins of Jobs that have ended. */
+void pins_release(struct controller *c, struct work *w, const Larder__V1__KeptDataset *kept);
+
 /* ---- snapshot_users.c ---- */
 
 /* -EBUSY with a message while the deletion of a VolumeSnapshot will need @dataset; 0; -errno. */

@@ -31,6 +31,7 @@ const struct resource resources[KINDS] = {
 	[KIND_LIMIT_RANGE] = {"LimitRange", "v1", "limitranges", "", false},
 	[KIND_GUARD] = {"Pod", "v1", "pods", "&labelSelector=" LABEL_COMPONENT "%3D" DRAIN_GUARD, false},
 	[KIND_CRON_JOB] = {"CronJob", "batch/v1", "cronjobs", "", false},
+	[KIND_JOB] = {"Job", "batch/v1", "jobs", "", false},
 	[KIND_STATEFUL_SET] = {"StatefulSet", "apps/v1", "statefulsets", "", false},
 	[KIND_S3_BINDING] = {"RoleBinding", "rbac.authorization.k8s.io/v1", "rolebindings",
 			     "&fieldSelector=metadata.name%3Dlarder-s3", false},

@@ -47,6 +47,7 @@ enum kind {
 	KIND_LIMIT_RANGE,
 	KIND_GUARD, /* see drain.c */
 	KIND_CRON_JOB,
+	KIND_JOB,          /* see pins.c */
 	KIND_STATEFUL_SET, /* see pool.c */
 	KIND_CSI_NODE,
 	KIND_S3_BINDING, /* by which a namespace asks for an S3 key */

@@ -38,6 +38,7 @@ struct memo {
 	bool has_pods_to_tell; /* a node has published it since without passthrough, or without a way to its store */
 	uint64_t pods_version;       /* of a dataset: the one whose pods were checked for nested mounts */
 	int64_t pods_due_ns;         /* the next such check; 0: none is planned */
+	int64_t pins_due_ns;         /* of a dataset: when to look for the Jobs of its pins again */
 	uint64_t volumes_generation; /* of a dataset: the one for which its volumes were reconciled */
 	bool flushed;                /* see sync_before_deletion() */
 	bool ready;

@@ -174,6 +174,9 @@ MUST_CHECK int members_set(struct datasets *all, const struct placement_node *no
 /* Frees that copy. */
 void members_done(struct datasets *all);
 
+/* Whether no other node is known. No lock is needed. */
+bool members_is_alone(const struct datasets *all);
+
 /* Returns this node's share of @bytes that apply to the whole cluster; 0 stays 0. No lock is needed. */
 uint64_t members_share(const struct datasets *all, uint64_t bytes);
 

@@ -83,6 +83,11 @@ void members_done(struct datasets *all)
 	(void)mem_free(members_of(all)->nodes);
 }
 
+bool members_is_alone(const struct datasets *all)
+{
+	return members_of(all)->others_share == 0;
+}
+
 bool node_dataset_is_builder(struct node_dataset *d)
 {
 	const struct members *m = members_of(d->all);

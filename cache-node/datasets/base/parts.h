@@ -23,7 +23,10 @@
 	X(RECHECK, recheck)               \
 	X(SCHEDULES, schedules)           \
 	/* The rest have no chore. */     \
+	X(SYNC_STATE, sync_state)         \
 	X(AUTO_SYNC, auto_sync)           \
+	X(FRESH, fresh)                   \
+	X(REPAIR, repair)                 \
 	X(HEAD, head)                     \
 	X(TAGS, tags)                     \
 	X(HEALTH, health)                 \

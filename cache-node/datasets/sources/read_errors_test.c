@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "cache-node/datasets/sources/read_errors.h"
-#include "cache-node/datasets/versions/resync.h"
+#include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/rng.h"
 
@@ -72,32 +72,12 @@ static void new_credentials_supersede_denials_until_the_next(void **state)
 	assert_string_equal(again->message, "new");
 }
 
-/* How many syncs an hour of continuous stale reads causes. */
-static int syncs_in_an_hour(int64_t duration_ns, bool find_changes)
-{
-	struct resync r = {.stale_version = 1};
-	int count = 0;
-
-	for (int64_t now = resync_due(&r, 1); now < 3600 * NS_PER_S; now = resync_due(&r, 1), count++)
-		resync_ended(&r, now, now + duration_ns, find_changes);
-	assert_int_equal(resync_due(&r, 2), 0);
-	return count;
-}
-
-static void resyncs_are_rate_limited(void **state)
-{
-	assert_int_equal(syncs_in_an_hour(0, true), 720);
-	assert_int_equal(syncs_in_an_hour(0, false), 17);
-	assert_int_equal(syncs_in_an_hour(60 * NS_PER_S, true), 6);
-}
-
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(the_log_keeps_one_entry_for_each_recent_key),
 		cmocka_unit_test(a_read_of_any_object_ends_an_outage),
 		cmocka_unit_test(new_credentials_supersede_denials_until_the_next),
-		cmocka_unit_test(resyncs_are_rate_limited),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

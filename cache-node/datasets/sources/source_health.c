@@ -29,7 +29,8 @@ struct dataset_health {
 	_Atomic bool has_errors; /* spares successful reads the lock */
 	struct read_errors *errors; /* owned; NULL until a read fails */
 	struct last_retry read_retry, list_retry;
-	char *queue_error; /* owned; NULL: none */
+	char *queue_error;                /* owned; NULL: none */
+	struct replaced_objects replaced; /* guarded by node_dataset.lock */
 };
 
 static struct dataset_health *health_of(const struct node_dataset *d)
@@ -88,11 +89,47 @@ static void on_recovered(void *ctx)
 		h->read_retry.since_ns = h->list_retry.since_ns = 0;
 }
 
+bool dataset_health_is_unreachable(const struct node_dataset *d, int64_t since_ns)
+{
+	const struct last_retry *retry = &health_of(d)->list_retry;
+
+	LOCK_GUARD(&health_of(d)->lock);
+	return retry->at_ns >= since_ns && is_outage(retry) && retry->err.code == -ERR_UNREACHABLE;
+}
+
+struct replaced_objects dataset_health_take_replaced(struct node_dataset *d)
+{
+	const struct replaced_objects replaced = health_of(d)->replaced;
+
+	health_of(d)->replaced.count = 0;
+	return replaced;
+}
+
+void replaced_objects_done(struct replaced_objects *r)
+{
+	while (r->count)
+		(void)mem_free(r->items[--r->count].key);
+}
+
+static void note_replaced(struct replaced_objects *r, uint32_t source, const char *key)
+{
+	for (size_t i = 0; i < r->count; i++)
+		if (r->items[i].source == source && strcmp(r->items[i].key, key) == 0)
+			return;
+	if (r->count == LENGTH(r->items)) {
+		(void)mem_free(r->items[0].key);
+		memmove(r->items, r->items + 1, --r->count * sizeof *r->items);
+	}
+	r->items[r->count] = (struct replaced_object){source, mem_strdup(key)};
+	r->count += r->items[r->count].key != NULL;
+}
+
 /* Returns the newest version. Only a source's own threads report -ESTALE, and they hold no lock then. */
-static uint64_t request_resync(struct node_dataset *d)
+static uint64_t request_repair(struct node_dataset *d, uint32_t source, const char *key)
 {
 	(void)pthread_mutex_lock(&d->lock);
 	uint64_t version = d->head.version;
+	note_replaced(&health_of(d)->replaced, source, key);
 	dataset_notify(d, DATASET_OBJECT_CHANGED);
 	(void)pthread_mutex_unlock(&d->lock);
 	return version;
@@ -114,7 +151,7 @@ static void on_read_ended(void *ctx, uint32_t source, const char *key, int statu
 		on_recovered(d);
 	if (status == -ECANCELED || (!status && !atomic_load(&h->has_errors)))
 		return;
-	uint64_t version = status == -ESTALE ? request_resync(d) : 0;
+	uint64_t version = status == -ESTALE ? request_repair(d, source, key) : 0;
 	/* Its own uploads and deletes overtake reads all the time, and a reader then looks for the data's new place. */
 	if (status == -ESTALE && is_writable(d))
 		return;
@@ -275,6 +312,7 @@ static void on_event(struct node_dataset *d, enum dataset_event event)
 
 static void destroy(struct node_dataset *d)
 {
+	replaced_objects_done(&health_of(d)->replaced);
 	(void)mem_free(health_of(d)->errors);
 	(void)mem_free(health_of(d)->queue_error);
 	(void)pthread_mutex_destroy(&health_of(d)->lock);

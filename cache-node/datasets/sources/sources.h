@@ -70,6 +70,22 @@ struct source_observer dataset_health_queue_observer(struct node_dataset *d);
 void dataset_health_set_queue_error(struct node_dataset *d, const char *text);
 void dataset_health_queue_error(const struct node_dataset *d, char ret[DATASET_ERROR_TEXT]);
 
+/* The last objects that reads have found replaced or deleted. */
+struct replaced_objects {
+	struct replaced_object {
+		uint32_t source;
+		char *key; /* owned */
+	} items[16];       /* a sync lists so many keys singly, also in a small dataset */
+	size_t count;
+};
+
+/* Hands them to the caller, who frees them with the second. node_dataset.lock is held for the first. */
+struct replaced_objects dataset_health_take_replaced(struct node_dataset *d);
+void replaced_objects_done(struct replaced_objects *r);
+
+/* Whether a listing has found its store unreachable since @since_ns, and has been retrying for some seconds. */
+bool dataset_health_is_unreachable(const struct node_dataset *d, int64_t since_ns);
+
 /* Returns a copy of the recent read errors. */
 struct read_errors dataset_health_read_errors(struct node_dataset *d);
 

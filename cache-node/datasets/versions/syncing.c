@@ -6,7 +6,6 @@
  */
 #include <stdio.h>
 
-#include "cache-node/datasets/versions/resync.h"
 #include "cache-node/datasets/versions/versions.h"
 #include "common/base/backoff.h"
 #include "common/base/log.h"
@@ -19,6 +18,7 @@
 #define RETRY_MAX_NS    (60 * NS_PER_S)
 #define BUILDER_WAIT_NS (5 * NS_PER_S)    /* for the builder to begin */
 #define LEASE_RETRY_NS  (500 * NS_PER_MS) /* while another node has the lease */
+#define TURN_RETRY_NS   (250 * NS_PER_MS) /* while another node is about to take it */
 #define PROGRESS_NS     (200 * NS_PER_MS) /* between reports to a waiting user */
 
 struct syncing {
@@ -27,8 +27,7 @@ struct syncing {
 	struct dataset_list globs;    /* to list; owned */
 	bool wants_all;               /* the globs do not matter */
 	bool is_manual;               /* a user waits for the next sync, so this node runs it */
-	struct resync resync;
-	struct settling settling; /* what automatic syncs wait for */
+	bool is_unasked; /* the spec has changed, but not its sources, so the listing can be held back */
 
 	/* The schedule. */
 	int64_t due_ns;        /* of the next periodic sync or retry; 0: none */
@@ -41,6 +40,7 @@ struct syncing {
 	struct sync_progress progress;
 	int64_t began_ns, synced_ns; /* as in struct sync_status */
 	bool made_version;
+	struct sync_commits commits;
 };
 
 static struct syncing *syncing_of(const struct node_dataset *d)
@@ -53,34 +53,33 @@ struct sync_status syncing_status(const struct node_dataset *d)
 	const struct syncing *s = syncing_of(d);
 
 	return (struct sync_status){s->began_ns, s->synced_ns, s->progress.objects,
-				    s->requested > s->finished};
+				    s->requested > s->finished, s->due_ns};
 }
 
 /* ---- scheduling; node_dataset.lock is held ---- */
 
-static int64_t resync_due_ns(const struct node_dataset *d)
-{
-	return due_or_never(resync_due(&syncing_of(d)->resync, d->head.version));
-}
-
-/* Returns when a sync is due for another reason than change events. */
+/* Returns when a requested or periodic sync is due. */
 static int64_t listing_due_ns(const struct node_dataset *d)
 {
 	const struct syncing *s = syncing_of(d);
 
-	return s->requested > s->finished ? TASK_NOW : MIN(due_or_never(s->due_ns), resync_due_ns(d));
+	return s->requested > s->finished ? TASK_NOW : due_or_never(s->due_ns);
+}
+
+/* The same for those that need no permission of the shared schedule. */
+static int64_t own_due_ns(const struct node_dataset *d)
+{
+	return MIN(listing_due_ns(d), events_due_ns(d));
 }
 
 static int64_t any_due_ns(const struct node_dataset *d)
 {
-	return MIN(MIN(listing_due_ns(d), events_due_ns(d)), auto_sync_due_ns(d));
+	return MIN(own_due_ns(d), MIN(repair_due_ns(d), auto_sync_due_ns(d)));
 }
 
 static int64_t sync_due_ns(const struct node_dataset *d)
 {
-	int64_t due_ns = any_due_ns(d);
-
-	return d->sources_ready ? MAX(due_ns, syncing_of(d)->not_before_ns) : TASK_NEVER;
+	return d->sources_ready ? MAX(any_due_ns(d), syncing_of(d)->not_before_ns) : TASK_NEVER;
 }
 
 /* A @delay_ns of 0 means never. */
@@ -89,8 +88,9 @@ static void schedule_after(struct syncing *s, int64_t delay_ns)
 	s->due_ns = delay_ns ? clock_mono_ns() + delay_ns : 0;
 }
 
-static void request_all(struct syncing *s)
+static void request_all(struct syncing *s, bool is_unasked)
 {
+	s->is_unasked = is_unasked && (s->is_unasked || s->requested == s->finished);
 	s->requested++;
 	s->wants_all = true;
 }
@@ -104,6 +104,7 @@ static void request_globs(struct syncing *s, char *const *globs, size_t count)
 
 	s->requested++;
 	s->is_manual = true;
+	s->is_unasked = false;
 	s->not_before_ns = 0;
 	if (items)
 		s->globs.items = items;
@@ -116,6 +117,24 @@ static void request_globs(struct syncing *s, char *const *globs, size_t count)
 	}
 }
 
+/* A listing shows whether the other settings of a spec work, such as its credentials. The only node has no mounts to protect when
+ * it starts. */
+static void on_sources_ready(struct node_dataset *d)
+{
+	const struct dataset *spec = d->set->spec;
+	bool is_listed = d->head.version && d->head.config == d->set->config;
+
+	if (d->all->restoring && d->head.version) { /* the previous worker has listed this spec */
+		if (dataset_sync_interval(spec))
+			schedule_after(syncing_of(d), dataset_sync_interval(spec));
+	} else if (is_listed && is_listed_on_request(spec)) {
+		syncing_of(d)->due_ns = 0;
+	} else {
+		request_all(syncing_of(d), is_listed && dataset_syncs_automatically(spec) &&
+						   (d->set->older || !members_is_alone(d->all)));
+	}
+}
+
 static void on_event(struct node_dataset *d, enum dataset_event event)
 {
 	struct syncing *s = syncing_of(d);
@@ -123,51 +142,126 @@ static void on_event(struct node_dataset *d, enum dataset_event event)
 	if (event == DATASET_SPEC_REPLACED) {
 		s->has_deferred = false;
 		s->not_before_ns = s->backoff_ns = 0;
-	} else if (event == DATASET_SOURCES_READY && d->all->restoring && d->head.version) {
-		/* The previous worker has listed this spec. */
-		if (dataset_sync_interval(d->set->spec))
-			schedule_after(s, dataset_sync_interval(d->set->spec));
-	} else if (event == DATASET_SOURCES_READY || event == DATASET_RECREATED) {
-		request_all(s);
-	} else if (event == DATASET_OBJECT_CHANGED && !d->set->spec->version) {
-		s->resync.stale_version = d->head.version;
+	} else if (event == DATASET_SOURCES_READY) {
+		on_sources_ready(d);
+	} else if (event == DATASET_RECREATED) {
+		request_all(s, false);
 	}
 }
 
 /* ---- one sync; node_dataset.lock is held ---- */
 
-/* Takes the requests for the sync that begins now. *ret may borrow from *ret_globs, which the caller frees. Returns whether
- * everything is to be listed. */
-static bool take_requests(struct node_dataset *d, bool is_resync, struct sync_scope *ret,
-			  struct dataset_list *ret_globs)
+/* A sync while it runs. */
+struct attempt {
+	struct sync_request request;
+	struct sync_run run;
+	const struct source_set *set;
+	uint64_t requests_before;
+	struct schedule schedule;  /* when it began */
+	struct dataset_list globs; /* owned, as the next; the request may borrow them */
+	struct changed_keys keys;
+	bool is_requested; /* or periodic */
+	bool is_full, is_of_events;
+};
+
+static void take_requests(struct node_dataset *d, struct attempt *a)
 {
 	struct syncing *s = syncing_of(d);
 	const struct dataset_list *paths = &d->set->spec->sync.paths;
 	bool is_requested = s->requested > s->finished;
-	bool all = is_resync || (is_requested ? s->wants_all : s->due_all || !paths->count);
+	const struct dataset_list *globs = is_requested ? &a->globs : paths;
 
-	*ret_globs = s->globs;
-	const struct dataset_list *globs = is_requested ? ret_globs : paths;
-	*ret = (struct sync_scope){.globs = globs->items, .count = all ? 0 : globs->count};
+	a->is_requested = true;
+	a->is_full = is_requested ? s->wants_all : s->due_all || !paths->count;
+	a->run.cause =
+		s->is_unasked && dataset_syncs_automatically(d->set->spec) ? CAUSE_AUTOMATIC : CAUSE_REQUEST;
+	a->globs = s->globs;
+	a->request.scope = (struct sync_scope){.globs = globs->items, .count = a->is_full ? 0 : globs->count};
 	s->globs = (struct dataset_list){.items = NULL};
 	s->wants_all = s->is_manual = s->has_deferred = false;
-	if (all)
-		s->resync.stale_version = 0;
-	return all;
+}
+
+static void take_repair(struct node_dataset *d, struct attempt *a)
+{
+	a->run.cause = CAUSE_REPAIR;
+	a->run.is_partial = repair_take(d, &a->keys, &a->globs);
+	a->is_full = !a->run.is_partial;
+	if (a->run.is_partial && a->globs.count)
+		a->request.scope = (struct sync_scope){.globs = a->globs.items, .count = a->globs.count};
+	else if (a->run.is_partial)
+		a->request.keys = &a->keys;
+}
+
+/* Chooses what the sync that begins now lists. */
+static void choose(struct node_dataset *d, struct attempt *a)
+{
+	if (listing_due_ns(d) <= a->run.began_ns) {
+		take_requests(d, a);
+	} else if (repair_due_ns(d) <= a->run.began_ns) {
+		take_repair(d, a);
+	} else if (events_due_ns(d) <= a->run.began_ns) {
+		a->is_of_events = true;
+	} else {
+		a->is_full = true;
+		a->run.cause = auto_sync_is_urgent(d) ? CAUSE_FIRST_USE : CAUSE_AUTOMATIC;
+	}
+	if (a->is_full)
+		repair_forget(d);
+	struct changed_keys *keys = &a->keys;
+	if ((a->is_full || a->is_of_events) && d->set->spec->sync.mode != SYNC_ON_DEMAND)
+		keys = events_take(d);
+	if (a->is_of_events)
+		a->request.keys = keys;
+	a->request.is_automatic = a->run.cause != CAUSE_REQUEST && has_listings(d->set->spec);
+}
+
+static bool is_directory(const struct dataset_source *s)
+{
+	return s->kind == SOURCE_FILE || s->kind == SOURCE_PVC;
+}
+
+static uint64_t requests_sent(const struct source_set *set)
+{
+	struct source_stats stats;
+	uint64_t sum = 0;
+
+	for (size_t i = 0; i < set->spec->source_count; i++) {
+		if (!set->list[i] || is_directory(&set->spec->sources[i]))
+			continue;
+		source_stats_get(set->list[i], &stats);
+		sum += stats.requests;
+	}
+	return sum;
+}
+
+static bool publishes(void *attempt, const struct listing_changes *changes)
+{
+	struct attempt *a = attempt;
+
+	a->run.changes = *changes;
+	a->run.ended_ns = clock_mono_ns();
+	a->run.requests = requests_sent(a->set) - a->requests_before;
+	return schedule_publishes(&a->schedule, &a->run);
 }
 
 static void record_success(struct node_dataset *d, const struct sync_result *result, enum log_level level)
 {
 	struct syncing *s = syncing_of(d);
 
-	head_set_synced(d, result);
 	d->phase = LARDER__V1__DATASET_STATUS__PHASE__READY;
 	d->message_text[0] = 0;
 	d->last_error = 0;
 	s->made_version = result->moved;
 	s->backoff_ns = 0;
-	s->synced_ns = clock_wall_ns();
 	reach_reset(d);
+	if (result->is_held) {
+		log_write(level, "the store is changing; keeping the current version",
+			  LOG_STR("dataset", d->name), NULL);
+		following_request(d); /* which removes the listing's chunks */
+		return;
+	}
+	head_set_synced(d, result);
+	s->synced_ns = clock_wall_ns();
 	log_write(level, result->moved ? "new version" : "nothing changed", LOG_STR("dataset", d->name),
 		  LOG_INT("version", result->head.version), LOG_INT("files", result->stats.files),
 		  LOG_INT("bytes", result->stats.bytes), NULL);
@@ -192,7 +286,7 @@ static void record_failure(struct node_dataset *d, int r, const struct err *err)
 		  NULL);
 }
 
-/* Runs @q and drops its lease. Without a lease it fails with the error that is in @err. Releases the lock meanwhile. */
+/* Without a lease it fails with the error that is in @err. Releases the lock meanwhile. */
 static int run_unlocked(struct node_dataset *d, const struct sync_request *q, struct sync_result *ret,
 			struct err *err)
 {
@@ -203,99 +297,109 @@ static int run_unlocked(struct node_dataset *d, const struct sync_request *q, st
 	span_text(span, "larder.dataset", d->name);
 	span_number(span, "larder.files", ret->stats.files);
 	span_end(span, r, err);
-	if (q->lease)
-		catalog_lease_drop(q->catalog, q->lease);
 	(void)pthread_mutex_lock(&d->lock);
 	return r;
 }
 
-static bool is_directory(const struct dataset_source *s)
+/* Releases the lock meanwhile, as does the next. */
+static void drop_lease(struct node_dataset *d, const struct catalog_lease *lease)
 {
-	return s->kind == SOURCE_FILE || s->kind == SOURCE_PVC;
+	(void)pthread_mutex_unlock(&d->lock);
+	catalog_lease_drop(d->all->config.catalog, lease);
+	(void)pthread_mutex_lock(&d->lock);
 }
 
-static uint64_t requests_sent(const struct source_set *set)
+static void update_schedule(struct node_dataset *d, struct attempt *a, int r,
+			    const struct sync_result *result)
 {
-	struct source_stats stats;
-	uint64_t sum = 0;
+	const struct catalog_lease *lease = a->request.lease;
 
-	for (size_t i = 0; i < set->spec->source_count; i++) {
-		if (!set->list[i] || is_directory(&set->spec->sources[i]))
-			continue;
-		source_stats_get(set->list[i], &stats);
-		sum += stats.requests;
-	}
-	return sum;
+	a->run.ended_ns = clock_mono_ns();
+	a->run.requests = requests_sent(a->set) - a->requests_before;
+	a->run.has_failed = r != 0;
+	a->run.is_held = !r && result->is_held;
+	a->run.made_version = !r && result->moved;
+	a->run.changes = result->changes;
+	sync_state_record(d, &a->run, r || result->is_held ? d->head.version : result->head.version,
+			  lease ? lease->token : 0);
+	if (lease)
+		(void)sync_state_exchange(d, false);
 }
 
-/* Of a sync that began at @began_ns, when the sources had sent @requests. */
-static struct sync_cost cost_since(const struct source_set *set, uint64_t requests, int64_t began_ns)
+static bool is_repair(const struct attempt *a)
 {
-	struct sync_cost cost = {.requests = requests_sent(set) - requests};
-
-	for (size_t i = 0; i < set->spec->source_count; i++)
-		if (is_directory(&set->spec->sources[i]))
-			cost.walk_ns = clock_mono_ns() - began_ns;
-	return cost;
+	return a->run.cause == CAUSE_REPAIR;
 }
 
-/* @lease and @err are as for run_unlocked(). */
+/* A failed full listing is repeated in full, even if a partial one succeeds meanwhile. */
+static void schedule_next(struct node_dataset *d, const struct attempt *a, int r)
+{
+	struct syncing *s = syncing_of(d);
+
+	s->due_all = a->is_full ? r != 0 : s->due_all;
+	if (s->requested == s->finished)
+		s->is_unasked = r && a->run.cause != CAUSE_REQUEST;
+	schedule_after(s, r            ? s->backoff_ns
+			  : s->due_all ? RETRY_MIN_NS
+				       : dataset_sync_interval(a->set->spec));
+}
+
+/* @lease and @err are as for run_unlocked(). Drops the lease. */
 static void sync_once(struct node_dataset *d, const struct catalog_lease *lease, struct err *err)
 {
 	struct syncing *s = syncing_of(d);
-	const struct source_set *set = d->set;
-	const uint64_t requested = s->requested, requests = requests_sent(set);
-	const int64_t began_ns = s->began_ns = clock_mono_ns();
-	struct sync_request q = {.catalog = d->all->config.catalog,
-				 .lease = lease,
-				 .dataset = set->spec,
-				 .sources = set->list,
-				 .temp_dir_fd = d->all->config.temp_dir_fd,
-				 .memory_max = SYNC_MEMORY,
-				 .progress = &s->progress,
-				 .cancel = &d->task.cancel};
-	struct dataset_list globs = {0};
-	struct sync_result result = {.moved = false};
-	bool is_resync = resync_due_ns(d) <= began_ns, is_unasked = listing_due_ns(d) > began_ns;
-	bool is_automatic = is_unasked && events_due_ns(d) > began_ns,
-	     of_events = is_unasked && !is_automatic;
-	bool all = !of_events && take_requests(d, is_resync, &q.scope, &globs);
+	const struct dataset *spec = d->set->spec;
+	const uint64_t requested = s->requested;
+	struct attempt a = {.request = {.catalog = d->all->config.catalog,
+					.lease = lease,
+					.dataset = spec,
+					.sources = d->set->list,
+					.ctx = &a,
+					.commits = &s->commits,
+					.temp_dir_fd = d->all->config.temp_dir_fd,
+					.memory_max = SYNC_MEMORY,
+					.progress = &s->progress,
+					.cancel = &d->task.cancel},
+			    .run.began_ns = s->began_ns = clock_mono_ns(),
+			    .set = d->set,
+			    .requests_before = requests_sent(d->set),
+			    .schedule = *sync_state_get(d).schedule};
+	struct sync_result result = {.changes = LISTING_UNCHANGED};
 
+	choose(d, &a);
+	for (size_t i = 0; i < spec->source_count; i++)
+		a.run.walks |= is_directory(&spec->sources[i]);
+	bool is_scheduled = a.is_full || a.run.is_partial;
+	if (is_scheduled && dataset_syncs_automatically(spec))
+		a.request.publishes = publishes;
 	if (lease && lease->newest.version == d->head.version)
-		q.conflicts = head_notes(d)->conflicts;
-	struct changed_keys no_keys = {0}, *keys = &no_keys;
-	if ((all || of_events) && set->spec->sync.mode != SYNC_ON_DEMAND)
-		keys = events_take(d);
-	q.keys = of_events ? keys : NULL;
-	q.settling = is_automatic ? &s->settling : NULL;
+		a.request.conflicts = head_notes(d)->conflicts;
 	s->progress.objects = s->progress.bytes = 0;
-	s->progress.expected = all ? d->stats.files : 0;
+	s->progress.expected = a.is_full ? d->stats.files : 0;
 	if (!d->head.version)
 		d->phase = LARDER__V1__DATASET_STATUS__PHASE__SYNCING;
-	int r = run_unlocked(d, &q, &result, err);
-	dataset_list_clear(&globs);
-	changed_keys_done(&no_keys);
-	if (is_resync)
-		resync_ended(&s->resync, began_ns, clock_mono_ns(), !r && result.moved);
+	int r = run_unlocked(d, &a.request, &result, err);
+	dataset_list_clear(&a.globs);
+	changed_keys_done(&a.keys);
+	if (is_scheduled && r != -ECANCELED)
+		update_schedule(d, &a, r, &result);
+	if (lease)
+		drop_lease(d, lease);
 	s->began_ns = 0;
 	(void)pthread_cond_broadcast(&d->changed);
-	if (r == -ECANCELED)
+	if (r == -ECANCELED || (r && a.run.is_partial)) /* the status has the error of the read */
 		return;
 	if (r)
 		record_failure(d, r, err);
 	else
-		record_success(d, &result, of_events ? LOG_DEBUG : LOG_INFO);
-	events_sync_ended(d, r, began_ns, s->backoff_ns);
-	if (all || is_automatic)
-		auto_sync_listed(d, cost_since(set, requests, began_ns),
-				 !r && (result.moved || result.has_held_back || !is_automatic),
-				 r && is_automatic);
-	if (is_unasked)
-		return;
-	/* A failed full listing is repeated in full, even if a partial one succeeds meanwhile. */
-	s->due_all = all ? r != 0 : s->due_all;
-	schedule_after(s, r ? s->backoff_ns : s->due_all ? RETRY_MIN_NS : dataset_sync_interval(set->spec));
-	s->finished = requested;
+		record_success(d, &result, a.is_of_events ? LOG_DEBUG : LOG_INFO);
+	events_sync_ended(d, r, a.run.began_ns, s->backoff_ns);
+	if (is_scheduled)
+		auto_sync_ended(d, r && !a.is_requested && !is_repair(&a));
+	if (a.is_requested)
+		s->finished = requested;
+	if (a.is_requested || (is_repair(&a) && a.is_full))
+		schedule_next(d, &a, r);
 }
 
 /* Returns whether the due sync is left to the builder. A sync that failed here is not, since the builder does not know of that.
@@ -310,12 +414,11 @@ static bool leave_to_builder(struct node_dataset *d)
 	int64_t now_ns = clock_mono_ns();
 	if (!d->sources_ready)
 		return true;
-	if (is_builder || listing_due_ns(d) > now_ns || resync_due_ns(d) <= now_ns || s->is_manual ||
-	    d->last_error)
+	if (is_builder || listing_due_ns(d) > now_ns || s->is_manual || d->last_error)
 		return false;
 	if (d->head.version && d->head.config == d->set->config) {
 		s->finished = s->requested;
-		s->wants_all = s->has_deferred = false;
+		s->wants_all = s->has_deferred = s->is_unasked = false;
 		schedule_after(s, dataset_sync_interval(d->set->spec));
 		dataset_wake(d);
 		return true;
@@ -336,11 +439,17 @@ static void sync_with_lease(struct node_dataset *d)
 
 	if (leave_to_builder(d))
 		return;
+	if (own_due_ns(d) > clock_mono_ns() && !sync_state_exchange(d, true)) {
+		syncing_of(d)->not_before_ns = clock_mono_ns() + TURN_RETRY_NS;
+		return;
+	}
 	(void)pthread_mutex_unlock(&d->lock);
 	int r = catalog_lease_take(c, d->name, &lease, &followed, &err);
 	(void)pthread_mutex_lock(&d->lock);
 	if (followed.anew || followed.added)
 		following_apply(d, &followed);
+	if (!r && (events_due_ns(d) == TASK_NEVER || listing_due_ns(d) <= clock_mono_ns()))
+		(void)sync_state_exchange(d, false);
 	bool is_still_due = any_due_ns(d) <= clock_mono_ns();
 	/* A sync of a replaced spec could undo a version of the new spec, which so far may be only at the masters. */
 	if (r != -EBUSY && is_still_due && d->sources_ready &&
@@ -349,16 +458,13 @@ static void sync_with_lease(struct node_dataset *d)
 		return;
 	}
 	syncing_of(d)->not_before_ns = clock_mono_ns() + LEASE_RETRY_NS;
-	(void)pthread_mutex_unlock(&d->lock);
 	if (!r)
-		catalog_lease_drop(c, &lease);
-	(void)pthread_mutex_lock(&d->lock);
+		drop_lease(d, &lease);
 }
 
 static void destroy(struct node_dataset *d)
 {
 	dataset_list_clear(&syncing_of(d)->globs);
-	settling_done(&syncing_of(d)->settling);
 }
 
 const struct dataset_part syncing_part = {.size = sizeof(struct syncing),

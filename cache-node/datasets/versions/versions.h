@@ -7,8 +7,20 @@
 #define CACHE_NODE_DATASETS_VERSIONS_VERSIONS_H
 
 #include "cache-node/datasets/sources/sources.h"
-#include "cache-node/datasets/versions/sync_pace.h"
+#include "cache-node/datasets/versions/schedule.h"
 #include "cache-node/sync/sync.h"
+
+/* Whether the versions of @spec have its files. */
+static inline bool has_listings(const struct dataset *spec)
+{
+	return !spec->write.enabled && spec->sync.mode != SYNC_ON_DEMAND;
+}
+
+/* Whether only users and changed sources cause a full listing. */
+static inline bool is_listed_on_request(const struct dataset *spec)
+{
+	return spec->sync.never && !dataset_sync_interval(spec) && has_listings(spec);
+}
 
 /* ---- head.c ---- */
 
@@ -98,21 +110,79 @@ struct sync_status {
 	int64_t synced_ns; /* the end of the last successful one, since 1970 */
 	uint64_t objects;  /* that the running or last one has found */
 	bool is_requested; /* a requested sync has not ended */
+	int64_t due_ns;    /* of the next periodic sync or retry; 0: none */
 };
 
 /* Returns how far the syncs are. */
 struct sync_status syncing_status(const struct node_dataset *d);
+
+/* ---- sync_state.c ---- */
+
+struct sync_state_view {
+	const struct schedule *schedule; /* borrowed */
+	uint64_t key;                    /* identifies the dataset, as in SyncTurn */
+	uint64_t version; /* the newest after the last sync of any node; it may not be here yet */
+	bool is_own;      /* this node has run that sync */
+	bool is_known;    /* false: the schedule is a guess */
+};
+
+/* Returns this node's copy of the schedule. */
+struct sync_state_view sync_state_get(const struct node_dataset *d);
+
+/* The next automatic sync is not due before @due_ns. */
+void sync_state_postpone(struct node_dataset *d, int64_t due_ns);
+
+/* Records a sync under the lease of @token, or with 0 one that got no lease. */
+void sync_state_record(struct node_dataset *d, const struct sync_run *run, uint64_t version, uint64_t token);
+
+/* A message, and the memory that it points to. Do not copy it. */
+struct encoded_schedule {
+	Larder__V1__SharedSchedule message;
+	uint8_t bytes[192];
+};
+
+/* Encodes this node's copy, or only its stamp. The second replaces that copy if @shared is newer. */
+void sync_state_encode(const struct node_dataset *d, bool with_schedule, struct encoded_schedule *ret);
+void sync_state_adopt(struct node_dataset *d, const Larder__V1__SharedSchedule *shared);
+
+/* Sends the copy to the leader, or fetches a newer one. With @wants_to_run, returns false if there was a newer one, or if another
+ * node is about to sync. Releases the lock meanwhile. */
+bool sync_state_exchange(struct node_dataset *d, bool wants_to_run);
+
+/* ---- repair.c ---- */
+
+/* Returns when a repair is due, or TASK_NEVER. */
+int64_t repair_due_ns(const struct node_dataset *d);
+
+/* Begins it. Returns true if only the keys or the patterns that it adds are to be listed. The caller frees both in any case. */
+bool repair_take(struct node_dataset *d, struct changed_keys *ret_keys, struct dataset_list *ret_globs);
+
+/* A full listing begins, so no repair is needed. */
+void repair_forget(struct node_dataset *d);
 
 /* ---- auto_sync.c ---- */
 
 /* Returns when this node is to run an automatic sync, or TASK_NEVER. */
 int64_t auto_sync_due_ns(const struct node_dataset *d);
 
-/* Begins the pause after a listing, whatever caused it. @has_failed: it was automatic, and its error is the dataset's. */
-void auto_sync_listed(struct node_dataset *d, struct sync_cost cost, bool found_changes, bool has_failed);
+/* Whether a first use cannot wait for a later listing than one that begins now. */
+bool auto_sync_is_urgent(const struct node_dataset *d);
 
-/* Returns what a status says about automatic syncs. */
-Larder__V1__DatasetStatus__Following auto_sync_state(const struct node_dataset *d);
+/* A sync has ended. @has_failed: it was automatic, and its error is the dataset's. */
+void auto_sync_ended(struct node_dataset *d, bool has_failed);
+
+/* A first use that waits. The automatic syncs serve it while it is in their list. */
+struct waiting_use {
+	struct list link;
+	struct first_use use;
+};
+void auto_sync_add_use(struct node_dataset *d, struct waiting_use *w);
+
+/* What @use does now, by the dataset's spec and its schedule. */
+struct use_plan auto_sync_plan_use(const struct node_dataset *d, const struct first_use *use);
+
+/* Adds to a status when the next sync is due, and why. @periodic_ns is sync_status.due_ns. */
+void auto_sync_report(const struct node_dataset *d, int64_t periodic_ns, Larder__V1__DatasetStatus *s);
 
 /* ---- event_consumer.c ---- */
 

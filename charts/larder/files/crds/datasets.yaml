@@ -479,7 +479,7 @@ spec:
                         - Lookup
                         - OnDemand
                     interval:
-                      description: "Time between listings (default: automatic, while in use). With 0s, only on request and when the spec changes. It is a duration like 30s, 10m or 1h30m."
+                      description: "Time between listings (default: automatic, while in use). With 0s, only on request and for new sources. It is a duration like 30s, 10m or 1h30m."
                       type: string
                       pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
                     paths:
@@ -1190,6 +1190,9 @@ spec:
                       type: string
                       pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
                       default: "0s"
+                    pin:
+                      description: Each pod keeps its first version, and the pods of a Job share one. A pod's larder.dev/pin overrides it.
+                      type: boolean
                     directReads:
                       description: Read uncached files of 64 MiB and more without the page cache. Faster for large reads, slower for small ones.
                       type: boolean
