@@ -116,7 +116,7 @@ static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_so
 	host[strcspn(host, "%")] = '\0';
 	if (!check(use, host))
 		return CURL_SOCKET_BAD;
-	use->allowed = true;
+	(void)snprintf(use->allowed, sizeof use->allowed, "%.45s", host);
 	return socket(to->family, to->socktype | SOCK_CLOEXEC, to->protocol);
 }
 
@@ -142,7 +142,7 @@ bool http_guard_apply(void *easy, const char *url, struct http_guard_use *use)
 
 bool http_guard_explain(const struct http_guard_use *use, char *out, size_t size)
 {
-	if (use->allowed || !*use->denied)
+	if (*use->allowed || !*use->denied)
 		return false;
 	(void)snprintf(out, size,
 		       "sources may not connect to %s; an administrator can allow it "

@@ -34,7 +34,7 @@ bool http_guard_allows(const struct http_guard *g, const char *host);
 struct http_guard_use {
 	const struct http_guard *guard;
 	char denied[INET6_ADDRSTRLEN]; /* the last address that was denied, or "" */
-	bool allowed;                  /* some address was allowed */
+	char allowed[INET6_ADDRSTRLEN]; /* the last address that a socket was opened for, or "" */
 };
 
 /* Makes the libcurl handle @easy obey @use->guard; @use must outlive the transfer. False: @url itself names a denied address,

@@ -7,6 +7,9 @@
  * A pool is the connection budget of one store: it has connections of its own, at most its limit of transfers run, each on
  * one of them, the others wait in order; behind all others those that say so, which also leave connections free. The
  * request of a waiting transfer is asked for when its turn comes, so that a signature is never older than the wait.
+ *
+ * After a server error or a timeout, the connection is closed, its address is avoided (addresses.h), and the transfer's next start opens
+ * a new connection.
  */
 #ifndef COMMON_HTTP_HTTP_H
 #define COMMON_HTTP_HTTP_H
@@ -94,6 +97,8 @@ struct http_request {
 	const char *post;   /* POST of this text instead of GET. NULL: none */
 	const char *method; /* in the place of those words; the same. NULL: none */
 	int64_t silence_ns; /* that an answer may keep, where that is more than the pool allows */
+	/* Not 0: silence for so long ends the transfer if the host has another address, unless a write may have been sent. */
+	int64_t failover_ns;
 	bool upload;        /* has a body of upload_bytes, which send() supplies */
 	uint64_t upload_bytes;
 	const char *url;
@@ -143,9 +148,10 @@ struct http_transfer {
 	enum http_stage stage; /* in done, of -ERR_UNREACHABLE */
 	char peer
 		[HTTP_PEER_BYTES]; /* in done: "ADDRESS port N" of the server or proxy, once it was reached; else "" */
+	bool is_lone_failure; /* in done: this address has failed, and none of the host's others has */
 	/* Private from here. */
 	enum http_state state;
-	bool paused, head_done, body_begun;
+	bool paused, head_done, body_begun, needs_new_connection;
 	void *buffered_tls; /* while the body is read in bulk (tls_buffer.h) */
 	int socket;         /* that libcurl reads the response from; -1: unknown */
 	size_t used;        /* bytes of the paused stretch that were used already */
@@ -174,6 +180,9 @@ void http_transfer_start(struct http_pool *pool, struct http_transfer *t);
 
 /* Ends a transfer without done(). An idle one is left alone. Not from a callback of this transfer but done(). */
 void http_transfer_cancel(struct http_transfer *t);
+
+/* The same for one that has waited too long for its server. */
+void http_transfer_time_out(struct http_transfer *t);
 
 /* Goes on after a pause. Not from a callback of this transfer. May end the transfer: done() is called inside. */
 void http_transfer_resume(struct http_transfer *t);

@@ -113,6 +113,11 @@ static void head_line(struct http_transfer *t, const char *line, size_t len)
 	t->ops->header(t, line, (size_t)(colon - line), value, (size_t)(end - value));
 }
 
+static bool is_server_error(int status)
+{
+	return status == 500 || status == 502 || status == 503 || status == 504;
+}
+
 static size_t on_header(char *line, size_t size, size_t count, void *arg)
 {
 	struct http_transfer *t = arg;
@@ -134,6 +139,8 @@ static size_t on_header(char *line, size_t size, size_t count, void *arg)
 		return len;
 	}
 	t->head_done = true;
+	if (is_server_error(t->status))
+		(void)curl_easy_setopt(t->easy, CURLOPT_FORBID_REUSE, 1L);
 	t->abort_code = t->ops->head(t);
 	return t->abort_code == 0 ? len : 0;
 }
@@ -190,7 +197,7 @@ static int on_resolve(UNUSED void *resolver, UNUSED void *reserved, void *arg)
 
 /* ---- starting ---- */
 
-/* Gives libcurl the addresses of @host if they are known. It shuffles them for each transfer. */
+/* Gives libcurl the addresses of @host if they are known, in an order of this transfer's own. */
 static void offer_addresses(struct http_transfer *t, const struct http_host *host)
 {
 	CLEANUP(free_str) char *line = http_addresses_find(host, t->pool->loop->now_ns);
@@ -202,6 +209,7 @@ static void offer_addresses(struct http_transfer *t, const struct http_host *hos
 	if (!list)
 		return;
 	(void)curl_easy_setopt(t->easy, CURLOPT_RESOLVE, list);
+	(void)curl_easy_setopt(t->easy, CURLOPT_DNS_SHUFFLE_ADDRESSES, line ? 0L : 1L);
 	curl_slist_free_all(t->address_list);
 	t->address_list = list;
 	if (line)
@@ -281,6 +289,8 @@ static int set_options(struct http_transfer *t, const struct http_request *r)
 	(void)curl_easy_setopt(e, CURLOPT_HTTPHEADER, t->header_list);
 	(void)curl_easy_setopt(e, CURLOPT_NOBODY, r->head ? 1L : 0L);
 	(void)curl_easy_setopt(e, CURLOPT_FORBID_REUSE, r->closes ? 1L : 0L);
+	(void)curl_easy_setopt(e, CURLOPT_FRESH_CONNECT, t->needs_new_connection ? 1L : 0L);
+	t->needs_new_connection = false;
 	if (r->upload) {
 		(void)curl_easy_setopt(e, CURLOPT_UPLOAD, 1L);
 		(void)curl_easy_setopt(e, CURLOPT_INFILESIZE_LARGE, (curl_off_t)r->upload_bytes);
@@ -392,6 +402,14 @@ static struct http_transfer *next_waiting(struct http_pool *pool)
 	return read->behind ? write : read;
 }
 
+/* When the timer first looks at a transfer. */
+static int64_t first_check_ns(const struct http_transfer *t)
+{
+	int64_t patience_ns = 2 * t->pool->config.connect_timeout_ns;
+
+	return t->activity_ns + (t->request.failover_ns ? MIN(t->request.failover_ns, patience_ns) : patience_ns);
+}
+
 static void start_waiting(struct http_pool *pool)
 {
 	for (struct http_transfer *t; (t = next_waiting(pool));) {
@@ -406,7 +424,7 @@ static void start_waiting(struct http_pool *pool)
 		t->abort_code = launch(t);
 		/* A launch that failed ends from the timer: done() never comes from inside a start. */
 		http_timer_set(pool->loop, &t->timer,
-			       t->abort_code ? now_ns : now_ns + 2 * pool->config.connect_timeout_ns);
+			       t->abort_code ? now_ns : first_check_ns(t));
 	}
 }
 
@@ -429,7 +447,7 @@ void http_transfer_start(struct http_pool *pool, struct http_transfer *t)
 	t->state = HTTP_WAITING;
 	t->status = 0;
 	t->abort_code = 0;
-	t->permanent = t->paused = t->head_done = t->body_begun = false;
+	t->permanent = t->is_lone_failure = t->paused = t->head_done = t->body_begun = false;
 	t->used = 0;
 	t->socket = -1;
 	t->buffered_tls = NULL;
@@ -536,8 +554,52 @@ static enum http_stage stage_of(const struct http_transfer *t, CURLcode code)
 	return since(t->easy, CURLINFO_PRETRANSFER_TIME_T) ? HTTP_STAGE_ANSWER : HTTP_STAGE_TLS;
 }
 
+/* The address that a running transfer is connected or connecting to; NULL if it has none. *ret_host has it. */
+static const char *address_of(const struct http_transfer *t, struct http_host *ret_host)
+{
+	char *url = NULL, *address = NULL;
+
+	if (!t->easy || curl_easy_getinfo(t->easy, CURLINFO_EFFECTIVE_URL, &url) != CURLE_OK || !url ||
+	    !http_host_of(url, ret_host))
+		return NULL;
+	if (*t->guard.allowed && !since(t->easy, CURLINFO_CONNECT_TIME_T))
+		return t->guard.allowed;
+	return curl_easy_getinfo(t->easy, CURLINFO_PRIMARY_IP, &address) == CURLE_OK && address && *address
+		       ? address
+		       : NULL;
+}
+
+static void avoid_address(struct http_transfer *t)
+{
+	struct http_host host;
+	const char *address = address_of(t, &host);
+
+	t->needs_new_connection = true;
+	t->is_lone_failure = address && http_addresses_note_failure(&host, address, t->pool->loop->now_ns);
+}
+
+void http_transfer_time_out(struct http_transfer *t)
+{
+	if (t->state == HTTP_RUNNING)
+		avoid_address(t);
+	http_transfer_cancel(t);
+}
+
+/* A body without a range would begin again at its first byte. */
+static bool can_fail_over(const struct http_transfer *t)
+{
+	struct http_host host;
+	const char *address = address_of(t, &host);
+
+	return (t->writes ? stage_of(t, CURLE_OPERATION_TIMEDOUT) != HTTP_STAGE_ANSWER
+			  : !t->head_done || t->status == 206) &&
+	       address && http_addresses_has_spare(&host, address, t->pool->loop->now_ns);
+}
+
 static void end(struct http_transfer *t, int status)
 {
+	if (status == -ERR_UNREACHABLE || is_server_error(t->status))
+		avoid_address(t);
 	if (t->easy)
 		describe_peer(t->easy, t->peer);
 	if (status == -ERR_UNREACHABLE && http_guard_explain(&t->guard, t->words, sizeof t->words)) {
@@ -573,7 +635,7 @@ static void await_addresses(struct http_transfer *t, bool is_for_proxy)
 	if (curl_multi_add_handle(loop->multi, t->easy) != CURLM_OK)
 		end(t, -ENOMEM);
 	else
-		http_timer_set(loop, &t->timer, loop->now_ns + 2 * t->pool->config.connect_timeout_ns);
+		http_timer_set(loop, &t->timer, first_check_ns(t));
 }
 
 static void timer_fired(struct http_timer *timer)
@@ -598,6 +660,8 @@ static void timer_fired(struct http_timer *timer)
 	}
 	if (t->buffered_tls)
 		http_tls_buffer_stop_batching(t->buffered_tls);
+	if (t->request.failover_ns && (loop->now_ns - t->activity_ns < t->request.failover_ns || can_fail_over(t)))
+		patience_ns = MIN(patience_ns, t->request.failover_ns);
 	if (loop->now_ns - t->activity_ns < patience_ns) {
 		http_timer_set(loop, timer, t->activity_ns + patience_ns);
 		return;

@@ -188,6 +188,7 @@ static void judge_body(struct web_op *op)
 	if (gives_up_body(op)) {
 		op->watch.restarts++;
 		atomic_fetch_add(&op->base.source->hedges, 1);
+		http_transfer_time_out(&op->winner->transfer);
 		web_fetch_stop(op->winner);
 		web_fetch_start(op->winner, op->want.read.deadline_ns);
 	}

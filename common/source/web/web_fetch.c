@@ -18,6 +18,8 @@
 
 #define SOCKET_BUFFER_MAX (4u << 20) /* Linux sends no more by default to a peer that reads nothing */
 
+#define FAILOVER_NS (2 * NS_PER_S)
+
 enum { REDIRECTS_MAX = 5, LIMIT_WAITS_MAX = 3, LIMIT_WINDOW_MAX_S = 360 };
 
 static struct http_loop *loop_of(const struct web_fetch *f)
@@ -102,6 +104,16 @@ static void note_request(struct web_fetch *f)
 		l->silent_since_ns = clock_mono_ns();
 }
 
+/* A store that is slow at all its addresses must get its time, so only the first two tries are cut short, and not those that are
+ * as slow as usual. */
+static int64_t failover_ns(struct web_fetch *f)
+{
+	int64_t usual_ns = latency_p98(&source_limits_lock(&f->source->base)->latency);
+
+	source_limits_unlock(&f->source->base);
+	return f->retry.failures > 1 ? 0 : MAX(FAILOVER_NS, usual_ns == INT64_MAX ? 0 : 2 * usual_ns);
+}
+
 static int on_request(struct http_transfer *t, struct http_request *ret)
 {
 	struct web_fetch *f = CONTAINER_OF(t, struct web_fetch, transfer);
@@ -131,6 +143,7 @@ static int on_request(struct http_transfer *t, struct http_request *ret)
 		      (f->upload_bytes || strcmp(f->method, "PUT") == 0 || strcmp(f->method, "POST") == 0);
 	ret->upload_bytes = f->upload_bytes;
 	ret->silence_ns = f->stall_ns;
+	ret->failover_ns = failover_ns(f);
 	ret->url = f->url;
 	ret->headers = (const char *const *)f->headers;
 	ret->header_count = f->header_count;
@@ -326,7 +339,7 @@ static void watch_call(struct web_fetch *f, int64_t now_ns)
 	(void)err_set(&f->err, -ERR_UNREACHABLE, "%.80s: no response from %.100s within %lld ms for %.120s",
 		      label_of(f), f->source->origin, (long long)(stall_limit_ns(f) / NS_PER_MS), f->subject);
 	web_limits_end(f);
-	http_transfer_cancel(&f->transfer);
+	http_transfer_time_out(&f->transfer);
 	try_later(f);
 }
 

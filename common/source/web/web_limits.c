@@ -80,6 +80,12 @@ static bool concerns_one_name(struct source_limits *limits, const struct web_fet
 	return !before || before == limits->refused_key;
 }
 
+/* A request that is refused again has been to another address, or cannot reach one. */
+static bool concerns_one_server(const struct web_fetch *f)
+{
+	return f->transfer.is_lone_failure && !f->retry.failures;
+}
+
 void web_limits_heed(struct web_fetch *f)
 {
 	struct source_limits *limits = source_limits_lock(source_of(f));
@@ -87,7 +93,8 @@ void web_limits_heed(struct web_fetch *f)
 
 	if (web_fetch_succeeded(f))
 		throttle_good(throttle);
-	else if ((f->head.status == 429 || f->head.status == 503) && !concerns_one_name(limits, f))
+	else if ((f->head.status == 429 || f->head.status == 503) && !concerns_one_server(f) &&
+		 !concerns_one_name(limits, f))
 		throttle_slow(throttle, clock_mono_ns(), f->sent_ns,
 			      f->source->kind->limits_by_route ? 0 : f->head.retry_after_s * NS_PER_S);
 	uint32_t window = throttle_window(throttle);
