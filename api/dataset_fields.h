@@ -120,6 +120,12 @@
 	  "URL of the Hub or a mirror (default: https://huggingface.co).")                                                         \
 	X(HF_SHORT, "spec.sources[].hf", MAP, NULL, 0, 0, "huggingFace", REFUSED,                                                  \
 	  "The URL scheme of huggingFace.")                                                                                        \
+	X(OCI, "spec.sources[].oci", MAP, NULL, 0, 0, NULL, ACTED,                                                                 \
+	  "An artifact in an OCI registry, whose layers are files or uncompressed tar archives.")                                  \
+	X(OCI_REFERENCE, "spec.sources[].oci.reference", TEXT, NULL, 0, 0, "reference", NEEDED,                                    \
+	  "REGISTRY/REPOSITORY:TAG, or with @sha256:DIGEST.")                                                                      \
+	X(OCI_ENDPOINT, "spec.sources[].oci.endpoint", TEXT, NULL, 0, 0, "endpoint", ACTED,                                        \
+	  "URL of a mirror, or of the registry itself (default: https://REGISTRY, and http for localhost).")                       \
 	X(PVC, "spec.sources[].pvc", MAP, NULL, 0, 0, NULL, ACTED,                                                                 \
 	  "A PersistentVolumeClaim in the Dataset's namespace, read-only. Only in Kubernetes.")                                    \
 	X(PVC_CLAIM, "spec.sources[].pvc.claimName", TEXT, NULL, 0, 0, "subdomain", NEEDED,                                        \
@@ -150,6 +156,8 @@
 	  "Show this snapshot, where the source is its destination. For a read-only Dataset in the sync mode Snapshot.")           \
 	X(SOURCE_AT, "spec.sources[].at", TEXT, NULL, 0, 0, "time", ACTED,                                                         \
 	  "Show a versioned bucket as it was at this time. For a read-only Dataset in the sync mode Snapshot.")                    \
+	X(SOURCE_INCOMPLETE, "spec.sources[].allowIncomplete", BOOL, NULL, 0, 1, NULL, ACTED,                                      \
+	  "With at: show what the bucket has, also if it may have lost files of that time.")                                       \
 	X(VERSION, "spec.version", VERSION, "Latest", 0, INT64_MAX, NULL, ACTED,                                                   \
 	  "The version that mounts show.")                                                                                         \
 	X(SYNC, "spec.sync", MAP, NULL, 0, 0, NULL, ACTED, "When the sources are listed again.")                                   \

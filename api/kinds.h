@@ -68,8 +68,8 @@
 #define RULES(X)                                                                                                       \
 	X(Dataset, "spec.sources[]",                                                                                   \
 	  "[has(self.s3), has(self.http), has(self.file), has(self.gcs), has(self.azure), has(self.hdfs), "            \
-	  "has(self.huggingFace), has(self.pvc)].filter(x, x == true).size() == 1",                                    \
-	  "a source has exactly one store: s3, http, file, gcs, azure, hdfs, huggingFace or pvc")                      \
+	  "has(self.huggingFace), has(self.oci), has(self.pvc)].filter(x, x == true).size() == 1",                     \
+	  "a source has exactly one store: s3, http, file, gcs, azure, hdfs, huggingFace, oci or pvc")                 \
 	X(Dataset, "spec.sources[]", "!has(self.secretRef) || !has(self.anonymous) || !self.anonymous",                \
 	  "a source has secretRef or anonymous: true, not both")                                                       \
 	X(Dataset, "spec.sources[]",                                                                                   \

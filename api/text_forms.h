@@ -35,6 +35,10 @@
 	  "a repository like openai-community/gpt2, without hf://; patterns go into repos")                   \
 	X(repo_pattern, 200, "^((models|datasets|spaces)/)?[-_.*?A-Za-z0-9]+(/[-_.*?A-Za-z0-9]+)?$",          \
 	  "a pattern like org/* or datasets/org/name-*, without hf://")                                       \
+	X(reference, 700,                                                                                     \
+	  "^([-.A-Za-z0-9]+|\\[[0-9a-fA-F:]+\\])(:[0-9]{1,5})?(/[a-z0-9][-_.a-z0-9]*)+"                       \
+	  "(:[_A-Za-z0-9][-_.A-Za-z0-9]{0,127})?(@sha256:[0-9a-f]{64})?$",                                    \
+	  "a reference like ghcr.io/org/model:v1, without oci://")                                            \
 	X(identity, 200, "^[1-9][0-9]{0,9}:[1-9][0-9]{0,9}(,[1-9][0-9]{0,9}){0,15}$",                         \
 	  "a user and up to 16 groups by number, none of them 0, like 1000:1000,2000")                        \
 	X(revision, 255, "^[-_./+=@A-Za-z0-9]+$", "a branch, tag or commit")                                  \

@@ -216,6 +216,10 @@ def slapd():
     return _unpacked("slapd", "slapd", folder="usr/sbin")
 
 
+def docker_registry() -> str:
+    return str(_unpacked("docker-registry", "docker-registry"))
+
+
 def prometheus():
     return _unpacked("prometheus", "prometheus")
 

@@ -22,6 +22,7 @@ struct dataset_ref {
 		path; /* after ":", without its leading slashes; "" where none was given; points into the text */
 	bool has_path;                /* there was a colon */
 	char when[WHEN_TEXT_MAX + 1]; /* after "@"; "" where none was given */
+	bool force;                   /* the command has --force; parsing clears it */
 };
 
 /* 0; -EINVAL with words. */

@@ -348,8 +348,8 @@ static int find_by_word(struct search *s, struct err *err)
 /* NAME://PATH is also a path in a Dataset. */
 static bool is_url(const char *text)
 {
-	static const char *const schemes[] = {"s3",      "s3a",      "gs", "az",   "abfs",  "abfss", "wasbs",
-					      "webhdfs", "swebhdfs", "hf", "http", "https", "file"};
+	static const char *const schemes[] = {"s3",      "s3a",      "gs", "az",  "abfs", "abfss", "wasbs",
+					      "webhdfs", "swebhdfs", "hf", "oci", "http", "https", "file"};
 
 	for (size_t i = 0; i < LENGTH(schemes); i++) {
 		const char *rest = text_after(text, schemes[i]);

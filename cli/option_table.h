@@ -33,6 +33,9 @@
 	X(MERGE, 0, "merge", NULL, "cp undelete snapshot", "",                                               \
 	  "add the missing files even if the target has other or different ones", "cp undelete snapshot",    \
 	  flag, merge)                                                                                       \
+	X(FORCE_PAST, 0, "force", NULL, "ls stat du cp undelete versions diff", "",                          \
+	  "for a time: take what the bucket has, even if it may have lost files",                            \
+	  "ls stat cat du cp undelete versions diff", flag, force)                                           \
 	X(DRY_RUN, 0, "dry-run", NULL, "create cp undelete snapshot", "",                                    \
 	  "print what would be done, and change nothing", "cp undelete snapshot", flag, dry_run)             \
 	X(YES, 0, "yes", NULL, "cp undelete snapshot", "", "allow more than 10 GiB or 10,000 files",         \

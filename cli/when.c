@@ -60,6 +60,7 @@ int path_at_init(struct path_at *p, struct dataset_ref *ref, struct err *err)
 	p->name.name = ref->name;
 	p->request.dataset = &p->name;
 	p->request.path = (ProtobufCBinaryData){len, (uint8_t *)message_text(ref->path)};
+	p->request.force = ref->force;
 	p->request.when = *ref->when ? &p->when : NULL;
 	return when_read(ref->when, &p->when, err);
 }

@@ -1,9 +1,12 @@
 /*
  * Changes in adjacent seconds form a burst, as long as all the versions that it loses existed before it began. So the time before a
- * burst brings all of them back.
+ * burst brings all of them back. Deletions may pause for a minute.
  *
  * A program that writes all the time loses versions that are only a second or two old. Those *recent* versions never divide a
  * burst of older ones, and the rest of them share one burst, so that they do not fill the list.
+ *
+ * A deletion can reach the store after files that were written later. So the time before deletions also lies before the uploads
+ * that led up to them without a break, as far as the lost versions existed by then.
  *
  * A directory is marked as incomplete before its files are replaced, so the time before such a burst is that before the marker.
  */
@@ -19,14 +22,16 @@
 #include "common/message.h"
 #include "common/namespace/paths.h"
 
-#define GROUPS_MAX 100000u /* of each kind; the oldest go first */
+#define GROUPS_MAX       100000u         /* of each kind; the oldest go first */
+#define REMOVAL_PAUSE_NS (60 * NS_PER_S) /* a failed deletion is retried within half of this */
 
-enum group_kind { DELETIONS, REPLACEMENTS, RECENT, GROUP_KINDS };
+enum group_kind { DELETIONS, REPLACEMENTS, RECENT, UPLOADS, GROUP_KINDS };
 
-/* The deletions or the replacements of one second, or those to recent versions in one millisecond. */
+/* The deletions, the replacements or the uploads of one second, or those to recent versions in one millisecond. */
 struct group {
 	int64_t slot, first_ns, last_ns;
 	int64_t written_ns; /* of the newest version that it loses */
+	int64_t pending_ns; /* since when uploads may have waited */
 	uint64_t deleted, replaced;
 	enum group_kind kind;
 	bool is_taken;
@@ -104,6 +109,7 @@ static void absorb(struct group *into, const struct group *g, const char *path)
 	into->first_ns = MIN(into->first_ns, g->first_ns);
 	into->last_ns = MAX(into->last_ns, g->last_ns);
 	into->written_ns = MAX(into->written_ns, g->written_ns);
+	into->pending_ns = MIN(into->pending_ns, g->pending_ns);
 	into->deleted += g->deleted;
 	into->replaced += g->replaced;
 	widen(into->path, path);
@@ -140,37 +146,55 @@ static int drop_older_half(struct group_tree *t)
 	return 0;
 }
 
+static int add_group(struct bursts *b, const struct group *one, const char *path)
+{
+	struct group_tree *t = &b->trees[one->kind];
+	int r = t->count == GROUPS_MAX ? drop_older_half(t) : 0;
+
+	if (r || one->slot <= t->dropped)
+		return r;
+	struct group *const *found = (struct group *const *)tfind(one, &t->root, newest_slot_first);
+	if (found) {
+		absorb(*found, one, path);
+		return 0;
+	}
+	struct group *g = mem_alloc(sizeof *g + strlen(path) + 1);
+	if (g) {
+		*g = *one;
+		memcpy(g->path, path, strlen(path) + 1);
+		g = tsearch(g, &t->root, newest_slot_first) ? g : mem_free(g);
+	}
+	t->count += g != NULL;
+	return g ? 0 : -ENOMEM;
+}
+
 int bursts_add(struct bursts *b, const char *path, int64_t written_ns, int64_t time_ns,
 	       enum burst_change change)
 {
 	enum group_kind kind = is_adjacent(written_ns, time_ns) ? RECENT
 			       : change == FILE_REPLACED        ? REPLACEMENTS
 								: DELETIONS;
-	struct group_tree *t = &b->trees[kind];
-	const struct group one = {.slot = time_ns / (kind == RECENT ? NS_PER_MS : NS_PER_S),
-				  .first_ns = time_ns,
-				  .last_ns = time_ns,
-				  .written_ns = written_ns,
-				  .deleted = change == FILE_DELETED,
-				  .replaced = change == FILE_REPLACED,
-				  .kind = kind};
-	int r = t->count == GROUPS_MAX ? drop_older_half(t) : 0;
 
-	if (r || one.slot <= t->dropped)
-		return r;
-	struct group *const *found = (struct group *const *)tfind(&one, &t->root, newest_slot_first);
-	if (found) {
-		absorb(*found, &one, path);
-		return 0;
-	}
-	struct group *g = mem_alloc(sizeof *g + strlen(path) + 1);
-	if (g) {
-		*g = one;
-		memcpy(g->path, path, strlen(path) + 1);
-		g = tsearch(g, &t->root, newest_slot_first) ? g : mem_free(g);
-	}
-	t->count += g != NULL;
-	return g ? 0 : -ENOMEM;
+	return add_group(b,
+			 &(struct group){.slot = time_ns / (kind == RECENT ? NS_PER_MS : NS_PER_S),
+					 .first_ns = time_ns,
+					 .last_ns = time_ns,
+					 .written_ns = written_ns,
+					 .deleted = change == FILE_DELETED,
+					 .replaced = change == FILE_REPLACED,
+					 .kind = kind},
+			 path);
+}
+
+int bursts_add_upload(struct bursts *b, int64_t time_ns, int64_t from_ns, int64_t until_ns)
+{
+	return add_group(b,
+			 &(struct group){.slot = time_ns / NS_PER_S,
+					 .first_ns = time_ns,
+					 .last_ns = until_ns,
+					 .pending_ns = from_ns,
+					 .kind = UPLOADS},
+			 "");
 }
 
 static int newest_marker_first(const void *first, const void *second)
@@ -232,6 +256,35 @@ int64_t bursts_unmarked_time(struct bursts *b, const char *path, int64_t at_ns)
 	return avoid_markers(b, (struct time_search){path, at_ns, INT64_MAX});
 }
 
+struct upload_search {
+	int64_t before_ns; /* the burst's start */
+	int64_t first_ns;  /* of the uploads that led up to it */
+	int64_t busy_ns;   /* since when uploads were pending without a break */
+};
+
+/* An upload that began long before may still have led up to the burst, so all are visited, from the newest on. */
+static void follow_uploads(const void *node, VISIT which, void *search)
+{
+	const struct group *g = *(struct group *const *)node;
+	struct upload_search *s = search;
+
+	if ((which != postorder && which != leaf) || g->first_ns >= s->before_ns ||
+	    !is_adjacent(g->last_ns, s->busy_ns))
+		return;
+	s->first_ns = g->first_ns;
+	s->busy_ns = MIN(s->busy_ns, g->pending_ns);
+}
+
+static int64_t time_before(const struct bursts *b, const struct group *burst)
+{
+	struct upload_search s = {burst->first_ns, burst->first_ns, burst->first_ns};
+	int64_t existed_ns = just_before(burst->written_ns) + NS_PER_MS;
+
+	if (burst->deleted)
+		twalk_r(b->trees[UPLOADS].root, follow_uploads, &s);
+	return MIN(MAX(just_before(s.first_ns), existed_ns), just_before(burst->first_ns));
+}
+
 static void take(struct group *burst, struct group *g)
 {
 	absorb(burst, g, g->path);
@@ -241,7 +294,9 @@ static void take(struct group *burst, struct group *g)
 /* Adds the groups of one kind from @next on that fit @burst. A @steady one takes all that are adjacent. */
 static void extend(struct group *burst, struct group **next, enum group_kind kind, bool steady)
 {
-	for (; *next && is_adjacent((*next)->first_ns, burst->first_ns); next++) {
+	int64_t pause_ns = kind == DELETIONS ? REMOVAL_PAUSE_NS : 0;
+
+	for (; *next && is_adjacent((*next)->first_ns, burst->first_ns - pause_ns); next++) {
 		struct group *g = *next;
 
 		if (g == burst || g->is_taken || g->kind != kind)
@@ -290,7 +345,7 @@ int bursts_report(struct bursts *b, size_t max, Larder__V1__FileVersionsReply *r
 
 	if (!memory || !(reply->bursts = mem_calloc(max, sizeof(Larder__V1__ChangeBurst *))))
 		return -ENOMEM;
-	for (size_t i = 0; i < LENGTH(b->trees); i++) {
+	for (size_t i = 0; i < UPLOADS; i++) {
 		twalk_r(b->trees[i].root, collect, &all);
 		reply->more |= b->trees[i].dropped != 0;
 	}
@@ -311,8 +366,8 @@ int bursts_report(struct bursts *b, size_t max, Larder__V1__FileVersionsReply *r
 		m.last_ns = g->last_ns;
 		m.deleted = g->deleted;
 		m.replaced = g->replaced;
-		m.before_ns = avoid_markers(
-			b, (struct time_search){g->path, just_before(g->first_ns), g->written_ns});
+		m.before_ns =
+			avoid_markers(b, (struct time_search){g->path, time_before(b, g), g->written_ns});
 		m.path = (ProtobufCBinaryData){strlen(g->path), (uint8_t *)g->path};
 		if (!(reply->bursts[reply->n_bursts] = message_copy(&m.base)))
 			return -ENOMEM;

@@ -23,6 +23,9 @@ enum burst_change { FILE_REPLACED, FILE_DELETED, DIRECTORY_DELETED };
 MUST_CHECK int bursts_add(struct bursts *b, const char *path, int64_t written_ns, int64_t time_ns,
 			  enum burst_change change);
 
+/* A file was stored with the time @time_ns, and may have been pending from @from_ns until @until_ns. 0 or -ENOMEM. */
+MUST_CHECK int bursts_add_upload(struct bursts *b, int64_t time_ns, int64_t from_ns, int64_t until_ns);
+
 /* The directory @path was marked as incomplete from @from_ns until just before @until_ns. 0 or -ENOMEM. */
 MUST_CHECK int bursts_add_marker(struct bursts *b, const char *path, int64_t from_ns, int64_t until_ns);
 

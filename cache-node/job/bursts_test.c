@@ -64,7 +64,7 @@ static void deletions_stand_apart_from_a_steady_writer(void **state)
 	lose(f, "run/ab/2", 108500, 111000, FILE_DELETED);
 	lose(f, "run/a/1", 1000, 110005, FILE_DELETED);
 	lose(f, "run/empty", 0, 110003, DIRECTORY_DELETED);
-	lose(f, "alone", 0, 120000, DIRECTORY_DELETED);
+	lose(f, "alone", 0, 220000, DIRECTORY_DELETED);
 	lose(f, "old", 1000, 7000, FILE_DELETED);
 	const Larder__V1__ChangeBurst *removal = newest(f, 3);
 
@@ -145,9 +145,52 @@ static void a_marker_below_a_removal_does_not_move_its_time_before_its_files(voi
 	assert_int_equal(newest(f, 1)->before_ns, MS(49999));
 }
 
+static void upload(struct fixture *f, int written_ms, int stored_ms)
+{
+	assert_int_equal(bursts_add_upload(f->bursts, MS(stored_ms), MS(written_ms), MS(stored_ms)), 0);
+}
+
+static void the_time_of_a_removal_precedes_the_uploads_that_overtook_it(void **state)
+{
+	struct fixture *f = *state;
+
+	upload(f, 900, 1000);
+	upload(f, 20000, 20100); /* it was stored before the removal */
+	upload(f, 30100, 30200);
+	upload(f, 30150, 90000);
+	upload(f, 95000, 95000);
+	lose(f, "table/monday", 1000, 90100, FILE_DELETED);
+	assert_int_equal(newest(f, 10)->before_ns, MS(30199));
+}
+
+static void but_not_the_files_that_it_loses(void **state)
+{
+	struct fixture *f = *state;
+
+	for (int ms = 1000; ms < 9000; ms += 300)
+		upload(f, ms, ms);
+	lose(f, "table/monday", 4300, 9000, FILE_DELETED);
+	assert_int_equal(newest(f, 10)->before_ns, MS(4300));
+}
+
+static void a_removal_that_pauses_is_one_burst(void **state)
+{
+	struct fixture *f = *state;
+
+	for (int ms = 200000; ms < 300000; ms += 40000)
+		lose(f, "run/a", 1000, ms, FILE_DELETED);
+	lose(f, "run/b", 1000, 100000, FILE_DELETED);
+	assert_true(newest(f, 10)->deleted == 3 && f->reply->n_bursts == 2);
+	assert_int_equal(f->reply->bursts[0]->before_ns, MS(199999));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(the_time_of_a_removal_precedes_the_uploads_that_overtook_it,
+						set_up, tear_down),
+		cmocka_unit_test_setup_teardown(but_not_the_files_that_it_loses, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(a_removal_that_pauses_is_one_burst, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(deletions_stand_apart_from_a_steady_writer, set_up,
 						tear_down),
 		cmocka_unit_test_setup_teardown(the_time_of_a_removal_follows_the_last_write, set_up,

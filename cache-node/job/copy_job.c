@@ -398,7 +398,8 @@ static int open_origin(struct copy_job *j, struct state *state)
 	const struct origin_request q = {.queue = j->queue,
 					 .from = j->spec->from,
 					 .is_in_snapshot = spec->snapshot != NULL,
-					 .is_for_copy = true};
+					 .is_for_copy = true,
+					 .force = j->spec->force};
 	int r = when_resolve(j->queue, spec->when, state, j->err);
 
 	state->is_snapshot |= q.is_in_snapshot;

@@ -60,6 +60,7 @@ struct origin_request {
 	bool is_for_copy;    /* the entries will be created, so their rights must be known or guessed */
 	uint64_t version;    /* of a tree; 0: the present */
 	int64_t at_ns;
+	bool force; /* accepts a time of which the store may have lost files */
 };
 
 /* The caller frees *ret, also after an error. -ENOENT if there is nothing at q->from. */
@@ -90,6 +91,7 @@ struct index_origin {
 	int (*prepare)(struct index_source *s, struct err *err);
 	bool (*skips)(struct index_origin *o, const char *path); /* may be NULL */
 	bool needs_describing;                                   /* its files do */
+	bool passes_through_node;                                /* the store cannot copy its versions */
 	void *links;                                             /* private */
 };
 

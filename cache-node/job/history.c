@@ -14,7 +14,7 @@
 #include "common/namespace/messages.h"
 #include "common/namespace/paths.h"
 
-enum { LISTING_ENDS = 1 };
+enum { LISTING_ENDS = 1, UPLOAD_MAX_S = 3600, SLOW_UPLOAD_BYTES_PER_S = 8 << 20 };
 #define MARKERS_MAX 100000u /* versions of markers that one listing remembers */
 
 int history_open(struct node_dataset *d, const char *path, struct cancel_token *cancel, struct history *ret,
@@ -32,8 +32,7 @@ int history_open(struct node_dataset *d, const char *path, struct cancel_token *
 	if (!found || !dataset_store_of(found->kind)->flat || found->snapshot)
 		return err_set(
 			err, -ERR_UNSUPPORTED,
-			"%s:/%.200s is not in an S3 bucket, Cloud Storage or Azure, so it has no versions; "
-			"only a snapshot can bring files back: see larder snapshot list",
+			"%s:/%.200s is not in an S3 bucket, Cloud Storage or Azure, so it has no versions; " ONLY_SNAPSHOTS,
 			node_dataset_name(d), path);
 	*ret = (struct history){
 		.writer = {.cancel = cancel ? &cancel->is_cancelled : NULL, .timeout_ns = found->timeout_ns},
@@ -45,7 +44,7 @@ int history_open(struct node_dataset *d, const char *path, struct cancel_token *
 		      name_to_key(rest, strlen(rest), ret->key, &len, &(bool){false}) != 0))
 		return err_set(err, -EINVAL, "/%.200s is not the path of an object", path);
 	int r = node_dataset_source(d, config, (size_t)(found - spec->sources), &ret->writer.source, err);
-	return r ? r : versions_check_bucket(&ret->writer, &ret->bucket, err);
+	return r ? r : source_get_past(&ret->writer, ret->key, &ret->bucket, err);
 }
 
 bool history_path_of(const struct history *h, const char *key, size_t len,
@@ -122,6 +121,7 @@ struct change_search {
 	const struct history *history;
 	Larder__V1__FileVersionsReply *reply;
 	struct bursts *bursts;
+	struct past_check check;
 	char key[SOURCE_KEY_MAX +
 		 1]; /* of the version that was seen last, which is newer than the next of that key */
 	int64_t newer_ns;
@@ -130,6 +130,29 @@ struct change_search {
 	uint32_t markers;
 	struct err *err;
 };
+
+static int add_checked_version(void *search, const struct source_version *v)
+{
+	struct change_search *s = search;
+
+	past_check_add(&s->check, v);
+	return add_version(s->reply, v);
+}
+
+/* An upload from a mount was pending since the time in its metadata, unless a program has set that. Amazon lists no metadata,
+ * and dates an upload in parts by its start, so there the size has to tell. */
+static int note_upload(const struct change_search *s, const struct source_version *v)
+{
+	int64_t written_ns = v->posix.fields & POSIX_MTIME ? v->posix.mtime_ns : 0;
+	int64_t longest_ns =
+		v->posix.fields & POSIX_COMPLETE
+			? 0
+			: (int64_t)MIN(v->size / SLOW_UPLOAD_BYTES_PER_S, (uint64_t)UPLOAD_MAX_S) * NS_PER_S;
+	bool is_recent = written_ns <= v->mtime_ns && written_ns > v->mtime_ns - UPLOAD_MAX_S * NS_PER_S;
+
+	return bursts_add_upload(s->bursts, v->mtime_ns, is_recent ? written_ns : v->mtime_ns - longest_ns,
+				 MIN(v->mtime_ns, INT64_MAX - longest_ns) + longest_ns);
+}
 
 /* An empty directory may be the first thing that `rm -r` deletes. */
 static int note_directory(const struct change_search *s, const struct source_version *v, bool is_older)
@@ -216,6 +239,9 @@ static int note_change(void *search, const struct source_version *v)
 				     s->is_newer_deletion ? FILE_DELETED : FILE_REPLACED)
 			: note_directory(s, v, is_older);
 
+	past_check_add(&s->check, v);
+	if (!r && is_file && !v->is_deletion)
+		r = note_upload(s, v);
 	if (!r)
 		r = note_marker(s, v, is_older ? s->newer_ns : INT64_MAX);
 	s->reply->directory = true;
@@ -227,39 +253,45 @@ static int note_change(void *search, const struct source_version *v)
 	return r;
 }
 
-static int add_bursts(struct history *h, Larder__V1__FileVersionsReply *reply, struct err *err)
+static int list_changes(struct history *h, bool force, Larder__V1__FileVersionsReply *reply, struct err *err)
 {
 	CLEANUP(bursts_free) struct bursts *bursts = bursts_new();
-	struct change_search s = {.history = h, .reply = reply, .bursts = bursts, .err = err};
-	size_t len = strlen(h->key);
+	CLEANUP(free_str) char *prefix = mem_printf("%s%s", h->key, *h->key ? "/" : "");
+	struct change_search s = {
+		.history = h, .reply = reply, .bursts = bursts, .check.past = &h->bucket, .err = err};
+	int r = bursts && prefix ? 0 : -ENOMEM;
 
-	if (len)
-		memcpy(h->key + len, "/", 2);
-	int r = bursts ? source_each_version(&h->writer, h->key, note_change, &s, err) : -ENOMEM;
+	if (!r && *h->key && dataset_source_takes(h->source, h->key, strlen(h->key)))
+		r = history_each_of_key(h, h->key, add_checked_version, &s, err);
+	if (!r)
+		r = source_each_version(&h->writer, prefix, note_change, &s, err);
+	if (!r)
+		r = source_confirm_past(&h->writer, &s.check, h->key, false, force, err);
+	if (!r && s.check.note && !(reply->note = mem_strdup(s.check.note)))
+		r = -ENOMEM;
 	if (!r && reply->directory)
 		r = history_each_marker_key(h, list_outer_marker, &s);
 	return r ? r : bursts_report(bursts, FILE_VERSIONS_MAX, reply);
 }
 
-int history_of_file(struct node_dataset *d, const char *path, Larder__V1__FileVersionsReply **ret,
+int history_of_file(struct node_dataset *d, const char *path, bool force, Larder__V1__FileVersionsReply **ret,
 		    struct err *err)
 {
 	Larder__V1__FileVersionsReply *reply =
 		message_copy(&((Larder__V1__FileVersionsReply)LARDER__V1__FILE_VERSIONS_REPLY__INIT).base);
 	CLEANUP(message_free) ProtobufCMessage *owner = reply ? &reply->base : NULL;
-	struct history h;
+	struct history h = {0};
 
 	if (!reply || !(reply->versions = mem_calloc(FILE_VERSIONS_MAX, sizeof(Larder__V1__FileVersion *))))
 		return err_set(err, -ENOMEM, "out of memory");
 	int r = !*path || manifest_path_valid(path, strlen(path))
 			? history_open(d, path, NULL, &h, err)
 			: err_set(err, -EINVAL, "the path has an empty part, \".\" or \"..\"");
-	if (!r && *h.key && dataset_source_takes(h.source, h.key, strlen(h.key)))
-		r = history_each_of_key(&h, h.key, add_version, reply, err);
 	if (!r)
-		r = add_bursts(&h, reply, err);
+		r = list_changes(&h, force, reply, err);
 	if (!r && !reply->n_versions && !reply->directory)
-		r = err_set(err, -ENOENT, "the bucket has no version of a file at or below /%.200s", path);
+		r = err_set(err, -ENOENT, "the bucket has no version of a file at or below /%.200s%s%s", path,
+			    *h.bucket.recovery ? "; " : "", h.bucket.recovery);
 	if (!r)
 		*ret = (void *)TAKE(owner);
 	return r;

@@ -13,7 +13,7 @@
 struct history {
 	struct source_writer writer;
 	const struct dataset_source *source;
-	struct bucket_history bucket;
+	struct source_past bucket;
 	const char *mount_path;          /* of the source, without slashes at its ends */
 	char key[MANIFEST_PATH_MAX + 2]; /* "" for the source's root */
 };
@@ -39,8 +39,8 @@ bool history_path_of(const struct history *h, const char *key, size_t len,
 		     char ret[2 * (MANIFEST_PATH_MAX + 1)]);
 
 /* Lists the newest FILE_VERSIONS_MAX versions of the file at @path, and as many bursts of changes below it. The caller frees *ret
- * with message_free(). */
-MUST_CHECK int history_of_file(struct node_dataset *d, const char *path, Larder__V1__FileVersionsReply **ret,
-			       struct err *err);
+ * with message_free(). Without @force, it fails if the bucket may keep no versions. */
+MUST_CHECK int history_of_file(struct node_dataset *d, const char *path, bool force,
+			       Larder__V1__FileVersionsReply **ret, struct err *err);
 
 #endif

@@ -102,7 +102,8 @@ static int visit_item(const struct walk *w, const struct snapshot_entry *e, uint
 			     &(struct copy_item){.entry = e,
 						 .position = position,
 						 .first_link = other.path,
-						 .is_stored = e->is_version && S_ISREG(e->mode) && e->size,
+						 .is_stored = e->is_version && S_ISREG(e->mode) && e->size &&
+							      !w->origin->passes_through_node,
 						 .needs_describing = w->origin->needs_describing,
 						 .may_be_link = may_be_link(w->origin, e)});
 	snapshot_entry_done(&other);

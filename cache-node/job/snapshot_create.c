@@ -62,7 +62,7 @@ static int check_destination(struct creation *c)
 static int check_versions(struct creation *c)
 {
 	struct source_writer w = c->store->destination.writer;
-	enum bucket_versioning versioning;
+	struct source_past past;
 	uint64_t config;
 	const struct dataset *spec = node_dataset_current_spec(c->files.dataset, &config);
 	struct source_expiry data, index;
@@ -73,9 +73,12 @@ static int check_versions(struct creation *c)
 		return err_set(c->err, -EINVAL,
 			       "the method Versions is only for the Dataset that has the policy");
 	int r = node_dataset_source(c->files.dataset, config, 0, &w.source, c->err);
-	if (r || (r = source_get_versioning(&w, &versioning, c->err)) != 0)
+	if (r || (r = source_get_versioning(&w, "", &past, c->err)) != 0)
 		return r;
-	if (versioning != VERSIONING_ENABLED)
+	if (past.versioning == VERSIONING_UNKNOWN)
+		return err_set(c->err, -EACCES, "cannot tell whether the bucket %s keeps versions; %s",
+			       spec->sources->s3.bucket, past.why_unknown);
+	if (past.versioning != VERSIONING_ENABLED)
 		return err_set(c->err, -EINVAL,
 			       "the bucket %s keeps no versions; enable versioning, or use the method Copy",
 			       spec->sources->s3.bucket);

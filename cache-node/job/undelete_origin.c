@@ -18,6 +18,7 @@
 #include "common/base/text.h"
 #include "common/cache_options.h"
 #include "common/dataset/assign.h"
+#include "common/message.h"
 #include "common/namespace/messages.h"
 #include "common/source/link_object.h"
 #include "common/source/stream.h"
@@ -29,7 +30,8 @@
 struct undelete_origin {
 	struct index_origin index;
 	struct history history;
-	int64_t at_ns;
+	struct past_check check; /* has the time */
+	bool is_file;
 	struct dataset_list incomplete;  /* directories that had a marker */
 	bool was_marked;                 /* the selection, or a directory above it */
 	bool has_unmarked;               /* directories */
@@ -89,7 +91,7 @@ static int add_entry(struct undelete_origin *o, const char *path, uint32_t type,
 		e.size = v->size;
 	}
 	if (key) {
-		e.validator = v->validator;
+		e.validator = v->changed_ns && v->is_latest ? v->etag : v->validator;
 		e.original = v->etag;
 		take_rights(&v->posix, &e);
 	}
@@ -214,7 +216,7 @@ static int filter_version(void *filter, const struct source_version *v)
 static int visit_key(struct undelete_origin *o, const char *key, version_at_fn *visit)
 {
 	return key ? history_each_of_key(&o->history, key, filter_version,
-					 &(struct version_filter){o->at_ns, visit, o, ""}, o->err)
+					 &(struct version_filter){&o->check, visit, o, ""}, o->err)
 		   : -ENOMEM;
 }
 
@@ -239,7 +241,7 @@ static int check_marker(void *origin, const char *key)
 static int check_parents(struct undelete_origin *o)
 {
 	int r = history_each_marker_key(&o->history, check_marker, o);
-	int64_t before_ns = o->at_ns;
+	int64_t before_ns = o->check.at_ns;
 	char time[JSON_TIME_MAX];
 
 	if (!o->was_marked || !o->err ||
@@ -270,7 +272,7 @@ static int add_unmarked_ancestor(struct undelete_origin *o, const char *path, co
 	return r || !o->history.bucket.loses_markers
 		       ? r
 		       : source_each_version(&o->history.writer, records, filter_version,
-					     &(struct version_filter){o->at_ns, add_marked_ancestor, o, ""},
+					     &(struct version_filter){&o->check, add_marked_ancestor, o, ""},
 					     o->err);
 }
 
@@ -295,20 +297,22 @@ static int add_ancestors(struct undelete_origin *o)
 
 static int select_all(struct undelete_origin *o, bool with_ancestors)
 {
-	char *key = o->history.key;
-	size_t len = strlen(key);
+	const char *key = o->history.key;
 	int r = check_parents(o);
 
 	if (!r && with_ancestors)
 		r = add_ancestors(o);
-	if (!r && len)
+	o->check = (struct past_check){
+		.past = o->check.past, .at_ns = o->check.at_ns, .now_ns = o->check.now_ns};
+	if (!r && *key)
 		r = visit_key(o, key, add_version);
-	if (r || o->has_top) /* it was a file */
+	o->is_file = o->has_top;
+	if (r || o->is_file)
 		return r;
-	if (len)
-		memcpy(key + len, "/", 2);
-	return source_each_version(&o->history.writer, key, filter_version,
-				   &(struct version_filter){o->at_ns, add_version, o, ""}, o->err);
+	CLEANUP(free_str) char *prefix = mem_printf("%s%s", key, *key ? "/" : "");
+	return prefix ? source_each_version(&o->history.writer, prefix, filter_version,
+					    &(struct version_filter){&o->check, add_version, o, ""}, o->err)
+		      : -ENOMEM;
 }
 
 static bool was_incomplete(struct index_origin *index, const char *path)
@@ -331,8 +335,8 @@ static int prepare(struct index_source *s, struct err *err)
 	if (!e->key && !S_ISDIR(e->mode))
 		return err_set(
 			err, -ENODATA,
-			"it was written or deleted later, while versioning was suspended or off, so the bucket no longer has what "
-			"it was at that time");
+			"it was changed or deleted later, in place or while versioning was suspended or off, "
+			"so the bucket no longer has what it was at that time");
 	if (!e->key && take_recorded_rights(o, e))
 		return 0;
 	if (!e->key) {
@@ -499,9 +503,12 @@ static int open_versions(struct undelete_origin *o, const struct origin_request 
 	char time[JSON_TIME_MAX];
 	int r = history_open(q->request.dataset, request->from, q->request.cancel, h, o->err);
 
-	if (r || (r = versions_check_time(&h->writer, h->key, o->at_ns, &h->bucket, o->err)) != 0 ||
-	    (r = select_all(o, request->is_for_copy)) != 0)
+	if (r || (r = versions_check_time(request->at_ns, o->err)) != 0 ||
+	    (r = select_all(o, request->is_for_copy)) != 0 ||
+	    (r = source_confirm_past(&h->writer, &o->check, h->key, o->is_file, request->force, o->err)) != 0)
 		return r;
+	q->counts.note = message_text(o->check.note ? o->check.note : "");
+	o->index.passes_through_node = h->source->kind == SOURCE_AZURE;
 	q->counts.expiry_unknown = h->bucket.is_expiry_unknown;
 	o->default_owner = node_dataset_current_spec(q->request.dataset, NULL)->access.uid;
 	if (request->is_for_copy && o->has_unmarked && h->bucket.loses_markers)
@@ -509,11 +516,15 @@ static int open_versions(struct undelete_origin *o, const struct origin_request 
 				     o->err);
 	if (r || (r = index_origin_prepare(&o->index, o->err)) != -ENOENT)
 		return r ? r : refuse_undated(o, request);
+	if (o->check.note)
+		return err_set(o->err, r, "the bucket has no version of /%.150s from %s; %s", request->from,
+			       json_time_format(request->at_ns, false, time), o->check.note);
 	return err_set(
 		o->err, r,
-		"the bucket had nothing at /%.200s at %s%s; larder versions tells when files were deleted",
-		request->from, json_time_format(o->at_ns, false, time),
-		h->bucket.loses_markers ? ", or a later file of that name hides the directory" : "");
+		"the bucket had nothing at /%.150s at %s%s; larder versions tells when files were deleted%s%s",
+		request->from, json_time_format(request->at_ns, false, time),
+		h->bucket.loses_markers ? ", or a later file of that name hides the directory" : "",
+		*h->bucket.recovery ? "; " : "", h->bucket.recovery);
 }
 
 int undelete_origin_open(const struct origin_request *q, struct copy_origin **ret, struct err *err)
@@ -528,7 +539,8 @@ int undelete_origin_open(const struct origin_request *q, struct copy_origin **re
 					 .prepare = prepare,
 					 .skips = was_incomplete,
 					 .needs_describing = true};
-	o->at_ns = q->at_ns;
+	o->check =
+		(struct past_check){.past = &o->history.bucket, .at_ns = q->at_ns, .now_ns = clock_wall_ns()};
 	o->err = err;
 	(void)pthread_mutex_init(&o->lock, NULL);
 	*ret = &o->index.base;

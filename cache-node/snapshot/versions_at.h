@@ -1,32 +1,22 @@
 /*
- * versions_at - finds what a versioned bucket had at a time. Calls block, and return 0 or -errno with a message.
+ * versions_at - finds what a versioned bucket had at a time. Calls return 0 or -errno with a message.
  */
 #ifndef CACHE_NODE_SNAPSHOT_VERSIONS_AT_H
 #define CACHE_NODE_SNAPSHOT_VERSIONS_AT_H
 
-#include "common/source/versions.h"
+#include "common/source/past.h"
 
-struct bucket_history {
-	bool is_suspended;
-	bool loses_markers;     /* it keeps no earlier versions of directory markers */
-	bool is_expiry_unknown; /* versions of that time may have expired unnoticed */
-};
+/* -EINVAL for a time that has not come yet. */
+MUST_CHECK int versions_check_time(int64_t at_ns, struct err *err);
 
-/* -ERR_UNSUPPORTED if the bucket keeps no versions. */
-MUST_CHECK int versions_check_bucket(const struct source_writer *w, struct bucket_history *ret,
-				     struct err *err);
-
-/* Refuses a time that has not come yet, or that is beyond the rule by which versions below @prefix expire. */
-MUST_CHECK int versions_check_time(const struct source_writer *w, const char *prefix, int64_t at_ns,
-				   struct bucket_history *history, struct err *err);
-
-/* Gets the version of a key that was current. With @is_lost it gets one that may have replaced that version without a trace. A
- * marker that is_record may come after keys below it. A result other than 0 ends the listing, which returns it. */
+/* Gets the version of a key that was current. With @is_lost it gets one that may have replaced that version without a trace, or
+ * that was changed in place since. A marker that is_record may come after keys below it.
+ * A result other than 0 ends the listing, which returns it. */
 typedef int version_at_fn(void *ctx, const struct source_version *v, bool is_lost);
 
 /* Is fed the versions of a listing. Set the first three, and zero the rest. */
 struct version_filter {
-	int64_t at_ns;
+	struct past_check *check; /* has the time, and is fed too */
 	version_at_fn *visit;
 	void *ctx;
 	char key[SOURCE_KEY_MAX + 1]; /* whose version has been found */

@@ -3,6 +3,7 @@
 #include <sys/stat.h>
 
 #include "cache-node/snapshot/versions_at.h"
+#include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/dataset/assign.h"
 #include "common/dataset/snapshot_policy.h"
@@ -16,7 +17,8 @@
 struct listing {
 	const struct dataset_source *source;
 	struct source_writer writer;
-	struct bucket_history bucket;
+	struct source_past bucket;
+	struct past_check check;
 	struct source_visitor visitor;
 	struct link_candidates unasked;
 	struct version_filter filter;
@@ -67,17 +69,34 @@ static int add_parents(struct listing *l, const struct source_version *v)
 	return r;
 }
 
-/* A file whose version is lost gets one that no store has, so that reading it fails. Lost rights are private. */
+/* A version that no store has, so that reading it fails. */
+static struct validator lost_validator(void)
+{
+	return s3_version_validator("0", 1);
+}
+
+static bool may_repin(const struct manifest_entry *old, const struct source_entry *e)
+{
+	const struct validator lost = lost_validator();
+
+	return old->type == MANIFEST_FILE && !s3_version_of(&old->validator, &(size_t){0}) &&
+	       (!e || (e->type == SOURCE_TYPE_FILE && e->size == old->size &&
+		       s3_version_of(&e->validator, &(size_t){0}) && !validator_equal(&e->validator, &lost)));
+}
+
+/* Lost rights are private. */
 static struct source_entry entry_of(const struct listing *l, const struct source_version *v, bool is_lost)
 {
 	bool is_directory = v->key[v->key_len - 1] == '/' && !v->size;
-	bool may_be_replaced = v->is_unversioned && v->is_latest && l->bucket.is_suspended;
+	bool may_be_replaced =
+		v->is_latest &&
+		(v->changed_ns || (v->is_unversioned && l->bucket.versioning != VERSIONING_ENABLED));
 	struct source_entry e = {.type = is_directory ? SOURCE_TYPE_DIR : SOURCE_TYPE_FILE,
 				 .key = v->key,
 				 .key_len = v->key_len - is_directory,
 				 .size = is_lost ? MAX(v->size, UINT64_C(1)) : v->size,
 				 .mtime_ns = v->mtime_ns,
-				 .validator = is_lost           ? s3_version_validator("0", 1)
+				 .validator = is_lost           ? lost_validator()
 					      : may_be_replaced ? v->etag
 								: v->validator,
 				 .etag = etag_parse(v->etag.bytes, is_lost ? 0 : v->etag.len)};
@@ -126,8 +145,13 @@ static int add_version(void *listing, const struct source_version *v, bool is_lo
 	return r > 0 && l->unasked.mode_count == BATCH_ENTRIES ? ask_store(l) : MIN(r, 0);
 }
 
-int listed_versions_each(const struct sync_request *q, size_t index, struct source_visitor visitor,
-			 struct dataset_list *warnings, struct err *err)
+static int warn(struct dataset_list *warnings, const char *text)
+{
+	return dataset_list_add(warnings, text, DATASET_LIST_MAX) == -ENOMEM ? -ENOMEM : 0;
+}
+
+int listed_versions_each(const struct sync_request *q, size_t index, bool is_repeated,
+			 struct source_visitor visitor, struct dataset_list *warnings, struct err *err)
 {
 	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct listing));
 	struct listing *l = memory;
@@ -141,30 +165,56 @@ int listed_versions_each(const struct sync_request *q, size_t index, struct sour
 	l->visitor = visitor;
 	l->unasked = (struct link_candidates){.wants_modes = q->dataset->access.stored_modes,
 					      .are_versions = true};
-	l->filter = (struct version_filter){dataset_time_parse(l->source->at), add_version, l, ""};
+	l->check = (struct past_check){
+		.past = &l->bucket, .at_ns = dataset_time_parse(l->source->at), .now_ns = clock_wall_ns()};
+	l->filter = (struct version_filter){&l->check, add_version, l, ""};
 	l->err = err;
-	int r = versions_check_bucket(&l->writer, &l->bucket, err);
-	if (!r && (r = versions_check_time(&l->writer, "", l->filter.at_ns, &l->bucket, err)) == 0)
+	int r = source_get_past(&l->writer, "", &l->bucket, err);
+	if (!r && (r = versions_check_time(l->check.at_ns, err)) == 0)
 		r = source_each_version(&l->writer, "", version_filter_add, &l->filter, err);
+	if (!r)
+		r = source_confirm_past(&l->writer, &l->check, "", false,
+					is_repeated || l->source->allows_incomplete, err);
 	if (!r)
 		r = ask_store(l);
 	link_candidates_done(&l->unasked);
-	if (!r && !l->has_entries)
+	if (!r && !l->has_entries && !is_repeated)
 		return err_set(err, -ERR_UNSUPPORTED, "the bucket had nothing below that prefix at %s",
 			       l->source->at);
+	if (!r && l->check.note)
+		r = warn(warnings, l->check.note);
 	if (!r && l->bucket.is_expiry_unknown)
-		r = dataset_list_add(
-			    warnings,
-			    "the bucket's rule for expiring versions cannot be read, so files of that time may be missing",
-			    DATASET_LIST_MAX) == -ENOMEM
-			    ? -ENOMEM
-			    : 0;
+		r = warn(
+			warnings,
+			"the bucket's rule for expiring versions cannot be read, so files of that time may be missing");
 	if (!r && l->has_undated)
-		r = dataset_list_add(
-			    warnings,
-			    "the store does not record when files were deleted, so deleted files cannot be read",
-			    DATASET_LIST_MAX) == -ENOMEM
-			    ? -ENOMEM
-			    : 0;
+		r = warn(
+			warnings,
+			"the store does not record when files were deleted, so deleted files cannot be read");
 	return r;
+}
+
+bool listed_versions_is_final(const struct sync_request *q, struct manifest *before, size_t index)
+{
+	return q->dataset->sources[index].at && before &&
+	       q->lease->newest.config == dataset_config_hash(q->dataset);
+}
+
+static int find_unpinned(void *index, const struct manifest_found *f)
+{
+	return f->e.source == *(size_t *)index && may_repin(&f->e, NULL);
+}
+
+bool listed_versions_has_unpinned(struct manifest *before, size_t index)
+{
+	return manifest_scan(before, 0, UINT64_MAX, find_unpinned, &index) > 0;
+}
+
+bool listed_versions_repins(struct manifest *before, const struct manifest_entry *at,
+			    const struct source_entry *e)
+{
+	struct manifest_found old;
+
+	return manifest_lookup(before, at->path, at->path_len, &old) == 0 && old.e.source == at->source &&
+	       may_repin(&old.e, e);
 }

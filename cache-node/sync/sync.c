@@ -203,7 +203,7 @@ static int add_entry(struct listing *l, const struct source_entry *e, struct err
 		.target = e->target,
 		.target_len = e->target_len,
 	};
-	if (l->source->kind == SOURCE_HF)
+	if (l->source->kind == SOURCE_HF || l->source->kind == SOURCE_OCI)
 		m.mtime_ns = mtime_in_repository(l->build, &m);
 	return manifest_builder_add(l->build->builder, &m, err);
 }
@@ -271,8 +271,13 @@ static int add_resolved(void *listing, const struct source_entry *e)
 static int add_earlier(void *listing, const struct source_entry *e)
 {
 	struct listing *l = listing;
+	struct manifest_entry old = {.source = l->index};
 
 	atomic_fetch_add(&l->build->request->progress->objects, 1);
+	if (listed_versions_is_final(l->build->request, l->build->before, l->index) &&
+	    !(place(l, e->key, e->key_len, &old.path, &old.path_len) &&
+	      listed_versions_repins(l->build->before, &old, e)))
+		return 0;
 	if (!e->path || e->path_len)
 		return l->source->at ? add_listed(l, e, &l->err) : add_entry(l, e, &l->err);
 	const struct manifest_entry top = {.type = MANIFEST_DIR,
@@ -397,8 +402,8 @@ static int list_prefix(const struct build *b, size_t index, const char *prefix, 
 	if (l.source->snapshot)
 		r = listed_snapshot_each(q, index, (struct source_visitor){add_earlier, &l}, &why);
 	else if (l.source->at)
-		r = listed_versions_each(q, index, (struct source_visitor){add_earlier, &l}, b->unmatched,
-					 &why);
+		r = listed_versions_each(q, index, listed_versions_is_final(q, b->before, index),
+					 (struct source_visitor){add_earlier, &l}, b->unmatched, &why);
 	else if (store->flat)
 		r = fanout_list(&(struct fanout_request){q->sources[index], &request, b->keys,
 							 store->seekable, q->cancel},
@@ -414,7 +419,7 @@ static int list_prefix(const struct build *b, size_t index, const char *prefix, 
 	if (r)
 		(void)err_set(err, r, "%s", err_words(l.err.code ? &l.err : &why, r));
 	answer_over(&l.answer);
-	if (!r && b->whole && !b->hub[index].is_unchanged)
+	if (!r && b->whole && !b->hub[index].is_unchanged && !listed_versions_is_final(q, b->before, index))
 		sync_filter_report(&l.filter, index, b->unmatched);
 	*ret_found = l.found;
 	return r;
@@ -835,7 +840,8 @@ static int open_before(struct build *b, struct err *err)
 	b->whole = r || !q->conflicts || l->newest.config != dataset_config_hash(q->dataset) ||
 		   (q->keys ? !prepare_keys(b) : !q->scope.count);
 	for (size_t i = 0; i < q->dataset->source_count; i++)
-		b->whole |= q->dataset->sources[i].snapshot || q->dataset->sources[i].at;
+		b->whole |= q->dataset->sources[i].snapshot || q->dataset->sources[i].at ||
+			    q->dataset->sources[i].kind == SOURCE_OCI;
 	if (b->whole || b->keys)
 		return 0;
 	b->roots = mem_calloc(q->scope.count, sizeof *b->roots);
@@ -862,15 +868,6 @@ static int probe_all(const struct sync_request *q, struct err *err)
 	return MIN(r, 0);
 }
 
-/* A time is listed once. Later, its versions may have expired without a trace. */
-static bool is_listed_for_good(const struct build *b, size_t index)
-{
-	const struct sync_request *q = b->request;
-
-	return q->dataset->sources[index].at && b->before &&
-	       q->lease->newest.config == dataset_config_hash(q->dataset);
-}
-
 static int list_all(const struct build *b, struct err *err)
 {
 	uint64_t found;
@@ -882,8 +879,11 @@ static int list_all(const struct build *b, struct err *err)
 		return list_keys(b, err);
 
 	for (size_t i = 0; i < b->request->dataset->source_count && !r; i++) {
-		r = b->whole && !is_listed_for_good(b, i) ? list_prefix(b, i, "", &found, err)
-							  : list_part(b, i, err);
+		bool is_final = listed_versions_is_final(b->request, b->before, i);
+
+		r = b->whole && !is_final ? list_prefix(b, i, "", &found, err) : list_part(b, i, err);
+		if (!r && is_final && listed_versions_has_unpinned(b->before, i))
+			r = list_prefix(b, i, "", &found, err);
 		if (!r && b->hub[i].is_unchanged)
 			r = list_part(b, i, err);
 		if (!r)

@@ -21,6 +21,7 @@ struct view {
 	struct file_queue *queue;
 	struct state state;
 	char *path;
+	bool force;
 	struct copy_origin *origin;
 };
 
@@ -49,6 +50,7 @@ static int view_resolve(struct view *v, const struct status_sources *parts, cons
 	if (!(v->dataset = datasets_find(parts->datasets, name)))
 		return err_set(err, -ENOENT, "there is no dataset %s on this node", name);
 	larder__v1__job_spec__init(&v->spec);
+	v->force = q->force;
 	v->path = mem_strndup(q->path.len ? (const char *)q->path.data : "", q->path.len);
 	v->queue = file_queue_new(&(struct job_request){parts->datasets, parts->volumes, v->dataset, &v->spec,
 							jobs_temp_dir_fd(parts->jobs), is_wanted, call,
@@ -67,14 +69,16 @@ static bool is_tree(const struct view *v)
 
 static int view_open(struct view *v, const char *path, struct err *err)
 {
-	return state_open(&v->state, (struct origin_request){.queue = v->queue, .from = path}, &v->origin,
-			  err);
+	return state_open(&v->state,
+			  (struct origin_request){.queue = v->queue, .from = path, .force = v->force},
+			  &v->origin, err);
 }
 
 static char *note_of(const struct view *v)
 {
 	return message_text(
-		v->queue->counts.deletions_undated
+		*v->queue->counts.note ? v->queue->counts.note
+		: v->queue->counts.deletions_undated
 			? "the store does not record when files were deleted, so some may have been gone at that time"
 		: v->queue->counts.expiry_unknown
 			? "the bucket's rule for expiring versions cannot be read, so files of that time may be missing"

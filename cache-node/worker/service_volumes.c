@@ -95,7 +95,7 @@ void service_file_versions(struct node_dataset *d, const Larder__V1__PathRequest
 	char *path = mem_strndup(q->path.len ? (const char *)q->path.data : "", q->path.len);
 	Larder__V1__FileVersionsReply *reply = NULL;
 	struct err err = {0};
-	int r = path ? history_of_file(d, path, &reply, &err) : -ENOMEM;
+	int r = path ? history_of_file(d, path, q->force, &reply, &err) : -ENOMEM;
 
 	if (r)
 		rpc_finish(call, r, &err);

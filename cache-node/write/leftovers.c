@@ -436,13 +436,20 @@ static int handle_upload(void *search, const struct source_open_upload *upload)
 	return r ? r : u->visit(u->ctx, &l);
 }
 
-/* Listing uploads needs a permission of its own, without which the other leftovers are still shown. */
-static int handle_uploads(struct upload_search *u)
+/* Listing uploads needs a permission of its own, without which the other leftovers are still shown: a refusal goes to @refusal. */
+static int handle_uploads(struct upload_search *u, struct err *refusal)
 {
 	struct search *s = u->search;
 	int r = *u->request->cluster ? 0 : source_each_upload(&s->writer, u->path, handle_upload, u, s->err);
 
-	return !u->count && (source_is_refusal(r) || r == -EOPNOTSUPP) ? 0 : r;
+	if (u->count || !source_is_refusal(r))
+		return r;
+	if (r != -EOPNOTSUPP)
+		(void)err_set(
+			refusal, r,
+			"cannot list the unfinished uploads, which needs s3:ListBucketMultipartUploads: %s",
+			err_words(s->err, r));
+	return 0;
 }
 
 static int check_request(struct volume *v, const Larder__V1__LeftoversRequest *q, const char *path,
@@ -468,13 +475,14 @@ int volume_each_leftover(struct volume *v, const Larder__V1__LeftoversRequest *q
 	bool only_named = q->remove && !*q->cluster;
 	char path[NS_PATH_MAX + 1];
 	struct upload_search uploads = {&s, q, path, visit, ctx, 0};
+	struct err refusal = {0};
 
 	int r = volumes_parse_path(q->path, path, err);
 	if (!r && (r = check_request(v, q, path, err)) == 0 && (r = store_writer(v, &s.writer, err)) == 0)
 		r = find_all(&s, path, only_named);
 	if (!r)
-		r = handle_uploads(&uploads);
-	if (!r && only_named && !s.count && !uploads.count)
+		r = handle_uploads(&uploads, &refusal);
+	if (!r && only_named && !s.count && !uploads.count && !refusal.code)
 		r = err_set(err, -ENOENT, "%s is no temporary object, incomplete directory or open upload",
 			    path);
 	for (size_t i = 0; i < s.count; i++) {
@@ -489,6 +497,8 @@ int volume_each_leftover(struct volume *v, const Larder__V1__LeftoversRequest *q
 	(void)mem_free(s.found);
 	if (!r && (q->remove || !*path))
 		(void)!temporaries_look_again(v, &s.writer);
+	if (!r && refusal.code && !(only_named && s.count))
+		return err_copy(err, refusal.code, &refusal);
 	return r && err->code != r ? err_set(err, r, "cannot look for leftovers: %s", err_text(r)) : r;
 }
 

@@ -255,6 +255,7 @@ static int run(const struct command *self, int argc, char **argv)
 	if (v.o.operand && (r = (is_command(self, "du") ? dataset_ref_parse_at : dataset_ref_parse)(
 				    v.o.operand, &v.where, &err)) != 0)
 		return command_fail(EXIT_USAGE, &err, r);
+	v.where.force = v.o.force;
 	if (v.o.listen_fd)
 		(void)prctl(PR_SET_PDEATHSIG, SIGTERM);
 	rpc_init();

@@ -98,6 +98,7 @@ static Larder__V1__CopySpec copy_spec(const struct common_options *o, char *from
 	copy.recursive = true;
 	copy.confirmed = o->yes;
 	copy.merge = o->merge;
+	copy.force = o->force;
 	copy.dry_run = o->dry_run;
 	if (to) {
 		copy.to_namespace = to->ref.namespace_;

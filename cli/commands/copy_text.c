@@ -120,6 +120,8 @@ static void print_other_command(const Larder__V1__JobSpec *spec, const char *ins
 	print_word(mem_printf("%s/%s:/%s%s%s", *c->to_dataset ? c->to_namespace : spec->namespace_,
 			      *c->to_dataset ? c->to_dataset : spec->dataset, target, *target ? "-" : "",
 			      spec->snapshot || c->at_ns || spec->when ? "restored" : "copy"));
+	if (c->force)
+		(void)fputs(" --force", stderr);
 	if (instance)
 		print_word(mem_printf("--instance=%s", instance));
 	(void)fputc('\n', stderr);
@@ -192,6 +194,8 @@ static void print_notes(const Larder__V1__JobSpec *spec, const Larder__V1__JobPr
 		if (notes[i].count)
 			term_line(stderr, "larder: note: %s%s%s", notes[i].before,
 				  human_count(notes[i].count, count), notes[i].after);
+	if (*p->copy->note)
+		term_line(stderr, "larder: note: %s", p->copy->note);
 	if (p->copy->expiry_unknown)
 		term_line(stderr, "larder: note: the bucket's rule for expiring versions cannot be read, "
 				  "so files of that time may be missing");
@@ -206,8 +210,8 @@ static void print_notes(const Larder__V1__JobSpec *spec, const Larder__V1__JobPr
 	if (!spec->copy && p->n_snapshots && p->snapshots[0]->expiry_days)
 		term_line(
 			stderr,
-			"larder: note: a lifecycle rule may remove or archive a version of this snapshot after %u days",
-			p->snapshots[0]->expiry_days);
+			"larder: note: a lifecycle rule may remove or archive a version of this snapshot after %s",
+			human_amount(p->snapshots[0]->expiry_days, "day").text);
 }
 
 static void print_verdict(const Larder__V1__JobProgress *p)
@@ -287,7 +291,7 @@ static void print_snapshot(const Larder__V1__SnapshotInfo *s, int name_width, in
 	if (strcmp(s->consistency, "PerFile") == 0)
 		(void)fputs("  (PerFile)", stdout);
 	if (s->expiry_days)
-		(void)printf("  (versions may expire after %u days)", s->expiry_days);
+		(void)printf("  (versions may expire after %s)", human_amount(s->expiry_days, "day").text);
 	term_line(stdout, "%s%s", *s->error ? "  unreadable: " : s->complete ? "" : "  unfinished", s->error);
 }
 

@@ -52,6 +52,7 @@ static int tree_open(struct tree *t, const struct command *self, int argc, char 
 	if (status >= 0)
 		return status;
 	int r = dataset_ref_parse_at(t->o.operand, &t->ref, &err);
+	t->ref.force = t->o.force;
 	if (r || (r = path_at_init(&t->where, &t->ref, &err)) != 0)
 		return command_fail(EXIT_USAGE, &err, r);
 	rpc_init();

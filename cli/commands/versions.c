@@ -56,6 +56,7 @@ static int read_words(struct question *q, const struct command *self, int argc, 
 	    (status = operand_resolve(&q->o.instance, &q->o.operand, OPERAND_NEEDED | OPERAND_PAST)) >= 0)
 		return status;
 	int r = dataset_ref_parse(q->o.operand, &q->ref, &err);
+	q->ref.force = q->o.force;
 	q->names_file = !r && q->o.operand == given && q->ref.has_path;
 	q->is_in_mount = given && q->o.operand != given && (*given == '/' || *given == '.');
 	larder__v1__dataset_name__init(&q->name);
@@ -65,34 +66,6 @@ static int read_words(struct question *q, const struct command *self, int argc, 
 }
 
 /* ---- versions of a file or a directory ---- */
-
-#define REMOVAL_PAUSE_NS (60 * NS_PER_S) /* a failed deletion is retried within half of this */
-
-/* A bucket cannot tell one removal with a pause from two removals, so the user has to decide. */
-static void note_divided_removal(const Larder__V1__FileVersionsReply *reply)
-{
-	const Larder__V1__ChangeBurst *earliest = NULL;
-	size_t lines = 0;
-	char time[MOMENT_TEXT_BYTES];
-
-	for (size_t i = 0; i < reply->n_bursts; i++) {
-		const Larder__V1__ChangeBurst *b = reply->bursts[i];
-
-		if (earliest && earliest->first_ns - b->last_ns > REMOVAL_PAUSE_NS)
-			break;
-		if (b->deleted) {
-			earliest = b;
-			lines++;
-		}
-	}
-	if (lines < 2)
-		return;
-	(void)fflush(stdout);
-	term_line(stderr,
-		  "larder: note: the newest %zu lines with deletions follow each other within a minute. "
-		  "If they are one slow removal, only its earliest time brings everything back: %s",
-		  lines, moment_format_utc(earliest->before_ns, time));
-}
 
 static void print_bursts(const Larder__V1__FileVersionsReply *reply)
 {
@@ -135,7 +108,9 @@ static void print_file_versions(const Larder__V1__FileVersionsReply *reply)
 	if (reply->undated_deletions)
 		(void)printf("%llu deleted at a time that the store has not recorded\n",
 			     (unsigned long long)reply->undated_deletions);
-	note_divided_removal(reply);
+	(void)fflush(stdout);
+	if (*reply->note)
+		term_line(stderr, "larder: note: %s", reply->note);
 }
 
 /* The list also has conflict copies and notices, which no flush removes. */
@@ -443,6 +418,7 @@ static int diff(const struct command *self, int argc, char **argv)
 				    err_set(&err, -EINVAL, "diff needs an earlier state, like DATASET@WHEN"));
 	if ((status = (has_states ? read_states : read_versions)(&q, &err)) >= 0)
 		return status;
+	q.refs[0].force = q.refs[1].force = q.o.force;
 	for (int i = 0; !r && i < 2; i++)
 		r = path_at_init(&q.sides[i], &q.refs[i], &err);
 	return r ? command_fail(EXIT_USAGE, &err, r) : with_node(&q.o, ask_diff, &q);

@@ -18,7 +18,7 @@
 /* X(name, operands, least of them, most, summary, description) */
 #define PLUGIN_COMMANDS(X)                                                                                                         \
 	X(create, "DATASET URL", 2, 2, "create a Dataset for a bucket, with your credentials",                                     \
-	  "Creates the Dataset for a URL like s3://bucket/prefix, gs://, az://, hf://, webhdfs:// or https://. "                   \
+	  "Creates the Dataset for a URL like s3://bucket/prefix, gs://, az://, hf://, oci://, webhdfs:// or https://. "           \
 	  "It takes the region, endpoint and keys from where larder up takes them, "                                               \
 	  "stores the keys in a Secret, and lets the operator read that. "                                                         \
 	  "You need the admin role in the namespace, or edit if it has the RoleBinding larder-credentials.")                       \

@@ -55,6 +55,7 @@ enum {
 	UP_CHUNKS,
 	UP_PROFILE,
 	UP_AT,
+	UP_FORCE,
 	UP_REGION,
 	UP_ENDPOINT,
 	UP_ANONYMOUS,
@@ -78,6 +79,7 @@ const struct option_spec up_option_specs[] = {
 	 "let all users use the mounts (default: only you and root, unless spec.access is set)"},
 	{UP_PROFILE, 0, "profile", "NAME", "with an s3:// URL: profile in ~/.aws (default: $AWS_PROFILE)"},
 	{UP_AT, 0, "at", "TIME", "with a URL: show a versioned bucket as it was then, like \"1h ago\""},
+	{UP_FORCE, 0, "force", NULL, "with --at: also if the bucket may have lost files of that time"},
 	{UP_REGION, 0, "region", "REGION",
 	 "with an s3:// URL: region (default: $AWS_REGION, or the profile's)"},
 	{UP_ENDPOINT, 0, "endpoint-url", "URL",
@@ -484,6 +486,9 @@ static int take(struct up_options *o, int id, const char *value, struct err *err
 		return 0;
 	case UP_AT:
 		return take_time(value, &o->url.at_ns, err);
+	case UP_FORCE:
+		o->url.force = true;
+		return 0;
 	case UP_REGION:
 		o->url.region = value;
 		return 0;
@@ -577,6 +582,8 @@ static int complete(struct up_options *o, struct err *err)
 		return err_set(err, -EINVAL,
 			       "\"%.80s\" cannot be combined with -f; each file needs its own -f",
 			       o->url.url);
+	if (o->url.force && !o->url.at_ns)
+		return err_set(err, -EINVAL, "--force needs --at");
 	if (o->url.at_ns && (!o->url.url || o->url.write))
 		return err_set(err, -EINVAL,
 			       "--at needs a URL, and no --write; with -f, set spec.sources[].at");

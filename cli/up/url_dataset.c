@@ -24,6 +24,7 @@
 #include "common/dataset/glob.h"
 #include "common/kube/json.h"
 #include "common/source/azure/azure_auth.h"
+#include "common/source/oci/reference.h"
 
 #define CA_BUNDLE_MAX (1u << 20)
 #define KEYTAB_MAX    (512u << 10)
@@ -328,6 +329,55 @@ static int describe_hub(struct document *d, const char *location, struct err *er
 	return r;
 }
 
+/* Adds the login for this registry from Docker's file, and no other. */
+static int add_docker_login(struct document *d, const char *endpoint, const char *repository, struct err *err)
+{
+	const char *directory = oauth_env("DOCKER_CONFIG", NULL);
+	CLEANUP(free_str)
+	char *path = mem_printf("%s%s/config.json", directory ? directory : oauth_env("HOME", ""),
+				directory ? "" : "/.docker");
+	CLEANUP(text_wipe) char *text = NULL;
+
+	if (!path || d->options->anonymous || access(path, F_OK) != 0)
+		return path ? 0 : -ENOMEM;
+	int r = oauth_read_file(path, &text, err);
+	if (r || !*text)
+		return r;
+	CLEANUP(json_free) cJSON *config = cJSON_Parse(text + (text_after(text, "\xef\xbb\xbf") ? 3 : 0));
+	const cJSON *login = oci_find_login(config, endpoint, repository);
+	if (!login)
+		return cJSON_IsObject(config) ? 0
+					      : err_set(err, -EINVAL, "%.300s is not a JSON object", path);
+	CLEANUP(json_free) cJSON *own = json_make("{'auths': {$s: $j}}", login->string, login);
+	char *printed = own ? cJSON_PrintUnformatted(own) : NULL;
+	add_credential(d, ".dockerconfigjson", printed);
+	if (printed)
+		explicit_bzero(printed, strlen(printed));
+	d->out_of_memory |= !printed;
+	cJSON_free(printed);
+	return 0;
+}
+
+/* REGISTRY/REPOSITORY[:TAG][@DIGEST] */
+static int describe_oci(struct document *d, const char *location, struct err *err)
+{
+	cJSON *oci = add_map(d, d->source, "oci");
+	struct oci_reference reference;
+
+	if (!oci_reference_parse(location, &reference))
+		return err_set(
+			err, -EINVAL,
+			"the URL is not like oci://REGISTRY/REPOSITORY:TAG or oci://REGISTRY/REPOSITORY@sha256:DIGEST, "
+			"with the repository in lower case");
+	CLEANUP(free_str) char *usual = oci_default_endpoint(&reference);
+	set_name(d, reference.repository, strlen(reference.repository));
+	add_text(d, oci, "reference", location);
+	add_text(d, oci, "endpoint", d->options->endpoint);
+	return usual ? add_docker_login(d, d->options->endpoint ? d->options->endpoint : usual,
+					reference.repository, err)
+		     : -ENOMEM;
+}
+
 /* Accepts a URL as a browser shows it: with spaces, characters outside ASCII, a fragment, or no path. */
 static int describe_http(struct document *d, const char *location, struct err *err)
 {
@@ -395,7 +445,7 @@ static const struct {
 	{"http://", describe_http},   {"file://", describe_path},    {"gs://", describe_gcs},
 	{"az://", describe_azure},    {"abfs://", describe_azure},   {"abfss://", describe_azure},
 	{"wasbs://", describe_azure}, {"webhdfs://", describe_hdfs}, {"swebhdfs://", describe_hdfs},
-	{"hf://", describe_hub},
+	{"hf://", describe_hub},      {"oci://", describe_oci},
 };
 
 static int describe_source(struct document *d, struct err *err)
@@ -450,6 +500,8 @@ static void describe_time(struct document *d)
 	size_t len = MIN(strlen(d->name), NAME_LABEL_MAX - strlen("-20270104-150405"));
 
 	add_text(d, d->source, "at", moment_format_utc(d->options->at_ns, time));
+	if (d->options->force)
+		(void)add(d, d->source, "allowIncomplete", cJSON_CreateTrue());
 	(void)snprintf(suffix, sizeof suffix, "-%.4s%.2s%.2s-%.2s%.2s%.2s", time, time + 5, time + 8,
 		       time + 11, time + 14, time + 17);
 	memcpy(d->name + len, suffix, strlen(suffix) + 1);

@@ -16,6 +16,7 @@ struct url_options {
 	const char *profile, *region, *endpoint;
 	const char *write; /* a value of spec.write.mode; Scratch and Cache have no URL */
 	int64_t at_ns;     /* 0: the present */
+	bool force;        /* with at_ns */
 	bool anonymous;
 	bool serves_s3;
 	const char *

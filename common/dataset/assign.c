@@ -17,6 +17,7 @@
 #include "common/manifest/key.h"
 #include "common/source/events/queue.h"
 #include "common/source/hf/hub_names.h"
+#include "common/source/oci/reference.h"
 #include "common/source/web/http_url.h"
 
 enum { TEXT_MAX = 4095 };
@@ -164,6 +165,11 @@ static bool repo_pattern_valid(const char *text)
 	const char *slash = strchr(id, '/');
 	return is_word(text, HUB_ID_MAX, "-_./*?") && *id && slash != id &&
 	       (!slash || (slash[1] && !strchr(slash + 1, '/')));
+}
+
+static bool reference_valid(const char *text)
+{
+	return oci_reference_parse(text, &(struct oci_reference){0});
 }
 
 static bool identity_valid(const char *text)
@@ -375,6 +381,9 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 		break;
 	case F_HTTP_INDEX:
 		s->http.index = (enum source_index)v;
+		break;
+	case F_SOURCE_INCOMPLETE:
+		s->allows_incomplete = v != 0;
 		break;
 	case F_ANONYMOUS:
 		s->anonymous = v != 0;
@@ -840,7 +849,7 @@ static int check_store(const struct dataset *d, size_t i, struct err *err)
 			return check_settings(s, i, err);
 		return err_set(err, -EINVAL,
 			       "spec.sources[%zu] has no store; it needs exactly one of: "
-			       "s3, http, file, gcs, azure, hdfs, huggingFace, pvc",
+			       "s3, http, file, gcs, azure, hdfs, huggingFace, oci, pvc",
 			       i);
 	}
 }

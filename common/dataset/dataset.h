@@ -71,6 +71,7 @@ struct dataset_source {
 	bool has_timeout;            /* the spec gives it */
 	char *snapshot;              /* the directory of a snapshot to show, with a final slash; NULL: none */
 	char *at; /* the time at which to show the bucket, for dataset_time_parse(); NULL: now */
+	bool allows_incomplete;
 };
 
 #define SNAPSHOT_POLICIES_MAX 8

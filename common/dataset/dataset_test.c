@@ -195,7 +195,8 @@ static const struct mistake {
 	{NAMED "spec:\n  sources: [{pvc: {claimName: a}, secretRef: {name: b}}]\n",
 	 "d.yaml:5:13: spec.sources[0] is a pvc, which takes no secretRef"},
 	{NAMED "spec:\n  sources: [{mountPath: /}]\n",
-	 "d.yaml:5:13: spec.sources[0] has no store; it needs exactly one of: s3, http, file, gcs, azure, hdfs, huggingFace, pvc"},
+	 "d.yaml:5:13: spec.sources[0] has no store; "
+	 "it needs exactly one of: s3, http, file, gcs, azure, hdfs, huggingFace, oci, pvc"},
 	{NAMED "spec:\n  sources: [{s3: {bucket: data, profile: p}, anonymous: true}]\n",
 	 "d.yaml:5:13: spec.sources[0] has both s3.profile and anonymous: true; use only one"},
 	{NAMED "spec:\n  sources: [{s3: {bucket: data, profile: p}, secretRef: {name: x}}]\n",
@@ -666,7 +667,7 @@ static void a_source_without_a_store_is_refused_in_a_message_too(void **state)
 	m.n_sources = 1;
 	m.sources = sources;
 	refused(&m,
-		"spec.sources[0] has no store; it needs exactly one of: s3, http, file, gcs, azure, hdfs, huggingFace, pvc");
+		"spec.sources[0] has no store; it needs exactly one of: s3, http, file, gcs, azure, hdfs, huggingFace, oci, pvc");
 }
 
 static void an_http_source_survives_the_way_through_a_message(void **state)

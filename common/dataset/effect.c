@@ -1,6 +1,7 @@
 #include "common/dataset/effect.h"
 
 #include "common/dataset/freshness.h"
+#include "common/dataset/stores.h"
 
 #define DEFAULT_VERSIONS 10u /* the API server fills this in, so it cannot be told from a given value */
 
@@ -30,8 +31,7 @@ static bool has_rule_for_files(const struct freshness *f)
 static bool may_store_modes(const struct dataset *d)
 {
 	for (size_t i = 0; i < d->source_count; i++)
-		if (d->sources[i].kind != SOURCE_HTTP && d->sources[i].kind != SOURCE_HF &&
-		    d->sources[i].kind != SOURCE_HDFS)
+		if (!dataset_store_of(d->sources[i].kind)->snapshot_only && d->sources[i].kind != SOURCE_HDFS)
 			return true;
 	return false;
 }

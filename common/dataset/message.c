@@ -124,6 +124,7 @@ static int put_settings(Larder__V1__Source *m, const struct dataset_source *s)
 static int put_source(Larder__V1__Source *m, const struct dataset_source *s)
 {
 	m->anonymous = s->anonymous;
+	m->allow_incomplete = s->allows_incomplete;
 	m->timeout_ns = s->has_timeout ? s->timeout_ns : 0;
 	m->requests_per_second = s->kind == SOURCE_S3 ? 0 : s->s3.requests_per_second;
 	m->bandwidth = s->kind == SOURCE_S3 ? 0 : s->s3.bandwidth;
@@ -593,6 +594,7 @@ static void take_source(struct taking *t, const Larder__V1__Source *m)
 	take_store(t, m);
 	take_text(t, F_SOURCE_SNAPSHOT, m->snapshot);
 	take_text(t, F_SOURCE_AT, m->at);
+	take_number(t, F_SOURCE_INCOMPLETE, m->allow_incomplete ? 1 : 0);
 	take_text(t, F_MOUNT_PATH, m->mount_path);
 	const char *account = dataset_account_of(m->secret);
 	take_text(t, account ? F_SERVICE_ACCOUNT : F_SECRET_NAME, account ? account : m->secret);

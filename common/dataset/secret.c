@@ -157,7 +157,7 @@ bool secret_survey_ignores(const struct secret_survey *survey, const char *key, 
 static bool is_multiline(enum secret_key key)
 {
 	return key == SECRET_TLS_CRT || key == SECRET_TLS_KEY || key == SECRET_CA_CRT ||
-	       key == SECRET_GOOGLE_KEY;
+	       key == SECRET_GOOGLE_KEY || key == SECRET_DOCKER_CONFIG;
 }
 
 /* A line break inside a key would break the headers it is put into. */

@@ -6,6 +6,7 @@
 
 #include "common/base/mem.h"
 #include "common/base/utf8.h"
+#include "common/source/oci/reference.h"
 
 static void hash_more(struct hash256 *h, const void *p, size_t len)
 {
@@ -136,6 +137,20 @@ static char *settings_domain(const struct dataset_source *s)
 	return mem_printf("%s|%s", dataset_store_of(s->kind)->name, hex);
 }
 
+static int oci_text(const struct dataset_source *s, char *out, size_t len)
+{
+	return snprintf(out, len, "oci://%s", s->setting[SOURCE_CONTAINER]);
+}
+
+/* Keys name layers by their digests, so the tags of a repository share what they have in common. */
+static char *oci_domain(const struct dataset_source *s)
+{
+	struct oci_reference r;
+
+	CHECK(oci_reference_parse(s->setting[SOURCE_CONTAINER], &r));
+	return mem_printf("oci|%s|%s/%s", or_empty(s->setting[SOURCE_ENDPOINT]), r.registry, r.repository);
+}
+
 #define BY_SETTINGS .text = settings_text, .domain = settings_domain, .hash = settings_hash
 
 static const struct dataset_store stores[] = {
@@ -212,6 +227,15 @@ static const struct dataset_store stores[] = {
 				     [SOURCE_PREFIX] = F_PVC_PATH},
 			.any_encoding = true,
 			BY_SETTINGS},
+	[SOURCE_OCI] = {.name = "oci",
+			.scheme = "oci",
+			.field = F_OCI,
+			.snapshot_only = true,
+			.settings = {[SOURCE_ENDPOINT] = F_OCI_ENDPOINT,
+				     [SOURCE_CONTAINER] = F_OCI_REFERENCE},
+			.text = oci_text,
+			.domain = oci_domain,
+			.hash = settings_hash},
 };
 
 const struct dataset_store *dataset_store_of(enum source_kind kind)

@@ -7,6 +7,7 @@
 #include "common/base/json.h"
 #include "common/base/text.h"
 #include "common/doctor/trial.h"
+#include "common/source/past.h"
 #include "common/source/rest/rest.h"
 #include "common/source/s3/s3_source.h"
 #include "common/source/web/xml_fields.h"
@@ -73,7 +74,6 @@ static int s3_versioning(struct trial *t)
 	int rc = source_describe(&t->writer, t->keys[SMALL], &t->after, &t->err);
 	if (rc || !t->after.version_id || strcmp(t->after.version_id, "null") == 0)
 		return rc;
-	t->has_s3_versions = true;
 	t->detail = "each edit, rename and chmod leaves a billed version, until a lifecycle rule expires it";
 	rc = find_rule(t, "NoncurrentVersionExpiration", &call);
 	t->remedy = remedy;
@@ -94,12 +94,28 @@ static int s3_retention(struct trial *t)
 		       : rc;
 }
 
+static int add_to_check(void *check, const struct source_version *v)
+{
+	past_check_add(check, v);
+	return 0;
+}
+
+/* The earlier checks have replaced objects, so a listing shows whether the store keeps versions. */
 int check_undo(struct trial *t)
 {
-	if (t->has_s3_versions)
+	struct source_past past;
+	struct past_check check = {.past = &past};
+	bool may_keep = trial_has_objects(t) && source_get_past(&t->writer, t->root, &past, NULL) == 0 &&
+			past.versioning != VERSIONING_OFF && past.versioning != VERSIONING_SUSPENDED;
+	int rc = may_keep ? source_each_version(&t->writer, t->root, add_to_check, &check, NULL) : 0;
+
+	if (may_keep && !rc && past_check_directory(&check, t->root, SOFT_DELETED_UNKNOWN, NULL) == 0)
 		t->detail = "larder undelete can bring back deleted and overwritten files";
 	else if (t->target->has_snapshots)
 		t->detail = "larder snapshot restore can bring back the files of a snapshot";
+	else if (rc)
+		t->detail =
+			"larder undelete needs a versioned bucket, and the permission to list its versions";
 	return 0;
 }
 

@@ -46,7 +46,6 @@ struct trial {
 	_Atomic uint64_t body_bytes;         /* that the drivers have read */
 	const char *tags;                    /* of the next puts, or NULL */
 	const char *detail, *remedy;         /* static; a check may replace its usual texts */
-	bool has_s3_versions;
 	struct event_watch watch;
 	struct err err;
 	struct source_description before, after;

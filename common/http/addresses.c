@@ -64,7 +64,8 @@ static void keep_addresses(struct entry *e, const struct addrinfo *found)
 	for (const struct addrinfo *a = found; a && e->count < ADDRESSES_MAX; a = a->ai_next) {
 		char *text = e->addresses[e->count++].text;
 
-		if (getnameinfo(a->ai_addr, a->ai_addrlen, text, INET6_ADDRSTRLEN, NULL, 0, NI_NUMERICHOST) != 0 ||
+		if (getnameinfo(a->ai_addr, a->ai_addrlen, text, INET6_ADDRSTRLEN, NULL, 0, NI_NUMERICHOST) !=
+			    0 ||
 		    strchr(text, '%')) {
 			e->count = 0;
 			break;
@@ -139,8 +140,8 @@ char *http_addresses_find(const struct http_host *host, int64_t now_ns)
 	}
 	qsort(all, e->count, sizeof *all, by_rank);
 	for (size_t i = 0; i < e->count; i++)
-		end += snprintf(end, (size_t)(list + sizeof list - end), strchr(all[i].address, ':') ? ",[%s]" : ",%s",
-				all[i].address);
+		end += snprintf(end, (size_t)(list + sizeof list - end),
+				strchr(all[i].address, ':') ? ",[%s]" : ",%s", all[i].address);
 	return mem_printf("+%s:%d:%s", host->name, host->port, list + 1);
 }
 

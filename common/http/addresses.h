@@ -17,7 +17,7 @@
 
 #define HTTP_ADDRESSES_KEPT_NS (3 * NS_PER_S)
 /* After this time each connection looks the name up for itself, so that one lost query does not hold up all. */
-#define HTTP_ADDRESSES_WAIT_NS (500 * NS_PER_MS)
+#define HTTP_ADDRESSES_WAIT_NS  (500 * NS_PER_MS)
 #define HTTP_ADDRESSES_AVOID_NS (60 * NS_PER_S)
 
 struct http_host {

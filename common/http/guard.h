@@ -33,7 +33,7 @@ bool http_guard_allows(const struct http_guard *g, const char *host);
 /* The guard of one transfer. */
 struct http_guard_use {
 	const struct http_guard *guard;
-	char denied[INET6_ADDRSTRLEN]; /* the last address that was denied, or "" */
+	char denied[INET6_ADDRSTRLEN];  /* the last address that was denied, or "" */
 	char allowed[INET6_ADDRSTRLEN]; /* the last address that a socket was opened for, or "" */
 };
 

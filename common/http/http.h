@@ -8,8 +8,8 @@
  * one of them, the others wait in order; behind all others those that say so, which also leave connections free. The
  * request of a waiting transfer is asked for when its turn comes, so that a signature is never older than the wait.
  *
- * After a server error or a timeout, the connection is closed, its address is avoided (addresses.h), and the transfer's next start opens
- * a new connection.
+ * After a server error or a timeout, the connection is closed, its address is avoided (addresses.h), and the transfer's next start
+ * opens a new connection.
  */
 #ifndef COMMON_HTTP_HTTP_H
 #define COMMON_HTTP_HTTP_H
@@ -99,7 +99,7 @@ struct http_request {
 	int64_t silence_ns; /* that an answer may keep, where that is more than the pool allows */
 	/* Not 0: silence for so long ends the transfer if the host has another address, unless a write may have been sent. */
 	int64_t failover_ns;
-	bool upload;        /* has a body of upload_bytes, which send() supplies */
+	bool upload; /* has a body of upload_bytes, which send() supplies */
 	uint64_t upload_bytes;
 	const char *url;
 	const char *const *headers; /* "Name: value" */

@@ -407,7 +407,8 @@ static int64_t first_check_ns(const struct http_transfer *t)
 {
 	int64_t patience_ns = 2 * t->pool->config.connect_timeout_ns;
 
-	return t->activity_ns + (t->request.failover_ns ? MIN(t->request.failover_ns, patience_ns) : patience_ns);
+	return t->activity_ns +
+	       (t->request.failover_ns ? MIN(t->request.failover_ns, patience_ns) : patience_ns);
 }
 
 static void start_waiting(struct http_pool *pool)
@@ -423,8 +424,7 @@ static void start_waiting(struct http_pool *pool)
 		http_timer_set(pool->loop, &pool->idle_timer, HTTP_NEVER);
 		t->abort_code = launch(t);
 		/* A launch that failed ends from the timer: done() never comes from inside a start. */
-		http_timer_set(pool->loop, &t->timer,
-			       t->abort_code ? now_ns : first_check_ns(t));
+		http_timer_set(pool->loop, &t->timer, t->abort_code ? now_ns : first_check_ns(t));
 	}
 }
 
@@ -660,7 +660,8 @@ static void timer_fired(struct http_timer *timer)
 	}
 	if (t->buffered_tls)
 		http_tls_buffer_stop_batching(t->buffered_tls);
-	if (t->request.failover_ns && (loop->now_ns - t->activity_ns < t->request.failover_ns || can_fail_over(t)))
+	if (t->request.failover_ns &&
+	    (loop->now_ns - t->activity_ns < t->request.failover_ns || can_fail_over(t)))
 		patience_ns = MIN(patience_ns, t->request.failover_ns);
 	if (loop->now_ns - t->activity_ns < patience_ns) {
 		http_timer_set(loop, timer, t->activity_ns + patience_ns);

@@ -83,9 +83,10 @@ struct source {
 	atomic_int deletes;                                /* enum delete_support */
 	atomic_int markers;                                /* enum marker_support */
 	_Atomic int64_t markers_after_ns;                  /* after a refused probe of that */
-	atomic_bool knows_marker_modes;                    /* whether markers keep their metadata */
-	atomic_bool has_versions;                          /* a read or a deletion has named a version */
-	_Atomic int64_t prefixes_after_ns; /* of source_probe_prefixes(); INT64_MAX once it has a result */
+	_Atomic int64_t versioning_after_ns; /* after a refusal to tell whether the bucket has versions */
+	atomic_bool knows_marker_modes;      /* whether markers keep their metadata */
+	atomic_bool has_versions;            /* a read or a deletion has named a version */
+	_Atomic int64_t prefixes_after_ns;   /* of source_probe_prefixes(); INT64_MAX once it has a result */
 	struct fallback_record fallbacks[FALLBACK_KINDS]; /* guarded by lock */
 	atomic_uint discovered; /* capabilities that the store reported; with SOURCE_CAN_WRITE they are all */
 	struct blocking_pool blocking;
@@ -134,7 +135,7 @@ struct source_loop {
 typedef int source_constructor(struct source_loop *loop, const struct source_config *config,
 			       struct source **ret, struct err *err);
 source_constructor source_s3_new, source_http_new, source_file_new, source_gcs_new, source_azure_new,
-	source_hdfs_new, source_hf_new;
+	source_hdfs_new, source_hf_new, source_oci_new;
 
 /* The table of kinds. NULL: this build has no such kind. */
 source_constructor *source_constructor_of(enum source_kind kind);

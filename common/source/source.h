@@ -53,14 +53,15 @@ enum source_kind {
 	SOURCE_AZURE = 5,
 	SOURCE_HDFS = 6,
 	SOURCE_HF = 7,
-	SOURCE_PVC = 8 /* only in a spec: it is read as SOURCE_FILE */
+	SOURCE_PVC = 8, /* only in a spec: it is read as SOURCE_FILE */
+	SOURCE_OCI = 9
 };
 
 /* The settings of every kind but S3, HTTP and file. The order is part of trust domains: append only. */
 enum source_setting {
 	SOURCE_ENDPOINT,  /* base URL without a final slash; several are separated by spaces */
 	SOURCE_ACCOUNT,   /* storage account, or user */
-	SOURCE_CONTAINER, /* bucket, container or repository */
+	SOURCE_CONTAINER, /* bucket, container, repository or reference */
 	SOURCE_PREFIX,    /* empty, or ends in a slash */
 	SOURCE_REVISION,
 	SOURCE_REPO_TYPE,
@@ -82,7 +83,8 @@ enum source_setting {
 	X(AZURE_TOKEN, "AZURE_ACCESS_TOKEN")                   \
 	X(PRINCIPAL, "principal")                              \
 	X(KEYTAB, "keytab")                                    \
-	X(HF_TOKEN, "HF_TOKEN")
+	X(HF_TOKEN, "HF_TOKEN")                                \
+	X(DOCKER_CONFIG, ".dockerconfigjson")
 
 enum source_store_key {
 #define X(id, name) STORE_KEY_##id,

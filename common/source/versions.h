@@ -1,5 +1,6 @@
 /*
  * versions - the history of objects in a versioned bucket of S3, Cloud Storage or Azure. Calls block and fail as those of write.h.
+ * past.h says whether that history is complete.
  */
 #ifndef COMMON_SOURCE_VERSIONS_H
 #define COMMON_SOURCE_VERSIONS_H
@@ -11,7 +12,8 @@ struct source_version {
 	const char *key, *id; /* the key of a directory's marker has its slash */
 	size_t key_len, id_len;
 	uint64_t size;
-	int64_t mtime_ns; /* when it became the current one */
+	int64_t mtime_ns;   /* when it became the current one */
+	int64_t changed_ns; /* not 0: it can be changed in place, and last was before this time */
 	struct validator
 		validator; /* with which it is read; its kind is NONE if the id is too long or not printable */
 	struct validator etag;       /* the validator that it has or had as the current object */
@@ -36,12 +38,6 @@ MUST_CHECK int source_describe_version(const struct source_writer *w, const char
 				       const struct validator *version, struct source_description *ret,
 				       struct err *err);
 
-enum bucket_versioning { VERSIONING_NEVER, VERSIONING_SUSPENDED, VERSIONING_ENABLED };
-
-/* A store without that call has VERSIONING_NEVER. -EACCES also for Azure, which tells it only to its management API. */
-MUST_CHECK int source_get_versioning(const struct source_writer *w, enum bucket_versioning *ret,
-				     struct err *err);
-
 /* Whether the store forgets the earlier versions of directory markers, as MinIO and versitygw do. It may send a HEAD. */
 MUST_CHECK int source_loses_marker_versions(const struct source_writer *w, bool *ret, struct err *err);
 
@@ -57,23 +53,5 @@ struct marker_record {
 
 /* Whether @v is such a record. Pure. */
 bool marker_record_parse(const struct source_version *v, struct marker_record *ret);
-
-/* The fewest days after which a lifecycle rule may do each of these. 0: no rule does. */
-struct source_expiry {
-	uint32_t version_days; /* remove a version that is no longer current */
-	uint32_t object_days;  /* delete a current object */
-	uint32_t archive_days; /* move either into a class that cannot be read */
-	bool is_unbounded; /* a rule removes versions by their number or age, however recently they were current */
-};
-
-/* Reads the rules that may apply to keys that start with @prefix. -EACCES also for Azure, as above. */
-MUST_CHECK int source_get_expiry(const struct source_writer *w, const char *prefix, struct source_expiry *ret,
-				 struct err *err);
-
-/* The smaller of two such numbers of days. */
-static inline uint32_t expiry_days_min(uint32_t a, uint32_t b)
-{
-	return a && (!b || a < b) ? a : b;
-}
 
 #endif

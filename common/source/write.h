@@ -177,7 +177,7 @@ MUST_CHECK int source_head(const struct source_writer *w, const char *key, struc
 			   struct err *err);
 
 #define SOURCE_HIDDEN_TAGS \
-	"it has tags that may not be read; allow s3:GetObjectTagging and s3:GetObjectVersionTagging, or on Azure blobs/tags/read"
+	"it has tags that may not be read; allow s3:GetObjectTagging and s3:GetObjectVersionTagging"
 
 /* An object with its attributes, which point into it. */
 struct source_description {
@@ -236,7 +236,7 @@ MUST_CHECK int source_rename(const struct source_writer *w, const char *key,
 			     const struct source_original *from, const struct source_condition *condition,
 			     struct source_object *ret, struct err *err);
 
-/* As source_copy(), but a store that can moves the object, which leaves no billed copy. The caller must allow for both. */
+/* As source_copy(), but a store without versions may move the object, which leaves no billed copy. Callers allow for both. */
 MUST_CHECK int source_move(const struct source_writer *w, const char *key, const struct source_original *from,
 			   const struct source_condition *condition,
 			   const struct source_attributes *attributes, struct source_object *ret,

@@ -40,6 +40,17 @@ def contents(top):
     return {str(path.relative_to(top)): path.read_bytes() for path in top.rglob("*") if path.is_file()}
 
 
+def test_a_file_that_is_too_large_for_http_names_that_cause(instance, hub):
+    entry = hub.entry
+    hub.entry = lambda path, oid: {**entry(path, oid), "size": 60 * 10**9, "lfs": {"oid": oid.ljust(64, "0"), "size": 60 * 10**9}} \
+        if path == "model.safetensors" else entry(path, oid)
+    hub.send_blob = lambda r, _: r.reply(400)
+    mount = instance.start(dataset(hub, volume={"openWait": "1ms"})).mount
+    with pytest.raises(OSError, match="Input/output error"), open(snapshot(mount) / "model.safetensors", "rb") as weights:
+        weights.read(8)
+    wait_for("the cause", lambda: "files over 50 GB" in instance.cli("status").stdout, 10)
+
+
 def test_the_mount_is_laid_out_as_the_cache_of_the_client(instance, hub):
     mount = instance.start(dataset(hub)).mount
     for name in "models--other--model", "spaces--org--model", ".locks/models--other--model", "models--org--a--b":

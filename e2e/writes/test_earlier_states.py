@@ -3,6 +3,7 @@
 S3 is MinIO. Cloud Storage is fake-gcs-server and a stand-in. Azurite has no versions, so Azure is only a stand-in."""
 import contextlib
 import datetime
+import email.utils
 import json
 import re
 import shutil
@@ -260,6 +261,62 @@ def test_generations_and_blob_versions_work_as_versions_of_s3(instance, kind, ho
             assert "may have been gone" in instance.cli(*undelete, "--merge", check=0).stderr
         assert files_of(root / "work/a") == expected
         assert json.loads(out(instance, "versions", "data:/a", "-o", "json"))["bursts"]
+
+
+def test_a_bucket_that_may_have_no_versions_gives_its_past_only_by_force(instance):
+    def unversioned(r):
+        if fake_clouds.path_of(r) in ("/storage/v1/b/bucket", "/storage/v1/b/bucket/storageLayout"):
+            return fake_clouds.answer(r, {}, 403)
+        if "versions" in r.query:
+            kept = {"name": "a/kept", "size": "4", "generation": "1", "timeCreated": stamp(1)}
+            return fake_clouds.answer(r, {"kind": "storage#objects", "items": [kept] * "a/kept".startswith(r.query["prefix"])})
+        return gcs_versions(r)
+
+    then = stamp(3)
+    with FakeStore({"a/kept": b"kept"}, unversioned) as store:
+        source = {**fake_clouds.source("gcs", store.url), "anonymous": True}
+        assert "allowIncomplete" in instance.try_up(dataset(sources=[{**source, "at": then}])).stderr
+        root = instance.start(dataset(sources=[source]) + dataset("work", write={"mode": "Scratch"}) +
+                              dataset("then", sources=[{**source, "at": then, "allowIncomplete": True}])).mount
+        for words in [("undelete", "data:/a", "--at", then, "--to", "work:/a"), ("versions", "data:/a"), ("diff", f"data@{then}:/a"),
+                      ("ls", f"data@{then}:/a"), ("cp", "-r", f"data@{then}:/a", "work:/b")]:
+            refusal = instance.cli(*words, check=1).stderr
+            assert "storage.buckets.get; --force" in refusal and "gcloud storage restore gs://bucket/a " in refusal
+            assert "without a trace" in instance.cli(*words, "--force", check=0).stderr
+        instance.cli("du", f"data@{then}:/a", "--force", check=0)
+        assert "cannot tell" in instance.cli("cat", f"data@{then}:/a/deleted", check=1).stderr
+        assert out(instance, "cat", f"data@{then}:/a/kept") == "kept"
+        assert files_of(root / "work/a") == files_of(root / "then/a") == {"kept": b"kept"}
+
+
+def test_a_mount_of_the_past_of_azure_shows_no_later_bytes(instance):
+    """A write to an append blob makes no version, and a blob from before versioning gets an id only when it is replaced."""
+    def blob(name, content, version, hour, kind="BlockBlob", is_current=True):
+        modified = email.utils.formatdate(START + hour * HOUR, usegmt=True)
+        return name, content, version, (
+            f"<Blob><Name>{name}</Name><VersionId>{version}</VersionId><IsCurrentVersion>{json.dumps(is_current)}</IsCurrentVersion>"
+            f"<Properties><Etag>{etag(content)[1:-1]}</Etag><Content-Length>{len(content)}</Content-Length><BlobType>{kind}</BlobType>"
+            f"<Last-Modified>{modified}</Last-Modified></Properties><Metadata/></Blob>")
+
+    def respond(r):
+        if "versions" in r.query.get("include", ""):
+            return r.reply(200, f"<EnumerationResults><Blobs>{''.join(one[3] for one in blobs)}</Blobs></EnumerationResults>")
+        found = [content for name, content, version, _ in blobs if (name, version) == (r.key, r.query.get("versionid"))]
+        if "versionid" in r.query:
+            return r.file(found[0], x_ms_version_id=r.query["versionid"]) if found else r.error(404, "BlobNotFound")
+        return fake_clouds.azure(r)
+
+    def content_of(name):
+        with contextlib.suppress(OSError):
+            return (root / name).read_bytes()
+
+    blobs = [blob("log", b"early late", stamp(2), 4, "AppendBlob"), blob("old", b"old", "", 1)]
+    with FakeStore({"log": b"early late", "old": b"old"}, respond) as store:
+        root = instance.start(dataset(sources=[{**fake_clouds.source("azure", store.url), "anonymous": True, "at": stamp(3)}])).mount
+        blobs[1:] = [blob("old", b"old", stamp(1), 1, is_current=False), blob("old", b"new", stamp(9), 9)]
+        store.objects["old"] = b"new"
+        assert wait_for("another listing", lambda: content_of("old")) == b"old"
+        assert content_of("log") is None
 
 
 @pytest.mark.heavy

@@ -279,10 +279,23 @@ def test_versions_gives_the_time_before_a_removal_that_has_paused(bucket, instan
         wait_for("a pause", lambda until=second: time.time() > until)
         (root / "job" / name).unlink()
         flush(instance)
-    note = instance.cli("versions", "data:/job", check=0).stderr
-    assert "one slow removal" in note
-    instance.cli("undelete", "data:/job", "--at", note.split()[-1], check=0)
+    _, line = instance.cli("versions", "data:/job", check=0).stdout.splitlines()
+    instance.cli("undelete", "data:/job", "--at", line.split()[-2], check=0)
     assert sorted(path.name for path in (root / "job").iterdir()) == ["a", "b"]
+
+
+def test_the_time_of_a_removal_precedes_the_next_run(bucket, instance):
+    for i in range(3):
+        bucket.put(f"table/monday-{i}", b"1")
+    table = instance.start(bucket.document()).mount / "table"
+    now()
+    for path in table.iterdir():
+        path.unlink()
+    for i in range(3):
+        (table / f"tuesday-{i}").write_bytes(b"2")
+    flush(instance)
+    then = instance.cli("versions", "data:/table", check=0).stdout.split("--at ")[-1].split()[0]
+    assert instance.cli("ls", f"data@{then}:/table", check=0).stdout.split() == [f"monday-{i}" for i in range(3)]
 
 
 def test_a_diff_says_that_a_read_only_dataset_may_be_behind_its_bucket(bucket, instance):

@@ -114,6 +114,14 @@ def test_a_marker_that_is_gone_fails_no_flush_of_a_whole_directory(instance, ori
     assert files_of(origin.root / "bucket") == SHARDS
 
 
+def test_a_refused_list_of_uploads_is_not_an_empty_one(instance, origin):
+    origin.put("kept", b"1")
+    instance.start(writable(origin))
+    origin.fault(match="uploads", **DENIED)
+    done = instance.cli("leftovers", "data", check=1)
+    assert "s3:ListBucketMultipartUploads" in done.stderr and "no leftovers" not in done.stdout
+
+
 def test_the_leftovers_of_a_lost_cluster_are_found_and_removed(instance, other, origin):
     origin.put("kept", b"1")
     bucket, small = origin.root / "bucket", writable(origin, extra="  cache: {quota: 16Mi}\n")

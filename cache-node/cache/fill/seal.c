@@ -48,7 +48,7 @@ bool cache_object_awaits_checksum(struct cache_object *o)
 
 int object_checksum_error(const struct cache_object *o, struct err *err)
 {
-	return err_set(err, -EIO, "%s: the file does not have the checksum that its list gives", o->key);
+	return err_set(err, -EIO, "%s: the file does not have the checksum that its source gives", o->key);
 }
 
 /* It was sealed, or could not be: tells the loads. */
@@ -172,8 +172,8 @@ static void reject(struct cache_object *o)
 	struct cache *c = o->cache;
 	uint64_t freed;
 
-	log_write(LOG_ERROR, "a file does not have the checksum that its list gives", LOG_STR("key", o->key),
-		  NULL);
+	log_write(LOG_ERROR, "a file does not have the checksum that its source gives",
+		  LOG_STR("key", o->key), NULL);
 	atomic_store(rejection_of(o), get_le64(o->id.bytes));
 	seal_ended(o, -EIO);
 	(void)!object_drop(o, true, CACHE_CAUSE_BAD, &freed);

@@ -41,16 +41,17 @@ static bool is_hub_ref(const struct source_set *set, const struct peer_request *
 	return dataset_hub_patterns(set->spec) && text_after(strchrnul(f->key, '/'), "/refs/");
 }
 
-/* The checksum from a list file is the key's fragment. */
+/* The checksum from a list file or a registry is the key's fragment. */
 static bool has_checksum(const struct dataset_source *s, const struct peer_request *f)
 {
-	return s->kind == SOURCE_HTTP && s->http.index == SOURCE_INDEX_LIST && strchr(f->key, '#');
+	return (s->kind == SOURCE_OCI || (s->kind == SOURCE_HTTP && s->http.index == SOURCE_INDEX_LIST)) &&
+	       strchr(f->key, '#');
 }
 
-/* Only a node that fetches the whole file can verify it. */
+/* Only a node that fetches the whole file can verify it. Layers are shared anyway, and each whole copy is verified. */
 static bool needs_whole_fetch(const struct dataset_source *s, const struct peer_request *f)
 {
-	return f->size > CACHE_STRIPE_BYTES && has_checksum(s, f);
+	return f->size > CACHE_STRIPE_BYTES && s->kind == SOURCE_HTTP && has_checksum(s, f);
 }
 
 /* Without a validator, two nodes could hold different bytes under one id. */

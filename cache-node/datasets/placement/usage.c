@@ -215,7 +215,7 @@ static bool is_listed(const struct count *c, const struct peer_request *file)
 	const struct dataset_source *s =
 		&sources_of_config(c->dataset, file->config)->spec->sources[file->source];
 	(void)pthread_mutex_unlock(&c->dataset->lock);
-	if (s->kind == SOURCE_HTTP) /* its index may give a file any path */
+	if (s->kind == SOURCE_HTTP || s->kind == SOURCE_OCI) /* the key does not tell the path */
 		return true;
 	(void)snprintf(key, sizeof key, "%s%s%s", s->mount_path + 1, s->mount_path[1] ? "/" : "", file->key);
 	return name_of_key(key, strlen(key), false, path, &len) == 0 &&

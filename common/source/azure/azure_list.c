@@ -7,6 +7,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/base/percent.h"
 #include "common/base/quantity.h"
@@ -33,7 +34,7 @@ struct parser {
 	source_version_fn *visit; /* not NULL: the blobs are versions, and go to this in place of the page */
 	void *ctx;
 	char version[VALIDATOR_BYTES_MAX];
-	bool is_current;
+	bool is_current, is_mutable;
 };
 
 static void fail(struct parser *p, const char *why)
@@ -76,6 +77,7 @@ static void end_field(struct parser *p, const char *field)
 	if (metadata)
 		posix_metadata_add(&p->blob.posix, metadata, p->text);
 	p->is_archived |= strcmp(field, "Properties/AccessTier") == 0 && strcmp(p->text, "Archive") == 0;
+	p->is_mutable |= strcmp(field, "Properties/BlobType") == 0 && strcmp(p->text, "BlockBlob") != 0;
 	if (strcmp(field, "Name") == 0) {
 		size_t len = p->encoded ? percent_decode(p->text, p->text_len) : p->text_len;
 		memcpy(p->name, p->text, len);
@@ -100,11 +102,10 @@ static void end_field(struct parser *p, const char *field)
 	}
 }
 
-/* A blob that was last written while versioning was off has no id. */
+/* A blob that was last written while versioning was off has no id. Writes to an append blob or a page blob make no version. */
 static int visit_version(const struct parser *p)
 {
-
-	const struct source_version v = {
+	struct source_version v = {
 		.key = p->name,
 		.key_len = strlen(p->name),
 		.id = p->version,
@@ -121,6 +122,8 @@ static int visit_version(const struct parser *p)
 
 	if (v.mtime_ns <= 0)
 		return err_set(p->err, -ERR_CORRUPT, "a version of a blob has no time");
+	if (p->is_mutable) /* Last-Modified has whole seconds */
+		v.changed_ns = MAX(MIN(p->blob.mtime_ns, INT64_MAX - NS_PER_S) + NS_PER_S, v.mtime_ns);
 	/* Only an account without versions has real directories. */
 	return p->blob.type == SOURCE_TYPE_DIR && v.key_len && v.key[v.key_len - 1] != '/'
 		       ? 0
@@ -139,7 +142,7 @@ static void end_blob(struct parser *p)
 		p->status =
 			p->visit ? visit_version(p) : rest_page_add(p->page, "", p->name, &p->blob, p->err);
 	p->blob = (struct source_entry){0};
-	p->has_size = p->is_archived = p->is_current = false;
+	p->has_size = p->is_archived = p->is_current = p->is_mutable = false;
 	p->name[0] = p->version[0] = '\0';
 }
 

@@ -2,6 +2,8 @@
  * The versions of Azure's blobs. The id of a version is the time at which it was written. A deletion only leaves the blob without a
  * current version, so it has no time.
  */
+#include <stdio.h>
+
 #include "common/source/rest/rest.h"
 #include "common/source/rest/version_page.h"
 #include "common/source/write/version_driver.h"
@@ -38,4 +40,20 @@ static int each(const struct write_job *job, source_version_fn *visit, void *ctx
 	return versions_each_reordered(job, source_prefix(job), read_page, visit, ctx);
 }
 
-const struct version_driver azure_versions = {.each = each, .describe = azure_describe_version};
+/* Only the management API tells the settings of an account. One with a hierarchical namespace cannot have versions. */
+static int get_versioning(const struct write_job *job, struct source_past *ret)
+{
+	int rc = source_discover(job->writer, job->err);
+	bool is_lake = source_capabilities(job->writer->source) & SOURCE_HAS_DIRECTORIES;
+
+	ret->versioning = is_lake ? VERSIONING_NEVER : VERSIONING_UNKNOWN;
+	ret->why_unknown = "Azure does not say, and the blobs' version ids do not show it";
+	(void)snprintf(
+		ret->recovery, sizeof ret->recovery,
+		"a snapshot or the account's soft delete may have them: see larder snapshot list, and az storage %s",
+		is_lake ? "fs undelete-path" : "blob undelete");
+	return source_is_refusal(rc) ? 0 : rc;
+}
+
+const struct version_driver azure_versions = {
+	.each = each, .describe = azure_describe_version, .get_versioning = get_versioning};

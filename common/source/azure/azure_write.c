@@ -213,10 +213,10 @@ static int complete_description(const struct write_job *job, const struct web_ca
 	if (strcmp(call_header(head, "x-ms-access-tier-inferred"), "true") == 0)
 		ret->attributes.field[SOURCE_STORAGE_CLASS] = NULL;
 	int rc = strtoul(call_header(head, "x-ms-tag-count"), NULL, 10) ? read_tags(job, version, ret) : 0;
-	ret->hides_tags = rc == -EACCES;
-	if (ret->hides_tags)
+	/* Only owners may read tags, and Microsoft Defender tags the blobs it scans. Azure's own copies leave them out too. */
+	if (rc == -EACCES)
 		write_note_lacking_tags(job);
-	return ret->hides_tags ? 0 : rc;
+	return rc == -EACCES ? 0 : rc;
 }
 
 static int describe(struct write_job *job, bool all, struct source_description *ret)

@@ -2,7 +2,6 @@
  * Decodes a listing of generations, and a bucket's lifecycle rules. There are no delete markers: a generation has the time at
  * which it ceased to be live.
  */
-#include "common/base/text.h"
 #include "common/source/rest/rest.h"
 #include "common/source/rest/version_page.h"
 #include "common/source/write/version_driver.h"
@@ -50,31 +49,42 @@ int gcs_versions_parse(struct rest_page *page, source_version_fn *visit, void *c
 	return rest_page_continue(page, json_text(json, "nextPageToken"));
 }
 
-static bool may_match(const cJSON *prefixes, const char *prefix)
+/* These conditions hold for an older version of a name whenever they hold for a newer one. */
+static bool takes_oldest_first(const char *condition)
 {
-	json_for_each (one, prefixes)
-		if (text_after(json_string(one), prefix) || text_after(prefix, json_string(one)))
+	static const char *const names[] = {
+		"age",           "createdBefore",    "daysSinceNoncurrentTime", "isLive",
+		"matchesPrefix", "numNewerVersions", "noncurrentTimeBefore"};
+
+	for (size_t i = 0; condition && i < LENGTH(names); i++)
+		if (strcmp(condition, names[i]) == 0)
 			return true;
-	return !json_first(prefixes);
+	return false;
 }
 
 /* All conditions of a rule must hold. No storage class is offline. */
-struct source_expiry gcs_expiry_of(const cJSON *bucket, const char *prefix)
+struct source_expiry gcs_expiry_of(const cJSON *bucket, const char *prefix, size_t source_len)
 {
 	struct source_expiry expiry = {0};
 
-	json_for_each (rule, json_at(bucket, "lifecycle.rule")) {
-		const cJSON *condition = json_at(rule, "condition");
-		uint64_t days;
+	json_for_each (item, json_at(bucket, "lifecycle.rule")) {
+		const cJSON *conditions = json_at(item, "condition"),
+			    *prefixes = json_at(conditions, "matchesPrefix");
+		struct expiry_rule rule = {
+			.days = (uint32_t)MIN(json_number(conditions, "daysSinceNoncurrentTime"), UINT32_MAX),
+			.newer = (uint32_t)MIN(json_number(conditions, "numNewerVersions"), UINT32_MAX)};
 
-		if (!json_is(rule, "action.type", "Delete") || cJSON_IsTrue(json_at(condition, "isLive")) ||
-		    !may_match(json_at(condition, "matchesPrefix"), prefix))
+		if (!json_is(item, "action.type", "Delete") || cJSON_IsTrue(json_at(conditions, "isLive")))
 			continue;
-		if (rest_json_count(condition, "daysSinceNoncurrentTime", &days) && days &&
-		    days <= UINT32_MAX)
-			expiry.version_days = expiry_days_min(expiry.version_days, (uint32_t)days);
-		else
-			expiry.is_unbounded = true;
+		rule.erases_keys = !rule.newer;
+		json_for_each (condition, conditions)
+			rule.is_selective |= !takes_oldest_first(condition->string);
+		if (!json_first(prefixes))
+			expiry_add_rule(&expiry, rule, "", prefix, source_len);
+		json_for_each (one, prefixes)
+			expiry_add_rule(&expiry, rule, json_string(one), prefix, source_len);
 	}
+	for (size_t i = 0; i < expiry.rule_count; i++)
+		expiry.version_days = expiry_days_min(expiry.version_days, MAX(expiry.rules[i].days, 1u));
 	return expiry;
 }

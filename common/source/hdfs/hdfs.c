@@ -180,14 +180,16 @@ static int read_refused(struct web_op *op, struct web_fetch *f, enum web_verdict
 }
 
 /* A DataNode sends the range with status 200 and no validator. A wrong Content-Length still fails the read. */
-static void read_head(const struct web_op *op, struct response *head)
+static int read_head(const struct web_op *op, struct web_fetch *f)
 {
+	struct response *head = &f->head;
 	const struct source_read_request *r = &op->want.read;
 
 	head->has_range = true;
 	head->range_first = r->offset + op->delivered;
 	head->range_last = r->offset + r->length - 1;
 	head->validator = r->validator;
+	return 0;
 }
 
 /* ---- credentials and errors ---- */

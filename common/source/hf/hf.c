@@ -17,7 +17,7 @@
 #include "common/base/json.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
-#include "common/source/hf/download_urls.h"
+#include "common/source/web/download_urls.h"
 #include "common/source/hf/hub_names.h"
 #include "common/source/rest/rest.h"
 #include "common/source/web/http_url.h"
@@ -458,12 +458,13 @@ static int read_refused(struct web_op *op, struct web_fetch *f, enum web_verdict
 }
 
 /* The URL of a download names a commit or a hash. */
-static void read_head(const struct web_op *op, struct response *head)
+static int read_head(const struct web_op *op, struct web_fetch *f)
 {
 	size_t len = 0;
 	const char *hash = s3_version_of(&op->want.read.validator, &len);
 
-	response_copy_clean(head->version, sizeof head->version, hash, len);
+	response_copy_clean(f->head.version, sizeof f->head.version, hash, len);
+	return 0;
 }
 
 /* ---- the source ---- */
@@ -507,6 +508,20 @@ static const struct rest_remedy remedies[] = {
 	{0},
 };
 
+/* The Hub's own client fetches such files only by Xet. */
+static const struct rest_remedy *remedy_for_size(const struct web_op *op, const struct web_fetch *f)
+{
+	static const struct rest_remedy too_large = {
+		NULL, 0, REST_BY_STATUS,
+		"the Hub may refuse files over 50 GB without Xet, which Larder lacks; copy this one to a bucket"};
+	int status = f->head.status;
+
+	return op->kind == WEB_READ && op->want.read.object_size > 50'000'000'000 && !*f->head.error_code &&
+			       (status == 400 || status == 413 || (status == 403 && f->step == DOWNLOAD))
+		       ? &too_large
+		       : NULL;
+}
+
 static const struct rest_kind hub = {
 	.web = {.request = read_request,
 		.sign = rest_sign_bearer,
@@ -528,6 +543,7 @@ static const struct rest_kind hub = {
 	.parse_page = hf_page_parse,
 	.parse_error = parse_error,
 	.remedies = remedies,
+	.special_remedy = remedy_for_size,
 	.lookup = lookup,
 };
 
@@ -551,6 +567,7 @@ static const struct rest_kind hub_with_patterns = {
 	.parse_page = pass_page,
 	.parse_error = parse_error,
 	.remedies = remedies,
+	.special_remedy = remedy_for_size,
 	.lookup = lookup,
 };
 

@@ -28,7 +28,7 @@ static void read_versions(const char *text, size_t size)
 		(void)parsers[i](&page, check_version, NULL, NULL);
 		rest_page_clear(&page);
 	}
-	(void)gcs_expiry_of(bucket, "p/");
+	(void)gcs_expiry_of(bucket, "p/", 1);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -107,7 +107,9 @@ int rest_refused(struct web_op *op, struct web_fetch *f, enum web_verdict *ret)
 		kind->parse_error((const char *)f->error_body, f->error_len, &e);
 	if (*f->head.error_code)
 		(void)snprintf(e.code, sizeof e.code, "%s", f->head.error_code);
-	const struct rest_remedy *remedy = find_remedy(kind->remedies, f->head.status, e.code);
+	const struct rest_remedy *special = kind->special_remedy ? kind->special_remedy(op, f) : NULL;
+	const struct rest_remedy *remedy =
+		special ? special : find_remedy(kind->remedies, f->head.status, e.code);
 	int code = response_code(op->kind == WEB_READ, f->head.status, &retry);
 	if (remedy->action != REST_BY_STATUS) {
 		retry = remedy->action == REST_RETRY;

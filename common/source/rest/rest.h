@@ -62,6 +62,8 @@ struct rest_kind {
 	rest_page_parser *parse_object; /* makes the response to it a page with one entry */
 	void (*parse_error)(const char *body, size_t len, struct rest_error *ret);
 	const struct rest_remedy *remedies;
+	/* May be NULL. A row that takes the place of those for this response, or NULL. */
+	const struct rest_remedy *(*special_remedy)(const struct web_op *op, const struct web_fetch *f);
 	credential_lookup *lookup;
 };
 

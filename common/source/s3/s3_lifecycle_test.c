@@ -36,7 +36,7 @@ static void the_earliest_rule_that_takes_a_version_away_counts(void **state)
 	struct source_expiry expiry;
 
 	for (size_t i = 0; i < LENGTH(rows); i++) {
-		assert_int_equal(s3_lifecycle_expiry(rows[i].xml, "data/", &expiry), 0);
+		assert_int_equal(s3_lifecycle_expiry(rows[i].xml, "data/", 0, &expiry), 0);
 		assert_int_equal(expiry.version_days, rows[i].version_days);
 		assert_int_equal(expiry.object_days, rows[i].object_days);
 		assert_int_equal(expiry.archive_days, rows[i].archive_days);
@@ -50,7 +50,8 @@ static void another_document_is_not_taken_for_no_rules(void **state)
 					   RULES(RULE("Enabled", "", EXPIRES("soon")))};
 
 	for (size_t i = 0; i < LENGTH(rows); i++)
-		assert_int_equal(s3_lifecycle_expiry(rows[i], "", &(struct source_expiry){0}), -ERR_CORRUPT);
+		assert_int_equal(s3_lifecycle_expiry(rows[i], "", 0, &(struct source_expiry){0}),
+				 -ERR_CORRUPT);
 }
 
 int main(void)

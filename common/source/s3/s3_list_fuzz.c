@@ -44,7 +44,7 @@ static void try_history(const uint8_t *data, size_t size)
 	CLEANUP(s3_list_free) struct s3_list *l = NULL;
 	struct s3_list_page page;
 
-	(void)!s3_lifecycle_expiry(text, "a/", &(struct source_expiry){0});
+	(void)!s3_lifecycle_expiry(text, "a/", 1, &(struct source_expiry){0});
 	if (s3_list_new("a/", "", &l) < 0)
 		return;
 	s3_list_take_history(l);

@@ -138,17 +138,22 @@ static int each(const struct write_job *job, source_version_fn *visit, void *ctx
 	}
 }
 
-static int get_versioning(const struct write_job *job, enum bucket_versioning *ret)
+static int get_versioning(const struct write_job *of_key, struct source_past *ret)
 {
+	const struct write_job job = write_job_for(of_key, "versioning");
 	WEB_CALL_CLEANUP struct web_call call = {.method = "GET"};
 	char status[XML_FIELD_SIZE];
 
 	call_printf(&call, &call.target, "versioning=");
-	int rc = web_call_run(job, &call);
-	*ret = rc || !xml_field(call_string(&call.reply), "Status", status, sizeof status) || !*status
-		       ? VERSIONING_NEVER
-	       : strcmp(status, "Enabled") == 0 ? VERSIONING_ENABLED
-						: VERSIONING_SUSPENDED;
+	int rc = web_call_run(&job, &call);
+	ret->why_unknown = "allow s3:GetBucketVersioning";
+	if (rc == -EACCES)
+		return 0;
+	ret->versioning =
+		rc || !xml_field(call_string(&call.reply), "Status", status, sizeof status) || !*status
+			? VERSIONING_NEVER
+		: strcmp(status, "Enabled") == 0 ? VERSIONING_ENABLED
+						 : VERSIONING_SUSPENDED;
 	return rc == -EOPNOTSUPP ? 0 : rc;
 }
 
@@ -179,8 +184,9 @@ static int get_expiry(const struct write_job *rules_of, struct source_expiry *re
 	int rc = prefix ? web_call_run(&job, &call) : write_fail(&job, -ENOMEM, NULL);
 	if (rc)
 		return strcmp(call.store_code, "NoSuchLifecycleConfiguration") == 0 ? 0 : rc;
-	rc = s3_lifecycle_expiry(call_string(&call.reply), prefix, ret);
+	rc = s3_lifecycle_expiry(call_string(&call.reply), prefix, strlen(prefix) - strlen(rules_of->key),
+				 ret);
 	return rc ? write_fail(&job, rc, "the response is not a lifecycle configuration") : 0;
 }
 
-const struct version_driver s3_versions = {each, describe, get_versioning, get_expiry};
+const struct version_driver s3_versions = {each, describe, get_versioning, get_expiry, NULL};

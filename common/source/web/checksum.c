@@ -1,12 +1,20 @@
+/* EVP cannot save and restore the state of a hash, so SHA-256 uses OpenSSL's older calls. */
+#define OPENSSL_SUPPRESS_DEPRECATED
 #include "common/source/web/checksum.h"
 
 #include <errno.h>
-#include <openssl/evp.h>
+#include <inttypes.h>
+#include <openssl/sha.h>
+#include <stdio.h>
 #include <string.h>
 #include <zlib.h>
 
 #include "common/base/bytes.h"
 #include "common/base/hash.h"
+#include "common/base/mem.h"
+#include "common/base/quantity.h"
+
+enum { HEX_DIGITS = 2 * SHA256_DIGEST_LENGTH, ZEROS_MAX = 1 << 20 };
 
 static const struct {
 	const char *name; /* with the colon */
@@ -18,6 +26,18 @@ static const struct {
 	{"crc32:", CHECKSUM_CRC32, 4},
 };
 
+/* STATE,BEFORE,ZEROS */
+static bool parse_rest(struct checksum *c, const char *text)
+{
+	char copy[HEX_DIGITS + 48], *rest = copy;
+
+	(void)snprintf(copy, sizeof copy, "%s", text);
+	const char *state = strsep(&rest, ","), *before = strsep(&rest, ",");
+	return rest && strlen(state) == HEX_DIGITS && hex_decode(state, c->state, sizeof c->state) == 0 &&
+	       number_parse(before, UINT64_MAX / 8, &c->before) == 0 && c->before % SHA256_CBLOCK == 0 &&
+	       number_parse(rest, ZEROS_MAX, &c->zeros) == 0;
+}
+
 bool checksum_parse(struct checksum *c, const char *text)
 {
 	*c = (struct checksum){.kind = CHECKSUM_NONE};
@@ -25,8 +45,14 @@ bool checksum_parse(struct checksum *c, const char *text)
 		size_t skip = strlen(kinds[i].name);
 		if (strncmp(text, kinds[i].name, skip) != 0)
 			continue;
-		if (strlen(text + skip) != 2 * kinds[i].bytes ||
-		    hex_decode(text + skip, c->want, kinds[i].bytes) != 0)
+		const char *comma = kinds[i].kind == CHECKSUM_SHA256 ? strchr(text, ',') : NULL;
+		char hex[HEX_DIGITS + 2];
+		(void)snprintf(hex, sizeof hex, "%.*s",
+			       comma ? (int)MIN(comma - text - (ptrdiff_t)skip, HEX_DIGITS + 1)
+				     : HEX_DIGITS + 1,
+			       text + skip);
+		if (strlen(hex) != 2 * kinds[i].bytes || hex_decode(hex, c->want, kinds[i].bytes) != 0 ||
+		    (comma && !parse_rest(c, comma + 1)))
 			return false;
 		c->kind = kinds[i].kind;
 		return true;
@@ -39,15 +65,21 @@ int checksum_start(struct checksum *c)
 	c->crc = 0;
 	if (c->kind != CHECKSUM_SHA256)
 		return 0;
-	if (!c->md)
-		c->md = EVP_MD_CTX_new();
-	return c->md && EVP_DigestInit_ex(c->md, EVP_sha256(), NULL) == 1 ? 0 : -ENOMEM;
+	SHA256_CTX *md = c->md = c->md ? c->md : mem_alloc(sizeof *md);
+	if (!md)
+		return -ENOMEM;
+	(void)SHA256_Init(md);
+	for (size_t i = 0; c->before && i < LENGTH(md->h); i++)
+		md->h[i] = get_le32(c->state + 4 * i);
+	md->Nl = (uint32_t)(c->before * 8);
+	md->Nh = (uint32_t)(c->before * 8 >> 32);
+	return 0;
 }
 
 void checksum_add(struct checksum *c, const void *p, size_t len)
 {
 	if (c->kind == CHECKSUM_SHA256)
-		(void)EVP_DigestUpdate(c->md, p, len); /* cannot fail once it was begun */
+		(void)SHA256_Update(c->md, p, len);
 	else if (c->kind == CHECKSUM_CRC32C)
 		c->crc = crc32c(c->crc, p, len);
 	else if (c->kind == CHECKSUM_CRC32)
@@ -56,14 +88,17 @@ void checksum_add(struct checksum *c, const void *p, size_t len)
 
 int checksum_check(struct checksum *c, struct err *err)
 {
-	uint8_t got[EVP_MAX_MD_SIZE] = {0};
+	static const uint8_t zeros[SHA256_CBLOCK];
+	uint8_t got[SHA256_DIGEST_LENGTH] = {0};
 	char want_hex[65], got_hex[65];
 	size_t len = c->kind == CHECKSUM_SHA256 ? 32 : 4;
 
 	if (c->kind == CHECKSUM_NONE)
 		return 0;
+	for (uint64_t at = 0; at < c->zeros; at += sizeof zeros)
+		checksum_add(c, zeros, MIN(sizeof zeros, c->zeros - at));
 	if (c->kind == CHECKSUM_SHA256)
-		(void)EVP_DigestFinal_ex(c->md, got, NULL);
+		(void)SHA256_Final(got, c->md);
 	for (size_t i = 0; c->kind != CHECKSUM_SHA256 && i < 4; i++)
 		got[i] = (uint8_t)(c->crc >> (24 - 8 * i));
 	if (memcmp(got, c->want, len) == 0)
@@ -73,8 +108,30 @@ int checksum_check(struct checksum *c, struct err *err)
 	return err_set(err, -ERR_CORRUPT, "checksum mismatch: got %s, expected %s", got_hex, want_hex);
 }
 
+char *checksum_result(struct checksum *c)
+{
+	uint8_t got[SHA256_DIGEST_LENGTH];
+	char hex[HEX_DIGITS + 1];
+
+	(void)SHA256_Final(got, c->md);
+	hex_encode(got, sizeof got, hex);
+	return mem_printf("sha256:%s", hex);
+}
+
+char *checksum_of_rest(const struct checksum *c, uint64_t before, uint64_t zeros)
+{
+	const SHA256_CTX *md = c->md;
+	uint8_t state[sizeof c->state];
+	char want_hex[HEX_DIGITS + 1], state_hex[HEX_DIGITS + 1];
+
+	for (size_t i = 0; i < LENGTH(md->h); i++)
+		put_le32(state + 4 * i, md->h[i]);
+	hex_encode(c->want, sizeof c->want, want_hex);
+	hex_encode(state, sizeof state, state_hex);
+	return mem_printf("sha256:%s,%s,%" PRIu64 ",%" PRIu64, want_hex, state_hex, before, zeros);
+}
+
 void checksum_done(struct checksum *c)
 {
-	EVP_MD_CTX_free(c->md);
-	c->md = NULL;
+	c->md = mem_free(c->md);
 }

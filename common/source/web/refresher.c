@@ -271,6 +271,11 @@ bool refresher_refused(struct refresher *k, struct web_fetch *f, bool expired)
 	return true;
 }
 
+void refresher_discard(struct refresher *k, const struct web_fetch *f)
+{
+	k->valid &= f->credential != k->current;
+}
+
 /* ---- */
 
 int refresher_test(struct refresher *k, int64_t *ret_expiry_ns, bool *ret_is_token, struct err *err)

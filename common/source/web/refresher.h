@@ -33,6 +33,9 @@ struct credential *refresher_credential(struct refresher *k);
  * this one does. True: repeat the fetch at once. It then fails with f->err if the lookup finds nothing new. */
 MUST_CHECK bool refresher_refused(struct refresher *k, struct web_fetch *f, bool expired);
 
+/* The credentials of @f are of no use, however new they are: the next request waits for a lookup. */
+void refresher_discard(struct refresher *k, const struct web_fetch *f);
+
 /* Gets credentials once more on the calling thread, and drops them. The source must be idle. Returns as a lookup does. */
 MUST_CHECK int refresher_test(struct refresher *k, int64_t *ret_expiry_ns, bool *ret_is_token,
 			      struct err *err);

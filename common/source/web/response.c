@@ -208,7 +208,7 @@ static const char *parameter(const char *value, size_t len, const char *key, siz
 	return at;
 }
 
-/* Headers of Google Cloud Storage, Azure and the Hugging Face Hub. */
+/* Headers of Google Cloud Storage, Azure, the Hugging Face Hub and registries. */
 static void take_vendor_header(struct response *r, const char *name, size_t name_len, const char *value,
 			       size_t len)
 {
@@ -224,6 +224,10 @@ static void take_vendor_header(struct response *r, const char *name, size_t name
 		response_copy_clean(r->error_code, sizeof r->error_code, value, len);
 	} else if (named(name, name_len, "x-ms-request-id")) {
 		response_copy_clean(r->request_id, sizeof r->request_id, value, len);
+	} else if (named(name, name_len, "docker-content-digest")) {
+		response_copy_clean(r->content_digest, sizeof r->content_digest, value, len);
+	} else if (named(name, name_len, "www-authenticate") && !*r->challenge) {
+		response_copy_clean(r->challenge, sizeof r->challenge, value, len);
 	} else if (named(name, name_len, "x-linked-etag")) {
 		r->linked = etag_validator(value, len);
 	} else if (named(name, name_len, "x-goog-hash") &&

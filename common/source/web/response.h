@@ -31,8 +31,10 @@ struct response {
 	struct validator linked; /* of x-linked-etag */
 	char checksum
 		[80]; /* of the whole object, if the store offers one: "crc32c:" and hex digits, for checksum.h */
-	bool is_full_checksum; /* x-amz-checksum-type is FULL_OBJECT */
-	char location[4096];   /* as sent; "" when it is longer */
+	bool is_full_checksum;   /* x-amz-checksum-type is FULL_OBJECT */
+	char content_digest[72]; /* Docker-Content-Digest */
+	char challenge[800];     /* the first WWW-Authenticate */
+	char location[4096];     /* as sent; "" when it is longer */
 };
 
 /* Takes one header into @r. @wall_ns: now, for a Retry-After that is a date. */

@@ -300,9 +300,10 @@ static int on_head(struct web_fetch *f)
 					       .validator = &r->validator,
 					       .whole_ok = web_source_of(op)->kind->whole_ok};
 	uint64_t skip = 0;
-	if (f->source->kind->read_head)
-		f->source->kind->read_head(op, &f->head);
-	int rc = response_check_read(&f->head, &want, &skip, &why);
+	int rc = f->source->kind->read_head ? f->source->kind->read_head(op, f) : 0;
+	if (rc)
+		return rc;
+	rc = response_check_read(&f->head, &want, &skip, &why);
 	if (looks_decompressed(f, r->object_size, rc)) {
 		f->accept_gzip = true;
 		return -EAGAIN;

@@ -55,8 +55,9 @@ struct web_kind {
 	int (*request)(struct web_op *op, struct web_fetch *f);
 	/* Adds credentials once all other headers are there. May be NULL. */
 	int (*sign)(struct web_fetch *f);
-	/* Translates the response to a READ into standard terms before it is checked. May be NULL. */
-	void (*read_head)(const struct web_op *op, struct response *head);
+	/* Translates the response to a READ into standard terms before it is checked. 0, or an error with a message in f->err.
+	 * May be NULL. */
+	int (*read_head)(const struct web_op *op, struct web_fetch *f);
 	/* As in struct web_fetch_ops, for a STAT or READ. */
 	int (*refused)(struct web_op *op, struct web_fetch *f, enum web_verdict *ret);
 	/* As head() of struct web_fetch_ops, for a STAT. May be NULL. */

@@ -2,6 +2,7 @@
  * Copies and moves inside the store. A copy onto itself that only sets metadata is a patch where the store has one.
  */
 #include "common/base/mem.h"
+#include "common/source/past.h"
 #include "common/source/write/description.h"
 #include "common/source/write/driver.h"
 
@@ -101,6 +102,21 @@ int source_copy(const struct source_writer *w, const char *key, const struct sou
 	return rc;
 }
 
+/* A move leaves no version under the old name. Versioning may be turned on at any time, so the bucket is asked for each move. */
+static bool is_unversioned(const struct source_writer *w)
+{
+	struct source_past past;
+
+	if (source_discover(w, NULL) == 0 && source_capabilities(w->source) & SOURCE_HAS_DIRECTORIES)
+		return true;
+	if (clock_mono_ns() < w->source->versioning_after_ns ||
+	    source_get_versioning(w, "", &past, NULL) != 0)
+		return false;
+	if (past.versioning == VERSIONING_UNKNOWN)
+		w->source->versioning_after_ns = clock_mono_ns() + PROBE_RETRY_NS;
+	return past.versioning == VERSIONING_OFF || past.versioning == VERSIONING_NEVER;
+}
+
 /* A move keeps the metadata, so the original first gets the tag by which a lost reply is recognized. */
 int source_move(const struct source_writer *w, const char *key, const struct source_original *from,
 		const struct source_condition *condition, const struct source_attributes *attributes,
@@ -115,7 +131,7 @@ int source_move(const struct source_writer *w, const char *key, const struct sou
 	int rc = write_validate(&job);
 	if (rc || (rc = write_validate(&original)) != 0)
 		return rc;
-	if (!d->move || !sets_only_metadata(&job.attributes) || gains_type)
+	if (!d->move || !sets_only_metadata(&job.attributes) || gains_type || !is_unversioned(w))
 		return source_copy(w, key, from, condition, attributes, ret, err);
 	rc = d->patch(&original);
 	if (rc == 0)

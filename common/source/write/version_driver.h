@@ -4,7 +4,7 @@
 #ifndef COMMON_SOURCE_WRITE_VERSION_DRIVER_H
 #define COMMON_SOURCE_WRITE_VERSION_DRIVER_H
 
-#include "common/source/versions.h"
+#include "common/source/past.h"
 #include "common/source/write/driver.h"
 
 /* The job's key is that of the object, or the prefix. */
@@ -12,9 +12,12 @@ struct version_driver {
 	int (*each)(const struct write_job *job, source_version_fn *visit, void *ctx);
 	int (*describe)(struct write_job *job, const struct validator *version,
 			struct source_description *ret);
-	/* These two are NULL if the store does not tell. */
-	int (*get_versioning)(const struct write_job *job, enum bucket_versioning *ret);
-	int (*get_expiry)(const struct write_job *job, struct source_expiry *ret);
+	/* Fills the zeroed @ret as source_get_versioning() does. If it may not ask, that is unknown and no error. */
+	int (*get_versioning)(const struct write_job *job, struct source_past *ret);
+	int (*get_expiry)(const struct write_job *job,
+			  struct source_expiry *ret); /* NULL: the store does not tell */
+	/* Whether an object with that prefix that was current at @at_ns is soft-deleted. May be NULL. */
+	int (*find_soft_deleted)(const struct write_job *job, int64_t at_ns, bool *ret);
 };
 
 extern const struct version_driver s3_versions, gcs_versions, azure_versions;

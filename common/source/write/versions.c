@@ -1,5 +1,5 @@
 /*
- * The calls of versions.h, for any kind of store.
+ * The calls of versions.h and past.h, for any kind of store.
  */
 #include <stdlib.h>
 
@@ -34,13 +34,15 @@ int source_describe_version(const struct source_writer *w, const char *key, cons
 	return rc;
 }
 
-int source_get_versioning(const struct source_writer *w, enum bucket_versioning *ret, struct err *err)
+int source_get_versioning(const struct source_writer *w, const char *key, struct source_past *ret,
+			  struct err *err)
 {
-	const struct write_job job = {.writer = w, .key = "versioning", .err = err};
-	const struct version_driver *d = driver_of(w->source);
+	struct err why = {0};
 
-	return d->get_versioning ? d->get_versioning(&job, ret)
-				 : write_fail(&job, -EACCES, "the store does not tell that");
+	*ret = (struct source_past){0};
+	int rc = driver_of(w->source)->get_versioning(
+		&(struct write_job){.writer = w, .key = key, .err = &why}, ret);
+	return rc ? err_copy(err, rc, &why) : 0;
 }
 
 int source_get_expiry(const struct source_writer *w, const char *prefix, struct source_expiry *ret,
@@ -52,6 +54,56 @@ int source_get_expiry(const struct source_writer *w, const char *prefix, struct 
 	*ret = (struct source_expiry){0};
 	return d->get_expiry ? d->get_expiry(&job, ret)
 			     : write_fail(&job, -EACCES, "the store does not tell its lifecycle rules");
+}
+
+int source_get_past(const struct source_writer *w, const char *key, struct source_past *ret, struct err *err)
+{
+	struct err why = {0};
+	int rc = source_get_versioning(w, key, ret, err);
+
+	if (rc == 0 && ret->versioning == VERSIONING_NEVER)
+		return err_set(err, -ERR_UNSUPPORTED, "the bucket keeps no versions; %s",
+			       *ret->recovery ? ret->recovery : ONLY_SNAPSHOTS);
+	if (rc || (rc = source_loses_marker_versions(w, &ret->loses_markers, err)) != 0)
+		return rc;
+	rc = source_get_expiry(w, key, &ret->expiry, &why);
+	ret->is_expiry_unknown = rc != 0;
+	return rc && !source_is_refusal(rc) && rc != -ERR_CORRUPT ? err_copy(err, rc, &why) : 0;
+}
+
+/* Without versioning, a deletion leaves only a soft-deleted object. */
+static int find_soft_deleted(const struct source_writer *w, const struct past_check *c, const char *key,
+			     enum soft_deleted *ret, struct err *err)
+{
+	const struct version_driver *d = driver_of(w->source);
+	struct err why = {0};
+	bool found = false;
+
+	*ret = SOFT_DELETED_UNKNOWN;
+	if (!d->find_soft_deleted || !c->at_ns || !c->versioned_ns ||
+	    c->past->versioning == VERSIONING_ENABLED)
+		return 0;
+	CLEANUP(free_str) char *prefix = mem_printf("%s%s", key, *key ? "/" : "");
+	int rc = prefix ? d->find_soft_deleted(&(struct write_job){.writer = w, .key = prefix, .err = &why},
+					       c->at_ns, &found)
+			: -ENOMEM;
+	if (rc == 0)
+		*ret = found ? SOFT_DELETED_SOME : SOFT_DELETED_NONE;
+	return rc && !source_is_refusal(rc) && rc != -ERR_CORRUPT ? err_copy(err, rc, &why) : 0;
+}
+
+int source_confirm_past(const struct source_writer *w, struct past_check *c, const char *key, bool is_file,
+			bool force, struct err *err)
+{
+	enum soft_deleted found = SOFT_DELETED_UNKNOWN;
+	struct err why = {0};
+	int rc = is_file ? 0 : find_soft_deleted(w, c, key, &found, err);
+
+	if (rc || (rc = is_file ? past_check_file(c, &why) : past_check_directory(c, key, found, &why)) == 0)
+		return rc;
+	c->note =
+		"without versioning, or by a lifecycle rule, the bucket may have lost files without a trace";
+	return force ? 0 : err_copy(err, rc, &why);
 }
 
 /* ---- reordering ---- */

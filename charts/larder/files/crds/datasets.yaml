@@ -348,6 +348,22 @@ spec:
                         x-kubernetes-validations:
                           - rule: "has(self.repo) != has(self.repos)"
                             message: give exactly one of repo and repos
+                      oci:
+                        description: An artifact in an OCI registry, whose layers are files or uncompressed tar archives.
+                        type: object
+                        required:
+                          - reference
+                        properties:
+                          reference:
+                            description: "REGISTRY/REPOSITORY:TAG, or with @sha256:DIGEST. It is a reference like ghcr.io/org/model:v1, without oci://."
+                            type: string
+                            maxLength: 700
+                            pattern: "^([-.A-Za-z0-9]+|\\[[0-9a-fA-F:]+\\])(:[0-9]{1,5})?(/[a-z0-9][-_.a-z0-9]*)+(:[_A-Za-z0-9][-_.A-Za-z0-9]{0,127})?(@sha256:[0-9a-f]{64})?$"
+                          endpoint:
+                            description: "URL of a mirror, or of the registry itself (default: https://REGISTRY, and http for localhost). It is a URL like https://host:port, without a path."
+                            type: string
+                            maxLength: 300
+                            pattern: "^https?://([-.:_A-Za-z0-9]|\\[|\\])+/*$"
                       pvc:
                         description: A PersistentVolumeClaim in the Dataset's namespace, read-only. Only in Kubernetes.
                         type: object
@@ -436,9 +452,12 @@ spec:
                         type: string
                         maxLength: 40
                         pattern: "^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]{1,9})?(Z|[-+][0-9]{2}:[0-9]{2})$"
+                      allowIncomplete:
+                        description: "With at: show what the bucket has, also if it may have lost files of that time."
+                        type: boolean
                     x-kubernetes-validations:
-                      - rule: "[has(self.s3), has(self.http), has(self.file), has(self.gcs), has(self.azure), has(self.hdfs), has(self.huggingFace), has(self.pvc)].filter(x, x == true).size() == 1"
-                        message: "a source has exactly one store: s3, http, file, gcs, azure, hdfs, huggingFace or pvc"
+                      - rule: "[has(self.s3), has(self.http), has(self.file), has(self.gcs), has(self.azure), has(self.hdfs), has(self.huggingFace), has(self.oci), has(self.pvc)].filter(x, x == true).size() == 1"
+                        message: "a source has exactly one store: s3, http, file, gcs, azure, hdfs, huggingFace, oci or pvc"
                       - rule: "!has(self.secretRef) || !has(self.anonymous) || !self.anonymous"
                         message: "a source has secretRef or anonymous: true, not both"
                       - rule: "!has(self.s3) || !has(self.s3.profile) || !(has(self.secretRef) || has(self.anonymous) && self.anonymous)"

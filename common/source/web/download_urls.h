@@ -1,11 +1,11 @@
 /*
- * download_urls - where the content with a hash was last found, for all shards of a Hub source.
+ * download_urls - where the content with a hash was last found, for all shards of a source.
  *
  * The Hub limits resolve requests, and a large file has many ranges. So the first read of a file resolves it, and the others wait
  * for its answer. A zeroed struct is empty. Each call comes from the thread of its read.
  */
-#ifndef COMMON_SOURCE_HF_DOWNLOAD_URLS_H
-#define COMMON_SOURCE_HF_DOWNLOAD_URLS_H
+#ifndef COMMON_SOURCE_WEB_DOWNLOAD_URLS_H
+#define COMMON_SOURCE_WEB_DOWNLOAD_URLS_H
 
 #include "common/source/web/web.h"
 

@@ -1,4 +1,4 @@
-#include "common/source/hf/download_urls.h"
+#include "common/source/web/download_urls.h"
 
 #include "common/base/clock.h"
 #include "common/base/lock.h"
